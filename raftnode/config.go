@@ -15,6 +15,7 @@ import (
 
 	"github.com/weirbuild/weir/internal/dial"
 	"github.com/weirbuild/weir/internal/lazyregexp"
+	"github.com/weirbuild/weir/internal/simulated"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/raftnode/internal/storage"
 )
@@ -186,7 +187,7 @@ func (c *Config) setDefaults() {
 	c.SnapshotEntries = cmp.Or(c.SnapshotEntries, SnapshotEntries)
 	c.SnapshotBytes = cmp.Or(c.SnapshotBytes, 128<<20)
 	c.SnapshotRate = cmp.Or(c.SnapshotRate, 32<<20)
-	c.TrailingLogs = cmp.Or(c.TrailingLogs, 10_240)
+	c.TrailingLogs = cmp.Or(c.TrailingLogs, simulated.TrailingLogs, 10_240)
 	c.StoreDeadline = cmp.Or(c.StoreDeadline, 2*time.Second)
 	c.ProposeTimeout = cmp.Or(c.ProposeTimeout, 10*time.Second)
 	if c.Dial == nil {

@@ -1,10 +1,12 @@
 package raftnode
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
 	"github.com/weirbuild/weir/internal/owndir"
+	"github.com/weirbuild/weir/internal/simulated"
 	"github.com/weirbuild/weir/raftnode/internal/storage"
 )
 
@@ -48,7 +50,7 @@ func (n *Node) openStore() (err error) {
 	c := &n.config
 	n.store, err = storage.Open(storage.Config{
 		DataDir: c.DataDir, LogStore: c.LogStore, Deadline: c.StoreDeadline, Logger: n.log,
-		Leadership: storeLeadership{n}, Stopping: n.stopping, Faults: c.Faults, WALSegment: c.walSegment,
+		Leadership: storeLeadership{n}, Stopping: n.stopping, Faults: c.Faults, WALSegment: cmp.Or(c.walSegment, simulated.WALSegment),
 	})
 	if err != nil {
 		return err

@@ -4,6 +4,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/weirbuild/weir/internal/simulated"
 	"github.com/weirbuild/weir/workerd/executor"
 	"github.com/weirbuild/weir/workerd/session"
 )
@@ -61,6 +62,9 @@ func (w *Worker) checkRenewal(a *attempt) {
 				"lease", a.lease, "job", a.grant.Job, "timeout", length)
 		}
 		until = now + watchdogKillDelay
+	}
+	if simulated.HasFakeClock {
+		return // the watchdog is a process on the real clock
 	}
 	if err := w.watchdog.Allow(a.lease, until); err != nil {
 		a.stop(err)

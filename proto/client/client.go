@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/weirbuild/weir/internal/dial"
+	"github.com/weirbuild/weir/internal/simulated"
 	"github.com/weirbuild/weir/proto/capability"
 	"github.com/weirbuild/weir/proto/mtls"
 	"github.com/weirbuild/weir/proto/pb"
@@ -97,7 +98,7 @@ func newClient(addrs []string, creds credentials.TransportCredentials, md metada
 	if err != nil {
 		return nil, err
 	}
-	p, err := newPool(addrs, creds, md, o.Agent, dial.Dialer{Proxy: proxy})
+	p, err := newPool(addrs, creds, md, o.Agent, dial.Dialer{Proxy: proxy, Connect: simulated.DialerOf(o.Agent)})
 	if err != nil {
 		return nil, err
 	}

@@ -16,6 +16,7 @@ import (
 
 	"github.com/weirbuild/weir/internal/dial"
 	"github.com/weirbuild/weir/internal/retry"
+	"github.com/weirbuild/weir/internal/simulated"
 	"github.com/weirbuild/weir/proto/capability"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
@@ -101,9 +102,11 @@ type Session struct {
 
 // New creates a session, which Run starts.
 func New(cfg Config, host Host, log hclog.Logger, reg prometheus.Registerer) *Session {
+	dialer := newDialer(cfg.Proxy)
+	dialer.Connect = simulated.DialerOf(cfg.Name)
 	return &Session{
 		cfg:      cfg,
-		dialer:   newDialer(cfg.Proxy),
+		dialer:   dialer,
 		host:     host,
 		log:      log,
 		metrics:  newMetrics(reg),
