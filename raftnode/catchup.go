@@ -9,6 +9,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/weirbuild/weir/internal/chans"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
@@ -43,12 +44,25 @@ func (c *catchUp) recordHeartbeat(term uint64) {
 	if term > c.term || now.Sub(c.heard) > c.silence {
 		c.follows++
 		c.goal = 0
-		select {
-		case c.wake <- struct{}{}:
-		default:
-		}
+	}
+	// Signal again with each heartbeat: the first may arrive while this node still believes that it leads.
+	if c.goal == 0 {
+		chans.Wake(c.wake)
 	}
 	c.term, c.heard = term, now
+}
+
+func (c *catchUp) hasTarget() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.goal > 0
+}
+
+// lastHeartbeat returns when the leader was last heard, or the zero time.
+func (c *catchUp) lastHeartbeat() time.Time {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.heard
 }
 
 // followCount returns how often the node has begun to follow a leader.
@@ -95,7 +109,7 @@ func (n *Node) fetchCatchUpTargets(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		}
-		for !n.isLeading() {
+		for !n.isLeading() && !n.catchUp.hasTarget() {
 			follows := n.catchUp.followCount()
 			if last := n.leaderLastIndex(ctx); last > 0 && n.catchUp.setTarget(follows, last) {
 				break

@@ -35,7 +35,7 @@ func (n *Node) snapshotWhenDue(ctx context.Context, r *raft.Raft) {
 			continue
 		}
 		n.limitTrailing(r, last, now)
-		if err := r.Snapshot().Error(); err != nil && !errors.Is(err, raft.ErrNothingNewToSnapshot) {
+		if err := n.takeSnapshot(r); err != nil {
 			if ctx.Err() == nil {
 				n.log.Warn("snapshot failed; trying again", "error", err)
 			}
@@ -43,6 +43,17 @@ func (n *Node) snapshotWhenDue(ctx context.Context, r *raft.Raft) {
 		}
 		last = now
 	}
+}
+
+// takeSnapshot takes a snapshot, unless nothing has been applied yet.
+func (n *Node) takeSnapshot(r *raft.Raft) error {
+	n.snapshotting.Lock()
+	defer n.snapshotting.Unlock()
+	err := r.Snapshot().Error()
+	if errors.Is(err, raft.ErrNothingNewToSnapshot) {
+		return nil
+	}
+	return err
 }
 
 // position is how far the log has been applied.
@@ -98,9 +109,12 @@ func (n *Node) SnapshotNow(ctx context.Context) error {
 	if r == nil {
 		return ErrClosed
 	}
-	err := n.awaitFuture(ctx, time.Hour, r.Snapshot())
-	if errors.Is(err, raft.ErrNothingNewToSnapshot) {
-		return nil
+	ended := make(chan error, 1)
+	go func() { ended <- n.takeSnapshot(r) }() // Raft cannot cancel a snapshot
+	select {
+	case err := <-ended:
+		return err
+	case <-ctx.Done():
+		return context.Cause(ctx)
 	}
-	return err
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 
+	"github.com/weirbuild/weir/internal/waitlock"
 	"github.com/weirbuild/weir/raftnode/internal/gossip"
 	"github.com/weirbuild/weir/raftnode/internal/storage"
 	"github.com/weirbuild/weir/raftnode/internal/transport"
@@ -50,6 +51,11 @@ type Node struct {
 	gossip    atomic.Pointer[gossip.Gossip] // nil: gossip is not running
 	metrics   *metrics
 
+	leadership chan bool // receives true when this node has won a term, and false when it has lost it
+	// snapshotting is held while a snapshot is taken or installed. If Raft finished taking one after
+	// it had installed a newer one, it would go back to the older one's index.
+	snapshotting waitlock.Mutex
+
 	fitness  fitness
 	compared chan struct{} // closed once the other nodes were asked which cluster they belong to
 	changing chan struct{} // holds one token while neither the members nor the leader are being changed
@@ -69,6 +75,7 @@ func Open(config Config, machine Machine) (*Node, error) {
 	}
 	n := &Node{config: config, log: config.Logger, stopping: make(chan struct{}), compared: make(chan struct{}), changing: make(chan struct{}, 1)}
 	n.changing <- struct{}{}
+	n.leadership = make(chan bool, 16)
 	n.fitness.ended = make(chan struct{})
 	if err := n.openStore(); err != nil {
 		return nil, fmt.Errorf("open node %q: %w", config.Name, err)
@@ -117,6 +124,15 @@ func (n *Node) currentClusterID() ClusterID {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.clusterID
+}
+
+// currentTerm returns Raft's term, and whether this node leads it. Before Raft runs, the term is 0.
+func (n *Node) currentTerm() (term uint64, leads bool) {
+	r := n.raft.Load()
+	if r == nil {
+		return 0, false
+	}
+	return r.CurrentTerm(), r.State() == raft.Leader
 }
 
 func (n *Node) isLeading() bool {

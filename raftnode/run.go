@@ -60,8 +60,7 @@ func (n *Node) Run(ctx context.Context, lead func(term context.Context) error) (
 
 // runRaft runs Raft until ctx ends. Its helpers run until work ends.
 func (n *Node) runRaft(ctx, work context.Context, parts *sync.WaitGroup, terms *terms) error {
-	notify := make(chan bool, 16)
-	r, err := n.startRaft(notify)
+	r, err := n.startRaft()
 	if err != nil {
 		return fmt.Errorf("start node %s: %w", n.self, err)
 	}
@@ -70,7 +69,8 @@ func (n *Node) runRaft(ctx, work context.Context, parts *sync.WaitGroup, terms *
 	foreign := make(chan error, 1)
 	for _, part := range []func(){
 		func() { n.deliverCalls(work, r) },
-		func() { terms.watchLeadership(work, notify) },
+		func() { n.deliverHeartbeats(work) },
+		func() { terms.watchLeadership(work, n.leadership) },
 		func() { terms.serveTerms(work) },
 		func() { n.proposer.commitProposals(work, r) },
 		func() { n.verifier.serveRounds(work, r) },
@@ -93,7 +93,7 @@ func (n *Node) runRaft(ctx, work context.Context, parts *sync.WaitGroup, terms *
 	return errors.Join(err, n.stopRaft(r))
 }
 
-func (n *Node) startRaft(notify chan<- bool) (r *raft.Raft, err error) {
+func (n *Node) startRaft() (r *raft.Raft, err error) {
 	defer n.recoverUnreadable(&err)
 	cache, err := raft.NewLogCache(logCache, n.store.Log())
 	if err != nil {
@@ -101,7 +101,7 @@ func (n *Node) startRaft(notify chan<- bool) (r *raft.Raft, err error) {
 	}
 	n.wire = n.newWire()
 	snapshots := &watchedSnapshots{SnapshotStore: n.store.Snapshots}
-	r, err = raft.NewRaft(n.raftConfig(notify), n.replica, cache, n.store.Stable(), snapshots, n.wire)
+	r, err = raft.NewRaft(n.raftConfig(n.leadership), n.replica, cachedLog{cache, n}, n.store.Stable(), snapshots, n.wire)
 	if err != nil {
 		if n.replica.refused == nil && snapshots.tried.Load() && n.Applied() == 0 {
 			// Raft tried the snapshots and could restore none

@@ -57,7 +57,11 @@ func (n *Node) Status() Status {
 		}
 		member = member || m.ID == n.self.ID
 	}
-	switch last := r.LastContact(); {
+	last := r.LastContact()
+	if heard := n.catchUp.lastHeartbeat(); heard.After(last) { // Raft sees no heartbeats while it waits for the disk
+		last = heard
+	}
+	switch {
 	case r.State() == raft.Leader:
 		s.LastContact = 0
 	case !last.IsZero():

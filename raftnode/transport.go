@@ -50,7 +50,7 @@ func (n *Node) newWire() *transport.Wire {
 			MaxRPCsInFlight:         1,
 			MsgpackUseNewTimeFormat: true,
 		}),
-		Calls:    make(chan raft.RPC),
+		Calls: make(chan raft.RPC), Heartbeats: make(chan *raft.AppendEntriesRequest, 1), Term: n.currentTerm,
 		OnAnswer: n.contacts.recordAnswer, OnHeartbeat: n.catchUp.recordHeartbeat, ShouldSkipElection: n.shouldSkipElection,
 	}
 }

@@ -1,38 +1,24 @@
 package raftnode
 
 import (
-	"context"
 	"slices"
 
 	"github.com/hashicorp/raft"
 )
 
-// deliverCalls passes the calls of other nodes to Raft until ctx ends.
-func (n *Node) deliverCalls(ctx context.Context, r *raft.Raft) {
-	for {
-		var call raft.RPC
-		select {
-		case call = <-n.wire.NetworkTransport.Consumer():
-		case <-ctx.Done():
-			return
-		}
-		switch request := call.Command.(type) {
-		case *raft.RequestPreVoteRequest:
-			request.ID = idOfKnownVoter(r, request.ID)
-			if leader := findStaleLeader(r); leader != "" {
-				request.Addr = []byte(leader) // a pre-vote is not recorded, and Raft objects only to other addresses
-			}
-		case *raft.RequestVoteRequest:
-			request.ID = idOfKnownVoter(r, request.ID)
-			if findStaleLeader(r) != "" {
-				request.LeadershipTransfer = true // makes Raft consider the request although it knows a leader
-			}
-		}
-		select {
-		case n.wire.Calls <- call:
-		case <-ctx.Done():
-			return
-		}
+// adjustPreVoteRequest keeps Raft from refusing a pre-vote for a wrong reason.
+func adjustPreVoteRequest(r *raft.Raft, request *raft.RequestPreVoteRequest) {
+	request.ID = idOfKnownVoter(r, request.ID)
+	if leader := findStaleLeader(r); leader != "" {
+		request.Addr = []byte(leader) // a pre-vote is not recorded, and Raft objects only to other addresses
+	}
+}
+
+// adjustVoteRequest keeps Raft from refusing a vote for a wrong reason.
+func adjustVoteRequest(r *raft.Raft, request *raft.RequestVoteRequest) {
+	request.ID = idOfKnownVoter(r, request.ID)
+	if findStaleLeader(r) != "" {
+		request.LeadershipTransfer = true // makes Raft consider the request although it knows a leader
 	}
 }
 

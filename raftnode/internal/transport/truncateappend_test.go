@@ -38,18 +38,23 @@ func (l *gatedLog) allowUpTo(index uint64) {
 	l.moved.Broadcast()
 }
 
+// directWire is a Wire whose calls reach Raft without a node.
+type directWire struct{ *Wire }
+
+func (w directWire) Consumer() <-chan raft.RPC { return w.NetworkTransport.Consumer() }
+
 // startTwoOfThree runs Raft over our transport on two of three voters, and has the first elected.
 // Their timeouts are so long that a busy machine changes nothing.
 func startTwoOfThree(t *testing.T, followerLog raft.LogStore) (leader, follower *raft.Raft) {
 	members := raft.Configuration{Servers: []raft.Server{{ID: "down", Address: "without a port"}}}
-	var wires []*Wire
+	var wires []*raft.NetworkTransport
 	for _, id := range []raft.ServerID{"leader", "follower"} {
 		tcp, err := raft.NewTCPTransportWithConfig("127.0.0.1:0", nil, &raft.NetworkTransportConfig{
 			Logger: nodetest.Logger(string(id)), MaxPool: 4, MaxRPCsInFlight: 1, Timeout: time.Minute,
 		})
 		must(t, err)
 		t.Cleanup(func() { _ = tcp.Close() })
-		wires = append(wires, &Wire{tcp, nil, func(identity.NodeID, uint64, time.Time, uint64) {}, func(uint64) {}, func() bool { return false }})
+		wires = append(wires, tcp)
 		members.Servers = append(members.Servers, raft.Server{ID: id, Address: tcp.LocalAddr()})
 	}
 	start := func(id raft.ServerID, logs raft.LogStore, wire raft.Transport) *raft.Raft {
@@ -63,8 +68,12 @@ func startTwoOfThree(t *testing.T, followerLog raft.LogStore) (leader, follower 
 		t.Cleanup(func() { must(t, r.Shutdown().Error()) })
 		return r
 	}
-	follower = start("follower", followerLog, wires[1].NetworkTransport)
-	leader = start("leader", raft.NewInmemStore(), wires[0])
+	follower = start("follower", followerLog, wires[1])
+	const firstLeadersTerm = 2
+	leader = start("leader", raft.NewInmemStore(), directWire{&Wire{
+		NetworkTransport: wires[0], Term: func() (uint64, bool) { return firstLeadersTerm, true },
+		OnAnswer: func(identity.NodeID, uint64, time.Time, uint64) {},
+	}})
 	stand := &raft.TimeoutNowRequest{RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax}}
 	must(t, wires[1].TimeoutNow("leader", wires[0].LocalAddr(), stand, &raft.TimeoutNowResponse{}))
 	return leader, follower

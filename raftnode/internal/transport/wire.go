@@ -13,9 +13,13 @@ import (
 type Wire struct {
 	*raft.NetworkTransport
 	// Calls is the channel from which Raft reads the calls of other nodes. The node forwards the
-	// calls to it from the NetworkTransport's Consumer. If Calls is nil, Raft reads directly from
-	// that Consumer.
+	// calls to it from the NetworkTransport's Consumer, and from Heartbeats.
 	Calls chan raft.RPC
+	// Heartbeats receives the leader's heartbeats after they were answered. It needs a buffer of
+	// one. While that is full, further heartbeats are dropped.
+	Heartbeats chan *raft.AppendEntriesRequest
+	// Term returns the node's current term, and whether the node leads it.
+	Term func() (term uint64, leads bool)
 	// OnAnswer is called when a member has answered an append or heartbeat. asked is when the
 	// request was sent. match is the index up to which the member has the log, or 0 if that is
 	// unknown.
@@ -24,18 +28,20 @@ type Wire struct {
 	OnHeartbeat func(term uint64)
 	// ShouldSkipElection reports whether pre-votes must be dropped.
 	ShouldSkipElection func() bool
+
+	handleHeartbeat func(raft.RPC) // Raft's own handler; see StepDown
 }
 
 // Consumer implements raft.Transport.
-func (t *Wire) Consumer() <-chan raft.RPC {
-	if t.Calls == nil {
-		return t.NetworkTransport.Consumer()
-	}
-	return t.Calls
-}
+func (t *Wire) Consumer() <-chan raft.RPC { return t.Calls }
 
-// AppendEntries implements raft.Transport.
+// AppendEntries implements raft.Transport. It sends nothing for a term that this node no longer
+// leads. Raft's replication runs beside the main loop, and notices that only later: meanwhile it
+// would read the entries of the next leader from the log, and send them under the old term.
 func (t *Wire) AppendEntries(id raft.ServerID, to raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+	if term, leads := t.Term(); !leads || term != req.Term {
+		return errors.New("not sent: this node is no longer the leader")
+	}
 	truncateAppend(req)
 	asked := time.Now()
 	err := t.NetworkTransport.AppendEntries(id, to, req, resp)
@@ -58,11 +64,36 @@ func (t *Wire) RequestPreVote(id raft.ServerID, to raft.ServerAddress, req *raft
 }
 
 // SetHeartbeatHandler implements raft.Transport.
+//
+// Heartbeats need an answer while the main loop waits for the disk, or a slow disk would cause
+// elections. Raft's handler does that, but it also stores terms, and can overwrite a newer term that
+// the main loop is storing. So the wire answers heartbeats itself, and only the main loop acts on them.
 func (t *Wire) SetHeartbeatHandler(handle func(raft.RPC)) {
-	t.NetworkTransport.SetHeartbeatHandler(func(call raft.RPC) {
-		if m, ok := call.Command.(*raft.AppendEntriesRequest); ok {
-			t.OnHeartbeat(m.Term)
+	t.handleHeartbeat = handle
+	t.NetworkTransport.SetHeartbeatHandler(t.answerHeartbeat)
+}
+
+// answerHeartbeat confirms a leader unless this node knows a newer term. The node cannot have voted
+// in a term that it does not know yet.
+func (t *Wire) answerHeartbeat(call raft.RPC) {
+	heartbeat := call.Command.(*raft.AppendEntriesRequest)
+	term, _ := t.Term()
+	isCurrent := heartbeat.Term >= term
+	if isCurrent {
+		t.OnHeartbeat(heartbeat.Term)
+		select {
+		case t.Heartbeats <- heartbeat:
+		default:
 		}
-		handle(call)
-	})
+	}
+	call.Respond(&raft.AppendEntriesResponse{
+		RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax}, Term: max(term, heartbeat.Term), Success: isCurrent,
+	}, nil)
+}
+
+// StepDown makes a leader a follower, by a heartbeat of its own term that names no leader. Only the
+// goroutine of Raft's main loop may call it. It returns once Raft has stored that term again.
+func (t *Wire) StepDown() {
+	term, _ := t.Term()
+	t.handleHeartbeat(raft.RPC{Command: &raft.AppendEntriesRequest{Term: term}, RespChan: make(chan raft.RPCResponse, 1)})
 }

@@ -1,0 +1,139 @@
+package raftnode
+
+import (
+	"context"
+	"errors"
+	"io"
+	"slices"
+
+	"github.com/hashicorp/raft"
+)
+
+// deliverCalls passes the calls of other nodes to Raft until ctx ends. It waits for each answer
+// before it looks at the next call, so no other call changes the log while it examines one.
+//
+// TCP can deliver a call long after its sender has given up on it, and has sent others.
+func (n *Node) deliverCalls(ctx context.Context, r *raft.Raft) {
+	for {
+		select {
+		case call := <-n.wire.NetworkTransport.Consumer():
+			call.RespChan <- n.answerCall(ctx, r, call)
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// deliverHeartbeats shows Raft the heartbeats that the wire has already answered, until ctx ends.
+func (n *Node) deliverHeartbeats(ctx context.Context) {
+	for {
+		select {
+		case heartbeat := <-n.wire.Heartbeats:
+			n.askRaft(ctx, raft.RPC{Command: heartbeat})
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+func (n *Node) answerCall(ctx context.Context, r *raft.Raft, call raft.RPC) raft.RPCResponse {
+	switch request := call.Command.(type) {
+	case *raft.AppendEntriesRequest:
+		limitCommitIndex(request)
+		skipAppliedEntries(r, request)
+	case *raft.InstallSnapshotRequest:
+		return n.receiveSnapshot(ctx, r, request, call.Reader)
+	case *raft.RequestPreVoteRequest:
+		adjustPreVoteRequest(r, request)
+	case *raft.RequestVoteRequest:
+		adjustVoteRequest(r, request)
+	case *raft.TimeoutNowRequest:
+		if err := n.checkHandover(r, request); err != nil {
+			return raft.RPCResponse{Response: &raft.TimeoutNowResponse{}, Error: err}
+		}
+	}
+	return n.askRaft(ctx, call)
+}
+
+// askRaft passes a call to Raft's main loop, and returns the answer.
+func (n *Node) askRaft(ctx context.Context, call raft.RPC) raft.RPCResponse {
+	answer := make(chan raft.RPCResponse, 1)
+	call.RespChan = answer
+	select {
+	case n.wire.Calls <- call:
+	case <-ctx.Done():
+		return raft.RPCResponse{Error: ErrClosed}
+	}
+	select {
+	case response := <-answer:
+		return response
+	case <-ctx.Done():
+		return raft.RPCResponse{Error: ErrClosed}
+	}
+}
+
+// limitCommitIndex keeps an append from committing entries after its own last one.
+//
+// hashicorp/raft commits up to the end of the follower's log. The entries there may come from an
+// earlier leader, and differ from those that were committed.
+func limitCommitIndex(request *raft.AppendEntriesRequest) {
+	request.LeaderCommitIndex = min(request.LeaderCommitIndex, request.PrevLogEntry+uint64(len(request.Entries)))
+}
+
+// skipAppliedEntries removes the part of an append that this node has already applied. That part is
+// committed, and so needs no comparison.
+//
+// hashicorp/raft compares it with the log, where a snapshot may have replaced it. Raft would then
+// refuse the append every time. If the log is empty, Raft would store the old entries again.
+func skipAppliedEntries(r *raft.Raft, request *raft.AppendEntriesRequest) {
+	applied := r.AppliedIndex()
+	if request.PrevLogEntry > applied || request.PrevLogEntry == r.LastIndex() {
+		return
+	}
+	request.PrevLogEntry, request.PrevLogTerm = 0, 0
+	request.Entries = slices.DeleteFunc(request.Entries, func(l *raft.Log) bool { return l.Index <= applied })
+}
+
+// receiveSnapshot installs a snapshot, unless this node already has all of its entries.
+//
+// hashicorp/raft installs any snapshot, and then deletes the whole log. After a late copy, the node
+// would lack entries that it has acknowledged.
+func (n *Node) receiveSnapshot(ctx context.Context, r *raft.Raft, request *raft.InstallSnapshotRequest, data io.Reader) raft.RPCResponse {
+	if n.hasEntriesOf(ctx, r, request) {
+		n.log.Info("ignoring a snapshot whose entries this node already has", "index", request.LastLogIndex)
+		_, err := io.Copy(io.Discard, data)
+		return raft.RPCResponse{Response: &raft.InstallSnapshotResponse{Term: request.Term, Success: true}, Error: err}
+	}
+	n.snapshotting.Lock()
+	defer n.snapshotting.Unlock()
+	return n.askRaft(ctx, raft.RPC{Command: request, Reader: data})
+}
+
+// hasEntriesOf reports whether this node has all entries of a snapshot. It has them if Raft accepts
+// an empty append that follows the snapshot.
+func (n *Node) hasEntriesOf(ctx context.Context, r *raft.Raft, snapshot *raft.InstallSnapshotRequest) bool {
+	if r.LastIndex() < snapshot.LastLogIndex {
+		return false
+	}
+	probe := &raft.AppendEntriesRequest{
+		RPCHeader: snapshot.RPCHeader, Term: snapshot.Term, PrevLogEntry: snapshot.LastLogIndex, PrevLogTerm: snapshot.LastLogTerm,
+	}
+	skipAppliedEntries(r, probe)
+	answer, ok := n.askRaft(ctx, raft.RPC{Command: probe}).Response.(*raft.AppendEntriesResponse)
+	return ok && answer.Success
+}
+
+// checkHandover returns an error unless a request to start an election comes from this node's
+// leader, and this node is a voter.
+//
+// The request has no term, and hashicorp/raft always obeys it. A late one would depose a later
+// leader, or make a leader of a node that has lost its vote meanwhile.
+func (n *Node) checkHandover(r *raft.Raft, request *raft.TimeoutNowRequest) error {
+	if _, leader := r.LeaderWithID(); leader != raft.ServerID(request.ID) {
+		return errors.New("it does not follow the node that hands over")
+	}
+	if self, err := n.findMember(string(n.self.ID)); err != nil || !self.Voter {
+		return errors.New("it is not a voter")
+	}
+	return nil
+}
