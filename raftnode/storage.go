@@ -66,3 +66,9 @@ type storeLeadership struct{ n *Node }
 func (l storeLeadership) IsLeading() bool           { return l.n.isLeading() }
 func (l storeLeadership) ProbeOtherDisks()          { l.n.prober.startRound() }
 func (l storeLeadership) HasOtherWorkingDisk() bool { return l.n.prober.hasConfirmation(time.Second) }
+
+func (l storeLeadership) StepDown() {
+	l.n.log.Warn("stepping down: the disk has not stored a change of the members in time, and another voter's disk works")
+	l.n.leadership <- false // Raft says so only when the write has finished
+	l.n.wire.StepDown()
+}

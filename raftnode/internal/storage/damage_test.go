@@ -30,6 +30,7 @@ type follower struct{}
 func (follower) IsLeading() bool           { return false }
 func (follower) ProbeOtherDisks()          {}
 func (follower) HasOtherWorkingDisk() bool { return false }
+func (follower) StepDown()                 {}
 
 func testConfig(dir, kind string) Config {
 	return Config{DataDir: dir, LogStore: kind, Deadline: time.Minute, Logger: hclog.NewNullLogger(), Leadership: follower{}, WALSegment: 64 << 10}

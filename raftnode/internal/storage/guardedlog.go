@@ -3,6 +3,7 @@ package storage
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -56,6 +57,9 @@ type Leadership interface {
 	// HasOtherWorkingDisk reports whether another voter completed such a probe write within the
 	// last second.
 	HasOtherWorkingDisk() bool
+	// StepDown ends this node's leadership although its write goes on. It is called on the goroutine
+	// that waits for the write, and may wait for that write too.
+	StepDown()
 }
 
 // IsMonotonic always returns true, so that Raft deletes the old log after it has installed a
@@ -85,8 +89,12 @@ func (g *guardedLog) GetLog(index uint64, l *raft.Log) error {
 func (g *guardedLog) StoreLog(l *raft.Log) error { return g.StoreLogs([]*raft.Log{l}) }
 
 func (g *guardedLog) StoreLogs(logs []*raft.Log) error {
+	if g.isStopping() {
+		return ErrClosed // the entries' term may not be on disk; see guardedStable.shutdownError
+	}
 	w := newWrite("append", func(s logStore) error { return s.StoreLogs(logs) })
 	w.first = logs[0].Index
+	w.hasMembers = slices.ContainsFunc(logs, func(l *raft.Log) bool { return l.Type == raft.LogConfiguration })
 	if err := g.writeAndWait(w); err != nil {
 		return err
 	}
@@ -142,8 +150,8 @@ func (g *guardedLog) deleteRange(first, last uint64) error {
 	return g.writeAndWait(newWrite("delete", func(s logStore) error { return s.DeleteRange(first, last) }))
 }
 
-// writeAndWait performs w and waits for it. A leader gives up on an append that misses its
-// deadline, if another voter's disk works.
+// writeAndWait performs w and waits for it. A leader gives way if an append misses its
+// deadline, and another voter's disk works.
 func (g *guardedLog) writeAndWait(w *write) error {
 	begun := time.Now()
 	g.writer.Go(func() { g.retryWrite(w) })
@@ -158,10 +166,10 @@ func (g *guardedLog) writeAndWait(w *write) error {
 		}
 		if waited := time.Since(begun); waited >= g.deadline {
 			g.reportSlowWrite(w, waited)
-			if w.first > 0 && g.leadership.IsLeading() && g.leadership.HasOtherWorkingDisk() && w.giveUp() {
-				g.metrics.givenUp.Inc()
-				g.gaveUp.Store(new(time.Now()))
-				return fmt.Errorf("append to the log: %w", errStalled)
+			if w.first > 0 && g.leadership.IsLeading() && g.leadership.HasOtherWorkingDisk() {
+				if err := g.giveWay(w); err != nil {
+					return err
+				}
 			}
 		}
 		if g.leadership.IsLeading() {
@@ -172,6 +180,23 @@ func (g *guardedLog) writeAndWait(w *write) error {
 			pause.Reset(g.deadline - waited)
 		}
 	}
+}
+
+// giveWay makes a leader step down whose append is overdue. It returns an error if it has given the
+// append up, and otherwise the caller must go on waiting.
+//
+// A change of the members is never given up. Raft would keep it in force although no log has it.
+func (g *guardedLog) giveWay(w *write) error {
+	if !w.hasMembers && !w.giveUp() {
+		return nil // the append has just finished
+	}
+	g.metrics.givenUp.Inc()
+	g.gaveUp.Store(new(time.Now()))
+	if w.hasMembers {
+		g.leadership.StepDown()
+		return nil
+	}
+	return fmt.Errorf("append to the log: %w", errStalled)
 }
 
 func (g *guardedLog) reportSlowWrite(w *write, waited time.Duration) {

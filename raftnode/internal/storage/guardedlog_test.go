@@ -19,6 +19,8 @@ func (*testLeadership) ProbeOtherDisks() {}
 
 func (*testLeadership) HasOtherWorkingDisk() bool { return true }
 
+func (o *testLeadership) StepDown() { o.leads = false }
+
 // newGuard returns a new guardedLog in a temporary directory, and the Faults that control its disk.
 func newGuard(t *testing.T, store string, leading Leadership) (*guardedLog, *Faults) {
 	faults, closing := &Faults{}, make(chan struct{})

@@ -4,12 +4,13 @@ import "sync"
 
 // write is one write to the log store, which its caller may stop waiting for.
 type write struct {
-	op        string
-	do        func(logStore) error
-	first     uint64 // index of the first entry to append; 0: not an append
-	done      chan struct{}
-	abandoned chan struct{}
-	err       error // the result; valid once done is closed
+	op         string
+	do         func(logStore) error
+	first      uint64 // index of the first entry to append; 0: not an append
+	hasMembers bool   // the entries include a change of the members
+	done       chan struct{}
+	abandoned  chan struct{}
+	err        error // the result; valid once done is closed
 
 	mu    sync.Mutex
 	ended bool // finished or given up
