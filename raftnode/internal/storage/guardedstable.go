@@ -8,6 +8,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/weirbuild/weir/internal/chans"
 	"github.com/weirbuild/weir/internal/waitlock"
 )
 
@@ -25,13 +26,19 @@ type guardedStable struct {
 	mu    waitlock.RWMutex // guards store; held for writing only to replace it
 	store stableStore
 
+	voteTerm uint64 // the term of the vote that Raft's main loop is storing; see SetUint64
+
 	probing chan struct{} // holds one token while no probe is being written
 }
 
+// The keys under which Raft stores its term and its last vote.
 var (
-	termKey  = []byte("CurrentTerm") // the key under which Raft stores its term
-	probeKey = []byte("weir-probe")
+	termKey          = []byte("CurrentTerm")
+	voteTermKey      = []byte("LastVoteTerm")
+	voteCandidateKey = []byte("LastVoteCand")
 )
+
+var probeKey = []byte("weir-probe")
 
 func (g *guardedStable) Get(key []byte) ([]byte, error) {
 	g.mu.RLock()
@@ -46,10 +53,23 @@ func (g *guardedStable) GetUint64(key []byte) (uint64, error) {
 }
 
 func (g *guardedStable) Set(key, value []byte) error {
-	return g.retryWrite(key, func(s stableStore) error { return s.Set(key, value) })
+	err := g.retryWrite(key, func(s stableStore) error { return s.Set(key, value) })
+	if err != nil || !slices.Equal(key, voteCandidateKey) {
+		return err
+	}
+	return g.retryWrite(voteTermKey, func(s stableStore) error { return s.SetUint64(voteTermKey, g.voteTerm) })
 }
 
+// SetUint64 holds the term of a vote back until Set has stored the vote's candidate.
+//
+// Raft stores the term first. After a crash between the two writes, the node would believe that it
+// has voted for the previous candidate in the new term, and would confirm that vote without a look at
+// the candidate's log. A new candidate beside the previous term is harmless, since that term is over.
 func (g *guardedStable) SetUint64(key []byte, value uint64) error {
+	if slices.Equal(key, voteTermKey) {
+		g.voteTerm = value
+		return nil
+	}
 	return g.retryWrite(key, func(s stableStore) error { return s.SetUint64(key, value) })
 }
 
@@ -58,6 +78,9 @@ func (g *guardedStable) SetUint64(key []byte, value uint64) error {
 // lead.
 func (g *guardedStable) retryWrite(key []byte, do func(stableStore) error) error {
 	g.awaitLogWrites()
+	if chans.IsClosed(g.closing) {
+		return g.shutdownError(key)
+	}
 	begun := time.Now()
 	late := time.AfterFunc(g.deadline, func() { g.health.markFailing("stable store", "a write has not finished") })
 	defer late.Stop()
@@ -86,7 +109,7 @@ func (g *guardedStable) retryWrite(key []byte, do func(stableStore) error) error
 	}
 }
 
-// shutdownError returns the result of a failed write while the node stops. For the term it returns
+// shutdownError returns the result of a write while the node stops. For the term it returns
 // nil, because Raft panics if it cannot store a term. Losing that term is harmless, since all
 // further writes of votes and entries are refused.
 func (g *guardedStable) shutdownError(key []byte) error {

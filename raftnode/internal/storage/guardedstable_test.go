@@ -42,8 +42,8 @@ func TestStableStoreRetriesAFailedWrite(t *testing.T) {
 	}
 }
 
-// While the node stops, a failed write of the term is reported as a success, but no other failed
-// write is. NewRaft panics if storing the term fails, so this test also fails if Raft renames the
+// While the node stops, a write of the term is reported as a success, but no other write
+// is. NewRaft panics if storing the term fails, so this test also fails if Raft renames the
 // term's key.
 func TestStableStoreHidesOnlyALostTermWhileTheNodeStops(t *testing.T) {
 	closing := make(chan struct{})
@@ -55,7 +55,7 @@ func TestStableStoreHidesOnlyALostTermWhileTheNodeStops(t *testing.T) {
 	r, err := raft.NewRaft(c, &raft.MockFSM{}, raft.NewInmemStore(), g, raft.NewInmemSnapshotStore(), wire)
 	must(t, err)
 	must(t, r.Shutdown().Error())
-	if err := g.SetUint64([]byte("LastVoteTerm"), 1); !errors.Is(err, ErrClosed) {
+	if err := g.Set(voteCandidateKey, []byte("n2")); !errors.Is(err, ErrClosed) {
 		t.Errorf("a vote that was not stored: %v", err)
 	}
 }
