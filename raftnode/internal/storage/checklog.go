@@ -92,9 +92,16 @@ func readLog(store raft.LogStore, first, last, snapshot uint64) (needed uint64, 
 // dropReplaced deletes entries that a snapshot has replaced, after checking that the snapshot
 // can be read.
 func dropReplaced(store raft.LogStore, first, last uint64, snapshots raft.SnapshotStore, id string) error {
+	if err := checkSnapshotOpens(snapshots, id); err != nil {
+		return err
+	}
+	return store.DeleteRange(first, last)
+}
+
+func checkSnapshotOpens(snapshots raft.SnapshotStore, id string) error {
 	_, state, err := snapshots.Open(id)
 	if err != nil {
 		return fmt.Errorf("snapshot %s, which replaces missing log entries: %w", id, err)
 	}
-	return errors.Join(state.Close(), store.DeleteRange(first, last))
+	return state.Close()
 }

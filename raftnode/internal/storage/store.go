@@ -118,6 +118,30 @@ func (s *Store) checkStores() error {
 	}
 	s.log.floor = &minLastIndex{stable: s.stable, index: s.knownFloor, appended: last}
 	s.log.floor.raiseToLastAppend()
+	return s.dropConflictingLog(last)
+}
+
+// dropConflictingLog deletes a log that disagrees with the newest snapshot. It is left if the node
+// was killed after it had received that snapshot from the leader, and before it deleted the log.
+func (s *Store) dropConflictingLog(last uint64) error {
+	metas, err := s.Snapshots.List()
+	if err != nil || len(metas) == 0 {
+		return err
+	}
+	var entry raft.Log
+	err = s.log.store.GetLog(metas[0].Index, &entry)
+	if errors.Is(err, raft.ErrLogNotFound) || (err == nil && entry.Term == metas[0].Term) {
+		return nil
+	}
+	if err == nil {
+		err = checkSnapshotOpens(s.Snapshots, metas[0].ID)
+	}
+	if err == nil {
+		err = s.log.DeleteRange(1, last)
+	}
+	if err != nil {
+		return ExplainStore("clean log store", s.LogPath(), err)
+	}
 	return nil
 }
 
