@@ -139,7 +139,7 @@ func (t *terms) awaitBarrier(won *term) bool {
 		if err == nil {
 			return true
 		}
-		if errors.Is(err, raft.ErrNotLeader) || errors.Is(err, raft.ErrLeadershipLost) {
+		if errors.Is(err, raft.ErrNotLeader) || errors.Is(err, raft.ErrLeadershipLost) || errors.Is(err, raft.ErrRaftShutdown) {
 			return false
 		}
 	}
