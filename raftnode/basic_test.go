@@ -49,7 +49,12 @@ func TestFiveNodesMakeOneClusterAndSurviveTwo(t *testing.T) {
 	t.Parallel()
 	// Each round of an election may cost twenty TLS handshakes, all in this process. With shorter
 	// timeouts, a busy machine finishes none of them before the next round begins.
-	c := newTestCluster(t, 5, steady)
+	c := newTestCluster(t, 5, func(config *Config) {
+		steady(config)
+		// A new connection takes three round trips, and a heartbeat one. With less time for a call, a
+		// busy machine keeps its leader, but that leader never reaches a restarted node.
+		config.Profile.RPC = 6 * config.Profile.Heartbeat
+	})
 	c.startAll()
 	first := c.leader()
 	c.voters("n1", "n2", "n3", "n4", "n5")
