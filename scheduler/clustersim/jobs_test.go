@@ -1,0 +1,237 @@
+//go:build linux
+
+package clustersim
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/proto/client"
+	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/proto/reason"
+)
+
+// maxOpenJobs is how many jobs the clients wait for at once.
+const maxOpenJobs = 10
+
+// job is what a client knows about one submit. Only the director changes it.
+type job struct {
+	request   *pb.SubmitRequest
+	id        fsm.JobID // 0: not acknowledged
+	isRefused bool
+	result    *pb.Job  // as its client saw it at the end
+	holders   []string // the nodes that had its log when that became complete
+}
+
+func (j *job) isOpen() bool { return !j.isRefused && j.result == nil }
+
+func (l *clusterLevel) submitNextJob(d *dice) {
+	open := slices.DeleteFunc(slices.Clone(l.jobs), func(j *job) bool { return !j.isOpen() })
+	if l.isClosing || l.w.isIdle || len(open) >= maxOpenJobs {
+		return
+	}
+	l.submitJob(d.between(10*time.Millisecond, l.w.beats(40)), d.chance(0.2))
+	if len(open) > 0 && d.chance(0.3) {
+		go l.checkExplanation(pick(d, open...).id)
+	}
+}
+
+// submitJob starts a client that submits a job and watches it.
+func (l *clusterLevel) submitJob(takes time.Duration, hasKey bool) *job {
+	spec := &pb.JobSpec{Kind: &pb.JobSpec_Command{Command: &pb.CommandJob{Argv: []string{takes.String()}}}}
+	if hasKey {
+		spec.Concurrency = &pb.Concurrency{Key: "deploy", Most: 1}
+	}
+	key := &pb.RequestKey{Id: fmt.Sprint("request-", len(l.jobs)), CreatedMs: time.Now().UnixMilli()}
+	j := &job{request: &pb.SubmitRequest{Pool: poolName, Spec: spec, Key: key}}
+	l.jobs = append(l.jobs, j)
+	go l.runClient(j)
+	return j
+}
+
+func (l *clusterLevel) runClient(j *job) {
+	w, ctx := l.w, context.Background()
+	reply, err := l.submitter.Submit(ctx, j.request)
+	if client.Reason(err) == reason.Full && strings.Contains(err.Error(), fmt.Sprintf("limit of %d waiting job", w.maxQueued)) {
+		w.count("refusals")
+		w.after(0, func() { j.isRefused = true })
+		return
+	}
+	if err != nil {
+		w.abort("submit-fails", "%s: %v", j.request.Key.Id, err)
+	}
+	id := fsm.JobID(reply.Job)
+	w.note("%s is acknowledged as job %v", j.request.Key.Id, id)
+	w.count("jobs")
+	w.after(0, func() { j.id = id })
+	result := &pb.Job{}
+	err = l.submitter.Watch(ctx, &pb.WatchRequest{Id: reply.Job}, func(event *pb.JobEvent) error {
+		if event.Job != nil {
+			result = event.Job
+		}
+		return nil
+	})
+	if err != nil {
+		w.abort("watch-fails", "job %v: %v", id, err)
+	}
+	if again, err := l.submitter.Submit(ctx, j.request); err != nil || again.Job != reply.Job {
+		w.report("not-idempotent", "the request of job %v, repeated, gets %v, %v", id, again, err)
+	}
+	w.after(0, func() { j.result = result })
+}
+
+// checkExplanation checks that the cluster says why a job waits.
+func (l *clusterLevel) checkExplanation(id fsm.JobID) {
+	if id == 0 {
+		return
+	}
+	reply, err := l.submitter.Jobs().Explain(context.Background(), &pb.ExplainRequest{Id: uint64(id)})
+	if err != nil || reply.Why == "" {
+		l.w.report("no-explanation", "job %v: %v, %v", id, reply, err)
+	}
+}
+
+func cancelJob(f *activeFault) func() {
+	l := f.w.level.(*clusterLevel)
+	open := slices.DeleteFunc(slices.Clone(l.jobs), func(j *job) bool { return j.id == 0 || !j.isOpen() })
+	if len(open) == 0 {
+		return f.skip()
+	}
+	id := pick(f.dice, open...).id
+	f.title = fmt.Sprint("cancel job ", id)
+	go func() {
+		_, err := l.admin.Jobs().Cancel(context.Background(), &pb.CancelRequest{Id: uint64(id)})
+		f.w.note("cancel job %v: %v", id, err)
+	}()
+	return nil
+}
+
+// inspectJobs checks the limit of the queue, and notes who has each complete log.
+func (l *clusterLevel) inspectJobs(state *fsm.State) {
+	queued := 0
+	for _, j := range l.jobs {
+		if j.id == 0 || j.holders != nil {
+			continue
+		}
+		stored, err := state.Job(j.id)
+		switch {
+		case err != nil: // a former leader may not have the job
+		case stored.Waiting() && stored.Last() == nil:
+			queued++
+		case stored.Outcome != nil && stored.Last() != nil && stored.Last().Log != nil:
+			j.holders = slices.Clone(stored.Last().Log.Holders)
+		}
+	}
+	if queued > l.w.maxQueued {
+		l.w.report("unbounded", "%d new jobs wait, and the limit is %d", queued, l.w.maxQueued)
+	}
+}
+
+// findUnfinishedJob describes a job that is not over yet, or returns "".
+func (l *clusterLevel) findUnfinishedJob(state *fsm.State) string {
+	for _, j := range l.jobs {
+		if j.isRefused {
+			continue
+		}
+		if j.id == 0 {
+			return j.request.Key.Id + " has no answer"
+		}
+		stored, err := state.Job(j.id)
+		switch {
+		case err != nil:
+			l.w.abort("job-lost", "job %v: %v", j.id, err)
+		case stored.State != pb.JobState_JOB_STATE_SETTLED:
+			return fmt.Sprintf("job %v is %v", j.id, stored.State)
+		case j.result == nil:
+			return fmt.Sprintf("the client of job %v has not heard of its end", j.id)
+		case stored.Outcome.Kind == pb.OutcomeKind_OUTCOME_SUCCEEDED && stored.Last().Log == nil:
+			return fmt.Sprintf("the log of job %v is not complete", j.id)
+		}
+	}
+	return ""
+}
+
+// verifyJobs compares the last state with what the clients were told, and with the builds that ran.
+func (l *clusterLevel) verifyJobs(state *fsm.State) {
+	l.inspectJobs(state)
+	acknowledged := map[string]*job{}
+	for _, j := range l.jobs {
+		if !j.isRefused {
+			acknowledged[j.request.Key.Id] = j
+		}
+	}
+	for stored := range state.AllJobs() {
+		j := acknowledged[stored.RequestKey]
+		if j == nil || j.id != stored.ID {
+			l.w.abort("extra-job", "no client was told that %s is job %v", stored.RequestKey, stored.ID)
+		}
+		delete(acknowledged, stored.RequestKey)
+		l.verifyAttempts(j, stored)
+		l.verifyResult(j, stored)
+	}
+	for key, j := range acknowledged {
+		l.w.report("job-lost", "%s was acknowledged as job %v", key, j.id)
+	}
+}
+
+func (l *clusterLevel) verifyAttempts(j *job, stored *fsm.Job) {
+	for i := 1; i < len(stored.Attempts); i++ {
+		earlier := stored.Attempts[i-1]
+		l.w.count("repeats")
+		if stored.Attempts[i].Lease <= earlier.Lease {
+			l.w.report("lease-went-back", "job %v has lease %d after %d", j.id, stored.Attempts[i].Lease, earlier.Lease)
+		}
+		// A worker kills a job with a key if the cluster has no leader for long.
+		if j.request.Spec.Concurrency == nil && !l.w.couldSilenceWorker(time.UnixMilli(earlier.Started), time.UnixMilli(earlier.Ended)) {
+			l.w.report("build-repeated", "job %v, although its worker could be heard: %v", j.id, earlier.Outcome)
+		}
+	}
+}
+
+// couldSilenceWorker reports whether a fault may have kept a worker from being heard between two times.
+func (w *world) couldSilenceWorker(from, to time.Time) bool {
+	const aftermath = maxRetransmitPause + workerUserTimeout
+	return slices.ContainsFunc(w.faults, func(f *activeFault) bool {
+		return f.kind.traits&silencesWorkers != 0 && f.begun.Before(to) && f.ended.Add(aftermath).After(from)
+	})
+}
+
+func (l *clusterLevel) verifyResult(j *job, stored *fsm.Job) {
+	w := l.w
+	if j.result.GetOutcome().GetKind() != stored.Outcome.Kind || len(j.result.Attempts) != len(stored.Attempts) {
+		w.report("ended-twice", "job %v: its client saw %v, and the cluster has %v", j.id, j.result.GetOutcome(), stored.Outcome)
+	}
+	switch stored.Outcome.Kind {
+	case pb.OutcomeKind_OUTCOME_SUCCEEDED:
+	case pb.OutcomeKind_OUTCOME_CANCELLED, pb.OutcomeKind_OUTCOME_LOST:
+		return
+	default:
+		w.report("sound-build-fails", "job %v: %v", j.id, stored.Outcome)
+		return
+	}
+	if !l.builds.hasSucceeded(uint64(stored.Last().Lease)) {
+		w.report("false-success", "job %v: no build succeeded with lease %d", j.id, stored.Last().Lease)
+	}
+	// Logs are not in Raft. One is lost with the disks of all nodes that had it.
+	if slices.ContainsFunc(w.running(), func(m *machine) bool { return slices.Contains(j.holders, string(m.node().ID())) }) {
+		w.runBeside(func() { l.verifyLog(stored) })
+	}
+}
+
+func (l *clusterLevel) verifyLog(stored *fsm.Job) {
+	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+	defer cancel()
+	var text strings.Builder
+	request := &pb.ReadLogRequest{Job: uint64(stored.ID), Attempt: uint32(stored.Last().No)}
+	err := l.admin.Tail(ctx, request, func(part *pb.LogData) error {
+		_, err := text.Write(part.Data)
+		return err
+	})
+	if err != nil || !strings.Contains(text.String(), strings.Join(linesOfBuild(uint64(stored.Last().Lease)), "")) {
+		l.w.report("log-lost", "job %v: %q, %v", stored.ID, text.String(), err)
+	}
+}

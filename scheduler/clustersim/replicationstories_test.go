@@ -1,0 +1,138 @@
+//go:build linux
+
+package clustersim
+
+import (
+	"testing"
+	"time"
+
+	"github.com/weirbuild/weir/raftnode"
+)
+
+// A new leader prepares an append for the former leader before it has stored an entry of its own, and
+// sends it after it has committed some. The former leader has another entry in their place.
+func TestStoryEmptyAppendCommitsNothingStale(t *testing.T) {
+	tell(t, threeNodes(), func(s *stage) {
+		former, a, b := s.roles()
+		s.cutOff(former)
+		s.propose(former, 0)
+		s.sleep(20 * time.Millisecond)
+		s.begin("power", former).end() // nothing that it has sent will arrive
+		down := s.begin("kill", former)
+		s.endFaultsExcept(down)
+		s.awaitMessage(winsElection, a, b)
+		s.begin("stall", a)
+		s.begin("stall", b)
+		s.sleep(17 * time.Second) // the leader is now in a pause of ten seconds between two appends
+		s.endFaults()
+	})
+}
+
+// A node catches up over a slow link, whose connections break before it could have sent the whole backlog.
+func TestStoryCatchingUpOverSlowLink(t *testing.T) {
+	tell(t, threeNodes(), func(s *stage) {
+		leader, _, b := s.roles()
+		down := s.begin("kill", b)
+		for range 20 {
+			s.propose(leader, 200<<10)
+			s.requireCommit()
+		}
+		s.sleep(15 * time.Second) // until the leader has given up on the appends that it had prepared
+		s.slowDownLink(leader, b, 100<<10)
+		down.end()
+		for range 6 {
+			s.sleep(25 * time.Second)
+			s.net.forgetConns(b.host, 1, true)
+		}
+		s.require(b.node().Applied() == leader.node().Applied(), "%s has not caught up: %s", b.name, s.describeNodes())
+	})
+}
+
+// The leader reaches only a member without a vote.
+func TestStoryNonVoterConfirmsNoLeader(t *testing.T) {
+	tell(t, threeNodes(), func(s *stage) {
+		leader, _, b := s.roles()
+		s.addMachine().start()
+		s.awaitAllReady()
+		s.mustOperate(demote, b)
+		s.cutOff(leader, b)
+		s.require(s.call("confirm the leader", leader.node().Verify) != nil, "a non-voter has confirmed the leader")
+	})
+}
+
+// After an outage, heartbeats reach a follower long before the entries that it has missed.
+func TestStoryReturningNodeIsReadyOnlyWithAllEntries(t *testing.T) {
+	tell(t, threeNodes(), func(s *stage) {
+		leader, _, b := s.roles()
+		apart := s.cutOff(b)
+		s.propose(leader, largeCommand)
+		s.sleep(5 * time.Second)
+		missed := leader.node().Applied()
+		s.slowDownLink(leader, b, 20<<10)
+		s.net.forgetConns(b.host, 1, true)
+		apart.end()
+		for begun := time.Now(); !b.node().Status().Ready; s.sleep(10 * time.Millisecond) {
+			s.require(time.Since(begun) < time.Minute, "%s does not become ready", b.name)
+		}
+		s.require(b.node().Applied() >= missed, "%s is ready without entry %d", b.name, missed)
+	})
+}
+
+// The leader's tunnel drops large packets. Its heartbeats still arrive, so nobody elects another.
+func TestStoryLeaderBehindTunnelWithWrongMTU(t *testing.T) {
+	tellOpenFault(t, "no-commit", threeNodes(), func(s *stage) {
+		leader, _, _ := s.roles()
+		s.dropLargeCommands(leader, s.machines...)
+		s.propose(leader, largeCommand)
+		s.sleep(time.Second)
+		s.requireCommit()
+	})
+}
+
+// A firewall closes the leader's port. Its heartbeats still go out, so nobody elects another.
+func TestStoryLeaderWithClosedPort(t *testing.T) {
+	cluster := threeNodes()
+	cluster.isCluster, cluster.profile = true, raftnode.WAN
+	tellOpenFault(t, "no-build", cluster, func(s *stage) {
+		leader, _, _ := s.roles()
+		isIncoming := func(p packet) bool { return p.server == leader.host && p.to == leader.host }
+		s.disturb("close the port of "+leader.name, &filter{matches: isIncoming, drops: true})
+		j := s.level.(*clusterLevel).submitJob(time.Second, false)
+		s.await("no-build", commitLimit, func() string {
+			if j.isOpen() {
+				return "the job has not ended"
+			}
+			return ""
+		})
+	})
+}
+
+// The next leader's heartbeats arrive while the former leader still waits for its disk.
+func TestStoryFormerLeaderBecomesReady(t *testing.T) {
+	tell(t, threeNodes(), func(s *stage) {
+		former, a, b := s.roles()
+		s.begin("stall", former)
+		s.propose(former, 0)
+		s.disturb("drop the calls of "+former.name, &filter{drops: true, matches: func(p packet) bool {
+			return p.from == former.host && p.server != former.host
+		}})
+		s.awaitMessage(winsElection, a, b)
+		s.sleep(time.Second)
+	})
+}
+
+// A restarted node's round trips take most of a heartbeat timeout. The leader needs three of them to
+// connect, and has only the profile's time for one call.
+func TestStoryRestartedNodeWithLongRoundTrips(t *testing.T) {
+	tell(t, threeNodes(), func(s *stage) {
+		leader, _, b := s.roles()
+		s.disturb("lag "+b.name, &filter{matches: bothWays([]*host{b.host}, s.hostsExcept(b, false)), lag: s.beats(0.33)})
+		s.begin("kill", b).end()
+		s.await("no-leader", time.Minute, func() string {
+			if b.node() == nil || b.node().Status().Leader.Name != leader.name {
+				return b.name + " does not follow"
+			}
+			return ""
+		})
+	})
+}

@@ -1,0 +1,191 @@
+//go:build linux
+
+package clustersim
+
+import (
+	"slices"
+	"testing"
+	"time"
+)
+
+// The leader gives up on a snapshot and sends it again. The first copy arrives after the follower has
+// acknowledged further entries, which only the leader has besides. Then the leader is lost.
+func TestStoryLateSnapshot(t *testing.T) {
+	tell(t, threeNodes(), func(s *stage) {
+		leader, a, b := s.roles()
+		s.leaveBehind(leader, b)
+		held := s.holdOpenConns(leader, b)
+		s.awaitMessage(installedSnapshot, b)
+		down := s.begin("kill", a)
+		s.commitSeveral(5)
+		held.end()
+		s.sleep(20 * time.Millisecond)
+		s.begin("power", leader)
+		down.end()
+		s.requireCommit()
+	})
+}
+
+// The leader loses power while it sends a snapshot. The only other node needs the receiver's vote.
+func TestStorySenderVanishesDuringSnapshot(t *testing.T) {
+	large := threeNodes()
+	large.snapshotBytes = 400 << 10
+	tell(t, large, func(s *stage) {
+		leader, _, b := s.roles()
+		s.slowDownLink(leader, b, 100<<10)
+		s.leaveBehind(leader, b)
+		s.awaitMessage(receivesSnapshot, b)
+		s.begin("power", leader)
+		s.requireCommit()
+	})
+}
+
+// A dead leader's snapshot reaches a node that is already a candidate. The only other node needs its vote.
+func TestStoryCandidateGetsSnapshotOfDeadLeader(t *testing.T) {
+	tell(t, threeNodes(), func(s *stage) {
+		leader, a, b := s.roles()
+		s.leaveBehind(leader, b)
+		held := s.holdOpenConns(leader, b)
+		s.begin("kill", leader)
+		apart := s.cutOff(a)
+		s.awaitMessage(becomesCandidate, b)
+		hasNoSnapshot := func(p packet) bool {
+			return p.from == leader.host && p.conn != nil && p.conn.peer.unread < s.snapshotBytes
+		}
+		s.disturb("drop the last heartbeats", &filter{matches: hasNoSnapshot, drops: true})
+		held.end()
+		s.sleep(time.Second)
+		apart.end()
+		s.requireCommit()
+	})
+}
+
+// A node's log begins right after an installed snapshot, with an entry that is never committed. The
+// next leader has to replace that entry, although the node cannot look up the one before.
+func TestStoryConflictRightAfterSnapshot(t *testing.T) {
+	five := threeNodes()
+	five.nodes = 5
+	tell(t, five, func(s *stage) {
+		leader, _, b := s.roles()
+		down := s.begin("kill", b)
+		s.commitSeveral(6)
+		s.takeSnapshot(leader)
+		down.end()
+		s.awaitMessage(installedSnapshot, b)
+		s.sleep(time.Second)
+		s.cutOff(leader, b)
+		s.propose(leader, 0)
+		s.sleep(time.Second)
+		s.requireCommit()
+	})
+}
+
+// A follower installs the leader's snapshot while it still writes an older one of its own. Later it
+// leads, and its only follower needs the entry right after the installed snapshot.
+func TestStoryInstallDuringOwnSnapshot(t *testing.T) {
+	slow := threeNodes()
+	slow.snapshotTakes = 20 * time.Second
+	tell(t, slow, func(s *stage) {
+		leader, a, b := s.roles()
+		apart := s.cutOff(b)
+		s.commitSeveral(6)
+		s.takeSnapshot(leader)
+		s.sleep(15 * time.Second) // until the leader has given up on the appends that it had prepared
+		s.begin("snapshot", b)
+		s.net.forgetConns(b.host, 1, true) // they hold the entries
+		apart.end()
+		s.awaitMessage(installedSnapshot, b)
+		s.sleep(s.snapshotTakes)
+		down := s.begin("kill", a)
+		s.requireCommit()
+		s.begin("power", leader)
+		down.end()
+		s.requireCommit()
+	})
+}
+
+// deposeWithLongLog leaves the leader dead, with a dozen entries that no other node has. The next
+// leader has a snapshot that ends among them.
+func (s *stage) deposeWithLongLog(leader *machine) (down *activeFault) {
+	s.dropLargeCommands(leader, s.machines...)
+	for range 12 {
+		s.propose(leader, largeCommand)
+		s.sleep(6 * time.Second) // a leader has only two entries in flight, until they time out
+	}
+	down = s.begin("power", leader)
+	s.endFaultsExcept(down)
+	s.commitSeveral(4)
+	s.takeSnapshot(s.leader())
+	return down
+}
+
+// A former leader installs a snapshot that ends before its own log did. It must accept appends again.
+func TestStorySnapshotReplacesLongerLog(t *testing.T) {
+	tell(t, threeNodes(), func(s *stage) {
+		former, _, _ := s.roles()
+		s.deposeWithLongLog(former).end()
+		s.awaitMessage(installedSnapshot, former)
+	})
+}
+
+// The former leader is killed before it has deleted its log. Later it leads, and a new node joins.
+func TestStoryCrashBeforeReplacedLogIsDeleted(t *testing.T) {
+	tell(t, threeNodes(), func(s *stage) {
+		former, a, _ := s.roles()
+		s.deposeWithLongLog(former).end()
+		s.awaitMessage(replacesLog, former)
+		s.begin("kill", former).end()
+		s.makeLeader(former)
+		s.begin("wipe", a).end()
+	})
+}
+
+// A former leader installs a snapshot, and its old log would fill exactly one append. That log ends with
+// an entry that was never committed. Later the node leads, and a new node joins.
+func TestStoryOldLogIsNotSentAfterSnapshot(t *testing.T) {
+	const entriesPerAppend = 64
+	long := threeNodes()
+	long.trailingLogs = entriesPerAppend
+	tell(t, long, func(s *stage) {
+		former, a, _ := s.roles()
+		s.commitSeveral(entriesPerAppend - 1 - int(former.node().Status().LastIndex))
+		s.sleep(time.Second)
+		s.cutOff(former)
+		s.propose(former, 0)
+		s.sleep(20 * time.Millisecond)
+		down := s.begin("power", former)
+		s.endFaultsExcept(down)
+		s.commitSeveral(entriesPerAppend + 2)
+		s.takeSnapshot(s.leader())
+		down.end()
+		s.awaitMessage(installedSnapshot, former)
+		s.makeLeader(former)
+		s.begin("wipe", a).end()
+	})
+}
+
+// The last entry is a change of the members.
+func TestStorySnapshotAfterChangeOfMembers(t *testing.T) {
+	tell(t, threeNodes(), func(s *stage) {
+		leader, _, b := s.roles()
+		s.mustOperate(remove, b)
+		s.takeSnapshot(leader)
+	})
+}
+
+func TestStoryNodesTakeSnapshotsInTurn(t *testing.T) {
+	frequent := threeNodes()
+	frequent.snapshotEntries = 30
+	tell(t, frequent, func(s *stage) {
+		for range 40 {
+			s.requireCommit()
+			s.sleep(time.Second)
+		}
+		indexes := []uint64{0}
+		for _, m := range s.machines {
+			index := m.node().Status().Snapshot.Index
+			s.require(!slices.Contains(indexes, index), "%s has no snapshot, or the same as another node: entry %d", m.name, index)
+			indexes = append(indexes, index)
+		}
+	})
+}

@@ -1,0 +1,219 @@
+//go:build linux
+
+package clustersim
+
+import (
+	"context"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/weirbuild/weir/raftnode"
+)
+
+// stage is the world of a story. It has no load until the story starts one, and ends with settle.
+type stage struct{ *world }
+
+// threeNodes returns the settings of most stories. Nodes take snapshots only when they are told to.
+func threeNodes() settings {
+	return settings{
+		nodes: 3, profile: raftnode.Default, store: raftnode.DefaultLogStore, snapshotEntries: 100_000, trailingLogs: 2,
+		latency: time.Millisecond, retransmit: time.Nanosecond, diskLatency: 2 * time.Millisecond, loadPause: 500 * time.Millisecond,
+		snapshotBytes: 20 << 10, stableAfter: 10 * time.Second, maxQueued: 1000,
+	}
+}
+
+// tell runs a story, which must keep all promises.
+func tell(t *testing.T, s settings, story func(*stage)) {
+	if result := runStory(t, s, story); !result.hasPassed {
+		t.Fatal("the story fails:\n" + result.describeFailure())
+	}
+}
+
+// tellOpenFault runs a story that shows a fault which is listed in docs/limitations.md.
+func tellOpenFault(t *testing.T, problem string, s settings, story func(*stage)) {
+	result := runStory(t, s, story)
+	if result.hasPassed {
+		t.Fatal("the story passes: use tell, and remove the fault from docs/limitations.md")
+	}
+	if !strings.Contains(result.linesWith(problemMark), problem+":") {
+		t.Fatalf("the story fails, but not with %s:\n%s", problem, result.describeFailure())
+	}
+}
+
+func runStory(t *testing.T, s settings, story func(*stage)) childResult {
+	return runInChild(t, *firstSeed, func(seed uint64, dir string) {
+		w := newWorld(s, seed, dir)
+		w.isIdle = true
+		w.startCluster()
+		w.sleep(2 * time.Second)
+		story(&stage{w})
+		w.settle()
+		w.finish()
+	})
+}
+
+// roles returns the leader and the first two followers.
+func (s *stage) roles() (leader, a, b *machine) {
+	leader = s.requireCommit()
+	followers := slices.DeleteFunc(slices.Clone(s.machines), func(m *machine) bool { return m == leader })
+	s.say("%s leads", leader.name)
+	s.sleep(2 * time.Second) // all nodes get that commit, and finish their writes
+	return leader, followers[0], followers[1]
+}
+
+// begin begins a fault of the given kind.
+func (s *stage) begin(kind string, m *machine) *activeFault {
+	return s.beginFault(findFaultKind(kind), m, s.noise.fork())
+}
+
+// disturb applies a filter as a fault.
+func (s *stage) disturb(title string, f *filter) *activeFault {
+	kind := faultKind{traits: silencesWorkers, begin: func(fault *activeFault) func() {
+		fault.title = title
+		return s.net.addFilter(f)
+	}}
+	return s.beginFault(kind, s.machines[0], nil)
+}
+
+// cutOff drops all packets between some machines and the other nodes.
+func (s *stage) cutOff(group ...*machine) *activeFault {
+	near := hostsOf(group)
+	far := slices.DeleteFunc(s.hostsExcept(nil, false), func(h *host) bool { return slices.Contains(near, h) })
+	return s.disturb("cut off "+namesOf(near), &filter{matches: bothWays(near, far), drops: true})
+}
+
+// holdOpenConns holds back what one node sends to another on their open connections. New connections
+// work, so the held calls arrive after later ones.
+func (s *stage) holdOpenConns(from, to *machine) *activeFault {
+	isOpen := s.net.onOpenConns(from.host)
+	isHeld := func(p packet) bool { return p.to == to.host && isOpen(p) }
+	return s.disturb("hold the calls from "+from.name+" to "+to.name, &filter{matches: isHeld, drops: true})
+}
+
+func (s *stage) slowDownLink(from, to *machine, bytesPerSecond int) {
+	s.disturb("slow link from "+from.name+" to "+to.name, &filter{matches: between([]*host{from.host}, []*host{to.host}), rate: bytesPerSecond})
+}
+
+// dropLargeCommands drops the packets with large commands, but no handshakes or heartbeats.
+func (s *stage) dropLargeCommands(from *machine, to ...*machine) {
+	const largestHandshake = 3000
+	isOnLink := between([]*host{from.host}, hostsOf(to))
+	isLarge := func(p packet) bool { return p.size > largestHandshake && isOnLink(p) }
+	s.disturb("drop large packets from "+from.name+" to "+namesOf(hostsOf(to)), &filter{matches: isLarge, drops: true})
+}
+
+func hostsOf(machines []*machine) (hosts []*host) {
+	for _, m := range machines {
+		hosts = append(hosts, m.host)
+	}
+	return hosts
+}
+
+// require ends the story unless a condition holds.
+func (s *stage) require(condition bool, format string, args ...any) {
+	if !condition {
+		s.abort("story", format, args...)
+	}
+}
+
+// requireCommit waits for a commit, and returns the leader.
+func (s *stage) requireCommit() *machine {
+	s.await("no-commit", commitLimit, func() string {
+		if s.commits() && s.leader() != nil {
+			return ""
+		}
+		return "no leader commits"
+	})
+	return s.leader()
+}
+
+func (s *stage) commitSeveral(count int) {
+	for range count {
+		s.requireCommit()
+	}
+}
+
+// propose proposes a command at level raft, without waiting for it.
+func (s *stage) propose(m *machine, size int) {
+	s.level.(*raftLevel).proposeCommand(m.proc, size, func() {})
+}
+
+// awaitMessage returns at the moment when one of the machines logs a message.
+func (s *stage) awaitMessage(wanted string, among ...*machine) (found *machine) {
+	s.onMessage = func(m *machine, message string) {
+		if message == wanted && slices.Contains(among, m) {
+			found = m
+		}
+	}
+	s.runUntil(time.Minute, func() bool { return found != nil })
+	s.require(found != nil, "no node logs %q; %s", wanted, s.describeNodes())
+	s.say("%s logs %q", found.name, wanted)
+	return found
+}
+
+// call lets the cluster run during a call of a node's method.
+func (s *stage) call(title string, do func(context.Context) error) (err error) {
+	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+	defer cancel()
+	s.runBeside(func() { err = do(ctx) })
+	s.say("%s: %v", title, err)
+	return err
+}
+
+// operate gives an operator's command, and waits for its answer.
+func (s *stage) operate(op operation, m *machine) error {
+	call := s.level.prepareOperation(op, m, s.noise)
+	s.require(call != nil, "no leader knows %s", m.name)
+	m.mayBeRemoved = m.mayBeRemoved || op == remove
+	return s.call(string(op)+" "+m.name, call)
+}
+
+func (s *stage) mustOperate(op operation, m *machine) {
+	s.require(s.operate(op, m) == nil, "%s %s has failed", op, m.name)
+}
+
+// makeLeader transfers leadership until a machine leads.
+func (s *stage) makeLeader(m *machine) {
+	s.await("story", time.Minute, func() string {
+		if s.requireCommit() == m {
+			return ""
+		}
+		_ = s.operate(transferTo, m) // it may still lag behind
+		return m.name + " does not become the leader"
+	})
+}
+
+func (s *stage) takeSnapshot(m *machine) {
+	s.require(s.call("snapshot "+m.name, m.node().SnapshotNow) == nil, "%s cannot take a snapshot", m.name)
+}
+
+// leaveBehind kills a follower, and starts it again once it needs the leader's snapshot. The leader has
+// two more entries after that snapshot. It returns when the leader has just sent the snapshot.
+func (s *stage) leaveBehind(leader, follower *machine) {
+	down := s.begin("kill", follower)
+	s.commitSeveral(6)
+	s.takeSnapshot(leader)
+	s.commitSeveral(2)
+	s.sleep(4 * time.Second) // until the leader has given up on the appends that it had prepared
+	down.end()
+	s.awaitMessage(sendsSnapshot, leader)
+	for begun := time.Now(); !s.isSnapshotUnderWay(follower); s.sleep(s.latency / 4) {
+		s.require(time.Since(begun) < time.Minute, "%s gets no snapshot", follower.name)
+	}
+}
+
+func (s *stage) isSnapshotUnderWay(to *machine) bool {
+	s.net.mu.Lock()
+	defer s.net.mu.Unlock()
+	return slices.ContainsFunc(s.net.endsLocked(to.host), func(c *conn) bool { return c.unread >= min(s.snapshotBytes, window/2) })
+}
+
+func (s *stage) endFaultsExcept(kept *activeFault) {
+	for _, f := range s.faults {
+		if f != kept {
+			f.end()
+		}
+	}
+}
