@@ -18,7 +18,7 @@ PARALLEL  ?= -parallel $(shell echo $$((2 * $(PROCESSOR_COUNT))))
 LONGEST := ./cli/e2e/processtest ./cli/release/packages ./workerd/internal/kind/docker ./cli/e2e/streamtest ./cli/e2e/cachetest ./scheduler/clustertest ./raftnode ./scheduler/internal/leader ./proto/client ./scheduler/internal/buildlog \
   ./workerd/internal/source/git ./workerd/session ./cli/release ./cli/e2e/treetest ./cli/internal/web ./workerd/internal/kind/obuilder ./workerd/internal/container/fetch ./workerd/supervise
 
-.PHONY: help build install tag release platforms demo test test-slow test-deps race compile-race chaos fuzz check lint fmt proto proto-check examples bench test-release vm-test test-processors test-kubernetes-deps test-kubernetes test-windows-deps test-windows api-check clean
+.PHONY: help build install tag release platforms demo test test-slow test-deps race compile-race simulate chaos fuzz check lint fmt proto proto-check examples bench test-release vm-test test-processors test-kubernetes-deps test-kubernetes test-windows-deps test-windows api-check clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "  make %-20s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -100,8 +100,12 @@ race: ## the quick tests of nodes, worker and client under the race detector; or
 compile-race:
 	CGO_ENABLED=1 $(GO) list $(RACEFLAGS) -export -test $(RACE_PACKAGES) >/dev/null
 
-FAULTS ?= 100
 SEED   ?= 1
+SEEDS  ?= 100
+simulate: ## SEEDS (100) histories of a cluster on a fake clock, from SEED (1); keeps the logs of failures in bin/simulation
+	@$(GO) test -C scheduler/clustersim -vet=off -count=1 -timeout 0 -run Histories -seed $(SEED) -seeds $(SEEDS) -logs '$(CURDIR)/bin/simulation'
+
+FAULTS ?= 100
 SITES  ?= 3 2+2+1 1+1+1 crowd
 chaos: ## as root: FAULTS (100) faults, or FOR=2h, in the order of SEED (1), for each layout in SITES
 	for sites in $(SITES); do \
