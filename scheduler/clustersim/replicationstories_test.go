@@ -136,3 +136,19 @@ func TestStoryRestartedNodeWithLongRoundTrips(t *testing.T) {
 		})
 	})
 }
+
+// A follower asks a deposed leader what it must have applied. That leader waits for its disk, and so
+// has not noticed the election.
+func TestStoryFollowerOfDeposedLeaderDoesNotCatchUp(t *testing.T) {
+	five := threeNodes()
+	five.nodes = 5
+	tell(t, five, func(s *stage) {
+		former, _, b := s.roles()
+		s.cutOff(former, b)
+		s.begin("stall", former)
+		s.begin("stall", b)
+		s.propose(former, 0)
+		s.requireCommit()
+		s.require(s.call("catch up", b.node().CatchUp) != nil, "%s has caught up without the last commit", b.name)
+	})
+}
