@@ -87,7 +87,7 @@ func limitCommitIndex(request *raft.AppendEntriesRequest) {
 // refuse the append every time. If the log is empty, Raft would store the old entries again.
 func skipAppliedEntries(r *raft.Raft, request *raft.AppendEntriesRequest) {
 	applied := r.AppliedIndex()
-	if request.PrevLogEntry > applied || request.PrevLogEntry == r.LastIndex() {
+	if request.PrevLogEntry > applied {
 		return
 	}
 	request.PrevLogEntry, request.PrevLogTerm = 0, 0

@@ -38,6 +38,15 @@ func (p *process) checkMayCampaign() {
 	}
 }
 
+// checkInstalledSnapshot checks that each snapshot from a leader brings the node further.
+func (p *process) checkInstalledSnapshot() {
+	index := p.node.Load().Status().Snapshot.Index
+	if index <= p.lastInstalled {
+		p.machine.w.abort("snapshot-again", "%s installs a snapshot, and its newest still ends at entry %d", p.host.name, index)
+	}
+	p.lastInstalled = index
+}
+
 // checkTerm checks that the node's term never goes back, not even in a restart. A stopping node is
 // exempt: it no longer stores its term, and no longer answers.
 func (p *process) checkTerm() {

@@ -49,6 +49,7 @@ type process struct {
 	node    atomic.Pointer[raftnode.Node]
 	service any // the level's state machine or server; set before node
 
+	lastInstalled    uint64    // index of a snapshot; belongs to the director
 	gaveUpWrite      time.Time // belongs to the director
 	isTakingSnapshot atomic.Bool
 	writesUntilCrash atomic.Int32 // 0: no crash is planned
@@ -230,6 +231,8 @@ func (p *process) observeMessage(message string, args []any) {
 		if p.isTakingSnapshot.Swap(false) {
 			return // Raft logs the same for a snapshot of its own
 		}
+	case installedSnapshot:
+		w.after(0, p.checkInstalledSnapshot)
 	case givesUpWrite:
 		w.after(0, func() { p.gaveUpWrite = time.Now() })
 	case winsPreVote:

@@ -105,16 +105,19 @@ func TestStoryInstallDuringOwnSnapshot(t *testing.T) {
 }
 
 // deposeWithLongLog leaves the leader dead, with a dozen entries that no other node has. The next
-// leader has a snapshot that ends among them.
-func (s *stage) deposeWithLongLog(leader *machine) (down *activeFault) {
+// leader has a snapshot that is shorter than that log by the given number of entries.
+func (s *stage) deposeWithLongLog(leader *machine, shorterBy uint64) (down *activeFault) {
 	s.dropLargeCommands(leader, s.machines...)
 	for range 12 {
 		s.propose(leader, largeCommand)
 		s.sleep(6 * time.Second) // a leader has only two entries in flight, until they time out
 	}
+	end := leader.node().Status().LastIndex - shorterBy
 	down = s.begin("power", leader)
 	s.endFaultsExcept(down)
-	s.commitSeveral(4)
+	for s.requireCommit().node().Status().LastIndex < end {
+		s.sleep(time.Millisecond)
+	}
 	s.takeSnapshot(s.leader())
 	return down
 }
@@ -123,7 +126,18 @@ func (s *stage) deposeWithLongLog(leader *machine) (down *activeFault) {
 func TestStorySnapshotReplacesLongerLog(t *testing.T) {
 	tell(t, threeNodes(), func(s *stage) {
 		former, _, _ := s.roles()
-		s.deposeWithLongLog(former).end()
+		s.deposeWithLongLog(former, 4).end()
+		s.awaitMessage(installedSnapshot, former)
+	})
+}
+
+// A former leader installs a snapshot that ends where its own log did, but with an entry of another term.
+func TestStorySnapshotReplacesLogOfSameLength(t *testing.T) {
+	short := threeNodes()
+	short.trailingLogs = 1 // the leader cannot try an earlier entry
+	tell(t, short, func(s *stage) {
+		former, _, _ := s.roles()
+		s.deposeWithLongLog(former, 0).end()
 		s.awaitMessage(installedSnapshot, former)
 	})
 }
@@ -132,7 +146,7 @@ func TestStorySnapshotReplacesLongerLog(t *testing.T) {
 func TestStoryCrashBeforeReplacedLogIsDeleted(t *testing.T) {
 	tell(t, threeNodes(), func(s *stage) {
 		former, a, _ := s.roles()
-		s.deposeWithLongLog(former).end()
+		s.deposeWithLongLog(former, 4).end()
 		s.awaitMessage(replacesLog, former)
 		s.begin("kill", former).end()
 		s.makeLeader(former)
