@@ -111,7 +111,7 @@ func (n *Node) fetchCatchUpTargets(ctx context.Context) {
 		}
 		for !n.isLeading() && !n.catchUp.hasTarget() {
 			follows := n.catchUp.followCount()
-			if last := n.leaderLastIndex(ctx, queryLastIndex); last > 0 && n.catchUp.setTarget(follows, last) {
+			if last := n.leaderLastIndex(ctx); last > 0 && n.catchUp.setTarget(follows, last) {
 				break
 			}
 			select {
@@ -123,14 +123,14 @@ func (n *Node) fetchCatchUpTargets(ctx context.Context) {
 	}
 }
 
-// CatchUp returns once this node has applied everything that its leader had at the time of the
-// call: a View then shows every change that was acknowledged before. It returns ErrNotLeader if
-// no leader answers.
+// CatchUp returns once this node has applied everything that its leader had committed at the
+// time of the call: a View then shows every change that was acknowledged before. It returns
+// ErrNotLeader if no leader answers.
 func (n *Node) CatchUp(ctx context.Context) error {
 	if n.isLeading() {
 		return n.Verify(ctx)
 	}
-	last := n.leaderLastIndex(ctx, queryConfirmedLastIndex)
+	last := n.confirmedCommitIndex(ctx)
 	if last == 0 {
 		return fmt.Errorf("%w, and got no answer from a leader", ErrNotLeader)
 	}
@@ -148,14 +148,16 @@ func (n *Node) CatchUp(ctx context.Context) error {
 
 // leaderLastIndex returns the last index of the leader's log, or 0 if the leader does not answer. It does
 // not use the leader's commit index, which may lag behind after an election.
-func (n *Node) leaderLastIndex(ctx context.Context, query func(context.Context, pb.MembershipClient) (LogEnd, error)) (index uint64) {
+func (n *Node) leaderLastIndex(ctx context.Context) (index uint64) {
 	leader, ok := n.Leader()
 	if !ok {
 		return 0
 	}
 	err := n.callMembership(ctx, leader.Address, func(ctx context.Context, c pb.MembershipClient) error {
-		end, err := query(ctx, c)
-		index = end.Index
+		s, err := c.Status(ctx, &pb.StatusRequest{})
+		if err == nil && s.State == "leader" {
+			index = s.LastIndex
+		}
 		return err
 	})
 	if err != nil {
@@ -164,33 +166,26 @@ func (n *Node) leaderLastIndex(ctx context.Context, query func(context.Context, 
 	return index
 }
 
-// queryLastIndex returns the term and the last index of a node that believes that it leads.
-func queryLastIndex(ctx context.Context, c pb.MembershipClient) (LogEnd, error) {
-	s, err := c.Status(ctx, &pb.StatusRequest{})
+// confirmedCommitIndex returns the commit index of a leader that a majority has just confirmed, or 0 if
+// none answers. A deposed leader may not know yet that others have committed later entries.
+func (n *Node) confirmedCommitIndex(ctx context.Context) (index uint64) {
+	leader, ok := n.Leader()
+	if !ok {
+		return 0
+	}
+	err := n.callMembership(ctx, leader.Address, func(ctx context.Context, c pb.MembershipClient) error {
+		list, err := c.ListMembers(ctx, &pb.ListMembersRequest{}) // only a confirmed leader answers
+		for _, m := range list.GetMembers() {
+			if m.Leader {
+				index = m.MatchIndex // a leader reports its commit index here
+			}
+		}
+		return err
+	})
 	if err != nil {
-		return LogEnd{}, err
+		n.log.Debug("the leader was not confirmed", "leader", leader, "error", err)
 	}
-	if s.State != "leader" {
-		return LogEnd{}, ErrNotLeader
-	}
-	return LogEnd{Term: s.Term, Index: s.LastIndex}, nil
-}
-
-// queryConfirmedLastIndex also has a majority confirm that term. A deposed leader may not know yet that
-// others have committed later entries.
-func queryConfirmedLastIndex(ctx context.Context, c pb.MembershipClient) (LogEnd, error) {
-	end, err := queryLastIndex(ctx, c)
-	if err != nil {
-		return LogEnd{}, err
-	}
-	confirmed, err := c.ListMembers(ctx, &pb.ListMembersRequest{}) // only a confirmed leader answers
-	if err != nil {
-		return LogEnd{}, err
-	}
-	if confirmed.Term != end.Term {
-		return LogEnd{}, ErrNotLeader
-	}
-	return end, nil
+	return index
 }
 
 // catchUpReason returns why this follower is not ready yet, or "" if it is.
