@@ -15,8 +15,10 @@ import (
 	"github.com/weirbuild/weir/proto/reason"
 )
 
-// maxOpenJobs is how many jobs the clients wait for at once.
-const maxOpenJobs = 10
+const (
+	maxOpenJobs  = 10 // that the clients wait for at once
+	attemptLimit = 3  // a pool's default
+)
 
 // job is what a client knows about one submit. Only the director changes it.
 type job struct {
@@ -205,12 +207,14 @@ func (l *clusterLevel) verifyResult(j *job, stored *fsm.Job) {
 	if j.result.GetOutcome().GetKind() != stored.Outcome.Kind || len(j.result.Attempts) != len(stored.Attempts) {
 		w.report("ended-twice", "job %v: its client saw %v, and the cluster has %v", j.id, j.result.GetOutcome(), stored.Outcome)
 	}
-	switch stored.Outcome.Kind {
-	case pb.OutcomeKind_OUTCOME_SUCCEEDED:
-	case pb.OutcomeKind_OUTCOME_CANCELLED, pb.OutcomeKind_OUTCOME_LOST:
+	switch kind := stored.Outcome.Kind; {
+	case kind == pb.OutcomeKind_OUTCOME_CANCELLED:
 		return
-	default:
-		w.report("sound-build-fails", "job %v: %v", j.id, stored.Outcome)
+	case kind != pb.OutcomeKind_OUTCOME_SUCCEEDED:
+		// verifyAttempts checks that faults explain the lost attempts.
+		if len(stored.Attempts) < attemptLimit || kind == pb.OutcomeKind_OUTCOME_FAILED {
+			w.report("sound-build-fails", "job %v: %v", j.id, stored.Outcome)
+		}
 		return
 	}
 	if !l.builds.hasSucceeded(uint64(stored.Last().Lease)) {

@@ -49,7 +49,7 @@ type process struct {
 	node    atomic.Pointer[raftnode.Node]
 	service any // the level's state machine or server; set before node
 
-	lastInstalled    uint64    // index of a snapshot; belongs to the director
+	lastInstalled    uint64    // index of a snapshot; belongs to Raft's main loop
 	gaveUpWrite      time.Time // belongs to the director
 	isTakingSnapshot atomic.Bool
 	writesUntilCrash atomic.Int32 // 0: no crash is planned
@@ -232,7 +232,7 @@ func (p *process) observeMessage(message string, args []any) {
 			return // Raft logs the same for a snapshot of its own
 		}
 	case installedSnapshot:
-		w.after(0, p.checkInstalledSnapshot)
+		p.checkInstalledSnapshot()
 	case givesUpWrite:
 		w.after(0, func() { p.gaveUpWrite = time.Now() })
 	case winsPreVote:
