@@ -94,7 +94,11 @@ func (c *conn) Write(p []byte) (int, error) {
 	c.owner.net.mu.Lock()
 	defer c.owner.net.mu.Unlock()
 	for {
-		if err := c.currentError("write", c.writeBy); err != nil || len(p) == 0 {
+		err := c.currentError("write", c.writeBy)
+		if err != nil && c.owner.frozen.isShut() {
+			return len(p), nil // gRPC loops without a pause until its reader has seen the error too
+		}
+		if err != nil || len(p) == 0 {
 			return 0, err
 		}
 		if c.peer.isClosed && !c.isLost {

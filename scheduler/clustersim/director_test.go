@@ -132,6 +132,12 @@ func (g *gate) shut() (open func()) {
 	}
 }
 
+func (g *gate) isShut() bool {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.shutBy > 0
+}
+
 // pass waits until the gate is open, or giveUp is closed.
 func (g *gate) pass(giveUp <-chan struct{}) {
 	g.mu.Lock()
