@@ -24,7 +24,7 @@ const floorDelay = time.Second
 // the floor.
 //
 // The floor is raised when the node starts and stops, and in the background while the log grows.
-// Only the log's first append waits for the floor to be stored. The floor is lowered before entries
+// Only a follower's first append waits for the floor to be stored. The floor is lowered before entries
 // are removed from the log's end. The methods of a nil floor do nothing.
 type minLastIndex struct {
 	stable *guardedStable
@@ -85,22 +85,20 @@ func isMissingOrEmpty(file string) bool {
 	return errors.Is(err, os.ErrNotExist) || (err == nil && info.Size() == 0)
 }
 
-// recordAppend notes that the entries up to last are on disk, and schedules a raise of the floor.
-// After the log's first append, it raises the floor at once.
-func (f *minLastIndex) recordAppend(last uint64) {
+// recordAppend notes that the entries up to last are on disk, and schedules a raise of the floor. It
+// reports whether this was the log's first append.
+func (f *minLastIndex) recordAppend(last uint64) (isFirst bool) {
 	if f == nil {
-		return
+		return false
 	}
 	f.mu.Lock()
-	isFirst := f.appended == 0
+	defer f.mu.Unlock()
+	isFirst = f.appended == 0
 	f.appended = last
 	if f.raise == nil && !f.isClosed {
 		f.raise = time.AfterFunc(floorDelay, f.raiseToLastAppend)
 	}
-	f.mu.Unlock()
-	if isFirst {
-		f.raiseToLastAppend()
-	}
+	return isFirst
 }
 
 // lowerBefore lowers the floor below first. Call it before the entries from first on are removed.

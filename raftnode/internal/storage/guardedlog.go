@@ -27,15 +27,16 @@ var errStalled = errors.New("the disk missed its deadline, and another voter's d
 // since Raft does not undo a truncation that came before a failed append. Failed writes are tried
 // again on a reopened store until they succeed.
 type guardedLog struct {
-	open       func() (logStore, error)
-	monotonic  bool // the store itself refuses gaps, and deletes whole files
-	deadline   time.Duration
-	leadership Leadership
-	health     *diskHealth
-	metrics    *metrics
-	log        hclog.Logger
-	closing    <-chan struct{}
-	floor      *minLastIndex // nil until the node's stores are known to be sound
+	open        func() (logStore, error)
+	monotonic   bool // the store itself refuses gaps, and deletes whole files
+	deadline    time.Duration
+	leadership  Leadership
+	health      *diskHealth
+	metrics     *metrics
+	log         hclog.Logger
+	closing     <-chan struct{}
+	hasLostTerm func() bool   // see guardedStable.shutdownError
+	floor       *minLastIndex // nil until the node's stores are known to be sound
 
 	gaveUp atomic.Pointer[time.Time] // when this node last stepped down because of its disk
 
@@ -89,8 +90,8 @@ func (g *guardedLog) GetLog(index uint64, l *raft.Log) error {
 func (g *guardedLog) StoreLog(l *raft.Log) error { return g.StoreLogs([]*raft.Log{l}) }
 
 func (g *guardedLog) StoreLogs(logs []*raft.Log) error {
-	if g.isStopping() {
-		return ErrClosed // the entries' term may not be on disk; see guardedStable.shutdownError
+	if g.hasLostTerm() {
+		return ErrClosed
 	}
 	w := newWrite("append", func(s logStore) error { return s.StoreLogs(logs) })
 	w.first = logs[0].Index
@@ -98,7 +99,10 @@ func (g *guardedLog) StoreLogs(logs []*raft.Log) error {
 	if err := g.writeAndWait(w); err != nil {
 		return err
 	}
-	g.floor.recordAppend(logs[len(logs)-1].Index)
+	isFirst := g.floor.recordAppend(logs[len(logs)-1].Index)
+	if isFirst && !g.leadership.IsLeading() { // this write has no deadline, so a leader could not give way
+		g.floor.raiseToLastAppend()
+	}
 	return nil
 }
 

@@ -27,7 +27,7 @@ func newGuard(t *testing.T, store string, leading Leadership) (*guardedLog, *Fau
 	c := Config{DataDir: t.TempDir(), LogStore: store, Faults: faults, Logger: hclog.NewNullLogger()}
 	g := &guardedLog{
 		open: c.openLog, monotonic: store == WAL, deadline: 50 * time.Millisecond, leadership: leading, health: &diskHealth{},
-		metrics: newMetrics(), log: c.Logger, closing: closing,
+		metrics: newMetrics(), log: c.Logger, closing: closing, hasLostTerm: func() bool { return false },
 	}
 	var err error
 	g.store, err = c.openLog()

@@ -4,11 +4,11 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
 
-	"github.com/weirbuild/weir/internal/chans"
 	"github.com/weirbuild/weir/internal/waitlock"
 )
 
@@ -26,7 +26,8 @@ type guardedStable struct {
 	mu    waitlock.RWMutex // guards store; held for writing only to replace it
 	store stableStore
 
-	voteTerm uint64 // the term of the vote that Raft's main loop is storing; see SetUint64
+	hasLostTerm atomic.Bool // see shutdownError
+	voteTerm    uint64      // the term of the vote that Raft's main loop is storing; see SetUint64
 
 	probing chan struct{} // holds one token while no probe is being written
 }
@@ -78,7 +79,7 @@ func (g *guardedStable) SetUint64(key []byte, value uint64) error {
 // lead.
 func (g *guardedStable) retryWrite(key []byte, do func(stableStore) error) error {
 	g.awaitLogWrites()
-	if chans.IsClosed(g.closing) {
+	if g.hasLostTerm.Load() {
 		return g.shutdownError(key)
 	}
 	begun := time.Now()
@@ -109,11 +110,12 @@ func (g *guardedStable) retryWrite(key []byte, do func(stableStore) error) error
 	}
 }
 
-// shutdownError returns the result of a write while the node stops. For the term it returns
+// shutdownError returns the result of a failed write while the node stops. For the term it returns
 // nil, because Raft panics if it cannot store a term. Losing that term is harmless, since all
 // further writes of votes and entries are refused.
 func (g *guardedStable) shutdownError(key []byte) error {
 	if slices.Equal(key, termKey) {
+		g.hasLostTerm.Store(true)
 		return nil
 	}
 	return ErrClosed

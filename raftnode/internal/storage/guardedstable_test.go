@@ -42,8 +42,8 @@ func TestStableStoreRetriesAFailedWrite(t *testing.T) {
 	}
 }
 
-// While the node stops, a write of the term is reported as a success, but no other write
-// is. NewRaft panics if storing the term fails, so this test also fails if Raft renames the
+// While the node stops, a failed write of the term is reported as a success, and later votes
+// are refused. NewRaft panics if storing the term fails, so this test also fails if Raft renames the
 // term's key.
 func TestStableStoreHidesOnlyALostTermWhileTheNodeStops(t *testing.T) {
 	closing := make(chan struct{})

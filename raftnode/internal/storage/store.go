@@ -74,6 +74,7 @@ func (s *Store) openStores() (err error) {
 	s.log = &guardedLog{
 		open: c.openLog, monotonic: c.LogStore == WAL, deadline: c.Deadline, leadership: c.Leadership,
 		health: &s.health, metrics: m, log: log, closing: c.Stopping,
+		hasLostTerm: func() bool { return s.stable.hasLostTerm.Load() },
 	}
 	if err := CheckStore(c.DataDir, c.LogStore); err != nil {
 		return err
