@@ -5,22 +5,42 @@ import (
 	"errors"
 	"io"
 	"slices"
+	"sync"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/weirbuild/weir/internal/waitlock"
 )
 
-// deliverCalls passes the calls of other nodes to Raft until ctx ends. It waits for each answer
-// before it looks at the next call, so no other call changes the log while it examines one.
+// deliverCalls passes the calls of other nodes to Raft until ctx ends. It examines and passes one call
+// at a time, so that no other call changes the log in between.
 //
 // TCP can deliver a call long after its sender has given up on it, and has sent others.
 func (n *Node) deliverCalls(ctx context.Context, r *raft.Raft) {
+	var turn waitlock.Mutex
+	deliver := func(call raft.RPC) {
+		turn.Lock()
+		defer turn.Unlock()
+		call.RespChan <- n.answerCall(ctx, r, call)
+	}
+	var snapshots sync.WaitGroup
+	defer snapshots.Wait()
 	for {
+		var call raft.RPC
 		select {
-		case call := <-n.wire.NetworkTransport.Consumer():
-			call.RespChan <- n.answerCall(ctx, r, call)
+		case call = <-n.wire.NetworkTransport.Consumer():
 		case <-ctx.Done():
 			return
 		}
+		if _, isSnapshot := call.Command.(*raft.InstallSnapshotRequest); !isSnapshot {
+			deliver(call)
+			continue
+		}
+		snapshots.Go(func() { // votes must not wait for this node's own snapshot
+			n.snapshotting.Lock()
+			defer n.snapshotting.Unlock()
+			deliver(call)
+		})
 	}
 }
 
@@ -104,8 +124,6 @@ func (n *Node) receiveSnapshot(ctx context.Context, r *raft.Raft, request *raft.
 		_, err := io.Copy(io.Discard, data)
 		return raft.RPCResponse{Response: &raft.InstallSnapshotResponse{Term: request.Term, Success: true}, Error: err}
 	}
-	n.snapshotting.Lock()
-	defer n.snapshotting.Unlock()
 	return n.askRaft(ctx, raft.RPC{Command: request, Reader: data})
 }
 
@@ -132,7 +150,7 @@ func (n *Node) checkHandover(r *raft.Raft, request *raft.TimeoutNowRequest) erro
 	if _, leader := r.LeaderWithID(); leader != raft.ServerID(request.ID) {
 		return errors.New("it does not follow the node that hands over")
 	}
-	if self, err := n.findMember(string(n.self.ID)); err != nil || !self.Voter {
+	if !hasVote(r, n.self.ID) {
 		return errors.New("it is not a voter")
 	}
 	return nil

@@ -1,12 +1,16 @@
 package raftnode
 
 import (
+	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"sync"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
+
+	"github.com/weirbuild/weir/raftnode/internal/transport"
 )
 
 // repeatFilter suppresses log messages that were logged a short time ago, so that a node that tries
@@ -59,9 +63,18 @@ func newRaftLogger(l hclog.Logger) hclog.Logger {
 
 // Error implements hclog.Logger.
 func (l *raftLogger) Error(msg string, args ...any) {
+	if slices.ContainsFunc(args, isEndOfTerm) {
+		return
+	}
 	if l.repeats.shouldLog(messageKey(msg, args)) {
 		l.Logger.Error(msg, args...)
 	}
+}
+
+// isEndOfTerm reports whether a logged value is the error that every handover may cause.
+func isEndOfTerm(value any) bool {
+	err, ok := value.(error)
+	return ok && errors.Is(err, transport.ErrNotLeading)
 }
 
 // Warn implements hclog.Logger.

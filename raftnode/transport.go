@@ -52,14 +52,18 @@ func (n *Node) newWire() *transport.Wire {
 		}),
 		Calls: make(chan raft.RPC), Heartbeats: make(chan *raft.AppendEntriesRequest, 1), Term: n.currentTerm,
 		OnAnswer: n.contacts.recordAnswer, OnHeartbeat: n.catchUp.recordHeartbeat, ShouldSkipElection: n.shouldSkipElection,
+		IsHeldBack: n.isHeldBack,
 	}
 }
 
-// shouldSkipElection reports whether this node has just stepped down because of its disk, and so
-// should not stand for election. It is the first to notice that there is no leader, so it would
-// keep winning. The other nodes need up to three election timeouts to start an election.
+// shouldSkipElection reports whether this node should not stand for election although it is a candidate.
+//
+// A candidate may learn from a snapshot that it has lost its vote. And a leader that has stepped down
+// because of its disk is the first to notice that there is no leader, so it would keep winning. The
+// other nodes need up to three election timeouts to start an election.
 func (n *Node) shouldSkipElection() bool {
-	return time.Since(n.store.LastGiveUp()) < 6*n.config.Profile.Election
+	r := n.raft.Load()
+	return r == nil || !hasVote(r, n.self.ID) || time.Since(n.store.LastGiveUp()) < 6*n.config.Profile.Election
 }
 
 // streamHost implements transport.Host without adding its methods to Node's API.

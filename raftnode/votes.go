@@ -47,10 +47,24 @@ func findStaleLeader(r *raft.Raft) raft.ServerAddress {
 func idOfKnownVoter(r *raft.Raft, candidate []byte) []byte {
 	servers := configuredServers(r)
 	isVoter := func(s raft.Server) bool { return s.Suffrage == raft.Voter }
-	isCandidate := func(s raft.Server) bool { return isVoter(s) && s.ID == raft.ServerID(candidate) }
 	first := slices.IndexFunc(servers, isVoter)
-	if first < 0 || slices.ContainsFunc(servers, isCandidate) {
+	if first < 0 || hasVote(r, NodeID(candidate)) {
 		return candidate
 	}
 	return []byte(servers[first].ID)
+}
+
+// isHeldBack reports whether an entry is an uncommitted change of the members, and the member to which
+// it would go has no vote in the latest configuration. Such a member is not needed for the commit.
+//
+// If only a demoted member got the entry and the leader died, that member would have the longest log.
+// It would refuse the votes that the others need, and would not stand itself.
+func (n *Node) isHeldBack(id NodeID, entry *raft.Log) bool {
+	r := n.raft.Load()
+	return entry.Type == raft.LogConfiguration && entry.Index > r.CommitIndex() && !hasVote(r, id)
+}
+
+// hasVote reports whether a node is a voter in the latest configuration.
+func hasVote(r *raft.Raft, id NodeID) bool {
+	return slices.ContainsFunc(configuredServers(r), func(s raft.Server) bool { return s.ID == raft.ServerID(id) && s.Suffrage == raft.Voter })
 }

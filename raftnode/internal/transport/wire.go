@@ -2,6 +2,8 @@ package transport
 
 import (
 	"errors"
+	"io"
+	"slices"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -20,6 +22,8 @@ type Wire struct {
 	Heartbeats chan *raft.AppendEntriesRequest
 	// Term returns the node's current term, and whether the node leads it.
 	Term func() (term uint64, leads bool)
+	// IsHeldBack reports whether an entry must not be sent to a member yet.
+	IsHeldBack func(id identity.NodeID, entry *raft.Log) bool
 	// OnAnswer is called when a member has answered an append or heartbeat. asked is when the
 	// request was sent. match is the index up to which the member has the log, or 0 if that is
 	// unknown.
@@ -35,14 +39,29 @@ type Wire struct {
 // Consumer implements raft.Transport.
 func (t *Wire) Consumer() <-chan raft.RPC { return t.Calls }
 
+// ErrNotLeading is the error of a call for a term that this node no longer leads.
+var ErrNotLeading = errors.New("not sent: this node is no longer the leader")
+
+func (t *Wire) isLeaderOf(term uint64) bool {
+	current, leads := t.Term()
+	return leads && current == term
+}
+
+// holdBackInterval is how often an append that is held back is checked again.
+const holdBackInterval = 5 * time.Millisecond
+
 // AppendEntries implements raft.Transport. It sends nothing for a term that this node no longer
 // leads. Raft's replication runs beside the main loop, and notices that only later: meanwhile it
 // would read the entries of the next leader from the log, and send them under the old term.
 func (t *Wire) AppendEntries(id raft.ServerID, to raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
-	if term, leads := t.Term(); !leads || term != req.Term {
-		return errors.New("not sent: this node is no longer the leader")
-	}
 	truncateAppend(req)
+	isHeldBack := func(entry *raft.Log) bool { return t.IsHeldBack(identity.NodeID(id), entry) }
+	for t.isLeaderOf(req.Term) && slices.ContainsFunc(req.Entries, isHeldBack) {
+		time.Sleep(holdBackInterval)
+	}
+	if !t.isLeaderOf(req.Term) {
+		return ErrNotLeading
+	}
 	asked := time.Now()
 	err := t.NetworkTransport.AppendEntries(id, to, req, resp)
 	if err == nil && resp.Term <= req.Term {
@@ -55,10 +74,30 @@ func (t *Wire) AppendEntries(id raft.ServerID, to raft.ServerAddress, req *raft.
 	return err
 }
 
+// InstallSnapshot implements raft.Transport. It breaks off when this node no longer leads, because
+// the receiver cannot vote until the snapshot has ended.
+func (t *Wire) InstallSnapshot(id raft.ServerID, to raft.ServerAddress, req *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {
+	return t.NetworkTransport.InstallSnapshot(id, to, req, resp, leaderReader{wire: t, term: req.Term, data: data})
+}
+
+// leaderReader fails once the node no longer leads a term.
+type leaderReader struct {
+	wire *Wire
+	term uint64
+	data io.Reader
+}
+
+func (r leaderReader) Read(p []byte) (int, error) {
+	if !r.wire.isLeaderOf(r.term) {
+		return 0, ErrNotLeading
+	}
+	return r.data.Read(p)
+}
+
 // RequestPreVote implements raft.WithPreVote.
 func (t *Wire) RequestPreVote(id raft.ServerID, to raft.ServerAddress, req *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
 	if t.ShouldSkipElection() {
-		return errors.New("not sent: this node's disk has just failed, so another one should lead")
+		return errors.New("not sent: this node has no vote or its disk has just failed, so another one should lead")
 	}
 	return t.NetworkTransport.RequestPreVote(id, to, req, resp)
 }
