@@ -47,6 +47,13 @@ func (p *process) checkInstalledSnapshot() {
 	p.lastInstalled = index
 }
 
+// checkEndOfLog checks that Raft has not forgotten an entry of the node's newest snapshot.
+func (p *process) checkEndOfLog() {
+	if s := p.node.Load().Status(); s.LastIndex < s.Snapshot.Index {
+		p.machine.w.report("log-went-back", "%s has a snapshot of entry %d, but its log ends at entry %d", p.host.name, s.Snapshot.Index, s.LastIndex)
+	}
+}
+
 // checkTerm checks that the node's term never goes back, not even in a restart. A stopping node is
 // exempt: it no longer stores its term, and no longer answers.
 func (p *process) checkTerm() {

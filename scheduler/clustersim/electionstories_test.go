@@ -78,13 +78,7 @@ func TestStoryCandidateWhosePromotionWasMissed(t *testing.T) {
 	tell(t, threeNodes(), func(s *stage) {
 		leader, away, replaced := s.roles()
 		down := s.begin("kill", away)
-		s.addMachine().start()
-		s.await("story", time.Minute, func() string {
-			if leader.node().Status().Voters < 4 {
-				return "the new node has no vote"
-			}
-			return ""
-		})
+		s.addFourthVoter()
 		s.mustOperate(remove, replaced)
 		s.begin("power", replaced)
 		s.requireCommit()
@@ -174,5 +168,56 @@ func TestStoryNewLeaderStopsWhileItsDiskHangs(t *testing.T) {
 		s.begin("stall", b)
 		s.begin("stop", winner)
 		s.sleep(20 * time.Second)
+	})
+}
+
+// One of four voters is demoted or removed, and only that node gets the entry. Then the leader is lost.
+// The three others are a majority before and after the change.
+func TestStoryOnlyDemotedNodeHasItsDemotion(t *testing.T) {
+	for _, op := range []operation{demote, remove} {
+		t.Run(string(op), func(t *testing.T) {
+			tell(t, threeNodes(), func(s *stage) {
+				leader, _, b := s.roles()
+				s.addFourthVoter()
+				s.begin(string(op), b)
+				s.awaitMessage(changesMembers, leader)
+				s.disturb("drop what the leader sends to the others", &filter{
+					matches: between([]*host{leader.host}, hostsOf(s.machinesExcept(leader, b))), drops: true,
+				})
+				s.sleep(50 * time.Millisecond)
+				s.begin("power", leader)
+				s.requireCommit()
+			})
+		})
+	}
+}
+
+// A node with an empty log is elected. Its disk hangs after the first append, while it stores the floor.
+func TestStoryDiskHangsAfterFirstAppend(t *testing.T) {
+	tell(t, threeNodes(), func(s *stage) {
+		leader, _, b := s.roles()
+		down := s.begin("kill", b)
+		s.commitSeveral(6)
+		s.takeSnapshot(leader)
+		s.sleep(15 * time.Second)
+		down.end()
+		s.awaitMessage(installedSnapshot, b)
+		s.sleep(2 * time.Second)
+		s.begin("transfer", b)
+		s.awaitMessage(winsElection, b)
+		s.sleep(2 * s.diskLatency) // one write has ended, and the second has not
+		s.begin("stall", b)
+		s.requireCommit()
+	})
+}
+
+// The leader is lost while each write of the others takes longer than an election may.
+func TestStoryElectionWithSlowDisks(t *testing.T) {
+	tellOpenFault(t, "no-commit", threeNodes(), func(s *stage) {
+		leader, a, b := s.roles()
+		defer a.disk.slowDown(1500 * time.Millisecond)()
+		defer b.disk.slowDown(1500 * time.Millisecond)()
+		s.begin("kill", leader)
+		s.requireCommit()
 	})
 }

@@ -93,6 +93,9 @@ type activeFault struct {
 
 // beginFault begins a fault that lasts until its end is called, or all faults end.
 func (w *world) beginFault(kind faultKind, target *machine, d *dice) *activeFault {
+	if kind.traits&needsCluster != 0 && !w.isCluster {
+		return &activeFault{ended: time.Now()}
+	}
 	f := &activeFault{w: w, kind: kind, target: target, dice: d, title: kind.name + " " + target.name, begun: time.Now()}
 	f.undo = kind.begin(f)
 	if f.undo == nil {
@@ -371,6 +374,9 @@ func operatorFault(op operation) func(*activeFault) func() {
 			ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 			defer cancel()
 			err := call(ctx)
+			if err != nil && op == transferTo {
+				err = call(ctx) // the operator tries again at once
+			}
 			f.w.note("%s %s: %v", op, m.name, err)
 			if op == remove && err == nil && f.dice.chance(0.7) {
 				f.w.after(f.dice.upTo(f.w.beats(10)), func() { f.w.rejoinRemoved(m, lives) })

@@ -35,13 +35,14 @@ type delicateMoment struct {
 }
 
 var delicateMoments = map[string]delicateMoment{
-	sendsSnapshot:     {"snapshots-sent", []string{"late-calls", "late-calls", "mute", "lag"}},
-	receivesSnapshot:  {"snapshots-received", []string{"crash-at-write", "snapshot", "stall"}},
-	installedSnapshot: {"snapshots-installed", []string{"transfer", "kill"}},
-	changesMembers:    {"member-changes", []string{"stall", "stall", "failing-disk", "isolate"}},
-	winsPreVote:       {"campaigns", []string{"crash-at-write", "slow-disk", "stall", "late-calls"}},
-	winsElection:      {"elections", []string{"stall", "slow-disk", "isolate", "large-packets"}},
-	truncatesLog:      {"truncations", []string{"crash-at-write"}},
+	sendsSnapshot:             {"snapshots-sent", []string{"late-calls", "late-calls", "mute", "lag"}},
+	receivesSnapshot:          {"snapshots-received", []string{"crash-at-write", "snapshot", "stall"}},
+	candidateReceivesSnapshot: {"snapshots-to-candidates", []string{"stall"}},
+	installedSnapshot:         {"snapshots-installed", []string{"transfer", "kill"}},
+	changesMembers:            {"member-changes", []string{"stall", "stall", "failing-disk", "isolate"}},
+	winsPreVote:               {"campaigns", []string{"crash-at-write", "slow-disk", "stall", "late-calls"}},
+	winsElection:              {"elections", []string{"stall", "slow-disk", "isolate", "large-packets"}},
+	truncatesLog:              {"truncations", []string{"crash-at-write"}},
 }
 
 func playRandomHistory(seed uint64, dir string) {
@@ -134,7 +135,7 @@ func (h *history) runStorm(d *dice) {
 	isOver := func() bool {
 		moment := h.lastMoment
 		h.lastMoment = ""
-		return time.Now().After(earliestEnd) && moment == finalMoment
+		return moment == candidateReceivesSnapshot || (time.Now().After(earliestEnd) && moment == finalMoment)
 	}
 	for time.Now().Before(latestEnd) {
 		own := d.fork()
@@ -154,10 +155,17 @@ func (h *history) pickVictim(d *dice) *machine {
 	return victim
 }
 
-// pickAllowedKind picks one of the named kinds. In a history that never silences workers, it replaces a
-// kind that would.
+// pickAllowedKind picks one of the named kinds, or one of those that the flag -faults allows.
 func (h *history) pickAllowedKind(d *dice, names ...string) faultKind {
-	kind := findFaultKind(pick(d, names...))
+	if *onlyFaults != "" {
+		return pick(d, h.kinds...)
+	}
+	return h.replaceIfSilencing(pick(d, names...))
+}
+
+// replaceIfSilencing returns the named kind, unless that could silence workers in a history that never does.
+func (h *history) replaceIfSilencing(name string) faultKind {
+	kind := findFaultKind(name)
 	if kind.traits&silencesWorkers != 0 && !h.hasKindThat(silencesWorkers) {
 		return findFaultKind("power")
 	}
@@ -206,7 +214,7 @@ func (h *history) breakMinority(d *dice) {
 			victim = leader
 		}
 		sound = slices.DeleteFunc(sound, func(m *machine) bool { return m == victim })
-		kind := h.pickAllowedKind(d, "power", "power", "power", "power", "kill", "stall", "freeze", "isolate", "deaf", "mute", "closed-port")
+		kind := h.replaceIfSilencing(pick(d, "power", "power", "power", "power", "kill", "stall", "freeze", "isolate", "deaf", "mute", "closed-port"))
 		h.beginFault(kind, victim, d.fork())
 	}
 	if h.awaitCommit(sound) {

@@ -204,6 +204,7 @@ const (
 	replacesLog       = "removing all old logs from log store"
 	givesUpWrite      = "failed to commit logs"
 	takesSnapshot     = "starting snapshot up to"
+	tookSnapshot      = "snapshot complete up to"
 	installedSnapshot = "Installed remote snapshot"
 	changesMembers    = "updating configuration"
 	becomesCandidate  = "entering candidate state"
@@ -211,6 +212,9 @@ const (
 	winsElection      = "election won"
 	truncatesLog      = "clearing log suffix"
 )
+
+// candidateReceivesSnapshot comes before receivesSnapshot if the node is a candidate.
+const candidateReceivesSnapshot = "a candidate receives a snapshot"
 
 // timeoutMessages begin the messages that Raft logs before it acts on a timeout.
 var timeoutMessages = []string{"failed to contact", "heartbeat timeout reached", "Election timeout reached"}
@@ -231,6 +235,11 @@ func (p *process) observeMessage(message string, args []any) {
 		if p.isTakingSnapshot.Swap(false) {
 			return // Raft logs the same for a snapshot of its own
 		}
+		if p.node.Load().Status().State == "candidate" {
+			w.after(0, func() { w.onMessage(m, candidateReceivesSnapshot) })
+		}
+	case tookSnapshot:
+		p.checkEndOfLog()
 	case installedSnapshot:
 		p.checkInstalledSnapshot()
 	case givesUpWrite:

@@ -152,3 +152,18 @@ func TestStoryFollowerOfDeposedLeaderDoesNotCatchUp(t *testing.T) {
 		s.require(s.call("catch up", b.node().CatchUp) != nil, "%s has caught up without the last commit", b.name)
 	})
 }
+
+// The leader reaches one sound follower, and one whose disk hangs. The sound one and two more are a
+// connected majority.
+func TestStoryHungFollowerKeepsLeaderInOffice(t *testing.T) {
+	five := threeNodes()
+	five.nodes = 5
+	tellOpenFault(t, "no-commit", five, func(s *stage) {
+		leader, a, b := s.roles()
+		s.begin("stall", b)
+		s.disturb("cut the leader from two nodes", &filter{
+			matches: bothWays([]*host{leader.host}, hostsOf(s.machinesExcept(leader, a, b))), drops: true,
+		})
+		s.requireCommit()
+	})
+}

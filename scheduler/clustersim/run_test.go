@@ -12,6 +12,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"runtime"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"syscall"
@@ -40,6 +41,13 @@ func TestHistories(t *testing.T) {
 	count := *seedCount
 	if count == 0 {
 		count = testenv.Shrink[uint64](t, 8, 2)
+	}
+	if *onlyFaults != "" {
+		for name := range strings.SplitSeq(*onlyFaults, ",") {
+			if !slices.ContainsFunc(faultKinds, func(k faultKind) bool { return k.name == name }) {
+				t.Fatalf("-faults: %q is not a kind of fault; docs/simulation.md lists them", name)
+			}
+		}
 	}
 	var total totals
 	t.Cleanup(func() { fmt.Println(&total) })

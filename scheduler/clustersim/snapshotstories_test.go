@@ -49,10 +49,7 @@ func TestStoryCandidateGetsSnapshotOfDeadLeader(t *testing.T) {
 		s.begin("kill", leader)
 		apart := s.cutOff(a)
 		s.awaitMessage(becomesCandidate, b)
-		hasNoSnapshot := func(p packet) bool {
-			return p.from == leader.host && p.conn != nil && p.conn.peer.unread < s.snapshotBytes
-		}
-		s.disturb("drop the last heartbeats", &filter{matches: hasNoSnapshot, drops: true})
+		s.dropAllButSnapshot(leader)
 		held.end()
 		s.sleep(time.Second)
 		apart.end()
@@ -202,4 +199,71 @@ func TestStoryNodesTakeSnapshotsInTurn(t *testing.T) {
 			indexes = append(indexes, index)
 		}
 	})
+}
+
+// A leader steps down for its disk while it sends a snapshot over a slow link. The only other node
+// needs the receiver's vote.
+func TestStoryDeposedLeaderGoesOnSendingSnapshot(t *testing.T) {
+	large := threeNodes()
+	large.snapshotBytes = 8 << 20
+	tell(t, large, func(s *stage) {
+		leader, _, b := s.roles()
+		s.slowDownLink(leader, b, 100<<10)
+		s.leaveBehind(leader, b)
+		s.awaitMessage(receivesSnapshot, b)
+		s.begin("stall", leader)
+		s.requireCommit()
+	})
+}
+
+// The leader's snapshot waits for a node's own. Then the leader is lost, and the other node needs a vote.
+func TestStoryVoteWaitsForOwnSnapshot(t *testing.T) {
+	slow := threeNodes()
+	slow.snapshotTakes = 30 * time.Second
+	tell(t, slow, func(s *stage) {
+		leader, a, b := s.roles()
+		apart := s.cutOff(b)
+		s.commitSeveral(6)
+		s.takeSnapshot(leader)
+		s.sleep(15 * time.Second)
+		s.begin("snapshot", b)
+		s.net.forgetConns(b.host, 1, true)
+		apart.end()
+		s.awaitMessage(sendsSnapshot, leader)
+		s.sleep(time.Second)
+		s.begin("power", leader)
+		lost := time.Now()
+		s.awaitMessage(winsElection, a)
+		s.require(time.Since(lost) < 10*time.Second, "the election took %v", time.Since(lost))
+	})
+}
+
+// A candidate learns from a dead leader's snapshot that it has lost its vote, and stays a candidate.
+func TestStoryCandidateIsDemotedBySnapshot(t *testing.T) {
+	tell(t, threeNodes(), func(s *stage) {
+		leader, a, b := s.roles()
+		d := s.addFourthVoter()
+		down := s.begin("kill", b)
+		s.commitSeveral(6)
+		s.mustOperate(demote, b)
+		s.takeSnapshot(leader)
+		s.sleep(15 * time.Second)
+		down.end()
+		s.awaitSnapshotUnderWay(leader, b)
+		held := s.holdOpenConns(leader, b)
+		s.begin("kill", leader)
+		s.disturb("cut two voters apart", &filter{matches: bothWays([]*host{a.host}, []*host{d.host}), drops: true})
+		s.awaitMessage(becomesCandidate, b)
+		s.dropAllButSnapshot(leader)
+		held.end()
+		s.sleep(10 * time.Second)
+	})
+}
+
+// dropAllButSnapshot drops what a node has sent on connections without a snapshot.
+func (s *stage) dropAllButSnapshot(from *machine) {
+	hasNoSnapshot := func(p packet) bool {
+		return p.from == from.host && p.conn != nil && p.conn.peer.unread < s.snapshotBytes
+	}
+	s.disturb("drop the last heartbeats of "+from.name, &filter{matches: hasNoSnapshot, drops: true})
 }

@@ -198,6 +198,10 @@ func (s *stage) leaveBehind(leader, follower *machine) {
 	s.commitSeveral(2)
 	s.sleep(4 * time.Second) // until the leader has given up on the appends that it had prepared
 	down.end()
+	s.awaitSnapshotUnderWay(leader, follower)
+}
+
+func (s *stage) awaitSnapshotUnderWay(leader, follower *machine) {
 	s.awaitMessage(sendsSnapshot, leader)
 	for begun := time.Now(); !s.isSnapshotUnderWay(follower); s.sleep(s.latency / 4) {
 		s.require(time.Since(begun) < time.Minute, "%s gets no snapshot", follower.name)
@@ -216,4 +220,22 @@ func (s *stage) endFaultsExcept(kept *activeFault) {
 			f.end()
 		}
 	}
+}
+
+func (s *stage) machinesExcept(some ...*machine) []*machine {
+	return slices.DeleteFunc(slices.Clone(s.machines), func(m *machine) bool { return slices.Contains(some, m) })
+}
+
+// addFourthVoter adds a node to three, and waits until it votes.
+func (s *stage) addFourthVoter() *machine {
+	m := s.addMachine()
+	m.start()
+	s.await("story", time.Minute, func() string {
+		if leader := s.leader(); leader == nil || leader.node().Status().Voters < 4 {
+			return m.name + " has no vote"
+		}
+		return ""
+	})
+	s.sleep(2 * time.Second) // all running nodes hear of it
+	return m
 }

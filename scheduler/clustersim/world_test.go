@@ -88,7 +88,8 @@ func newWorld(s settings, seed uint64, dir string) *world {
 	w := &world{settings: s, director: newDirector(), record: newRecord(), dir: dir, noise: newDice(^seed), leaders: map[uint64]string{}}
 	w.net = &network{dice: w.noise.fork(), latency: s.latency, retransmit: s.retransmit, hosts: map[string]*host{}}
 	w.onMessage = func(*machine, string) {}
-	simulated.HasFakeClock, simulated.TrailingLogs, simulated.WALSegment = true, s.trailingLogs, 16<<10
+	// raft-wal still serves deleted entries from its current segment, so only small segments make snapshots needed.
+	simulated.HasFakeClock, simulated.TrailingLogs, simulated.WALSegment = true, s.trailingLogs, 2<<10
 	var err error
 	w.ca, err = mtls.NewAuthority("simulation", 1000*time.Hour)
 	must(err)
