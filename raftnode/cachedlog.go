@@ -30,3 +30,13 @@ func (l cachedLog) GetLog(index uint64, entry *raft.Log) error {
 	*entry = raft.Log{Index: index, Type: unknownType}
 	return nil
 }
+
+// StoreLogs notes the index of each change of the members, which Raft does not expose.
+func (l cachedLog) StoreLogs(entries []*raft.Log) error {
+	for _, entry := range entries {
+		if entry.Type == raft.LogConfiguration {
+			l.node.lastChange.Store(entry.Index)
+		}
+	}
+	return l.LogCache.StoreLogs(entries)
+}

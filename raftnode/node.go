@@ -51,7 +51,8 @@ type Node struct {
 	gossip    atomic.Pointer[gossip.Gossip] // nil: gossip is not running
 	metrics   *metrics
 
-	leadership chan bool // receives true when this node has won a term, and false when it has lost it
+	lastChange atomic.Uint64 // no later entry of the log changes the members
+	leadership chan bool     // receives true when this node has won a term, and false when it has lost it
 	// snapshotting is held while a snapshot is taken or installed. If Raft finished taking one after
 	// it had installed a newer one, it would go back to the older one's index.
 	snapshotting waitlock.Mutex

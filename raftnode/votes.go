@@ -54,14 +54,16 @@ func idOfKnownVoter(r *raft.Raft, candidate []byte) []byte {
 	return []byte(servers[first].ID)
 }
 
-// isHeldBack reports whether an entry is an uncommitted change of the members, and the member to which
-// it would go has no vote in the latest configuration. Such a member is not needed for the commit.
+// isHeldBack reports whether a member has no vote, and the last change of the members may not be
+// committed yet. Such a member is not needed for the commit, and must get nothing before it.
 //
-// If only a demoted member got the entry and the leader died, that member would have the longest log.
-// It would refuse the votes that the others need, and would not stand itself.
-func (n *Node) isHeldBack(id NodeID, entry *raft.Log) bool {
+// If only a demoted member got the change and the leader died, that member would have the longest log.
+// It would refuse the votes that the others need, and would not stand itself. And if the addition of
+// a new node were lost, a restart would leave it with data, believing that it was removed.
+func (n *Node) isHeldBack(id NodeID) bool {
 	r := n.raft.Load()
-	return entry.Type == raft.LogConfiguration && entry.Index > r.CommitIndex() && !hasVote(r, id)
+	lastChange := min(n.lastChange.Load(), r.LastIndex()) // that entry may have been replaced
+	return r.CommitIndex() < lastChange && !hasVote(r, id)
 }
 
 // hasVote reports whether a node is a voter in the latest configuration.

@@ -267,3 +267,20 @@ func (s *stage) dropAllButSnapshot(from *machine) {
 	}
 	s.disturb("drop the last heartbeats of "+from.name, &filter{matches: hasNoSnapshot, drops: true})
 }
+
+// A leader adds a node, but is lost before it has committed that. The new node restarts, and must still join.
+func TestStoryAdditionOfNewNodeIsLost(t *testing.T) {
+	tell(t, threeNodes(), func(s *stage) {
+		leader, a, b := s.roles()
+		s.commitSeveral(6)
+		s.takeSnapshot(leader)
+		added := s.addMachine()
+		added.start()
+		s.awaitMessage(changesMembers, leader)
+		s.disturb("drop what the leader sends to the voters", &filter{matches: between([]*host{leader.host}, []*host{a.host, b.host}), drops: true})
+		s.runUntil(400*time.Millisecond, func() bool { return added.node().Status().Snapshot.Index > 0 })
+		s.begin("power", leader)
+		s.begin("kill", added).end()
+		s.requireCommit()
+	})
+}

@@ -72,7 +72,7 @@ func startTwoOfThree(t *testing.T, followerLog raft.LogStore) (leader, follower 
 	const firstLeadersTerm = 2
 	leader = start("leader", raft.NewInmemStore(), directWire{&Wire{
 		NetworkTransport: wires[0], Term: func() (uint64, bool) { return firstLeadersTerm, true },
-		IsHeldBack: func(identity.NodeID, *raft.Log) bool { return false },
+		IsHeldBack: func(identity.NodeID) bool { return false },
 		OnAnswer:   func(identity.NodeID, uint64, time.Time, uint64) {},
 	}})
 	stand := &raft.TimeoutNowRequest{RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax}}

@@ -3,7 +3,6 @@ package transport
 import (
 	"errors"
 	"io"
-	"slices"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -22,8 +21,8 @@ type Wire struct {
 	Heartbeats chan *raft.AppendEntriesRequest
 	// Term returns the node's current term, and whether the node leads it.
 	Term func() (term uint64, leads bool)
-	// IsHeldBack reports whether an entry must not be sent to a member yet.
-	IsHeldBack func(id identity.NodeID, entry *raft.Log) bool
+	// IsHeldBack reports whether entries and snapshots must not be sent to a member now.
+	IsHeldBack func(id identity.NodeID) bool
 	// OnAnswer is called when a member has answered an append or heartbeat. asked is when the
 	// request was sent. match is the index up to which the member has the log, or 0 if that is
 	// unknown.
@@ -47,17 +46,23 @@ func (t *Wire) isLeaderOf(term uint64) bool {
 	return leads && current == term
 }
 
-// holdBackInterval is how often an append that is held back is checked again.
+// holdBackInterval is how often a call that is held back is checked again.
 const holdBackInterval = 5 * time.Millisecond
+
+// awaitRelease returns once a member is not held back, or this node no longer leads the term.
+func (t *Wire) awaitRelease(id raft.ServerID, term uint64) {
+	for t.isLeaderOf(term) && t.IsHeldBack(identity.NodeID(id)) {
+		time.Sleep(holdBackInterval)
+	}
+}
 
 // AppendEntries implements raft.Transport. It sends nothing for a term that this node no longer
 // leads. Raft's replication runs beside the main loop, and notices that only later: meanwhile it
 // would read the entries of the next leader from the log, and send them under the old term.
 func (t *Wire) AppendEntries(id raft.ServerID, to raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	truncateAppend(req)
-	isHeldBack := func(entry *raft.Log) bool { return t.IsHeldBack(identity.NodeID(id), entry) }
-	for t.isLeaderOf(req.Term) && slices.ContainsFunc(req.Entries, isHeldBack) {
-		time.Sleep(holdBackInterval)
+	if len(req.Entries) > 0 {
+		t.awaitRelease(id, req.Term)
 	}
 	if !t.isLeaderOf(req.Term) {
 		return ErrNotLeading
@@ -77,6 +82,7 @@ func (t *Wire) AppendEntries(id raft.ServerID, to raft.ServerAddress, req *raft.
 // InstallSnapshot implements raft.Transport. It breaks off when this node no longer leads, because
 // the receiver cannot vote until the snapshot has ended.
 func (t *Wire) InstallSnapshot(id raft.ServerID, to raft.ServerAddress, req *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {
+	t.awaitRelease(id, req.Term)
 	return t.NetworkTransport.InstallSnapshot(id, to, req, resp, leaderReader{wire: t, term: req.Term, data: data})
 }
 
