@@ -22,14 +22,15 @@ const (
 
 // job is what a client knows about one submit. Only the director changes it.
 type job struct {
-	request   *pb.SubmitRequest
-	id        fsm.JobID // 0: not acknowledged
-	isRefused bool
-	result    *pb.Job  // as its client saw it at the end
-	holders   []string // the nodes that had its log when that became complete
+	request *pb.SubmitRequest
+	id      fsm.JobID // 0: not acknowledged
+	refused time.Time // zero: the cluster has not refused it
+	result  *pb.Job   // as its client saw it at the end
+	holders []string  // the nodes that had its log when that became complete
 }
 
-func (j *job) isOpen() bool { return !j.isRefused && j.result == nil }
+func (j *job) isRefused() bool { return !j.refused.IsZero() }
+func (j *job) isOpen() bool    { return !j.isRefused() && j.result == nil }
 
 func (l *clusterLevel) submitNextJob(d *dice) {
 	open := slices.DeleteFunc(slices.Clone(l.jobs), func(j *job) bool { return !j.isOpen() })
@@ -60,7 +61,7 @@ func (l *clusterLevel) runClient(j *job) {
 	reply, err := l.submitter.Submit(ctx, j.request)
 	if client.Reason(err) == reason.Full && strings.Contains(err.Error(), fmt.Sprintf("limit of %d waiting job", w.maxQueued)) {
 		w.count("refusals")
-		w.after(0, func() { j.isRefused = true })
+		w.after(0, func() { j.refused = time.Now() })
 		return
 	}
 	if err != nil {
@@ -136,7 +137,7 @@ func (l *clusterLevel) inspectJobs(state *fsm.State) {
 // findUnfinishedJob describes a job that is not over yet, or returns "".
 func (l *clusterLevel) findUnfinishedJob(state *fsm.State) string {
 	for _, j := range l.jobs {
-		if j.isRefused {
+		if j.isRefused() {
 			continue
 		}
 		if j.id == 0 {
@@ -160,23 +161,27 @@ func (l *clusterLevel) findUnfinishedJob(state *fsm.State) string {
 // verifyJobs compares the last state with what the clients were told, and with the builds that ran.
 func (l *clusterLevel) verifyJobs(state *fsm.State) {
 	l.inspectJobs(state)
-	acknowledged := map[string]*job{}
+	unmatched := map[string]*job{}
 	for _, j := range l.jobs {
-		if !j.isRefused {
-			acknowledged[j.request.Key.Id] = j
-		}
+		unmatched[j.request.Key.Id] = j
 	}
 	for stored := range state.AllJobs() {
-		j := acknowledged[stored.RequestKey]
-		if j == nil || j.id != stored.ID {
-			l.w.abort("extra-job", "no client was told that %s is job %v", stored.RequestKey, stored.ID)
+		j := unmatched[stored.RequestKey]
+		delete(unmatched, stored.RequestKey)
+		switch {
+		case j != nil && j.id == stored.ID:
+			l.verifyAttempts(j, stored)
+			l.verifyResult(j, stored)
+		case j != nil && j.isRefused() && l.w.couldDelayTraffic(time.UnixMilli(j.request.Key.CreatedMs), j.refused):
+			l.w.count("late-submits") // an earlier try has arrived after the refusal; see docs/limitations.md
+		default:
+			l.w.report("extra-job", "no client was told that %s is job %v", stored.RequestKey, stored.ID)
 		}
-		delete(acknowledged, stored.RequestKey)
-		l.verifyAttempts(j, stored)
-		l.verifyResult(j, stored)
 	}
-	for key, j := range acknowledged {
-		l.w.report("job-lost", "%s was acknowledged as job %v", key, j.id)
+	for key, j := range unmatched {
+		if !j.isRefused() {
+			l.w.report("job-lost", "%s was acknowledged as job %v", key, j.id)
+		}
 	}
 }
 
@@ -188,14 +193,14 @@ func (l *clusterLevel) verifyAttempts(j *job, stored *fsm.Job) {
 			l.w.report("lease-went-back", "job %v has lease %d after %d", j.id, stored.Attempts[i].Lease, earlier.Lease)
 		}
 		// A worker kills a job with a key if the cluster has no leader for long.
-		if j.request.Spec.Concurrency == nil && !l.w.couldSilenceWorker(time.UnixMilli(earlier.Started), time.UnixMilli(earlier.Ended)) {
+		if j.request.Spec.Concurrency == nil && !l.w.couldDelayTraffic(time.UnixMilli(earlier.Started), time.UnixMilli(earlier.Ended)) {
 			l.w.report("build-repeated", "job %v, although its worker could be heard: %v", j.id, earlier.Outcome)
 		}
 	}
 }
 
-// couldSilenceWorker reports whether a fault may have kept a worker from being heard between two times.
-func (w *world) couldSilenceWorker(from, to time.Time) bool {
+// couldDelayTraffic reports whether a fault may have kept a worker or client from being heard between two times.
+func (w *world) couldDelayTraffic(from, to time.Time) bool {
 	const aftermath = maxRetransmitPause + workerUserTimeout
 	return slices.ContainsFunc(w.faults, func(f *activeFault) bool {
 		return f.kind.traits&silencesWorkers != 0 && f.begun.Before(to) && f.ended.Add(aftermath).After(from)
