@@ -5,7 +5,6 @@
 package dial
 
 import (
-	"cmp"
 	"context"
 	"net"
 	"net/url"
@@ -50,18 +49,9 @@ func (d Dialer) dialDirectly(ctx context.Context, address string) (net.Conn, err
 
 // dialAny returns the first connection that comes up, or the error of the first address.
 func (d Dialer) dialAny(ctx context.Context, ips []string, port string) (net.Conn, error) {
-	conns, errs := make([]net.Conn, len(ips)), make([]error, len(ips))
-	winner := Race(ctx, len(ips), addressDelay, func(ctx context.Context, i int) bool {
-		conns[i], errs[i] = d.Socket.DialContext(ctx, "tcp", net.JoinHostPort(ips[i], port))
-		return errs[i] == nil
-	})
-	if winner < 0 {
-		return nil, cmp.Or(errs...)
+	dialIP := func(ctx context.Context, i int) (net.Conn, error) {
+		return d.Socket.DialContext(ctx, "tcp", net.JoinHostPort(ips[i], port))
 	}
-	for i, conn := range conns {
-		if i != winner && conn != nil {
-			_ = conn.Close() // the unused connection has sent nothing, so the error does not matter
-		}
-	}
-	return conns[winner], nil
+	// An unused connection has sent nothing, so an error in closing it does not matter.
+	return First(ctx, len(ips), addressDelay, dialIP, func(unused net.Conn) { _ = unused.Close() })
 }

@@ -2,6 +2,7 @@ package dial
 
 import (
 	"context"
+	"sync"
 	"time"
 
 	"google.golang.org/grpc"
@@ -10,38 +11,98 @@ import (
 	"google.golang.org/protobuf/types/known/emptypb"
 )
 
-// Race runs attempts 0 to count-1 concurrently, with staggered starts. It starts the next attempt
-// when one has failed or delay has passed, and lets the earlier attempts continue. The first
-// success cancels the others. Race waits for all started attempts, and returns the index of the
-// winner, or -1 if all have failed.
-func Race(ctx context.Context, count int, delay time.Duration, attempt func(ctx context.Context, i int) bool) (winner int) {
+// Race holds concurrent attempts to reach a node. Its owner decides when the next attempt starts
+// and which result wins, and calls Stop once.
+type Race[T any] struct {
+	Results chan Result[T]
+	Started int // the number of attempts so far
+
+	ctx     context.Context
+	cancel  context.CancelFunc
+	running sync.WaitGroup
+}
+
+// Result is what an attempt has returned. Index is 0 for the attempt that started first.
+type Result[T any] struct {
+	Index int
+	Value T
+	Err   error
+}
+
+// NewRace returns a race without attempts.
+func NewRace[T any](ctx context.Context) *Race[T] {
 	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	results := make(chan int)
-	winner = -1
-	for started, ended := 0, 0; ended < count; {
+	return &Race[T]{Results: make(chan Result[T]), ctx: ctx, cancel: cancel}
+}
+
+// Start runs an attempt beside the earlier ones.
+func (r *Race[T]) Start(attempt func(ctx context.Context, index int) (T, error)) {
+	index := r.Started
+	r.Started++
+	r.running.Go(func() {
+		value, err := attempt(r.ctx, index)
+		r.Results <- Result[T]{index, value, err}
+	})
+}
+
+// Stop cancels the attempts and waits for them. discard, unless nil, gets each success that the
+// owner has not received.
+func (r *Race[T]) Stop(discard func(T)) {
+	r.cancel()
+	go func() {
+		r.running.Wait()
+		close(r.Results)
+	}()
+	for late := range r.Results {
+		if late.Err == nil && discard != nil {
+			discard(late.Value)
+		}
+	}
+}
+
+// First races attempts 0 to count-1. It starts the next attempt when one has failed or delay has
+// passed. It returns the first success, or the error of attempt 0 if all have failed.
+func First[T any](ctx context.Context, count int, delay time.Duration, attempt func(context.Context, int) (T, error), discard func(T)) (none T, err error) {
+	race := NewRace[T](ctx)
+	defer race.Stop(discard)
+	for failed := 0; failed < count; {
 		var next <-chan time.Time
-		if started < count {
-			go func(i int) {
-				if !attempt(ctx, i) {
-					i = -1
-				}
-				results <- i
-			}(started)
-			started++
+		if race.Started < count {
+			race.Start(attempt)
 			next = time.After(delay)
 		}
 		select {
 		case <-next:
-		case result := <-results:
-			ended++
-			if winner < 0 && result >= 0 {
-				winner, count = result, started
-				cancel()
+		case r := <-race.Results:
+			if r.Err == nil {
+				return r.Value, nil
+			}
+			if r.Index == 0 {
+				err = r.Err
+			}
+			failed++
+		}
+	}
+	return none, err
+}
+
+// PastSilence dials one address, and dials it again after each delay while the first dial is
+// unanswered, because a load balancer may have chosen a frozen node. It returns the first success,
+// or the error of the first dial, which must have a timeout.
+func PastSilence[T any](ctx context.Context, delay time.Duration, dial func(context.Context, int) (T, error), discard func(T)) (T, error) {
+	race := NewRace[T](ctx)
+	defer race.Stop(discard)
+	race.Start(dial)
+	for again := time.Tick(delay); ; {
+		select {
+		case <-again:
+			race.Start(dial)
+		case r := <-race.Results:
+			if r.Err == nil || r.Index == 0 {
+				return r.Value, r.Err
 			}
 		}
 	}
-	return winner
 }
 
 // Probe returns nil once a node has answered on an open connection. gRPC has no API for sending a

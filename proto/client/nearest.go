@@ -8,6 +8,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/weirbuild/weir/internal/dial"
 )
 
 // This file chooses the node that a client calls: the nearest node that works. There are two ways
@@ -36,33 +38,22 @@ const (
 	reviewInterval = 30 * time.Second
 )
 
-// connectNearest dials the nodes and returns the nearest that answers, or nil. It stores connection
-// errors in failures. nodes[0] has a head start, so that clients spread over nodes that are about
-// equally near.
-func (p *pool) connectNearest(ctx context.Context, nodes []*node, failures *sync.Map) *node {
-	type result struct {
-		node *node
-		err  error
-	}
-	var dialing sync.WaitGroup
-	defer dialing.Wait()
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	results := make(chan result, len(nodes))
-	started := 0 // nodes[:started] have been dialed
-	startUpTo := func(count int) {
-		for _, n := range nodes[started:count] {
-			dialing.Go(func() { results <- result{n, n.awaitAnswer(ctx)} })
-		}
-		started = count
-	}
-	startUpTo(min(1, len(nodes)))
+// connectNearest dials the nodes and returns the nearest that answers. It stores connection errors in
+// failures. nodes[0] has a head start, so that clients spread over nodes that are about equally near.
+func (p *pool) connectNearest(ctx context.Context, nodes []*node, failures *sync.Map) (*node, error) {
+	race := dial.NewRace[*node](ctx)
+	defer race.Stop(nil)
+	connect := func(ctx context.Context, i int) (*node, error) { return nodes[i], nodes[i].awaitAnswer(ctx) }
+	race.Start(connect)
 	begun := time.Now()
 	headStart := time.NewTimer(p.headStart)
 	defer headStart.Stop()
 	var best *node
+	var giveUp <-chan time.Time // nil until a node has answered
 	for pending := slices.Clone(nodes); len(pending) > 0; {
 		select {
+		case <-giveUp:
+			return best, nil
 		case <-headStart.C:
 			// If the TCP connect shows that the first node is near, give its handshake time to finish.
 			rest := nearHandshake - time.Since(begun)
@@ -71,27 +62,26 @@ func (p *pool) connectNearest(ctx context.Context, nodes []*node, failures *sync
 				headStart.Reset(rest)
 				continue
 			}
-		case r := <-results:
-			pending = slices.DeleteFunc(pending, func(n *node) bool { return n == r.node })
+		case r := <-race.Results:
+			pending = slices.DeleteFunc(pending, func(n *node) bool { return n == r.Value })
 			switch {
-			case r.err != nil:
-				failures.Store(r.node, r.err)
+			case r.Err != nil:
+				failures.Store(r.Value, r.Err)
 			case best == nil:
-				best = r.node
-				// The other nodes now have nearerTimeout to answer. After that, their dials fail.
-				giveUp := time.AfterFunc(nearerTimeout, cancel)
-				defer giveUp.Stop()
-			case r.node.isNearerThan(best):
-				best = r.node
+				best, giveUp = r.Value, time.After(nearerTimeout)
+			case r.Value.isNearerThan(best):
+				best = r.Value
 			}
 			if best != nil && !hasNearerNode(pending, best) {
-				return best
+				return best, nil
 			}
 		}
 		// The head start is over, or the first node has failed: dial all remaining nodes.
-		startUpTo(len(nodes))
+		for race.Started < len(nodes) {
+			race.Start(connect)
+		}
 	}
-	return best
+	return nil, errNoNode
 }
 
 // measureDial returns the round trip to a node that has just been dialed.
@@ -140,13 +130,12 @@ func (r timedReport) isAboutAsNear(nearest timedReport) bool {
 // If no node works, findNearest returns false and the answering node that has gone longest without a
 // failure, or nil. failed lists addresses, with the latest failure last.
 func (p *pool) findNearest(ctx context.Context, failed []string, isPreferred func(timedReport) bool) (_ *node, works bool) {
-	var asking sync.WaitGroup
-	defer asking.Wait()
 	ctx, cancel := context.WithTimeout(ctx, explainTimeout)
 	defer cancel()
-	reports := make(chan timedReport, len(p.nodes))
+	race := dial.NewRace[timedReport](ctx)
+	defer race.Stop(nil)
 	for _, i := range rand.Perm(len(p.nodes)) {
-		asking.Go(func() { reports <- p.nodes[i].fetchTimedReport(ctx, p) })
+		race.Start(func(ctx context.Context, _ int) (timedReport, error) { return p.nodes[i].fetchTimedReport(ctx, p), nil })
 	}
 	var working []timedReport
 	var fallback *node
@@ -154,7 +143,8 @@ func (p *pool) findNearest(ctx context.Context, failed []string, isPreferred fun
 	for pending := slices.Clone(p.nodes); len(pending) > 0; {
 		var r timedReport
 		select {
-		case r = <-reports:
+		case result := <-race.Results:
+			r = result.Value
 		case <-giveUp:
 			return chooseAmong(working, isPreferred).node, true
 		}

@@ -31,11 +31,10 @@ const dialTimeout = time.Second
 // failed, or an unlisted member. It is enough for a connection to another continent.
 const fallbackDelay = 600 * time.Millisecond
 
-// balancerDials is how many connections to a silent load balancer race with each other.
-const balancerDials = 3
-
 // maxMessage is the largest answer in bytes. The largest one lists the workers of all pools.
 const maxMessage = 64 << 20
+
+var errNoNode = errors.New("no node has answered")
 
 // node is one address and the connection to it.
 type node struct {
@@ -192,16 +191,17 @@ func (p *pool) chooseNode(ctx context.Context, unlisted []*node) (*node, error) 
 	listed, failed := slices.Concat(p.nodes[p.current:], p.nodes[:p.current]), p.failedNodesLocked()
 	p.mu.Unlock()
 	fresh := slices.DeleteFunc(slices.Clone(listed), func(n *node) bool { return slices.Contains(failed, n) })
-	groups, found, failures := [][]*node{fresh, failed, unlisted}, make([]*node, 3), new(sync.Map)
-	winner := dial.Race(ctx, len(groups), fallbackDelay+p.line.recentDelay(), func(ctx context.Context, i int) bool {
-		if i == 0 {
-			found[i] = p.connectNearest(ctx, groups[i], failures)
-		} else {
-			found[i] = p.connectInOrder(ctx, groups[i], failures)
+	groups, failures := [][]*node{fresh, failed, unlisted}, new(sync.Map)
+	winner, err := dial.First(ctx, len(groups), fallbackDelay+p.line.recentDelay(), func(ctx context.Context, i int) (*node, error) {
+		switch {
+		case len(groups[i]) == 0:
+			return nil, errNoNode
+		case i == 0:
+			return p.connectNearest(ctx, groups[i], failures)
 		}
-		return found[i] != nil
-	})
-	if winner < 0 {
+		return p.connectInOrder(ctx, groups[i], failures)
+	}, nil)
+	if err != nil {
 		var unreached unreachedError
 		for _, n := range listed {
 			if cause, ok := failures.Load(n); ok {
@@ -212,7 +212,7 @@ func (p *pool) chooseNode(ctx context.Context, unlisted []*node) (*node, error) 
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if i := slices.Index(p.nodes, found[winner]); i >= 0 {
+	if i := slices.Index(p.nodes, winner); i >= 0 {
 		p.current, p.hasFailed = i, false
 	}
 	if p.nextReview.IsZero() && len(failed) == 0 {
@@ -220,20 +220,16 @@ func (p *pool) chooseNode(ctx context.Context, unlisted []*node) (*node, error) 
 		// node may have won just because it was already connected.
 		p.nextReview = time.Now().Add(reviewInterval)
 	}
-	return found[winner], nil
+	return winner, nil
 }
 
 // connectInOrder is like connectNearest, but prefers earlier nodes in the list to nearer nodes.
-func (p *pool) connectInOrder(ctx context.Context, nodes []*node, failures *sync.Map) *node {
-	winner := dial.Race(ctx, len(nodes), usualRoundTrip+p.line.recentDelay(), func(ctx context.Context, i int) bool {
+func (p *pool) connectInOrder(ctx context.Context, nodes []*node, failures *sync.Map) (*node, error) {
+	return dial.First(ctx, len(nodes), usualRoundTrip+p.line.recentDelay(), func(ctx context.Context, i int) (*node, error) {
 		err := nodes[i].awaitAnswer(ctx)
 		failures.Store(nodes[i], err)
-		return err == nil
-	})
-	if winner < 0 {
-		return nil
-	}
-	return nodes[winner]
+		return nodes[i], err
+	}, nil)
 }
 
 // connectedCurrentNode returns the node that gets the calls, or nil if it is not connected.
@@ -257,55 +253,41 @@ func (n *node) awaitAnswer(ctx context.Context) (err error) {
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	winner := dial.Race(ctx, 2, usualRoundTrip+n.line.recentDelay(), func(ctx context.Context, i int) bool {
+	_, probeErr := dial.First(ctx, 2, usualRoundTrip+n.line.recentDelay(), func(ctx context.Context, i int) (*node, error) {
 		if i == 0 {
-			return dial.Probe(ctx, n.conn) == nil
+			return n, dial.Probe(ctx, n.conn)
 		}
 		if ctx.Err() == nil { // a cancelled probe does not mean that the connection is dead
 			n.conn.Redial()
 		}
 		err = cmp.Or(ctx.Err(), n.awaitConnection(ctx))
 		cancel() // stop the probe, which has no timeout of its own
-		return err == nil
-	})
-	if winner >= 0 {
+		return n, err
+	}, nil)
+	if probeErr == nil { // one of the two has succeeded
 		return nil
 	}
 	return err
 }
 
-// awaitConnection waits until a connection is up. If a load balancer is silent, it may have chosen
-// a frozen node, so further connections race with the first.
-func (n *node) awaitConnection(ctx context.Context) (err error) {
+// awaitConnection waits until a connection is up. A load balancer gets more time, for further dials.
+func (n *node) awaitConnection(ctx context.Context) error {
 	if !n.isBalancer {
-		return n.awaitFirstConnection(ctx)
+		return n.awaitFirstConnection(ctx, dialTimeout)
 	}
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	winner := dial.Race(ctx, balancerDials, fallbackDelay+n.line.recentDelay(), func(ctx context.Context, i int) bool {
-		if i > 0 {
-			ctx, stop := n.line.withTimeout(ctx, dialTimeout, delaysPerStep)
-			defer stop()
-			return ctx.Err() == nil && n.conn.DialBeside(ctx)
+	_, err := dial.PastSilence(ctx, fallbackDelay+n.line.recentDelay(), func(ctx context.Context, i int) (*node, error) {
+		if i == 0 {
+			return n, n.awaitFirstConnection(ctx, 2*dialTimeout)
 		}
-		err = n.awaitFirstConnection(ctx)
-		if !errors.Is(err, errNoConnection) {
-			cancel() // Only silence is a reason to dial again.
-		}
-		return err == nil
-	})
-	if winner >= 0 {
-		return nil
-	}
+		return n, n.conn.DialBeside(ctx)
+	}, nil)
 	return err
 }
 
-var errNoConnection = fmt.Errorf("no connection within %v", dialTimeout)
-
-// awaitFirstConnection waits until the node's first connection is up. It waits up to dialTimeout,
-// or longer on a slow link.
-func (n *node) awaitFirstConnection(ctx context.Context) error {
-	ctx, cancel := n.line.withTimeout(ctx, dialTimeout, delaysPerStep)
+// awaitFirstConnection waits until the node's first connection is up. It waits up to timeout, or
+// longer on a slow link.
+func (n *node) awaitFirstConnection(ctx context.Context, timeout time.Duration) error {
+	ctx, cancel := n.line.withTimeout(ctx, timeout, delaysPerStep)
 	defer cancel()
 	n.conn.Connect()
 	for {
@@ -325,7 +307,7 @@ func (n *node) awaitFirstConnection(ctx context.Context) error {
 			n.conn.Connect()
 		}
 		if !n.conn.WaitForStateChange(ctx, s) {
-			return errNoConnection
+			return fmt.Errorf("no connection within %v", timeout)
 		}
 	}
 }

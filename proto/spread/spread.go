@@ -124,25 +124,28 @@ func (c *Conn) Redial() {
 	c.replaceFirst(next)
 }
 
-// DialBeside is like Redial, but keeps the first connection until the new one is ready. It reports
-// whether the new connection has become ready before ctx ended.
-func (c *Conn) DialBeside(ctx context.Context) bool {
+// DialBeside is like Redial, but keeps the first connection until the new one is ready. It fails
+// if the new connection has not become ready before ctx ended.
+func (c *Conn) DialBeside(ctx context.Context) error {
 	if !c.claimRedial() {
-		return false
+		return errors.New("another connection has just been opened")
 	}
 	next, err := c.dial()
 	if err != nil {
-		return false
+		return err
 	}
-	isReady := awaitReady(ctx, next)
+	next.Connect()
+	state := next.GetState()
+	for state != connectivity.Ready && state != connectivity.TransientFailure && next.WaitForStateChange(ctx, state) {
+		state = next.GetState()
+	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if !isReady || c.closed {
-		_ = next.Close() // it has had no calls
-		return false
+	if state != connectivity.Ready || c.closed {
+		return errors.Join(errors.New("the new connection did not come up"), next.Close())
 	}
 	c.replaceFirst(next)
-	return true
+	return nil
 }
 
 // claimRedial reports whether the last new connection is old enough for another.
@@ -154,19 +157,6 @@ func (c *Conn) claimRedial() bool {
 	}
 	c.opened = time.Now()
 	return true
-}
-
-func awaitReady(ctx context.Context, conn *grpc.ClientConn) bool {
-	conn.Connect()
-	for {
-		state := conn.GetState()
-		if state == connectivity.Ready {
-			return true
-		}
-		if state == connectivity.TransientFailure || !conn.WaitForStateChange(ctx, state) {
-			return false
-		}
-	}
 }
 
 // replaceFirst gives all later calls to next. The caller holds mu.

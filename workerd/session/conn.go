@@ -39,6 +39,7 @@ type conn struct {
 	*grpc.ClientConn
 	raw     *tls.Conn
 	pins    []mtls.Pin // the CA pins that the node's certificate was verified against
+	dialed  time.Time  // when the dial began
 	expires time.Time  // the earliest expiry time in the node's certificate chain
 
 	missedHello bool // the node has left a hello on this connection unanswered
@@ -63,6 +64,7 @@ func newDialer(proxy *url.URL) dial.Dialer {
 // dialNode connects to addr and verifies that it is a node of the cluster with the given CA pins.
 // protocols are extra ALPN protocols to offer in the TLS handshake.
 func dialNode(ctx context.Context, d dial.Dialer, addr string, pins []mtls.Pin, agent string, timeout time.Duration, protocols ...string) (*conn, error) {
+	dialed := time.Now()
 	timeout += d.ExtraTime()
 	raw, err := dialTLS(ctx, d, addr, pins, timeout, protocols)
 	if _, lookup := errors.AsType[*net.DNSError](err); isTimeout(err) && !lookup {
@@ -91,7 +93,7 @@ func dialNode(ctx context.Context, d dial.Dialer, addr string, pins []mtls.Pin, 
 	}
 	channel.Connect()
 	first := slices.MinFunc(raw.ConnectionState().PeerCertificates, func(a, b *x509.Certificate) int { return a.NotAfter.Compare(b.NotAfter) })
-	return &conn{ClientConn: channel, raw: raw, pins: pins, expires: first.NotAfter}, nil
+	return &conn{ClientConn: channel, raw: raw, pins: pins, dialed: dialed, expires: first.NotAfter}, nil
 }
 
 // isUsable reports whether the connection is still open and still trusted: the CA pins have not

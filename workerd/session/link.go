@@ -6,8 +6,6 @@ import (
 
 	"google.golang.org/grpc"
 
-	"github.com/weirbuild/weir/internal/dial"
-	"github.com/weirbuild/weir/proto/mtls"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
@@ -95,7 +93,11 @@ func (l *Link) Dial(ctx context.Context) (context.Context, *grpc.ClientConn, err
 		cancel(err)
 		return nil, nil, err
 	}
-	c, err := l.dialPastFrozenNodes(ctx)
+	redialDelay := 2 * dialTimeout // never, since a second dial would reach the same node
+	if l.IsBalanced() {
+		redialDelay = minSilenceLimit
+	}
+	c, err := l.session.dialPastSilence(ctx, l.Addr, redialDelay)
 	l.session.cfg.Dials.release(l.Addr)
 	if err != nil {
 		cancel(err)
@@ -103,36 +105,4 @@ func (l *Link) Dial(ctx context.Context) (context.Context, *grpc.ClientConn, err
 	}
 	context.AfterFunc(ctx, c.Close)
 	return ctx, c.ClientConn, nil
-}
-
-// balancerDials is how many connections to a silent load balancer race with each other.
-const balancerDials = 4
-
-// dialPastFrozenNodes connects to the link's address. If that is a load balancer and stays silent,
-// it may have chosen a frozen node, so further dials race with the first.
-func (l *Link) dialPastFrozenNodes(ctx context.Context) (*conn, error) {
-	if !l.IsBalanced() {
-		return l.session.dial(ctx, l.Addr, dialTimeout)
-	}
-	var conns [balancerDials]*conn
-	var errs [balancerDials]error
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	delay := minSilenceLimit + l.session.dialer.ExtraTime()
-	winner := dial.Race(ctx, balancerDials, delay, func(ctx context.Context, i int) bool {
-		conns[i], errs[i] = l.session.dial(ctx, l.Addr, dialTimeout)
-		if mtls.Busy(errs[i]) {
-			cancel() // More handshakes would add to the nodes' load.
-		}
-		return errs[i] == nil
-	})
-	for i, c := range conns {
-		if c != nil && i != winner {
-			c.Close()
-		}
-	}
-	if winner < 0 {
-		return nil, errs[0]
-	}
-	return conns[winner], nil
 }

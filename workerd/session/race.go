@@ -2,8 +2,8 @@ package session
 
 import (
 	"context"
+	"errors"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/weirbuild/weir/internal/dial"
@@ -24,32 +24,33 @@ type attempt struct {
 // worker sends its hello to a node that has answered. Otherwise a nearby node that knows no leader
 // would always win, and the worker would never reach a distant leader.
 type race struct {
-	ctx     context.Context
-	cancel  context.CancelFunc
-	running sync.WaitGroup
-	results chan *attempt
-
+	*dial.Race[*attempt]
 	pending     map[string]*attempt  // the latest attempt at each address, until it ends
 	silentSince map[string]time.Time // for each address, when the oldest unanswered dial began
 }
 
 func newRace(ctx context.Context) *race {
-	r := &race{results: make(chan *attempt), pending: map[string]*attempt{}, silentSince: map[string]time.Time{}}
-	r.ctx, r.cancel = context.WithCancel(ctx)
-	return r
+	return &race{dial.NewRace[*attempt](ctx), map[string]*attempt{}, map[string]time.Time{}}
 }
 
-// stop ends all attempts and waits for them.
-func (r *race) stop() {
-	r.cancel()
-	r.running.Wait()
+// stopRace ends all attempts and waits for them.
+func (s *Session) stopRace() {
+	if s.race == nil {
+		return
+	}
+	s.race.Stop(func(late *attempt) {
+		if !late.isProbe {
+			late.conn.Close()
+		}
+	})
+	s.race = nil
 }
 
 // findNode returns the address of the first node that answers, and leaves the connection to it in
 // s.conns. It starts attempts one after another, without cancelling the earlier ones. It fails only
 // if ctx ends.
 func (s *Session) findNode(ctx context.Context) (string, error) {
-	if s.race.ctx.Err() != nil { // The previous race was stopped when a session began, so start a new one.
+	if s.race == nil {
 		s.race = newRace(ctx)
 	}
 	next := time.NewTimer(0)
@@ -60,13 +61,14 @@ func (s *Session) findNode(ctx context.Context) (string, error) {
 		case <-ctx.Done():
 			return "", ctx.Err()
 		case <-next.C:
-			if started := s.startNextAttempt(latest); started != nil {
+			if started := s.startNextAttempt(ctx, latest); started != nil {
 				latest = started
 				next.Reset(s.attemptDelay())
 			} else {
 				next.Reset(s.delayWithoutAttempt())
 			}
-		case ended := <-s.race.results:
+		case result := <-s.race.Results:
+			ended := result.Value
 			if s.finishAttempt(ended) {
 				return ended.addr, nil
 			}
@@ -90,7 +92,7 @@ func (s *Session) delayWithoutAttempt() time.Duration {
 }
 
 // startNextAttempt tries the most promising address that may be tried now. It returns nil if there is none.
-func (s *Session) startNextAttempt(latest *attempt) *attempt {
+func (s *Session) startNextAttempt(ctx context.Context, latest *attempt) *attempt {
 	s.route.setGiven(s.identity.currentCapability().Addrs())
 	s.dialer.LearnNames(s.route.addrs...)
 	s.closeUnusableConns()
@@ -101,7 +103,7 @@ func (s *Session) startNextAttempt(latest *attempt) *attempt {
 		if !isUnreachable {
 			// If the worker may not dial yet, it waits. But it does not wait to dial the node that
 			// it has lost, because the other nodes may name a new leader meanwhile.
-			started := s.startAttempt(leader)
+			started := s.startAttempt(ctx, leader)
 			if started != nil || isPending || leader != s.spread.lost {
 				return started
 			}
@@ -109,7 +111,7 @@ func (s *Session) startNextAttempt(latest *attempt) *attempt {
 		s.route.giveUpLeader(isUnreachable)
 	}
 	for _, addr := range s.route.candidates() {
-		if started := s.startAttempt(addr); started != nil {
+		if started := s.startAttempt(ctx, addr); started != nil {
 			s.route.recordTried(addr)
 			return started
 		}
@@ -125,18 +127,14 @@ func (s *Session) isSilent(addr string) bool {
 }
 
 // startAttempt probes the open connection to addr. If there is no connection, or an earlier probe
-// is still unanswered, it dials instead. If a dial has been unanswered for too long, it starts a
-// second dial, because a load balancer may have sent the first to a frozen node. It returns nil if
-// no attempt may start now.
-func (s *Session) startAttempt(addr string) *attempt {
+// is still unanswered, it dials instead. It returns nil if no attempt may start now.
+func (s *Session) startAttempt(ctx context.Context, addr string) *attempt {
 	r, earlier := s.race, s.race.pending[addr]
 	a := &attempt{addr: addr}
 	switch {
 	case earlier == nil && s.conns[addr] != nil:
 		a.isProbe, a.conn = true, s.conns[addr]
-	case earlier != nil && !earlier.isProbe && time.Since(earlier.started) < s.silenceLimit():
-		return nil
-	case !s.claimHandshake(addr):
+	case earlier != nil && !earlier.isProbe, !s.claimHandshake(ctx, addr):
 		return nil
 	}
 	a.started = time.Now() // The time spent in claimHandshake does not count as silence.
@@ -144,24 +142,32 @@ func (s *Session) startAttempt(addr string) *attempt {
 		r.silentSince[addr] = a.started
 	}
 	r.pending[addr] = a
-	sendsProbe := a.isProbe && s.needsProbe(a.conn)
-	r.running.Go(func() {
+	sendsProbe, redialDelay := a.isProbe && s.needsProbe(a.conn), s.silenceLimit()
+	r.Start(func(ctx context.Context, _ int) (*attempt, error) {
 		switch {
 		case sendsProbe:
-			a.err = dial.Probe(r.ctx, a.conn)
+			a.err = dial.Probe(ctx, a.conn)
 		case !a.isProbe:
-			a.conn, a.err = s.dial(r.ctx, addr, dialTimeout)
+			a.conn, a.err = s.dialPastSilence(ctx, addr, redialDelay)
 			s.cfg.Dials.release(addr)
 		}
-		select {
-		case r.results <- a:
-		case <-r.ctx.Done():
-			if !a.isProbe && a.err == nil {
-				a.conn.Close()
-			}
-		}
+		return a, a.err
 	})
 	return a
+}
+
+// dialPastSilence connects to addr, and dials again after each delay of silence. The caller holds a
+// place in Config.Dials for the first dial.
+func (s *Session) dialPastSilence(ctx context.Context, addr string, delay time.Duration) (*conn, error) {
+	return dial.PastSilence(ctx, delay+s.dialer.ExtraTime(), func(ctx context.Context, i int) (*conn, error) {
+		if i > 0 {
+			if !s.cfg.Dials.tryAcquire(addr) {
+				return nil, errors.New("too many dials at once")
+			}
+			defer s.cfg.Dials.release(addr)
+		}
+		return s.dial(ctx, addr, dialTimeout)
+	}, (*conn).Close)
 }
 
 // finishAttempt records the result of an attempt, and reports whether its connection is ready for
@@ -181,7 +187,7 @@ func (s *Session) finishAttempt(a *attempt) bool {
 		s.closeConn(a.addr)
 	case a.err == nil && !a.isProbe:
 		s.closeConn(a.addr)
-		s.conns[a.addr] = a.conn
+		s.conns[a.addr], a.started = a.conn, a.conn.dialed // A frozen node's silence is no slow answer.
 	}
 	if took := time.Since(a.started); a.err == nil && took > minAttemptDelay {
 		s.recordSlowAnswer(took)

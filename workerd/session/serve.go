@@ -201,7 +201,7 @@ func (s *Session) handleWelcome(w *pb.Welcome, st dialTarget) error {
 	s.logLimiter = logLimiter{}
 	s.backoff.limit = time.Duration(w.ReconnectMaxMs) * time.Millisecond
 	s.learnMembers(w.Addresses)
-	s.race.stop()
+	s.stopRace()
 	s.spread.turn, s.spread.busyDelay = time.Time{}, 0
 	s.metrics.sessions.Inc()
 	s.log.Info("connected", "leader", w.Leader, "node", st.addr, "relayed", st.relay, "term", w.Term,

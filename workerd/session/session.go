@@ -151,8 +151,7 @@ func (s *Session) Run(ctx context.Context) error {
 	defer dial.OwnLookups()()
 	defer s.closeAll()
 	s.backoff = backoff{started: time.Now()}
-	s.race = newRace(ctx)
-	defer func() { s.race.stop() }()
+	defer s.stopRace()
 	for {
 		addr, err := s.findNode(ctx)
 		if err != nil {

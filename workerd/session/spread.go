@@ -1,6 +1,7 @@
 package session
 
 import (
+	"context"
 	"math/rand/v2"
 	"time"
 )
@@ -88,14 +89,14 @@ func (s *Session) delayNextDial(longest time.Duration) time.Duration {
 }
 
 // claimHandshake reports whether the worker may dial addr now. If so, the caller must release its place in Config.Dials.
-func (s *Session) claimHandshake(addr string) bool {
+func (s *Session) claimHandshake(ctx context.Context, addr string) bool {
 	if time.Now().Before(s.spread.turn) {
 		return false
 	}
 	// A simulated worker waits in line for its place, unless it has other attempts to attend to, or
 	// the line is for a node that may be frozen.
 	if len(s.race.pending) == 0 && addr != s.spread.lost {
-		return s.cfg.Dials.acquire(s.race.ctx, addr) == nil
+		return s.cfg.Dials.acquire(ctx, addr) == nil
 	}
 	if !s.cfg.Dials.tryAcquire(addr) {
 		s.delayNextDial(s.spread.window)
