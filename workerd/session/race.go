@@ -180,7 +180,7 @@ func (s *Session) finishAttempt(a *attempt) bool {
 	case mtls.Busy(a.err):
 		delete(s.race.silentSince, a.addr)
 		s.warnLimited(time.Now(), "node is busy with other workers: retrying", "node", a.addr)
-		s.delayNextDial(s.spread.recordBusy(true, time.Now()))
+		s.delayNextDial(a.addr, s.spread.recordBusy(true, time.Now()))
 	case a.err != nil && !a.isProbe:
 		s.warnLimited(time.Now(), "could not reach node", "node", a.addr, "error", errorText(a.err))
 	case a.err != nil && s.conns[a.addr] == a.conn:

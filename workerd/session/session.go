@@ -176,7 +176,7 @@ func (s *Session) Run(ctx context.Context) error {
 		if s.isBalancer(addr) && s.route.leader == "" {
 			// Drop the connection to the load balancer, because a new one may reach another node.
 			s.closeConn(addr)
-			s.delayNextDial(s.spread.window / earlyTurnShare)
+			s.delayNextDial("", s.spread.window/earlyTurnShare)
 		}
 		if retry.Sleep(ctx, pause) != nil {
 			return nil
@@ -230,7 +230,7 @@ func (s *Session) handleDisconnect(st dialTarget, err error) (time.Duration, err
 		return s.handleSessionEnd(st, ended, now), nil
 	case client.Reason(err) == reason.Busy:
 		s.warnLimited(now, "node is busy with other workers: retrying", "node", st.addr)
-		return s.delayNextDial(s.spread.recordBusy(false, now)), nil
+		return s.delayNextDial(st.addr, s.spread.recordBusy(false, now)), nil
 	case errors.As(err, &elsewhere):
 		// Follow a redirect at once, unless it came from the supposed leader. That way, nodes that
 		// name each other as leader do not cause a busy loop.
@@ -278,7 +278,7 @@ func (s *Session) handleSessionEnd(st dialTarget, e *endedError, now time.Time) 
 	// All workers may be reconnecting now. To spread the load, this worker uses only its open spare
 	// connections at first, and makes no new handshake before a randomly chosen time.
 	s.spread.end, s.spread.lost = now.Add(s.spread.window), st.addr
-	s.delayNextDial(s.spread.window / earlyTurnShare)
+	s.delayNextDial("", s.spread.window/earlyTurnShare)
 	pause := s.firstPause()
 	if s.route.leader == "" {
 		return max(pause, s.nextBackoff())
@@ -305,6 +305,7 @@ func (s *Session) followRedirect(st dialTarget, to *redirectError, now time.Time
 		return false
 	}
 	s.route.leader, s.route.preferred = to.leader, st.addr
+	s.spread.recordLeader(to.leader)
 	return true
 }
 

@@ -33,8 +33,10 @@ type reconnectSpread struct {
 	busyDelay time.Duration // doubles whenever a node is busy; reset to 0 by a new session
 
 	turn time.Time // the worker may not dial before this time, but may use its open connections
-	end  time.Time // end of the window that began when the last session ended
-	lost string    // address of the last session's node
+	// delayedBy is the address whose trouble has set turn, or "" if turn holds for every address.
+	delayedBy string
+	end       time.Time // end of the window that began when the last session ended
+	lost      string    // address of the last session's node
 }
 
 // recordBusy records that a busy node has refused a handshake or a hello, and returns the upper
@@ -48,6 +50,14 @@ func (c *reconnectSpread) recordBusy(isHandshake bool, now time.Time) time.Durat
 		return max(c.busyDelay, c.window/earlyTurnShare, c.end.Sub(now))
 	}
 	return max(c.busyDelay, c.window/earlyTurnShare)
+}
+
+// recordLeader ends the wait for a turn if a node other than the leader has caused it. Each node
+// limits its own handshakes, so that wait protects nobody, and it can last for the whole window.
+func (c *reconnectSpread) recordLeader(leader string) {
+	if c.delayedBy != "" && c.delayedBy != leader {
+		c.turn = time.Time{}
+	}
 }
 
 // recordSlowAnswer widens an idle worker's reconnect window, and so slows its attempts, after a
@@ -81,10 +91,10 @@ func (s *Session) limitDelay(delay time.Duration) time.Duration {
 }
 
 // delayNextDial chooses a random time, at most longest from now, before which the worker may not dial.
-// It returns the delay until then.
-func (s *Session) delayNextDial(longest time.Duration) time.Duration {
+// It returns the delay until then. cause is the address that could not take the worker, or "".
+func (s *Session) delayNextDial(cause string, longest time.Duration) time.Duration {
 	delay := rand.N(s.limitDelay(longest) + 1)
-	s.spread.turn = time.Now().Add(delay)
+	s.spread.turn, s.spread.delayedBy = time.Now().Add(delay), cause
 	return delay
 }
 
@@ -99,7 +109,7 @@ func (s *Session) claimHandshake(ctx context.Context, addr string) bool {
 		return s.cfg.Dials.acquire(ctx, addr) == nil
 	}
 	if !s.cfg.Dials.tryAcquire(addr) {
-		s.delayNextDial(s.spread.window)
+		s.delayNextDial(addr, s.spread.window)
 		return false
 	}
 	return true
