@@ -103,6 +103,7 @@ type dockerfileScan struct {
 	gitVariable  bool                // some variable holds the address of a git repository
 	stage        string              // the name of the current stage
 	volumes      map[string][]string // the declared volumes, by stage name
+	argStages    map[string]bool     // the names of the stages that declare an ARG
 }
 
 // findDockerfileNeed returns the first thing in a Dockerfile's text that needs BuildKit, or "".
@@ -113,7 +114,8 @@ func findDockerfileNeed(text string, job *pb.DockerJob, cautious bool) string {
 	if need != "" {
 		return need
 	}
-	s := dockerfileScan{cautious: cautious, lines: map[string]bool{}, values: map[string]bool{}, volumes: map[string][]string{}}
+	s := dockerfileScan{cautious: cautious, lines: map[string]bool{}, values: map[string]bool{}, volumes: map[string][]string{},
+		argStages: map[string]bool{}}
 	for _, line := range lines {
 		s.lines[strings.TrimSpace(line)] = true
 	}
@@ -121,13 +123,12 @@ func findDockerfileNeed(text string, job *pb.DockerJob, cautious bool) string {
 		s.values[a.GetName()] = true
 		s.gitVariable = s.gitVariable || gitAddress.MatchString(a.GetValue())
 	}
-	instructions := joinInstructions(lines, escape)
-	for _, in := range instructions {
+	for _, in := range joinInstructions(lines, escape) {
 		if need := s.checkInstruction(shellWord.FindAllString(in.text, -1)); need != "" {
 			return fmt.Sprintf("line %d of the Dockerfile has %s", in.line, need)
 		}
 	}
-	return findLostArg(instructions, job, cautious)
+	return ""
 }
 
 // readDirectives returns the character that continues a line, or the directive that needs BuildKit.
@@ -190,10 +191,15 @@ func (s *dockerfileScan) checkInstruction(words []string) string {
 			return s.checkInstruction(args)
 		}
 	case "FROM":
-		s.beginStage(args)
+		if base := s.beginStage(args); s.cautious && s.mayInheritArg(base) {
+			return "a stage that may inherit an ARG"
+		}
 		return s.findUnsetArg(rest)
 	case "ARG":
 		s.gitVariable = s.gitVariable || gitAddress.MatchString(rest)
+		if s.stage != "" {
+			s.argStages[s.stage] = true
+		}
 		return s.declareArgs(args)
 	case "ENV":
 		s.gitVariable = s.gitVariable || gitAddress.MatchString(rest)
@@ -205,7 +211,8 @@ func (s *dockerfileScan) checkInstruction(words []string) string {
 	return ""
 }
 
-func (s *dockerfileScan) beginStage(args []string) {
+// beginStage begins a stage with the words after its FROM, and returns the name of its base.
+func (s *dockerfileScan) beginStage(args []string) (base string) {
 	args = slices.DeleteFunc(args, func(word string) bool { return strings.HasPrefix(word, "--") })
 	if s.globalValues == nil {
 		s.globalValues = s.values
@@ -215,8 +222,16 @@ func (s *dockerfileScan) beginStage(args []string) {
 		s.stage = strings.ToLower(args[2])
 	}
 	if len(args) > 0 {
-		s.volumes[s.stage] = slices.Clip(s.volumes[strings.ToLower(args[0])])
+		base = strings.ToLower(strings.Trim(args[0], `"'`))
+		s.volumes[s.stage] = slices.Clip(s.volumes[base])
 	}
+	return base
+}
+
+// mayInheritArg reports whether a base may be a stage with an ARG. BuildKit passes such an argument on, but the classic
+// builder leaves it empty. A name with a variable may be that of any earlier stage.
+func (s *dockerfileScan) mayInheritArg(base string) bool {
+	return s.argStages[base] || (len(s.argStages) > 0 && strings.Contains(base, "$"))
 }
 
 func (s *dockerfileScan) declareArgs(args []string) string {

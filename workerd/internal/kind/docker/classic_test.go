@@ -11,7 +11,6 @@ import (
 
 func TestClassicBuilderGetsOnlyWhatItUnderstands(t *testing.T) {
 	const from = "FROM busybox\n"
-	const base = "FROM x AS a\nARG DIR=/app\n"
 	for text, want := range map[string]string{
 		from + "RUN <<EOF\nexit 1\nEOF\n":                              "line 2 of the Dockerfile has a heredoc",
 		from + "run cat 3<<-'A B' >> file\r\nA B\r\n":                  "a heredoc",
@@ -35,10 +34,6 @@ func TestClassicBuilderGetsOnlyWhatItUnderstands(t *testing.T) {
 		"FROM --platform=${BUILDPLATFORM} busybox":                     "automatic argument BUILDPLATFORM",
 		"ARG BASE=base-$TARGETOS\nFROM $BASE":                          "automatic argument TARGETOS",
 		"FROM x AS a\nVOLUME [\"/data\"]\nFROM a\nRUN touch /data/x":   "RUN after VOLUME",
-		base + "FROM a\nCOPY f ${DIR}/f":                               "line 4 of the Dockerfile has the argument DIR of a base stage",
-		base + "FROM a AS b\nFROM B\nENV DIR=$DIR":                     "argument DIR of a base stage",
-		base + "FROM a\nARG DIR\nRUN ls $DIR":                          "line 5 of the Dockerfile has the argument DIR",
-		"ARG V=1\nFROM x AS a\nARG V\nFROM a\nLABEL v=$V":              "argument V of a base stage",
 
 		"": "",
 		from + `RUN echo "a <<b" 'c <<d' \<<e $((1<<3)) $((1 << 3)) <<<f`: "",
@@ -49,13 +44,6 @@ func TestClassicBuilderGetsOnlyWhatItUnderstands(t *testing.T) {
 		from + "ADD https://host/a.git/x.tar /a":                          "",
 		from + "ARG TARGETARCH=amd64 TARGETVARIANT MY_TARGETOS":           "",
 		from + "VOLUME /data\nRUN true\n" + from + "RUN touch /data":      "",
-		base + "RUN ls $DIR\nFROM x\nRUN ls $DIR":                         "",
-		base + "FROM a\nRUN ls $DIRS\nCMD ls $DIR":                        "",
-		base + "FROM a\nARG DIR=/b\nRUN ls $DIR":                          "",
-		base + "ENV A=1 DIR=$DIR\nFROM a\nRUN ls $DIR":                    "",
-		base + "FROM a\nENV DIR /b\nRUN ls $DIR":                          "",
-		"FROM x AS a\nARG V\nFROM a\nRUN ls $V":                           "",
-		"ARG V=1\nFROM x AS a\nARG V\nFROM a\nARG V\nRUN ls $V":           "",
 	} {
 		got := findDockerfileNeed(text, &pb.DockerJob{BuildArgs: []*pb.EnvVar{{Name: "TARGETVARIANT", Value: "v7"}}}, false)
 		if !strings.Contains(got, want) || (want == "" && got != "") {
@@ -65,50 +53,24 @@ func TestClassicBuilderGetsOnlyWhatItUnderstands(t *testing.T) {
 	if got := findDockerfileNeed(from+"VOLUME /data\nRUN install-database\n", nil, true); got == "" {
 		t.Error("a step that may write to a volume goes to the classic builder, although BuildKit is there")
 	}
-	if got := findDockerfileNeed(base+"FROM a\nRUN make\n", nil, true); got == "" {
-		t.Error("a step that may read a base stage's argument goes to the classic builder, although BuildKit is there")
-	}
 }
 
-func TestClassicBuilderGetsArgumentsThatItDoesNotMiss(t *testing.T) {
+func TestInheritedArgPrefersBuildKitButNeverNeedsIt(t *testing.T) {
 	const base = "FROM x AS a\nARG DIR=/app\n"
-	const dev = base + "FROM a AS dev\nRUN ls $DIR\n"
-	job := &pb.DockerJob{BuildArgs: []*pb.EnvVar{{Name: "EMPTY"}, {Name: "http_proxy", Value: "p"}}}
-	for _, text := range []string{
-		dev + "FROM a\nCOPY f /",
-		base + "FROM a\nCOPY f ${DIR:-/app}/",
-		base + "FROM a\nRUN DIR=/b; ls $DIR",
-		base + "FROM a\nRUN for DIR in a b; do ls $DIR; done",
-		base + "FROM a\nRUN echo '$DIR' \\$DIR \"\\$DIR\"",
-		base + "FROM a\nRUN [\"touch\", \"$DIR\"]",
-		"FROM x AS a\nENV DIR=/app\nARG DIR=/app\nFROM a\nRUN ls $DIR",
-		"FROM x AS a\nARG A= B=\"\" EMPTY=1 http_proxy\nFROM a\nRUN ls $A $B $EMPTY $http_proxy",
+	for text, inherits := range map[string]bool{
+		base + "FROM a\nCOPY f $DIR/":                       true,
+		base + "FROM --platform=linux/amd64 A AS b\nFROM x": true,
+		"ARG STAGE=a\n" + base + "FROM $STAGE":              true,
+		base + "FROM base-${FLAVOUR}":                       true,
+		base + "FROM x\nCOPY --from=a f $DIR/":              false,
+		"ARG V=1\nFROM x:$V AS a\nFROM a\nARG V":            false,
+		"FROM x\nARG V\nFROM $BASE":                         false,
 	} {
-		if need := findDockerfileNeed(text, job, false); need != "" {
-			t.Errorf("%q: %s", text, need)
+		if doubt := findDockerfileNeed(text, nil, true); strings.Contains(doubt, "inherit an ARG") != inherits {
+			t.Errorf("%q: %q", text, doubt)
 		}
-	}
-	for _, text := range []string{
-		dev + "FROM dev",
-		dev + "FROM x\nCOPY --from=Dev f /",
-		dev + "FROM x\nCOPY --from=1 f /",
-		dev + "FROM $STAGE",
-		base + "FROM a\nCOPY f ${DIR:-/b}/",
-		base + "FROM a\nCOPY [\"f\", \"$DIR\"]",
-		base + "FROM a\nRUN DIR=$(dirname $DIR); ls $DIR",
-		base + "FROM a\nRUN make DIR=/b && ls $DIR",
-		base + "FROM a\nRUN echo \"it's $DIR's\"",
-		base + "FROM a\nRUN bash -ec 'ls $DIR'",
-		base + "FROM a\nRUN [\"sh\", \"-c\", \"ls $DIR\"]",
-		base + "FROM a\nRUN [ -d $DIR ]",
-	} {
-		if findDockerfileNeed(text, job, false) == "" {
-			t.Errorf("%q goes to the classic builder", text)
-		}
-	}
-	for target, isRefused := range map[string]bool{"a": false, "DEV": true} {
-		if need := findDockerfileNeed(dev, &pb.DockerJob{Target: target}, false); (need != "") != isRefused {
-			t.Errorf("the target %s needs %q", target, need)
+		if need := findDockerfileNeed(text, nil, false); need != "" {
+			t.Errorf("%q is refused: %s", text, need)
 		}
 	}
 }

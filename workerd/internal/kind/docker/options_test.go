@@ -76,7 +76,8 @@ func testNeedsBuildKit(b *fixture) {
 	heredoc.Squash, asks.Squash = false, false
 	b.mustFail(nil, heredoc, "has a heredoc, but this worker has only Docker's classic builder: install buildx")
 	b.mustFail(nil, asks, "needs BuildKit, because the job asks for it")
-	b.mustBuild(nil, inlineJob("FROM busybox AS base\nARG A=1\nFROM base\nRUN env\n"), "may give another result than BuildKit, because line 4")
+	b.mustBuild(nil, inlineJob("FROM busybox AS base\nARG A=1\nFROM base\nRUN echo \"A is [$A]\"\n"),
+		"may give another result than BuildKit, because line 3", "\nA is []\n")
 	git := b.newProject().commit(map[string]string{
 		"a":                 "FROM scratch\nCOPY . /\n",
 		"a.dockerignore":    "key",
