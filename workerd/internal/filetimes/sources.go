@@ -98,6 +98,14 @@ func (s *Sources) Dated(name string, from Origin) (tree.Stat, bool) {
 	return tree.Stat{}, false
 }
 
+// Order returns a source's Order. It returns false if the source is missing or has another origin.
+func (s *Sources) Order(name string, from Origin) (int64, bool) {
+	if f := s.byName[name]; f != nil && f.Origin == from {
+		return f.Order, true
+	}
+	return 0, false
+}
+
 // LeaveDirs removes a cache's directory, and the directories below it, from the sources, so that
 // they keep the times that they have in the cache.
 func (s *Sources) LeaveDirs(cache string) {

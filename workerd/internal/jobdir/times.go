@@ -5,7 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"path"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/weirbuild/weir/workerd/internal/filetimes"
@@ -68,6 +70,13 @@ func (a *Attempt) dateSources(ctx context.Context, out io.Writer) error {
 		_, err = fmt.Fprintf(out, "Caches: %d of %d source files count as changed\n", changes.New, changes.All)
 	}
 	return err
+}
+
+// UploadTime returns the time that a file of the working directory had on the client, in nanoseconds. It returns
+// false if the file was not uploaded.
+func (a *Attempt) UploadTime(name string) (int64, bool) {
+	_, workingDir, _ := strings.Cut(a.tree.Dir, "/") // without the checkout's own name
+	return a.sources.Order(path.Join(workingDir, name), filetimes.Upload)
 }
 
 // markStart notes when the program starts, if its artifacts could be mistaken for another job's files.

@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -89,14 +90,16 @@ func (b *BuildKit) Ping(ctx context.Context) error {
 // Build implements Engine. It also pushes the image: a separate push could resolve base tags again,
 // and push an image that was never logged.
 func (b *BuildKit) Build(ctx context.Context, r Request, out io.Writer) error {
-	r.comparesContents = true
-	clock, err := r.renewFileTimes(ctx, out)
+	files, err := r.listContext()
 	if err != nil {
 		return err
 	}
-	transferFlags, err := clock.prepareTransfer(r.Scratch)
-	if err != nil {
+	if err := renewFileTimes(ctx, r.Context, files, true); err != nil {
 		return err
+	}
+	policyFile := filepath.Join(r.Scratch, "source-policy.json")
+	if err := os.WriteFile(policyFile, fmt.Appendf(nil, transferPolicy, digestDirectoryModes(files)), 0o600); err != nil {
+		return fmt.Errorf("write BuildKit's source policy: %w", err)
 	}
 	n := &outputParser{out: out, request: r, stepLogs: b.stepLogs, pushes: r.Job.GetPush() != "", onStep: func(step string) {
 		if m := pinnedBase.FindStringSubmatch(step); m != nil && r.OnBaseImage != nil {
@@ -108,7 +111,7 @@ func (b *BuildKit) Build(ctx context.Context, r Request, out io.Writer) error {
 			return err
 		}
 	}
-	args := append(b.buildCommandLine(r), transferFlags...)
+	args := append(b.buildCommandLine(r), "--source-policy-file", policyFile)
 	if r.Job.GetCacheTo() != "" {
 		args = append(args, "--export-cache", "type=registry,mode=max,ref="+r.Job.CacheTo)
 	}
@@ -119,6 +122,28 @@ func (b *BuildKit) Build(ctx context.Context, r Request, out io.Writer) error {
 		args = append(args, "--output", `type=tar,"dest=`+r.StageFile+`"`)
 	}
 	return b.runBuild(ctx, r, args, n)
+}
+
+// transferPolicy is a source policy for the transfer of a context, which buildkitd receives into its copy of an earlier one.
+//
+// The first rule makes buildkitd receive all files. It would keep those that have the same size and time, as the files
+// of two builds in one second may. The second rule takes only a copy whose directories have the same modes. buildkitd
+// does not update its checksum of a directory that the copy has, and would reuse a COPY with the old mode.
+const transferPolicy = `{"rules": [
+	{"action": "CONVERT", "selector": {"identifier": "local://*"},
+		"updates": {"identifier": "local://${1}", "attrs": {"local.differ": "none"}}},
+	{"action": "CONVERT", "selector": {"identifier": "local://context", "constraints": [{"key": "local.sharedkeyhint", "value": "context"}]},
+		"updates": {"attrs": {"local.sharedkeyhint": "weir-%s"}}}]}`
+
+// digestDirectoryModes returns a digest of the directories whose mode is not a checkout's usual 0755.
+func digestDirectoryModes(files []contextFile) string {
+	var unusual strings.Builder
+	for _, f := range files {
+		if f.mode.IsDir() && f.mode != fs.ModeDir|0o755 {
+			fmt.Fprintf(&unusual, "%q %s\n", f.name, f.mode)
+		}
+	}
+	return digestOf(unusual.String())
 }
 
 // PushesInBuild implements Engine.

@@ -57,7 +57,7 @@ func TestBuildKit(t *testing.T) {
 		"sent as text": testInlineDockerfile, "squashed": testSquash, "scopes": testCacheScopes, "arguments": testBuildArguments,
 		"fresh": testNoCacheAndPull, "pushes": testSeveralPushes, "shm": testSharedMemory, "platforms": testSeveralPlatforms,
 		"discreet": testPushRevealsNothing, "files": testFiles, "files of platforms": testFilesOfSeveralPlatforms,
-		"replaced files": testReplacedFiles, "unmarked copy": testUnmarkedCopy,
+		"replaced files": testReplacedFiles, "times of uploads": testUploadTimes,
 		"output in a cache mount": testOutputInCacheMount, "output in a base image": testOutputInBaseImage,
 	})
 	b.runWithSharedExecutor(subtests{
@@ -65,9 +65,9 @@ func TestBuildKit(t *testing.T) {
 		"subdirectory": testContextSubdirectory, "phases": testPhases, "logins": testWorkerLogins,
 		// These subtests rely on the daemon still holding the context of their previous build.
 		"same size and time": testSameSizeAndTime, "random histories": testShortHistory, "directory modes": testDirectoryModes,
+		"same second": testOtherBuildInSameSecond,
 	})
 	t.Run("history", func(t *testing.T) { testBuildKitHistory(b.forSubtest(t), daemon) })
-	t.Run("same second", func(t *testing.T) { testOtherWorkerInSameSecond(b.forSubtest(t), daemon) })
 	t.Run("restarted", func(t *testing.T) { testBuildKitRestart(b.forSubtest(t), daemon) })
 	t.Run("daemon gone", func(t *testing.T) { testDaemonDown(b.forSubtest(t), daemon) })
 }

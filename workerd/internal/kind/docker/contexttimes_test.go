@@ -5,83 +5,105 @@ package docker
 import (
 	"cmp"
 	"fmt"
-	"io"
 	"math/rand/v2"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime"
 	"strings"
-	"sync"
 	"testing"
 	"time"
+
+	"golang.org/x/sys/unix"
 
 	"github.com/weirbuild/weir/internal/testenv"
 )
 
-// datedFile is a file of a random context.
-type datedFile struct {
-	name, content string
-	before, after time.Time
+// renewTimesOf makes a context of files with the given contents, renews its times and returns them. If uploaded is
+// not nil, it has the files' times on the client.
+func renewTimesOf(t *testing.T, dir string, contents []string, uploaded []time.Time, comparesContents bool) (times []time.Time) {
+	t.Helper()
+	r, numbers := Request{Context: dir}, map[string]int{}
+	for i, content := range contents {
+		name := fmt.Sprintf("%04d", i)
+		numbers[name] = i
+		testenv.Must(t, os.WriteFile(filepath.Join(dir, name), []byte(content), 0o644))
+	}
+	if uploaded != nil {
+		r.UploadTime = func(name string) (int64, bool) { return uploaded[numbers[name]].UnixNano(), true }
+	}
+	files, err := r.listContext()
+	testenv.Must(t, err)
+	testenv.Must(t, renewFileTimes(t.Context(), dir, files, comparesContents))
+	ended := time.Now()
+	for i := range contents {
+		info, err := os.Stat(filepath.Join(dir, fmt.Sprintf("%04d", i)))
+		testenv.Must(t, err)
+		if info.ModTime().After(ended) {
+			t.Errorf("file %d has the time %v, which is in the future", i, info.ModTime())
+		}
+		times = append(times, info.ModTime())
+	}
+	return times
 }
 
-// renewRandomContext makes a context with few sizes, contents and times, and renews its times.
-func renewRandomContext(t *testing.T, seed uint64, keepsOrder bool) []datedFile {
-	random, dir := rand.New(rand.NewPCG(seed, 0)), t.TempDir()
-	files := make([]datedFile, 20)
-	for i := range files {
-		content := strings.Repeat(fmt.Sprint(random.IntN(3)), random.IntN(8))
-		files[i] = datedFile{name: fmt.Sprint(i), content: content, before: time.Unix(1e9+3600*random.Int64N(3), 0)}
-		path := filepath.Join(dir, files[i].name)
-		testenv.Must(t, os.WriteFile(path, []byte(content), 0o644))
-		testenv.Must(t, os.Chtimes(path, time.Time{}, files[i].before))
-	}
+func TestFileTimesOfCommitAreOneNewSecond(t *testing.T) {
+	t.Parallel()
 	began := time.Now()
-	_, err := Request{Context: dir, Dockerfile: filepath.Join(dir, "0"), KeepsOrder: keepsOrder}.renewFileTimes(t.Context(), io.Discard)
-	testenv.Must(t, err)
-	ended := time.Now()
-	for i, f := range files {
-		info, err := os.Stat(filepath.Join(dir, f.name))
-		testenv.Must(t, err)
-		files[i].after = info.ModTime()
-		if !info.ModTime().After(began) || info.ModTime().After(ended) {
-			t.Errorf("seed %d: %s has the time %v, which is not between %v and %v", seed, f.name, info.ModTime(), began, ended)
+	times := renewTimesOf(t, t.TempDir(), []string{"a", "b", "longer"}, nil, true)
+	for _, got := range times {
+		if !got.Equal(times[0]) || got.Nanosecond() != 0 || !got.After(began) {
+			t.Errorf("a build that began at %v has the times %v", began, times)
 		}
 	}
-	return files
 }
 
-func TestFileTimesOfRandomContexts(t *testing.T) {
+func TestFileTimesOfRandomUploads(t *testing.T) {
 	t.Parallel()
-	for seed := range uint64(40) {
-		keepsOrder := seed%2 == 0
-		files := renewRandomContext(t, seed, keepsOrder)
-		compareBefore := func(a, b datedFile) int {
-			if !keepsOrder {
-				return 0
+	for seed := range uint64(500) {
+		random := rand.New(rand.NewPCG(seed, 0))
+		now := time.Unix(2e9, random.Int64N(1e9))
+		files, wholeSeconds := make([]contextFile, 1+random.IntN(10)), map[int64]bool{}
+		for i := range files {
+			files[i].order.time = (now.Unix()-1-random.Int64N(4))*1e9 + random.Int64N(4)*1e8
+			if files[i].order.isWholeSecond() {
+				wholeSeconds[files[i].order.time] = true
 			}
-			return a.before.Compare(b.before)
+		}
+		times, newest := chooseTimes(files, now, fileOrder.isWholeSecond)
+		if newest.Sub(now) > time.Second || (len(wholeSeconds) == 0 && newest.Sub(now) > time.Millisecond) {
+			t.Errorf("seed %d: the build waits %v", seed, newest.Sub(now))
 		}
 		for _, a := range files {
-			hasTwin, isOlderThanPeer := false, false
-			for _, b := range files {
-				order, looksAlike := compareBefore(a, b), len(a.content) == len(b.content) && a.content != b.content
-				if looksAlike && a.after.Equal(b.after) {
-					t.Errorf("seed %d: BuildKit would take %v for %v", seed, a, b)
-				}
-				if a.after.Compare(b.after) != cmp.Or(order, a.after.Compare(b.after)) {
-					t.Errorf("seed %d: %v and %v have lost their order", seed, a, b)
-				}
-				if order == 0 && a.content == b.content && !a.after.Equal(b.after) {
-					t.Errorf("seed %d: the copies %v and %v have different times", seed, a, b)
-				}
-				hasTwin = hasTwin || (order == 0 && looksAlike)
-				isOlderThanPeer = isOlderThanPeer || (order == 0 && a.after.Before(b.after))
+			got := times[a.order]
+			switch {
+			case got.After(newest), got.UnixNano() < a.order.time:
+				t.Errorf("seed %d: %v is in the future, or older than on the client", seed, got)
+			case a.order.isWholeSecond() && got.Nanosecond() != 0:
+				t.Errorf("seed %d: a whole second became %v", seed, got)
+			case len(wholeSeconds) <= 1 && !got.After(now):
+				t.Errorf("seed %d: %v is dated back without need", seed, got)
 			}
-			if isOlderThanPeer && !hasTwin {
-				t.Errorf("seed %d: make would generate %v again", seed, a)
+			for _, b := range files {
+				if got.Compare(times[b.order]) != cmp.Compare(a.order.time, b.order.time) {
+					t.Errorf("seed %d: %v and %v have lost their order", seed, a.order, b.order)
+				}
 			}
 		}
 	}
+}
+
+// mountPrivately mounts a file system until the test ends, and returns a path to it that all threads can use.
+func mountPrivately(t *testing.T, arguments ...string) string {
+	dir := t.TempDir()
+	runtime.LockOSThread() // never unlocked, so the thread ends with the test, and its mounts with it
+	testenv.Must(t, unix.Unshare(unix.CLONE_NEWNS))
+	testenv.Must(t, unix.Mount("", "/", "", unix.MS_REC|unix.MS_PRIVATE, ""))
+	if said, err := exec.Command("mount", append(arguments, dir)...).CombinedOutput(); err != nil {
+		t.Skipf("mount %q: %v: %s", arguments, err, said)
+	}
+	t.Cleanup(func() { testenv.Must(t, unix.Unmount(dir, 0)) })
+	return fmt.Sprintf("/proc/self/task/%d/root%s", unix.Gettid(), dir)
 }
 
 func TestFileTimesOnDiskWithWholeSeconds(t *testing.T) {
@@ -91,80 +113,37 @@ func TestFileTimesOnDiskWithWholeSeconds(t *testing.T) {
 	disk := filepath.Join(t.TempDir(), "disk")
 	testenv.Must(t, exec.Command(testenv.Need(t, "mkfs.ext4", "e2fsprogs"), "-I", "128", "-N", "1000", disk, "4M").Run())
 	dir := mountPrivately(t, "-o", "loop", disk)
-	names := []string{"a", "b"}
-	for _, name := range names {
-		testenv.Must(t, os.WriteFile(filepath.Join(dir, name), []byte(name), 0o644))
+	testenv.Must(t, os.Remove(filepath.Join(dir, "lost+found")))
+	uploaded := make([]time.Time, 700)
+	for i := range uploaded {
+		uploaded[i] = time.Unix(1e9+3600*int64(i), 5)
 	}
-	r := Request{Context: dir, Dockerfile: filepath.Join(dir, "a")}
-	seen := map[int64]bool{}
-	for range 2 {
-		var log strings.Builder
-		began := time.Now()
-		_, err := r.renewFileTimes(t.Context(), &log)
-		testenv.Must(t, err)
-		for _, name := range names {
-			info, err := os.Stat(filepath.Join(dir, name))
-			testenv.Must(t, err)
-			got := info.ModTime()
-			if seen[got.Unix()] || !got.After(began) || got.After(time.Now()) {
-				t.Errorf("a build that began at %v gave %s the time %v; earlier files have %v", began, name, got, seen)
-			}
-			seen[got.Unix()] = true
-		}
-		if !strings.Contains(log.String(), "rounds file times") {
-			t.Errorf("the log does not explain the wait: %q", &log)
+	began := time.Now()
+	times := renewTimesOf(t, dir, make([]string, len(uploaded)), uploaded, true)
+	for i := 1; i < len(times); i++ {
+		if !times[i].After(times[i-1]) {
+			t.Fatalf("%v and %v have lost their order", times[i-1], times[i])
 		}
 	}
-	for i := range int(maxSecondsSpan/time.Second) + 2 {
-		testenv.Must(t, os.WriteFile(filepath.Join(dir, fmt.Sprint(i)), fmt.Appendf(nil, "%03d", i), 0o644))
+	if newest := times[len(times)-1]; !newest.After(began) {
+		t.Errorf("the newest file of a build that began at %v has the time %v", began, newest)
 	}
-	if _, err := r.renewFileTimes(t.Context(), io.Discard); err == nil {
-		t.Error("more twins than seconds are accepted for an engine that would confuse them")
-	}
-	r.comparesContents = true
-	_, err := r.renewFileTimes(t.Context(), io.Discard)
-	testenv.Must(t, err)
 }
 
-func TestFileTimesOfManyTwins(t *testing.T) {
+func TestFileTimesOfTwinsDifferIfContentsAreNotCompared(t *testing.T) {
 	t.Parallel()
 	const count = 600 // enough files for forEachFile to use several goroutines
-	dir := t.TempDir()
+	contents := []string{strings.Repeat("the only one of its size", 2), "000"}
 	for i := range count {
-		testenv.Must(t, os.WriteFile(filepath.Join(dir, fmt.Sprint(i)), fmt.Appendf(nil, "%03d", i), 0o644))
+		contents = append(contents, fmt.Sprintf("%03d", i))
 	}
-	_, err := Request{Context: dir, Dockerfile: filepath.Join(dir, "0")}.renewFileTimes(t.Context(), io.Discard)
-	testenv.Must(t, err)
-	times := map[int64]bool{}
-	for i := range count {
-		info, err := os.Stat(filepath.Join(dir, fmt.Sprint(i)))
-		testenv.Must(t, err)
-		times[info.ModTime().UnixNano()] = true
+	began := time.Now()
+	times := renewTimesOf(t, t.TempDir(), contents, nil, false)
+	distinct := map[int64]bool{}
+	for _, got := range times {
+		distinct[got.UnixNano()] = true
 	}
-	if len(times) != count {
-		t.Errorf("%d twins have %d times", count, len(times))
-	}
-}
-
-func TestReservedTimesDoNotOverlap(t *testing.T) {
-	t.Parallel()
-	const span = time.Millisecond
-	ends := make([]time.Time, 8)
-	var builds sync.WaitGroup
-	for i := range ends {
-		builds.Go(func() {
-			var err error
-			if ends[i], err = nanosecondClock.reserve(t.Context(), span); err != nil {
-				t.Error(err)
-			}
-		})
-	}
-	builds.Wait()
-	for i, end := range ends {
-		for _, other := range ends[:i] {
-			if end.Sub(other).Abs() <= span {
-				t.Errorf("two spans of %v end at %v and %v", span, end, other)
-			}
-		}
+	if len(distinct) != count || !times[0].Equal(times[1]) || !times[1].Equal(times[2]) || !times[len(times)-1].After(began) {
+		t.Errorf("%d twins have %d times, which begin with %v", count, len(distinct), times[:3])
 	}
 }

@@ -102,7 +102,6 @@ func (e *Executor) runJob(ctx context.Context, a *jobdir.Attempt, based func(str
 	}
 	r := Request{
 		Context:     a.WorkingDir(),
-		KeepsOrder:  t.Files.HasUploadTimes(),
 		Job:         job,
 		Options:     container.OptionsOf(t.Spec, t.MemoryReserved),
 		Sources:     describeSources(t.Spec),
@@ -124,7 +123,10 @@ func (e *Executor) runJob(ctx context.Context, a *jobdir.Attempt, based func(str
 	if err := hideCacheNamespace(&r, out); err != nil {
 		return "", err
 	}
-	if err := markContext(&r, out); err != nil {
+	if t.Files.HasUploadTimes() {
+		r.UploadTime = a.UploadTime
+	}
+	if r.contextFiles, err = r.listContext(); err != nil {
 		return "", err
 	}
 	hide, err := writeSecretFiles(a, &r)

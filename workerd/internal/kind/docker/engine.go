@@ -45,7 +45,6 @@ type Request struct {
 	container.Options
 	Context      string // a directory that only the worker can reach
 	Dockerfile   string // a file, in the context or not
-	KeepsOrder   bool   // keep the order of the context's file times, which come from the user's own files
 	Job          *pb.DockerJob
 	Logins       *logins.Set         // the job's own
 	MaskedValues [][]byte            // values that must not appear in anything kept of the build
@@ -59,6 +58,9 @@ type Request struct {
 	SecretDir    string              // a private directory in memory with a file for each secret; "": no secrets
 	Passed       []string            // variables of the worker, NAME=VALUE, that steps may use like secrets
 
+	// UploadTime returns the time that an uploaded file of the context had on the client. If it is nil, all files get one time.
+	UploadTime func(name string) (nanoseconds int64, isUploaded bool)
+
 	CacheScope string          // step results and cache mounts are shared only with builds of this scope
 	Logged     map[string]bool // what earlier tries of this build have logged; nil: there is only one try
 
@@ -68,9 +70,7 @@ type Request struct {
 	Grace func(cause error) time.Duration // see supervise.Command
 	Kill  <-chan struct{}
 
-	contextFiles []*contextFile // set by markContext, so that Build need not walk the context again; may be nil
-	// comparesContents is set by an engine that tells files apart by their contents if their times are whole seconds.
-	comparesContents bool
+	contextFiles []contextFile // the context as it was before the first try; nil: listContext reads it
 }
 
 // ConfigDir is the private configuration directory of docker programs.

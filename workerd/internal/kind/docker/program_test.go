@@ -83,7 +83,7 @@ func TestDockerWithContainerdsImages(t *testing.T) {
 	b, _ := dockerFixture(t, dockertest.Docker26, dockertest.Buildx(t), "Docker 26.", containerdStore)
 	b.runWithOwnExecutors(subtests{
 		"files": testFiles, "squashed": testSquash, "moved": testMovedBaseTag, "platforms": testSeveralPlatforms,
-		"discreet": testPushRevealsNothing, "replaced files": testReplacedFiles, "unmarked copy": testUnmarkedCopy,
+		"discreet": testPushRevealsNothing, "replaced files": testReplacedFiles,
 	})
 	b.runWithSharedExecutor(subtests{"logins": testWorkerLogins})
 	job := inlineJob("FROM busybox\nRUN echo with layers > /y\n")
@@ -127,7 +127,7 @@ func TestOlderDocker(t *testing.T) {
 		"files": testFiles, "context": testDockerContext, "failures": testDockerFailures, "aside": testInterleavedSecret,
 		"cut off": testRegistryDisconnects, "squashed": testSquash, "scopes": testCacheScopes, "no cache": testMissingRegistryCache,
 		"arguments": testBuildArguments, "fresh": testNoCacheAndPull, "shm": testSharedMemoryRefused,
-		"platforms": testSeveralPlatformsRefused, "unmarked copy": testUnmarkedCopy,
+		"platforms": testSeveralPlatformsRefused,
 	})
 	b.runWithSharedExecutor(subtests{
 		"killed": testDockerKilledClient, "secrets": testSecrets, "bases": testDockerBaseImages, "size": testCacheSizeLimit,

@@ -135,8 +135,11 @@ func (p *Program) buildOnce(ctx context.Context, r Request, out io.Writer) error
 
 // buildWithBuildKit runs docker for a build with BuildKit, and records the base images in found.
 func (p *Program) buildWithBuildKit(ctx context.Context, r Request, found *baseImageScanner, out io.Writer) error {
-	r.comparesContents = p.multiPlatform || p.hasNativeDiff
-	if _, err := r.renewFileTimes(ctx, out); err != nil {
+	files, err := r.listContext()
+	if err != nil {
+		return err
+	}
+	if err := renewFileTimes(ctx, r.Context, files, p.multiPlatform || p.hasNativeDiff); err != nil {
 		return err
 	}
 	n := &outputParser{out: out, request: r, onStep: found.parseStepName}

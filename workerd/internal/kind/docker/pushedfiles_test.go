@@ -57,18 +57,32 @@ RUN mv /app/next /app/current && stat -c %y /src/* | uniq | wc -l >/app/times
 	for _, source := range []string{"commit", "upload"} {
 		// source goes into the files' contents, so that no layer is cached
 		files := map[string]string{"base/conf": source + "=1", "prod/conf": source + "=0", "base/link": "->one", "prod/link": "->two",
-			"base/current": "old", "base/next": "new", "parser.y": "the source", "parser.c": "generated from the source"}
+			"base/current": "old", "base/next": "new", "parser.y": "the source", "parser.c": "generated from the source",
+			"notes": "has the size of parser.c."}
 		testenv.Must(b, os.RemoveAll(filepath.Join(p.work, "base")))
 		testenv.Must(b, os.RemoveAll(filepath.Join(p.work, "prod")))
 		spec := specOf(p.commit(files), inlineJob(dockerfile))
 		if source == "upload" {
 			for name := range files {
-				p.setTime(name, time.Unix(1e9, 1))
+				p.setTime(name, time.Unix(1e9, 0)) // with a fraction, a plain build loses the replacements too
 			}
 			spec = p.uploadSpec(cluster, inlineJob(dockerfile))
 		}
 		b.mustPush(w, spec, map[string]string{"conf": "644 " + source + "=0", "link": "->two", "current": "644 new", "times": "644 1\n"})
 	}
+}
+
+// Uploaded files keep their order and their whole seconds, also in a context below the top of the upload.
+func testUploadTimes(b *fixture) {
+	cluster, p := new(jobfilestest.Cluster), b.newProject()
+	p.commit(map[string]string{"sub/a": "", "sub/b": "", "sub/c": "", "sub/d": ""})
+	for name, t := range map[string]time.Time{"d": time.Unix(1e9, 0), "c": time.Unix(1e9, 5), "b": time.Unix(1e9+60, 0), "a": time.Unix(1e9+90, 5)} {
+		p.setTime("sub/"+name, t)
+	}
+	job := inlineJob("FROM busybox\nCOPY ? /src/\nWORKDIR /src\n" +
+		"RUN mkdir /app; stat -c '%y %n' * | sort | sed 's/.*\\.000000000 .* /whole-/; s/.* //' | xargs >/app/order\n")
+	job.Dir = "sub"
+	b.mustPush(cluster.NewWorker(b, b.executor, b.TempDir()), p.uploadSpec(cluster, job), map[string]string{"order": "644 whole-d c whole-b a\n"})
 }
 
 // updateOutput is a script that acts as make would, with the rule "/out/file: /src/source".
@@ -89,9 +103,9 @@ func testOutputInCacheMount(b *fixture) {
 
 	p.commit(map[string]string{"source": "tree"})
 	for i := range 100 {
-		p.setTime(fmt.Sprint("docs/", i), time.Unix(1e9+60*int64(i), 0))
+		p.setTime(fmt.Sprint("docs/", i), time.Unix(1e9+60*int64(i), 1))
 	}
-	p.setTime("source", time.Unix(1e8, 0))
+	p.setTime("source", time.Unix(1e8, 1)) // behind several whole seconds, it would be dated back
 	b.mustPush(w, p.uploadSpec(cluster, job), map[string]string{"file": "644 tree"})
 
 	b.mustPush(w, specOf(p.commit(map[string]string{"source": "main", "notes": "new"}), job), map[string]string{"file": "644 main"})

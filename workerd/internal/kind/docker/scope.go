@@ -25,6 +25,10 @@ import (
 	"github.com/weirbuild/weir/workerd/executor"
 )
 
+// cacheGeneration is part of each scope. A new value makes workers ignore the results of RUN and the cache mounts
+// of earlier releases, here or in a registry.
+const cacheGeneration = "2"
+
 // scopeOf returns the engine's name for the caches that a job may use. It is the same on all
 // workers of a pool, because caches are shared through registries. Clients cannot guess it:
 // otherwise a job's own frontend could use the caches of another client.
