@@ -24,6 +24,9 @@ type baseImageScanner struct {
 	from   string // the base image in a step of the classic builder, until its digest is printed
 	pinned []string
 	local  []localImage
+
+	// onImage is called with the name or short id of each image that the classic builder starts or copies from; may be nil.
+	onImage func(image string)
 }
 
 // localImage is a base image that the daemon already had, or whose digest it does not print.
@@ -37,6 +40,7 @@ var (
 	pinnedBase   = lazyregexp.New(`^\[[^\]]*\] FROM (\S+@sha256:[0-9a-f]{64})$`)
 	metadataBase = lazyregexp.New(`^\[(?:\S+ )?internal\] load metadata for (\S+)$`)
 	classicBase  = lazyregexp.New(`^Step [0-9]+/[0-9]+ : FROM (?:--platform=\S+ )?(\S+)`)
+	classicCopy  = lazyregexp.New(`(?i)^Step [0-9]+/[0-9]+ : COPY (?:--\S+ )*--from="?([^\s"]+)`)
 	classicImage = lazyregexp.New(`^ ---> ([0-9a-f]{12})$`)
 )
 
@@ -80,6 +84,19 @@ func (b *baseImageScanner) parseLine(line string) {
 	if m := classicImage.FindStringSubmatch(line); m != nil && b.from != "" {
 		b.local = append(b.local, localImage{m[1], b.from})
 		b.from = ""
+		b.reportImage(m[1])
+	}
+	// The builder resolves the name between the step's first line and its last.
+	if strings.HasPrefix(line, "Step ") || strings.HasPrefix(line, " ---> ") {
+		if m := classicCopy.FindStringSubmatch(b.step); m != nil {
+			b.reportImage(m[1])
+		}
+	}
+}
+
+func (b *baseImageScanner) reportImage(image string) {
+	if b.onImage != nil {
+		b.onImage(image)
 	}
 }
 

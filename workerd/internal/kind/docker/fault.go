@@ -106,7 +106,7 @@ var downloadStepPatterns = []*lazyregexp.Regexp{
 	lazyregexp.New(`^\[(?:(?:\S+ )?internal|context .*)\] load metadata for (\S+)$`),
 	lazyregexp.New(`^resolve image config for (?:docker-image://)?(\S+)$`),
 	lazyregexp.New(`^docker-image://(\S+)`),
-	lazyregexp.New(`^\[[^\]]*\] FROM (\S+)`),
+	lazyregexp.New(`^(?:\[[^\]]*\] )?FROM (\S+)`),
 	lazyregexp.New(`^((?:https?|git|ssh)://\S+)`), // the URL of an ADD instruction
 }
 

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"slices"
 	"strings"
 )
 
@@ -15,7 +16,8 @@ import (
 // without a name could be pruned between its build and its push.
 const imageRepository = "weir-built"
 
-// removeLeftoverImages removes the images of jobs that were running when the worker crashed.
+// removeLeftoverImages removes the images of jobs that were running when the worker crashed, and the public names
+// of those that were being pushed.
 func (p *Program) removeLeftoverImages(ctx context.Context, dir string) (err error) {
 	if p.mark, err = workerMarkPrefix(dir); err != nil {
 		return err
@@ -30,15 +32,23 @@ func (p *Program) removeLeftoverImages(ctx context.Context, dir string) (err err
 		}
 		// the next call reports a daemon that fails
 		_, _, _ = p.queryDocker(ctx, "container", "prune", "--force", "--filter", "label="+containerLabel+"="+p.mark)
-		said, ok, err := p.queryDocker(ctx, "rmi", "--force", imageRepository+":"+tag)
-		if err == nil && !ok {
-			err = errors.New(said)
-		}
-		if err != nil {
+		if err := p.removeLeftoverImage(ctx, imageRepository+":"+tag); err != nil {
 			return fmt.Errorf("remove the image of an interrupted job: %w", err)
 		}
 	}
 	return nil
+}
+
+func (p *Program) removeLeftoverImage(ctx context.Context, image string) error {
+	lent, err := p.findLeftoverName(ctx, image)
+	if err != nil {
+		return err
+	}
+	said, ok, err := p.queryDocker(ctx, slices.Concat([]string{"rmi", "--force"}, lent, []string{image})...)
+	if err == nil && !ok {
+		err = errors.New(said)
+	}
+	return err
 }
 
 // imageName returns the name of an image while its job runs. The image is found by this name,

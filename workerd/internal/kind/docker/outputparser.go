@@ -49,7 +49,9 @@ type outputParser struct {
 	request  Request
 	stepLogs *stepLogs         // logs of earlier builds; nil: none are kept or replayed
 	onStep   func(step string) // called once for each step; may be nil
-	pushes   bool              // this build also pushes the image
+	// onDownload is called with the image or URL of a step whenever that step's state changes; may be nil.
+	onDownload func(source string)
+	pushes     bool // this build also pushes the image
 
 	line      []byte // the beginning of an unfinished line
 	steps     map[string]*stepState
@@ -179,6 +181,9 @@ func (n *outputParser) updateSteps(r progress) {
 		s := n.steps[v.Digest] // a step's last entry has its current state
 		s.hasStarted, s.completed, s.cached, s.errorText = v.Started != nil, v.Completed != nil, v.Cached, v.Error
 		n.trackPull(s, s.hasStarted && !s.completed)
+		if n.onDownload != nil {
+			n.onDownload(downloadSource(s.name))
+		}
 	}
 }
 

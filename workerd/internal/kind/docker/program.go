@@ -6,7 +6,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"hash/fnv"
 	"io"
 	"math"
 	"os"
@@ -48,6 +47,7 @@ type Program struct {
 	// pushLocks guard the names under which images are pushed, because the daemon has only one image for
 	// each name.
 	pushLocks [64]chan struct{}
+	lent      lentNames
 	// classicBuilds has one unit taken by each build of the classic builder, or all by Prune.
 	classicBuilds *semaphore.Weighted
 }
@@ -265,19 +265,22 @@ func (p *Program) Push(ctx context.Context, r Request, to string, out io.Writer)
 		}
 		r.Logged[to] = true
 	}
-	lock := p.lockFor(to)
-	select {
-	case lock <- struct{}{}:
-		defer func() { <-lock }()
-	case <-ctx.Done(): // another job's push may hang
-		return "", context.Cause(ctx)
-	}
-	if _, err := p.runShortOrFail(ctx, r, out, "tag", p.imageName(r), to); err != nil {
-		return "", err
-	}
+	full, digest := fullName(to), ""
+	err := p.withNameLocked(ctx, full, func() error {
+		// If this fails, the name counts as lent until a build meets it or the worker restarts.
+		defer func() { _ = p.takeNameBack(context.WithoutCancel(ctx), r, full) }()
+		err := p.lendName(ctx, r, full)
+		if err == nil {
+			digest, err = p.pushName(ctx, r, to, out)
+		}
+		return err
+	})
+	return digest, err
+}
+
+// pushName pushes the image that has a name in the daemon, and returns its digest.
+func (p *Program) pushName(ctx context.Context, r Request, to string, out io.Writer) (string, error) {
 	said, err := p.runOrFail(ctx, r, false, out, "push", to)
-	// Remove the tag again. The image is still known by its own name.
-	_, _ = p.runShortOrFail(context.WithoutCancel(ctx), r, io.Discard, "rmi", "--no-prune", to)
 	if _, ok := errors.AsType[*jobfault.Failure](err); ok {
 		return "", classifyError("push "+to+": "+said.lastLine(), to)
 	}
@@ -289,11 +292,4 @@ func (p *Program) Push(ctx context.Context, r Request, to string, out io.Writer)
 		return "", fmt.Errorf("read docker's output of the push: it has no digest: %s", said.lastLine())
 	}
 	return string(m[1]), nil
-}
-
-// lockFor returns the lock for an image's name. Other names may share it.
-func (p *Program) lockFor(name string) chan struct{} {
-	h := fnv.New32a()
-	_, _ = h.Write([]byte(name)) // never fails
-	return p.pushLocks[h.Sum32()%uint32(len(p.pushLocks))]
 }

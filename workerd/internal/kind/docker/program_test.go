@@ -61,7 +61,7 @@ func TestDocker(t *testing.T) {
 	b.runWithSharedExecutor(subtests{
 		"classic": testClassicBuilder, "killed": testDockerKilledClient, "secrets": testSecrets, "images": testDockerImages,
 		"bases": testDockerBaseImages, "subdirectory": testContextSubdirectory, "needs BuildKit": testNeedsBuildKit,
-		"classic options": testClassicOptions, "logins": testWorkerLogins,
+		"classic options": testClassicOptions, "logins": testWorkerLogins, "public names": testPublicNames,
 	})
 	t.Run("history", func(t *testing.T) { testDockerHistory(b.forSubtest(t), daemon) })
 	t.Run("classic scopes", func(t *testing.T) { testClassicScopes(b.forSubtest(t)) })
@@ -85,7 +85,7 @@ func TestDockerWithContainerdsImages(t *testing.T) {
 		"files": testFiles, "squashed": testSquash, "moved": testMovedBaseTag, "platforms": testSeveralPlatforms,
 		"discreet": testPushRevealsNothing, "replaced files": testReplacedFiles,
 	})
-	b.runWithSharedExecutor(subtests{"logins": testWorkerLogins})
+	b.runWithSharedExecutor(subtests{"logins": testWorkerLogins, "public names": testPublicNames})
 	job := inlineJob("FROM busybox\nRUN echo with layers > /y\n")
 	job.Squash, job.Push = true, b.registry.host+"/app/layers:1"
 	b.mustBuild(nil, job, "the image keeps its layers\n", "\nPushed ")
@@ -131,7 +131,7 @@ func TestOlderDocker(t *testing.T) {
 	})
 	b.runWithSharedExecutor(subtests{
 		"killed": testDockerKilledClient, "secrets": testSecrets, "bases": testDockerBaseImages, "size": testCacheSizeLimit,
-		"logins": testWorkerLogins, "subdirectory": testContextSubdirectory,
+		"logins": testWorkerLogins, "subdirectory": testContextSubdirectory, "public names": testPublicNames,
 	})
 	t.Run("restarted", func(t *testing.T) { testEngineRestart(b.forSubtest(t), daemon, false) })
 }

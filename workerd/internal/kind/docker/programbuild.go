@@ -117,13 +117,14 @@ func (p *Program) buildOnce(ctx context.Context, r Request, out io.Writer) error
 	if err := p.checkOptions(r); err != nil {
 		return err
 	}
-	found := &baseImageScanner{}
-	var err error
-	if p.usesBuildKit(r) {
-		err = p.buildWithBuildKit(ctx, r, found, out)
-	} else {
-		err = p.buildClassic(ctx, r, found, out)
-	}
+	var found *baseImageScanner
+	err := p.buildWithoutLentNames(ctx, r, out, func(ctx context.Context, check func(image string)) error {
+		found = &baseImageScanner{onImage: check}
+		if p.usesBuildKit(r) {
+			return p.buildWithBuildKit(ctx, r, found, out)
+		}
+		return p.buildClassic(ctx, r, found, out)
+	})
 	if err == nil {
 		err = p.reportBaseImages(ctx, r, found, out)
 	}
@@ -143,6 +144,9 @@ func (p *Program) buildWithBuildKit(ctx context.Context, r Request, found *baseI
 		return err
 	}
 	n := &outputParser{out: out, request: r, onStep: found.parseStepName}
+	if !r.Pull { // otherwise BuildKit asks only registries
+		n.onDownload = found.onImage
+	}
 	var progress io.Writer = &plainParser{to: n}
 	switch {
 	case p.rawjson:
