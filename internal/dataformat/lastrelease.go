@@ -28,11 +28,20 @@ func Note(dir, version string) error {
 
 var versionPattern = lazyregexp.New(`^[0-9A-Za-z.+-]{1,64}$`)
 
+// LastRelease returns the release that has last opened the directory, or "" if that is not recorded.
+func LastRelease(dir string) string {
+	version, err := os.ReadFile(filepath.Join(dir, fileName))
+	version = bytes.TrimSpace(version)
+	if err != nil || !versionPattern.Match(version) {
+		return ""
+	}
+	return string(version)
+}
+
 // Explain adds the name of the release to an error about files that this program cannot read.
 func Explain(dir string, err error) error {
-	version, readErr := os.ReadFile(filepath.Join(dir, fileName))
-	version = bytes.TrimSpace(version)
-	if err == nil || readErr != nil || !versionPattern.Match(version) {
+	version := LastRelease(dir)
+	if err == nil || version == "" {
 		return err
 	}
 	return fmt.Errorf("%w; this directory was last used by weir %s", err, version)

@@ -66,12 +66,17 @@ func (d *dockerEngine) checkFlags() error {
 // openDocker makes the executor of Docker jobs.
 func (x *Engines) openDocker(env workerd.Env) (Executors, error) {
 	log := env.Logger.Named("docker")
+	dir := filepath.Join(env.StateDir, "docker")
+	hasOldCache := docker.MayHaveOldCache(env.StateDir, dir)
 	engine, what, err := docker.Open(context.Background(), docker.EngineConfig{Kind: x.docker.kind, BuildkitAddr: x.docker.addr, BuildkitRoot: x.docker.root,
-		Dir: filepath.Join(env.StateDir, "docker"), Runner: x.runner, Limits: x.docker.limits})
+		Dir: dir, Runner: x.runner, Limits: x.docker.limits})
 	if err != nil {
 		return nil, err
 	}
 	log.Info("Dockerfile builds are enabled", "engine", what)
+	if hasOldCache {
+		log.Warn(docker.OldCacheWarning, "command", engine.PruneCommand())
+	}
 	if docker.SharesHostNetwork(context.Background(), engine) {
 		x.engineGaps = append(x.engineGaps, "the steps of Dockerfiles have the host's network")
 		log.Warn(docker.HostNetworkWarning)

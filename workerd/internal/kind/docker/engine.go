@@ -33,6 +33,8 @@ type Engine interface {
 	PlanRemoval(r Request) func(context.Context) error
 	// Prune removes caches that no build uses now and that were unused for the given time.
 	Prune(ctx context.Context, unused time.Duration) error
+	// PruneCommand returns the command with which an operator removes all caches.
+	PruneCommand() string
 	// Size returns the approximate size of the caches in bytes.
 	Size(ctx context.Context) (int64, error)
 	// Dir returns a directory on the disk that holds the caches; "" if it is unknown or on
