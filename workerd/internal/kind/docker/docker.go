@@ -144,7 +144,7 @@ func (e *Executor) runJob(ctx context.Context, a *jobdir.Attempt, based func(str
 	switch {
 	case r.StageFile == "":
 	case err == nil:
-		err = collectArtifacts(a, t, r.StageFile)
+		err = collectArtifacts(a, t, r.StageFile, e.cfg.Engine.ListStageExtras())
 	default:
 		// a broken log is reported when its last line is written
 		_, _ = fmt.Fprintln(out, "A Dockerfile's artifacts come from its built stage, and there is none, since the build has not succeeded")

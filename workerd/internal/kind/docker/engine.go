@@ -28,6 +28,8 @@ type Engine interface {
 	Push(ctx context.Context, r Request, to string, out io.Writer) (digest string, err error)
 	// PushesInBuild reports whether Build pushes images and caches, with the same logins as it pulls.
 	PushesInBuild() bool
+	// ListStageExtras returns the names that the engine adds to a request's StageFile.
+	ListStageExtras() []string
 	// PlanRemoval returns a function that removes the image that Build made, if there is one. It needs none of the
 	// request's directories. Caches for later builds stay, unless the request has DiscardCache.
 	PlanRemoval(r Request) func(context.Context) error

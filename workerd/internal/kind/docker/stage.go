@@ -47,6 +47,14 @@ func (p *Program) exportStage(ctx context.Context, r Request) error {
 	return nil
 }
 
+// ListStageExtras implements Engine. Docker puts these into every container, over any files of the image.
+func (p *Program) ListStageExtras() []string {
+	return []string{".dockerenv", "dev/console", "dev/pts", "dev/shm", "dev", "etc/hostname", "etc/hosts", "etc/mtab", "etc/resolv.conf", "etc", "proc", "sys"}
+}
+
+// ListStageExtras implements Engine.
+func (b *BuildKit) ListStageExtras() []string { return nil }
+
 // checkExportable refuses artifacts from an image of which Docker can export only a part.
 func checkExportable(r Request) error {
 	if r.StageFile != "" && len(jobkind.Platforms(r.Job)) > 1 {
@@ -58,12 +66,12 @@ func checkExportable(r Request) error {
 }
 
 // collectArtifacts takes the job's artifacts from the exported stage.
-func collectArtifacts(a *jobdir.Attempt, t executor.Task, stageFile string) error {
+func collectArtifacts(a *jobdir.Attempt, t executor.Task, stageFile string, extras []string) error {
 	dir, err := a.Scratch("stage")
 	if err != nil {
 		return err
 	}
-	if err := extractStage(stageFile, dir, artifacts.MayMatch(t.Spec.GetArtifacts())); syserr.IsDiskFull(err) {
+	if err := extractStage(stageFile, dir, artifacts.MayMatch(t.Spec.GetArtifacts()), extras); syserr.IsDiskFull(err) {
 		return jobfiles.NoRoomForArtifacts(err)
 	} else if err != nil {
 		return fmt.Errorf("read the built stage for its artifacts: %w", err)
@@ -73,8 +81,8 @@ func collectArtifacts(a *jobdir.Attempt, t executor.Task, stageFile string) erro
 }
 
 // extractStage extracts the wanted names of a tar file, without owners and set-id bits. A device becomes
-// a named pipe, so that it is reported as skipped.
-func extractStage(file, dir string, isWanted func(name string) bool) error {
+// a named pipe, so that it is reported as skipped. The extras are left out, except as the directories of other names.
+func extractStage(file, dir string, isWanted func(name string) bool, extras []string) error {
 	linked := map[string]bool{}
 	err := readArchive(file, func(h *tar.Header, _ io.Reader) error {
 		if h.Typeflag == tar.TypeLink && isWanted(h.Name) {
@@ -97,6 +105,11 @@ func extractStage(file, dir string, isWanted func(name string) bool) error {
 		}
 		if h.Typeflag == tar.TypeDir {
 			dirs = append(dirs, h)
+		}
+		switch {
+		case slices.Contains(extras, h.Name):
+			return nil
+		case h.Typeflag == tar.TypeDir:
 			return root.MkdirAll(h.Name, 0o700)
 		}
 		if err := root.MkdirAll(path.Dir(h.Name), 0o755); err != nil {
@@ -105,7 +118,9 @@ func extractStage(file, dir string, isWanted func(name string) bool) error {
 		return extractEntry(root, h, content)
 	})
 	for _, h := range slices.Backward(dirs) {
-		err = cmp.Or(err, setAttributes(root, h))
+		if failure := setAttributes(root, h); !errors.Is(failure, fs.ErrNotExist) { // an extra may be missing
+			err = cmp.Or(err, failure)
+		}
 	}
 	return err
 }

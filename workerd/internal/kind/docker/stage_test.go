@@ -21,10 +21,12 @@ func testFiles(b *fixture) {
 	w.Run(spec).Want(files.Succeeded, "out/a=x out/l->/etc/passwd", `"none" matched nothing`)
 	job.Target, job.Push, spec.Artifacts = "", b.registry.host+"/app:files", []string{"i*"}
 	spec.Inputs = []uint64{w.Run(spec).Want(files.Succeeded, "in=xx", "Pushed ").Job}
-	job.Push = ""
+	job.Push, spec.Artifacts = "", []string{"**"}
 	w.Run(spec).Want(files.Succeeded, "in=xxxx")
 	job.Squash, job.Target, spec.Artifacts = true, "build", []string{"twice"} // for Docker's classic builder
 	w.Run(spec).Want(files.Succeeded, "twice=xxxx")
+	spec.Kind, spec.Artifacts = &pb.JobSpec_Docker{Docker: inlineJob("FROM scratch\nCOPY sub/in /etc/own\n")}, []string{"**"}
+	w.Run(spec).Want(files.Succeeded, "etc/own=x")
 	spec.Kind, spec.Inputs = &pb.JobSpec_Docker{Docker: inlineJob("FROM busybox\nRUN touch /in && false\n")}, nil
 	w.Run(spec).Want(files.Failed, "", "its built stage, and there is none")
 }
