@@ -75,8 +75,8 @@ func (w *warmComparison) compareWithFreshClone(ctx context.Context, title string
 			return err
 		}
 		commit, fresh, run := medians[0], medians[1], medians[2]
-		w.printFullSizeFigure(nearFreshClone(title+", "+c.name+", commit", commit, fresh, w.daemon.builder))
-		w.printFullSizeFigure(nearFreshClone(title+", "+c.name+", run", run, fresh, w.daemon.builder))
+		w.printFullSizeFigure(nearFreshClone(title+", "+c.name+", commit", commit, fresh, allowedOverhead+time.Second, w.daemon.builder))
+		w.printFullSizeFigure(nearFreshClone(title+", "+c.name+", run", run, fresh, allowedOverhead, w.daemon.builder))
 	}
 	return nil
 }
@@ -99,12 +99,15 @@ func (w *warmComparison) measureKeptCheckout(ctx context.Context, title string) 
 	return nil
 }
 
+// allowedOverhead is the fixed part of a job's target. The job of a commit may also wait for the next second.
+const allowedOverhead = 300 * time.Millisecond
+
 // nearFreshClone compares the time of a job with that of a fresh clone and a direct build.
-func nearFreshClone(name string, got, direct time.Duration, builder string) Figure {
-	const times, extra = 1.1, 300 * time.Millisecond
+func nearFreshClone(name string, got, direct, extra time.Duration, builder string) Figure {
+	const times = 1.1
 	f := atMostOf(name, got, direct, times, "limit: git clone from a local path, and "+builder)
-	f.Want += ", plus 0.3 s"
-	f.comparison += " +0.3s"
+	f.Want += fmt.Sprintf(", plus %.1f s", extra.Seconds())
+	f.comparison += fmt.Sprintf(" +%.1fs", extra.Seconds())
 	f.Met = (got - extra).Seconds() <= times*direct.Seconds()
 	return f
 }
