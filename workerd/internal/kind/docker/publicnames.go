@@ -11,8 +11,11 @@ import (
 	"maps"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/google/go-containerregistry/pkg/name"
+
+	"github.com/weirbuild/weir/internal/retry"
 )
 
 // Docker pushes only an image that has its public name in the daemon, and FROM prefers that name to the registry.
@@ -94,6 +97,10 @@ type lentNameError struct{ name string }
 
 func (e *lentNameError) Error() string { return "another job is pushing " + e.name }
 
+// buildStopTime is how long BuildKit may take to end a build whose client has gone. Until then, a new build
+// would share that build's steps, and on Docker 20 also the image of its COPY --from.
+const buildStopTime = 5 * time.Second
+
 // buildWithoutLentNames calls build until it has met no lent name. build passes each image that it uses to check.
 func (p *Program) buildWithoutLentNames(ctx context.Context, r Request, out io.Writer, build func(_ context.Context, check func(image string)) error) error {
 	for {
@@ -112,6 +119,9 @@ func (p *Program) buildWithoutLentNames(ctx context.Context, r Request, out io.W
 		}
 		if _, err := fmt.Fprintf(out, "\nThis build starts again after another job's push of %s\n", met.name); err != nil {
 			return err
+		}
+		if p.usesBuildKit(r) && retry.Sleep(ctx, buildStopTime) != nil {
+			return context.Cause(ctx)
 		}
 		// The name is still lent after its push only if the daemon did not answer then.
 		if err := p.withNameLocked(ctx, met.name, func() error { return p.takeNameBack(ctx, r, met.name) }); err != nil {
