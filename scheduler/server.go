@@ -206,7 +206,7 @@ func (s *Server) wireServices() error {
 	node := s.store.Node()
 	cluster := func() string { return string(node.ClusterID()) }
 	s.peers = peers.New(peers.Config{Credentials: s.tls.Dialing(), Cluster: cluster, Members: node.Members, Dial: contextDialer(s.hooks.Dial)})
-	s.guard = auth.New(auth.Config{State: s.store, Leads: s.Leads, Cluster: cluster, Name: s.cfg.Name,
+	s.guard = auth.New(auth.Config{State: s.store, CatchUp: s.store.CatchUp, Leads: s.Leads, Cluster: cluster, Name: s.cfg.Name,
 		Empty: func() bool { return node.Status().LastIndex == 0 }, Why: func() string { return node.Status().Why }, Unfit: node.Unfit, Logger: s.log})
 	timings := leader.Timings(s.timingProfile())
 	timings.Arrived = func(w leader.Arrival) { s.logs.NoteArrival(w) }
@@ -232,6 +232,7 @@ func (s *Server) wireServices() error {
 		Leads:    s.Leads,
 		Status:   node.Status,
 		Leader:   node.Leader,
+		Verify:   node.Verify,
 		WhileLed: node.WhileLed,
 		Peers:    s.peers,
 		Guard:    s.guard,

@@ -113,9 +113,6 @@ type eventReader struct {
 
 func (s *Server) eventReader(ctx context.Context, req *pb.WatchEventsRequest) (*eventReader, error) {
 	if auth.From(ctx).Kind == auth.Unverified {
-		if !s.Forwarder.Leads() {
-			return nil, fmt.Errorf("node %s does not know the capability yet: %w", s.Name, raftnode.ErrNotLeader)
-		}
 		var err error
 		if ctx, err = s.Guard.Confirm(ctx, pb.JobService_WatchEvents_FullMethodName); err != nil {
 			return nil, err
@@ -137,6 +134,9 @@ func (s *Server) eventReader(ctx context.Context, req *pb.WatchEventsRequest) (*
 	case req.From == 0:
 		r.at = end
 	case req.From > end.Index && s.Forwarder.Leads(): // only the leader can tell; a follower may just be lagging
+		if err := s.Store.Read(ctx, func(*fsm.State) {}); err != nil {
+			return nil, err
+		}
 		return nil, goneRefusal(&state.AheadError{Asked: req.From, Next: end.Index})
 	}
 	return r, nil

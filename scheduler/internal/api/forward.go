@@ -45,6 +45,8 @@ type Forwarder struct {
 	Leads  func() bool
 	Status func() raftnode.Status
 	Leader func() (raftnode.Peer, bool)
+	// Verify returns nil if a majority confirms that this node leads.
+	Verify func(context.Context) error
 	// WhileLed returns a context that ends when this node learns of a leader other than the given
 	// one. See raftnode.Node.WhileLed.
 	WhileLed func(ctx context.Context, leader raftnode.NodeID) (context.Context, context.CancelFunc)
@@ -114,6 +116,7 @@ func unlessDeposed(led context.Context, err error) error {
 	return err
 }
 
+// callLocally runs a call's handler on this node.
 func (f *Forwarder) callLocally(ctx context.Context, req any, info *grpc.UnaryServerInfo, next grpc.UnaryHandler) (any, error) {
 	if auth.From(ctx).Kind == auth.Unverified {
 		var err error
@@ -121,7 +124,14 @@ func (f *Forwarder) callLocally(ctx context.Context, req any, info *grpc.UnarySe
 			return nil, err
 		}
 	}
-	return next(ctx, req)
+	switch m := methods()[info.FullMethod]; {
+	case m.local || m.yield:
+		return next(ctx, req)
+	case m.isServedLocally(req):
+		return f.readStale(ctx, func() (any, error) { return next(ctx, req) })
+	}
+	reply, err := next(ctx, req)
+	return reply, f.confirmRefusal(ctx, err)
 }
 
 // leaderRoute is the connection to a leader. The zero value means that this node leads.
@@ -213,15 +223,19 @@ func (f *Forwarder) awaitLeader(ctx context.Context) (leaderRoute, error) {
 	}
 }
 
+// streamHere runs a stream's handler on this node, which leads.
 func (f *Forwarder) streamHere(srv any, ss grpc.ServerStream, info *grpc.StreamServerInfo, next grpc.StreamHandler) error {
-	if auth.From(ss.Context()).Kind != auth.Unverified {
+	if auth.From(ss.Context()).Kind == auth.Unverified {
+		ctx, err := f.Guard.Confirm(ss.Context(), info.FullMethod)
+		if err != nil {
+			return err
+		}
+		ss = inContext{ss, ctx}
+	}
+	if methods()[info.FullMethod].yield {
 		return next(srv, ss)
 	}
-	ctx, err := f.Guard.Confirm(ss.Context(), info.FullMethod)
-	if err != nil {
-		return err
-	}
-	return next(srv, inContext{ss, ctx})
+	return f.confirmRefusal(ss.Context(), next(srv, ss))
 }
 
 // inContext is a stream with a different context.

@@ -57,12 +57,12 @@ func (s *Server) needsLeaderToRead(id auth.Identity, job *fsm.Job, req *pb.ReadL
 	switch {
 	case id.Kind == auth.Node:
 		return false
-	case id.Kind == auth.Unverified, job == nil:
+	case id.Kind == auth.Unverified, job == nil, !s.isVisible(id, job):
 		return true
-	case req.Stale:
+	case req.Stale && req.Attempt == 0: // the newest attempt that this node knows will do
 		return false
 	}
-	return !isAttemptFixed(job, req.Attempt) || !s.isVisible(id, job)
+	return !isAttemptFixed(job, req.Attempt)
 }
 
 // isAttemptFixed reports whether this node's record of a job is enough to tell which attempt's log is

@@ -65,7 +65,7 @@ func (s *Server) receiveSubmissions(stream grpc.BidiStreamingServer[pb.SubmitReq
 		}
 		sub, err := s.prepareSubmission(id, req)
 		if err != nil {
-			replies.addReply(submitFailure(req.Seq, err))
+			replies.addReply(submitFailure(req.Seq, s.Forwarder.confirmRefusal(stream.Context(), err)))
 			continue
 		}
 		seq := req.Seq

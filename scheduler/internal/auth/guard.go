@@ -5,7 +5,6 @@ import (
 	"crypto/sha256"
 	"fmt"
 	"strings"
-	"time"
 
 	"github.com/hashicorp/go-hclog"
 	"google.golang.org/grpc/credentials"
@@ -28,13 +27,16 @@ type State interface {
 // Config holds the dependencies of a Guard.
 type Config struct {
 	State   State
-	Leads   func() bool   // reports whether this node leads, so that its state is up to date
+	Leads   func() bool   // reports whether this node leads
 	Cluster func() string // the cluster's id; empty while this node has none
 	Name    string        // this node's name, for messages
 	Empty   func() bool   // this node does not belong to a cluster yet
 	Why     func() string // why this node is not ready
 	Unfit   func() string // why this node must not serve at all; nil or "": it may serve
 	Logger  hclog.Logger  // gets the audit lines under the name "audit", at any log level (see New)
+
+	// CatchUp returns once State has every change that was acknowledged before the call.
+	CatchUp func(context.Context) error
 }
 
 // Guard checks every call before a handler gets it.
@@ -44,10 +46,6 @@ type Guard struct {
 	limiter refusalLimiter
 	streams streams
 }
-
-// catchUpTimeout is how long a follower waits for a new capability to be replicated before it treats
-// the capability as unknown.
-const catchUpTimeout = 500 * time.Millisecond
 
 // New returns a guard. Its Unary and Stream interceptors must come before any interceptor that acts
 // on a call. Run must be running for revocations to take effect.
@@ -90,7 +88,6 @@ func (g *Guard) checkServing() error {
 // forwarding it to the leader. From then on a stream belongs to the capability, and ends when the
 // capability is revoked.
 func (g *Guard) Confirm(ctx context.Context, method string) (context.Context, error) {
-	g.catchUp(ctx)
 	id, err := g.identifyCaller(ctx, false)
 	if err == nil {
 		err = authorizeMethod(id, method)
@@ -108,9 +105,8 @@ func (g *Guard) Confirm(ctx context.Context, method string) (context.Context, er
 	return With(ctx, id), nil
 }
 
-// identifyCaller returns the caller's identity. If this node does not know the token, the identity is
-// Unverified if mayDefer is set; otherwise the call is refused.
-func (g *Guard) identifyCaller(ctx context.Context, mayDefer bool) (Identity, error) {
+// identifyLocally is identifyCaller by this node's state as it is.
+func (g *Guard) identifyLocally(ctx context.Context, mayDefer bool) (Identity, error) {
 	id := connectionIdentity(ctx)
 	if err := g.checkSameCluster(ctx, id); err != nil {
 		return id, err
@@ -148,9 +144,9 @@ func (g *Guard) resolveToken(id Identity, token string, mayDefer bool) (Identity
 			"the cluster is new and has no capabilities yet: "+
 				"make the first one (weir admin init), or restore a snapshot (weir snapshot restore)")
 	case !known:
-		return id, newRefusal(reason.Unauthenticated,
+		return id, stateRefusal{newRefusal(reason.Unauthenticated,
 			"this cluster does not know the capability's token: it belongs to another cluster, or was mistyped; "+
-				"ask for a new capability (weir cap create)")
+				"ask for a new capability (weir cap create)")}
 	}
 	id.Capability, id.Client, id.Pools, id.Kind = c.ID, c.Client, c.Pools, kindOf(c.Kind)
 	id.FirstJob = first
@@ -192,30 +188,8 @@ func hasNoCapabilities(s *fsm.State) bool {
 	return true
 }
 
-// catchUp gives a follower a short time to learn of a new capability, since it learns of a
-// commit a little later than the leader.
-func (g *Guard) catchUp(ctx context.Context) {
-	token, err := bearerToken(ctx)
-	if err != nil || token == "" {
-		return
-	}
-	ctx, cancel := context.WithTimeout(ctx, catchUpTimeout)
-	defer cancel()
-	tick := time.Tick(catchUpTimeout / 50)
-	for {
-		if _, _, known, empty := g.findCapability(token); known || empty || g.Leads() {
-			return
-		}
-		select {
-		case <-tick:
-		case <-ctx.Done():
-			return
-		}
-	}
-}
-
 func revokedError(capability string) error {
-	return newRefusal(reason.Unauthenticated, "capability %s was revoked: ask for a new one (weir cap create)", capability)
+	return stateRefusal{newRefusal(reason.Unauthenticated, "capability %s was revoked: ask for a new one (weir cap create)", capability)}
 }
 
 // authorizeMethod looks the method up in the table.
@@ -295,19 +269,21 @@ func (g *Guard) checkSameCluster(ctx context.Context, caller Identity) error {
 	if theirs == "" || ours == "" || theirs == ours || (caller.Node == "" && theirs == raftnode.ClusterID(ours).Origin()) {
 		return nil
 	}
-	if firstMetadata(ctx, reason.MetaAuthorization) != "" {
-		// The caller has a token, so it is not a node of another cluster.
-		// Accept a cluster whose snapshot was restored here. In a new cluster, which may be about
-		// to be restored, leave the decision to the token check.
-		ok := false
-		g.State.View(func(s *fsm.State) { ok = s.FormerCluster(theirs) || hasNoCapabilities(s) })
-		if ok {
-			return nil
-		}
-	}
-	return newRefusal(reason.WrongCluster,
+	refusal := newRefusal(reason.WrongCluster,
 		"the caller belongs to cluster %s, node %s to %s: check the caller's addresses; "+
 			"if the cluster was recreated, its workers need a new --state-dir", quoteTruncated(theirs), g.Name, ours)
+	if firstMetadata(ctx, reason.MetaAuthorization) == "" {
+		return refusal
+	}
+	// The caller has a token, so it is not a node of another cluster.
+	// Accept a cluster whose snapshot was restored here. In a new cluster, which may be about
+	// to be restored, leave the decision to the token check.
+	ok := false
+	g.State.View(func(s *fsm.State) { ok = s.FormerCluster(theirs) || hasNoCapabilities(s) })
+	if ok {
+		return nil
+	}
+	return stateRefusal{refusal}
 }
 
 // bearerToken returns the call's token, or "" if there is none.

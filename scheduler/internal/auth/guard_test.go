@@ -2,16 +2,16 @@ package auth
 
 import (
 	"context"
+	"errors"
 	"strings"
-	"sync"
 	"testing"
-	"testing/synctest"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
 	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/capability"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/proto/reason"
@@ -121,25 +121,59 @@ func TestFollowerDefersUnknownTokens(t *testing.T) {
 	}
 }
 
-// A follower learns of a commit a little later than the leader that acknowledged it.
-func TestFollowerWaitsForANewCapability(t *testing.T) {
+func TestGuardCatchesUpBeforeItRefuses(t *testing.T) {
 	f := newFixture(t)
 	f.leads = false
 	f.state.grant(t, &pb.Capability{Kind: pb.CapabilityKind_CAPABILITY_ADMIN})
-	synctest.Test(t, func(t *testing.T) {
-		token := capability.NewToken()
-		var err error
-		var confirmed sync.WaitGroup
-		confirmed.Go(func() {
-			_, err = f.guard.Confirm(incomingContext("Bearer "+token.Reveal()), pb.Membership_Status_FullMethodName)
-		})
-		synctest.Wait()
+	token := capability.NewToken()
+	f.catchUp = func() error {
 		f.state.grantToken(t, token, &pb.Capability{Kind: pb.CapabilityKind_CAPABILITY_READ})
-		confirmed.Wait()
-		if err != nil {
-			t.Error(err)
+		return nil
+	}
+	if _, err := f.guard.Confirm(incomingContext("Bearer "+token.Reveal()), pb.Membership_Status_FullMethodName); err != nil {
+		t.Error(err)
+	}
+}
+
+// A node that believes that it leads may have been replaced, so the same holds for it.
+func TestGuardThatCannotCatchUpRefusesNobodyForGood(t *testing.T) {
+	f := newFixture(t)
+	read, _ := f.state.grant(t, &pb.Capability{Kind: pb.CapabilityKind_CAPABILITY_READ})
+	revoked, id := f.state.grant(t, &pb.Capability{Kind: pb.CapabilityKind_CAPABILITY_READ})
+	f.state.revoke(t, id)
+	f.catchUp = func() error { return errors.New("cut off") }
+	otherCluster := metadata.Pairs(reason.MetaAuthorization, "Bearer "+read.Reveal(), reason.MetaClusterID, "cluster-b")
+	for name, c := range map[string]struct {
+		ctx  context.Context
+		want fsm.Kind
+	}{
+		"unknown token": {incomingContext("Bearer " + capability.NewToken().Reveal()), reason.NoLeader},
+		"revoked":       {incomingContext("Bearer " + revoked.Reveal()), reason.NoLeader},
+		"other cluster": {metadata.NewIncomingContext(t.Context(), otherCluster), reason.NoLeader},
+		// No state changes these:
+		"mistyped":   {incomingContext("Bearer x"), reason.Unauthenticated},
+		"wrong kind": {incomingContext("Bearer " + read.Reveal()), reason.Denied},
+	} {
+		_, err := f.guard.admitCall(c.ctx, pb.JobService_Submit_FullMethodName)
+		if refusal, ok := errors.AsType[*fsm.Refusal](err); !ok || refusal.Kind != c.want {
+			t.Errorf("%s: have %v, want %s", name, err, c.want)
 		}
-	})
+	}
+}
+
+// A follower that replays its log may end a stream because of a revocation that a restore has undone.
+func TestOldRevocationDoesNotEndAStreamForGood(t *testing.T) {
+	f := newFixture(t)
+	f.leads = false
+	token, id := f.state.grant(t, &pb.Capability{Kind: pb.CapabilityKind_CAPABILITY_SUBMIT, Client: "ci"})
+	s, err := pb.NewJobServiceClient(f.conn(t, nil)).SubmitStream(contextWithToken(t, token))
+	testenv.Must(t, err)
+	testenv.Must(t, s.Send(&pb.SubmitRequest{Pool: "wait"}))
+	<-f.sent
+	f.guard.EndStreamsOf(id)
+	if _, err := s.Recv(); err == nil || !strings.Contains(err.Error(), "cannot decide this call") {
+		t.Errorf("the stream ended with %v", err)
+	}
 }
 
 func incomingContext(authorization string) context.Context {

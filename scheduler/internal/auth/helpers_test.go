@@ -86,6 +86,8 @@ type fixture struct {
 	leads bool
 	empty bool
 	sent  chan context.Context // the context of each stream that a handler got
+
+	catchUp func() error
 }
 
 // logBuffer collects log output for tests to read.
@@ -116,11 +118,13 @@ func newFixture(t *testing.T) *fixture {
 	f := &fixture{state: &testState{s: fsm.New()}, audit: &logBuffer{}, leads: true, empty: true, sent: make(chan context.Context, 1)}
 	f.state.apply(t, &pb.Command{Op: &pb.Command_CreatePool{CreatePool: &pb.CreatePool{Name: "p"}}})
 	f.state.apply(t, &pb.Command{Op: &pb.Command_AddClient{AddClient: &pb.AddClient{Name: "ci", Rate: 1}}})
+	f.catchUp = func() error { return nil }
 	f.guard = New(Config{
 		State: f.state, Leads: func() bool { return f.leads }, Cluster: func() string { return "cluster-a" }, Name: "n1",
-		Empty:  func() bool { return f.empty },
-		Why:    func() string { return "it waits for n2" },
-		Logger: hclog.New(&hclog.LoggerOptions{Name: "weir", Output: f.audit, Level: hclog.Info}),
+		CatchUp: func(context.Context) error { return f.catchUp() },
+		Empty:   func() bool { return f.empty },
+		Why:     func() string { return "it waits for n2" },
+		Logger:  hclog.New(&hclog.LoggerOptions{Name: "weir", Output: f.audit, Level: hclog.Info}),
 	})
 	ca, err := mtls.NewAuthority("test", time.Hour)
 	testenv.Must(t, err)

@@ -31,7 +31,7 @@ func (g *Guard) Stream(srv any, ss grpc.ServerStream, info *grpc.StreamServerInf
 	if g.IsRevoked(id.Capability) { // The capability may have been revoked before the stream was registered.
 		err := revokedError(id.Capability)
 		g.auditRefusal(id, info.FullMethod, err)
-		return err
+		return g.confirmEnd(s, err)
 	}
-	return g.streams.runHandler(s, func() error { return next(srv, s) })
+	return g.confirmEnd(s, g.streams.runHandler(s, func() error { return next(srv, s) }))
 }

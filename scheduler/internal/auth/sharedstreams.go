@@ -41,7 +41,7 @@ func (g *Guard) endUnsharedStreams() {
 	for _, capability := range g.streams.capabilityIDs() {
 		for _, s := range g.streams.streamsOf(capability) {
 			if err := s.checkShared(); err != nil {
-				s.end(&endedError{err})
+				s.end(&endedError{stateRefusal{err}})
 			}
 		}
 	}

@@ -28,7 +28,7 @@ func (s *Service) GetPiece(req *pb.GetPieceRequest, stream pb.FileService_GetPie
 	if err != nil {
 		return err
 	}
-	p, err := s.awaitReadablePiece(ctx, req.Ref, c)
+	p, err := s.awaitPiece(ctx, req.Ref, c.mayRead)
 	if err != nil {
 		return err
 	}

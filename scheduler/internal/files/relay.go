@@ -16,13 +16,11 @@ const sameBucketAdvice = "ask an operator to give all nodes the same --files-buc
 // SignPiece returns a request with which the caller transfers a piece directly to or from the bucket.
 func (s *Service) SignPiece(ctx context.Context, req *pb.SignPieceRequest) (*pb.SignedRequest, error) {
 	c := callerOf(ctx, req.Ref.GetProof())
-	var p pieceID
-	var err error
+	check := c.mayRead
 	if req.Put {
-		p, err = s.awaitPiece(ctx, req.Ref, c.mayWrite)
-	} else {
-		p, err = s.awaitReadablePiece(ctx, req.Ref, c)
+		check = c.mayWrite
 	}
+	p, err := s.awaitPiece(ctx, req.Ref, check)
 	if err != nil {
 		return nil, err
 	}

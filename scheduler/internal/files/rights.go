@@ -3,7 +3,7 @@ package files
 import (
 	"context"
 	"crypto/sha256"
-	"errors"
+	"fmt"
 	"slices"
 	"time"
 
@@ -29,9 +29,7 @@ func callerOf(ctx context.Context, proof *pb.LeaseProof) caller { return caller{
 // identifyStream returns the caller of a stream that this node serves itself.
 func (s *Service) identifyStream(ctx context.Context, method string, proof *pb.LeaseProof) (_ caller, err error) {
 	if auth.From(ctx).Kind == auth.Unverified {
-		if err = s.catchUp(ctx); err == nil {
-			ctx, err = s.Confirm(ctx, method)
-		}
+		ctx, err = s.Confirm(ctx, method)
 	}
 	return callerOf(ctx, proof), err
 }
@@ -194,17 +192,18 @@ func findBundle(st *fsm.State, id string, check rightsCheck) (*fsm.Bundle, error
 	return b, check(st, b)
 }
 
-// awaitBundle is findBundle on a node whose state may lag behind the leader's.
+// awaitBundle is findBundle on a node whose state may lag behind the leader's. It refuses only after
+// it has caught up.
 func (s *Service) awaitBundle(ctx context.Context, id string, check rightsCheck) (b *fsm.Bundle, err error) {
 	isDecided := func() bool {
 		s.Store.View(func(st *fsm.State) { b, err = findBundle(st, id, check) })
-		r, refused := errors.AsType[*fsm.Refusal](err)
-		return !refused || r.Kind == reason.Denied || r.Kind == reason.Invalid
+		return err == nil || hasReason(err, reason.Invalid)
 	}
 	for until := time.Now().Add(lagTimeout); !isDecided(); {
-		if _, leads := s.Store.Leading(); leads || time.Now().After(until) {
-			if err := s.catchUp(ctx); err != nil {
-				return nil, err
+		// A new record or lease usually arrives in a moment, but a missing right does not.
+		if _, leads := s.Store.Leading(); leads || hasReason(err, reason.Denied) || time.Now().After(until) {
+			if err := s.Store.CatchUp(ctx); err != nil {
+				return nil, fmt.Errorf("node %s cannot check the right to files %s: %w", s.Name, id, err)
 			}
 			isDecided()
 			break
@@ -214,16 +213,6 @@ func (s *Service) awaitBundle(ctx context.Context, id string, check rightsCheck)
 		}
 	}
 	return b, err
-}
-
-// awaitReadablePiece is awaitPiece for a download. Before it refuses a client, it catches up with
-// the leader, in case the job has only just been shared with that client.
-func (s *Service) awaitReadablePiece(ctx context.Context, ref *pb.PieceRef, c caller) (pieceID, error) {
-	p, err := s.awaitPiece(ctx, ref, c.mayRead)
-	if r, ok := errors.AsType[*fsm.Refusal](err); ok && r.Kind == reason.Denied && c.Kind == auth.Submit && s.catchUp(ctx) == nil {
-		return s.awaitPiece(ctx, ref, c.mayRead)
-	}
-	return p, err
 }
 
 // awaitPiece returns a piece that the caller may use, and that this node can reach.

@@ -21,6 +21,7 @@ type Store struct {
 	clock    clock
 	openedAt time.Time // origin of the monotonic readings
 	subs     subscriptions
+	catchUps catchUps
 
 	mu   sync.Mutex
 	term context.Context // nil: not leading
@@ -31,7 +32,7 @@ func Open(cfg raftnode.Config) (*Store, error) {
 	if cfg.Logger == nil {
 		cfg.Logger = hclog.NewNullLogger()
 	}
-	s := &Store{openedAt: time.Now()}
+	s := &Store{openedAt: time.Now(), catchUps: newCatchUps()}
 	s.machine = emptyMachine(cfg.Logger, &s.clock, s.monotonicTime, &s.subs)
 	s.machine.unreadable = cfg.Unreadable
 	node, err := raftnode.Open(cfg, s.machine)
@@ -46,10 +47,11 @@ func Open(cfg raftnode.Config) (*Store, error) {
 // term that it leads in. If prepare is not nil, Run calls it first, and nothing is
 // proposed until it returns.
 func (s *Store) Run(ctx context.Context, prepare func(term context.Context), lead func(term context.Context) error) error {
-	hashing, stop := context.WithCancel(context.WithoutCancel(ctx))
-	var hashes sync.WaitGroup
-	hashes.Go(func() { s.machine.hashes.run(hashing) })
-	defer hashes.Wait()
+	background, stop := context.WithCancel(context.WithoutCancel(ctx))
+	var helpers sync.WaitGroup
+	helpers.Go(func() { s.machine.hashes.run(background) })
+	helpers.Go(func() { s.catchUps.serveRounds(background, s.node.CatchUp) })
+	defer helpers.Wait()
 	defer stop()
 	return s.node.Run(ctx, func(term context.Context) error {
 		if prepare != nil {

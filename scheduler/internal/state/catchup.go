@@ -1,0 +1,94 @@
+package state
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/weirbuild/weir/internal/retry"
+	"github.com/weirbuild/weir/raftnode"
+)
+
+const (
+	// catchUpTimeout limits one round of asking the leader and applying what it has committed.
+	catchUpTimeout = 2500 * time.Millisecond
+	// catchUpPause is the time between two rounds. Anybody can cause a round with a made-up token, so
+	// the pause limits the leader's work.
+	catchUpPause = 50 * time.Millisecond
+)
+
+var errBehind = errors.New("it has not caught up with a leader in time")
+
+// CatchUp returns once a View shows every change that was acknowledged before the call. On the leader
+// it confirms the leadership. Calls that wait at the same time share one question to the leader.
+// The error is always a raftnode.ErrNotLeader, so that callers try another node.
+func (s *Store) CatchUp(ctx context.Context) error {
+	err := s.catchUps.awaitRound(ctx)
+	if err == nil || errors.Is(err, raftnode.ErrNotLeader) {
+		return err
+	}
+	return fmt.Errorf("%w, and %w", raftnode.ErrNotLeader, errBehind)
+}
+
+// catchUps passes the calls of CatchUp to the goroutine that serves them.
+type catchUps struct {
+	asks    chan chan error
+	stopped chan struct{} // closed when serveRounds has returned
+}
+
+func newCatchUps() catchUps {
+	return catchUps{asks: make(chan chan error), stopped: make(chan struct{})}
+}
+
+// awaitRound returns the result of a round that begins after the call.
+func (c catchUps) awaitRound(ctx context.Context) error {
+	answer := make(chan error, 1)
+	select {
+	case c.asks <- answer:
+	case <-c.stopped:
+		return raftnode.ErrClosed
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+	select {
+	case err := <-answer:
+		return err
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+}
+
+// serveRounds calls catchUp once for all callers that wait, again and again until ctx ends.
+func (c catchUps) serveRounds(ctx context.Context, catchUp func(context.Context) error) {
+	defer close(c.stopped)
+	for {
+		var waiting []chan error
+		select {
+		case first := <-c.asks:
+			waiting = append(c.takeWaiting(), first)
+		case <-ctx.Done():
+			return
+		}
+		round, cancel := context.WithTimeout(ctx, catchUpTimeout)
+		err := catchUp(round)
+		cancel()
+		for _, answer := range waiting {
+			answer <- err
+		}
+		if retry.Sleep(ctx, catchUpPause) != nil {
+			return
+		}
+	}
+}
+
+func (c catchUps) takeWaiting() (waiting []chan error) {
+	for {
+		select {
+		case answer := <-c.asks:
+			waiting = append(waiting, answer)
+		default:
+			return waiting
+		}
+	}
+}
