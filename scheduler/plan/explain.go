@@ -44,6 +44,8 @@ func (p *Pool) Why(id fsm.JobID, ahead int) string {
 		return fmt.Sprintf("about to start on worker %q", j.worker.name)
 	case j.place == reserved:
 		return fmt.Sprintf("reserved for worker %q, which has the cache for hint %q", j.worker.name, j.hint)
+	case j.place == awaiting:
+		return p.explainExpectedWorker(j)
 	case j.place == limited:
 		return p.explainLimit(j)
 	}
@@ -76,7 +78,7 @@ func (p *Pool) explainDetails(j *job) []string {
 	switch {
 	case j.isClaimed():
 		return []string{"until then the worker only starts jobs expected to finish in time"}
-	case j.place == granted, j.place == limited:
+	case j.place == granted, j.place == limited, j.place == awaiting:
 		return nil
 	case j.place == reserved:
 		return p.explainReserved(j)

@@ -110,6 +110,8 @@ func (p *Pool) findExtraSlot(j *job, free []*worker) (first *worker) {
 	if p.history.Costs(j.client, j.hint).IsWorkspace {
 		home := p.findWorkspace(j.hint, j.class, p.lost[j.id])
 		switch {
+		case p.findExpectedWorker(j.client, j.hint, j.class, p.lost[j.id], home) != nil:
+			return nil
 		case home == nil:
 		case home.hasExtraSlotsFor(j.class):
 			return home

@@ -166,7 +166,11 @@ func (p *Pool) suggestWorker(j Job, c *class) *worker {
 		return nil
 	}
 	lost := p.lostOrFailed(j)
-	if w, _ := p.preferredWorker(j.Client, j.Hint, c, lost); w != nil {
+	w, _ := p.preferredWorker(j.Client, j.Hint, c, lost)
+	if p.findExpectedWorker(j.Client, j.Hint, c, lost, w) != nil {
+		return nil
+	}
+	if w != nil {
 		if w.idle && w.idleFree >= c.slots {
 			return w
 		}

@@ -72,6 +72,9 @@ func checkIndexes(t *testing.T, p *Pool) {
 		t.Errorf("%d jobs are reserved, %d by class, counted as %d", reserved, shared, p.reserved)
 	}
 	queued += reserved
+	for _, e := range p.expected {
+		queued += len(e.jobs)
+	}
 	if queued != p.queued {
 		t.Errorf("%d jobs are in queues, counted as %d", queued, p.queued)
 	}

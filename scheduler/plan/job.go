@@ -51,6 +51,7 @@ const (
 	limited        // held back by a concurrency limit
 	claiming       // in the backlog, while a worker gathers free slots for it
 	reserved       // in one worker's own queue
+	awaiting       // kept for a worker that has not reached the new leader yet
 	granted        // proposed; the outcome is not known yet
 )
 
@@ -63,14 +64,15 @@ type job struct {
 	hint           string
 	roomOn         string // see Job.RoomOn
 	class          *class
-	request        *Request  // as in Need; the class's request may be rounded up or nil
-	occupancy      occupancy // the slots that the job takes while it is granted
-	worker         *worker   // the worker that it is reserved for, claims or is granted to; otherwise nil
-	cost           int64     // what the job adds to its worker's workload while it is reserved
-	queuedAt       int64     // see Job.QueuedAt
-	reservedAt     int64     // when the job began to wait for a cache, in ms; 0: not yet
-	deadline       int64     // for a reserved job: the time from which any idle worker may take it, in ms; 0: never
-	waitEnd        int64     // when the job stops waiting for a cache even in a full pool, in ms; 0: it has not waited yet
+	request        *Request        // as in Need; the class's request may be rounded up or nil
+	occupancy      occupancy       // the slots that the job takes while it is granted
+	worker         *worker         // the worker that it is reserved for, claims or is granted to; otherwise nil
+	awaited        *expectedWorker // the worker that it is kept for while it is awaiting
+	cost           int64           // what the job adds to its worker's workload while it is reserved
+	queuedAt       int64           // see Job.QueuedAt
+	reservedAt     int64           // when the job began to wait for a cache, in ms; 0: not yet
+	deadline       int64           // for a reserved job: the time from which any idle worker may take it, in ms; 0: never
+	waitEnd        int64           // when the job stops waiting for a cache even in a full pool, in ms; 0: it has not waited yet
 	place          place
 	isCounted      bool // the job's grant is counted in usage.held
 	urgent         bool

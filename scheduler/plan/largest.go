@@ -136,6 +136,7 @@ func (p *Pool) giveUpOnWorker(name string) {
 	if w, ok := p.workers[name]; ok {
 		w.isForgotten = true
 	}
+	p.stopExpecting(name)
 	if _, ok := p.returning[name]; ok {
 		delete(p.returning, name)
 		p.updateBestAllotments()

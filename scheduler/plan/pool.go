@@ -113,6 +113,9 @@ type Pool struct {
 	returning map[string]*absence  // disconnected workers that jobs with a request still wait for
 	retrying  map[fsm.JobID]string // the concurrency keys of jobs in back-off
 
+	expected      map[string]*expectedWorker // workers that have not reached the new leader yet; see election.go
+	expectedUntil int64                      // when jobs stop waiting for them
+
 	poolLimit       *limit            // the pool's limit
 	clients         map[string]*limit // clients with jobs that run or wait for a limit
 	keys            map[string]*limit // by concurrency key
@@ -167,6 +170,7 @@ func New(policy Policy, history History) *Pool {
 		cacheFailures:   map[string]*cacheFailures{},
 		absent:          map[string]*absence{},
 		returning:       map[string]*absence{},
+		expected:        map[string]*expectedWorker{},
 		retrying:        map[fsm.JobID]string{},
 	}
 	p.rule = p.newRule()
@@ -207,6 +211,7 @@ func (p *Pool) Advance(now int64) {
 	p.ageUsages()
 	p.endAbsences()
 	p.endReturnWaits()
+	p.endElectionGrace()
 	p.endCacheWaits()
 	p.reviewSuspects()
 	p.advanceHeldBack()
@@ -234,7 +239,7 @@ func (p *Pool) setTimeBack(by int64) {
 			}
 		}
 	}
-	shift(&p.now, &p.watchedSince, &p.agedAt, &p.searchedAt, &p.gatheredAt)
+	shift(&p.now, &p.watchedSince, &p.agedAt, &p.searchedAt, &p.gatheredAt, &p.expectedUntil)
 	for _, j := range p.jobs {
 		shift(&j.queuedAt, &j.reservedAt, &j.deadline, &j.waitEnd, &j.passedOverAt)
 	}
@@ -262,7 +267,7 @@ func (p *Pool) setTimeBack(by int64) {
 
 // NeedsTick reports whether the passing of time alone may lead to a decision.
 func (p *Pool) NeedsTick() bool {
-	if (len(p.returning) > 0 && p.queued > 0) || p.avoidsSuspects() {
+	if (len(p.returning)+len(p.expected) > 0 && p.queued > 0) || p.avoidsSuspects() {
 		return true
 	}
 	return p.needsSearch() || p.hasPausedHeldBack() || len(p.interactive) > 0 ||
@@ -297,6 +302,7 @@ func (p *Pool) Reset() {
 	p.resetUsages()
 	p.cacheWaits.Clear()
 	clear(p.interactive)
+	clear(p.expected)
 	p.wide.Clear()
 	p.gatherers.Clear()
 	p.classes, p.avoiding = map[string]*class{}, nil

@@ -16,11 +16,14 @@ const (
 	maxLoadScan = 1000
 )
 
-// reserveIfCached reserves a job for a worker that has its cache, and reports whether it did.
+// reserveIfCached reserves a job for a worker that has its cache, or keeps the job for such a worker
+// that is about to return. It reports whether it did.
 func (p *Pool) reserveIfCached(j *job) bool {
 	w, cost := p.preferredWorker(j.client, j.hint, j.class, p.lost[j.id])
 	if roomy, ok := p.workers[j.roomOn]; ok && roomy.isActive() && j.class.fitsWorker(roomy) {
 		w, cost = roomy, p.history.Costs(j.client, j.hint).Uncached
+	} else if p.keepForExpectedWorker(j, w) {
+		return true
 	}
 	if w == nil || !p.mayWaitFor(w, j) {
 		return false

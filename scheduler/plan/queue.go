@@ -133,6 +133,9 @@ func (p *Pool) unlinkJob(j *job) {
 		p.clearDeadline(j)
 		p.addLoad(j.worker, -j.cost)
 		p.reserved--
+	case awaiting:
+		delete(j.awaited.jobs, j.id)
+		j.awaited = nil
 	}
 	j.place, j.worker, j.cost = nowhere, nil, 0
 }

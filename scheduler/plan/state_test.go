@@ -180,6 +180,7 @@ func (o *simLeader) rebuild() {
 	o.pool.Rebuild(o.state, p)
 	for w := range o.state.Workers(simPool) {
 		o.activate(w.Name)
+		o.pool.ExpectWorker(w)
 	}
 	o.pool.Resume()
 }
@@ -223,7 +224,10 @@ func (o *simLeader) step() {
 		})
 	case n < 36:
 		o.pool.Leave(worker)
-		o.join(worker)
+		if o.pool.Queued()%2 == 0 { // as if there had been an election
+			o.rebuild()
+		}
+		o.results = append(o.results, func() { o.join(worker) })
 	case n < 37 && o.random.IntN(4) == 0:
 		o.rebuild()
 	case n < 37:

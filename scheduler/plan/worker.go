@@ -107,6 +107,7 @@ func (p *Pool) Join(offer Worker) {
 	p.updateRunnable()
 	p.requeueWorker(w)
 	p.updateHeldBack()
+	p.welcomeExpectedWorker(w)
 	p.matchWorkers()
 }
 

@@ -99,6 +99,9 @@ func (t *term) loadPool(s *fsm.State, p *fsm.Pool) {
 		m.knownBefore = w.Key != fsm.Digest{}
 		r.syncInactive(m)
 		clear(m.leases)
+		if t.isAboutToReturn(s, w) {
+			r.plan.ExpectWorker(w)
+		}
 	}
 	for j := range s.Leases(p.Name) {
 		t.trackLease(r, j.Lease, j)
@@ -109,6 +112,17 @@ func (t *term) loadPool(s *fsm.State, p *fsm.Pool) {
 		}
 	}
 	r.plan.Resume()
+}
+
+// maxExpectedAbsence is how long a worker may have been away before an election, and still be expected
+// back right after it. The old leader may have been the one that was cut off.
+const maxExpectedAbsence = time.Minute
+
+// isAboutToReturn reports whether a worker will probably connect to this new leader in a moment, and
+// take jobs.
+func (t *term) isAboutToReturn(s *fsm.State, w *fsm.Worker) bool {
+	hasConnected := w.Key != fsm.Digest{}
+	return hasConnected && w.Pause == nil && !isRevoked(s, w.Capability) && t.store.WorkerAwayFor(w.Pool, w.Name) < maxExpectedAbsence
 }
 
 // initialGrace is how long the leases of a worker last if it has not contacted this leader yet. The

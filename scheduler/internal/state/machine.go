@@ -25,6 +25,7 @@ type machine struct {
 	unreadable func(error) // see raftnode.Config.Unreadable; may be nil
 
 	history  *history
+	presence *presence
 	hashes   *hasher
 	restored bool // a command in the current entry has restored a snapshot
 
@@ -35,7 +36,10 @@ type machine struct {
 var _ raftnode.Machine = (*machine)(nil)
 
 func emptyMachine(log hclog.Logger, clock *clock, mono func() time.Duration, subs *subscriptions) *machine {
-	return &machine{log: log.Named("state"), clock: clock, mono: mono, subs: subs, history: newHistory(), hashes: newHasher(), state: fsm.New()}
+	return &machine{
+		log: log.Named("state"), clock: clock, mono: mono, subs: subs,
+		history: newHistory(), presence: newPresence(), hashes: newHasher(), state: fsm.New(),
+	}
 }
 
 // Apply returns a *fsm.Result for each command.
@@ -59,6 +63,11 @@ func (m *machine) Apply(index uint64, commands [][]byte) []any {
 		m.subs.publishEvents(events)
 	}
 	m.history.addEntry(index, events, m.state)
+	for _, ofCommand := range events {
+		for i := range ofCommand {
+			m.presence.recordEvent(&ofCommand[i], m.state.Now())
+		}
+	}
 	if m.hashes.isDue(before, m.state.Now()) {
 		m.hashes.queueState(index, m.cloneState())
 	}
@@ -111,7 +120,7 @@ func (m *machine) Restore(r io.Reader) error {
 	if err := next.Restore(r); err != nil {
 		return err
 	}
-	m.state = next
+	m.state, m.presence = next, newPresence()
 	m.clock.observeStateTime(next.Now(), next.TimeEpoch(), m.mono())
 	m.subs.markAllLost()
 	return nil
