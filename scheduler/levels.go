@@ -13,7 +13,10 @@ import (
 const (
 	levelsRetryDelay = 100 * time.Millisecond // first pause; doubles up to levelsInterval
 	levelsInterval   = 5 * time.Second
-	levelsTimeout    = 2 * time.Second
+	levelsTimeout    = 5 * time.Second // for one member's answer
+	// firstLevelTimeout is how long the leader of a new cluster takes a silent member to be slow rather
+	// than down.
+	firstLevelTimeout = 30 * time.Second
 )
 
 // featureLevel is the feature level that this node understands.
@@ -48,8 +51,6 @@ func (s *Server) raiseLevel(leadership context.Context) error {
 // commonFeatureLevel returns the newest feature level that every member understands, voter or not. It
 // returns 0 if a member does not answer.
 func (s *Server) commonFeatureLevel(ctx context.Context) uint32 {
-	ctx, cancel := context.WithTimeout(ctx, levelsTimeout)
-	defer cancel()
 	members := s.peers.Members()
 	if len(members) == 0 {
 		return 0
@@ -59,9 +60,14 @@ func (s *Server) commonFeatureLevel(ctx context.Context) uint32 {
 		if m.Name == s.cfg.Name {
 			continue
 		}
-		status, err := s.statusOf(ctx, m.Peer)
+		asking, cancel := context.WithTimeout(ctx, levelsTimeout)
+		status, err := s.statusOf(asking, m.Peer)
+		cancel()
 		if err != nil {
 			return 0
+		}
+		if status.FeatureLevel <= fsm.InitialLevel {
+			s.store.ExpectFirstLevel(0) // the level stays until that member is upgraded
 		}
 		level = min(level, status.FeatureLevel)
 	}

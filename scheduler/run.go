@@ -56,7 +56,7 @@ func (s *Server) Run(ctx context.Context) (err error) {
 
 	s.log.Info("node starting", "name", s.cfg.Name, "listen", s.cfg.Listen, "advertise", s.cfg.advertisedAddress(),
 		"http", s.web.listenAddress(), "version", s.cfg.Version)
-	err = s.store.Run(ctx, s.awaitClocks, s.runLeaderTerm) // transfers leadership when ctx ends
+	err = s.store.Run(ctx, s.prepareTerm, s.runLeaderTerm) // transfers leadership when ctx ends
 	if cause := context.Cause(ctx); err == nil && ctx.Err() != nil && !errors.Is(cause, context.Canceled) {
 		err = cause
 	}
@@ -67,12 +67,15 @@ func (s *Server) Run(ctx context.Context) (err error) {
 	return nil
 }
 
-// awaitClocks runs before this node does anything as the leader, so that the first command
-// carries the right time.
-func (s *Server) awaitClocks(term context.Context) {
+// prepareTerm runs before this node does anything as the leader. It waits for the voters' clocks, so
+// that the first command carries the right time.
+func (s *Server) prepareTerm(term context.Context) {
 	empty := false
 	s.store.View(func(st *fsm.State) { empty = st.Now() == 0 })
 	s.clocks.awaitMajority(term, empty)
+	if s.featureLevel() > fsm.InitialLevel {
+		s.store.ExpectFirstLevel(firstLevelTimeout)
+	}
 }
 
 // runLeaderTerm does this node's work as the leader.

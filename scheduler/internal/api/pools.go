@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"time"
 
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
@@ -59,6 +58,10 @@ func (s *Server) UpdatePool(ctx context.Context, req *pb.UpdatePoolRequest) (*pb
 	if err := auth.From(ctx).MayUsePool(req.Name); err != nil {
 		return nil, err
 	}
+	level, err := s.Store.SettledLevel(ctx)
+	if err != nil {
+		return nil, err
+	}
 	for try := 1; ; try++ {
 		old, err := s.localPool(req.Name)
 		if err != nil {
@@ -72,9 +75,9 @@ func (s *Server) UpdatePool(ctx context.Context, req *pb.UpdatePoolRequest) (*pb
 			return nil, err
 		}
 		if req.Config.GetShares() != 0 || slices.Contains(req.ToDefault, "shares") {
-			config.Shares = s.chooseShareRule(ctx, config.Shares)
+			config.Shares = chooseShareRule(config.Shares, level)
 		}
-		s.setGatedDefaults(config, func(field string) bool { return slices.Contains(req.ToDefault, field) })
+		setGatedDefaults(config, level, func(field string) bool { return slices.Contains(req.ToDefault, field) })
 		update := &pb.Command_UpdatePool{UpdatePool: &pb.UpdatePool{Name: req.Name, Config: withExplicitDefaults(config), Base: old.Config}}
 		_, err = s.proposeAsCaller(ctx, &pb.Command{MinLevel: max(fsm.PoolUpdateLevel, createLevel(config)), Op: update})
 		switch {
@@ -138,28 +141,19 @@ func withExplicitDefaults(config *pb.PoolConfig) *pb.PoolConfig {
 // setGatedDefaults fills in the defaults of settings that need a newer feature level. It sets a
 // setting only if isChosen selects it, it has no value, and all nodes support it. Existing pools
 // thus keep their behaviour until the setting is set or reset.
-func (s *Server) setGatedDefaults(config *pb.PoolConfig, isChosen func(field string) bool) {
+func setGatedDefaults(config *pb.PoolConfig, level uint32, isChosen func(field string) bool) {
 	for _, setting := range fsm.Settings {
-		if setting.Level > fsm.ShareRuleLevel && setting.Of(config) == 0 && isChosen(string(setting.Field)) && s.hasLevel(setting.Level) {
+		if setting.Level > fsm.ShareRuleLevel && setting.Of(config) == 0 && isChosen(string(setting.Field)) && level >= setting.Level {
 			setting.Set(config, setting.Initial)
 		}
 	}
 }
 
-// firstLevelTimeout is how long the creation of a pool waits for a new cluster's feature level. Clients give
-// up on a call soon after.
-const firstLevelTimeout = time.Second
-
 // chooseShareRule returns the fair-share rule to store for a pool that is created, or whose rule is
 // set or reset. Until all nodes are upgraded, only OCluster's rule exists, and it is stored as
 // unspecified.
-func (s *Server) chooseShareRule(ctx context.Context, asked pb.ShareRule) pb.ShareRule {
-	if !s.hasLevel(fsm.InitialLevel + 1) { // a new cluster is about to agree on its level
-		ctx, cancel := context.WithTimeout(ctx, firstLevelTimeout)
-		defer cancel()
-		_ = s.Store.AwaitLevel(ctx, fsm.ShareRuleLevel) // hasLevel below checks the result
-	}
-	if s.hasLevel(fsm.ShareRuleLevel) {
+func chooseShareRule(asked pb.ShareRule, level uint32) pb.ShareRule {
+	if level >= fsm.ShareRuleLevel {
 		return cmp.Or(asked, pb.ShareRule_SHARE_RULE_LOAD)
 	}
 	if asked == pb.ShareRule_SHARE_RULE_OCLUSTER {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -22,6 +23,8 @@ type Store struct {
 	openedAt time.Time // origin of the monotonic readings
 	subs     subscriptions
 	catchUps catchUps
+
+	firstLevelDue atomic.Int64 // a monotonic reading; see ExpectFirstLevel
 
 	mu   sync.Mutex
 	term context.Context // nil: not leading
