@@ -76,7 +76,18 @@ func Run(ctx context.Context, o Options) (err error) {
 	if o.Serve {
 		return d.serve(ctx)
 	}
-	return d.runFailover(ctx)
+	return d.whileProgressing(ctx, d.runFailover)
+}
+
+// whileProgressing runs a part of the demo for as long as the nodes make progress.
+func (d *demo) whileProgressing(ctx context.Context, part func(context.Context) error) error {
+	ctx, stop := d.cluster.WhileProgressing(ctx)
+	defer stop()
+	err := part(ctx)
+	if err != nil && ctx.Err() != nil {
+		return context.Cause(ctx) // report the cause, not the resulting error of a call
+	}
+	return err
 }
 
 func (d *demo) printStep(format string, args ...any) {
@@ -90,14 +101,14 @@ func (d *demo) startCluster(ctx context.Context) (err error) {
 	if d.cluster, err = local.Start(ctx, local.Config{Dir: d.Dir, Binary: d.Binary}); err != nil {
 		return err
 	}
-	if err := d.setUp(ctx); err != nil {
+	if err := d.whileProgressing(ctx, d.setUp); err != nil {
 		return errors.Join(err, d.cluster.Close())
 	}
 	return nil
 }
 
 func (d *demo) setUp(ctx context.Context) error {
-	cl, err := d.cluster.Client(d.cluster.Admin, client.Options{RetryFor: 20 * time.Second})
+	cl, err := d.cluster.Client(d.cluster.Admin, client.Options{RetryFor: local.Patience})
 	if err != nil {
 		return err
 	}
@@ -164,7 +175,7 @@ func (d *demo) serve(ctx context.Context) error {
 
 // announcePages makes weir submit print a link to each job's page.
 func (d *demo) announcePages(ctx context.Context, url string) error {
-	cl, err := d.cluster.Client(d.cluster.Admin, client.Options{RetryFor: 20 * time.Second})
+	cl, err := d.cluster.Client(d.cluster.Admin, client.Options{RetryFor: local.Patience})
 	if err != nil {
 		return err
 	}

@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/weirbuild/weir/cli/internal/local"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
@@ -29,7 +30,7 @@ type measurements struct {
 
 // runFailover submits the build, kills the leader in the middle and checks the result.
 func (d *demo) runFailover(ctx context.Context) error {
-	cl, err := d.cluster.Client(d.submitCap, client.Options{RetryFor: time.Minute})
+	cl, err := d.cluster.Client(d.submitCap, client.Options{RetryFor: local.Patience})
 	if err != nil {
 		return err
 	}
@@ -61,9 +62,6 @@ func (d *demo) runFailover(ctx context.Context) error {
 		return err
 	})
 	if err := group.Wait(); err != nil {
-		if ctx.Err() != nil {
-			return context.Cause(ctx) // report the cause, not the resulting error from a goroutine
-		}
 		return err
 	}
 	measured.logPause = view.longestPauseAround(measured.killed)
@@ -84,8 +82,8 @@ func (d *demo) submitBuild(ctx context.Context, cl *client.Client, build sampleB
 	reply, err := cl.Submit(ctx, &pb.SubmitRequest{Pool: poolName, Spec: &pb.JobSpec{
 		Kind: &pb.JobSpec_Command{Command: &pb.CommandJob{Argv: []string{"sh", "-c", script, "sh", mark}}},
 		Git:  &pb.GitContext{Url: d.repoURL, Commits: []string{d.commit}},
-		// The workers are connected, so a minute of waiting means that none can run the build.
-		WaitLimitMs: time.Minute.Milliseconds(),
+		// The workers are connected, so a long wait means that none can run the build.
+		WaitLimitMs: local.Patience.Milliseconds(),
 	}})
 	if err != nil {
 		return 0, fmt.Errorf("submit the build: %w", err)
@@ -128,7 +126,7 @@ func (d *demo) killLeader(ctx context.Context, view *viewer, measured *measureme
 // measureOutage submits another small job, and records how long after the kill the cluster
 // acknowledges it.
 func (d *demo) measureOutage(ctx context.Context, a *measurements) error {
-	cl, err := d.cluster.Client(d.submitCap, client.Options{RetryFor: time.Minute})
+	cl, err := d.cluster.Client(d.submitCap, client.Options{RetryFor: local.Patience})
 	if err != nil {
 		return err
 	}

@@ -5,7 +5,6 @@ package dev
 import (
 	"context"
 	"fmt"
-	"os"
 	"path/filepath"
 	"time"
 
@@ -42,7 +41,7 @@ func addClient(ctx context.Context, cl *client.Client) (capability.Capability, e
 
 // waitWorkers returns once the workers are connected.
 func waitWorkers(ctx context.Context, cl *client.Client, workers []*local.Process) error {
-	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
+	ctx, cancel := context.WithTimeout(ctx, local.Patience)
 	defer cancel()
 	for {
 		p, err := cl.Admin().GetPool(ctx, &pb.GetPoolRequest{Name: poolName})
@@ -50,15 +49,12 @@ func waitWorkers(ctx context.Context, cl *client.Client, workers []*local.Proces
 			return nil
 		}
 		for _, w := range workers {
-			select {
-			case <-w.Done():
-				said, _ := os.ReadFile(w.Log)
-				return fmt.Errorf("worker %s exited during startup: %s", w.Name, said)
-			default:
+			if err := w.CheckStarted(); err != nil {
+				return fmt.Errorf("worker %w", err)
 			}
 		}
 		if retry.Sleep(ctx, 50*time.Millisecond) != nil {
-			return fmt.Errorf("wait for %d workers, have %d (their logs are in their directories): %w", len(workers), p.GetWorkersConnected(), ctx.Err())
+			return fmt.Errorf("wait for %d workers, have %d (their logs are in their directories): %w", len(workers), p.GetWorkersConnected(), context.Cause(ctx))
 		}
 	}
 }

@@ -174,7 +174,7 @@ func (c *Cluster) StartNode(i int) error {
 // initAdmin makes the first admin capability as soon as there is a leader.
 func (c *Cluster) initAdmin(ctx context.Context) error {
 	file := filepath.Join(c.Dir, "admin.cap")
-	args := []string{"admin", "init", "--tls-dir", c.Nodes[0].TLSDir(), "--file", file, "--wait", "60s"}
+	args := []string{"admin", "init", "--tls-dir", c.Nodes[0].TLSDir(), "--file", file, "--wait", Patience.String()}
 	for _, a := range c.Addresses() {
 		args = append(args, "--node", a)
 	}
@@ -182,17 +182,35 @@ func (c *Cluster) initAdmin(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	select {
-	case <-p.Done():
-	case <-ctx.Done():
+	if err := c.awaitExit(ctx, p); err != nil {
 		p.Kill()
-		return context.Cause(ctx)
+		return err
 	}
 	if c.Admin, err = capability.Load(file); err != nil {
 		said, _ := os.ReadFile(p.Log)
 		return fmt.Errorf("make the admin capability: %s", said)
 	}
 	return nil
+}
+
+// awaitExit waits for a process to end, as long as all nodes run and make progress.
+func (c *Cluster) awaitExit(ctx context.Context, p *Process) error {
+	ctx, stop := c.WhileProgressing(ctx)
+	defer stop()
+	for tick := time.Tick(100 * time.Millisecond); ; {
+		select {
+		case <-p.Done():
+			return nil
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		case <-tick:
+		}
+		for _, n := range c.Nodes {
+			if err := n.Process.CheckStarted(); err != nil {
+				return fmt.Errorf("node %w", err)
+			}
+		}
+	}
 }
 
 // Client returns a client that uses the given capability.

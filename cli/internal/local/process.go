@@ -68,6 +68,17 @@ func (p *Process) Pid() int { return p.cmd.Process.Pid }
 // Done is closed when the process has ended.
 func (p *Process) Done() <-chan struct{} { return p.done }
 
+// CheckStarted returns an error with the process's log if the process has already ended.
+func (p *Process) CheckStarted() error {
+	select {
+	case <-p.done:
+		said, _ := os.ReadFile(p.Log)
+		return fmt.Errorf("%s exited during startup: %s", p.Name, said)
+	default:
+		return nil
+	}
+}
+
 // ExitCode is the exit code of an ended process, or -1 if a signal ended it.
 func (p *Process) ExitCode() int {
 	<-p.done
