@@ -207,6 +207,7 @@ func (c *Client) invokeOnce(t *retryState, method string, args, reply any, opts 
 	if err != nil && context.Cause(ctx) == errLate {
 		err = status.Errorf(codes.DeadlineExceeded, "the node at %s has not answered within %v", n.addr, timeout)
 	}
+	err = c.pool.doubtRefusal(t.ctx, n, err)
 	if err != nil && canTryOtherNode(err) {
 		c.pool.deprioritizeNode(n)
 	}

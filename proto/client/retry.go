@@ -218,6 +218,9 @@ func changedNothing(err error) bool {
 	if _, ok := errors.AsType[*unreachedError](err); ok {
 		return true
 	}
+	if _, ok := errors.AsType[*foreignError](err); ok {
+		return true
+	}
 	switch Reason(err) {
 	case reason.NoLeader, reason.Empty, reason.Busy:
 		return true
@@ -276,6 +279,9 @@ func canTryOtherNode(err error) bool {
 func retryNotice(err error) string {
 	if _, ok := errors.AsType[*unreachedError](err); ok {
 		return "no node answers; trying again"
+	}
+	if foreign, ok := errors.AsType[*foreignError](err); ok {
+		return "the node at " + foreign.addr + " refuses the capability, and may belong to another cluster; trying another"
 	}
 	if status.Code(err) == codes.DeadlineExceeded {
 		return "a node does not answer; trying another"

@@ -78,6 +78,9 @@ func (s *stream) RecvMsg(m any) error {
 		s.heard.Store(int64(time.Since(s.client.begun)))
 		return nil
 	}
+	if !s.begun {
+		err = s.client.pool.doubtRefusal(s.ctx, s.node, err)
+	}
 	s.end()
 	if why := s.gone.Load(); why != nil {
 		err = status.Errorf(codes.Unavailable, "node at %s %s", s.node.addr, why)
