@@ -18,6 +18,8 @@ type contact struct {
 	at    time.Time // time of the last answer
 	asked time.Time // when the latest answered request was sent
 	match uint64    // the member has the log up to this index
+
+	objected time.Time // when the member last said that it wants another leader
 }
 
 // recordAnswer records a member's answer to a request. term and asked are the term in which the
@@ -33,10 +35,20 @@ func (c *contacts) recordAnswer(id NodeID, term uint64, asked time.Time, match u
 	if asked.Before(before.asked) {
 		asked = before.asked
 	}
-	c.peers[id] = contact{at: time.Now(), asked: asked, match: max(match, before.match)}
+	c.peers[id] = contact{at: time.Now(), asked: asked, match: max(match, before.match), objected: before.objected}
 	if c.more != nil {
 		close(c.more)
 		c.more = nil
+	}
+}
+
+// recordObjection records that a member wants another leader than the one of a term.
+func (c *contacts) recordObjection(id NodeID, term uint64) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if peer, known := c.peers[id]; known && term == c.term {
+		peer.objected = time.Now()
+		c.peers[id] = peer
 	}
 }
 

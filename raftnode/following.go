@@ -63,7 +63,8 @@ func (f *leaderWatches) forEachWatch(do func(*leaderWatch)) {
 	}
 }
 
-// followLeaders checks all leader watches after each change of leader, until ctx ends.
+// followLeaders checks all leader watches after each change of leader, until ctx ends. It also undoes
+// lengthenElections.
 func (n *Node) followLeaders(ctx context.Context, r *raft.Raft) {
 	// Raft drops an observation when the channel is full. That loses nothing: earlier
 	// ones are still queued, and each check reads the current leader.
@@ -80,6 +81,9 @@ func (n *Node) followLeaders(ctx context.Context, r *raft.Raft) {
 			return
 		case <-changes:
 			n.following.forEachWatch(n.cancelIfLeaderChanged)
+			if _, ok := n.Leader(); ok {
+				n.setElectionTimeout(n.config.Profile.Election)
+			}
 		}
 	}
 }

@@ -87,6 +87,9 @@ func (n *Node) transferTo(ctx context.Context, r *raft.Raft, m Member) error {
 	if err := n.checkFitToLead(ctx, m); err != nil {
 		return err
 	}
+	if err := n.checkCallable(ctx, m); err != nil {
+		return err
+	}
 	timeout := n.config.Profile.Election
 	ready, cancel := context.WithTimeoutCause(ctx, timeout, fmt.Errorf("%s did not receive the whole log within %v", m.Peer, timeout))
 	defer cancel()
@@ -127,6 +130,24 @@ func (n *Node) checkFitToLead(ctx context.Context, m Member) error {
 			return fmt.Errorf("%s cannot lead now: %w", m.Peer, context.Cause(ctx))
 		}
 	}
+}
+
+// callableTimeout limits checkCallable. A stopping leader must have time left for another candidate.
+const callableTimeout = 3 * time.Second
+
+// checkCallable returns an error unless a majority of the voters can call a member. As the leader,
+// that member would otherwise have to give way.
+func (n *Node) checkCallable(ctx context.Context, m Member) error {
+	ctx, cancel := context.WithTimeoutCause(ctx, callableTimeout, fmt.Errorf("no answer within %v", callableTimeout))
+	defer cancel()
+	if _, err := n.stream.TestCall(ctx, m.Peer); err != nil {
+		return fmt.Errorf("the leader cannot call %s: %w", m.Peer, err)
+	}
+	const known = 2 // the member and this node
+	if err := n.askToCall(ctx, m.ID, n.otherVotersExcept(m.ID), n.majority()-known); err != nil {
+		return fmt.Errorf("no majority of the voters can call %s: %w", m.Peer, err)
+	}
+	return nil
 }
 
 // sendTimeoutNow tells a member to start an election, and returns once this node is no longer the

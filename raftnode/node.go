@@ -51,6 +51,10 @@ type Node struct {
 	gossip    atomic.Pointer[gossip.Gossip] // nil: gossip is not running
 	metrics   *metrics
 
+	leaderCheck  atomic.Pointer[leaderCheck] // nil: this node follows no leader
+	resignation  atomic.Pointer[resignation] // the last time that this node gave way; nil: never
+	lastCampaign atomic.Uint64               // the last term in which this node asked for votes
+
 	lastChange atomic.Uint64 // no later entry of the log changes the members
 	leadership chan bool     // receives true when this node has won a term, and false when it has lost it
 	// snapshotting is held while a snapshot is taken or installed. If Raft finished taking one after
@@ -127,13 +131,15 @@ func (n *Node) currentClusterID() ClusterID {
 	return n.clusterID
 }
 
-// currentTerm returns Raft's term, and whether this node leads it. Before Raft runs, the term is 0.
+// currentTerm returns Raft's term, and whether this node leads it and has not given way. Before Raft
+// runs, the term is 0.
 func (n *Node) currentTerm() (term uint64, leads bool) {
 	r := n.raft.Load()
 	if r == nil {
 		return 0, false
 	}
-	return r.CurrentTerm(), r.State() == raft.Leader
+	term = r.CurrentTerm()
+	return term, r.State() == raft.Leader && !n.hasGivenWayIn(term)
 }
 
 func (n *Node) isLeading() bool {

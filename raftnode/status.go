@@ -1,6 +1,7 @@
 package raftnode
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -112,7 +113,8 @@ func (n *Node) notReadyReason(s Status, member bool) string {
 	case s.Commit > s.Applied+maxLag:
 		return fmt.Sprintf("catching up: %d committed entries still to apply", s.Commit-s.Applied)
 	case s.State != "leader":
-		return n.catchUpReason(s.Applied)
+		trouble, _ := n.verdictOn(s.Term)
+		return cmp.Or(trouble, n.catchUpReason(s.Applied))
 	}
 	return ""
 }

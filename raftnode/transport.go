@@ -52,7 +52,8 @@ func (n *Node) newWire() *transport.Wire {
 		}),
 		Calls: make(chan raft.RPC), Heartbeats: make(chan *raft.AppendEntriesRequest, 1), Term: n.currentTerm,
 		OnAnswer: n.contacts.recordAnswer, OnHeartbeat: n.catchUp.recordHeartbeat, ShouldSkipElection: n.shouldSkipElection,
-		IsHeldBack: n.isHeldBack,
+		IsHeldBack: n.isHeldBack, WantsOtherLeader: n.wantsOtherLeader, OnObjection: n.weighObjection,
+		OnVoteRequest: n.lengthenElections,
 	}
 }
 
@@ -60,10 +61,14 @@ func (n *Node) newWire() *transport.Wire {
 //
 // A candidate may learn from a snapshot that it has lost its vote. And a leader that has stepped down
 // because of its disk is the first to notice that there is no leader, so it would keep winning. The
-// other nodes need up to three election timeouts to start an election.
+// other nodes need up to three election timeouts to start an election. The same holds for a leader
+// that has given way because it could not serve.
 func (n *Node) shouldSkipElection() bool {
 	r := n.raft.Load()
-	return r == nil || !hasVote(r, n.self.ID) || time.Since(n.store.LastGiveUp()) < 6*n.config.Profile.Election
+	if r == nil || !hasVote(r, n.self.ID) {
+		return true
+	}
+	return time.Since(n.store.LastGiveUp()) < 6*n.config.Profile.Election || n.hasJustGivenWay()
 }
 
 // streamHost implements transport.Host without adding its methods to Node's API.
@@ -79,4 +84,17 @@ func (h streamHost) HasMoved(p Peer) bool                { return h.n.addresses.
 
 func (h streamHost) RecordTimings(id NodeID, name string, t *transport.Timings) {
 	h.n.profiles.recordTimings(id, name, (*timings)(t))
+}
+
+func (h streamHost) LogProgress() transport.LogProgress {
+	r := h.n.raft.Load()
+	if r == nil {
+		return transport.LogProgress{}
+	}
+	return transport.LogProgress{Commit: r.CommitIndex(), Last: r.LastIndex()}
+}
+
+func (h streamHost) FindMember(id NodeID) (Peer, error) {
+	m, err := h.n.findMember(string(id))
+	return m.Peer, err
 }

@@ -2,6 +2,7 @@ package raftnode
 
 import (
 	"slices"
+	"time"
 
 	"github.com/hashicorp/raft"
 )
@@ -69,4 +70,32 @@ func (n *Node) isHeldBack(id NodeID) bool {
 // hasVote reports whether a node is a voter in the latest configuration.
 func hasVote(r *raft.Raft, id NodeID) bool {
 	return slices.ContainsFunc(configuredServers(r), func(s raft.Server) bool { return s.ID == raft.ServerID(id) && s.Suffrage == raft.Voter })
+}
+
+// maxElectionTimeout limits lengthenElections, so that a candidate still tries again soon after a
+// partition has ended.
+const maxElectionTimeout = 5 * time.Second
+
+// lengthenElections doubles the time for this node's next election, once for each term in which it
+// asks for votes. A node asks only after a majority has agreed in a pre-vote, so a node that is cut
+// off keeps its timeout.
+//
+// The candidate's timer runs while it and the voters make three writes each. With slow disks, no
+// election would ever end in time.
+func (n *Node) lengthenElections(term uint64) {
+	r := n.raft.Load()
+	if r == nil || n.lastCampaign.Swap(term) == term {
+		return
+	}
+	n.setElectionTimeout(min(2*r.ReloadableConfig().ElectionTimeout, maxElectionTimeout))
+}
+
+// setElectionTimeout sets the time for the next election, but not below the profile's.
+func (n *Node) setElectionTimeout(timeout time.Duration) {
+	r := n.raft.Load()
+	config := r.ReloadableConfig()
+	config.ElectionTimeout = max(timeout, n.config.Profile.Election)
+	if err := r.ReloadConfig(config); err != nil {
+		n.log.Error("cannot change the election timeout", "timeout", timeout, "error", err)
+	}
 }

@@ -13,8 +13,8 @@ import (
 )
 
 const (
-	commitLimit = 60 * time.Second  // for a connected majority to commit
-	settleLimit = 120 * time.Second // for every node to be ready, once all faults are over
+	serviceLimit = 30 * time.Second  // for a connected majority to serve; DESIGN.md promises it
+	settleLimit  = 120 * time.Second // for every node to be ready, once all faults are over
 )
 
 // checkElection checks that only one node wins a term, and that this node is a voter.
@@ -81,10 +81,10 @@ func (w *world) commits() bool {
 	return len(claimants) > 0 && w.runUntil(w.beats(2), func() bool { return isCommitted })
 }
 
-// awaitCommit demands a commit if the sound machines can elect a leader. It returns false if they cannot.
-func (w *world) awaitCommit(sound []*machine) bool {
+// awaitService demands service if the sound machines can elect a leader. It returns false if they cannot.
+func (w *world) awaitService(sound []*machine) bool {
 	able, unable := time.Now(), time.Now()
-	for !w.commits() {
+	for isServed := w.level.demandService(sound); !isServed(); {
 		if canElect(sound) {
 			able = time.Now()
 		} else {
@@ -93,8 +93,8 @@ func (w *world) awaitCommit(sound []*machine) bool {
 		if time.Since(able) > w.beats(6) {
 			return false
 		}
-		if time.Since(unable) > commitLimit {
-			w.abort("no-commit", "for %v, although a majority is connected; %s", commitLimit, w.describeNodes())
+		if time.Since(unable) > serviceLimit {
+			w.abort("no-service", "for %v, although a majority is connected; %s", serviceLimit, w.describeNodes())
 		}
 		w.sleep(w.beats(0.2))
 	}

@@ -33,6 +33,7 @@ type clusterLevel struct {
 	admin, submitter *client.Client
 	workerAccess     capability.Capability
 	workers          []*worker
+	witness          witness
 	jobs             []*job
 	wrongClock       *machine // nil: all clocks are nearly right
 	isClosing        bool     // no more jobs are submitted
@@ -95,6 +96,7 @@ func (l *clusterLevel) startLoad() {
 	for i := range 2 {
 		l.addWorker(fmt.Sprint("w", i+1))
 	}
+	l.startWitness()
 	d := w.noise.fork()
 	w.repeat(func() time.Duration {
 		l.submitNextJob(d)
@@ -123,6 +125,8 @@ func (l *clusterLevel) setUpCluster(first *machine) {
 	limit := int64(l.w.maxQueued)
 	_, err = l.admin.Admin().CreatePool(ctx, &pb.CreatePoolRequest{Name: poolName, Config: &pb.PoolConfig{MaxQueued: limit, MaxQueuedPerClient: limit}})
 	must(err)
+	_, err = l.admin.Admin().CreatePool(ctx, &pb.CreatePoolRequest{Name: witnessPool})
+	must(err)
 	_, err = l.admin.Admin().AddClient(ctx, &pb.AddClientRequest{Name: "ci"})
 	must(err)
 	_, err = l.admin.Members().SetAutopilot(ctx, &pb.AutopilotSettings{StableAfterMs: new(l.w.stableAfter.Milliseconds())})
@@ -135,6 +139,7 @@ func (l *clusterLevel) setUpCluster(first *machine) {
 		})
 	}
 	l.workerAccess = grant(&pb.CreateCapabilityRequest{Kind: pb.CapabilityKind_CAPABILITY_WORKER, Pools: []string{poolName}})
+	l.witness.access = grant(&pb.CreateCapabilityRequest{Kind: pb.CapabilityKind_CAPABILITY_WORKER, Pools: []string{witnessPool}})
 	l.submitter, err = client.New(grant(&pb.CreateCapabilityRequest{Kind: pb.CapabilityKind_CAPABILITY_SUBMIT, Client: "ci"}), options)
 	must(err)
 }

@@ -11,7 +11,7 @@ import (
 )
 
 // history is a few storms of overlapping faults. After each storm only a minority stays broken, and
-// the others must commit. At last all faults end.
+// the others must serve. At last all faults end.
 type history struct {
 	*world
 	dice *dice
@@ -202,7 +202,13 @@ func (h *history) reactToMessage(m *machine, message string) {
 	})
 }
 
-// breakMinority ends all faults, but at the same moment breaks a minority until the others have committed.
+// minorityFaults leave the links between all other machines as they are.
+var minorityFaults = []string{
+	"power", "power", "power", "power", "kill", "stall", "failing-disk", "freeze",
+	"isolate", "deaf", "mute", "closed-port", "closed-port", "large-packets", "late-calls",
+}
+
+// breakMinority ends all faults, but at the same moment breaks a minority until the others have served.
 func (h *history) breakMinority(d *dice) {
 	h.say("the storm ends")
 	leader := h.leader()
@@ -214,10 +220,10 @@ func (h *history) breakMinority(d *dice) {
 			victim = leader
 		}
 		sound = slices.DeleteFunc(sound, func(m *machine) bool { return m == victim })
-		kind := h.replaceIfSilencing(pick(d, "power", "power", "power", "power", "kill", "stall", "freeze", "isolate", "deaf", "mute", "closed-port"))
+		kind := h.replaceIfSilencing(pick(d, minorityFaults...))
 		h.beginFault(kind, victim, d.fork())
 	}
-	if h.awaitCommit(sound) {
+	if h.awaitService(sound) {
 		h.count("majorities")
 	}
 	h.endFaults()

@@ -169,6 +169,7 @@ func (l *clusterLevel) verifyJobs(state *fsm.State) {
 		j := unmatched[stored.RequestKey]
 		delete(unmatched, stored.RequestKey)
 		switch {
+		case stored.Pool == witnessPool:
 		case j != nil && j.id == stored.ID:
 			l.verifyAttempts(j, stored)
 			l.verifyResult(j, stored)

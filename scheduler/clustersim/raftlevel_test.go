@@ -166,7 +166,7 @@ func (l *raftLevel) prepareOperation(op operation, m *machine, d *dice) func(con
 // verifyEnd waits until all nodes have applied a last command, whose hash covers all earlier ones.
 func (l *raftLevel) verifyEnd() {
 	w := l.w
-	if !w.awaitCommit(w.machines) {
+	if !w.awaitService(w.machines) {
 		w.abort("no-majority", "%s", w.describeNodes())
 	}
 	last := l.ledger.lastAcknowledged()
@@ -180,4 +180,25 @@ func (l *raftLevel) verifyEnd() {
 		return ""
 	})
 	l.ledger.checkNothingIsLost(last)
+}
+
+// demandService is served when a leader commits, and one of the sound nodes is that leader or can call it.
+func (l *raftLevel) demandService(sound []*machine) (isServed func() bool) {
+	w, hasReachedLeader := l.w, false
+	return func() bool {
+		if !w.commits() {
+			return false
+		}
+		for _, m := range sound {
+			if node := m.node(); node != nil {
+				life := m.proc.life
+				go func() {
+					if node.CatchUp(life) == nil {
+						w.after(0, func() { hasReachedLeader = true })
+					}
+				}()
+			}
+		}
+		return w.runUntil(w.beats(2), func() bool { return hasReachedLeader })
+	}
 }

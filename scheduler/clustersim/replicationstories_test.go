@@ -5,8 +5,6 @@ package clustersim
 import (
 	"testing"
 	"time"
-
-	"github.com/weirbuild/weir/raftnode"
 )
 
 // A new leader prepares an append for the former leader before it has stored an entry of its own, and
@@ -78,35 +76,6 @@ func TestStoryReturningNodeIsReadyOnlyWithAllEntries(t *testing.T) {
 	})
 }
 
-// The leader's tunnel drops large packets. Its heartbeats still arrive, so nobody elects another.
-func TestStoryLeaderBehindTunnelWithWrongMTU(t *testing.T) {
-	tellOpenFault(t, "no-commit", threeNodes(), func(s *stage) {
-		leader, _, _ := s.roles()
-		s.dropLargeCommands(leader, s.machines...)
-		s.propose(leader, largeCommand)
-		s.sleep(time.Second)
-		s.requireCommit()
-	})
-}
-
-// A firewall closes the leader's port. Its heartbeats still go out, so nobody elects another.
-func TestStoryLeaderWithClosedPort(t *testing.T) {
-	cluster := threeNodes()
-	cluster.isCluster, cluster.profile = true, raftnode.WAN
-	tellOpenFault(t, "no-build", cluster, func(s *stage) {
-		leader, _, _ := s.roles()
-		isIncoming := func(p packet) bool { return p.server == leader.host && p.to == leader.host }
-		s.disturb("close the port of "+leader.name, &filter{matches: isIncoming, drops: true})
-		j := s.level.(*clusterLevel).submitJob(time.Second, false)
-		s.await("no-build", commitLimit, func() string {
-			if j.isOpen() {
-				return "the job has not ended"
-			}
-			return ""
-		})
-	})
-}
-
 // The next leader's heartbeats arrive while the former leader still waits for its disk.
 func TestStoryFormerLeaderBecomesReady(t *testing.T) {
 	tell(t, threeNodes(), func(s *stage) {
@@ -150,20 +119,5 @@ func TestStoryFollowerOfDeposedLeaderDoesNotCatchUp(t *testing.T) {
 		s.propose(former, 0)
 		s.requireCommit()
 		s.require(s.call("catch up", b.node().CatchUp) != nil, "%s has caught up without the last commit", b.name)
-	})
-}
-
-// The leader reaches one sound follower, and one whose disk hangs. The sound one and two more are a
-// connected majority.
-func TestStoryHungFollowerKeepsLeaderInOffice(t *testing.T) {
-	five := threeNodes()
-	five.nodes = 5
-	tellOpenFault(t, "no-commit", five, func(s *stage) {
-		leader, a, b := s.roles()
-		s.begin("stall", b)
-		s.disturb("cut the leader from two nodes", &filter{
-			matches: bothWays([]*host{leader.host}, hostsOf(s.machinesExcept(leader, a, b))), drops: true,
-		})
-		s.requireCommit()
 	})
 }

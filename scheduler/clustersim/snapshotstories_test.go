@@ -104,7 +104,9 @@ func TestStoryInstallDuringOwnSnapshot(t *testing.T) {
 // deposeWithLongLog leaves the leader dead, with a dozen entries that no other node has. The next
 // leader has a snapshot that is shorter than that log by the given number of entries.
 func (s *stage) deposeWithLongLog(leader *machine, shorterBy uint64) (down *activeFault) {
-	s.dropLargeCommands(leader, s.machines...)
+	for _, m := range s.machines { // since all have the same trouble, the leader does not give way
+		s.dropLargeCommands(m, s.machines...)
+	}
 	for range 12 {
 		s.propose(leader, largeCommand)
 		s.sleep(6 * time.Second) // a leader has only two entries in flight, until they time out

@@ -5,7 +5,6 @@ package clustersim
 import (
 	"context"
 	"slices"
-	"strings"
 	"testing"
 	"time"
 
@@ -28,17 +27,6 @@ func threeNodes() settings {
 func tell(t *testing.T, s settings, story func(*stage)) {
 	if result := runStory(t, s, story); !result.hasPassed {
 		t.Fatal("the story fails:\n" + result.describeFailure())
-	}
-}
-
-// tellOpenFault runs a story that shows a fault which is listed in docs/limitations.md.
-func tellOpenFault(t *testing.T, problem string, s settings, story func(*stage)) {
-	result := runStory(t, s, story)
-	if result.hasPassed {
-		t.Fatal("the story passes: use tell, and remove the fault from docs/limitations.md")
-	}
-	if !strings.Contains(result.linesWith(problemMark), problem+":") {
-		t.Fatalf("the story fails, but not with %s:\n%s", problem, result.describeFailure())
 	}
 }
 
@@ -120,13 +108,25 @@ func (s *stage) require(condition bool, format string, args ...any) {
 
 // requireCommit waits for a commit, and returns the leader.
 func (s *stage) requireCommit() *machine {
-	s.await("no-commit", commitLimit, func() string {
+	s.await("no-commit", serviceLimit, func() string {
 		if s.commits() && s.leader() != nil {
 			return ""
 		}
 		return "no leader commits"
 	})
 	return s.leader()
+}
+
+// requireService waits until all machines but the broken ones serve.
+func (s *stage) requireService(broken ...*machine) {
+	s.require(s.awaitService(s.machinesExcept(broken...)), "the sound nodes cannot elect a leader")
+}
+
+// requireSameLeader lets some time pass, in which no election may be won.
+func (s *stage) requireSameLeader(during time.Duration) {
+	terms := len(s.leaders)
+	s.sleep(during)
+	s.require(len(s.leaders) == terms, "%d elections were won", len(s.leaders)-terms)
 }
 
 func (s *stage) commitSeveral(count int) {

@@ -46,6 +46,8 @@ type level interface {
 	startLoad()
 	// proposeProbe proposes a command at a node, and calls onCommit if the command is committed.
 	proposeProbe(p *process, onCommit func())
+	// demandService begins what a user wants from a cluster of which only some nodes are sound.
+	demandService(sound []*machine) (isServed func() bool)
 	// prepareOperation returns the call with which an operator would do something to a node.
 	prepareOperation(op operation, m *machine, d *dice) func(context.Context) error
 	// verifyEnd checks the promises that can only be checked after all faults.

@@ -146,7 +146,7 @@ func (g *guardedStable) reopenStore() {
 func (g *guardedStable) probeDisk(ctx context.Context) error {
 	select {
 	case <-g.probing:
-	default:
+	case <-ctx.Done():
 		return errors.New("an earlier probe of the disk has not finished")
 	}
 	ended := make(chan error, 1)

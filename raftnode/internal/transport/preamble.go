@@ -41,6 +41,10 @@ type preamble struct {
 	Name    string             `json:"name"`
 	To      identity.NodeID    `json:"to"`
 	Timings *Timings           `json:"timings,omitempty"`
+
+	// Releases up to 0.7.0 ignore these two; see reach.go.
+	Padding string          `json:"padding,omitempty"` // makes this a test call
+	Call    identity.NodeID `json:"call,omitempty"`    // with ForProbe: also make a test call to this member
 }
 
 type preambleReply struct {
@@ -48,6 +52,7 @@ type preambleReply struct {
 	ID      identity.NodeID    `json:"id"`
 	Refused string             `json:"refused,omitempty"`
 	Timings *Timings           `json:"timings,omitempty"`
+	Log     LogProgress        `json:"log,omitzero"` // only for a test call
 }
 
 // maxRefusal is how many bytes of a refusal's text are sent. The text may quote the caller, and

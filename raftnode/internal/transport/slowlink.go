@@ -56,25 +56,35 @@ func (c *callConn) Write(p []byte) (int, error) {
 // a sender whose disk is slow.
 const minStallTimeout = 5 * time.Second
 
+// bulkCall is the size beyond which a call arrives only over a link that carries large packets.
+const bulkCall = 64 << 10
+
+// BulkReads returns a count that grows while a large append or a snapshot arrives. It tells a slow
+// link from one that drops large packets.
+func (s *Stream) BulkReads() uint64 { return s.bulkReads.Load() }
+
 // answerConn is an incoming Raft connection that closes if the data of a call stops arriving. Raft
 // reads a snapshot in its main loop, without a deadline. If the sender lost power, this node could
 // otherwise not vote until TCP's keepalive had failed, which takes minutes.
 type answerConn struct {
 	net.Conn
 	stallTimeout time.Duration
-	isInCall     atomic.Bool // a call has begun to arrive, and has no answer yet
+	bulkReads    *atomic.Uint64
+	received     atomic.Int64 // bytes of a call that has begun to arrive, and has no answer yet
 }
 
 func (c *answerConn) Read(p []byte) (int, error) {
 	var deadline time.Time
-	if c.isInCall.Load() {
+	if c.received.Load() > 0 {
 		deadline = time.Now().Add(c.stallTimeout)
 	}
 	if err := c.SetReadDeadline(deadline); err != nil {
 		return 0, err
 	}
 	n, err := c.Conn.Read(p)
-	c.isInCall.Store(true)
+	if c.received.Add(int64(n)) > bulkCall {
+		c.bulkReads.Add(1)
+	}
 	if errors.Is(err, os.ErrDeadlineExceeded) {
 		c.Close() // otherwise Raft would wait again, to discard the rest of the call
 	}
@@ -82,6 +92,6 @@ func (c *answerConn) Read(p []byte) (int, error) {
 }
 
 func (c *answerConn) Write(p []byte) (int, error) {
-	c.isInCall.Store(false)
+	c.received.Store(0)
 	return c.Conn.Write(p)
 }

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -45,6 +46,9 @@ type Host interface {
 	RecordInvitation(identity.ClusterID) error
 	// ProbeDisk returns once the node's disk has completed a write.
 	ProbeDisk(context.Context) error
+	LogProgress() LogProgress
+	// FindMember returns the member with that id, with the address to dial.
+	FindMember(identity.NodeID) (identity.Peer, error)
 	RecordTimings(id identity.NodeID, name string, t *Timings)
 	// WithCurrentAddress returns a member of Raft's configuration with the address to dial.
 	WithCurrentAddress(stored identity.Peer) identity.Peer
@@ -60,6 +64,8 @@ type Stream struct {
 	conns chan *trackedConn // accepted connections, for Raft to take
 	life  context.Context   // when this context ends, all connections are closed
 	end   context.CancelFunc
+
+	bulkReads atomic.Uint64 // see BulkReads
 }
 
 // NewStream returns a stream that accepts connections once Run is called.
@@ -108,7 +114,10 @@ func (s *Stream) serveConn(conn *trackedConn) bool {
 	} else {
 		s.config.Node.RecordTimings(p.ID, p.Name, p.Timings)
 	}
-	if writeFrame(conn, reply) != nil || err != nil || p.For != ForRaft {
+	if err == nil && p.isTestCall() {
+		reply.Log = s.config.Node.LogProgress()
+	}
+	if writeFrame(conn, reply) != nil || err != nil || p.For != ForRaft || p.isTestCall() {
 		return false
 	}
 	_ = conn.SetDeadline(time.Time{}) // a Raft connection may be idle indefinitely
@@ -139,7 +148,7 @@ func (s *Stream) admitConn(p preamble, conn *trackedConn) error {
 		s.recordRefusal("cluster", conn, err)
 		return err
 	case p.For == ForProbe:
-		return s.config.Node.ProbeDisk(s.life)
+		return s.answerProbe(p)
 	case p.For != ForRaft:
 		return fmt.Errorf("unknown purpose %q: upgrade this node", p.For)
 	case !s.config.Node.IsRaftRunning():
@@ -182,13 +191,17 @@ func (s *Stream) checkName(p preamble, conn *trackedConn) error {
 	return nil
 }
 
-// dialPeer dials a peer and returns once the peer has agreed to the purpose.
-func (s *Stream) dialPeer(ctx context.Context, to identity.Peer, want Purpose, cluster identity.ClusterID) (net.Conn, error) {
+// dialPeer dials a peer and returns once the peer has agreed to the request. It adds to the request
+// who calls whom.
+func (s *Stream) dialPeer(ctx context.Context, to identity.Peer, request preamble) (_ net.Conn, reply preambleReply, _ error) {
+	request.ID, request.Name, request.Timings = s.config.Self.ID, s.config.Self.Name, s.config.Timings
+	request.To = to.ID
 	raw, err := s.config.Dial(ctx, "tcp", to.Address)
 	if err != nil {
-		return nil, err
+		return nil, reply, err
 	}
 	config := s.config.DialTLS(mtls.ProtoRaft)
+	config.DynamicRecordSizingDisabled = request.isTestCall() // TLS would otherwise begin with small packets
 	if config.ServerName == "" {
 		config.ServerName, _, _ = net.SplitHostPort(to.Address)
 	}
@@ -203,15 +216,7 @@ func (s *Stream) dialPeer(ctx context.Context, to identity.Peer, want Purpose, c
 		}
 	}
 	if err == nil {
-		var reply preambleReply
-		reply, err = exchangePreamble(conn, preamble{
-			For:     want,
-			Cluster: cluster,
-			ID:      s.config.Self.ID,
-			Name:    s.config.Self.Name,
-			To:      to.ID,
-			Timings: s.config.Timings,
-		}, to)
+		reply, err = exchangePreamble(conn, request, to)
 		if err == nil {
 			s.config.Node.RecordTimings(to.ID, to.Name, reply.Timings)
 		}
@@ -221,14 +226,14 @@ func (s *Stream) dialPeer(ctx context.Context, to identity.Peer, want Purpose, c
 	}
 	if err != nil {
 		raw.Close()
-		return nil, err
+		return nil, reply, err
 	}
-	return conn, nil
+	return conn, reply, nil
 }
 
 // SendRequest dials a peer, waits until it agrees to the purpose, and closes the connection.
 func (s *Stream) SendRequest(ctx context.Context, to identity.Peer, want Purpose, cluster identity.ClusterID) error {
-	conn, err := s.dialPeer(ctx, to, want, cluster)
+	conn, _, err := s.dialPeer(ctx, to, preamble{For: want, Cluster: cluster})
 	if err != nil {
 		return err
 	}
@@ -245,7 +250,7 @@ func (s *Stream) Dial(address raft.ServerAddress, timeout time.Duration) (net.Co
 	}
 	ctx, cancel := context.WithTimeout(s.life, min(timeout, s.config.DialTimeout))
 	defer cancel()
-	conn, err := s.dialPeer(ctx, s.config.Node.WithCurrentAddress(to), ForRaft, s.config.Node.ClusterID())
+	conn, _, err := s.dialPeer(ctx, s.config.Node.WithCurrentAddress(to), preamble{For: ForRaft, Cluster: s.config.Node.ClusterID()})
 	if err != nil {
 		return nil, err
 	}
@@ -256,7 +261,7 @@ func (s *Stream) Dial(address raft.ServerAddress, timeout time.Duration) (net.Co
 func (s *Stream) Accept() (net.Conn, error) {
 	select {
 	case c := <-s.conns:
-		return &answerConn{Conn: c, stallTimeout: max(s.config.DialTimeout, minStallTimeout)}, nil
+		return &answerConn{Conn: c, stallTimeout: max(s.config.DialTimeout, minStallTimeout), bulkReads: &s.bulkReads}, nil
 	case <-s.life.Done():
 		return nil, net.ErrClosed
 	}

@@ -72,8 +72,9 @@ func startTwoOfThree(t *testing.T, followerLog raft.LogStore) (leader, follower 
 	const firstLeadersTerm = 2
 	leader = start("leader", raft.NewInmemStore(), directWire{&Wire{
 		NetworkTransport: wires[0], Term: func() (uint64, bool) { return firstLeadersTerm, true },
-		IsHeldBack: func(identity.NodeID) bool { return false },
-		OnAnswer:   func(identity.NodeID, uint64, time.Time, uint64) {},
+		IsHeldBack:    func(identity.NodeID) bool { return false },
+		OnAnswer:      func(identity.NodeID, uint64, time.Time, uint64) {},
+		OnVoteRequest: func(uint64) {},
 	}})
 	stand := &raft.TimeoutNowRequest{RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax}}
 	must(t, wires[1].TimeoutNow("leader", wires[0].LocalAddr(), stand, &raft.TimeoutNowResponse{}))

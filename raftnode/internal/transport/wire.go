@@ -29,6 +29,12 @@ type Wire struct {
 	OnAnswer func(id identity.NodeID, term uint64, asked time.Time, match uint64)
 	// OnHeartbeat is called for each heartbeat of a leader.
 	OnHeartbeat func(term uint64)
+	// WantsOtherLeader reports whether this node objects to the leader of a term. The answers to that
+	// leader's heartbeats then say so, and the leader's wire calls OnObjection.
+	WantsOtherLeader func(term uint64) bool
+	OnObjection      func(id identity.NodeID, term uint64)
+	// OnVoteRequest is called when this node asks a member for its vote in a term.
+	OnVoteRequest func(term uint64)
 	// ShouldSkipElection reports whether pre-votes must be dropped.
 	ShouldSkipElection func() bool
 
@@ -75,6 +81,9 @@ func (t *Wire) AppendEntries(id raft.ServerID, to raft.ServerAddress, req *raft.
 			match = req.PrevLogEntry + uint64(len(req.Entries))
 		}
 		t.OnAnswer(identity.NodeID(id), req.Term, asked, match)
+		if resp.Success && resp.NoRetryBackoff { // see answerHeartbeat
+			t.OnObjection(identity.NodeID(id), req.Term)
+		}
 	}
 	return err
 }
@@ -103,9 +112,15 @@ func (r leaderReader) Read(p []byte) (int, error) {
 // RequestPreVote implements raft.WithPreVote.
 func (t *Wire) RequestPreVote(id raft.ServerID, to raft.ServerAddress, req *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
 	if t.ShouldSkipElection() {
-		return errors.New("not sent: this node has no vote or its disk has just failed, so another one should lead")
+		return errors.New("not sent: this node has no vote or has just given way, so another one should lead")
 	}
 	return t.NetworkTransport.RequestPreVote(id, to, req, resp)
+}
+
+// RequestVote implements raft.Transport.
+func (t *Wire) RequestVote(id raft.ServerID, to raft.ServerAddress, req *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
+	t.OnVoteRequest(req.Term)
+	return t.NetworkTransport.RequestVote(id, to, req, resp)
 }
 
 // SetHeartbeatHandler implements raft.Transport.
@@ -120,6 +135,9 @@ func (t *Wire) SetHeartbeatHandler(handle func(raft.RPC)) {
 
 // answerHeartbeat confirms a leader unless this node knows a newer term. The node cannot have voted
 // in a term that it does not know yet.
+//
+// The answer is all that may still get through to a leader that cannot be called. So it carries this
+// node's objection, in NoRetryBackoff. Raft itself sets and reads that field only without Success.
 func (t *Wire) answerHeartbeat(call raft.RPC) {
 	heartbeat := call.Command.(*raft.AppendEntriesRequest)
 	term, _ := t.Term()
@@ -133,6 +151,7 @@ func (t *Wire) answerHeartbeat(call raft.RPC) {
 	}
 	call.Respond(&raft.AppendEntriesResponse{
 		RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax}, Term: max(term, heartbeat.Term), Success: isCurrent,
+		NoRetryBackoff: isCurrent && t.WantsOtherLeader(heartbeat.Term),
 	}, nil)
 }
 

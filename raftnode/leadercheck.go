@@ -1,0 +1,157 @@
+package raftnode
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/weirbuild/weir/raftnode/internal/transport"
+)
+
+// Heartbeats show only that a leader can send small packets. So each follower also makes test calls
+// to its leader, and objects to a leader that cannot serve. giveway.go has the leader's side.
+
+const (
+	checkInterval = 2500 * time.Millisecond // between two test calls
+	// failedChecks is how many test calls in a row must fail. They are counted, not timed, so that a
+	// pause of this process blames nobody. Each call may take until the verdict.
+	failedChecks = 3
+	checkTimeout = failedChecks * checkInterval
+)
+
+// leaderCheck is what a follower has found out about the leader of one term.
+type leaderCheck struct {
+	leader Peer
+	term   uint64
+
+	mu         sync.Mutex
+	unanswered int    // test calls that have begun since the last answer
+	stuck      int    // answers in a row in which the leader had made no progress
+	commit     uint64 // the leader's commit index in its last answer
+	bulkReads  uint64 // the stream's count at that answer
+	trouble    string // why the leader does not serve this node; empty: it does
+	objects    bool   // there is trouble, and this node could lead instead
+}
+
+// checkLeaders checks each leader that this node follows, until ctx ends.
+func (n *Node) checkLeaders(ctx context.Context) {
+	var calls sync.WaitGroup
+	defer calls.Wait()
+	tick := time.NewTicker(checkInterval)
+	defer tick.Stop()
+	for {
+		select {
+		case <-tick.C:
+		case <-ctx.Done():
+			return
+		}
+		check := n.renewLeaderCheck()
+		if check == nil {
+			continue
+		}
+		trouble, isNew := check.beginCall()
+		calls.Go(func() { n.callLeader(ctx, check) })
+		if isNew {
+			n.log.Warn(trouble)
+		}
+		if trouble != "" {
+			check.setObjection(n.couldReplace(ctx, check.leader))
+		}
+	}
+}
+
+// renewLeaderCheck returns the check of the current leader, or nil if this node follows none.
+func (n *Node) renewLeaderCheck() *leaderCheck {
+	term, _ := n.currentTerm()
+	leader, ok := n.Leader()
+	check := n.leaderCheck.Load()
+	switch {
+	case !ok || leader.ID == n.self.ID:
+		check = nil
+	case check == nil || check.term != term || check.leader != leader:
+		check = &leaderCheck{leader: leader, term: term}
+	}
+	n.leaderCheck.Store(check)
+	return check
+}
+
+func (n *Node) callLeader(ctx context.Context, check *leaderCheck) {
+	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
+	defer cancel()
+	progress, err := n.stream.TestCall(ctx, n.addresses.withCurrentAddress(check.leader))
+	if err != nil {
+		n.log.Debug("a test call to the leader failed", "leader", check.leader, "error", err)
+		return
+	}
+	check.recordAnswer(progress, n.stream.BulkReads())
+}
+
+// beginCall judges the leader by the earlier calls, and counts another.
+func (c *leaderCheck) beginCall() (trouble string, isNew bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	before := c.trouble
+	switch {
+	case c.unanswered >= failedChecks:
+		c.trouble = fmt.Sprintf("this node hears the leader, %s, but cannot call it: "+
+			"check that its port is open, and that large packets pass", c.leader)
+	case c.stuck >= failedChecks:
+		c.trouble = fmt.Sprintf("this node hears the leader, %s, but no majority stores its entries: "+
+			"check the voters' disks, and that large packets pass", c.leader)
+	}
+	c.unanswered++
+	return c.trouble, c.trouble != before
+}
+
+// recordAnswer records the answer to a test call. A leader is stuck if it has entries to commit,
+// commits none, and sends this node no bulk of data either.
+func (c *leaderCheck) recordAnswer(progress transport.LogProgress, bulkReads uint64) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if progress.Commit < progress.Last && progress.Commit == c.commit && bulkReads == c.bulkReads {
+		c.stuck++
+	} else {
+		c.stuck = 0
+	}
+	c.unanswered, c.commit, c.bulkReads = 0, progress.Commit, bulkReads
+	if c.stuck < failedChecks {
+		c.trouble, c.objects = "", false
+	}
+}
+
+func (c *leaderCheck) setObjection(couldReplace bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.objects = couldReplace && c.trouble != ""
+}
+
+// verdictOn returns why the leader of a term does not serve this node, or "", and whether this node
+// objects to that leader.
+func (n *Node) verdictOn(term uint64) (trouble string, objects bool) {
+	c := n.leaderCheck.Load()
+	if c == nil || c.term != term {
+		return "", false
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.trouble, c.objects
+}
+
+func (n *Node) wantsOtherLeader(term uint64) bool {
+	_, objects := n.verdictOn(term)
+	return objects
+}
+
+// couldReplace reports whether this node could serve as the leader without the present one: it and a
+// majority of the voters have working disks, and can call each other. If all nodes have the same
+// trouble, none could, and so leadership does not circle.
+func (n *Node) couldReplace(ctx context.Context, leader Peer) bool {
+	if !hasVote(n.raft.Load(), n.self.ID) || n.store.DiskProblems() != "" || n.Unfit() != "" {
+		return false
+	}
+	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
+	defer cancel()
+	others := n.otherVotersExcept(leader.ID)
+	return n.askToCall(ctx, n.self.ID, others, n.majority()-1) == nil
+}

@@ -1,0 +1,129 @@
+//go:build linux
+
+package clustersim
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/weirbuild/weir/raftnode"
+)
+
+func fiveNodes() settings {
+	five := threeNodes()
+	five.nodes = 5
+	return five
+}
+
+// closePortFor drops the packets that some hosts send to a node's port.
+func (s *stage) closePortFor(m *machine, callers ...*host) {
+	isFromCaller := between(callers, []*host{m.host})
+	isIncoming := func(p packet) bool { return p.server == m.host && isFromCaller(p) }
+	s.disturb("close the port of "+m.name+" for "+namesOf(callers), &filter{matches: isIncoming, drops: true})
+}
+
+// A firewall closes the leader's port. Its heartbeats still go out.
+func TestStoryLeaderWithClosedPort(t *testing.T) {
+	cluster := threeNodes()
+	cluster.isCluster, cluster.profile = true, raftnode.WAN
+	tell(t, cluster, func(s *stage) {
+		leader, _, _ := s.roles()
+		deployment := s.level.(*clusterLevel).submitJob(time.Minute, true)
+		s.sleep(2 * time.Second)
+		s.closePortFor(leader, s.hostsExcept(leader, true)...)
+		s.requireService(leader)
+		s.requireSameLeader(time.Minute)
+		s.require(len(deployment.result.GetAttempts()) == 1, "the job with a key has not ended in its first attempt: %v", deployment.result)
+	})
+}
+
+// One follower cannot call the leader, and the other does not even hear it.
+func TestStoryLeaderWithClosedPortAndCutLink(t *testing.T) {
+	tell(t, threeNodes(), func(s *stage) {
+		leader, a, b := s.roles()
+		s.closePortFor(leader, a.host)
+		s.disturb("cut a link", &filter{matches: bothWays([]*host{leader.host}, []*host{b.host}), drops: true})
+		s.requireService(leader)
+	})
+}
+
+// The leader's tunnel drops large packets. Its heartbeats still arrive.
+func TestStoryLeaderBehindTunnelWithWrongMTU(t *testing.T) {
+	tell(t, threeNodes(), func(s *stage) {
+		leader, _, _ := s.roles()
+		s.dropLargeCommands(leader, s.machines...)
+		s.propose(leader, largeCommand)
+		s.sleep(time.Second)
+		s.requireService(leader)
+	})
+}
+
+// Handshakes and small commands pass a tunnel that only lacks room for jumbo frames.
+func TestStoryLeaderGetsNoLargeRequests(t *testing.T) {
+	tell(t, threeNodes(), func(s *stage) {
+		leader, a, b := s.roles()
+		isIncoming := between(hostsOf(s.machines), []*host{leader.host})
+		s.disturb("drop jumbo frames", &filter{matches: func(p packet) bool { return p.size > 8900 && isIncoming(p) }, drops: true})
+		s.awaitMessage(winsElection, a, b)
+	})
+}
+
+// The leader reaches one sound follower, and one whose disk hangs. The sound one and two more are a
+// connected majority.
+func TestStoryHungFollowerKeepsLeaderInOffice(t *testing.T) {
+	tell(t, fiveNodes(), func(s *stage) {
+		leader, a, b := s.roles()
+		s.begin("stall", b)
+		s.disturb("cut the leader from two nodes", &filter{
+			matches: bothWays([]*host{leader.host}, hostsOf(s.machinesExcept(leader, a, b))), drops: true,
+		})
+		s.requireService(leader, b)
+	})
+}
+
+// Only one follower cannot call the leader. It says so, and the leader serves through the other.
+func TestStoryOneFollowerCannotCallLeader(t *testing.T) {
+	tell(t, threeNodes(), func(s *stage) {
+		leader, a, _ := s.roles()
+		s.closePortFor(leader, a.host)
+		s.requireSameLeader(time.Minute)
+		why := a.node().Status().Why
+		s.require(strings.Contains(why, "cannot call it"), "%s says %q", a.name, why)
+	})
+}
+
+// Each node can call only the next one, so none would be a better leader.
+func TestStorySameTroubleMovesNoLeader(t *testing.T) {
+	tell(t, threeNodes(), func(s *stage) {
+		leader, a, b := s.roles()
+		s.closePortFor(leader, a.host)
+		s.closePortFor(a, b.host)
+		s.closePortFor(b, leader.host)
+		s.requireSameLeader(2 * time.Minute)
+	})
+}
+
+// The leader needs longer to send one entry than its followers wait for a commit.
+func TestStorySlowLineCausesNoElection(t *testing.T) {
+	cluster := threeNodes()
+	cluster.profile = raftnode.WAN
+	tell(t, cluster, func(s *stage) {
+		leader, a, b := s.roles()
+		s.slowDownLink(leader, a, 40<<10)
+		s.slowDownLink(leader, b, 40<<10)
+		s.propose(leader, raftnode.MaxCommand-1024)
+		s.requireSameLeader(time.Minute)
+	})
+}
+
+// Only the leader can call the node that is to succeed it.
+func TestStoryNoHandoverToNodeWithClosedPort(t *testing.T) {
+	tell(t, fiveNodes(), func(s *stage) {
+		leader, a, _ := s.roles()
+		s.closePortFor(a, hostsOf(s.machinesExcept(leader, a))...)
+		err := s.operate(transferTo, a)
+		s.require(err != nil && strings.Contains(err.Error(), "no majority of the voters can call"), "the transfer ends with %v", err)
+		s.require(s.requireCommit() == leader, "%s no longer leads", leader.name)
+	})
+}
