@@ -21,7 +21,7 @@ confined=()
 if command -v setpriv >/dev/null; then confined=(setpriv --no-new-privs); fi
 
 # Find free ports below the range that the kernel uses for outgoing connections.
-ports=(1 2 3 11 12 13 20)
+ports=(0 1 2 3 11 12 13 20)
 read -r below _ 2>/dev/null </proc/sys/net/ipv4/ip_local_port_range || below=32768
 [ "$below" -gt 12000 ] || below=32768
 all_free() {
@@ -78,3 +78,29 @@ if command -v curl >/dev/null; then
 	has 'weir_worker_attempts_total{outcome="succeeded"} 1' "http://$(address 20)/metrics"
 fi
 echo "cluster3: three nodes, a worker and a build from these files"
+
+PATH=$PATH:/usr/sbin
+if ! command -v haproxy >/dev/null; then
+	echo "cluster3: haproxy is not installed, so haproxy.cfg was not checked"
+	[ -z "${WEIR_NO_SKIP:-}" ]
+	exit
+fi
+edits=(-e "s|bind :7000|bind $(address 0)|" -e "s|/etc/haproxy/weir-ca.pem|$dir/tls/ca.pem|" -e 's|maxconn 9000|maxconn 100|')
+for i in 1 2 3; do edits+=(-e "s|n$i.example.org:7000 port 7001|$(address $i) port $((base + i + 10))|"); done
+sed "${edits[@]}" haproxy.cfg >"$dir/haproxy.cfg"
+haproxy -db -f "$dir/haproxy.cfg" >"$dir/haproxy.log" 2>&1 &
+pids+=($!)
+"$WEIR" cap refresh "$dir/ci.cap" --balancer "$(address 0)" 2>>"$dir/admin.log"
+said=$("$WEIR" submit --connect "$dir/ci.cap" --node "$(address 0)" --pool linux -- echo built 2>"$dir/submit.log")
+case $said in *built*) ;; *) echo "cluster3: no build through haproxy: $said" >&2; exit 1 ;; esac
+# Without the others, n3 still has an open port, but is not ready.
+kill "${pids[0]}" "${pids[1]}"
+for _ in $(seq 300); do
+	if grep -q 'weir/n3 is DOWN.*code: 503' "$dir/haproxy.log"; then
+		echo "cluster3: haproxy carries a build, and drops a node that is not ready"
+		exit
+	fi
+	sleep 0.2
+done
+echo "cluster3: haproxy keeps a node that is not ready" >&2
+exit 1
