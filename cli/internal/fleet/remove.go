@@ -185,6 +185,9 @@ func (r *hostRemoval) tryRemovalWithStandby(ctx context.Context, m *pb.Member) (
 	if err := r.awaitLeaveCheck(ctx, m, false); err != nil {
 		return false, err
 	}
+	if err := r.awaitStableStandbys(ctx); err != nil {
+		return false, err
+	}
 	err := r.requestRemoval(ctx, m, false)
 	if client.Reason(err) == reason.Refused {
 		r.noteState("nothing has been changed")
@@ -195,6 +198,17 @@ func (r *hostRemoval) tryRemovalWithStandby(ctx context.Context, m *pb.Member) (
 	}
 	r.PrintStatus("removed node %s from the cluster; a standby has taken its vote", m.Name)
 	return true, nil
+}
+
+// awaitStableStandbys waits, for as long as --wait allows, while a sound standby only lacks the time of stable-after.
+func (r *hostRemoval) awaitStableStandbys(ctx context.Context) error {
+	deadline := r.Now().Add(r.Wait)
+	isWaiting := func(m *pb.MemberHealth) bool { return !m.Voter && m.Health == "ok" && !m.Stable }
+	return cmdenv.PollUntil(ctx, cmdenv.WorkerPollInterval, func() (bool, error) {
+		report, err := r.admin.Members().GetAutopilot(ctx, &pb.GetAutopilotRequest{})
+		// If the leader cannot say, the removal itself says why.
+		return err != nil || !slices.ContainsFunc(report.Members, isWaiting) || !r.Now().Before(deadline), nil
+	})
 }
 
 // awaitLeaveCheck waits until may-stop says yes. Any other answer than no is enough if the cluster checks the removal itself.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/weirbuild/weir/raftnode"
 )
@@ -46,7 +47,27 @@ func (c cluster) planBeforeRemoval(nameOrID string) ([]step, error) {
 	chosen := after.chooseVoters()
 	i := slices.IndexFunc(chosen, func(m member) bool { return !m.Voter && c.isStable(m) && c.isPrepared(m) })
 	if i < 0 {
-		return nil, nil
+		return nil, after.explainWaitingStandby()
 	}
 	return []step{{action: promote, member: chosen[i].Peer}}, nil
+}
+
+// explainWaitingStandby returns a refusal if a standby would get a vote once it has worked for
+// stableAfter, and otherwise nil.
+func (c cluster) explainWaitingStandby() error {
+	later := c
+	later.members = slices.Clone(c.members)
+	for i, m := range later.members {
+		if m.isHealthy() {
+			later.members[i].lasted += c.stableAfter
+		}
+	}
+	for _, m := range later.chooseVoters() {
+		now, _ := c.findMember(string(m.ID)) // both have the same members
+		if wait := c.stableAfter - now.lasted; !m.Voter && m.isHealthy() && c.isPrepared(m) && wait > 0 {
+			return fmt.Errorf("%w: the standby %s can take over the vote in %v, once it has worked for stable-after: try again then",
+				raftnode.ErrRefused, m.Name, wait.Truncate(time.Second)+time.Second)
+		}
+	}
+	return nil
 }
