@@ -779,6 +779,7 @@ type NodeStatus struct {
 	BucketError          string                 `protobuf:"bytes,35,opt,name=bucket_error,json=bucketError,proto3" json:"bucket_error,omitempty"` // why the node cannot use the bucket for files now; empty: no failure is known
 	Unreachable          []string               `protobuf:"bytes,36,rep,name=unreachable,proto3" json:"unreachable,omitempty"`                    // ids of the members that do not answer this node; only nodes with a zone look
 	Storage              *NodeStorage           `protobuf:"bytes,37,opt,name=storage,proto3" json:"storage,omitempty"`                            // missing: the node's release does not report it
+	Shortage             string                 `protobuf:"bytes,38,opt,name=shortage,proto3" json:"shortage,omitempty"`                          // why the node has lately refused connections; also part of warning
 	unknownFields        protoimpl.UnknownFields
 	sizeCache            protoimpl.SizeCache
 }
@@ -1072,6 +1073,13 @@ func (x *NodeStatus) GetStorage() *NodeStorage {
 	return nil
 }
 
+func (x *NodeStatus) GetShortage() string {
+	if x != nil {
+		return x.Shortage
+	}
+	return ""
+}
+
 // NodeStorage says how much a node can store.
 type NodeStorage struct {
 	state          protoimpl.MessageState `protogen:"open.v1"`
@@ -1307,6 +1315,7 @@ type Member struct {
 	Health        string                 `protobuf:"bytes,6,opt,name=health,proto3" json:"health,omitempty"` // ok, catching up or silent; only the leader knows
 	LastContactMs int64                  `protobuf:"varint,7,opt,name=last_contact_ms,json=lastContactMs,proto3" json:"last_contact_ms,omitempty"`
 	MatchIndex    uint64                 `protobuf:"varint,8,opt,name=match_index,json=matchIndex,proto3" json:"match_index,omitempty"`
+	Shortage      string                 `protobuf:"bytes,9,opt,name=shortage,proto3" json:"shortage,omitempty"` // that of its NodeStatus; only with check_stop
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1395,6 +1404,13 @@ func (x *Member) GetMatchIndex() uint64 {
 		return x.MatchIndex
 	}
 	return 0
+}
+
+func (x *Member) GetShortage() string {
+	if x != nil {
+		return x.Shortage
+	}
+	return ""
 }
 
 type ReadNodeLogRequest struct {
@@ -3229,7 +3245,7 @@ const file_weir_v1_node_proto_rawDesc = "" +
 	"\x05added\x18\x03 \x01(\bR\x05added\x12\x10\n" +
 	"\x03why\x18\x04 \x01(\tR\x03why\x12\x17\n" +
 	"\ano_vote\x18\x05 \x01(\bR\x06noVote\"\x0f\n" +
-	"\rStatusRequest\"\xc9\t\n" +
+	"\rStatusRequest\"\xe5\t\n" +
 	"\n" +
 	"NodeStatus\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x12\n" +
@@ -3274,7 +3290,8 @@ const file_weir_v1_node_proto_rawDesc = "" +
 	"\x04keys\x18\" \x01(\v2\x11.weir.v1.NodeKeysR\x04keys\x12!\n" +
 	"\fbucket_error\x18# \x01(\tR\vbucketError\x12 \n" +
 	"\vunreachable\x18$ \x03(\tR\vunreachable\x12.\n" +
-	"\astorage\x18% \x01(\v2\x14.weir.v1.NodeStorageR\astorage\"\xf5\x01\n" +
+	"\astorage\x18% \x01(\v2\x14.weir.v1.NodeStorageR\astorage\x12\x1a\n" +
+	"\bshortage\x18& \x01(\tR\bshortage\"\xf5\x01\n" +
 	"\vNodeStorage\x126\n" +
 	"\ffiles_budget\x18\x01 \x01(\v2\x13.weir.v1.NodeBudgetR\vfilesBudget\x12-\n" +
 	"\x10files_room_bytes\x18\x02 \x01(\x03H\x00R\x0efilesRoomBytes\x88\x01\x01\x12\x1f\n" +
@@ -3295,7 +3312,7 @@ const file_weir_v1_node_proto_rawDesc = "" +
 	"\tStateHash\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12\x16\n" +
 	"\x06sha256\x18\x02 \x01(\fR\x06sha256\x12!\n" +
-	"\fbuild_sha256\x18\x03 \x01(\fR\vbuildSha256\"\xe4\x01\n" +
+	"\fbuild_sha256\x18\x03 \x01(\fR\vbuildSha256\"\x80\x02\n" +
 	"\x06Member\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x18\n" +
@@ -3305,7 +3322,8 @@ const file_weir_v1_node_proto_rawDesc = "" +
 	"\x06health\x18\x06 \x01(\tR\x06health\x12&\n" +
 	"\x0flast_contact_ms\x18\a \x01(\x03R\rlastContactMs\x12\x1f\n" +
 	"\vmatch_index\x18\b \x01(\x04R\n" +
-	"matchIndex\"B\n" +
+	"matchIndex\x12\x1a\n" +
+	"\bshortage\x18\t \x01(\tR\bshortage\"B\n" +
 	"\x12ReadNodeLogRequest\x12\x14\n" +
 	"\x05level\x18\x01 \x01(\tR\x05level\x12\x16\n" +
 	"\x06follow\x18\x02 \x01(\bR\x06follow\"a\n" +

@@ -116,15 +116,20 @@ func StopFactsOf(all *pb.StatusOfNodes, votesOnly bool) stopcheck.StopFacts {
 }
 
 // summarizeStopChecks returns a sentence for each group of nodes with the same answer and reasons.
-func summarizeStopChecks(checks []*pb.StopCheck) (sentences []string) {
+// A node that is down cannot be stopped, so it is mentioned only if the cluster needs it back.
+func summarizeStopChecks(checks []*pb.StopCheck, down []string) (sentences []string) {
 	var forms []string
 	names := map[string][]string{}
 	for _, c := range checks {
 		form := "Unknown whether NODES may be stopped now: "
-		switch c.Answer {
-		case stopcheck.StopYes:
+		switch isDown := slices.Contains(down, c.Name); {
+		case isDown && c.Answer == stopcheck.StopNo:
+			form = "Do not replace NODES now: "
+		case isDown:
+			continue
+		case c.Answer == stopcheck.StopYes:
 			form = "May be stopped now, one at a time: NODES"
-		case stopcheck.StopNo:
+		case c.Answer == stopcheck.StopNo:
 			form = "Do not stop NODES now: "
 		}
 		form += strings.Join(c.Reasons, "; ")

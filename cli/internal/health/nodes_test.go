@@ -290,3 +290,40 @@ func TestStatusListsVersions(t *testing.T) {
 		t.Errorf("got\n%s", out.String())
 	}
 }
+
+func TestStatusDoesNotOfferToStopADeadNode(t *testing.T) {
+	all := &pb.StatusOfNodes{Quorum: true, Nodes: []*pb.StatusOfNode{
+		{Name: "n1", Status: &pb.NodeStatus{Ready: true}}, {Name: "n2", Error: "no route"}, {Name: "n3", Error: "no route"}, {Name: "n4", Error: "no route"},
+	}}
+	all.StopChecks = []*pb.StopCheck{
+		{Name: "n1", Answer: "yes"}, {Name: "n2", Answer: "yes"}, {Name: "n3", Answer: "yes"}, {Name: "n4", Answer: "no", Reasons: []string{"it has logs"}},
+	}
+	view := []*pb.Member{{Name: "n2", Health: "ok"}, {Name: "n3", Health: "silent"}, {Name: "n4", Health: "silent"}}
+	const want = "May be stopped now, one at a time: n1, n2.\nDo not replace n4 now: it has logs.\n"
+	if text := statusText(t, all, math.MaxInt, view...); !strings.HasSuffix(text, want) {
+		t.Errorf("the status is\n%s", text)
+	}
+}
+
+func TestStatusNamesAShortageOfDescriptors(t *testing.T) {
+	all := &pb.StatusOfNodes{Quorum: true, Nodes: []*pb.StatusOfNode{{Name: "n1", Error: "connection closed"}}}
+	text := statusText(t, all, math.MaxInt, &pb.Member{Name: "n1", Health: "ok", Shortage: "it may open only 64 files"})
+	if !strings.Contains(text, "n1: it runs, but it may open only 64 files") || strings.Contains(text, "network") {
+		t.Errorf("the status is\n%s", text)
+	}
+}
+
+func TestStatusNamesALeaderThatIsOnlyHeard(t *testing.T) {
+	all := &pb.StatusOfNodes{Nodes: []*pb.StatusOfNode{{Name: "n1", Error: "timed out"}}}
+	var members []*pb.Member
+	for _, name := range []string{"n1", "n2", "n3"} {
+		members = append(members, &pb.Member{NodeId: name, Name: name, Suffrage: "voter"})
+	}
+	for _, name := range []string{"n2", "n3"} {
+		all.Nodes = append(all.Nodes, &pb.StatusOfNode{Status: &pb.NodeStatus{NodeId: name, Name: name, Members: members, Term: 2, LeaderName: "n1"}})
+	}
+	text := statusText(t, all, math.MaxInt)
+	if !strings.Contains(text, "stop n1, and no other node") || strings.Contains(text, "Do not stop") || strings.Contains(text, "Start it") {
+		t.Errorf("the status is\n%s", text)
+	}
+}

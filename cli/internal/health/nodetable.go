@@ -106,14 +106,14 @@ func PrintNodes(t *ui.Table, all *pb.StatusOfNodes, leadersView []*pb.Member, wi
 	}
 	var remarks []string
 	for _, n := range nodes {
-		own := nodeRemarks(n, newest, all.Quorum, leadersView)
+		own := nodeRemarks(n, all, newest, leadersView)
 		for _, text := range slices.Concat(own, keyRemarks(n, nodes), logBudgetRemarks(n, nodes)) {
 			remarks = append(remarks, NodeName(n)+": "+text)
 		}
 	}
 	PrintRemarks(t, remarks, width)
 	if all.Quorum {
-		PrintRemarks(t, summarizeStopChecks(all.StopChecks), width)
+		PrintRemarks(t, summarizeStopChecks(all.StopChecks, findDownNodes(nodes, leadersView)), width)
 	} else {
 		PrintRemarks(t, append(adviseWithoutAnswer(nodes), adviseWithoutQuorum(all)...), width)
 	}
@@ -140,12 +140,16 @@ func adviseWithoutQuorum(all *pb.StatusOfNodes) []string {
 	voters, missing := FindMissingVoters(all)
 	needed, up := voters/2+1, voters-len(missing)
 	leader := slices.IndexFunc(all.Nodes, func(n *pb.StatusOfNode) bool { return n.Status.GetState() == "leader" })
+	unreachable := findUnreachableLeader(all.Nodes)
 	switch {
 	case voters == 0: // no node knows any members
 		return nil
 	case up >= needed && leader >= 0:
 		return []string{"Node " + NodeName(all.Nodes[leader]) + " leads, but has not said in time which nodes may be stopped. " +
 			"Do not stop a node now. Try again; if this persists, check the nodes' load, and read their logs with 'weir monitor'."}
+	case up >= needed && unreachable != "":
+		return []string{fmt.Sprintf("The nodes hear their leader, %s, but no call gets through to it. Check its firewall, and that large packets pass. "+
+			"It should give way within 15 seconds. If it does not, stop %[1]s, and no other node: the others then elect a leader.", unreachable)}
 	case up >= needed:
 		return []string{"No leader answers, although enough nodes run. Do not stop a node now. " +
 			"They elect a leader once they reach each other and their disks work; if that takes long, read their logs with 'weir monitor'."}
@@ -196,14 +200,48 @@ func adviseWithoutAnswer(nodes []*pb.StatusOfNode) []string {
 		"If the nodes are lost, see docs/operate/recover.md."}
 }
 
+// findMember returns the member with a name, or nil.
+func findMember(name string, members []*pb.Member) *pb.Member {
+	for _, m := range members {
+		if m.Name == name {
+			return m
+		}
+	}
+	return nil
+}
+
 // isHeardByLeader reports whether the named node has answered the leader recently.
 func isHeardByLeader(name string, leadersView []*pb.Member) bool {
-	return slices.ContainsFunc(leadersView, func(m *pb.Member) bool { return m.Name == name && m.Health != "" && m.Health != "silent" })
+	health := findMember(name, leadersView).GetHealth()
+	return health != "" && health != "silent"
+}
+
+// findDownNodes names the nodes that answer neither this caller nor the leader.
+func findDownNodes(nodes []*pb.StatusOfNode, leadersView []*pb.Member) (names []string) {
+	for _, n := range nodes {
+		if n.Status == nil && findMember(n.Name, leadersView).GetHealth() == "silent" {
+			names = append(names, n.Name)
+		}
+	}
+	return names
+}
+
+// findUnreachableLeader names a leader that does not answer although a follower has just heard it, or returns "".
+func findUnreachableLeader(nodes []*pb.StatusOfNode) string {
+	const justNow = time.Second
+	for _, n := range nodes {
+		contact, leader := time.Duration(n.Status.GetLastContactMs())*time.Millisecond, n.Status.GetLeaderName()
+		isSilentLeader := func(other *pb.StatusOfNode) bool { return other.Name == leader && other.Status == nil }
+		if leader != "" && contact >= 0 && contact < justNow && slices.ContainsFunc(nodes, isSilentLeader) {
+			return leader
+		}
+	}
+	return ""
 }
 
 // nodeRemarks returns a sentence for each problem of a node. newest is the highest feature level of
 // any node.
-func nodeRemarks(n *pb.StatusOfNode, newest uint32, quorum bool, leadersView []*pb.Member) (all []string) {
+func nodeRemarks(n *pb.StatusOfNode, cluster *pb.StatusOfNodes, newest uint32, leadersView []*pb.Member) (all []string) {
 	s := n.Status
 	if s == nil {
 		text := "it does not answer: " + n.Error
@@ -211,13 +249,17 @@ func nodeRemarks(n *pb.StatusOfNode, newest uint32, quorum bool, leadersView []*
 			return []string{text + ". It runs: check the TLS files in its tls-dir (" + tlsdir.NodeFile + ", " +
 				tlsdir.NodeKeyFile + ", " + tlsdir.CAFile + "), and that the capability trusts their CA"}
 		}
+		if shortage := findMember(n.Name, leadersView).GetShortage(); shortage != "" {
+			return []string{"it runs, but " + shortage}
+		}
 		if isHeardByLeader(n.Name, leadersView) {
 			return []string{text + ". The leader has just heard from it, so check the network from here; behind a load balancer this is normal"}
 		}
-		if n.Name != "" {
-			text += ". Start it, or check its network"
+		if n.Name == "" || n.Name == findUnreachableLeader(cluster.Nodes) {
+			return []string{text}
 		}
-		if n.Name != "" && quorum {
+		text += ". Start it, or check its network"
+		if cluster.Quorum {
 			text += "; to remove it permanently, run 'weir raft remove " + n.Name + "'"
 		}
 		return []string{text}

@@ -77,6 +77,9 @@ func (m *membership) ListMembers(ctx context.Context, req *pb.ListMembersRequest
 			return nil, err
 		}
 		list.Members, list.StopChecks = facts.Members, facts.CheckStops()
+		for _, member := range list.Members { // the caller may be unable to ask such a node itself
+			member.Shortage = facts.Statuses[member.NodeId].GetShortage()
+		}
 	}
 	return list, nil
 }
