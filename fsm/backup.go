@@ -166,7 +166,7 @@ func (s *State) checkConcurrencyOverlap(next *State) *Refusal {
 }
 
 // inheritFrom makes a restored state the successor of the one that it replaces. Time, ids and the
-// feature level only move forward, and all running attempts end.
+// feature level only move forward, and all running attempts and at-most-once jobs end.
 func (s *State) inheritFrom(old *State, isOwnSnapshot bool) {
 	s.now, s.timeEpoch = max(s.now, old.now), max(s.timeEpoch, old.timeEpoch)
 	s.epoch, s.lastLease = max(s.epoch, old.epoch)+1, 0
@@ -193,6 +193,7 @@ func (s *State) inheritFrom(old *State, isOwnSnapshot bool) {
 		j, _ := s.jobs.get(r.id)
 		s.endAttempt(j, &pb.Outcome{Kind: pb.OutcomeKind_OUTCOME_WORKER_LOST, Message: restoredMessage})
 	}
+	s.endWaitingAtMostOnce()
 }
 
 // keepAudit keeps the old state's audit log after a restore, if that log continues the one in the

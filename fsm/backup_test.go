@@ -80,7 +80,11 @@ seeds:
 			if err != nil {
 				t.Fatal(err)
 			}
-			if j.Running() || (old.State != j.State && !old.Running()) {
+			wanted := old.State
+			if old.AtMostOnce {
+				wanted = pb.JobState_JOB_STATE_SETTLED
+			}
+			if j.Running() || (j.State != wanted && (!old.Running() || old.AtMostOnce)) {
 				t.Errorf("seed %d: job %d was %v and is %v", seed, j.ID, old.State, j.State)
 			}
 			if a := j.Last(); old.Running() && (a.Outcome.GetKind() != pb.OutcomeKind_OUTCOME_WORKER_LOST ||

@@ -143,7 +143,7 @@ func (j *Job) validateState() error {
 	case pb.JobState_JOB_STATE_QUEUED:
 		good = j.Lease == 0 && j.Outcome == nil && j.Settled == 0 && j.NotBefore == 0 && j.Cancel == nil
 	case pb.JobState_JOB_STATE_BACKOFF:
-		good = j.Lease == 0 && j.Outcome == nil && j.Settled == 0 && j.NotBefore != 0 && j.Cancel == nil && j.Last() != nil
+		good = j.Lease == 0 && j.Outcome == nil && j.Settled == 0 && (j.NotBefore != 0 || j.AtMostOnce) && j.Cancel == nil && j.Last() != nil
 	case pb.JobState_JOB_STATE_RUNNING:
 		good = j.Last() != nil && j.Lease == j.Last().Lease && j.Outcome == nil && j.Settled == 0 && j.NotBefore == 0
 	case pb.JobState_JOB_STATE_SETTLED:

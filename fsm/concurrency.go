@@ -136,7 +136,8 @@ func mayStillRun(kind pb.OutcomeKind) bool {
 	return !isWorkerOutcome(kind) || kind == pb.OutcomeKind_OUTCOME_WORKER_RESTARTED
 }
 
-// freeConcurrencyKey releases a key that holdConcurrencyKey has kept.
+// freeConcurrencyKey releases a key that holdConcurrencyKey has kept, and ends the job's wait for a
+// late result of the attempt.
 func (s *State) freeConcurrencyKey(c *pb.FreePermit) Result {
 	lease := LeaseID(c.GetLease())
 	j, a, ok := s.Attempt(lease)
@@ -144,8 +145,13 @@ func (s *State) freeConcurrencyKey(c *pb.FreePermit) Result {
 		return refuse(NotFound, "lease %d is unknown: it never existed, or its job has been removed", lease)
 	}
 	r := Result{Job: j.ID, Lease: lease, Attempt: a.No, Worker: a.Worker}
+	isAwaited := j.AwaitsResult() && a.No == j.Last().No
+	if isAwaited {
+		s.stopAwaiting(j)
+		j, _ = s.jobs.get(j.ID)
+	}
 	if !a.Held {
-		r.Repeat = true
+		r.Repeat = !isAwaited
 		return r
 	}
 	next := cloneJobAndAttempts(j)

@@ -24,6 +24,7 @@ func (s *State) bumpEpoch(c *pb.BumpEpoch) Result {
 	}
 	s.epoch, s.lastLease = next, 0
 	s.skipJobs(c.GetSkipJobs())
+	s.endWaitingAtMostOnce()
 	return Result{}
 }
 

@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -174,6 +175,9 @@ func ValidateRate(rate float64) error {
 func validateRules(c *pb.SubmitJob) error {
 	if timeout := c.GetLeashMs(); timeout < 0 || timeout > MaxDuration {
 		return fmt.Errorf("renewal timeout of %d ms is out of range: 0 to %d", timeout, MaxDuration)
+	}
+	if c.GetAtMostOnce() && len(c.GetRetryExitCodes()) > 0 {
+		return errors.New("a job that runs at most once cannot have exit codes to retry after")
 	}
 	return validateJobRules(c.GetConcurrency().GetKey(), c.GetConcurrency().GetMost(), c.GetPriority(), c.GetRetryExitCodes())
 }

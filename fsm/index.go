@@ -14,7 +14,7 @@ func (s *State) storeJob(old, j *Job) {
 		return
 	}
 	s.jobs.set(j.ID, j)
-	if old.State != j.State {
+	if old.State != j.State || old.AwaitsResult() != j.AwaitsResult() {
 		s.unlinkJob(old)
 		s.linkJob(j)
 		s.countTransition(j, old.State, j.State)
@@ -43,7 +43,7 @@ func (s *State) linkJob(j *Job) {
 	case pb.JobState_JOB_STATE_QUEUED:
 		s.backlog.load(j)
 	case pb.JobState_JOB_STATE_BACKOFF:
-		s.backoff.set(j)
+		s.backoffTableOf(j).set(j)
 	case pb.JobState_JOB_STATE_RUNNING:
 		s.running.set(runningOf(j))
 	case pb.JobState_JOB_STATE_SETTLED:
@@ -59,12 +59,19 @@ func (s *State) unlinkJob(j *Job) {
 	case pb.JobState_JOB_STATE_QUEUED:
 		s.backlog.del(j)
 	case pb.JobState_JOB_STATE_BACKOFF:
-		s.backoff.del(j)
+		s.backoffTableOf(j).del(j)
 	case pb.JobState_JOB_STATE_RUNNING:
 		s.running.del(runningOf(j))
 	case pb.JobState_JOB_STATE_SETTLED:
 		s.finished.del(finishedJob{j.Pool, j.Settled, j.ID})
 	}
+}
+
+func (s *State) backoffTableOf(j *Job) table[*Job] {
+	if j.AwaitsResult() {
+		return s.awaiting
+	}
+	return s.backoff
 }
 
 func runningOf(j *Job) runningJob { return runningJob{j.Pool, j.Worker(), j.Lease, j.ID} }

@@ -82,6 +82,7 @@ func (s *State) compareIndexes(f *State) error {
 		})},
 		{"backlog", sameItems(s.backlog.all(), f.backlog.all(), isIdentical)},
 		{"back-off", sameItems(s.backoff.all(), f.backoff.all(), isIdentical)},
+		{"waits for late results", sameItems(s.awaiting.all(), f.awaiting.all(), isIdentical)},
 		{"wait limits", sameItems(s.waitLimits.all(), f.waitLimits.all(), isIdentical)},
 		{"running jobs", sameItems(s.running.all(), f.running.all(), isIdentical)},
 		{"finished jobs", sameItems(s.finished.all(), f.finished.all(), isIdentical)},

@@ -99,6 +99,7 @@ func newJob(c *pb.SubmitJob) (*Job, error) {
 				AtMost:      c.GetConcurrency().GetMost(),
 				Priority:    c.GetPriority(),
 				RetryExits:  c.GetRetryExitCodes(),
+				AtMostOnce:  c.GetAtMostOnce(),
 				Interactive: c.GetInteractive(),
 				GoesFirst:   c.GetGoesFirst(),
 			},

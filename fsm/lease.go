@@ -4,6 +4,8 @@ import (
 	"slices"
 	"strings"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/weirbuild/weir/proto/pb"
 )
 
@@ -83,31 +85,66 @@ func (s *State) startAttempt(old, j *Job, w *Worker, renewalTimeout int64, reser
 // finishAttempt records how an attempt ended. If it is repeated, it returns the same answer as
 // long as the attempt is kept.
 func (s *State) finishAttempt(c *pb.FinishAttempt) Result {
-	id, kind := LeaseID(c.GetLease()), c.GetOutcome().GetKind()
-	if !isWorkerOutcome(kind) {
+	id, kind, facts := LeaseID(c.GetLease()), c.GetOutcome().GetKind(), c.GetFacts()
+	isHandedBack := kind == pb.OutcomeKind_OUTCOME_EVICTED && facts != nil
+	if !isWorkerOutcome(kind) && !isHandedBack {
 		return refuse(Invalid, "finish lease %d: a worker cannot report the outcome %q", id, OutcomeName(kind))
 	}
 	j, a, r := s.heldAttempt(id, c.GetHolder())
 	if r != nil {
 		return Result{Refusal: r}
 	}
-	if a.Outcome != nil && !isWorkerOutcome(a.Outcome.GetKind()) {
-		r := refuse(Fenced, "lease %d has already ended: %s", id, OutcomeName(a.Outcome.GetKind()))
-		r.Outcome = a.Outcome
-		return r
+	done := Result{Job: j.ID, Lease: id, Attempt: a.No, Worker: a.Worker, Recorded: true, Outcome: a.Outcome}
+	reported := s.withinLevel(c.GetOutcome())
+	switch {
+	case a.Outcome == nil:
+		e := endingOf(reported, facts, facts.GetLacksFiles())
+		done.Outcome = s.endMeasuredAttempt(j, e, measurementsOf(reported))
+	case a.wasReported():
+		done.Repeat = true
+	case facts == nil:
+		return refuseEndedLease(a)
+	default:
+		return s.finishLate(j, a, reported, facts)
 	}
-	repeat := a.Outcome != nil
-	out := a.Outcome
-	if !repeat {
-		reported := s.withinLevel(c.GetOutcome())
-		out = outcomeOf(reported)
-		s.endMeasuredAttempt(j, out, measurementsOf(reported))
-	}
-	return Result{
-		Job: j.ID, Lease: id, Attempt: a.No, Worker: a.Worker, Recorded: true, Outcome: out,
-		Repeat: repeat,
-	}
+	return done
 }
+
+func refuseEndedLease(a *Attempt) Result {
+	r := refuse(Fenced, "lease %d has already ended: %s", a.Lease, OutcomeName(a.Outcome.GetKind()))
+	r.Outcome = a.Outcome
+	return r
+}
+
+// wasReported reports whether the outcome of an ended attempt is its worker's, and not the cluster's.
+func (a *Attempt) wasReported() bool {
+	return isWorkerOutcome(a.Outcome.GetKind()) || a.Outcome.GetCommand() != pb.CommandState_COMMAND_STATE_UNSPECIFIED
+}
+
+// endingOf returns the facts of a worker's report. lacksFiles says that the cluster does not have
+// the files that the attempt was to store. facts is nil for a command from before FactsLevel.
+func endingOf(reported *pb.Outcome, facts *pb.FinishFacts, lacksFiles bool) ending {
+	if facts == nil && hasFacts(reported) {
+		reported = proto.CloneOf(reported)
+		reported.Command, reported.MachineFault = 0, 0
+	}
+	out := outcomeOf(reported)
+	switch kind := out.GetKind(); {
+	case kind == pb.OutcomeKind_OUTCOME_EVICTED && out.Command == pb.CommandState_COMMAND_STATE_UNSPECIFIED:
+		out.Command = pb.CommandState_COMMAND_STATE_UNKNOWN // see wasReported
+	case lacksFiles && kind == pb.OutcomeKind_OUTCOME_SUCCEEDED:
+		// As with an eviction, the worker is not at fault.
+		out = &pb.Outcome{Kind: pb.OutcomeKind_OUTCOME_EVICTED, Message: lostFilesMessage, Command: pb.CommandState_COMMAND_STATE_SUCCEEDED}
+	case lacksFiles && isResult(kind):
+		out.Message = clipText(strings.TrimPrefix(out.Message+"; "+lostFilesMessage, "; "), MaxReasonLen)
+	}
+	return ending{outcome: out, isReported: true, isRepeatable: facts.GetIsRepeatable()}
+}
+
+// lostFilesMessage is stored, so it must never change.
+const lostFilesMessage = "the cluster has lost the artifacts of this attempt"
+
+func hasFacts(o *pb.Outcome) bool { return o.GetCommand() != 0 || o.GetMachineFault() != 0 }
 
 // expireLease ends a lease that the leader has taken away from its worker.
 func (s *State) expireLease(c *pb.ExpireLease) Result {
@@ -127,11 +164,16 @@ func (s *State) expireLease(c *pb.ExpireLease) Result {
 	return Result{Job: j.ID, Lease: id, Attempt: no, Worker: worker, Outcome: out}
 }
 
-// endAttempt ends the running attempt and frees the worker's slots. retry.go decides what
-// happens to the job.
-func (s *State) endAttempt(j *Job, out *pb.Outcome) { s.endMeasuredAttempt(j, out, "") }
+// endAttempt takes the running attempt away from its worker.
+func (s *State) endAttempt(j *Job, out *pb.Outcome) {
+	s.endMeasuredAttempt(j, ending{outcome: out}, "")
+}
 
-func (s *State) endMeasuredAttempt(j *Job, out *pb.Outcome, m Phases) {
+// endMeasuredAttempt ends the running attempt, frees the worker's slots, and returns the outcome that
+// it has recorded. decideSequel says what happens to the job.
+func (s *State) endMeasuredAttempt(j *Job, e ending, m Phases) *pb.Outcome {
+	v := s.decideSequel(j, e)
+	out := v.attempt
 	next := cloneJobAndAttempts(j)
 	next.Lease = 0
 	a := next.Last()
@@ -145,8 +187,9 @@ func (s *State) endMeasuredAttempt(j *Job, out *pb.Outcome, m Phases) {
 		Kind: AttemptEnded, Job: j.ID, Attempt: a.No, Lease: a.Lease, Pool: j.Pool, Worker: a.Worker,
 		Client: j.Client, Outcome: out.GetKind(),
 	})
-	s.afterAttempt(j, next, out)
+	s.followVerdict(j, next, v)
 	s.settleArtifacts(next, a)
+	return out
 }
 
 // heldAttempt returns the attempt of a lease, if the holder is the worker that got it.
@@ -162,8 +205,7 @@ func (s *State) heldAttempt(id LeaseID, h *pb.Holder) (*Job, *Attempt, *Refusal)
 	return j, a, nil
 }
 
-// isWorkerOutcome reports whether a worker may report this outcome. The cluster decides the other
-// outcomes itself, and then refuses any later report from the worker.
+// isWorkerOutcome reports whether only a worker can end an attempt with this outcome.
 func isWorkerOutcome(kind pb.OutcomeKind) bool {
 	switch kind {
 	case pb.OutcomeKind_OUTCOME_SUCCEEDED, pb.OutcomeKind_OUTCOME_FAILED, pb.OutcomeKind_OUTCOME_CANCELLED,
@@ -185,9 +227,13 @@ func outcomeOf(c *pb.Outcome) *pb.Outcome {
 	if c.GetKind() == successOutcome.Kind && c.GetExitCode() == 0 && c.GetSignal() == "" && c.GetMessage() == "" && c.GetOutput() == "" {
 		return successOutcome
 	}
+	command := c.GetCommand()
+	if c.GetKind() == successOutcome.Kind {
+		command = pb.CommandState_COMMAND_STATE_UNSPECIFIED // the kind says it all
+	}
 	return &pb.Outcome{
 		Kind: c.GetKind(), ExitCode: c.GetExitCode(), Signal: clipAndCopy(c.GetSignal(), MaxValueLen),
 		Message: clipAndCopy(c.GetMessage(), MaxReasonLen), Output: clipAndCopy(c.GetOutput(), MaxOutputLen),
-		MemoryKill: c.GetMemoryKill(),
+		MemoryKill: c.GetMemoryKill(), Command: command, MachineFault: c.GetMachineFault(),
 	}
 }

@@ -1,14 +1,14 @@
 package fsm
 
 // FeatureLevel is the newest feature level that this binary understands.
-const FeatureLevel = 16
+const FeatureLevel = 17
 
 // The feature levels, by the features that they introduced. A command names the level that it needs
 // in MinLevel, and a node that only understands older levels stops instead of applying it. The
 // numbers are stored in logs and snapshots, so they never change.
 //
 // A level is closed once a release has it: nodes of that release claim to understand all of it.
-// Level 16 is part of release 0.7.0, so the next feature opens level 17.
+// Level 16 is part of release 0.7.0, and level 17 is still open.
 //
 // Packages proto and workerd may not import fsm, and repeat the numbers that they need. The
 // levels of job options are in proto/jobkind/features.go.
@@ -77,6 +77,9 @@ const (
 	UsageLevel       = 15 // attempts record their peak memory and processor time, and why they were killed for memory
 
 	FilesBudgetLevel = 16 // the cluster has one budget for stored files, whichever node leads
+
+	FactsLevel      = 17 // attempts record how far their command got and their machine's fault, and late results count
+	AtMostOnceLevel = 17 // a job can forbid a second start
 )
 
 // FirstGatedLevel is the first feature level whose commands wait until the whole cluster has it.

@@ -48,6 +48,7 @@ func (s *State) withinLevel(o *pb.Outcome) *pb.Outcome {
 		return o
 	}
 	older := &pb.Outcome{Kind: o.GetKind(), ExitCode: o.GetExitCode(), Signal: o.GetSignal(), Message: o.GetMessage(), Output: o.GetOutput()}
+	older.Command, older.MachineFault = o.GetCommand(), o.GetMachineFault() // see endingOf
 	if s.level >= PhasesLevel {
 		older.Phases = o.GetPhases()
 	}

@@ -31,7 +31,7 @@ func fillJob(m *pb.Job, j *Job) {
 	m.CancelRequested = j.Cancel != nil
 	m.CacheHint, m.Urgent, m.Slots = j.Hint, j.Urgent, j.Slots
 	m.Concurrency, m.Priority, m.Artifacts = concurrencyPB(j), j.Priority, j.Artifacts()
-	m.Interactive, m.GoesFirst = j.Interactive, j.GoesFirst
+	m.Interactive, m.GoesFirst, m.AtMostOnce = j.Interactive, j.GoesFirst, j.AtMostOnce
 	m.About, m.UploadDetails, m.Attempts = j.About, j.UploadDetails, nil
 	for i := range j.Attempts {
 		m.Attempts = append(m.Attempts, attemptPB(&j.Attempts[i]))
@@ -42,7 +42,7 @@ func attemptPB(a *Attempt) *pb.Attempt {
 	return &pb.Attempt{
 		Number: uint32(a.No), Lease: uint64(a.Lease), Worker: a.Worker, StartedMs: a.Started,
 		EndedMs: a.Ended, Outcome: a.Phases.addTo(a.Outcome), Log: a.Log, Cached: a.Cached,
-		LeashMs: a.RenewalTimeout, Held: a.Held, Reservation: ReservationPB(a.Reservation),
+		LeashMs: a.RenewalTimeout, Held: a.Held, Reservation: ReservationPB(a.Reservation), LateOutcome: a.Late,
 	}
 }
 

@@ -42,7 +42,7 @@ type Job struct {
 	FairStart int64   // ms, like all times here
 	Charge    int64   // how far the job's expected cost advanced its client's Share.Next
 	ChargedTo int64   // Share.Next plus Share.Returned just after the job was charged; 0: charged before RefundLevel
-	NotBefore int64   // in back-off: when the job returns to the backlog
+	NotBefore int64   // in back-off: when the job returns to the backlog; 0: never, see AwaitsResult
 	Lease     LeaseID // running: the lease of the last attempt; otherwise 0
 	Attempts  []Attempt
 	Sealed    []byte        // encrypted secrets; nil if it has none or is finished
@@ -75,6 +75,7 @@ type Terms struct {
 	AtMost      uint32  // how many jobs with the concurrency key may run at once
 	Concurrency string  // concurrency key; empty: none
 	RetryExits  []int32 // exit codes after which the job is tried again; sorted
+	AtMostOnce  bool    // the job never starts again once its command may have started
 	Interactive bool    // a person is waiting for the job, so it may use a worker's extra slots
 	GoesFirst   bool    // the job starts before its client's other jobs of the same priority; see Rank
 }
@@ -96,6 +97,7 @@ type Attempt struct {
 	Started        int64
 	Ended          int64        // 0 while the attempt runs
 	Outcome        *pb.Outcome  // nil while the attempt runs
+	Late           *pb.Outcome  // the worker's report of an exit that came too late to count; nil: none
 	Phases         Phases       // phase durations and resource usage; kept here and not in Outcome
 	Log            *pb.LogInfo  // nil: not complete yet
 	RenewalTimeout int64        // ms without an acknowledged renewal after which the worker kills the build; 0: never

@@ -273,6 +273,7 @@ func jobOf(m *pb.JobRecord) (*Job, error) {
 			Terms: Terms{
 				Labels: labelsOf(m.GetLabels()), Concurrency: v.GetConcurrency().GetKey(), AtMost: v.GetConcurrency().GetMost(),
 				Priority: v.GetPriority(), RetryExits: m.GetRetryExitCodes(), Interactive: v.GetInteractive(), GoesFirst: v.GetGoesFirst(),
+				AtMostOnce: v.GetAtMostOnce(),
 			},
 		},
 	}
@@ -301,6 +302,7 @@ func attemptsOf(m *pb.JobRecord) ([]Attempt, error) {
 			Started:        v.GetStartedMs(),
 			Ended:          v.GetEndedMs(),
 			Outcome:        withoutMeasurements(v.GetOutcome()),
+			Late:           v.GetLateOutcome(),
 			Phases:         measurementsOf(v.GetOutcome()),
 			Log:            v.GetLog(),
 			Cached:         v.GetCached(),

@@ -23,7 +23,7 @@ import (
 // busyState is a state with a bit of everything.
 func busyState(t testing.TB, commands int) *fsm.State {
 	t.Helper()
-	s, g := fsm.New(), fsmtest.NewGenerator(6)
+	s, g := fsm.New(), fsmtest.NewGenerator(7)
 	for range commands {
 		s.Apply(g.Next(s))
 	}

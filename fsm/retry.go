@@ -2,47 +2,33 @@ package fsm
 
 import (
 	"fmt"
-	"slices"
 	"strings"
 
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// afterAttempt decides what happens to a job after an attempt. next is a modifiable copy of j,
-// already without its lease. The first rule that matches applies:
-//
-//   - The build failed with a retry exit code and was not cancelled: it is retried as in the last rule.
-//   - The build has a result (succeeded, failed, timed out, cancelled): the job finishes with it.
-//   - Cancellation was requested: the job finishes as cancelled.
-//   - The worker's capability was revoked, or an operator evicted the job: it returns to its old place
-//     in the backlog.
-//   - The worker was lost, restarted or could not run it: the job returns to its old place after a
-//     back-off, or finishes if it has used up the pool's attempts.
-func (s *State) afterAttempt(j, next *Job, out *pb.Outcome) {
-	switch {
-	case j.Cancel == nil && j.retriesAfter(out):
-		s.retryJob(j, next, out)
-	case isResult(out.GetKind()):
-		s.finishJob(j, next, out)
-	case j.Cancel != nil:
-		s.finishJob(j, next, &pb.Outcome{Kind: pb.OutcomeKind_OUTCOME_CANCELLED, Message: j.Cancel.Reason})
-	case out.GetKind() == pb.OutcomeKind_OUTCOME_WORKER_REVOKED, out.GetKind() == pb.OutcomeKind_OUTCOME_EVICTED:
+// followVerdict does to a job what decideSequel has decided. next is a modifiable copy of j, without
+// its lease, whose last attempt has the verdict's outcome.
+func (s *State) followVerdict(j, next *Job, v verdict) {
+	switch v.sequel {
+	case finish:
+		s.finishJob(j, next, v.result)
+	case giveUp:
+		next.Failures++
+		s.finishJob(j, next, exhaustedOutcome(next, v.attempt))
+	case retry:
+		p, _ := s.pools.get(j.Pool)
+		next.Failures++
+		s.backOffJob(j, next, s.now+backoffDelay(p.Limits(), next.Failures))
+	case awaitResult:
+		s.backOffJob(j, next, 0)
+	case requeue:
 		s.requeueJob(j, next)
-	default:
-		s.retryJob(j, next, out)
 	}
 }
 
-func (s *State) retryJob(j, next *Job, out *pb.Outcome) {
-	p, _ := s.pools.get(j.Pool)
-	limits := p.Limits()
-	next.Failures++
-	if next.Failures >= limits.Attempts {
-		s.finishJob(j, next, exhaustedOutcome(next, out))
-		return
-	}
-	next.State = pb.JobState_JOB_STATE_BACKOFF
-	next.NotBefore = s.now + backoffDelay(limits, next.Failures)
+func (s *State) backOffJob(j, next *Job, notBefore int64) {
+	next.State, next.NotBefore = pb.JobState_JOB_STATE_BACKOFF, notBefore
 	s.storeJob(j, next)
 	s.emitJob(JobBackoff, next)
 }
@@ -75,11 +61,6 @@ func backoffDelay(l *pb.PoolConfig, failures uint32) int64 {
 	return min(wait, l.MaxBackoffMs)
 }
 
-// retriesAfter reports whether the job is retried after this outcome.
-func (j *Job) retriesAfter(out *pb.Outcome) bool {
-	return out.GetKind() == pb.OutcomeKind_OUTCOME_FAILED && slices.Contains(j.RetryExits, out.GetExitCode())
-}
-
 // exhaustedOutcome returns the outcome of a job that has no attempts left: the build's own if it
 // has one, a worker error if the last worker reported one, otherwise lost.
 func exhaustedOutcome(j *Job, out *pb.Outcome) *pb.Outcome {
@@ -109,16 +90,6 @@ func describeAttemptEnds(j *Job) string {
 		}
 	}
 	return b.String()
-}
-
-// isResult reports whether an outcome is the build's own, so that trying again would not help.
-func isResult(kind pb.OutcomeKind) bool {
-	switch kind {
-	case pb.OutcomeKind_OUTCOME_SUCCEEDED, pb.OutcomeKind_OUTCOME_FAILED,
-		pb.OutcomeKind_OUTCOME_TIMED_OUT, pb.OutcomeKind_OUTCOME_CANCELLED:
-		return true
-	}
-	return false
 }
 
 // OutcomeName returns an outcome's display name, such as "worker lost".

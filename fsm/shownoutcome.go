@@ -19,6 +19,9 @@ func shownOutcome(j *Job) *pb.Outcome {
 			return &pb.Outcome{Kind: kind, Message: waitLimitMessage(j)}
 		}
 	case pb.OutcomeKind_OUTCOME_LOST, pb.OutcomeKind_OUTCOME_WORKER_ERROR:
+		if j.Outcome.GetCommand() != pb.CommandState_COMMAND_STATE_UNSPECIFIED {
+			return j.Outcome // the job had attempts left, but must not run again
+		}
 		return &pb.Outcome{Kind: kind, Message: clipText(noAttemptsLeftMessage(j), MaxReasonLen)}
 	}
 	if last != nil && last.Outcome.GetKind() == j.Outcome.GetKind() {

@@ -44,6 +44,7 @@ type State struct {
 
 	backlog       table[*Job]              // queued jobs, in queue order
 	backoff       table[*Job]              // jobs in back-off, by the time at which they return to the queue
+	awaiting      table[*Job]              // jobs that wait for a late result, by id
 	waitLimits    table[*Job]              // waiting jobs with a wait limit, by the time at which it ends
 	running       table[runningJob]        // running jobs, by pool, worker and lease
 	leases        dict[LeaseID, JobID]     // the job of every attempt's lease
@@ -123,6 +124,7 @@ func New() *State {
 		changes:       newDict[uint64, *pb.Change](),
 		backlog:       newTable(queueLess),
 		backoff:       newTable(backoffLess),
+		awaiting:      newTable(backoffLess),
 		waitLimits:    newTable(waitLimitLess),
 		running:       newTable(runningLess),
 		leases:        newDict[LeaseID, JobID](),
@@ -166,6 +168,7 @@ func (s *State) Clone() *State {
 	c.changes = s.changes.copy()
 	c.backlog = s.backlog.copy()
 	c.backoff = s.backoff.copy()
+	c.awaiting = s.awaiting.copy()
 	c.waitLimits = s.waitLimits.copy()
 	c.running = s.running.copy()
 	c.leases = s.leases.copy()

@@ -132,16 +132,18 @@ func (s *State) InBackoff(pool string) iter.Seq[*Job] {
 			return
 		}
 		left := p.Backoff // the back-off index mixes the jobs of all pools
-		for j := range s.backoff.all() {
-			if left == 0 {
-				return
-			}
-			if j.Pool != pool {
-				continue
-			}
-			left--
-			if !yield(j) {
-				return
+		for _, index := range []table[*Job]{s.backoff, s.awaiting} {
+			for j := range index.all() {
+				if left == 0 {
+					return
+				}
+				if j.Pool != pool {
+					continue
+				}
+				left--
+				if !yield(j) {
+					return
+				}
 			}
 		}
 	}

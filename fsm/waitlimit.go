@@ -10,7 +10,7 @@ import (
 // WaitsUntil returns when a waiting job reaches its wait limit, in ms; 0: never. The limit
 // counts from the submit or from the end of the last attempt.
 func (j *Job) WaitsUntil() int64 {
-	if j.WaitLimit == 0 || !j.Waiting() {
+	if j.WaitLimit == 0 || !j.Waiting() || j.AwaitsResult() {
 		return 0
 	}
 	since := j.Submitted

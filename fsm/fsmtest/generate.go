@@ -233,6 +233,8 @@ func (g *Generator) submitJob(s *fsm.State) *pb.Command {
 		}
 		if g.oneIn(4) {
 			c.RetryExitCodes = []int32{7}
+		} else {
+			c.AtMostOnce = g.oneIn(5)
 		}
 		if g.oneIn(3) {
 			c.About = g.randomAbout()
@@ -296,16 +298,31 @@ func (g *Generator) grantLease(s *fsm.State) *pb.Command {
 
 func (g *Generator) finishAttempt(s *fsm.State) *pb.Command {
 	id, j := g.pickLease(s)
+	for waiting := range s.InBackoff(g.poolName()) {
+		if g.oneIn(3) { // a late result
+			id, j = waiting.Last().Lease, waiting
+		}
+	}
 	kinds := []pb.OutcomeKind{
 		pb.OutcomeKind_OUTCOME_SUCCEEDED, pb.OutcomeKind_OUTCOME_SUCCEEDED, pb.OutcomeKind_OUTCOME_FAILED,
 		pb.OutcomeKind_OUTCOME_CANCELLED, pb.OutcomeKind_OUTCOME_TIMED_OUT, pb.OutcomeKind_OUTCOME_WORKER_RESTARTED,
 		pb.OutcomeKind_OUTCOME_WORKER_ERROR, pb.OutcomeKind_OUTCOME_WORKER_ERROR, pb.OutcomeKind_OUTCOME_WORKER_LOST,
+		pb.OutcomeKind_OUTCOME_EVICTED,
 	}
 	c := Finish(id, g.pickHolder(j), kinds[g.r.IntN(len(kinds))])
 	c.GetFinishAttempt().GetOutcome().ExitCode = int32(g.r.IntN(2) * 7)
 	c.GetFinishAttempt().GetOutcome().Message = g.randomName("because ", 3)
 	if g.oneIn(3) {
 		c.GetFinishAttempt().GetOutcome().Usage = &pb.Usage{PeakMemoryBytes: g.r.Int64N(1 << 30), CpuMs: g.r.Int64N(60_000)}
+	}
+	finish := c.GetFinishAttempt()
+	finish.Outcome.Command = pb.CommandState(g.r.IntN(len(pb.CommandState_name)))
+	if g.oneIn(3) {
+		finish.Outcome.MachineFault = pb.MachineFault_MACHINE_FAULT_HEALTH_CHECK
+	}
+	if !g.oneIn(4) {
+		c.MinLevel = fsm.FactsLevel
+		finish.Facts = &pb.FinishFacts{IsRepeatable: g.oneIn(2), StoresFiles: g.oneIn(3), LacksFiles: g.oneIn(10)}
 	}
 	return c
 }

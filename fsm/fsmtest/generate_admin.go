@@ -144,6 +144,9 @@ func (g *Generator) forgetHints(s *fsm.State) *pb.Command {
 // freeConcurrencyKey usually names a lease that holds a key.
 func (g *Generator) freeConcurrencyKey(s *fsm.State) *pb.Command {
 	lease, _ := g.pickLease(s)
+	for j := range s.AwaitingResults() {
+		lease = j.Last().Lease
+	}
 	for _, a := range s.Holds() {
 		lease = a.Lease
 		if !g.oneIn(3) {

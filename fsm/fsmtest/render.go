@@ -65,6 +65,12 @@ func RenderOutcome(o *pb.Outcome) string {
 	f.addText("signal", o.GetSignal())
 	f.addText("message", o.GetMessage())
 	f.addText("output", o.GetOutput())
+	if o.GetCommand() != 0 {
+		f.addWord("command=%s", strings.ToLower(strings.TrimPrefix(o.GetCommand().String(), "COMMAND_STATE_")))
+	}
+	if o.GetMachineFault() != 0 {
+		f.addWord("fault=%s", strings.ToLower(strings.TrimPrefix(o.GetMachineFault().String(), "MACHINE_FAULT_")))
+	}
 	return f.String()
 }
 
@@ -85,6 +91,7 @@ func RenderJob(j *fsm.Job) string {
 	f.addWord("submitted=%d fair=%d charge=%d", j.Submitted, j.FairStart, j.Charge)
 	f.addText("concurrency", j.Concurrency)
 	f.addNumber("most", uint64(j.AtMost))
+	f.addFlag("once", j.AtMostOnce)
 	f.addNumber("priority", uint64(j.Priority))
 	f.addNumber("wait-limit", uint64(j.WaitLimit))
 	f.addNumber("not-before", uint64(j.NotBefore))
@@ -117,6 +124,9 @@ func renderAttempt(a *fsm.Attempt) string {
 	if a.Outcome != nil {
 		f.addWord("ended=%d", a.Ended)
 		f.addText("outcome", RenderOutcome(a.Outcome))
+	}
+	if a.Late != nil {
+		f.addText("late", RenderOutcome(a.Late))
 	}
 	if a.Log != nil {
 		f.addWord("log=%d holders=%s", a.Log.GetBytes(), strings.Join(a.Log.GetHolders(), ","))

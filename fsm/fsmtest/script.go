@@ -18,7 +18,7 @@ import (
 //	client NAME rate=2                           also client-rate NAME rate=2, client-remove NAME
 //	worker POOL NAME slots=4 label=os=linux key=other replace
 //	submit CLIENT POOL key=K made=1 hint=H urgent slots=2 label=os=linux grant=W renewal=MS wait=MS spec=TEXT
-//	       concurrency=KEY most=N priority=N retry=1,2 sliding
+//	       concurrency=KEY most=N priority=N retry=1,2 sliding once
 //	client-limit NAME most=N                     free LEASE
 //	allow CLIENT POOL rate=R queued=N running=N urgent=N          POOL may be missing
 //	cache-group CLIENT group=NAME
@@ -26,6 +26,7 @@ import (
 //	pruned POOL WORKER HINT LEASE ..
 //	grant JOB WORKER renewal=MS for=JOB                             forget POOL WORKER
 //	finish LEASE POOL WORKER OUTCOME exit=1 message="no space" output=X key=other
+//	report, like finish from level 17: command=failed fault=full_disk repeatable stores-files lacks-files
 //	expire LEASE OUTCOME message=TEXT            cancel JOB reason=TEXT
 //	seal LEASE [POOL WORKER] bytes=5 log=TEXT on=n1,n2
 //	move JOB ATTEMPT on=n1,n2                    expire-log JOB ATTEMPT
@@ -100,6 +101,7 @@ var verbs = map[string]func(*words) *pb.Command{
 		return &pb.Command{MinLevel: fsm.HintLevel, Op: &pb.Command_ForgetHints{ForgetHints: c}}
 	},
 	"finish": parseFinish,
+	"report": parseReport,
 	"expire": func(w *words) *pb.Command {
 		return Expire(fsm.LeaseID(w.nextID()), w.nextOutcome(), w.takeText("message"))
 	},
@@ -190,6 +192,7 @@ func parseSubmit(w *words) *pb.Command {
 		c.Labels, c.GrantTo, c.Sealed = w.takeLabels(), w.takeText("grant"), []byte(w.takeText("sealed"))
 		c.WaitLimitMs, c.LeashMs, c.SlidingHour, c.Priority = w.takeNumber("wait"), w.takeNumber("renewal"),
 			w.takeFlag("sliding"), uint32(w.takeNumber("priority"))
+		c.AtMostOnce = w.takeFlag("once")
 		if key := w.takeText("concurrency"); key != "" {
 			c.Concurrency = &pb.Concurrency{Key: key, Most: uint32(w.takeNumber("most"))}
 		}
@@ -209,6 +212,16 @@ func parseFinish(w *words) *pb.Command {
 	out := c.GetFinishAttempt().GetOutcome()
 	out.ExitCode, out.Signal = int32(w.takeNumber("exit")), w.takeText("signal")
 	out.Message, out.Output = w.takeText("message"), w.takeText("output")
+	return c
+}
+
+func parseReport(w *words) *pb.Command {
+	c := parseFinish(w)
+	finish := c.GetFinishAttempt()
+	finish.Outcome.Command = pb.CommandState(pb.CommandState_value["COMMAND_STATE_"+strings.ToUpper(w.takeText("command"))])
+	finish.Outcome.MachineFault = pb.MachineFault(pb.MachineFault_value["MACHINE_FAULT_"+strings.ToUpper(w.takeText("fault"))])
+	finish.Facts = &pb.FinishFacts{IsRepeatable: w.takeFlag("repeatable"), StoresFiles: w.takeFlag("stores-files"), LacksFiles: w.takeFlag("lacks-files")}
+	c.MinLevel = fsm.FactsLevel
 	return c
 }
 

@@ -2,6 +2,7 @@ package fsmtest
 
 import (
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -30,7 +31,7 @@ func splitLine(line string) (*words, error) {
 			w.verb = word
 		case isNamed:
 			w.named[name] = append(w.named[name], value)
-		case word == "urgent" || word == "replace" || word == "first" || word == "resume" || word == "create" || word == "sliding":
+		case slices.Contains(flagWords, word):
 			w.named[word] = []string{""}
 		default:
 			w.args = append(w.args, word)
@@ -148,3 +149,6 @@ func (w *words) takeLabels() []*pb.Label {
 	delete(w.named, "label")
 	return labels
 }
+
+// flagWords are the words that stand for themselves, without a value.
+var flagWords = []string{"urgent", "replace", "first", "resume", "create", "sliding", "once", "repeatable", "stores-files", "lacks-files"}

@@ -58,6 +58,7 @@ const (
 	Prepare
 	Sharing
 	NoSubmodules
+	AtMostOnce
 
 	// AllFeatures is the set of features that this program knows.
 	AllFeatures Features = 1<<iota - 1
@@ -112,6 +113,7 @@ var features = []struct {
 		return s.GetWorkspace().GetShares() != 0 || s.GetWorkspace().GetIsLive()
 	}},
 	{NoSubmodules, "no-submodules", 16, "--no-submodules", func(s *pb.JobSpec) bool { return s.GetGit().GetNoSubmodules() }},
+	{AtMostOnce, "at-most-once", 17, "--at-most-once", (*pb.JobSpec).GetAtMostOnce},
 	{Reopen, "reopen", 13, "a shell where a finished job ran", func(s *pb.JobSpec) bool { return s.GetReopens() != 0 || s.GetKeptOn() != "" }},
 }
 

@@ -1039,6 +1039,7 @@ type SubmitJob struct {
 	// A running job with the same client and cache hint, whose workspace the new job shares. The new
 	// job is granted to that job's worker, even without a free slot. From level 15.
 	Beside        uint64 `protobuf:"varint,27,opt,name=beside,proto3" json:"beside,omitempty"`
+	AtMostOnce    bool   `protobuf:"varint,28,opt,name=at_most_once,json=atMostOnce,proto3" json:"at_most_once,omitempty"` // as in the spec; from level 17
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1255,6 +1256,13 @@ func (x *SubmitJob) GetBeside() uint64 {
 	return 0
 }
 
+func (x *SubmitJob) GetAtMostOnce() bool {
+	if x != nil {
+		return x.AtMostOnce
+	}
+	return false
+}
+
 // SharedUse records what a job uses from jobs that other clients have shared with its client. The
 // job is cancelled if its client loses one of these rights.
 type SharedUse struct {
@@ -1455,10 +1463,13 @@ func (x *Holder) GetKeySha256() []byte {
 }
 
 type FinishAttempt struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Lease         uint64                 `protobuf:"varint,1,opt,name=lease,proto3" json:"lease,omitempty"`
-	Holder        *Holder                `protobuf:"bytes,2,opt,name=holder,proto3" json:"holder,omitempty"`
-	Outcome       *Outcome               `protobuf:"bytes,3,opt,name=outcome,proto3" json:"outcome,omitempty"`
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Lease   uint64                 `protobuf:"varint,1,opt,name=lease,proto3" json:"lease,omitempty"`
+	Holder  *Holder                `protobuf:"bytes,2,opt,name=holder,proto3" json:"holder,omitempty"`
+	Outcome *Outcome               `protobuf:"bytes,3,opt,name=outcome,proto3" json:"outcome,omitempty"`
+	// From level 17. Without it, the state ignores the outcome's command and machine_fault, and
+	// refuses a report on a lease that has ended.
+	Facts         *FinishFacts `protobuf:"bytes,4,opt,name=facts,proto3" json:"facts,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1514,6 +1525,74 @@ func (x *FinishAttempt) GetOutcome() *Outcome {
 	return nil
 }
 
+func (x *FinishAttempt) GetFacts() *FinishFacts {
+	if x != nil {
+		return x.Facts
+	}
+	return nil
+}
+
+// FinishFacts is what the leader adds to a worker's report, because the state cannot know it.
+type FinishFacts struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	IsRepeatable  bool                   `protobuf:"varint,1,opt,name=is_repeatable,json=isRepeatable,proto3" json:"is_repeatable,omitempty"` // the spec allows a failed build to run again if its machine was at fault
+	StoresFiles   bool                   `protobuf:"varint,2,opt,name=stores_files,json=storesFiles,proto3" json:"stores_files,omitempty"`    // the spec asks for artifacts, or for the changes of a workspace
+	LacksFiles    bool                   `protobuf:"varint,3,opt,name=lacks_files,json=lacksFiles,proto3" json:"lacks_files,omitempty"`       // the cluster has lost the files that the attempt had stored
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FinishFacts) Reset() {
+	*x = FinishFacts{}
+	mi := &file_weir_v1_command_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FinishFacts) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FinishFacts) ProtoMessage() {}
+
+func (x *FinishFacts) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_command_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FinishFacts.ProtoReflect.Descriptor instead.
+func (*FinishFacts) Descriptor() ([]byte, []int) {
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *FinishFacts) GetIsRepeatable() bool {
+	if x != nil {
+		return x.IsRepeatable
+	}
+	return false
+}
+
+func (x *FinishFacts) GetStoresFiles() bool {
+	if x != nil {
+		return x.StoresFiles
+	}
+	return false
+}
+
+func (x *FinishFacts) GetLacksFiles() bool {
+	if x != nil {
+		return x.LacksFiles
+	}
+	return false
+}
+
 type SealLog struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Lease         uint64                 `protobuf:"varint,1,opt,name=lease,proto3" json:"lease,omitempty"`
@@ -1528,7 +1607,7 @@ type SealLog struct {
 
 func (x *SealLog) Reset() {
 	*x = SealLog{}
-	mi := &file_weir_v1_command_proto_msgTypes[8]
+	mi := &file_weir_v1_command_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1540,7 +1619,7 @@ func (x *SealLog) String() string {
 func (*SealLog) ProtoMessage() {}
 
 func (x *SealLog) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[8]
+	mi := &file_weir_v1_command_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1553,7 +1632,7 @@ func (x *SealLog) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealLog.ProtoReflect.Descriptor instead.
 func (*SealLog) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{8}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *SealLog) GetLease() uint64 {
@@ -1609,7 +1688,7 @@ type MoveLog struct {
 
 func (x *MoveLog) Reset() {
 	*x = MoveLog{}
-	mi := &file_weir_v1_command_proto_msgTypes[9]
+	mi := &file_weir_v1_command_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1621,7 +1700,7 @@ func (x *MoveLog) String() string {
 func (*MoveLog) ProtoMessage() {}
 
 func (x *MoveLog) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[9]
+	mi := &file_weir_v1_command_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1634,7 +1713,7 @@ func (x *MoveLog) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveLog.ProtoReflect.Descriptor instead.
 func (*MoveLog) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{9}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *MoveLog) GetJob() uint64 {
@@ -1668,7 +1747,7 @@ type ExpireLog struct {
 
 func (x *ExpireLog) Reset() {
 	*x = ExpireLog{}
-	mi := &file_weir_v1_command_proto_msgTypes[10]
+	mi := &file_weir_v1_command_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1680,7 +1759,7 @@ func (x *ExpireLog) String() string {
 func (*ExpireLog) ProtoMessage() {}
 
 func (x *ExpireLog) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[10]
+	mi := &file_weir_v1_command_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1693,7 +1772,7 @@ func (x *ExpireLog) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExpireLog.ProtoReflect.Descriptor instead.
 func (*ExpireLog) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{10}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ExpireLog) GetJob() uint64 {
@@ -1721,7 +1800,7 @@ type ExpireLease struct {
 
 func (x *ExpireLease) Reset() {
 	*x = ExpireLease{}
-	mi := &file_weir_v1_command_proto_msgTypes[11]
+	mi := &file_weir_v1_command_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1733,7 +1812,7 @@ func (x *ExpireLease) String() string {
 func (*ExpireLease) ProtoMessage() {}
 
 func (x *ExpireLease) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[11]
+	mi := &file_weir_v1_command_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1746,7 +1825,7 @@ func (x *ExpireLease) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExpireLease.ProtoReflect.Descriptor instead.
 func (*ExpireLease) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{11}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *ExpireLease) GetLease() uint64 {
@@ -1780,7 +1859,7 @@ type CancelJob struct {
 
 func (x *CancelJob) Reset() {
 	*x = CancelJob{}
-	mi := &file_weir_v1_command_proto_msgTypes[12]
+	mi := &file_weir_v1_command_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1792,7 +1871,7 @@ func (x *CancelJob) String() string {
 func (*CancelJob) ProtoMessage() {}
 
 func (x *CancelJob) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[12]
+	mi := &file_weir_v1_command_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1805,7 +1884,7 @@ func (x *CancelJob) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelJob.ProtoReflect.Descriptor instead.
 func (*CancelJob) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{12}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *CancelJob) GetJob() uint64 {
@@ -1832,7 +1911,7 @@ type Trim struct {
 
 func (x *Trim) Reset() {
 	*x = Trim{}
-	mi := &file_weir_v1_command_proto_msgTypes[13]
+	mi := &file_weir_v1_command_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1844,7 +1923,7 @@ func (x *Trim) String() string {
 func (*Trim) ProtoMessage() {}
 
 func (x *Trim) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[13]
+	mi := &file_weir_v1_command_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1857,7 +1936,7 @@ func (x *Trim) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Trim.ProtoReflect.Descriptor instead.
 func (*Trim) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{13}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Trim) GetJobs() []uint64 {
@@ -1876,7 +1955,7 @@ type Tick struct {
 
 func (x *Tick) Reset() {
 	*x = Tick{}
-	mi := &file_weir_v1_command_proto_msgTypes[14]
+	mi := &file_weir_v1_command_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1888,7 +1967,7 @@ func (x *Tick) String() string {
 func (*Tick) ProtoMessage() {}
 
 func (x *Tick) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[14]
+	mi := &file_weir_v1_command_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1901,7 +1980,7 @@ func (x *Tick) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Tick.ProtoReflect.Descriptor instead.
 func (*Tick) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{14}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{15}
 }
 
 type RegisterWorker struct {
@@ -1922,7 +2001,7 @@ type RegisterWorker struct {
 
 func (x *RegisterWorker) Reset() {
 	*x = RegisterWorker{}
-	mi := &file_weir_v1_command_proto_msgTypes[15]
+	mi := &file_weir_v1_command_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1934,7 +2013,7 @@ func (x *RegisterWorker) String() string {
 func (*RegisterWorker) ProtoMessage() {}
 
 func (x *RegisterWorker) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[15]
+	mi := &file_weir_v1_command_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1947,7 +2026,7 @@ func (x *RegisterWorker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegisterWorker.ProtoReflect.Descriptor instead.
 func (*RegisterWorker) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{15}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *RegisterWorker) GetPool() string {
@@ -2030,7 +2109,7 @@ type ForgetWorker struct {
 
 func (x *ForgetWorker) Reset() {
 	*x = ForgetWorker{}
-	mi := &file_weir_v1_command_proto_msgTypes[16]
+	mi := &file_weir_v1_command_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2042,7 +2121,7 @@ func (x *ForgetWorker) String() string {
 func (*ForgetWorker) ProtoMessage() {}
 
 func (x *ForgetWorker) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[16]
+	mi := &file_weir_v1_command_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2055,7 +2134,7 @@ func (x *ForgetWorker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForgetWorker.ProtoReflect.Descriptor instead.
 func (*ForgetWorker) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{16}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *ForgetWorker) GetPool() string {
@@ -2087,7 +2166,7 @@ type PauseWorkers struct {
 
 func (x *PauseWorkers) Reset() {
 	*x = PauseWorkers{}
-	mi := &file_weir_v1_command_proto_msgTypes[17]
+	mi := &file_weir_v1_command_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2099,7 +2178,7 @@ func (x *PauseWorkers) String() string {
 func (*PauseWorkers) ProtoMessage() {}
 
 func (x *PauseWorkers) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[17]
+	mi := &file_weir_v1_command_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2112,7 +2191,7 @@ func (x *PauseWorkers) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PauseWorkers.ProtoReflect.Descriptor instead.
 func (*PauseWorkers) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{17}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *PauseWorkers) GetPool() string {
@@ -2162,7 +2241,7 @@ type PausePool struct {
 
 func (x *PausePool) Reset() {
 	*x = PausePool{}
-	mi := &file_weir_v1_command_proto_msgTypes[18]
+	mi := &file_weir_v1_command_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2174,7 +2253,7 @@ func (x *PausePool) String() string {
 func (*PausePool) ProtoMessage() {}
 
 func (x *PausePool) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[18]
+	mi := &file_weir_v1_command_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2187,7 +2266,7 @@ func (x *PausePool) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PausePool.ProtoReflect.Descriptor instead.
 func (*PausePool) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{18}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *PausePool) GetName() string {
@@ -2225,7 +2304,7 @@ type RecordChange struct {
 
 func (x *RecordChange) Reset() {
 	*x = RecordChange{}
-	mi := &file_weir_v1_command_proto_msgTypes[19]
+	mi := &file_weir_v1_command_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2237,7 +2316,7 @@ func (x *RecordChange) String() string {
 func (*RecordChange) ProtoMessage() {}
 
 func (x *RecordChange) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[19]
+	mi := &file_weir_v1_command_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2250,7 +2329,7 @@ func (x *RecordChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordChange.ProtoReflect.Descriptor instead.
 func (*RecordChange) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{19}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *RecordChange) GetAction() string {
@@ -2291,7 +2370,7 @@ type Tell struct {
 
 func (x *Tell) Reset() {
 	*x = Tell{}
-	mi := &file_weir_v1_command_proto_msgTypes[20]
+	mi := &file_weir_v1_command_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2303,7 +2382,7 @@ func (x *Tell) String() string {
 func (*Tell) ProtoMessage() {}
 
 func (x *Tell) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[20]
+	mi := &file_weir_v1_command_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2316,7 +2395,7 @@ func (x *Tell) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Tell.ProtoReflect.Descriptor instead.
 func (*Tell) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{20}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Tell) GetHappenings() []*Happening {
@@ -2338,7 +2417,7 @@ type Happening struct {
 
 func (x *Happening) Reset() {
 	*x = Happening{}
-	mi := &file_weir_v1_command_proto_msgTypes[21]
+	mi := &file_weir_v1_command_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2350,7 +2429,7 @@ func (x *Happening) String() string {
 func (*Happening) ProtoMessage() {}
 
 func (x *Happening) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[21]
+	mi := &file_weir_v1_command_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2363,7 +2442,7 @@ func (x *Happening) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Happening.ProtoReflect.Descriptor instead.
 func (*Happening) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{21}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Happening) GetKind() HappeningKind {
@@ -2404,7 +2483,7 @@ type CreatePool struct {
 
 func (x *CreatePool) Reset() {
 	*x = CreatePool{}
-	mi := &file_weir_v1_command_proto_msgTypes[22]
+	mi := &file_weir_v1_command_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2416,7 +2495,7 @@ func (x *CreatePool) String() string {
 func (*CreatePool) ProtoMessage() {}
 
 func (x *CreatePool) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[22]
+	mi := &file_weir_v1_command_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2429,7 +2508,7 @@ func (x *CreatePool) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreatePool.ProtoReflect.Descriptor instead.
 func (*CreatePool) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{22}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *CreatePool) GetName() string {
@@ -2459,7 +2538,7 @@ type UpdatePool struct {
 
 func (x *UpdatePool) Reset() {
 	*x = UpdatePool{}
-	mi := &file_weir_v1_command_proto_msgTypes[23]
+	mi := &file_weir_v1_command_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2471,7 +2550,7 @@ func (x *UpdatePool) String() string {
 func (*UpdatePool) ProtoMessage() {}
 
 func (x *UpdatePool) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[23]
+	mi := &file_weir_v1_command_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2484,7 +2563,7 @@ func (x *UpdatePool) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdatePool.ProtoReflect.Descriptor instead.
 func (*UpdatePool) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{23}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *UpdatePool) GetName() string {
@@ -2517,7 +2596,7 @@ type DeletePool struct {
 
 func (x *DeletePool) Reset() {
 	*x = DeletePool{}
-	mi := &file_weir_v1_command_proto_msgTypes[24]
+	mi := &file_weir_v1_command_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2529,7 +2608,7 @@ func (x *DeletePool) String() string {
 func (*DeletePool) ProtoMessage() {}
 
 func (x *DeletePool) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[24]
+	mi := &file_weir_v1_command_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2542,7 +2621,7 @@ func (x *DeletePool) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeletePool.ProtoReflect.Descriptor instead.
 func (*DeletePool) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{24}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *DeletePool) GetName() string {
@@ -2562,7 +2641,7 @@ type AddClient struct {
 
 func (x *AddClient) Reset() {
 	*x = AddClient{}
-	mi := &file_weir_v1_command_proto_msgTypes[25]
+	mi := &file_weir_v1_command_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2574,7 +2653,7 @@ func (x *AddClient) String() string {
 func (*AddClient) ProtoMessage() {}
 
 func (x *AddClient) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[25]
+	mi := &file_weir_v1_command_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2587,7 +2666,7 @@ func (x *AddClient) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddClient.ProtoReflect.Descriptor instead.
 func (*AddClient) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{25}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *AddClient) GetName() string {
@@ -2613,7 +2692,7 @@ type RemoveClient struct {
 
 func (x *RemoveClient) Reset() {
 	*x = RemoveClient{}
-	mi := &file_weir_v1_command_proto_msgTypes[26]
+	mi := &file_weir_v1_command_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2625,7 +2704,7 @@ func (x *RemoveClient) String() string {
 func (*RemoveClient) ProtoMessage() {}
 
 func (x *RemoveClient) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[26]
+	mi := &file_weir_v1_command_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2638,7 +2717,7 @@ func (x *RemoveClient) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveClient.ProtoReflect.Descriptor instead.
 func (*RemoveClient) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{26}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *RemoveClient) GetName() string {
@@ -2658,7 +2737,7 @@ type SetClientRate struct {
 
 func (x *SetClientRate) Reset() {
 	*x = SetClientRate{}
-	mi := &file_weir_v1_command_proto_msgTypes[27]
+	mi := &file_weir_v1_command_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2670,7 +2749,7 @@ func (x *SetClientRate) String() string {
 func (*SetClientRate) ProtoMessage() {}
 
 func (x *SetClientRate) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[27]
+	mi := &file_weir_v1_command_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2683,7 +2762,7 @@ func (x *SetClientRate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetClientRate.ProtoReflect.Descriptor instead.
 func (*SetClientRate) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{27}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *SetClientRate) GetName() string {
@@ -2710,7 +2789,7 @@ type SetClientLimit struct {
 
 func (x *SetClientLimit) Reset() {
 	*x = SetClientLimit{}
-	mi := &file_weir_v1_command_proto_msgTypes[28]
+	mi := &file_weir_v1_command_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2722,7 +2801,7 @@ func (x *SetClientLimit) String() string {
 func (*SetClientLimit) ProtoMessage() {}
 
 func (x *SetClientLimit) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[28]
+	mi := &file_weir_v1_command_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2735,7 +2814,7 @@ func (x *SetClientLimit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetClientLimit.ProtoReflect.Descriptor instead.
 func (*SetClientLimit) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{28}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *SetClientLimit) GetName() string {
@@ -2768,7 +2847,7 @@ type SetAllowance struct {
 
 func (x *SetAllowance) Reset() {
 	*x = SetAllowance{}
-	mi := &file_weir_v1_command_proto_msgTypes[29]
+	mi := &file_weir_v1_command_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2780,7 +2859,7 @@ func (x *SetAllowance) String() string {
 func (*SetAllowance) ProtoMessage() {}
 
 func (x *SetAllowance) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[29]
+	mi := &file_weir_v1_command_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2793,7 +2872,7 @@ func (x *SetAllowance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetAllowance.ProtoReflect.Descriptor instead.
 func (*SetAllowance) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{29}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *SetAllowance) GetClient() string {
@@ -2850,7 +2929,7 @@ type SetCacheGroup struct {
 
 func (x *SetCacheGroup) Reset() {
 	*x = SetCacheGroup{}
-	mi := &file_weir_v1_command_proto_msgTypes[30]
+	mi := &file_weir_v1_command_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2862,7 +2941,7 @@ func (x *SetCacheGroup) String() string {
 func (*SetCacheGroup) ProtoMessage() {}
 
 func (x *SetCacheGroup) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[30]
+	mi := &file_weir_v1_command_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2875,7 +2954,7 @@ func (x *SetCacheGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetCacheGroup.ProtoReflect.Descriptor instead.
 func (*SetCacheGroup) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{30}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *SetCacheGroup) GetClient() string {
@@ -2902,7 +2981,7 @@ type SetWebUrl struct {
 
 func (x *SetWebUrl) Reset() {
 	*x = SetWebUrl{}
-	mi := &file_weir_v1_command_proto_msgTypes[31]
+	mi := &file_weir_v1_command_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2914,7 +2993,7 @@ func (x *SetWebUrl) String() string {
 func (*SetWebUrl) ProtoMessage() {}
 
 func (x *SetWebUrl) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[31]
+	mi := &file_weir_v1_command_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2927,7 +3006,7 @@ func (x *SetWebUrl) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetWebUrl.ProtoReflect.Descriptor instead.
 func (*SetWebUrl) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{31}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *SetWebUrl) GetUrl() string {
@@ -2947,7 +3026,7 @@ type SetTime struct {
 
 func (x *SetTime) Reset() {
 	*x = SetTime{}
-	mi := &file_weir_v1_command_proto_msgTypes[32]
+	mi := &file_weir_v1_command_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2959,7 +3038,7 @@ func (x *SetTime) String() string {
 func (*SetTime) ProtoMessage() {}
 
 func (x *SetTime) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[32]
+	mi := &file_weir_v1_command_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2972,7 +3051,7 @@ func (x *SetTime) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetTime.ProtoReflect.Descriptor instead.
 func (*SetTime) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{32}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *SetTime) GetToMs() int64 {
@@ -2995,7 +3074,7 @@ type ForgetHints struct {
 
 func (x *ForgetHints) Reset() {
 	*x = ForgetHints{}
-	mi := &file_weir_v1_command_proto_msgTypes[33]
+	mi := &file_weir_v1_command_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3007,7 +3086,7 @@ func (x *ForgetHints) String() string {
 func (*ForgetHints) ProtoMessage() {}
 
 func (x *ForgetHints) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[33]
+	mi := &file_weir_v1_command_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3020,7 +3099,7 @@ func (x *ForgetHints) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForgetHints.ProtoReflect.Descriptor instead.
 func (*ForgetHints) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{33}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *ForgetHints) GetPool() string {
@@ -3045,7 +3124,8 @@ func (x *ForgetHints) GetHints() []*PrunedHint {
 }
 
 // FreePermit releases the concurrency key of an attempt whose lease has ended. It is proposed once
-// the renewal timeout guarantees that the worker has killed the build.
+// the renewal timeout guarantees that the worker has killed the build. From level 17 it also ends the
+// wait of an at-most-once job for the attempt's late result.
 type FreePermit struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Lease         uint64                 `protobuf:"varint,1,opt,name=lease,proto3" json:"lease,omitempty"`
@@ -3055,7 +3135,7 @@ type FreePermit struct {
 
 func (x *FreePermit) Reset() {
 	*x = FreePermit{}
-	mi := &file_weir_v1_command_proto_msgTypes[34]
+	mi := &file_weir_v1_command_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3067,7 +3147,7 @@ func (x *FreePermit) String() string {
 func (*FreePermit) ProtoMessage() {}
 
 func (x *FreePermit) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[34]
+	mi := &file_weir_v1_command_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3080,7 +3160,7 @@ func (x *FreePermit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FreePermit.ProtoReflect.Descriptor instead.
 func (*FreePermit) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{34}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *FreePermit) GetLease() uint64 {
@@ -3101,7 +3181,7 @@ type CreateCapability struct {
 
 func (x *CreateCapability) Reset() {
 	*x = CreateCapability{}
-	mi := &file_weir_v1_command_proto_msgTypes[35]
+	mi := &file_weir_v1_command_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3113,7 +3193,7 @@ func (x *CreateCapability) String() string {
 func (*CreateCapability) ProtoMessage() {}
 
 func (x *CreateCapability) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[35]
+	mi := &file_weir_v1_command_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3126,7 +3206,7 @@ func (x *CreateCapability) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateCapability.ProtoReflect.Descriptor instead.
 func (*CreateCapability) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{35}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *CreateCapability) GetCapability() *Capability {
@@ -3159,7 +3239,7 @@ type RevokeCapability struct {
 
 func (x *RevokeCapability) Reset() {
 	*x = RevokeCapability{}
-	mi := &file_weir_v1_command_proto_msgTypes[36]
+	mi := &file_weir_v1_command_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3171,7 +3251,7 @@ func (x *RevokeCapability) String() string {
 func (*RevokeCapability) ProtoMessage() {}
 
 func (x *RevokeCapability) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[36]
+	mi := &file_weir_v1_command_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3184,7 +3264,7 @@ func (x *RevokeCapability) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeCapability.ProtoReflect.Descriptor instead.
 func (*RevokeCapability) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{36}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *RevokeCapability) GetId() string {
@@ -3203,7 +3283,7 @@ type SetFeatureLevel struct {
 
 func (x *SetFeatureLevel) Reset() {
 	*x = SetFeatureLevel{}
-	mi := &file_weir_v1_command_proto_msgTypes[37]
+	mi := &file_weir_v1_command_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3215,7 +3295,7 @@ func (x *SetFeatureLevel) String() string {
 func (*SetFeatureLevel) ProtoMessage() {}
 
 func (x *SetFeatureLevel) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[37]
+	mi := &file_weir_v1_command_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3228,7 +3308,7 @@ func (x *SetFeatureLevel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetFeatureLevel.ProtoReflect.Descriptor instead.
 func (*SetFeatureLevel) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{37}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *SetFeatureLevel) GetLevel() uint32 {
@@ -3250,7 +3330,7 @@ type BumpEpoch struct {
 
 func (x *BumpEpoch) Reset() {
 	*x = BumpEpoch{}
-	mi := &file_weir_v1_command_proto_msgTypes[38]
+	mi := &file_weir_v1_command_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3262,7 +3342,7 @@ func (x *BumpEpoch) String() string {
 func (*BumpEpoch) ProtoMessage() {}
 
 func (x *BumpEpoch) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[38]
+	mi := &file_weir_v1_command_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3275,7 +3355,7 @@ func (x *BumpEpoch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BumpEpoch.ProtoReflect.Descriptor instead.
 func (*BumpEpoch) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{38}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *BumpEpoch) GetAbove() uint64 {
@@ -3306,7 +3386,7 @@ type StageSnapshot struct {
 
 func (x *StageSnapshot) Reset() {
 	*x = StageSnapshot{}
-	mi := &file_weir_v1_command_proto_msgTypes[39]
+	mi := &file_weir_v1_command_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3318,7 +3398,7 @@ func (x *StageSnapshot) String() string {
 func (*StageSnapshot) ProtoMessage() {}
 
 func (x *StageSnapshot) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[39]
+	mi := &file_weir_v1_command_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3331,7 +3411,7 @@ func (x *StageSnapshot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StageSnapshot.ProtoReflect.Descriptor instead.
 func (*StageSnapshot) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{39}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *StageSnapshot) GetUpload() uint64 {
@@ -3379,7 +3459,7 @@ type RestoreSnapshot struct {
 
 func (x *RestoreSnapshot) Reset() {
 	*x = RestoreSnapshot{}
-	mi := &file_weir_v1_command_proto_msgTypes[40]
+	mi := &file_weir_v1_command_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3391,7 +3471,7 @@ func (x *RestoreSnapshot) String() string {
 func (*RestoreSnapshot) ProtoMessage() {}
 
 func (x *RestoreSnapshot) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[40]
+	mi := &file_weir_v1_command_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3404,7 +3484,7 @@ func (x *RestoreSnapshot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreSnapshot.ProtoReflect.Descriptor instead.
 func (*RestoreSnapshot) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{40}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *RestoreSnapshot) GetUpload() uint64 {
@@ -3460,7 +3540,7 @@ type NoteBegun struct {
 
 func (x *NoteBegun) Reset() {
 	*x = NoteBegun{}
-	mi := &file_weir_v1_command_proto_msgTypes[41]
+	mi := &file_weir_v1_command_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3472,7 +3552,7 @@ func (x *NoteBegun) String() string {
 func (*NoteBegun) ProtoMessage() {}
 
 func (x *NoteBegun) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[41]
+	mi := &file_weir_v1_command_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3485,7 +3565,7 @@ func (x *NoteBegun) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NoteBegun.ProtoReflect.Descriptor instead.
 func (*NoteBegun) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{41}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *NoteBegun) GetLeases() []uint64 {
@@ -3508,7 +3588,7 @@ type BeginBundle struct {
 
 func (x *BeginBundle) Reset() {
 	*x = BeginBundle{}
-	mi := &file_weir_v1_command_proto_msgTypes[42]
+	mi := &file_weir_v1_command_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3520,7 +3600,7 @@ func (x *BeginBundle) String() string {
 func (*BeginBundle) ProtoMessage() {}
 
 func (x *BeginBundle) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[42]
+	mi := &file_weir_v1_command_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3533,7 +3613,7 @@ func (x *BeginBundle) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeginBundle.ProtoReflect.Descriptor instead.
 func (*BeginBundle) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{42}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *BeginBundle) GetBundle() *Bundle {
@@ -3568,7 +3648,7 @@ type CommitBundle struct {
 
 func (x *CommitBundle) Reset() {
 	*x = CommitBundle{}
-	mi := &file_weir_v1_command_proto_msgTypes[43]
+	mi := &file_weir_v1_command_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3580,7 +3660,7 @@ func (x *CommitBundle) String() string {
 func (*CommitBundle) ProtoMessage() {}
 
 func (x *CommitBundle) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[43]
+	mi := &file_weir_v1_command_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3593,7 +3673,7 @@ func (x *CommitBundle) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommitBundle.ProtoReflect.Descriptor instead.
 func (*CommitBundle) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{43}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *CommitBundle) GetId() string {
@@ -3620,7 +3700,7 @@ type UseBundle struct {
 
 func (x *UseBundle) Reset() {
 	*x = UseBundle{}
-	mi := &file_weir_v1_command_proto_msgTypes[44]
+	mi := &file_weir_v1_command_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3632,7 +3712,7 @@ func (x *UseBundle) String() string {
 func (*UseBundle) ProtoMessage() {}
 
 func (x *UseBundle) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[44]
+	mi := &file_weir_v1_command_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3645,7 +3725,7 @@ func (x *UseBundle) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UseBundle.ProtoReflect.Descriptor instead.
 func (*UseBundle) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{44}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *UseBundle) GetId() string {
@@ -3668,7 +3748,7 @@ type ClearCaches struct {
 
 func (x *ClearCaches) Reset() {
 	*x = ClearCaches{}
-	mi := &file_weir_v1_command_proto_msgTypes[45]
+	mi := &file_weir_v1_command_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3680,7 +3760,7 @@ func (x *ClearCaches) String() string {
 func (*ClearCaches) ProtoMessage() {}
 
 func (x *ClearCaches) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[45]
+	mi := &file_weir_v1_command_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3693,7 +3773,7 @@ func (x *ClearCaches) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClearCaches.ProtoReflect.Descriptor instead.
 func (*ClearCaches) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{45}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *ClearCaches) GetPool() string {
@@ -3727,7 +3807,7 @@ type DeleteArtifacts struct {
 
 func (x *DeleteArtifacts) Reset() {
 	*x = DeleteArtifacts{}
-	mi := &file_weir_v1_command_proto_msgTypes[46]
+	mi := &file_weir_v1_command_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3739,7 +3819,7 @@ func (x *DeleteArtifacts) String() string {
 func (*DeleteArtifacts) ProtoMessage() {}
 
 func (x *DeleteArtifacts) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[46]
+	mi := &file_weir_v1_command_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3752,7 +3832,7 @@ func (x *DeleteArtifacts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteArtifacts.ProtoReflect.Descriptor instead.
 func (*DeleteArtifacts) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{46}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *DeleteArtifacts) GetJob() uint64 {
@@ -3773,7 +3853,7 @@ type SetCacheReader struct {
 
 func (x *SetCacheReader) Reset() {
 	*x = SetCacheReader{}
-	mi := &file_weir_v1_command_proto_msgTypes[47]
+	mi := &file_weir_v1_command_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3785,7 +3865,7 @@ func (x *SetCacheReader) String() string {
 func (*SetCacheReader) ProtoMessage() {}
 
 func (x *SetCacheReader) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[47]
+	mi := &file_weir_v1_command_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3798,7 +3878,7 @@ func (x *SetCacheReader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetCacheReader.ProtoReflect.Descriptor instead.
 func (*SetCacheReader) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{47}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *SetCacheReader) GetClient() string {
@@ -3827,7 +3907,7 @@ type ShareJobs struct {
 
 func (x *ShareJobs) Reset() {
 	*x = ShareJobs{}
-	mi := &file_weir_v1_command_proto_msgTypes[48]
+	mi := &file_weir_v1_command_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3839,7 +3919,7 @@ func (x *ShareJobs) String() string {
 func (*ShareJobs) ProtoMessage() {}
 
 func (x *ShareJobs) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[48]
+	mi := &file_weir_v1_command_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3852,7 +3932,7 @@ func (x *ShareJobs) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShareJobs.ProtoReflect.Descriptor instead.
 func (*ShareJobs) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{48}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *ShareJobs) GetClient() string {
@@ -3960,7 +4040,7 @@ const file_weir_v1_command_proto_rawDesc = "" +
 	"RequestKey\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x1d\n" +
 	"\n" +
-	"created_ms\x18\x02 \x01(\x03R\tcreatedMs\"\xc8\x06\n" +
+	"created_ms\x18\x02 \x01(\x03R\tcreatedMs\"\xea\x06\n" +
 	"\tSubmitJob\x12\x16\n" +
 	"\x06client\x18\x01 \x01(\tR\x06client\x12\x12\n" +
 	"\x04pool\x18\x02 \x01(\tR\x04pool\x12%\n" +
@@ -3993,7 +4073,9 @@ const file_weir_v1_command_proto_rawDesc = "" +
 	"goes_first\x18\x19 \x01(\bR\tgoesFirst\x121\n" +
 	"\n" +
 	"shared_use\x18\x1a \x01(\v2\x12.weir.v1.SharedUseR\tsharedUse\x12\x16\n" +
-	"\x06beside\x18\x1b \x01(\x04R\x06beside\"f\n" +
+	"\x06beside\x18\x1b \x01(\x04R\x06beside\x12 \n" +
+	"\fat_most_once\x18\x1c \x01(\bR\n" +
+	"atMostOnce\"f\n" +
 	"\tSharedUse\x12\x1b\n" +
 	"\tinputs_of\x18\x01 \x03(\tR\binputsOf\x12\x1b\n" +
 	"\tsource_of\x18\x02 \x01(\tR\bsourceOf\x12\x1f\n" +
@@ -4010,11 +4092,17 @@ const file_weir_v1_command_proto_rawDesc = "" +
 	"\x04pool\x18\x01 \x01(\tR\x04pool\x12\x16\n" +
 	"\x06worker\x18\x02 \x01(\tR\x06worker\x12\x1d\n" +
 	"\n" +
-	"key_sha256\x18\x03 \x01(\fR\tkeySha256\"z\n" +
+	"key_sha256\x18\x03 \x01(\fR\tkeySha256\"\xa6\x01\n" +
 	"\rFinishAttempt\x12\x14\n" +
 	"\x05lease\x18\x01 \x01(\x04R\x05lease\x12'\n" +
 	"\x06holder\x18\x02 \x01(\v2\x0f.weir.v1.HolderR\x06holder\x12*\n" +
-	"\aoutcome\x18\x03 \x01(\v2\x10.weir.v1.OutcomeR\aoutcome\"\xa6\x01\n" +
+	"\aoutcome\x18\x03 \x01(\v2\x10.weir.v1.OutcomeR\aoutcome\x12*\n" +
+	"\x05facts\x18\x04 \x01(\v2\x14.weir.v1.FinishFactsR\x05facts\"v\n" +
+	"\vFinishFacts\x12#\n" +
+	"\ris_repeatable\x18\x01 \x01(\bR\fisRepeatable\x12!\n" +
+	"\fstores_files\x18\x02 \x01(\bR\vstoresFiles\x12\x1f\n" +
+	"\vlacks_files\x18\x03 \x01(\bR\n" +
+	"lacksFiles\"\xa6\x01\n" +
 	"\aSealLog\x12\x14\n" +
 	"\x05lease\x18\x01 \x01(\x04R\x05lease\x12'\n" +
 	"\x06holder\x18\x02 \x01(\v2\x0f.weir.v1.HolderR\x06holder\x12\x14\n" +
@@ -4202,7 +4290,7 @@ func file_weir_v1_command_proto_rawDescGZIP() []byte {
 }
 
 var file_weir_v1_command_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_weir_v1_command_proto_msgTypes = make([]protoimpl.MessageInfo, 49)
+var file_weir_v1_command_proto_msgTypes = make([]protoimpl.MessageInfo, 50)
 var file_weir_v1_command_proto_goTypes = []any{
 	(HappeningKind)(0),       // 0: weir.v1.HappeningKind
 	(*Command)(nil),          // 1: weir.v1.Command
@@ -4213,139 +4301,141 @@ var file_weir_v1_command_proto_goTypes = []any{
 	(*GrantLease)(nil),       // 6: weir.v1.GrantLease
 	(*Holder)(nil),           // 7: weir.v1.Holder
 	(*FinishAttempt)(nil),    // 8: weir.v1.FinishAttempt
-	(*SealLog)(nil),          // 9: weir.v1.SealLog
-	(*MoveLog)(nil),          // 10: weir.v1.MoveLog
-	(*ExpireLog)(nil),        // 11: weir.v1.ExpireLog
-	(*ExpireLease)(nil),      // 12: weir.v1.ExpireLease
-	(*CancelJob)(nil),        // 13: weir.v1.CancelJob
-	(*Trim)(nil),             // 14: weir.v1.Trim
-	(*Tick)(nil),             // 15: weir.v1.Tick
-	(*RegisterWorker)(nil),   // 16: weir.v1.RegisterWorker
-	(*ForgetWorker)(nil),     // 17: weir.v1.ForgetWorker
-	(*PauseWorkers)(nil),     // 18: weir.v1.PauseWorkers
-	(*PausePool)(nil),        // 19: weir.v1.PausePool
-	(*RecordChange)(nil),     // 20: weir.v1.RecordChange
-	(*Tell)(nil),             // 21: weir.v1.Tell
-	(*Happening)(nil),        // 22: weir.v1.Happening
-	(*CreatePool)(nil),       // 23: weir.v1.CreatePool
-	(*UpdatePool)(nil),       // 24: weir.v1.UpdatePool
-	(*DeletePool)(nil),       // 25: weir.v1.DeletePool
-	(*AddClient)(nil),        // 26: weir.v1.AddClient
-	(*RemoveClient)(nil),     // 27: weir.v1.RemoveClient
-	(*SetClientRate)(nil),    // 28: weir.v1.SetClientRate
-	(*SetClientLimit)(nil),   // 29: weir.v1.SetClientLimit
-	(*SetAllowance)(nil),     // 30: weir.v1.SetAllowance
-	(*SetCacheGroup)(nil),    // 31: weir.v1.SetCacheGroup
-	(*SetWebUrl)(nil),        // 32: weir.v1.SetWebUrl
-	(*SetTime)(nil),          // 33: weir.v1.SetTime
-	(*ForgetHints)(nil),      // 34: weir.v1.ForgetHints
-	(*FreePermit)(nil),       // 35: weir.v1.FreePermit
-	(*CreateCapability)(nil), // 36: weir.v1.CreateCapability
-	(*RevokeCapability)(nil), // 37: weir.v1.RevokeCapability
-	(*SetFeatureLevel)(nil),  // 38: weir.v1.SetFeatureLevel
-	(*BumpEpoch)(nil),        // 39: weir.v1.BumpEpoch
-	(*StageSnapshot)(nil),    // 40: weir.v1.StageSnapshot
-	(*RestoreSnapshot)(nil),  // 41: weir.v1.RestoreSnapshot
-	(*NoteBegun)(nil),        // 42: weir.v1.NoteBegun
-	(*BeginBundle)(nil),      // 43: weir.v1.BeginBundle
-	(*CommitBundle)(nil),     // 44: weir.v1.CommitBundle
-	(*UseBundle)(nil),        // 45: weir.v1.UseBundle
-	(*ClearCaches)(nil),      // 46: weir.v1.ClearCaches
-	(*DeleteArtifacts)(nil),  // 47: weir.v1.DeleteArtifacts
-	(*SetCacheReader)(nil),   // 48: weir.v1.SetCacheReader
-	(*ShareJobs)(nil),        // 49: weir.v1.ShareJobs
-	(*Backup)(nil),           // 50: weir.v1.Backup
-	(*Autopilot)(nil),        // 51: weir.v1.Autopilot
-	(*FilesBudget)(nil),      // 52: weir.v1.FilesBudget
-	(*Label)(nil),            // 53: weir.v1.Label
-	(*Concurrency)(nil),      // 54: weir.v1.Concurrency
-	(*JobAbout)(nil),         // 55: weir.v1.JobAbout
-	(*Reservation)(nil),      // 56: weir.v1.Reservation
-	(*Outcome)(nil),          // 57: weir.v1.Outcome
-	(OutcomeKind)(0),         // 58: weir.v1.OutcomeKind
-	(*WorkerResources)(nil),  // 59: weir.v1.WorkerResources
-	(*PoolConfig)(nil),       // 60: weir.v1.PoolConfig
-	(*PrunedHint)(nil),       // 61: weir.v1.PrunedHint
-	(*Capability)(nil),       // 62: weir.v1.Capability
-	(*Bundle)(nil),           // 63: weir.v1.Bundle
-	(JobAccess)(0),           // 64: weir.v1.JobAccess
+	(*FinishFacts)(nil),      // 9: weir.v1.FinishFacts
+	(*SealLog)(nil),          // 10: weir.v1.SealLog
+	(*MoveLog)(nil),          // 11: weir.v1.MoveLog
+	(*ExpireLog)(nil),        // 12: weir.v1.ExpireLog
+	(*ExpireLease)(nil),      // 13: weir.v1.ExpireLease
+	(*CancelJob)(nil),        // 14: weir.v1.CancelJob
+	(*Trim)(nil),             // 15: weir.v1.Trim
+	(*Tick)(nil),             // 16: weir.v1.Tick
+	(*RegisterWorker)(nil),   // 17: weir.v1.RegisterWorker
+	(*ForgetWorker)(nil),     // 18: weir.v1.ForgetWorker
+	(*PauseWorkers)(nil),     // 19: weir.v1.PauseWorkers
+	(*PausePool)(nil),        // 20: weir.v1.PausePool
+	(*RecordChange)(nil),     // 21: weir.v1.RecordChange
+	(*Tell)(nil),             // 22: weir.v1.Tell
+	(*Happening)(nil),        // 23: weir.v1.Happening
+	(*CreatePool)(nil),       // 24: weir.v1.CreatePool
+	(*UpdatePool)(nil),       // 25: weir.v1.UpdatePool
+	(*DeletePool)(nil),       // 26: weir.v1.DeletePool
+	(*AddClient)(nil),        // 27: weir.v1.AddClient
+	(*RemoveClient)(nil),     // 28: weir.v1.RemoveClient
+	(*SetClientRate)(nil),    // 29: weir.v1.SetClientRate
+	(*SetClientLimit)(nil),   // 30: weir.v1.SetClientLimit
+	(*SetAllowance)(nil),     // 31: weir.v1.SetAllowance
+	(*SetCacheGroup)(nil),    // 32: weir.v1.SetCacheGroup
+	(*SetWebUrl)(nil),        // 33: weir.v1.SetWebUrl
+	(*SetTime)(nil),          // 34: weir.v1.SetTime
+	(*ForgetHints)(nil),      // 35: weir.v1.ForgetHints
+	(*FreePermit)(nil),       // 36: weir.v1.FreePermit
+	(*CreateCapability)(nil), // 37: weir.v1.CreateCapability
+	(*RevokeCapability)(nil), // 38: weir.v1.RevokeCapability
+	(*SetFeatureLevel)(nil),  // 39: weir.v1.SetFeatureLevel
+	(*BumpEpoch)(nil),        // 40: weir.v1.BumpEpoch
+	(*StageSnapshot)(nil),    // 41: weir.v1.StageSnapshot
+	(*RestoreSnapshot)(nil),  // 42: weir.v1.RestoreSnapshot
+	(*NoteBegun)(nil),        // 43: weir.v1.NoteBegun
+	(*BeginBundle)(nil),      // 44: weir.v1.BeginBundle
+	(*CommitBundle)(nil),     // 45: weir.v1.CommitBundle
+	(*UseBundle)(nil),        // 46: weir.v1.UseBundle
+	(*ClearCaches)(nil),      // 47: weir.v1.ClearCaches
+	(*DeleteArtifacts)(nil),  // 48: weir.v1.DeleteArtifacts
+	(*SetCacheReader)(nil),   // 49: weir.v1.SetCacheReader
+	(*ShareJobs)(nil),        // 50: weir.v1.ShareJobs
+	(*Backup)(nil),           // 51: weir.v1.Backup
+	(*Autopilot)(nil),        // 52: weir.v1.Autopilot
+	(*FilesBudget)(nil),      // 53: weir.v1.FilesBudget
+	(*Label)(nil),            // 54: weir.v1.Label
+	(*Concurrency)(nil),      // 55: weir.v1.Concurrency
+	(*JobAbout)(nil),         // 56: weir.v1.JobAbout
+	(*Reservation)(nil),      // 57: weir.v1.Reservation
+	(*Outcome)(nil),          // 58: weir.v1.Outcome
+	(OutcomeKind)(0),         // 59: weir.v1.OutcomeKind
+	(*WorkerResources)(nil),  // 60: weir.v1.WorkerResources
+	(*PoolConfig)(nil),       // 61: weir.v1.PoolConfig
+	(*PrunedHint)(nil),       // 62: weir.v1.PrunedHint
+	(*Capability)(nil),       // 63: weir.v1.Capability
+	(*Bundle)(nil),           // 64: weir.v1.Bundle
+	(JobAccess)(0),           // 65: weir.v1.JobAccess
 }
 var file_weir_v1_command_proto_depIdxs = []int32{
 	2,  // 0: weir.v1.Command.actor:type_name -> weir.v1.Actor
 	4,  // 1: weir.v1.Command.submit_job:type_name -> weir.v1.SubmitJob
 	6,  // 2: weir.v1.Command.grant_lease:type_name -> weir.v1.GrantLease
 	8,  // 3: weir.v1.Command.finish_attempt:type_name -> weir.v1.FinishAttempt
-	9,  // 4: weir.v1.Command.seal_log:type_name -> weir.v1.SealLog
-	12, // 5: weir.v1.Command.expire_lease:type_name -> weir.v1.ExpireLease
-	13, // 6: weir.v1.Command.cancel_job:type_name -> weir.v1.CancelJob
-	14, // 7: weir.v1.Command.trim:type_name -> weir.v1.Trim
-	10, // 8: weir.v1.Command.move_log:type_name -> weir.v1.MoveLog
-	11, // 9: weir.v1.Command.expire_log:type_name -> weir.v1.ExpireLog
-	15, // 10: weir.v1.Command.tick:type_name -> weir.v1.Tick
-	16, // 11: weir.v1.Command.register_worker:type_name -> weir.v1.RegisterWorker
-	17, // 12: weir.v1.Command.forget_worker:type_name -> weir.v1.ForgetWorker
-	23, // 13: weir.v1.Command.create_pool:type_name -> weir.v1.CreatePool
-	24, // 14: weir.v1.Command.update_pool:type_name -> weir.v1.UpdatePool
-	25, // 15: weir.v1.Command.delete_pool:type_name -> weir.v1.DeletePool
-	26, // 16: weir.v1.Command.add_client:type_name -> weir.v1.AddClient
-	27, // 17: weir.v1.Command.remove_client:type_name -> weir.v1.RemoveClient
-	28, // 18: weir.v1.Command.set_client_rate:type_name -> weir.v1.SetClientRate
-	36, // 19: weir.v1.Command.create_capability:type_name -> weir.v1.CreateCapability
-	37, // 20: weir.v1.Command.revoke_capability:type_name -> weir.v1.RevokeCapability
-	38, // 21: weir.v1.Command.set_feature_level:type_name -> weir.v1.SetFeatureLevel
-	39, // 22: weir.v1.Command.bump_epoch:type_name -> weir.v1.BumpEpoch
-	18, // 23: weir.v1.Command.pause_workers:type_name -> weir.v1.PauseWorkers
-	19, // 24: weir.v1.Command.pause_pool:type_name -> weir.v1.PausePool
-	20, // 25: weir.v1.Command.record_change:type_name -> weir.v1.RecordChange
-	21, // 26: weir.v1.Command.tell:type_name -> weir.v1.Tell
-	33, // 27: weir.v1.Command.set_time:type_name -> weir.v1.SetTime
-	35, // 28: weir.v1.Command.free_permit:type_name -> weir.v1.FreePermit
-	29, // 29: weir.v1.Command.set_client_limit:type_name -> weir.v1.SetClientLimit
-	30, // 30: weir.v1.Command.set_allowance:type_name -> weir.v1.SetAllowance
-	34, // 31: weir.v1.Command.forget_hints:type_name -> weir.v1.ForgetHints
-	31, // 32: weir.v1.Command.set_cache_group:type_name -> weir.v1.SetCacheGroup
-	42, // 33: weir.v1.Command.note_begun:type_name -> weir.v1.NoteBegun
-	32, // 34: weir.v1.Command.set_web_url:type_name -> weir.v1.SetWebUrl
-	40, // 35: weir.v1.Command.stage_snapshot:type_name -> weir.v1.StageSnapshot
-	41, // 36: weir.v1.Command.restore_snapshot:type_name -> weir.v1.RestoreSnapshot
-	50, // 37: weir.v1.Command.note_backup:type_name -> weir.v1.Backup
-	51, // 38: weir.v1.Command.set_autopilot:type_name -> weir.v1.Autopilot
-	43, // 39: weir.v1.Command.begin_bundle:type_name -> weir.v1.BeginBundle
-	44, // 40: weir.v1.Command.commit_bundle:type_name -> weir.v1.CommitBundle
-	45, // 41: weir.v1.Command.use_bundle:type_name -> weir.v1.UseBundle
-	46, // 42: weir.v1.Command.clear_caches:type_name -> weir.v1.ClearCaches
-	48, // 43: weir.v1.Command.set_cache_reader:type_name -> weir.v1.SetCacheReader
-	47, // 44: weir.v1.Command.delete_artifacts:type_name -> weir.v1.DeleteArtifacts
-	49, // 45: weir.v1.Command.share_jobs:type_name -> weir.v1.ShareJobs
-	52, // 46: weir.v1.Command.set_files_budget:type_name -> weir.v1.FilesBudget
+	10, // 4: weir.v1.Command.seal_log:type_name -> weir.v1.SealLog
+	13, // 5: weir.v1.Command.expire_lease:type_name -> weir.v1.ExpireLease
+	14, // 6: weir.v1.Command.cancel_job:type_name -> weir.v1.CancelJob
+	15, // 7: weir.v1.Command.trim:type_name -> weir.v1.Trim
+	11, // 8: weir.v1.Command.move_log:type_name -> weir.v1.MoveLog
+	12, // 9: weir.v1.Command.expire_log:type_name -> weir.v1.ExpireLog
+	16, // 10: weir.v1.Command.tick:type_name -> weir.v1.Tick
+	17, // 11: weir.v1.Command.register_worker:type_name -> weir.v1.RegisterWorker
+	18, // 12: weir.v1.Command.forget_worker:type_name -> weir.v1.ForgetWorker
+	24, // 13: weir.v1.Command.create_pool:type_name -> weir.v1.CreatePool
+	25, // 14: weir.v1.Command.update_pool:type_name -> weir.v1.UpdatePool
+	26, // 15: weir.v1.Command.delete_pool:type_name -> weir.v1.DeletePool
+	27, // 16: weir.v1.Command.add_client:type_name -> weir.v1.AddClient
+	28, // 17: weir.v1.Command.remove_client:type_name -> weir.v1.RemoveClient
+	29, // 18: weir.v1.Command.set_client_rate:type_name -> weir.v1.SetClientRate
+	37, // 19: weir.v1.Command.create_capability:type_name -> weir.v1.CreateCapability
+	38, // 20: weir.v1.Command.revoke_capability:type_name -> weir.v1.RevokeCapability
+	39, // 21: weir.v1.Command.set_feature_level:type_name -> weir.v1.SetFeatureLevel
+	40, // 22: weir.v1.Command.bump_epoch:type_name -> weir.v1.BumpEpoch
+	19, // 23: weir.v1.Command.pause_workers:type_name -> weir.v1.PauseWorkers
+	20, // 24: weir.v1.Command.pause_pool:type_name -> weir.v1.PausePool
+	21, // 25: weir.v1.Command.record_change:type_name -> weir.v1.RecordChange
+	22, // 26: weir.v1.Command.tell:type_name -> weir.v1.Tell
+	34, // 27: weir.v1.Command.set_time:type_name -> weir.v1.SetTime
+	36, // 28: weir.v1.Command.free_permit:type_name -> weir.v1.FreePermit
+	30, // 29: weir.v1.Command.set_client_limit:type_name -> weir.v1.SetClientLimit
+	31, // 30: weir.v1.Command.set_allowance:type_name -> weir.v1.SetAllowance
+	35, // 31: weir.v1.Command.forget_hints:type_name -> weir.v1.ForgetHints
+	32, // 32: weir.v1.Command.set_cache_group:type_name -> weir.v1.SetCacheGroup
+	43, // 33: weir.v1.Command.note_begun:type_name -> weir.v1.NoteBegun
+	33, // 34: weir.v1.Command.set_web_url:type_name -> weir.v1.SetWebUrl
+	41, // 35: weir.v1.Command.stage_snapshot:type_name -> weir.v1.StageSnapshot
+	42, // 36: weir.v1.Command.restore_snapshot:type_name -> weir.v1.RestoreSnapshot
+	51, // 37: weir.v1.Command.note_backup:type_name -> weir.v1.Backup
+	52, // 38: weir.v1.Command.set_autopilot:type_name -> weir.v1.Autopilot
+	44, // 39: weir.v1.Command.begin_bundle:type_name -> weir.v1.BeginBundle
+	45, // 40: weir.v1.Command.commit_bundle:type_name -> weir.v1.CommitBundle
+	46, // 41: weir.v1.Command.use_bundle:type_name -> weir.v1.UseBundle
+	47, // 42: weir.v1.Command.clear_caches:type_name -> weir.v1.ClearCaches
+	49, // 43: weir.v1.Command.set_cache_reader:type_name -> weir.v1.SetCacheReader
+	48, // 44: weir.v1.Command.delete_artifacts:type_name -> weir.v1.DeleteArtifacts
+	50, // 45: weir.v1.Command.share_jobs:type_name -> weir.v1.ShareJobs
+	53, // 46: weir.v1.Command.set_files_budget:type_name -> weir.v1.FilesBudget
 	3,  // 47: weir.v1.SubmitJob.key:type_name -> weir.v1.RequestKey
-	53, // 48: weir.v1.SubmitJob.labels:type_name -> weir.v1.Label
-	54, // 49: weir.v1.SubmitJob.concurrency:type_name -> weir.v1.Concurrency
-	55, // 50: weir.v1.SubmitJob.about:type_name -> weir.v1.JobAbout
+	54, // 48: weir.v1.SubmitJob.labels:type_name -> weir.v1.Label
+	55, // 49: weir.v1.SubmitJob.concurrency:type_name -> weir.v1.Concurrency
+	56, // 50: weir.v1.SubmitJob.about:type_name -> weir.v1.JobAbout
 	5,  // 51: weir.v1.SubmitJob.shared_use:type_name -> weir.v1.SharedUse
-	56, // 52: weir.v1.GrantLease.reservation:type_name -> weir.v1.Reservation
+	57, // 52: weir.v1.GrantLease.reservation:type_name -> weir.v1.Reservation
 	7,  // 53: weir.v1.FinishAttempt.holder:type_name -> weir.v1.Holder
-	57, // 54: weir.v1.FinishAttempt.outcome:type_name -> weir.v1.Outcome
-	7,  // 55: weir.v1.SealLog.holder:type_name -> weir.v1.Holder
-	58, // 56: weir.v1.ExpireLease.why:type_name -> weir.v1.OutcomeKind
-	53, // 57: weir.v1.RegisterWorker.labels:type_name -> weir.v1.Label
-	59, // 58: weir.v1.RegisterWorker.resources:type_name -> weir.v1.WorkerResources
-	22, // 59: weir.v1.Tell.happenings:type_name -> weir.v1.Happening
-	0,  // 60: weir.v1.Happening.kind:type_name -> weir.v1.HappeningKind
-	60, // 61: weir.v1.CreatePool.config:type_name -> weir.v1.PoolConfig
-	60, // 62: weir.v1.UpdatePool.config:type_name -> weir.v1.PoolConfig
-	60, // 63: weir.v1.UpdatePool.base:type_name -> weir.v1.PoolConfig
-	61, // 64: weir.v1.ForgetHints.hints:type_name -> weir.v1.PrunedHint
-	62, // 65: weir.v1.CreateCapability.capability:type_name -> weir.v1.Capability
-	63, // 66: weir.v1.BeginBundle.bundle:type_name -> weir.v1.Bundle
-	7,  // 67: weir.v1.BeginBundle.holder:type_name -> weir.v1.Holder
-	7,  // 68: weir.v1.CommitBundle.holder:type_name -> weir.v1.Holder
-	64, // 69: weir.v1.ShareJobs.access:type_name -> weir.v1.JobAccess
-	70, // [70:70] is the sub-list for method output_type
-	70, // [70:70] is the sub-list for method input_type
-	70, // [70:70] is the sub-list for extension type_name
-	70, // [70:70] is the sub-list for extension extendee
-	0,  // [0:70] is the sub-list for field type_name
+	58, // 54: weir.v1.FinishAttempt.outcome:type_name -> weir.v1.Outcome
+	9,  // 55: weir.v1.FinishAttempt.facts:type_name -> weir.v1.FinishFacts
+	7,  // 56: weir.v1.SealLog.holder:type_name -> weir.v1.Holder
+	59, // 57: weir.v1.ExpireLease.why:type_name -> weir.v1.OutcomeKind
+	54, // 58: weir.v1.RegisterWorker.labels:type_name -> weir.v1.Label
+	60, // 59: weir.v1.RegisterWorker.resources:type_name -> weir.v1.WorkerResources
+	23, // 60: weir.v1.Tell.happenings:type_name -> weir.v1.Happening
+	0,  // 61: weir.v1.Happening.kind:type_name -> weir.v1.HappeningKind
+	61, // 62: weir.v1.CreatePool.config:type_name -> weir.v1.PoolConfig
+	61, // 63: weir.v1.UpdatePool.config:type_name -> weir.v1.PoolConfig
+	61, // 64: weir.v1.UpdatePool.base:type_name -> weir.v1.PoolConfig
+	62, // 65: weir.v1.ForgetHints.hints:type_name -> weir.v1.PrunedHint
+	63, // 66: weir.v1.CreateCapability.capability:type_name -> weir.v1.Capability
+	64, // 67: weir.v1.BeginBundle.bundle:type_name -> weir.v1.Bundle
+	7,  // 68: weir.v1.BeginBundle.holder:type_name -> weir.v1.Holder
+	7,  // 69: weir.v1.CommitBundle.holder:type_name -> weir.v1.Holder
+	65, // 70: weir.v1.ShareJobs.access:type_name -> weir.v1.JobAccess
+	71, // [71:71] is the sub-list for method output_type
+	71, // [71:71] is the sub-list for method input_type
+	71, // [71:71] is the sub-list for extension type_name
+	71, // [71:71] is the sub-list for extension extendee
+	0,  // [0:71] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_command_proto_init() }
@@ -4405,14 +4495,14 @@ func file_weir_v1_command_proto_init() {
 		(*Command_ShareJobs)(nil),
 		(*Command_SetFilesBudget)(nil),
 	}
-	file_weir_v1_command_proto_msgTypes[29].OneofWrappers = []any{}
+	file_weir_v1_command_proto_msgTypes[30].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_weir_v1_command_proto_rawDesc), len(file_weir_v1_command_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   49,
+			NumMessages:   50,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

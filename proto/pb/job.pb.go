@@ -30,7 +30,7 @@ type JobState int32
 const (
 	JobState_JOB_STATE_UNSPECIFIED JobState = 0
 	JobState_JOB_STATE_QUEUED      JobState = 1 // waits in its pool's backlog
-	JobState_JOB_STATE_BACKOFF     JobState = 2 // waits for its next attempt
+	JobState_JOB_STATE_BACKOFF     JobState = 2 // waits for its next attempt or, with at_most_once, for a late result
 	JobState_JOB_STATE_RUNNING     JobState = 3 // a worker holds a lease on it
 	JobState_JOB_STATE_SETTLED     JobState = 4 // finished; outcome has the result
 )
@@ -153,6 +153,123 @@ func (OutcomeKind) EnumDescriptor() ([]byte, []int) {
 	return file_weir_v1_job_proto_rawDescGZIP(), []int{1}
 }
 
+// CommandState says how far the command of an attempt got. For an OBuilder spec or a Dockerfile, the
+// command is the whole build.
+type CommandState int32
+
+const (
+	// Not recorded. The command may have started; in a successful outcome, it has succeeded.
+	CommandState_COMMAND_STATE_UNSPECIFIED    CommandState = 0
+	CommandState_COMMAND_STATE_NOT_STARTED    CommandState = 1 // the worker has not started it, and never will under this lease
+	CommandState_COMMAND_STATE_UNKNOWN        CommandState = 2 // it may have started, and no exit is known
+	CommandState_COMMAND_STATE_STEP_SUCCEEDED CommandState = 3 // a step has succeeded, and the worker itself could not go on
+	CommandState_COMMAND_STATE_SUCCEEDED      CommandState = 4 // it has exited by itself, with success
+	CommandState_COMMAND_STATE_FAILED         CommandState = 5 // it has failed by itself: see exit_code and signal
+)
+
+// Enum value maps for CommandState.
+var (
+	CommandState_name = map[int32]string{
+		0: "COMMAND_STATE_UNSPECIFIED",
+		1: "COMMAND_STATE_NOT_STARTED",
+		2: "COMMAND_STATE_UNKNOWN",
+		3: "COMMAND_STATE_STEP_SUCCEEDED",
+		4: "COMMAND_STATE_SUCCEEDED",
+		5: "COMMAND_STATE_FAILED",
+	}
+	CommandState_value = map[string]int32{
+		"COMMAND_STATE_UNSPECIFIED":    0,
+		"COMMAND_STATE_NOT_STARTED":    1,
+		"COMMAND_STATE_UNKNOWN":        2,
+		"COMMAND_STATE_STEP_SUCCEEDED": 3,
+		"COMMAND_STATE_SUCCEEDED":      4,
+		"COMMAND_STATE_FAILED":         5,
+	}
+)
+
+func (x CommandState) Enum() *CommandState {
+	p := new(CommandState)
+	*p = x
+	return p
+}
+
+func (x CommandState) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (CommandState) Descriptor() protoreflect.EnumDescriptor {
+	return file_weir_v1_job_proto_enumTypes[2].Descriptor()
+}
+
+func (CommandState) Type() protoreflect.EnumType {
+	return &file_weir_v1_job_proto_enumTypes[2]
+}
+
+func (x CommandState) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use CommandState.Descriptor instead.
+func (CommandState) EnumDescriptor() ([]byte, []int) {
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{2}
+}
+
+// MachineFault is the trouble of a worker's machine that explains why an attempt has failed.
+type MachineFault int32
+
+const (
+	MachineFault_MACHINE_FAULT_UNSPECIFIED    MachineFault = 0
+	MachineFault_MACHINE_FAULT_FULL_DISK      MachineFault = 1 // the disk was full, and the worker has made room
+	MachineFault_MACHINE_FAULT_BROKEN_DISK    MachineFault = 2 // the disk is read-only or failing
+	MachineFault_MACHINE_FAULT_LACK_OF_MEMORY MachineFault = 3 // the kernel killed a job that was within its reserved memory
+	MachineFault_MACHINE_FAULT_HEALTH_CHECK   MachineFault = 4 // the worker's health command failed after the build
+)
+
+// Enum value maps for MachineFault.
+var (
+	MachineFault_name = map[int32]string{
+		0: "MACHINE_FAULT_UNSPECIFIED",
+		1: "MACHINE_FAULT_FULL_DISK",
+		2: "MACHINE_FAULT_BROKEN_DISK",
+		3: "MACHINE_FAULT_LACK_OF_MEMORY",
+		4: "MACHINE_FAULT_HEALTH_CHECK",
+	}
+	MachineFault_value = map[string]int32{
+		"MACHINE_FAULT_UNSPECIFIED":    0,
+		"MACHINE_FAULT_FULL_DISK":      1,
+		"MACHINE_FAULT_BROKEN_DISK":    2,
+		"MACHINE_FAULT_LACK_OF_MEMORY": 3,
+		"MACHINE_FAULT_HEALTH_CHECK":   4,
+	}
+)
+
+func (x MachineFault) Enum() *MachineFault {
+	p := new(MachineFault)
+	*p = x
+	return p
+}
+
+func (x MachineFault) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (MachineFault) Descriptor() protoreflect.EnumDescriptor {
+	return file_weir_v1_job_proto_enumTypes[3].Descriptor()
+}
+
+func (MachineFault) Type() protoreflect.EnumType {
+	return &file_weir_v1_job_proto_enumTypes[3]
+}
+
+func (x MachineFault) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use MachineFault.Descriptor instead.
+func (MachineFault) EnumDescriptor() ([]byte, []int) {
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{3}
+}
+
 // MemoryKill says whose memory had run out when the kernel killed a process of a job.
 type MemoryKill int32
 
@@ -187,11 +304,11 @@ func (x MemoryKill) String() string {
 }
 
 func (MemoryKill) Descriptor() protoreflect.EnumDescriptor {
-	return file_weir_v1_job_proto_enumTypes[2].Descriptor()
+	return file_weir_v1_job_proto_enumTypes[4].Descriptor()
 }
 
 func (MemoryKill) Type() protoreflect.EnumType {
-	return &file_weir_v1_job_proto_enumTypes[2]
+	return &file_weir_v1_job_proto_enumTypes[4]
 }
 
 func (x MemoryKill) Number() protoreflect.EnumNumber {
@@ -200,7 +317,7 @@ func (x MemoryKill) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use MemoryKill.Descriptor instead.
 func (MemoryKill) EnumDescriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{2}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{4}
 }
 
 // ShareRule is how a pool divides its slots among clients.
@@ -237,11 +354,11 @@ func (x ShareRule) String() string {
 }
 
 func (ShareRule) Descriptor() protoreflect.EnumDescriptor {
-	return file_weir_v1_job_proto_enumTypes[3].Descriptor()
+	return file_weir_v1_job_proto_enumTypes[5].Descriptor()
 }
 
 func (ShareRule) Type() protoreflect.EnumType {
-	return &file_weir_v1_job_proto_enumTypes[3]
+	return &file_weir_v1_job_proto_enumTypes[5]
 }
 
 func (x ShareRule) Number() protoreflect.EnumNumber {
@@ -250,7 +367,7 @@ func (x ShareRule) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use ShareRule.Descriptor instead.
 func (ShareRule) EnumDescriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{3}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{5}
 }
 
 type Switch int32
@@ -286,11 +403,11 @@ func (x Switch) String() string {
 }
 
 func (Switch) Descriptor() protoreflect.EnumDescriptor {
-	return file_weir_v1_job_proto_enumTypes[4].Descriptor()
+	return file_weir_v1_job_proto_enumTypes[6].Descriptor()
 }
 
 func (Switch) Type() protoreflect.EnumType {
-	return &file_weir_v1_job_proto_enumTypes[4]
+	return &file_weir_v1_job_proto_enumTypes[6]
 }
 
 func (x Switch) Number() protoreflect.EnumNumber {
@@ -299,7 +416,7 @@ func (x Switch) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Switch.Descriptor instead.
 func (Switch) EnumDescriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{4}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{6}
 }
 
 // JobAccess is how much of its jobs a client shares with another client. Each value includes the
@@ -337,11 +454,11 @@ func (x JobAccess) String() string {
 }
 
 func (JobAccess) Descriptor() protoreflect.EnumDescriptor {
-	return file_weir_v1_job_proto_enumTypes[5].Descriptor()
+	return file_weir_v1_job_proto_enumTypes[7].Descriptor()
 }
 
 func (JobAccess) Type() protoreflect.EnumType {
-	return &file_weir_v1_job_proto_enumTypes[5]
+	return &file_weir_v1_job_proto_enumTypes[7]
 }
 
 func (x JobAccess) Number() protoreflect.EnumNumber {
@@ -350,7 +467,7 @@ func (x JobAccess) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use JobAccess.Descriptor instead.
 func (JobAccess) EnumDescriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{5}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{7}
 }
 
 type CapabilityKind int32
@@ -398,11 +515,11 @@ func (x CapabilityKind) String() string {
 }
 
 func (CapabilityKind) Descriptor() protoreflect.EnumDescriptor {
-	return file_weir_v1_job_proto_enumTypes[6].Descriptor()
+	return file_weir_v1_job_proto_enumTypes[8].Descriptor()
 }
 
 func (CapabilityKind) Type() protoreflect.EnumType {
-	return &file_weir_v1_job_proto_enumTypes[6]
+	return &file_weir_v1_job_proto_enumTypes[8]
 }
 
 func (x CapabilityKind) Number() protoreflect.EnumNumber {
@@ -411,7 +528,7 @@ func (x CapabilityKind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use CapabilityKind.Descriptor instead.
 func (CapabilityKind) EnumDescriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{6}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{8}
 }
 
 // JobSpec describes what to build. It never changes after the submit. Nodes and workers refuse a
@@ -474,7 +591,10 @@ type JobSpec struct {
 	KeptOn string `protobuf:"bytes,41,opt,name=kept_on,json=keptOn,proto3" json:"kept_on,omitempty"`
 	// A shell command that runs before the job's command. In a workspace, it is skipped once it has
 	// succeeded there. From level 15.
-	Prepare       string `protobuf:"bytes,51,opt,name=prepare,proto3" json:"prepare,omitempty"`
+	Prepare string `protobuf:"bytes,51,opt,name=prepare,proto3" json:"prepare,omitempty"`
+	// Never start the job again once its command may have started. Excludes retry_exit_codes. From
+	// level 17.
+	AtMostOnce    bool `protobuf:"varint,52,opt,name=at_most_once,json=atMostOnce,proto3" json:"at_most_once,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -797,6 +917,13 @@ func (x *JobSpec) GetPrepare() string {
 		return x.Prepare
 	}
 	return ""
+}
+
+func (x *JobSpec) GetAtMostOnce() bool {
+	if x != nil {
+		return x.AtMostOnce
+	}
+	return false
 }
 
 type isJobSpec_Kind interface {
@@ -2216,11 +2343,13 @@ type Outcome struct {
 	Message  string                 `protobuf:"bytes,4,opt,name=message,proto3" json:"message,omitempty"`                    // one line for people, at most 1 KiB
 	// The build's result, such as an image digest. Above 4 KiB, this is a reference into the log
 	// instead, which client.Output resolves.
-	Output          string     `protobuf:"bytes,5,opt,name=output,proto3" json:"output,omitempty"`
-	Phases          []*Phase   `protobuf:"bytes,6,rep,name=phases,proto3" json:"phases,omitempty"`                                                    // where the attempt's time went on the worker; from level 11
-	ArtifactsBundle *string    `protobuf:"bytes,7,opt,name=artifacts_bundle,json=artifactsBundle,proto3,oneof" json:"artifacts_bundle,omitempty"`     // only in a worker's report: the id of the bundle that the attempt has stored
-	Usage           *Usage     `protobuf:"bytes,8,opt,name=usage,proto3" json:"usage,omitempty"`                                                      // absent: unknown; from level 15
-	MemoryKill      MemoryKill `protobuf:"varint,9,opt,name=memory_kill,json=memoryKill,proto3,enum=weir.v1.MemoryKill" json:"memory_kill,omitempty"` // set if the attempt failed because the kernel killed a process for memory; from level 15
+	Output          string       `protobuf:"bytes,5,opt,name=output,proto3" json:"output,omitempty"`
+	Phases          []*Phase     `protobuf:"bytes,6,rep,name=phases,proto3" json:"phases,omitempty"`                                                             // where the attempt's time went on the worker; from level 11
+	ArtifactsBundle *string      `protobuf:"bytes,7,opt,name=artifacts_bundle,json=artifactsBundle,proto3,oneof" json:"artifacts_bundle,omitempty"`              // only in a worker's report: the id of the bundle that the attempt has stored
+	Usage           *Usage       `protobuf:"bytes,8,opt,name=usage,proto3" json:"usage,omitempty"`                                                               // absent: unknown; from level 15
+	MemoryKill      MemoryKill   `protobuf:"varint,9,opt,name=memory_kill,json=memoryKill,proto3,enum=weir.v1.MemoryKill" json:"memory_kill,omitempty"`          // set if the attempt failed because the kernel killed a process for memory; from level 15
+	Command         CommandState `protobuf:"varint,10,opt,name=command,proto3,enum=weir.v1.CommandState" json:"command,omitempty"`                               // how far the command got; from level 17
+	MachineFault    MachineFault `protobuf:"varint,11,opt,name=machine_fault,json=machineFault,proto3,enum=weir.v1.MachineFault" json:"machine_fault,omitempty"` // set if the worker's machine explains the failure; from level 17
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -2316,6 +2445,20 @@ func (x *Outcome) GetMemoryKill() MemoryKill {
 		return x.MemoryKill
 	}
 	return MemoryKill_MEMORY_KILL_UNSPECIFIED
+}
+
+func (x *Outcome) GetCommand() CommandState {
+	if x != nil {
+		return x.Command
+	}
+	return CommandState_COMMAND_STATE_UNSPECIFIED
+}
+
+func (x *Outcome) GetMachineFault() MachineFault {
+	if x != nil {
+		return x.MachineFault
+	}
+	return MachineFault_MACHINE_FAULT_UNSPECIFIED
 }
 
 // Usage is what the processes of an attempt have used. Zero means unknown.
@@ -2439,7 +2582,9 @@ type Attempt struct {
 	// the lease has ended but the build may still run, so the attempt still holds its concurrency key
 	Held bool `protobuf:"varint,10,opt,name=held,proto3" json:"held,omitempty"`
 	// absent: the attempt takes the job's slots, and no memory is reserved; from level 15
-	Reservation   *Reservation `protobuf:"bytes,11,opt,name=reservation,proto3" json:"reservation,omitempty"`
+	Reservation *Reservation `protobuf:"bytes,11,opt,name=reservation,proto3" json:"reservation,omitempty"`
+	// what the worker reported about the command's exit when it was too late to count; from level 17
+	LateOutcome   *Outcome `protobuf:"bytes,12,opt,name=late_outcome,json=lateOutcome,proto3" json:"late_outcome,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2547,6 +2692,13 @@ func (x *Attempt) GetHeld() bool {
 func (x *Attempt) GetReservation() *Reservation {
 	if x != nil {
 		return x.Reservation
+	}
+	return nil
+}
+
+func (x *Attempt) GetLateOutcome() *Outcome {
+	if x != nil {
+		return x.LateOutcome
 	}
 	return nil
 }
@@ -2694,7 +2846,7 @@ type Job struct {
 	Outcome         *Outcome               `protobuf:"bytes,6,opt,name=outcome,proto3" json:"outcome,omitempty"` // when settled
 	SubmittedMs     int64                  `protobuf:"varint,7,opt,name=submitted_ms,json=submittedMs,proto3" json:"submitted_ms,omitempty"`
 	SettledMs       int64                  `protobuf:"varint,8,opt,name=settled_ms,json=settledMs,proto3" json:"settled_ms,omitempty"`
-	NotBeforeMs     int64                  `protobuf:"varint,9,opt,name=not_before_ms,json=notBeforeMs,proto3" json:"not_before_ms,omitempty"` // in back-off: when the next attempt may start
+	NotBeforeMs     int64                  `protobuf:"varint,9,opt,name=not_before_ms,json=notBeforeMs,proto3" json:"not_before_ms,omitempty"` // in back-off: when the next attempt may start; 0: there is none, and the job waits for a late result
 	CancelRequested bool                   `protobuf:"varint,10,opt,name=cancel_requested,json=cancelRequested,proto3" json:"cancel_requested,omitempty"`
 	Attempts        []*Attempt             `protobuf:"bytes,11,rep,name=attempts,proto3" json:"attempts,omitempty"`
 	CacheHint       string                 `protobuf:"bytes,12,opt,name=cache_hint,json=cacheHint,proto3" json:"cache_hint,omitempty"`
@@ -2711,8 +2863,9 @@ type Job struct {
 	GoesFirst       bool                   `protobuf:"varint,24,opt,name=goes_first,json=goesFirst,proto3" json:"goes_first,omitempty"`            // the job goes before its client's jobs that have no priority; from level 14
 	// the caller's access, if it sees the job only because the owner shares it; only set in replies
 	Shared        JobAccess   `protobuf:"varint,25,opt,name=shared,proto3,enum=weir.v1.JobAccess" json:"shared,omitempty"`
-	RequestKey    string      `protobuf:"bytes,26,opt,name=request_key,json=requestKey,proto3" json:"request_key,omitempty"` // only set in listings by request_key_prefix
-	FirstError    *FirstError `protobuf:"bytes,27,opt,name=first_error,json=firstError,proto3" json:"first_error,omitempty"` // only set by weir job show, which searches the log of a failed build
+	RequestKey    string      `protobuf:"bytes,26,opt,name=request_key,json=requestKey,proto3" json:"request_key,omitempty"`    // only set in listings by request_key_prefix
+	FirstError    *FirstError `protobuf:"bytes,27,opt,name=first_error,json=firstError,proto3" json:"first_error,omitempty"`    // only set by weir job show, which searches the log of a failed build
+	AtMostOnce    bool        `protobuf:"varint,28,opt,name=at_most_once,json=atMostOnce,proto3" json:"at_most_once,omitempty"` // as in JobSpec
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2927,6 +3080,13 @@ func (x *Job) GetFirstError() *FirstError {
 		return x.FirstError
 	}
 	return nil
+}
+
+func (x *Job) GetAtMostOnce() bool {
+	if x != nil {
+		return x.AtMostOnce
+	}
+	return false
 }
 
 // FirstError is the part of a log that best explains why the build failed.
@@ -4548,7 +4708,7 @@ var File_weir_v1_job_proto protoreflect.FileDescriptor
 
 const file_weir_v1_job_proto_rawDesc = "" +
 	"\n" +
-	"\x11weir/v1/job.proto\x12\aweir.v1\x1a\x14weir/v1/bundle.proto\"\xaf\v\n" +
+	"\x11weir/v1/job.proto\x12\aweir.v1\x1a\x14weir/v1/bundle.proto\"\xd1\v\n" +
 	"\aJobSpec\x12/\n" +
 	"\acommand\x18\x01 \x01(\v2\x13.weir.v1.CommandJobH\x00R\acommand\x122\n" +
 	"\bobuilder\x18\x02 \x01(\v2\x14.weir.v1.ObuilderJobH\x00R\bobuilder\x12/\n" +
@@ -4591,7 +4751,9 @@ const file_weir_v1_job_proto_rawDesc = "" +
 	"\x0ekeep_failed_ms\x18' \x01(\x03R\fkeepFailedMs\x12\x18\n" +
 	"\areopens\x18( \x01(\x04R\areopens\x12\x17\n" +
 	"\akept_on\x18) \x01(\tR\x06keptOn\x12\x18\n" +
-	"\aprepare\x183 \x01(\tR\aprepareB\x06\n" +
+	"\aprepare\x183 \x01(\tR\aprepare\x12 \n" +
+	"\fat_most_once\x184 \x01(\bR\n" +
+	"atMostOnceB\x06\n" +
 	"\x04kind\"G\n" +
 	"\bTerminal\x12\x12\n" +
 	"\x04term\x18\x01 \x01(\tR\x04term\x12'\n" +
@@ -4708,7 +4870,7 @@ const file_weir_v1_job_proto_rawDesc = "" +
 	"\n" +
 	"no_history\x18\x03 \x01(\bR\tnoHistory\x12-\n" +
 	"\x12credentials_secret\x18\x04 \x01(\tR\x11credentialsSecret\x12#\n" +
-	"\rno_submodules\x18\x05 \x01(\bR\fnoSubmodules\"\xe3\x02\n" +
+	"\rno_submodules\x18\x05 \x01(\bR\fnoSubmodules\"\xd0\x03\n" +
 	"\aOutcome\x12(\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x14.weir.v1.OutcomeKindR\x04kind\x12\x1b\n" +
 	"\texit_code\x18\x02 \x01(\x05R\bexitCode\x12\x16\n" +
@@ -4719,7 +4881,10 @@ const file_weir_v1_job_proto_rawDesc = "" +
 	"\x10artifacts_bundle\x18\a \x01(\tH\x00R\x0fartifactsBundle\x88\x01\x01\x12$\n" +
 	"\x05usage\x18\b \x01(\v2\x0e.weir.v1.UsageR\x05usage\x124\n" +
 	"\vmemory_kill\x18\t \x01(\x0e2\x13.weir.v1.MemoryKillR\n" +
-	"memoryKillB\x13\n" +
+	"memoryKill\x12/\n" +
+	"\acommand\x18\n" +
+	" \x01(\x0e2\x15.weir.v1.CommandStateR\acommand\x12:\n" +
+	"\rmachine_fault\x18\v \x01(\x0e2\x15.weir.v1.MachineFaultR\fmachineFaultB\x13\n" +
 	"\x11_artifacts_bundle\"J\n" +
 	"\x05Usage\x12*\n" +
 	"\x11peak_memory_bytes\x18\x01 \x01(\x03R\x0fpeakMemoryBytes\x12\x15\n" +
@@ -4727,7 +4892,7 @@ const file_weir_v1_job_proto_rawDesc = "" +
 	"\x05Phase\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1f\n" +
 	"\vduration_ms\x18\x02 \x01(\x03R\n" +
-	"durationMs\"\xd8\x02\n" +
+	"durationMs\"\x8d\x03\n" +
 	"\aAttempt\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\rR\x06number\x12\x14\n" +
 	"\x05lease\x18\x02 \x01(\x04R\x05lease\x12\x16\n" +
@@ -4741,7 +4906,8 @@ const file_weir_v1_job_proto_rawDesc = "" +
 	"\bleash_ms\x18\t \x01(\x03R\aleashMs\x12\x12\n" +
 	"\x04held\x18\n" +
 	" \x01(\bR\x04held\x126\n" +
-	"\vreservation\x18\v \x01(\v2\x14.weir.v1.ReservationR\vreservation\"F\n" +
+	"\vreservation\x18\v \x01(\v2\x14.weir.v1.ReservationR\vreservation\x123\n" +
+	"\flate_outcome\x18\f \x01(\v2\x10.weir.v1.OutcomeR\vlateOutcome\"F\n" +
 	"\vReservation\x12\x14\n" +
 	"\x05slots\x18\x01 \x01(\rR\x05slots\x12!\n" +
 	"\fmemory_bytes\x18\x02 \x01(\x03R\vmemoryBytes\"\x81\x01\n" +
@@ -4750,7 +4916,7 @@ const file_weir_v1_job_proto_rawDesc = "" +
 	"\x06sha256\x18\x02 \x01(\fR\x06sha256\x12\x18\n" +
 	"\aholders\x18\x03 \x03(\tR\aholders\x12\x18\n" +
 	"\aexpired\x18\x04 \x01(\bR\aexpired\x12\x14\n" +
-	"\x05times\x18\x05 \x01(\fR\x05times\"\xb5\a\n" +
+	"\x05times\x18\x05 \x01(\fR\x05times\"\xd7\a\n" +
 	"\x03Job\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04pool\x18\x02 \x01(\tR\x04pool\x12\x16\n" +
@@ -4783,7 +4949,9 @@ const file_weir_v1_job_proto_rawDesc = "" +
 	"\vrequest_key\x18\x1a \x01(\tR\n" +
 	"requestKey\x124\n" +
 	"\vfirst_error\x18\x1b \x01(\v2\x13.weir.v1.FirstErrorR\n" +
-	"firstError\"J\n" +
+	"firstError\x12 \n" +
+	"\fat_most_once\x18\x1c \x01(\bR\n" +
+	"atMostOnce\"J\n" +
 	"\n" +
 	"FirstError\x12\x12\n" +
 	"\x04line\x18\x01 \x01(\rR\x04line\x12\x12\n" +
@@ -4972,7 +5140,20 @@ const file_weir_v1_job_proto_rawDesc = "" +
 	"\x16OUTCOME_WORKER_REVOKED\x10\b\x12\x10\n" +
 	"\fOUTCOME_LOST\x10\t\x12\x13\n" +
 	"\x0fOUTCOME_EVICTED\x10\n" +
-	"*]\n" +
+	"*\xc0\x01\n" +
+	"\fCommandState\x12\x1d\n" +
+	"\x19COMMAND_STATE_UNSPECIFIED\x10\x00\x12\x1d\n" +
+	"\x19COMMAND_STATE_NOT_STARTED\x10\x01\x12\x19\n" +
+	"\x15COMMAND_STATE_UNKNOWN\x10\x02\x12 \n" +
+	"\x1cCOMMAND_STATE_STEP_SUCCEEDED\x10\x03\x12\x1b\n" +
+	"\x17COMMAND_STATE_SUCCEEDED\x10\x04\x12\x18\n" +
+	"\x14COMMAND_STATE_FAILED\x10\x05*\xab\x01\n" +
+	"\fMachineFault\x12\x1d\n" +
+	"\x19MACHINE_FAULT_UNSPECIFIED\x10\x00\x12\x1b\n" +
+	"\x17MACHINE_FAULT_FULL_DISK\x10\x01\x12\x1d\n" +
+	"\x19MACHINE_FAULT_BROKEN_DISK\x10\x02\x12 \n" +
+	"\x1cMACHINE_FAULT_LACK_OF_MEMORY\x10\x03\x12\x1e\n" +
+	"\x1aMACHINE_FAULT_HEALTH_CHECK\x10\x04*]\n" +
 	"\n" +
 	"MemoryKill\x12\x1b\n" +
 	"\x17MEMORY_KILL_UNSPECIFIED\x10\x00\x12\x19\n" +
@@ -5012,130 +5193,135 @@ func file_weir_v1_job_proto_rawDescGZIP() []byte {
 	return file_weir_v1_job_proto_rawDescData
 }
 
-var file_weir_v1_job_proto_enumTypes = make([]protoimpl.EnumInfo, 7)
+var file_weir_v1_job_proto_enumTypes = make([]protoimpl.EnumInfo, 9)
 var file_weir_v1_job_proto_msgTypes = make([]protoimpl.MessageInfo, 44)
 var file_weir_v1_job_proto_goTypes = []any{
 	(JobState)(0),           // 0: weir.v1.JobState
 	(OutcomeKind)(0),        // 1: weir.v1.OutcomeKind
-	(MemoryKill)(0),         // 2: weir.v1.MemoryKill
-	(ShareRule)(0),          // 3: weir.v1.ShareRule
-	(Switch)(0),             // 4: weir.v1.Switch
-	(JobAccess)(0),          // 5: weir.v1.JobAccess
-	(CapabilityKind)(0),     // 6: weir.v1.CapabilityKind
-	(*JobSpec)(nil),         // 7: weir.v1.JobSpec
-	(*Terminal)(nil),        // 8: weir.v1.Terminal
-	(*WindowSize)(nil),      // 9: weir.v1.WindowSize
-	(*UploadLayers)(nil),    // 10: weir.v1.UploadLayers
-	(*Workspace)(nil),       // 11: weir.v1.Workspace
-	(*Service)(nil),         // 12: weir.v1.Service
-	(*ServiceFile)(nil),     // 13: weir.v1.ServiceFile
-	(*JobAbout)(nil),        // 14: weir.v1.JobAbout
-	(*JobSummary)(nil),      // 15: weir.v1.JobSummary
-	(*Limits)(nil),          // 16: weir.v1.Limits
-	(*Concurrency)(nil),     // 17: weir.v1.Concurrency
-	(*SealedSecrets)(nil),   // 18: weir.v1.SealedSecrets
-	(*CommandJob)(nil),      // 19: weir.v1.CommandJob
-	(*ObuilderJob)(nil),     // 20: weir.v1.ObuilderJob
-	(*SandboxJob)(nil),      // 21: weir.v1.SandboxJob
-	(*DockerJob)(nil),       // 22: weir.v1.DockerJob
-	(*CustomJob)(nil),       // 23: weir.v1.CustomJob
-	(*EnvVar)(nil),          // 24: weir.v1.EnvVar
-	(*Label)(nil),           // 25: weir.v1.Label
-	(*GitContext)(nil),      // 26: weir.v1.GitContext
-	(*Outcome)(nil),         // 27: weir.v1.Outcome
-	(*Usage)(nil),           // 28: weir.v1.Usage
-	(*Phase)(nil),           // 29: weir.v1.Phase
-	(*Attempt)(nil),         // 30: weir.v1.Attempt
-	(*Reservation)(nil),     // 31: weir.v1.Reservation
-	(*LogInfo)(nil),         // 32: weir.v1.LogInfo
-	(*Job)(nil),             // 33: weir.v1.Job
-	(*FirstError)(nil),      // 34: weir.v1.FirstError
-	(*Pool)(nil),            // 35: weir.v1.Pool
-	(*PoolConfig)(nil),      // 36: weir.v1.PoolConfig
-	(*Pause)(nil),           // 37: weir.v1.Pause
-	(*Worker)(nil),          // 38: weir.v1.Worker
-	(*WorkerBlame)(nil),     // 39: weir.v1.WorkerBlame
-	(*FailureStreak)(nil),   // 40: weir.v1.FailureStreak
-	(*WorkerResources)(nil), // 41: weir.v1.WorkerResources
-	(*ClientIsolation)(nil), // 42: weir.v1.ClientIsolation
-	(*MissingFeature)(nil),  // 43: weir.v1.MissingFeature
-	(*Disk)(nil),            // 44: weir.v1.Disk
-	(*Revision)(nil),        // 45: weir.v1.Revision
-	(*Client)(nil),          // 46: weir.v1.Client
-	(*SharedJobs)(nil),      // 47: weir.v1.SharedJobs
-	(*ClientInPool)(nil),    // 48: weir.v1.ClientInPool
-	(*PrunedHint)(nil),      // 49: weir.v1.PrunedHint
-	(*Capability)(nil),      // 50: weir.v1.Capability
-	(*Artifacts)(nil),       // 51: weir.v1.Artifacts
-	(CacheSharing)(0),       // 52: weir.v1.CacheSharing
+	(CommandState)(0),       // 2: weir.v1.CommandState
+	(MachineFault)(0),       // 3: weir.v1.MachineFault
+	(MemoryKill)(0),         // 4: weir.v1.MemoryKill
+	(ShareRule)(0),          // 5: weir.v1.ShareRule
+	(Switch)(0),             // 6: weir.v1.Switch
+	(JobAccess)(0),          // 7: weir.v1.JobAccess
+	(CapabilityKind)(0),     // 8: weir.v1.CapabilityKind
+	(*JobSpec)(nil),         // 9: weir.v1.JobSpec
+	(*Terminal)(nil),        // 10: weir.v1.Terminal
+	(*WindowSize)(nil),      // 11: weir.v1.WindowSize
+	(*UploadLayers)(nil),    // 12: weir.v1.UploadLayers
+	(*Workspace)(nil),       // 13: weir.v1.Workspace
+	(*Service)(nil),         // 14: weir.v1.Service
+	(*ServiceFile)(nil),     // 15: weir.v1.ServiceFile
+	(*JobAbout)(nil),        // 16: weir.v1.JobAbout
+	(*JobSummary)(nil),      // 17: weir.v1.JobSummary
+	(*Limits)(nil),          // 18: weir.v1.Limits
+	(*Concurrency)(nil),     // 19: weir.v1.Concurrency
+	(*SealedSecrets)(nil),   // 20: weir.v1.SealedSecrets
+	(*CommandJob)(nil),      // 21: weir.v1.CommandJob
+	(*ObuilderJob)(nil),     // 22: weir.v1.ObuilderJob
+	(*SandboxJob)(nil),      // 23: weir.v1.SandboxJob
+	(*DockerJob)(nil),       // 24: weir.v1.DockerJob
+	(*CustomJob)(nil),       // 25: weir.v1.CustomJob
+	(*EnvVar)(nil),          // 26: weir.v1.EnvVar
+	(*Label)(nil),           // 27: weir.v1.Label
+	(*GitContext)(nil),      // 28: weir.v1.GitContext
+	(*Outcome)(nil),         // 29: weir.v1.Outcome
+	(*Usage)(nil),           // 30: weir.v1.Usage
+	(*Phase)(nil),           // 31: weir.v1.Phase
+	(*Attempt)(nil),         // 32: weir.v1.Attempt
+	(*Reservation)(nil),     // 33: weir.v1.Reservation
+	(*LogInfo)(nil),         // 34: weir.v1.LogInfo
+	(*Job)(nil),             // 35: weir.v1.Job
+	(*FirstError)(nil),      // 36: weir.v1.FirstError
+	(*Pool)(nil),            // 37: weir.v1.Pool
+	(*PoolConfig)(nil),      // 38: weir.v1.PoolConfig
+	(*Pause)(nil),           // 39: weir.v1.Pause
+	(*Worker)(nil),          // 40: weir.v1.Worker
+	(*WorkerBlame)(nil),     // 41: weir.v1.WorkerBlame
+	(*FailureStreak)(nil),   // 42: weir.v1.FailureStreak
+	(*WorkerResources)(nil), // 43: weir.v1.WorkerResources
+	(*ClientIsolation)(nil), // 44: weir.v1.ClientIsolation
+	(*MissingFeature)(nil),  // 45: weir.v1.MissingFeature
+	(*Disk)(nil),            // 46: weir.v1.Disk
+	(*Revision)(nil),        // 47: weir.v1.Revision
+	(*Client)(nil),          // 48: weir.v1.Client
+	(*SharedJobs)(nil),      // 49: weir.v1.SharedJobs
+	(*ClientInPool)(nil),    // 50: weir.v1.ClientInPool
+	(*PrunedHint)(nil),      // 51: weir.v1.PrunedHint
+	(*Capability)(nil),      // 52: weir.v1.Capability
+	(*Artifacts)(nil),       // 53: weir.v1.Artifacts
+	(CacheSharing)(0),       // 54: weir.v1.CacheSharing
 }
 var file_weir_v1_job_proto_depIdxs = []int32{
-	19, // 0: weir.v1.JobSpec.command:type_name -> weir.v1.CommandJob
-	20, // 1: weir.v1.JobSpec.obuilder:type_name -> weir.v1.ObuilderJob
-	21, // 2: weir.v1.JobSpec.sandbox:type_name -> weir.v1.SandboxJob
-	22, // 3: weir.v1.JobSpec.docker:type_name -> weir.v1.DockerJob
-	23, // 4: weir.v1.JobSpec.custom:type_name -> weir.v1.CustomJob
-	26, // 5: weir.v1.JobSpec.git:type_name -> weir.v1.GitContext
-	25, // 6: weir.v1.JobSpec.labels:type_name -> weir.v1.Label
-	18, // 7: weir.v1.JobSpec.sealed:type_name -> weir.v1.SealedSecrets
-	17, // 8: weir.v1.JobSpec.concurrency:type_name -> weir.v1.Concurrency
-	16, // 9: weir.v1.JobSpec.limits:type_name -> weir.v1.Limits
-	12, // 10: weir.v1.JobSpec.services:type_name -> weir.v1.Service
-	10, // 11: weir.v1.JobSpec.layers:type_name -> weir.v1.UploadLayers
-	11, // 12: weir.v1.JobSpec.workspace:type_name -> weir.v1.Workspace
-	8,  // 13: weir.v1.JobSpec.terminal:type_name -> weir.v1.Terminal
-	9,  // 14: weir.v1.Terminal.size:type_name -> weir.v1.WindowSize
-	24, // 15: weir.v1.Service.env:type_name -> weir.v1.EnvVar
-	13, // 16: weir.v1.Service.files:type_name -> weir.v1.ServiceFile
-	24, // 17: weir.v1.CommandJob.env:type_name -> weir.v1.EnvVar
-	19, // 18: weir.v1.SandboxJob.command:type_name -> weir.v1.CommandJob
-	24, // 19: weir.v1.DockerJob.build_args:type_name -> weir.v1.EnvVar
+	21, // 0: weir.v1.JobSpec.command:type_name -> weir.v1.CommandJob
+	22, // 1: weir.v1.JobSpec.obuilder:type_name -> weir.v1.ObuilderJob
+	23, // 2: weir.v1.JobSpec.sandbox:type_name -> weir.v1.SandboxJob
+	24, // 3: weir.v1.JobSpec.docker:type_name -> weir.v1.DockerJob
+	25, // 4: weir.v1.JobSpec.custom:type_name -> weir.v1.CustomJob
+	28, // 5: weir.v1.JobSpec.git:type_name -> weir.v1.GitContext
+	27, // 6: weir.v1.JobSpec.labels:type_name -> weir.v1.Label
+	20, // 7: weir.v1.JobSpec.sealed:type_name -> weir.v1.SealedSecrets
+	19, // 8: weir.v1.JobSpec.concurrency:type_name -> weir.v1.Concurrency
+	18, // 9: weir.v1.JobSpec.limits:type_name -> weir.v1.Limits
+	14, // 10: weir.v1.JobSpec.services:type_name -> weir.v1.Service
+	12, // 11: weir.v1.JobSpec.layers:type_name -> weir.v1.UploadLayers
+	13, // 12: weir.v1.JobSpec.workspace:type_name -> weir.v1.Workspace
+	10, // 13: weir.v1.JobSpec.terminal:type_name -> weir.v1.Terminal
+	11, // 14: weir.v1.Terminal.size:type_name -> weir.v1.WindowSize
+	26, // 15: weir.v1.Service.env:type_name -> weir.v1.EnvVar
+	15, // 16: weir.v1.Service.files:type_name -> weir.v1.ServiceFile
+	26, // 17: weir.v1.CommandJob.env:type_name -> weir.v1.EnvVar
+	21, // 18: weir.v1.SandboxJob.command:type_name -> weir.v1.CommandJob
+	26, // 19: weir.v1.DockerJob.build_args:type_name -> weir.v1.EnvVar
 	1,  // 20: weir.v1.Outcome.kind:type_name -> weir.v1.OutcomeKind
-	29, // 21: weir.v1.Outcome.phases:type_name -> weir.v1.Phase
-	28, // 22: weir.v1.Outcome.usage:type_name -> weir.v1.Usage
-	2,  // 23: weir.v1.Outcome.memory_kill:type_name -> weir.v1.MemoryKill
-	27, // 24: weir.v1.Attempt.outcome:type_name -> weir.v1.Outcome
-	32, // 25: weir.v1.Attempt.log:type_name -> weir.v1.LogInfo
-	31, // 26: weir.v1.Attempt.reservation:type_name -> weir.v1.Reservation
-	7,  // 27: weir.v1.Job.spec:type_name -> weir.v1.JobSpec
-	0,  // 28: weir.v1.Job.state:type_name -> weir.v1.JobState
-	27, // 29: weir.v1.Job.outcome:type_name -> weir.v1.Outcome
-	30, // 30: weir.v1.Job.attempts:type_name -> weir.v1.Attempt
-	17, // 31: weir.v1.Job.concurrency:type_name -> weir.v1.Concurrency
-	51, // 32: weir.v1.Job.artifacts:type_name -> weir.v1.Artifacts
-	14, // 33: weir.v1.Job.about:type_name -> weir.v1.JobAbout
-	15, // 34: weir.v1.Job.summary:type_name -> weir.v1.JobSummary
-	5,  // 35: weir.v1.Job.shared:type_name -> weir.v1.JobAccess
-	34, // 36: weir.v1.Job.first_error:type_name -> weir.v1.FirstError
-	36, // 37: weir.v1.Pool.config:type_name -> weir.v1.PoolConfig
-	37, // 38: weir.v1.Pool.pause:type_name -> weir.v1.Pause
-	36, // 39: weir.v1.Pool.effective:type_name -> weir.v1.PoolConfig
-	4,  // 40: weir.v1.PoolConfig.learn:type_name -> weir.v1.Switch
-	4,  // 41: weir.v1.PoolConfig.steal:type_name -> weir.v1.Switch
-	52, // 42: weir.v1.PoolConfig.share_caches:type_name -> weir.v1.CacheSharing
-	4,  // 43: weir.v1.PoolConfig.terminals:type_name -> weir.v1.Switch
-	3,  // 44: weir.v1.PoolConfig.shares:type_name -> weir.v1.ShareRule
-	4,  // 45: weir.v1.PoolConfig.hold_back:type_name -> weir.v1.Switch
-	4,  // 46: weir.v1.PoolConfig.reserve_memory:type_name -> weir.v1.Switch
-	25, // 47: weir.v1.Worker.labels:type_name -> weir.v1.Label
-	37, // 48: weir.v1.Worker.pause:type_name -> weir.v1.Pause
-	45, // 49: weir.v1.Worker.revision:type_name -> weir.v1.Revision
-	44, // 50: weir.v1.Worker.disk:type_name -> weir.v1.Disk
-	43, // 51: weir.v1.Worker.missing:type_name -> weir.v1.MissingFeature
-	42, // 52: weir.v1.Worker.client_isolation:type_name -> weir.v1.ClientIsolation
-	41, // 53: weir.v1.Worker.resources:type_name -> weir.v1.WorkerResources
-	40, // 54: weir.v1.Worker.failing:type_name -> weir.v1.FailureStreak
-	39, // 55: weir.v1.Worker.blame:type_name -> weir.v1.WorkerBlame
-	16, // 56: weir.v1.WorkerResources.step_limits:type_name -> weir.v1.Limits
-	48, // 57: weir.v1.Client.pools:type_name -> weir.v1.ClientInPool
-	47, // 58: weir.v1.Client.sees:type_name -> weir.v1.SharedJobs
-	5,  // 59: weir.v1.SharedJobs.access:type_name -> weir.v1.JobAccess
-	6,  // 60: weir.v1.Capability.kind:type_name -> weir.v1.CapabilityKind
-	61, // [61:61] is the sub-list for method output_type
-	61, // [61:61] is the sub-list for method input_type
-	61, // [61:61] is the sub-list for extension type_name
-	61, // [61:61] is the sub-list for extension extendee
-	0,  // [0:61] is the sub-list for field type_name
+	31, // 21: weir.v1.Outcome.phases:type_name -> weir.v1.Phase
+	30, // 22: weir.v1.Outcome.usage:type_name -> weir.v1.Usage
+	4,  // 23: weir.v1.Outcome.memory_kill:type_name -> weir.v1.MemoryKill
+	2,  // 24: weir.v1.Outcome.command:type_name -> weir.v1.CommandState
+	3,  // 25: weir.v1.Outcome.machine_fault:type_name -> weir.v1.MachineFault
+	29, // 26: weir.v1.Attempt.outcome:type_name -> weir.v1.Outcome
+	34, // 27: weir.v1.Attempt.log:type_name -> weir.v1.LogInfo
+	33, // 28: weir.v1.Attempt.reservation:type_name -> weir.v1.Reservation
+	29, // 29: weir.v1.Attempt.late_outcome:type_name -> weir.v1.Outcome
+	9,  // 30: weir.v1.Job.spec:type_name -> weir.v1.JobSpec
+	0,  // 31: weir.v1.Job.state:type_name -> weir.v1.JobState
+	29, // 32: weir.v1.Job.outcome:type_name -> weir.v1.Outcome
+	32, // 33: weir.v1.Job.attempts:type_name -> weir.v1.Attempt
+	19, // 34: weir.v1.Job.concurrency:type_name -> weir.v1.Concurrency
+	53, // 35: weir.v1.Job.artifacts:type_name -> weir.v1.Artifacts
+	16, // 36: weir.v1.Job.about:type_name -> weir.v1.JobAbout
+	17, // 37: weir.v1.Job.summary:type_name -> weir.v1.JobSummary
+	7,  // 38: weir.v1.Job.shared:type_name -> weir.v1.JobAccess
+	36, // 39: weir.v1.Job.first_error:type_name -> weir.v1.FirstError
+	38, // 40: weir.v1.Pool.config:type_name -> weir.v1.PoolConfig
+	39, // 41: weir.v1.Pool.pause:type_name -> weir.v1.Pause
+	38, // 42: weir.v1.Pool.effective:type_name -> weir.v1.PoolConfig
+	6,  // 43: weir.v1.PoolConfig.learn:type_name -> weir.v1.Switch
+	6,  // 44: weir.v1.PoolConfig.steal:type_name -> weir.v1.Switch
+	54, // 45: weir.v1.PoolConfig.share_caches:type_name -> weir.v1.CacheSharing
+	6,  // 46: weir.v1.PoolConfig.terminals:type_name -> weir.v1.Switch
+	5,  // 47: weir.v1.PoolConfig.shares:type_name -> weir.v1.ShareRule
+	6,  // 48: weir.v1.PoolConfig.hold_back:type_name -> weir.v1.Switch
+	6,  // 49: weir.v1.PoolConfig.reserve_memory:type_name -> weir.v1.Switch
+	27, // 50: weir.v1.Worker.labels:type_name -> weir.v1.Label
+	39, // 51: weir.v1.Worker.pause:type_name -> weir.v1.Pause
+	47, // 52: weir.v1.Worker.revision:type_name -> weir.v1.Revision
+	46, // 53: weir.v1.Worker.disk:type_name -> weir.v1.Disk
+	45, // 54: weir.v1.Worker.missing:type_name -> weir.v1.MissingFeature
+	44, // 55: weir.v1.Worker.client_isolation:type_name -> weir.v1.ClientIsolation
+	43, // 56: weir.v1.Worker.resources:type_name -> weir.v1.WorkerResources
+	42, // 57: weir.v1.Worker.failing:type_name -> weir.v1.FailureStreak
+	41, // 58: weir.v1.Worker.blame:type_name -> weir.v1.WorkerBlame
+	18, // 59: weir.v1.WorkerResources.step_limits:type_name -> weir.v1.Limits
+	50, // 60: weir.v1.Client.pools:type_name -> weir.v1.ClientInPool
+	49, // 61: weir.v1.Client.sees:type_name -> weir.v1.SharedJobs
+	7,  // 62: weir.v1.SharedJobs.access:type_name -> weir.v1.JobAccess
+	8,  // 63: weir.v1.Capability.kind:type_name -> weir.v1.CapabilityKind
+	64, // [64:64] is the sub-list for method output_type
+	64, // [64:64] is the sub-list for method input_type
+	64, // [64:64] is the sub-list for extension type_name
+	64, // [64:64] is the sub-list for extension extendee
+	0,  // [0:64] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_job_proto_init() }
@@ -5161,7 +5347,7 @@ func file_weir_v1_job_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_weir_v1_job_proto_rawDesc), len(file_weir_v1_job_proto_rawDesc)),
-			NumEnums:      7,
+			NumEnums:      9,
 			NumMessages:   44,
 			NumExtensions: 0,
 			NumServices:   0,

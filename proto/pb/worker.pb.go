@@ -30,7 +30,7 @@ type StopReason int32
 const (
 	StopReason_STOP_UNSPECIFIED StopReason = 0
 	StopReason_STOP_CANCELLED   StopReason = 1 // stop the job gracefully and report CANCELLED
-	StopReason_STOP_FENCED      StopReason = 2 // the lease has ended: kill the job at once and report nothing
+	StopReason_STOP_FENCED      StopReason = 2 // the lease has ended: kill the job at once, and report only what is known of its command
 )
 
 // Enum value maps for StopReason.
@@ -208,6 +208,7 @@ type WorkerHello struct {
 	ClientIsolation *ClientIsolation  `protobuf:"bytes,20,opt,name=client_isolation,json=clientIsolation,proto3" json:"client_isolation,omitempty"`
 	ExtraSlots      uint32            `protobuf:"varint,21,opt,name=extra_slots,json=extraSlots,proto3" json:"extra_slots,omitempty"` // further slots, only for jobs with streams
 	Resources       *WorkerResources  `protobuf:"bytes,22,opt,name=resources,proto3" json:"resources,omitempty"`                      // absent: unknown
+	Exited          []uint64          `protobuf:"varint,23,rep,packed,name=exited,proto3" json:"exited,omitempty"`                    // leases whose command has exited, and whose result the worker is going to report
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -392,6 +393,13 @@ func (x *WorkerHello) GetExtraSlots() uint32 {
 func (x *WorkerHello) GetResources() *WorkerResources {
 	if x != nil {
 		return x.Resources
+	}
+	return nil
+}
+
+func (x *WorkerHello) GetExited() []uint64 {
+	if x != nil {
+		return x.Exited
 	}
 	return nil
 }
@@ -1152,6 +1160,7 @@ type Grant struct {
 	MayRepeat      bool                   `protobuf:"varint,17,opt,name=may_repeat,json=mayRepeat,proto3" json:"may_repeat,omitempty"`                // the pool would allow another attempt
 	// describes an earlier attempt whose build failed through its worker's fault; empty: none
 	EarlierFailure string `protobuf:"bytes,18,opt,name=earlier_failure,json=earlierFailure,proto3" json:"earlier_failure,omitempty"`
+	ReadsFacts     bool   `protobuf:"varint,19,opt,name=reads_facts,json=readsFacts,proto3" json:"reads_facts,omitempty"` // the cluster decides by Outcome.command and Outcome.machine_fault; from level 17
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -1310,6 +1319,13 @@ func (x *Grant) GetEarlierFailure() string {
 		return x.EarlierFailure
 	}
 	return ""
+}
+
+func (x *Grant) GetReadsFacts() bool {
+	if x != nil {
+		return x.ReadsFacts
+	}
+	return false
 }
 
 // GrantFiles tells a worker about the files of an attempt.
@@ -1703,7 +1719,7 @@ func (x *HeartbeatAck) GetAddresses() []string {
 type FinishAck struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Lease         uint64                 `protobuf:"varint,1,opt,name=lease,proto3" json:"lease,omitempty"`
-	Recorded      bool                   `protobuf:"varint,2,opt,name=recorded,proto3" json:"recorded,omitempty"` // false: the lease had already ended
+	Recorded      bool                   `protobuf:"varint,2,opt,name=recorded,proto3" json:"recorded,omitempty"` // false: the lease had already ended, and the report has changed nothing
 	Outcome       *Outcome               `protobuf:"bytes,3,opt,name=outcome,proto3" json:"outcome,omitempty"`    // what the cluster recorded for the attempt
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2290,7 +2306,7 @@ const file_weir_v1_worker_proto_rawDesc = "" +
 	"probeReply\x12#\n" +
 	"\x05pages\x18\a \x03(\v2\r.weir.v1.PageR\x05pages\x12+\n" +
 	"\x06pruned\x18\b \x03(\v2\x13.weir.v1.PrunedHintR\x06pruned\x12\x14\n" +
-	"\x05leave\x18\t \x01(\bR\x05leave\"\x8e\x06\n" +
+	"\x05leave\x18\t \x01(\bR\x05leave\"\xa6\x06\n" +
 	"\vWorkerHello\x12\x12\n" +
 	"\x04pool\x18\x01 \x01(\tR\x04pool\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12!\n" +
@@ -2315,7 +2331,8 @@ const file_weir_v1_worker_proto_rawDesc = "" +
 	"\x10client_isolation\x18\x14 \x01(\v2\x18.weir.v1.ClientIsolationR\x0fclientIsolation\x12\x1f\n" +
 	"\vextra_slots\x18\x15 \x01(\rR\n" +
 	"extraSlots\x126\n" +
-	"\tresources\x18\x16 \x01(\v2\x18.weir.v1.WorkerResourcesR\tresources\"C\n" +
+	"\tresources\x18\x16 \x01(\v2\x18.weir.v1.WorkerResourcesR\tresources\x12\x16\n" +
+	"\x06exited\x18\x17 \x03(\x04R\x06exited\"C\n" +
 	"\x0eRunningAttempt\x12\x14\n" +
 	"\x05lease\x18\x01 \x01(\x04R\x05lease\x12\x1b\n" +
 	"\tlog_bytes\x18\x02 \x01(\x03R\blogBytes\"\x7f\n" +
@@ -2375,7 +2392,7 @@ const file_weir_v1_worker_proto_rawDesc = "" +
 	"\bRedirect\x12\x16\n" +
 	"\x06leader\x18\x01 \x01(\tR\x06leader\x12\x1c\n" +
 	"\taddresses\x18\x02 \x03(\tR\taddresses\x12\x10\n" +
-	"\x03why\x18\x03 \x01(\tR\x03why\"\xb2\x04\n" +
+	"\x03why\x18\x03 \x01(\tR\x03why\"\xd3\x04\n" +
 	"\x05Grant\x12\x14\n" +
 	"\x05lease\x18\x01 \x01(\x04R\x05lease\x12\x10\n" +
 	"\x03job\x18\x02 \x01(\x04R\x03job\x12\x18\n" +
@@ -2397,7 +2414,9 @@ const file_weir_v1_worker_proto_rawDesc = "" +
 	"\x0fmemory_reserved\x18\x10 \x01(\bR\x0ememoryReserved\x12\x1d\n" +
 	"\n" +
 	"may_repeat\x18\x11 \x01(\bR\tmayRepeat\x12'\n" +
-	"\x0fearlier_failure\x18\x12 \x01(\tR\x0eearlierFailure\"\xf2\x03\n" +
+	"\x0fearlier_failure\x18\x12 \x01(\tR\x0eearlierFailure\x12\x1f\n" +
+	"\vreads_facts\x18\x13 \x01(\bR\n" +
+	"readsFacts\"\xf2\x03\n" +
 	"\n" +
 	"GrantFiles\x12\x16\n" +
 	"\x06source\x18\x01 \x01(\tR\x06source\x12\x16\n" +

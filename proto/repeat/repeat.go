@@ -1,13 +1,11 @@
-// Package repeat decides whether a failed build may be run again automatically, and tells why a
-// build was. The replicated state stores only an attempt's outcome, so workers name the cause in
-// the outcome's message, and nodes and clients read it from there. These texts are stored, so they
-// must never change.
+// Package repeat reads the facts from which the cluster decides whether a job runs again, and tells
+// why a job did. The decision itself is in package fsm. Workers and nodes from before feature level
+// 17 have no fields for these facts; older.go translates for them.
 package repeat
 
 import (
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/weirbuild/weir/proto/pb"
 )
@@ -23,44 +21,44 @@ const (
 	HealthCheck  Cause = "failed health check"
 )
 
-// These prefixes begin the messages of worker errors that have a Cause.
-const (
-	FullDiskPrefix    = "the worker's disk was full: "
-	BrokenDiskPrefix  = "the worker's disk broke: "
-	HealthCheckPrefix = "the build failed ("
-)
-
-// CauseOf returns the fault for which a worker has reported a failed build as its own error, or "".
-func CauseOf(o *pb.Outcome) Cause {
-	switch {
-	case o.GetKind() != pb.OutcomeKind_OUTCOME_WORKER_ERROR:
-		return ""
-	case strings.HasPrefix(o.Message, FullDiskPrefix):
-		return FullDisk
-	case strings.HasPrefix(o.Message, BrokenDiskPrefix):
-		return BrokenDisk
-	case o.MemoryKill == pb.MemoryKill_MEMORY_KILL_MACHINE:
-		return LackOfMemory
-	case strings.HasPrefix(o.Message, HealthCheckPrefix):
-		return HealthCheck
-	}
-	return ""
+var causes = map[pb.MachineFault]Cause{
+	pb.MachineFault_MACHINE_FAULT_FULL_DISK:      FullDisk,
+	pb.MachineFault_MACHINE_FAULT_BROKEN_DISK:    BrokenDisk,
+	pb.MachineFault_MACHINE_FAULT_LACK_OF_MEMORY: LackOfMemory,
+	pb.MachineFault_MACHINE_FAULT_HEALTH_CHECK:   HealthCheck,
 }
 
-// IsAllowed reports whether a failed build may be run again automatically. A job may not if a
-// person could have typed into it, or if it works in a kept directory. A job with a concurrency
-// key, such as a deployment, may not either.
+// CauseOf returns the machine's fault for which an attempt has ended as a worker error, or "".
+func CauseOf(o *pb.Outcome) Cause {
+	if o.GetKind() != pb.OutcomeKind_OUTCOME_WORKER_ERROR {
+		return ""
+	}
+	return causes[faultOf(o)]
+}
+
+// IsAllowed reports whether a failed build may be run again if its machine was at fault. A job may
+// not if a person could have typed into it, or if it works in a kept directory. A job with a
+// concurrency key or --at-most-once, such as a deployment, may not either.
 func IsAllowed(spec *pb.JobSpec) bool {
 	isPersonal := spec.GetStreams() || spec.GetWorkspace() != nil || spec.GetAllowShell() || spec.GetReopens() != 0
-	return !isPersonal && spec.GetConcurrency().GetKey() == ""
+	return !isPersonal && spec.GetConcurrency().GetKey() == "" && !spec.GetAtMostOnce()
 }
 
-// DescribeEarlierFailure describes the latest attempt that failed with a Cause, for the final
-// message about a job that later succeeded. It returns "" if there is no such attempt.
+// StoresFiles reports whether a job's success includes files that its worker stores in the cluster.
+func StoresFiles(spec *pb.JobSpec) bool {
+	return len(spec.GetArtifacts()) > 0 || spec.GetWorkspace().GetWriteBack()
+}
+
+// DescribeEarlierFailure describes the latest attempt that failed with a Cause, or whose failure
+// came too late to count. That is for the final message about a job that later succeeded. It
+// returns "" if there is no such attempt.
 func DescribeEarlierFailure(attempts []*pb.Attempt) string {
 	for _, a := range slices.Backward(attempts) {
 		if cause := CauseOf(a.Outcome); cause != "" {
 			return fmt.Sprintf("attempt %d had failed on %s (%s)", a.Number, a.Worker, cause)
+		}
+		if late := a.LateOutcome; late.GetCommand() == pb.CommandState_COMMAND_STATE_FAILED || late.GetKind() == pb.OutcomeKind_OUTCOME_FAILED {
+			return fmt.Sprintf("attempt %d had failed on %s (reported too late to count)", a.Number, a.Worker)
 		}
 	}
 	return ""

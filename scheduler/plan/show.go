@@ -22,7 +22,7 @@ func (p *Pool) ShowQueue(s *fsm.State, pool string, now int64, most int) (queue 
 			return queue
 		}
 		v := p.jobView(j)
-		v.NotBeforeMs, v.Why = j.NotBefore, WhyBackoff(s, j, now)
+		v.NotBeforeMs, v.Why = max(j.NotBefore, now), WhyBackoff(s, j, now)
 		queue = append(queue, v)
 	}
 	return queue
@@ -50,6 +50,9 @@ func (p *Pool) listBacklog(s *fsm.State, pool string, most int) (jobs []*fsm.Job
 
 // WhyBackoff says until when a job is in back-off, and what happened to its last attempt.
 func WhyBackoff(s *fsm.State, j *fsm.Job, now int64) string {
+	if j.AwaitsResult() {
+		return "it runs at most once, and its worker may still report a result; " + j.Last().End()
+	}
 	attempts := uint32(0)
 	if p, ok := s.Pool(j.Pool); ok {
 		attempts = p.Limits().Attempts

@@ -129,7 +129,7 @@ func (m *Model) diffPages(s *fsm.State) error {
 }
 
 func (m *Model) nextDueTime() (earliest int64) {
-	for _, j := range m.jobsWhere(func(j *fsm.Job) bool { return j.State == backoff }) {
+	for _, j := range m.jobsWhere(func(j *fsm.Job) bool { return j.State == backoff && !isAwaiting(j) }) {
 		if earliest == 0 || j.NotBefore < earliest {
 			earliest = j.NotBefore
 		}

@@ -81,6 +81,7 @@ func (m *Model) acceptJob(c *pb.SubmitJob, limits *pb.PoolConfig) *fsm.Job {
 			Terms: fsm.Terms{
 				Concurrency: c.GetConcurrency().GetKey(), AtMost: c.GetConcurrency().GetMost(),
 				Priority: c.GetPriority(), RetryExits: c.GetRetryExitCodes(), Interactive: c.GetInteractive(), GoesFirst: c.GetGoesFirst(),
+				AtMostOnce: c.GetAtMostOnce(),
 			},
 		},
 	}

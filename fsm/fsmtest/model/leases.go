@@ -26,20 +26,22 @@ func (m *Model) heldAttempt(lease uint64, h *pb.Holder) (*fsm.Job, *fsm.Attempt)
 }
 
 func (m *Model) finishAttempt(c *pb.FinishAttempt) fsm.Result {
-	if !slices.Contains(workerOutcomes, c.GetOutcome().GetKind()) {
+	facts, kind := c.GetFacts(), c.GetOutcome().GetKind()
+	if !slices.Contains(workerOutcomes, kind) && (kind != evicted || facts == nil) {
 		return refuse(fsm.Invalid)
 	}
 	j, a := m.heldAttempt(c.GetLease(), c.GetHolder())
 	if a == nil {
 		return refuse(fsm.Fenced)
 	}
-	r := fsm.Result{Job: j.ID, Lease: a.Lease, Attempt: a.No, Worker: a.Worker, Recorded: true, Repeat: a.Outcome != nil}
-	if a.Outcome == nil {
-		m.endAttempt(j, a, c.GetOutcome())
-	} else if !slices.Contains(workerOutcomes, a.Outcome.GetKind()) {
-		r := refuse(fsm.Fenced)
-		r.Outcome = a.Outcome
-		return r
+	r := fsm.Result{Job: j.ID, Lease: a.Lease, Attempt: a.No, Worker: a.Worker, Recorded: true}
+	switch {
+	case a.Outcome == nil:
+		m.endAttempt(j, a, readReport(c, facts.GetLacksFiles()), facts.GetIsRepeatable())
+	case isReported(a.Outcome), facts != nil && a.Late != nil:
+		r.Repeat = true
+	case facts == nil || !m.finishLate(j, a, c):
+		r = refuse(fsm.Fenced)
 	}
 	r.Outcome = a.Outcome
 	return r
@@ -53,7 +55,7 @@ func (m *Model) expireLease(c *pb.ExpireLease) fsm.Result {
 	if a == nil || a.Outcome != nil {
 		return refuse(fsm.Fenced)
 	}
-	m.endAttempt(j, a, &pb.Outcome{Kind: c.GetWhy(), Message: c.GetMessage()})
+	m.endAttempt(j, a, &pb.Outcome{Kind: c.GetWhy(), Message: c.GetMessage()}, false)
 	return fsm.Result{Job: j.ID, Lease: a.Lease, Attempt: a.No, Worker: a.Worker, Outcome: a.Outcome}
 }
 
@@ -62,7 +64,8 @@ func isTakenFromWorker(kind pb.OutcomeKind) bool {
 	return kind == pb.OutcomeKind_OUTCOME_WORKER_REVOKED || kind == pb.OutcomeKind_OUTCOME_EVICTED
 }
 
-func (m *Model) endAttempt(j *fsm.Job, a *fsm.Attempt, out *pb.Outcome) {
+func (m *Model) endAttempt(j *fsm.Job, a *fsm.Attempt, out *pb.Outcome, isRepeatable bool) {
+	out, moves := m.judgeOutcome(j, out, isRepeatable)
 	a.Outcome, a.Ended = out, m.now
 	a.Held = j.Concurrency != "" && (!slices.Contains(workerOutcomes, out.GetKind()) || out.GetKind() == pb.OutcomeKind_OUTCOME_WORKER_RESTARTED)
 	m.learnDuration(j, a)
@@ -79,11 +82,29 @@ func (m *Model) endAttempt(j *fsm.Job, a *fsm.Attempt, out *pb.Outcome) {
 		Outcome: out.GetKind(),
 	})
 	j.Lease = 0
+	m.continueJob(j, moves)
+}
+
+// continueJob finishes or repeats a job after its last attempt.
+func (m *Model) continueJob(j *fsm.Job, moves bool) {
+	a := j.Last()
+	out := a.Outcome
 	infrastructure := out.GetKind() == pb.OutcomeKind_OUTCOME_WORKER_LOST || out.GetKind() == pb.OutcomeKind_OUTCOME_WORKER_ERROR ||
 		out.GetKind() == pb.OutcomeKind_OUTCOME_WORKER_RESTARTED
 	switch taken := isTakenFromWorker(out.GetKind()); {
 	case (infrastructure || taken) && j.Cancel != nil:
 		m.finishJob(j, &pb.Outcome{Kind: pb.OutcomeKind_OUTCOME_CANCELLED, Message: j.Cancel.Reason})
+	case moves:
+		m.retryOrFinish(j, out)
+	case (infrastructure || taken) && mustKeepWork(j, out):
+		m.finishJob(j, undeliveredOutcome(j, out))
+	case (infrastructure || taken) && j.AtMostOnce && m.mayHaveStarted(j, out):
+		if isReported(out) || !m.mayCountLate(a) {
+			m.finishJob(j, unknownOutcome(a))
+			return
+		}
+		j.State, j.NotBefore = backoff, 0
+		m.emitEvent(fsm.Event{Kind: fsm.JobBackoff, Job: j.ID, Pool: j.Pool, Client: j.Client})
 	case taken:
 		m.requeueJob(j)
 	case infrastructure:
@@ -134,7 +155,7 @@ func (m *Model) requeueJob(j *fsm.Job) {
 }
 
 func (m *Model) endBackoffs() {
-	due := m.jobsWhere(func(j *fsm.Job) bool { return j.State == backoff && j.NotBefore <= m.now })
+	due := m.jobsWhere(func(j *fsm.Job) bool { return j.State == backoff && !isAwaiting(j) && j.NotBefore <= m.now })
 	slices.SortStableFunc(due, func(a, b *fsm.Job) int { return cmp.Compare(a.NotBefore, b.NotBefore) })
 	for _, j := range due {
 		m.requeueJob(j)

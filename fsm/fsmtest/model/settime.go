@@ -72,7 +72,7 @@ func (m *Model) setTime(c *pb.SetTime) fsm.Result {
 		}
 		past(&j.Submitted, &j.Settled)
 		j.FairStart -= by
-		if j.State == backoff {
+		if j.State == backoff && !isAwaiting(j) {
 			j.NotBefore -= by
 		}
 		for i := range j.Attempts {

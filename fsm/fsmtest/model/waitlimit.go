@@ -19,7 +19,7 @@ func waitDeadline(j *fsm.Job) int64 {
 }
 
 func (m *Model) withWaitLimit() []*fsm.Job {
-	jobs := m.jobsWhere(func(j *fsm.Job) bool { return j.WaitLimit > 0 && (j.State == queued || j.State == backoff) })
+	jobs := m.jobsWhere(func(j *fsm.Job) bool { return j.WaitLimit > 0 && j.Waiting() && !isAwaiting(j) })
 	slices.SortStableFunc(jobs, func(a, b *fsm.Job) int { return cmp.Compare(waitDeadline(a), waitDeadline(b)) })
 	return jobs
 }

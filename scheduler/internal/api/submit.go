@@ -117,6 +117,7 @@ func (s *Server) prepareSubmission(id auth.Identity, req *pb.SubmitRequest) (sub
 		Concurrency:    req.Spec.Concurrency,
 		Priority:       req.Spec.Priority,
 		RetryExitCodes: req.Spec.RetryExitCodes,
+		AtMostOnce:     req.Spec.AtMostOnce,
 		SlidingHour:    req.Spec.Urgent,
 		Upload:         uploads[0],
 		MoreLayers:     uploads[1:],

@@ -101,6 +101,9 @@ func checkNeeds(s *pb.JobSpec) error {
 	if err := fsm.ValidateRetryExits(s.RetryExitCodes); err != nil {
 		return invalidError("%v", err)
 	}
+	if s.AtMostOnce && len(s.RetryExitCodes) > 0 {
+		return invalidError("a job with --at-most-once is never repeated: leave out --retry-exit-codes")
+	}
 	if err := fsm.ValidateLabels(s.Labels); err != nil {
 		return invalidError("%v", err)
 	}

@@ -1,6 +1,7 @@
 package leader
 
 import (
+	"cmp"
 	"fmt"
 	"time"
 
@@ -20,35 +21,57 @@ const (
 // until the lease ended, and a deposed leader may have done so until this term began. The key is
 // therefore freed one renewal timeout plus killGrace after the later of the two. Only the leader's own
 // monotonic clock is used, so a new leader restarts the wait.
+//
+// An at-most-once job waits just as long for a late result, whether or not it has a key.
 
 // renewalTimeout is the renewal timeout of new leases with a concurrency key.
 func (p *pool) renewalTimeout() int64 { return max(p.roster.ttl.Milliseconds(), fsm.MinLeaseTTL) }
 
-// trackHeldKey schedules freeing the key of an ended attempt that still holds it. The lock is held.
-func (t *term) trackHeldKey(a *fsm.Attempt) {
-	if !a.Held {
+// isHolding reports whether an ended attempt holds its concurrency key, or its job waits for its result.
+func isHolding(j *fsm.Job, a *fsm.Attempt) bool {
+	return a.Held || (j.AwaitsResult() && a.No == j.Last().No)
+}
+
+// trackHold schedules the end of an ended attempt's hold, if it has one. The lock is held.
+func (t *term) trackHold(j *fsm.Job, a *fsm.Attempt) {
+	if !isHolding(j, a) {
 		return
 	}
 	wait := killGrace
 	if a.Outcome.GetKind() != pb.OutcomeKind_OUTCOME_WORKER_RESTARTED {
-		wait += time.Duration(a.RenewalTimeout) * time.Millisecond
+		timeout := a.RenewalTimeout
+		if p, ok := t.pools[j.Pool]; ok {
+			timeout = cmp.Or(timeout, p.renewalTimeout())
+		}
+		wait += time.Duration(timeout) * time.Millisecond
 	}
 	t.heldKeys[a.Lease] = t.elapsed() + wait
 }
 
-// loadHeldKeys calls trackHeldKey for every ended attempt that still holds its concurrency key. It
-// runs when the state is loaded.
+// loadHeldKeys calls trackHold for every attempt with a hold. It runs when the state is loaded.
 func (t *term) loadHeldKeys(s *fsm.State) {
 	clear(t.heldKeys)
-	for _, a := range s.Holds() {
-		t.trackHeldKey(a)
+	for j, a := range s.Holds() {
+		t.trackHold(j, a)
+	}
+	for j := range s.AwaitingResults() {
+		t.trackHold(j, j.Last())
 	}
 }
 
-// freeDueKeys proposes to free the held concurrency keys whose wait is over. The lock is held.
+// freeDueKeys proposes to end the holds whose time is over. The lock is held.
 func (t *term) freeDueKeys(now time.Duration) {
 	for lease, at := range t.heldKeys {
 		if now < at {
+			continue
+		}
+		holds := false
+		t.store.View(func(s *fsm.State) {
+			j, a, ok := s.Attempt(lease)
+			holds = ok && isHolding(j, a)
+		})
+		if !holds {
+			delete(t.heldKeys, lease)
 			continue
 		}
 		t.heldKeys[lease] = now + retryDelay // retry if the proposal fails

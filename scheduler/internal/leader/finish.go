@@ -15,39 +15,45 @@ import (
 // state has recorded. If nothing could be recorded, it ends the session, and the worker repeats the
 // report in its next session.
 func (s *session) proposeFinish(f *pb.FinishedAttempt) {
-	if f.Outcome.GetKind() == pb.OutcomeKind_OUTCOME_EVICTED && s.holdsLease(fsm.LeaseID(f.Lease)) {
-		s.returnJob(f.Lease, f.Outcome.Message)
-		return
-	}
-	if s.term.lacksArtifacts(f.Outcome) && s.holdsLease(fsm.LeaseID(f.Lease)) {
-		s.returnJob(f.Lease, "the cluster has lost the artifacts of this attempt, so the job runs again")
-		return
-	}
+	lease := fsm.LeaseID(f.Lease)
+	spec, readsFacts := s.term.findSpec(lease)
+	lacksArtifacts := s.term.lacksArtifacts(f.Outcome)
 	outcome := sanitizeOutcome(f.Outcome)
-	s.preventRepeat(fsm.LeaseID(f.Lease), outcome)
-	s.mentionBlame(fsm.LeaseID(f.Lease), outcome)
-	c := &pb.Command{Op: &pb.Command_FinishAttempt{FinishAttempt: &pb.FinishAttempt{
-		Lease:   f.Lease,
-		Holder:  &pb.Holder{Pool: s.pool.name, Worker: s.name, KeySha256: s.key[:]},
-		Outcome: outcome,
-	}}}
-	lease := f.Lease
-	s.term.store.ProposeAsync(c, func(r fsm.Result, err error) { s.ackFinish(lease, r, err) })
+	repeat.AddFacts(outcome)
+	finish := &pb.FinishAttempt{Lease: f.Lease, Holder: &pb.Holder{Pool: s.pool.name, Worker: s.name, KeySha256: s.key[:]}, Outcome: outcome}
+	c := &pb.Command{Op: &pb.Command_FinishAttempt{FinishAttempt: finish}}
+	if readsFacts {
+		c.MinLevel = fsm.FactsLevel
+		finish.Facts = &pb.FinishFacts{IsRepeatable: repeat.IsAllowed(spec), StoresFiles: repeat.StoresFiles(spec), LacksFiles: lacksArtifacts}
+	} else {
+		repeat.AdaptToOlderNodes(spec, outcome)
+		switch {
+		case outcome.Kind == pb.OutcomeKind_OUTCOME_EVICTED:
+			s.returnJob(f.Lease, outcome.Message)
+			return
+		case lacksArtifacts && s.holdsLease(lease):
+			s.returnJob(f.Lease, "the cluster has lost the artifacts of this attempt, so the job runs again")
+			return
+		}
+	}
+	s.mentionBlame(lease, outcome)
+	s.term.store.ProposeAsync(c, func(r fsm.Result, err error) { s.ackFinish(finish.Lease, r, err) })
+	s.stopAwaitingReport(lease)
 }
 
-// preventRepeat turns a worker error back into a build failure if the job must not be retried
-// automatically. This is needed because workers of release 0.6.0 ask for a retry even of such jobs,
-// for example deployments.
-func (s *session) preventRepeat(lease fsm.LeaseID, o *pb.Outcome) {
-	if cause := repeat.CauseOf(o); cause != repeat.HealthCheck && cause != repeat.LackOfMemory {
-		return
-	}
-	s.term.store.View(func(st *fsm.State) {
-		spec := new(pb.JobSpec)
-		if j, _, ok := st.Attempt(lease); ok && proto.Unmarshal(j.Spec, spec) == nil && !repeat.IsAllowed(spec) {
-			o.Kind = pb.OutcomeKind_OUTCOME_FAILED
+// findSpec returns the spec of a lease's job, which is empty if the lease is unknown. It also reports
+// whether the cluster has fsm.FactsLevel.
+func (t *term) findSpec(lease fsm.LeaseID) (spec *pb.JobSpec, readsFacts bool) {
+	var stored []byte
+	t.store.View(func(st *fsm.State) {
+		readsFacts = st.FeatureLevel() >= fsm.FactsLevel
+		if j, _, ok := st.Attempt(lease); ok {
+			stored = j.Spec
 		}
 	})
+	spec = new(pb.JobSpec)
+	_ = proto.Unmarshal(stored, spec) // no worker has run a job whose spec is unreadable
+	return spec, readsFacts
 }
 
 func (s *session) holdsLease(id fsm.LeaseID) (holds bool) {
@@ -58,9 +64,13 @@ func (s *session) holdsLease(id fsm.LeaseID) (holds bool) {
 	return holds
 }
 
-// returnJob ends the lease of a job that the worker gives back, or whose artifacts are lost. Like an
-// eviction, this does not count as a failed attempt.
+// returnJob ends the lease of a job that the worker gives back, or whose artifacts are lost, in a
+// cluster below fsm.FactsLevel. Like an eviction, this does not count as a failed attempt.
 func (s *session) returnJob(lease uint64, why string) {
+	if !s.holdsLease(fsm.LeaseID(lease)) {
+		s.ackFinish(lease, fsm.Result{}, nil)
+		return
+	}
 	expire := &pb.ExpireLease{Lease: lease, Why: pb.OutcomeKind_OUTCOME_EVICTED, Message: why}
 	s.term.store.ProposeAsync(&pb.Command{Op: &pb.Command_ExpireLease{ExpireLease: expire}}, func(r fsm.Result, err error) {
 		r.Recorded = err == nil
@@ -86,7 +96,8 @@ func (s *session) ackFinish(lease uint64, r fsm.Result, err error) {
 func sanitizeOutcome(o *pb.Outcome) *pb.Outcome {
 	switch o.GetKind() {
 	case pb.OutcomeKind_OUTCOME_SUCCEEDED, pb.OutcomeKind_OUTCOME_FAILED, pb.OutcomeKind_OUTCOME_CANCELLED,
-		pb.OutcomeKind_OUTCOME_TIMED_OUT, pb.OutcomeKind_OUTCOME_WORKER_RESTARTED, pb.OutcomeKind_OUTCOME_WORKER_ERROR:
+		pb.OutcomeKind_OUTCOME_TIMED_OUT, pb.OutcomeKind_OUTCOME_WORKER_RESTARTED, pb.OutcomeKind_OUTCOME_WORKER_ERROR,
+		pb.OutcomeKind_OUTCOME_EVICTED:
 		o.Phases, o.Usage, o.ArtifactsBundle = fsm.ValidPhases(o.Phases), fsm.ValidUsage(o.Usage), nil
 		return o
 	}

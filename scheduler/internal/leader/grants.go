@@ -147,7 +147,7 @@ func (s *session) supportsJob(j *fsm.Job) bool {
 }
 
 // buildGrant returns what a worker needs to run an attempt. It shares the spec with the state.
-func buildGrant(j *fsm.Job, a *fsm.Attempt, p *pool, cacheScope string, files *pb.GrantFiles) *pb.Grant {
+func buildGrant(j *fsm.Job, a *fsm.Attempt, p *pool, cacheScope string, files *pb.GrantFiles, level uint32) *pb.Grant {
 	timeLimit, logLimit := specLimits(j.Spec)
 	return &pb.Grant{
 		Lease:          uint64(a.Lease),
@@ -168,6 +168,7 @@ func buildGrant(j *fsm.Job, a *fsm.Attempt, p *pool, cacheScope string, files *p
 		MemoryReserved: plan.IsMemoryReserved(j, a),
 		MayRepeat:      j.Failures+1 < p.limits.Attempts,
 		EarlierFailure: describeEarlierFailure(j),
+		ReadsFacts:     level >= fsm.FactsLevel,
 	}
 }
 
@@ -175,7 +176,7 @@ func describeEarlierFailure(j *fsm.Job) string {
 	var ended []*pb.Attempt
 	for i := range j.Attempts {
 		if a := &j.Attempts[i]; a.Outcome != nil {
-			ended = append(ended, &pb.Attempt{Number: uint32(a.No), Worker: a.Worker, Outcome: a.Outcome})
+			ended = append(ended, &pb.Attempt{Number: uint32(a.No), Worker: a.Worker, Outcome: a.Outcome, LateOutcome: a.Late})
 		}
 	}
 	return repeat.DescribeEarlierFailure(ended)

@@ -123,6 +123,7 @@ func (t *term) attachSession(stream SessionStream, g registration) (*session, er
 	}
 	m.pause, s.slots = w.Pause, w.Slots
 	s.awaitedLevel = levelForOffer(g.hello, w)
+	s.awaitLateReports(g.hello)
 	p.plan.Join(plan.Worker{
 		Name:       s.name,
 		Slots:      w.Slots,
@@ -186,7 +187,7 @@ func (t *term) reconcileLeases(s *session, hello *pb.WorkerHello) (w *fsm.Worker
 				s.worker.abandonLease(j.Lease)
 				arrival.Disowned = append(arrival.Disowned, j.Lease)
 			case forgotten:
-				s.sendGrant(buildGrant(j, j.Last(), s.pool, st.CacheScope(j), st.GrantFiles(j)))
+				s.sendGrant(buildGrant(j, j.Last(), s.pool, st.CacheScope(j), st.GrantFiles(j), st.FeatureLevel()))
 			}
 			s.lastSentLease = max(s.lastSentLease, j.Lease)
 		}

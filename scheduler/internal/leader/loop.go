@@ -44,6 +44,7 @@ type subject struct {
 
 	cacheScope string         // cache scope of the job, for a LeaseGranted event
 	files      *pb.GrantFiles // files of the job, for a LeaseGranted event
+	level      uint32         // the cluster's feature level, for a LeaseGranted event
 }
 
 // proposal is a grant that one pool's planner has decided on.
@@ -105,7 +106,7 @@ func (t *term) loadSubjects(b *batch) {
 				f.worker, _ = s.Worker(e.Pool, e.Worker)
 			case fsm.LeaseGranted:
 				if f.Job != nil {
-					f.cacheScope, f.files = s.CacheScope(f.Job), s.GrantFiles(f.Job)
+					f.cacheScope, f.files, f.level = s.CacheScope(f.Job), s.GrantFiles(f.Job), s.FeatureLevel()
 				}
 			}
 			b.subjects = append(b.subjects, f)
@@ -182,7 +183,7 @@ func (t *term) handleLeaseGranted(p *pool, e fsm.Event, f subject) {
 	case m.session != nil && e.Lease > m.session.lastSentLease && !m.session.supportsJob(f.Job):
 		m.abandonLease(e.Lease)
 	case m.session != nil:
-		m.session.sendGrant(buildGrant(f.Job, f.Attempt, p, f.cacheScope, f.files))
+		m.session.sendGrant(buildGrant(f.Job, f.Attempt, p, f.cacheScope, f.files, f.level))
 	}
 }
 
@@ -192,7 +193,7 @@ func (t *term) handleAttemptEnded(p *pool, e fsm.Event, f subject) {
 		delete(m.leases, e.Lease)
 	}
 	if f.Attempt != nil {
-		t.trackHeldKey(f.Attempt)
+		t.trackHold(f.Job, f.Attempt)
 		t.metrics.observeAttempt(f.Attempt)
 	}
 	switch e.Outcome {

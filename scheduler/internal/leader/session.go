@@ -55,6 +55,9 @@ type session struct {
 	status        *pb.WorkerStatus
 	disk          *pb.Disk    // from the worker's last heartbeat
 	lastSentLease fsm.LeaseID // leases up to this one were already sent or reconciled
+
+	awaitedReports     map[fsm.LeaseID]bool // see awaitLateReports
+	awaitsReportsUntil time.Duration
 }
 
 // start starts the session's goroutines. The term's lock is held.
@@ -189,6 +192,8 @@ func (s *session) inactiveReason() string {
 		return "is not ready: " + s.status.Why
 	case !s.status.Ready:
 		return "is not ready"
+	case len(s.awaitedReports) > 0:
+		return "is about to report a late result"
 	}
 	return ""
 }
@@ -215,6 +220,7 @@ func (t *term) handleHeartbeat(s *session, h *pb.Heartbeat) *pb.HeartbeatAck {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	s.disk = h.Disk
+	s.dropOverdueReports(t.elapsed())
 	if s.worker.session == s {
 		s.worker.recordReportedLeases(h.Running, t.elapsed())
 	}

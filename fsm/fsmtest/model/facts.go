@@ -1,0 +1,169 @@
+package model
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+const (
+	succeeded   = pb.OutcomeKind_OUTCOME_SUCCEEDED
+	failed      = pb.OutcomeKind_OUTCOME_FAILED
+	timedOut    = pb.OutcomeKind_OUTCOME_TIMED_OUT
+	cancelled   = pb.OutcomeKind_OUTCOME_CANCELLED
+	workerError = pb.OutcomeKind_OUTCOME_WORKER_ERROR
+	evicted     = pb.OutcomeKind_OUTCOME_EVICTED
+
+	notStarted       = pb.CommandState_COMMAND_STATE_NOT_STARTED
+	stepSucceeded    = pb.CommandState_COMMAND_STATE_STEP_SUCCEEDED
+	commandSucceeded = pb.CommandState_COMMAND_STATE_SUCCEEDED
+	commandFailed    = pb.CommandState_COMMAND_STATE_FAILED
+)
+
+var results = []pb.OutcomeKind{succeeded, failed, timedOut, cancelled}
+
+func isAwaiting(j *fsm.Job) bool { return j.State == backoff && j.NotBefore == 0 }
+
+func isReported(out *pb.Outcome) bool {
+	return slices.Contains(workerOutcomes, out.Kind) || out.Command != 0
+}
+
+// readReport returns a worker's report as the state reads it.
+func readReport(c *pb.FinishAttempt, lacksFiles bool) *pb.Outcome {
+	const lostFiles = "the cluster has lost the artifacts of this attempt"
+	out := proto.CloneOf(c.GetOutcome())
+	switch {
+	case c.Facts == nil:
+		out.Command, out.MachineFault = 0, 0
+	case out.Kind == succeeded && lacksFiles:
+		return &pb.Outcome{Kind: evicted, Message: lostFiles, Command: commandSucceeded}
+	case out.Kind == succeeded:
+		out.Command = 0
+	case out.Kind == evicted:
+		out.Command = cmp.Or(out.Command, pb.CommandState_COMMAND_STATE_UNKNOWN)
+	case lacksFiles && slices.Contains(results, out.Kind):
+		out.Message = strings.TrimPrefix(out.Message+"; "+lostFiles, "; ")
+	}
+	return out
+}
+
+func (m *Model) isFromEarlierEpoch(a *fsm.Attempt) bool { return uint64(a.Lease)>>44 < m.epoch }
+
+func (m *Model) mayHaveStarted(j *fsm.Job, out *pb.Outcome) bool {
+	return out.Command != notStarted || (j.AtMostOnce && m.isFromEarlierEpoch(j.Last()))
+}
+
+func (m *Model) mayCountLate(a *fsm.Attempt) bool {
+	return a.Outcome.Kind != pb.OutcomeKind_OUTCOME_WORKER_REVOKED && !m.isFromEarlierEpoch(a)
+}
+
+// mustKeepWork reports whether the command has done work that the job forbids to repeat.
+func mustKeepWork(j *fsm.Job, out *pb.Outcome) bool {
+	return (out.Command == commandSucceeded || out.Command == stepSucceeded) && (j.AtMostOnce || j.Concurrency != "")
+}
+
+// judgeOutcome returns the outcome that an attempt records, and whether the job moves because of its machine.
+func (m *Model) judgeOutcome(j *fsm.Job, out *pb.Outcome, isRepeatable bool) (recorded *pb.Outcome, moves bool) {
+	hasFailed := out.Kind == failed || out.Kind == timedOut || (out.Kind == workerError && out.Command == commandFailed)
+	isBlamed := hasFailed && out.MachineFault != 0
+	isSafe := !m.mayHaveStarted(j, out) || (isRepeatable && !j.AtMostOnce)
+	moves = isBlamed && isSafe && j.Cancel == nil && j.Failures+1 < m.poolLimits(j.Pool).Attempts
+	switch {
+	case moves:
+		out.Kind = workerError
+	case isBlamed && out.Kind == workerError:
+		out.Kind = failed
+	case !slices.Contains(results, out.Kind) && j.Cancel == nil && mustKeepWork(j, out):
+		out.Kind = workerError
+	}
+	return out, moves
+}
+
+// finishLate takes a report on an attempt that the cluster has ended, and reports whether it was of use.
+func (m *Model) finishLate(j *fsm.Job, a *fsm.Attempt, c *pb.FinishAttempt) bool {
+	index := slices.IndexFunc(m.workersByName(), func(w *fsm.Worker) bool { return w.Pool == j.Pool && w.Name == a.Worker && w.Key == *a.Key })
+	if index < 0 || a.Outcome.Kind == pb.OutcomeKind_OUTCOME_WORKER_REVOKED {
+		return false
+	}
+	capability := m.workersByName()[index].Capability
+	if slices.ContainsFunc(m.caps, func(c *fsm.Capability) bool { return c.ID == capability && c.Revoked != 0 }) {
+		return false
+	}
+	report := c.GetOutcome()
+	hasExited := report.Kind == succeeded || (report.Kind != cancelled && (report.Command == commandSucceeded || report.Command == commandFailed))
+	counts := j.Waiting() && a == j.Last() && m.mayCountLate(a)
+	switch {
+	case counts && hasExited:
+		m.countLate(j, readReport(c, c.Facts.StoresFiles), c.Facts.IsRepeatable)
+	case counts && isAwaiting(j) && report.Command == notStarted:
+		a.Outcome = &pb.Outcome{Kind: a.Outcome.Kind, Message: a.Outcome.Message, Command: notStarted}
+		m.continueJob(j, false)
+	case hasExited:
+		a.Late = proto.CloneOf(report)
+		if report.Kind == succeeded {
+			a.Late.Command = 0
+		}
+	default:
+		return false
+	}
+	return true
+}
+
+// countLate replaces the outcome of a waiting job's last attempt.
+func (m *Model) countLate(j *fsm.Job, out *pb.Outcome, isRepeatable bool) {
+	a := j.Last()
+	if a.Outcome.Kind == pb.OutcomeKind_OUTCOME_WORKER_LOST && !isAwaiting(j) {
+		j.Failures--
+	}
+	out, moves := m.judgeOutcome(j, out, isRepeatable)
+	a.Outcome = out
+	isRetried := out.Kind == failed && slices.Contains(j.RetryExits, out.ExitCode)
+	wantsRepeat := moves || isRetried || (!slices.Contains(results, out.Kind) && !mustKeepWork(j, out) && !j.AtMostOnce)
+	switch {
+	case wantsRepeat && out.Kind == evicted:
+	case wantsRepeat && j.Failures+1 < m.poolLimits(j.Pool).Attempts:
+		j.Failures++
+	default:
+		m.continueJob(j, moves)
+	}
+}
+
+func (m *Model) endWaitingAtMostOnce() {
+	jobs := m.jobsWhere(func(j *fsm.Job) bool { return j.AtMostOnce && j.Waiting() })
+	slices.SortFunc(jobs, func(a, b *fsm.Job) int { return cmp.Compare(a.ID, b.ID) })
+	for _, j := range jobs {
+		m.refundCharge(j)
+		m.finishJob(j, unknownBecause(pb.OutcomeKind_OUTCOME_LOST, "the cluster was restored to an earlier state"))
+	}
+}
+
+func undeliveredOutcome(j *fsm.Job, out *pb.Outcome) *pb.Outcome {
+	what, why := "the command succeeded, but its artifacts or output were not stored", "a concurrency key"
+	if out.Command == stepSucceeded {
+		what = "a step succeeded, but the worker could not finish the build"
+	}
+	if j.AtMostOnce {
+		why = "--at-most-once"
+	}
+	message := fmt.Sprintf("%s (%s); a job with %s is not repeated", what, out.Message, why)
+	return &pb.Outcome{Kind: workerError, Message: message, Command: out.Command, MachineFault: out.MachineFault}
+}
+
+func unknownOutcome(a *fsm.Attempt) *pb.Outcome {
+	out := unknownBecause(pb.OutcomeKind_OUTCOME_LOST, fmt.Sprintf("worker %s: %s", a.Worker, a.Outcome.Message))
+	if a.Outcome.Kind == workerError {
+		out.Kind, out.MachineFault = workerError, a.Outcome.MachineFault
+	}
+	return out
+}
+
+func unknownBecause(kind pb.OutcomeKind, why string) *pb.Outcome {
+	message := "its outcome is unknown: the command may have run, and a job with --at-most-once is not repeated (" + why + ")"
+	return &pb.Outcome{Kind: kind, Message: message, Command: pb.CommandState_COMMAND_STATE_UNKNOWN}
+}
