@@ -159,7 +159,7 @@ func describeReopening(old *pb.Job, argv []string, now time.Time) *pb.JobSpec {
 	if spec.Git != nil {
 		spec.Git.CredentialsSecret = ""
 	}
-	spec.Artifacts, spec.RequireArtifacts, spec.RetryExitCodes = nil, false, nil
+	spec.Artifacts, spec.RequireArtifacts, spec.RetryExitCodes, spec.AtMostOnce = nil, false, nil, false
 	spec.Workspace, spec.Urgent, spec.CancelOnDisconnect = nil, false, false
 	// Inspecting another client's job must not hold up that client's jobs or use their priority.
 	if jobspec.IsShared(old) {

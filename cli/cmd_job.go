@@ -200,6 +200,9 @@ func showJob(t *ui.Table, j *pb.Job, areArtifactsLost bool) {
 		if why := ui.Why(a.Outcome); why != "" && !said && a.Outcome.Kind != pb.OutcomeKind_OUTCOME_SUCCEEDED {
 			t.Line("attempt %d%s", a.Number, why)
 		}
+		if late := a.LateOutcome; late != nil {
+			t.Line("attempt %d, reported too late to count: %s%s", a.Number, ui.Outcome(late), ui.Why(late))
+		}
 	}
 }
 

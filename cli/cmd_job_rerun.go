@@ -27,16 +27,18 @@ type rerunOptions struct {
 	name           string // --run; part of each request key
 	filter         jobsOptions
 	about          aboutOptions
-	changes        *pb.JobAbout // the name, ref and link to set on the new jobs
+	changes        *pb.JobAbout    // the name, ref and link to set on the new jobs
+	atMostOnce     map[uint64]bool // whether a job that --failed has found runs at most once
 }
 
 func newJobRerun(e *cmdenv.Env) *cobra.Command {
-	o := rerunOptions{filter: jobsOptions{state: "failed", limit: 1000}}
+	o := rerunOptions{filter: jobsOptions{state: "failed", limit: 1000}, atMostOnce: map[uint64]bool{}}
 	c := &cobra.Command{
 		Use: "rerun {ID... | --failed --since TIME}", Short: "Submit finished jobs again",
 		Long: "Submit finished jobs again, with the same spec, pool, client and name: the named jobs, or with --failed those " +
 			"that failed, timed out or were lost. The output pairs each job with its new job. Jobs with secrets are skipped, " +
-			"because the cluster does not keep the secrets. A job with --upload or --input can run again while the cluster has those files.\n\n" +
+			"because the cluster does not keep the secrets. A job with --at-most-once runs again only if you name it. " +
+			"A job with --upload or --input can run again while the cluster has those files.\n\n" +
 			"You can repeat an interrupted --failed: it skips jobs that it has submitted again within the last hour. To submit " +
 			"them once more, add --run with a new name. With --run, you can also repeat a run of named jobs.",
 		Example: "  weir job rerun 4711\n  weir job rerun --failed --since 1h --pool linux\n" +
@@ -102,6 +104,7 @@ func (o *rerunOptions) findFailedJobs(ctx context.Context, e *cmdenv.Env, cl *cl
 		for _, j := range list.Jobs {
 			if j.SettledMs >= from && o.matchesOutcome(j.Outcome) {
 				ids = append(ids, j.Id)
+				o.atMostOnce[j.Id] = j.AtMostOnce
 			}
 		}
 		req.Before = list.NextBefore
@@ -167,9 +170,12 @@ func (o *rerunOptions) rerunJobs(ctx context.Context, e *cmdenv.Env, cl *client.
 	return nil
 }
 
-// resubmitJob submits a job again. It skips a job that had secrets or attached streams, and returns
-// the reason in whySkipped.
+// resubmitJob submits a job again. It skips a job that had secrets or attached streams, or runs at
+// most once and was not named, and returns the reason in whySkipped.
 func (o *rerunOptions) resubmitJob(ctx context.Context, e *cmdenv.Env, cl *client.Client, id uint64) (r *pb.SubmitReply, whySkipped, err error) {
+	if o.atMostOnce[id] {
+		return nil, fmt.Errorf("it has --at-most-once; check what it did, then run: weir job rerun %d", id), nil
+	}
 	r, err = rerun.SubmitAs(ctx, cl, id, func(j *pb.Job) *pb.RequestKey { return o.requestKey(e, j) }, o.changes)
 	if errors.Is(err, rerun.ErrSecrets) || errors.Is(err, rerun.ErrStreams) {
 		return nil, err, nil

@@ -167,6 +167,10 @@ func (o *submitOptions) addConcurrencyAndRetries(spec *pb.JobSpec) error {
 		}
 		spec.Concurrency = &pb.Concurrency{Key: o.concurrency[:cut], Most: uint32(most)}
 	}
+	if o.atMostOnce && len(o.retryExits) > 0 {
+		return cmdenv.UsageError("a job with --at-most-once is never repeated: leave out --retry-exit-codes")
+	}
+	spec.AtMostOnce = o.atMostOnce
 	for _, code := range o.retryExits {
 		if code < 1 || code > 255 {
 			return cmdenv.UsageError("--retry-exit-codes %d: want exit codes from 1 to 255", code)

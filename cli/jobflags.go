@@ -33,6 +33,7 @@ type submitOptions struct {
 	concurrency  string
 	priority     uint32
 	retryExits   []int
+	atMostOnce   bool
 	timeout      time.Duration
 	wait         time.Duration
 	logLimit     int64
@@ -151,6 +152,8 @@ func (o *submitOptions) declareFlags(c *cobra.Command, e *cmdenv.Env, wanted fla
 	t.adopt(inAll|jobKey, ofKinds, "cpu memory")
 	t.adopt(inAll, ofKinds, "pids")
 	t.declare(inBuilds).IntSliceVar(&o.retryExits, "retry-exit-codes", nil, "retry the build if it ends with one of these `codes`, as often as the pool allows")
+	t.declare(inBuilds).BoolVar(&o.atMostOnce, "at-most-once", false,
+		"never start the build again once it may have started, even if its worker is lost; for deployments")
 
 	t.beginSection("Secrets")
 	t.declare(inAll|withFinishedJob).StringArrayVar(&o.secrets.Files, "secret", nil,

@@ -191,6 +191,15 @@ func testRerun(w *world) {
 	if out := w.ok(w.AdminFile, "job", "rerun", good); !strings.HasPrefix(out, good+" runs again as ") {
 		w.t.Errorf("the named job: %q", out)
 	}
+	submitOnce := []string{"submit", "--client", "tests", "--pool", "rerun", "--at-most-once"}
+	w.checkAnswer(w.weir(w.AdminFile, append(submitOnce, "--retry-exit-codes", "7", "--", "true")...), 2, "leave out --retry-exit-codes")
+	once := strings.TrimSpace(w.ok(w.AdminFile, append(submitOnce, "--detach", "--", "sh", "-c", "exit 9")...))
+	w.WaitUntil("the end of job "+once, func() bool { return strings.Contains(w.ok(w.AdminFile, "job", "show", once), "\nsettled ") })
+	out := w.ok(w.AdminFile, "job", "rerun", "--failed", "--since", "1h", "--pool", "rerun", "--exit-code", "9")
+	if !strings.HasPrefix(out, once+" skipped: it has --at-most-once") {
+		w.t.Errorf("a job that runs at most once: %q", out)
+	}
+	w.checkAnswer(w.weir(w.AdminFile, "job", "rerun", once), 0, "runs again as")
 	// A job that cannot be rerun does not block the others.
 	file := func(name string) string { return filepath.Join(w.shared, name) }
 	w.ok(w.AdminFile, "client", "add", "leaver", "--pool", "rerun", "--file", file("leaver.cap"))

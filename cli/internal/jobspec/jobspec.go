@@ -105,6 +105,7 @@ func (d *description) addScheduling(s *pb.JobSpec) {
 	}
 	d.addLines("labels", labels...)
 	d.addIf(s.Concurrency != nil, "concurrency", fmt.Sprintf("at most %d at once with key %s", s.Concurrency.GetMost(), s.Concurrency.GetKey()))
+	d.addIf(s.AtMostOnce, "retried", "never: it runs at most once")
 	d.addIf(len(s.RetryExitCodes) > 0, "retried", "after exit codes "+joinNumbers(s.RetryExitCodes, " "))
 }
 
