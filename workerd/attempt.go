@@ -38,6 +38,8 @@ func (w *Worker) runAttempt(a *attempt, ticket journal.Ticket, task executor.Tas
 	var phases []*pb.Phase
 	meter := new(usage.Meter)
 	task.CacheLeft = func(name string) { left = name }
+	task.Progress = new(executor.Progress)
+	task.Progress.ReportPreparing()
 	if e := ticket.Wait(); e != nil {
 		w.StatusChanged()
 		err = errors.Join(err, e)
@@ -45,6 +47,10 @@ func (w *Worker) runAttempt(a *attempt, ticket journal.Ticket, task executor.Tas
 	if err == nil {
 		stopTimeout := w.enforceRenewalTimeout(a)
 		task.OnBuildEnd = stopTimeout
+		task.OnExit = func(exit *pb.Outcome) {
+			stopTimeout()
+			w.recordExit(a, task, exit)
+		}
 		outcome, phases, err = w.executeJob(a, task, exec, meter)
 		stopTimeout()
 	} else {
@@ -52,21 +58,19 @@ func (w *Worker) runAttempt(a *attempt, ticket journal.Ticket, task executor.Tas
 	}
 	label := ""
 	if returned := w.returnedOutcome(a, err); returned != nil {
-		outcome = returned
+		outcome = a.preferExit(task.Spec, returned)
 	} else if err != nil {
-		outcome, label = workerError(err), errorLabel(err)
+		outcome, label = a.preferExit(task.Spec, workerError(err)), errorLabel(err)
 	}
 	if hint := jobkind.CacheHint(task.Spec); hint != "" {
 		w.cacheHints.Ended(hint, a.lease, jobkind.Of(task.Spec), cmp.Or(task.Files.LeftCache(), left))
 	}
-	// Copy the outcome before changing it: an executor may return the same value to several
-	// attempts.
-	outcome = proto.CloneOf(outcome)
+	outcome = a.completeReport(task, outcome)
 	outcome.Phases, outcome.Usage = phases, meter.Total()
 	// Call Finish before endAttempt, because a draining worker may stop as soon as it sees the
 	// attempt end.
 	task.Files.Finish(outcome.Kind == pb.OutcomeKind_OUTCOME_SUCCEEDED && !a.isFenced())
-	w.endAttempt(a, cleanOutcome(outcome), label, time.Since(start))
+	w.endAttempt(a, outcome, label, time.Since(start))
 }
 
 // executeJob runs the job and writes its log. An error means that the worker is at fault,
@@ -84,6 +88,7 @@ func (w *Worker) executeJob(a *attempt, task executor.Task, exec executor.Execut
 	defer attached.Close()
 	task.Disks = w.pruner.StartWatch()
 	defer task.Disks.Stop()
+	task.Progress.ReportStart() // unless the executor says otherwise
 	outcome, err := runExecutor(ctx, exec, task, log)
 	phases := phase.Spent(ctx)
 	if err == nil {
@@ -140,12 +145,14 @@ func runExecutor(ctx context.Context, exec executor.Executor, task executor.Task
 }
 
 // endAttempt stores and reports a result, or drops it if the attempt was fenced (its lease is
-// over). label is the outcome's label in the metrics; if it is empty, the outcome's kind decides.
+// over) and has nothing to report. label is the outcome's label in the metrics; if it is empty, the outcome's kind decides.
 func (w *Worker) endAttempt(a *attempt, outcome *pb.Outcome, label string, took time.Duration) {
 	label = cmp.Or(label, outcomeLabels[outcome.Kind])
 	err := journal.ErrOver
 	if a.isFenced() {
 		label = fencedLabel
+	}
+	if a.isFenced() && !a.hasLateReport(outcome) {
 		w.journal.Settle(a.lease)
 	} else if err = w.journal.Finish(a.lease, outcome); err != nil && !errors.Is(err, journal.ErrOver) {
 		w.log.Error("could not store job result: the job runs again if this worker dies before it delivers the result", "lease", a.lease, "error", err)
@@ -165,6 +172,11 @@ func (w *Worker) endAttempt(a *attempt, outcome *pb.Outcome, label string, took 
 // finishes the log, since readers would otherwise keep waiting for its end. If the log cannot be
 // created on disk, as when the disk is full, it is kept in memory.
 func (w *Worker) explainInLog(id spool.ID, why error) {
+	w.endLog(id, "Job stopped by its worker: "+oneLine(why.Error()))
+}
+
+// endLog writes the last line of a log, unless the log is finished, and finishes it.
+func (w *Worker) endLog(id spool.ID, last string) {
 	log, ok := w.spool.Get(id.Lease)
 	var err error
 	if !ok {
@@ -173,7 +185,7 @@ func (w *Worker) explainInLog(id spool.ID, why error) {
 		}
 	}
 	if err == nil {
-		line := "\nJob stopped by its worker: " + oneLine(why.Error()) + "\n"
+		line := "\n" + last + "\n"
 		if log.Size() == 0 {
 			line = executor.FirstLine(w.cfg.Name) + line
 		}
@@ -196,6 +208,9 @@ func workerError(err error) *pb.Outcome {
 		message = "worker was shut down"
 	}
 	o := &pb.Outcome{Kind: pb.OutcomeKind_OUTCOME_WORKER_ERROR, Message: message}
+	if blamed, ok := errors.AsType[*executor.FaultError](err); ok {
+		o.MachineFault = blamed.Fault
+	}
 	if errors.Is(err, executor.ErrReservationBroken) {
 		o.MemoryKill = pb.MemoryKill_MEMORY_KILL_MACHINE
 	}

@@ -185,7 +185,7 @@ func (h host) Stops(stops []*pb.Stop) {
 				cause = &executor.CancelledError{Reason: s.Message, Signal: console.FindSignalInReason(s.Message)}
 			}
 			a.stop(cause)
-		case fenced:
+		case fenced && h.journal.Result(s.Lease) == nil: // a result stays until it is acknowledged: it may count late
 			h.journal.Settle(s.Lease)
 		}
 	}

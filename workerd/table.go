@@ -7,6 +7,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/weirbuild/weir/internal/chans"
@@ -177,6 +178,8 @@ type attempt struct {
 	cancel context.CancelCauseFunc // called with one of the causes in package executor
 	kill   chan struct{}           // closed to kill the attempt without a grace period
 	turn   chan struct{}           // closed when the attempt has its slots
+
+	exit atomic.Pointer[pb.Outcome] // how the command has ended by itself; see recordExit
 
 	mu     sync.Mutex
 	fenced bool

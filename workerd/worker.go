@@ -215,6 +215,7 @@ func (w *Worker) openResources(build Build) error {
 		UpdateError: updateError,
 		Page:        pages.gzippedPage,
 		Disk:        w.disk.Load,
+		Exited:      w.listExited,
 		Console:     w.consoles.QueueTicket,
 		Capability:  w.cfg.capability,
 		Keys:        keyIDs(w.cfg.keys),
@@ -253,6 +254,13 @@ func (w *Worker) failInterrupted() {
 		w.metrics.observeAttempt(outcomeLabels[o.Kind], 0)
 	}
 	for _, l := range w.spool.Pending() {
+		// A log is still open here if the restart came after the command's exit.
+		switch o := w.journal.Result(l.ID().Lease); o.GetKind() {
+		case pb.OutcomeKind_OUTCOME_SUCCEEDED, pb.OutcomeKind_OUTCOME_FAILED:
+			w.endLog(l.ID(), executor.LastLine(o))
+		case pb.OutcomeKind_OUTCOME_WORKER_RESTARTED:
+			w.explainInLog(l.ID(), errors.New(o.Message))
+		}
 		if _, err := l.Finish(); err != nil {
 			w.log.Error("could not finish job log", "lease", l.ID().Lease, "error", err)
 		}

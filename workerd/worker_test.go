@@ -333,8 +333,6 @@ func TestFencedJobDiesAndReportsNothing(t *testing.T) {
 	if n := b.worker.journal.Waiting(); n != 1 {
 		t.Errorf("%d results wait, want that of lease 2", n)
 	}
-	b.stop(2, pb.StopReason_STOP_FENCED) // a stored result is dropped too
-	b.until("no result", func() bool { return b.worker.journal.Waiting() == 0 })
 }
 
 // The cluster gives the slots of a fenced job to other jobs at once, but the fenced job's processes

@@ -12,6 +12,7 @@ import (
 
 	"github.com/weirbuild/weir/internal/owndir"
 	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/proto/repeat"
 	"github.com/weirbuild/weir/workerd/internal/artifacts"
 	"github.com/weirbuild/weir/workerd/internal/jobfault"
 	"github.com/weirbuild/weir/workerd/internal/jobfiles"
@@ -43,7 +44,7 @@ func WithFiles(next Executor) Executor { return withFiles{next} }
 type withFiles struct{ next Executor }
 
 func (e withFiles) Run(ctx context.Context, t Task, out io.Writer) (*pb.Outcome, error) {
-	if len(t.Spec.GetArtifacts()) == 0 && !t.Spec.GetWorkspace().GetWriteBack() {
+	if !repeat.StoresFiles(t.Spec) {
 		return e.next.Run(ctx, t, out)
 	}
 	if t.Files == nil {
@@ -53,7 +54,6 @@ func (e withFiles) Run(ctx context.Context, t Task, out io.Writer) (*pb.Outcome,
 		return BlameJob(nil, err)
 	}
 	c := &collection{log: &lineWriter{to: out, atStart: true}, secrets: t.listMaskedValues(), isRequired: t.Spec.RequireArtifacts}
-	c.mustRunOnce = t.hasConcurrencyKey()
 	storing, release, isRescue := ctx, func() {}, false
 	defer func() { release() }()
 	t.collect = func(from jobfiles.Tree) {
@@ -63,7 +63,7 @@ func (e withFiles) Run(ctx context.Context, t Task, out io.Writer) (*pb.Outcome,
 		isRescue = t.Files.IsRescuingChanges()
 		if storing.Err() == nil {
 			c.artifacts, c.err = t.Files.PackArtifacts(storing, from, t.Disks)
-		} else if isRescue {
+		} else {
 			c.err = context.Cause(storing)
 		}
 	}
@@ -75,8 +75,10 @@ func (e withFiles) Run(ctx context.Context, t Task, out io.Writer) (*pb.Outcome,
 	if err != nil || outcome.GetKind() == pb.OutcomeKind_OUTCOME_CANCELLED || outcome.GetKind() == pb.OutcomeKind_OUTCOME_EVICTED {
 		return outcome, err
 	}
+	hasFailed := outcome.GetKind() == pb.OutcomeKind_OUTCOME_FAILED
 	outcome, err = c.storeArtifacts(storing, proto.CloneOf(outcome))
-	if ctx.Err() != nil && !c.isStored {
+	// Only a cancellation replaces a failure: after an error, another attempt could hide it.
+	if ctx.Err() != nil && !c.isStored && (!hasFailed || errors.Is(context.Cause(ctx), ErrCancelled)) {
 		return Ended(ctx)
 	}
 	return outcome, err
@@ -90,8 +92,6 @@ type collection struct {
 	err        error               // why the artifacts could not be packed or stored
 	isStored   bool
 	isRequired bool // every artifact pattern must match (--require-artifacts)
-
-	mustRunOnce bool // the job fails instead of running again if its artifacts cannot be stored
 }
 
 func (c *collection) dropArtifacts() {
@@ -148,10 +148,6 @@ func (c *collection) storeArtifacts(ctx context.Context, o *pb.Outcome) (*pb.Out
 	case o.Kind != pb.OutcomeKind_OUTCOME_SUCCEEDED:
 		// Keep the failed outcome and return no error: another attempt could hide the failure.
 		notes = []string{"the artifacts were not stored: " + c.err.Error()}
-	case c.mustRunOnce:
-		o.Kind, o.Message = pb.OutcomeKind_OUTCOME_FAILED, ""
-		notes = []string{"the build succeeded and is not repeated, since it has a concurrency key, " +
-			"but its artifacts were not stored: " + c.err.Error()}
 	default:
 		return nil, &maskedError{mask.String(c.err.Error(), c.secrets...), c.err}
 	}

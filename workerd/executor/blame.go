@@ -13,8 +13,9 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/phase"
 )
 
-// BlameWorker decides whether a failed build runs again. If the worker is known to be at fault and
-// the job is repeatable, the failure becomes an error, for which the cluster starts a new attempt.
+// BlameWorker finds out whether the machine was at fault for a failed build, and records that in the
+// outcome. The cluster decides whether the job runs again. If it is going to (see IsRepeatable), the
+// failure is returned as a *FaultError: its files are not needed, and older nodes repeat only errors.
 // The worker is at fault if
 //
 //   - the build's output reports a full disk, and the disk has room now,
@@ -29,25 +30,28 @@ type blameWorker struct{ next Executor }
 // although the job used no more than it had reserved.
 var ErrReservationBroken = errors.New("the worker ran out of memory, and the kernel killed the job although it was within its --memory")
 
-const notRepeatedLine = "The worker may be at fault, but a job with a concurrency key is not repeated."
+const notRepeatedLine = "The worker may be at fault, but a job with a concurrency key or --at-most-once is not repeated."
 
 func (e blameWorker) Run(ctx context.Context, t Task, out io.Writer) (*pb.Outcome, error) {
 	o, err := e.next.Run(ctx, t, out)
 	if err != nil && t.Disks.HasCausedFailure() {
-		return nil, fmt.Errorf("%s%w", repeat.FullDiskPrefix, err)
+		return nil, &FaultError{pb.MachineFault_MACHINE_FAULT_FULL_DISK, fmt.Errorf("%s%w", repeat.FullDiskPrefix, err)}
 	}
 	if err != nil || o.GetKind() != pb.OutcomeKind_OUTCOME_FAILED {
 		return o, err
 	}
 	note, fault := t.findWorkersFault(ctx, o)
-	if fault != nil && t.IsRepeatable() {
+	switch {
+	case fault == nil:
+		return o, nil
+	case t.IsRepeatable():
 		return nil, fault
-	}
-	if fault != nil && t.hasConcurrencyKey() {
+	case t.Spec.GetConcurrency().GetKey() != "" || t.Spec.GetAtMostOnce():
 		_, _ = fmt.Fprintln(out, "\n"+notRepeatedLine) // a broken log is reported when its last line is written
 	}
+	o = proto.CloneOf(o)
+	o.MachineFault = fault.Fault
 	if note != "" {
-		o = proto.CloneOf(o)
 		o.Message = oneLine(o.Message + "; " + note)
 	}
 	return o, nil
@@ -56,19 +60,20 @@ func (e blameWorker) Run(ctx context.Context, t Task, out io.Writer) (*pb.Outcom
 // findWorkersFault returns the worker's fault that explains a failed build, or nil. note is for the
 // outcome's message in case the build is not repeated. It is empty unless it adds to what the
 // outcome and the log already say.
-func (t Task) findWorkersFault(ctx context.Context, o *pb.Outcome) (note string, fault error) {
+func (t Task) findWorkersFault(ctx context.Context, o *pb.Outcome) (note string, fault *FaultError) {
 	switch {
 	case t.Disks.HasCausedFailure():
-		return "", errors.New(repeat.FullDiskPrefix + o.Message)
+		return "", &FaultError{pb.MachineFault_MACHINE_FAULT_FULL_DISK, errors.New(repeat.FullDiskPrefix + o.Message)}
 	case t.Disks.HasFoundBrokenDisk():
-		return "the worker cannot write to its disk", errors.New(repeat.BrokenDiskPrefix + o.Message)
+		return "the worker cannot write to its disk", &FaultError{pb.MachineFault_MACHINE_FAULT_BROKEN_DISK, errors.New(repeat.BrokenDiskPrefix + o.Message)}
 	case o.MemoryKill == pb.MemoryKill_MEMORY_KILL_OWN_LIMIT:
 		return "", nil
 	case o.MemoryKill == pb.MemoryKill_MEMORY_KILL_MACHINE && t.MemoryReserved:
-		return "", ErrReservationBroken
+		return "", &FaultError{pb.MachineFault_MACHINE_FAULT_LACK_OF_MEMORY, ErrReservationBroken}
 	}
 	if broken := t.checkHealth(ctx); broken != nil {
-		return broken.Error(), fmt.Errorf("%s%s), and %w", repeat.HealthCheckPrefix, o.Message, broken)
+		err := fmt.Errorf("%s%s), and %w", repeat.HealthCheckPrefix, o.Message, broken)
+		return broken.Error(), &FaultError{pb.MachineFault_MACHINE_FAULT_HEALTH_CHECK, err}
 	}
 	return "", nil
 }
@@ -87,14 +92,16 @@ func (t Task) checkHealth(ctx context.Context) error {
 		return nil
 	}
 	defer phase.Begin(ctx, phase.Checking)()
-	return t.CheckWorker(ctx)
+	err := t.CheckWorker(ctx)
+	if err == nil && IsFenced(ctx) {
+		// The failure may still count as a late result, so the check must not be cut short.
+		return t.CheckWorker(context.WithoutCancel(ctx))
+	}
+	return err
 }
 
 // isCommand reports whether the job is a command of weir exec or weir shell.
 func (t Task) isCommand() bool { return t.Spec.GetStreams() || t.Spec.GetWorkspace() != nil }
 
-// hasConcurrencyKey reports whether the job may be a deployment, which must not run twice.
-func (t Task) hasConcurrencyKey() bool { return t.Spec.GetConcurrency().GetKey() != "" }
-
-// IsRepeatable reports whether the job and its pool allow a failed build to run again.
+// IsRepeatable reports whether the cluster is going to run a failed build again if its machine was at fault.
 func (t Task) IsRepeatable() bool { return t.MayRepeat && repeat.IsAllowed(t.Spec) }

@@ -42,7 +42,7 @@ func TestBlameWorker(t *testing.T) {
 			return c.check
 		}
 		o, err := BlameWorker(Refuse(c.outcome)).Run(t.Context(), c.task, io.Discard)
-		if !errors.Is(err, c.want) || (err == nil && o != c.outcome) || isChecked != c.isChecked {
+		if !errors.Is(err, c.want) || (err == nil && o.Kind != c.outcome.Kind) || isChecked != c.isChecked {
 			t.Errorf("%s: %v, %v; checked: %v", name, o, err, isChecked)
 		}
 	}
@@ -60,7 +60,8 @@ func TestNoCauseRepeatsAJobThatIsNotRepeatable(t *testing.T) {
 	} {
 		task.MemoryReserved = true
 		task.CheckWorker = func(context.Context) error { return errors.New("the health command fails") }
-		if o, err := BlameWorker(Refuse(byMachine)).Run(t.Context(), task, io.Discard); err != nil || o != byMachine {
+		if o, err := BlameWorker(Refuse(byMachine)).Run(t.Context(), task, io.Discard); err != nil || o.Kind != failed.Kind ||
+			o.MachineFault != pb.MachineFault_MACHINE_FAULT_LACK_OF_MEMORY {
 			t.Errorf("%s, killed for memory: %v, %v", name, o, err)
 		}
 		var log strings.Builder

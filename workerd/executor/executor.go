@@ -72,6 +72,11 @@ type Task struct {
 	// OnBuildEnd is called once none of the build's processes is left, before the worker's health is
 	// checked and the artifacts are stored. It may be nil.
 	OnBuildEnd func()
+	// Progress records whether the command has started. It may be nil.
+	Progress *Progress
+	// OnExit is called by ReportExit, and returns once the outcome is on disk. Only its first call
+	// counts. It may be nil.
+	OnExit func(*pb.Outcome)
 
 	collect func(jobfiles.Tree) // see CollectArtifacts
 }
@@ -107,13 +112,16 @@ func Standard(next Executor, worker string) Executor {
 	return Logged(limited, worker)
 }
 
-// announcesEnd calls a task's OnBuildEnd.
+// announcesEnd calls a task's OnBuildEnd, and reports the exit if the executor has not.
 type announcesEnd struct{ next Executor }
 
 func (e announcesEnd) Run(ctx context.Context, t Task, out io.Writer) (*pb.Outcome, error) {
 	outcome, err := e.next.Run(ctx, t, out)
 	if t.OnBuildEnd != nil {
 		t.OnBuildEnd()
+	}
+	if err == nil {
+		t.ReportExit(outcome)
 	}
 	return outcome, err
 }
@@ -123,4 +131,7 @@ func Refuse(o *pb.Outcome) Executor { return refuse{o} }
 
 type refuse struct{ outcome *pb.Outcome }
 
-func (e refuse) Run(context.Context, Task, io.Writer) (*pb.Outcome, error) { return e.outcome, nil }
+func (e refuse) Run(_ context.Context, t Task, _ io.Writer) (*pb.Outcome, error) {
+	t.Progress.ReportPreparing()
+	return e.outcome, nil
+}

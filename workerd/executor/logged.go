@@ -65,6 +65,9 @@ func isWorkersPhase(p *pb.Phase) bool {
 // FirstLine returns the first line of every log.
 func FirstLine(worker string) string { return "Building on " + worker }
 
+// LastLine returns the last line of the log of a build that has a result.
+func LastLine(o *pb.Outcome) string { return lastLine(o, nil, "") }
+
 func lastLine(o *pb.Outcome, err error, earlierFailure string) string {
 	_, away := errors.AsType[*outage.Error](err)
 	switch {

@@ -24,21 +24,28 @@ func (e masked) Run(ctx context.Context, t Task, out io.Writer) (*pb.Outcome, er
 	if len(values) == 0 {
 		return e.next.Run(ctx, t, out)
 	}
+	if onExit := t.OnExit; onExit != nil {
+		t.OnExit = func(o *pb.Outcome) { onExit(maskedOutcome(o, values)) }
+	}
 	log := mask.New(out, values...)
 	outcome, err := e.next.Run(ctx, t, log)
 	if logErr := log.Flush(); logErr != nil {
 		err = errors.Join(err, fmt.Errorf("write log: %w", logErr))
 	}
 	if outcome != nil {
-		outcome = proto.CloneOf(outcome)
-		outcome.Message = maskedMessage(outcome.Message, values)
-		// Masking can make the output longer, so WithOutput checks its length again.
-		outcome = WithOutput(outcome, mask.String(outcome.Output, values...))
+		outcome = maskedOutcome(outcome, values)
 	}
 	if err != nil {
 		err = &maskedError{mask.String(err.Error(), values...), err}
 	}
 	return outcome, err
+}
+
+func maskedOutcome(o *pb.Outcome, values [][]byte) *pb.Outcome {
+	o = proto.CloneOf(o)
+	o.Message = maskedMessage(o.Message, values)
+	// Masking can make the output longer, so WithOutput checks its length again.
+	return WithOutput(o, mask.String(o.Output, values...))
 }
 
 // maskedMessage masks secret values in a message. Failed may have cut the message in the middle of

@@ -46,7 +46,7 @@ func outlastStop(ctx context.Context, kill <-chan struct{}) (lasting context.Con
 }
 
 // IsFenced reports whether an attempt was stopped because its lease is over. The cluster accepts no
-// result or file from such an attempt.
+// file from such an attempt, and at most a late result.
 func IsFenced(ctx context.Context) bool { return errors.Is(context.Cause(ctx), ErrFenced) }
 
 // rescueChanges stores the workspace changes of a command that was stopped, and returns the

@@ -52,6 +52,8 @@ type Config struct {
 	// Disk returns the disk space to report with a heartbeat. It must not block. If Disk is nil, no
 	// disk space is reported.
 	Disk func() *pb.Disk
+	// Exited returns the leases for WorkerHello.exited. It must not block, and may be nil.
+	Exited func() []uint64
 
 	// Page returns the gzipped metrics page with the given name. If Page is nil, the worker serves
 	// no metrics pages.
@@ -417,7 +419,15 @@ func (s *Session) helloMessage(st dialTarget, keys []string) *pb.WorkerMessage {
 		HighestLease:    s.host.HighestLease(),
 		Status:          s.host.Status(),
 		Running:         s.host.Running(),
+		Exited:          s.listExited(),
 		Updates:         s.cfg.Update != nil,
 		UpdateError:     s.cfg.UpdateError,
 	}}
+}
+
+func (s *Session) listExited() []uint64 {
+	if s.cfg.Exited == nil {
+		return nil
+	}
+	return s.cfg.Exited()
 }

@@ -56,8 +56,10 @@ type Attempt struct {
 
 // Run gives an attempt its directory, and calls run, which must leave no process. Afterwards it keeps the
 // artifacts and caches of a program that has started, and removes the rest. The result is that of an
-// executor.Executor: a *jobfault.Failure from run becomes a failed build.
+// executor.Executor: a *jobfault.Failure from run becomes a failed build. Before anything of the job's
+// own runs, run must call Start or the task's Progress.ReportStart.
 func (a *Area) Run(ctx context.Context, t executor.Task, out io.Writer, run func(*Attempt) (*pb.Outcome, error)) (*pb.Outcome, error) {
+	t.Progress.ReportPreparing()
 	shared, needsSlot := a.findSharedDir(ctx, t, out)
 	if needsSlot {
 		return executor.Returned(jobkind.NeedsOwnSlot), nil
@@ -75,12 +77,15 @@ func (a *Area) Run(ctx context.Context, t executor.Task, out io.Writer, run func
 	if runErr == nil {
 		outcome, runErr = run(attempt)
 	}
-	attempt.EndCommand()
 	if runErr != nil && ctx.Err() != nil {
 		outcome, err = executor.Ended(ctx)
 	} else {
 		outcome, err = executor.BlameJob(outcome, runErr)
 	}
+	if err == nil {
+		t.ReportExit(outcome)
+	}
+	attempt.EndCommand()
 	if outcome.GetKind() == pb.OutcomeKind_OUTCOME_FAILED {
 		t.Disks.CheckForBrokenDisk(a.WorkDir)
 	}
@@ -219,6 +224,7 @@ type View struct {
 // dates its sources, and returns the caches that a container has to mount.
 func (a *Attempt) Start(ctx context.Context, view View, out io.Writer) (mounts []jobfiles.Mount, err error) {
 	if a.IsBorrower() {
+		a.Task.Progress.ReportStart()
 		return a.shared.mounts, nil
 	}
 	place := jobfiles.Place{Tree: a.tree, Owner: a.owner(), Home: cmp.Or(view.Home, filepath.Base(a.Home())),
@@ -243,6 +249,7 @@ func (a *Attempt) Start(ctx context.Context, view View, out io.Writer) (mounts [
 		return nil, err
 	}
 	a.hasStarted = true
+	a.Task.Progress.ReportStart()
 	if a.caches == nil {
 		return nil, nil
 	}

@@ -37,8 +37,9 @@ type Journal struct {
 	mu          sync.Mutex
 	flushed     sync.Cond // signalled when a flush has ended
 	state       *state
-	pending     []byte      // encoded records of the next flush
-	batch       *flushBatch // the next flush, which will write pending
+	provisional map[uint64]bool // leases whose stored result is from RecordExit
+	pending     []byte          // encoded records of the next flush
+	batch       *flushBatch     // the next flush, which will write pending
 	flushing    bool
 	closed      bool
 	err         error // error of the last flush; if set, the next flush rewrites the whole file
@@ -77,7 +78,7 @@ type Options struct {
 // Open reads the journal in a locked state directory, or creates it. It repairs what a
 // crash left, and logs any damage.
 func Open(dir string, o Options) (*Journal, error) {
-	j := &Journal{dir: dir, log: o.Logger, synced: o.Synced, sync: o.Sync, batch: new(flushBatch)}
+	j := &Journal{dir: dir, log: o.Logger, synced: o.Synced, sync: o.Sync, batch: new(flushBatch), provisional: map[uint64]bool{}}
 	if j.synced == nil {
 		j.synced = func(time.Duration) {}
 	}
@@ -115,12 +116,22 @@ type Ticket struct {
 // Wait blocks until the record is on the disk.
 func (t Ticket) Wait() error { return t.j.waitForFlush(t.batch) }
 
+// RecordExit stores the outcome that a lease has if this process dies before Finish, and returns
+// once it is on disk. Only the next process sees it as a result.
+func (j *Journal) RecordExit(lease uint64, outcome *pb.Outcome) error {
+	return j.storeResult(lease, outcome, true)
+}
+
 // Finish stores the outcome of a lease until Settle, and returns once it is on disk. Only
 // the first outcome counts. If the disk fails, the result is still in [Journal.Results],
 // and every later flush tries to store it again.
 func (j *Journal) Finish(lease uint64, outcome *pb.Outcome) error {
+	return j.storeResult(lease, outcome, false)
+}
+
+func (j *Journal) storeResult(lease uint64, outcome *pb.Outcome, isProvisional bool) error {
 	j.mu.Lock()
-	if !hasLease(j.state.open, lease) {
+	if !hasLease(j.state.open, lease) && !j.provisional[lease] {
 		stored := hasLease(j.state.results, lease)
 		j.mu.Unlock()
 		if stored {
@@ -129,6 +140,10 @@ func (j *Journal) Finish(lease uint64, outcome *pb.Outcome) error {
 		return ErrOver
 	}
 	r, err := j.appendRecord(record{kind: kindResult, lease: lease, outcome: outcome})
+	delete(j.provisional, lease)
+	if isProvisional && err == nil {
+		j.provisional[lease] = true
+	}
 	j.mu.Unlock()
 	if err != nil {
 		return err
@@ -143,6 +158,7 @@ func (j *Journal) Settle(leases ...uint64) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	for _, lease := range leases {
+		delete(j.provisional, lease)
 		if hasLease(j.state.open, lease) || hasLease(j.state.results, lease) {
 			_, _ = j.appendRecord(record{kind: kindSettled, lease: lease}) // only outcomes can fail to encode
 		}
@@ -164,7 +180,9 @@ func (j *Journal) Results() []Result {
 	defer j.mu.Unlock()
 	all := make([]Result, 0, len(j.state.results))
 	for lease, outcome := range j.state.results {
-		all = append(all, Result{lease, outcome})
+		if !j.provisional[lease] {
+			all = append(all, Result{lease, outcome})
+		}
 	}
 	slices.SortFunc(all, func(a, b Result) int { return cmp.Compare(a.Lease, b.Lease) })
 	return all
@@ -174,6 +192,9 @@ func (j *Journal) Results() []Result {
 func (j *Journal) Result(lease uint64) *pb.Outcome {
 	j.mu.Lock()
 	defer j.mu.Unlock()
+	if j.provisional[lease] {
+		return nil
+	}
 	return j.state.results[lease]
 }
 
@@ -181,7 +202,7 @@ func (j *Journal) Result(lease uint64) *pb.Outcome {
 func (j *Journal) Waiting() int {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	return len(j.state.results)
+	return len(j.state.results) - len(j.provisional)
 }
 
 // Highest returns the highest lease ever begun, or 0.

@@ -43,7 +43,7 @@ type kind byte
 const (
 	kindFloor   kind = 1 // every lease up to this number counts as seen
 	kindSeen    kind = 2 // a lease was given to this worker
-	kindResult  kind = 3 // the attempt has ended; not acknowledged yet
+	kindResult  kind = 3 // the attempt has ended; not acknowledged yet; replaces an earlier result
 	kindSettled kind = 4 // the cluster has acknowledged or fenced the lease
 )
 

@@ -11,7 +11,10 @@ import (
 	"path/filepath"
 	"runtime"
 	"strings"
+	"sync"
 	"time"
+
+	"google.golang.org/protobuf/proto"
 
 	"github.com/weirbuild/weir/internal/lazyregexp"
 	"github.com/weirbuild/weir/proto/jobkind"
@@ -123,10 +126,18 @@ func (e *Executor) Run(ctx context.Context, t executor.Task, out io.Writer) (*pb
 	if err != nil {
 		return nil, fmt.Errorf("listen for the job's output: %w", err)
 	}
+	readOutput := sync.OnceValues(result.close)
+	if onExit := t.OnExit; onExit != nil {
+		t.OnExit = func(o *pb.Outcome) {
+			if line, err := readOutput(); err == nil {
+				onExit(executor.WithOutput(proto.CloneOf(o), line))
+			}
+		}
+	}
 	outcome, err := e.runner.RunProgram(ctx, t, executor.Program{
 		Argv: []string{e.kind.Program}, Env: []*pb.EnvVar{{Name: "WEIR_KIND", Value: e.kind.Name}}, Stdin: payload, Result: result.write,
 	}, out)
-	line, readErr := result.close()
+	line, readErr := readOutput()
 	if err = errors.Join(err, readErr); err != nil {
 		return nil, err
 	}

@@ -134,7 +134,11 @@ func (e *Executor) runJob(ctx context.Context, a *jobdir.Attempt, based func(str
 		return "", err
 	}
 	log := mask.New(out, hide...)
+	t.Progress.ReportStart()
 	output, err := e.buildAndPush(ctx, r, log)
+	if err == nil && t.WantsArtifacts() {
+		t.ReportExit(executor.Succeeded(output, nil))
+	}
 	reportCache(t)
 	// a job with artifacts may still fail, so it does not count as succeeded yet
 	e.removeImage(ctx, t.Job, r, err == nil && r.StageFile == "")

@@ -118,10 +118,13 @@ func (b *build) buildSpec(ctx context.Context, s *spec.Spec, builds map[string]s
 			return c.base, withPosition(step.Place(), nameCommand(step.Op, c.image.ExplainMismatch(err)))
 		}
 	}
-	if s == b.Spec {
-		return c.base, b.collectResult(c)
+	if s != b.Spec {
+		return c.base, nil
 	}
-	return c.base, nil
+	if b.OnSuccess != nil {
+		b.OnSuccess(c.base)
+	}
+	return c.base, b.collectResult(c)
 }
 
 // useBaseImage starts a spec from an image and its environment.

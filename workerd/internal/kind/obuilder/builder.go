@@ -36,6 +36,10 @@ type Request struct {
 	OnBaseImage func(image string)
 	// OnCommandEnd is called, from another goroutine, when the command of a run step has ended. It may be nil.
 	OnCommandEnd func()
+	// OnRunStep is called before each run step, even if its result is cached. It may be nil.
+	OnRunStep func()
+	// OnSuccess is called with the result once all steps have succeeded, before Collect. It may be nil.
+	OnSuccess func(id string)
 	// Files clears, restores and saves the step caches of a cluster's job. It may be nil.
 	Files *jobfiles.Attempt
 	// Collect, if set, is called at most once with the build's files. These are the final result

@@ -57,6 +57,9 @@ func (b *build) applyRun(ctx context.Context, c *buildState, op spec.Run) error 
 		input.Secrets = append(input.Secrets, signedSecret{m.Target, b.SignSecret(value)})
 		command.Secrets = append(command.Secrets, container.Secret{Target: m.Target, Value: value})
 	}
+	if b.OnRunStep != nil {
+		b.OnRunStep()
+	}
 	return b.advanceBy(ctx, c, engine.Step{
 		ID:   engine.ComputeID("run", input),
 		Base: c.base,

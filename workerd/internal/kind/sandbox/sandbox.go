@@ -188,6 +188,7 @@ func (e *Executor) runInContainer(ctx context.Context, a *jobdir.Attempt, own *l
 	} else if ended := serviceNet.findEnded(); ended != nil {
 		serviceNet.warnUser(fmt.Sprintf("%v while the job ran; only the job's own command decides its result", ended))
 	}
+	t.ReportExit(outcome) // before the services and the container are removed
 	return outcome, nil
 }
 

@@ -5,7 +5,6 @@ package job
 import (
 	"context"
 	"errors"
-	"fmt"
 	"io"
 	"sync/atomic"
 
@@ -66,8 +65,6 @@ func (e *Executor) MissingFeatures() executor.Missing {
 // Healthcheck implements executor.Checked.
 func (e *Executor) Healthcheck(ctx context.Context) error { return e.builder.Healthcheck(ctx) }
 
-const notRepeated = "the job is not repeated, since it has a concurrency key and a step has run, but the worker could not finish it"
-
 // Run implements executor.Executor.
 func (e *Executor) Run(ctx context.Context, t executor.Task, out io.Writer) (*pb.Outcome, error) {
 	job := t.Spec.GetObuilder()
@@ -96,7 +93,9 @@ func (e *Executor) Run(ctx context.Context, t executor.Task, out io.Writer) (*pb
 	}
 	var hasRunCommand atomic.Bool
 	r.OnCommandEnd = func() { hasRunCommand.Store(true) }
+	r.OnRunStep = t.Progress.ReportStart
 	if t.WantsArtifacts() {
+		r.OnSuccess = func(id string) { t.ReportExit(executor.Succeeded(id, bases)) }
 		r.Collect = t.CollectArtifacts
 	}
 	return e.area.Run(ctx, t, out, func(a *jobdir.Attempt) (*pb.Outcome, error) {
@@ -108,9 +107,8 @@ func (e *Executor) Run(ctx context.Context, t executor.Task, out io.Writer) (*pb
 			t.LeaveCache(id)
 		}
 		_, isFailure := errors.AsType[*jobfault.Failure](err)
-		mustRunOnce := hasRunCommand.Load() && t.Spec.GetConcurrency().GetKey() != ""
-		if err != nil && !isFailure && mustRunOnce && !isOutageBetweenSteps(err) {
-			return nil, fmt.Errorf("%w: %w", jobfault.Failed(notRepeated), err)
+		if err != nil && !isFailure && ctx.Err() == nil && hasRunCommand.Load() && !isOutageBetweenSteps(err) {
+			t.Progress.ReportStopAfterStep()
 		}
 		if err != nil {
 			return nil, err

@@ -29,6 +29,7 @@ type stoppingBuilder struct {
 }
 
 func (b stoppingBuilder) Build(_ context.Context, r obuilder.Request, _ io.Writer) (string, error) {
+	r.OnRunStep()
 	r.OnCommandEnd()
 	return "", b.err
 }
@@ -50,10 +51,11 @@ func TestOutageBetweenStepsRepeatsJobWithConcurrencyKey(t *testing.T) {
 		testenv.Must(t, err)
 		kind := &pb.JobSpec_Obuilder{Obuilder: &pb.ObuilderJob{Spec: `((from busybox) (run (shell "true")))`}}
 		spec := &pb.JobSpec{Kind: kind, Concurrency: &pb.Concurrency{Key: "deploy"}}
-		o, err := e.Run(t.Context(), executor.Task{Lease: 7, Spec: spec}, io.Discard)
-		hasFailed := o.GetKind() == pb.OutcomeKind_OUTCOME_FAILED
-		if errors.Is(err, c.err) != c.isRepeated || hasFailed == c.isRepeated {
-			t.Errorf("%s: the outcome is %v, and the error %v", name, o, err)
+		progress := new(executor.Progress)
+		_, err = e.Run(t.Context(), executor.Task{Lease: 7, Spec: spec, Progress: progress}, io.Discard)
+		hasStoppedAfterStep := progress.State() == pb.CommandState_COMMAND_STATE_STEP_SUCCEEDED
+		if !errors.Is(err, c.err) || hasStoppedAfterStep == c.isRepeated || !progress.MayHaveStarted() {
+			t.Errorf("%s: the command's state is %v, and the error %v", name, progress.State(), err)
 		}
 	}
 }
