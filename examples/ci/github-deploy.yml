@@ -42,7 +42,7 @@ jobs:
           runner-only: check # the build needs nothing from that step
           deploy: true
           secrets: DEPLOY_TOKEN
-          flags: --concurrency "deploy/$GITHUB_REPOSITORY=1"
+          flags: --at-most-once --concurrency "deploy/$GITHUB_REPOSITORY=1"
           steps: |
             - run: make deploy TOKEN_FILE="$WEIR_SECRETS/DEPLOY_TOKEN"
   # If Gitea's runner is restarted, the job above is green whatever becomes of the deployment. This job then fails.
