@@ -91,7 +91,7 @@ sed "${edits[@]}" haproxy.cfg >"$dir/haproxy.cfg"
 haproxy -db -f "$dir/haproxy.cfg" >"$dir/haproxy.log" 2>&1 &
 pids+=($!)
 "$WEIR" cap refresh "$dir/ci.cap" --balancer "$(address 0)" 2>>"$dir/admin.log"
-said=$("$WEIR" submit --connect "$dir/ci.cap" --node "$(address 0)" --pool linux -- echo built 2>"$dir/submit.log")
+said=$("$WEIR" submit --connect "$dir/ci.cap" --pool linux -- echo built 2>"$dir/submit.log")
 case $said in *built*) ;; *) echo "cluster3: no build through haproxy: $said" >&2; exit 1 ;; esac
 # Without the others, n3 still has an open port, but is not ready.
 kill "${pids[0]}" "${pids[1]}"
