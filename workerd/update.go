@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/proto/mtls"
+	"github.com/weirbuild/weir/workerd/internal/oomscore"
 )
 
 const (
@@ -81,7 +82,10 @@ func runUpdateCommand(ctx context.Context, program string) error {
 	cmd.Stdout, cmd.Stderr = &out, &out
 	cmd.WaitDelay = time.Second // do not wait long for children that hold the command's output open
 	cmd.Env = os.Environ()      // the capability has already been removed from the environment
-	err := cmd.Run()
+	err := oomscore.Start(cmd)
+	if err == nil {
+		err = cmd.Wait()
+	}
 	if err != nil && ctx.Err() != nil {
 		err = context.Cause(ctx)
 	}

@@ -22,6 +22,7 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/diskspace"
 	"github.com/weirbuild/weir/workerd/internal/jobdir"
 	"github.com/weirbuild/weir/workerd/internal/kind/command"
+	"github.com/weirbuild/weir/workerd/internal/oomscore"
 	"github.com/weirbuild/weir/workerd/internal/secretdir"
 	"github.com/weirbuild/weir/workerd/internal/source/git"
 	"github.com/weirbuild/weir/workerd/isolation"
@@ -152,6 +153,7 @@ func (x *Engines) Check(cfg workerd.Config) error {
 func (x *Engines) Build(env workerd.Env) (Executors, error) {
 	ctx := context.Background()
 	x.log = env.Logger
+	x.closers = append(x.closers, oomscore.Protect())
 	if env.ReportResources != nil {
 		env.ReportResources(x.findResources())
 	}

@@ -10,6 +10,8 @@ import (
 	"syscall"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/weirbuild/weir/workerd/internal/oomscore"
 )
 
 // closeOnExec keeps all files but 0, 1 and 2 from the command, including those that the
@@ -55,7 +57,7 @@ func (s *supervisor) prepareProcess() error {
 	if err := forbidCoreDumps(); err != nil {
 		return fmt.Errorf("forbid core dumps: %w", err)
 	}
-	openOwnOOMScore()
+	oomscore.Open()
 	// A command of the same user must not trace its supervisor.
 	if err := unix.Prctl(unix.PR_SET_DUMPABLE, 0, 0, 0, 0); err != nil {
 		return fmt.Errorf("forbid tracing: %w", err)

@@ -19,6 +19,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/weirbuild/weir/workerd/internal/oomscore"
 	"github.com/weirbuild/weir/workerd/internal/proclist"
 )
 
@@ -67,7 +68,7 @@ func spawnSupervisor(m Mode, gone func()) (*process, error) {
 		// Pdeathsig watches the thread that forks: it must live as long as the child.
 		runtime.LockOSThread()
 		defer runtime.UnlockOSThread()
-		err := cmd.Start()
+		err := oomscore.Start(cmd)
 		started <- err
 		if err == nil {
 			p.err = cmd.Wait()

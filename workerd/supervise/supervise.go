@@ -59,8 +59,8 @@ type Command struct {
 	// Group is the cgroup that the command starts in (see package cgroup); empty: the
 	// caller's. It requires root.
 	Group string
-	// OOMScore is the command's oom_score_adj on Linux (see JobOOMScore); 0: the caller's.
-	OOMScore int
+	// OOMScore is the command's oom_score_adj on Linux (see package oomscore); nil: the ordinary one.
+	OOMScore *OOMScore
 
 	// Meter gets the command's peak memory and processor time, where the system tells them. It may be nil.
 	Meter *usage.Meter
@@ -180,3 +180,6 @@ type User struct {
 	GID    uint32
 	Groups []uint32
 }
+
+// OOMScore is an oom_score_adj. It is a struct because gob would send a pointer to 0 as nil.
+type OOMScore struct{ Value int }

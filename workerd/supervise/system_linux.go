@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/weirbuild/weir/workerd/internal/container/cgroup"
+	"github.com/weirbuild/weir/workerd/internal/oomscore"
 )
 
 const (
@@ -63,7 +64,9 @@ func newSocketPair() ([2]int, error) {
 
 // forkInCgroup starts the command, in its cgroup and with its OOM score.
 func (c startOrder) forkInCgroup(path string, attr *syscall.ProcAttr) (pid int, err error) {
-	defer lendOOMScore(c.OOMScore)()
+	if c.OOMScore != nil {
+		defer oomscore.Lend(c.OOMScore.Value)()
+	}
 	fork := func() (int, error) { return syscall.ForkExec(path, c.Argv, attr) }
 	if c.Group == "" {
 		return fork()

@@ -47,7 +47,7 @@ type startOrder struct {
 	Alias    Alias
 	View     View
 	Group    string
-	OOMScore int
+	OOMScore *OOMScore
 	PIDFile  string
 	Probe    bool
 

@@ -12,6 +12,8 @@ import (
 	"sync/atomic"
 	"syscall"
 	"time"
+
+	"github.com/weirbuild/weir/workerd/internal/oomscore"
 )
 
 // processTitle is argv[0] of a watchdog, which Main checks. The worker's pid follows.
@@ -45,7 +47,7 @@ func startProcess() (*process, error) {
 		Stderr:      os.Stderr,                          // the watchdog reports there why it killed us
 		SysProcAttr: &syscall.SysProcAttr{Setsid: true}, // keeps terminal signals from reaching it
 	}}
-	if err := p.cmd.Start(); err != nil {
+	if err := oomscore.Start(p.cmd); err != nil {
 		return nil, errors.Join(fmt.Errorf("start watchdog: %w", err), write.Close())
 	}
 	go func() { // This goroutine ends when the watchdog does.

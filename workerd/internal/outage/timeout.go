@@ -7,6 +7,8 @@ import (
 	"os/exec"
 	"path/filepath"
 	"time"
+
+	"github.com/weirbuild/weir/workerd/internal/oomscore"
 )
 
 // AnswerTimeout is how long a program may take for something that it normally does at once.
@@ -30,7 +32,7 @@ func CallWithin(ctx context.Context, service string, limit time.Duration, call f
 func RunWithin(ctx context.Context, limit time.Duration, cmd *exec.Cmd) error {
 	return CallWithin(ctx, filepath.Base(cmd.Path), limit, func(ctx context.Context) error {
 		cmd.WaitDelay = 5 * time.Second // do not wait long for children that hold the program's output open
-		if err := cmd.Start(); err != nil {
+		if err := oomscore.Start(cmd); err != nil {
 			return err
 		}
 		defer context.AfterFunc(ctx, func() { _ = cmd.Process.Kill() })() // the process may just have ended

@@ -15,6 +15,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/weirbuild/weir/workerd/internal/oomscore"
 	"github.com/weirbuild/weir/workerd/internal/outage"
 	"github.com/weirbuild/weir/workerd/internal/sidelog"
 )
@@ -67,7 +68,7 @@ func startSlirp(life context.Context, program string, namespace *os.File) (*slir
 	// what is below the machine's shared mounts. Unshareflags, unlike Cloneflags, also makes all
 	// mounts private.
 	s.cmd.SysProcAttr = &syscall.SysProcAttr{Unshareflags: unix.CLONE_NEWNS, Setsid: true}
-	if err := s.cmd.Start(); err != nil {
+	if err := oomscore.Start(s.cmd); err != nil {
 		return nil, errors.Join(fmt.Errorf("start slirp4netns: %w", err), ready.Close(), exitPipe.Close())
 	}
 	var files unix.Rlimit

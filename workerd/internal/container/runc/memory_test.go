@@ -5,7 +5,6 @@ package runc
 import (
 	"bytes"
 	"fmt"
-	"strings"
 	"testing"
 
 	"github.com/weirbuild/weir/proto/pb"
@@ -13,10 +12,10 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/container"
 	"github.com/weirbuild/weir/workerd/internal/container/cgrouptest"
 	"github.com/weirbuild/weir/workerd/internal/usage"
-	"github.com/weirbuild/weir/workerd/supervise"
 )
 
 func TestMemoryOfContainers(t *testing.T) {
+	ordinary := cgrouptest.ProtectWorker(t)
 	machine := cgrouptest.SmallMachine(t, 160<<20)
 	s := open(t, Config{Dir: t.TempDir()})
 	s.home = machine
@@ -42,7 +41,8 @@ func TestMemoryOfContainers(t *testing.T) {
 		if err != nil || exit.MemoryKill() != c.kill || (exit.Code != 0) != exit.HadMemoryKill() {
 			t.Errorf("%s within %d MiB: %+v, %v, %q; want %v", c.text, c.limit, exit, err, &out, c.kill)
 		}
-		if !strings.HasPrefix(out.String(), fmt.Sprintln(supervise.JobOOMScore(command.IsMemoryReserved))) {
+		var score int
+		if _, err := fmt.Sscan(out.String(), &score); err != nil || score > ordinary || (score < ordinary) != command.IsMemoryReserved {
 			t.Errorf("the score within %d MiB: %q", c.limit, &out)
 		}
 		used := meter.Total()

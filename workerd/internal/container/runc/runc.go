@@ -29,6 +29,7 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/container"
 	"github.com/weirbuild/weir/workerd/internal/container/cgroup"
 	"github.com/weirbuild/weir/workerd/internal/container/userns"
+	"github.com/weirbuild/weir/workerd/internal/oomscore"
 	"github.com/weirbuild/weir/workerd/internal/outage"
 	"github.com/weirbuild/weir/workerd/internal/proclist"
 	"github.com/weirbuild/weir/workerd/internal/usage"
@@ -217,7 +218,7 @@ type instance struct {
 }
 
 func (s *Sandbox) newContainer(root string, c container.Command) *instance {
-	oomScore := supervise.JobOOMScore(c.IsMemoryReserved)
+	oomScore := oomscore.ForJob(c.IsMemoryReserved && c.Limits.Memory > 0)
 	c.Limits = c.Limits.Within(s.cfg.Limits)
 	id := s.prefix + strconv.FormatInt(s.next.Add(1), 10)
 	return &instance{

@@ -19,7 +19,6 @@ const killedExitCode = 128 + 9
 // not be started, it has given no verdict, and the error is of another type.
 func (e *Executor) RunHealthCommand(ctx context.Context, program, pool string) error {
 	t := executor.Task{Lease: executor.HealthcheckLease, Job: "healthcheck", Attempt: 1, Pool: pool, Spec: &pb.JobSpec{}}
-	t.MemoryReserved = true // so that the kernel kills a memory-hungry build rather than the check
 	output := sidelog.NewTail(1)
 	o, err := e.RunProgram(ctx, t, executor.Program{Argv: []string{program}, IsOperators: true}, output)
 	if err != nil || o.Kind == pb.OutcomeKind_OUTCOME_SUCCEEDED {

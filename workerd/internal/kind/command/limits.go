@@ -19,6 +19,7 @@ import (
 
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/internal/container/cgroup"
+	"github.com/weirbuild/weir/workerd/internal/oomscore"
 	"github.com/weirbuild/weir/workerd/misconfig"
 	"github.com/weirbuild/weir/workerd/supervise"
 )
@@ -71,7 +72,7 @@ func (a *attempt) runWithLimits(ctx context.Context, c supervise.Command, out io
 	f := a.limiter
 	asked := cgroup.LimitsOf(a.Task.Spec)
 	limits := asked.Within(f.limits)
-	c.OOMScore = supervise.JobOOMScore(a.Task.MemoryReserved)
+	c.OOMScore = &supervise.OOMScore{Value: oomscore.ForJob(a.Task.MemoryReserved && asked.Memory > 0)}
 	sharedKills := f.countSharedKills()
 	if limits == (cgroup.Limits{}) || (f.unavailable != nil && asked == (cgroup.Limits{})) {
 		exit, err = a.runner.Run(ctx, c, out)

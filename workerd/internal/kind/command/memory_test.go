@@ -51,6 +51,7 @@ func wantKill(t *testing.T, o *pb.Outcome, why pb.MemoryKill, words string) {
 // When the machine runs out of memory, the kernel kills the job without a reservation, although the
 // job with a reservation is larger.
 func TestMemoryOfTheMachineRunsOut(t *testing.T) {
+	cgrouptest.ProtectWorker(t)
 	e, _ := newSmallExecutor(t, 160<<20)
 	done := filepath.Join(openDir(t), "done")
 	log := &firstWriteHook{do: func() {
@@ -118,34 +119,63 @@ func TestMemoryOfTheWorkersGroupRunsOut(t *testing.T) {
 	}
 }
 
-// Jobs get their oom_score_adj in every mode, and the supervisor returns to its own score
-// afterwards.
+// In every mode, only a job with a reservation gets a lower oom_score_adj than any other process, and
+// its supervisor has the ordinary score again afterwards.
 func TestMemoryScores(t *testing.T) {
-	own, err := os.ReadFile("/proc/self/oom_score_adj")
-	if err != nil {
-		t.Fatal(err)
-	}
+	ordinary := cgrouptest.ProtectWorker(t)
 	eachMode(t, func(t *testing.T, r *supervise.Runner) {
 		e := newExecutor(t, r)
-		const text = "cat /proc/self/oom_score_adj; until [ $(cat /proc/$PPID/oom_score_adj) = $OWN ]; do sleep 0.05; done"
-		spec := script(text, &pb.EnvVar{Name: "OWN", Value: strings.TrimSpace(string(own))})
-		if o, log := run(t, e, spec); log != fmt.Sprintln(supervise.JobOOMScore(false)) {
+		const text = "cat /proc/self/oom_score_adj; until [ $(cat /proc/$PPID/oom_score_adj) = $ORDINARY ]; do sleep 0.05; done"
+		spec := script(text, &pb.EnvVar{Name: "ORDINARY", Value: fmt.Sprint(ordinary)})
+		if o, log := run(t, e, spec); log != fmt.Sprintln(ordinary) {
 			t.Errorf("without a request: %v, %q", o, log)
 		}
 		if e.limiter.whyUnavailable() != nil {
 			return
 		}
 		spec.Limits = &pb.Limits{MemoryBytes: 64 << 20}
-		if o, log := run(t, e, spec); log != fmt.Sprintln(supervise.JobOOMScore(false)) {
+		if o, log := run(t, e, spec); log != fmt.Sprintln(ordinary) {
 			t.Errorf("with a request: %v, %q", o, log)
 		}
 		reserved := task(spec)
 		reserved.MemoryReserved = true
 		var log strings.Builder
-		if o, err := e.Run(t.Context(), reserved, &log); log.String() != fmt.Sprintln(supervise.JobOOMScore(true)) {
+		o, err := e.Run(t.Context(), reserved, &log)
+		var score int
+		if _, scanErr := fmt.Sscan(log.String(), &score); scanErr != nil || score > ordinary-500 {
 			t.Errorf("with a reservation: %v, %v, %q", o, err, &log)
 		}
 	})
+}
+
+// Five processes outside the jobs use up the machine together. The kernel kills one of them, and not
+// the small job.
+func TestMemoryThatOutsidersTakeCostsNoSmallJob(t *testing.T) {
+	e, machine := newSmallExecutor(t, 160<<20)
+	done := filepath.Join(openDir(t), "done")
+	log := &firstWriteHook{do: func() {
+		ended := make(chan error, 5)
+		for range cap(ended) {
+			outsider := exec.Command("/bin/sh", "-c", cgrouptest.Hold(36, "sleep 2"))
+			outsider.SysProcAttr = &syscall.SysProcAttr{}
+			if _, err := cgroup.Here().Start(machine+"/outside", outsider.SysProcAttr, func() (int, error) { return 0, outsider.Start() }); err != nil {
+				t.Error(err)
+			}
+			go func() { ended <- outsider.Wait() }()
+		}
+		for range cap(ended) {
+			<-ended
+		}
+		if err := os.WriteFile(done, nil, 0o644); err != nil {
+			t.Error(err)
+		}
+	}}
+	testenv.Must(t, cgroup.Here().Limit(machine+"/outside", cgroup.Limits{Memory: 1 << 30}))
+	defer cgroup.Here().Remove(machine + "/outside")
+	o, err := e.Run(t.Context(), task(script("echo ready; until [ -e "+done+" ]; do sleep 0.05; done")), log)
+	if o.GetKind() != pb.OutcomeKind_OUTCOME_SUCCEEDED || strings.Contains(log.String(), "killed") {
+		t.Errorf("the small job: %v, %v, %q", o, err, log)
+	}
 }
 
 func TestMemoryAndTimeAreMeasured(t *testing.T) {
