@@ -60,3 +60,14 @@ func (w *Worker) checkFeatures(kind string, spec *pb.JobSpec) error {
 	}
 	return nil
 }
+
+// reportGit implements Env.ReportGit.
+func (w *Worker) reportGit(broken error) {
+	if broken == nil {
+		w.log.Info("takes jobs with a repository again")
+		w.session.SetBroken(nil)
+		return
+	}
+	w.log.Warn("takes no jobs with a repository", "why", broken)
+	w.session.SetBroken(executor.Missing{jobkind.Git: oneLine(broken.Error())}.List())
+}

@@ -60,6 +60,9 @@ type Env struct {
 	ReportIsolation func(gaps []string)
 	// ReportResources tells the cluster what the worker can give to jobs.
 	ReportResources func(*pb.WorkerResources)
+	// ReportGit tells the cluster why git does not run, or with nil that it runs again. Meanwhile the
+	// worker gets only jobs without a repository. It may be called once Open has returned.
+	ReportGit func(broken error)
 	// SetHealthCommand tells the worker how to run Config.HealthCommand; see health.Config.
 	SetHealthCommand func(run func(context.Context) error)
 }
@@ -167,6 +170,7 @@ func (w *Worker) openResources(build Build) error {
 		AddCache:         func(c diskspace.Cache) { w.pruner.Caches = append(w.pruner.Caches, c) },
 		Feature:          func(name string) { found = append(found, &pb.Label{Name: name, Value: "yes"}) },
 		ReportResources:  func(r *pb.WorkerResources) { w.resources = r },
+		ReportGit:        w.reportGit,
 		SetHealthCommand: func(run func(context.Context) error) { healthCommand = run },
 		ReportIsolation:  func(gaps []string) { isolation = &pb.ClientIsolation{Gaps: gaps} }}
 	executors, err := build(env)

@@ -59,6 +59,7 @@ const (
 	Sharing
 	NoSubmodules
 	AtMostOnce
+	Git
 
 	// AllFeatures is the set of features that this program knows.
 	AllFeatures Features = 1<<iota - 1
@@ -95,6 +96,7 @@ var features = []struct {
 	{GitCredentials, "git-credentials", 12, "git credentials of the job's own", func(s *pb.JobSpec) bool { return s.GetGit().GetCredentialsSecret() != "" }},
 	{RequireArtifacts, "require-artifacts", 13, "--require-artifacts", (*pb.JobSpec).GetRequireArtifacts},
 	{Secrets, "secrets", 0, "secrets", func(s *pb.JobSpec) bool { return s.GetSealed() != nil }},
+	{Git, "git", 0, "git repositories", func(s *pb.JobSpec) bool { return s.GetGit() != nil }},
 	{CacheKey, "cache-key", 13, "--cache-key", func(s *pb.JobSpec) bool { return s.GetCacheKey() != "" }},
 	{Streams, "streams", 13, "weir exec", func(s *pb.JobSpec) bool { return s.GetStreams() || s.GetJoinsErrors() }},
 	{Terminal, "terminal", 13, "a terminal", func(s *pb.JobSpec) bool { return s.GetTerminal() != nil }},
@@ -161,7 +163,11 @@ func usesUnusualBuildArgName(s *pb.JobSpec) bool {
 }
 
 // Required returns the features that a job uses.
-func Required(spec *pb.JobSpec) (set Features) {
+func Required(spec *pb.JobSpec) (set Features) { return RequiredOfWorker(spec) &^ Git }
+
+// RequiredOfWorker is like Required, but includes Git. Every release has that feature, and a worker
+// lacks it only while its git is broken.
+func RequiredOfWorker(spec *pb.JobSpec) (set Features) {
 	for _, f := range features {
 		if f.usedBy(spec) {
 			set |= f.feature
@@ -184,10 +190,11 @@ func RequiredByBytes(spec []byte) Features {
 func Supported(hello *pb.WorkerHello) (set Features) {
 	for _, f := range features {
 		isImplied := len(hello.GetFeatures()) == 0 && f.level < announcingLevel && f.level <= hello.GetFeatureLevel()
-		if f.feature == Secrets { // Released workers support secrets without announcing the feature.
-			isImplied = WhyMissing(hello.GetMissing(), Secrets) == ""
+		isSupported := isImplied || slices.Contains(hello.GetFeatures(), f.name)
+		if f.level == 0 { // Released workers support these features without announcing them.
+			isSupported = WhyMissing(hello.GetMissing(), f.feature) == ""
 		}
-		if isImplied || slices.Contains(hello.GetFeatures(), f.name) {
+		if isSupported {
 			set |= f.feature
 		}
 	}

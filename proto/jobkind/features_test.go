@@ -125,8 +125,8 @@ func TestSupportedFeatures(t *testing.T) {
 		{FeatureLevel: 4, Features: []string{"pull", "of-a-later-release"}}: Pull,
 		{FeatureLevel: 4, Features: AllFeatures.Names()}:                    AllFeatures,
 	} {
-		if got := Supported(hello); got != want|Secrets {
-			t.Errorf("%v supports %q, want %q", hello, got, want|Secrets)
+		if got := Supported(hello); got != want|Secrets|Git {
+			t.Errorf("%v supports %q, want %q", hello, got, want|Secrets|Git)
 		}
 	}
 }

@@ -204,7 +204,7 @@ func secretsKeyOf(j *fsm.Job) string {
 // specs.
 func featuresOf(j *fsm.Job, spec *pb.JobSpec) (required jobkind.Features) {
 	if spec != nil {
-		required = jobkind.Required(spec)
+		required = jobkind.RequiredOfWorker(spec)
 	}
 	if j.Concurrency != "" {
 		required |= jobkind.ConcurrencyKey

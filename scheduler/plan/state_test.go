@@ -273,7 +273,7 @@ func (o *simLeader) submit() {
 			Kind:        jobkind.OfBytes(c.Spec),
 			Slots:       c.Slots,
 			Labels:      labelsOf(c.Labels),
-			Features:    jobkind.Required(spec),
+			Features:    jobkind.RequiredOfWorker(spec),
 			Interactive: c.Interactive,
 			Request:     RequestOf(spec),
 		},

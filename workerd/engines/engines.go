@@ -182,12 +182,13 @@ func (x *Engines) Build(env workerd.Env) (Executors, error) {
 	x.source, err = git.New(ctx, git.Config{
 		Dir: clones, Runner: x.runner, JobUser: x.jobUser, Env: os.Environ(),
 		Credentials: x.cfg.GitCredentials, Clients: x.cfg.GitClients, Limit: x.cfg.GitCacheLimit, Log: env.Logger.Named("git"), Metrics: env.Registerer,
+		HealthChanged: env.ReportGit,
 	})
 	if err != nil {
 		return nil, err
 	}
 	env.AddCache(diskspace.Cache{Name: "git clones", Dir: clones, Prune: x.source.PruneUntil})
-	x.maintenanceLoops = append(x.maintenanceLoops, x.maintainClones)
+	x.maintenanceLoops = append(x.maintenanceLoops, x.maintainClones, func(ctx context.Context) { x.source.Watch(ctx, x.cfg.HealthCheck) })
 	executors := Executors{}
 	for _, k := range x.allowedKinds() {
 		some, err := k.open(x, env)

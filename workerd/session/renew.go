@@ -5,17 +5,19 @@ import (
 	"sync"
 
 	"github.com/weirbuild/weir/proto/capability"
+	"github.com/weirbuild/weir/proto/pb"
 )
 
-var errRenewed = errors.New("the worker's capability was reloaded")
+var errRenewed = errors.New("the worker's capability or features have changed")
 
-// identity holds the worker's capability and the ids of its keys, which may change while it
-// runs.
+// identity holds the worker's capability, the ids of its keys and its broken features, which may
+// change while it runs.
 type identity struct {
 	mu         sync.Mutex
 	capability capability.Capability
 	keys       []string
-	renewed    chan struct{} // closed and replaced whenever the capability is reloaded
+	broken     []*pb.MissingFeature
+	renewed    chan struct{} // closed and replaced whenever one of them changes
 }
 
 func newIdentity(c capability.Capability, keys []string) *identity {
@@ -45,4 +47,21 @@ func (s *Session) Renew(c capability.Capability, keys []string) {
 	p.capability, p.keys = c, keys
 	close(p.renewed)
 	p.renewed = make(chan struct{})
+}
+
+// SetBroken tells the cluster which features of jobs do not work at present, besides Config.Missing.
+// The session reconnects, as after Renew.
+func (s *Session) SetBroken(features []*pb.MissingFeature) {
+	p := s.identity
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.broken = features
+	close(p.renewed)
+	p.renewed = make(chan struct{})
+}
+
+func (p *identity) brokenFeatures() []*pb.MissingFeature {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.broken
 }

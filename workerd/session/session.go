@@ -259,7 +259,7 @@ func (s *Session) handleSessionEnd(st dialTarget, e *endedError, now time.Time) 
 	case errors.As(e, &elsewhere):
 		s.followRedirect(dialTarget{addr: st.addr}, elsewhere, now)
 	case errors.Is(e, errRenewed):
-		s.log.Info("reconnecting with the reloaded capability")
+		s.log.Info("reconnecting with the reloaded capability or changed features")
 		s.closeConn(st.addr) // The reloaded capability may trust different CAs, so make a new handshake.
 		isFormerBalancer := st.isBalancer && !s.isBalancer(st.addr)
 		if !isFormerBalancer {
@@ -408,7 +408,7 @@ func (s *Session) helloMessage(st dialTarget, keys []string) *pb.WorkerMessage {
 		Labels:          s.cfg.Labels,
 		Kinds:           s.cfg.Kinds,
 		Features:        s.cfg.Features,
-		Missing:         s.cfg.Missing,
+		Missing:         slices.Concat(s.identity.brokenFeatures(), s.cfg.Missing),
 		ClientIsolation: s.cfg.Isolation,
 		Keys:            keys,
 		Version:         s.cfg.Version,

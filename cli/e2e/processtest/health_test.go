@@ -80,3 +80,35 @@ func TestWorkerPausesWhenRuntimeIsBroken(t *testing.T) {
 	w.Must(os.Symlink(runc, own))
 	w.WaitUntil("the worker to be well again", func() bool { return w.workerState("p", "boxes") == "ready" })
 }
+
+// A worker whose git breaks is not ready and gets no more jobs with a repository, but it still runs others.
+func TestWorkerWithBrokenGitTakesOnlyJobsWithoutARepository(t *testing.T) {
+	testenv.Slow(t, "runs whole clusters as processes")
+	realGit := testenv.Need(t, "git", "git")
+	w := start(t, local.Config{Nodes: 1})
+	workerCap, ci := w.createPool("p", nil), w.createClient("tests")
+	repo := newRepository(w)
+	defer repo.serve()()
+	bin := w.Path("bin")
+	w.Must(os.Mkdir(bin, 0o755))
+	wrapper := fmt.Sprintf("#!/bin/sh\n[ -e %s ] && { echo 'fatal: damaged'; exit 128; }\nexec %s \"$@\"\n", w.Path("broken"), realGit)
+	w.Must(os.WriteFile(filepath.Join(bin, "git"), []byte(wrapper), 0o755))
+	w.startWorker([]string{"env", "PATH=" + bin + ":" + os.Getenv("PATH")}, "p", "sick", workerCap, 2)
+	w.WaitForWorker("p", "sick")
+	w.Must(os.WriteFile(w.Path("broken"), nil, 0o644))
+
+	id := strings.TrimSpace(w.ok(ci, "submit", "--detach", "--pool", "p", "--repo", repo.url(), "--commit", repo.commit, "--", "true"))
+	w.WaitUntil("the job's wait to be explained", func() bool {
+		return strings.Contains(strings.Join(strings.Fields(w.ok(w.AdminFile, "job", "explain", id)), " "), `worker "sick" says: this worker's git is broken`)
+	})
+	if state := w.workerState("p", "sick"); state != "not ready" {
+		t.Errorf("the worker is %s", state)
+	}
+	w.ok(ci, "submit", "--pool", "p", "--", "true")
+
+	w.Must(os.Remove(w.Path("broken")))
+	w.ok(ci, "job", "wait", id)
+	if state := w.workerState("p", "sick"); state != "ready" {
+		t.Errorf("after the repair, the worker is %s", state)
+	}
+}

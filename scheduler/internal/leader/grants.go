@@ -106,7 +106,7 @@ func (t *term) suggestWorker(name, client string, spec *pb.JobSpec, rerunOf fsm.
 		Slots:       max(spec.Slots, 1),
 		Labels:      labelsOf(spec.Labels),
 		Key:         spec.Sealed.GetKey(),
-		Features:    jobkind.Required(spec),
+		Features:    jobkind.RequiredOfWorker(spec),
 		Worker:      spec.KeptOn,
 		Interactive: spec.Streams,
 		Request:     plan.RequestOf(spec),

@@ -1,6 +1,9 @@
 package leader
 
-import "github.com/weirbuild/weir/proto/pb"
+import (
+	"github.com/weirbuild/weir/proto/jobkind"
+	"github.com/weirbuild/weir/proto/pb"
+)
 
 // Silent is the state of a worker that is connected and has missed heartbeats.
 const Silent = "silent"
@@ -37,6 +40,8 @@ func (t *term) addLiveStatus(list []*pb.Worker) {
 			w.ClientIsolation = m.session.isolation
 			if status := m.session.status; !status.GetReady() {
 				w.Why = status.GetWhy()
+			} else if why := jobkind.WhyMissing(w.Missing, jobkind.Git); why != "" {
+				w.Why = "takes only jobs without a repository: " + why
 			}
 			w.BootId, w.Updates, w.UpdateError = m.session.bootID, m.session.update.enabled, m.session.update.err
 		}
@@ -53,7 +58,7 @@ func (s *session) stateName() string {
 		return "paused"
 	case s.status.GetDraining():
 		return "draining"
-	case !s.status.GetReady():
+	case !s.status.GetReady(), !s.features.Has(jobkind.Git):
 		return "not ready"
 	}
 	return "ready"

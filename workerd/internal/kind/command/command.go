@@ -106,6 +106,9 @@ func (e *Executor) Run(ctx context.Context, t executor.Task, out io.Writer) (*pb
 
 // Healthcheck implements executor.Checked.
 func (e *Executor) Healthcheck(ctx context.Context) error {
+	if isMountedNoexec(e.area.WorkDir) {
+		return errors.New(noexecHint + ": mount it with exec, or choose another directory")
+	}
 	return executor.Healthcheck(ctx, &pb.JobSpec{Kind: &pb.JobSpec_Command{Command: &pb.CommandJob{Argv: executor.TrivialProgram().Argv}}}, e.Run)
 }
 

@@ -29,14 +29,15 @@ type Selection struct {
 //
 // It returns nil and no error if the clone is damaged, or if the job cannot fetch a submodule or a
 // Git LFS file. A later call of Prepare then repairs the clone, or reports what is missing.
-func (s *Source) Fingerprint(ctx context.Context, r Request, selections []Selection, log io.Writer) ([]string, error) {
-	_, err := gitaddress.Parse(r.URL)
+func (s *Source) Fingerprint(ctx context.Context, r Request, selections []Selection, log io.Writer) (_ []string, err error) {
+	_, err = gitaddress.Parse(r.URL)
 	if err == nil {
 		r.Commits, err = gitaddress.ParseCommits(r.Commits)
 	}
 	if err != nil {
 		return nil, newFailure("%s", err)
 	}
+	defer s.blameBrokenGit(ctx, &err)
 	list := &treeList{}
 	for _, selection := range selections {
 		h := &selectionHash{Selection: selection, sum: sha256.New()}

@@ -38,6 +38,9 @@ type Config struct {
 	Outage  outage.Waiter // waits for unavailable git servers
 	Log     hclog.Logger  // nil: nothing is logged
 	Metrics prometheus.Registerer
+	// HealthChanged, unless nil, is called with the reason when git stops running, and with nil when it
+	// runs again.
+	HealthChanged func(error)
 }
 
 // Request is the source of one job.
@@ -87,6 +90,10 @@ type Source struct {
 	log     hclog.Logger
 	metrics *metrics
 
+	healthChanged func(error)
+	isBroken      atomic.Bool
+	checking      sync.Mutex // held by checkHealth
+
 	restoring    sync.Mutex // held by restoreCache
 	pruning      sync.Mutex // held to measure and remove clones
 	knownServers sync.Map   // names of the servers from which some job has fetched its commits successfully
@@ -110,6 +117,8 @@ func New(ctx context.Context, c Config) (*Source, error) {
 		log:          c.Log,
 		metrics:      newMetrics(c.Metrics),
 		memos:        map[string]memo{},
+
+		healthChanged: c.HealthChanged,
 	}
 	if s.log == nil {
 		s.log = hclog.NewNullLogger()
@@ -129,7 +138,8 @@ func New(ctx context.Context, c Config) (*Source, error) {
 		s.lfs, dirs = true, append(dirs, filepath.Dir(program))
 	}
 	s.path = strings.Join(slices.Concat(dirs, listShellDirs(git), []string{supervise.DefaultPath()}), string(filepath.ListSeparator))
-	if err := s.checkVersion(ctx); err != nil {
+	s.version, err = s.askVersion(ctx)
+	if err != nil {
 		return nil, err
 	}
 	if err := os.MkdirAll(s.dir, 0o700); err != nil {
@@ -157,19 +167,19 @@ func (v gitVersion) isAtLeast(minor int) bool {
 	return v.major > 2 || (v.major == 2 && v.minor >= minor)
 }
 
-func (s *Source) checkVersion(ctx context.Context) error {
+// askVersion returns git's version, or an error if git does not run or is too old.
+func (s *Source) askVersion(ctx context.Context) (v gitVersion, err error) {
 	said, ok, err := s.runGitWithin(ctx, "git", outage.AnswerTimeout, command{dir: supervise.RootDir(), args: []string{"version"}})
 	if err != nil {
-		return fmt.Errorf("ask git for its version: %w", err)
+		return v, fmt.Errorf("ask git for its version: %w", err)
 	}
-	v := &s.version
 	if _, err := fmt.Sscanf(said, "git version %d.%d", &v.major, &v.minor); err != nil || !ok {
-		return fmt.Errorf("ask git for its version: it says %q", strings.TrimSpace(said))
+		return v, fmt.Errorf("ask git for its version: it says %q", strings.TrimSpace(said))
 	}
 	if !v.isAtLeast(32) {
-		return misconfig.Errorf("git %d.%d is too old; install %s or later", v.major, v.minor, minGitVersion)
+		return v, misconfig.Errorf("git %d.%d is too old; install %s or later", v.major, v.minor, minGitVersion)
 	}
-	return nil
+	return v, nil
 }
 
 // Prepare fetches what is missing and creates the repository dir with the commits, their
@@ -178,14 +188,15 @@ func (s *Source) checkVersion(ctx context.Context) error {
 //
 // A *jobfault.Failure means that the source is at fault, and an *outage.Error that a server stayed
 // unavailable. Any other error is this machine's.
-func (s *Source) Prepare(ctx context.Context, r Request, dir string, log io.Writer) error {
-	_, err := gitaddress.Parse(r.URL)
+func (s *Source) Prepare(ctx context.Context, r Request, dir string, log io.Writer) (err error) {
+	_, err = gitaddress.Parse(r.URL)
 	if err == nil {
 		r.Commits, err = gitaddress.ParseCommits(r.Commits)
 	}
 	if err != nil {
 		return newFailure("%s", err)
 	}
+	defer s.blameBrokenGit(ctx, &err)
 	if err := s.restoreCache(); err != nil {
 		return err
 	}
