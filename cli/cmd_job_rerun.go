@@ -119,6 +119,8 @@ func (o *rerunOptions) matchesOutcome(out *pb.Outcome) bool {
 	switch {
 	case !o.infrastructure && len(o.exitCodes) == 0:
 		return true
+	case o.infrastructure && out.GetMachineFault() != pb.MachineFault_MACHINE_FAULT_UNSPECIFIED:
+		return true
 	case out.GetKind() == pb.OutcomeKind_OUTCOME_LOST, out.GetKind() == pb.OutcomeKind_OUTCOME_WORKER_ERROR:
 		return o.infrastructure
 	}

@@ -50,6 +50,10 @@ func (s *State) decideSequel(j *Job, e ending) verdict {
 	// A failure that the machine explains moves the job, if that is safe. Otherwise it is the result.
 	if isBlamedOnMachine(out) {
 		mayMove := !mayHaveStarted || (e.isRepeatable && !j.AtMostOnce)
+		// A job that finds no room twice has probably filled the disks itself.
+		if hadNoRoom(out) && slices.ContainsFunc(j.Attempts[:len(j.Attempts)-1], func(a Attempt) bool { return hadNoRoom(a.Outcome) }) {
+			mayMove = false
+		}
 		if mayMove && retryOrGiveUp == retry && j.Cancel == nil {
 			return verdict{sequel: retry, attempt: withKind(out, pb.OutcomeKind_OUTCOME_WORKER_ERROR)}
 		}
@@ -89,6 +93,10 @@ func isBlamedOnMachine(out *pb.Outcome) bool {
 		return out.GetCommand() == pb.CommandState_COMMAND_STATE_FAILED
 	}
 	return false
+}
+
+func hadNoRoom(out *pb.Outcome) bool {
+	return out.GetMachineFault() == pb.MachineFault_MACHINE_FAULT_NO_ROOM
 }
 
 // hasDoneWork reports whether the command, or one of its steps, is known to have succeeded.

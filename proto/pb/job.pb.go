@@ -223,6 +223,9 @@ const (
 	MachineFault_MACHINE_FAULT_BROKEN_DISK    MachineFault = 2 // the disk is read-only or failing
 	MachineFault_MACHINE_FAULT_LACK_OF_MEMORY MachineFault = 3 // the kernel killed a job that was within its reserved memory
 	MachineFault_MACHINE_FAULT_HEALTH_CHECK   MachineFault = 4 // the worker's health command failed after the build
+	MachineFault_MACHINE_FAULT_SLOW_START     MachineFault = 5 // the time limit ran out before the command had started
+	MachineFault_MACHINE_FAULT_SHUTDOWN       MachineFault = 6 // the command's supervisor got SIGTERM
+	MachineFault_MACHINE_FAULT_NO_ROOM        MachineFault = 7 // the disk was full, and the worker could not make room
 )
 
 // Enum value maps for MachineFault.
@@ -233,6 +236,9 @@ var (
 		2: "MACHINE_FAULT_BROKEN_DISK",
 		3: "MACHINE_FAULT_LACK_OF_MEMORY",
 		4: "MACHINE_FAULT_HEALTH_CHECK",
+		5: "MACHINE_FAULT_SLOW_START",
+		6: "MACHINE_FAULT_SHUTDOWN",
+		7: "MACHINE_FAULT_NO_ROOM",
 	}
 	MachineFault_value = map[string]int32{
 		"MACHINE_FAULT_UNSPECIFIED":    0,
@@ -240,6 +246,9 @@ var (
 		"MACHINE_FAULT_BROKEN_DISK":    2,
 		"MACHINE_FAULT_LACK_OF_MEMORY": 3,
 		"MACHINE_FAULT_HEALTH_CHECK":   4,
+		"MACHINE_FAULT_SLOW_START":     5,
+		"MACHINE_FAULT_SHUTDOWN":       6,
+		"MACHINE_FAULT_NO_ROOM":        7,
 	}
 )
 
@@ -5147,13 +5156,16 @@ const file_weir_v1_job_proto_rawDesc = "" +
 	"\x15COMMAND_STATE_UNKNOWN\x10\x02\x12 \n" +
 	"\x1cCOMMAND_STATE_STEP_SUCCEEDED\x10\x03\x12\x1b\n" +
 	"\x17COMMAND_STATE_SUCCEEDED\x10\x04\x12\x18\n" +
-	"\x14COMMAND_STATE_FAILED\x10\x05*\xab\x01\n" +
+	"\x14COMMAND_STATE_FAILED\x10\x05*\x80\x02\n" +
 	"\fMachineFault\x12\x1d\n" +
 	"\x19MACHINE_FAULT_UNSPECIFIED\x10\x00\x12\x1b\n" +
 	"\x17MACHINE_FAULT_FULL_DISK\x10\x01\x12\x1d\n" +
 	"\x19MACHINE_FAULT_BROKEN_DISK\x10\x02\x12 \n" +
 	"\x1cMACHINE_FAULT_LACK_OF_MEMORY\x10\x03\x12\x1e\n" +
-	"\x1aMACHINE_FAULT_HEALTH_CHECK\x10\x04*]\n" +
+	"\x1aMACHINE_FAULT_HEALTH_CHECK\x10\x04\x12\x1c\n" +
+	"\x18MACHINE_FAULT_SLOW_START\x10\x05\x12\x1a\n" +
+	"\x16MACHINE_FAULT_SHUTDOWN\x10\x06\x12\x19\n" +
+	"\x15MACHINE_FAULT_NO_ROOM\x10\a*]\n" +
 	"\n" +
 	"MemoryKill\x12\x1b\n" +
 	"\x17MEMORY_KILL_UNSPECIFIED\x10\x00\x12\x19\n" +

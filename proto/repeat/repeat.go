@@ -19,6 +19,9 @@ const (
 	BrokenDisk   Cause = "broken disk"
 	LackOfMemory Cause = "lack of memory"
 	HealthCheck  Cause = "failed health check"
+	SlowStart    Cause = "slow start"
+	Shutdown     Cause = "shutdown"
+	NoRoom       Cause = "no room on disk"
 )
 
 var causes = map[pb.MachineFault]Cause{
@@ -26,6 +29,9 @@ var causes = map[pb.MachineFault]Cause{
 	pb.MachineFault_MACHINE_FAULT_BROKEN_DISK:    BrokenDisk,
 	pb.MachineFault_MACHINE_FAULT_LACK_OF_MEMORY: LackOfMemory,
 	pb.MachineFault_MACHINE_FAULT_HEALTH_CHECK:   HealthCheck,
+	pb.MachineFault_MACHINE_FAULT_SLOW_START:     SlowStart,
+	pb.MachineFault_MACHINE_FAULT_SHUTDOWN:       Shutdown,
+	pb.MachineFault_MACHINE_FAULT_NO_ROOM:        NoRoom,
 }
 
 // CauseOf returns the machine's fault for which an attempt has ended as a worker error, or "".

@@ -144,6 +144,9 @@ func (c *collection) storeArtifacts(ctx context.Context, o *pb.Outcome) (*pb.Out
 		notes = []string{c.err.Error()}
 		if o.Kind == pb.OutcomeKind_OUTCOME_SUCCEEDED {
 			o.Kind, o.Message = pb.OutcomeKind_OUTCOME_FAILED, ""
+			if _, ok := errors.AsType[*jobfiles.NoRoomError](c.err); ok {
+				o.MachineFault = pb.MachineFault_MACHINE_FAULT_NO_ROOM
+			}
 		}
 	case o.Kind != pb.OutcomeKind_OUTCOME_SUCCEEDED:
 		// Keep the failed outcome and return no error: another attempt could hide the failure.

@@ -105,7 +105,7 @@ type Framed interface {
 func Standard(next Executor, worker string) Executor {
 	// Masked lies inside the layers that cut the log or insert lines into it. Otherwise they could
 	// split a secret before it is masked.
-	limited := WithFiles(BlameWorker(announcesEnd{Timed(Limited(Masked(Echoed(scanned{next}))))}))
+	limited := WithFiles(notesTrouble{BlameWorker(announcesEnd{Timed(Limited(Masked(Echoed(scanned{next}))))})})
 	if _, ok := next.(Framed); ok {
 		return limited
 	}

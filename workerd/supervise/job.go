@@ -17,14 +17,15 @@ import (
 // job is one command, as its supervisor sees it.
 type job struct {
 	*supervisor
-	command   startOrder
-	pid       int                     // of its first process
-	pidFile   string                  // see Command
-	exits     chan syscall.WaitStatus // gets the first process's status
-	stops     chan struct{}           // buffer 1; gets a value when the first process is suspended
-	allExited chan struct{}           // closed when no process is left
-	guests    sync.WaitGroup
-	isKilling atomic.Bool // set before all processes get SIGKILL
+	command    startOrder
+	pid        int                     // of its first process
+	pidFile    string                  // see Command
+	exits      chan syscall.WaitStatus // gets the first process's status
+	stops      chan struct{}           // buffer 1; gets a value when the first process is suspended
+	allExited  chan struct{}           // closed when no process is left
+	guests     sync.WaitGroup
+	hasGotTerm bool        // the supervisor has got SIGTERM
+	isKilling  atomic.Bool // set before all processes get SIGKILL
 	// wantsTerminal is set when a process is suspended for using the terminal from the background.
 	wantsTerminal atomic.Bool
 
@@ -76,7 +77,8 @@ func (s *supervisor) superviseCommand(c startOrder, files []int) report {
 	go j.reapChildren() // ends when no process is left
 	status, stopped := j.waitForExit()
 	rep := report{Exit: exitOf(status, stopped)}
-	if c.AwaitsLeftovers && !stopped {
+	rep.IsShutdown = j.isShuttingDown(rep.Exit)
+	if c.AwaitsLeftovers && !stopped && !rep.IsShutdown {
 		if c.HasTerminal {
 			_, _ = unix.Write(terminalSocket, []byte{firstHasExited}) // fails only if the caller is gone
 		}
@@ -149,7 +151,7 @@ func (j *job) waitForExit() (status syscall.WaitStatus, stopped bool) {
 			}
 			graceOver = nil
 		case <-j.term:
-			stopped, graceOver = true, nil
+			j.hasGotTerm, stopped, graceOver = true, true, nil
 		case <-graceOver:
 			graceOver = nil
 		}

@@ -167,7 +167,7 @@ func (p *process) awaitReport(s *Streams) (report, error) {
 	if err != nil {
 		return rep, p.reapAfterFailure(err)
 	}
-	if rep.Unfit || rep.Broken != "" {
+	if rep.Unfit || rep.IsShutdown || rep.Broken != "" {
 		p.tainted.Store(true)
 	}
 	return rep, rep.err()

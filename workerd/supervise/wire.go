@@ -87,6 +87,8 @@ type report struct {
 	Exit   Exit
 	Unfit  bool // the supervisor must not run another command
 
+	IsShutdown bool // see ShutdownError
+
 	CPU             time.Duration // of all processes
 	LargestResident int64         // bytes, of one process; only on Linux
 
@@ -130,6 +132,8 @@ func (r report) err() error {
 		return errors.New(r.Broken)
 	case r.Start != nil:
 		return r.Start
+	case r.IsShutdown:
+		return &ShutdownError{r.Exit}
 	}
 	return nil
 }

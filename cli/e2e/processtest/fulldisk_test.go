@@ -83,9 +83,9 @@ func TestFullWorkerDiskHealsItself(t *testing.T) {
 	t.Run("a build that fills any disk empties the caches once", func(t *testing.T) {
 		w := cluster.startSmallWorker(t, "fills", capFile, nil)
 		w.useCache("a")
-		w.checkRuns(writeScript(100), 1, 2)
+		w.checkRuns(writeScript(100), 1, 3) // again after the pruning, and once more for lack of room
 		w.useCache("b")
-		w.checkRuns(writeScript(100), 1, 1)
+		w.checkRuns(writeScript(100), 1, 2)
 		if !w.useCache("b") {
 			t.Error("the second build has removed the cache too")
 		}

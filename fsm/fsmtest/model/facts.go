@@ -74,6 +74,11 @@ func (m *Model) judgeOutcome(j *fsm.Job, out *pb.Outcome, isRepeatable bool) (re
 	isBlamed := hasFailed && out.MachineFault != 0
 	isSafe := !m.mayHaveStarted(j, out) || (isRepeatable && !j.AtMostOnce)
 	moves = isBlamed && isSafe && j.Cancel == nil && j.Failures+1 < m.poolLimits(j.Pool).Attempts
+	for _, a := range j.Attempts[:len(j.Attempts)-1] {
+		if out.MachineFault == pb.MachineFault_MACHINE_FAULT_NO_ROOM && a.Outcome.GetMachineFault() == out.MachineFault {
+			moves = false
+		}
+	}
 	switch {
 	case moves:
 		out.Kind = workerError

@@ -183,3 +183,6 @@ func (w *Watch) chooseFullDisk(err error, hasComplaint bool) string {
 // space, and MakeRoom freed space. Without the build's own report, it may have failed for another
 // reason.
 func (w *Watch) HasCausedFailure() bool { return w != nil && w.hasFailedForSpace && w.hasMadeRoom }
+
+// HasFailedForSpace is like HasCausedFailure, but does not ask whether MakeRoom freed space.
+func (w *Watch) HasFailedForSpace() bool { return w != nil && w.hasFailedForSpace }

@@ -48,7 +48,7 @@ func (a *Attempt) PackArtifacts(ctx context.Context, from Tree, disks *diskspace
 	}
 	_, isOverLimit := errors.AsType[*bundle.LimitError](err)
 	err = a.explainLimit(err)
-	if syserr.IsDiskFull(err) { // fail the job: a retry would cost a whole build, and most likely fill the disk again
+	if syserr.IsDiskFull(err) {
 		return nil, NoRoomForArtifacts(err)
 	}
 	if ctx.Err() != nil || isMachineFault(err) {
@@ -91,9 +91,15 @@ func (a *Attempt) IsRescuingChanges() bool {
 
 // NoRoomForArtifacts returns the failure of a job whose artifacts have filled the worker's disk.
 func NoRoomForArtifacts(cause error) error {
-	return newFailure("the artifacts were not stored: the worker's disk has no room for a copy of them (%v); "+
-		"select fewer files, or use a worker with more free space", cause)
+	return &NoRoomError{newFailure("the artifacts were not stored: the worker's disk has no room for a copy of them (%v); "+
+		"select fewer files, or use a worker with more free space", cause)}
 }
+
+// NoRoomError marks the failure from NoRoomForArtifacts. It adds nothing to the message.
+type NoRoomError struct{ failure error }
+
+func (e *NoRoomError) Error() string { return e.failure.Error() }
+func (e *NoRoomError) Unwrap() error { return e.failure }
 
 // Upload returns once the artifacts are durable. It waits for the cluster as long as ctx lasts, but returns
 // an *outage.Error if the cluster's store for files stays broken. A *jobfault.Failure
