@@ -37,7 +37,12 @@ func (l *clusterLevel) submitNextJob(d *dice) {
 	if l.isClosing || l.w.isIdle || len(open) >= maxOpenJobs {
 		return
 	}
-	l.submitJob(d.between(10*time.Millisecond, l.w.beats(40)), d.chance(0.2))
+	spec := newSpec(d.between(10*time.Millisecond, l.w.beats(40)), d.chance(0.2))
+	spec.AtMostOnce = d.chance(0.25)
+	if d.chance(0.2) {
+		spec.GetCommand().Argv = append(spec.GetCommand().Argv, failArgument)
+	}
+	l.submitSpec(spec)
 	if len(open) > 0 && d.chance(0.3) {
 		go l.checkExplanation(pick(d, open...).id)
 	}
@@ -45,10 +50,18 @@ func (l *clusterLevel) submitNextJob(d *dice) {
 
 // submitJob starts a client that submits a job and watches it.
 func (l *clusterLevel) submitJob(takes time.Duration, hasKey bool) *job {
+	return l.submitSpec(newSpec(takes, hasKey))
+}
+
+func newSpec(takes time.Duration, hasKey bool) *pb.JobSpec {
 	spec := &pb.JobSpec{Kind: &pb.JobSpec_Command{Command: &pb.CommandJob{Argv: []string{takes.String()}}}}
 	if hasKey {
 		spec.Concurrency = &pb.Concurrency{Key: "deploy", Most: 1}
 	}
+	return spec
+}
+
+func (l *clusterLevel) submitSpec(spec *pb.JobSpec) *job {
 	key := &pb.RequestKey{Id: fmt.Sprint("request-", len(l.jobs)), CreatedMs: time.Now().UnixMilli()}
 	j := &job{request: &pb.SubmitRequest{Pool: poolName, Spec: spec, Key: key}}
 	l.jobs = append(l.jobs, j)
@@ -154,6 +167,9 @@ func (l *clusterLevel) findUnfinishedJob(state *fsm.State) string {
 		case stored.Outcome.Kind == pb.OutcomeKind_OUTCOME_SUCCEEDED && stored.Last().Log == nil:
 			return fmt.Sprintf("the log of job %v is not complete", j.id)
 		}
+		if unreported := l.findUnreportedExit(stored); unreported != "" {
+			return unreported
+		}
 	}
 	return ""
 }
@@ -172,6 +188,7 @@ func (l *clusterLevel) verifyJobs(state *fsm.State) {
 		case stored.Pool == witnessPool:
 		case j != nil && j.id == stored.ID:
 			l.verifyAttempts(j, stored)
+			l.verifyExits(stored)
 			l.verifyResult(j, stored)
 		case j != nil && j.isRefused() && l.w.couldDelayTraffic(time.UnixMilli(j.request.Key.CreatedMs), j.refused):
 			l.w.count("late-submits") // an earlier try has arrived after the refusal; see docs/limitations.md
@@ -200,6 +217,47 @@ func (l *clusterLevel) verifyAttempts(j *job, stored *fsm.Job) {
 	}
 }
 
+// verifyExits compares a job's attempts with the exits of their builds.
+func (l *clusterLevel) verifyExits(stored *fsm.Job) {
+	for i := range stored.Attempts {
+		a := &stored.Attempts[i]
+		b, hasStarted := l.builds.findBuild(a.Lease)
+		known := a.Outcome
+		if a.Late != nil {
+			known = a.Late
+			l.w.count("too-late-results")
+		}
+		isExit := known.Kind == pb.OutcomeKind_OUTCOME_SUCCEEDED || known.Kind == pb.OutcomeKind_OUTCOME_FAILED
+		switch {
+		case hasStarted && known.Command == pb.CommandState_COMMAND_STATE_NOT_STARTED:
+			l.w.report("start-denied", "job %v, attempt %d has started: %v", stored.ID, a.No, known)
+		case isExit && known.Kind != b.exit:
+			l.w.report("false-exit", "job %v, attempt %d has %v, and its build %v", stored.ID, a.No, known.Kind, b.exit)
+		case b.isRecorded && !isExit:
+			l.w.report("exit-lost", "job %v, attempt %d has %v, and its build %v", stored.ID, a.No, known, b.exit)
+		case isExit && a.Late == nil && (a != stored.Last() || stored.Outcome.Kind != known.Kind):
+			l.w.report("exit-ignored", "job %v has %v, although attempt %d had %v", stored.ID, stored.Outcome, a.No, known.Kind)
+		case a.Late != nil && a == stored.Last() && !endedWithoutResult(stored):
+			l.w.report("exit-ignored", "job %v has %v, and a late result of its last attempt", stored.ID, stored.Outcome)
+		}
+	}
+}
+
+func endedWithoutResult(stored *fsm.Job) bool {
+	return stored.Outcome.Kind == pb.OutcomeKind_OUTCOME_LOST || stored.Outcome.Kind == pb.OutcomeKind_OUTCOME_CANCELLED
+}
+
+// findUnreportedExit describes an exit that a worker has recorded and the cluster does not know yet, or returns "".
+func (l *clusterLevel) findUnreportedExit(stored *fsm.Job) string {
+	for _, a := range stored.Attempts {
+		b, _ := l.builds.findBuild(a.Lease)
+		if b.isRecorded && a.Late == nil && a.Outcome.GetKind() == pb.OutcomeKind_OUTCOME_WORKER_LOST {
+			return fmt.Sprintf("the exit of job %v, attempt %d is not on record", stored.ID, a.No)
+		}
+	}
+	return ""
+}
+
 // couldDelayTraffic reports whether a fault may have kept a worker or client from being heard between two times.
 func (w *world) couldDelayTraffic(from, to time.Time) bool {
 	const aftermath = maxRetransmitPause + workerUserTimeout
@@ -216,15 +274,26 @@ func (l *clusterLevel) verifyResult(j *job, stored *fsm.Job) {
 	switch kind := stored.Outcome.Kind; {
 	case kind == pb.OutcomeKind_OUTCOME_CANCELLED:
 		return
-	case kind != pb.OutcomeKind_OUTCOME_SUCCEEDED:
+	case kind == pb.OutcomeKind_OUTCOME_SUCCEEDED, kind == pb.OutcomeKind_OUTCOME_FAILED:
+		if b, _ := l.builds.findBuild(stored.Last().Lease); b.exit != kind {
+			w.report("false-result", "job %v has %v, and the build of lease %d %v", j.id, kind, stored.Last().Lease, b.exit)
+		}
+	case stored.AtMostOnce:
+		w.count("unknown-outcomes")
+		last := stored.Last()
+		if stored.Concurrency == "" && !w.couldDelayTraffic(time.UnixMilli(last.Started), time.UnixMilli(last.Ended)) {
+			w.report("sound-build-fails", "job %v, although its worker could be heard: %v", j.id, stored.Outcome)
+		}
+		return
+	default:
 		// verifyAttempts checks that faults explain the lost attempts.
-		if len(stored.Attempts) < attemptLimit || kind == pb.OutcomeKind_OUTCOME_FAILED {
+		if len(stored.Attempts) < attemptLimit {
 			w.report("sound-build-fails", "job %v: %v", j.id, stored.Outcome)
 		}
 		return
 	}
-	if !l.builds.hasSucceeded(uint64(stored.Last().Lease)) {
-		w.report("false-success", "job %v: no build succeeded with lease %d", j.id, stored.Last().Lease)
+	if stored.Outcome.Kind == pb.OutcomeKind_OUTCOME_FAILED {
+		return
 	}
 	// Logs are not in Raft. One is lost with the disks of all nodes that had it.
 	if slices.ContainsFunc(w.running(), func(m *machine) bool { return slices.Contains(j.holders, string(m.node().ID())) }) {

@@ -8,9 +8,11 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync"
 	"time"
 
+	"github.com/weirbuild/weir/fsm"
 	"github.com/weirbuild/weir/internal/retry"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd"
@@ -116,10 +118,12 @@ type buildAccount struct {
 
 // build is one run of a job.
 type build struct {
-	task        executor.Task
-	on          *endpoint
-	hasEnded    bool
-	isSucceeded bool
+	task     executor.Task
+	on       *endpoint
+	hasEnded bool
+	exit     pb.OutcomeKind // how the build has ended by itself; unspecified: it has not
+	// Its worker has recorded the exit, and was alive afterwards.
+	isRecorded bool
 }
 
 func (a *buildAccount) recordStart(task executor.Task, on *endpoint) {
@@ -130,6 +134,9 @@ func (a *buildAccount) recordStart(task executor.Task, on *endpoint) {
 		a.record.report("lease-twice", "lease %d of job %s", task.Lease, task.Job)
 	}
 	for _, other := range a.byLease {
+		if task.Spec.AtMostOnce && other.task.Job == task.Job {
+			a.record.report("started-twice", "job %s has leases %d and %d", task.Job, other.task.Lease, task.Lease)
+		}
 		isRunning := !other.hasEnded && !other.on.isDead()
 		if isRunning && task.Spec.Concurrency != nil && other.task.Spec.Concurrency != nil {
 			a.record.report("key-twice", "job %s on %s and job %s on %s", task.Job, on.host.name, other.task.Job, other.on.host.name)
@@ -138,20 +145,38 @@ func (a *buildAccount) recordStart(task executor.Task, on *endpoint) {
 	a.byLease[task.Lease] = &build{task: task, on: on}
 }
 
-func (a *buildAccount) recordEnd(lease uint64, isSucceeded bool) {
+// recordEnd notes the end of a build. exit is unspecified if the build was stopped.
+func (a *buildAccount) recordEnd(lease uint64, exit pb.OutcomeKind) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	b := a.byLease[lease]
-	b.hasEnded, b.isSucceeded = true, isSucceeded && !b.on.isDead()
+	b.hasEnded = true
+	if !b.on.isDead() {
+		b.exit = exit
+	}
 }
 
-func (a *buildAccount) hasSucceeded(lease uint64) bool {
+// noteRecorded notes that a build's worker has recorded its exit.
+func (a *buildAccount) noteRecorded(lease uint64) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	return a.byLease[lease] != nil && a.byLease[lease].isSucceeded
+	b := a.byLease[lease]
+	b.isRecorded = !b.on.isDead()
 }
 
-// builder runs builds that write a few lines, and take as long as their argument says.
+// findBuild returns a copy of a lease's build, and whether it has started.
+func (a *buildAccount) findBuild(lease fsm.LeaseID) (build, bool) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if b := a.byLease[uint64(lease)]; b != nil {
+		return *b, true
+	}
+	return build{}, false
+}
+
+// builder runs builds that write a few lines. Their arguments say how long they take, and whether they
+// fail. A tenth of that time passes before the start, as for a checkout, and a third after the exit, as
+// for saving caches.
 type builder struct {
 	account *buildAccount
 	on      *endpoint
@@ -165,22 +190,49 @@ func linesOfBuild(lease uint64) (lines []string) {
 	return lines
 }
 
-func (b builder) Run(ctx context.Context, task executor.Task, out io.Writer) (outcome *pb.Outcome, err error) {
+func (b builder) Run(ctx context.Context, task executor.Task, out io.Writer) (*pb.Outcome, error) {
+	argv := task.Spec.GetCommand().Argv
+	takes, err := time.ParseDuration(argv[0])
+	must(err)
+	task.Progress.ReportPreparing()
+	if retry.Sleep(ctx, takes/10) != nil {
+		return executor.Ended(ctx)
+	}
 	if b.on.isDead() {
 		return nil, context.Canceled
 	}
+	task.Progress.ReportStart()
 	b.account.recordStart(task, b.on)
-	defer func() { b.account.recordEnd(task.Lease, outcome.GetKind() == pb.OutcomeKind_OUTCOME_SUCCEEDED) }()
-	takes, err := time.ParseDuration(task.Spec.GetCommand().Argv[0])
-	must(err)
-	lines := linesOfBuild(task.Lease)
-	for _, line := range lines {
-		if _, err := io.WriteString(out, line); err != nil {
-			return nil, err
-		}
-		if retry.Sleep(ctx, takes/time.Duration(len(lines))) != nil {
+	if err := writeBuildLines(ctx, task.Lease, takes, out); err != nil {
+		b.account.recordEnd(task.Lease, pb.OutcomeKind_OUTCOME_UNSPECIFIED)
+		if ctx.Err() != nil {
 			return executor.Ended(ctx)
 		}
+		return nil, err
 	}
-	return &pb.Outcome{Kind: pb.OutcomeKind_OUTCOME_SUCCEEDED}, nil
+	outcome := &pb.Outcome{Kind: pb.OutcomeKind_OUTCOME_SUCCEEDED}
+	if slices.Contains(argv, failArgument) {
+		outcome = &pb.Outcome{Kind: pb.OutcomeKind_OUTCOME_FAILED, ExitCode: 1}
+	}
+	b.account.recordEnd(task.Lease, outcome.Kind)
+	task.ReportExit(outcome)
+	b.account.noteRecorded(task.Lease)
+	_ = retry.Sleep(ctx, takes/3) // a stop only cuts this work short
+	return outcome, nil
+}
+
+// failArgument makes a build fail.
+const failArgument = "fail"
+
+func writeBuildLines(ctx context.Context, lease uint64, takes time.Duration, out io.Writer) error {
+	lines := linesOfBuild(lease)
+	for _, line := range lines {
+		if _, err := io.WriteString(out, line); err != nil {
+			return err
+		}
+		if err := retry.Sleep(ctx, takes/time.Duration(len(lines))); err != nil {
+			return err
+		}
+	}
+	return nil
 }
