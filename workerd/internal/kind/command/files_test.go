@@ -102,21 +102,18 @@ func TestRefusedArtifactsFailTheJob(t *testing.T) {
 	}
 }
 
-// An error would make the cluster run the job again.
-func TestUnstoredArtifactsRepeatNoDeploymentAndNoFailure(t *testing.T) {
+// After an error, the cluster may run the job again.
+func TestUnstoredArtifactsHideNoFailure(t *testing.T) {
 	cluster := new(files.Cluster)
 	w, _, _ := newFilesWorker(t, cluster)
-	runWithoutStore := func(script string, key *pb.Concurrency) files.Result {
+	runWithoutStore := func(script string) files.Result {
 		cluster.FailNext(files.NewRefusal(codes.NotFound, reason.NotFound, "broken"))
-		spec := withArtifacts(script, "a")
-		spec.Concurrency = key
-		return w.Run(spec)
+		return w.Run(withArtifacts(script, "a"))
 	}
-	if r := runWithoutStore("touch a", nil); r.Err == nil {
+	if r := runWithoutStore("touch a"); r.Err == nil {
 		t.Errorf("a sound build is not repeated: %v", r.Outcome)
 	}
-	runWithoutStore("touch a", &pb.Concurrency{Key: "deploy"}).Want(files.Failed, "", "Job failed: the build succeeded", "broken")
-	runWithoutStore("touch a; exit 3", nil).Want(files.Failed, "", "code 3; the artifacts were not stored", "broken")
+	runWithoutStore("touch a; exit 3").Want(files.Failed, "", "code 3; the artifacts were not stored", "broken")
 }
 
 func TestUploadAndInputs(t *testing.T) {

@@ -65,17 +65,18 @@ func TestErrorAfterAStepRepeatsNoFailureOrDeployment(t *testing.T) {
 			Builder:  obuilder.Builder{Engine: engine.Engine},
 		})
 		testenv.Must(t, err)
+		progress := new(executor.Progress)
 		run := func(script string, key *pb.Concurrency) (*pb.Outcome, error) {
 			text := `((from busybox) (shell /bin/sh -c) (run (shell "` + waitForMount + script + `")))`
 			spec := &pb.JobSpec{Kind: &pb.JobSpec_Obuilder{Obuilder: &pb.ObuilderJob{Spec: text}}, Concurrency: key}
 			defer func() { testenv.Must(t, syscall.Unmount(log.mount, 0)) }()
-			return e.Run(t.Context(), executor.Task{Lease: 7, Spec: spec}, log)
+			return e.Run(t.Context(), executor.Task{Lease: 7, Spec: spec, Progress: progress}, log)
 		}
 		if o, err := run("exit 3", nil); err != nil || o.ExitCode != 3 {
 			t.Errorf("a failed step: %v, %v", o, err)
 		}
 		o, err := run("true", &pb.Concurrency{Key: "deploy"})
-		if err != nil || o.Kind != pb.OutcomeKind_OUTCOME_FAILED || !strings.Contains(o.Message, "concurrency key") {
+		if err == nil || progress.State() != pb.CommandState_COMMAND_STATE_STEP_SUCCEEDED {
 			t.Errorf("a deployment: %v, %v", o, err)
 		}
 		if o, err := run("true", nil); err == nil {
