@@ -1,0 +1,89 @@
+//go:build linux
+
+package clustersim
+
+import (
+	"testing"
+	"time"
+
+	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+// loseWorkersDuring submits a job, and cuts off all workers while it runs. It returns once the lease
+// has ended, which is after the build's exit. The returned fault is that of the job's own worker.
+func (s *stage) loseWorkersDuring(spec *pb.JobSpec) (*job, *activeFault) {
+	l := s.level.(*clusterLevel)
+	j := l.submitSpec(spec)
+	running := s.awaitJob(j, "start", func(stored *fsm.Job) bool {
+		_, hasStarted := l.builds.findBuild(stored.Lease)
+		return hasStarted
+	})
+	var cut *activeFault
+	for _, k := range l.workers {
+		fault := s.disturb("cut off "+k.name, &filter{matches: bothWays([]*host{k.host}, s.hostsExcept(nil, false)), drops: true})
+		if k.name == running.Worker() {
+			cut = fault
+		}
+	}
+	s.awaitJob(j, "lose its lease", (*fsm.Job).Waiting)
+	return j, cut
+}
+
+// awaitJob returns a job's record once it meets a condition.
+func (s *stage) awaitJob(j *job, what string, isMet func(*fsm.Job) bool) (stored *fsm.Job) {
+	s.await("job-stuck", 2*time.Minute, func() string {
+		if leader := s.leader(); leader != nil {
+			serverOf(leader.proc).Store().View(func(state *fsm.State) { stored, _ = state.Job(j.id) })
+		}
+		if stored == nil || !isMet(stored) {
+			return "the job does not " + what
+		}
+		return ""
+	})
+	return stored
+}
+
+func hasFinished(j *fsm.Job) bool { return j.Outcome != nil }
+
+func wholeCluster() settings {
+	s := threeNodes()
+	s.isCluster = true
+	return s
+}
+
+// The job is in the backlog when its worker returns with the result, and with a free slot.
+func TestStoryLateResultCountsBeforeTheNextGrant(t *testing.T) {
+	tell(t, wholeCluster(), func(s *stage) {
+		j, cut := s.loseWorkersDuring(newSpec(3*time.Second, true))
+		s.sleep(time.Minute)
+		cut.end()
+		stored := s.awaitJob(j, "finish", hasFinished)
+		s.require(len(stored.Attempts) == 1, "the job has %d attempts", len(stored.Attempts))
+	})
+}
+
+func TestStoryAtMostOnceJobWaitsForItsResult(t *testing.T) {
+	tell(t, wholeCluster(), func(s *stage) {
+		spec := newSpec(3*time.Second, false)
+		spec.AtMostOnce = true
+		j, cut := s.loseWorkersDuring(spec)
+		cut.end()
+		stored := s.awaitJob(j, "finish", hasFinished)
+		s.require(stored.Outcome.Kind == pb.OutcomeKind_OUTCOME_SUCCEEDED, "the job has %v", stored.Outcome)
+	})
+}
+
+// A new leader must end the wait. The result then comes too late, and is only recorded.
+func TestStoryAtMostOnceJobIsLostAfterAnElection(t *testing.T) {
+	tell(t, wholeCluster(), func(s *stage) {
+		spec := newSpec(3*time.Second, false)
+		spec.AtMostOnce = true
+		j, cut := s.loseWorkersDuring(spec)
+		s.begin("kill", s.leader())
+		s.awaitJob(j, "finish", hasFinished)
+		cut.end()
+		stored := s.awaitJob(j, "get its result", func(stored *fsm.Job) bool { return stored.Last().Late != nil })
+		s.require(stored.Outcome.Kind == pb.OutcomeKind_OUTCOME_LOST, "the job has %v", stored.Outcome)
+	})
+}
