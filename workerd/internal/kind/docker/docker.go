@@ -114,8 +114,11 @@ func (e *Executor) runJob(ctx context.Context, a *jobdir.Attempt, based func(str
 	if r.Scratch, err = a.Scratch("engine"); err != nil {
 		return "", err
 	}
+	var stageExtras []string
 	if t.WantsArtifacts() {
 		r.StageFile = filepath.Join(r.Scratch, "stage.tar")
+		r.Artifacts = t.Spec.GetArtifacts()
+		r.OnStageExtras = func(names []string) { stageExtras = names }
 	}
 	if r.Dockerfile, err = prepareDockerfile(a, r.Context, job); err != nil {
 		return "", err
@@ -148,7 +151,7 @@ func (e *Executor) runJob(ctx context.Context, a *jobdir.Attempt, based func(str
 	switch {
 	case r.StageFile == "":
 	case err == nil:
-		err = collectArtifacts(a, t, r.StageFile, e.cfg.Engine.ListStageExtras())
+		err = collectArtifacts(a, t, r.StageFile, stageExtras)
 	default:
 		// a broken log is reported when its last line is written
 		_, _ = fmt.Fprintln(out, "A Dockerfile's artifacts come from its built stage, and there is none, since the build has not succeeded")

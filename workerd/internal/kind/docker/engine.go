@@ -28,8 +28,6 @@ type Engine interface {
 	Push(ctx context.Context, r Request, to string, out io.Writer) (digest string, err error)
 	// PushesInBuild reports whether Build pushes images and caches, with the same logins as it pulls.
 	PushesInBuild() bool
-	// ListStageExtras returns the names that the engine adds to a request's StageFile.
-	ListStageExtras() []string
 	// PlanRemoval returns a function that removes the image that Build made, if there is one. It needs none of the
 	// request's directories. Caches for later builds stay, unless the request has DiscardCache.
 	PlanRemoval(r Request) func(context.Context) error
@@ -57,10 +55,13 @@ type Request struct {
 	OnPush       func()              // called when a push begins; may be nil
 	BeginPull    func() (end func()) // called when the engine begins to resolve or pull a base image; may be nil
 	Scratch      string              // a private directory of the build
-	StageFile    string              // if set, Build also writes the files of the built stage to this tar file
 	Secrets      []string            // ids of the secrets that steps may use
 	SecretDir    string              // a private directory in memory with a file for each secret; "": no secrets
 	Passed       []string            // variables of the worker, NAME=VALUE, that steps may use like secrets
+
+	StageFile     string               // if set, Build also writes the files of the built stage to this tar file in Scratch
+	Artifacts     []string             // the patterns of the files that are needed from StageFile
+	OnStageExtras func(names []string) // called with the names that the engine has added to StageFile; may be nil
 
 	// UploadTime returns the time that an uploaded file of the context had on the client. If it is nil, all files get one time.
 	UploadTime func(name string) (nanoseconds int64, isUploaded bool)

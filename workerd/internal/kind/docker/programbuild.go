@@ -28,7 +28,7 @@ func (p *Program) Build(ctx context.Context, r Request, out io.Writer) error {
 	if err := p.buildImage(ctx, r, out); err != nil || r.StageFile == "" {
 		return err
 	}
-	return p.exportStage(ctx, r)
+	return p.exportStage(ctx, r, out)
 }
 
 // buildImage uses the classic builder if there is no other, or to squash the image,

@@ -12,6 +12,7 @@ import (
 	"io/fs"
 	"os"
 	"path"
+	"path/filepath"
 	"slices"
 	"strings"
 
@@ -29,8 +30,64 @@ import (
 // containerLabel marks the containers through which a worker reads images. They never run.
 const containerLabel = "build.weir.export"
 
-// exportStage writes the files of the built image to r.StageFile.
-func (p *Program) exportStage(ctx context.Context, r Request) error {
+// containerExtras are what Docker puts into every container, over any files of the image.
+var containerExtras = []string{
+	".dockerenv", "dev/console", "dev/pts", "dev/shm", "dev", "etc/hostname", "etc/hosts", "etc/mtab", "etc/resolv.conf", "etc", "proc", "sys",
+}
+
+// exportStage writes the files of the built image to r.StageFile. A container does not show whether the image has
+// one of the containerExtras, so BuildKit exports the image if the job may want those.
+func (p *Program) exportStage(ctx context.Context, r Request, out io.Writer) error {
+	if slices.ContainsFunc(containerExtras, artifacts.MayMatch(r.Artifacts)) {
+		reason := p.exportWithBuildKit(ctx, r)
+		if reason == nil || ctx.Err() != nil {
+			return reason
+		}
+		const warning = "Warning: the artifacts lack what Docker replaces in a container, such as /etc/hosts and an empty /proc, " +
+			"because BuildKit cannot export the image: %v\n"
+		if _, err := fmt.Fprintf(out, warning, reason); err != nil {
+			return err
+		}
+	}
+	if err := p.exportContainer(ctx, r); err != nil {
+		return err
+	}
+	if r.OnStageExtras != nil {
+		r.OnStageExtras(containerExtras)
+	}
+	return nil
+}
+
+// exportWithBuildKit writes the built image to r.StageFile, as the output of a build without steps.
+func (p *Program) exportWithBuildKit(ctx context.Context, r Request) error {
+	if !p.buildkit {
+		return errors.New("this worker has only Docker's classic builder")
+	}
+	const format = "{{.Os}}/{{.Architecture}} {{json .Config.OnBuild}}"
+	said, err := p.runShortOrFail(ctx, r, io.Discard, "image", "inspect", "--format", format, p.imageName(r))
+	if err != nil {
+		return err
+	}
+	platform, triggers, _ := strings.Cut(said.lastLine(), " ")
+	if triggers != "null" && triggers != "[]" {
+		return errors.New("it would run the image's ONBUILD instructions")
+	}
+	dir, err := os.MkdirTemp(r.Scratch, "export")
+	if err != nil {
+		return err
+	}
+	dockerfile := fmt.Sprintf("FROM --platform=%s %s\n", platform, p.imageName(r))
+	if err := os.WriteFile(filepath.Join(dir, "Dockerfile"), []byte(dockerfile), 0o600); err != nil {
+		return err
+	}
+	// docker runs in r.Scratch, whose path might have a comma
+	output := "type=tar,dest=" + filepath.Base(r.StageFile)
+	_, err = p.runOrFail(ctx, r, true, io.Discard, "build", "--progress", "plain", "--output", output, dir)
+	return err
+}
+
+// exportContainer writes the files of a container of the built image to r.StageFile.
+func (p *Program) exportContainer(ctx context.Context, r Request) error {
 	name := "weir-export-" + digestOf(r.Scratch)[:16]
 	args := []string{"create", "--name", name, "--label", containerLabel + "=" + p.mark, "--network", "none", "--entrypoint", "/never-run"}
 	if platform := r.Job.GetPlatform(); platform != "" && majorVersion(p.server) >= 20 {
@@ -46,14 +103,6 @@ func (p *Program) exportStage(ctx context.Context, r Request) error {
 	}
 	return nil
 }
-
-// ListStageExtras implements Engine. Docker puts these into every container, over any files of the image.
-func (p *Program) ListStageExtras() []string {
-	return []string{".dockerenv", "dev/console", "dev/pts", "dev/shm", "dev", "etc/hostname", "etc/hosts", "etc/mtab", "etc/resolv.conf", "etc", "proc", "sys"}
-}
-
-// ListStageExtras implements Engine.
-func (b *BuildKit) ListStageExtras() []string { return nil }
 
 // checkExportable refuses artifacts from an image of which Docker can export only a part.
 func checkExportable(r Request) error {

@@ -27,6 +27,12 @@ func testFiles(b *fixture) {
 	w.Run(spec).Want(files.Succeeded, "twice=xxxx")
 	spec.Kind, spec.Artifacts = &pb.JobSpec_Docker{Docker: inlineJob("FROM scratch\nCOPY sub/in /etc/own\n")}, []string{"**"}
 	w.Run(spec).Want(files.Succeeded, "etc/own=x")
+	// Docker replaces these names in every container.
+	const ownFiles = "FROM scratch\nCOPY sub/in /etc/hosts\nCOPY sub/in /sys\n"
+	spec.Kind = &pb.JobSpec_Docker{Docker: inlineJob(ownFiles)}
+	w.Run(spec).Want(files.Succeeded, "etc/hosts=x sys=x")
+	spec.Kind = &pb.JobSpec_Docker{Docker: inlineJob("FROM scratch\nCOPY sub/in /app\nONBUILD COPY missing /\n")}
+	w.Run(spec).Want(files.Succeeded, "app=x")
 	spec.Kind, spec.Inputs = &pb.JobSpec_Docker{Docker: inlineJob("FROM busybox\nRUN touch /in && false\n")}, nil
 	w.Run(spec).Want(files.Failed, "", "its built stage, and there is none")
 }
