@@ -60,6 +60,7 @@ const (
 	NoSubmodules
 	AtMostOnce
 	Git
+	OnlyReadsCaches
 
 	// AllFeatures is the set of features that this program knows.
 	AllFeatures Features = 1<<iota - 1
@@ -116,6 +117,7 @@ var features = []struct {
 	}},
 	{NoSubmodules, "no-submodules", 16, "--no-submodules", func(s *pb.JobSpec) bool { return s.GetGit().GetNoSubmodules() }},
 	{AtMostOnce, "at-most-once", 17, "--at-most-once", (*pb.JobSpec).GetAtMostOnce},
+	{OnlyReadsCaches, "only-reads-caches", 17, "--cache-branch", (*pb.JobSpec).GetOnlyReadsCaches},
 	{Reopen, "reopen", 13, "a shell where a finished job ran", func(s *pb.JobSpec) bool { return s.GetReopens() != 0 || s.GetKeptOn() != "" }},
 }
 

@@ -603,9 +603,11 @@ type JobSpec struct {
 	Prepare string `protobuf:"bytes,51,opt,name=prepare,proto3" json:"prepare,omitempty"`
 	// Never start the job again once its command may have started. Excludes retry_exit_codes. From
 	// level 17.
-	AtMostOnce    bool `protobuf:"varint,52,opt,name=at_most_once,json=atMostOnce,proto3" json:"at_most_once,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	AtMostOnce bool `protobuf:"varint,52,opt,name=at_most_once,json=atMostOnce,proto3" json:"at_most_once,omitempty"`
+	// The job gets copies of its caches, and its changes to them are discarded. From level 17.
+	OnlyReadsCaches bool `protobuf:"varint,53,opt,name=only_reads_caches,json=onlyReadsCaches,proto3" json:"only_reads_caches,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *JobSpec) Reset() {
@@ -931,6 +933,13 @@ func (x *JobSpec) GetPrepare() string {
 func (x *JobSpec) GetAtMostOnce() bool {
 	if x != nil {
 		return x.AtMostOnce
+	}
+	return false
+}
+
+func (x *JobSpec) GetOnlyReadsCaches() bool {
+	if x != nil {
+		return x.OnlyReadsCaches
 	}
 	return false
 }
@@ -3181,6 +3190,7 @@ type Pool struct {
 	TakesPrompts     bool        `protobuf:"varint,21,opt,name=takes_prompts,json=takesPrompts,proto3" json:"takes_prompts,omitempty"` // the pool's workers support Workspace.has_prompts
 	TakesPrepare     bool        `protobuf:"varint,22,opt,name=takes_prepare,json=takesPrepare,proto3" json:"takes_prepare,omitempty"` // the pool's workers support JobSpec.prepare
 	TakesSharing     bool        `protobuf:"varint,23,opt,name=takes_sharing,json=takesSharing,proto3" json:"takes_sharing,omitempty"` // the pool's workers support Workspace.shares
+	TakesReaders     bool        `protobuf:"varint,24,opt,name=takes_readers,json=takesReaders,proto3" json:"takes_readers,omitempty"` // the pool's workers support JobSpec.only_reads_caches
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
@@ -3337,6 +3347,13 @@ func (x *Pool) GetTakesPrepare() bool {
 func (x *Pool) GetTakesSharing() bool {
 	if x != nil {
 		return x.TakesSharing
+	}
+	return false
+}
+
+func (x *Pool) GetTakesReaders() bool {
+	if x != nil {
+		return x.TakesReaders
 	}
 	return false
 }
@@ -4717,7 +4734,7 @@ var File_weir_v1_job_proto protoreflect.FileDescriptor
 
 const file_weir_v1_job_proto_rawDesc = "" +
 	"\n" +
-	"\x11weir/v1/job.proto\x12\aweir.v1\x1a\x14weir/v1/bundle.proto\"\xd1\v\n" +
+	"\x11weir/v1/job.proto\x12\aweir.v1\x1a\x14weir/v1/bundle.proto\"\xfd\v\n" +
 	"\aJobSpec\x12/\n" +
 	"\acommand\x18\x01 \x01(\v2\x13.weir.v1.CommandJobH\x00R\acommand\x122\n" +
 	"\bobuilder\x18\x02 \x01(\v2\x14.weir.v1.ObuilderJobH\x00R\bobuilder\x12/\n" +
@@ -4762,7 +4779,8 @@ const file_weir_v1_job_proto_rawDesc = "" +
 	"\akept_on\x18) \x01(\tR\x06keptOn\x12\x18\n" +
 	"\aprepare\x183 \x01(\tR\aprepare\x12 \n" +
 	"\fat_most_once\x184 \x01(\bR\n" +
-	"atMostOnceB\x06\n" +
+	"atMostOnce\x12*\n" +
+	"\x11only_reads_caches\x185 \x01(\bR\x0fonlyReadsCachesB\x06\n" +
 	"\x04kind\"G\n" +
 	"\bTerminal\x12\x12\n" +
 	"\x04term\x18\x01 \x01(\tR\x04term\x12'\n" +
@@ -4965,7 +4983,7 @@ const file_weir_v1_job_proto_rawDesc = "" +
 	"FirstError\x12\x12\n" +
 	"\x04line\x18\x01 \x01(\rR\x04line\x12\x12\n" +
 	"\x04text\x18\x02 \x01(\tR\x04text\x12\x14\n" +
-	"\x05place\x18\x03 \x01(\tR\x05place\"\xe5\x04\n" +
+	"\x05place\x18\x03 \x01(\tR\x05place\"\x8a\x05\n" +
 	"\x04Pool\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12+\n" +
 	"\x06config\x18\x02 \x01(\v2\x13.weir.v1.PoolConfigR\x06config\x12\x1d\n" +
@@ -4990,7 +5008,8 @@ const file_weir_v1_job_proto_rawDesc = "" +
 	"takesEdits\x12#\n" +
 	"\rtakes_prompts\x18\x15 \x01(\bR\ftakesPrompts\x12#\n" +
 	"\rtakes_prepare\x18\x16 \x01(\bR\ftakesPrepare\x12#\n" +
-	"\rtakes_sharing\x18\x17 \x01(\bR\ftakesSharing\"\xe5\t\n" +
+	"\rtakes_sharing\x18\x17 \x01(\bR\ftakesSharing\x12#\n" +
+	"\rtakes_readers\x18\x18 \x01(\bR\ftakesReaders\"\xe5\t\n" +
 	"\n" +
 	"PoolConfig\x12 \n" +
 	"\flease_ttl_ms\x18\x01 \x01(\x03R\n" +

@@ -146,6 +146,8 @@ func checkCaches(k *Kind, s *pb.JobSpec) error {
 		return fmt.Errorf("--cache is for commands, containers and custom jobs: %s", k.OwnCaches)
 	case s.CacheKey != "" && len(s.Caches) == 0:
 		return errors.New("--cache-key needs --cache: say which directories to keep")
+	case s.OnlyReadsCaches && len(s.Caches) == 0:
+		return errors.New("only_reads_caches needs caches: it protects no others")
 	case len(s.CacheKey) > MaxCacheKey || strings.ContainsFunc(s.CacheKey, unicode.IsControl):
 		return fmt.Errorf("--cache-key has at most %d bytes, and no control character", MaxCacheKey)
 	case len(s.Caches) > MaxCacheDirs:

@@ -87,6 +87,7 @@ func (d *description) addFiles(s *pb.JobSpec) {
 	d.addIf(s.Workspace != nil, "workspace", fmt.Sprintf("%.12s, command %d", s.Workspace.GetId(), s.Workspace.GetCommand()))
 	d.addIf(len(s.Inputs) > 0, "inputs", "the artifacts of job "+joinNumbers(s.Inputs, ", "))
 	d.addLines("caches", s.Caches...)
+	d.addIf(s.OnlyReadsCaches, "", "the job only reads them")
 	d.addIf(s.CacheKey != "", "cache key", s.CacheKey)
 	d.addLines("patterns", s.Artifacts...)
 	d.addIf(s.RequireArtifacts, "", "the job fails if one of them matches nothing")

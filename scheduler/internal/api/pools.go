@@ -289,9 +289,11 @@ func (s *Server) addLive(p *pb.Pool) {
 	p.TakesEdits = s.takesFeature(p.Name, workers, jobkind.LiveEdits, "0.4.0")
 	p.TakesPrompts = s.takesFeature(p.Name, workers, jobkind.Prompts, "0.4.0", "0.5.0")
 	p.TakesPrepare = s.takesFeature(p.Name, workers, jobkind.Prepare, "0.3.0", "0.4.0", "0.5.0")
+	p.TakesReaders = s.takesFeature(p.Name, workers, jobkind.OnlyReadsCaches, "0.3.0", "0.4.0", "0.5.0", "0.6.0", "0.7.0")
 	if len(workers) == 0 {
 		// Without workers, as in a pool that scales from zero, the job waits for the first worker
 		// anyway.
+		p.TakesReaders = s.hasLevel(jobkind.OnlyReadsCaches.Level())
 		p.TakesPrepare = s.hasLevel(jobkind.Prepare.Level())
 	}
 	p.TakesSharing = s.takesFeature(p.Name, workers, jobkind.Sharing, "0.4.0", "0.5.0")

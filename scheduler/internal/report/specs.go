@@ -33,6 +33,7 @@ func (b *buildIdentifier) identifyBuild(spec *pb.JobSpec) (_ fsm.Digest, ok bool
 	spec.CacheHint, spec.CacheKey, spec.Urgent, spec.Priority, spec.Concurrency = "", "", false, 0, nil
 	spec.WaitLimitMs, spec.LogLimitBytes, spec.KeepFailedMs, spec.RetryExitCodes = 0, 0, 0, nil
 	spec.CancelOnDisconnect, spec.AllowShell, spec.ForwardsPorts = false, false, false
+	spec.OnlyReadsCaches = false
 	spec.Layers = nil // spec.Upload already identifies the files
 	if !spec.RequireArtifacts {
 		spec.Artifacts = nil

@@ -32,6 +32,13 @@ func (c *Caches) Close(outcome *pb.Outcome, log io.Writer) {
 		return
 	}
 	a, store := c.attempt, c.attempt.manager.store
+	if a.grant.Spec.GetOnlyReadsCaches() {
+		for _, o := range c.open {
+			store.DiscardCopies(o.copy)
+		}
+		c.open = nil
+		return
+	}
 	if a.isReopening() {
 		for _, o := range c.open {
 			store.AddNote(o.copy.Key, "the copy that job %d used was not kept, since that job looked into another", a.grant.Proof.GetJob())

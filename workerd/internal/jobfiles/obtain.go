@@ -29,12 +29,16 @@ func (a *Attempt) offerSaved(b *pb.Bundle) offer {
 	return offer{key: a.keyIn(b.GetCacheScope(), b.GetCacheName()), lease: b.GetLease(), bytes: b.GetManifest().GetBytes()}
 }
 
+// clonesCaches reports whether the job gets clones of this worker's copies, which then stay available
+// to other jobs.
+func (a *Attempt) clonesCaches() bool { return a.HasWorkspace() || a.grant.Spec.GetOnlyReadsCaches() }
+
 // obtainCopy gives a cache a copy for this attempt alone, as warm as possible.
 func (c *Caches) obtainCopy(ctx context.Context, o *openCache) error {
 	a, store := c.attempt, c.attempt.manager.store
 	isBusy := slices.ContainsFunc(o.names, func(name string) bool { return store.HasCache(a.ownKey(name).ID()) })
-	isBusy = isBusy && !a.HasWorkspace()
-	if !a.HasWorkspace() {
+	isBusy = isBusy && !a.clonesCaches()
+	if !a.clonesCaches() {
 		c.takeOwnCopy(ctx, o)
 	}
 	var trouble error
@@ -97,7 +101,7 @@ func (c *Caches) takeOwnCopy(ctx context.Context, o *openCache) {
 // one, newest first. A large version is not worth transferring while the own copy is recent.
 func (c *Caches) listOffers(ctx context.Context, o *openCache) (offers []offer) {
 	a, own := c.attempt, o.copy
-	if a.HasWorkspace() { // a workspace clones this worker's copy, which stays available to other jobs
+	if a.clonesCaches() {
 		offers = c.listIdle(o, a.grant.CacheScope)
 	}
 	if saved := a.offerSaved(o.saved); o.saved != nil && (own == nil || o.prefersSaved(saved)) {
