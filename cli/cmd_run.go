@@ -68,6 +68,9 @@ func (o *submitOptions) useWorkingTree(e *cmdenv.Env, f *pflag.FlagSet) error {
 	}
 	isEmpty := func(text string) bool { return text == "" }
 	o.files.Artifacts, o.files.Caches = slices.DeleteFunc(o.files.Artifacts, isEmpty), slices.DeleteFunc(o.files.Caches, isEmpty)
+	if o.cacheBranch != "" && len(o.files.Caches) == 0 {
+		o.files.CacheKey = "" // A CI step gives both flags, whether or not the project file has caches.
+	}
 	o.labels = slices.DeleteFunc(o.labels, isEmpty)
 	return nil
 }

@@ -133,6 +133,9 @@ func (o *submitOptions) buildRequest(e *cmdenv.Env, argv []string) (*pb.SubmitRe
 // the spec, so it must happen before the secrets are sealed to that spec.
 func (o *submitOptions) completeRequest(ctx context.Context, e *cmdenv.Env, cl *client.Client, req *pb.SubmitRequest) error {
 	treesync.WarnOfFailedInputs(ctx, e, cl, req.Spec.Inputs)
+	if err := o.applyCacheBranch(ctx, e, cl, req); err != nil {
+		return err
+	}
 	if err := o.files.UploadSource(ctx, e, cl, req, o.requestKey != "" || o.ciStep != ""); err != nil {
 		return err
 	}
@@ -212,6 +215,9 @@ func runSubmit(c *cobra.Command, e *cmdenv.Env, o submitOptions, argv []string) 
 	}
 	req, err := o.buildRequest(e, argv)
 	if err != nil {
+		return err
+	}
+	if err := o.checkCacheBranch(c.Flags(), req.Spec); err != nil {
 		return err
 	}
 	o.about.findAutomatic(c.Context(), c.Flags(), o.ci, o.files.Tree)

@@ -44,6 +44,7 @@ type submitOptions struct {
 	retryFor     time.Duration
 	requestKey   string
 	ciStep       string
+	cacheBranch  string
 	onBehalf     string
 	ci           string
 	about        aboutOptions
@@ -175,7 +176,7 @@ func (o *submitOptions) declareFlags(c *cobra.Command, e *cmdenv.Env, wanted fla
 			"a retry follows the step's build, but builds again if that has failed or was cancelled")
 	t.declare(inBuilds).StringVar(&o.ci, "ci", "none",
 		"format the log for a CI `system`, and take --name, --ref and --link from it: "+
-			"auto, github, gitlab, buildkite or none (see examples/ci)")
+			"auto, github, gitlab, buildkite or none (see docs/ci.md)")
 	if wanted&inBuilds != 0 {
 		e.AddOutputFlag(c, &pb.SubmitReply{})
 		t.adopt(inBuilds, c.Flags(), "output")
@@ -206,6 +207,8 @@ func (o *submitOptions) declareFileFlags(t *flagTable, ofKinds *pflag.FlagSet) {
 		"keep the directory at this `path` for later builds, such as '~/.cache' or node_modules; may be repeated")
 	t.declare(inAll|commandKey).StringVar(&o.files.CacheKey, "cache-key", "",
 		"share caches only with builds that have this `text` as their key, such as an entry of a CI matrix")
+	t.declare(inBuilds).StringVar(&o.cacheBranch, "cache-branch", "",
+		"let only CI runs for this `branch` change the caches; all other builds only read them")
 	t.declare(inBuilds).DurationVar(&o.keepFailed, "keep-failed", 0,
 		"if the build fails, keep its directory on the worker for this `time`, for weir shell; at most 24h")
 }

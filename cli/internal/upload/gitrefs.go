@@ -82,6 +82,12 @@ func (x *export) readRefs(ctx context.Context) (*refs, error) {
 	return r, nil
 }
 
+// ReadHead returns the commit that is checked out in dir, or "" if there is none.
+func ReadHead(ctx context.Context, dir string) string {
+	out, _ := runGit(ctx, dir, nil, "rev-parse", "--quiet", "--verify", "HEAD") // fails outside a repository
+	return strings.TrimSpace(out)
+}
+
 // ReadBranch returns the full name of the branch that the working tree at top has checked out, or "".
 func ReadBranch(ctx context.Context, top string) string {
 	gitDir := gitcmd.FindGitDir(top)

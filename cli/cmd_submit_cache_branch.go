@@ -1,0 +1,76 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"strings"
+
+	"github.com/spf13/pflag"
+
+	"github.com/weirbuild/weir/cli/internal/cistep"
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
+	"github.com/weirbuild/weir/cli/internal/upload"
+	"github.com/weirbuild/weir/proto/client"
+	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/scheduler/kinds"
+)
+
+// checkCacheBranch refuses a --cache-branch that could not protect the caches.
+func (o *submitOptions) checkCacheBranch(f *pflag.FlagSet, spec *pb.JobSpec) error {
+	switch ownCaches := kinds.Of(spec).OwnCaches; {
+	case !f.Changed("cache-branch"):
+		return nil
+	case o.cacheBranch == "" || strings.HasPrefix(o.cacheBranch, "refs/"):
+		return cmdenv.UsageError("--cache-branch %q: want the name of a branch, such as main", o.cacheBranch)
+	case ownCaches != "":
+		return cmdenv.UsageError("--cache-branch protects only the directories of --cache, which this kind of job lacks: " +
+			"leave it out, and give other branches a client of their own (see weir client set-cache-reader)")
+	}
+	return nil
+}
+
+// applyCacheBranch lets the job only read its caches, unless it builds the branch of --cache-branch.
+// If the pool cannot do that, the job gets no caches.
+func (o *submitOptions) applyCacheBranch(ctx context.Context, e *cmdenv.Env, cl *client.Client, req *pb.SubmitRequest) error {
+	spec := req.Spec
+	if o.cacheBranch == "" || len(spec.Caches) == 0 {
+		return nil
+	}
+	why := o.explainOtherBranch(ctx, spec)
+	if why == "" {
+		return nil
+	}
+	pool, err := cl.Admin().GetPool(ctx, &pb.GetPoolRequest{Name: req.Pool})
+	if err != nil {
+		return err
+	}
+	if !pool.TakesReaders {
+		spec.Caches, spec.CacheKey = nil, ""
+		e.PrintStatus("warning: the build gets no caches: it must not change them (%s), "+
+			"and pool %s has a node or worker that is too old for --cache-branch", why, req.Pool)
+		return nil
+	}
+	spec.OnlyReadsCaches = true
+	e.PrintStatus("the build only reads its caches: %s", why)
+	return nil
+}
+
+// explainOtherBranch returns why the job is not a build of the branch of --cache-branch, or "" if it
+// is one.
+func (o *submitOptions) explainOtherBranch(ctx context.Context, spec *pb.JobSpec) string {
+	branch := cistep.FindBranch(os.Getenv)
+	if branch.Name != o.cacheBranch {
+		return fmt.Sprintf("this is not a CI run for the branch %q", o.cacheBranch)
+	}
+	commits := spec.GetGit().GetCommits()
+	if o.files.Upload != "" {
+		commits = strings.Fields(upload.ReadHead(ctx, o.files.Upload))
+	}
+	for _, commit := range commits {
+		if branch.Commit != "" && commit != branch.Commit {
+			return fmt.Sprintf("it builds commit %.12s, but the CI run is for %.12s", commit, branch.Commit)
+		}
+	}
+	return ""
+}

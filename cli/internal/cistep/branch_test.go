@@ -1,0 +1,51 @@
+package cistep
+
+import (
+	"strings"
+	"testing"
+)
+
+func TestFindBranch(t *testing.T) {
+	const (
+		github    = "GITHUB_ACTIONS=true GITHUB_REF_NAME=main "
+		gitlab    = "GITLAB_CI=true CI_COMMIT_REF_NAME=main "
+		buildkite = "BUILDKITE=true BUILDKITE_BRANCH=main "
+		jenkins   = "JENKINS_URL=https://ci.example.org/ "
+	)
+	hash, main := strings.Repeat("a", 40), Branch{Name: "main"}
+	for variables, want := range map[string]Branch{
+		"BRANCH_NAME=main CI_COMMIT_BRANCH=main": {},
+
+		github + "GITHUB_EVENT_NAME=push GITHUB_REF=refs/heads/main GITHUB_SHA=" + hash: {"main", hash},
+
+		github + "GITHUB_EVENT_NAME=schedule GITHUB_REF=refs/heads/main":            main,
+		github + "GITHUB_EVENT_NAME=workflow_dispatch GITHUB_REF=refs/heads/a/b":    {Name: "a/b"},
+		github + "GITHUB_EVENT_NAME=push GITHUB_REF=refs/tags/main":                 {},
+		github + "GITHUB_EVENT_NAME=pull_request GITHUB_HEAD_REF=main":              {},
+		github + "GITHUB_EVENT_NAME=pull_request_target GITHUB_REF=refs/heads/main": {},
+		github + "GITHUB_EVENT_NAME=workflow_run GITHUB_REF=refs/heads/main":        {},
+
+		gitlab + "CI_COMMIT_BRANCH=main":                                main,
+		gitlab + "CI_COMMIT_TAG=main":                                   {},
+		gitlab + "CI_MERGE_REQUEST_IID=1":                               {},
+		gitlab + "CI_COMMIT_BRANCH=main CI_EXTERNAL_PULL_REQUEST_IID=1": {},
+
+		buildkite + "BUILDKITE_PULL_REQUEST=false BUILDKITE_COMMIT=HEAD": main,
+		buildkite + "BUILDKITE_PULL_REQUEST=7":                           {},
+		buildkite + "BUILDKITE_PULL_REQUEST=false BUILDKITE_TAG=main":    {},
+
+		jenkins + "BRANCH_NAME=main":               main,
+		jenkins + "BRANCH_NAME=main TAG_NAME=main": {},
+		jenkins + "BRANCH_NAME=main CHANGE_ID=7":   {},
+		jenkins + "GIT_BRANCH=origin/main":         {},
+	} {
+		values := map[string]string{}
+		for variable := range strings.FieldsSeq(variables) {
+			name, value, _ := strings.Cut(variable, "=")
+			values[name] = value
+		}
+		if got := FindBranch(func(name string) string { return values[name] }); got != want {
+			t.Errorf("with %s, the branch is %+v, want %+v", variables, got, want)
+		}
+	}
+}
