@@ -35,6 +35,7 @@ func newRun(e *cmdenv.Env) *cobra.Command {
 				return err
 			}
 			o.files.PrefersGit = o.kindOptions.RunsCommand() && !c.Flags().Changed("include-git")
+			o.files.IsCheckout = o.ci != "none"
 			return runSubmit(c, e, o, args)
 		},
 	}

@@ -36,6 +36,7 @@ type FileOptions struct {
 	IncludeGit       bool
 	PrefersGit       bool // send .git if possible, but do not fail without it
 	ForWorkspace     bool
+	IsCheckout       bool           // see upload.Options
 	sent             *upload.Result // the result of the upload; nil if nothing was uploaded
 	pool             *pb.Pool       // the pool that the upload is for
 }

@@ -110,7 +110,7 @@ func (o *FileOptions) sendSource(ctx context.Context, e *cmdenv.Env, store *laye
 		warnOfMissingGit(e, why+"; --include-git waits for one that can take it")
 	}
 	var err error
-	o.sent, err = upload.SendWhole(ctx, cl, req, o.Upload, options)
+	o.sent, err = upload.SendWhole(ctx, cl, req, o.Upload, o.IsCheckout, options)
 	return err
 }
 
@@ -172,7 +172,7 @@ func (o *FileOptions) uploadLayers(
 		Dir: o.Upload, Place: fmt.Sprintf("%s %s %s", req.Pool, req.Client, capability.Token().Hash()), AwaitLimits: awaitLimits,
 		Include: how.Include, WithGit: o.IncludeGit || o.PrefersGit || o.ForWorkspace, GitIsOptional: o.PrefersGit,
 		AsCommitted: o.ForWorkspace, EmptyDirs: o.ForWorkspace, WithReport: o.ForWorkspace,
-		NeedsStableID: isKeyed, ListsIgnored: !o.Quiet,
+		NeedsStableID: isKeyed, ListsIgnored: !o.Quiet, IsCheckout: o.IsCheckout,
 		Selected: how.Selected, Packing: how.Packing, Sending: how.Sending,
 	})
 	if _, isFromCluster := status.FromError(err); err != nil && isFromCluster {

@@ -7,11 +7,13 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/weirbuild/weir/internal/tree"
 	"github.com/weirbuild/weir/proto/bundle"
 	"github.com/weirbuild/weir/proto/layers"
 	"github.com/weirbuild/weir/proto/pb"
@@ -51,6 +53,9 @@ type Options struct {
 	// AsCommitted sends files as git would commit them, undoing the effects of core.autocrlf and
 	// core.fileMode.
 	AsCommitted bool
+	// IsCheckout says that a CI runner has checked Dir out, so that the order in which git wrote the
+	// files means nothing.
+	IsCheckout bool
 	// NeedsStableID makes Result.ID the same as that of an upload without layers, which may cost time.
 	NeedsStableID bool
 	EmptyDirs     bool // send empty directories too
@@ -98,6 +103,10 @@ func (r *Result) sendOnce(ctx context.Context, store Store, o Options, stateDir 
 	}
 	if err != nil {
 		return err
+	}
+	if o.IsCheckout {
+		defer r.restoreTimes(slices.Clone(selection.Entries))
+		levelCheckoutTimes(ctx, o.Dir, selection)
 	}
 	checkLimits := func() error { return o.checkLimits(selection.Files(), selection.Bytes) }
 	files := &stack{
@@ -166,6 +175,15 @@ func (r *Result) sendOnce(ctx context.Context, store Store, o Options, stateDir 
 		r.ID = r.Layers.Tree
 	}
 	return err
+}
+
+// restoreTimes gives the sent files the times that they have on disk, by which a download detects edits.
+func (r *Result) restoreTimes(onDisk []bundle.Entry) {
+	for i := range onDisk {
+		if f := tree.Find(r.files, onDisk[i].Name); f != nil {
+			f.Time = onDisk[i].ModTime.UnixNano()
+		}
+	}
 }
 
 // delayedStore is a Store that waits until another upload has ended before it stores anything. If

@@ -12,8 +12,10 @@ import (
 )
 
 // SendWhole uploads a directory as one bundle, for a pool whose workers may be too old for layers.
-// It sets the upload's id in req. o.Selected must be set.
-func SendWhole(ctx context.Context, cl *client.Client, req *pb.SubmitRequest, dir string, o client.UploadOptions) (*Result, error) {
+// It sets the upload's id in req. o.Selected must be set. For isCheckout, see Options.
+func SendWhole(
+	ctx context.Context, cl *client.Client, req *pb.SubmitRequest, dir string, isCheckout bool, o client.UploadOptions,
+) (*Result, error) {
 	resolved, err := ResolveDir(dir)
 	if err != nil {
 		return nil, err
@@ -25,6 +27,9 @@ func SendWhole(ctx context.Context, cl *client.Client, req *pb.SubmitRequest, di
 		for i := range s.Entries {
 			r.files[i] = layers.FileOf(&s.Entries[i])
 			r.files[i].Time = s.Entries[i].ModTime.UnixNano()
+		}
+		if isCheckout {
+			levelCheckoutTimes(ctx, resolved, s)
 		}
 		return selected(s)
 	}
