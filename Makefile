@@ -18,7 +18,7 @@ PARALLEL  ?= -parallel $(shell echo $$((2 * $(PROCESSOR_COUNT))))
 LONGEST := ./cli/e2e/processtest ./cli/release/packages ./workerd/internal/kind/docker ./cli/e2e/streamtest ./cli/e2e/cachetest ./scheduler/clustertest ./raftnode ./scheduler/internal/leader ./proto/client ./scheduler/internal/buildlog \
   ./workerd/internal/source/git ./workerd/session ./cli/release ./cli/e2e/treetest ./cli/internal/web ./workerd/internal/kind/obuilder ./workerd/internal/container/fetch ./workerd/supervise
 
-.PHONY: help build install tag release platforms demo test test-slow test-deps race compile-race simulate chaos fuzz check lint fmt proto proto-check examples bench test-release vm-test test-processors test-kubernetes-deps test-kubernetes test-windows-deps test-windows api-check clean
+.PHONY: help build install tag release platforms demo test test-slow test-deps race compile-race simulate chaos fuzz check lint fmt proto proto-check examples bench test-release test-gitea vm-test test-processors test-kubernetes-deps test-kubernetes test-windows-deps test-windows api-check clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "  make %-20s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -137,8 +137,8 @@ proto-check: ## fail when the generated code is stale
 api-check: ## fail when a stable Go package would break programs written against a release
 	@.ci/apidiff
 
-examples: build ## run everything under examples/
-	@for d in examples/*/; do echo "== $$d"; $(MAKE) -s -C $$d WEIR=$(CURDIR)/bin/weir check || exit 1; done
+examples: build ## run the examples; those for CI are tested in cli/e2e/citest
+	@for d in $(dir $(wildcard examples/*/Makefile)); do echo "== $$d"; $(MAKE) -s -C $$d WEIR=$(CURDIR)/bin/weir check || exit 1; done
 
 # The BuildKit that make test-deps installs, if it has.
 BUILDKIT := $(lastword $(wildcard $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/weir/buildkit-v*))
@@ -157,6 +157,12 @@ vm-test: ## containers, limits and isolation on Debian's kernel, with cgroups of
 PROCESSORS ?= arm64 ppc64le riscv64 s390x
 test-processors: ## as root: a node, a worker and builds on other PROCESSORS, under QEMU
 	@.ci/processors $(PROCESSORS)
+
+GITEA ?= gitea
+GITEA_RUNNER_VERSION := v1.0.9-0.20260731160927-34bfa1915022
+test-gitea: ## the workflows of examples/ci on a real Gitea; needs the program gitea, 1.25 or later, and builds its runner
+	@tmp=$$(mktemp -d) && trap 'rm -rf '$$tmp EXIT && GOBIN=$$tmp $(GO) install gitea.com/gitea/runner@$(GITEA_RUNNER_VERSION) && \
+	  $(GO) test -v -count=1 -timeout 0 ./cli/e2e/citest -run OnGitea -gitea $(GITEA) -runner $$tmp/runner
 
 test-kubernetes-deps: ## INSTALLS containerd, and Kubernetes with micromamba
 	@.ci/kubernetes/deps

@@ -1,7 +1,8 @@
 # .github/actions/weir-check/action.yml: fails unless all jobs that this job needs have really succeeded.
 #
-# When Gitea's runner is stopped, it reports its unfinished jobs as successful. So each needed job has this output:
-#   unproven: ${{ !steps.weir.outputs.succeeded || '' }}
+# When Gitea's runner is stopped, it reports its unfinished jobs as successful. So each needed job ends with
+# the step "proof" of github.yml, which a stopped runner does not reach, and has this output:
+#   unproven: ${{ !steps.proof.outputs.succeeded || '' }}
 # The entries of a matrix share their outputs, and a text wins over an empty value. The output is therefore
 # empty only if the build of every entry has succeeded.
 name: weir-check
@@ -43,6 +44,9 @@ runs:
           text='A build did not run to its end: run all jobs again'
         elif [ "${GITEA_ACTIONS:-}" = true ] && [ "$(count '^      "unproven": ""')" != "$jobs" ]; then # GitHub drops empty outputs
           text='A needed job lacks the output unproven: add it as in github.yml'
+        elif [ -n "$STATUS" ] && [ "${GITEA_ACTIONS:-}/${GITHUB_EVENT_NAME:-}" = true/pull_request ] &&
+          [ "$(git -c safe.directory="$PWD" rev-parse HEAD)" != "$COMMIT" ]; then
+          text='An older commit was checked out: give each checkout the ref of github.yml'
         else
           state=success text='The build succeeded'
         fi

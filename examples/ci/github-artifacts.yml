@@ -1,5 +1,5 @@
-# .github/workflows/artifacts.yml: one job compiles, and the next tests what it has made. The files
-# stay in the cluster: only the id of the first build passes through GitHub.
+# .github/workflows/artifacts.yml: one job compiles, and the next tests what it has made. The second
+# build gets the files from the cluster: only the id of the first build passes through GitHub.
 name: artifacts
 on: push
 permissions:
@@ -11,21 +11,18 @@ jobs:
       job: ${{ steps.weir.outputs.job }}
     steps:
       - uses: actions/checkout@v4
-      - uses: ./.github/actions/weir
-        id: weir
-        with:
-          capability: ${{ secrets.WEIR_CAPABILITY }}
-          flags: --artifact bin --require-artifacts
-          steps: |
-            - run: make
+      - uses: ./.github/actions/setup-weir
+      - id: weir
+        run: exec weir run --ci auto --cancel-on-disconnect --cache-branch main --artifact bin --require-artifacts -- make
+        env:
+          WEIR_CAPABILITY: ${{ secrets.WEIR_CAPABILITY }}
   test:
     needs: compile
     runs-on: ubuntu-latest
     steps:
       - uses: actions/checkout@v4
-      - uses: ./.github/actions/weir
-        with:
-          capability: ${{ secrets.WEIR_CAPABILITY }}
-          flags: --input '${{ needs.compile.outputs.job }}'
-          steps: |
-            - run: bin/app --self-test
+      - uses: ./.github/actions/setup-weir
+      - run: exec weir run --ci auto --cancel-on-disconnect --cache-branch main --input "$COMPILED" -- bin/app --self-test
+        env:
+          WEIR_CAPABILITY: ${{ secrets.WEIR_CAPABILITY }}
+          COMPILED: ${{ needs.compile.outputs.job }}

@@ -12,39 +12,36 @@ jobs:
   test:
     runs-on: ubuntu-latest
     outputs:
-      unproven: ${{ !steps.weir.outputs.succeeded || '' }}
+      unproven: ${{ !steps.proof.outputs.succeeded || '' }}
     steps:
       - uses: actions/checkout@v4
-      - uses: ./.github/actions/weir
-        id: weir
-        with:
-          capability: ${{ secrets.WEIR_CAPABILITY }}
-          flags: --cache '~/.cache'
-          steps: |
-            - run: make test
+      - uses: ./.github/actions/setup-weir
+      - run: exec weir run --ci auto --cancel-on-disconnect --cache-branch main -- make test
+        env:
+          WEIR_CAPABILITY: ${{ secrets.WEIR_CAPABILITY }}
+      - id: proof
+        run: echo succeeded=true >>"$GITHUB_OUTPUT"
   deploy:
     needs: test
     runs-on: ubuntu-latest
     outputs:
-      unproven: ${{ !steps.weir.outputs.succeeded || '' }}
+      unproven: ${{ !steps.proof.outputs.succeeded || '' }}
     steps:
       - uses: actions/checkout@v4
       - uses: ./.github/actions/weir-check # fails unless the tests have run to their end
-        id: check
         with:
           needs: ${{ toJSON(needs) }}
-      - uses: ./.github/actions/weir
-        id: weir
+      - uses: ./.github/actions/setup-weir
+      # Without --cancel-on-disconnect, a lost runner does not stop the deployment halfway.
+      # The build reads the token from the file $WEIR_SECRETS/DEPLOY_TOKEN.
+      - run: |
+          exec weir run --ci auto --at-most-once --cache-branch main --concurrency "deploy/$GITHUB_REPOSITORY=1" \
+            --secret DEPLOY_TOKEN:<(printf %s "$DEPLOY_TOKEN") -- make deploy
         env:
+          WEIR_CAPABILITY: ${{ secrets.WEIR_CAPABILITY }}
           DEPLOY_TOKEN: ${{ secrets.DEPLOY_TOKEN }}
-        with:
-          capability: ${{ secrets.WEIR_CAPABILITY }}
-          runner-only: check # the build needs nothing from that step
-          deploy: true
-          secrets: DEPLOY_TOKEN
-          flags: --at-most-once --concurrency "deploy/$GITHUB_REPOSITORY=1"
-          steps: |
-            - run: make deploy TOKEN_FILE="$WEIR_SECRETS/DEPLOY_TOKEN"
+      - id: proof
+        run: echo succeeded=true >>"$GITHUB_OUTPUT"
   # If Gitea's runner is restarted, the job above is green whatever becomes of the deployment. This job then fails.
   confirm:
     needs: deploy

@@ -18,19 +18,21 @@ jobs:
       github.event.sender.id != github.event.pull_request.user.id))
     runs-on: ubuntu-latest
     outputs:
-      unproven: ${{ !steps.weir.outputs.succeeded || '' }}
+      unproven: ${{ !steps.proof.outputs.succeeded || '' }}
     steps:
       - uses: actions/checkout@v4 # your own branch, for the action
-      - uses: ./.github/actions/weir
-        id: weir
+      - uses: ./.github/actions/setup-weir
+      # Not weir run: the worker fetches and merges the fork's commit, and nothing reads its .weir.yaml.
+      - run: |
+          exec weir submit --ci auto --cancel-on-disconnect --pool "${FORK_POOL:?set the variable WEIR_FORK_POOL}" \
+            --repo "$GITHUB_SERVER_URL/$GITHUB_REPOSITORY.git" --commit "$BASE" --commit "$HEAD" -- make test
         env:
+          WEIR_CAPABILITY: ${{ secrets.WEIR_CAPABILITY }}
           FORK_POOL: ${{ vars.WEIR_FORK_POOL }}
-        with:
-          capability: ${{ secrets.WEIR_CAPABILITY }}
-          flags: --pool "${FORK_POOL:?set the variable WEIR_FORK_POOL}"
-          runner-only: FORK_POOL
-          steps: |
-            - run: make test
+          BASE: ${{ github.event.pull_request.base.sha }}
+          HEAD: ${{ github.event.pull_request.head.sha }}
+      - id: proof
+        run: echo succeeded=true >>"$GITHUB_OUTPUT"
 
   # Sets the required check "weir" after a build, and to "pending" after a push. Other labels leave it alone.
   status:

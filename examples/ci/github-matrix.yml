@@ -10,14 +10,13 @@ jobs:
       fail-fast: false
       matrix:
         db: [sqlite, postgres]
-    env:
-      DB: ${{ matrix.db }}
     steps:
       - uses: actions/checkout@v4
-      - uses: ./.github/actions/weir
-        with:
-          capability: ${{ secrets.WEIR_CAPABILITY }}
-          flags: --cache '~/.cache'
-          env: DB # the build gets only the variables that are named
-          steps: |
-            - run: make test
+      - uses: ./.github/actions/setup-weir
+      # The build gets DB only through --env. With its own --cache-key, an entry never tests what another has compiled.
+      - run: |
+          exec weir run --ci auto --cancel-on-disconnect --cache-branch main \
+            --env "DB=$DB" --cache-key "$DB" --name "test $DB" -- make test
+        env:
+          WEIR_CAPABILITY: ${{ secrets.WEIR_CAPABILITY }}
+          DB: ${{ matrix.db }}

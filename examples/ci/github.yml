@@ -10,21 +10,17 @@ jobs:
     # if: github.event_name != 'pull_request' || github.event.pull_request.head.repo.full_name == github.repository
     runs-on: ubuntu-latest
     outputs:
-      unproven: ${{ !steps.weir.outputs.succeeded || '' }}
+      unproven: ${{ !steps.proof.outputs.succeeded || '' }}
     steps:
       - uses: actions/checkout@v4
-      - uses: ./.github/actions/weir
-        id: weir
-        with:
-          capability: ${{ secrets.WEIR_CAPABILITY }}
-          flags: --cache '~/.cache' --artifact reports --download "$RUNNER_TEMP/artifacts"
-          steps: |
-            - run: make test
-      - uses: actions/upload-artifact@v4
-        if: ${{ !cancelled() }}
-        with:
-          name: reports
-          path: ${{ runner.temp }}/artifacts/reports
+        with: # Only Gitea needs this. It may otherwise check out an older commit of a pull request.
+          ref: ${{ endsWith(github.ref, '/head') && github.event.pull_request.head.sha || '' }}
+      - uses: ./.github/actions/setup-weir
+      - run: exec weir run --ci auto --cancel-on-disconnect --cache-branch main -- make test
+        env:
+          WEIR_CAPABILITY: ${{ secrets.WEIR_CAPABILITY }}
+      - id: proof
+        run: echo succeeded=true >>"$GITHUB_OUTPUT"
 
   # A skipped job counts as passed, so the required check is not a job, but a status that this job sets.
   status:
@@ -34,6 +30,8 @@ jobs:
     permissions: {contents: read, statuses: write}
     steps:
       - uses: actions/checkout@v4
+        with: # as in the jobs that build
+          ref: ${{ endsWith(github.ref, '/head') && github.event.pull_request.head.sha || '' }}
       - uses: ./.github/actions/weir-check
         with:
           needs: ${{ toJSON(needs) }}

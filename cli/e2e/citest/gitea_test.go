@@ -1,6 +1,6 @@
 //go:build linux
 
-package main
+package citest
 
 import (
 	"bytes"
@@ -65,6 +65,7 @@ host:
 
 // gitea is a Gitea server on loopback, with two users and a runner that runs steps on this machine.
 type gitea struct {
+	world              *world
 	dir, url, password string
 	action             string // the text of action.yml, with its settings
 	checkAction        string // the text of check.yml
@@ -260,4 +261,30 @@ func waitFor(what string, check func() error) error {
 			return fmt.Errorf("waiting for %s: %w", what, err)
 		}
 	}
+}
+
+// giteaJob is a job of a run, as Gitea's API lists it.
+type giteaJob struct {
+	ID               int
+	Name, Conclusion string
+}
+
+// waitForJob waits until the repository's job with that name has ended.
+func (g *gitea) waitForJob(repository, name string) (job giteaJob, err error) {
+	err = waitFor("the job "+name+" to end", func() error {
+		var list struct{ Jobs []giteaJob }
+		err := g.callAPI("GET", "/repos/"+repository+"/actions/jobs?limit=1000", nil, &list)
+		for _, job = range list.Jobs {
+			if job.Name == name && job.Conclusion != "" {
+				return nil
+			}
+		}
+		return errors.Join(err, fmt.Errorf("the jobs are %v", list.Jobs))
+	})
+	return job, err
+}
+
+// urlWithLogin returns the server's address, with the user's password for git.
+func (g *gitea) urlWithLogin() string {
+	return strings.Replace(g.url, "//", "//"+g.user+":"+g.password+"@", 1)
 }

@@ -1,6 +1,6 @@
 //go:build linux
 
-package main
+package citest
 
 import (
 	"errors"
@@ -21,19 +21,19 @@ jobs:
       matrix:
         entry: [before, cut, later]
     outputs:
-      unproven: ${{ !steps.weir.outputs.succeeded || '' }}
+      unproven: ${{ !steps.proof.outputs.succeeded || '' }}
     steps:
       - uses: actions/checkout@v4
       - if: ${{ matrix.entry == 'cut' && %[2]t }}
         run: echo "stays $((1 + 1))"; until test -e %[1]s; do sleep 1; done
-      - uses: ./.github/actions/weir
-        id: weir
-        with:
-          capability: ${{ secrets.WEIR_CAPABILITY }}
-          steps: |
-            - run: echo ${{ matrix.entry }}
-            - if: ${{ matrix.entry == 'cut' }}
-              run: echo "stays $((1 + 1))"; until test -e %[1]s; do sleep 1; done
+      - uses: ./.github/actions/setup-weir
+      - run: exec weir run --ci auto --cancel-on-disconnect --env "ENTRY=$ENTRY" -- sh -c "$BUILD"
+        env:
+          WEIR_CAPABILITY: ${{ secrets.WEIR_CAPABILITY }}
+          ENTRY: ${{ matrix.entry }}
+          BUILD: test $ENTRY = cut || exit 0; echo "stays $((1 + 1))"; until test -e %[1]s; do sleep 1; done
+      - id: proof
+        run: echo succeeded=true >>"$GITHUB_OUTPUT"
   status:
     needs: test
     if: ${{ !cancelled() }}

@@ -1,12 +1,10 @@
 //go:build linux
 
-package main
+package citest
 
 import (
 	"errors"
 	"fmt"
-	"os/exec"
-	"path/filepath"
 	"strings"
 )
 
@@ -14,9 +12,7 @@ import (
 // get the first free slot, although the same client submitted a batch of jobs earlier.
 func checkFullPool(g *gitea) (err error) {
 	runWeir := func(args ...string) (string, error) {
-		cmd := exec.Command("weir", args...)
-		cmd.Env = []string{"HOME=" + g.dir, "WEIR_CAPABILITY=" + filepath.Join(g.dir, "client.cap")}
-		out, err := cmd.Output()
+		out, err := g.world.WeirCommand(g.world.Path("ci.cap"), args...).Output()
 		if err != nil {
 			return "", fmt.Errorf("weir %q: %w", args, err)
 		}
@@ -24,7 +20,7 @@ func checkFullPool(g *gitea) (err error) {
 	}
 	var batch []string // two jobs run, and the others wait
 	for range 6 {
-		job, err := runWeir("submit", "--pool", "gitea", "--detach", "--", "sleep", "1000")
+		job, err := runWeir("submit", "--pool", pool, "--detach", "--", "sleep", "1000")
 		if err != nil {
 			return err
 		}
@@ -34,7 +30,7 @@ func checkFullPool(g *gitea) (err error) {
 		_, cancelErr := runWeir(append([]string{"job", "cancel"}, batch[1:]...)...)
 		err = errors.Join(err, cancelErr)
 	}()
-	w := workflow{repository: "full-pool", file: "github.yml"}
+	w := workflow{repository: "full-pool", file: "github.yml", edits: []string{"--ci auto", "--ci auto --priority 10"}}
 	if err := w.pushRepository(g); err != nil {
 		return err
 	}

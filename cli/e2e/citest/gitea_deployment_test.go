@@ -1,6 +1,6 @@
 //go:build linux
 
-package main
+package citest
 
 import (
 	"errors"
@@ -12,7 +12,7 @@ import (
 // although Gitea cancels a run when its branch gets a new commit.
 func checkPushDuringDeployment(g *gitea) error {
 	mayEnd := filepath.Join(filepath.Dir(g.dir), "deployment-may-end")
-	commands := "make lint; until test -e " + mayEnd + "; do sleep 1; done; make deploy"
+	commands := "sh -c 'make lint; until test -e " + mayEnd + "; do sleep 1; done; make deploy'"
 	w := workflow{repository: "push-during-deployment", file: "github-deploy.yml", edits: []string{"make deploy", commands}}
 	if err := w.pushRepository(g); err != nil {
 		return err
@@ -35,7 +35,7 @@ func checkPushDuringDeployment(g *gitea) error {
 // checkRestartDuringDeployment checks that a run is red if the runner is restarted before the deployment has ended.
 func checkRestartDuringDeployment(g *gitea) error {
 	mayEnd := filepath.Join(filepath.Dir(g.dir), "cut-off-deployment-may-end")
-	commands := "make lint; until test -e " + mayEnd + "; do sleep 1; done; make fail"
+	commands := "sh -c 'make lint; until test -e " + mayEnd + "; do sleep 1; done; make fail'"
 	w := workflow{repository: "restart-during-deployment", file: "github-deploy.yml", edits: []string{"make deploy", commands}}
 	if err := w.pushRepository(g); err != nil {
 		return err

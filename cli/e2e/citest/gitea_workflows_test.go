@@ -1,20 +1,28 @@
 //go:build linux
 
-package main
+package citest
 
 import (
 	"errors"
+	"flag"
 	"fmt"
 	"net/url"
 	"os"
-	"os/exec"
-	"path/filepath"
 	"slices"
 	"strings"
+	"testing"
+
+	"github.com/weirbuild/weir/cli/internal/local"
+	"github.com/weirbuild/weir/internal/testenv"
+)
+
+var (
+	giteaProgram  = flag.String("gitea", "", "run the workflows for GitHub on this Gitea `program`")
+	runnerProgram = flag.String("runner", "", "the `program` of Gitea's runner")
 )
 
 const (
-	actionPath      = ".github/actions/weir/action.yml"
+	actionPath      = ".github/actions/setup-weir/action.yml"
 	checkActionPath = ".github/actions/weir-check/action.yml"
 )
 
@@ -27,7 +35,7 @@ test:
 fail:
 	@echo tests fail; exit 1
 deploy:
-	@test "$$(cat $(TOKEN_FILE))" = swordfish && echo deployed
+	@test "$$(cat $$WEIR_SECRETS/DEPLOY_TOKEN)" = swordfish && echo deployed
 `
 
 // workflow is a test case: an example workflow file, optionally edited, that runs in its own
@@ -53,65 +61,25 @@ type result struct {
 // "::warning" alone would also match the action's script, which the runner prints.
 const warningInLog = "Z ::warning"
 
-// otherCommitInSubdirectory is a script that imitates actions/checkout with the inputs ref and
-// path: it leaves a different commit checked out in src.
-const otherCommitInSubdirectory = "mkdir src; mv .git .github Makefile src; " +
-	"git -C src -c user.name=A -c user.email=a@example.org commit --allow-empty -m other"
-
 var workflows = []workflow{
 	{
 		repository: "plain", file: "github.yml",
 		first: result{"skipped success", []string{"tests default"}, warningInLog},
-		again: &result{"skipped success", []string{"tests default", "Nothing runs again"}, "the same build"},
+		again: &result{"skipped success", []string{"tests default"}, "Nothing runs again"},
 	},
 	{
-		repository: "two-commands", file: "github.yml", edits: []string{"make test", "make lint && make fail"},
+		repository: "failing", file: "github.yml", edits: []string{"make test", "make lint fail"},
 		first: result{"failure skipped", []string{"lint passes", "tests fail"}, warningInLog},
-		again: &result{"failure skipped", []string{"tests fail"}, "Nothing runs again"},
 	},
 	{
-		repository: "several-steps", file: "github.yml", edits: []string{"make test", "make lint\n            - run: make fail\n            - run: make test"},
-		first: result{"failure skipped", []string{"lint passes", "Step 2 (make fail) failed"}, "tests default"},
-	},
-	{
-		repository: "cancelled", file: "github.yml", edits: []string{"make test", "make lint && sleep 1000"},
+		repository: "cancelled", file: "github.yml", edits: []string{"make test", "sh -c 'make lint && sleep 1000'"},
 		cancelAfter: "lint passes", first: result{"cancelled cancelled", nil, warningInLog},
 	},
 	{
 		repository: "matrix", file: "github-matrix.yml", edits: []string{"postgres", "broken"},
 		first: result{"failure success", []string{"tests sqlite", "tests broken"}, warningInLog},
-		again: &result{"failure success", []string{"tests sqlite", "tests broken", "Nothing runs again"}, "the same build"},
 	},
-	{
-		repository: "forgotten-env", file: "github-matrix.yml", edits: []string{"env: DB", ""},
-		first: result{"failure failure", []string{"Z   name the variable DB in"}, "tests default"},
-	},
-	{
-		repository: "matrix-without-env", file: "github-matrix.yml", edits: []string{"env: DB", "runner-only: DB"},
-		first: result{"success success", []string{"reach the job only with --env", `with the name "matrix / test (db: `}, "Nothing runs again"},
-	},
-	{repository: "private", file: "github-private.yml", isPrivate: true, first: result{"success", []string{"tests default"}, warningInLog}},
-	{
-		repository: "private-with-worker-login", file: "github-private.yml", isPrivate: true,
-		edits: []string{"steps: |", "worker-login: true\n          steps: |"}, first: result{"failure", nil, "tests default"},
-	},
-	{
-		repository: "input-run", file: "github-private.yml", edits: []string{"steps: |\n            - run:", "run:"},
-		first: result{"success", []string{"tests default"}, "git credentials"},
-	},
-	{
-		repository: "token-in-steps", file: "github-private.yml", edits: []string{"make test", "make test TOKEN=${{ github.token }}"},
-		first: result{"failure", []string{"Z nothing was built: everyone could read"}, "tests default"},
-	},
-	{
-		repository: "changed-on-runner", file: "github-private.yml", edits: []string{"checkout@v4", "checkout@v4\n      - run: echo >>Makefile"},
-		first: result{"failure", []string{"an id for 'run: echo >>Makefile'"}, "tests default"},
-	},
-	{
-		repository: "other-commit-in-subdirectory", file: "github-private.yml",
-		edits: []string{"checkout@v4", "checkout@v4\n      - run: " + otherCommitInSubdirectory, "./.github", "./src/.github"},
-		first: result{"failure", []string{"Z nothing was built: the runner has checked out"}, "tests default"},
-	},
+	{repository: "private", file: "github.yml", isPrivate: true, first: result{"skipped success", []string{"tests default"}, warningInLog}},
 	{repository: "artifacts", file: "github-artifacts.yml", first: result{"success success", []string{"compiled app with --self-test"}, warningInLog}},
 	{
 		repository: "deploy", file: "github-deploy.yml",
@@ -128,67 +96,40 @@ var workflows = []workflow{
 // standInActions replace the actions that the runner would fetch from the internet.
 var standInActions = map[string]string{
 	"checkout": `git init -q; git -c http.extraHeader="Authorization: token ${{ github.token }}" \
-        fetch -q "$GITHUB_SERVER_URL/$GITHUB_REPOSITORY" "$GITHUB_SHA"; git checkout -q FETCH_HEAD
-        git remote add origin "$GITHUB_SERVER_URL/$GITHUB_REPOSITORY"
-        [ "${{ inputs.submodules }}" != true ] || git submodule update --init`,
-	"upload-artifact": "echo nothing is uploaded",
+        fetch -q --depth 1 "$GITHUB_SERVER_URL/$GITHUB_REPOSITORY" "${{ inputs.ref || github.sha }}"; git checkout -q FETCH_HEAD
+        git remote add origin "$GITHUB_SERVER_URL/$GITHUB_REPOSITORY"`,
 }
 
-// checkOnGitea runs the example workflows on a local Gitea server. The WEIR_ variables in env
-// supply the settings that users would write into the action.
-func checkOnGitea(dir string, env []string) error {
-	isSetting := func(variable string) bool { return strings.HasPrefix(variable, "WEIR_") }
-	g := &gitea{dir: filepath.Join(dir, "gitea"), user: giteaUser, env: slices.DeleteFunc(slices.Clone(env), isSetting)}
-	// This PATH omits the weir under test, because the workflows must install it themselves.
-	g.env = append(g.env, "PATH=/usr/local/bin:/usr/bin:/bin")
-	defer g.stopProcesses()
-	if err := os.Mkdir(g.dir, 0o700); err != nil {
-		return err
+// TestOnGitea runs the example workflows on a local Gitea server.
+func TestOnGitea(t *testing.T) {
+	if *giteaProgram == "" {
+		t.Skip("needs Gitea and its runner: make test-gitea")
 	}
-	capability, err := startPoolWithKey(g, dir)
-	if err != nil {
-		return err
+	w := newWorldWithoutWorker(t, local.Config{Nodes: 1})
+	w.StartHostWorker(nil, "w1", w.Path("worker.cap"), "--pool", pool, "--slots", "2")
+	w.WaitForWorker(pool, "w1")
+	g := &gitea{
+		world: w, dir: w.Path("gitea"), user: giteaUser, capability: readFile(t, w.Path("ci.cap")),
+		// This PATH omits the weir under test, because the workflows must install it themselves.
+		env:         []string{"HOME=" + w.Path("gitea"), "PATH=/usr/local/bin:/usr/bin:/bin"},
+		action:      readExample(t, "action.yml"),
+		checkAction: readExample(t, "check.yml"),
 	}
-	if err := g.startServerAndRunner(); err != nil {
-		return err
-	}
-	g.capability = string(capability)
-	if err := configureGitea(g); err != nil {
-		return err
-	}
-	settings := []string{"'WEIR_POOL'", "gitea"}
-	for _, variable := range env {
+	for _, variable := range w.settings {
 		name, value, _ := strings.Cut(variable, "=")
-		if isSetting(variable) && name != "WEIR_POOL" {
-			settings = append(settings, "'"+name+"'", "'"+value+"'")
-		}
+		g.action = strings.Replace(g.action, "'"+name+"'", "'"+value+"'", 1)
 	}
-	g.action, err = readEdited("action.yml", settings)
-	if err != nil {
-		return err
-	}
-	g.checkAction, err = readEdited("check.yml", nil)
-	if err != nil {
-		return err
-	}
-	var errs []error
+	defer g.stopProcesses()
+	w.Must(os.Mkdir(g.dir, 0o700))
+	w.Must(g.startServerAndRunner())
+	w.Must(configureGitea(g))
 	runCheck := func(name string, check func(*gitea) error) {
-		if !strings.Contains(name, *onlyChecks) {
-			return
-		}
-		if err := check(g); err != nil {
-			errs = append(errs, fmt.Errorf("%s: %w", name, err))
-			return
-		}
-		fmt.Printf("ci: %s works on Gitea\n", name)
+		t.Run(name, func(t *testing.T) { testenv.Must(t, check(g)) })
 	}
 	runCheck("restarted-runner", checkRestartedRunner)
-	runCheck("moved-workflows", checkMovedWorkflows)
 	for _, w := range workflows {
 		runCheck(w.repository, w.checkRuns)
 	}
-	runCheck("submodules", checkSubmodules)
-	runCheck("hidden-repository", checkHiddenRepository)
 	runCheck("own-pull-request", checkOwnPullRequest)
 	runCheck("reopened-pull-request", checkReopenedPullRequest)
 	runCheck("fork-without-workflow", checkForkWithoutWorkflow)
@@ -196,7 +137,6 @@ func checkOnGitea(dir string, env []string) error {
 	runCheck("push-during-deployment", checkPushDuringDeployment)
 	runCheck("restart-during-deployment", checkRestartDuringDeployment)
 	runCheck("full-pool", checkFullPool)
-	return errors.Join(errs...)
 }
 
 // configureGitea adds the secrets, variables and actions that the workflows use.
@@ -204,43 +144,19 @@ func configureGitea(g *gitea) error {
 	var token struct{ SHA1 string }
 	errs := []error{
 		g.callAPI("POST", "/users/"+giteaUser+"/tokens", map[string]any{"name": "status", "scopes": []string{"write:repository"}}, &token),
-		g.callAPI("POST", "/user/actions/variables/WEIR_FORK_POOL", map[string]string{"value": os.Getenv("WEIR_POOL")}, nil),
+		g.callAPI("POST", "/user/actions/variables/WEIR_FORK_POOL", map[string]string{"value": pool}, nil),
 		g.callAPI("POST", "/orgs", map[string]string{"username": "actions"}, nil),
 	}
 	for name, value := range map[string]string{"WEIR_CAPABILITY": g.capability, "WEIR_STATUS_TOKEN": token.SHA1, "DEPLOY_TOKEN": "swordfish"} {
 		errs = append(errs, g.callAPI("PUT", "/user/actions/secrets/"+name, map[string]string{"data": value}, nil))
 	}
 	for name, script := range standInActions {
-		action := "inputs: {submodules: {}}\nruns:\n  using: composite\n  steps:\n    - shell: bash\n      run: |\n        " + script
+		action := "inputs: {ref: {}}\nruns:\n  using: composite\n  steps:\n    - shell: bash\n      run: |\n        " + script
 		errs = append(errs,
 			g.callAPI("POST", "/orgs/actions/repos", map[string]string{"name": name, "default_branch": "v4"}, nil),
 			g.pushFiles("actions/"+name, "v4", map[string]string{"action.yml": action}))
 	}
 	return errors.Join(errs...)
-}
-
-// startPoolWithKey starts the pool "gitea", which can take secrets, and returns a client's capability.
-func startPoolWithKey(g *gitea, dir string) (capability []byte, err error) {
-	weir, err := exec.LookPath("weir")
-	if err != nil {
-		return nil, err
-	}
-	admin := "--connect=" + os.Getenv("WEIR_ADMIN")
-	worker := []string{"worker", "--connect", "worker.cap", "--name", "gitea", "--slots", "2", "--allow-command",
-		"--state-dir", filepath.Join(dir, "worker"), "--metrics-listen", "", "--log-level", "error"}
-	if os.Geteuid() == 0 {
-		worker = append(worker, "--job-user", "nobody")
-	}
-	err = errors.Join(
-		os.Chmod(dir, 0o755), // Let the job's user enter the directory.
-		g.runProgram(weir, "pool", "create", "gitea", "--worker-cap", "worker.cap", admin),
-		g.runProgram(weir, "client", "add", "gitea", "--file", "client.cap", admin),
-		g.startProcess(weir, worker...),
-	)
-	if err != nil {
-		return nil, err
-	}
-	return os.ReadFile(filepath.Join(g.dir, "client.cap"))
 }
 
 func (w workflow) checkRuns(g *gitea) error {
@@ -264,7 +180,7 @@ func (w workflow) checkRuns(g *gitea) error {
 
 // readEdited reads a file, and replaces pairs of old and new text in it.
 func readEdited(file string, edits []string) (string, error) {
-	text, err := os.ReadFile(file)
+	text, err := os.ReadFile(examplesDir + file)
 	if err != nil {
 		return "", err
 	}
@@ -293,6 +209,7 @@ func (w workflow) pushWorkflow(g *gitea, text string) error {
 	}
 	files := map[string]string{
 		"Makefile": projectMakefile, ".github/workflows/build.yml": text, actionPath: g.action, checkActionPath: g.checkAction,
+		".weir.yaml": "pool: " + pool + "\ncache: [~/.cache]",
 	}
 	return g.pushFiles(giteaUser+"/"+w.repository, "main", files)
 }
@@ -345,7 +262,7 @@ func (w workflow) cancelRun(g *gitea, runPage string) error {
 		return err
 	}
 	return waitFor("the build to end", func() error {
-		if !isCancelled(job) {
+		if !cancelledState.MatchString(g.world.RunAsAdmin("job", "show", job)) {
 			return fmt.Errorf("job %s is not cancelled", job)
 		}
 		return nil

@@ -1,6 +1,6 @@
 //go:build linux
 
-package main
+package citest
 
 import (
 	"errors"
@@ -236,8 +236,8 @@ func checkForkWithLabel(g *gitea) error {
 	if err != nil {
 		return err
 	}
-	// If the runner took the action from the fork, this would pass.
-	change := map[string]string{"broken": "", actionPath: strings.Replace(g.action, "exec weir", "true", 1)}
+	// If the runner took the action from the fork, it could not install weir, and no test would run.
+	change := map[string]string{"broken": "", actionPath: strings.Replace(g.action, "curl ", "false ", 1)}
 	openFromFork := func() error {
 		return errors.Join(p.forkRepository(), p.openWith(change, p.labels["build"]), p.approveRuns())
 	}

@@ -1,10 +1,12 @@
 //go:build linux
 
-package main
+package citest
 
 import (
 	"encoding/json"
-	"errors"
+	"testing"
+
+	"github.com/weirbuild/weir/cli/internal/local"
 )
 
 // neededJob is an entry of a workflow's context "needs".
@@ -13,19 +15,16 @@ type neededJob struct {
 	Result  string            `json:"result"`
 }
 
-// checkProof checks the verdicts of check.yml. make gitea checks it with a runner that is really restarted.
-func checkProof(dir string, env []string) error {
-	scripts, err := actionScripts("check.yml")
-	if err != nil {
-		return err
-	}
-	s := step{name: "check.yml", dir: dir, env: env, shell: "bash", script: scripts[0]}
+// The verdicts of check.yml. make test-gitea checks them with a runner that is really restarted.
+func TestProof(t *testing.T) {
+	t.Parallel()
+	r := newWorldWithoutWorker(t, local.Config{Nodes: 1}).newRunner()
+	script := r.listActionSteps(readExample(t, "check.yml"), nil, nil)[0].script
 	proven := neededJob{map[string]string{"unproven": ""}, "success"}
 	cutOff := neededJob{map[string]string{"unproven": "true"}, "success"}
 	withoutOutput, skipped := neededJob{Result: "success"}, neededJob{Result: "skipped"}
 	failed := neededJob{map[string]string{"unproven": "", "result": "success"}, "failure"}
 	const onGitea = "GITEA_ACTIONS=true"
-	var errs []error
 	for _, c := range []struct {
 		variable string
 		needs    map[string]neededJob
@@ -43,7 +42,15 @@ func checkProof(dir string, env []string) error {
 		{"PENDING=Not built", map[string]neededJob{"a": skipped, "b": proven}, 1, "did not succeed"},
 	} {
 		needs, err := json.MarshalIndent(c.needs, "", "  ")
-		errs = append(errs, err, s.with(c.variable, "NEEDS="+string(needs)).check(try{code: c.code, words: []string{c.says}}))
+		r.Must(err)
+		r.check([]step{{"bash", script, []string{c.variable, "NEEDS=" + string(needs)}}}, c.code, c.says)
 	}
-	return errors.Join(errs...)
+
+	// Gitea may check out an older commit than the one that gets the status.
+	needs, err := json.MarshalIndent(map[string]neededJob{"a": proven}, "", "  ")
+	r.Must(err)
+	r.setVariables(onGitea, "GITHUB_EVENT_NAME=pull_request", "STATUS=weir", "NEEDS="+string(needs))
+	withoutServer := "curl() { :; }\n" + script
+	r.check([]step{{"bash", withoutServer, []string{"COMMIT=" + r.commit}}}, 0, "The build succeeded")
+	r.check([]step{{"bash", withoutServer, []string{"COMMIT=" + r.commitTest("newer")}}}, 1, "An older commit")
 }

@@ -1,0 +1,149 @@
+//go:build linux
+
+package citest
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/weirbuild/weir/cli/internal/local"
+	"github.com/weirbuild/weir/cli/internal/weirtest"
+	"github.com/weirbuild/weir/internal/chans"
+)
+
+// commitCachingTest pushes a test that prints its two caches, and adds a word to each.
+func (w *world) commitCachingTest(word string) {
+	w.Helper()
+	w.commit(map[string]string{
+		".weir.yaml": "pool: " + pool + "\ncache: [deps, ~/.cache]",
+		"test.sh": `mkdir -p deps ~/.cache; echo "cached: $(cat deps/words 2>/dev/null)/$(cat ~/.cache/words 2>/dev/null)."
+			printf ` + word + ` | tee -a deps/words >>~/.cache/words`,
+	})
+}
+
+func (w *world) stopWorker(p *local.Process) {
+	w.Helper()
+	w.Must(p.Signal(syscall.SIGTERM)) // it saves its caches first
+	w.WaitUntil(p.Name+" to exit", func() bool { return chans.IsClosed(p.Done()) })
+}
+
+func TestOnlyCacheBranchChangesCaches(t *testing.T) {
+	t.Parallel()
+	w := newWorldWithoutWorker(t, local.Config{Nodes: 1})
+	worker := w.startWorker("w1")
+	w.commitCachingTest("M")
+	w.checkPush(0, "cached: /.")
+
+	w.runGit("checkout", "-q", "-b", "experiment")
+	w.commitCachingTest("B")
+	w.checkPush(0, "cached: M/M.", "copied on this worker", "only reads its caches")
+	r := w.newRunner() // a run for main that has checked out something else
+	r.branch, r.commit = "main", w.runGit("rev-parse", "main")
+	r.check(listGitHubSteps(r), 0, "cached: M/M.", "but the CI run is for")
+
+	w.runGit("checkout", "-q", "main")
+	w.checkPush(0, "cached: M/M.", "kept on this worker")
+	w.runGit("checkout", "-q", "experiment")
+	w.checkPush(0, "cached: MM/MM.")
+
+	// The cluster's versions are main's too. Only the cache in the home fits another worker's paths.
+	w.stopWorker(worker)
+	w.startWorker("w2")
+	w.checkPush(0, "/MM.", "restored as job")
+	w.runGit("checkout", "-q", "main")
+	w.checkPush(0, "/MM.")
+}
+
+// A release that cannot keep a build from changing its caches gives other branches none.
+func TestCacheBranchWithOlderRelease(t *testing.T) {
+	t.Parallel()
+	for _, older := range []string{"node", "worker"} {
+		t.Run(older, func(t *testing.T) {
+			t.Parallel()
+			node, worker := weirtest.ReleasedProgram(t, "0.7.0"), weirtest.Program(t)
+			if older == "worker" {
+				node, worker = worker, node
+			}
+			w := newWorldWithoutWorker(t, local.Config{Nodes: 1, Binary: node})
+			w.Binary = worker
+			w.startWorker("w1")
+			w.commitCachingTest("M")
+			w.checkPush(0, "cached: /.")
+			w.runGit("checkout", "-q", "-b", "experiment")
+			w.commitCachingTest("B")
+			w.checkPush(0, "cached: /.", "the build gets no caches")
+			w.runGit("checkout", "-q", "main")
+			w.checkPush(0, "cached: M/M.")
+		})
+	}
+}
+
+func TestCacheBranchRefusals(t *testing.T) {
+	t.Parallel()
+	w := newWorldWithoutWorker(t, local.Config{Nodes: 1})
+	for flags, want := range map[string]string{
+		"--cache-branch= -- true":                     "want the name of a branch",
+		"--cache-branch refs/heads/main -- true":      "want the name of a branch",
+		"--cache-branch main --dockerfile Dockerfile": "protects only the directories of --cache",
+	} {
+		cmd := w.WeirCommand(w.Path("ci.cap"), strings.Fields("run "+flags)...)
+		cmd.Dir = w.source
+		if got := weirtest.Run(t, cmd); got.Code != 2 || !strings.Contains(got.Err, want) {
+			t.Errorf("weir run %s: %+v, want exit code 2 and %q", flags, got, want)
+		}
+	}
+}
+
+const incrementalMakefile = `test: build/a build/b build/c generated
+	@echo "made: $$(cat made 2>/dev/null | xargs)."
+build/%: %.src
+	@mkdir -p build; cp $< $@; echo $* >>made
+generated: template
+	@echo $@ >>made
+`
+
+// newSlowRunner returns a runner on which git has taken two seconds for each file, as it may between
+// two files of a large checkout.
+func (w *world) newSlowRunner() *runner {
+	w.Helper()
+	r := w.newRunner()
+	at := time.Now().Add(-time.Minute)
+	for name := range strings.FieldsSeq(weirtest.RunGit(w.TB, r.checkout, "ls-files")) {
+		at = at.Add(2 * time.Second)
+		w.Must(os.Chtimes(filepath.Join(r.checkout, name), at, at))
+	}
+	weirtest.RunGit(w.TB, r.checkout, "update-index", "--refresh")
+	return r
+}
+
+func TestBuildStaysIncrementalOnFreshRunners(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	checkMade := func(r *runner, names string) {
+		t.Helper()
+		r.check(listGitHubSteps(r), 0, fmt.Sprintf("made: %s.", names))
+	}
+	w.commit(map[string]string{
+		".weir.yaml": "pool: " + pool + "\ncache: [build]", "Makefile": incrementalMakefile,
+		"a.src": "1", "b.src": "1", "c.src": "1", "generated": "", "template": "",
+	})
+	checkMade(w.newSlowRunner(), "a b c")
+	checkMade(w.newSlowRunner(), "")
+	w.commit(map[string]string{"a.src": "2"})
+	checkMade(w.newSlowRunner(), "a")
+
+	w.runGit("checkout", "-q", "-b", "change")
+	w.commit(map[string]string{"b.src": "2"})
+	checkMade(w.newSlowRunner(), "b")
+
+	// What an earlier step has changed or touched is newer than the checkout.
+	r := w.newSlowRunner()
+	writeFile(t, r.checkout+"/c.src", "2")
+	writeFile(t, r.checkout+"/template", "")
+	checkMade(r, "b c generated")
+}

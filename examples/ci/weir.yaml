@@ -1,0 +1,6 @@
+# .weir.yaml: what a build needs, in CI and at your desk. docs/files.md describes the keys.
+pool: linux
+# image: golang:1.26 # without an image, the build uses the worker's own tools
+# network: private   # without this, a build in an image has no network
+cache: [~/.cache]
+artifact: [reports] # comes back into the checkout, also from a failed build
