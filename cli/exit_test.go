@@ -15,7 +15,7 @@ import (
 
 // The manual has every exit code that the help lists, in the same words.
 func TestManualHasTheExitCodes(t *testing.T) {
-	section := pageSection(t, "../docs/ci.md", "Exit codes")
+	section := pageSection(t, "../docs/reference/ci.md", "Exit codes")
 	codes := 0
 	for line := range strings.Lines(cmdenv.ExitHelp) {
 		code, meaning, ok := strings.Cut(strings.TrimSpace(line), "  ")
@@ -24,11 +24,11 @@ func TestManualHasTheExitCodes(t *testing.T) {
 		}
 		codes++
 		if row := fmt.Sprintf("| %s | %s |\n", code, meaning); !strings.Contains(section, row) {
-			t.Errorf("docs/ci.md lacks %q", row)
+			t.Errorf("docs/reference/ci.md lacks %q", row)
 		}
 	}
 	if rows := strings.Count(section, "\n| ") - 1; rows != codes || codes != 10 {
-		t.Errorf("docs/ci.md has %d exit codes, the help %d; want 10", rows, codes)
+		t.Errorf("docs/reference/ci.md has %d exit codes, the help %d; want 10", rows, codes)
 	}
 }
 
