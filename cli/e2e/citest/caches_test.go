@@ -103,7 +103,7 @@ const incrementalMakefile = `test: build/a build/b build/c generated
 	@echo "made: $$(cat made 2>/dev/null | xargs)."
 build/%: %.src
 	@mkdir -p build; cp $< $@; echo $* >>made
-generated: template
+generated: form
 	@echo $@ >>made
 `
 
@@ -130,7 +130,7 @@ func TestBuildStaysIncrementalOnFreshRunners(t *testing.T) {
 	}
 	w.commit(map[string]string{
 		".weir.yaml": "pool: " + pool + "\ncache: [build]", "Makefile": incrementalMakefile,
-		"a.src": "1", "b.src": "1", "c.src": "1", "generated": "", "template": "",
+		"a.src": "1", "b.src": "1", "c.src": "1", "generated": "", "form": "",
 	})
 	checkMade(w.newSlowRunner(), "a b c")
 	checkMade(w.newSlowRunner(), "")
@@ -144,6 +144,6 @@ func TestBuildStaysIncrementalOnFreshRunners(t *testing.T) {
 	// What an earlier step has changed or touched is newer than the checkout.
 	r := w.newSlowRunner()
 	writeFile(t, r.checkout+"/c.src", "2")
-	writeFile(t, r.checkout+"/template", "")
+	writeFile(t, r.checkout+"/form", "")
 	checkMade(r, "b c generated")
 }
