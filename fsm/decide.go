@@ -73,7 +73,7 @@ func (s *State) decideSequel(j *Job, e ending) verdict {
 	case j.AtMostOnce && mayHaveStarted && !e.isReported && s.mayBringLateResult(last.Lease, out):
 		return verdict{sequel: awaitResult, attempt: out}
 	case j.AtMostOnce && mayHaveStarted:
-		return verdict{sequel: finish, attempt: out, result: unknownOutcome(last, out)}
+		return verdict{sequel: finish, attempt: out, result: unknownOutcome(out)}
 	case kind == pb.OutcomeKind_OUTCOME_WORKER_REVOKED, kind == pb.OutcomeKind_OUTCOME_EVICTED:
 		return verdict{sequel: requeue, attempt: out}
 	}
@@ -140,11 +140,10 @@ func undeliveredOutcome(j *Job, out *pb.Outcome) *pb.Outcome {
 	}
 }
 
-// unknownOutcome returns the outcome of an at-most-once job whose attempt a has ended with out, and
-// has no result.
-func unknownOutcome(a *Attempt, out *pb.Outcome) *pb.Outcome {
-	why := "worker " + a.Worker + ": " + cmp.Or(out.GetMessage(), OutcomeName(out.GetKind()))
-	unknown := unknownOutcomeBecause(why)
+// unknownOutcome returns the outcome of an at-most-once job whose attempt has ended with out, and has
+// no result.
+func unknownOutcome(out *pb.Outcome) *pb.Outcome {
+	unknown := unknownOutcomeBecause(cmp.Or(out.GetMessage(), OutcomeName(out.GetKind())))
 	if out.GetKind() == pb.OutcomeKind_OUTCOME_WORKER_ERROR {
 		unknown.Kind, unknown.MachineFault = out.GetKind(), out.GetMachineFault()
 	}

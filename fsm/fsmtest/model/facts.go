@@ -161,7 +161,7 @@ func undeliveredOutcome(j *fsm.Job, out *pb.Outcome) *pb.Outcome {
 }
 
 func unknownOutcome(a *fsm.Attempt) *pb.Outcome {
-	out := unknownBecause(pb.OutcomeKind_OUTCOME_LOST, fmt.Sprintf("worker %s: %s", a.Worker, a.Outcome.Message))
+	out := unknownBecause(pb.OutcomeKind_OUTCOME_LOST, a.Outcome.Message)
 	if a.Outcome.Kind == workerError {
 		out.Kind, out.MachineFault = workerError, a.Outcome.MachineFault
 	}
