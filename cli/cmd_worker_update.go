@@ -239,7 +239,7 @@ func (u *rollout) describeProgress(was, now *pb.Worker) (text string, done bool)
 		return "is waiting for " + ui.Count(int(now.Running), "job", "jobs"), false
 	case now.BootId == was.BootId:
 		return "", false
-	case now.State != "ready" && now.State != "paused":
+	case now.State != "ready" && now.State != "paused" && !now.Impaired:
 		return "is back, and is " + now.State, false
 	case now.UpdateError != "":
 		return "is back as it was: the update failed", true

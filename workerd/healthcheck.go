@@ -18,6 +18,9 @@ func (w *Worker) newHealthChecker(executors map[string]executor.Executor, comman
 		if e, ok := executors[kind].(executor.Dependent); ok {
 			w.outside = append(w.outside, e)
 		}
+		if e, ok := executors[kind].(executor.Impaired); ok {
+			w.impaired = e
+		}
 		if e, ok := executors[kind].(executor.Paced); ok {
 			w.paced = e
 		}

@@ -38,7 +38,11 @@ func (h host) HighestLease() uint64 { return h.journal.Highest() }
 // Status implements session.Host.
 func (h host) Status() *pb.WorkerStatus {
 	why := h.noNewJobsReason()
-	return &pb.WorkerStatus{Ready: why == "", Draining: h.isLeaving(), Why: why, MaxJobs: h.maxJobs()}
+	status := &pb.WorkerStatus{Ready: why == "", Draining: h.isLeaving(), Why: why, MaxJobs: h.maxJobs()}
+	if status.Ready && h.impaired != nil {
+		status.Why = h.impaired.Impairment()
+	}
+	return status
 }
 
 // Results implements session.Host. While a result is being stored, its attempt still

@@ -86,7 +86,8 @@ type Worker struct {
 	session    *session.Session
 	health     *health.Checker
 	outside    []executor.Dependent
-	paced      executor.Paced // may be nil
+	paced      executor.Paced    // may be nil
+	impaired   executor.Impaired // may be nil
 	pruner     *diskspace.Pruner
 	trash      *trash.Bin
 	files      *jobfiles.Manager

@@ -3732,6 +3732,7 @@ type Worker struct {
 	// present while the worker fails work that succeeds on other workers; not shown in state
 	Blame         *WorkerBlame `protobuf:"bytes,26,opt,name=blame,proto3" json:"blame,omitempty"`
 	UsedSlots     uint32       `protobuf:"varint,27,opt,name=used_slots,json=usedSlots,proto3" json:"used_slots,omitempty"` // slots that its running jobs hold, extra slots included; 0 from a node of an older release
+	Impaired      bool         `protobuf:"varint,28,opt,name=impaired,proto3" json:"impaired,omitempty"`                    // it is not ready because some jobs cannot work there, but it still takes jobs
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3946,6 +3947,13 @@ func (x *Worker) GetUsedSlots() uint32 {
 		return x.UsedSlots
 	}
 	return 0
+}
+
+func (x *Worker) GetImpaired() bool {
+	if x != nil {
+		return x.Impaired
+	}
+	return false
 }
 
 // WorkerBlame describes a worker on which work keeps failing that succeeds on other workers.
@@ -5049,7 +5057,7 @@ const file_weir_v1_job_proto_rawDesc = "" +
 	"\x0ereserve_memory\x18\x1d \x01(\x0e2\x0f.weir.v1.SwitchR\rreserveMemory\":\n" +
 	"\x05Pause\x12\x19\n" +
 	"\bsince_ms\x18\x01 \x01(\x03R\asinceMs\x12\x16\n" +
-	"\x06reason\x18\x02 \x01(\tR\x06reason\"\x88\a\n" +
+	"\x06reason\x18\x02 \x01(\tR\x06reason\"\xa4\a\n" +
 	"\x06Worker\x12\x12\n" +
 	"\x04pool\x18\x01 \x01(\tR\x04pool\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x14\n" +
@@ -5080,7 +5088,8 @@ const file_weir_v1_job_proto_rawDesc = "" +
 	"\afailing\x18\x19 \x01(\v2\x16.weir.v1.FailureStreakR\afailing\x12*\n" +
 	"\x05blame\x18\x1a \x01(\v2\x14.weir.v1.WorkerBlameR\x05blame\x12\x1d\n" +
 	"\n" +
-	"used_slots\x18\x1b \x01(\rR\tusedSlots\"v\n" +
+	"used_slots\x18\x1b \x01(\rR\tusedSlots\x12\x1a\n" +
+	"\bimpaired\x18\x1c \x01(\bR\bimpaired\"v\n" +
 	"\vWorkerBlame\x12\x1a\n" +
 	"\bfailures\x18\x01 \x01(\rR\bfailures\x12\x1b\n" +
 	"\theld_back\x18\x02 \x01(\bR\bheldBack\x12.\n" +

@@ -460,7 +460,7 @@ type WorkerStatus struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Ready         bool                   `protobuf:"varint,1,opt,name=ready,proto3" json:"ready,omitempty"` // the worker accepts new jobs
 	Draining      bool                   `protobuf:"varint,2,opt,name=draining,proto3" json:"draining,omitempty"`
-	Why           string                 `protobuf:"bytes,3,opt,name=why,proto3" json:"why,omitempty"`                               // why the worker is not ready
+	Why           string                 `protobuf:"bytes,3,opt,name=why,proto3" json:"why,omitempty"`                               // why the worker is not ready; with ready, why some jobs cannot work there
 	MaxJobs       *uint32                `protobuf:"varint,4,opt,name=max_jobs,json=maxJobs,proto3,oneof" json:"max_jobs,omitempty"` // the most jobs that the worker runs at a time, even if slots are free
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

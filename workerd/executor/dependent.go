@@ -9,6 +9,13 @@ type Dependent interface {
 	Unready() string
 }
 
+// Impaired is an executor that can tell that many jobs will fail on this machine, but not which.
+type Impaired interface {
+	Executor
+	// Impairment returns what is wrong now, or "".
+	Impairment() string
+}
+
 // Paced is an executor that decides itself how many jobs it takes, within the worker's slots.
 type Paced interface {
 	Executor

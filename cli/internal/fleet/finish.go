@@ -342,7 +342,7 @@ func (f finisher) awaitWorker(ctx context.Context, admin *client.Client) error {
 			return []string{client.Message(err)}
 		case len(list.Workers) == 0:
 			return []string{"none has connected: run `weir setup apply worker.cap` on one, or read `journalctl -u weir-worker` there"}
-		case slices.ContainsFunc(list.Workers, func(w *pb.Worker) bool { return w.State == "ready" }):
+		case slices.ContainsFunc(list.Workers, func(w *pb.Worker) bool { return w.State == "ready" || w.Impaired }):
 			return nil
 		}
 		for _, w := range list.Workers {

@@ -170,6 +170,7 @@ func (u *upgrader) findWorkerProblem(ctx context.Context, v *memberService) erro
 		return errors.New("it has not connected")
 	case w.Version != u.target.Release():
 		return fmt.Errorf("the cluster's worker of that name runs %s", w.Version)
+	case w.Impaired: // the earlier release may just not have said so
 	case w.Why != "" || (w.State != "ready" && w.State != "paused"):
 		return errors.New(strings.TrimSuffix("it is "+w.State+": "+w.Why, ": "))
 	}

@@ -47,7 +47,11 @@ func DescribeFailingWorkers(workers []*pb.Worker) (remarks []string) {
 	}
 	unready := slices.DeleteFunc(slices.Clone(workers), func(w *pb.Worker) bool { return w.State != "not ready" || w.Pause != nil })
 	for _, w := range unready[:min(len(unready), maxUnreadyNamed)] {
-		remarks = append(remarks, ui.Clean(fmt.Sprintf("Problem: worker %s of pool %s takes no jobs: %s", w.Name, w.Pool, w.Why)))
+		problem := "takes no jobs"
+		if w.Impaired {
+			problem = "is not ready"
+		}
+		remarks = append(remarks, ui.Clean(fmt.Sprintf("Problem: worker %s of pool %s %s: %s", w.Name, w.Pool, problem, w.Why)))
 	}
 	if len(unready) > maxUnreadyNamed {
 		remarks = append(remarks, fmt.Sprintf("In all, %d workers are not ready: see 'weir worker list'.", len(unready)))

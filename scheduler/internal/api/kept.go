@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/fsm"
-	"github.com/weirbuild/weir/proto/jobkind"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/proto/reason"
 	"github.com/weirbuild/weir/scheduler/internal/auth"
@@ -52,8 +51,7 @@ func (s *Server) checkKeptRights(id auth.Identity, req *pb.SubmitRequest) error 
 				"leave out --keep-failed, or use the client's own capability instead of --client",
 		}
 	case name == "" || slices.ContainsFunc(s.Leader.Workers(req.Pool), func(w *pb.Worker) bool {
-		lacksGit := w.State == "not ready" && jobkind.WhyMissing(w.Missing, jobkind.Git) != "" // it still takes other jobs
-		return w.Name == name && (w.State == "ready" || w.State == leader.Awaited || lacksGit)
+		return w.Name == name && (w.State == "ready" || w.State == leader.Awaited || w.Impaired)
 	}):
 		return nil
 	default:

@@ -306,7 +306,7 @@ func (s *Server) addLive(p *pb.Pool) {
 		if w.Connected {
 			p.WorkersConnected++
 			p.Slots += int64(w.Slots)
-			ready[w.Name] = w.State == "ready" && !w.Blame.GetHeldBack()
+			ready[w.Name] = (w.State == "ready" || w.Impaired) && !w.Blame.GetHeldBack()
 		}
 	}
 	s.Store.View(func(st *fsm.State) {

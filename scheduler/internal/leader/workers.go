@@ -40,8 +40,8 @@ func (t *term) addLiveStatus(list []*pb.Worker) {
 			w.ClientIsolation = m.session.isolation
 			if status := m.session.status; !status.GetReady() {
 				w.Why = status.GetWhy()
-			} else if why := jobkind.WhyMissing(w.Missing, jobkind.Git); why != "" {
-				w.Why = "takes only jobs without a repository: " + why
+			} else if why := m.session.impairment(); why != "" {
+				w.Why, w.Impaired = why, w.State == "not ready"
 			}
 			w.BootId, w.Updates, w.UpdateError = m.session.bootID, m.session.update.enabled, m.session.update.err
 		}
@@ -58,10 +58,18 @@ func (s *session) stateName() string {
 		return "paused"
 	case s.status.GetDraining():
 		return "draining"
-	case !s.status.GetReady(), !s.features.Has(jobkind.Git):
+	case !s.status.GetReady(), s.impairment() != "":
 		return "not ready"
 	}
 	return "ready"
+}
+
+// impairment returns why some jobs cannot work on a worker that accepts jobs, or "".
+func (s *session) impairment() string {
+	if why := jobkind.WhyMissing(s.missing, jobkind.Git); why != "" {
+		return "takes only jobs without a repository: " + why
+	}
+	return s.status.GetWhy()
 }
 
 // workerCounts counts a pool's workers by state, and their slots. A worker is lost if it should be

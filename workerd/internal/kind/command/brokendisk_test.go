@@ -78,8 +78,8 @@ func TestNoexecWorkDirIsNamedAfterAFailure(t *testing.T) {
 			t.Errorf("on an ordinary disk: %q", log)
 		}
 		testenv.Must(t, syscall.Mount("", dir, "", syscall.MS_REMOUNT|syscall.MS_NOEXEC, ""))
-		if err := e.Healthcheck(t.Context()); err == nil || !strings.Contains(err.Error(), "mounted with noexec") {
-			t.Errorf("the health check: %v", err)
+		if why := e.Impairment(); !strings.Contains(why, "mounted with noexec") {
+			t.Errorf("the impairment is %q", why)
 		}
 		if o, log := run(t, e, script("cp /bin/true . && ./true")); !strings.Contains(log, "mounted with noexec") {
 			t.Errorf("%v, log %q", o, log)

@@ -106,10 +106,16 @@ func (e *Executor) Run(ctx context.Context, t executor.Task, out io.Writer) (*pb
 
 // Healthcheck implements executor.Checked.
 func (e *Executor) Healthcheck(ctx context.Context) error {
-	if isMountedNoexec(e.area.WorkDir) {
-		return errors.New(noexecHint + ": mount it with exec, or choose another directory")
-	}
 	return executor.Healthcheck(ctx, &pb.JobSpec{Kind: &pb.JobSpec_Command{Command: &pb.CommandJob{Argv: executor.TrivialProgram().Argv}}}, e.Run)
+}
+
+// Impairment implements executor.Impaired. Scripts that an interpreter reads work despite noexec, so
+// the worker goes on taking jobs.
+func (e *Executor) Impairment() string {
+	if !isMountedNoexec(e.area.WorkDir) {
+		return ""
+	}
+	return noexecHint + ": mount it with exec, or choose another directory; it still takes jobs"
 }
 
 // HasCache implements executor.Cacher: jobs leave a cached clone.
