@@ -54,6 +54,7 @@ func (e withFiles) Run(ctx context.Context, t Task, out io.Writer) (*pb.Outcome,
 		return BlameJob(nil, err)
 	}
 	c := &collection{log: &lineWriter{to: out, atStart: true}, secrets: t.listMaskedValues(), isRequired: t.Spec.RequireArtifacts}
+	c.isDeployment = t.Spec.AtMostOnce || t.Spec.GetConcurrency().GetKey() != ""
 	storing, release, isRescue := ctx, func() {}, false
 	defer func() { release() }()
 	t.collect = func(from jobfiles.Tree) {
@@ -92,6 +93,9 @@ type collection struct {
 	err        error               // why the artifacts could not be packed or stored
 	isStored   bool
 	isRequired bool // every artifact pattern must match (--require-artifacts)
+	// isDeployment is set for a job that is not repeated after its command has succeeded. Its user must
+	// learn that, so a refusal of its artifacts must not look like a failure of the command.
+	isDeployment bool
 }
 
 func (c *collection) dropArtifacts() {
@@ -133,6 +137,10 @@ func (c *collection) storeArtifacts(ctx context.Context, o *pb.Outcome) (*pb.Out
 		c.err = cmp.Or(c.err, c.artifacts.Refusal)
 	case c.err == nil && ctx.Err() == nil:
 		c.writeLine("No artifacts were stored: the build has left no files to take them from")
+	}
+	_, isRefused := errors.AsType[*jobfault.Failure](c.err)
+	if isRefused && !c.isStored && c.isDeployment && o.Kind == pb.OutcomeKind_OUTCOME_SUCCEEDED {
+		return nil, errors.New(mask.String(c.err.Error(), c.secrets...)) // not wrapped, so it is no failure of the job
 	}
 	if c.err == nil && c.isRequired && o.Kind == pb.OutcomeKind_OUTCOME_SUCCEEDED {
 		c.err = c.checkRequired()

@@ -116,6 +116,18 @@ func TestUnstoredArtifactsHideNoFailure(t *testing.T) {
 	runWithoutStore("touch a; exit 3").Want(files.Failed, "", "code 3; the artifacts were not stored", "broken")
 }
 
+// The cluster ends such a job as a worker error, and says that its command succeeded.
+func TestRefusedArtifactsHideNoDeployment(t *testing.T) {
+	w, _, _ := newFilesWorker(t, new(files.Cluster))
+	w.Files.MaxUploadBytes = 4
+	spec := withArtifacts("echo 12345 > a", "a")
+	w.Run(spec).Want(files.Failed, "", "over pool p's limit")
+	spec.AtMostOnce = true
+	if r := w.Run(spec); r.Err == nil || !strings.Contains(r.Err.Error(), "over pool p's limit") {
+		t.Errorf("the deployment ends with %v, %v", r.Outcome, r.Err)
+	}
+}
+
 func TestUploadAndInputs(t *testing.T) {
 	cluster := new(files.Cluster)
 	w, _, _ := newFilesWorker(t, cluster)
