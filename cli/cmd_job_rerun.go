@@ -27,12 +27,12 @@ type rerunOptions struct {
 	name           string // --run; part of each request key
 	filter         jobsOptions
 	about          aboutOptions
-	changes        *pb.JobAbout    // the name, ref and link to set on the new jobs
-	atMostOnce     map[uint64]bool // whether a job that --failed has found runs at most once
+	changes        *pb.JobAbout      // the name, ref and link to set on the new jobs
+	needsName      map[uint64]string // why a job that --failed has found runs again only if it is named
 }
 
 func newJobRerun(e *cmdenv.Env) *cobra.Command {
-	o := rerunOptions{filter: jobsOptions{state: "failed", limit: 1000}, atMostOnce: map[uint64]bool{}}
+	o := rerunOptions{filter: jobsOptions{state: "failed", limit: 1000}, needsName: map[uint64]string{}}
 	c := &cobra.Command{
 		Use: "rerun {ID... | --failed --since TIME}", Short: "Submit finished jobs again",
 		Long: "Submit finished jobs again, with the same spec, pool, client and name: the named jobs, or with --failed those " +
@@ -104,7 +104,7 @@ func (o *rerunOptions) findFailedJobs(ctx context.Context, e *cmdenv.Env, cl *cl
 		for _, j := range list.Jobs {
 			if j.SettledMs >= from && o.matchesOutcome(j.Outcome) {
 				ids = append(ids, j.Id)
-				o.atMostOnce[j.Id] = j.AtMostOnce
+				o.needsName[j.Id] = explainNeedOfName(j)
 			}
 		}
 		req.Before = list.NextBefore
@@ -113,6 +113,18 @@ func (o *rerunOptions) findFailedJobs(ctx context.Context, e *cmdenv.Env, cl *cl
 			return ids, nil
 		}
 	}
+}
+
+// explainNeedOfName says why a job must not be repeated along with others, or returns "".
+func explainNeedOfName(j *pb.Job) string {
+	hasSucceeded := j.Outcome.GetKind() == pb.OutcomeKind_OUTCOME_WORKER_ERROR && j.Outcome.Command == pb.CommandState_COMMAND_STATE_SUCCEEDED
+	switch {
+	case j.AtMostOnce:
+		return "it has --at-most-once"
+	case hasSucceeded && j.Concurrency != nil:
+		return "it has a concurrency key, and its command succeeded"
+	}
+	return ""
 }
 
 func (o *rerunOptions) matchesOutcome(out *pb.Outcome) bool {
@@ -172,11 +184,11 @@ func (o *rerunOptions) rerunJobs(ctx context.Context, e *cmdenv.Env, cl *client.
 	return nil
 }
 
-// resubmitJob submits a job again. It skips a job that had secrets or attached streams, or runs at
-// most once and was not named, and returns the reason in whySkipped.
+// resubmitJob submits a job again. It skips a job that had secrets or attached streams, or must be
+// named and was not, and returns the reason in whySkipped.
 func (o *rerunOptions) resubmitJob(ctx context.Context, e *cmdenv.Env, cl *client.Client, id uint64) (r *pb.SubmitReply, whySkipped, err error) {
-	if o.atMostOnce[id] {
-		return nil, fmt.Errorf("it has --at-most-once; check what it did, then run: weir job rerun %d", id), nil
+	if why := o.needsName[id]; why != "" {
+		return nil, fmt.Errorf("%s; check what it did, then run: weir job rerun %d", why, id), nil
 	}
 	r, err = rerun.SubmitAs(ctx, cl, id, func(j *pb.Job) *pb.RequestKey { return o.requestKey(e, j) }, o.changes)
 	if errors.Is(err, rerun.ErrSecrets) || errors.Is(err, rerun.ErrStreams) {
