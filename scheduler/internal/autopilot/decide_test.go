@@ -190,6 +190,7 @@ func TestRemovalGivesTheVoteToAStandby(t *testing.T) {
 		{"a1:leader a2 b1:voter b2 c1:voter:dead", "c1", "", ""},
 		{"a1:leader b1:voter b2:unready c1:voter", "b1", "", ""},
 		{"a1:leader b1:voter b2:just c1:voter", "b1", "", "the standby b2 can take over the vote in 5s"},
+		{"a1:leader b1:voter b2:just:unready c1:voter", "b1", "", "the standby b2 can take over the vote in 5s"},
 		{"a1:leader a2:voter b1:voter b2", "a2", "b2", ""},
 		{"n1:leader n2:voter n3:voter", "n3", "", ""},
 	} {

@@ -52,19 +52,24 @@ func (c cluster) planBeforeRemoval(nameOrID string) ([]step, error) {
 	return []step{{action: promote, member: chosen[i].Peer}}, nil
 }
 
+// readyDelay is how long after stableAfter a new standby may take to report that it is ready.
+const readyDelay = 2 * observeInterval
+
 // explainWaitingStandby returns a refusal if a standby would get a vote once it has worked for
 // stableAfter, and otherwise nil.
 func (c cluster) explainWaitingStandby() error {
 	later := c
 	later.members = slices.Clone(c.members)
+	waits := map[raftnode.NodeID]time.Duration{}
 	for i, m := range later.members {
-		if m.isHealthy() {
-			later.members[i].lasted += c.stableAfter
+		if !m.Voter && m.isHealthy() && m.lasted < c.stableAfter+readyDelay {
+			waits[m.ID] = max(0, c.stableAfter-m.lasted)
+			later.members[i].lasted = c.stableAfter
+			later.members[i].ready = true // a node that has just started is not ready before then
 		}
 	}
 	for _, m := range later.chooseVoters() {
-		now, _ := c.findMember(string(m.ID)) // both have the same members
-		if wait := c.stableAfter - now.lasted; !m.Voter && m.isHealthy() && c.isPrepared(m) && wait > 0 {
+		if wait, isWaiting := waits[m.ID]; isWaiting && later.isPrepared(m) {
 			return fmt.Errorf("%w: the standby %s can take over the vote in %v, once it has worked for stable-after: try again then",
 				raftnode.ErrRefused, m.Name, wait.Truncate(time.Second)+time.Second)
 		}
