@@ -115,7 +115,7 @@ func (n *Node) checkFitToLead(ctx context.Context, m Member) error {
 	case m.Match+maxPromotionLag < commit:
 		return fmt.Errorf("%s is %d entries behind", m.Peer, commit-m.Match)
 	}
-	ctx, cancel := context.WithTimeoutCause(ctx, probeTimeout, fmt.Errorf("its disk did not respond within %v", probeTimeout))
+	ctx, cancel := context.WithTimeoutCause(ctx, probeTimeout, fmt.Errorf("its disk or its network did not respond within %v", probeTimeout))
 	defer cancel()
 	again := time.NewTicker(probeTimeout / 10)
 	defer again.Stop()
