@@ -104,7 +104,7 @@ func (w *world) checkNoSecondNodeMayStop(up, down *local.Node) {
 	})
 	w.WaitUntil("weir status to agree", func() bool {
 		out := w.weir(w.AdminFile, "status").Out
-		return strings.Contains(out, "Do not stop") && strings.Contains(out, "one at a time: "+down.Name+".")
+		return strings.Contains(out, "Do not stop") && !strings.Contains(out, "May be stopped") // not even the one that is down
 	})
 	w.WaitUntil("weir raft list to agree", func() bool {
 		out := w.weir(w.AdminFile, "raft", "list").Out
