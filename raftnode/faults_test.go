@@ -194,7 +194,7 @@ func TestLeaderThatGaveUpForItsDiskAsksForNoVotes(t *testing.T) {
 			RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax},
 		}, &raft.RequestPreVoteResponse{})
 	}
-	if err := ask(); err == nil || !strings.Contains(err.Error(), "disk has just failed") {
+	if err := ask(); err == nil || !strings.Contains(err.Error(), "has just given way") {
 		t.Errorf("it asked for a vote: %v", err)
 	}
 	eventually(t, "a request for a vote, later", ask)
