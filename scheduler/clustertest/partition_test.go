@@ -44,6 +44,8 @@ func TestPartitionFromAllWorkersRetriesJobs(t *testing.T) {
 	}
 	c.Wait("the leases to be given up", func() bool { return lost() == 3 })
 	c.Net.Heal()
+	// An old build that ended by itself now would still count.
+	c.Wait("the second attempts to start", func() bool { return len(builds.Started()) == 6 })
 	builds.Release("gate")
 	ledger.Verify(c.Admin)
 	c.Leader().Server.Store().View(func(s *fsm.State) {
