@@ -29,7 +29,7 @@ func TestStoryLeaderWithClosedPort(t *testing.T) {
 	cluster.isCluster, cluster.profile = true, raftnode.WAN
 	tell(t, cluster, func(s *stage) {
 		leader, _, _ := s.roles()
-		deployment := s.level.(*clusterLevel).submitJob(time.Minute, true)
+		deployment := s.level.(*clusterLevel).submitJob(40*time.Second, true)
 		s.sleep(2 * time.Second)
 		s.closePortFor(leader, s.hostsExcept(leader, true)...)
 		s.requireService(leader)
