@@ -9,7 +9,7 @@ import (
 
 	"github.com/weirbuild/weir/internal/gitaddress"
 	"github.com/weirbuild/weir/internal/lazyregexp"
-	"github.com/weirbuild/weir/proto/obuilder/spec"
+	"github.com/weirbuild/weir/internal/obuilder/spec"
 	"github.com/weirbuild/weir/proto/pb"
 )
 

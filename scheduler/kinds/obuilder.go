@@ -7,9 +7,9 @@ import (
 
 	"github.com/spf13/pflag"
 
+	"github.com/weirbuild/weir/internal/obuilder/sexp"
+	"github.com/weirbuild/weir/internal/obuilder/spec"
 	"github.com/weirbuild/weir/proto/jobkind"
-	"github.com/weirbuild/weir/proto/obuilder/sexp"
-	"github.com/weirbuild/weir/proto/obuilder/spec"
 	"github.com/weirbuild/weir/proto/pb"
 )
 

@@ -15,8 +15,8 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/weirbuild/weir/internal/obuilder/spec"
 	"github.com/weirbuild/weir/internal/testenv"
-	"github.com/weirbuild/weir/proto/obuilder/spec"
 	"github.com/weirbuild/weir/workerd"
 	"github.com/weirbuild/weir/workerd/enginetest"
 	"github.com/weirbuild/weir/workerd/internal/diskspace"

@@ -9,7 +9,7 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"github.com/weirbuild/weir/proto/obuilder/spec"
+	"github.com/weirbuild/weir/internal/obuilder/spec"
 	"github.com/weirbuild/weir/workerd"
 	"github.com/weirbuild/weir/workerd/isolation"
 	"github.com/weirbuild/weir/workerd/misconfig"

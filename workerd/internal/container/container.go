@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/internal/bytesize"
-	"github.com/weirbuild/weir/proto/obuilder/spec"
+	"github.com/weirbuild/weir/internal/obuilder/spec"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/internal/container/logins"
 	"github.com/weirbuild/weir/workerd/internal/jobfault"

@@ -13,7 +13,7 @@ import (
 	"github.com/opencontainers/runtime-spec/specs-go"
 	"golang.org/x/sys/unix"
 
-	"github.com/weirbuild/weir/proto/obuilder/spec"
+	"github.com/weirbuild/weir/internal/obuilder/spec"
 	"github.com/weirbuild/weir/workerd/internal/container"
 	"github.com/weirbuild/weir/workerd/internal/container/cgroup"
 )

@@ -16,7 +16,7 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/internal/chans"
-	"github.com/weirbuild/weir/proto/obuilder/spec"
+	"github.com/weirbuild/weir/internal/obuilder/spec"
 	"github.com/weirbuild/weir/workerd/enginetest"
 	"github.com/weirbuild/weir/workerd/internal/container"
 	"github.com/weirbuild/weir/workerd/internal/jobfault"

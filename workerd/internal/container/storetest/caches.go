@@ -10,7 +10,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/weirbuild/weir/proto/obuilder/spec"
+	"github.com/weirbuild/weir/internal/obuilder/spec"
 	"github.com/weirbuild/weir/workerd/internal/container"
 )
 

@@ -14,8 +14,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weirbuild/weir/internal/obuilder/spec"
 	"github.com/weirbuild/weir/internal/testenv"
-	"github.com/weirbuild/weir/proto/obuilder/spec"
 	"github.com/weirbuild/weir/workerd/internal/container"
 )
 

@@ -10,7 +10,7 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/weirbuild/weir/proto/obuilder/spec"
+	"github.com/weirbuild/weir/internal/obuilder/spec"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/executor"
 	"github.com/weirbuild/weir/workerd/internal/privatenet"

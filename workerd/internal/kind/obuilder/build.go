@@ -9,8 +9,8 @@ import (
 	"path"
 	"strings"
 
-	"github.com/weirbuild/weir/proto/obuilder/sexp"
-	"github.com/weirbuild/weir/proto/obuilder/spec"
+	"github.com/weirbuild/weir/internal/obuilder/sexp"
+	"github.com/weirbuild/weir/internal/obuilder/spec"
 	"github.com/weirbuild/weir/workerd/internal/container/engine"
 	"github.com/weirbuild/weir/workerd/internal/jobfault"
 )

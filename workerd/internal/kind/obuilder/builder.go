@@ -6,7 +6,7 @@ import (
 	"context"
 	"io"
 
-	"github.com/weirbuild/weir/proto/obuilder/spec"
+	"github.com/weirbuild/weir/internal/obuilder/spec"
 	"github.com/weirbuild/weir/workerd/internal/container"
 	"github.com/weirbuild/weir/workerd/internal/container/engine"
 	"github.com/weirbuild/weir/workerd/internal/container/logins"

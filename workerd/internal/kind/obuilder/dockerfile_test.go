@@ -14,8 +14,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/weirbuild/weir/internal/obuilder/spec"
 	"github.com/weirbuild/weir/internal/testenv"
-	"github.com/weirbuild/weir/proto/obuilder/spec"
 	"github.com/weirbuild/weir/workerd/dockertest"
 	"github.com/weirbuild/weir/workerd/internal/kind/obuilder"
 )

@@ -8,8 +8,8 @@ import (
 	"fmt"
 	"io"
 
+	"github.com/weirbuild/weir/internal/obuilder/spec"
 	"github.com/weirbuild/weir/proto/bundle"
-	"github.com/weirbuild/weir/proto/obuilder/spec"
 	"github.com/weirbuild/weir/workerd/internal/container"
 	"github.com/weirbuild/weir/workerd/internal/container/inroot"
 	"github.com/weirbuild/weir/workerd/internal/jobfiles"

@@ -16,8 +16,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/weirbuild/weir/internal/obuilder/spec"
 	"github.com/weirbuild/weir/internal/testenv"
-	"github.com/weirbuild/weir/proto/obuilder/spec"
 	"github.com/weirbuild/weir/workerd/enginetest"
 	"github.com/weirbuild/weir/workerd/internal/container"
 	"github.com/weirbuild/weir/workerd/internal/container/fetchtest"

@@ -8,7 +8,7 @@ import (
 	"io"
 	"slices"
 
-	"github.com/weirbuild/weir/proto/obuilder/spec"
+	"github.com/weirbuild/weir/internal/obuilder/spec"
 	"github.com/weirbuild/weir/workerd/internal/container/engine"
 	"github.com/weirbuild/weir/workerd/internal/source/git"
 )

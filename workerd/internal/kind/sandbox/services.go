@@ -15,8 +15,8 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/internal/chans"
+	"github.com/weirbuild/weir/internal/obuilder/spec"
 	"github.com/weirbuild/weir/proto/jobkind"
-	"github.com/weirbuild/weir/proto/obuilder/spec"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/executor"
 	"github.com/weirbuild/weir/workerd/internal/container"

@@ -10,8 +10,8 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/weirbuild/weir/internal/obuilder/spec"
 	"github.com/weirbuild/weir/proto/bundle"
-	"github.com/weirbuild/weir/proto/obuilder/spec"
 	"github.com/weirbuild/weir/workerd/internal/container/inroot"
 	"github.com/weirbuild/weir/workerd/internal/jobfault"
 	"github.com/weirbuild/weir/workerd/internal/jobfiles"

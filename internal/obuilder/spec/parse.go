@@ -3,7 +3,7 @@ package spec
 import (
 	"strings"
 
-	"github.com/weirbuild/weir/proto/obuilder/sexp"
+	"github.com/weirbuild/weir/internal/obuilder/sexp"
 )
 
 // Parse parses a spec. Its errors are of type *sexp.Error.

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
-	"github.com/weirbuild/weir/proto/obuilder/sexp"
+	"github.com/weirbuild/weir/internal/obuilder/sexp"
 )
 
 // decodeAtom returns the text of an atom. It refuses lists, zero bytes and invalid UTF-8, which the

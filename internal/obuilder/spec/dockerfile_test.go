@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/weirbuild/weir/proto/obuilder/sexp"
+	"github.com/weirbuild/weir/internal/obuilder/sexp"
 )
 
 const dockerSpec = `((build tools ((from base) (run (shell "make tools"))))

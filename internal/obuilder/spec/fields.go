@@ -3,7 +3,7 @@ package spec
 import (
 	"slices"
 
-	"github.com/weirbuild/weir/proto/obuilder/sexp"
+	"github.com/weirbuild/weir/internal/obuilder/sexp"
 )
 
 // fields are the named parts of an operation, written as (NAME VALUE...).

@@ -4,7 +4,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
-	"github.com/weirbuild/weir/proto/obuilder/sexp"
+	"github.com/weirbuild/weir/internal/obuilder/sexp"
 )
 
 // maxWidth is the longest line for a copy operation. A longer copy is wrapped.

@@ -7,7 +7,7 @@
 // The design is described in docs/design/obuilder.md.
 package spec
 
-import "github.com/weirbuild/weir/proto/obuilder/sexp"
+import "github.com/weirbuild/weir/internal/obuilder/sexp"
 
 // Spec describes how to make a root file system: start with an image, then run steps.
 type Spec struct {

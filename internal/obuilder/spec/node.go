@@ -4,7 +4,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/weirbuild/weir/proto/obuilder/sexp"
+	"github.com/weirbuild/weir/internal/obuilder/sexp"
 )
 
 // The toNode methods return each operation as an S-expression in canonical form.
