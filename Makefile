@@ -90,7 +90,7 @@ early-release-deps: ## builds releases 0.1.0 to 0.4.0 and a base image, which ma
 	@.ci/base-image >/dev/null
 	@for version in 0.1.0 0.2.0 0.3.0 0.4.0; do .ci/released $$version >/dev/null || exit 1; done
 
-RACE_PACKAGES := ./raftnode/... ./scheduler/... ./workerd/... ./proto/...
+RACE_PACKAGES := ./raftnode/... ./scheduler/... ./workerd/... ./proto/... ./internal/spread
 RACE ?= -short $(RACE_PACKAGES)
 RACEFLAGS := -race -gcflags=all=-dwarf=false
 race: ## the quick tests of nodes, worker and client under the race detector; or RACE='./cli/internal/...'

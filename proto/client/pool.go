@@ -21,7 +21,7 @@ import (
 	"google.golang.org/grpc/metadata"
 
 	"github.com/weirbuild/weir/internal/dial"
-	"github.com/weirbuild/weir/proto/spread"
+	"github.com/weirbuild/weir/internal/spread"
 )
 
 // dialTimeout is how long an address may take to connect.

@@ -15,9 +15,9 @@ import (
 	"google.golang.org/grpc/metadata"
 
 	"github.com/weirbuild/weir/internal/dial"
+	"github.com/weirbuild/weir/internal/spread"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/reason"
-	"github.com/weirbuild/weir/proto/spread"
 	"github.com/weirbuild/weir/raftnode"
 )
 

@@ -18,11 +18,11 @@ import (
 	"google.golang.org/grpc/metadata"
 
 	"github.com/weirbuild/weir/internal/dial/dialtest"
+	"github.com/weirbuild/weir/internal/spread"
 	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/mtls"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/proto/reason"
-	"github.com/weirbuild/weir/proto/spread"
 	"github.com/weirbuild/weir/raftnode"
 )
 
