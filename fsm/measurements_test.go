@@ -10,8 +10,8 @@ import (
 
 	"github.com/weirbuild/weir/fsm"
 	"github.com/weirbuild/weir/fsm/fsmtest"
+	"github.com/weirbuild/weir/internal/phasetext"
 	"github.com/weirbuild/weir/proto/pb"
-	"github.com/weirbuild/weir/proto/phasetext"
 )
 
 func TestPhasesAreStoredWithinLimitsFromTheirLevel(t *testing.T) {

@@ -8,8 +8,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/weirbuild/weir/internal/phasetext"
 	"github.com/weirbuild/weir/proto/pb"
-	"github.com/weirbuild/weir/proto/phasetext"
 	"github.com/weirbuild/weir/workerd/internal/outage"
 	"github.com/weirbuild/weir/workerd/internal/phase"
 	"github.com/weirbuild/weir/workerd/internal/usage"

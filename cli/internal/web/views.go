@@ -15,8 +15,8 @@ import (
 
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/internal/kindname"
+	"github.com/weirbuild/weir/internal/phasetext"
 	"github.com/weirbuild/weir/proto/pb"
-	"github.com/weirbuild/weir/proto/phasetext"
 )
 
 var errBadRequest = errors.New("invalid request")
@@ -117,7 +117,7 @@ var templateFuncs = template.FuncMap{
 	"labels":       formatLabels,
 	"last":         lastAttempt,
 	"why":          outcomeCause,
-	"measurements": phasetext.FormatWithUsage,
+	"measurements": phasetext.FormatWithUsage[*pb.Phase],
 }
 
 // outcomeCause explains the outcome of an attempt or a job. It returns "" if the state says it all.

@@ -7,11 +7,22 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/internal/bytesize"
-	"github.com/weirbuild/weir/proto/pb"
 )
 
+// Phase is a part of an attempt, such as a pb.Phase.
+type Phase interface {
+	GetName() string
+	GetDurationMs() int64
+}
+
+// Usage is what an attempt has used, such as a pb.Usage.
+type Usage interface {
+	GetCpuMs() int64
+	GetPeakMemoryBytes() int64
+}
+
 // Format returns a line such as "waiting 12ms, fetching 1.3s, running 2m5s".
-func Format(phases []*pb.Phase) string {
+func Format[P Phase](phases []P) string {
 	parts := make([]string, len(phases))
 	for i, p := range phases {
 		parts[i] = p.GetName() + " " + formatMillis(p.GetDurationMs())
@@ -21,7 +32,7 @@ func Format(phases []*pb.Phase) string {
 
 // FormatUsage returns a line such as "processor time 7m2s, peak memory 1.2GiB". It leaves out
 // values that are unknown.
-func FormatUsage(u *pb.Usage) string {
+func FormatUsage(u Usage) string {
 	var parts []string
 	if ms := u.GetCpuMs(); ms > 0 {
 		parts = append(parts, "processor time "+formatMillis(ms))
@@ -33,7 +44,7 @@ func FormatUsage(u *pb.Usage) string {
 }
 
 // FormatWithUsage joins Format and FormatUsage.
-func FormatWithUsage(phases []*pb.Phase, u *pb.Usage) string {
+func FormatWithUsage[P Phase](phases []P, u Usage) string {
 	return strings.Trim(Format(phases)+"; "+FormatUsage(u), "; ")
 }
 
