@@ -7,10 +7,8 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/metadata"
-	"google.golang.org/grpc/status"
 
 	"github.com/weirbuild/weir/internal/dial"
 	"github.com/weirbuild/weir/internal/simulated"
@@ -128,15 +126,6 @@ func (c *Client) Backups() pb.BackupServiceClient { return pb.NewBackupServiceCl
 
 var _ grpc.ClientConnInterface = (*Client)(nil)
 
-// initialAnswerTimeout is how long a node may take to answer a call that can also be sent to another node. It
-// doubles after each node that did not answer. gRPC itself takes 15 s to notice a node that hangs.
-const initialAnswerTimeout = 2 * time.Second
-
-// outcomeTimeout is longer than any node takes to report the outcome of a call.
-const outcomeTimeout = 5 * time.Second
-
-var errLate = errors.New("the node has not answered in time")
-
 // Invoke makes a unary call on any node that answers.
 func (c *Client) Invoke(ctx context.Context, method string, args, reply any, opts ...grpc.CallOption) error {
 	if req, ok := args.(*pb.SubmitRequest); ok {
@@ -144,74 +133,10 @@ func (c *Client) Invoke(ctx context.Context, method string, args, reply any, opt
 			return err
 		}
 	}
-	if err := c.invokeWithRetries(ctx, method, args, reply, opts); err != nil {
+	if err := c.invokeWithRetries(ctx, newUnaryCall(method, args, reply, opts)); err != nil {
 		return err
 	}
 	return checkFiltersApplied(args, reply)
-}
-
-func (c *Client) invokeWithRetries(ctx context.Context, method string, args, reply any, opts []grpc.CallOption) error {
-	t := c.newRetryState(ctx)
-	defer t.stop()
-	defer c.warnIfSlow(t)()
-	repeat := mayRepeat(method, args)
-	before, timeout := triesOf(opts)
-	hasSecondPeriod := c.outlastsElection
-	for {
-		err := c.invokeOnce(t, method, args, reply, opts, repeat, timeout)
-		late := status.Code(err) == codes.DeadlineExceeded
-		// The deadline is sent to the node, which may report that it has passed before this client
-		// notices.
-		over := late && (t.ctx.Err() != nil || (!repeat && Reason(err) == ""))
-		if err == nil || (!over && !isRetryable(repeat, err)) {
-			return err
-		}
-		cause := err
-		if repeat && t.last != nil && (over || (t.isNearDeadline() && Reason(t.last) == reason.StoreBroken)) {
-			cause = t.last // the previous error says more than a timeout does
-		}
-		if over || !t.pauseForRetry(cause) {
-			failure := c.explainUnavailable(ctx, cause)
-			if !hasSecondPeriod || !isRetryable(repeat, err) || !showsWorkingMajority(failure) {
-				return before.annotateError(failure)
-			}
-			hasSecondPeriod = false
-			t.restartPeriod(c.retryFor)
-		}
-		before.recordFailure(err)
-		if late {
-			timeout *= 2
-		}
-	}
-}
-
-// invokeOnce sends a call to one node. If the call can also be sent to another node, it gives up on
-// a node that does not answer within timeout.
-func (c *Client) invokeOnce(t *retryState, method string, args, reply any, opts []grpc.CallOption, repeat bool, timeout time.Duration) error {
-	n, err := c.pool.readyNode(t.ctx)
-	if err != nil {
-		return err
-	}
-	t.allowForSlowLine()
-	timeout += delaysPerStep * t.line.recentDelay()
-	ctx, end := context.WithCancelCause(t.ctx)
-	defer end(nil)
-	if repeat {
-		// Use a timer, not a context deadline. The node would see a deadline and stop waiting for a
-		// leader too early.
-		defer time.AfterFunc(timeout, func() { end(errLate) }).Stop()
-	}
-	var header metadata.MD
-	err = n.conn.Invoke(c.pool.outgoingContext(ctx), method, args, reply, append([]grpc.CallOption{grpc.Header(&header)}, opts...)...)
-	c.notices.reportStaleState(header)
-	if err != nil && context.Cause(ctx) == errLate {
-		err = status.Errorf(codes.DeadlineExceeded, "the node at %s has not answered within %v", n.addr, timeout)
-	}
-	err = c.pool.doubtRefusal(t.ctx, n, err)
-	if err != nil && canTryOtherNode(err) {
-		c.pool.deprioritizeNode(n)
-	}
-	return err
 }
 
 // NewStream opens a stream on any node that answers. The caller must reopen a stream that

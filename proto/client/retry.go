@@ -236,15 +236,6 @@ type retryHistory struct {
 	mayHaveChanged bool // a failed try may have changed something
 }
 
-func triesOf(opts []grpc.CallOption) (t *retryHistory, timeout time.Duration) {
-	for _, o := range opts {
-		if t, ok := o.(*retryHistory); ok {
-			return t, outcomeTimeout
-		}
-	}
-	return &retryHistory{}, initialAnswerTimeout
-}
-
 func (t *retryHistory) recordFailure(err error) {
 	t.failed, t.mayHaveChanged = true, t.mayHaveChanged || !changedNothing(err)
 }
