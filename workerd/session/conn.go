@@ -158,3 +158,29 @@ func (establishedTLS) Info() credentials.ProtocolInfo {
 func (e establishedTLS) Clone() credentials.TransportCredentials { return e }
 
 func (establishedTLS) OverrideServerName(string) error { return nil }
+
+// connSet holds the open connections to nodes, by address.
+type connSet map[string]*conn
+
+// close closes the connection to addr, if there is one.
+func (set connSet) close(addr string) {
+	if c, ok := set[addr]; ok {
+		delete(set, addr)
+		c.Close()
+	}
+}
+
+// closeUnusable closes the connections that have broken, or that were made with other pins.
+func (set connSet) closeUnusable(pins []mtls.Pin) {
+	for addr, c := range set {
+		if !c.isUsable(pins) {
+			set.close(addr)
+		}
+	}
+}
+
+func (set connSet) closeAll() {
+	for addr := range set {
+		set.close(addr)
+	}
+}

@@ -95,7 +95,7 @@ func (s *Session) delayWithoutAttempt() time.Duration {
 func (s *Session) startNextAttempt(ctx context.Context, latest *attempt) *attempt {
 	s.route.setGiven(s.identity.currentCapability().Addrs())
 	s.dialer.LearnNames(s.route.addrs...)
-	s.closeUnusableConns()
+	s.conns.closeUnusable(s.Capability().Pins())
 	if leader := s.route.leader; leader != "" {
 		isPending := s.race.pending[leader] != nil
 		isTried := isPending || (latest != nil && latest.addr == leader)
@@ -184,9 +184,9 @@ func (s *Session) finishAttempt(a *attempt) bool {
 	case a.err != nil && !a.isProbe:
 		s.warnLimited(time.Now(), "could not reach node", "node", a.addr, "error", errorText(a.err))
 	case a.err != nil && s.conns[a.addr] == a.conn:
-		s.closeConn(a.addr)
+		s.conns.close(a.addr)
 	case a.err == nil && !a.isProbe:
-		s.closeConn(a.addr)
+		s.conns.close(a.addr)
 		s.conns[a.addr], a.started = a.conn, a.conn.dialed // A frozen node's silence is no slow answer.
 	}
 	if took := time.Since(a.started); a.err == nil && took > minAttemptDelay {

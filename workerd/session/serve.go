@@ -147,20 +147,19 @@ func (s *Session) serveSession(
 	defer end()
 	defer s.out.close()
 
+	// The receiver and the spare keeper borrow what they change, until their goroutines have ended.
+	acks := make(chan *pb.HeartbeatAck, 1)
+	pager := newPageServer(s)
+	in := &receiver{session: s, pager: pager, acks: acks, route: s.route, window: s.spread.window}
+	in.onAck = func() { watchdog.Reset(silence) }
+	spares := newSpareKeeper(s, st.addr, s.conns, s.spread.end)
+	s.route, s.conns = nil, nil
+
 	var others sync.WaitGroup
 	received := make(chan error, 1)
-	acks := make(chan *pb.HeartbeatAck, 1)
-	handleAck := func(ack *pb.HeartbeatAck) {
-		watchdog.Reset(silence)
-		select {
-		case acks <- ack:
-		default: // Drop the ack: keepSpareConns is busy opening a connection, and will get a later one.
-		}
-	}
-	pager := newPageServer(s)
 	others.Go(func() { pager.run(ctx) })
-	others.Go(func() { received <- s.receiveLoop(up, first, pager, handleAck) })
-	others.Go(func() { s.keepSpareConns(ctx, st.addr, acks) })
+	others.Go(func() { received <- in.run(up, first) })
+	others.Go(func() { spares.run(ctx, acks) })
 	var direct *conn
 	others.Go(func() { direct = s.probeDirectRoute(ctx, cancel, st) })
 	others.Go(func() {
@@ -173,10 +172,14 @@ func (s *Session) serveSession(
 	err := s.sendLoop(ctx, up, beat, received)
 	cancel(err)
 	others.Wait()
+
+	s.route, s.conns = in.route, spares.conns
+	s.spread.window = in.window
+	s.isForgotten = in.isForgotten
 	if direct != nil {
 		// Keep the probe's connection to the leader. A new dial might be so slow that the worker
 		// would ask for a relay again.
-		s.closeConn(st.leader)
+		s.conns.close(st.leader)
 		s.conns[st.leader] = direct
 	}
 	return &endedError{streamError(ctx, err)}
@@ -200,7 +203,7 @@ func (s *Session) handleWelcome(w *pb.Welcome, st dialTarget) error {
 	s.refusals = 0
 	s.logLimiter = logLimiter{}
 	s.backoff.limit = time.Duration(w.ReconnectMaxMs) * time.Millisecond
-	s.learnMembers(w.Addresses)
+	s.learnMembers(s.route, w.Addresses)
 	s.stopRace()
 	s.spread.turn, s.spread.busyDelay = time.Time{}, 0
 	s.metrics.sessions.Inc()
@@ -209,7 +212,13 @@ func (s *Session) handleWelcome(w *pb.Welcome, st dialTarget) error {
 	return nil
 }
 
-// sendLoop sends heartbeats and the outbox's messages until ctx ends, or receiveLoop reports its
+// learnMembers adds the members' addresses to a route, and resolves them now, in case DNS fails later.
+func (s *Session) learnMembers(r *route, addrs []string) {
+	r.setMembers(addrs)
+	s.dialer.LearnNames(r.addrs...)
+}
+
+// sendLoop sends heartbeats and the outbox's messages until ctx ends, or the receiver reports its
 // end on received.
 func (s *Session) sendLoop(ctx context.Context, up stream, beat time.Duration, received <-chan error) error {
 	timer := time.NewTimer(jitter(beat))
@@ -219,7 +228,7 @@ func (s *Session) sendLoop(ctx context.Context, up stream, beat time.Duration, r
 	for {
 		for m := s.out.nextMessage(s.host); m != nil; m = s.out.nextMessage(s.host) {
 			if err := up.Send(m); err != nil {
-				return <-received // receiveLoop gets the reason why the stream broke
+				return <-received // the receiver gets the reason why the stream broke
 			}
 		}
 		select {
@@ -276,58 +285,6 @@ func (r *resender) dueResults(host Host, now time.Time) (due []*pb.FinishedAttem
 	}
 	r.waiting = waiting
 	return due, true
-}
-
-// receiveLoop passes messages to the host until the stream ends.
-func (s *Session) receiveLoop(up stream, first *pb.NodeMessage, pager *pageServer, handleAck func(*pb.HeartbeatAck)) error {
-	for m := first; ; {
-		if m.HeartbeatAck != nil {
-			s.renewed.recordAck(m.HeartbeatAck.Seq)
-			s.spread.window = time.Duration(m.HeartbeatAck.ReconnectWindowMs) * time.Millisecond
-			s.learnMembers(m.HeartbeatAck.Addresses)
-			handleAck(m.HeartbeatAck)
-		}
-		if m.Probe != nil {
-			s.out.put(func() { s.out.probes = append(s.out.probes, m.Probe.Nonce) })
-		}
-		for _, p := range m.Pages {
-			pager.enqueueRequest(p)
-		}
-		if len(m.FinishAcks) > 0 {
-			s.host.FinishAcks(m.FinishAcks)
-		}
-		if len(m.PrunedAcks) > 0 {
-			s.host.PrunedAcks(m.PrunedAcks)
-			s.Pruned() // Send the next batch of pruned cache hints, if there is one.
-		}
-		if len(m.Stops) > 0 {
-			s.host.Stops(m.Stops)
-		}
-		if len(m.Grants) > 0 {
-			s.host.Grants(m.Grants)
-		}
-		for _, ticket := range m.Consoles {
-			if s.cfg.Console != nil {
-				s.cfg.Console(ticket)
-			}
-		}
-		if u := m.Update; u != nil && u.BootId == s.boot && s.cfg.Update != nil {
-			s.cfg.Update()
-		}
-		if m.Forgotten {
-			s.isForgotten = true
-			return errForgotten
-		}
-		if m.Redirect != nil {
-			return newRedirectError(m.Redirect)
-		}
-		var err error
-		if m, err = up.Recv(); errors.Is(err, io.EOF) {
-			return errors.New("the node ended the session")
-		} else if err != nil {
-			return err
-		}
-	}
 }
 
 // probeDirectRoute ends a relayed session once the worker can reach the leader itself.

@@ -18,7 +18,6 @@ import (
 	"github.com/weirbuild/weir/internal/retry"
 	"github.com/weirbuild/weir/internal/simulated"
 	"github.com/weirbuild/weir/proto/capability"
-	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/proto/reason"
 )
@@ -86,17 +85,15 @@ type Session struct {
 	leaderKnowsLeaving atomic.Bool
 	forgotten          chan struct{}
 
-	// The following fields have no lock, because only Run's goroutine uses them. The exception is
-	// during a session, while Run waits: then keepSpareConns owns conns, and receiveLoop owns the
-	// other fields.
-	route      *route
+	// Only Run's goroutine uses the following fields.
+	route      *route // nil while a receiver has it
 	race       *race
 	backoff    backoff
 	spread     reconnectSpread
 	fatal      fatalRefusals
 	refusals   int // consecutive persistent refusals
 	logLimiter logLimiter
-	conns      map[string]*conn
+	conns      connSet // nil while a spareKeeper has it
 	cluster    string
 
 	isForgotten bool
@@ -118,7 +115,7 @@ func New(cfg Config, host Host, log hclog.Logger, reg prometheus.Registerer) *Se
 		identity: newIdentity(cfg.Capability, cfg.Keys),
 		links:    links{changed: make(chan struct{})},
 		route:    newRoute(cfg.Capability.Addrs(), cfg.Addresses),
-		conns:    map[string]*conn{},
+		conns:    connSet{},
 		cluster:  cfg.ClusterID,
 
 		forgotten: make(chan struct{}),
@@ -151,7 +148,7 @@ func (s *Session) Pruned() {
 // It returns a *RefusedError if the cluster will never accept this worker.
 func (s *Session) Run(ctx context.Context) error {
 	defer dial.OwnLookups()()
-	defer s.closeAll()
+	defer func() { s.conns.closeAll() }()
 	s.backoff = backoff{started: time.Now()}
 	defer s.stopRace()
 	for {
@@ -177,7 +174,7 @@ func (s *Session) Run(ctx context.Context) error {
 		}
 		if s.isBalancer(addr) && s.route.leader == "" {
 			// Drop the connection to the load balancer, because a new one may reach another node.
-			s.closeConn(addr)
+			s.conns.close(addr)
 			s.delayNextDial("", s.spread.window/earlyTurnShare)
 		}
 		if retry.Sleep(ctx, pause) != nil {
@@ -210,143 +207,6 @@ func (s *Session) nextBackoff() time.Duration {
 	return s.backoff.nextDelay(time.Now(), len(s.route.addrs))
 }
 
-// handleDisconnect updates the route after a session has ended or a hello has failed. It returns the pause
-// before the next attempt, or an error if the worker should give up.
-func (s *Session) handleDisconnect(st dialTarget, err error) (time.Duration, error) {
-	now, wasNamedLeader := time.Now(), st.addr == s.route.leader
-	// Keep the leader's address only if it was merely busy, because it is then worth trying again.
-	if wasNamedLeader && client.Reason(err) != reason.Busy {
-		s.route.leader, s.route.preferred = "", ""
-	}
-	var elsewhere *redirectError
-	var ended *endedError
-	var refused *RefusedError
-	switch {
-	case errors.As(err, &refused):
-		return 0, refused
-	case errors.As(err, &ended) && client.Reason(ended.err) == reason.Unauthenticated:
-		// The node had accepted the worker, so the capability must have been revoked since. That also
-		// ended the leases, and no other node's answer can change it.
-		return 0, &RefusedError{Reason: reason.Unauthenticated, Err: errors.New(errorText(ended.err))}
-	case errors.As(err, &ended):
-		return s.handleSessionEnd(st, ended, now), nil
-	case client.Reason(err) == reason.Busy:
-		s.warnLimited(now, "node is busy with other workers: retrying", "node", st.addr)
-		return s.delayNextDial(st.addr, s.spread.recordBusy(false, now)), nil
-	case errors.As(err, &elsewhere):
-		// Follow a redirect at once, unless it came from the supposed leader. That way, nodes that
-		// name each other as leader do not cause a busy loop.
-		if s.followRedirect(st, elsewhere, now) && !wasNamedLeader {
-			return 0, nil
-		}
-		return s.helloPause(), nil
-	case s.isAwaitingSetup(err):
-		s.warnLimited(now, "the cluster does not accept this worker yet: waiting for weir setup finish", "node", st.addr, "error", errorText(err))
-		return jitter(fatalBackoff), nil
-	}
-	return s.handleRefusal(st, err, now)
-}
-
-// handleSessionEnd records the end of a session, and returns the pause before the first attempt.
-func (s *Session) handleSessionEnd(st dialTarget, e *endedError, now time.Time) time.Duration {
-	s.fatal.reset()
-	s.backoff = backoff{started: now, limit: s.backoff.limit}
-	s.logLimiter = logLimiter{}
-	s.metrics.lost.WithLabelValues(e.metricLabel()).Inc()
-	s.route.recordLost(st.addr)
-	var elsewhere *redirectError
-	switch {
-	case errors.As(e, &elsewhere):
-		s.followRedirect(dialTarget{addr: st.addr}, elsewhere, now)
-	case errors.Is(e, errRenewed):
-		s.log.Info("reconnecting with the reloaded capability or changed features")
-		s.closeConn(st.addr) // The reloaded capability may trust different CAs, so make a new handshake.
-		isFormerBalancer := st.isBalancer && !s.isBalancer(st.addr)
-		if !isFormerBalancer {
-			s.route.preferred = st.addr
-		}
-		return 0
-	case errors.Is(e, errDirect):
-		s.log.Info("leader is reachable directly again: reconnecting", "leader", st.leader)
-		s.route.leader = st.leader
-		return 0
-	default:
-		s.log.Warn("lost session: looking for the leader while running jobs continue", "node", st.addr, "error", errorText(e.err))
-		s.closeConn(st.addr)
-	}
-	if s.isBalancer(st.addr) {
-		s.route.preferred = st.addr
-	}
-	// All workers may be reconnecting now. To spread the load, this worker uses only its open spare
-	// connections at first, and makes no new handshake before a randomly chosen time.
-	s.spread.end, s.spread.lost = now.Add(s.spread.window), st.addr
-	s.delayNextDial("", s.spread.window/earlyTurnShare)
-	pause := s.firstPause()
-	if s.route.leader == "" {
-		return max(pause, s.nextBackoff())
-	}
-	return pause
-}
-
-// followRedirect records the addresses in a redirect. If the leader that it names is worth trying,
-// followRedirect makes that the next address, and returns true.
-func (s *Session) followRedirect(st dialTarget, to *redirectError, now time.Time) bool {
-	s.metrics.redirects.Inc()
-	if s.logLimiter.allowMessage("redirect "+st.addr+to.leader+to.why, now) {
-		s.log.Info("redirected", "by", st.addr, "leader", to.leader, "why", to.why)
-	}
-	s.route.addAddresses(to.addresses)
-	if to.leader == "" { // The cluster has no leader, so earlier refusals are not final. Count them from zero again.
-		s.fatal.reset()
-		return false
-	}
-	// The named leader may be dead if it is the node that the worker has just lost. Asking other
-	// nodes again is then better than waiting until the worker may dial it.
-	mayBeGone := to.leader == s.spread.lost && now.Before(s.spread.turn)
-	if st.relay || to.leader == st.addr || mayBeGone {
-		return false
-	}
-	s.route.leader, s.route.preferred = to.leader, st.addr
-	s.spread.recordLeader(to.leader)
-	return true
-}
-
-// handleRefusal handles an answer that is neither a welcome nor a redirect. Its results are those of handleDisconnect.
-func (s *Session) handleRefusal(st dialTarget, err error, now time.Time) (time.Duration, error) {
-	v := classifyError(err)
-	if v != classFatal {
-		s.fatal.reset()
-	}
-	switch v {
-	case classFatal:
-		s.warnLimited(now, "node refused this worker", "node", st.addr, "error", errorText(err))
-		if s.fatal.recordAndCheckLimit(now) {
-			return 0, &RefusedError{Reason: reasonOf(err), Err: errors.New(errorText(err))}
-		}
-		return jitter(fatalBackoff), nil
-	case classPersistent:
-		s.refusals++
-		s.warnLimited(now, "cluster does not admit this worker: retrying", "node", st.addr, "error", errorText(err))
-		if client.Reason(err) == reason.Fenced {
-			s.stopAll(errorText(err))
-		}
-		return refusalBackoff(s.refusals), nil
-	}
-	s.warnLimited(now, "could not start a session", "node", st.addr, "relay", st.relay, "error", errorText(err))
-	return s.helloPause(), nil
-}
-
-// stopAll fences all running attempts: the cluster has said that their leases are over.
-func (s *Session) stopAll(why string) {
-	var stops []*pb.Stop
-	for _, r := range s.host.Running() {
-		stops = append(stops, &pb.Stop{Lease: r.Lease, Reason: pb.StopReason_STOP_FENCED, Message: why})
-	}
-	if len(stops) > 0 {
-		s.host.Stops(stops)
-	}
-}
-
 // warnLimited logs a warning, but does not repeat it too often.
 func (s *Session) warnLimited(now time.Time, what string, args ...any) {
 	if s.logLimiter.allowMessage(fmt.Sprintln(what, args), now) {
@@ -356,36 +216,6 @@ func (s *Session) warnLimited(now time.Time, what string, args ...any) {
 
 func (s *Session) dial(ctx context.Context, addr string, timeout time.Duration, protocols ...string) (*conn, error) {
 	return dialNode(ctx, s.dialer, addr, s.identity.currentCapability().Pins(), "weir-worker/"+s.cfg.Version, timeout, protocols...)
-}
-
-// learnMembers records the members' addresses and resolves them now, in case DNS fails later.
-func (s *Session) learnMembers(addrs []string) {
-	s.route.setMembers(addrs)
-	s.dialer.LearnNames(s.route.addrs...)
-}
-
-// closeConn closes the connection to addr.
-func (s *Session) closeConn(addr string) {
-	if c, ok := s.conns[addr]; ok {
-		delete(s.conns, addr)
-		c.Close()
-	}
-}
-
-// closeUnusableConns closes the connections that have broken, or that the worker may no longer trust.
-func (s *Session) closeUnusableConns() {
-	pins := s.identity.currentCapability().Pins()
-	for addr, c := range s.conns {
-		if !c.isUsable(pins) {
-			s.closeConn(addr)
-		}
-	}
-}
-
-func (s *Session) closeAll() {
-	for addr := range s.conns {
-		s.closeConn(addr)
-	}
 }
 
 // withCallMetadata adds the metadata that every call to a node needs.

@@ -23,56 +23,70 @@ const slowAnswer = 500 * time.Millisecond
 // heartbeats. Faster growth means that the pool is still filling up.
 const fillingGrowth = 500 * time.Millisecond
 
-// keepSpareConns keeps a spare connection open to every node other than the session's node, until
-// ctx ends. After an election, the worker can then reconnect without a TLS handshake, which is the
-// main cost of a reconnect for the nodes.
-func (s *Session) keepSpareConns(ctx context.Context, sessionAddr string, acks <-chan *pb.HeartbeatAck) {
-	plan := sparePlan{notBefore: s.spread.end, dialAt: map[string]time.Time{}}
+// spareKeeper keeps a spare connection open to every node other than the session's node. After an
+// election, the worker can then reconnect without a TLS handshake, which is the main cost of a
+// reconnect for the nodes. It works during one session, on a goroutine of its own.
+type spareKeeper struct {
+	session     *Session
+	sessionAddr string
+	conns       connSet // The Session takes them back when run has returned.
+	plan        sparePlan
+}
+
+// newSpareKeeper returns a keeper of conns that dials nothing before the time notBefore.
+func newSpareKeeper(s *Session, sessionAddr string, conns connSet, notBefore time.Time) *spareKeeper {
+	plan := sparePlan{notBefore: notBefore, dialAt: map[string]time.Time{}}
+	return &spareKeeper{session: s, sessionAddr: sessionAddr, conns: conns, plan: plan}
+}
+
+// run updates the connections after each acknowledged heartbeat, until ctx ends.
+func (k *spareKeeper) run(ctx context.Context, acks <-chan *pb.HeartbeatAck) {
 	for ctx.Err() == nil {
 		select {
 		case ack := <-acks:
-			s.updateSpareConns(ctx, sessionAddr, ack, &plan)
+			k.updateConns(ctx, ack)
 		case <-ctx.Done():
 		}
 	}
 }
 
-// updateSpareConns opens and closes spare connections to match the members listed in ack. It keeps
+// updateConns opens and closes spare connections to match the members listed in ack. It keeps
 // none if the reconnect window is 0, which means that the cluster is small enough for all workers
 // to reconnect at once.
-func (s *Session) updateSpareConns(ctx context.Context, sessionAddr string, ack *pb.HeartbeatAck, plan *sparePlan) {
+func (k *spareKeeper) updateConns(ctx context.Context, ack *pb.HeartbeatAck) {
+	s := k.session
 	window := time.Duration(ack.ReconnectWindowMs) * time.Millisecond
 	var wanted []string
 	if window > 0 {
 		wanted = ack.Addresses[:min(len(ack.Addresses), maxAddresses)]
 	}
-	pins := s.identity.currentCapability().Pins()
-	for addr, c := range s.conns {
-		if addr != sessionAddr && (!slices.Contains(wanted, addr) || !c.isUsable(pins)) {
-			s.closeConn(addr)
+	pins := s.Capability().Pins()
+	for addr, c := range k.conns {
+		if addr != k.sessionAddr && (!slices.Contains(wanted, addr) || !c.isUsable(pins)) {
+			k.conns.close(addr)
 		}
 	}
-	plan.setWindow(window)
+	k.plan.setWindow(window)
 	if Boottime()-s.Renewed() > slowAnswer { // the leader or this machine is overloaded
 		return
 	}
 	for _, addr := range wanted {
-		if s.conns[addr] == nil && plan.isDue(addr, time.Now()) && s.cfg.Dials.tryAcquire(addr) {
-			s.dialSpare(ctx, addr, plan)
+		if k.conns[addr] == nil && k.plan.isDue(addr, time.Now()) && s.cfg.Dials.tryAcquire(addr) {
+			k.dialSpare(ctx, addr)
 			s.cfg.Dials.release(addr)
 		}
 	}
 }
 
-func (s *Session) dialSpare(ctx context.Context, addr string, plan *sparePlan) {
-	c, err := s.dial(ctx, addr, dialTimeout, mtls.ProtoSpare)
+func (k *spareKeeper) dialSpare(ctx context.Context, addr string) {
+	c, err := k.session.dial(ctx, addr, dialTimeout, mtls.ProtoSpare)
 	if err != nil {
-		s.log.Debug("no spare connection", "node", addr, "error", errorText(err))
-		plan.scheduleDial(addr, time.Now().Add(spareDelayAfter(err)))
+		k.session.log.Debug("no spare connection", "node", addr, "error", errorText(err))
+		k.plan.scheduleDial(addr, time.Now().Add(spareDelayAfter(err)))
 		return
 	}
-	s.conns[addr] = c
-	delete(plan.dialAt, addr)
+	k.conns[addr] = c
+	delete(k.plan.dialAt, addr)
 }
 
 // sparePlan schedules the dials for spare connections at random times within the reconnect window.

@@ -1,0 +1,89 @@
+package session
+
+import (
+	"errors"
+	"io"
+	"time"
+
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+// receiver handles the leader's messages during one session, on a goroutine of its own.
+type receiver struct {
+	session *Session
+	pager   *pageServer
+	onAck   func()                  // called for each acknowledged heartbeat
+	acks    chan<- *pb.HeartbeatAck // for the spareKeeper
+
+	// What the receiver learns. The Session takes it when run has returned.
+	route       *route
+	window      time.Duration // the leader's reconnect window
+	isForgotten bool
+}
+
+// run handles first and all later messages, until the session ends. It returns the reason.
+func (r *receiver) run(up stream, first *pb.NodeMessage) error {
+	for m := first; ; {
+		r.handleMessage(m)
+		if m.Forgotten {
+			r.isForgotten = true
+			return errForgotten
+		}
+		if m.Redirect != nil {
+			return newRedirectError(m.Redirect)
+		}
+		var err error
+		m, err = up.Recv()
+		if errors.Is(err, io.EOF) {
+			return errors.New("the node ended the session")
+		}
+		if err != nil {
+			return err
+		}
+	}
+}
+
+func (r *receiver) handleMessage(m *pb.NodeMessage) {
+	s := r.session
+	if m.HeartbeatAck != nil {
+		r.handleAck(m.HeartbeatAck)
+	}
+	if m.Probe != nil {
+		s.out.put(func() { s.out.probes = append(s.out.probes, m.Probe.Nonce) })
+	}
+	for _, p := range m.Pages {
+		r.pager.enqueueRequest(p)
+	}
+	if len(m.FinishAcks) > 0 {
+		s.host.FinishAcks(m.FinishAcks)
+	}
+	if len(m.PrunedAcks) > 0 {
+		s.host.PrunedAcks(m.PrunedAcks)
+		s.Pruned() // Send the next batch of pruned cache hints, if there is one.
+	}
+	if len(m.Stops) > 0 {
+		s.host.Stops(m.Stops)
+	}
+	if len(m.Grants) > 0 {
+		s.host.Grants(m.Grants)
+	}
+	for _, ticket := range m.Consoles {
+		if s.cfg.Console != nil {
+			s.cfg.Console(ticket)
+		}
+	}
+	if u := m.Update; u != nil && u.BootId == s.boot && s.cfg.Update != nil {
+		s.cfg.Update()
+	}
+}
+
+func (r *receiver) handleAck(ack *pb.HeartbeatAck) {
+	r.session.renewed.recordAck(ack.Seq)
+	r.window = time.Duration(ack.ReconnectWindowMs) * time.Millisecond
+	r.session.learnMembers(r.route, ack.Addresses)
+	r.onAck()
+	select {
+	case r.acks <- ack:
+	default: // The spareKeeper is busy opening a connection, and will get a later ack.
+	}
+}
