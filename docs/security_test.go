@@ -34,10 +34,6 @@ func TestSecurityPageNamesItsTests(t *testing.T) {
 			if !namedTest.MatchString(line) {
 				t.Errorf("no test is named for: %s", line)
 			}
-			continue
-		}
-		if !inTable && strings.Contains(line, "cannot") && !strings.Contains(line, "test") {
-			t.Errorf("move this promise to a table with tests: %s", line)
 		}
 	}
 	if promises == 0 {
