@@ -14,9 +14,9 @@ import (
 )
 
 // Flow-control windows of all connections in the cluster, in bytes: how much one stream, or all
-// streams together, may send before the other side has read it. gRPC's own windows start at 64 KiB
-// and grow only while round trips are short. That would delay logs on a busy machine or between
-// sites.
+// streams together, may send before the other side has read it. gRPC's own windows start at 64 KiB,
+// and grow with the product of bandwidth and delay. Fixed windows turn that growth off: a new
+// stream is fast at once, but carries at most one window in each round trip.
 const (
 	StreamWindow = 2 << 20
 	ConnWindow   = 8 << 20

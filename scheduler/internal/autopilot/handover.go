@@ -2,8 +2,9 @@ package autopilot
 
 import "slices"
 
-// tenure is the minimum time, in multiples of stableAfter, that a leader stays in office although
-// it could hand over to the first of the preferred zones. The previous leader may have had a reason to hand over.
+// tenure is how long a new leader waits before it hands over to a preferred zone, in multiples of
+// stableAfter. A node in that zone may have just given up the leadership, and should not get it
+// back at once.
 const tenure = 6
 
 // rankZone returns a zone's place among those that are preferred for the leader. The others share the last place.

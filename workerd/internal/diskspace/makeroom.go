@@ -118,9 +118,9 @@ func (p *Pruner) pruneForBuild(ctx context.Context, d *watchedDisk, began time.T
 	if last == nil && ctx.Err() == nil {
 		e := &emptying{dir: d.dir, at: time.Now(), room: d.atStart.plus(gained)}
 		if !hasGained {
-			// Nothing was gained. Pruner.Run may already have emptied the caches during the build,
-			// so the build may have had the whole disk.
-			e.room = room{100, 100}
+			// How much room an emptying gives is unknown, because Pruner.Run may have emptied the
+			// caches during the build. Assume the most that it can give: the whole disk.
+			e.room = room{bytes: 100, inodes: 100}
 		}
 		p.mu.Lock()
 		p.emptyings = append(p.emptyings, e)
