@@ -30,7 +30,9 @@ type Autopilot struct {
 	Roles    []*MemberRole          `protobuf:"bytes,2,rep,name=roles,proto3" json:"roles,omitempty"` // only for members that have a role
 	// The last known zone of each name that a member has or had, the members first. It only advises
 	// set-up, and needs no feature level: older nodes store it unread, and an older leader drops it.
-	LastZones     []*NodeZone `protobuf:"bytes,3,rep,name=last_zones,json=lastZones,proto3" json:"last_zones,omitempty"`
+	LastZones []*NodeZone `protobuf:"bytes,3,rep,name=last_zones,json=lastZones,proto3" json:"last_zones,omitempty"`
+	// The last known settings of each name that a member has or had, for set-up too. From level 17.
+	LastSettings  []*NodeSettings `protobuf:"bytes,4,rep,name=last_settings,json=lastSettings,proto3" json:"last_settings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -86,6 +88,150 @@ func (x *Autopilot) GetLastZones() []*NodeZone {
 	return nil
 }
 
+func (x *Autopilot) GetLastSettings() []*NodeSettings {
+	if x != nil {
+		return x.LastSettings
+	}
+	return nil
+}
+
+// NodeSettings says how a node's machine differs from one that weir setup has just installed.
+type NodeSettings struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"` // the node's name
+	Settings      []*NodeSetting         `protobuf:"bytes,2,rep,name=settings,proto3" json:"settings,omitempty"`
+	Files         []string               `protobuf:"bytes,3,rep,name=files,proto3" json:"files,omitempty"`                  // paths of the files whose content is not reported, such as those with keys
+	GoneMs        int64                  `protobuf:"varint,4,opt,name=gone_ms,json=goneMs,proto3" json:"gone_ms,omitempty"` // cluster time at which the node stopped answering or left; 0: it answers
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *NodeSettings) Reset() {
+	*x = NodeSettings{}
+	mi := &file_weir_v1_autopilot_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *NodeSettings) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*NodeSettings) ProtoMessage() {}
+
+func (x *NodeSettings) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_autopilot_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use NodeSettings.ProtoReflect.Descriptor instead.
+func (*NodeSettings) Descriptor() ([]byte, []int) {
+	return file_weir_v1_autopilot_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *NodeSettings) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *NodeSettings) GetSettings() []*NodeSetting {
+	if x != nil {
+		return x.Settings
+	}
+	return nil
+}
+
+func (x *NodeSettings) GetFiles() []string {
+	if x != nil {
+		return x.Files
+	}
+	return nil
+}
+
+func (x *NodeSettings) GetGoneMs() int64 {
+	if x != nil {
+		return x.GoneMs
+	}
+	return 0
+}
+
+type NodeSetting struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	File          string                 `protobuf:"bytes,1,opt,name=file,proto3" json:"file,omitempty"` // the configuration file in /etc/weir that has such keys
+	Key           string                 `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`
+	Value         string                 `protobuf:"bytes,3,opt,name=value,proto3" json:"value,omitempty"`
+	Withheld      bool                   `protobuf:"varint,4,opt,name=withheld,proto3" json:"withheld,omitempty"` // the value is left out, because it may contain a password
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *NodeSetting) Reset() {
+	*x = NodeSetting{}
+	mi := &file_weir_v1_autopilot_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *NodeSetting) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*NodeSetting) ProtoMessage() {}
+
+func (x *NodeSetting) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_autopilot_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use NodeSetting.ProtoReflect.Descriptor instead.
+func (*NodeSetting) Descriptor() ([]byte, []int) {
+	return file_weir_v1_autopilot_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *NodeSetting) GetFile() string {
+	if x != nil {
+		return x.File
+	}
+	return ""
+}
+
+func (x *NodeSetting) GetKey() string {
+	if x != nil {
+		return x.Key
+	}
+	return ""
+}
+
+func (x *NodeSetting) GetValue() string {
+	if x != nil {
+		return x.Value
+	}
+	return ""
+}
+
+func (x *NodeSetting) GetWithheld() bool {
+	if x != nil {
+		return x.Withheld
+	}
+	return false
+}
+
 type NodeZone struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"` // the node's name
@@ -96,7 +242,7 @@ type NodeZone struct {
 
 func (x *NodeZone) Reset() {
 	*x = NodeZone{}
-	mi := &file_weir_v1_autopilot_proto_msgTypes[1]
+	mi := &file_weir_v1_autopilot_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -108,7 +254,7 @@ func (x *NodeZone) String() string {
 func (*NodeZone) ProtoMessage() {}
 
 func (x *NodeZone) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_autopilot_proto_msgTypes[1]
+	mi := &file_weir_v1_autopilot_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -121,7 +267,7 @@ func (x *NodeZone) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeZone.ProtoReflect.Descriptor instead.
 func (*NodeZone) Descriptor() ([]byte, []int) {
-	return file_weir_v1_autopilot_proto_rawDescGZIP(), []int{1}
+	return file_weir_v1_autopilot_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *NodeZone) GetName() string {
@@ -158,7 +304,7 @@ type AutopilotSettings struct {
 
 func (x *AutopilotSettings) Reset() {
 	*x = AutopilotSettings{}
-	mi := &file_weir_v1_autopilot_proto_msgTypes[2]
+	mi := &file_weir_v1_autopilot_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -170,7 +316,7 @@ func (x *AutopilotSettings) String() string {
 func (*AutopilotSettings) ProtoMessage() {}
 
 func (x *AutopilotSettings) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_autopilot_proto_msgTypes[2]
+	mi := &file_weir_v1_autopilot_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -183,7 +329,7 @@ func (x *AutopilotSettings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AutopilotSettings.ProtoReflect.Descriptor instead.
 func (*AutopilotSettings) Descriptor() ([]byte, []int) {
-	return file_weir_v1_autopilot_proto_rawDescGZIP(), []int{2}
+	return file_weir_v1_autopilot_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *AutopilotSettings) GetStableAfterMs() int64 {
@@ -233,7 +379,7 @@ type MemberRole struct {
 
 func (x *MemberRole) Reset() {
 	*x = MemberRole{}
-	mi := &file_weir_v1_autopilot_proto_msgTypes[3]
+	mi := &file_weir_v1_autopilot_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -245,7 +391,7 @@ func (x *MemberRole) String() string {
 func (*MemberRole) ProtoMessage() {}
 
 func (x *MemberRole) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_autopilot_proto_msgTypes[3]
+	mi := &file_weir_v1_autopilot_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -258,7 +404,7 @@ func (x *MemberRole) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberRole.ProtoReflect.Descriptor instead.
 func (*MemberRole) Descriptor() ([]byte, []int) {
-	return file_weir_v1_autopilot_proto_rawDescGZIP(), []int{3}
+	return file_weir_v1_autopilot_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *MemberRole) GetNodeId() string {
@@ -291,13 +437,14 @@ func (x *MemberRole) GetDemoted() bool {
 
 type GetAutopilotRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
+	WithSettings  bool                   `protobuf:"varint,1,opt,name=with_settings,json=withSettings,proto3" json:"with_settings,omitempty"` // ask for last_settings, which only nodes and the cluster's operators get
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *GetAutopilotRequest) Reset() {
 	*x = GetAutopilotRequest{}
-	mi := &file_weir_v1_autopilot_proto_msgTypes[4]
+	mi := &file_weir_v1_autopilot_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -309,7 +456,7 @@ func (x *GetAutopilotRequest) String() string {
 func (*GetAutopilotRequest) ProtoMessage() {}
 
 func (x *GetAutopilotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_autopilot_proto_msgTypes[4]
+	mi := &file_weir_v1_autopilot_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -322,7 +469,14 @@ func (x *GetAutopilotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetAutopilotRequest.ProtoReflect.Descriptor instead.
 func (*GetAutopilotRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_autopilot_proto_rawDescGZIP(), []int{4}
+	return file_weir_v1_autopilot_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *GetAutopilotRequest) GetWithSettings() bool {
+	if x != nil {
+		return x.WithSettings
+	}
+	return false
 }
 
 type AutopilotStatus struct {
@@ -333,13 +487,14 @@ type AutopilotStatus struct {
 	Members          []*MemberHealth        `protobuf:"bytes,4,rep,name=members,proto3" json:"members,omitempty"`
 	ZoneTolerance    *ZoneTolerance         `protobuf:"bytes,5,opt,name=zone_tolerance,json=zoneTolerance,proto3" json:"zone_tolerance,omitempty"` // missing if no member has a zone
 	LastZones        []*NodeZone            `protobuf:"bytes,6,rep,name=last_zones,json=lastZones,proto3" json:"last_zones,omitempty"`             // as in Autopilot; empty from a leader of release 0.7.0 or older
+	LastSettings     []*NodeSettings        `protobuf:"bytes,7,rep,name=last_settings,json=lastSettings,proto3" json:"last_settings,omitempty"`    // as in Autopilot; only on request
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
 
 func (x *AutopilotStatus) Reset() {
 	*x = AutopilotStatus{}
-	mi := &file_weir_v1_autopilot_proto_msgTypes[5]
+	mi := &file_weir_v1_autopilot_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -351,7 +506,7 @@ func (x *AutopilotStatus) String() string {
 func (*AutopilotStatus) ProtoMessage() {}
 
 func (x *AutopilotStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_autopilot_proto_msgTypes[5]
+	mi := &file_weir_v1_autopilot_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -364,7 +519,7 @@ func (x *AutopilotStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AutopilotStatus.ProtoReflect.Descriptor instead.
 func (*AutopilotStatus) Descriptor() ([]byte, []int) {
-	return file_weir_v1_autopilot_proto_rawDescGZIP(), []int{5}
+	return file_weir_v1_autopilot_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *AutopilotStatus) GetSettings() *AutopilotSettings {
@@ -409,6 +564,13 @@ func (x *AutopilotStatus) GetLastZones() []*NodeZone {
 	return nil
 }
 
+func (x *AutopilotStatus) GetLastSettings() []*NodeSettings {
+	if x != nil {
+		return x.LastSettings
+	}
+	return nil
+}
+
 // ZoneTolerance says which zones the cluster could lose now, one at a time. It would still have a leader,
 // room for new files, and a copy of every artifact, upload and build log.
 type ZoneTolerance struct {
@@ -422,7 +584,7 @@ type ZoneTolerance struct {
 
 func (x *ZoneTolerance) Reset() {
 	*x = ZoneTolerance{}
-	mi := &file_weir_v1_autopilot_proto_msgTypes[6]
+	mi := &file_weir_v1_autopilot_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -434,7 +596,7 @@ func (x *ZoneTolerance) String() string {
 func (*ZoneTolerance) ProtoMessage() {}
 
 func (x *ZoneTolerance) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_autopilot_proto_msgTypes[6]
+	mi := &file_weir_v1_autopilot_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -447,7 +609,7 @@ func (x *ZoneTolerance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ZoneTolerance.ProtoReflect.Descriptor instead.
 func (*ZoneTolerance) Descriptor() ([]byte, []int) {
-	return file_weir_v1_autopilot_proto_rawDescGZIP(), []int{6}
+	return file_weir_v1_autopilot_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *ZoneTolerance) GetSurvived() []string {
@@ -486,7 +648,7 @@ type MemberHealth struct {
 
 func (x *MemberHealth) Reset() {
 	*x = MemberHealth{}
-	mi := &file_weir_v1_autopilot_proto_msgTypes[7]
+	mi := &file_weir_v1_autopilot_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -498,7 +660,7 @@ func (x *MemberHealth) String() string {
 func (*MemberHealth) ProtoMessage() {}
 
 func (x *MemberHealth) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_autopilot_proto_msgTypes[7]
+	mi := &file_weir_v1_autopilot_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -511,7 +673,7 @@ func (x *MemberHealth) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberHealth.ProtoReflect.Descriptor instead.
 func (*MemberHealth) Descriptor() ([]byte, []int) {
-	return file_weir_v1_autopilot_proto_rawDescGZIP(), []int{7}
+	return file_weir_v1_autopilot_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *MemberHealth) GetName() string {
@@ -574,7 +736,7 @@ type SetVoteRequest struct {
 
 func (x *SetVoteRequest) Reset() {
 	*x = SetVoteRequest{}
-	mi := &file_weir_v1_autopilot_proto_msgTypes[8]
+	mi := &file_weir_v1_autopilot_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -586,7 +748,7 @@ func (x *SetVoteRequest) String() string {
 func (*SetVoteRequest) ProtoMessage() {}
 
 func (x *SetVoteRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_autopilot_proto_msgTypes[8]
+	mi := &file_weir_v1_autopilot_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -599,7 +761,7 @@ func (x *SetVoteRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetVoteRequest.ProtoReflect.Descriptor instead.
 func (*SetVoteRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_autopilot_proto_rawDescGZIP(), []int{8}
+	return file_weir_v1_autopilot_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *SetVoteRequest) GetMember() string {
@@ -627,12 +789,23 @@ var File_weir_v1_autopilot_proto protoreflect.FileDescriptor
 
 const file_weir_v1_autopilot_proto_rawDesc = "" +
 	"\n" +
-	"\x17weir/v1/autopilot.proto\x12\aweir.v1\"\xa0\x01\n" +
+	"\x17weir/v1/autopilot.proto\x12\aweir.v1\"\xdc\x01\n" +
 	"\tAutopilot\x126\n" +
 	"\bsettings\x18\x01 \x01(\v2\x1a.weir.v1.AutopilotSettingsR\bsettings\x12)\n" +
 	"\x05roles\x18\x02 \x03(\v2\x13.weir.v1.MemberRoleR\x05roles\x120\n" +
 	"\n" +
-	"last_zones\x18\x03 \x03(\v2\x11.weir.v1.NodeZoneR\tlastZones\"2\n" +
+	"last_zones\x18\x03 \x03(\v2\x11.weir.v1.NodeZoneR\tlastZones\x12:\n" +
+	"\rlast_settings\x18\x04 \x03(\v2\x15.weir.v1.NodeSettingsR\flastSettings\"\x83\x01\n" +
+	"\fNodeSettings\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x120\n" +
+	"\bsettings\x18\x02 \x03(\v2\x14.weir.v1.NodeSettingR\bsettings\x12\x14\n" +
+	"\x05files\x18\x03 \x03(\tR\x05files\x12\x17\n" +
+	"\agone_ms\x18\x04 \x01(\x03R\x06goneMs\"e\n" +
+	"\vNodeSetting\x12\x12\n" +
+	"\x04file\x18\x01 \x01(\tR\x04file\x12\x10\n" +
+	"\x03key\x18\x02 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x03 \x01(\tR\x05value\x12\x1a\n" +
+	"\bwithheld\x18\x04 \x01(\bR\bwithheld\"2\n" +
 	"\bNodeZone\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04zone\x18\x02 \x01(\tR\x04zone\"\xaf\x02\n" +
@@ -653,8 +826,9 @@ const file_weir_v1_autopilot_proto_rawDesc = "" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x12\n" +
 	"\x04zone\x18\x02 \x01(\tR\x04zone\x12\x18\n" +
 	"\astandby\x18\x03 \x01(\bR\astandby\x12\x18\n" +
-	"\ademoted\x18\x04 \x01(\bR\ademoted\"\x15\n" +
-	"\x13GetAutopilotRequest\"\xb2\x02\n" +
+	"\ademoted\x18\x04 \x01(\bR\ademoted\":\n" +
+	"\x13GetAutopilotRequest\x12#\n" +
+	"\rwith_settings\x18\x01 \x01(\bR\fwithSettings\"\xee\x02\n" +
 	"\x0fAutopilotStatus\x126\n" +
 	"\bsettings\x18\x01 \x01(\v2\x1a.weir.v1.AutopilotSettingsR\bsettings\x12\x18\n" +
 	"\ahealthy\x18\x02 \x01(\bR\ahealthy\x12+\n" +
@@ -662,7 +836,8 @@ const file_weir_v1_autopilot_proto_rawDesc = "" +
 	"\amembers\x18\x04 \x03(\v2\x15.weir.v1.MemberHealthR\amembers\x12=\n" +
 	"\x0ezone_tolerance\x18\x05 \x01(\v2\x16.weir.v1.ZoneToleranceR\rzoneTolerance\x120\n" +
 	"\n" +
-	"last_zones\x18\x06 \x03(\v2\x11.weir.v1.NodeZoneR\tlastZones\"f\n" +
+	"last_zones\x18\x06 \x03(\v2\x11.weir.v1.NodeZoneR\tlastZones\x12:\n" +
+	"\rlast_settings\x18\a \x03(\v2\x15.weir.v1.NodeSettingsR\flastSettings\"f\n" +
 	"\rZoneTolerance\x12\x1a\n" +
 	"\bsurvived\x18\x01 \x03(\tR\bsurvived\x12!\n" +
 	"\fnot_survived\x18\x02 \x03(\tR\vnotSurvived\x12\x16\n" +
@@ -692,32 +867,37 @@ func file_weir_v1_autopilot_proto_rawDescGZIP() []byte {
 	return file_weir_v1_autopilot_proto_rawDescData
 }
 
-var file_weir_v1_autopilot_proto_msgTypes = make([]protoimpl.MessageInfo, 9)
+var file_weir_v1_autopilot_proto_msgTypes = make([]protoimpl.MessageInfo, 11)
 var file_weir_v1_autopilot_proto_goTypes = []any{
 	(*Autopilot)(nil),           // 0: weir.v1.Autopilot
-	(*NodeZone)(nil),            // 1: weir.v1.NodeZone
-	(*AutopilotSettings)(nil),   // 2: weir.v1.AutopilotSettings
-	(*MemberRole)(nil),          // 3: weir.v1.MemberRole
-	(*GetAutopilotRequest)(nil), // 4: weir.v1.GetAutopilotRequest
-	(*AutopilotStatus)(nil),     // 5: weir.v1.AutopilotStatus
-	(*ZoneTolerance)(nil),       // 6: weir.v1.ZoneTolerance
-	(*MemberHealth)(nil),        // 7: weir.v1.MemberHealth
-	(*SetVoteRequest)(nil),      // 8: weir.v1.SetVoteRequest
+	(*NodeSettings)(nil),        // 1: weir.v1.NodeSettings
+	(*NodeSetting)(nil),         // 2: weir.v1.NodeSetting
+	(*NodeZone)(nil),            // 3: weir.v1.NodeZone
+	(*AutopilotSettings)(nil),   // 4: weir.v1.AutopilotSettings
+	(*MemberRole)(nil),          // 5: weir.v1.MemberRole
+	(*GetAutopilotRequest)(nil), // 6: weir.v1.GetAutopilotRequest
+	(*AutopilotStatus)(nil),     // 7: weir.v1.AutopilotStatus
+	(*ZoneTolerance)(nil),       // 8: weir.v1.ZoneTolerance
+	(*MemberHealth)(nil),        // 9: weir.v1.MemberHealth
+	(*SetVoteRequest)(nil),      // 10: weir.v1.SetVoteRequest
 }
 var file_weir_v1_autopilot_proto_depIdxs = []int32{
-	2, // 0: weir.v1.Autopilot.settings:type_name -> weir.v1.AutopilotSettings
-	3, // 1: weir.v1.Autopilot.roles:type_name -> weir.v1.MemberRole
-	1, // 2: weir.v1.Autopilot.last_zones:type_name -> weir.v1.NodeZone
-	2, // 3: weir.v1.AutopilotStatus.settings:type_name -> weir.v1.AutopilotSettings
-	7, // 4: weir.v1.AutopilotStatus.members:type_name -> weir.v1.MemberHealth
-	6, // 5: weir.v1.AutopilotStatus.zone_tolerance:type_name -> weir.v1.ZoneTolerance
-	1, // 6: weir.v1.AutopilotStatus.last_zones:type_name -> weir.v1.NodeZone
-	3, // 7: weir.v1.MemberHealth.role:type_name -> weir.v1.MemberRole
-	8, // [8:8] is the sub-list for method output_type
-	8, // [8:8] is the sub-list for method input_type
-	8, // [8:8] is the sub-list for extension type_name
-	8, // [8:8] is the sub-list for extension extendee
-	0, // [0:8] is the sub-list for field type_name
+	4,  // 0: weir.v1.Autopilot.settings:type_name -> weir.v1.AutopilotSettings
+	5,  // 1: weir.v1.Autopilot.roles:type_name -> weir.v1.MemberRole
+	3,  // 2: weir.v1.Autopilot.last_zones:type_name -> weir.v1.NodeZone
+	1,  // 3: weir.v1.Autopilot.last_settings:type_name -> weir.v1.NodeSettings
+	2,  // 4: weir.v1.NodeSettings.settings:type_name -> weir.v1.NodeSetting
+	4,  // 5: weir.v1.AutopilotStatus.settings:type_name -> weir.v1.AutopilotSettings
+	9,  // 6: weir.v1.AutopilotStatus.members:type_name -> weir.v1.MemberHealth
+	8,  // 7: weir.v1.AutopilotStatus.zone_tolerance:type_name -> weir.v1.ZoneTolerance
+	3,  // 8: weir.v1.AutopilotStatus.last_zones:type_name -> weir.v1.NodeZone
+	1,  // 9: weir.v1.AutopilotStatus.last_settings:type_name -> weir.v1.NodeSettings
+	5,  // 10: weir.v1.MemberHealth.role:type_name -> weir.v1.MemberRole
+	11, // [11:11] is the sub-list for method output_type
+	11, // [11:11] is the sub-list for method input_type
+	11, // [11:11] is the sub-list for extension type_name
+	11, // [11:11] is the sub-list for extension extendee
+	0,  // [0:11] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_autopilot_proto_init() }
@@ -725,14 +905,14 @@ func file_weir_v1_autopilot_proto_init() {
 	if File_weir_v1_autopilot_proto != nil {
 		return
 	}
-	file_weir_v1_autopilot_proto_msgTypes[2].OneofWrappers = []any{}
+	file_weir_v1_autopilot_proto_msgTypes[4].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_weir_v1_autopilot_proto_rawDesc), len(file_weir_v1_autopilot_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   9,
+			NumMessages:   11,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -706,6 +706,7 @@ func (x *JoinReply) GetNoVote() bool {
 
 type StatusRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
+	WithSettings  bool                   `protobuf:"varint,1,opt,name=with_settings,json=withSettings,proto3" json:"with_settings,omitempty"` // ask for settings, which only nodes and the cluster's operators get
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -738,6 +739,13 @@ func (x *StatusRequest) ProtoReflect() protoreflect.Message {
 // Deprecated: Use StatusRequest.ProtoReflect.Descriptor instead.
 func (*StatusRequest) Descriptor() ([]byte, []int) {
 	return file_weir_v1_node_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *StatusRequest) GetWithSettings() bool {
+	if x != nil {
+		return x.WithSettings
+	}
+	return false
 }
 
 type NodeStatus struct {
@@ -780,6 +788,7 @@ type NodeStatus struct {
 	Unreachable          []string               `protobuf:"bytes,36,rep,name=unreachable,proto3" json:"unreachable,omitempty"`                    // ids of the members that do not answer this node; only nodes with a zone look
 	Storage              *NodeStorage           `protobuf:"bytes,37,opt,name=storage,proto3" json:"storage,omitempty"`                            // missing: the node's release does not report it
 	Shortage             string                 `protobuf:"bytes,38,opt,name=shortage,proto3" json:"shortage,omitempty"`                          // why the node has lately refused connections; also part of warning
+	Settings             *NodeSettings          `protobuf:"bytes,39,opt,name=settings,proto3" json:"settings,omitempty"`                          // only on request, and only from a node that reads /etc/weir/node.yaml
 	unknownFields        protoimpl.UnknownFields
 	sizeCache            protoimpl.SizeCache
 }
@@ -1078,6 +1087,13 @@ func (x *NodeStatus) GetShortage() string {
 		return x.Shortage
 	}
 	return ""
+}
+
+func (x *NodeStatus) GetSettings() *NodeSettings {
+	if x != nil {
+		return x.Settings
+	}
+	return nil
 }
 
 // NodeStorage says how much a node can store.
@@ -3244,8 +3260,10 @@ const file_weir_v1_node_proto_rawDesc = "" +
 	"\x0eleader_address\x18\x02 \x01(\tR\rleaderAddress\x12\x14\n" +
 	"\x05added\x18\x03 \x01(\bR\x05added\x12\x10\n" +
 	"\x03why\x18\x04 \x01(\tR\x03why\x12\x17\n" +
-	"\ano_vote\x18\x05 \x01(\bR\x06noVote\"\x0f\n" +
-	"\rStatusRequest\"\xe5\t\n" +
+	"\ano_vote\x18\x05 \x01(\bR\x06noVote\"4\n" +
+	"\rStatusRequest\x12#\n" +
+	"\rwith_settings\x18\x01 \x01(\bR\fwithSettings\"\x98\n" +
+	"\n" +
 	"\n" +
 	"NodeStatus\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x12\n" +
@@ -3291,7 +3309,8 @@ const file_weir_v1_node_proto_rawDesc = "" +
 	"\fbucket_error\x18# \x01(\tR\vbucketError\x12 \n" +
 	"\vunreachable\x18$ \x03(\tR\vunreachable\x12.\n" +
 	"\astorage\x18% \x01(\v2\x14.weir.v1.NodeStorageR\astorage\x12\x1a\n" +
-	"\bshortage\x18& \x01(\tR\bshortage\"\xf5\x01\n" +
+	"\bshortage\x18& \x01(\tR\bshortage\x121\n" +
+	"\bsettings\x18' \x01(\v2\x15.weir.v1.NodeSettingsR\bsettings\"\xf5\x01\n" +
 	"\vNodeStorage\x126\n" +
 	"\ffiles_budget\x18\x01 \x01(\v2\x13.weir.v1.NodeBudgetR\vfilesBudget\x12-\n" +
 	"\x10files_room_bytes\x18\x02 \x01(\x03H\x00R\x0efilesRoomBytes\x88\x01\x01\x12\x1f\n" +
@@ -3535,14 +3554,15 @@ var file_weir_v1_node_proto_goTypes = []any{
 	(*StatusOfNodes)(nil),             // 43: weir.v1.StatusOfNodes
 	(*StatusOfNode)(nil),              // 44: weir.v1.StatusOfNode
 	(*Revision)(nil),                  // 45: weir.v1.Revision
-	(*NodeBudget)(nil),                // 46: weir.v1.NodeBudget
-	(*Worker)(nil),                    // 47: weir.v1.Worker
-	(*ZoneTolerance)(nil),             // 48: weir.v1.ZoneTolerance
-	(*SetVoteRequest)(nil),            // 49: weir.v1.SetVoteRequest
-	(*GetAutopilotRequest)(nil),       // 50: weir.v1.GetAutopilotRequest
-	(*AutopilotSettings)(nil),         // 51: weir.v1.AutopilotSettings
-	(*MemberHealth)(nil),              // 52: weir.v1.MemberHealth
-	(*AutopilotStatus)(nil),           // 53: weir.v1.AutopilotStatus
+	(*NodeSettings)(nil),              // 46: weir.v1.NodeSettings
+	(*NodeBudget)(nil),                // 47: weir.v1.NodeBudget
+	(*Worker)(nil),                    // 48: weir.v1.Worker
+	(*ZoneTolerance)(nil),             // 49: weir.v1.ZoneTolerance
+	(*SetVoteRequest)(nil),            // 50: weir.v1.SetVoteRequest
+	(*GetAutopilotRequest)(nil),       // 51: weir.v1.GetAutopilotRequest
+	(*AutopilotSettings)(nil),         // 52: weir.v1.AutopilotSettings
+	(*MemberHealth)(nil),              // 53: weir.v1.MemberHealth
+	(*AutopilotStatus)(nil),           // 54: weir.v1.AutopilotStatus
 }
 var file_weir_v1_node_proto_depIdxs = []int32{
 	2,  // 0: weir.v1.MissingPiecesReply.bundles:type_name -> weir.v1.MissingPieces
@@ -3553,65 +3573,66 @@ var file_weir_v1_node_proto_depIdxs = []int32{
 	14, // 5: weir.v1.NodeStatus.state_hashes:type_name -> weir.v1.StateHash
 	13, // 6: weir.v1.NodeStatus.keys:type_name -> weir.v1.NodeKeys
 	12, // 7: weir.v1.NodeStatus.storage:type_name -> weir.v1.NodeStorage
-	46, // 8: weir.v1.NodeStorage.files_budget:type_name -> weir.v1.NodeBudget
-	18, // 9: weir.v1.NodeLog.lines:type_name -> weir.v1.NodeLogLine
-	15, // 10: weir.v1.ListMembersReply.members:type_name -> weir.v1.Member
-	23, // 11: weir.v1.ListMembersReply.stop_checks:type_name -> weir.v1.StopCheck
-	24, // 12: weir.v1.StopCheck.logs:type_name -> weir.v1.LogCounts
-	27, // 13: weir.v1.GossipKeysOfNodes.nodes:type_name -> weir.v1.GossipKeys
-	15, // 14: weir.v1.AddMemberReply.member:type_name -> weir.v1.Member
-	37, // 15: weir.v1.LogReplicas.logs:type_name -> weir.v1.LogReplica
-	38, // 16: weir.v1.LogReplicaAcks.logs:type_name -> weir.v1.LogReplicaAck
-	40, // 17: weir.v1.LogStatusRequest.logs:type_name -> weir.v1.LogKey
-	38, // 18: weir.v1.LogStatusReply.logs:type_name -> weir.v1.LogReplicaAck
-	42, // 19: weir.v1.LogStatusReply.missing:type_name -> weir.v1.MissingLogs
-	40, // 20: weir.v1.MissingLogs.logs:type_name -> weir.v1.LogKey
-	44, // 21: weir.v1.StatusOfNodes.nodes:type_name -> weir.v1.StatusOfNode
-	47, // 22: weir.v1.StatusOfNodes.workers:type_name -> weir.v1.Worker
-	23, // 23: weir.v1.StatusOfNodes.stop_checks:type_name -> weir.v1.StopCheck
-	48, // 24: weir.v1.StatusOfNodes.zone_tolerance:type_name -> weir.v1.ZoneTolerance
-	11, // 25: weir.v1.StatusOfNode.status:type_name -> weir.v1.NodeStatus
-	5,  // 26: weir.v1.Membership.Hello:input_type -> weir.v1.HelloRequest
-	8,  // 27: weir.v1.Membership.Join:input_type -> weir.v1.JoinRequest
-	10, // 28: weir.v1.Membership.Status:input_type -> weir.v1.StatusRequest
-	21, // 29: weir.v1.Membership.ListMembers:input_type -> weir.v1.ListMembersRequest
-	29, // 30: weir.v1.Membership.AddMember:input_type -> weir.v1.AddMemberRequest
-	31, // 31: weir.v1.Membership.RemoveMember:input_type -> weir.v1.RemoveMemberRequest
-	33, // 32: weir.v1.Membership.TransferLeadership:input_type -> weir.v1.TransferLeadershipRequest
-	49, // 33: weir.v1.Membership.SetVote:input_type -> weir.v1.SetVoteRequest
-	50, // 34: weir.v1.Membership.GetAutopilot:input_type -> weir.v1.GetAutopilotRequest
-	51, // 35: weir.v1.Membership.SetAutopilot:input_type -> weir.v1.AutopilotSettings
-	25, // 36: weir.v1.Membership.ListGossipKeys:input_type -> weir.v1.ListGossipKeysRequest
-	26, // 37: weir.v1.Membership.ChangeGossipKeys:input_type -> weir.v1.ChangeGossipKeysRequest
-	16, // 38: weir.v1.Membership.ReadNodeLog:input_type -> weir.v1.ReadNodeLogRequest
-	19, // 39: weir.v1.Membership.Diagnose:input_type -> weir.v1.DiagnoseRequest
-	35, // 40: weir.v1.NodeService.ReplicateLogs:input_type -> weir.v1.LogReplicas
-	39, // 41: weir.v1.NodeService.LogStatus:input_type -> weir.v1.LogStatusRequest
-	3,  // 42: weir.v1.NodeService.WorkerPage:input_type -> weir.v1.WorkerPageRequest
-	0,  // 43: weir.v1.NodeService.MissingPieces:input_type -> weir.v1.MissingPiecesRequest
-	6,  // 44: weir.v1.Membership.Hello:output_type -> weir.v1.HelloReply
-	9,  // 45: weir.v1.Membership.Join:output_type -> weir.v1.JoinReply
-	11, // 46: weir.v1.Membership.Status:output_type -> weir.v1.NodeStatus
-	22, // 47: weir.v1.Membership.ListMembers:output_type -> weir.v1.ListMembersReply
-	30, // 48: weir.v1.Membership.AddMember:output_type -> weir.v1.AddMemberReply
-	32, // 49: weir.v1.Membership.RemoveMember:output_type -> weir.v1.RemoveMemberReply
-	34, // 50: weir.v1.Membership.TransferLeadership:output_type -> weir.v1.TransferLeadershipReply
-	52, // 51: weir.v1.Membership.SetVote:output_type -> weir.v1.MemberHealth
-	53, // 52: weir.v1.Membership.GetAutopilot:output_type -> weir.v1.AutopilotStatus
-	51, // 53: weir.v1.Membership.SetAutopilot:output_type -> weir.v1.AutopilotSettings
-	27, // 54: weir.v1.Membership.ListGossipKeys:output_type -> weir.v1.GossipKeys
-	27, // 55: weir.v1.Membership.ChangeGossipKeys:output_type -> weir.v1.GossipKeys
-	17, // 56: weir.v1.Membership.ReadNodeLog:output_type -> weir.v1.NodeLog
-	20, // 57: weir.v1.Membership.Diagnose:output_type -> weir.v1.DiagnosticData
-	36, // 58: weir.v1.NodeService.ReplicateLogs:output_type -> weir.v1.LogReplicaAcks
-	41, // 59: weir.v1.NodeService.LogStatus:output_type -> weir.v1.LogStatusReply
-	4,  // 60: weir.v1.NodeService.WorkerPage:output_type -> weir.v1.WorkerPageReply
-	1,  // 61: weir.v1.NodeService.MissingPieces:output_type -> weir.v1.MissingPiecesReply
-	44, // [44:62] is the sub-list for method output_type
-	26, // [26:44] is the sub-list for method input_type
-	26, // [26:26] is the sub-list for extension type_name
-	26, // [26:26] is the sub-list for extension extendee
-	0,  // [0:26] is the sub-list for field type_name
+	46, // 8: weir.v1.NodeStatus.settings:type_name -> weir.v1.NodeSettings
+	47, // 9: weir.v1.NodeStorage.files_budget:type_name -> weir.v1.NodeBudget
+	18, // 10: weir.v1.NodeLog.lines:type_name -> weir.v1.NodeLogLine
+	15, // 11: weir.v1.ListMembersReply.members:type_name -> weir.v1.Member
+	23, // 12: weir.v1.ListMembersReply.stop_checks:type_name -> weir.v1.StopCheck
+	24, // 13: weir.v1.StopCheck.logs:type_name -> weir.v1.LogCounts
+	27, // 14: weir.v1.GossipKeysOfNodes.nodes:type_name -> weir.v1.GossipKeys
+	15, // 15: weir.v1.AddMemberReply.member:type_name -> weir.v1.Member
+	37, // 16: weir.v1.LogReplicas.logs:type_name -> weir.v1.LogReplica
+	38, // 17: weir.v1.LogReplicaAcks.logs:type_name -> weir.v1.LogReplicaAck
+	40, // 18: weir.v1.LogStatusRequest.logs:type_name -> weir.v1.LogKey
+	38, // 19: weir.v1.LogStatusReply.logs:type_name -> weir.v1.LogReplicaAck
+	42, // 20: weir.v1.LogStatusReply.missing:type_name -> weir.v1.MissingLogs
+	40, // 21: weir.v1.MissingLogs.logs:type_name -> weir.v1.LogKey
+	44, // 22: weir.v1.StatusOfNodes.nodes:type_name -> weir.v1.StatusOfNode
+	48, // 23: weir.v1.StatusOfNodes.workers:type_name -> weir.v1.Worker
+	23, // 24: weir.v1.StatusOfNodes.stop_checks:type_name -> weir.v1.StopCheck
+	49, // 25: weir.v1.StatusOfNodes.zone_tolerance:type_name -> weir.v1.ZoneTolerance
+	11, // 26: weir.v1.StatusOfNode.status:type_name -> weir.v1.NodeStatus
+	5,  // 27: weir.v1.Membership.Hello:input_type -> weir.v1.HelloRequest
+	8,  // 28: weir.v1.Membership.Join:input_type -> weir.v1.JoinRequest
+	10, // 29: weir.v1.Membership.Status:input_type -> weir.v1.StatusRequest
+	21, // 30: weir.v1.Membership.ListMembers:input_type -> weir.v1.ListMembersRequest
+	29, // 31: weir.v1.Membership.AddMember:input_type -> weir.v1.AddMemberRequest
+	31, // 32: weir.v1.Membership.RemoveMember:input_type -> weir.v1.RemoveMemberRequest
+	33, // 33: weir.v1.Membership.TransferLeadership:input_type -> weir.v1.TransferLeadershipRequest
+	50, // 34: weir.v1.Membership.SetVote:input_type -> weir.v1.SetVoteRequest
+	51, // 35: weir.v1.Membership.GetAutopilot:input_type -> weir.v1.GetAutopilotRequest
+	52, // 36: weir.v1.Membership.SetAutopilot:input_type -> weir.v1.AutopilotSettings
+	25, // 37: weir.v1.Membership.ListGossipKeys:input_type -> weir.v1.ListGossipKeysRequest
+	26, // 38: weir.v1.Membership.ChangeGossipKeys:input_type -> weir.v1.ChangeGossipKeysRequest
+	16, // 39: weir.v1.Membership.ReadNodeLog:input_type -> weir.v1.ReadNodeLogRequest
+	19, // 40: weir.v1.Membership.Diagnose:input_type -> weir.v1.DiagnoseRequest
+	35, // 41: weir.v1.NodeService.ReplicateLogs:input_type -> weir.v1.LogReplicas
+	39, // 42: weir.v1.NodeService.LogStatus:input_type -> weir.v1.LogStatusRequest
+	3,  // 43: weir.v1.NodeService.WorkerPage:input_type -> weir.v1.WorkerPageRequest
+	0,  // 44: weir.v1.NodeService.MissingPieces:input_type -> weir.v1.MissingPiecesRequest
+	6,  // 45: weir.v1.Membership.Hello:output_type -> weir.v1.HelloReply
+	9,  // 46: weir.v1.Membership.Join:output_type -> weir.v1.JoinReply
+	11, // 47: weir.v1.Membership.Status:output_type -> weir.v1.NodeStatus
+	22, // 48: weir.v1.Membership.ListMembers:output_type -> weir.v1.ListMembersReply
+	30, // 49: weir.v1.Membership.AddMember:output_type -> weir.v1.AddMemberReply
+	32, // 50: weir.v1.Membership.RemoveMember:output_type -> weir.v1.RemoveMemberReply
+	34, // 51: weir.v1.Membership.TransferLeadership:output_type -> weir.v1.TransferLeadershipReply
+	53, // 52: weir.v1.Membership.SetVote:output_type -> weir.v1.MemberHealth
+	54, // 53: weir.v1.Membership.GetAutopilot:output_type -> weir.v1.AutopilotStatus
+	52, // 54: weir.v1.Membership.SetAutopilot:output_type -> weir.v1.AutopilotSettings
+	27, // 55: weir.v1.Membership.ListGossipKeys:output_type -> weir.v1.GossipKeys
+	27, // 56: weir.v1.Membership.ChangeGossipKeys:output_type -> weir.v1.GossipKeys
+	17, // 57: weir.v1.Membership.ReadNodeLog:output_type -> weir.v1.NodeLog
+	20, // 58: weir.v1.Membership.Diagnose:output_type -> weir.v1.DiagnosticData
+	36, // 59: weir.v1.NodeService.ReplicateLogs:output_type -> weir.v1.LogReplicaAcks
+	41, // 60: weir.v1.NodeService.LogStatus:output_type -> weir.v1.LogStatusReply
+	4,  // 61: weir.v1.NodeService.WorkerPage:output_type -> weir.v1.WorkerPageReply
+	1,  // 62: weir.v1.NodeService.MissingPieces:output_type -> weir.v1.MissingPiecesReply
+	45, // [45:63] is the sub-list for method output_type
+	27, // [27:45] is the sub-list for method input_type
+	27, // [27:27] is the sub-list for extension type_name
+	27, // [27:27] is the sub-list for extension extendee
+	0,  // [0:27] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_node_proto_init() }
