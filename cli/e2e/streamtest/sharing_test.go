@@ -29,6 +29,7 @@ func TestSecondCommands(t *testing.T) {
 		"pre-commit hook": hookSeesItsOwnIndex,
 		"watcher":         plainCommandKeepsTheWorkspaceOpen,
 		"staged":          stagedChangesAreNamed,
+		"shell's git":     joiningCommandGetsUsersGit,
 		"overlap":         laterCommandKeepsItsChanges,
 		"doubtful":        cancellationIsToldToOthers,
 		"resized window":  resizedShellTakesNothing,
@@ -179,8 +180,34 @@ func plainCommandKeepsTheWorkspaceOpen(w *world) {
 func stagedChangesAreNamed(w *world) {
 	w = w.inNewTree("echo 1 >a" + commitAll)
 	w.startSleeper("", "--live")
-	w.expect("echo 2 >a; weir exec -- git add a && weir exec -- git diff --quiet", result{Err: "another command has staged"})
+	w.expect("echo 2 >a; weir exec -- git add a && weir exec -- git diff --quiet", result{Err: differenceNotice + `what is staged of "a"`})
 	w.expect("git add a; weir exec -- true 2>/dev/null; weir exec -- git diff --quiet", result{})
+}
+
+func joiningCommandGetsUsersGit(w *world) {
+	const describe = "git diff --cached --name-only; git tag"
+	w = w.inNewTree("echo 1 | tee a >b" + commitAll + "; git tag mine; echo 2 | tee a >b; git add a")
+	s := w.startPipedShell("shell")
+	s.expectLine("git reset -q; git add b; git tag -d mine >/dev/null; git tag shells", "")
+	expectUsersGit := func() {
+		var got result
+		w.WaitUntil("the worker to see the prompt", func() bool {
+			got = w.runScript("weir exec -- sh -c '" + describe + "'")
+			return !strings.Contains(got.Err, differenceNotice)
+		})
+		if got != (result{Out: "a\nmine\n"}) {
+			w.Errorf("the joining command gets %+v", got)
+		}
+	}
+	expectUsersGit()
+	s.expectLine(describe, "b\nshells\n")
+
+	// The shell does not wait for its own index.
+	expectUsersGit()
+	command := w.startWaiter("true")
+	s.expectLine(describe, "b\nshells\n")
+	command.expectEndWith(differenceNotice + `what is staged of "a", "b", and in "refs/tags/mine", "refs/tags/shells"`)
+	s.expectEnd()
 }
 
 // A command that cannot share the shell's workspace gets a spare one. Later commands must not use

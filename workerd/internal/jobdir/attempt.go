@@ -64,7 +64,7 @@ func (a *Area) Run(ctx context.Context, t executor.Task, out io.Writer, run func
 	if needsSlot {
 		return executor.Returned(jobkind.NeedsOwnSlot), nil
 	}
-	attempt := a.newAttempt(t, shared)
+	attempt := a.newAttempt(t, shared, out)
 	defer attempt.removeFiles()
 	runErr := attempt.makeDirs()
 	if runErr != nil && !attempt.IsBorrower() {
@@ -131,10 +131,10 @@ func (a *Area) Run(ctx context.Context, t executor.Task, out io.Writer, run func
 
 // newAttempt returns a new attempt. shared is the directory that it borrows, or nil. The caller
 // must call removeFiles.
-func (a *Area) newAttempt(t executor.Task, shared *sharedDir) *Attempt {
+func (a *Area) newAttempt(t executor.Task, shared *sharedDir, out io.Writer) *Attempt {
 	attempt := &Attempt{Task: t, User: a.JobUser, area: a}
 	if shared != nil {
-		attempt.borrowDir(shared)
+		attempt.borrowDir(shared, out)
 	} else {
 		attempt.shared = &sharedDir{first: attempt, running: 1, ended: make(chan struct{}), closed: make(chan struct{})}
 	}

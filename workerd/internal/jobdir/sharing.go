@@ -106,13 +106,13 @@ func (a *Area) admitCommand(shared *sharedDir) bool {
 }
 
 // borrowDir makes an attempt one of the commands in a directory to which it has been admitted.
-func (a *Attempt) borrowDir(shared *sharedDir) {
+func (a *Attempt) borrowDir(shared *sharedDir, out io.Writer) {
 	first := shared.first
 	a.shared = shared
 	a.Dir, a.User, a.checkoutName = first.Dir, first.User, first.checkoutName
 	a.tree = jobfiles.Tree{Root: first.tree.Root, Dir: first.checkoutName}
 	a.hasStarted = true // a borrower skips Start's preparation, so it counts as started
-	a.Task.Files.JoinWorkspace(first.Task.Files, a.Task.Console.ShowNotice)
+	a.Task.Files.JoinWorkspace(first.Task.Files, a.Task.Console.ShowNotice, out)
 }
 
 // enterWorkingDir is Prepare for an attempt that borrows its directory: it only creates and checks

@@ -46,6 +46,8 @@ type editSession struct {
 	hasUncheckedLines bool   // the command got an input line without a check for changes just before it
 	headStamps        string // workspace.Update.StampHeads at the last line that followed a check
 
+	wantsUsersGit bool // the shells' index and refs stay aside for this command; see sharedgit.go
+
 	lastScan    *workspace.Changes // the changes of all commands, scanned when this one ended before others
 	isSettled   bool               // the write-back after the shell's last line is over, or there is none
 	hasEnded    bool               // the command has ended while other commands still run
@@ -83,6 +85,7 @@ func (a *Attempt) endEdits() {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	s.putGitBack() // the last scan stores the commits that the shells' refs name
 	s.update, s.dir = nil, ""
 }
 
@@ -159,7 +162,7 @@ func (a *Attempt) takeEdit(ctx context.Context, header *pb.TreeEdit, pieces io.R
 	return s.applyEdit(ctx, edit, limits)
 }
 
-func (g *editGate) applyEdit(ctx context.Context, edit *layers.Edit, limits bundle.Limits) ([]*pb.RefusedEdit, error) {
+func (g *editGate) applyEdit(ctx context.Context, edit *layers.Edit, limits bundle.Limits) (refused []*pb.RefusedEdit, err error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.dir == "" {
@@ -168,20 +171,38 @@ func (g *editGate) applyEdit(ctx context.Context, edit *layers.Edit, limits bund
 	if err := limits.Check(g.update.CountWith(edit)); err != nil {
 		return nil, err
 	}
+	apply := func(root *os.Root, scratchDir string, owner *bundle.Owner) (err error) {
+		refused, err = g.update.ApplyEdit(ctx, root, edit, scratchDir, owner)
+		return err
+	}
+	if !edit.IsGit {
+		err = g.withScratchDir(apply)
+		return refused, err
+	}
+	if g.update.HasGitAside() { // the edit is also for the shells
+		g.putGitBack()
+		defer g.setGitAside()
+	}
+	err = g.changeGit(apply)
+	return refused, err
+}
+
+// changeFunc changes the checkout at root. Its arguments are those of workspace.Update.ApplyEdit.
+type changeFunc func(root *os.Root, scratchDir string, owner *bundle.Owner) error
+
+// withScratchDir calls change with the checkout and a new scratch directory.
+func (g *editGate) withScratchDir(change changeFunc) error {
 	root, err := g.tree.OpenCheckout()
 	if err != nil {
-		return nil, err
+		return err
 	}
 	defer root.Close()
 	scratchDir, err := os.MkdirTemp(g.dir, "edit-")
 	if err != nil {
-		return nil, err
+		return err
 	}
 	defer func() { _ = os.RemoveAll(scratchDir) }() // anything left is removed with the workspace
-	if edit.IsGit {
-		defer g.renewHeadStamps(root, g.update.StampHeads(root))
-	}
-	return g.update.ApplyEdit(ctx, root, edit, scratchDir, g.owner)
+	return change(root, scratchDir, g.owner)
 }
 
 // renewHeadStamps keeps the user's own commit or checkout from counting as the work of a shell's lines.

@@ -83,6 +83,9 @@ func (a *Attempt) BeginLines(count int, isAtPrompt bool) {
 	if s.dir == "" {
 		return
 	}
+	if !s.wantsUsersGit {
+		s.reclaimGit()
+	}
 	isAtPrompt = isAtPrompt || s.command.IsIdle
 	// check every line of a script, since one may arrive just before the shell reads again
 	isScript := s.hasPrompts && a.grant.Spec.Terminal == nil
@@ -158,6 +161,9 @@ func (a *Attempt) CompareForGuest() string {
 		return ""
 	}
 	s.hasGuests, s.isUnchanged = true, false
+	if !s.wantsUsersGit {
+		s.reclaimGit()
+	}
 	all, err := s.findChanges()
 	if err != nil {
 		return describeScanError(err)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"slices"
 	"time"
 
@@ -42,17 +43,12 @@ func (a *Attempt) CheckJoining(spec *pb.JobSpec) (whyNot string, warnings []stri
 	if warning := g.update.DescribeDifference(all, nil); warning != "" {
 		warnings = append(warnings, warning)
 	}
-	if all.HasStaged {
-		warnings = append(warnings,
-			"warning: git's index in the workspace has what another command has staged, and yours has not; "+
-				"git reset there, or git add here, ends that")
-	}
 	return "", warnings
 }
 
 // JoinWorkspace takes the place of OpenWorkspace and FinishSource for a command that runs in the workspace of another.
 // The caller ensures that the last command there has not begun to end, and must call CloseWorkspace.
-func (a *Attempt) JoinWorkspace(first *Attempt, notice func(line string)) {
+func (a *Attempt) JoinWorkspace(first *Attempt, notice func(line string), log io.Writer) {
 	g := first.edits.Load().editGate
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -63,6 +59,9 @@ func (a *Attempt) JoinWorkspace(first *Attempt, notice func(line string)) {
 		a.manager.workspaceJobs.Store(w.key.ID(), a.Job())
 	}
 	a.addSession(g)
+	if warning := a.edits.Load().prepareGit(); warning != "" {
+		w.tellUser(log, "%s", warning)
+	}
 }
 
 // describeDoubts returns notes for a command about the changes that it may have made, but that are
@@ -178,6 +177,7 @@ func (a *Attempt) leaveWorkspace(end WorkspaceEnd) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.hasLeft = true
+	s.releaseGit()
 	s.hasKilledCommand = s.hasKilledCommand || end.WasKilled
 	s.update.RemoveCommand(s.command)
 	s.sessions = slices.DeleteFunc(s.sessions, func(other *editSession) bool { return other == s })

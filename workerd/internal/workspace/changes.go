@@ -34,8 +34,6 @@ type Changes struct {
 	// HasMissedHistory means that HasLackedObject may be the cause of other changes: files are gone
 	// or shorter, or HEAD has moved.
 	HasMissedHistory bool
-	// HasStaged means that git's index has content which the user's lacks.
-	HasStaged bool
 
 	details pb.WorkspaceChanges // the list for the client, except for Removed
 	files   []tree.File         // the record's files with the changes applied
@@ -137,8 +135,7 @@ func (u *Update) EndJob(root *os.Root, clockDir string) (*Changes, error) {
 	changes.Commits = append(changes.Commits, commits.findCommits(disk, readFromDisk(root))...)
 	changes.HasLackedObject = len(changes.lackedObjectMarks) > 0
 	changes.HasMissedHistory = changes.HasLackedObject && (len(changes.shortened) > 0 || changes.HasMovedHead)
-	changes.HasStaged = commits.hasStaged(u.files, readFromDisk(root))
-	if changes.HasFiles() && changes.HasStaged {
+	if changes.HasFiles() && commits.hasStaged(u.files, readFromDisk(root)) {
 		// warn, since in a pre-commit hook the commit would silently lack the changes
 		changes.Notes = append(changes.Notes, "only files come back, so your index lacks what the command has staged: run git add yourself")
 	}

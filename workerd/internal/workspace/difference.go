@@ -35,7 +35,11 @@ func (u *Update) DescribeDifference(all, returning *Changes) string {
 		return ""
 	}
 	slices.SortFunc(names, tree.CompareNames)
-	return fmt.Sprintf("warning: the worker differs from your tree in %s: %s", listFirstNames(names), u.adviseOnDifference(all, names[0]))
+	return formatDifference(listFirstNames(names), u.adviseOnDifference(all, names[0]))
+}
+
+func formatDifference(what, advice string) string {
+	return fmt.Sprintf("warning: the worker differs from your tree in %s: %s", what, advice)
 }
 
 func listFirstNames(names []string) string {

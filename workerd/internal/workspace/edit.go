@@ -54,13 +54,19 @@ type editor struct {
 	offeredBytes int64
 }
 
+// newEditor returns an editor without an edit. The caller must close its disk.
+func (u *Update) newEditor(root *os.Root, scratchDir string, owner *bundle.Owner) *editor {
+	return &editor{
+		Update: u, staging: &staging{dir: scratchDir, owner: owner}, root: root, disk: tree.NewCursor(root),
+		changed: map[string]tree.File{},
+	}
+}
+
 // ApplyEdit changes the directory between BeginJob and EndJob, and returns the names that it has left alone.
 // scratchDir is empty, on the same disk, and out of the job's reach. owner may be nil.
 func (u *Update) ApplyEdit(ctx context.Context, root *os.Root, edit *layers.Edit, scratchDir string, owner *bundle.Owner) ([]*pb.RefusedEdit, error) {
-	e := &editor{
-		Update: u, staging: &staging{dir: scratchDir, owner: owner}, edit: edit, root: root, disk: tree.NewCursor(root),
-		changed: map[string]tree.File{},
-	}
+	e := u.newEditor(root, scratchDir, owner)
+	e.edit = edit
 	defer e.disk.Close()
 	u.hasOlderClient = !edit.SaveWins
 	if err := e.checkNewNames(); err != nil {
@@ -464,7 +470,12 @@ func (e *editor) replaceInGit(prefix, base string, content []byte) error {
 	if err != nil {
 		return err
 	}
-	dir, err := e.disk.EnterDir(prefix + ".git")
+	return e.moveStaged(staged, prefix+".git/"+base)
+}
+
+// moveStaged gives a staged file of the worker's own its name in the directory.
+func (e *editor) moveStaged(staged, name string) error {
+	dir, base, err := e.disk.EnterParent(name)
 	if err != nil {
 		return err
 	}

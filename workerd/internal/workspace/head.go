@@ -35,7 +35,8 @@ func readHead(read readFunc, prefix string) head {
 // isKeptAsSent reports whether name is one of the small files in .git whose uploaded content is
 // kept in Update.gitSettings.
 func isKeptAsSent(name string) bool {
-	return tree.IsInGit(name) && (strings.HasSuffix(name, ".git/HEAD") || strings.Contains(name, ".git/refs/heads/") || isGitSetting(name))
+	isRef := strings.HasSuffix(name, ".git/HEAD") || strings.Contains(name, ".git/refs/") || strings.HasSuffix(name, ".git/packed-refs")
+	return tree.IsInGit(name) && (isRef || isGitSetting(name))
 }
 
 func (u *Update) readAsSent(name string) ([]byte, error) { return u.gitSettings[name], nil }

@@ -58,6 +58,8 @@ type Update struct {
 	// A pop would then bring back edits that the user has put aside, perhaps on another branch.
 	hasOutdatedStash bool
 
+	gitAside []*gitDifference // see SetGitAside
+
 	commands  []*Command       // the running commands that follow edits
 	busyCount int              // the highest Command.busyOrder so far
 	claims    map[string]claim // the claim on each changed name; nil: the job follows no edits
