@@ -36,6 +36,9 @@ const (
 	DeletedList = ChangesDir + "/deleted"
 	// ChangeList is the file with the pb.WorkspaceChanges. Without it, nothing is written back.
 	ChangeList = ChangesDir + "/list"
+	// EarlierList names the artifacts that the job has found in its workspace, and has not written.
+	// A zero byte ends each name. The file is missing if there are none, and up to release 0.7.0.
+	EarlierList = ChangesDir + "/earlier"
 )
 
 // FileOf converts a bundle entry to a tree.File. Digest is set only for a symbolic link.

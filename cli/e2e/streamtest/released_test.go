@@ -17,8 +17,14 @@ func TestShellWithRelease060(t *testing.T) {
 	w.StartHostWorker(byReleased, "old", w.Path("old.cap"), "--pool", "old", "--slots", "1", "--health-check", "0")
 	w.WaitForWorker("old", "old")
 	w.runSubtests(map[string]func(*world){
-		"older client": func(w *world) { shellWorksAsInRelease060(w, released, "p") },
-		"older worker": func(w *world) { shellWorksAsInRelease060(w, w.Binary, "old") },
+		"older client":             func(w *world) { shellWorksAsInRelease060(w, released, "p") },
+		"older worker":             func(w *world) { shellWorksAsInRelease060(w, w.Binary, "old") },
+		"older worker's artifacts": func(w *world) { checkEarlierArtifacts(w, "old") },
+		"older client's artifacts": func(w *world) {
+			w = w.inNewTree("echo app >.gitignore")
+			w.expect("weir exec -- touch app; "+released+" exec --artifact app -- true; ls -A",
+				result{Out: ".git\n.gitignore\napp\n", Err: "downloaded 1 file"})
+		},
 	})
 }
 

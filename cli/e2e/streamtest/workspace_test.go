@@ -187,6 +187,15 @@ func TestWorkspace(t *testing.T) {
 			w.expect(`weir exec -- ls sub`, result{Out: "f\n"})
 			w.expect(`weir exec --no-write-back --artifact a -- sh -c 'echo 2 >a'; cat a`, result{Out: "1\n", Err: "one of your sources"})
 		},
+		"lets no earlier artifact replace the user's file": func(w *world) {
+			checkEarlierArtifacts(w, "p")
+			w = w.inNewTree("echo app >.gitignore")
+			w.expect(`weir exec -- sh -c 'echo old >app'; echo mine >app; weir exec --artifact app -- touch new; cat app`,
+				result{Out: "mine\n", Err: "kept your app"})
+			w.startSleeper("", "--live")
+			w.expect(`weir exec --artifact app -- true; cat app`, result{Out: "mine\n", Err: "kept your app"})
+			w.expect(`weir exec --artifact app -- sh -c 'echo joined >app'; cat app`, result{Out: "joined\n", Err: "downloaded 1 file"})
+		},
 		"protects an edit from a download through a link": func(w *world) {
 			w = w.inNewTree("mkdir -p real/sub && echo 1 | tee real/a >real/sub/b && ln -s real/sub link && mkfifo -m 666 $SHARED/edited")
 			w.expect(`cd link && weir run --dir .. --artifact a --download .. -- sh -c "echo up; cat $SHARED/edited; echo 2 >a" 2>&1 |
@@ -280,4 +289,13 @@ func checkGitAnswersInOddStates(w *world) {
 		}
 		w.expect("weir exec -- "+ask, w.runScript(ask))
 	}
+}
+
+func checkEarlierArtifacts(w *world, pool string) {
+	w = w.inNewTree("echo app >.gitignore; echo 'artifact: [app]' >.weir.yaml")
+	exec := "weir exec --pool " + pool + " -- "
+	w.expect(exec+`sh -c 'echo old >app'; cat app`, result{Out: "old\n", Err: "downloaded 1 file"})
+	w.expect(`echo mine >app; `+exec+`true; cat app`, result{Out: "mine\n", Err: "kept your app"})
+	w.expect(`rm app; `+exec+`true; cat app`, result{Out: "old\n", Err: "downloaded 1 file"})
+	w.expect(`echo mine >app; `+exec+`sh -c 'echo newer >app'; cat app`, result{Out: "newer\n", Err: "your versions stay"})
 }

@@ -25,6 +25,7 @@ func DownloadArtifacts(ctx context.Context, e *cmdenv.Env, cl *client.Client, jo
 	var got *bundle.Unpacked
 	var bad *bundle.NameError
 	var backupDir string
+	var kept []string
 	err := cmdenv.RunTransfer(ctx, "the download was interrupted; each file is either complete or as it was", func(ctx context.Context) error {
 		reader, err := cl.OpenArtifacts(ctx, job)
 		if err != nil {
@@ -40,7 +41,7 @@ func DownloadArtifacts(ctx context.Context, e *cmdenv.Env, cl *client.Client, jo
 				backupDir, err = upload.MakeBackupDir(ctx, job, to.uploaded)
 				return backupDir, err
 			}
-			got, err = to.unpackHoldingIgnored(ctx, e, reader, root, options)
+			got, kept, err = to.unpackProtectingTree(ctx, e, reader, root, options)
 		}
 		if err != nil {
 			bad, _ = errors.AsType[*bundle.NameError](err)
@@ -60,6 +61,12 @@ func DownloadArtifacts(ctx context.Context, e *cmdenv.Env, cl *client.Client, jo
 	}
 	e.PrintSkipped(got.Skipped)
 	e.PrintWarnings(got.Notes)
+	if len(kept) > 0 {
+		e.PrintStatus("kept your %s, which the command has not written", ui.ListNames(kept))
+		if got.Files == 0 {
+			return nil
+		}
+	}
 	unchanged := ""
 	if got.Unchanged > 0 {
 		unchanged = fmt.Sprintf("; %d had the same content already", got.Unchanged)
@@ -69,26 +76,36 @@ func DownloadArtifacts(ctx context.Context, e *cmdenv.Env, cl *client.Client, jo
 	return unmatchedError(job, got.Unmatched)
 }
 
-// unpackHoldingIgnored unpacks artifacts into root. If a downloaded .gitignore stops ignoring some
-// of the user's files, those files are excluded from later uploads, and the user is warned.
-func (to Destination) unpackHoldingIgnored(
+// unpackProtectingTree unpacks artifacts into root. If a downloaded .gitignore stops ignoring some
+// of the user's files, those files are excluded from later uploads, and the user is warned. kept is
+// upload.EarlierArtifacts.Kept.
+func (to Destination) unpackProtectingTree(
 	ctx context.Context, e *cmdenv.Env, reader *bundle.Reader, root *os.Root, o bundle.UnpackOptions,
-) (got *bundle.Unpacked, err error) {
+) (got *bundle.Unpacked, kept []string, err error) {
 	if to.sent == nil {
-		return reader.Unpack(ctx, root, o)
+		got, err = reader.Unpack(ctx, root, o)
+		return got, nil, err
 	}
 	entries, err := reader.Entries(ctx)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	unignored, err := to.sent.HoldIgnoredDuring(ctx, entries, func() (err error) {
-		got, err = reader.Unpack(ctx, root, o)
+		if to.workspace == "" {
+			got, err = reader.Unpack(ctx, root, o)
+			return err
+		}
+		earlier, err := to.sent.FindEarlierArtifacts(ctx, reader, to.String(), to.workspace)
+		if err == nil {
+			got, err = earlier.Unpack(ctx, reader, root, o)
+			kept = earlier.Kept
+		}
 		return err
 	})
 	if len(unignored) > 0 {
 		e.PrintStatus("%s", attach.DescribeUnignored(unignored))
 	}
-	return got, err
+	return got, kept, err
 }
 
 // errBadNames marks a download that failed because of some file names. Retrying helps only if those
@@ -129,10 +146,11 @@ type Destination struct {
 	// Within is the root of the working tree, and is set if the user did not choose Dir. Dir is
 	// then relative to it, and its path must contain no symlink and no .git, because the
 	// repository's author controls both.
-	Within   string
-	options  bundle.UnpackOptions // how to treat existing files
-	uploaded string               // the uploaded directory, in which no backups may be put; may be empty
-	sent     *upload.Result       // the upload that the job ran on; may be nil
+	Within    string
+	options   bundle.UnpackOptions // how to treat existing files
+	uploaded  string               // the uploaded directory, in which no backups may be put; may be empty
+	sent      *upload.Result       // the upload that the job ran on; may be nil
+	workspace string               // identifies the workspace that the job ran in; may be empty
 }
 
 func (d Destination) String() string { return filepath.Join(d.Within, d.Dir) }

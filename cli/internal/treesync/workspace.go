@@ -13,6 +13,7 @@ import (
 	"github.com/weirbuild/weir/cli/internal/upload"
 	"github.com/weirbuild/weir/proto/bundle"
 	"github.com/weirbuild/weir/proto/client"
+	"github.com/weirbuild/weir/proto/jobkind"
 	"github.com/weirbuild/weir/proto/layers"
 	"github.com/weirbuild/weir/proto/pb"
 )
@@ -92,6 +93,7 @@ func (o *WorkspaceOptions) CollectResults(
 	if job.Artifacts != nil && !slices.ContainsFunc(entries, func(entry bundle.Entry) bool { return files.Download.options.Only(entry.Name) }) {
 		return result
 	}
+	files.Download.workspace = jobkind.CacheHint(run.Request.Spec)
 	return files.DownloadResult(ctx, e, cl, job, result)
 }
 

@@ -28,6 +28,7 @@ func (x *packer) packWithChanges(ctx context.Context, artifacts selected) error 
 	}
 	defer checkout.Close()
 	openChanged := func(name string) (io.ReadCloser, error) { return openChecked(checkout, name) }
+	earlier := x.listEarlier(artifacts)
 	all, open, err := x.Changes.AddToArtifacts(artifacts.Selection, !x.Changes.IsWithheld, openChanged)
 	if err != nil {
 		return err
@@ -35,6 +36,7 @@ func (x *packer) packWithChanges(ctx context.Context, artifacts selected) error 
 	if err := x.Limits.Check(all.Files(), all.Bytes); err != nil {
 		return err
 	}
+	addEarlierList(all, earlier)
 	root := cmp.Or(artifacts.root, checkout) // an empty selection has no root
 	return x.packSelection(ctx, selected{root: root, Selection: all, open: open})
 }

@@ -28,6 +28,8 @@ type Request struct {
 	Limits      bundle.Limits
 	Store       *copies.Store // for scratch files
 	Changes     *Changes      // the job's workspace changes to pack too; nil: none
+	// StartInWorkspace is the file system's time at which the job began in a workspace; 0: it has none.
+	StartInWorkspace int64
 	// RemoveForeign, if set, removes other jobs' files from a selection, and returns notes about
 	// the removed files.
 	RemoveForeign func(root *os.Root, s *bundle.Selection, lacksRequired bool) []string
@@ -125,6 +127,7 @@ func (x *packer) packResult(ctx context.Context, s selected) error {
 	case s.Files() == 0:
 		return nil
 	}
+	addEarlierList(s.Selection, x.listEarlier(s))
 	return x.packSelection(ctx, s)
 }
 

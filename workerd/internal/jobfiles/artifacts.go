@@ -74,6 +74,9 @@ func (a *Attempt) describeArtifacts(from Tree) artifacts.Request {
 			return a.removeForeign(from, root, s, from.Foreign.HasFailed || lacksRequired)
 		}
 	}
+	if a.workspace != nil {
+		r.StartInWorkspace = a.workspace.startedAt
+	}
 	if a.HasChanges() {
 		w := a.workspace
 		r.Changes = &artifacts.Changes{Changes: w.changes, Root: w.Dir, Checkout: w.dirName, IsWithheld: w.isWithheld}

@@ -103,7 +103,10 @@ func (a *Attempt) FinishSource(ctx context.Context, t Tree, owner *bundle.Owner)
 	err = a.update.BeginJob(ctx, root, t.Root, owner, a.workspace != nil && a.workspace.isReowned)
 	if a.workspace == nil {
 		a.update = nil
-	} else if err == nil && a.workspace.request.FollowsEdits {
+		return err
+	}
+	a.workspace.startedAt = a.update.StartedAt()
+	if err == nil && a.workspace.request.FollowsEdits {
 		a.admitEdits(t, owner)
 	}
 	return err

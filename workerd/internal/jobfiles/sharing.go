@@ -12,6 +12,7 @@ import (
 	"github.com/weirbuild/weir/proto/console"
 	"github.com/weirbuild/weir/proto/layers"
 	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/workerd/internal/filetimes"
 	"github.com/weirbuild/weir/workerd/internal/workspace"
 )
 
@@ -54,6 +55,9 @@ func (a *Attempt) JoinWorkspace(first *Attempt, notice func(line string), log io
 	defer g.mu.Unlock()
 	w := g.workspace
 	w.request, w.Notice = a.grant.Spec.Workspace, notice
+	if now, err := filetimes.Now(g.dir); err == nil { // otherwise the first command's start stands in
+		w.startedAt = now
+	}
 	a.workspace, a.update = &w, g.update
 	if len(g.sessions) == 0 { // the other commands have just left
 		a.manager.workspaceJobs.Store(w.key.ID(), a.Job())

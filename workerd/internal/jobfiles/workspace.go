@@ -49,6 +49,7 @@ type openWorkspace struct {
 	copy       *copies.Copy
 	dirName    string // the checkout's name in Dir
 	isReowned  bool
+	startedAt  int64              // the file system's time at which the command began
 	isSpare    bool               // another command is using another workspace of the same working tree
 	changes    *workspace.Changes // the changes to store after the job; nil: none
 	isWithheld bool               // the changes are stored only for download, not for write-back

@@ -117,6 +117,9 @@ func Apply(ctx context.Context, root *os.Root, last *Record, upload *layers.Tree
 // IsCold reports whether the directory was empty.
 func (u *Update) IsCold() bool { return u.isCold }
 
+// StartedAt returns the file system's time after BeginJob. No file that the job writes is older.
+func (u *Update) StartedAt() int64 { return u.startedAt }
+
 func (u *Update) explainPlan(p *plan) {
 	switch command, latest := u.request.GetCommand(), max(u.Command, u.LatestCommand); {
 	case command != latest && command != latest+1:
