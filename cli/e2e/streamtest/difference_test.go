@@ -31,8 +31,9 @@ func TestDifferences(t *testing.T) {
 		"script with git":   scriptsMovesOfHeadAreNamed,
 		"output":            outputInTheWayIsNamedAtEachLine,
 		"not taken":         changeThatWasNotTakenIsNamed,
+		"absolute link":     absoluteLinkIsNamedOnce,
 		"read-only":         sessionNeedsNoWritableGit,
-		"deleted directory": deletedDirectoryIsNamedAtEachLine,
+		"deleted directory": deletedDirectoryIsNamedOnce,
 		"origin":            fetchAsksForNoLogin,
 	})
 }
@@ -109,7 +110,7 @@ func pastedLinesAreChecked(w *world) {
 	t := w.startOnTerminal(w.Binary, "shell")
 	t.typeAndAwait("PS1=rea''dy'> ' exec bash --norc\r", prompt)
 	t.typeAndAwait(asSomebody+"stash -q\rcat code\rgit stash pop -q\r", uncheckedNotice)
-	t.typeAndAwait("", "\r\n  \"code\"") // the warning is wrapped between words
+	t.typeAndAwait("", "\r\n  since git") // the warning is wrapped between words
 	t.typeAndAwait("\x1b[200~"+asSomebody+"stash -q\rcat code\rgit stash pop -q\x1b[201~", "stash pop")
 	t.typeAndAwait("\r", uncheckedNotice)
 	t.typeAndAwait(asSomebody+"stash -q\rcat code\r", differenceNotice+`"code"`)
@@ -121,9 +122,9 @@ func pastedLinesAreChecked(w *world) {
 // between them.
 func scriptsLinesAreChecked(w *world) {
 	w = w.inNewTree("echo good >code" + commitAll + "; echo broken >code")
-	const warning = `may have seen other versions of "code"`
+	const warning = uncheckedNotice
 	w.expect(`printf '`+asSomebody+`stash -q\ncat code\ngit stash pop -q\n' | weir shell`, result{Out: "good\n", Err: warning})
-	w.expect(`printf 'mv code ~/away\nls\nmv ~/away code\n' | weir shell --no-write-back`, result{Err: warning})
+	w.expect(`printf 'echo broken >code\ncat code\n' | weir shell`, result{Out: "broken\n"})
 	w.expect(`printf 'cat code\ncat code\n' | weir shell`, result{Out: "broken\nbroken\n"})
 	w.expect(`echo 'touch code' | weir shell`, result{})
 }
@@ -160,19 +161,49 @@ func outputInTheWayIsNamedAtEachLine(w *world) {
 func changeThatWasNotTakenIsNamed(w *world) {
 	w = w.inNewTree("echo 1 >a")
 	s := w.startPipedShell("shell")
-	s.expectLine("ln -s /outside link", "")
-	w.WaitUntil("the write-back", func() bool { return s.errs.Contains("skipped link") })
-	s.expectDifference(`"link": your tree has not taken that change, and weir will offer it again`)
+	s.expectLine("ln -sf /outside a", "")
+	w.WaitUntil("the write-back", func() bool { return s.errs.Contains("skipped a") })
+	for range 2 {
+		s.expectDifference(`"a": your tree has not taken that change, and weir will offer it again`)
+	}
 }
 
-func deletedDirectoryIsNamedAtEachLine(w *world) {
+func absoluteLinkIsNamedOnce(w *world) {
+	w = w.inNewTree("echo 1 >a")
+	s := w.startPipedShell("shell")
+	s.expectLine("ln -s /outside link", "")
+	w.WaitUntil("the write-back", func() bool { return s.errs.Contains("skipped link") })
+	s.expectNoRepeats("link")
+	w.expect("echo ls | weir shell", result{Out: "a\nlink\n"})
+}
+
+func deletedDirectoryIsNamedOnce(w *world) {
 	w = w.inNewTree("mkdir old; echo 1 >old/a; echo '*.o' >.gitignore")
 	s := w.startPipedShell("shell")
 	s.expectLine("touch old/a.o", "")
 	w.editTree("rm -r old")
-	s.expectRepeated("left old alone on the worker")
-	s.expectLine("rm old/a.o", "")
+	s.expectLine("ls old", "a.o\n")
+	s.expectNoRepeats("left old alone on the worker")
+
+	w.editTree("mkdir new")
+	s = w.startPipedShell("shell")
+	s.expectLine("touch new/a.o", "")
+	w.editTree("rmdir new")
+	s.expectLine("rm new/a.o", "")
 	s.expectLine("ls", "")
+}
+
+// expectNoRepeats runs more lines and a second command, and ends the shell. Only one line may have had the text.
+func (s *pipedShell) expectNoRepeats(text string) {
+	s.w.Helper()
+	for range 3 {
+		s.expectLine("true", "")
+	}
+	s.w.expect("weir exec -- true", result{})
+	s.expectEndWith(text)
+	if said := dropDelayNotices(s.errs.String()); strings.Count(said, "\n") != 1 {
+		s.w.Errorf("weir has said more than one line: %s", said)
+	}
 }
 
 // expectRepeated enters lines until weir has printed a text three times.

@@ -85,8 +85,7 @@ type Follower struct {
 	failure  error // the error of the last delivery
 	warnedAt time.Time
 
-	toldSkips        map[bundle.Skipped]bool // the files that the last write-back skipped
-	writeBackFailure error                   // the error of the last write-back
+	writeBackFailure error // the error of the last write-back
 
 	// knowsWorkspace means that this follower has joined a shared workspace and has read the
 	// journal's first entry, which lists all files.
@@ -110,8 +109,11 @@ type refusal struct {
 	reason string
 	isTold bool
 	// isRepeated means that the client warns about the refusal before each line. Otherwise the
-	// worker does that, or the name is in .git.
+	// worker does that, the name is in .git, or it is a leftover.
 	isRepeated bool
+	// isLeftover means that the user has deleted a directory in which the command has files, such
+	// as __pycache__. The worker then still has all sources.
+	isLeftover bool
 	// copiedVersion is the id of the command's version that has been backed up locally, or nil. An
 	// edit may overwrite that version.
 	copiedVersion []byte

@@ -91,10 +91,10 @@ func (f *Follower) writeBack(ctx context.Context, changes *bundle.Reader) ([]tre
 	taken := w.listTaken(err == nil)
 	f.result.writeBacks = append(f.result.writeBacks, w.Applied)
 
-	told := f.toldSkips
-	f.toldSkips = map[bundle.Skipped]bool{}
+	told := f.result.toldSkips
+	f.result.toldSkips = map[bundle.Skipped]bool{}
 	w.Skipped = slices.DeleteFunc(w.Skipped, func(s bundle.Skipped) bool {
-		f.toldSkips[s] = true
+		f.result.toldSkips[s] = true
 		return told[s] || f.refusals[s.Name] != nil
 	})
 	for _, name := range w.Unignored {

@@ -130,7 +130,11 @@ func (f *Follower) dropRefused(ctx context.Context, before, files []tree.File, r
 		// The worker itself warns about a conflict on a file that was sent. Its scan skips an
 		// output that is in the way of a new file, so the client must warn about that.
 		isNamedByWorker := r.IsConflict && sent != nil
-		f.refusals[name] = &refusal{reason: r.Reason, isRepeated: !tree.IsInGit(name) && !isNamedByWorker, copiedVersion: copied[name]}
+		isLeftover := isDeletion && sent != nil && sent.Type == tree.Directory
+		f.refusals[name] = &refusal{
+			reason: r.Reason, copiedVersion: copied[name],
+			isLeftover: isLeftover, isRepeated: !tree.IsInGit(name) && !isNamedByWorker && !isLeftover,
+		}
 	}
 	arrived := slices.DeleteFunc(files, func(file tree.File) bool { return isRefused[file.Name] })
 	for i := range arrived {

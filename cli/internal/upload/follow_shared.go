@@ -40,6 +40,9 @@ func (f *Follower) Join(ctx context.Context) error {
 		f.endHook = endHook
 	}
 	err := f.deliverWithRetries(ctx, true)
+	for _, r := range f.refusals {
+		r.isTold = r.isTold || r.isLeftover // the commands that were there before mention it
+	}
 	f.reportRefusals(ctx)
 	return err
 }

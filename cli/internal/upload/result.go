@@ -36,11 +36,12 @@ type Result struct {
 
 	keptTimes map[string]int64 // the sources of layers.Report.Kept, which the workspace may have from an earlier session
 
-	isFollowed bool            // until Follower.Close
-	rules      ruleTexts       // at BeginSession
-	inclusions []inclusion     // this command's, and then those of the others in the workspace
-	unlisted   map[string]bool // see view
-	writeBacks []*Applied      // at a shell's prompts
+	isFollowed bool                    // until Follower.Close
+	rules      ruleTexts               // at BeginSession
+	inclusions []inclusion             // this command's, and then those of the others in the workspace
+	unlisted   map[string]bool         // see view
+	writeBacks []*Applied              // at a shell's prompts
+	toldSkips  map[bundle.Skipped]bool // the files that the last of those write-backs skipped
 }
 
 // findSent returns a file as it was uploaded, or nil.

@@ -47,7 +47,9 @@ type Applied struct {
 // what was done so far.
 func (r *Result) WriteBack(ctx context.Context, job uint64, artifacts *bundle.Reader, newest NewestTime) (*Applied, error) {
 	w := r.newWriteBack(job, newest)
-	return w.Applied, w.applyAll(ctx, artifacts)
+	err := w.applyAll(ctx, artifacts)
+	w.Skipped = slices.DeleteFunc(w.Skipped, func(s bundle.Skipped) bool { return r.toldSkips[s] })
+	return w.Applied, err
 }
 
 func (r *Result) newWriteBack(job uint64, newest NewestTime) *writeBack {

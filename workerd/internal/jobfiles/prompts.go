@@ -137,9 +137,9 @@ func (s *editSession) warnOfDifference(all *workspace.Changes) {
 	}
 }
 
-// warnOfUncheckedLines warns if pasted or typed-ahead lines may have changed sources and then
-// restored them. If they have not so far, the next prompt is checked too, because a script's
-// question also looks like a prompt.
+// warnOfUncheckedLines warns if pasted or typed-ahead lines have moved HEAD or the stash,
+// even if they have moved it back. If they have not so far, the next prompt is checked too,
+// because a script's question also looks like a prompt.
 func (s *editSession) warnOfUncheckedLines(all *workspace.Changes) {
 	line := all.DescribeUncheckedLines(s.headStamps)
 	if s.hasUncheckedLines && line != "" {

@@ -40,7 +40,6 @@ type Changes struct {
 
 	hasOtherHead      bool     // HEAD itself has moved, and not only the stash
 	shortened         []string // the files that are gone or shorter
-	rewritten         []string // see listRewritten
 	headStamps        string   // see StampHeads
 	lackedObjectMarks []string
 }
@@ -140,7 +139,6 @@ func (u *Update) EndJob(root *os.Root, clockDir string) (*Changes, error) {
 		changes.Notes = append(changes.Notes, "only files come back, so your index lacks what the command has staged: run git add yourself")
 	}
 	changes.notePermissions(u.files, files)
-	changes.rewritten = listRewritten(u.files, files)
 	changes.headStamps = u.StampHeads(root)
 	if takesDetails {
 		u.describeTimes(files, &changes.details)

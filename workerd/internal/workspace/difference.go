@@ -26,8 +26,10 @@ func (u *Update) DescribeDifference(all, returning *Changes) string {
 			return isListed && (!isDeclined || declined != now)
 		})
 	}
+	names = slices.DeleteFunc(names, func(name string) bool { return u.isExtraLink(all, name) })
 	for i := range all.files {
-		if all.files[i].Flags&onlyHere != 0 { // a change that the user's tree has refused (rule 4)
+		const refusedOverSource = onlyHere | replacesSent // rule 4
+		if all.files[i].Flags&refusedOverSource == refusedOverSource {
 			names = append(names, all.files[i].Name)
 		}
 	}
@@ -36,6 +38,18 @@ func (u *Update) DescribeDifference(all, returning *Changes) string {
 	}
 	slices.SortFunc(names, tree.CompareNames)
 	return formatDifference(listFirstNames(names), u.adviseOnDifference(all, names[0]))
+}
+
+// isExtraLink reports whether a changed name is a link that the user's tree has declined, and that hides no
+// source. The write-back has named that link, and the worker has all of the user's sources.
+func (u *Update) isExtraLink(all *Changes, name string) bool {
+	f := tree.Find(all.files, name)
+	isDeclined := f != nil && f.Type == tree.Symlink && u.declinedLinks[name] == f.Digest
+	if !isDeclined || u.conflicts[name] {
+		return false
+	}
+	recorded := tree.Find(u.files, name)
+	return recorded == nil || recorded.Flags&(onlyHere|replacesSent) == onlyHere
 }
 
 func formatDifference(what, advice string) string {
@@ -86,31 +100,13 @@ func (u *Update) adviseOnDifference(all *Changes, name string) string {
 	return "a command's changes have not come back yet; they do when that command ends, or returns to its own prompt"
 }
 
-// listRewritten returns the sources that have their recorded content, but were written or replaced since the record was
-// made. Such a file may have had other content in between, as it does between git stash and git stash pop.
-func listRewritten(recorded, scanned []tree.File) (names []string) {
-	for old, f := range tree.Pair(recorded, scanned) {
-		if old == nil || f == nil || f.Type == tree.Directory || !f.HasSameContent(old) {
-			continue
-		}
-		hasNewStamp := old.Stamp != 0 && f.Stamp != old.Stamp // a file that has just arrived has no stamp yet
-		if (hasNewStamp || f.OnDisk.Modified != old.OnDisk.Modified) && !tree.IsInGit(f.Name) {
-			names = append(names, f.Name)
-		}
-	}
-	return names
-}
-
 // DescribeUncheckedLines returns the warning for shell lines that ran without a check between them,
-// or "" if they have rewritten no source and moved neither HEAD nor the stash. headStamps is the
-// result of StampHeads before the first of those lines.
+// or "" if they have moved neither HEAD nor the stash. headStamps is the result of StampHeads before
+// the first of those lines.
 func (c *Changes) DescribeUncheckedLines(headStamps string) string {
-	const warning = "warning: your last lines ran without a check between them, and may have seen "
-	switch {
-	case len(c.rewritten) > 0:
-		return warning + "other versions of " + listFirstNames(c.rewritten)
-	case c.headStamps != headStamps:
-		return warning + "other files, since git has moved HEAD or the stash meanwhile"
+	if c.headStamps == headStamps {
+		return ""
 	}
-	return ""
+	return "warning: your last lines ran without a check between them, and may have seen " +
+		"other files, since git has moved HEAD or the stash meanwhile"
 }

@@ -124,6 +124,11 @@ func (u *Update) NoteWriteBack(answer *pb.WrittenBack) {
 		delete(u.conflicts, name)
 		changed[name] = describeTaken(tree.Find(offered.files, name), taken)
 	}
+	for name, declined := range u.declined {
+		if declined.fileType == tree.Symlink {
+			u.declinedLinks[name] = declined.digest
+		}
+	}
 	u.patchRecord(changed)
 }
 
