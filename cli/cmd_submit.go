@@ -227,6 +227,8 @@ func runSubmit(c *cobra.Command, e *cmdenv.Env, o submitOptions, argv []string) 
 	if err := e.UseCI(o.ci, o.detach); err != nil {
 		return err
 	}
+	isWatched := e.WantsProgress() && cmdenv.TerminalWidth(e.Stdout) > 0
+	o.files.IsBrief = o.files.Tree != nil && !o.detach && isWatched
 	secrets, err := o.secrets.Read(e)
 	if err == nil {
 		err = sealing.CheckUsed(o.usedSecrets, secrets)
@@ -283,11 +285,19 @@ func (o *submitOptions) submitAndFollow(ctx context.Context, e *cmdenv.Env, cl *
 		return printSubmitted(e, reply)
 	}
 	e.CI.BeginJob(reply.Job, req.Spec, o.files.Upload)
-	printJobID(e, reply)
-	if page := jobview.PageURL(ctx, cl, reply.Job); page != "" {
-		e.PrintStatus("its page: %s", page)
+	var brief *jobview.Brief
+	if o.files.IsBrief && !reply.Repeat {
+		brief = &jobview.Brief{Page: jobview.PageURL(ctx, cl, reply.Job), HasImage: req.Spec.GetSandbox() != nil}
+	} else {
+		printJobID(e, reply)
+		if page := jobview.PageURL(ctx, cl, reply.Job); page != "" {
+			e.PrintStatus("its page: %s", page)
+		}
 	}
-	job, err := jobview.Follow(ctx, e, cl, reply.Job, o.disconnect, interrupts)
+	job, err := jobview.Follow(ctx, e, cl, reply.Job, o.disconnect, interrupts, brief)
+	if err != nil {
+		o.files.ReportIgnored(e)
+	}
 	jobview.AdviseShell(e, req.Spec, job)
 	o.files.ExplainFailedStart(ctx, e, job)
 	err = o.files.DownloadResult(ctx, e, cl, job, err)

@@ -83,7 +83,6 @@ func TestFirstBuildPage(t *testing.T) {
 			user.typeAndAwait(moveData.Replace(c.text)+"\n", prompt)
 		}
 		_, output, _ := strings.Cut(user.shown.String()[from:], "\n")
-		checkUploadIsCountedAlike(t, output)
 		c.expectOutput(t, output)
 	}
 	user.typeAndAwait("exit 0\n", "exit")
@@ -96,17 +95,5 @@ func (c shownCommand) expectOutput(t *testing.T, got string) {
 		if !strings.Contains(normalizeOutput(got), normalizeOutput(line)) {
 			t.Errorf("%s does not print %q:\n%s", c.text, line, got)
 		}
-	}
-}
-
-var uploadCount = regexp.MustCompile(`(?:weir: uploading \S+|Unpacked the uploaded directory): (.*)`)
-
-// checkUploadIsCountedAlike checks that the client and the worker report the same size for an
-// upload.
-func checkUploadIsCountedAlike(t *testing.T, output string) {
-	t.Helper()
-	counts := uploadCount.FindAllStringSubmatch(output, -1)
-	if len(counts) == 2 && counts[0][1] != counts[1][1] {
-		t.Errorf("one upload has two sizes:\n%s", output)
 	}
 }

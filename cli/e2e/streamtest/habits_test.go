@@ -4,6 +4,8 @@ package streamtest
 
 import (
 	"fmt"
+	"regexp"
+	"strings"
 	"testing"
 
 	"github.com/weirbuild/weir/cli/internal/weirtest"
@@ -80,6 +82,7 @@ func TestOrdinaryHabits(t *testing.T) {
 			w.expect(`weir exec -- mkdir -p new/empty && test -d new/empty`, result{Err: "made new/empty"})
 			w.expect(`weir exec -- chmod 600 made`, result{Err: `the permissions of "made"`})
 		},
+		"a brief run": checkBriefRun,
 		"an artifact in place of a directory": func(w *world) {
 			w = w.inNewTree("mkdir out && echo mine >out/a")
 			w.expect(`weir run --artifact out --artifact z -- sh -c 'rm -r out; echo 1 >out; echo 2 >z' >/dev/null; cat out/a z`,
@@ -135,5 +138,23 @@ weir exec -- sh -c 'git ls-files | wc -l; cat edited' 2>/dev/null | diff - <(ech
 	}
 	if want := (result{Out: "new\nold\nnew\n" + "old\nold\nold\nold\n"}); got != want {
 		t.Errorf(" got %+v\nwant %+v", got, want)
+	}
+}
+
+var uploadCount = regexp.MustCompile(`(?:weir: uploading \S+|Unpacked the uploaded directory): (.*)`)
+
+func checkBriefRun(w *world) {
+	w = w.inNewTree("echo app >.gitignore; echo mine >app; printf 'prepare: mkdir -p out\\ncache: [out]\\nartifact: [app]\\n' >.weir.yaml")
+	t := w.startOnTerminal(w.Binary, "run", "--", "sh", "-c", "echo built | tee app")
+	t.typeAndAwait("", "your versions stay")
+	t.expectExit(0)
+	if shown := dropDelayNotices(t.shown.String()); strings.Count(shown, "\n") > 5 || !strings.Contains(shown, "built\r\n") {
+		w.Errorf("a successful run shows\n%s", shown)
+	}
+
+	piped := w.runScript("weir run -- true 2>&1").Out
+	counts := uploadCount.FindAllStringSubmatch(piped, -1)
+	if len(counts) != 2 || counts[0][1] != counts[1][1] || !strings.Contains(piped, "\nJob succeeded\n") {
+		w.Errorf("a pipe needs the whole log, and one size of the upload:\n%s", piped)
 	}
 }

@@ -18,8 +18,10 @@ import (
 const CancelReason = "interrupted by the submitter"
 
 // Follow shows a job until it finishes, and returns it with its outcome as an error. The first
-// signal cancels the job; the second stops waiting for it.
-func Follow(ctx context.Context, e *cmdenv.Env, cl *client.Client, id uint64, disconnect bool, interrupts *cmdenv.Interrupts) (*pb.Job, error) {
+// signal cancels the job; the second stops waiting for it. brief may be nil.
+func Follow(
+	ctx context.Context, e *cmdenv.Env, cl *client.Client, id uint64, disconnect bool, interrupts *cmdenv.Interrupts, brief *Brief,
+) (*pb.Job, error) {
 	ctx, leave := context.WithCancelCause(ctx)
 	defer leave(nil)
 	ended := make(chan struct{})
@@ -29,12 +31,15 @@ func Follow(ctx context.Context, e *cmdenv.Env, cl *client.Client, id uint64, di
 		defer close(listened)
 		cancelled = cancelOnSignal(ctx, e, cl, id, interrupts, ended, leave)
 	}()
-	shown := &ProgressPrinter{Env: e, Reported: map[string]bool{}}
+	shown := &ProgressPrinter{Env: e, Reported: map[string]bool{}, brief: brief}
 	job, err := cl.Follow(ctx, &pb.WatchRequest{Id: id, CancelOnDisconnect: disconnect}, shown)
 	e.EndProgress()
 	e.CI.EndWaiting()
 	close(ended)
 	<-listened
+	if err != nil {
+		shown.endBrief()
+	}
 	switch {
 	case errors.Is(err, cmdenv.ErrInterrupted) && cancelled:
 		return nil, cmdenv.WithExitCode(cmdenv.ExitCancelled, fmt.Errorf("job %d is being cancelled; `weir job show %d` shows when it has finished", id, id))
@@ -99,7 +104,8 @@ type ProgressPrinter struct {
 	Env      *cmdenv.Env
 	Reported map[string]bool // status lines printed since the job's last attempt ended
 	Attempt  uint32
-	midLine  bool // the log ended in the middle of a line
+	midLine  bool   // the log ended in the middle of a line
+	brief    *Brief // nil: all is shown
 }
 
 // Event implements client.Follower.
@@ -128,13 +134,24 @@ func (p *ProgressPrinter) Event(ev *pb.JobEvent) error {
 		// use a fixed key, since the text changes with the remaining time
 		told = "back-off"
 	}
+	progress := DescribeWaiting(ev)
+	if p.brief != nil && line != "" {
+		if ev.Why != "" {
+			progress += ": " + ev.Why
+		}
+		if IsWaiting(j) && ev.Why == "" {
+			line = ""
+		} else {
+			line = p.brief.introduceJob(line)
+		}
+	}
 	if line != "" && !p.Reported[told] {
 		// print each line once: a reason may come and go, for example when the leader changes
 		p.Reported[told] = true
 		p.printStatus("%s", line)
 	}
 	if IsWaiting(j) && !p.midLine {
-		p.Env.ShowProgress("%s", DescribeWaiting(ev))
+		p.Env.ShowProgress("%s", progress)
 	} else {
 		p.Env.EndProgress()
 	}
@@ -150,6 +167,7 @@ func (p *ProgressPrinter) reportEndedAttempts(j *pb.Job) {
 		p.Attempt = a.Number
 		clear(p.Reported)
 		if j.State != pb.JobState_JOB_STATE_SETTLED {
+			p.endBrief()
 			p.printStatus("attempt %d on %s ended: %s%s", a.Number, a.Worker, ui.Outcome(a.Outcome), ui.Why(a.Outcome))
 		}
 	}
@@ -163,15 +181,36 @@ func (p *ProgressPrinter) Log(d *pb.LogData) error {
 	if d.Note != "" {
 		p.printStatus("%s", d.Note)
 	}
-	if len(d.Data) > 0 {
-		p.midLine = d.Data[len(d.Data)-1] != '\n'
-	}
 	p.Env.CI.RecordLog(d)
-	_, err := p.Env.Stdout.Write(d.Data)
+	shown, slowStep := d.Data, ""
+	if p.brief != nil {
+		shown, slowStep = p.brief.filterLog(d.Data)
+	}
+	err := p.writeLog(shown)
+	if slowStep != "" {
+		p.Env.ShowProgress("%s", slowStep)
+	}
 	if d.IncompleteWhy != "" {
 		p.printStatus("the log of attempt %d is incomplete: %s", d.Attempt, d.IncompleteWhy)
 	}
 	return err
+}
+
+func (p *ProgressPrinter) writeLog(data []byte) error {
+	if len(data) > 0 {
+		p.midLine = data[len(data)-1] != '\n'
+	}
+	_, err := p.Env.Stdout.Write(data)
+	return err
+}
+
+// endBrief shows the lines that were held back, and from now on everything. It is called when something has gone wrong.
+func (p *ProgressPrinter) endBrief() {
+	if p.brief != nil {
+		p.Env.EndProgress()
+		_ = p.writeLog(p.brief.releaseHeld()) // these are routine lines, on a terminal
+		p.brief = nil
+	}
 }
 
 func (p *ProgressPrinter) printStatus(format string, args ...any) {
@@ -205,11 +244,17 @@ func (p *ProgressPrinter) printOutcome(j *pb.Job) {
 	if p.Env.CI != nil {
 		p.Env.CI.Cause = text
 	}
+	if p.brief != nil && !p.brief.isIntroduced {
+		text = p.brief.introduceJob(text)
+	}
+	if j.Outcome.GetKind() != pb.OutcomeKind_OUTCOME_SUCCEEDED {
+		p.endBrief()
+	}
 	p.printStatus("%s", text)
 	for _, out := range OutputLines(j) {
 		p.printStatus("output: %s", out)
 	}
-	if j.Artifacts != nil {
+	if j.Artifacts != nil && p.brief == nil { // after a brief run, the download reports them
 		p.printStatus("artifacts: %s", DescribeArtifacts(j))
 	}
 }

@@ -51,7 +51,7 @@ func TestFollowDescribesUnreachableJob(t *testing.T) {
 	} {
 		var out bytes.Buffer
 		interrupts := cmdenv.NotifyInterrupts()
-		_, err := Follow(t.Context(), (&cmdenv.Env{Stderr: &out}), cl, 7, disconnect, interrupts)
+		_, err := Follow(t.Context(), (&cmdenv.Env{Stderr: &out}), cl, 7, disconnect, interrupts, nil)
 		interrupts.Stop()
 		if cmdenv.ExitCode(err) != cmdenv.ExitUnreachable || !strings.Contains(out.String(), want) {
 			t.Errorf("it says %q, then %v; want %q", out.String(), err, want)

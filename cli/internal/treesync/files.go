@@ -32,6 +32,7 @@ type FileOptions struct {
 	Download         Destination
 	Tree             *WorkingTree // the working tree for weir run; nil for weir submit
 	Quiet            bool         // print only warnings and unusual events
+	IsBrief          bool         // a person watches weir run: name no upload, and the ignored files only after a failure
 	Includes         []string
 	IncludeGit       bool
 	PrefersGit       bool // send .git if possible, but do not fail without it
@@ -39,6 +40,7 @@ type FileOptions struct {
 	IsCheckout       bool           // see upload.Options
 	sent             *upload.Result // the result of the upload; nil if nothing was uploaded
 	pool             *pb.Pool       // the pool that the upload is for
+	ignored          []string       // what the upload has left out, until it is reported
 }
 
 // CheckFlags refuses flags that contradict each other, and directories that cannot work.

@@ -258,7 +258,11 @@ func (o *FileOptions) announceUpload(e *cmdenv.Env, s *bundle.Selection) error {
 		o.printUploadSize(e, s)
 	}
 	e.PrintSkipped(s.Skipped)
-	o.reportLeftOut(e, s)
+	o.ignored = s.Ignored
+	if !o.IsBrief {
+		o.ReportIgnored(e)
+	}
+	o.warnOfDeadLinks(e, s)
 	return nil
 }
 
@@ -272,18 +276,24 @@ func (o *FileOptions) printUploadSize(e *cmdenv.Env, s *bundle.Selection) {
 			largest = entry
 		}
 	}
-	e.PrintStatus("uploading %s: %s, %s", ui.DisplayName(o.Upload), ui.Count(files, "file", "files"), ui.Size(s.Bytes))
+	if !o.IsBrief {
+		e.PrintStatus("uploading %s: %s, %s", ui.DisplayName(o.Upload), ui.Count(files, "file", "files"), ui.Size(s.Bytes))
+	}
 	if largest.Size >= largeFileBytes && files > 1 {
 		e.PrintStatus("%s alone is %s; if the build does not need it, list it in .gitignore", ui.DisplayName(largest.Name), ui.Size(largest.Size))
 	}
 }
 
-// reportLeftOut tells the user about ignored files and broken symlinks: they work locally, but will
-// be missing in the job.
-func (o *FileOptions) reportLeftOut(e *cmdenv.Env, s *bundle.Selection) {
-	if len(s.Ignored) > 0 {
-		e.PrintStatus("left out what git ignores: %s", owndir.List(s.Ignored))
+// ReportIgnored names the ignored files that the job lacks, unless it has done so before.
+func (o *FileOptions) ReportIgnored(e *cmdenv.Env) {
+	if len(o.ignored) > 0 {
+		e.PrintStatus("left out what git ignores: %s", owndir.List(o.ignored))
 	}
+	o.ignored = nil
+}
+
+// warnOfDeadLinks names the symlinks that work locally, but whose targets will be missing in the job.
+func (o *FileOptions) warnOfDeadLinks(e *cmdenv.Env, s *bundle.Selection) {
 	var warnings []string
 	for _, link := range s.DeadLinks() {
 		// Warn only if the link's target exists locally.
