@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
+	"github.com/weirbuild/weir/cli/internal/joblookup"
 	"github.com/weirbuild/weir/cli/internal/jobview"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/proto/client"
@@ -100,6 +101,7 @@ func runJobs(c *cobra.Command, e *cmdenv.Env, o jobsOptions) error {
 			defer e.PrintStatus("%s", o.describeEmptyList())
 		}
 		return out.Print(list, func(t *ui.Table) {
+			joblookup.AddProjects(c.Context(), cl.Jobs(), list.Jobs) // not for JSON
 			listJobs(t, list.Jobs)
 			if list.NextBefore != 0 {
 				t.Line("For more, add --before %d", list.NextBefore)

@@ -173,7 +173,7 @@ func showQueue(t *ui.Table, v *pb.PoolView, name func(uint64) string, jobs map[u
 }
 
 func describeHint(t *ui.Table, q *pb.JobView) string {
-	if q.CacheHint == "" {
+	if ui.ShownHint(q.CacheHint) == "" {
 		return ""
 	}
 	return "hint " + t.Clip(q.CacheHint, 64)

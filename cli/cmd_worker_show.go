@@ -98,7 +98,7 @@ func showWorkerJobs(t *ui.Table, title, since string, views []*pb.JobView, jobs 
 	}
 	var rows [][]string
 	for _, v := range views {
-		rows = append(rows, append([]string{jobview.FormatID(v.Job), v.Client, fmt.Sprint(v.Slots), time(v), v.CacheHint}, ui.JobCells(jobs[v.Job])...))
+		rows = append(rows, append([]string{jobview.FormatID(v.Job), v.Client, fmt.Sprint(v.Slots), time(v), ui.ShownHint(v.CacheHint)}, ui.JobCells(jobs[v.Job])...))
 	}
 	t.Line("")
 	t.Columns(slices.Concat([]ui.Column{
@@ -121,6 +121,7 @@ func showPastJobs(ctx context.Context, t *ui.Table, cl *client.Client, w *pb.Wor
 		health.PrintRemarks(t, []string{"Its past jobs cannot be listed: " + cmdenv.ErrorMessage(err)}, 80)
 		return
 	}
+	joblookup.AddProjects(ctx, cl.Jobs(), list.Jobs)
 	var rows [][]string
 	for _, j := range list.Jobs {
 		for _, a := range slices.Backward(j.Attempts) {

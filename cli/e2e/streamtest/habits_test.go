@@ -82,6 +82,11 @@ func TestOrdinaryHabits(t *testing.T) {
 			w.expect(`weir exec -- mkdir -p new/empty && test -d new/empty`, result{Err: "made new/empty"})
 			w.expect(`weir exec -- chmod 600 made`, result{Err: `the permissions of "made"`})
 		},
+		"a shell in the list of jobs": func(w *world) {
+			w = w.inNewTree("git remote add origin https://example.org/acme/api.git")
+			w.expect(`weir shell </dev/null; weir jobs -n 1 | grep -c ' acme/api .* shell$'; weir jobs -n 1 -o json=v2 | grep -c -e acme -e '"spec": {'`,
+				result{Out: "1\n0\n", Code: 1})
+		},
 		"a brief run": checkBriefRun,
 		"an artifact in place of a directory": func(w *world) {
 			w = w.inNewTree("mkdir out && echo mine >out/a")

@@ -33,6 +33,7 @@ func (s *sampler) sampleRunning(ctx context.Context, next *Sample) error {
 		Pool: s.pool, States: []pb.JobState{pb.JobState_JOB_STATE_RUNNING}, Limit: uint32(min(running, maxRunningJobs)), WithShared: true,
 	})
 	next.Running = r.GetJobs()
+	joblookup.AddProjects(ctx, s.cluster.Jobs(), next.Running)
 	return err
 }
 

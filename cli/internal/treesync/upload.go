@@ -190,14 +190,14 @@ func (o *FileOptions) uploadLayers(
 	spec.Upload, spec.Layers = o.sent.ID, o.sent.Layers
 	if spec.CacheHint == "" && len(spec.Caches) > 0 {
 		spec.CacheHint, spec.Layers.Project = client.IdentifyProject(ctx, o.Upload)
-	} else if spec.CacheHint == "" && !o.ForWorkspace {
+	} else if spec.CacheHint == "" {
 		spec.Layers.Project = nameProject(ctx, o.Upload)
 	}
 	return nil
 }
 
-// nameProject returns pb.UploadLayers.Project for a job without a cache hint. The cluster compares workers only
-// on jobs of the same project.
+// nameProject returns pb.UploadLayers.Project for a job without a cache hint. Lists show its name, and the cluster
+// compares workers only on jobs of the same project.
 func nameProject(ctx context.Context, dir string) string {
 	const maxNameBytes = 200 // the whole Project field may have 256 bytes
 	name, directory := client.IdentifyProject(ctx, dir)

@@ -5,13 +5,46 @@ import (
 	"strings"
 
 	"github.com/weirbuild/weir/internal/gitaddress"
+	"github.com/weirbuild/weir/internal/shellcmd"
+	"github.com/weirbuild/weir/internal/shellquote"
+	"github.com/weirbuild/weir/proto/jobkind"
 	"github.com/weirbuild/weir/proto/pb"
 )
+
+// ShellTitle is what lists call the command of weir shell.
+const ShellTitle = "shell"
 
 // JobTitle returns a job's name, or else its command. Nodes of older releases send neither in
 // lists, so it falls back to the cache hint, which may be empty.
 func JobTitle(j *pb.Job) string {
-	return Clean(cmp.Or(j.GetAbout().GetName(), j.GetSummary().GetCommand(), j.GetCacheHint()))
+	command := j.GetSummary().GetCommand()
+	if command == shellquote.Join(shellcmd.Unix()) {
+		command = ShellTitle
+	}
+	return Clean(cmp.Or(j.GetAbout().GetName(), command, ShownHint(j.GetCacheHint())))
+}
+
+// ShownHint returns a cache hint, or "" for that of a workspace, which means nothing to a person.
+func ShownHint(hint string) string {
+	if jobkind.IsWorkspaceHint(hint) {
+		return ""
+	}
+	return hint
+}
+
+// JobProject returns the name of the project that a job has uploaded, such as acme/api, or "". A job from
+// a list has one only after joblookup.AddProjects.
+func JobProject(j *pb.Job) string {
+	spec := j.GetSpec()
+	if spec.GetUpload() == "" {
+		return ""
+	}
+	name, _, isNamed := strings.Cut(spec.GetLayers().GetProject(), " #")
+	if !isNamed { // a job with caches has the name as its hint
+		name = spec.CacheHint
+	}
+	parts := strings.Split(name, "/")
+	return Clean(strings.Join(parts[max(len(parts)-2, 0):], "/"))
 }
 
 // ShortRepository is the last two parts of a repository's path, such as acme/api.
@@ -34,11 +67,11 @@ func ShortCommit(j *pb.Job) string {
 	return Clean(commits[0][:min(len(commits[0]), 7)])
 }
 
-// JobSource is a job's repository and commit, such as acme/api@4f2c1ab, or "".
+// JobSource is a job's repository and commit, such as acme/api@4f2c1ab, or else JobProject.
 func JobSource(j *pb.Job) string {
 	repository := j.GetSummary().GetRepository()
 	if repository == "" {
-		return ""
+		return JobProject(j)
 	}
 	return ShortRepository(repository) + "@" + ShortCommit(j)
 }

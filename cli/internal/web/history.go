@@ -9,6 +9,7 @@ import (
 
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/proto/client"
+	"github.com/weirbuild/weir/proto/jobkind"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
@@ -72,6 +73,9 @@ func (s *Server) readHistory(ctx context.Context, v *viewer, q jobsQuery, curren
 	}
 	h := newHistory(s.root, list.Jobs, current)
 	parts := []string{q.Name, q.Repo, q.Ref, q.Hint}
+	if jobkind.IsWorkspaceHint(q.Hint) {
+		parts[3] = "Commands in one workspace"
+	}
 	if q.Repo != "" && !q.hasPartialRepo() {
 		parts[1] = ui.ShortRepository(q.Repo)
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/weirbuild/weir/cli/internal/failure"
 	"github.com/weirbuild/weir/cli/internal/jobspec"
 	"github.com/weirbuild/weir/cli/internal/ui"
+	"github.com/weirbuild/weir/internal/shellcmd"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/scheduler/kinds"
@@ -51,6 +52,12 @@ func (d *jobData) LinkHost() string {
 	}
 	return "its CI run"
 }
+
+// Project returns the name of the project that the job has uploaded, or "".
+func (d *jobData) Project() string { return ui.JobProject(d.Job) }
+
+// ShownHint returns the job's cache hint, unless it stands for a workspace.
+func (d *jobData) ShownHint() string { return ui.ShownHint(d.CacheHint) }
 
 // source is where a job's files come from.
 type source struct {
@@ -170,6 +177,8 @@ func chooseHeadline(j *pb.Job) (title, text string) {
 	switch k := kinds.Of(j.Spec); {
 	case k == nil:
 		return "job " + strconv.FormatUint(j.Id, 10), ""
+	case shellcmd.IsShell(jobspec.CommandOf(j.Spec).GetArgv()):
+		return ui.ShellTitle, ""
 	case k.Headline != nil:
 		return k.Headline(j.Spec)
 	default:

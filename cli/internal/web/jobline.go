@@ -19,6 +19,8 @@ type jobLine struct {
 	Named                  bool   // Title is a name, not a command
 	Repo, ShortRepo        string // empty without a repository
 	Ref, ShortCommit, Hint string
+	Project                string // see ui.JobProject
+	ShownHint              string // Hint, unless Project stands for it or it is a workspace's
 	RerunOf                uint64
 	SharedBy               string // see sharingClient
 }
@@ -27,6 +29,10 @@ func newJobLine(p *page, j *pb.Job) jobLine {
 	l := jobLine{
 		Root: p.Root, ID: j.Id, Title: ui.JobTitle(j), Named: j.GetAbout().GetName() != "", Repo: j.GetSummary().GetRepository(),
 		Ref: j.GetAbout().GetRef(), ShortCommit: ui.ShortCommit(j), Hint: j.CacheHint, RerunOf: j.GetAbout().GetRerunOf(), SharedBy: sharingClient(j),
+	}
+	l.Project = ui.JobProject(j)
+	if l.Project == "" {
+		l.ShownHint = ui.ShownHint(j.CacheHint)
 	}
 	if l.Title == "" {
 		l.Title = fmt.Sprint("job ", j.Id)
@@ -88,7 +94,9 @@ func listRows(ctx context.Context, cl *client.Client, req *pb.ListJobsRequest) (
 	if err != nil {
 		return nil, false, err
 	}
-	for _, j := range list.Jobs[:min(len(list.Jobs), want)] {
+	shown := list.Jobs[:min(len(list.Jobs), want)]
+	joblookup.AddProjects(ctx, cl.Jobs(), shown)
+	for _, j := range shown {
 		rows = append(rows, newJobRow(j))
 	}
 	for _, row := range rows[max(len(rows)-maxExplained, 0):] {

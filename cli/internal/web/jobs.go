@@ -13,6 +13,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/weirbuild/weir/cli/internal/joblookup"
 	"github.com/weirbuild/weir/cli/internal/jobspec"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/internal/duration"
@@ -81,7 +82,9 @@ func (s *Server) jobsPage(r *http.Request, v *viewer) (*page, error) {
 	req, err := q.listRequest()
 	if err == nil {
 		list, err = queryOrStale(r.Context(), v.connection, q.path(), func(ctx context.Context, cl *client.Client, stale bool) (*pb.ListJobsReply, error) {
-			return q.findJobs(ctx, cl, req, stale)
+			list, err := q.findJobs(ctx, cl, req, stale)
+			joblookup.AddProjects(ctx, cl.Jobs(), list.GetJobs())
+			return list, err
 		})
 	}
 	if code, _ := classifyError(err); code == http.StatusBadRequest && wantsPage(r) { // keep the form, so that it can be corrected

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/weirbuild/weir/cli/internal/ui"
+	"github.com/weirbuild/weir/internal/shellcmd"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/scheduler/kinds"
 )
@@ -19,7 +20,7 @@ func findScript(spec *pb.JobSpec) string {
 		return ""
 	}
 	argv := kind.Command(spec).GetArgv()
-	if len(argv) < 3 || !slices.Contains(shells, path.Base(argv[0])) {
+	if len(argv) < 3 || shellcmd.IsShell(argv) || !slices.Contains(shells, path.Base(argv[0])) {
 		return ""
 	}
 	options, script := argv[1:len(argv)-1], argv[len(argv)-1]

@@ -11,6 +11,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/weirbuild/weir/cli/internal/joblookup"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/proto/reason"
@@ -97,6 +98,7 @@ func readOverview(ctx context.Context, cl *client.Client, stale bool) (*overview
 			Limit: jobsShown, States: stateFilters["settled"], LastFinished: true, MaxAgeMs: time.Hour.Milliseconds() * 24, WithShared: true, Stale: stale,
 		})
 		d.Recent = r.GetJobs()
+		joblookup.AddProjects(asking, cl.Jobs(), d.Recent)
 		if r.GetWithShared() {
 			d.Sharing = r.SharedClients
 		}

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/weirbuild/weir/cli/internal/joblookup"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
@@ -106,6 +107,7 @@ func readWorker(ctx context.Context, cl *client.Client, pool, name string) (*wor
 	d := &workerData{AllJobs: jobsQuery{Pool: pool, Worker: name}.path()}
 	past, err := findJobs(ctx, cl, &pb.ListJobsRequest{Pool: pool, Worker: name, States: stateFilters["settled"], Limit: pastJobsShown})
 	d.Past = past.GetJobs()
+	joblookup.AddProjects(ctx, cl.Jobs(), d.Past)
 	if client.Refused(err) { // nodes of older releases refuse this request
 		d.PastErr = client.Message(err)
 	} else if err != nil {
