@@ -136,6 +136,94 @@ func (*NoteBackupReply) Descriptor() ([]byte, []int) {
 	return file_weir_v1_backup_proto_rawDescGZIP(), []int{1}
 }
 
+type ReportAgentRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Host          string                 `protobuf:"bytes,1,opt,name=host,proto3" json:"host,omitempty"`        // name of the agent's machine
+	Failing       bool                   `protobuf:"varint,2,opt,name=failing,proto3" json:"failing,omitempty"` // the agent could not store its last snapshot, or cannot start
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReportAgentRequest) Reset() {
+	*x = ReportAgentRequest{}
+	mi := &file_weir_v1_backup_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReportAgentRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReportAgentRequest) ProtoMessage() {}
+
+func (x *ReportAgentRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_backup_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReportAgentRequest.ProtoReflect.Descriptor instead.
+func (*ReportAgentRequest) Descriptor() ([]byte, []int) {
+	return file_weir_v1_backup_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *ReportAgentRequest) GetHost() string {
+	if x != nil {
+		return x.Host
+	}
+	return ""
+}
+
+func (x *ReportAgentRequest) GetFailing() bool {
+	if x != nil {
+		return x.Failing
+	}
+	return false
+}
+
+type ReportAgentReply struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReportAgentReply) Reset() {
+	*x = ReportAgentReply{}
+	mi := &file_weir_v1_backup_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReportAgentReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReportAgentReply) ProtoMessage() {}
+
+func (x *ReportAgentReply) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_backup_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReportAgentReply.ProtoReflect.Descriptor instead.
+func (*ReportAgentReply) Descriptor() ([]byte, []int) {
+	return file_weir_v1_backup_proto_rawDescGZIP(), []int{3}
+}
+
 type SaveSnapshotRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Stale         bool                   `protobuf:"varint,1,opt,name=stale,proto3" json:"stale,omitempty"` // save this node's own state, which may be old; works without a quorum
@@ -145,7 +233,7 @@ type SaveSnapshotRequest struct {
 
 func (x *SaveSnapshotRequest) Reset() {
 	*x = SaveSnapshotRequest{}
-	mi := &file_weir_v1_backup_proto_msgTypes[2]
+	mi := &file_weir_v1_backup_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -157,7 +245,7 @@ func (x *SaveSnapshotRequest) String() string {
 func (*SaveSnapshotRequest) ProtoMessage() {}
 
 func (x *SaveSnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_backup_proto_msgTypes[2]
+	mi := &file_weir_v1_backup_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -170,7 +258,7 @@ func (x *SaveSnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SaveSnapshotRequest.ProtoReflect.Descriptor instead.
 func (*SaveSnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_backup_proto_rawDescGZIP(), []int{2}
+	return file_weir_v1_backup_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *SaveSnapshotRequest) GetStale() bool {
@@ -189,7 +277,7 @@ type SnapshotPiece struct {
 
 func (x *SnapshotPiece) Reset() {
 	*x = SnapshotPiece{}
-	mi := &file_weir_v1_backup_proto_msgTypes[3]
+	mi := &file_weir_v1_backup_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -201,7 +289,7 @@ func (x *SnapshotPiece) String() string {
 func (*SnapshotPiece) ProtoMessage() {}
 
 func (x *SnapshotPiece) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_backup_proto_msgTypes[3]
+	mi := &file_weir_v1_backup_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -214,7 +302,7 @@ func (x *SnapshotPiece) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotPiece.ProtoReflect.Descriptor instead.
 func (*SnapshotPiece) Descriptor() ([]byte, []int) {
-	return file_weir_v1_backup_proto_rawDescGZIP(), []int{3}
+	return file_weir_v1_backup_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *SnapshotPiece) GetData() []byte {
@@ -234,7 +322,7 @@ type RestoreSnapshotRequest struct {
 
 func (x *RestoreSnapshotRequest) Reset() {
 	*x = RestoreSnapshotRequest{}
-	mi := &file_weir_v1_backup_proto_msgTypes[4]
+	mi := &file_weir_v1_backup_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -246,7 +334,7 @@ func (x *RestoreSnapshotRequest) String() string {
 func (*RestoreSnapshotRequest) ProtoMessage() {}
 
 func (x *RestoreSnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_backup_proto_msgTypes[4]
+	mi := &file_weir_v1_backup_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -259,7 +347,7 @@ func (x *RestoreSnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreSnapshotRequest.ProtoReflect.Descriptor instead.
 func (*RestoreSnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_backup_proto_rawDescGZIP(), []int{4}
+	return file_weir_v1_backup_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *RestoreSnapshotRequest) GetData() []byte {
@@ -286,7 +374,7 @@ type RestoreSnapshotReply struct {
 
 func (x *RestoreSnapshotReply) Reset() {
 	*x = RestoreSnapshotReply{}
-	mi := &file_weir_v1_backup_proto_msgTypes[5]
+	mi := &file_weir_v1_backup_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -298,7 +386,7 @@ func (x *RestoreSnapshotReply) String() string {
 func (*RestoreSnapshotReply) ProtoMessage() {}
 
 func (x *RestoreSnapshotReply) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_backup_proto_msgTypes[5]
+	mi := &file_weir_v1_backup_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -311,7 +399,7 @@ func (x *RestoreSnapshotReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreSnapshotReply.ProtoReflect.Descriptor instead.
 func (*RestoreSnapshotReply) Descriptor() ([]byte, []int) {
-	return file_weir_v1_backup_proto_rawDescGZIP(), []int{5}
+	return file_weir_v1_backup_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *RestoreSnapshotReply) GetSnapshot() *SnapshotFile {
@@ -339,7 +427,7 @@ type SnapshotFile struct {
 
 func (x *SnapshotFile) Reset() {
 	*x = SnapshotFile{}
-	mi := &file_weir_v1_backup_proto_msgTypes[6]
+	mi := &file_weir_v1_backup_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -351,7 +439,7 @@ func (x *SnapshotFile) String() string {
 func (*SnapshotFile) ProtoMessage() {}
 
 func (x *SnapshotFile) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_backup_proto_msgTypes[6]
+	mi := &file_weir_v1_backup_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -364,7 +452,7 @@ func (x *SnapshotFile) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotFile.ProtoReflect.Descriptor instead.
 func (*SnapshotFile) Descriptor() ([]byte, []int) {
-	return file_weir_v1_backup_proto_rawDescGZIP(), []int{6}
+	return file_weir_v1_backup_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *SnapshotFile) GetFormat() uint32 {
@@ -448,7 +536,7 @@ type SnapshotContent struct {
 
 func (x *SnapshotContent) Reset() {
 	*x = SnapshotContent{}
-	mi := &file_weir_v1_backup_proto_msgTypes[7]
+	mi := &file_weir_v1_backup_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -460,7 +548,7 @@ func (x *SnapshotContent) String() string {
 func (*SnapshotContent) ProtoMessage() {}
 
 func (x *SnapshotContent) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_backup_proto_msgTypes[7]
+	mi := &file_weir_v1_backup_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -473,7 +561,7 @@ func (x *SnapshotContent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotContent.ProtoReflect.Descriptor instead.
 func (*SnapshotContent) Descriptor() ([]byte, []int) {
-	return file_weir_v1_backup_proto_rawDescGZIP(), []int{7}
+	return file_weir_v1_backup_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *SnapshotContent) GetPools() int64 {
@@ -546,6 +634,111 @@ func (x *SnapshotContent) GetLogBytes() int64 {
 	return 0
 }
 
+// SnapshotList has the snapshot files in a directory or under a prefix of a bucket, oldest first.
+type SnapshotList struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Snapshots     []*ListedSnapshot      `protobuf:"bytes,1,rep,name=snapshots,proto3" json:"snapshots,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SnapshotList) Reset() {
+	*x = SnapshotList{}
+	mi := &file_weir_v1_backup_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SnapshotList) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SnapshotList) ProtoMessage() {}
+
+func (x *SnapshotList) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_backup_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SnapshotList.ProtoReflect.Descriptor instead.
+func (*SnapshotList) Descriptor() ([]byte, []int) {
+	return file_weir_v1_backup_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *SnapshotList) GetSnapshots() []*ListedSnapshot {
+	if x != nil {
+		return x.Snapshots
+	}
+	return nil
+}
+
+type ListedSnapshot struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Location      string                 `protobuf:"bytes,1,opt,name=location,proto3" json:"location,omitempty"` // the file's path, or its s3:// address
+	Header        *SnapshotFile          `protobuf:"bytes,2,opt,name=header,proto3" json:"header,omitempty"`     // without content; missing if there is an error
+	Error         string                 `protobuf:"bytes,3,opt,name=error,proto3" json:"error,omitempty"`       // why the header cannot be read
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListedSnapshot) Reset() {
+	*x = ListedSnapshot{}
+	mi := &file_weir_v1_backup_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListedSnapshot) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListedSnapshot) ProtoMessage() {}
+
+func (x *ListedSnapshot) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_backup_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListedSnapshot.ProtoReflect.Descriptor instead.
+func (*ListedSnapshot) Descriptor() ([]byte, []int) {
+	return file_weir_v1_backup_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *ListedSnapshot) GetLocation() string {
+	if x != nil {
+		return x.Location
+	}
+	return ""
+}
+
+func (x *ListedSnapshot) GetHeader() *SnapshotFile {
+	if x != nil {
+		return x.Header
+	}
+	return nil
+}
+
+func (x *ListedSnapshot) GetError() string {
+	if x != nil {
+		return x.Error
+	}
+	return ""
+}
+
 var File_weir_v1_backup_proto protoreflect.FileDescriptor
 
 const file_weir_v1_backup_proto_rawDesc = "" +
@@ -557,7 +750,11 @@ const file_weir_v1_backup_proto_rawDesc = "" +
 	"\x05bytes\x18\x03 \x01(\x03R\x05bytes\x12\x0e\n" +
 	"\x02to\x18\x04 \x01(\tR\x02to\x12\x19\n" +
 	"\bevery_ms\x18\x05 \x01(\x03R\aeveryMs\"\x11\n" +
-	"\x0fNoteBackupReply\"+\n" +
+	"\x0fNoteBackupReply\"B\n" +
+	"\x12ReportAgentRequest\x12\x12\n" +
+	"\x04host\x18\x01 \x01(\tR\x04host\x12\x18\n" +
+	"\afailing\x18\x02 \x01(\bR\afailing\"\x12\n" +
+	"\x10ReportAgentReply\"+\n" +
 	"\x13SaveSnapshotRequest\x12\x14\n" +
 	"\x05stale\x18\x01 \x01(\bR\x05stale\"#\n" +
 	"\rSnapshotPiece\x12\x12\n" +
@@ -590,11 +787,18 @@ const file_weir_v1_backup_proto_rawDesc = "" +
 	"\rjobs_finished\x18\b \x01(\x03R\fjobsFinished\x12\x12\n" +
 	"\x04logs\x18\t \x01(\x03R\x04logs\x12\x1b\n" +
 	"\tlog_bytes\x18\n" +
-	" \x01(\x03R\blogBytes2\xcf\x01\n" +
+	" \x01(\x03R\blogBytes\"E\n" +
+	"\fSnapshotList\x125\n" +
+	"\tsnapshots\x18\x01 \x03(\v2\x17.weir.v1.ListedSnapshotR\tsnapshots\"q\n" +
+	"\x0eListedSnapshot\x12\x1a\n" +
+	"\blocation\x18\x01 \x01(\tR\blocation\x12-\n" +
+	"\x06header\x18\x02 \x01(\v2\x15.weir.v1.SnapshotFileR\x06header\x12\x14\n" +
+	"\x05error\x18\x03 \x01(\tR\x05error2\x96\x02\n" +
 	"\rBackupService\x12>\n" +
 	"\x04Save\x12\x1c.weir.v1.SaveSnapshotRequest\x1a\x16.weir.v1.SnapshotPiece0\x01\x12K\n" +
 	"\aRestore\x12\x1f.weir.v1.RestoreSnapshotRequest\x1a\x1d.weir.v1.RestoreSnapshotReply(\x01\x121\n" +
-	"\x04Note\x12\x0f.weir.v1.Backup\x1a\x18.weir.v1.NoteBackupReplyB'Z%github.com/weirbuild/weir/proto/pb;pbb\x06proto3"
+	"\x04Note\x12\x0f.weir.v1.Backup\x1a\x18.weir.v1.NoteBackupReply\x12E\n" +
+	"\vReportAgent\x12\x1b.weir.v1.ReportAgentRequest\x1a\x19.weir.v1.ReportAgentReplyB'Z%github.com/weirbuild/weir/proto/pb;pbb\x06proto3"
 
 var (
 	file_weir_v1_backup_proto_rawDescOnce sync.Once
@@ -608,31 +812,39 @@ func file_weir_v1_backup_proto_rawDescGZIP() []byte {
 	return file_weir_v1_backup_proto_rawDescData
 }
 
-var file_weir_v1_backup_proto_msgTypes = make([]protoimpl.MessageInfo, 8)
+var file_weir_v1_backup_proto_msgTypes = make([]protoimpl.MessageInfo, 12)
 var file_weir_v1_backup_proto_goTypes = []any{
 	(*Backup)(nil),                 // 0: weir.v1.Backup
 	(*NoteBackupReply)(nil),        // 1: weir.v1.NoteBackupReply
-	(*SaveSnapshotRequest)(nil),    // 2: weir.v1.SaveSnapshotRequest
-	(*SnapshotPiece)(nil),          // 3: weir.v1.SnapshotPiece
-	(*RestoreSnapshotRequest)(nil), // 4: weir.v1.RestoreSnapshotRequest
-	(*RestoreSnapshotReply)(nil),   // 5: weir.v1.RestoreSnapshotReply
-	(*SnapshotFile)(nil),           // 6: weir.v1.SnapshotFile
-	(*SnapshotContent)(nil),        // 7: weir.v1.SnapshotContent
+	(*ReportAgentRequest)(nil),     // 2: weir.v1.ReportAgentRequest
+	(*ReportAgentReply)(nil),       // 3: weir.v1.ReportAgentReply
+	(*SaveSnapshotRequest)(nil),    // 4: weir.v1.SaveSnapshotRequest
+	(*SnapshotPiece)(nil),          // 5: weir.v1.SnapshotPiece
+	(*RestoreSnapshotRequest)(nil), // 6: weir.v1.RestoreSnapshotRequest
+	(*RestoreSnapshotReply)(nil),   // 7: weir.v1.RestoreSnapshotReply
+	(*SnapshotFile)(nil),           // 8: weir.v1.SnapshotFile
+	(*SnapshotContent)(nil),        // 9: weir.v1.SnapshotContent
+	(*SnapshotList)(nil),           // 10: weir.v1.SnapshotList
+	(*ListedSnapshot)(nil),         // 11: weir.v1.ListedSnapshot
 }
 var file_weir_v1_backup_proto_depIdxs = []int32{
-	6, // 0: weir.v1.RestoreSnapshotReply.snapshot:type_name -> weir.v1.SnapshotFile
-	7, // 1: weir.v1.SnapshotFile.content:type_name -> weir.v1.SnapshotContent
-	2, // 2: weir.v1.BackupService.Save:input_type -> weir.v1.SaveSnapshotRequest
-	4, // 3: weir.v1.BackupService.Restore:input_type -> weir.v1.RestoreSnapshotRequest
-	0, // 4: weir.v1.BackupService.Note:input_type -> weir.v1.Backup
-	3, // 5: weir.v1.BackupService.Save:output_type -> weir.v1.SnapshotPiece
-	5, // 6: weir.v1.BackupService.Restore:output_type -> weir.v1.RestoreSnapshotReply
-	1, // 7: weir.v1.BackupService.Note:output_type -> weir.v1.NoteBackupReply
-	5, // [5:8] is the sub-list for method output_type
-	2, // [2:5] is the sub-list for method input_type
-	2, // [2:2] is the sub-list for extension type_name
-	2, // [2:2] is the sub-list for extension extendee
-	0, // [0:2] is the sub-list for field type_name
+	8,  // 0: weir.v1.RestoreSnapshotReply.snapshot:type_name -> weir.v1.SnapshotFile
+	9,  // 1: weir.v1.SnapshotFile.content:type_name -> weir.v1.SnapshotContent
+	11, // 2: weir.v1.SnapshotList.snapshots:type_name -> weir.v1.ListedSnapshot
+	8,  // 3: weir.v1.ListedSnapshot.header:type_name -> weir.v1.SnapshotFile
+	4,  // 4: weir.v1.BackupService.Save:input_type -> weir.v1.SaveSnapshotRequest
+	6,  // 5: weir.v1.BackupService.Restore:input_type -> weir.v1.RestoreSnapshotRequest
+	0,  // 6: weir.v1.BackupService.Note:input_type -> weir.v1.Backup
+	2,  // 7: weir.v1.BackupService.ReportAgent:input_type -> weir.v1.ReportAgentRequest
+	5,  // 8: weir.v1.BackupService.Save:output_type -> weir.v1.SnapshotPiece
+	7,  // 9: weir.v1.BackupService.Restore:output_type -> weir.v1.RestoreSnapshotReply
+	1,  // 10: weir.v1.BackupService.Note:output_type -> weir.v1.NoteBackupReply
+	3,  // 11: weir.v1.BackupService.ReportAgent:output_type -> weir.v1.ReportAgentReply
+	8,  // [8:12] is the sub-list for method output_type
+	4,  // [4:8] is the sub-list for method input_type
+	4,  // [4:4] is the sub-list for extension type_name
+	4,  // [4:4] is the sub-list for extension extendee
+	0,  // [0:4] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_backup_proto_init() }
@@ -646,7 +858,7 @@ func file_weir_v1_backup_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_weir_v1_backup_proto_rawDesc), len(file_weir_v1_backup_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   8,
+			NumMessages:   12,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

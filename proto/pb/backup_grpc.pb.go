@@ -21,9 +21,10 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	BackupService_Save_FullMethodName    = "/weir.v1.BackupService/Save"
-	BackupService_Restore_FullMethodName = "/weir.v1.BackupService/Restore"
-	BackupService_Note_FullMethodName    = "/weir.v1.BackupService/Note"
+	BackupService_Save_FullMethodName        = "/weir.v1.BackupService/Save"
+	BackupService_Restore_FullMethodName     = "/weir.v1.BackupService/Restore"
+	BackupService_Note_FullMethodName        = "/weir.v1.BackupService/Note"
+	BackupService_ReportAgent_FullMethodName = "/weir.v1.BackupService/ReportAgent"
 )
 
 // BackupServiceClient is the client API for BackupService service.
@@ -37,6 +38,9 @@ type BackupServiceClient interface {
 	Restore(ctx context.Context, opts ...grpc.CallOption) (grpc.ClientStreamingClient[RestoreSnapshotRequest, RestoreSnapshotReply], error)
 	// Note tells the cluster of a snapshot file that was stored as a backup.
 	Note(ctx context.Context, in *Backup, opts ...grpc.CallOption) (*NoteBackupReply, error)
+	// ReportAgent tells the leader whether a snapshot agent fails. The leader forgets a failure that
+	// is not reported again within five minutes.
+	ReportAgent(ctx context.Context, in *ReportAgentRequest, opts ...grpc.CallOption) (*ReportAgentReply, error)
 }
 
 type backupServiceClient struct {
@@ -89,6 +93,16 @@ func (c *backupServiceClient) Note(ctx context.Context, in *Backup, opts ...grpc
 	return out, nil
 }
 
+func (c *backupServiceClient) ReportAgent(ctx context.Context, in *ReportAgentRequest, opts ...grpc.CallOption) (*ReportAgentReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ReportAgentReply)
+	err := c.cc.Invoke(ctx, BackupService_ReportAgent_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // BackupServiceServer is the server API for BackupService service.
 // All implementations must embed UnimplementedBackupServiceServer
 // for forward compatibility.
@@ -100,6 +114,9 @@ type BackupServiceServer interface {
 	Restore(grpc.ClientStreamingServer[RestoreSnapshotRequest, RestoreSnapshotReply]) error
 	// Note tells the cluster of a snapshot file that was stored as a backup.
 	Note(context.Context, *Backup) (*NoteBackupReply, error)
+	// ReportAgent tells the leader whether a snapshot agent fails. The leader forgets a failure that
+	// is not reported again within five minutes.
+	ReportAgent(context.Context, *ReportAgentRequest) (*ReportAgentReply, error)
 	mustEmbedUnimplementedBackupServiceServer()
 }
 
@@ -118,6 +135,9 @@ func (UnimplementedBackupServiceServer) Restore(grpc.ClientStreamingServer[Resto
 }
 func (UnimplementedBackupServiceServer) Note(context.Context, *Backup) (*NoteBackupReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method Note not implemented")
+}
+func (UnimplementedBackupServiceServer) ReportAgent(context.Context, *ReportAgentRequest) (*ReportAgentReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method ReportAgent not implemented")
 }
 func (UnimplementedBackupServiceServer) mustEmbedUnimplementedBackupServiceServer() {}
 func (UnimplementedBackupServiceServer) testEmbeddedByValue()                       {}
@@ -176,6 +196,24 @@ func _BackupService_Note_Handler(srv interface{}, ctx context.Context, dec func(
 	return interceptor(ctx, in, info, handler)
 }
 
+func _BackupService_ReportAgent_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ReportAgentRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(BackupServiceServer).ReportAgent(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: BackupService_ReportAgent_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(BackupServiceServer).ReportAgent(ctx, req.(*ReportAgentRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // BackupService_ServiceDesc is the grpc.ServiceDesc for BackupService service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -186,6 +224,10 @@ var BackupService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Note",
 			Handler:    _BackupService_Note_Handler,
+		},
+		{
+			MethodName: "ReportAgent",
+			Handler:    _BackupService_ReportAgent_Handler,
 		},
 	},
 	Streams: []grpc.StreamDesc{

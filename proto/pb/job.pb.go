@@ -3730,9 +3730,12 @@ type Worker struct {
 	// field does not show this.
 	Failing *FailureStreak `protobuf:"bytes,25,opt,name=failing,proto3" json:"failing,omitempty"`
 	// present while the worker fails work that succeeds on other workers; not shown in state
-	Blame         *WorkerBlame `protobuf:"bytes,26,opt,name=blame,proto3" json:"blame,omitempty"`
-	UsedSlots     uint32       `protobuf:"varint,27,opt,name=used_slots,json=usedSlots,proto3" json:"used_slots,omitempty"` // slots that its running jobs hold, extra slots included; 0 from a node of an older release
-	Impaired      bool         `protobuf:"varint,28,opt,name=impaired,proto3" json:"impaired,omitempty"`                    // it is not ready because some jobs cannot work there, but it still takes jobs
+	Blame     *WorkerBlame `protobuf:"bytes,26,opt,name=blame,proto3" json:"blame,omitempty"`
+	UsedSlots uint32       `protobuf:"varint,27,opt,name=used_slots,json=usedSlots,proto3" json:"used_slots,omitempty"` // slots that its running jobs hold, extra slots included; 0 from a node of an older release
+	Impaired  bool         `protobuf:"varint,28,opt,name=impaired,proto3" json:"impaired,omitempty"`                    // it is not ready because some jobs cannot work there, but it still takes jobs
+	// Present for a day after the leader has lost contact with a worker that had not announced its
+	// stop, unless the worker is paused. A new leader knows this only of workers that had jobs.
+	Death         *WorkerDeath `protobuf:"bytes,29,opt,name=death,proto3" json:"death,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3956,6 +3959,58 @@ func (x *Worker) GetImpaired() bool {
 	return false
 }
 
+func (x *Worker) GetDeath() *WorkerDeath {
+	if x != nil {
+		return x.Death
+	}
+	return nil
+}
+
+// WorkerDeath describes a worker that has crashed, or has lost its machine or its network.
+type WorkerDeath struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	SilentMs      int64                  `protobuf:"varint,1,opt,name=silent_ms,json=silentMs,proto3" json:"silent_ms,omitempty"` // time since its last message, or since the election if that was later
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *WorkerDeath) Reset() {
+	*x = WorkerDeath{}
+	mi := &file_weir_v1_job_proto_msgTypes[32]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WorkerDeath) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WorkerDeath) ProtoMessage() {}
+
+func (x *WorkerDeath) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_job_proto_msgTypes[32]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WorkerDeath.ProtoReflect.Descriptor instead.
+func (*WorkerDeath) Descriptor() ([]byte, []int) {
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{32}
+}
+
+func (x *WorkerDeath) GetSilentMs() int64 {
+	if x != nil {
+		return x.SilentMs
+	}
+	return 0
+}
+
 // WorkerBlame describes a worker on which work keeps failing that succeeds on other workers.
 type WorkerBlame struct {
 	state            protoimpl.MessageState `protogen:"open.v1"`
@@ -3968,7 +4023,7 @@ type WorkerBlame struct {
 
 func (x *WorkerBlame) Reset() {
 	*x = WorkerBlame{}
-	mi := &file_weir_v1_job_proto_msgTypes[32]
+	mi := &file_weir_v1_job_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3980,7 +4035,7 @@ func (x *WorkerBlame) String() string {
 func (*WorkerBlame) ProtoMessage() {}
 
 func (x *WorkerBlame) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[32]
+	mi := &file_weir_v1_job_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3993,7 +4048,7 @@ func (x *WorkerBlame) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerBlame.ProtoReflect.Descriptor instead.
 func (*WorkerBlame) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{32}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *WorkerBlame) GetFailures() uint32 {
@@ -4030,7 +4085,7 @@ type FailureStreak struct {
 
 func (x *FailureStreak) Reset() {
 	*x = FailureStreak{}
-	mi := &file_weir_v1_job_proto_msgTypes[33]
+	mi := &file_weir_v1_job_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4042,7 +4097,7 @@ func (x *FailureStreak) String() string {
 func (*FailureStreak) ProtoMessage() {}
 
 func (x *FailureStreak) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[33]
+	mi := &file_weir_v1_job_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4055,7 +4110,7 @@ func (x *FailureStreak) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FailureStreak.ProtoReflect.Descriptor instead.
 func (*FailureStreak) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{33}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *FailureStreak) GetFailures() uint32 {
@@ -4090,7 +4145,7 @@ type WorkerResources struct {
 
 func (x *WorkerResources) Reset() {
 	*x = WorkerResources{}
-	mi := &file_weir_v1_job_proto_msgTypes[34]
+	mi := &file_weir_v1_job_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4102,7 +4157,7 @@ func (x *WorkerResources) String() string {
 func (*WorkerResources) ProtoMessage() {}
 
 func (x *WorkerResources) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[34]
+	mi := &file_weir_v1_job_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4115,7 +4170,7 @@ func (x *WorkerResources) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerResources.ProtoReflect.Descriptor instead.
 func (*WorkerResources) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{34}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *WorkerResources) GetMemoryBytes() int64 {
@@ -4142,7 +4197,7 @@ type ClientIsolation struct {
 
 func (x *ClientIsolation) Reset() {
 	*x = ClientIsolation{}
-	mi := &file_weir_v1_job_proto_msgTypes[35]
+	mi := &file_weir_v1_job_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4154,7 +4209,7 @@ func (x *ClientIsolation) String() string {
 func (*ClientIsolation) ProtoMessage() {}
 
 func (x *ClientIsolation) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[35]
+	mi := &file_weir_v1_job_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4167,7 +4222,7 @@ func (x *ClientIsolation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClientIsolation.ProtoReflect.Descriptor instead.
 func (*ClientIsolation) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{35}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *ClientIsolation) GetGaps() []string {
@@ -4188,7 +4243,7 @@ type MissingFeature struct {
 
 func (x *MissingFeature) Reset() {
 	*x = MissingFeature{}
-	mi := &file_weir_v1_job_proto_msgTypes[36]
+	mi := &file_weir_v1_job_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4200,7 +4255,7 @@ func (x *MissingFeature) String() string {
 func (*MissingFeature) ProtoMessage() {}
 
 func (x *MissingFeature) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[36]
+	mi := &file_weir_v1_job_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4213,7 +4268,7 @@ func (x *MissingFeature) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MissingFeature.ProtoReflect.Descriptor instead.
 func (*MissingFeature) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{36}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *MissingFeature) GetName() string {
@@ -4241,7 +4296,7 @@ type Disk struct {
 
 func (x *Disk) Reset() {
 	*x = Disk{}
-	mi := &file_weir_v1_job_proto_msgTypes[37]
+	mi := &file_weir_v1_job_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4253,7 +4308,7 @@ func (x *Disk) String() string {
 func (*Disk) ProtoMessage() {}
 
 func (x *Disk) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[37]
+	mi := &file_weir_v1_job_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4266,7 +4321,7 @@ func (x *Disk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Disk.ProtoReflect.Descriptor instead.
 func (*Disk) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{37}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *Disk) GetFreeBytes() int64 {
@@ -4294,7 +4349,7 @@ type Revision struct {
 
 func (x *Revision) Reset() {
 	*x = Revision{}
-	mi := &file_weir_v1_job_proto_msgTypes[38]
+	mi := &file_weir_v1_job_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4306,7 +4361,7 @@ func (x *Revision) String() string {
 func (*Revision) ProtoMessage() {}
 
 func (x *Revision) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[38]
+	mi := &file_weir_v1_job_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4319,7 +4374,7 @@ func (x *Revision) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Revision.ProtoReflect.Descriptor instead.
 func (*Revision) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{38}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *Revision) GetCommit() string {
@@ -4355,7 +4410,7 @@ type Client struct {
 
 func (x *Client) Reset() {
 	*x = Client{}
-	mi := &file_weir_v1_job_proto_msgTypes[39]
+	mi := &file_weir_v1_job_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4367,7 +4422,7 @@ func (x *Client) String() string {
 func (*Client) ProtoMessage() {}
 
 func (x *Client) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[39]
+	mi := &file_weir_v1_job_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4380,7 +4435,7 @@ func (x *Client) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Client.ProtoReflect.Descriptor instead.
 func (*Client) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{39}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *Client) GetName() string {
@@ -4471,7 +4526,7 @@ type SharedJobs struct {
 
 func (x *SharedJobs) Reset() {
 	*x = SharedJobs{}
-	mi := &file_weir_v1_job_proto_msgTypes[40]
+	mi := &file_weir_v1_job_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4483,7 +4538,7 @@ func (x *SharedJobs) String() string {
 func (*SharedJobs) ProtoMessage() {}
 
 func (x *SharedJobs) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[40]
+	mi := &file_weir_v1_job_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4496,7 +4551,7 @@ func (x *SharedJobs) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SharedJobs.ProtoReflect.Descriptor instead.
 func (*SharedJobs) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{40}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *SharedJobs) GetClient() string {
@@ -4528,7 +4583,7 @@ type ClientInPool struct {
 
 func (x *ClientInPool) Reset() {
 	*x = ClientInPool{}
-	mi := &file_weir_v1_job_proto_msgTypes[41]
+	mi := &file_weir_v1_job_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4540,7 +4595,7 @@ func (x *ClientInPool) String() string {
 func (*ClientInPool) ProtoMessage() {}
 
 func (x *ClientInPool) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[41]
+	mi := &file_weir_v1_job_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4553,7 +4608,7 @@ func (x *ClientInPool) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClientInPool.ProtoReflect.Descriptor instead.
 func (*ClientInPool) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{41}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *ClientInPool) GetPool() string {
@@ -4603,7 +4658,7 @@ type PrunedHint struct {
 
 func (x *PrunedHint) Reset() {
 	*x = PrunedHint{}
-	mi := &file_weir_v1_job_proto_msgTypes[42]
+	mi := &file_weir_v1_job_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4615,7 +4670,7 @@ func (x *PrunedHint) String() string {
 func (*PrunedHint) ProtoMessage() {}
 
 func (x *PrunedHint) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[42]
+	mi := &file_weir_v1_job_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4628,7 +4683,7 @@ func (x *PrunedHint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PrunedHint.ProtoReflect.Descriptor instead.
 func (*PrunedHint) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{42}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *PrunedHint) GetHint() string {
@@ -4661,7 +4716,7 @@ type Capability struct {
 
 func (x *Capability) Reset() {
 	*x = Capability{}
-	mi := &file_weir_v1_job_proto_msgTypes[43]
+	mi := &file_weir_v1_job_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4673,7 +4728,7 @@ func (x *Capability) String() string {
 func (*Capability) ProtoMessage() {}
 
 func (x *Capability) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[43]
+	mi := &file_weir_v1_job_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4686,7 +4741,7 @@ func (x *Capability) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Capability.ProtoReflect.Descriptor instead.
 func (*Capability) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{43}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *Capability) GetId() string {
@@ -5057,7 +5112,7 @@ const file_weir_v1_job_proto_rawDesc = "" +
 	"\x0ereserve_memory\x18\x1d \x01(\x0e2\x0f.weir.v1.SwitchR\rreserveMemory\":\n" +
 	"\x05Pause\x12\x19\n" +
 	"\bsince_ms\x18\x01 \x01(\x03R\asinceMs\x12\x16\n" +
-	"\x06reason\x18\x02 \x01(\tR\x06reason\"\xa4\a\n" +
+	"\x06reason\x18\x02 \x01(\tR\x06reason\"\xd0\a\n" +
 	"\x06Worker\x12\x12\n" +
 	"\x04pool\x18\x01 \x01(\tR\x04pool\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x14\n" +
@@ -5089,7 +5144,10 @@ const file_weir_v1_job_proto_rawDesc = "" +
 	"\x05blame\x18\x1a \x01(\v2\x14.weir.v1.WorkerBlameR\x05blame\x12\x1d\n" +
 	"\n" +
 	"used_slots\x18\x1b \x01(\rR\tusedSlots\x12\x1a\n" +
-	"\bimpaired\x18\x1c \x01(\bR\bimpaired\"v\n" +
+	"\bimpaired\x18\x1c \x01(\bR\bimpaired\x12*\n" +
+	"\x05death\x18\x1d \x01(\v2\x14.weir.v1.WorkerDeathR\x05death\"*\n" +
+	"\vWorkerDeath\x12\x1b\n" +
+	"\tsilent_ms\x18\x01 \x01(\x03R\bsilentMs\"v\n" +
 	"\vWorkerBlame\x12\x1a\n" +
 	"\bfailures\x18\x01 \x01(\rR\bfailures\x12\x1b\n" +
 	"\theld_back\x18\x02 \x01(\bR\bheldBack\x12.\n" +
@@ -5234,7 +5292,7 @@ func file_weir_v1_job_proto_rawDescGZIP() []byte {
 }
 
 var file_weir_v1_job_proto_enumTypes = make([]protoimpl.EnumInfo, 9)
-var file_weir_v1_job_proto_msgTypes = make([]protoimpl.MessageInfo, 44)
+var file_weir_v1_job_proto_msgTypes = make([]protoimpl.MessageInfo, 45)
 var file_weir_v1_job_proto_goTypes = []any{
 	(JobState)(0),           // 0: weir.v1.JobState
 	(OutcomeKind)(0),        // 1: weir.v1.OutcomeKind
@@ -5277,20 +5335,21 @@ var file_weir_v1_job_proto_goTypes = []any{
 	(*PoolConfig)(nil),      // 38: weir.v1.PoolConfig
 	(*Pause)(nil),           // 39: weir.v1.Pause
 	(*Worker)(nil),          // 40: weir.v1.Worker
-	(*WorkerBlame)(nil),     // 41: weir.v1.WorkerBlame
-	(*FailureStreak)(nil),   // 42: weir.v1.FailureStreak
-	(*WorkerResources)(nil), // 43: weir.v1.WorkerResources
-	(*ClientIsolation)(nil), // 44: weir.v1.ClientIsolation
-	(*MissingFeature)(nil),  // 45: weir.v1.MissingFeature
-	(*Disk)(nil),            // 46: weir.v1.Disk
-	(*Revision)(nil),        // 47: weir.v1.Revision
-	(*Client)(nil),          // 48: weir.v1.Client
-	(*SharedJobs)(nil),      // 49: weir.v1.SharedJobs
-	(*ClientInPool)(nil),    // 50: weir.v1.ClientInPool
-	(*PrunedHint)(nil),      // 51: weir.v1.PrunedHint
-	(*Capability)(nil),      // 52: weir.v1.Capability
-	(*Artifacts)(nil),       // 53: weir.v1.Artifacts
-	(CacheSharing)(0),       // 54: weir.v1.CacheSharing
+	(*WorkerDeath)(nil),     // 41: weir.v1.WorkerDeath
+	(*WorkerBlame)(nil),     // 42: weir.v1.WorkerBlame
+	(*FailureStreak)(nil),   // 43: weir.v1.FailureStreak
+	(*WorkerResources)(nil), // 44: weir.v1.WorkerResources
+	(*ClientIsolation)(nil), // 45: weir.v1.ClientIsolation
+	(*MissingFeature)(nil),  // 46: weir.v1.MissingFeature
+	(*Disk)(nil),            // 47: weir.v1.Disk
+	(*Revision)(nil),        // 48: weir.v1.Revision
+	(*Client)(nil),          // 49: weir.v1.Client
+	(*SharedJobs)(nil),      // 50: weir.v1.SharedJobs
+	(*ClientInPool)(nil),    // 51: weir.v1.ClientInPool
+	(*PrunedHint)(nil),      // 52: weir.v1.PrunedHint
+	(*Capability)(nil),      // 53: weir.v1.Capability
+	(*Artifacts)(nil),       // 54: weir.v1.Artifacts
+	(CacheSharing)(0),       // 55: weir.v1.CacheSharing
 }
 var file_weir_v1_job_proto_depIdxs = []int32{
 	21, // 0: weir.v1.JobSpec.command:type_name -> weir.v1.CommandJob
@@ -5328,7 +5387,7 @@ var file_weir_v1_job_proto_depIdxs = []int32{
 	29, // 32: weir.v1.Job.outcome:type_name -> weir.v1.Outcome
 	32, // 33: weir.v1.Job.attempts:type_name -> weir.v1.Attempt
 	19, // 34: weir.v1.Job.concurrency:type_name -> weir.v1.Concurrency
-	53, // 35: weir.v1.Job.artifacts:type_name -> weir.v1.Artifacts
+	54, // 35: weir.v1.Job.artifacts:type_name -> weir.v1.Artifacts
 	16, // 36: weir.v1.Job.about:type_name -> weir.v1.JobAbout
 	17, // 37: weir.v1.Job.summary:type_name -> weir.v1.JobSummary
 	7,  // 38: weir.v1.Job.shared:type_name -> weir.v1.JobAccess
@@ -5338,30 +5397,31 @@ var file_weir_v1_job_proto_depIdxs = []int32{
 	38, // 42: weir.v1.Pool.effective:type_name -> weir.v1.PoolConfig
 	6,  // 43: weir.v1.PoolConfig.learn:type_name -> weir.v1.Switch
 	6,  // 44: weir.v1.PoolConfig.steal:type_name -> weir.v1.Switch
-	54, // 45: weir.v1.PoolConfig.share_caches:type_name -> weir.v1.CacheSharing
+	55, // 45: weir.v1.PoolConfig.share_caches:type_name -> weir.v1.CacheSharing
 	6,  // 46: weir.v1.PoolConfig.terminals:type_name -> weir.v1.Switch
 	5,  // 47: weir.v1.PoolConfig.shares:type_name -> weir.v1.ShareRule
 	6,  // 48: weir.v1.PoolConfig.hold_back:type_name -> weir.v1.Switch
 	6,  // 49: weir.v1.PoolConfig.reserve_memory:type_name -> weir.v1.Switch
 	27, // 50: weir.v1.Worker.labels:type_name -> weir.v1.Label
 	39, // 51: weir.v1.Worker.pause:type_name -> weir.v1.Pause
-	47, // 52: weir.v1.Worker.revision:type_name -> weir.v1.Revision
-	46, // 53: weir.v1.Worker.disk:type_name -> weir.v1.Disk
-	45, // 54: weir.v1.Worker.missing:type_name -> weir.v1.MissingFeature
-	44, // 55: weir.v1.Worker.client_isolation:type_name -> weir.v1.ClientIsolation
-	43, // 56: weir.v1.Worker.resources:type_name -> weir.v1.WorkerResources
-	42, // 57: weir.v1.Worker.failing:type_name -> weir.v1.FailureStreak
-	41, // 58: weir.v1.Worker.blame:type_name -> weir.v1.WorkerBlame
-	18, // 59: weir.v1.WorkerResources.step_limits:type_name -> weir.v1.Limits
-	50, // 60: weir.v1.Client.pools:type_name -> weir.v1.ClientInPool
-	49, // 61: weir.v1.Client.sees:type_name -> weir.v1.SharedJobs
-	7,  // 62: weir.v1.SharedJobs.access:type_name -> weir.v1.JobAccess
-	8,  // 63: weir.v1.Capability.kind:type_name -> weir.v1.CapabilityKind
-	64, // [64:64] is the sub-list for method output_type
-	64, // [64:64] is the sub-list for method input_type
-	64, // [64:64] is the sub-list for extension type_name
-	64, // [64:64] is the sub-list for extension extendee
-	0,  // [0:64] is the sub-list for field type_name
+	48, // 52: weir.v1.Worker.revision:type_name -> weir.v1.Revision
+	47, // 53: weir.v1.Worker.disk:type_name -> weir.v1.Disk
+	46, // 54: weir.v1.Worker.missing:type_name -> weir.v1.MissingFeature
+	45, // 55: weir.v1.Worker.client_isolation:type_name -> weir.v1.ClientIsolation
+	44, // 56: weir.v1.Worker.resources:type_name -> weir.v1.WorkerResources
+	43, // 57: weir.v1.Worker.failing:type_name -> weir.v1.FailureStreak
+	42, // 58: weir.v1.Worker.blame:type_name -> weir.v1.WorkerBlame
+	41, // 59: weir.v1.Worker.death:type_name -> weir.v1.WorkerDeath
+	18, // 60: weir.v1.WorkerResources.step_limits:type_name -> weir.v1.Limits
+	51, // 61: weir.v1.Client.pools:type_name -> weir.v1.ClientInPool
+	50, // 62: weir.v1.Client.sees:type_name -> weir.v1.SharedJobs
+	7,  // 63: weir.v1.SharedJobs.access:type_name -> weir.v1.JobAccess
+	8,  // 64: weir.v1.Capability.kind:type_name -> weir.v1.CapabilityKind
+	65, // [65:65] is the sub-list for method output_type
+	65, // [65:65] is the sub-list for method input_type
+	65, // [65:65] is the sub-list for extension type_name
+	65, // [65:65] is the sub-list for extension extendee
+	0,  // [0:65] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_job_proto_init() }
@@ -5388,7 +5448,7 @@ func file_weir_v1_job_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_weir_v1_job_proto_rawDesc), len(file_weir_v1_job_proto_rawDesc)),
 			NumEnums:      9,
-			NumMessages:   44,
+			NumMessages:   45,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -1104,6 +1104,7 @@ type NodeStorage struct {
 	FilesError     string                 `protobuf:"bytes,3,opt,name=files_error,json=filesError,proto3" json:"files_error,omitempty"`                      // why the node could not store its last file or log; empty: it could
 	UsesBucket     bool                   `protobuf:"varint,4,opt,name=uses_bucket,json=usesBucket,proto3" json:"uses_bucket,omitempty"`                     // new files go to a bucket while this node leads
 	LogBudgetBytes int64                  `protobuf:"varint,5,opt,name=log_budget_bytes,json=logBudgetBytes,proto3" json:"log_budget_bytes,omitempty"`
+	BucketId       string                 `protobuf:"bytes,6,opt,name=bucket_id,json=bucketId,proto3" json:"bucket_id,omitempty"` // random, and equal on nodes that use the same bucket; empty: unknown, or no bucket
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -1171,6 +1172,13 @@ func (x *NodeStorage) GetLogBudgetBytes() int64 {
 		return x.LogBudgetBytes
 	}
 	return 0
+}
+
+func (x *NodeStorage) GetBucketId() string {
+	if x != nil {
+		return x.BucketId
+	}
+	return ""
 }
 
 // NodeKeys describes the CAs and gossip keys that a node trusts. It contains only fingerprints.
@@ -3310,7 +3318,7 @@ const file_weir_v1_node_proto_rawDesc = "" +
 	"\vunreachable\x18$ \x03(\tR\vunreachable\x12.\n" +
 	"\astorage\x18% \x01(\v2\x14.weir.v1.NodeStorageR\astorage\x12\x1a\n" +
 	"\bshortage\x18& \x01(\tR\bshortage\x121\n" +
-	"\bsettings\x18' \x01(\v2\x15.weir.v1.NodeSettingsR\bsettings\"\xf5\x01\n" +
+	"\bsettings\x18' \x01(\v2\x15.weir.v1.NodeSettingsR\bsettings\"\x92\x02\n" +
 	"\vNodeStorage\x126\n" +
 	"\ffiles_budget\x18\x01 \x01(\v2\x13.weir.v1.NodeBudgetR\vfilesBudget\x12-\n" +
 	"\x10files_room_bytes\x18\x02 \x01(\x03H\x00R\x0efilesRoomBytes\x88\x01\x01\x12\x1f\n" +
@@ -3318,7 +3326,8 @@ const file_weir_v1_node_proto_rawDesc = "" +
 	"filesError\x12\x1f\n" +
 	"\vuses_bucket\x18\x04 \x01(\bR\n" +
 	"usesBucket\x12(\n" +
-	"\x10log_budget_bytes\x18\x05 \x01(\x03R\x0elogBudgetBytesB\x13\n" +
+	"\x10log_budget_bytes\x18\x05 \x01(\x03R\x0elogBudgetBytes\x12\x1b\n" +
+	"\tbucket_id\x18\x06 \x01(\tR\bbucketIdB\x13\n" +
 	"\x11_files_room_bytes\"\xf5\x01\n" +
 	"\bNodeKeys\x12\x17\n" +
 	"\aca_pins\x18\x01 \x03(\tR\x06caPins\x121\n" +

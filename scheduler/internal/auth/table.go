@@ -96,8 +96,9 @@ var methodRules = map[string]rule{
 	pb.Membership_RemoveMember_FullMethodName:       {may: operators, change: true},
 	pb.Membership_TransferLeadership_FullMethodName: {may: operators, change: true},
 
-	pb.BackupService_Note_FullMethodName: {may: Admin | Backup},
-	pb.BackupService_Save_FullMethodName: {may: Admin | Backup | Node},
+	pb.BackupService_Note_FullMethodName:        {may: Admin | Backup},
+	pb.BackupService_ReportAgent_FullMethodName: {may: Admin | Backup},
+	pb.BackupService_Save_FullMethodName:        {may: Admin | Backup | Node},
 	// The restored state may no longer contain the caller's capability.
 	pb.BackupService_Restore_FullMethodName: {may: Admin | Node, change: true},
 
