@@ -79,6 +79,7 @@ func (o *agentOptions) run(ctx context.Context, e *cmdenv.Env) error {
 	}
 	store, err := o.openStore()
 	if err != nil {
+		reportFailedStart(ctx, e)
 		return cmdenv.UsageError("%w", err)
 	}
 	cl, err := e.NewClient(client.Options{RetryFor: time.Minute})
@@ -100,6 +101,17 @@ func (o *agentOptions) run(ctx context.Context, e *cmdenv.Env) error {
 	defer stop()
 	log.Info("storing snapshots", "to", store.Location(""), "every", o.every, "keep", o.keep)
 	return agent.Run(ctx)
+}
+
+// reportFailedStart tells the cluster, if it can, that this agent fails. A service with wrong
+// settings starts again and again, and nobody may be reading its log.
+func reportFailedStart(ctx context.Context, e *cmdenv.Env) {
+	cl, err := e.NewClient(client.Options{})
+	if err != nil {
+		return
+	}
+	defer cl.Close()
+	backups.ReportHealth(ctx, agentCluster{cl}, true)
 }
 
 func (o *agentOptions) openStore() (backups.Store, error) {
@@ -161,5 +173,14 @@ func (b agentCluster) Save(ctx context.Context, w io.Writer) (*pb.SnapshotFile, 
 
 func (b agentCluster) RecordBackup(ctx context.Context, note *pb.Backup) error {
 	_, err := b.cl.Backups().Note(ctx, note)
+	return err
+}
+
+func (b agentCluster) ReportHealth(ctx context.Context, isFailing bool) error {
+	host, err := os.Hostname()
+	if err != nil {
+		return err
+	}
+	_, err = b.cl.Backups().ReportAgent(ctx, &pb.ReportAgentRequest{Host: host, Failing: isFailing})
 	return err
 }

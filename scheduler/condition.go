@@ -45,7 +45,7 @@ func (s self) Describe(st *pb.NodeStatus) {
 	keys, unused := describeKeys(s.tls.State(), s.store.Node().GossipKeyState())
 	st.Keys, all = keys, slices.Concat(all, s.files.Warnings(), unused)
 	if st.State == "leader" { // only the leader gives these cluster-wide warnings
-		all = append(all, staleBackupWarning(last, s.store.Now()), twinZonesWarning(s.recordedRoles()))
+		all = append(all, staleBackupWarning(last, s.store.Now()), s.api.FailingAgentsWarning(), twinZonesWarning(s.recordedRoles()))
 	}
 	st.Warning = strings.Join(slices.DeleteFunc(all, func(w string) bool { return w == "" }), "; ")
 }

@@ -69,13 +69,30 @@ type Reader struct {
 	err   error
 }
 
+// HeaderBytes is how much of a file's start ParseHeader needs at most.
+const HeaderBytes = len(magic) + 4 + maxHeaderBytes
+
+var errNotSnapshot = errors.New("this is not a snapshot file written by weir")
+
+// ParseHeader returns the header in the start of a file. It cannot tell whether the file is intact.
+func ParseHeader(start []byte) (*pb.SnapshotFile, error) {
+	if !bytes.HasPrefix(start, magic[:]) {
+		return nil, errNotSnapshot
+	}
+	h, err := readHeader(bytes.NewReader(start))
+	if isEOF(err) {
+		err = ErrDamaged
+	}
+	return h, err
+}
+
 // Open reads the header of a file.
 func Open(r io.Reader) (*Reader, error) {
 	file := &checksumReader{from: bufio.NewReaderSize(r, pieceSize), sum: sha256.New()}
 	if begin, err := file.from.Peek(len(magic)); err != nil && !errors.Is(err, io.EOF) {
 		return nil, err
 	} else if !bytes.Equal(begin, magic[:]) {
-		return nil, errors.New("this is not a snapshot file written by weir")
+		return nil, errNotSnapshot
 	}
 	h, err := readHeader(file)
 	if isEOF(err) {

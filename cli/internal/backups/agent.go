@@ -16,6 +16,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/weirbuild/weir/internal/chans"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
@@ -38,6 +39,8 @@ type Cluster interface {
 	ID(ctx context.Context) (string, error)
 	Save(ctx context.Context, w io.Writer) (*pb.SnapshotFile, error)
 	RecordBackup(ctx context.Context, b *pb.Backup) error
+	// ReportHealth tells the cluster whether this agent fails.
+	ReportHealth(ctx context.Context, isFailing bool) error
 }
 
 // Agent stores a snapshot in each interval.
@@ -56,6 +59,8 @@ type Agent struct {
 	active bool       // this agent stored the last snapshot
 	sent   *pb.Backup // the last snapshot that the agent tried to store; nil once the store is known to have it
 
+	hasResult chan struct{} // wakes keepReportingHealth
+
 	mu        sync.Mutex
 	lastError string
 }
@@ -63,6 +68,12 @@ type Agent struct {
 // Run stores snapshots until ctx ends. It returns an error if the cluster denies permission for the
 // first snapshot.
 func (a *Agent) Run(ctx context.Context) error {
+	a.hasResult = make(chan struct{}, 1)
+	var reporting sync.WaitGroup
+	defer reporting.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	reporting.Go(func() { a.keepReportingHealth(ctx) })
 	a.active = true // until another agent stores a snapshot first
 	isRequested := false
 	for first := true; ; first = false {
@@ -126,6 +137,7 @@ func (a *Agent) recordResult(err error) {
 		a.lastError = err.Error()
 		a.Metrics.failures.Inc()
 	}
+	chans.Wake(a.hasResult)
 }
 
 // LastError returns the reason why the latest snapshot was not stored, or "".
@@ -276,22 +288,22 @@ func (a *Agent) removeFile(ctx context.Context, name string) error {
 // series is the name prefix shared by all snapshots of a cluster.
 type series string
 
-const (
-	slotTimeLayout = "20060102T150405Z"
-	suffix         = ".snap"
-)
+const slotTimeLayout = "20060102T150405Z"
+
+// Suffix ends the names of snapshot files.
+const Suffix = ".snap"
 
 // seriesOf derives the prefix from the start of the cluster's id, which is random.
 func seriesOf(cluster string) series { return series("weir-" + cluster[:min(8, len(cluster))] + "-") }
 
 func (s series) fileName(slot time.Time) string {
-	return string(s) + slot.Format(slotTimeLayout) + suffix
+	return string(s) + slot.Format(slotTimeLayout) + Suffix
 }
 
 // includesFile reports whether name is the file name of a snapshot in this series.
 func (s series) includesFile(name string) bool {
 	rest, ours := strings.CutPrefix(name, string(s))
-	slot, whole := strings.CutSuffix(rest, suffix)
+	slot, whole := strings.CutSuffix(rest, Suffix)
 	_, err := time.Parse(slotTimeLayout, slot)
 	return ours && whole && err == nil
 }

@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
 	"testing/synctest"
@@ -29,6 +30,24 @@ type cluster struct {
 	saves int
 	notes []*pb.Backup
 	err   error
+
+	mu     sync.Mutex
+	health []bool // whether the agent was failing, for each report
+}
+
+func (c *cluster) ReportHealth(_ context.Context, isFailing bool) error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.health = append(c.health, isFailing)
+	return nil
+}
+
+// takeHealthReports returns the reports since its last call.
+func (c *cluster) takeHealthReports() (reports []bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	reports, c.health = c.health, nil
+	return reports
 }
 
 func (c *cluster) ID(context.Context) (string, error) { return "0123456789abcdef", nil }
@@ -134,5 +153,26 @@ func TestAgentStoresAFurtherSnapshotWhenAsked(t *testing.T) {
 		if len(names) != 2 || string(newest) != "snapshot 2" {
 			t.Errorf("of %v, the newest has %q, %v", names, newest, err)
 		}
+	})
+}
+
+func TestAgentReportsItsFailureUntilItWorks(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, release := &cluster{}, make(chan struct{})
+		hanging := faultyStore{Store: Dir(t.TempDir()), beforeList: func(ctx context.Context) error { <-release; return ctx.Err() }}
+		ctx, cancel := context.WithCancel(t.Context())
+		ended := make(chan error)
+		go func() { ended <- agent(hanging, c).Run(ctx) }()
+		time.Sleep(stallTimeout + 2*healthInterval + time.Second)
+		if got := c.takeHealthReports(); !slices.Equal(got, []bool{true, true, true}) {
+			t.Errorf("while its store hangs, the agent reports %v", got)
+		}
+		close(release)
+		time.Sleep(10 * time.Minute)
+		if got := c.takeHealthReports(); len(got) == 0 || slices.Index(got, false) != len(got)-1 {
+			t.Errorf("once its store works, the agent reports %v", got)
+		}
+		cancel()
+		testenv.Must(t, <-ended)
 	})
 }

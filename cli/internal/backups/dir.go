@@ -54,6 +54,16 @@ func (d Dir) Put(_ context.Context, name string, file io.ReadSeeker, _ int64) er
 	return err
 }
 
+// ReadStart implements Archive.
+func (d Dir) ReadStart(_ context.Context, name string, limit int) ([]byte, error) {
+	f, err := os.Open(d.Location(name))
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	return io.ReadAll(io.LimitReader(f, int64(limit)))
+}
+
 // Remove implements Store.
 func (d Dir) Remove(_ context.Context, name string) error {
 	// A missing file is not an error: another agent has removed it.

@@ -3,7 +3,9 @@ package backups
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
+	"io/fs"
 	"net/http"
 	"net/http/httptrace"
 	"slices"
@@ -15,7 +17,7 @@ import (
 	"github.com/weirbuild/weir/internal/s3"
 )
 
-// S3 is a Store backed by a prefix in a bucket. It is not safe for concurrent use.
+// S3 is a Store backed by a prefix in a bucket. Only ReadStart is safe for concurrent use.
 type S3 struct {
 	s3.Place
 	unconditional bool // the server has no conditional writes
@@ -127,6 +129,44 @@ func (s *S3) Download(ctx context.Context, name string, w io.Writer) error {
 		defer body.Close()
 		_, err = io.Copy(watchedWriter{w, extend}, body)
 		return err
+	})
+}
+
+// IsNoObject reports whether an error says that a bucket has no object of some name.
+func IsNoObject(err error) bool {
+	answer, _ := errors.AsType[minio.ErrorResponse](err)
+	return answer.Code == "NoSuchKey"
+}
+
+// ReadStart implements Archive.
+func (s *S3) ReadStart(ctx context.Context, name string, limit int) ([]byte, error) {
+	var o minio.GetObjectOptions
+	o.Set("Range", fmt.Sprintf("bytes=0-%d", limit-1))
+	body, _, _, err := minio.Core{Client: s.Client}.GetObject(ctx, s.Bucket, s.Prefix+name, o)
+	switch {
+	case IsNoObject(err):
+		return nil, fs.ErrNotExist
+	case minio.ToErrorResponse(err).StatusCode == http.StatusRequestedRangeNotSatisfiable: // the object is empty
+		return nil, nil
+	case err != nil:
+		return nil, err
+	}
+	defer body.Close()
+	return io.ReadAll(io.LimitReader(body, int64(limit)))
+}
+
+// Upload stores a file under a name that must be free, or returns ErrExists. It gives up if the transfer stalls.
+func (s *S3) Upload(ctx context.Context, name string, file io.ReadSeeker, size int64) error {
+	return callWithDeadline(ctx, stallTimeout, func(error) {}, func(ctx context.Context, extend func()) error {
+		// List first: that finds the bucket's region, and some servers ignore the condition of Put.
+		names, err := s.List(ctx)
+		if err != nil {
+			return err
+		}
+		if slices.Contains(names, name) {
+			return ErrExists
+		}
+		return s.Put(ctx, name, watchedFile{file, extend}, size)
 	})
 }
 

@@ -89,6 +89,8 @@ type Server struct {
 	tickets  consoleTickets
 	hellos   *rate.Limiter // limits the rate at which workers open sessions
 
+	failingAgents failingAgents
+
 	reporting chan struct{} // semaphore: one report at a time, so that reports use at most one processor
 }
 
