@@ -1,12 +1,13 @@
 package cli
 
 import (
+	"context"
 	"fmt"
 	"io"
 	"math"
 	"os"
+	"path/filepath"
 	"strings"
-	"time"
 
 	"github.com/spf13/cobra"
 
@@ -18,7 +19,6 @@ import (
 	"github.com/weirbuild/weir/internal/s3"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
-	"github.com/weirbuild/weir/scheduler/backup"
 )
 
 func newSnapshot(e *cmdenv.Env) *cobra.Command {
@@ -37,32 +37,35 @@ func newSnapshot(e *cmdenv.Env) *cobra.Command {
 
 func newSnapshotSave(e *cmdenv.Env) *cobra.Command {
 	var force bool
+	var access s3.Options
 	c := &cobra.Command{
-		Use: "save FILE|-", Short: "Save the cluster's state to a file, or to standard output",
-		Long: "Save the cluster's state, as it is at one moment, to a file or to standard output (-). The cluster keeps working. " +
+		Use: "save FILE|-|s3://BUCKET/NAME", Short: "Save the cluster's state to a file, or to standard output",
+		Long: "Save the cluster's state, as it is at one moment, to a file, to standard output (-) or to a bucket. The cluster keeps working. " +
 			"FILE appears only when it is complete. This needs an admin or backup capability.\n\n" +
-			"If FILE exists, it must be empty or an older snapshot of the same cluster. Any other file needs --force, and is kept as FILE.replaced-TIME.",
-		Example: "  weir snapshot save weir.snap\n  weir snapshot save - | ssh backup 'cat > weir.snap'",
-		Args:    cobra.ExactArgs(1),
+			"If FILE exists, it must be empty or an older snapshot of the same cluster. Any other file needs --force, and is kept as FILE.replaced-TIME. " +
+			"In a bucket, NAME must be new and end with .snap.",
+		Example: "  weir snapshot save weir.snap\n  weir snapshot save - | ssh backup 'cat > weir.snap'\n" +
+			"  weir snapshot save s3://backups/weir/before-upgrade.snap",
+		Args: cobra.ExactArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
-			return e.WithNotifyingClient(func(cl *client.Client) error {
-				progress := &cmdenv.ProgressCounter{Env: e, Phase: "saving the snapshot"}
+			isInBucket := strings.HasPrefix(args[0], s3.Scheme)
+			if !isInBucket && access != (s3.Options{}) {
+				return cmdenv.UsageError("%w", snapshots.ErrNeedsBucket)
+			}
+			return e.WithNotifyingClient(func(cl *client.Client) (err error) {
 				defer e.EndProgress()
-				if args[0] == "-" {
+				var header *pb.SnapshotFile
+				var size int64
+				switch {
+				case args[0] == "-":
+					progress := &cmdenv.ProgressCounter{Env: e, Phase: "saving the snapshot"}
 					_, err := snapshots.Save(c.Context(), cl, e.Stale, io.MultiWriter(e.Stdout, progress))
 					return err
+				case isInBucket:
+					header, size, err = snapshots.SaveToBucket(c.Context(), e, cl, args[0], access)
+				default:
+					header, size, err = saveSnapshotFile(c.Context(), e, cl, args[0], force)
 				}
-				file, err := fsutil.FindTarget(args[0])
-				if err != nil {
-					return cmdenv.UsageError("nothing was saved: %w; name a regular file, or - for standard output", err)
-				}
-				var header *pb.SnapshotFile
-				size, err := snapshots.WriteFile(file, func(w *os.File) (err error) {
-					if header, err = snapshots.Save(c.Context(), cl, e.Stale, io.MultiWriter(w, progress)); err != nil {
-						return err
-					}
-					return snapshots.ProtectFile(e, file, header, io.NewSectionReader(w, 0, math.MaxInt64), force)
-				})
 				return e.ReportSuccess(err, "saved the state of cluster %s at index %d to %s (%s)",
 					header.GetClusterId(), header.GetIndex(), args[0], ui.Size(size))
 			})
@@ -71,55 +74,76 @@ func newSnapshotSave(e *cmdenv.Env) *cobra.Command {
 	e.AddClientFlags(c)
 	e.AddStaleFlag(c)
 	c.Flags().BoolVar(&force, "force", false, "replace FILE even if it is not an older snapshot of this cluster")
+	access.AddFlags(c.Flags())
 	return c
 }
 
+func saveSnapshotFile(ctx context.Context, e *cmdenv.Env, cl *client.Client, name string, force bool) (header *pb.SnapshotFile, size int64, err error) {
+	file, err := fsutil.FindTarget(name)
+	if err != nil {
+		return nil, 0, cmdenv.UsageError("nothing was saved: %w; name a regular file, or - for standard output", err)
+	}
+	progress := &cmdenv.ProgressCounter{Env: e, Phase: "saving the snapshot"}
+	size, err = snapshots.WriteFile(file, func(w *os.File) (err error) {
+		if header, err = snapshots.Save(ctx, cl, e.Stale, io.MultiWriter(w, progress)); err != nil {
+			return err
+		}
+		return snapshots.ProtectFile(e, file, header, io.NewSectionReader(w, 0, math.MaxInt64), force)
+	})
+	return header, size, err
+}
+
 func newSnapshotInspect(e *cmdenv.Env) *cobra.Command {
+	var access s3.Options
 	c := &cobra.Command{
-		Use: "inspect FILE|-", Short: "Show what is in a snapshot, and whether it is intact",
-		Long: "Read a whole snapshot, from a file or from standard input (-), and show where and when it was saved and what is in it. " +
-			"This needs no cluster. The exit code is 2 if the file is damaged, incomplete or not a snapshot.",
-		Args: cobra.ExactArgs(1),
+		Use: "inspect FILE|DIR|-|s3://BUCKET/NAME", Short: "Show what is in a snapshot, and whether it is intact",
+		Long: "Read a whole snapshot, from a file, from standard input (-) or from a bucket, and show where and when it was saved and what is in it. " +
+			"This needs no cluster. The exit code is 2 if the file is damaged, incomplete or not a snapshot.\n\n" +
+			"Given a directory or a prefix in a bucket, list the files there that end with .snap, oldest first. " +
+			"This reads only their beginnings, so it does not show whether they are intact. The exit code is 2 if there is none.",
+		Example: "  weir snapshot inspect weir.snap\n  weir snapshot inspect s3://backups/weir",
+		Args:    cobra.ExactArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
 			out, err := e.OutputPrinter()
 			if err != nil {
 				return err
 			}
-			f, err := inspectSnapshot(e, args[0])
+			f, list, err := snapshots.Inspect(c.Context(), e, args[0], access)
 			if err != nil {
 				return err
+			}
+			if list != nil {
+				return out.Print(list, func(t *ui.Table) { describeSnapshotList(t, list) })
 			}
 			return out.Print(f, func(t *ui.Table) { describeSnapshot(t, f) })
 		},
 	}
-	e.AddOutputFlag(c, &pb.SnapshotFile{})
+	e.AddOutputFlag(c, &pb.SnapshotFile{}, &pb.SnapshotList{})
+	access.AddFlags(c.Flags())
 	return c
 }
 
-func inspectSnapshot(e *cmdenv.Env, file string) (*pb.SnapshotFile, error) {
-	if strings.HasPrefix(file, s3.Scheme) {
-		return nil, cmdenv.UsageError("inspect reads no bucket: download the snapshot, and name that file")
-	}
-	in := e.Stdin
-	if file != "-" {
-		f, err := os.Open(file)
-		if err != nil {
-			return nil, cmdenv.UsageError("read snapshot: %w", err)
+func describeSnapshotList(t *ui.Table, list *pb.SnapshotList) {
+	var unreadable []string
+	t.Row("NAME", "CLUSTER", "SAVED", "INDEX")
+	for _, s := range list.Snapshots {
+		name := ui.Clean(filepath.Base(s.Location))
+		if s.Header == nil {
+			t.Row(name, "-", "-", "-")
+			unreadable = append(unreadable, name+": "+ui.Clean(s.Error))
+		} else {
+			t.Row(name, snapshots.ShortClusterID(s.Header), snapshots.FormatSavedTime(s.Header), s.Header.Index)
 		}
-		defer f.Close()
-		in = f
 	}
-	s, err := backup.Inspect(in)
-	if err != nil {
-		return nil, cmdenv.UsageError("read snapshot %s: %w", file, err)
+	if len(unreadable) > 0 {
+		t.Line("\n%s", strings.Join(unreadable, "\n"))
 	}
-	return s, nil
 }
 
 func describeSnapshot(t *ui.Table, f *pb.SnapshotFile) {
 	c := f.Content
 	t.Row("cluster", ui.Clean(f.ClusterId))
-	t.Row("saved", fmt.Sprintf("%s, %s ago, by node %s", time.UnixMilli(f.SavedMs).UTC().Format(time.RFC3339), t.Ago(f.SavedMs), ui.Clean(f.Node)))
+	t.Row("saved", fmt.Sprintf("%s, %s ago, by node %s", snapshots.FormatSavedTime(f), t.Ago(f.SavedMs), ui.Clean(f.Node)))
 	t.Row("index", fmt.Sprintf("%d, in term %d", f.Index, f.Term))
 	t.Row("feature level", fmt.Sprintf("%d, of weir %s", f.FeatureLevel, ui.Clean(f.Version)))
 	t.Row("pools", c.Pools)
@@ -135,9 +159,11 @@ func describeSnapshot(t *ui.Table, f *pb.SnapshotFile) {
 func newSnapshotRestore(e *cmdenv.Env) *cobra.Command {
 	var o snapshots.RestoreOptions
 	c := &cobra.Command{
-		Use: "restore FILE|-|s3://BUCKET/NAME", Short: "Replace the cluster's state with a snapshot",
+		Use: "restore FILE|DIR|-|s3://BUCKET/NAME", Short: "Replace the cluster's state with a snapshot",
 		Long: "Replace the state of a running cluster with a snapshot, on all nodes at once. weir first shows what is in the snapshot " +
 			"and in the cluster, and asks. Everything that has changed since the snapshot is lost: jobs, pools, clients and capabilities.\n\n" +
+			"Given a directory or a prefix in a bucket, weir takes the newest snapshot there, and names it. " +
+			"If that is in doubt, as with snapshots of several clusters, weir lists them and restores nothing.\n\n" +
 			"Before it changes anything, weir saves the present state, and afterwards prints the command that undoes the restore. " +
 			"The nodes keep the build logs and stored files that the snapshot lacks for a day. A snapshot on standard input (-) needs --yes.\n\n" +
 			"Builds that are running are stopped. Jobs that were waiting or running at the time of the snapshot run again, by the rules of " +

@@ -141,14 +141,20 @@ func (r *runbook) backUp() {
 	r.checkRefused(r.weir(r.Path("backup.cap"), "jobs"), 4, "not allowed with a backup capability")
 	r.runBackupAgent("weir snapshot agent --connect backup.cap --to /mnt/backups/weir", r.here["/mnt/backups/weir"])
 	const toS3 = "weir snapshot agent --connect backup.cap --to s3://backups/weir --s3-endpoint https://s3.example.org"
-	// Mark the command as covered here. If the subtest cannot run it, the subtest is reported as
+	// Mark the commands as covered here. If the subtest cannot run them, the subtest is reported as
 	// skipped.
-	r.typed[toS3] = true
+	const saveToS3, listS3 = "weir snapshot save s3://backups/weir/now.snap", "weir snapshot inspect s3://backups/weir"
+	r.typed[toS3], r.typed[saveToS3], r.typed[listS3] = true, true, true
 	r.t.Run("s3", func(t *testing.T) {
 		own := *r
 		own.world = r.forSubtest(t)
 		bucket := own.startS3()
 		own.runBackupAgent(toS3, filepath.Join(bucket, "weir"))
+		own.env = append(own.env, "AWS_ENDPOINT_URL_S3="+own.here["https://s3.example.org"])
+		own.run(saveToS3, "saved")
+		own.checkRefused(own.startCommand(saveToS3).wait(), 2, "replaces no object")
+		own.run(listS3, "now.snap")
+		own.run(listS3+"/now.snap", "is whole")
 	})
 	r.WaitUntil("a snapshot on standard output", func() bool {
 		a := r.startCommand("weir snapshot save -").wait()

@@ -7,6 +7,7 @@ import (
 	"os"
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
+	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/fsm"
 	"github.com/weirbuild/weir/internal/s3"
 	"github.com/weirbuild/weir/proto/client"
@@ -23,9 +24,16 @@ type File struct {
 	content *os.File // positioned at the start of the file
 }
 
-// Open reads the snapshot at source: a file, an object in a bucket, or - for standard input.
+// Open reads the snapshot at source: a file, an object in a bucket, or - for standard input. Of
+// a directory or a prefix, it reads the newest snapshot.
 func Open(ctx context.Context, e *cmdenv.Env, source string, access s3.Options) (*File, error) {
 	content, release, err := openSnapshot(ctx, e, source, access)
+	if errors.Is(err, errNotOneFile) {
+		if source, err = findNewest(ctx, e, source, access); err != nil {
+			return nil, err
+		}
+		content, release, err = openSnapshot(ctx, e, source, access)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -35,7 +43,7 @@ func Open(ctx context.Context, e *cmdenv.Env, source string, access s3.Options) 
 	}
 	if err != nil {
 		release()
-		return nil, cmdenv.UsageError("read snapshot %s: %w", source, err)
+		return nil, cmdenv.UsageError("read snapshot %s: %w", ui.Clean(source), err)
 	}
 	return &File{Header: header, State: state, Close: release, content: content}, nil
 }

@@ -10,23 +10,32 @@ import (
 	"github.com/weirbuild/weir/cli/internal/backups"
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/internal/s3"
+	"github.com/weirbuild/weir/proto/pb"
 )
+
+// ErrNeedsBucket means that flags for S3 were given with a file.
+var ErrNeedsBucket = errors.New("--s3-endpoint, --s3-addressing and --s3-role need a snapshot in a bucket: s3://BUCKET/PREFIX/NAME")
+
+// cutObjectName splits s3://BUCKET/PREFIX/NAME before NAME. The name is empty if the address ends
+// with a slash, or with the bucket.
+func cutObjectName(address string) (prefix, name string) {
+	slash := strings.LastIndex(address, "/")
+	if slash < len(s3.Scheme) {
+		return address, ""
+	}
+	return address[:slash], address[slash+1:]
+}
+
+// errNotOneFile means that a source is a directory or a prefix.
+var errNotOneFile = errors.New("it is a directory or a prefix")
 
 // readSnapshot copies a snapshot to w from a file, from standard input (-) or from S3.
 func readSnapshot(ctx context.Context, e *cmdenv.Env, source string, access s3.Options, w io.Writer) error {
 	if strings.HasPrefix(source, s3.Scheme) {
-		slash := strings.LastIndex(source, "/")
-		if slash < len(s3.Scheme) || slash == len(source)-1 {
-			return errors.New("name an object: s3://BUCKET/PREFIX/NAME")
-		}
-		store, err := backups.OpenS3(source[:slash], access)
-		if err != nil {
-			return err
-		}
-		return store.Download(ctx, source[slash+1:], w)
+		return downloadSnapshot(ctx, source, access, w)
 	}
 	if access != (s3.Options{}) {
-		return errors.New("--s3-endpoint, --s3-addressing and --s3-role need a snapshot in a bucket: s3://BUCKET/PREFIX/NAME")
+		return ErrNeedsBucket
 	}
 	in := e.Stdin
 	if source != "-" {
@@ -41,20 +50,41 @@ func readSnapshot(ctx context.Context, e *cmdenv.Env, source string, access s3.O
 	return err
 }
 
-// openSnapshot opens a snapshot so that it can be read twice. Anything but a regular file is copied
-// to a temporary one first.
-func openSnapshot(ctx context.Context, e *cmdenv.Env, source string, access s3.Options) (f *os.File, release func(), err error) {
-	if info, err := os.Stat(source); err == nil && info.Mode().IsRegular() && source != "-" && access == (s3.Options{}) {
-		if f, err = os.Open(source); err != nil {
-			return nil, nil, cmdenv.UsageError("read snapshot: %w", err)
-		}
-		return f, func() { _ = f.Close() }, nil
+// downloadSnapshot copies an object to w. An address that names no object is a prefix, unless it
+// ends like the name of a snapshot.
+func downloadSnapshot(ctx context.Context, address string, access s3.Options, w io.Writer) error {
+	prefix, name := cutObjectName(address)
+	if name == "" {
+		return errNotOneFile
 	}
-	if f, err = os.CreateTemp("", "weir-*.snap"); err != nil {
+	store, err := backups.OpenS3(prefix, access)
+	if err != nil {
+		return err
+	}
+	err = store.Download(ctx, name, w)
+	if backups.IsNoObject(err) && !strings.HasSuffix(name, backups.Suffix) {
+		return errNotOneFile
+	}
+	return err
+}
+
+// openSnapshot opens a snapshot so that it can be read twice. Anything but a regular file is copied
+// to a temporary one first. For a directory or a prefix, the error wraps errNotOneFile.
+func openSnapshot(ctx context.Context, e *cmdenv.Env, source string, access s3.Options) (f *os.File, release func(), err error) {
+	if info, err := os.Stat(source); err == nil && source != "-" && access == (s3.Options{}) {
+		if info.IsDir() {
+			return nil, nil, cmdenv.UsageError("read snapshot %s: %w", source, errNotOneFile)
+		}
+		if info.Mode().IsRegular() {
+			if f, err = os.Open(source); err != nil {
+				return nil, nil, cmdenv.UsageError("read snapshot: %w", err)
+			}
+			return f, func() { _ = f.Close() }, nil
+		}
+	}
+	if f, release, err = createTemporary(); err != nil {
 		return nil, nil, cmdenv.UsageError("read snapshot %s: %w", source, err)
 	}
-	_ = os.Remove(f.Name()) // unlink now, where the system allows it, so that a signal leaves no file behind
-	release = func() { _, _ = f.Close(), os.Remove(f.Name()) }
 	if err = readSnapshot(ctx, e, source, access, f); err == nil {
 		_, err = f.Seek(0, io.SeekStart)
 	}
@@ -63,4 +93,32 @@ func openSnapshot(ctx context.Context, e *cmdenv.Env, source string, access s3.O
 		return nil, nil, cmdenv.UsageError("read snapshot %s: %w", source, err)
 	}
 	return f, release, nil
+}
+
+func createTemporary() (f *os.File, release func(), err error) {
+	if f, err = os.CreateTemp("", "weir-*.snap"); err != nil {
+		return nil, nil, err
+	}
+	_ = os.Remove(f.Name()) // unlink now, where the system allows it, so that a signal leaves no file behind
+	return f, func() { _, _ = f.Close(), os.Remove(f.Name()) }, nil
+}
+
+// listSnapshots lists a directory or a prefix. It returns an error if there is no snapshot.
+func listSnapshots(ctx context.Context, place string, access s3.Options) ([]*pb.ListedSnapshot, error) {
+	var archive backups.Archive = backups.Dir(place)
+	if strings.HasPrefix(place, s3.Scheme) {
+		bucket, err := backups.OpenS3(place, access)
+		if err != nil {
+			return nil, cmdenv.UsageError("list the snapshots in %s: %w", place, err)
+		}
+		archive = bucket
+	}
+	list, err := backups.ListSnapshots(ctx, archive)
+	if err != nil {
+		return nil, cmdenv.UsageError("list the snapshots in %s: %w", place, err)
+	}
+	if len(list) == 0 {
+		return nil, cmdenv.UsageError("there is no snapshot in %s: weir looks for names that end with %s, and not in subdirectories", place, backups.Suffix)
+	}
+	return list, nil
 }

@@ -34,7 +34,8 @@ func TestSnapshotFromS3(t *testing.T) {
 	}
 	for source, refusal := range map[string]string{
 		"s3://backups/a.snap": "", "s3://backups/ci/a.snap": "",
-		"s3://backups/b.snap": "does not exist", "s3://backups": "name an object", "s3://backups/ci/": "name an object", ca: "in a bucket",
+		"s3://backups/b.snap": "does not exist", "s3://backups": "a prefix", "s3://backups/ci/": "a prefix", "s3://backups/ci": "a prefix",
+		ca: "in a bucket",
 	} {
 		f, release, err := openSnapshot(t.Context(), new(cmdenv.Env), source, s3.Options{Endpoint: server.URL})
 		if err != nil {

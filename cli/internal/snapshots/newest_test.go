@@ -1,0 +1,79 @@
+package snapshots
+
+import (
+	"bytes"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
+	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/internal/s3"
+	"github.com/weirbuild/weir/internal/s3/s3test"
+	"github.com/weirbuild/weir/internal/testenv"
+	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/scheduler/backup"
+)
+
+func TestNewestInADirectory(t *testing.T) {
+	dir := t.TempDir()
+	testNewest(t, dir, dir, s3.Options{})
+}
+
+func TestNewestInABucket(t *testing.T) {
+	endpoint, dir := s3test.Start(t)
+	s3test.UseKeys(t, "weir", "right")
+	testNewest(t, "s3://backups/weir", filepath.Join(dir, "backups", "weir"), s3.Options{Endpoint: endpoint})
+}
+
+// testNewest adds files to dir one by one, and checks what Open takes from place, which shows that directory.
+func testNewest(t *testing.T, place, dir string, access s3.Options) {
+	snapshot := func(cluster string, savedMs int64, index uint64) []byte {
+		var file bytes.Buffer
+		testenv.Must(t, backup.Write(&file, &pb.SnapshotFile{ClusterId: cluster, SavedMs: savedMs, Index: index}, fsm.New()))
+		return file.Bytes()
+	}
+	testenv.Must(t, os.MkdirAll(dir, 0o700))
+	cut := snapshot("one", 3000, 30)
+	for _, step := range []struct {
+		name          string
+		content       []byte
+		takes, refuse string
+	}{
+		{"notes.txt", []byte("mine"), "", "there is no snapshot"},
+		{"b.snap", snapshot("one", 1000, 10), "b.snap", ""},
+		{"a.snap", snapshot("one", 2000, 20), "a.snap", ""},
+		{"c.snap", cut[:len(cut)-1], "", "c.snap: the file is damaged"},
+		{"c.snap", nil, "", "cannot be read"},
+		{"c.snap", snapshot("one", 3000, 15), "", "a higher index"},
+		{"c.snap", snapshot("two", 500, 5), "", "several clusters"},
+		{"c.snap", snapshot("one", 3000, 20), "c.snap", ""},
+	} {
+		testenv.Must(t, os.WriteFile(filepath.Join(dir, step.name), step.content, 0o600))
+		var said bytes.Buffer
+		f, err := Open(t.Context(), &cmdenv.Env{Stderr: &said}, place, access)
+		if err != nil {
+			if step.refuse == "" || !strings.Contains(err.Error(), step.refuse) {
+				t.Errorf("want %q or %q, got %v", step.takes, step.refuse, err)
+			}
+			continue
+		}
+		f.Close()
+		if step.takes == "" || !strings.Contains(said.String(), step.takes) {
+			t.Errorf("want %q or %q, but weir says %q", step.takes, step.refuse, &said)
+		}
+	}
+	_, list, err := Inspect(t.Context(), new(cmdenv.Env), place+"/", access)
+	testenv.Must(t, err)
+	var names string
+	for _, s := range list.Snapshots {
+		names += filepath.Base(s.Location) + " "
+	}
+	if names != "b.snap a.snap c.snap " {
+		t.Errorf("the list has %s", names)
+	}
+	if header, _, err := Inspect(t.Context(), new(cmdenv.Env), place+"/a.snap", access); header.GetIndex() != 20 {
+		t.Errorf("a.snap has %v, %v", header, err)
+	}
+}
