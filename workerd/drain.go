@@ -17,6 +17,9 @@ const (
 	// lateGrantWait is how long a draining worker still accepts grants. The leader may have sent
 	// them before it learned of the drain.
 	lateGrantWait = 250 * time.Millisecond
+	// stopNoticeWait is the least time that a worker keeps its session after it has begun to hand its
+	// jobs back. An idle worker would otherwise exit before it has sent its status, and count as dead.
+	stopNoticeWait = 250 * time.Millisecond
 	// finalDeliveryTimeout is how long a worker that was told to stop at once tries to deliver
 	// results.
 	finalDeliveryTimeout = 5 * time.Second
@@ -57,12 +60,16 @@ func (w *Worker) runUntilShutdown(ctx, background context.Context) {
 		w.waitIdle(refused)
 	}
 	if w.stop.isRaised() || chans.IsClosed(refused) {
+		stoppedAt := time.Now()
 		w.killAll()
 		timeout := min(finalDeliveryTimeout, w.cfg.DrainWait)
 		if w.isHandingBack() {
 			timeout = w.cfg.DrainWait
 		}
 		w.awaitDelivery(refused, nil, timeout)
+		if w.isHandingBack() && w.session.Link() != nil {
+			time.Sleep(stopNoticeWait - time.Since(stoppedAt))
+		}
 		return
 	}
 	w.awaitFullDelivery(refused)

@@ -211,6 +211,7 @@ func (t *term) detachSession(s *session, cause error) {
 		return // a newer session has replaced it
 	}
 	s.worker.session = nil
+	s.worker.hasVanished = !s.status.GetDraining()
 	s.pool.plan.Leave(s.name)
 	chans.Wake(t.results.wake)
 	registered := false

@@ -35,6 +35,10 @@ type workerState struct {
 	capability string     // id of the capability that it last connected with
 	revoked    bool       // the capability is revoked, so the worker's remaining leases are ended
 	pause      *fsm.Pause // set by an operator; nil: not paused
+
+	// hasVanished means that its last session ended although it was not draining, or that it had
+	// leases and never connected to this leader.
+	hasVanished bool
 }
 
 // silenceReport is the result of checkSilence.
@@ -148,6 +152,18 @@ func (r *roster) silenceThreshold() time.Duration { return 5 * r.heartbeatInterv
 
 func (r *roster) isSilent(m *workerState, now time.Duration) bool {
 	return now-m.lastHeard() > r.silenceThreshold()
+}
+
+// deathNoticeLifetime is how long a worker is reported as dead.
+const deathNoticeLifetime = 24 * time.Hour
+
+// hasDied reports whether a worker has lately vanished, and has had time to connect again. An
+// operator has already dealt with a worker that is paused or revoked.
+func (r *roster) hasDied(m *workerState, now time.Duration) bool {
+	if !m.hasVanished || m.session != nil || m.pause != nil || m.revoked {
+		return false
+	}
+	return r.isSilent(m, now) && now-m.lastHeard() < deathNoticeLifetime
 }
 
 // compensateStall extends the deadlines by any time during which this process did not run, because the

@@ -138,6 +138,9 @@ type leaseExpiry struct {
 func (t *term) leasesToExpire(p *pool, v silenceReport, now time.Duration) (all []leaseExpiry) {
 	for _, m := range v.expired {
 		m.graceUntil = now + retryDelay // retry if the expiry fails
+		if !m.heardThisTerm {
+			m.hasVanished = true
+		}
 		kind := pb.OutcomeKind_OUTCOME_WORKER_LOST
 		if m.revoked {
 			kind = pb.OutcomeKind_OUTCOME_WORKER_REVOKED

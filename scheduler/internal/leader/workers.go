@@ -34,6 +34,9 @@ func (t *term) addLiveStatus(list []*pb.Worker) {
 		if m.heardThisTerm {
 			w.LastHeardMsAgo = max((now - m.lastHeard()).Milliseconds(), 1)
 		}
+		if p.roster.hasDied(m, now) {
+			w.Death = &pb.WorkerDeath{SilentMs: (now - m.lastHeard()).Milliseconds()}
+		}
 		if m.session != nil {
 			w.Connected, w.RelayedBy, w.State = true, m.session.caller.RelayedBy, m.session.stateName()
 			w.Kinds, w.Missing, w.Revision, w.Disk = m.session.kinds, m.session.missing, m.session.revision, m.session.disk
