@@ -88,6 +88,19 @@ func TestFilesInABucket(t *testing.T) {
 	switchBucket(n2, "s3://files/elsewhere")
 	c.Transfer(c.Client(c.Admin), n1)
 
+	// The nodes' ids tell buckets apart, although these have no file yet.
+	awaitBucketID := func(n *Node) (id string) {
+		cl := c.Client(c.Admin, n)
+		testenv.WaitUntil(t, "the id of "+n.Name+"'s bucket", func() bool {
+			id = cl.Survey(c.Context())[0].Status.GetStorage().GetBucketId()
+			return id != ""
+		})
+		return id
+	}
+	if awaitBucketID(n1) == awaitBucketID(n2) {
+		t.Error("different buckets have the same id")
+	}
+
 	source := newTestBundle(nil)
 	_, err := c.beginUpload(c.ci, source, sourceKind)
 	c.must(err)
@@ -97,6 +110,9 @@ func TestFilesInABucket(t *testing.T) {
 	switchBucket(n2, "s3://files/ci")
 	switchBucket(n3, "s3://files/ci")
 	c.checkReadable(c.ci, n2, onNodes, nil)
+	if awaitBucketID(n1) != awaitBucketID(n2) {
+		t.Error("one bucket has different ids")
+	}
 
 	for _, other := range [][]byte{make([]byte, 100), make([]byte, 101)} {
 		if status, _ := c.sendSigned(c.ci, source.ref(1, nil), other); status/100 != 4 {

@@ -34,13 +34,17 @@ func withLogs(g LogGroup) func(*StopFacts) {
 	return func(f *StopFacts) { f.Copies.Logs = append(f.Copies.Logs, g) }
 }
 
-// withBucket puts files into a bucket. It has a letter for each member: b uses the bucket, w has wrong keys, - has no bucket.
+// withBucket puts files into a bucket. It has a letter for each member: b uses the bucket, o uses another,
+// w has wrong keys, - has no bucket.
 func withBucket(letters string) func(*StopFacts) {
 	return func(f *StopFacts) {
 		f.Copies.Files.SomeInBucket = true
 		for i, letter := range letters {
 			status := f.Statuses[f.Members[i].NodeId]
 			status.Storage.UsesBucket = letter != '-'
+			if letter == 'b' || letter == 'o' {
+				status.Storage.BucketId = string(letter)
+			}
 			if letter == 'w' {
 				status.BucketError = "access denied"
 			}
@@ -78,6 +82,7 @@ func TestCheckStops(t *testing.T) {
 		{"vvv", "no yes yes", "can read the files in the bucket", withBucket("b--")},
 		{"vvv", "no yes yes", "n2 cannot use the bucket", withBucket("bww")},
 		{"vvv", "yes yes yes", "", withBucket("www")},
+		{"vvv", "yes yes yes", "", withBucket("bbo")},
 		{"fff", "yes yes yes", "", nil},
 		{"vvvvf", "yes yes yes yes yes", "", nil},
 		{"vvv", "no no yes", "n3 has room for 1", func(f *StopFacts) { f.Copies.Files.LackingBytes = map[string]int64{"n3": 1 << 30} }},
@@ -132,6 +137,8 @@ func TestCheckZones(t *testing.T) {
 		{"vvf", "abc", "a b", "n3 has room for 0", nil},
 		{"vvv", "abc", "", "", withBucket("bbb")},
 		{"vvv", "abc", "a b", "n3 cannot use the bucket", withBucket("bbw")},
+		{"vvv", "abc", "a b", "one on n1, n2; another on n3", withBucket("bbo")},
+		{"vvvvv", "abcde", "a b c d", "another on n5", withBucket("bbbbo")},
 		{"vvv", "abc", "a", "Only n1 can read the files in the bucket", withBucket("b--")},
 		{"vvv", "abc", "a b", "Upgrade n3", func(f *StopFacts) { f.Statuses["n3"].Storage = nil }},
 		{"vvvff", "abcab", "c", "n4 has room for 0", func(f *StopFacts) { f.Members[3].Suffrage, f.Members[4].Suffrage = "nonvoter", "nonvoter" }},

@@ -49,7 +49,9 @@ func (f StopFacts) CheckZones() *pb.ZoneTolerance {
 		lost := f.selectMembers(func(m *pb.Member) bool { return f.zoneOf(m) == zone || f.zoneOf(m) == "" })
 		l := f.assessLoss(setOf(lost...))
 		leavesOldVoter := slices.ContainsFunc(oldVoters, func(m *pb.Member) bool { return !slices.Contains(lost, m) })
-		if l.keepsLeader() && l.keepsStorage() && !leavesOldVoter && !slices.Contains(twins, zone) {
+		// This is no part of assessLoss, since nodes must be able to stop one by one to get a new bucket.
+		leavesMixedBuckets := len(f.groupByBucket(setOf(lost...))) > 1
+		if l.keepsLeader() && l.keepsStorage() && !leavesOldVoter && !leavesMixedBuckets && !slices.Contains(twins, zone) {
 			t.Survived = append(t.Survived, zone)
 		} else {
 			t.NotSurvived = append(t.NotSurvived, zone)
@@ -64,6 +66,8 @@ func (f StopFacts) CheckZones() *pb.ZoneTolerance {
 	case len(oldVoters) > 0 && len(losses) > 0:
 		t.Advice = fmt.Sprintf("Upgrade %s: an older release does not report its room for files, and may delete saved caches when it leads.",
 			listNames(oldVoters))
+	case len(f.groupByBucket(nil)) > 1:
+		t.Advice = f.DescribeMixedBuckets()
 	default:
 		t.Advice = adviseOnStorage(losses)
 	}

@@ -34,7 +34,8 @@ const (
 type bucketHealth struct {
 	transferErr error
 	transferAt  time.Time
-	accessErr   error // of the last check by watchBucketAccess
+	accessErr   error  // of the last check by watchBucketAccess
+	id          string // from the same check; empty: unknown
 
 	// The remaining fields are set only on the leader.
 	probeErr, sweepErr error
@@ -137,12 +138,16 @@ func (s *Service) watchBucketAccess(ctx context.Context) error {
 	for hasWorked := false; ; {
 		accessErr := s.checkBucketKeys(ctx, !hasWorked)
 		hasWorked = accessErr == nil
-		if hasWorked {
+		id := ""
+		if accessErr == nil {
+			id, accessErr = s.bucket.readID(ctx)
+		}
+		if accessErr == nil {
 			accessErr = s.compareBuckets(ctx)
 		}
-		s.health.changeBucket(func(h *bucketHealth) { h.accessErr = accessErr })
+		s.health.changeBucket(func(h *bucketHealth) { h.accessErr, h.id = accessErr, id })
 		interval := s.SweepInterval
-		if accessErr != nil {
+		if accessErr != nil || id == "" {
 			interval /= 5 * probesPerSweep // as often as a failing probe
 		}
 		if err := retry.Sleep(ctx, max(interval, minProbeInterval)); err != nil {

@@ -39,6 +39,7 @@ func (s *Service) DescribeStorage() *pb.NodeStorage {
 	storage := &pb.NodeStorage{
 		FilesBudget: &pb.NodeBudget{NodeId: string(s.node.ID()), Bytes: s.ownBudgetBytes(), Explicit: s.Budget > 0},
 		UsesBucket:  s.bucket != nil,
+		BucketId:    s.health.currentBucket().id,
 	}
 	if space := s.disk.lastSpace(); space.Size > 0 {
 		storage.FilesRoomBytes = new(max(0, space.Free-reserveOf(space)))

@@ -66,7 +66,7 @@ func (s *Service) Lead(ctx context.Context) error {
 	if s.bucket == nil {
 		return nil
 	}
-	defer s.health.changeBucket(func(h *bucketHealth) { *h = bucketHealth{} })
+	defer s.health.changeBucket(func(h *bucketHealth) { *h = bucketHealth{accessErr: h.accessErr, id: h.id} })
 	var probing sync.WaitGroup
 	defer probing.Wait()
 	probing.Go(func() { s.probeBucket(ctx) })
