@@ -117,6 +117,14 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} still lacks {{ $value }} artifacts or uploaded directories: do not replace another node yet"
           action: "run 'weir status': it says whether the node's disk is full, or which nodes you need to start"
+      - alert: WeirFilesLost
+        # Each node counts the same files, and only the leader counts all of those in a bucket.
+        expr: max(weir_files_lost) > 0
+        for: 5m
+        labels: {severity: ticket}
+        annotations:
+          summary: "{{ $value }} artifacts or uploaded directories are lost"
+          action: "run 'weir status': it names their jobs; bring back a copy, or run those jobs again. The alert ends when the files are back or expire"
 
       - alert: WeirBackupOld
         expr: time() - max(weir_last_backup_seconds > 0) > 3 * 3600

@@ -212,6 +212,22 @@ tests:
             exp_annotations:
               summary: "n2 still lacks 5 artifacts or uploaded directories: do not replace another node yet"
               action: "run 'weir status': it says whether the node's disk is full, or which nodes you need to start"
+  - name: files are lost until a copy is brought back, and not all nodes see that
+    interval: 1m
+    input_series:
+      - {series: 'weir_files_lost{instance="n1"}', values: '0x4 3x14 0x10'}
+      - {series: 'weir_files_lost{instance="n2"}', values: '0x5 2x13 0x10'}
+      - {series: 'weir_files_lost{instance="n3"}', values: '0x30'}
+    alert_rule_test:
+      - {eval_time: 8m, alertname: WeirFilesLost, exp_alerts: []}
+      - eval_time: 12m
+        alertname: WeirFilesLost
+        exp_alerts:
+          - exp_labels: {severity: ticket}
+            exp_annotations:
+              summary: "3 artifacts or uploaded directories are lost"
+              action: "run 'weir status': it names their jobs; bring back a copy, or run those jobs again. The alert ends when the files are back or expire"
+      - {eval_time: 22m, alertname: WeirFilesLost, exp_alerts: []}
   - name: the first backup comes after 25 hours, and is the last
     interval: 1m
     input_series:
