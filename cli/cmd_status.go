@@ -17,13 +17,13 @@ func newStatus(e *cmdenv.Env) *cobra.Command {
 	c := &cobra.Command{
 		Use: "status", Short: "Show the state of every node, even without a quorum",
 		Long: "Show the state of every node, which of them may be stopped now, jobs that no worker can run, " +
-			"workers that keep failing, and the versions in use. This works without a quorum: " +
+			"workers that have died or keep failing, and the versions in use. This works without a quorum: " +
 			"weir asks the nodes in the capability and the other " +
 			"members that those nodes know. The exit code is 3 if no node is ready.",
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
 			return e.WithClientAndPrinter(func(cl *client.Client, out ui.Printer) error {
-				all, err := health.StatusOfNodes(c.Context(), e, cl)
+				all, err := health.AwaitStatusOfNodes(c.Context(), e, cl)
 				if err != nil {
 					return err
 				}
@@ -35,8 +35,10 @@ func newStatus(e *cmdenv.Env) *cobra.Command {
 				all.Workers = health.VisibleWorkers(c.Context(), cl, ready && all.Quorum)
 				err = out.Print(all, func(t *ui.Table) {
 					health.PrintNodes(t, all, leadersView, width)
+					health.PrintRemarks(t, health.DescribeMixedBuckets(all), width)
 					health.PrintRemarks(t, health.DescribeZoneTolerance(all.ZoneTolerance), width)
 					if ready && all.Quorum {
+						health.PrintRemarks(t, health.DescribeDeadWorkers(all.Workers), width)
 						health.PrintRemarks(t, health.DescribeFailingWorkers(all.Workers), width)
 						health.PrintRemarks(t, health.DescribeUnrunnable(c.Context(), cl), width)
 						health.PrintRemarks(t, health.DescribeSharedPools(c.Context(), cl, all.Workers), width)

@@ -3,7 +3,9 @@ package health
 import (
 	"context"
 	"fmt"
+	"maps"
 	"slices"
+	"time"
 
 	"github.com/weirbuild/weir/cli/internal/jobview"
 	"github.com/weirbuild/weir/cli/internal/ui"
@@ -57,4 +59,32 @@ func DescribeFailingWorkers(workers []*pb.Worker) (remarks []string) {
 		remarks = append(remarks, fmt.Sprintf("In all, %d workers are not ready: see 'weir worker list'.", len(unready)))
 	}
 	return remarks
+}
+
+// DescribeDeadWorkers returns a remark for each pool with workers that have died lately.
+func DescribeDeadWorkers(workers []*pb.Worker) (remarks []string) {
+	byPool := map[string][]*pb.Worker{}
+	for _, w := range workers {
+		if w.Death != nil {
+			byPool[w.Pool] = append(byPool[w.Pool], w)
+		}
+	}
+	for _, pool := range slices.Sorted(maps.Keys(byPool)) {
+		remarks = append(remarks, ui.Clean(describeDeaths(pool, byPool[pool])))
+	}
+	return remarks
+}
+
+func describeDeaths(pool string, dead []*pb.Worker) string {
+	if len(dead) == 1 {
+		return fmt.Sprintf("Problem: worker %s of pool %s has died or is cut off: it has been silent for %s. "+
+			"Start it, or run 'weir worker forget %[2]s %[1]s' if it is gone for good.",
+			dead[0].Name, pool, ui.Short(time.Duration(dead[0].Death.SilentMs)*time.Millisecond))
+	}
+	var names []string
+	for _, w := range dead {
+		names = append(names, w.Name)
+	}
+	return fmt.Sprintf("Problem: %d workers of pool %s have died or are cut off: %s. Start them, or run 'weir worker forget' for those that are gone for good.",
+		len(dead), pool, ui.AbbreviateNames(names))
 }

@@ -22,23 +22,82 @@ type Cluster interface {
 // StatusOfNodes returns the status of every node. It asks the nodes in the capability first, and
 // then the other members that those nodes know.
 func StatusOfNodes(ctx context.Context, e *cmdenv.Env, cl Cluster) (*pb.StatusOfNodes, error) {
-	reports := cl.Survey(ctx)
-	members := KnownMembers(reports)
+	reports, err := addOtherMembers(ctx, e, cl.Survey(ctx))
+	if err != nil {
+		return nil, err
+	}
+	return combineReports(reports, KnownMembers(reports)), nil
+}
+
+// busyNodeTimeout is how long AwaitStatusOfNodes waits for a node that has not answered at once.
+const busyNodeTimeout = 5 * time.Second
+
+// AwaitStatusOfNodes is like StatusOfNodes, but waits longer for nodes that may only be busy.
+func AwaitStatusOfNodes(ctx context.Context, e *cmdenv.Env, cl Cluster) (*pb.StatusOfNodes, error) {
+	reports, err := addOtherMembers(ctx, e, cl.Survey(ctx))
+	if err != nil {
+		return nil, err
+	}
+	if err := askSilentNodesAgain(ctx, e, reports); err != nil {
+		return nil, err
+	}
+	// A late answer may be the first that names the other members.
+	reports, err = addOtherMembers(ctx, e, reports)
+	if err != nil {
+		return nil, err
+	}
+	return combineReports(reports, KnownMembers(reports)), nil
+}
+
+// addOtherMembers adds a report for each member that the reports name, and that has not been asked yet.
+func addOtherMembers(ctx context.Context, e *cmdenv.Env, reports []client.NodeReport) ([]client.NodeReport, error) {
 	var others []string
-	for _, m := range members {
+	for _, m := range KnownMembers(reports) {
 		asked := slices.ContainsFunc(reports, func(r client.NodeReport) bool { return isReportAbout(r, m) || r.Address == m.Address })
 		if !asked && !slices.Contains(others, m.Address) {
 			others = append(others, m.Address)
 		}
 	}
-	if len(others) > 0 {
-		more, err := surveyAt(ctx, e, others)
-		if err != nil {
-			return nil, err
-		}
-		reports = append(reports, more...)
+	if len(others) == 0 {
+		return reports, nil
 	}
-	return combineReports(reports, members), nil
+	more, err := surveyAt(ctx, e, others)
+	return append(reports, more...), err
+}
+
+// askSilentNodesAgain replaces the reports of the nodes that may only be busy. A node that refuses
+// connections does so at once, and costs no time.
+func askSilentNodesAgain(ctx context.Context, e *cmdenv.Env, reports []client.NodeReport) error {
+	addresses := listPossiblyBusy(reports)
+	if len(addresses) == 0 {
+		return nil
+	}
+	e.ShowProgress("waiting for %s", ui.AbbreviateNames(addresses))
+	defer e.EndProgress()
+	return e.WithClientAt(addresses, func(cl *client.Client) error {
+		for _, later := range cl.SurveyWithin(ctx, busyNodeTimeout) {
+			if i := slices.IndexFunc(reports, func(r client.NodeReport) bool { return r.Address == later.Address }); i >= 0 {
+				reports[i] = later
+			}
+		}
+		return nil
+	})
+}
+
+// listPossiblyBusy returns the addresses that have not answered, except those of members that the
+// leader has not heard for busyNodeTimeout either.
+func listPossiblyBusy(reports []client.NodeReport) (addresses []string) {
+	members := KnownMembers(reports)
+	for _, r := range reports {
+		isLongSilent := func(m *pb.Member) bool {
+			wasHeardLately := m.LastContactMs > 0 && m.LastContactMs < busyNodeTimeout.Milliseconds()
+			return isReportAbout(r, m) && m.Health == "silent" && !wasHeardLately
+		}
+		if r.Status == nil && !slices.ContainsFunc(members, isLongSilent) {
+			addresses = append(addresses, r.Address)
+		}
+	}
+	return addresses
 }
 
 // combineReports returns a row for each report, and one for each member without a report.

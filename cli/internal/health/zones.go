@@ -29,6 +29,16 @@ func DescribeZoneTolerance(z *pb.ZoneTolerance) []string {
 	return []string{ui.Clean(text + ". " + z.Advice)}
 }
 
+// DescribeMixedBuckets returns a remark if the nodes use different buckets, unless the advice on
+// zones already says so.
+func DescribeMixedBuckets(all *pb.StatusOfNodes) []string {
+	text := StopFactsOf(all, false).DescribeMixedBuckets()
+	if text == "" || strings.Contains(all.ZoneTolerance.GetAdvice(), text) {
+		return nil
+	}
+	return []string{ui.Clean(text)}
+}
+
 // FetchZoneTolerance asks the leader which zones the cluster can lose. It returns nil if no node
 // has a zone, or if the leader does not answer.
 func FetchZoneTolerance(ctx context.Context, cl *client.Client, all *pb.StatusOfNodes) *pb.ZoneTolerance {
