@@ -100,6 +100,7 @@ func MayBeWorkersFault(j *fsm.Job, o *pb.Outcome) bool {
 
 // recordOutcome notes how an attempt has ended. It must run before the attempt's slots are freed.
 func (p *Pool) recordOutcome(j *fsm.Job, a *fsm.Attempt) {
+	a = &fsm.Attempt{Worker: a.Worker, Outcome: a.Outcome, Started: p.fromClusterTime(a.Started), Ended: p.fromClusterTime(a.Ended)}
 	switch {
 	case MayBeWorkersFault(j, a.Outcome):
 		p.recordFailure(j, a)

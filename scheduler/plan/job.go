@@ -96,7 +96,7 @@ func (p *Pool) originalJob(j *job) *Job {
 		ID:          j.id,
 		Urgent:      j.urgent,
 		FairStart:   j.stateFairStart,
-		QueuedAt:    j.queuedAt,
+		QueuedAt:    p.toClusterTime(j.queuedAt),
 		Client:      j.client,
 		Hint:        j.hint,
 		Priority:    j.priority,

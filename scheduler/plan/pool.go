@@ -75,7 +75,7 @@ type Pool struct {
 	policy  Policy
 	rule    shareRule
 	history History
-	now     int64 // ms, from Advance
+	clock
 
 	stealClasses       []*class // classes that the current steal search still has to scan
 	urgentStealClasses []*class // the subset with urgent jobs, which is scanned first
@@ -204,10 +204,7 @@ func (p *Pool) SetPolicy(policy Policy) {
 // Advance sets the current time. Once per searchInterval, idle workers look for jobs that have waited
 // too long for another worker, and workers that gather slots look for small jobs to backfill.
 func (p *Pool) Advance(now int64) {
-	if p.now-now > ageInterval {
-		p.setTimeBack(p.now - now)
-	}
-	p.now = max(p.now, now)
+	p.advanceClock(now)
 	p.ageUsages()
 	p.endAbsences()
 	p.endReturnWaits()
@@ -226,43 +223,6 @@ func (p *Pool) Advance(now int64) {
 		p.requeueWorker(w)
 	}
 	p.matchWorkers()
-}
-
-// setTimeBack shifts all stored times after an operator has set the cluster's time back. Otherwise
-// no wait would end and no usage would age until the clock had caught up. All times move by the
-// same amount, so the trees stay in order.
-func (p *Pool) setTimeBack(by int64) {
-	shift := func(times ...*int64) {
-		for _, t := range times {
-			if *t != 0 {
-				*t -= by
-			}
-		}
-	}
-	shift(&p.now, &p.watchedSince, &p.agedAt, &p.searchedAt, &p.gatheredAt, &p.expectedUntil)
-	for _, j := range p.jobs {
-		shift(&j.queuedAt, &j.reservedAt, &j.deadline, &j.waitEnd, &j.passedOverAt)
-	}
-	for _, l := range p.leases {
-		shift(&l.started)
-	}
-	for _, u := range p.usages {
-		shift(&u.asOf)
-	}
-	for _, a := range p.absent {
-		shift(&a.until)
-	}
-	for _, r := range p.records {
-		if r.blame != nil {
-			shift(&r.blame.since, &r.blame.pause.end)
-		}
-		for _, d := range r.failuresByClient {
-			shift(&d.pause.end, &d.nextTrial)
-		}
-	}
-	for _, a := range p.returning {
-		shift(&a.until)
-	}
 }
 
 // NeedsTick reports whether the passing of time alone may lead to a decision.

@@ -28,7 +28,7 @@ func (p *Pool) addJob(j Job) *job {
 		client:         j.Client,
 		hint:           j.Hint,
 		class:          p.classOf(p.needOf(j)),
-		queuedAt:       j.QueuedAt,
+		queuedAt:       p.fromClusterTime(j.QueuedAt),
 		priority:       j.Priority,
 		key:            j.Concurrency,
 		keyMax:         int(j.AtMost),

@@ -211,7 +211,7 @@ func (p *Pool) AddLease(info Lease) {
 	p.removeJob(info.Job)
 	w := p.getOrAddWorker(info.Worker)
 	l := &lease{
-		worker: w, index: len(w.held), slots: int(max(info.Slots, 1)), started: info.Started,
+		worker: w, index: len(w.held), slots: int(max(info.Slots, 1)), started: p.fromClusterTime(info.Started),
 		client: info.Client, hint: info.Hint, key: info.Key, keyMax: int(info.AtMost), interactive: info.Interactive,
 		mayUseExtra: info.Interactive && !info.HasMemory, labelUsage: p.usageOf(info.Client).usageOn(w),
 	}
