@@ -11,7 +11,7 @@
 // other work. Urgent jobs go before reserved jobs. For the limits on waits for a cache, see
 // patience.go.
 //
-// Workers and caches on which jobs keep failing are avoided: see failures.go and failedcache.go.
+// Workers and caches on which jobs keep failing are avoided: see package failures.
 //
 // The package is pure: it has no clock, lock, goroutine or I/O. The same calls always give the same
 // decisions. Each decision is a proposal that the state checks again.

@@ -6,8 +6,8 @@ import (
 	"strings"
 )
 
-// With Policy.HoldBack, a blamed worker is held back: it gets no job during its pause, and then one
-// trial job at a time. If the blame is wrong, four rules limit the harm:
+// This file holds blamed workers back, if Policy.HoldBack is set. Such a worker gets no job during its
+// pause, and then one trial job at a time. If the blame is wrong, four rules limit the harm:
 //
 //   - At most a fifth of the pool is held back.
 //   - A job that no other worker can run still goes to the worker.
@@ -72,8 +72,8 @@ func (p *Pool) chooseHeldBack() (failing []*worker) {
 	if !p.policy.HoldBack {
 		return nil
 	}
-	for name, r := range p.records {
-		if w, ok := p.workers[name]; ok && w.isActive() && r.blame != nil {
+	for name := range p.failures.BlamedWorkers() {
+		if w, ok := p.workers[name]; ok && w.isActive() {
 			failing = append(failing, w)
 		}
 	}
@@ -87,7 +87,8 @@ func (p *Pool) chooseHeldBack() (failing []*worker) {
 		}
 	}
 	slices.SortFunc(failing, func(a, b *worker) int {
-		return cmp.Or(cmp.Compare(p.blameOf(b.name).failures, p.blameOf(a.name).failures), strings.Compare(a.name, b.name))
+		blameA, blameB := p.failures.BlameOf(a.name), p.failures.BlameOf(b.name)
+		return cmp.Or(cmp.Compare(blameB.Failures(), blameA.Failures()), strings.Compare(a.name, b.name))
 	})
 	room := min(max(active/heldBackShare, 1), active-1)
 	return failing[:min(room, len(failing))]
@@ -95,11 +96,11 @@ func (p *Pool) chooseHeldBack() (failing []*worker) {
 
 // overtakesHeldBack reports whether a blamed worker is not held back, but has more failures than one that is.
 func (p *Pool) overtakesHeldBack(name string) bool {
-	if w, ok := p.workers[name]; !ok || w.isHeldBack {
+	blame := p.failures.BlameOf(name)
+	if w, ok := p.workers[name]; !ok || w.isHeldBack || blame == nil {
 		return false
 	}
-	failures := p.blameOf(name).failures
-	return slices.ContainsFunc(p.heldBack, func(w *worker) bool { return p.blameOf(w.name).failures < failures })
+	return slices.ContainsFunc(p.heldBack, func(w *worker) bool { return p.failures.BlameOf(w.name).Failures() < blame.Failures() })
 }
 
 // refitWorker recomputes the classes whose jobs a worker considers.
@@ -116,7 +117,7 @@ func (p *Pool) refitWorker(w *worker) {
 // isDueForTrial reports whether a blamed worker may get a trial job: its pause has ended, and no
 // job that it got since then is still running.
 func (p *Pool) isDueForTrial(w *worker) bool {
-	end := p.blameOf(w.name).pause.end
+	end := p.failures.BlameOf(w.name).PauseEnd()
 	isTrial := func(l *lease) bool { return l.started >= end && !l.interactive }
 	return p.now >= end && w.pending == 0 && !slices.ContainsFunc(w.held, isTrial)
 }
@@ -153,7 +154,7 @@ func (p *Pool) lendToOtherClient(w *worker) {
 	}
 	var best *job
 	for client, u := range p.usages { // the order does not matter
-		if slices.Contains(p.blameOf(w.name).clients, client) {
+		if p.failures.BlameOf(w.name).Affects(client) {
 			continue
 		}
 		if j := firstMatching(u.jobs, canStart); j != nil && (best == nil || p.rule.goesBefore(j, best)) {

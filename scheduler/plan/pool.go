@@ -9,7 +9,7 @@ import (
 	"github.com/tidwall/btree"
 
 	"github.com/weirbuild/weir/fsm"
-	"github.com/weirbuild/weir/scheduler/internal/work"
+	"github.com/weirbuild/weir/scheduler/plan/failures"
 )
 
 // Costs are estimated build times with and without a cache, in ms. The planner uses them to decide
@@ -53,7 +53,7 @@ type Policy struct {
 	// at the head of the backlog. After that, a worker gathers slots for the job. 0: they never
 	// overtake it.
 	WideAfter int64
-	// HoldBack keeps jobs away from workers that keep failing: see suspect.go and holdback.go.
+	// HoldBack keeps jobs away from workers that keep failing: see package failures.
 	HoldBack bool
 	// ReserveMemory makes the planner take the resource limits that jobs request into account: see
 	// request.go and largest.go.
@@ -102,12 +102,10 @@ type Pool struct {
 	interactive      map[fsm.JobID]*job // those of jobs that are interactive
 	mayFillExtraSlot bool               // something has changed since fillExtraSlot last found nothing
 
-	records       map[string]*workerRecord  // by worker, for the workers on which jobs have failed
-	results       map[work.Key]*workResults // for each piece of work that has failed
-	tallyCount    int                       // number of tallies in all of results
-	suspects      map[string]suspects       // by client
-	heldBack      []*worker                 // workers that get hardly any jobs, because they are blamed
-	cacheFailures map[string]*cacheFailures // by hint
+	failures     *failures.Tracker
+	failedCaches failures.Caches
+	suspects     map[string]suspects // by client
+	heldBack     []*worker           // workers that get hardly any jobs, because they are blamed
 
 	absent    map[string]*absence  // workers that are expected to reconnect
 	returning map[string]*absence  // disconnected workers that jobs with a request still wait for
@@ -164,16 +162,15 @@ func New(policy Policy, history History) *Pool {
 		usages:          map[string]*usage{},
 		rates:           map[string]float64{},
 		interactive:     map[fsm.JobID]*job{},
-		records:         map[string]*workerRecord{},
-		results:         map[work.Key]*workResults{},
 		suspects:        map[string]suspects{},
-		cacheFailures:   map[string]*cacheFailures{},
+		failedCaches:    failures.Caches{},
 		absent:          map[string]*absence{},
 		returning:       map[string]*absence{},
 		expected:        map[string]*expectedWorker{},
 		retrying:        map[fsm.JobID]string{},
 	}
 	p.rule = p.newRule()
+	p.failures = failures.NewTracker(trackerView{p})
 	return p
 }
 
@@ -194,7 +191,7 @@ func (p *Pool) SetPolicy(policy Policy) {
 		p.reclassifyRequests()
 	}
 	if !policy.avoidsFailures() {
-		clear(p.cacheFailures)
+		clear(p.failedCaches)
 	}
 	p.reviewSuspects()
 	p.updateHeldBack()
