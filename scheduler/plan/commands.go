@@ -9,7 +9,7 @@ package plan
 // particular worker. Under OCluster's rule the lane's jobs must stay in the backlog, since the
 // interactive job gets its turn only by trading places with them.
 func (p *Pool) roomIn(l *lane) int {
-	room, client := l.freeCapacity(), p.clients[l.client]
+	room, client := l.freeCapacity(), p.limits.clients[l.client]
 	if !p.policy.ByLoad || len(p.interactive) == 0 || l.class.interactive || client == nil || client.max == 0 {
 		return room
 	}
@@ -26,7 +26,7 @@ func (p *Pool) roomIn(l *lane) int {
 // hasInteractiveAtLimit reports whether a client has waiting interactive jobs that are subject to its
 // limit on running jobs.
 func (p *Pool) hasInteractiveAtLimit(client string) (has bool) {
-	if own, ok := p.clients[client]; ok && len(p.interactive) > 0 {
+	if own, ok := p.limits.clients[client]; ok && len(p.interactive) > 0 {
 		own.lanes.Scan(func(l *lane) bool {
 			has = l.class.interactive
 			return !has
@@ -38,7 +38,7 @@ func (p *Pool) hasInteractiveAtLimit(client string) (has bool) {
 // rebalanceForInteractive admits or blocks a client's jobs again, after its waiting interactive jobs
 // have changed. See roomIn.
 func (p *Pool) rebalanceForInteractive(client string) {
-	if own, ok := p.clients[client]; ok {
+	if own, ok := p.limits.clients[client]; ok {
 		p.rebalanceLimit(own)
 	}
 }

@@ -1,10 +1,6 @@
 package plan
 
-import (
-	"cmp"
-	"maps"
-	"slices"
-)
+import "slices"
 
 // WaitingSlots returns the slots of the waiting jobs that would start if the pool had more workers
 // like the connected ones. It leaves out jobs that a limit holds back, and jobs that no connected
@@ -23,8 +19,8 @@ func (p *Pool) WaitingSlots() (slots int) {
 		}
 	}
 	taken := map[*limit]int{}
-	slots -= p.slotsOverLimits(counted, taken)
-	return slots + p.slotsBehindKeys(counted, taken)
+	slots -= p.limits.slotsOverLimits(counted, taken)
+	return slots + p.limits.slotsBehindKeys(counted, taken)
 }
 
 func (p *Pool) hasWorkerFor(c *class) bool {
@@ -38,8 +34,8 @@ func (p *Pool) hasWorkerFor(c *class) bool {
 
 // slotsOverLimits returns the slots of admitted jobs that could not all start. Each lane admits as
 // many jobs as its limits have room for, but several lanes may share a limit.
-func (p *Pool) slotsOverLimits(counted map[*class]int, taken map[*limit]int) (slots int) {
-	for _, l := range p.lanesInOrder() {
+func (t *limitTable) slotsOverLimits(counted map[*class]int, taken map[*limit]int) (slots int) {
+	for _, l := range t.lanesInOrder() {
 		l.admitted.Scan(func(j *job) bool {
 			isLastLane := l.stage == limitStage || j.lanes[limitStage] == nil
 			if counted[j.class] == 0 || !isLastLane || j.place == limited || j.place == granted {
@@ -60,12 +56,12 @@ func (p *Pool) slotsOverLimits(counted map[*class]int, taken map[*limit]int) (sl
 
 // slotsBehindKeys returns the slots of jobs that wait only for earlier jobs with the same
 // concurrency key to start.
-func (p *Pool) slotsBehindKeys(counted map[*class]int, taken map[*limit]int) (slots int) {
-	for _, l := range p.lanesInOrder() {
+func (t *limitTable) slotsBehindKeys(counted map[*class]int, taken map[*limit]int) (slots int) {
+	for _, l := range t.lanesInOrder() {
 		if l.stage != keyStage || counted[l.class] == 0 {
 			continue
 		}
-		limits := []*limit{l.limits[0], p.poolLimit, p.clientLimit(l.client)}
+		limits := []*limit{l.limits[0], t.pool, t.clientLimit(l.client)}
 		l.blocked.Scan(func(j *job) bool {
 			if !takeFromLimits(limits, taken) {
 				return false
@@ -86,10 +82,6 @@ func takeFromLimits(limits []*limit, taken map[*limit]int) bool {
 		taken[g]++
 	}
 	return true
-}
-
-func (p *Pool) lanesInOrder() []*lane {
-	return slices.SortedFunc(maps.Values(p.lanes), func(a, b *lane) int { return cmp.Compare(a.no, b.no) })
 }
 
 // LeasedSlots returns the slots of the running jobs.

@@ -159,7 +159,7 @@ func (p *Pool) explainLimit(j *job) string {
 			}
 		}
 		if s == keyStage {
-			if next := p.nextKeyLane(l.limits[0]); next != nil && next.client != j.client {
+			if next := p.limits.nextKeyLane(l.limits[0]); next != nil && next.client != j.client {
 				return fmt.Sprintf("other jobs with concurrency key %q go first; the next is job %d of client %s", j.key, next.firstJob().id, next.client)
 			}
 			return fmt.Sprintf("other jobs with concurrency key %q go first", j.key)
@@ -177,7 +177,7 @@ func (p *Pool) explainLimitReached(j *job, stage int, lim *limit) string {
 			why += "; another client holds it, and all clients of a pool share its keys"
 		}
 		return why
-	case lim == p.poolLimit:
+	case lim == p.limits.pool:
 		return fmt.Sprintf("the pool has reached its limit of %s (--max-running)", runningCount(lim.max))
 	}
 	return fmt.Sprintf("client %s has reached its limit of %s in this pool", j.client, runningCount(lim.max))

@@ -20,7 +20,7 @@ func (p *Pool) grantJob(w *worker, j *job) {
 	}
 	p.countGrant(j)
 	for s := range stages {
-		p.leaveLane(j, s)
+		p.limits.leaveLane(j, s)
 	}
 	p.adjustUsage(j.client, j.key, j.keyMax, func(g *limit) { g.pending++ })
 	if claimant != nil && claimant != w {
@@ -183,11 +183,11 @@ func (p *Pool) suggestWorker(j Job, c *class) *worker {
 // the same class go first. A job with a concurrency key always goes through the queue, since the
 // planner may not have heard yet of an earlier job with that key.
 func (p *Pool) limitsAllow(j Job, c *class) bool {
-	defer p.dropUnusedLimits(j.Client, "")
-	if j.Concurrency != "" || p.poolLimit.free() == 0 || p.clientLimit(j.Client).free() == 0 || p.hasInteractiveAtLimit(j.Client) {
+	defer p.limits.dropUnused(j.Client, "")
+	if j.Concurrency != "" || p.limits.pool.free() == 0 || p.limits.clientLimit(j.Client).free() == 0 || p.hasInteractiveAtLimit(j.Client) {
 		return false
 	}
-	l := p.lanes[laneKey{limitStage, c, j.Client, ""}]
+	l := p.limits.lanes[laneKey{limitStage, c, j.Client, ""}]
 	return l == nil || l.admitted.Len() < l.freeCapacity()
 }
 

@@ -44,7 +44,7 @@ func checkIndexes(t *testing.T, p *Pool) {
 	}
 	checkUsages(t, p)
 	queued := 0
-	for _, l := range p.lanes {
+	for _, l := range p.limits.lanes {
 		queued += l.blocked.Len()
 		if l.admitted.Len() > l.freeCapacity() {
 			t.Errorf("%d jobs of a lane are let through, and there is room for %d", l.admitted.Len(), l.freeCapacity())

@@ -48,14 +48,14 @@ func (l *lane) firstJob() *job {
 // stalled lane (see isStalled) also admits its first job. That job then waits at the later stage
 // that really holds it up, so that its explanation gives the right reason.
 func (p *Pool) updateKeyLanes(key *limit) (next []*job) {
-	lanes, turn := key.lanes.Items(), p.nextKeyLane(key)
-	isBlocked := func(l *lane) bool { return l.client != turn.client && !p.isStalled(l) }
+	lanes, turn := key.lanes.Items(), p.limits.nextKeyLane(key)
+	isBlocked := func(l *lane) bool { return l.client != turn.client && !p.limits.isStalled(l) }
 	if turn != nil && !turn.firstJob().blocksOthers && slices.ContainsFunc(lanes, isBlocked) {
 		p.promoteBlocker(turn)
 	}
 	for _, l := range lanes {
 		room := 0
-		if l == turn || p.isStalled(l) {
+		if l == turn || p.limits.isStalled(l) {
 			room = min(key.free(), 1)
 		}
 		next = append(next, p.updateAdmitted(l, room)...)
@@ -80,9 +80,9 @@ func (p *Pool) promoteBlocker(l *lane) {
 
 // nextKeyLane returns the lane with the concurrency key's next job. It returns nil if there is
 // none, or if earlier jobs that are in back-off need all of the key's remaining capacity.
-func (p *Pool) nextKeyLane(key *limit) (next *lane) {
+func (t *limitTable) nextKeyLane(key *limit) (next *lane) {
 	key.lanes.Scan(func(l *lane) bool {
-		if !p.isStalled(l) && (next == nil || keyLess(l.firstJob(), next.firstJob())) {
+		if !t.isStalled(l) && (next == nil || keyLess(l.firstJob(), next.firstJob())) {
 			next = l
 		}
 		return true
@@ -103,8 +103,8 @@ func (p *Pool) nextKeyLane(key *limit) (next *lane) {
 }
 
 // isStalled reports whether the jobs of a key's lane could not start even if it were their turn.
-func (p *Pool) isStalled(l *lane) bool {
-	client, ok := p.clients[l.client]
+func (t *limitTable) isStalled(l *lane) bool {
+	client, ok := t.clients[l.client]
 	return !l.class.isRunnable || (ok && client.free() == 0)
 }
 
@@ -112,14 +112,14 @@ func (p *Pool) isStalled(l *lane) bool {
 // or are no longer stalled.
 func (p *Pool) rebalanceKeys() {
 	var contested []string
-	for name, key := range p.keys {
+	for name, key := range p.limits.keys {
 		if key.lanes.Len()+len(key.retrying) > 1 {
 			contested = append(contested, name)
 		}
 	}
 	slices.Sort(contested)
 	for _, name := range contested {
-		p.rebalanceLimit(p.keys[name])
+		p.rebalanceLimit(p.limits.keys[name])
 	}
 }
 
@@ -176,24 +176,24 @@ func (p *Pool) endAbsences() {
 // awaitRetry keeps a job's place at its concurrency key from the end of an attempt until the job is
 // queued again or removed. Otherwise a later job would run during its back-off.
 func (p *Pool) awaitRetry(j *fsm.Job) {
-	if _, ok := p.retrying[j.ID]; ok || j.Concurrency == "" {
+	if _, ok := p.limits.retrying[j.ID]; ok || j.Concurrency == "" {
 		return
 	}
-	key := p.updateKeyLimit(j.Concurrency, int(j.AtMost))
+	key := p.limits.updateKeyLimit(j.Concurrency, int(j.AtMost))
 	key.retrying = append(key.retrying, &job{id: j.ID, urgent: j.Urgent, priority: j.Priority})
-	p.retrying[j.ID] = j.Concurrency
+	p.limits.retrying[j.ID] = j.Concurrency
 	p.rebalanceLimit(key)
 }
 
 // endRetryWait undoes awaitRetry, if that was called for the job.
 func (p *Pool) endRetryWait(id fsm.JobID) {
-	name, ok := p.retrying[id]
+	name, ok := p.limits.retrying[id]
 	if !ok {
 		return
 	}
-	delete(p.retrying, id)
-	key := p.keys[name]
+	delete(p.limits.retrying, id)
+	key := p.limits.keys[name]
 	key.retrying = slices.DeleteFunc(key.retrying, func(j *job) bool { return j.id == id })
 	p.rebalanceLimit(key)
-	p.dropUnusedLimits("", name)
+	p.limits.dropUnused("", name)
 }

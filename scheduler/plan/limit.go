@@ -86,8 +86,11 @@ func (p *Pool) admitJob(j *job) { p.admitFrom(j, 0) }
 // If there is none, the job enters the backlog.
 func (p *Pool) admitFrom(j *job, stage int) {
 	for ; stage < stages; stage++ {
-		if limits := p.limitsAt(j, stage); len(limits) > 0 {
-			l := p.getOrAddLane(j, stage, limits)
+		if limits := p.limits.limitsAt(j, stage); len(limits) > 0 {
+			if stage == keyStage || j.class.interactive {
+				p.trackRunnable(j.class)
+			}
+			l := p.limits.getOrAddLane(j, stage, limits)
 			j.lanes[stage], j.place = l, limited
 			l.blocked.Set(j)
 			p.balanceLane(l)
@@ -99,78 +102,6 @@ func (p *Pool) admitFrom(j *job, stage int) {
 		return
 	}
 	p.placeJob(j)
-}
-
-func (p *Pool) limitsAt(j *job, stage int) (limits []*limit) {
-	if stage == keyStage {
-		if j.key != "" {
-			limits = append(limits, p.updateKeyLimit(j.key, j.keyMax))
-		}
-		return limits
-	}
-	for _, g := range []*limit{p.clientLimit(j.client), p.poolLimit} {
-		if g.max > 0 {
-			limits = append(limits, g)
-		}
-	}
-	return limits
-}
-
-// keyLimit returns the limit of a concurrency key, and creates it with the maximum most if
-// necessary. An existing limit keeps its maximum, since only jobs that the state has accepted may
-// change that.
-func (p *Pool) keyLimit(key string, most int) *limit {
-	g, ok := p.keys[key]
-	if !ok {
-		g = newLimit(most)
-		p.keys[key] = g
-	}
-	return g
-}
-
-// updateKeyLimit returns the key's limit and sets its maximum, for a job or lease that the state has
-// accepted. All jobs with one key have the same maximum.
-func (p *Pool) updateKeyLimit(key string, most int) *limit {
-	g := p.keyLimit(key, most)
-	g.max = most
-	return g
-}
-
-func (p *Pool) clientLimit(client string) *limit {
-	g, ok := p.clients[client]
-	if !ok {
-		g = newLimit(p.maxRunningFor(client))
-		p.clients[client] = g
-	}
-	return g
-}
-
-func (p *Pool) maxRunningFor(client string) int {
-	if own := p.clientOverrides[client]; own > 0 {
-		return own
-	}
-	return p.policy.MaxRunningPerClient
-}
-
-func (p *Pool) getOrAddLane(j *job, stage int, limits []*limit) *lane {
-	k := laneKey{stage: stage, class: j.class, client: j.client}
-	less := priorityLess
-	if stage == keyStage {
-		k.key, less = j.key, keyLess
-	}
-	if stage == keyStage || j.class.interactive {
-		p.trackRunnable(j.class)
-	}
-	l, ok := p.lanes[k]
-	if !ok {
-		p.laneNo++
-		l = &lane{laneKey: k, no: p.laneNo, limits: limits, admitted: newTree(less), blocked: newTree(less)}
-		p.lanes[k] = l
-		for _, g := range limits {
-			g.lanes.Set(l)
-		}
-	}
-	return l
 }
 
 // balanceLane admits the first jobs of a lane, as many as fit, and passes them to the next stage.
@@ -229,29 +160,9 @@ func (p *Pool) unadmitJob(j *job, stage int) {
 	}
 }
 
-// leaveLane removes a job from its lane at a stage. It returns the lane if other jobs are in it.
-func (p *Pool) leaveLane(j *job, stage int) *lane {
-	l := j.lanes[stage]
-	if l == nil {
-		return nil
-	}
-	j.lanes[stage] = nil
-	l.admitted.Delete(j)
-	l.blocked.Delete(j)
-	if l.admitted.Len()+l.blocked.Len() > 0 {
-		return l
-	}
-	delete(p.lanes, l.laneKey)
-	for _, g := range l.limits {
-		g.lanes.Delete(l)
-	}
-	p.dropUnusedLimits(l.client, l.key)
-	return nil
-}
-
 // leaveLimitLane removes a job from its lane at the limit stage, and admits others in its place.
 func (p *Pool) leaveLimitLane(j *job) {
-	if l := p.leaveLane(j, limitStage); l != nil {
+	if l := p.limits.leaveLane(j, limitStage); l != nil {
 		p.balanceLane(l)
 	} else if j.class.interactive {
 		p.rebalanceForInteractive(j.client)
@@ -262,7 +173,7 @@ func (p *Pool) leaveLimitLane(j *job) {
 func (p *Pool) leaveAllLanes(j *job) {
 	p.leaveLimitLane(j)
 	if l := j.lanes[keyStage]; l != nil {
-		p.leaveLane(j, keyStage)
+		p.limits.leaveLane(j, keyStage)
 		p.rebalanceLimit(l.limits[0])
 	}
 }
@@ -270,18 +181,18 @@ func (p *Pool) leaveAllLanes(j *job) {
 // adjustUsage applies change to the limits of the pool, the client and the key, and then admits or
 // blocks jobs to match.
 func (p *Pool) adjustUsage(client, key string, most int, change func(*limit)) {
-	defer p.dropUnusedLimits(client, key)
-	own := p.clientLimit(client)
+	defer p.limits.dropUnused(client, key)
+	own := p.limits.clientLimit(client)
 	wasFull := own.free() == 0
 	if key != "" {
-		change(p.keyLimit(key, most))
+		change(p.limits.keyLimit(key, most))
 	}
-	for _, g := range []*limit{p.poolLimit, own} {
+	for _, g := range []*limit{p.limits.pool, own} {
 		change(g)
 		p.rebalanceLimit(g)
 	}
 	if key != "" {
-		p.rebalanceLimit(p.keyLimit(key, most))
+		p.rebalanceLimit(p.limits.keyLimit(key, most))
 	}
 	if wasFull != (own.free() == 0) {
 		p.rebalanceKeys()
@@ -312,40 +223,22 @@ func (p *Pool) rebalanceLimit(g *limit) {
 	}
 }
 
-// dropUnusedLimits removes limits that no job waits for or counts against.
-func (p *Pool) dropUnusedLimits(client, key string) {
-	if g, ok := p.clients[client]; ok && g.used() == 0 && g.lanes.Len() == 0 {
-		delete(p.clients, client)
-	}
-	if g, ok := p.keys[key]; ok && g.used() == 0 && g.lanes.Len() == 0 && len(g.retrying) == 0 {
-		delete(p.keys, key)
-	}
-}
-
 // SetClientLimit changes how many jobs of a client may run at once; 0: the policy's limit.
 func (p *Pool) SetClientLimit(client string, most int) {
-	if p.clientOverrides[client] == most {
+	if p.limits.clientOverrides[client] == most {
 		return
 	}
-	p.clientOverrides[client] = most
+	p.limits.clientOverrides[client] = most
 	if most == 0 {
-		delete(p.clientOverrides, client)
+		delete(p.limits.clientOverrides, client)
 	}
 	p.readmitJobs()
 	p.matchWorkers()
 }
 
-// updateLimits gives the limits of the pool and the clients their current maximums.
-func (p *Pool) updateLimits() {
-	p.poolLimit.max = p.policy.MaxRunning
-	for client, g := range p.clients {
-		g.max = p.maxRunningFor(client)
-	}
-}
-
 // readmitJobs takes all jobs out of their queues, and admits them again under the current limits and rule.
 func (p *Pool) readmitJobs() {
-	p.updateLimits()
+	p.limits.updateMaximums(p.policy)
 	var all []*job
 	for _, j := range p.jobs {
 		if j.place != granted {
@@ -378,18 +271,18 @@ func (p *Pool) readmitJobs() {
 
 // balanceAllLanes admits as many jobs as the limits allow, after a pause.
 func (p *Pool) balanceAllLanes() {
-	for _, l := range p.lanesInOrder() {
+	for _, l := range p.limits.lanesInOrder() {
 		p.balanceLane(l)
 	}
 }
 
 // HoldKey records that an ended lease still holds its concurrency key.
 func (p *Pool) HoldKey(id fsm.LeaseID, key string, most uint32) {
-	if _, ok := p.heldKeys[id]; ok || key == "" {
+	if _, ok := p.limits.heldKeys[id]; ok || key == "" {
 		return
 	}
-	p.heldKeys[id] = key
-	g := p.updateKeyLimit(key, int(most))
+	p.limits.heldKeys[id] = key
+	g := p.limits.updateKeyLimit(key, int(most))
 	g.leased++
 	p.rebalanceLimit(g)
 	p.matchWorkers()
@@ -397,14 +290,14 @@ func (p *Pool) HoldKey(id fsm.LeaseID, key string, most uint32) {
 
 // FreeKey records that an ended lease no longer holds its concurrency key.
 func (p *Pool) FreeKey(id fsm.LeaseID) {
-	key, ok := p.heldKeys[id]
+	key, ok := p.limits.heldKeys[id]
 	if !ok {
 		return
 	}
-	delete(p.heldKeys, id)
-	g := p.keys[key]
+	delete(p.limits.heldKeys, id)
+	g := p.limits.keys[key]
 	g.leased--
 	p.rebalanceLimit(g)
-	p.dropUnusedLimits("", key)
+	p.limits.dropUnused("", key)
 	p.matchWorkers()
 }

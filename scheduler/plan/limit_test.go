@@ -161,10 +161,10 @@ func (g *limitFixture) counts() (all int, clients, keys map[string]int) {
 // never changes.
 func (g *limitFixture) checkLimits() {
 	all, clients, keys := g.counts()
-	if got := g.pool.poolLimit.used(); got != all {
+	if got := g.pool.limits.pool.used(); got != all {
 		g.t.Errorf("%d jobs run, counted as %d", all, got)
 	}
-	for name, limit := range g.pool.clients {
+	for name, limit := range g.pool.limits.clients {
 		if limit.used() != clients[name] {
 			g.t.Errorf("%d jobs of %s run, counted as %d", clients[name], name, limit.used())
 		}
@@ -242,8 +242,8 @@ func (g *limitFixture) drain() {
 			}
 		}
 	}
-	if len(g.pool.jobs) == 0 && len(g.pool.lanes)+len(g.pool.keys)+len(g.pool.clients) > 0 {
-		g.t.Errorf("%d lanes, %d keys and %d clients are left", len(g.pool.lanes), len(g.pool.keys), len(g.pool.clients))
+	if len(g.pool.jobs) == 0 && len(g.pool.limits.lanes)+len(g.pool.limits.keys)+len(g.pool.limits.clients) > 0 {
+		g.t.Errorf("%d lanes, %d keys and %d clients are left", len(g.pool.limits.lanes), len(g.pool.limits.keys), len(g.pool.limits.clients))
 	}
 }
 

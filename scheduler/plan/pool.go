@@ -102,31 +102,24 @@ type Pool struct {
 	interactive      map[fsm.JobID]*job // those of jobs that are interactive
 	mayFillExtraSlot bool               // something has changed since fillExtraSlot last found nothing
 
+	limits       limitTable
 	failures     *failures.Tracker
 	failedCaches failures.Caches
 	suspects     map[string]suspects // by client
 	heldBack     []*worker           // workers that get hardly any jobs, because they are blamed
 
-	absent    map[string]*absence  // workers that are expected to reconnect
-	returning map[string]*absence  // disconnected workers that jobs with a request still wait for
-	retrying  map[fsm.JobID]string // the concurrency keys of jobs in back-off
+	absent    map[string]*absence // workers that are expected to reconnect
+	returning map[string]*absence // disconnected workers that jobs with a request still wait for
 
 	expected      map[string]*expectedWorker // workers that have not reached the new leader yet; see election.go
 	expectedUntil int64                      // when jobs stop waiting for them
 
-	poolLimit       *limit            // the pool's limit
-	clients         map[string]*limit // clients with jobs that run or wait for a limit
-	keys            map[string]*limit // by concurrency key
-	clientOverrides map[string]int    // clients that have their own limit
-	lanes           map[laneKey]*lane
-	laneNo          uint64
-	heldKeys        map[fsm.LeaseID]string // ended leases that still hold their concurrency key
-	wide            *btree.BTreeG[*job]    // multi-slot jobs in the backlog that smaller jobs may overtake
-	gatherers       *btree.BTreeG[*worker] // workers that gather slots for a job
-	gatheredAt      int64                  // when workers last started to gather slots
-	loads           *btree.BTreeG[*worker] // all workers, by reserved work; nil until it is needed
-	avoiding        []*class               // classes that avoid workers
-	prioritized     int                    // number of jobs with a priority
+	wide        *btree.BTreeG[*job]    // multi-slot jobs in the backlog that smaller jobs may overtake
+	gatherers   *btree.BTreeG[*worker] // workers that gather slots for a job
+	gatheredAt  int64                  // when workers last started to gather slots
+	loads       *btree.BTreeG[*worker] // all workers, by reserved work; nil until it is needed
+	avoiding    []*class               // classes that avoid workers
+	prioritized int                    // number of jobs with a priority
 
 	paused             bool
 	workerQueue        []*worker
@@ -143,31 +136,25 @@ type Pool struct {
 func New(policy Policy, history History) *Pool {
 	p := &Pool{
 		policy: policy, history: history, paused: true, sweepAt: minSweepClasses, capacityGeneration: 1,
-		jobs:            map[fsm.JobID]*job{},
-		lost:            map[fsm.JobID][]string{},
-		classes:         map[string]*class{},
-		workers:         map[string]*worker{},
-		leases:          map[fsm.LeaseID]*lease{},
-		warming:         map[string][]string{},
-		cacheBuilds:     map[cacheKey]*lease{},
-		wide:            newTree(passedOverLess),
-		gatherers:       newTree(func(a, b *worker) bool { return a.name < b.name }),
-		poolLimit:       newLimit(policy.MaxRunning),
-		clients:         map[string]*limit{},
-		keys:            map[string]*limit{},
-		clientOverrides: map[string]int{},
-		lanes:           map[laneKey]*lane{},
-		heldKeys:        map[fsm.LeaseID]string{},
-		cacheWaits:      newTree(waitEndLess),
-		usages:          map[string]*usage{},
-		rates:           map[string]float64{},
-		interactive:     map[fsm.JobID]*job{},
-		suspects:        map[string]suspects{},
-		failedCaches:    failures.Caches{},
-		absent:          map[string]*absence{},
-		returning:       map[string]*absence{},
-		expected:        map[string]*expectedWorker{},
-		retrying:        map[fsm.JobID]string{},
+		jobs:         map[fsm.JobID]*job{},
+		lost:         map[fsm.JobID][]string{},
+		classes:      map[string]*class{},
+		workers:      map[string]*worker{},
+		leases:       map[fsm.LeaseID]*lease{},
+		warming:      map[string][]string{},
+		cacheBuilds:  map[cacheKey]*lease{},
+		wide:         newTree(passedOverLess),
+		gatherers:    newTree(func(a, b *worker) bool { return a.name < b.name }),
+		cacheWaits:   newTree(waitEndLess),
+		usages:       map[string]*usage{},
+		rates:        map[string]float64{},
+		interactive:  map[fsm.JobID]*job{},
+		suspects:     map[string]suspects{},
+		limits:       newLimitTable(policy),
+		failedCaches: failures.Caches{},
+		absent:       map[string]*absence{},
+		returning:    map[string]*absence{},
+		expected:     map[string]*expectedWorker{},
 	}
 	p.rule = p.newRule()
 	p.failures = failures.NewTracker(trackerView{p})
@@ -228,7 +215,7 @@ func (p *Pool) NeedsTick() bool {
 		return true
 	}
 	return p.needsSearch() || p.hasPausedHeldBack() || len(p.interactive) > 0 ||
-		(p.idleFree > 0 && p.cacheWaits.Len() > 0) || (len(p.absent) > 0 && len(p.keys) > 0)
+		(p.idleFree > 0 && p.cacheWaits.Len() > 0) || (len(p.absent) > 0 && len(p.limits.keys) > 0)
 }
 
 func (p *Pool) needsSearch() bool {
@@ -255,7 +242,7 @@ func (p *Pool) Reset() {
 	p.workerQueue, p.loads = nil, nil
 	clear(p.leases)
 	clear(p.cacheBuilds)
-	p.resetLimits()
+	p.limits.reset()
 	p.resetUsages()
 	p.cacheWaits.Clear()
 	clear(p.interactive)
@@ -328,22 +315,6 @@ func (p *Pool) workersByTurn() []*worker {
 	return slices.SortedFunc(maps.Values(p.workers), func(a, b *worker) int {
 		return cmp.Or(cmp.Compare(a.idleTurn, b.idleTurn), cmp.Compare(a.name, b.name))
 	})
-}
-
-// resetLimits removes all jobs that wait for limits, and the leases that count against them.
-func (p *Pool) resetLimits() {
-	clear(p.lanes)
-	clear(p.heldKeys)
-	clear(p.retrying)
-	for _, limits := range []map[string]*limit{p.clients, p.keys, {"": p.poolLimit}} {
-		for name, g := range limits {
-			g.leased, g.retrying = 0, nil
-			g.lanes.Clear()
-			if g.used() == 0 && g != p.poolLimit {
-				delete(limits, name)
-			}
-		}
-	}
 }
 
 // Queued returns how many jobs wait.

@@ -33,7 +33,7 @@ func (p *Pool) mostSlotsFor(u *usage) float64 {
 	if u.held == 0 && firstMatching(u.jobs, func(j *job) bool { return p.classCapacity(j.class).unavailable == "" }) == nil {
 		return 0
 	}
-	if limit := p.maxRunningFor(u.client); limit > 0 {
+	if limit := p.limits.maxRunningFor(u.client); limit > 0 {
 		return float64(max(limit, u.held))
 	}
 	return math.Inf(1)

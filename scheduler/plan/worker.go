@@ -229,7 +229,7 @@ func (p *Pool) AddLease(info Lease) {
 	w.held, w.firstEndAsOf = append(w.held, l), 0
 	p.adjustLeasedSlots(l, l.slots)
 	if l.key != "" {
-		p.updateKeyLimit(l.key, l.keyMax)
+		p.limits.updateKeyLimit(l.key, l.keyMax)
 	}
 	p.adjustUsage(l.client, l.key, l.keyMax, func(g *limit) { g.leased++ })
 	p.requeueWorker(w)

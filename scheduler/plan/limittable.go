@@ -1,0 +1,166 @@
+package plan
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+
+	"github.com/weirbuild/weir/fsm"
+)
+
+// limitTable holds a pool's limits and lanes, and removes those that are no longer used. It admits no
+// job: see limit.go for that.
+type limitTable struct {
+	pool    *limit
+	clients map[string]*limit // clients with jobs that run or wait for a limit
+	keys    map[string]*limit // by concurrency key
+
+	maxPerClient    int            // see Policy.MaxRunningPerClient
+	clientOverrides map[string]int // clients that have their own maximum
+
+	lanes  map[laneKey]*lane
+	laneNo uint64
+
+	heldKeys map[fsm.LeaseID]string // ended leases that still hold their concurrency key
+	retrying map[fsm.JobID]string   // the concurrency keys of jobs in back-off
+}
+
+func newLimitTable(policy Policy) limitTable {
+	return limitTable{
+		pool:            newLimit(policy.MaxRunning),
+		clients:         map[string]*limit{},
+		keys:            map[string]*limit{},
+		maxPerClient:    policy.MaxRunningPerClient,
+		clientOverrides: map[string]int{},
+		lanes:           map[laneKey]*lane{},
+		heldKeys:        map[fsm.LeaseID]string{},
+		retrying:        map[fsm.JobID]string{},
+	}
+}
+
+// updateMaximums gives the limits of the pool and the clients their current maximums.
+func (t *limitTable) updateMaximums(policy Policy) {
+	t.pool.max, t.maxPerClient = policy.MaxRunning, policy.MaxRunningPerClient
+	for client, g := range t.clients {
+		g.max = t.maxRunningFor(client)
+	}
+}
+
+func (t *limitTable) maxRunningFor(client string) int {
+	if own := t.clientOverrides[client]; own > 0 {
+		return own
+	}
+	return t.maxPerClient
+}
+
+func (t *limitTable) clientLimit(client string) *limit {
+	g, ok := t.clients[client]
+	if !ok {
+		g = newLimit(t.maxRunningFor(client))
+		t.clients[client] = g
+	}
+	return g
+}
+
+// keyLimit returns the limit of a concurrency key, and creates it with the maximum most if
+// necessary. An existing limit keeps its maximum, since only jobs that the state has accepted may
+// change that.
+func (t *limitTable) keyLimit(key string, most int) *limit {
+	g, ok := t.keys[key]
+	if !ok {
+		g = newLimit(most)
+		t.keys[key] = g
+	}
+	return g
+}
+
+// updateKeyLimit returns the key's limit and sets its maximum, for a job or lease that the state has
+// accepted. All jobs with one key have the same maximum.
+func (t *limitTable) updateKeyLimit(key string, most int) *limit {
+	g := t.keyLimit(key, most)
+	g.max = most
+	return g
+}
+
+func (t *limitTable) limitsAt(j *job, stage int) (limits []*limit) {
+	if stage == keyStage {
+		if j.key != "" {
+			limits = append(limits, t.updateKeyLimit(j.key, j.keyMax))
+		}
+		return limits
+	}
+	for _, g := range []*limit{t.clientLimit(j.client), t.pool} {
+		if g.max > 0 {
+			limits = append(limits, g)
+		}
+	}
+	return limits
+}
+
+// dropUnused removes limits that no job waits for or counts against.
+func (t *limitTable) dropUnused(client, key string) {
+	if g, ok := t.clients[client]; ok && g.used() == 0 && g.lanes.Len() == 0 {
+		delete(t.clients, client)
+	}
+	if g, ok := t.keys[key]; ok && g.used() == 0 && g.lanes.Len() == 0 && len(g.retrying) == 0 {
+		delete(t.keys, key)
+	}
+}
+
+func (t *limitTable) getOrAddLane(j *job, stage int, limits []*limit) *lane {
+	k := laneKey{stage: stage, class: j.class, client: j.client}
+	less := priorityLess
+	if stage == keyStage {
+		k.key, less = j.key, keyLess
+	}
+	l, ok := t.lanes[k]
+	if !ok {
+		t.laneNo++
+		l = &lane{laneKey: k, no: t.laneNo, limits: limits, admitted: newTree(less), blocked: newTree(less)}
+		t.lanes[k] = l
+		for _, g := range limits {
+			g.lanes.Set(l)
+		}
+	}
+	return l
+}
+
+// leaveLane removes a job from its lane at a stage. It returns the lane if other jobs are in it.
+func (t *limitTable) leaveLane(j *job, stage int) *lane {
+	l := j.lanes[stage]
+	if l == nil {
+		return nil
+	}
+	j.lanes[stage] = nil
+	l.admitted.Delete(j)
+	l.blocked.Delete(j)
+	if l.admitted.Len()+l.blocked.Len() > 0 {
+		return l
+	}
+	delete(t.lanes, l.laneKey)
+	for _, g := range l.limits {
+		g.lanes.Delete(l)
+	}
+	t.dropUnused(l.client, l.key)
+	return nil
+}
+
+func (t *limitTable) lanesInOrder() []*lane {
+	return slices.SortedFunc(maps.Values(t.lanes), func(a, b *lane) int { return cmp.Compare(a.no, b.no) })
+}
+
+// reset removes all jobs that wait for limits, and the leases that count against them.
+func (t *limitTable) reset() {
+	clear(t.lanes)
+	clear(t.heldKeys)
+	clear(t.retrying)
+	for _, limits := range []map[string]*limit{t.clients, t.keys, {"": t.pool}} {
+		for name, g := range limits {
+			g.leased, g.retrying = 0, nil
+			g.lanes.Clear()
+			if g.used() == 0 && g != t.pool {
+				delete(limits, name)
+			}
+		}
+	}
+}
