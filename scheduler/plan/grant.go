@@ -18,7 +18,7 @@ func (p *Pool) grantJob(w *worker, j *job) {
 	if j.tradedWith != nil && p.isOnlyInteractiveJob(j) {
 		p.undoTrade(j)
 	}
-	p.countGrant(j)
+	p.usages.countGrant(j, p.now)
 	for s := range stages {
 		p.limits.leaveLane(j, s)
 	}
@@ -54,8 +54,7 @@ func (p *Pool) occupySlots(w *worker, hint string, taken occupancy) {
 	w.pending += taken.slots
 	if taken.mayUseExtra {
 		w.pendingInteractive += taken.slots
-		p.starts++
-		w.lastInteractive = p.starts
+		w.lastInteractive = p.usages.countStart()
 	}
 	w.idleTurn = 0
 	if w.awaitsTrial {
@@ -102,7 +101,7 @@ func (p *Pool) ResolveGrant(id fsm.JobID, waits bool) {
 	}
 	j.place, j.worker = nowhere, nil
 	p.queued++
-	p.uncountGrant(j)
+	p.usages.uncountGrant(j, p.now)
 	p.adjustUsage(j.client, j.key, j.keyMax, func(g *limit) { g.pending-- })
 	p.vacateSlots(w, j.hint, j.occupancy)
 	back := j.requeued

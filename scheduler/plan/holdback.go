@@ -153,7 +153,7 @@ func (p *Pool) lendToOtherClient(w *worker) {
 		return j.place == waiting && !c.interactive && c.couldRun(w) && j.slotsOn(w) <= w.freeSlots() && !slices.Contains(c.avoid, w.name)
 	}
 	var best *job
-	for client, u := range p.usages { // the order does not matter
+	for client, u := range p.usages.byClient { // the order does not matter
 		if p.failures.BlameOf(w.name).Affects(client) {
 			continue
 		}

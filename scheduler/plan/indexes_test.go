@@ -92,11 +92,11 @@ func checkUsages(t *testing.T, p *Pool) {
 		if j.isCounted {
 			held[j.client] += j.occupancy.slots
 		}
-		if j.usage != p.usages[j.client] {
+		if j.usage != p.usages.byClient[j.client] {
 			t.Errorf("job %d has a forgotten usage", j.id)
 		}
 	}
-	for client, u := range p.usages {
+	for client, u := range p.usages.byClient {
 		if u.held != held[client] || u.jobs.Len() != jobs[client] {
 			t.Errorf("client %s has %d slots and %d jobs, counted as %d and %d", client, held[client], jobs[client], u.held, u.jobs.Len())
 		}

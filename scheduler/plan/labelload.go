@@ -35,11 +35,11 @@ func (u *usage) usageOn(w *worker) *labelUsage {
 
 // countLeasesByLabels counts a worker's leases in their clients' usage by labels. It is for leases
 // that a new leader added before the worker connected, when its labels were unknown.
-func (p *Pool) countLeasesByLabels(w *worker) {
+func (t *usageTable) countLeasesByLabels(w *worker, now int64) {
 	for _, l := range w.held {
 		if l.labelUsage == nil {
-			u := p.usageOf(l.client)
-			u.ageTo(p.now)
+			u := t.getOrAdd(l.client, now)
+			u.ageTo(now)
 			l.labelUsage = u.usageOn(w)
 			l.labelUsage.held += l.slots
 			u.updateLoad()

@@ -105,7 +105,7 @@ func (v trackerView) WorkersRunning(client string, since int64) iter.Seq[string]
 }
 
 func (v trackerView) QueueLength(client string) int {
-	u, ok := v.pool.usages[client]
+	u, ok := v.pool.usages.byClient[client]
 	if !ok || firstMatching(u.jobs, func(j *job) bool { return j.place == waiting }) == nil {
 		return 0
 	}

@@ -91,18 +91,13 @@ type Pool struct {
 	cacheBuilds map[cacheKey]*lease // the running builds that are creating a cache
 	cacheWaits  *btree.BTreeG[*job] // reserved jobs, by the end of their wait
 
-	usages       map[string]*usage // by client
-	usageNo      uint64
-	rates        map[string]float64 // by client, for the clients whose rate is not 1
-	starts       uint64             // counts grants and leases
-	watchedSince int64              // when the first usage was created
-	agedAt       int64              // when all usages were last brought up to date
-	division     division           // cached for Why
+	division division // cached for Why
 
 	interactive      map[fsm.JobID]*job // those of jobs that are interactive
 	mayFillExtraSlot bool               // something has changed since fillExtraSlot last found nothing
 
 	limits       limitTable
+	usages       usageTable
 	failures     *failures.Tracker
 	failedCaches failures.Caches
 	suspects     map[string]suspects // by client
@@ -146,11 +141,10 @@ func New(policy Policy, history History) *Pool {
 		wide:         newTree(passedOverLess),
 		gatherers:    newTree(func(a, b *worker) bool { return a.name < b.name }),
 		cacheWaits:   newTree(waitEndLess),
-		usages:       map[string]*usage{},
-		rates:        map[string]float64{},
 		interactive:  map[fsm.JobID]*job{},
 		suspects:     map[string]suspects{},
 		limits:       newLimitTable(policy),
+		usages:       usageTable{byClient: map[string]*usage{}, rates: map[string]float64{}},
 		failedCaches: failures.Caches{},
 		absent:       map[string]*absence{},
 		returning:    map[string]*absence{},
@@ -189,7 +183,11 @@ func (p *Pool) SetPolicy(policy Policy) {
 // too long for another worker, and workers that gather slots look for small jobs to backfill.
 func (p *Pool) Advance(now int64) {
 	p.advanceClock(now)
-	p.ageUsages()
+	if p.usages.age(p.now) {
+		for _, c := range p.classes {
+			c.waiting.reorder()
+		}
+	}
 	p.endAbsences()
 	p.endReturnWaits()
 	p.endElectionGrace()
@@ -243,7 +241,7 @@ func (p *Pool) Reset() {
 	clear(p.leases)
 	clear(p.cacheBuilds)
 	p.limits.reset()
-	p.resetUsages()
+	p.usages.reset(p.now)
 	p.cacheWaits.Clear()
 	clear(p.interactive)
 	clear(p.expected)

@@ -35,7 +35,7 @@ func (p *Pool) addJob(j Job) *job {
 		goesFirst:      j.GoesFirst,
 		roomOn:         j.RoomOn,
 		request:        j.Need.Request,
-		usage:          p.usageOf(j.Client),
+		usage:          p.usages.getOrAdd(j.Client, p.now),
 	}
 	r.updateRank()
 	r.usage.jobs.Load(r)

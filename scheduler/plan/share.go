@@ -53,7 +53,7 @@ func (p *Pool) divideSlots() (slotsPerRate float64) {
 	}
 	type demand struct{ most, rate float64 }
 	var demands []demand
-	for _, u := range p.usages {
+	for _, u := range p.usages.byClient {
 		demands = append(demands, demand{p.mostSlotsFor(u), u.rate})
 	}
 	slices.SortFunc(demands, func(a, b demand) int {
@@ -76,12 +76,12 @@ func (p *Pool) divideSlots() (slotsPerRate float64) {
 // averageHeld returns the average number of slots that a client has recently held. It corrects for
 // the time before this leader began to track usage, which usage.recent counts as idle for all
 // clients.
-func (p *Pool) averageHeld(u *usage) float64 {
-	watched := ageAverage(0, 1, p.now-p.watchedSince)
+func (t *usageTable) averageHeld(u *usage, now int64) float64 {
+	watched := ageAverage(0, 1, now-t.watchedSince)
 	if watched <= 0 {
 		return float64(u.held)
 	}
-	return roundToTenth(u.recentAt(p.now) / watched)
+	return roundToTenth(u.recentAt(now) / watched)
 }
 
 func roundToTenth(n float64) float64 { return math.Round(10*n) / 10 }
@@ -94,8 +94,8 @@ func (p *Pool) ShowShares(s *fsm.State, pool string) (shares []*pb.ShareView) {
 		if c, ok := s.Client(h.Client); ok {
 			v.Rate = c.In(pool).Rate
 		}
-		if u, ok := p.usages[h.Client]; ok {
-			v.ShareSlots, v.HeldSlots, v.RecentSlots = p.shareOf(u), int64(u.held), p.averageHeld(u)
+		if u, ok := p.usages.byClient[h.Client]; ok {
+			v.ShareSlots, v.HeldSlots, v.RecentSlots = p.shareOf(u), int64(u.held), p.usages.averageHeld(u, p.now)
 		}
 		if !p.policy.ByLoad {
 			v.AheadMs = max(h.Next-s.Now(), 0)
@@ -147,7 +147,7 @@ func (p *Pool) explainTurn(j *job) (lines []string) {
 	if p.hasUrgentBacklog() {
 		lines = append(lines, "urgent jobs are waiting, and go first")
 	}
-	return append(lines, fmt.Sprintf("it has recently held %v on average; a free slot goes to the client that uses least of its share", p.averageHeld(j.usage)))
+	return append(lines, fmt.Sprintf("it has recently held %v on average; a free slot goes to the client that uses least of its share", p.usages.averageHeld(j.usage, p.now)))
 }
 
 func (p *Pool) hasUrgentBacklog() bool {
@@ -162,7 +162,7 @@ func (p *Pool) hasUrgentBacklog() bool {
 // expectedOrder returns the jobs that the load rule would start next, if no running job ended.
 func (p *Pool) expectedOrder(most int) (order []fsm.JobID) {
 	var heads []*job // copies of each client's first job and usage, which may be changed
-	for _, u := range p.usages {
+	for _, u := range p.usages.byClient {
 		if first := minItem(u.jobs); first != nil {
 			head, imagined := *first, *u
 			head.usage = &imagined
@@ -177,7 +177,7 @@ func (p *Pool) expectedOrder(most int) (order []fsm.JobID) {
 		j, u := heads[0], heads[0].usage
 		order = append(order, j.id)
 		u.held += p.typicalSlots(j.class)
-		u.load, u.lastStart = u.loadWith(u.held), p.starts+uint64(len(order))
+		u.load, u.lastStart = u.loadWith(u.held), p.usages.starts+uint64(len(order))
 		taken[u]++
 		if next, ok := u.jobs.GetAt(taken[u]); ok {
 			*j = *next

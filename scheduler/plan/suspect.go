@@ -105,7 +105,7 @@ func (p *Pool) storeSuspects(client string, s suspects) {
 
 // reclassifyJobsOf moves the waiting jobs of a client to classes of its own.
 func (p *Pool) reclassifyJobsOf(client string) {
-	u, ok := p.usages[client]
+	u, ok := p.usages.byClient[client]
 	if !ok {
 		return
 	}

@@ -33,7 +33,7 @@ type usage struct {
 	asOf        int64
 	rate        float64
 	load        float64 // loadWith(held)
-	lastStart   uint64  // Pool.starts when the client last got a slot; 0: never
+	lastStart   uint64  // usageTable.starts when the client last got a slot; 0: never
 
 	byLabels []*labelUsage
 
@@ -88,89 +88,105 @@ func (u *usage) updateLoad() {
 	}
 }
 
-// usageOf returns a client's usage, and creates it if necessary.
-func (p *Pool) usageOf(client string) *usage {
-	u, ok := p.usages[client]
+// usageTable holds the usages of a pool's clients.
+type usageTable struct {
+	byClient     map[string]*usage
+	rates        map[string]float64 // by client, for the clients whose rate is not 1
+	lastNo       uint64             // the number of the newest usage
+	starts       uint64             // counts grants and leases
+	watchedSince int64              // when the first usage was created
+	agedAt       int64              // when all usages were last brought up to date
+}
+
+// getOrAdd returns a client's usage, and creates it if necessary.
+func (t *usageTable) getOrAdd(client string, now int64) *usage {
+	u, ok := t.byClient[client]
 	if !ok {
-		if p.usageNo == 0 {
-			p.watchedSince = p.now
+		if t.lastNo == 0 {
+			t.watchedSince = now
 		}
-		p.usageNo++
-		u = &usage{client: client, no: p.usageNo, asOf: p.now, rate: p.rateOf(client), jobs: newTree(rankLess)}
-		p.usages[client] = u
+		t.lastNo++
+		u = &usage{client: client, no: t.lastNo, asOf: now, rate: t.rateOf(client), jobs: newTree(rankLess)}
+		t.byClient[client] = u
 	}
 	return u
 }
 
-func (p *Pool) rateOf(client string) float64 {
-	if rate, ok := p.rates[client]; ok {
+func (t *usageTable) rateOf(client string) float64 {
+	if rate, ok := t.rates[client]; ok {
 		return rate
 	}
 	return 1
 }
 
 // SetClientRate changes a client's weight, also for jobs that already wait. The default is 1.
-func (p *Pool) SetClientRate(client string, rate float64) {
-	p.rates[client] = rate
+func (p *Pool) SetClientRate(client string, rate float64) { p.usages.setRate(client, rate) }
+
+func (t *usageTable) setRate(client string, rate float64) {
+	t.rates[client] = rate
 	if rate == 1 {
-		delete(p.rates, client)
+		delete(t.rates, client)
 	}
-	if u, ok := p.usages[client]; ok {
+	if u, ok := t.byClient[client]; ok {
 		u.rate = rate
 		u.updateLoad()
 	}
 }
 
 // adjustHeldSlots changes the slots that a client holds. An increase counts as a start.
-func (p *Pool) adjustHeldSlots(u *usage, slots int, isInteractive bool) {
-	u.ageTo(p.now)
+func (t *usageTable) adjustHeldSlots(u *usage, slots int, isInteractive bool, now int64) {
+	u.ageTo(now)
 	u.held += slots
 	if isInteractive {
 		u.interactive += slots
 	}
 	if slots > 0 {
-		p.starts++
-		u.lastStart = p.starts
+		u.lastStart = t.countStart()
 	}
 	u.updateLoad()
 }
 
+// countStart returns a number that is higher than those of all earlier starts.
+func (t *usageTable) countStart() uint64 {
+	t.starts++
+	return t.starts
+}
+
 // countGrant counts a grant in flight as held slots, until uncountGrant.
-func (p *Pool) countGrant(j *job) {
+func (t *usageTable) countGrant(j *job, now int64) {
 	j.isCounted = true
-	p.adjustHeldSlots(j.usage, j.occupancy.slots, j.class.interactive)
+	t.adjustHeldSlots(j.usage, j.occupancy.slots, j.class.interactive, now)
 }
 
 // uncountGrant undoes countGrant, when the grant has failed or its lease is counted instead.
-func (p *Pool) uncountGrant(j *job) {
+func (t *usageTable) uncountGrant(j *job, now int64) {
 	if j.isCounted {
 		j.isCounted = false
-		p.adjustHeldSlots(j.usage, -j.occupancy.slots, j.class.interactive)
+		t.adjustHeldSlots(j.usage, -j.occupancy.slots, j.class.interactive, now)
 	}
 }
 
-// ageUsages updates all averages once per ageInterval, and forgets clients that have long been idle.
-func (p *Pool) ageUsages() {
-	if p.now-p.agedAt < max(ageInterval, ageTimePerClient*int64(len(p.usages))) {
-		return
+// age updates all averages once per ageInterval, and forgets clients that have long been idle.
+// It reports whether it did. The backlogs must then be reordered.
+func (t *usageTable) age(now int64) (hasAged bool) {
+	if now-t.agedAt < max(ageInterval, ageTimePerClient*int64(len(t.byClient))) {
+		return false
 	}
-	p.agedAt = p.now
-	for client, u := range p.usages {
-		u.ageTo(p.now)
+	t.agedAt = now
+	for client, u := range t.byClient {
+		u.ageTo(now)
 		u.byLabels = slices.DeleteFunc(u.byLabels, func(part *labelUsage) bool { return part.held == 0 && part.recent < negligibleUsage })
 		if !u.hasJobs() && u.recent < negligibleUsage {
-			delete(p.usages, client)
+			delete(t.byClient, client)
 		}
 	}
-	for _, c := range p.classes {
-		c.waiting.reorder()
-	}
+	return true
 }
 
-// resetUsages removes all jobs and leases from the usages. The averages stay.
-func (p *Pool) resetUsages() {
-	for _, u := range p.usages {
-		u.ageTo(p.now)
+// reset removes all jobs and leases from the usages. The averages stay.
+func (t *usageTable) reset(now int64) {
+	for _, u := range t.byClient {
+		u.ageTo(now)
 		u.held, u.interactive, u.claimed, u.queues = 0, 0, 0, nil
 		for _, part := range u.byLabels {
 			part.held = 0

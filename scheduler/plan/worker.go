@@ -50,7 +50,7 @@ type worker struct {
 	extraSlots         int
 	leasedInteractive  int    // the part of leased that is for jobs that may use extra slots
 	pendingInteractive int    // the part of pending that is for jobs that may use extra slots
-	lastInteractive    uint64 // Pool.starts when it last got an interactive job
+	lastInteractive    uint64 // usageTable.starts when it last got an interactive job
 
 	reserved    *btree.BTreeG[*job] // the worker's own queue: jobs that wait for this worker
 	prioritized *btree.BTreeG[*job] // jobs in its own queue that have a priority
@@ -94,7 +94,7 @@ func (p *Pool) Join(offer Worker) {
 	w.extraSlots, p.mayFillExtraSlot = int(offer.ExtraSlots), true
 	w.resources, w.isForgotten = offer.Resources, false
 	w.setMaxJobs(offer.MaxJobs)
-	p.countLeasesByLabels(w)
+	p.usages.countLeasesByLabels(w, p.now)
 	p.updateAlternatives(w)
 	for _, c := range p.classes {
 		if c.fitsWorker(w) {
@@ -213,11 +213,11 @@ func (p *Pool) AddLease(info Lease) {
 	l := &lease{
 		worker: w, index: len(w.held), slots: int(max(info.Slots, 1)), started: p.fromClusterTime(info.Started),
 		client: info.Client, hint: info.Hint, key: info.Key, keyMax: int(info.AtMost), interactive: info.Interactive,
-		mayUseExtra: info.Interactive && !info.HasMemory, labelUsage: p.usageOf(info.Client).usageOn(w),
+		mayUseExtra: info.Interactive && !info.HasMemory, labelUsage: p.usages.getOrAdd(info.Client, p.now).usageOn(w),
 	}
 	if j, ok := p.jobs[info.Job]; ok {
 		l.fillsFor = j.fillsFor
-		p.uncountGrant(j)
+		p.usages.uncountGrant(j, p.now)
 	}
 	if p.policy.Steal || p.policy.WideAfter > 0 {
 		l.expectedTime = p.expectedLeaseTime(info)
@@ -271,7 +271,8 @@ func (p *Pool) RemoveLease(id fsm.LeaseID) {
 // in the idle indexes, with its new number of free slots, because limits may admit jobs before the
 // worker looks for work again.
 func (p *Pool) adjustLeasedSlots(l *lease, slots int) {
-	p.adjustHeldSlots(p.usageOf(l.client), slots, l.interactive)
+	u := p.usages.getOrAdd(l.client, p.now)
+	p.usages.adjustHeldSlots(u, slots, l.interactive, p.now)
 	if l.labelUsage != nil {
 		l.labelUsage.held += slots
 	}
