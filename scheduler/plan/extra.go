@@ -146,7 +146,7 @@ func (p *Pool) preferInteractive(w *worker, own *job) *job {
 			best = j
 		}
 	}
-	p.tradePlaces(best, own)
+	tradePlaces(best, own)
 	return best
 }
 

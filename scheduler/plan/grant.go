@@ -16,7 +16,7 @@ func (p *Pool) grantJob(w *worker, j *job) {
 	}
 	p.unlinkJob(j)
 	if j.tradedWith != nil && p.isOnlyInteractiveJob(j) {
-		p.undoTrade(j)
+		j.undoTrade()
 	}
 	p.usages.countGrant(j, p.now)
 	for s := range stages {

@@ -69,7 +69,7 @@ func (p *Pool) updateKeyLanes(key *limit) (next []*job) {
 func (p *Pool) promoteBlocker(l *lane) {
 	j := l.firstJob()
 	p.updateAdmitted(l, 0)
-	p.undoTrade(j)
+	j.undoTrade()
 	j.usage.jobs.Delete(j)
 	p.uncountPriority(j)
 	j.blocksOthers = true

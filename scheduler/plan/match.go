@@ -120,7 +120,7 @@ func (p *Pool) firstReserved(w *worker) *job {
 	maxSlots := max(w.freeSlots(), own.slotsOn(w))
 	couldStart := func(j *job) bool { return j.slotsOn(w) <= maxSlots && !p.isParked(w, j) }
 	if best := higherPriorityMatching(w.prioritized, own, couldStart); best != nil {
-		p.tradePlaces(best, own)
+		tradePlaces(best, own)
 		return best
 	}
 	return own

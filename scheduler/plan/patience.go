@@ -182,11 +182,11 @@ func (p *Pool) resetDeadlines() {
 	}
 }
 
-func (p *Pool) isOverdue(j *job) bool { return j.deadline != 0 && j.deadline <= p.now }
+func (j *job) isOverdue(now int64) bool { return j.deadline != 0 && j.deadline <= now }
 
 // firstOverdue returns the job of a class whose deadline passed first, or nil.
-func (p *Pool) firstOverdue(c *class) *job {
-	if j := minItem(c.deadlines); j != nil && p.isOverdue(j) {
+func (c *class) firstOverdue(now int64) *job {
+	if j := minItem(c.deadlines); j != nil && j.isOverdue(now) {
 		return j
 	}
 	return nil
@@ -196,7 +196,7 @@ func (p *Pool) firstOverdue(c *class) *job {
 // the next search.
 func (p *Pool) searchOverdueJobs(w *worker) {
 	for _, c := range w.fits {
-		if c.slotsOn(w) > w.idleFree || p.firstOverdue(c) == nil {
+		if c.slotsOn(w) > w.idleFree || c.firstOverdue(p.now) == nil {
 			continue
 		}
 		p.stealClasses = append(p.stealClasses, c)
@@ -212,7 +212,7 @@ func (p *Pool) explainPatience(j *job) []string {
 		return nil
 	}
 	limit := "it waits for that worker only until another one has room for it"
-	if !p.isOverdue(j) {
+	if !j.isOverdue(p.now) {
 		limit = fmt.Sprintf("it waits at most %v more for that worker; then any worker with room takes it",
 			formatMillis(min(j.deadline, j.waitEnd)+deadlineMargin-p.now))
 	}

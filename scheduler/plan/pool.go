@@ -251,7 +251,7 @@ func (p *Pool) Reset() {
 	p.queued, p.reserved, p.stealClasses, p.urgentStealClasses = 0, 0, nil, nil
 	for id, j := range p.jobs {
 		if j.place == granted {
-			p.undoTrade(j)
+			j.undoTrade()
 			j.requeued, j.isCounted = nil, false
 			j.usage.jobs.Set(j)
 			continue

@@ -96,7 +96,7 @@ func (p *Pool) soonestWithCache(hint string, c *class, lost []string, most int64
 			if !ok || !w.isActive() || !c.fitsWorker(w) || slices.Contains(lost, name) {
 				continue
 			}
-			if wait := p.expectedWait(w, c.slotsOn(w), w.workload); wait <= most && (best == nil || wait < least) &&
+			if wait := w.expectedWait(c.slotsOn(w), w.workload, p.now); wait <= most && (best == nil || wait < least) &&
 				(unfinished || p.hasFinishedCache(w, hint)) {
 				best, least = w, wait
 			}

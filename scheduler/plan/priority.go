@@ -102,44 +102,44 @@ func (p *Pool) applyPriority(w *worker, j *job) *job {
 			best = o
 		}
 	}
-	p.tradePlaces(best, j)
+	tradePlaces(best, j)
 	return best
 }
 
 // tradePlaces swaps the queue positions of two jobs, until the state does the same or the grant
 // fails. A job takes part in one trade at a time. If j has already traded, best trades with the job
 // that has the position in the state.
-func (p *Pool) tradePlaces(best, j *job) {
+func tradePlaces(best, j *job) {
 	if best == j || !backlogLess(j, best) {
 		return
 	}
 	if other := j.inPlaceOf(); other != nil && other.place != granted {
 		j = other
 	}
-	p.undoTrade(best)
-	p.undoTrade(j)
-	p.swapPlaces(best, j)
+	best.undoTrade()
+	j.undoTrade()
+	swapPlaces(best, j)
 }
 
 // swapPlaces is tradePlaces for two jobs that are not part of any trade.
-func (p *Pool) swapPlaces(best, j *job) {
+func swapPlaces(best, j *job) {
 	if !backlogLess(j, best) {
 		return
 	}
 	best.tradedWith, j.tradedWith = j, best
-	p.setFairStart(j, best.stateFairStart)
-	p.setFairStart(best, j.stateFairStart)
+	j.setFairStart(best.stateFairStart)
+	best.setFairStart(j.stateFairStart)
 }
 
 // undoTrade returns a job, and the one that it traded with, to their own places.
-func (p *Pool) undoTrade(j *job) {
+func (j *job) undoTrade() {
 	other := j.tradedWith
 	if other == nil {
 		return
 	}
 	j.tradedWith, other.tradedWith = nil, nil
-	p.setFairStart(other, other.stateFairStart)
-	p.setFairStart(j, j.stateFairStart)
+	other.setFairStart(other.stateFairStart)
+	j.setFairStart(j.stateFairStart)
 }
 
 // Move records that a job's fair start time has changed in the state. If the job has traded places,
@@ -153,17 +153,17 @@ func (p *Pool) Move(id fsm.JobID, fairStart int64) {
 	if other != nil && j.inPlaceOf() == nil {
 		best, other = other, j
 	}
-	p.undoTrade(j)
+	j.undoTrade()
 	j.stateFairStart = fairStart
-	p.setFairStart(j, p.rule.placeOf(fairStart))
+	j.setFairStart(p.rule.placeOf(fairStart))
 	if other != nil {
-		p.swapPlaces(best, other)
+		swapPlaces(best, other)
 	}
 	p.matchWorkers()
 }
 
 // setFairStart changes a job's fair start time, and with it the job's position in trees.
-func (p *Pool) setFairStart(j *job, fairStart int64) {
+func (j *job) setFairStart(fairStart int64) {
 	if j.fairStart == fairStart {
 		return
 	}

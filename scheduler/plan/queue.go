@@ -79,7 +79,7 @@ func (p *Pool) removeJob(id fsm.JobID) {
 }
 
 func (p *Pool) forgetJob(j *job) {
-	p.undoTrade(j)
+	j.undoTrade()
 	j.class.jobs--
 	j.usage.jobs.Delete(j)
 	delete(p.interactive, j.id)

@@ -73,7 +73,7 @@ func (p *Pool) nextUrgentCandidate(c *class) (stealer *worker, candidate *job) {
 // jobs. It tries the most overdue job first. Then it scans backwards from the last job, since the
 // last jobs would wait longest. The next search resumes where this scan stopped.
 func (p *Pool) nextStealCandidate(c *class) (stealer *worker, candidate *job) {
-	if j := p.firstOverdue(c); j != nil {
+	if j := c.firstOverdue(p.now); j != nil {
 		stealer = p.findStealer(j.worker, j)
 		if stealer != nil {
 			return stealer, j
@@ -106,8 +106,8 @@ func (p *Pool) findStealer(w *worker, j *job) *worker {
 	if p.wasLost(longest, j) { // no other worker is idle
 		lost = nil
 	}
-	wait := p.expectedWait(w, j.slotsOn(w), w.workload-j.cost)
-	if wait == 0 && !p.isOverdue(j) {
+	wait := w.expectedWait(j.slotsOn(w), w.workload-j.cost, p.now)
+	if wait == 0 && !j.isOverdue(p.now) {
 		return nil
 	}
 	names := p.history.Workers(j.hint, maxRecentWorkers)
@@ -132,7 +132,7 @@ func (c Costs) maxCacheWait() int64 { return (c.Uncached - c.Cached) * 5 / 4 }
 
 // expectedWait estimates how long a job would wait for a worker, in ms: until enough builds there
 // have ended, and the reserved work before the job is done. workload is the cost of that work.
-func (p *Pool) expectedWait(w *worker, slots int, workload int64) int64 {
+func (w *worker) expectedWait(slots int, workload, now int64) int64 {
 	if w.freeSlots() >= slots && workload == 0 {
 		return 0
 	}
@@ -141,28 +141,28 @@ func (p *Pool) expectedWait(w *worker, slots int, workload int64) int64 {
 	case w.freeSlots() >= slots:
 		return wait
 	case slots > 1:
-		until, _ := p.timeToGather(w, slots, p.remainingTime)
+		until, _ := w.timeToGather(slots, func(l *lease) int64 { return l.remainingTime(now) })
 		return wait + max(until, 1)
 	case len(w.held) == 0:
 		return wait + 1 // the worker has only grants in flight, whose durations are not known yet
 	}
-	return wait + p.timeToFirstEnd(w)
+	return wait + w.timeToFirstEnd(now)
 }
 
 // timeToFirstEnd returns when the first of a worker's builds should end, in ms from now. The result is
 // cached until Advance changes the time.
-func (p *Pool) timeToFirstEnd(w *worker) int64 {
-	if w.firstEndAsOf != p.now || p.now == 0 {
-		first := slices.MinFunc(w.held, func(a, b *lease) int { return cmp.Compare(p.remainingTime(a), p.remainingTime(b)) })
-		w.firstEnd, w.firstEndAsOf = p.remainingTime(first), p.now
+func (w *worker) timeToFirstEnd(now int64) int64 {
+	if w.firstEndAsOf != now || now == 0 {
+		first := slices.MinFunc(w.held, func(a, b *lease) int { return cmp.Compare(a.remainingTime(now), b.remainingTime(now)) })
+		w.firstEnd, w.firstEndAsOf = first.remainingTime(now), now
 	}
 	return w.firstEnd
 }
 
 // remainingTime estimates how much longer a build will run. If it is overdue, or there is no estimate,
 // it is assumed to run as long again as it already has.
-func (p *Pool) remainingTime(l *lease) int64 {
-	ran := max(p.now-l.started, 0)
+func (l *lease) remainingTime(now int64) int64 {
+	ran := max(now-l.started, 0)
 	if ran < l.expectedTime {
 		return l.expectedTime - ran
 	}

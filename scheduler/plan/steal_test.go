@@ -116,18 +116,18 @@ func TestExpectedWait(t *testing.T) {
 		{0, 60 * time.Second}, {45 * time.Second, 15 * time.Second}, {60 * time.Second, 60 * time.Second}, {90 * time.Second, 90 * time.Second},
 	} {
 		p.Advance(c.now.Milliseconds())
-		if got := p.expectedWait(w, 1, 0); got != c.want.Milliseconds() {
+		if got := w.expectedWait(1, 0, p.now); got != c.want.Milliseconds() {
 			t.Errorf("after %v the delay is %d ms, want %v", c.now, got, c.want)
 		}
 	}
 	p.Join(Worker{Name: "w", Slots: 2})
 	p.AddLease(Lease{ID: 2, Worker: "w", Job: 2, Slots: 1, Started: p.now, Hint: "h", Cached: true})
-	if one, both := p.expectedWait(w, 1, 0), p.expectedWait(w, 2, 0); one != 10_000 || both != 90_000 {
+	if one, both := w.expectedWait(1, 0, p.now), w.expectedWait(2, 0, p.now); one != 10_000 || both != 90_000 {
 		t.Errorf("the delay is %d ms for one slot and %d for both", one, both)
 	}
 	p.RemoveLease(1)
 	p.RemoveLease(2)
-	if got := p.expectedWait(w, 1, 0); got != 0 {
+	if got := w.expectedWait(1, 0, p.now); got != 0 {
 		t.Errorf("the delay for an idle worker is %d ms", got)
 	}
 }

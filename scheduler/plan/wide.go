@@ -81,7 +81,7 @@ func (p *Pool) gatherCandidates(c *class) []*worker {
 	for _, w := range p.workers {
 		if w.isActive() && w.claim == nil && c.fitsWorker(w) {
 			workers = append(workers, w)
-			waits[w], _ = p.timeToGather(w, c.slotsOn(w), p.remainingTime)
+			waits[w], _ = w.timeToGather(c.slotsOn(w), func(l *lease) int64 { return l.remainingTime(p.now) })
 		}
 	}
 	slices.SortFunc(workers, func(a, b *worker) int {
@@ -112,7 +112,7 @@ func (p *Pool) releaseClaim(w *worker) {
 
 // timeToGather estimates how long it takes until a worker has the given number of free slots, not
 // counting backfilling builds. known is false if that depends on grants in flight.
-func (p *Pool) timeToGather(w *worker, slots int, left func(*lease) int64) (wait int64, known bool) {
+func (w *worker) timeToGather(slots int, left func(*lease) int64) (wait int64, known bool) {
 	free := w.freeSlots() + w.filling
 	held := make([]*lease, 0, len(w.held))
 	for _, l := range w.held {
@@ -181,8 +181,8 @@ func (p *Pool) mayBackfill(w *worker, j *job, window int64) bool {
 // build that has overrun its estimate is assumed to need another quarter of its time so far, which
 // limits the further delay of the wide job.
 func (p *Pool) backfillWindow(w *worker) int64 {
-	wait, known := p.timeToGather(w, w.claim.slotsOn(w), func(l *lease) int64 {
-		left := p.remainingTime(l)
+	wait, known := w.timeToGather(w.claim.slotsOn(w), func(l *lease) int64 {
+		left := l.remainingTime(p.now)
 		if p.now-l.started < l.expectedTime {
 			return left
 		}
