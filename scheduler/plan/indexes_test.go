@@ -38,7 +38,7 @@ func checkIndexes(t *testing.T, p *Pool) {
 		}
 	}
 	for _, w := range p.workers {
-		if _, in := p.gatherers.Get(w); in != (w.claim != nil) || (w.claim != nil && w.claim.worker != w) {
+		if _, in := p.gathering.workers.Get(w); in != (w.claim != nil) || (w.claim != nil && w.claim.worker != w) {
 			t.Errorf("worker %s gathers slots for %v, and is among those that do: %v", w.name, w.claim, in)
 		}
 	}

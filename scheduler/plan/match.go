@@ -38,7 +38,7 @@ func (p *Pool) fillWorker(w *worker) {
 		switch {
 		case j == nil:
 			p.markIdle(w)
-			p.searchOverdueJobs(w)
+			p.steal.addOverdue(w, p.now)
 			return
 		case j.slotsOn(w) <= w.freeSlots():
 			p.grantJob(w, j)

@@ -192,20 +192,6 @@ func (c *class) firstOverdue(now int64) *job {
 	return nil
 }
 
-// searchOverdueJobs lets a worker that has just become idle steal overdue jobs, without waiting for
-// the next search.
-func (p *Pool) searchOverdueJobs(w *worker) {
-	for _, c := range w.fits {
-		if c.slotsOn(w) > w.idleFree || c.firstOverdue(p.now) == nil {
-			continue
-		}
-		p.stealClasses = append(p.stealClasses, c)
-		if minItem(c.reserved).urgent {
-			p.urgentStealClasses = append(p.urgentStealClasses, c)
-		}
-	}
-}
-
 // explainPatience says how long a reserved job waits at most, and why that is worth it.
 func (p *Pool) explainPatience(j *job) []string {
 	if j.deadline == 0 {

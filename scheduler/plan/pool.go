@@ -77,10 +77,6 @@ type Pool struct {
 	history History
 	clock
 
-	stealClasses       []*class // classes that the current steal search still has to scan
-	urgentStealClasses []*class // the subset with urgent jobs, which is scanned first
-	searchedAt         int64    // when the last steal search began
-
 	jobs        map[fsm.JobID]*job
 	queued      int                    // jobs that are not granted
 	lost        map[fsm.JobID][]string // workers that were lost while they ran a job
@@ -98,6 +94,8 @@ type Pool struct {
 
 	limits       limitTable
 	usages       usageTable
+	steal        stealSearch
+	gathering    gathering
 	failures     *failures.Tracker
 	failedCaches failures.Caches
 	suspects     map[string]suspects // by client
@@ -109,9 +107,6 @@ type Pool struct {
 	expected      map[string]*expectedWorker // workers that have not reached the new leader yet; see election.go
 	expectedUntil int64                      // when jobs stop waiting for them
 
-	wide        *btree.BTreeG[*job]    // multi-slot jobs in the backlog that smaller jobs may overtake
-	gatherers   *btree.BTreeG[*worker] // workers that gather slots for a job
-	gatheredAt  int64                  // when workers last started to gather slots
 	loads       *btree.BTreeG[*worker] // all workers, by reserved work; nil until it is needed
 	avoiding    []*class               // classes that avoid workers
 	prioritized int                    // number of jobs with a priority
@@ -138,13 +133,12 @@ func New(policy Policy, history History) *Pool {
 		leases:       map[fsm.LeaseID]*lease{},
 		warming:      map[string][]string{},
 		cacheBuilds:  map[cacheKey]*lease{},
-		wide:         newTree(passedOverLess),
-		gatherers:    newTree(func(a, b *worker) bool { return a.name < b.name }),
 		cacheWaits:   newTree(waitEndLess),
 		interactive:  map[fsm.JobID]*job{},
 		suspects:     map[string]suspects{},
 		limits:       newLimitTable(policy),
 		usages:       usageTable{byClient: map[string]*usage{}, rates: map[string]float64{}},
+		gathering:    newGathering(),
 		failedCaches: failures.Caches{},
 		absent:       map[string]*absence{},
 		returning:    map[string]*absence{},
@@ -197,11 +191,14 @@ func (p *Pool) Advance(now int64) {
 	p.mayFillExtraSlot = true
 	p.matchWorkers()
 	p.gatherForWide()
-	if p.now-p.searchedAt < searchInterval || !p.needsSearch() {
+	if p.now-p.steal.startedAt < searchInterval || !p.needsSearch() {
 		return
 	}
-	p.startStealSearch()
-	for _, w := range p.gatherers.Items() {
+	p.steal = stealSearch{startedAt: p.now}
+	if p.canSteal() {
+		p.steal.addAll(p.classes)
+	}
+	for _, w := range p.gathering.workers.Items() {
 		p.requeueWorker(w)
 	}
 	p.matchWorkers()
@@ -217,7 +214,7 @@ func (p *Pool) NeedsTick() bool {
 }
 
 func (p *Pool) needsSearch() bool {
-	return p.canSteal() || (!p.paused && p.wide.Len()+p.gatherers.Len() > 0)
+	return p.canSteal() || (!p.paused && !p.gathering.isEmpty())
 }
 
 func (p *Pool) canSteal() bool {
@@ -245,10 +242,10 @@ func (p *Pool) Reset() {
 	p.cacheWaits.Clear()
 	clear(p.interactive)
 	clear(p.expected)
-	p.wide.Clear()
-	p.gatherers.Clear()
+	p.gathering.reset()
 	p.classes, p.avoiding = map[string]*class{}, nil
-	p.queued, p.reserved, p.stealClasses, p.urgentStealClasses = 0, 0, nil, nil
+	p.queued, p.reserved = 0, 0
+	p.steal.stop()
 	for id, j := range p.jobs {
 		if j.place == granted {
 			j.undoTrade()

@@ -106,7 +106,7 @@ func (p *Pool) addToBacklog(j *job) {
 	j.place = waiting
 	j.class.waiting.add(j)
 	if j.passedOverAt != 0 {
-		p.wide.Set(j)
+		p.gathering.passedOver.Set(j)
 	}
 	if j.rank > 0 {
 		j.class.prioritized.Set(j)
@@ -119,13 +119,13 @@ func (p *Pool) unlinkJob(j *job) {
 	case waiting:
 		j.class.waiting.remove(j)
 		j.class.prioritized.Delete(j)
-		p.wide.Delete(j)
+		p.gathering.passedOver.Delete(j)
 	case claiming:
 		j.class.claiming.Delete(j)
-		p.releaseClaim(j.worker)
+		p.gathering.releaseClaim(j.worker)
 	case reserved:
 		if j.worker.claim == j {
-			p.releaseClaim(j.worker)
+			p.gathering.releaseClaim(j.worker)
 		}
 		j.worker.reserved.Delete(j)
 		j.worker.prioritized.Delete(j)

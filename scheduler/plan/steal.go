@@ -14,31 +14,51 @@ const (
 	maxStealCandidates = 32
 )
 
-// startStealSearch makes idle workers look for jobs that are reserved for busy ones.
-func (p *Pool) startStealSearch() {
-	p.searchedAt, p.stealClasses, p.urgentStealClasses = p.now, p.stealClasses[:0], nil
-	if !p.canSteal() {
-		return
+// stealSearch is a search of idle workers for jobs that are reserved for busy ones.
+type stealSearch struct {
+	classes       []*class // classes that the search still has to scan
+	urgentClasses []*class // the subset with urgent jobs, which is scanned first
+	startedAt     int64
+}
+
+// addClass makes the search scan a class, which must have reserved jobs.
+func (s *stealSearch) addClass(c *class) {
+	s.classes = append(s.classes, c)
+	if minItem(c.reserved).urgent {
+		s.urgentClasses = append(s.urgentClasses, c)
 	}
-	for _, c := range p.classes {
+}
+
+// addAll makes the search scan all classes that have both reserved jobs and idle workers.
+func (s *stealSearch) addAll(classes map[string]*class) {
+	for _, c := range classes {
 		if c.reserved.Len() > 0 && c.idleReady.Len() > 0 {
-			p.stealClasses = append(p.stealClasses, c)
+			s.addClass(c)
 		}
 	}
-	slices.SortFunc(p.stealClasses, func(a, b *class) int { return strings.Compare(a.key, b.key) })
-	for _, c := range p.stealClasses {
-		if minItem(c.reserved).urgent {
-			p.urgentStealClasses = append(p.urgentStealClasses, c)
+	byKey := func(a, b *class) int { return strings.Compare(a.key, b.key) }
+	slices.SortFunc(s.classes, byKey)
+	slices.SortFunc(s.urgentClasses, byKey)
+}
+
+// addOverdue lets a worker that has just become idle steal overdue jobs, without waiting for the next
+// search.
+func (s *stealSearch) addOverdue(w *worker, now int64) {
+	for _, c := range w.fits {
+		if c.slotsOn(w) <= w.idleFree && c.firstOverdue(now) != nil {
+			s.addClass(c)
 		}
 	}
 }
 
+func (s *stealSearch) stop() { s.classes, s.urgentClasses = nil, nil }
+
 // stealJob gives an idle worker one job that would otherwise wait too long for a busy one.
 func (p *Pool) stealJob() bool {
-	for len(p.stealClasses) > 0 && p.canSteal() {
-		look, classes := p.nextStealCandidate, &p.stealClasses
-		if len(p.urgentStealClasses) > 0 {
-			look, classes = p.nextUrgentCandidate, &p.urgentStealClasses
+	for len(p.steal.classes) > 0 && p.canSteal() {
+		look, classes := p.nextStealCandidate, &p.steal.classes
+		if len(p.steal.urgentClasses) > 0 {
+			look, classes = p.nextUrgentCandidate, &p.steal.urgentClasses
 		}
 		stealer, candidate := look((*classes)[0])
 		if stealer == nil {
@@ -50,7 +70,7 @@ func (p *Pool) stealJob() bool {
 		p.requeueWorker(stealer)
 		return true
 	}
-	p.stealClasses, p.urgentStealClasses = nil, nil
+	p.steal.stop()
 	return false
 }
 

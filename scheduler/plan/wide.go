@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"slices"
 	"strings"
+
+	"github.com/tidwall/btree"
 )
 
 // A wide job is a job that needs more slots than any worker has free. At first, smaller jobs behind
@@ -16,6 +18,60 @@ import (
 // backfill the free slots if they should end before the worker's other builds have freed enough
 // slots. Backfilling builds do not extend that time, so wrong estimates cannot delay the wide job
 // forever.
+
+// gathering holds the wide jobs that wait for a claim, and the workers that are claimed.
+type gathering struct {
+	passedOver *btree.BTreeG[*job]    // wide jobs in the backlog that smaller jobs may overtake
+	workers    *btree.BTreeG[*worker] // workers that gather slots for a job
+	startedAt  int64                  // when workers last started to gather slots
+}
+
+func newGathering() gathering {
+	return gathering{
+		passedOver: newTree(passedOverLess),
+		workers:    newTree(func(a, b *worker) bool { return a.name < b.name }),
+	}
+}
+
+func (g *gathering) isEmpty() bool { return g.passedOver.Len()+g.workers.Len() == 0 }
+
+func (g *gathering) reset() {
+	g.passedOver.Clear()
+	g.workers.Clear()
+}
+
+// addClaim makes a worker gather slots for a job.
+func (g *gathering) addClaim(w *worker, j *job) {
+	w.claim = j
+	j.usage.adjustClaimed(j.slotsOn(w))
+	g.workers.Set(w)
+}
+
+// releaseClaim stops a worker from gathering slots.
+func (g *gathering) releaseClaim(w *worker) {
+	w.claim.usage.adjustClaimed(-w.claim.slotsOn(w))
+	w.claim = nil
+	g.workers.Delete(w)
+}
+
+// pollDueJobs returns the jobs that have been passed over for wideAfter. It returns jobs at most once
+// per searchInterval.
+func (g *gathering) pollDueJobs(wideAfter, now int64) (due []*job) {
+	if now-g.startedAt < searchInterval {
+		return nil
+	}
+	g.passedOver.Scan(func(j *job) bool {
+		if now-j.passedOverAt < wideAfter {
+			return false
+		}
+		due = append(due, j)
+		return true
+	})
+	if len(due) > 0 {
+		g.startedAt = now
+	}
+	return due
+}
 
 func passedOverLess(a, b *job) bool {
 	if a.passedOverAt != b.passedOverAt {
@@ -31,7 +87,7 @@ func (p *Pool) mayGather(j *job) bool {
 	if j.passedOverAt == 0 && p.policy.WideAfter > 0 {
 		j.passedOverAt = p.rule.passedOverSince(j)
 		if j.place == waiting {
-			p.wide.Set(j)
+			p.gathering.passedOver.Set(j)
 		}
 	}
 	return p.now-j.passedOverAt >= p.policy.WideAfter
@@ -41,20 +97,11 @@ func (p *Pool) mayGather(j *job) bool {
 // runs at most once a second and scans the workers once per class, so that even many wide jobs do not
 // delay events.
 func (p *Pool) gatherForWide() {
-	if p.paused || p.wide.Len() == 0 || p.now-minItem(p.wide).passedOverAt < p.policy.WideAfter || p.now-p.gatheredAt < searchInterval {
+	if p.paused {
 		return
 	}
-	p.gatheredAt = p.now
-	var due []*job
-	p.wide.Scan(func(j *job) bool {
-		if p.now-j.passedOverAt < p.policy.WideAfter {
-			return false
-		}
-		due = append(due, j)
-		return true
-	})
 	soonest := map[*class][]*worker{}
-	for _, j := range due {
+	for _, j := range p.gathering.pollDueJobs(p.policy.WideAfter, p.now) {
 		workers, scanned := soonest[j.class]
 		if !scanned {
 			workers = p.gatherCandidates(j.class)
@@ -98,16 +145,7 @@ func (p *Pool) claimWorker(w *worker, j *job) {
 		j.place, j.worker = claiming, w
 		j.class.claiming.Set(j)
 	}
-	w.claim = j
-	j.usage.adjustClaimed(j.slotsOn(w))
-	p.gatherers.Set(w)
-}
-
-// releaseClaim stops a worker from gathering slots.
-func (p *Pool) releaseClaim(w *worker) {
-	w.claim.usage.adjustClaimed(-w.claim.slotsOn(w))
-	w.claim = nil
-	p.gatherers.Delete(w)
+	p.gathering.addClaim(w, j)
 }
 
 // timeToGather estimates how long it takes until a worker has the given number of free slots, not
@@ -209,7 +247,7 @@ func (p *Pool) expectedRunTime(w *worker, j *job) int64 {
 func (p *Pool) offerToGatherer(j *job) {
 	var taker *worker
 	scanned := 0
-	p.gatherers.Scan(func(w *worker) bool {
+	p.gathering.workers.Scan(func(w *worker) bool {
 		if w.freeSlots() >= j.slotsOn(w) && j.class.fitsWorker(w) && (taker == nil || backlogLess(taker.claim, w.claim)) &&
 			(p.rule.passesClaim(j, w.claim) || p.mayBackfill(w, j, p.backfillWindow(w))) {
 			taker = w

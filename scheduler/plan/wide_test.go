@@ -89,7 +89,7 @@ func TestWideJobsDueAtOnceShareOneScan(t *testing.T) {
 	runtime.ReadMemStats(&before)
 	p.Advance(60_001)
 	runtime.ReadMemStats(&after)
-	if n := p.gatherers.Len(); n != many {
+	if n := p.gathering.workers.Len(); n != many {
 		t.Errorf("%d of %d workers gather slots", n, many)
 	}
 	if n := after.Mallocs - before.Mallocs; n > 20*many { // evaluating a worker's builds allocates a slice
