@@ -21,21 +21,43 @@ type expectedWorker struct {
 	jobs   map[fsm.JobID]*job // the jobs that wait for the worker
 }
 
+// expectedWorkers holds the workers that a new leader waits for.
+type expectedWorkers struct {
+	byName map[string]*expectedWorker
+	until  int64 // when jobs stop waiting for them
+}
+
+func (e *expectedWorkers) add(record *fsm.Worker, now int64) {
+	e.byName[record.Name] = &expectedWorker{record: record, jobs: map[fsm.JobID]*job{}}
+	e.until = now + electionGrace
+}
+
+// remove removes workers, and returns the jobs that have waited for them, in the order of the backlog.
+func (e *expectedWorkers) remove(names ...string) (kept []*job) {
+	for _, name := range names {
+		if w, ok := e.byName[name]; ok {
+			kept = slices.AppendSeq(kept, maps.Values(w.jobs))
+			delete(e.byName, name)
+		}
+	}
+	slices.SortFunc(kept, compareBy(backlogLess))
+	return kept
+}
+
 // ExpectWorker tells a new leader's plan that a worker is probably about to connect. Call it before
 // Resume.
 func (p *Pool) ExpectWorker(record *fsm.Worker) {
 	if w, ok := p.workers[record.Name]; ok && w.connected {
 		return
 	}
-	p.expected[record.Name] = &expectedWorker{record: record, jobs: map[fsm.JobID]*job{}}
-	p.expectedUntil = p.now + electionGrace
+	p.expected.add(record, p.now)
 }
 
 // findExpectedWorker returns an expected worker that a job should wait for, or nil. preferred is the
 // connected worker that has the job's cache, or nil. Any copy of a cache will do, but of a workspace
 // the job wants the latest.
 func (p *Pool) findExpectedWorker(client, hint string, c *class, lost []string, preferred *worker) *expectedWorker {
-	if len(p.expected) == 0 || hint == "" {
+	if len(p.expected.byName) == 0 || hint == "" {
 		return nil
 	}
 	costs := p.history.Costs(client, hint)
@@ -47,7 +69,7 @@ func (p *Pool) findExpectedWorker(client, hint string, c *class, lost []string, 
 		if preferred != nil && name == preferred.name {
 			return nil
 		}
-		e, ok := p.expected[name]
+		e, ok := p.expected.byName[name]
 		if !ok || !c.mightRunOn(e.record) || slices.Contains(lost, name) || slices.Contains(c.avoid, name) {
 			continue
 		}
@@ -61,7 +83,7 @@ func (p *Pool) findExpectedWorker(client, hint string, c *class, lost []string, 
 
 // keepForExpectedWorker makes a job wait for an expected worker, and reports whether it did.
 func (p *Pool) keepForExpectedWorker(j *job, preferred *worker) bool {
-	e, ok := p.expected[j.roomOn]
+	e, ok := p.expected.byName[j.roomOn]
 	if !ok {
 		e = p.findExpectedWorker(j.client, j.hint, j.class, p.lost[j.id], preferred)
 	}
@@ -77,16 +99,14 @@ func (p *Pool) keepForExpectedWorker(j *job, preferred *worker) bool {
 // welcomeExpectedWorker returns the jobs that have waited for a worker to the backlog, before that
 // worker looks for work. The usual rules then apply to them.
 func (p *Pool) welcomeExpectedWorker(w *worker) {
-	e, ok := p.expected[w.name]
-	if !ok {
+	if _, ok := p.expected.byName[w.name]; !ok {
 		return
 	}
-	kept := slices.SortedFunc(maps.Values(e.jobs), compareBy(backlogLess))
+	kept := p.expected.remove(w.name)
 	for _, j := range kept {
 		p.unlinkJob(j)
 		p.addToBacklog(j)
 	}
-	delete(p.expected, w.name)
 	p.matchWorkers()
 	// Other workers may be idle, and do not look at the backlog by themselves.
 	kept = slices.DeleteFunc(kept, func(j *job) bool { return j.place != waiting })
@@ -96,26 +116,19 @@ func (p *Pool) welcomeExpectedWorker(w *worker) {
 
 // stopExpecting plans the jobs again that have waited for these workers.
 func (p *Pool) stopExpecting(names ...string) {
-	var kept []*job
-	for _, name := range names {
-		if e, ok := p.expected[name]; ok {
-			kept = slices.AppendSeq(kept, maps.Values(e.jobs))
-			delete(p.expected, name)
-		}
-	}
-	slices.SortFunc(kept, compareBy(backlogLess)) // the map's order must not matter
+	kept := p.expected.remove(names...)
 	p.sortByTurn(kept)
 	p.replanJobs(kept)
 }
 
 // endElectionGrace gives up on the workers that have not returned in time.
 func (p *Pool) endElectionGrace() {
-	if len(p.expected) > 0 && p.expectedUntil <= p.now {
-		p.stopExpecting(slices.Collect(maps.Keys(p.expected))...)
+	if len(p.expected.byName) > 0 && p.expected.until <= p.now {
+		p.stopExpecting(slices.Collect(maps.Keys(p.expected.byName))...)
 	}
 }
 
 func (p *Pool) explainExpectedWorker(j *job) string {
 	return fmt.Sprintf("waiting up to %v for worker %q, which it prefers, to find the new leader",
-		formatMillis(max(p.expectedUntil-p.now, 0)), j.awaited.record.Name)
+		formatMillis(max(p.expected.until-p.now, 0)), j.awaited.record.Name)
 }

@@ -72,7 +72,7 @@ func checkIndexes(t *testing.T, p *Pool) {
 		t.Errorf("%d jobs are reserved, %d by class, counted as %d", reserved, shared, p.reserved)
 	}
 	queued += reserved
-	for _, e := range p.expected {
+	for _, e := range p.expected.byName {
 		queued += len(e.jobs)
 	}
 	if queued != p.queued {

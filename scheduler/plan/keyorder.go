@@ -17,12 +17,6 @@ import (
 // the jobs with one concurrency key.
 const reconnectGrace = 15_000
 
-// absence describes a worker that is expected to reconnect.
-type absence struct {
-	record *fsm.Worker
-	until  int64
-}
-
 // keyLess is the order of the jobs with one concurrency key: urgent jobs first, then by priority,
 // then in order of submission.
 func keyLess(a, b *job) bool {
@@ -162,15 +156,7 @@ func (p *Pool) updateRunnable() {
 }
 
 func (p *Pool) awaitWorker(record *fsm.Worker) {
-	p.absent[record.Name] = &absence{record, p.now + reconnectGrace}
-}
-
-func (p *Pool) endAbsences() {
-	before := len(p.absent)
-	maps.DeleteFunc(p.absent, func(_ string, a *absence) bool { return a.until <= p.now })
-	if len(p.absent) < before {
-		p.updateRunnable()
-	}
+	p.absent[record.Name] = absence{record, p.now + reconnectGrace}
 }
 
 // awaitRetry keeps a job's place at its concurrency key from the end of an attempt until the job is

@@ -1,7 +1,6 @@
 package plan
 
 import (
-	"maps"
 	"slices"
 	"strings"
 
@@ -117,16 +116,7 @@ func (p *Pool) replanOnLargerWorkers(classes []*class) {
 // size is known.
 func (p *Pool) awaitReturn(record *fsm.Worker) {
 	if _, ok := p.returning[record.Name]; !ok && record.Resources.Memory > 0 {
-		p.returning[record.Name] = &absence{record, p.now + returnGrace}
-	}
-}
-
-// endReturnWaits gives up on the workers whose returnGrace has ended.
-func (p *Pool) endReturnWaits() {
-	before := len(p.returning)
-	maps.DeleteFunc(p.returning, func(_ string, a *absence) bool { return a.until <= p.now })
-	if len(p.returning) < before {
-		p.updateBestAllotments()
+		p.returning[record.Name] = absence{record, p.now + returnGrace}
 	}
 }
 

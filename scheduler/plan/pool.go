@@ -96,16 +96,14 @@ type Pool struct {
 	usages       usageTable
 	steal        stealSearch
 	gathering    gathering
+	expected     expectedWorkers
 	failures     *failures.Tracker
 	failedCaches failures.Caches
 	suspects     map[string]suspects // by client
 	heldBack     []*worker           // workers that get hardly any jobs, because they are blamed
 
-	absent    map[string]*absence // workers that are expected to reconnect
-	returning map[string]*absence // disconnected workers that jobs with a request still wait for
-
-	expected      map[string]*expectedWorker // workers that have not reached the new leader yet; see election.go
-	expectedUntil int64                      // when jobs stop waiting for them
+	absent    absences // workers that are expected to reconnect
+	returning absences // disconnected workers that jobs with a request still wait for
 
 	loads       *btree.BTreeG[*worker] // all workers, by reserved work; nil until it is needed
 	avoiding    []*class               // classes that avoid workers
@@ -139,10 +137,10 @@ func New(policy Policy, history History) *Pool {
 		limits:       newLimitTable(policy),
 		usages:       usageTable{byClient: map[string]*usage{}, rates: map[string]float64{}},
 		gathering:    newGathering(),
+		expected:     expectedWorkers{byName: map[string]*expectedWorker{}},
 		failedCaches: failures.Caches{},
-		absent:       map[string]*absence{},
-		returning:    map[string]*absence{},
-		expected:     map[string]*expectedWorker{},
+		absent:       absences{},
+		returning:    absences{},
 	}
 	p.rule = p.newRule()
 	p.failures = failures.NewTracker(trackerView{p})
@@ -182,8 +180,12 @@ func (p *Pool) Advance(now int64) {
 			c.waiting.reorder()
 		}
 	}
-	p.endAbsences()
-	p.endReturnWaits()
+	if p.absent.expire(p.now) {
+		p.updateRunnable()
+	}
+	if p.returning.expire(p.now) {
+		p.updateBestAllotments()
+	}
 	p.endElectionGrace()
 	p.endCacheWaits()
 	p.reviewSuspects()
@@ -206,7 +208,7 @@ func (p *Pool) Advance(now int64) {
 
 // NeedsTick reports whether the passing of time alone may lead to a decision.
 func (p *Pool) NeedsTick() bool {
-	if (len(p.returning)+len(p.expected) > 0 && p.queued > 0) || p.avoidsSuspects() {
+	if (len(p.returning)+len(p.expected.byName) > 0 && p.queued > 0) || p.avoidsSuspects() {
 		return true
 	}
 	return p.needsSearch() || p.hasPausedHeldBack() || len(p.interactive) > 0 ||
@@ -241,7 +243,7 @@ func (p *Pool) Reset() {
 	p.usages.reset(p.now)
 	p.cacheWaits.Clear()
 	clear(p.interactive)
-	clear(p.expected)
+	clear(p.expected.byName)
 	p.gathering.reset()
 	p.classes, p.avoiding = map[string]*class{}, nil
 	p.queued, p.reserved = 0, 0
