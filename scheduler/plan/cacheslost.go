@@ -11,7 +11,7 @@ func (p *Pool) CachesLost(name string) {
 	}
 	var cold []*job
 	w.reserved.Scan(func(j *job) bool {
-		if j.hint != "" && !p.history.Has(j.hint, name) && !slices.Contains(p.warming[j.hint], name) {
+		if j.hint != "" && !p.history.Has(j.hint, name) && !slices.Contains(p.pendingCaches.warming[j.hint], name) {
 			cold = append(cold, j)
 		}
 		return true

@@ -1,10 +1,6 @@
 package plan
 
-import (
-	"slices"
-
-	"github.com/weirbuild/weir/fsm"
-)
+import "github.com/weirbuild/weir/fsm"
 
 // grantJob decides that the worker runs the job.
 func (p *Pool) grantJob(w *worker, j *job) {
@@ -60,9 +56,7 @@ func (p *Pool) occupySlots(w *worker, hint string, taken occupancy) {
 	if w.awaitsTrial {
 		p.beginTrial(w)
 	}
-	if hint != "" {
-		p.warming[hint] = append(p.warming[hint], w.name)
-	}
+	p.pendingCaches.addGrant(w, hint)
 }
 
 func (p *Pool) vacateSlots(w *worker, hint string, taken occupancy) {
@@ -71,12 +65,7 @@ func (p *Pool) vacateSlots(w *worker, hint string, taken occupancy) {
 		w.pendingInteractive -= taken.slots
 		p.mayFillExtraSlot = true
 	}
-	if warm := p.warming[hint]; len(warm) > 1 {
-		i := slices.Index(warm, w.name)
-		p.warming[hint] = slices.Delete(warm, i, i+1)
-	} else {
-		delete(p.warming, hint)
-	}
+	p.pendingCaches.removeGrant(w, hint)
 	p.forgetIfGone(w)
 	p.requeueWorker(w)
 }

@@ -5,15 +5,12 @@ package plan
 // the job is parked: the worker runs other jobs until the cache is ready. Urgent jobs are never
 // parked, because less urgent jobs would then go before them.
 
-// cacheKey is a worker's cache for one hint.
-type cacheKey struct{ worker, hint string }
-
 // isParked reports whether a reserved job should wait for a running build that is creating its
 // cache on the worker. The job stops waiting once that build takes longer than expected.
 func (p *Pool) isParked(w *worker, j *job) bool {
 	if !p.policy.Steal || j.hint == "" || j.urgent {
 		return false
 	}
-	l, ok := p.cacheBuilds[cacheKey{w.name, j.hint}]
-	return ok && p.now-l.started < l.expectedTime
+	l := p.pendingCaches.buildOn(w, j.hint)
+	return l != nil && p.now-l.started < l.expectedTime
 }

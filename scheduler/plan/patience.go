@@ -84,7 +84,7 @@ func (p *Pool) isWorthWaiting(j *job, wait int64) bool {
 
 // hasFinishedCache reports whether a worker has a hint's cache, and is not still making it.
 func (p *Pool) hasFinishedCache(w *worker, hint string) bool {
-	return p.cacheBuilds[cacheKey{w.name, hint}] == nil && p.history.Has(hint, w.name)
+	return p.pendingCaches.buildOn(w, hint) == nil && p.history.Has(hint, w.name)
 }
 
 func deadlineLess(a, b *job) bool {

@@ -77,70 +77,75 @@ type Pool struct {
 	history History
 	clock
 
-	jobs        map[fsm.JobID]*job
-	queued      int                    // jobs that are not granted
-	lost        map[fsm.JobID][]string // workers that were lost while they ran a job
-	classes     map[string]*class
-	workers     map[string]*worker
-	leases      map[fsm.LeaseID]*lease
-	warming     map[string][]string // by hint: workers with a grant whose outcome is not known yet
-	cacheBuilds map[cacheKey]*lease // the running builds that are creating a cache
-	cacheWaits  *btree.BTreeG[*job] // reserved jobs, by the end of their wait
+	// Decisions.
+	paused      bool
+	workerQueue []*worker // workers that look for jobs in the next matchWorkers
+	grants      []Grant   // decisions that TakeGrants has not returned yet
+	unplaced    int       // slots needed by submits in flight that got no suggested worker
 
-	division division // cached for Why
+	// Jobs.
+	jobs             map[fsm.JobID]*job
+	queued           int                    // jobs that are not granted
+	reserved         int                    // jobs in workers' own queues
+	prioritized      int                    // jobs with a priority
+	lost             map[fsm.JobID][]string // workers that were lost while they ran a job
+	interactive      map[fsm.JobID]*job     // those of jobs that are interactive
+	mayFillExtraSlot bool                   // something has changed since fillExtraSlot last found nothing
+	classes          map[string]*class
+	sweepAt          int // the number of classes at which the empty ones are removed
 
-	interactive      map[fsm.JobID]*job // those of jobs that are interactive
-	mayFillExtraSlot bool               // something has changed since fillExtraSlot last found nothing
+	// Whose turn it is.
+	usages    usageTable
+	limits    limitTable
+	gathering gathering
 
-	limits       limitTable
-	usages       usageTable
-	steal        stealSearch
-	gathering    gathering
-	expected     expectedWorkers
+	// Workers.
+	workers   map[string]*worker
+	leases    map[fsm.LeaseID]*lease
+	loads     *btree.BTreeG[*worker] // all workers, by reserved work; nil until it is needed
+	turn      uint64                 // the latest worker.idleTurn
+	idleFree  int                    // free slots of all idle workers
+	absent    absences               // workers for which jobs keep their turn at a concurrency key; see keyorder.go
+	returning absences               // workers that jobs with a request wait for; see largest.go
+	expected  expectedWorkers
+
+	// Caches.
+	pendingCaches pendingCaches
+	cacheWaits    *btree.BTreeG[*job] // reserved jobs, by the end of their wait
+	steal         stealSearch
+
+	// Failures; see outcome.go.
 	failures     *failures.Tracker
 	failedCaches failures.Caches
 	suspects     map[string]suspects // by client
 	heldBack     []*worker           // workers that get hardly any jobs, because they are blamed
+	avoiding     []*class            // classes that avoid workers
 
-	absent    absences // workers that are expected to reconnect
-	returning absences // disconnected workers that jobs with a request still wait for
-
-	loads       *btree.BTreeG[*worker] // all workers, by reserved work; nil until it is needed
-	avoiding    []*class               // classes that avoid workers
-	prioritized int                    // number of jobs with a priority
-
-	paused             bool
-	workerQueue        []*worker
-	turn               uint64
-	grants             []Grant
-	unplaced           int // slots needed by submits in flight that got no suggested worker
-	idleFree           int // free slots of all idle workers
-	sweepAt            int
-	reserved           int    // jobs in workers' own queues
-	capacityGeneration uint64 // counts calls of InvalidateCapacity, from 1
+	// Explanations.
+	capacityGeneration uint64   // counts calls of InvalidateCapacity, from 1
+	division           division // cached for Why
 }
 
 // New returns a pool without jobs or workers.
 func New(policy Policy, history History) *Pool {
 	p := &Pool{
 		policy: policy, history: history, paused: true, sweepAt: minSweepClasses, capacityGeneration: 1,
-		jobs:         map[fsm.JobID]*job{},
-		lost:         map[fsm.JobID][]string{},
-		classes:      map[string]*class{},
-		workers:      map[string]*worker{},
-		leases:       map[fsm.LeaseID]*lease{},
-		warming:      map[string][]string{},
-		cacheBuilds:  map[cacheKey]*lease{},
-		cacheWaits:   newTree(waitEndLess),
-		interactive:  map[fsm.JobID]*job{},
-		suspects:     map[string]suspects{},
-		limits:       newLimitTable(policy),
-		usages:       usageTable{byClient: map[string]*usage{}, rates: map[string]float64{}},
-		gathering:    newGathering(),
-		expected:     expectedWorkers{byName: map[string]*expectedWorker{}},
-		failedCaches: failures.Caches{},
-		absent:       absences{},
-		returning:    absences{},
+		jobs:          map[fsm.JobID]*job{},
+		lost:          map[fsm.JobID][]string{},
+		interactive:   map[fsm.JobID]*job{},
+		classes:       map[string]*class{},
+		usages:        usageTable{byClient: map[string]*usage{}, rates: map[string]float64{}},
+		limits:        newLimitTable(policy),
+		gathering:     newGathering(),
+		workers:       map[string]*worker{},
+		leases:        map[fsm.LeaseID]*lease{},
+		absent:        absences{},
+		returning:     absences{},
+		expected:      expectedWorkers{byName: map[string]*expectedWorker{}},
+		pendingCaches: pendingCaches{warming: map[string][]string{}, builds: map[cacheKey]*lease{}},
+		cacheWaits:    newTree(waitEndLess),
+		failedCaches:  failures.Caches{},
+		suspects:      map[string]suspects{},
 	}
 	p.rule = p.newRule()
 	p.failures = failures.NewTracker(trackerView{p})
@@ -238,7 +243,7 @@ func (p *Pool) Reset() {
 	}
 	p.workerQueue, p.loads = nil, nil
 	clear(p.leases)
-	clear(p.cacheBuilds)
+	clear(p.pendingCaches.builds)
 	p.limits.reset()
 	p.usages.reset(p.now)
 	p.cacheWaits.Clear()

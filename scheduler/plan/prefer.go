@@ -88,7 +88,7 @@ func (p *Pool) isWorkspaceHeldBack(hint string, c *class, lost []string) bool {
 // is still being built counts only if unfinished is true.
 func (p *Pool) soonestWithCache(hint string, c *class, lost []string, most int64, unfinished bool) (best *worker) {
 	least := int64(0)
-	warming, having := p.warming[hint], p.history.Workers(hint, maxRecentWorkers)
+	warming, having := p.pendingCaches.warming[hint], p.history.Workers(hint, maxRecentWorkers)
 	warming = warming[max(len(warming)-maxRecentWorkers, 0):]
 	for _, names := range [][]string{warming, having} {
 		for _, name := range names {
@@ -137,7 +137,7 @@ func (p *Pool) leastLoadedWithCache(hint string, c *class, lost []string, most i
 			best = w
 		}
 	}
-	warming, having := p.warming[hint], p.history.Workers(hint, maxRecentWorkers+1)
+	warming, having := p.pendingCaches.warming[hint], p.history.Workers(hint, maxRecentWorkers+1)
 	for _, names := range [][]string{warming[max(len(warming)-maxLoadScan, 0):], having} {
 		for _, name := range names {
 			consider(p.workers[name])

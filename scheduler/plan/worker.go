@@ -224,7 +224,7 @@ func (p *Pool) AddLease(info Lease) {
 	}
 	p.leases[info.ID] = l
 	if info.Hint != "" && !info.Cached {
-		p.cacheBuilds[cacheKey{w.name, info.Hint}] = l
+		p.pendingCaches.addBuild(l)
 	}
 	w.held, w.firstEndAsOf = append(w.held, l), 0
 	p.adjustLeasedSlots(l, l.slots)
@@ -252,9 +252,7 @@ func (p *Pool) RemoveLease(id fsm.LeaseID) {
 		return
 	}
 	delete(p.leases, id)
-	if made := (cacheKey{l.worker.name, l.hint}); p.cacheBuilds[made] == l {
-		delete(p.cacheBuilds, made)
-	}
+	p.pendingCaches.removeBuild(l)
 	held := l.worker.held
 	last := held[len(held)-1]
 	held[l.index], last.index = last, l.index
