@@ -82,7 +82,7 @@ func (c *class) avoidsWorker(w *worker) bool {
 
 // avoidsByName is like avoidsWorker, but ignores whether the worker is held back.
 func (c *class) avoidsByName(w *worker) bool {
-	return c.alternativeCount > 0 && slices.Contains(c.avoid, w.name)
+	return len(c.alternatives) > 0 && slices.Contains(c.avoid, w.name)
 }
 
 // isAlternative reports whether a worker can run the class's jobs instead of the workers that the
@@ -99,14 +99,13 @@ func (p *Pool) updateAlternatives(w *worker) {
 		if was := c.alternatives[w.name]; was == now {
 			continue
 		}
+		hadAny := len(c.alternatives) > 0
 		if now {
 			c.alternatives[w.name] = true
 		} else {
 			delete(c.alternatives, w.name)
 		}
-		before := c.alternativeCount
-		c.alternativeCount = len(c.alternatives)
-		if (before == 0) != (c.alternativeCount == 0) {
+		if hadAny != (len(c.alternatives) > 0) {
 			p.refitAvoidedWorkers(c)
 		}
 	}
@@ -153,5 +152,4 @@ func (p *Pool) findAlternatives(c *class) {
 			c.alternatives[w.name] = true
 		}
 	}
-	c.alternativeCount = len(c.alternatives)
 }

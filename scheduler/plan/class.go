@@ -38,8 +38,7 @@ type class struct {
 	isRunnable     bool // some worker can run the jobs; valid only with tracksRunnable
 
 	alternatives         map[string]bool // workers that can run the jobs instead of those in avoid
-	alternativeCount     int
-	hasWorkerNotHeldBack bool // a worker that is not held back can take the jobs; valid only while any worker is held back
+	hasWorkerNotHeldBack bool            // a worker that is not held back can take the jobs; valid only while any worker is held back
 
 	waiting     backlog
 	reserved    *btree.BTreeG[*job] // jobs in workers' own queues
