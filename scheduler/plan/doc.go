@@ -13,8 +13,12 @@
 //
 // Workers and caches on which jobs keep failing are avoided: see package failures.
 //
-// The package is pure: it has no clock, lock, goroutine or I/O. The same calls always give the same
-// decisions. Each decision is a proposal that the state checks again.
+// To read the code, begin with Pool, whose fields are grouped by topic, and then match.go. The methods
+// of Pool move jobs between queues and workers. The types of its fields, such as limitTable and
+// usageTable, keep the records for one topic each, and move no job.
+//
+// The package is pure: it is told the time, and has no lock, goroutine or I/O. The same calls always
+// give the same decisions. Each decision is a proposal that the state checks again.
 //
 // The design is described in docs/design/leader.md.
 package plan

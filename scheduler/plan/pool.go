@@ -176,8 +176,7 @@ func (p *Pool) SetPolicy(policy Policy) {
 	p.matchWorkers()
 }
 
-// Advance sets the current time. Once per searchInterval, idle workers look for jobs that have waited
-// too long for another worker, and workers that gather slots look for small jobs to backfill.
+// Advance takes the cluster's current time, and ends the waits that are over.
 func (p *Pool) Advance(now int64) {
 	p.advanceClock(now)
 	if p.usages.age(p.now) {
@@ -198,6 +197,12 @@ func (p *Pool) Advance(now int64) {
 	p.mayFillExtraSlot = true
 	p.matchWorkers()
 	p.gatherForWide()
+	p.searchIfDue()
+}
+
+// searchIfDue acts once per searchInterval. Idle workers then look for jobs that have waited too long
+// for another worker, and workers that gather slots look for small jobs to backfill.
+func (p *Pool) searchIfDue() {
 	if p.now-p.steal.startedAt < searchInterval || !p.needsSearch() {
 		return
 	}
