@@ -36,18 +36,24 @@ func (s *stealSearch) addAll(classes map[string]*class) {
 			s.addClass(c)
 		}
 	}
-	byKey := func(a, b *class) int { return strings.Compare(a.key, b.key) }
-	slices.SortFunc(s.classes, byKey)
-	slices.SortFunc(s.urgentClasses, byKey)
+	slices.SortFunc(s.classes, compareKeys)
+	slices.SortFunc(s.urgentClasses, compareKeys)
 }
+
+func compareKeys(a, b *class) int { return strings.Compare(a.key, b.key) }
 
 // addOverdue lets a worker that has just become idle steal overdue jobs, without waiting for the next
 // search.
 func (s *stealSearch) addOverdue(w *worker, now int64) {
+	var overdue []*class
 	for _, c := range w.fits {
 		if c.slotsOn(w) <= w.idleFree && c.firstOverdue(now) != nil {
-			s.addClass(c)
+			overdue = append(overdue, c)
 		}
+	}
+	slices.SortFunc(overdue, compareKeys) // w.fits has no fixed order
+	for _, c := range overdue {
+		s.addClass(c)
 	}
 }
 

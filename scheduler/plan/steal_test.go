@@ -269,3 +269,22 @@ func TestStealUsesLostWorkerLast(t *testing.T) {
 	}
 	checkIndexes(t, b.Pool)
 }
+
+// The order of a worker's classes comes from a map, so it must not decide which job the worker steals.
+func TestOverdueClassesAreSearchedInFixedOrder(t *testing.T) {
+	newOverdueClass := func(key string) *class {
+		c := &class{key: key, slots: 1, reserved: newTree(deadlineLess), deadlines: newTree(deadlineLess)}
+		overdue := &job{deadline: 1}
+		c.reserved.Set(overdue)
+		c.deadlines.Set(overdue)
+		return c
+	}
+	a, b := newOverdueClass("a"), newOverdueClass("b")
+	for _, fits := range [][]*class{{a, b}, {b, a}} {
+		var search stealSearch
+		search.addOverdue(&worker{fits: fits, idleFree: 1}, 2)
+		if !slices.Equal(search.classes, []*class{a, b}) {
+			t.Errorf("the order of the search changes if the worker's first class is %s", fits[0].key)
+		}
+	}
+}
