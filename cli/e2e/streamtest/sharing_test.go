@@ -299,6 +299,17 @@ func TestSharingInEveryEngine(t *testing.T) {
 		"container": func(w *world) {
 			checkSharedHomeAndNetwork(w, "--label engine=isolated --image busybox --user 1000"+service)
 		},
+		"a brief run with a service": func(w *world) {
+			w = w.inNewTree("touch a")
+			for range 2 { // an image that the worker has is logged differently
+				t := w.startOnTerminal("sh", "-c", "exec weir run --label engine=isolated --image busybox"+service+" -- echo built")
+				t.typeAndAwait("", "succeeded on")
+				t.expectExit(0)
+				if shown := t.shown.String(); strings.Count(shown, "\n") > 5 {
+					w.Errorf("a successful run shows\n%s", shown)
+				}
+			}
+		},
 		"the first job cannot choose what the worker mounts": func(w *world) {
 			w = w.inNewTree("touch a")
 			s := w.startPipedShell("shell", "--label", "engine=isolated")
