@@ -34,6 +34,7 @@ func TestDifferences(t *testing.T) {
 		"absolute link":     absoluteLinkIsNamedOnce,
 		"read-only":         sessionNeedsNoWritableGit,
 		"deleted directory": deletedDirectoryIsNamedOnce,
+		"leftover":          deletedDirectoryBackdatesNoFile,
 		"origin":            fetchAsksForNoLogin,
 	})
 }
@@ -191,6 +192,20 @@ func deletedDirectoryIsNamedOnce(w *world) {
 	w.editTree("rmdir new")
 	s.expectLine("rm new/a.o", "")
 	s.expectLine("ls", "")
+}
+
+// The worker keeps a deleted directory in which the command has files. That is no edit that the command has missed.
+func deletedDirectoryBackdatesNoFile(w *world) {
+	w = w.inNewTree("mkdir old; echo 1 >old/a; echo '*.o' >.gitignore")
+	s := w.startPipedShell("shell")
+	s.expectLine("touch old/a.o", "")
+	w.editTree("rm -r old")
+	s.expectLine("ls old", "a.o\n")
+	s.expectLine("echo 1 >generated", "")
+	w.WaitUntil("the write-back", func() bool { return s.errs.Contains("made generated") })
+	if s.errs.Contains("without your latest edits") {
+		w.Errorf("weir has said: %s", s.errs.String())
+	}
 }
 
 // expectNoRepeats runs more lines and a second command, and ends the shell. Only one line may have had the text.

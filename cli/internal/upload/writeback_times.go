@@ -31,7 +31,10 @@ func (r *Result) ChooseNewestTime(ctx context.Context) NewestTime {
 		return NewestTime{Time: r.startedAt, isBeforeEdit: true}
 	}
 	for old, f := range tree.Pair(now.before, now.files) {
-		if !isUnchanged(old, f) {
+		// The worker keeps a deleted directory while the command has files in it. The deletions of the
+		// user's files in that directory count by themselves.
+		isDeletedDir := f == nil && old.Type == tree.Directory
+		if !isDeletedDir && !isUnchanged(old, f) {
 			beforeEdit := now.earliestChangeTime(r.startedAt).Add(-time.Millisecond)
 			return NewestTime{Time: slices.MinFunc([]time.Time{beforeEdit, beforeListing}, time.Time.Compare), isBeforeEdit: true}
 		}
