@@ -40,7 +40,10 @@ func TestAddressOfAnotherClusterFailsNoCall(t *testing.T) {
 		c.must(errorOf(newClient(c.Admin.Token()).Admin().CreatePool(c.Context(), &pb.CreatePoolRequest{Name: name})))
 		reply, err := newClient(ci).Jobs().Submit(c.Context(), submit("p", name, "say", "hello"))
 		c.must(err)
-		c.Wait("the job to end", func() bool { return jobAt(c, reply.Job).State == pb.JobState_JOB_STATE_SETTLED })
+		c.Wait("the job's log to be complete", func() bool {
+			last := jobAt(c, reply.Job).Last()
+			return last != nil && last.Log != nil
+		})
 		c.must(errorOf(ReadLog(c.Context(), newClient(ci), fsm.JobID(reply.Job), 1)))
 	}
 	_, err := newClient(capability.NewToken()).Admin().ListPools(c.Context(), &pb.ListPoolsRequest{})
