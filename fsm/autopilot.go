@@ -31,11 +31,15 @@ func (s *State) setAutopilot(c *pb.Autopilot) Result {
 	return Result{}
 }
 
-// keepAutopilot copies the members' roles from the old state into a restored state. It also copies
-// the autopilot's settings if the old state had any. It drops LastZones, as older nodes do.
+// keepAutopilot copies the members' roles and last settings from the old state into a restored state. It also
+// copies the autopilot's settings if the old state had any. It drops LastZones, as older nodes do.
 func (s *State) keepAutopilot(old *State) {
 	if s.autopilot != nil || old.autopilot != nil {
-		s.autopilot = &pb.Autopilot{Settings: cmp.Or(old.autopilot.GetSettings(), s.autopilot.GetSettings()), Roles: old.autopilot.GetRoles()}
+		s.autopilot = &pb.Autopilot{
+			Settings:     cmp.Or(old.autopilot.GetSettings(), s.autopilot.GetSettings()),
+			Roles:        old.autopilot.GetRoles(),
+			LastSettings: old.autopilot.GetLastSettings(),
+		}
 	}
 }
 

@@ -197,6 +197,23 @@ func TestRestoreKeepsOwnMemberRoles(t *testing.T) {
 	}
 }
 
+func TestRestoreKeepsOwnNodeSettings(t *testing.T) {
+	recordNode := func(name string) *pb.Command {
+		c := fsmtest.SetAutopilot(3, "a")
+		c.GetSetAutopilot().LastSettings = []*pb.NodeSettings{{Name: name}}
+		return c
+	}
+	saved, s := fsm.New(), fsm.New()
+	fsmtest.Apply(t, saved, recordNode("saved"))
+	level := &pb.Command{Op: &pb.Command_SetFeatureLevel{SetFeatureLevel: &pb.SetFeatureLevel{Level: fsm.NodeSettingsLevel}}}
+	for _, c := range append([]*pb.Command{level, recordNode("own")}, restoreCommands(snapshot(t, saved), 1)...) {
+		fsmtest.Apply(t, s, c)
+	}
+	if last := s.Autopilot().LastSettings; len(last) != 1 || last[0].Name != "own" {
+		t.Errorf("after the restore: %v", last)
+	}
+}
+
 func TestLastBackup(t *testing.T) {
 	s := fsm.New()
 	note := func(c *pb.Command) string { return strings.TrimSpace(fsmtest.Render(s.Apply(fsmtest.At(10_000, c)))) }

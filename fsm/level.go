@@ -78,8 +78,9 @@ const (
 
 	FilesBudgetLevel = 16 // the cluster has one budget for stored files, whichever node leads
 
-	FactsLevel      = 17 // attempts record how far their command got and their machine's fault, and late results count
-	AtMostOnceLevel = 17 // a job can forbid a second start
+	FactsLevel        = 17 // attempts record how far their command got and their machine's fault, and late results count
+	AtMostOnceLevel   = 17 // a job can forbid a second start
+	NodeSettingsLevel = 17 // the state has the nodes' last settings
 )
 
 // FirstGatedLevel is the first feature level whose commands wait until the whole cluster has it.

@@ -50,16 +50,24 @@ func (s self) Describe(st *pb.NodeStatus) {
 	st.Warning = strings.Join(slices.DeleteFunc(all, func(w string) bool { return w == "" }), "; ")
 }
 
+// ReportSettings returns the settings that a replacement of this node needs, or nil.
+func (s self) ReportSettings() *pb.NodeSettings {
+	if s.cfg.ReportSettings == nil {
+		return nil
+	}
+	return s.cfg.ReportSettings()
+}
+
 // statusOf asks a member for its status.
-func (s *Server) statusOf(ctx context.Context, p raftnode.Peer) (*pb.NodeStatus, error) {
+func (s *Server) statusOf(ctx context.Context, p raftnode.Peer, req *pb.StatusRequest) (*pb.NodeStatus, error) {
 	if p.ID == s.store.Node().ID() {
-		return s.api.Membership.Status(ctx, &pb.StatusRequest{})
+		return s.api.Membership.Status(ctx, req)
 	}
 	conn, err := s.peers.Conn(string(p.ID))
 	if err != nil {
 		return nil, err
 	}
-	status, err := pb.NewMembershipClient(conn).Status(ctx, &pb.StatusRequest{})
+	status, err := pb.NewMembershipClient(conn).Status(ctx, req)
 	if err == nil && status.NodeId != string(p.ID) {
 		return nil, fmt.Errorf("another node answers at the address of %s", p)
 	}

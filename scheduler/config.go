@@ -60,6 +60,10 @@ type Config struct {
 	Version  string       // announced to the other nodes; not a flag
 	Revision *pb.Revision // announced as well
 
+	// ReportSettings returns the settings that the cluster keeps for a replacement of this node. They must
+	// not contain secrets. If it is nil, the cluster keeps none.
+	ReportSettings func() *pb.NodeSettings
+
 	// Unreadable is called if this program is too old for the node's data. It must end the process.
 	// If it is nil, the node panics.
 	Unreadable func(error)

@@ -61,7 +61,7 @@ func (s *Server) commonFeatureLevel(ctx context.Context) uint32 {
 			continue
 		}
 		asking, cancel := context.WithTimeout(ctx, levelsTimeout)
-		status, err := s.statusOf(asking, m.Peer)
+		status, err := s.statusOf(asking, m.Peer, &pb.StatusRequest{})
 		cancel()
 		if err != nil {
 			return 0

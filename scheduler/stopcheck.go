@@ -69,7 +69,7 @@ func (s *Server) askStatuses(ctx context.Context) map[string]*pb.NodeStatus {
 			continue
 		}
 		asking.Go(func() {
-			if status, err := s.statusOf(ctx, m.Peer); err == nil {
+			if status, err := s.statusOf(ctx, m.Peer, &pb.StatusRequest{}); err == nil {
 				mu.Lock()
 				defer mu.Unlock()
 				statuses[string(m.ID)] = status

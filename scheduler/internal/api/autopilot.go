@@ -10,7 +10,7 @@ import (
 	"github.com/weirbuild/weir/scheduler/internal/auth"
 )
 
-func (m *membership) GetAutopilot(ctx context.Context, _ *pb.GetAutopilotRequest) (*pb.AutopilotStatus, error) {
+func (m *membership) GetAutopilot(ctx context.Context, req *pb.GetAutopilotRequest) (*pb.AutopilotStatus, error) {
 	status, err := m.pilot.Report(ctx)
 	if err != nil {
 		return nil, err
@@ -20,6 +20,9 @@ func (m *membership) GetAutopilot(ctx context.Context, _ *pb.GetAutopilotRequest
 		return nil, err
 	}
 	status.FailureTolerance, status.ZoneTolerance = uint32(facts.CountSpareVoters()), facts.CheckZones()
+	if req.GetWithSettings() && auth.From(ctx).MaySeeNodeSettings() {
+		status.LastSettings = m.pilot.LastSettings()
+	}
 	return status, nil
 }
 

@@ -28,6 +28,8 @@ type FileCopies interface {
 type Self interface {
 	// Describe adds to the node's status.
 	Describe(*pb.NodeStatus)
+	// ReportSettings returns the settings that a replacement of the node needs, or nil.
+	ReportSettings() *pb.NodeSettings
 	// GatherFacts asks the members for the facts that decide which nodes may be stopped or lost. It
 	// must be called on the leader.
 	GatherFacts(ctx context.Context, votesOnly bool) (stopcheck.StopFacts, error)
@@ -58,6 +60,9 @@ func (m *membership) Status(ctx context.Context, req *pb.StatusRequest) (*pb.Nod
 	status, err := m.MembershipServer.Status(ctx, req)
 	if err == nil {
 		m.self.Describe(status)
+		if req.GetWithSettings() && auth.From(ctx).MaySeeNodeSettings() {
+			status.Settings = m.self.ReportSettings()
+		}
 		if why := cmp.Or(m.logs.Incomplete(), m.files.Incomplete()); status.Ready && why != "" {
 			status.Ready, status.Why = false, why
 		}

@@ -42,6 +42,11 @@ func (id Identity) MayRunCluster() error {
 			"ask for a capability without a pool (weir cap create)", strings.Join(id.Pools, ", "))
 }
 
+// MaySeeNodeSettings reports whether the caller may see the nodes' settings, which name buckets and addresses.
+func (id Identity) MaySeeNodeSettings() bool {
+	return id.Kind&(operators|Node) != 0 && id.MayRunCluster() == nil
+}
+
 // SubmitsFor returns the client on whose behalf a job is submitted. This is the capability's own
 // client or, for an admin or operator, the client named by asked.
 func (id Identity) SubmitsFor(asked string) (string, error) {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/internal/retry"
+	"github.com/weirbuild/weir/proto/pb"
 )
 
 // linkTimeout is how long WatchLinks waits for a member. It is longer than askTimeout, so that a
@@ -40,7 +41,7 @@ func (p *Pilot) findUnreachable(ctx context.Context) []string {
 	var asking sync.WaitGroup
 	for i, m := range members {
 		asking.Go(func() {
-			if _, err := p.Status(ctx, m.Peer); err != nil {
+			if _, err := p.Status(ctx, m.Peer, &pb.StatusRequest{}); err != nil {
 				ids[i] = string(m.ID)
 			}
 		})

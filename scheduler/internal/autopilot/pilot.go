@@ -29,7 +29,7 @@ type Config struct {
 	Store     *state.Store
 	Heartbeat time.Duration // the Raft profile's heartbeat
 	// Status asks a member for its status.
-	Status func(context.Context, raftnode.Peer) (*pb.NodeStatus, error)
+	Status func(context.Context, raftnode.Peer, *pb.StatusRequest) (*pb.NodeStatus, error)
 	// ObjectToRemoval says why a member is still needed for its build logs or stored files, or
 	// returns "" if it is not.
 	ObjectToRemoval func(ctx context.Context, member string) (string, error)
@@ -118,7 +118,7 @@ func (p *Pilot) observeMembers(ctx context.Context, before map[raftnode.NodeID]o
 func (p *Pilot) askForStatus(ctx context.Context, m raftnode.Member) *pb.NodeStatus {
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
-	status, _ := p.Status(ctx, m.Peer) // the failure shows in the member's health
+	status, _ := p.Status(ctx, m.Peer, &pb.StatusRequest{WithSettings: true}) // the failure shows in the member's health
 	return status
 }
 
@@ -162,7 +162,7 @@ type failure struct {
 func (p *Pilot) reconcileMembers(ctx context.Context, seen map[raftnode.NodeID]observation, failed *failure) {
 	p.changing.Lock()
 	defer p.changing.Unlock()
-	if !p.supportsRoles() || p.noteZones(ctx, seen) != nil { // the next round tries again
+	if !p.supportsRoles() || p.noteReports(ctx, seen) != nil { // the next round tries again
 		return
 	}
 	for _, s := range p.describeCluster().planSteps() {
@@ -222,7 +222,7 @@ func (p *Pilot) promoteMember(ctx context.Context, s step) error {
 	}
 	asking, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
-	if _, err := p.Status(asking, s.member); err != nil {
+	if _, err := p.Status(asking, s.member, &pb.StatusRequest{}); err != nil {
 		return fmt.Errorf("ask %s for its status: %w", s.member.Name, err)
 	}
 	return p.node.Promote(ctx, s.member.ID)

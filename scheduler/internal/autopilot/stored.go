@@ -12,8 +12,10 @@ import (
 	"github.com/weirbuild/weir/raftnode"
 )
 
-func (p *Pilot) supportsRoles() (yes bool) {
-	p.Store.View(func(st *fsm.State) { yes = st.FeatureLevel() >= fsm.AutopilotLevel })
+func (p *Pilot) supportsRoles() bool { return p.hasLevel(fsm.AutopilotLevel) }
+
+func (p *Pilot) hasLevel(level uint32) (yes bool) {
+	p.Store.View(func(st *fsm.State) { yes = st.FeatureLevel() >= level })
 	return yes
 }
 
@@ -27,7 +29,11 @@ func (p *Pilot) storeRecord(ctx context.Context, a *pb.Autopilot) error {
 	if proto.Equal(a, p.storedRecord()) {
 		return nil
 	}
-	_, err := p.Store.Propose(ctx, &pb.Command{MinLevel: levelOf(a.Settings), Op: &pb.Command_SetAutopilot{SetAutopilot: a}})
+	level := levelOf(a.Settings)
+	if len(a.LastSettings) > 0 {
+		level = max(level, fsm.NodeSettingsLevel)
+	}
+	_, err := p.Store.Propose(ctx, &pb.Command{MinLevel: level, Op: &pb.Command_SetAutopilot{SetAutopilot: a}})
 	return err
 }
 
@@ -65,7 +71,7 @@ func roleOf(a *pb.Autopilot, id raftnode.NodeID) *pb.MemberRole {
 // of former members. The caller holds p.changing.
 func (p *Pilot) changeRoles(change func(raftnode.Member, *pb.MemberRole)) *pb.Autopilot {
 	old := p.storedRecord()
-	a := &pb.Autopilot{Settings: old.Settings, LastZones: old.LastZones}
+	a := &pb.Autopilot{Settings: old.Settings, LastZones: old.LastZones, LastSettings: old.LastSettings}
 	for _, m := range p.node.Members() {
 		role := roleOf(old, m.ID)
 		change(m, role)
@@ -76,20 +82,25 @@ func (p *Pilot) changeRoles(change func(raftnode.Member, *pb.MemberRole)) *pb.Au
 	return a
 }
 
-// noteZones stores the zone and standby setting that each member reports. The next leader needs
-// them even for members that have died and cannot be asked.
-func (p *Pilot) noteZones(ctx context.Context, seen map[raftnode.NodeID]observation) error {
+// noteReports stores the zone and the settings that each member reports. The next leader and set-up
+// need them even for members that have died and cannot be asked.
+func (p *Pilot) noteReports(ctx context.Context, seen map[raftnode.NodeID]observation) error {
 	var known []*pb.NodeZone
+	reported := map[string]*pb.NodeSettings{}
 	a := p.changeRoles(func(m raftnode.Member, role *pb.MemberRole) {
 		status := seen[m.ID].status
 		if status != nil {
 			role.Zone, role.Standby = status.Zone, status.Standby
+			reported[m.Name] = status.Settings
 		}
 		if status != nil || role.Zone != "" {
 			known = append(known, &pb.NodeZone{Name: m.Name, Zone: role.Zone})
 		}
 	})
 	a.LastZones = updateLastZones(a.LastZones, known)
+	if p.hasLevel(fsm.NodeSettingsLevel) {
+		a.LastSettings = updateLastSettings(a.LastSettings, reported, p.Store.Now())
+	}
 	return p.storeRecord(ctx, a)
 }
 
