@@ -95,6 +95,7 @@ const deleteNodeData = `if [ -e "$data/node-id" ] || [ -e "$data/stable.db" ]; t
 fi
 remove "$data/files" "$data"/before-reset-2???????T??????Z "$data/last-release" "$data/lock"
 list_rest "$data"
+[ ! -e ` + nodeEnvFile + ` ] || echo "kept ` + nodeEnvFile + `"
 remove "$keys/node-key.pem" "$keys/gossip.key" "$keys/` + certFile + `" "$keys/` + caFile + `"
 move_aside ` + configDir + "/" + NodeConfig
 

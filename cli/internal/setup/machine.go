@@ -20,6 +20,7 @@ const (
 	configDir   = "/etc/weir"
 	examplesDir = "/usr/share/weir" // example configurations, which the package copies when first installed
 	tlsDir      = "/etc/weir/tls"
+	nodeEnvFile = "/etc/weir/node.env"
 	workerCap   = "/etc/weir/worker.cap"
 	nodeDataDir = "/var/lib/weir"
 )
