@@ -67,6 +67,9 @@ func (s *installer) install(ctx context.Context, nodes []string, isGiven func(fl
 		return cmdenv.UsageError("%w", err)
 	}
 	if s.restoration != nil {
+		if err := s.refuseExpiredCertificates(); err != nil {
+			return err
+		}
 		if err := s.refuseAnsweringCluster(ctx); err != nil {
 			return err
 		}

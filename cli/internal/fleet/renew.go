@@ -229,14 +229,19 @@ func (r renewal) listPinsWith(ca *mtls.Authority) []mtls.Pin {
 // default.
 func (r renewal) makeRequest() mtls.Request {
 	request, old := certificateRequest(*r.node), r.old.Certificate
-	request.Hosts = append(request.Hosts, old.DNSNames...)
-	for _, ip := range old.IPAddresses {
-		request.Hosts = append(request.Hosts, ip.String())
-	}
-	slices.Sort(request.Hosts)
-	request.Hosts = slices.Compact(request.Hosts)
+	request.Hosts = listHostsToRenew(*r.node, old)
 	request.Valid = max(request.Valid, old.NotAfter.Sub(old.NotBefore).Truncate(tlsdir.Day))
 	return request
+}
+
+// listHostsToRenew returns the node's host and those of its old certificate.
+func listHostsToRenew(n setup.Node, old *x509.Certificate) []string {
+	hosts := append([]string{n.Host}, old.DNSNames...)
+	for _, ip := range old.IPAddresses {
+		hosts = append(hosts, ip.String())
+	}
+	slices.Sort(hosts)
+	return slices.Compact(hosts)
 }
 
 // errNodeIsDown means that a node's certificate was replaced, but the node does not answer. Callers

@@ -54,7 +54,7 @@ func CreateCert(caDir, out string, r mtls.Request) error {
 	if err := os.MkdirAll(out, 0o700); err != nil {
 		return fmt.Errorf("create TLS directory: %w", err)
 	}
-	if old := readCertificates(filepath.Join(out, NodeFile)); len(old) > 0 && readHistory(caDir).hasIssued(old[0]) {
+	if old := ReadCertificates(filepath.Join(out, NodeFile)); len(old) > 0 && readHistory(caDir).hasIssued(old[0]) {
 		recordIssuedCert(caDir, filepath.Join(out, NodeFile))
 	}
 	defer recordIssuedCert(caDir, filepath.Join(out, NodeFile))

@@ -31,7 +31,7 @@ func (g *GossipFiles) isOfCluster() bool {
 	if _, missing := os.Stat(filepath.Join(g.Dir, CAKeyFile)); err != nil || missing != nil {
 		return false
 	}
-	return slices.ContainsFunc(readCertificates(filepath.Join(g.Dir, CAFile)), func(ca *x509.Certificate) bool {
+	return slices.ContainsFunc(ReadCertificates(filepath.Join(g.Dir, CAFile)), func(ca *x509.Certificate) bool {
 		return slices.Contains(c.Pins(), mtls.Fingerprint(ca))
 	})
 }

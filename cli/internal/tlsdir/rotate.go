@@ -75,7 +75,7 @@ func RetireCA(e *cmdenv.Env, dir string) error {
 		return err
 	}
 	_, err = os.Stat(filepath.Join(dir, oldKeyFile))
-	isRotating := err == nil || len(readCertificates(trusted)) > 1
+	isRotating := err == nil || len(ReadCertificates(trusted)) > 1
 	if err := ca.RetireOthers(trusted, certificatesInUse(ca, nodes)); err != nil {
 		return cmdenv.UsageError("%w", err)
 	}
@@ -183,7 +183,7 @@ const issuedDir = ".issued"
 // recordIssuedCert copies the certificate in file to issuedDir. It does nothing if the file has no
 // certificate or the CA's directory is not writable.
 func recordIssuedCert(caDir, file string) {
-	chain := readCertificates(file)
+	chain := ReadCertificates(file)
 	if len(chain) == 0 || !filepath.IsLocal(mtls.NodeName(chain[0])) {
 		return
 	}

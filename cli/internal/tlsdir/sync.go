@@ -37,7 +37,7 @@ type nodeDir struct {
 
 // SyncNodeDirs copies the trusted CAs and the gossip key to the nodes' directories.
 func SyncNodeDirs(e *cmdenv.Env, dir string) error {
-	if len(readCertificates(filepath.Join(dir, CAFile))) == 0 {
+	if len(ReadCertificates(filepath.Join(dir, CAFile))) == 0 {
 		return cmdenv.UsageError("%s has no CA in %s: name the directory from weir tls ca create with --dir", dir, CAFile)
 	}
 	nodes, err := findNodeDirs(dir)
@@ -108,7 +108,7 @@ func findNodeDirs(caDir string) (nodes []nodeDir, err error) {
 	}
 	history := readHistory(caDir)
 	for i, path := range paths {
-		chain := readCertificates(filepath.Join(path, NodeFile))
+		chain := ReadCertificates(filepath.Join(path, NodeFile))
 		if len(chain) == 0 {
 			continue
 		}
@@ -131,8 +131,8 @@ func GlobIn(dir, pattern string) []string {
 	return files
 }
 
-// readCertificates returns the certificates that can be read from a file.
-func readCertificates(file string) (certs []*x509.Certificate) {
+// ReadCertificates returns the certificates that can be read from a file.
+func ReadCertificates(file string) (certs []*x509.Certificate) {
 	text, _ := smallfile.Read(file)
 	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
 		if cert, err := x509.ParseCertificate(block.Bytes); err == nil {
@@ -146,9 +146,9 @@ func readCertificates(file string) (certs []*x509.Certificate) {
 type caHistory struct{ cas, issued []*x509.Certificate }
 
 func readHistory(caDir string) caHistory {
-	h := caHistory{cas: readCertificates(filepath.Join(caDir, CAFile))}
+	h := caHistory{cas: ReadCertificates(filepath.Join(caDir, CAFile))}
 	for _, file := range GlobIn(caDir, issuedDir+"/*/*.pem") {
-		h.issued = append(h.issued, readCertificates(file)...)
+		h.issued = append(h.issued, ReadCertificates(file)...)
 	}
 	return h
 }
@@ -165,7 +165,7 @@ func (h caHistory) wroteCAFile(file string) bool {
 	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
 		blocks = append(blocks, pem.EncodeToMemory(block)...)
 	}
-	return bytes.Equal(text, blocks) && !slices.ContainsFunc(readCertificates(file), func(ca *x509.Certificate) bool {
+	return bytes.Equal(text, blocks) && !slices.ContainsFunc(ReadCertificates(file), func(ca *x509.Certificate) bool {
 		return !slices.ContainsFunc(h.cas, ca.Equal) &&
 			!slices.ContainsFunc(h.issued, func(cert *x509.Certificate) bool { return cert.CheckSignatureFrom(ca) == nil })
 	})
