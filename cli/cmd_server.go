@@ -9,9 +9,11 @@ import (
 	"syscall"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/cmdline"
+	"github.com/weirbuild/weir/cli/internal/setup"
 	"github.com/weirbuild/weir/raftnode"
 	"github.com/weirbuild/weir/scheduler"
 )
@@ -45,6 +47,7 @@ func newServer(e *cmdenv.Env) *cobra.Command {
 			if err := cfg.Validate(); err != nil {
 				return cmdenv.UsageError("%w", err)
 			}
+			cfg.ReportSettings = setup.Machine{Root: "/"}.NewSettingsReporter(c.Flags(), newAgentFlags)
 			ctx, stop := signal.NotifyContext(c.Context(), syscall.SIGINT, syscall.SIGTERM)
 			defer stop()
 			log := cfg.NewLogger(e.Stderr)
@@ -76,4 +79,11 @@ func newServer(e *cmdenv.Env) *cobra.Command {
 	)
 	c.AddCommand(newServerRecover(e), newServerReset(e))
 	return c
+}
+
+// newAgentFlags returns a new set of the snapshot agent's flags.
+func newAgentFlags() *pflag.FlagSet {
+	c := newSnapshotAgent(&cmdenv.Env{})
+	c.Flags().AddFlagSet(c.PersistentFlags())
+	return c.Flags()
 }

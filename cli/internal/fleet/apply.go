@@ -87,7 +87,9 @@ func ApplyFile(ctx context.Context, e *cmdenv.Env, file string, o ApplyOptions) 
 	if o.HasWorkerFlags {
 		return cmdenv.UsageError("--name, --slots and --teams are for workers, but %s is the file of node %s", file, f.Name)
 	}
-	chooseAppliedZone(ctx, e, setup.Machine{Root: "/"}, &f)
+	if err := completeNodeFile(ctx, e, setup.Machine{Root: "/"}, &f); err != nil {
+		return cmdenv.UsageError("%w", err)
+	}
 	warnOfGossip(ctx, e, setup.Machine{Root: "/"}, f)
 	check := func(m setup.Machine) error {
 		return errors.Join(m.CheckNode(f), checkNodeMachine(ctx, e, m, f, o.BehindNAT))
@@ -163,7 +165,7 @@ func applyBackups(ctx context.Context, e *cmdenv.Env, c capability.Capability) e
 		return err
 	case said != "":
 		e.PrintStatus("%s", said)
-	default:
+	case setup.LocalBackupAgent(ctx).StoresOnNode():
 		fmt.Fprint(e.Stdout, adviceOnBackups)
 	}
 	return nil

@@ -34,8 +34,7 @@ func (p healthPage) findAddress(m setup.Machine) string {
 }
 
 // checkPort returns an error if another program already uses the health page's port.
-func (p healthPage) checkPort(m setup.Machine) error {
-	address := p.findAddress(m)
+func (p healthPage) checkPort(address string) error {
 	if address == "" {
 		return nil
 	}
@@ -50,7 +49,11 @@ func (p healthPage) checkPort(m setup.Machine) error {
 func checkNodeMachine(ctx context.Context, e *cmdenv.Env, m setup.Machine, f setup.NodeFile, isBehindNAT bool) error {
 	err := errors.Join(f.CheckHosts(ctx, isBehindNAT), f.CheckClock(e.Now()))
 	if err == nil && !setup.NodeService.IsRunning(ctx) {
-		err = errors.Join(f.Node().CheckPort(), nodeHealthPage.checkPort(m))
+		address, isSet := m.PlannedNodeSetting(f, nodeHealthPage.key)
+		if !isSet {
+			address = nodeHealthPage.usualAddress
+		}
+		err = errors.Join(f.Node().CheckPort(), nodeHealthPage.checkPort(address))
 	}
 	return err
 }
@@ -65,7 +68,7 @@ func warnOfGossip(ctx context.Context, e *cmdenv.Env, m setup.Machine, f setup.N
 func checkWorkerCanRun(ctx context.Context, m setup.Machine) error {
 	err := checkJobPrograms(ctx, m)
 	if !setup.WorkerService.IsRunning(ctx) {
-		err = errors.Join(err, workerHealthPage.checkPort(m))
+		err = errors.Join(err, workerHealthPage.checkPort(workerHealthPage.findAddress(m)))
 	}
 	return err
 }

@@ -3,7 +3,9 @@
 package fleet
 
 import (
+	"cmp"
 	"context"
+	"os"
 	"slices"
 	"strings"
 
@@ -12,21 +14,43 @@ import (
 	"github.com/weirbuild/weir/cli/internal/setup"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/proto/client"
+	"github.com/weirbuild/weir/proto/pb"
 )
 
-// chooseAppliedZone gives a new node the last zone that its cluster knew for the node's name. Without
-// such a zone, the file stays as it is.
-func chooseAppliedZone(ctx context.Context, e *cmdenv.Env, m setup.Machine, f *setup.NodeFile) {
-	_, hasZone := m.Setting(setup.NodeConfig, "zone")
-	var known clusterZones
-	if !m.IsNode() && !hasZone {
+// completeNodeFile gives a new node the last zone and settings that its cluster knew for the node's name. If the
+// cluster knows none, the file stays as it is.
+func completeNodeFile(ctx context.Context, e *cmdenv.Env, m setup.Machine, f *setup.NodeFile) error {
+	var zones clusterZones
+	var recorded []*pb.NodeSettings
+	if !m.IsNode() {
 		// Ignore the error: the node has no peers, or the checks of its keys will report it.
 		if cl, err := connectWithNodeFile(e, *f); err == nil {
 			defer cl.Close()
-			known = askForZones(ctx, cl)
+			zones = askForZones(ctx, cl)
+			if zones.last != nil {
+				recorded = fetchLastSettings(ctx, cl)
+			}
 		}
 	}
-	known.assignZone(e, f)
+	ownZone, hasZone := m.Setting(setup.NodeConfig, "zone")
+	if hasZone {
+		zones = clusterZones{}
+	}
+	zones.assignZone(e, f)
+	// Only root can see the machine's keys for S3. A later step refuses other users.
+	if setup.FindRecord(recorded, f.Name) == nil || os.Geteuid() != 0 {
+		return nil
+	}
+	carried := setup.ChooseSettings(f.Name, recorded, []string{f.Name})
+	if err := carried.FitMachine(setup.LocalShell(ctx), cmp.Or(ownZone, f.Zones[f.Name])); err != nil {
+		return err
+	}
+	showSettings(e, describeRecord(f.Name, recorded), carried, f.Profile)
+	if carried.LacksBucketKeys {
+		return errNoBucketKeys
+	}
+	carried.AddTo(f)
+	return nil
 }
 
 // clusterZones is what a cluster knows about its zones.

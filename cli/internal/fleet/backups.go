@@ -183,8 +183,8 @@ func listClusterPins(ctx context.Context, admin *client.Client) (pins []mtls.Pin
 }
 
 // adoptAgents copies the capability of the nodes' existing snapshot agents into the cluster
-// directory. It returns the names of the nodes that have no agent.
-func (s *installer) adoptAgents(nodes []*sshMachine) (without []string, err error) {
+// directory. It returns the names of the nodes whose new agents will keep their snapshots on the node.
+func (s *installer) adoptAgents(nodes []*sshMachine) (newOnNode []string, err error) {
 	for _, m := range nodes {
 		_, hasAgent, err := m.remote.ReadBackupCapability()
 		if err == nil {
@@ -193,11 +193,11 @@ func (s *installer) adoptAgents(nodes []*sshMachine) (without []string, err erro
 		if err != nil {
 			return nil, m.describeError(err)
 		}
-		if !hasAgent {
-			without = append(without, m.node.Name)
+		if !hasAgent && m.remote.BackupAgent().StoresOnNode() {
+			newOnNode = append(newOnNode, m.node.Name)
 		}
 	}
-	return without, nil
+	return newOnNode, nil
 }
 
 // adviseOnApplyingBackups tells the user how to start the snapshot agents, if the cluster has no

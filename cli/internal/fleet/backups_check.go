@@ -18,6 +18,9 @@ const backupAgentTimeout = 20 * time.Second
 // failedSnapshotText is what an agent logs after each failure. It logs another line once it works again.
 const failedSnapshotText = "no snapshot was stored"
 
+// standbyText is what an agent logs if another one has stored the snapshot in the place that they share.
+const standbyText = "standing by"
+
 // readLastBackup returns the time of the newest backup that any node knows of.
 func readLastBackup(ctx context.Context, cl *client.Client) time.Time {
 	var newestMs int64
@@ -71,8 +74,8 @@ func installBackupAgent(ctx context.Context, cl *client.Client, agent setup.Back
 	return strings.TrimSpace(problem + "\n" + lastLine), nil
 }
 
-// awaitBackup waits until the agent runs and reports no failure, and the cluster has recorded a backup after a time.
-// ok is false if the agent does not run, or the cluster has no such backup.
+// awaitBackup waits until the agent runs and reports no failure, and the cluster has recorded a backup after a time
+// or the agent stands by. ok is false if the agent does not run, or neither has happened.
 func awaitBackup(ctx context.Context, cl *client.Client, agent setup.BackupAgent, after time.Time) (_ setup.AgentState, ok bool, _ error) {
 	deadline := time.Now().Add(backupAgentTimeout)
 	for {
@@ -80,9 +83,10 @@ func awaitBackup(ctx context.Context, cl *client.Client, agent setup.BackupAgent
 		if err != nil || state == setup.AgentOff {
 			return state, false, err
 		}
-		ok = state == setup.AgentRunning && readLastBackup(ctx, cl).After(after)
+		lastLine := agent.ReadLastLogLine()
+		ok = state == setup.AgentRunning && (strings.Contains(lastLine, standbyText) || readLastBackup(ctx, cl).After(after))
 		// A last failure may be from before the agent got its new capability.
-		isWorking := ok && !strings.Contains(agent.ReadLastLogLine(), failedSnapshotText)
+		isWorking := ok && !strings.Contains(lastLine, failedSnapshotText)
 		if isWorking || time.Now().After(deadline) {
 			return state, ok, nil
 		}

@@ -1,7 +1,6 @@
 package fleet
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -90,6 +89,9 @@ func (s *installer) install(ctx context.Context, nodes []string, isGiven func(fl
 	if err := s.confirmAtTerminal(s.describeZoneDoubts()); err != nil {
 		return err
 	}
+	if err := s.confirmAtTerminal(s.describeSettingsDoubts()); err != nil {
+		return err
+	}
 	wrongProfile, err := s.measureRoundTrips()
 	if err != nil {
 		return cmdenv.UsageError("%w\nNothing has been changed. Fix this and run the command again", err)
@@ -125,7 +127,8 @@ type installer struct {
 	pins          []mtls.Pin
 	members       []*pb.Member
 	nodeVersions  []string
-	lastZones     map[string]string // by the names of members and former members
+	lastZones     map[string]string  // by the names of members and former members
+	lastSettings  []*pb.NodeSettings // likewise; with --restore, those in the snapshot
 	agreedLevel   uint32
 	hadNoMajority bool
 	listedPools   []*pb.Pool
@@ -142,6 +145,8 @@ type sshMachine struct {
 	workerName string      // empty if the machine is only a node
 	remote     *setup.Remote
 	identity   setup.Identity // the roles that the machine already has in the cluster
+
+	carried setup.Carried // the settings that a new or restored node gets
 
 	version         string // version of weir that the machine has or will get
 	hasOtherVersion bool   // no node of the cluster runs that version
@@ -186,6 +191,7 @@ func (s *installer) checkMachines(ctx context.Context) error {
 		return err
 	}
 	s.learnFromOthers(ctx, open)
+	errs = append(errs, s.planSettings(open))
 	if len(open) > 0 {
 		s.PrintStatus("checking %s", ui.Count(len(open), "machine", "machines"))
 	}
@@ -229,9 +235,7 @@ type machineFiles struct {
 func (s *installer) nodeRequest(m *sshMachine, step setup.Step, files machineFiles) setup.Request {
 	f := *files.nodes[m.node.Name]
 	f.SetZone(m.zone)
-	if m.becomesNode() {
-		f.Settings, f.Profile = s.inherited.node.Settings, cmp.Or(s.inherited.node.Profile, f.Profile)
-	}
+	m.carried.AddTo(&f)
 	// If the node's address is the one that ssh connected to, it is known to lead to this machine.
 	// So BehindNAT is set to skip the check that the machine has the address itself.
 	return setup.Request{Step: step, Node: &f, BehindNAT: s.BehindNAT || m.address == "", Wait: s.Wait}

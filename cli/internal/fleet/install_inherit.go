@@ -24,9 +24,9 @@ type inheritance struct {
 // (node or worker). Any of them may be down.
 const maxSettingsSources = 2
 
-// learnFromOthers reads the settings that new machines should copy: from an existing node if nodes
-// are added, and from a worker of the pool if workers are added. The plan is not enough. Settings
-// that were edited after set-up exist only on the machines, and plans of release 0.4.0 do not
+// learnFromOthers reads the settings that new machines should copy: from an existing node for nodes whose
+// own settings the cluster does not know, and from a worker of the pool if workers are added. The plan
+// is not enough. It lacks the settings that were edited after set-up, and plans of release 0.4.0 do not
 // record whether a package was used.
 func (s *installer) learnFromOthers(ctx context.Context, machines []*sshMachine) {
 	if s.isClusterSilent || len(s.members) == 0 {
@@ -43,7 +43,7 @@ func (s *installer) learnFromOthers(ctx context.Context, machines []*sshMachine)
 	}
 	isNode := func(h setup.Host) bool { return h.Member != nil && h.Member.Health != "silent" }
 	switch {
-	case slices.ContainsFunc(machines, (*sshMachine).becomesNode):
+	case slices.ContainsFunc(machines, s.isNodeWithoutRecord):
 		s.inherited.node, _ = s.readSettingsFromPeer(ctx, hosts, setup.NodeConfig, isNode)
 	case !hasLearned && len(s.Packages)+len(s.plan.Packages) == 0 && slices.ContainsFunc(machines, func(m *sshMachine) bool { return m.remote.NeedsProgram() }):
 		s.readSettingsFromPeer(ctx, hosts, "", isNode)

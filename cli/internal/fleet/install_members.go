@@ -55,6 +55,9 @@ func (s *installer) learnMembers(ctx context.Context) error {
 	s.plan.SetMembers(newest.Members)
 	if len(s.machines) > 0 { // At this point s.machines holds only nodes.
 		s.learnZones(ctx, cl, reports)
+		if !s.hadNoMajority {
+			s.lastSettings = fetchLastSettings(ctx, cl)
+		}
 	}
 	if len(s.Workers) > 0 {
 		s.learnPools(ctx, cl)

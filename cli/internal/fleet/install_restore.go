@@ -60,6 +60,10 @@ func (s *installer) openSnapshot(ctx context.Context, nodes []string) error {
 	}
 	s.restoration = &restoration{File: file, oldAddresses: admin.Addrs()}
 	s.pins = admin.Pins()
+	s.lastSettings, s.lastZones = file.State.Autopilot().GetLastSettings(), map[string]string{}
+	for _, z := range file.State.Autopilot().GetLastZones() {
+		s.lastZones[z.Name] = z.Zone
+	}
 	if known, ok := file.State.CapabilityByHash(client.TokenHash(admin.Token())); !ok || known.Revoked != 0 {
 		return cmdenv.UsageError("%s does not work with this snapshot, which is of another cluster or older than that capability: "+
 			"check the snapshot and --dir. To restore it anyway, %s", s.dir.adminFile(), adviceOnOtherSnapshot)

@@ -2,6 +2,7 @@ package fleet
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -22,7 +23,7 @@ func (s *installer) confirmRestore() error {
 	age := s.Now().Sub(time.UnixMilli(r.Header.SavedMs)).Round(time.Second)
 	s.AnnounceRisk(fmt.Sprintf("This restores the snapshot of %s (%v old) onto %s. All that has happened since is lost.",
 		formatSnapshotTime(r.Header), age, joinNodeNames(s.plan.AllNodes())))
-	for _, effect := range r.listEffects() {
+	for _, effect := range s.listRestoreEffects() {
 		fmt.Fprintf(s.Stderr, "  - %s\n", strings.Join(ui.Wrap(ui.Clean(effect), 74), "\n    "))
 	}
 	s.AnnounceRisk("No old node answers here, but the old nodes may only be cut off. Then two clusters would run the same jobs. " +
@@ -33,16 +34,22 @@ func (s *installer) confirmRestore() error {
 	return nil
 }
 
-// listEffects returns what the operator must know before the restore.
-func (r *restoration) listEffects() []string {
+// listRestoreEffects returns what the operator must know before the restore.
+func (s *installer) listRestoreEffects() []string {
+	r := s.restoration
+	settings := "The nodes get the settings above, which are as old as the snapshot: repeat later changes in /etc/weir."
+	if len(s.lastSettings) == 0 {
+		settings = "The snapshot lacks the nodes' settings. A new machine gets the usual node.yaml, " +
+			"and keeps its backups on its own disk: repeat your changes in /etc/weir."
+	}
 	effects := []string{
 		describeUnfinishedJobs(r.State),
 		"Build logs are gone, and so are artifacts, uploads and saved caches outside a bucket, unless you have copies.",
 		"Later revocations and rotations of keys are undone: repeat them. Capabilities that were made since stop working.",
-		"A new machine gets the usual node.yaml, and keeps its backups on its own disk: repeat your changes in /etc/weir.",
+		settings,
 	}
 	for b := range r.State.Bundles("") {
-		if b.InBucket {
+		if b.InBucket && !slices.ContainsFunc(s.machines, (*sshMachine).usesBucket) {
 			effects = append(effects, "The cluster has files in a bucket. They come back when you set files-bucket on all nodes, and restart them.")
 			break
 		}
@@ -77,9 +84,7 @@ func describeUnfinishedJobs(state *fsm.State) string {
 	return fmt.Sprintf("The snapshot's unfinished jobs run again, even if they have ended since: %s.", strings.Join(listed, ", "))
 }
 
-func formatSnapshotTime(header *pb.SnapshotFile) string {
-	return time.UnixMilli(header.SavedMs).UTC().Format("2006-01-02 15:04 MST")
-}
+func formatSnapshotTime(header *pb.SnapshotFile) string { return formatMinute(header.SavedMs) }
 
 func joinNodeNames(nodes []setup.Node) string {
 	var names []string

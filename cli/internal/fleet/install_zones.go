@@ -184,8 +184,8 @@ func (s *installer) measureRoundTrips() (warning string, err error) {
 // else "".
 func (s *installer) adviseOnProfile(roundTrip time.Duration) string {
 	profile := s.plan.Profile
-	if s.inherited.node.Profile != "" {
-		profile = s.inherited.node.Profile
+	for _, m := range s.machines {
+		profile = cmp.Or(m.carried.Profile(), profile)
 	}
 	better, ok := setup.ChooseProfile(roundTrip)
 	switch {

@@ -3,7 +3,9 @@ package setup
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
+	"os"
 	"os/exec"
 	"strings"
 
@@ -21,9 +23,13 @@ var BackupService = Service{"weir-backup", NodeService.account, NodeService.home
 // BackupDir is where the snapshot agent keeps its snapshots.
 const BackupDir = backup.NodeDir
 
+// AgentConfig is the name of the snapshot agent's configuration file, below /etc/weir.
+const AgentConfig = "backup/agent.yaml"
+
 const (
 	backupConfigDir = configDir + "/backup"
-	backupConfig    = backupConfigDir + "/agent.yaml"
+	backupConfig    = configDir + "/" + AgentConfig
+	backupEnvFile   = backupConfigDir + "/agent.env"
 	backupCap       = backupConfigDir + "/agent.cap"
 	backupUnit      = "/etc/systemd/system/weir-backup.service"
 )
@@ -41,6 +47,20 @@ metrics-listen: ""
 # to: s3://BUCKET/weir
 # s3-endpoint: https://s3.example.org
 `
+
+// installAgentConfig writes agent.yaml, unless text is empty or the machine has that file. It runs before the
+// node starts, so that the settings are not lost if set-up is interrupted before it installs the agent.
+func (m Machine) installAgentConfig(text string) error {
+	have, err := m.readIfExists(backupConfig)
+	if text == "" || len(have) > 0 || err != nil {
+		return err
+	}
+	// Chmod sets the mode regardless of the umask.
+	if err := errors.Join(os.MkdirAll(m.underRoot(backupConfigDir), 0o755), os.Chmod(m.underRoot(backupConfigDir), 0o755)); err != nil {
+		return err
+	}
+	return m.installConfig(config{name: AgentConfig, text: text}, false)
+}
 
 // installBackupAgent is the script that installs the snapshot agent. It keeps the operator's edits,
 // and does not enable an agent that the operator has turned off. The marker file "unfinished"
@@ -119,15 +139,24 @@ func (r *Remote) RequestSnapshot() (isStored bool, err error) {
 
 // BackupAgent is the snapshot agent of one machine, whether or not it is installed.
 type BackupAgent struct {
-	runScript func(script string) (said string, err error)
+	runScript Shell
 }
 
 // BackupAgent returns the agent of the remote machine.
 func (r *Remote) BackupAgent() BackupAgent { return BackupAgent{r.shell.Run} }
 
 // LocalBackupAgent returns the agent of this machine.
-func LocalBackupAgent(ctx context.Context) BackupAgent {
-	return BackupAgent{func(script string) (string, error) {
+func LocalBackupAgent(ctx context.Context) BackupAgent { return BackupAgent{LocalShell(ctx)} }
+
+// Shell runs a script on one machine with sh -e, and returns its output.
+type Shell func(script string) (said string, err error)
+
+// Shell returns the shell of the remote machine.
+func (r *Remote) Shell() Shell { return r.shell.Run }
+
+// LocalShell returns the shell of this machine.
+func LocalShell(ctx context.Context) Shell {
+	return func(script string) (string, error) {
 		shell := exec.CommandContext(ctx, "sh", "-e")
 		shell.Stdin = strings.NewReader("{\n" + script + "\n} </dev/null\n")
 		out, err := shell.CombinedOutput()
@@ -136,7 +165,7 @@ func LocalBackupAgent(ctx context.Context) BackupAgent {
 			return "", fmt.Errorf("%w: %s", err, said)
 		}
 		return said, nil
-	}}
+	}
 }
 
 // Install installs and starts the snapshot agent on a node's machine. If the agent is already
@@ -159,6 +188,13 @@ func (a BackupAgent) ReadState() (AgentState, error) {
 	said, err := a.runScript(readAgentState)
 	// Use only the last line, because systemctl may print warnings before it.
 	return AgentState(said[strings.LastIndex(said, "\n")+1:]), err
+}
+
+// StoresOnNode reports whether the agent's configuration names no other place than BackupDir.
+func (a BackupAgent) StoresOnNode() bool {
+	text, _ := a.runScript("cat " + backupConfig) // Without the file, the agent gets the usual one.
+	to := parseSettings([]byte(text))["to"].Value
+	return to == "" || to == BackupDir
 }
 
 // ReadLastLogLine returns the agent's last line in the systemd journal, or "" if there is none.
@@ -195,7 +231,7 @@ if grep -qs '^# From weir setup' ` + backupUnit + `; then
 		remove ` + BackupDir + `/weir-????????-2???????T??????Z.snap
 	fi
 	remove ` + backupCap + `
-	[ ! -e ` + backupConfigDir + `/agent.env ] || echo "kept ` + backupConfigDir + `/agent.env"
+	[ ! -e ` + backupEnvFile + ` ] || echo "kept ` + backupEnvFile + `"
 	rmdir ` + BackupDir + ` 2>/dev/null || list_rest ` + BackupDir + `
 	move_aside ` + backupConfig + `
 	rm ` + backupUnit + `

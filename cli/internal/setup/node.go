@@ -34,7 +34,11 @@ func formatNodeConfig(f NodeFile, join []string, bootstrapExpect string) config 
 	self := f.Node()
 	var b strings.Builder
 	fmt.Fprintf(&b, "# From weir setup. The keys are the flags of `weir server`; see its --help.\n\n")
-	fmt.Fprintf(&b, "name: %q\nadvertise: %q\nlisten: %q\n", self.Name, self.Address(), ":"+self.Port)
+	fmt.Fprintf(&b, "name: %q\nadvertise: %q\n", self.Name, self.Address())
+	added := parseSettings([]byte(f.Settings))
+	if _, isAdded := added["listen"]; !isAdded {
+		fmt.Fprintf(&b, "listen: %q\n", ":"+self.Port)
+	}
 	if zone := f.Zones[self.Name]; zone != "" {
 		fmt.Fprintf(&b, "zone: %q\n", zone)
 	}
@@ -42,8 +46,11 @@ func formatNodeConfig(f NodeFile, join []string, bootstrapExpect string) config 
 		fmt.Fprintf(&b, "bootstrap-expect: %s\n", bootstrapExpect)
 	}
 	b.WriteString(formatJoin(join))
-	fmt.Fprintf(&b, "profile: %s\n\ntls-dir: %s\ndata-dir: %s\nlog-json: true\n\n", f.Profile, tlsDir, nodeDataDir)
-	b.WriteString("# To let other machines read /metrics:\n# http-listen: \":7001\"\n")
+	fmt.Fprintf(&b, "profile: %s\n\ntls-dir: %s\ndata-dir: %s\n", f.Profile, tlsDir, nodeDataDir)
+	if _, isAdded := added["log-json"]; !isAdded {
+		b.WriteString("log-json: true\n")
+	}
+	b.WriteString("\n# To let other machines read /metrics:\n# http-listen: \":7001\"\n")
 	return config{NodeConfig, appendSettings(b.String(), f.Settings), map[string]string{"advertise": self.Address(), "tls-dir": tlsDir}}
 }
 
@@ -87,6 +94,16 @@ func (m Machine) planNodeConfig(f NodeFile) (c config, isEdited bool, err error)
 	return c, isEdited, err
 }
 
+// PlannedNodeSetting is Setting for the node.yaml that the machine has after InstallNode.
+func (m Machine) PlannedNodeSetting(f NodeFile, key string) (value string, isSet bool) {
+	c, isEdited, err := m.planNodeConfig(f)
+	if isEdited || err != nil { // CheckNode reports the error
+		return m.Setting(NodeConfig, key)
+	}
+	node, isSet := parseSettings([]byte(c.text))[key]
+	return node.Value, isSet
+}
+
 func (f NodeFile) adviseOnJoin() string {
 	return fmt.Sprintf("remove bootstrap-expect there, and set `join: [\"%s\"]`", strings.Join(f.JoinAddresses(), `", "`))
 }
@@ -99,9 +116,6 @@ func (m Machine) installNodeConfig(f NodeFile) error {
 	if _, mayBegin := m.Setting(NodeConfig, "bootstrap-expect"); isEdited && f.hasGrown() && mayBegin {
 		m.Notify("warning: %s/%s has settings of its own, with which the first nodes could make a second cluster: %s", configDir, NodeConfig, f.adviseOnJoin())
 		return nil
-	}
-	if !isEdited && f.Settings != "" {
-		m.Notify("took these settings from the other node: %s", ListSettingKeys(f.Settings))
 	}
 	return m.installConfig(c, isEdited)
 }
@@ -128,6 +142,9 @@ func (m Machine) InstallNode(f NodeFile) error {
 		return err
 	}
 	if err := m.installNodeConfig(f); err != nil {
+		return err
+	}
+	if err := m.installAgentConfig(f.AgentConfig); err != nil {
 		return err
 	}
 	if hasOwnKeys {

@@ -215,7 +215,8 @@ type NodeFile struct {
 	Name string            `json:"name"`
 	TLS  map[string]string `json:"tls"` // the content of each of TLSFiles
 
-	Settings string `json:"settings,omitempty"` // extra YAML settings for a new node
+	Settings    string `json:"settings,omitempty"`     // extra YAML settings for a new node
+	AgentConfig string `json:"agent_config,omitempty"` // the agent.yaml of a new node; empty: the usual one
 
 	// Zones has the node's zone under the node's name. It is a map because release 0.6.0 reads and writes it as one.
 	Zones map[string]string `json:"zones,omitempty"`

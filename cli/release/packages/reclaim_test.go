@@ -28,6 +28,8 @@ func TestSetupRestoreAndReclaim(t *testing.T) {
 	own, n1 := c.own, c.named["n1"]
 	own.expect("echo ' User admin' >>/root/.ssh/config; "+sshCommand+"n1 --worker w1 --profile local", 0, "hourly snapshots")
 	own.run("weir client add saved --file saved.cap" + asAdmin)
+	n1.run(`echo 'http-listen: ":7001"' >>/etc/weir/node.yaml; sed -i 's/^keep:.*/keep: 5/' /etc/weir/backup/agent.yaml; systemctl restart weir-server`)
+	awaitRecorded(own, "http-listen", 1)
 	n1.run("systemctl stop weir-backup; rm -f /var/lib/weir-backups/*; systemctl start weir-backup")
 	n1.await("cp /var/lib/weir-backups/*.snap backup.snap")
 	n1.copyTo(own, "backup.snap")
@@ -38,10 +40,12 @@ func TestSetupRestoreAndReclaim(t *testing.T) {
 	n1.run("systemctl stop weir-server")
 	own.expect(restore+" --yes", 2, "it has a node's data")
 	n1.run(emptyMachine)
-	checkSays(t, own.expect(restore, 2, "the answer was not yes"), "No job runs again", "Build logs are gone", "rotations of keys are undone")
+	checkSays(t, own.expect(restore, 2, "the answer was not yes"),
+		"http-listen: :7001", "keep: 5", "No job runs again", "Build logs are gone", "rotations of keys are undone")
 	n1.run("[ ! -e /etc/weir ]")
 	own.expect("echo yes | "+restore, 0, "restored the snapshot")
 	n1.run("systemctl is-active weir-backup; ! systemctl cat weir-server | grep WEIR_JOIN")
+	n1.run("grep -x 'http-listen: :7001' /etc/weir/node.yaml; grep -x 'keep: 5' /etc/weir/backup/agent.yaml")
 	own.expect("weir submit --connect saved.cap --pool linux -- echo restored", 0, "\nrestored\n")
 	own.expect("weir jobs --connect unsaved.cap", 4, "")
 

@@ -19,7 +19,6 @@ const (
 func TestSetupRestore(t *testing.T) {
 	testenv.ReleaseOnly(t)
 	const (
-		zones     = " --zone fra=n1,n4 --zone ams=n2 --zone lon=n3"
 		submit    = "weir submit --connect saved.cap --pool linux "
 		emptyData = "systemctl stop weir-server; find /var/lib/weir -mindepth 1 -delete"
 	)
@@ -38,10 +37,9 @@ func TestSetupRestore(t *testing.T) {
 	onNodes(emptyMachine, "n1", "n2", "n3")
 	own.expect(restoreCluster+" --yes", 2, "still answers: node n4")
 	onNodes(emptyMachine, "n4")
-	own.expect(restoreCluster+" --yes", 2, "it needs a zone")
-	said := own.expect(sshCommand+"n1 n2 n3 n4 --restore weir.snap --yes"+zones, 0, "survives the loss of any zone")
+	said := own.expect(sshCommand+"n1 n2 n3 n4 --restore weir.snap --yes", 0, "survives the loss of any zone")
 	t.Log(said)
-	checkSays(t, said, "unfinished jobs run again", "of client saved")
+	checkSays(t, said, "unfinished jobs run again", "of client saved", "node n4 gets zone fra")
 	own.run("weir worker unpause linux w1" + asAdmin + "; weir wait $(cat job)" + asAdmin)
 
 	// The nodes' configurations now list n4 and do not allow bootstrapping. The restore must work

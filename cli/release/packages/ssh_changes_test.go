@@ -168,7 +168,8 @@ func TestSetupRemovesDeadAndLastMachines(t *testing.T) {
 	checkSaid(own, own.expect("weir setup remove n3", 0, "The machine itself was not changed"), "counts as dead", "now stops if any voter fails")
 	own.expect("(weir raft list"+asAdmin+"; weir worker list"+asAdmin+"; cat weir-cluster/plan.json) | grep n3", 1, "")
 	named["n1"].run("echo 'log-budget: 5GiB' >>/etc/weir/node.yaml")
-	own.expect(addNode, 0, "took these settings from the other node: log-budget")
+	own.expect(addNode, 0, "node.yaml: log-budget: 5GiB")
+	named["n4"].run("grep -x 'log-budget: 5GiB' /etc/weir/node.yaml")
 	named["n2"].expect("grep -e bootstrap -e n4 /etc/weir/node.yaml | head -n 1", 0, "n4.example.org:7000")
 	own.await("weir raft list" + asAdmin + " | grep 'n4 .* voter'")
 

@@ -32,16 +32,22 @@ func UseKeys(t *testing.T, id, secret string) {
 	}
 }
 
-// Start runs versitygw with TLS on loopback, and names its certificate in SSL_CERT_FILE. It accepts the
-// key "weir" with the secret "right". Buckets are directories in dir, and objects are files.
-func Start(t *testing.T) (endpoint, dir string) {
-	testenv.Slow(t, "needs an S3 server")
+// FindProgram returns the path of versitygw.
+func FindProgram(t *testing.T) string {
 	cache, err := os.UserCacheDir()
 	testenv.Must(t, err)
 	program := filepath.Join(cache, "weir", "versitygw-v1.8.0", "versitygw") // the path where .ci/s3 installs it
 	if _, err := os.Stat(program); err != nil {
 		testenv.Missing(t, "an S3 server: run make test-deps")
 	}
+	return program
+}
+
+// Start runs versitygw with TLS on loopback, and names its certificate in SSL_CERT_FILE. It accepts the
+// key "weir" with the secret "right". Buckets are directories in dir, and objects are files.
+func Start(t *testing.T) (endpoint, dir string) {
+	testenv.Slow(t, "needs an S3 server")
+	program := FindProgram(t)
 	cert, key := writeCertificate(t)
 	dir = t.TempDir()
 	t.Setenv("SSL_CERT_FILE", cert)
