@@ -46,9 +46,6 @@ func completeNodeFile(ctx context.Context, e *cmdenv.Env, m setup.Machine, f *se
 		return err
 	}
 	showSettings(e, describeRecord(f.Name, recorded), carried, f.Profile)
-	if carried.LacksBucketKeys {
-		return errNoBucketKeys
-	}
 	carried.AddTo(f)
 	return nil
 }

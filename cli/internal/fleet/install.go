@@ -191,7 +191,7 @@ func (s *installer) checkMachines(ctx context.Context) error {
 		return err
 	}
 	s.learnFromOthers(ctx, open)
-	errs = append(errs, s.planSettings(open))
+	errs = append(errs, s.planSettings(ctx, open))
 	if len(open) > 0 {
 		s.PrintStatus("checking %s", ui.Count(len(open), "machine", "machines"))
 	}

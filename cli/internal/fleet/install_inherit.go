@@ -32,22 +32,42 @@ func (s *installer) learnFromOthers(ctx context.Context, machines []*sshMachine)
 	if s.isClusterSilent || len(s.members) == 0 {
 		return
 	}
-	hosts := s.plan.ListHosts(s.members, s.listedWorkers)
-	slices.SortStableFunc(hosts, func(a, b setup.Host) int { return rankSettingsSource(a) - rankSettingsSource(b) })
 	hasLearned := false
 	if slices.ContainsFunc(machines, (*sshMachine).becomesWorker) {
 		isSettingsSource := func(h setup.Host) bool {
 			return slices.ContainsFunc(h.Workers, func(w setup.HostWorker) bool { return w.Pool == s.Pool && w.Status.GetConnected() })
 		}
-		s.inherited.worker, hasLearned = s.readSettingsFromPeer(ctx, hosts, setup.WorkerConfig, isSettingsSource)
+		s.inherited.worker, hasLearned = s.readSettingsFromPeer(ctx, setup.WorkerConfig, isSettingsSource)
 	}
-	isNode := func(h setup.Host) bool { return h.Member != nil && h.Member.Health != "silent" }
 	switch {
 	case slices.ContainsFunc(machines, s.isNodeWithoutRecord):
-		s.inherited.node, _ = s.readSettingsFromPeer(ctx, hosts, setup.NodeConfig, isNode)
+		s.inherited.node, _ = s.readSettingsFromPeer(ctx, setup.NodeConfig, isRunningNode)
 	case !hasLearned && len(s.Packages)+len(s.plan.Packages) == 0 && slices.ContainsFunc(machines, func(m *sshMachine) bool { return m.remote.NeedsProgram() }):
-		s.readSettingsFromPeer(ctx, hosts, "", isNode)
+		s.readSettingsFromPeer(ctx, "", isRunningNode)
 	}
+}
+
+func isRunningNode(h setup.Host) bool { return h.Member != nil && h.Member.Health != "silent" }
+
+// hasPeerWithBucket reports whether files-bucket is in the node.yaml of the first running node that accepts the login.
+func (s *installer) hasPeerWithBucket(ctx context.Context) bool {
+	for _, login := range s.listSourceLogins(isRunningNode) {
+		s.PrintStatus("reading %s of %s", setup.NodeConfig, ui.Clean(login))
+		if found, err := s.readSettingsOf(ctx, &sshMachine{Destination: sshshell.Destination{Text: login}}, setup.NodeConfig); err == nil {
+			return found.NamesFilesBucket()
+		}
+	}
+	return false
+}
+
+// listSourceLogins returns the logins to try for the settings of a host that satisfies isSettingsSource.
+func (s *installer) listSourceLogins(isSettingsSource func(setup.Host) bool) (logins []string) {
+	hosts := slices.DeleteFunc(s.plan.ListHosts(s.members, s.listedWorkers), func(h setup.Host) bool { return !isSettingsSource(h) })
+	slices.SortStableFunc(hosts, func(a, b setup.Host) int { return rankSettingsSource(a) - rankSettingsSource(b) })
+	for _, h := range hosts[:min(len(hosts), maxSettingsSources)] {
+		logins = append(logins, s.SSHUser.listLogins(s.plan, h)...)
+	}
+	return logins
 }
 
 // rankSettingsSource returns a sort key that puts hosts with a known ssh destination before hosts whose
@@ -61,16 +81,9 @@ func rankSettingsSource(h setup.Host) int {
 
 // readSettingsFromPeer reads the configuration file named config from the first host that satisfies isSettingsSource
 // and accepts the login. If config is empty, it only checks whether the host has weir's package.
-func (s *installer) readSettingsFromPeer(
-	ctx context.Context, hosts []setup.Host, config string, isSettingsSource func(setup.Host) bool,
-) (_ setup.Inheritance, ok bool) {
-	models := slices.DeleteFunc(slices.Clone(hosts), func(h setup.Host) bool { return !isSettingsSource(h) })
-	var logins []string
-	for _, h := range models[:min(len(models), maxSettingsSources)] {
-		logins = append(logins, s.SSHUser.listLogins(s.plan, h)...)
-	}
+func (s *installer) readSettingsFromPeer(ctx context.Context, config string, isSettingsSource func(setup.Host) bool) (_ setup.Inheritance, ok bool) {
 	var failure error
-	for _, login := range logins {
+	for _, login := range s.listSourceLogins(isSettingsSource) {
 		m := &sshMachine{Destination: sshshell.Destination{Text: login}}
 		s.PrintStatus("reading %s of %s", cmp.Or(config, "the settings"), ui.Clean(login))
 		found, err := s.readSettingsOf(ctx, m, config)

@@ -31,11 +31,13 @@ func (s *installer) isNodeWithoutRecord(m *sshMachine) bool {
 	return m.becomesNode() && setup.FindRecord(s.lastSettings, m.node.Name) == nil
 }
 
-func (m *sshMachine) usesBucket() bool { return m.carried.UsesBucket }
+func (m *sshMachine) isNodeWithoutBucket() bool { return m.node != nil && !m.carried.UsesBucket }
+
+func (m *sshMachine) lacksBucketKeys() bool { return m.carried.LacksBucketKeys }
 
 // planSettings chooses the settings of the machines that become nodes, and shows them. In a restore it also checks
-// those of the other named nodes. It returns an error for each node that needs keys for its bucket.
-func (s *installer) planSettings(machines []*sshMachine) error {
+// those of the other named nodes.
+func (s *installer) planSettings(ctx context.Context, machines []*sshMachine) error {
 	if len(s.members)+len(s.lastSettings) == 0 { // a new cluster, or a snapshot without settings
 		return nil
 	}
@@ -49,20 +51,35 @@ func (s *installer) planSettings(machines []*sshMachine) error {
 			nodes, replaced = append(nodes, m), append(replaced, m.node.Name)
 		}
 	}
-	var errs []error
-	for _, m := range nodes {
-		var heading string
-		m.carried, heading = s.chooseSettings(*m.node, replaced)
+	headings := make([]string, len(nodes))
+	for i, m := range nodes {
+		m.carried, headings[i] = s.chooseSettings(*m.node, replaced)
 		if err := m.carried.FitMachine(m.remote.Shell(), m.zone); err != nil {
-			errs = append(errs, m.describeError(err))
-			continue
+			return m.describeError(err)
 		}
-		showSettings(s.Env, heading, m.carried, s.plan.Profile)
 	}
 	// A restore must work even if the bucket is lost too. But transfers fail if only some nodes have the bucket.
-	mayDropBucket := s.restoration != nil && !slices.ContainsFunc(nodes, (*sshMachine).usesBucket)
+	if i := slices.IndexFunc(nodes, (*sshMachine).lacksBucketKeys); i >= 0 && s.restoration != nil {
+		for _, m := range nodes {
+			m.carried.LeaveOutFilesBucket(fmt.Sprintf("all nodes need keys for it, and %s has none", nodes[i].node.Name))
+		}
+	}
+	for i, m := range nodes {
+		showSettings(s.Env, headings[i], m.carried, s.plan.Profile)
+	}
+	return s.refuseMissingBucketKeys(ctx, nodes)
+}
+
+// refuseMissingBucketKeys returns an error for each node that lacks keys, if the node.yaml of a running node names
+// a bucket. Release 0.7.0 copied that setting, and the new node then failed to start. In all other cases its node
+// started without the bucket, so set-up only warns.
+func (s *installer) refuseMissingBucketKeys(ctx context.Context, nodes []*sshMachine) error {
+	if s.restoration != nil || !slices.ContainsFunc(nodes, (*sshMachine).lacksBucketKeys) || !s.hasPeerWithBucket(ctx) {
+		return nil
+	}
+	var errs []error
 	for _, m := range nodes {
-		if m.carried.LacksBucketKeys && !mayDropBucket {
+		if m.lacksBucketKeys() {
 			errs = append(errs, m.describeError(errNoBucketKeys))
 		}
 	}

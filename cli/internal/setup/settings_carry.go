@@ -152,6 +152,9 @@ func (i Inheritance) CarryToNode() (c Carried) {
 	return c
 }
 
+// NamesFilesBucket reports whether the copied settings have a bucket for files.
+func (i Inheritance) NamesFilesBucket() bool { return i.CarryToNode().givenValue(filesBucketID) != "" }
+
 // IsGiven reports whether the new node gets a value other than the usual one.
 func (s CarriedSetting) IsGiven() bool { return s.Value.IsSet && s.LeftOut == "" }
 

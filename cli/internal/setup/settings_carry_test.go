@@ -152,7 +152,8 @@ func TestClusterWideSettingsAgreeWithTheHelp(t *testing.T) {
 
 // newRootedShell returns a shell that sees the machine's /etc and /usr/share, and no systemd.
 func newRootedShell(t *testing.T, m Machine) Shell {
-	paths := strings.NewReplacer(" /etc/", " "+m.Root+"/etc/", " /usr/share/", " "+m.Root+"/usr/share/", "~weir", m.Root)
+	paths := strings.NewReplacer(" /etc/", " "+m.Root+"/etc/", " /usr/share/", " "+m.Root+"/usr/share/", "~weir", m.Root,
+		" /var/lib/", " "+m.Root+"/var/lib/")
 	return func(script string) (string, error) {
 		return LocalShell(t.Context())("systemctl() { false; }\n" + paths.Replace(script))
 	}
@@ -174,6 +175,7 @@ func TestFitMachineLeavesOutWhatWouldNotWork(t *testing.T) {
 		{bucket, []string{nodeEnvFile, "# " + keys + "\nWEIR_LOG_LEVEL=info", backupEnvFile, keys}, noKeys},
 		{bucket, []string{nodeEnvFile, keys}, given},
 		{bucket, []string{"/etc/systemd/system/weir-server.service.d/a.conf", "EnvironmentFile=/etc/keys"}, given},
+		{bucket, []string{nodeDataDir + "/.aws/credentials", "[default]"}, given},
 		{bucket + " s3-role=true", nil, given + ", s3-role=true"},
 		{"s3-role=true", nil, "s3-role=true (it needs the bucket)"},
 		{"agent:to=s3://b", nil, "to=s3://b (the machine has no keys for S3 in /etc/weir/backup/agent.env)"},

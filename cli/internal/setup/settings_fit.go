@@ -12,6 +12,9 @@ import (
 	"github.com/weirbuild/weir/internal/s3"
 )
 
+// needsBucket is why a setting that describes a bucket is left out with that bucket.
+const needsBucket = "it needs the bucket"
+
 // FitMachine leaves out the settings with which a node or its agent would not work on a machine. It changes
 // nothing there, and needs no weir. zone is the node's zone.
 func (c *Carried) FitMachine(shell Shell, zone string) error {
@@ -74,7 +77,20 @@ func (c *Carried) fitConfig(file string, p *machineProbe) {
 		c.LacksBucketKeys = c.LacksBucketKeys || bucket.SettingID == filesBucketID
 	}
 	for _, s := range details {
-		s.LeftOut = cmp.Or(s.LeftOut, "it needs the bucket")
+		s.LeftOut = cmp.Or(s.LeftOut, needsBucket)
+	}
+}
+
+// LeaveOutFilesBucket leaves out files-bucket and the settings that describe it, if the node would get them.
+func (c *Carried) LeaveOutFilesBucket(why string) {
+	for i, s := range c.Settings {
+		switch {
+		case !s.IsGiven():
+		case s.SettingID == filesBucketID:
+			c.Settings[i].LeftOut, c.UsesBucket = why, false
+		case s.File == NodeConfig && s.describesBucket():
+			c.Settings[i].LeftOut = needsBucket
+		}
 	}
 }
 
@@ -143,9 +159,10 @@ func (p *machineProbe) hasAddress(host string) bool {
 
 // mayHaveS3Keys reports whether the service that reads a configuration file may find keys for S3. That is so if any
 // source of its variables mentions AWS, if its unit names further files of variables, or if its user has an ~/.aws.
+// The unit and the user may not exist yet.
 func (p *machineProbe) mayHaveS3Keys(file string) bool {
 	s := configuredServices[file]
-	return p.isTrue(fmt.Sprintf(`[ -d ~%[1]s/.aws ] ||
+	return p.isTrue(fmt.Sprintf(`[ -d ~%[1]s/.aws ] || [ -d %[4]s/.aws ] ||
 { systemctl cat %[2]s || :; systemctl show-environment || :; cat /etc/systemd/system/%[2]s.service.d/*.conf %[3]s || :; } |
-grep -v -e '^ *#' -e '^EnvironmentFile=-%[3]s$' | grep -q -e AWS_ -e EnvironmentFile`, s.account, s.Unit, s.envFile))
+grep -v -e '^ *#' -e '^EnvironmentFile=-%[3]s$' | grep -q -e AWS_ -e EnvironmentFile`, s.account, s.Unit, s.envFile, s.home))
 }

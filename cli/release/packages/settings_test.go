@@ -32,10 +32,10 @@ type bucketCluster struct {
 // startBucketServer starts an S3 server with the buckets builds and backups.
 func startBucketServer(c *oldCluster) bucketCluster {
 	testenv.Need(c.t, "openssl", "openssl")
-	c.own.run(`mkdir -p /srv/packages/s3/builds /srv/packages/s3/backups /srv/packages/s3-metadata
+	c.own.run(`mkdir -p /srv/packages/s3/builds /srv/packages/s3/backups /srv/packages/metadata
 		openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=s3 -addext subjectAltName=DNS:own.example.org -keyout s3.key -out s3.pem
 		systemd-run --quiet --setenv ROOT_ACCESS_KEY=weir --setenv ROOT_SECRET_KEY=` + bucketSecret + ` /srv/packages/versitygw \
-			--quiet --port :9000 --cert $PWD/s3.pem --key $PWD/s3.key posix --sidecar /srv/packages/s3-metadata /srv/packages/s3`)
+			--quiet --port :9000 --cert $PWD/s3.pem --key $PWD/s3.key posix --sidecar /srv/packages/metadata /srv/packages/s3`)
 	c.own.await("openssl s_client -connect own.example.org:9000 </dev/null")
 	return bucketCluster{c, c.own.run("cat s3.pem")}
 }
@@ -131,12 +131,23 @@ func TestSetupCarriesSettingsOver(t *testing.T) {
 	t.Log(said)
 	checkSays(t, said, "does NOT get", "The cluster has files in a bucket")
 	c.giveKeys("n1")
-	own.expect(restoreCluster+" --yes", 2, "n2: the node needs keys for files-bucket")
+	said = own.expect(restoreCluster+" </dev/null", 2, "the answer was not yes")
+	t.Log(said)
+	checkSays(t, said, "all nodes need keys for it", "The cluster has files in a bucket")
 	c.giveKeys(nodes...)
 	own.run("rm /srv/packages/s3/backups/weir/*")
 	c.checkCarriedOver(own.expect(restoreCluster+" --yes", 0, "survives the loss of any zone"), nodes...)
 	own.await("weir job download " + job + " out --connect weir-cluster/ci.cap; grep kept out/file")
 	own.run("ls /srv/packages/s3/backups/weir/*.snap")
+
+	// Without keys, weir setup apply starts the node without the bucket, as release 0.7.0 does.
+	awaitRecorded(own, "s3://backups/weir", 3)
+	own.run("weir raft may-stop n3 --wait 1m" + asAdmin)
+	n3.run(purgeMachine)
+	said = n3.run("dpkg --install new.deb; weir setup apply n3.setup")
+	t.Log(said)
+	checkSays(t, said, "does NOT get", "files-bucket: s3://builds/weir (the machine has no keys")
+	n3.run("systemctl is-active weir-server; ! grep files-bucket /etc/weir/node.yaml")
 }
 
 // checkCarriedOver checks the named machines after a set-up that has printed said.
