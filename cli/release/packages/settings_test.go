@@ -141,7 +141,7 @@ func TestSetupCarriesSettingsOver(t *testing.T) {
 	own.run("ls /srv/packages/s3/backups/weir/*.snap")
 
 	// Without keys, weir setup apply starts the node without the bucket, as release 0.7.0 does.
-	awaitRecorded(own, "s3://backups/weir", 3)
+	awaitRecorded(own, "s3://builds/weir", 3)
 	own.run("weir raft may-stop n3 --wait 1m" + asAdmin)
 	n3.run(purgeMachine)
 	said = n3.run("dpkg --install new.deb; weir setup apply n3.setup")
