@@ -59,7 +59,7 @@ func (c bucketCluster) giveKeys(names ...string) {
 // awaitRecorded saves snapshots as weir.snap until one has a text as often as wanted.
 func awaitRecorded(own *machine, text string, count int) {
 	testenv.WaitUntil(own.t, "the cluster to record "+text, func() bool {
-		if _, code := own.try("weir snapshot save weir.snap" + asAdmin); code != 0 {
+		if _, code := own.try("rm -f weir.snap; weir snapshot save weir.snap" + asAdmin); code != 0 {
 			return false
 		}
 		snapshot, err := backup.Open(strings.NewReader(own.run("cat weir.snap")))
