@@ -146,12 +146,13 @@ func TestFilesInABucket(t *testing.T) {
 	c.awaitDeleted(objectPath(c, cache, 0))
 	c.awaitContent(foreign, []byte("mine"))
 
+	snapshot := c.saveSnapshot() // before the restart, which may cause an election
 	switchBucket(n3, "s3://files/elsewhere")
 	c.awaitWarning(c.Client(c.Admin, n3), "another bucket than node n")
 
 	options.Nodes = 1
 	other := &fileCluster{Cluster: Start(t, options)}
-	other.restoreSnapshot(c.saveSnapshot())
+	other.restoreSnapshot(snapshot)
 	other.checkReadable(other.Admin, other.Nodes[0], b, nil)
 	other.awaitContent(objectPath(other, b, 0), b.pieces[0])
 
