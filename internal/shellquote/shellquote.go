@@ -1,7 +1,10 @@
-// Package shellquote writes a command as a person would type it into a POSIX shell.
+// Package shellquote quotes words and commands for a POSIX shell.
 package shellquote
 
 import "strings"
+
+// Word returns text in quotes, as one word.
+func Word(text string) string { return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'" }
 
 // Join quotes the arguments that need it, and joins them with spaces.
 func Join(argv []string) string {
@@ -9,7 +12,7 @@ func Join(argv []string) string {
 	for i, a := range argv {
 		words[i] = a
 		if a == "" || strings.ContainsFunc(a, needsQuoting) {
-			words[i] = "'" + strings.ReplaceAll(a, "'", `'\''`) + "'"
+			words[i] = Word(a)
 		}
 	}
 	return strings.Join(words, " ")

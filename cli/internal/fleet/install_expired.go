@@ -6,8 +6,8 @@ import (
 	"strings"
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
-	"github.com/weirbuild/weir/cli/internal/sshshell"
 	"github.com/weirbuild/weir/cli/internal/tlsdir"
+	"github.com/weirbuild/weir/internal/shellquote"
 )
 
 // refuseExpiredCertificates returns an error with the commands that renew the named nodes' certificates in the
@@ -35,7 +35,7 @@ func (s *installer) refuseExpiredCertificates() error {
 // quoteIfNeeded returns a path as one word of a shell.
 func quoteIfNeeded(path string) string {
 	if strings.ContainsAny(path, " \t\"'$&()*;<>?[]`|") {
-		return sshshell.Quote(path)
+		return shellquote.Word(path)
 	}
 	return path
 }

@@ -9,7 +9,7 @@ import (
 	"os/exec"
 	"strings"
 
-	"github.com/weirbuild/weir/cli/internal/sshshell"
+	"github.com/weirbuild/weir/internal/shellquote"
 	"github.com/weirbuild/weir/proto/capability"
 	"github.com/weirbuild/weir/scheduler/backup"
 )
@@ -176,7 +176,7 @@ func (a BackupAgent) Install(c capability.Capability) (said string, err error) {
 		return "", err
 	}
 	said, err = a.runScript(fmt.Sprintf("capability=%s settings=%s unit=%s\n%s\n",
-		sshshell.Quote(c.Reveal()+"\n"), sshshell.Quote(backupSettings), sshshell.Quote(string(unit)), installBackupAgent))
+		shellquote.Word(c.Reveal()+"\n"), shellquote.Word(backupSettings), shellquote.Word(string(unit)), installBackupAgent))
 	if err != nil {
 		return "", fmt.Errorf("install %s: %w", BackupService.Unit, err)
 	}

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/weirbuild/weir/cli/internal/sshshell"
+	"github.com/weirbuild/weir/internal/shellquote"
 )
 
 // A restore needs empty nodes that bootstrap a new cluster, but their configurations may forbid
@@ -22,7 +22,7 @@ const (
 func (r *Remote) AllowBootstrap(addresses []string) error {
 	text := fmt.Sprintf("[Service]\nEnvironment=WEIR_BOOTSTRAP_EXPECT=%d WEIR_JOIN=%s\n", len(addresses), strings.Join(addresses, ","))
 	_, err := r.shell.Run(fmt.Sprintf("umask 022; mkdir -p %s; printf %%s %s >%s\nsystemctl daemon-reload; systemctl try-restart %s",
-		bootstrapDropInDir, sshshell.Quote(text), bootstrapDropIn, NodeService.Unit))
+		bootstrapDropInDir, shellquote.Word(text), bootstrapDropIn, NodeService.Unit))
 	return err
 }
 

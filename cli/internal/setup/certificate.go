@@ -11,7 +11,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/weirbuild/weir/cli/internal/sshshell"
+	"github.com/weirbuild/weir/internal/shellquote"
 	"github.com/weirbuild/weir/proto/mtls"
 )
 
@@ -99,7 +99,7 @@ mv -f "$key_file.new" "$key_file"; mv -f "$cert_file.new" "$cert_file"; sync "${
 // ReplaceCertificate gives the machine's node a new certificate and key. A running node notices them by itself.
 func (r *Remote) ReplaceCertificate(t NodeTLS, pair mtls.Pair) error {
 	_, err := r.shell.Run(fmt.Sprintf("dir=%s key=%s certificate=%s\n%s",
-		sshshell.Quote(t.dir), sshshell.Quote(string(pair.KeyPEM)), sshshell.Quote(string(pair.CertPEM)), replacePair))
+		shellquote.Word(t.dir), shellquote.Word(string(pair.KeyPEM)), shellquote.Word(string(pair.CertPEM)), replacePair))
 	if err != nil {
 		return fmt.Errorf("write the new certificate to %s: %w", t.dir, err)
 	}

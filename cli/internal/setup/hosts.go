@@ -9,7 +9,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
-	"github.com/weirbuild/weir/cli/internal/sshshell"
+	"github.com/weirbuild/weir/internal/shellquote"
 	"github.com/weirbuild/weir/internal/textfile"
 	"github.com/weirbuild/weir/proto/capability"
 	"github.com/weirbuild/weir/proto/mtls"
@@ -147,7 +147,7 @@ func (r *Remote) ReadIdentity(ours []mtls.Pin) (id Identity, err error) {
 
 // readFile returns the text of a small file, or nothing if it does not exist.
 func (r *Remote) readFile(path string) (string, error) {
-	text, err := r.shell.Run(fmt.Sprintf("[ ! -f %[1]s ] || cat %[1]s", sshshell.Quote(path)))
+	text, err := r.shell.Run(fmt.Sprintf("[ ! -f %[1]s ] || cat %[1]s", shellquote.Word(path)))
 	if err != nil {
 		return "", &os.PathError{Op: "read", Path: path, Err: err}
 	}

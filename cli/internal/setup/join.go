@@ -8,7 +8,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
-	"github.com/weirbuild/weir/cli/internal/sshshell"
+	"github.com/weirbuild/weir/internal/shellquote"
 	"github.com/weirbuild/weir/internal/textfile"
 	"github.com/weirbuild/weir/proto/mtls"
 )
@@ -38,7 +38,7 @@ func (r *Remote) RemoveFromJoin(ours []mtls.Pin, node, address string, peers []s
 	if err != nil || changed == text {
 		return err
 	}
-	_, err = r.shell.Run("text=" + sshshell.Quote(strings.TrimSuffix(changed, "\n")) + "\n" + replaceNodeConfig)
+	_, err = r.shell.Run("text=" + shellquote.Word(strings.TrimSuffix(changed, "\n")) + "\n" + replaceNodeConfig)
 	return err
 }
 

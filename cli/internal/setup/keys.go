@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/weirbuild/weir/cli/internal/sshshell"
+	"github.com/weirbuild/weir/internal/shellquote"
 	"github.com/weirbuild/weir/internal/textfile"
 	"github.com/weirbuild/weir/proto/capability"
 	"github.com/weirbuild/weir/proto/mtls"
@@ -65,7 +65,7 @@ printf %s "$text" | install $(stat -c '-o %u -g %g -m %a' "$file") /dev/stdin "$
 sync "$file.new"; mv -f "$file.new" "$file"; sync "${file%/*}"`
 
 func (r *Remote) replaceFile(path, text string) error {
-	_, err := r.shell.Run(fmt.Sprintf("path=%s text=%s\n%s", sshshell.Quote(path), sshshell.Quote(text), replaceFile))
+	_, err := r.shell.Run(fmt.Sprintf("path=%s text=%s\n%s", shellquote.Word(path), shellquote.Word(text), replaceFile))
 	if err != nil {
 		return fmt.Errorf("write %s: %w", path, err)
 	}

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/weirbuild/weir/cli/internal/sshshell"
+	"github.com/weirbuild/weir/internal/shellquote"
 )
 
 // RemoveNode removes a node from the plan. If it was one of the original nodes, the first remaining
@@ -108,9 +108,9 @@ func (r *Remote) DeleteNodeData() (said string, err error) {
 		return "", err
 	}
 	settings := parseSettings([]byte(text))
-	return r.shell.Run(fmt.Sprintf("program=%s data=%s keys=%s\n", sshshell.Quote(cmp.Or(r.installed, "weir")),
-		sshshell.Quote(cmp.Or(settings["data-dir"].Value, nodeDataDir)),
-		sshshell.Quote(cmp.Or(settings["tls-dir"].Value, tlsDir))) + deleteFunctions + deleteBackups + deleteNodeData)
+	return r.shell.Run(fmt.Sprintf("program=%s data=%s keys=%s\n", shellquote.Word(cmp.Or(r.installed, "weir")),
+		shellquote.Word(cmp.Or(settings["data-dir"].Value, nodeDataDir)),
+		shellquote.Word(cmp.Or(settings["tls-dir"].Value, tlsDir))) + deleteFunctions + deleteBackups + deleteNodeData)
 }
 
 // deleteWorkerData is a script that deletes a worker's state files, and the files that
@@ -142,6 +142,6 @@ func (r *Remote) DeleteWorkerData() (said string, err error) {
 	}
 	settings := parseSettings([]byte(text))
 	state := cmp.Or(settings["state-dir"].Value, WorkerState)
-	return r.shell.Run(fmt.Sprintf("state=%s work=%s\n", sshshell.Quote(state), sshshell.Quote(cmp.Or(settings["work-dir"].Value, state+"-work"))) +
+	return r.shell.Run(fmt.Sprintf("state=%s work=%s\n", shellquote.Word(state), shellquote.Word(cmp.Or(settings["work-dir"].Value, state+"-work"))) +
 		deleteFunctions + deleteWorkerData)
 }

@@ -10,8 +10,8 @@ import (
 
 	"golang.org/x/mod/semver"
 
-	"github.com/weirbuild/weir/cli/internal/sshshell"
 	"github.com/weirbuild/weir/internal/lazyregexp"
+	"github.com/weirbuild/weir/internal/shellquote"
 )
 
 // Build identifies a weir executable. Two builds may have the same version, so only the checksum
@@ -77,7 +77,7 @@ const describeBuild = `describe_build() (
 // readBuild returns the checksum and version of a remote executable, or the zero Build if the file
 // does not exist.
 func (r *Remote) readBuild(file string) (Build, error) {
-	said, err := r.shell.Run(describeBuild + "describe_build " + sshshell.Quote(file) + " 2>/dev/null || :")
+	said, err := r.shell.Run(describeBuild + "describe_build " + shellquote.Word(file) + " 2>/dev/null || :")
 	sum, version, _ := strings.Cut(said, " ")
 	return Build{Sum: sum, Version: strings.TrimPrefix(version, "weir ")}, err
 }
@@ -136,7 +136,7 @@ func (r *Remote) IsNodeUnready() (bool, error) {
 		return false, err
 	}
 	_, port, _ := net.SplitHostPort(parseSettings([]byte(text))["http-listen"].Value)
-	said, err := r.shell.Run(fmt.Sprintf("%s health %s || :", r.installed, sshshell.Quote(":"+cmp.Or(port, healthPort))))
+	said, err := r.shell.Run(fmt.Sprintf("%s health %s || :", r.installed, shellquote.Word(":"+cmp.Or(port, healthPort))))
 	return hasUnreadyStatus(said), err
 }
 

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/cli/internal/sshshell"
+	"github.com/weirbuild/weir/internal/shellquote"
 )
 
 // Request is one step that weir setup ssh asks a remote machine to take. It is sent as JSON to the
@@ -120,7 +121,7 @@ func (r *Remote) Close() { r.shell.Close() }
 func (r *Remote) FindSameMachine(others []*Remote) (int, error) {
 	script := ":"
 	for i, other := range others {
-		script += fmt.Sprintf("\n[ ! -d %s ] || { echo %d; exit; }", sshshell.Quote(other.shell.Dir), i)
+		script += fmt.Sprintf("\n[ ! -d %s ] || { echo %d; exit; }", shellquote.Word(other.shell.Dir), i)
 	}
 	said, err := r.shell.Run(script)
 	index := -1
@@ -312,7 +313,7 @@ func (r *Remote) Send(req Request) (string, error) {
 	}
 	// printf is a shell builtin, so the keys in the request never appear in a process's arguments
 	// or in a file.
-	return r.shell.Run(fmt.Sprintf("printf %%s %s | %s setup remote", sshshell.Quote(string(text)), r.program))
+	return r.shell.Run(fmt.Sprintf("printf %%s %s | %s setup remote", shellquote.Word(string(text)), r.program))
 }
 
 // aptGet is the apt-get command line. It waits up to ten minutes for another run of apt, which is

@@ -8,8 +8,8 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/weirbuild/weir/cli/internal/sshshell"
 	"github.com/weirbuild/weir/internal/s3"
+	"github.com/weirbuild/weir/internal/shellquote"
 )
 
 // needsBucket is why a setting that describes a bucket is left out with that bucket.
@@ -145,7 +145,7 @@ func (p *machineProbe) readOwnConfig(file string) string {
 }
 
 func (p *machineProbe) hasPath(path string) bool {
-	return p.isTrue("[ -e " + sshshell.Quote(path) + " ]")
+	return p.isTrue("[ -e " + shellquote.Word(path) + " ]")
 }
 
 // hasAddress reports whether a service on the machine could listen on a host name or IP address.
@@ -154,7 +154,7 @@ func (p *machineProbe) hasAddress(host string) bool {
 	if host == "" || ip.IsUnspecified() || ip.IsLoopback() {
 		return true
 	}
-	return p.isTrue("getent ahosts -- " + sshshell.Quote(host) + ` | while read -r ip _; do ip route get "$ip" || :; done | grep -q ^local`)
+	return p.isTrue("getent ahosts -- " + shellquote.Word(host) + ` | while read -r ip _; do ip route get "$ip" || :; done | grep -q ^local`)
 }
 
 // mayHaveS3Keys reports whether the service that reads a configuration file may find keys for S3. That is so if any

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/weirbuild/weir/cli/internal/sshshell"
+	"github.com/weirbuild/weir/internal/shellquote"
 )
 
 // CheckStagedConfig returns an error if the service would not start with the new weir and its
@@ -104,7 +104,7 @@ const successMark = "weir-has-succeeded"
 // program is inserted into the script as it is, so it must already be quoted for sh.
 func (r *Remote) runAsService(unit unitSettings, program, argument string) (said string, hasSucceeded bool, err error) {
 	arguments := slices.Concat(unit.arguments, []string{argument})
-	said, err = r.shell.Run(fmt.Sprintf(serviceScript, sshshell.Quote(cmp.Or(unit.user, "root")), quoteWords(unit.runFlags), program, quoteWords(arguments)))
+	said, err = r.shell.Run(fmt.Sprintf(serviceScript, shellquote.Word(cmp.Or(unit.user, "root")), quoteWords(unit.runFlags), program, quoteWords(arguments)))
 	if err != nil {
 		return "", false, fmt.Errorf("systemd cannot run a program with the unit's user and variables: %w", err)
 	}
@@ -115,7 +115,7 @@ func (r *Remote) runAsService(unit unitSettings, program, argument string) (said
 func quoteWords(words []string) string {
 	var quoted []string
 	for _, word := range words {
-		quoted = append(quoted, sshshell.Quote(word))
+		quoted = append(quoted, shellquote.Word(word))
 	}
 	return strings.Join(quoted, " ")
 }

@@ -8,13 +8,13 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"regexp"
 	"strings"
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/fsm"
 	"github.com/weirbuild/weir/internal/dial"
+	"github.com/weirbuild/weir/internal/shellquote"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/scheduler/backup"
@@ -89,13 +89,7 @@ func (o *RestoreOptions) undoCommand(e *cmdenv.Env, file string) string {
 	for _, node := range o.Nodes {
 		args = append(args, "--node", node)
 	}
-	plain := regexp.MustCompile(`^[\w@%+=:,./-]+$`)
-	for i, arg := range args {
-		if !plain.MatchString(arg) {
-			args[i] = "'" + strings.ReplaceAll(arg, "'", `'\''`) + "'"
-		}
-	}
-	return strings.Join(args, " ")
+	return shellquote.Join(args)
 }
 
 // describeLoss describes the jobs, logs, files and keys that restoring the snapshot would lose.

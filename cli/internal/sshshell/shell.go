@@ -19,6 +19,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/weirbuild/weir/internal/shellquote"
 )
 
 const (
@@ -170,7 +172,7 @@ func (s *Shell) TryLock(file string) (holder string, err error) {
 	// prefix keeps sh from exiting if the open fails.
 	reply, said, err := s.sendLine(
 		fmt.Sprintf(`{ (umask 077; : >>%[1]s) && command exec 9>>%[1]s && flock -n -E 75 9 && echo $$ >%[1]s; echo "%[2]s $? $(cat %[1]s)"; }`,
-			Quote(file), s.marker))
+			shellquote.Word(file), s.marker))
 	code, holder, _ := strings.Cut(reply, " ")
 	switch {
 	case err != nil:
@@ -189,7 +191,7 @@ func (s *Shell) Upload(name string, data io.Reader, size int64) error {
 	// full, the second cat discards the remaining bytes, which sh would otherwise run as commands.
 	_, _, err := s.sendLine(
 		fmt.Sprintf(`{ echo %[1]s ready; head -c %[2]d | { cat >%[3]s; code=$?; cat >/dev/null; exit $code; } && chmod 755 %[3]s; echo "%[1]s $?"; }`,
-			s.marker, size, Quote(name)))
+			s.marker, size, shellquote.Word(name)))
 	if err == nil {
 		if _, err = io.CopyN(s.in, data, size); err != nil {
 			s.endSSH()
@@ -270,9 +272,6 @@ func (s *Shell) explainEnd(said string) error {
 	}
 	return fmt.Errorf("ssh has ended (%v)", s.ssh.ProcessState)
 }
-
-// Quote returns text as one word for sh.
-func Quote(text string) string { return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'" }
 
 // tail keeps the last maxOutput bytes of a text.
 type tail struct{ text string }

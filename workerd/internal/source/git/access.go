@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/weirbuild/weir/internal/lazyregexp"
+	"github.com/weirbuild/weir/internal/shellquote"
 	"github.com/weirbuild/weir/workerd/internal/outage"
 	"github.com/weirbuild/weir/workerd/supervise"
 )
@@ -102,7 +103,7 @@ func (s *Source) readAccess(ctx context.Context, environ []string) error {
 func (a *access) chooseSSH(command, program, home string) {
 	command = strings.TrimSpace(command)
 	if command == "" && program != "" {
-		command = quoteForShell(program)
+		command = shellquote.Word(program)
 	}
 	a.ssh = cmp.Or(command, "ssh")
 	a.openSSH = filepath.Base(strings.Trim(strings.Fields(a.ssh)[0], `'"`)) == "ssh"
@@ -112,7 +113,7 @@ func (a *access) chooseSSH(command, program, home string) {
 	// The operator's ssh command may refer to $HOME, so set it for that command alone. With $HOME,
 	// git and git-lfs would read .netrc.
 	if command != "" && home != "" {
-		a.ssh = "export HOME=" + quoteForShell(home) + "; " + a.ssh
+		a.ssh = "export HOME=" + shellquote.Word(home) + "; " + a.ssh
 	}
 }
 
@@ -136,5 +137,3 @@ func lookUpVariable(environ []string, name string) string {
 	}
 	return ""
 }
-
-func quoteForShell(word string) string { return "'" + strings.ReplaceAll(word, "'", `'\''`) + "'" }

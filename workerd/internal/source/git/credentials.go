@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/weirbuild/weir/internal/lazyregexp"
+	"github.com/weirbuild/weir/internal/shellquote"
 	"github.com/weirbuild/weir/proto/mtls"
 	"github.com/weirbuild/weir/workerd/misconfig"
 )
@@ -66,5 +67,5 @@ func checkCredentials(file string, log hclog.Logger) error {
 // no argument or variable contains a secret. The helper cannot store or erase credentials.
 func credentialHelper(file string) string {
 	return `credential.helper=!f() { test "$1" = get && rm -f ${` + publicMarkVariable + `:+"$` + publicMarkVariable + `"} && ` +
-		`git credential-store --file=` + quoteForShell(file) + ` get; }; f`
+		`git credential-store --file=` + shellquote.Word(file) + ` get; }; f`
 }

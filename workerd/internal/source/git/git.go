@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/internal/gitaddress"
+	"github.com/weirbuild/weir/internal/shellquote"
 	"github.com/weirbuild/weir/workerd/internal/outage"
 	"github.com/weirbuild/weir/workerd/supervise"
 )
@@ -143,7 +144,7 @@ func (s *Source) gitEnvironment(c command) []string {
 func formatConfigParameters(settings []string) string {
 	var quoted []string
 	for _, setting := range settings {
-		quoted = append(quoted, "'"+strings.ReplaceAll(setting, "'", `'\''`)+"'")
+		quoted = append(quoted, shellquote.Word(setting))
 	}
 	return "GIT_CONFIG_PARAMETERS=" + strings.Join(quoted, " ")
 }

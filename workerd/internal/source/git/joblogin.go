@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/weirbuild/weir/internal/gitlogin"
+	"github.com/weirbuild/weir/internal/shellquote"
 	"github.com/weirbuild/weir/workerd/internal/secretdir"
 )
 
@@ -79,7 +80,7 @@ func (c *clone) makeJobAccess(ctx context.Context, login *jobLogin) (*access, er
 	// that they are redirected to.
 	own.settings = append(own.settings,
 		fmt.Sprintf(`credential.%s://%s.helper=!f() { test "$1" = get && cat %s; }; f`,
-			server.Scheme, server.Host, quoteForShell(login.file)))
+			server.Scheme, server.Host, shellquote.Word(login.file)))
 	return own, nil
 }
 
@@ -103,18 +104,18 @@ func (c *clone) makeJobSSHCommand(ctx context.Context, keyFile string) (string, 
 	}
 	if jumps := strings.Split(settings["proxyjump"], ","); jumps[0] != "" && jumps[0] != "none" {
 		last := len(jumps) - 1
-		jump := fmt.Sprintf("%s -W %s", workerSSH, quoteForShell("["+settings["hostname"]+"]:"+settings["port"]))
+		jump := fmt.Sprintf("%s -W %s", workerSSH, shellquote.Word("["+settings["hostname"]+"]:"+settings["port"]))
 		if last > 0 {
-			jump += " -J " + quoteForShell(strings.Join(jumps[:last], ","))
+			jump += " -J " + shellquote.Word(strings.Join(jumps[:last], ","))
 		}
-		jump += " " + quoteForShell("ssh://"+jumps[last])
-		settings["proxycommand"] = "sh -c " + strings.ReplaceAll(quoteForShell(jump), "%", "%%")
+		jump += " " + shellquote.Word("ssh://"+jumps[last])
+		settings["proxycommand"] = "sh -c " + strings.ReplaceAll(shellquote.Word(jump), "%", "%%")
 	}
 	text := "ssh -F /dev/null -o IdentitiesOnly=yes -o IdentityAgent=none -o PreferredAuthentications=publickey " +
-		"-o UpdateHostKeys=no -i " + quoteForShell(keyFile)
+		"-o UpdateHostKeys=no -i " + shellquote.Word(keyFile)
 	for _, name := range routeOptions {
 		if value := settings[name]; value != "" {
-			text += " -o " + quoteForShell(name+"="+value)
+			text += " -o " + shellquote.Word(name+"="+value)
 		}
 	}
 	return text + sshOptions, nil
