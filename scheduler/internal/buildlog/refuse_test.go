@@ -207,6 +207,26 @@ func TestOldStreamDoesNotCorruptLog(t *testing.T) {
 }
 
 // If a worker's end marker never matches the log's bytes, the log is refused and stays incomplete.
+// The network can deliver an offer long after the worker has given up its stream, and has offered the log on a new one.
+func TestLateOfferDoesNotStallLog(t *testing.T) {
+	t.Parallel()
+	c, w := startCluster(t, "n1", "n2", "n3")
+	abandoned := c.openLogStream(&pb.LogHello{Pool: "p", Name: "w", InstanceKey: []byte(instanceKey)})
+	l, id := w.beginLog()
+	offer := &pb.LogOffer{Lease: id.Lease, Job: id.Job, Attempt: id.Attempt}
+	writeLog(t, l, "first\n")
+	testenv.WaitUntil(t, "the leader has the first line", func() bool {
+		return slices.ContainsFunc(c.runningNodes(), func(n *node) bool { return n.statLog(keyFor(id)).Size > 0 })
+	})
+	offerLog(t, abandoned, offer)
+	testenv.Must(t, abandoned.CloseSend())
+	writeLog(t, l, "second\n")
+	endLog(t, l)
+	if log := c.awaitCompleteLog(id); log.Bytes != int64(len("first\nsecond\n")) {
+		t.Errorf("the complete log has %d bytes", log.Bytes)
+	}
+}
+
 func TestWrongDigest(t *testing.T) {
 	t.Parallel()
 	c, _ := startCluster(t, "n1", "n2", "n3")

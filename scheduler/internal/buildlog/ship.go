@@ -29,6 +29,9 @@ var _ WorkerStream = grpc.BidiStreamingServer[pb.LogUp, pb.LogDown](nil)
 // errTermOver means that this node no longer leads.
 var errTermOver = fmt.Errorf("%w any longer", raftnode.ErrNotLeader)
 
+// errLogsTaken ends a stream whose logs another stream has taken, so that the worker offers them again.
+var errLogsTaken = errors.New("another stream of this worker has taken its logs, and has ended")
+
 // shipment is one worker's stream on the leader.
 type shipment struct {
 	t      *term
@@ -37,6 +40,11 @@ type shipment struct {
 	// voucher identifies this stream in the log store.
 	voucher uint64
 	began   int64 // the state's time when the stream began
+
+	// displaced has the streams from which this one has taken a log; guarded by t.mu.
+	displaced  map[*shipment]bool
+	isDetached bool          // guarded by t.mu
+	mustEnd    chan struct{} // signalled when a stream that has displaced this one ends
 
 	wake chan struct{}
 	mu   sync.Mutex
@@ -72,12 +80,18 @@ func (t *term) newShipment(holder *pb.Holder) *shipment {
 		voucher: t.vouchers.Add(1),
 		wake:    make(chan struct{}, 1),
 		last:    make(map[uint64]*pb.LogAck),
+
+		displaced: make(map[*shipment]bool),
+		mustEnd:   make(chan struct{}, 1),
 	}
 	t.Store.View(func(st *fsm.State) { h.began = st.Now() })
 	return h
 }
 
 // detachShipment removes a stream that has ended. Its logs wait for the worker's next stream.
+//
+// The network may have delayed this stream's offers until the worker was using a newer stream. The worker
+// does not know that the newer one has lost those logs, so that stream must end too.
 func (t *term) detachShipment(h *shipment) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -85,6 +99,11 @@ func (t *term) detachShipment(h *shipment) {
 		f.ship = nil
 	}
 	clear(h.flows)
+	h.isDetached = true
+	for other := range h.displaced {
+		chans.Wake(other.mustEnd)
+	}
+	clear(h.displaced)
 }
 
 // sendAcks sends queued acknowledgements. It is the stream's only sender.
@@ -98,6 +117,8 @@ func (h *shipment) sendAcks(stream WorkerStream, ended <-chan error) error {
 			return err
 		case <-h.t.ctx.Done():
 			return errTermOver
+		case <-h.mustEnd:
+			return errLogsTaken
 		case <-h.wake:
 			if acks := h.takeAcks(); len(acks) > 0 {
 				if err := stream.Send(&pb.LogDown{Acks: acks}); err != nil {
@@ -221,9 +242,13 @@ func (h *shipment) attachLog(o *pb.LogOffer, fresh bool) {
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	if h.isDetached {
+		return
+	}
 	f := t.openFlow(key, o.Lease, fresh, info.Size)
-	if f.ship != nil {
+	if f.ship != nil && f.ship != h {
 		delete(f.ship.flows, f.lease)
+		h.displaced[f.ship] = true
 	}
 	f.holder, f.ship, f.gapped = h.holder, h, false
 	h.flows[o.Lease] = f
