@@ -50,7 +50,7 @@ func newMembers(p *pool, n *notices, o Options) *members {
 
 // unlistedAddresses returns the addresses that are not in the capability, sorted.
 func (m *members) unlistedAddresses(addrs []string) []string {
-	addrs = slices.DeleteFunc(slices.Sorted(slices.Values(addrs)), func(addr string) bool {
+	addrs = slices.DeleteFunc(slices.Compact(slices.Sorted(slices.Values(addrs))), func(addr string) bool {
 		return slices.ContainsFunc(m.pool.nodes, func(n *node) bool { return n.addr == addr })
 	})
 	return addrs[:min(len(addrs), capability.MaxAddresses)]
@@ -135,10 +135,16 @@ func (m *members) closeFormer() {
 }
 
 // replaceMembers replaces the known member addresses with those in list. It ignores an empty list.
+// A list without a leader may come from a node that was removed long ago, so it only adds addresses.
 func (m *members) replaceMembers(list []*pb.Member) {
 	var addrs []string
 	for _, member := range list {
 		addrs = append(addrs, member.Address)
+	}
+	if !slices.ContainsFunc(list, (*pb.Member).GetLeader) {
+		m.mu.Lock()
+		addrs = append(addrs, m.addrs...)
+		m.mu.Unlock()
 	}
 	addrs = m.unlistedAddresses(addrs)
 	m.pool.dialer.LearnNames(addrs...)

@@ -107,3 +107,18 @@ func TestRememberedMembers(t *testing.T) {
 		}
 	}
 }
+
+// A node that was removed from the cluster still answers, but never knows a leader again.
+func TestRemovedNodeDoesNotHideMembers(t *testing.T) {
+	t.Parallel()
+	removed := &fakeNode{submit: func(*pb.SubmitRequest) (*pb.SubmitReply, error) { return nil, noLeader }}
+	c := newCluster(t, nodeAnsweringWithJob(1))
+	removed.members = func() []*pb.Member { return []*pb.Member{{Address: removed.addr}} }
+	c.serve(t, removed)
+	cl := c.clientAt(t, Options{Remembered: []string{c.nodes[0].addr}}, removed.addr)
+	for range 3 {
+		if answeredBy(t, cl.RetryFor(15*time.Second)) != 1 {
+			t.Fatal("the member did not answer")
+		}
+	}
+}

@@ -71,9 +71,14 @@ type pool struct {
 	endLifetime context.CancelFunc
 	reviewing   sync.WaitGroup
 
-	mu         sync.Mutex
-	current    int
-	hasFailed  bool // a call has failed since current was chosen, so any open connection may be dead
+	mu        sync.Mutex
+	current   int
+	hasFailed bool // a call has failed since current was chosen, so any open connection may be dead
+
+	// hasFailedAgain means that one of the nodes has just failed a call, and not for the first time lately. It may
+	// have been removed from the cluster, so the unlisted members get a turn.
+	hasFailedAgain bool
+
 	failedAt   map[*node]time.Time
 	nextReview time.Time
 }
@@ -168,6 +173,7 @@ func (p *pool) deprioritizeNode(n *node) {
 	defer p.mu.Unlock()
 	if p.nodes[p.current] == n {
 		p.current, p.hasFailed = (p.current+1)%len(p.nodes), true
+		p.hasFailedAgain = time.Since(p.failedAt[n]) < reviewInterval
 		p.failedAt[n], p.nextReview = time.Now(), time.Time{}
 	}
 }
@@ -182,16 +188,22 @@ func (p *pool) readyNode(ctx context.Context) (*node, error) {
 
 // chooseNode returns the current node if it is connected, or else the first node that answers. It
 // tries the nearest of the capability's nodes, then the nodes whose calls have failed, oldest
-// failure first, and then the unlisted members. Its error mentions only the capability's nodes.
+// failure first, and then the unlisted members. After a repeated failure, the members come before
+// the failed nodes once. Its error mentions only the capability's nodes.
 func (p *pool) chooseNode(ctx context.Context, unlisted []*node) (*node, error) {
 	if n := p.connectedCurrentNode(); n != nil {
 		return n, nil
 	}
 	p.mu.Lock()
 	listed, failed := slices.Concat(p.nodes[p.current:], p.nodes[:p.current]), p.failedNodesLocked()
+	areMembersDue := p.hasFailedAgain && len(unlisted) > 0
+	p.hasFailedAgain = false
 	p.mu.Unlock()
 	fresh := slices.DeleteFunc(slices.Clone(listed), func(n *node) bool { return slices.Contains(failed, n) })
 	groups, failures := [][]*node{fresh, failed, unlisted}, new(sync.Map)
+	if areMembersDue {
+		groups = [][]*node{fresh, unlisted, failed}
+	}
 	winner, err := dial.First(ctx, len(groups), fallbackDelay+p.line.recentDelay(), func(ctx context.Context, i int) (*node, error) {
 		switch {
 		case len(groups[i]) == 0:
