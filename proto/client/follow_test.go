@@ -78,10 +78,18 @@ func TestTailRefusesAGap(t *testing.T) {
 type story struct {
 	states []pb.JobState
 	log    bytes.Buffer
+	seen   chan struct{} // signalled after each event; may be nil
 }
 
-func (s *story) Event(e *pb.JobEvent) error { s.states = append(s.states, e.Job.State); return nil }
-func (s *story) Log(d *pb.LogData) error    { s.log.Write(d.Data); return nil }
+func (s *story) Event(e *pb.JobEvent) error {
+	s.states = append(s.states, e.Job.State)
+	if s.seen != nil {
+		s.seen <- struct{}{}
+	}
+	return nil
+}
+
+func (s *story) Log(d *pb.LogData) error { s.log.Write(d.Data); return nil }
 
 // Follow goes from a lost attempt to the next, and ends with the last one's log.
 func TestFollowOverTwoAttempts(t *testing.T) {
@@ -96,6 +104,7 @@ func TestFollowOverTwoAttempts(t *testing.T) {
 	}
 	logs := map[uint32]string{1: "first ", 2: "second"}
 	var told atomic.Int64
+	got := story{seen: make(chan struct{}, len(jobs))}
 	node := &fakeNode{
 		// Each stream sends two changes and then fails.
 		watch: func(_ *pb.WatchRequest, s pb.JobService_WatchServer) error {
@@ -104,6 +113,10 @@ func TestFollowOverTwoAttempts(t *testing.T) {
 				if err := s.Send(&pb.JobEvent{Job: jobs[i]}); err != nil || i == len(jobs)-1 {
 					return err
 				}
+				select { // a slow follower would miss a change
+				case <-got.seen:
+				case <-s.Context().Done():
+				}
 			}
 			return noLeader
 		},
@@ -111,7 +124,6 @@ func TestFollowOverTwoAttempts(t *testing.T) {
 			return s.Send(&pb.LogData{Attempt: r.Attempt, Data: []byte(logs[r.Attempt]), Complete: true})
 		},
 	}
-	var got story
 	job, err := newCluster(t, node).client(t, Options{RetryFor: 10 * time.Second}).Follow(t.Context(), &pb.WatchRequest{Id: 1}, &got)
 	testenv.Must(t, err)
 	if job.State != settled || got.log.String() != "first second" {
