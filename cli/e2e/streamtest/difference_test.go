@@ -72,10 +72,11 @@ func popStaysOffUsersNewBranch(w *world) {
 	s := w.startPipedShell("shell")
 	mark := w.shared + "/stashed-before-switch"
 	_, err := fmt.Fprintln(s.lines, asSomebody+"stash -q; touch "+mark+
-		"; until grep -q other .git/HEAD && git rev-parse -q --verify HEAD >/dev/null; do sleep 0.05; done"+
+		"; until [ -e switched ] && grep -q other .git/HEAD && git rev-parse -q --verify HEAD >/dev/null; do sleep 0.05; done"+
 		"; until git stash pop -q 2>&-; do sleep 0.05; done; rm "+mark)
 	w.Must(err)
-	w.editTree("until [ -e " + mark + " ]; do sleep 0.05; done; " + asSomebody + "stash -q; git switch -qc other; " +
+	// The file "switched" shows that the stash's edit has arrived too, so that it does not race with the pop.
+	w.editTree("until [ -e " + mark + " ]; do sleep 0.05; done; " + asSomebody + "stash -q; git switch -qc other; touch switched; " +
 		"while [ -e " + mark + " ]; do sleep 0.05; done")
 	s.expectEndWith(`changes to "code" do not come back`)
 	w.expect("cat code", result{Out: "old\n"})
