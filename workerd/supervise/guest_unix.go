@@ -124,6 +124,9 @@ func (j *job) awaitGuest(c startOrder, pid int, outputs outputFiles, exits <-cha
 	for hangup := hangup; ; {
 		select {
 		case status := <-exits:
+			if j.isKilling.Load() { // A shell can exit with 0 if its child is killed just before it.
+				return report{}, ErrCommandEnded
+			}
 			select {
 			case <-j.firstExited: // The command's end is what killed the guest.
 				if status.Signal() == unix.SIGKILL {
