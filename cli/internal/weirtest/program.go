@@ -99,7 +99,8 @@ func Program(t testing.TB) string {
 	return filepath.Join(programDir, "weir")
 }
 
-// ReleasedProgram returns a copy of a released weir that every user may run.
+// ReleasedProgram returns a copy of a released weir that every user may run. The version "" means
+// the latest.
 func ReleasedProgram(t testing.TB, version string) string {
 	t.Helper()
 	found := Run(t, exec.Command("../../../.ci/released", "--find", version))
