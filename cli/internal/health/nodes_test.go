@@ -204,6 +204,18 @@ func TestStatusDoesNotAdviseRemovingANodeThatTheLeaderReaches(t *testing.T) {
 	}
 }
 
+func TestStatusDoesNotBlameTheNetworkForARefusedConnection(t *testing.T) {
+	reports := []client.NodeReport{{Address: "a:1", Err: errors.New("dial tcp 192.0.2.1:1: connect: connection refused")}}
+	for health, want := range map[string]string{"ok": "has only just stopped", "silent": "Start it; to remove it"} {
+		member := &pb.Member{Name: "n1", Address: "a:1", Suffrage: "voter", Health: health}
+		all := combineReports(reports, []*pb.Member{member})
+		all.Quorum = true
+		if text := statusText(t, all, math.MaxInt, member); !strings.Contains(text, want) || strings.Contains(text, "network") {
+			t.Errorf("want %q:\n%s", want, text)
+		}
+	}
+}
+
 func TestStatusComparesKeys(t *testing.T) {
 	usual := func() *pb.NodeKeys {
 		return &pb.NodeKeys{

@@ -46,6 +46,9 @@ func AwaitStatusOfNodes(ctx context.Context, e *cmdenv.Env, cl Cluster) (*pb.Sta
 	if err != nil {
 		return nil, err
 	}
+	if err := refreshAnswers(ctx, e, reports); err != nil {
+		return nil, err
+	}
 	return combineReports(reports, KnownMembers(reports)), nil
 }
 
@@ -77,6 +80,33 @@ func askSilentNodesAgain(ctx context.Context, e *cmdenv.Env, reports []client.No
 	return e.WithClientAt(addresses, func(cl *client.Client) error {
 		for _, later := range cl.SurveyWithin(ctx, busyNodeTimeout) {
 			if i := slices.IndexFunc(reports, func(r client.NodeReport) bool { return r.Address == later.Address }); i >= 0 {
+				reports[i] = later
+			}
+		}
+		return nil
+	})
+}
+
+// refreshTimeout is how long refreshAnswers waits for a node that has answered before.
+const refreshTimeout = time.Second
+
+// refreshAnswers asks the nodes that have answered once more. Their first answers are from before the wait for the
+// silent nodes, and may say that such a node has just been heard.
+func refreshAnswers(ctx context.Context, e *cmdenv.Env, reports []client.NodeReport) error {
+	var addresses []string
+	for _, r := range reports {
+		if r.Status != nil {
+			addresses = append(addresses, r.Address)
+		}
+	}
+	if len(addresses) == 0 || len(addresses) == len(reports) {
+		return nil
+	}
+	return e.WithClientAt(addresses, func(cl *client.Client) error {
+		for _, later := range cl.SurveyWithin(ctx, refreshTimeout) {
+			i := slices.IndexFunc(reports, func(r client.NodeReport) bool { return r.Address == later.Address })
+			// A load balancer may have chosen another node this time.
+			if i >= 0 && later.Status != nil && later.Status.NodeId == reports[i].Status.GetNodeId() {
 				reports[i] = later
 			}
 		}

@@ -186,6 +186,11 @@ func hasCertificateError(n *pb.StatusOfNode) bool {
 	return capfile.IsUntrustedCA(why) || strings.Contains(why, " certificate")
 }
 
+// hasRefusedConnection reports whether a node's address was reached, and has refused the connection.
+func hasRefusedConnection(n *pb.StatusOfNode) bool {
+	return strings.HasPrefix(n.Error, "connect: connection refused")
+}
+
 // adviseWithoutAnswer returns advice for when no node could be asked.
 func adviseWithoutAnswer(nodes []*pb.StatusOfNode) []string {
 	switch {
@@ -252,13 +257,20 @@ func nodeRemarks(n *pb.StatusOfNode, cluster *pb.StatusOfNodes, newest uint32, l
 		if shortage := findMember(n.Name, leadersView).GetShortage(); shortage != "" {
 			return []string{"it runs, but " + shortage}
 		}
+		if isHeardByLeader(n.Name, leadersView) && hasRefusedConnection(n) {
+			return []string{text + ". It has only just stopped, or a firewall rejects this machine: ask again"}
+		}
 		if isHeardByLeader(n.Name, leadersView) {
 			return []string{text + ". The leader has just heard from it, so check the network from here; behind a load balancer this is normal"}
 		}
 		if n.Name == "" || n.Name == findUnreachableLeader(cluster.Nodes) {
 			return []string{text}
 		}
-		text += ". Start it, or check its network"
+		if hasRefusedConnection(n) {
+			text += ". Start it"
+		} else {
+			text += ". Start it, or check its network"
+		}
 		if cluster.Quorum {
 			text += "; to remove it permanently, run 'weir raft remove " + n.Name + "'"
 		}
