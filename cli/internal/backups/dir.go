@@ -29,13 +29,17 @@ func OpenDir(path string) (Dir, error) {
 
 // List implements Store.
 func (d Dir) List(context.Context) ([]string, error) {
-	entries, err := os.ReadDir(string(d))
+	return listDir(string(d), fs.FileMode.IsRegular)
+}
+
+func listDir(dir string, isWanted func(kind fs.FileMode) bool) ([]string, error) {
+	entries, err := os.ReadDir(dir)
 	if err != nil {
 		return nil, err
 	}
 	var names []string
 	for _, e := range entries {
-		if e.Type().IsRegular() {
+		if isWanted(e.Type()) {
 			names = append(names, e.Name())
 		}
 	}
@@ -54,16 +58,6 @@ func (d Dir) Put(_ context.Context, name string, file io.ReadSeeker, _ int64) er
 	return err
 }
 
-// ReadStart implements Archive.
-func (d Dir) ReadStart(_ context.Context, name string, limit int) ([]byte, error) {
-	f, err := os.Open(d.Location(name))
-	if err != nil {
-		return nil, err
-	}
-	defer f.Close()
-	return io.ReadAll(io.LimitReader(f, int64(limit)))
-}
-
 // Remove implements Store.
 func (d Dir) Remove(_ context.Context, name string) error {
 	// A missing file is not an error: another agent has removed it.
@@ -75,3 +69,31 @@ func (d Dir) Remove(_ context.Context, name string) error {
 
 // Location implements Store.
 func (d Dir) Location(name string) string { return filepath.Join(string(d), name) }
+
+// DirArchive is an Archive backed by a directory. Unlike Dir, whose files an agent may remove, it includes
+// symbolic links.
+type DirArchive string
+
+// List implements Archive.
+func (d DirArchive) List(context.Context) ([]string, error) {
+	return listDir(string(d), func(kind fs.FileMode) bool { return kind.IsRegular() || kind == fs.ModeSymlink })
+}
+
+// ReadStart implements Archive.
+func (d DirArchive) ReadStart(_ context.Context, name string, limit int) ([]byte, error) {
+	path := d.Location(name)
+	if target, err := os.Readlink(path); err == nil {
+		if info, err := os.Stat(path); err != nil || !info.Mode().IsRegular() {
+			return nil, fmt.Errorf("it is a link to %s, which is missing or is not a file", target)
+		}
+	}
+	f, err := os.Open(path)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	return io.ReadAll(io.LimitReader(f, int64(limit)))
+}
+
+// Location implements Archive.
+func (d DirArchive) Location(name string) string { return Dir(d).Location(name) }

@@ -1,6 +1,7 @@
 package backups
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -17,9 +18,12 @@ import (
 // headersAtOnce limits the files whose headers ListSnapshots reads at the same time.
 const headersAtOnce = 8
 
-// Archive is a Store whose files can be read.
+// Archive is a directory or a prefix whose snapshots can be read.
 type Archive interface {
-	Store
+	// List returns the names of the files.
+	List(ctx context.Context) ([]string, error)
+	// Location returns the path or URL of the named file.
+	Location(name string) string
 	// ReadStart returns up to limit bytes from the start of a file, or fs.ErrNotExist.
 	ReadStart(ctx context.Context, name string, limit int) ([]byte, error)
 }
@@ -57,11 +61,17 @@ func ListSnapshots(ctx context.Context, archive Archive) ([]*pb.ListedSnapshot, 
 	return list, nil
 }
 
-// readListed returns nil for a file that an agent has removed since the listing.
+// isAppleDouble reports whether a file has both the name and the magic number of those in which macOS keeps the
+// attributes of another file, as on a USB stick or in a tar archive.
+func isAppleDouble(name string, start []byte) bool {
+	return strings.HasPrefix(name, "._") && bytes.HasPrefix(start, []byte{0x00, 0x05, 0x16, 0x07})
+}
+
+// readListed returns nil for a file that an agent has removed since the listing, and for an AppleDouble file.
 func readListed(ctx context.Context, archive Archive, name string) *pb.ListedSnapshot {
 	listed := &pb.ListedSnapshot{Location: archive.Location(name)}
 	start, err := archive.ReadStart(ctx, name, backup.HeaderBytes)
-	if errors.Is(err, fs.ErrNotExist) {
+	if errors.Is(err, fs.ErrNotExist) || isAppleDouble(name, start) {
 		return nil
 	}
 	if err == nil {

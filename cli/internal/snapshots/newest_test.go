@@ -27,28 +27,49 @@ func TestNewestInABucket(t *testing.T) {
 	testNewest(t, "s3://backups/weir", filepath.Join(dir, "backups", "weir"), s3.Options{Endpoint: endpoint})
 }
 
+func TestNewestFollowsLinks(t *testing.T) {
+	dir, elsewhere := t.TempDir(), filepath.Join(t.TempDir(), "new.snap")
+	testenv.Must(t, os.WriteFile(filepath.Join(dir, "old.snap"), encodeSnapshot(t, "one", 1000, 10), 0o600))
+	if err := os.Symlink(elsewhere, filepath.Join(dir, "link.snap")); err != nil {
+		t.Skip(err) // Windows needs a privilege
+	}
+	e := &cmdenv.Env{Stderr: new(bytes.Buffer)}
+	if newest, err := findNewest(t.Context(), e, dir, s3.Options{}); err == nil || !strings.Contains(err.Error(), "which is missing") {
+		t.Errorf("with a broken link: %q, %v", newest, err)
+	}
+	testenv.Must(t, os.WriteFile(elsewhere, encodeSnapshot(t, "one", 2000, 20), 0o600))
+	if newest, err := findNewest(t.Context(), e, dir, s3.Options{}); filepath.Base(newest) != "link.snap" {
+		t.Errorf("with a link to the newest: %q, %v", newest, err)
+	}
+}
+
+func encodeSnapshot(t *testing.T, cluster string, savedMs int64, index uint64) []byte {
+	var file bytes.Buffer
+	testenv.Must(t, backup.Write(&file, &pb.SnapshotFile{ClusterId: cluster, SavedMs: savedMs, Index: index}, fsm.New()))
+	return file.Bytes()
+}
+
 // testNewest adds files to dir one by one, and checks what Open takes from place, which shows that directory.
 func testNewest(t *testing.T, place, dir string, access s3.Options) {
-	snapshot := func(cluster string, savedMs int64, index uint64) []byte {
-		var file bytes.Buffer
-		testenv.Must(t, backup.Write(&file, &pb.SnapshotFile{ClusterId: cluster, SavedMs: savedMs, Index: index}, fsm.New()))
-		return file.Bytes()
-	}
 	testenv.Must(t, os.MkdirAll(dir, 0o700))
-	cut := snapshot("one", 3000, 30)
+	cut := encodeSnapshot(t, "one", 3000, 30)
+	appleDouble := []byte("\x00\x05\x16\x07\x00\x02\x00\x00Mac OS X        ")
 	for _, step := range []struct {
 		name          string
 		content       []byte
 		takes, refuse string
 	}{
 		{"notes.txt", []byte("mine"), "", "there is no snapshot"},
-		{"b.snap", snapshot("one", 1000, 10), "b.snap", ""},
-		{"a.snap", snapshot("one", 2000, 20), "a.snap", ""},
+		{"b.snap", encodeSnapshot(t, "one", 1000, 10), "b.snap", ""},
+		{"a.snap", encodeSnapshot(t, "one", 2000, 20), "a.snap", ""},
+		{"._a.snap", nil, "", "cannot be read"},
+		{"._a.snap", appleDouble, "a.snap", ""},
+		{"c.snap", appleDouble, "", "cannot be read"},
 		{"c.snap", cut[:len(cut)-1], "", "c.snap: the file is damaged"},
 		{"c.snap", nil, "", "cannot be read"},
-		{"c.snap", snapshot("one", 3000, 15), "", "a higher index"},
-		{"c.snap", snapshot("two", 500, 5), "", "several clusters"},
-		{"c.snap", snapshot("one", 3000, 20), "c.snap", ""},
+		{"c.snap", encodeSnapshot(t, "one", 3000, 15), "", "a higher index"},
+		{"c.snap", encodeSnapshot(t, "two", 500, 5), "", "several clusters"},
+		{"c.snap", encodeSnapshot(t, "one", 3000, 20), "c.snap", ""},
 	} {
 		testenv.Must(t, os.WriteFile(filepath.Join(dir, step.name), step.content, 0o600))
 		var said bytes.Buffer

@@ -105,7 +105,7 @@ func createTemporary() (f *os.File, release func(), err error) {
 
 // listSnapshots lists a directory or a prefix. It returns an error if there is no snapshot.
 func listSnapshots(ctx context.Context, place string, access s3.Options) ([]*pb.ListedSnapshot, error) {
-	var archive backups.Archive = backups.Dir(place)
+	var archive backups.Archive = backups.DirArchive(place)
 	if strings.HasPrefix(place, s3.Scheme) {
 		bucket, err := backups.OpenS3(place, access)
 		if err != nil {
