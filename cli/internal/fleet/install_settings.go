@@ -64,19 +64,23 @@ func (s *installer) planSettings(ctx context.Context, machines []*sshMachine) er
 			m.carried.LeaveOutFilesBucket(fmt.Sprintf("all nodes need keys for it, and %s has none", nodes[i].node.Name))
 		}
 	}
+	// Release 0.7.0 copied the bucket from the node.yaml of a running node, and the new node failed to start unless it
+	// found keys. In all other cases its node started without the bucket, so set-up only warns.
+	needsBucket := s.restoration == nil && slices.ContainsFunc(nodes, (*sshMachine).lacksBucketKeys) && s.hasPeerWithBucket(ctx)
 	for i, m := range nodes {
+		if needsBucket {
+			m.carried.TrustDropIns()
+		}
 		showSettings(s.Env, headings[i], m.carried, s.plan.Profile)
 	}
-	return s.refuseMissingBucketKeys(ctx, nodes)
+	if needsBucket {
+		return refuseMissingBucketKeys(nodes)
+	}
+	return nil
 }
 
-// refuseMissingBucketKeys returns an error for each node that lacks keys, if the node.yaml of a running node names
-// a bucket. Release 0.7.0 copied that setting, and the new node then failed to start. In all other cases its node
-// started without the bucket, so set-up only warns.
-func (s *installer) refuseMissingBucketKeys(ctx context.Context, nodes []*sshMachine) error {
-	if s.restoration != nil || !slices.ContainsFunc(nodes, (*sshMachine).lacksBucketKeys) || !s.hasPeerWithBucket(ctx) {
-		return nil
-	}
+// refuseMissingBucketKeys returns an error for each node that lacks keys.
+func refuseMissingBucketKeys(nodes []*sshMachine) error {
 	var errs []error
 	for _, m := range nodes {
 		if m.lacksBucketKeys() {

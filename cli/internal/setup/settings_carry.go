@@ -22,6 +22,7 @@ type Carried struct {
 	KeptFiles       []string // configuration files that the machine has already, and keeps
 	UsesBucket      bool     // the node will store files in a bucket
 	LacksBucketKeys bool     // files-bucket is left out, because the node would not start with it
+	hasDropIns      bool     // systemd has drop-ins for the node's service; only checked with LacksBucketKeys
 }
 
 // CarriedSetting is one setting of Carried.

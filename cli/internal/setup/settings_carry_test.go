@@ -193,3 +193,18 @@ func TestFitMachineLeavesOutWhatWouldNotWork(t *testing.T) {
 		}
 	}
 }
+
+func TestTrustDropInsKeepsTheBucket(t *testing.T) {
+	const wrapper = "[Service]\nExecStart=\nExecStart=/usr/bin/with-keys weir server --config /etc/weir/node.yaml"
+	for dir, isTrusted := range map[string]bool{"weir-server.service.d": true, "service.d": true, "weir-worker.service.d": false} {
+		carried := ChooseSettings("n1", []*pb.NodeSettings{parseRecord("n1", "files-bucket=s3://b s3-endpoint=https://s")}, nil)
+		m := newMachine(t, "/etc/systemd/system/"+dir+"/keys.conf", wrapper)
+		wantError(t, carried.FitMachine(newRootedShell(t, m), ""), "")
+		carried.TrustDropIns()
+		var f NodeFile
+		carried.AddTo(&f)
+		if carried.LacksBucketKeys == isTrusted || (f.Settings == "files-bucket: s3://b\ns3-endpoint: https://s\n") != isTrusted {
+			t.Errorf("with %s: %+v", dir, carried)
+		}
+	}
+}

@@ -27,6 +27,7 @@ func (c *Carried) FitMachine(shell Shell, zone string) error {
 		}
 	}
 	c.UsesBucket = c.UsesBucket || c.givenValue(filesBucketID) != ""
+	c.hasDropIns = c.LacksBucketKeys && p.hasNodeDropIns()
 	c.Files = slices.DeleteFunc(slices.Clone(c.Files), p.hasPath)
 	return p.err
 }
@@ -94,6 +95,25 @@ func (c *Carried) LeaveOutFilesBucket(why string) {
 	}
 }
 
+// TrustDropIns gives the node files-bucket although no keys were found, if its service has drop-ins. A drop-in can
+// supply keys in ways that set-up cannot see, as through a wrapper around weir.
+func (c *Carried) TrustDropIns() {
+	if !c.hasDropIns {
+		return
+	}
+	c.LacksBucketKeys, c.UsesBucket = false, true
+	for i, s := range c.Settings {
+		switch {
+		case s.SettingID == filesBucketID:
+			const doubt = "set-up sees no keys for S3, so the node starts only if a drop-in of systemd supplies them"
+			c.Settings[i].LeftOut = ""
+			c.Settings[i].Remark = strings.TrimPrefix(s.Remark+"; "+doubt, "; ")
+		case s.File == NodeConfig && s.LeftOut == needsBucket:
+			c.Settings[i].LeftOut = ""
+		}
+	}
+}
+
 // configuredServices has the service that reads each configuration file, and the file with that service's variables.
 var configuredServices = map[string]struct {
 	Service
@@ -155,6 +175,12 @@ func (p *machineProbe) hasAddress(host string) bool {
 		return true
 	}
 	return p.isTrue("getent ahosts -- " + shellquote.Word(host) + ` | while read -r ip _; do ip route get "$ip" || :; done | grep -q ^local`)
+}
+
+// hasNodeDropIns reports whether systemd would apply any drop-in to the node's service, which may not exist yet.
+func (p *machineProbe) hasNodeDropIns() bool {
+	return p.isTrue(`for dir in /etc/systemd/system $(systemctl show --property UnitPath --value || :); do
+ls "$dir/` + NodeService.Unit + `.service.d" "$dir/weir-.service.d" "$dir/service.d" || :; done | grep -q '\.conf$'`)
 }
 
 // mayHaveS3Keys reports whether the service that reads a configuration file may find keys for S3. That is so if any
