@@ -20,6 +20,7 @@ import (
 const (
 	bucketEndpoint = "https://own.example.org:9000"
 	bucketSecret   = "the-secret-of-the-bucket"
+	useBucket      = "export AWS_ACCESS_KEY_ID=weir AWS_SECRET_ACCESS_KEY=" + bucketSecret + " AWS_ENDPOINT_URL=" + bucketEndpoint + " SSL_CERT_FILE=s3.pem\n"
 	purgeMachine   = "dpkg --purge weir; rm -rf /var/lib/weir-backups"
 )
 
@@ -94,6 +95,12 @@ func TestSetupCarriesSettingsOver(t *testing.T) {
 	job := strings.TrimSpace(own.run("weir submit --connect weir-cluster/ci.cap --pool linux --detach --artifact file 2>/dev/null -- sh -c 'echo kept >file'"))
 	own.run("weir job wait " + job + asAdmin + "; find /srv/packages/s3/builds -type f ! -name .probe | grep .")
 
+	// The status tells what the leader knows after the wait for a frozen node, and not before it.
+	own.run("weir raft transfer n1" + asAdmin)
+	n3.run("systemctl kill --signal STOP weir-server")
+	own.run("weir status" + asAdmin + " >log; cat log; ! grep -E 'last heard by the leader [0-2][.]' log")
+	n3.run("systemctl kill --signal KILL weir-server")
+
 	// While n3 is dead, the other nodes get another budget.
 	n3.run(purgeMachine)
 	for _, name := range nodes[:2] {
@@ -117,6 +124,7 @@ func TestSetupCarriesSettingsOver(t *testing.T) {
 
 	own.run("weir raft may-stop n1 --wait 1m" + asAdmin)
 	awaitRecorded(own, "3GiB", 3)
+	own.run(useBucket + "weir snapshot save s3://backups/weir/last.snap" + asAdmin)
 	for _, name := range nodes {
 		c.named[name].expect("journalctl >/tmp/journal; grep -rlF "+bucketSecret+" /tmp/journal /var/lib/weir", 1, "")
 		c.named[name].run(purgeMachine)
@@ -135,10 +143,12 @@ func TestSetupCarriesSettingsOver(t *testing.T) {
 	t.Log(said)
 	checkSays(t, said, "all nodes need keys for it", "The cluster has files in a bucket")
 	c.giveKeys(nodes...)
-	own.run("rm /srv/packages/s3/backups/weir/*")
-	c.checkCarriedOver(own.expect(restoreCluster+" --yes", 0, "survives the loss of any zone"), nodes...)
+	own.run("ls /srv/packages/s3/backups/weir >old-snapshots")
+	said = own.expect(useBucket+sshCommand+"n1 n2 n3 --restore s3://backups/weir --yes", 0, "survives the loss of any zone")
+	checkSays(t, said, "the newest snapshot is s3://backups/weir/")
+	c.checkCarriedOver(said, nodes...)
 	own.await("weir job download " + job + " out --connect weir-cluster/ci.cap; grep kept out/file")
-	own.run("ls /srv/packages/s3/backups/weir/*.snap")
+	own.run("ls /srv/packages/s3/backups/weir/*.snap | grep -vFf old-snapshots")
 
 	// Without keys, weir setup apply starts the node without the bucket, as release 0.7.0 does.
 	awaitRecorded(own, "s3://builds/weir", 3)
