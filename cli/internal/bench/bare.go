@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/weirbuild/weir/fsm"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
@@ -198,7 +199,8 @@ func messageOf(all []workerMessage) *pb.NodeMessage {
 }
 
 func (b *bareService) finishAttempt(s *bareSession, f *pb.FinishedAttempt, fail func(error)) {
-	c := &pb.Command{Op: &pb.Command_FinishAttempt{FinishAttempt: &pb.FinishAttempt{Lease: f.Lease, Holder: s.holder, Outcome: f.Outcome}}}
+	finish := &pb.FinishAttempt{Lease: f.Lease, Holder: s.holder, Outcome: f.Outcome, Facts: &pb.FinishFacts{IsRepeatable: true}}
+	c := &pb.Command{MinLevel: fsm.FactsLevel, Op: &pb.Command_FinishAttempt{FinishAttempt: finish}}
 	b.commitCommand(c, fail, func() {
 		s.add(workerMessage{ack: &pb.FinishAck{Lease: f.Lease, Recorded: true, Outcome: f.Outcome}})
 		b.mu.Lock()
@@ -244,7 +246,7 @@ func (b *bareService) ShipLogs(stream pb.WorkerService_ShipLogsServer) error {
 func (b *bareService) completeLog(holder *pb.Holder, c *pb.LogChunk, acks *outbox[*pb.LogAck], fail func(error)) {
 	self := string(b.node.ID())
 	b.commitCommand(&pb.Command{Op: &pb.Command_SealLog{SealLog: &pb.SealLog{
-		Lease: c.Lease, Holder: holder, Bytes: c.End.Bytes, Sha256: c.End.Sha256, Holders: []string{self, self},
+		Lease: c.Lease, Holder: holder, Bytes: c.End.Bytes, Sha256: c.End.Sha256, Holders: []string{self, self}, Times: c.Times,
 	}}}, fail, func() { acks.add(&pb.LogAck{Lease: c.Lease, Sealed: true}) })
 }
 
