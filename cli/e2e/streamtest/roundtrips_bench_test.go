@@ -3,6 +3,7 @@
 package streamtest
 
 import (
+	"bytes"
 	"fmt"
 	"math"
 	"net"
@@ -12,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
@@ -64,46 +66,53 @@ func (w *world) timeCommandStart() time.Duration {
 // each direction.
 func (w *world) behindDelay(delay time.Duration) *world {
 	leader, _ := w.FindLeader()
+	own := *w
+	own.useAddresses(startDelayProxy(w.TB, leader.Address, delay))
+	return &own
+}
+
+// startDelayProxy returns the address of a proxy that adds a delay in each direction.
+func startDelayProxy(t testing.TB, to string, delay time.Duration) string {
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
-	w.Must(err)
+	testenv.Must(t, err)
 	var copies sync.WaitGroup
-	w.Cleanup(func() {
-		w.Must(listener.Close())
+	t.Cleanup(func() {
+		testenv.Must(t, listener.Close())
 		copies.Wait()
 	})
 	copies.Go(func() {
 		for user, err := listener.Accept(); err == nil; user, err = listener.Accept() {
-			if node, err := net.Dial("tcp", leader.Address); err == nil {
-				copies.Go(func() { copyLate(node, user, delay) })
-				copies.Go(func() { copyLate(user, node, delay) })
+			node, err := net.Dial("tcp", to)
+			if err != nil {
+				user.Close()
+				continue
 			}
+			copies.Go(func() { copyLate(node, user, delay) })
+			copies.Go(func() { copyLate(user, node, delay) })
 		}
 	})
-	own := *w
-	own.useAddresses(listener.Addr().String())
-	return &own
+	return listener.Addr().String()
 }
 
 // copyLate copies data between connections and delays each byte, without limiting the bandwidth.
 func copyLate(to, from net.Conn, delay time.Duration) {
 	type packet struct {
 		data []byte
-		due  <-chan time.Time
+		due  time.Time
 	}
-	packets := make(chan packet, 1000)
+	packets := make(chan packet, 10_000)
 	go func() {
 		defer close(packets)
-		for {
-			data := make([]byte, 64<<10)
-			n, err := from.Read(data)
+		for buffer := make([]byte, 256<<10); ; {
+			n, err := from.Read(buffer)
 			if err != nil {
 				return
 			}
-			packets <- packet{data[:n], time.After(delay)}
+			packets <- packet{bytes.Clone(buffer[:n]), time.Now().Add(delay)}
 		}
 	}()
 	for p := range packets {
-		<-p.due
+		time.Sleep(time.Until(p.due))
 		_, _ = to.Write(p.data) // the other direction notices a closed connection
 	}
 	to.Close()

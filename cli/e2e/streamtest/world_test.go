@@ -40,8 +40,12 @@ func startWorld(t testing.TB, nodes, slots int, workerFlags ...string) *world {
 }
 
 func startWorldWithLease(t testing.TB, nodes, slots int, lease time.Duration, workerFlags ...string) *world {
+	return startWorldWithConfig(t, local.Config{Nodes: nodes}, slots, lease, workerFlags...)
+}
+
+func startWorldWithConfig(t testing.TB, config local.Config, slots int, lease time.Duration, workerFlags ...string) *world {
 	testenv.Slow(t, "runs a cluster as processes")
-	w := &world{Fixture: weirtest.Start(t, local.Config{Nodes: nodes}), workers: map[string]*local.Process{}}
+	w := &world{Fixture: weirtest.Start(t, config), workers: map[string]*local.Process{}}
 	w.tree, w.shared, w.user = w.Path("tree"), w.Path("shared"), w.Path("me.cap")
 	w.Must(errors.Join(os.MkdirAll(w.tree+"/sub", 0o755), os.WriteFile(w.tree+"/sub/file", []byte("text\n"), 0o644),
 		os.Mkdir(w.shared, 0o777), os.Chmod(w.shared, 0o777)))
