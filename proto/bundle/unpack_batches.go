@@ -3,7 +3,10 @@ package bundle
 import (
 	"cmp"
 	"context"
+	"errors"
 	"io"
+	"io/fs"
+	"os"
 	"runtime"
 	"strings"
 	"sync"
@@ -29,10 +32,16 @@ type bufferedFile struct {
 	content []byte
 }
 
-// runningBatch is a batch that a goroutine writes. Its result and err are valid once writing has ended.
+func (f bufferedFile) copyContent(to io.Writer) error {
+	_, err := to.Write(f.content)
+	return err
+}
+
+// runningBatch is a batch that a goroutine writes. Its other fields are valid once writing has ended.
 type runningBatch struct {
 	writing sync.WaitGroup
 	result  Unpacked
+	taken   []bufferedFile // not written, because a file with the name exists and needs a backup
 	err     error
 }
 
@@ -46,10 +55,10 @@ type batchWriter struct {
 	err       error           // of the first batch that has failed
 }
 
-// canWrite reports whether a file may go into a batch. Files that may replace a user's own are
-// written one by one, since Skip and the backups are not safe for concurrent use.
+// canWrite reports whether a file may go into a batch. KeepLocal calls Skip before each file is put
+// in place, and Skip is not safe for concurrent use.
 func (w *batchWriter) canWrite(name string, e *Entry) bool {
-	return !w.unpacker.protectsLocalFiles() && e.Size <= maxBatchBytes && strings.Count(name, "/") <= maxBatchDepth
+	return !w.unpacker.options.KeepLocal && e.Size <= maxBatchBytes && strings.Count(name, "/") <= maxBatchDepth
 }
 
 // addFile queues a file. Its error is about an earlier file.
@@ -66,7 +75,7 @@ func (w *batchWriter) addFile(ctx context.Context, f bufferedFile) error {
 func (w *batchWriter) flush(ctx context.Context) error {
 	w.startBatch(ctx)
 	for len(w.running) > 0 {
-		w.awaitOldestBatch()
+		w.awaitOldestBatch(ctx)
 	}
 	return w.err
 }
@@ -75,7 +84,7 @@ func (w *batchWriter) startBatch(ctx context.Context) {
 	files := w.next
 	w.next, w.nextBytes = nil, 0
 	if len(w.running) >= min(runtime.GOMAXPROCS(0), maxRunningBatches) {
-		w.awaitOldestBatch()
+		w.awaitOldestBatch(ctx)
 	}
 	if len(files) == 0 || w.err != nil {
 		return
@@ -86,20 +95,27 @@ func (w *batchWriter) startBatch(ctx context.Context) {
 	batch := &runningBatch{}
 	batch.writing.Go(func() {
 		defer own.cursor.close()
-		batch.err = own.writeBufferedFiles(ctx, files)
+		if own.options.MakeBackupDir != nil {
+			batch.taken, batch.err = own.writeNewFiles(ctx, files)
+		} else {
+			batch.err = own.writeBufferedFiles(ctx, files)
+		}
 		batch.result = own.result
 	})
 	w.running = append(w.running, batch)
 }
 
-func (w *batchWriter) awaitOldestBatch() {
+func (w *batchWriter) awaitOldestBatch(ctx context.Context) {
 	batch := w.running[0]
 	w.running = w.running[1:]
 	batch.writing.Wait()
 	total := &w.unpacker.result
 	total.Files += batch.result.Files
 	total.Notes = append(total.Notes, batch.result.Notes...)
-	w.err = cmp.Or(w.err, batch.err)
+	if w.err == nil {
+		// Backups are not safe for concurrent use, so this goroutine replaces the existing files.
+		w.err = cmp.Or(w.unpacker.writeBufferedFiles(ctx, batch.taken), batch.err)
+	}
 }
 
 func (u *unpacker) writeBufferedFiles(ctx context.Context, files []bufferedFile) error {
@@ -107,13 +123,49 @@ func (u *unpacker) writeBufferedFiles(ctx context.Context, files []bufferedFile)
 		if err := ctx.Err(); err != nil {
 			return err
 		}
-		err := u.writeFile(ctx, f.name, f.entry, func(to io.Writer) error {
-			_, err := to.Write(f.content)
-			return err
-		})
-		if err != nil {
+		if err := u.writeFile(ctx, f.name, f.entry, f.copyContent); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// writeNewFiles writes the files whose names are free, and returns the others.
+func (u *unpacker) writeNewFiles(ctx context.Context, files []bufferedFile) (taken []bufferedFile, err error) {
+	for _, f := range files {
+		if err := ctx.Err(); err != nil {
+			return taken, err
+		}
+		isWritten, err := u.writeIfNameIsFree(f)
+		if err != nil {
+			return taken, describeError("unpack", f.name, err)
+		}
+		if isWritten {
+			u.result.Files++
+		} else {
+			taken = append(taken, f)
+		}
+	}
+	return taken, nil
+}
+
+func (u *unpacker) writeIfNameIsFree(f bufferedFile) (isWritten bool, err error) {
+	dir, base, err := u.cursor.enterParent(f.name)
+	if err != nil || !isNameFree(dir, base) {
+		return false, err
+	}
+	err = u.createFile(dir, u.tempName, f.entry, f.copyContent)
+	if err == nil && isNameFree(dir, base) { // Look again, since the user may have saved a file meanwhile.
+		err = dir.Rename(u.tempName, base)
+		isWritten = err == nil
+	}
+	if !isWritten {
+		_ = dir.Remove(u.tempName)
+	}
+	return isWritten, err
+}
+
+func isNameFree(dir *os.Root, base string) bool {
+	_, err := dir.Lstat(base)
+	return errors.Is(err, fs.ErrNotExist)
 }

@@ -75,15 +75,32 @@ func TestUnpackInBatches(t *testing.T) {
 	t.Run("equals unpacking one by one", func(t *testing.T) { equalsOneByOne(t, false) })
 	t.Run("equals unpacking one by one, in place", func(t *testing.T) { equalsOneByOne(t, true) })
 
+	withBackups := func(dir string) UnpackOptions {
+		return UnpackOptions{MakeBackupDir: func() (string, error) { return dir, nil }}
+	}
+	t.Run("backs up the files that it replaces", func(t *testing.T) {
+		const ownFiles = "mkdir 0 1 2; for f in 0/000 0/063 0/064 1/200 2/323 2/383; do echo my $f > $f; done"
+		target, backups := makeTree(t, ownFiles), t.TempDir()
+		got, err := reader.Unpack(t.Context(), target, withBackups(backups))
+		check(t, err)
+		if got.Files != int64(len(names)) {
+			t.Errorf("got %d files, want %d", got.Files, len(names))
+		}
+		runShell(t, target.Name(), "diff -r . "+source.Name())
+		runShell(t, backups, "diff -r . "+makeTree(t, ownFiles).Name())
+	})
+
 	t.Run("reports the first error", func(t *testing.T) {
 		// The second batch fails at its first file, before the first batch fails at its last.
 		first, second := names[maxBatchFiles-1], names[maxBatchFiles]
-		target := makeTree(t, fmt.Sprintf("mkdir -p %s/x %s/x", first, second))
-		_, err := reader.Unpack(t.Context(), target, UnpackOptions{})
-		if !errors.Is(err, errDirectoryInTheWay) || !strings.Contains(err.Error(), first) {
-			t.Errorf("got %v, want an error about %s", err, first)
+		for _, options := range []UnpackOptions{{}, withBackups(t.TempDir())} {
+			target := makeTree(t, fmt.Sprintf("mkdir -p %s/x %s/x", first, second))
+			_, err := reader.Unpack(t.Context(), target, options)
+			if !errors.Is(err, errDirectoryInTheWay) || !strings.Contains(err.Error(), first) {
+				t.Errorf("got %v, want an error about %s", err, first)
+			}
+			wantNoTempFiles(t, target)
 		}
-		wantNoTempFiles(t, target)
 	})
 
 	t.Run("stops when cancelled", func(t *testing.T) {
