@@ -15,6 +15,10 @@ import (
 // decoderSlack is the room beyond the end of a piece that the decoder's fast path needs.
 const decoderSlack = 64
 
+// defaultParallelism is one piece fewer than packing holds, because a reader also holds each piece's
+// compressed form.
+const defaultParallelism = bufferedBytes/usualPieceBytes - 1
+
 // pieceReader reads some pieces of a bundle in order, and fetches the next few in the background.
 type pieceReader struct {
 	// position is the read offset in the uncompressed concatenation of all pieces. The caller may
@@ -22,19 +26,19 @@ type pieceReader struct {
 	position int64
 	err      error // why a piece could not be read
 
-	ctx      context.Context
-	cancel   context.CancelFunc
-	reader   *Reader
-	decoder  *zstd.Decoder
-	plan     []int      // the pieces to read
-	slots    []readSlot // a ring: plan[i] uses slot i%len(slots)
-	started  int
-	consumed int
-	current  []byte
-	end      int64 // the offset at which current ends
+	ctx     context.Context
+	cancel  context.CancelFunc
+	reader  *Reader
+	decoder *zstd.Decoder
+	plan    []int       // the pieces that are still to be fetched
+	largest int64       // the size of the plan's largest piece, but at least usualPieceBytes
+	slots   []*readSlot // the pieces that have been started and not read, in order
+	current []byte
+	end     int64 // the offset at which current ends
 }
 
 type readSlot struct {
+	piece   int
 	plain   []byte
 	err     error
 	loading sync.WaitGroup
@@ -63,20 +67,18 @@ func (r *Reader) openPieces(ctx context.Context, plan []int) (*pieceReader, erro
 		// that from reducing the number of slots.
 		largest = max(largest, r.manifest.Pieces[piece].PlainBytes, r.manifest.Pieces[piece].StoredBytes*15/16)
 	}
-	// Use one slot fewer than packing does, because each slot also holds the compressed piece.
-	slots := int(max(2, bufferedBytes/largest-1))
-	decoder, err := zstd.NewReader(nil, zstd.WithDecoderConcurrency(slots),
+	decoder, err := zstd.NewReader(nil, zstd.WithDecoderConcurrency(defaultParallelism),
 		zstd.WithDecoderMaxMemory(MaxPieceBytes), zstd.WithDecodeAllCapLimit(true))
 	if err != nil {
 		return nil, err
 	}
 	ctx, cancel := context.WithCancel(ctx)
-	return &pieceReader{ctx: ctx, cancel: cancel, reader: r, decoder: decoder, plan: plan, slots: make([]readSlot, slots)}, nil
+	return &pieceReader{ctx: ctx, cancel: cancel, reader: r, decoder: decoder, plan: plan, largest: largest}, nil
 }
 
 func (p *pieceReader) Read(data []byte) (int, error) {
 	for p.err == nil && p.position >= p.end {
-		if p.consumed == len(p.plan) {
+		if len(p.plan) == 0 && len(p.slots) == 0 {
 			return 0, io.EOF
 		}
 		p.awaitNextPiece()
@@ -89,15 +91,27 @@ func (p *pieceReader) Read(data []byte) (int, error) {
 	return n, nil
 }
 
+// awaitNextPiece makes the next piece the current one, and reuses the buffer of the previous one.
 func (p *pieceReader) awaitNextPiece() {
-	for ; p.started < min(len(p.plan), p.consumed+len(p.slots)); p.started++ {
-		slot, piece := &p.slots[p.started%len(p.slots)], p.plan[p.started]
-		slot.loading.Go(func() { slot.plain, slot.err = p.loadPiece(piece, slot.plain) })
+	buffer := p.current
+	for len(p.plan) > 0 && len(p.slots) < p.countSlots() {
+		slot := &readSlot{piece: p.plan[0], plain: buffer}
+		slot.loading.Go(func() { slot.plain, slot.err = p.loadPiece(slot.piece, slot.plain) })
+		p.plan, p.slots, buffer = p.plan[1:], append(p.slots, slot), nil
 	}
-	slot := &p.slots[p.consumed%len(p.slots)]
-	slot.loading.Wait()
-	p.current, p.end, p.err = slot.plain, p.reader.starts[p.plan[p.consumed]+1], slot.err
-	p.consumed++
+	next := p.slots[0]
+	next.loading.Wait()
+	p.slots = slices.Delete(p.slots, 0, 1)
+	p.current, p.end, p.err = next.plain, p.reader.starts[next.piece+1], next.err
+}
+
+// countSlots returns how many pieces may be in memory now.
+func (p *pieceReader) countSlots() int {
+	usualPieces := defaultParallelism
+	if p.reader.parallelism != nil {
+		usualPieces = p.reader.parallelism()
+	}
+	return int(max(2, int64(usualPieces)*usualPieceBytes/p.largest))
 }
 
 func (p *pieceReader) loadPiece(i int, buffer []byte) ([]byte, error) {
@@ -122,8 +136,8 @@ func (p *pieceReader) loadPiece(i int, buffer []byte) ([]byte, error) {
 // Close cancels the running fetches and waits for them to return.
 func (p *pieceReader) Close() error {
 	p.cancel()
-	for i := range p.slots {
-		p.slots[i].loading.Wait()
+	for _, slot := range p.slots {
+		slot.loading.Wait()
 	}
 	p.decoder.Close()
 	return nil

@@ -24,6 +24,8 @@ type Reader struct {
 	fetch    FetchFunc
 	starts   []int64 // uncompressed offset of each piece, followed by the total size
 	entries  atomic.Pointer[[]Entry]
+
+	parallelism func() int // may be nil
 }
 
 // NewReader checks the manifest and returns a Reader for the bundle. It fetches nothing yet.
@@ -37,6 +39,10 @@ func NewReader(m *pb.Manifest, fetch FetchFunc) (*Reader, error) {
 	}
 	return r, nil
 }
+
+// SetParallelism makes the reader ask a function how many pieces of 4 MiB to fetch at once, and to
+// hold in memory. The default is four. Call it before the reader's other methods.
+func (r *Reader) SetParallelism(countPieces func() int) { r.parallelism = countPieces }
 
 func (r *Reader) streamBytes() int64 { return r.starts[firstIndexPiece(r.manifest)] }
 
@@ -70,7 +76,7 @@ func (r *Reader) KeepingOnePiece() *Reader {
 		stored []byte
 	}
 	var kept atomic.Pointer[piece]
-	keeping := &Reader{manifest: r.manifest, starts: r.starts}
+	keeping := &Reader{manifest: r.manifest, starts: r.starts, parallelism: r.parallelism}
 	keeping.entries.Store(r.entries.Load())
 	keeping.fetch = func(ctx context.Context, number int) ([]byte, error) {
 		if p := kept.Load(); p != nil && p.number == number {
