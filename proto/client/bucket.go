@@ -36,7 +36,7 @@ func newBucket(proxy *url.URL) *bucket {
 	b := &bucket{transport: &http.Transport{
 		Proxy: http.ProxyFromEnvironment, DialContext: (&net.Dialer{Timeout: bucketDialTimeout}).DialContext,
 		TLSHandshakeTimeout: 2 * bucketDialTimeout, DisableCompression: true,
-		MaxIdleConnsPerHost: 2 * parallelPieces, IdleConnTimeout: time.Minute, WriteBufferSize: 64 << 10, ReadBufferSize: 64 << 10,
+		MaxIdleConnsPerHost: maxParallelPieces, IdleConnTimeout: time.Minute, WriteBufferSize: 64 << 10, ReadBufferSize: 64 << 10,
 	}}
 	if proxy != nil {
 		b.transport.Proxy = http.ProxyURL(proxy)

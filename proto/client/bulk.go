@@ -6,6 +6,10 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"google.golang.org/grpc"
+
+	"github.com/weirbuild/weir/internal/window"
 )
 
 // bulkChoiceInterval is how long pieces go to one node before the client chooses again.
@@ -17,6 +21,7 @@ const bulkChoiceInterval = 30 * time.Second
 type bulkNodes struct {
 	choosing sync.Mutex // concurrent transfers share one choice of node
 	traffic  traffic    // shared by all of these connections
+	parallel parallelism
 
 	mu      sync.Mutex
 	dialed  map[string]*node
@@ -68,7 +73,7 @@ func (p *pool) chooseBulkNode(ctx context.Context) (*node, error) {
 		b.dialed = map[string]*node{}
 	}
 	if b.dialed[best.addr] == nil {
-		n, err := p.newNode(best.addr, &b.traffic)
+		n, err := p.newNode(best.addr, &b.traffic, grpc.WithInitialWindowSize(window.BulkStream), grpc.WithInitialConnWindowSize(window.BulkConn))
 		if err != nil {
 			return nil, err
 		}

@@ -19,7 +19,6 @@ import (
 )
 
 const (
-	parallelPieces = 4
 	// maxUploadRounds limits how often pieces are sent. A round is repeated when a node that had
 	// taken pieces is lost before the commit.
 	maxUploadRounds = 8
@@ -99,9 +98,15 @@ func (c *Client) sendPieces(
 		meter.sent -= pieces[i].StoredBytes
 	}
 	group, ctx := errgroup.WithContext(ctx)
-	group.SetLimit(parallelPieces)
+	running, ended := 0, make(chan struct{}, len(missing))
 	for _, i := range missing {
+		for running >= c.pool.bulk.parallel.countPieces() {
+			<-ended
+			running--
+		}
+		running++
 		group.Go(func() error {
+			defer func() { ended <- struct{}{} }()
 			if ctx.Err() != nil {
 				return context.Cause(ctx)
 			}
@@ -138,6 +143,7 @@ func (c *Client) OpenBundle(ctx context.Context, req *pb.FindBundleRequest) (*bu
 	if err != nil {
 		return nil, nil, err
 	}
+	reader.SetParallelism(c.pool.bulk.parallel.countPieces)
 	return reader, record, nil
 }
 

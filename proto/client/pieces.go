@@ -125,9 +125,13 @@ func (c *Client) transferWithNode(ctx context.Context, transfer func(context.Con
 		if err != nil {
 			return err
 		}
+		begun := time.Now()
 		err = watchForStall(ctx, timeout, n.traffic, func(ctx context.Context, advance func()) error {
 			return transfer(c.pool.outgoingContext(ctx), pb.NewFileServiceClient(n.conn), advance)
 		})
+		if err == nil {
+			c.pool.bulk.parallel.recordPiece(time.Since(begun), time.Duration(n.handshakeTime.Load()))
+		}
 		if errors.Is(err, errStalled) {
 			err = status.Errorf(codes.DeadlineExceeded, "the transfer with the node at %s has made no progress for %v", n.addr, timeout)
 			timeout = min(2*timeout, maxStallTimeout)

@@ -102,8 +102,9 @@ func newPool(addrs []string, creds credentials.TransportCredentials, header meta
 	return p, nil
 }
 
-// newNode creates the node for an address, without connecting to it yet.
-func (p *pool) newNode(addr string, traffic *traffic) (*node, error) {
+// newNode creates the node for an address, without connecting to it yet. The overrides take
+// precedence over the usual options.
+func (p *pool) newNode(addr string, traffic *traffic, overrides ...grpc.DialOption) (*node, error) {
 	n := &node{addr: addr, err: new(lastError), traffic: traffic, line: &p.line}
 	options := []grpc.DialOption{
 		grpc.WithTransportCredentials(nodeCredentials{p.creds, n}),
@@ -125,6 +126,7 @@ func (p *pool) newNode(addr string, traffic *traffic) (*node, error) {
 		}),
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: 10 * time.Second, Timeout: 5 * time.Second}),
 	}
+	options = append(options, overrides...)
 	conn, err := spread.New(func() (*grpc.ClientConn, error) { return grpc.NewClient("passthrough:///"+addr, options...) })
 	n.conn = conn
 	return n, err

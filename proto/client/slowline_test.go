@@ -96,7 +96,8 @@ func TestPatienceWithABusyLineEnds(t *testing.T) {
 			}
 			return ctx.Err()
 		})
-		if waited := time.Since(advanced); !errors.Is(err, errStalled) || waited < minPatience || waited > minPatience+time.Second {
+		const patience = patienceFactor * stallTimeout
+		if waited := time.Since(advanced); !errors.Is(err, errStalled) || waited < patience || waited > patience+time.Second {
 			t.Errorf("%v after the last progress: %v", waited, err)
 		}
 	})

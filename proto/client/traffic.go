@@ -47,10 +47,11 @@ const quietPollInterval = 100 * time.Millisecond
 
 // A node may hang in one call and still send bytes for other calls. So a busy link delays a timeout
 // only up to minPatience, or patienceFactor times the timeout if that is longer. minPatience is
-// enough to send ConnWindow bytes at 256 kbit/s.
+// enough to send ConnWindow bytes at 256 kbit/s. For stallTimeout, the factor is enough to send
+// minParallelPieces whole pieces, which a proxy may have taken at once.
 const (
 	minPatience    = 5 * time.Minute
-	patienceFactor = 20
+	patienceFactor = 40
 )
 
 // extendableTimer is like time.AfterFunc, but postpones the call while the network link is busy.

@@ -10,7 +10,7 @@ import (
 	"google.golang.org/grpc/keepalive"
 
 	"github.com/weirbuild/weir/fsm"
-	"github.com/weirbuild/weir/proto/client"
+	"github.com/weirbuild/weir/internal/window"
 	"github.com/weirbuild/weir/proto/jobkind"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/raftnode"
@@ -125,7 +125,7 @@ func (s *Server) Options() []grpc.ServerOption {
 		grpc.MaxRecvMsgSize(MaxMessage),
 		grpc.MaxConcurrentStreams(maxStreams),
 		grpc.ReadBufferSize(0), // TLS already buffers reads
-		grpc.InitialWindowSize(client.StreamWindow), grpc.InitialConnWindowSize(client.ConnWindow),
+		grpc.InitialWindowSize(window.BulkStream), grpc.InitialConnWindowSize(window.BulkConn),
 		grpc.KeepaliveParams(keepalive.ServerParameters{Time: pingInterval, Timeout: pingTimeout}),
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: minClientPing, PermitWithoutStream: true}),
 		grpc.ConnectionTimeout(10 * time.Second),

@@ -100,7 +100,7 @@ func New(c Config) *Service {
 	c.SweepInterval = cmp.Or(c.SweepInterval, time.Minute)
 	s := &Service{
 		Config: c, node: c.Store.Node(),
-		// few may wait, since each waiting upload holds up to 3 MiB
+		// few may wait, since each waiting upload holds up to 5 MiB
 		uploads:   &slots{total: 12, each: 6, maxWaiting: 12},
 		downloads: &slots{total: 16, each: 8, maxWaiting: 1000},
 		pushes:    &slots{total: 64, each: 4, maxWaiting: 1000},

@@ -1,0 +1,39 @@
+package client
+
+import (
+	"sync"
+	"time"
+)
+
+const (
+	minParallelPieces = 4
+	maxParallelPieces = 8
+	// quickRoundTrips is the number of round trips within which a piece counts as quick: it has spent
+	// more time waiting for answers than for the link.
+	quickRoundTrips = 4
+)
+
+// parallelism is the number of pieces that a transfer has under way. Each quick piece adds one, and
+// each other piece takes one away. So only a fast link to a distant node gets more than the minimum.
+// Near a node, more pieces would only take memory; on a slow link, each would come closer to a timeout.
+type parallelism struct {
+	mu    sync.Mutex
+	extra int // pieces beyond the minimum
+}
+
+func (p *parallelism) countPieces() int {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return minParallelPieces + p.extra
+}
+
+// recordPiece records how long a piece has taken on a connection with the given round trip.
+func (p *parallelism) recordPiece(took, roundTrip time.Duration) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if took < quickRoundTrips*roundTrip {
+		p.extra = min(p.extra+1, maxParallelPieces-minParallelPieces)
+	} else {
+		p.extra = max(p.extra-1, 0)
+	}
+}

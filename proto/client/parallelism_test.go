@@ -1,0 +1,26 @@
+package client
+
+import (
+	"testing"
+	"time"
+)
+
+func TestParallelismGrowsOnlyOnAFastDistantLink(t *testing.T) {
+	var p parallelism
+	for _, link := range []struct {
+		name             string
+		piece, roundTrip time.Duration
+		want             int
+	}{
+		{"near", 30 * time.Millisecond, 2 * time.Millisecond, minParallelPieces},
+		{"distant", 250 * time.Millisecond, 100 * time.Millisecond, maxParallelPieces},
+		{"distant and slow", 20 * time.Second, 100 * time.Millisecond, minParallelPieces},
+	} {
+		for range 2 * maxParallelPieces {
+			p.recordPiece(link.piece, link.roundTrip)
+		}
+		if got := p.countPieces(); got != link.want {
+			t.Errorf("%s: got %d pieces at once, want %d", link.name, got, link.want)
+		}
+	}
+}
