@@ -21,7 +21,7 @@ const (
 	ChunkBytes      = logpack.MaxBytes // most bytes of one log in one turn
 	messageBytes    = 1 << 20          // approximate total of the chunks in one message
 	maxMessageParts = 2048             // most offers and chunks in one message
-	WindowBytes     = 8 << 20          // most bytes that a stream has sent and the leader has not yet stored
+	WindowBytes     = 32 << 20         // most bytes that a stream has sent and the leader has not yet stored
 	logWindow       = WindowBytes / 2
 )
 
