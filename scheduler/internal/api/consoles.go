@@ -7,6 +7,8 @@ import (
 	"sync"
 	"time"
 
+	"google.golang.org/grpc"
+
 	"github.com/weirbuild/weir/proto/console"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/scheduler/internal/auth"
@@ -21,7 +23,7 @@ var errConsoleBroken = fmt.Errorf("the other side of the console has gone: %w", 
 // consoleStream is a client's or a worker's stream.
 type consoleStream interface {
 	console.Stream
-	Context() context.Context
+	grpc.ServerStream
 }
 
 // waitingClient is a client whose worker has not answered yet.
@@ -154,8 +156,8 @@ func (s *Server) Answer(stream pb.ConsoleService_AnswerServer) error {
 // passMessages copies messages until either stream breaks.
 func passMessages(from, to consoleStream) {
 	for {
-		m, err := from.Recv()
-		if err != nil || to.Send(m) != nil {
+		m := new(encodedMessage)
+		if from.RecvMsg(m) != nil || to.SendMsg(m) != nil {
 			return
 		}
 	}

@@ -122,6 +122,7 @@ func (s *Server) Options() []grpc.ServerOption {
 		grpc.Creds(raftnode.ServerCredentials()),
 		grpc.ChainUnaryInterceptor(m.interceptUnary, guard.Unary, forwarder.Unary, guard.Audit),
 		grpc.ChainStreamInterceptor(m.interceptStream, newStreamLimit(maxOpenStreams).interceptStream, guard.Stream, forwarder.Stream, guard.AuditStream),
+		grpc.ForceServerCodecV2(newPassingCodec()),
 		grpc.MaxRecvMsgSize(MaxMessage),
 		grpc.MaxConcurrentStreams(maxStreams),
 		grpc.ReadBufferSize(0), // TLS already buffers reads
