@@ -12,6 +12,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/weirbuild/weir/internal/heapfloor"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
@@ -65,6 +66,7 @@ type Endpoint struct {
 	// The conditions are separate because each needless wake-up delays the echo of a keystroke.
 	hasRoom, hasFrame, hasMessage sync.Cond
 	closed                        bool
+	floor                         heapfloor.Stream
 
 	kept        []*pb.ConsoleFrame // outgoing frames that the other side has not consumed
 	firstKept   uint64
@@ -120,6 +122,7 @@ func (e *Endpoint) keepFrame(f *pb.ConsoleFrame) {
 	e.kept = append(e.kept, f)
 	e.keptBytes += frameCost(f)
 	e.totalBytes += int64(frameCost(f))
+	e.floor.AddBytes(frameCost(f))
 }
 
 // Data returns a writer for standard input or standard output. Writes block while the window is
@@ -250,6 +253,7 @@ func (e *Endpoint) acceptMessage(m *pb.ConsoleMessage) error {
 		f = withoutExtras(f)
 		e.inbox = append(e.inbox, f)
 		e.inboxBytes += frameCost(f)
+		e.floor.AddBytes(frameCost(f))
 		e.hasFrame.Broadcast()
 		e.hasEnd = f.GetEnd() != nil
 		if e.hasEnd {
