@@ -9,14 +9,14 @@ import (
 
 	"google.golang.org/grpc/credentials"
 
+	"github.com/weirbuild/weir/internal/coalesce"
 	"github.com/weirbuild/weir/internal/dial"
 	"github.com/weirbuild/weir/internal/receipts"
 )
 
-// Flow-control windows of all connections in the cluster, in bytes: how much one stream, or all
-// streams together, may send before the other side has read it. gRPC's own windows start at 64 KiB,
-// and grow with the product of bandwidth and delay. Fixed windows turn that growth off: a new
-// stream is fast at once, but carries at most one window in each round trip.
+// Flow-control windows for the answers to calls, in bytes: how much one stream, or all streams
+// together, may receive in one round trip. They are fixed, and small enough that an answer does not
+// wait long behind a log on a slow line. Pieces of bundles have connections with larger windows.
 const (
 	StreamWindow = 2 << 20
 	ConnWindow   = 8 << 20
@@ -74,14 +74,15 @@ type nodeCredentials struct {
 
 func (c nodeCredentials) ClientHandshake(ctx context.Context, authority string, raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
 	begun := time.Now()
-	conn, info, err := c.TransportCredentials.ClientHandshake(ctx, authority, watchedConn{raw, c.node.traffic})
+	below := coalesce.Below(watchedConn{raw, c.node.traffic})
+	conn, info, err := c.TransportCredentials.ClientHandshake(ctx, authority, below)
 	c.node.err.set(err)
 	if err != nil {
 		return nil, nil, err
 	}
 	c.node.line.recordRoundTrip(begun)
 	c.node.handshakeTime.Store(int64(time.Since(begun)))
-	return receipts.WrapClient(conn), info, nil
+	return receipts.WrapClient(below.Above(conn)), info, nil
 }
 
 func (c nodeCredentials) Clone() credentials.TransportCredentials {

@@ -23,7 +23,10 @@ func (muxCredentials) ServerHandshake(conn net.Conn) (net.Conn, credentials.Auth
 	if !ok || !c.ConnectionState().HandshakeComplete {
 		return nil, nil, fmt.Errorf("connection from %s has no TLS: it must come from the mux", conn.RemoteAddr())
 	}
-	return receipts.WrapServer(c), credentials.TLSInfo{
+	if below, ok := c.NetConn().(*untrackingConn); ok {
+		conn = below.Above(c)
+	}
+	return receipts.WrapServer(conn), credentials.TLSInfo{
 		State:          c.ConnectionState(),
 		CommonAuthInfo: credentials.CommonAuthInfo{SecurityLevel: credentials.PrivacyAndIntegrity},
 	}, nil
