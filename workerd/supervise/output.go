@@ -13,8 +13,10 @@ import (
 const drainTimeout = 500 * time.Millisecond
 
 const (
-	readSize    = 64 << 10 // what a pipe usually holds
-	maxPipeSize = 1 << 20  // the most that a pipe holds after a program has enlarged it
+	// readSize is a little less than a pipe usually holds, so that a full read fits into two of a
+	// console's messages, and needs no third.
+	readSize    = 63 << 10
+	maxPipeSize = 1 << 20 // the most that a pipe holds after a program has enlarged it
 )
 
 // OutputPipe returns a pipe that a command of any user can open again, as /dev/stdin, /dev/stderr
