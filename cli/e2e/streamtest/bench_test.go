@@ -86,7 +86,8 @@ func BenchmarkBesideSSH(b *testing.B) {
 				through := func(run string) func() {
 					return func() { w.expect(strings.Replace(script, "RUN", run, 1), result{Out: "500000000\n"}) }
 				}
-				compareMedians(b, 3, 3, through("weir exec --"), through(ssh))
+				factor := map[string]float64{"leader": 1.3, "follower": 3}[node]
+				compareMedians(b, 3, factor, through("weir exec --"), through(ssh))
 			})
 		}
 		b.Run(node+"/true", func(b *testing.B) {
