@@ -37,3 +37,10 @@ func (p *parallelism) recordPiece(took, roundTrip time.Duration) {
 		p.extra = max(p.extra-1, 0)
 	}
 }
+
+// recordFailure returns to the minimum, because a broken connection loses all pieces under way.
+func (p *parallelism) recordFailure() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.extra = 0
+}

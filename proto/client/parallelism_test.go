@@ -23,4 +23,9 @@ func TestParallelismGrowsOnlyOnAFastDistantLink(t *testing.T) {
 			t.Errorf("%s: got %d pieces at once, want %d", link.name, got, link.want)
 		}
 	}
+	p.recordPiece(250*time.Millisecond, 100*time.Millisecond)
+	p.recordFailure()
+	if got := p.countPieces(); got != minParallelPieces {
+		t.Errorf("after a failure: got %d pieces at once", got)
+	}
 }

@@ -131,6 +131,8 @@ func (c *Client) transferWithNode(ctx context.Context, transfer func(context.Con
 		})
 		if err == nil {
 			c.pool.bulk.parallel.recordPiece(time.Since(begun), time.Duration(n.handshakeTime.Load()))
+		} else {
+			c.pool.bulk.parallel.recordFailure()
 		}
 		if errors.Is(err, errStalled) {
 			err = status.Errorf(codes.DeadlineExceeded, "the transfer with the node at %s has made no progress for %v", n.addr, timeout)
