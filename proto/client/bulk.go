@@ -77,7 +77,7 @@ func (p *pool) chooseBulkNode(ctx context.Context) (*node, error) {
 		if err != nil {
 			return nil, err
 		}
-		n.isBalancer = best.isBalancer
+		n.isBalancer, n.cutWith = best.isBalancer, p.lifetime
 		b.dialed[best.addr] = n
 	}
 	if current != nil { // The current node worked for a whole interval, so give the failed nodes another chance.

@@ -74,6 +74,9 @@ type nodeCredentials struct {
 
 func (c nodeCredentials) ClientHandshake(ctx context.Context, authority string, raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
 	begun := time.Now()
+	if c.node.cutWith != nil {
+		raw = newCutConn(c.node.cutWith, raw)
+	}
 	below := coalesce.Below(watchedConn{raw, c.node.traffic})
 	conn, info, err := c.TransportCredentials.ClientHandshake(ctx, authority, below)
 	c.node.err.set(err)
@@ -87,4 +90,20 @@ func (c nodeCredentials) ClientHandshake(ctx context.Context, authority string, 
 
 func (c nodeCredentials) Clone() credentials.TransportCredentials {
 	return nodeCredentials{c.TransportCredentials.Clone(), c.node}
+}
+
+// cutConn is a connection that closes when a context ends. gRPC itself says goodbye before it closes,
+// and waits for seconds if a slow line is still full of an interrupted upload.
+type cutConn struct {
+	net.Conn
+	stopWatching func() bool
+}
+
+func newCutConn(ctx context.Context, conn net.Conn) cutConn {
+	return cutConn{conn, context.AfterFunc(ctx, func() { conn.Close() })}
+}
+
+func (c cutConn) Close() error {
+	c.stopWatching()
+	return c.Conn.Close()
 }

@@ -44,7 +44,8 @@ type node struct {
 	traffic *traffic
 	line    *slowLine
 
-	isBalancer bool // each connection may reach another node
+	isBalancer bool            // each connection may reach another node
+	cutWith    context.Context // if not nil, its end cuts the connections: see cutConn
 
 	// Durations of the last TCP connect and TLS handshake, in nanoseconds; 0 until measured.
 	dialTime, handshakeTime atomic.Int64

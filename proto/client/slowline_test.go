@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"net"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -99,6 +100,49 @@ func TestPatienceWithABusyLineEnds(t *testing.T) {
 		const patience = patienceFactor * stallTimeout
 		if waited := time.Since(advanced); !errors.Is(err, errStalled) || waited < patience || waited > patience+time.Second {
 			t.Errorf("%v after the last progress: %v", waited, err)
+		}
+	})
+}
+
+// blockableConn is a connection whose line can fill up, so that writes block until it is closed.
+type blockableConn struct {
+	net.Conn
+	isFull *atomic.Bool
+	closed context.Context
+	close  context.CancelFunc
+}
+
+func (c blockableConn) Write(p []byte) (int, error) {
+	if c.isFull.Load() {
+		<-c.closed.Done()
+	}
+	return c.Conn.Write(p)
+}
+
+func (c blockableConn) Close() error {
+	c.close()
+	return c.Conn.Close()
+}
+
+func TestCloseDoesNotWaitBehindAnUpload(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newMemoryCluster(t, &fakeNode{})
+		cl := c.client(t, Options{})
+		var lastIsFull *atomic.Bool
+		cl.pool.dialer.Connect = func(ctx context.Context, address string) (net.Conn, error) {
+			raw, err := c.memory.Dial(ctx, address)
+			lastIsFull = new(atomic.Bool)
+			closed, close := context.WithTimeout(t.Context(), time.Minute)
+			return blockableConn{raw, lastIsFull, closed, close}, err
+		}
+		if _, err := cl.pool.readyBulkNode(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		synctest.Wait()
+		lastIsFull.Store(true) // the connection for pieces is the last that the client has made
+		begun := time.Now()
+		if err := cl.Close(); err != nil || time.Since(begun) > 0 {
+			t.Errorf("closing took %v: %v", time.Since(begun), err)
 		}
 	})
 }
