@@ -172,11 +172,6 @@ func (w *Worker) endAttempt(a *attempt, outcome *pb.Outcome, label string, took 
 // finishes the log, since readers would otherwise keep waiting for its end. If the log cannot be
 // created on disk, as when the disk is full, it is kept in memory.
 func (w *Worker) explainInLog(id spool.ID, why error) {
-	w.endLog(id, "Job stopped by its worker: "+oneLine(why.Error()))
-}
-
-// endLog writes the last line of a log, unless the log is finished, and finishes it.
-func (w *Worker) endLog(id spool.ID, last string) {
 	log, ok := w.spool.Get(id.Lease)
 	var err error
 	if !ok {
@@ -185,7 +180,7 @@ func (w *Worker) endLog(id spool.ID, last string) {
 		}
 	}
 	if err == nil {
-		line := "\n" + last + "\n"
+		line := "\nJob stopped by its worker: " + oneLine(why.Error()) + "\n"
 		if log.Size() == 0 {
 			line = executor.FirstLine(w.cfg.Name) + line
 		}

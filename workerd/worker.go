@@ -262,7 +262,9 @@ func (w *Worker) failInterrupted() {
 		// A log is still open here if the restart came after the command's exit.
 		switch o := w.journal.Result(l.ID().Lease); o.GetKind() {
 		case pb.OutcomeKind_OUTCOME_SUCCEEDED, pb.OutcomeKind_OUTCOME_FAILED:
-			w.endLog(l.ID(), executor.LastLine(o))
+			if err := ensureLastLine(l, w.cfg.Name, executor.LastLine(o)); err != nil {
+				w.log.Warn("could not write the result to the job log", "lease", l.ID().Lease, "error", err)
+			}
 		case pb.OutcomeKind_OUTCOME_WORKER_RESTARTED:
 			w.explainInLog(l.ID(), errors.New(o.Message))
 		}
