@@ -11,6 +11,9 @@ const (
 	// quickRoundTrips is the number of round trips within which a piece counts as quick: it has spent
 	// more time waiting for answers than for the link.
 	quickRoundTrips = 4
+	// minTimedBytes is the least size of a piece whose time counts. A smaller one, such as a bundle's
+	// index, is quick on a slow link too.
+	minTimedBytes = 512 << 10
 )
 
 // parallelism is the number of pieces that a transfer has under way. Each quick piece adds one, and
@@ -28,7 +31,10 @@ func (p *parallelism) countPieces() int {
 }
 
 // recordPiece records how long a piece has taken on a connection with the given round trip.
-func (p *parallelism) recordPiece(took, roundTrip time.Duration) {
+func (p *parallelism) recordPiece(bytes int64, took, roundTrip time.Duration) {
+	if bytes < minTimedBytes {
+		return
+	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if took < quickRoundTrips*roundTrip {

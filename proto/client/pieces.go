@@ -56,7 +56,7 @@ func (c *Client) putPiece(ctx context.Context, ref *pb.PieceRef, inBucket bool, 
 			return err
 		}
 	}
-	return c.transferWithNode(ctx, func(ctx context.Context, files pb.FileServiceClient, advance func()) error {
+	return c.transferWithNode(ctx, piece.piece.Size(), func(ctx context.Context, files pb.FileServiceClient, advance func()) error {
 		stream, err := files.PutPiece(ctx)
 		if err != nil {
 			return err
@@ -96,7 +96,7 @@ func (c *Client) getPiece(ctx context.Context, ref *pb.PieceRef, inBucket bool, 
 			return err
 		}
 	}
-	return c.transferWithNode(ctx, func(ctx context.Context, files pb.FileServiceClient, advance func()) error {
+	return c.transferWithNode(ctx, int64(len(data)), func(ctx context.Context, files pb.FileServiceClient, advance func()) error {
 		stream, err := files.GetPiece(ctx, &pb.GetPieceRequest{Ref: ref})
 		if err != nil {
 			return err
@@ -118,7 +118,7 @@ func (c *Client) getPiece(ctx context.Context, ref *pb.PieceRef, inBucket bool, 
 
 // transferWithNode transfers a piece to or from any node. The RetryFor period starts at the first
 // failure, not at the start of the transfer.
-func (c *Client) transferWithNode(ctx context.Context, transfer func(context.Context, pb.FileServiceClient, func()) error) error {
+func (c *Client) transferWithNode(ctx context.Context, size int64, transfer func(context.Context, pb.FileServiceClient, func()) error) error {
 	timeout := stallTimeout
 	try := func() error {
 		n, err := c.pool.readyBulkNode(ctx)
@@ -130,7 +130,7 @@ func (c *Client) transferWithNode(ctx context.Context, transfer func(context.Con
 			return transfer(c.pool.outgoingContext(ctx), pb.NewFileServiceClient(n.conn), advance)
 		})
 		if err == nil {
-			c.pool.bulk.parallel.recordPiece(time.Since(begun), time.Duration(n.handshakeTime.Load()))
+			c.pool.bulk.parallel.recordPiece(size, time.Since(begun), time.Duration(n.handshakeTime.Load()))
 		} else {
 			c.pool.bulk.parallel.recordFailure()
 		}
