@@ -12,6 +12,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"syscall"
 	"testing"
@@ -86,8 +87,8 @@ func (w *world) timeTransfers(inputs string) map[string]time.Duration {
 	_, times["cache"] = run(withCache + `'test -s ~/kept/data'`)
 
 	logBytes, times["log"] = run("weir submit -- cat $INPUTS/log | wc -c")
-	if len(strings.TrimSpace(logBytes)) != len(fmt.Sprint(longLogBytes)) {
-		w.Errorf("the log has %s bytes, want about %d", logBytes, longLogBytes)
+	if n, err := strconv.Atoi(strings.TrimSpace(logBytes)); err != nil || n < longLogBytes {
+		w.Errorf("the log has %s bytes, want at least %d", logBytes, longLogBytes)
 	}
 	return times
 }
