@@ -34,14 +34,14 @@ func (c *Conn) Write(record []byte) (int, error) {
 	}
 	*c.held = append(*c.held, record...)
 	if isLast {
-		if err := c.flush(); err != nil {
+		if err := c.writeHeldRecords(); err != nil {
 			return 0, err
 		}
 	}
 	return len(record), nil
 }
 
-func (c *Conn) flush() error {
+func (c *Conn) writeHeldRecords() error {
 	_, err := c.Conn.Write(*c.held)
 	*c.held = (*c.held)[:0]
 	buffers.Put(c.held)
