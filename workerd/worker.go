@@ -46,6 +46,8 @@ type Env struct {
 	WorkDir    string
 	Logger     hclog.Logger
 	Registerer prometheus.Registerer
+	// HasServed says that a cluster has admitted the worker before this start.
+	HasServed bool
 	// Trash deletes the directories of jobs in the background, so that their results need not wait.
 	// It may be nil.
 	Trash *trash.Bin
@@ -168,6 +170,7 @@ func (w *Worker) openResources(build Build) error {
 	var isolation *pb.ClientIsolation
 	var healthCommand func(context.Context) error
 	env := Env{StateDir: w.cfg.StateDir, WorkDir: w.cfg.WorkDir, Logger: w.log, Registerer: w.reg, Trash: w.trash,
+		HasServed:        w.state.cluster.ID != "",
 		AddCache:         func(c diskspace.Cache) { w.pruner.Caches = append(w.pruner.Caches, c) },
 		Feature:          func(name string) { found = append(found, &pb.Label{Name: name, Value: "yes"}) },
 		ReportResources:  func(r *pb.WorkerResources) { w.resources = r },

@@ -67,14 +67,13 @@ func (d *dockerEngine) checkFlags() error {
 func (x *Engines) openDocker(env workerd.Env) (Executors, error) {
 	log := env.Logger.Named("docker")
 	dir := filepath.Join(env.StateDir, "docker")
-	hasOldCache := docker.MayHaveOldCache(env.StateDir, dir)
 	engine, what, err := docker.Open(context.Background(), docker.EngineConfig{Kind: x.docker.kind, BuildkitAddr: x.docker.addr, BuildkitRoot: x.docker.root,
 		Dir: dir, Runner: x.runner, Limits: x.docker.limits})
 	if err != nil {
 		return nil, err
 	}
 	log.Info("Dockerfile builds are enabled", "engine", what)
-	if hasOldCache {
+	if docker.MayHaveOldCache(env.StateDir, env.HasServed) {
 		log.Warn(docker.OldCacheWarning, "command", engine.PruneCommand())
 	}
 	if docker.SharesHostNetwork(context.Background(), engine) {

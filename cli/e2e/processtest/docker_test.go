@@ -40,6 +40,9 @@ func TestDockerJobs(t *testing.T) {
 	w.WaitUntil("BuildKit's disk, which can never be all free, to be pruned in vain", func() bool {
 		return strings.Contains(workerLog(w, "short"), "free enough disk space: remove other files")
 	})
+	if log := workerLog(w, "short"); strings.Contains(log, "last ran weir") {
+		t.Errorf("a new worker warns of an old release's cache:\n%s", log)
+	}
 	w.Must(short.Stop())
 	w.worker("images", "builder", workerCap, 4, append(engine, "--dockerfile-min-free", "0")...)
 	a := early.wait()

@@ -3,7 +3,6 @@
 package docker
 
 import (
-	"os"
 	"strings"
 
 	"golang.org/x/mod/semver"
@@ -15,15 +14,14 @@ import (
 const OldCacheWarning = "this worker last ran weir 0.6.0 or older, whose cached layers can put wrong files into images: " +
 	"empty the engine's cache once with this command"
 
-// MayHaveOldCache reports whether a worker has built Dockerfiles, and last ran release 0.6.0 or older. dir is
-// EngineConfig.Dir. Call it before Open, which makes that directory.
-func MayHaveOldCache(stateDir, dir string) bool {
-	if _, err := os.Stat(dir); err != nil {
+// MayHaveOldCache reports whether a worker has served a cluster, and last ran release 0.6.0 or older.
+func MayHaveOldCache(stateDir string, hasServed bool) bool {
+	if !hasServed {
 		return false
 	}
 	release := dataformat.LastRelease(stateDir)
 	version := "v" + strings.TrimPrefix(release, "v")
-	// The first releases did not record themselves.
+	// Release 0.1.0 did not record itself.
 	return release == "" || (semver.IsValid(version) && semver.Compare(semver.MajorMinor(version), "v0.7") < 0)
 }
 

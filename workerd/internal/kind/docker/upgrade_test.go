@@ -3,7 +3,6 @@
 package docker
 
 import (
-	"path/filepath"
 	"testing"
 
 	"github.com/weirbuild/weir/internal/dataformat"
@@ -19,11 +18,11 @@ func TestOldCacheIsExpectedOnlyAfterOldReleases(t *testing.T) {
 		if release != "" {
 			testenv.Must(t, dataformat.Note(dir, release))
 		}
-		if MayHaveOldCache(dir, dir) != isOld {
+		if MayHaveOldCache(dir, true) != isOld {
 			t.Errorf("after %q, the warning is not %v", release, isOld)
 		}
-		if MayHaveOldCache(dir, filepath.Join(dir, "docker")) {
-			t.Errorf("after %q, a worker that has built no Dockerfile warns", release)
+		if MayHaveOldCache(dir, false) {
+			t.Errorf("after %q, a worker that has served no cluster warns", release)
 		}
 	}
 }
