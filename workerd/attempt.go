@@ -86,7 +86,7 @@ func (w *Worker) executeJob(a *attempt, task executor.Task, exec executor.Execut
 	ctx := phase.Start(usage.WithMeter(a.ctx, meter), durationFromMillis(a.grant.WaitedMs)+time.Since(a.granted))
 	attached := w.consoles.Open(&task, func(why *executor.CancelledError) { a.stop(why) })
 	defer attached.Close()
-	task.Disks = w.pruner.StartWatch()
+	task.Disks = w.pruner.StartWatch(w.cfg.WorkDir)
 	defer task.Disks.Stop()
 	task.Progress.ReportStart() // unless the executor says otherwise
 	outcome, err := runExecutor(ctx, exec, task, log)

@@ -90,6 +90,10 @@ func TestFullWorkerDiskHealsItself(t *testing.T) {
 			t.Error("the second build has removed the cache too")
 		}
 	})
+	t.Run("a worker that has never had a cache", func(t *testing.T) {
+		w := cluster.startSmallWorker(t, "new", capFile, nil)
+		w.checkRuns(writeScript(100), 1, 2) // once more for lack of room
+	})
 	t.Run("a pool with one attempt", func(t *testing.T) {
 		w := cluster.startSmallWorker(t, "once", capFile, &pb.PoolConfig{Attempts: 1})
 		w.useCache("a")

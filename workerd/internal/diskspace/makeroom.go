@@ -64,13 +64,15 @@ func (p *Pruner) isSpared(c Cache) bool {
 	return last != nil && last.buildsWithRoom.Load() > 0
 }
 
-// StartWatch watches the disks of all caches during a build. The caller must stop the Watch.
-func (p *Pruner) StartWatch() *Watch {
+// StartWatch watches the disks of all caches and of workDir during a build. workDir is named
+// separately, since a cache's directory may not exist before its first use. The caller must stop
+// the Watch.
+func (p *Pruner) StartWatch(workDir string) *Watch {
 	var dirs []string
 	for _, c := range p.Caches {
 		dirs = append(dirs, c.Dir)
 	}
-	w := StartWatch(dirs...)
+	w := StartWatch(append(dirs, workDir)...)
 	w.pruner = p
 	for _, d := range w.disks {
 		if last := p.findEmptying(d.dir); last != nil && d.atStart.isAtLeastHalfOf(last.room) {

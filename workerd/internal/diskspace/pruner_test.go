@@ -204,7 +204,7 @@ func TestPrunerEmptiesCachesOnceForBuildsThatFillTheDisk(t *testing.T) {
 				if err := os.WriteFile(cached, make([]byte, 1<<16), 0o600); err != nil {
 					t.Fatal(err)
 				}
-				build := p.StartWatch()
+				build := p.StartWatch(dir)
 				filler := disktest.Fill(t, dir)
 				<-time.After(time.Minute)
 				build.MakeRoom(t.Context(), dir)
