@@ -111,14 +111,23 @@ func TestRememberedMembers(t *testing.T) {
 // A node that was removed from the cluster still answers, but never knows a leader again.
 func TestRemovedNodeDoesNotHideMembers(t *testing.T) {
 	t.Parallel()
-	removed := &fakeNode{submit: func(*pb.SubmitRequest) (*pb.SubmitReply, error) { return nil, noLeader }}
+	var refusals atomic.Int32
+	removed := &fakeNode{submit: func(*pb.SubmitRequest) (*pb.SubmitReply, error) {
+		refusals.Add(1)
+		return nil, noLeader
+	}}
 	c := newCluster(t, nodeAnsweringWithJob(1))
 	removed.members = func() []*pb.Member { return []*pb.Member{{Address: removed.addr}} }
 	c.serve(t, removed)
 	cl := c.clientAt(t, Options{Remembered: []string{c.nodes[0].addr}}, removed.addr)
-	for range 3 {
+	const calls = 20
+	for range calls {
 		if answeredBy(t, cl.RetryFor(15*time.Second)) != 1 {
 			t.Fatal("the member did not answer")
 		}
+	}
+	// A real node takes seconds to refuse. Two refusals are needed, and a busy machine may add some.
+	if refused := refusals.Load(); refused >= calls/2 {
+		t.Errorf("the removed node got %d of %d calls", refused, calls)
 	}
 }

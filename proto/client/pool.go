@@ -76,8 +76,8 @@ type pool struct {
 	current   int
 	hasFailed bool // a call has failed since current was chosen, so any open connection may be dead
 
-	// hasFailedAgain means that one of the nodes has just failed a call, and not for the first time lately. It may
-	// have been removed from the cluster, so the unlisted members get a turn.
+	// hasFailedAgain means that the last node to fail a call was one of nodes, and had failed before lately. It may
+	// have been removed from the cluster, so the unlisted members come first.
 	hasFailedAgain bool
 
 	failedAt   map[*node]time.Time
@@ -174,6 +174,9 @@ func (p *pool) deprioritizeNode(n *node) {
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	if !slices.Contains(p.nodes, n) {
+		p.hasFailedAgain = false
+	}
 	if p.nodes[p.current] == n {
 		p.current, p.hasFailed = (p.current+1)%len(p.nodes), true
 		p.hasFailedAgain = time.Since(p.failedAt[n]) < reviewInterval
@@ -192,7 +195,7 @@ func (p *pool) readyNode(ctx context.Context) (*node, error) {
 // chooseNode returns the current node if it is connected, or else the first node that answers. It
 // tries the nearest of the capability's nodes, then the nodes whose calls have failed, oldest
 // failure first, and then the unlisted members. After a repeated failure, the members come before
-// the failed nodes once. Its error mentions only the capability's nodes.
+// the failed nodes until a member fails too. Its error mentions only the capability's nodes.
 func (p *pool) chooseNode(ctx context.Context, unlisted []*node) (*node, error) {
 	if n := p.connectedCurrentNode(); n != nil {
 		return n, nil
@@ -200,7 +203,6 @@ func (p *pool) chooseNode(ctx context.Context, unlisted []*node) (*node, error) 
 	p.mu.Lock()
 	listed, failed := slices.Concat(p.nodes[p.current:], p.nodes[:p.current]), p.failedNodesLocked()
 	areMembersDue := p.hasFailedAgain && len(unlisted) > 0
-	p.hasFailedAgain = false
 	p.mu.Unlock()
 	fresh := slices.DeleteFunc(slices.Clone(listed), func(n *node) bool { return slices.Contains(failed, n) })
 	groups, failures := [][]*node{fresh, failed, unlisted}, new(sync.Map)
