@@ -204,10 +204,12 @@ func (n *Node) transferBeforeRemoval(ctx context.Context, self Member, force boo
 	return ErrNotLeader
 }
 
-// pollVoters returns once every voter has answered a new request or counts as silent. Without this
-// wait, a voter that has just died would count as alive, and a new leader would not have heard from
-// any voter yet.
-func (n *Node) pollVoters(ctx context.Context) error {
+func (n *Node) pollVoters(ctx context.Context) error { return n.pollPeers(ctx, n.otherVoters) }
+
+// pollPeers returns once each of the peers has answered a new request or counts as silent. Without
+// this wait, a peer that has just died would count as alive, and a new leader would not have heard
+// from any peer yet.
+func (n *Node) pollPeers(ctx context.Context, peers func() []Peer) error {
 	t, begun := n.term.Load(), time.Now()
 	if t == nil {
 		return ErrNotLeader
@@ -218,7 +220,7 @@ func (n *Node) pollVoters(ctx context.Context) error {
 	heard, cancel := context.WithTimeout(ctx, 2*n.silentAfter())
 	defer cancel()
 	defer context.AfterFunc(t.ctx, cancel)() // stop waiting when the term ends, since nobody answers a former leader
-	_ = n.contacts.awaitAnswers(heard, func() bool { return !slices.ContainsFunc(n.otherVoters(), undecided) })
+	_ = n.contacts.awaitAnswers(heard, func() bool { return !slices.ContainsFunc(peers(), undecided) })
 	if t.ctx.Err() != nil {
 		return ErrNotLeader
 	}

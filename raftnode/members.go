@@ -197,8 +197,13 @@ func (n *Node) AddNonvoter(ctx context.Context, p Peer) error {
 
 func movedFrom(old, now Peer) string { return fmt.Sprintf("address=%s, before %s", now.Address, old) }
 
-// Promote makes a member a voter. It refuses a member that has not caught up.
+// Promote makes a member a voter. It refuses a member that does not answer or has not caught up.
 func (n *Node) Promote(ctx context.Context, id NodeID) error {
+	if m, err := n.findMember(string(id)); err == nil && !m.Voter {
+		if err := n.pollPeers(ctx, func() []Peer { return []Peer{m.Peer} }); err != nil {
+			return err
+		}
+	}
 	return n.promoteMember(ctx, id, func(r *raft.Raft, p Peer) error {
 		if !n.isAlive(id) {
 			return fmt.Errorf("%w: %s has not answered this leader yet; "+
