@@ -9,6 +9,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/hashicorp/raft"
+
 	"github.com/weirbuild/weir/raftnode"
 )
 
@@ -199,7 +201,8 @@ func wipeNode(f *activeFault) func() {
 	return f.target.restarter()
 }
 
-// mayWipe reports whether most voters have their data without m, in every configuration that a node knows.
+// mayWipe reports whether most voters have their data without m, in every configuration that a node
+// knows or is storing.
 func (w *world) mayWipe(m *machine) bool {
 	hasData := map[raftnode.NodeID]bool{}
 	for _, other := range w.machines {
@@ -211,9 +214,16 @@ func (w *world) mayWipe(m *machine) bool {
 		}
 		hasData[other.node().ID()] = true
 	}
+	var configurations [][]raftnode.Member
+	if w.proposed != nil {
+		configurations = append(configurations, w.proposedMembers())
+	}
 	for _, other := range w.running() {
+		configurations = append(configurations, other.node().Members())
+	}
+	for _, members := range configurations {
 		voters, left := 0, 0
-		for _, member := range other.node().Members() {
+		for _, member := range members {
 			if member.Voter {
 				voters++
 			}
@@ -226,6 +236,13 @@ func (w *world) mayWipe(m *machine) bool {
 		}
 	}
 	return true
+}
+
+func (w *world) proposedMembers() (members []raftnode.Member) {
+	for _, s := range w.proposed {
+		members = append(members, raftnode.Member{Peer: raftnode.Peer{ID: raftnode.NodeID(s.ID)}, Voter: s.Suffrage == raft.Voter})
+	}
+	return members
 }
 
 func freezeNode(f *activeFault) func() {

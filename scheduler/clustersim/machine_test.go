@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/hashicorp/go-hclog"
+	"github.com/hashicorp/raft"
 
 	"github.com/weirbuild/weir/proto/mtls"
 	"github.com/weirbuild/weir/raftnode"
@@ -242,6 +243,9 @@ func (p *process) observeMessage(message string, args []any) {
 		p.checkEndOfLog()
 	case installedSnapshot:
 		p.checkInstalledSnapshot()
+	case changesMembers:
+		servers := args[len(args)-1].(hclog.Format)[1].([]raft.Server)
+		w.after(0, func() { w.proposed = servers })
 	case givesUpWrite:
 		w.after(0, func() { p.gaveUpWrite = time.Now() })
 	case winsPreVote:

@@ -9,6 +9,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/hashicorp/raft"
+
 	"github.com/weirbuild/weir/internal/simulated"
 	"github.com/weirbuild/weir/proto/mtls"
 	"github.com/weirbuild/weir/raftnode"
@@ -83,6 +85,7 @@ type world struct {
 
 	faults    []*activeFault
 	leaders   map[uint64]string // the winner of each term
+	proposed  []raft.Server     // the last configuration that a leader has begun to store
 	onMessage func(m *machine, message string)
 }
 
