@@ -152,6 +152,7 @@ func (f *Fetcher) openImage(ctx context.Context, ref string, l *logins.Set, out 
 	}
 	var img v1.Image
 	err = f.outageWaiter(parsed).Do(ctx, out, func(ctx context.Context) (err error) {
+		var mirrorOutage *outage.Error
 		for _, m := range f.cfg.Mirrors {
 			if m.Registry != registryName(parsed) {
 				continue
@@ -160,12 +161,15 @@ func (f *Fetcher) openImage(ctx context.Context, ref string, l *logins.Set, out 
 				return err
 			}
 			fmt.Fprintf(out, "mirror %s did not provide %s: %s\n", m.Host+m.Path, ref, l.Mask(firstErrorLine(err)))
+			if away, ok := errors.AsType[*outage.Error](err); ok {
+				mirrorOutage = away
+			}
 		}
 		r, err := origin(ctx)
 		if err == nil {
 			img, err = r.fetchImage(ctx)
 		}
-		return err
+		return blameMirror(err, mirrorOutage)
 	})
 	if err != nil {
 		return nil, f.explainFetchError(ctx, ref, l, err)

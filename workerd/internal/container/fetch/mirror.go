@@ -7,12 +7,15 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"net/http"
 	"net/url"
 	"strings"
 
 	"github.com/google/go-containerregistry/pkg/name"
 	v1 "github.com/google/go-containerregistry/pkg/v1"
+
+	"github.com/weirbuild/weir/workerd/internal/outage"
 )
 
 // Mirror is a mirror of a registry.
@@ -55,11 +58,12 @@ func (m Mirror) candidateRoutes() []route {
 }
 
 // fromMirror asks a mirror. It does not use the job's logins, because all jobs share the
-// result.
+// result. If the mirror is unavailable, the error is an *outage.Error.
 func (f *Fetcher) fromMirror(
 	ctx context.Context, m Mirror, ref name.Reference, origin func(context.Context) (*registry, error), out io.Writer,
 ) (v1.Image, error) {
 	var reasons []string
+	var unavailable error
 	for _, route := range m.candidateRoutes() {
 		r, err := f.connectMirror(ctx, m, route, ref, out)
 		if err == nil {
@@ -69,9 +73,26 @@ func (f *Fetcher) fromMirror(
 				return img, nil
 			}
 		}
+		if _, ok := errors.AsType[*outage.Error](err); ok {
+			unavailable = err
+		}
 		reasons = append(reasons, firstErrorLine(err))
 	}
+	if unavailable != nil {
+		return nil, unavailable
+	}
 	return nil, errors.New(strings.Join(reasons, "; "))
+}
+
+// blameMirror returns the outage of a mirror in place of a failed lookup of its registry's name, and
+// otherwise err. A worker without internet never finds that name, so the job must wait for the mirror.
+// away is nil if no mirror is unavailable.
+func blameMirror(err error, away *outage.Error) error {
+	if _, isLookup := errors.AsType[*net.DNSError](err); !isLookup || away == nil {
+		return err
+	}
+	// Keep only the text: if the mirror's name is missing too, that is no mistake of the job.
+	return &outage.Error{Service: away.Service, Err: errors.New(away.Err.Error())}
 }
 
 func (f *Fetcher) connectMirror(ctx context.Context, m Mirror, route route, ref name.Reference, out io.Writer) (*registry, error) {

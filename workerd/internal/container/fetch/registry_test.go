@@ -202,6 +202,27 @@ func TestBusyMirror(t *testing.T) {
 	}
 }
 
+// A worker without internet cannot look up the registry's name. The job is to blame only if the mirror has answered.
+func TestMirrorOutageWithoutRegistryName(t *testing.T) {
+	unnamed := strings.Repeat("x", 64) + ".invalid" // too long for DNS, so the lookup fails without a query
+	for mirror, isMirrorDown := range map[string]bool{
+		"127.0.0.1:1":  true,
+		"m." + unnamed: true,
+		serve(t, "other:v1", fetchtest.Image(t, nil), nil): false,
+	} {
+		c := fetch.Config{
+			Mirrors: []fetch.Mirror{{Registry: unnamed, Host: mirror, Plain: true}},
+			Outages: outage.Waiter{Limit: time.Nanosecond},
+		}
+		_, err := fetch.New(c).Resolve(t.Context(), unnamed+"/team/a:v1", nil, io.Discard)
+		away, isOutage := errors.AsType[*outage.Error](err)
+		_, isLookup := errors.AsType[*net.DNSError](err) // a few of these fail the job
+		if !isOutage || strings.HasSuffix(away.Service, mirror) != isMirrorDown || isLookup == isMirrorDown {
+			t.Errorf("with the mirror %s: %v", mirror, err)
+		}
+	}
+}
+
 // An image with the outdated manifest schema 1, from before 2017, fails as the job's mistake.
 func TestOldManifest(t *testing.T) {
 	host := serve(t, "a:v1", fetchtest.Image(t, nil), nil)
