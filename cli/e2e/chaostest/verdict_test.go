@@ -51,6 +51,7 @@ type verdict struct {
 
 	artifactsCompared int // number of jobs whose artifacts were checked
 	logsCutByPower    int
+	undelivered       int // number of jobs for which isUndelivered holds
 	cachesCompared    int
 }
 
@@ -94,6 +95,7 @@ func (v *verdict) checkAll() {
 	row("logs that say that a power cut took their end", v.logsCutByPower)
 	row("jobs acknowledged", len(v.load.jobs))
 	row("jobs whose artifacts were compared", v.artifactsCompared)
+	row("jobs with a key that lost their artifacts", v.undelivered)
 	row("streams compared", len(v.load.streams))
 	for _, promise := range []string{lost, createdTwice, finishedTwice, heldTwice, overlapped, restarted,
 		logIncomplete, logOpen, logAbandoned, artifactsLost, cacheDamaged, wrongDiskUse,
@@ -190,6 +192,8 @@ func (v *verdict) checkOutcome(j *pb.Job, ended time.Time) {
 	switch {
 	case j.Outcome.Kind == pb.OutcomeKind_OUTCOME_CANCELLED:
 		ended = time.Time{}
+	case !ended.IsZero() && v.isUndelivered(j):
+		v.undelivered++
 	case j.Outcome.Kind != pb.OutcomeKind_OUTCOME_SUCCEEDED || ended.IsZero():
 		v.recordViolation(lost, "job %d did not run to its end: %v", j.Id, j.Attempts)
 	default:
@@ -202,6 +206,17 @@ func (v *verdict) checkOutcome(j *pb.Job, ended time.Time) {
 	if !isLinearizable(calls) {
 		v.recordViolation(notLinear, "job %d: %+v", j.Id, calls)
 	}
+}
+
+// isUndelivered reports whether a job with a concurrency key has lost its lease between its command's
+// success and the storing of its artifacts. Such a job must not run again, and ends as a worker error.
+func (v *verdict) isUndelivered(j *pb.Job) bool {
+	v.load.mu.Lock()
+	hasArtifacts := v.load.files[j.Id] != nil
+	v.load.mu.Unlock()
+	isReportedSo := j.Outcome.Kind == pb.OutcomeKind_OUTCOME_WORKER_ERROR && j.Outcome.Command == pb.CommandState_COMMAND_STATE_SUCCEEDED
+	hasLostLease := v.workerDied(lastAttempt(j)) || v.w.isStoppedByBlackout(lastAttempt(j))
+	return j.Concurrency != nil && hasArtifacts && isReportedSo && hasLostLease
 }
 
 func (v *verdict) checkLog(j *pb.Job) {
