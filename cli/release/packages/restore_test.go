@@ -39,7 +39,7 @@ func TestSetupRestore(t *testing.T) {
 	onNodes(emptyMachine, "n4")
 	said := own.expect(sshCommand+"n1 n2 n3 n4 --restore weir.snap --yes", 0, "survives the loss of any zone")
 	t.Log(said)
-	checkSays(t, said, "unfinished jobs run again", "of client saved", "node n4 gets zone fra")
+	checkSays(t, said, "node n4 gets zone fra", "unfinished jobs run again", "of client saved")
 	own.run("weir worker unpause linux w1" + asAdmin + "; weir wait $(cat job)" + asAdmin)
 
 	// The nodes' configurations now list n4 and do not allow bootstrapping. The restore must work
