@@ -110,13 +110,12 @@ func (s injection) cutPower(hosts ...string) {
 	s.holdFault() // so that the next cut finds builds running
 }
 
-// blackout is a period in which a power cut has left the cluster without a majority.
+// blackout is a period in which a fault has left the cluster without a majority that can commit.
 type blackout struct{ from, to time.Time }
 
 // isStoppedByBlackout reports whether a worker had to kill an attempt with a concurrency key
-// because the nodes took too long to restart after a power cut, as happens on a busy machine. Half
-// of the renewal timeout is enough, because the last renewal may be some seconds older than the
-// cut.
+// because a blackout took too long, as happens on a busy machine. Half of the renewal timeout is
+// enough, because the last renewal may be some seconds older than the blackout.
 func (w *world) isStoppedByBlackout(a *pb.Attempt) bool {
 	timeout, ended := time.Duration(a.LeashMs)*time.Millisecond, time.UnixMilli(a.EndedMs)
 	return timeout > 0 && strings.Contains(a.Outcome.GetMessage(), "lost contact with the cluster") && slices.ContainsFunc(w.blackouts, func(b blackout) bool {

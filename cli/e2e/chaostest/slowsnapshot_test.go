@@ -12,6 +12,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"time"
 
 	"github.com/weirbuild/weir/cli/internal/local"
 	"github.com/weirbuild/weir/proto/pb"
@@ -70,7 +71,12 @@ func (s injection) loseSiteDuringSnapshot() {
 	s.leaveNodeBehind(n)
 	cache := s.saveCache(s.site)
 	s.awaitLogLine(n, "creating new snapshot", func() { s.startBehindSlowLine(n) })
-	s.loseSiteWithCache(cache, func() {})
+	from := time.Now()
+	s.loseSiteWithCache(cache, func() {
+		if len(s.nodesIn(s.thirdSite)) == 1 { // nothing commits until n has its snapshot
+			s.blackouts = append(s.blackouts, blackout{from, time.Now()})
+		}
+	})
 }
 
 // findFarNode returns a node outside the leader's site. It prefers the last node, whose site has
