@@ -131,28 +131,34 @@ func (s *Set) pruneConnections() {
 	for _, m := range s.Members() {
 		kept[target{m.Name, m.Address}], kept[target{address: m.Address}] = true, true
 	}
+	_ = s.closeConnsExcept(kept) // their calls fail; the peers are gone
+}
+
+// closeConnsExcept closes and forgets connections. It does not hold the lock while it closes them,
+// because that can take seconds if a peer does not answer.
+func (s *Set) closeConnsExcept(kept map[target]bool) (err error) {
+	var unused []*spread.Conn
 	s.mu.Lock()
-	defer s.mu.Unlock()
 	for to, c := range s.conns {
 		if !kept[to] {
-			_ = c.Close() // its calls fail; the peer is gone
+			unused = append(unused, c)
 			delete(s.conns, to)
 			delete(s.lines, to)
 		}
 	}
+	s.mu.Unlock()
+	for _, c := range unused {
+		err = errors.Join(err, c.Close())
+	}
+	return err
 }
 
 // Close ends every connection; calls in progress fail.
 func (s *Set) Close() error {
 	s.mu.Lock()
-	defer s.mu.Unlock()
 	s.closed = true
-	var errs []error
-	for _, c := range s.conns {
-		errs = append(errs, c.Close())
-	}
-	clear(s.conns)
-	return errors.Join(errs...)
+	s.mu.Unlock()
+	return s.closeConnsExcept(nil)
 }
 
 func (s *Set) dialOptions(to target, line *lineWatcher) []grpc.DialOption {
