@@ -8,6 +8,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -200,4 +201,56 @@ func TestAnotherNodeAtAMembersAddressIsRefused(t *testing.T) {
 	if err := ask("id-3"); err == nil || !strings.Contains(err.Error(), "node n2 answers at") {
 		t.Errorf("a call for n3: %v", err)
 	}
+}
+
+// hangingConn is a connection whose Close does not return before released is closed.
+type hangingConn struct {
+	net.Conn
+	isClosing func()
+	released  <-chan struct{}
+}
+
+func (c hangingConn) Close() error {
+	c.isClosing()
+	<-c.released
+	return c.Conn.Close()
+}
+
+func TestSlowCloseHoldsUpNoOtherCall(t *testing.T) {
+	ca, err := mtls.NewAuthority("test", time.Hour)
+	testenv.Must(t, err)
+	address, stop := serve(t, newNode(t, ca, "n2"), "127.0.0.1:0")
+	defer stop()
+	closing, isClosing := context.WithCancel(t.Context())
+	defer isClosing()
+	released, release := context.WithCancel(t.Context())
+	s := New(Config{
+		Credentials: newNode(t, ca, "n1").Dialing(),
+		Cluster:     func() string { return "cluster-a" },
+		Members:     func() []raftnode.Member { return nil },
+		Dial: func(ctx context.Context, address string) (net.Conn, error) {
+			conn, err := new(net.Dialer).DialContext(ctx, "tcp", address)
+			if err != nil {
+				return nil, err
+			}
+			return hangingConn{conn, isClosing, released.Done()}, nil
+		},
+	})
+	defer s.Close()
+	defer release()
+	former, err := s.Conn(address)
+	testenv.Must(t, err)
+	_, err = pb.NewMembershipClient(former).Status(t.Context(), &pb.StatusRequest{})
+	testenv.Must(t, err)
+
+	var pruning sync.WaitGroup
+	pruning.Go(s.pruneConnections)
+	<-closing.Done()
+	if s.mu.TryLock() {
+		s.mu.Unlock()
+	} else {
+		t.Error("the lock that every call needs is held while a connection closes")
+	}
+	release()
+	pruning.Wait()
 }
