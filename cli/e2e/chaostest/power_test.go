@@ -210,6 +210,8 @@ func (w *world) checkCutsWereLossy() {
 // the expected log followed by the notice of a worker crash, and the worker must really have lost
 // power before the log was complete.
 func (w *world) isLogCutByPower(log string, job uint64, a *pb.Attempt) bool {
+	// The result follows the notice if the worker had stored the command's exit, but not yet finished the log.
+	log = strings.TrimSuffix(log, "Job succeeded\n")
 	start, hasNotice := strings.CutSuffix(log, spool.DamageNotice)
 	wholeLines := linesAboutFiles.ReplaceAllString(start[:strings.LastIndex(start, "\n")+1], "")
 	isStart := strings.HasPrefix(expectedLog(job, a.Worker), strings.TrimRight(wholeLines, "\n")) && !strings.Contains(start, "\x00")
