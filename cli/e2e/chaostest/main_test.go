@@ -141,6 +141,9 @@ func TestChaos(t *testing.T) {
 		v.checkAll()
 	}()
 	inject := func(f fault) {
+		if isAcrossSites() {
+			w.waitFor(w.checkVotesAtRest)
+		}
 		v.faults++
 		s := w.newInjection(v, order)
 		t.Logf("%s fault %d: %s (%s)", time.Now().Format("15:04:05.000"), v.faults, f.name, s)

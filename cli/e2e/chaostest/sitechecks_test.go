@@ -29,13 +29,7 @@ func (s injection) checkVotes() {
 		if err != nil {
 			return err
 		}
-		votes, total := map[string]int{}, 0
-		for _, m := range status.Members {
-			if m.Voter {
-				votes[siteOf[m.Name]]++
-				total++
-			}
-		}
+		votes, total := countVotes(status.Members)
 		switch {
 		case !slices.ContainsFunc(sites, func(site string) bool { return 2*votes[site] >= total }):
 			return nil
@@ -47,6 +41,32 @@ func (s injection) checkVotes() {
 		}
 		return fmt.Errorf("the votes are %v", votes)
 	})
+}
+
+// checkVotesAtRest returns an error until each site has one voter again. Until then autopilot has
+// votes to move, and the loss of a site between two of its steps may stop the cluster: see
+// "The unsafe moments" in docs/design/autopilot.md.
+func (w *world) checkVotesAtRest() error {
+	status, err := w.AdminClient.Members().GetAutopilot(w.t.Context(), &pb.GetAutopilotRequest{})
+	if err != nil {
+		return err
+	}
+	votes, _ := countVotes(status.Members)
+	if slices.ContainsFunc(sites, func(site string) bool { return votes[site] != 1 }) {
+		return fmt.Errorf("not every site has one voter: the votes are %v", votes)
+	}
+	return nil
+}
+
+func countVotes(members []*pb.MemberHealth) (bySite map[string]int, total int) {
+	bySite = map[string]int{}
+	for _, m := range members {
+		if m.Voter {
+			bySite[siteOf[m.Name]]++
+			total++
+		}
+	}
+	return bySite, total
 }
 
 // checkRecentJobs checks that the newest jobs are intact while a site is down. After the site has
