@@ -185,6 +185,7 @@ func (s injection) waitUntilNodeMayStop(n *local.Node) { s.runWeirUntilDone("raf
 
 func (s injection) wipeNode() {
 	s.node.Process.Kill()
+	s.recordOnlyCopies(s.node)
 	s.emptyDataDir(s.node)
 	s.startNode(s.node)
 }

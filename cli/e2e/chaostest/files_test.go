@@ -67,13 +67,32 @@ func (s injection) waitForNewArtifacts() {
 	})
 }
 
+func (w *world) listPiecePaths(n *local.Node) []string {
+	paths, err := filepath.Glob(filepath.Join(filesDir(n), "*", "*.[0-9]"))
+	w.Must(err)
+	return paths
+}
+
+// recordOnlyCopies records the pieces that only the node which is about to be wiped has.
+func (w *world) recordOnlyCopies(wiped *local.Node) {
+	copies := map[string]int{}
+	for _, n := range w.Nodes {
+		for _, path := range w.listPiecePaths(n) {
+			copies[filepath.Base(path)]++
+		}
+	}
+	for _, path := range w.listPiecePaths(wiped) {
+		if name := filepath.Base(path); copies[name] == 1 {
+			w.wipedOut[name] = true
+		}
+	}
+}
+
 // flipBits silently corrupts up to ten stored pieces on one node. It never corrupts a piece twice,
 // even on different nodes.
 func (s injection) flipBits() {
 	s.waitUntilNodeMayStop(s.node)
-	paths, err := filepath.Glob(filepath.Join(filesDir(s.node), "*", "*.[0-9]"))
-	s.Must(err)
-	paths = slices.DeleteFunc(paths, func(path string) bool { return s.flipped[filepath.Base(path)] })
+	paths := slices.DeleteFunc(s.listPiecePaths(s.node), func(path string) bool { return s.flipped[filepath.Base(path)] })
 	for _, path := range paths[:min(len(paths), 10)] {
 		f, err := os.OpenFile(path, os.O_RDWR, 0)
 		if errors.Is(err, fs.ErrNotExist) {
@@ -190,8 +209,8 @@ func (w *world) listReferencedPieces() (sizes map[string]int64, needed []string)
 		for i, piece := range b.Manifest.Pieces {
 			name := fmt.Sprint(b.Id, ".", i)
 			sizes[name] = piece.StoredBytes
-			// weir raft may-stop does not wait for caches, so a corrupted copy may have been the last.
-			mayBeLost := b.Kind == pb.BundleKind_BUNDLE_CACHE && w.flipped[name]
+			// weir raft may-stop does not wait for caches, so a corrupted or wiped copy may have been the last.
+			mayBeLost := b.Kind == pb.BundleKind_BUNDLE_CACHE && (w.flipped[name] || w.wipedOut[name])
 			// Nodes do not replicate a cache that a newer one has replaced.
 			if b.Committed && !b.InBucket && !b.Replaced && !mayBeLost {
 				needed = append(needed, name)

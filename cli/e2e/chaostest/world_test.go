@@ -56,6 +56,7 @@ type world struct {
 	bucket    s3test.Fake
 	bucketURL string
 	flipped   map[string]bool // names of the pieces that flipBits has corrupted
+	wipedOut  map[string]bool // names of the pieces whose only copy wipeNode has deleted
 	powerCuts int             // number of power cuts, counting each host separately
 	lossyCuts int             // number of power cuts that lost the unsynced control file
 
@@ -77,7 +78,8 @@ type death struct {
 
 func startWorld(t *testing.T) *world {
 	w := &world{Fixture: weirtest.Fixture{TB: t}, t: t, workers: map[string]*local.Process{}, direct: map[string]*client.Client{},
-		disks: map[string]*disk{}, clocks: map[string]*atomic.Int64{}, stopped: map[uint64]bool{}, forgotten: map[uint64]bool{}, flipped: map[string]bool{}}
+		disks: map[string]*disk{}, clocks: map[string]*atomic.Int64{}, stopped: map[uint64]bool{}, forgotten: map[uint64]bool{},
+		flipped: map[string]bool{}, wipedOut: map[string]bool{}}
 	dir, err := os.MkdirTemp("", "weir-chaostest-")
 	w.Must(errors.Join(err, os.Chmod(dir, 0o755), os.Mkdir(dir+"/account", 0o777), os.Chmod(dir+"/account", 0o777)))
 	t.Cleanup(func() {
