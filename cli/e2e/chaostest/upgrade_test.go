@@ -11,6 +11,7 @@ import (
 
 	"github.com/weirbuild/weir/cli/internal/local"
 	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/proto/pb"
 )
 
 func releasedProgram() string {
@@ -63,3 +64,10 @@ var lateDowngrade = fault{"downgrade a node too late", func(s injection) {
 	}
 	s.startNode(s.node)
 }}
+
+// isRefusedByFirstRelease reports whether an attempt could not start its command because it asked the
+// node of lateDowngrade for files. That release has no FileService, and serves for a moment before it exits.
+func isRefusedByFirstRelease(a *pb.Attempt) bool {
+	refusal := "unknown service " + pb.FileService_ServiceDesc.ServiceName
+	return a.Outcome.GetCommand() == pb.CommandState_COMMAND_STATE_NOT_STARTED && strings.Contains(a.Outcome.GetMessage(), refusal)
+}
