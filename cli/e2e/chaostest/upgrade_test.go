@@ -11,7 +11,6 @@ import (
 
 	"github.com/weirbuild/weir/cli/internal/local"
 	"github.com/weirbuild/weir/fsm"
-	"github.com/weirbuild/weir/proto/pb"
 )
 
 func releasedProgram() string {
@@ -55,8 +54,14 @@ var lateDowngrade = fault{"downgrade a node too late", func(s injection) {
 	s.stopNode(s.node)
 	before, err := os.Stat(s.node.Process.Log)
 	s.Must(err)
-	s.startReleased(s.node)
-	code := s.exitCode(s.node.Process)
+	// Until it exits, the first release refuses files and streams as unknown services. So only its
+	// peers may reach it.
+	callers := append([]string{"clients"}, workers...)
+	var code int
+	s.dropPackets(s.node.Name, both, func() {
+		s.startReleased(s.node)
+		code = s.exitCode(s.node.Process)
+	}, callers...)
 	log, err := os.ReadFile(s.node.Process.Log)
 	s.Must(err)
 	if said := string(log[before.Size():]); code == 0 || !strings.Contains(said, "upgrade this node") {
@@ -64,10 +69,3 @@ var lateDowngrade = fault{"downgrade a node too late", func(s injection) {
 	}
 	s.startNode(s.node)
 }}
-
-// isRefusedByFirstRelease reports whether an attempt could not start its command because it asked the
-// node of lateDowngrade for files. That release has no FileService, and serves for a moment before it exits.
-func isRefusedByFirstRelease(a *pb.Attempt) bool {
-	refusal := "unknown service " + pb.FileService_ServiceDesc.ServiceName
-	return a.Outcome.GetCommand() == pb.CommandState_COMMAND_STATE_NOT_STARTED && strings.Contains(a.Outcome.GetMessage(), refusal)
-}

@@ -173,7 +173,7 @@ func (v *verdict) checkAttempts(j *pb.Job, leases map[uint64]bool) {
 		}
 		leases[a.Lease] = true
 		byRestore := v.w.stopped[j.Id] && a.Number == 1 && strings.Contains(a.Outcome.GetMessage(), "restored from a snapshot")
-		if a != lastAttempt(j) && !byRestore && !v.workerDied(a) && !v.w.isStoppedByBlackout(a) && !isRefusedByFirstRelease(a) {
+		if a != lastAttempt(j) && !byRestore && !v.workerDied(a) && !v.w.isStoppedByBlackout(a) {
 			v.recordViolation(restarted, "job %d, concurrency %v: %v", j.Id, j.Concurrency, a)
 		}
 	}
