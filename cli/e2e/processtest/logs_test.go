@@ -20,12 +20,15 @@ import (
 )
 
 // The long test log consists of numbered lines of lineBytes each. The build prints longLines at
-// once (80 MB, more than a node keeps in memory), and then one line at a time until a stop file
-// appears.
+// once, and then one line at a time until a stop file appears.
+//
+// Those 20 MB compress to more than a node keeps in memory for one log. A much longer log would make
+// the test depend on the processor's speed: after a failover the nodes hash the whole log again, and
+// a reader waits only ten seconds for that.
 const (
 	lineBytes = len("line ") + 10 + len(lineRest) + 1
 	lineRest  = " of a log that is long, and is written very fast    "
-	longLines = 1_200_000
+	longLines = 300_000
 )
 
 func longScript(written, stop string) string {
@@ -94,7 +97,7 @@ func (r *reader) state() (bytes int, last time.Time) {
 func TestLogs(t *testing.T) {
 	testenv.Slow(t, "runs whole clusters as processes")
 	t.Parallel()
-	// Use the longer timeouts of the default profile: 80 MB is a heavy load for three nodes and
+	// Use the longer timeouts of the default profile: 20 MB is a heavy load for three nodes and
 	// their readers on one machine.
 	w := start(t, local.Config{Profile: "default"})
 	w.createClient("tests")
@@ -106,7 +109,7 @@ func TestLogs(t *testing.T) {
 // sooner.
 const keepalive = 10 * time.Second
 
-// The leader dies after a build has written 80 MB of log, which a client is reading through a follower. The
+// The leader dies after a build has written 20 MB of log, which a client is reading through a follower. The
 // build keeps writing. Then the worker dies; the log remains on every node.
 func testLogFailover(w *world) {
 	capFile := w.createPool("long", nil)
@@ -119,7 +122,7 @@ func testLogFailover(w *world) {
 	seen := newReader()
 	id := fmt.Sprint(made.Job)
 	follower := w.startWeirWithStdout(seen, w.capabilityFor(w.AdminFile, followers[0]), "logs", "-f", id)
-	w.WaitUntil("80 MB to be written", func() bool { return w.exists("written") })
+	w.WaitUntil("20 MB to be written", func() bool { return w.exists("written") })
 	leader, late := w.measureLogPause(seen, followers[0])
 	if late > keepalive {
 		w.t.Errorf("new bytes came %v after the failover: something has waited for a keepalive", late)
