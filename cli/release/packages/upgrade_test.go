@@ -27,7 +27,10 @@ const (
 // add more machines and faults.
 func TestSetupUpgrade(t *testing.T) {
 	t.Parallel()
-	c := setUpOldCluster(t, buildReleasesFrom(t, "0.5.0", true), threeNodes+" --worker admin@n3 --package "+oldPackage)
+	c := bootPlainMachines(t, buildReleasesFrom(t, "0.5.0", true), "n1", "n2", "n3")
+	// This test runs beside others, so it keeps weir setup's profile, wan. On a busy machine, the local
+	// profile's short timeouts cause one election after another, and its leases last only four seconds.
+	c.own.expect(oldProgram+" setup ssh "+threeNodes+" --worker admin@n3 --package "+oldPackage, 0, "The cluster works")
 	writeDropIn(c.named["n3"], "weir-worker", "Environment=WEIR_SLOTS=0")
 	c.own.expect(upgradePackage, 2, "weir-worker would not start with the new weir: --slots 0")
 	writeDropIn(c.named["n3"], "weir-worker", "")
