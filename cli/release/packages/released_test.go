@@ -133,7 +133,10 @@ func (c *oldCluster) checkLoad() {
 	c.t.Helper()
 	c.own.run("touch stop")
 	c.own.await("grep -x stopped load.log; grep ^exit long.log")
-	c.own.run("cat long.log load.log; grep -x 'exit 0' long.log; grep -x ended long.log; [ $(grep -cx begun long.log) = 1 ]; ! grep '^failed' load.log")
+	c.own.expect("tail -n 3 long.log", 0, "\nexit 0\n")
+	c.own.run("cat long.log; [ $(grep -cx begun long.log) = 1 ]")
+	c.own.run("cat long.log; grep -x ended long.log")
+	c.own.run("! grep -B 3 '^failed' load.log")
 	var list struct {
 		Jobs []struct {
 			ID       json.Number
