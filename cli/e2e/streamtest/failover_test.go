@@ -117,22 +117,29 @@ func (r *randomInput) Read(p []byte) (int, error) {
 }
 
 // checkedOutput is a writer that compares its data with that of a randomInput with the same seed.
+// It skips the notices that weir prints before the command starts, such as one about a slow node.
 type checkedOutput struct {
 	source *rand.ChaCha8
 
 	mu  sync.Mutex
 	got int64
+	err error
 }
 
 func (o *checkedOutput) Write(p []byte) (int, error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	want := make([]byte, len(p))
-	_, _ = o.source.Read(want)
-	if !bytes.Equal(p, want) {
-		return 0, fmt.Errorf("the output differs from the input after byte %d", o.got)
+	data := p
+	for o.got == 0 && bytes.HasPrefix(data, []byte("weir: ")) {
+		_, data, _ = bytes.Cut(data, []byte("\n"))
 	}
-	o.got += int64(len(p))
+	want := make([]byte, len(data))
+	_, _ = o.source.Read(want)
+	if !bytes.Equal(data, want) {
+		o.err = fmt.Errorf("the output differs from the input after byte %d: %.200q", o.got, data)
+		return 0, o.err
+	}
+	o.got += int64(len(data))
 	return len(p), nil
 }
 
@@ -140,6 +147,12 @@ func (o *checkedOutput) countBytes() int64 {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return o.got
+}
+
+func (o *checkedOutput) mismatch() error {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return o.err
 }
 
 // While connections drop and leaders die, one command copies its input to stdout and stderr, and
@@ -161,7 +174,11 @@ func TestRandomFaults(t *testing.T) {
 	shell := w.startBash()
 	for i := range *faults {
 		before := stdout.countBytes()
-		w.WaitUntil("more output", func() bool { return stdout.countBytes() > before })
+		w.WaitUntil("more output", func() bool {
+			w.Must(stdout.mismatch())
+			w.Must(stderr.mismatch())
+			return stdout.countBytes() > before
+		})
 		shell.typeAndAwait("typed=${typed}x\r", "")
 		switch fault := r.IntN(4); fault {
 		case 0:
