@@ -9,10 +9,11 @@ PREFIX  ?= /usr/local
 export CGO_ENABLED := 0
 export GOFLAGS := $(shell $(GO) env GOFLAGS) -trimpath
 PROCESSOR_COUNT = $(shell nproc 2>/dev/null || getconf _NPROCESSORS_ONLN)
-# Tests wait more than they compute: two packages at once for each processor, and one more; in each, two tests for each processor.
-# They are vetted by make check. The compiler and the linker are faster if they collect garbage less often.
+# One package at once for each processor, and one more; in each, two tests for each processor.
+# With more, a slow machine leaves the tests' nodes too little processor time to answer within their timeouts.
+# Tests are vetted by make check. The compiler and the linker are faster if they collect garbage less often.
 # Both run at a low priority, so that they do not make running tests miss their deadlines.
-TESTFLAGS ?= -timeout 40m -vet=off -toolexec 'nice env GOGC=400' -p $(shell echo $$((2 * $(PROCESSOR_COUNT) + 1)))
+TESTFLAGS ?= -timeout 40m -vet=off -toolexec 'nice env GOGC=400' -p $(shell echo $$(($(PROCESSOR_COUNT) + 1)))
 PARALLEL  ?= -parallel $(shell echo $$((2 * $(PROCESSOR_COUNT))))
 # Go starts packages as they are listed. The longest come first: none is then left over at the end.
 LONGEST := ./cli/e2e/processtest ./cli/release/packages ./workerd/internal/kind/docker ./cli/e2e/streamtest ./cli/e2e/cachetest ./scheduler/clustertest ./raftnode ./scheduler/internal/leader ./proto/client ./scheduler/internal/buildlog \
