@@ -116,22 +116,26 @@ func (r *randomInput) Read(p []byte) (int, error) {
 	return n, err
 }
 
+// startMark precedes the output that a checkedOutput compares.
+const startMark = "START-OF-OUTPUT"
+
 // checkedOutput is a writer that compares its data with that of a randomInput with the same seed.
-// It skips the notices that weir prints before the command starts, such as one about a slow node.
+// It skips everything up to startMark, because weir may report a slow node before the command starts.
 type checkedOutput struct {
 	source *rand.ChaCha8
 
-	mu  sync.Mutex
-	got int64
-	err error
+	mu         sync.Mutex
+	got        int64
+	err        error
+	hasStarted bool
 }
 
 func (o *checkedOutput) Write(p []byte) (int, error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	data := p
-	for o.got == 0 && bytes.HasPrefix(data, []byte("weir: ")) {
-		_, data, _ = bytes.Cut(data, []byte("\n"))
+	if !o.hasStarted {
+		_, data, o.hasStarted = bytes.Cut(p, []byte(startMark))
 	}
 	want := make([]byte, len(data))
 	_, _ = o.source.Read(want)
@@ -168,7 +172,8 @@ func TestRandomFaults(t *testing.T) {
 	// Use a second working tree: two commands in one tree would print notices.
 	other := w.shared + "/other-tree"
 	w.expect(`cp -r . `+other, result{})
-	c := w.command(w.Binary, "exec", "--log-limit", "1MiB", "--", "bash", "-c", "tee >(cat >&2); wait $!")
+	script := fmt.Sprintf("printf %[1]s; printf %[1]s >&2; tee >(cat >&2); wait $!", startMark)
+	c := w.command(w.Binary, "exec", "--log-limit", "1MiB", "--", "bash", "-c", script)
 	c.Dir, c.Stdin, c.Stdout, c.Stderr = other, input, stdout, stderr
 	w.Must(c.Start())
 	shell := w.startBash()
