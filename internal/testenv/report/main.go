@@ -154,7 +154,7 @@ func (r *report) endPackage(e event, tests map[string][]string) {
 var logLine = regexp.MustCompile(`^\s+\S+\.go:\d+: (.+)`)
 
 // causeLine matches the first line of a test's message, or of a crash.
-var causeLine = regexp.MustCompile(`^(\s+\S+\.go:\d+: |panic: |fatal error: )`)
+var causeLine = regexp.MustCompile(`^(\s+\S+\.go:\d+: |panic: |fatal error: |SIG[A-Z]+: |ThreadSanitizer: )`)
 
 // noteCauses keeps a failed test's last messages, to print them at the end of the report, since CI
 // may show only the end. The output does not distinguish t.Error from t.Log, so tests that dump

@@ -19,6 +19,8 @@ func TestReportOfRealRuns(t *testing.T) {
 		"failure":     {`t.Error("wrong sum")`, "wrong sum", "TestA: a_test.go:3: wrong sum"},
 		"long output": {`t.Error("wrong\nsum"); for range 99 { t.Output().Write([]byte("dump\n")) }`, "dump", "TestA: a_test.go:3: wrong sum"},
 		"crash":       {`go func() { panic("broken") }(); select {}`, "panic: broken", "TestA: panic: broken"},
+		"signal":      {`println("SIGSEGV: segmentation violation"); t.Fail()`, "SIGSEGV", "TestA: SIGSEGV: segmentation violation"},
+		"sanitizer":   {`println("ThreadSanitizer: CHECK failed"); t.Fail()`, "CHECK", "TestA: ThreadSanitizer: CHECK failed"},
 		"build error": {`missing()`, "undefined: missing", "example"},
 	} {
 		t.Run(name, func(t *testing.T) {
