@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/cli/internal/local"
+	"github.com/weirbuild/weir/fsm"
 	"github.com/weirbuild/weir/internal/s3/s3test"
 	"github.com/weirbuild/weir/proto/mtls"
 	"github.com/weirbuild/weir/proto/pb"
@@ -157,7 +158,7 @@ func (s injection) refuseWrites() {
 // checkDiskUse waits until each node has exactly the pieces that the state refers to.
 func (v *verdict) checkDiskUse() {
 	var err error
-	referencedAtFirst, _ := v.w.listReferencedPieces()
+	referencedAtFirst, _ := v.w.listReferencedPieces(v.w.readState())
 	for begun, tick := time.Now(), time.Tick(2*time.Second); time.Since(begun) < testTimeout; <-tick {
 		if err = v.w.compareDisks(referencedAtFirst); err == nil {
 			return
@@ -167,10 +168,11 @@ func (v *verdict) checkDiskUse() {
 }
 
 // compareDisks returns an error if a node lacks a piece that it needs, or has a piece that nothing
-// refers to. It tolerates the pieces in referencedAtFirst: replaced caches keep expiring during the
-// check, and their pieces are deleted only after two sweeps.
+// refers to, not even the undo of a restore. It tolerates the pieces in referencedAtFirst: replaced
+// caches keep expiring during the check, and their pieces are deleted only after two sweeps.
 func (w *world) compareDisks(referencedAtFirst map[string]int64) (err error) {
-	sizes, needed := w.listReferencedPieces()
+	state := w.readState()
+	sizes, needed := w.listReferencedPieces(state)
 	for _, n := range w.Nodes {
 		paths, _ := filepath.Glob(filepath.Join(filesDir(n), "*", "*")) // the pattern is valid
 		found := map[string]bool{}
@@ -182,8 +184,8 @@ func (w *world) compareDisks(referencedAtFirst map[string]int64) (err error) {
 			size, isReferenced := sizes[info.Name()]
 			found[info.Name()] = info.Size() == size
 			_, wasReferenced := referencedAtFirst[info.Name()]
-			// Pieces from before the last restore are kept, so that the restore can be undone.
-			if !isReferenced && !wasReferenced && info.ModTime().After(w.restoredAt) {
+			bundleID, _, _ := strings.Cut(info.Name(), ".")
+			if !isReferenced && !wasReferenced && !state.UndoNeedsBundle(bundleID) {
 				err = errors.Join(err, fmt.Errorf("nothing refers to %s", path))
 			}
 		}
@@ -194,9 +196,8 @@ func (w *world) compareDisks(referencedAtFirst map[string]int64) (err error) {
 	return err
 }
 
-// listReferencedPieces reads a snapshot of the cluster's state. It returns the size of every piece
-// that a node may have, and the names of the pieces that a node must have.
-func (w *world) listReferencedPieces() (sizes map[string]int64, needed []string) {
+// readState returns the cluster's state, from a new snapshot.
+func (w *world) readState() *fsm.State {
 	stream, err := w.AdminClient.Backups().Save(w.t.Context(), &pb.SaveSnapshotRequest{})
 	w.Must(err)
 	file, err := backup.Open(backup.Receive(stream))
@@ -204,6 +205,12 @@ func (w *world) listReferencedPieces() (sizes map[string]int64, needed []string)
 	defer file.Close()
 	state, err := file.State()
 	w.Must(err)
+	return state
+}
+
+// listReferencedPieces returns the size of every piece that a node may have, and the names of the
+// pieces that a node must have.
+func (w *world) listReferencedPieces(state *fsm.State) (sizes map[string]int64, needed []string) {
 	sizes = map[string]int64{}
 	for b := range state.Bundles("") {
 		for i, piece := range b.Manifest.Pieces {

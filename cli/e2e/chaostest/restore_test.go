@@ -7,7 +7,6 @@ import (
 	"os"
 	"strings"
 	"syscall"
-	"time"
 
 	"github.com/weirbuild/weir/proto/pb"
 )
@@ -50,7 +49,6 @@ func (s injection) restoreSnapshot() {
 		}
 		return fmt.Errorf("job %d is not forgotten: %v", later.Job, err)
 	})
-	s.restoredAt = time.Now()
 	s.waitFor(func() error {
 		if err := syscall.Flock(int(gate.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); err != nil {
 			return fmt.Errorf("a build from before the restore still runs: %w", err)

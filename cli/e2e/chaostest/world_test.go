@@ -61,11 +61,10 @@ type world struct {
 	lossyCuts int             // number of power cuts that lost the unsynced control file
 
 	// Faults whose expected effects the final checks must not count as violations.
-	deaths     []death
-	blackouts  []blackout
-	stopped    map[uint64]bool // jobs whose first attempt ran during a restore
-	forgotten  map[uint64]bool // jobs submitted between a snapshot and its restore
-	restoredAt time.Time       // time of the last snapshot restore
+	deaths    []death
+	blackouts []blackout
+	stopped   map[uint64]bool // jobs whose first attempt ran during a restore
+	forgotten map[uint64]bool // jobs submitted between a snapshot and its restore
 }
 
 // death is a period in which the cluster considered a worker dead.
