@@ -16,6 +16,8 @@ type disk struct {
 	stalled  gate
 	slowBy   atomic.Int64 // the longest extra time of a write, as a time.Duration
 	failures atomic.Int32 // the number of faults that make most writes fail
+
+	failsAllWrites atomic.Bool
 }
 
 // writeToDisk is called before each write, and returns when the device would have done it.
@@ -39,6 +41,9 @@ func (p *process) writeToDisk() error {
 		w.after(0, p.crashBeforeWrite)
 		<-p.dead
 		return nil
+	}
+	if d.failsAllWrites.Load() {
+		return syscall.EIO
 	}
 	if d.failures.Load() > 0 && w.noise.chance(0.7) {
 		return syscall.EIO

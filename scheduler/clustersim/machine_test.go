@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"strings"
 	"sync/atomic"
+	"syscall"
 	"testing/synctest"
 	"time"
 
@@ -115,19 +116,27 @@ func (m *machine) start() {
 	go p.runNode()
 }
 
+// restartDelay is RestartSec in weir-server.service.
+const restartDelay = time.Second
+
 func (p *process) runNode() {
 	w := p.machine.w
 	node, run, err := w.level.openNode(p)
+	isDiskFailing := errors.Is(err, syscall.EIO) // a node may then fail to start, but a running one must go on
 	if err == nil {
 		p.node.Store(node)
 		err = run(p.life)
 	}
-	if p.life.Err() == nil {
+	if p.life.Err() == nil && !isDiskFailing {
 		w.abort("node-exits", "%s: %v", p.host.name, err)
 	}
 	w.after(0, func() {
 		if p.machine.proc == p {
 			p.machine.kill()
+			if isDiskFailing {
+				w.say("%s cannot start: %v", p.host.name, err)
+				w.after(restartDelay, p.machine.restarter())
+			}
 		}
 		must(os.RemoveAll(p.dir))
 	})

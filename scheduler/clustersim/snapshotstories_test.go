@@ -153,6 +153,25 @@ func TestStoryCrashBeforeReplacedLogIsDeleted(t *testing.T) {
 	})
 }
 
+// A follower is killed before it has deleted the log that a snapshot replaces, and cannot delete it
+// when it starts again. It needs no reset once its disk works.
+func TestStoryDiskFailsWhileNodeStarts(t *testing.T) {
+	tell(t, threeNodes(), func(s *stage) {
+		leader, follower, _ := s.roles()
+		s.leaveBehind(leader, follower)
+		s.awaitMessage(replacesLog, follower)
+		down := s.begin("kill", follower)
+		lives := follower.lives
+		follower.disk.failsAllWrites.Store(true)
+		down.end()
+		s.sleep(3 * time.Second)
+		s.require(follower.lives > lives, "no start of %s has failed", follower.name)
+		follower.disk.failsAllWrites.Store(false)
+		s.runUntil(time.Minute, func() bool { return follower.node() != nil })
+		s.makeLeader(follower)
+	})
+}
+
 // A former leader installs a snapshot, and its old log would fill exactly one append. That log ends with
 // an entry that was never committed. Later the node leads, and a new node joins.
 func TestStoryOldLogIsNotSentAfterSnapshot(t *testing.T) {
