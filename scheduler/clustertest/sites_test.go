@@ -172,14 +172,14 @@ func BenchmarkSites(b *testing.B) {
 					b.Errorf("%s: %.2f, want at most %g", unit, value, target)
 				}
 			}
-			c.wan.limitUplink("c", slowLinkRate)
+			c.wan.uplinkOf("c").SetRate(slowLinkRate)
 			proof, packed := c.startAttempt(c.ci), c.packRandomFile(size)
 			begun := time.Now()
 			stored := c.storeFrom("c", proof, artifactsKind, packed)
 			report(time.Since(begun).Seconds()/(size/slowLinkRate), 1.4, "x-thin-line")
 			c.awaitStored(stored, c.Nodes...)
 			c.finishAttempt(proof)
-			c.wan.limitUplink("c", 0)
+			c.wan.uplinkOf("c").SetRate(0)
 
 			var artifacts, caches float64
 			for _, site := range []string{"a", "b", "c"} {

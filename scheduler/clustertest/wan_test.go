@@ -3,12 +3,11 @@
 package clustertest
 
 import (
-	"context"
-	"net"
 	"sync"
 	"testing"
 	"time"
 
+	"github.com/weirbuild/weir/internal/netsim"
 	"github.com/weirbuild/weir/internal/testenv"
 )
 
@@ -16,21 +15,24 @@ const wanRoundTrip = 30 * time.Millisecond
 
 // wan joins sites with proxies that delay, limit and count bytes.
 type wan struct {
-	t       testing.TB
-	running sync.WaitGroup
+	t testing.TB
 
 	mu      sync.Mutex
-	proxies map[wanRoute]string // the address of each route's proxy
-	sent    map[string]int64    // bytes that have left each site
-	uplink  map[string]float64  // each site's outgoing limit in bytes per second; no entry means no limit
-	free    map[string]time.Time
+	proxies map[wanRoute]*netsim.Proxy
+	uplinks map[string]*netsim.Link // by site
 }
 
 type wanRoute struct{ from, to, address string }
 
 func newWAN(t testing.TB) *wan {
-	w := &wan{t: t, proxies: map[wanRoute]string{}, sent: map[string]int64{}, uplink: map[string]float64{}, free: map[string]time.Time{}}
-	t.Cleanup(w.running.Wait)
+	w := &wan{t: t, proxies: map[wanRoute]*netsim.Proxy{}, uplinks: map[string]*netsim.Link{}}
+	t.Cleanup(func() {
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		for _, proxy := range w.proxies {
+			proxy.Close()
+		}
+	})
 	return w
 }
 
@@ -39,100 +41,40 @@ func (w *wan) route(from, to, address string) string {
 	if from == to {
 		return address
 	}
+	path := netsim.Path{RoundTrip: wanRoundTrip, Up: w.uplinkOf(from), Down: w.uplinkOf(to)}
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	r := wanRoute{from, to, address}
-	if w.proxies[r] == "" {
-		l, err := net.Listen("tcp", "127.0.0.1:0")
+	if w.proxies[r] == nil {
+		proxy, err := netsim.StartProxy(address, path)
 		testenv.Must(w.t, err)
-		context.AfterFunc(w.t.Context(), func() { l.Close() })
-		w.running.Go(func() { w.serve(l, r) })
-		w.proxies[r] = l.Addr().String()
+		w.proxies[r] = proxy
 	}
-	return w.proxies[r]
+	return w.proxies[r].Address
 }
 
-func (w *wan) serve(l net.Listener, r wanRoute) {
-	for {
-		near, err := l.Accept()
-		if err != nil {
-			return
-		}
-		w.running.Go(func() {
-			defer near.Close()
-			time.Sleep(wanRoundTrip) // TCP's handshake
-			far, err := net.Dial("tcp", r.address)
-			if err != nil {
-				return
-			}
-			w.running.Go(func() { w.carry(far, near, r.from) })
-			w.carry(near, far, r.to)
-		})
-	}
-}
-
-// carry copies what a site sends until either end closes.
-func (w *wan) carry(to, from net.Conn, site string) {
-	type packet struct {
-		data []byte
-		due  time.Time
-	}
-	way := make(chan packet, 1024)
-	w.running.Go(func() {
-		defer close(way)
-		for {
-			data := make([]byte, 16<<10)
-			n, err := from.Read(data)
-			if err != nil {
-				return
-			}
-			leaves := w.queue(site, n)
-			way <- packet{data[:n], leaves.Add(wanRoundTrip / 2)}
-			// block the sender, so that the simulated link queues little data
-			time.Sleep(time.Until(leaves) - wanRoundTrip)
-		}
-	})
-	for p := range way {
-		time.Sleep(time.Until(p.due))
-		if _, err := to.Write(p.data); err != nil {
-			from.Close()
-		}
-	}
-	to.Close()
-}
-
-// queue adds bytes to a site's outgoing traffic, and returns the time at which they will have been
-// sent.
-func (w *wan) queue(site string, bytes int) time.Time {
+// uplinkOf returns the link that carries all that a site sends.
+func (w *wan) uplinkOf(site string) *netsim.Link {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.sent[site] += int64(bytes)
-	if w.free[site].Before(time.Now()) {
-		w.free[site] = time.Now()
+	if w.uplinks[site] == nil {
+		w.uplinks[site] = &netsim.Link{}
 	}
-	if rate := w.uplink[site]; rate > 0 {
-		w.free[site] = w.free[site].Add(time.Duration(float64(bytes) / rate * float64(time.Second)))
-	}
-	return w.free[site]
-}
-
-func (w *wan) limitUplink(site string, bytesPerSecond float64) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	w.uplink[site] = bytesPerSecond
+	return w.uplinks[site]
 }
 
 // countCopies runs do, and returns the bytes sent between sites meanwhile, as a multiple of size.
 func (w *wan) countCopies(size int, do func()) float64 {
-	w.mu.Lock()
-	clear(w.sent)
-	w.mu.Unlock()
+	before := w.countSent()
 	do()
+	return float64(w.countSent()-before) / float64(size)
+}
+
+func (w *wan) countSent() (bytes int64) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	var all int64
-	for _, bytes := range w.sent {
-		all += bytes
+	for _, link := range w.uplinks {
+		bytes += link.Sent()
 	}
-	return float64(all) / float64(size)
+	return bytes
 }

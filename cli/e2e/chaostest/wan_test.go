@@ -3,6 +3,7 @@
 package chaostest
 
 import (
+	"bytes"
 	"context"
 	"net/netip"
 	"os"
@@ -10,6 +11,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/weirbuild/weir/internal/netsim"
 )
 
 const (
@@ -23,43 +26,34 @@ const (
 // link is one direction between two sites.
 type link struct{ from, to string }
 
-// line is one direction of a site's connection to all other sites.
-type line struct {
-	site       string
-	isOutbound bool
-}
-
-type packet struct {
-	data []byte
-	to   *os.File
-	due  time.Time
-}
+// siteLinks are the two directions of a site's connection to all other sites.
+type siteLinks struct{ out, in netsim.Link }
 
 // wan simulates the network between sites: it delays, rate-limits or drops packets. Each host sends
 // its packets through a TUN device, because many kernels lack netem.
 type wan struct {
 	devices map[string]*os.File // each host's TUN device, by host name
 	hosts   map[netip.Addr]string
-	queues  map[link]chan packet
+	queues  map[link]chan netsim.Packet
+	sites   map[string]*siteLinks
 
-	mu        sync.Mutex
-	delay     time.Duration
-	isCut     map[link]bool
-	bitRates  map[string]int // bits per second, for the sites with limited bandwidth
-	busyUntil map[line]time.Time
+	mu    sync.Mutex
+	delay time.Duration
+	isCut map[link]bool
 }
 
 // startWAN routes the traffic between sites through a new wan. Traffic within a site stays on the
 // bridge.
 func (w *world) startWAN() {
-	n := &wan{devices: map[string]*os.File{}, hosts: map[netip.Addr]string{}, queues: map[link]chan packet{},
-		delay: wanDelay, isCut: map[link]bool{}, bitRates: map[string]int{}, busyUntil: map[line]time.Time{}}
+	n := &wan{devices: map[string]*os.File{}, hosts: map[netip.Addr]string{}, queues: map[link]chan netsim.Packet{},
+		delay: wanDelay, isCut: map[link]bool{}, sites: map[string]*siteLinks{}}
 	for host, site := range siteOf {
 		n.devices[host], n.hosts[netip.MustParseAddr(address[host])] = w.makeTUN(host), host
+		n.sites[site] = &siteLinks{}
 		for other, otherSite := range siteOf {
 			if otherSite != site {
 				w.runShell("ip -n %s route add %s dev wan src %s", host, address[other], address[host])
-				n.queues[link{site, otherSite}] = make(chan packet, 4096)
+				n.queues[link{site, otherSite}] = make(chan netsim.Packet, 4096)
 			}
 		}
 	}
@@ -69,7 +63,7 @@ func (w *world) startWAN() {
 		relays.Go(func() { n.readPackets(host) })
 	}
 	for _, queue := range n.queues {
-		relays.Go(func() { deliverPackets(running, queue) })
+		relays.Go(func() { netsim.Deliver(running, queue) })
 	}
 	w.t.Cleanup(func() {
 		stop()
@@ -113,7 +107,7 @@ func (n *wan) readPackets(host string) {
 			continue
 		}
 		select {
-		case n.queues[l] <- packet{append([]byte(nil), buffer[:size]...), n.devices[receiver], due}:
+		case n.queues[l] <- netsim.Packet{Data: bytes.Clone(buffer[:size]), To: n.devices[receiver], Due: due}:
 		default: // the queue is full, so drop the packet
 		}
 	}
@@ -123,35 +117,17 @@ func (n *wan) readPackets(host string) {
 func (n *wan) schedulePacket(l link, size int) (due time.Time, ok bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if n.isCut[l] {
+	if n.isCut[l] || n.queues[l] == nil {
 		return due, false
 	}
 	due = time.Now()
-	for _, siteLine := range []line{{l.from, true}, {l.to, false}} {
-		rate := n.bitRates[siteLine.site]
-		if rate == 0 {
-			continue
-		}
-		wait := max(0, n.busyUntil[siteLine].Sub(due))
-		if wait > maxQueueing {
+	for _, hop := range []*netsim.Link{&n.sites[l.from].out, &n.sites[l.to].in} {
+		if hop.Backlog(due) > maxQueueing {
 			return due, false
 		}
-		due = due.Add(wait + time.Duration(8*size)*time.Second/time.Duration(rate))
-		n.busyUntil[siteLine] = due
+		due = hop.Enqueue(due, size)
 	}
 	return due.Add(n.delay), true
-}
-
-func deliverPackets(ctx context.Context, queue <-chan packet) {
-	for {
-		select {
-		case p := <-queue:
-			time.Sleep(time.Until(p.due))
-			_, _ = p.to.Write(p.data) // a network may lose packets
-		case <-ctx.Done():
-			return
-		}
-	}
 }
 
 func (n *wan) cutLinks(links ...link) {
@@ -163,9 +139,8 @@ func (n *wan) cutLinks(links ...link) {
 }
 
 func (n *wan) limitLine(site string, bitRate int) {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	n.bitRates[site] = bitRate
+	n.sites[site].out.SetRate(bitRate / 8)
+	n.sites[site].in.SetRate(bitRate / 8)
 }
 
 // removeDelay switches off the delay between sites, to speed up the preparation of a fault.
@@ -181,5 +156,7 @@ func (n *wan) heal() {
 	defer n.mu.Unlock()
 	n.delay = wanDelay
 	clear(n.isCut)
-	clear(n.bitRates)
+	for site := range n.sites {
+		n.limitLine(site, 0)
+	}
 }

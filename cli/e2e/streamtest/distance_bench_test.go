@@ -20,6 +20,7 @@ import (
 
 	"github.com/weirbuild/weir/cli/internal/local"
 	"github.com/weirbuild/weir/cli/internal/weirtest"
+	"github.com/weirbuild/weir/internal/netsim"
 	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/pb"
 )
@@ -53,7 +54,7 @@ func BenchmarkDistance(b *testing.B) {
 }
 
 func startDistantWorld(b *testing.B, roundTrip time.Duration) *world {
-	proxy := func(to string) (string, error) { return startDelayProxy(b, to, roundTrip/2), nil }
+	proxy := func(to string) (string, error) { return startProxy(b, to, netsim.Path{RoundTrip: roundTrip}), nil }
 	return startWorldWithConfig(b, local.Config{Nodes: 3, Profile: "wan", Proxy: proxy}, 1, time.Minute)
 }
 

@@ -3,17 +3,14 @@
 package streamtest
 
 import (
-	"bytes"
 	"fmt"
 	"math"
-	"net"
 	"strconv"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
-	"github.com/weirbuild/weir/internal/testenv"
+	"github.com/weirbuild/weir/internal/netsim"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
@@ -67,53 +64,6 @@ func (w *world) timeCommandStart() time.Duration {
 func (w *world) behindDelay(delay time.Duration) *world {
 	leader, _ := w.FindLeader()
 	own := *w
-	own.useAddresses(startDelayProxy(w.TB, leader.Address, delay))
+	own.useAddresses(startProxy(w.TB, leader.Address, netsim.Path{RoundTrip: 2 * delay}))
 	return &own
-}
-
-// startDelayProxy returns the address of a proxy that adds a delay in each direction.
-func startDelayProxy(t testing.TB, to string, delay time.Duration) string {
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
-	testenv.Must(t, err)
-	var copies sync.WaitGroup
-	t.Cleanup(func() {
-		testenv.Must(t, listener.Close())
-		copies.Wait()
-	})
-	copies.Go(func() {
-		for user, err := listener.Accept(); err == nil; user, err = listener.Accept() {
-			node, err := net.Dial("tcp", to)
-			if err != nil {
-				user.Close()
-				continue
-			}
-			copies.Go(func() { copyLate(node, user, delay) })
-			copies.Go(func() { copyLate(user, node, delay) })
-		}
-	})
-	return listener.Addr().String()
-}
-
-// copyLate copies data between connections and delays each byte, without limiting the bandwidth.
-func copyLate(to, from net.Conn, delay time.Duration) {
-	type packet struct {
-		data []byte
-		due  time.Time
-	}
-	packets := make(chan packet, 10_000)
-	go func() {
-		defer close(packets)
-		for buffer := make([]byte, 256<<10); ; {
-			n, err := from.Read(buffer)
-			if err != nil {
-				return
-			}
-			packets <- packet{bytes.Clone(buffer[:n]), time.Now().Add(delay)}
-		}
-	}()
-	for p := range packets {
-		time.Sleep(time.Until(p.due))
-		_, _ = to.Write(p.data) // the other direction notices a closed connection
-	}
-	to.Close()
 }

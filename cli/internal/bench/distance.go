@@ -7,11 +7,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
-	"sync"
 	"time"
 
 	"github.com/weirbuild/weir/cli/internal/local"
+	"github.com/weirbuild/weir/internal/netsim"
 	"github.com/weirbuild/weir/internal/retry"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
@@ -34,17 +33,21 @@ func (b *bench) measureDistance(ctx context.Context) error {
 }
 
 func (b *bench) measureRoundTrip(ctx context.Context, name, profile string, roundTrip time.Duration) (err error) {
-	var proxies sync.WaitGroup
-	defer proxies.Wait()
+	var proxies []*netsim.Proxy
+	defer func() {
+		for _, proxy := range proxies {
+			proxy.Close()
+		}
+	}()
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
 	r, err := b.startCluster(ctx, "distance", local.Config{Profile: profile, Proxy: func(to string) (string, error) {
-		l, err := net.Listen("tcp", "127.0.0.1:0")
+		proxy, err := netsim.StartProxy(to, netsim.Path{RoundTrip: roundTrip})
 		if err != nil {
 			return "", err
 		}
-		proxies.Go(func() { delayProxy(ctx, l, to, roundTrip) })
-		return l.Addr().String(), nil
+		proxies = append(proxies, proxy)
+		return proxy.Address, nil
 	}}, nil)
 	if err != nil {
 		return err
