@@ -92,6 +92,8 @@ func (n *Node) lengthenElections(term uint64) {
 
 // setElectionTimeout sets the time for the next election, but not below the profile's.
 func (n *Node) setElectionTimeout(timeout time.Duration) {
+	n.reloading.Lock()
+	defer n.reloading.Unlock()
 	r := n.raft.Load()
 	config := r.ReloadableConfig()
 	config.ElectionTimeout = max(timeout, n.config.Profile.Election)
