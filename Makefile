@@ -8,7 +8,7 @@ PREFIX  ?= /usr/local
 # Programs need no C library. Tests are built as releases are, so that all share what is compiled.
 export CGO_ENABLED := 0
 export GOFLAGS := $(shell $(GO) env GOFLAGS) -trimpath
-PROCESSOR_COUNT = $(shell nproc 2>/dev/null || getconf _NPROCESSORS_ONLN)
+PROCESSOR_COUNT = $(shell CGO_ENABLED=0 $(GO) run -trimpath ./internal/testenv/cpus)
 # One package at once for each processor, and one more; in each, two tests for each processor.
 # With more, a slow machine leaves the tests' nodes too little processor time to answer within their timeouts.
 # Tests are vetted by make check. The compiler and the linker are faster if they collect garbage less often.
