@@ -50,7 +50,6 @@ func TestFiveNodesMakeOneClusterAndSurviveTwo(t *testing.T) {
 	// Each round of an election may cost twenty TLS handshakes, all in this process. With shorter
 	// timeouts, a busy machine finishes none of them before the next round begins.
 	c := newTestCluster(t, 5, func(config *Config) {
-		steady(config)
 		// A new connection takes three round trips, and a heartbeat one. With less time for a call, a
 		// busy machine keeps its leader, but that leader never reaches a restarted node.
 		config.Profile.RPC = 6 * config.Profile.Heartbeat
@@ -89,7 +88,7 @@ func TestSingleNode(t *testing.T) {
 
 func TestGracefulStopHandsOver(t *testing.T) {
 	t.Parallel()
-	c := newTestCluster(t, 3, steady)
+	c := newTestCluster(t, 3, nil)
 	c.startAll()
 	first := c.leader()
 	term, number := <-first.terms, first.node.Status().Term
@@ -109,7 +108,7 @@ func TestGracefulStopHandsOver(t *testing.T) {
 func TestLeadershipGoesToANodeThatTakesIt(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
 	t.Parallel()
-	c := newTestCluster(t, 3, steady)
+	c := newTestCluster(t, 3, nil)
 	c.startAll()
 	c.propose("a")
 	c.converge("a")
@@ -139,7 +138,7 @@ func TestLeadershipGoesToANodeThatTakesIt(t *testing.T) {
 func TestLeadershipGoesToALiveNode(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
 	t.Parallel()
-	c := newTestCluster(t, 5, steady)
+	c := newTestCluster(t, 5, nil)
 	c.startAll()
 	c.propose("a")
 	c.converge("a")
@@ -163,7 +162,7 @@ func TestLeadershipGoesToALiveNode(t *testing.T) {
 func TestProposalsAreAnsweredByPosition(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
 	withEachStore(t, func(t *testing.T, tune func(*Config)) {
-		c := newTestCluster(t, 3, func(c *Config) { tune(c); steady(c) })
+		c := newTestCluster(t, 3, tune)
 		c.startAll()
 		leader := c.leader()
 		const count = 5000
@@ -195,7 +194,7 @@ func TestProposalsAreAnsweredByPosition(t *testing.T) {
 func TestProposeRequiresLeader(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
 	t.Parallel()
-	c := newTestCluster(t, 3, steady)
+	c := newTestCluster(t, 3, nil)
 	c.startAll()
 	leader := c.leader()
 	follower := c.followers(leader)[0]
@@ -278,7 +277,7 @@ func TestTransfer(t *testing.T) {
 func TestFollowersCatchUp(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
 	t.Parallel()
-	c := newTestCluster(t, 3, steady)
+	c := newTestCluster(t, 3, nil)
 	c.startAll()
 	leader := c.leader()
 	for i := range 10 {

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
@@ -399,7 +400,7 @@ func TestRemovedNodeReportsItsRemoval(t *testing.T) {
 func TestVoterThatHasJustDiedDoesNotCount(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
 	t.Parallel()
-	c := newTestCluster(t, 3, steady)
+	c := newTestCluster(t, 3, nil)
 	c.startAll()
 	c.propose("a")
 	c.converge("a")
@@ -413,7 +414,7 @@ func TestVoterThatHasJustDiedDoesNotCount(t *testing.T) {
 
 func removedNodeSaysSo(t *testing.T, down bool) {
 	t.Parallel()
-	c := newTestCluster(t, 3, steady)
+	c := newTestCluster(t, 3, nil)
 	c.startAll()
 	c.propose("a")
 	c.converge("a")
@@ -450,5 +451,15 @@ func TestReportsOfWaitingNodesDoNotGrow(t *testing.T) {
 	}
 	if reports[2] != reports[1] {
 		t.Errorf("the reports are %q", reports)
+	}
+}
+
+func TestFirstElectionWaitsForNoTimeout(t *testing.T) {
+	t.Parallel()
+	c := newTestCluster(t, 1, func(c *Config) { c.Profile = Profile{"endless", time.Hour, time.Hour, time.Hour, time.Minute} })
+	for range 2 {
+		c.startAll()
+		c.leader()
+		must(t, c.nodes[0].shutdown())
 	}
 }

@@ -85,13 +85,8 @@ func (s tallySnapshot) WriteTo(w io.Writer) (total int64, err error) {
 
 func (tallySnapshot) Release() {}
 
-// patient is like Local, with a lease long enough for a busy machine.
-var patient = Profile{"patient", 300 * time.Millisecond, 300 * time.Millisecond, 300 * time.Millisecond, time.Second}
-
-// steady is for tests whose leader must keep its lease on a very busy machine. Its elections take longer.
-func steady(c *Config) {
-	c.Profile = Profile{"steady", time.Second, time.Second, time.Second, 2 * time.Second}
-}
+// patient has timeouts so long that a busy machine causes no election.
+var patient = Profile{"patient", 1500 * time.Millisecond, 1500 * time.Millisecond, 1500 * time.Millisecond, 3 * time.Second}
 
 // testCluster is several nodes in this process, with real ports, TLS and disks.
 type testCluster struct {

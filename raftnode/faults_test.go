@@ -180,7 +180,7 @@ func TestLeaderWhoseStoreFailsStepsDown(t *testing.T) {
 func TestLeaderThatGaveUpForItsDiskAsksForNoVotes(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
 	t.Parallel()
-	c := newTestCluster(t, 3, steady)
+	c := newTestCluster(t, 3, nil)
 	c.startAll()
 	old := c.leader()
 	other := c.followers(old)[0].node.self

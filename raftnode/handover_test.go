@@ -94,7 +94,7 @@ func (n *testNode) awaitStepDown() {
 func TestTransferSkipsUnfitMembers(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
 	t.Parallel()
-	c := newTestCluster(t, 3, steady)
+	c := newTestCluster(t, 3, nil)
 	c.startAll()
 	c.voters("n1", "n2", "n3")
 	leader := c.leader()
@@ -127,7 +127,7 @@ func TestTransferSkipsUnfitMembers(t *testing.T) {
 func TestProposalsDuringTransfers(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
 	t.Parallel()
-	c := newTestCluster(t, 3, steady)
+	c := newTestCluster(t, 3, nil)
 	c.startAll()
 	c.voters("n1", "n2", "n3")
 	first := c.leader()

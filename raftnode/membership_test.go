@@ -29,7 +29,7 @@ func (n *testNode) dialMembership(as *mtls.Node) pb.MembershipClient {
 func TestMembershipService(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
 	t.Parallel()
-	c := newTestCluster(t, 3, steady)
+	c := newTestCluster(t, 3, nil)
 	c.startAll()
 	leader := c.leader()
 	others := c.followers(leader)
@@ -82,7 +82,7 @@ func TestMembershipService(t *testing.T) {
 func TestFailedTransferIsRefusedWithItsReason(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
 	t.Parallel()
-	c := newTestCluster(t, 3, steady)
+	c := newTestCluster(t, 3, nil)
 	c.startAll()
 	leader := c.leader()
 	away := c.followers(leader)[0]

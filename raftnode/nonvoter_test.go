@@ -33,7 +33,6 @@ func (c *testCluster) byHand(name string, voter bool) *testNode {
 
 // unjoined configures a test cluster in which node n4 has no join addresses.
 func unjoined(c *Config) {
-	steady(c)
 	if c.Name == "n4" {
 		c.Join, c.BootstrapExpect = nil, 0
 	}
@@ -71,7 +70,7 @@ func TestAddedNonVoterIsNotPromoted(t *testing.T) {
 	extra.start()
 	settled("after a restart")
 	must(t, extra.shutdown())
-	c.tune = steady
+	c.tune = nil
 	extra.start()
 	settled("started with join addresses")
 	must(t, c.leader().node.Transfer(t.Context(), ""))
@@ -127,7 +126,7 @@ func TestMembersWithoutAVoteConfirmNoLeader(t *testing.T) {
 func TestConfirmedCountsLaterQuestions(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
 	t.Parallel()
-	c := newTestCluster(t, 3, steady)
+	c := newTestCluster(t, 3, nil)
 	c.startAll()
 	c.voters("n1", "n2", "n3")
 	leader := c.leader()

@@ -109,7 +109,7 @@ func TestProposalsAreAnsweredOnceWhenTheNodeStops(t *testing.T) {
 	}{"alone": {1, false}, "of three": {3, false}, "cut off from the others": {3, true}} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			c := newTestCluster(t, test.nodes, steady)
+			c := newTestCluster(t, test.nodes, nil)
 			c.startAll()
 			leader := c.leader()
 			f := startFlood(leader)

@@ -22,7 +22,7 @@ func testTerms(lead func(context.Context) error) *terms {
 func TestTermWaitsForTheOneBefore(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
 	t.Parallel()
-	c := newTestCluster(t, 3, steady)
+	c := newTestCluster(t, 3, nil)
 	c.startAll()
 	first := c.leader()
 	term := <-first.terms
@@ -82,7 +82,7 @@ func TestTermWaitsForTheOneBefore(t *testing.T) {
 func TestLeaderWhoseWorkEndsHandsOver(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
 	t.Parallel()
-	c := newTestCluster(t, 3, steady)
+	c := newTestCluster(t, 3, nil)
 	c.startAll()
 	first := c.leader()
 	terms := testTerms(func(context.Context) error { return errors.New("broken") })
@@ -101,7 +101,7 @@ func TestLeaderWhoseWorkEndsHandsOver(t *testing.T) {
 func TestLeaderThatNobodyReplacesIsNotIdle(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
 	t.Parallel()
-	c := newTestCluster(t, 3, steady)
+	c := newTestCluster(t, 3, nil)
 	c.startAll()
 	c.voters("n1", "n2", "n3")
 	first := c.leader()

@@ -59,7 +59,7 @@ func TestAbsentMemberVotesOnceTheLeaderIsDead(t *testing.T) {
 func TestCandidateVotesAfterASnapshotOfTheDeadLeader(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
 	t.Parallel()
-	c := newTestCluster(t, 3, steady)
+	c := newTestCluster(t, 3, nil)
 	c.startAll()
 	c.voters("n1", "n2", "n3")
 	leader := c.leader()

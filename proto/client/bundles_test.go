@@ -111,7 +111,6 @@ func TestPiecesGoToTheBucketOrThroughANode(t *testing.T) {
 	certificate, err := os.ReadFile(os.Getenv("SSL_CERT_FILE"))
 	testenv.Must(t, err)
 	m := startArtifactMaker(t, clustertest.Options{Nodes: 1, Change: func(c *scheduler.Config) {
-		clustertest.Steady(c)
 		c.FilesBucket, c.S3.Endpoint = "s3://files/ci", endpoint
 	}})
 	for _, trusts := range []bool{true, false} {

@@ -15,7 +15,7 @@ import (
 func TestTheAuditHasWhatNodesDoThemselves(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
 	t.Parallel()
-	c := Start(t, Options{Change: Steady})
+	c := Start(t, Options{})
 	fourth := c.AddNode("n4")
 	fourth.Start()
 	c.Wait("n4 to vote", func() bool { return countVoters(c) == 4 })

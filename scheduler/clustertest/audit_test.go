@@ -16,7 +16,7 @@ import (
 func TestAuditOfChanges(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
 	t.Parallel()
-	c := Start(t, Options{Change: Steady})
+	c := Start(t, Options{})
 	c.NewPool("linux", nil)
 	c.NewClient("ci")
 	operator, id := c.NewCapability(&pb.CreateCapabilityRequest{Kind: pb.CapabilityKind_CAPABILITY_OPERATOR, Note: "bob"})

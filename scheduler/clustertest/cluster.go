@@ -21,14 +21,14 @@ import (
 	"github.com/weirbuild/weir/proto/mtls"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/proto/reason"
-	"github.com/weirbuild/weir/raftnode"
 	"github.com/weirbuild/weir/scheduler"
 )
 
 // Timeout is how long a test waits for what must happen.
 const Timeout = 60 * time.Second
 
-// Options say what to run. The zero value is three nodes with the local profile.
+// Options say what to run. The zero value is three nodes with the profile wan, whose timeouts are
+// so long that a busy machine causes no election.
 type Options struct {
 	Nodes  int
 	Change func(*scheduler.Config) // edits every node's configuration, after the defaults are set
@@ -83,10 +83,6 @@ func Start(t testing.TB, o Options) *Cluster {
 	c.awaitLevel(cmp.Or(o.Older, fsm.FeatureLevel))
 	return c
 }
-
-// Steady is an Options.Change for tests that need the leader to stay: with the longest timeouts,
-// a busy machine causes no election. In return, each election takes two or three seconds.
-func Steady(c *scheduler.Config) { c.Profile = raftnode.WAN.Name }
 
 // awaitLevel waits until every node has applied a feature level. Until then, newer commands are
 // refused and the audit is incomplete.

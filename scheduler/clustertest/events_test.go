@@ -80,7 +80,7 @@ func eventPosition(e *pb.Event) string {
 // all nodes share.
 func TestEventsSurviveFailover(t *testing.T) {
 	t.Parallel()
-	c := Start(t, Options{Change: Steady})
+	c := Start(t, Options{})
 	recorded := c.recordEvents(c.Admin, &pb.WatchEventsRequest{From: 1})
 	ledger := runWorkload(t, c, 200, func() {
 		for range 2 {

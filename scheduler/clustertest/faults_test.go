@@ -78,7 +78,7 @@ func onEachStore(t *testing.T, test func(*testing.T, *Cluster)) {
 	for _, store := range []string{raftnode.Bolt, raftnode.WAL} {
 		t.Run(store, func(t *testing.T) {
 			t.Parallel()
-			c := Start(t, Options{Change: func(c *scheduler.Config) { Steady(c); c.LogStore = store }})
+			c := Start(t, Options{Change: func(c *scheduler.Config) { c.LogStore = store }})
 			if !strings.Contains(c.Log(), "store="+store) {
 				t.Fatalf("the nodes do not use %s", store)
 			}
@@ -110,7 +110,7 @@ func TestLeaderCrashes(t *testing.T) {
 // follower times out.
 func TestLeaderStops(t *testing.T) {
 	t.Parallel()
-	c := Start(t, Options{Change: Steady})
+	c := Start(t, Options{})
 	runWorkload(t, c, 400, func() {
 		leader, followers := c.leaderAndFollowers()
 		missed := c.missedLeaders()
@@ -315,7 +315,7 @@ func TestLostQuorum(t *testing.T) {
 func TestWorkersReachOnlyFollowers(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
 	t.Parallel()
-	c := Start(t, Options{Change: Steady})
+	c := Start(t, Options{})
 	worker := c.NewPool("p", &pb.PoolConfig{LeaseTtlMs: Timeout.Milliseconds()}) // on a busy machine, each dial takes seconds
 	builds := NewBuilds()
 	c.StartWorker(worker, "p", "w1", 2, builds)

@@ -67,7 +67,6 @@ func TestFilesInABucket(t *testing.T) {
 	testenv.Must(t, os.Mkdir(filepath.Join(dir, "files"), 0o700))
 	buckets := map[string]string{}
 	options := Options{SweepEvery: 50 * time.Millisecond, Change: func(c *scheduler.Config) {
-		Steady(c)
 		if buckets[c.Name] != "" {
 			c.FilesBucket, c.S3.Endpoint = buckets[c.Name], endpoint
 		}

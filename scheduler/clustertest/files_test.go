@@ -25,7 +25,7 @@ const (
 
 func TestFilesAreCommittedOnlyWhenDurable(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
-	c := startFileCluster(t, Options{Change: Steady})
+	c := startFileCluster(t, Options{})
 	n1, n2, n3 := c.Nodes[0], c.Nodes[1], c.Nodes[2]
 	c.breakFiles(n1)
 	repair := c.breakFiles(n2)
@@ -67,7 +67,7 @@ func TestFilesSurviveTheReplacementOfAllNodes(t *testing.T) {
 
 func TestFilesAreRepaired(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
-	c := startFileCluster(t, Options{Change: Steady, SweepEvery: 200 * time.Millisecond})
+	c := startFileCluster(t, Options{SweepEvery: 200 * time.Millisecond})
 	b, source := c.makeArtifacts(c.Nodes[0]), c.upload(c.ci, c.Nodes[0], newTestBundle(nil), sourceKind)
 	c.awaitStored(b, c.Nodes...)
 	c.awaitStored(source, c.Nodes...)
@@ -100,7 +100,7 @@ func TestFilesAreRepaired(t *testing.T) {
 
 func TestFilesOnOneNodeAreGuarded(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
-	c := startFileCluster(t, Options{Change: Steady})
+	c := startFileCluster(t, Options{})
 	leader, followers := c.leaderAndFollowers()
 	keeper, emptied := followers[0], followers[1]
 	c.breakFiles(leader)

@@ -20,7 +20,7 @@ import (
 func TestAddressOfAnotherClusterFailsNoCall(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
 	t.Parallel()
-	c, other := Start(t, Options{Nodes: 1, Change: Steady}), Start(t, Options{Nodes: 1, Change: Steady})
+	c, other := Start(t, Options{Nodes: 1}), Start(t, Options{Nodes: 1})
 	addresses, pins := append(c.clientAddresses(), other.clientAddresses()...), slices.Concat(c.Admin.Pins(), other.Admin.Pins())
 	withBoth := func(token capability.Token) capability.Capability {
 		both, err := capability.New(token, addresses, pins)

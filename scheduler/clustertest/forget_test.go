@@ -18,7 +18,7 @@ import (
 func TestAConnectedWorkerIsNotForgotten(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
 	t.Parallel()
-	c := Start(t, Options{Change: Steady})
+	c := Start(t, Options{})
 	with := c.NewPool("p", nil)
 	w := c.StartWorker(with, "p", "w1", 1, NewBuilds())
 	admin := c.Client(c.Admin).Admin()

@@ -42,7 +42,7 @@ func (bytesCodec) Unmarshal(data []byte, v any) error {
 func TestBrokenMessages(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
 	t.Parallel()
-	c := Start(t, Options{Change: Steady})
+	c := Start(t, Options{})
 	c.NewPool("p", nil)
 	ci := c.NewClient("ci")
 	for _, n := range c.Nodes {

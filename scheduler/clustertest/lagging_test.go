@@ -28,7 +28,7 @@ func firstError[M any, S interface{ Recv() (*M, error) }](stream S, err error) e
 func TestLaggingNodeGivesNoFinalRefusal(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
 	t.Parallel()
-	c := Start(t, Options{Change: Steady})
+	c := Start(t, Options{})
 	c.NewPool("p", nil)
 	owner, viewer := c.NewClient("owner"), c.NewClient("viewer")
 	shared, err := c.Client(owner).Jobs().Submit(c.Context(), submit("p", "shared", "ok", "1"))
@@ -99,7 +99,7 @@ func TestLaggingNodeGivesNoFinalRefusal(t *testing.T) {
 func TestCutOffLeaderGivesNoFinalRefusal(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
 	t.Parallel()
-	c := Start(t, Options{Change: Steady})
+	c := Start(t, Options{})
 	ci := c.NewClient("ci")
 	stranger, err := capability.New(capability.NewToken(), c.clientAddresses(), c.Admin.Pins())
 	c.must(err)

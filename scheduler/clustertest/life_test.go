@@ -74,7 +74,7 @@ func TestOneNode(t *testing.T) {
 func TestFollowersAnswerEverything(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
 	t.Parallel()
-	c := Start(t, Options{Change: Steady})
+	c := Start(t, Options{})
 	builds := NewBuilds()
 	worker := c.NewPool("p", nil)
 	ledger := c.NewLedger(builds)
@@ -296,7 +296,7 @@ func submitAll(ctx context.Context, cl *client.Client, open map[uint64]*pb.Submi
 func TestWatchSettled(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
 	t.Parallel()
-	c := Start(t, Options{Change: Steady})
+	c := Start(t, Options{})
 	worker := c.NewPool("p", nil)
 	mine, other := c.NewClient("mine"), c.NewClient("other")
 	c.StartWorker(worker, "p", "w1", 4, NewBuilds())

@@ -123,7 +123,7 @@ func TestLogSurvivesASilentLeader(t *testing.T) {
 func TestALaggingNodeSendsNoEarlierLog(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
 	t.Parallel()
-	c := Start(t, Options{Change: Steady})
+	c := Start(t, Options{})
 	builds := NewBuilds()
 	c.StartWorker(c.NewPool("p", nil), "p", "w1", 1, builds)
 	ci := c.NewClient("ci")

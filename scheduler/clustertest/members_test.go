@@ -34,7 +34,7 @@ func TestRestartFromDisk(t *testing.T) {
 func TestMembershipByOperators(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
 	t.Parallel()
-	c := Start(t, Options{Change: Steady})
+	c := Start(t, Options{})
 	follower := c.Followers()[0]
 	cl := c.Client(c.Admin, follower)
 	ctx := c.Context()
@@ -73,7 +73,7 @@ func TestMembershipByOperators(t *testing.T) {
 func TestTheLeaderIsRemoved(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
 	t.Parallel()
-	c := Start(t, Options{Change: Steady})
+	c := Start(t, Options{})
 	c.AddNode("n4").Start()
 	c.Wait("n4 to vote", func() bool { return countVoters(c) == 4 })
 	for _, ask := range []func() *Node{c.Leader, func() *Node { return c.Followers()[0] }} {

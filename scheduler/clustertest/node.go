@@ -75,7 +75,7 @@ func (n *Node) serverConfig() scheduler.Config {
 	c := scheduler.Default()
 	c.DataDir, c.TLSDir, c.Name = n.DataDir(), n.tlsDir(), n.Name
 	c.Listen, c.Advertise, c.HTTPListen = n.direct, n.Address, "127.0.0.1:0"
-	c.BootstrapExpect, c.Profile = n.cluster.options.Nodes, "local"
+	c.BootstrapExpect, c.Profile = n.cluster.options.Nodes, raftnode.WAN.Name
 	for _, other := range n.cluster.Nodes {
 		if other != n {
 			c.Join = append(c.Join, other.Address)

@@ -25,7 +25,7 @@ func TestWorkerMetricsThroughAnyNode(t *testing.T) {
 		fmt.Fprintln(w, "room_temperature_celsius 21.5")
 	}))
 	t.Cleanup(exporter.Close)
-	c := Start(t, Options{Change: Steady})
+	c := Start(t, Options{})
 	c.StartWorker(c.NewPool("p", &pb.PoolConfig{}), "p", "w1", 1, NewBuilds(), func(cfg *workerd.Config) {
 		cfg.MetricsPages = []string{"room=" + exporter.URL, "host-metrics=http://127.0.0.1:1/none"}
 	})

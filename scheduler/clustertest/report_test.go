@@ -85,7 +85,7 @@ func TestReportAndListCoverTheSameJobs(t *testing.T) {
 func TestReportsDoNotDelayCommits(t *testing.T) {
 	testenv.ReleaseOnly(t)
 	const jobs = 100_000
-	c := Start(t, Options{Nodes: 1, Change: Steady})
+	c := Start(t, Options{Nodes: 1})
 	c.NewPool("p", &pb.PoolConfig{KeepJobs: 2 * jobs, LeaseTtlMs: time.Hour.Milliseconds()})
 	c.NewPool("q", nil)
 	ci := c.Client(c.NewClient("ci"))

@@ -43,7 +43,7 @@ func withBearerToken(ctx context.Context, with capability.Capability) context.Co
 func TestRevocationEndsStreamsEverywhere(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
 	t.Parallel()
-	c := Start(t, Options{Change: Steady})
+	c := Start(t, Options{})
 	worker := c.NewPool("p", nil)
 	builds := NewBuilds()
 	c.StartWorker(worker, "p", "w1", 2, builds)
@@ -109,7 +109,7 @@ func revokeEverywhere(t *testing.T, c *Cluster, job *pb.SubmitReply) (took time.
 func TestRevokedWorker(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
 	t.Parallel()
-	c := Start(t, Options{Change: Steady})
+	c := Start(t, Options{})
 	// long enough that no lease expires during the test
 	good := c.NewPool("p", &pb.PoolConfig{Attempts: 1, LeaseTtlMs: 2 * Timeout.Milliseconds()})
 	bad, id := c.NewCapability(&pb.CreateCapabilityRequest{Kind: pb.CapabilityKind_CAPABILITY_WORKER, Pools: []string{"p"}})

@@ -39,7 +39,6 @@ func startSiteCluster(t testing.TB, nodes int, voters uint32) *siteCluster {
 		Nodes: nodes,
 		Route: func(from, to, address string) string { return c.wan.route(siteOf(from), siteOf(to), address) },
 		Change: func(config *scheduler.Config) {
-			Steady(config)
 			config.Zone = siteOf(config.Name)
 		},
 	})

@@ -25,7 +25,7 @@ func (n *Node) countCallers() int {
 func TestLargePoolReturnsOnSpareConns(t *testing.T) {
 	testenv.Slow(t, "starts over a hundred workers")
 	const workers, busy = 105, 20
-	c := Start(t, Options{Change: Steady})
+	c := Start(t, Options{})
 	valid := c.NewPool("p", nil)
 	doomed, doomedID := c.NewCapability(&pb.CreateCapabilityRequest{Kind: pb.CapabilityKind_CAPABILITY_WORKER, Pools: []string{"p"}})
 	builds := NewBuilds()

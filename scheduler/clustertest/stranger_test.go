@@ -30,7 +30,7 @@ import (
 func TestAStrangerWaitsForANodeToLead(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
 	t.Parallel()
-	c := Start(t, Options{Change: Steady})
+	c := Start(t, Options{})
 	c.NewPool("p", nil)
 	next := c.Followers()[0]
 	conn := rawConn(t, c, c.Admin, next)
@@ -70,7 +70,7 @@ func TestAStrangerWaitsForANodeToLead(t *testing.T) {
 func TestRevocationEndsRelayedStreams(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
 	t.Parallel()
-	c := Start(t, Options{Change: Steady})
+	c := Start(t, Options{})
 	c.NewPool("p", nil)
 	workers := 0
 	testenv.CheckFastestTry(t, "the end of both streams", time.Second, func() time.Duration {
@@ -153,7 +153,7 @@ func TestDistrustIsAuditedAndPaced(t *testing.T) {
 func TestASilentWorkersSessionIsInterrupted(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
 	t.Parallel()
-	c := Start(t, Options{Change: Steady})
+	c := Start(t, Options{})
 	with := c.NewPool("p", &pb.PoolConfig{LeaseTtlMs: fsm.MinLeaseTTL})
 	sessions := map[string]pb.WorkerService_SessionClient{}
 	for name, n := range map[string]*Node{"direct": c.Leader(), "relayed": c.Followers()[0]} {

@@ -86,7 +86,6 @@ func startSurvivalCluster(t *testing.T, seed uint64) *survivalCluster {
 	c.fileCluster = startFileCluster(t, Options{
 		Nodes: len(c.machines),
 		Change: func(config *scheduler.Config) {
-			Steady(config)
 			config.Zone, config.FilesBudget = siteOf(config.Name), bytesize.Size(c.machines[config.Name].filesBudget)
 		},
 		ChangeHooks: func(node string, hooks *scheduler.Hooks) {

@@ -23,7 +23,7 @@ import (
 func TestAccess(t *testing.T) {
 	testenv.Slow(t, "runs whole clusters as processes")
 	t.Parallel()
-	w := start(t, local.Config{Profile: steady})
+	w := start(t, local.Config{})
 	w.createClient("tests")
 	t.Run("revoked-reader", func(t *testing.T) { testRevokedReader(w.forSubtest(t)) })
 	t.Run("revoked-worker", func(t *testing.T) { testRevokedWorker(w.forSubtest(t)) })

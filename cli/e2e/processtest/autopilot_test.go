@@ -35,7 +35,7 @@ func (w *world) untilMembers(want string) {
 func TestAutopilot(t *testing.T) {
 	testenv.Slow(t, "runs whole clusters as processes")
 	t.Parallel()
-	w := start(t, local.Config{Nodes: 5, Profile: "default", NodeFlags: map[string][]string{
+	w := start(t, local.Config{Nodes: 5, NodeFlags: map[string][]string{
 		"n1": {"--zone=a"}, "n2": {"--zone=b"}, "n3": {"--zone=c"}, "n4": {"--zone=a", "--standby"}, "n5": {"--zone=b", "--standby"},
 	}})
 	raft := func(args string) string { return w.ok(w.AdminFile, strings.Fields("raft "+args)...) }

@@ -77,7 +77,7 @@ func TestLoadBalancer(t *testing.T) {
 	testenv.Slow(t, "runs whole clusters as processes")
 	t.Parallel()
 	const host = "127.0.0.9"
-	w := start(t, local.Config{Profile: steady})
+	w := start(t, local.Config{})
 	_, followers := w.FindLeader()
 	var backend atomic.Pointer[local.Node]
 	backend.Store(followers[0])

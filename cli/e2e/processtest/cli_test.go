@@ -22,7 +22,7 @@ import (
 func TestCommands(t *testing.T) {
 	testenv.Slow(t, "runs whole clusters as processes")
 	t.Parallel()
-	w := start(t, local.Config{Profile: steady})
+	w := start(t, local.Config{})
 	w.createClient("tests")
 	capFile := w.createPool("a-pool-with-a-rather-long-name", &pb.PoolConfig{BackoffMs: 50})
 	w.worker("a-pool-with-a-rather-long-name", "a-worker-with-a-rather-long-name", capFile, 4)

@@ -25,7 +25,7 @@ func TestConcurrencyKeys(t *testing.T) {
 	t.Parallel()
 	wire := newWire(t)
 	// The default profile has longer timeouts, which avoids elections on a busy machine.
-	w := start(t, local.Config{Host: wire.outer, Profile: "default"})
+	w := start(t, local.Config{Host: wire.outer})
 	w.createClient("tests")
 	capFile := w.createPool("keys", &pb.PoolConfig{BackoffMs: 50, LeaseTtlMs: 5000})
 	w.startWorker(wire.nsenterArgs(), "keys", "far", capFile, 2)
@@ -59,7 +59,7 @@ func TestConcurrencyKeys(t *testing.T) {
 func TestFrozenWorker(t *testing.T) {
 	testenv.Slow(t, "runs whole clusters as processes")
 	t.Parallel()
-	w := start(t, local.Config{Profile: "default"})
+	w := start(t, local.Config{})
 	w.createClient("tests")
 	capFile := w.createPool("keys", &pb.PoolConfig{BackoffMs: 50, LeaseTtlMs: 5000})
 	frozen := w.worker("keys", "frozen", capFile, 1)

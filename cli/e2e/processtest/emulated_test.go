@@ -24,7 +24,7 @@ func TestEmulatedCluster(t *testing.T) {
 		t.Skip("it needs QEMU: make test-processors")
 	}
 	useNativeRunc(t)
-	w := start(t, local.Config{Nodes: 1, Profile: "default"})
+	w := start(t, local.Config{Nodes: 1})
 	workerCap, ci := w.createPool("p", nil), w.createClient("ci")
 	w.worker("p", "w", workerCap, 1, "--allow-obuilder", "--allow-sandbox", "--registry-mirror", "docker.io=http://"+serveRelabelledBusybox(t))
 	r := newRepository(w)

@@ -21,7 +21,7 @@ func TestGossipKeyFilesFollowTheNodes(t *testing.T) {
 	testenv.Slow(t, "runs whole clusters as processes")
 	t.Parallel()
 	free, err := local.FreePorts("127.0.0.1", 1)
-	w := start(t, local.Config{Nodes: 1, Profile: "default", NodeFlags: map[string][]string{"n1": {"--gossip-listen", free[0]}}})
+	w := start(t, local.Config{Nodes: 1, NodeFlags: map[string][]string{"n1": {"--gossip-listen", free[0]}}})
 	dir, node := t.TempDir(), w.Nodes[0]
 	w.Must(errors.Join(err, w.CA.Save(filepath.Join(dir, "ca.pem"), filepath.Join(dir, "ca-key.pem"))))
 	w.ok("", "tls", "cert", "create", "--dir", dir, "--name", "n1", "--host", "127.0.0.1")

@@ -21,7 +21,7 @@ func TestTeamsOnOneWorker(t *testing.T) {
 	testenv.Slow(t, "runs whole clusters as processes")
 	testenv.NeedRoot(t)
 	t.Parallel()
-	w := start(t, local.Config{Profile: steady})
+	w := start(t, local.Config{})
 	v := newVault(w, "teams")
 	ann, bob := v.ci, w.Path("bob.cap")
 	w.ok(w.AdminFile, "client", "add", "bob", "--pool", "teams", "--file", bob)

@@ -97,9 +97,7 @@ func (r *reader) state() (bytes int, last time.Time) {
 func TestLogs(t *testing.T) {
 	testenv.Slow(t, "runs whole clusters as processes")
 	t.Parallel()
-	// Use the longer timeouts of the default profile: 20 MB is a heavy load for three nodes and
-	// their readers on one machine.
-	w := start(t, local.Config{Profile: "default"})
+	w := start(t, local.Config{})
 	w.createClient("tests")
 	t.Run("failover", func(t *testing.T) { testLogFailover(w.forSubtest(t)) })
 	t.Run("unsealed", func(t *testing.T) { testIncompleteLog(w.forSubtest(t)) })

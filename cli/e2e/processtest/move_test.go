@@ -23,7 +23,7 @@ import (
 func TestClusterMoves(t *testing.T) {
 	testenv.Slow(t, "runs whole clusters as processes")
 	t.Parallel()
-	w := start(t, local.Config{Profile: "default"})
+	w := start(t, local.Config{})
 	ci := w.createClient("ci")
 	unused := w.capabilityFor(ci, w.Nodes[0])
 	w.worker("p", "w", w.createPool("p", nil), 1)
@@ -75,7 +75,7 @@ func TestClusterMoves(t *testing.T) {
 func TestAllNodesMoveAtOnce(t *testing.T) {
 	testenv.Slow(t, "runs whole clusters as processes")
 	t.Parallel()
-	w := start(t, local.Config{Profile: "default"})
+	w := start(t, local.Config{})
 	capFile, ci := w.createPool("p", nil), w.createClient("ci")
 	worker := w.worker("p", "w", capFile, 1)
 	job := w.runBuild(ci, "echo", "from before")

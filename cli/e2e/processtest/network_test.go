@@ -22,7 +22,7 @@ func TestNetwork(t *testing.T) {
 	testenv.Slow(t, "runs whole clusters as processes")
 	t.Parallel()
 	wire := newWire(t)
-	w := start(t, local.Config{Host: wire.outer, Profile: steady})
+	w := start(t, local.Config{Host: wire.outer})
 	w.createClient("tests")
 	t.Run("cut", func(t *testing.T) { testShortCut(w.forSubtest(t), wire) })
 	t.Run("leader", func(t *testing.T) { testLeaderOutOfReach(w.forSubtest(t), wire) })

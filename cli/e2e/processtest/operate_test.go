@@ -20,7 +20,7 @@ func TestOperatorCommands(t *testing.T) {
 	testenv.Slow(t, "runs whole clusters as processes")
 	t.Parallel()
 	// The default profile has longer timeouts, which avoids elections on a busy machine.
-	w := start(t, local.Config{Profile: "default"})
+	w := start(t, local.Config{})
 	w.createClient("tests")
 	t.Run("drain", func(t *testing.T) { testDrainCommand(w.forSubtest(t)) })
 	t.Run("pool-pause", func(t *testing.T) { testPoolPause(w.forSubtest(t)) })

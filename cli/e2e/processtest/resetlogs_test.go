@@ -15,7 +15,7 @@ import (
 func TestResetCountsOnlyCopies(t *testing.T) {
 	testenv.Slow(t, "runs whole clusters as processes")
 	t.Parallel()
-	w := start(t, local.Config{Profile: "default"})
+	w := start(t, local.Config{})
 	capFile, ci := w.createPool("p", nil), w.createClient("ci")
 	worker := w.worker("p", "w", capFile, 1)
 	holder := w.nodeWithLog(w.runBuild(ci, "echo", "only here"))
@@ -32,7 +32,7 @@ func TestResetCountsOnlyCopies(t *testing.T) {
 func TestResetCountsDisplacedLogs(t *testing.T) {
 	testenv.Slow(t, "runs whole clusters as processes")
 	t.Parallel()
-	w := start(t, local.Config{Profile: "default"})
+	w := start(t, local.Config{})
 	capFile, ci := w.createPool("p", nil), w.createClient("ci")
 	file := filepath.Join(t.TempDir(), "backup")
 	w.ok(w.AdminFile, "snapshot", "save", file)
@@ -46,7 +46,7 @@ func TestResetCountsDisplacedLogs(t *testing.T) {
 
 func TestForcedResetCountsJobs(t *testing.T) {
 	t.Parallel()
-	w := start(t, local.Config{Profile: "default"})
+	w := start(t, local.Config{})
 	w.createPool("p", nil)
 	w.ok(w.createClient("ci"), "submit", "--pool", "p", "--detach", "--", "true")
 	leader, _ := w.FindLeader()

@@ -24,7 +24,7 @@ import (
 func TestRevokedWorkerIsLockedOut(t *testing.T) {
 	testenv.Slow(t, "runs whole clusters as processes")
 	t.Parallel()
-	w := start(t, local.Config{Profile: steady})
+	w := start(t, local.Config{})
 	v := newVault(w, "keys")
 	value, file := v.newSecret("token")
 	size := fmt.Sprintf("%d\n", len(value)+1)

@@ -28,7 +28,7 @@ import (
 func TestRevokeAndRotateCA(t *testing.T) {
 	testenv.Slow(t, "runs whole clusters as processes")
 	t.Parallel()
-	w := start(t, local.Config{Profile: "default"})
+	w := start(t, local.Config{})
 	dir := t.TempDir()
 	w.Must(w.CA.Save(filepath.Join(dir, "ca.pem"), filepath.Join(dir, "ca-key.pem")))
 	tls := func(args ...string) string {
@@ -137,7 +137,7 @@ func TestRotateGossipKey(t *testing.T) {
 	dir := weirtest.PublicDir(t)
 	oldFile, newFile := filepath.Join(dir, "old.key"), filepath.Join(dir, "new.key")
 	testenv.Must(t, gossipkey.Create(oldFile))
-	c := local.Config{Dir: dir, Profile: "default", Hosts: []string{"127.0.0.1", "127.0.0.2", "127.0.0.3"}, NodeFlags: map[string][]string{}}
+	c := local.Config{Dir: dir, Hosts: []string{"127.0.0.1", "127.0.0.2", "127.0.0.3"}, NodeFlags: map[string][]string{}}
 	free, err := local.FreePorts("127.0.0.1", 1)
 	for i, host := range c.Hosts {
 		name := fmt.Sprint("n", i+1)

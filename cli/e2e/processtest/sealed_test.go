@@ -47,7 +47,7 @@ func (v *vault) newSecret(name string) (value, file string) {
 func TestPoolKeys(t *testing.T) {
 	testenv.Slow(t, "runs whole clusters as processes")
 	t.Parallel()
-	w := start(t, local.Config{Profile: steady})
+	w := start(t, local.Config{})
 	v := newVault(w, "keys")
 	value, file := v.newSecret("token")
 	tell := func(ci string, more ...string) *command {

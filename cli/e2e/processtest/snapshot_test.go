@@ -20,7 +20,7 @@ func TestSnapshots(t *testing.T) {
 	testenv.Slow(t, "runs whole clusters as processes")
 	t.Parallel()
 	// The default profile has longer timeouts, which avoids elections on a busy machine.
-	w := start(t, local.Config{Profile: "default"})
+	w := start(t, local.Config{})
 	w.createClient("tests")
 	ci := w.createClient("ci")
 	w.worker("linux", "w", w.createPool("linux", nil), 4)

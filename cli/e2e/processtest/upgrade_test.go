@@ -65,7 +65,7 @@ func playUpgrades(t *testing.T, cases map[string]upgradeCase) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			released := weirtest.ReleasedProgram(t, c.version)
-			w := start(t, local.Config{Binary: released, LogStore: c.store, Profile: "default", Flags: []string{"--snapshot-entries", "16"}})
+			w := start(t, local.Config{Binary: released, LogStore: c.store, Flags: []string{"--snapshot-entries", "16"}})
 			u := &upgrade{
 				world:    w,
 				old:      w.withProgram(released),

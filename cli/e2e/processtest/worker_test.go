@@ -28,7 +28,7 @@ func TestWorkers(t *testing.T) {
 	testenv.Slow(t, "runs whole clusters as processes")
 	t.Parallel()
 	// The default profile has longer timeouts, which avoids elections on a busy machine.
-	w := start(t, local.Config{Profile: "default"})
+	w := start(t, local.Config{})
 	w.createClient("tests")
 	t.Run("stopped", func(t *testing.T) { testStoppedWorker(w.forSubtest(t)) })
 	t.Run("restarted", func(t *testing.T) { testRestartedWorker(w.forSubtest(t)) })

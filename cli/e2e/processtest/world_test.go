@@ -24,10 +24,6 @@ import (
 // testTimeout is how long anything that must happen may take on a slow machine.
 const testTimeout = 60 * time.Second
 
-// steady is the profile for tests that need the leader to stay: with the longest timeouts, a busy
-// machine causes no election. In return, each election takes two or three seconds.
-const steady = "wan"
-
 // world is a cluster of real processes and its clients.
 type world struct {
 	weirtest.Fixture

@@ -3,6 +3,7 @@
 package weirtest
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"os"
@@ -34,7 +35,8 @@ type Fixture struct {
 }
 
 // Start starts a cluster, which stops when the test ends. By default it runs the binary from
-// Program in a directory from PublicDir.
+// Program in a directory from PublicDir, with the profile wan, whose timeouts are so long that a busy
+// machine causes no election.
 func Start(t testing.TB, c local.Config) Fixture {
 	t.Helper()
 	if c.Binary == "" {
@@ -43,6 +45,7 @@ func Start(t testing.TB, c local.Config) Fixture {
 	if c.Dir == "" {
 		c.Dir = PublicDir(t)
 	}
+	c.Profile = cmp.Or(c.Profile, "wan")
 	cluster, err := local.Start(t.Context(), c)
 	testenv.Must(t, err)
 	f := Fixture{TB: t, Cluster: cluster, AdminFile: filepath.Join(c.Dir, "admin.cap")}
