@@ -50,7 +50,7 @@ func TestServerSurvivesSIGHUP(t *testing.T) {
 			stop()
 		}
 	}
-	if code := <-ended; code != cmdenv.ExitOK || !ignored {
+	if code := testenv.Receive(t, ended); code != cmdenv.ExitOK || !ignored {
 		t.Errorf("exit code %d; SIGHUP was ignored: %v", code, ignored)
 	}
 }

@@ -77,7 +77,7 @@ func TestWebServesTLS(t *testing.T) {
 		t.Errorf("the answer is %s", reply.Status)
 	}
 	stop()
-	if code := <-ended; code != cmdenv.ExitOK {
+	if code := testenv.Receive(t, ended); code != cmdenv.ExitOK {
 		t.Errorf("exit code %d", code)
 	}
 }

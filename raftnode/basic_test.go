@@ -91,7 +91,7 @@ func TestGracefulStopHandsOver(t *testing.T) {
 	c := newTestCluster(t, 3, nil)
 	c.startAll()
 	first := c.leader()
-	term, number := <-first.terms, first.node.Status().Term
+	term, number := testenv.Receive(t, first.terms), first.node.Status().Term
 	must(t, first.shutdown())
 	if term.Err() == nil { // the handover or the stop ends the term, whichever is noticed first
 		t.Fatal("the term has not ended")
@@ -219,14 +219,14 @@ func TestProposalsOfACutOffLeaderAreUnknown(t *testing.T) {
 	c := newTestCluster(t, 3, nil)
 	c.startAll()
 	old := c.leader()
-	term := <-old.terms
+	term := testenv.Receive(t, old.terms)
 	c.propose("before")
 	c.net.cut(old.addr)
 	_, err := old.node.Propose(t.Context(), []byte("lost"))
 	if !errors.Is(err, ErrUnknownOutcome) && !errors.Is(err, ErrNotLeader) {
 		t.Fatalf("the cut-off leader says %v", err)
 	}
-	<-term.Done()
+	testenv.Receive(t, term.Done())
 	if err := old.node.Verify(t.Context()); !errors.Is(err, ErrNotLeader) {
 		t.Fatalf("the cut-off leader verifies: %v", err)
 	}

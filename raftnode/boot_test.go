@@ -267,7 +267,7 @@ func TestDataDirectoryOfAnotherClusterIsRefused(t *testing.T) {
 	moved := one.add("n2")
 	moved.dir = other.nodes[0].dir
 	moved.start()
-	err := <-moved.ended
+	err := testenv.Receive(t, moved.ended)
 	moved.ended <- err
 	if _, wrong := errors.AsType[*ConfigError](err); !wrong {
 		t.Errorf("a service manager would start it again: %v", err)

@@ -226,7 +226,7 @@ func (n *testNode) shutdown() error {
 		return nil
 	}
 	n.stop()
-	err := <-n.ended
+	err := testenv.Receive(n.cluster.t, n.ended)
 	n.served.Wait()
 	n.stop = nil
 	return err

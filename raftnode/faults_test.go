@@ -184,10 +184,10 @@ func TestLeaderThatGaveUpForItsDiskAsksForNoVotes(t *testing.T) {
 	c.startAll()
 	old := c.leader()
 	other := c.followers(old)[0].node.self
-	term := <-old.terms
+	term := testenv.Receive(t, old.terms)
 	old.faults.Fail(func() error { return syscall.ENOSPC })
 	old.node.ProposeAsync([]byte("lost"), func(any, error) {})
-	<-term.Done()
+	testenv.Receive(t, term.Done())
 	old.faults.Fail(nil) // as on a full disk that still has room to store a vote
 	ask := func() error {
 		return old.node.wire.RequestPreVote(raft.ServerID(other.ID), identity.RaftAddress(other), &raft.RequestPreVoteRequest{

@@ -66,7 +66,7 @@ func TestFollowerVotesAfterItsLeaderVanishedDuringASnapshot(t *testing.T) {
 	held := make(chan net.Conn, 1000)
 	t.Cleanup(func() {
 		for len(held) > 0 {
-			(<-held).Close()
+			testenv.Receive(t, held).Close()
 		}
 	})
 	c := newTestCluster(t, 3, func(c *Config) { c.TrailingLogs = 1 })

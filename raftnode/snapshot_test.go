@@ -73,7 +73,7 @@ func TestDamagedSnapshotsAreReported(t *testing.T) {
 	must(t, n.shutdown())
 	must(t, os.WriteFile(state, []byte("damaged"), 0o600))
 	n.start()
-	err := <-n.ended
+	err := testenv.Receive(t, n.ended)
 	n.ended <- nil // the test's cleanup reads this channel again
 	if err == nil || !strings.Contains(err.Error(), filepath.Dir(filepath.Dir(state))) || !strings.Contains(err.Error(), ResetHint) {
 		t.Errorf("it ended with: %v", err)

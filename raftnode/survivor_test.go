@@ -50,7 +50,7 @@ func TestRecoverALostMajority(t *testing.T) {
 			n.start()
 		}
 		for _, n := range old {
-			err := <-n.ended
+			err := testenv.Receive(t, n.ended)
 			n.ended <- err
 			_, final := errors.AsType[*ConfigError](err)
 			if !final || !errors.Is(err, ErrWrongCluster) || !strings.Contains(err.Error(), "weir server reset") {

@@ -25,7 +25,7 @@ func TestTermWaitsForTheOneBefore(t *testing.T) {
 	c := newTestCluster(t, 3, nil)
 	c.startAll()
 	first := c.leader()
-	term := <-first.terms
+	term := testenv.Receive(t, first.terms)
 
 	// The leader's work outlives its term. The next term's work must wait for it.
 	var running atomic.Int32
@@ -93,7 +93,7 @@ func TestLeaderWhoseWorkEndsHandsOver(t *testing.T) {
 	go func() { terms.serveTerm(term); close(ended) }()
 	c.leader(first)
 	term.end(errLeadershipLost)
-	<-ended
+	testenv.Receive(t, ended)
 }
 
 // A leader whose work has ended restarts it if no other node can take over, and tries another handover when
@@ -121,7 +121,7 @@ func TestLeaderThatNobodyReplacesIsNotIdle(t *testing.T) {
 	ended := make(chan struct{})
 	go func() { terms.serveTerm(term); close(ended) }()
 	for i := range 2 {
-		end := <-works
+		end := testenv.Receive(t, works)
 		if i == 0 {
 			for _, n := range c.followers(first) {
 				n.faults.Stall() // with a stalled disk, the node can neither vote nor stand for election
@@ -132,7 +132,7 @@ func TestLeaderThatNobodyReplacesIsNotIdle(t *testing.T) {
 		}
 		end <- errors.New("broken")
 	}
-	end := <-works
+	end := testenv.Receive(t, works)
 	for _, n := range c.followers(first) {
 		n.faults.Resume()
 	}

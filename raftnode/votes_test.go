@@ -81,7 +81,7 @@ func TestCandidateVotesAfterASnapshotOfTheDeadLeader(t *testing.T) {
 	}
 	answer := make(chan raft.RPCResponse, 1)
 	behind.node.wire.Calls <- raft.RPC{Command: snapshot, Reader: strings.NewReader("cut off"), RespChan: answer}
-	<-answer
+	testenv.Receive(t, answer)
 
 	c.net.heal(behind.addr)
 	c.propose("after")

@@ -95,7 +95,7 @@ func serveClock(t *testing.T, id *mtls.Node, ahead time.Duration) string {
 	go func() { served <- server.Serve(l) }()
 	t.Cleanup(func() {
 		server.Stop()
-		if err := <-served; err != nil && !errors.Is(err, grpc.ErrServerStopped) {
+		if err := testenv.Receive(t, served); err != nil && !errors.Is(err, grpc.ErrServerStopped) {
 			t.Error(err)
 		}
 	})
@@ -137,7 +137,7 @@ func TestSkewIsMeasuredAndShown(t *testing.T) {
 		<-time.After(5 * time.Millisecond)
 	}
 	cancel()
-	if err := <-ended; err != nil {
+	if err := testenv.Receive(t, ended); err != nil {
 		t.Error(err)
 	}
 	families, err := registry.Gather()

@@ -45,9 +45,9 @@ func TestDrainedWorkerEndsItsJobsFirst(t *testing.T) {
 	b.runs(2)
 	close(b.script.release)
 	for range 2 {
-		m := <-b.Ups
+		m := testenv.Receive(t, b.Ups)
 		for len(m.Finished) == 0 {
-			m = <-b.Ups
+			m = testenv.Receive(t, b.Ups)
 		}
 		for _, f := range m.Finished {
 			if f.Outcome.Kind != pb.OutcomeKind_OUTCOME_SUCCEEDED {

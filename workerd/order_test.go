@@ -99,7 +99,7 @@ func TestLeaseIsDurableBeforeItsJobBegins(t *testing.T) {
 		release := d.hold()
 		t.Cleanup(release)
 		b.grant(lease, "ok")
-		<-d.syncing
+		testenv.Receive(t, d.syncing)
 		b.heard()
 		if d.knows(t, lease) {
 			t.Fatalf("lease %d is durable while its sync is held up: this test proves nothing", lease)

@@ -39,7 +39,7 @@ func (b *fixture) startProcess() (*process, *pb.WorkerHello) {
 	}()
 	b.t.Cleanup(func() {
 		_ = p.Process.Kill() // the process may have ended
-		<-p.done
+		testenv.Receive(b.t, p.done)
 	})
 	return p, b.hello()
 }
@@ -64,14 +64,14 @@ func TestKilledWorkerGivesUpItsAttemptsAndDeliversItsResults(t *testing.T) {
 	b.grant(2, "wait")
 	b.begun(2)
 	testenv.Must(t, p.Process.Kill())
-	<-p.done
+	testenv.Receive(t, p.done)
 	second := b.start()
 	if len(second.Running) != 0 || second.HighestLease != 2 || second.BootId == first.BootId {
 		t.Errorf("hello after the restart: %v", second)
 	}
 	got := map[uint64]*pb.Outcome{}
 	for len(got) < 2 {
-		for _, f := range (<-b.Ups).Finished {
+		for _, f := range testenv.Receive(t, b.Ups).Finished {
 			got[f.Lease] = f.Outcome
 		}
 	}

@@ -77,7 +77,7 @@ func (b *fixture) start(change ...func(*Config)) *pb.WorkerHello {
 	b.t.Cleanup(func() {
 		cancel()
 		b.cluster.Nodes[0].Kill()
-		<-b.ended
+		testenv.Receive(b.t, b.ended)
 	})
 	return b.hello()
 }
@@ -268,7 +268,7 @@ func TestUnrunnableJobIsRefusedAndItsLogSaysWhy(t *testing.T) {
 
 func (b *fixture) runsBoth(x, y uint64) {
 	b.t.Helper()
-	got := []uint64{<-b.script.started, <-b.script.started}
+	got := []uint64{testenv.Receive(b.t, b.script.started), testenv.Receive(b.t, b.script.started)}
 	slices.Sort(got)
 	if !slices.Equal(got, []uint64{x, y}) {
 		b.t.Fatalf("started %v", got)

@@ -10,6 +10,8 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/health"
 	"google.golang.org/grpc/health/grpc_health_v1"
+
+	"github.com/weirbuild/weir/internal/testenv"
 )
 
 // Even if a server accepts only PerConnection calls on a connection, one more call is answered.
@@ -24,7 +26,7 @@ func TestConnOpensAnotherConnectionWhenFull(t *testing.T) {
 	go func() { served <- server.Serve(port) }()
 	t.Cleanup(func() {
 		server.Stop()
-		if err := <-served; err != nil {
+		if err := testenv.Receive(t, served); err != nil {
 			t.Error(err)
 		}
 	})

@@ -45,3 +45,14 @@ func WaitForSuccess(t testing.TB, what string, check func() error) time.Duration
 		<-time.After(min(5*time.Millisecond+waited/100, 100*time.Millisecond))
 	}
 }
+
+// Receive returns the next value of a channel. It fails the test and ends the goroutine if none arrives.
+func Receive[T any](t testing.TB, c <-chan T) (value T) {
+	t.Helper()
+	select {
+	case value = <-c:
+	case <-time.After(waitTimeout):
+		t.Fatalf("waited %v for a value from a channel", waitTimeout)
+	}
+	return value
+}

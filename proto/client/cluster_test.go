@@ -216,7 +216,7 @@ func TestBuildsAreCancelledByTheirContext(t *testing.T) {
 	c.Wait("one to run and one to wait", func() bool { r, q := states(); return r == 1 && q == 1 })
 	giveUp(reason)
 	for range cap(ended) {
-		if err := <-ended; err == nil || !errors.Is(err, reason) {
+		if err := testenv.Receive(t, ended); err == nil || !errors.Is(err, reason) {
 			t.Errorf("a build that was given up: %v", err)
 		}
 	}

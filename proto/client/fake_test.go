@@ -133,7 +133,7 @@ func (c *cluster) serve(t *testing.T, n *fakeNode) {
 	pb.RegisterAdminServiceServer(n.server, fakeAdmin{node: n})
 	done := make(chan error, 1)
 	go func() { done <- n.server.Serve(l) }()
-	t.Cleanup(func() { n.server.Stop(); <-done })
+	t.Cleanup(func() { n.server.Stop(); testenv.Receive(t, done) })
 }
 
 func (c *cluster) serverConfig(t *testing.T) *tls.Config {

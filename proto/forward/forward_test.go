@@ -192,7 +192,7 @@ func TestServerThatComesAndGoes(t *testing.T) {
 	f := newFixture(t, "127.0.0.1")
 	f.server.Close()
 	f.expectReset(f.dial(), "")
-	if line := <-f.notices; !strings.Contains(line, "cannot reach port") || !strings.Contains(line, "refused") {
+	if line := testenv.Receive(t, f.notices); !strings.Contains(line, "cannot reach port") || !strings.Contains(line, "refused") {
 		t.Errorf("notice %q", line)
 	}
 	server, err := net.ListenTCP("tcp", f.server.Addr().(*net.TCPAddr))
@@ -208,7 +208,7 @@ func TestConnectionsBeyondTheLimitWait(t *testing.T) {
 	for range MaxConnections - 1 {
 		f.connect()
 	}
-	if line := <-f.notices; !strings.Contains(line, "further ones wait") {
+	if line := testenv.Receive(t, f.notices); !strings.Contains(line, "further ones wait") {
 		t.Errorf("notice %q", line)
 	}
 	_, err := f.dial().Write([]byte("late"))
@@ -272,7 +272,7 @@ func TestTunnelDoesNotTrustItsRelay(t *testing.T) {
 				relay.sendMessage(m)
 			}
 			user.Close()
-			if err := <-ended; !errors.Is(err, errProtocol) {
+			if err := testenv.Receive(t, ended); !errors.Is(err, errProtocol) {
 				t.Errorf("the tunnel has ended with %v", err)
 			}
 		})

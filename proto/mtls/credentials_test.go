@@ -11,6 +11,8 @@ import (
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/health"
 	"google.golang.org/grpc/health/grpc_health_v1"
+
+	"github.com/weirbuild/weir/internal/testenv"
 )
 
 // serve runs a gRPC server with a health service until the test ends.
@@ -24,7 +26,7 @@ func serve(t *testing.T, creds credentials.TransportCredentials) string {
 	grpc_health_v1.RegisterHealthServer(s, health.NewServer())
 	done := make(chan struct{})
 	go func() { defer close(done); s.Serve(l) }()
-	t.Cleanup(func() { s.Stop(); <-done })
+	t.Cleanup(func() { s.Stop(); testenv.Receive(t, done) })
 	return l.Addr().String()
 }
 

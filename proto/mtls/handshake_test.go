@@ -9,6 +9,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/weirbuild/weir/internal/testenv"
 )
 
 func TestNodesTrustEachOther(t *testing.T) {
@@ -23,7 +25,7 @@ func TestNodesTrustEachOther(t *testing.T) {
 		if state.Version != tls.VersionTLS13 || state.NegotiatedProtocol != protocol {
 			t.Errorf("version %x protocol %q, want TLS 1.3 and %q", state.Version, state.NegotiatedProtocol, protocol)
 		}
-		peer := (<-seen).PeerCertificates[0]
+		peer := testenv.Receive(t, seen).PeerCertificates[0]
 		if !IsNode(peer) || NodeName(peer) != "n1" {
 			t.Errorf("the server sees node %v, name %q", IsNode(peer), NodeName(peer))
 		}
@@ -40,7 +42,7 @@ func TestPinnedClient(t *testing.T) {
 	if len(state.PeerCertificates) != 2 {
 		t.Errorf("the server presents %d certificates, want its own and the CA's", len(state.PeerCertificates))
 	}
-	if peers := (<-seen).PeerCertificates; len(peers) != 0 {
+	if peers := testenv.Receive(t, seen).PeerCertificates; len(peers) != 0 {
 		t.Errorf("a pinned client presented %d certificates", len(peers))
 	}
 }
@@ -185,7 +187,7 @@ func TestServerRefusesClientCertificate(t *testing.T) {
 		if _, err := dial(addr, config); err != nil {
 			t.Fatal(err)
 		}
-		state := <-seen
+		state := testenv.Receive(t, seen)
 		if len(state.VerifiedChains) == 0 || IsNode(state.PeerCertificates[0]) || NodeName(state.PeerCertificates[0]) != "" {
 			t.Error("a client certificate was not verified, or passes for a node")
 		}
@@ -220,7 +222,7 @@ func TestPlaintextPeer(t *testing.T) {
 	_, err = dial(l.Addr().String(), PinnedConfig([]Pin{{}}, l.Addr().String(), ProtoGRPC))
 	wantProblem(t, err, NotTLS, "weir node")
 	l.Close()
-	<-done
+	testenv.Receive(t, done)
 }
 
 func TestServerNamesBothHostForms(t *testing.T) {

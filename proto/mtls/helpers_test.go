@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/go-hclog"
+
+	"github.com/weirbuild/weir/internal/testenv"
 )
 
 const deadline = 20 * time.Second
@@ -114,7 +116,7 @@ func listen(t *testing.T, config *tls.Config) (addr string, seen <-chan tls.Conn
 			conn.Close()
 		}
 	}()
-	t.Cleanup(func() { l.Close(); <-done })
+	t.Cleanup(func() { l.Close(); testenv.Receive(t, done) })
 	return l.Addr().String(), states
 }
 

@@ -63,7 +63,7 @@ func TestLogSurvivesLeaders(t *testing.T) {
 	for piece := range pieces {
 		text.WriteString(piece)
 	}
-	c.must(<-followed)
+	c.must(testenv.Receive(t, followed))
 	ledger.Verify(c.Admin)
 	ledger.onlyAttempts()
 	want := builds.Payload(uint64(jobAt(c, job).Last().Lease))
@@ -95,7 +95,7 @@ func TestLogSurvivesASilentLeader(t *testing.T) {
 		close(pieces)
 	}()
 	for read := 0; read < 200; {
-		read += <-pieces
+		read += testenv.Receive(t, pieces)
 	}
 	leader := c.Leader()
 	cut := time.Now()
@@ -104,9 +104,9 @@ func TestLogSurvivesASilentLeader(t *testing.T) {
 		return slices.ContainsFunc(c.Nodes, func(n *Node) bool { return n != leader && n.Leads() })
 	})
 	for len(pieces) > 0 { // discard the pieces that arrived before the cut
-		<-pieces
+		testenv.Receive(t, pieces)
 	}
-	<-pieces
+	testenv.Receive(t, pieces)
 	pause := time.Since(cut)
 	t.Logf("the reader saw nothing for %v", pause.Round(time.Millisecond))
 	if pause > 12*time.Second { // a keepalive takes 13 s
@@ -116,7 +116,7 @@ func TestLogSurvivesASilentLeader(t *testing.T) {
 	builds.Release("end")
 	for range pieces {
 	}
-	c.must(<-followed)
+	c.must(testenv.Receive(t, followed))
 }
 
 // A node that lags does not take an earlier attempt's log for the latest one.

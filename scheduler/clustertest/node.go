@@ -16,6 +16,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/weirbuild/weir/internal/freeport"
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/mtls"
 	"github.com/weirbuild/weir/raftnode"
 	"github.com/weirbuild/weir/scheduler"
@@ -156,7 +157,7 @@ func (n *Node) Stop() {
 		return
 	}
 	n.cancel()
-	err := <-n.ended
+	err := testenv.Receive(n.cluster.t, n.ended)
 	n.Server = nil
 	if err != nil {
 		n.cluster.t.Errorf("stop node %s: %v", n.Name, err)

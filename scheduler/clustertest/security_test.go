@@ -92,7 +92,7 @@ func revokeEverywhere(t *testing.T, c *Cluster, job *pb.SubmitReply) (took time.
 	c.must(err)
 	begun := time.Now()
 	for range streams {
-		e := <-ended
+		e := testenv.Receive(t, ended)
 		if client.Reason(e.err) != reason.Unauthenticated || !strings.Contains(e.err.Error(), "weir cap create") {
 			t.Errorf("%s ended with %v", e.what, e.err)
 		}

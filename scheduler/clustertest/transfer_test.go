@@ -78,7 +78,7 @@ func (c *Cluster) offerInVain(leader, away *Node, during func()) {
 		offered <- err
 	}()
 	during()
-	if err := <-offered; err == nil {
+	if err := testenv.Receive(c.t, offered); err == nil {
 		c.t.Error("a node that is cut off has become the leader")
 	}
 }

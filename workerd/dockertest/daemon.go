@@ -9,6 +9,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/weirbuild/weir/internal/testenv"
 )
 
 // engineTimeout is how long an engine may take to start or stop.
@@ -32,7 +34,7 @@ func stopDaemon(t testing.TB, cmd *exec.Cmd, log func() string) {
 	case <-time.After(engineTimeout):
 		t.Errorf("%s does not exit\n%s", cmd.Path, log())
 		_ = cmd.Process.Kill() // it may have ended now
-		<-ended
+		testenv.Receive(t, ended)
 	}
 }
 

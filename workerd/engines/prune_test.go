@@ -102,7 +102,7 @@ func TestPruneClones(t *testing.T) {
 		disktest.Fill(t, clone)
 		why := make(chan string, 10)
 		runUntil(t, func(ctx context.Context) { pruner.Run(ctx, func() { why <- pruner.Why() }) }, func() bool { return len(why) == 2 })
-		if first, then := <-why, <-why; !strings.HasSuffix(first, ": pruning git clones") || then != "" {
+		if first, then := testenv.Receive(t, why), testenv.Receive(t, why); !strings.HasSuffix(first, ": pruning git clones") || then != "" {
 			t.Errorf("told %q, then %q", first, then)
 		}
 		if x.source.HasClone("app") {
@@ -126,5 +126,5 @@ func runUntil(t *testing.T, run func(context.Context), until func() bool) {
 		}
 	}
 	cancel()
-	<-ended
+	testenv.Receive(t, ended)
 }

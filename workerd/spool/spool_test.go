@@ -137,7 +137,7 @@ func TestChangedNamesEachLogOnce(t *testing.T) {
 		a, b := create(t, s, 1), create(t, s, 2)
 		write(t, a, "x")
 		write(t, a, "y")
-		<-s.Changed()
+		testenv.Receive(t, s.Changed())
 		if got := s.TakeChanged(); !slices.Equal(got, []*Log{a, b}) {
 			t.Fatalf("changed: %v", got)
 		}
@@ -145,7 +145,7 @@ func TestChangedNamesEachLogOnce(t *testing.T) {
 			t.Fatalf("taken twice: %v", got)
 		}
 		b.Close()
-		<-s.Changed()
+		testenv.Receive(t, s.Changed())
 		if got := s.TakeChanged(); !slices.Equal(got, []*Log{b}) {
 			t.Fatalf("changed by finish: %v", got)
 		}

@@ -148,7 +148,7 @@ func TestForkStormIsKilled(t *testing.T) {
 				}()
 				eventually(t, time.Minute, "it is under way", func() bool { return len(markedProcesses(mark)) >= 2 })
 				cancel()
-				if err := <-ended; err != nil {
+				if err := testenv.Receive(t, ended); err != nil {
 					t.Error(err)
 				}
 				if left := markedProcesses(mark); len(left) > 0 {

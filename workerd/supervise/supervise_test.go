@@ -252,7 +252,7 @@ func TestOutputEndsWhileOutsiderHoldsPipe(t *testing.T) {
 		}
 		c := Command{Argv: []string{exe}, Dir: "/", Env: append(roleCommand("give-out").Env, "SOCKET="+socket)}
 		_, out := run(t, r, c)
-		fds := <-held
+		fds := testenv.Receive(t, held)
 		if len(fds) != 1 {
 			t.Fatalf("the stranger got %v", fds)
 		}

@@ -89,7 +89,7 @@ func startWatched(t *testing.T, length time.Duration, flags uintptr) *watched {
 			_ = syscall.Kill(pid, syscall.SIGKILL)
 		}
 		_ = w.Process.Kill()
-		<-w.ended
+		testenv.Receive(t, w.ended)
 	})
 	return w
 }

@@ -10,6 +10,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
@@ -71,7 +72,7 @@ func (s injection) interruptFollower() {
 		defer stalled()
 		_, err = cl.Follow(s.t.Context(), &pb.WatchRequest{Id: r.Job}, stalledFollower{logs, stalled, outage.Done()})
 	})
-	<-reading.Done()
+	testenv.Receive(s.t, reading.Done())
 	for _, n := range s.Nodes {
 		n.Process.Kill()
 	}

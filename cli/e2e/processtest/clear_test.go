@@ -43,7 +43,7 @@ func TestSecretsNeverAppearInClear(t *testing.T) {
 		defer close(watched)
 		p.watch(watching)
 	}()
-	defer func() { end(); <-watched; p.checkNoLeaks("at any time") }()
+	defer func() { end(); testenv.Receive(t, watched); p.checkNoLeaks("at any time") }()
 
 	git := p.privateRepository()
 	deploy := filepath.Join(p.shared, "deploy")
@@ -322,7 +322,7 @@ func (p *leakCheck) searchDuringFetch(r *privateRepository, flags ...string) {
 	job := p.startWeir(p.ci, slices.Concat([]string{"submit", "--pool", "vault", "--repo", r.url(), "--commit", r.commit}, flags,
 		[]string{"--", "sh", "-c", "cat README; env; cat .git/config"})...)
 	for _, program := range []string{"git ls-remote", "git fetch"} {
-		<-r.waits
+		testenv.Receive(p.t, r.waits)
 		p.searchWhileRunning(program)
 		r.open <- struct{}{}
 	}

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/cli/internal/weirtest"
+	"github.com/weirbuild/weir/internal/testenv"
 )
 
 // answer is the output and exit code of a command.
@@ -73,7 +74,7 @@ func (w *world) launch(cmd *exec.Cmd, capFile string) *command {
 	}()
 	w.t.Cleanup(func() {
 		_ = c.cmd.Process.Kill() // the process may have ended
-		<-c.done
+		testenv.Receive(w.t, c.done)
 	})
 	return c
 }

@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/weirbuild/weir/cli/internal/weirtest"
+	"github.com/weirbuild/weir/internal/testenv"
 )
 
 // terminalRun is a command whose output goes to a terminal.
@@ -32,7 +33,7 @@ func (w *world) startOnTerminal(args ...string) *terminalRun {
 		_, _ = io.Copy(r.shown, screen) // reading from a closed terminal returns an error
 		_ = r.cmd.Wait()
 	}()
-	w.t.Cleanup(func() { _ = r.cmd.Process.Kill(); <-r.ended })
+	w.t.Cleanup(func() { _ = r.cmd.Process.Kill(); testenv.Receive(w.t, r.ended) })
 	w.Must(tty.Close())
 	return r
 }

@@ -247,7 +247,7 @@ func TestSecretSearchFindsPlantedValues(t *testing.T) {
 		_ = c.Wait()
 	}
 	end()
-	<-watched
+	testenv.Receive(t, watched)
 }
 
 // nodesWith returns the names of the nodes whose data directory holds one of files with kind in its

@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/weirbuild/weir/cli/internal/weirtest"
+	"github.com/weirbuild/weir/internal/testenv"
 )
 
 // openTerminal opens a pseudo-terminal of 80 columns and 24 lines. A program runs on tty. The test
@@ -52,7 +53,7 @@ func testTop(w *world, _ string) {
 		_, _ = io.Copy(shown, screen) // reading from a closed terminal returns an error
 	}()
 	go func() { ended <- cmd.Wait() }()
-	defer func() { _ = cmd.Process.Kill(); <-over }()
+	defer func() { _ = cmd.Process.Kill(); testenv.Receive(w.t, over) }()
 
 	w.WaitUntil("the cluster to be shown", func() bool { return shown.Contains("WAITING") && shown.Contains("a-worker") })
 	if !strings.Contains(shown.String(), "\x1b[?1049h") {
@@ -69,7 +70,7 @@ func testTop(w *world, _ string) {
 	case <-time.After(testTimeout):
 		w.t.Fatalf("it goes on after q; on the screen: %q", shown)
 	}
-	<-over
+	testenv.Receive(w.t, over)
 	if !strings.Contains(shown.String(), "\x1b[?1049l") {
 		w.t.Errorf("it does not give the screen back: %q", shown)
 	}

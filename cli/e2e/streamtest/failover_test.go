@@ -250,7 +250,7 @@ func TestTwoMinutesAway(t *testing.T) {
 	outage := time.After(110 * time.Second)
 	node.Kill()
 	shell.typeAndAwait("echo back-$?\r", "lost contact")
-	<-outage
+	testenv.Receive(t, outage)
 	w.Must(w.StartNode(0))
 	shell.typeAndAwait("", "back-0")
 

@@ -122,7 +122,7 @@ func (w *world) serve(o web.Options) (at, link string) {
 	go func() { ended <- s.Serve(ctx, l, "", "") }()
 	w.t.Cleanup(func() {
 		cancel()
-		if err := <-ended; err != nil {
+		if err := testenv.Receive(w.t, ended); err != nil {
 			w.t.Error(err)
 		}
 		s.Close()

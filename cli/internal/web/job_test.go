@@ -119,7 +119,7 @@ func (w *world) startSolver() {
 	go func() { ended <- daemon.Run(context.Background()) }()
 	w.t.Cleanup(func() {
 		daemon.Stop()
-		w.must(<-ended)
+		w.must(testenv.Receive(w.t, ended))
 	})
 }
 

@@ -132,7 +132,7 @@ func TestGossipHealsAfterALongPartition(t *testing.T) {
 	split.Store(true)
 	see(2)
 	gone := time.After(2 * time.Second) // wait until memberlist stops gossiping to the nodes that it considers dead
-	<-gone
+	testenv.Receive(t, gone)
 	split.Store(false)
 	see(4)
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/mtls"
 	"github.com/weirbuild/weir/raftnode/internal/nodetest"
 )
@@ -32,7 +33,7 @@ func TestLastDescriptorsAreKeptForPeersAndOperators(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	ended := make(chan error)
 	go func() { ended <- m.Run(ctx) }()
-	defer func() { cancel(); must(t, <-ended) }()
+	defer func() { cancel(); must(t, testenv.Receive(t, ended)) }()
 
 	peer := ca.Issue(t, "peer")
 	for _, caller := range []struct {

@@ -28,7 +28,7 @@ func startMux(t *testing.T, ca *nodetest.CA, audit func(string, string)) *Mux {
 	ctx, cancel := context.WithCancel(context.Background())
 	ended := make(chan error, 1)
 	go func() { ended <- m.Run(ctx) }()
-	t.Cleanup(func() { cancel(); must(t, <-ended) })
+	t.Cleanup(func() { cancel(); must(t, testenv.Receive(t, ended)) })
 	return m
 }
 

@@ -169,7 +169,7 @@ func TestOldRevocationDoesNotEndAStreamForGood(t *testing.T) {
 	s, err := pb.NewJobServiceClient(f.conn(t, nil)).SubmitStream(contextWithToken(t, token))
 	testenv.Must(t, err)
 	testenv.Must(t, s.Send(&pb.SubmitRequest{Pool: "wait"}))
-	<-f.sent
+	testenv.Receive(t, f.sent)
 	f.guard.EndStreamsOf(id)
 	if _, err := s.Recv(); err == nil || !strings.Contains(err.Error(), "cannot decide this call") {
 		t.Errorf("the stream ended with %v", err)

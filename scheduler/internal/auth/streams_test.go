@@ -33,16 +33,16 @@ func TestRevocationEndsStreams(t *testing.T) {
 				return s
 			}
 			mine := open(0)
-			handler := <-f.sent
+			handler := testenv.Receive(t, f.sent)
 			theirs := open(1)
-			stays := <-f.sent
+			stays := testenv.Receive(t, f.sent)
 
 			f.state.revoke(t, id)
 			revoke(f.guard, id) // Run is not running, so end the streams directly
 			if _, err := mine.Recv(); err == nil || !strings.Contains(err.Error(), "capability "+id+" was revoked") {
 				t.Errorf("the stream ended with %v", err)
 			}
-			<-handler.Done()
+			testenv.Receive(t, handler.Done())
 			if stays.Err() != nil {
 				t.Error("another capability's stream has ended too")
 			}
@@ -82,7 +82,7 @@ func TestConfirmedStreamEndsOnRevocation(t *testing.T) {
 	s, err := pb.NewJobServiceClient(f.conn(t, nil)).SubmitStream(contextWithToken(t, token))
 	testenv.Must(t, err)
 	testenv.Must(t, s.Send(&pb.SubmitRequest{Pool: "wait"}))
-	handler := <-f.sent
+	handler := testenv.Receive(t, f.sent)
 	if kind := From(handler).Kind; kind != Unverified {
 		t.Fatalf("the stream is %v", kind)
 	}
@@ -101,7 +101,7 @@ func TestConfirmedStreamEndsOnRevocation(t *testing.T) {
 	if _, err := s.Recv(); err == nil || !strings.Contains(err.Error(), "capability "+id+" was revoked") {
 		t.Errorf("the stream ended with %v", err)
 	}
-	<-handler.Done()
+	testenv.Receive(t, handler.Done())
 	f.guard.Wait()
 	if open := f.guard.streams.capabilityIDs(); len(open) > 0 {
 		t.Errorf("streams of %q are left", open)

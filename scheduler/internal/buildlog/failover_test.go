@@ -111,7 +111,7 @@ func TestFollowAcrossCompletion(t *testing.T) {
 	}
 	endLog(t, l)
 	for _, x := range tails {
-		if err := <-x.done; err != nil || x.text() != want || !x.message().GetComplete() {
+		if err := testenv.Receive(t, x.done); err != nil || x.text() != want || !x.message().GetComplete() {
 			t.Errorf("a follower got %d bytes of %d, %v, %v", x.size(), len(want), x.message(), err)
 		}
 	}
@@ -140,7 +140,7 @@ func TestFailoverWithAHalfShippedLog(t *testing.T) {
 	writeLog(t, l, want[half+1000:])
 	endLog(t, l)
 	for i, x := range tails {
-		if err := <-x.done; err != nil || x.text() != want || !x.message().GetComplete() {
+		if err := testenv.Receive(t, x.done); err != nil || x.text() != want || !x.message().GetComplete() {
 			t.Errorf("follower %d got %d bytes of %d, %v, %v", i, x.size(), len(want), x.message(), err)
 		}
 	}
@@ -230,7 +230,7 @@ func TestLeadershipGoesRound(t *testing.T) {
 		i++
 	}
 	endLog(t, l)
-	if err := <-x.done; err != nil || x.text() != want {
+	if err := testenv.Receive(t, x.done); err != nil || x.text() != want {
 		t.Errorf("the follower got %d bytes of %d, %v, %v", x.size(), len(want), x.message(), err)
 	}
 	c.awaitCompleteLog(id)

@@ -190,7 +190,7 @@ func TestOldStreamDoesNotCorruptLog(t *testing.T) {
 	offerLog(t, old, offer)
 	n.put.Store(&wait)
 	send(old, &pb.LogChunk{Lease: id.Lease, Offset: 100, Data: []byte("behind a gap")})
-	<-slow
+	testenv.Receive(t, slow)
 
 	const text = "all of it"
 	sum := sha256.Sum256([]byte(text))

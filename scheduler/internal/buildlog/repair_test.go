@@ -272,7 +272,7 @@ func TestCloseFlowTwiceKeepsFirstResult(t *testing.T) {
 	tm, f := &term{}, &flow{recopyResult: make(chan error, 1)}
 	tm.closeFlow(f, context.Canceled)
 	tm.closeFlow(f, nil)
-	if err := <-f.recopyResult; !errors.Is(err, context.Canceled) {
+	if err := testenv.Receive(t, f.recopyResult); !errors.Is(err, context.Canceled) {
 		t.Errorf("the result of the cancelled copy is %v", err)
 	}
 }

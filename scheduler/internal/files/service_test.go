@@ -155,7 +155,7 @@ func TestAwaitIndexWaitsForTheState(t *testing.T) {
 			t.Error("the entry counts as applied, but the state does not have it")
 		}
 	})
-	testenv.Must(t, <-applied)
+	testenv.Must(t, testenv.Receive(t, applied))
 	testenv.Must(t, n.awaitIndex(t.Context(), n.node.Status().Applied))
 }
 

@@ -76,7 +76,7 @@ func (c *cluster) becomeLeader() {
 
 func (c *cluster) stepDown() {
 	c.leave()
-	if err := <-c.over; err != nil {
+	if err := testenv.Receive(c.t, c.over); err != nil {
 		c.t.Errorf("the term ended: %v", err)
 	}
 	c.over <- nil

@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
@@ -15,7 +16,7 @@ func TestArrivalListsMissingLeases(t *testing.T) {
 	config.Arrived = func(a Arrival) { arrivals <- a }
 	c := newCluster(t, config)
 	w := c.connect(workerHello("w", 1))
-	<-arrivals
+	testenv.Receive(t, arrivals)
 	job := c.submit(&pb.JobSpec{Kind: &pb.JobSpec_Command{Command: &pb.CommandJob{Argv: []string{"true"}}}})
 	lease := w.awaitGrant().Lease
 	w.hangUp()
@@ -24,13 +25,13 @@ func TestArrivalListsMissingLeases(t *testing.T) {
 	back.HighestLease, back.Running = lease, []*pb.RunningAttempt{{Lease: lease}}
 	started := c.job(job).Last().Started
 	w = c.connect(back)
-	if a := <-arrivals; a.Holder.Worker != "w" || a.HighestLease != fsm.LeaseID(lease) || a.At < started || len(a.Disowned) > 0 {
+	if a := testenv.Receive(t, arrivals); a.Holder.Worker != "w" || a.HighestLease != fsm.LeaseID(lease) || a.At < started || len(a.Disowned) > 0 {
 		t.Errorf("with the lease: %+v", a)
 	}
 	w.hangUp()
 
 	c.connect(workerHello("w", 1))
-	if a := <-arrivals; a.HighestLease != 0 || len(a.Disowned) != 1 || a.Disowned[0] != fsm.LeaseID(lease) {
+	if a := testenv.Receive(t, arrivals); a.HighestLease != 0 || len(a.Disowned) != 1 || a.Disowned[0] != fsm.LeaseID(lease) {
 		t.Errorf("without it: %+v", a)
 	}
 }

@@ -24,7 +24,7 @@ func TestReconnectSupersedes(t *testing.T) {
 		t.Errorf("the old session ended: %v", err)
 	}
 	for len(old.down) > 0 {
-		if m := <-old.down; m.Probe != nil {
+		if m := testenv.Receive(t, old.down); m.Probe != nil {
 			t.Error("the reconnect waited for a probe")
 		}
 	}
@@ -66,7 +66,7 @@ func TestInstanceKeyReusedByAnotherProcess(t *testing.T) {
 	if err := old.awaitEnd(); !errors.Is(err, errSuperseded) {
 		t.Errorf("the old session ended: %v", err)
 	}
-	<-answering
+	testenv.Receive(t, answering)
 }
 
 // A name belongs to one instance key until that worker has been silent for one TTL and has no leases.

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
@@ -161,7 +162,7 @@ func (c *cluster) submitMany(jobs, inFlight int) {
 		}
 		events, _ = settled.Take(events)
 		for range events {
-			<-room
+			testenv.Receive(c.t, room)
 		}
 		left -= len(events)
 	}

@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
@@ -59,7 +60,7 @@ func TestPausedWorkerStaysPaused(t *testing.T) {
 	w = c.connect(workerHello("w", 2))
 	idle(w, "after it connected again")
 	c.stepDown()
-	<-c.over
+	testenv.Receive(t, c.over)
 	c.becomeLeader()
 	w = c.connect(workerHello("w", 2))
 	idle(w, "under the next leader")

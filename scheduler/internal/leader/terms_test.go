@@ -56,7 +56,7 @@ func TestWorkersAreAwaitedAfterAnElection(t *testing.T) {
 	state := func() string { return c.leader.Workers("p")[0].State }
 	c.eventually("the worker is disconnected", func() bool { return state() == "disconnected" })
 	c.stepDown()
-	<-c.over
+	testenv.Receive(t, c.over)
 	c.becomeLeader()
 	if got := state(); got != Awaited {
 		t.Errorf("right after the election it is %s", got)

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
@@ -24,7 +25,7 @@ func TestWaitLimitSurvivesFailover(t *testing.T) {
 	g := w.awaitGrant()
 	waits := limited(60_000)
 	c.stepDown()
-	<-c.over
+	testenv.Receive(t, c.over)
 	c.becomeLeader()
 	c.advanceTime(61 * time.Second)
 	c.awaitFinished(waits, pb.OutcomeKind_OUTCOME_TIMED_OUT)

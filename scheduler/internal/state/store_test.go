@@ -104,7 +104,7 @@ func TestWaitForAndCopy(t *testing.T) {
 	if _, err := s.Propose(ctx, createPool("p")); err != nil {
 		t.Fatal(err)
 	}
-	if err := <-waited; err != nil {
+	if err := testenv.Receive(t, waited); err != nil {
 		t.Error(err)
 	}
 	if _, ok := old.Pool("p"); ok {

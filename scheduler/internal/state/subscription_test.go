@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/internal/testenv"
 )
 
 func eventsOf(kind fsm.EventKind, jobs ...fsm.JobID) [][]fsm.Event {
@@ -28,7 +29,7 @@ func TestSubscription(t *testing.T) {
 	all, queued := s.Subscribe(), s.Subscribe(fsm.JobQueued)
 	s.subs.publishEvents(eventsOf(fsm.JobQueued, 1, 2))
 	s.subs.publishEvents(eventsOf(fsm.JobSettled, 1))
-	<-all.Ready()
+	testenv.Receive(t, all.Ready())
 	events, lost := all.Take(nil)
 	if got := jobsOf(events); lost || !slices.Equal(got, []fsm.JobID{1, 2, 1}) {
 		t.Errorf("all: %v, lost %v", got, lost)
@@ -36,7 +37,7 @@ func TestSubscription(t *testing.T) {
 	if events, _ := all.Take(events); len(events) != 0 {
 		t.Errorf("events came twice: %v", events)
 	}
-	<-queued.Ready()
+	testenv.Receive(t, queued.Ready())
 	if events, _ := queued.Take(nil); !slices.Equal(jobsOf(events), []fsm.JobID{1, 2}) {
 		t.Errorf("queued: %v", events)
 	}
@@ -62,7 +63,7 @@ func TestSubscriptionOverflow(t *testing.T) {
 	for range maxPending/len(block) + 1 {
 		s.subs.publishEvents(block)
 	}
-	<-sub.Ready()
+	testenv.Receive(t, sub.Ready())
 	if events, lost := sub.Take(nil); !lost || len(events) != 0 {
 		t.Errorf("%d events, lost %v", len(events), lost)
 	}
@@ -71,7 +72,7 @@ func TestSubscriptionOverflow(t *testing.T) {
 		t.Errorf("afterwards: %v, lost %v", jobsOf(events), lost)
 	}
 	s.subs.markAllLost()
-	<-sub.Ready()
+	testenv.Receive(t, sub.Ready())
 	if _, lost := sub.Take(nil); !lost {
 		t.Error("a replaced state was not told")
 	}

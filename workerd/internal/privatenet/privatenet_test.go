@@ -239,7 +239,7 @@ func TestLargeTransfer(t *testing.T) {
 			sent <- err
 		}()
 		_, err = io.CopyN(io.Discard, conn, size)
-		testenv.Must(t, errors.Join(err, <-sent))
+		testenv.Must(t, errors.Join(err, testenv.Receive(t, sent)))
 	})
 }
 
@@ -277,7 +277,7 @@ func TestHelperEndsQuietlyOnlyWithItsNetwork(t *testing.T) {
 			t.Fatal("found no slirp4netns")
 		}
 		testenv.Must(t, syscall.Kill(helper, syscall.SIGKILL))
-		if note := <-notes; !strings.Contains(note, "lost its connection to the outside: slirp4netns ended (signal: killed)") {
+		if note := testenv.Receive(t, notes); !strings.Contains(note, "lost its connection to the outside: slirp4netns ended (signal: killed)") {
 			t.Errorf("the note is %q", note)
 		}
 		if _, err := dial(n, "tcp", net.JoinHostPort(world.Outside, world.Port)); !errors.Is(err, syscall.ENETUNREACH) {

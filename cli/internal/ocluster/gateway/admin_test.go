@@ -12,6 +12,7 @@ import (
 	"github.com/weirbuild/weir/cli/internal/ocluster/gateway"
 	"github.com/weirbuild/weir/cli/internal/ocluster/schema"
 	"github.com/weirbuild/weir/cli/internal/ocluster/vat"
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/capability"
 	"github.com/weirbuild/weir/proto/pb"
 )
@@ -92,7 +93,7 @@ func TestAdmin(t *testing.T) {
 		b.SetText(0, "w1")
 		b.SetCapability(1, 0)
 	}})
-	if line := <-told.lines; line != "Running jobs: 1" {
+	if line := testenv.Receive(t, told.lines); line != "Running jobs: 1" {
 		t.Error(line)
 	}
 	close(w.gate("drain"))

@@ -112,7 +112,7 @@ func (w *fixture) startGateway(l net.Listener) {
 	w.gateway = g
 	w.stop = sync.OnceFunc(func() {
 		cancel()
-		if err := <-ended; err != nil {
+		if err := testenv.Receive(w.t, ended); err != nil {
 			w.t.Error(err)
 		}
 		workers.Wait()
@@ -139,7 +139,7 @@ func (w *fixture) startWorker(with capability.Capability, slots int) {
 	w.must(err)
 	ended := make(chan error, 1)
 	go func() { ended <- daemon.Run(context.Background()) }()
-	w.t.Cleanup(func() { daemon.Stop(); <-ended })
+	w.t.Cleanup(func() { daemon.Stop(); testenv.Receive(w.t, ended) })
 }
 
 type runner struct{ w *fixture }
@@ -200,7 +200,7 @@ func (w *fixture) dialClient(id string) *oclusterClient {
 	ctx, cancel := context.WithTimeout(context.Background(), 3*clustertest.Timeout) // so that no call waits for ever
 	ended := make(chan struct{})
 	go func() { defer close(ended); _ = c.conn.Run(ctx) }()
-	c.hangUp = func() { socket.Close(); cancel(); <-ended }
+	c.hangUp = func() { socket.Close(); cancel(); testenv.Receive(w.t, ended) }
 	w.t.Cleanup(c.hangUp)
 	c.boot = c.conn.Bootstrap(id)
 	return c
@@ -426,7 +426,7 @@ func TestResubmitFindsJobOfEarlierGateway(t *testing.T) {
 	if a, b := found.output(), other.output(); a != "1" || b != "1" {
 		t.Errorf("%q, %q", a, b)
 	}
-	if err := <-ended; err != nil {
+	if err := testenv.Receive(t, ended); err != nil {
 		t.Error(err)
 	}
 	// The second submit must have created a new job.
@@ -479,7 +479,7 @@ func TestJobSpecDecoding(t *testing.T) {
 	if out := s.output(); out != "built" {
 		t.Fatal(out)
 	}
-	task := <-w.tasks
+	task := testenv.Receive(t, w.tasks)
 	d := task.Spec.GetDocker()
 	if d.Push != "registry.example.org/team/app:1" || len(d.BuildArgs) != 2 || d.BuildArgs[1].Value != "x=y" || !d.IncludeGit || d.Squash || !task.Spec.Pull {
 		t.Errorf("%v", d)
@@ -501,7 +501,7 @@ func TestJobSpecDecoding(t *testing.T) {
 	if out := c.submit("p", custom).output(); out != "" {
 		t.Error(out)
 	}
-	m, err := capnp.Read(bytes.NewReader((<-w.tasks).Spec.GetCustom().Payload))
+	m, err := capnp.Read(bytes.NewReader(testenv.Receive(t, w.tasks).Spec.GetCustom().Payload))
 	if err != nil || m.Root().Struct().Pointer(0).Text() != "what to solve" {
 		t.Errorf("payload: %v", err)
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/weirbuild/weir/cli/internal/ocluster/gateway"
 	"github.com/weirbuild/weir/cli/internal/ocluster/schema"
 	"github.com/weirbuild/weir/cli/internal/ocluster/vat"
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/capability"
 	"github.com/weirbuild/weir/proto/pb"
 )
@@ -72,7 +73,7 @@ func TestFailLostBuilds(t *testing.T) {
 	o = w.startOClusterWorker(id, "o2")
 	silent := &silentJob{begun: make(chan struct{})}
 	o.pop(silent)
-	<-silent.begun
+	testenv.Receive(t, silent.begun)
 	o.hangUp()
 	w.startOClusterWorker(id, "o3").pop(&oclusterJob{log: "again\n", output: "built"})
 	if log, out := s.wholeLog(), s.output(); log != "again\n" || out != "built" {
@@ -144,7 +145,7 @@ func TestStoppingGatewayNamesItself(t *testing.T) {
 	s := w.dialSubmitter().submit("p", obuilderJob("wait gate"))
 	s.log(0)
 	w.stop()
-	<-s.c.conn.Context().Done()
+	testenv.Receive(t, s.c.conn.Context().Done())
 	if why := context.Cause(s.c.conn.Context()).Error(); !strings.Contains(why, "the weir gateway is stopping") {
 		t.Errorf("the connection ended with %q", why)
 	}

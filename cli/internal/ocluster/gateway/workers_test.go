@@ -197,7 +197,7 @@ func TestOClusterWorkers(t *testing.T) {
 	w.must(err)
 	pool := w.dialClient(gateway.ObjectID(admin)).boot.Ref().Ask(schema.Admin, schema.AdminPool, nameParams("old", 0, nil)).Ref(0)
 	update := pool.Ask(schema.PoolAdmin, schema.PoolUpdate, nameParams("o2", 0, nil))
-	<-o2.updated
+	testenv.Receive(t, o2.updated)
 	o2.hangUp()
 	w.startOClusterWorker(id, "o2")
 	if _, err := update.Wait(t.Context()); err != nil {

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/internal/dial/dialtest"
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/raftnode"
 	"github.com/weirbuild/weir/scheduler/internal/state"
 )
@@ -54,7 +55,7 @@ func Run(t testing.TB, dir string, lead func(s *state.Store, term context.Contex
 	}()
 	stop = func() {
 		cancel()
-		if err := <-ended; err != nil {
+		if err := testenv.Receive(t, ended); err != nil {
 			t.Errorf("node: %v", err)
 		}
 		_ = listener.Close()

@@ -80,7 +80,7 @@ func TestStepLogIsFollowed(t *testing.T) {
 	}
 	l.markComplete()
 	for range 2 {
-		if got := <-logs; got != want {
+		if got := testenv.Receive(t, logs); got != want {
 			t.Errorf("read %d bytes, want %d", len(got), len(want))
 		}
 	}

@@ -136,7 +136,7 @@ func TestLayerCacheDoesNotWaitForAStalledDownload(t *testing.T) {
 	}
 	var first sync.WaitGroup
 	first.Go(pull)
-	<-stalled
+	testenv.Receive(t, stalled)
 	pull()
 	close(resume)
 	first.Wait()

@@ -13,6 +13,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/workerd/internal/container/inroot"
 )
 
@@ -168,7 +169,7 @@ func TestLinksWhileOthersRename(t *testing.T) {
 		}
 	}
 	close(stop)
-	if err := <-done; err != nil {
+	if err := testenv.Receive(t, done); err != nil {
 		t.Fatal(err)
 	}
 }

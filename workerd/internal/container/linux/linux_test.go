@@ -101,7 +101,7 @@ func TestLeftoverContainerIsStoppedBeforeCleanup(t *testing.T) {
 	defer func() {
 		cancel()
 		_ = out.Close()
-		<-ended
+		testenv.Receive(t, ended)
 	}()
 	if line, err := bufio.NewReader(out).ReadString('\n'); line != "begun\n" {
 		t.Fatalf("%q, %v", line, err)

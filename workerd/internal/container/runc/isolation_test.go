@@ -53,7 +53,7 @@ func startContainer(t *testing.T, s *Sandbox) uint32 {
 	t.Cleanup(func() {
 		stop()
 		_ = out.Close()
-		<-ended
+		testenv.Receive(t, ended)
 	})
 	if line, err := bufio.NewReader(out).ReadString('\n'); line != "0\n" {
 		t.Fatalf("its user is %q, %v", line, err)

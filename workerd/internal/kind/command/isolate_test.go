@@ -69,7 +69,7 @@ func whileRunning(t *testing.T, e *Executor, text string, meanwhile func()) {
 		t.Errorf("%s ended early: %s", text, log.String())
 	}
 	cancel()
-	<-ended
+	testenv.Receive(t, ended)
 }
 
 // makeHostTmpDir makes a directory in the host's /tmp that every user can write to.

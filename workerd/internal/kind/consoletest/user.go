@@ -83,7 +83,7 @@ func (u *User) Start(e executor.Executor, task executor.Task) *User {
 	task.Console, task.Guests = u.Console, u.guests
 	u.stop = func() { cancel(&executor.CancelledError{Reason: "cancelled", Signal: u.getSignal()}) }
 	go func() { u.end(e.Run(ctx, task, &u.Log)) }()
-	u.t.Cleanup(func() { cancel(executor.ErrKilled); <-u.ended })
+	u.t.Cleanup(func() { cancel(executor.ErrKilled); testenv.Receive(u.t, u.ended) })
 	return u
 }
 

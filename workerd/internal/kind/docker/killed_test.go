@@ -58,6 +58,6 @@ func (b *fixture) measureStepSurvival(squash bool) time.Duration {
 	began := time.Now()
 	b.waitUntil("the step's process to end", func() bool { return !isProcessRunning(marker) })
 	took := time.Since(began)
-	<-ended
+	testenv.Receive(b, ended)
 	return took
 }

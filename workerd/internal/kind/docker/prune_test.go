@@ -70,14 +70,14 @@ func testPruneFullDisk(b *fixture) {
 	ctx, cancel := context.WithCancel(t.Context())
 	told, ended := make(chan string, 2), make(chan struct{})
 	go func() { defer close(ended); k.Run(ctx, func() { told <- k.Why() }) }()
-	if why := <-told; !strings.Contains(why, "70% required: pruning BuildKit's cache") {
+	if why := testenv.Receive(b, told); !strings.Contains(why, "70% required: pruning BuildKit's cache") {
 		t.Errorf("told %q", why)
 	}
-	if why := <-told; why != "" {
+	if why := testenv.Receive(b, told); why != "" {
 		t.Errorf("afterwards told %q", why)
 	}
 	cancel()
-	<-ended
+	testenv.Receive(b, ended)
 	if free, _, err := diskspace.FreePercent(dir); err != nil || free < 70 {
 		t.Errorf("%.1f %% are free, %v", free, err)
 	}

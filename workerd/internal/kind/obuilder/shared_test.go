@@ -144,7 +144,7 @@ func TestEqualStepsFailTogether(t *testing.T) {
 	b.awaitIdentifier(two)
 	_ = at.Close()
 	for _, s := range []*runningBuild{one, two} {
-		<-s.ended
+		testenv.Receive(t, s.ended)
 		var f *jobfault.Failure
 		if !errors.As(s.err, &f) || f.ExitCode != 7 {
 			t.Errorf("%v; log:\n%s", s.err, s)
@@ -167,12 +167,12 @@ func TestSharedStepsKeepLimitsSeparate(t *testing.T) {
 	two := b.start(r)
 	own := g.awaitArrival()
 	_ = at.Close()
-	<-one.ended
+	testenv.Receive(t, one.ended)
 	if one.err == nil || !strings.Contains(one.err.Error(), "exceeded its memory limit") {
 		b.Errorf("with a limit: %v; log:\n%s", one.err, one)
 	}
 	_ = own.Close()
-	<-two.ended
+	testenv.Receive(t, two.ended)
 	if two.err != nil {
 		b.Errorf("without one: %v; log:\n%s", two.err, two)
 	}
@@ -189,12 +189,12 @@ func TestSharedStepSurvivesCancelledBuild(t *testing.T) {
 	uuid := b.awaitIdentifier(one)
 	b.awaitOutput(two, uuid)
 	one.leave(errLeft)
-	<-one.ended
+	testenv.Receive(t, one.ended)
 	if !errors.Is(one.err, errLeft) {
 		b.Errorf("who left: %v", one.err)
 	}
 	_ = at.Close()
-	<-two.ended
+	testenv.Receive(t, two.ended)
 	if two.err != nil || !strings.Contains(two.String(), uuid+"ended\n") {
 		b.Errorf("who stayed: %v; log:\n%s", two.err, two)
 	}
@@ -212,14 +212,14 @@ func TestSharedStepStopsWithLastBuild(t *testing.T) {
 	one.leave(errLeft)
 	two.leave(errLeft)
 	three := b.start(r) // this build may start before or after the step is stopped
-	<-one.ended
-	<-two.ended
+	testenv.Receive(t, one.ended)
+	testenv.Receive(t, two.ended)
 	if !errors.Is(one.err, errLeft) || !errors.Is(two.err, errLeft) {
 		b.Errorf("%v, %v", one.err, two.err)
 	}
 	_ = at.Close() // in case the third build joined the old step before the others left
 	go g.openAll()
-	<-three.ended
+	testenv.Receive(t, three.ended)
 	if three.err != nil || strings.Count(three.String(), "ended\n") != 1 {
 		b.Errorf("%v; log:\n%s", three.err, three)
 	}
@@ -242,7 +242,7 @@ func TestPruneSparesRunningBuilds(t *testing.T) {
 		t.Errorf("deleting what is used: %v", err)
 	}
 	_ = at.Close()
-	<-one.ended
+	testenv.Receive(t, one.ended)
 	if one.err != nil {
 		t.Errorf("%v; log:\n%s", one.err, one)
 	}

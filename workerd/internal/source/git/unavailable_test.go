@@ -111,7 +111,7 @@ func TestOutageDoesNotBlockCachedCheckouts(t *testing.T) {
 			t.Errorf("the job that waits ended with %v", err)
 		}
 	})
-	<-waits
+	testenv.Receive(t, waits)
 	dir, _ := b.mustCheckout(t, r.url, here)
 	wantFile(t, dir, "file", "here")
 	cancel(cancelled)

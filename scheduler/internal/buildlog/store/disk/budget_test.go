@@ -41,7 +41,7 @@ func TestBudgetExpiresOldestCompleteLogs(t *testing.T) {
 			}
 		}
 	}
-	<-woken
+	testenv.Receive(t, woken)
 	for range 2 {
 		first := wantExpiredPrefix(t, s, 300)
 		if first < 150 || len(told) != int(first) {
@@ -249,7 +249,7 @@ func TestRunKeepsTheBudget(t *testing.T) {
 	}
 	testenv.WaitUntil(t, "logs to expire", func() bool { u := s.Usage(); return u.Expired > 0 && u.DiskBytes <= u.BudgetBytes })
 	cancel()
-	if err := <-done; err != nil {
+	if err := testenv.Receive(t, done); err != nil {
 		t.Error(err)
 	}
 	metrics, err := o.Registerer.(*prometheus.Registry).Gather()
