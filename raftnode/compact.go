@@ -96,6 +96,8 @@ func (n *Node) limitTrailing(r *raft.Raft, last, now position) {
 		average := max(1, (now.bytes-last.bytes)/entries)
 		keep = min(keep, max(keptBytes/average, minTrailing))
 	}
+	n.reloading.Lock()
+	defer n.reloading.Unlock()
 	c := r.ReloadableConfig()
 	c.TrailingLogs = keep
 	if err := r.ReloadConfig(c); err != nil {

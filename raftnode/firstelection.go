@@ -29,17 +29,17 @@ func (n *Node) hastenFirstElection(ctx context.Context, r *raft.Raft) {
 	ctx, cancel := context.WithTimeout(ctx, n.config.Profile.Heartbeat) // then Raft's own timer is as good
 	defer cancel()
 	for _, voter := range others {
-		if n.callAny(ctx, voter.Address, awaitFollowerState) != nil {
+		if n.callAny(ctx, voter.Address, awaitRunningRaft) != nil {
 			return
 		}
 	}
 	n.expireHeartbeatTimer(r)
 }
 
-func awaitFollowerState(ctx context.Context, c pb.MembershipClient) error {
+func awaitRunningRaft(ctx context.Context, c pb.MembershipClient) error {
 	for {
 		s, err := c.Status(ctx, &pb.StatusRequest{})
-		if err != nil || s.State == "follower" {
+		if err != nil || s.State != "waiting" {
 			return err
 		}
 		if err := retry.Sleep(ctx, startPollInterval); err != nil {
