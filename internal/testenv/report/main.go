@@ -1,7 +1,8 @@
 // Report reads the output of go test -json and prints what plain go test would: a line for each package, the
 // lines of its TestMain that begin with "note: ", and the output of failed tests and builds.
 // It ends with the number of skipped tests for each reason, and each
-// failed test's last messages. It exits with 1 if anything failed, or if no package was tested.
+// failed test's last messages, and names the tests that never ended.
+// It exits with 1 if anything failed, or if no package was tested.
 //
 // With -quick, it also names the tests that have taken too long for a run with -short. With -run-release and a
 // go test -json command as arguments, it runs the tests that call testenv.ReleaseOnly, and fails if one of them does not run.
@@ -17,15 +18,19 @@ import (
 	"io"
 	"maps"
 	"os"
+	"os/signal"
 	"regexp"
 	"slices"
 	"strings"
+	"syscall"
 )
 
 func main() {
 	isQuick := flag.Bool("quick", false, "name the tests that take too long for make test")
 	release := flag.Bool("run-release", false, "run the tests that are marked for releases with the command in the arguments")
 	flag.Parse()
+	// A signal for the process group also ends go test. The report must outlive that, to name the tests that hung.
+	signal.Notify(make(chan os.Signal, 1), os.Interrupt, syscall.SIGTERM)
 	r := newReport(os.Stdout)
 	var err error
 	if *release {
@@ -104,6 +109,12 @@ func (r *report) handleEvent(e event) {
 	r.ran.recordEvent(e)
 	tests := r.running[e.Package]
 	switch e.Action {
+	case "run", "cont":
+		tests[e.Test] = append(tests[e.Test], "") // the test may hang without printing anything
+	case "pause": // it only waits for its turn
+		if strings.Join(tests[e.Test], "") == "" {
+			delete(tests, e.Test)
+		}
 	case "output":
 		if !strings.HasPrefix(e.Output, "=== ") {
 			tests[e.Test] = append(tests[e.Test], e.Output)
@@ -142,6 +153,7 @@ func (r *report) endPackage(e event, tests map[string][]string) {
 		// A panic or a timeout leaves its message with a test that never ended.
 		for _, test := range slices.Sorted(maps.Keys(tests)) {
 			r.printf("%s", strings.Join(tests[test], ""))
+			r.failed = append(r.failed, e.Package+" "+test+" never ended")
 			r.noteCauses(test, tests[test])
 		}
 	} else if len(own) > 0 {

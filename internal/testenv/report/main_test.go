@@ -66,3 +66,17 @@ func TestNotesOfAPassingPackageAreShown(t *testing.T) {
 		t.Errorf("got %q, %v", out.String(), err)
 	}
 }
+
+func TestTestsThatNeverEndedAreNamed(t *testing.T) {
+	const events = `{"Action":"run","Package":"a","Test":"TestHangs"}
+{"Action":"pause","Package":"a","Test":"TestHangs"}
+{"Action":"run","Package":"a","Test":"TestQueued"}
+{"Action":"pause","Package":"a","Test":"TestQueued"}
+{"Action":"run","Package":"a","Test":"TestPasses"}
+{"Action":"pass","Package":"a","Test":"TestPasses"}
+{"Action":"cont","Package":"a","Test":"TestHangs"}`
+	err := newReport(io.Discard).readEvents(strings.NewReader(events))
+	if err == nil || !strings.Contains(err.Error(), "a TestHangs never ended") || strings.Count(err.Error(), "Test") != 1 {
+		t.Errorf("the error is %v", err)
+	}
+}
