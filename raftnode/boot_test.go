@@ -257,6 +257,20 @@ func TestNodeOfAnotherClusterIsRefused(t *testing.T) {
 
 func TestDataDirectoryOfAnotherClusterIsRefused(t *testing.T) {
 	t.Parallel()
+	checkOtherClusterIsRefused(t, (*testNode).start)
+}
+
+func TestDataDirectoryOfAnotherClusterIsRefusedAfterATimeout(t *testing.T) {
+	t.Parallel()
+	checkOtherClusterIsRefused(t, func(n *testNode) {
+		n.cluster.net.cut(n.addr)
+		n.start()
+		testenv.Receive(t, n.node.compared)
+		n.cluster.net.heal(n.addr)
+	})
+}
+
+func checkOtherClusterIsRefused(t *testing.T, start func(*testNode)) {
 	one := newTestCluster(t, 1, nil)
 	one.startAll()
 	one.leader()
@@ -266,7 +280,7 @@ func TestDataDirectoryOfAnotherClusterIsRefused(t *testing.T) {
 	must(t, other.nodes[0].shutdown())
 	moved := one.add("n2")
 	moved.dir = other.nodes[0].dir
-	moved.start()
+	start(moved)
 	err := testenv.Receive(t, moved.ended)
 	moved.ended <- err
 	if _, wrong := errors.AsType[*ConfigError](err); !wrong {

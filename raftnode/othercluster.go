@@ -6,11 +6,18 @@ import (
 	"sync"
 	"time"
 
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
 	"github.com/weirbuild/weir/raftnode/internal/identity"
 )
 
 // recoveryCheckInterval is how often a node looks for a recovery of its cluster that it has missed.
 const recoveryCheckInterval = 5 * time.Second
+
+// startupPeriod is how long after its start a node repeats a first query that has timed out. Later, a join
+// address may have been given to another cluster, which must not stop a node that works.
+const startupPeriod = time.Minute
 
 // compareClusters asks the other nodes which cluster they belong to. It sends an error that stops the node
 // if a join address belongs to another cluster at startup, or if the cluster is ever recovered without this
@@ -19,8 +26,14 @@ func (n *Node) compareClusters(ctx context.Context, foreign chan<- error) {
 	again := time.NewTicker(recoveryCheckInterval)
 	defer again.Stop()
 	said := repeatFilter{after: time.Hour}
+	begun := time.Now()
+	undecided := n.joinAddresses() // every query to these has timed out so far
 	for first := true; ; first = false {
-		err := n.compareOnce(ctx, first, &said)
+		answers := n.queryClusters(ctx)
+		err := n.compareAnswers(answers, undecided, &said)
+		undecided = slices.DeleteFunc(undecided, func(address string) bool {
+			return time.Since(begun) > startupPeriod || !hasTimedOut(answers, address)
+		})
 		if err != nil {
 			foreign <- err
 			return // n.compared may stay open, so a node that has just started never leads
@@ -48,7 +61,13 @@ func (n *Node) awaitClusterComparison(term context.Context) bool {
 	}
 }
 
-func (n *Node) compareOnce(ctx context.Context, starting bool, said *repeatFilter) error {
+func hasTimedOut(answers []helloAnswer, address string) bool {
+	return slices.ContainsFunc(answers, func(a helloAnswer) bool {
+		return a.address == address && status.Code(a.err) == codes.DeadlineExceeded
+	})
+}
+
+func (n *Node) queryClusters(ctx context.Context) []helloAnswer {
 	addresses := n.joinAddresses()
 	answers := make([]helloAnswer, len(addresses))
 	var asking sync.WaitGroup
@@ -56,8 +75,13 @@ func (n *Node) compareOnce(ctx context.Context, starting bool, said *repeatFilte
 		asking.Go(func() { answers[i] = n.queryIdentity(ctx, address) })
 	}
 	asking.Wait()
+	return answers
+}
+
+func (n *Node) compareAnswers(answers []helloAnswer, undecided []string, said *repeatFilter) error {
 	own := n.currentClusterID()
 	for _, a := range answers {
+		starting := slices.Contains(undecided, a.address)
 		switch {
 		case a.cluster == "" || a.cluster == own:
 		case identity.IsRecoveryOf(a.cluster, own) && n.raft.Load().LastIndex() == 0:
