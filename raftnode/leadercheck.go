@@ -147,7 +147,8 @@ func (n *Node) wantsOtherLeader(term uint64) bool {
 // majority of the voters have working disks, and can call each other. If all nodes have the same
 // trouble, none could, and so leadership does not circle.
 func (n *Node) couldReplace(ctx context.Context, leader Peer) bool {
-	if !hasVote(n.raft.Load(), n.self.ID) || n.store.DiskProblems() != "" || n.Unfit() != "" {
+	// This node may have missed its promotion. The leader counts only the objections of voters.
+	if n.store.DiskProblems() != "" || n.Unfit() != "" {
 		return false
 	}
 	ctx, cancel := context.WithTimeout(ctx, checkTimeout)

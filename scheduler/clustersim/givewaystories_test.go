@@ -127,3 +127,42 @@ func TestStoryNoHandoverToNodeWithClosedPort(t *testing.T) {
 		s.require(s.requireCommit() == leader, "%s no longer leads", leader.name)
 	})
 }
+
+// A wiped node gets its vote before it has any entry. Then the leader's port
+// closes.
+func TestStoryVoterWithEmptyLogHelpsToReplaceLeader(t *testing.T) {
+	cluster := threeNodes()
+	cluster.trailingLogs = 10_240
+	tell(t, cluster, func(s *stage) {
+		leader, _, b := s.roles()
+		s.propose(leader, largeCommand)
+		s.sleep(time.Second)
+		s.dropLargeCommands(leader, b)
+		s.begin("wipe", b).end()
+		s.await("story", time.Minute, func() string {
+			if !leader.listsMember(b) || leader.node().Status().Voters < 3 {
+				return b.name + " has no vote"
+			}
+			return ""
+		})
+		s.sleep(time.Second)
+		s.closePortFor(leader, s.hostsExcept(leader, true)...)
+		s.requireService(leader)
+	})
+}
+
+// A node knows all members, but has missed its own promotion. Then the leader's port closes.
+func TestStoryVoterThatMissedItsPromotionHelpsToReplaceLeader(t *testing.T) {
+	tell(t, threeNodes(), func(s *stage) {
+		leader, _, b := s.roles()
+		s.mustOperate(demote, b)
+		s.sleep(time.Second)
+		s.dropLargeCommands(leader, b)
+		s.propose(leader, largeCommand)
+		s.sleep(time.Second)
+		s.mustOperate(promote, b)
+		s.sleep(time.Second)
+		s.closePortFor(leader, s.hostsExcept(leader, true)...)
+		s.requireService(leader)
+	})
+}

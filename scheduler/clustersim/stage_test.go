@@ -239,3 +239,8 @@ func (s *stage) addFourthVoter() *machine {
 	s.sleep(2 * time.Second) // all running nodes hear of it
 	return m
 }
+
+func overWAN(cluster settings) settings {
+	cluster.profile = raftnode.WAN
+	return cluster
+}

@@ -52,7 +52,7 @@ func (s *Stream) answerProbe(p preamble) error {
 	}
 	candidate, err := s.config.Node.FindMember(p.Call)
 	if err != nil {
-		return err
+		return nil // this node lacks the candidate's address, but would vote for it
 	}
 	if _, err := s.TestCall(ctx, candidate); err != nil {
 		return fmt.Errorf("it cannot call %s: %w", candidate.Name, err)
