@@ -166,3 +166,26 @@ func TestStoryVoterThatMissedItsPromotionHelpsToReplaceLeader(t *testing.T) {
 		s.requireService(leader)
 	})
 }
+
+// The leader's port closes while another node is frozen. The idle workers ask for a
+// relay in vain, and must still find the next leader soon. The limit is tighter than the promise, which only bad luck breaks.
+func TestStoryIdleWorkerReturnsAfterUnansweredRelay(t *testing.T) {
+	cluster := overWAN(fiveNodes())
+	cluster.isCluster = true
+	tell(t, cluster, func(s *stage) {
+		for range 3 {
+			leader, a, _ := s.roles()
+			broken := time.Now()
+			s.begin("freeze", a)
+			s.closePortFor(leader, s.hostsExcept(leader, true)...)
+			s.awaitMessage(winsElection, s.machinesExcept(leader, a)...)
+			elected := time.Now()
+			s.runUntil(serviceLimit, func() bool { return s.level.(*clusterLevel).witness.connected.After(elected) })
+			s.say("the worker is back %v after the fault, and %v after the election", time.Since(broken), time.Since(elected))
+			s.require(time.Since(elected) < 2*time.Second, "the worker is late")
+			s.endFaults()
+			s.sleep(5 * time.Second)
+			s.awaitAllReady()
+		}
+	})
+}

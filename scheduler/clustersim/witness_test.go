@@ -25,7 +25,8 @@ const witnessPool = "witness"
 type witness struct {
 	access    capability.Capability
 	submitted int
-	started   sync.Map // the argument of each build
+	started   sync.Map  // the argument of each build
+	connected time.Time // when its last session began; belongs to the director
 }
 
 func (s *witness) Run(_ context.Context, task executor.Task, _ io.Writer) (*pb.Outcome, error) {
@@ -46,7 +47,11 @@ func (l *clusterLevel) startWitness() {
 	must(c.Complete())
 	daemon, err := workerd.Open(c, func(workerd.Env) (map[string]executor.Executor, error) {
 		return map[string]executor.Executor{"command": &l.witness}, nil
-	}, newLogger(w.record, proc, func(string, []any) {}))
+	}, newLogger(w.record, proc, func(message string, _ []any) {
+		if message == "connected" {
+			w.after(0, func() { l.witness.connected = time.Now() })
+		}
+	}))
 	must(err)
 	go func() { w.abort("worker-exits", "%s: %v", witnessPool, daemon.Run(context.Background())) }()
 }

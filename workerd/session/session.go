@@ -166,7 +166,9 @@ func (s *Session) Run(ctx context.Context) error {
 		}
 		if errors.Is(err, errNoAnswer) {
 			s.conns[addr].missedHello = true
-			s.recordSlowAnswer(s.timing.welcomeTimeout)
+			if !st.relay { // A relay has just answered a hello, so it is the leader that is silent.
+				s.recordSlowAnswer(s.timing.welcomeTimeout)
+			}
 		}
 		pause, err := s.handleDisconnect(st, err)
 		if err != nil {
