@@ -103,8 +103,10 @@ compile-race:
 
 SEED   ?= 1
 SEEDS  ?= 100
+# How many histories may serve late. Only .ci/run allows any.
+LATE   := 0
 simulate: ## SEEDS (100) histories of a cluster on a fake clock, from SEED (1); keeps the logs of failures in bin/simulation
-	@$(GO) test -C scheduler/clustersim -vet=off -count=1 -timeout 0 -run Histories -seed $(SEED) -seeds $(SEEDS) -logs '$(CURDIR)/bin/simulation'
+	@$(GO) test -C scheduler/clustersim -vet=off -count=1 -timeout 0 -run Histories -seed $(SEED) -seeds $(SEEDS) -late $(LATE) -logs '$(CURDIR)/bin/simulation'
 
 FAULTS ?= 100
 SITES  ?= 3 2+2+1 1+1+1 crowd

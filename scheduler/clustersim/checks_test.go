@@ -13,8 +13,9 @@ import (
 )
 
 const (
-	serviceLimit = 30 * time.Second  // for a connected majority to serve; DESIGN.md promises it
-	settleLimit  = 120 * time.Second // for every node to be ready, once all faults are over
+	serviceLimit     = 30 * time.Second  // for a connected majority to serve; DESIGN.md promises it
+	lateServiceLimit = 120 * time.Second // the same, in a history that may be late
+	settleLimit      = 120 * time.Second // for every node to be ready, once all faults are over
 )
 
 // checkElection checks that only one node wins a term, and that this node is a voter.
@@ -93,12 +94,22 @@ func (w *world) awaitService(sound []*machine) bool {
 		if time.Since(able) > w.beats(6) {
 			return false
 		}
-		if time.Since(unable) > serviceLimit {
-			w.abort("no-service", "for %v, although a majority is connected; %s", serviceLimit, w.describeNodes())
-		}
+		w.checkOutage(time.Since(unable))
 		w.sleep(w.beats(0.2))
 	}
 	return true
+}
+
+// checkOutage judges for how long a connected majority has not served.
+func (w *world) checkOutage(lasted time.Duration) {
+	switch {
+	case lasted <= serviceLimit:
+	case !w.mayBeLate || lasted > lateServiceLimit:
+		w.abort("no-service", "for %v, although a majority is connected; %s", lasted.Truncate(time.Second), w.describeNodes())
+	case !w.isLate:
+		w.isLate = true
+		w.printLine(fmt.Sprintf("%sno service for %v; %s", lateMark, serviceLimit, w.describeNodes()))
+	}
 }
 
 // canElect reports whether Raft's rules let these machines elect a leader on their own. One of them

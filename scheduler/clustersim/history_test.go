@@ -48,6 +48,7 @@ var delicateMoments = map[string]delicateMoment{
 func playRandomHistory(seed uint64, dir string) {
 	d := newDice(seed)
 	h := &history{world: newWorld(chooseSettings(seed%2 == 0, d), seed, dir), dice: d}
+	h.mayBeLate = *maxLate > 0
 	h.kinds = h.chooseFaultKinds()
 	h.mayAlterMembers = h.hasKindThat(altersMembers)
 	h.gap = h.beats(pick(d, 1.0, 2, 4))

@@ -17,6 +17,7 @@ import (
 const (
 	accountMark = "### " // what was done to the cluster
 	problemMark = "!!! " // a broken promise
+	lateMark    = "??? " // service is late, in a history that may be
 	summaryMark = "=== " // the last line
 )
 

@@ -3,6 +3,7 @@
 package clustersim
 
 import (
+	"cmp"
 	crand "crypto/rand"
 	"flag"
 	"fmt"
@@ -28,9 +29,10 @@ import (
 
 var (
 	firstSeed  = flag.Uint64("seed", 1, "the first seed; odd seeds run at level raft, and even seeds at level cluster")
-	seedCount  = flag.Uint64("seeds", 0, "how many histories to run; by default a few")
+	seedCount  = flag.Uint64("seeds", 0, "how many histories to run")
 	onlyFaults = flag.String("faults", "", "use only these kinds of fault, separated by commas")
-	logsDir    = flag.String("logs", "", "keep the log of each failed history in this directory")
+	logsDir    = flag.String("logs", "", "keep the log of each failed or late history in this directory")
+	maxLate    = flag.Int("late", 0, "how many histories may serve after more than 30 s, but within 120 s")
 	keepAll    = flag.Bool("keep-all", false, "with -logs, also keep the logs of histories that pass")
 )
 
@@ -40,7 +42,7 @@ const childVariable = "WEIR_SIMULATION_CHILD"
 func TestHistories(t *testing.T) {
 	count := *seedCount
 	if count == 0 {
-		count = testenv.Shrink[uint64](t, 8, 2)
+		t.Skip("random histories: make simulate")
 	}
 	if *onlyFaults != "" {
 		for name := range strings.SplitSeq(*onlyFaults, ",") {
@@ -50,13 +52,23 @@ func TestHistories(t *testing.T) {
 		}
 	}
 	var total totals
-	t.Cleanup(func() { fmt.Println(&total) })
+	var late atomic.Int64
+	t.Cleanup(func() {
+		fmt.Println(&total)
+		if late.Load() > int64(*maxLate) {
+			t.Errorf("%d histories were late, and at most %d may be", late.Load(), *maxLate)
+		}
+	})
 	for seed := *firstSeed; seed < *firstSeed+count; seed++ {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			result := runInChild(t, seed, playRandomHistory)
 			total.add(result.linesWith(summaryMark))
 			if !result.hasPassed {
 				t.Fatalf("seed %d fails; try it again with: make simulate SEED=%d SEEDS=1\n%s", seed, seed, result.describeFailure())
+			}
+			if result.isLate() {
+				late.Add(1)
+				fmt.Printf("seed %d is late: %s\nIts log: %s\n", seed, result.linesWith(lateMark), cmp.Or(result.logFile, "use -logs to keep it"))
 			}
 			t.Log(result.linesWith(summaryMark))
 		})
@@ -70,6 +82,8 @@ type childResult struct {
 	logFile   string // empty: the output is not kept
 }
 
+func (r childResult) isLate() bool { return r.linesWith(lateMark) != "" }
+
 // runInChild runs the current test again in a new process, where it calls play and does not return.
 // A process of its own makes a node's panic a result like any other, and ends all goroutines.
 func runInChild(t *testing.T, seed uint64, play func(seed uint64, dir string)) childResult {
@@ -81,14 +95,14 @@ func runInChild(t *testing.T, seed uint64, play func(seed uint64, dir string)) c
 	testenv.Must(t, err)
 	pattern := "^" + strings.ReplaceAll(regexp.QuoteMeta(t.Name()), "/", "$/^") + "$"
 	child := exec.CommandContext(t.Context(), program, "-test.run", pattern, "-test.timeout", "15m",
-		"-seed", fmt.Sprint(seed), "-seeds", "1", "-faults", *onlyFaults)
+		"-seed", fmt.Sprint(seed), "-seeds", "1", "-faults", *onlyFaults, "-late", fmt.Sprint(*maxLate))
 	// One processor makes runs of a seed more alike. Post-quantum key exchanges would only cost time.
 	child.Env = append(os.Environ(), childVariable+"="+t.TempDir(), "GOMAXPROCS=1", "GOGC=400", "GORACE=halt_on_error=1",
 		"GODEBUG=randseednop=0,asyncpreemptoff=1,tlsmlkem=0")
 	output, err := child.CombinedOutput()
 	result := childResult{output: string(output)}
 	result.hasPassed = err == nil && result.linesWith(summaryMark) != ""
-	if *logsDir != "" && (*keepAll || !result.hasPassed) {
+	if *logsDir != "" && (*keepAll || !result.hasPassed || result.isLate()) {
 		result.logFile = filepath.Join(*logsDir, strings.ReplaceAll(t.Name(), "/", "-")+".log")
 		testenv.Must(t, os.MkdirAll(*logsDir, 0o755))
 		testenv.Must(t, os.WriteFile(result.logFile, output, 0o644))

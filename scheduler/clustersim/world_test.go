@@ -82,6 +82,8 @@ type world struct {
 	isIdle   bool    // the load pauses
 
 	mayAlterMembers bool // some faults of this history change the members
+	mayBeLate       bool // see the flag -late
+	isLate          bool
 
 	faults    []*activeFault
 	leaders   map[uint64]string // the winner of each term
