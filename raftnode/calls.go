@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/weirbuild/weir/internal/waitlock"
+	"github.com/weirbuild/weir/raftnode/internal/transport"
 )
 
 // deliverCalls passes the calls of other nodes to Raft until ctx ends. It examines and passes one call
@@ -124,7 +125,24 @@ func (n *Node) receiveSnapshot(ctx context.Context, r *raft.Raft, request *raft.
 		_, err := io.Copy(io.Discard, data)
 		return raft.RPCResponse{Response: &raft.InstallSnapshotResponse{Term: request.Term, Success: true}, Error: err}
 	}
-	return n.askRaft(ctx, raft.RPC{Command: request, Reader: data})
+	heartbeat := &raft.AppendEntriesRequest{RPCHeader: request.RPCHeader, Term: request.Term}
+	return n.askRaft(ctx, raft.RPC{Command: request, Reader: io.MultiReader(candidacyEnder{n.wire, heartbeat}, data)})
+}
+
+// candidacyEnder is an empty reader that precedes a snapshot. Reading it shows Raft a heartbeat of the
+// snapshot's sender, which makes a candidate a follower.
+//
+// In hashicorp/raft, a snapshot replaces a candidate's configuration, but not the number of votes that it
+// needs. It could then win with two votes of five. Raft reads the snapshot in its main loop, so no new
+// candidacy can begin between this heartbeat and the installation, however long the process pauses.
+type candidacyEnder struct {
+	wire      *transport.Wire
+	heartbeat *raft.AppendEntriesRequest
+}
+
+func (e candidacyEnder) Read([]byte) (int, error) {
+	e.wire.ShowHeartbeat(e.heartbeat)
+	return 0, io.EOF
 }
 
 // hasEntriesOf reports whether this node has all entries of a snapshot. It has them if Raft accepts

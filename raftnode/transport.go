@@ -59,7 +59,7 @@ func (n *Node) newWire() *transport.Wire {
 
 // shouldSkipElection reports whether this node should not stand for election although it is a candidate.
 //
-// A candidate may learn from a snapshot that it has lost its vote. And a leader that has stepped down
+// A candidate that began with TimeoutNow takes entries, and so may lose its vote. And a leader that has stepped down
 // because of its disk is the first to notice that there is no leader, so it would keep winning. The
 // other nodes need up to three election timeouts to start an election. The same holds for a leader
 // that has given way because it could not serve.

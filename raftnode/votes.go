@@ -26,8 +26,8 @@ func adjustVoteRequest(r *raft.Raft, request *raft.RequestVoteRequest) {
 // findStaleLeader returns the address of a leader that Raft still names although this node has
 // given up on that leader, or "".
 //
-// hashicorp/raft notes the sender of a snapshot as the leader even while it is a candidate, and
-// only a follower ever forgets a leader. If the sender dies, the candidate refuses every vote,
+// In hashicorp/raft, a candidate that began with TimeoutNow stays one when it hears the term's leader,
+// and only a follower ever forgets a leader. If that leader dies, the candidate refuses every vote,
 // "since we have a leader". Its own log is behind, so nobody may ever win.
 func findStaleLeader(r *raft.Raft) raft.ServerAddress {
 	if r.State() != raft.Candidate {

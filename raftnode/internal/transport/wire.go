@@ -38,7 +38,7 @@ type Wire struct {
 	// ShouldSkipElection reports whether pre-votes must be dropped.
 	ShouldSkipElection func() bool
 
-	handleHeartbeat func(raft.RPC) // Raft's own handler; see StepDown
+	handleHeartbeat func(raft.RPC) // Raft's own handler; see ShowHeartbeat
 }
 
 // Consumer implements raft.Transport.
@@ -159,5 +159,10 @@ func (t *Wire) answerHeartbeat(call raft.RPC) {
 // goroutine of Raft's main loop may call it. It returns once Raft has stored that term again.
 func (t *Wire) StepDown() {
 	term, _ := t.Term()
-	t.handleHeartbeat(raft.RPC{Command: &raft.AppendEntriesRequest{Term: term}, RespChan: make(chan raft.RPCResponse, 1)})
+	t.ShowHeartbeat(&raft.AppendEntriesRequest{Term: term})
+}
+
+// ShowHeartbeat makes Raft act on a heartbeat at once. Only the goroutine of Raft's main loop may call it.
+func (t *Wire) ShowHeartbeat(heartbeat *raft.AppendEntriesRequest) {
+	t.handleHeartbeat(raft.RPC{Command: heartbeat, RespChan: make(chan raft.RPCResponse, 1)})
 }
