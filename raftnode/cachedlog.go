@@ -31,11 +31,11 @@ func (l cachedLog) GetLog(index uint64, entry *raft.Log) error {
 	return nil
 }
 
-// StoreLogs notes the index of each change of the members, which Raft does not expose.
+// StoreLogs notes each change of the members, whose index Raft does not expose.
 func (l cachedLog) StoreLogs(entries []*raft.Log) error {
 	for _, entry := range entries {
 		if entry.Type == raft.LogConfiguration {
-			l.node.lastChange.Store(entry.Index)
+			l.node.lastChange.Store(&configChange{index: entry.Index, term: entry.Term, servers: raft.DecodeConfiguration(entry.Data).Servers})
 		}
 	}
 	return l.LogCache.StoreLogs(entries)

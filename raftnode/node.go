@@ -55,9 +55,9 @@ type Node struct {
 	resignation  atomic.Pointer[resignation] // the last time that this node gave way; nil: never
 	lastCampaign atomic.Uint64               // the last term in which this node asked for votes
 
-	reloading  sync.Mutex    // held while Raft's ReloadableConfig is read and replaced
-	lastChange atomic.Uint64 // no later entry of the log changes the members
-	leadership chan bool     // receives true when this node has won a term, and false when it has lost it
+	reloading  sync.Mutex                   // held while Raft's ReloadableConfig is read and replaced
+	lastChange atomic.Pointer[configChange] // no later entry of the log changes the members
+	leadership chan bool                    // receives true when this node has won a term, and false when it has lost it
 	// snapshotting is held while a snapshot is taken or installed. If Raft finished taking one after
 	// it had installed a newer one, it would go back to the older one's index.
 	snapshotting waitlock.Mutex

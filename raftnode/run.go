@@ -114,7 +114,7 @@ func (n *Node) startRaft() (r *raft.Raft, err error) {
 	// The node may catch up before the leader answers its first request for a vote, and must not be
 	// ready meanwhile. announceUntilVoter clears this report.
 	n.setBoot("joining cluster " + string(n.currentClusterID()))
-	n.lastChange.Store(r.LastIndex())
+	n.lastChange.CompareAndSwap(nil, &configChange{index: r.LastIndex()})
 	n.raft.Store(r)
 	return r, nil
 }

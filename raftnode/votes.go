@@ -63,13 +63,27 @@ func idOfKnownVoter(r *raft.Raft, candidate []byte) []byte {
 // a new node were lost, a restart would leave it with data, believing that it was removed.
 func (n *Node) isHeldBack(id NodeID) bool {
 	r := n.raft.Load()
-	lastChange := min(n.lastChange.Load(), r.LastIndex()) // that entry may have been replaced
-	return r.CommitIndex() < lastChange && !hasVote(r, id)
+	change, last := n.lastChange.Load(), r.LastIndex()
+	if r.CommitIndex() >= min(change.index, last) { // that entry may have been replaced
+		return false
+	}
+	if change.term == r.CurrentTerm() && change.index <= last {
+		return !listsVoter(change.servers, id) // Raft wakes replication before it publishes this configuration
+	}
+	return !hasVote(r, id)
+}
+
+// configChange is a log entry that changes the members. After a start, only an upper limit of its index is known.
+type configChange struct {
+	index, term uint64
+	servers     []raft.Server
 }
 
 // hasVote reports whether a node is a voter in the latest configuration.
-func hasVote(r *raft.Raft, id NodeID) bool {
-	return slices.ContainsFunc(configuredServers(r), func(s raft.Server) bool { return s.ID == raft.ServerID(id) && s.Suffrage == raft.Voter })
+func hasVote(r *raft.Raft, id NodeID) bool { return listsVoter(configuredServers(r), id) }
+
+func listsVoter(servers []raft.Server, id NodeID) bool {
+	return slices.ContainsFunc(servers, func(s raft.Server) bool { return s.ID == raft.ServerID(id) && s.Suffrage == raft.Voter })
 }
 
 // maxElectionTimeout limits lengthenElections, so that a candidate still tries again soon after a

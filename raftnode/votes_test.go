@@ -4,6 +4,7 @@ import (
 	"errors"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/hashicorp/raft"
 
@@ -97,5 +98,26 @@ func TestPromoteAbsentKeepsTheQuorum(t *testing.T) {
 	must(t, leader.node.AddNonvoter(t.Context(), Peer{ID: "0123456789abcdef0123456789abcdef", Name: "n4", Address: c.add("n4").addr}))
 	if err := leader.node.PromoteAbsent(t.Context(), "0123456789abcdef0123456789abcdef"); !errors.Is(err, ErrRefused) {
 		t.Errorf("one of two voters would answer, and the promotion returned %v", err)
+	}
+}
+
+func TestDemotedNodeIsHeldBackBeforeRaftPublishesTheChange(t *testing.T) {
+	t.Parallel()
+	c := newTestCluster(t, 3, nil)
+	c.startAll()
+	leader := c.leader()
+	followers := c.followers(leader)
+	for _, n := range followers {
+		c.net.cut(n.addr)
+	}
+	r := leader.node.raft.Load()
+	r.Barrier(time.Minute) // this entry stands for the change
+	testenv.WaitUntil(t, "an uncommitted entry", func() bool { return r.LastIndex() > r.CommitIndex() })
+	demoted, voter := followers[0].node.ID(), followers[1].node.ID()
+	leader.node.lastChange.Store(&configChange{index: r.LastIndex(), term: r.CurrentTerm(), servers: []raft.Server{
+		{ID: raft.ServerID(demoted), Suffrage: raft.Nonvoter}, {ID: raft.ServerID(voter), Suffrage: raft.Voter},
+	}})
+	if !leader.node.isHeldBack(demoted) || leader.node.isHeldBack(voter) {
+		t.Error("exactly the demoted node must be held back")
 	}
 }
