@@ -31,6 +31,7 @@ type leaderCheck struct {
 	commit     uint64 // the leader's commit index in its last answer
 	bulkReads  uint64 // the stream's count at that answer
 	trouble    string // why the leader does not serve this node; empty: it does
+	couldLead  bool   // the result of the last couldReplace during this trouble
 	objects    bool   // there is trouble, and this node could lead instead
 }
 
@@ -84,7 +85,9 @@ func (n *Node) callLeader(ctx context.Context, check *leaderCheck) {
 		n.log.Debug("a test call to the leader failed", "leader", check.leader, "error", err)
 		return
 	}
-	check.recordAnswer(progress, n.stream.BulkReads())
+	own := logEndOf(n.raft.Load())
+	hasEntryToCommit := own.Term == check.term && own.Index > progress.Commit
+	check.recordAnswer(progress, n.stream.BulkReads(), hasEntryToCommit)
 }
 
 // beginCall judges the leader by the earlier calls, and counts another.
@@ -105,25 +108,30 @@ func (c *leaderCheck) beginCall() (trouble string, isNew bool) {
 }
 
 // recordAnswer records the answer to a test call. A leader is stuck if it has entries to commit,
-// commits none, and sends this node no bulk of data either.
-func (c *leaderCheck) recordAnswer(progress transport.LogProgress, bulkReads uint64) {
+// commits none, and sends this node no bulk of data either. Bulk is no excuse once this node has an
+// entry that the leader could commit: on a link that is too slow, Raft sends the same entry for ever.
+func (c *leaderCheck) recordAnswer(progress transport.LogProgress, bulkReads uint64, hasEntryToCommit bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if progress.Commit < progress.Last && progress.Commit == c.commit && bulkReads == c.bulkReads {
+	isSending := bulkReads != c.bulkReads && !hasEntryToCommit
+	if progress.Commit < progress.Last && progress.Commit == c.commit && !isSending {
 		c.stuck++
 	} else {
 		c.stuck = 0
 	}
 	c.unanswered, c.commit, c.bulkReads = 0, progress.Commit, bulkReads
 	if c.stuck < failedChecks {
-		c.trouble, c.objects = "", false
+		c.trouble, c.couldLead, c.objects = "", false, false
 	}
 }
 
 func (c *leaderCheck) setObjection(couldReplace bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.objects = couldReplace && c.trouble != ""
+	// All disks may just have recovered together, so a leader that answers gets one more call.
+	isConfirmed := c.couldLead || c.unanswered > failedChecks
+	c.couldLead = couldReplace && c.trouble != ""
+	c.objects = c.couldLead && isConfirmed
 }
 
 // verdictOn returns why the leader of a term does not serve this node, or "", and whether this node

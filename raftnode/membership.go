@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strconv"
 	"strings"
 	"time"
 
@@ -122,10 +121,7 @@ func (s *MembershipServer) Status(context.Context, *pb.StatusRequest) (*pb.NodeS
 		Ready: st.Ready, Why: st.Why, Disk: st.Disk, Warning: st.Warning, Version: s.node.config.Version, Revision: s.node.config.Revision,
 	}
 	if r := s.node.raft.Load(); r != nil {
-		stats := r.Stats()
-		ofLog, _ := strconv.ParseUint(stats["last_log_term"], 10, 64) // 0: unknown
-		ofSnapshot, _ := strconv.ParseUint(stats["last_snapshot_term"], 10, 64)
-		reply.LastTerm = max(ofLog, ofSnapshot)
+		reply.LastTerm = logEndOf(r).Term
 	}
 	if st.Snapshot.Index > 0 {
 		reply.SnapshotIndex, reply.SnapshotMs = st.Snapshot.Index, st.Snapshot.At.UnixMilli()

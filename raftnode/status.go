@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -117,4 +118,12 @@ func (n *Node) notReadyReason(s Status, member bool) string {
 		return cmp.Or(trouble, n.catchUpReason(s.Applied))
 	}
 	return ""
+}
+
+// logEndOf returns the last entry of a running node, which may be in a snapshot. Raft exposes its term only as text.
+func logEndOf(r *raft.Raft) LogEnd {
+	stats := r.Stats()
+	ofLog, _ := strconv.ParseUint(stats["last_log_term"], 10, 64) // 0: unknown
+	ofSnapshot, _ := strconv.ParseUint(stats["last_snapshot_term"], 10, 64)
+	return LogEnd{Term: max(ofLog, ofSnapshot), Index: r.LastIndex()}
 }

@@ -189,3 +189,44 @@ func TestStoryIdleWorkerReturnsAfterUnansweredRelay(t *testing.T) {
 		}
 	})
 }
+
+// stallAllDisks lets all disks hang for a while, as on one storage array. The leader is just storing the
+// second of two entries, and the followers have stored the first.
+func (s *stage) stallAllDisks(leader *machine, lasts time.Duration) {
+	last := leader.node().Status().LastIndex
+	s.propose(leader, 0)
+	s.sleep(time.Millisecond)
+	s.propose(leader, 0)
+	for _, m := range append([]*machine{leader}, s.machinesExcept(leader)...) {
+		for m.node().Status().LastIndex == last {
+			s.sleep(100 * time.Microsecond)
+		}
+		s.begin("stall", m)
+	}
+	s.sleep(lasts)
+	s.endFaults()
+}
+
+// All disks hang together. When they recover, the leader is as good as any.
+func TestStoryCommonStallMovesNoLeader(t *testing.T) {
+	tell(t, overWAN(threeNodes()), func(s *stage) {
+		leader, _, _ := s.roles()
+		for i := range 8 {
+			lasts := 10*time.Second + time.Duration(i)*500*time.Millisecond
+			s.stallAllDisks(leader, lasts)
+			s.requireSameLeader(10 * time.Second)
+		}
+	})
+}
+
+// The leader's line is so slow that a full entry always times out. The two others are sound.
+func TestStoryLeaderOnTooSlowLine(t *testing.T) {
+	tell(t, threeNodes(), func(s *stage) {
+		leader, a, b := s.roles()
+		rate := 20 << 10
+		s.slowDownLink(leader, a, rate)
+		s.slowDownLink(leader, b, rate)
+		s.propose(leader, 250<<10)
+		s.requireCommit()
+	})
+}
