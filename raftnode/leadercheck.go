@@ -13,7 +13,7 @@ import (
 // to its leader, and objects to a leader that cannot serve. giveway.go has the leader's side.
 
 const (
-	checkInterval = 2500 * time.Millisecond // between two test calls
+	checkInterval = 2500 * time.Millisecond // between two test calls; twice that while the leader is sound
 	// failedChecks is how many test calls in a row must fail. They are counted, not timed, so that a
 	// pause of this process blames nobody. Each call may take until the verdict.
 	failedChecks = 3
@@ -28,6 +28,8 @@ type leaderCheck struct {
 	mu         sync.Mutex
 	unanswered int    // test calls that have begun since the last answer
 	stuck      int    // answers in a row in which the leader had made no progress
+	wasIdle    bool   // in its last answer, the leader had nothing to commit
+	maySkip    bool   // an answer has arrived since the last tick
 	commit     uint64 // the leader's commit index in its last answer
 	bulkReads  uint64 // the stream's count at that answer
 	trouble    string // why the leader does not serve this node; empty: it does
@@ -48,7 +50,7 @@ func (n *Node) checkLeaders(ctx context.Context) {
 			return
 		}
 		check := n.renewLeaderCheck()
-		if check == nil {
+		if check == nil || check.skipCall(n.raft.Load().CommitIndex()) {
 			continue
 		}
 		trouble, isNew := check.beginCall()
@@ -90,6 +92,16 @@ func (n *Node) callLeader(ctx context.Context, check *leaderCheck) {
 	check.recordAnswer(progress, n.stream.BulkReads(), hasEntryToCommit)
 }
 
+// skipCall reports whether this tick needs no test call, which holds for every second tick while the leader
+// answers and commits. Each call opens a connection, and firewalls may limit their rate.
+func (c *leaderCheck) skipCall(ownCommit uint64) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	skips := c.maySkip && (c.wasIdle || ownCommit > c.commit)
+	c.maySkip = false
+	return skips
+}
+
 // beginCall judges the leader by the earlier calls, and counts another.
 func (c *leaderCheck) beginCall() (trouble string, isNew bool) {
 	c.mu.Lock()
@@ -120,6 +132,8 @@ func (c *leaderCheck) recordAnswer(progress transport.LogProgress, bulkReads uin
 		c.stuck = 0
 	}
 	c.unanswered, c.commit, c.bulkReads = 0, progress.Commit, bulkReads
+	c.wasIdle = progress.Commit >= progress.Last
+	c.maySkip = c.stuck == 0
 	if c.stuck < failedChecks {
 		c.trouble, c.couldLead, c.objects = "", false, false
 	}

@@ -67,8 +67,11 @@ func hasTimedOut(answers []helloAnswer, address string) bool {
 	})
 }
 
+// queryClusters asks all known addresses but the leader's. A leader that this node hears is in its cluster,
+// and already gets a new connection for each test call.
 func (n *Node) queryClusters(ctx context.Context) []helloAnswer {
-	addresses := n.joinAddresses()
+	leader, _ := n.Leader()
+	addresses := slices.DeleteFunc(n.joinAddresses(), func(a string) bool { return a == leader.Address })
 	answers := make([]helloAnswer, len(addresses))
 	var asking sync.WaitGroup
 	for i, address := range addresses {

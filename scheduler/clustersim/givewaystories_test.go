@@ -3,6 +3,8 @@
 package clustersim
 
 import (
+	"maps"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -228,5 +230,34 @@ func TestStoryLeaderOnTooSlowLine(t *testing.T) {
 		s.slowDownLink(leader, b, rate)
 		s.propose(leader, 250<<10)
 		s.requireCommit()
+	})
+}
+
+// Firewalls may limit the rate of new connections. The manual promises 12 a minute to each node.
+func TestStoryNodesOpenFewConnections(t *testing.T) {
+	cluster := overWAN(threeNodes())
+	cluster.isCluster = true
+	tell(t, cluster, func(s *stage) {
+		s.sleep(20 * time.Second)
+		nodes, dials := hostsOf(s.machines), map[string]int{}
+		stopCounting := s.net.drop(func(p packet) bool {
+			if p.conn == nil && p.to == p.server && slices.Contains(nodes, p.from) {
+				dials[p.from.name+" to "+p.to.name]++
+			}
+			return false
+		})
+		s.sleep(time.Minute)
+		stopCounting()
+		s.require(slices.Max(slices.Collect(maps.Values(dials))) <= 12, "new connections in a minute: %v", dials)
+	})
+}
+
+// A firewall lets the leader's open connections pass, but no new ones.
+func TestStoryLeaderTakesNoNewConnections(t *testing.T) {
+	tell(t, overWAN(threeNodes()), func(s *stage) {
+		leader, _, _ := s.roles()
+		s.disturb("drop new connections", &filter{matches: func(p packet) bool { return p.conn == nil && p.server == leader.host }, drops: true})
+		s.requireService(leader)
+		s.require(s.leader() != leader, "%s still leads", leader.name)
 	})
 }
