@@ -9,7 +9,6 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/weirbuild/weir/internal/waitlock"
 	"github.com/weirbuild/weir/raftnode/internal/transport"
 )
 
@@ -18,10 +17,9 @@ import (
 //
 // TCP can deliver a call long after its sender has given up on it, and has sent others.
 func (n *Node) deliverCalls(ctx context.Context, r *raft.Raft) {
-	var turn waitlock.Mutex
 	deliver := func(call raft.RPC) {
-		turn.Lock()
-		defer turn.Unlock()
+		n.delivering.Lock()
+		defer n.delivering.Unlock()
 		call.RespChan <- n.answerCall(ctx, r, call)
 	}
 	var snapshots sync.WaitGroup
@@ -65,9 +63,10 @@ func (n *Node) answerCall(ctx context.Context, r *raft.Raft, call raft.RPC) raft
 	case *raft.InstallSnapshotRequest:
 		return n.receiveSnapshot(ctx, r, request, call.Reader)
 	case *raft.RequestPreVoteRequest:
-		adjustPreVoteRequest(r, request)
+		n.noteRival(r, request)
+		n.adjustPreVoteRequest(r, request)
 	case *raft.RequestVoteRequest:
-		adjustVoteRequest(r, request)
+		n.adjustVoteRequest(r, request)
 	case *raft.TimeoutNowRequest:
 		if err := n.checkHandover(r, request); err != nil {
 			return raft.RPCResponse{Response: &raft.TimeoutNowResponse{}, Error: err}

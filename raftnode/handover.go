@@ -154,12 +154,10 @@ func (n *Node) checkCallable(ctx context.Context, m Member) error {
 // leader. It waits for up to two election timeouts, since a busy machine may need one of them just
 // to write a vote to disk.
 func (n *Node) sendTimeoutNow(ctx context.Context, r *raft.Raft, m Member) error {
-	self := raft.ServerID(n.self.ID)
 	told := make(chan error, 1)
 	n.transfers.Go(func() {
-		told <- n.wire.TimeoutNow(raft.ServerID(m.ID), identity.RaftAddress(m.Peer), &raft.TimeoutNowRequest{RPCHeader: raft.RPCHeader{
-			ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(self), Addr: n.wire.EncodePeer(self, identity.RaftAddress(n.self)),
-		}}, new(raft.TimeoutNowResponse))
+		request := &raft.TimeoutNowRequest{RPCHeader: n.ownHeader()}
+		told <- n.wire.TimeoutNow(raft.ServerID(m.ID), identity.RaftAddress(m.Peer), request, new(raft.TimeoutNowResponse))
 	})
 	timeout := 2 * n.config.Profile.Election
 	ctx, cancel := context.WithTimeoutCause(ctx, timeout, fmt.Errorf("%s was not elected within %v", m.Peer, timeout))

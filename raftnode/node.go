@@ -52,6 +52,7 @@ type Node struct {
 	metrics   *metrics
 
 	leaderCheck  atomic.Pointer[leaderCheck] // nil: this node follows no leader
+	deadLeader   atomic.Pointer[deadLeader]  // the last leader that seemed dead; nil: none
 	resignation  atomic.Pointer[resignation] // the last time that this node gave way; nil: never
 	lastCampaign atomic.Uint64               // the last term in which this node asked for votes
 
@@ -61,6 +62,9 @@ type Node struct {
 	// snapshotting is held while a snapshot is taken or installed. If Raft finished taking one after
 	// it had installed a newer one, it would go back to the older one's index.
 	snapshotting waitlock.Mutex
+
+	delivering waitlock.Mutex // held while a call is examined and passed to Raft
+	rivalSeen  time.Time      // see noteRival; guarded by delivering
 
 	fitness  fitness
 	compared chan struct{} // closed once the other nodes were asked which cluster they belong to

@@ -80,6 +80,7 @@ func (n *Node) runRaft(ctx, work context.Context, parts *sync.WaitGroup, terms *
 		func() { n.watchForRemoval(work) },
 		func() { n.followLeaders(work, r) },
 		func() { n.hastenFirstElection(work, r) },
+		func() { n.replaceDeadLeaders(work, r) },
 		func() { n.checkLeaders(work) },
 		func() { n.fetchCatchUpTargets(work) },
 		func() { n.snapshotWhenDue(work, r) },

@@ -8,17 +8,17 @@ import (
 )
 
 // adjustPreVoteRequest keeps Raft from refusing a pre-vote for a wrong reason.
-func adjustPreVoteRequest(r *raft.Raft, request *raft.RequestPreVoteRequest) {
+func (n *Node) adjustPreVoteRequest(r *raft.Raft, request *raft.RequestPreVoteRequest) {
 	request.ID = idOfKnownVoter(r, request.ID)
-	if leader := findStaleLeader(r); leader != "" {
+	if leader := n.findStaleLeader(r); leader != "" {
 		request.Addr = []byte(leader) // a pre-vote is not recorded, and Raft objects only to other addresses
 	}
 }
 
 // adjustVoteRequest keeps Raft from refusing a vote for a wrong reason.
-func adjustVoteRequest(r *raft.Raft, request *raft.RequestVoteRequest) {
+func (n *Node) adjustVoteRequest(r *raft.Raft, request *raft.RequestVoteRequest) {
 	request.ID = idOfKnownVoter(r, request.ID)
-	if findStaleLeader(r) != "" {
+	if n.findStaleLeader(r) != "" {
 		request.LeadershipTransfer = true // makes Raft consider the request although it knows a leader
 	}
 }
@@ -29,8 +29,8 @@ func adjustVoteRequest(r *raft.Raft, request *raft.RequestVoteRequest) {
 // In hashicorp/raft, a candidate that began with TimeoutNow stays one when it hears the term's leader,
 // and only a follower ever forgets a leader. If that leader dies, the candidate refuses every vote,
 // "since we have a leader". Its own log is behind, so nobody may ever win.
-func findStaleLeader(r *raft.Raft) raft.ServerAddress {
-	if r.State() != raft.Candidate {
+func (n *Node) findStaleLeader(r *raft.Raft) raft.ServerAddress {
+	if r.State() != raft.Candidate && !n.isLeaderDead(r) {
 		return ""
 	}
 	leader, _ := r.LeaderWithID()

@@ -5,7 +5,6 @@ package clustersim
 import (
 	"context"
 	"slices"
-	"syscall"
 	"testing"
 	"time"
 )
@@ -77,15 +76,8 @@ func (s *stage) dropHeartbeats(leader, to *machine) *activeFault {
 
 // resetConns resets the connections between two nodes.
 func (s *stage) resetConns(a, b *machine) {
-	s.net.mu.Lock()
-	defer s.net.mu.Unlock()
-	for _, c := range s.net.endsLocked(a.host) {
-		if c.peer.owner.host == b.host {
-			c.lose()
-			c.fail(syscall.ECONNRESET)
-			c.peer.fail(syscall.ECONNRESET)
-		}
-	}
+	heal := s.net.reject(bothWays([]*host{a.host}, []*host{b.host}))
+	heal()
 }
 
 // loseTransferElection makes a node the candidate of a leadership transfer, in a term that another node wins.

@@ -46,6 +46,7 @@ var faultKinds = []faultKind{
 	{"deaf", silencesWorkers, dropIncoming},
 	{"mute", silencesWorkers, dropOutgoing},
 	{"closed-port", silencesWorkers, closePort},
+	{"reject", silencesWorkers, rejectTraffic},
 	{"large-packets", silencesWorkers, dropLargePackets},
 	{"late-calls", silencesWorkers, holdCalls},
 	{"forget", silencesWorkers, forgetConnections},
@@ -311,6 +312,9 @@ func closePort(f *activeFault) func() {
 	isIncoming := between(others, self)
 	return f.w.net.drop(func(p packet) bool { return p.server == p.to && isIncoming(p) })
 }
+
+// rejectTraffic isolates a node by a firewall that answers with resets. To the others, its process seems dead.
+func rejectTraffic(f *activeFault) func() { return f.w.net.reject(bothWays(f.sides())) }
 
 // smallPacket is the largest packet that passes a tunnel with a wrong MTU.
 const smallPacket = 1200

@@ -206,7 +206,7 @@ func (h *history) reactToMessage(m *machine, message string) {
 // minorityFaults leave the links between all other machines as they are.
 var minorityFaults = []string{
 	"power", "power", "power", "power", "kill", "stall", "failing-disk", "freeze",
-	"isolate", "deaf", "mute", "closed-port", "closed-port", "large-packets", "late-calls",
+	"isolate", "deaf", "mute", "closed-port", "closed-port", "large-packets", "late-calls", "reject",
 }
 
 // breakMinority ends all faults, but at the same moment breaks a minority until the others have served.

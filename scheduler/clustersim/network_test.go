@@ -42,6 +42,7 @@ type filter struct {
 	matches func(packet) bool
 
 	drops      bool
+	rejects    bool // a new connection is refused
 	lag        time.Duration
 	rate       int           // bytes per second of each connection; 0: no limit
 	retransmit time.Duration // replaces the network's
@@ -85,6 +86,21 @@ func (n *network) addHost(name, address string, userTimeout time.Duration) *host
 // drop drops the packets that match, until heal is called.
 func (n *network) drop(matches func(packet) bool) (heal func()) {
 	return n.addFilter(&filter{matches: matches, drops: true})
+}
+
+// reject resets the open connections that match, and refuses new ones until heal is called.
+func (n *network) reject(matches func(packet) bool) (heal func()) {
+	heal = n.addFilter(&filter{matches: matches, rejects: true})
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	for _, c := range n.conns {
+		if server := c.peer.owner.host; matches(packet{from: c.owner.host, to: server, server: server}) {
+			c.lose()
+			c.fail(syscall.ECONNRESET)
+			c.peer.fail(syscall.ECONNRESET)
+		}
+	}
+	return heal
 }
 
 // addFilter applies a filter until remove is called. It also drops packets that are under way.
@@ -263,7 +279,10 @@ func (e *endpoint) connectTo(server *host) *conn {
 	e.net.mu.Lock()
 	defer e.net.mu.Unlock()
 	l := server.listener
-	if l == nil || e.isDead() || len(l.backlog) == cap(l.backlog) {
+	isRejected := slices.ContainsFunc(e.net.filters, func(f *filter) bool {
+		return f.rejects && f.matches(packet{from: e.host, to: server, server: server})
+	})
+	if l == nil || isRejected || e.isDead() || len(l.backlog) == cap(l.backlog) {
 		return nil
 	}
 	near, far := newConn(e, server), newConn(l.owner, server)

@@ -59,6 +59,8 @@ type Host interface {
 // Stream opens and accepts raft/1 connections. It refuses nodes of other clusters, and
 // connections meant for another node.
 type Stream struct {
+	Callers *Callers
+
 	config Config
 
 	conns chan *trackedConn // accepted connections, for Raft to take
@@ -70,7 +72,7 @@ type Stream struct {
 
 // NewStream returns a stream that accepts connections once Run is called.
 func NewStream(config Config) *Stream {
-	s := &Stream{config: config, conns: make(chan *trackedConn)}
+	s := &Stream{Callers: newCallers(), config: config, conns: make(chan *trackedConn)}
 	s.life, s.end = context.WithCancel(context.Background())
 	return s
 }
@@ -121,6 +123,8 @@ func (s *Stream) serveConn(conn *trackedConn) bool {
 		return false
 	}
 	_ = conn.SetDeadline(time.Time{}) // a Raft connection may be idle indefinitely
+	s.Callers.recordOpen(p.ID)
+	conn.onClose = sync.OnceFunc(func() { s.Callers.recordClose(p.ID) })
 	select {
 	case s.conns <- conn:
 		return true
@@ -168,6 +172,7 @@ func (s *Stream) recordRefusal(why string, conn net.Conn, err error) {
 type trackedConn struct {
 	net.Conn
 	untrack func() bool
+	onClose func() // may be nil
 }
 
 func (s *Stream) trackConn(conn net.Conn) *trackedConn {
@@ -176,6 +181,9 @@ func (s *Stream) trackConn(conn net.Conn) *trackedConn {
 
 func (c *trackedConn) Close() error {
 	c.untrack()
+	if c.onClose != nil {
+		c.onClose()
+	}
 	return c.Conn.Close()
 }
 

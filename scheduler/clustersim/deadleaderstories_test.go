@@ -1,0 +1,89 @@
+//go:build linux
+
+package clustersim
+
+import (
+	"slices"
+	"testing"
+	"time"
+)
+
+// atRoundTrip returns settings with the profile wan, and that average round trip between all machines.
+func atRoundTrip(cluster settings, roundTrip time.Duration) settings {
+	cluster.latency = roundTrip * 2 / 5 // the network adds a quarter, on average
+	return overWAN(cluster)
+}
+
+// The leader is killed, so that its connections end and its port refuses new ones.
+func TestStoryKilledLeaderIsReplacedEarly(t *testing.T) {
+	for name, c := range map[string]struct {
+		cluster settings
+		limit   time.Duration
+	}{
+		"near":    {overWAN(threeNodes()), 500 * time.Millisecond},
+		"distant": {atRoundTrip(fiveNodes(), 100*time.Millisecond), 1700 * time.Millisecond},
+	} {
+		t.Run(name, func(t *testing.T) {
+			tell(t, c.cluster, func(s *stage) {
+				var took []time.Duration
+				for range 11 {
+					leader, _, _ := s.roles()
+					s.propose(leader, 0)
+					s.sleep(s.noise.upTo(4 * s.diskLatency))
+					down := s.begin("kill", leader)
+					s.awaitMessage("leading", s.machines...)
+					took = append(took, time.Since(down.begun).Round(time.Millisecond))
+					down.end()
+					s.awaitAllReady()
+				}
+				slices.Sort(took)
+				s.say("the next leaders had committed after %v", took)
+				s.require(took[len(took)/2] < c.limit, "the median is over %v", c.limit)
+			})
+		})
+	}
+}
+
+func (s *stage) rejectCallsTo(m *machine) *activeFault {
+	return s.disturb("reject new connections to "+m.name, &filter{matches: func(p packet) bool { return p.server == m.host }, rejects: true})
+}
+
+// Again and again, a firewall resets the leader's connections and refuses new ones, but the leader lives.
+func TestStoryResetsMoveNoLeader(t *testing.T) {
+	for _, roundTrip := range []time.Duration{2 * time.Millisecond, 100 * time.Millisecond} {
+		t.Run(roundTrip.String(), func(t *testing.T) {
+			tell(t, atRoundTrip(threeNodes(), roundTrip), func(s *stage) {
+				leader, _, _ := s.roles()
+				for range 20 {
+					firewall := s.rejectCallsTo(leader)
+					s.net.forgetConns(leader.host, 1, true)
+					s.requireSameLeader(time.Second)
+					firewall.end()
+					s.requireSameLeader(3 * time.Second)
+				}
+			})
+		})
+	}
+}
+
+// A firewall rejects all between the leader and a minority, which takes the leader for dead.
+func TestStoryRejectedMinorityMovesNoLeader(t *testing.T) {
+	tell(t, overWAN(fiveNodes()), func(s *stage) {
+		leader, a, b := s.roles()
+		term := leader.node().Status().Term
+		s.rejectBetween(leader, a, b)
+		s.requireSameLeader(20 * time.Second)
+		for _, m := range s.machines {
+			s.require(m.node().Status().Term == term, "%s has begun an election", m.name)
+		}
+	})
+}
+
+// rejectBetween resets the connections between a node and some others, and refuses new ones.
+func (s *stage) rejectBetween(m *machine, others ...*machine) {
+	kind := faultKind{traits: silencesWorkers, begin: func(f *activeFault) func() {
+		f.title = "reject all between " + m.name + " and " + namesOf(hostsOf(others))
+		return s.net.reject(bothWays([]*host{m.host}, hostsOf(others)))
+	}}
+	s.beginFault(kind, m, nil)
+}
