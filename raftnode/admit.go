@@ -95,9 +95,9 @@ func (n *Node) moveMember(ctx context.Context, m Member, p Peer) error {
 			}
 		}
 		if m.Voter {
-			return r.AddVoter(raft.ServerID(p.ID), identity.RaftAddress(p), 0, changeTimeout), nil
+			return r.AddVoter(raft.ServerID(p.ID), identity.RaftAddress(p), 0, n.changeTimeout()), nil
 		}
-		return r.AddNonvoter(raft.ServerID(p.ID), identity.RaftAddress(p), 0, changeTimeout), nil
+		return r.AddNonvoter(raft.ServerID(p.ID), identity.RaftAddress(p), 0, n.changeTimeout()), nil
 	})
 	if err != nil {
 		return err

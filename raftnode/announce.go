@@ -13,14 +13,12 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/metadata"
 
+	"github.com/weirbuild/weir/internal/timelimit"
 	"github.com/weirbuild/weir/proto/mtls"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/proto/reason"
 	"github.com/weirbuild/weir/raftnode/internal/identity"
 )
-
-// queryTimeout limits one membership call to one node.
-const queryTimeout = 2 * time.Second
 
 // callMembership runs f with a client of the membership service at an address. A node of another cluster
 // refuses the call.
@@ -33,7 +31,8 @@ func (n *Node) callMembership(ctx context.Context, address string, f func(contex
 
 // callAny is like callMembership, but for nodes of any cluster.
 func (n *Node) callAny(ctx context.Context, address string, f func(context.Context, pb.MembershipClient) error) error {
-	ctx, cancel := context.WithTimeoutCause(ctx, queryTimeout, fmt.Errorf("no answer within %v", queryTimeout))
+	timeout := timelimit.Query.At(n.roundTrip)
+	ctx, cancel := context.WithTimeoutCause(ctx, timeout, fmt.Errorf("no answer within %v", timeout))
 	defer cancel()
 	conn, err := grpc.NewClient("passthrough:///"+address,
 		grpc.WithTransportCredentials(mtls.Dialing(func(string) *tls.Config { return n.config.DialTLS(mtls.ProtoGRPC) })),

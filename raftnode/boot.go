@@ -12,9 +12,11 @@ import (
 
 	"github.com/google/uuid"
 	"github.com/hashicorp/raft"
+	"golang.org/x/sync/errgroup"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/weirbuild/weir/internal/timelimit"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/raftnode/internal/identity"
 	"github.com/weirbuild/weir/raftnode/internal/transport"
@@ -252,15 +254,22 @@ func (n *Node) makeCluster(ctx context.Context, voters []Peer) error {
 	if err := n.acceptClaim(cluster); err != nil {
 		return err
 	}
-	ask, cancel := context.WithTimeout(ctx, claimTimeout/4)
+	ask, cancel := context.WithTimeout(ctx, timelimit.Claim.At(n.roundTrip))
 	defer cancel()
+	var claims errgroup.Group
 	for _, v := range voters {
 		if v.ID == n.self.ID {
 			continue
 		}
-		if err := n.stream.SendRequest(ask, v, transport.ForClaim, cluster); err != nil {
-			return fmt.Errorf("%s did not agree to join the new cluster: %w", v, err)
-		}
+		claims.Go(func() error {
+			if err := n.stream.SendRequest(ask, v, transport.ForClaim, cluster); err != nil {
+				return fmt.Errorf("%s did not agree to join the new cluster: %w", v, err)
+			}
+			return nil
+		})
+	}
+	if err := claims.Wait(); err != nil {
+		return err
 	}
 	if time.Since(begun) > claimTimeout/2 {
 		return errors.New("the other nodes took too long to agree to join the new cluster")

@@ -16,6 +16,7 @@ import (
 	"github.com/weirbuild/weir/internal/dial"
 	"github.com/weirbuild/weir/internal/lazyregexp"
 	"github.com/weirbuild/weir/internal/simulated"
+	"github.com/weirbuild/weir/internal/timelimit"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/raftnode/internal/storage"
 )
@@ -52,8 +53,8 @@ type Profile struct {
 	RPC       time.Duration // longest wait for one answer of another node
 }
 
-// The profiles: Local is for nodes at one site, Default is the safe choice, and WAN is for nodes tens of
-// milliseconds apart. The lease equals the heartbeat timeout: with a shorter one, leaders on busy machines
+// The profiles: Local is for nodes at one site, Default is the safe choice, and WAN is for nodes up to
+// 400 ms apart. The lease equals the heartbeat timeout: with a shorter one, leaders on busy machines
 // step down although their followers still hear them.
 var (
 	Local   = Profile{"local", 200 * time.Millisecond, 200 * time.Millisecond, 200 * time.Millisecond, time.Second}
@@ -111,7 +112,7 @@ type Config struct {
 	TrailingLogs uint64
 
 	StoreDeadline  time.Duration // a log write that takes longer counts as a stalled disk; default 2 s
-	ProposeTimeout time.Duration // longest wait for the outcome of a proposal; default 10 s
+	ProposeTimeout time.Duration // longest wait for the outcome of a proposal; default about 10 s
 	Faults         *Faults       // disk faults, for tests; nil: none
 	walSegment     int           // size of a WAL segment, for tests
 
@@ -189,7 +190,7 @@ func (c *Config) setDefaults() {
 	c.SnapshotRate = cmp.Or(c.SnapshotRate, 32<<20)
 	c.TrailingLogs = cmp.Or(c.TrailingLogs, simulated.TrailingLogs, 10_240)
 	c.StoreDeadline = cmp.Or(c.StoreDeadline, 2*time.Second)
-	c.ProposeTimeout = cmp.Or(c.ProposeTimeout, 10*time.Second)
+	c.ProposeTimeout = cmp.Or(c.ProposeTimeout, timelimit.Commit.At(timelimit.ForHeartbeat(c.Profile.Heartbeat)))
 	if c.Dial == nil {
 		c.Dial = func(ctx context.Context, _, address string) (net.Conn, error) {
 			return dial.Dialer{}.Dial(ctx, address)

@@ -6,10 +6,13 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/hashicorp/raft"
 
+	"github.com/weirbuild/weir/internal/syserr"
+	"github.com/weirbuild/weir/internal/timelimit"
 	"github.com/weirbuild/weir/raftnode/internal/identity"
 	"github.com/weirbuild/weir/raftnode/internal/transport"
 )
@@ -84,13 +87,10 @@ func (n *Node) transferCandidates() []Member {
 // Raft's own LeadershipTransfer does the same and is not used: after two that failed, a node
 // that is elected again can refuse every entry until it restarts.
 func (n *Node) transferTo(ctx context.Context, r *raft.Raft, m Member) error {
-	if err := n.checkFitToLead(ctx, m); err != nil {
+	if err := n.checkSuccessor(ctx, m); err != nil {
 		return err
 	}
-	if err := n.checkCallable(ctx, m); err != nil {
-		return err
-	}
-	timeout := n.config.Profile.Election
+	timeout := n.config.Profile.Election + timelimit.SuccessorLog.At(n.roundTrip)
 	ready, cancel := context.WithTimeoutCause(ctx, timeout, fmt.Errorf("%s did not receive the whole log within %v", m.Peer, timeout))
 	defer cancel()
 	resume, err := n.proposer.pauseProposals(ready)
@@ -104,6 +104,33 @@ func (n *Node) transferTo(ctx context.Context, r *raft.Raft, m Member) error {
 	return n.sendTimeoutNow(ctx, r, m)
 }
 
+// checkSuccessor returns an error unless a member is fit to lead, and a majority of the voters can call it.
+// As the leader, it would otherwise have to step down. The checks run together, since each takes round trips.
+func (n *Node) checkSuccessor(ctx context.Context, m Member) error {
+	var checks sync.WaitGroup
+	defer checks.Wait()
+	timeout := timelimit.Callable.At(n.roundTrip)
+	ctx, cancel := context.WithTimeoutCause(ctx, timeout, fmt.Errorf("no answer within %v", timeout))
+	defer cancel()
+	ownCall, othersCalls := make(chan error, 1), make(chan error, 1)
+	checks.Go(func() {
+		_, err := n.stream.TestCall(ctx, m.Peer)
+		ownCall <- err
+	})
+	const known = 2 // the member and this node
+	checks.Go(func() { othersCalls <- n.askToCall(ctx, m.ID, n.otherVotersExcept(m.ID), n.majority()-known) })
+	if err := n.checkFitToLead(ctx, m); err != nil {
+		return err
+	}
+	if err := <-ownCall; err != nil {
+		return fmt.Errorf("the leader cannot call %s: %w", m.Peer, err)
+	}
+	if err := <-othersCalls; err != nil {
+		return fmt.Errorf("no majority of the voters can call %s: %w", m.Peer, err)
+	}
+	return nil
+}
+
 // checkFitToLead returns an error if a member does not answer, lags too far behind, or cannot write
 // to its disk. The disk needs a separate probe: heartbeats never touch it, and a candidate has to
 // write before it gets votes.
@@ -115,6 +142,7 @@ func (n *Node) checkFitToLead(ctx context.Context, m Member) error {
 	case m.Match+maxPromotionLag < commit:
 		return fmt.Errorf("%s is %d entries behind", m.Peer, commit-m.Match)
 	}
+	probeTimeout := timelimit.DiskProbe.At(n.roundTrip)
 	ctx, cancel := context.WithTimeoutCause(ctx, probeTimeout, fmt.Errorf("its disk or its network did not respond within %v", probeTimeout))
 	defer cancel()
 	again := time.NewTicker(probeTimeout / 10)
@@ -124,30 +152,15 @@ func (n *Node) checkFitToLead(ctx context.Context, m Member) error {
 		if err == nil {
 			return nil
 		}
+		if syserr.IsConnectionRefused(err) {
+			return fmt.Errorf("%s does not answer: %w", m.Peer, err)
+		}
 		select {
 		case <-again.C: // the member's disk may have recovered
 		case <-ctx.Done():
 			return fmt.Errorf("%s cannot lead now: %w", m.Peer, context.Cause(ctx))
 		}
 	}
-}
-
-// callableTimeout limits checkCallable. A stopping leader must have time left for another candidate.
-const callableTimeout = 3 * time.Second
-
-// checkCallable returns an error unless a majority of the voters can call a member. As the leader,
-// that member would otherwise have to give way.
-func (n *Node) checkCallable(ctx context.Context, m Member) error {
-	ctx, cancel := context.WithTimeoutCause(ctx, callableTimeout, fmt.Errorf("no answer within %v", callableTimeout))
-	defer cancel()
-	if _, err := n.stream.TestCall(ctx, m.Peer); err != nil {
-		return fmt.Errorf("the leader cannot call %s: %w", m.Peer, err)
-	}
-	const known = 2 // the member and this node
-	if err := n.askToCall(ctx, m.ID, n.otherVotersExcept(m.ID), n.majority()-known); err != nil {
-		return fmt.Errorf("no majority of the voters can call %s: %w", m.Peer, err)
-	}
-	return nil
 }
 
 // sendTimeoutNow tells a member to start an election, and returns once this node is no longer the
@@ -159,7 +172,7 @@ func (n *Node) sendTimeoutNow(ctx context.Context, r *raft.Raft, m Member) error
 		request := &raft.TimeoutNowRequest{RPCHeader: n.ownHeader()}
 		told <- n.wire.TimeoutNow(raft.ServerID(m.ID), identity.RaftAddress(m.Peer), request, new(raft.TimeoutNowResponse))
 	})
-	timeout := 2 * n.config.Profile.Election
+	timeout := 2*n.config.Profile.Election + timelimit.Succession.At(n.roundTrip)
 	ctx, cancel := context.WithTimeoutCause(ctx, timeout, fmt.Errorf("%s was not elected within %v", m.Peer, timeout))
 	defer cancel()
 	look := time.NewTicker(time.Millisecond)
@@ -183,7 +196,8 @@ func (n *Node) handOverOnStop(r *raft.Raft) {
 	if r.State() != raft.Leader || len(n.otherVoters()) == 0 {
 		return
 	}
-	ctx, cancel := context.WithTimeoutCause(context.Background(), stopTimeout, fmt.Errorf("no other node has taken over within %v", stopTimeout))
+	timeout := timelimit.Transfer.At(n.roundTrip)
+	ctx, cancel := context.WithTimeoutCause(context.Background(), timeout, fmt.Errorf("no other node has taken over within %v", timeout))
 	defer cancel()
 	if err := n.Transfer(ctx, ""); err != nil && !errors.Is(err, ErrNotLeader) {
 		n.log.Warn("this leader stops without a successor", "error", err)

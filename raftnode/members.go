@@ -8,6 +8,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/weirbuild/weir/internal/timelimit"
 	"github.com/weirbuild/weir/raftnode/internal/identity"
 )
 
@@ -37,7 +38,7 @@ const (
 )
 
 // changeTimeout bounds one change of the configuration.
-const changeTimeout = 10 * time.Second
+func (n *Node) changeTimeout() time.Duration { return timelimit.Commit.At(n.roundTrip) }
 
 // maxPromotionLag is how many entries a non-voter may be behind the leader and still become a voter.
 const maxPromotionLag = 64
@@ -143,7 +144,7 @@ func (n *Node) changeMembership(ctx context.Context, what func(r *raft.Raft, now
 	if err != nil || future == nil {
 		return err
 	}
-	err = n.awaitFuture(context.WithoutCancel(ctx), changeTimeout, future) // the change continues even if the caller gives up
+	err = n.awaitFuture(context.WithoutCancel(ctx), n.changeTimeout(), future) // the change continues even if the caller gives up
 	if errors.Is(err, raft.ErrNotLeader) {
 		return ErrNotLeader
 	}
@@ -169,7 +170,7 @@ type MemberChange struct {
 
 // reportChange reports a change, even if the caller that asked for it has gone.
 func (n *Node) reportChange(ctx context.Context, action string, p Peer, detail string) error {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), changeTimeout)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), n.changeTimeout())
 	defer cancel()
 	return n.config.MembersChanged(ctx, MemberChange{Action: action, Member: p, Detail: detail})
 }
@@ -187,7 +188,7 @@ func (n *Node) AddNonvoter(ctx context.Context, p Peer) error {
 				return nil, fmt.Errorf("%w: %s has that name or address: remove it first", ErrRefused, other)
 			}
 		}
-		return r.AddNonvoter(raft.ServerID(p.ID), identity.RaftAddress(p), 0, changeTimeout), nil
+		return r.AddNonvoter(raft.ServerID(p.ID), identity.RaftAddress(p), 0, n.changeTimeout()), nil
 	})
 	if err != nil {
 		return err
@@ -253,7 +254,7 @@ func (n *Node) promoteMember(ctx context.Context, id NodeID, check func(*raft.Ra
 				return nil, err
 			}
 			promoted = identity.PeerOf(s)
-			return r.AddVoter(s.ID, s.Address, 0, changeTimeout), nil
+			return r.AddVoter(s.ID, s.Address, 0, n.changeTimeout()), nil
 		}
 		return nil, fmt.Errorf("%w: %s", ErrNoMember, id)
 	})
@@ -280,7 +281,7 @@ func (n *Node) Demote(ctx context.Context, id NodeID, force bool) error {
 		if err := n.mayRemove(now, m, force); err != nil {
 			return nil, err
 		}
-		return r.DemoteVoter(raft.ServerID(m.ID), 0, changeTimeout), nil
+		return r.DemoteVoter(raft.ServerID(m.ID), 0, n.changeTimeout()), nil
 	})
 	if err != nil {
 		return err
@@ -316,7 +317,7 @@ func (n *Node) removeMember(ctx context.Context, idOrName string, force bool, de
 			return nil, err
 		}
 		n.log.Info("removing a member", "member", m.Peer, "id", m.ID, "force", force)
-		return r.RemoveServer(raft.ServerID(m.ID), 0, changeTimeout), nil
+		return r.RemoveServer(raft.ServerID(m.ID), 0, n.changeTimeout()), nil
 	})
 	if err != nil {
 		return err

@@ -9,14 +9,14 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 
+	"github.com/weirbuild/weir/internal/timelimit"
 	"github.com/weirbuild/weir/internal/waitlock"
 	"github.com/weirbuild/weir/raftnode/internal/gossip"
 	"github.com/weirbuild/weir/raftnode/internal/storage"
 	"github.com/weirbuild/weir/raftnode/internal/transport"
 )
 
-// stopTimeout is how long a stopping node waits for a disk that hangs, or for another node to
-// take over.
+// stopTimeout is how long a stopping node waits for a disk that hangs.
 const stopTimeout = 5 * time.Second
 
 // logCache is how many recent log entries stay in memory for followers. Under load an entry has
@@ -25,9 +25,10 @@ const logCache = 64
 
 // Node is one member of a Raft cluster. Call Open, then Run.
 type Node struct {
-	config Config
-	self   Peer
-	log    hclog.Logger
+	config    Config
+	self      Peer
+	roundTrip timelimit.RoundTrip
+	log       hclog.Logger
 
 	store    *storage.Store
 	hasState bool
@@ -84,6 +85,7 @@ func Open(config Config, machine Machine) (*Node, error) {
 		return nil, configError("open node %q: %w", config.Name, err)
 	}
 	n := &Node{config: config, log: config.Logger, stopping: make(chan struct{}), compared: make(chan struct{}), changing: make(chan struct{}, 1)}
+	n.roundTrip = timelimit.ForHeartbeat(config.Profile.Heartbeat)
 	n.changing <- struct{}{}
 	n.leadership = make(chan bool, 16)
 	n.fitness.ended = make(chan struct{})

@@ -5,6 +5,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/weirbuild/weir/internal/timelimit"
 	"github.com/weirbuild/weir/raftnode/internal/transport"
 )
 
@@ -20,9 +21,6 @@ type prober struct {
 	last    time.Time // when another voter last confirmed that its disk works
 }
 
-// probeTimeout limits one round of disk probes. A disk that takes longer does not count as working.
-const probeTimeout = 800 * time.Millisecond
-
 // startRound starts probing the other voters' disks in the background, unless a round is already
 // running.
 func (p *prober) startRound() {
@@ -36,7 +34,7 @@ func (p *prober) startRound() {
 }
 
 func (p *prober) probeVoters() {
-	ctx, cancel := context.WithTimeout(context.Background(), probeTimeout)
+	ctx, cancel := context.WithTimeout(context.Background(), timelimit.DiskProbe.At(p.node.roundTrip))
 	defer cancel()
 	begun := time.Now()
 	var voters sync.WaitGroup

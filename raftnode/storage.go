@@ -7,6 +7,7 @@ import (
 
 	"github.com/weirbuild/weir/internal/owndir"
 	"github.com/weirbuild/weir/internal/simulated"
+	"github.com/weirbuild/weir/internal/timelimit"
 	"github.com/weirbuild/weir/raftnode/internal/storage"
 )
 
@@ -63,9 +64,12 @@ func (n *Node) openStore() (err error) {
 // storeLeadership implements storage.Leadership without adding its methods to Node's API.
 type storeLeadership struct{ n *Node }
 
-func (l storeLeadership) IsLeading() bool           { return l.n.isLeading() }
-func (l storeLeadership) ProbeOtherDisks()          { l.n.prober.startRound() }
-func (l storeLeadership) HasOtherWorkingDisk() bool { return l.n.prober.hasConfirmation(time.Second) }
+func (l storeLeadership) IsLeading() bool  { return l.n.isLeading() }
+func (l storeLeadership) ProbeOtherDisks() { l.n.prober.startRound() }
+func (l storeLeadership) HasOtherWorkingDisk() bool {
+	const pauseBetweenRounds = 200 * time.Millisecond
+	return l.n.prober.hasConfirmation(timelimit.DiskProbe.At(l.n.roundTrip) + pauseBetweenRounds)
+}
 
 func (l storeLeadership) StepDown() {
 	l.n.log.Warn("stepping down: the disk has not stored a change of the members in time, and another voter's disk works")

@@ -36,7 +36,7 @@ func (n *Node) newStream() *transport.Stream {
 	c := &n.config
 	return transport.NewStream(transport.Config{
 		Self: n.self, Timings: (*transport.Timings)(n.profiles.own), Node: streamHost{n},
-		Listener: c.Raft, Dial: c.Dial, DialTLS: c.DialTLS, DialTimeout: c.Profile.RPC,
+		Listener: c.Raft, Dial: c.Dial, DialTLS: c.DialTLS, DialTimeout: c.Profile.RPC, RoundTrip: n.roundTrip,
 		Logger: n.log.Named("stream"), Audit: c.Audit, Refused: n.metrics.refused,
 	})
 }

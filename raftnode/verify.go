@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/weirbuild/weir/internal/timelimit"
 )
 
 // verifier confirms leadership for many readers at once: readers that ask during a round share
@@ -65,10 +67,6 @@ func (v *verifier) serveRounds(ctx context.Context, r *raft.Raft) {
 	}
 }
 
-// verifyTimeout limits one round of confirming the leadership. A leader that no majority confirms
-// within this time has long since lost its lease.
-const verifyTimeout = 5 * time.Second
-
 // verifyRound has Raft contact the other members, then counts the answers itself, because Raft also counts
 // non-voters, answers to earlier requests, and answers of later terms.
 func (v *verifier) verifyRound(ctx context.Context, r *raft.Raft) error {
@@ -76,10 +74,10 @@ func (v *verifier) verifyRound(ctx context.Context, r *raft.Raft) error {
 	if before == nil {
 		return ErrNotLeader
 	}
-	if err := v.node.awaitFuture(ctx, verifyTimeout, r.VerifyLeader()); err != nil {
+	if err := v.node.awaitFuture(ctx, timelimit.Verify.At(v.node.roundTrip), r.VerifyLeader()); err != nil {
 		return fmt.Errorf("%w: %w", ErrNotLeader, err)
 	}
-	late, cancel := context.WithTimeout(before.ctx, verifyTimeout)
+	late, cancel := context.WithTimeout(before.ctx, timelimit.Verify.At(v.node.roundTrip))
 	defer cancel()
 	if err := v.node.contacts.awaitAnswers(late, func() bool { return v.node.hasQuorumSince(begun) }); err != nil {
 		return fmt.Errorf("%w: no majority of the voters confirmed it: %w", ErrNotLeader, err)

@@ -11,6 +11,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/weirbuild/weir/internal/retry"
+	"github.com/weirbuild/weir/internal/timelimit"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/raftnode"
 	"github.com/weirbuild/weir/scheduler/internal/peers"
@@ -21,10 +22,6 @@ const (
 	clocksInterval = 10 * time.Second
 	// first pause while no majority has answered; doubles up to clocksInterval
 	clocksRetryDelay = 100 * time.Millisecond
-	clocksTimeout    = 2 * time.Second
-	// firstClocksTimeout is how long a new leader waits for the other voters' clocks if its state
-	// already has a time.
-	firstClocksTimeout = time.Second
 	// maxSkew is how far a ready node's clock may be from the others'.
 	maxSkew = time.Second
 )
@@ -100,7 +97,7 @@ func (c *clocks) currentSkew() time.Duration {
 // run compares the clocks until ctx ends.
 func (c *clocks) run(ctx context.Context) error {
 	for pause := clocksRetryDelay; ; {
-		if c.compareWithVoters(ctx, clocksTimeout) {
+		if c.compareWithVoters(ctx, timelimit.Status.At(c.peers.RoundTrip)) {
 			pause = clocksInterval
 		}
 		if retry.Sleep(ctx, pause) != nil {
@@ -112,10 +109,10 @@ func (c *clocks) run(ctx context.Context) error {
 
 // awaitMajority returns once most voters have reported their clocks since this process began.
 // Usually that is at once; only the first leader after all nodes were down has to wait. Unless the
-// state is empty, and so has no time yet, awaitMajority gives up after firstClocksTimeout.
+// state is empty, and so has no time yet, awaitMajority gives up after two tries.
 func (c *clocks) awaitMajority(term context.Context, empty bool) {
-	begun := time.Now()
-	for !c.hasMajorityReported() && (empty || time.Since(begun) < firstClocksTimeout) && !c.compareWithVoters(term, firstClocksTimeout/2) {
+	begun, timeout := time.Now(), timelimit.FirstClocks.At(c.peers.RoundTrip)
+	for !c.hasMajorityReported() && (empty || time.Since(begun) < 2*timeout) && !c.compareWithVoters(term, timeout) {
 		if retry.Sleep(term, clocksRetryDelay/2) != nil {
 			return
 		}

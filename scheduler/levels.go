@@ -7,13 +7,13 @@ import (
 
 	"github.com/weirbuild/weir/fsm"
 	"github.com/weirbuild/weir/internal/retry"
+	"github.com/weirbuild/weir/internal/timelimit"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
 const (
 	levelsRetryDelay = 100 * time.Millisecond // first pause; doubles up to levelsInterval
 	levelsInterval   = 5 * time.Second
-	levelsTimeout    = 5 * time.Second // for one member's answer
 	// firstLevelTimeout is how long the leader of a new cluster takes a silent member to be slow rather
 	// than down.
 	firstLevelTimeout = 30 * time.Second
@@ -60,7 +60,7 @@ func (s *Server) commonFeatureLevel(ctx context.Context) uint32 {
 		if m.Name == s.cfg.Name {
 			continue
 		}
-		asking, cancel := context.WithTimeout(ctx, levelsTimeout)
+		asking, cancel := context.WithTimeout(ctx, timelimit.SlowStatus.At(s.peers.RoundTrip))
 		status, err := s.statusOf(asking, m.Peer, &pb.StatusRequest{})
 		cancel()
 		if err != nil {

@@ -15,6 +15,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/weirbuild/weir/internal/retry"
+	"github.com/weirbuild/weir/internal/timelimit"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/raftnode"
 	"github.com/weirbuild/weir/scheduler/internal/peers"
@@ -135,7 +136,7 @@ func (c *stateComparer) fetchHash(ctx context.Context, m raftnode.Member, index 
 	if err != nil {
 		return nil // it is down, which is reported elsewhere
 	}
-	ctx, cancel := context.WithTimeout(ctx, clocksTimeout)
+	ctx, cancel := context.WithTimeout(ctx, timelimit.Status.At(c.peers.RoundTrip))
 	defer cancel()
 	reply, err := pb.NewMembershipClient(conn).Status(ctx, &pb.StatusRequest{})
 	if err != nil {

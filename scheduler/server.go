@@ -17,6 +17,7 @@ import (
 
 	"github.com/weirbuild/weir/internal/dataformat"
 	"github.com/weirbuild/weir/internal/pace"
+	"github.com/weirbuild/weir/internal/timelimit"
 	"github.com/weirbuild/weir/proto/mtls"
 	"github.com/weirbuild/weir/raftnode"
 	"github.com/weirbuild/weir/scheduler/internal/api"
@@ -203,10 +204,12 @@ func (s *Server) openLogStore() (err error) {
 
 // wireServices makes the services and connects them to each other.
 func (s *Server) wireServices() error {
-	node := s.store.Node()
+	node, roundTrip := s.store.Node(), s.store.RoundTrip()
 	cluster := func() string { return string(node.ClusterID()) }
-	s.peers = peers.New(peers.Config{Credentials: s.tls.Dialing(), Cluster: cluster, Members: node.Members, Dial: contextDialer(s.hooks.Dial)})
-	s.guard = auth.New(auth.Config{State: s.store, CatchUp: s.store.CatchUp, Leads: s.Leads, Cluster: cluster, Name: s.cfg.Name,
+	s.peers = peers.New(peers.Config{
+		Credentials: s.tls.Dialing(), Cluster: cluster, Members: node.Members, Dial: contextDialer(s.hooks.Dial), RoundTrip: roundTrip,
+	})
+	s.guard = auth.New(auth.Config{State: s.store, CatchUp: s.store.CatchUp, Leads: s.Leads, Cluster: cluster, Name: s.cfg.Name, RoundTrip: roundTrip,
 		Empty: func() bool { return node.Status().LastIndex == 0 }, Why: func() string { return node.Status().Why }, Unfit: node.Unfit, Logger: s.log})
 	timings := leader.Timings(s.timingProfile())
 	timings.Arrived = func(w leader.Arrival) { s.logs.NoteArrival(w) }
@@ -216,28 +219,30 @@ func (s *Server) wireServices() error {
 	refillLimit := &pace.Limiter{BytesPerSecond: refillRate}
 	s.logs = buildlog.New(buildlog.Config{
 		Self: node.ID(), Store: s.store, Disk: s.disk, Peers: s.peers, Leader: s.leaderAsMember, WhileLed: node.WhileLed, Heard: s.workerLiveness,
-		RefillLimit: refillLimit, Logger: s.log.Named("logs"), Meter: s.registry,
+		RoundTrip: roundTrip, RefillLimit: refillLimit, Logger: s.log.Named("logs"), Meter: s.registry,
 	})
 	if err := s.wireFiles(refillLimit); err != nil {
 		return err
 	}
 	survey := &api.Survey{
-		Name:  s.cfg.Name,
-		Self:  func() string { return describeNodeState(node.Status()) },
-		Disk:  func() string { return node.Status().Disk },
-		Peers: s.peers,
+		Name:      s.cfg.Name,
+		Self:      func() string { return describeNodeState(node.Status()) },
+		Disk:      func() string { return node.Status().Disk },
+		Peers:     s.peers,
+		RoundTrip: roundTrip,
 	}
 	forwarder := &api.Forwarder{
-		Name:     s.cfg.Name,
-		Leads:    s.Leads,
-		Status:   node.Status,
-		Leader:   node.Leader,
-		Verify:   node.Verify,
-		WhileLed: node.WhileLed,
-		Peers:    s.peers,
-		Guard:    s.guard,
-		Survey:   survey,
-		Stopping: s.stopping,
+		Name:      s.cfg.Name,
+		Leads:     s.Leads,
+		Status:    node.Status,
+		Leader:    node.Leader,
+		Verify:    node.Verify,
+		WhileLed:  node.WhileLed,
+		Peers:     s.peers,
+		Guard:     s.guard,
+		Survey:    survey,
+		Stopping:  s.stopping,
+		RoundTrip: roundTrip,
 	}
 	s.pilot = autopilot.New(autopilot.Config{Store: s.store, Heartbeat: s.timingProfile().Heartbeat, Status: s.statusOf,
 		ObjectToRemoval: s.objectToRemoval, Logger: s.log.Named("autopilot")})
@@ -245,7 +250,7 @@ func (s *Server) wireServices() error {
 	s.api = api.New(api.Config{
 		Name: s.cfg.Name, Version: s.cfg.Version, Store: s.store, Leader: s.leader, Logs: s.logs, Files: s.files, Guard: s.guard, Forwarder: forwarder,
 		Membership: api.Membership(node, self{s}, s.pilot), LeaseTTL: timings.TTL, Pins: s.caPins, Registerer: s.registry, Now: s.hooks.Now,
-		CompareClocks: func(ctx context.Context) bool { return s.clocks.compareWithVoters(ctx, clocksTimeout) },
+		CompareClocks: func(ctx context.Context) bool { return s.clocks.compareWithVoters(ctx, timelimit.Status.At(roundTrip)) },
 	})
 	s.grpc = grpc.NewServer(s.api.Options()...)
 	s.api.Register(s.grpc)
@@ -269,7 +274,7 @@ func (s *Server) wireFiles(refillLimit *pace.Limiter) error {
 	s.bulk = peers.New(s.peers.Config)
 	s.files = files.New(files.Config{
 		Name: s.cfg.Name, Dir: filepath.Join(s.cfg.DataDir, FilesDir), Budget: int64(s.cfg.FilesBudget), Bucket: bucket,
-		Store: s.store, Peers: s.peers, Bulk: s.bulk, Confirm: s.guard.Confirm,
+		Store: s.store, Peers: s.peers, Bulk: s.bulk, Confirm: s.guard.Confirm, RoundTrip: s.store.RoundTrip(),
 		RefillLimit: refillLimit, SweepInterval: s.hooks.SweepEvery, DiskBytes: s.hooks.FilesDiskBytes,
 		Logger: s.log.Named("files"), Registerer: s.registry,
 	})

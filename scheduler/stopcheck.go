@@ -3,18 +3,15 @@ package scheduler
 import (
 	"context"
 	"sync"
-	"time"
 
 	"golang.org/x/sync/errgroup"
 
 	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/internal/timelimit"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/raftnode"
 	"github.com/weirbuild/weir/scheduler/stopcheck"
 )
-
-// statusTimeout is how long the leader waits for a member's status.
-const statusTimeout = 1500 * time.Millisecond
 
 // GatherFacts asks the members for all that package stopcheck needs. It runs on the leader.
 func (s self) GatherFacts(ctx context.Context, votesOnly bool) (stopcheck.StopFacts, error) {
@@ -59,7 +56,7 @@ func (s *Server) recordedRoles() (roles []*pb.MemberRole) {
 
 // askStatuses returns the statuses of the members that answer, by node id.
 func (s *Server) askStatuses(ctx context.Context) map[string]*pb.NodeStatus {
-	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
+	ctx, cancel := context.WithTimeout(ctx, timelimit.QuickStatus.At(s.peers.RoundTrip))
 	defer cancel()
 	var mu sync.Mutex
 	var asking sync.WaitGroup

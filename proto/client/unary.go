@@ -10,6 +10,8 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
+	"github.com/weirbuild/weir/internal/timelimit"
+	"github.com/weirbuild/weir/proto/membercall"
 	"github.com/weirbuild/weir/proto/reason"
 )
 
@@ -94,9 +96,13 @@ func (c *Client) invokeOnce(t *retryState, call *unaryCall) error {
 	}
 	t.allowForSlowLine()
 	timeout := call.answerTimeout + delaysPerStep*t.line.recentDelay()
-	ctx, end := context.WithCancelCause(t.ctx)
+	period, isLong := t.ctx, call.mayOutlastPeriod(t)
+	if isLong {
+		period, timeout = t.whole, timeout+timelimit.MemberCall.At(timelimit.WAN)
+	}
+	ctx, end := context.WithCancelCause(period)
 	defer end(nil)
-	if call.isIdempotent {
+	if call.isIdempotent || isLong {
 		// Use a timer, not a context deadline. The node would see a deadline and stop waiting for a
 		// leader too early.
 		defer time.AfterFunc(timeout, func() { end(errLate) }).Stop()
@@ -113,6 +119,13 @@ func (c *Client) invokeOnce(t *retryState, call *unaryCall) error {
 		c.pool.deprioritizeNode(n)
 	}
 	return err
+}
+
+// mayOutlastPeriod reports whether the next try gets as long as distant members may need. After a node has
+// found no leader, the period holds again, so that an outage is still reported promptly.
+func (call *unaryCall) mayOutlastPeriod(t *retryState) bool {
+	isOutage := Reason(t.last) == reason.NoLeader && time.Until(t.deadline) < DefaultRetryFor/2
+	return membercall.IsLong(call.args) && !isOutage
 }
 
 // mayTryAgain reports whether the latest try has failed in a way that allows another.

@@ -31,6 +31,7 @@ type clusterLevel struct {
 	builds    *buildAccount
 
 	admin, submitter *client.Client
+	adminAccess      capability.Capability
 	workerAccess     capability.Capability
 	workers          []*worker
 	witness          witness
@@ -117,9 +118,10 @@ func (l *clusterLevel) setUpCluster(first *machine) {
 	local, err := client.NewWithCredentials([]string{first.address}, identity.Dialing(), options)
 	must(err)
 	defer local.Close()
-	l.admin, err = client.New(makeCapability(func(hash []byte) (*pb.NewCapability, error) {
+	l.adminAccess = makeCapability(func(hash []byte) (*pb.NewCapability, error) {
 		return local.Admin().AdminInit(ctx, &pb.AdminInitRequest{TokenSha256: hash})
-	}), options)
+	})
+	l.admin, err = client.New(l.adminAccess, options)
 	must(err)
 
 	limit := int64(l.w.maxQueued)

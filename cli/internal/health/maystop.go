@@ -11,14 +11,15 @@ import (
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/internal/retry"
+	"github.com/weirbuild/weir/internal/timelimit"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/scheduler/stopcheck"
 )
 
-const (
-	StopCheckTimeout  = 6 * time.Second // how long to wait for the leader's answer
-	StopCheckInterval = time.Second     // the pause between checks with --wait
-)
+// StopCheckTimeout is how long to wait for the leader's answer.
+var StopCheckTimeout = timelimit.StopCheck.At(timelimit.WAN)
+
+const StopCheckInterval = time.Second // the pause between checks with --wait
 
 // MayStopOptions say how to ask whether a node may be stopped. They are the flags of weir raft may-stop.
 type MayStopOptions struct {

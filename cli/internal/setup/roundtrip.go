@@ -10,6 +10,8 @@ import (
 	"sync"
 	"syscall"
 	"time"
+
+	"github.com/weirbuild/weir/internal/timelimit"
 )
 
 // RoundTrip is the time that a packet takes from one node to another and back.
@@ -23,11 +25,11 @@ func (t RoundTrip) String() string {
 }
 
 // maxRoundTrips has the longest round-trip time that each timing profile is designed for.
-var maxRoundTrips = map[string]time.Duration{"local": 3 * time.Millisecond, "default": 10 * time.Millisecond, "wan": 400 * time.Millisecond}
+var maxRoundTrips = map[string]timelimit.RoundTrip{"local": timelimit.Local, "default": timelimit.Default, "wan": timelimit.WAN}
 
 // ProfileSuits reports whether a timing profile is designed for the given round-trip time.
 func ProfileSuits(profile string, roundTrip time.Duration) bool {
-	return roundTrip <= maxRoundTrips[profile]
+	return roundTrip <= time.Duration(maxRoundTrips[profile])
 }
 
 // ChooseProfile returns the timing profile to recommend for a round-trip time. ok is false if the

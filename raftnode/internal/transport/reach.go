@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/weirbuild/weir/internal/timelimit"
 	"github.com/weirbuild/weir/raftnode/internal/identity"
 )
 
@@ -45,7 +46,7 @@ func (s *Stream) AskToCall(ctx context.Context, voter identity.Peer, candidate i
 }
 
 func (s *Stream) answerProbe(p preamble) error {
-	ctx, cancel := context.WithTimeout(s.life, preambleTimeout)
+	ctx, cancel := context.WithTimeout(s.life, timelimit.Preamble.At(s.config.RoundTrip))
 	defer cancel()
 	if err := s.config.Node.ProbeDisk(ctx); err != nil || p.Call == "" {
 		return err

@@ -14,6 +14,7 @@ import (
 	"github.com/hashicorp/raft"
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/weirbuild/weir/internal/timelimit"
 	"github.com/weirbuild/weir/proto/mtls"
 	"github.com/weirbuild/weir/raftnode/internal/identity"
 )
@@ -28,6 +29,7 @@ type Config struct {
 	Dial        func(ctx context.Context, network, address string) (net.Conn, error)
 	DialTLS     func(protocol string) *tls.Config
 	DialTimeout time.Duration
+	RoundTrip   timelimit.RoundTrip
 
 	Logger  hclog.Logger
 	Audit   func(remote, what string)
@@ -77,9 +79,6 @@ func NewStream(config Config) *Stream {
 	return s
 }
 
-// preambleTimeout limits how long either side of a new connection may take to say who it is.
-const preambleTimeout = 5 * time.Second
-
 // Run accepts connections until the stream is closed.
 func (s *Stream) Run() {
 	defer context.AfterFunc(s.life, func() { s.config.Listener.Close() })()
@@ -102,7 +101,7 @@ func (s *Stream) Run() {
 // serveConn answers one connection and reports whether Raft has taken it over.
 func (s *Stream) serveConn(conn *trackedConn) bool {
 	// if this fails, the connection is dead and the read fails too
-	_ = conn.SetDeadline(time.Now().Add(preambleTimeout))
+	_ = conn.SetDeadline(time.Now().Add(timelimit.Preamble.At(s.config.RoundTrip)))
 	var p preamble
 	if err := readFrame(conn, &p); err != nil {
 		s.config.Logger.Debug("raft connection without a preamble", "remote", conn.RemoteAddr(), "error", err)

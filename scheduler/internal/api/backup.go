@@ -4,23 +4,18 @@ import (
 	"bufio"
 	"context"
 	"fmt"
-	"time"
 
 	"google.golang.org/grpc"
 
 	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/internal/timelimit"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/raftnode"
 	"github.com/weirbuild/weir/scheduler/backup"
 	"github.com/weirbuild/weir/scheduler/internal/auth"
 )
 
-const (
-	// backupWait is how long a node may take to catch up with the leader before it saves a
-	// snapshot file.
-	backupWait  = 4 * time.Second
-	backupPiece = 256 << 10
-)
+const backupPiece = 256 << 10
 
 // backups is the service for snapshot files.
 type backups struct {
@@ -40,7 +35,7 @@ func (b backups) Save(req *pb.SaveSnapshotRequest, stream grpc.ServerStreamingSe
 	}
 	node := s.Store.Node()
 	if !req.Stale {
-		wait, cancel := context.WithTimeout(ctx, backupWait)
+		wait, cancel := context.WithTimeout(ctx, timelimit.Backup.At(s.Store.RoundTrip()))
 		defer cancel()
 		if err := node.CatchUp(wait); err != nil && ctx.Err() == nil {
 			return fmt.Errorf("node %s cannot tell whether its state is up to date (use --stale to save it anyway): %w: %w", s.Name, raftnode.ErrNotLeader, err)

@@ -14,6 +14,8 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/weirbuild/weir/internal/timelimit"
+	"github.com/weirbuild/weir/proto/membercall"
 	"github.com/weirbuild/weir/proto/reason"
 	"github.com/weirbuild/weir/raftnode"
 	"github.com/weirbuild/weir/scheduler/internal/auth"
@@ -24,10 +26,9 @@ import (
 // call is never forwarded again.
 
 // Without a leader, a caller gets an error within five seconds. The node waits leaderWait for a
-// leader, and then asks the other nodes for their state for up to surveyWait.
+// leader, and then asks the other nodes for their state for up to timelimit.Survey.
 const (
 	leaderWait  = 2500 * time.Millisecond
-	surveyWait  = 800 * time.Millisecond
 	callTimeout = 4800 * time.Millisecond
 	leaderPoll  = 25 * time.Millisecond
 	replyMargin = 100 * time.Millisecond // time left for the answer to reach the caller
@@ -41,6 +42,8 @@ type Peers interface {
 
 // Forwarder forwards calls to the leader.
 type Forwarder struct {
+	RoundTrip timelimit.RoundTrip
+
 	Name   string // this node's name
 	Leads  func() bool
 	Status func() raftnode.Status
@@ -59,7 +62,7 @@ type Forwarder struct {
 }
 
 // Unary is the interceptor of unary calls. A call takes at most callTimeout, here or on the
-// leader.
+// leader, unless it concerns the members.
 func (f *Forwarder) Unary(ctx context.Context, req any, info *grpc.UnaryServerInfo, next grpc.UnaryHandler) (any, error) {
 	m := methods()[info.FullMethod]
 	if m.isServedLocally(req) {
@@ -69,11 +72,19 @@ func (f *Forwarder) Unary(ctx context.Context, req any, info *grpc.UnaryServerIn
 		}
 		return reply, err
 	}
-	ctx, cancel := context.WithDeadline(ctx, answerBy(ctx))
+	timeout := callTimeout
+	if membercall.IsLong(req) {
+		timeout = timelimit.MemberCall.At(f.RoundTrip)
+	}
+	ctx, cancel := context.WithDeadline(ctx, answerBy(ctx, timeout))
 	defer cancel()
-	giveUp := giveUpAt(ctx)
+	giveUp := f.giveUpAt(ctx)
 	for {
+		begun := time.Now()
 		reply, err := f.tryCall(ctx, m, req, info, next)
+		if m.yield { // the wait for the next leader begins only after the transfer
+			giveUp = giveUp.Add(time.Since(begun))
+		}
 		if err == nil || !mayRepeat(err) || auth.Forwarded(ctx) {
 			return reply, err
 		}
@@ -208,7 +219,7 @@ func (f *Forwarder) Stream(srv any, ss grpc.ServerStream, info *grpc.StreamServe
 // awaitLeader returns the route to the leader, which may be this node. It waits briefly for
 // an election.
 func (f *Forwarder) awaitLeader(ctx context.Context) (leaderRoute, error) {
-	giveUp := giveUpAt(ctx)
+	giveUp := f.giveUpAt(ctx)
 	for {
 		if f.Leads() {
 			return leaderRoute{}, nil
@@ -314,8 +325,8 @@ func forwardReplies(ss grpc.ServerStream, up grpc.ClientStream, m *method) error
 
 // answerBy is when a unary call must be answered: a little before its caller
 // stops listening, if that comes first.
-func answerBy(ctx context.Context) time.Time {
-	by := time.Now().Add(callTimeout)
+func answerBy(ctx context.Context, timeout time.Duration) time.Time {
+	by := time.Now().Add(timeout)
 	if deadline, ok := ctx.Deadline(); ok && deadline.Add(-replyMargin).Before(by) {
 		return deadline.Add(-replyMargin)
 	}
@@ -324,7 +335,8 @@ func answerBy(ctx context.Context) time.Time {
 
 // giveUpAt returns the time at which to stop waiting for a leader. It leaves enough time to find
 // out why there is no leader and to tell the caller.
-func giveUpAt(ctx context.Context) time.Time {
+func (f *Forwarder) giveUpAt(ctx context.Context) time.Time {
+	surveyWait := timelimit.Survey.At(f.RoundTrip)
 	at := time.Now().Add(leaderWait)
 	if deadline, ok := ctx.Deadline(); ok && deadline.Add(-surveyWait-replyMargin).Before(at) {
 		return deadline.Add(-surveyWait - replyMargin)

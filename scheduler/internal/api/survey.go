@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/internal/timelimit"
 	"github.com/weirbuild/weir/internal/waitlock"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
@@ -18,6 +19,8 @@ import (
 // Survey explains why there is no leader: it asks every member for its state.
 // Callers that wait at the same time share one survey.
 type Survey struct {
+	RoundTrip timelimit.RoundTrip
+
 	Name  string        // this node's name
 	Self  func() string // describes this node's state in a few words
 	Disk  func() string // says what is wrong with this node's disk, or returns ""
@@ -127,7 +130,7 @@ func (e electorate) recoveryAdvice() string {
 
 // queryMembers returns one line for each node, and the nodes' states by name.
 func (s *Survey) queryMembers(others []raftnode.Member) (lines []string, states map[string]nodeState) {
-	ctx, cancel := context.WithTimeout(context.Background(), surveyWait)
+	ctx, cancel := context.WithTimeout(context.Background(), timelimit.Survey.At(s.RoundTrip))
 	defer cancel()
 	lines = make([]string, len(others))
 	found := make([]nodeState, len(others))

@@ -14,6 +14,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/internal/timelimit"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/proto/reason"
 	"github.com/weirbuild/weir/raftnode"
@@ -143,14 +144,10 @@ type route struct {
 	redirect *pb.Redirect   // if set, send this redirect to the worker
 }
 
-// leadershipWait is how long a worker waits on a node that was elected but does not lead yet.
-// That takes one commit.
-const leadershipWait = 300 * time.Millisecond
-
 // awaitLeadership returns once this node leads, if it has been elected.
 func (s *Server) awaitLeadership(ctx context.Context) {
 	tick := time.Tick(2 * time.Millisecond)
-	for until := time.Now().Add(leadershipWait); time.Now().Before(until); {
+	for until := time.Now().Add(timelimit.FirstCommit.At(s.Store.RoundTrip())); time.Now().Before(until); {
 		leader, ok := s.Forwarder.Leader()
 		if s.Forwarder.Leads() || !ok || leader.Name != s.Name {
 			return

@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/peer"
 
 	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/internal/timelimit"
 	"github.com/weirbuild/weir/proto/capability"
 	"github.com/weirbuild/weir/proto/mtls"
 	"github.com/weirbuild/weir/proto/pb"
@@ -26,6 +27,8 @@ type State interface {
 
 // Config holds the dependencies of a Guard.
 type Config struct {
+	RoundTrip timelimit.RoundTrip
+
 	State   State
 	Leads   func() bool   // reports whether this node leads
 	Cluster func() string // the cluster's id; empty while this node has none

@@ -4,19 +4,15 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"time"
 
 	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/internal/timelimit"
 	"github.com/weirbuild/weir/proto/reason"
 )
 
 // A node's state may be out of date: a follower may lag, and a leader may have been replaced without
 // knowing it. So a node catches up before it refuses a caller because of its state. If it cannot, it
 // sends the caller to another node.
-
-// confirmTimeout is how long a refusal waits for this node to catch up. Clients try another node
-// after two seconds anyway.
-const confirmTimeout = time.Second
 
 // stateRefusal is a refusal that a newer state may not give. Even a revocation is one, since
 // restoring a snapshot can undo it.
@@ -32,7 +28,7 @@ func isStateRefusal(err error) bool {
 // CatchUpToRefuse returns nil once this node's state is up to date, so that the node may decide again
 // and refuse for good. Otherwise it returns an error with which the caller tries another node.
 func (g *Guard) CatchUpToRefuse(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, confirmTimeout)
+	ctx, cancel := context.WithTimeout(ctx, timelimit.Refusal.At(g.RoundTrip))
 	defer cancel()
 	if g.CatchUp(ctx) != nil {
 		return g.outdatedError()

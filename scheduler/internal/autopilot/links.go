@@ -4,15 +4,11 @@ import (
 	"context"
 	"slices"
 	"sync"
-	"time"
 
 	"github.com/weirbuild/weir/internal/retry"
+	"github.com/weirbuild/weir/internal/timelimit"
 	"github.com/weirbuild/weir/proto/pb"
 )
-
-// linkTimeout is how long WatchLinks waits for a member. It is longer than askTimeout, so that a
-// saturated link does not count as broken.
-const linkTimeout = 5 * time.Second
 
 // WatchLinks probes the other members until ctx ends. Raft uses only the links to and from the
 // leader, but the next leader will need the links between followers. So every node with a zone runs
@@ -34,7 +30,7 @@ func (p *Pilot) WatchLinks(ctx context.Context) error {
 }
 
 func (p *Pilot) findUnreachable(ctx context.Context) []string {
-	ctx, cancel := context.WithTimeout(ctx, linkTimeout)
+	ctx, cancel := context.WithTimeout(ctx, timelimit.SlowStatus.At(p.Store.RoundTrip()))
 	defer cancel()
 	members := p.node.Members()
 	ids := make([]string, len(members))

@@ -11,6 +11,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/weirbuild/weir/internal/timelimit"
 	"github.com/weirbuild/weir/internal/waitlock"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/raftnode"
@@ -20,7 +21,6 @@ import (
 const (
 	observeInterval = time.Second
 	statusInterval  = 10 * time.Second // between status calls to a member that was ready last time
-	askTimeout      = 2 * time.Second
 	retryDelay      = 10 * time.Second // before a failed step is tried again
 )
 
@@ -116,7 +116,7 @@ func (p *Pilot) observeMembers(ctx context.Context, before map[raftnode.NodeID]o
 
 // askForStatus returns nil if a member does not answer in time.
 func (p *Pilot) askForStatus(ctx context.Context, m raftnode.Member) *pb.NodeStatus {
-	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+	ctx, cancel := context.WithTimeout(ctx, timelimit.Status.At(p.Store.RoundTrip()))
 	defer cancel()
 	status, _ := p.Status(ctx, m.Peer, &pb.StatusRequest{WithSettings: true}) // the failure shows in the member's health
 	return status
@@ -220,7 +220,7 @@ func (p *Pilot) promoteMember(ctx context.Context, s step) error {
 	if s.isAbsent {
 		return p.node.PromoteAbsent(ctx, s.member.ID)
 	}
-	asking, cancel := context.WithTimeout(ctx, askTimeout)
+	asking, cancel := context.WithTimeout(ctx, timelimit.Status.At(p.Store.RoundTrip()))
 	defer cancel()
 	if _, err := p.Status(asking, s.member, &pb.StatusRequest{}); err != nil {
 		return fmt.Errorf("ask %s for its status: %w", s.member.Name, err)

@@ -6,12 +6,11 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/internal/timelimit"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
 const (
-	// placeWait is how long a reader waits for the leader to fetch bytes that other nodes have.
-	placeWait = 2 * time.Second
 	// pauseNoticeDelay is how long a worker must be silent before readers are told of a pause.
 	pauseNoticeDelay = 2 * time.Second
 	pollInterval     = time.Second
@@ -69,7 +68,7 @@ func (r *reader) awaitPlacement(ctx context.Context, t *term, a *fsm.Attempt) (*
 	t.mu.Unlock()
 	select {
 	case <-f.placed:
-	case <-time.After(placeWait):
+	case <-time.After(timelimit.LogPlace.At(r.RoundTrip)):
 	case <-t.ctx.Done():
 	case <-ctx.Done():
 		return nil, context.Cause(ctx)

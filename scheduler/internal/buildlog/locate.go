@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/internal/timelimit"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/raftnode"
 	"github.com/weirbuild/weir/scheduler/internal/buildlog/store"
@@ -22,13 +23,7 @@ const (
 	shipGrace = time.Minute
 	// missingPage is roughly how many missing logs one reply lists.
 	missingPage = 50_000
-	// listTimeout limits the wait for a member's list of missing logs.
-	listTimeout = 2 * time.Second
-	// searchTimeout limits the search for further copies of logs. After it, only the confirmed
-	// holders count. So the answer comes in time even for very many logs, and errs on the safe
-	// side.
-	searchTimeout = 2 * time.Second
-	// searchPagesAtOnce keeps the round trips between distant nodes from using up searchTimeout.
+	// searchPagesAtOnce keeps the round trips between distant nodes from using up timelimit.LogSearch.
 	searchPagesAtOnce = 8
 )
 
@@ -53,7 +48,7 @@ func (s *Service) LocateLogs(ctx context.Context, running []raftnode.NodeID) ([]
 	st, groups := s.Store.Copy(nil), logGroups{}
 	exposed := s.sortOutLogs(st, s.askForMissingLogs(ctx, running), groups)
 	peers := slices.DeleteFunc(slices.Clone(running), func(id raftnode.NodeID) bool { return id == s.Self })
-	until := time.Now().Add(searchTimeout)
+	until := time.Now().Add(timelimit.LogSearch.At(s.RoundTrip))
 	for round := range slices.Chunk(exposed, searchPagesAtOnce*refillPage) {
 		pages := slices.Collect(slices.Chunk(round, refillPage))
 		answers := make([]statuses, len(pages))
@@ -203,7 +198,7 @@ func (m missingLogs) confirms(holder raftnode.NodeID, key store.Key) bool {
 }
 
 func (s *Service) askForMissingLogs(ctx context.Context, members []raftnode.NodeID) missingLogs {
-	ctx, cancel := context.WithTimeout(ctx, listTimeout)
+	ctx, cancel := context.WithTimeout(ctx, timelimit.LogList.At(s.RoundTrip))
 	defer cancel()
 	lists := make([]map[store.Key]bool, len(members))
 	var asking sync.WaitGroup

@@ -10,16 +10,13 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/weirbuild/weir/internal/timelimit"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/raftnode"
 	"github.com/weirbuild/weir/scheduler/internal/buildlog/store"
 )
 
-const (
-	askTimeout       = time.Second     // for a peer's LogStatus, which is answered from memory
-	pullStallTimeout = 3 * time.Second // abort a fetch that gets no bytes for this long
-	pullsAtOnce      = 8
-)
+const pullsAtOnce = 8
 
 // statuses holds each answering node's status of some logs, in the order of the request.
 type statuses map[raftnode.NodeID][]*pb.LogReplicaAck
@@ -27,7 +24,7 @@ type statuses map[raftnode.NodeID][]*pb.LogReplicaAck
 // queryLogStatuses asks several nodes concurrently how much they have of some logs. Nodes that do not
 // answer are left out.
 func (s *Service) queryLogStatuses(ctx context.Context, nodes []raftnode.NodeID, keys []store.Key) statuses {
-	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+	ctx, cancel := context.WithTimeout(ctx, timelimit.LogStatus.At(s.RoundTrip))
 	defer cancel()
 	req := &pb.LogStatusRequest{Logs: make([]*pb.LogKey, len(keys))}
 	for i, k := range keys {
@@ -139,7 +136,8 @@ func (s *Service) fetchLog(ctx context.Context, k store.Key, from raftnode.NodeI
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	stall := time.AfterFunc(pullStallTimeout, func() { cancel(fmt.Errorf("no bytes for %v", pullStallTimeout)) })
+	stallTimeout := timelimit.LogPull.At(s.RoundTrip)
+	stall := time.AfterFunc(stallTimeout, func() { cancel(fmt.Errorf("no bytes for %v", stallTimeout)) })
 	defer stall.Stop()
 	stream, err := pb.NewJobServiceClient(conn).ReadLog(ctx, &pb.ReadLogRequest{
 		Job: k.Job, Attempt: k.Attempt, Offset: end, Local: true, Packed: true,
@@ -147,7 +145,7 @@ func (s *Service) fetchLog(ctx context.Context, k store.Key, from raftnode.NodeI
 	for err == nil {
 		var d *pb.LogData
 		if d, err = stream.Recv(); err == nil {
-			stall.Reset(pullStallTimeout)
+			stall.Reset(stallTimeout)
 			err = s.keepCopy(k, d)
 			end = max(end, s.statLog(k).Size)
 		}

@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/weirbuild/weir/internal/timelimit"
 	"github.com/weirbuild/weir/proto/logpack"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/raftnode"
@@ -30,12 +31,8 @@ var errSplit = errors.New("the answer does not start at the reader's offset")
 // errBehind means that a node answers for a complete log as if it were incomplete.
 var errBehind = errors.New("it does not know yet that the log is complete")
 
-// readStallTimeout is how long a node that has all of a log may send nothing before the next node
-// is tried. It is just below readWait, after which a read without Follow gives up.
-const readStallTimeout = 2 * time.Second
-
 // errSilent means that a node has a log but sends nothing.
-var errSilent = fmt.Errorf("it has sent nothing for %v", readStallTimeout)
+var errSilent = errors.New("it has sent nothing for seconds")
 
 func stallError(ctx context.Context) error {
 	if context.Cause(ctx) == errSilent {
@@ -57,7 +54,7 @@ func (r *reader) proxyFrom(ctx context.Context, from raftnode.NodeID, whole bool
 	defer cancel(nil)
 	var stall *time.Timer
 	if whole {
-		stall = time.AfterFunc(readStallTimeout, func() { cancel(errSilent) })
+		stall = time.AfterFunc(timelimit.LogRead.At(r.RoundTrip), func() { cancel(errSilent) })
 		defer stall.Stop()
 	}
 	stream, err := pb.NewJobServiceClient(conn).ReadLog(ctx, &pb.ReadLogRequest{
@@ -90,7 +87,7 @@ func (r *reader) proxyFrom(ctx context.Context, from raftnode.NodeID, whole bool
 			return !errors.Is(err, errSplit), err
 		}
 		if stall != nil {
-			stall.Reset(readStallTimeout)
+			stall.Reset(timelimit.LogRead.At(r.RoundTrip))
 		}
 	}
 }

@@ -15,6 +15,7 @@ import (
 
 	"github.com/weirbuild/weir/fsm"
 	"github.com/weirbuild/weir/internal/testenv"
+	"github.com/weirbuild/weir/internal/timelimit"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/scheduler/internal/api"
 	"github.com/weirbuild/weir/workerd/spool"
@@ -287,7 +288,7 @@ func TestReadPassesASilentHolderOver(t *testing.T) {
 	c.findRunningNode(log.Holders[0]).mute.Store(true) // Mute the holder before the new node can copy the log from it.
 	began := time.Now()
 	c.start("n4", t.TempDir()).readComplete(fsm.JobID(id.Job), 1, want)
-	if took := time.Since(began); took < readStallTimeout {
+	if took := time.Since(began); took < timelimit.LogRead.At(0) {
 		t.Errorf("it took %v: nobody has waited for %s, which is silent", took, log.Holders[0])
 	}
 }

@@ -12,9 +12,6 @@ import (
 
 const (
 	memberCheckInterval = 500 * time.Millisecond
-	// peerTimeout is how long a peer may be away or leave a request unanswered before
-	// another voter, if there is one, gets the copies.
-	peerTimeout = 3 * time.Second
 	// failureMemory is how long a peer that has failed is the last choice.
 	failureMemory = time.Minute
 	// trailInterval is how often a peer that is not needed for a majority is sent the new bytes of

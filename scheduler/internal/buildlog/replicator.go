@@ -11,6 +11,7 @@ import (
 
 	"github.com/weirbuild/weir/internal/chans"
 	"github.com/weirbuild/weir/internal/retry"
+	"github.com/weirbuild/weir/internal/timelimit"
 	"github.com/weirbuild/weir/proto/logpack"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/raftnode"
@@ -49,11 +50,11 @@ func newReplicator(t *term, id raftnode.NodeID) *replicator {
 // or has left a request unanswered, for too long. mu is held.
 func (r *replicator) isFailing() bool {
 	if !r.down.IsZero() {
-		return time.Since(r.down) > peerTimeout
+		return time.Since(r.down) > timelimit.LogReplica.At(r.t.RoundTrip)
 	}
 	for _, f := range r.t.flows {
 		c := f.replicaFor(r)
-		if c != nil && (c.asked || c.ended) && !c.whole && !c.failed && time.Since(c.since) > peerTimeout {
+		if c != nil && (c.asked || c.ended) && !c.whole && !c.failed && time.Since(c.since) > timelimit.LogReplica.At(r.t.RoundTrip) {
 			return true
 		}
 	}

@@ -16,6 +16,7 @@ import (
 
 	"github.com/weirbuild/weir/fsm"
 	"github.com/weirbuild/weir/internal/pace"
+	"github.com/weirbuild/weir/internal/timelimit"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/raftnode"
 	"github.com/weirbuild/weir/scheduler/internal/buildlog/store"
@@ -37,6 +38,8 @@ type Liveness struct {
 
 // Config connects the log service to the rest of the node.
 type Config struct {
+	RoundTrip timelimit.RoundTrip
+
 	Self   raftnode.NodeID
 	Store  *state.Store
 	Disk   store.Store

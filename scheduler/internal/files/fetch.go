@@ -10,13 +10,11 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/weirbuild/weir/internal/timelimit"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/proto/reason"
 	"github.com/weirbuild/weir/raftnode"
 )
-
-// peerStallTimeout is how long another node may take to send the next part of a piece.
-const peerStallTimeout = 10 * time.Second
 
 // source is a node to ask for a piece.
 type source struct {
@@ -163,7 +161,7 @@ func (s *Service) fetchFromPeer(ctx context.Context, p pieceID, from source, dis
 }
 
 func (s *Service) receivePiece(ctx context.Context, peer pb.FileServiceClient, id raftnode.NodeID, req *pb.GetPieceRequest, w io.Writer) error {
-	ctx, watch := s.watchPeer(ctx, id, peerStallTimeout)
+	ctx, watch := s.watchPeer(ctx, id, timelimit.FileStall.At(s.RoundTrip))
 	defer watch.stop()
 	stream, err := peer.GetPiece(ctx, req)
 	if err != nil {

@@ -9,6 +9,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/internal/timelimit"
 )
 
 // Normally a piece counts as stored if its size is right. The code in this file decides when to
@@ -68,13 +69,13 @@ func (d *disk) hasUsablePiece(ctx context.Context, p pieceID) (bool, error) {
 }
 
 // markDamagedObjects verifies the bucket's objects of a source that is small or incomplete, for at
-// most half of askTimeout. It sets the size of each damaged object in stored to -1, so that the
+// most half of timelimit.FileQuery. It sets the size of each damaged object in stored to -1, so that the
 // piece counts as missing.
 func (s *Service) markDamagedObjects(ctx context.Context, b *fsm.Bundle, stored objectSizes) {
 	if b.Stored > recheckBytes && len(stored.findMissing(b)) == 0 {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, askTimeout/2)
+	ctx, cancel := context.WithTimeout(ctx, timelimit.FileQuery.At(s.RoundTrip)/2)
 	defer cancel()
 	isDamaged := make([]bool, len(b.Manifest.Pieces))
 	var reads errgroup.Group

@@ -9,13 +9,11 @@ import (
 
 	"github.com/weirbuild/weir/fsm"
 	"github.com/weirbuild/weir/internal/retry"
+	"github.com/weirbuild/weir/internal/timelimit"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/proto/reason"
 	"github.com/weirbuild/weir/scheduler/internal/auth"
 )
-
-// lagTimeout is how long a node waits for a record or a lease before it asks the leader whether it lags.
-const lagTimeout = time.Second
 
 // caller is the identity of a call's sender. For a worker, proof names the attempt for which it
 // calls.
@@ -199,7 +197,7 @@ func (s *Service) awaitBundle(ctx context.Context, id string, check rightsCheck)
 		s.Store.View(func(st *fsm.State) { b, err = findBundle(st, id, check) })
 		return err == nil || hasReason(err, reason.Invalid)
 	}
-	for until := time.Now().Add(lagTimeout); !isDecided(); {
+	for until := time.Now().Add(timelimit.FileRecord.At(s.RoundTrip)); !isDecided(); {
 		// A new record or lease usually arrives in a moment, but a missing right does not.
 		if _, leads := s.Store.Leading(); leads || hasReason(err, reason.Denied) || time.Now().After(until) {
 			if err := s.Store.CatchUp(ctx); err != nil {

@@ -22,6 +22,7 @@ import (
 	"github.com/weirbuild/weir/internal/pace"
 	"github.com/weirbuild/weir/internal/retry"
 	"github.com/weirbuild/weir/internal/s3"
+	"github.com/weirbuild/weir/internal/timelimit"
 	"github.com/weirbuild/weir/proto/bundle"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
@@ -36,8 +37,7 @@ const (
 	sourceKind    = pb.BundleKind_BUNDLE_SOURCE
 	cacheKind     = pb.BundleKind_BUNDLE_CACHE
 
-	askTimeout   = 2500 * time.Millisecond // limit for a query to another node
-	pollInterval = 5 * time.Millisecond    // between checks while this node's state catches up
+	pollInterval = 5 * time.Millisecond // between checks while this node's state catches up
 )
 
 // Peers provides connections to the other members.
@@ -48,6 +48,8 @@ type Peers interface {
 
 // Config connects the service to the rest of the node.
 type Config struct {
+	RoundTrip timelimit.RoundTrip
+
 	Name   string // this node's name
 	Dir    string // directory for the pieces, created when the first one arrives
 	Budget int64  // this node's budget in bytes (see chooseBudget); 0: a quarter of the disk
@@ -175,7 +177,7 @@ func (s *Service) voters() (ids map[raftnode.NodeID]bool, majority int) {
 
 // catchUp returns once this node has applied what the leader had committed when it was called.
 func (s *Service) catchUp(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+	ctx, cancel := context.WithTimeout(ctx, timelimit.FileQuery.At(s.RoundTrip))
 	defer cancel()
 	if ctx.Err() != nil || s.node.CatchUp(ctx) != nil {
 		return refusal(reason.Busy, "node %s cannot catch up with a leader now: ask another node", s.Name)

@@ -4,12 +4,12 @@ import (
 	"context"
 	"io"
 	"slices"
-	"time"
 
 	"golang.org/x/sync/errgroup"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/internal/timelimit"
 	"github.com/weirbuild/weir/proto/bundle"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/scheduler/internal/auth"
@@ -24,8 +24,6 @@ const (
 	maxSmallPieces   = 16
 	smallBundleBytes = 256 << 10
 	smallIndexBytes  = 1 << 20
-	// smallPiecesTimeout is well below the time after which a client asks another node.
-	smallPiecesTimeout = time.Second
 )
 
 // storeSmallPieces stores the pieces that came with BeginUpload, and reports whether the whole
@@ -35,7 +33,7 @@ func (s *Service) storeSmallPieces(ctx context.Context, b *fsm.Bundle, pieces []
 	if !isSmall || len(pieces) != len(b.Manifest.Pieces) || b.InBucket {
 		return false
 	}
-	ctx, cancel := context.WithTimeout(ctx, smallPiecesTimeout)
+	ctx, cancel := context.WithTimeout(ctx, timelimit.SmallFiles.At(s.RoundTrip))
 	defer cancel()
 	result := make(chan error, 1)
 	s.stragglers.Go(func() { // use a goroutine, since a call to a hanging disk ignores ctx
@@ -93,7 +91,7 @@ func (s *Service) addSmallPieces(ctx context.Context, b *fsm.Bundle) *pb.Bundle 
 	if b.InBucket || len(b.Manifest.Pieces) > maxSmallPieces || s.disk.recentFailure() != nil {
 		return b.Bundle
 	}
-	ctx, cancel := context.WithTimeout(ctx, smallPiecesTimeout)
+	ctx, cancel := context.WithTimeout(ctx, timelimit.SmallFiles.At(s.RoundTrip))
 	defer cancel()
 	record := proto.CloneOf(b.Bundle)
 	record.SmallPieces = make([][]byte, len(b.Manifest.Pieces))

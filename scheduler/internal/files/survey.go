@@ -8,6 +8,7 @@ import (
 	"sync"
 
 	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/internal/timelimit"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/raftnode"
 )
@@ -135,7 +136,7 @@ func (s *Service) askMember(ctx context.Context, m raftnode.Member, req *pb.Miss
 }
 
 func (s *Service) askForPage(ctx context.Context, id raftnode.NodeID, req *pb.MissingPiecesRequest) (*pb.MissingPiecesReply, error) {
-	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+	ctx, cancel := context.WithTimeout(ctx, timelimit.FileQuery.At(s.RoundTrip))
 	defer cancel()
 	if id == s.node.ID() {
 		return s.MissingPieces(ctx, req)

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/internal/timelimit"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
@@ -14,9 +15,6 @@ const (
 	maxTickInterval = time.Minute
 	// retryDelay is the pause before a failed proposal is repeated.
 	retryDelay = time.Second
-	// verifyTimeout and transferTimeout limit the requests to other nodes.
-	verifyTimeout   = 2 * time.Second
-	transferTimeout = 5 * time.Second
 )
 
 // upkeepInterval is how often the leader checks for silent workers.
@@ -115,7 +113,7 @@ func (t *term) handleSuspectedPartition(p *pool, v silenceReport) {
 	}
 	t.transferring = true
 	t.goroutines.Go(func() {
-		ctx, cancel := context.WithTimeout(t.leadership, transferTimeout)
+		ctx, cancel := context.WithTimeout(t.leadership, timelimit.Transfer.At(t.store.RoundTrip()))
 		defer cancel()
 		if err := t.store.Node().Transfer(ctx, ""); err != nil && t.leadership.Err() == nil {
 			t.log.Warn("cannot transfer leadership; still leading", "error", err)
@@ -166,7 +164,7 @@ func (t *term) expireLeases(losses []leaseExpiry) {
 		return
 	}
 	t.goroutines.Go(func() {
-		ctx, cancel := context.WithTimeout(t.leadership, verifyTimeout)
+		ctx, cancel := context.WithTimeout(t.leadership, timelimit.Expiry.At(t.store.RoundTrip()))
 		defer cancel()
 		if err := t.store.Node().Verify(ctx); err != nil {
 			return // a later upkeep tries again

@@ -16,6 +16,7 @@ import (
 
 	"github.com/weirbuild/weir/internal/dial"
 	"github.com/weirbuild/weir/internal/spread"
+	"github.com/weirbuild/weir/internal/timelimit"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/reason"
 	"github.com/weirbuild/weir/raftnode"
@@ -26,6 +27,8 @@ const MaxMessage = 64 << 20
 
 // Config configures a Set.
 type Config struct {
+	RoundTrip timelimit.RoundTrip
+
 	Credentials credentials.TransportCredentials                            // this node's credentials for dialing other nodes
 	Cluster     func() string                                               // the cluster's id; empty while there is none
 	Members     func() []raftnode.Member                                    // the members, as this node knows them
@@ -171,9 +174,9 @@ func (s *Set) dialOptions(to target, line *lineWatcher) []grpc.DialOption {
 		grpc.WithTransportCredentials(watchedCredentials{creds, line}),
 		grpc.WithConnectParams(grpc.ConnectParams{
 			Backoff:           backoff.Config{BaseDelay: 100 * time.Millisecond, Multiplier: 1.6, Jitter: 0.2, MaxDelay: time.Second},
-			MinConnectTimeout: 2 * time.Second,
+			MinConnectTimeout: timelimit.Connect.At(s.RoundTrip),
 		}),
-		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: 10 * time.Second, Timeout: 3 * time.Second}),
+		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: 10 * time.Second, Timeout: timelimit.Ping.At(s.RoundTrip)}),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(MaxMessage), grpc.MaxCallSendMsgSize(MaxMessage)),
 		grpc.WithInitialWindowSize(client.StreamWindow), grpc.WithInitialConnWindowSize(client.ConnWindow),
 		grpc.WithUnaryInterceptor(s.interceptUnary),

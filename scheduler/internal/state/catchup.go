@@ -7,16 +7,13 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/internal/retry"
+	"github.com/weirbuild/weir/internal/timelimit"
 	"github.com/weirbuild/weir/raftnode"
 )
 
-const (
-	// catchUpTimeout limits one round of asking the leader and applying what it has committed.
-	catchUpTimeout = 2500 * time.Millisecond
-	// catchUpPause is the time between two rounds. Anybody can cause a round with a made-up token, so
-	// the pause limits the leader's work.
-	catchUpPause = 50 * time.Millisecond
-)
+// catchUpPause is the time between two rounds. Anybody can cause a round with a made-up token, so
+// the pause limits the leader's work.
+const catchUpPause = 50 * time.Millisecond
 
 var errBehind = errors.New("it has not caught up with a leader in time")
 
@@ -29,6 +26,13 @@ func (s *Store) CatchUp(ctx context.Context) error {
 		return err
 	}
 	return fmt.Errorf("%w, and %w", raftnode.ErrNotLeader, errBehind)
+}
+
+// catchUpOnce asks the leader, and applies what it has committed.
+func (s *Store) catchUpOnce(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, timelimit.CatchUp.At(s.roundTrip))
+	defer cancel()
+	return s.node.CatchUp(ctx)
 }
 
 // catchUps passes the calls of CatchUp to the goroutine that serves them.
@@ -70,9 +74,7 @@ func (c catchUps) serveRounds(ctx context.Context, catchUp func(context.Context)
 		case <-ctx.Done():
 			return
 		}
-		round, cancel := context.WithTimeout(ctx, catchUpTimeout)
-		err := catchUp(round)
-		cancel()
+		err := catchUp(ctx)
 		for _, answer := range waiting {
 			answer <- err
 		}

@@ -7,20 +7,18 @@ import (
 
 	"github.com/weirbuild/weir/fsm"
 	"github.com/weirbuild/weir/internal/retry"
+	"github.com/weirbuild/weir/internal/timelimit"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/proto/reason"
 )
 
-const (
-	levelTimeout      = 3 * time.Second
-	levelPollInterval = 50 * time.Millisecond
-)
+const levelPollInterval = 50 * time.Millisecond
 
 // AwaitLevel returns once the cluster uses a feature level. The leader raises the level a moment after
 // the last member has started. The error is a *fsm.Refusal if a member runs an older release or is
 // down. While a new cluster agrees on its first level, the refusal is only temporary.
 func (s *Store) AwaitLevel(ctx context.Context, level uint32) error {
-	ctx, cancel := context.WithTimeout(ctx, levelTimeout)
+	ctx, cancel := context.WithTimeout(ctx, timelimit.Level.At(s.roundTrip))
 	defer cancel()
 	tick := time.Tick(levelPollInterval)
 	for {
@@ -54,7 +52,7 @@ func firstLevelRefusal() *fsm.Refusal {
 // SettledLevel returns the cluster's feature level, for decisions that last. In a new cluster it waits
 // for the members to agree on one, and returns a temporary refusal if that takes long.
 func (s *Store) SettledLevel(ctx context.Context) (uint32, error) {
-	ctx, cancel := context.WithTimeout(ctx, levelTimeout)
+	ctx, cancel := context.WithTimeout(ctx, timelimit.Level.At(s.roundTrip))
 	defer cancel()
 	for {
 		if agreed := s.agreedLevel(); !s.isFirstLevelPending(agreed) {

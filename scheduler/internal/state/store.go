@@ -11,18 +11,20 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/internal/timelimit"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/raftnode"
 )
 
 // Store is the replicated state on one node. Call Open to create it, and then Run.
 type Store struct {
-	node     *raftnode.Node
-	machine  *machine
-	clock    clock
-	openedAt time.Time // origin of the monotonic readings
-	subs     subscriptions
-	catchUps catchUps
+	roundTrip timelimit.RoundTrip
+	node      *raftnode.Node
+	machine   *machine
+	clock     clock
+	openedAt  time.Time // origin of the monotonic readings
+	subs      subscriptions
+	catchUps  catchUps
 
 	firstLevelDue atomic.Int64 // a monotonic reading; see ExpectFirstLevel
 
@@ -35,7 +37,7 @@ func Open(cfg raftnode.Config) (*Store, error) {
 	if cfg.Logger == nil {
 		cfg.Logger = hclog.NewNullLogger()
 	}
-	s := &Store{openedAt: time.Now(), catchUps: newCatchUps()}
+	s := &Store{roundTrip: timelimit.ForHeartbeat(cfg.Profile.Heartbeat), openedAt: time.Now(), catchUps: newCatchUps()}
 	s.machine = emptyMachine(cfg.Logger, &s.clock, s.monotonicTime, &s.subs)
 	s.machine.unreadable = cfg.Unreadable
 	node, err := raftnode.Open(cfg, s.machine)
@@ -53,7 +55,7 @@ func (s *Store) Run(ctx context.Context, prepare func(term context.Context), lea
 	background, stop := context.WithCancel(context.WithoutCancel(ctx))
 	var helpers sync.WaitGroup
 	helpers.Go(func() { s.machine.hashes.run(background) })
-	helpers.Go(func() { s.catchUps.serveRounds(background, s.node.CatchUp) })
+	helpers.Go(func() { s.catchUps.serveRounds(background, s.catchUpOnce) })
 	defer helpers.Wait()
 	defer stop()
 	return s.node.Run(ctx, func(term context.Context) error {
@@ -202,3 +204,6 @@ func (s *Store) WaitFor(ctx context.Context, cond func(*fsm.State) bool) error {
 		}
 	}
 }
+
+// RoundTrip returns the longest round trip that the node's profile is meant for.
+func (s *Store) RoundTrip() timelimit.RoundTrip { return s.roundTrip }

@@ -1,0 +1,72 @@
+//go:build linux
+
+package clustersim
+
+import (
+	"context"
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/weirbuild/weir/proto/capability"
+	"github.com/weirbuild/weir/proto/client"
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+// The disk of a leader hangs, whose round trips to the others take 400 ms.
+func TestStoryDistantLeaderWithHungDisk(t *testing.T) {
+	tell(t, overWAN(threeNodes()), func(s *stage) {
+		leader, a, b := s.roles()
+		lag := 160 * time.Millisecond // the network adds a quarter, on average
+		s.disturb("move "+leader.name+" far away", &filter{matches: bothWays([]*host{leader.host}, []*host{a.host, b.host}), lag: lag})
+		s.requireSameLeader(10 * time.Second)
+		s.awaitAllReady()
+		s.begin("stall", leader)
+		s.requireCommit()
+	})
+}
+
+// moveNodesApart makes the round trips between nodes 400 ms on average, the most that the profile wan is for.
+func (s *stage) moveNodesApart() {
+	nodes := hostsOf(s.machines)
+	s.disturb("move the nodes far apart", &filter{matches: between(nodes, nodes), lag: 160 * time.Millisecond})
+	s.sleep(5 * time.Second)
+}
+
+// dialAsCommand returns a new client with the default patience, as each command of the operator has.
+func dialAsCommand(access capability.Capability) *client.Client {
+	cl, err := client.New(access, client.Options{Agent: office})
+	must(err)
+	return cl
+}
+
+// The operator is close to the nodes, so the client sees no sign of the distance.
+func TestStoryOperatorCommandsAtHighLatency(t *testing.T) {
+	for _, nodes := range []int{3, 5} {
+		t.Run(fmt.Sprint(nodes), func(t *testing.T) {
+			cluster := overWAN(wholeCluster())
+			cluster.nodes = nodes
+			tell(t, cluster, func(s *stage) {
+				l := s.level.(*clusterLevel)
+				l.admin = dialAsCommand(l.adminAccess)
+				s.moveNodesApart()
+				for range 3 {
+					_, next, _ := s.roles()
+					s.mustOperate(transferTo, next)
+					s.require(s.requireCommit() == next, "%s does not lead", next.name)
+				}
+				leader, _, _ := s.roles()
+				err := s.call("demote the leader", func(ctx context.Context) error {
+					_, err := l.admin.Members().SetVote(ctx, &pb.SetVoteRequest{Member: leader.name, Force: true})
+					return err
+				})
+				s.require(err == nil, "the demotion has failed")
+				s.mustOperate(promote, leader)
+			})
+		})
+	}
+}
+
+func TestStoryFiveDistantNodesMakeACluster(t *testing.T) {
+	tell(t, atRoundTrip(fiveNodes(), 400*time.Millisecond), func(s *stage) { s.requireSameLeader(20 * time.Second) })
+}
