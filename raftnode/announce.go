@@ -29,6 +29,19 @@ func (n *Node) callMembership(ctx context.Context, address string, f func(contex
 	return n.callAny(ctx, address, f)
 }
 
+// callOnKeptConn is like callMembership, but dials only if the call fails on the kept connection.
+func (n *Node) callOnKeptConn(ctx context.Context, address string, f func(context.Context, pb.MembershipClient) error) error {
+	if n.config.KeptConn != nil {
+		ctx, cancel := context.WithTimeout(ctx, timelimit.Query.At(n.roundTrip))
+		defer cancel()
+		conn, err := n.config.KeptConn(address)
+		if err == nil && f(ctx, pb.NewMembershipClient(conn)) == nil {
+			return nil
+		}
+	}
+	return n.callMembership(ctx, address, f)
+}
+
 // callAny is like callMembership, but for nodes of any cluster.
 func (n *Node) callAny(ctx context.Context, address string, f func(context.Context, pb.MembershipClient) error) error {
 	timeout := timelimit.Query.At(n.roundTrip)

@@ -173,7 +173,7 @@ func (n *Node) confirmedCommitIndex(ctx context.Context) (index uint64) {
 	if !ok {
 		return 0
 	}
-	err := n.callMembership(ctx, leader.Address, func(ctx context.Context, c pb.MembershipClient) error {
+	err := n.callOnKeptConn(ctx, leader.Address, func(ctx context.Context, c pb.MembershipClient) error {
 		list, err := c.ListMembers(ctx, &pb.ListMembersRequest{}) // only a confirmed leader answers
 		for _, m := range list.GetMembers() {
 			if m.Leader {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/prometheus/client_golang/prometheus"
+	"google.golang.org/grpc"
 
 	"github.com/weirbuild/weir/internal/dial"
 	"github.com/weirbuild/weir/internal/lazyregexp"
@@ -98,6 +99,8 @@ type Config struct {
 	Raft    net.Listener                      // connections of the raft/1 protocol: Mux.Raft
 	DialTLS func(protocol string) *tls.Config // presents this node's certificate and demands a node's
 	Dial    DialFunc                          // opens TCP connections; nil: package dial does
+	// KeptConn, if set, returns a connection to an address that the program keeps open. CatchUp then needs no handshake.
+	KeptConn func(address string) (grpc.ClientConnInterface, error)
 
 	// A snapshot is due after SnapshotEntries entries (default 100,000) or SnapshotBytes bytes of
 	// log (default 128 MiB), whichever comes first. The nodes take their snapshots at different

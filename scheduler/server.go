@@ -162,6 +162,7 @@ func (s *Server) openState() (err error) {
 		Profile: profile, LogStore: s.cfg.LogStore, SnapshotEntries: s.cfg.SnapshotEntries,
 		Raft: s.mux.Raft(), DialTLS: s.tls.ClientConfig, Dial: s.hooks.Dial, Faults: s.hooks.Faults,
 		Audit:          s.auditRefusedConnection,
+		KeptConn:       func(address string) (grpc.ClientConnInterface, error) { return s.peers.Conn(address) },
 		MayVote:        func(id raftnode.NodeID) error { return s.pilot.MayVote(id) },
 		RankSuccessor:  func(id raftnode.NodeID) int { return s.pilot.RankSuccessor(id) },
 		Unreadable:     s.unreadableDataHandler(),

@@ -11,6 +11,7 @@ import (
 	"github.com/weirbuild/weir/proto/capability"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/proto/reason"
 )
 
 // The disk of a leader hangs, whose round trips to the others take 400 ms.
@@ -69,4 +70,34 @@ func TestStoryOperatorCommandsAtHighLatency(t *testing.T) {
 
 func TestStoryFiveDistantNodesMakeACluster(t *testing.T) {
 	tell(t, atRoundTrip(fiveNodes(), 400*time.Millisecond), func(s *stage) { s.requireSameLeader(20 * time.Second) })
+}
+
+// A follower catches up before it refuses. That must not look like an outage, even while other callers make it catch up too.
+func TestStoryRefusalsAtHighLatency(t *testing.T) {
+	tell(t, overWAN(wholeCluster()), func(s *stage) {
+		l := s.level.(*clusterLevel)
+		var revoked capability.Capability
+		must(s.call("revoke a capability", func(ctx context.Context) (err error) {
+			var made *pb.NewCapability
+			revoked = makeCapability(func(hash []byte) (*pb.NewCapability, error) {
+				made, err = l.admin.Admin().CreateCapability(ctx, &pb.CreateCapabilityRequest{Kind: pb.CapabilityKind_CAPABILITY_SUBMIT, Client: "ci", TokenSha256: hash})
+				return made, err
+			})
+			_, err = l.admin.Admin().RevokeCapability(ctx, &pb.RevokeCapabilityRequest{Id: made.Capability.Id})
+			return err
+		}))
+		s.moveNodesApart()
+		for want, access := range map[string]capability.Capability{reason.Unauthenticated: revoked, reason.NotFound: l.adminAccess} {
+			for range 8 {
+				go func() {
+					cl := dialAsCommand(access)
+					defer cl.Close()
+					_, err := cl.Jobs().GetJob(context.Background(), &pb.GetJobRequest{Id: 999, Stale: true})
+					s.require(client.Reason(err) == want, "want %s, got %v", want, err)
+				}()
+				s.sleep(300 * time.Millisecond)
+			}
+		}
+		s.sleep(15 * time.Second)
+	})
 }
