@@ -74,6 +74,86 @@ func (StopReason) EnumDescriptor() ([]byte, []int) {
 	return file_weir_v1_worker_proto_rawDescGZIP(), []int{0}
 }
 
+type AwaitTakeoverRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Term          uint64                 `protobuf:"varint,1,opt,name=term,proto3" json:"term,omitempty"` // from the session's Welcome
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AwaitTakeoverRequest) Reset() {
+	*x = AwaitTakeoverRequest{}
+	mi := &file_weir_v1_worker_proto_msgTypes[0]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AwaitTakeoverRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AwaitTakeoverRequest) ProtoMessage() {}
+
+func (x *AwaitTakeoverRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_worker_proto_msgTypes[0]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AwaitTakeoverRequest.ProtoReflect.Descriptor instead.
+func (*AwaitTakeoverRequest) Descriptor() ([]byte, []int) {
+	return file_weir_v1_worker_proto_rawDescGZIP(), []int{0}
+}
+
+func (x *AwaitTakeoverRequest) GetTerm() uint64 {
+	if x != nil {
+		return x.Term
+	}
+	return 0
+}
+
+type Takeover struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Takeover) Reset() {
+	*x = Takeover{}
+	mi := &file_weir_v1_worker_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Takeover) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Takeover) ProtoMessage() {}
+
+func (x *Takeover) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_worker_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Takeover.ProtoReflect.Descriptor instead.
+func (*Takeover) Descriptor() ([]byte, []int) {
+	return file_weir_v1_worker_proto_rawDescGZIP(), []int{1}
+}
+
 type WorkerMessage struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Hello         *WorkerHello           `protobuf:"bytes,1,opt,name=hello,proto3" json:"hello,omitempty"`
@@ -91,7 +171,7 @@ type WorkerMessage struct {
 
 func (x *WorkerMessage) Reset() {
 	*x = WorkerMessage{}
-	mi := &file_weir_v1_worker_proto_msgTypes[0]
+	mi := &file_weir_v1_worker_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -103,7 +183,7 @@ func (x *WorkerMessage) String() string {
 func (*WorkerMessage) ProtoMessage() {}
 
 func (x *WorkerMessage) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_worker_proto_msgTypes[0]
+	mi := &file_weir_v1_worker_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -116,7 +196,7 @@ func (x *WorkerMessage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerMessage.ProtoReflect.Descriptor instead.
 func (*WorkerMessage) Descriptor() ([]byte, []int) {
-	return file_weir_v1_worker_proto_rawDescGZIP(), []int{0}
+	return file_weir_v1_worker_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *WorkerMessage) GetHello() *WorkerHello {
@@ -215,7 +295,7 @@ type WorkerHello struct {
 
 func (x *WorkerHello) Reset() {
 	*x = WorkerHello{}
-	mi := &file_weir_v1_worker_proto_msgTypes[1]
+	mi := &file_weir_v1_worker_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -227,7 +307,7 @@ func (x *WorkerHello) String() string {
 func (*WorkerHello) ProtoMessage() {}
 
 func (x *WorkerHello) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_worker_proto_msgTypes[1]
+	mi := &file_weir_v1_worker_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -240,7 +320,7 @@ func (x *WorkerHello) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerHello.ProtoReflect.Descriptor instead.
 func (*WorkerHello) Descriptor() ([]byte, []int) {
-	return file_weir_v1_worker_proto_rawDescGZIP(), []int{1}
+	return file_weir_v1_worker_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *WorkerHello) GetPool() string {
@@ -414,7 +494,7 @@ type RunningAttempt struct {
 
 func (x *RunningAttempt) Reset() {
 	*x = RunningAttempt{}
-	mi := &file_weir_v1_worker_proto_msgTypes[2]
+	mi := &file_weir_v1_worker_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -426,7 +506,7 @@ func (x *RunningAttempt) String() string {
 func (*RunningAttempt) ProtoMessage() {}
 
 func (x *RunningAttempt) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_worker_proto_msgTypes[2]
+	mi := &file_weir_v1_worker_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -439,7 +519,7 @@ func (x *RunningAttempt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunningAttempt.ProtoReflect.Descriptor instead.
 func (*RunningAttempt) Descriptor() ([]byte, []int) {
-	return file_weir_v1_worker_proto_rawDescGZIP(), []int{2}
+	return file_weir_v1_worker_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *RunningAttempt) GetLease() uint64 {
@@ -468,7 +548,7 @@ type WorkerStatus struct {
 
 func (x *WorkerStatus) Reset() {
 	*x = WorkerStatus{}
-	mi := &file_weir_v1_worker_proto_msgTypes[3]
+	mi := &file_weir_v1_worker_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -480,7 +560,7 @@ func (x *WorkerStatus) String() string {
 func (*WorkerStatus) ProtoMessage() {}
 
 func (x *WorkerStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_worker_proto_msgTypes[3]
+	mi := &file_weir_v1_worker_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -493,7 +573,7 @@ func (x *WorkerStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerStatus.ProtoReflect.Descriptor instead.
 func (*WorkerStatus) Descriptor() ([]byte, []int) {
-	return file_weir_v1_worker_proto_rawDescGZIP(), []int{3}
+	return file_weir_v1_worker_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *WorkerStatus) GetReady() bool {
@@ -535,7 +615,7 @@ type Heartbeat struct {
 
 func (x *Heartbeat) Reset() {
 	*x = Heartbeat{}
-	mi := &file_weir_v1_worker_proto_msgTypes[4]
+	mi := &file_weir_v1_worker_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -547,7 +627,7 @@ func (x *Heartbeat) String() string {
 func (*Heartbeat) ProtoMessage() {}
 
 func (x *Heartbeat) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_worker_proto_msgTypes[4]
+	mi := &file_weir_v1_worker_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -560,7 +640,7 @@ func (x *Heartbeat) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Heartbeat.ProtoReflect.Descriptor instead.
 func (*Heartbeat) Descriptor() ([]byte, []int) {
-	return file_weir_v1_worker_proto_rawDescGZIP(), []int{4}
+	return file_weir_v1_worker_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *Heartbeat) GetSeq() uint64 {
@@ -594,7 +674,7 @@ type FinishedAttempt struct {
 
 func (x *FinishedAttempt) Reset() {
 	*x = FinishedAttempt{}
-	mi := &file_weir_v1_worker_proto_msgTypes[5]
+	mi := &file_weir_v1_worker_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -606,7 +686,7 @@ func (x *FinishedAttempt) String() string {
 func (*FinishedAttempt) ProtoMessage() {}
 
 func (x *FinishedAttempt) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_worker_proto_msgTypes[5]
+	mi := &file_weir_v1_worker_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -619,7 +699,7 @@ func (x *FinishedAttempt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FinishedAttempt.ProtoReflect.Descriptor instead.
 func (*FinishedAttempt) Descriptor() ([]byte, []int) {
-	return file_weir_v1_worker_proto_rawDescGZIP(), []int{5}
+	return file_weir_v1_worker_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *FinishedAttempt) GetLease() uint64 {
@@ -645,7 +725,7 @@ type ProbeReply struct {
 
 func (x *ProbeReply) Reset() {
 	*x = ProbeReply{}
-	mi := &file_weir_v1_worker_proto_msgTypes[6]
+	mi := &file_weir_v1_worker_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -657,7 +737,7 @@ func (x *ProbeReply) String() string {
 func (*ProbeReply) ProtoMessage() {}
 
 func (x *ProbeReply) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_worker_proto_msgTypes[6]
+	mi := &file_weir_v1_worker_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -670,7 +750,7 @@ func (x *ProbeReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProbeReply.ProtoReflect.Descriptor instead.
 func (*ProbeReply) Descriptor() ([]byte, []int) {
-	return file_weir_v1_worker_proto_rawDescGZIP(), []int{6}
+	return file_weir_v1_worker_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *ProbeReply) GetNonce() uint64 {
@@ -692,7 +772,7 @@ type Page struct {
 
 func (x *Page) Reset() {
 	*x = Page{}
-	mi := &file_weir_v1_worker_proto_msgTypes[7]
+	mi := &file_weir_v1_worker_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -704,7 +784,7 @@ func (x *Page) String() string {
 func (*Page) ProtoMessage() {}
 
 func (x *Page) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_worker_proto_msgTypes[7]
+	mi := &file_weir_v1_worker_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -717,7 +797,7 @@ func (x *Page) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Page.ProtoReflect.Descriptor instead.
 func (*Page) Descriptor() ([]byte, []int) {
-	return file_weir_v1_worker_proto_rawDescGZIP(), []int{7}
+	return file_weir_v1_worker_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Page) GetNonce() uint64 {
@@ -761,7 +841,7 @@ type NodeMessage struct {
 
 func (x *NodeMessage) Reset() {
 	*x = NodeMessage{}
-	mi := &file_weir_v1_worker_proto_msgTypes[8]
+	mi := &file_weir_v1_worker_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -773,7 +853,7 @@ func (x *NodeMessage) String() string {
 func (*NodeMessage) ProtoMessage() {}
 
 func (x *NodeMessage) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_worker_proto_msgTypes[8]
+	mi := &file_weir_v1_worker_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -786,7 +866,7 @@ func (x *NodeMessage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeMessage.ProtoReflect.Descriptor instead.
 func (*NodeMessage) Descriptor() ([]byte, []int) {
-	return file_weir_v1_worker_proto_rawDescGZIP(), []int{8}
+	return file_weir_v1_worker_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *NodeMessage) GetWelcome() *Welcome {
@@ -883,7 +963,7 @@ type UpdateOrder struct {
 
 func (x *UpdateOrder) Reset() {
 	*x = UpdateOrder{}
-	mi := &file_weir_v1_worker_proto_msgTypes[9]
+	mi := &file_weir_v1_worker_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -895,7 +975,7 @@ func (x *UpdateOrder) String() string {
 func (*UpdateOrder) ProtoMessage() {}
 
 func (x *UpdateOrder) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_worker_proto_msgTypes[9]
+	mi := &file_weir_v1_worker_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -908,7 +988,7 @@ func (x *UpdateOrder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateOrder.ProtoReflect.Descriptor instead.
 func (*UpdateOrder) Descriptor() ([]byte, []int) {
-	return file_weir_v1_worker_proto_rawDescGZIP(), []int{9}
+	return file_weir_v1_worker_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *UpdateOrder) GetBootId() string {
@@ -929,7 +1009,7 @@ type PageRequest struct {
 
 func (x *PageRequest) Reset() {
 	*x = PageRequest{}
-	mi := &file_weir_v1_worker_proto_msgTypes[10]
+	mi := &file_weir_v1_worker_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -941,7 +1021,7 @@ func (x *PageRequest) String() string {
 func (*PageRequest) ProtoMessage() {}
 
 func (x *PageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_worker_proto_msgTypes[10]
+	mi := &file_weir_v1_worker_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -954,7 +1034,7 @@ func (x *PageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PageRequest.ProtoReflect.Descriptor instead.
 func (*PageRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_worker_proto_rawDescGZIP(), []int{10}
+	return file_weir_v1_worker_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *PageRequest) GetNonce() uint64 {
@@ -988,7 +1068,7 @@ type Welcome struct {
 
 func (x *Welcome) Reset() {
 	*x = Welcome{}
-	mi := &file_weir_v1_worker_proto_msgTypes[11]
+	mi := &file_weir_v1_worker_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1000,7 +1080,7 @@ func (x *Welcome) String() string {
 func (*Welcome) ProtoMessage() {}
 
 func (x *Welcome) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_worker_proto_msgTypes[11]
+	mi := &file_weir_v1_worker_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1013,7 +1093,7 @@ func (x *Welcome) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Welcome.ProtoReflect.Descriptor instead.
 func (*Welcome) Descriptor() ([]byte, []int) {
-	return file_weir_v1_worker_proto_rawDescGZIP(), []int{11}
+	return file_weir_v1_worker_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Welcome) GetSession() string {
@@ -1090,7 +1170,7 @@ type Redirect struct {
 
 func (x *Redirect) Reset() {
 	*x = Redirect{}
-	mi := &file_weir_v1_worker_proto_msgTypes[12]
+	mi := &file_weir_v1_worker_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1102,7 +1182,7 @@ func (x *Redirect) String() string {
 func (*Redirect) ProtoMessage() {}
 
 func (x *Redirect) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_worker_proto_msgTypes[12]
+	mi := &file_weir_v1_worker_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1115,7 +1195,7 @@ func (x *Redirect) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Redirect.ProtoReflect.Descriptor instead.
 func (*Redirect) Descriptor() ([]byte, []int) {
-	return file_weir_v1_worker_proto_rawDescGZIP(), []int{12}
+	return file_weir_v1_worker_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Redirect) GetLeader() string {
@@ -1167,7 +1247,7 @@ type Grant struct {
 
 func (x *Grant) Reset() {
 	*x = Grant{}
-	mi := &file_weir_v1_worker_proto_msgTypes[13]
+	mi := &file_weir_v1_worker_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1179,7 +1259,7 @@ func (x *Grant) String() string {
 func (*Grant) ProtoMessage() {}
 
 func (x *Grant) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_worker_proto_msgTypes[13]
+	mi := &file_weir_v1_worker_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1192,7 +1272,7 @@ func (x *Grant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Grant.ProtoReflect.Descriptor instead.
 func (*Grant) Descriptor() ([]byte, []int) {
-	return file_weir_v1_worker_proto_rawDescGZIP(), []int{13}
+	return file_weir_v1_worker_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Grant) GetLease() uint64 {
@@ -1352,7 +1432,7 @@ type GrantFiles struct {
 
 func (x *GrantFiles) Reset() {
 	*x = GrantFiles{}
-	mi := &file_weir_v1_worker_proto_msgTypes[14]
+	mi := &file_weir_v1_worker_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1364,7 +1444,7 @@ func (x *GrantFiles) String() string {
 func (*GrantFiles) ProtoMessage() {}
 
 func (x *GrantFiles) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_worker_proto_msgTypes[14]
+	mi := &file_weir_v1_worker_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1377,7 +1457,7 @@ func (x *GrantFiles) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GrantFiles.ProtoReflect.Descriptor instead.
 func (*GrantFiles) Descriptor() ([]byte, []int) {
-	return file_weir_v1_worker_proto_rawDescGZIP(), []int{14}
+	return file_weir_v1_worker_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *GrantFiles) GetSource() string {
@@ -1478,7 +1558,7 @@ type KeptOwner struct {
 
 func (x *KeptOwner) Reset() {
 	*x = KeptOwner{}
-	mi := &file_weir_v1_worker_proto_msgTypes[15]
+	mi := &file_weir_v1_worker_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1490,7 +1570,7 @@ func (x *KeptOwner) String() string {
 func (*KeptOwner) ProtoMessage() {}
 
 func (x *KeptOwner) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_worker_proto_msgTypes[15]
+	mi := &file_weir_v1_worker_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1503,7 +1583,7 @@ func (x *KeptOwner) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeptOwner.ProtoReflect.Descriptor instead.
 func (*KeptOwner) Descriptor() ([]byte, []int) {
-	return file_weir_v1_worker_proto_rawDescGZIP(), []int{15}
+	return file_weir_v1_worker_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *KeptOwner) GetClient() string {
@@ -1546,7 +1626,7 @@ type ClearedCache struct {
 
 func (x *ClearedCache) Reset() {
 	*x = ClearedCache{}
-	mi := &file_weir_v1_worker_proto_msgTypes[16]
+	mi := &file_weir_v1_worker_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1558,7 +1638,7 @@ func (x *ClearedCache) String() string {
 func (*ClearedCache) ProtoMessage() {}
 
 func (x *ClearedCache) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_worker_proto_msgTypes[16]
+	mi := &file_weir_v1_worker_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1571,7 +1651,7 @@ func (x *ClearedCache) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClearedCache.ProtoReflect.Descriptor instead.
 func (*ClearedCache) Descriptor() ([]byte, []int) {
-	return file_weir_v1_worker_proto_rawDescGZIP(), []int{16}
+	return file_weir_v1_worker_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *ClearedCache) GetScope() string {
@@ -1606,7 +1686,7 @@ type Stop struct {
 
 func (x *Stop) Reset() {
 	*x = Stop{}
-	mi := &file_weir_v1_worker_proto_msgTypes[17]
+	mi := &file_weir_v1_worker_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1618,7 +1698,7 @@ func (x *Stop) String() string {
 func (*Stop) ProtoMessage() {}
 
 func (x *Stop) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_worker_proto_msgTypes[17]
+	mi := &file_weir_v1_worker_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1631,7 +1711,7 @@ func (x *Stop) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Stop.ProtoReflect.Descriptor instead.
 func (*Stop) Descriptor() ([]byte, []int) {
-	return file_weir_v1_worker_proto_rawDescGZIP(), []int{17}
+	return file_weir_v1_worker_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Stop) GetLease() uint64 {
@@ -1666,7 +1746,7 @@ type HeartbeatAck struct {
 
 func (x *HeartbeatAck) Reset() {
 	*x = HeartbeatAck{}
-	mi := &file_weir_v1_worker_proto_msgTypes[18]
+	mi := &file_weir_v1_worker_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1678,7 +1758,7 @@ func (x *HeartbeatAck) String() string {
 func (*HeartbeatAck) ProtoMessage() {}
 
 func (x *HeartbeatAck) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_worker_proto_msgTypes[18]
+	mi := &file_weir_v1_worker_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1691,7 +1771,7 @@ func (x *HeartbeatAck) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeartbeatAck.ProtoReflect.Descriptor instead.
 func (*HeartbeatAck) Descriptor() ([]byte, []int) {
-	return file_weir_v1_worker_proto_rawDescGZIP(), []int{18}
+	return file_weir_v1_worker_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *HeartbeatAck) GetSeq() uint64 {
@@ -1727,7 +1807,7 @@ type FinishAck struct {
 
 func (x *FinishAck) Reset() {
 	*x = FinishAck{}
-	mi := &file_weir_v1_worker_proto_msgTypes[19]
+	mi := &file_weir_v1_worker_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1739,7 +1819,7 @@ func (x *FinishAck) String() string {
 func (*FinishAck) ProtoMessage() {}
 
 func (x *FinishAck) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_worker_proto_msgTypes[19]
+	mi := &file_weir_v1_worker_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1752,7 +1832,7 @@ func (x *FinishAck) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FinishAck.ProtoReflect.Descriptor instead.
 func (*FinishAck) Descriptor() ([]byte, []int) {
-	return file_weir_v1_worker_proto_rawDescGZIP(), []int{19}
+	return file_weir_v1_worker_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *FinishAck) GetLease() uint64 {
@@ -1785,7 +1865,7 @@ type Probe struct {
 
 func (x *Probe) Reset() {
 	*x = Probe{}
-	mi := &file_weir_v1_worker_proto_msgTypes[20]
+	mi := &file_weir_v1_worker_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1797,7 +1877,7 @@ func (x *Probe) String() string {
 func (*Probe) ProtoMessage() {}
 
 func (x *Probe) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_worker_proto_msgTypes[20]
+	mi := &file_weir_v1_worker_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1810,7 +1890,7 @@ func (x *Probe) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Probe.ProtoReflect.Descriptor instead.
 func (*Probe) Descriptor() ([]byte, []int) {
-	return file_weir_v1_worker_proto_rawDescGZIP(), []int{20}
+	return file_weir_v1_worker_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Probe) GetNonce() uint64 {
@@ -1831,7 +1911,7 @@ type LogUp struct {
 
 func (x *LogUp) Reset() {
 	*x = LogUp{}
-	mi := &file_weir_v1_worker_proto_msgTypes[21]
+	mi := &file_weir_v1_worker_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1843,7 +1923,7 @@ func (x *LogUp) String() string {
 func (*LogUp) ProtoMessage() {}
 
 func (x *LogUp) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_worker_proto_msgTypes[21]
+	mi := &file_weir_v1_worker_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1856,7 +1936,7 @@ func (x *LogUp) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogUp.ProtoReflect.Descriptor instead.
 func (*LogUp) Descriptor() ([]byte, []int) {
-	return file_weir_v1_worker_proto_rawDescGZIP(), []int{21}
+	return file_weir_v1_worker_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *LogUp) GetHello() *LogHello {
@@ -1892,7 +1972,7 @@ type LogHello struct {
 
 func (x *LogHello) Reset() {
 	*x = LogHello{}
-	mi := &file_weir_v1_worker_proto_msgTypes[22]
+	mi := &file_weir_v1_worker_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1904,7 +1984,7 @@ func (x *LogHello) String() string {
 func (*LogHello) ProtoMessage() {}
 
 func (x *LogHello) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_worker_proto_msgTypes[22]
+	mi := &file_weir_v1_worker_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1917,7 +1997,7 @@ func (x *LogHello) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogHello.ProtoReflect.Descriptor instead.
 func (*LogHello) Descriptor() ([]byte, []int) {
-	return file_weir_v1_worker_proto_rawDescGZIP(), []int{22}
+	return file_weir_v1_worker_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *LogHello) GetPool() string {
@@ -1960,7 +2040,7 @@ type LogOffer struct {
 
 func (x *LogOffer) Reset() {
 	*x = LogOffer{}
-	mi := &file_weir_v1_worker_proto_msgTypes[23]
+	mi := &file_weir_v1_worker_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1972,7 +2052,7 @@ func (x *LogOffer) String() string {
 func (*LogOffer) ProtoMessage() {}
 
 func (x *LogOffer) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_worker_proto_msgTypes[23]
+	mi := &file_weir_v1_worker_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1985,7 +2065,7 @@ func (x *LogOffer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogOffer.ProtoReflect.Descriptor instead.
 func (*LogOffer) Descriptor() ([]byte, []int) {
-	return file_weir_v1_worker_proto_rawDescGZIP(), []int{23}
+	return file_weir_v1_worker_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *LogOffer) GetLease() uint64 {
@@ -2023,7 +2103,7 @@ type LogChunk struct {
 
 func (x *LogChunk) Reset() {
 	*x = LogChunk{}
-	mi := &file_weir_v1_worker_proto_msgTypes[24]
+	mi := &file_weir_v1_worker_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2035,7 +2115,7 @@ func (x *LogChunk) String() string {
 func (*LogChunk) ProtoMessage() {}
 
 func (x *LogChunk) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_worker_proto_msgTypes[24]
+	mi := &file_weir_v1_worker_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2048,7 +2128,7 @@ func (x *LogChunk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogChunk.ProtoReflect.Descriptor instead.
 func (*LogChunk) Descriptor() ([]byte, []int) {
-	return file_weir_v1_worker_proto_rawDescGZIP(), []int{24}
+	return file_weir_v1_worker_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *LogChunk) GetLease() uint64 {
@@ -2106,7 +2186,7 @@ type LogEnd struct {
 
 func (x *LogEnd) Reset() {
 	*x = LogEnd{}
-	mi := &file_weir_v1_worker_proto_msgTypes[25]
+	mi := &file_weir_v1_worker_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2118,7 +2198,7 @@ func (x *LogEnd) String() string {
 func (*LogEnd) ProtoMessage() {}
 
 func (x *LogEnd) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_worker_proto_msgTypes[25]
+	mi := &file_weir_v1_worker_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2131,7 +2211,7 @@ func (x *LogEnd) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogEnd.ProtoReflect.Descriptor instead.
 func (*LogEnd) Descriptor() ([]byte, []int) {
-	return file_weir_v1_worker_proto_rawDescGZIP(), []int{25}
+	return file_weir_v1_worker_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *LogEnd) GetBytes() int64 {
@@ -2165,7 +2245,7 @@ type LogDown struct {
 
 func (x *LogDown) Reset() {
 	*x = LogDown{}
-	mi := &file_weir_v1_worker_proto_msgTypes[26]
+	mi := &file_weir_v1_worker_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2177,7 +2257,7 @@ func (x *LogDown) String() string {
 func (*LogDown) ProtoMessage() {}
 
 func (x *LogDown) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_worker_proto_msgTypes[26]
+	mi := &file_weir_v1_worker_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2190,7 +2270,7 @@ func (x *LogDown) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogDown.ProtoReflect.Descriptor instead.
 func (*LogDown) Descriptor() ([]byte, []int) {
-	return file_weir_v1_worker_proto_rawDescGZIP(), []int{26}
+	return file_weir_v1_worker_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *LogDown) GetRedirect() *Redirect {
@@ -2221,7 +2301,7 @@ type LogAck struct {
 
 func (x *LogAck) Reset() {
 	*x = LogAck{}
-	mi := &file_weir_v1_worker_proto_msgTypes[27]
+	mi := &file_weir_v1_worker_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2233,7 +2313,7 @@ func (x *LogAck) String() string {
 func (*LogAck) ProtoMessage() {}
 
 func (x *LogAck) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_worker_proto_msgTypes[27]
+	mi := &file_weir_v1_worker_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2246,7 +2326,7 @@ func (x *LogAck) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogAck.ProtoReflect.Descriptor instead.
 func (*LogAck) Descriptor() ([]byte, []int) {
-	return file_weir_v1_worker_proto_rawDescGZIP(), []int{27}
+	return file_weir_v1_worker_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *LogAck) GetLease() uint64 {
@@ -2295,7 +2375,11 @@ var File_weir_v1_worker_proto protoreflect.FileDescriptor
 
 const file_weir_v1_worker_proto_rawDesc = "" +
 	"\n" +
-	"\x14weir/v1/worker.proto\x12\aweir.v1\x1a\x14weir/v1/bundle.proto\x1a\x11weir/v1/job.proto\"\x8a\x03\n" +
+	"\x14weir/v1/worker.proto\x12\aweir.v1\x1a\x14weir/v1/bundle.proto\x1a\x11weir/v1/job.proto\"*\n" +
+	"\x14AwaitTakeoverRequest\x12\x12\n" +
+	"\x04term\x18\x01 \x01(\x04R\x04term\"\n" +
+	"\n" +
+	"\bTakeover\"\x8a\x03\n" +
 	"\rWorkerMessage\x12*\n" +
 	"\x05hello\x18\x01 \x01(\v2\x14.weir.v1.WorkerHelloR\x05hello\x120\n" +
 	"\theartbeat\x18\x02 \x01(\v2\x12.weir.v1.HeartbeatR\theartbeat\x124\n" +
@@ -2497,10 +2581,11 @@ const file_weir_v1_worker_proto_rawDesc = "" +
 	"StopReason\x12\x14\n" +
 	"\x10STOP_UNSPECIFIED\x10\x00\x12\x12\n" +
 	"\x0eSTOP_CANCELLED\x10\x01\x12\x0f\n" +
-	"\vSTOP_FENCED\x10\x022~\n" +
+	"\vSTOP_FENCED\x10\x022\xc3\x01\n" +
 	"\rWorkerService\x12;\n" +
 	"\aSession\x12\x16.weir.v1.WorkerMessage\x1a\x14.weir.v1.NodeMessage(\x010\x01\x120\n" +
-	"\bShipLogs\x12\x0e.weir.v1.LogUp\x1a\x10.weir.v1.LogDown(\x010\x01B'Z%github.com/weirbuild/weir/proto/pb;pbb\x06proto3"
+	"\bShipLogs\x12\x0e.weir.v1.LogUp\x1a\x10.weir.v1.LogDown(\x010\x01\x12C\n" +
+	"\rAwaitTakeover\x12\x1d.weir.v1.AwaitTakeoverRequest\x1a\x11.weir.v1.Takeover0\x01B'Z%github.com/weirbuild/weir/proto/pb;pbb\x06proto3"
 
 var (
 	file_weir_v1_worker_proto_rawDescOnce sync.Once
@@ -2515,95 +2600,99 @@ func file_weir_v1_worker_proto_rawDescGZIP() []byte {
 }
 
 var file_weir_v1_worker_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_weir_v1_worker_proto_msgTypes = make([]protoimpl.MessageInfo, 28)
+var file_weir_v1_worker_proto_msgTypes = make([]protoimpl.MessageInfo, 30)
 var file_weir_v1_worker_proto_goTypes = []any{
-	(StopReason)(0),         // 0: weir.v1.StopReason
-	(*WorkerMessage)(nil),   // 1: weir.v1.WorkerMessage
-	(*WorkerHello)(nil),     // 2: weir.v1.WorkerHello
-	(*RunningAttempt)(nil),  // 3: weir.v1.RunningAttempt
-	(*WorkerStatus)(nil),    // 4: weir.v1.WorkerStatus
-	(*Heartbeat)(nil),       // 5: weir.v1.Heartbeat
-	(*FinishedAttempt)(nil), // 6: weir.v1.FinishedAttempt
-	(*ProbeReply)(nil),      // 7: weir.v1.ProbeReply
-	(*Page)(nil),            // 8: weir.v1.Page
-	(*NodeMessage)(nil),     // 9: weir.v1.NodeMessage
-	(*UpdateOrder)(nil),     // 10: weir.v1.UpdateOrder
-	(*PageRequest)(nil),     // 11: weir.v1.PageRequest
-	(*Welcome)(nil),         // 12: weir.v1.Welcome
-	(*Redirect)(nil),        // 13: weir.v1.Redirect
-	(*Grant)(nil),           // 14: weir.v1.Grant
-	(*GrantFiles)(nil),      // 15: weir.v1.GrantFiles
-	(*KeptOwner)(nil),       // 16: weir.v1.KeptOwner
-	(*ClearedCache)(nil),    // 17: weir.v1.ClearedCache
-	(*Stop)(nil),            // 18: weir.v1.Stop
-	(*HeartbeatAck)(nil),    // 19: weir.v1.HeartbeatAck
-	(*FinishAck)(nil),       // 20: weir.v1.FinishAck
-	(*Probe)(nil),           // 21: weir.v1.Probe
-	(*LogUp)(nil),           // 22: weir.v1.LogUp
-	(*LogHello)(nil),        // 23: weir.v1.LogHello
-	(*LogOffer)(nil),        // 24: weir.v1.LogOffer
-	(*LogChunk)(nil),        // 25: weir.v1.LogChunk
-	(*LogEnd)(nil),          // 26: weir.v1.LogEnd
-	(*LogDown)(nil),         // 27: weir.v1.LogDown
-	(*LogAck)(nil),          // 28: weir.v1.LogAck
-	(*PrunedHint)(nil),      // 29: weir.v1.PrunedHint
-	(*Label)(nil),           // 30: weir.v1.Label
-	(*Revision)(nil),        // 31: weir.v1.Revision
-	(*MissingFeature)(nil),  // 32: weir.v1.MissingFeature
-	(*ClientIsolation)(nil), // 33: weir.v1.ClientIsolation
-	(*WorkerResources)(nil), // 34: weir.v1.WorkerResources
-	(*Disk)(nil),            // 35: weir.v1.Disk
-	(*Outcome)(nil),         // 36: weir.v1.Outcome
-	(*Reservation)(nil),     // 37: weir.v1.Reservation
-	(CacheSharing)(0),       // 38: weir.v1.CacheSharing
+	(StopReason)(0),              // 0: weir.v1.StopReason
+	(*AwaitTakeoverRequest)(nil), // 1: weir.v1.AwaitTakeoverRequest
+	(*Takeover)(nil),             // 2: weir.v1.Takeover
+	(*WorkerMessage)(nil),        // 3: weir.v1.WorkerMessage
+	(*WorkerHello)(nil),          // 4: weir.v1.WorkerHello
+	(*RunningAttempt)(nil),       // 5: weir.v1.RunningAttempt
+	(*WorkerStatus)(nil),         // 6: weir.v1.WorkerStatus
+	(*Heartbeat)(nil),            // 7: weir.v1.Heartbeat
+	(*FinishedAttempt)(nil),      // 8: weir.v1.FinishedAttempt
+	(*ProbeReply)(nil),           // 9: weir.v1.ProbeReply
+	(*Page)(nil),                 // 10: weir.v1.Page
+	(*NodeMessage)(nil),          // 11: weir.v1.NodeMessage
+	(*UpdateOrder)(nil),          // 12: weir.v1.UpdateOrder
+	(*PageRequest)(nil),          // 13: weir.v1.PageRequest
+	(*Welcome)(nil),              // 14: weir.v1.Welcome
+	(*Redirect)(nil),             // 15: weir.v1.Redirect
+	(*Grant)(nil),                // 16: weir.v1.Grant
+	(*GrantFiles)(nil),           // 17: weir.v1.GrantFiles
+	(*KeptOwner)(nil),            // 18: weir.v1.KeptOwner
+	(*ClearedCache)(nil),         // 19: weir.v1.ClearedCache
+	(*Stop)(nil),                 // 20: weir.v1.Stop
+	(*HeartbeatAck)(nil),         // 21: weir.v1.HeartbeatAck
+	(*FinishAck)(nil),            // 22: weir.v1.FinishAck
+	(*Probe)(nil),                // 23: weir.v1.Probe
+	(*LogUp)(nil),                // 24: weir.v1.LogUp
+	(*LogHello)(nil),             // 25: weir.v1.LogHello
+	(*LogOffer)(nil),             // 26: weir.v1.LogOffer
+	(*LogChunk)(nil),             // 27: weir.v1.LogChunk
+	(*LogEnd)(nil),               // 28: weir.v1.LogEnd
+	(*LogDown)(nil),              // 29: weir.v1.LogDown
+	(*LogAck)(nil),               // 30: weir.v1.LogAck
+	(*PrunedHint)(nil),           // 31: weir.v1.PrunedHint
+	(*Label)(nil),                // 32: weir.v1.Label
+	(*Revision)(nil),             // 33: weir.v1.Revision
+	(*MissingFeature)(nil),       // 34: weir.v1.MissingFeature
+	(*ClientIsolation)(nil),      // 35: weir.v1.ClientIsolation
+	(*WorkerResources)(nil),      // 36: weir.v1.WorkerResources
+	(*Disk)(nil),                 // 37: weir.v1.Disk
+	(*Outcome)(nil),              // 38: weir.v1.Outcome
+	(*Reservation)(nil),          // 39: weir.v1.Reservation
+	(CacheSharing)(0),            // 40: weir.v1.CacheSharing
 }
 var file_weir_v1_worker_proto_depIdxs = []int32{
-	2,  // 0: weir.v1.WorkerMessage.hello:type_name -> weir.v1.WorkerHello
-	5,  // 1: weir.v1.WorkerMessage.heartbeat:type_name -> weir.v1.Heartbeat
-	6,  // 2: weir.v1.WorkerMessage.finished:type_name -> weir.v1.FinishedAttempt
-	4,  // 3: weir.v1.WorkerMessage.status:type_name -> weir.v1.WorkerStatus
-	7,  // 4: weir.v1.WorkerMessage.probe_reply:type_name -> weir.v1.ProbeReply
-	8,  // 5: weir.v1.WorkerMessage.pages:type_name -> weir.v1.Page
-	29, // 6: weir.v1.WorkerMessage.pruned:type_name -> weir.v1.PrunedHint
-	30, // 7: weir.v1.WorkerHello.labels:type_name -> weir.v1.Label
-	3,  // 8: weir.v1.WorkerHello.running:type_name -> weir.v1.RunningAttempt
-	4,  // 9: weir.v1.WorkerHello.status:type_name -> weir.v1.WorkerStatus
-	31, // 10: weir.v1.WorkerHello.revision:type_name -> weir.v1.Revision
-	32, // 11: weir.v1.WorkerHello.missing:type_name -> weir.v1.MissingFeature
-	33, // 12: weir.v1.WorkerHello.client_isolation:type_name -> weir.v1.ClientIsolation
-	34, // 13: weir.v1.WorkerHello.resources:type_name -> weir.v1.WorkerResources
-	35, // 14: weir.v1.Heartbeat.disk:type_name -> weir.v1.Disk
-	36, // 15: weir.v1.FinishedAttempt.outcome:type_name -> weir.v1.Outcome
-	12, // 16: weir.v1.NodeMessage.welcome:type_name -> weir.v1.Welcome
-	13, // 17: weir.v1.NodeMessage.redirect:type_name -> weir.v1.Redirect
-	14, // 18: weir.v1.NodeMessage.grants:type_name -> weir.v1.Grant
-	18, // 19: weir.v1.NodeMessage.stops:type_name -> weir.v1.Stop
-	19, // 20: weir.v1.NodeMessage.heartbeat_ack:type_name -> weir.v1.HeartbeatAck
-	20, // 21: weir.v1.NodeMessage.finish_acks:type_name -> weir.v1.FinishAck
-	21, // 22: weir.v1.NodeMessage.probe:type_name -> weir.v1.Probe
-	11, // 23: weir.v1.NodeMessage.pages:type_name -> weir.v1.PageRequest
-	10, // 24: weir.v1.NodeMessage.update:type_name -> weir.v1.UpdateOrder
-	29, // 25: weir.v1.NodeMessage.pruned_acks:type_name -> weir.v1.PrunedHint
-	15, // 26: weir.v1.Grant.files:type_name -> weir.v1.GrantFiles
-	37, // 27: weir.v1.Grant.reservation:type_name -> weir.v1.Reservation
-	38, // 28: weir.v1.GrantFiles.share_caches:type_name -> weir.v1.CacheSharing
-	17, // 29: weir.v1.GrantFiles.cleared:type_name -> weir.v1.ClearedCache
-	16, // 30: weir.v1.GrantFiles.kept_owner:type_name -> weir.v1.KeptOwner
-	17, // 31: weir.v1.KeptOwner.cleared:type_name -> weir.v1.ClearedCache
+	4,  // 0: weir.v1.WorkerMessage.hello:type_name -> weir.v1.WorkerHello
+	7,  // 1: weir.v1.WorkerMessage.heartbeat:type_name -> weir.v1.Heartbeat
+	8,  // 2: weir.v1.WorkerMessage.finished:type_name -> weir.v1.FinishedAttempt
+	6,  // 3: weir.v1.WorkerMessage.status:type_name -> weir.v1.WorkerStatus
+	9,  // 4: weir.v1.WorkerMessage.probe_reply:type_name -> weir.v1.ProbeReply
+	10, // 5: weir.v1.WorkerMessage.pages:type_name -> weir.v1.Page
+	31, // 6: weir.v1.WorkerMessage.pruned:type_name -> weir.v1.PrunedHint
+	32, // 7: weir.v1.WorkerHello.labels:type_name -> weir.v1.Label
+	5,  // 8: weir.v1.WorkerHello.running:type_name -> weir.v1.RunningAttempt
+	6,  // 9: weir.v1.WorkerHello.status:type_name -> weir.v1.WorkerStatus
+	33, // 10: weir.v1.WorkerHello.revision:type_name -> weir.v1.Revision
+	34, // 11: weir.v1.WorkerHello.missing:type_name -> weir.v1.MissingFeature
+	35, // 12: weir.v1.WorkerHello.client_isolation:type_name -> weir.v1.ClientIsolation
+	36, // 13: weir.v1.WorkerHello.resources:type_name -> weir.v1.WorkerResources
+	37, // 14: weir.v1.Heartbeat.disk:type_name -> weir.v1.Disk
+	38, // 15: weir.v1.FinishedAttempt.outcome:type_name -> weir.v1.Outcome
+	14, // 16: weir.v1.NodeMessage.welcome:type_name -> weir.v1.Welcome
+	15, // 17: weir.v1.NodeMessage.redirect:type_name -> weir.v1.Redirect
+	16, // 18: weir.v1.NodeMessage.grants:type_name -> weir.v1.Grant
+	20, // 19: weir.v1.NodeMessage.stops:type_name -> weir.v1.Stop
+	21, // 20: weir.v1.NodeMessage.heartbeat_ack:type_name -> weir.v1.HeartbeatAck
+	22, // 21: weir.v1.NodeMessage.finish_acks:type_name -> weir.v1.FinishAck
+	23, // 22: weir.v1.NodeMessage.probe:type_name -> weir.v1.Probe
+	13, // 23: weir.v1.NodeMessage.pages:type_name -> weir.v1.PageRequest
+	12, // 24: weir.v1.NodeMessage.update:type_name -> weir.v1.UpdateOrder
+	31, // 25: weir.v1.NodeMessage.pruned_acks:type_name -> weir.v1.PrunedHint
+	17, // 26: weir.v1.Grant.files:type_name -> weir.v1.GrantFiles
+	39, // 27: weir.v1.Grant.reservation:type_name -> weir.v1.Reservation
+	40, // 28: weir.v1.GrantFiles.share_caches:type_name -> weir.v1.CacheSharing
+	19, // 29: weir.v1.GrantFiles.cleared:type_name -> weir.v1.ClearedCache
+	18, // 30: weir.v1.GrantFiles.kept_owner:type_name -> weir.v1.KeptOwner
+	19, // 31: weir.v1.KeptOwner.cleared:type_name -> weir.v1.ClearedCache
 	0,  // 32: weir.v1.Stop.reason:type_name -> weir.v1.StopReason
-	36, // 33: weir.v1.FinishAck.outcome:type_name -> weir.v1.Outcome
-	23, // 34: weir.v1.LogUp.hello:type_name -> weir.v1.LogHello
-	24, // 35: weir.v1.LogUp.offers:type_name -> weir.v1.LogOffer
-	25, // 36: weir.v1.LogUp.chunks:type_name -> weir.v1.LogChunk
-	26, // 37: weir.v1.LogChunk.end:type_name -> weir.v1.LogEnd
-	13, // 38: weir.v1.LogDown.redirect:type_name -> weir.v1.Redirect
-	28, // 39: weir.v1.LogDown.acks:type_name -> weir.v1.LogAck
-	1,  // 40: weir.v1.WorkerService.Session:input_type -> weir.v1.WorkerMessage
-	22, // 41: weir.v1.WorkerService.ShipLogs:input_type -> weir.v1.LogUp
-	9,  // 42: weir.v1.WorkerService.Session:output_type -> weir.v1.NodeMessage
-	27, // 43: weir.v1.WorkerService.ShipLogs:output_type -> weir.v1.LogDown
-	42, // [42:44] is the sub-list for method output_type
-	40, // [40:42] is the sub-list for method input_type
+	38, // 33: weir.v1.FinishAck.outcome:type_name -> weir.v1.Outcome
+	25, // 34: weir.v1.LogUp.hello:type_name -> weir.v1.LogHello
+	26, // 35: weir.v1.LogUp.offers:type_name -> weir.v1.LogOffer
+	27, // 36: weir.v1.LogUp.chunks:type_name -> weir.v1.LogChunk
+	28, // 37: weir.v1.LogChunk.end:type_name -> weir.v1.LogEnd
+	15, // 38: weir.v1.LogDown.redirect:type_name -> weir.v1.Redirect
+	30, // 39: weir.v1.LogDown.acks:type_name -> weir.v1.LogAck
+	3,  // 40: weir.v1.WorkerService.Session:input_type -> weir.v1.WorkerMessage
+	24, // 41: weir.v1.WorkerService.ShipLogs:input_type -> weir.v1.LogUp
+	1,  // 42: weir.v1.WorkerService.AwaitTakeover:input_type -> weir.v1.AwaitTakeoverRequest
+	11, // 43: weir.v1.WorkerService.Session:output_type -> weir.v1.NodeMessage
+	29, // 44: weir.v1.WorkerService.ShipLogs:output_type -> weir.v1.LogDown
+	2,  // 45: weir.v1.WorkerService.AwaitTakeover:output_type -> weir.v1.Takeover
+	43, // [43:46] is the sub-list for method output_type
+	40, // [40:43] is the sub-list for method input_type
 	40, // [40:40] is the sub-list for extension type_name
 	40, // [40:40] is the sub-list for extension extendee
 	0,  // [0:40] is the sub-list for field type_name
@@ -2616,14 +2705,14 @@ func file_weir_v1_worker_proto_init() {
 	}
 	file_weir_v1_bundle_proto_init()
 	file_weir_v1_job_proto_init()
-	file_weir_v1_worker_proto_msgTypes[3].OneofWrappers = []any{}
+	file_weir_v1_worker_proto_msgTypes[5].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_weir_v1_worker_proto_rawDesc), len(file_weir_v1_worker_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   28,
+			NumMessages:   30,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -23,8 +23,9 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	WorkerService_Session_FullMethodName  = "/weir.v1.WorkerService/Session"
-	WorkerService_ShipLogs_FullMethodName = "/weir.v1.WorkerService/ShipLogs"
+	WorkerService_Session_FullMethodName       = "/weir.v1.WorkerService/Session"
+	WorkerService_ShipLogs_FullMethodName      = "/weir.v1.WorkerService/ShipLogs"
+	WorkerService_AwaitTakeover_FullMethodName = "/weir.v1.WorkerService/AwaitTakeover"
 )
 
 // WorkerServiceClient is the client API for WorkerService service.
@@ -36,6 +37,9 @@ type WorkerServiceClient interface {
 	Session(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[WorkerMessage, NodeMessage], error)
 	// ShipLogs carries the logs of all the worker's attempts.
 	ShipLogs(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[LogUp, LogDown], error)
+	// AwaitTakeover sends one message once the node itself leads a later term than that of the worker's
+	// session. A worker calls it on the other nodes, since a leader that falls silent ends no session.
+	AwaitTakeover(ctx context.Context, in *AwaitTakeoverRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[Takeover], error)
 }
 
 type workerServiceClient struct {
@@ -72,6 +76,25 @@ func (c *workerServiceClient) ShipLogs(ctx context.Context, opts ...grpc.CallOpt
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type WorkerService_ShipLogsClient = grpc.BidiStreamingClient[LogUp, LogDown]
 
+func (c *workerServiceClient) AwaitTakeover(ctx context.Context, in *AwaitTakeoverRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[Takeover], error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	stream, err := c.cc.NewStream(ctx, &WorkerService_ServiceDesc.Streams[2], WorkerService_AwaitTakeover_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &grpc.GenericClientStream[AwaitTakeoverRequest, Takeover]{ClientStream: stream}
+	if err := x.ClientStream.SendMsg(in); err != nil {
+		return nil, err
+	}
+	if err := x.ClientStream.CloseSend(); err != nil {
+		return nil, err
+	}
+	return x, nil
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type WorkerService_AwaitTakeoverClient = grpc.ServerStreamingClient[Takeover]
+
 // WorkerServiceServer is the server API for WorkerService service.
 // All implementations must embed UnimplementedWorkerServiceServer
 // for forward compatibility.
@@ -81,6 +104,9 @@ type WorkerServiceServer interface {
 	Session(grpc.BidiStreamingServer[WorkerMessage, NodeMessage]) error
 	// ShipLogs carries the logs of all the worker's attempts.
 	ShipLogs(grpc.BidiStreamingServer[LogUp, LogDown]) error
+	// AwaitTakeover sends one message once the node itself leads a later term than that of the worker's
+	// session. A worker calls it on the other nodes, since a leader that falls silent ends no session.
+	AwaitTakeover(*AwaitTakeoverRequest, grpc.ServerStreamingServer[Takeover]) error
 	mustEmbedUnimplementedWorkerServiceServer()
 }
 
@@ -96,6 +122,9 @@ func (UnimplementedWorkerServiceServer) Session(grpc.BidiStreamingServer[WorkerM
 }
 func (UnimplementedWorkerServiceServer) ShipLogs(grpc.BidiStreamingServer[LogUp, LogDown]) error {
 	return status.Error(codes.Unimplemented, "method ShipLogs not implemented")
+}
+func (UnimplementedWorkerServiceServer) AwaitTakeover(*AwaitTakeoverRequest, grpc.ServerStreamingServer[Takeover]) error {
+	return status.Error(codes.Unimplemented, "method AwaitTakeover not implemented")
 }
 func (UnimplementedWorkerServiceServer) mustEmbedUnimplementedWorkerServiceServer() {}
 func (UnimplementedWorkerServiceServer) testEmbeddedByValue()                       {}
@@ -132,6 +161,17 @@ func _WorkerService_ShipLogs_Handler(srv interface{}, stream grpc.ServerStream) 
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type WorkerService_ShipLogsServer = grpc.BidiStreamingServer[LogUp, LogDown]
 
+func _WorkerService_AwaitTakeover_Handler(srv interface{}, stream grpc.ServerStream) error {
+	m := new(AwaitTakeoverRequest)
+	if err := stream.RecvMsg(m); err != nil {
+		return err
+	}
+	return srv.(WorkerServiceServer).AwaitTakeover(m, &grpc.GenericServerStream[AwaitTakeoverRequest, Takeover]{ServerStream: stream})
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type WorkerService_AwaitTakeoverServer = grpc.ServerStreamingServer[Takeover]
+
 // WorkerService_ServiceDesc is the grpc.ServiceDesc for WorkerService service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -151,6 +191,11 @@ var WorkerService_ServiceDesc = grpc.ServiceDesc{
 			Handler:       _WorkerService_ShipLogs_Handler,
 			ServerStreams: true,
 			ClientStreams: true,
+		},
+		{
+			StreamName:    "AwaitTakeover",
+			Handler:       _WorkerService_AwaitTakeover_Handler,
+			ServerStreams: true,
 		},
 	},
 	Metadata: "weir/v1/worker.proto",

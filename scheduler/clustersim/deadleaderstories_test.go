@@ -87,3 +87,36 @@ func (s *stage) rejectBetween(m *machine, others ...*machine) {
 	}}
 	s.beginFault(kind, m, nil)
 }
+
+// The leader falls silent, and ends no session.
+func TestStoryWorkerFollowsElectionAfterSilence(t *testing.T) {
+	for _, roundTrip := range []time.Duration{2 * time.Millisecond, 100 * time.Millisecond, 400 * time.Millisecond} {
+		t.Run(roundTrip.String(), func(t *testing.T) {
+			tell(t, atRoundTrip(wholeCluster(), roundTrip), func(s *stage) {
+				for _, fault := range []string{"freeze", "power"} {
+					s.sleep(15 * time.Second) // the worker opens its spare connections
+					leader, a, b := s.roles()
+					s.begin(fault, leader)
+					s.awaitMessage("leading", a, b)
+					elected := time.Now()
+					s.runUntil(serviceLimit, func() bool { return s.level.(*clusterLevel).witness.connected.After(elected) })
+					s.say("the worker is back after %v", time.Since(elected))
+					s.require(time.Since(elected) < time.Second+4*roundTrip, "the worker is late")
+					s.endFaults()
+					s.awaitAllReady()
+				}
+			})
+		})
+	}
+}
+
+// A follower that is cut off from the other nodes keeps standing for election. The worker still reaches it.
+func TestStoryFollowerEndsNoSession(t *testing.T) {
+	tell(t, overWAN(wholeCluster()), func(s *stage) {
+		_, follower, _ := s.roles()
+		begun := time.Now()
+		s.rejectBetween(follower, s.machinesExcept(follower)...)
+		s.sleep(20 * time.Second)
+		s.require(s.level.(*clusterLevel).witness.connected.Before(begun), "the worker has a new session")
+	})
+}

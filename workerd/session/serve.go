@@ -152,7 +152,7 @@ func (s *Session) serveSession(
 	pager := newPageServer(s)
 	in := &receiver{session: s, pager: pager, acks: acks, route: s.route, window: s.spread.window}
 	in.onAck = func() { watchdog.Reset(silence) }
-	spares := newSpareKeeper(s, st.addr, s.conns, s.spread.end)
+	spares := newSpareKeeper(s, st.addr, s.conns, s.spread.end, &takeoverWatch{session: s, term: w.Term, endSession: cancel})
 	s.route, s.conns = nil, nil
 
 	var others sync.WaitGroup

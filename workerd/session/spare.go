@@ -2,6 +2,7 @@ package session
 
 import (
 	"context"
+	"maps"
 	"math/rand/v2"
 	"slices"
 	"time"
@@ -15,8 +16,11 @@ import (
 // open a spare connection to it.
 const spareRetryDelay = time.Minute
 
-// slowAnswer is how long a heartbeat's acknowledgement may take. If it takes longer, the worker
-// puts off opening spare connections.
+// minSpareRetryDelay limits the rate of dials to a node that is down, where no reconnect window does.
+const minSpareRetryDelay = 5 * time.Second
+
+// slowAnswer is how long a heartbeat's acknowledgement may take. If it takes longer, a worker of a large
+// cluster puts off opening spare connections.
 const slowAnswer = 500 * time.Millisecond
 
 // fillingGrowth is how much the leader's reconnect window grows if 200 workers connect between two
@@ -31,16 +35,19 @@ type spareKeeper struct {
 	sessionAddr string
 	conns       connSet // The Session takes them back when run has returned.
 	plan        sparePlan
+	takeover    *takeoverWatch
 }
 
 // newSpareKeeper returns a keeper of conns that dials nothing before the time notBefore.
-func newSpareKeeper(s *Session, sessionAddr string, conns connSet, notBefore time.Time) *spareKeeper {
+func newSpareKeeper(s *Session, sessionAddr string, conns connSet, notBefore time.Time, takeover *takeoverWatch) *spareKeeper {
 	plan := sparePlan{notBefore: notBefore, dialAt: map[string]time.Time{}}
-	return &spareKeeper{session: s, sessionAddr: sessionAddr, conns: conns, plan: plan}
+	return &spareKeeper{session: s, sessionAddr: sessionAddr, conns: conns, plan: plan, takeover: takeover}
 }
 
 // run updates the connections after each acknowledged heartbeat, until ctx ends.
 func (k *spareKeeper) run(ctx context.Context, acks <-chan *pb.HeartbeatAck) {
+	defer k.takeover.running.Wait()
+	k.updateWatches(ctx, k.session.spread.window)
 	for ctx.Err() == nil {
 		select {
 		case ack := <-acks:
@@ -50,16 +57,20 @@ func (k *spareKeeper) run(ctx context.Context, acks <-chan *pb.HeartbeatAck) {
 	}
 }
 
-// updateConns opens and closes spare connections to match the members listed in ack. It keeps
-// none if the reconnect window is 0, which means that the cluster is small enough for all workers
-// to reconnect at once.
+func (k *spareKeeper) updateWatches(ctx context.Context, window time.Duration) {
+	var watched connSet
+	if window <= maxWatchingWindow {
+		watched = maps.Clone(k.conns)
+		delete(watched, k.sessionAddr)
+	}
+	k.takeover.watchConns(ctx, watched)
+}
+
+// updateConns opens and closes spare connections to match the members listed in ack.
 func (k *spareKeeper) updateConns(ctx context.Context, ack *pb.HeartbeatAck) {
 	s := k.session
 	window := time.Duration(ack.ReconnectWindowMs) * time.Millisecond
-	var wanted []string
-	if window > 0 {
-		wanted = ack.Addresses[:min(len(ack.Addresses), maxAddresses)]
-	}
+	wanted := ack.Addresses[:min(len(ack.Addresses), maxAddresses)]
 	pins := s.Capability().Pins()
 	for addr, c := range k.conns {
 		if addr != k.sessionAddr && (!slices.Contains(wanted, addr) || !c.isUsable(pins)) {
@@ -67,13 +78,15 @@ func (k *spareKeeper) updateConns(ctx context.Context, ack *pb.HeartbeatAck) {
 		}
 	}
 	k.plan.setWindow(window)
-	if Boottime()-s.Renewed() > slowAnswer { // the leader or this machine is overloaded
+	k.updateWatches(ctx, window)
+	if Boottime()-s.Renewed() > slowAnswer && window > 0 { // the leader or this machine is overloaded
 		return
 	}
 	for _, addr := range wanted {
 		if k.conns[addr] == nil && k.plan.isDue(addr, time.Now()) && s.cfg.Dials.tryAcquire(addr) {
 			k.dialSpare(ctx, addr)
 			s.cfg.Dials.release(addr)
+			k.updateWatches(ctx, window)
 		}
 	}
 }
@@ -82,7 +95,11 @@ func (k *spareKeeper) dialSpare(ctx context.Context, addr string) {
 	c, err := k.session.dial(ctx, addr, dialTimeout, mtls.ProtoSpare)
 	if err != nil {
 		k.session.log.Debug("no spare connection", "node", addr, "error", errorText(err))
-		k.plan.scheduleDial(addr, time.Now().Add(spareDelayAfter(err)))
+		delay := spareDelayAfter(err)
+		if k.plan.window == 0 {
+			delay = max(delay, minSpareRetryDelay)
+		}
+		k.plan.scheduleDial(addr, time.Now().Add(delay))
 		return
 	}
 	k.conns[addr] = c
@@ -110,7 +127,7 @@ func (p *sparePlan) setWindow(window time.Duration) {
 }
 
 func (p *sparePlan) scheduleDial(addr string, earliest time.Time) {
-	p.dialAt[addr] = earliest.Add(rand.N(p.window))
+	p.dialAt[addr] = earliest.Add(rand.N(max(p.window, 1)))
 }
 
 // isDue reports whether it is time to dial the missing spare connection to addr. The first call for

@@ -34,6 +34,7 @@ var localMethods = []string{
 	pb.JobService_WatchEvents_FullMethodName,
 	pb.WorkerService_Session_FullMethodName,
 	pb.WorkerService_ShipLogs_FullMethodName,
+	pb.WorkerService_AwaitTakeover_FullMethodName,
 	pb.ConsoleService_Answer_FullMethodName,
 	pb.Membership_Hello_FullMethodName,
 	pb.Membership_Join_FullMethodName,

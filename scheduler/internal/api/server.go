@@ -21,6 +21,7 @@ import (
 
 // Leader does the work that only the leader does.
 type Leader interface {
+	AwaitTermAfter(ctx context.Context, number uint64) error
 	Serve(stream leader.SessionStream, hello *pb.WorkerHello, by leader.Caller) error
 	Suggest(pool, client string, spec *pb.JobSpec, rerunOf fsm.JobID) (worker string, release func(granted bool))
 	ClearFailures(pool string, workers []string)

@@ -94,6 +94,14 @@ func (s *Server) ShipLogs(stream pb.WorkerService_ShipLogsServer) error {
 	}
 }
 
+// AwaitTakeover tells a worker when this node has replaced the leader of the worker's session.
+func (s *Server) AwaitTakeover(req *pb.AwaitTakeoverRequest, stream pb.WorkerService_AwaitTakeoverServer) error {
+	if err := s.Leader.AwaitTermAfter(stream.Context(), req.Term); err != nil {
+		return err
+	}
+	return stream.Send(&pb.Takeover{})
+}
+
 // awaitHello receives the first message. It ends a stream that sends none.
 func awaitHello[M any](ctx context.Context, receive func() (*M, error)) (*M, error) {
 	timer := time.AfterFunc(helloTimeout, func() {

@@ -25,7 +25,7 @@ var actionWords = map[string]string{
 	"ListChanges": "reading the audit", "SetTime": "setting the cluster's time",
 	"ChangeSettings": "changing the cluster's settings", "GetSettings": "reading the cluster's settings",
 
-	"Session": "running a worker", "ShipLogs": "running a worker", "Answer": "running a worker",
+	"Session": "running a worker", "ShipLogs": "running a worker", "Answer": "running a worker", "AwaitTakeover": "running a worker",
 	"Attach": "attaching to a job",
 
 	"Hello": "acting as a node", "Join": "joining the cluster", "Status": "reading a node's status", "ListMembers": "listing nodes",

@@ -55,9 +55,10 @@ var accessRows = map[string][]string{
 		pb.AdminService_CreateCapability_FullMethodName, pb.AdminService_ListCapabilities_FullMethodName,
 		pb.AdminService_RevokeCapability_FullMethodName, pb.AdminService_RemoveClient_FullMethodName, pb.AdminService_ShareJobs_FullMethodName,
 	},
-	"save snapshots":              {pb.BackupService_Save_FullMethodName, pb.BackupService_Note_FullMethodName, pb.BackupService_ReportAgent_FullMethodName},
-	"restore snapshots":           {pb.BackupService_Restore_FullMethodName},
-	"run builds, send their logs": {pb.WorkerService_Session_FullMethodName, pb.WorkerService_ShipLogs_FullMethodName, pb.ConsoleService_Answer_FullMethodName},
+	"save snapshots":    {pb.BackupService_Save_FullMethodName, pb.BackupService_Note_FullMethodName, pb.BackupService_ReportAgent_FullMethodName},
+	"restore snapshots": {pb.BackupService_Restore_FullMethodName},
+	"run builds, send their logs": {pb.WorkerService_Session_FullMethodName, pb.WorkerService_ShipLogs_FullMethodName, pb.ConsoleService_Answer_FullMethodName,
+		pb.WorkerService_AwaitTakeover_FullMethodName},
 	"status of nodes": {pb.Membership_Status_FullMethodName, pb.Membership_ListMembers_FullMethodName,
 		pb.Membership_GetAutopilot_FullMethodName, pb.AdminService_GetSettings_FullMethodName},
 }

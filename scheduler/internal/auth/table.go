@@ -75,8 +75,9 @@ var methodRules = map[string]rule{
 	pb.AdminService_ChangeSettings_FullMethodName:   {may: operators, change: true},
 	pb.AdminService_GetSettings_FullMethodName:      {may: anyone},
 
-	pb.WorkerService_Session_FullMethodName:  {may: Worker},
-	pb.WorkerService_ShipLogs_FullMethodName: {may: Worker},
+	pb.WorkerService_Session_FullMethodName:       {may: Worker},
+	pb.WorkerService_ShipLogs_FullMethodName:      {may: Worker},
+	pb.WorkerService_AwaitTakeover_FullMethodName: {may: Worker},
 
 	pb.ConsoleService_Attach_FullMethodName: {may: Submit},
 	pb.ConsoleService_Answer_FullMethodName: {may: Worker},

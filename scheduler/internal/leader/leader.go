@@ -91,8 +91,9 @@ type Leader struct {
 	log     hclog.Logger
 	metrics *metrics
 
-	mu   sync.Mutex
-	term *term // nil: not leading
+	mu          sync.Mutex
+	term        *term         // nil: not leading
+	termChanged chan struct{} // closed and replaced when term is
 }
 
 // New returns a Leader that does not lead yet.
@@ -100,7 +101,7 @@ func New(cfg Config, store *state.Store, logger hclog.Logger, reg prometheus.Reg
 	if logger == nil {
 		logger = hclog.NewNullLogger()
 	}
-	l := &Leader{config: cfg.withDefaults(), store: store, log: logger, metrics: newMetrics(reg)}
+	l := &Leader{config: cfg.withDefaults(), store: store, log: logger, metrics: newMetrics(reg), termChanged: make(chan struct{})}
 	l.metrics.registerGauges(l)
 	return l
 }
@@ -122,6 +123,26 @@ func (l *Leader) setTerm(t *term) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.term = t
+	close(l.termChanged)
+	l.termChanged = make(chan struct{})
+}
+
+// AwaitTermAfter returns once this node leads a later term than the given one. A majority has then stored an
+// entry of that term, so no earlier leader can commit again.
+func (l *Leader) AwaitTermAfter(ctx context.Context, number uint64) error {
+	for {
+		l.mu.Lock()
+		t, changed := l.term, l.termChanged
+		l.mu.Unlock()
+		if t != nil && t.number > number {
+			return nil
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		}
+	}
 }
 
 // currentTerm returns the term, or ErrNotLeader.
