@@ -49,6 +49,10 @@ type node struct {
 
 	// Durations of the last TCP connect and TLS handshake, in nanoseconds; 0 until measured.
 	dialTime, handshakeTime atomic.Int64
+
+	// See awaitReplacement.
+	isSuspected atomic.Bool
+	replacedAt  atomic.Pointer[time.Time]
 }
 
 // pool has a connection to each address, and remembers which node answered last.

@@ -150,6 +150,7 @@ func (s *stream) queryStatus(ctx context.Context) (status *pb.NodeStatus, answer
 	defer end(nil)
 	defer startExtendableTimer(lateThreshold, isBusyWithin(silenceTimeout+lateThreshold), func() { s.client.notices.outage.suspectNoLeader(0) }).cancelTimeout()
 	defer startExtendableTimer(statusTimeout, isBusyWithin(quietTimeout), func() { end(errLate) }).cancelTimeout()
+	defer pool.watchForReplacement(ctx, s.node, func() { end(errLate) })()
 	reply, err := pb.NewMembershipClient(s.node.conn).Status(pool.outgoingContext(ctx), &pb.StatusRequest{})
 	if err != nil {
 		return nil, context.Cause(ctx) != errLate

@@ -107,12 +107,18 @@ func (c *Client) invokeOnce(t *retryState, call *unaryCall) error {
 		// leader too early.
 		defer time.AfterFunc(timeout, func() { end(errLate) }).Stop()
 	}
+	if call.isIdempotent && !isLong { // a long call may itself replace the leader
+		defer c.pool.watchForReplacement(ctx, n, func() { end(errNodeReplaced) })()
+	}
 	var header metadata.MD
 	opts := append([]grpc.CallOption{grpc.Header(&header)}, call.opts...)
 	err = n.conn.Invoke(c.pool.outgoingContext(ctx), call.method, call.args, call.reply, opts...)
 	c.notices.reportStaleState(header)
 	if err != nil && context.Cause(ctx) == errLate {
 		err = status.Errorf(codes.DeadlineExceeded, "the node at %s has not answered within %v", n.addr, timeout)
+	}
+	if err != nil && context.Cause(ctx) == errNodeReplaced {
+		err = status.Errorf(codes.Unavailable, "the node at %s is silent, and another one leads", n.addr)
 	}
 	err = c.pool.doubtRefusal(t.ctx, n, err)
 	if err != nil && canTryOtherNode(err) {

@@ -3,9 +3,12 @@
 package clustersim
 
 import (
+	"context"
 	"slices"
 	"testing"
 	"time"
+
+	"github.com/weirbuild/weir/proto/pb"
 )
 
 // atRoundTrip returns settings with the profile wan, and that average round trip between all machines.
@@ -118,5 +121,27 @@ func TestStoryFollowerEndsNoSession(t *testing.T) {
 		s.rejectBetween(follower, s.machinesExcept(follower)...)
 		s.sleep(20 * time.Second)
 		s.require(s.level.(*clusterLevel).witness.connected.Before(begun), "the worker has a new session")
+	})
+}
+
+// The client has a connection to the leader that falls silent, and makes a call just after the election.
+func TestStoryClientFollowsElectionAfterSilence(t *testing.T) {
+	tell(t, overWAN(wholeCluster()), func(s *stage) {
+		l := s.level.(*clusterLevel)
+		var used *machine
+		must(s.call("ask which node answers", func(ctx context.Context) error {
+			status, err := l.admin.Members().Status(ctx, &pb.StatusRequest{})
+			used = s.machines[slices.IndexFunc(s.machines, func(m *machine) bool { return m.name == status.GetName() })]
+			return err
+		}))
+		s.makeLeader(used)
+		s.begin("freeze", used)
+		s.awaitMessage("leading", s.machinesExcept(used)...)
+		elected := time.Now()
+		err := s.call("list the pools", func(ctx context.Context) error {
+			_, err := l.admin.Admin().ListPools(ctx, &pb.ListPoolsRequest{})
+			return err
+		})
+		s.require(err == nil && time.Since(elected) < time.Second, "the call took %v", time.Since(elected))
 	})
 }
