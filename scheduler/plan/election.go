@@ -12,8 +12,9 @@ import (
 // builds would run without their caches. So for the first moments of a term, a job waits for an
 // expected worker that has its cache or workspace. Other jobs do not wait.
 
-// electionGrace is how long, in ms, a new leader keeps jobs for the workers that it expects.
-const electionGrace = 4000
+// electionGrace is how long, in ms, a new leader keeps jobs for the workers that it expects. A worker
+// that is not told of the election needs up to ten seconds to notice that the old leader is silent.
+const electionGrace = 10_000
 
 // expectedWorker is a worker that has not reached the new leader yet.
 type expectedWorker struct {
