@@ -261,3 +261,25 @@ func TestStoryLeaderTakesNoNewConnections(t *testing.T) {
 		s.require(s.leader() != leader, "%s still leads", leader.name)
 	})
 }
+
+// floodHandshakes opens so many silent connections to a node that a new one waits for 20 s.
+func (s *stage) floodHandshakes(m *machine) {
+	caller := s.net.boot(s.net.addHost("flood", "127.0.3.1:1", 0))
+	for range 5 {
+		for range 1000 {
+			caller.connectTo(m.host)
+		}
+		s.sleep(time.Millisecond)
+	}
+}
+
+// Silent callers fill the leader's handshake slots. No client could connect either, so it steps down, once.
+func TestStoryLeaderWithFullHandshakeSlots(t *testing.T) {
+	tell(t, overWAN(threeNodes()), func(s *stage) {
+		leader, a, b := s.roles()
+		s.floodHandshakes(leader)
+		s.awaitMessage(winsElection, a, b)
+		s.requireCommit()
+		s.requireSameLeader(30 * time.Second)
+	})
+}
