@@ -84,11 +84,15 @@ func TestStoryRejectedMinorityMovesNoLeader(t *testing.T) {
 
 // rejectBetween resets the connections between a node and some others, and refuses new ones.
 func (s *stage) rejectBetween(m *machine, others ...*machine) {
+	s.rejectPackets("reject all between "+m.name+" and "+namesOf(hostsOf(others)), bothWays([]*host{m.host}, hostsOf(others)))
+}
+
+func (s *stage) rejectPackets(title string, matches func(packet) bool) {
 	kind := faultKind{traits: silencesWorkers, begin: func(f *activeFault) func() {
-		f.title = "reject all between " + m.name + " and " + namesOf(hostsOf(others))
-		return s.net.reject(bothWays([]*host{m.host}, hostsOf(others)))
+		f.title = title
+		return s.net.reject(matches)
 	}}
-	s.beginFault(kind, m, nil)
+	s.beginFault(kind, s.machines[0], nil)
 }
 
 // The leader falls silent, and ends no session.
@@ -144,4 +148,33 @@ func TestStoryClientFollowsElectionAfterSilence(t *testing.T) {
 		})
 		s.require(err == nil && time.Since(elected) < time.Second, "the call took %v", time.Since(elected))
 	})
+}
+
+// A firewall rejects all between the leader with one worker, and everyone else. The others elect early, while
+// the old leader still renews that worker's lease. If its disk hangs too, Raft never makes it step down.
+func TestStoryKeyHoldsBehindRejectingFirewall(t *testing.T) {
+	for name, doesDiskHang := range map[string]bool{"sound-disk": false, "hung-disk": true} {
+		t.Run(name, func(t *testing.T) {
+			tell(t, overWAN(wholeCluster()), func(s *stage) {
+				l := s.level.(*clusterLevel)
+				leader, a, b := s.roles()
+				first := l.submitJob(2*time.Minute, true)
+				near := []*host{leader.host, s.awaitStart(first).host}
+				far := slices.DeleteFunc(s.hostsExcept(nil, true), func(h *host) bool { return slices.Contains(near, h) })
+				second := l.submitJob(time.Second, true)
+				s.sleep(time.Second)
+				if doesDiskHang {
+					s.begin("stall", leader)
+					l.proposeProbe(leader.proc, func() {})
+				}
+				s.rejectPackets("split the network with resets", bothWays(near, far))
+				s.awaitMessage("leading", a, b)
+				must(s.call("cancel the first job", func(ctx context.Context) error {
+					_, err := l.admin.Jobs().Cancel(ctx, &pb.CancelRequest{Id: uint64(first.id)})
+					return err
+				}))
+				s.awaitJob(second, "finish", hasFinished) // the account of builds reports any overlap
+			})
+		})
+	}
 }

@@ -3,6 +3,7 @@
 package clustersim
 
 import (
+	"slices"
 	"testing"
 	"time"
 
@@ -15,19 +16,26 @@ import (
 func (s *stage) loseWorkersDuring(spec *pb.JobSpec) (*job, *activeFault) {
 	l := s.level.(*clusterLevel)
 	j := l.submitSpec(spec)
-	running := s.awaitJob(j, "start", func(stored *fsm.Job) bool {
-		_, hasStarted := l.builds.findBuild(stored.Lease)
-		return hasStarted
-	})
+	own := s.awaitStart(j)
 	var cut *activeFault
 	for _, k := range l.workers {
 		fault := s.disturb("cut off "+k.name, &filter{matches: bothWays([]*host{k.host}, s.hostsExcept(nil, false)), drops: true})
-		if k.name == running.Worker() {
+		if k == own {
 			cut = fault
 		}
 	}
 	s.awaitJob(j, "lose its lease", (*fsm.Job).Waiting)
 	return j, cut
+}
+
+// awaitStart returns a job's worker, once the build has started there.
+func (s *stage) awaitStart(j *job) *worker {
+	l := s.level.(*clusterLevel)
+	running := s.awaitJob(j, "start", func(stored *fsm.Job) bool {
+		_, hasStarted := l.builds.findBuild(stored.Lease)
+		return hasStarted
+	})
+	return l.workers[slices.IndexFunc(l.workers, func(k *worker) bool { return k.name == running.Worker() })]
 }
 
 // awaitJob returns a job's record once it meets a condition.

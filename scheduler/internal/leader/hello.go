@@ -80,7 +80,7 @@ func (t *term) attachSession(stream SessionStream, g registration) (*session, er
 	defer t.mu.Unlock()
 	p, ok := t.pools[g.hello.Pool]
 	switch {
-	case t.leadership.Err() != nil:
+	case t.leadership.Err() != nil, t.isCutOff.Load(): // a welcome renews leases too
 		return nil, errLeadershipLost
 	case !ok:
 		return nil, poolNotFound(g.hello.Pool)

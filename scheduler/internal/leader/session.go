@@ -128,7 +128,7 @@ func (s *session) handleMessage(m *pb.WorkerMessage) error {
 	if m.Hello != nil {
 		return &fsm.Refusal{Kind: fsm.Invalid, Message: "the worker said hello twice in one session"}
 	}
-	if h := m.Heartbeat; h != nil {
+	if h := m.Heartbeat; h != nil && !s.term.isCutOff.Load() {
 		if err := s.out.queueHeartbeatAck(s.term.handleHeartbeat(s, h)); err != nil {
 			return err
 		}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -20,6 +21,7 @@ type term struct {
 	*Leader
 	leadership context.Context
 	number     uint64
+	isCutOff   atomic.Bool // see hearsMajority
 	startedAt  time.Time
 	ready      chan struct{} // closed when loadState has finished
 

@@ -48,6 +48,7 @@ func (t *term) runUpkeep() {
 	t.retryRevocations()
 	t.proposeNoteBegun()
 	t.freeDueKeys(now)
+	t.isCutOff.Store(!t.hearsMajority())
 	t.nodeAddresses = t.memberAddresses()
 	t.reconnects.updateWindow(t.pools, now)
 	for _, p := range t.pools {
