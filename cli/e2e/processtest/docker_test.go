@@ -3,6 +3,8 @@
 package processtest
 
 import (
+	"bytes"
+	"io"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -11,7 +13,12 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/google/go-containerregistry/pkg/name"
+	"github.com/google/go-containerregistry/pkg/v1/mutate"
+	"github.com/google/go-containerregistry/pkg/v1/remote"
+
 	"github.com/weirbuild/weir/cli/internal/local"
+	"github.com/weirbuild/weir/cli/internal/weirtest"
 	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/workerd/dockertest"
 	"github.com/weirbuild/weir/workerd/enginetest"
@@ -69,6 +76,8 @@ func TestDockerJobs(t *testing.T) {
 		t.Errorf("two pushes are not reported:\n%s", a.Err)
 	}
 
+	w.checkImageFromCI(ci, registry+"/team/app:ci")
+
 	w.checkRefused(build("FROM busybox\n", "--push", registry+"/other:1").wait(), 1, "this worker does not allow pushes to "+registry+"/other")
 	w.checkRefused(build("FROM busybox\nRUN exit 9\n").wait(), 1, "failed (exit code 9)")
 	w.checkRefused(build(" ").wait(), 4, "Dockerfile is empty")
@@ -86,4 +95,29 @@ func TestDockerJobs(t *testing.T) {
 		cache, err := exec.Command("buildctl", "--addr", daemon.Addr, "du").Output()
 		return err == nil && !strings.Contains(string(cache), "MB\n")
 	})
+}
+
+// checkoutWithTwins makes a runner's checkout with two files of one size, which git has written at different times.
+const checkoutWithTwins = `git init -q; mkdir defaults production
+echo DEBUG=1 >defaults/env; touch -d @1700000000.25 defaults/env
+echo DEBUG=0 >production/env; touch -d @1700000000.5 production/env
+printf '%s\n' 'FROM busybox' 'COPY defaults/ /app/' 'COPY production/ /app/' 'RUN grep DEBUG=0 /app/env' >Dockerfile
+git add .; git -c user.name=weir -c user.email=weir@localhost commit -q -m twins`
+
+// checkImageFromCI reads the pushed layers, since a RUN step can see a file that they lack.
+func (w *world) checkImageFromCI(capFile, image string) {
+	cmd := w.WeirCommand(capFile, "run", "--ci", "github", "--pool", "images", "--dockerfile", "Dockerfile", "--push", image)
+	cmd.Dir = w.makeTree(checkoutWithTwins)
+	weirtest.MustRun(w.t, cmd)
+	ref, err := name.ParseReference(image)
+	w.Must(err)
+	pushed, err := remote.Image(ref, remote.WithContext(w.ctx))
+	w.Must(err)
+	files := mutate.Extract(pushed)
+	defer files.Close()
+	archive, err := io.ReadAll(files)
+	w.Must(err)
+	if !bytes.Contains(archive, []byte("DEBUG=0\n")) || bytes.Contains(archive, []byte("DEBUG=1\n")) {
+		w.t.Error("the image from weir run --ci has the file that was replaced")
+	}
 }

@@ -87,6 +87,10 @@ func (o *FileOptions) sendSource(ctx context.Context, e *cmdenv.Env, store *laye
 		o.IncludeGit = false
 		e.PrintStatus("warning: --include-git has no effect: %s is not the top of a git repository", ui.DisplayName(o.Upload))
 	}
+	// With equal times, BuildKit would leave a file out of the image if it replaces one of the same size.
+	if req.Spec.GetDocker() != nil {
+		o.IsCheckout = false
+	}
 	needsLayers := o.ForWorkspace || (o.IncludeGit && req.Spec.GetDocker() == nil)
 	asking, stop := context.WithCancel(ctx)
 	asks := o.askAboutPool(asking, store, needsLayers)
