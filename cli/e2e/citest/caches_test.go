@@ -147,3 +147,15 @@ func TestBuildStaysIncrementalOnFreshRunners(t *testing.T) {
 	writeFile(t, r.checkout+"/form", "")
 	checkMade(r, "b c generated")
 }
+
+func TestPoolWithoutWorkersGetsGit(t *testing.T) {
+	t.Parallel()
+	w := newWorldWithoutWorker(t, local.Config{Nodes: 1})
+	cmd := w.WeirCommand(w.Path("ci.cap"), "run", "--detach", "--", "git", "rev-parse", "HEAD")
+	cmd.Dir = w.source
+	job := strings.TrimSpace(weirtest.MustRun(t, cmd))
+	w.startWorker("w1")
+	if log := w.RunAsAdmin("logs", "-f", job); !strings.Contains(log, "\n"+w.runGit("rev-parse", "HEAD")+"\n") {
+		t.Errorf("git in the job does not know the commit:\n%s", log)
+	}
+}

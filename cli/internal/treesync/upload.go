@@ -108,7 +108,7 @@ func (o *FileOptions) sendSource(ctx context.Context, e *cmdenv.Env, store *laye
 	if needsLayers || o.pool.TakesLayers {
 		return o.uploadLayers(ctx, e, store, asks.Wait, options, isKeyed)
 	}
-	if why := fmt.Sprintf("pool %s has no worker connected, or has one of an older release", req.Pool); o.IncludeGit {
+	if why := fmt.Sprintf("pool %s has a worker or node of an older release", req.Pool); o.IncludeGit {
 		e.PrintStatus("warning: --include-git has no effect: %s", why)
 	} else if o.PrefersGit {
 		warnOfMissingGit(e, why+"; --include-git waits for one that can take it")

@@ -10,7 +10,6 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 
 	"github.com/weirbuild/weir/fsm"
-	"github.com/weirbuild/weir/proto/jobkind"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/proto/reason"
 	"github.com/weirbuild/weir/proto/seal"
@@ -262,47 +261,15 @@ func (s *Server) showPool(p *fsm.Pool) *pb.Pool {
 	return shown
 }
 
-// releaseWithoutLayers is the only release whose workers support uploads, but not layered uploads.
-const releaseWithoutLayers = "0.3.0"
-
-// takesFeature reports whether the cluster and all workers that may get a job of the pool support a
-// feature. If no worker is connected, as just after an election, it goes by their versions:
-// releasesWithout lists the releases that lack the feature.
-func (s *Server) takesFeature(pool string, workers []*pb.Worker, feature jobkind.Features, releasesWithout ...string) bool {
-	if !s.hasLevel(feature.Level()) || len(workers) == 0 {
-		return false
-	}
-	if slices.ContainsFunc(workers, (*pb.Worker).GetConnected) {
-		return s.Leader.AllSupport(pool, feature)
-	}
-	return !slices.ContainsFunc(workers, func(w *pb.Worker) bool { return slices.Contains(releasesWithout, w.Version) })
-}
-
 // addLive fills in what only the leader knows of a pool's workers.
 func (s *Server) addLive(p *pb.Pool) {
 	if !s.Forwarder.Leads() {
 		return
 	}
 	workers := s.Leader.Workers(p.Name)
-	areAllAway := len(workers) > 0 && !slices.ContainsFunc(workers, (*pb.Worker).GetConnected) // as just after an election
-	p.TakesLayers = s.Leader.AllSupport(p.Name, jobkind.Layers) || (areAllAway && s.hasLevel(jobkind.Layers.Level()))
-	p.TakesEdits = s.takesFeature(p.Name, workers, jobkind.LiveEdits, "0.4.0")
-	p.TakesPrompts = s.takesFeature(p.Name, workers, jobkind.Prompts, "0.4.0", "0.5.0")
-	p.TakesPrepare = s.takesFeature(p.Name, workers, jobkind.Prepare, "0.3.0", "0.4.0", "0.5.0")
-	p.TakesReaders = s.takesFeature(p.Name, workers, jobkind.OnlyReadsCaches, "0.3.0", "0.4.0", "0.5.0", "0.6.0", "0.7.0")
-	if len(workers) == 0 {
-		// Without workers, as in a pool that scales from zero, the job waits for the first worker
-		// anyway.
-		p.TakesReaders = s.hasLevel(jobkind.OnlyReadsCaches.Level())
-		p.TakesPrepare = s.hasLevel(jobkind.Prepare.Level())
-	}
-	p.TakesSharing = s.takesFeature(p.Name, workers, jobkind.Sharing, "0.4.0", "0.5.0")
+	s.addSupport(p, workers)
 	ready := map[string]bool{}
 	for _, w := range workers {
-		if w.Version == releaseWithoutLayers {
-			// Count even a disconnected worker: it may return as the only one that can take a job.
-			p.TakesLayers = false
-		}
 		if w.Connected {
 			p.WorkersConnected++
 			p.Slots += int64(w.Slots)
