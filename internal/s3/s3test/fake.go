@@ -23,6 +23,7 @@ type Faults struct {
 	NoListing    bool // listings lag so far behind that they are empty
 	NoCopies     bool // it refuses to copy objects
 	NoAccess     bool // it refuses every request, as for wrong keys
+	HidesMissing bool // it answers 403 for a missing object
 }
 
 // Fake is an in-memory S3 server with a single bucket. It accepts any bucket name and checks no
@@ -84,7 +85,7 @@ func (f *Fake) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	defer f.mu.Unlock()
 	key, query := objectKey(r.URL.Path), r.URL.Query()
 	switch data, exists := f.objects[key]; {
-	case f.faults.NoAccess:
+	case f.faults.NoAccess, f.faults.HidesMissing && r.Method == http.MethodGet && key != "" && !exists:
 		writeError(w, http.StatusForbidden, "AccessDenied")
 	case query.Has("location"):
 		fmt.Fprint(w, "<LocationConstraint/>")

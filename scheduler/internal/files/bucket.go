@@ -142,15 +142,27 @@ func (k *bucket) downloadPiece(ctx context.Context, p pieceID, w io.Writer) erro
 	defer cancel()
 	body, _, _, err := minio.Core{Client: k.Client}.GetObject(ctx, k.Bucket, k.key(p), minio.GetObjectOptions{})
 	if err != nil {
-		return translateNoSuchKey(err)
+		return k.translateMissing(ctx, k.key(p), err)
 	}
 	defer body.Close()
 	_, err = io.Copy(w, body)
 	return err
 }
 
-func translateNoSuchKey(err error) error {
-	if minio.ToErrorResponse(err).Code == "NoSuchKey" {
+// translateMissing returns errNoObject if err, the result of reading key, means that there is no such object.
+// Some servers answer 403 for that if the credentials may list only a prefix, so a listing then decides.
+func (k *bucket) translateMissing(ctx context.Context, key string, err error) error {
+	switch answer := minio.ToErrorResponse(err); {
+	case answer.Code == "NoSuchKey":
+		return errNoObject
+	case answer.StatusCode != http.StatusForbidden:
+		return err
+	}
+	isListed := false
+	listErr := k.visitObjects(ctx, minio.ListObjectsOptions{Prefix: key, Recursive: true}, func(object minio.ObjectInfo) {
+		isListed = isListed || object.Key == key
+	})
+	if listErr == nil && !isListed {
 		return errNoObject
 	}
 	return err
@@ -162,9 +174,10 @@ func (k *bucket) adoptPiece(ctx context.Context, p pieceID, clusters []string) e
 	ctx, cancel := context.WithTimeout(ctx, pieceTimeout)
 	defer cancel()
 	for _, cluster := range clusters {
+		source := k.keyIn(cluster, p.bundle.Id, p.number)
 		_, err := k.Client.CopyObject(ctx, minio.CopyDestOptions{Bucket: k.Bucket, Object: k.key(p)},
-			minio.CopySrcOptions{Bucket: k.Bucket, Object: k.keyIn(cluster, p.bundle.Id, p.number)})
-		if err = translateNoSuchKey(err); !errors.Is(err, errNoObject) {
+			minio.CopySrcOptions{Bucket: k.Bucket, Object: source})
+		if err = k.translateMissing(ctx, source, err); !errors.Is(err, errNoObject) {
 			return err
 		}
 	}
@@ -227,7 +240,7 @@ func (k *bucket) measureObject(ctx context.Context, p pieceID) (int64, error) {
 	if minio.ToErrorResponse(err).StatusCode == http.StatusRequestedRangeNotSatisfiable {
 		return 0, nil
 	} else if err != nil {
-		return 0, translateNoSuchKey(err)
+		return 0, k.translateMissing(ctx, k.key(p), err)
 	}
 	defer body.Close()
 	if _, total, isPart := strings.Cut(header.Get("Content-Range"), "/"); isPart {

@@ -2,6 +2,7 @@ package files
 
 import (
 	"bytes"
+	"errors"
 	"net/http"
 	"slices"
 	"strings"
@@ -127,4 +128,21 @@ func TestRestoreSaysWhenTheOldPrefixMayGo(t *testing.T) {
 	}
 	n.fake.SetObject(old, nil)
 	testenv.WaitUntil(t, "the notice to end", func() bool { return len(n.Warnings()) == 0 })
+}
+
+func TestBucketThatAnswers403ForMissingObjectsWorks(t *testing.T) {
+	n := startNode(t, new(s3test.Fake))
+	n.fake.SetFaults(s3test.Faults{HidesMissing: true})
+	_, err := n.bucket.readID(t.Context())
+	testenv.Must(t, err)
+	if id, err := n.bucket.readID(t.Context()); id == "" || err != nil {
+		t.Errorf("the id is %q: %v", id, err)
+	}
+	if _, err := n.bucket.measureObject(t.Context(), unknownPiece("a")); !errors.Is(err, errNoObject) {
+		t.Errorf("a missing piece gives %v", err)
+	}
+	n.fake.SetFaults(s3test.Faults{NoAccess: true})
+	if _, err := n.bucket.measureObject(t.Context(), unknownPiece("a")); err == nil || errors.Is(err, errNoObject) {
+		t.Errorf("wrong credentials give %v", err)
+	}
 }
