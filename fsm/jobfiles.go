@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/weirbuild/weir/proto/pb"
 )
@@ -36,6 +37,12 @@ func (j *Job) Artifacts() *pb.Artifacts {
 		return nil
 	}
 	return j.Files.Artifacts
+}
+
+// HasLostArtifacts reports whether a finished job has no artifacts because the cluster lost them before the
+// result arrived. Since FactsLevel, the state has recorded that only by a text of its own.
+func (j *Job) HasLostArtifacts() bool {
+	return j.Artifacts() == nil && strings.Contains(j.Outcome.GetMessage(), lostFilesMessage)
 }
 
 // Needs returns the ids of the bundles that an unfinished job starts from.
@@ -118,6 +125,8 @@ func (s *State) ArtifactsOf(id JobID) (*Bundle, *Refusal) {
 		return nil, refusal(Expired, "the artifacts of job %d were deleted (weir audit says by whom); run the job again", id)
 	case j.Artifacts() == nil && j.Outcome.GetKind() == pb.OutcomeKind_OUTCOME_CANCELLED:
 		return nil, refusal(NotFound, "job %d has no artifacts, because it was cancelled; run the job again", id)
+	case j.HasLostArtifacts():
+		return nil, refusal(NotFound, "job %d has no artifacts: they were lost in a recovery, or when its lease ended; run the job again", id)
 	case j.Artifacts() == nil:
 		return nil, refusal(NotFound,
 			"job %d has no artifacts: "+

@@ -41,7 +41,7 @@ func (s self) Describe(st *pb.NodeStatus) {
 	all := []string{st.Warning, ends, s.space.lowSpaceWarning(), logTrouble, s.clocks.skewWarning(),
 		s.clocks.clusterTimeWarning(), s.same.currentWarning(), s.logs.Away(), s.logs.Unmoved()}
 	st.Shortage = s.mux.DescriptorWarning()
-	all = append(all, st.Shortage)
+	all = append(all, st.Shortage, s.leader.LostArtifactsWarning())
 	keys, unused := describeKeys(s.tls.State(), s.store.Node().GossipKeyState())
 	st.Keys, all = keys, slices.Concat(all, s.files.Warnings(), unused)
 	if st.State == "leader" { // only the leader gives these cluster-wide warnings

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/weirbuild/weir/fsm"
 	"github.com/weirbuild/weir/fsm/fsmtest"
 	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/pb"
@@ -57,4 +58,16 @@ func TestJobWaitsForAnInputThatIsBroughtBack(t *testing.T) {
 	if job, err := watchUntilFinished(c.Context(), admin, waiting.Job); err != nil || len(job.Attempts) != 1 {
 		t.Errorf("the job has ended as %v: %v", job, err)
 	}
+}
+
+func TestFailedJobThatHasLostItsArtifactsIsNamed(t *testing.T) {
+	c := startFileCluster(t, Options{Nodes: 1})
+	_, err := c.Client(c.ci).Jobs().Submit(c.Context(), submit("p", "k", "claim", fsmtest.BundleID("lost in a recovery"), "and-fail"))
+	c.must(err)
+	c.awaitWarning(c.Client(c.Admin), "artifacts were lost before the result arrived (job 1)")
+	c.Nodes[0].Server.Store().View(func(s *fsm.State) {
+		if _, refusal := s.ArtifactsOf(1); refusal == nil || !strings.Contains(refusal.Message, "were lost") {
+			t.Errorf("a download gets %v", refusal)
+		}
+	})
 }

@@ -18,6 +18,9 @@ func (s *session) proposeFinish(f *pb.FinishedAttempt) {
 	lease := fsm.LeaseID(f.Lease)
 	spec, readsFacts := s.term.findSpec(lease)
 	lacksArtifacts := s.term.lacksArtifacts(f.Outcome)
+	if lacksArtifacts {
+		s.term.noteLostArtifacts(lease)
+	}
 	outcome := sanitizeOutcome(f.Outcome)
 	repeat.AddFacts(outcome)
 	finish := &pb.FinishAttempt{Lease: f.Lease, Holder: &pb.Holder{Pool: s.pool.name, Worker: s.name, KeySha256: s.key[:]}, Outcome: outcome}

@@ -91,9 +91,10 @@ type Leader struct {
 	log     hclog.Logger
 	metrics *metrics
 
-	mu          sync.Mutex
-	term        *term         // nil: not leading
-	termChanged chan struct{} // closed and replaced when term is
+	mu             sync.Mutex
+	term           *term         // nil: not leading
+	termChanged    chan struct{} // closed and replaced when term is
+	artifactLosses []fsm.LeaseID // see noteLostArtifacts
 }
 
 // New returns a Leader that does not lead yet.
