@@ -20,7 +20,7 @@ func shownOutcome(j *Job) *pb.Outcome {
 		}
 	case pb.OutcomeKind_OUTCOME_LOST, pb.OutcomeKind_OUTCOME_WORKER_ERROR:
 		if j.Outcome.GetCommand() != pb.CommandState_COMMAND_STATE_UNSPECIFIED {
-			return j.Outcome // the job had attempts left, but must not run again
+			return shownUnrepeatedOutcome(j)
 		}
 		return &pb.Outcome{Kind: kind, Message: clipText(noAttemptsLeftMessage(j), MaxReasonLen)}
 	}
@@ -28,6 +28,15 @@ func shownOutcome(j *Job) *pb.Outcome {
 		return last.Phases.addTo(j.Outcome)
 	}
 	return j.Outcome
+}
+
+// shownUnrepeatedOutcome is shownOutcome for a job that had attempts left, but must not run again.
+func shownUnrepeatedOutcome(j *Job) *pb.Outcome {
+	last := j.Last()
+	if last == nil { // a restore has ended it
+		return j.Outcome
+	}
+	return last.Phases.addTo(j.Outcome)
 }
 
 // waitLimitMessage describes a job that reached its wait limit.

@@ -43,3 +43,34 @@ func TestShownOutcomes(t *testing.T) {
 		}
 	}
 }
+
+// startDeployment returns a state in which an at-most-once job has lease 1.
+func startDeployment(t *testing.T, level uint32) *fsm.State {
+	s := stateWithWorker(t, &pb.PoolConfig{})
+	fsmtest.Apply(t, s, &pb.Command{Op: &pb.Command_SetFeatureLevel{SetFeatureLevel: &pb.SetFeatureLevel{Level: level}}})
+	submit := fsmtest.Submit("alice", "linux", "")
+	submit.GetSubmitJob().AtMostOnce = true
+	fsmtest.Apply(t, s, submit)
+	fsmtest.Apply(t, s, fsmtest.Grant(1, "w1"))
+	return s
+}
+
+// reportDeployment applies the worker's report on lease 1, and returns the job's outcome as users see it.
+func reportDeployment(t *testing.T, s *fsm.State, o *pb.Outcome) *pb.Outcome {
+	report := fsmtest.Finish(1, fsmtest.Holder("linux", "w1"), o.Kind)
+	report.GetFinishAttempt().Outcome, report.GetFinishAttempt().Facts = o, &pb.FinishFacts{}
+	fsmtest.Apply(t, s, report)
+	j, err := s.Job(1)
+	testenv.Must(t, err)
+	return fsm.JobPB(j, false).Outcome
+}
+
+func TestShownOutcomeOfUndeliveredDeploymentHasMeasurements(t *testing.T) {
+	shown := reportDeployment(t, startDeployment(t, fsm.FeatureLevel), &pb.Outcome{
+		Kind: pb.OutcomeKind_OUTCOME_WORKER_ERROR, Command: pb.CommandState_COMMAND_STATE_SUCCEEDED,
+		Phases: []*pb.Phase{{Name: "command", DurationMs: 5}}, Usage: &pb.Usage{CpuMs: 3},
+	})
+	if shown.Kind != pb.OutcomeKind_OUTCOME_WORKER_ERROR || len(shown.Phases) != 1 || shown.Usage == nil {
+		t.Errorf("shown is %v", shown)
+	}
+}
