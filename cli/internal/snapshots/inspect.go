@@ -5,9 +5,11 @@ import (
 	"errors"
 	"io"
 	"os"
+	"slices"
 	"strings"
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
+	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/internal/s3"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/scheduler/backup"
@@ -19,6 +21,9 @@ func Inspect(ctx context.Context, e *cmdenv.Env, source string, access s3.Option
 	content, release, err := openForOneRead(ctx, e, source, access)
 	if errors.Is(err, errNotOneFile) {
 		list, err := listSnapshots(ctx, source, access)
+		if err == nil && !slices.ContainsFunc(list, func(s *pb.ListedSnapshot) bool { return s.Error == "" }) {
+			err = cmdenv.UsageError("none of the files in %s is a valid snapshot; %s: %s", source, ui.Clean(list[0].Location), ui.Clean(list[0].Error))
+		}
 		return nil, &pb.SnapshotList{Snapshots: list}, err
 	}
 	if err != nil {

@@ -50,3 +50,11 @@ func TestSnapshotFromS3(t *testing.T) {
 		release()
 	}
 }
+
+func TestInspectFailsIfAllSnapshotsAreInvalid(t *testing.T) {
+	dir := t.TempDir()
+	testenv.Must(t, os.WriteFile(filepath.Join(dir, "a.snap"), []byte("not a snapshot"), 0o600))
+	if _, _, err := Inspect(t.Context(), new(cmdenv.Env), dir, s3.Options{}); err == nil || !strings.Contains(err.Error(), "a.snap") {
+		t.Errorf("the error is %v", err)
+	}
+}
