@@ -2367,8 +2367,10 @@ func (x *EvictJobsRequest) GetReason() string {
 }
 
 type EvictJobsReply struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Jobs          []uint64               `protobuf:"varint,1,rep,packed,name=jobs,proto3" json:"jobs,omitempty"` // the jobs taken off the worker
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Jobs  []uint64               `protobuf:"varint,1,rep,packed,name=jobs,proto3" json:"jobs,omitempty"` // the jobs taken off the worker
+	// Those of the jobs that run at most once. They return to the queue only if they had not started.
+	AtMostOnce    []uint64 `protobuf:"varint,2,rep,packed,name=at_most_once,json=atMostOnce,proto3" json:"at_most_once,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2406,6 +2408,13 @@ func (*EvictJobsReply) Descriptor() ([]byte, []int) {
 func (x *EvictJobsReply) GetJobs() []uint64 {
 	if x != nil {
 		return x.Jobs
+	}
+	return nil
+}
+
+func (x *EvictJobsReply) GetAtMostOnce() []uint64 {
+	if x != nil {
+		return x.AtMostOnce
 	}
 	return nil
 }
@@ -3034,9 +3043,11 @@ const file_weir_v1_admin_proto_rawDesc = "" +
 	"\x04pool\x18\x01 \x01(\tR\x04pool\x12\x16\n" +
 	"\x06worker\x18\x02 \x01(\tR\x06worker\x12\x12\n" +
 	"\x04jobs\x18\x03 \x03(\x04R\x04jobs\x12\x16\n" +
-	"\x06reason\x18\x04 \x01(\tR\x06reason\"$\n" +
+	"\x06reason\x18\x04 \x01(\tR\x06reason\"F\n" +
 	"\x0eEvictJobsReply\x12\x12\n" +
-	"\x04jobs\x18\x01 \x03(\x04R\x04jobs\"V\n" +
+	"\x04jobs\x18\x01 \x03(\x04R\x04jobs\x12 \n" +
+	"\fat_most_once\x18\x02 \x03(\x04R\n" +
+	"atMostOnce\"V\n" +
 	"\x13UpdateWorkerRequest\x12\x12\n" +
 	"\x04pool\x18\x01 \x01(\tR\x04pool\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x17\n" +

@@ -165,6 +165,7 @@ const (
 	CommandState_COMMAND_STATE_STEP_SUCCEEDED CommandState = 3 // a step has succeeded, and the worker itself could not go on
 	CommandState_COMMAND_STATE_SUCCEEDED      CommandState = 4 // it has exited by itself, with success
 	CommandState_COMMAND_STATE_FAILED         CommandState = 5 // it has failed by itself: see exit_code and signal
+	CommandState_COMMAND_STATE_STOPPED        CommandState = 6 // its worker killed it while it ran; reported only for at-most-once jobs
 )
 
 // Enum value maps for CommandState.
@@ -176,6 +177,7 @@ var (
 		3: "COMMAND_STATE_STEP_SUCCEEDED",
 		4: "COMMAND_STATE_SUCCEEDED",
 		5: "COMMAND_STATE_FAILED",
+		6: "COMMAND_STATE_STOPPED",
 	}
 	CommandState_value = map[string]int32{
 		"COMMAND_STATE_UNSPECIFIED":    0,
@@ -184,6 +186,7 @@ var (
 		"COMMAND_STATE_STEP_SUCCEEDED": 3,
 		"COMMAND_STATE_SUCCEEDED":      4,
 		"COMMAND_STATE_FAILED":         5,
+		"COMMAND_STATE_STOPPED":        6,
 	}
 )
 
@@ -5235,14 +5238,15 @@ const file_weir_v1_job_proto_rawDesc = "" +
 	"\x16OUTCOME_WORKER_REVOKED\x10\b\x12\x10\n" +
 	"\fOUTCOME_LOST\x10\t\x12\x13\n" +
 	"\x0fOUTCOME_EVICTED\x10\n" +
-	"*\xc0\x01\n" +
+	"*\xdb\x01\n" +
 	"\fCommandState\x12\x1d\n" +
 	"\x19COMMAND_STATE_UNSPECIFIED\x10\x00\x12\x1d\n" +
 	"\x19COMMAND_STATE_NOT_STARTED\x10\x01\x12\x19\n" +
 	"\x15COMMAND_STATE_UNKNOWN\x10\x02\x12 \n" +
 	"\x1cCOMMAND_STATE_STEP_SUCCEEDED\x10\x03\x12\x1b\n" +
 	"\x17COMMAND_STATE_SUCCEEDED\x10\x04\x12\x18\n" +
-	"\x14COMMAND_STATE_FAILED\x10\x05*\x80\x02\n" +
+	"\x14COMMAND_STATE_FAILED\x10\x05\x12\x19\n" +
+	"\x15COMMAND_STATE_STOPPED\x10\x06*\x80\x02\n" +
 	"\fMachineFault\x12\x1d\n" +
 	"\x19MACHINE_FAULT_UNSPECIFIED\x10\x00\x12\x1b\n" +
 	"\x17MACHINE_FAULT_FULL_DISK\x10\x01\x12\x1d\n" +

@@ -286,9 +286,11 @@ type WorkerHello struct {
 	Features        []string          `protobuf:"bytes,18,rep,name=features,proto3" json:"features,omitempty"`                          // the features of jobs that it supports, see proto/jobkind
 	Missing         []*MissingFeature `protobuf:"bytes,19,rep,name=missing,proto3" json:"missing,omitempty"`
 	ClientIsolation *ClientIsolation  `protobuf:"bytes,20,opt,name=client_isolation,json=clientIsolation,proto3" json:"client_isolation,omitempty"`
-	ExtraSlots      uint32            `protobuf:"varint,21,opt,name=extra_slots,json=extraSlots,proto3" json:"extra_slots,omitempty"` // further slots, only for jobs with streams
-	Resources       *WorkerResources  `protobuf:"bytes,22,opt,name=resources,proto3" json:"resources,omitempty"`                      // absent: unknown
-	Exited          []uint64          `protobuf:"varint,23,rep,packed,name=exited,proto3" json:"exited,omitempty"`                    // leases whose command has exited, and whose result the worker is going to report
+	ExtraSlots      uint32            `protobuf:"varint,21,opt,name=extra_slots,json=extraSlots,proto3" json:"extra_slots,omitempty"`    // further slots, only for jobs with streams
+	Resources       *WorkerResources  `protobuf:"bytes,22,opt,name=resources,proto3" json:"resources,omitempty"`                         // absent: unknown
+	Exited          []uint64          `protobuf:"varint,23,rep,packed,name=exited,proto3" json:"exited,omitempty"`                       // leases whose command has exited, and whose result the worker is going to report
+	LostJournal     bool              `protobuf:"varint,24,opt,name=lost_journal,json=lostJournal,proto3" json:"lost_journal,omitempty"` // its journal was missing or damaged, so highest_lease may be too low
+	HandsBack       bool              `protobuf:"varint,25,opt,name=hands_back,json=handsBack,proto3" json:"hands_back,omitempty"`       // it kills its jobs when it is told to stop
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -482,6 +484,20 @@ func (x *WorkerHello) GetExited() []uint64 {
 		return x.Exited
 	}
 	return nil
+}
+
+func (x *WorkerHello) GetLostJournal() bool {
+	if x != nil {
+		return x.LostJournal
+	}
+	return false
+}
+
+func (x *WorkerHello) GetHandsBack() bool {
+	if x != nil {
+		return x.HandsBack
+	}
+	return false
 }
 
 type RunningAttempt struct {
@@ -2390,7 +2406,7 @@ const file_weir_v1_worker_proto_rawDesc = "" +
 	"probeReply\x12#\n" +
 	"\x05pages\x18\a \x03(\v2\r.weir.v1.PageR\x05pages\x12+\n" +
 	"\x06pruned\x18\b \x03(\v2\x13.weir.v1.PrunedHintR\x06pruned\x12\x14\n" +
-	"\x05leave\x18\t \x01(\bR\x05leave\"\xa6\x06\n" +
+	"\x05leave\x18\t \x01(\bR\x05leave\"\xe8\x06\n" +
 	"\vWorkerHello\x12\x12\n" +
 	"\x04pool\x18\x01 \x01(\tR\x04pool\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12!\n" +
@@ -2416,7 +2432,10 @@ const file_weir_v1_worker_proto_rawDesc = "" +
 	"\vextra_slots\x18\x15 \x01(\rR\n" +
 	"extraSlots\x126\n" +
 	"\tresources\x18\x16 \x01(\v2\x18.weir.v1.WorkerResourcesR\tresources\x12\x16\n" +
-	"\x06exited\x18\x17 \x03(\x04R\x06exited\"C\n" +
+	"\x06exited\x18\x17 \x03(\x04R\x06exited\x12!\n" +
+	"\flost_journal\x18\x18 \x01(\bR\vlostJournal\x12\x1d\n" +
+	"\n" +
+	"hands_back\x18\x19 \x01(\bR\thandsBack\"C\n" +
 	"\x0eRunningAttempt\x12\x14\n" +
 	"\x05lease\x18\x01 \x01(\x04R\x05lease\x12\x1b\n" +
 	"\tlog_bytes\x18\x02 \x01(\x03R\blogBytes\"\x7f\n" +
