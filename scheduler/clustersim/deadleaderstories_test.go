@@ -169,10 +169,7 @@ func TestStoryKeyHoldsBehindRejectingFirewall(t *testing.T) {
 				}
 				s.rejectPackets("split the network with resets", bothWays(near, far))
 				s.awaitMessage("leading", a, b)
-				must(s.call("cancel the first job", func(ctx context.Context) error {
-					_, err := l.admin.Jobs().Cancel(ctx, &pb.CancelRequest{Id: uint64(first.id)})
-					return err
-				}))
+				s.cancelJob(first)
 				s.awaitJob(second, "finish", hasFinished) // the account of builds reports any overlap
 			})
 		})

@@ -73,7 +73,7 @@ func TestStoryLateResultCountsBeforeTheNextGrant(t *testing.T) {
 
 func TestStoryAtMostOnceJobWaitsForItsResult(t *testing.T) {
 	tell(t, wholeCluster(), func(s *stage) {
-		spec := newSpec(3*time.Second, false)
+		spec := newSpec(3*time.Second, true)
 		spec.AtMostOnce = true
 		j, cut := s.loseWorkersDuring(spec)
 		cut.end()
@@ -85,7 +85,7 @@ func TestStoryAtMostOnceJobWaitsForItsResult(t *testing.T) {
 // A new leader must end the wait. The result then comes too late, and is only recorded.
 func TestStoryAtMostOnceJobIsLostAfterAnElection(t *testing.T) {
 	tell(t, wholeCluster(), func(s *stage) {
-		spec := newSpec(3*time.Second, false)
+		spec := newSpec(3*time.Second, true)
 		spec.AtMostOnce = true
 		j, cut := s.loseWorkersDuring(spec)
 		s.begin("kill", s.leader())

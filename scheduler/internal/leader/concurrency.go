@@ -24,7 +24,7 @@ const (
 // plus killGrace after the later of the two. Only the leader's own
 // monotonic clock is used, so a new leader restarts the wait.
 //
-// An at-most-once job waits just as long for a late result, whether or not it has a key.
+// An at-most-once job waits just as long for a late result, unless its lease has had overtime.
 
 // renewalTimeout is the renewal timeout of new leases with a concurrency key.
 func (p *pool) renewalTimeout() int64 { return max(p.roster.ttl.Milliseconds(), fsm.MinLeaseTTL) }
@@ -93,11 +93,12 @@ func (t *term) freeDueKeys(now time.Duration) {
 			continue
 		}
 		t.heldKeys[lease] = now + retryDelay // retry if the proposal fails
-		t.proposeAndForget("free concurrency key", &pb.Command{
-			MinLevel: fsm.ConcurrencyLevel,
-			Op:       &pb.Command_FreePermit{FreePermit: &pb.FreePermit{Lease: uint64(lease)}},
-		})
+		t.proposeAndForget("free concurrency key", freePermitCommand(lease))
 	}
+}
+
+func freePermitCommand(lease fsm.LeaseID) *pb.Command {
+	return &pb.Command{MinLevel: fsm.ConcurrencyLevel, Op: &pb.Command_FreePermit{FreePermit: &pb.FreePermit{Lease: uint64(lease)}}}
 }
 
 // describeKeyHolders names the jobs that hold a waiting job's concurrency key. The lock is held.

@@ -145,5 +145,9 @@ func (t *term) explainRunning(j *fsm.Job) (why string, details []string) {
 	if !ok || (m.session != nil && !m.session.silent.Load()) {
 		return why, details
 	}
+	if now := t.elapsed(); t.getsOvertime(m, j.Lease) {
+		left := max(p.overtimeEnd(m)-now, 0).Round(100 * time.Millisecond)
+		return why, append(details, fmt.Sprintf("the worker %s; the job runs at most once, so its lease holds for another %v", m.describeSilence(now), left))
+	}
 	return why, append(details, p.roster.explainDeadline(m, t.elapsed()))
 }

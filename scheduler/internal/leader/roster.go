@@ -28,8 +28,9 @@ type workerState struct {
 	leases        map[fsm.LeaseID]bool          // true once the worker has reported starting the lease
 	unreported    map[fsm.LeaseID]time.Duration // leases missing from its heartbeats, and since when
 
-	graceUntil time.Duration // its leases do not expire before this time
-	extendedAt time.Duration // lastHeard()+1 when extendIfManySilent last extended its leases; 0: never
+	graceUntil    time.Duration // its leases do not expire before this time
+	extendedAt    time.Duration // lastHeard()+1 when extendIfManySilent last extended its leases; 0: never
+	overtimeSince time.Duration // see isInOvertime
 
 	session    *session   // nil: not connected
 	capability string     // id of the capability that it last connected with
@@ -197,7 +198,7 @@ func (r *roster) checkSilence(now, interval time.Duration) silenceReport {
 		v.pastTTL = append(v.pastTTL, m)
 		if len(m.leases) > 0 {
 			v.expired = append(v.expired, m)
-			suspicious = suspicious || !m.isExtended()
+			suspicious = suspicious || m.mayBeExtended()
 		}
 	}
 	if suspicious {
@@ -208,14 +209,19 @@ func (r *roster) checkSilence(now, interval time.Duration) silenceReport {
 
 func (m *workerState) isExtended() bool { return m.extendedAt != 0 && m.extendedAt == m.lastHeard()+1 }
 
+func (m *workerState) mayBeExtended() bool { return !m.isExtended() && !m.isInOvertime() }
+
 // countSilentLeases counts the leases of silent workers that have had no extension yet. heard is
 // true if one of those workers has connected to this leader. many is true if there are at least
 // three such leases, and they are more than a third of the pool's leases.
 func (r *roster) countSilentLeases(now time.Duration) (leases int, heard, many bool) {
 	all := 0
 	for _, m := range r.workers {
+		if m.isInOvertime() {
+			continue
+		}
 		all += len(m.leases)
-		if r.isSilent(m, now) && !m.isExtended() {
+		if r.isSilent(m, now) && m.mayBeExtended() {
 			leases += len(m.leases)
 			heard = heard || (m.heardThisTerm && len(m.leases) > 0)
 		}
@@ -233,13 +239,13 @@ func (r *roster) extendIfManySilent(now time.Duration, v *silenceReport) {
 	v.suspectPartition, v.heardThisTerm, v.leases = true, heard, silent
 	var expired []*workerState
 	for _, m := range v.expired {
-		if m.isExtended() {
+		if !m.mayBeExtended() {
 			expired = append(expired, m)
 		}
 	}
 	v.expired = expired
 	for _, m := range r.workers {
-		if r.isSilent(m, now) && !m.isExtended() {
+		if r.isSilent(m, now) && m.mayBeExtended() {
 			m.extendedAt = m.lastHeard() + 1
 			m.graceUntil = now + r.ttl
 		}

@@ -127,9 +127,10 @@ func (t *term) handleSuspectedPartition(p *pool, v silenceReport) {
 
 // leaseExpiry is a lease to expire, with the outcome to record.
 type leaseExpiry struct {
-	lease fsm.LeaseID
-	kind  pb.OutcomeKind
-	why   string
+	lease       fsm.LeaseID
+	kind        pb.OutcomeKind
+	why         string
+	hadOvertime bool // so its job does not wait for a late result too
 }
 
 // leasesToExpire returns the leases of workers that were silent for too long, and the leases that live
@@ -145,16 +146,22 @@ func (t *term) leasesToExpire(p *pool, v silenceReport, now time.Duration) (all 
 			kind = pb.OutcomeKind_OUTCOME_WORKER_REVOKED
 		}
 		why := fmt.Sprintf("worker %s %s", m.name, m.describeSilence(now))
-		t.log.Warn("expiring the leases of a silent worker", "pool", p.name, "worker", m.name, "leases", len(m.leases))
+		if !m.isInOvertime() {
+			m.overtimeSince = now
+			t.log.Warn("expiring the leases of a silent worker", "pool", p.name, "worker", m.name, "leases", len(m.leases))
+		}
 		for id := range m.leases {
-			all = append(all, leaseExpiry{id, kind, why})
+			getsOvertime := t.getsOvertime(m, id)
+			if !getsOvertime || now >= p.overtimeEnd(m) {
+				all = append(all, leaseExpiry{lease: id, kind: kind, why: why, hadOvertime: getsOvertime})
+			}
 		}
 	}
 	for _, o := range v.orphans {
 		t.log.Warn("expiring a lease that its worker no longer reports", "pool", p.name, "worker", o.worker.name, "lease", o.lease)
 		all = append(all,
-			leaseExpiry{o.lease, pb.OutcomeKind_OUTCOME_WORKER_LOST,
-				fmt.Sprintf("worker %s is not running it and has not reported a result", o.worker.name)})
+			leaseExpiry{lease: o.lease, kind: pb.OutcomeKind_OUTCOME_WORKER_LOST,
+				why: fmt.Sprintf("worker %s is not running it and has not reported a result", o.worker.name)})
 	}
 	return all
 }
@@ -172,6 +179,9 @@ func (t *term) expireLeases(losses []leaseExpiry) {
 		}
 		for _, l := range losses {
 			t.proposeAndForget("expire lease", expireLeaseCommand(l.lease, l.kind, l.why))
+			if l.hadOvertime {
+				t.proposeAndForget("end the wait for a result", freePermitCommand(l.lease))
+			}
 		}
 	})
 }
