@@ -4,6 +4,8 @@ package clustersim
 
 import (
 	"context"
+	"os"
+	"path/filepath"
 	"testing"
 	"time"
 
@@ -75,4 +77,52 @@ func (s *stage) cancelJob(j *job) {
 		_, err := s.level.(*clusterLevel).admin.Jobs().Cancel(ctx, &pb.CancelRequest{Id: uint64(j.id)})
 		return err
 	}))
+}
+
+func TestStoryDeploymentWhoseGrantNeverArrivedRuns(t *testing.T) {
+	for name, hasKey := range map[string]bool{"key": true, "no-key": false} {
+		t.Run(name, func(t *testing.T) {
+			tell(t, wholeCluster(), func(s *stage) {
+				cut := s.cutOffWorkers()
+				j := s.level.(*clusterLevel).submitSpec(newDeployment(time.Second, hasKey))
+				s.awaitJob(j, "get a lease", func(stored *fsm.Job) bool { return stored.Lease != 0 })
+				s.sleep(22 * time.Second)
+				cut.end()
+				s.requireSuccess(j)
+			})
+		})
+	}
+}
+
+// The deployment starts, but no report of that arrives. Its worker returns without the journal that it had.
+func TestStoryLostJournalProvesNothing(t *testing.T) {
+	for name, c := range map[string]struct{ hasKey, isReplaced bool }{
+		"missing": {}, "missing-key": {hasKey: true}, "replaced": {isReplaced: true}, "replaced-key": {hasKey: true, isReplaced: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			tell(t, wholeCluster(), func(s *stage) {
+				l := s.level.(*clusterLevel)
+				k := l.workers[0]
+				l.workers[1].kill()
+				s.sleep(time.Second)
+				oldJournal, err := os.ReadFile(filepath.Join(k.dir, "journal"))
+				must(err)
+				if c.isReplaced {
+					s.requireSuccess(l.submitJob(time.Second, false))
+				}
+				s.disturb("mute "+k.name, &filter{matches: s.net.onOpenConns(k.host), drops: true})
+				j := l.submitSpec(newDeployment(10*time.Second, c.hasKey))
+				s.awaitStart(j)
+				restart := cutWorkerPower(s.world, k)
+				must(os.Remove(filepath.Join(k.dir, "journal")))
+				if c.isReplaced {
+					must(os.WriteFile(filepath.Join(k.dir, "journal"), oldJournal, 0o600))
+				}
+				s.sleep(20 * time.Second)
+				restart()
+				stored := s.awaitJob(j, "finish", hasFinished)
+				s.require(stored.Outcome.Kind == pb.OutcomeKind_OUTCOME_LOST, "the job has %v", stored.Outcome)
+			})
+		})
+	}
 }

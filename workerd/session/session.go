@@ -53,6 +53,8 @@ type Config struct {
 	Disk func() *pb.Disk
 	// Exited returns the leases for WorkerHello.exited. It must not block, and may be nil.
 	Exited func() []uint64
+	// LostJournal returns WorkerHello.lost_journal. It must not block, and may be nil.
+	LostJournal func() bool
 
 	// Page returns the gzipped metrics page with the given name. If Page is nil, the worker serves
 	// no metrics pages.
@@ -252,6 +254,7 @@ func (s *Session) helloMessage(st dialTarget, keys []string) *pb.WorkerMessage {
 		Status:          s.host.Status(),
 		Running:         s.host.Running(),
 		Exited:          s.listExited(),
+		LostJournal:     s.cfg.LostJournal != nil && s.cfg.LostJournal(),
 		Updates:         s.cfg.Update != nil,
 		UpdateError:     s.cfg.UpdateError,
 	}}

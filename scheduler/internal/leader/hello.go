@@ -33,6 +33,7 @@ func (t *term) serveSession(stream SessionStream, hello *pb.WorkerHello, by Call
 		t.log.Debug("worker refused", "pool", hello.Pool, "worker", hello.Name, "remote", by.Remote, "error", err)
 		return err
 	}
+	s.reportUndeliveredGrants()
 	err = s.waitForEnd()
 	t.detachSession(s, err)
 	return err
@@ -110,10 +111,11 @@ func (t *term) attachSession(stream SessionStream, g registration) (*session, er
 		t.reconnects.lastReconnect = now
 	}
 	m.session, m.heardThisTerm = s, true
+	isLate := m.isInOvertime()
 	m.markHeard(now)
 	clear(m.unreported)
 	t.sendWelcome(s)
-	w, err := t.reconcileLeases(s, g.hello)
+	w, err := t.reconcileLeases(s, g.hello, isLate)
 	if err != nil {
 		// Put back the previous session. It has ended, but detachSession must still remove it from
 		// the plan.
@@ -124,6 +126,7 @@ func (t *term) attachSession(stream SessionStream, g registration) (*session, er
 	m.pause, s.slots = w.Pause, w.Slots
 	s.awaitedLevel = levelForOffer(g.hello, w)
 	s.awaitLateReports(g.hello)
+	s.undelivered = s.findUndeliveredGrants(w, g.hello)
 	p.plan.Join(plan.Worker{
 		Name:       s.name,
 		Slots:      w.Slots,
@@ -163,8 +166,8 @@ func (t *term) sendWelcome(s *session) {
 //     state directory, and the lease is abandoned instead.
 //   - The worker is told to kill builds that have no lease.
 //
-// The worker itself reports recorded leases that are no longer running.
-func (t *term) reconcileLeases(s *session, hello *pb.WorkerHello) (w *fsm.Worker, err error) {
+// The worker itself reports recorded leases that are no longer running. isLate means that it returns in its overtime.
+func (t *term) reconcileLeases(s *session, hello *pb.WorkerHello, isLate bool) (w *fsm.Worker, err error) {
 	arrival := Arrival{Holder: &pb.Holder{Pool: s.pool.name, Worker: s.name, KeySha256: s.key[:]}, HighestLease: fsm.LeaseID(hello.HighestLease)}
 	t.store.View(func(st *fsm.State) {
 		arrival.At = st.Now()
@@ -183,7 +186,7 @@ func (t *term) reconcileLeases(s *session, hello *pb.WorkerHello) (w *fsm.Worker
 			switch forgotten := !runs && uint64(j.Lease) > hello.HighestLease; {
 			case runs && j.Cancel != nil:
 				s.sendStop(&pb.Stop{Lease: uint64(j.Lease), Reason: pb.StopReason_STOP_CANCELLED, Message: j.Cancel.Reason})
-			case forgotten && (s.worker.leases[j.Lease] || j.Lease <= w.Begun || !s.supportsJob(j)):
+			case forgotten && (s.mayHaveBegun(j, w, hello, isLate) || !s.supportsJob(j)):
 				s.worker.abandonLease(j.Lease)
 				arrival.Disowned = append(arrival.Disowned, j.Lease)
 			case forgotten:

@@ -26,6 +26,7 @@ type workerState struct {
 	heardThisTerm bool                          // the worker has connected to this leader
 	knownBefore   bool                          // the worker was registered before this term
 	leases        map[fsm.LeaseID]bool          // true once the worker has reported starting the lease
+	highestBegun  fsm.LeaseID                   // the highest lease that it has reported starting in this term
 	unreported    map[fsm.LeaseID]time.Duration // leases missing from its heartbeats, and since when
 
 	graceUntil    time.Duration // its leases do not expire before this time

@@ -53,8 +53,9 @@ type session struct {
 
 	// Guarded by the term's lock.
 	status        *pb.WorkerStatus
-	disk          *pb.Disk    // from the worker's last heartbeat
-	lastSentLease fsm.LeaseID // leases up to this one were already sent or reconciled
+	disk          *pb.Disk      // from the worker's last heartbeat
+	lastSentLease fsm.LeaseID   // leases up to this one were already sent or reconciled
+	undelivered   []fsm.LeaseID // see findUndeliveredGrants
 
 	awaitedReports     map[fsm.LeaseID]bool // see awaitLateReports
 	awaitsReportsUntil time.Duration

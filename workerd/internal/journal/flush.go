@@ -200,6 +200,7 @@ func (j *Journal) loadFile() error {
 	for _, r := range found {
 		j.state.applyRecord(r)
 	}
+	j.wasWhole, j.highestAtOpen = sound && damage < 0, j.state.highest
 	if damage >= 0 || (!sound && len(b) > len(magic)) {
 		// The lost records may have been leases, so treat every number up to the highest as seen.
 		j.state.floor = j.state.highest

@@ -29,6 +29,9 @@ var ErrClosed = errors.New("the journal is closed")
 
 // Journal is one worker's journal. It is safe for concurrent use.
 type Journal struct {
+	wasWhole      bool // Open has found a file without damage
+	highestAtOpen uint64
+
 	dir    string
 	log    hclog.Logger
 	synced func(time.Duration) // called with the duration of each flush
@@ -241,4 +244,11 @@ func (j *Journal) Close() error {
 	}
 	j.closed = true
 	return errors.Join(err, j.file.Close())
+}
+
+// MayLackLeases reports whether the file was missing or damaged, and no higher lease has been recorded since.
+func (j *Journal) MayLackLeases() bool {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	return !j.wasWhole && j.state.highest == j.highestAtOpen
 }
