@@ -28,7 +28,8 @@ func (s *State) mayBringLateResult(id LeaseID, out *pb.Outcome) bool {
 func (s *State) finishLate(j *Job, a *Attempt, reported *pb.Outcome, facts *pb.FinishFacts) Result {
 	done := Result{Job: j.ID, Lease: a.Lease, Attempt: a.No, Worker: a.Worker, Recorded: true, Outcome: a.Outcome}
 	hasExited := isOwnExit(reported)
-	endsWait := j.AwaitsResult() && reported.GetCommand() == pb.CommandState_COMMAND_STATE_NOT_STARTED
+	wasStopped := reported.GetCommand() == pb.CommandState_COMMAND_STATE_STOPPED && s.level >= StoppedLevel
+	endsWait := j.AwaitsResult() && (wasStopped || reported.GetCommand() == pb.CommandState_COMMAND_STATE_NOT_STARTED)
 	switch {
 	case a.Late != nil:
 		done.Repeat = true
@@ -38,8 +39,8 @@ func (s *State) finishLate(j *Job, a *Attempt, reported *pb.Outcome, facts *pb.F
 		// The attempt's files were removed when its lease ended.
 		done.Outcome = s.replaceEnding(j, endingOf(reported, facts, facts.GetStoresFiles()), measurementsOf(reported))
 	case endsWait && s.MayCountLate(a.Lease):
-		unstarted := &pb.Outcome{Kind: a.Outcome.GetKind(), Message: a.Outcome.GetMessage(), Command: reported.GetCommand()}
-		done.Outcome = s.replaceEnding(j, ending{outcome: unstarted, isReported: true}, "")
+		withFact := &pb.Outcome{Kind: a.Outcome.GetKind(), Message: a.Outcome.GetMessage(), Command: reported.GetCommand()}
+		done.Outcome = s.replaceEnding(j, ending{outcome: withFact, isReported: true}, "")
 	case hasExited:
 		next := cloneJobAndAttempts(j)
 		own, _ := next.Attempt(a.No)

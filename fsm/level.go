@@ -1,14 +1,14 @@
 package fsm
 
 // FeatureLevel is the newest feature level that this binary understands.
-const FeatureLevel = 17
+const FeatureLevel = 18
 
 // The feature levels, by the features that they introduced. A command names the level that it needs
 // in MinLevel, and a node that only understands older levels stops instead of applying it. The
 // numbers are stored in logs and snapshots, so they never change.
 //
 // A level is closed once a release has it: nodes of that release claim to understand all of it.
-// Level 17 is part of release 0.8.0.
+// Level 17 is part of release 0.8.0, and level 18 is still open.
 //
 // Packages proto and workerd may not import fsm, and repeat the numbers that they need. The
 // levels of job options are in proto/jobkind/features.go.
@@ -81,6 +81,8 @@ const (
 	FactsLevel        = 17 // attempts record how far their command got and their machine's fault, and late results count
 	AtMostOnceLevel   = 17 // a job can forbid a second start
 	NodeSettingsLevel = 17 // the state has the nodes' last settings
+
+	StoppedLevel = 18 // a late report that a command was stopped ends the wait for its result
 )
 
 // FirstGatedLevel is the first feature level whose commands wait until the whole cluster has it.

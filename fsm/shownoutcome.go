@@ -5,6 +5,8 @@ import (
 	"strings"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/weirbuild/weir/proto/pb"
 )
 
@@ -36,7 +38,13 @@ func shownUnrepeatedOutcome(j *Job) *pb.Outcome {
 	if last == nil { // a restore has ended it
 		return j.Outcome
 	}
-	return last.Phases.addTo(j.Outcome)
+	if last.Outcome.GetCommand() != pb.CommandState_COMMAND_STATE_STOPPED {
+		return last.Phases.addTo(j.Outcome)
+	}
+	message := "the command was stopped while it ran, and a job with --at-most-once is not repeated (" + last.Outcome.GetMessage() + ")"
+	shown := proto.CloneOf(j.Outcome)
+	shown.Message = clipText(message, MaxReasonLen)
+	return last.Phases.addTo(shown)
 }
 
 // waitLimitMessage describes a job that reached its wait limit.

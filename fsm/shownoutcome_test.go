@@ -1,6 +1,7 @@
 package fsm_test
 
 import (
+	"strings"
 	"testing"
 
 	"github.com/weirbuild/weir/fsm"
@@ -72,5 +73,18 @@ func TestShownOutcomeOfUndeliveredDeploymentHasMeasurements(t *testing.T) {
 	})
 	if shown.Kind != pb.OutcomeKind_OUTCOME_WORKER_ERROR || len(shown.Phases) != 1 || shown.Usage == nil {
 		t.Errorf("shown is %v", shown)
+	}
+}
+
+func TestShownOutcomeOfStoppedDeployment(t *testing.T) {
+	for _, isLate := range []bool{false, true} {
+		s := startDeployment(t, fsm.StoppedLevel)
+		if isLate {
+			fsmtest.Apply(t, s, fsmtest.Expire(1, pb.OutcomeKind_OUTCOME_WORKER_LOST, "silent"))
+		}
+		shown := reportDeployment(t, s, &pb.Outcome{Kind: pb.OutcomeKind_OUTCOME_EVICTED, Command: pb.CommandState_COMMAND_STATE_STOPPED})
+		if shown.GetKind() != pb.OutcomeKind_OUTCOME_LOST || !strings.Contains(shown.GetMessage(), "stopped while it ran") {
+			t.Errorf("late: %v; shown is %v", isLate, shown)
+		}
 	}
 }

@@ -57,7 +57,7 @@ func (w *Worker) runAttempt(a *attempt, ticket journal.Ticket, task executor.Tas
 		w.explainInLog(spool.ID{Lease: a.lease, Job: a.grant.Job, Attempt: a.grant.Attempt}, err)
 	}
 	label := ""
-	if returned := w.returnedOutcome(a, err); returned != nil {
+	if returned := w.returnedOutcome(a, task.Spec, err); returned != nil {
 		outcome = a.preferExit(task.Spec, returned)
 	} else if err != nil {
 		outcome, label = a.preferExit(task.Spec, workerError(err)), errorLabel(err)
@@ -66,6 +66,9 @@ func (w *Worker) runAttempt(a *attempt, ticket journal.Ticket, task executor.Tas
 		w.cacheHints.Ended(hint, a.lease, jobkind.Of(task.Spec), cmp.Or(task.Files.LeftCache(), left))
 	}
 	outcome = a.completeReport(task, outcome)
+	if err != nil && a.hasStoppedDeployment(task.Spec, outcome) {
+		outcome.Command = pb.CommandState_COMMAND_STATE_STOPPED
+	}
 	outcome.Phases, outcome.Usage = phases, meter.Total()
 	// Call Finish before endAttempt, because a draining worker may stop as soon as it sees the
 	// attempt end.

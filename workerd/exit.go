@@ -73,9 +73,15 @@ func (a *attempt) completeReport(task executor.Task, outcome *pb.Outcome) *pb.Ou
 	return cleanOutcome(report)
 }
 
+// hasStoppedDeployment reports whether this worker has itself ended the running command of an at-most-once job.
+func (a *attempt) hasStoppedDeployment(spec *pb.JobSpec, report *pb.Outcome) bool {
+	return spec.GetAtMostOnce() && a.ctx.Err() != nil && report.Command == pb.CommandState_COMMAND_STATE_UNKNOWN
+}
+
 // hasLateReport reports whether the cluster has a use for the outcome of an attempt whose lease is over.
 func (a *attempt) hasLateReport(outcome *pb.Outcome) bool {
-	return a.exit.Load() != nil || (a.grant.ReadsFacts && outcome.Command == pb.CommandState_COMMAND_STATE_NOT_STARTED)
+	endsWait := outcome.Command == pb.CommandState_COMMAND_STATE_NOT_STARTED || outcome.Command == pb.CommandState_COMMAND_STATE_STOPPED
+	return a.exit.Load() != nil || (a.grant.ReadsFacts && endsWait)
 }
 
 // listExited returns the leases whose command has exited, and whose result the cluster does not have.

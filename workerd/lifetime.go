@@ -89,7 +89,7 @@ func (w *Worker) admitAttempt(a *attempt) error {
 // returnedOutcome returns the outcome of an attempt that ended with err because the worker is
 // shutting down, or because the job's files are unavailable. It returns nil if the attempt ended
 // for another reason.
-func (w *Worker) returnedOutcome(a *attempt, err error) *pb.Outcome {
+func (w *Worker) returnedOutcome(a *attempt, spec *pb.JobSpec, err error) *pb.Outcome {
 	_, isRefused := errors.AsType[*grantRefusedError](err)
 	isHandedBack := err != nil && context.Cause(a.ctx) == errHandedBack
 	switch {
@@ -101,6 +101,8 @@ func (w *Worker) returnedOutcome(a *attempt, err error) *pb.Outcome {
 		return executor.Returned(err.Error())
 	case errors.Is(err, jobfiles.ErrFilesAway):
 		return executor.Returned(err.Error())
+	case isHandedBack && spec.GetAtMostOnce(): // it returns to the queue only if it has not started
+		return executor.Returned("the worker was shut down")
 	case isHandedBack:
 		return executor.Returned("the worker was shut down, and handed the job back")
 	}

@@ -6,6 +6,7 @@ import (
 	"context"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
@@ -125,4 +126,13 @@ func TestStoryLostJournalProvesNothing(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestStoryDeploymentWithKeyIsKnownToBeStopped(t *testing.T) {
+	tell(t, wholeCluster(), func(s *stage) {
+		j, cut := s.loseWorkersDuring(newDeployment(time.Minute, true))
+		cut.end()
+		shown := fsm.JobPB(s.awaitJob(j, "finish", hasFinished), false).Outcome
+		s.require(strings.Contains(shown.Message, "stopped while it ran"), "the job has %v", shown)
+	})
 }

@@ -231,6 +231,8 @@ func (l *clusterLevel) verifyExits(stored *fsm.Job) {
 		switch {
 		case hasStarted && known.Command == pb.CommandState_COMMAND_STATE_NOT_STARTED:
 			l.w.report("start-denied", "job %v, attempt %d has started: %v", stored.ID, a.No, known)
+		case known.Command == pb.CommandState_COMMAND_STATE_STOPPED && b.exit != pb.OutcomeKind_OUTCOME_UNSPECIFIED:
+			l.w.report("false-stop", "job %v, attempt %d has %v, and its build %v", stored.ID, a.No, known, b.exit)
 		case isExit && known.Kind != b.exit:
 			l.w.report("false-exit", "job %v, attempt %d has %v, and its build %v", stored.ID, a.No, known.Kind, b.exit)
 		case b.isRecorded && !isExit:

@@ -21,7 +21,7 @@ var (
 	ErrCancelled = errors.New("job cancelled")
 	// ErrFenced means that the lease is over, so another worker may be running the job. Its
 	// processes are killed at once.
-	ErrFenced = errors.New("the lease has ended, and another worker may be running this job")
+	ErrFenced = errors.New("the cluster has ended this attempt's lease")
 	// ErrKilled means that the worker was told to stop without waiting. The job's processes are
 	// killed at once.
 	ErrKilled = errors.New("the worker was told to stop at once")

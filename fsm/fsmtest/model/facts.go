@@ -21,6 +21,7 @@ const (
 	evicted     = pb.OutcomeKind_OUTCOME_EVICTED
 
 	notStarted       = pb.CommandState_COMMAND_STATE_NOT_STARTED
+	commandStopped   = pb.CommandState_COMMAND_STATE_STOPPED
 	stepSucceeded    = pb.CommandState_COMMAND_STATE_STEP_SUCCEEDED
 	commandSucceeded = pb.CommandState_COMMAND_STATE_SUCCEEDED
 	commandFailed    = pb.CommandState_COMMAND_STATE_FAILED
@@ -106,8 +107,8 @@ func (m *Model) finishLate(j *fsm.Job, a *fsm.Attempt, c *pb.FinishAttempt) bool
 	switch {
 	case counts && hasExited:
 		m.countLate(j, readReport(c, c.Facts.StoresFiles), c.Facts.IsRepeatable)
-	case counts && isAwaiting(j) && report.Command == notStarted:
-		a.Outcome = &pb.Outcome{Kind: a.Outcome.Kind, Message: a.Outcome.Message, Command: notStarted}
+	case counts && isAwaiting(j) && (report.Command == notStarted || (report.Command == commandStopped && m.level >= fsm.StoppedLevel)):
+		a.Outcome = &pb.Outcome{Kind: a.Outcome.Kind, Message: a.Outcome.Message, Command: report.Command}
 		m.continueJob(j, false)
 	case hasExited:
 		a.Late = proto.CloneOf(report)

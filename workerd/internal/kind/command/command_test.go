@@ -188,7 +188,7 @@ func TestStopCauses(t *testing.T) {
 		}{
 			"cancelled, polite":           {polite, executor.ErrCancelled, false, pb.OutcomeKind_OUTCOME_CANCELLED, "bye\nJob cancelled\n"},
 			"cancelled, then killed":      {deaf, executor.ErrCancelled, true, pb.OutcomeKind_OUTCOME_CANCELLED, "Job cancelled\n"},
-			"fenced":                      {deaf, executor.ErrFenced, false, 0, "another worker may be running this job\n"},
+			"fenced":                      {deaf, executor.ErrFenced, false, 0, "the cluster has ended this attempt's lease\n"},
 			"killed with the worker":      {polite, executor.ErrKilled, false, 0, "told to stop at once\n"},
 			"for a reason nobody defined": {deaf, errors.New("odd"), false, 0, "odd\n"},
 		} {
