@@ -149,35 +149,6 @@ func showPastJobs(ctx context.Context, t *ui.Table, cl *client.Client, w *pb.Wor
 	}
 }
 
-func newWorkerEvict(e *cmdenv.Env) *cobra.Command {
-	var why string
-	c := &cobra.Command{
-		Use: "evict POOL NAME [JOB...]", Short: "Move running jobs from a worker back to the queue",
-		Long: "Move running jobs from a worker back to their places in the queue: the named jobs, or all. The worker kills " +
-			"their processes. This does not count as a failed attempt. Pause the worker first, or it may get the same jobs " +
-			"again.",
-		Example: "  weir worker pause linux w1 && weir worker evict linux w1",
-		Args:    cobra.MinimumNArgs(2), ValidArgsFunction: completeWorkers(e),
-		RunE: func(c *cobra.Command, args []string) error {
-			req := &pb.EvictJobsRequest{Pool: args[0], Worker: args[1], Reason: why}
-			for _, text := range args[2:] {
-				id, err := jobview.ParseID(text)
-				if err != nil {
-					return err
-				}
-				req.Jobs = append(req.Jobs, id)
-			}
-			return e.WithClient(func(cl *client.Client) error {
-				r, err := cl.Admin().EvictJobs(c.Context(), req)
-				return e.ReportSuccess(err, "moved %s from worker %s back to the queue", ui.Count(len(r.GetJobs()), "job", "jobs"), args[1])
-			})
-		},
-	}
-	e.AddClientFlags(c)
-	c.Flags().StringVar(&why, "reason", "", "`text` to keep in the jobs' history")
-	return c
-}
-
 // describeStepLimits formats a worker's limits for one command or build step as FLAG=VALUE pairs.
 func describeStepLimits(l *pb.Limits) string {
 	var flags []string

@@ -1942,6 +1942,7 @@ type JobView struct {
 	NotBeforeMs int64                  `protobuf:"varint,12,opt,name=not_before_ms,json=notBeforeMs,proto3" json:"not_before_ms,omitempty"` // end of its back-off; 0: it is not in back-off
 	// expected duration divided by the client's rate; the client's next job is delayed by this much
 	CostMs        int64 `protobuf:"varint,11,opt,name=cost_ms,json=costMs,proto3" json:"cost_ms,omitempty"`
+	AtMostOnce    bool  `protobuf:"varint,13,opt,name=at_most_once,json=atMostOnce,proto3" json:"at_most_once,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2058,6 +2059,13 @@ func (x *JobView) GetCostMs() int64 {
 		return x.CostMs
 	}
 	return 0
+}
+
+func (x *JobView) GetAtMostOnce() bool {
+	if x != nil {
+		return x.AtMostOnce
+	}
+	return false
 }
 
 type WorkerView struct {
@@ -2999,7 +3007,7 @@ const file_weir_v1_admin_proto_rawDesc = "" +
 	"\x04pool\x18\x01 \x01(\v2\r.weir.v1.PoolR\x04pool\x12&\n" +
 	"\x05queue\x18\x02 \x03(\v2\x10.weir.v1.JobViewR\x05queue\x12-\n" +
 	"\aworkers\x18\x03 \x03(\v2\x13.weir.v1.WorkerViewR\aworkers\x12*\n" +
-	"\x06shares\x18\x04 \x03(\v2\x12.weir.v1.ShareViewR\x06shares\"\xcd\x02\n" +
+	"\x06shares\x18\x04 \x03(\v2\x12.weir.v1.ShareViewR\x06shares\"\xef\x02\n" +
 	"\aJobView\x12\x10\n" +
 	"\x03job\x18\x01 \x01(\x04R\x03job\x12\x16\n" +
 	"\x06client\x18\x02 \x01(\tR\x06client\x12\x1d\n" +
@@ -3015,7 +3023,9 @@ const file_weir_v1_admin_proto_rawDesc = "" +
 	"started_ms\x18\n" +
 	" \x01(\x03R\tstartedMs\x12\"\n" +
 	"\rnot_before_ms\x18\f \x01(\x03R\vnotBeforeMs\x12\x17\n" +
-	"\acost_ms\x18\v \x01(\x03R\x06costMs\"\xd5\x01\n" +
+	"\acost_ms\x18\v \x01(\x03R\x06costMs\x12 \n" +
+	"\fat_most_once\x18\r \x01(\bR\n" +
+	"atMostOnce\"\xd5\x01\n" +
 	"\n" +
 	"WorkerView\x12'\n" +
 	"\x06worker\x18\x01 \x01(\v2\x0f.weir.v1.WorkerR\x06worker\x12*\n" +

@@ -103,7 +103,7 @@ func (p *Pool) ShowWorker(s *fsm.State, w *pb.Worker, most int) *pb.WorkerView {
 func (p *Pool) jobView(j *fsm.Job) *pb.JobView {
 	v := &pb.JobView{
 		Job: uint64(j.ID), Client: j.Client, CacheHint: j.Hint, Urgent: j.Urgent, Slots: j.Slots,
-		SubmittedMs: j.Submitted, FairStartMs: j.FairStart, CostMs: j.Charge,
+		SubmittedMs: j.Submitted, FairStartMs: j.FairStart, CostMs: j.Charge, AtMostOnce: j.AtMostOnce,
 	}
 	if p.policy.ByLoad { // older clients would wrongly show the fair start time as the time of the job's turn
 		v.FairStartMs = j.Submitted

@@ -26,6 +26,7 @@ func TestOperatorCommands(t *testing.T) {
 	t.Run("pool-pause", func(t *testing.T) { testPoolPause(w.forSubtest(t)) })
 	t.Run("rerun", func(t *testing.T) { testRerun(w.forSubtest(t)) })
 	t.Run("rules", func(t *testing.T) { testRules(w.forSubtest(t)) })
+	t.Run("evict-deployment", func(t *testing.T) { testEvictDeployment(w.forSubtest(t)) })
 	t.Run("evict", func(t *testing.T) { testEvict(w.forSubtest(t)) })
 	t.Run("support", func(t *testing.T) { testSupport(w.forSubtest(t)) })
 	t.Run("update", func(t *testing.T) { testUpdate(w.forSubtest(t)) })
@@ -227,4 +228,12 @@ func testRerun(w *world) {
 	w.checkRefused(w.weir(w.AdminFile, "jobs", "--pool", "reran"), 4, `no pool "reran"`)
 	w.touch("job-1")
 	w.waitForJob(waits)
+}
+
+func testEvictDeployment(w *world) {
+	w.worker("once", "o1", w.createPool("once", nil), 1)
+	deployment := w.startWeir(w.createClient("deployer"), "submit", "--pool", "once", "--at-most-once", "--", "sh", "-c", "echo begun; sleep 1000")
+	w.WaitUntil("the deployment", func() bool { return deployment.out.Contains("\nbegun\n") })
+	w.checkAnswer(w.weir(w.AdminFile, "worker", "evict", "once", "o1"), 0, "moved 0 jobs", "and stopped job ")
+	w.checkAnswer(deployment.wait(), 6, "stopped while it ran")
 }

@@ -3,7 +3,10 @@ package cmdenv
 import (
 	"bufio"
 	"fmt"
+	"os"
 	"strings"
+
+	"github.com/charmbracelet/x/term"
 
 	"github.com/weirbuild/weir/cli/internal/ui"
 )
@@ -34,4 +37,18 @@ func (e *Env) AskToGoOn() bool {
 		fmt.Fprintln(e.Stderr)
 	}
 	return answer == "yes"
+}
+
+// ConfirmAtTerminal prints the warning doubt, unless it is empty, and asks whether to continue. It
+// asks only at a terminal, so that scripts are not blocked.
+func (e *Env) ConfirmAtTerminal(doubt string) error {
+	if doubt == "" {
+		return nil
+	}
+	e.AnnounceRisk(doubt)
+	in, isFile := e.Stdin.(*os.File)
+	if isFile && term.IsTerminal(in.Fd()) && TerminalWidth(e.Stderr) > 0 && !e.AskToGoOn() {
+		return UsageError("nothing has been changed: the answer was not yes")
+	}
+	return nil
 }

@@ -77,26 +77,26 @@ func (s *installer) install(ctx context.Context, nodes []string, isGiven func(fl
 		s.PrintWrapped("setting up a NEW cluster, since %s has none. To extend one, name its directory with --dir; "+
 			"if that is lost, see `weir setup reclaim`", s.dir)
 	}
-	if err := s.confirmAtTerminal(s.describeNewPool()); err != nil {
+	if err := s.ConfirmAtTerminal(s.describeNewPool()); err != nil {
 		return err
 	}
 	if err := s.checkMachines(ctx); err != nil {
 		return cmdenv.UsageError("%w\nNothing has been changed. Fix this and run the command again", withUserAdvice(err))
 	}
-	if err := s.confirmAtTerminal(s.describeOlderPackage()); err != nil {
+	if err := s.ConfirmAtTerminal(s.describeOlderPackage()); err != nil {
 		return err
 	}
-	if err := s.confirmAtTerminal(s.describeZoneDoubts()); err != nil {
+	if err := s.ConfirmAtTerminal(s.describeZoneDoubts()); err != nil {
 		return err
 	}
-	if err := s.confirmAtTerminal(s.describeSettingsDoubts()); err != nil {
+	if err := s.ConfirmAtTerminal(s.describeSettingsDoubts()); err != nil {
 		return err
 	}
 	wrongProfile, err := s.measureRoundTrips()
 	if err != nil {
 		return cmdenv.UsageError("%w\nNothing has been changed. Fix this and run the command again", err)
 	}
-	if err := s.confirmAtTerminal(wrongProfile); err != nil {
+	if err := s.ConfirmAtTerminal(wrongProfile); err != nil {
 		return err
 	}
 	if err := s.confirmRestore(); err != nil {

@@ -7,8 +7,6 @@ import (
 	"path/filepath"
 	"slices"
 
-	"github.com/charmbracelet/x/term"
-
 	"github.com/weirbuild/weir/cli/internal/capfile"
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/health"
@@ -117,20 +115,6 @@ func (s *installer) describeNewPool() string {
 		names = append(names, ui.Clean(p.Name))
 	}
 	return fmt.Sprintf("This creates the new pool %s. So far the cluster has: %s.", s.Pool, ui.AbbreviateNames(names))
-}
-
-// confirmAtTerminal prints the warning doubt, unless it is empty, and asks whether to continue. It
-// asks only at a terminal, so that scripts are not blocked.
-func (s *installer) confirmAtTerminal(doubt string) error {
-	if doubt == "" {
-		return nil
-	}
-	s.AnnounceRisk(doubt)
-	in, isFile := s.Stdin.(*os.File)
-	if isFile && term.IsTerminal(in.Fd()) && cmdenv.TerminalWidth(s.Stderr) > 0 && !s.AskToGoOn() {
-		return cmdenv.UsageError("nothing has been changed: the answer was not yes")
-	}
-	return nil
 }
 
 // refuseRevokedPoolFile returns an error if the cluster no longer accepts the capability that the

@@ -130,3 +130,15 @@ func FindJobsWhere(ctx context.Context, cl *client.Client, req *pb.ListJobsReque
 		req.Before, req.Limit = page.NextBefore, want-uint32(len(found.Jobs))
 	}
 }
+
+// NameJobs returns a text such as "job 7" or "jobs 7, 9".
+func NameJobs(ids []uint64) string {
+	texts := make([]string, len(ids))
+	for i, id := range ids {
+		texts[i] = strconv.FormatUint(id, 10)
+	}
+	if len(ids) == 1 {
+		return "job " + texts[0]
+	}
+	return "jobs " + strings.Join(texts, ", ")
+}

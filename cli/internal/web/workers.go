@@ -3,12 +3,12 @@ package web
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"net/http"
 	"slices"
 	"strings"
 
 	"github.com/weirbuild/weir/cli/internal/joblookup"
+	"github.com/weirbuild/weir/cli/internal/jobview"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
@@ -144,7 +144,12 @@ func changeWorker(ctx context.Context, v *viewer, r *http.Request) (to, notice s
 		return to, notice, err
 	case "evict":
 		done, err := v.client.Admin().EvictJobs(ctx, &pb.EvictJobsRequest{Pool: pool, Worker: name, Reason: why})
-		return to, fmt.Sprintf("%s went back to the queue.", ui.Count(len(done.GetJobs()), "job", "jobs")), err
+		stopped := done.GetAtMostOnce()
+		notice = ui.Count(len(done.GetJobs())-len(stopped), "job", "jobs") + " went back to the queue."
+		if len(stopped) > 0 {
+			notice += " Stopped " + jobview.NameJobs(stopped) + ": a job that runs at most once is not repeated."
+		}
+		return to, notice, err
 	}
 	return "", "", errBadRequest
 }

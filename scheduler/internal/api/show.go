@@ -54,7 +54,7 @@ func (s *Server) ShowWorker(ctx context.Context, req *pb.ShowWorkerRequest) (*pb
 // evictions is the number of evictions that EvictJobs proposes concurrently.
 const evictions = 64
 
-// EvictJobs evicts running jobs from a worker: the named ones, or all. They are queued again.
+// EvictJobs evicts running jobs from a worker: the named ones, or all. They are queued again, unless they run at most once.
 func (s *Server) EvictJobs(ctx context.Context, req *pb.EvictJobsRequest) (*pb.EvictJobsReply, error) {
 	if err := auth.From(ctx).MayUsePool(req.Pool); err != nil {
 		return nil, err
@@ -85,6 +85,9 @@ func (s *Server) EvictJobs(ctx context.Context, req *pb.EvictJobsRequest) (*pb.E
 	for i, j := range evicted {
 		if done[i] {
 			reply.Jobs = append(reply.Jobs, uint64(j.ID))
+		}
+		if done[i] && j.AtMostOnce {
+			reply.AtMostOnce = append(reply.AtMostOnce, uint64(j.ID))
 		}
 	}
 	return reply, err
