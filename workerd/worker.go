@@ -224,6 +224,7 @@ func (w *Worker) openResources(build Build) error {
 		Page:        pages.gzippedPage,
 		Disk:        w.disk.Load,
 		Exited:      w.listExited,
+		HandsBack:   w.cfg.HandBack,
 		LostJournal: func() bool { return env.HasServed && w.journal.MayLackLeases() },
 		Console:     w.consoles.QueueTicket,
 		Capability:  w.cfg.capability,

@@ -82,13 +82,29 @@ func (c *class) avoidsWorker(w *worker) bool {
 
 // avoidsByName is like avoidsWorker, but ignores whether the worker is held back.
 func (c *class) avoidsByName(w *worker) bool {
-	return len(c.alternatives) > 0 && slices.Contains(c.avoid, w.name)
+	return len(c.alternatives) > 0 && c.wouldAvoid(w)
+}
+
+// wouldAvoid reports whether the class's jobs avoid a worker if they have an alternative.
+func (c *class) wouldAvoid(w *worker) bool {
+	return slices.Contains(c.avoid, w.name) || (w.handsBack && c.avoidsHandBack())
+}
+
+// avoidsHandBack reports whether the class's jobs run at most once, so that being handed back would end them.
+// Such a worker is still better than one that has already failed the job.
+func (c *class) avoidsHandBack() bool {
+	return c.features.Has(jobkind.AtMostOnce) && len(c.ownAvoid) == 0
+}
+
+// mayAvoidWorkers reports whether the class avoids workers now, or may do so later.
+func (c *class) mayAvoidWorkers() bool {
+	return len(c.avoid) > 0 || c.client != "" || c.avoidsHandBack()
 }
 
 // isAlternative reports whether a worker can run the class's jobs instead of the workers that the
 // class avoids. It must be active, suitable and not held back.
 func (c *class) isAlternative(w *worker) bool {
-	return w.isActive() && !w.isHeldBack && !slices.Contains(c.avoid, w.name) && c.couldRun(w)
+	return w.isActive() && !w.isHeldBack && !c.wouldAvoid(w) && c.couldRun(w)
 }
 
 // updateAlternatives is called when a worker starts or stops taking jobs. A class avoids workers
@@ -114,11 +130,26 @@ func (p *Pool) updateAlternatives(w *worker) {
 // refitAvoidedWorkers updates which workers consider the class's jobs, after avoidance was turned on
 // or off.
 func (p *Pool) refitAvoidedWorkers(c *class) {
-	for _, name := range c.avoid {
+	for _, name := range p.listAvoidable(c) {
 		if w, ok := p.workers[name]; ok && w.connected {
 			p.refitToClass(w, c)
 		}
 	}
+}
+
+// listAvoidable returns the sorted names of the workers that the class would avoid.
+func (p *Pool) listAvoidable(c *class) []string {
+	if !c.avoidsHandBack() {
+		return c.avoid
+	}
+	names := slices.Clone(c.avoid)
+	for name, w := range p.workers {
+		if w.handsBack {
+			names = append(names, name)
+		}
+	}
+	slices.Sort(names)
+	return slices.Compact(names)
 }
 
 // refitToClass updates whether a worker considers the class's jobs.
@@ -131,10 +162,9 @@ func (p *Pool) refitToClass(w *worker, c *class) {
 	p.requeueWorker(w)
 }
 
-// addAvoidingClass registers a new class in p.avoiding if it avoids workers now, or may do so later
-// because it belongs to a client with suspects.
+// addAvoidingClass registers a new class in p.avoiding if it may avoid workers.
 func (p *Pool) addAvoidingClass(c *class) {
-	if len(c.avoid) > 0 || c.client != "" {
+	if c.mayAvoidWorkers() {
 		p.findAlternatives(c)
 		p.avoiding = append(p.avoiding, c)
 	}
@@ -143,7 +173,7 @@ func (p *Pool) addAvoidingClass(c *class) {
 // findAlternatives records which workers can run the class's jobs instead of the workers that it
 // avoids.
 func (p *Pool) findAlternatives(c *class) {
-	if len(c.avoid) == 0 && c.client == "" {
+	if !c.mayAvoidWorkers() {
 		return
 	}
 	c.alternatives = map[string]bool{}

@@ -125,6 +125,9 @@ func (p *Pool) explainAvoided(c *class) (lines []string) {
 			lines = append(lines, fmt.Sprintf("avoids worker %q, %s, while other workers can run it", name, why))
 		}
 	}
+	if len(c.alternatives) > 0 && len(p.listAvoidable(c)) > len(c.avoid) {
+		lines = append(lines, "runs at most once, so it avoids workers with --hand-back while other workers can run it")
+	}
 	return lines
 }
 

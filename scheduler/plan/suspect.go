@@ -95,7 +95,7 @@ func (p *Pool) storeSuspects(client string, s suspects) {
 		before := c.avoid
 		c.avoid = mergeNames(c.ownAvoid, s.avoided)
 		p.findAlternatives(c)
-		for _, name := range mergeNames(before, c.avoid) {
+		for _, name := range mergeNames(before, p.listAvoidable(c)) {
 			if w, ok := p.workers[name]; ok && w.connected {
 				p.refitToClass(w, c)
 			}

@@ -23,6 +23,7 @@ type Worker struct {
 	Missing    []*pb.MissingFeature // why the worker lacks some of the other features
 	Inactive   string               // why it takes no jobs, such as "is draining"; empty: it takes jobs
 	MaxJobs    *uint32              // the most jobs that the worker runs at once, even with free slots; nil: only slots count
+	HandsBack  bool                 // it kills its jobs when it is told to stop
 }
 
 type worker struct {
@@ -38,6 +39,7 @@ type worker struct {
 	inactive   string
 	maxJobs    int // most jobs at once, even with free slots; valid with hasMaxJobs
 	hasMaxJobs bool
+	handsBack  bool
 
 	isForgotten bool // the state has forgotten the worker, so it will not return after this session
 
@@ -93,6 +95,7 @@ func (p *Pool) Join(offer Worker) {
 	w.features, w.missing, w.connected, w.inactive = offer.Features, offer.Missing, true, offer.Inactive
 	w.extraSlots, p.mayFillExtraSlot = int(offer.ExtraSlots), true
 	w.resources, w.isForgotten = offer.Resources, false
+	w.handsBack = offer.HandsBack
 	w.setMaxJobs(offer.MaxJobs)
 	p.usages.countLeasesByLabels(w, p.now)
 	p.updateAlternatives(w)

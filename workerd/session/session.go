@@ -30,6 +30,7 @@ type Config struct {
 	InstanceKey []byte // secret that proves the worker's name
 	Slots       uint32
 	ExtraSlots  uint32
+	HandsBack   bool // see WorkerHello
 	Labels      []*pb.Label
 	Kinds       []string             // job kinds that the worker runs; see package jobkind
 	Features    []string             // job features that it supports; see package jobkind
@@ -238,6 +239,7 @@ func (s *Session) helloMessage(st dialTarget, keys []string) *pb.WorkerMessage {
 		InstanceKey:     s.cfg.InstanceKey,
 		Slots:           s.cfg.Slots,
 		ExtraSlots:      s.cfg.ExtraSlots,
+		HandsBack:       s.cfg.HandsBack,
 		Resources:       s.cfg.Resources,
 		Labels:          s.cfg.Labels,
 		Kinds:           s.cfg.Kinds,

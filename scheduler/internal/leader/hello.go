@@ -139,6 +139,7 @@ func (t *term) attachSession(stream SessionStream, g registration) (*session, er
 		Resources:  w.Resources,
 		Inactive:   s.inactiveReason(),
 		MaxJobs:    s.maxJobs(),
+		HandsBack:  g.hello.HandsBack,
 	})
 	chans.Wake(t.results.wake)
 	s.start(stream)
