@@ -19,6 +19,9 @@ import (
 // not counting cluster outages. The cluster usually reports sooner what happened to the log.
 const logCompletionTimeout = 15 * time.Second
 
+// lateLogTimeout is how long Follow waits for the rest of the log after a late result.
+const lateLogTimeout = 5 * time.Second
+
 // errSilent means that the rest of a log has not arrived.
 var errSilent = errors.New("the rest of the log did not arrive")
 
@@ -27,7 +30,7 @@ type Follower interface {
 	// Event is called with the job after each change. A slow follower misses some changes.
 	Event(*pb.JobEvent) error
 	// Log is called with the log of each attempt, from its first byte. If a log stays incomplete,
-	// the last call for it says why.
+	// a call says why. The rest still follows if a lost worker returns with the attempt's result.
 	Log(*pb.LogData) error
 }
 
@@ -62,6 +65,9 @@ type followState struct {
 
 	job     *pb.Job
 	attempt uint32 // the attempt whose log is being read, or was read last
+	offset  int64  // how much of that log the follower has got
+	// awaitsLateResult means that this log has ended incomplete, before its worker had reported a result.
+	awaitsLateResult bool
 }
 
 // storeLatestEvent replaces the pending event with e. It never blocks, because the watch must
@@ -100,7 +106,7 @@ func (f *followState) run(ctx context.Context) error {
 			if news {
 				reader.silence.pauseTimer()
 			}
-			if err := f.to.Log(d); err != nil {
+			if err := f.deliverLog(d); err != nil {
 				return err
 			}
 			if news {
@@ -108,7 +114,7 @@ func (f *followState) run(ctx context.Context) error {
 			}
 		case err := <-reader.done:
 			if why := f.explainMissingLog(err, reader); why != "" {
-				err = f.to.Log(&pb.LogData{Attempt: f.attempt, IncompleteWhy: why})
+				err = f.deliverLog(&pb.LogData{Attempt: f.attempt, IncompleteWhy: why})
 			}
 			if err != nil {
 				return err
@@ -121,6 +127,19 @@ func (f *followState) run(ctx context.Context) error {
 			return nil
 		}
 	}
+}
+
+func (f *followState) deliverLog(d *pb.LogData) error {
+	f.offset += int64(len(d.Data))
+	if d.IncompleteWhy != "" {
+		f.awaitsLateResult = !hasOwnResult(attemptOf(f.job, f.attempt)) && d.IncompleteWhy != errReplaced.Error() && d.IncompleteWhy != shrunk
+	}
+	return f.to.Log(d)
+}
+
+// hasOwnResult reports whether an attempt's worker has said how its command ended.
+func hasOwnResult(a *pb.Attempt) bool {
+	return a.GetOutcome().GetKind() == pb.OutcomeKind_OUTCOME_SUCCEEDED || a.GetOutcome().GetCommand() != pb.CommandState_COMMAND_STATE_UNSPECIFIED
 }
 
 // explainMissingLog returns a message on why the rest of a log is missing, or "" if err has another
@@ -158,16 +177,25 @@ func (r *logReader) advanceAttempt(ctx context.Context) {
 		return
 	}
 	if r.isIdle() {
-		if next := r.f.nextUnreadAttempt(); next != nil {
-			r.startAttempt(ctx, next.Number)
+		switch next := r.f.nextUnreadAttempt(); {
+		case next != nil:
+			r.startAttempt(ctx, next.Number, 0)
+		case r.f.awaitsLateResult && hasOwnResult(attemptOf(r.f.job, r.f.attempt)):
+			// The worker is back. The rest of the log has the error of a late failure.
+			r.startAttempt(ctx, r.f.attempt, r.f.offset)
+			r.startGrace(lateLogTimeout)
 		}
 		return
 	}
 	if a := attemptOf(r.f.job, r.f.attempt); a.GetOutcome() != nil && r.grace == 0 {
-		r.grace = r.f.grace(a)
-		r.silence.restartTimer()
-		r.limiting.Go(r.limitSilence)
+		r.startGrace(r.f.grace(a))
 	}
+}
+
+func (r *logReader) startGrace(grace time.Duration) {
+	r.grace = grace
+	r.silence.restartTimer()
+	r.limiting.Go(r.limitSilence)
 }
 
 // limitSilence stops reading when a working cluster has sent nothing for the grace period. An outage
@@ -202,14 +230,15 @@ func (r *logReader) clusterAnswers() bool {
 	return ctx.Err() == nil && !down
 }
 
-func (r *logReader) startAttempt(ctx context.Context, attempt uint32) {
-	r.f.attempt = attempt
+func (r *logReader) startAttempt(ctx context.Context, attempt uint32, offset int64) {
+	r.f.attempt, r.f.offset = attempt, offset
+	r.f.awaitsLateResult = false
 	ctx, r.cancel = context.WithCancelCause(ctx)
 	r.ctx = ctx
 	done := make(chan error, 1)
 	r.done = done
 	go func() { // The goroutine ends when ctx is cancelled, and logReader.stop waits for it.
-		err := r.f.client.tailLog(ctx, &pb.ReadLogRequest{Job: r.f.id, Attempt: attempt, Follow: true}, cursor{attempt: attempt, silence: &r.silence},
+		err := r.f.client.tailLog(ctx, &pb.ReadLogRequest{Job: r.f.id, Attempt: attempt, Follow: true}, cursor{attempt: attempt, offset: offset, silence: &r.silence},
 			func(d *pb.LogData) error { return sendOrCancel(ctx, r.f.data, d) })
 		switch {
 		case err != nil && errors.Is(context.Cause(ctx), errSilent):

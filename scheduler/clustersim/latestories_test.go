@@ -3,7 +3,9 @@
 package clustersim
 
 import (
+	"context"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -93,5 +95,32 @@ func TestStoryAtMostOnceJobIsLostAfterAnElection(t *testing.T) {
 		cut.end()
 		stored := s.awaitJob(j, "get its result", func(stored *fsm.Job) bool { return stored.Last().Late != nil })
 		s.require(stored.Outcome.Kind == pb.OutcomeKind_OUTCOME_LOST, "the job has %v", stored.Outcome)
+	})
+}
+
+// logCollector is a follower of a job.
+type logCollector struct{ text strings.Builder }
+
+func (*logCollector) Event(*pb.JobEvent) error { return nil }
+
+func (c *logCollector) Log(part *pb.LogData) error {
+	_, err := c.text.Write(part.Data)
+	return err
+}
+
+// The client has given up on the log by the time that the worker returns with a failure.
+func TestStoryFollowerGetsLogOfLateFailure(t *testing.T) {
+	tell(t, wholeCluster(), func(s *stage) {
+		spec := newDeployment(3*time.Second, true)
+		spec.GetCommand().Argv = append(spec.GetCommand().Argv, failArgument)
+		j, cut := s.loseWorkersDuring(spec)
+		s.after(10*time.Second, cut.end)
+		var got logCollector
+		must(s.call("follow the job", func(ctx context.Context) error {
+			_, err := s.level.(*clusterLevel).submitter.Follow(ctx, &pb.WatchRequest{Id: uint64(j.id)}, &got)
+			return err
+		}))
+		want := strings.Join(linesOfBuild(uint64(s.awaitJob(j, "finish", hasFinished).Last().Lease)), "")
+		s.require(strings.Contains(got.text.String(), want), "the log is %q", got.text.String())
 	})
 }
