@@ -121,11 +121,12 @@ fuzz: ## run every fuzzer, each for FUZZTIME (30s)
 
 check: build platforms lint proto-check api-check examples ## format, vet, linters, generated code, stable API, examples, other systems
 
-lint: ## gofmt, vet, staticcheck, errcheck
+lint: ## gofmt, vet, staticcheck, errcheck, actionlint
 	@out=$$(gofmt -l $$(git ls-files '*.go' 2>/dev/null || find . -name '*.go')); test -z "$$out" || { echo "not gofmt-clean:"; echo "$$out"; exit 1; }
 	$(GO) vet ./...
 	$(TOOLS) staticcheck ./...
 	$(TOOLS) errcheck -ignoretests -exclude .errcheck ./...
+	"$$(.ci/tool actionlint)" .github/workflows/*.yml
 
 fmt: ## format the code
 	gofmt -w $$(git ls-files '*.go')

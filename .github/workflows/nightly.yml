@@ -1,0 +1,33 @@
+name: Nightly
+on:
+  schedule:
+    - cron: "17 2 * * *"
+  workflow_dispatch:
+permissions:
+  contents: read
+jobs:
+  part:
+    runs-on: ubuntu-latest
+    strategy:
+      fail-fast: false
+      matrix:
+        part: [race, simulate, chaos, test-release]
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          fetch-depth: 0 # the tests build past releases
+          persist-credentials: false
+      - run: .ci/in-container .ci/nightly ${{ matrix.part }}
+      - uses: actions/upload-artifact@v4
+        if: failure() && matrix.part == 'simulate'
+        with:
+          name: simulation
+          path: bin/simulation
+  govulncheck:
+    runs-on: ubuntu-latest
+    steps:
+      - uses: actions/checkout@v4
+      - uses: actions/setup-go@v5
+        with:
+          go-version: stable
+      - run: go run golang.org/x/vuln/cmd/govulncheck@v1.10.0 ./...
