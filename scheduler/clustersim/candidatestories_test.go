@@ -111,3 +111,18 @@ func TestStoryTransferCandidateHearsLeaderThatDies(t *testing.T) {
 		s.requireCommit()
 	})
 }
+
+// The candidate of a transfer gets the entry that demotes it. Then the winner is lost, and only the candidate
+// reaches a majority of the voters.
+func TestStoryTransferCandidateIsDemoted(t *testing.T) {
+	tell(t, overWAN(fiveNodes()), func(s *stage) {
+		leader, _, candidate := s.roles()
+		winner, resume := s.loseTransferElection(leader, candidate)
+		s.mustOperate(demote, candidate)
+		resume()
+		s.begin("power", winner)
+		voters := hostsOf(s.machinesExcept(candidate))
+		s.disturb("cut the voters apart", &filter{matches: between(voters, voters), drops: true})
+		s.requireSameLeader(20 * time.Second)
+	})
+}
