@@ -11,7 +11,7 @@ import (
 )
 
 // slower is a profile that differs from the profile patient, but can run in the same cluster.
-var slower = Profile{"slower", 400 * time.Millisecond, 400 * time.Millisecond, 400 * time.Millisecond, time.Second}
+var slower = Profile{"slower", 1600 * time.Millisecond, 1600 * time.Millisecond, 1600 * time.Millisecond, 3 * time.Second}
 
 // mixedCluster returns a cluster in which each node runs the profile given for its name.
 func mixedCluster(t *testing.T, nodes int, profile map[string]Profile) *testCluster {
@@ -41,7 +41,7 @@ func TestNodeWithAnotherProfileDoesNotJoin(t *testing.T) {
 	odd.start()
 	eventually(t, "the refusal", func() error {
 		s := odd.node.Status()
-		for _, want := range []string{"the leader, node n1, runs profile patient (300 ms)", "node n2 would join with slower (400 ms)", profileMismatchHint} {
+		for _, want := range []string{"the leader, node n1, runs profile patient (1500 ms)", "node n2 would join with slower (1600 ms)", profileMismatchHint} {
 			if s.Ready || !strings.Contains(s.Why, want) || strings.Contains(s.Why, "no leader") {
 				return fmt.Errorf("ready: %v, and it says %q", s.Ready, s.Why)
 			}
@@ -83,9 +83,9 @@ func TestProfileIsChangedOnOneNodeAfterTheOther(t *testing.T) {
 		eventually(t, "a warning", func() error {
 			leader := c.leader()
 			if leader == n { // as the leader, the changed node warns about both other nodes
-				return leader.checkWarning("node n2 runs profile patient (300 ms), node n3 runs profile patient")
+				return leader.checkWarning("node n2 runs profile patient (1500 ms), node n3 runs profile patient")
 			}
-			return leader.checkWarning("node n1 runs profile slower (400 ms), this node runs patient (300 ms): " + profileMismatchHint)
+			return leader.checkWarning("node n1 runs profile slower (1600 ms), this node runs patient (1500 ms): " + profileMismatchHint)
 		})
 	}
 	c.voters("n1", "n2", "n3")

@@ -6,6 +6,7 @@ import (
 	"net"
 	"path/filepath"
 	"testing"
+	"time"
 
 	"github.com/weirbuild/weir/internal/testenv"
 )
@@ -32,7 +33,7 @@ func TestCatchingUpOverASlowLink(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
 	t.Run("log", func(t *testing.T) {
 		t.Parallel()
-		c := newTestCluster(t, 3, nil) // in this profile, a call between nodes times out after a second
+		c := newTestCluster(t, 3, func(c *Config) { c.Profile.RPC = time.Second }) // shorter than one append takes
 		c.startAll()
 		late := c.followers(c.leader())[0]
 		late.kill()
@@ -45,7 +46,7 @@ func TestCatchingUpOverASlowLink(t *testing.T) {
 	})
 	t.Run("snapshot", func(t *testing.T) {
 		t.Parallel()
-		c := newTestCluster(t, 3, func(c *Config) { c.TrailingLogs = 1 })
+		c := newTestCluster(t, 3, func(c *Config) { c.TrailingLogs, c.Profile.RPC = 1, time.Second })
 		c.startAll()
 		late := c.followers(c.leader())[0]
 		late.kill()

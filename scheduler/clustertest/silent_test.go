@@ -20,7 +20,7 @@ import (
 // forwarded to it go to the next leader, and its direct clients switch to another node.
 func TestCallsOutliveASilentLeader(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
-	c := Start(t, Options{})
+	c := Start(t, Options{Change: func(c *scheduler.Config) { c.Profile = "local" }}) // the election must fit into one call
 	c.NewPool("p", nil)
 	ci := c.NewClient("ci")
 	leader, followers := c.leaderAndFollowers()

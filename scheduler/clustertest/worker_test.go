@@ -43,7 +43,7 @@ const leastHold = 2*4*time.Second - 1200*time.Millisecond
 // lost and the jobs run again. The old attempts' results are ignored.
 func TestAllWorkersFallSilent(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
-	c := Start(t, Options{})
+	c := Start(t, Options{Change: func(c *scheduler.Config) { c.Profile = "local" }}) // the test waits for three leases' time
 	worker := c.NewPool("p", nil)
 	builds := NewBuilds()
 	c.StartWorker(worker, "p", "w1", 2, builds)
