@@ -19,7 +19,7 @@ PARALLEL  ?= -parallel $(shell echo $$((2 * $(PROCESSOR_COUNT))))
 LONGEST := ./cli/e2e/processtest ./cli/release/packages ./workerd/internal/kind/docker ./cli/e2e/streamtest ./cli/e2e/cachetest ./scheduler/clustertest ./raftnode ./scheduler/internal/leader ./proto/client ./scheduler/internal/buildlog \
   ./workerd/internal/source/git ./workerd/session ./cli/release ./cli/e2e/treetest ./cli/internal/web ./workerd/internal/kind/obuilder ./workerd/internal/container/fetch ./workerd/supervise
 
-.PHONY: help build install tag release platforms demo test test-slow test-deps race compile-race simulate chaos fuzz check lint fmt proto proto-check examples bench test-release test-gitea vm-test test-processors test-kubernetes-deps test-kubernetes test-windows-deps test-windows api-check clean
+.PHONY: help build install tag release platforms demo test test-slow test-deps race simulate chaos fuzz check lint fmt proto proto-check examples bench test-release test-gitea vm-test test-processors test-kubernetes-deps test-kubernetes test-windows-deps test-windows api-check clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "  make %-20s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -56,10 +56,10 @@ test: ## the quick tests: they need only Go and git, and change nothing on this 
 	set -o pipefail; $(GO) test -short -json $(TESTFLAGS) $(PARALLEL) $(LONGEST) ./... | $(REPORT) -quick
 	@echo "To run the skipped tests too: make test-deps test-slow, as root on a machine that you can spare."
 
-test-slow: ## all tests, in their full form; many need root and what make test-deps installs
+test-slow: ## all but the nightly tests, in their full form; many need root and what make test-deps installs
 	set -o pipefail; $(GO) test -json $(TESTFLAGS) $(PARALLEL) $(LONGEST) ./... | $(REPORT)
 
-test-release: bin/vet ## as root, before a release: weir builds and installs itself, every benchmark runs, rarer systems are vetted
+test-release: bin/vet ## as root, nightly: weir builds and installs itself, every benchmark runs, rarer systems are vetted
 	@$(MAKE) -s platforms SYSTEMS='freebsd/amd64 openbsd/amd64'
 	@for arch in ppc64le riscv64 s390x; do \
 	  echo "vet linux/$$arch"; GOOS=linux GOARCH=$$arch bin/vet -test=false ./cli/weir ./raftnode/... ./workerd/... || exit 1; done
@@ -96,10 +96,6 @@ RACE ?= -short $(RACE_PACKAGES)
 RACEFLAGS := -race -gcflags=all=-dwarf=false
 race: ## the quick tests of nodes, worker and client under the race detector; or RACE='./cli/internal/...'
 	set -o pipefail; CGO_ENABLED=1 $(GO) test $(RACEFLAGS) -json $(TESTFLAGS) $(RACE) | $(REPORT)
-
-# Fills Go's build cache for make race.
-compile-race:
-	CGO_ENABLED=1 $(GO) list $(RACEFLAGS) -export -test $(RACE_PACKAGES) >/dev/null
 
 SEED   ?= 1
 SEEDS  ?= 100

@@ -35,6 +35,9 @@ func TestLongHistory(t *testing.T) {
 		jobs int
 	}{"make": {makeTool, 80}, "ninja": {ninjaTool, 30}, "cmake": {cmakeTool, 20}, "cargo": {cargoTool, 20}} {
 		t.Run(name, func(t *testing.T) {
+			if name != "make" {
+				testenv.ReleaseOnly(t)
+			}
 			t.Parallel()
 			c.tool.needPrograms(t)
 			s := setting{tool: c.tool, jobs: cmp.Or(*jobCount, c.jobs), sharesPaths: true}

@@ -30,6 +30,9 @@ func TestWorkspaceHistory(t *testing.T) {
 		steps int
 	}{"make": {makeTool, 60}, "ninja": {ninjaTool, 15}, "cmake": {cmakeTool, 10}, "cargo": {cargoTool, 10}} {
 		t.Run(name, func(t *testing.T) {
+			if name != "make" {
+				testenv.ReleaseOnly(t)
+			}
 			t.Parallel()
 			c.tool.needPrograms(t)
 			d := newDesk(t, setting{tool: c.tool})

@@ -74,6 +74,9 @@ func TestFullDisk(t *testing.T) {
 	// The wal store needs a larger disk, because it allocates 64 MiB at a time.
 	for store, mebibytes := range map[string]int{"bolt": 64, "wal": 192} {
 		t.Run(store, func(t *testing.T) {
+			if store == "wal" {
+				testenv.ReleaseOnly(t)
+			}
 			t.Parallel()
 			testFullDisk(t, store, mebibytes)
 		})

@@ -28,6 +28,9 @@ func TestManual(t *testing.T) {
 	t.Parallel()
 	for _, store := range []string{"bolt", "wal"} {
 		t.Run(store, func(t *testing.T) {
+			if store == "wal" {
+				testenv.ReleaseOnly(t)
+			}
 			t.Parallel()
 			followManual(startOldCluster(t, store))
 		})

@@ -26,7 +26,12 @@ func TestLostMajority(t *testing.T) {
 	testenv.Slow(t, "runs whole clusters as processes")
 	t.Parallel()
 	for _, nodes := range []int{3, 5} {
-		t.Run(fmt.Sprint(nodes), func(t *testing.T) { loseMajority(t, nodes) })
+		t.Run(fmt.Sprint(nodes), func(t *testing.T) {
+			if nodes == 5 {
+				testenv.ReleaseOnly(t)
+			}
+			loseMajority(t, nodes)
+		})
 	}
 }
 

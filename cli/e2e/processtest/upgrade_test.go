@@ -30,12 +30,6 @@ func TestUpgrade(t *testing.T) {
 	testenv.Slow(t, "runs whole clusters as processes")
 	t.Parallel()
 	playUpgrades(t, map[string]upgradeCase{
-		"0.5.0-nodes-first":   {"0.5.0", "bolt", 14, (*upgrade).nodesFirst},
-		"0.5.0-workers-first": {"0.5.0", "wal", 14, (*upgrade).workersFirst},
-		"0.6.0-nodes-first":   {"0.6.0", "wal", 15, (*upgrade).nodesFirst},
-		"0.6.0-workers-first": {"0.6.0", "bolt", 15, (*upgrade).workersFirst},
-		"0.7.0-nodes-first":   {"0.7.0", "bolt", 16, (*upgrade).nodesFirst},
-		"0.7.0-workers-first": {"0.7.0", "wal", 16, (*upgrade).workersFirst},
 		"0.8.0-nodes-first":   {"0.8.0", "wal", 17, (*upgrade).nodesFirst},
 		"0.8.0-workers-first": {"0.8.0", "bolt", 17, (*upgrade).workersFirst},
 	})
@@ -53,6 +47,12 @@ func TestUpgradeFromEarlyReleases(t *testing.T) {
 		"0.3.0-workers-first": {"0.3.0", "wal", 12, (*upgrade).workersFirst},
 		"0.4.0-nodes-first":   {"0.4.0", "wal", 13, (*upgrade).nodesFirst},
 		"0.4.0-workers-first": {"0.4.0", "bolt", 13, (*upgrade).workersFirst},
+		"0.5.0-nodes-first":   {"0.5.0", "bolt", 14, (*upgrade).nodesFirst},
+		"0.5.0-workers-first": {"0.5.0", "wal", 14, (*upgrade).workersFirst},
+		"0.6.0-nodes-first":   {"0.6.0", "wal", 15, (*upgrade).nodesFirst},
+		"0.6.0-workers-first": {"0.6.0", "bolt", 15, (*upgrade).workersFirst},
+		"0.7.0-nodes-first":   {"0.7.0", "bolt", 16, (*upgrade).nodesFirst},
+		"0.7.0-workers-first": {"0.7.0", "wal", 16, (*upgrade).workersFirst},
 	})
 }
 

@@ -67,6 +67,7 @@ func TestOnDebian(t *testing.T) {
 		checkSetup(t, program, filepath.Join(dir, "old.deb"))
 	})
 	t.Run("ssh", func(t *testing.T) {
+		testenv.ReleaseOnly(t)
 		t.Parallel()
 		for program, debianPackage := range map[string]string{
 			"ip": "iproute2", "/usr/sbin/sshd": "openssh-server", "sudo": "sudo", "tcsh": "tcsh", "runc": "runc", "slirp4netns": "slirp4netns", "make": "make",

@@ -119,6 +119,7 @@ const containerdStore = `, "features": {"containerd-snapshotter": true}`
 
 // The jobs that matter for a docker with built-in BuildKit and only human-readable progress.
 func TestOlderDocker(t *testing.T) {
+	testenv.ReleaseOnly(t)
 	if !runInSubprocess(t) {
 		return
 	}
