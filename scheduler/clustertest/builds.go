@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io"
 	"maps"
-	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -115,9 +114,9 @@ func (b *Builds) Run(ctx context.Context, t executor.Task, out io.Writer) (*pb.O
 	case "fail":
 		code, err := strconv.Atoi(argv[1])
 		return &pb.Outcome{Kind: pb.OutcomeKind_OUTCOME_FAILED, ExitCode: int32(code)}, err
-	case "claim":
+	case "claim", "claim-and-fail":
 		o := successOutcome()
-		if slices.Contains(argv, "and-fail") {
+		if argv[0] == "claim-and-fail" {
 			o = &pb.Outcome{Kind: pb.OutcomeKind_OUTCOME_FAILED, ExitCode: 1}
 		}
 		if t.Attempt == 1 {

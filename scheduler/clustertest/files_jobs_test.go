@@ -62,7 +62,7 @@ func TestJobWaitsForAnInputThatIsBroughtBack(t *testing.T) {
 
 func TestFailedJobThatHasLostItsArtifactsIsNamed(t *testing.T) {
 	c := startFileCluster(t, Options{Nodes: 1})
-	_, err := c.Client(c.ci).Jobs().Submit(c.Context(), submit("p", "k", "claim", fsmtest.BundleID("lost in a recovery"), "and-fail"))
+	_, err := c.Client(c.ci).Jobs().Submit(c.Context(), submit("p", "k", "claim-and-fail", fsmtest.BundleID("lost in a recovery")))
 	c.must(err)
 	c.awaitWarning(c.Client(c.Admin), "artifacts were lost before the result arrived (job 1)")
 	c.Nodes[0].Server.Store().View(func(s *fsm.State) {
