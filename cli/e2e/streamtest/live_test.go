@@ -83,6 +83,15 @@ func (s *pipedShell) expectLine(line, want string) {
 	}
 }
 
+// awaitPrompt waits until the worker has seen the shell at its prompt, so that the next line does not
+// count as typed ahead. It leaves the file prompt in the tree.
+func (s *pipedShell) awaitPrompt() {
+	s.w.Helper()
+	text := fmt.Sprint(s.count)
+	s.expectLine("printf "+text+" >prompt", "")
+	s.w.awaitFile("prompt", text)
+}
+
 // timingNotice matches the notices that depend on whether a line arrives before or after the
 // shell's prompt. To check for the warning about differences, use expectDifference.
 var timingNotice = regexp.MustCompile(

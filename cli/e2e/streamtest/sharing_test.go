@@ -70,6 +70,7 @@ func secondCommandOutlastsTheShell(w *world) {
 func cancelledChangesStayAway(w *world) {
 	w = w.inNewTree("for name in edited kept undone; do echo 1 >$name; done")
 	s := w.startPipedShell("shell")
+	s.awaitPrompt()
 	command, output := w.startSleeper("echo half | tee edited kept undone >/dev/null")
 	s.expectLine("echo 1 >early", "")
 	w.awaitFile("early", "1\n")

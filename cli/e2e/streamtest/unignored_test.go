@@ -84,6 +84,7 @@ func TestUnignoredFiles(t *testing.T) {
 		"are safe from a shell that has got them through --include": func(w *world) {
 			w = w.inNewTree("echo .env >.gitignore; echo secret >.env")
 			s := w.startPipedShell("shell")
+			s.awaitPrompt()
 			w.startSleeper("true", "--include", ".env")
 			w.editTree("rm .gitignore")
 			s.expectLine("rm .env", "")

@@ -47,6 +47,7 @@ type promptWatcher struct {
 	stateAtLastLine proclist.ShellState
 	hasLine         bool // a line was entered since the last announced prompt
 	isPassingLine   bool // the worker has read a line, and has not written it to the shell yet
+	hasOutput       bool // the job has written something
 	hasKeys         bool // any input has arrived since the last poll at a prompt
 }
 
@@ -232,6 +233,10 @@ func (out watchedOutput) Write(p []byte) (int, error) {
 	w.lastActive = time.Now()
 	if w.isHidden {
 		chans.Wake(w.woken)
+	}
+	if !w.hasOutput { // The polls so far may have come before the shell's start.
+		w.hasOutput = true
+		w.isHidden = false
 	}
 	w.mu.Unlock()
 	return out.to.Write(p)
