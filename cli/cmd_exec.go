@@ -104,6 +104,9 @@ func (o *execOptions) describeJob(c *cobra.Command, e *cmdenv.Env, argv []string
 	if err := o.files.CheckFlags(c.Flags(), false); err != nil {
 		return nil, err
 	}
+	if err := o.chooseGitScope(c.Flags()); err != nil {
+		return nil, err
+	}
 	req, err := o.buildRequest(e, argv)
 	if err != nil {
 		return nil, err

@@ -67,7 +67,7 @@ func (o *submitOptions) buildRequest(e *cmdenv.Env, argv []string) (*pb.SubmitRe
 		KeepFailedMs:       o.keepFailed.Milliseconds(),
 	}
 	job := &kinds.Submission{Spec: spec, Stdin: e.Stdin}
-	o.files.IncludeGit = o.files.Upload != "" && o.kindOptions.UseIncludeGit()
+	o.files.IncludeGit = o.files.Upload != "" && (o.kindOptions.UseIncludeGit() || o.files.GitScope.AllFiles)
 	if err := o.kindOptions.Describe(job, argv); err != nil {
 		var unread *kinds.ReadError
 		if errors.As(err, &unread) {
@@ -211,6 +211,9 @@ func runSubmit(c *cobra.Command, e *cmdenv.Env, o submitOptions, argv []string) 
 		return err
 	}
 	if o.pool, err = choosePool(o.pool); err != nil {
+		return err
+	}
+	if err := o.chooseGitScope(c.Flags()); err != nil {
 		return err
 	}
 	req, err := o.buildRequest(e, argv)

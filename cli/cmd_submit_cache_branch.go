@@ -47,8 +47,8 @@ func (o *submitOptions) applyCacheBranch(ctx context.Context, e *cmdenv.Env, cl 
 	}
 	if !pool.TakesReaders {
 		spec.Caches, spec.CacheKey = nil, ""
-		e.PrintStatus("warning: the build gets no caches: it must not change them (%s), "+
-			"and pool %s has a node or worker that is too old for --cache-branch", why, req.Pool)
+		e.WarnOnRunPage(fmt.Sprintf("the build gets no caches: it must not change them (%s), "+
+			"and pool %s has a node or worker that is too old for --cache-branch", why, req.Pool))
 		return nil
 	}
 	spec.OnlyReadsCaches = true

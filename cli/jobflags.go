@@ -28,6 +28,7 @@ type submitOptions struct {
 	commits      []string
 	noHistory    bool
 	noSubmodules bool
+	gitHistory   string
 	slots        uint32
 	labels       []string
 	concurrency  string
@@ -175,7 +176,7 @@ func (o *submitOptions) declareFlags(c *cobra.Command, e *cmdenv.Env, wanted fla
 		"`id` that all tries of a CI step share: "+
 			"a retry follows the step's build, but builds again if that has failed or was cancelled")
 	t.declare(inBuilds).StringVar(&o.ci, "ci", "none",
-		"format the log for a CI `system`, and take --name, --ref and --link from it: "+
+		"format the log for a CI `system`, take --name, --ref and --link from it, and send all refs with .git: "+
 			"auto, github, gitlab, buildkite or none (see docs/ci.md)")
 	if wanted&inBuilds != 0 {
 		e.AddOutputFlag(c, &pb.SubmitReply{})
@@ -198,6 +199,7 @@ func (o *submitOptions) declareFileFlags(t *flagTable, ofKinds *pflag.FlagSet) {
 	t.declare(inAll).StringArrayVar(&o.files.Includes, "include", nil,
 		"also upload the files that match this `pattern`, although git ignores them, such as .env; may be repeated")
 	t.adopt(inBuilds|jobKey, ofKinds, "include-git") // weir exec always sends .git
+	t.declare(inAll).StringVar(&o.gitHistory, "git-history", "", "give `all` to send every older file with .git, as git blame and git log -p need")
 	t.declare(inAll|commandKey).StringArrayVar(&o.files.Artifacts, "artifact", nil,
 		"keep the files that match this `pattern`, such as bin/app or '**/*.xml', also if the build fails; may be repeated")
 	t.declare(inAll).BoolVar(&o.files.RequireArtifacts, "require-artifacts", false, "fail the job if a pattern of --artifact matches nothing")

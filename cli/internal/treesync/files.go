@@ -3,6 +3,7 @@ package treesync
 import (
 	"context"
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"runtime"
@@ -36,6 +37,7 @@ type FileOptions struct {
 	Includes         []string
 	IncludeGit       bool
 	PrefersGit       bool // send .git if possible, but do not fail without it
+	GitScope         upload.GitScope
 	ForWorkspace     bool
 	IsCheckout       bool           // see upload.Options
 	sent             *upload.Result // the result of the upload; nil if nothing was uploaded
@@ -151,7 +153,7 @@ func WarnOfFailedInputs(ctx context.Context, e *cmdenv.Env, cl *client.Client, i
 	for _, id := range inputs {
 		job, err := cl.Jobs().GetJob(ctx, &pb.GetJobRequest{Id: id})
 		if err == nil && job.Artifacts != nil && job.Outcome.GetKind() != pb.OutcomeKind_OUTCOME_SUCCEEDED {
-			e.PrintStatus("warning: --input %d: that job has not succeeded, so its artifacts may be incomplete", id)
+			e.WarnOnRunPage(fmt.Sprintf("--input %d: that job has not succeeded, so its artifacts may be incomplete", id))
 		}
 	}
 }

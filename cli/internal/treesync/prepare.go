@@ -3,6 +3,7 @@ package treesync
 import (
 	"cmp"
 	"errors"
+	"fmt"
 	"strings"
 	"syscall"
 
@@ -31,7 +32,7 @@ func (o *PrepareOptions) AddToSpec(e *cmdenv.Env, spec *pb.JobSpec, files *FileO
 	}
 	if !files.pool.GetTakesPrepare() {
 		spec.Prepare = ""
-		e.PrintStatus("warning: prepare does not run, since pool %s has an older node or worker", files.pool.GetName())
+		e.WarnOnRunPage(fmt.Sprintf("prepare does not run, since pool %s has an older node or worker", files.pool.GetName()))
 	}
 	return cmdenv.CheckText(spec)
 }

@@ -85,7 +85,7 @@ func (o *FileOptions) sendSource(ctx context.Context, e *cmdenv.Env, store *laye
 	// no .git.
 	if o.IncludeGit && req.Spec.GetDocker() != nil && !upload.IsRepositoryTop(ctx, o.Upload) {
 		o.IncludeGit = false
-		e.PrintStatus("warning: --include-git has no effect: %s is not the top of a git repository", ui.DisplayName(o.Upload))
+		e.WarnOnRunPage(fmt.Sprintf("--include-git has no effect: %s is not the top of a git repository", ui.DisplayName(o.Upload)))
 	}
 	// With equal times, BuildKit would leave a file out of the image if it replaces one of the same size.
 	if req.Spec.GetDocker() != nil {
@@ -109,7 +109,7 @@ func (o *FileOptions) sendSource(ctx context.Context, e *cmdenv.Env, store *laye
 		return o.uploadLayers(ctx, e, store, asks.Wait, options, isKeyed)
 	}
 	if why := fmt.Sprintf("pool %s has a worker or node of an older release", req.Pool); o.IncludeGit {
-		e.PrintStatus("warning: --include-git has no effect: %s", why)
+		e.WarnOnRunPage("--include-git has no effect: " + why)
 	} else if o.PrefersGit {
 		warnOfMissingGit(e, why+"; --include-git waits for one that can take it")
 	}
@@ -120,7 +120,22 @@ func (o *FileOptions) sendSource(ctx context.Context, e *cmdenv.Env, store *laye
 
 func warnOfMissingGit(e *cmdenv.Env, why string) {
 	e.EndProgress()
-	e.PrintStatus("warning: the job gets no .git, so what asks git may fail or check nothing: %s", ui.Clean(why))
+	e.WarnOnRunPage("the job gets no .git, so what asks git may fail or check nothing: " + ui.Clean(why))
+}
+
+// warnOfIncompleteGit says what the upload had to leave out of .git, if anything.
+func (o *FileOptions) warnOfIncompleteGit(e *cmdenv.Env, pool string) {
+	err := cmp.Or(o.sent.GitError, o.sent.RefsError)
+	if err == nil {
+		return
+	}
+	why, _, _ := strings.Cut(cmdenv.ErrorMessage(client.ExplainUploadError(err, o.Upload, pool)), "\n")
+	if o.sent.GitError != nil {
+		warnOfMissingGit(e, why)
+		return
+	}
+	e.EndProgress()
+	e.WarnOnRunPage("the job gets only the current and the default branch, so what asks git for others may check nothing: " + ui.Clean(why))
 }
 
 // askAboutPool starts two requests in the background: one sets o.pool, and the other fetches the
@@ -176,7 +191,7 @@ func (o *FileOptions) uploadLayers(
 		Dir: o.Upload, Place: fmt.Sprintf("%s %s %s", req.Pool, req.Client, capability.Token().Hash()), AwaitLimits: awaitLimits,
 		Include: how.Include, WithGit: o.IncludeGit || o.PrefersGit || o.ForWorkspace, GitIsOptional: o.PrefersGit,
 		AsCommitted: o.ForWorkspace, EmptyDirs: o.ForWorkspace, WithReport: o.ForWorkspace,
-		NeedsStableID: isKeyed, ListsIgnored: !o.Quiet, IsCheckout: o.IsCheckout,
+		NeedsStableID: isKeyed, ListsIgnored: !o.Quiet, IsCheckout: o.IsCheckout, GitScope: o.GitScope,
 		Selected: how.Selected, Packing: how.Packing, Sending: how.Sending,
 	})
 	if _, isFromCluster := status.FromError(err); err != nil && isFromCluster {
@@ -186,10 +201,7 @@ func (o *FileOptions) uploadLayers(
 	} else if err != nil {
 		return cmp.Or(awaitPool(), client.ExplainUploadError(err, o.Upload, req.Pool))
 	}
-	if o.sent.GitError != nil {
-		why, _, _ := strings.Cut(cmdenv.ErrorMessage(client.ExplainUploadError(o.sent.GitError, o.Upload, req.Pool)), "\n")
-		warnOfMissingGit(e, why)
-	}
+	o.warnOfIncompleteGit(e, req.Pool)
 	spec := req.Spec
 	spec.Upload, spec.Layers = o.sent.ID, o.sent.Layers
 	if spec.CacheHint == "" && len(spec.Caches) > 0 {

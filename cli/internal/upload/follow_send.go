@@ -284,8 +284,8 @@ func (f *Follower) listExport(ctx context.Context) (_ *listing, release func(), 
 	if err != nil {
 		return nil, nil, err
 	}
-	l := &listing{stack: &stack{dir: filepath.Join(stateDir, "export"), isGit: true}}
-	exported, _, err := exportGit(ctx, l.dir, f.view.repositories, nil)
+	l := &listing{stack: &stack{dir: filepath.Join(o.GitScope.findDir(stateDir), "export"), isGit: true}}
+	exported, _, err := exportGit(ctx, l.dir, f.view.repositories, o.GitScope, nil)
 	if err == nil {
 		// Leave out the report, which is about earlier commands.
 		l.entries = slices.DeleteFunc(exported.Entries, func(e bundle.Entry) bool { return e.Name == layers.ReportName })

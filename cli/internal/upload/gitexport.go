@@ -31,7 +31,9 @@ var ErrNoRepository = errors.New("it is not the top of a git repository")
 
 // exportGit exports the repositories of a tree into dir, and lists the exported files. report comes
 // from makeReport. If it is nil, the previous report stays, so that it need not be sent again.
-func exportGit(ctx context.Context, dir string, repositories []repository, report []byte) (_ *bundle.Selection, identity gitIdentity, err error) {
+func exportGit(
+	ctx context.Context, dir string, repositories []repository, scope GitScope, report []byte,
+) (_ *bundle.Selection, identity gitIdentity, err error) {
 	if len(repositories) == 0 || repositories[0].prefix != "" {
 		return nil, identity, ErrNoRepository
 	}
@@ -41,7 +43,7 @@ func exportGit(ctx context.Context, dir string, repositories []repository, repor
 	}
 	list := filepath.Join(filepath.Dir(dir), "repositories")
 	if last, _ := os.ReadFile(list); !bytes.Equal(last, prefixes) {
-		if err := errors.Join(os.RemoveAll(dir), os.WriteFile(list, prefixes, 0o600)); err != nil {
+		if err := errors.Join(os.RemoveAll(dir), os.MkdirAll(filepath.Dir(dir), 0o700), os.WriteFile(list, prefixes, 0o600)); err != nil {
 			return nil, identity, err
 		}
 	}
@@ -50,6 +52,7 @@ func exportGit(ctx context.Context, dir string, repositories []repository, repor
 		x := &export{
 			from: r.dir, to: filepath.Join(dir, filepath.FromSlash(r.prefix), ".git"), settings: r.formatSettings(),
 			hasExcludesFile: r.hasExcludesFile, filters: r.filters, origins: r.origins, pinned: pins[r.prefix],
+			promisor: r.promisor, scope: scope,
 			noteFile: filepath.Join(filepath.Dir(dir), fmt.Sprintf("exported-%.8x", sha256.Sum256([]byte(r.prefix)))),
 		}
 		for _, other := range repositories {
@@ -88,6 +91,8 @@ type export struct {
 	settings string   // see repository.formatSettings
 	filters  []string // see repository.filters
 	origins  []string // see repository.origins
+	promisor string   // see repository.promisor
+	scope    GitScope
 	// pinned is the commit that the outer repository's index records for this submodule, or "".
 	pinned string
 	refs   *refs
@@ -97,7 +102,7 @@ type export struct {
 }
 
 // exportVersion must be increased whenever a release exports the same repository differently.
-const exportVersion = 4
+const exportVersion = 5
 
 // exportNote records which state of a repository its export was made from, so that an unchanged
 // export can be reused.
@@ -138,7 +143,8 @@ func (x *export) updateExport(ctx context.Context) (note exportNote, err error) 
 	shallow, _ := os.ReadFile(x.refs.shallowFile)
 	attributes, _ := os.ReadFile(x.refs.attributesFile)
 	note.Boot = digestValues(bootid.Read())
-	note.History = digestValues(exportVersion, x.refs.listing, x.settings, x.filters, x.origins, x.pinned, string(shallow))
+	note.History = digestValues(exportVersion, x.refs.listing, x.refs.all, x.refs.fetched, x.scope.Bases,
+		x.settings, x.filters, x.origins, x.pinned, string(shallow))
 	note.Version = digestValues(note.History, excludes, string(attributes), indexVersion)
 	var last exportNote
 	text, _ := os.ReadFile(x.noteFile)
@@ -149,7 +155,7 @@ func (x *export) updateExport(ctx context.Context) (note exportNote, err error) 
 			return note, err
 		}
 		last = exportNote{}
-	} else if last.Pushed != x.digestPushed(ctx) {
+	} else if last.Pushed != x.digestPushed(ctx) || x.fetchesObjects() {
 		last = exportNote{} // Choose the files again, but keep the copy's packs.
 	} else if last.Version == note.Version && last.Identity != (gitIdentity{}) {
 		return last, nil
@@ -310,6 +316,9 @@ func (x *export) writeWithHistory(ctx context.Context, index, shallow []string) 
 	if err != nil {
 		return err
 	}
+	if x.fetchesObjects() {
+		x.fetchMissingObjects(ctx, h)
+	}
 	objects, isPartial, err := x.listHistoryObjects(ctx, h)
 	if err == nil && x.hasTooManyPacks() {
 		err = x.removeOldPacks()
@@ -318,6 +327,7 @@ func (x *export) writeWithHistory(ctx context.Context, index, shallow []string) 
 		return err
 	}
 	x.addRefs(h)
+	x.addOtherRefs(h)
 	x.addConfig()
 	if isPartial {
 		x.addMissingRemote()

@@ -7,24 +7,36 @@ import (
 	"strings"
 
 	"github.com/weirbuild/weir/internal/gitcmd"
+	"github.com/weirbuild/weir/internal/lazyregexp"
 )
+
+// fetchedRef is a line of FETCH_HEAD.
+type fetchedRef struct {
+	object    string
+	mergeNote string // "not-for-merge", or empty
+	what      string // "branch 'NAME' of " or the like; empty for the source's HEAD
+	source    string // an address, which may hold a secret
+}
+
+var fetchHeadLine = lazyregexp.New(`^([0-9a-f]{40,64})\t([a-z-]*)\t([a-z -]*'[^ ]+' of )?(.*)`)
+
+func (x *export) readFetchHead() (fetched []fetchedRef) {
+	text, _ := os.ReadFile(filepath.Join(gitcmd.FindGitDir(x.from), "FETCH_HEAD")) // missing until the first fetch
+	for line := range strings.Lines(string(text)) {
+		fields := fetchHeadLine.FindStringSubmatch(line)
+		if fields != nil {
+			fetched = append(fetched, fetchedRef{object: fields[1], mergeNote: fields[2], what: fields[3], source: fields[4]})
+		}
+	}
+	return fetched
+}
 
 // listFetchedTips returns the objects that the last git fetch has got from another repository. A CI
 // system often fetches a commit by its hash, and then no remote-tracking branch has it.
 func (x *export) listFetchedTips(ctx context.Context) (ids []string) {
-	text, _ := os.ReadFile(filepath.Join(gitcmd.FindGitDir(x.from), "FETCH_HEAD")) // missing until the first fetch
 	idsBySource := map[string][]string{}
-	for line := range strings.Lines(string(text)) {
-		// The fields are an id, a note for git merge, and "branch 'NAME' of SOURCE" or the like.
-		fields := strings.SplitN(strings.TrimSuffix(line, "\n"), "\t", 3)
-		if len(fields) < 3 {
-			continue
-		}
-		source := fields[2]
-		if _, after, ok := strings.Cut(source, "' of "); ok {
-			source = after
-		}
-		idsBySource[source] = append(idsBySource[source], fields[0])
+	for _, f := range x.readFetchHead() {
+		idsBySource[f.source] = append(idsBySource[f.source], f.object)
 	}
 	for source, fetched := range idsBySource {
 		if !x.isOwnRepository(ctx, source) {

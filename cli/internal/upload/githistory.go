@@ -40,6 +40,17 @@ type history struct {
 	tags   []tag
 	// shallowRoots are the commits whose parents the user's own repository lacks.
 	shallowRoots []string
+	added        additions
+}
+
+// listTagObjects returns the ids of the annotated tags.
+func (h *history) listTagObjects() (ids []string) {
+	for _, t := range h.tags {
+		if t.object != t.commit {
+			ids = append(ids, t.object)
+		}
+	}
+	return ids
 }
 
 // selectHistory chooses the commits and tags to export.
@@ -48,18 +59,23 @@ func (x *export) selectHistory(ctx context.Context, shallowRoots []string) (*his
 	tips := append(slices.Collect(maps.Values(x.refs.branches)), head, h.pinned)
 	slices.Sort(tips)
 	tips = slices.DeleteFunc(slices.Compact(tips), func(commit string) bool { return commit == "" })
-	if len(tips) == 0 {
-		return h, nil
+	bases, err := x.findBases(ctx, tips)
+	if err == nil && len(tips) > 0 {
+		err = x.selectCommits(ctx, h, tips, bases)
 	}
-	parents, err := x.listCommits(ctx, tips)
+	if err == nil && x.scope.AllRefs {
+		err = x.selectAdditions(ctx, h, tips, bases)
+	}
+	return h, err
+}
+
+// selectCommits adds the commits that tips reach, and their tags.
+func (x *export) selectCommits(ctx context.Context, h *history, tips, bases []string) error {
+	parents, err := x.listCommits(ctx, tips, bases)
 	if err != nil {
-		return nil, err
+		return err
 	}
-	h.snapshots = slices.Concat(tips, parents[head])
-	for _, other := range x.listOtherTips(tips) {
-		forks, _ := x.runGit(ctx, nil, "merge-base", "--all", head, other) // fails if there is no common ancestor
-		h.snapshots = append(h.snapshots, strings.Fields(forks)...)
-	}
+	h.snapshots = slices.Concat(tips, parents[x.refs.head], x.listForks(ctx, tips))
 	isSent, isShallow := map[string]bool{}, map[string]bool{}
 	for commit, itsParents := range parents {
 		isSent[commit] = true
@@ -70,7 +86,7 @@ func (x *export) selectHistory(ctx context.Context, shallowRoots []string) (*his
 			}
 		}
 	}
-	for _, commit := range shallowRoots {
+	for _, commit := range h.shallowRoots {
 		if isSent[commit] {
 			isShallow[commit] = true
 		}
@@ -78,7 +94,24 @@ func (x *export) selectHistory(ctx context.Context, shallowRoots []string) (*his
 	h.commits, h.shallow = slices.Collect(maps.Keys(isSent)), slices.Sorted(maps.Keys(isShallow))
 	h.tags, err = x.peelTags(ctx)
 	h.tags = slices.DeleteFunc(h.tags, func(t tag) bool { return !isSent[t.commit] })
-	return h, err
+	return err
+}
+
+// listForks returns the commits where HEAD has left each of tips.
+func (x *export) listForks(ctx context.Context, tips []string) (forks []string) {
+	for _, other := range x.listOtherTips(tips) {
+		out, _ := x.runGit(ctx, nil, "merge-base", "--all", x.refs.head, other) // fails if there is no common ancestor
+		forks = append(forks, strings.Fields(out)...)
+	}
+	return forks
+}
+
+// limitCommits returns the option that limits git rev-list to count commits, unless the scope has no limits.
+func (x *export) limitCommits(count int) string {
+	if x.scope.AllFiles {
+		count = -1
+	}
+	return fmt.Sprint("--max-count=", count)
 }
 
 // findPinned returns the commit that the outer repository records for this submodule, or "" if that
@@ -98,19 +131,24 @@ func (x *export) listOtherTips(tips []string) []string {
 }
 
 // listCommits maps each commit that is reachable from tips to its parents. It cuts a longer history
-// to about maxCommits.
-func (x *export) listCommits(ctx context.Context, tips []string) (map[string][]string, error) {
-	out, err := x.runGit(ctx, tips, "rev-list", "--parents", fmt.Sprint("--max-count=", maxCommits+1), "--stdin")
-	if lines := strings.Split(strings.TrimSpace(out), "\n"); err == nil && len(lines) > maxCommits {
+// to about maxCommits, but keeps the commits where HEAD has left bases.
+func (x *export) listCommits(ctx context.Context, tips, bases []string) (map[string][]string, error) {
+	out, err := x.runGit(ctx, tips, "rev-list", "--parents", x.limitCommits(maxCommits+1), "--stdin")
+	if lines := strings.Split(strings.TrimSpace(out), "\n"); err == nil && len(lines) > maxCommits && !x.scope.AllFiles {
 		oldest, _, _ := strings.Cut(lines[maxCommits], " ")
-		out, err = x.runGit(ctx, slices.Concat(tips, x.findCut(ctx, tips, oldest)), "rev-list", "--parents", "--stdin")
+		out, err = x.runGit(ctx, slices.Concat(tips, x.findCut(ctx, slices.Concat(tips, bases), oldest)), "rev-list", "--parents", "--stdin")
 	}
+	return parseParents(out), err
+}
+
+// parseParents reads the output of git rev-list --parents.
+func parseParents(out string) map[string][]string {
 	parents := map[string][]string{}
 	for line := range strings.Lines(out) {
 		commits := strings.Fields(line)
 		parents[commits[0]] = commits[1:]
 	}
-	return parents, err
+	return parents
 }
 
 // findCut returns the arguments that make git rev-list leave out the oldest part of a long history.

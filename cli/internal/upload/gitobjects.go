@@ -28,58 +28,96 @@ const (
 
 // listHistoryObjects returns the ids of the objects that make up a history. isPartial means that older files are left out.
 func (x *export) listHistoryObjects(ctx context.Context, h *history) (ids []string, isPartial bool, err error) {
-	var tagObjects, current, files, allFiles, names, tags []string
-	for _, t := range h.tags {
-		if t.object != t.commit {
-			tagObjects = append(tagObjects, t.object)
-		}
-	}
+	var current, files, allFiles, names, branchNames, tags []string
 	var lists errgroup.Group
-	listObjects := func(ids *[]string, from []string, options ...string) {
-		if len(from) == 0 {
-			return
-		}
-		lists.Go(func() error {
-			// In a partial clone, --missing=print keeps git from fetching. It prints the id of a
-			// missing object with a leading "?".
-			out, err := x.runGit(ctx, from,
-				slices.Concat([]string{"rev-list", "--objects", "--no-object-names", "--missing=print"},
-					options, []string{"--stdin"})...)
-			*ids = strings.Fields(out)
+	startListing := func(ids *[]string, from []string, options ...string) {
+		lists.Go(func() (err error) {
+			*ids, err = x.listObjects(ctx, from, options...)
 			return err
 		})
 	}
-	listObjects(&current, strings.Fields(x.refs.head+" "+h.pinned), "--no-walk")
-	listObjects(&files, h.snapshots, "--no-walk")
-	listObjects(&names, strings.Fields(x.refs.head), "--filter=blob:none", fmt.Sprint("--max-count=", maxCommitsWithNames))
-	listObjects(&tags, tagObjects, "--no-walk", "--filter=tree:0") // a tag may point to another tag
-	isShort := len(h.commits) <= maxCommitsWithFiles
-	if isShort {
-		listObjects(&allFiles, h.commits, "--no-walk")
+	startListing(&current, append(strings.Fields(x.refs.head+" "+h.pinned), h.added.notes...), "--no-walk")
+	startListing(&files, h.snapshots, "--no-walk")
+	startListing(&names, strings.Fields(x.refs.head), "--filter=blob:none", fmt.Sprint("--max-count=", maxCommitsWithNames))
+	startListing(&branchNames, h.added.branches, "--no-walk", "--filter=blob:none")
+	startListing(&tags, append(h.listTagObjects(), h.added.objects...), "--no-walk", "--filter=tree:0") // a tag may point to another tag
+	isWhole := x.isShort(h.commits)
+	if isWhole {
+		startListing(&allFiles, h.commits, "--no-walk")
 	}
 	if err := lists.Wait(); err != nil {
 		return nil, false, err
 	}
-	isMissing := func(id string) bool { return id[0] == '?' }
-	older, isPartial := names, true
-	if isShort && !slices.ContainsFunc(allFiles, isMissing) {
-		allOlder := subtractIDs(allFiles, slices.Concat(h.commits, files))
-		size, err := x.measureObjects(ctx, allOlder)
-		if err != nil {
+	ids = slices.Concat(h.commits, files)
+	if isWhole {
+		if ids, isWhole, err = x.addIfSmall(ctx, ids, allFiles); err != nil {
 			return nil, false, err
 		}
-		if size <= maxOlderBytes {
-			older, isPartial = allOlder, false
+	}
+	ids = slices.Concat(ids, h.added.commits, current, tags, names, branchNames)
+	withFiles := slices.Concat(h.commits, h.snapshots)
+	if isWhole && len(h.added.objects) > 0 {
+		if ids, isWhole, err = x.addFilesOfAdditions(ctx, ids, h.added); err != nil {
+			return nil, false, err
 		}
 	}
-	withdrawn, err := x.listWithdrawnFiles(ctx, h, files)
+	if isWhole {
+		withFiles = append(withFiles, h.added.commits...)
+	}
+	withdrawn, err := x.listWithdrawnFiles(ctx, h, withFiles, files)
 	for _, id := range current {
 		delete(withdrawn, id)
 	}
-	ids = slices.DeleteFunc(slices.Concat(h.commits, current, files, tags, older), isMissing)
 	x.explainWithdrawnFiles(ids, withdrawn)
-	sent := slices.DeleteFunc(ids, func(id string) bool { return withdrawn[id] != "" })
-	return sent, isPartial || len(sent) < len(ids), err
+	sent := slices.DeleteFunc(ids, func(id string) bool { return withdrawn[id] != "" || isMissingObject(id) })
+	return sent, !isWhole || len(sent) < len(ids), err
+}
+
+// listObjects returns the ids of the objects that git rev-list reaches. In a partial clone it fetches
+// nothing; see isMissingObject.
+func (x *export) listObjects(ctx context.Context, from []string, options ...string) ([]string, error) {
+	if len(from) == 0 {
+		return nil, nil
+	}
+	args := []string{"rev-list", "--objects", "--no-object-names", "--ignore-missing", "--missing=print"}
+	out, err := x.runGit(ctx, from, slices.Concat(args, options, []string{"--stdin"})...)
+	return strings.Fields(out), err
+}
+
+// isMissingObject reports whether the repository lacks an object that listObjects has returned.
+func isMissingObject(id string) bool { return id[0] == '?' }
+
+// isShort reports whether commits are so few that all their files may be sent.
+func (x *export) isShort(commits []string) bool {
+	return x.scope.AllFiles || len(commits) <= maxCommitsWithFiles
+}
+
+// addIfSmall adds older objects to ids, if they are complete and within maxOlderBytes.
+func (x *export) addIfSmall(ctx context.Context, ids, older []string) (_ []string, isAdded bool, err error) {
+	if x.scope.AllFiles {
+		return append(ids, older...), true, nil
+	}
+	if slices.ContainsFunc(older, isMissingObject) {
+		return ids, false, nil
+	}
+	older = subtractIDs(older, ids)
+	size, err := x.measureObjects(ctx, older)
+	if err != nil || size > maxOlderBytes {
+		return ids, false, err
+	}
+	return append(ids, older...), true, nil
+}
+
+// addFilesOfAdditions is addIfSmall for all files of the added commits.
+func (x *export) addFilesOfAdditions(ctx context.Context, ids []string, added additions) (_ []string, isAdded bool, err error) {
+	if x.scope.omitsAddedFiles || !x.isShort(added.commits) {
+		return ids, false, nil
+	}
+	files, err := x.listObjects(ctx, slices.Concat(added.commits, added.objects), "--no-walk")
+	if err != nil {
+		return nil, false, err
+	}
+	return x.addIfSmall(ctx, ids, files)
 }
 
 // subtractIDs removes others from ids, in place.

@@ -31,6 +31,10 @@ type refs struct {
 	remoteHead string            // the default branch of origin
 	branches   map[string]string // the commits of the current and the default branch, by their full names
 	tags       []tag
+
+	// These are empty without GitScope.AllRefs, and are no part of listing.
+	all     []ref
+	fetched []fetchedRef
 }
 
 type tag struct {
@@ -52,8 +56,11 @@ func (x *export) readRefs(ctx context.Context) (*refs, error) {
 		return cmp.Or(err, fmt.Errorf("git rev-parse in %s has answered %q", x.from, about))
 	})
 	asks.Go(func() (err error) {
-		listed, err = x.runGit(ctx, nil, "for-each-ref", "--format=%(refname) %(objectname) %(*objectname) %(symref) %(upstream) %(*objecttype)",
-			"refs/tags", "refs/heads", "refs/remotes/origin")
+		args := []string{"for-each-ref", "--format=%(refname) %(objectname) %(*objectname) %(symref) %(upstream) %(*objecttype)"}
+		if !x.scope.AllRefs {
+			args = append(args, "refs/tags", "refs/heads", "refs/remotes/origin")
+		}
+		listed, err = x.runGit(ctx, nil, args...)
 		return err
 	})
 	if err := asks.Wait(); err != nil {
@@ -65,6 +72,10 @@ func (x *export) readRefs(ctx context.Context) (*refs, error) {
 		shallowFile: x.makeAbsolute(lines[3]), objectFormat: lines[4], shortHead: lines[5], branch: ReadBranch(ctx, x.from),
 	}
 	r.chooseRefs(listed)
+	if x.scope.AllRefs {
+		r.all = parseAllRefs(listed)
+		r.fetched = x.readFetchHead()
+	}
 	r.head = r.branches[r.branch]
 	if r.head == "" && r.shortHead != "" {
 		out, err := x.runGit(ctx, nil, "rev-parse", "--verify", "HEAD")
@@ -224,7 +235,7 @@ func (x *export) addConfig() {
 		config = fmt.Appendf(config, "[submodule]\n\tactive = \":(literal)%s\"\n", escapeConfigValue(name))
 	}
 	theirs, isOrigin := strings.CutPrefix(r.upstream, "refs/remotes/origin/")
-	hasUpstream := isOrigin && r.branches[r.upstream] != ""
+	hasUpstream := isOrigin && r.hasBranch(r.upstream)
 	if hasUpstream || len(x.origins) > 0 {
 		config = fmt.Appendf(config, "[remote \"origin\"]\n\tfetch = +refs/heads/*:refs/remotes/origin/*\n%s", formatOrigin(x.origins))
 	}
@@ -263,10 +274,10 @@ func (x *export) addMissingRemote() {
 //
 // The file protocol is allowed because git submodule would otherwise forbid it. The second remote
 // exists because git fetch and git push would choose "weir" if it were the only one. allowFilter
-// lets pip clone the export.
+// lets pip clone the export. In a linked worktree, .git is no directory.
 const missingRemote = `[remote "weir"]
 	url = .
-	uploadpack = exec sh .git/weir-missing
+	uploadpack = "dir=.git; test -d .git || dir=$(git rev-parse --git-common-dir); exec sh \"$dir/weir-missing\""
 	promisor = true
 	partialCloneFilter = blob:none
 	skipDefaultUpdate = true
@@ -289,9 +300,9 @@ const missingRemote = `[remote "weir"]
 // Workers of release 0.4.0 do not know the marker file, but they withhold the changes of a command
 // that created a reflog for the stash. So the script creates that reflog too.
 const missingScript = `echo 'weir: git needs older files or other commits than this job was sent' >&2
-test -e .git/` + layers.HeldBack + ` && cat .git/` + layers.HeldBack + ` >&2
-echo 'weir: see docs/reference/exec.md#git' >&2
-: >>.git/` + layers.MissedHistory + `
+test -e "${0%/*}/` + layers.HeldBack + `" && cat "${0%/*}/` + layers.HeldBack + `" >&2
+echo 'weir: --git-history all sends older files; see docs/reference/exec.md#git' >&2
+: >>"${0%/*}/` + layers.MissedHistory + `"
 if rm .git/index.lock 2>&-; then
 	mkdir -p .git/logs/refs && : >>.git/logs/refs/stash
 	if git version | grep -Eq ' 2\.([12][0-9]|3[0-8])\.' && test -e /proc/$PPID/stat; then

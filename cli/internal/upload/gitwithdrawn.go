@@ -17,15 +17,15 @@ import (
 
 // listWithdrawnFiles returns the files that unpushed commits have written and then deleted. They may
 // be secrets that were committed by mistake. The result maps their object ids to their names, as
-// git quotes them.
+// git quotes them. It examines commits and their ancestors.
 //
 // Everyday commands such as git show need the files of h.snapshots, whose ids are in snapshotFiles.
 // So such a file counts only if unpushed commits have added it, and git now ignores its name.
-func (x *export) listWithdrawnFiles(ctx context.Context, h *history, snapshotFiles []string) (map[string]string, error) {
-	if len(h.commits) == 0 {
+func (x *export) listWithdrawnFiles(ctx context.Context, h *history, commits, snapshotFiles []string) (map[string]string, error) {
+	if len(commits) == 0 {
 		return nil, nil
 	}
-	changes, err := x.diffUnpushed(ctx, h)
+	changes, err := x.diffUnpushed(ctx, h, commits)
 	if err != nil {
 		return nil, err
 	}
@@ -67,14 +67,14 @@ func (x *export) listFilesReplacedInHead(ctx context.Context, commits []string, 
 	return ids, nil
 }
 
-// diffUnpushed returns the changes in the unpushed commits of a history.
-func (x *export) diffUnpushed(ctx context.Context, h *history) (*fileChanges, error) {
-	revisions := slices.Clone(h.commits)
+// diffUnpushed returns the changes in the unpushed ones of commits and their ancestors.
+func (x *export) diffUnpushed(ctx context.Context, h *history, commits []string) (*fileChanges, error) {
+	revisions := slices.Clone(commits)
 	for _, commit := range slices.Concat(h.shallowRoots, x.listFetchedTips(ctx)) {
 		revisions = append(revisions, "^"+commit)
 	}
 	// FETCH_HEAD may name a commit that git has pruned since. A partial clone must not fetch it again.
-	unpushed, err := x.runGit(ctx, revisions, "rev-list", "--parents", fmt.Sprint("--max-count=", maxCommitsWithFiles),
+	unpushed, err := x.runGit(ctx, revisions, "rev-list", "--parents", x.limitCommits(maxCommitsWithFiles+len(h.added.commits)),
 		"--ignore-missing", "--missing=allow-any", "--stdin", "--not", "--remotes")
 	if err != nil || unpushed == "" {
 		return &fileChanges{}, err

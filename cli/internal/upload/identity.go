@@ -18,6 +18,10 @@ func (x *export) identifyRepository(shallow, excludes, attributes string, index 
 	const exportVersionOf070 = 3
 	history := digestValues(x.refs.listing, x.settings, x.filters, x.origins, x.pinned, shallow)
 	history070 := digestValues(exportVersionOf070, x.refs.listing, x.settings, x.filters, x.origins, x.pinned, shallow)
+	if x.scope.AllFiles { // A retry with this scope must not find a job that lacked the files.
+		history += " with all files"
+		history070 = history
+	}
 	return gitIdentity{
 		Usual: digestValues(history, excludes, attributes, index),
 		Of070: digestValues(history070, excludes, attributes, index),

@@ -21,6 +21,8 @@ type Result struct {
 	Grown  []string         // the files that have grown while they were sent
 	// GitError is why .git was left out, see Options.GitIsOptional.
 	GitError error
+	// RefsError is why GitScope.AllRefs was given up.
+	RefsError error
 
 	dir          string
 	startedAt    time.Time   // the time just before the files were listed

@@ -24,12 +24,13 @@ type repository struct {
 	ignoresModes     bool   // core.fileMode=false, or Windows
 	ignoresCase      bool   // core.ignoreCase
 	hasExcludesFile  bool   // core.excludesFile
+	promisor         string // in a partial clone, the remote that has the missing objects
 
 	filters []string // names of the filters that git runs when it checks a file out
 	origins []string // the URLs of origin, cleaned by removeLogin
 }
 
-const settingsPattern = `^core\.(autocrlf|filemode|ignorecase|excludesfile)$|^filter\..+\.(smudge|process)$|^remote\.origin\.url$`
+const settingsPattern = `^core\.(autocrlf|filemode|ignorecase|excludesfile)$|^filter\..+\.(smudge|process)$|^remote\.(origin\.url|.+\.promisor)$`
 
 func readRepositories(ctx context.Context, top string, names []string) (all []repository, err error) {
 	for _, name := range names {
@@ -40,6 +41,9 @@ func readRepositories(ctx context.Context, top string, names []string) (all []re
 			key, value, _ := strings.Cut(entry, "\n")
 			if strings.HasPrefix(key, "filter.") {
 				r.filters = append(r.filters, key[len("filter."):strings.LastIndex(key, ".")])
+			}
+			if strings.HasSuffix(key, ".promisor") && value == "true" {
+				r.promisor = strings.TrimSuffix(strings.TrimPrefix(key, "remote."), ".promisor")
 			}
 			switch key {
 			case "remote.origin.url":

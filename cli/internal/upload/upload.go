@@ -44,7 +44,8 @@ type Options struct {
 	Include     []string // patterns of ignored files to send too
 	// WithGit also sends a reduced .git, so that git commands work in the job. Dir must be the root
 	// of a repository.
-	WithGit bool
+	WithGit  bool
+	GitScope GitScope
 	// GitIsOptional leaves out .git instead of failing if it cannot be sent. Result.GitError then
 	// says why.
 	GitIsOptional bool
@@ -116,10 +117,7 @@ func (r *Result) sendOnce(ctx context.Context, store Store, o Options, stateDir 
 	if o.AsCommitted {
 		files.sendAsCommitted(r.repositories)
 	}
-	git := &stack{
-		store: store, dir: filepath.Join(stateDir, "export"), file: filepath.Join(stateDir, "git"), most: maxGitLayers,
-		checkLimits: checkLimits, isGit: true,
-	}
+	git := &stack{}
 	var report []byte
 	if o.WithReport {
 		if report, err = r.makeReport(selection.Entries); err != nil {
@@ -134,16 +132,12 @@ func (r *Result) sendOnce(ctx context.Context, store Store, o Options, stateDir 
 		return files.sendChanges(sendCtx, selection.Entries)
 	})
 	if o.WithGit {
-		sends.Go(func() error {
-			exported, identity, err := exportGit(sendCtx, git.dir, r.repositories, report)
-			if err == nil && o.GitIsOptional {
-				git.store = &delayedStore{Store: store, after: filesSent}
-				err = o.checkLimits(selection.Files()+exported.Files(), selection.Bytes+exported.Bytes)
+		sends.Go(func() (err error) {
+			gitStore := store
+			if o.GitIsOptional {
+				gitStore = &delayedStore{Store: store, after: filesSent}
 			}
-			if err == nil {
-				err = git.sendChanges(sendCtx, exported.Entries)
-			}
-			gitID = identity
+			git, gitID, err = r.sendGit(sendCtx, gitStore, stateDir, selection, report)
 			if o.GitIsOptional && sendCtx.Err() == nil {
 				r.GitError = err
 				return nil

@@ -1,0 +1,32 @@
+package cli
+
+import (
+	"os"
+
+	"github.com/spf13/pflag"
+
+	"github.com/weirbuild/weir/cli/internal/cistep"
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
+)
+
+// chooseGitScope applies --ci and --git-history to the upload's .git.
+func (o *submitOptions) chooseGitScope(f *pflag.FlagSet) error {
+	scope := &o.files.GitScope
+	if o.ci != "none" {
+		scope.AllRefs = true
+		scope.Bases = cistep.ListBases(os.Getenv)
+	}
+	switch {
+	case !f.Changed("git-history"):
+		return nil
+	case o.gitHistory != "all":
+		return cmdenv.UsageError("--git-history %q: want all, or leave the flag out", o.gitHistory)
+	case o.files.Upload == "":
+		return cmdenv.UsageError("--git-history needs --upload: a job with --repo has the whole history")
+	case f.Changed("include-git") && f.Lookup("include-git").Value.String() == "false":
+		return cmdenv.UsageError("--git-history all needs a .git, but include-git is false: add --include-git")
+	}
+	scope.AllFiles = true
+	o.files.PrefersGit = false // The job must not run without it.
+	return nil
+}

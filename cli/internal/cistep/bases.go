@@ -1,0 +1,46 @@
+package cistep
+
+import (
+	"encoding/json"
+	"os"
+	"slices"
+	"strings"
+)
+
+// baseVariables name the branch or commit with which a CI run's commit is usually compared.
+var baseVariables = []string{
+	"GITHUB_BASE_REF",
+	"CI_MERGE_REQUEST_TARGET_BRANCH_NAME", "CI_MERGE_REQUEST_DIFF_BASE_SHA", "CI_EXTERNAL_PULL_REQUEST_TARGET_BRANCH_NAME", "CI_COMMIT_BEFORE_SHA",
+	"BUILDKITE_PULL_REQUEST_BASE_BRANCH", "BUILDKITE_MERGE_QUEUE_BASE_COMMIT",
+	"CHANGE_TARGET", "GIT_PREVIOUS_SUCCESSFUL_COMMIT",
+}
+
+// gitHubEvent is a part of the event behind a run on GitHub or Gitea.
+type gitHubEvent struct {
+	Before      string
+	PullRequest struct {
+		Base, Head struct{ SHA string }
+	} `json:"pull_request"`
+	MergeGroup struct {
+		BaseSHA string `json:"base_sha"`
+	} `json:"merge_group"`
+}
+
+// readGitHubEvent returns an empty event if the CI system gives none.
+func readGitHubEvent(get func(variable string) string) (event gitHubEvent) {
+	text, _ := os.ReadFile(get("GITHUB_EVENT_PATH"))
+	_ = json.Unmarshal(text, &event)
+	return event
+}
+
+// ListBases returns the branch names and commit hashes that the CI system gives as the base of the
+// run's pull request, merge or push.
+func ListBases(get func(variable string) string) []string {
+	event := readGitHubEvent(get)
+	bases := []string{event.Before, event.PullRequest.Base.SHA, event.MergeGroup.BaseSHA}
+	for _, variable := range baseVariables {
+		bases = append(bases, get(variable))
+	}
+	// The first push of a branch has a hash of zeros as its base.
+	return slices.DeleteFunc(bases, func(base string) bool { return strings.Trim(base, "0") == "" })
+}
