@@ -49,7 +49,7 @@ func TestWrongCommandLines(t *testing.T) {
 		{"submit --pool p --no-history -- true", "--no-history needs --repo"},
 		{"submit --pool p --no-submodules -- true", "--no-submodules needs --repo"},
 		{"submit --pool p --repo https://x/y -- true", "--repo needs --commit"},
-		{"submit --pool p --env NOVALUE -- true", "want NAME=VALUE"},
+		{"submit --pool p --env NO-VALUE -- true", "want NAME=VALUE"},
 		{"submit --pool p --detach --cancel-on-disconnect -- true", "nobody stays connected"},
 		{"submit --pool p -o json -- true", "want --detach"},
 		{"submit --pool p --label os -- true", "want NAME=VALUE"},

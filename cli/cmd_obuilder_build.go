@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
+	"github.com/weirbuild/weir/cli/internal/sealing"
 	"github.com/weirbuild/weir/internal/bytesize"
 	"github.com/weirbuild/weir/internal/obuilder/spec"
 	"github.com/weirbuild/weir/workerd/engines"
@@ -44,7 +45,7 @@ func newOBuilderBuild(e *cmdenv.Env) *cobra.Command {
 	f.StringVar(&o.engine.Store, "store", engines.AutoStore, "`method` of storing results: overlay, copy (slow), or auto (overlay if it works)")
 	f.StringArrayVar(&o.engine.Mirrors, "registry-mirror", nil, "mirror to try first, as `REGISTRY=URL`, e.g. docker.io=https://m.example.org; may be repeated")
 	f.StringSliceVar(&o.engine.Redirects, "allow-redirect-to", nil, "private IP addresses or `ranges` to which registries may redirect, e.g. 10.0.0.7")
-	f.StringArrayVar(&o.secrets, "secret", nil, "secret for the build, as `ID:FILE`; may be repeated")
+	f.StringArrayVar(&o.secrets, "secret", nil, "secret for the build, as `ID:FILE`, or ID to take your variable of that name; may be repeated")
 	f.StringSliceVar(&o.passEnv, "pass-env", nil,
 		"pass this `variable` of your environment to the build; its value does not affect which results are reused; may be repeated")
 	f.Float64Var(&o.limits.CPUs, "cpu", 0, "`processors` that a step may use (default: all)")
@@ -107,10 +108,15 @@ func (o *obuilderBuildOptions) buildRequest(s *spec.Spec, context []string) (eng
 		}
 		r.Context = dir
 	}
-	for _, text := range o.secrets {
+	for i, text := range o.secrets {
 		id, file, ok := strings.Cut(text, ":")
 		if !ok {
-			return r, cmdenv.UsageError("--secret %q: want ID:FILE", text)
+			value, err := sealing.ReadVariable(id, i)
+			if err != nil {
+				return r, err
+			}
+			r.Secrets[id] = value
+			continue
 		}
 		value, err := os.ReadFile(file)
 		if err != nil {

@@ -230,7 +230,7 @@ func (p *project) addVariables(f *pflag.FlagSet) (err error) {
 	given := listValues(f, "env")
 	for _, variable := range listValues(p.keys, "env") {
 		name, _, _ := strings.Cut(variable, "=")
-		if !slices.ContainsFunc(given, func(own string) bool { return strings.HasPrefix(own, name+"=") }) {
+		if !slices.ContainsFunc(given, func(own string) bool { return own == name || strings.HasPrefix(own, name+"=") }) {
 			err = errors.Join(err, f.Set("env", variable))
 		}
 	}

@@ -76,6 +76,7 @@ func (o *submitOptions) buildRequest(e *cmdenv.Env, argv []string) (*pb.SubmitRe
 		return nil, cmdenv.UsageError("%w", err)
 	}
 	o.usedSecrets = job.Secrets
+	o.unsetVariables = job.Unset
 	if err := o.addConcurrencyAndRetries(spec); err != nil {
 		return nil, err
 	}
@@ -132,6 +133,9 @@ func (o *submitOptions) buildRequest(e *cmdenv.Env, argv []string) (*pb.SubmitRe
 // completeRequest uploads the job's source and fills in the rest of the request. The upload changes
 // the spec, so it must happen before the secrets are sealed to that spec.
 func (o *submitOptions) completeRequest(ctx context.Context, e *cmdenv.Env, cl *client.Client, req *pb.SubmitRequest) error {
+	for _, name := range o.unsetVariables {
+		e.WarnOnRunPage(fmt.Sprintf("--env %s: that variable is not set here, so the job does not get it", name))
+	}
 	treesync.WarnOfFailedInputs(ctx, e, cl, req.Spec.Inputs)
 	if err := o.applyCacheBranch(ctx, e, cl, req); err != nil {
 		return err

@@ -21,40 +21,41 @@ import (
 
 // submitOptions are the flags of the commands that submit a job: submit, run, exec and shell.
 type submitOptions struct {
-	pool         string
-	hint         string
-	urgent       bool
-	repo         string
-	commits      []string
-	noHistory    bool
-	noSubmodules bool
-	gitHistory   string
-	slots        uint32
-	labels       []string
-	concurrency  string
-	priority     uint32
-	retryExits   []int
-	atMostOnce   bool
-	timeout      time.Duration
-	wait         time.Duration
-	logLimit     int64
-	detach       bool
-	disconnect   bool
-	allowShell   bool
-	keepFailed   time.Duration
-	retryFor     time.Duration
-	requestKey   string
-	ciStep       string
-	cacheBranch  string
-	onBehalf     string
-	ci           string
-	about        aboutOptions
-	secrets      sealing.Secrets
-	gitLogin     gitCredentialOptions
-	files        treesync.FileOptions
-	prepare      treesync.PrepareOptions
-	kindOptions  *kinds.Options
-	usedSecrets  []string // ids of the secrets that the build uses; if nil, any are allowed
+	pool           string
+	hint           string
+	urgent         bool
+	repo           string
+	commits        []string
+	noHistory      bool
+	noSubmodules   bool
+	gitHistory     string
+	slots          uint32
+	labels         []string
+	concurrency    string
+	priority       uint32
+	retryExits     []int
+	atMostOnce     bool
+	timeout        time.Duration
+	wait           time.Duration
+	logLimit       int64
+	detach         bool
+	disconnect     bool
+	allowShell     bool
+	keepFailed     time.Duration
+	retryFor       time.Duration
+	requestKey     string
+	ciStep         string
+	cacheBranch    string
+	onBehalf       string
+	ci             string
+	about          aboutOptions
+	secrets        sealing.Secrets
+	gitLogin       gitCredentialOptions
+	files          treesync.FileOptions
+	prepare        treesync.PrepareOptions
+	kindOptions    *kinds.Options
+	usedSecrets    []string // ids of the secrets that the build uses; if nil, any are allowed
+	unsetVariables []string // see kinds.Submission
 
 	// Only weir exec and weir shell have flags for the following fields.
 	console   attach.Options
@@ -159,7 +160,7 @@ func (o *submitOptions) declareFlags(c *cobra.Command, e *cmdenv.Env, wanted fla
 
 	t.beginSection("Secrets")
 	t.declare(inAll|withFinishedJob).StringArrayVar(&o.secrets.Files, "secret", nil,
-		"secret for the build, as `ID:FILE` (ID:- reads standard input); "+
+		"secret for the build, as `ID:FILE` (ID:- reads standard input), or ID to take your variable of that name; "+
 			"it is encrypted here, and only the pool's workers can open it; may be repeated")
 	t.declare(inAll|withFinishedJob).StringVar(&o.secrets.Key, "pool-key", "",
 		"with --secret: `id` of the pool's key to encrypt to (default: the one in the capability)")

@@ -36,7 +36,7 @@ jobs:
       # The build reads the token from the file $WEIR_SECRETS/DEPLOY_TOKEN.
       - run: |
           exec weir run --ci auto --at-most-once --cache-branch main --concurrency "deploy/$GITHUB_REPOSITORY=1" \
-            --secret DEPLOY_TOKEN:<(printf %s "$DEPLOY_TOKEN") -- make deploy
+            --secret DEPLOY_TOKEN -- make deploy
         env:
           WEIR_CAPABILITY: ${{ secrets.WEIR_CAPABILITY }}
           DEPLOY_TOKEN: ${{ secrets.DEPLOY_TOKEN }}

@@ -21,6 +21,7 @@ type Submission struct {
 	Network string         // for kinds that run a command; empty: the kind's default
 	Stdin   io.Reader
 	Secrets []string // ids of the secrets that the job uses; nil: any
+	Unset   []string // the names in --env that the environment lacks
 }
 
 // Options are the flags of all kinds.
@@ -46,7 +47,8 @@ type Options struct {
 // AddFlags adds the flags of all kinds.
 func AddFlags(f *pflag.FlagSet) *Options {
 	o := &Options{own: map[*Kind]*pflag.FlagSet{}, describe: map[*Kind]func(*Submission) error{}, command: newFlags(), limits: newFlags(), images: newFlags()}
-	o.env = o.command.StringArray("env", nil, "variable for the command, as `NAME=VALUE`; not for secrets: everyone who sees the job can read it")
+	o.env = o.command.StringArray("env", nil, "variable for the command, as `NAME=VALUE`, or NAME to pass on your own; "+
+		"not for secrets: the value is stored in plain text, and everyone who sees the job can read it")
 	o.dir = o.command.String("dir", "", "`directory` of the checkout to run the command in, or to use as a Dockerfile's build context")
 	o.network = o.command.String("network", "",
 		"the command's `network`: private (reaches the outside, but not the worker or other jobs), "+
@@ -106,7 +108,7 @@ func (o *Options) Describe(s *Submission, argv []string) error {
 	}
 	s.Spec.Pull, s.Spec.ShmBytes, s.Dir = *o.pull, int64(o.shm), *o.dir
 	if k.Command != nil {
-		env, err := parseVariables("--env", *o.env)
+		env, err := parseVariables("--env", s.lookUpVariables(*o.env))
 		if err != nil {
 			return err
 		}
@@ -219,6 +221,22 @@ func (o *Options) flagsFor(k *Kind) (flags []*pflag.Flag) {
 func namesIn(f *pflag.FlagSet) (names []string) {
 	f.VisitAll(func(f *pflag.Flag) { names = append(names, f.Name) })
 	return names
+}
+
+// lookUpVariables turns each bare NAME into NAME=VALUE, or moves it to s.Unset.
+func (s *Submission) lookUpVariables(given []string) (pairs []string) {
+	for _, text := range given {
+		value, isSet := os.LookupEnv(text)
+		switch {
+		case !envName.MatchString(text):
+			pairs = append(pairs, text)
+		case isSet:
+			pairs = append(pairs, text+"="+value)
+		default:
+			s.Unset = append(s.Unset, text)
+		}
+	}
+	return pairs
 }
 
 // parseVariables reads NAME=VALUE pairs. Its errors leave out the values, which may be secret.

@@ -31,7 +31,7 @@ func TestDescribe(t *testing.T) {
 		"--obuilder - --pull":                      "obuilder",
 		"--pull -- make":                           "--pull has no effect with a command: it is for --image",
 		"--dockerfile x --env A=1":                 "--env has no effect with --dockerfile",
-		"--env A -- make":                          `--env "A": want NAME=VALUE`,
+		"--env A.b -- make":                        `--env "A.b": want NAME=VALUE`,
 		"--kind deploy --payload /not/at/all":      "--payload: open /not/at/all",
 	} {
 		f := pflag.NewFlagSet("submit", pflag.ContinueOnError)

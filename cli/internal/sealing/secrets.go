@@ -18,7 +18,7 @@ import (
 
 // Secrets holds the command-line options that specify a job's secrets.
 type Secrets struct {
-	Files []string // each in the form ID:FILE
+	Files []string // each in the form ID:FILE, or the name of a variable
 	Key   string   // id of the pool's key to trust; if empty, the id in the capability is used
 }
 
@@ -45,20 +45,13 @@ func (o *Secrets) Read(e *cmdenv.Env) (map[string][]byte, error) {
 		}
 	}
 	secrets := map[string][]byte{}
-	for _, text := range o.Files {
-		id, file, ok := strings.Cut(text, ":")
-		if !ok || file == "" {
-			return nil, cmdenv.UsageError("--secret: want ID:FILE")
-		}
-		if err := seal.CheckID(id); err != nil {
-			return nil, cmdenv.UsageError("--secret: %w", err)
+	for i, text := range o.Files {
+		id, value, err := readSecret(e, text, i)
+		if err != nil {
+			return nil, err
 		}
 		if _, twice := secrets[id]; twice {
 			return nil, cmdenv.UsageError("--secret %s is given twice", id)
-		}
-		value, err := ReadFile(e, file)
-		if err != nil {
-			return nil, cmdenv.UsageError("read the secret %s: %w", id, err)
 		}
 		secrets[id] = value
 	}
@@ -66,6 +59,35 @@ func (o *Secrets) Read(e *cmdenv.Env) (map[string][]byte, error) {
 		return nil, cmdenv.UsageError("%w", err)
 	}
 	return secrets, nil
+}
+
+// readSecret reads the secret that the --secret with the given index names.
+func readSecret(e *cmdenv.Env, text string, index int) (id string, value []byte, err error) {
+	id, file, hasFile := strings.Cut(text, ":")
+	if !hasFile {
+		value, err = ReadVariable(id, index)
+		return id, value, err
+	}
+	if file == "" {
+		return "", nil, cmdenv.UsageError("--secret: want ID:FILE, or the name of a variable")
+	}
+	if err := seal.CheckID(id); err != nil {
+		return "", nil, cmdenv.UsageError("--secret: %w", err)
+	}
+	if value, err = ReadFile(e, file); err != nil {
+		return "", nil, cmdenv.UsageError("read the secret %s: %w", id, err)
+	}
+	return id, value, nil
+}
+
+// ReadVariable reads the variable that the --secret with the given index names. Its error leaves out
+// the name, which may be a pasted secret.
+func ReadVariable(name string, index int) ([]byte, error) {
+	value, isSet := os.LookupEnv(name)
+	if !isSet {
+		return nil, cmdenv.UsageError("--secret number %d names no variable that is set: want ID:FILE, or the name of an exported variable without $", index+1)
+	}
+	return []byte(value), nil
 }
 
 // ReadFile reads one secret; the file - is standard input.
