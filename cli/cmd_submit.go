@@ -22,6 +22,7 @@ import (
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/internal/gitaddress"
 	"github.com/weirbuild/weir/proto/client"
+	"github.com/weirbuild/weir/proto/layers"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/proto/reason"
 	"github.com/weirbuild/weir/scheduler/kinds"
@@ -309,6 +310,9 @@ func (o *submitOptions) submitAndFollow(ctx context.Context, e *cmdenv.Env, cl *
 	o.files.ExplainFailedStart(ctx, e, job)
 	err = o.files.DownloadResult(ctx, e, cl, job, err)
 	e.CI.FinishJob(err)
+	if e.CI != nil && job.GetOutcome().GetLackedGitObject() {
+		e.WarnOnRunPage(layers.MissedHistoryWarning + layers.MissedHistoryAdvice)
+	}
 	return err
 }
 

@@ -224,7 +224,8 @@ func clipAndCopy(s string, limit int) string { return strings.Clone(clipText(s, 
 // outcomeOf copies the parts of a reported outcome that this version knows, within their
 // limits.
 func outcomeOf(c *pb.Outcome) *pb.Outcome {
-	if c.GetKind() == successOutcome.Kind && c.GetExitCode() == 0 && c.GetSignal() == "" && c.GetMessage() == "" && c.GetOutput() == "" {
+	isPlain := c.GetExitCode() == 0 && c.GetSignal() == "" && c.GetMessage() == "" && c.GetOutput() == "" && !c.GetLackedGitObject()
+	if c.GetKind() == successOutcome.Kind && isPlain {
 		return successOutcome
 	}
 	command := c.GetCommand()
@@ -234,6 +235,6 @@ func outcomeOf(c *pb.Outcome) *pb.Outcome {
 	return &pb.Outcome{
 		Kind: c.GetKind(), ExitCode: c.GetExitCode(), Signal: clipAndCopy(c.GetSignal(), MaxValueLen),
 		Message: clipAndCopy(c.GetMessage(), MaxReasonLen), Output: clipAndCopy(c.GetOutput(), MaxOutputLen),
-		MemoryKill: c.GetMemoryKill(), Command: command, MachineFault: c.GetMachineFault(),
+		MemoryKill: c.GetMemoryKill(), Command: command, MachineFault: c.GetMachineFault(), LackedGitObject: c.GetLackedGitObject(),
 	}
 }

@@ -44,6 +44,10 @@ func ValidUsage(reported *pb.Usage) *pb.Usage {
 
 // withinLevel returns a reported outcome without the parts that older members of the cluster would not store.
 func (s *State) withinLevel(o *pb.Outcome) *pb.Outcome {
+	if s.level < CheckoutLevel && o.GetLackedGitObject() {
+		o = proto.CloneOf(o)
+		o.LackedGitObject = false
+	}
 	if s.level >= UsageLevel {
 		return o
 	}

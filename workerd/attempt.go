@@ -97,6 +97,10 @@ func (w *Worker) executeJob(a *attempt, task executor.Task, exec executor.Execut
 	if err == nil {
 		outcome = keepLongOutput(outcome, log, cmp.Or(task.LogLimit, executor.DefaultLogLimit))
 	}
+	if err == nil && task.Files.HasLackedGitObject() {
+		outcome = proto.CloneOf(outcome)
+		outcome.LackedGitObject = true
+	}
 	if why := log.Cut(); why != nil {
 		w.metrics.cut.Inc()
 		w.log.Warn("job log cut off; the job itself was not affected", "lease", a.lease, "job", task.Job, "why", why)

@@ -17,6 +17,10 @@ const (
 	// git ls-files -z --stage -v. The tag N marks an entry from git add -N. The list is split into
 	// several files, so that git add changes only one small file.
 	IndexDir = "weir-index"
+	// MissedHistoryWarning begins the warning for a job in which MissedHistory has appeared.
+	MissedHistoryWarning = "git has lacked files that were not sent, so what has asked it may have checked nothing; "
+	// MissedHistoryAdvice ends that warning.
+	MissedHistoryAdvice = "--git-history all sends older files; see docs/reference/exec.md#git"
 	// MissedHistory is the file that appears in a .git when git has asked for an object that was not sent.
 	MissedHistory = "weir-missed-history"
 	// HeldBack is a file in .git with a one-line message. The message names the files from git's

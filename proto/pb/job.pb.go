@@ -2371,6 +2371,7 @@ type Outcome struct {
 	MemoryKill      MemoryKill   `protobuf:"varint,9,opt,name=memory_kill,json=memoryKill,proto3,enum=weir.v1.MemoryKill" json:"memory_kill,omitempty"`          // set if the attempt failed because the kernel killed a process for memory; from level 15
 	Command         CommandState `protobuf:"varint,10,opt,name=command,proto3,enum=weir.v1.CommandState" json:"command,omitempty"`                               // how far the command got; from level 17
 	MachineFault    MachineFault `protobuf:"varint,11,opt,name=machine_fault,json=machineFault,proto3,enum=weir.v1.MachineFault" json:"machine_fault,omitempty"` // set if the worker's machine explains the failure; from level 17
+	LackedGitObject bool         `protobuf:"varint,12,opt,name=lacked_git_object,json=lackedGitObject,proto3" json:"lacked_git_object,omitempty"`                // git in the job has asked for an object that was not uploaded; from level 18
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -2480,6 +2481,13 @@ func (x *Outcome) GetMachineFault() MachineFault {
 		return x.MachineFault
 	}
 	return MachineFault_MACHINE_FAULT_UNSPECIFIED
+}
+
+func (x *Outcome) GetLackedGitObject() bool {
+	if x != nil {
+		return x.LackedGitObject
+	}
+	return false
 }
 
 // Usage is what the processes of an attempt have used. Zero means unknown.
@@ -4963,7 +4971,7 @@ const file_weir_v1_job_proto_rawDesc = "" +
 	"\n" +
 	"no_history\x18\x03 \x01(\bR\tnoHistory\x12-\n" +
 	"\x12credentials_secret\x18\x04 \x01(\tR\x11credentialsSecret\x12#\n" +
-	"\rno_submodules\x18\x05 \x01(\bR\fnoSubmodules\"\xd0\x03\n" +
+	"\rno_submodules\x18\x05 \x01(\bR\fnoSubmodules\"\xfc\x03\n" +
 	"\aOutcome\x12(\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x14.weir.v1.OutcomeKindR\x04kind\x12\x1b\n" +
 	"\texit_code\x18\x02 \x01(\x05R\bexitCode\x12\x16\n" +
@@ -4977,7 +4985,8 @@ const file_weir_v1_job_proto_rawDesc = "" +
 	"memoryKill\x12/\n" +
 	"\acommand\x18\n" +
 	" \x01(\x0e2\x15.weir.v1.CommandStateR\acommand\x12:\n" +
-	"\rmachine_fault\x18\v \x01(\x0e2\x15.weir.v1.MachineFaultR\fmachineFaultB\x13\n" +
+	"\rmachine_fault\x18\v \x01(\x0e2\x15.weir.v1.MachineFaultR\fmachineFault\x12*\n" +
+	"\x11lacked_git_object\x18\f \x01(\bR\x0flackedGitObjectB\x13\n" +
 	"\x11_artifacts_bundle\"J\n" +
 	"\x05Usage\x12*\n" +
 	"\x11peak_memory_bytes\x18\x01 \x01(\x03R\x0fpeakMemoryBytes\x12\x15\n" +

@@ -93,7 +93,7 @@ func (e *Env) UseCI(name string, detached bool) error {
 }
 
 // WarnOnRunPage shows a warning where people see it without opening the log, if the CI system has
-// such a place. Call it before BeginJob.
+// such a place. Call it before BeginJob or after FinishJob.
 func (e *Env) WarnOnRunPage(text string) {
 	if e.CI == nil || e.CI.system.warn == nil {
 		e.PrintStatus("warning: %s", text)

@@ -301,7 +301,7 @@ const missingRemote = `[remote "weir"]
 // that created a reflog for the stash. So the script creates that reflog too.
 const missingScript = `echo 'weir: git needs older files or other commits than this job was sent' >&2
 test -e "${0%/*}/` + layers.HeldBack + `" && cat "${0%/*}/` + layers.HeldBack + `" >&2
-echo 'weir: --git-history all sends older files; see docs/reference/exec.md#git' >&2
+echo 'weir: ` + layers.MissedHistoryAdvice + `' >&2
 : >>"${0%/*}/` + layers.MissedHistory + `"
 if rm .git/index.lock 2>&-; then
 	mkdir -p .git/logs/refs && : >>.git/logs/refs/stash

@@ -109,6 +109,9 @@ type Attempt struct {
 	hasKeptCopy bool                        // the attempt runs in a copy of another client's kept directory
 	cacheDirs   []string                    // the paths of its caches in the attempt's directory
 
+	gitDirs            []string // see listGitDirs; empty in a workspace
+	hasLackedGitObject bool
+
 	mu            sync.Mutex
 	editStream    io.Writer      // the stream to the client; see ServeEdits
 	saves         []*saveRequest // the saves that Finish starts

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"path"
 	"strings"
 
 	"github.com/weirbuild/weir/internal/tree"
@@ -41,6 +42,7 @@ func (a *Attempt) unpackLayers(ctx context.Context, dir string, sources *filetim
 	}
 	defer root.Close()
 	err = a.readLayers(ctx, log, func(ctx context.Context, upload *layers.Tree) (err error) {
+		a.gitDirs = listGitDirs(upload)
 		a.update, err = workspace.Apply(ctx, root, &workspace.Record{}, upload, nil, nil)
 		return err
 	})
@@ -52,15 +54,26 @@ func (a *Attempt) unpackLayers(ctx context.Context, dir string, sources *filetim
 }
 
 // describeLackedObject returns the warning for a checkout in which git needed objects that were not
-// uploaded.
-func describeLackedObject(checkout *os.Root) string {
-	const warning, maxBytes = "git has lacked files that were not sent, so what has asked it may have checked nothing; ", 8 << 10
-	heldBack, err := tree.ReadFile(checkout, ".git/"+layers.HeldBack, maxBytes)
+// uploaded to gitDir.
+func describeLackedObject(checkout *os.Root, gitDir string) string {
+	const maxBytes = 8 << 10
+	warning := layers.MissedHistoryWarning + layers.MissedHistoryAdvice
+	heldBack, err := tree.ReadFile(checkout, gitDir+"/"+layers.HeldBack, maxBytes)
 	if err != nil {
-		return warning + "see docs/reference/exec.md#git"
+		return warning
 	}
 	line, _, _ := strings.Cut(string(heldBack), "\n")
-	return warning + strings.Replace(line, "weir: ", "weir has ", 1)
+	return warning + "; " + strings.Replace(line, "weir: ", "weir has ", 1)
+}
+
+// listGitDirs returns the .git of an upload's repository, and those of its submodules.
+func listGitDirs(upload *layers.Tree) (dirs []string) {
+	for i := range upload.Files {
+		if name := upload.Files[i].Name; path.Base(name) == ".git" {
+			dirs = append(dirs, name)
+		}
+	}
+	return dirs
 }
 
 // warnOfLackedObject warns the user that git in the workspace needed objects that were not
@@ -71,13 +84,13 @@ func (w *openWorkspace) warnOfLackedObject(log io.Writer) {
 		return
 	}
 	defer root.Close()
-	w.tellUser(log, "%s", describeLackedObject(root))
+	w.tellUser(log, "%s", describeLackedObject(root, ".git"))
 }
 
 // WarnOfMissingGitObject warns the user if git, in a job without a workspace, needed objects that were
 // not uploaded. The build may have hidden git's own message.
 func (a *Attempt) WarnOfMissingGitObject(t Tree, log io.Writer) {
-	if !a.HasUpload() || a.workspace != nil || len(a.grant.Spec.GetLayers().GetGit()) == 0 {
+	if a == nil || len(a.gitDirs) == 0 {
 		return
 	}
 	root, err := t.OpenCheckout()
@@ -85,10 +98,17 @@ func (a *Attempt) WarnOfMissingGitObject(t Tree, log io.Writer) {
 		return
 	}
 	defer root.Close()
-	if _, err := root.Lstat(".git/" + layers.MissedHistory); err == nil {
-		writeLine(&afterOutput{to: log}, "Warning: %s", describeLackedObject(root))
+	for _, dir := range a.gitDirs {
+		if _, err := root.Lstat(dir + "/" + layers.MissedHistory); err == nil {
+			writeLine(&afterOutput{to: log}, "Warning: %s", describeLackedObject(root, dir))
+			a.hasLackedGitObject = true
+			return
+		}
 	}
 }
+
+// HasLackedGitObject reports whether WarnOfMissingGitObject has warned.
+func (a *Attempt) HasLackedGitObject() bool { return a != nil && a.hasLackedGitObject }
 
 // FinishSource is the last step before the job uses its checkout, once the sources have their times.
 func (a *Attempt) FinishSource(ctx context.Context, t Tree, owner *bundle.Owner) error {
