@@ -223,6 +223,12 @@ func logState(a *pb.Attempt) string {
 func showAbout(t *ui.Table, a *pb.JobAbout) {
 	ui.ShowWrapped(t, "name", a.GetName())
 	ui.ShowWrapped(t, "ref", a.GetRef())
+	ui.ShowWrapped(t, "origin", a.GetCheckout().GetRepository())
+	commit := a.GetCheckout().GetCommit()
+	if a.GetCheckout().GetModified() {
+		commit += ", with changes"
+	}
+	ui.ShowWrapped(t, "commit", commit)
 	if a.GetLink() != "" {
 		t.Row("link", ui.Clean(a.Link))
 	}

@@ -55,7 +55,7 @@ func newJobs(e *cmdenv.Env) *cobra.Command {
 	c.Flags().StringVar(&o.worker, "worker", "", "only jobs with an attempt on this `worker`")
 	c.Flags().StringVar(&o.hint, "cache-hint", "", "only jobs with this cache `hint`")
 	c.Flags().StringVar(&o.repo, "repo", "", "only jobs of the repository with this `URL`")
-	c.Flags().StringVar(&o.commit, "commit", "", "only jobs of the commit with this `hash`, or beginning of a hash")
+	c.Flags().StringVar(&o.commit, "commit", "", "only jobs of the commit with this `hash`, or beginning of a hash; not uploads with changes")
 	c.Flags().DurationVar(&o.since, "since", 0, "only jobs submitted within this `time`, e.g. 2h")
 	c.Flags().Uint32VarP(&o.limit, "limit", "n", 20, "largest `number` of jobs to list")
 	c.Flags().Uint64Var(&o.before, "before", 0, "only jobs with ids below this `id`, for the next page")

@@ -147,7 +147,7 @@ func (o *submitOptions) completeRequest(ctx context.Context, e *cmdenv.Env, cl *
 	if err := o.prepare.AddToSpec(e, req.Spec, &o.files); err != nil {
 		return err
 	}
-	if err := o.about.addAutomatic(ctx, cl, req); err != nil {
+	if err := o.about.addAutomatic(ctx, cl, req, o.files.Checkout); err != nil {
 		return err
 	}
 	// Refresh the request key's timestamp, because the key may have expired during a long upload.

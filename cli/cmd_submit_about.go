@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/spf13/pflag"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/treesync"
@@ -21,8 +22,7 @@ import (
 // aboutOptions holds --name, --ref and --link, which describe a job to people.
 type aboutOptions struct {
 	name, ref, link string
-	// automatic holds detected values for the flags that were not given. It is nil if nothing was
-	// detected.
+	// automatic holds detected values for the flags that were not given.
 	automatic *pb.JobAbout
 }
 
@@ -60,13 +60,20 @@ func (o *aboutOptions) findAutomatic(ctx context.Context, f *pflag.FlagSet, ci s
 			*value = ""
 		}
 	}
-	o.automatic = fsm.KnownAbout(found)
+	o.automatic = found
 }
 
-// addAutomatic adds the detected name, ref and link to a request, unless the cluster is too old to
-// support them.
-func (o *aboutOptions) addAutomatic(ctx context.Context, cl *client.Client, req *pb.SubmitRequest) error {
-	if o.automatic == nil {
+// addAutomatic adds the detected values and the uploaded checkout to a request, unless the cluster
+// is too old to support them.
+func (o *aboutOptions) addAutomatic(ctx context.Context, cl *client.Client, req *pb.SubmitRequest, checkout *pb.Checkout) error {
+	if checkout != nil {
+		checkout.Repository = fitAboutText(checkout.Repository, fsm.MaxLinkLen)
+	}
+	if fsm.ValidateAbout(&pb.JobAbout{Checkout: checkout}) == nil {
+		o.automatic.Checkout = checkout
+	}
+	about := fsm.KnownAbout(o.automatic)
+	if about == nil {
 		return nil
 	}
 	// If the user gave explicit values, the submit needs this feature anyway, so the check is
@@ -76,7 +83,8 @@ func (o *aboutOptions) addAutomatic(ctx context.Context, cl *client.Client, req 
 			return err
 		}
 	}
-	req.About = &pb.JobAbout{Name: cmp.Or(o.name, o.automatic.Name), Ref: cmp.Or(o.ref, o.automatic.Ref), Link: cmp.Or(o.link, o.automatic.Link)}
+	proto.Merge(about, req.About)
+	req.About = about
 	return nil
 }
 

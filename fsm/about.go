@@ -24,7 +24,15 @@ func ValidateAbout(a *pb.JobAbout) error {
 		validateAboutText("ref", a.GetRef(), MaxRefLen),
 		validateAboutText("link", a.GetLink(), MaxLinkLen),
 		validateLink(a.GetLink()),
+		validateCheckout(a.GetCheckout()),
 	)
+}
+
+func validateCheckout(c *pb.Checkout) error {
+	if c != nil && !isHex(c.Commit, 40) && !isHex(c.Commit, 64) {
+		return fmt.Errorf("the commit %s of the job's checkout is no full hash", quote(c.Commit))
+	}
+	return validateAboutText("repository", c.GetRepository(), MaxLinkLen)
 }
 
 func validateAboutText(what, text string, limit int) error {
@@ -57,8 +65,12 @@ func validateLink(link string) error {
 
 // KnownAbout returns the fields of a that this release knows, or nil if all of them are empty.
 func KnownAbout(a *pb.JobAbout) *pb.JobAbout {
-	if a.GetName() == "" && a.GetRef() == "" && a.GetLink() == "" && a.GetRerunOf() == 0 {
+	if a.GetName() == "" && a.GetRef() == "" && a.GetLink() == "" && a.GetRerunOf() == 0 && a.GetCheckout() == nil {
 		return nil
 	}
-	return &pb.JobAbout{Name: a.Name, Ref: a.Ref, Link: a.Link, RerunOf: a.RerunOf}
+	known := &pb.JobAbout{Name: a.Name, Ref: a.Ref, Link: a.Link, RerunOf: a.RerunOf}
+	if c := a.Checkout; c != nil {
+		known.Checkout = &pb.Checkout{Repository: c.Repository, Commit: c.Commit, Modified: c.Modified}
+	}
+	return known
 }

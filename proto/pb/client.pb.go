@@ -334,8 +334,8 @@ type ListJobsRequest struct {
 	Before     uint64        `protobuf:"varint,5,opt,name=before,proto3" json:"before,omitempty"` // only jobs with lower ids; newest first
 	Stale      bool          `protobuf:"varint,6,opt,name=stale,proto3" json:"stale,omitempty"`
 	CacheHint  string        `protobuf:"bytes,7,opt,name=cache_hint,json=cacheHint,proto3" json:"cache_hint,omitempty"`
-	Repository string        `protobuf:"bytes,8,opt,name=repository,proto3" json:"repository,omitempty"`                               // git URL, exactly as submitted
-	Commit     string        `protobuf:"bytes,9,opt,name=commit,proto3" json:"commit,omitempty"`                                       // one of the job's commits, or a prefix
+	Repository string        `protobuf:"bytes,8,opt,name=repository,proto3" json:"repository,omitempty"`                               // git URL, exactly as submitted; or any address of a Checkout's repository
+	Commit     string        `protobuf:"bytes,9,opt,name=commit,proto3" json:"commit,omitempty"`                                       // one of the job's commits, or a prefix; a modified Checkout does not match
 	MaxAgeMs   int64         `protobuf:"varint,10,opt,name=max_age_ms,json=maxAgeMs,proto3" json:"max_age_ms,omitempty"`               // only jobs submitted at most this long ago
 	Outcomes   []OutcomeKind `protobuf:"varint,11,rep,packed,name=outcomes,proto3,enum=weir.v1.OutcomeKind" json:"outcomes,omitempty"` // only finished jobs with one of these outcomes
 	Search     string        `protobuf:"bytes,12,opt,name=search,proto3" json:"search,omitempty"`                                      // words that must each be the job's id, a prefix of a commit, or part of its name, ref, repository, hint or command

@@ -1440,11 +1440,13 @@ func (x *ServiceFile) GetTarget() string {
 // JobAbout holds labels that tell users what a job is. It is not part of the spec, and workers
 // never see it.
 type JobAbout struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`                       // such as "unit tests"
-	Ref           string                 `protobuf:"bytes,2,opt,name=ref,proto3" json:"ref,omitempty"`                         // the branch, tag or pull request
-	Link          string                 `protobuf:"bytes,3,opt,name=link,proto3" json:"link,omitempty"`                       // http or https URL of the CI run that submitted it
-	RerunOf       uint64                 `protobuf:"varint,4,opt,name=rerun_of,json=rerunOf,proto3" json:"rerun_of,omitempty"` // the earlier job that this job repeats
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Name    string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`                       // such as "unit tests"
+	Ref     string                 `protobuf:"bytes,2,opt,name=ref,proto3" json:"ref,omitempty"`                         // the branch, tag or pull request
+	Link    string                 `protobuf:"bytes,3,opt,name=link,proto3" json:"link,omitempty"`                       // http or https URL of the CI run that submitted it
+	RerunOf uint64                 `protobuf:"varint,4,opt,name=rerun_of,json=rerunOf,proto3" json:"rerun_of,omitempty"` // the earlier job that this job repeats
+	// Where the job's uploaded directory comes from. A cluster below level 18 leaves it out.
+	Checkout      *Checkout `protobuf:"bytes,5,opt,name=checkout,proto3" json:"checkout,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1507,6 +1509,74 @@ func (x *JobAbout) GetRerunOf() uint64 {
 	return 0
 }
 
+func (x *JobAbout) GetCheckout() *Checkout {
+	if x != nil {
+		return x.Checkout
+	}
+	return nil
+}
+
+// Checkout describes a git working tree, as its client reports it.
+type Checkout struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Repository    string                 `protobuf:"bytes,1,opt,name=repository,proto3" json:"repository,omitempty"` // the address of origin, without credentials; may be empty
+	Commit        string                 `protobuf:"bytes,2,opt,name=commit,proto3" json:"commit,omitempty"`         // the full hash of HEAD
+	Modified      bool                   `protobuf:"varint,3,opt,name=modified,proto3" json:"modified,omitempty"`    // the uploaded files differ from the commit
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Checkout) Reset() {
+	*x = Checkout{}
+	mi := &file_weir_v1_job_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Checkout) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Checkout) ProtoMessage() {}
+
+func (x *Checkout) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_job_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Checkout.ProtoReflect.Descriptor instead.
+func (*Checkout) Descriptor() ([]byte, []int) {
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *Checkout) GetRepository() string {
+	if x != nil {
+		return x.Repository
+	}
+	return ""
+}
+
+func (x *Checkout) GetCommit() string {
+	if x != nil {
+		return x.Commit
+	}
+	return ""
+}
+
+func (x *Checkout) GetModified() bool {
+	if x != nil {
+		return x.Modified
+	}
+	return false
+}
+
 // JobSummary is what lists show of a job's spec.
 type JobSummary struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1519,7 +1589,7 @@ type JobSummary struct {
 
 func (x *JobSummary) Reset() {
 	*x = JobSummary{}
-	mi := &file_weir_v1_job_proto_msgTypes[8]
+	mi := &file_weir_v1_job_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1531,7 +1601,7 @@ func (x *JobSummary) String() string {
 func (*JobSummary) ProtoMessage() {}
 
 func (x *JobSummary) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[8]
+	mi := &file_weir_v1_job_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1544,7 +1614,7 @@ func (x *JobSummary) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobSummary.ProtoReflect.Descriptor instead.
 func (*JobSummary) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{8}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *JobSummary) GetCommand() string {
@@ -1582,7 +1652,7 @@ type Limits struct {
 
 func (x *Limits) Reset() {
 	*x = Limits{}
-	mi := &file_weir_v1_job_proto_msgTypes[9]
+	mi := &file_weir_v1_job_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1594,7 +1664,7 @@ func (x *Limits) String() string {
 func (*Limits) ProtoMessage() {}
 
 func (x *Limits) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[9]
+	mi := &file_weir_v1_job_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1607,7 +1677,7 @@ func (x *Limits) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Limits.ProtoReflect.Descriptor instead.
 func (*Limits) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{9}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Limits) GetCpuMillis() int64 {
@@ -1642,7 +1712,7 @@ type Concurrency struct {
 
 func (x *Concurrency) Reset() {
 	*x = Concurrency{}
-	mi := &file_weir_v1_job_proto_msgTypes[10]
+	mi := &file_weir_v1_job_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1654,7 +1724,7 @@ func (x *Concurrency) String() string {
 func (*Concurrency) ProtoMessage() {}
 
 func (x *Concurrency) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[10]
+	mi := &file_weir_v1_job_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1667,7 +1737,7 @@ func (x *Concurrency) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Concurrency.ProtoReflect.Descriptor instead.
 func (*Concurrency) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{10}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Concurrency) GetKey() string {
@@ -1698,7 +1768,7 @@ type SealedSecrets struct {
 
 func (x *SealedSecrets) Reset() {
 	*x = SealedSecrets{}
-	mi := &file_weir_v1_job_proto_msgTypes[11]
+	mi := &file_weir_v1_job_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1710,7 +1780,7 @@ func (x *SealedSecrets) String() string {
 func (*SealedSecrets) ProtoMessage() {}
 
 func (x *SealedSecrets) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[11]
+	mi := &file_weir_v1_job_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1723,7 +1793,7 @@ func (x *SealedSecrets) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealedSecrets.ProtoReflect.Descriptor instead.
 func (*SealedSecrets) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{11}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *SealedSecrets) GetKey() string {
@@ -1760,7 +1830,7 @@ type CommandJob struct {
 
 func (x *CommandJob) Reset() {
 	*x = CommandJob{}
-	mi := &file_weir_v1_job_proto_msgTypes[12]
+	mi := &file_weir_v1_job_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1772,7 +1842,7 @@ func (x *CommandJob) String() string {
 func (*CommandJob) ProtoMessage() {}
 
 func (x *CommandJob) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[12]
+	mi := &file_weir_v1_job_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1785,7 +1855,7 @@ func (x *CommandJob) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommandJob.ProtoReflect.Descriptor instead.
 func (*CommandJob) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{12}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *CommandJob) GetArgv() []string {
@@ -1826,7 +1896,7 @@ type ObuilderJob struct {
 
 func (x *ObuilderJob) Reset() {
 	*x = ObuilderJob{}
-	mi := &file_weir_v1_job_proto_msgTypes[13]
+	mi := &file_weir_v1_job_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1838,7 +1908,7 @@ func (x *ObuilderJob) String() string {
 func (*ObuilderJob) ProtoMessage() {}
 
 func (x *ObuilderJob) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[13]
+	mi := &file_weir_v1_job_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1851,7 +1921,7 @@ func (x *ObuilderJob) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ObuilderJob.ProtoReflect.Descriptor instead.
 func (*ObuilderJob) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{13}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ObuilderJob) GetSpec() string {
@@ -1875,7 +1945,7 @@ type SandboxJob struct {
 
 func (x *SandboxJob) Reset() {
 	*x = SandboxJob{}
-	mi := &file_weir_v1_job_proto_msgTypes[14]
+	mi := &file_weir_v1_job_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1887,7 +1957,7 @@ func (x *SandboxJob) String() string {
 func (*SandboxJob) ProtoMessage() {}
 
 func (x *SandboxJob) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[14]
+	mi := &file_weir_v1_job_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1900,7 +1970,7 @@ func (x *SandboxJob) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SandboxJob.ProtoReflect.Descriptor instead.
 func (*SandboxJob) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{14}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *SandboxJob) GetCommand() *CommandJob {
@@ -1958,7 +2028,7 @@ type DockerJob struct {
 
 func (x *DockerJob) Reset() {
 	*x = DockerJob{}
-	mi := &file_weir_v1_job_proto_msgTypes[15]
+	mi := &file_weir_v1_job_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1970,7 +2040,7 @@ func (x *DockerJob) String() string {
 func (*DockerJob) ProtoMessage() {}
 
 func (x *DockerJob) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[15]
+	mi := &file_weir_v1_job_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1983,7 +2053,7 @@ func (x *DockerJob) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DockerJob.ProtoReflect.Descriptor instead.
 func (*DockerJob) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{15}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *DockerJob) GetDockerfile() isDockerJob_Dockerfile {
@@ -2129,7 +2199,7 @@ type CustomJob struct {
 
 func (x *CustomJob) Reset() {
 	*x = CustomJob{}
-	mi := &file_weir_v1_job_proto_msgTypes[16]
+	mi := &file_weir_v1_job_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2141,7 +2211,7 @@ func (x *CustomJob) String() string {
 func (*CustomJob) ProtoMessage() {}
 
 func (x *CustomJob) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[16]
+	mi := &file_weir_v1_job_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2154,7 +2224,7 @@ func (x *CustomJob) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CustomJob.ProtoReflect.Descriptor instead.
 func (*CustomJob) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{16}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *CustomJob) GetKind() string {
@@ -2181,7 +2251,7 @@ type EnvVar struct {
 
 func (x *EnvVar) Reset() {
 	*x = EnvVar{}
-	mi := &file_weir_v1_job_proto_msgTypes[17]
+	mi := &file_weir_v1_job_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2193,7 +2263,7 @@ func (x *EnvVar) String() string {
 func (*EnvVar) ProtoMessage() {}
 
 func (x *EnvVar) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[17]
+	mi := &file_weir_v1_job_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2206,7 +2276,7 @@ func (x *EnvVar) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EnvVar.ProtoReflect.Descriptor instead.
 func (*EnvVar) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{17}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *EnvVar) GetName() string {
@@ -2233,7 +2303,7 @@ type Label struct {
 
 func (x *Label) Reset() {
 	*x = Label{}
-	mi := &file_weir_v1_job_proto_msgTypes[18]
+	mi := &file_weir_v1_job_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2245,7 +2315,7 @@ func (x *Label) String() string {
 func (*Label) ProtoMessage() {}
 
 func (x *Label) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[18]
+	mi := &file_weir_v1_job_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2258,7 +2328,7 @@ func (x *Label) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Label.ProtoReflect.Descriptor instead.
 func (*Label) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{18}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Label) GetName() string {
@@ -2292,7 +2362,7 @@ type GitContext struct {
 
 func (x *GitContext) Reset() {
 	*x = GitContext{}
-	mi := &file_weir_v1_job_proto_msgTypes[19]
+	mi := &file_weir_v1_job_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2304,7 +2374,7 @@ func (x *GitContext) String() string {
 func (*GitContext) ProtoMessage() {}
 
 func (x *GitContext) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[19]
+	mi := &file_weir_v1_job_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2317,7 +2387,7 @@ func (x *GitContext) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GitContext.ProtoReflect.Descriptor instead.
 func (*GitContext) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{19}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *GitContext) GetUrl() string {
@@ -2378,7 +2448,7 @@ type Outcome struct {
 
 func (x *Outcome) Reset() {
 	*x = Outcome{}
-	mi := &file_weir_v1_job_proto_msgTypes[20]
+	mi := &file_weir_v1_job_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2390,7 +2460,7 @@ func (x *Outcome) String() string {
 func (*Outcome) ProtoMessage() {}
 
 func (x *Outcome) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[20]
+	mi := &file_weir_v1_job_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2403,7 +2473,7 @@ func (x *Outcome) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Outcome.ProtoReflect.Descriptor instead.
 func (*Outcome) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{20}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Outcome) GetKind() OutcomeKind {
@@ -2501,7 +2571,7 @@ type Usage struct {
 
 func (x *Usage) Reset() {
 	*x = Usage{}
-	mi := &file_weir_v1_job_proto_msgTypes[21]
+	mi := &file_weir_v1_job_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2513,7 +2583,7 @@ func (x *Usage) String() string {
 func (*Usage) ProtoMessage() {}
 
 func (x *Usage) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[21]
+	mi := &file_weir_v1_job_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2526,7 +2596,7 @@ func (x *Usage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Usage.ProtoReflect.Descriptor instead.
 func (*Usage) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{21}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Usage) GetPeakMemoryBytes() int64 {
@@ -2554,7 +2624,7 @@ type Phase struct {
 
 func (x *Phase) Reset() {
 	*x = Phase{}
-	mi := &file_weir_v1_job_proto_msgTypes[22]
+	mi := &file_weir_v1_job_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2566,7 +2636,7 @@ func (x *Phase) String() string {
 func (*Phase) ProtoMessage() {}
 
 func (x *Phase) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[22]
+	mi := &file_weir_v1_job_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2579,7 +2649,7 @@ func (x *Phase) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Phase.ProtoReflect.Descriptor instead.
 func (*Phase) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{22}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Phase) GetName() string {
@@ -2620,7 +2690,7 @@ type Attempt struct {
 
 func (x *Attempt) Reset() {
 	*x = Attempt{}
-	mi := &file_weir_v1_job_proto_msgTypes[23]
+	mi := &file_weir_v1_job_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2632,7 +2702,7 @@ func (x *Attempt) String() string {
 func (*Attempt) ProtoMessage() {}
 
 func (x *Attempt) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[23]
+	mi := &file_weir_v1_job_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2645,7 +2715,7 @@ func (x *Attempt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Attempt.ProtoReflect.Descriptor instead.
 func (*Attempt) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{23}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Attempt) GetNumber() uint32 {
@@ -2744,7 +2814,7 @@ type Reservation struct {
 
 func (x *Reservation) Reset() {
 	*x = Reservation{}
-	mi := &file_weir_v1_job_proto_msgTypes[24]
+	mi := &file_weir_v1_job_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2756,7 +2826,7 @@ func (x *Reservation) String() string {
 func (*Reservation) ProtoMessage() {}
 
 func (x *Reservation) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[24]
+	mi := &file_weir_v1_job_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2769,7 +2839,7 @@ func (x *Reservation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reservation.ProtoReflect.Descriptor instead.
 func (*Reservation) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{24}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Reservation) GetSlots() uint32 {
@@ -2801,7 +2871,7 @@ type LogInfo struct {
 
 func (x *LogInfo) Reset() {
 	*x = LogInfo{}
-	mi := &file_weir_v1_job_proto_msgTypes[25]
+	mi := &file_weir_v1_job_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2813,7 +2883,7 @@ func (x *LogInfo) String() string {
 func (*LogInfo) ProtoMessage() {}
 
 func (x *LogInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[25]
+	mi := &file_weir_v1_job_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2826,7 +2896,7 @@ func (x *LogInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogInfo.ProtoReflect.Descriptor instead.
 func (*LogInfo) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{25}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *LogInfo) GetBytes() int64 {
@@ -2901,7 +2971,7 @@ type Job struct {
 
 func (x *Job) Reset() {
 	*x = Job{}
-	mi := &file_weir_v1_job_proto_msgTypes[26]
+	mi := &file_weir_v1_job_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2913,7 +2983,7 @@ func (x *Job) String() string {
 func (*Job) ProtoMessage() {}
 
 func (x *Job) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[26]
+	mi := &file_weir_v1_job_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2926,7 +2996,7 @@ func (x *Job) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Job.ProtoReflect.Descriptor instead.
 func (*Job) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{26}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Job) GetId() uint64 {
@@ -3130,7 +3200,7 @@ type FirstError struct {
 
 func (x *FirstError) Reset() {
 	*x = FirstError{}
-	mi := &file_weir_v1_job_proto_msgTypes[27]
+	mi := &file_weir_v1_job_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3142,7 +3212,7 @@ func (x *FirstError) String() string {
 func (*FirstError) ProtoMessage() {}
 
 func (x *FirstError) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[27]
+	mi := &file_weir_v1_job_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3155,7 +3225,7 @@ func (x *FirstError) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FirstError.ProtoReflect.Descriptor instead.
 func (*FirstError) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{27}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *FirstError) GetLine() uint32 {
@@ -3208,7 +3278,7 @@ type Pool struct {
 
 func (x *Pool) Reset() {
 	*x = Pool{}
-	mi := &file_weir_v1_job_proto_msgTypes[28]
+	mi := &file_weir_v1_job_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3220,7 +3290,7 @@ func (x *Pool) String() string {
 func (*Pool) ProtoMessage() {}
 
 func (x *Pool) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[28]
+	mi := &file_weir_v1_job_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3233,7 +3303,7 @@ func (x *Pool) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Pool.ProtoReflect.Descriptor instead.
 func (*Pool) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{28}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *Pool) GetName() string {
@@ -3419,7 +3489,7 @@ type PoolConfig struct {
 
 func (x *PoolConfig) Reset() {
 	*x = PoolConfig{}
-	mi := &file_weir_v1_job_proto_msgTypes[29]
+	mi := &file_weir_v1_job_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3431,7 +3501,7 @@ func (x *PoolConfig) String() string {
 func (*PoolConfig) ProtoMessage() {}
 
 func (x *PoolConfig) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[29]
+	mi := &file_weir_v1_job_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3444,7 +3514,7 @@ func (x *PoolConfig) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PoolConfig.ProtoReflect.Descriptor instead.
 func (*PoolConfig) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{29}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *PoolConfig) GetLeaseTtlMs() int64 {
@@ -3668,7 +3738,7 @@ type Pause struct {
 
 func (x *Pause) Reset() {
 	*x = Pause{}
-	mi := &file_weir_v1_job_proto_msgTypes[30]
+	mi := &file_weir_v1_job_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3680,7 +3750,7 @@ func (x *Pause) String() string {
 func (*Pause) ProtoMessage() {}
 
 func (x *Pause) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[30]
+	mi := &file_weir_v1_job_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3693,7 +3763,7 @@ func (x *Pause) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Pause.ProtoReflect.Descriptor instead.
 func (*Pause) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{30}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *Pause) GetSinceMs() int64 {
@@ -3753,7 +3823,7 @@ type Worker struct {
 
 func (x *Worker) Reset() {
 	*x = Worker{}
-	mi := &file_weir_v1_job_proto_msgTypes[31]
+	mi := &file_weir_v1_job_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3765,7 +3835,7 @@ func (x *Worker) String() string {
 func (*Worker) ProtoMessage() {}
 
 func (x *Worker) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[31]
+	mi := &file_weir_v1_job_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3778,7 +3848,7 @@ func (x *Worker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Worker.ProtoReflect.Descriptor instead.
 func (*Worker) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{31}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *Worker) GetPool() string {
@@ -3987,7 +4057,7 @@ type WorkerDeath struct {
 
 func (x *WorkerDeath) Reset() {
 	*x = WorkerDeath{}
-	mi := &file_weir_v1_job_proto_msgTypes[32]
+	mi := &file_weir_v1_job_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3999,7 +4069,7 @@ func (x *WorkerDeath) String() string {
 func (*WorkerDeath) ProtoMessage() {}
 
 func (x *WorkerDeath) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[32]
+	mi := &file_weir_v1_job_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4012,7 +4082,7 @@ func (x *WorkerDeath) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerDeath.ProtoReflect.Descriptor instead.
 func (*WorkerDeath) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{32}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *WorkerDeath) GetSilentMs() int64 {
@@ -4034,7 +4104,7 @@ type WorkerBlame struct {
 
 func (x *WorkerBlame) Reset() {
 	*x = WorkerBlame{}
-	mi := &file_weir_v1_job_proto_msgTypes[33]
+	mi := &file_weir_v1_job_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4046,7 +4116,7 @@ func (x *WorkerBlame) String() string {
 func (*WorkerBlame) ProtoMessage() {}
 
 func (x *WorkerBlame) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[33]
+	mi := &file_weir_v1_job_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4059,7 +4129,7 @@ func (x *WorkerBlame) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerBlame.ProtoReflect.Descriptor instead.
 func (*WorkerBlame) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{33}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *WorkerBlame) GetFailures() uint32 {
@@ -4096,7 +4166,7 @@ type FailureStreak struct {
 
 func (x *FailureStreak) Reset() {
 	*x = FailureStreak{}
-	mi := &file_weir_v1_job_proto_msgTypes[34]
+	mi := &file_weir_v1_job_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4108,7 +4178,7 @@ func (x *FailureStreak) String() string {
 func (*FailureStreak) ProtoMessage() {}
 
 func (x *FailureStreak) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[34]
+	mi := &file_weir_v1_job_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4121,7 +4191,7 @@ func (x *FailureStreak) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FailureStreak.ProtoReflect.Descriptor instead.
 func (*FailureStreak) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{34}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *FailureStreak) GetFailures() uint32 {
@@ -4156,7 +4226,7 @@ type WorkerResources struct {
 
 func (x *WorkerResources) Reset() {
 	*x = WorkerResources{}
-	mi := &file_weir_v1_job_proto_msgTypes[35]
+	mi := &file_weir_v1_job_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4168,7 +4238,7 @@ func (x *WorkerResources) String() string {
 func (*WorkerResources) ProtoMessage() {}
 
 func (x *WorkerResources) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[35]
+	mi := &file_weir_v1_job_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4181,7 +4251,7 @@ func (x *WorkerResources) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerResources.ProtoReflect.Descriptor instead.
 func (*WorkerResources) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{35}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *WorkerResources) GetMemoryBytes() int64 {
@@ -4208,7 +4278,7 @@ type ClientIsolation struct {
 
 func (x *ClientIsolation) Reset() {
 	*x = ClientIsolation{}
-	mi := &file_weir_v1_job_proto_msgTypes[36]
+	mi := &file_weir_v1_job_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4220,7 +4290,7 @@ func (x *ClientIsolation) String() string {
 func (*ClientIsolation) ProtoMessage() {}
 
 func (x *ClientIsolation) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[36]
+	mi := &file_weir_v1_job_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4233,7 +4303,7 @@ func (x *ClientIsolation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClientIsolation.ProtoReflect.Descriptor instead.
 func (*ClientIsolation) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{36}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *ClientIsolation) GetGaps() []string {
@@ -4254,7 +4324,7 @@ type MissingFeature struct {
 
 func (x *MissingFeature) Reset() {
 	*x = MissingFeature{}
-	mi := &file_weir_v1_job_proto_msgTypes[37]
+	mi := &file_weir_v1_job_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4266,7 +4336,7 @@ func (x *MissingFeature) String() string {
 func (*MissingFeature) ProtoMessage() {}
 
 func (x *MissingFeature) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[37]
+	mi := &file_weir_v1_job_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4279,7 +4349,7 @@ func (x *MissingFeature) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MissingFeature.ProtoReflect.Descriptor instead.
 func (*MissingFeature) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{37}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *MissingFeature) GetName() string {
@@ -4307,7 +4377,7 @@ type Disk struct {
 
 func (x *Disk) Reset() {
 	*x = Disk{}
-	mi := &file_weir_v1_job_proto_msgTypes[38]
+	mi := &file_weir_v1_job_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4319,7 +4389,7 @@ func (x *Disk) String() string {
 func (*Disk) ProtoMessage() {}
 
 func (x *Disk) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[38]
+	mi := &file_weir_v1_job_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4332,7 +4402,7 @@ func (x *Disk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Disk.ProtoReflect.Descriptor instead.
 func (*Disk) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{38}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *Disk) GetFreeBytes() int64 {
@@ -4360,7 +4430,7 @@ type Revision struct {
 
 func (x *Revision) Reset() {
 	*x = Revision{}
-	mi := &file_weir_v1_job_proto_msgTypes[39]
+	mi := &file_weir_v1_job_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4372,7 +4442,7 @@ func (x *Revision) String() string {
 func (*Revision) ProtoMessage() {}
 
 func (x *Revision) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[39]
+	mi := &file_weir_v1_job_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4385,7 +4455,7 @@ func (x *Revision) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Revision.ProtoReflect.Descriptor instead.
 func (*Revision) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{39}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *Revision) GetCommit() string {
@@ -4421,7 +4491,7 @@ type Client struct {
 
 func (x *Client) Reset() {
 	*x = Client{}
-	mi := &file_weir_v1_job_proto_msgTypes[40]
+	mi := &file_weir_v1_job_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4433,7 +4503,7 @@ func (x *Client) String() string {
 func (*Client) ProtoMessage() {}
 
 func (x *Client) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[40]
+	mi := &file_weir_v1_job_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4446,7 +4516,7 @@ func (x *Client) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Client.ProtoReflect.Descriptor instead.
 func (*Client) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{40}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *Client) GetName() string {
@@ -4537,7 +4607,7 @@ type SharedJobs struct {
 
 func (x *SharedJobs) Reset() {
 	*x = SharedJobs{}
-	mi := &file_weir_v1_job_proto_msgTypes[41]
+	mi := &file_weir_v1_job_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4549,7 +4619,7 @@ func (x *SharedJobs) String() string {
 func (*SharedJobs) ProtoMessage() {}
 
 func (x *SharedJobs) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[41]
+	mi := &file_weir_v1_job_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4562,7 +4632,7 @@ func (x *SharedJobs) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SharedJobs.ProtoReflect.Descriptor instead.
 func (*SharedJobs) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{41}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *SharedJobs) GetClient() string {
@@ -4594,7 +4664,7 @@ type ClientInPool struct {
 
 func (x *ClientInPool) Reset() {
 	*x = ClientInPool{}
-	mi := &file_weir_v1_job_proto_msgTypes[42]
+	mi := &file_weir_v1_job_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4606,7 +4676,7 @@ func (x *ClientInPool) String() string {
 func (*ClientInPool) ProtoMessage() {}
 
 func (x *ClientInPool) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[42]
+	mi := &file_weir_v1_job_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4619,7 +4689,7 @@ func (x *ClientInPool) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClientInPool.ProtoReflect.Descriptor instead.
 func (*ClientInPool) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{42}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *ClientInPool) GetPool() string {
@@ -4669,7 +4739,7 @@ type PrunedHint struct {
 
 func (x *PrunedHint) Reset() {
 	*x = PrunedHint{}
-	mi := &file_weir_v1_job_proto_msgTypes[43]
+	mi := &file_weir_v1_job_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4681,7 +4751,7 @@ func (x *PrunedHint) String() string {
 func (*PrunedHint) ProtoMessage() {}
 
 func (x *PrunedHint) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[43]
+	mi := &file_weir_v1_job_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4694,7 +4764,7 @@ func (x *PrunedHint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PrunedHint.ProtoReflect.Descriptor instead.
 func (*PrunedHint) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{43}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *PrunedHint) GetHint() string {
@@ -4727,7 +4797,7 @@ type Capability struct {
 
 func (x *Capability) Reset() {
 	*x = Capability{}
-	mi := &file_weir_v1_job_proto_msgTypes[44]
+	mi := &file_weir_v1_job_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4739,7 +4809,7 @@ func (x *Capability) String() string {
 func (*Capability) ProtoMessage() {}
 
 func (x *Capability) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[44]
+	mi := &file_weir_v1_job_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4752,7 +4822,7 @@ func (x *Capability) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Capability.ProtoReflect.Descriptor instead.
 func (*Capability) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{44}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *Capability) GetId() string {
@@ -4893,12 +4963,19 @@ const file_weir_v1_job_proto_rawDesc = "" +
 	"\x05files\x18\a \x03(\v2\x14.weir.v1.ServiceFileR\x05files\"=\n" +
 	"\vServiceFile\x12\x16\n" +
 	"\x06source\x18\x01 \x01(\tR\x06source\x12\x16\n" +
-	"\x06target\x18\x02 \x01(\tR\x06target\"_\n" +
+	"\x06target\x18\x02 \x01(\tR\x06target\"\x8e\x01\n" +
 	"\bJobAbout\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x10\n" +
 	"\x03ref\x18\x02 \x01(\tR\x03ref\x12\x12\n" +
 	"\x04link\x18\x03 \x01(\tR\x04link\x12\x19\n" +
-	"\brerun_of\x18\x04 \x01(\x04R\arerunOf\"`\n" +
+	"\brerun_of\x18\x04 \x01(\x04R\arerunOf\x12-\n" +
+	"\bcheckout\x18\x05 \x01(\v2\x11.weir.v1.CheckoutR\bcheckout\"^\n" +
+	"\bCheckout\x12\x1e\n" +
+	"\n" +
+	"repository\x18\x01 \x01(\tR\n" +
+	"repository\x12\x16\n" +
+	"\x06commit\x18\x02 \x01(\tR\x06commit\x12\x1a\n" +
+	"\bmodified\x18\x03 \x01(\bR\bmodified\"`\n" +
 	"\n" +
 	"JobSummary\x12\x18\n" +
 	"\acommand\x18\x01 \x01(\tR\acommand\x12\x1e\n" +
@@ -5305,7 +5382,7 @@ func file_weir_v1_job_proto_rawDescGZIP() []byte {
 }
 
 var file_weir_v1_job_proto_enumTypes = make([]protoimpl.EnumInfo, 9)
-var file_weir_v1_job_proto_msgTypes = make([]protoimpl.MessageInfo, 45)
+var file_weir_v1_job_proto_msgTypes = make([]protoimpl.MessageInfo, 46)
 var file_weir_v1_job_proto_goTypes = []any{
 	(JobState)(0),           // 0: weir.v1.JobState
 	(OutcomeKind)(0),        // 1: weir.v1.OutcomeKind
@@ -5324,117 +5401,119 @@ var file_weir_v1_job_proto_goTypes = []any{
 	(*Service)(nil),         // 14: weir.v1.Service
 	(*ServiceFile)(nil),     // 15: weir.v1.ServiceFile
 	(*JobAbout)(nil),        // 16: weir.v1.JobAbout
-	(*JobSummary)(nil),      // 17: weir.v1.JobSummary
-	(*Limits)(nil),          // 18: weir.v1.Limits
-	(*Concurrency)(nil),     // 19: weir.v1.Concurrency
-	(*SealedSecrets)(nil),   // 20: weir.v1.SealedSecrets
-	(*CommandJob)(nil),      // 21: weir.v1.CommandJob
-	(*ObuilderJob)(nil),     // 22: weir.v1.ObuilderJob
-	(*SandboxJob)(nil),      // 23: weir.v1.SandboxJob
-	(*DockerJob)(nil),       // 24: weir.v1.DockerJob
-	(*CustomJob)(nil),       // 25: weir.v1.CustomJob
-	(*EnvVar)(nil),          // 26: weir.v1.EnvVar
-	(*Label)(nil),           // 27: weir.v1.Label
-	(*GitContext)(nil),      // 28: weir.v1.GitContext
-	(*Outcome)(nil),         // 29: weir.v1.Outcome
-	(*Usage)(nil),           // 30: weir.v1.Usage
-	(*Phase)(nil),           // 31: weir.v1.Phase
-	(*Attempt)(nil),         // 32: weir.v1.Attempt
-	(*Reservation)(nil),     // 33: weir.v1.Reservation
-	(*LogInfo)(nil),         // 34: weir.v1.LogInfo
-	(*Job)(nil),             // 35: weir.v1.Job
-	(*FirstError)(nil),      // 36: weir.v1.FirstError
-	(*Pool)(nil),            // 37: weir.v1.Pool
-	(*PoolConfig)(nil),      // 38: weir.v1.PoolConfig
-	(*Pause)(nil),           // 39: weir.v1.Pause
-	(*Worker)(nil),          // 40: weir.v1.Worker
-	(*WorkerDeath)(nil),     // 41: weir.v1.WorkerDeath
-	(*WorkerBlame)(nil),     // 42: weir.v1.WorkerBlame
-	(*FailureStreak)(nil),   // 43: weir.v1.FailureStreak
-	(*WorkerResources)(nil), // 44: weir.v1.WorkerResources
-	(*ClientIsolation)(nil), // 45: weir.v1.ClientIsolation
-	(*MissingFeature)(nil),  // 46: weir.v1.MissingFeature
-	(*Disk)(nil),            // 47: weir.v1.Disk
-	(*Revision)(nil),        // 48: weir.v1.Revision
-	(*Client)(nil),          // 49: weir.v1.Client
-	(*SharedJobs)(nil),      // 50: weir.v1.SharedJobs
-	(*ClientInPool)(nil),    // 51: weir.v1.ClientInPool
-	(*PrunedHint)(nil),      // 52: weir.v1.PrunedHint
-	(*Capability)(nil),      // 53: weir.v1.Capability
-	(*Artifacts)(nil),       // 54: weir.v1.Artifacts
-	(CacheSharing)(0),       // 55: weir.v1.CacheSharing
+	(*Checkout)(nil),        // 17: weir.v1.Checkout
+	(*JobSummary)(nil),      // 18: weir.v1.JobSummary
+	(*Limits)(nil),          // 19: weir.v1.Limits
+	(*Concurrency)(nil),     // 20: weir.v1.Concurrency
+	(*SealedSecrets)(nil),   // 21: weir.v1.SealedSecrets
+	(*CommandJob)(nil),      // 22: weir.v1.CommandJob
+	(*ObuilderJob)(nil),     // 23: weir.v1.ObuilderJob
+	(*SandboxJob)(nil),      // 24: weir.v1.SandboxJob
+	(*DockerJob)(nil),       // 25: weir.v1.DockerJob
+	(*CustomJob)(nil),       // 26: weir.v1.CustomJob
+	(*EnvVar)(nil),          // 27: weir.v1.EnvVar
+	(*Label)(nil),           // 28: weir.v1.Label
+	(*GitContext)(nil),      // 29: weir.v1.GitContext
+	(*Outcome)(nil),         // 30: weir.v1.Outcome
+	(*Usage)(nil),           // 31: weir.v1.Usage
+	(*Phase)(nil),           // 32: weir.v1.Phase
+	(*Attempt)(nil),         // 33: weir.v1.Attempt
+	(*Reservation)(nil),     // 34: weir.v1.Reservation
+	(*LogInfo)(nil),         // 35: weir.v1.LogInfo
+	(*Job)(nil),             // 36: weir.v1.Job
+	(*FirstError)(nil),      // 37: weir.v1.FirstError
+	(*Pool)(nil),            // 38: weir.v1.Pool
+	(*PoolConfig)(nil),      // 39: weir.v1.PoolConfig
+	(*Pause)(nil),           // 40: weir.v1.Pause
+	(*Worker)(nil),          // 41: weir.v1.Worker
+	(*WorkerDeath)(nil),     // 42: weir.v1.WorkerDeath
+	(*WorkerBlame)(nil),     // 43: weir.v1.WorkerBlame
+	(*FailureStreak)(nil),   // 44: weir.v1.FailureStreak
+	(*WorkerResources)(nil), // 45: weir.v1.WorkerResources
+	(*ClientIsolation)(nil), // 46: weir.v1.ClientIsolation
+	(*MissingFeature)(nil),  // 47: weir.v1.MissingFeature
+	(*Disk)(nil),            // 48: weir.v1.Disk
+	(*Revision)(nil),        // 49: weir.v1.Revision
+	(*Client)(nil),          // 50: weir.v1.Client
+	(*SharedJobs)(nil),      // 51: weir.v1.SharedJobs
+	(*ClientInPool)(nil),    // 52: weir.v1.ClientInPool
+	(*PrunedHint)(nil),      // 53: weir.v1.PrunedHint
+	(*Capability)(nil),      // 54: weir.v1.Capability
+	(*Artifacts)(nil),       // 55: weir.v1.Artifacts
+	(CacheSharing)(0),       // 56: weir.v1.CacheSharing
 }
 var file_weir_v1_job_proto_depIdxs = []int32{
-	21, // 0: weir.v1.JobSpec.command:type_name -> weir.v1.CommandJob
-	22, // 1: weir.v1.JobSpec.obuilder:type_name -> weir.v1.ObuilderJob
-	23, // 2: weir.v1.JobSpec.sandbox:type_name -> weir.v1.SandboxJob
-	24, // 3: weir.v1.JobSpec.docker:type_name -> weir.v1.DockerJob
-	25, // 4: weir.v1.JobSpec.custom:type_name -> weir.v1.CustomJob
-	28, // 5: weir.v1.JobSpec.git:type_name -> weir.v1.GitContext
-	27, // 6: weir.v1.JobSpec.labels:type_name -> weir.v1.Label
-	20, // 7: weir.v1.JobSpec.sealed:type_name -> weir.v1.SealedSecrets
-	19, // 8: weir.v1.JobSpec.concurrency:type_name -> weir.v1.Concurrency
-	18, // 9: weir.v1.JobSpec.limits:type_name -> weir.v1.Limits
+	22, // 0: weir.v1.JobSpec.command:type_name -> weir.v1.CommandJob
+	23, // 1: weir.v1.JobSpec.obuilder:type_name -> weir.v1.ObuilderJob
+	24, // 2: weir.v1.JobSpec.sandbox:type_name -> weir.v1.SandboxJob
+	25, // 3: weir.v1.JobSpec.docker:type_name -> weir.v1.DockerJob
+	26, // 4: weir.v1.JobSpec.custom:type_name -> weir.v1.CustomJob
+	29, // 5: weir.v1.JobSpec.git:type_name -> weir.v1.GitContext
+	28, // 6: weir.v1.JobSpec.labels:type_name -> weir.v1.Label
+	21, // 7: weir.v1.JobSpec.sealed:type_name -> weir.v1.SealedSecrets
+	20, // 8: weir.v1.JobSpec.concurrency:type_name -> weir.v1.Concurrency
+	19, // 9: weir.v1.JobSpec.limits:type_name -> weir.v1.Limits
 	14, // 10: weir.v1.JobSpec.services:type_name -> weir.v1.Service
 	12, // 11: weir.v1.JobSpec.layers:type_name -> weir.v1.UploadLayers
 	13, // 12: weir.v1.JobSpec.workspace:type_name -> weir.v1.Workspace
 	10, // 13: weir.v1.JobSpec.terminal:type_name -> weir.v1.Terminal
 	11, // 14: weir.v1.Terminal.size:type_name -> weir.v1.WindowSize
-	26, // 15: weir.v1.Service.env:type_name -> weir.v1.EnvVar
+	27, // 15: weir.v1.Service.env:type_name -> weir.v1.EnvVar
 	15, // 16: weir.v1.Service.files:type_name -> weir.v1.ServiceFile
-	26, // 17: weir.v1.CommandJob.env:type_name -> weir.v1.EnvVar
-	21, // 18: weir.v1.SandboxJob.command:type_name -> weir.v1.CommandJob
-	26, // 19: weir.v1.DockerJob.build_args:type_name -> weir.v1.EnvVar
-	1,  // 20: weir.v1.Outcome.kind:type_name -> weir.v1.OutcomeKind
-	31, // 21: weir.v1.Outcome.phases:type_name -> weir.v1.Phase
-	30, // 22: weir.v1.Outcome.usage:type_name -> weir.v1.Usage
-	4,  // 23: weir.v1.Outcome.memory_kill:type_name -> weir.v1.MemoryKill
-	2,  // 24: weir.v1.Outcome.command:type_name -> weir.v1.CommandState
-	3,  // 25: weir.v1.Outcome.machine_fault:type_name -> weir.v1.MachineFault
-	29, // 26: weir.v1.Attempt.outcome:type_name -> weir.v1.Outcome
-	34, // 27: weir.v1.Attempt.log:type_name -> weir.v1.LogInfo
-	33, // 28: weir.v1.Attempt.reservation:type_name -> weir.v1.Reservation
-	29, // 29: weir.v1.Attempt.late_outcome:type_name -> weir.v1.Outcome
-	9,  // 30: weir.v1.Job.spec:type_name -> weir.v1.JobSpec
-	0,  // 31: weir.v1.Job.state:type_name -> weir.v1.JobState
-	29, // 32: weir.v1.Job.outcome:type_name -> weir.v1.Outcome
-	32, // 33: weir.v1.Job.attempts:type_name -> weir.v1.Attempt
-	19, // 34: weir.v1.Job.concurrency:type_name -> weir.v1.Concurrency
-	54, // 35: weir.v1.Job.artifacts:type_name -> weir.v1.Artifacts
-	16, // 36: weir.v1.Job.about:type_name -> weir.v1.JobAbout
-	17, // 37: weir.v1.Job.summary:type_name -> weir.v1.JobSummary
-	7,  // 38: weir.v1.Job.shared:type_name -> weir.v1.JobAccess
-	36, // 39: weir.v1.Job.first_error:type_name -> weir.v1.FirstError
-	38, // 40: weir.v1.Pool.config:type_name -> weir.v1.PoolConfig
-	39, // 41: weir.v1.Pool.pause:type_name -> weir.v1.Pause
-	38, // 42: weir.v1.Pool.effective:type_name -> weir.v1.PoolConfig
-	6,  // 43: weir.v1.PoolConfig.learn:type_name -> weir.v1.Switch
-	6,  // 44: weir.v1.PoolConfig.steal:type_name -> weir.v1.Switch
-	55, // 45: weir.v1.PoolConfig.share_caches:type_name -> weir.v1.CacheSharing
-	6,  // 46: weir.v1.PoolConfig.terminals:type_name -> weir.v1.Switch
-	5,  // 47: weir.v1.PoolConfig.shares:type_name -> weir.v1.ShareRule
-	6,  // 48: weir.v1.PoolConfig.hold_back:type_name -> weir.v1.Switch
-	6,  // 49: weir.v1.PoolConfig.reserve_memory:type_name -> weir.v1.Switch
-	27, // 50: weir.v1.Worker.labels:type_name -> weir.v1.Label
-	39, // 51: weir.v1.Worker.pause:type_name -> weir.v1.Pause
-	48, // 52: weir.v1.Worker.revision:type_name -> weir.v1.Revision
-	47, // 53: weir.v1.Worker.disk:type_name -> weir.v1.Disk
-	46, // 54: weir.v1.Worker.missing:type_name -> weir.v1.MissingFeature
-	45, // 55: weir.v1.Worker.client_isolation:type_name -> weir.v1.ClientIsolation
-	44, // 56: weir.v1.Worker.resources:type_name -> weir.v1.WorkerResources
-	43, // 57: weir.v1.Worker.failing:type_name -> weir.v1.FailureStreak
-	42, // 58: weir.v1.Worker.blame:type_name -> weir.v1.WorkerBlame
-	41, // 59: weir.v1.Worker.death:type_name -> weir.v1.WorkerDeath
-	18, // 60: weir.v1.WorkerResources.step_limits:type_name -> weir.v1.Limits
-	51, // 61: weir.v1.Client.pools:type_name -> weir.v1.ClientInPool
-	50, // 62: weir.v1.Client.sees:type_name -> weir.v1.SharedJobs
-	7,  // 63: weir.v1.SharedJobs.access:type_name -> weir.v1.JobAccess
-	8,  // 64: weir.v1.Capability.kind:type_name -> weir.v1.CapabilityKind
-	65, // [65:65] is the sub-list for method output_type
-	65, // [65:65] is the sub-list for method input_type
-	65, // [65:65] is the sub-list for extension type_name
-	65, // [65:65] is the sub-list for extension extendee
-	0,  // [0:65] is the sub-list for field type_name
+	17, // 17: weir.v1.JobAbout.checkout:type_name -> weir.v1.Checkout
+	27, // 18: weir.v1.CommandJob.env:type_name -> weir.v1.EnvVar
+	22, // 19: weir.v1.SandboxJob.command:type_name -> weir.v1.CommandJob
+	27, // 20: weir.v1.DockerJob.build_args:type_name -> weir.v1.EnvVar
+	1,  // 21: weir.v1.Outcome.kind:type_name -> weir.v1.OutcomeKind
+	32, // 22: weir.v1.Outcome.phases:type_name -> weir.v1.Phase
+	31, // 23: weir.v1.Outcome.usage:type_name -> weir.v1.Usage
+	4,  // 24: weir.v1.Outcome.memory_kill:type_name -> weir.v1.MemoryKill
+	2,  // 25: weir.v1.Outcome.command:type_name -> weir.v1.CommandState
+	3,  // 26: weir.v1.Outcome.machine_fault:type_name -> weir.v1.MachineFault
+	30, // 27: weir.v1.Attempt.outcome:type_name -> weir.v1.Outcome
+	35, // 28: weir.v1.Attempt.log:type_name -> weir.v1.LogInfo
+	34, // 29: weir.v1.Attempt.reservation:type_name -> weir.v1.Reservation
+	30, // 30: weir.v1.Attempt.late_outcome:type_name -> weir.v1.Outcome
+	9,  // 31: weir.v1.Job.spec:type_name -> weir.v1.JobSpec
+	0,  // 32: weir.v1.Job.state:type_name -> weir.v1.JobState
+	30, // 33: weir.v1.Job.outcome:type_name -> weir.v1.Outcome
+	33, // 34: weir.v1.Job.attempts:type_name -> weir.v1.Attempt
+	20, // 35: weir.v1.Job.concurrency:type_name -> weir.v1.Concurrency
+	55, // 36: weir.v1.Job.artifacts:type_name -> weir.v1.Artifacts
+	16, // 37: weir.v1.Job.about:type_name -> weir.v1.JobAbout
+	18, // 38: weir.v1.Job.summary:type_name -> weir.v1.JobSummary
+	7,  // 39: weir.v1.Job.shared:type_name -> weir.v1.JobAccess
+	37, // 40: weir.v1.Job.first_error:type_name -> weir.v1.FirstError
+	39, // 41: weir.v1.Pool.config:type_name -> weir.v1.PoolConfig
+	40, // 42: weir.v1.Pool.pause:type_name -> weir.v1.Pause
+	39, // 43: weir.v1.Pool.effective:type_name -> weir.v1.PoolConfig
+	6,  // 44: weir.v1.PoolConfig.learn:type_name -> weir.v1.Switch
+	6,  // 45: weir.v1.PoolConfig.steal:type_name -> weir.v1.Switch
+	56, // 46: weir.v1.PoolConfig.share_caches:type_name -> weir.v1.CacheSharing
+	6,  // 47: weir.v1.PoolConfig.terminals:type_name -> weir.v1.Switch
+	5,  // 48: weir.v1.PoolConfig.shares:type_name -> weir.v1.ShareRule
+	6,  // 49: weir.v1.PoolConfig.hold_back:type_name -> weir.v1.Switch
+	6,  // 50: weir.v1.PoolConfig.reserve_memory:type_name -> weir.v1.Switch
+	28, // 51: weir.v1.Worker.labels:type_name -> weir.v1.Label
+	40, // 52: weir.v1.Worker.pause:type_name -> weir.v1.Pause
+	49, // 53: weir.v1.Worker.revision:type_name -> weir.v1.Revision
+	48, // 54: weir.v1.Worker.disk:type_name -> weir.v1.Disk
+	47, // 55: weir.v1.Worker.missing:type_name -> weir.v1.MissingFeature
+	46, // 56: weir.v1.Worker.client_isolation:type_name -> weir.v1.ClientIsolation
+	45, // 57: weir.v1.Worker.resources:type_name -> weir.v1.WorkerResources
+	44, // 58: weir.v1.Worker.failing:type_name -> weir.v1.FailureStreak
+	43, // 59: weir.v1.Worker.blame:type_name -> weir.v1.WorkerBlame
+	42, // 60: weir.v1.Worker.death:type_name -> weir.v1.WorkerDeath
+	19, // 61: weir.v1.WorkerResources.step_limits:type_name -> weir.v1.Limits
+	52, // 62: weir.v1.Client.pools:type_name -> weir.v1.ClientInPool
+	51, // 63: weir.v1.Client.sees:type_name -> weir.v1.SharedJobs
+	7,  // 64: weir.v1.SharedJobs.access:type_name -> weir.v1.JobAccess
+	8,  // 65: weir.v1.Capability.kind:type_name -> weir.v1.CapabilityKind
+	66, // [66:66] is the sub-list for method output_type
+	66, // [66:66] is the sub-list for method input_type
+	66, // [66:66] is the sub-list for extension type_name
+	66, // [66:66] is the sub-list for extension extendee
+	0,  // [0:66] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_job_proto_init() }
@@ -5450,18 +5529,18 @@ func file_weir_v1_job_proto_init() {
 		(*JobSpec_Docker)(nil),
 		(*JobSpec_Custom)(nil),
 	}
-	file_weir_v1_job_proto_msgTypes[15].OneofWrappers = []any{
+	file_weir_v1_job_proto_msgTypes[16].OneofWrappers = []any{
 		(*DockerJob_Contents)(nil),
 		(*DockerJob_Path)(nil),
 	}
-	file_weir_v1_job_proto_msgTypes[20].OneofWrappers = []any{}
+	file_weir_v1_job_proto_msgTypes[21].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_weir_v1_job_proto_rawDesc), len(file_weir_v1_job_proto_rawDesc)),
 			NumEnums:      9,
-			NumMessages:   45,
+			NumMessages:   46,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -40,6 +40,7 @@ type FileOptions struct {
 	GitScope         upload.GitScope
 	ForWorkspace     bool
 	IsCheckout       bool           // see upload.Options
+	Checkout         *pb.Checkout   // set by UploadSource; nil outside a repository
 	sent             *upload.Result // the result of the upload; nil if nothing was uploaded
 	pool             *pb.Pool       // the pool that the upload is for
 	ignored          []string       // what the upload has left out, until it is reported

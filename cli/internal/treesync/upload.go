@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 
 	"golang.org/x/sync/errgroup"
 	"google.golang.org/grpc/status"
@@ -54,6 +55,9 @@ func (o *FileOptions) UploadSource(ctx context.Context, e *cmdenv.Env, cl *clien
 		Sending: e.TransferReporter("sending"),
 	}
 	err := cmdenv.RunTransfer(ctx, "the upload was interrupted; no job was submitted", func(ctx context.Context) error {
+		var describing sync.WaitGroup
+		defer describing.Wait()
+		describing.Go(func() { o.describeCheckout(ctx) })
 		return o.sendSource(ctx, e, &layerStore{cl, req}, options, isKeyed)
 	})
 	if err == nil && len(o.sent.Grown) > 0 {
@@ -61,6 +65,13 @@ func (o *FileOptions) UploadSource(ctx context.Context, e *cmdenv.Env, cl *clien
 		e.PrintStatus("sent what keeps growing as it was at one moment: %s", ui.ListNames(o.sent.Grown))
 	}
 	return err
+}
+
+func (o *FileOptions) describeCheckout(ctx context.Context) {
+	o.Checkout = upload.DescribeCheckout(ctx, o.Upload)
+	if o.Checkout != nil && len(o.Includes) > 0 {
+		o.Checkout.Modified = true
+	}
 }
 
 // MakeSpecOf070 returns a copy of spec with the id that release 0.7.0 gives its upload, by which a

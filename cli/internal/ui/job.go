@@ -2,6 +2,7 @@ package ui
 
 import (
 	"cmp"
+	"fmt"
 	"strings"
 
 	"github.com/weirbuild/weir/internal/gitaddress"
@@ -58,22 +59,27 @@ func ShortRepository(url string) string {
 	return Clean(cmp.Or(short, address.Host))
 }
 
-// ShortCommit is the first seven digits of a job's first commit, or "".
+// ShortCommit is the first seven digits of a job's first commit, or "". A plus follows if the job's
+// upload differs from that commit.
 func ShortCommit(j *pb.Job) string {
-	commits := j.GetSummary().GetCommits()
-	if len(commits) == 0 {
-		return ""
+	checkout := j.GetAbout().GetCheckout()
+	if commits := j.GetSummary().GetCommits(); len(commits) > 0 {
+		checkout = &pb.Checkout{Commit: commits[0]}
 	}
-	return Clean(commits[0][:min(len(commits[0]), 7)])
+	short := Clean(fmt.Sprintf("%.7s", checkout.GetCommit()))
+	if checkout.GetModified() {
+		return short + "+"
+	}
+	return short
 }
 
-// JobSource is a job's repository and commit, such as acme/api@4f2c1ab, or else JobProject.
+// JobSource is a job's repository or project, and its commit, such as acme/api@4f2c1ab.
 func JobSource(j *pb.Job) string {
-	repository := j.GetSummary().GetRepository()
-	if repository == "" {
-		return JobProject(j)
+	name := cmp.Or(ShortRepository(j.GetSummary().GetRepository()), JobProject(j), ShortRepository(j.GetAbout().GetCheckout().GetRepository()))
+	if commit := ShortCommit(j); commit != "" {
+		return name + "@" + commit
 	}
-	return ShortRepository(repository) + "@" + ShortCommit(j)
+	return name
 }
 
 // JobColumns are the columns with which every list of jobs ends.

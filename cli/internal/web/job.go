@@ -63,6 +63,7 @@ func (d *jobData) ShownHint() string { return ui.ShownHint(d.CacheHint) }
 type source struct {
 	Repo, Name, Commit, Short, Link string
 	More                            int // number of other commits merged into Commit
+	IsModified                      bool
 }
 
 func jobID(r *http.Request) (uint64, error) {
@@ -93,7 +94,7 @@ func (s *Server) jobPage(r *http.Request, v *viewer) (*page, error) {
 	if err != nil {
 		return nil, err
 	}
-	d := &jobData{Job: j, Rows: jobspec.Describe(j.Spec), Source: sourceOf(j.Spec.GetGit()), Output: outputOf(r.Context(), v.connection, j)}
+	d := &jobData{Job: j, Rows: jobspec.Describe(j.Spec), Source: describeSource(j), Output: outputOf(r.Context(), v.connection, j)}
 	d.Title, d.Detail = chooseHeadline(j)
 	d.Script = findScript(j.Spec)
 	if path := hintBadgePath(j); path != "" {
@@ -190,6 +191,16 @@ func chooseHeadline(j *pb.Job) (title, text string) {
 // commitPaths maps known code hosts to the path between the repository and the hash in a commit's URL.
 var commitPaths = map[string]string{
 	"github.com": "commit", "gitlab.com": "-/commit", "codeberg.org": "commit", "bitbucket.org": "commits", "git.sr.ht": "commit",
+}
+
+func describeSource(j *pb.Job) source {
+	checkout := j.About.GetCheckout()
+	if checkout == nil || j.Spec.GetGit() != nil {
+		return sourceOf(j.Spec.GetGit())
+	}
+	s := sourceOf(&pb.GitContext{Url: checkout.Repository, Commits: []string{checkout.Commit}})
+	s.IsModified = checkout.Modified
+	return s
 }
 
 func sourceOf(g *pb.GitContext) source {

@@ -175,7 +175,8 @@ func (q jobsQuery) findJobs(ctx context.Context, cl *client.Client, req *pb.List
 	list, err := findJobs(ctx, cl, req)
 	if err == nil { // the search also matches names and commands, so keep only matching repositories
 		list.Jobs = slices.DeleteFunc(list.Jobs, func(j *pb.Job) bool {
-			return !strings.Contains(strings.ToLower(j.GetSummary().GetRepository()), strings.ToLower(q.Repo))
+			repository := cmp.Or(j.GetSummary().GetRepository(), j.About.GetCheckout().GetRepository())
+			return !strings.Contains(strings.ToLower(repository), strings.ToLower(q.Repo))
 		})
 	}
 	return list, err

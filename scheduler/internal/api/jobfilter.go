@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 
 	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/proto/jobkind"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
@@ -22,6 +23,7 @@ func extraFilterOf(req *pb.ListJobsRequest) func(*fsm.Job) bool {
 	}
 	search, commit := newJobSearch(req.Search), []byte(req.Commit)
 	isRepository := func(url []byte) bool { return string(url) == req.Repository }
+	isCheckoutOfRepository := matchCheckouts(req.Repository)
 	isOnWorker := func(a fsm.Attempt) bool { return a.Worker == req.Worker }
 	return func(j *fsm.Job) bool {
 		return (len(req.Outcomes) == 0 || (j.Outcome != nil && slices.Contains(req.Outcomes, j.Outcome.Kind))) &&
@@ -29,9 +31,23 @@ func extraFilterOf(req *pb.ListJobsRequest) func(*fsm.Job) bool {
 			(req.Name == "" || req.Name == j.About.GetName()) &&
 			(req.Ref == "" || req.Ref == j.About.GetRef()) &&
 			(req.Worker == "" || slices.ContainsFunc(j.Attempts, isOnWorker)) &&
-			(req.Repository == "" || repositoryPath.hasValue(j.Spec, isRepository)) &&
-			(req.Commit == "" || hasCommit(j.Spec, commit)) &&
+			(req.Repository == "" || repositoryPath.hasValue(j.Spec, isRepository) || isCheckoutOfRepository(j.About.GetCheckout())) &&
+			(req.Commit == "" || (hasCommit(j, commit) && !j.About.GetCheckout().GetModified())) &&
 			search.matches(j)
+	}
+}
+
+// matchCheckouts returns a function that reports whether a checkout is of a repository. People and CI
+// systems clone the same repository through ssh and https, with and without ".git".
+func matchCheckouts(repository string) func(*pb.Checkout) bool {
+	wanted := jobkind.ProjectHint(repository, repository)
+	projects := map[string]string{}
+	return func(c *pb.Checkout) bool {
+		address := c.GetRepository()
+		if _, ok := projects[address]; !ok {
+			projects[address] = jobkind.ProjectHint(address, address)
+		}
+		return address != "" && projects[address] == wanted
 	}
 }
 

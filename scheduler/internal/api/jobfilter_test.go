@@ -40,6 +40,6 @@ func TestJobsAreFoundBySourceAndOutcome(t *testing.T) {
 		}
 	}
 	for n := range spec { // a truncated spec must not cause a panic
-		hasCommit(spec[:n], []byte("aa"))
+		hasCommit(&fsm.Job{Submission: &fsm.Submission{Spec: spec[:n]}}, []byte("aa"))
 	}
 }

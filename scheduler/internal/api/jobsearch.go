@@ -65,8 +65,9 @@ func (p fieldPath) hasValue(message []byte, isWanted func([]byte) bool) (found b
 	return found
 }
 
-func hasCommit(spec, prefix []byte) bool {
-	return commitsPath.hasValue(spec, func(c []byte) bool { return len(c) >= len(prefix) && bytes.EqualFold(c[:len(prefix)], prefix) })
+func hasCommit(j *fsm.Job, prefix []byte) bool {
+	hasPrefix := func(c []byte) bool { return len(c) >= len(prefix) && bytes.EqualFold(c[:len(prefix)], prefix) }
+	return commitsPath.hasValue(j.Spec, hasPrefix) || hasPrefix([]byte(j.About.GetCheckout().GetCommit()))
 }
 
 // jobSearch matches jobs against words, ignoring case. Only one goroutine may use it.
@@ -103,7 +104,7 @@ func (s *jobSearch) matches(j *fsm.Job) bool {
 	}
 	text := s.collectText(j)
 	return !slices.ContainsFunc(s.words, func(w searchWord) bool {
-		return w.id != j.ID && !bytes.Contains(text, w.text) && (len(w.text) < minCommitPrefix || !hasCommit(j.Spec, w.text))
+		return w.id != j.ID && !bytes.Contains(text, w.text) && (len(w.text) < minCommitPrefix || !hasCommit(j, w.text))
 	})
 }
 
@@ -124,7 +125,7 @@ func (s *jobSearch) collectText(j *fsm.Job) []byte {
 			add(line)
 		})
 	}
-	for _, part := range []string{j.About.GetName(), j.About.GetRef(), j.Hint} {
+	for _, part := range []string{j.About.GetName(), j.About.GetRef(), j.About.GetCheckout().GetRepository(), j.Hint} {
 		text = append(append(text, part...), ' ')
 	}
 	if kind := jobkind.OfBytes(j.Spec); kind != "command" && kind != "sandbox" {

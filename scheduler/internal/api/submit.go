@@ -81,7 +81,7 @@ func (s *Server) prepareSubmission(id auth.Identity, req *pb.SubmitRequest) (sub
 	if err := s.checkKeptRights(id, req); err != nil {
 		return submission{}, err
 	}
-	about := fsm.KnownAbout(req.About)
+	about := s.selectAbout(req.About)
 	isInteractive := req.Spec.Streams && s.hasLevel(fsm.InteractiveLevel)
 	if req.Spec.Workspace != nil && id.Kind != auth.Submit {
 		return submission{}, invalidError("a workspace is private to its client: use the client's own capability instead of --client, or weir run")
@@ -137,6 +137,16 @@ func (s *Server) prepareSubmission(id auth.Identity, req *pb.SubmitRequest) (sub
 	return submission{command: command, release: release, await: await}, nil
 }
 
+// selectAbout returns what the cluster stores of a job's description. It drops the parts that clients
+// add by themselves, if an older member would not store them.
+func (s *Server) selectAbout(about *pb.JobAbout) *pb.JobAbout {
+	if about.GetCheckout() != nil && !s.hasLevel(fsm.CheckoutLevel) {
+		about = proto.CloneOf(about)
+		about.Checkout = nil
+	}
+	return fsm.KnownAbout(about)
+}
+
 // hasLevel reports whether the cluster uses a feature level.
 func (s *Server) hasLevel(level uint32) (has bool) {
 	s.Store.View(func(st *fsm.State) { has = st.FeatureLevel() >= level })
@@ -148,6 +158,9 @@ func commandLevel(spec *pb.JobSpec, job *pb.SubmitJob) uint32 {
 	level := submitLevel(spec)
 	if job.About != nil {
 		level = max(level, fsm.AboutLevel)
+	}
+	if job.About.GetCheckout() != nil {
+		level = max(level, fsm.CheckoutLevel)
 	}
 	if job.UploadDetails != "" {
 		level = max(level, fsm.UploadDetailsLevel)
