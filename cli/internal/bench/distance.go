@@ -92,7 +92,10 @@ func (b *bench) measureCommits(ctx context.Context, r *benchCluster, name string
 	return nil
 }
 
-// measureLeaderKills measures the time from the leader's death to the start of a new job.
+// spareConnsWait covers the heartbeats after which workers reopen the spare connections that a failover has cost.
+const spareConnsWait = 11 * time.Second
+
+// measureLeaderKills measures the time from the leader's death, and from its freezing, to the start of a new job.
 func (b *bench) measureLeaderKills(ctx context.Context, r *benchCluster, name string) (err error) {
 	started, workers, stop, err := r.startLocalWorkers(ctx, 2, func(*pb.Grant) bool { return false })
 	if err != nil {
@@ -104,7 +107,7 @@ func (b *bench) measureLeaderKills(ctx context.Context, r *benchCluster, name st
 		return err
 	}
 	defer cl.Close()
-	var kills sample
+	var kills, freezes sample
 	for range b.fullOrQuick(5, 1) {
 		took, err := r.killLeader(ctx, cl, started)
 		if err != nil {
@@ -116,6 +119,20 @@ func (b *bench) measureLeaderKills(ctx context.Context, r *benchCluster, name st
 		}
 	}
 	b.printFigure(medianFigure(name+": failover", kills))
+	for range b.fullOrQuick(5, 1) {
+		if err := retry.Sleep(ctx, spareConnsWait); err != nil {
+			return err
+		}
+		took, err := r.freezeLeader(ctx, cl, started)
+		if err != nil {
+			return err
+		}
+		freezes = append(freezes, took)
+		if err := r.waitReady(ctx); err != nil {
+			return err
+		}
+	}
+	b.printFigure(medianFigure(name+": silent leader", freezes))
 	return waitIdle(ctx, workers)
 }
 

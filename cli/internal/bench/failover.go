@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"syscall"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -105,6 +106,20 @@ func (r *benchCluster) killLeader(ctx context.Context, cl *client.Client, starte
 		}
 	}
 	return took, nil
+}
+
+// freezeLeader is like killLeader, but the leader's connections stay open.
+func (r *benchCluster) freezeLeader(ctx context.Context, cl *client.Client, started startedJobs) (time.Duration, error) {
+	leader, err := r.Leader(ctx, r.admin)
+	if err != nil {
+		return 0, err
+	}
+	began := time.Now()
+	if err := leader.Process.Signal(syscall.SIGSTOP); err != nil {
+		return 0, err
+	}
+	took, err := submitAndAwait(ctx, cl, started, began)
+	return took, errors.Join(err, leader.Process.Signal(syscall.SIGCONT))
 }
 
 func (r *benchCluster) transferLeadership(ctx context.Context, cl *client.Client, started startedJobs) (time.Duration, error) {
