@@ -72,7 +72,7 @@ func (w *Worker) runAttempt(a *attempt, ticket journal.Ticket, task executor.Tas
 	outcome.Phases, outcome.Usage = phases, meter.Total()
 	// Call Finish before endAttempt, because a draining worker may stop as soon as it sees the
 	// attempt end.
-	task.Files.Finish(outcome.Kind == pb.OutcomeKind_OUTCOME_SUCCEEDED && !a.isFenced())
+	task.Files.Caches().Finish(outcome.Kind == pb.OutcomeKind_OUTCOME_SUCCEEDED && !a.isFenced())
 	w.endAttempt(a, outcome, label, time.Since(start))
 }
 
@@ -97,7 +97,7 @@ func (w *Worker) executeJob(a *attempt, task executor.Task, exec executor.Execut
 	if err == nil {
 		outcome = keepLongOutput(outcome, log, cmp.Or(task.LogLimit, executor.DefaultLogLimit))
 	}
-	if err == nil && task.Files.HasLackedGitObject() {
+	if err == nil && task.Files.Workspace().HasLackedGitObject() {
 		outcome = proto.CloneOf(outcome)
 		outcome.LackedGitObject = true
 	}

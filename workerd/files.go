@@ -8,6 +8,7 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/internal/diskspace"
 	"github.com/weirbuild/weir/workerd/internal/jobfiles"
+	"github.com/weirbuild/weir/workerd/internal/jobfiles/transfer"
 )
 
 // openFiles opens w.files, which transfers the files of jobs and keeps their caches. The work
@@ -31,7 +32,7 @@ func (w *Worker) openFiles() (err error) {
 
 // connectForFiles returns a cluster client for file transfers. It uses the worker's current
 // capability, but not the session's connection.
-func (w *Worker) connectForFiles(retryFor time.Duration) (jobfiles.Cluster, error) {
+func (w *Worker) connectForFiles(retryFor time.Duration) (transfer.Cluster, error) {
 	known := w.cluster.Load()
 	return client.New(w.session.Capability(), client.Options{
 		RetryFor: retryFor, ClusterID: known.ID, Remembered: known.Addresses, Proxy: w.cfg.HTTPProxy, Agent: "weir-worker/" + w.cfg.Version,
@@ -40,7 +41,7 @@ func (w *Worker) connectForFiles(retryFor time.Duration) (jobfiles.Cluster, erro
 
 // beginFiles returns the files of a granted job.
 func (w *Worker) beginFiles(g *pb.Grant, spec *pb.JobSpec) (*jobfiles.Attempt, error) {
-	return w.files.Begin(jobfiles.Grant{
+	return w.files.Begin(transfer.Grant{
 		Cluster: w.cluster.Load().ID, Spec: spec, Files: g.Files, CacheScope: g.CacheScope, Client: g.Client,
 		Proof: &pb.LeaseProof{Job: g.Job, Lease: g.Lease, Pool: w.cfg.Pool, Worker: w.cfg.Name, InstanceKey: w.state.key},
 	})

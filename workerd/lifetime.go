@@ -11,7 +11,7 @@ import (
 	"github.com/weirbuild/weir/internal/chans"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/executor"
-	"github.com/weirbuild/weir/workerd/internal/jobfiles"
+	"github.com/weirbuild/weir/workerd/internal/jobfiles/transfer"
 )
 
 // Lifetime holds the settings of an ephemeral worker: when it exits, and what it does then.
@@ -99,7 +99,7 @@ func (w *Worker) returnedOutcome(a *attempt, spec *pb.JobSpec, err error) *pb.Ou
 		return workerError(fmt.Errorf("the worker was shut down; after %d attempts, handing a job back counts as a failure", maxFreeHandBacks))
 	case isRefused && w.session.LeaderKnowsLeaving():
 		return executor.Returned(err.Error())
-	case errors.Is(err, jobfiles.ErrFilesAway):
+	case errors.Is(err, transfer.ErrFilesAway):
 		return executor.Returned(err.Error())
 	case isHandedBack && spec.GetAtMostOnce(): // it returns to the queue only if it has not started
 		return executor.Returned("the worker was shut down")

@@ -16,6 +16,7 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/artifacts"
 	"github.com/weirbuild/weir/workerd/internal/jobfault"
 	"github.com/weirbuild/weir/workerd/internal/jobfiles"
+	"github.com/weirbuild/weir/workerd/internal/jobfiles/jobtree"
 	"github.com/weirbuild/weir/workerd/internal/mask"
 )
 
@@ -31,7 +32,7 @@ func (t Task) WantsArtifacts() bool { return t.collect != nil }
 // CollectArtifacts packs the job's artifacts. An executor calls it from Run, at most once, after
 // the build has ended in any way and all its processes are gone. The job's time limit does not
 // apply to the packing. The files may be removed as soon as the call returns.
-func (t Task) CollectArtifacts(from jobfiles.Tree) {
+func (t Task) CollectArtifacts(from jobtree.Tree) {
 	if t.collect != nil {
 		t.collect(from)
 	}
@@ -57,11 +58,11 @@ func (e withFiles) Run(ctx context.Context, t Task, out io.Writer) (*pb.Outcome,
 	c.isDeployment = t.Spec.AtMostOnce || t.Spec.GetConcurrency().GetKey() != ""
 	storing, release, isRescue := ctx, func() {}, false
 	defer func() { release() }()
-	t.collect = func(from jobfiles.Tree) {
-		if t.Files.HasChanges() {
+	t.collect = func(from jobtree.Tree) {
+		if t.Files.Workspace().HasChanges() {
 			storing, release = outlastStop(ctx, t.Kill)
 		}
-		isRescue = t.Files.IsRescuingChanges()
+		isRescue = t.Files.Workspace().IsRescuingChanges()
 		if storing.Err() == nil {
 			c.artifacts, c.err = t.Files.PackArtifacts(storing, from, t.Disks)
 		} else {

@@ -8,6 +8,7 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/internal/diskspace"
 	"github.com/weirbuild/weir/workerd/internal/jobfiles"
+	"github.com/weirbuild/weir/workerd/internal/jobfiles/jobtree"
 )
 
 // Task is one attempt at one job.
@@ -78,7 +79,7 @@ type Task struct {
 	// counts. It may be nil.
 	OnExit func(*pb.Outcome)
 
-	collect func(jobfiles.Tree) // see CollectArtifacts
+	collect func(jobtree.Tree) // see CollectArtifacts
 }
 
 // Executor runs attempts. One value serves many attempts at the same time.

@@ -5,7 +5,7 @@ import (
 
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/internal/jobfault"
-	"github.com/weirbuild/weir/workerd/internal/jobfiles"
+	"github.com/weirbuild/weir/workerd/internal/jobfiles/caches"
 )
 
 // OutOfMemory is the outcome of a program that failed after the kernel had killed one of
@@ -28,7 +28,7 @@ func KilledForMemory(why pb.MemoryKill, exitCode int) *pb.Outcome {
 
 // CloseCaches closes a job's caches. It discards them if any of the job's processes was killed for
 // lack of memory. The program's exit code alone would not show such a kill.
-func CloseCaches(caches *jobfiles.Caches, o *pb.Outcome, log io.Writer) {
+func CloseCaches(caches *caches.Caches, o *pb.Outcome, log io.Writer) {
 	if o.GetMemoryKill() != pb.MemoryKill_MEMORY_KILL_UNSPECIFIED {
 		o = nil
 	}

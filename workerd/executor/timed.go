@@ -7,7 +7,7 @@ import (
 	"sync"
 
 	"github.com/weirbuild/weir/proto/pb"
-	"github.com/weirbuild/weir/workerd/internal/jobfiles"
+	"github.com/weirbuild/weir/workerd/internal/jobfiles/jobtree"
 	"github.com/weirbuild/weir/workerd/internal/proclist"
 )
 
@@ -50,7 +50,7 @@ func (e timed) Run(ctx context.Context, t Task, out io.Writer) (*pb.Outcome, err
 	})
 	defer stopClock()
 	if collect := t.collect; collect != nil {
-		t.collect = func(from jobfiles.Tree) {
+		t.collect = func(from jobtree.Tree) {
 			stopClock() // Stop watching the time limit: the build has ended, and the limit does not apply to collect.
 			collect(from)
 		}

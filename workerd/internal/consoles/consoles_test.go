@@ -10,10 +10,12 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/console"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/executor"
 	"github.com/weirbuild/weir/workerd/internal/jobfiles"
+	"github.com/weirbuild/weir/workerd/internal/jobfiles/transfer"
 )
 
 type pipeStream struct {
@@ -43,9 +45,13 @@ type fixture struct {
 }
 
 func openJob(t *testing.T, spec *pb.JobSpec) *fixture {
+	manager, err := jobfiles.Open(jobfiles.Config{Dir: t.TempDir()})
+	testenv.Must(t, err)
+	files, err := manager.Begin(transfer.Grant{})
+	testenv.Must(t, err)
 	f := &fixture{
 		t:         t,
-		task:      executor.Task{Lease: 7, Spec: spec, Files: &jobfiles.Attempt{}},
+		task:      executor.Task{Lease: 7, Spec: spec, Files: files},
 		cancelled: make(chan string, 9),
 		streams:   make(chan pipeStream, 1),
 	}

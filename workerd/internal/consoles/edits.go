@@ -9,7 +9,7 @@ import (
 
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/executor"
-	"github.com/weirbuild/weir/workerd/internal/jobfiles"
+	"github.com/weirbuild/weir/workerd/internal/jobfiles/workspaces"
 )
 
 // A client's edits travel on a console of their own. So edits never wait behind input that nobody
@@ -26,17 +26,17 @@ func (j *Job) serveEdits(t *executor.Task) {
 		j.edits.deliverEnd(nil, j.ended) // need not wait: no edit has been applied since the command ended
 	}
 	toClient := &sharedWriter{to: j.edits.endpoint.Data()}
-	j.requests = &deliveryRequests{to: toClient, compare: files.CompareForGuest, answered: make(chan struct{})}
+	j.requests = &deliveryRequests{to: toClient, compare: files.Workspace().CompareForGuest, answered: make(chan struct{})}
 	stream := struct {
 		io.Reader
 		io.Writer
 	}{&inputReader{from: j.edits.endpoint}, toClient}
-	hooks := jobfiles.EditHooks{NoteAnswer: j.requests.noteAnswer}
+	hooks := workspaces.EditHooks{NoteAnswer: j.requests.noteAnswer}
 	var prompts *promptWatcher
 	if w := t.Spec.Workspace; w.Shares == 0 || w.IsLive || w.HasPrompts {
 		// do not watch a plain command's input, which is data and not command lines
-		prompts = newPromptWatcher(t.Console, func() { files.AnnounceChanges(toClient, prompts.hasNewLine, prompts.isShellAlone()) })
-		prompts.beginLines = files.BeginLines
+		prompts = newPromptWatcher(t.Console, func() { files.Workspace().AnnounceChanges(toClient, prompts.hasNewLine, prompts.isShellAlone()) })
+		prompts.beginLines = files.Workspace().BeginLines
 	}
 	if t.Spec.Workspace.HasPrompts {
 		// the shell redraws its line after a resize, as it does after a keystroke
@@ -45,7 +45,7 @@ func (j *Job) serveEdits(t *executor.Task) {
 		j.serving.Go(func() { prompts.watchShell(ctx) })
 	}
 	j.serving.Go(func() {
-		j.hub.log.Debug("stream of edits ended", "lease", j.lease, "why", files.ServeEdits(ctx, stream, hooks))
+		j.hub.log.Debug("stream of edits ended", "lease", j.lease, "why", files.Workspace().ServeEdits(ctx, stream, hooks))
 		if ctx.Err() == nil {
 			j.requests.noteAnswer(&pb.EditsDelivered{Request: math.MaxUint64, Warnings: []string{"warning: your edits no longer reach the job"}})
 		}

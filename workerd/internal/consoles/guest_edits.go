@@ -28,7 +28,7 @@ const (
 // answers.
 type deliveryRequests struct {
 	to      io.Writer
-	compare func() (warning string) // see jobfiles.Attempt.CompareForGuest
+	compare func() (warning string) // see workspaces.Attempt.CompareForGuest
 
 	mu       sync.Mutex
 	count    uint64

@@ -91,6 +91,12 @@ func OpenStore(dir string, limit int64, bin *trash.Bin, log hclog.Logger) (*Stor
 	return s, nil
 }
 
+// Dir returns the directory that holds the copies.
+func (s *Store) Dir() string { return s.dir }
+
+// HasLimit reports whether the sizes of all idle copies must be known.
+func (s *Store) HasLimit() bool { return s.limit > 0 }
+
 func (s *Store) addIdle(c *Copy) {
 	s.idle = append(s.idle, c)
 	slices.SortFunc(s.idle, func(a, b *Copy) int { return cmp.Or(cmp.Compare(b.Filled, a.Filled), b.Used.Compare(a.Used)) })

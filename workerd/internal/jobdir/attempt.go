@@ -19,7 +19,9 @@ import (
 	"github.com/weirbuild/weir/workerd/executor"
 	"github.com/weirbuild/weir/workerd/internal/diskspace"
 	"github.com/weirbuild/weir/workerd/internal/filetimes"
-	"github.com/weirbuild/weir/workerd/internal/jobfiles"
+	"github.com/weirbuild/weir/workerd/internal/jobfiles/caches"
+	"github.com/weirbuild/weir/workerd/internal/jobfiles/jobtree"
+	"github.com/weirbuild/weir/workerd/internal/jobfiles/workspaces"
 	"github.com/weirbuild/weir/workerd/supervise"
 )
 
@@ -35,11 +37,11 @@ type Attempt struct {
 	SecretDir string // after WriteSecrets: a directory in memory
 
 	area         *Area
-	tree         jobfiles.Tree // the working directory, after Prepare
-	seenAs       string        // see Contents
-	checkoutName string        // the name of the checkout, if it is a workspace
+	tree         jobtree.Tree // the working directory, after Prepare
+	seenAs       string       // see Contents
+	checkoutName string       // the name of the checkout, if it is a workspace
 	scratch      []string
-	caches       *jobfiles.Caches
+	caches       *caches.Caches
 	isKept       bool // the attempt has reopened the kept directory of a failed job
 	hasStarted   bool
 	graceEnd     atomic.Pointer[time.Time] // when the grace period ends; nil: nobody has asked the program to stop
@@ -96,19 +98,19 @@ func (a *Area) Run(ctx context.Context, t executor.Task, out io.Writer, run func
 		return outcome, err
 	}
 	hasFailed := outcome.GetKind() != pb.OutcomeKind_OUTCOME_SUCCEEDED
-	end := jobfiles.WorkspaceEnd{HasStarted: attempt.hasStarted, Outcome: outcome, WasKilled: attempt.wasKilled()}
+	end := workspaces.WorkspaceEnd{HasStarted: attempt.hasStarted, Outcome: outcome, WasKilled: attempt.wasKilled()}
 	end.IsRescuable = ctx.Err() != nil && !executor.IsFenced(ctx)
 	end.OthersStillRun, end.HasClient = !attempt.isLast, attempt.hasReportedStart
 	end.LastHasEnded = attempt.shared.ended
-	defer t.Files.CloseWorkspace(ctx, end)
-	if scanErr := t.Files.ScanWorkspace(ctx, end, out); scanErr != nil {
+	defer t.Files.Workspace().CloseWorkspace(ctx, end)
+	if scanErr := t.Files.Workspace().ScanWorkspace(ctx, end, out); scanErr != nil {
 		outcome, err = executor.BlameJob(nil, scanErr)
 	}
-	if (attempt.hasStarted && err == nil) || t.Files.IsRescuingChanges() {
+	if (attempt.hasStarted && err == nil) || t.Files.Workspace().IsRescuingChanges() {
 		if foreign := attempt.tree.Foreign; foreign != nil {
 			foreign.HasFailed = hasFailed
 		}
-		t.Files.WarnOfMissingGitObject(attempt.tree, out)
+		t.Files.Workspace().WarnOfMissingGitObject(attempt.tree, out)
 		// Collect artifacts before closing the caches, since they may be inside a cache.
 		t.CollectArtifacts(attempt.tree)
 	}
@@ -163,7 +165,7 @@ func (a *Attempt) makeDirs() error {
 
 // Checkout is the directory of the job's source. It exists after Prepare, which may give it another name.
 func (a *Attempt) Checkout() string {
-	return filepath.Join(a.Dir, cmp.Or(a.checkoutName, jobfiles.CheckoutName))
+	return filepath.Join(a.Dir, cmp.Or(a.checkoutName, jobtree.CheckoutName))
 }
 
 // WorkingDir returns the real path of the working directory that was passed to Prepare.
@@ -222,12 +224,12 @@ type View struct {
 
 // Start is the last step before a program runs in the directory. It puts the job's caches in their places,
 // dates its sources, and returns the caches that a container has to mount.
-func (a *Attempt) Start(ctx context.Context, view View, out io.Writer) (mounts []jobfiles.Mount, err error) {
+func (a *Attempt) Start(ctx context.Context, view View, out io.Writer) (mounts []caches.Mount, err error) {
 	if a.IsBorrower() {
 		a.Task.Progress.ReportStart()
 		return a.shared.mounts, nil
 	}
-	place := jobfiles.Place{Tree: a.tree, Owner: a.owner(), Home: cmp.Or(view.Home, filepath.Base(a.Home())),
+	place := caches.Place{Tree: a.tree, Owner: a.owner(), Home: cmp.Or(view.Home, filepath.Base(a.Home())),
 		Image: view.Root, ImageDigest: view.ImageDigest, Checkout: view.Checkout, Sources: &a.sources}
 	if place.Owner != nil {
 		place.JobUID = int(a.area.JobUser.UID)

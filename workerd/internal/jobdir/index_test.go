@@ -11,7 +11,7 @@ import (
 
 	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/internal/tree"
-	"github.com/weirbuild/weir/workerd/internal/jobfiles"
+	"github.com/weirbuild/weir/workerd/internal/jobfiles/jobtree"
 )
 
 func TestDatingLeavesCheckoutClean(t *testing.T) {
@@ -36,7 +36,7 @@ func TestDatingLeavesCheckoutClean(t *testing.T) {
 			git init -q; mkdir d; echo 1 >d/file; echo 1 >"$(printf 'caf\351')"; echo 1 >changed; ln -s d link; git submodule -q add "$LIB" d/lib
 			git add .; git commit -qm one; chown -h 65534:65534 d/file caf* changed link d/lib/f
 			git update-index --refresh; git -C d/lib update-index --refresh; echo 22 >changed`)
-		a := &Attempt{Dir: filepath.Dir(checkout), area: &Area{use: Container}, tree: jobfiles.Tree{Root: filepath.Dir(checkout), Dir: "checkout"}}
+		a := &Attempt{Dir: filepath.Dir(checkout), area: &Area{use: Container}, tree: jobtree.Tree{Root: filepath.Dir(checkout), Dir: "checkout"}}
 		must(t, tree.Reown(checkout, 0, 0, nil))
 		must(t, a.listTrackedFiles())
 		must(t, a.dateSources(t.Context(), io.Discard))

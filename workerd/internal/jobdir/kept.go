@@ -12,6 +12,7 @@ import (
 	"github.com/weirbuild/weir/workerd/executor"
 	"github.com/weirbuild/weir/workerd/internal/jobfault"
 	"github.com/weirbuild/weir/workerd/internal/jobfiles"
+	"github.com/weirbuild/weir/workerd/internal/jobfiles/jobtree"
 	"github.com/weirbuild/weir/workerd/internal/phase"
 )
 
@@ -43,7 +44,7 @@ func (a *Attempt) openKept(ctx context.Context, c Contents, out io.Writer) (isOp
 	if err := checkWorkingDir(a.Checkout(), c); err != nil {
 		return true, err
 	}
-	a.tree, err = jobfiles.CheckoutTree(a.Checkout(), c.Dir)
+	a.tree, err = jobtree.CheckoutTree(a.Checkout(), c.Dir)
 	if owner := a.owner(); owner != nil {
 		err = errors.Join(err, os.Lchown(a.Dir, owner.UID, owner.GID))
 	}
@@ -83,7 +84,7 @@ func (a *Attempt) checkMayFetch(ctx context.Context, out io.Writer) error {
 	defer phase.Begin(ctx, phase.CheckingOut)()
 	r := a.gitRequest(true)
 	r.Client.Credentials, r.NeedsAll = nil, true
-	return a.area.Source.Prepare(ctx, r, filepath.Join(dir, jobfiles.CheckoutName), out)
+	return a.area.Source.Prepare(ctx, r, filepath.Join(dir, jobtree.CheckoutName), out)
 }
 
 // wantsKeeping reports whether the attempt's directory is to be kept after the outcome o. o may be

@@ -27,7 +27,7 @@ func (a *Attempt) RunPrepareScript(ctx context.Context, out io.Writer, run RunSc
 		// A custom kind of job must never run a program that the job supplies.
 		return executor.Failed("%s", err), nil
 	}
-	if t.Spec.GetPrepare() == "" || a.isKept || a.IsBorrower() || !t.Files.BeginPrepare() {
+	if t.Spec.GetPrepare() == "" || a.isKept || a.IsBorrower() || !t.Files.Workspace().BeginPrepare() {
 		return nil, nil
 	}
 	line := describePrepare(t.Spec.Prepare)
@@ -46,7 +46,7 @@ func (a *Attempt) RunPrepareScript(ctx context.Context, out io.Writer, run RunSc
 		failed.MemoryKill = outcome.MemoryKill
 		return failed, nil
 	}
-	t.Files.EndPrepare()
+	t.Files.Workspace().EndPrepare()
 	writeLine(out, "Running the command")
 	return nil, nil
 }

@@ -13,7 +13,8 @@ import (
 	"github.com/weirbuild/weir/proto/jobkind"
 	"github.com/weirbuild/weir/workerd/executor"
 	"github.com/weirbuild/weir/workerd/internal/helddir"
-	"github.com/weirbuild/weir/workerd/internal/jobfiles"
+	"github.com/weirbuild/weir/workerd/internal/jobfiles/caches"
+	"github.com/weirbuild/weir/workerd/internal/jobfiles/jobtree"
 )
 
 // A command can run in the workspace of a job that follows edits. Such a command is a borrower: it
@@ -27,7 +28,7 @@ type sharedDir struct {
 	first *Attempt // the attempt that made the directory
 
 	// The first attempt sets these before ReportStart.
-	mounts      []jobfiles.Mount
+	mounts      []caches.Mount
 	kindState   any
 	cleanups    []func()
 	releaseUser func()
@@ -79,7 +80,7 @@ func (a *Area) findSharedDir(ctx context.Context, t executor.Task, out io.Writer
 }
 
 // checkJoining returns why the job t may not share the directory, or "". It compares t with the
-// directory's first job, and then calls jobfiles.Attempt.CheckJoining.
+// directory's first job, and then calls workspaces.Attempt.CheckJoining.
 func (s *sharedDir) checkJoining(t executor.Task) (whyNot string, warnings []string) {
 	first := s.first.Task
 	switch why := jobkind.WhyNotShared(first.Spec, t.Spec); {
@@ -90,7 +91,7 @@ func (s *sharedDir) checkJoining(t executor.Task) (whyNot string, warnings []str
 	case why != "":
 		return why, nil
 	}
-	return first.Files.CheckJoining(t.Spec)
+	return first.Files.Workspace().CheckJoining(t.Spec)
 }
 
 // admitCommand counts one more running command in the shared directory. It returns false if the
@@ -110,22 +111,22 @@ func (a *Attempt) borrowDir(shared *sharedDir, out io.Writer) {
 	first := shared.first
 	a.shared = shared
 	a.Dir, a.User, a.checkoutName = first.Dir, first.User, first.checkoutName
-	a.tree = jobfiles.Tree{Root: first.tree.Root, Dir: first.checkoutName}
+	a.tree = jobtree.Tree{Root: first.tree.Root, Dir: first.checkoutName}
 	a.hasStarted = true // a borrower skips Start's preparation, so it counts as started
-	a.Task.Files.JoinWorkspace(first.Task.Files, a.Task.Console.ShowNotice, out)
+	a.Task.Files.Workspace().JoinWorkspace(first.Task.Files.Workspace(), a.Task.Console.ShowNotice, out)
 }
 
 // enterWorkingDir is Prepare for an attempt that borrows its directory: it only creates and checks
 // the working directory.
 func (a *Attempt) enterWorkingDir(c Contents) error {
-	dir, err := helddir.Hold(a.Dir, path.Join(a.checkoutName, filepath.ToSlash(c.Dir)), &helddir.Create{Owner: a.Task.Files.WorkspaceOwner()})
+	dir, err := helddir.Hold(a.Dir, path.Join(a.checkoutName, filepath.ToSlash(c.Dir)), &helddir.Create{Owner: a.Task.Files.Workspace().WorkspaceOwner()})
 	if err == nil { // Ignore an error here: checkWorkingDir reports what is wrong with the path.
 		dir.Close()
 	}
 	if err := checkWorkingDir(a.Checkout(), c); err != nil {
 		return err
 	}
-	tree, err := jobfiles.CheckoutTree(a.Checkout(), c.Dir)
+	tree, err := jobtree.CheckoutTree(a.Checkout(), c.Dir)
 	if err == nil {
 		a.tree = tree
 	}
@@ -156,7 +157,7 @@ func (a *Attempt) DeferRelease(releaseUser func()) { a.shared.releaseUser = rele
 func (a *Attempt) ReportStart(checkout string) {
 	if jobkind.TakesEdits(a.Task.Spec) {
 		a.area.mu.Lock()
-		a.area.sharedDirs[a.Task.Files.Job()] = a.shared
+		a.area.sharedDirs[a.Task.Files.Workspace().Job()] = a.shared
 		a.area.mu.Unlock()
 	}
 	a.hasReportedStart = true

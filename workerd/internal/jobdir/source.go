@@ -15,7 +15,8 @@ import (
 	"github.com/weirbuild/weir/proto/bundle"
 	"github.com/weirbuild/weir/workerd/internal/filetimes"
 	"github.com/weirbuild/weir/workerd/internal/jobfault"
-	"github.com/weirbuild/weir/workerd/internal/jobfiles"
+	"github.com/weirbuild/weir/workerd/internal/jobfiles/jobtree"
+	"github.com/weirbuild/weir/workerd/internal/jobfiles/workspaces"
 	"github.com/weirbuild/weir/workerd/internal/phase"
 	"github.com/weirbuild/weir/workerd/internal/source/git"
 	"github.com/weirbuild/weir/workerd/supervise"
@@ -44,7 +45,7 @@ func (a *Attempt) Prepare(ctx context.Context, c Contents, out io.Writer) (err e
 	switch {
 	case a.Task.Spec.GetGit() != nil:
 		err = a.checkOutRepository(ctx, !c.WithoutGit, out)
-	case a.Task.Files.HasWorkspace():
+	case a.Task.Files.Workspace().HasWorkspace():
 		err = a.openWorkspace(ctx, c, out)
 	default:
 		err = a.unpackUpload(ctx, out)
@@ -53,12 +54,12 @@ func (a *Attempt) Prepare(ctx context.Context, c Contents, out io.Writer) (err e
 		err = checkWorkingDir(a.Checkout(), c)
 	}
 	if err == nil {
-		a.tree, err = jobfiles.CheckoutTree(a.Checkout(), c.Dir)
+		a.tree, err = jobtree.CheckoutTree(a.Checkout(), c.Dir)
 	}
 	if err != nil {
 		return err
 	}
-	a.newestInput, err = a.Task.Files.UnpackInputs(ctx, a.tree, a.owner(), &a.sources, out)
+	a.newestInput, err = a.Task.Files.Transfers().UnpackInputs(ctx, a.tree, a.owner(), &a.sources, out)
 	if err != nil || a.area.use != BuildContext {
 		return err
 	}
@@ -68,8 +69,8 @@ func (a *Attempt) Prepare(ctx context.Context, c Contents, out io.Writer) (err e
 // openWorkspace makes the checkout and the home of a job whose worker keeps them.
 func (a *Attempt) openWorkspace(ctx context.Context, c Contents, out io.Writer) error {
 	owner := a.owner()
-	place := jobfiles.WorkspacePlace{Dir: a.Dir, SeenAs: c.SeenAs, WorkingDir: filepath.ToSlash(c.Dir), Owner: owner, Notice: a.Task.Console.ShowNotice}
-	name, err := a.Task.Files.OpenWorkspace(ctx, place, &a.sources, out)
+	place := workspaces.WorkspacePlace{Dir: a.Dir, SeenAs: c.SeenAs, WorkingDir: filepath.ToSlash(c.Dir), Owner: owner, Notice: a.Task.Console.ShowNotice}
+	name, err := a.Task.Files.Workspace().OpenWorkspace(ctx, place, &a.sources, out)
 	if err != nil {
 		return err
 	}
@@ -85,10 +86,10 @@ func (a *Attempt) finishSource(ctx context.Context, owner *bundle.Owner, out io.
 	if err := a.dateSources(ctx, out); err != nil {
 		return err
 	}
-	if a.Task.Files.HasWorkspace() { // A workspace keeps its own record of its sources.
+	if a.Task.Files.Workspace().HasWorkspace() { // A workspace keeps its own record of its sources.
 		a.sources = filetimes.Sources{}
 	}
-	return a.Task.Files.FinishSource(ctx, a.tree, owner)
+	return a.Task.Files.Workspace().FinishSource(ctx, a.tree, owner)
 }
 
 // unpackUpload makes the source of a job without a repository: its uploaded directory, or an empty one.
@@ -143,7 +144,7 @@ func (a *Attempt) checkOutRepository(ctx context.Context, seesGit bool, out io.W
 		if err := tree.Reown(a.Checkout(), os.Getuid(), os.Getgid(), nil); err != nil {
 			return fmt.Errorf("take checkout over: %w", err)
 		}
-	case !a.Task.Files.HasCaches():
+	case !a.Task.Files.Caches().HasCaches():
 		return nil
 	}
 	return a.listTrackedFiles()

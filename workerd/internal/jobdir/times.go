@@ -11,12 +11,12 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/workerd/internal/filetimes"
-	"github.com/weirbuild/weir/workerd/internal/jobfiles"
+	"github.com/weirbuild/weir/workerd/internal/jobfiles/jobtree"
 )
 
 // listTrackedFiles adds the files of a fresh checkout to the attempt's sources.
 func (a *Attempt) listTrackedFiles() error {
-	tree, err := jobfiles.CheckoutTree(a.Checkout(), ".")
+	tree, err := jobtree.CheckoutTree(a.Checkout(), ".")
 	if err != nil {
 		return err
 	}
@@ -31,7 +31,7 @@ func (a *Attempt) listTrackedFiles() error {
 	}
 	for _, x := range a.indexes {
 		x.addSources(&a.sources)
-		if a.Task.Files.HasCaches() {
+		if a.Task.Files.Caches().HasCaches() {
 			x.addRefs(root, &a.sources)
 		}
 	}
@@ -81,13 +81,16 @@ func (a *Attempt) UploadTime(name string) (int64, bool) {
 
 // markStart notes when the program starts, if its artifacts could be mistaken for another job's files.
 func (a *Attempt) markStart(ctx context.Context) error {
-	if len(a.Task.Spec.GetArtifacts()) == 0 || !a.Task.WantsArtifacts() || (a.caches == nil && !a.Task.Files.HasInputs()) {
+	if len(a.Task.Spec.GetArtifacts()) == 0 || !a.Task.WantsArtifacts() || (a.caches == nil && !a.Task.Files.Transfers().HasInputs()) {
 		return nil
 	}
 	now, err := filetimes.Now(a.tree.Root)
 	if err == nil {
 		now, err = filetimes.AwaitTime(ctx, a.tree.Root, now+1) // the clock's next tick
 	}
-	a.tree.Foreign = &jobfiles.ForeignFiles{Caches: a.caches, Started: now}
+	a.tree.Foreign = &jobtree.ForeignFiles{Started: now}
+	if a.caches != nil {
+		a.tree.Foreign.IsCached = a.caches.HoldsName
+	}
 	return err
 }

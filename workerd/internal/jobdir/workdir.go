@@ -10,6 +10,7 @@ import (
 
 	"github.com/weirbuild/weir/internal/owndir"
 	"github.com/weirbuild/weir/workerd/internal/jobfiles"
+	"github.com/weirbuild/weir/workerd/internal/jobfiles/jobtree"
 	"github.com/weirbuild/weir/workerd/internal/trash"
 	"github.com/weirbuild/weir/workerd/misconfig"
 )
@@ -118,7 +119,7 @@ func isAttempt(path string) bool {
 		return false
 	}
 	foreign, err := attemptLayout.Foreign(path)
-	hasCheckout := isDir(filepath.Join(path, jobfiles.CheckoutName)) || isWorkspaceAttempt(path)
+	hasCheckout := isDir(filepath.Join(path, jobtree.CheckoutName)) || isWorkspaceAttempt(path)
 	return (err == nil && len(foreign) == 0) || (hasCheckout && isDir(filepath.Join(path, "home")))
 }
 

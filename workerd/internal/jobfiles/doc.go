@@ -2,6 +2,9 @@
 // inputs come in, artifacts go out, and caches stay for the next job. It runs no job, and follows no
 // link that a job has made. docs/design/bundles.md describes the design.
 //
+// This package joins its parts transfer, caches and workspaces. It also packs artifacts, and keeps the
+// directories of failed jobs.
+//
 // What needs no cluster is elsewhere: copies stores directories between jobs, workspace updates a kept
 // checkout, filetimes dates sources, and artifacts selects and packs results.
 package jobfiles

@@ -6,7 +6,6 @@ import (
 	"io"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"time"
 
@@ -14,6 +13,9 @@ import (
 	"github.com/weirbuild/weir/proto/jobkind"
 	"github.com/weirbuild/weir/workerd/internal/copies"
 	"github.com/weirbuild/weir/workerd/internal/helddir"
+	"github.com/weirbuild/weir/workerd/internal/jobfiles/caches"
+	"github.com/weirbuild/weir/workerd/internal/jobfiles/jobtree"
+	"github.com/weirbuild/weir/workerd/internal/jobfiles/logline"
 )
 
 // The directory of a job that failed with --keep-failed is stored as a copy in the cache store,
@@ -32,9 +34,9 @@ type KeptPlace struct {
 // and Copy.MoveOut take.
 func (p KeptPlace) listDirs() map[string]string {
 	if p.SeenAs == "" {
-		return map[string]string{CheckoutName: p.Checkout}
+		return map[string]string{jobtree.CheckoutName: p.Checkout}
 	}
-	return map[string]string{CheckoutName: p.Checkout, "home": "home", "tmp": "tmp"}
+	return map[string]string{jobtree.CheckoutName: p.Checkout, "home": "home", "tmp": "tmp"}
 }
 
 // keptKey returns the store's key for a job's kept directory. The key includes the client, so other
@@ -45,7 +47,7 @@ func (a *Attempt) keptKey(job uint64) copies.Key {
 	spec := a.grant.Spec
 	// drop the digest, which only the reopening job's spec adds
 	image, _, _ := strings.Cut(spec.GetSandbox().GetImage(), "@")
-	return a.ownKey(fmt.Sprintf("directory of %s job %d of %s in %q as %q", jobkind.Of(spec), job, a.grant.Client, image, spec.GetSandbox().GetUser()))
+	return caches.OwnKey(a.grant, fmt.Sprintf("directory of %s job %d of %s in %q as %q", jobkind.Of(spec), job, a.grant.Client, image, spec.GetSandbox().GetUser()))
 }
 
 // isReopening reports whether this job reopens a finished job, as "weir shell JOB" does. Its
@@ -80,25 +82,11 @@ func (a *Attempt) ForgetEarlierAttempt() {
 	}
 }
 
-// LeaveInCheckout gives up the caches that are in the checkout, so that they stay there when it is kept.
-func (c *Caches) LeaveInCheckout() {
-	if c == nil {
-		return
-	}
-	c.open = slices.DeleteFunc(c.open, func(o *openCache) bool {
-		if o.inCheckout != "" {
-			c.attempt.manager.store.AddNote(o.copy.Key, "the copy that job %d used stayed in its kept directory", c.attempt.grant.Proof.GetJob())
-			c.dropCopy(o)
-		}
-		return o.inCheckout != ""
-	})
-}
-
 // KeepDirectory keeps the directory of a job that has failed. All of the job's processes must have
 // ended.
 func (a *Attempt) KeepDirectory(p KeptPlace, log io.Writer) {
 	job, keepFor := a.grant.Proof.GetJob(), time.Duration(a.grant.Spec.KeepFailedMs)*time.Millisecond
-	log = &afterOutput{to: log}
+	log = logline.AfterOutput(log)
 	kept, err := a.manager.store.NewCopy(a.keptKey(job), 0)
 	if err == nil {
 		kept.Project, kept.Expires = p.SeenAs, time.Now().Add(keepFor)
@@ -106,10 +94,10 @@ func (a *Attempt) KeepDirectory(p KeptPlace, log io.Writer) {
 		err = a.putKept(kept, p)
 	}
 	if err != nil {
-		writeLine(log, "The job's directory could not be kept: %v", err)
+		logline.Write(log, "The job's directory could not be kept: %v", err)
 		return
 	}
-	writeLine(log, "The job's directory is kept for %v: open it with weir shell %d", keepFor, job)
+	logline.Write(log, "The job's directory is kept for %v: open it with weir shell %d", keepFor, job)
 }
 
 // putKept moves an attempt's files into the copy kept, and returns the copy to the store. If that
@@ -119,7 +107,7 @@ func (a *Attempt) putKept(kept *copies.Copy, p KeptPlace) error {
 	err := cmp.Or(os.MkdirAll(kept.TreeDir(), 0o700), copies.AllowChanges(p.Dir))
 	dirs := p.listDirs()
 	for name := range dirs {
-		if err == nil && name != CheckoutName && !isDir(filepath.Join(p.Dir, name)) { // the job has removed it
+		if err == nil && name != jobtree.CheckoutName && !jobtree.IsDir(filepath.Join(p.Dir, name)) { // the job has removed it
 			delete(dirs, name)
 			err = helddir.Make(filepath.Join(kept.TreeDir(), name), p.Owner)
 		}
@@ -148,7 +136,7 @@ func (a *Attempt) OpenKept(p KeptPlace, notice func(line string), log io.Writer)
 	tellUser := newKeptTeller(notice, log)
 	store, job := a.manager.store, a.grant.Spec.Reopens
 	key := a.keptKey(job)
-	a.discardCleared()
+	caches.DiscardCleared(a.manager.store, a.grant)
 	store.DiscardSurplus()
 	kept := store.TakeCopy(func(c *copies.Copy) bool { return c.Key == key })
 	if kept == nil {
@@ -174,7 +162,7 @@ type keptTeller func(format string, args ...any)
 
 func newKeptTeller(notice func(line string), log io.Writer) keptTeller {
 	return func(format string, args ...any) {
-		writeLine(log, "Kept directory: "+format, args...)
+		logline.Write(log, "Kept directory: "+format, args...)
 		notice(fmt.Sprintf(format, args...))
 	}
 }

@@ -1,33 +1,27 @@
 package jobfiles
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/weirbuild/weir/proto/bundle"
-	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/internal/copies"
+	"github.com/weirbuild/weir/workerd/internal/filetimes"
+	"github.com/weirbuild/weir/workerd/internal/jobfiles/caches"
+	"github.com/weirbuild/weir/workerd/internal/jobfiles/transfer"
+	"github.com/weirbuild/weir/workerd/internal/jobfiles/workspaces"
 	"github.com/weirbuild/weir/workerd/internal/trash"
-	"github.com/weirbuild/weir/workerd/internal/workspace"
 )
 
 // DirName is the name of the manager's directory in a worker's work directory.
 const DirName = "weir-files"
-
-// Cluster stores bundles, as a *client.Client does.
-type Cluster interface {
-	UploadBundle(ctx context.Context, req *pb.BeginUploadRequest, packed *bundle.Packed, progress func(sent, total int64)) (*pb.Bundle, error)
-	OpenBundle(ctx context.Context, req *pb.FindBundleRequest) (*bundle.Reader, *pb.Bundle, error)
-	Close() error
-}
 
 // Config configures a Manager.
 type Config struct {
@@ -36,7 +30,7 @@ type Config struct {
 	Dir   string
 	Limit int64 // maximum bytes of idle caches; 0: no limit
 	// Connect returns a connection whose calls keep retrying for up to retryFor during an outage.
-	Connect func(retryFor time.Duration) (Cluster, error)
+	Connect func(retryFor time.Duration) (transfer.Cluster, error)
 	Trash   *trash.Bin            // nil: jobs wait for deletions
 	Log     hclog.Logger          // nil: nothing is logged
 	Metrics prometheus.Registerer // nil: none
@@ -44,12 +38,10 @@ type Config struct {
 
 // Manager handles the files of all attempts of a worker.
 type Manager struct {
-	cfg     Config
-	metrics *metrics
-	store   *copies.Store
-	saver   *saver
-
-	workspaceJobs sync.Map // the first running job of each working tree, by the id of its workspace's key
+	store      *copies.Store
+	transfers  *transfer.Manager
+	caches     *caches.Manager
+	workspaces *workspaces.Manager
 }
 
 // Open loads the caches that an earlier process has left, and removes its scratch files.
@@ -62,21 +54,22 @@ func Open(c Config) (*Manager, error) {
 		return nil, fmt.Errorf("open the caches of jobs in %s: %w", c.Dir, err)
 	}
 	discardKeptContexts(store)
-	m := &Manager{cfg: c, metrics: newMetrics(c.Metrics), store: store}
-	m.saver = newSaver(m)
-	return m, nil
+	return &Manager{
+		store: store, transfers: transfer.NewManager(c.Connect, c.Metrics),
+		caches: caches.NewManager(store, c.Log, c.Metrics), workspaces: workspaces.NewManager(store, c.Log),
+	}, nil
 }
 
 // Run saves and maintains caches until ctx ends.
 func (m *Manager) Run(ctx context.Context) {
 	var background sync.WaitGroup
 	defer background.Wait()
-	background.Go(func() { m.saver.run(ctx) })
+	background.Go(func() { m.caches.Run(ctx) })
 	m.store.Maintain(ctx)
 }
 
 // CountSaves returns how many caches are being saved, or wait for it.
-func (m *Manager) CountSaves() int { return m.saver.countPending() }
+func (m *Manager) CountSaves() int { return m.caches.CountSaves() }
 
 // HasCache reports whether a name from Attempt.LeftCache still stands for a cache on this worker.
 func (m *Manager) HasCache(name string) bool { return m.store.HasCache(name) }
@@ -86,61 +79,26 @@ func (m *Manager) Prune(ctx context.Context, unused time.Duration, enough func()
 	return m.store.Prune(ctx, time.Now().Add(-unused), enough)
 }
 
-// Grant is what the cluster has said about an attempt.
-type Grant struct {
-	Cluster    string // the cluster's id
-	Proof      *pb.LeaseProof
-	Spec       *pb.JobSpec
-	Files      *pb.GrantFiles
-	CacheScope string
-	Client     string
-}
-
 // Attempt handles the files of one attempt. A nil Attempt has no source, inputs or caches.
 type Attempt struct {
-	manager     *Manager
-	grant       Grant
-	project     string            // after UnpackSource: see pb.UploadDetails
-	inputFiles  map[string]bool   // the XML files among the inputs, by their names in the checkout
-	update      *workspace.Update // set if the job's upload has layers
-	workspace   *openWorkspace
-	edits       atomic.Pointer[editSession] // nil if the job takes no edits, or not yet
-	kept        *copies.Copy                // the failed job's directory that this attempt has reopened
-	hasKeptCopy bool                        // the attempt runs in a copy of another client's kept directory
-	cacheDirs   []string                    // the paths of its caches in the attempt's directory
+	manager   *Manager
+	grant     transfer.Grant
+	transfers *transfer.Attempt
+	caches    *caches.Attempt
+	workspace *workspaces.Attempt
 
-	gitDirs            []string // see listGitDirs; empty in a workspace
-	hasLackedGitObject bool
-
-	mu            sync.Mutex
-	editStream    io.Writer      // the stream to the client; see ServeEdits
-	saves         []*saveRequest // the saves that Finish starts
-	leftCache     string
-	isUnreachable bool // looking up a saved cache has failed, so no others are looked up
-	isSlow        bool // a lookup has failed for a cache that this worker has, so others that it has are not looked up
+	kept        *copies.Copy // the failed job's directory that this attempt has reopened
+	hasKeptCopy bool         // the attempt runs in a copy of another client's kept directory
+	cacheDirs   []string     // the paths of its caches in the attempt's directory
 }
 
-// Begin begins an attempt. Finish ends it.
-func (m *Manager) Begin(g Grant) (*Attempt, error) {
+// Begin begins an attempt. Finish of its caches ends it.
+func (m *Manager) Begin(g transfer.Grant) (*Attempt, error) {
 	if (g.Spec.GetUpload() != "") != (g.Files.GetSource() != "") || len(g.Spec.GetInputs()) != len(g.Files.GetInputs()) {
 		return nil, errors.New("the cluster has not said where the job's files are: upgrade all of its nodes")
 	}
-	return &Attempt{manager: m, grant: g}, nil
-}
-
-// Job returns the id of the attempt's job.
-func (a *Attempt) Job() uint64 { return a.grant.Proof.GetJob() }
-
-// Finish has the attempt's caches saved in the background, if it has succeeded.
-func (a *Attempt) Finish(succeeded bool) {
-	if a == nil || !succeeded {
-		return
-	}
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	for _, r := range a.saves {
-		a.manager.saver.enqueueSave(r)
-	}
+	t := m.transfers.Begin(g)
+	return &Attempt{manager: m, grant: g, transfers: t, caches: m.caches.Begin(g, t), workspace: m.workspaces.Begin(g, t)}, nil
 }
 
 // LeftCache names a cache that the attempt has left on this worker; "": none.
@@ -148,27 +106,67 @@ func (a *Attempt) LeftCache() string {
 	if a == nil {
 		return ""
 	}
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	return a.leftCache
+	return cmp.Or(a.workspace.LeftCache(), a.caches.LeftCache())
 }
 
-func (a *Attempt) limits() bundle.Limits {
-	return bundle.Limits{Files: a.grant.Files.GetMaxUploadFiles(), Bytes: a.grant.Files.GetMaxUploadBytes()}
-}
-
-// withCluster calls use with a new connection, which has the worker's current capability and addresses.
-func (m *Manager) withCluster(retryFor time.Duration, use func(Cluster) error) error {
-	cluster, err := m.cfg.Connect(retryFor)
-	if err != nil {
-		return err
+// Transfers returns the part of the attempt that downloads and uploads.
+func (a *Attempt) Transfers() *transfer.Attempt {
+	if a == nil {
+		return nil
 	}
-	defer func() { _ = cluster.Close() }() // the transfer is over
-	return use(cluster)
+	return a.transfers
 }
 
-// writeLine adds a line to a job's log. It ignores errors, since a broken log fails the attempt
-// when its last line is written.
-func writeLine(log io.Writer, format string, args ...any) {
-	_, _ = fmt.Fprintf(log, format+"\n", args...)
+// Caches returns the part of the attempt that handles caches.
+func (a *Attempt) Caches() *caches.Attempt {
+	if a == nil {
+		return nil
+	}
+	return a.caches
+}
+
+// Workspace returns the part of the attempt that handles a workspace, or a checkout from layers.
+func (a *Attempt) Workspace() *workspaces.Attempt {
+	if a == nil {
+		return nil
+	}
+	return a.workspace
+}
+
+// UnpackSource unpacks the uploaded directory, if the job has one, into the empty directory dir, and adds
+// its files to sources if their times matter.
+func (a *Attempt) UnpackSource(ctx context.Context, dir string, sources *filetimes.Sources, log io.Writer) error {
+	if !a.Transfers().HasUpload() {
+		return nil
+	}
+	if a.grant.Spec.GetLayers() != nil {
+		return a.workspace.UnpackLayers(ctx, dir, sources, log)
+	}
+	return a.transfers.UnpackSingleBundle(ctx, dir, sources, log)
+}
+
+// OpenCaches puts the job's caches in their places. The caller must close them.
+func (a *Attempt) OpenCaches(ctx context.Context, place caches.Place, log io.Writer) (*caches.Caches, error) {
+	if !a.Caches().HasCaches() && !a.Workspace().HasWorkspace() {
+		return nil, nil
+	}
+	c, err := a.caches.Resolve(place)
+	if err != nil {
+		return nil, err
+	}
+	a.cacheDirs = append(a.cacheDirs, c.ListDirs()...)
+	// A kept checkout still contains its own caches. In a copy of one, outputs built from other
+	// sources would look up to date.
+	if a.kept != nil || a.hasKeptCopy {
+		c.SkipCheckout()
+	}
+	if a.workspace.HasWorkspace() {
+		err = a.workspace.AdoptCaches(ctx, c, place, log)
+	} else {
+		err = c.Open(ctx, log)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("prepare the job's caches: %w", err)
+	}
+	return c, nil
 }

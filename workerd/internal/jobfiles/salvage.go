@@ -11,6 +11,7 @@ import (
 	"github.com/weirbuild/weir/proto/bundle"
 	"github.com/weirbuild/weir/proto/layers"
 	"github.com/weirbuild/weir/workerd/internal/artifacts"
+	"github.com/weirbuild/weir/workerd/internal/jobfiles/logline"
 	"github.com/weirbuild/weir/workerd/internal/workspace"
 )
 
@@ -48,7 +49,7 @@ func (a *Attempt) salvageChanges(ctx context.Context, request artifacts.Request,
 		return nil, refusal
 	}
 	if len(leftOut) > 0 {
-		exceptions = append(exceptions, describeNames(leftOut))
+		exceptions = append(exceptions, logline.DescribeNames(leftOut))
 	}
 	refusal = fmt.Errorf("%w; weir job download %d has the changes in %s", refusal, a.grant.Proof.GetJob(), layers.ChangedFiles)
 	if len(exceptions) > 0 {

@@ -81,7 +81,7 @@ func (c *Cluster) CountCaches() int {
 	return len(slices.DeleteFunc(slices.Clone(c.bundles), func(b *stored) bool { return b.CacheName == "" }))
 }
 
-// UploadBundle implements jobfiles.Cluster.
+// UploadBundle implements transfer.Cluster.
 func (c *Cluster) UploadBundle(ctx context.Context, req *pb.BeginUploadRequest, packed *bundle.Packed, _ func(int64, int64)) (*pb.Bundle, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -111,7 +111,7 @@ func (c *Cluster) UploadBundle(ctx context.Context, req *pb.BeginUploadRequest, 
 	return b.Bundle, nil
 }
 
-// OpenBundle implements jobfiles.Cluster.
+// OpenBundle implements transfer.Cluster.
 func (c *Cluster) OpenBundle(_ context.Context, req *pb.FindBundleRequest) (*bundle.Reader, *pb.Bundle, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -127,7 +127,7 @@ func (c *Cluster) OpenBundle(_ context.Context, req *pb.FindBundleRequest) (*bun
 	return nil, nil, NewRefusal(codes.NotFound, reason.NotFound, "no such bundle")
 }
 
-// Close implements jobfiles.Cluster.
+// Close implements transfer.Cluster.
 func (*Cluster) Close() error { return nil }
 
 // Upload stores a source with these files and contents, and returns what JobSpec.upload should be.

@@ -12,6 +12,7 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/executor"
 	"github.com/weirbuild/weir/workerd/internal/jobfiles"
+	"github.com/weirbuild/weir/workerd/internal/jobfiles/transfer"
 )
 
 // The kinds of outcome, for Result.Want.
@@ -38,7 +39,7 @@ type Worker struct {
 // NewWorker returns a worker that keeps its caches in dir.
 func (c *Cluster) NewWorker(t testing.TB, exec executor.Executor, dir string) *Worker {
 	t.Helper()
-	m, err := jobfiles.Open(jobfiles.Config{Dir: dir, Limit: c.CacheLimit, Connect: func(time.Duration) (jobfiles.Cluster, error) { return c, nil }})
+	m, err := jobfiles.Open(jobfiles.Config{Dir: dir, Limit: c.CacheLimit, Connect: func(time.Duration) (transfer.Cluster, error) { return c, nil }})
 	check(t, err)
 	var background sync.WaitGroup
 	background.Go(func() { m.Run(t.Context()) })
@@ -87,7 +88,7 @@ func (w *Worker) RunUntil(spec *pb.JobSpec, line string, then func(stop context.
 		Secrets:    w.Secrets,
 	}
 	r.Outcome, r.Err = w.exec.Run(ctx, task, log)
-	files.Finish(r.GetKind() == Succeeded)
+	files.Caches().Finish(r.GetKind() == Succeeded)
 	for tick := time.Tick(time.Millisecond); w.CountSaves() > 0; {
 		<-tick
 	}
@@ -95,7 +96,7 @@ func (w *Worker) RunUntil(spec *pb.JobSpec, line string, then func(stop context.
 	return r
 }
 
-func (w *Worker) newGrant(spec *pb.JobSpec) jobfiles.Grant {
+func (w *Worker) newGrant(spec *pb.JobSpec) transfer.Grant {
 	c := w.cluster
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -108,7 +109,7 @@ func (w *Worker) newGrant(spec *pb.JobSpec) jobfiles.Grant {
 	for _, job := range spec.Inputs {
 		files.Inputs = append(files.Inputs, c.findArtifacts(job).Id)
 	}
-	return jobfiles.Grant{Spec: spec, Files: files, CacheScope: w.Scope, Proof: &pb.LeaseProof{Job: lease, Lease: lease, Pool: "p", Worker: "w"}}
+	return transfer.Grant{Spec: spec, Files: files, CacheScope: w.Scope, Proof: &pb.LeaseProof{Job: lease, Lease: lease, Pool: "p", Worker: "w"}}
 }
 
 // Want checks the kind of the outcome, the artifacts, and that the log has some texts.

@@ -19,8 +19,8 @@ import (
 	"github.com/weirbuild/weir/proto/reason"
 	"github.com/weirbuild/weir/workerd/executor"
 	"github.com/weirbuild/weir/workerd/internal/jobdir"
-	"github.com/weirbuild/weir/workerd/internal/jobfiles"
 	files "github.com/weirbuild/weir/workerd/internal/jobfiles/jobfilestest"
+	"github.com/weirbuild/weir/workerd/internal/jobfiles/transfer"
 	"github.com/weirbuild/weir/workerd/supervise"
 )
 
@@ -146,7 +146,7 @@ func TestUploadAndInputs(t *testing.T) {
 	cluster.FailNext(files.NewRefusal(codes.NotFound, reason.Expired, "no node has it"))
 	w.Run(spec).Want(files.Failed, "", "Job failed: could not get the uploaded directory: no node has it")
 	cluster.FailNext(files.NewRefusal(codes.Unavailable, reason.FilesAway, "start n2"))
-	if r := w.Run(spec); !errors.Is(r.Err, jobfiles.ErrFilesAway) {
+	if r := w.Run(spec); !errors.Is(r.Err, transfer.ErrFilesAway) {
 		t.Errorf("files that may come back: %v, %v", r.Outcome, r.Err)
 	}
 	if r := w.Run(spec); r.GetArtifactsBundle() == "" {

@@ -126,7 +126,7 @@ func (e *Executor) runJob(ctx context.Context, a *jobdir.Attempt, based func(str
 	if err := hideCacheNamespace(&r, out); err != nil {
 		return "", err
 	}
-	if t.Files.HasUploadTimes() {
+	if t.Files.Transfers().HasUploadTimes() {
 		r.UploadTime = a.UploadTime
 	}
 	if r.contextFiles, err = r.listContext(); err != nil {

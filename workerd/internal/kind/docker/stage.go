@@ -25,6 +25,7 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/jobdir"
 	"github.com/weirbuild/weir/workerd/internal/jobfault"
 	"github.com/weirbuild/weir/workerd/internal/jobfiles"
+	"github.com/weirbuild/weir/workerd/internal/jobfiles/jobtree"
 )
 
 // containerLabel marks the containers through which a worker reads images. They never run.
@@ -125,7 +126,7 @@ func collectArtifacts(a *jobdir.Attempt, t executor.Task, stageFile string, extr
 	} else if err != nil {
 		return fmt.Errorf("read the built stage for its artifacts: %w", err)
 	}
-	t.CollectArtifacts(jobfiles.Tree{Root: dir})
+	t.CollectArtifacts(jobtree.Tree{Root: dir})
 	return nil
 }
 

@@ -11,6 +11,7 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/container/engine"
 	"github.com/weirbuild/weir/workerd/internal/container/logins"
 	"github.com/weirbuild/weir/workerd/internal/jobfiles"
+	"github.com/weirbuild/weir/workerd/internal/jobfiles/jobtree"
 	"github.com/weirbuild/weir/workerd/internal/privatenet"
 )
 
@@ -44,7 +45,7 @@ type Request struct {
 	Files *jobfiles.Attempt
 	// Collect, if set, is called at most once with the build's files. These are the final result
 	// or, if a step has failed or was stopped, what that step has left.
-	Collect func(jobfiles.Tree)
+	Collect func(jobtree.Tree)
 }
 
 // Builder builds specs with an engine. It serves many builds at the same time.

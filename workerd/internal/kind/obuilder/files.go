@@ -12,7 +12,8 @@ import (
 	"github.com/weirbuild/weir/proto/bundle"
 	"github.com/weirbuild/weir/workerd/internal/container"
 	"github.com/weirbuild/weir/workerd/internal/container/inroot"
-	"github.com/weirbuild/weir/workerd/internal/jobfiles"
+	"github.com/weirbuild/weir/workerd/internal/jobfiles/caches"
+	"github.com/weirbuild/weir/workerd/internal/jobfiles/jobtree"
 )
 
 // collectFrom passes the build's files in dir to Request.Collect, unless Collect has already been
@@ -31,7 +32,7 @@ func (b *build) collectFrom(dir string) {
 		// If the directory cannot be resolved, the patterns will match nothing.
 		workdir = resolved
 	}
-	b.Collect(jobfiles.Tree{Root: dir, Dir: workdir})
+	b.Collect(jobtree.Tree{Root: dir, Dir: workdir})
 	b.Collect = nil
 }
 
@@ -53,12 +54,12 @@ func (b *build) openCache(ctx context.Context, name string, user spec.User, log 
 	if b.Files == nil {
 		return b.Store().Cache(b.Scope, name, user)
 	}
-	draft, err := b.Store().Cache(b.Files.StepScope(name), name, user)
+	draft, err := b.Store().Cache(b.Files.Caches().StepScope(name), name, user)
 	if err != nil {
 		return nil, err
 	}
 	store := b.Store()
-	snapshot := func(scope string) jobfiles.Snapshot {
+	snapshot := func(scope string) caches.Snapshot {
 		return func(ctx context.Context, read func(context.Context, string) error) error {
 			private, err := store.Cache(scope, name, user)
 			if err != nil {
@@ -68,7 +69,7 @@ func (b *build) openCache(ctx context.Context, name string, user spec.User, log 
 		}
 	}
 	owner := bundle.Owner{UID: int(user.UID), GID: int(user.GID)}
-	if err := b.Files.PrepareStepCache(ctx, jobfiles.StepCache{Name: name, Dir: draft.Dir(), Owner: owner, Snapshot: snapshot}, log); err != nil {
+	if err := b.Files.Caches().PrepareStepCache(ctx, caches.StepCache{Name: name, Dir: draft.Dir(), Owner: owner, Snapshot: snapshot}, log); err != nil {
 		return nil, errors.Join(err, draft.Discard())
 	}
 	return draft, nil

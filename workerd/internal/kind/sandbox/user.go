@@ -14,7 +14,7 @@ import (
 	"github.com/weirbuild/weir/proto/bundle"
 	"github.com/weirbuild/weir/workerd/internal/container/inroot"
 	"github.com/weirbuild/weir/workerd/internal/jobfault"
-	"github.com/weirbuild/weir/workerd/internal/jobfiles"
+	"github.com/weirbuild/weir/workerd/internal/jobfiles/caches"
 )
 
 // account is a user of an image.
@@ -66,7 +66,7 @@ func (a account) fileOwner() *bundle.Owner {
 }
 
 // makeMountParents makes the missing directories above caches, such as ~/.cache. The runtime would give them to root.
-func (a account) makeMountParents(tree string, mounts []jobfiles.Mount) error {
+func (a account) makeMountParents(tree string, mounts []caches.Mount) error {
 	if a.UID == 0 {
 		return nil
 	}

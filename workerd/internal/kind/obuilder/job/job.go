@@ -129,7 +129,7 @@ func isOutageBetweenSteps(err error) bool {
 // checkout is put off until a step needs it.
 func prepareContext(ctx context.Context, c buildContext, r *obuilder.Request, out io.Writer) (err error) {
 	switch t := c.attempt.Task; {
-	case t.Files.HasUpload() || t.Files.HasInputs():
+	case t.Files.Transfers().HasUpload() || t.Files.Transfers().HasInputs():
 		r.Context, err = c.Checkout(ctx, out)
 	case t.Spec.GetGit() != nil:
 		r.Lazy = c

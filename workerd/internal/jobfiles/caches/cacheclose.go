@@ -1,0 +1,217 @@
+package caches
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path"
+	"slices"
+
+	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/workerd/internal/copies"
+	"github.com/weirbuild/weir/workerd/internal/diskspace"
+	"github.com/weirbuild/weir/workerd/internal/filetimes"
+	"github.com/weirbuild/weir/workerd/internal/helddir"
+	"github.com/weirbuild/weir/workerd/internal/jobfiles/jobtree"
+	"github.com/weirbuild/weir/workerd/internal/jobfiles/logline"
+)
+
+// NoteFullDisk records that the build failed on a full disk. Close needs to know, since the disk
+// may have room again by then.
+func (c *Caches) NoteFullDisk() {
+	if c != nil {
+		c.wasDiskFull = true
+	}
+}
+
+// Close takes the caches back from the job and returns them to the worker's store. All of the job's
+// processes must have ended. outcome is nil if the program did not end by itself.
+func (c *Caches) Close(outcome *pb.Outcome, log io.Writer) {
+	if c == nil || c.attempt.hasWorkspace() { // a workspace keeps its own copies of the caches
+		return
+	}
+	a, store := c.attempt, c.attempt.manager.store
+	if a.grant.Spec.GetOnlyReadsCaches() {
+		for _, o := range c.open {
+			store.DiscardCopies(o.copy)
+		}
+		c.open = nil
+		return
+	}
+	if a.grant.Spec.GetReopens() != 0 {
+		for _, o := range c.open {
+			store.AddNote(o.copy.Key, "the copy that job %d used was not kept, since that job looked into another", a.grant.Proof.GetJob())
+			store.DiscardCopies(o.copy)
+		}
+		c.open = nil
+		return
+	}
+	log = logline.AfterOutput(log)
+	checkout, _ := c.place.Tree.OpenCheckout() // nil if the job has removed the checkout
+	sources, rewrites := c.place.Sources.Record(checkout)
+	if checkout != nil {
+		_ = checkout.Close() // it was only read
+	}
+	keepUnless := func(fails func(*openCache) error) {
+		c.open = slices.DeleteFunc(slices.Clone(c.open), func(o *openCache) bool {
+			err := fails(o)
+			if err != nil {
+				logline.Write(log, "Cache %s: not kept: %v", o.text, err)
+				store.AddNote(o.copy.Key, "the copy that job %d used was not kept: %v", a.grant.Proof.GetJob(), err)
+				c.dropCopy(o)
+			}
+			return err != nil
+		})
+	}
+	keepUnless(func(o *openCache) error { return c.updateCopy(o, outcome) })
+	wasSlowed := slices.ContainsFunc(c.open, func(o *openCache) bool { return o.hasBuilt() && len(o.sources) > 0 && !c.isOfOtherProject(o) })
+	keepUnless(func(o *openCache) error { return c.updateRecord(o, sources, rewrites, wasSlowed) })
+	if outcome.GetKind() == pb.OutcomeKind_OUTCOME_SUCCEEDED {
+		for _, set := range c.listSets() {
+			c.noteSiblings(set)
+			c.planSaving(set, log)
+		}
+	}
+	for _, o := range c.open {
+		id := o.copy.Key.ID()
+		if err := store.PutCopy(o.copy); err != nil {
+			logline.Write(log, "Cache %s: not kept: %v", o.text, err)
+			store.DiscardCopies(o.copy)
+			continue
+		}
+		a.mu.Lock()
+		a.leftCache = id
+		a.mu.Unlock()
+	}
+	c.open = nil
+}
+
+// dropCopy discards a job's copy.
+func (c *Caches) dropCopy(o *openCache) {
+	c.attempt.manager.store.DiscardCopies(o.copy)
+	if o.isOld {
+		c.retireOldCache(o)
+	}
+}
+
+// updateCopy takes a cache back from the job, and updates the copy's metadata to match what the job
+// left. An error says why the copy must not be used again.
+func (c *Caches) updateCopy(o *openCache, outcome *pb.Outcome) error {
+	a, own := c.attempt, o.copy
+	o.before = own.Contents
+	succeeded := outcome.GetKind() == pb.OutcomeKind_OUTCOME_SUCCEEDED
+	if o.isOld && !succeeded {
+		return errors.New("it is from an earlier release, and the build did not succeed with it")
+	}
+	err := c.takeBack(o)
+	if err == nil {
+		err = o.laid.removeFrom(own.TreeDir())
+	}
+	if err == nil {
+		own.Contents, err = scanContents(own.TreeDir(), o.cachePath, o.before)
+	}
+	if err != nil {
+		return err
+	}
+	own.UsedBy = a.grant.Proof.GetLease()
+	if own.Contents.Fingerprint != o.before.Fingerprint {
+		if err := c.checkMayKeepChanges(o, outcome); err != nil {
+			return err
+		}
+		own.Changed = own.UsedBy
+		o.isChanged = true
+		if succeeded {
+			own.Filled, own.Command = own.UsedBy, a.hashCommand()
+		}
+	}
+	return nil
+}
+
+// hasBuilt reports whether the job has changed the cache's outputs.
+func (o *openCache) hasBuilt() bool {
+	return o.copy.Contents.OutputFingerprint != o.before.OutputFingerprint
+}
+
+// updateRecord stores with a copy the record of the sources that it was built from, and gives the
+// copy a more specific name if sharing it costs work. wasSlowed means that the job had to build
+// again in a warm cache of its own project.
+func (c *Caches) updateRecord(o *openCache, sources filetimes.Record, rewrites []int64, wasSlowed bool) error {
+	a, own, store := c.attempt, o.copy, c.attempt.manager.store
+	isForeign, hasOutputs := c.isOfOtherProject(o), o.before.NewestOutput != 0
+	if o.isOld && !o.hasBuilt() { // keep the old name until a build shows that the cache works at this path
+		store.ChangeKey(own, a.ownKey(o.oldName))
+		own.Changed, o.isChanged = 0, false
+		return nil
+	}
+	lacksRecord := len(o.sources) == 0 && own.Command != ""
+	sharingCostsWork := (isForeign && o.hasBuilt()) || (wasSlowed && (isForeign || lacksRecord))
+	canFork := hasOutputs && sources != nil && len(o.names) > 2 && own.Key.Name == o.usualName()
+	mustFork := sharingCostsWork && canFork
+	if mustFork {
+		store.ChangeKey(own, a.ownKey(o.names[1]))
+		o.isChanged = true
+	}
+	// another project's outputs must keep their existing record
+	hasOthersOutputs := isForeign && hasOutputs && !mustFork
+	if o.hasBuilt() || (sources != nil && !hasOthersOutputs) {
+		// save the cache again, since other workers need the record
+		o.isChanged = o.isChanged || (len(o.sources) == 0 && hasOutputs)
+		o.sources, own.Project, own.RewrittenBy = sources, a.describeBuild(c.place), ""
+		for _, at := range rewrites {
+			if first := own.Contents.FirstWrite; first != 0 && first < at && at <= own.Contents.NewestOutput {
+				own.RewrittenBy = anyCommand
+			} else if o.hasBuilt() && at <= own.Contents.NewestOutput {
+				own.RewrittenBy = cmp.Or(own.RewrittenBy, a.hashInvocation())
+			}
+		}
+	}
+	return os.WriteFile(own.SourcesFile(), o.sources, 0o600)
+}
+
+// checkMayKeepChanges returns an error if a job may have left half-written files that would pass for results.
+// Tools that keep a cache outside the checkout expect their builds to fail, but not to be killed.
+func (c *Caches) checkMayKeepChanges(o *openCache, outcome *pb.Outcome) error {
+	// shells report SIGKILL and SIGTERM as these exit codes
+	wasKilled := outcome.GetSignal() != "" || slices.Contains([]int32{128 + 9, 128 + 15}, outcome.GetExitCode())
+	switch kind := outcome.GetKind(); {
+	case kind == pb.OutcomeKind_OUTCOME_SUCCEEDED:
+		return nil
+	case kind != pb.OutcomeKind_OUTCOME_FAILED || wasKilled:
+		return errors.New("the build was stopped after it had changed it")
+	case o.inCheckout != "":
+		return errors.New("the build failed after it had changed it")
+	case c.wasDiskFull || diskspace.Full(c.attempt.manager.store.Dir()) != "":
+		return errors.New("the disk was full")
+	}
+	return nil
+}
+
+// takeBack moves the directory that is now at a cache's path into its copy. If the job has removed it, the
+// cache is empty.
+func (c *Caches) takeBack(open *openCache) error {
+	if open.isMount {
+		return nil
+	}
+	dir, err := helddir.Hold(c.place.Tree.Root, open.path, nil)
+	if errors.Is(err, fs.ErrNotExist) {
+		return errors.Join(helddir.Make(open.copy.TreeDir(), open.owner), os.Chtimes(open.copy.TreeDir(), emptyCacheTime, emptyCacheTime))
+	}
+	if err != nil {
+		return err
+	}
+	allowed := copies.AllowChanges(dir.Path())
+	dir.Close() // Windows cannot move an open directory
+	parent, err := helddir.Hold(c.place.Tree.Root, path.Dir(open.path), nil)
+	if err != nil {
+		return err
+	}
+	defer parent.Close()
+	err = errors.Join(copies.AllowChanges(parent.Path()), allowed, parent.MoveOut(path.Base(open.path), open.copy.TreeDir()))
+	if err == nil && !jobtree.IsDir(open.copy.TreeDir()) { // another job of the same user can have replaced it
+		return fmt.Errorf("it is %w", helddir.ErrNotDirectory)
+	}
+	return err
+}

@@ -1,0 +1,131 @@
+package caches
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+
+	"github.com/weirbuild/weir/internal/owndir"
+	"github.com/weirbuild/weir/proto/bundle"
+	"github.com/weirbuild/weir/proto/client"
+	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/workerd/internal/container/tree"
+	"github.com/weirbuild/weir/workerd/internal/copies"
+	"github.com/weirbuild/weir/workerd/internal/jobfiles/logline"
+)
+
+// StepCache is a cache of an OBuilder step. The engine keeps its versions.
+type StepCache struct {
+	Name  string
+	Dir   string // the step's private copy
+	Owner bundle.Owner
+	// Snapshot returns access to the newest version in one of the engine's scopes.
+	Snapshot func(scope string) Snapshot
+}
+
+// StepScope returns the scope in which an OBuilder engine keeps one of the attempt's caches.
+func (a *Attempt) StepScope(name string) string {
+	return stepScope(a.ownKey(nameCache("obuilder", name)))
+}
+
+// stepScope returns the engine's scope for a cache key. The scope changes when the caches are
+// cleared, and the engine then prunes the old caches like any unused ones.
+func stepScope(k copies.Key) string {
+	if k.Cleared == 0 {
+		return k.Scope
+	}
+	return fmt.Sprintf("%s cleared at %d", k.Scope, k.Cleared)
+}
+
+// PrepareStepCache fills an empty step cache from another source, if there is one. If the pool
+// shares step caches, the cache is saved after a successful build.
+func (a *Attempt) PrepareStepCache(ctx context.Context, c StepCache, log io.Writer) error {
+	name, isShared := nameCache("obuilder", c.Name), a.grant.Files.GetShareCaches() == pb.CacheSharing_CACHE_SHARING_ALL
+	if !isShared && a.grant.Files.GetReadScope() == "" {
+		return nil
+	}
+	if isShared {
+		a.planSave(savePart{key: a.ownKey(name), snapshot: c.Snapshot(a.StepScope(c.Name))})
+	}
+	if !isEmptyDir(c.Dir) {
+		a.manager.metrics.cacheStarts.WithLabelValues(fromWorker).Inc()
+		if isShared {
+			// the lookup postpones the saved version's expiry
+			_, _ = a.findFirstSaved(ctx, a.grant.CacheScope, []string{name}, true)
+		}
+		logline.Write(log, "Cache %s: kept on this worker%s", c.Name, a.manager.store.TakeNote(a.ownKey(name)))
+		return nil
+	}
+	origin, err := a.fillStepCache(ctx, name, c, isShared)
+	if err != nil {
+		return fmt.Errorf("prepare the cache %s: %w", c.Name, err)
+	}
+	logline.Write(log, "Cache %s: %s", c.Name, origin)
+	return nil
+}
+
+// fillStepCache fills a cache from the first source that works, and says which. Without one, the directory is
+// empty. An error means that it could not be emptied again.
+func (a *Attempt) fillStepCache(ctx context.Context, name string, c StepCache, isShared bool) (origin string, err error) {
+	own, other := a.ownKey(name), a.readKey(name)
+	restore := func(key copies.Key) (string, error) {
+		how, _, err := a.restoreSaved(ctx, key, cacheFill{dir: c.Dir, owner: &c.Owner})
+		return how, err
+	}
+	origin, label := "starts empty", fromNowhere
+	defer func() { a.manager.metrics.cacheStarts.WithLabelValues(label).Inc() }()
+	for _, source := range []struct {
+		isPossible bool
+		label      string
+		fill       func() (string, error)
+	}{
+		{isShared, fromCluster, func() (string, error) { return restore(own) }},
+		{other.Scope != "", fromReadScope, func() (string, error) {
+			return "copied on this worker", copySnapshot(ctx, c.Snapshot(stepScope(other)), c.Dir)
+		}},
+		{other.Scope != "" && isShared, fromReadScope, func() (string, error) { return restore(other) }},
+	} {
+		if !source.isPossible {
+			continue
+		}
+		how, err := source.fill()
+		if err == nil {
+			a.manager.saver.recordRestored(own, c.Dir)
+			label = source.label
+			if label == fromReadScope {
+				how += ", from the client whose caches this job may read"
+			}
+			return how, nil
+		}
+		if !errors.Is(err, errNotSaved) && !errors.Is(err, copies.ErrTaken) && !errors.Is(err, errEmpty) {
+			origin = "starts empty, since it could not be restored: " + client.Message(err)
+		}
+		if err := removeEntries(c.Dir); err != nil {
+			return "", err
+		}
+	}
+	return origin, nil
+}
+
+func copySnapshot(ctx context.Context, snapshot Snapshot, to string) error {
+	return snapshot(ctx, func(ctx context.Context, dir string) error {
+		if isEmptyDir(dir) {
+			return errEmpty
+		}
+		return tree.Copy(dir, to, func(string, string) error { return context.Cause(ctx) })
+	})
+}
+
+func removeEntries(dir string) error {
+	if err := copies.AllowChanges(dir); err != nil {
+		return err
+	}
+	entries, err := os.ReadDir(dir)
+	for _, e := range entries {
+		err = errors.Join(err, owndir.RemoveAll(filepath.Join(dir, e.Name())))
+	}
+	return err
+}

@@ -1,0 +1,73 @@
+package transfer
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"strings"
+	"time"
+
+	"github.com/weirbuild/weir/internal/retry"
+	"github.com/weirbuild/weir/proto/bundle"
+	"github.com/weirbuild/weir/proto/client"
+	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/proto/reason"
+	"github.com/weirbuild/weir/workerd/internal/jobfault"
+	"github.com/weirbuild/weir/workerd/internal/jobfiles/logline"
+	"github.com/weirbuild/weir/workerd/internal/phase"
+)
+
+// maxUploadFaults is how often an upload may fail although the cluster answers.
+const maxUploadFaults = 5
+
+// UploadArtifacts returns once the artifacts are durable. It waits for the cluster as long as ctx lasts, but returns
+// an *outage.Error if the cluster's store for files stays broken. A *jobfault.Failure
+// is a refusal, such as a limit.
+func (a *Attempt) UploadArtifacts(ctx context.Context, content *bundle.Packed, log io.Writer) (*pb.Bundle, error) {
+	defer phase.Begin(ctx, phase.Uploading)()
+	ctx, giveUp := context.WithCancelCause(ctx)
+	defer giveUp(nil)
+	wait := &storeWait{giveUp: giveUp, since: time.Now()}
+	defer wait.stop()
+	backoff := retry.Backoff{Min: 250 * time.Millisecond, Max: 5 * time.Second}
+	for faults, hasTold := 0, false; ; {
+		record, err := a.UploadBundle(ctx, &pb.BeginUploadRequest{Kind: pb.BundleKind_BUNDLE_ARTIFACTS}, content, wait.noteProgress)
+		wait.noteTry(err)
+		switch why := client.Reason(err); {
+		case err == nil:
+			return record, nil
+		case ctx.Err() != nil:
+			return nil, context.Cause(ctx)
+		case why == reason.Full || why == reason.Invalid:
+			if rest, ok := strings.CutPrefix(client.Message(err), "store "); ok {
+				return nil, jobfault.Failed("could not store %s", rest)
+			}
+			return nil, jobfault.Failed("the artifacts were not stored: %s", client.Message(err))
+		case !IsOutage(err):
+			faults++
+			if faults == maxUploadFaults || (client.Refused(err) && why != reason.Expired) {
+				return nil, fmt.Errorf("store the artifacts: %s", client.Message(err))
+			}
+		case !hasTold:
+			hasTold = true
+			logline.Write(log, "Waiting for the cluster to store the artifacts: %s", client.Message(err))
+		}
+		if err := retry.Sleep(ctx, backoff.Next()); err != nil {
+			return nil, err
+		}
+	}
+}
+
+// UploadBundle tries once to store a bundle.
+func (a *Attempt) UploadBundle(
+	ctx context.Context, req *pb.BeginUploadRequest, packed *bundle.Packed, progress func(sent, total int64),
+) (record *pb.Bundle, err error) {
+	req.Proof = a.grant.Proof
+	err = a.WithCluster(electionTimeout, func(cluster Cluster) (err error) {
+		if record, err = cluster.UploadBundle(ctx, req, packed, progress); err == nil {
+			countBytes(a.manager.uploaded, record)
+		}
+		return err
+	})
+	return record, err
+}

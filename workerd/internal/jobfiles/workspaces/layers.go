@@ -1,0 +1,117 @@
+package workspaces
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"os"
+	"path"
+	"strings"
+
+	"github.com/weirbuild/weir/internal/tree"
+	"github.com/weirbuild/weir/proto/bundle"
+	"github.com/weirbuild/weir/proto/layers"
+	"github.com/weirbuild/weir/workerd/internal/filetimes"
+	"github.com/weirbuild/weir/workerd/internal/helddir"
+	"github.com/weirbuild/weir/workerd/internal/jobfiles/jobtree"
+	"github.com/weirbuild/weir/workerd/internal/jobfiles/logline"
+	"github.com/weirbuild/weir/workerd/internal/workspace"
+)
+
+// UnpackLayers unpacks an upload in layers into an empty directory.
+func (a *Attempt) UnpackLayers(ctx context.Context, dir string, sources *filetimes.Sources, log io.Writer) error {
+	root, err := os.OpenRoot(dir)
+	if err != nil {
+		return fmt.Errorf("unpack the uploaded directory: %w", err)
+	}
+	defer root.Close()
+	err = a.transfers.ReadLayers(ctx, log, func(ctx context.Context, upload *layers.Tree) (isWhole bool, err error) {
+		a.gitDirs = listGitDirs(upload)
+		a.update, err = workspace.Apply(ctx, root, &workspace.Record{}, upload, nil, nil)
+		return true, err
+	})
+	if err == nil {
+		logline.Write(log, "Unpacked the uploaded directory: %s", logline.DescribeSize(a.update.Written, a.update.Bytes))
+		a.update.AddSources(sources)
+	}
+	return err
+}
+
+// describeLackedObject returns the warning for a checkout in which git needed objects that were not
+// uploaded to gitDir.
+func describeLackedObject(checkout *os.Root, gitDir string) string {
+	const maxBytes = 8 << 10
+	warning := layers.MissedHistoryWarning + layers.MissedHistoryAdvice
+	heldBack, err := tree.ReadFile(checkout, gitDir+"/"+layers.HeldBack, maxBytes)
+	if err != nil {
+		return warning
+	}
+	line, _, _ := strings.Cut(string(heldBack), "\n")
+	return warning + "; " + strings.Replace(line, "weir: ", "weir has ", 1)
+}
+
+// listGitDirs returns the .git of an upload's repository, and those of its submodules.
+func listGitDirs(upload *layers.Tree) (dirs []string) {
+	for i := range upload.Files {
+		if name := upload.Files[i].Name; path.Base(name) == ".git" {
+			dirs = append(dirs, name)
+		}
+	}
+	return dirs
+}
+
+// warnOfLackedObject warns the user that git in the workspace needed objects that were not
+// uploaded.
+func (w *openWorkspace) warnOfLackedObject(log io.Writer) {
+	root, err := helddir.OpenRoot(w.Dir, w.dirName)
+	if err != nil { // unlikely: the directory has just been scanned
+		return
+	}
+	defer root.Close()
+	w.tellUser(log, "%s", describeLackedObject(root, ".git"))
+}
+
+// WarnOfMissingGitObject warns the user if git, in a job without a workspace, needed objects that were
+// not uploaded. The build may have hidden git's own message.
+func (a *Attempt) WarnOfMissingGitObject(t jobtree.Tree, log io.Writer) {
+	if a == nil || len(a.gitDirs) == 0 {
+		return
+	}
+	root, err := t.OpenCheckout()
+	if err != nil { // the job has removed the checkout
+		return
+	}
+	defer root.Close()
+	for _, dir := range a.gitDirs {
+		if _, err := root.Lstat(dir + "/" + layers.MissedHistory); err == nil {
+			logline.Write(logline.AfterOutput(log), "Warning: %s", describeLackedObject(root, dir))
+			a.hasLackedGitObject = true
+			return
+		}
+	}
+}
+
+// HasLackedGitObject reports whether WarnOfMissingGitObject has warned.
+func (a *Attempt) HasLackedGitObject() bool { return a != nil && a.hasLackedGitObject }
+
+// FinishSource is the last step before the job uses its checkout, once the sources have their times.
+func (a *Attempt) FinishSource(ctx context.Context, t jobtree.Tree, owner *bundle.Owner) error {
+	if a == nil || a.update == nil {
+		return nil
+	}
+	root, err := t.OpenCheckout()
+	if err != nil {
+		return err
+	}
+	defer root.Close()
+	err = a.update.BeginJob(ctx, root, t.Root, owner, a.workspace != nil && a.workspace.isReowned)
+	if a.workspace == nil {
+		a.update = nil
+		return err
+	}
+	a.workspace.startedAt = a.update.StartedAt()
+	if err == nil && a.workspace.request.FollowsEdits {
+		a.admitEdits(t, owner)
+	}
+	return err
+}

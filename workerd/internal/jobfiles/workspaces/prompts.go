@@ -1,0 +1,302 @@
+package workspaces
+
+import (
+	"context"
+	"errors"
+	"io"
+	"slices"
+	"strings"
+
+	"github.com/weirbuild/weir/internal/tree"
+	"github.com/weirbuild/weir/proto/bundle"
+	"github.com/weirbuild/weir/proto/layers"
+	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/workerd/internal/artifacts"
+	"github.com/weirbuild/weir/workerd/internal/workspace"
+)
+
+// The files that a shell changes are sent back to the client at each prompt, on the stream of
+// edits. The worker only announces them. The client fetches them between two of its own edits, so
+// that both sides agree on the version that each change was based on.
+
+// maxScans is how many times the worker tries to scan a directory while a background process keeps
+// replacing files in it.
+const maxScans = 3
+
+// AnnounceChanges tells the client of a shell at its prompt that there are changes to fetch, or new notes. hasNewLine reports
+// whether the shell has got a line since that prompt. isAlone means that the shell is its job's only process.
+func (a *Attempt) AnnounceChanges(to io.Writer, hasNewLine func() bool, isAlone bool) {
+	s := a.edits.Load()
+	if s == nil {
+		return
+	}
+	prompt := s.describePrompt(hasNewLine, isAlone)
+	if prompt.HasChanges || len(prompt.Notes) > 0 {
+		_ = layers.SendReceipt(to, &pb.EditReceipt{Prompt: prompt}) // sending fails only after the job
+	}
+}
+
+func (s *editSession) describePrompt(hasNewLine func() bool, isAlone bool) *pb.Prompt {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	prompt := &pb.Prompt{}
+	if s.hasEnded || hasNewLine() {
+		// Do not scan while a command runs: in the middle of "git stash pop", a scan would keep
+		// that change from being sent back.
+		return prompt
+	}
+	s.command.IsIdle = false // the shell may have changed files, even if it has got no line
+	s.isSettled, s.isUnchanged = false, false
+	all, err := s.findChanges()
+	s.command.IsIdle = true // a line that has arrived meanwhile waits in BeginLines
+	if err != nil {         // the check before the next line reports the error
+		return prompt
+	}
+	changes := s.update.SelectOwn(all, s.command)
+	if mayComeBack(changes) {
+		prompt.HasChanges = s.update.HasUndeclinedChanges(changes)
+		prompt.Notes = s.selectNewNotes(changes.Notes)
+	}
+	s.isSettled = !prompt.HasChanges
+	isSoleWriter := isAlone && len(s.sessions) == 1 && !s.hasGuests
+	s.isUnchanged = s.isSettled && isSoleWriter && s.update.DescribeDifference(all, nil) == ""
+	if s.hasUncheckedLines {
+		s.warnOfDifference(all)
+		s.warnOfUncheckedLines(all)
+	}
+	return prompt
+}
+
+// BeginLines is called before a command gets count lines of input. It warns a shell's user if the
+// workspace's sources differ from the user's files.
+//
+// No check is possible between lines that were pasted or typed ahead: bash and zsh take a whole
+// paste as one input, and a line that the worker held back might be meant for the running program.
+// So the worker checks such lines afterwards.
+func (a *Attempt) BeginLines(count int, isAtPrompt bool) {
+	s := a.edits.Load()
+	if s == nil {
+		return
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.dir == "" {
+		return
+	}
+	if !s.wantsUsersGit {
+		s.reclaimGit()
+	}
+	isAtPrompt = isAtPrompt || s.command.IsIdle
+	// check every line of a script, since one may arrive just before the shell reads again
+	isScript := s.hasPrompts && a.grant.Spec.Terminal == nil
+	if (isAtPrompt || isScript) && !s.isUnchanged {
+		s.checkBeforeLine(isAtPrompt)
+	}
+	followsCheck := isAtPrompt || s.headStamps == "" // nothing has run before the first line
+	if followsCheck {
+		s.headStamps = s.stampHeads()
+	}
+	s.hasUncheckedLines = !followsCheck || count > 1
+	s.isSettled, s.isUnchanged = false, false
+	if isAtPrompt {
+		s.update.MarkBusy(s.command)
+	}
+}
+
+func (s *editSession) stampHeads() string {
+	root, err := s.tree.OpenCheckout()
+	if err != nil { // the next scan reports the error
+		return ""
+	}
+	defer root.Close()
+	return s.update.StampHeads(root)
+}
+
+func (s *editSession) checkBeforeLine(isAtPrompt bool) {
+	all, err := s.findChanges()
+	if err != nil {
+		s.notice(describeScanError(err))
+		return
+	}
+	if isAtPrompt {
+		s.warnOfUncheckedLines(all)
+	}
+	s.warnOfDifference(all)
+}
+
+// warnOfDifference warns if the workspace's sources differ from the user's files. It ignores the
+// shell's own changes until the client has had a chance to fetch them.
+func (s *editSession) warnOfDifference(all *workspace.Changes) {
+	returning := s.update.SelectOwn(all, s.command)
+	if !s.hasPrompts || s.isSettled || !mayComeBack(returning) {
+		returning = nil
+	}
+	line := s.update.DescribeDifference(all, returning)
+	if line != "" {
+		s.notice(line)
+	}
+}
+
+// warnOfUncheckedLines warns if pasted or typed-ahead lines have moved HEAD or the stash,
+// even if they have moved it back. If they have not so far, the next prompt is checked too,
+// because a script's question also looks like a prompt.
+func (s *editSession) warnOfUncheckedLines(all *workspace.Changes) {
+	line := all.DescribeUncheckedLines(s.headStamps)
+	if s.hasUncheckedLines && line != "" {
+		s.notice(line)
+		s.hasUncheckedLines = false
+	}
+}
+
+// CompareForGuest returns a warning for a second process in the job that says which files differ
+// from the user's, or "".
+func (a *Attempt) CompareForGuest() string {
+	s := a.edits.Load()
+	if s == nil {
+		return ""
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.dir == "" {
+		return ""
+	}
+	s.hasGuests, s.isUnchanged = true, false
+	if !s.wantsUsersGit {
+		s.reclaimGit()
+	}
+	all, err := s.findChanges()
+	if err != nil {
+		return describeScanError(err)
+	}
+	return s.update.DescribeDifference(all, nil)
+}
+
+func describeScanError(err error) string {
+	return "warning: the worker cannot compare its files with your tree, so nothing comes back: " + err.Error()
+}
+
+// selectNewNotes returns the notes that the user has not been shown yet, and records them as shown.
+func (g *editGate) selectNewNotes(notes []string) []string {
+	notes = slices.DeleteFunc(notes, func(note string) bool { return slices.Contains(g.toldNotes, note) })
+	g.toldNotes = append(g.toldNotes, notes...)
+	return notes
+}
+
+func mayComeBack(changes *workspace.Changes) bool {
+	return !changes.HasMissedHistory && !changes.HasMovedHead
+}
+
+// findChanges returns what the running commands have changed. The gate's lock is held.
+func (g *editGate) findChanges() (changes *workspace.Changes, err error) {
+	if g.dir == "" {
+		return nil, errNotRunning
+	}
+	root, err := g.tree.OpenCheckout()
+	if err != nil {
+		return nil, err
+	}
+	defer root.Close()
+	for range maxScans {
+		changes, err = g.update.FindChanges(root, g.dir)
+		if !isTransient(err) {
+			break
+		}
+	}
+	return changes, err
+}
+
+// isTransient reports whether an error comes from a file that was removed or rewritten while the worker read it.
+func isTransient(err error) bool {
+	return tree.IsGone(err) || errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, bundle.ErrChanged)
+}
+
+// sendChanges answers a client that fetches changes. isStillAtPrompt is nil unless the command is a shell.
+func (a *Attempt) sendChanges(ctx context.Context, to io.Writer, isStillAtPrompt func() bool) error {
+	var packed *artifacts.Packed
+	var err error
+	for range maxScans {
+		packed, err = a.packChanges(ctx, isStillAtPrompt)
+		if !isTransient(err) {
+			break
+		}
+	}
+	if packed == nil {
+		receipt := &pb.EditReceipt{}
+		if err != nil && !errors.Is(err, errNotRunning) {
+			receipt.Error = strings.ToValidUTF8(err.Error(), "?")
+		}
+		a.edits.Load().noteEmptyFetch(err)
+		return layers.SendReceipt(to, receipt)
+	}
+	defer packed.Close()
+	return layers.SendChanges(ctx, to, packed.Content)
+}
+
+// packChanges packs the command's changes for the client. It returns nil if there is nothing to
+// send now.
+func (a *Attempt) packChanges(ctx context.Context, isStillAtPrompt func() bool) (*artifacts.Packed, error) {
+	s := a.edits.Load()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	isResting := func() bool { return s.hasEnded || (isStillAtPrompt != nil && isStillAtPrompt() && s.command.IsIdle) }
+	if s.hasLeft || !isResting() {
+		// Check before packing too: a command that ends during the packing would pass the later
+		// check.
+		return nil, nil
+	}
+	s.isLastFetch = s.hasEnded
+	all, err := s.findChanges()
+	if err != nil {
+		return nil, err
+	}
+	changes := s.update.SelectOwn(all, s.command)
+	if !mayComeBack(changes) || !s.update.HasUndeclinedChanges(changes) {
+		return nil, nil
+	}
+	changes.Commits = nil // commits are stored when the job ends
+	checkout, _, _ := strings.Cut(s.tree.Dir, "/")
+	packed, err := artifacts.Pack(ctx, artifacts.Request{
+		Limits: a.grant.Limits(), Store: a.manager.store,
+		Changes: &artifacts.Changes{Changes: changes, Root: s.tree.Root, Checkout: checkout},
+	})
+	if _, isOverLimit := errors.AsType[*bundle.LimitError](err); isOverLimit {
+		return nil, errors.New("they are over the pool's --max-upload or --max-upload-files; list in .gitignore what need not come back")
+	}
+	if err != nil {
+		return nil, err
+	}
+	if !isResting() { // the shell has started the next command, so the changes may include half of its work
+		packed.Close()
+		return nil, nil
+	}
+	s.update.OfferChanges(changes)
+	s.offeredTo = s
+	return packed, nil
+}
+
+func (s *editSession) noteWriteBack(answer *pb.WrittenBack) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.dir != "" && s.offeredTo == s {
+		s.update.NoteWriteBack(answer)
+	}
+	s.endFetch(nil)
+}
+
+// noteEmptyFetch is called if the client gets no changes. err may be nil.
+func (s *editSession) noteEmptyFetch(err error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.endFetch(err)
+}
+
+func (s *editSession) endFetch(err error) {
+	s.isSettled = s.command.IsIdle
+	if !s.isLastFetch {
+		return
+	}
+	select {
+	case s.fetched <- err:
+	default:
+	}
+}
