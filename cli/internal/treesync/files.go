@@ -28,6 +28,7 @@ type FileOptions struct {
 	Inputs           []string
 	Artifacts        []string
 	RequireArtifacts bool
+	MayLackArtifacts bool // the patterns are only the project's defaults, which most commands do not fill
 	Caches           []string
 	CacheKey         string
 	Download         Destination
@@ -167,7 +168,7 @@ func (o *FileOptions) DownloadResult(ctx context.Context, e *cmdenv.Env, cl *cli
 		return result
 	}
 	if job.Artifacts == nil {
-		if job.Outcome.GetKind() != pb.OutcomeKind_OUTCOME_CANCELLED {
+		if job.Outcome.GetKind() != pb.OutcomeKind_OUTCOME_CANCELLED && !o.MayLackArtifacts {
 			e.PrintStatus("job %d has no artifacts, so nothing was downloaded", job.Id)
 		}
 		return result
