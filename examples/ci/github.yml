@@ -1,7 +1,12 @@
-# .github/workflows/build.yml: builds each pushed commit and each pull request with weir.
+# .github/workflows/build.yml: builds each pushed commit, pull request and entry of a merge queue with weir.
 # It needs action.yml and check.yml. Make "weir" the required check of your branches.
 name: build
-on: [push, pull_request]
+on:
+  push:
+    branches-ignore: ['gh-readonly-queue/**'] # merge_group builds these
+    tags: ['**']
+  pull_request:
+  merge_group:
 permissions:
   contents: read
 jobs:
@@ -25,7 +30,7 @@ jobs:
   # A skipped job counts as passed, so the required check is not a job, but a status that this job sets.
   status:
     needs: [build] # all jobs that must succeed
-    if: ${{ !cancelled() && github.event.pull_request.head.repo.full_name == github.repository }}
+    if: ${{ !cancelled() && (github.event_name == 'merge_group' || github.event.pull_request.head.repo.full_name == github.repository) }}
     runs-on: ubuntu-latest
     permissions: {contents: read, statuses: write}
     steps:
