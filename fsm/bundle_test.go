@@ -256,6 +256,23 @@ func TestBundleLimitsEvictCachesAndThenRefuse(t *testing.T) {
 	s.wantBundles(artifacts, s.storeBundle(pb.BundleKind_BUNDLE_ARTIFACTS, other.Lease, "b", 40))
 }
 
+func TestUnusedUploadsGoBeforeCachesBeyondTheirShare(t *testing.T) {
+	for _, limits := range []struct{ quota, budget int64 }{{100, 0}, {1000, 100}} {
+		s := newBundleState(t, &pb.PoolConfig{MaxStoredPerClientBytes: limits.quota})
+		s.budget = limits.budget
+		job := s.startJob("ci")
+		cache := s.storeBundle(pb.BundleKind_BUNDLE_CACHE, job.Lease, "go", 40)
+		var uploads []string
+		for i := range 6 {
+			s.passTime(10 * 60 * 1000)
+			uploads = append(uploads, s.storeBundle(pb.BundleKind_BUNDLE_SOURCE, 0, fmt.Sprint("tree", i), 20))
+		}
+		s.wantBundles(cache, uploads[3], uploads[4], uploads[5])
+		s.passTime(10 * 60 * 1000)
+		s.wantBundles(uploads[5], s.storeBundle(pb.BundleKind_BUNDLE_CACHE, job.Lease, "npm", 60))
+	}
+}
+
 func TestTinyPiecesCannotFillTheState(t *testing.T) {
 	s := newBundleState(t, nil)
 	for i := 0; ; i++ {

@@ -3,7 +3,9 @@ package fsm
 import (
 	"cmp"
 	"fmt"
+	"math"
 	"slices"
+	"strings"
 
 	"github.com/weirbuild/weir/internal/bytesize"
 	"github.com/weirbuild/weir/proto/pb"
@@ -88,15 +90,19 @@ func (s *State) findRoom(b, unfinished *Bundle, budget int64) (evicted []*Bundle
 		return evicted, nil
 	}
 	candidates := slices.DeleteFunc(s.evictableBundles(), func(e *Bundle) bool { return e == unfinished })
-	candidates = slices.DeleteFunc(candidates, func(e *Bundle) bool {
-		if isOverQuota() && isOwn(e) {
+	for _, e := range s.orderEvictions(candidates, isOwn, StorageUse{Bytes: quota, Pieces: MaxStoredPieces}) {
+		if isOverQuota() {
 			evict(e)
-			return true
 		}
-		return false
-	})
-	for _, e := range candidates {
-		if isOverBudget() && !e.InBucket {
+	}
+	byID := func(a, b *Bundle) int { return strings.Compare(a.Id, b.Id) }
+	evictedForQuota := slices.SortedFunc(slices.Values(evicted), byID)
+	isOnNodes := func(e *Bundle) bool {
+		_, isEvicted := slices.BinarySearchFunc(evictedForQuota, e, byID)
+		return !e.InBucket && !isEvicted
+	}
+	for _, e := range s.orderEvictions(candidates, isOnNodes, StorageUse{Bytes: budget, Pieces: math.MaxInt}) {
+		if isOverBudget() {
 			evict(e)
 		}
 	}
@@ -116,7 +122,36 @@ func (s *State) findRoom(b, unfinished *Bundle, budget int64) (evicted []*Bundle
 	return evicted, nil
 }
 
-// evictableBundles returns the bundles that can be recreated, in eviction order: replaced caches
+// orderEvictions returns those of evictableBundles that count towards a limit, in eviction order. Uploads
+// go before caches in use while they take more than a third of the limit. If they always went first, too
+// many caches would leave no upload for the next one to build on.
+func (s *State) orderEvictions(evictable []*Bundle, isCounted func(*Bundle) bool, limit StorageUse) []*Bundle {
+	counted := slices.DeleteFunc(slices.Clone(evictable), func(b *Bundle) bool { return !isCounted(b) })
+	if s.level < SourceShareLevel {
+		return counted
+	}
+	var sources StorageUse
+	for _, b := range counted {
+		if b.Kind == sourceKind {
+			sources = sources.plus(b, +1)
+		}
+	}
+	var first, later []*Bundle
+	for _, b := range counted {
+		switch {
+		case b.Replaced:
+			first = append(first, b)
+		case b.Kind == sourceKind && (sources.Bytes > limit.Bytes/3 || sources.Pieces > limit.Pieces/3):
+			first = append(first, b)
+			sources = sources.plus(b, -1)
+		default:
+			later = append(later, b)
+		}
+	}
+	return append(first, later...)
+}
+
+// evictableBundles returns the bundles that can be recreated: replaced caches
 // first, then the least recently used.
 func (s *State) evictableBundles() (evictable []*Bundle) {
 	for b := range s.bundlesByExpiry.all() {

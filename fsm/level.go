@@ -82,8 +82,9 @@ const (
 	AtMostOnceLevel   = 17 // a job can forbid a second start
 	NodeSettingsLevel = 17 // the state has the nodes' last settings
 
-	StoppedLevel  = 18 // a late report that a command was stopped ends the wait for its result
-	CheckoutLevel = 18 // an uploaded job records its commit, and whether git lacked an object
+	StoppedLevel     = 18 // a late report that a command was stopped ends the wait for its result
+	CheckoutLevel    = 18 // an uploaded job records its commit, and whether git lacked an object
+	SourceShareLevel = 18 // unused uploads beyond a third of a limit are evicted before caches
 )
 
 // FirstGatedLevel is the first feature level whose commands wait until the whole cluster has it.
