@@ -9,6 +9,7 @@ import (
 
 	"github.com/weirbuild/weir/workerd/internal/copies"
 	"github.com/weirbuild/weir/workerd/internal/jobfiles/transfer"
+	"github.com/weirbuild/weir/workerd/internal/keylock"
 )
 
 // Manager handles the caches of a worker.
@@ -17,6 +18,8 @@ type Manager struct {
 	log     hclog.Logger
 	metrics *metrics
 	saver   *saver
+
+	downloads keylock.Locks[copies.Key] // held while a job that only reads a cache downloads it
 }
 
 // NewManager returns a Manager that keeps idle caches in store. reg may be nil.

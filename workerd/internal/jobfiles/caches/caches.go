@@ -47,6 +47,8 @@ type openCache struct {
 	saved   *pb.Bundle       // the cluster's saved version in the job's own scope; nil if there is none or the lookup failed
 	laid    laidFiles
 
+	offeredState copies.State // the state of the version that copyOffer has copied
+
 	hadCopy   bool // this worker had an idle copy
 	isOld     bool // the copy had the name that release 0.3.0 gave it
 	isChanged bool // the copy has changed since it was last offered for saving

@@ -189,8 +189,8 @@ func (c *Caches) replaceCopy(o *openCache, made *copies.Copy) {
 	o.copy, o.isChanged, o.isOld = made, false, false
 }
 
-// acceptOffer replaces the job's copy, if it has one, with a copy of another version.
-func (c *Caches) acceptOffer(ctx context.Context, o *openCache, from offer) error {
+// copyOffer is acceptOffer without the second copy.
+func (c *Caches) copyOffer(ctx context.Context, o *openCache, from offer) error {
 	a, store := c.attempt, c.attempt.manager.store
 	made, err := c.newEmptyCopy(o)
 	if err != nil {
@@ -215,6 +215,7 @@ func (c *Caches) acceptOffer(ctx context.Context, o *openCache, from offer) erro
 		store.DiscardCopies(made)
 		return err
 	}
+	o.offeredState = made.State
 	if from.key.Scope != a.grant.CacheScope {
 		made.ReadFrom, origin, label = from.lease, origin+", from the client whose caches this job may read", fromReadScope
 	}

@@ -1,0 +1,31 @@
+// Package keylock has one lock for each key, so that jobs do not download the same thing at once.
+package keylock
+
+import (
+	"context"
+	"sync"
+)
+
+// Locks is a set of locks. Its zero value is ready for use.
+type Locks[K comparable] struct {
+	held sync.Map // for each locked key, a channel that is closed when it is unlocked
+}
+
+// Lock waits for the lock of a key, until ctx ends.
+func (l *Locks[K]) Lock(ctx context.Context, key K) (unlock func(), err error) {
+	own := make(chan struct{})
+	for {
+		other, isHeld := l.held.LoadOrStore(key, own)
+		if !isHeld {
+			return func() {
+				l.held.Delete(key)
+				close(own)
+			}, nil
+		}
+		select {
+		case <-other.(chan struct{}):
+		case <-ctx.Done():
+			return nil, context.Cause(ctx)
+		}
+	}
+}
