@@ -23,6 +23,7 @@ func ValidateAbout(a *pb.JobAbout) error {
 		validateAboutText("name", a.GetName(), MaxJobNameLen),
 		validateAboutText("ref", a.GetRef(), MaxRefLen),
 		validateAboutText("link", a.GetLink(), MaxLinkLen),
+		validateAboutText("cache branch", a.GetCacheBranch(), MaxRefLen),
 		validateLink(a.GetLink()),
 		validateCheckout(a.GetCheckout()),
 	)
@@ -65,12 +66,21 @@ func validateLink(link string) error {
 
 // KnownAbout returns the fields of a that this release knows, or nil if all of them are empty.
 func KnownAbout(a *pb.JobAbout) *pb.JobAbout {
-	if a.GetName() == "" && a.GetRef() == "" && a.GetLink() == "" && a.GetRerunOf() == 0 && a.GetCheckout() == nil {
+	if a.GetName() == "" && a.GetRef() == "" && a.GetLink() == "" && a.GetRerunOf() == 0 && a.GetCheckout() == nil && a.GetCacheBranch() == "" {
 		return nil
 	}
-	known := &pb.JobAbout{Name: a.Name, Ref: a.Ref, Link: a.Link, RerunOf: a.RerunOf}
+	known := &pb.JobAbout{Name: a.Name, Ref: a.Ref, Link: a.Link, RerunOf: a.RerunOf, CacheBranch: a.CacheBranch}
 	if c := a.Checkout; c != nil {
 		known.Checkout = &pb.Checkout{Repository: c.Repository, Commit: c.Commit, Modified: c.Modified}
 	}
 	return known
+}
+
+// CacheBranch identifies the branch whose own copies of caches the job uses, or is "". A fork's
+// branch of the same name differs by its repository.
+func (j *Job) CacheBranch() string {
+	if j.About.GetCacheBranch() == "" {
+		return ""
+	}
+	return fmt.Sprintf("%q in %q", j.About.CacheBranch, j.About.Checkout.GetRepository())
 }

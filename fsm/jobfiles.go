@@ -243,6 +243,7 @@ func (s *State) GrantFiles(j *Job) *pb.GrantFiles {
 		m.ClearedAtLease = uint64(s.clearedAt(j.Pool, s.CacheScope(j)))
 		m.Cleared = clearedPB(slices.Concat(s.clearedByName(j.Pool, s.CacheScope(j)), s.clearedByName(j.Pool, m.ReadScope)))
 	}
+	m.CacheBranch = j.CacheBranch()
 	m.KeptOwner = s.keptOwner(j)
 	return m
 }

@@ -83,7 +83,7 @@ const (
 	NodeSettingsLevel = 17 // the state has the nodes' last settings
 
 	StoppedLevel     = 18 // a late report that a command was stopped ends the wait for its result
-	CheckoutLevel    = 18 // an uploaded job records its commit, and whether git lacked an object
+	CheckoutLevel    = 18 // a job records the commit of its upload, the branch of its caches, and whether git lacked an object
 	SourceShareLevel = 18 // unused uploads beyond a third of a limit are evicted before caches
 )
 

@@ -266,6 +266,7 @@ func (g *Generator) randomAbout() *pb.JobAbout {
 	a := &pb.JobAbout{Name: g.randomName("tests ", 3), Ref: g.randomName("branch", 2), RerunOf: uint64(g.r.IntN(3))}
 	if g.oneIn(2) {
 		a.Link = g.randomName("https://ci.example.org/runs/", 9)
+		a.CacheBranch = a.Ref
 		a.Checkout = &pb.Checkout{Repository: "example.org:app", Commit: strings.Repeat("a", 40), Modified: a.RerunOf == 0}
 	}
 	if g.oneIn(20) {

@@ -1446,7 +1446,10 @@ type JobAbout struct {
 	Link    string                 `protobuf:"bytes,3,opt,name=link,proto3" json:"link,omitempty"`                       // http or https URL of the CI run that submitted it
 	RerunOf uint64                 `protobuf:"varint,4,opt,name=rerun_of,json=rerunOf,proto3" json:"rerun_of,omitempty"` // the earlier job that this job repeats
 	// Where the job's uploaded directory comes from. A cluster below level 18 leaves it out.
-	Checkout      *Checkout `protobuf:"bytes,5,opt,name=checkout,proto3" json:"checkout,omitempty"`
+	Checkout *Checkout `protobuf:"bytes,5,opt,name=checkout,proto3" json:"checkout,omitempty"`
+	// With JobSpec.only_reads_caches: jobs with the same text, such as "pull request 7", keep their own copies
+	// of the caches on their worker. A cluster below level 18 leaves it out, and older workers ignore it.
+	CacheBranch   string `protobuf:"bytes,6,opt,name=cache_branch,json=cacheBranch,proto3" json:"cache_branch,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1514,6 +1517,13 @@ func (x *JobAbout) GetCheckout() *Checkout {
 		return x.Checkout
 	}
 	return nil
+}
+
+func (x *JobAbout) GetCacheBranch() string {
+	if x != nil {
+		return x.CacheBranch
+	}
+	return ""
 }
 
 // Checkout describes a git working tree, as its client reports it.
@@ -4963,13 +4973,14 @@ const file_weir_v1_job_proto_rawDesc = "" +
 	"\x05files\x18\a \x03(\v2\x14.weir.v1.ServiceFileR\x05files\"=\n" +
 	"\vServiceFile\x12\x16\n" +
 	"\x06source\x18\x01 \x01(\tR\x06source\x12\x16\n" +
-	"\x06target\x18\x02 \x01(\tR\x06target\"\x8e\x01\n" +
+	"\x06target\x18\x02 \x01(\tR\x06target\"\xb1\x01\n" +
 	"\bJobAbout\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x10\n" +
 	"\x03ref\x18\x02 \x01(\tR\x03ref\x12\x12\n" +
 	"\x04link\x18\x03 \x01(\tR\x04link\x12\x19\n" +
 	"\brerun_of\x18\x04 \x01(\x04R\arerunOf\x12-\n" +
-	"\bcheckout\x18\x05 \x01(\v2\x11.weir.v1.CheckoutR\bcheckout\"^\n" +
+	"\bcheckout\x18\x05 \x01(\v2\x11.weir.v1.CheckoutR\bcheckout\x12!\n" +
+	"\fcache_branch\x18\x06 \x01(\tR\vcacheBranch\"^\n" +
 	"\bCheckout\x12\x1e\n" +
 	"\n" +
 	"repository\x18\x01 \x01(\tR\n" +

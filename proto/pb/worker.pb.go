@@ -1442,6 +1442,7 @@ type GrantFiles struct {
 	MoreLayers []string        `protobuf:"bytes,11,rep,name=more_layers,json=moreLayers,proto3" json:"more_layers,omitempty"` // ids of the bundles of JobSpec.layers after the first, which is source
 	// if present, the job gets a copy of a directory that was kept by a job of this other client
 	KeptOwner     *KeptOwner `protobuf:"bytes,12,opt,name=kept_owner,json=keptOwner,proto3" json:"kept_owner,omitempty"`
+	CacheBranch   string     `protobuf:"bytes,13,opt,name=cache_branch,json=cacheBranch,proto3" json:"cache_branch,omitempty"` // identifies JobAbout.cache_branch and its repository
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1558,6 +1559,13 @@ func (x *GrantFiles) GetKeptOwner() *KeptOwner {
 		return x.KeptOwner
 	}
 	return nil
+}
+
+func (x *GrantFiles) GetCacheBranch() string {
+	if x != nil {
+		return x.CacheBranch
+	}
+	return ""
 }
 
 // KeptOwner says how to find the kept directory of another client's job. Its fields mean the same
@@ -2519,7 +2527,7 @@ const file_weir_v1_worker_proto_rawDesc = "" +
 	"may_repeat\x18\x11 \x01(\bR\tmayRepeat\x12'\n" +
 	"\x0fearlier_failure\x18\x12 \x01(\tR\x0eearlierFailure\x12\x1f\n" +
 	"\vreads_facts\x18\x13 \x01(\bR\n" +
-	"readsFacts\"\xf2\x03\n" +
+	"readsFacts\"\x95\x04\n" +
 	"\n" +
 	"GrantFiles\x12\x16\n" +
 	"\x06source\x18\x01 \x01(\tR\x06source\x12\x16\n" +
@@ -2537,7 +2545,8 @@ const file_weir_v1_worker_proto_rawDesc = "" +
 	"\vmore_layers\x18\v \x03(\tR\n" +
 	"moreLayers\x121\n" +
 	"\n" +
-	"kept_owner\x18\f \x01(\v2\x12.weir.v1.KeptOwnerR\tkeptOwner\"\x9f\x01\n" +
+	"kept_owner\x18\f \x01(\v2\x12.weir.v1.KeptOwnerR\tkeptOwner\x12!\n" +
+	"\fcache_branch\x18\r \x01(\tR\vcacheBranch\"\x9f\x01\n" +
 	"\tKeptOwner\x12\x16\n" +
 	"\x06client\x18\x01 \x01(\tR\x06client\x12\x1f\n" +
 	"\vcache_scope\x18\x02 \x01(\tR\n" +

@@ -92,6 +92,6 @@ func describeRerun(ctx context.Context, cl *client.Client, j *pb.Job, changes *p
 	}
 	return &pb.JobAbout{
 		Name: cmp.Or(changes.GetName(), j.About.GetName()), Ref: cmp.Or(changes.GetRef(), j.About.GetRef()),
-		Link: cmp.Or(changes.GetLink(), j.About.GetLink()), RerunOf: j.Id, Checkout: j.About.GetCheckout(),
+		Link: cmp.Or(changes.GetLink(), j.About.GetLink()), RerunOf: j.Id, Checkout: j.About.GetCheckout(), CacheBranch: j.About.GetCacheBranch(),
 	}, nil
 }

@@ -140,11 +140,16 @@ func (s *Server) prepareSubmission(id auth.Identity, req *pb.SubmitRequest) (sub
 // selectAbout returns what the cluster stores of a job's description. It drops the parts that clients
 // add by themselves, if an older member would not store them.
 func (s *Server) selectAbout(about *pb.JobAbout) *pb.JobAbout {
-	if about.GetCheckout() != nil && !s.hasLevel(fsm.CheckoutLevel) {
+	if needsCheckoutLevel(about) && !s.hasLevel(fsm.CheckoutLevel) {
 		about = proto.CloneOf(about)
 		about.Checkout = nil
+		about.CacheBranch = ""
 	}
 	return fsm.KnownAbout(about)
+}
+
+func needsCheckoutLevel(about *pb.JobAbout) bool {
+	return about.GetCheckout() != nil || about.GetCacheBranch() != ""
 }
 
 // hasLevel reports whether the cluster uses a feature level.
@@ -159,7 +164,7 @@ func commandLevel(spec *pb.JobSpec, job *pb.SubmitJob) uint32 {
 	if job.About != nil {
 		level = max(level, fsm.AboutLevel)
 	}
-	if job.About.GetCheckout() != nil {
+	if needsCheckoutLevel(job.About) {
 		level = max(level, fsm.CheckoutLevel)
 	}
 	if job.UploadDetails != "" {

@@ -55,6 +55,8 @@ type Record struct {
 	// IsRetired marks an empty placeholder: a job has failed with this cache of release 0.3.0, so the worker does not
 	// restore the cache again.
 	IsRetired bool `json:"retired,omitempty"`
+	// BuiltAt is the checkout's path as its job saw it. Only a branch's copy in the checkout has it.
+	BuiltAt string `json:"built_at,omitempty"`
 	// Expires is set for the kept directory of a failed job.
 	Expires time.Time `json:"expires,omitzero"`
 	// Shareable is set if other clients may get copies of the kept directory. Records of release 0.4.0 lack it.

@@ -21,14 +21,12 @@ func (s *Store) DiscardSurplus() {
 		better[c.Key]++
 		return c.HasExpired() || rank >= maxCopies || age > Timeout || (rank > 0 && age > spareTimeout)
 	})...)
+	s.discardSurplusOfBranches()
 	if s.limit == 0 {
 		return
 	}
-	s.mu.Lock()
-	byUse := slices.SortedFunc(slices.Values(s.idle), func(a, b *Copy) int { return b.Used.Compare(a.Used) })
-	s.mu.Unlock()
 	room := s.limit
-	for _, c := range byUse {
+	for _, c := range s.listBestFirst() {
 		if c.CountBytes() <= room {
 			room -= c.CountBytes()
 		} else if len(s.RemoveIdle(func(other *Copy) bool { return other == c })) > 0 {
@@ -38,13 +36,20 @@ func (s *Store) DiscardSurplus() {
 	}
 }
 
+func (s *Store) listBestFirst() []*Copy {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return slices.SortedFunc(slices.Values(s.idle), func(a, b *Copy) int { return compareWorth(b, a) })
+}
+
 // Prune removes the copies that were last used before the given time, oldest first, until enough
-// returns true.
+// returns true. Before it removes any other copy, it removes those of branches, whatever their age.
 func (s *Store) Prune(ctx context.Context, before time.Time, enough func() bool) (err error) {
 	s.mu.Lock()
-	old := slices.DeleteFunc(slices.Clone(s.idle), func(c *Copy) bool { return !c.Used.Before(before) })
+	reachesOthers := slices.ContainsFunc(s.idle, func(c *Copy) bool { return c.Used.Before(before) && !c.Key.isOnBranch() })
+	old := slices.DeleteFunc(slices.Clone(s.idle), func(c *Copy) bool { return !c.Used.Before(before) && !(reachesOthers && c.Key.isOnBranch()) })
+	slices.SortFunc(old, compareWorth)
 	s.mu.Unlock()
-	slices.SortFunc(old, func(a, b *Copy) int { return a.Used.Compare(b.Used) })
 	for _, c := range old {
 		if ctx.Err() != nil || enough() {
 			break

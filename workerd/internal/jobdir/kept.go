@@ -16,11 +16,16 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/phase"
 )
 
-// reclaimKeptPath handles an attempt that reopens the kept directory of a failed job. It makes the
-// attempt's directory at the path which that job had, and returns the path. It returns "" if there
-// is no such job, if that job saw a path that is the same for all jobs, or if the path is in use.
+// reclaimKeptPath handles an attempt that reopens the kept directory of a failed job, or continues the
+// build of a branch. It makes the attempt's directory at the path which the earlier job had, and returns
+// the path. It returns "" if there is no such job, if that job saw a path that is the same for all jobs,
+// or if the path is in use.
 func (a *Area) reclaimKeptPath(t executor.Task) string {
-	dir := filepath.Dir(t.Files.FindKeptPath())
+	checkout := t.Files.Caches().FindBranchPath()
+	if checkout == "" || t.Files.IsPathKept(checkout) {
+		checkout = t.Files.FindKeptPath()
+	}
+	dir := filepath.Dir(checkout)
 	if filepath.Dir(dir) != a.WorkDir || !hasAttemptName(dir) || os.Mkdir(dir, 0o700) != nil {
 		return ""
 	}

@@ -76,3 +76,9 @@ func (a *Attempt) LeftCache() string {
 	defer a.mu.Unlock()
 	return a.leftCache
 }
+
+func (a *Attempt) noteLeftCache(key copies.Key) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.leftCache = key.ID()
+}

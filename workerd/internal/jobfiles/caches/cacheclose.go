@@ -34,7 +34,7 @@ func (c *Caches) Close(outcome *pb.Outcome, log io.Writer) {
 		return
 	}
 	a, store := c.attempt, c.attempt.manager.store
-	if a.grant.Spec.GetOnlyReadsCaches() {
+	if a.grant.Spec.GetOnlyReadsCaches() && !a.isOnBranch() {
 		for _, o := range c.open {
 			store.DiscardCopies(o.copy)
 		}
@@ -69,22 +69,35 @@ func (c *Caches) Close(outcome *pb.Outcome, log io.Writer) {
 	keepUnless(func(o *openCache) error { return c.updateCopy(o, outcome) })
 	wasSlowed := slices.ContainsFunc(c.open, func(o *openCache) bool { return o.hasBuilt() && len(o.sources) > 0 && !c.isOfOtherProject(o) })
 	keepUnless(func(o *openCache) error { return c.updateRecord(o, sources, rewrites, wasSlowed) })
-	if outcome.GetKind() == pb.OutcomeKind_OUTCOME_SUCCEEDED {
+	succeeded := outcome.GetKind() == pb.OutcomeKind_OUTCOME_SUCCEEDED
+	if succeeded {
 		for _, set := range c.listSets() {
 			c.noteSiblings(set)
+		}
+	}
+	if a.isOnBranch() {
+		c.keepForBranch(succeeded, log)
+	} else {
+		c.keepForAll(succeeded, log)
+	}
+}
+
+// keepForAll returns the job's copies to the store, and has them saved after a success.
+func (c *Caches) keepForAll(succeeded bool, log io.Writer) {
+	a, store := c.attempt, c.attempt.manager.store
+	if succeeded {
+		for _, set := range c.listSets() {
 			c.planSaving(set, log)
 		}
 	}
 	for _, o := range c.open {
-		id := o.copy.Key.ID()
+		key := o.copy.Key
 		if err := store.PutCopy(o.copy); err != nil {
 			logline.Write(log, "Cache %s: not kept: %v", o.text, err)
 			store.DiscardCopies(o.copy)
 			continue
 		}
-		a.mu.Lock()
-		a.leftCache = id
-		a.mu.Unlock()
+		a.noteLeftCache(key)
 	}
 	c.open = nil
 }
@@ -148,9 +161,9 @@ func (c *Caches) updateRecord(o *openCache, sources filetimes.Record, rewrites [
 	}
 	lacksRecord := len(o.sources) == 0 && own.Command != ""
 	sharingCostsWork := (isForeign && o.hasBuilt()) || (wasSlowed && (isForeign || lacksRecord))
-	canFork := hasOutputs && sources != nil && len(o.names) > 2 && own.Key.Name == o.usualName()
+	canFork := hasOutputs && sources != nil && len(o.names) > 2 && (own.Key.Name == o.usualName() || a.isOnBranch())
 	mustFork := sharingCostsWork && canFork
-	if mustFork {
+	if mustFork && !a.isOnBranch() { // a branch's copy belongs to one project already
 		store.ChangeKey(own, a.ownKey(o.names[1]))
 		o.isChanged = true
 	}

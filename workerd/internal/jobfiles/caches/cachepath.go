@@ -116,6 +116,9 @@ func (a *Attempt) hashInvocation() string {
 	return fmt.Sprintf("%s %.6x", a.hashCommand(), sum.Sum(nil))
 }
 
+// commandMark separates the usual name of a cache from the hash of a command.
+const commandMark = " for command "
+
 // listNames returns the value for cachePath.names. where is "host" or "container". what is the
 // cache's path, plus anything that distinguishes it from other caches at that path.
 func (a *Attempt) listNames(where, what string, p Place, mayForkByProject bool) []string {
@@ -126,7 +129,7 @@ func (a *Attempt) listNames(where, what string, p Place, mayForkByProject bool) 
 		// one user could not change the files of another, so each gets its own cache
 		what += " as " + user
 	}
-	names := []string{nameCache(where, what+" for command "+a.hashCommand())}
+	names := []string{nameCache(where, what+commandMark+a.hashCommand())}
 	if project := a.describeBuild(p); mayForkByProject && project != "" {
 		names = append(names, nameCache(where, what+" for jobs"+project))
 	}
@@ -182,7 +185,7 @@ func (a *Attempt) resolveCachePath(text string, p Place) (cachePath, error) {
 	if p.Image == "" {
 		what += " at " + filepath.ToSlash(p.Checkout)
 	}
-	if p.Image == "" && a.grant.Spec.GetCacheKey() == "" {
+	if p.Image == "" && a.grant.Spec.GetCacheKey() == "" && !a.isOnBranch() {
 		// not in a container, where the old cache could be from any image
 		resolved.oldName = a.nameOldCache(inCheckout)
 	}

@@ -28,7 +28,7 @@ func keyIn(g transfer.Grant, scope, name string) copies.Key {
 // DiscardCleared removes this worker's copies of the caches that were cleared in the job's scope.
 func DiscardCleared(store *copies.Store, g transfer.Grant) {
 	store.DiscardCopies(store.RemoveIdle(func(c *copies.Copy) bool {
-		key, now := c.Key, OwnKey(g, c.Key.Name)
+		key, now := c.Key.WithoutBranch(), OwnKey(g, c.Key.Name)
 		key.Cleared = now.Cleared
 		return key == now && c.Key.Cleared < now.Cleared
 	})...)

@@ -44,6 +44,12 @@ func (c *Caches) obtainCopy(ctx context.Context, o *openCache) error {
 	}
 	var trouble error
 	o.saved, trouble = a.findFirstSaved(ctx, a.grant.CacheScope, o.names, o.copy != nil)
+	if a.isOnBranch() {
+		c.cloneBranchCopy(ctx, o)
+		if o.copy != nil {
+			return c.finishOrDiscard(o)
+		}
+	}
 	isPartial := trouble != nil
 	for _, from := range c.listOffers(ctx, o) {
 		err := c.acceptOffer(ctx, o, from)
@@ -64,8 +70,12 @@ func (c *Caches) obtainCopy(ctx context.Context, o *openCache) error {
 	} else if o.label != fromWorker && isBusy && !o.hadCopy {
 		o.origin += "; another job is using this worker's copy"
 	}
+	return c.finishOrDiscard(o)
+}
+
+func (c *Caches) finishOrDiscard(o *openCache) error {
 	if err := c.finishCopy(o); err != nil {
-		store.DiscardCopies(o.copy)
+		c.attempt.manager.store.DiscardCopies(o.copy)
 		return err
 	}
 	return nil
@@ -168,7 +178,11 @@ func (c *Caches) newEmptyCopy(o *openCache) (*copies.Copy, error) {
 		rank = min(rank, o.rankName(o.copy.Key.Name))
 	}
 	store := c.attempt.manager.store
-	made, err := store.NewCopy(c.attempt.ownKey(o.names[rank]), c.uid())
+	key := c.attempt.ownKey(o.names[rank])
+	if c.attempt.isOnBranch() {
+		key = c.attempt.branchKey(o.names[0])
+	}
+	made, err := store.NewCopy(key, c.uid())
 	if err != nil {
 		return nil, err
 	}

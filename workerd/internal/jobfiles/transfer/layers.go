@@ -12,7 +12,6 @@ import (
 // outage of the cluster. use reports whether it has read the whole upload.
 func (a *Attempt) ReadLayers(ctx context.Context, log io.Writer, use func(context.Context, *layers.Tree) (isWhole bool, err error)) error {
 	spec := a.grant.Spec.GetLayers()
-	a.project = spec.GetProject()
 	ids := append([]string{a.grant.Files.GetSource()}, a.grant.Files.GetMoreLayers()...)
 	return a.readAllNeeded(ctx, ids, "the uploaded directory", log, func(ctx context.Context, readers []*bundle.Reader) (bool, error) {
 		limits := a.grant.Limits()

@@ -61,9 +61,11 @@ type Attempt struct {
 }
 
 // Begin returns the Attempt for a grant.
-func (m *Manager) Begin(g Grant) *Attempt { return &Attempt{manager: m, grant: g} }
+func (m *Manager) Begin(g Grant) *Attempt {
+	return &Attempt{manager: m, grant: g, project: g.Spec.GetLayers().GetProject()}
+}
 
-// Project returns pb.UploadDetails.Project, once the source has been read.
+// Project returns pb.UploadDetails.Project. Without layers, the source must have been read.
 func (a *Attempt) Project() string { return a.project }
 
 // IsXMLInput reports whether a name in the checkout is an XML file from the job's inputs.

@@ -1,0 +1,58 @@
+package copies
+
+import (
+	"strings"
+	"time"
+)
+
+// Limits on the idle copies of all branches together.
+const (
+	branchTimeout   = 3 * 24 * time.Hour
+	maxBranchBytes  = 20 << 30
+	maxBranchCopies = 1000
+)
+
+// branchMark separates a scope from a branch. The branch is part of Key.Scope, because an older release
+// would ignore a field of its own, and give the copy to any job.
+const branchMark = "\nbranch "
+
+// OnBranch returns the key of a branch's own copy of the cache.
+func (k Key) OnBranch(branch string) Key {
+	k.Scope += branchMark + branch
+	return k
+}
+
+// WithoutBranch undoes OnBranch.
+func (k Key) WithoutBranch() Key {
+	k.Scope, _, _ = strings.Cut(k.Scope, branchMark)
+	return k
+}
+
+func (k Key) isOnBranch() bool { return strings.Contains(k.Scope, branchMark) }
+
+// compareWorth orders copies from the first to be removed to the last: those of branches, and then
+// the others, each from the least recently used.
+func compareWorth(a, b *Copy) int {
+	switch {
+	case a.Key.isOnBranch() == b.Key.isOnBranch():
+		return a.Used.Compare(b.Used)
+	case a.Key.isOnBranch():
+		return -1
+	}
+	return 1
+}
+
+// discardSurplusOfBranches removes the copies of branches that are beyond their limits.
+func (s *Store) discardSurplusOfBranches() {
+	count, room := 0, int64(maxBranchBytes)
+	for _, c := range s.listBestFirst() {
+		switch {
+		case !c.Key.isOnBranch():
+		case count < maxBranchCopies && c.CountBytes() <= room && time.Since(c.Used) <= branchTimeout:
+			count++
+			room -= c.CountBytes()
+		default:
+			s.DiscardCopies(s.RemoveIdle(func(other *Copy) bool { return other == c })...)
+		}
+	}
+}
