@@ -1,6 +1,7 @@
 package plan
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -84,7 +85,7 @@ func (p *Pool) findExpectedWorker(client, hint string, c *class, lost []string, 
 
 // keepForExpectedWorker makes a job wait for an expected worker, and reports whether it did.
 func (p *Pool) keepForExpectedWorker(j *job, preferred *worker) bool {
-	e, ok := p.expected.byName[j.roomOn]
+	e, ok := p.expected.byName[cmp.Or(j.roomOn, p.findBranchWorker(j))]
 	if !ok {
 		e = p.findExpectedWorker(j.client, j.hint, j.class, p.lost[j.id], preferred)
 	}

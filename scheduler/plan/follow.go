@@ -93,6 +93,7 @@ func (p *Pool) HandleEvent(e fsm.Event, f Subject) {
 func (p *Pool) Rebuild(s *fsm.State, pool *fsm.Pool) {
 	p.Reset()
 	p.LoadClientLimits(s, pool.Name)
+	p.branchWorkers.loadFinished(s, pool.Name)
 	p.Load(pool.Queued, func(yield func(Job) bool) {
 		for record := range s.Queue(pool.Name) {
 			j := JobOf(record)
@@ -153,7 +154,7 @@ func IsQueued(s *fsm.State, id fsm.JobID) bool {
 func JobOf(j *fsm.Job) Job {
 	spec := decodeSpec(j)
 	return Job{
-		ID: j.ID, Urgent: j.Urgent, FairStart: j.FairStart, QueuedAt: queuedAt(j), Client: j.Client, Hint: j.Hint,
+		ID: j.ID, Urgent: j.Urgent, FairStart: j.FairStart, QueuedAt: queuedAt(j), Client: j.Client, Hint: j.Hint, Branch: branchOf(j),
 		Priority: j.Priority, GoesFirst: j.GoesFirst, Concurrency: j.Concurrency, AtMost: j.AtMost, Lost: lostWorkers(j), RoomOn: workerWithRoom(j),
 		Need: Need{
 			Kind:        jobkind.OfBytes(j.Spec),

@@ -37,6 +37,7 @@ type Job struct {
 	Lost      []string // workers that were lost while running the job; they are never preferred
 	FailedOn  string   // for a rerun: the worker on which the original job failed; treated like those in Lost
 	RoomOn    string   // the worker that has freed disk space for the job; preferred like a worker with its cache
+	Branch    *Branch  // nil: the job has no copies of caches of its own
 
 	Concurrency string // concurrency key; empty: none
 	AtMost      uint32 // how many jobs with that key may run at once
@@ -63,6 +64,7 @@ type job struct {
 	usage          *usage // the usage of the job's client
 	hint           string
 	roomOn         string // see Job.RoomOn
+	branch         *Branch
 	class          *class
 	request        *Request        // as in Need; the class's request may be rounded up or nil
 	occupancy      occupancy       // the slots that the job takes while it is granted
@@ -105,6 +107,7 @@ func (p *Pool) originalJob(j *job) *Job {
 		Lost:        p.lost[j.id],
 		GoesFirst:   j.goesFirst,
 		RoomOn:      j.roomOn,
+		Branch:      j.branch,
 		Need: Need{
 			Kind:        c.kind,
 			Slots:       uint32(c.slots),

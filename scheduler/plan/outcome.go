@@ -38,6 +38,7 @@ func (p *Pool) recordOutcome(j *fsm.Job, a *fsm.Attempt) {
 		p.recordFailure(p.describeAttempt(j, a))
 		p.recordCacheFailure(j.Hint, a.Worker)
 	case a.Outcome.GetKind() == pb.OutcomeKind_OUTCOME_SUCCEEDED && !isInteractiveOrWorkspace(j):
+		p.branchWorkers.recordSuccess(branchOf(j), a.Worker)
 		p.failedCaches.RecordSuccess(j.Hint, a.Worker)
 		if !p.failures.IsEmpty() { // saves decoding the spec
 			p.recordSuccess(p.describeAttempt(j, a))

@@ -111,6 +111,7 @@ type Pool struct {
 
 	// Caches.
 	pendingCaches pendingCaches
+	branchWorkers branchWorkers
 	cacheWaits    *btree.BTreeG[*job] // reserved jobs, by the end of their wait
 	steal         stealSearch
 

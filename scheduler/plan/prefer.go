@@ -22,6 +22,8 @@ func (p *Pool) reserveIfCached(j *job) bool {
 	w, cost := p.preferredWorker(j.client, j.hint, j.class, p.lost[j.id])
 	if roomy, ok := p.workers[j.roomOn]; ok && roomy.isActive() && j.class.fitsWorker(roomy) {
 		w, cost = roomy, p.history.Costs(j.client, j.hint).Uncached
+	} else if own := p.preferBranchWorker(j); own != nil {
+		w = own
 	} else if p.keepForExpectedWorker(j, w) {
 		return true
 	}

@@ -136,6 +136,9 @@ func (p *Pool) findStealer(w *worker, j *job) *worker {
 	if wait == 0 && !j.isOverdue(p.now) {
 		return nil
 	}
+	if p.findBranchWorker(j) == w.name && p.isWorthWaiting(j, wait) { // other workers have only the shared caches
+		return nil
+	}
 	names := p.history.Workers(j.hint, maxRecentWorkers)
 	for _, name := range names {
 		if v, ok := p.workers[name]; ok && v.idle && v != w && v.idleFree >= j.slotsOn(v) && j.class.fitsWorker(v) && !slices.Contains(lost, name) {

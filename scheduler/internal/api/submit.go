@@ -94,7 +94,7 @@ func (s *Server) prepareSubmission(id auth.Identity, req *pb.SubmitRequest) (sub
 	// If the job shares a running job's workspace, the state grants it to that job's worker. The planner is not asked.
 	var worker string
 	var release func(granted bool)
-	if sharedJob == 0 {
+	if sharedJob == 0 && about.GetCacheBranch() == "" { // the worker of a branch is chosen in the queue
 		worker, release = s.Leader.Suggest(req.Pool, client, req.Spec, fsm.JobID(about.GetRerunOf()))
 	}
 	var await func(fsm.JobID)

@@ -1,0 +1,90 @@
+package plan
+
+import (
+	"cmp"
+	"crypto/sha256"
+	"fmt"
+	"slices"
+
+	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+// A branch's own copies of caches stay on their worker. All branches of a project have the same
+// cache hint, so the planner remembers by itself where each has last succeeded.
+
+// rememberedBranchJobs is how many of the latest jobs of branches the planner remembers at least.
+const rememberedBranchJobs = 4096
+
+type branchID [16]byte
+
+// Branch identifies the jobs that use the same copies of caches.
+type Branch struct{ anyCommand, sameCommand branchID }
+
+// branchOf returns nil for a job without copies of its own.
+func branchOf(j *fsm.Job) *Branch {
+	if j.CacheBranch() == "" {
+		return nil
+	}
+	spec := decodeSpec(j)
+	command := cmp.Or(spec.GetCommand(), spec.GetSandbox().GetCommand())
+	parts := []string{j.Client, j.Hint, j.CacheBranch(), spec.GetCacheKey(), spec.GetSandbox().GetImage()}
+	anyCommand := sha256.Sum256(fmt.Appendf(nil, "%q %q", parts, j.Labels))
+	sameCommand := sha256.Sum256(fmt.Appendf(nil, "%x %q %q", anyCommand, command.GetDir(), command.GetArgv()))
+	return &Branch{branchID(anyCommand[:]), branchID(sameCommand[:])}
+}
+
+// branchWorkers says where branches have last succeeded. When recent is full, it replaces older.
+type branchWorkers struct{ recent, older map[branchID]string }
+
+func (t *branchWorkers) recordSuccess(b *Branch, worker string) {
+	if b == nil {
+		return
+	}
+	if t.recent == nil || len(t.recent) >= 2*rememberedBranchJobs {
+		t.older = t.recent
+		t.recent = map[branchID]string{}
+	}
+	t.recent[b.anyCommand] = worker
+	t.recent[b.sameCommand] = worker
+}
+
+// loadFinished fills a new leader's table from a pool's finished jobs.
+func (t *branchWorkers) loadFinished(s *fsm.State, pool string) {
+	hasLeftCopy := func(j *fsm.Job) bool {
+		return j.About.GetCacheBranch() != "" && j.Outcome.GetKind() == pb.OutcomeKind_OUTCOME_SUCCEEDED
+	}
+	for _, j := range slices.Backward(s.LastFinished(fsm.Filter{Pool: pool, Limit: rememberedBranchJobs, Also: hasLeftCopy})) {
+		t.recordSuccess(branchOf(j), j.Worker())
+	}
+}
+
+// findBranchWorker returns the name of the worker that has the job's own copies, or "".
+func (p *Pool) findBranchWorker(j *job) string {
+	b, t := j.branch, p.branchWorkers
+	if b == nil {
+		return ""
+	}
+	name := cmp.Or(t.recent[b.sameCommand], t.older[b.sameCommand], t.recent[b.anyCommand], t.older[b.anyCommand])
+	if slices.Contains(p.lastResorts(j.hint, p.lost[j.id]), name) {
+		return ""
+	}
+	return name
+}
+
+// preferBranchWorker returns the worker with the job's own copies, or nil if that is not worth the wait.
+func (p *Pool) preferBranchWorker(j *job) *worker {
+	w, ok := p.workers[p.findBranchWorker(j)]
+	if !ok || !w.isActive() || !j.class.fitsWorker(w) {
+		return nil
+	}
+	costs := p.history.Costs(j.client, j.hint)
+	most := costs.maxCacheWait()
+	if p.policy.limitsCacheWaits() && j.class.idleReady.Len() > 0 {
+		most = costs.patience()
+	}
+	if w.expectedWait(j.slotsOn(w), w.workload, p.now) > max(most, 0) || !p.mayWaitFor(w, j) {
+		return nil
+	}
+	return w
+}
