@@ -11,6 +11,7 @@ import (
 	"github.com/weirbuild/weir/cli/internal/cistep"
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/upload"
+	"github.com/weirbuild/weir/fsm"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/scheduler/kinds"
@@ -37,7 +38,12 @@ func (o *submitOptions) applyCacheBranch(ctx context.Context, e *cmdenv.Env, cl 
 	if o.cacheBranch == "" || len(spec.Caches) == 0 {
 		return nil
 	}
-	why := o.explainOtherBranch(ctx, spec)
+	branch := cistep.FindBranch(os.Getenv)
+	otherCommit := o.explainOtherCommit(ctx, spec, branch)
+	why := otherCommit
+	if why == "" && branch.Name != o.cacheBranch {
+		why = fmt.Sprintf("this is not a CI run for the branch %q", o.cacheBranch)
+	}
 	if why == "" {
 		return nil
 	}
@@ -52,23 +58,24 @@ func (o *submitOptions) applyCacheBranch(ctx context.Context, e *cmdenv.Env, cl 
 		return nil
 	}
 	spec.OnlyReadsCaches = true
+	own := branch.String()
+	if own != "" && otherCommit == "" && fsm.ValidateAbout(&pb.JobAbout{CacheBranch: own}) == nil {
+		o.about.automatic.CacheBranch = own
+		e.PrintStatus("the build only reads the caches of %q: it is for %s", o.cacheBranch, own)
+		return nil
+	}
 	e.PrintStatus("the build only reads its caches: %s", why)
 	return nil
 }
 
-// explainOtherBranch returns why the job is not a build of the branch of --cache-branch, or "" if it
-// is one.
-func (o *submitOptions) explainOtherBranch(ctx context.Context, spec *pb.JobSpec) string {
-	branch := cistep.FindBranch(os.Getenv)
-	if branch.Name != o.cacheBranch {
-		return fmt.Sprintf("this is not a CI run for the branch %q", o.cacheBranch)
-	}
+// explainOtherCommit returns why the job is not a build of the CI run's commit, or "" if it is one.
+func (o *submitOptions) explainOtherCommit(ctx context.Context, spec *pb.JobSpec, branch cistep.Branch) string {
 	commits := spec.GetGit().GetCommits()
 	if o.files.Upload != "" {
 		commits = strings.Fields(upload.ReadHead(ctx, o.files.Upload))
 	}
 	for _, commit := range commits {
-		if branch.Commit != "" && commit != branch.Commit {
+		if !branch.HasCommit(commit) {
 			return fmt.Sprintf("it builds commit %.12s, but the CI run is for %.12s", commit, branch.Commit)
 		}
 	}

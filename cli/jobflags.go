@@ -211,7 +211,7 @@ func (o *submitOptions) declareFileFlags(t *flagTable, ofKinds *pflag.FlagSet) {
 	t.declare(inAll|commandKey).StringVar(&o.files.CacheKey, "cache-key", "",
 		"share caches only with builds that have this `text` as their key, such as an entry of a CI matrix")
 	t.declare(inBuilds).StringVar(&o.cacheBranch, "cache-branch", "",
-		"let only CI runs for this `branch` change the caches; all other builds only read them")
+		"let only CI runs for this `branch` change the shared caches; other branches and pull requests get their own copies")
 	t.declare(inBuilds).DurationVar(&o.keepFailed, "keep-failed", 0,
 		"if the build fails, keep its directory on the worker for this `time`, for weir shell; at most 24h")
 }

@@ -41,7 +41,7 @@ func TestOnlyCacheBranchChangesCaches(t *testing.T) {
 
 	w.runGit("checkout", "-q", "-b", "experiment")
 	w.commitCachingTest("B")
-	w.checkPush(0, "cached: M/M.", "copied on this worker", "only reads its caches")
+	w.checkPush(0, "cached: M/M.", "copied on this worker", `only reads the caches of "main"`)
 	r := w.newRunner() // a run for main that has checked out something else
 	r.branch, r.commit = "main", w.runGit("rev-parse", "main")
 	r.check(listGitHubSteps(r), 0, "cached: M/M.", "but the CI run is for")
@@ -49,6 +49,9 @@ func TestOnlyCacheBranchChangesCaches(t *testing.T) {
 	w.runGit("checkout", "-q", "main")
 	w.checkPush(0, "cached: M/M.", "kept on this worker")
 	w.runGit("checkout", "-q", "experiment")
+	w.checkPush(0, "cached: MB/MB.", "for this branch")
+	w.runGit("checkout", "-q", "-b", "another")
+	w.commit(nil)
 	w.checkPush(0, "cached: MM/MM.")
 
 	// The cluster's versions are main's too. Only the cache in the home fits another worker's paths.
@@ -57,6 +60,34 @@ func TestOnlyCacheBranchChangesCaches(t *testing.T) {
 	w.checkPush(0, "/MM.", "restored as job")
 	w.runGit("checkout", "-q", "main")
 	w.checkPush(0, "/MM.")
+}
+
+func TestBranchCopiesSurviveANewLeaderAndHideFromAnOlderWorker(t *testing.T) {
+	t.Parallel()
+	w := newWorldWithoutWorker(t, local.Config{Nodes: 1})
+	first := w.startWorker("w1")
+	w.runGit("checkout", "-q", "-b", "experiment")
+	w.commitCachingTest("B")
+	w.checkPush(0, "cached: /.")
+	second := w.startWorker("w2")
+	w.newRunner().checkScript("weir run --label name=w2 --cache other -- touch other/file", 0)
+	w.checkPush(0, "cached: B/B.")
+	w.newRunner().checkScript("weir run --label name=w2 --cache other -- true", 0)
+	w.Nodes[0].Process.Kill()
+	w.Must(w.StartNode(0))
+	w.WaitForWorker(pool, "w1")
+	w.WaitForWorker(pool, "w2")
+	w.checkPush(0, "cached: BB/BB.")
+
+	w.stopWorker(second)
+	w.stopWorker(first)
+	w.Binary = weirtest.ReleasedProgram(t, "0.8.0")
+	w.startWorker("w1")
+	w.runGit("checkout", "-q", "main")
+	w.commitCachingTest("M")
+	w.checkPush(0, "cached: /.")
+	w.runGit("checkout", "-q", "experiment")
+	w.checkPush(0, "cached: M/M.")
 }
 
 // A release that cannot keep a build from changing its caches gives other branches none.
@@ -145,7 +176,7 @@ func TestBuildStaysIncrementalOnFreshRunners(t *testing.T) {
 	r := w.newSlowRunner()
 	writeFile(t, r.checkout+"/c.src", "2")
 	writeFile(t, r.checkout+"/form", "")
-	checkMade(r, "b c generated")
+	checkMade(r, "c generated")
 }
 
 func TestPoolWithoutWorkersGetsGit(t *testing.T) {

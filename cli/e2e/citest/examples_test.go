@@ -78,7 +78,7 @@ func TestExamplesBuildFailAndCancel(t *testing.T) {
 			w.runGit("checkout", "-q", "-b", "change")
 			w.commitTest("mkdir reports; cp ~/.cache/runs reports; exit 3")
 			r = w.newRunner()
-			r.check(listSteps(r), 1, "only reads its caches")
+			r.check(listSteps(r), 1, `only reads the caches of "main"`)
 			if report := readFile(t, r.checkout+"/reports/runs"); report != "xx" {
 				t.Errorf("the report has %q, want what main has cached", report)
 			}

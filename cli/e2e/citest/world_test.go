@@ -61,7 +61,7 @@ func newWorldWithoutWorker(t *testing.T, c local.Config) *world {
 
 func (w *world) startWorker(name string) *local.Process {
 	w.Helper()
-	p := w.StartHostWorker(nil, name, w.Path("worker.cap"), "--pool", pool, "--slots", "1")
+	p := w.StartHostWorker(nil, name, w.Path("worker.cap"), "--pool", pool, "--slots", "1", "--label", "name="+name)
 	w.WaitForWorker(pool, name)
 	return p
 }

@@ -3,46 +3,96 @@ package cistep
 import (
 	"cmp"
 	"strings"
+
+	"github.com/weirbuild/weir/internal/lazyregexp"
 )
 
-// Branch is the branch that a CI run is for.
+// Branch is the branch or the pull request that a CI run is for. Both are empty for a tag, a merge
+// queue, or an unknown event.
 type Branch struct {
-	Name   string // empty if the run is for a tag or a pull request, or if that is not known
-	Commit string // the branch's commit; empty if the CI system does not give its full hash
+	Name        string
+	PullRequest string // its number
+	Commit      string // the run's commit; empty if the CI system does not give its full hash
+	Head        string // a pull request's last commit, where Commit may be a merge
 }
+
+// HasCommit reports whether a commit may be the one that the run is for.
+func (b Branch) HasCommit(commit string) bool {
+	return b.Commit == "" || commit == b.Commit || commit == b.Head
+}
+
+// String returns a text that no other branch or pull request of the repository has, or "".
+func (b Branch) String() string {
+	switch {
+	case b.PullRequest != "":
+		return "pull request " + b.PullRequest
+	case b.Name != "":
+		return "branch " + b.Name
+	}
+	return ""
+}
+
+// mergeQueuePrefix begins the branches that GitHub reserves for its merge queues.
+const mergeQueuePrefix = "gh-readonly-queue/"
 
 // FindBranch reads the run's branch from the variables of the CI system. It looks at the event as
 // well as the name, because a tag or a fork's branch can have any name.
-func FindBranch(get func(variable string) string) Branch {
-	var name, commit string
+func FindBranch(get func(variable string) string) (b Branch) {
+	var tag string
 	switch {
 	case get("GITHUB_ACTIONS") == "true":
-		// Other events, such as pull_request_target and issue_comment, name the default branch
-		// whatever they are about.
-		switch get("GITHUB_EVENT_NAME") {
-		case "push", "schedule", "workflow_dispatch":
-			if branch, isBranch := strings.CutPrefix(get("GITHUB_REF"), "refs/heads/"); isBranch {
-				name, commit = branch, get("GITHUB_SHA")
-			}
-		}
+		b = findGitHubBranch(get)
 	case get("GITLAB_CI") == "true":
-		if get("CI_COMMIT_TAG")+get("CI_MERGE_REQUEST_IID")+get("CI_EXTERNAL_PULL_REQUEST_IID") == "" {
-			name, commit = get("CI_COMMIT_BRANCH"), get("CI_COMMIT_SHA")
-		}
+		b, tag = findGitLabBranch(get), get("CI_COMMIT_TAG")
 	case get("BUILDKITE") == "true":
-		if get("BUILDKITE_TAG") == "" && cmp.Or(get("BUILDKITE_PULL_REQUEST"), "false") == "false" {
-			name, commit = get("BUILDKITE_BRANCH"), get("BUILDKITE_COMMIT")
+		b, tag = Branch{Name: get("BUILDKITE_BRANCH"), Commit: get("BUILDKITE_COMMIT")}, get("BUILDKITE_TAG")
+		if number := get("BUILDKITE_PULL_REQUEST"); number != "false" {
+			b.PullRequest = number
 		}
-	case get("JENKINS_URL")+get("JENKINS_HOME") != "":
+	case cmp.Or(get("JENKINS_URL"), get("JENKINS_HOME")) != "":
 		// Only a multibranch pipeline sets BRANCH_NAME. GIT_BRANCH does not tell a branch from a
 		// pull request.
-		if get("TAG_NAME")+get("CHANGE_ID") == "" {
-			name, commit = get("BRANCH_NAME"), get("GIT_COMMIT")
-		}
+		b, tag = Branch{Name: get("BRANCH_NAME"), PullRequest: get("CHANGE_ID"), Commit: get("GIT_COMMIT")}, get("TAG_NAME")
+	}
+	if tag != "" || strings.HasPrefix(b.Name, mergeQueuePrefix) {
+		return Branch{}
+	}
+	if b.PullRequest != "" {
+		b.Name = ""
 	}
 	const shortestHash = 40
-	if len(commit) < shortestHash { // Buildkite may say HEAD, or give a short hash
-		commit = ""
+	if len(b.Commit) < shortestHash { // Buildkite may say HEAD, or give a short hash
+		b.Commit = ""
 	}
-	return Branch{Name: name, Commit: commit}
+	return b
+}
+
+var pullRequestRef = lazyregexp.New(`^refs/pull/(\d+)/(merge|head)$`)
+
+func findGitHubBranch(get func(variable string) string) Branch {
+	// Other events, such as pull_request_target and issue_comment, name the default branch
+	// whatever they are about.
+	switch get("GITHUB_EVENT_NAME") {
+	case "push", "schedule", "workflow_dispatch":
+		if name, ok := strings.CutPrefix(get("GITHUB_REF"), "refs/heads/"); ok {
+			return Branch{Name: name, Commit: get("GITHUB_SHA")}
+		}
+	case "pull_request":
+		if match := pullRequestRef.FindStringSubmatch(get("GITHUB_REF")); match != nil {
+			return Branch{PullRequest: match[1], Commit: get("GITHUB_SHA"), Head: readGitHubEvent(get).PullRequest.Head.SHA}
+		}
+	}
+	return Branch{}
+}
+
+func findGitLabBranch(get func(variable string) string) Branch {
+	if get("CI_MERGE_REQUEST_EVENT_TYPE") == "merge_train" {
+		return Branch{}
+	}
+	b := Branch{Name: get("CI_COMMIT_BRANCH"), Commit: get("CI_COMMIT_SHA"), PullRequest: get("CI_EXTERNAL_PULL_REQUEST_IID")}
+	if number := get("CI_MERGE_REQUEST_IID"); number != "" {
+		// A fork's pipelines may be for the merge requests of several projects.
+		b.PullRequest = get("CI_MERGE_REQUEST_PROJECT_PATH") + "!" + number
+	}
+	return b
 }

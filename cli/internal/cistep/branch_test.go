@@ -16,7 +16,7 @@ func TestFindBranch(t *testing.T) {
 	for variables, want := range map[string]Branch{
 		"BRANCH_NAME=main CI_COMMIT_BRANCH=main": {},
 
-		github + "GITHUB_EVENT_NAME=push GITHUB_REF=refs/heads/main GITHUB_SHA=" + hash: {"main", hash},
+		github + "GITHUB_EVENT_NAME=push GITHUB_REF=refs/heads/main GITHUB_SHA=" + hash: {Name: "main", Commit: hash},
 
 		github + "GITHUB_EVENT_NAME=schedule GITHUB_REF=refs/heads/main":            main,
 		github + "GITHUB_EVENT_NAME=workflow_dispatch GITHUB_REF=refs/heads/a/b":    {Name: "a/b"},
@@ -24,19 +24,24 @@ func TestFindBranch(t *testing.T) {
 		github + "GITHUB_EVENT_NAME=pull_request GITHUB_HEAD_REF=main":              {},
 		github + "GITHUB_EVENT_NAME=pull_request_target GITHUB_REF=refs/heads/main": {},
 		github + "GITHUB_EVENT_NAME=workflow_run GITHUB_REF=refs/heads/main":        {},
+		github + "GITHUB_EVENT_NAME=pull_request GITHUB_REF=refs/pull/7/merge":      {PullRequest: "7"},
+		github + "GITHUB_EVENT_NAME=pull_request GITHUB_REF=refs/heads/main":        {},
+		github + "GITHUB_EVENT_NAME=merge_group GITHUB_REF=refs/heads/main":         {},
+		github + "GITHUB_EVENT_NAME=push GITHUB_REF=refs/heads/gh-readonly-queue/a": {},
+		gitlab + "CI_MERGE_REQUEST_IID=1 CI_MERGE_REQUEST_EVENT_TYPE=merge_train":   {},
 
 		gitlab + "CI_COMMIT_BRANCH=main":                                main,
 		gitlab + "CI_COMMIT_TAG=main":                                   {},
-		gitlab + "CI_MERGE_REQUEST_IID=1":                               {},
-		gitlab + "CI_COMMIT_BRANCH=main CI_EXTERNAL_PULL_REQUEST_IID=1": {},
+		gitlab + "CI_MERGE_REQUEST_IID=1":                               {PullRequest: "!1"},
+		gitlab + "CI_COMMIT_BRANCH=main CI_EXTERNAL_PULL_REQUEST_IID=1": {PullRequest: "1"},
 
 		buildkite + "BUILDKITE_PULL_REQUEST=false BUILDKITE_COMMIT=HEAD": main,
-		buildkite + "BUILDKITE_PULL_REQUEST=7":                           {},
+		buildkite + "BUILDKITE_PULL_REQUEST=7":                           {PullRequest: "7"},
 		buildkite + "BUILDKITE_PULL_REQUEST=false BUILDKITE_TAG=main":    {},
 
 		jenkins + "BRANCH_NAME=main":               main,
 		jenkins + "BRANCH_NAME=main TAG_NAME=main": {},
-		jenkins + "BRANCH_NAME=main CHANGE_ID=7":   {},
+		jenkins + "BRANCH_NAME=main CHANGE_ID=7":   {PullRequest: "7"},
 		jenkins + "GIT_BRANCH=origin/main":         {},
 	} {
 		values := map[string]string{}
