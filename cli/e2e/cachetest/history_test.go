@@ -41,6 +41,7 @@ type history struct {
 // even a short history covers every kind.
 var steps = []func(*history){
 	(*history).playEdits,
+	(*history).playBranches,
 	(*history).playNewWorker,
 	(*history).playOtherWorker,
 	(*history).playOtherInput,
@@ -71,6 +72,7 @@ func playHistory(t *testing.T, s setting) {
 	h.runJob(h.next)
 	h.runJob(h.next)
 	h.playNewWorker()
+	h.playBranches()
 	for len(h.played) < s.jobs {
 		for _, i := range h.random.Perm(len(steps)) {
 			if len(h.played) < s.jobs {
@@ -112,6 +114,18 @@ func (h *history) moveRevision() plan {
 func (h *history) playEdits() {
 	for range 3 {
 		h.runJob(h.moveRevision())
+	}
+}
+
+// playBranches builds on two branches in turn, with some failures, and then on main.
+func (h *history) playBranches() {
+	for _, branch := range []string{"a", "b", "a", ""} {
+		p := h.moveRevision()
+		p.branch = branch
+		if branch != "" && h.random.IntN(4) == 0 {
+			p.ending = endFailed
+		}
+		h.runJob(p)
 	}
 }
 
@@ -225,6 +239,7 @@ func (h *history) playOverlap() {
 		if h.random.IntN(4) == 0 {
 			p.worker = 1 - p.worker
 		}
+		p.branch = []string{"", "", "a", "b"}[h.random.IntN(4)]
 		if h.random.IntN(5) == 0 {
 			p.ending = endFailed
 		}

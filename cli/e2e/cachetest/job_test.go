@@ -37,6 +37,7 @@ type plan struct {
 	build
 	worker   int // index of the worker, 0 or 1
 	isUpload bool
+	branch   string        // empty for main
 	ending   string        // endFailed or endCancelled; empty to let the build finish
 	clock    time.Duration // how far in the future the job dates its outputs
 	pause    time.Duration // how long the job sleeps before it builds
@@ -56,6 +57,7 @@ func (p plan) String() string {
 			words = append(words, strings.TrimSpace(fmt.Sprintln(word...)))
 		}
 	}
+	add(p.branch != "", "on branch", p.branch)
 	add(p.isUpload, "uploaded")
 	add(p.image != "", "image", p.image)
 	add(p.input != 0, "input", p.input)
@@ -94,6 +96,7 @@ type job struct {
 var (
 	jobLine       = regexp.MustCompile(`(?m)^weir: job (\d+)\b.*\n`)
 	directoryLine = regexp.MustCompile(`(?m)^directory: (.+)`)
+	branchesLine  = regexp.MustCompile(`(?m)^branches: (.+)`)
 	resultLine    = regexp.MustCompile(`(?m)^result: (.+)`)
 )
 
@@ -115,6 +118,7 @@ func (h *history) startJob(p plan) *job {
 	h.t.Helper()
 	j := &job{plan: p, ranOn: h.workers[p.worker], logFile: h.Path(fmt.Sprint("job-log-", len(h.played))), done: make(chan struct{})}
 	j.cmd = h.clientCommand(h.prepareSubmit(p)...)
+	j.cmd.Env = append(j.cmd.Env, "GITHUB_ACTIONS=true", "GITHUB_EVENT_NAME=push", "GITHUB_SHA=", "GITHUB_REF=refs/heads/"+p.branch)
 	log, err := os.Create(j.logFile)
 	testenv.Must(h.t, err)
 	defer log.Close()
@@ -158,6 +162,8 @@ func (h *history) prepareSubmit(p plan) []string {
 	} else {
 		args = append(args, "--repo", h.gitURL, "--commit", h.commitRevision(p.revision))
 	}
+	add(p.branch != "", "--cache-branch", "main")
+	add(p.branch != "", "--env", "BRANCH=", p.branch)
 	add(p.image != "", "--image", h.registry, "/", p.image)
 	add(p.input != 0, "--input", h.inputs[p.input])
 	add(p.revision.broken, "--artifact", "build/result")

@@ -84,6 +84,8 @@ func (r revision) listUnits() (all []unit) {
 // misdate its outputs or stop halfway.
 const buildScript = `set -ef
 echo "directory: $(pwd -P)"
+[ -z "$BRANCH" ] || [ -e build/branch-$BRANCH ] || touch build/branch-$BRANCH
+echo branches: $(find . -name 'branch-*' | cut -d - -f 2)
 [ -z "$PAUSE" ] || sleep $PAUSE
 [ -z "$CLOCK" ] || touch started
 [ -z "$PATCH" ] || echo $PATCH >src/common.txt

@@ -29,6 +29,9 @@ func (h *history) checkJob(j *job) {
 	if code := j.cmd.ProcessState.ExitCode(); got != want || code != wantCode {
 		h.failJob(j, "has exit code %d and the result %q\na clean build has exit code %d and the result %q", code, got, wantCode, want)
 	}
+	if seen := findValue(branchesLine, log); seen != j.branch {
+		h.failJob(j, "has the files of the branches %q", seen)
+	}
 	if j.revision.broken {
 		// Ignore the error: the command fails if there are no artifacts.
 		list, _ := h.clientCommand("job", "artifacts", j.id).CombinedOutput()
@@ -77,8 +80,8 @@ func (h *history) buildClean(b build) string {
 
 // cacheID identifies a cache. Jobs that differ in any field use separate caches.
 type cacheID struct {
-	isUpload         bool
-	image, directory string
+	isUpload                 bool
+	image, directory, branch string
 }
 
 // keptDirectory is a local directory in which the test repeats the ordinary jobs of one cache as
@@ -96,7 +99,7 @@ type keptDirectory struct {
 // them only if both certainly started from the same state.
 func (h *history) checkUnits(j *job, log string) {
 	h.t.Helper()
-	id := cacheID{j.isUpload, j.image, findValue(directoryLine, log)}
+	id := cacheID{j.isUpload, j.image, findValue(directoryLine, log), j.branch}
 	if h.kept[id] == nil {
 		h.kept[id] = &keptDirectory{workingTree: workingTree{dir: h.Path(fmt.Sprint("kept-", len(h.kept)))}, seenBy: map[*worker]bool{}}
 	}
@@ -141,7 +144,7 @@ func (h *history) findCertainStart(kept *keptDirectory, j *job) string {
 		return ""
 	case j.ranOn == last.ranOn:
 		return onSameWorker
-	case kept.isSaved && last.ranOn.hasExited() && !kept.seenBy[j.ranOn]:
+	case j.branch == "" && kept.isSaved && last.ranOn.hasExited() && !kept.seenBy[j.ranOn]:
 		return onNewWorker
 	}
 	return ""
