@@ -5,6 +5,7 @@
 package bundle
 
 import (
+	"bytes"
 	"crypto/sha256"
 	"encoding/hex"
 	"errors"
@@ -144,4 +145,10 @@ func StoredBytes(m *pb.Manifest) int64 {
 		total += p.GetStoredBytes()
 	}
 	return total
+}
+
+// IsPiece reports whether stored are the bytes of a piece.
+func IsPiece(stored []byte, p *pb.Piece) bool {
+	digest := sha256.Sum256(stored)
+	return int64(len(stored)) == p.StoredBytes && bytes.Equal(digest[:], p.Sha256)
 }

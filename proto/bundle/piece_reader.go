@@ -1,9 +1,7 @@
 package bundle
 
 import (
-	"bytes"
 	"context"
-	"crypto/sha256"
 	"fmt"
 	"io"
 	"slices"
@@ -123,7 +121,7 @@ func (p *pieceReader) loadPiece(i int, buffer []byte) ([]byte, error) {
 	if err != nil {
 		return nil, fmt.Errorf("read piece %d of the bundle: %w", i, err)
 	}
-	if digest := sha256.Sum256(stored); int64(len(stored)) != piece.StoredBytes || !bytes.Equal(digest[:], piece.Sha256) {
+	if !IsPiece(stored, piece) {
 		return nil, damagedf("piece %d does not match its digest", i)
 	}
 	plain, err := p.decoder.DecodeAll(stored, slices.Grow(buffer[:0], int(piece.PlainBytes)+decoderSlack))

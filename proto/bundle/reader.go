@@ -44,6 +44,9 @@ func NewReader(m *pb.Manifest, fetch FetchFunc) (*Reader, error) {
 // hold in memory. The default is four. Call it before the reader's other methods.
 func (r *Reader) SetParallelism(countPieces func() int) { r.parallelism = countPieces }
 
+// WrapFetch replaces the reader's FetchFunc with one that may call it. Call it before the reader's other methods.
+func (r *Reader) WrapFetch(wrap func(FetchFunc) FetchFunc) { r.fetch = wrap(r.fetch) }
+
 func (r *Reader) streamBytes() int64 { return r.starts[firstIndexPiece(r.manifest)] }
 
 // Entries returns the index, which it fetches once. The caller must not change it.

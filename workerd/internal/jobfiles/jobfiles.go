@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"path/filepath"
 	"sync"
 	"time"
 
@@ -17,6 +18,7 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/jobfiles/caches"
 	"github.com/weirbuild/weir/workerd/internal/jobfiles/transfer"
 	"github.com/weirbuild/weir/workerd/internal/jobfiles/workspaces"
+	"github.com/weirbuild/weir/workerd/internal/pieces"
 	"github.com/weirbuild/weir/workerd/internal/trash"
 )
 
@@ -39,6 +41,7 @@ type Config struct {
 // Manager handles the files of all attempts of a worker.
 type Manager struct {
 	store      *copies.Store
+	pieces     *pieces.Store
 	transfers  *transfer.Manager
 	caches     *caches.Manager
 	workspaces *workspaces.Manager
@@ -54,8 +57,9 @@ func Open(c Config) (*Manager, error) {
 		return nil, fmt.Errorf("open the caches of jobs in %s: %w", c.Dir, err)
 	}
 	discardKeptContexts(store)
+	kept := pieces.NewStore(filepath.Join(c.Dir, "uploads"))
 	return &Manager{
-		store: store, transfers: transfer.NewManager(c.Connect, c.Metrics),
+		store: store, pieces: kept, transfers: transfer.NewManager(c.Connect, kept, c.Metrics),
 		caches: caches.NewManager(store, c.Log, c.Metrics), workspaces: workspaces.NewManager(store, c.Log),
 	}, nil
 }
@@ -65,6 +69,7 @@ func (m *Manager) Run(ctx context.Context) {
 	var background sync.WaitGroup
 	defer background.Wait()
 	background.Go(func() { m.caches.Run(ctx) })
+	background.Go(func() { m.pieces.Maintain(ctx) })
 	m.store.Maintain(ctx)
 }
 
@@ -74,8 +79,9 @@ func (m *Manager) CountSaves() int { return m.caches.CountSaves() }
 // HasCache reports whether a name from Attempt.LeftCache still stands for a cache on this worker.
 func (m *Manager) HasCache(name string) bool { return m.store.HasCache(name) }
 
-// Prune removes the caches that were not used for some time, oldest first, until enough is free.
+// Prune removes kept uploads, and then the caches that were not used for some time, oldest first, until enough is free.
 func (m *Manager) Prune(ctx context.Context, unused time.Duration, enough func() bool) error {
+	m.pieces.Prune(func() bool { return ctx.Err() != nil || enough() })
 	return m.store.Prune(ctx, time.Now().Add(-unused), enough)
 }
 

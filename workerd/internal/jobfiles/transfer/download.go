@@ -11,7 +11,6 @@ import (
 	"strings"
 	"time"
 
-	"golang.org/x/sync/errgroup"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
@@ -26,6 +25,7 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/jobfiles/logline"
 	"github.com/weirbuild/weir/workerd/internal/outage"
 	"github.com/weirbuild/weir/workerd/internal/phase"
+	"github.com/weirbuild/weir/workerd/internal/pieces"
 )
 
 // electionTimeout is how long a transfer keeps retrying while no node answers. It is longer than an
@@ -129,39 +129,43 @@ func (a *Attempt) unpackNeeded(
 	return entries, err
 }
 
-// readNeeded reads a bundle without which the job cannot run. It tries again while the cluster is away.
+// readNeeded reads a bundle without which the job cannot run.
 func (a *Attempt) readNeeded(ctx context.Context, id, what string, log io.Writer, read func(context.Context, *bundle.Reader) error) error {
-	return a.readAllNeeded(ctx, []string{id}, what, log, func(ctx context.Context, readers []*bundle.Reader) (bool, error) {
-		return true, read(ctx, readers[0])
+	return a.downloadNeeded(ctx, what, log, func(ctx context.Context, cluster Cluster) error {
+		reader, record, err := a.openBundle(ctx, cluster, id)
+		if err == nil {
+			err = read(ctx, reader)
+		}
+		if err == nil {
+			a.CountDownload(record)
+		}
+		return err
 	})
 }
 
-// readAllNeeded is readNeeded for several bundles.
-func (a *Attempt) readAllNeeded(
-	ctx context.Context, ids []string, what string, log io.Writer, read func(context.Context, []*bundle.Reader) (isWhole bool, err error),
-) error {
-	defer phase.Begin(ctx, phase.Downloading)()
-	try := func(ctx context.Context, cluster Cluster) error {
-		readers, records := make([]*bundle.Reader, len(ids)), make([]*pb.Bundle, len(ids))
-		var lookups errgroup.Group
-		for i, id := range ids {
-			lookups.Go(func() (err error) {
-				readers[i], records[i], err = cluster.OpenBundle(ctx, &pb.FindBundleRequest{By: &pb.FindBundleRequest_Id{Id: id}, Proof: a.grant.Proof})
-				return err
-			})
-		}
-		if err := lookups.Wait(); err != nil {
-			return err
-		}
-		isWhole, err := read(ctx, readers)
-		if err == nil && isWhole {
-			// do not count an update of a kept workspace, which reads only a small part
-			for _, record := range records {
-				a.CountDownload(record)
-			}
-		}
-		return err
+// smallSourceBytes is the size up to which a source is not worth keeping: it comes with its record.
+const smallSourceBytes = 64 << 10
+
+// openBundle asks the cluster for a bundle. That also checks the job's right to pieces that this worker has kept.
+func (a *Attempt) openBundle(ctx context.Context, cluster Cluster, id string) (*bundle.Reader, *pb.Bundle, error) {
+	reader, record, err := cluster.OpenBundle(ctx, a.describeLookup(id))
+	if err == nil && record.Kind == pb.BundleKind_BUNDLE_SOURCE && bundle.StoredBytes(record.Manifest) > smallSourceBytes {
+		reader.WrapFetch(func(fetch bundle.FetchFunc) bundle.FetchFunc { return a.openKept(record, fetch).Fetch })
 	}
+	return reader, record, err
+}
+
+func (a *Attempt) describeLookup(id string) *pb.FindBundleRequest {
+	return &pb.FindBundleRequest{By: &pb.FindBundleRequest_Id{Id: id}, Proof: a.grant.Proof}
+}
+
+func (a *Attempt) openKept(source *pb.Bundle, fetch bundle.FetchFunc) pieces.Bundle {
+	return a.manager.pieces.Open(fmt.Sprintf("%q %q %q", a.grant.Cluster, source.Pool, source.Client), source.Manifest, fetch)
+}
+
+// downloadNeeded calls try again while the cluster is away, and says whose fault a failure is.
+func (a *Attempt) downloadNeeded(ctx context.Context, what string, log io.Writer, try func(context.Context, Cluster) error) error {
+	defer phase.Begin(ctx, phase.Downloading)()
 	return outage.Waiter{Known: true}.Do(ctx, log, func(ctx context.Context) error {
 		return a.WithCluster(electionTimeout, func(cluster Cluster) error {
 			switch err := try(ctx, cluster); {

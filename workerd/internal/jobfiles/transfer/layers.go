@@ -4,23 +4,53 @@ import (
 	"context"
 	"io"
 
+	"golang.org/x/sync/errgroup"
+
 	"github.com/weirbuild/weir/proto/bundle"
 	"github.com/weirbuild/weir/proto/layers"
+	"github.com/weirbuild/weir/proto/pb"
 )
 
 // ReadLayers opens a layered upload and calls use with its tree. It may call use again after an
 // outage of the cluster. use reports whether it has read the whole upload.
 func (a *Attempt) ReadLayers(ctx context.Context, log io.Writer, use func(context.Context, *layers.Tree) (isWhole bool, err error)) error {
-	spec := a.grant.Spec.GetLayers()
-	ids := append([]string{a.grant.Files.GetSource()}, a.grant.Files.GetMoreLayers()...)
-	return a.readAllNeeded(ctx, ids, "the uploaded directory", log, func(ctx context.Context, readers []*bundle.Reader) (bool, error) {
+	return a.downloadNeeded(ctx, "the uploaded directory", log, func(ctx context.Context, cluster Cluster) error {
+		source, err := a.openSource(ctx, cluster)
+		if err != nil {
+			return err
+		}
 		limits := a.grant.Limits()
 		// allow twice the limits, since .git comes in addition to the files
 		limits.Files, limits.Bytes = 2*limits.Files, 2*limits.Bytes
-		upload, err := layers.Open(ctx, spec, readers, limits)
+		upload, err := layers.Open(ctx, a.grant.Spec.GetLayers(), source.layers, limits)
 		if err != nil {
-			return false, err
+			return err
 		}
-		return use(ctx, upload)
+		isWhole, err := use(ctx, upload)
+		if err == nil && isWhole { // do not count an update of a kept workspace, which reads only a small part
+			for _, record := range source.records {
+				a.CountDownload(record)
+			}
+		}
+		return err
 	})
+}
+
+// source holds the bundles of a layered upload, in the order of the job's spec.
+type source struct {
+	records []*pb.Bundle
+	layers  []*bundle.Reader
+}
+
+func (a *Attempt) openSource(ctx context.Context, cluster Cluster) (*source, error) {
+	ids := append([]string{a.grant.Files.GetSource()}, a.grant.Files.GetMoreLayers()...)
+	s := &source{records: make([]*pb.Bundle, len(ids)), layers: make([]*bundle.Reader, len(ids))}
+	var lookups errgroup.Group
+	for i := range s.layers {
+		lookups.Go(func() (err error) {
+			s.layers[i], s.records[i], err = a.openBundle(ctx, cluster, ids[i])
+			return err
+		})
+	}
+	return s, lookups.Wait()
 }

@@ -74,7 +74,7 @@ func TestUploadGivesUpOnlyOnABrokenStore(t *testing.T) {
 				}
 				return c.try(time.Since(begun))
 			}}
-			m := NewManager(func(time.Duration) (Cluster, error) { return cluster, nil }, nil)
+			m := NewManager(func(time.Duration) (Cluster, error) { return cluster, nil }, nil, nil)
 			record, err := m.Begin(Grant{}).UploadArtifacts(t.Context(), new(bundle.Packed), io.Discard)
 			_, gaveUp := errors.AsType[*outage.Error](err)
 			if took := time.Since(begun); gaveUp != c.givesUp ||

@@ -8,6 +8,7 @@ import (
 
 	"github.com/weirbuild/weir/proto/bundle"
 	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/workerd/internal/pieces"
 )
 
 // Cluster stores bundles, as a *client.Client does.
@@ -20,14 +21,15 @@ type Cluster interface {
 // Manager makes the transfers of all attempts of a worker.
 type Manager struct {
 	connect              func(retryFor time.Duration) (Cluster, error)
+	pieces               *pieces.Store
 	uploaded, downloaded *prometheus.CounterVec
 }
 
 // NewManager returns a Manager. The calls on a connection from connect keep retrying for up to
 // retryFor during an outage. reg may be nil.
-func NewManager(connect func(retryFor time.Duration) (Cluster, error), reg prometheus.Registerer) *Manager {
+func NewManager(connect func(retryFor time.Duration) (Cluster, error), kept *pieces.Store, reg prometheus.Registerer) *Manager {
 	return &Manager{
-		connect: connect,
+		connect: connect, pieces: kept,
 		uploaded: NewCounter(reg, "weir_worker_files_uploaded_bytes_total",
 			"Compressed bytes of the artifacts and caches that this worker has stored in the cluster.",
 			"kind", "artifacts", "cache"),
