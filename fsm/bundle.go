@@ -275,6 +275,12 @@ func (s *State) bundlesFrom(first bundleKey, matches func(bundleKey) bool) iter.
 	return takeWhile(s.bundlesByKey.ascendFrom(&Bundle{key: first}), func(b *Bundle) bool { return matches(b.key) })
 }
 
+// Sources returns what a client has uploaded to a pool.
+func (s *State) Sources(pool, client string) iter.Seq[*Bundle] {
+	isOwn := func(k bundleKey) bool { return k.kind == sourceKind && k.pool == pool && k.owner == client }
+	return s.bundlesFrom(bundleKey{kind: sourceKind, pool: pool, owner: client}, isOwn)
+}
+
 // poolBundles returns a pool's bundles of the given kinds.
 func (s *State) poolBundles(pool string, kinds ...pb.BundleKind) (all []*Bundle) {
 	for _, kind := range kinds {

@@ -85,6 +85,7 @@ const (
 	StoppedLevel     = 18 // a late report that a command was stopped ends the wait for its result
 	CheckoutLevel    = 18 // a job records the commit of its upload, the branch of its caches, and whether git lacked an object
 	SourceShareLevel = 18 // unused uploads beyond a third of a limit are evicted before caches
+	DonorLevel       = 18 // an upload can borrow chunks from earlier ones
 )
 
 // FirstGatedLevel is the first feature level whose commands wait until the whole cluster has it.

@@ -38,7 +38,13 @@ type PackOptions struct {
 	// Grown, if set, allows a file to grow after it was selected, even while it is read, as a log
 	// does. The file is packed as it was at one moment, and Grown is called with the packed size.
 	Grown func(name string, size int64)
+	// Split, if set, gets an upper estimate of the bundle's uncompressed size, and returns what cuts it into pieces.
+	Split func(expectedBytes int64) SplitFunc
 }
+
+// SplitFunc gets the next uncompressed bytes of a bundle. It returns after how many of them the piece
+// ends, or -1. The next call begins with the rest.
+type SplitFunc func(data []byte) int
 
 // Packed is a bundle in a scratch file. It is valid while that file is open.
 type Packed struct {
@@ -46,6 +52,15 @@ type Packed struct {
 
 	file    *os.File
 	offsets []int64
+}
+
+// NewPacked returns the Packed whose pieces follow each other in file.
+func NewPacked(m *pb.Manifest, file *os.File) *Packed {
+	p := &Packed{Manifest: m, file: file, offsets: make([]int64, 1)}
+	for i, piece := range m.Pieces {
+		p.offsets = append(p.offsets, p.offsets[i]+piece.StoredBytes)
+	}
+	return p
 }
 
 // Piece returns the stored bytes of piece i. Several pieces may be read at once.
@@ -68,6 +83,9 @@ func Pack(ctx context.Context, root *os.Root, selection *Selection, file *os.Fil
 		return nil, err
 	}
 	defer pieces.close()
+	if options.Split != nil {
+		pieces.split = options.Split(estimateStreamBytes(selection))
+	}
 	p := &packer{cursor: newCursor(root), tar: tar.NewWriter(pieces), copier: newCopier(options.Progress), added: selection.added, options: options}
 	defer p.cursor.close()
 	offsets, sizes := make([]int64, len(selection.Entries)), make([]int64, len(selection.Entries))

@@ -31,6 +31,7 @@ type pieceWriter struct {
 	packed      *Packed
 	fileBytes   int64
 	encoder     *zstd.Encoder
+	split       SplitFunc // may be nil
 	pieceBytes  int
 	bufferBytes int
 	slots       []writeSlot // a ring: piece i uses slot i%len(slots)
@@ -68,8 +69,15 @@ func (w *pieceWriter) Write(data []byte) (int, error) {
 			slot.plain = make([]byte, 0, w.bufferBytes)
 		}
 		n := min(len(rest), w.pieceBytes-len(slot.plain))
+		end := -1
+		if w.split != nil {
+			end = w.split(rest[:n])
+		}
+		if end >= 0 {
+			n = end
+		}
 		slot.plain, rest = append(slot.plain, rest[:n]...), rest[n:]
-		if len(slot.plain) == w.pieceBytes {
+		if end >= 0 || len(slot.plain) == w.pieceBytes {
 			if err := w.cutPiece(); err != nil {
 				return 0, err
 			}

@@ -126,6 +126,20 @@ func (c *Client) OpenBundle(ctx context.Context, req *pb.FindBundleRequest) (*bu
 	req = proto.CloneOf(req)
 	// Do not ask for inline pieces of a cache, which is often looked up but not read.
 	req.WithPieces = req.GetCacheName() == ""
+	fetch, record, err := c.OpenPieces(ctx, req)
+	if err != nil {
+		return nil, nil, err
+	}
+	reader, err := bundle.NewReader(record.GetManifest(), fetch)
+	if err != nil {
+		return nil, nil, err
+	}
+	reader.SetParallelism(c.pool.bulk.parallel.countPieces)
+	return reader, record, nil
+}
+
+// OpenPieces is like OpenBundle, but gives the stored pieces. The caller must check the manifest.
+func (c *Client) OpenPieces(ctx context.Context, req *pb.FindBundleRequest) (bundle.FetchFunc, *pb.Bundle, error) {
 	record, err := c.Files().FindBundle(ctx, req)
 	if err != nil {
 		return nil, nil, err
@@ -133,18 +147,13 @@ func (c *Client) OpenBundle(ctx context.Context, req *pb.FindBundleRequest) (*bu
 	small := record.SmallPieces
 	record.SmallPieces = nil
 	id, proof, inBucket, pieces := record.GetId(), req.GetProof(), record.GetInBucket(), record.GetManifest().GetPieces()
-	reader, err := bundle.NewReader(record.GetManifest(), func(ctx context.Context, i int) ([]byte, error) {
+	return func(ctx context.Context, i int) ([]byte, error) {
 		if i < len(small) && len(small[i]) > 0 {
 			return small[i], nil
 		}
 		data := make([]byte, pieces[i].StoredBytes)
 		return data, c.getPiece(ctx, &pb.PieceRef{Bundle: id, Piece: uint32(i), Proof: proof}, inBucket, data, pieces[i].Sha256)
-	})
-	if err != nil {
-		return nil, nil, err
-	}
-	reader.SetParallelism(c.pool.bulk.parallel.countPieces)
-	return reader, record, nil
+	}, record, nil
 }
 
 // checkStoresFiles returns an error if the cluster is too old to store bundles. With a lease proof

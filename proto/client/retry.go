@@ -175,6 +175,7 @@ var repeatable = map[string]bool{
 	pb.FileService_CommitUpload_FullMethodName:      true,
 	pb.FileService_FindBundle_FullMethodName:        true,
 	pb.FileService_SignPiece_FullMethodName:         true,
+	pb.FileService_FindChunks_FullMethodName:        true,
 	pb.FileService_ListCaches_FullMethodName:        true,
 	pb.FileService_ClearCaches_FullMethodName:       true,
 	pb.FileService_DeleteArtifacts_FullMethodName:   true,

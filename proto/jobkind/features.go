@@ -61,6 +61,7 @@ const (
 	AtMostOnce
 	Git
 	OnlyReadsCaches
+	Donors
 
 	// AllFeatures is the set of features that this program knows.
 	AllFeatures Features = 1<<iota - 1
@@ -118,6 +119,7 @@ var features = []struct {
 	{NoSubmodules, "no-submodules", 16, "--no-submodules", func(s *pb.JobSpec) bool { return s.GetGit().GetNoSubmodules() }},
 	{AtMostOnce, "at-most-once", 17, "--at-most-once", (*pb.JobSpec).GetAtMostOnce},
 	{OnlyReadsCaches, "only-reads-caches", 17, "--cache-branch", (*pb.JobSpec).GetOnlyReadsCaches},
+	{Donors, "donors", 18, "uploads that build on earlier ones", func(s *pb.JobSpec) bool { return len(s.GetLayers().GetDonors()) > 0 }},
 	{Reopen, "reopen", 13, "a shell where a finished job ran", func(s *pb.JobSpec) bool { return s.GetReopens() != 0 || s.GetKeptOn() != "" }},
 }
 

@@ -282,7 +282,9 @@ type Bundle struct {
 	Submitted bool `protobuf:"varint,15,opt,name=submitted,proto3" json:"submitted,omitempty"`
 	// The content of some small pieces, indexed like Manifest.pieces. Entries for the other pieces
 	// are empty or missing. Set only in the reply to FindBundle, and never stored.
-	SmallPieces   [][]byte `protobuf:"bytes,16,rep,name=small_pieces,json=smallPieces,proto3" json:"small_pieces,omitempty"`
+	SmallPieces [][]byte `protobuf:"bytes,16,rep,name=small_pieces,json=smallPieces,proto3" json:"small_pieces,omitempty"`
+	// The bundle is being uploaded again to the nodes, and so far only the bucket has all of it. From level 18.
+	LeavesBucket  bool `protobuf:"varint,17,opt,name=leaves_bucket,json=leavesBucket,proto3" json:"leaves_bucket,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -427,6 +429,13 @@ func (x *Bundle) GetSmallPieces() [][]byte {
 		return x.SmallPieces
 	}
 	return nil
+}
+
+func (x *Bundle) GetLeavesBucket() bool {
+	if x != nil {
+		return x.LeavesBucket
+	}
+	return false
 }
 
 // UploadDetails holds the facts about an uploaded directory that its digest leaves out. It is
@@ -1488,7 +1497,7 @@ const file_weir_v1_bundle_proto_rawDesc = "" +
 	"\x06sha256\x18\x01 \x01(\fR\x06sha256\x12!\n" +
 	"\fstored_bytes\x18\x02 \x01(\x03R\vstoredBytes\x12\x1f\n" +
 	"\vplain_bytes\x18\x03 \x01(\x03R\n" +
-	"plainBytes\"\xd4\x03\n" +
+	"plainBytes\"\xf9\x03\n" +
 	"\x06Bundle\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12'\n" +
 	"\x04kind\x18\x02 \x01(\x0e2\x13.weir.v1.BundleKindR\x04kind\x12\x12\n" +
@@ -1509,7 +1518,8 @@ const file_weir_v1_bundle_proto_rawDesc = "" +
 	"cache_name\x18\r \x01(\tR\tcacheName\x12\x1a\n" +
 	"\breplaced\x18\x0e \x01(\bR\breplaced\x12\x1c\n" +
 	"\tsubmitted\x18\x0f \x01(\bR\tsubmitted\x12!\n" +
-	"\fsmall_pieces\x18\x10 \x03(\fR\vsmallPieces\"H\n" +
+	"\fsmall_pieces\x18\x10 \x03(\fR\vsmallPieces\x12#\n" +
+	"\rleaves_bucket\x18\x11 \x01(\bR\fleavesBucket\"H\n" +
 	"\rUploadDetails\x12\x1d\n" +
 	"\n" +
 	"time_steps\x18\x01 \x03(\x12R\ttimeSteps\x12\x18\n" +

@@ -3692,10 +3692,11 @@ func (x *CommitBundle) GetHolder() *Holder {
 
 // UseBundle records that a cache was used.
 type UseBundle struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state           protoimpl.MessageState `protogen:"open.v1"`
+	Id              string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	ReturnsToBucket bool                   `protobuf:"varint,2,opt,name=returns_to_bucket,json=returnsToBucket,proto3" json:"returns_to_bucket,omitempty"` // instead: undo Bundle.leaves_bucket; from level 18
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *UseBundle) Reset() {
@@ -3733,6 +3734,13 @@ func (x *UseBundle) GetId() string {
 		return x.Id
 	}
 	return ""
+}
+
+func (x *UseBundle) GetReturnsToBucket() bool {
+	if x != nil {
+		return x.ReturnsToBucket
+	}
+	return false
 }
 
 // ClearCaches removes the saved caches of a client's scope in a pool. Workers drop their own
@@ -4255,9 +4263,10 @@ const file_weir_v1_command_proto_rawDesc = "" +
 	"\fbudget_bytes\x18\x03 \x01(\x03R\vbudgetBytes\"G\n" +
 	"\fCommitBundle\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12'\n" +
-	"\x06holder\x18\x02 \x01(\v2\x0f.weir.v1.HolderR\x06holder\"\x1b\n" +
+	"\x06holder\x18\x02 \x01(\v2\x0f.weir.v1.HolderR\x06holder\"G\n" +
 	"\tUseBundle\x12\x0e\n" +
-	"\x02id\x18\x01 \x01(\tR\x02id\"M\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\x12*\n" +
+	"\x11returns_to_bucket\x18\x02 \x01(\bR\x0freturnsToBucket\"M\n" +
 	"\vClearCaches\x12\x12\n" +
 	"\x04pool\x18\x01 \x01(\tR\x04pool\x12\x16\n" +
 	"\x06client\x18\x02 \x01(\tR\x06client\x12\x12\n" +

@@ -1343,6 +1343,284 @@ func (x *DeleteArtifactsReply) GetStoredBytes() int64 {
 	return 0
 }
 
+type FindChunksRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Pool          string                 `protobuf:"bytes,1,opt,name=pool,proto3" json:"pool,omitempty"`
+	Client        string                 `protobuf:"bytes,2,opt,name=client,proto3" json:"client,omitempty"`   // as SubmitRequest.client
+	Digests       [][]byte               `protobuf:"bytes,3,rep,name=digests,proto3" json:"digests,omitempty"` // the SHA-256 of each chunk; at most 8,192
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FindChunksRequest) Reset() {
+	*x = FindChunksRequest{}
+	mi := &file_weir_v1_files_proto_msgTypes[21]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FindChunksRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FindChunksRequest) ProtoMessage() {}
+
+func (x *FindChunksRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_files_proto_msgTypes[21]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FindChunksRequest.ProtoReflect.Descriptor instead.
+func (*FindChunksRequest) Descriptor() ([]byte, []int) {
+	return file_weir_v1_files_proto_rawDescGZIP(), []int{21}
+}
+
+func (x *FindChunksRequest) GetPool() string {
+	if x != nil {
+		return x.Pool
+	}
+	return ""
+}
+
+func (x *FindChunksRequest) GetClient() string {
+	if x != nil {
+		return x.Client
+	}
+	return ""
+}
+
+func (x *FindChunksRequest) GetDigests() [][]byte {
+	if x != nil {
+		return x.Digests
+	}
+	return nil
+}
+
+type FindChunksReply struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Donors        []*Donor               `protobuf:"bytes,1,rep,name=donors,proto3" json:"donors,omitempty"`
+	Incomplete    bool                   `protobuf:"varint,2,opt,name=incomplete,proto3" json:"incomplete,omitempty"` // the leader has not read all donors yet, so another call may find more
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FindChunksReply) Reset() {
+	*x = FindChunksReply{}
+	mi := &file_weir_v1_files_proto_msgTypes[22]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FindChunksReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FindChunksReply) ProtoMessage() {}
+
+func (x *FindChunksReply) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_files_proto_msgTypes[22]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FindChunksReply.ProtoReflect.Descriptor instead.
+func (*FindChunksReply) Descriptor() ([]byte, []int) {
+	return file_weir_v1_files_proto_rawDescGZIP(), []int{22}
+}
+
+func (x *FindChunksReply) GetDonors() []*Donor {
+	if x != nil {
+		return x.Donors
+	}
+	return nil
+}
+
+func (x *FindChunksReply) GetIncomplete() bool {
+	if x != nil {
+		return x.Incomplete
+	}
+	return false
+}
+
+// Donor is an uploaded source that holds chunks: the small pieces of other bundles.
+type Donor struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Manifest      *Manifest              `protobuf:"bytes,1,opt,name=manifest,proto3" json:"manifest,omitempty"`
+	Places        []*ChunkPlace          `protobuf:"bytes,2,rep,name=places,proto3" json:"places,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Donor) Reset() {
+	*x = Donor{}
+	mi := &file_weir_v1_files_proto_msgTypes[23]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Donor) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Donor) ProtoMessage() {}
+
+func (x *Donor) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_files_proto_msgTypes[23]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Donor.ProtoReflect.Descriptor instead.
+func (*Donor) Descriptor() ([]byte, []int) {
+	return file_weir_v1_files_proto_rawDescGZIP(), []int{23}
+}
+
+func (x *Donor) GetManifest() *Manifest {
+	if x != nil {
+		return x.Manifest
+	}
+	return nil
+}
+
+func (x *Donor) GetPlaces() []*ChunkPlace {
+	if x != nil {
+		return x.Places
+	}
+	return nil
+}
+
+type ChunkPlace struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Chunk         uint32                 `protobuf:"varint,1,opt,name=chunk,proto3" json:"chunk,omitempty"`   // the position in FindChunksRequest.digests, or in Recipe.layer
+	Piece         uint32                 `protobuf:"varint,2,opt,name=piece,proto3" json:"piece,omitempty"`   // the donor's piece
+	Offset        uint32                 `protobuf:"varint,3,opt,name=offset,proto3" json:"offset,omitempty"` // where the chunk begins in that piece
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ChunkPlace) Reset() {
+	*x = ChunkPlace{}
+	mi := &file_weir_v1_files_proto_msgTypes[24]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ChunkPlace) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ChunkPlace) ProtoMessage() {}
+
+func (x *ChunkPlace) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_files_proto_msgTypes[24]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ChunkPlace.ProtoReflect.Descriptor instead.
+func (*ChunkPlace) Descriptor() ([]byte, []int) {
+	return file_weir_v1_files_proto_rawDescGZIP(), []int{24}
+}
+
+func (x *ChunkPlace) GetChunk() uint32 {
+	if x != nil {
+		return x.Chunk
+	}
+	return 0
+}
+
+func (x *ChunkPlace) GetPiece() uint32 {
+	if x != nil {
+		return x.Piece
+	}
+	return 0
+}
+
+func (x *ChunkPlace) GetOffset() uint32 {
+	if x != nil {
+		return x.Offset
+	}
+	return 0
+}
+
+// Recipe describes a layer whose pieces are chunks in donors.
+type Recipe struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Layer         *Manifest              `protobuf:"bytes,1,opt,name=layer,proto3" json:"layer,omitempty"`
+	Donors        []*Donor               `protobuf:"bytes,2,rep,name=donors,proto3" json:"donors,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Recipe) Reset() {
+	*x = Recipe{}
+	mi := &file_weir_v1_files_proto_msgTypes[25]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Recipe) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Recipe) ProtoMessage() {}
+
+func (x *Recipe) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_files_proto_msgTypes[25]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Recipe.ProtoReflect.Descriptor instead.
+func (*Recipe) Descriptor() ([]byte, []int) {
+	return file_weir_v1_files_proto_rawDescGZIP(), []int{25}
+}
+
+func (x *Recipe) GetLayer() *Manifest {
+	if x != nil {
+		return x.Layer
+	}
+	return nil
+}
+
+func (x *Recipe) GetDonors() []*Donor {
+	if x != nil {
+		return x.Donors
+	}
+	return nil
+}
+
 var File_weir_v1_files_proto protoreflect.FileDescriptor
 
 const file_weir_v1_files_proto_rawDesc = "" +
@@ -1443,7 +1721,27 @@ const file_weir_v1_files_proto_rawDesc = "" +
 	"\x16DeleteArtifactsRequest\x12\x10\n" +
 	"\x03job\x18\x01 \x01(\x04R\x03job\"9\n" +
 	"\x14DeleteArtifactsReply\x12!\n" +
-	"\fstored_bytes\x18\x01 \x01(\x03R\vstoredBytes2\xf3\x04\n" +
+	"\fstored_bytes\x18\x01 \x01(\x03R\vstoredBytes\"Y\n" +
+	"\x11FindChunksRequest\x12\x12\n" +
+	"\x04pool\x18\x01 \x01(\tR\x04pool\x12\x16\n" +
+	"\x06client\x18\x02 \x01(\tR\x06client\x12\x18\n" +
+	"\adigests\x18\x03 \x03(\fR\adigests\"Y\n" +
+	"\x0fFindChunksReply\x12&\n" +
+	"\x06donors\x18\x01 \x03(\v2\x0e.weir.v1.DonorR\x06donors\x12\x1e\n" +
+	"\n" +
+	"incomplete\x18\x02 \x01(\bR\n" +
+	"incomplete\"c\n" +
+	"\x05Donor\x12-\n" +
+	"\bmanifest\x18\x01 \x01(\v2\x11.weir.v1.ManifestR\bmanifest\x12+\n" +
+	"\x06places\x18\x02 \x03(\v2\x13.weir.v1.ChunkPlaceR\x06places\"P\n" +
+	"\n" +
+	"ChunkPlace\x12\x14\n" +
+	"\x05chunk\x18\x01 \x01(\rR\x05chunk\x12\x14\n" +
+	"\x05piece\x18\x02 \x01(\rR\x05piece\x12\x16\n" +
+	"\x06offset\x18\x03 \x01(\rR\x06offset\"Y\n" +
+	"\x06Recipe\x12'\n" +
+	"\x05layer\x18\x01 \x01(\v2\x11.weir.v1.ManifestR\x05layer\x12&\n" +
+	"\x06donors\x18\x02 \x03(\v2\x0e.weir.v1.DonorR\x06donors2\xb7\x05\n" +
 	"\vFileService\x12E\n" +
 	"\vBeginUpload\x12\x1b.weir.v1.BeginUploadRequest\x1a\x19.weir.v1.BeginUploadReply\x12>\n" +
 	"\bPutPiece\x12\x18.weir.v1.PutPieceRequest\x1a\x16.weir.v1.PutPieceReply(\x01\x12H\n" +
@@ -1452,6 +1750,8 @@ const file_weir_v1_files_proto_rawDesc = "" +
 	"FindBundle\x12\x1a.weir.v1.FindBundleRequest\x1a\x0f.weir.v1.Bundle\x12:\n" +
 	"\bGetPiece\x12\x18.weir.v1.GetPieceRequest\x1a\x12.weir.v1.PieceData0\x01\x12>\n" +
 	"\tSignPiece\x12\x19.weir.v1.SignPieceRequest\x1a\x16.weir.v1.SignedRequest\x12B\n" +
+	"\n" +
+	"FindChunks\x12\x1a.weir.v1.FindChunksRequest\x1a\x18.weir.v1.FindChunksReply\x12B\n" +
 	"\n" +
 	"ListCaches\x12\x1a.weir.v1.ListCachesRequest\x1a\x18.weir.v1.ListCachesReply\x12E\n" +
 	"\vClearCaches\x12\x1b.weir.v1.ClearCachesRequest\x1a\x19.weir.v1.ClearCachesReply\x12Q\n" +
@@ -1469,7 +1769,7 @@ func file_weir_v1_files_proto_rawDescGZIP() []byte {
 	return file_weir_v1_files_proto_rawDescData
 }
 
-var file_weir_v1_files_proto_msgTypes = make([]protoimpl.MessageInfo, 21)
+var file_weir_v1_files_proto_msgTypes = make([]protoimpl.MessageInfo, 26)
 var file_weir_v1_files_proto_goTypes = []any{
 	(*LeaseProof)(nil),             // 0: weir.v1.LeaseProof
 	(*BeginUploadRequest)(nil),     // 1: weir.v1.BeginUploadRequest
@@ -1492,48 +1792,60 @@ var file_weir_v1_files_proto_goTypes = []any{
 	(*ClearCachesReply)(nil),       // 18: weir.v1.ClearCachesReply
 	(*DeleteArtifactsRequest)(nil), // 19: weir.v1.DeleteArtifactsRequest
 	(*DeleteArtifactsReply)(nil),   // 20: weir.v1.DeleteArtifactsReply
-	(BundleKind)(0),                // 21: weir.v1.BundleKind
-	(*Manifest)(nil),               // 22: weir.v1.Manifest
-	(*Bundle)(nil),                 // 23: weir.v1.Bundle
+	(*FindChunksRequest)(nil),      // 21: weir.v1.FindChunksRequest
+	(*FindChunksReply)(nil),        // 22: weir.v1.FindChunksReply
+	(*Donor)(nil),                  // 23: weir.v1.Donor
+	(*ChunkPlace)(nil),             // 24: weir.v1.ChunkPlace
+	(*Recipe)(nil),                 // 25: weir.v1.Recipe
+	(BundleKind)(0),                // 26: weir.v1.BundleKind
+	(*Manifest)(nil),               // 27: weir.v1.Manifest
+	(*Bundle)(nil),                 // 28: weir.v1.Bundle
 }
 var file_weir_v1_files_proto_depIdxs = []int32{
-	21, // 0: weir.v1.BeginUploadRequest.kind:type_name -> weir.v1.BundleKind
-	22, // 1: weir.v1.BeginUploadRequest.manifest:type_name -> weir.v1.Manifest
+	26, // 0: weir.v1.BeginUploadRequest.kind:type_name -> weir.v1.BundleKind
+	27, // 1: weir.v1.BeginUploadRequest.manifest:type_name -> weir.v1.Manifest
 	0,  // 2: weir.v1.BeginUploadRequest.proof:type_name -> weir.v1.LeaseProof
-	23, // 3: weir.v1.BeginUploadReply.bundle:type_name -> weir.v1.Bundle
+	28, // 3: weir.v1.BeginUploadReply.bundle:type_name -> weir.v1.Bundle
 	0,  // 4: weir.v1.PieceRef.proof:type_name -> weir.v1.LeaseProof
 	3,  // 5: weir.v1.PutPieceRequest.ref:type_name -> weir.v1.PieceRef
-	23, // 6: weir.v1.PutPieceRequest.record:type_name -> weir.v1.Bundle
+	28, // 6: weir.v1.PutPieceRequest.record:type_name -> weir.v1.Bundle
 	0,  // 7: weir.v1.CommitUploadRequest.proof:type_name -> weir.v1.LeaseProof
-	23, // 8: weir.v1.CommitUploadReply.bundle:type_name -> weir.v1.Bundle
+	28, // 8: weir.v1.CommitUploadReply.bundle:type_name -> weir.v1.Bundle
 	0,  // 9: weir.v1.FindBundleRequest.proof:type_name -> weir.v1.LeaseProof
 	3,  // 10: weir.v1.GetPieceRequest.ref:type_name -> weir.v1.PieceRef
 	3,  // 11: weir.v1.SignPieceRequest.ref:type_name -> weir.v1.PieceRef
 	13, // 12: weir.v1.SignedRequest.headers:type_name -> weir.v1.HttpHeader
 	16, // 13: weir.v1.ListCachesReply.caches:type_name -> weir.v1.SavedCache
-	1,  // 14: weir.v1.FileService.BeginUpload:input_type -> weir.v1.BeginUploadRequest
-	4,  // 15: weir.v1.FileService.PutPiece:input_type -> weir.v1.PutPieceRequest
-	6,  // 16: weir.v1.FileService.CommitUpload:input_type -> weir.v1.CommitUploadRequest
-	8,  // 17: weir.v1.FileService.FindBundle:input_type -> weir.v1.FindBundleRequest
-	9,  // 18: weir.v1.FileService.GetPiece:input_type -> weir.v1.GetPieceRequest
-	11, // 19: weir.v1.FileService.SignPiece:input_type -> weir.v1.SignPieceRequest
-	14, // 20: weir.v1.FileService.ListCaches:input_type -> weir.v1.ListCachesRequest
-	17, // 21: weir.v1.FileService.ClearCaches:input_type -> weir.v1.ClearCachesRequest
-	19, // 22: weir.v1.FileService.DeleteArtifacts:input_type -> weir.v1.DeleteArtifactsRequest
-	2,  // 23: weir.v1.FileService.BeginUpload:output_type -> weir.v1.BeginUploadReply
-	5,  // 24: weir.v1.FileService.PutPiece:output_type -> weir.v1.PutPieceReply
-	7,  // 25: weir.v1.FileService.CommitUpload:output_type -> weir.v1.CommitUploadReply
-	23, // 26: weir.v1.FileService.FindBundle:output_type -> weir.v1.Bundle
-	10, // 27: weir.v1.FileService.GetPiece:output_type -> weir.v1.PieceData
-	12, // 28: weir.v1.FileService.SignPiece:output_type -> weir.v1.SignedRequest
-	15, // 29: weir.v1.FileService.ListCaches:output_type -> weir.v1.ListCachesReply
-	18, // 30: weir.v1.FileService.ClearCaches:output_type -> weir.v1.ClearCachesReply
-	20, // 31: weir.v1.FileService.DeleteArtifacts:output_type -> weir.v1.DeleteArtifactsReply
-	23, // [23:32] is the sub-list for method output_type
-	14, // [14:23] is the sub-list for method input_type
-	14, // [14:14] is the sub-list for extension type_name
-	14, // [14:14] is the sub-list for extension extendee
-	0,  // [0:14] is the sub-list for field type_name
+	23, // 14: weir.v1.FindChunksReply.donors:type_name -> weir.v1.Donor
+	27, // 15: weir.v1.Donor.manifest:type_name -> weir.v1.Manifest
+	24, // 16: weir.v1.Donor.places:type_name -> weir.v1.ChunkPlace
+	27, // 17: weir.v1.Recipe.layer:type_name -> weir.v1.Manifest
+	23, // 18: weir.v1.Recipe.donors:type_name -> weir.v1.Donor
+	1,  // 19: weir.v1.FileService.BeginUpload:input_type -> weir.v1.BeginUploadRequest
+	4,  // 20: weir.v1.FileService.PutPiece:input_type -> weir.v1.PutPieceRequest
+	6,  // 21: weir.v1.FileService.CommitUpload:input_type -> weir.v1.CommitUploadRequest
+	8,  // 22: weir.v1.FileService.FindBundle:input_type -> weir.v1.FindBundleRequest
+	9,  // 23: weir.v1.FileService.GetPiece:input_type -> weir.v1.GetPieceRequest
+	11, // 24: weir.v1.FileService.SignPiece:input_type -> weir.v1.SignPieceRequest
+	21, // 25: weir.v1.FileService.FindChunks:input_type -> weir.v1.FindChunksRequest
+	14, // 26: weir.v1.FileService.ListCaches:input_type -> weir.v1.ListCachesRequest
+	17, // 27: weir.v1.FileService.ClearCaches:input_type -> weir.v1.ClearCachesRequest
+	19, // 28: weir.v1.FileService.DeleteArtifacts:input_type -> weir.v1.DeleteArtifactsRequest
+	2,  // 29: weir.v1.FileService.BeginUpload:output_type -> weir.v1.BeginUploadReply
+	5,  // 30: weir.v1.FileService.PutPiece:output_type -> weir.v1.PutPieceReply
+	7,  // 31: weir.v1.FileService.CommitUpload:output_type -> weir.v1.CommitUploadReply
+	28, // 32: weir.v1.FileService.FindBundle:output_type -> weir.v1.Bundle
+	10, // 33: weir.v1.FileService.GetPiece:output_type -> weir.v1.PieceData
+	12, // 34: weir.v1.FileService.SignPiece:output_type -> weir.v1.SignedRequest
+	22, // 35: weir.v1.FileService.FindChunks:output_type -> weir.v1.FindChunksReply
+	15, // 36: weir.v1.FileService.ListCaches:output_type -> weir.v1.ListCachesReply
+	18, // 37: weir.v1.FileService.ClearCaches:output_type -> weir.v1.ClearCachesReply
+	20, // 38: weir.v1.FileService.DeleteArtifacts:output_type -> weir.v1.DeleteArtifactsReply
+	29, // [29:39] is the sub-list for method output_type
+	19, // [19:29] is the sub-list for method input_type
+	19, // [19:19] is the sub-list for extension type_name
+	19, // [19:19] is the sub-list for extension extendee
+	0,  // [0:19] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_files_proto_init() }
@@ -1553,7 +1865,7 @@ func file_weir_v1_files_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_weir_v1_files_proto_rawDesc), len(file_weir_v1_files_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   21,
+			NumMessages:   26,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

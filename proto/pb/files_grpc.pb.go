@@ -27,6 +27,7 @@ const (
 	FileService_FindBundle_FullMethodName      = "/weir.v1.FileService/FindBundle"
 	FileService_GetPiece_FullMethodName        = "/weir.v1.FileService/GetPiece"
 	FileService_SignPiece_FullMethodName       = "/weir.v1.FileService/SignPiece"
+	FileService_FindChunks_FullMethodName      = "/weir.v1.FileService/FindChunks"
 	FileService_ListCaches_FullMethodName      = "/weir.v1.FileService/ListCaches"
 	FileService_ClearCaches_FullMethodName     = "/weir.v1.FileService/ClearCaches"
 	FileService_DeleteArtifacts_FullMethodName = "/weir.v1.FileService/DeleteArtifacts"
@@ -51,6 +52,8 @@ type FileServiceClient interface {
 	GetPiece(ctx context.Context, in *GetPieceRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[PieceData], error)
 	// SignPiece returns a request that transfers a piece directly to or from the bucket.
 	SignPiece(ctx context.Context, in *SignPieceRequest, opts ...grpc.CallOption) (*SignedRequest, error)
+	// FindChunks says which of a client's donors have some chunks. It changes nothing. From feature level 18.
+	FindChunks(ctx context.Context, in *FindChunksRequest, opts ...grpc.CallOption) (*FindChunksReply, error)
 	ListCaches(ctx context.Context, in *ListCachesRequest, opts ...grpc.CallOption) (*ListCachesReply, error)
 	// ClearCaches removes saved caches, and makes workers drop their own copies.
 	ClearCaches(ctx context.Context, in *ClearCachesRequest, opts ...grpc.CallOption) (*ClearCachesReply, error)
@@ -139,6 +142,16 @@ func (c *fileServiceClient) SignPiece(ctx context.Context, in *SignPieceRequest,
 	return out, nil
 }
 
+func (c *fileServiceClient) FindChunks(ctx context.Context, in *FindChunksRequest, opts ...grpc.CallOption) (*FindChunksReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(FindChunksReply)
+	err := c.cc.Invoke(ctx, FileService_FindChunks_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *fileServiceClient) ListCaches(ctx context.Context, in *ListCachesRequest, opts ...grpc.CallOption) (*ListCachesReply, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ListCachesReply)
@@ -188,6 +201,8 @@ type FileServiceServer interface {
 	GetPiece(*GetPieceRequest, grpc.ServerStreamingServer[PieceData]) error
 	// SignPiece returns a request that transfers a piece directly to or from the bucket.
 	SignPiece(context.Context, *SignPieceRequest) (*SignedRequest, error)
+	// FindChunks says which of a client's donors have some chunks. It changes nothing. From feature level 18.
+	FindChunks(context.Context, *FindChunksRequest) (*FindChunksReply, error)
 	ListCaches(context.Context, *ListCachesRequest) (*ListCachesReply, error)
 	// ClearCaches removes saved caches, and makes workers drop their own copies.
 	ClearCaches(context.Context, *ClearCachesRequest) (*ClearCachesReply, error)
@@ -221,6 +236,9 @@ func (UnimplementedFileServiceServer) GetPiece(*GetPieceRequest, grpc.ServerStre
 }
 func (UnimplementedFileServiceServer) SignPiece(context.Context, *SignPieceRequest) (*SignedRequest, error) {
 	return nil, status.Error(codes.Unimplemented, "method SignPiece not implemented")
+}
+func (UnimplementedFileServiceServer) FindChunks(context.Context, *FindChunksRequest) (*FindChunksReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method FindChunks not implemented")
 }
 func (UnimplementedFileServiceServer) ListCaches(context.Context, *ListCachesRequest) (*ListCachesReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method ListCaches not implemented")
@@ -342,6 +360,24 @@ func _FileService_SignPiece_Handler(srv interface{}, ctx context.Context, dec fu
 	return interceptor(ctx, in, info, handler)
 }
 
+func _FileService_FindChunks_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(FindChunksRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(FileServiceServer).FindChunks(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: FileService_FindChunks_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(FileServiceServer).FindChunks(ctx, req.(*FindChunksRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _FileService_ListCaches_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(ListCachesRequest)
 	if err := dec(in); err != nil {
@@ -418,6 +454,10 @@ var FileService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "SignPiece",
 			Handler:    _FileService_SignPiece_Handler,
+		},
+		{
+			MethodName: "FindChunks",
+			Handler:    _FileService_FindChunks_Handler,
 		},
 		{
 			MethodName: "ListCaches",

@@ -1095,7 +1095,10 @@ type UploadLayers struct {
 	Tree  string                 `protobuf:"bytes,3,opt,name=tree,proto3" json:"tree,omitempty"`   // digest of the merged tree, which the worker checks
 	// As UploadDetails.project. For a job without a cache hint, the format is "NAME #PROJECT", where
 	// NAME is the project's name.
-	Project       string `protobuf:"bytes,4,opt,name=project,proto3" json:"project,omitempty"`
+	Project string `protobuf:"bytes,4,opt,name=project,proto3" json:"project,omitempty"`
+	// The digests of the donors that the layers need. A layer is then either itself, or a bundle with its
+	// Recipe. From level 18.
+	Donors        []string `protobuf:"bytes,5,rep,name=donors,proto3" json:"donors,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1156,6 +1159,13 @@ func (x *UploadLayers) GetProject() string {
 		return x.Project
 	}
 	return ""
+}
+
+func (x *UploadLayers) GetDonors() []string {
+	if x != nil {
+		return x.Donors
+	}
+	return nil
 }
 
 // Workspace identifies the directory that a worker keeps for one working tree. Only jobs of the
@@ -3282,6 +3292,7 @@ type Pool struct {
 	TakesPrepare     bool        `protobuf:"varint,22,opt,name=takes_prepare,json=takesPrepare,proto3" json:"takes_prepare,omitempty"` // the pool's workers support JobSpec.prepare
 	TakesSharing     bool        `protobuf:"varint,23,opt,name=takes_sharing,json=takesSharing,proto3" json:"takes_sharing,omitempty"` // the pool's workers support Workspace.shares
 	TakesReaders     bool        `protobuf:"varint,24,opt,name=takes_readers,json=takesReaders,proto3" json:"takes_readers,omitempty"` // the pool's workers support JobSpec.only_reads_caches
+	TakesDonors      bool        `protobuf:"varint,25,opt,name=takes_donors,json=takesDonors,proto3" json:"takes_donors,omitempty"`    // the pool's workers, or else its last, support UploadLayers.donors
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
@@ -3445,6 +3456,13 @@ func (x *Pool) GetTakesSharing() bool {
 func (x *Pool) GetTakesReaders() bool {
 	if x != nil {
 		return x.TakesReaders
+	}
+	return false
+}
+
+func (x *Pool) GetTakesDonors() bool {
+	if x != nil {
+		return x.TakesDonors
 	}
 	return false
 }
@@ -4942,12 +4960,13 @@ const file_weir_v1_job_proto_rawDesc = "" +
 	"\n" +
 	"WindowSize\x12\x12\n" +
 	"\x04rows\x18\x01 \x01(\rR\x04rows\x12\x18\n" +
-	"\acolumns\x18\x02 \x01(\rR\acolumns\"d\n" +
+	"\acolumns\x18\x02 \x01(\rR\acolumns\"|\n" +
 	"\fUploadLayers\x12\x14\n" +
 	"\x05files\x18\x01 \x03(\tR\x05files\x12\x10\n" +
 	"\x03git\x18\x02 \x03(\tR\x03git\x12\x12\n" +
 	"\x04tree\x18\x03 \x01(\tR\x04tree\x12\x18\n" +
-	"\aproject\x18\x04 \x01(\tR\aproject\"\xcd\x02\n" +
+	"\aproject\x18\x04 \x01(\tR\aproject\x12\x16\n" +
+	"\x06donors\x18\x05 \x03(\tR\x06donors\"\xcd\x02\n" +
 	"\tWorkspace\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +
 	"\acommand\x18\x02 \x01(\x04R\acommand\x12\x14\n" +
@@ -5146,7 +5165,7 @@ const file_weir_v1_job_proto_rawDesc = "" +
 	"FirstError\x12\x12\n" +
 	"\x04line\x18\x01 \x01(\rR\x04line\x12\x12\n" +
 	"\x04text\x18\x02 \x01(\tR\x04text\x12\x14\n" +
-	"\x05place\x18\x03 \x01(\tR\x05place\"\x8a\x05\n" +
+	"\x05place\x18\x03 \x01(\tR\x05place\"\xad\x05\n" +
 	"\x04Pool\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12+\n" +
 	"\x06config\x18\x02 \x01(\v2\x13.weir.v1.PoolConfigR\x06config\x12\x1d\n" +
@@ -5172,7 +5191,8 @@ const file_weir_v1_job_proto_rawDesc = "" +
 	"\rtakes_prompts\x18\x15 \x01(\bR\ftakesPrompts\x12#\n" +
 	"\rtakes_prepare\x18\x16 \x01(\bR\ftakesPrepare\x12#\n" +
 	"\rtakes_sharing\x18\x17 \x01(\bR\ftakesSharing\x12#\n" +
-	"\rtakes_readers\x18\x18 \x01(\bR\ftakesReaders\"\xe5\t\n" +
+	"\rtakes_readers\x18\x18 \x01(\bR\ftakesReaders\x12!\n" +
+	"\ftakes_donors\x18\x19 \x01(\bR\vtakesDonors\"\xe5\t\n" +
 	"\n" +
 	"PoolConfig\x12 \n" +
 	"\flease_ttl_ms\x18\x01 \x01(\x03R\n" +

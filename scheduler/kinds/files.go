@@ -52,7 +52,7 @@ func checkLayers(s *pb.JobSpec) error {
 	if layers == nil {
 		return nil
 	}
-	digests := slices.Concat(layers.Files, layers.Git, []string{layers.Tree})
+	digests := slices.Concat(layers.Files, layers.Git, layers.Donors, []string{layers.Tree})
 	if s.Upload == "" || len(layers.Files) == 0 || slices.ContainsFunc(digests, func(text string) bool { return !digest.MatchString(text) }) {
 		return errors.New("a job with layers needs an upload, a layer of files, and digests of 64 hexadecimal digits")
 	}

@@ -79,6 +79,7 @@ var readMethods = []string{
 	pb.AdminService_ListChanges_FullMethodName,
 	pb.AdminService_GetSettings_FullMethodName,
 	pb.FileService_FindBundle_FullMethodName,
+	pb.FileService_FindChunks_FullMethodName,
 	pb.FileService_ListCaches_FullMethodName,
 	pb.Membership_ListMembers_FullMethodName,
 	pb.Membership_GetAutopilot_FullMethodName,

@@ -15,6 +15,9 @@ type optionalFeature struct {
 	// isWorthWaiting means that a pool without workers claims the feature, so that a job waits for a worker
 	// that has it. That is for features without which a job would lack files, never for a mere optimisation.
 	isWorthWaiting bool
+	// followsLast means that a pool without connected workers supports what its last worker did, if the leader
+	// has seen one. That is for optimisations.
+	followsLast bool
 }
 
 // releaseWithoutLayers is the only release whose workers support uploads, but not layered uploads.
@@ -29,6 +32,7 @@ func (s *Server) addSupport(p *pb.Pool, workers []*pb.Worker) {
 	p.TakesReaders = takes(optionalFeature{
 		feature: jobkind.OnlyReadsCaches, isWorthWaiting: true, releasesWithout: []string{"0.3.0", "0.4.0", "0.5.0", "0.6.0", "0.7.0"},
 	})
+	p.TakesDonors = takes(optionalFeature{feature: jobkind.Donors, followsLast: true})
 	p.TakesEdits = takes(optionalFeature{feature: jobkind.LiveEdits, releasesWithout: []string{"0.4.0"}})
 	p.TakesPrompts = takes(optionalFeature{feature: jobkind.Prompts, releasesWithout: []string{"0.4.0", "0.5.0"}})
 	p.TakesSharing = takes(optionalFeature{feature: jobkind.Sharing, releasesWithout: []string{"0.4.0", "0.5.0"}})
@@ -40,6 +44,8 @@ func (s *Server) takesFeature(pool string, workers []*pb.Worker, f optionalFeatu
 	switch {
 	case !s.hasLevel(f.feature.Level()):
 		return false
+	case f.followsLast && !slices.ContainsFunc(workers, (*pb.Worker).GetConnected):
+		return s.Leader.LastFeatures(pool).Has(f.feature)
 	case len(workers) == 0:
 		return f.isWorthWaiting
 	case slices.ContainsFunc(workers, (*pb.Worker).GetConnected):

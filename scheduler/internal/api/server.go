@@ -27,6 +27,7 @@ type Leader interface {
 	ClearFailures(pool string, workers []string)
 	Workers(pool string) []*pb.Worker
 	AllSupport(pool string, features jobkind.Features) bool
+	LastFeatures(pool string) jobkind.Features
 	ShowPool(name string, limit int) (*pb.PoolView, error)
 	ShowWorker(pool, name string, limit int) (*pb.WorkerView, error)
 	Page(ctx context.Context, pool, worker, page string) ([]byte, error)

@@ -88,7 +88,7 @@ func (s *Server) prepareSubmission(id auth.Identity, req *pb.SubmitRequest) (sub
 	}
 	uploads := []string{req.Spec.Upload}
 	if layers := req.Spec.Layers; layers != nil {
-		uploads = slices.Concat(layers.Files, layers.Git)
+		uploads = slices.Concat(layers.Files, layers.Git, layers.Donors)
 	}
 	sharedJob := req.Spec.Workspace.GetShares()
 	// If the job shares a running job's workspace, the state grants it to that job's worker. The planner is not asked.

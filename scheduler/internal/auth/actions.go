@@ -9,7 +9,7 @@ var actionWords = map[string]string{
 	"GetJob": "reading jobs", "ListJobs": "listing jobs", "Explain": "asking why a job waits", "ReportPool": "reading a pool's report",
 	"Watch": "following jobs", "WatchSettled": "following jobs", "ReadLog": "reading build logs", "WatchEvents": "reading events",
 
-	"BeginUpload": "uploading files", "PutPiece": "uploading files", "CommitUpload": "uploading files",
+	"BeginUpload": "uploading files", "PutPiece": "uploading files", "CommitUpload": "uploading files", "FindChunks": "uploading files",
 	"FindBundle": "downloading files", "GetPiece": "downloading files", "SignPiece": "transferring files",
 	"ListCaches": "listing caches", "ClearCaches": "clearing caches", "DeleteArtifacts": "deleting artifacts",
 

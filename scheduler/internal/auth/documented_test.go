@@ -23,7 +23,8 @@ var accessRows = map[string][]string{
 	},
 	"get into jobs: input, terminals, shells": {pb.ConsoleService_Attach_FullMethodName},
 
-	"upload files":      {pb.FileService_BeginUpload_FullMethodName, pb.FileService_PutPiece_FullMethodName, pb.FileService_CommitUpload_FullMethodName},
+	"upload files": {pb.FileService_BeginUpload_FullMethodName, pb.FileService_PutPiece_FullMethodName, pb.FileService_CommitUpload_FullMethodName,
+		pb.FileService_FindChunks_FullMethodName},
 	"download files":    {pb.FileService_FindBundle_FullMethodName, pb.FileService_GetPiece_FullMethodName, pb.FileService_SignPiece_FullMethodName},
 	"list saved caches": {pb.FileService_ListCaches_FullMethodName},
 	"clear caches":      {pb.FileService_ClearCaches_FullMethodName},

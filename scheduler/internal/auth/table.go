@@ -37,6 +37,7 @@ var methodRules = map[string]rule{
 	pb.FileService_FindBundle_FullMethodName:      {may: readers | Worker},
 	pb.FileService_GetPiece_FullMethodName:        {may: readers | Worker | Node},
 	pb.FileService_SignPiece_FullMethodName:       {may: readers | Worker},
+	pb.FileService_FindChunks_FullMethodName:      {may: operators | Submit | Worker},
 	pb.FileService_ListCaches_FullMethodName:      {may: readers},
 	pb.FileService_ClearCaches_FullMethodName:     {may: operators | Submit, change: true},
 	pb.FileService_DeleteArtifacts_FullMethodName: {may: operators | Submit, change: true},

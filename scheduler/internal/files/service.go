@@ -91,6 +91,7 @@ type Service struct {
 
 	pushSpeeds, fetchSpeeds speeds
 	arrivals                arrivals
+	chunks                  chunkIndex
 
 	stragglers     sync.WaitGroup  // copies that go on after their caller has left
 	background     context.Context // the context of the stragglers
@@ -109,6 +110,7 @@ func New(c Config) *Service {
 		fetches:   &slots{total: 8, each: 8, maxWaiting: 1000},
 		memory:    semaphore.NewWeighted(2 * bundle.MaxStoredPieceBytes),
 		counting:  semaphore.NewWeighted(1),
+		chunks:    chunkIndex{pieces: map[indexKey]indexedPiece{}, runs: map[string]chan struct{}{}},
 	}
 	s.background, s.stopBackground = context.WithCancel(context.Background())
 	s.health.badObjects = map[string]pieceID{}

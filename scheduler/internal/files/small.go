@@ -11,6 +11,7 @@ import (
 	"github.com/weirbuild/weir/fsm"
 	"github.com/weirbuild/weir/internal/timelimit"
 	"github.com/weirbuild/weir/proto/bundle"
+	"github.com/weirbuild/weir/proto/donor"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/scheduler/internal/auth"
 )
@@ -78,7 +79,7 @@ func selectSmallRecord(b *fsm.Bundle) *pb.Bundle {
 func (s *Service) findPieceToStore(ctx context.Context, c caller, first *pb.PutPieceRequest) (pieceID, error) {
 	record, number := first.Record, first.Ref.GetPiece()
 	isUsable := c.Kind == auth.Node && record != nil && !record.InBucket &&
-		fsm.ValidateBundleID(record.Id) == nil && bundle.CheckManifest(record.Manifest) == nil
+		fsm.ValidateBundleID(record.Id) == nil && (bundle.CheckManifest(record.Manifest) == nil || donor.IsDonor(record.Manifest))
 	if !isUsable || int64(number) >= int64(len(record.Manifest.Pieces)) {
 		return s.awaitPiece(ctx, first.Ref, c.mayWrite)
 	}

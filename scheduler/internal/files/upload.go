@@ -12,6 +12,7 @@ import (
 
 	"github.com/weirbuild/weir/fsm"
 	"github.com/weirbuild/weir/proto/bundle"
+	"github.com/weirbuild/weir/proto/donor"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/proto/reason"
 	"github.com/weirbuild/weir/raftnode"
@@ -66,6 +67,9 @@ func (s *Service) describeUpload(c caller, req *pb.BeginUploadRequest) (m *pb.Bu
 	}
 	if err != nil {
 		return nil, err
+	}
+	if req.Kind == sourceKind && donor.IsDonor(req.Manifest) && s.Store.Copy(nil).FeatureLevel() >= fsm.DonorLevel {
+		return m, nil
 	}
 	if err := bundle.CheckManifest(req.Manifest); errors.Is(err, bundle.ErrDamaged) {
 		return nil, refusal(reason.Invalid, "store files: %v", err)

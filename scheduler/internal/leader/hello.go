@@ -215,6 +215,7 @@ func (t *term) detachSession(s *session, cause error) {
 		return // a newer session has replaced it
 	}
 	s.worker.session = nil
+	s.pool.lastFeatures = s.features
 	s.worker.hasVanished = !s.status.GetDraining()
 	s.pool.plan.Leave(s.name)
 	chans.Wake(t.results.wake)

@@ -193,6 +193,20 @@ func (l *Leader) Workers(pool string) []*pb.Worker {
 	return list
 }
 
+// LastFeatures returns the features of the worker that has last left a pool in this term, or none.
+func (l *Leader) LastFeatures(pool string) jobkind.Features {
+	t, err := l.currentTerm()
+	if err != nil {
+		return 0
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if p, ok := t.pools[pool]; ok {
+		return p.lastFeatures
+	}
+	return 0
+}
+
 // AllSupport reports whether a pool has connected workers, and all of them support the given
 // features.
 func (l *Leader) AllSupport(pool string, features jobkind.Features) (all bool) {

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/proto/jobkind"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/scheduler/internal/state"
 	"github.com/weirbuild/weir/scheduler/plan"
@@ -18,6 +19,8 @@ type pool struct {
 	limits            *pb.PoolConfig // with the defaults filled in
 	pause             *fsm.Pause     // set by an operator; nil: not paused
 	capacityCheckedAt time.Time      // when the planner last scanned the workers to explain why jobs wait
+
+	lastFeatures jobkind.Features // of the worker that has disconnected last
 }
 
 // stateHistory implements plan.History with the replicated state.

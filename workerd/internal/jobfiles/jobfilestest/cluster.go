@@ -127,6 +127,11 @@ func (c *Cluster) OpenBundle(_ context.Context, req *pb.FindBundleRequest) (*bun
 	return nil, nil, NewRefusal(codes.NotFound, reason.NotFound, "no such bundle")
 }
 
+// OpenPieces implements transfer.Cluster. No test uploads donors to this cluster.
+func (*Cluster) OpenPieces(context.Context, *pb.FindBundleRequest) (bundle.FetchFunc, *pb.Bundle, error) {
+	return nil, nil, NewRefusal(codes.NotFound, reason.NotFound, "no such donor")
+}
+
 // Close implements transfer.Cluster.
 func (*Cluster) Close() error { return nil }
 

@@ -15,6 +15,7 @@ import (
 type Cluster interface {
 	UploadBundle(ctx context.Context, req *pb.BeginUploadRequest, packed *bundle.Packed, progress func(sent, total int64)) (*pb.Bundle, error)
 	OpenBundle(ctx context.Context, req *pb.FindBundleRequest) (*bundle.Reader, *pb.Bundle, error)
+	OpenPieces(ctx context.Context, req *pb.FindBundleRequest) (bundle.FetchFunc, *pb.Bundle, error)
 	Close() error
 }
 

@@ -1,0 +1,81 @@
+package transfer
+
+import (
+	"context"
+	"fmt"
+	"sync"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/weirbuild/weir/proto/bundle"
+	"github.com/weirbuild/weir/proto/donor"
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+const piecesPrefetchedAtOnce = 4
+
+func (a *Attempt) openDonor(ctx context.Context, cluster Cluster, id string, s *source) (*pb.Bundle, error) {
+	fetch, record, err := cluster.OpenPieces(ctx, a.describeLookup(id))
+	if err != nil {
+		return nil, err
+	}
+	if !donor.IsDonor(record.Manifest) {
+		return nil, fmt.Errorf("%w: upload %s is no donor", bundle.ErrDamaged, id)
+	}
+	digest := bundle.Digest(record.Manifest)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.donors[digest] = a.openKept(record, fetch)
+	s.manifests[digest] = record.Manifest
+	return record, nil
+}
+
+// followRecipes replaces each recipe among the layers with the layer that it describes. It returns the
+// pieces that these layers need.
+func (s *source) followRecipes(ctx context.Context) (needed []donor.Piece, err error) {
+	if len(s.donors) == 0 {
+		return nil, nil
+	}
+	fetch := func(ctx context.Context, p donor.Piece) ([]byte, error) {
+		return s.donors[p.Donor].Fetch(ctx, p.Number)
+	}
+	for i, reader := range s.layers {
+		recipe, err := donor.ReadRecipe(ctx, reader)
+		if err != nil {
+			return nil, err
+		}
+		if recipe == nil {
+			continue
+		}
+		layer, err := donor.OpenLayer(recipe, s.manifests, fetch)
+		if err != nil {
+			return nil, err
+		}
+		s.layers[i] = layer.Reader
+		needed = append(needed, layer.Pieces...)
+	}
+	return needed, nil
+}
+
+// startPrefetching downloads several pieces at once into the worker's store. A layer's reader alone
+// would fetch one at a time.
+func (s *source) startPrefetching(ctx context.Context, needed []donor.Piece) (stop func()) {
+	ctx, cancel := context.WithCancel(ctx)
+	var running sync.WaitGroup
+	running.Go(func() {
+		fetches, ctx := errgroup.WithContext(ctx)
+		fetches.SetLimit(piecesPrefetchedAtOnce)
+		isStarted := map[donor.Piece]bool{}
+		for _, p := range needed {
+			if !isStarted[p] && ctx.Err() == nil {
+				isStarted[p] = true
+				fetches.Go(func() error { return s.donors[p.Donor].Prefetch(ctx, p.Number) })
+			}
+		}
+		_ = fetches.Wait() // the reader fetches a missing piece again, and reports the error
+	})
+	return func() {
+		cancel()
+		running.Wait()
+	}
+}
