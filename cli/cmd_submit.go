@@ -14,6 +14,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/weirbuild/weir/cli/internal/cistep"
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/jobview"
@@ -235,6 +237,7 @@ func runSubmit(c *cobra.Command, e *cmdenv.Env, o submitOptions, argv []string) 
 	if err := e.UseCI(o.ci, o.detach); err != nil {
 		return err
 	}
+	o.files.MayBorrow = o.ci != "none"
 	isWatched := e.WantsProgress() && cmdenv.TerminalWidth(e.Stdout) > 0
 	o.files.IsBrief = o.files.Tree != nil && !o.detach && isWatched
 	secrets, err := o.secrets.Read(e)
@@ -252,10 +255,22 @@ func runSubmit(c *cobra.Command, e *cmdenv.Env, o submitOptions, argv []string) 
 		return err
 	}
 	defer cl.Close()
-	if err := o.completeRequest(c.Context(), e, cl, req); err != nil {
+	err = o.uploadAndSubmit(c.Context(), e, cl, proto.CloneOf(req), secrets)
+	if errors.Is(err, errLostDonor) {
+		o.files.MayBorrow = false
+		return o.uploadAndSubmit(c.Context(), e, cl, req, secrets)
+	}
+	return err
+}
+
+// errLostDonor means that a submit was refused, perhaps because an earlier upload has just been evicted.
+var errLostDonor = errors.New("the cluster lacks a part of the upload")
+
+func (o *submitOptions) uploadAndSubmit(ctx context.Context, e *cmdenv.Env, cl *client.Client, req *pb.SubmitRequest, secrets map[string][]byte) error {
+	if err := o.completeRequest(ctx, e, cl, req); err != nil {
 		return err
 	}
-	return o.submitAndFollow(c.Context(), e, cl, req, secrets)
+	return o.submitAndFollow(ctx, e, cl, req, secrets)
 }
 
 // isLocalFile reports whether word names an existing file by a relative path, and so may come from
@@ -282,6 +297,9 @@ func (o *submitOptions) submitAndFollow(ctx context.Context, e *cmdenv.Env, cl *
 		}
 	}
 	reply, err := o.submitOrInterrupt(ctx, e, cl, req, spec070, interrupts, giveUp)
+	if client.Reason(err) == reason.NotFound && ctx.Err() == nil && len(req.Spec.Layers.GetDonors()) > 0 {
+		return errLostDonor
+	}
 	if err != nil {
 		return err
 	}

@@ -24,7 +24,6 @@ import (
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/jobkind"
 	"github.com/weirbuild/weir/proto/pb"
-	"github.com/weirbuild/weir/proto/reason"
 )
 
 // UploadSource uploads the directory of --upload, if there is one, and adds it to the request.
@@ -197,12 +196,16 @@ func (o *FileOptions) uploadLayers(
 		}
 		return bundle.Limits{Files: o.pool.Effective.GetMaxUploadFiles(), Bytes: o.pool.Effective.GetMaxUploadBytes()}, nil
 	}
+	var findChunks upload.FindChunksFunc
+	if o.MayBorrow && o.pool.TakesDonors {
+		findChunks = store.findChunks
+	}
 	req := store.req
 	o.sent, err = upload.Send(ctx, store, upload.Options{
 		Dir: o.Upload, Place: fmt.Sprintf("%s %s %s", req.Pool, req.Client, capability.Token().Hash()), AwaitLimits: awaitLimits,
 		Include: how.Include, WithGit: o.IncludeGit || o.PrefersGit || o.ForWorkspace, GitIsOptional: o.PrefersGit,
 		AsCommitted: o.ForWorkspace, EmptyDirs: o.ForWorkspace, WithReport: o.ForWorkspace,
-		NeedsStableID: isKeyed, ListsIgnored: !o.Quiet, IsCheckout: o.IsCheckout, GitScope: o.GitScope,
+		NeedsStableID: isKeyed, ListsIgnored: !o.Quiet, IsCheckout: o.IsCheckout, GitScope: o.GitScope, FindChunks: findChunks,
 		Selected: how.Selected, Packing: how.Packing, Sending: how.Sending,
 	})
 	if _, isFromCluster := status.FromError(err); err != nil && isFromCluster {
@@ -229,32 +232,6 @@ func nameProject(ctx context.Context, dir string) string {
 	const maxNameBytes = 200 // the whole Project field may have 256 bytes
 	name, directory := client.IdentifyProject(ctx, dir)
 	return strings.ToValidUTF8(name[max(len(name)-maxNameBytes, 0):], "") + " #" + directory
-}
-
-// layerStore implements upload.Store. It stores layers in the cluster, for the pool and client of
-// req.
-type layerStore struct {
-	cl  *client.Client
-	req *pb.SubmitRequest
-}
-
-func (s *layerStore) describeLayer(m *pb.Manifest) *pb.BeginUploadRequest {
-	return &pb.BeginUploadRequest{Kind: pb.BundleKind_BUNDLE_SOURCE, Pool: s.req.Pool, Client: s.req.Client, Manifest: m}
-}
-
-func (s *layerStore) Put(ctx context.Context, packed *bundle.Packed, progress func(sent, total int64)) error {
-	_, err := s.cl.UploadBundle(ctx, s.describeLayer(nil), packed, progress)
-	return err
-}
-
-func (s *layerStore) Renew(ctx context.Context, m *pb.Manifest) (bool, error) {
-	reply, err := s.cl.Files().BeginUpload(ctx, s.describeLayer(m))
-	// The cluster no longer has the layer, and has no room for it. Report it as lost, because its
-	// replacement may be smaller.
-	if client.Reason(err) == reason.Full {
-		return false, nil
-	}
-	return reply.GetBundle().GetCommitted() && len(reply.GetMissing()) == 0, err
 }
 
 // ExplainFailedStart prints the git settings that may have kept an uploaded script from starting,

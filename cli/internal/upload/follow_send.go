@@ -87,7 +87,7 @@ func (f *Follower) sendListing(ctx context.Context, now *listing, sent *[]tree.F
 		return seen, nil
 	}
 	f.result.hasEdits = f.result.hasEdits || !now.isGit
-	if err := layer.sendLayer(ctx, now.entries, true); err != nil {
+	if err := layer.sendLayer(ctx, now.entries, layerForm{hasListing: true}); err != nil {
 		return nil, err
 	}
 	tree.Sort(seen)

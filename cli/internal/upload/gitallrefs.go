@@ -140,6 +140,7 @@ func (x *export) addOtherCommits(ctx context.Context, h *history, tips []string)
 	named := slices.Concat(others, slices.Concat(slices.Collect(maps.Values(parents))...))
 	cutOff := subtractIDs(named, slices.Concat(listed, h.commits))
 	h.added.commits = slices.Concat(listed, cutOff)
+	slices.Sort(h.added.commits)
 	h.shallow = append(h.shallow, cutOff...)
 	for _, root := range h.shallowRoots {
 		if _, ok := parents[root]; ok {

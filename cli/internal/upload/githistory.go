@@ -91,7 +91,7 @@ func (x *export) selectCommits(ctx context.Context, h *history, tips, bases []st
 			isShallow[commit] = true
 		}
 	}
-	h.commits, h.shallow = slices.Collect(maps.Keys(isSent)), slices.Sorted(maps.Keys(isShallow))
+	h.commits, h.shallow = slices.Sorted(maps.Keys(isSent)), slices.Sorted(maps.Keys(isShallow))
 	h.tags, err = x.peelTags(ctx)
 	h.tags = slices.DeleteFunc(h.tags, func(t tag) bool { return !isSent[t.commit] })
 	return err

@@ -171,8 +171,8 @@ func (x *export) addObjects(ctx context.Context, needed []string) error {
 	if len(missing) == 0 {
 		return nil
 	}
-	slices.Sort(missing)
-	return x.copyObjects(ctx, slices.Compact(missing))
+	// Keep the order, in which a changed file keeps its place. git skips repeated ids.
+	return x.copyObjects(ctx, missing)
 }
 
 // copyObjects copies objects from the user's repository into a new pack in the export. It uses a
@@ -184,7 +184,10 @@ func (x *export) copyObjects(ctx context.Context, ids []string) error {
 	}
 	defer pack.Close()
 	var name, message strings.Builder
-	write := gitcmd.New(ctx, x.from, "--no-replace-objects", "pack-objects", "--quiet", "--stdout", "--window=0", "--delta-base-offset")
+	write := gitcmd.New(ctx, x.from, "--no-replace-objects", "pack-objects", "--quiet", "--stdout", "--window=0")
+	if !x.scope.AllRefs { // Offsets are shorter, but they shift. The packs of two CI runners would then share few chunks.
+		write.Args = append(write.Args, "--delta-base-offset")
+	}
 	write.Stdin, write.Stdout, write.Stderr = strings.NewReader(strings.Join(ids, "\n")+"\n"), pack, &message
 	read := gitcmd.New(ctx, x.from, "-c", "pack.writeReverseIndex=false", "--git-dir="+x.to, "index-pack", "--stdin")
 	read.Stdin, read.Stdout, read.Stderr = pack, &name, &message

@@ -58,13 +58,16 @@ func (r *Result) sendGit(
 		}
 		dir := scope.findDir(stateDir)
 		git = &stack{
-			store: store, dir: filepath.Join(dir, "export"), file: filepath.Join(dir, "git"), most: maxGitLayers, isGit: true,
+			store: store, dir: filepath.Join(dir, "export"), file: filepath.Join(dir, "git"), most: maxGitLayers, isGit: true, findChunks: o.FindChunks,
 			checkLimits: func() error { return o.checkLimits(files.Files(), files.Bytes) },
 		}
 		var exported *bundle.Selection
 		exported, identity, err = exportGit(ctx, git.dir, r.repositories, scope, report)
 		if err == nil && o.GitIsOptional {
 			err = o.checkLimits(files.Files()+exported.Files(), files.Bytes+exported.Bytes)
+		}
+		if err == nil && o.FindChunks != nil { // the cluster cannot measure a layer that borrows
+			err = o.checkLimits(exported.Files(), exported.Bytes)
 		}
 		if err != nil {
 			continue

@@ -20,9 +20,13 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// sendLayer uploads a new layer with the files that have not been sent yet. With withListing, the
-// layer also lists the pending modification times and removals.
-func (s *stack) sendLayer(ctx context.Context, entries []bundle.Entry, withListing bool) error {
+type layerForm struct {
+	hasListing bool // the layer also lists the pending modification times and removals
+	borrows    bool
+}
+
+// sendLayer uploads a new layer with the files that have not been sent yet.
+func (s *stack) sendLayer(ctx context.Context, entries []bundle.Entry, form layerForm) error {
 	const smallLayerBytes = 1 << 20
 	selection := s.selectPending(entries)
 	if selection.Bytes+selection.Files()*entryCost > smallLayerBytes {
@@ -31,7 +35,7 @@ func (s *stack) sendLayer(ctx context.Context, entries []bundle.Entry, withListi
 		}
 	}
 	var listing []byte
-	if withListing {
+	if form.hasListing {
 		var err error
 		if listing, err = (proto.MarshalOptions{Deterministic: true}).Marshal(s.listPending()); err != nil {
 			return err
@@ -68,24 +72,41 @@ func (s *stack) sendLayer(ctx context.Context, entries []bundle.Entry, withListi
 	if s.packing != nil && selection.Bytes > 0 {
 		options.Progress = func(bytes int64) { s.packing(min(bytes, selection.Bytes), selection.Bytes) }
 	}
+	if form.borrows {
+		options.Split = s.newSplitFunc
+	}
 	packed, err := bundle.Pack(ctx, s.root, selection, scratch, options)
-	if err == nil {
+	if err != nil {
+		return err
+	}
+	stored := packed.Manifest
+	if form.borrows {
+		stored, err = s.putBorrowing(ctx, packed)
+	} else {
 		err = s.store.Put(ctx, packed, s.sending)
 	}
 	if err != nil {
 		return err
 	}
+	s.addLayer(stored, form)
+	return nil
+}
+
+// addLayer notes that the pending files have been sent.
+func (s *stack) addLayer(stored *pb.Manifest, form layerForm) {
 	for i := range s.files {
 		f := &s.files[i]
-		if f.Layer == pending {
+		switch f.Layer {
+		case pending:
 			f.Layer = uint8(len(s.layers))
+		case postponed:
+			f.Layer = pending
 		}
-		if f.TimeLayer == pending && withListing {
+		if f.TimeLayer == pending && form.hasListing {
 			f.TimeLayer = uint8(len(s.layers))
 		}
 	}
-	s.layers = append(s.layers, packed.Manifest)
-	return nil
+	s.layers = append(s.layers, stored)
 }
 
 // openConverted returns the content of a file with its line endings converted. It returns nil for a

@@ -11,6 +11,7 @@ import (
 	"os"
 	"path"
 	"slices"
+	"sync"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -33,13 +34,17 @@ type stack struct {
 	most             int    // the maximum number of layers
 	isGit            bool   // the stack holds only names in .git, without modification times
 	repositories     []repository
-	checkLimits      func() error // called before packing a large layer
+	findChunks       FindChunksFunc // nil: the stack borrows nothing
+	repositoryNames  []string       // see bundle.Selection.Repositories
+	checkLimits      func() error   // called before packing a large layer
 	packing, sending func(bytes, total int64)
 
 	root   *os.Root
 	layers []*pb.Manifest
 	files  []tree.File // includes removed files for as long as a layer still has them
 	grown  []string    // see Result.Grown
+	// borrowed holds the bundles that store the first layer, if that borrows: its recipe, and then its donors.
+	borrowed []*pb.Manifest
 }
 
 // layerTimeout is how long the cluster keeps an upload that no job uses.
@@ -86,7 +91,7 @@ func (s *stack) sendChanges(ctx context.Context, entries []bundle.Entry) (err er
 	}
 	// Save the state, and ignore errors: without it, the next upload is merely larger.
 	if hasChanges || hasNewStamps || !slices.Equal(before, s.listDigests()) {
-		_ = layers.WriteList(s.file, s.layers, s.files)
+		_ = layers.WriteList(s.file, s.savedHeader(), s.files)
 	} else {
 		_ = os.Chtimes(s.file, time.Time{}, time.Now())
 	}
@@ -98,12 +103,21 @@ func (s *stack) sendChanges(ctx context.Context, entries []bundle.Entry) (err er
 func (s *stack) renewAndSend(ctx context.Context, entries []bundle.Entry) (isLost []bool, err error) {
 	isLost = make([]bool, len(s.layers))
 	var renewals errgroup.Group
-	for i, m := range s.layers {
-		renewals.Go(func() error {
-			isThere, err := s.store.Renew(ctx, m)
-			isLost[i] = !isThere
-			return err
-		})
+	var mu sync.Mutex
+	for i := range s.layers {
+		parts := s.layers[i : i+1]
+		if i == 0 && s.borrowed != nil {
+			parts = s.borrowed
+		}
+		for _, m := range parts {
+			renewals.Go(func() error {
+				isThere, err := s.store.Renew(ctx, m)
+				mu.Lock()
+				defer mu.Unlock()
+				isLost[i] = isLost[i] || !isThere
+				return err
+			})
+		}
 	}
 	err = s.sendPending(ctx, entries)
 	err = cmp.Or(renewals.Wait(), err)
@@ -111,17 +125,22 @@ func (s *stack) renewAndSend(ctx context.Context, entries []bundle.Entry) (isLos
 }
 
 func (s *stack) sendPending(ctx context.Context, entries []bundle.Entry) error {
+	if s.beginBorrowing(ctx) {
+		if err := s.sendLayer(ctx, entries, layerForm{borrows: true, hasListing: s.isGit}); err != nil {
+			return err
+		}
+	}
 	if len(s.layers) == 0 && !s.isGit {
 		// The first layer has no listing. It is then identical to an upload without layers, so the
 		// cluster stores equal trees only once.
-		if err := s.sendLayer(ctx, entries, false); err != nil {
+		if err := s.sendLayer(ctx, entries, layerForm{}); err != nil {
 			return err
 		}
 	}
 	if !slices.ContainsFunc(s.files, isPending) {
 		return nil
 	}
-	return s.sendLayer(ctx, entries, true)
+	return s.sendLayer(ctx, entries, layerForm{hasListing: true})
 }
 
 func isPending(f tree.File) bool { return f.Layer == pending || f.TimeLayer == pending }
@@ -169,7 +188,7 @@ func (s *stack) saltStamps() {
 func (s *stack) recallFiles() (doubtful []tree.File, err error) {
 	var removed []tree.File
 	rest, hasBegun := s.files, false
-	err = layers.WalkList(s.file, &s.layers, func(old *tree.File, _ int) {
+	err = layers.WalkList(s.file, s.savedHeader(), func(old *tree.File, _ int) {
 		hasBegun = true
 		for len(rest) > 0 && rest[0].Name != old.Name && tree.CompareNames(rest[0].Name, old.Name) < 0 {
 			rest = rest[1:]
@@ -294,6 +313,9 @@ func (s *stack) dropLayers(isDropped []bool) {
 		}
 	}
 	s.layers = kept
+	if newPositions[0] == pending {
+		s.borrowed = nil
+	}
 	for i := range s.files {
 		f := &s.files[i]
 		f.Layer, f.TimeLayer = newPositions[f.Layer], newPositions[f.TimeLayer]
@@ -309,7 +331,8 @@ func (s *stack) dropLayers(isDropped []bool) {
 // isWhole reports whether the first layer alone has the whole directory, exactly as an upload
 // without layers would.
 func (s *stack) isWhole() bool {
-	return int64(len(s.files)) == s.layers[0].Files && !slices.ContainsFunc(s.files, func(f tree.File) bool { return f.Layer != 0 || f.Type == tree.Absent })
+	return s.borrowed == nil && int64(len(s.files)) == s.layers[0].Files &&
+		!slices.ContainsFunc(s.files, func(f tree.File) bool { return f.Layer != 0 || f.Type == tree.Absent })
 }
 
 func (s *stack) listDigests() (digests []string) {

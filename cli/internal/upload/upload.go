@@ -42,6 +42,8 @@ type Options struct {
 	// AwaitLimits, if set, returns the limits of the pool. A small change is sent without waiting for them.
 	AwaitLimits func() (bundle.Limits, error)
 	Include     []string // patterns of ignored files to send too
+	// FindChunks, if set, lets a first upload borrow from those of other machines.
+	FindChunks FindChunksFunc
 	// WithGit also sends a reduced .git, so that git commands work in the job. Dir must be the root
 	// of a repository.
 	WithGit  bool
@@ -71,6 +73,9 @@ func Send(ctx context.Context, store Store, o Options) (*Result, error) {
 	var err error
 	if o.Dir, err = ResolveDir(o.Dir); err != nil {
 		return nil, err
+	}
+	if o.FindChunks != nil {
+		o.Place += " with donors" // see stack.savedHeader
 	}
 	stateDir, release, err := claimStateDir(ctx, o.Dir, o.Place)
 	if err != nil {
@@ -112,7 +117,7 @@ func (r *Result) sendOnce(ctx context.Context, store Store, o Options, stateDir 
 	checkLimits := func() error { return o.checkLimits(selection.Files(), selection.Bytes) }
 	files := &stack{
 		store: store, dir: o.Dir, file: filepath.Join(stateDir, "files"), most: maxFileLayers,
-		checkLimits: checkLimits, packing: o.Packing, sending: o.Sending,
+		checkLimits: checkLimits, packing: o.Packing, sending: o.Sending, findChunks: o.FindChunks, repositoryNames: selection.Repositories,
 	}
 	if o.AsCommitted {
 		files.sendAsCommitted(r.repositories)
@@ -155,6 +160,7 @@ func (r *Result) sendOnce(ctx context.Context, store Store, o Options, stateDir 
 	r.files, r.Grown = files.files, files.grown
 	r.gitFiles, r.skipped = git.files, selection.Skipped
 	r.Layers.Files, r.Layers.Git = files.listDigests(), git.listDigests()
+	r.Layers.Donors = slices.Compact(slices.Sorted(slices.Values(append(files.listDonors(), git.listDonors()...))))
 	r.Layers.Tree = layers.Digest(files.files, git.files)
 	switch {
 	case files.isWhole() && !o.WithGit:
