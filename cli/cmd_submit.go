@@ -79,7 +79,7 @@ func (o *submitOptions) buildRequest(e *cmdenv.Env, argv []string) (*pb.SubmitRe
 		return nil, cmdenv.UsageError("%w", err)
 	}
 	o.usedSecrets = job.Secrets
-	o.unsetVariables = job.Unset
+	o.warnings = job.Warnings
 	if err := o.addConcurrencyAndRetries(spec); err != nil {
 		return nil, err
 	}
@@ -87,6 +87,9 @@ func (o *submitOptions) buildRequest(e *cmdenv.Env, argv []string) (*pb.SubmitRe
 		name, value, ok := strings.Cut(text, "=")
 		if !ok {
 			return nil, cmdenv.UsageError("--label %q: want NAME=VALUE", text)
+		}
+		if strings.HasPrefix(name, "org.opencontainers.") {
+			o.warnings = append(o.warnings, fmt.Sprintf("--label %q chooses a worker: to label the image, use --image-label", name))
 		}
 		spec.Labels = append(spec.Labels, &pb.Label{Name: name, Value: value})
 	}
@@ -136,8 +139,8 @@ func (o *submitOptions) buildRequest(e *cmdenv.Env, argv []string) (*pb.SubmitRe
 // completeRequest uploads the job's source and fills in the rest of the request. The upload changes
 // the spec, so it must happen before the secrets are sealed to that spec.
 func (o *submitOptions) completeRequest(ctx context.Context, e *cmdenv.Env, cl *client.Client, req *pb.SubmitRequest) error {
-	for _, name := range o.unsetVariables {
-		e.WarnOnRunPage(fmt.Sprintf("--env %s: that variable is not set here, so the job does not get it", name))
+	for _, text := range o.warnings {
+		e.WarnOnRunPage(text)
 	}
 	treesync.WarnOfFailedInputs(ctx, e, cl, req.Spec.Inputs)
 	if err := o.applyCacheBranch(ctx, e, cl, req); err != nil {

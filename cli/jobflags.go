@@ -21,41 +21,41 @@ import (
 
 // submitOptions are the flags of the commands that submit a job: submit, run, exec and shell.
 type submitOptions struct {
-	pool           string
-	hint           string
-	urgent         bool
-	repo           string
-	commits        []string
-	noHistory      bool
-	noSubmodules   bool
-	gitHistory     string
-	slots          uint32
-	labels         []string
-	concurrency    string
-	priority       uint32
-	retryExits     []int
-	atMostOnce     bool
-	timeout        time.Duration
-	wait           time.Duration
-	logLimit       int64
-	detach         bool
-	disconnect     bool
-	allowShell     bool
-	keepFailed     time.Duration
-	retryFor       time.Duration
-	requestKey     string
-	ciStep         string
-	cacheBranch    string
-	onBehalf       string
-	ci             string
-	about          aboutOptions
-	secrets        sealing.Secrets
-	gitLogin       gitCredentialOptions
-	files          treesync.FileOptions
-	prepare        treesync.PrepareOptions
-	kindOptions    *kinds.Options
-	usedSecrets    []string // ids of the secrets that the build uses; if nil, any are allowed
-	unsetVariables []string // see kinds.Submission
+	pool         string
+	hint         string
+	urgent       bool
+	repo         string
+	commits      []string
+	noHistory    bool
+	noSubmodules bool
+	gitHistory   string
+	slots        uint32
+	labels       []string
+	concurrency  string
+	priority     uint32
+	retryExits   []int
+	atMostOnce   bool
+	timeout      time.Duration
+	wait         time.Duration
+	logLimit     int64
+	detach       bool
+	disconnect   bool
+	allowShell   bool
+	keepFailed   time.Duration
+	retryFor     time.Duration
+	requestKey   string
+	ciStep       string
+	cacheBranch  string
+	onBehalf     string
+	ci           string
+	about        aboutOptions
+	secrets      sealing.Secrets
+	gitLogin     gitCredentialOptions
+	files        treesync.FileOptions
+	prepare      treesync.PrepareOptions
+	kindOptions  *kinds.Options
+	usedSecrets  []string // ids of the secrets that the build uses; if nil, any are allowed
+	warnings     []string // about flags; they wait until the log has the format of --ci
 
 	// Only weir exec and weir shell have flags for the following fields.
 	console   attach.Options

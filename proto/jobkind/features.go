@@ -62,6 +62,7 @@ const (
 	Git
 	OnlyReadsCaches
 	Donors
+	ImageLabels
 
 	// AllFeatures is the set of features that this program knows.
 	AllFeatures Features = 1<<iota - 1
@@ -120,6 +121,7 @@ var features = []struct {
 	{AtMostOnce, "at-most-once", 17, "--at-most-once", (*pb.JobSpec).GetAtMostOnce},
 	{OnlyReadsCaches, "only-reads-caches", 17, "--cache-branch", (*pb.JobSpec).GetOnlyReadsCaches},
 	{Donors, "donors", 18, "uploads that build on earlier ones", func(s *pb.JobSpec) bool { return len(s.GetLayers().GetDonors()) > 0 }},
+	{ImageLabels, "image-labels", 18, "--image-label", func(s *pb.JobSpec) bool { return len(s.GetDocker().GetImageLabels()) > 0 }},
 	{Reopen, "reopen", 13, "a shell where a finished job ran", func(s *pb.JobSpec) bool { return s.GetReopens() != 0 || s.GetKeptOn() != "" }},
 }
 

@@ -2042,6 +2042,7 @@ type DockerJob struct {
 	Dir           string                 `protobuf:"bytes,13,opt,name=dir,proto3" json:"dir,omitempty"`                                          // the context's directory in the checkout; path stays relative to the checkout
 	NoCache       bool                   `protobuf:"varint,14,opt,name=no_cache,json=noCache,proto3" json:"no_cache,omitempty"`                  // run every step again
 	Buildkit      bool                   `protobuf:"varint,15,opt,name=buildkit,proto3" json:"buildkit,omitempty"`                               // never use Docker's classic builder
+	ImageLabels   []*Label               `protobuf:"bytes,16,rep,name=image_labels,json=imageLabels,proto3" json:"image_labels,omitempty"`       // from level 18
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2190,6 +2191,13 @@ func (x *DockerJob) GetBuildkit() bool {
 		return x.Buildkit
 	}
 	return false
+}
+
+func (x *DockerJob) GetImageLabels() []*Label {
+	if x != nil {
+		return x.ImageLabels
+	}
+	return nil
 }
 
 type isDockerJob_Dockerfile interface {
@@ -5038,7 +5046,7 @@ const file_weir_v1_job_proto_rawDesc = "" +
 	"\acommand\x18\x01 \x01(\v2\x13.weir.v1.CommandJobR\acommand\x12\x14\n" +
 	"\x05image\x18\x02 \x01(\tR\x05image\x12\x18\n" +
 	"\anetwork\x18\x03 \x01(\tR\anetwork\x12\x12\n" +
-	"\x04user\x18\x06 \x01(\tR\x04userJ\x04\b\x04\x10\x05J\x04\b\x05\x10\x06\"\xc9\x03\n" +
+	"\x04user\x18\x06 \x01(\tR\x04userJ\x04\b\x04\x10\x05J\x04\b\x05\x10\x06\"\xfc\x03\n" +
 	"\tDockerJob\x12\x1c\n" +
 	"\bcontents\x18\x01 \x01(\tH\x00R\bcontents\x12\x14\n" +
 	"\x04path\x18\x02 \x01(\tH\x00R\x04path\x12.\n" +
@@ -5059,7 +5067,8 @@ const file_weir_v1_job_proto_rawDesc = "" +
 	"\x0emore_platforms\x18\f \x03(\tR\rmorePlatforms\x12\x10\n" +
 	"\x03dir\x18\r \x01(\tR\x03dir\x12\x19\n" +
 	"\bno_cache\x18\x0e \x01(\bR\anoCache\x12\x1a\n" +
-	"\bbuildkit\x18\x0f \x01(\bR\bbuildkitB\f\n" +
+	"\bbuildkit\x18\x0f \x01(\bR\bbuildkit\x121\n" +
+	"\fimage_labels\x18\x10 \x03(\v2\x0e.weir.v1.LabelR\vimageLabelsB\f\n" +
 	"\n" +
 	"dockerfile\"9\n" +
 	"\tCustomJob\x12\x12\n" +
@@ -5495,56 +5504,57 @@ var file_weir_v1_job_proto_depIdxs = []int32{
 	27, // 18: weir.v1.CommandJob.env:type_name -> weir.v1.EnvVar
 	22, // 19: weir.v1.SandboxJob.command:type_name -> weir.v1.CommandJob
 	27, // 20: weir.v1.DockerJob.build_args:type_name -> weir.v1.EnvVar
-	1,  // 21: weir.v1.Outcome.kind:type_name -> weir.v1.OutcomeKind
-	32, // 22: weir.v1.Outcome.phases:type_name -> weir.v1.Phase
-	31, // 23: weir.v1.Outcome.usage:type_name -> weir.v1.Usage
-	4,  // 24: weir.v1.Outcome.memory_kill:type_name -> weir.v1.MemoryKill
-	2,  // 25: weir.v1.Outcome.command:type_name -> weir.v1.CommandState
-	3,  // 26: weir.v1.Outcome.machine_fault:type_name -> weir.v1.MachineFault
-	30, // 27: weir.v1.Attempt.outcome:type_name -> weir.v1.Outcome
-	35, // 28: weir.v1.Attempt.log:type_name -> weir.v1.LogInfo
-	34, // 29: weir.v1.Attempt.reservation:type_name -> weir.v1.Reservation
-	30, // 30: weir.v1.Attempt.late_outcome:type_name -> weir.v1.Outcome
-	9,  // 31: weir.v1.Job.spec:type_name -> weir.v1.JobSpec
-	0,  // 32: weir.v1.Job.state:type_name -> weir.v1.JobState
-	30, // 33: weir.v1.Job.outcome:type_name -> weir.v1.Outcome
-	33, // 34: weir.v1.Job.attempts:type_name -> weir.v1.Attempt
-	20, // 35: weir.v1.Job.concurrency:type_name -> weir.v1.Concurrency
-	55, // 36: weir.v1.Job.artifacts:type_name -> weir.v1.Artifacts
-	16, // 37: weir.v1.Job.about:type_name -> weir.v1.JobAbout
-	18, // 38: weir.v1.Job.summary:type_name -> weir.v1.JobSummary
-	7,  // 39: weir.v1.Job.shared:type_name -> weir.v1.JobAccess
-	37, // 40: weir.v1.Job.first_error:type_name -> weir.v1.FirstError
-	39, // 41: weir.v1.Pool.config:type_name -> weir.v1.PoolConfig
-	40, // 42: weir.v1.Pool.pause:type_name -> weir.v1.Pause
-	39, // 43: weir.v1.Pool.effective:type_name -> weir.v1.PoolConfig
-	6,  // 44: weir.v1.PoolConfig.learn:type_name -> weir.v1.Switch
-	6,  // 45: weir.v1.PoolConfig.steal:type_name -> weir.v1.Switch
-	56, // 46: weir.v1.PoolConfig.share_caches:type_name -> weir.v1.CacheSharing
-	6,  // 47: weir.v1.PoolConfig.terminals:type_name -> weir.v1.Switch
-	5,  // 48: weir.v1.PoolConfig.shares:type_name -> weir.v1.ShareRule
-	6,  // 49: weir.v1.PoolConfig.hold_back:type_name -> weir.v1.Switch
-	6,  // 50: weir.v1.PoolConfig.reserve_memory:type_name -> weir.v1.Switch
-	28, // 51: weir.v1.Worker.labels:type_name -> weir.v1.Label
-	40, // 52: weir.v1.Worker.pause:type_name -> weir.v1.Pause
-	49, // 53: weir.v1.Worker.revision:type_name -> weir.v1.Revision
-	48, // 54: weir.v1.Worker.disk:type_name -> weir.v1.Disk
-	47, // 55: weir.v1.Worker.missing:type_name -> weir.v1.MissingFeature
-	46, // 56: weir.v1.Worker.client_isolation:type_name -> weir.v1.ClientIsolation
-	45, // 57: weir.v1.Worker.resources:type_name -> weir.v1.WorkerResources
-	44, // 58: weir.v1.Worker.failing:type_name -> weir.v1.FailureStreak
-	43, // 59: weir.v1.Worker.blame:type_name -> weir.v1.WorkerBlame
-	42, // 60: weir.v1.Worker.death:type_name -> weir.v1.WorkerDeath
-	19, // 61: weir.v1.WorkerResources.step_limits:type_name -> weir.v1.Limits
-	52, // 62: weir.v1.Client.pools:type_name -> weir.v1.ClientInPool
-	51, // 63: weir.v1.Client.sees:type_name -> weir.v1.SharedJobs
-	7,  // 64: weir.v1.SharedJobs.access:type_name -> weir.v1.JobAccess
-	8,  // 65: weir.v1.Capability.kind:type_name -> weir.v1.CapabilityKind
-	66, // [66:66] is the sub-list for method output_type
-	66, // [66:66] is the sub-list for method input_type
-	66, // [66:66] is the sub-list for extension type_name
-	66, // [66:66] is the sub-list for extension extendee
-	0,  // [0:66] is the sub-list for field type_name
+	28, // 21: weir.v1.DockerJob.image_labels:type_name -> weir.v1.Label
+	1,  // 22: weir.v1.Outcome.kind:type_name -> weir.v1.OutcomeKind
+	32, // 23: weir.v1.Outcome.phases:type_name -> weir.v1.Phase
+	31, // 24: weir.v1.Outcome.usage:type_name -> weir.v1.Usage
+	4,  // 25: weir.v1.Outcome.memory_kill:type_name -> weir.v1.MemoryKill
+	2,  // 26: weir.v1.Outcome.command:type_name -> weir.v1.CommandState
+	3,  // 27: weir.v1.Outcome.machine_fault:type_name -> weir.v1.MachineFault
+	30, // 28: weir.v1.Attempt.outcome:type_name -> weir.v1.Outcome
+	35, // 29: weir.v1.Attempt.log:type_name -> weir.v1.LogInfo
+	34, // 30: weir.v1.Attempt.reservation:type_name -> weir.v1.Reservation
+	30, // 31: weir.v1.Attempt.late_outcome:type_name -> weir.v1.Outcome
+	9,  // 32: weir.v1.Job.spec:type_name -> weir.v1.JobSpec
+	0,  // 33: weir.v1.Job.state:type_name -> weir.v1.JobState
+	30, // 34: weir.v1.Job.outcome:type_name -> weir.v1.Outcome
+	33, // 35: weir.v1.Job.attempts:type_name -> weir.v1.Attempt
+	20, // 36: weir.v1.Job.concurrency:type_name -> weir.v1.Concurrency
+	55, // 37: weir.v1.Job.artifacts:type_name -> weir.v1.Artifacts
+	16, // 38: weir.v1.Job.about:type_name -> weir.v1.JobAbout
+	18, // 39: weir.v1.Job.summary:type_name -> weir.v1.JobSummary
+	7,  // 40: weir.v1.Job.shared:type_name -> weir.v1.JobAccess
+	37, // 41: weir.v1.Job.first_error:type_name -> weir.v1.FirstError
+	39, // 42: weir.v1.Pool.config:type_name -> weir.v1.PoolConfig
+	40, // 43: weir.v1.Pool.pause:type_name -> weir.v1.Pause
+	39, // 44: weir.v1.Pool.effective:type_name -> weir.v1.PoolConfig
+	6,  // 45: weir.v1.PoolConfig.learn:type_name -> weir.v1.Switch
+	6,  // 46: weir.v1.PoolConfig.steal:type_name -> weir.v1.Switch
+	56, // 47: weir.v1.PoolConfig.share_caches:type_name -> weir.v1.CacheSharing
+	6,  // 48: weir.v1.PoolConfig.terminals:type_name -> weir.v1.Switch
+	5,  // 49: weir.v1.PoolConfig.shares:type_name -> weir.v1.ShareRule
+	6,  // 50: weir.v1.PoolConfig.hold_back:type_name -> weir.v1.Switch
+	6,  // 51: weir.v1.PoolConfig.reserve_memory:type_name -> weir.v1.Switch
+	28, // 52: weir.v1.Worker.labels:type_name -> weir.v1.Label
+	40, // 53: weir.v1.Worker.pause:type_name -> weir.v1.Pause
+	49, // 54: weir.v1.Worker.revision:type_name -> weir.v1.Revision
+	48, // 55: weir.v1.Worker.disk:type_name -> weir.v1.Disk
+	47, // 56: weir.v1.Worker.missing:type_name -> weir.v1.MissingFeature
+	46, // 57: weir.v1.Worker.client_isolation:type_name -> weir.v1.ClientIsolation
+	45, // 58: weir.v1.Worker.resources:type_name -> weir.v1.WorkerResources
+	44, // 59: weir.v1.Worker.failing:type_name -> weir.v1.FailureStreak
+	43, // 60: weir.v1.Worker.blame:type_name -> weir.v1.WorkerBlame
+	42, // 61: weir.v1.Worker.death:type_name -> weir.v1.WorkerDeath
+	19, // 62: weir.v1.WorkerResources.step_limits:type_name -> weir.v1.Limits
+	52, // 63: weir.v1.Client.pools:type_name -> weir.v1.ClientInPool
+	51, // 64: weir.v1.Client.sees:type_name -> weir.v1.SharedJobs
+	7,  // 65: weir.v1.SharedJobs.access:type_name -> weir.v1.JobAccess
+	8,  // 66: weir.v1.Capability.kind:type_name -> weir.v1.CapabilityKind
+	67, // [67:67] is the sub-list for method output_type
+	67, // [67:67] is the sub-list for method input_type
+	67, // [67:67] is the sub-list for extension type_name
+	67, // [67:67] is the sub-list for extension extendee
+	0,  // [0:67] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_job_proto_init() }

@@ -38,7 +38,8 @@ var docker = Kind{
 		f.BoolVar(&d.Squash, "squash", false, "squash the image into one layer, if the worker's engine can")
 		f.BoolVar(&d.IncludeGit, "include-git", false,
 			"give an upload a short .git (the default for a command of weir run), or keep .git in a Dockerfile's build context")
-		pushes := f.StringArray("push", nil, "push the image to this `REPOSITORY:TAG`, which the worker must allow; may be repeated")
+		pushes := f.StringArray("push", nil, "push the image to this `REPOSITORY:TAG`, which the worker must allow; may be repeated, or have one on each line")
+		labels := f.StringArray("image-label", nil, "label for the image, as `NAME=VALUE`; may be repeated, or have one on each line")
 		f.StringArrayVar(&d.CacheFrom, "cache-from", nil, "import the build cache from this registry `reference`; may be repeated")
 		f.StringVar(&d.CacheTo, "cache-to", "", "export the build cache to this registry `reference`; the worker must allow it")
 		return func(s *Submission) error {
@@ -52,7 +53,14 @@ var docker = Kind{
 				d.Dockerfile = &pb.DockerJob_Contents{Contents: string(text)}
 			}
 			d.BuildArgs = BuildArgs(*args, os.LookupEnv)
-			d.Push, d.MorePushes = splitFirst(*pushes)
+			d.Push, d.MorePushes = splitFirst(splitLines(*pushes))
+			if slices.ContainsFunc(*pushes, isBlank) {
+				s.Warnings = append(s.Warnings, "--push is empty, so it pushes nothing")
+			}
+			for _, text := range splitLines(*labels) {
+				name, value, _ := strings.Cut(text, "=")
+				d.ImageLabels = append(d.ImageLabels, &pb.Label{Name: strings.TrimSpace(name), Value: value})
+			}
 			d.Platform, d.MorePlatforms = splitFirst(*platforms)
 			if path.Clean(s.Dir) != "." {
 				d.Dir = s.Dir
@@ -85,6 +93,14 @@ func BuildArgs(texts []string, lookup func(name string) (string, bool)) (args []
 		}
 	}
 	return args
+}
+
+func isBlank(text string) bool { return strings.TrimSpace(text) == "" }
+
+// splitLines returns the lines of a flag's values that are not blank.
+func splitLines(values []string) []string {
+	lines := strings.FieldsFunc(strings.Join(values, "\n"), func(r rune) bool { return r == '\n' || r == '\r' })
+	return slices.DeleteFunc(lines, isBlank)
 }
 
 // splitFirst removes duplicates from a flag's values, and returns the first value and the rest. It
@@ -130,6 +146,9 @@ func showDocker(d *pb.DockerJob) []Row {
 	for _, name := range jobkind.Pushes(d) {
 		rows = append(rows, Row{Title: "push", Text: name})
 	}
+	for _, l := range d.ImageLabels {
+		rows = append(rows, Row{Title: "image label", Text: l.Name + "=" + l.Value})
+	}
 	return rows
 }
 
@@ -151,7 +170,7 @@ func checkDocker(s *pb.JobSpec) error {
 	if err := checkDockerfile(d, hasSource(s)); err != nil {
 		return err
 	}
-	if err := cmp.Or(checkBuildArgs(d.BuildArgs), checkPlatforms(d)); err != nil {
+	if err := cmp.Or(checkBuildArgs(d.BuildArgs), checkImageLabels(d.ImageLabels), checkPlatforms(d)); err != nil {
 		return err
 	}
 	switch t := d.Target; {
@@ -191,6 +210,20 @@ func checkBuildArgs(args []*pb.EnvVar) error {
 		}
 	}
 	return checkVariables("build argument", args)
+}
+
+func checkImageLabels(labels []*pb.Label) error {
+	const maxLabels, maxBytes = 256, 32 << 10
+	if len(labels) > maxLabels {
+		return fmt.Errorf("the image has %d labels, at most %d are allowed", len(labels), maxLabels)
+	}
+	for _, l := range labels {
+		text := l.GetName() + l.GetValue()
+		if l.GetName() == "" || strings.Contains(l.Name, "=") || strings.Contains(text, "\x00") || len(text) > maxBytes {
+			return fmt.Errorf("image label %s: want NAME=VALUE, with at most %d bytes and no zero byte", Quote(l.GetName()), maxBytes)
+		}
+	}
+	return nil
 }
 
 func checkPlatforms(d *pb.DockerJob) error {

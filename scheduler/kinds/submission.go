@@ -15,13 +15,13 @@ import (
 
 // Submission is a job whose spec is being built from the command line.
 type Submission struct {
-	Spec    *pb.JobSpec    // the spec to fill in
-	Command *pb.CommandJob // for kinds that run a command
-	Dir     string         // for kinds that take --dir without a command
-	Network string         // for kinds that run a command; empty: the kind's default
-	Stdin   io.Reader
-	Secrets []string // ids of the secrets that the job uses; nil: any
-	Unset   []string // the names in --env that the environment lacks
+	Spec     *pb.JobSpec    // the spec to fill in
+	Command  *pb.CommandJob // for kinds that run a command
+	Dir      string         // for kinds that take --dir without a command
+	Network  string         // for kinds that run a command; empty: the kind's default
+	Stdin    io.Reader
+	Secrets  []string // ids of the secrets that the job uses; nil: any
+	Warnings []string // about flags that have no effect
 }
 
 // Options are the flags of all kinds.
@@ -223,7 +223,7 @@ func namesIn(f *pflag.FlagSet) (names []string) {
 	return names
 }
 
-// lookUpVariables turns each bare NAME into NAME=VALUE, or moves it to s.Unset.
+// lookUpVariables turns each bare NAME into NAME=VALUE, or drops it with a warning.
 func (s *Submission) lookUpVariables(given []string) (pairs []string) {
 	for _, text := range given {
 		value, isSet := os.LookupEnv(text)
@@ -233,7 +233,7 @@ func (s *Submission) lookUpVariables(given []string) (pairs []string) {
 		case isSet:
 			pairs = append(pairs, text+"="+value)
 		default:
-			s.Unset = append(s.Unset, text)
+			s.Warnings = append(s.Warnings, fmt.Sprintf("--env %s: that variable is not set here, so the job does not get it", text))
 		}
 	}
 	return pairs

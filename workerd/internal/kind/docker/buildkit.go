@@ -191,6 +191,9 @@ func (b *BuildKit) buildCommandLine(r Request) []string {
 	for _, a := range r.buildArgs() {
 		args = append(args, "--opt", "build-arg:"+a)
 	}
+	for _, l := range r.Job.GetImageLabels() {
+		args = append(args, "--opt", "label:"+l.Name+"="+l.Value)
+	}
 	if host := r.scopeHost(); host != "" {
 		args = append(args, "--opt", "build-arg:"+namespaceArg+"="+r.cacheNamespace(), "--opt", "add-hosts="+host+"="+scopeAddress)
 	}

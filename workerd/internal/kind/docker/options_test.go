@@ -17,6 +17,9 @@ import (
 	v1 "github.com/google/go-containerregistry/pkg/v1"
 	"github.com/google/go-containerregistry/pkg/v1/remote"
 
+	"encoding/json"
+
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/enginetest"
 	"github.com/weirbuild/weir/workerd/internal/kind/docker"
@@ -248,4 +251,30 @@ func testSeveralPlatforms(b *fixture) {
 
 func testSeveralPlatformsRefused(b *fixture) {
 	b.mustFail(nil, twoPlatforms(b), "cannot build one image for several platforms")
+}
+
+func testImageLabels(b *fixture) {
+	const text = `a,b=c "$PATH" 'x' \\ é `
+	for _, squash := range []bool{false, true} {
+		job := inlineJob("FROM busybox\nLABEL text=old\nRUN touch /labelled\n")
+		job.Squash, job.Push = squash, b.registry.host+"/app:labels"
+		job.ImageLabels = []*pb.Label{{Name: "text", Value: text}, {Name: "--empty"}}
+		b.mustBuild(nil, job)
+		var image struct {
+			Config struct{ Labels map[string]string }
+		}
+		testenv.Must(b, json.Unmarshal(b.readImageConfig("app:labels"), &image))
+		if got := image.Config.Labels; !maps.Equal(got, map[string]string{"text": text, "--empty": ""}) {
+			b.Errorf("with squash %v, the labels are %q", squash, got)
+		}
+	}
+}
+
+func (b *fixture) readImageConfig(name string) []byte {
+	b.Helper()
+	image, err := remote.Image(b.registry.ref(b, name))
+	testenv.Must(b, err)
+	config, err := image.RawConfigFile()
+	testenv.Must(b, err)
+	return config
 }

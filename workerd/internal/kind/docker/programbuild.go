@@ -249,6 +249,9 @@ func (p *Program) buildArguments(r Request) []string {
 	for _, a := range r.buildArgs() {
 		args = append(args, "--build-arg="+a) // as one argument, because a name may look like a flag
 	}
+	for _, l := range job.GetImageLabels() {
+		args = append(args, "--label="+l.Name+"="+l.Value)
+	}
 	if p.usesBuildKit(r) {
 		progress := "plain"
 		if p.rawjson {
