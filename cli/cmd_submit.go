@@ -309,7 +309,7 @@ func (o *submitOptions) submitAndFollow(ctx context.Context, e *cmdenv.Env, cl *
 	if reply.Repeat && (o.ciStep != "" || o.requestKey != "") {
 		cistep.NoteOldResult(ctx, e, cl, reply.Job)
 	}
-	e.SetJobOutput(reply.Job)
+	e.SetStepOutput("job", jobview.FormatID(reply.Job))
 	if o.detach {
 		return printSubmitted(e, reply)
 	}
@@ -331,6 +331,7 @@ func (o *submitOptions) submitAndFollow(ctx context.Context, e *cmdenv.Env, cl *
 	o.files.ExplainFailedStart(ctx, e, job)
 	err = o.files.DownloadResult(ctx, e, cl, job, err)
 	e.CI.FinishJob(err)
+	jobview.SetDigestOutput(e, req.Spec, job)
 	if e.CI != nil && job.GetOutcome().GetLackedGitObject() {
 		e.WarnOnRunPage(layers.MissedHistoryWarning + layers.MissedHistoryAdvice)
 	}

@@ -43,7 +43,7 @@ func TestProof(t *testing.T) {
 	} {
 		needs, err := json.MarshalIndent(c.needs, "", "  ")
 		r.Must(err)
-		r.check([]step{{"bash", script, []string{c.variable, "NEEDS=" + string(needs)}}}, c.code, c.says)
+		r.check([]step{{shell: "bash", script: script, env: []string{c.variable, "NEEDS=" + string(needs)}}}, c.code, c.says)
 	}
 
 	// Gitea may check out an older commit than the one that gets the status.
@@ -51,6 +51,6 @@ func TestProof(t *testing.T) {
 	r.Must(err)
 	r.setVariables(onGitea, "GITHUB_EVENT_NAME=pull_request", "STATUS=weir", "NEEDS="+string(needs))
 	withoutServer := "curl() { :; }\n" + script
-	r.check([]step{{"bash", withoutServer, []string{"COMMIT=" + r.commit}}}, 0, "The build succeeded")
-	r.check([]step{{"bash", withoutServer, []string{"COMMIT=" + r.commitTest("newer")}}}, 1, "An older commit")
+	r.check([]step{{shell: "bash", script: withoutServer, env: []string{"COMMIT=" + r.commit}}}, 0, "The build succeeded")
+	r.check([]step{{shell: "bash", script: withoutServer, env: []string{"COMMIT=" + r.commitTest("newer")}}}, 1, "An older commit")
 }

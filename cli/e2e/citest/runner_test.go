@@ -32,6 +32,7 @@ type runner struct {
 type step struct {
 	shell, script string
 	env           []string
+	id            string
 }
 
 const (
@@ -100,8 +101,8 @@ func (r *runner) signalWhenLasting(signal syscall.Signal) {
 
 // actionStep is a step of a workflow or an action for GitHub.
 type actionStep struct {
-	Uses, Run string
-	With, Env map[string]string
+	ID, Uses, Run string
+	With, Env     map[string]string
 }
 
 var expression = regexp.MustCompile(`\$\{\{ (.*?) \}\}`)
@@ -116,7 +117,7 @@ func (s actionStep) toStep(values map[string]string) step {
 	for name, value := range s.Env {
 		env = append(env, name+"="+fillIn(value, values))
 	}
-	return step{shell: "bash", script: s.Run, env: env}
+	return step{shell: "bash", script: s.Run, env: env, id: s.ID}
 }
 
 // listActionSteps returns the steps of a composite action. The defaults that users fill in come from

@@ -102,18 +102,18 @@ func (e *Env) WarnOnRunPage(text string) {
 	e.CI.system.warn(e.CI, text)
 }
 
-// SetJobOutput sets the CI step's output "job" to the job's id, if the CI system has step outputs.
-func (e *Env) SetJobOutput(job uint64) {
+// SetStepOutput sets an output of the CI step, if the CI system has step outputs. value must be one line.
+func (e *Env) SetStepOutput(name, value string) {
 	if e.CI == nil || os.Getenv(e.CI.system.outputs) == "" {
 		return
 	}
 	file, err := os.OpenFile(os.Getenv(e.CI.system.outputs), os.O_WRONLY|os.O_APPEND|os.O_CREATE, 0o666)
 	if err == nil {
-		_, err = fmt.Fprintf(file, "job=%d\n", job)
+		_, err = fmt.Fprintf(file, "%s=%s\n", name, value)
 		err = errors.Join(err, file.Close())
 	}
 	if err != nil {
-		e.WarnOnRunPage(fmt.Sprintf("The step does not get the output \"job\": %v", err))
+		e.WarnOnRunPage(fmt.Sprintf("The step does not get the output %q: %v", name, err))
 	}
 }
 

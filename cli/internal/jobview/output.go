@@ -8,6 +8,7 @@ import (
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/ui"
+	"github.com/weirbuild/weir/internal/lazyregexp"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/longoutput"
 	"github.com/weirbuild/weir/proto/pb"
@@ -61,4 +62,14 @@ func OutputLines(j *pb.Job) (lines []string) {
 		lines = append(lines, out)
 	}
 	return lines
+}
+
+var pushedDigest = lazyregexp.New(`^\S+@(sha256:[0-9a-f]{64})`)
+
+// SetDigestOutput gives the CI step the output "digest", if its job has pushed an image.
+func SetDigestOutput(e *cmdenv.Env, spec *pb.JobSpec, j *pb.Job) {
+	match := pushedDigest.FindStringSubmatch(j.GetOutcome().GetOutput())
+	if match != nil && spec.GetDocker().GetPush() != "" {
+		e.SetStepOutput("digest", match[1])
+	}
 }

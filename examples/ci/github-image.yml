@@ -1,0 +1,36 @@
+# .github/workflows/image.yml: builds an image, and pushes it with the tags and labels of the commit.
+name: image
+on:
+  push:
+    branches: [main]
+    tags: ['v*']
+permissions:
+  contents: read
+env:
+  IMAGE: registry.example.org/team/app
+jobs:
+  image:
+    runs-on: ubuntu-latest
+    steps:
+      - uses: actions/checkout@v4
+      - uses: ./.github/actions/setup-weir
+      - uses: docker/login-action@v3 # writes ~/.docker/config.json
+        with:
+          registry: registry.example.org
+          username: ${{ vars.REGISTRY_USER }}
+          password: ${{ secrets.REGISTRY_TOKEN }}
+      - id: meta
+        uses: docker/metadata-action@v5
+        with:
+          images: ${{ env.IMAGE }}
+      - id: build
+        run: |
+          exec weir run --ci auto --cancel-on-disconnect --dockerfile Dockerfile --cache-hint "$IMAGE" \
+            --image-label "$LABELS" --push "$TAGS" --secret "docker-config:$HOME/.docker/config.json"
+        env:
+          WEIR_CAPABILITY: ${{ secrets.WEIR_CAPABILITY }}
+          LABELS: ${{ steps.meta.outputs.labels }}
+          TAGS: ${{ steps.meta.outputs.tags }}
+      - run: echo "Pushed $IMAGE@$DIGEST"
+        env:
+          DIGEST: ${{ steps.build.outputs.digest }}
