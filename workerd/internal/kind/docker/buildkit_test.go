@@ -56,7 +56,7 @@ func TestBuildKit(t *testing.T) {
 		"cancel": testCancel, "time limit": (*fixture).checkTimeLimit, "background": testBackgroundProcesses,
 		"sent as text": testInlineDockerfile, "squashed": testSquash, "scopes": testCacheScopes, "arguments": testBuildArguments,
 		"fresh": testNoCacheAndPull, "pushes": testSeveralPushes, "shm": testSharedMemory, "platforms": testSeveralPlatforms,
-		"labels":   testImageLabels,
+		"labels": testImageLabels, "refused pushes": testRefusedPushes,
 		"discreet": testPushRevealsNothing, "files": testFiles, "files of platforms": testFilesOfSeveralPlatforms,
 		"replaced files": testReplacedFiles, "times of uploads": testUploadTimes,
 		"output in a cache mount": testOutputInCacheMount, "output in a base image": testOutputInBaseImage,

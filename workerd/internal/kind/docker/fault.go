@@ -64,9 +64,25 @@ var (
 		`(?i): 40[13] (unauthorized|forbidden)|authentication required|no basic auth credentials|insufficient_scope|access denied|denied: requested access|unauthorized: `)
 	// retryablePattern matches answers after which the build may succeed later, or on another worker.
 	retryablePattern = lazyregexp.New(`(?i)status.*: (5[0-9][0-9]|429|408)\b|response status (5[0-9][0-9]|429|408)\b|toomanyrequests`)
+	// refusalPattern matches how engines print the error in a registry's answer: by one of the protocol's
+	// codes, or with a prefix of their own. They leave out the status.
+	refusalPattern = lazyregexp.New(
+		`(?:^|: )(denied|unauthorized|unsupported|unknown|(?:tag|name|manifest|size) invalid|error from registry)(?::|$)`)
+	// busyPattern matches the words of a rate limit or an outage whose status the engine has left out.
+	busyPattern = lazyregexp.New(`(?i)rate ?limit|too many requests|unavailable|internal server error|unknown error`)
 	// noSuchHostPattern matches a failed name lookup: the host does not exist, or the network is down.
 	noSuchHostPattern = lazyregexp.New(`no such host`)
 )
+
+// findRefusal returns the kind of a registry's refusal, or "" if the failure may be an outage. The rest
+// of the text may differ each time, by the id of a request or a layer.
+func findRefusal(reason string) string {
+	match := refusalPattern.FindStringSubmatch(reason)
+	if match == nil || retryablePattern.MatchString(reason) || busyPattern.MatchString(reason) {
+		return ""
+	}
+	return match[1]
+}
 
 func isPermanentFailure(reason string) bool {
 	return !retryablePattern.MatchString(reason) && (rejectedPattern.MatchString(reason) || deniedPattern.MatchString(reason))

@@ -7,6 +7,7 @@ import (
 	"context"
 	"encoding/base64"
 	"errors"
+	"fmt"
 	"io"
 	"log"
 	"net/http"
@@ -224,6 +225,9 @@ type registryFault struct {
 	left int
 	when func(*http.Request) bool
 	cuts bool // close the connection instead of returning an error
+
+	status int
+	body   string
 }
 
 func (s *flakyRegistry) ServeHTTP(w http.ResponseWriter, r *http.Request) {
@@ -236,10 +240,12 @@ func (s *flakyRegistry) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		<-r.Context().Done()
 		return
 	}
-	if fails, cuts := s.nextFault(r); cuts {
+	if fault := s.nextFault(r); fault != nil && fault.cuts {
 		panic(http.ErrAbortHandler) // closes the connection without an answer
-	} else if fails {
-		http.Error(w, "stumbled", http.StatusInternalServerError)
+	} else if fault != nil {
+		w.Header().Set("Content-Type", "application/json")
+		w.WriteHeader(fault.status)
+		fmt.Fprint(w, fault.body)
 		return
 	}
 	s.real.ServeHTTP(w, r)
@@ -288,7 +294,7 @@ func (s *flakyRegistry) requireLogin(user, pass string) []byte {
 
 // failNext fails the next n requests for which when returns true, until end is called.
 func (s *flakyRegistry) failNext(n int, when func(*http.Request) bool) (end func()) {
-	return s.addFault(&registryFault{left: n, when: when})
+	return s.addFault(&registryFault{left: n, when: when, status: http.StatusInternalServerError, body: "stumbled"})
 }
 
 // disconnectNext is like failNext, but closes the connections of the requests.
@@ -327,16 +333,16 @@ func (s *flakyRegistry) shouldStall(r *http.Request) bool {
 	return s.hang != nil && s.hang(r)
 }
 
-func (s *flakyRegistry) nextFault(r *http.Request) (fails, cuts bool) {
+func (s *flakyRegistry) nextFault(r *http.Request) *registryFault {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, fault := range s.faults {
 		if fault.left > 0 && fault.when(r) {
 			fault.left--
-			return true, fault.cuts
+			return fault
 		}
 	}
-	return false, false
+	return nil
 }
 
 // publishVersion pushes busybox with the file /version.

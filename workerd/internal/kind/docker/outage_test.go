@@ -162,3 +162,23 @@ func (s *flakyRegistry) readImageFile(t testing.TB, image, path string) string {
 		}
 	}
 }
+
+func testRefusedPushes(b *fixture) {
+	job := inlineJob("FROM scratch\nWORKDIR /refused\n")
+	job.Push = b.registry.host + "/app/immutable:1"
+	answer := func(count, status int, code string) (end func()) {
+		body := fmt.Sprintf(`{"errors":[{"code":%q,"message":"its own words"}]}`, code)
+		return b.registry.addFault(&registryFault{left: count, when: isManifestPush("app/immutable"), status: status, body: body})
+	}
+	for code, status := range map[string]int{"DENIED": 403, "TAG_INVALID": 400, "PRECONDITION": 412} {
+		end := answer(1000, status, code)
+		b.mustFail(nil, job, "its own words")
+		end()
+	}
+	for _, status := range []int{429, 503} {
+		end := answer(3, status, "UNKNOWN")
+		job.Push += "1"
+		b.mustBuild(nil, job)
+		end()
+	}
+}

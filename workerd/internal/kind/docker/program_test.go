@@ -57,7 +57,7 @@ func TestDocker(t *testing.T) {
 		"background": testBackgroundProcesses, "retries": testDockerRetries, "files": testFiles, "moved": testMovedBaseTag,
 		"squashed": testSquash, "scopes": testCacheScopes, "arguments": testBuildArguments, "fresh": testNoCacheAndPull,
 		"pushes": testSeveralPushes, "shm": testSharedMemory, "platforms": testSeveralPlatformsRefused, "replaced files": testReplacedFiles,
-		"labels": testImageLabels,
+		"labels": testImageLabels, "refused pushes": testRefusedPushes,
 	})
 	b.runWithSharedExecutor(subtests{
 		"classic": testClassicBuilder, "killed": testDockerKilledClient, "secrets": testSecrets, "images": testDockerImages,
@@ -105,7 +105,7 @@ func TestContainerdStoreInFull(t *testing.T) {
 		"context": testDockerContext, "push": testPush, "failures": testDockerFailures, "cancel": testDockerCancel,
 		"background": testBackgroundProcesses, "retries": testDockerRetries, "scopes": testCacheScopes, "arguments": testBuildArguments,
 		"fresh": testNoCacheAndPull, "pushes": testSeveralPushes, "shm": testSharedMemory, "random histories": testLongHistory,
-		"labels":          testImageLabels,
+		"labels": testImageLabels, "refused pushes": testRefusedPushes,
 		"directory modes": testDirectoryModes, "output in a cache mount": testOutputInCacheMount, "output in a base image": testOutputInBaseImage,
 	})
 	b.runWithSharedExecutor(subtests{

@@ -24,7 +24,10 @@ const (
 // by pinging them, not by the text of the error.
 func (e *Executor) retryTransient(ctx context.Context, out io.Writer, do func() error) error {
 	failures, lookupFailures := 0, 0
+	var refusal string // of the latest try
 	return outage.Waiter{Limit: e.cfg.Outage}.Do(ctx, out, func(ctx context.Context) error {
+		lastRefusal := refusal
+		refusal = ""
 		if e.available.isEngineDown() {
 			if err := e.available.pingEngine(ctx); err != nil {
 				return err
@@ -48,11 +51,14 @@ func (e *Executor) retryTransient(ctx context.Context, out io.Writer, do func() 
 		}
 		if !e.available.checkRegistryDown(ctx, transient.Remote) {
 			failures++
+			refusal = findRefusal(transient.Text)
 		}
 		if noSuchHostPattern.MatchString(transient.Text) && !e.available.isKnownRegistry(transient.Remote) {
 			lookupFailures++
 		}
 		switch {
+		case transient.Remote != "" && refusal != "" && refusal == lastRefusal:
+			return &jobfault.Failure{Text: transient.Text, Remote: transient.Remote}
 		case lookupFailures == hostTries:
 			return &jobfault.Failure{Text: transient.Text}
 		case transient.Remote == "" && failures == engineTries:
