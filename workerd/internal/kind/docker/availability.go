@@ -97,6 +97,9 @@ func (r *availability) checkRegistryDown(ctx context.Context, image string) bool
 		return false
 	}
 	r.markUnreachable(host)
+	if r.unreadyReason() != "" {
+		r.probeKnownRegistries(ctx, host)
+	}
 	return true
 }
 
@@ -223,10 +226,21 @@ func (r *availability) probeOutage(ctx context.Context) {
 	if r.pingEngine(ctx) != nil { // unreadyReason reports the error
 		return
 	}
+	r.probeKnownRegistries(ctx, "")
+}
+
+// probeKnownRegistries pings all known registries but one. Any answer shows that the network works.
+func (r *availability) probeKnownRegistries(ctx context.Context, except string) {
 	r.mu.Lock()
-	host := r.unreachable
+	hosts := slices.Collect(maps.Keys(r.registries))
 	r.mu.Unlock()
-	r.probeRegistry(ctx, host)
+	var probes sync.WaitGroup
+	defer probes.Wait()
+	for _, host := range hosts {
+		if host != except {
+			probes.Go(func() { r.probeRegistry(ctx, host) })
+		}
+	}
 }
 
 // probeEngineOnlyRegistries pings the registries that only the engine seems to reach. A registry is wrongly

@@ -27,7 +27,13 @@ func (e *stubEngine) Ping(context.Context) error { return e.err }
 // If a registry that jobs have used successfully is unreachable, and no other one answers, the worker has
 // no network. A registry that jobs have only named proves nothing.
 func TestAvailabilityTracksUnreachableRegistries(t *testing.T) {
-	one, two := httptest.NewServer(http.NotFoundHandler()), httptest.NewServer(http.NotFoundHandler())
+	var isOffline atomic.Bool
+	one := httptest.NewServer(http.NotFoundHandler())
+	two := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {
+		if isOffline.Load() {
+			panic(http.ErrAbortHandler)
+		}
+	}))
 	defer two.Close()
 	image := func(s *httptest.Server) string { return strings.TrimPrefix(s.URL, "http://") + "/app:1" }
 	engine := &stubEngine{}
@@ -49,10 +55,14 @@ func TestAvailabilityTracksUnreachableRegistries(t *testing.T) {
 	r.recordUsedImages([]string{image(one), image(two), ""})
 	silent(image(one), false)
 	one.Close()
+	isOffline.Store(true)
 	silent(image(one), true)
 	ready(false)
 	r.probeOutage(t.Context())
 	ready(false)
+	isOffline.Store(false)
+	r.probeOutage(t.Context())
+	ready(true)
 	silent(image(two), false)
 	ready(true)
 	silent(image(one), true) // this registry is now known to be the only one that is down
