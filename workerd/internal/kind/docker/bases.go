@@ -39,7 +39,7 @@ var (
 	stepLine     = lazyregexp.New(`^#[0-9]+ (\[.*)`)
 	pinnedBase   = lazyregexp.New(`^\[[^\]]*\] FROM (\S+@sha256:[0-9a-f]{64})$`)
 	metadataBase = lazyregexp.New(`^\[(?:\S+ )?internal\] load metadata for (\S+)$`)
-	classicBase  = lazyregexp.New(`^Step [0-9]+/[0-9]+ : FROM (?:--platform=\S+ )?(\S+)`)
+	classicBase  = lazyregexp.New(`(?i)^Step [0-9]+/[0-9]+ : FROM (?:--platform=\S+ )?(\S+)`)
 	classicCopy  = lazyregexp.New(`(?i)^Step [0-9]+/[0-9]+ : COPY (?:--\S+ )*--from="?([^\s"]+)`)
 	classicImage = lazyregexp.New(`^ ---> ([0-9a-f]{12})$`)
 )
