@@ -19,6 +19,7 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/proto/jobkind"
+	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/internal/outage"
 	"github.com/weirbuild/weir/workerd/misconfig"
 	"github.com/weirbuild/weir/workerd/supervise"
@@ -117,11 +118,20 @@ func (b *BuildKit) Build(ctx context.Context, r Request, out io.Writer) error {
 	}
 	if names := jobkind.Pushes(r.Job); len(names) > 0 {
 		args = append(args, "--output", `type=image,push=true,"name=`+strings.Join(names, ",")+`"`, "--metadata-file", reportFile(r))
+		if slices.ContainsFunc(r.Job.BuildArgs, asksForInlineCache) {
+			args = append(args, "--export-cache", "type=inline")
+		}
 	}
 	if r.StageFile != "" {
 		args = append(args, "--output", `type=tar,"dest=`+r.StageFile+`"`)
 	}
 	return b.runBuild(ctx, r, args, n)
+}
+
+// asksForInlineCache reports whether a build argument is the one that buildx turns into an export.
+func asksForInlineCache(a *pb.EnvVar) bool {
+	isTrue, _ := strconv.ParseBool(a.GetValue())
+	return a.GetName() == "BUILDKIT_INLINE_CACHE" && isTrue
 }
 
 // transferPolicy is a source policy for the transfer of a context, which buildkitd receives into its copy of an earlier one.

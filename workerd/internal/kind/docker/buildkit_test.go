@@ -56,7 +56,7 @@ func TestBuildKit(t *testing.T) {
 		"cancel": testCancel, "time limit": (*fixture).checkTimeLimit, "background": testBackgroundProcesses,
 		"sent as text": testInlineDockerfile, "squashed": testSquash, "scopes": testCacheScopes, "arguments": testBuildArguments,
 		"fresh": testNoCacheAndPull, "pushes": testSeveralPushes, "shm": testSharedMemory, "platforms": testSeveralPlatforms,
-		"labels": testImageLabels, "refused pushes": testRefusedPushes,
+		"labels": testImageLabels, "refused pushes": testRefusedPushes, "inline cache": testInlineCache,
 		"discreet": testPushRevealsNothing, "files": testFiles, "files of platforms": testFilesOfSeveralPlatforms,
 		"replaced files": testReplacedFiles, "times of uploads": testUploadTimes,
 		"output in a cache mount": testOutputInCacheMount, "output in a base image": testOutputInBaseImage,
@@ -320,5 +320,14 @@ func testDaemonDown(b *fixture, d *dockertest.BuildKit) {
 	}
 	if _, err := docker.OpenBuildKit(b.Context(), b.engineConfig(d)); err == nil || !strings.Contains(err.Error(), "--buildkit-addr") {
 		b.Errorf("opened without a daemon: %v", err)
+	}
+}
+
+func testInlineCache(b *fixture) {
+	job := inlineJob("FROM busybox\nRUN touch /inline\n")
+	job.Push, job.BuildArgs = b.registry.host+"/app:inline", []*pb.EnvVar{{Name: "BUILDKIT_INLINE_CACHE", Value: "1"}}
+	b.mustBuild(nil, job)
+	if config := string(b.readImageConfig("app:inline")); !strings.Contains(config, "moby.buildkit.cache.v0") {
+		b.Errorf("the image has no cache: %s", config)
 	}
 }
