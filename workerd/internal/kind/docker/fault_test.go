@@ -113,8 +113,8 @@ func TestLoginAdvice(t *testing.T) {
 // The engine's description names its missing features, and how to get them.
 func TestProgramDescribesMissingFeatures(t *testing.T) {
 	for want, p := range map[string]*Program{
-		"Docker 28.2 without BuildKit":  {version: "28.2"},
-		"but not for jobs with secrets": {version: "28.2", buildkit: true, buildx: "/buildx"},
+		"Docker 28.2 without BuildKit":  {server: "28.2"},
+		"but not for jobs with secrets": {server: "28.2", buildkit: true, buildx: "/buildx"},
 	} {
 		if said := p.String(); !strings.Contains(said, want) || !strings.HasSuffix(said, ": "+installBuildxAdvice) {
 			t.Errorf("%q does not say %q", said, want)

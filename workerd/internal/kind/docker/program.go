@@ -72,6 +72,10 @@ func OpenProgram(ctx context.Context, c EngineConfig) (*Program, error) {
 	if err != nil {
 		return nil, err
 	}
+	if !ok && p.isPodman(ctx) {
+		return nil, misconfig.Errorf("%s is Podman, whose command line weir cannot use: "+
+			"install Docker's client, and give Podman's socket in DOCKER_HOST; or use buildkitd", program)
+	}
 	if !ok {
 		return nil, fmt.Errorf("ask Docker's daemon: %s: start it, or give its address in DOCKER_HOST", versions)
 	}
@@ -99,15 +103,22 @@ func OpenProgram(ctx context.Context, c EngineConfig) (*Program, error) {
 	return p, p.removeLeftoverImages(ctx, c.Dir)
 }
 
+// isPodman reports whether docker is really Podman. Through a link, its version names it docker, but its help does not.
+func (p *Program) isPodman(ctx context.Context) bool {
+	var help strings.Builder
+	_, _ = p.runDocker(ctx, p.answerTimeout, &help, "version", "--help") // the next command reports a broken program
+	return strings.Contains(strings.ToLower(help.String()), "podman")
+}
+
 func (p *Program) String() string {
 	switch {
 	case !p.buildkit:
-		return "Docker " + p.version + " without BuildKit: no secrets for steps, no Dockerfiles that need BuildKit, " +
+		return "Docker " + p.server + " without BuildKit: no secrets for steps, no Dockerfiles that need BuildKit, " +
 			"and no cache once two clients have built here: " + installBuildxAdvice
 	case p.recordPolicy == recordsPermanent, p.mixesStepOutput():
-		return "Docker " + p.version + " with BuildKit, but not for jobs with secrets: " + installBuildxAdvice
+		return "Docker " + p.server + " with BuildKit, but not for jobs with secrets: " + installBuildxAdvice
 	}
-	return "Docker " + p.version + " with BuildKit"
+	return "Docker " + p.server + " with BuildKit"
 }
 
 // findBuildKit detects whether this client can build with BuildKit. Versions 19 and 20 have it built in;
