@@ -33,6 +33,8 @@ type buildState struct {
 	owner   spec.User // owner of workdir, if that directory must be created
 	shell   []string
 	builds  map[string]string // results of nested builds, by name
+
+	lastCopy commitCopy
 }
 
 // checkSecrets fails before anything runs if a secret of the spec has no value.

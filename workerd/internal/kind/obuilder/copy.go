@@ -3,6 +3,7 @@
 package obuilder
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/hex"
@@ -13,8 +14,10 @@ import (
 	"path"
 	"strings"
 	"syscall"
+	"time"
 
 	"github.com/weirbuild/weir/internal/obuilder/spec"
+	"github.com/weirbuild/weir/internal/retry"
 	"github.com/weirbuild/weir/workerd/internal/container/engine"
 	"github.com/weirbuild/weir/workerd/internal/container/inroot"
 	"github.com/weirbuild/weir/workerd/internal/jobfault"
@@ -66,14 +69,40 @@ func (b *build) scanAndCopy(ctx context.Context, c *buildState, op spec.Copy, in
 		}
 		input.Items = append(input.Items, it)
 	}
+	id := engine.ComputeID("copy", input)
+	var second time.Time
+	if b.Lazy != nil && op.From == "" {
+		second = c.lastCopy.chooseSecond(c.base)
+		c.lastCopy = commitCopy{result: id, second: second}
+	}
 	return b.advanceBy(ctx, c, engine.Step{
-		ID:             engine.ComputeID("copy", input),
+		ID:             id,
 		Base:           c.base,
 		BorrowsContext: true,
 		Produce: func(ctx context.Context, dir string, _ io.Writer) error {
-			return copyInto(ctx, dir, root, input)
+			if err := copyInto(ctx, dir, root, input, second); err != nil {
+				return err
+			}
+			// The files of the next step must be newer, although the kernel dates them by a clock that lags.
+			const clockTick = 10 * time.Millisecond
+			return retry.Sleep(ctx, min(time.Until(second.Add(clockTick)), time.Second+clockTick))
 		},
 	})
+}
+
+// commitCopy is a copy of a commit's files. They all get one time, since the order in which git wrote them
+// would make make regenerate committed files.
+type commitCopy struct {
+	result string
+	second time.Time
+}
+
+// chooseSecond returns the time for the next copy: a new whole second, unless that copy directly follows this one.
+func (last commitCopy) chooseSecond(base string) time.Time {
+	if last.result == base {
+		return last.second
+	}
+	return time.Now().Truncate(time.Second).Add(time.Second)
 }
 
 // openCopySource opens the directory that a copy reads.
@@ -91,13 +120,13 @@ func (b *build) openCopySource(c *buildState, op spec.Copy) (dir string, done fu
 	return v.Dir(), func() { _ = v.Close() }, nil // a view is read-only, so errors do not matter
 }
 
-func copyInto(ctx context.Context, dir string, source *os.Root, input copyInput) error {
+func copyInto(ctx context.Context, dir string, source *os.Root, input copyInput, modTime time.Time) error {
 	to, err := inroot.Open(dir)
 	if err != nil {
 		return err
 	}
 	defer to.Close()
-	c := &copier{ctx: ctx, from: source, to: to, user: input.User}
+	c := &copier{ctx: ctx, from: source, to: to, user: input.User, modTime: modTime}
 	parent := input.Dest
 	if !strings.HasSuffix(parent, "/") {
 		parent = path.Dir(parent)
@@ -119,10 +148,11 @@ func copyInto(ctx context.Context, dir string, source *os.Root, input copyInput)
 
 // copier copies items into a tree, owned by a user.
 type copier struct {
-	ctx  context.Context
-	from *os.Root
-	to   *inroot.Root
-	user spec.User
+	ctx     context.Context
+	from    *os.Root
+	to      *inroot.Root
+	user    spec.User
+	modTime time.Time // zero: the files keep their own
 }
 
 func (c *copier) attributesWithMode(mode os.FileMode) inroot.Attributes {
@@ -148,7 +178,7 @@ func (c *copier) copyItem(it item, dest string) error {
 		return err
 	}
 	a := c.attributesWithMode(0o644)
-	a.ModTime = info.ModTime()
+	a.ModTime = cmp.Or(c.modTime, info.ModTime())
 	switch it.Kind {
 	case "link":
 		return c.to.Symlink(dest, string(it.Target), a)

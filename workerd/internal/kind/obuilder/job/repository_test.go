@@ -218,3 +218,13 @@ func TestCopiesFindResultsWithoutKeys(t *testing.T) {
 	testenv.Must(t, p.engine.Delete(id))
 	p.expectResult("after pruning", steps, true, commit)
 }
+
+func TestCopiesOfACommitGetOneNewSecond(t *testing.T) {
+	p := newProject(t)
+	commit := p.commit("app", "echo 1 >first; echo 2 >second")
+	const steps = `(shell /bin/sh -ec) (run (shell "touch /before")) (copy (src first) (dst /)) (copy (src second) (dst /))
+		(run (shell "touch after; test first -nt before; test ! first -nt after; stat -c %y first second | uniq -d | grep '[.]000000000'"))`
+	if o, _ := p.runJob(steps, commit); o.Kind != pb.OutcomeKind_OUTCOME_SUCCEEDED {
+		t.Error(o)
+	}
+}
