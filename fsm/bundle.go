@@ -92,6 +92,12 @@ func (s *State) beginBundle(c *pb.BeginBundle) Result {
 	switch {
 	case exists && old.Digest == b.Digest && old.InBucket && !b.InBucket && s.level >= LeaveBucketLevel:
 		return s.moveToNodes(old, b, c.GetBudgetBytes())
+	case exists && old.Digest == b.Digest && old.LeavesBucket && b.InBucket:
+		s.replaceBundle(old, func(m *pb.Bundle) {
+			returnToBucket(m)
+			m.UsedMs, m.Submitted = s.now, false
+		})
+		return Result{ID: old.Id, Repeat: true}
 	case exists && old.Digest == b.Digest:
 		s.replaceBundle(old, func(m *pb.Bundle) { m.UsedMs, m.Submitted = s.now, false }) // another job is about to need it
 		return Result{ID: old.Id, Repeat: true}
@@ -114,7 +120,8 @@ func (s *State) beginBundle(c *pb.BeginBundle) Result {
 
 // moveToNodes handles a bundle that is uploaded again after the cluster has stopped using its
 // storage bucket. It marks the old record as stored on the nodes and keeps its id, because jobs may
-// refer to it. The sender then supplies the pieces that the nodes lack.
+// refer to it. The sender then supplies the pieces that the nodes lack. Until it commits them, the
+// record remembers that the bucket has the bundle: the bucket may be away only for a moment.
 func (s *State) moveToNodes(old, again *Bundle, budget int64) Result {
 	evicted, r := s.findRoom(again, old, budget)
 	if r != nil {
@@ -125,8 +132,16 @@ func (s *State) moveToNodes(old, again *Bundle, budget int64) Result {
 			s.removeBundle(e)
 		}
 	}
-	s.replaceBundle(old, func(m *pb.Bundle) { m.InBucket, m.UsedMs, m.Submitted = false, s.now, false })
+	s.replaceBundle(old, func(m *pb.Bundle) {
+		m.InBucket, m.UsedMs, m.Submitted = false, s.now, false
+		m.LeavesBucket = m.Committed && s.level >= ReturnToBucketLevel
+	})
 	return Result{ID: old.Id, Repeat: true}
+}
+
+func returnToBucket(m *pb.Bundle) {
+	m.InBucket = true
+	m.LeavesBucket = false
 }
 
 // admitBundle makes the record of a new bundle, if its sender may store it.
@@ -197,6 +212,10 @@ func (s *State) commitBundle(c *pb.CommitBundle) Result {
 	if !ok {
 		return refuse(Expired, "upload %s is unknown: it took too long, or its lease has ended; send the files again", quote(c.GetId()))
 	}
+	if b.LeavesBucket {
+		s.replaceBundle(b, func(m *pb.Bundle) { m.LeavesBucket = false })
+		return Result{ID: b.Id}
+	}
 	if b.Committed {
 		return Result{ID: b.Id, Repeat: true}
 	}
@@ -210,9 +229,13 @@ func (s *State) commitBundle(c *pb.CommitBundle) Result {
 	return Result{ID: b.Id}
 }
 
-// useBundle marks a cache as used now, which postpones its expiry.
+// useBundle marks a cache as used now, which postpones its expiry, or undoes an unfinished moveToNodes.
 func (s *State) useBundle(c *pb.UseBundle) Result {
 	b, ok := s.bundles.get(c.GetId())
+	if ok && c.GetReturnsToBucket() && b.LeavesBucket {
+		s.replaceBundle(b, returnToBucket)
+		return Result{ID: b.Id}
+	}
 	if !ok || b.Kind != cacheKind || b.Replaced {
 		return Result{Repeat: true}
 	}

@@ -259,6 +259,7 @@ func TestBundleLimitsEvictCachesAndThenRefuse(t *testing.T) {
 func TestUnusedUploadsGoBeforeCachesBeyondTheirShare(t *testing.T) {
 	for _, limits := range []struct{ quota, budget int64 }{{100, 0}, {1000, 100}} {
 		s := newBundleState(t, &pb.PoolConfig{MaxStoredPerClientBytes: limits.quota})
+		s.useNewestLevel()
 		s.budget = limits.budget
 		job := s.startJob("ci")
 		cache := s.storeBundle(pb.BundleKind_BUNDLE_CACHE, job.Lease, "go", 40)
@@ -332,4 +333,33 @@ func TestSourceLeavesTheBucketWhenItIsSentAgain(t *testing.T) {
 			t.Errorf("level %d: got %+v, and the nodes keep %+v", c.level, r, s.NodeStorage())
 		}
 	}
+}
+
+func TestMoveFromTheBucketIsFinalOnlyOnceCommitted(t *testing.T) {
+	for _, kind := range []pb.BundleKind{pb.BundleKind_BUNDLE_SOURCE, pb.BundleKind_BUNDLE_CACHE, pb.BundleKind_BUNDLE_ARTIFACTS} {
+		s := newBundleState(t, nil)
+		s.useNewestLevel()
+		lease := s.startJob("ci").Lease
+		begin := func(inBucket bool) *pb.Command {
+			c := s.beginCommand(kind, lease, "a", 10)
+			c.GetBeginBundle().Bundle.InBucket = inBucket
+			return c
+		}
+		id := s.mustApply(begin(true)).ID
+		commit := fsmtest.CommitBundle(id, s.holder)
+		undo := &pb.Command{Op: &pb.Command_UseBundle{UseBundle: &pb.UseBundle{Id: id, ReturnsToBucket: true}}}
+		for i, step := range []struct {
+			command  *pb.Command
+			inBucket bool
+		}{{commit, true}, {begin(false), false}, {undo, true}, {begin(false), false}, {begin(true), true}, {begin(false), false}, {commit, false}, {undo, false}} {
+			s.mustApply(step.command)
+			if b, _ := s.Bundle(id); b.InBucket != step.inBucket {
+				t.Errorf("%v after step %d: %v", kind, i, b.Bundle)
+			}
+		}
+	}
+}
+
+func (s *bundleState) useNewestLevel() {
+	s.mustApply(&pb.Command{Op: &pb.Command_SetFeatureLevel{SetFeatureLevel: &pb.SetFeatureLevel{Level: fsm.FeatureLevel}}})
 }

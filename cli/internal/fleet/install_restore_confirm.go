@@ -49,7 +49,7 @@ func (s *installer) listRestoreEffects() []string {
 		settings,
 	}
 	for b := range r.State.Bundles("") {
-		if b.InBucket && slices.ContainsFunc(s.machines, (*sshMachine).isNodeWithoutBucket) {
+		if (b.InBucket || b.LeavesBucket) && slices.ContainsFunc(s.machines, (*sshMachine).isNodeWithoutBucket) {
 			effects = append(effects, "The cluster has files in a bucket. They come back when you set files-bucket on all nodes, and restart them.")
 			break
 		}

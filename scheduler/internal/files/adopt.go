@@ -9,6 +9,7 @@ import (
 
 	"github.com/weirbuild/weir/fsm"
 	"github.com/weirbuild/weir/internal/s3"
+	"github.com/weirbuild/weir/proto/pb"
 )
 
 // completeBundles copies the pieces that are missing from this cluster's prefix in the bucket from
@@ -90,4 +91,18 @@ func (a *adoption) countPiece(p pieceID, delta int) {
 		a.leftPieces += delta
 		a.leftBytes += int64(delta) * p.record().StoredBytes
 	}
+}
+
+// undoUnfinishedMoves returns to the bucket what a leader without one had begun to move to the nodes.
+func (s *Service) undoUnfinishedMoves(ctx context.Context) error {
+	for b := range s.Store.Copy(nil).Bundles("") {
+		if !b.LeavesBucket {
+			continue
+		}
+		undo := &pb.UseBundle{Id: b.Id, ReturnsToBucket: true}
+		if _, err := s.propose(ctx, &pb.Command{MinLevel: fsm.ReturnToBucketLevel, Op: &pb.Command_UseBundle{UseBundle: undo}}); err != nil {
+			return err
+		}
+	}
+	return nil
 }

@@ -121,5 +121,8 @@ func TestJobWaitsWhileItsSourceIsUploadedAgain(t *testing.T) {
 	n.apply(fsmtest.BeginBundle(source, nil, 0))
 	want("while it moves from the bucket to the nodes", true)
 	n.apply(fsmtest.Submit("ci", "p", "", submit))
+	want("until the move is committed", true)
+	n.apply(fsmtest.CommitBundle(source.Id, nil))
+	n.apply(fsmtest.Submit("ci", "p", "", submit))
 	want("once the upload is over", false)
 }

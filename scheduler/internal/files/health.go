@@ -63,6 +63,8 @@ func (f *shortfall) countBundle(b *fsm.Bundle, holders, majority int, wasLost bo
 // there is none.
 func explainReturn(st *fsm.State, b *fsm.Bundle, now int64) string {
 	switch {
+	case b.LeavesBucket:
+		return "it is in a bucket, but the leader has no --files-bucket; " + sameBucketAdvice
 	case st.MayBeBroughtBack(b):
 		return "the cluster was restored from another one, whose files are not here yet; ask an operator to copy them, as docs/operate/files.md says"
 	case st.IsBeingUploaded(b, now):

@@ -42,7 +42,7 @@ func (s *Service) LocateFiles(ctx context.Context, running []raftnode.NodeID) (s
 // hasFilesInBucket reports whether any artifact or upload is in a bucket.
 func hasFilesInBucket(st *fsm.State) bool {
 	for b := range st.Bundles("") {
-		if b.InBucket && b.Committed && b.Kind != cacheKind {
+		if (b.InBucket || b.LeavesBucket) && b.Committed && b.Kind != cacheKind {
 			return true
 		}
 	}

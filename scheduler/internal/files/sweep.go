@@ -94,6 +94,9 @@ func (s *Service) Lead(ctx context.Context) error {
 // sweepBucket copies the objects of a restored state from their former cluster's prefix, finds the
 // bundles that are lost, and deletes the objects of removed ones.
 func (s *Service) sweepBucket(ctx context.Context, last *suspects) error {
+	if err := s.undoUnfinishedMoves(ctx); err != nil {
+		return err
+	}
 	// Copy the state before listing, so that the listing includes the pieces of all bundles that
 	// are committed in the copy.
 	st := s.Store.Copy(nil)

@@ -47,6 +47,10 @@ func (s *Service) BeginUpload(ctx context.Context, req *pb.BeginUploadRequest) (
 		return &pb.BeginUploadReply{Bundle: b.Bundle, Missing: selectPieces(b, func(pieceID) bool { return true })}, nil
 	}
 	missing, err := s.findUndurable(ctx, b, s.readLayout().ruleFor(b))
+	if err == nil && len(missing) == 0 && b.LeavesBucket { // the caller would see no reason to commit
+		record, err := s.commitBundle(ctx, c, b)
+		return &pb.BeginUploadReply{Bundle: record}, err
+	}
 	return &pb.BeginUploadReply{Bundle: b.Bundle, Missing: missing}, err
 }
 
