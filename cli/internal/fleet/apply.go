@@ -91,6 +91,9 @@ func ApplyFile(ctx context.Context, e *cmdenv.Env, file string, o ApplyOptions) 
 		return cmdenv.UsageError("%w", err)
 	}
 	warnOfGossip(ctx, e, setup.Machine{Root: "/"}, f)
+	if err := warnOfEnvFiles(e, f.Name, setup.LocalShell(ctx)); err != nil {
+		return err
+	}
 	check := func(m setup.Machine) error {
 		return errors.Join(m.CheckNode(f), checkNodeMachine(ctx, e, m, f, o.BehindNAT))
 	}

@@ -178,6 +178,9 @@ func (s *installer) checkMachines(ctx context.Context) error {
 		if err == nil {
 			err = s.chooseZone(m)
 		}
+		if err == nil && m.node != nil {
+			err = warnOfEnvFiles(s.Env, m.Text, m.remote.Shell())
+		}
 		errs = append(errs, m.describeError(err))
 		if err == nil {
 			open, remotes = append(open, m), append(remotes, m.remote)

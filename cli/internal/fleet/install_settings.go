@@ -79,6 +79,15 @@ func (s *installer) planSettings(ctx context.Context, machines []*sshMachine) er
 	return nil
 }
 
+// warnOfEnvFiles names the variables that a machine's services would not get as they are meant.
+func warnOfEnvFiles(e *cmdenv.Env, machine string, shell setup.Shell) error {
+	warnings, err := setup.CheckEnvFiles(shell)
+	for _, text := range warnings {
+		e.PrintWrapped("warning: %s: %s", machine, text)
+	}
+	return err
+}
+
 // refuseMissingBucketKeys returns an error for each node that lacks keys.
 func refuseMissingBucketKeys(nodes []*sshMachine) error {
 	var errs []error

@@ -172,5 +172,5 @@ func (r *Remote) ReadLogTail(s Service) string {
 	if err != nil || lines == "" {
 		return "(see `journalctl -u " + s.Unit + "`)"
 	}
-	return lines
+	return hideAssignments(lines)
 }

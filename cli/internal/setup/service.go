@@ -141,7 +141,7 @@ func (s Service) lastLines(ctx context.Context, since time.Time) string {
 	if err != nil || lines == "" {
 		lines = "(see `journalctl -u " + s.Unit + "`)"
 	}
-	return "  " + strings.ReplaceAll(lines, "\n", "\n  ")
+	return "  " + strings.ReplaceAll(hideAssignments(lines), "\n", "\n  ")
 }
 
 func runTool(ctx context.Context, name string, args ...string) (string, error) {

@@ -172,6 +172,7 @@ func TestFitMachineLeavesOutWhatWouldNotWork(t *testing.T) {
 		want   string
 	}{
 		{bucket, nil, noKeys},
+		{bucket, []string{nodeEnvFile, "AWS_REGION=a\nexport " + keys}, noKeys},
 		{bucket, []string{nodeEnvFile, "# " + keys + "\nWEIR_LOG_LEVEL=info", backupEnvFile, keys}, noKeys},
 		{bucket, []string{nodeEnvFile, keys}, given},
 		{bucket, []string{"/etc/systemd/system/weir-server.service.d/a.conf", "EnvironmentFile=/etc/keys"}, given},
@@ -206,5 +207,23 @@ func TestTrustDropInsKeepsTheBucket(t *testing.T) {
 		if carried.LacksBucketKeys == isTrusted || (f.Settings == "files-bucket: s3://b\ns3-endpoint: https://s\n") != isTrusted {
 			t.Errorf("with %s: %+v", dir, carried)
 		}
+	}
+}
+
+func TestGeneralDropInIsNoSignOfKeys(t *testing.T) {
+	m := newMachine(t, "/etc/systemd/system/service.d/10-timeout-abort.conf", "[Service]\nTimeoutStopFailureMode=abort")
+	if p := (machineProbe{shell: newRootedShell(t, m)}); p.hasNodeDropIns() {
+		t.Error("the drop-in counts")
+	}
+}
+
+func TestBadVariablesAreNamedWithoutTheirValues(t *testing.T) {
+	const good = "# a\n; b\n\nA=b#c\r\n B = \"c # d\"\nC='two\nlines'\nD=e\\\nf\n"
+	m := newMachine(t, backupEnvFile, good, nodeEnvFile, good+"export A=SECRET\nA=SECRET # mine\nSECRET\nA=\"SECRET\" # mine")
+	warnings, err := CheckEnvFiles(newRootedShell(t, m))
+	wantError(t, err, "")
+	said := strings.Join(warnings, "") + hideAssignments("weir-server.service: Ignoring invalid environment assignment 'export A=SECRET': /etc/x\nnext")
+	if len(warnings) != 1 || !strings.Contains(said, "line 10, 11, 12, 13 of") || strings.Contains(said, "SECRET") || !strings.HasSuffix(said, "\nnext") {
+		t.Errorf("set-up says %q", said)
 	}
 }

@@ -178,17 +178,20 @@ func (p *machineProbe) hasAddress(host string) bool {
 }
 
 // hasNodeDropIns reports whether systemd would apply any drop-in to the node's service, which may not exist yet.
+// Distributions ship drop-ins for all services, so those count only if they set a command or variables.
 func (p *machineProbe) hasNodeDropIns() bool {
 	return p.isTrue(`for dir in /etc/systemd/system $(systemctl show --property UnitPath --value || :); do
-ls "$dir/` + NodeService.Unit + `.service.d" "$dir/weir-.service.d" "$dir/service.d" || :; done | grep -q '\.conf$'`)
+ls "$dir/` + NodeService.Unit + `.service.d" "$dir/weir-.service.d" || :
+grep -lE '^ *(Exec|Environment)' "$dir"/service.d/*.conf || :; done | grep -q '\.conf$'`)
 }
 
 // mayHaveS3Keys reports whether the service that reads a configuration file may find keys for S3. That is so if any
-// source of its variables mentions AWS, if its unit names further files of variables, or if its user has an ~/.aws.
+// source of its variables sets a key or a file of keys, if its unit names further files of variables, or if its user has an ~/.aws.
 // The unit and the user may not exist yet.
 func (p *machineProbe) mayHaveS3Keys(file string) bool {
 	s := configuredServices[file]
 	return p.isTrue(fmt.Sprintf(`[ -d ~%[1]s/.aws ] || [ -d %[4]s/.aws ] ||
 { systemctl cat %[2]s || :; systemctl show-environment || :; cat /etc/systemd/system/%[2]s.service.d/*.conf %[3]s || :; } |
-grep -v -e '^ *#' -e '^EnvironmentFile=-%[3]s$' | grep -q -e AWS_ -e EnvironmentFile`, s.account, s.Unit, s.envFile, s.home))
+grep -v -e '^ *[#;]' -e '^ *export ' -e '^EnvironmentFile=-%[3]s$' |
+grep -qE 'AWS_(ACCESS_KEY|SECRET|SHARED_CREDENTIALS_FILE|CONFIG_FILE)|EnvironmentFile'`, s.account, s.Unit, s.envFile, s.home))
 }
