@@ -98,6 +98,9 @@ func (m Machine) checkConfig(c config) (isEdited bool, err error) {
 
 // installConfig writes a configuration, unless checkConfig has found an edited one.
 func (m Machine) installConfig(c config, isEdited bool) error {
+	if err := m.makeConfigDir(); err != nil {
+		return err
+	}
 	file := configDir + "/" + c.name
 	if isEdited {
 		m.Notify("kept %s, which has other settings", file)
@@ -108,16 +111,25 @@ func (m Machine) installConfig(c config, isEdited bool) error {
 		// the service needs a restart.
 		return nil
 	}
-	if _, err := os.Stat(m.underRoot(configDir)); errors.Is(err, fs.ErrNotExist) {
-		// Chmod sets the mode regardless of the umask.
-		if err := errors.Join(os.MkdirAll(m.underRoot(configDir), 0o755), os.Chmod(m.underRoot(configDir), 0o755)); err != nil {
-			return err
-		}
-	}
 	if err := mtls.WriteSecret(m.underRoot(file), []byte(c.text)); err != nil {
 		return err
 	}
 	return os.Chmod(m.underRoot(file), 0o644)
+}
+
+// makeConfigDir makes the directory of the configuration, or lets the services enter one that root has made
+// under a strict umask. The files in it keep their modes.
+func (m Machine) makeConfigDir() error {
+	dir := m.underRoot(configDir)
+	info, err := os.Stat(dir)
+	if errors.Is(err, fs.ErrNotExist) {
+		return errors.Join(os.MkdirAll(dir, 0o755), os.Chmod(dir, 0o755)) // Chmod ignores the umask
+	}
+	if err != nil || info.Mode()&0o011 != 0 {
+		return err
+	}
+	m.Notify("let the services enter %s", configDir)
+	return os.Chmod(dir, info.Mode()|0o011)
 }
 
 // Setting returns the value of a key in node.yaml or worker.yaml, and whether the file sets it.

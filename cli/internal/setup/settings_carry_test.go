@@ -4,6 +4,7 @@ package setup
 
 import (
 	"fmt"
+	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -225,5 +226,14 @@ func TestBadVariablesAreNamedWithoutTheirValues(t *testing.T) {
 	said := strings.Join(warnings, "") + hideAssignments("weir-server.service: Ignoring invalid environment assignment 'export A=SECRET': /etc/x\nnext")
 	if len(warnings) != 1 || !strings.Contains(said, "line 10, 11, 12, 13 of") || strings.Contains(said, "SECRET") || !strings.HasSuffix(said, "\nnext") {
 		t.Errorf("set-up says %q", said)
+	}
+}
+
+func TestServicesMayEnterAPrivateConfigDir(t *testing.T) {
+	m := newMachine(t, nodeEnvFile, "")
+	wantError(t, os.Chmod(m.underRoot(configDir), 0o700), "")
+	wantError(t, m.installConfig(config{name: NodeConfig}, true), "")
+	if info, err := os.Stat(m.underRoot(configDir)); err != nil || info.Mode().Perm() != 0o711 {
+		t.Errorf("the directory is %v, %v", info, err)
 	}
 }
