@@ -263,7 +263,7 @@ func (s *installer) restoreSnapshot(ctx context.Context, f finisher) error {
 		return withRepeatAdvice(fmt.Errorf("restore the snapshot: %w", err))
 	}
 	r.isDone = true
-	s.noteState("the snapshot is restored, so leave out --restore and --yes from now on")
+	s.noteStateWithAdvice("the snapshot is restored", "leave out --restore and --yes from now on")
 	s.PrintStatus("restored the snapshot of %s", formatSnapshotTime(r.Header))
 	return nil
 }

@@ -150,7 +150,8 @@ func showSettings(e *cmdenv.Env, heading string, c setup.Carried, planProfile st
 	}
 	text := heading + ":" + formatList(given)
 	if len(leftOut) > 0 {
-		text += "\n  warning: it does NOT get these:" + formatList(leftOut)
+		text += "\n  warning: it does NOT get these:" + formatList(leftOut) +
+			"\n  To add a setting later, write it into that file in /etc/weir, and restart weir-server or weir-backup. Set-up does not add it."
 	}
 	e.PrintWrapped("%s", text)
 }

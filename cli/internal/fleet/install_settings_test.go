@@ -31,6 +31,8 @@ weir: node n2 gets the settings that it had until 1970-01-01 00:01 UTC:
   - node.yaml: log-level: [2Jwarn
   warning: it does NOT get these:
   - /etc/weir/node.env (set-up copies no files: put it there yourself)
+  To add a setting later, write it into that file in /etc/weir, and restart
+    weir-server or weir-backup. Set-up does not add it.
 weir: the cluster has not told what settings node n3 had, so it gets only those
   that hold for all nodes:
   - node.yaml: profile: default

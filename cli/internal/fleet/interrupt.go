@@ -17,16 +17,22 @@ type interruptNote struct{ text atomic.Pointer[string] }
 
 // noteState replaces the note. A command calls it before each step that changes something.
 func (n *interruptNote) noteState(format string, args ...any) {
-	text := fmt.Sprintf(format, args...)
+	n.noteStateWithAdvice(fmt.Sprintf(format, args...), repeatAdvice)
+}
+
+const repeatAdvice = "run the same command again"
+
+func (n *interruptNote) noteStateWithAdvice(state, advice string) {
+	text := state + "\nTo go on, " + advice
 	n.text.Store(&text)
 }
 
 func (n *interruptNote) describeInterruption() string {
-	state := "nothing has been changed"
+	state := "nothing has been changed\nTo go on, " + repeatAdvice
 	if text := n.text.Load(); text != nil {
 		state = *text
 	}
-	return "interrupted: " + state + "\nTo go on, run the same command again."
+	return "interrupted: " + state + "."
 }
 
 // explainInterrupts makes Ctrl-C and SIGTERM print the note and then end the process, until stop is
