@@ -49,12 +49,18 @@ func newSnapshotAgent(e *cmdenv.Env) *cobra.Command {
 			"  weir snapshot agent --connect backup.cap --every 15m --keep 200 \\\n    --to s3://backups/weir",
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
-			if err := cmdline.LoadSettings(c.Flags(), os.Environ()); err != nil {
-				return cmdenv.UsageError("%w", err)
-			}
 			ctx, stop := signal.NotifyContext(c.Context(), syscall.SIGINT, syscall.SIGTERM)
 			defer stop()
-			return o.run(ctx, e)
+			if err := cmdline.LoadSettings(c.Flags(), os.Environ()); err != nil {
+				cmdline.SalvageSetting(c.Flags(), "connect")
+				reportFailedStart(ctx, e)
+				return cmdenv.UsageError("%w", err)
+			}
+			err := o.run(ctx, e)
+			if err != nil {
+				reportFailedStart(ctx, e)
+			}
+			return err
 		},
 	}
 	e.AddClientFlags(c)
@@ -79,7 +85,6 @@ func (o *agentOptions) run(ctx context.Context, e *cmdenv.Env) error {
 	}
 	store, err := o.openStore()
 	if err != nil {
-		reportFailedStart(ctx, e)
 		return cmdenv.UsageError("%w", err)
 	}
 	cl, err := e.NewClient(client.Options{RetryFor: time.Minute})

@@ -38,6 +38,18 @@ func LoadSettings(fs *pflag.FlagSet, environ []string) error {
 	return loadFile(fs, file)
 }
 
+// SalvageSetting sets one flag from its own line in the configuration file, after LoadSettings has failed.
+// It ignores errors, since the caller has one to report already.
+func SalvageSetting(fs *pflag.FlagSet, key string) {
+	data, _ := smallfile.Read(fs.Lookup(ConfigFlag).Value.String())
+	for line := range strings.Lines(textfile.String(data)) {
+		pairs, _ := ReadPairs(line)
+		if len(pairs) == 2 && pairs[0].Value == key {
+			_ = setFromFile(fs, key, pairs[1])
+		}
+	}
+}
+
 const envPrefix = "WEIR_"
 
 func loadEnvironment(fs *pflag.FlagSet, environ []string) (err error) {

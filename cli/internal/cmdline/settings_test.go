@@ -162,3 +162,16 @@ func TestSettingsAsPeopleWriteThem(t *testing.T) {
 		})
 	}
 }
+
+func TestSettingIsSalvagedFromABrokenFile(t *testing.T) {
+	fs := pflag.NewFlagSet("agent", pflag.ContinueOnError)
+	connect := fs.String("connect", "", "")
+	AddConfigFlag(fs)
+	path := filepath.Join(t.TempDir(), "agent.yaml")
+	testenv.Must(t, os.WriteFile(path, []byte("to: [\nconnect: /backup.cap\n"), 0o600))
+	err := LoadSettings(fs, []string{"WEIR_CONFIG=" + path})
+	SalvageSetting(fs, "connect")
+	if err == nil || *connect != "/backup.cap" {
+		t.Errorf("got %q and %v, want the capability and an error", *connect, err)
+	}
+}
