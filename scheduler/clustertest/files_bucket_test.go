@@ -62,9 +62,7 @@ func (c *fileCluster) sendSignedOnce(with capability.Capability, ref *pb.PieceRe
 }
 
 func TestFilesInABucket(t *testing.T) {
-	endpoint, dir := s3test.Start(t)
-	s3test.UseKeys(t, "weir", "right")
-	testenv.Must(t, os.Mkdir(filepath.Join(dir, "files"), 0o700))
+	endpoint, dir := s3test.StartWithPolicy(t, "builds", "../../docs/operate/files.md")
 	buckets := map[string]string{}
 	options := Options{SweepEvery: 50 * time.Millisecond, Change: func(c *scheduler.Config) {
 		if buckets[c.Name] != "" {
@@ -73,7 +71,7 @@ func TestFilesInABucket(t *testing.T) {
 	}}
 	c := startFileCluster(t, options)
 	objectPath := func(c *fileCluster, b *testBundle, piece int) string {
-		return filepath.Join(dir, "files", "ci", c.clusterName(), b.id, strconv.Itoa(piece))
+		return filepath.Join(dir, "builds", "weir", c.clusterName(), b.id, strconv.Itoa(piece))
 	}
 	switchBucket := func(n *Node, bucket string) {
 		n.Stop()
@@ -83,8 +81,8 @@ func TestFilesInABucket(t *testing.T) {
 	}
 	n1, n2, n3 := c.Nodes[0], c.Nodes[1], c.Nodes[2]
 	onNodes := c.makeArtifacts(n1)
-	switchBucket(n1, "s3://files/ci")
-	switchBucket(n2, "s3://files/elsewhere")
+	switchBucket(n1, "s3://builds/weir")
+	switchBucket(n2, "s3://builds/weir/elsewhere")
 	c.Transfer(c.Client(c.Admin), n1)
 
 	// The nodes' ids tell buckets apart, although these have no file yet.
@@ -106,8 +104,8 @@ func TestFilesInABucket(t *testing.T) {
 	c.checkRefused("a node without a bucket", c.putPiece(c.ci, n3, source.ref(1, nil), source.pieces[1]), reason.StoreBroken, "n3 has no --files-bucket")
 	c.must(c.putPiece(c.ci, n2, source.ref(1, nil), source.pieces[1]))
 	c.checkRefused("different buckets", errorOf(c.commitUpload(c.ci, source)), reason.Refused, "n1 and n2 use different buckets")
-	switchBucket(n2, "s3://files/ci")
-	switchBucket(n3, "s3://files/ci")
+	switchBucket(n2, "s3://builds/weir")
+	switchBucket(n3, "s3://builds/weir")
 	c.checkReadable(c.ci, n2, onNodes, nil)
 	if awaitBucketID(n1) != awaitBucketID(n2) {
 		t.Error("one bucket has different ids")
@@ -146,7 +144,7 @@ func TestFilesInABucket(t *testing.T) {
 	c.awaitContent(foreign, []byte("mine"))
 
 	snapshot := c.saveSnapshot() // before the restart, which may cause an election
-	switchBucket(n3, "s3://files/elsewhere")
+	switchBucket(n3, "s3://builds/weir/elsewhere")
 	c.awaitWarning(c.Client(c.Admin, n3), "another bucket than node n")
 
 	options.Nodes = 1

@@ -132,10 +132,11 @@ func (s *S3) Download(ctx context.Context, name string, w io.Writer) error {
 	})
 }
 
-// IsNoObject reports whether an error says that a bucket has no object of some name.
-func IsNoObject(err error) bool {
+// MayBeNoObject reports whether an error may mean that the object does not exist. Keys for the prefix
+// weir/ are denied the object weir, whether or not there is one.
+func MayBeNoObject(err error) bool {
 	answer, _ := errors.AsType[minio.ErrorResponse](err)
-	return answer.Code == "NoSuchKey"
+	return answer.Code == "NoSuchKey" || answer.Code == "AccessDenied"
 }
 
 // ReadStart implements Archive.
@@ -144,7 +145,7 @@ func (s *S3) ReadStart(ctx context.Context, name string, limit int) ([]byte, err
 	o.Set("Range", fmt.Sprintf("bytes=0-%d", limit-1))
 	body, _, _, err := minio.Core{Client: s.Client}.GetObject(ctx, s.Bucket, s.Prefix+name, o)
 	switch {
-	case IsNoObject(err):
+	case minio.ToErrorResponse(err).Code == "NoSuchKey":
 		return nil, fs.ErrNotExist
 	case minio.ToErrorResponse(err).StatusCode == http.StatusRequestedRangeNotSatisfiable: // the object is empty
 		return nil, nil

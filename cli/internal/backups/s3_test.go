@@ -41,6 +41,17 @@ func TestS3(t *testing.T) {
 	}
 }
 
+func TestS3WithTheManualsPolicy(t *testing.T) {
+	endpoint, _ := s3test.StartWithPolicy(t, "backups", "../../../docs/operate/backup.md")
+	store, err := OpenS3("s3://backups/weir", s3.Options{Endpoint: endpoint})
+	testenv.Must(t, err)
+	testStore(t, store)
+	store.Prefix = "other/"
+	if _, err := store.List(t.Context()); err == nil {
+		t.Error("the policy allows another prefix")
+	}
+}
+
 func TestS3Mistakes(t *testing.T) {
 	s3test.UseKeys(t, "", "")
 	for _, c := range []struct{ place, endpoint, want string }{

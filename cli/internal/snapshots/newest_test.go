@@ -22,8 +22,7 @@ func TestNewestInADirectory(t *testing.T) {
 }
 
 func TestNewestInABucket(t *testing.T) {
-	endpoint, dir := s3test.Start(t)
-	s3test.UseKeys(t, "weir", "right")
+	endpoint, dir := s3test.StartWithPolicy(t, "backups", "../../../docs/operate/backup.md")
 	testNewest(t, "s3://backups/weir", filepath.Join(dir, "backups", "weir"), s3.Options{Endpoint: endpoint})
 }
 

@@ -62,7 +62,7 @@ func downloadSnapshot(ctx context.Context, address string, access s3.Options, w 
 		return err
 	}
 	err = store.Download(ctx, name, w)
-	if backups.IsNoObject(err) && !strings.HasSuffix(name, backups.Suffix) {
+	if backups.MayBeNoObject(err) && !strings.HasSuffix(name, backups.Suffix) {
 		return errNotOneFile
 	}
 	return err

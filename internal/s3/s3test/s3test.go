@@ -53,7 +53,8 @@ func Start(t *testing.T) (endpoint, dir string) {
 	t.Setenv("SSL_CERT_FILE", cert)
 	address, err := freeport.Find("127.0.0.1")
 	testenv.Must(t, err)
-	server := exec.CommandContext(t.Context(), program, "--quiet", "--port", address, "--cert", cert, "--key", key, "posix", "--sidecar", t.TempDir(), dir)
+	server := exec.CommandContext(t.Context(), program, "--quiet", "--port", address, "--cert", cert, "--key", key,
+		"--iam-dir", t.TempDir(), "posix", "--sidecar", t.TempDir(), dir)
 	server.Env, server.Stderr = []string{"ROOT_ACCESS_KEY=weir", "ROOT_SECRET_KEY=right"}, os.Stderr
 	testenv.Must(t, server.Start())
 	t.Cleanup(func() { _ = server.Wait() })
