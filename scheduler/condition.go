@@ -47,7 +47,8 @@ func (s self) Describe(st *pb.NodeStatus) {
 	if st.State == "leader" { // only the leader gives these cluster-wide warnings
 		all = append(all, staleBackupWarning(last, s.store.Now()), s.api.FailingAgentsWarning(), twinZonesWarning(s.recordedRoles()))
 	}
-	st.Warning = strings.Join(slices.DeleteFunc(all, func(w string) bool { return w == "" }), "; ")
+	st.Warnings = slices.DeleteFunc(all, func(w string) bool { return w == "" })
+	st.Warning = strings.Join(st.Warnings, "; ")
 }
 
 // ReportSettings returns the settings that a replacement of this node needs, or nil.

@@ -789,6 +789,7 @@ type NodeStatus struct {
 	Storage              *NodeStorage           `protobuf:"bytes,37,opt,name=storage,proto3" json:"storage,omitempty"`                            // missing: the node's release does not report it
 	Shortage             string                 `protobuf:"bytes,38,opt,name=shortage,proto3" json:"shortage,omitempty"`                          // why the node has lately refused connections; also part of warning
 	Settings             *NodeSettings          `protobuf:"bytes,39,opt,name=settings,proto3" json:"settings,omitempty"`                          // only on request, and only from a node that reads /etc/weir/node.yaml
+	Warnings             []string               `protobuf:"bytes,40,rep,name=warnings,proto3" json:"warnings,omitempty"`                          // the parts of warning; nodes of 0.8.0 and older leave them out
 	unknownFields        protoimpl.UnknownFields
 	sizeCache            protoimpl.SizeCache
 }
@@ -1092,6 +1093,13 @@ func (x *NodeStatus) GetShortage() string {
 func (x *NodeStatus) GetSettings() *NodeSettings {
 	if x != nil {
 		return x.Settings
+	}
+	return nil
+}
+
+func (x *NodeStatus) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
 	}
 	return nil
 }
@@ -3270,7 +3278,7 @@ const file_weir_v1_node_proto_rawDesc = "" +
 	"\x03why\x18\x04 \x01(\tR\x03why\x12\x17\n" +
 	"\ano_vote\x18\x05 \x01(\bR\x06noVote\"4\n" +
 	"\rStatusRequest\x12#\n" +
-	"\rwith_settings\x18\x01 \x01(\bR\fwithSettings\"\x98\n" +
+	"\rwith_settings\x18\x01 \x01(\bR\fwithSettings\"\xb4\n" +
 	"\n" +
 	"\n" +
 	"NodeStatus\x12\x17\n" +
@@ -3318,7 +3326,8 @@ const file_weir_v1_node_proto_rawDesc = "" +
 	"\vunreachable\x18$ \x03(\tR\vunreachable\x12.\n" +
 	"\astorage\x18% \x01(\v2\x14.weir.v1.NodeStorageR\astorage\x12\x1a\n" +
 	"\bshortage\x18& \x01(\tR\bshortage\x121\n" +
-	"\bsettings\x18' \x01(\v2\x15.weir.v1.NodeSettingsR\bsettings\"\x92\x02\n" +
+	"\bsettings\x18' \x01(\v2\x15.weir.v1.NodeSettingsR\bsettings\x12\x1a\n" +
+	"\bwarnings\x18( \x03(\tR\bwarnings\"\x92\x02\n" +
 	"\vNodeStorage\x126\n" +
 	"\ffiles_budget\x18\x01 \x01(\v2\x13.weir.v1.NodeBudgetR\vfilesBudget\x12-\n" +
 	"\x10files_room_bytes\x18\x02 \x01(\x03H\x00R\x0efilesRoomBytes\x88\x01\x01\x12\x1f\n" +

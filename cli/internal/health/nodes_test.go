@@ -339,3 +339,13 @@ func TestStatusNamesALeaderThatIsOnlyHeard(t *testing.T) {
 		t.Errorf("the status is\n%s", text)
 	}
 }
+
+func TestStatusPrintsEachWarningOnce(t *testing.T) {
+	text := nodesText(t, []*pb.StatusOfNode{
+		{Status: &pb.NodeStatus{Name: "n1", Ready: true, Warning: "shared; own", Warnings: []string{"shared", "own"}}},
+		{Status: &pb.NodeStatus{Name: "n2", Ready: true, Warning: "shared"}},
+	}, 80)
+	if strings.Count(text, "shared") != 1 || !strings.Contains(text, "n1, n2: shared\n") || !strings.Contains(text, "n1: own\n") {
+		t.Errorf("the status is\n%s", text)
+	}
+}

@@ -105,11 +105,18 @@ func PrintNodes(t *ui.Table, all *pb.StatusOfNodes, leadersView []*pb.Member, wi
 		}
 	}
 	var remarks []string
+	subjects := map[string][]string{} // the nodes that each remark is about
 	for _, n := range nodes {
 		own := nodeRemarks(n, all, newest, leadersView)
 		for _, text := range slices.Concat(own, keyRemarks(n, nodes), logBudgetRemarks(n, nodes)) {
-			remarks = append(remarks, NodeName(n)+": "+text)
+			if subjects[text] == nil {
+				remarks = append(remarks, text)
+			}
+			subjects[text] = append(subjects[text], NodeName(n))
 		}
+	}
+	for i, text := range remarks {
+		remarks[i] = strings.Join(subjects[text], ", ") + ": " + text
 	}
 	PrintRemarks(t, remarks, width)
 	if all.Quorum {
@@ -279,7 +286,8 @@ func nodeRemarks(n *pb.StatusOfNode, cluster *pb.StatusOfNodes, newest uint32, l
 	if s.Why != "" {
 		all = append(all, s.Why)
 	}
-	if s.Warning != "" {
+	all = append(all, s.Warnings...)
+	if s.Warning != "" && len(s.Warnings) == 0 {
 		all = append(all, s.Warning)
 	}
 	if s.FeatureLevel < newest && s.FeatureLevel > 0 {
