@@ -73,7 +73,7 @@ func (p *pool) chooseBulkNode(ctx context.Context) (*node, error) {
 		b.dialed = map[string]*node{}
 	}
 	if b.dialed[best.addr] == nil {
-		n, err := p.newNode(best.addr, &b.traffic, grpc.WithInitialWindowSize(window.BulkStream), grpc.WithInitialConnWindowSize(window.BulkConn))
+		n, err := p.newNode(best.addr, &b.traffic, grpc.WithStaticStreamWindowSize(window.BulkStream), grpc.WithStaticConnWindowSize(window.BulkConn))
 		if err != nil {
 			return nil, err
 		}

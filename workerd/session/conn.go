@@ -84,7 +84,7 @@ func dialNode(ctx context.Context, d dial.Dialer, addr string, pins []mtls.Pin, 
 			return raw, nil
 		}),
 		grpc.WithUserAgent(agent),
-		grpc.WithInitialWindowSize(client.StreamWindow), grpc.WithInitialConnWindowSize(client.ConnWindow),
+		grpc.WithStaticStreamWindowSize(client.StreamWindow), grpc.WithStaticConnWindowSize(client.ConnWindow),
 		grpc.WithReadBufferSize(0), // gRPC needs no read buffer, because the TLS connection has its own.
 		grpc.WithIdleTimeout(0),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(maxMessage)),

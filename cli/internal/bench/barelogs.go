@@ -63,7 +63,7 @@ func (b *bareLogs) copyToPeers(ctx context.Context, others []string, creds crede
 
 func (b *bareLogs) copyTo(ctx context.Context, address string, creds credentials.TransportCredentials) error {
 	conn, err := grpc.NewClient("passthrough:///"+address, grpc.WithTransportCredentials(creds),
-		grpc.WithInitialWindowSize(client.StreamWindow), grpc.WithInitialConnWindowSize(client.ConnWindow))
+		grpc.WithStaticStreamWindowSize(client.StreamWindow), grpc.WithStaticConnWindowSize(client.ConnWindow))
 	if err != nil {
 		return err
 	}

@@ -64,7 +64,7 @@ func dialRaw(n *local.Node) (*rawLeader, error) {
 		return nil, err
 	}
 	conn, err := grpc.NewClient("passthrough:///"+n.Address, grpc.WithTransportCredentials(identity.Dialing()),
-		grpc.WithInitialWindowSize(client.StreamWindow), grpc.WithInitialConnWindowSize(client.ConnWindow))
+		grpc.WithStaticStreamWindowSize(client.StreamWindow), grpc.WithStaticConnWindowSize(client.ConnWindow))
 	if err != nil {
 		return nil, err
 	}

@@ -70,7 +70,7 @@ func RunNode(ctx context.Context, cfg NodeConfig, log hclog.Logger) error {
 	logs := &bareLogs{onCopied: map[uint64]func(){}}
 	limit := &bareService{rawServer: b, logs: logs}
 	server := grpc.NewServer(grpc.Creds(raftnode.ServerCredentials()),
-		grpc.InitialWindowSize(client.StreamWindow), grpc.InitialConnWindowSize(client.ConnWindow))
+		grpc.StaticStreamWindowSize(client.StreamWindow), grpc.StaticConnWindowSize(client.ConnWindow))
 	pb.RegisterMembershipServer(server, raftnode.NewMembershipServer(node))
 	pb.RegisterJobServiceServer(server, limit)
 	pb.RegisterWorkerServiceServer(server, limit)

@@ -128,7 +128,7 @@ func (s *Server) Options() []grpc.ServerOption {
 		grpc.MaxRecvMsgSize(MaxMessage),
 		grpc.MaxConcurrentStreams(maxStreams),
 		grpc.ReadBufferSize(0), // TLS already buffers reads
-		grpc.InitialWindowSize(window.BulkStream), grpc.InitialConnWindowSize(window.BulkConn),
+		grpc.StaticStreamWindowSize(window.BulkStream), grpc.StaticConnWindowSize(window.BulkConn),
 		grpc.KeepaliveParams(keepalive.ServerParameters{Time: pingInterval, Timeout: pingTimeout}),
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: minClientPing, PermitWithoutStream: true}),
 		grpc.ConnectionTimeout(10 * time.Second),

@@ -178,7 +178,7 @@ func (s *Set) dialOptions(to target, line *lineWatcher) []grpc.DialOption {
 		}),
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: 10 * time.Second, Timeout: timelimit.Ping.At(s.RoundTrip)}),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(MaxMessage), grpc.MaxCallSendMsgSize(MaxMessage)),
-		grpc.WithInitialWindowSize(client.StreamWindow), grpc.WithInitialConnWindowSize(client.ConnWindow),
+		grpc.WithStaticStreamWindowSize(client.StreamWindow), grpc.WithStaticConnWindowSize(client.ConnWindow),
 		grpc.WithUnaryInterceptor(s.interceptUnary),
 		grpc.WithStreamInterceptor(s.interceptStream),
 		grpc.WithDisableServiceConfig(),
