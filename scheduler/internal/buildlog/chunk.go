@@ -173,7 +173,7 @@ func (h *shipment) startOver(f *flow, cause error) {
 		f.again = true
 		t.restartFlow(f, 0)
 		for i := range f.copies {
-			f.copies[i].again = true
+			f.copies[i].allowNoError()
 		}
 	}
 	t.mu.Unlock()

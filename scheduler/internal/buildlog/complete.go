@@ -109,7 +109,7 @@ func (t *term) appendIfReplicated(f *flow, ready []*flow) []*flow {
 	}
 	var peers []raftnode.NodeID
 	for i := range f.copies {
-		if f.copies[i].whole {
+		if f.copies[i].state == replicaStored {
 			peers = append(peers, f.copies[i].to.id)
 		}
 	}

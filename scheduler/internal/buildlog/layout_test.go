@@ -62,7 +62,9 @@ func TestOneZoneCompletesALogOnlyIfTheOthersAreAway(t *testing.T) {
 		tm.updatePeers(layoutOfSites("a1 a2 b1", c.silent))
 		f := &flow{stage: durable, final: &endMarker{at: time.Now()}}
 		for _, r := range tm.peers {
-			f.copies = append(f.copies, replica{to: r, whole: strings.Contains(c.holders, string(r.id))})
+			held := replica{to: r}
+			held.recordSeal(strings.Contains(c.holders, string(r.id)))
+			f.copies = append(f.copies, held)
 		}
 		if got := len(tm.appendIfReplicated(f, nil)) == 1; got != c.want {
 			t.Errorf("%+v: complete: %v", c, got)

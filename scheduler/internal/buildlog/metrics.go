@@ -81,8 +81,8 @@ func (s *Service) replicationBacklog() (logs int, lag int64) {
 	for _, r := range t.peers {
 		var behind int64
 		for _, f := range t.flows {
-			if c := f.replicaFor(r); c != nil && !c.whole {
-				behind += f.end - max(c.sent, 0)
+			if c := f.replicaFor(r); c != nil && c.state != replicaStored {
+				behind += f.end - c.sent
 			}
 		}
 		lag = max(lag, behind)

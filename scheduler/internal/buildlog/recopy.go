@@ -149,7 +149,7 @@ func (t *term) startRecopy(l shortage) (*flow, error) {
 		placed: closedChannel, recopyResult: make(chan error, 1),
 	}
 	for _, r := range t.peers {
-		f.copies = append(f.copies, replica{to: r, sent: unknown})
+		f.copies = append(f.copies, replica{to: r, state: replicaUnprobed})
 	}
 	t.flows[f.key] = f
 	t.unsynced = append(t.unsynced, unsynced{f, f.final})

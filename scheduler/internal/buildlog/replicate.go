@@ -88,7 +88,7 @@ func (t *term) updatePeers(l layout) (gone, fresh []*replicator) {
 func (t *term) addPeer(r *replicator) {
 	t.peers = append(t.peers, r)
 	for _, f := range t.flows {
-		f.copies = append(f.copies, replica{to: r, sent: unknown})
+		f.copies = append(f.copies, replica{to: r, state: replicaUnprobed})
 		t.clearEagerPeer(f)
 	}
 }

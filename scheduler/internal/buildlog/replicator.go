@@ -54,7 +54,7 @@ func (r *replicator) isFailing() bool {
 	}
 	for _, f := range r.t.flows {
 		c := f.replicaFor(r)
-		if c != nil && (c.asked || c.ended) && !c.whole && !c.failed && time.Since(c.since) > timelimit.LogReplica.At(r.t.RoundTrip) {
+		if c != nil && c.awaitsAnswer() && time.Since(c.since) > timelimit.LogReplica.At(r.t.RoundTrip) {
 			return true
 		}
 	}
@@ -142,8 +142,7 @@ func recvError(stream replicaStream, err error) error {
 	return err
 }
 
-// requeueAllFlows queues every incomplete log for the peer. The peer may have restarted, so the
-// number of bytes that it has of each log is reset to unknown.
+// requeueAllFlows queues every incomplete log for the peer.
 func (r *replicator) requeueAllFlows() {
 	t := r.t
 	t.mu.Lock()
@@ -154,11 +153,7 @@ func (r *replicator) requeueAllFlows() {
 		if c == nil {
 			continue
 		}
-		sent := int64(unknown)
-		if c.sent == 0 && !c.asked {
-			sent = 0 // nothing was ever sent, so the peer has nothing
-		}
-		*c = replica{to: r, sent: sent, drop: c.drop, again: c.again, failed: c.failed, whole: c.whole}
+		c.recordNewStream()
 		t.queueForPeers(f)
 	}
 }
@@ -260,12 +255,12 @@ func (r *replicator) nextPieces() (cut []piece) {
 func (r *replicator) cutPiece(f *flow, c *replica) piece {
 	out := &pb.LogReplica{Job: f.key.Job, Attempt: f.key.Attempt}
 	switch {
-	case c.drop:
-		c.drop, c.sent, c.ended = false, 0, false
+	case c.mustDrop:
+		c.recordDrop()
 		out.Drop = true
 		return piece{out: out}
-	case c.sent == unknown:
-		c.asked, c.since = true, time.Now()
+	case !c.isOffsetKnown():
+		c.becomeProbing()
 		out.Offset, out.Sync = f.end, true
 		return piece{out: out}
 	}
@@ -274,7 +269,7 @@ func (r *replicator) cutPiece(f *flow, c *replica) piece {
 	n, out.Packed, out.Data = f.cutAt(c.sent, pieceBytes)
 	c.sent += n
 	if f.stage >= whole && f.final != nil && c.sent == f.final.bytes {
-		c.ended, c.since = true, time.Now()
+		c.becomeSealing()
 		out.SealBytes, out.SealSha256 = f.final.bytes, f.final.digest[:]
 	}
 	return piece{out: out, n: n}
@@ -315,14 +310,14 @@ func (r *replicator) handleAcks(acks []*pb.LogReplicaAck) (ready []*flow) {
 // applyAck records one answer.
 func (r *replicator) applyAck(f *flow, c *replica, a *pb.LogReplicaAck) {
 	switch {
-	case a.Error != "" && c.again:
-		c.failed = true
-		r.t.Logger.Warn("another node cannot store a log", "peer", r.t.nodeName(r.id), "job", a.Job, "attempt", a.Attempt, "error", a.Error)
 	case a.Error != "":
-		c.drop, c.again, c.asked = true, true, false
-	case a.Sealed && c.ended:
-		c.whole = a.Stored == f.final.bytes
-	case a.Gap || c.sent == unknown:
-		c.sent, c.ended, c.asked = min(a.Stored, f.end), false, false
+		c.recordError()
+		if c.hasFailed() {
+			r.t.Logger.Warn("another node cannot store a log", "peer", r.t.nodeName(r.id), "job", a.Job, "attempt", a.Attempt, "error", a.Error)
+		}
+	case a.Sealed && c.state >= replicaSealing:
+		c.recordSeal(a.Stored == f.final.bytes)
+	case a.Gap || !c.isOffsetKnown():
+		c.resumeAt(min(a.Stored, f.end))
 	}
 }

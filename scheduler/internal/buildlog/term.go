@@ -129,22 +129,6 @@ const (
 	closed                // completed or abandoned
 )
 
-// replica is one peer's copy of a flow.
-type replica struct {
-	to     *replicator
-	sent   int64     // bytes sent, or the constant unknown until the peer has been asked
-	asked  bool      // the peer was asked how much it has
-	ended  bool      // the end marker was sent
-	since  time.Time // when the peer was asked, or was sent the end marker
-	drop   bool      // the peer must drop its copy first
-	again  bool      // the peer has already been told once to drop its copy
-	failed bool      // the peer cannot store this log
-	whole  bool      // the whole log is on the peer's disk
-	queued bool
-}
-
-const unknown = -1
-
 func (f *flow) replicaFor(r *replicator) *replica {
 	for i := range f.copies {
 		if f.copies[i].to == r {
@@ -158,7 +142,7 @@ func (f *flow) replicaFor(r *replicator) *replica {
 func (f *flow) holderIDs(self raftnode.NodeID) []string {
 	ids := []string{string(self)}
 	for i := range f.copies {
-		if f.copies[i].whole {
+		if f.copies[i].state == replicaStored {
 			ids = append(ids, string(f.copies[i].to.id))
 		}
 	}
@@ -187,19 +171,15 @@ func (t *term) openFlow(key store.Key, lease uint64, fresh bool, end int64) *flo
 	}
 	f.copies = make([]replica, len(t.peers))
 	for i, r := range t.peers {
-		f.copies[i] = replica{to: r, sent: startOf(fresh)}
+		f.copies[i] = replica{to: r, state: replicaUnprobed}
+		if fresh {
+			f.copies[i].resumeAt(0)
+		}
 	}
 	t.flows[key] = f
 	t.selectEagerPeer(f)
 	t.queueForPeers(f)
 	return f
-}
-
-func startOf(fresh bool) int64 {
-	if fresh {
-		return 0
-	}
-	return unknown
 }
 
 // closeFlow removes a flow from the term. A second call does nothing, since an answer may still
@@ -230,8 +210,7 @@ func (t *term) restartFlow(f *flow, end int64) {
 	f.stage, f.final, f.end, f.eagerPeer = growing, nil, end, nil
 	t.forgetRecent(f)
 	for i := range f.copies {
-		c := &f.copies[i]
-		*c = replica{to: c.to, drop: true, again: c.again, queued: c.queued}
+		f.copies[i].restart()
 	}
 }
 
@@ -244,7 +223,7 @@ func (t *term) selectEagerPeer(f *flow) {
 		return
 	}
 	for i := range f.copies {
-		if c := &f.copies[i]; c.sent != 0 || !c.to.down.IsZero() {
+		if c := &f.copies[i]; !c.isEmpty() || !c.to.down.IsZero() {
 			return
 		}
 	}
@@ -292,15 +271,15 @@ func (t *term) queueForPeers(f *flow) {
 func (f *flow) hasDataFor(c *replica) bool {
 	trails := f.eagerPeer != nil && f.eagerPeer != c.to
 	switch {
-	case c.whole || c.failed:
+	case c.state == replicaStored || c.hasFailed():
 		return false
-	case c.drop:
+	case c.mustDrop:
 		return true
-	case c.sent == unknown:
-		return !c.asked && (f.end > 0 || f.stage >= whole)
+	case !c.isOffsetKnown():
+		return c.state == replicaUnprobed && (f.end > 0 || f.stage >= whole)
 	case trails && c.sent >= f.upTo:
 		// A trailing peer that already has a part of the log gets the rest when the log is whole.
-		return f.stage >= whole && c.sent > 0 && !c.ended
+		return f.stage >= whole && c.sent > 0 && c.state == replicaSending
 	}
-	return c.sent < f.end || (f.stage >= whole && !c.ended)
+	return c.sent < f.end || (f.stage >= whole && c.state == replicaSending)
 }
