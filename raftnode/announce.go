@@ -118,12 +118,12 @@ const announceInterval = 250 * time.Millisecond
 func (n *Node) announceUntilVoter(ctx context.Context) {
 	said := repeatFilter{after: time.Minute}
 	for {
-		must, known := n.mustAnnounce()
-		if !must && known {
+		state := n.findJoinState()
+		if state == joinSettled {
 			break
 		}
 		report, noVote := "", false
-		if must {
+		if state == joinAsking {
 			report, noVote = n.askToJoin(ctx)
 		}
 		if noVote {
@@ -145,22 +145,39 @@ func (n *Node) announceUntilVoter(ctx context.Context) {
 	}
 }
 
-// mustAnnounce reports whether this node has to ask the leader to add it, promote it or update its
-// address. known is false while the node cannot tell yet.
-func (n *Node) mustAnnounce() (must, known bool) {
-	byHand := n.store.WasAddedByHand()
+// joinState is what a node still has to do about its place in the Raft configuration.
+type joinState uint8
+
+const (
+	joinAsking  joinState = iota // the node asks the leader to add it, promote it or update its address
+	joinWaiting                  // an operator has added the node, but its log does not show that yet
+	joinSettled                  // the node is listed as it should be, or was removed; this state is final
+)
+
+// findJoinState derives the state from the node's Raft log.
+func (n *Node) findJoinState() joinState {
+	isAddedByHand := n.store.WasAddedByHand()
+	unlisted := joinAsking
+	if isAddedByHand {
+		unlisted = joinWaiting
+	}
 	if identity.PrecedesRecovery(n.currentClusterID(), n.raft.Load().LastIndex()) {
 		// The node is still copying entries from before the last recovery. Their configuration may
 		// list it as a voter, although the recovery took that vote away.
-		return !byHand, false
+		return unlisted
 	}
-	for _, s := range configuredServers(n.raft.Load()) {
-		if s.ID == raft.ServerID(n.self.ID) {
-			seeks := !byHand && (len(n.config.Join) > 0 || n.gossip.Load() != nil)
-			return s.Address != identity.RaftAddress(n.self) || (s.Suffrage != raft.Voter && seeks), true
-		}
+	servers := configuredServers(n.raft.Load())
+	i := slices.IndexFunc(servers, func(s raft.Server) bool { return s.ID == raft.ServerID(n.self.ID) })
+	seeksVote := !isAddedByHand && (len(n.config.Join) > 0 || n.gossip.Load() != nil)
+	switch {
+	case i < 0 && n.hasState: // the node was removed
+		return joinSettled
+	case i < 0:
+		return unlisted
+	case servers[i].Address != identity.RaftAddress(n.self), seeksVote && servers[i].Suffrage != raft.Voter:
+		return joinAsking
 	}
-	return !n.hasState && !byHand, n.hasState || !byHand
+	return joinSettled
 }
 
 // askToJoin sends a Join request to one address after the other, the leader's first, until one

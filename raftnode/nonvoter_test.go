@@ -50,11 +50,11 @@ func TestAddedNonVoterIsNotPromoted(t *testing.T) {
 		c.propose(when)
 		c.converge(when)
 		eventually(t, "n4 to know that it is a member", func() error {
-			must, known := extra.node.mustAnnounce()
-			if must {
+			state := extra.node.findJoinState()
+			if state == joinAsking {
 				t.Fatalf("%s it asks for a vote", when)
 			}
-			if !known {
+			if state == joinWaiting {
 				return errors.New("not yet")
 			}
 			return nil

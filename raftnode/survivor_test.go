@@ -165,7 +165,7 @@ func TestVoteFromBeforeARecoveryDoesNotCount(t *testing.T) {
 		if survivor.node.raft.Load() == nil {
 			return errors.New("it is still starting")
 		}
-		if asks, _ := survivor.node.mustAnnounce(); !asks {
+		if survivor.node.findJoinState() != joinAsking {
 			return errors.New("it takes itself for a voter")
 		}
 		return nil
