@@ -29,11 +29,11 @@ const (
 
 // Drain makes the worker take no new jobs, wait for the running ones, deliver their
 // results and logs, and stop. Calling it again does nothing.
-func (w *Worker) Drain() { w.leave.raise(); w.drain.raise() }
+func (w *Worker) Drain() { w.shutdown.advance(phaseDraining, byOperator) }
 
 // Stop makes the worker kill its jobs, report them so that they run elsewhere, and stop.
 // It may follow Drain.
-func (w *Worker) Stop() { w.leave.raise(); w.stop.raise() }
+func (w *Worker) Stop() { w.shutdown.advance(phaseStopping, byOperator) }
 
 // runUntilShutdown waits until the worker is told to drain or stop, or until background ends
 // because the cluster refuses the worker. It returns once no job runs and the results and logs are
@@ -43,23 +43,25 @@ func (w *Worker) runUntilShutdown(ctx, background context.Context) {
 	defer ended()
 	refused := background.Done()
 	select {
-	case <-w.drain.ch:
-	case <-w.stop.ch:
+	case <-w.shutdown.begun:
 	case <-refused:
 	}
-	if !w.stop.isRaised() && !chans.IsClosed(refused) {
+	if !w.shutdown.isStopping() && !chans.IsClosed(refused) {
 		running, _ := w.table.currentLoad()
-		w.log.Info("draining: waiting for running jobs to end", "running", running, "update", w.update.isRaised())
+		w.log.Info("draining: waiting for running jobs to end", "running", running, "update", w.shutdown.isCaused(byUpdate))
 		w.logAwaitedJobs()
 		w.StatusChanged()
-		if !w.retire.isRaised() {
+		if !w.shutdown.isCaused(byRetirement) {
 			// A worker that retires by its own decision can wait as long as its jobs need, so it
 			// does not warn their users.
 			w.consoles.AnnounceShutdown("worker " + w.cfg.Name + " is about to stop: save your work, and end this command")
 		}
 		w.waitIdle(refused)
 	}
-	if w.stop.isRaised() || chans.IsClosed(refused) {
+	if chans.IsClosed(refused) {
+		w.shutdown.advance(phaseStopping, byRefusal)
+	}
+	if w.shutdown.isStopping() {
 		stoppedAt := time.Now()
 		w.killAll()
 		timeout := min(finalDeliveryTimeout, w.cfg.DrainWait)
@@ -73,7 +75,7 @@ func (w *Worker) runUntilShutdown(ctx, background context.Context) {
 		return
 	}
 	w.awaitFullDelivery(refused)
-	w.awaitDelivery(refused, w.stop.ch, w.cfg.DrainWait)
+	w.awaitDelivery(refused, w.shutdown.stopping, w.cfg.DrainWait)
 }
 
 // logAwaitedJobs logs the jobs that a drain waits for. An operator who starts the drain with a
@@ -100,7 +102,7 @@ func (w *Worker) waitIdle(refused <-chan struct{}) {
 		case <-w.table.wake:
 		case <-late:
 			late = nil
-		case <-w.stop.ch:
+		case <-w.shutdown.stopping:
 			return
 		case <-refused:
 			return
@@ -110,7 +112,6 @@ func (w *Worker) waitIdle(refused <-chan struct{}) {
 
 // killAll kills every attempt and waits until all have ended.
 func (w *Worker) killAll() {
-	w.stop.raise()
 	w.trash.Stop() // an attempt may be waiting for a deletion
 	w.table.refuseNewGrants("worker was shut down")
 	running, _ := w.table.currentLoad()

@@ -65,7 +65,7 @@ func TestAttemptWithoutRoomForALogHasOne(t *testing.T) {
 
 func TestChangeOfNumbersIsNotLogged(t *testing.T) {
 	var said strings.Builder
-	w := &Worker{log: hclog.New(&hclog.LoggerOptions{Output: &said}), drain: newSignal(), stop: newSignal()}
+	w := &Worker{log: hclog.New(&hclog.LoggerOptions{Output: &said}), shutdown: newShutdown()}
 	for _, c := range []struct {
 		told, why string
 		lines     int

@@ -45,28 +45,26 @@ type grantRefusedError struct{ why string }
 
 func (e *grantRefusedError) Error() string { return e.why }
 
-// Terminate is called when the worker's machine is about to shut down. It calls Drain or, with
+// Terminate is called when the worker's machine is about to shut down. It acts as Drain or, with
 // [Lifetime.HandBack], Stop. Jobs that are handed back lose no attempt.
 func (w *Worker) Terminate() {
-	w.terminate.raise()
+	phase := phaseDraining
 	if w.cfg.HandBack {
-		w.Stop()
-		return
+		phase = phaseStopping
 	}
-	w.Drain()
+	w.shutdown.advance(phase, byOperator|byMachine)
 }
 
 // isHandingBack reports whether jobs that are killed now go back to the cluster.
-func (w *Worker) isHandingBack() bool { return w.cfg.HandBack && w.terminate.isRaised() }
+func (w *Worker) isHandingBack() bool { return w.cfg.HandBack && w.shutdown.isCaused(byMachine) }
 
 // retireWorker starts a drain that the worker has decided on itself, as for --one-job or
 // --exit-when-idle.
 func (w *Worker) retireWorker(why string) {
-	if !w.retire.isRaised() {
+	if !w.shutdown.isCaused(byRetirement) {
 		w.log.Info("takes no more jobs, and will exit", "why", why)
 	}
-	w.retire.raise()
-	w.drain.raise()
+	w.shutdown.advance(phaseDraining, byRetirement)
 	w.StatusChanged() // Report this before any result, so that the leader does not fill the freed slots.
 }
 
@@ -135,7 +133,7 @@ func (w *Worker) retireWhenIdle(ctx context.Context) {
 		select {
 		case <-ctx.Done():
 			return
-		case <-w.drain.ch: // The worker is draining already, perhaps for an update, after which it comes back.
+		case <-w.shutdown.begun: // The worker is draining already, perhaps for an update, after which it comes back.
 			return
 		case <-tick:
 		}
@@ -164,13 +162,11 @@ func (w *Worker) isDelivered() bool {
 func (w *Worker) awaitFullDelivery(refused <-chan struct{}) {
 	tick := time.Tick(deliveryPollInterval)
 	late := time.After(finalDeliveryTimeout)
-	for w.retire.isRaised() && !w.isDelivered() {
+	for w.shutdown.isCaused(byRetirement) && !w.shutdown.isCaused(byOperator) && !w.isDelivered() {
 		select {
 		case <-tick:
 		case <-late:
 			w.log.Warn("waiting for the cluster to take results and logs; the worker exits when it has, or after SIGTERM")
-		case <-w.leave.ch:
-			return
 		case <-refused:
 			return
 		}
@@ -188,7 +184,7 @@ const (
 // leaveCluster asks the cluster to remove this worker from its list, if --forget-on-exit is set and
 // the worker is exiting for good.
 func (w *Worker) leaveCluster(refused <-chan struct{}) {
-	isFinal := w.terminate.isRaised() || w.retire.isRaised()
+	isFinal := w.shutdown.isCaused(byMachine | byRetirement)
 	if !w.cfg.ForgetOnExit || !isFinal || chans.IsClosed(refused) || !w.wasAdmitted.Load() {
 		return
 	}

@@ -91,19 +91,19 @@ func TestIdleTimeStartsAtAdmission(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		// Make the channels inside the synctest bubble. Its clock advances only while goroutines
 		// wait on its own channels.
-		w.drain, w.retire = newSignal(), newSignal()
+		w.shutdown = newShutdown()
 		go w.retireWhenIdle(t.Context())
 		time.Sleep(time.Hour)
-		if w.retire.isRaised() {
+		if w.shutdown.isCaused(byRetirement) {
 			t.Fatal("a worker that no leader has admitted counts as idle")
 		}
 		testenv.Must(t, (host{w}).Welcome(b.Welcome))
 		time.Sleep(59 * time.Second)
-		if w.retire.isRaised() {
+		if w.shutdown.isCaused(byRetirement) {
 			t.Error("the time before its admission counts")
 		}
 		time.Sleep(5 * time.Second)
-		if !w.retire.isRaised() {
+		if !w.shutdown.isCaused(byRetirement) {
 			t.Error("it is not idle a minute after its admission")
 		}
 	})

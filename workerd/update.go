@@ -29,15 +29,14 @@ const (
 // beginUpdate drains the worker, which then runs the update and restarts.
 func (w *Worker) beginUpdate() {
 	w.log.Info("the cluster requested an update", "command", w.cfg.UpdateCommand)
-	w.update.raise()
-	w.drain.raise()
+	w.shutdown.advance(phaseDraining, byUpdate)
 }
 
 // Restart reports, once Run has returned, that the worker was told to update itself: the caller
 // should start the program again with the same arguments. It is false if the worker was also told
 // to stop by a signal, or exits by its own decision, as with --one-job.
 func (w *Worker) Restart() bool {
-	return w.update.isRaised() && !w.leave.isRaised() && !w.retire.isRaised()
+	return w.shutdown.isCaused(byUpdate) && !w.shutdown.isCaused(byOperator|byRetirement)
 }
 
 // runUpdate runs the operator's update command. It stores an error for the next process,
@@ -48,7 +47,7 @@ func (w *Worker) runUpdate(ctx context.Context) {
 	var watching sync.WaitGroup
 	watching.Go(func() {
 		select {
-		case <-w.stop.ch:
+		case <-w.shutdown.stopping:
 			cancel(errors.New("the worker was told to stop"))
 		case <-ctx.Done():
 		}

@@ -104,33 +104,15 @@ type Worker struct {
 	attempts   sync.WaitGroup
 
 	wasAdmitted atomic.Bool // a leader has welcomed this process
-
-	drain  signal
-	stop   signal
-	leave  signal // the worker was told locally, by a signal, to stop or drain
-	update signal // the cluster requested an update
-
-	terminate signal // the worker's machine is shutting down
-	retire    signal // the worker exits by its own decision, as with --one-job
+	shutdown    *shutdown
 }
-
-// signal is an event that happens once.
-type signal struct {
-	once sync.Once
-	ch   chan struct{}
-}
-
-func newSignal() signal          { return signal{ch: make(chan struct{})} }
-func (s *signal) raise()         { s.once.Do(func() { close(s.ch) }) }
-func (s *signal) isRaised() bool { return chans.IsClosed(s.ch) }
 
 // Open locks the state directory, loads what an earlier process left there, and builds
 // the executors. cfg must be complete; see [Config.Complete].
 func Open(cfg Config, build Build, log hclog.Logger) (*Worker, error) {
 	w := &Worker{
 		cfg: cfg, log: log.Named("worker"), reg: newRegistry(), table: newAttemptTable(cfg.Slots, cfg.ExtraSlots),
-		drain: newSignal(), stop: newSignal(), leave: newSignal(), update: newSignal(),
-		terminate: newSignal(), retire: newSignal(),
+		shutdown: newShutdown(),
 	}
 	w.metrics = newMetrics(w.reg)
 	w.consoles = consoles.NewHub((&consoleDialer{worker: w}).answerTicket, w.log.Named("consoles"))
@@ -457,7 +439,7 @@ func (w *Worker) measureDisk() {
 	w.disk.Store(least)
 }
 
-func (w *Worker) isLeaving() bool { return w.drain.isRaised() || w.stop.isRaised() }
+func (w *Worker) isLeaving() bool { return chans.IsClosed(w.shutdown.begun) }
 
 // StatusChanged makes the worker report its status now, as when the MaxJobs of an executor has changed.
 func (w *Worker) StatusChanged() { w.session.StatusChanged() }
