@@ -11,7 +11,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/weirbuild/weir/internal/chans"
 	"github.com/weirbuild/weir/workerd/internal/jobfault"
 	"github.com/weirbuild/weir/workerd/internal/privatenet"
 )
@@ -26,11 +25,11 @@ const portPollInterval = 50 * time.Millisecond
 // reopen a port that it has closed.
 var setupServerWait = 15 * time.Second
 
-// probeService closes v.ready when the service's program runs and its ports answer. It gives up when the
+// probeService makes a service ready when the service's program runs and its ports answer. It gives up when the
 // service ends.
 func (s *serviceNetwork) probeService(v *service) {
 	select {
-	case <-v.started:
+	case <-v.whenReached(serviceStarted):
 	case <-v.ended:
 		if !v.isDone {
 			return
@@ -42,7 +41,7 @@ func (s *serviceNetwork) probeService(v *service) {
 			return
 		}
 	}
-	close(v.ready)
+	v.advance(serviceReady)
 }
 
 // doubtfulAnswer is an answer on a port that counts only if it is still there after setupServerWait.
@@ -67,7 +66,7 @@ func (s *serviceNetwork) probePort(v *service, port uint32) bool {
 	tick := time.Tick(portPollInterval)
 	var loopback, foreign doubtfulAnswer
 	for ctx, p := s.life, uint16(port); ; {
-		isLate, isOwn := chans.IsClosed(v.late), s.mayOwnPort(v, p)
+		isLate, isOwn := v.hasReached(serviceOverdue), s.mayOwnPort(v, p)
 		switch {
 		case isOwn && s.network.IsListeningOnAll(ctx, p):
 			return true
@@ -84,7 +83,7 @@ func (s *serviceNetwork) probePort(v *service, port uint32) bool {
 			return true
 		}
 		if isLate {
-			close(v.silent)
+			v.advance(serviceSilent)
 			return false
 		}
 		select {
@@ -208,19 +207,20 @@ func (s *serviceNetwork) awaitService(ctx context.Context, v *service, deadline 
 	tick := time.Tick(portPollInterval)
 	for timeout := time.After(time.Until(deadline)); ; {
 		select {
-		case <-v.ready:
+		case <-v.whenReached(serviceSilent): // the probes have ended
+			if !v.hasReached(serviceReady) {
+				return errLate
+			}
 			return s.findEnded()
 		case <-tick:
 			if err := s.findEnded(); err != nil {
 				return err
 			}
 		case <-timeout:
-			if !chans.IsClosed(v.started) {
+			if !v.hasReached(serviceStarted) {
 				return errLate
 			}
-			close(v.late)
-		case <-v.silent:
-			return errLate
+			v.advance(serviceOverdue)
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		}

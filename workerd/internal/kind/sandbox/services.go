@@ -60,20 +60,15 @@ type service struct {
 	after  []*service // services that must be ready before this one starts
 	output *sidelog.Tail
 
-	prepared chan struct{} // closed when the service's container has been created
-	image    string        // NAME@DIGEST; set before prepared is closed
-	ports    []uint32      // set before prepared is closed
+	startup              // says when the next fields are set
+	image         string // NAME@DIGEST
+	ports         []uint32
+	listProcesses func() []int
 
-	started       chan struct{} // closed when its program runs
-	listProcesses func() []int  // set before started is closed
-
-	ready         chan struct{} // closed when all its ports have answered
 	awaited       atomic.Uint32 // the port that has not answered yet
 	isAtInterface atomic.Bool   // valid once ready: a port answers only at the address of eth0
 	loopbackPorts []uint32      // valid once ready: the ports that answer only at 127.0.0.1
 	foreignPorts  []uint32      // valid once ready: the ports on which another service answers
-	late          chan struct{} // closed at the timeout, to trigger a last probe
-	silent        chan struct{} // closed if the last probe fails
 
 	ended  chan struct{}
 	err    error // why the service ended; set before ended is closed
@@ -151,7 +146,7 @@ func (s *serviceNetwork) stopServices() {
 // it already.
 func (s *serviceNetwork) showServiceOutput() {
 	for _, v := range s.services {
-		if chans.IsClosed(v.started) && !s.isShown(v) {
+		if v.hasReached(serviceStarted) && !s.isShown(v) {
 			s.logOutput(v, "service "+v.name+" ran until the job ended")
 		}
 	}
@@ -160,9 +155,7 @@ func (s *serviceNetwork) showServiceOutput() {
 // startService starts a service in the background. It returns once the service's container is
 // prepared, at which point the service may still be waiting for others.
 func (s *serviceNetwork) startService(ctx context.Context, containers Engine, wanted *pb.Service, options container.Options, own *logins.Set) error {
-	v := &service{name: wanted.GetName(), output: sidelog.NewTail(shownLines),
-		prepared: make(chan struct{}), started: make(chan struct{}), ready: make(chan struct{}),
-		late: make(chan struct{}), silent: make(chan struct{}), ended: make(chan struct{})}
+	v := &service{name: wanted.GetName(), output: sidelog.NewTail(shownLines), ended: make(chan struct{})}
 	for _, other := range s.services {
 		if slices.Contains(wanted.GetAfter(), other.name) {
 			v.after = append(append(v.after, other), other.after...)
@@ -182,7 +175,7 @@ func (s *serviceNetwork) startService(ctx context.Context, containers Engine, wa
 		}
 	})
 	select {
-	case <-v.prepared:
+	case <-v.whenReached(servicePrepared):
 		s.services = append(s.services, v)
 		s.running.Go(func() { s.probeService(v) })
 		return nil
@@ -207,7 +200,7 @@ func (s *serviceNetwork) runService(containers Engine, r engine.ImageRequest, wa
 	env := c.Environment(jobdir.FormatVariables(wanted.GetEnv()), []string{"HOSTNAME=" + container.Hostname})
 	var once sync.Once
 	command := container.Command{Argv: wanted.GetArgs(), Env: bypassProxy(env, s.names), Options: r.Options, OnStart: func(listProcesses func() []int) {
-		once.Do(func() { v.listProcesses = listProcesses; close(v.started) })
+		once.Do(func() { v.listProcesses = listProcesses; v.advance(serviceStarted) })
 	}}
 	v.image, v.ports = c.Name, wanted.GetPorts()
 	if len(v.ports) == 0 {
@@ -222,10 +215,10 @@ func (s *serviceNetwork) runService(containers Engine, r engine.ImageRequest, wa
 	if len(v.ports) > 0 {
 		v.awaited.Store(v.ports[0])
 	}
-	close(v.prepared)
+	v.advance(servicePrepared)
 	for _, other := range v.after {
 		select {
-		case <-other.ready:
+		case <-other.whenReached(serviceReady):
 		case <-s.life.Done(): // This also happens if the other service fails.
 			return exit, context.Cause(s.life)
 		}
