@@ -73,17 +73,6 @@ func (o *FileOptions) describeCheckout(ctx context.Context) {
 	}
 }
 
-// MakeSpecOf070 returns a copy of spec with the id that release 0.7.0 gives its upload, by which a
-// retry finds a job of that release. It returns nil if that id does not differ.
-func (o *FileOptions) MakeSpecOf070(spec *pb.JobSpec) *pb.JobSpec {
-	if o.sent == nil || o.sent.ID070 == "" {
-		return nil
-	}
-	spec070 := proto.CloneOf(spec)
-	spec070.Upload = o.sent.ID070
-	return spec070
-}
-
 func isRegularFile(name string) bool {
 	info, err := os.Stat(name)
 	return err == nil && info.Mode().IsRegular()
@@ -101,26 +90,28 @@ func (o *FileOptions) sendSource(ctx context.Context, e *cmdenv.Env, store *laye
 	if req.Spec.GetDocker() != nil {
 		o.IsCheckout = false
 	}
-	needsLayers := o.ForWorkspace || (o.IncludeGit && req.Spec.GetDocker() == nil)
+	mode := o.chooseUploadMode(req.Spec)
 	asking, stop := context.WithCancel(ctx)
-	asks := o.askAboutPool(asking, store, needsLayers)
+	asks := o.askAboutPool(asking, store, mode.needsLayers())
 	defer func() {
 		stop()
 		_ = asks.Wait() // any code that needed the answers has seen the error already
 	}()
 	// weir exec does not wait here. It sends its changes while the requests are in flight, which
 	// saves a round trip.
-	if !o.ForWorkspace {
+	if mode != forWorkspace {
 		if err := asks.Wait(); err != nil {
 			return err
 		}
 	}
-	if needsLayers || o.pool.TakesLayers {
+	if mode.needsLayers() || o.pool.TakesLayers {
 		return o.uploadLayers(ctx, e, store, asks.Wait, options, isKeyed)
 	}
-	if why := fmt.Sprintf("pool %s has a worker or node of an older release", req.Pool); o.IncludeGit {
+	why := fmt.Sprintf("pool %s has a worker or node of an older release", req.Pool)
+	switch mode {
+	case gitInContext:
 		e.WarnOnRunPage("--include-git has no effect: " + why)
-	} else if o.PrefersGit {
+	case gitPreferred:
 		warnOfMissingGit(e, why+"; --include-git waits for one that can take it")
 	}
 	var err error
@@ -201,9 +192,10 @@ func (o *FileOptions) uploadLayers(
 		findChunks = store.findChunks
 	}
 	req := store.req
+	mode := o.chooseUploadMode(req.Spec)
 	o.sent, err = upload.Send(ctx, store, upload.Options{
 		Dir: o.Upload, Place: fmt.Sprintf("%s %s %s", req.Pool, req.Client, capability.Token().Hash()), AwaitLimits: awaitLimits,
-		Include: how.Include, WithGit: o.IncludeGit || o.PrefersGit || o.ForWorkspace, GitIsOptional: o.PrefersGit,
+		Include: how.Include, WithGit: mode != withoutGit, GitIsOptional: o.PrefersGit,
 		AsCommitted: o.ForWorkspace, EmptyDirs: o.ForWorkspace, WithReport: o.ForWorkspace,
 		NeedsStableID: isKeyed, ListsIgnored: !o.Quiet, IsCheckout: o.IsCheckout, GitScope: o.GitScope, FindChunks: findChunks,
 		Selected: how.Selected, Packing: how.Packing, Sending: how.Sending,
@@ -306,4 +298,15 @@ func (o *FileOptions) warnOfDeadLinks(e *cmdenv.Env, s *bundle.Selection) {
 		}
 	}
 	e.PrintWarnings(warnings)
+}
+
+// MakeSpecOf070 returns a copy of spec with the id that release 0.7.0 gives its upload, by which a
+// retry finds a job of that release. It returns nil if that id does not differ.
+func (o *FileOptions) MakeSpecOf070(spec *pb.JobSpec) *pb.JobSpec {
+	if o.sent == nil || o.sent.ID070 == "" {
+		return nil
+	}
+	spec070 := proto.CloneOf(spec)
+	spec070.Upload = o.sent.ID070
+	return spec070
 }
