@@ -293,13 +293,11 @@ func (o *submitOptions) submitAndFollow(ctx context.Context, e *cmdenv.Env, cl *
 	if err := o.secrets.Seal(ctx, e, cl, req, secrets); err != nil {
 		return err
 	}
-	spec070 := o.files.MakeSpecOf070(req.Spec)
-	if spec070 != nil {
-		if err := o.secrets.Seal(ctx, e, cl, &pb.SubmitRequest{Pool: req.Pool, Spec: spec070}, secrets); err != nil {
-			return err
-		}
+	submit, err := o.prepareSubmit(ctx, e, cl, req, secrets)
+	if err != nil {
+		return err
 	}
-	reply, err := o.submitOrInterrupt(ctx, e, cl, req, spec070, interrupts, giveUp)
+	reply, err := submitOrInterrupt(ctx, cl, req, submit, interrupts, giveUp)
 	if client.Reason(err) == reason.NotFound && ctx.Err() == nil && len(req.Spec.Layers.GetDonors()) > 0 {
 		return errLostDonor
 	}
@@ -338,27 +336,10 @@ func (o *submitOptions) submitAndFollow(ctx context.Context, e *cmdenv.Env, cl *
 	return err
 }
 
-// submitOrFind submits the job, or finds the job of an earlier try. If spec070 is not nil, that try
-// may have had this spec instead. submitOrFind leaves the key and the spec that it used last in req.
-func (o *submitOptions) submitOrFind(
-	ctx context.Context, e *cmdenv.Env, cl *client.Client, req *pb.SubmitRequest, spec070 *pb.JobSpec,
-) (*pb.SubmitReply, error) {
-	if o.ciStep != "" {
-		step := cistep.Step{ID: o.ciStep, SecretIDs: o.secrets.SortedIDs(), Spec070: spec070}
-		return step.Submit(ctx, e, cl, req)
-	}
-	reply, err := cl.Submit(ctx, req)
-	if client.Reason(err) != reason.Conflict || spec070 == nil {
-		return reply, err
-	}
-	req.Spec = spec070
-	return cl.Submit(ctx, req)
-}
-
 // submitOrInterrupt submits the job. If an interrupt signal arrives first, it cancels the job and
 // returns an error.
-func (o *submitOptions) submitOrInterrupt(
-	ctx context.Context, e *cmdenv.Env, cl *client.Client, req *pb.SubmitRequest, spec070 *pb.JobSpec,
+func submitOrInterrupt(
+	ctx context.Context, cl *client.Client, req *pb.SubmitRequest, submit submitFunc,
 	interrupts *cmdenv.Interrupts, giveUp context.CancelCauseFunc,
 ) (*pb.SubmitReply, error) {
 	var reply *pb.SubmitReply
@@ -366,7 +347,7 @@ func (o *submitOptions) submitOrInterrupt(
 	answered := make(chan struct{})
 	go func() { // This goroutine ends when the submit call returns. giveUp cancels that call.
 		defer close(answered)
-		reply, err = o.submitOrFind(ctx, e, cl, req, spec070)
+		reply, err = submit(ctx)
 	}()
 	if !interrupts.AwaitNext(answered) {
 		return reply, err
