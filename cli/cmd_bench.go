@@ -25,7 +25,7 @@ func newBench(e *cmdenv.Env) *cobra.Command {
 	c := &cobra.Command{
 		Use: "bench", Short: "Measure the performance of a cluster on this machine",
 		Long: "Measure the performance of a cluster on this machine. weir starts real clusters, with TLS and fsync, and " +
-			"compares each result with the limit that the machine allows, measured in the same run. Without --only, a run takes " +
+			"compares each result with a baseline that is measured in the same run. Without --only, a run takes " +
 			"up to an hour on two cores.\n\nSections:\n" + strings.TrimRight(help, "\n"),
 		Args: cobra.NoArgs,
 		RunE: runUntilSignal(func(ctx context.Context) error {

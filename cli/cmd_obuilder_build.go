@@ -48,7 +48,7 @@ func newOBuilderBuild(e *cmdenv.Env) *cobra.Command {
 	f.StringArrayVar(&o.secrets, "secret", nil, "secret for the build, as `ID:FILE`, or ID to take your variable of that name; may be repeated")
 	f.StringSliceVar(&o.passEnv, "pass-env", nil,
 		"pass this `variable` of your environment to the build; its value does not affect which results are reused; may be repeated")
-	f.Float64Var(&o.limits.CPUs, "cpu", 0, "`processors` that a step may use (default: all)")
+	f.Float64Var(&o.limits.CPUs, "cpu", 0, "`CPUs` that a step may use (default: all)")
 	f.Var((*bytesize.Size)(&o.limits.Memory), "memory", "memory `size` that a step may use, e.g. 2GiB (default: all)")
 	f.Int64Var(&o.limits.PIDs, "pids", 0, "`number` of processes and threads that a step may have at a time (default 16384)")
 	f.Var((*bytesize.Size)(&o.shmBytes), "shm-size", "`size` of /dev/shm in each step, e.g. 1GiB (default 64MiB)")

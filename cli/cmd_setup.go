@@ -112,7 +112,7 @@ func newSetupSSH(e *cmdenv.Env) *cobra.Command {
 	c.Flags().StringArrayVar(&o.Zones, "zone", nil, "put nodes into a zone, such as their datacentre: `zone=node,...`; may be repeated")
 	c.Flags().BoolVar(&o.Teams, "teams", false, setupTeamsHelp+"; it also holds for workers that you add later")
 	c.Flags().StringArrayVar(&o.Packages, "package", nil,
-		"weir's .deb or .rpm `file`; may be repeated for other systems and processors (default: "+
+		"weir's .deb or .rpm `file`; may be repeated for other systems and architectures (default: "+
 			"the package of the other machines, or else this program)")
 	c.Flags().StringVar(&o.Dir, "dir", fleet.DefaultClusterDir, "`directory` for the cluster's keys and files")
 	addPlanFlags(c, &o.Pool, &o.Profile)

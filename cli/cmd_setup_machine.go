@@ -39,7 +39,7 @@ func newSetupApply(e *cmdenv.Env) *cobra.Command {
 		},
 	}
 	c.Flags().StringVar(&o.Worker.Name, "name", "", "a worker's `name` (default: the host's name)")
-	c.Flags().IntVar(&o.Worker.Slots, "slots", 0, "`number` of a worker's slots (default: the number of processors, and an extra one for weir exec)")
+	c.Flags().IntVar(&o.Worker.Slots, "slots", 0, "`number` of a worker's slots (default: the number of CPUs, and an extra one for weir exec)")
 	c.Flags().BoolVar(&o.Worker.Teams, "teams", false, setupTeamsHelp)
 	c.Flags().BoolVar(&o.BehindNAT, "behind-nat", false, "this machine is the node, although it does not have the node's address itself")
 	c.Flags().DurationVar(&o.Wait, "wait", time.Minute, "longest `time` to wait for the service")

@@ -43,7 +43,7 @@ func newSetupUpgrade(e *cmdenv.Env) *cobra.Command {
 		},
 	}
 	c.Flags().StringArrayVar(&o.Packages, "package", nil,
-		"weir's .deb or .rpm `file`; may be repeated for other systems and processors (default: install this program)")
+		"weir's .deb or .rpm `file`; may be repeated for other systems and architectures (default: install this program)")
 	c.Flags().BoolVar(&o.IsDryRun, "dry-run", false, "check the machines and show the steps, but change nothing")
 	c.Flags().IntVar(&o.Parallel, "parallel", 4, "largest `number` of workers to upgrade at a time; never more than half of a pool")
 	addMaintenanceFlags(&shared, e, c, "longest `time` to wait for may-stop, and for a service to come back; builds may take any time")

@@ -41,7 +41,7 @@ func newSnapshotAgent(e *cmdenv.Env) *cobra.Command {
 		Use: "agent --to DIR|s3://BUCKET/PREFIX", Short: "Store a snapshot every hour, and remove old ones",
 		Long: "Store snapshots in a directory or an S3 bucket until stopped. Where two machines share that place, run it on both: " +
 			"one stores the snapshots, and the other steps in if there is none. SIGHUP asks for a further snapshot at once.\n\n" +
-			"Keys for S3 come from AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, from ~/.aws/credentials, or with --s3-role from the " +
+			"S3 credentials come from AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, from ~/.aws/credentials, or with --s3-role from the " +
 			"machine's role. The endpoint and the region are found as by AWS's own tools: in the environment, or in ~/.aws/config.\n\n" +
 			"Each flag is also a key of the --config file and an environment variable: --keep is keep in the file and WEIR_KEEP in " +
 			"the environment.",

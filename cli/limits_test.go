@@ -54,7 +54,7 @@ func TestLimitsAreDocumented(t *testing.T) {
 		{"logs on a worker that the cluster does not have yet", sizeOf(worker.SpoolLimit), "`weir worker --spool-limit`"},
 		{"idle caches of jobs on a worker", "none", "`weir worker --cache-limit`"},
 		{"git clones on a worker", sizeOf(worker.GitCacheLimit), "`weir worker --git-cache-limit`"},
-		{"processors, memory and processes of a command, or of a step of an OBuilder spec (see below)", "all, all, " + number(engines.DefaultPIDs),
+		{"CPUs, memory and processes of a command, or of a step of an OBuilder spec (see below)", "all, all, " + number(engines.DefaultPIDs),
 			"`weir worker --step-cpus`, `--step-memory`, `--step-pids`; `weir submit --cpu`, `--memory`, `--pids`"},
 		{"free disk space that a worker needs to start jobs", sizeOf(worker.MinFree), "`weir worker --min-free`"},
 		{"gRPC message; command in the Raft log", fmt.Sprintf("%s; %s", sizeOf(scheduler.MaxMessage), sizeOf(raftnode.MaxCommand)), ""},

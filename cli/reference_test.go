@@ -126,7 +126,7 @@ func describeCommands(page *strings.Builder, root *cobra.Command) {
 
 func referenceDefault(f *pflag.Flag) string {
 	if f.Name == "slots" && strings.Contains(f.Usage, "most jobs take one") {
-		return "`one for each processor`"
+		return "`one for each CPU`"
 	}
 	switch f.DefValue {
 	case "", "0", "0s", "false", "[]":

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// cpuTime returns the processor time that this process has used. Unlike elapsed time, it does not
+// cpuTime returns the CPU time that this process has used. Unlike elapsed time, it does not
 // depend on other work on the machine.
 func cpuTime() time.Duration {
 	var u syscall.Rusage

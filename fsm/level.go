@@ -74,7 +74,7 @@ const (
 	MemoryLevel      = 15 // workers report their resources, and a lease can reserve memory
 	LeaderZonesLevel = 15 // several zones can be preferred for the leader
 	HoldBackLevel    = 15 // a pool can hold back jobs from workers that keep failing
-	UsageLevel       = 15 // attempts record their peak memory and processor time, and why they were killed for memory
+	UsageLevel       = 15 // attempts record their peak memory and CPU time, and why they were killed for memory
 
 	FilesBudgetLevel = 16 // the cluster has one budget for stored files, whichever node leads
 

@@ -110,7 +110,7 @@ func TestTrimsStayCheap(t *testing.T) {
 }
 
 // BenchmarkMillion reports the cost of a million queued jobs: heap, snapshot, restore, and commands
-// while a clone exists. Times are processor time, including garbage collection.
+// while a clone exists. Times are CPU time, including garbage collection.
 func BenchmarkMillion(b *testing.B) {
 	const jobs = 1_000_000
 	for b.Loop() {
@@ -136,7 +136,7 @@ func BenchmarkMillion(b *testing.B) {
 	}
 }
 
-// runLifecycles runs n jobs from submit to complete log, and returns the processor µs per job.
+// runLifecycles runs n jobs from submit to complete log, and returns the CPU µs per job.
 func runLifecycles(t testing.TB, s *fsm.State, n int) float64 {
 	t.Helper()
 	holder := fsmtest.Holder("linux-x86_64", "w1")
@@ -151,7 +151,7 @@ func runLifecycles(t testing.TB, s *fsm.State, n int) float64 {
 	return float64((cpuTime() - start).Microseconds()) / float64(n)
 }
 
-// BenchmarkTrim trims a million finished jobs, 1,000 in each command, and reports the processor
+// BenchmarkTrim trims a million finished jobs, 1,000 in each command, and reports the CPU
 // time per command.
 func BenchmarkTrim(b *testing.B) {
 	for b.Loop() {

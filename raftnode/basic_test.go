@@ -93,7 +93,7 @@ func TestGracefulStopHandsOver(t *testing.T) {
 	first := c.leader()
 	term, number := testenv.Receive(t, first.terms), first.node.Status().Term
 	must(t, first.shutdown())
-	if term.Err() == nil { // the handover or the stop ends the term, whichever is noticed first
+	if term.Err() == nil { // the leadership transfer or the stop ends the term, whichever is noticed first
 		t.Fatal("the term has not ended")
 	}
 	// The next leader started its election at once, before any timeout. The old leader may have stepped down

@@ -9,21 +9,21 @@ import (
 	"time"
 )
 
-// resignation says when a leader gave way because it could not serve.
+// resignation says when a leader stepped down because it could not serve.
 type resignation struct {
 	term uint64
 	at   time.Time
 }
 
-// abstention is how long a leader that has given way leaves elections to the others. It cannot
+// abstention is how long a leader that has stepped down leaves elections to the others. It cannot
 // abstain for good: if another voter fails, only this one may be able to win.
 const abstention = 12 * time.Second
 
-// weighObjection records a follower's objection; see leadercheck.go. This leader gives way if the
+// weighObjection records a follower's objection; see leadercheck.go. This leader steps down if the
 // voters that object or are silent are a majority. Otherwise each majority has a node that it serves.
 //
-// To give way, the leader stops sending. Raft then steps down when its lease ends, and the others
-// elect. A handover would need just those calls and entries that do not get through.
+// To step down, the leader stops sending. Raft makes it a follower when its lease ends, and the others
+// elect. A leadership transfer would need just those calls and entries that do not get through.
 func (n *Node) weighObjection(from NodeID, term uint64) {
 	n.contacts.recordObjection(from, term)
 	var objecting, silent []string

@@ -9,12 +9,12 @@ import (
 	"github.com/weirbuild/weir/raftnode/internal/transport"
 )
 
-// Heartbeats show only that a leader can send small packets. So each follower also makes test calls
+// Heartbeats show only that a leader can send small packets. So each follower also makes probes
 // to its leader, and objects to a leader that cannot serve. giveway.go has the leader's side.
 
 const (
-	checkInterval = 2500 * time.Millisecond // between two test calls; twice that while the leader is sound
-	// failedChecks is how many test calls in a row must fail. They are counted, not timed, so that a
+	checkInterval = 2500 * time.Millisecond // between two probes; twice that while the leader is sound
+	// failedChecks is how many probes in a row must fail. They are counted, not timed, so that a
 	// pause of this process blames nobody. Each call may take until the verdict.
 	failedChecks = 3
 	checkTimeout = failedChecks * checkInterval
@@ -26,7 +26,7 @@ type leaderCheck struct {
 	term   uint64
 
 	mu         sync.Mutex
-	unanswered int    // test calls that have begun since the last answer
+	unanswered int    // probes that have begun since the last answer
 	stuck      int    // answers in a row in which the leader had made no progress
 	wasIdle    bool   // in its last answer, the leader had nothing to commit
 	maySkip    bool   // an answer has arrived since the last tick
@@ -92,7 +92,7 @@ func (n *Node) callLeader(ctx context.Context, check *leaderCheck) {
 	check.recordAnswer(progress, n.stream.BulkReads(), hasEntryToCommit)
 }
 
-// skipCall reports whether this tick needs no test call, which holds for every second tick while the leader
+// skipCall reports whether this tick needs no probe, which holds for every second tick while the leader
 // answers and commits. Each call opens a connection, and firewalls may limit their rate.
 func (c *leaderCheck) skipCall(ownCommit uint64) bool {
 	c.mu.Lock()
@@ -119,7 +119,7 @@ func (c *leaderCheck) beginCall() (trouble string, isNew bool) {
 	return c.trouble, c.trouble != before
 }
 
-// recordAnswer records the answer to a test call. A leader is stuck if it has entries to commit,
+// recordAnswer records the answer to a probe. A leader is stuck if it has entries to commit,
 // commits none, and sends this node no bulk of data either. Bulk is no excuse once this node has an
 // entry that the leader could commit: on a link that is too slow, Raft sends the same entry for ever.
 func (c *leaderCheck) recordAnswer(progress transport.LogProgress, bulkReads uint64, hasEntryToCommit bool) {

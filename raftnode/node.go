@@ -54,7 +54,7 @@ type Node struct {
 
 	leaderCheck  atomic.Pointer[leaderCheck] // nil: this node follows no leader
 	deadLeader   atomic.Pointer[deadLeader]  // the last leader that seemed dead; nil: none
-	resignation  atomic.Pointer[resignation] // the last time that this node gave way; nil: never
+	resignation  atomic.Pointer[resignation] // the last time that this node stepped down; nil: never
 	lastCampaign atomic.Uint64               // the last term in which this node asked for votes
 
 	reloading  sync.Mutex                   // held while Raft's ReloadableConfig is read and replaced
@@ -138,7 +138,7 @@ func (n *Node) currentClusterID() ClusterID {
 	return n.clusterID
 }
 
-// currentTerm returns Raft's term, and whether this node leads it and has not given way. Before Raft
+// currentTerm returns Raft's term, and whether this node leads it and has not stepped down. Before Raft
 // runs, the term is 0.
 func (n *Node) currentTerm() (term uint64, leads bool) {
 	r := n.raft.Load()

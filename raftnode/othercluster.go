@@ -68,7 +68,7 @@ func hasTimedOut(answers []helloAnswer, address string) bool {
 }
 
 // queryClusters asks all known addresses but the leader's. A leader that this node hears is in its cluster,
-// and already gets a new connection for each test call.
+// and already gets a new connection for each probe.
 func (n *Node) queryClusters(ctx context.Context) []helloAnswer {
 	leader, _ := n.Leader()
 	addresses := slices.DeleteFunc(n.joinAddresses(), func(a string) bool { return a == leader.Address })

@@ -71,7 +71,7 @@ func (l *raftLogger) Error(msg string, args ...any) {
 	}
 }
 
-// isEndOfTerm reports whether a logged value is the error that every handover may cause.
+// isEndOfTerm reports whether a logged value is the error that every leadership transfer may cause.
 func isEndOfTerm(value any) bool {
 	err, ok := value.(error)
 	return ok && errors.Is(err, transport.ErrNotLeading)

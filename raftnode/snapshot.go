@@ -101,7 +101,7 @@ func (p *persister) writeSnapshot(w io.Writer) error {
 }
 
 // encodeRate is how many bytes of the state are encoded and compressed per second. That takes
-// about a third of a core, so that commits do not wait for the processor.
+// about a third of a core, so that commits do not wait for the CPU.
 const encodeRate = 64 << 20
 
 // encodeChunkBytes is how many bytes are encoded between pauses: a few milliseconds of work.

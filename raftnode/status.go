@@ -81,7 +81,7 @@ func (n *Node) Status() Status {
 // maxLag is how many committed entries a ready node may still have to apply.
 const maxLag = 1000
 
-// notMember is the message of a node that has data and is not on the list of members that it
+// notMember is the message of a node that has data and is not in the Raft configuration that it
 // knows.
 const notMember = "this node is not a member of the cluster: it was removed, or has not heard yet that it was added; " +
 	"to bring back a removed node, run 'weir server reset' and start it with --join"

@@ -96,7 +96,7 @@ func TestLeaderWhoseWorkEndsHandsOver(t *testing.T) {
 	testenv.Receive(t, ended)
 }
 
-// A leader whose work has ended restarts it if no other node can take over, and tries another handover when
+// A leader whose work has ended restarts it if no other node can take over, and tries another leadership transfer when
 // it ends again.
 func TestLeaderThatNobodyReplacesIsNotIdle(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
@@ -136,7 +136,7 @@ func TestLeaderThatNobodyReplacesIsNotIdle(t *testing.T) {
 	for _, n := range c.followers(first) {
 		n.faults.Resume()
 	}
-	// On a busy machine, the first handover after the stall may fail too.
+	// On a busy machine, the first leadership transfer after the stall may fail too.
 	var breaking sync.WaitGroup
 	defer breaking.Wait()
 	defer term.end(errLeadershipLost)

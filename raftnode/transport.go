@@ -29,7 +29,7 @@ func NewMux(tcp net.Listener, config *tls.Config, log hclog.Logger, audit func(r
 func ServerCredentials() credentials.TransportCredentials { return transport.ServerCredentials() }
 
 // NewAdmission returns a rate limiter for handshakes, or for other work of about a millisecond. Its
-// rate leaves most of each processor free for heartbeats and commits.
+// rate leaves most of each CPU free for heartbeats and commits.
 func NewAdmission() *rate.Limiter { return transport.NewAdmission() }
 
 func (n *Node) newStream() *transport.Stream {
@@ -62,7 +62,7 @@ func (n *Node) newWire() *transport.Wire {
 // A candidate that began with TimeoutNow takes entries, and so may lose its vote. And a leader that has stepped down
 // because of its disk is the first to notice that there is no leader, so it would keep winning. The
 // other nodes need up to three election timeouts to start an election. The same holds for a leader
-// that has given way because it could not serve.
+// that has stepped down because it could not serve.
 func (n *Node) shouldSkipElection() bool {
 	r := n.raft.Load()
 	if r == nil || !hasVote(r, n.self.ID) {

@@ -8,7 +8,7 @@ import (
 	"github.com/weirbuild/weir/cli/release/packages"
 )
 
-// linuxPackages makes the .deb and the .rpm for each processor.
+// linuxPackages makes the .deb and the .rpm for each architecture.
 func linuxPackages(ctx context.Context, r *release) error {
 	shared := packages.Release{Checkout: r.source, Version: r.version, Date: r.date}
 	for _, t := range r.targets {

@@ -41,7 +41,7 @@ func (r *release) selectTarget(system string) error {
 
 func (t target) String() string { return t.os + "/" + t.arch }
 
-// programPath is the path of the program for a system, such as "linux" and "amd64".
+// programPath is the path of the binary for a system, such as "linux" and "amd64".
 func (r *release) programPath(goos, arch string) string {
 	name := "weir"
 	if goos == "windows" {

@@ -11,7 +11,7 @@ import (
 	"time"
 )
 
-// tagFile is embedded in the program, to tell it which commit it was built from. Go records no
+// tagFile is embedded in the binary, to tell it which commit it was built from. Go records no
 // commit when it installs a tag, and a commit cannot contain its own hash. So the tagged commit
 // changes only this file, which names the previous commit.
 const tagFile = "cli/tag.txt"

@@ -1,5 +1,5 @@
 // Package lazyregexp compiles regular expressions at their first use. Patterns in package variables
-// would otherwise slow down every start of the program, including the start of each job's
+// would otherwise slow down every start of the binary, including the start of each job's
 // supervisor.
 package lazyregexp
 

@@ -1,4 +1,4 @@
-// Package s3 opens a prefix in an S3 bucket, with the settings and keys that AWS's own tools would
+// Package s3 opens a prefix in an S3 bucket, with the settings and credentials that AWS's own tools would
 // use.
 package s3
 
@@ -37,7 +37,7 @@ type Options struct {
 func (o *Options) AddFlags(fs *pflag.FlagSet) {
 	fs.StringVar(&o.Endpoint, "s3-endpoint", "", "https `URL` of the S3 server (default: that in the AWS settings, or Amazon S3)")
 	fs.StringVar(&o.Addressing, "s3-addressing", "", "`style` of a bucket's URL: auto, path or virtual (default: that in the AWS settings, or auto)")
-	fs.BoolVar(&o.Role, "s3-role", false, "get the keys for S3 from the IAM role of the machine, container or service account")
+	fs.BoolVar(&o.Role, "s3-role", false, "get the S3 credentials from the IAM role of the machine, container or service account")
 }
 
 var addressingStyles = map[string]minio.BucketLookupType{"auto": minio.BucketLookupAuto, "path": minio.BucketLookupPath, "virtual": minio.BucketLookupDNS}

@@ -16,7 +16,7 @@ import (
 
 // Flow-control windows for the answers to calls, in bytes: how much one stream, or all streams
 // together, may receive in one round trip. They are fixed, and small enough that an answer does not
-// wait long behind a log on a slow line. Pieces of bundles have connections with larger windows.
+// wait long behind a log on a slow link. Pieces of bundles have connections with larger windows.
 const (
 	StreamWindow = 2 << 20
 	ConnWindow   = 8 << 20
@@ -93,7 +93,7 @@ func (c nodeCredentials) Clone() credentials.TransportCredentials {
 }
 
 // cutConn is a connection that closes when a context ends. gRPC itself says goodbye before it closes,
-// and waits for seconds if a slow line is still full of an interrupted upload.
+// and waits for seconds if a slow link is still full of an interrupted upload.
 type cutConn struct {
 	net.Conn
 	stopWatching func() bool

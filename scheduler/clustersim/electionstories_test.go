@@ -121,7 +121,7 @@ func TestStoryCrashWhileVoteIsStored(t *testing.T) {
 	})
 }
 
-// The request to take over arrives long after the handover has failed, at a node that has lost its vote.
+// The request to take over arrives long after the leadership transfer has failed, at a node that has lost its vote.
 func TestStoryLateHandover(t *testing.T) {
 	tell(t, threeNodes(), func(s *stage) {
 		leader, _, b := s.roles()
@@ -141,7 +141,7 @@ func TestStoryLateHandover(t *testing.T) {
 	})
 }
 
-// Two handovers fail, because their target does not get the last entry. Commits must go on, also
+// Two leadership transfers fail, because their target does not get the last entry. Commits must go on, also
 // after the node has been elected again.
 func TestStoryFailedHandovers(t *testing.T) {
 	tell(t, threeNodes(), func(s *stage) {

@@ -104,7 +104,7 @@ func TestStoryInstallDuringOwnSnapshot(t *testing.T) {
 // deposeWithLongLog leaves the leader dead, with a dozen entries that no other node has. The next
 // leader has a snapshot that is shorter than that log by the given number of entries.
 func (s *stage) deposeWithLongLog(leader *machine, shorterBy uint64) (down *activeFault) {
-	for _, m := range s.machines { // since all have the same trouble, the leader does not give way
+	for _, m := range s.machines { // since all have the same trouble, the leader does not step down
 		s.dropLargeCommands(m, s.machines...)
 	}
 	for range 12 {

@@ -170,7 +170,7 @@ func ReadLog(ctx context.Context, cl *client.Client, job fsm.JobID, attempt fsm.
 
 // CheckStates waits until all running nodes have the same applied index and equal states, and then
 // checks each state's invariants. An equal index alone is not enough, because Raft counts an entry
-// as applied as soon as it hands it to the state machine. Waiting hides no fault: states that have
+// as applied as soon as it hands it to the state machine. Waiting hides no bug: states that have
 // diverged never become equal.
 func (c *Cluster) CheckStates() {
 	c.t.Helper()

@@ -102,7 +102,7 @@ func checkContainerOptions(k *Kind, s *pb.JobSpec) error {
 // Bounds on a job's resource limits.
 const (
 	minCPUMillis = 10       // the kernel's minimum
-	maxCPUMillis = 10 << 20 // about ten thousand processors
+	maxCPUMillis = 10 << 20 // about ten thousand CPUs
 	minMemory    = 6 << 20  // no container starts with less
 	maxMemory    = 1 << 50
 	minShm       = 4 << 10 // one page

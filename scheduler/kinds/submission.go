@@ -53,7 +53,7 @@ func AddFlags(f *pflag.FlagSet) *Options {
 	o.network = o.command.String("network", "",
 		"the command's `network`: private (reaches the outside, but not the worker or other jobs), "+
 			"host, or with --image none (default: none with --image, otherwise host)")
-	o.cpus = o.limits.Float64("cpu", 0, "`processors` that the command, or each step of an OBuilder spec, may use (default: the worker's limit)")
+	o.cpus = o.limits.Float64("cpu", 0, "`CPUs` that the command, or each step of an OBuilder spec, may use (default: the worker's limit)")
 	o.limits.Var(&o.memory, "memory",
 		"memory `size` that the command or step may use, e.g. 2GiB; takes its part of a worker's slots (default: the worker's limit)")
 	o.pids = o.limits.Int64("pids", 0, "`number` of processes and threads that the command or step may have at a time (default: the worker's limit)")

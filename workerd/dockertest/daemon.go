@@ -16,7 +16,7 @@ import (
 // engineTimeout is how long an engine may take to start or stop.
 const engineTimeout = time.Minute
 
-// thriftyGo are environment variables that make an engine's Go programs use as little processor
+// thriftyGo are environment variables that make an engine's Go programs use as little CPU
 // time as possible.
 var thriftyGo = []string{"GOGC=400", "GOMAXPROCS=1"}
 

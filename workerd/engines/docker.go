@@ -46,7 +46,7 @@ func (d *dockerEngine) addFlags(f *pflag.FlagSet) {
 	f.StringVar(&d.root, "buildkit-root", docker.DefaultBuildkitRoot, "`directory` in which that buildkitd keeps its cache (its --root)")
 	f.StringArrayVar(&d.allowPush, "allow-push", nil,
 		"let jobs push images and caches to this `repository` and those below it, e.g. registry.example.org/team; may be repeated")
-	f.Float64Var(&d.limits.CPUs, "dockerfile-cpus", 0, "`processors` that all Dockerfile builds may use together; 0: all")
+	f.Float64Var(&d.limits.CPUs, "dockerfile-cpus", 0, "`CPUs` that all Dockerfile builds may use together; 0: all")
 	f.Var((*bytesize.Size)(&d.limits.Memory), "dockerfile-memory", "memory `size` that all Dockerfile builds may use together; 0: all")
 	f.Int64Var(&d.limits.PIDs, "dockerfile-pids", 0, "`number` of processes that all Dockerfile builds may have together; 0: no limit")
 	f.Var(&d.maxCacheSize, "dockerfile-cache-size", "largest `size` of the build cache; beyond it, the least recently used parts are removed; 0: no limit")

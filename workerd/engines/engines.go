@@ -62,7 +62,7 @@ func New(f *pflag.FlagSet) *Engines {
 	f.Var(&x.memory, "memory",
 		"memory `size` for all jobs together; a job's --memory takes its part of the slots (default: "+
 			"the machine's or the cgroup's, less a reserve)")
-	f.Float64Var(&x.limits.CPUs, "step-cpus", 0, "`processors` that a command, or a step of an OBuilder job, may use (root only); 0: all")
+	f.Float64Var(&x.limits.CPUs, "step-cpus", 0, "`CPUs` that a command, or a step of an OBuilder job, may use (root only); 0: all")
 	f.Var((*bytesize.Size)(&x.limits.Memory), "step-memory", "memory `size` that a command or step may use (root only); 0: all")
 	f.Int64Var(&x.limits.PIDs, "step-pids", defaultPIDs, "`number` of processes and threads that a command or step may have at a time (root only)")
 	f.BoolVar(&x.teams, "teams", false, teamsHelp)

@@ -62,7 +62,7 @@ type Command struct {
 	// OOMScore is the command's oom_score_adj on Linux (see package oomscore); nil: the ordinary one.
 	OOMScore *OOMScore
 
-	// Meter gets the command's peak memory and processor time, where the system tells them. It may be nil.
+	// Meter gets the command's peak memory and CPU time, where the system tells them. It may be nil.
 	Meter *usage.Meter
 	// MemoryGroup is the cgroup of the command's processes, for a better measurement; empty: it has none of its own.
 	MemoryGroup string

@@ -107,7 +107,7 @@ func (w *world) startLoad() *load {
 }
 
 // countSubmitters returns the number of clients that submit jobs. A run across sites has fewer,
-// because its larger cluster needs the processors.
+// because its larger cluster needs the CPUs.
 func countSubmitters() int {
 	if isAcrossSites() {
 		return 4

@@ -156,7 +156,7 @@ func (s injection) loseSiteAfterLink() {
 }
 
 // loseSiteWithSlowLink shuts down one site while another has little bandwidth. The remaining
-// majority depends on the slow line, and a file may exist on only one side of that line.
+// majority depends on the slow link, and a file may exist on only one side of that link.
 func (s injection) loseSiteWithSlowLink() {
 	defer s.wan.heal()
 	s.wan.limitLine(s.thirdSite, slowLinkRate)

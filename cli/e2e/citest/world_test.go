@@ -23,7 +23,7 @@ const (
 	pool        = "linux" // as in the example of a project file
 )
 
-// world is a cluster with one pool, a release of the program, and a project on a code host.
+// world is a cluster with one pool, a release of the binary, and a project on a code host.
 type world struct {
 	weirtest.Fixture
 	settings  []string // the variables that say where to download weir
@@ -66,7 +66,7 @@ func (w *world) startWorker(name string) *local.Process {
 	return p
 }
 
-// packRelease packs a link to the program under test as a release.
+// packRelease packs a link to the binary under test as a release.
 func (w *world) packRelease() {
 	const name = "weir_9.9_linux_amd64"
 	w.Must(os.Mkdir(w.Path(name), 0o755))

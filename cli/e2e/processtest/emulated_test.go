@@ -67,7 +67,7 @@ exec ` + testenv.Need(t, "runc", "runc") + ` "$@"
 	t.Setenv("PATH", dir+":"+os.Getenv("PATH"))
 }
 
-// serveRelabelledBusybox runs a registry whose busybox claims to be for the emulated processor.
+// serveRelabelledBusybox runs a registry whose busybox claims to be for the emulated architecture.
 // Its programs are this machine's own; only process 1 of the container is emulated.
 func serveRelabelledBusybox(t *testing.T) (host string) {
 	t.Helper()

@@ -23,7 +23,7 @@ import (
 // once, and then one line at a time until a stop file appears.
 //
 // Those 20 MB compress to more than a node keeps in memory for one log. A much longer log would make
-// the test depend on the processor's speed: after a failover the nodes hash the whole log again, and
+// the test depend on the CPU's speed: after a failover the nodes hash the whole log again, and
 // a reader waits only ten seconds for that.
 const (
 	lineBytes = len("line ") + 10 + len(lineRest) + 1

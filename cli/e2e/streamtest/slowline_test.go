@@ -29,7 +29,7 @@ func startProxy(t testing.TB, to string, path netsim.Path) string {
 	return proxy.Address
 }
 
-// behindSlowLine returns the world of a user with a slow line to all nodes, and the directions of that line.
+// behindSlowLine returns the world of a user with a slow link to all nodes, and the directions of that link.
 func (w *world) behindSlowLine() (own *world, up, down *netsim.Link) {
 	up, down = &netsim.Link{}, &netsim.Link{}
 	up.SetRate(slowBytesPerSecond)

@@ -143,7 +143,7 @@ func TestAgentRemovesWhatACrashHasLeft(t *testing.T) {
 	checkFiles(t, dir, append(kept, nameAt(1))...)
 }
 
-// lockedStore removes nothing, like a bucket whose keys may not delete.
+// lockedStore removes nothing, like a bucket whose credentials may not delete.
 type lockedStore struct{ Store }
 
 func (lockedStore) Remove(context.Context, string) error { return os.ErrPermission }

@@ -132,7 +132,7 @@ func (s *S3) Download(ctx context.Context, name string, w io.Writer) error {
 	})
 }
 
-// MayBeNoObject reports whether an error may mean that the object does not exist. Keys for the prefix
+// MayBeNoObject reports whether an error may mean that the object does not exist. Credentials for the prefix
 // weir/ are denied the object weir, whether or not there is one.
 func MayBeNoObject(err error) bool {
 	answer, _ := errors.AsType[minio.ErrorResponse](err)

@@ -43,13 +43,13 @@ type section struct {
 }
 
 var sections = []section{
-	{"lifecycle", "whole jobs, from submit to result, many at a time", (*bench).measureLifecycles},
+	{"lifecycle", "end-to-end throughput, with many jobs at a time", (*bench).measureLifecycles},
 	{"latency", "time from submit to start, one job at a time", (*bench).measureLatency},
 	{"failover", "time to recover when the leader is killed or hands over", (*bench).measureFailover},
 	{"worker", "real workers that run /bin/true", (*bench).measureWorkers},
 	{"checkout", "jobs in a large git repository", (*bench).measureCheckouts},
 	{"files", "caches, uploads and artifacts", (*bench).measureFiles},
-	{"idle", "memory and processor time of an idle node", (*bench).measureIdle},
+	{"idle", "memory and CPU time of an idle node", (*bench).measureIdle},
 	{"logs", "throughput of build logs", (*bench).measureLogs},
 	{"queue", "a queue of a million jobs", (*bench).measureQueue},
 	{"planner", "the scheduler's decisions, without a cluster", (*bench).measurePlanner},
@@ -146,7 +146,7 @@ func (b *bench) printNote(format string, args ...any) {
 }
 
 // maxTries is how often a measurement is tried. It can fail on a busy machine, where a leader loses
-// its leadership after half a second without processor time.
+// its leadership after half a second without CPU time.
 const maxTries = 3
 
 // withRetries runs a measurement and repeats it if it fails.

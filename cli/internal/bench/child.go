@@ -25,7 +25,7 @@ func (b *bench) startChild(ctx context.Context, args ...string) (*child, error) 
 	return startProcess(exec.CommandContext(ctx, b.Binary, append([]string{"bench"}, args...)...), args[0])
 }
 
-// startNiceChild is like startChild, but the process gets only the processor time that the nodes
+// startNiceChild is like startChild, but the process gets only the CPU time that the nodes
 // leave. On a machine without the program nice, it runs at the usual priority.
 func (b *bench) startNiceChild(ctx context.Context, args ...string) (*child, error) {
 	if _, err := exec.LookPath("nice"); err != nil {

@@ -132,7 +132,7 @@ func (c *gitCluster) timeJob(ctx context.Context, spec *pb.JobSpec) (time.Durati
 	return time.Since(began), err
 }
 
-// waitWorkerIdle waits until the worker has used no processor time for a moment. Call it before
+// waitWorkerIdle waits until the worker has used no CPU time for a moment. Call it before
 // measuring anything else on this machine.
 func (c *gitCluster) waitWorkerIdle(ctx context.Context) error {
 	used, since := time.Duration(-1), time.Now()

@@ -52,7 +52,7 @@ func (b *bench) measureIdle(ctx context.Context) (err error) {
 	return b.measureIdleNodes(ctx, r, fmt.Sprintf("%d finished jobs", jobs), 45*time.Second, 100, 0)
 }
 
-// measureIdleNodes watches the nodes for a while and prints the highest memory and processor use
+// measureIdleNodes watches the nodes for a while and prints the highest memory and CPU use
 // among them. It first sleeps for rest, so that the nodes can finish their work and, after many
 // jobs, release memory.
 func (b *bench) measureIdleNodes(ctx context.Context, r *benchCluster, what string, rest time.Duration, wantMB, wantCPU float64) error {
@@ -94,7 +94,7 @@ func (b *bench) measureIdleNodes(ctx context.Context, r *benchCluster, what stri
 	return nil
 }
 
-// busiestNodeCPU returns the processor time of the busiest node during a period, in percent of a core.
+// busiestNodeCPU returns the CPU time of the busiest node during a period, in percent of a core.
 func busiestNodeCPU(ctx context.Context, r *benchCluster, watch time.Duration) (worst float64, err error) {
 	before := map[int]time.Duration{}
 	for _, n := range r.Nodes {

@@ -30,7 +30,7 @@ type isolationSide struct {
 	network string
 }
 
-// jobCost is what a job costs: the median time from submit to result, and the mean processor time
+// jobCost is what a job costs: the median time from submit to result, and the mean CPU time
 // of the worker and its descendants.
 type jobCost struct{ elapsed, processor time.Duration }
 
@@ -132,7 +132,7 @@ func (s isolationSide) runJob(ctx context.Context, image string, argv []string) 
 	return jobCost{elapsed, treeCPUTime(s.worker.Pid()) - before}, err
 }
 
-// treeCPUTime returns the processor time of a process and all its descendants, running or ended.
+// treeCPUTime returns the CPU time of a process and all its descendants, running or ended.
 func treeCPUTime(pid int) time.Duration {
 	files, _ := filepath.Glob("/proc/[0-9]*/stat") // the pattern is valid
 	children, ticks := map[string][]string{}, map[string]int64{}

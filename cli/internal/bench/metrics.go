@@ -62,14 +62,14 @@ func parseMetrics(r io.Reader) (map[string]float64, error) {
 	return values, lines.Err()
 }
 
-// processCPU is the processor time of one process.
+// processCPU is the CPU time of one process.
 type processCPU struct {
 	name string
 	pid  int
 	cpu  time.Duration
 }
 
-// cpuUsage is the processor time of some processes: their totals when a run starts, or the time
+// cpuUsage is the CPU time of some processes: their totals when a run starts, or the time
 // per job as returned by perJob.
 type cpuUsage []processCPU
 

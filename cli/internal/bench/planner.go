@@ -18,7 +18,7 @@ import (
 )
 
 // measurePlanner measures the scheduler's decisions in this process, without a cluster. It counts
-// processor time.
+// CPU time.
 func (b *bench) measurePlanner(ctx context.Context) error {
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
 	grants := b.fullOrQuick(50_000, 20_000)
@@ -74,7 +74,7 @@ func (d plannerScenario) timeGrants(jobs int) time.Duration {
 	return ownCPUTime() - begun
 }
 
-// ownCPUTime is the processor time of this process.
+// ownCPUTime is the CPU time of this process.
 func ownCPUTime() time.Duration {
 	var u syscall.Rusage
 	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &u); err != nil {

@@ -52,7 +52,7 @@ type simWorker struct {
 	key     []byte
 }
 
-// simDials are enough to keep the processors busy with handshakes.
+// simDials are enough to keep the CPUs busy with handshakes.
 var simDials = session.NewDialLimit(64)
 
 // largePoolGCPercent makes garbage collections rare in a process with thousands of simulated

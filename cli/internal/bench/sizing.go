@@ -220,7 +220,7 @@ func (b *bench) awaitSpareConns(ctx context.Context, r *benchCluster, workers in
 	return nil
 }
 
-// measureNodeUsage shows the processor time and memory of the leader, and of a follower, which holds the spare connections.
+// measureNodeUsage shows the CPU time and memory of the leader, and of a follower, which holds the spare connections.
 func (b *bench) measureNodeUsage(ctx context.Context, r *benchCluster, name, followerName string) error {
 	leader, err := r.Leader(ctx, r.admin)
 	if err != nil {

@@ -37,7 +37,7 @@ func completeNodeFile(ctx context.Context, e *cmdenv.Env, m setup.Machine, f *se
 		zones = clusterZones{}
 	}
 	zones.assignZone(e, f)
-	// Only root can see the machine's keys for S3. A later step refuses other users.
+	// Only root can see the machine's S3 credentials. A later step refuses other users.
 	if setup.FindRecord(recorded, f.Name) == nil || os.Geteuid() != 0 {
 		return nil
 	}

@@ -88,7 +88,7 @@ func warnOfEnvFiles(e *cmdenv.Env, machine string, shell setup.Shell) error {
 	return err
 }
 
-// refuseMissingBucketKeys returns an error for each node that lacks keys.
+// refuseMissingBucketKeys returns an error for each node that lacks credentials.
 func refuseMissingBucketKeys(nodes []*sshMachine) error {
 	var errs []error
 	for _, m := range nodes {

@@ -63,7 +63,7 @@ type upgrader struct {
 
 	// The following fields are set by checkCluster.
 	nodes, workers []*memberService
-	// target is the new build on the first node. Its checksum differs on other processor
+	// target is the new build on the first node. Its checksum differs on other CPU
 	// architectures.
 	target      setup.Build
 	targetLevel uint32

@@ -66,7 +66,7 @@ type Remote struct {
 	shell *sshshell.Shell
 
 	hostName   string
-	arch       string // processor architecture, as printed by uname -m
+	arch       string // architecture, as printed by uname -m
 	installed  string // path of the installed weir; empty if there is none
 	isMember   bool   // the machine has the keys of a node or a worker
 	hasPackage bool   // weir's package is completely installed
@@ -194,7 +194,7 @@ func (r *Remote) DescribePrepared() (version string, takesSettings bool, err err
 }
 
 // MergePackages returns the packages in given, plus each package in earlier whose format and
-// processor architecture given does not cover.
+// architecture given does not cover.
 func MergePackages(given, earlier []string) []string {
 	describe := func(file string) string {
 		ending := filepath.Ext(file)
@@ -212,13 +212,13 @@ func MergePackages(given, earlier []string) []string {
 	return all
 }
 
-// processorNames lists, for each processor architecture, its names in Go, in uname and in package
+// processorNames lists, for each architecture, its names in Go, in uname and in package
 // file names.
 var processorNames = [][]string{
 	{"amd64", "x86_64"}, {"arm64", "aarch64"}, {"ppc64le", "ppc64el"}, {"riscv64"}, {"s390x"},
 }
 
-// isSameProcessor reports whether a and b are names of the same processor architecture.
+// isSameProcessor reports whether a and b are names of the same architecture.
 func isSameProcessor(a, b string) bool {
 	return a == b || slices.ContainsFunc(processorNames, func(names []string) bool { return slices.Contains(names, a) && slices.Contains(names, b) })
 }

@@ -95,7 +95,7 @@ func (c *Carried) LeaveOutFilesBucket(why string) {
 	}
 }
 
-// TrustDropIns gives the node files-bucket although no keys were found, if its service has drop-ins. A drop-in can
+// TrustDropIns gives the node files-bucket although no credentials were found, if its service has drop-ins. A drop-in can
 // supply keys in ways that set-up cannot see, as through a wrapper around weir.
 func (c *Carried) TrustDropIns() {
 	if !c.hasDropIns {
@@ -185,7 +185,7 @@ ls "$dir/` + NodeService.Unit + `.service.d" "$dir/weir-.service.d" || :
 grep -lE '^ *(Exec|Environment)' "$dir"/service.d/*.conf || :; done | grep -q '\.conf$'`)
 }
 
-// mayHaveS3Keys reports whether the service that reads a configuration file may find keys for S3. That is so if any
+// mayHaveS3Keys reports whether the service that reads a configuration file may find S3 credentials. That is so if any
 // source of its variables sets a key or a file of keys, if its unit names further files of variables, or if its user has an ~/.aws.
 // The unit and the user may not exist yet.
 func (p *machineProbe) mayHaveS3Keys(file string) bool {

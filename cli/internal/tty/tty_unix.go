@@ -45,7 +45,7 @@ func announceResize() { _ = syscall.Kill(os.Getpid(), syscall.SIGWINCH) } // can
 func IsBackground(f *os.File) bool {
 	foreground, err := unix.IoctlGetInt(int(f.Fd()), unix.TIOCGPGRP)
 	own, _ := unix.Getpgid(0) // cannot fail for this process
-	// The ioctl writes only 32 bits, which are the upper half of the int on big-endian processors.
+	// The ioctl writes only 32 bits, which are the upper half of the int on big-endian CPUs.
 	return err == nil && int32(foreground) != int32(own) && int32(int64(foreground)>>32) != int32(own)
 }
 

@@ -20,7 +20,7 @@ import (
 
 var givenProgram = flag.String("weir", "", "absolute `path` of the program to test (default: this checkout's)")
 
-// Arch is the processor that programs are built for; "" means this machine's.
+// Arch is the architecture that programs are built for; "" means this machine's.
 var Arch = flag.String("arch", "", "build weir for this `processor`, which the kernel must run through an emulator")
 
 // BuildOptions say how a program differs from this checkout's weir.
@@ -66,7 +66,7 @@ func statSources(pkg string) error {
 	return nil
 }
 
-// programDir holds the program under test. It exists while Main runs.
+// programDir holds the binary under test. It exists while Main runs.
 var programDir string
 
 // Main runs the tests of a package that uses Program, and returns the exit code. Call it from TestMain.

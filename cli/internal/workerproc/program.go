@@ -15,7 +15,7 @@ type program struct {
 }
 
 // ThisProgram records this process's path, arguments and environment, for a restart. Call it before
-// secrets are removed from the environment, and before an update replaces the program's file.
+// secrets are removed from the environment, and before an update replaces the binary's file.
 func ThisProgram() (program, error) {
 	path, err := exec.LookPath(os.Args[0]) // do not resolve symbolic links: an update may change their targets
 	if runtime.GOOS == "windows" {         // on Windows, os.Args[0] need not be a path or be in PATH

@@ -68,7 +68,7 @@ func (b *bench) waitUntil(what string, holds func() bool) {
 	}
 }
 
-// unpackImage makes the image of the program and puts its files below b.dir/root.
+// unpackImage makes the image of the binary and puts its files below b.dir/root.
 func (b *bench) unpackImage() {
 	b.Helper()
 	image, err := buildImage(released, runtime.GOARCH, b.program)

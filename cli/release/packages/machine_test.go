@@ -66,7 +66,7 @@ func ownVersion1Groups(t *testing.T) (controllers, groups []string) {
 	testenv.Must(t, err)
 	for line := range strings.Lines(string(own)) {
 		fields := strings.SplitN(strings.TrimSpace(line), ":", 3)
-		if fields[1] == "" || fields[1] == "cpuset" { // a new cpuset group would have no processors
+		if fields[1] == "" || fields[1] == "cpuset" { // a new cpuset group would have no CPUs
 			continue
 		}
 		group, err := os.MkdirTemp(filepath.Join("/sys/fs/cgroup", strings.TrimPrefix(fields[1], "name="), fields[2]), "weir-packages-")

@@ -48,7 +48,7 @@ func (c bucketCluster) readBucketBlock(text string) string {
 	return strings.NewReplacer("=KEY", "=weir", "=SECRET", "="+bucketSecret, "https://s3.example.org", bucketEndpoint).Replace(block)
 }
 
-// giveKeys follows the manual to give the nodes' services the keys for S3.
+// giveKeys follows the manual to give the nodes' services the S3 credentials.
 func (c bucketCluster) giveKeys(names ...string) {
 	for _, name := range names {
 		c.named[name].run(c.readBucketBlock("chmod") + fmt.Sprintf(`printf '%sSSL_CERT_FILE=/etc/weir/s3.pem\n' >/etc/weir/node.env

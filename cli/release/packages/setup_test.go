@@ -57,7 +57,7 @@ func TestInstallPageSetsUpEveryMachine(t *testing.T) {
 }
 
 // checkSetup runs the manual's commands on five machines, with the usual mistakes among them. The
-// operator's own machine has the program, but not the package.
+// operator's own machine has the binary, but not the package.
 func checkSetup(t *testing.T, program, deb string) {
 	own := bootMachine(t, "own", program, deb)
 	all, named := []*machine{own}, map[string]*machine{"own": own}

@@ -34,7 +34,7 @@ type Fake struct {
 	objects map[string][]byte
 }
 
-// Start serves the bucket with TLS on loopback, sets keys for it, and names its certificate in SSL_CERT_FILE.
+// Start serves the bucket with TLS on loopback, sets credentials for it, and names its certificate in SSL_CERT_FILE.
 func (f *Fake) Start(t *testing.T) (endpoint string) {
 	cert, _ := writeCertificate(t)
 	UseKeys(t, "any", "any")

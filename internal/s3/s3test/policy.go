@@ -12,7 +12,7 @@ import (
 	"github.com/weirbuild/weir/internal/testenv"
 )
 
-// StartWithPolicy is like Start, but makes a bucket, and uses keys that have only the policy in a page of the manual.
+// StartWithPolicy is like Start, but makes a bucket, and uses credentials that have only the policy in a page of the manual.
 func StartWithPolicy(t *testing.T, bucket, page string) (endpoint, dir string) {
 	endpoint, dir = Start(t)
 	text, err := os.ReadFile(page)

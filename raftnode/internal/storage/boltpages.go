@@ -29,7 +29,7 @@ func checkPageTrees(path string, tx *bbolt.Tx) error {
 	})
 }
 
-// pageWalk visits the pages of a bolt file in this processor's byte order. See byteorder.go for their format.
+// pageWalk visits the pages of a bolt file in this CPU's byte order. See byteorder.go for their format.
 type pageWalk struct {
 	file     io.ReaderAt
 	pageSize int64

@@ -16,7 +16,7 @@ import (
 	"github.com/weirbuild/weir/internal/fsutil"
 )
 
-// A bolt file has the byte order of the processor that wrote it, and bbolt refuses the other one.
+// A bolt file has the byte order of the CPU that wrote it, and bbolt refuses the other one.
 // Its keys and values, like all other files of a node, are the same everywhere. So that a data
 // directory can move to or from s390x, this file reads version 2 of bolt's format in either order.
 const (
@@ -47,7 +47,7 @@ type foreignBolt struct {
 	pageSize uint64
 }
 
-// convertByteOrder rewrites a bolt file if it has the other byte order than this processor.
+// convertByteOrder rewrites a bolt file if it has the other byte order than this CPU.
 func convertByteOrder(path string) error {
 	order, err := findForeignOrder(path)
 	if err != nil || order == nil {
@@ -70,7 +70,7 @@ func convertByteOrder(path string) error {
 	return fsutil.SyncDir(filepath.Dir(path))
 }
 
-// findForeignOrder returns the byte order of a bolt file, or nil if that is this processor's or unknown.
+// findForeignOrder returns the byte order of a bolt file, or nil if that is this CPU's or unknown.
 func findForeignOrder(path string) (binary.ByteOrder, error) {
 	f, err := os.Open(path)
 	if err != nil {

@@ -100,7 +100,7 @@ func (g *guardedLog) StoreLogs(logs []*raft.Log) error {
 		return err
 	}
 	isFirst := g.floor.recordAppend(logs[len(logs)-1].Index)
-	if isFirst && !g.leadership.IsLeading() { // this write has no deadline, so a leader could not give way
+	if isFirst && !g.leadership.IsLeading() { // this write has no deadline, so a leader could not step down
 		g.floor.raiseToLastAppend()
 	}
 	return nil
@@ -154,7 +154,7 @@ func (g *guardedLog) deleteRange(first, last uint64) error {
 	return g.writeAndWait(newWrite("delete", func(s logStore) error { return s.DeleteRange(first, last) }))
 }
 
-// writeAndWait performs w and waits for it. A leader gives way if an append misses its
+// writeAndWait performs w and waits for it. A leader steps down if an append misses its
 // deadline, and another voter's disk works.
 func (g *guardedLog) writeAndWait(w *write) error {
 	begun := time.Now()

@@ -136,7 +136,7 @@ func openBolt[S any](path string, open func(string) (S, error)) (store S, err er
 
 // checkBolt finds truncated files and damaged pages before the file is used. Reading beyond the
 // end of a truncated file would kill the process, and bolt scans damaged pages in a goroutine
-// whose panic nobody can recover. A file from a processor with the other byte order is converted first.
+// whose panic nobody can recover. A file from a CPU with the other byte order is converted first.
 func checkBolt(path string) (err error) {
 	defer faultsAsPanics()()
 	defer recoverCorruption(path, &err)

@@ -12,7 +12,7 @@ import (
 )
 
 // NewAdmission returns a rate limiter for handshakes, or for other work of about a millisecond. Its
-// rate leaves most of each processor free for heartbeats and commits.
+// rate leaves most of each CPU free for heartbeats and commits.
 func NewAdmission() *rate.Limiter {
 	processors := runtime.GOMAXPROCS(0)
 	return rate.NewLimiter(rate.Limit(250*processors), 100*processors)

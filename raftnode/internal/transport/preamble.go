@@ -43,8 +43,8 @@ type preamble struct {
 	Timings *Timings           `json:"timings,omitempty"`
 
 	// Releases up to 0.7.0 ignore these two; see reach.go.
-	Padding string          `json:"padding,omitempty"` // makes this a test call
-	Call    identity.NodeID `json:"call,omitempty"`    // with ForProbe: also make a test call to this member
+	Padding string          `json:"padding,omitempty"` // makes this a probe
+	Call    identity.NodeID `json:"call,omitempty"`    // with ForProbe: also make a probe of this member
 }
 
 type preambleReply struct {
@@ -52,7 +52,7 @@ type preambleReply struct {
 	ID      identity.NodeID    `json:"id"`
 	Refused string             `json:"refused,omitempty"`
 	Timings *Timings           `json:"timings,omitempty"`
-	Log     LogProgress        `json:"log,omitzero"` // only for a test call
+	Log     LogProgress        `json:"log,omitzero"` // only for a probe
 }
 
 // maxRefusal is how many bytes of a refusal's text are sent. The text may quote the caller, and

@@ -9,7 +9,7 @@ import (
 	"github.com/weirbuild/weir/raftnode/internal/identity"
 )
 
-// A test call shows that a node can be called: it opens a new connection, and sends a packet of the
+// A probe shows that a node can be called: it opens a new connection, and sends a packet of the
 // largest size that the link claims to carry. A node of release 0.7.0 or older takes it for a Raft
 // connection that closes unused.
 
@@ -24,7 +24,7 @@ type LogProgress struct {
 
 func (p preamble) isTestCall() bool { return p.Padding != "" }
 
-// TestCall makes a test call to a member.
+// TestCall makes a probe of a member.
 func (s *Stream) TestCall(ctx context.Context, to identity.Peer) (LogProgress, error) {
 	conn, reply, err := s.dialPeer(ctx, to, preamble{For: ForRaft, Cluster: s.config.Node.ClusterID(), Padding: padding})
 	if err != nil {
@@ -34,7 +34,7 @@ func (s *Stream) TestCall(ctx context.Context, to identity.Peer) (LogProgress, e
 	return reply.Log, nil
 }
 
-// AskToCall returns nil if a voter's disk works, and that voter's test call to a candidate succeeds.
+// AskToCall returns nil if a voter's disk works, and that voter's probe of a candidate succeeds.
 // An old release checks only its disk.
 func (s *Stream) AskToCall(ctx context.Context, voter identity.Peer, candidate identity.NodeID) error {
 	conn, _, err := s.dialPeer(ctx, voter, preamble{For: ForProbe, Cluster: s.config.Node.ClusterID(), Padding: padding, Call: candidate})

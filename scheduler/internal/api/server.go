@@ -93,7 +93,7 @@ type Server struct {
 
 	failingAgents failingAgents
 
-	reporting chan struct{} // semaphore: one report at a time, so that reports use at most one processor
+	reporting chan struct{} // semaphore: one report at a time, so that reports use at most one CPU
 }
 
 // New returns the services. Watch and WatchSettled send nothing unless Run is running.

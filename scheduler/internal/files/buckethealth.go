@@ -129,7 +129,7 @@ func (s *Service) probeBucket(ctx context.Context) {
 	}
 }
 
-// watchBucketAccess checks this node's keys and bucket again and again, until ctx ends. Only the leader keeps writing
+// watchBucketAccess checks this node's credentials and bucket again and again, until ctx ends. Only the leader keeps writing
 // probes, so wrong settings on another node would otherwise show only when that node is needed.
 func (s *Service) watchBucketAccess(ctx context.Context) error {
 	if s.bucket == nil {

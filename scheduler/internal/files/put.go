@@ -14,7 +14,7 @@ import (
 
 const (
 	stallTimeout       = time.Minute     // for the next bytes of a transfer with the bucket, or of a push to another node
-	callerStallTimeout = 3 * time.Minute // for the next message of a caller, whose transfers may share a slow line
+	callerStallTimeout = 3 * time.Minute // for the next message of a caller, whose transfers may share a slow link
 	pieceTimeout       = 2 * time.Minute // for a whole piece to reach the bucket
 )
 

@@ -17,7 +17,7 @@ const maxStallTime = 5 * time.Minute
 
 var errStalled = errors.New("the transfer has stalled")
 
-// peerWatch ends a transfer with another node that has stalled. On a slow line one message may take long, so a
+// peerWatch ends a transfer with another node that has stalled. On a slow link one message may take long, so a
 // transfer goes on while any bytes arrive from that node.
 type peerWatch struct {
 	progressAt atomic.Pointer[time.Time]

@@ -1,4 +1,4 @@
-// Package tinyelf wraps machine code for this processor in a Linux executable that needs no other
+// Package tinyelf wraps machine code for this CPU in a Linux executable that needs no other
 // file, so that it runs in any container.
 package tinyelf
 

@@ -1,4 +1,4 @@
-// Package usage measures the peak memory and the processor time of an attempt. Whatever runs a command for the job
+// Package usage measures the peak memory and the CPU time of an attempt. Whatever runs a command for the job
 // adds to the meter of the attempt's context.
 //
 // The design is described in docs/design/executor.md.
@@ -32,7 +32,7 @@ func MeterOf(ctx context.Context) *Meter {
 	return m
 }
 
-// AddCommand counts a command that has ended. Processor times are added up. For memory, only the
+// AddCommand counts a command that has ended. CPU times are added up. For memory, only the
 // largest peak counts, because a job's memory limit applies to each of its commands separately.
 func (m *Meter) AddCommand(peakBytes int64, cpu time.Duration) {
 	if m == nil {

@@ -109,7 +109,7 @@ func removeGroupDirs(prefix string) (err error) {
 	return err
 }
 
-// period is the period of the processor quota, in microseconds.
+// period is the period of the CPU quota, in microseconds.
 const period = 100_000
 
 // formatLimit formats a limit for the kernel. For 0, which means no limit, it returns none.

@@ -13,7 +13,7 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/jobfault"
 )
 
-// platformRank ranks how well this processor runs programs of a platform. 0 means not at all; otherwise, a
+// platformRank ranks how well this CPU runs programs of a platform. 0 means not at all; otherwise, a
 // lower number is better.
 func platformRank(p *v1.Platform) int {
 	if p == nil { // Old registries do not name the platform.
@@ -34,7 +34,7 @@ func platformRank(p *v1.Platform) int {
 	return 0
 }
 
-// amd64Levels returns the microarchitecture levels above v1 that this processor supports.
+// amd64Levels returns the microarchitecture levels above v1 that this CPU supports.
 func amd64Levels() []string {
 	x := cpu.X86
 	all := []string{"v2", "v3", "v4"}
@@ -49,7 +49,7 @@ func amd64Levels() []string {
 	return all
 }
 
-// bestForPlatform returns the images that suit this processor best.
+// bestForPlatform returns the images that suit this CPU best.
 func bestForPlatform(all []v1.Descriptor) (best []v1.Descriptor) {
 	least := 0
 	for _, d := range all {

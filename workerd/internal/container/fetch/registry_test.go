@@ -256,7 +256,7 @@ func indexOf(t *testing.T, platforms ...v1.Platform) v1.ImageIndex {
 	return index
 }
 
-// A machine picks the image of an index that its processor can run. If there is none, that is the job's
+// A machine picks the image of an index that its CPU can run. If there is none, that is the job's
 // mistake.
 func TestPlatforms(t *testing.T) {
 	here := v1.Platform{OS: "linux", Architecture: runtime.GOARCH}

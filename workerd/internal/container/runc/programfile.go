@@ -46,7 +46,7 @@ func interpreterOf(head []byte) string {
 	return line
 }
 
-// processorOf returns the processor that an ELF file is for; "": it is another kind of file.
+// processorOf returns the architecture that an ELF file is for; "": it is another kind of file.
 func processorOf(head []byte) string {
 	const machineAt = 18
 	if len(head) < machineAt+2 || !bytes.HasPrefix(head, []byte(elf.ELFMAG)) {

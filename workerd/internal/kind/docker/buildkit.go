@@ -217,7 +217,7 @@ func (b *BuildKit) buildCommandLine(r Request) []string {
 	return args
 }
 
-// fewerCollections makes buildctl collect garbage less often. That saves a tenth of its processor
+// fewerCollections makes buildctl collect garbage less often. That saves a tenth of its CPU
 // time when it transfers many small files, and costs about 12 MB of memory.
 const fewerCollections = "GOGC=400"
 

@@ -279,7 +279,7 @@ func testBackgroundProcesses(b *fixture) {
 }
 
 // A line of any length is never held in memory, and the build runs to its end beyond its log limit.
-// BuildKit takes a minute of processor time for a gigabyte.
+// BuildKit takes a minute of CPU time for a gigabyte.
 func testLongLine(b *fixture) {
 	var before, after runtime.MemStats
 	runtime.ReadMemStats(&before)

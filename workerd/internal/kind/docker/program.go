@@ -147,7 +147,7 @@ func (p *Program) findBuildKit(ctx context.Context) error {
 func (p *Program) mixesStepOutput() bool { return p.buildx != "" && !p.rawjson }
 
 // commandLine returns the command line for docker. It runs buildx directly, because docker would start
-// buildx twice for each build, which takes three times as much processor time.
+// buildx twice for each build, which takes three times as much CPU time.
 func (p *Program) commandLine(modern bool, args []string) []string {
 	switch {
 	case p.buildx != "" && args[0] == "buildx":

@@ -45,7 +45,7 @@ func dockerFixture(t *testing.T, r dockertest.Release, config, is string, more .
 }
 
 // TestDocker runs the jobs of TestBuildKit on Docker's daemon, with both its builders. It runs only
-// those where Docker's behaviour or output differs, since a build takes seven times the processor
+// those where Docker's behaviour or output differs, since a build takes seven times the CPU
 // time.
 func TestDocker(t *testing.T) {
 	if !runInSubprocess(t) {

@@ -101,7 +101,7 @@ func (e *lentNameError) Error() string { return "another job is pushing " + e.na
 // would share that build's steps, and on Docker 20 also the image of its COPY --from.
 const buildStopTime = 5 * time.Second
 
-// buildWithoutLentNames calls build until it has met no lent name. build passes each image that it uses to check.
+// buildWithoutLentNames calls build until it has met no temporary tag. build passes each image that it uses to check.
 func (p *Program) buildWithoutLentNames(ctx context.Context, r Request, out io.Writer, build func(_ context.Context, check func(image string)) error) error {
 	for {
 		building, cancel := context.WithCancelCause(ctx)
@@ -145,7 +145,7 @@ func (p *Program) withNameLocked(ctx context.Context, full string, do func() err
 }
 
 // receiptFor returns a second name for an image that has been lent a full name. After a crash, it
-// tells the lent name from those that the operator has given.
+// tells the temporary tag from those that the operator has given.
 func (p *Program) receiptFor(full string) string {
 	return imageRepository + ":" + p.mark + "push-" + digestOf(full)[:32]
 }
@@ -181,7 +181,7 @@ func (p *Program) takeNameBack(ctx context.Context, r Request, full string) erro
 	return nil
 }
 
-// findLeftoverName returns the lent name for which a leftover image is the receipt, if there is one.
+// findLeftoverName returns the temporary tag for which a leftover image is the receipt, if there is one.
 func (p *Program) findLeftoverName(ctx context.Context, leftover string) ([]string, error) {
 	var said strings.Builder
 	ok, err := p.runDocker(ctx, p.answerTimeout, &said, "image", "inspect", "--format", `{{range .RepoTags}}{{.}} {{end}}`, leftover)
