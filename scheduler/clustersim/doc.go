@@ -1,7 +1,7 @@
 // Package clustersim tests a whole cluster on the fake clock of testing/synctest, with a simulated
 // network. It has only tests; docs/simulation.md explains how to run and extend them.
 //
-// A history is a seeded series of overlapping faults. A story is a fixed series that shows one
+// A history is a seeded series of overlapping faults. A scenario is a fixed series that shows one
 // fault. Each runs in a process of its own, at one of two levels: raftnode alone under a state
 // machine that hashes its commands, or real servers, workers and clients with imitated builds.
 //

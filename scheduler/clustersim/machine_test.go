@@ -207,7 +207,7 @@ func copyAtRest(from, to string) {
 	}))
 }
 
-// Raft logs these messages. A story can wait for them, and a history aims faults at them.
+// Raft logs these messages. A scenario can wait for them, and a history aims faults at them.
 const (
 	sendsSnapshot     = "installing snapshot on"
 	receivesSnapshot  = "creating new snapshot"

@@ -11,10 +11,10 @@ import (
 	"github.com/weirbuild/weir/raftnode"
 )
 
-// stage is the world of a story. It has no load until the story starts one, and ends with settle.
+// stage is the world of a scenario. It has no load until the scenario starts one, and ends with settle.
 type stage struct{ *world }
 
-// threeNodes returns the settings of most stories. Nodes take snapshots only when they are told to.
+// threeNodes returns the settings of most scenarios. Nodes take snapshots only when they are told to.
 func threeNodes() settings {
 	return settings{
 		nodes: 3, profile: raftnode.Default, store: raftnode.DefaultLogStore, snapshotEntries: 100_000, trailingLogs: 2,
@@ -23,20 +23,20 @@ func threeNodes() settings {
 	}
 }
 
-// tell runs a story, which must keep all promises.
-func tell(t *testing.T, s settings, story func(*stage)) {
-	if result := runStory(t, s, story); !result.hasPassed {
-		t.Fatal("the story fails:\n" + result.describeFailure())
+// tell runs a scenario, which must keep all promises.
+func tell(t *testing.T, s settings, scenario func(*stage)) {
+	if result := runScenario(t, s, scenario); !result.hasPassed {
+		t.Fatal("the scenario fails:\n" + result.describeFailure())
 	}
 }
 
-func runStory(t *testing.T, s settings, story func(*stage)) childResult {
+func runScenario(t *testing.T, s settings, scenario func(*stage)) childResult {
 	return runInChild(t, *firstSeed, func(seed uint64, dir string) {
 		w := newWorld(s, seed, dir)
 		w.isIdle = true
 		w.startCluster()
 		w.sleep(2 * time.Second)
-		story(&stage{w})
+		scenario(&stage{w})
 		w.settle()
 		w.finish()
 	})
@@ -99,10 +99,10 @@ func hostsOf(machines []*machine) (hosts []*host) {
 	return hosts
 }
 
-// require ends the story unless a condition holds.
+// require ends the scenario unless a condition holds.
 func (s *stage) require(condition bool, format string, args ...any) {
 	if !condition {
-		s.abort("story", format, args...)
+		s.abort("scenario", format, args...)
 	}
 }
 
@@ -176,7 +176,7 @@ func (s *stage) mustOperate(op operation, m *machine) {
 
 // makeLeader transfers leadership until a machine leads.
 func (s *stage) makeLeader(m *machine) {
-	s.await("story", time.Minute, func() string {
+	s.await("scenario", time.Minute, func() string {
 		if s.requireCommit() == m {
 			return ""
 		}
@@ -230,7 +230,7 @@ func (s *stage) machinesExcept(some ...*machine) []*machine {
 func (s *stage) addFourthVoter() *machine {
 	m := s.addMachine()
 	m.start()
-	s.await("story", time.Minute, func() string {
+	s.await("scenario", time.Minute, func() string {
 		if leader := s.leader(); leader == nil || leader.node().Status().Voters < 4 {
 			return m.name + " has no vote"
 		}

@@ -20,7 +20,7 @@ func TestVerdictOnLateService(t *testing.T) {
 		"too-late": {outage: 130 * time.Second, mayBeLate: true, isLate: true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			result := runStory(t, overWAN(threeNodes()), func(s *stage) {
+			result := runScenario(t, overWAN(threeNodes()), func(s *stage) {
 				s.mayBeLate = c.mayBeLate
 				for _, m := range s.machines {
 					s.after(c.outage, s.cutOff(m).end)

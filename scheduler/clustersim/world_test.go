@@ -66,7 +66,7 @@ const (
 	remove     operation = "remove"
 )
 
-// world is one history or story. Its own fields belong to the director.
+// world is one history or scenario. Its own fields belong to the director.
 type world struct {
 	settings
 	*director

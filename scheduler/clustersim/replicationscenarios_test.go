@@ -9,7 +9,7 @@ import (
 
 // A new leader prepares an append for the former leader before it has stored an entry of its own, and
 // sends it after it has committed some. The former leader has another entry in their place.
-func TestStoryEmptyAppendCommitsNothingStale(t *testing.T) {
+func TestScenarioEmptyAppendCommitsNothingStale(t *testing.T) {
 	tell(t, threeNodes(), func(s *stage) {
 		former, a, b := s.roles()
 		s.cutOff(former)
@@ -27,7 +27,7 @@ func TestStoryEmptyAppendCommitsNothingStale(t *testing.T) {
 }
 
 // A node catches up over a slow link, whose connections break before it could have sent the whole backlog.
-func TestStoryCatchingUpOverSlowLink(t *testing.T) {
+func TestScenarioCatchingUpOverSlowLink(t *testing.T) {
 	tell(t, threeNodes(), func(s *stage) {
 		leader, _, b := s.roles()
 		down := s.begin("kill", b)
@@ -47,7 +47,7 @@ func TestStoryCatchingUpOverSlowLink(t *testing.T) {
 }
 
 // The leader reaches only a member without a vote.
-func TestStoryNonVoterConfirmsNoLeader(t *testing.T) {
+func TestScenarioNonVoterConfirmsNoLeader(t *testing.T) {
 	tell(t, threeNodes(), func(s *stage) {
 		leader, _, b := s.roles()
 		s.addMachine().start()
@@ -59,7 +59,7 @@ func TestStoryNonVoterConfirmsNoLeader(t *testing.T) {
 }
 
 // After an outage, heartbeats reach a follower long before the entries that it has missed.
-func TestStoryReturningNodeIsReadyOnlyWithAllEntries(t *testing.T) {
+func TestScenarioReturningNodeIsReadyOnlyWithAllEntries(t *testing.T) {
 	tell(t, threeNodes(), func(s *stage) {
 		leader, _, b := s.roles()
 		apart := s.cutOff(b)
@@ -77,7 +77,7 @@ func TestStoryReturningNodeIsReadyOnlyWithAllEntries(t *testing.T) {
 }
 
 // The next leader's heartbeats arrive while the former leader still waits for its disk.
-func TestStoryFormerLeaderBecomesReady(t *testing.T) {
+func TestScenarioFormerLeaderBecomesReady(t *testing.T) {
 	tell(t, threeNodes(), func(s *stage) {
 		former, a, b := s.roles()
 		s.begin("stall", former)
@@ -92,7 +92,7 @@ func TestStoryFormerLeaderBecomesReady(t *testing.T) {
 
 // A restarted node's round trips take most of a heartbeat timeout. The leader needs three of them to
 // connect, and has only the profile's time for one call.
-func TestStoryRestartedNodeWithLongRoundTrips(t *testing.T) {
+func TestScenarioRestartedNodeWithLongRoundTrips(t *testing.T) {
 	tell(t, threeNodes(), func(s *stage) {
 		leader, _, b := s.roles()
 		s.disturb("lag "+b.name, &filter{matches: bothWays([]*host{b.host}, s.hostsExcept(b, false)), lag: s.beats(0.33)})
@@ -108,7 +108,7 @@ func TestStoryRestartedNodeWithLongRoundTrips(t *testing.T) {
 
 // A follower asks a deposed leader what it must have applied. That leader waits for its disk, and so
 // has not noticed the election.
-func TestStoryFollowerOfDeposedLeaderDoesNotCatchUp(t *testing.T) {
+func TestScenarioFollowerOfDeposedLeaderDoesNotCatchUp(t *testing.T) {
 	five := threeNodes()
 	five.nodes = 5
 	tell(t, five, func(s *stage) {

@@ -39,7 +39,7 @@ func (s *stage) requireSuccess(j *job) {
 		"the job has %v, and its build %v", stored.Outcome, b.exit)
 }
 
-func TestStoryDeploymentOutlastsItsWorkersAbsence(t *testing.T) {
+func TestScenarioDeploymentOutlastsItsWorkersAbsence(t *testing.T) {
 	tell(t, wholeCluster(), func(s *stage) {
 		l := s.level.(*clusterLevel)
 		l.workers[1].kill()
@@ -57,7 +57,7 @@ func TestStoryDeploymentOutlastsItsWorkersAbsence(t *testing.T) {
 }
 
 // The longer lease replaces the wait for a result, and a cancellation does not wait for it.
-func TestStoryDeploymentOfLostWorkerEndsInTime(t *testing.T) {
+func TestScenarioDeploymentOfLostWorkerEndsInTime(t *testing.T) {
 	tell(t, wholeCluster(), func(s *stage) {
 		l := s.level.(*clusterLevel)
 		lost, cancelled := l.submitSpec(newDeployment(time.Minute, false)), l.submitSpec(newDeployment(time.Minute, false))
@@ -80,7 +80,7 @@ func (s *stage) cancelJob(j *job) {
 	}))
 }
 
-func TestStoryDeploymentWhoseGrantNeverArrivedRuns(t *testing.T) {
+func TestScenarioDeploymentWhoseGrantNeverArrivedRuns(t *testing.T) {
 	for name, hasKey := range map[string]bool{"key": true, "no-key": false} {
 		t.Run(name, func(t *testing.T) {
 			tell(t, wholeCluster(), func(s *stage) {
@@ -96,7 +96,7 @@ func TestStoryDeploymentWhoseGrantNeverArrivedRuns(t *testing.T) {
 }
 
 // The deployment starts, but no report of that arrives. Its worker returns without the journal that it had.
-func TestStoryLostJournalProvesNothing(t *testing.T) {
+func TestScenarioLostJournalProvesNothing(t *testing.T) {
 	for name, c := range map[string]struct{ hasKey, isReplaced bool }{
 		"missing": {}, "missing-key": {hasKey: true}, "replaced": {isReplaced: true}, "replaced-key": {hasKey: true, isReplaced: true},
 	} {
@@ -128,7 +128,7 @@ func TestStoryLostJournalProvesNothing(t *testing.T) {
 	}
 }
 
-func TestStoryDeploymentWithKeyIsKnownToBeStopped(t *testing.T) {
+func TestScenarioDeploymentWithKeyIsKnownToBeStopped(t *testing.T) {
 	tell(t, wholeCluster(), func(s *stage) {
 		j, cut := s.loseWorkersDuring(newDeployment(time.Minute, true))
 		cut.end()

@@ -13,7 +13,7 @@ import (
 
 // Of the nodes that the capabilities name, two have been replaced but still run. Then the third hears
 // no other node.
-func TestStoryCapabilityNamesNoWorkingNode(t *testing.T) {
+func TestScenarioCapabilityNamesNoWorkingNode(t *testing.T) {
 	cluster := wholeCluster()
 	cluster.profile = raftnode.WAN
 	tell(t, cluster, func(s *stage) {
@@ -34,7 +34,7 @@ func TestStoryCapabilityNamesNoWorkingNode(t *testing.T) {
 }
 
 // A node loses its disk just before its promotion. With its vote, the only voter would have no majority again.
-func TestStoryPromotionOfNodeThatHasJustDied(t *testing.T) {
+func TestScenarioPromotionOfNodeThatHasJustDied(t *testing.T) {
 	tell(t, threeNodes(), func(s *stage) {
 		leader, a, b := s.roles()
 		s.mustOperate(demote, a)
@@ -50,7 +50,7 @@ func TestStoryPromotionOfNodeThatHasJustDied(t *testing.T) {
 
 // The only voter's disk hangs while it stores a promotion. The entry will take effect, so the promoted
 // node must keep its data.
-func TestStoryNoWipeWhilePromotionIsStored(t *testing.T) {
+func TestScenarioNoWipeWhilePromotionIsStored(t *testing.T) {
 	tell(t, threeNodes(), func(s *stage) {
 		leader, a, b := s.roles()
 		s.mustOperate(demote, a)

@@ -63,7 +63,7 @@ func wholeCluster() settings {
 }
 
 // The job is in the backlog when its worker returns with the result, and with a free slot.
-func TestStoryLateResultCountsBeforeTheNextGrant(t *testing.T) {
+func TestScenarioLateResultCountsBeforeTheNextGrant(t *testing.T) {
 	tell(t, wholeCluster(), func(s *stage) {
 		j, cut := s.loseWorkersDuring(newSpec(3*time.Second, true))
 		s.sleep(time.Minute)
@@ -73,7 +73,7 @@ func TestStoryLateResultCountsBeforeTheNextGrant(t *testing.T) {
 	})
 }
 
-func TestStoryAtMostOnceJobWaitsForItsResult(t *testing.T) {
+func TestScenarioAtMostOnceJobWaitsForItsResult(t *testing.T) {
 	tell(t, wholeCluster(), func(s *stage) {
 		spec := newSpec(3*time.Second, true)
 		spec.AtMostOnce = true
@@ -85,7 +85,7 @@ func TestStoryAtMostOnceJobWaitsForItsResult(t *testing.T) {
 }
 
 // A new leader must end the wait. The result then comes too late, and is only recorded.
-func TestStoryAtMostOnceJobIsLostAfterAnElection(t *testing.T) {
+func TestScenarioAtMostOnceJobIsLostAfterAnElection(t *testing.T) {
 	tell(t, wholeCluster(), func(s *stage) {
 		spec := newSpec(3*time.Second, true)
 		spec.AtMostOnce = true
@@ -109,7 +109,7 @@ func (c *logCollector) Log(part *pb.LogData) error {
 }
 
 // The client has given up on the log by the time that the worker returns with a failure.
-func TestStoryFollowerGetsLogOfLateFailure(t *testing.T) {
+func TestScenarioFollowerGetsLogOfLateFailure(t *testing.T) {
 	tell(t, wholeCluster(), func(s *stage) {
 		spec := newDeployment(3*time.Second, true)
 		spec.GetCommand().Argv = append(spec.GetCommand().Argv, failArgument)

@@ -26,7 +26,7 @@ func (s *stage) closePortFor(m *machine, callers ...*host) {
 }
 
 // A firewall closes the leader's port. Its heartbeats still go out.
-func TestStoryLeaderWithClosedPort(t *testing.T) {
+func TestScenarioLeaderWithClosedPort(t *testing.T) {
 	cluster := threeNodes()
 	cluster.isCluster, cluster.profile = true, raftnode.WAN
 	tell(t, cluster, func(s *stage) {
@@ -41,7 +41,7 @@ func TestStoryLeaderWithClosedPort(t *testing.T) {
 }
 
 // One follower cannot call the leader, and the other does not even hear it.
-func TestStoryLeaderWithClosedPortAndCutLink(t *testing.T) {
+func TestScenarioLeaderWithClosedPortAndCutLink(t *testing.T) {
 	tell(t, threeNodes(), func(s *stage) {
 		leader, a, b := s.roles()
 		s.closePortFor(leader, a.host)
@@ -51,7 +51,7 @@ func TestStoryLeaderWithClosedPortAndCutLink(t *testing.T) {
 }
 
 // The leader's tunnel drops large packets. Its heartbeats still arrive.
-func TestStoryLeaderBehindTunnelWithWrongMTU(t *testing.T) {
+func TestScenarioLeaderBehindTunnelWithWrongMTU(t *testing.T) {
 	tell(t, threeNodes(), func(s *stage) {
 		leader, _, _ := s.roles()
 		s.dropLargeCommands(leader, s.machines...)
@@ -62,7 +62,7 @@ func TestStoryLeaderBehindTunnelWithWrongMTU(t *testing.T) {
 }
 
 // Handshakes and small commands pass a tunnel that only lacks room for jumbo frames.
-func TestStoryLeaderGetsNoLargeRequests(t *testing.T) {
+func TestScenarioLeaderGetsNoLargeRequests(t *testing.T) {
 	tell(t, threeNodes(), func(s *stage) {
 		leader, a, b := s.roles()
 		isIncoming := between(hostsOf(s.machines), []*host{leader.host})
@@ -73,7 +73,7 @@ func TestStoryLeaderGetsNoLargeRequests(t *testing.T) {
 
 // The leader reaches one sound follower, and one whose disk hangs. The sound one and two more are a
 // connected majority.
-func TestStoryHungFollowerKeepsLeaderInOffice(t *testing.T) {
+func TestScenarioHungFollowerKeepsLeaderInOffice(t *testing.T) {
 	tell(t, fiveNodes(), func(s *stage) {
 		leader, a, b := s.roles()
 		s.begin("stall", b)
@@ -85,7 +85,7 @@ func TestStoryHungFollowerKeepsLeaderInOffice(t *testing.T) {
 }
 
 // Only one follower cannot call the leader. It says so, and the leader serves through the other.
-func TestStoryOneFollowerCannotCallLeader(t *testing.T) {
+func TestScenarioOneFollowerCannotCallLeader(t *testing.T) {
 	tell(t, threeNodes(), func(s *stage) {
 		leader, a, _ := s.roles()
 		s.closePortFor(leader, a.host)
@@ -96,7 +96,7 @@ func TestStoryOneFollowerCannotCallLeader(t *testing.T) {
 }
 
 // Each node can call only the next one, so none would be a better leader.
-func TestStorySameTroubleMovesNoLeader(t *testing.T) {
+func TestScenarioSameTroubleMovesNoLeader(t *testing.T) {
 	tell(t, threeNodes(), func(s *stage) {
 		leader, a, b := s.roles()
 		s.closePortFor(leader, a.host)
@@ -107,7 +107,7 @@ func TestStorySameTroubleMovesNoLeader(t *testing.T) {
 }
 
 // The leader needs longer to send one entry than its followers wait for a commit.
-func TestStorySlowLineCausesNoElection(t *testing.T) {
+func TestScenarioSlowLineCausesNoElection(t *testing.T) {
 	cluster := threeNodes()
 	cluster.profile = raftnode.WAN
 	tell(t, cluster, func(s *stage) {
@@ -120,7 +120,7 @@ func TestStorySlowLineCausesNoElection(t *testing.T) {
 }
 
 // Only the leader can call the node that is to succeed it.
-func TestStoryNoHandoverToNodeWithClosedPort(t *testing.T) {
+func TestScenarioNoHandoverToNodeWithClosedPort(t *testing.T) {
 	tell(t, fiveNodes(), func(s *stage) {
 		leader, a, _ := s.roles()
 		s.closePortFor(a, hostsOf(s.machinesExcept(leader, a))...)
@@ -132,7 +132,7 @@ func TestStoryNoHandoverToNodeWithClosedPort(t *testing.T) {
 
 // A wiped node gets its vote before it has any entry. Then the leader's port
 // closes.
-func TestStoryVoterWithEmptyLogHelpsToReplaceLeader(t *testing.T) {
+func TestScenarioVoterWithEmptyLogHelpsToReplaceLeader(t *testing.T) {
 	cluster := threeNodes()
 	cluster.trailingLogs = 10_240
 	tell(t, cluster, func(s *stage) {
@@ -141,7 +141,7 @@ func TestStoryVoterWithEmptyLogHelpsToReplaceLeader(t *testing.T) {
 		s.sleep(time.Second)
 		s.dropLargeCommands(leader, b)
 		s.begin("wipe", b).end()
-		s.await("story", time.Minute, func() string {
+		s.await("scenario", time.Minute, func() string {
 			if !leader.listsMember(b) || leader.node().Status().Voters < 3 {
 				return b.name + " has no vote"
 			}
@@ -154,7 +154,7 @@ func TestStoryVoterWithEmptyLogHelpsToReplaceLeader(t *testing.T) {
 }
 
 // A node knows all members, but has missed its own promotion. Then the leader's port closes.
-func TestStoryVoterThatMissedItsPromotionHelpsToReplaceLeader(t *testing.T) {
+func TestScenarioVoterThatMissedItsPromotionHelpsToReplaceLeader(t *testing.T) {
 	tell(t, threeNodes(), func(s *stage) {
 		leader, _, b := s.roles()
 		s.mustOperate(demote, b)
@@ -171,7 +171,7 @@ func TestStoryVoterThatMissedItsPromotionHelpsToReplaceLeader(t *testing.T) {
 
 // The leader's port closes while another node is frozen. The idle workers ask for a
 // relay in vain, and must still find the next leader soon. The limit is tighter than the promise, which only bad luck breaks.
-func TestStoryIdleWorkerReturnsAfterUnansweredRelay(t *testing.T) {
+func TestScenarioIdleWorkerReturnsAfterUnansweredRelay(t *testing.T) {
 	cluster := overWAN(fiveNodes())
 	cluster.isCluster = true
 	tell(t, cluster, func(s *stage) {
@@ -210,7 +210,7 @@ func (s *stage) stallAllDisks(leader *machine, lasts time.Duration) {
 }
 
 // All disks hang together. When they recover, the leader is as good as any.
-func TestStoryCommonStallMovesNoLeader(t *testing.T) {
+func TestScenarioCommonStallMovesNoLeader(t *testing.T) {
 	tell(t, overWAN(threeNodes()), func(s *stage) {
 		leader, _, _ := s.roles()
 		for i := range 8 {
@@ -222,7 +222,7 @@ func TestStoryCommonStallMovesNoLeader(t *testing.T) {
 }
 
 // The leader's line is so slow that a full entry always times out. The two others are sound.
-func TestStoryLeaderOnTooSlowLine(t *testing.T) {
+func TestScenarioLeaderOnTooSlowLine(t *testing.T) {
 	tell(t, threeNodes(), func(s *stage) {
 		leader, a, b := s.roles()
 		rate := 20 << 10
@@ -234,7 +234,7 @@ func TestStoryLeaderOnTooSlowLine(t *testing.T) {
 }
 
 // Firewalls may limit the rate of new connections. The manual promises 12 a minute to each node.
-func TestStoryNodesOpenFewConnections(t *testing.T) {
+func TestScenarioNodesOpenFewConnections(t *testing.T) {
 	cluster := overWAN(threeNodes())
 	cluster.isCluster = true
 	tell(t, cluster, func(s *stage) {
@@ -253,7 +253,7 @@ func TestStoryNodesOpenFewConnections(t *testing.T) {
 }
 
 // A firewall lets the leader's open connections pass, but no new ones.
-func TestStoryLeaderTakesNoNewConnections(t *testing.T) {
+func TestScenarioLeaderTakesNoNewConnections(t *testing.T) {
 	tell(t, overWAN(threeNodes()), func(s *stage) {
 		leader, _, _ := s.roles()
 		s.disturb("drop new connections", &filter{matches: func(p packet) bool { return p.conn == nil && p.server == leader.host }, drops: true})
@@ -274,7 +274,7 @@ func (s *stage) floodHandshakes(m *machine) {
 }
 
 // Silent callers fill the leader's handshake slots. No client could connect either, so it steps down, once.
-func TestStoryLeaderWithFullHandshakeSlots(t *testing.T) {
+func TestScenarioLeaderWithFullHandshakeSlots(t *testing.T) {
 	tell(t, overWAN(threeNodes()), func(s *stage) {
 		leader, a, b := s.roles()
 		s.floodHandshakes(leader)

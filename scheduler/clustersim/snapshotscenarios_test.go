@@ -10,7 +10,7 @@ import (
 
 // The leader gives up on a snapshot and sends it again. The first copy arrives after the follower has
 // acknowledged further entries, which only the leader has besides. Then the leader is lost.
-func TestStoryLateSnapshot(t *testing.T) {
+func TestScenarioLateSnapshot(t *testing.T) {
 	tell(t, threeNodes(), func(s *stage) {
 		leader, a, b := s.roles()
 		s.leaveBehind(leader, b)
@@ -27,7 +27,7 @@ func TestStoryLateSnapshot(t *testing.T) {
 }
 
 // The leader loses power while it sends a snapshot. The only other node needs the receiver's vote.
-func TestStorySenderVanishesDuringSnapshot(t *testing.T) {
+func TestScenarioSenderVanishesDuringSnapshot(t *testing.T) {
 	large := threeNodes()
 	large.snapshotBytes = 400 << 10
 	tell(t, large, func(s *stage) {
@@ -41,7 +41,7 @@ func TestStorySenderVanishesDuringSnapshot(t *testing.T) {
 }
 
 // A dead leader's snapshot reaches a node that is already a candidate. The only other node needs its vote.
-func TestStoryCandidateGetsSnapshotOfDeadLeader(t *testing.T) {
+func TestScenarioCandidateGetsSnapshotOfDeadLeader(t *testing.T) {
 	tell(t, threeNodes(), func(s *stage) {
 		leader, a, b := s.roles()
 		s.leaveBehind(leader, b)
@@ -59,7 +59,7 @@ func TestStoryCandidateGetsSnapshotOfDeadLeader(t *testing.T) {
 
 // A node's log begins right after an installed snapshot, with an entry that is never committed. The
 // next leader has to replace that entry, although the node cannot look up the one before.
-func TestStoryConflictRightAfterSnapshot(t *testing.T) {
+func TestScenarioConflictRightAfterSnapshot(t *testing.T) {
 	five := threeNodes()
 	five.nodes = 5
 	tell(t, five, func(s *stage) {
@@ -79,7 +79,7 @@ func TestStoryConflictRightAfterSnapshot(t *testing.T) {
 
 // A follower installs the leader's snapshot while it still writes an older one of its own. Later it
 // leads, and its only follower needs the entry right after the installed snapshot.
-func TestStoryInstallDuringOwnSnapshot(t *testing.T) {
+func TestScenarioInstallDuringOwnSnapshot(t *testing.T) {
 	slow := threeNodes()
 	slow.snapshotTakes = 20 * time.Second
 	tell(t, slow, func(s *stage) {
@@ -122,7 +122,7 @@ func (s *stage) deposeWithLongLog(leader *machine, shorterBy uint64) (down *acti
 }
 
 // A former leader installs a snapshot that ends before its own log did. It must accept appends again.
-func TestStorySnapshotReplacesLongerLog(t *testing.T) {
+func TestScenarioSnapshotReplacesLongerLog(t *testing.T) {
 	tell(t, threeNodes(), func(s *stage) {
 		former, _, _ := s.roles()
 		s.deposeWithLongLog(former, 4).end()
@@ -131,7 +131,7 @@ func TestStorySnapshotReplacesLongerLog(t *testing.T) {
 }
 
 // A former leader installs a snapshot that ends where its own log did, but with an entry of another term.
-func TestStorySnapshotReplacesLogOfSameLength(t *testing.T) {
+func TestScenarioSnapshotReplacesLogOfSameLength(t *testing.T) {
 	short := threeNodes()
 	short.trailingLogs = 1 // the leader cannot try an earlier entry
 	tell(t, short, func(s *stage) {
@@ -142,7 +142,7 @@ func TestStorySnapshotReplacesLogOfSameLength(t *testing.T) {
 }
 
 // The former leader is killed before it has deleted its log. Later it leads, and a new node joins.
-func TestStoryCrashBeforeReplacedLogIsDeleted(t *testing.T) {
+func TestScenarioCrashBeforeReplacedLogIsDeleted(t *testing.T) {
 	tell(t, threeNodes(), func(s *stage) {
 		former, a, _ := s.roles()
 		s.deposeWithLongLog(former, 4).end()
@@ -155,7 +155,7 @@ func TestStoryCrashBeforeReplacedLogIsDeleted(t *testing.T) {
 
 // A follower is killed before it has deleted the log that a snapshot replaces, and cannot delete it
 // when it starts again. It needs no reset once its disk works.
-func TestStoryDiskFailsWhileNodeStarts(t *testing.T) {
+func TestScenarioDiskFailsWhileNodeStarts(t *testing.T) {
 	tell(t, threeNodes(), func(s *stage) {
 		leader, follower, _ := s.roles()
 		s.leaveBehind(leader, follower)
@@ -174,7 +174,7 @@ func TestStoryDiskFailsWhileNodeStarts(t *testing.T) {
 
 // A former leader installs a snapshot, and its old log would fill exactly one append. That log ends with
 // an entry that was never committed. Later the node leads, and a new node joins.
-func TestStoryOldLogIsNotSentAfterSnapshot(t *testing.T) {
+func TestScenarioOldLogIsNotSentAfterSnapshot(t *testing.T) {
 	const entriesPerAppend = 64
 	long := threeNodes()
 	long.trailingLogs = entriesPerAppend
@@ -197,7 +197,7 @@ func TestStoryOldLogIsNotSentAfterSnapshot(t *testing.T) {
 }
 
 // The last entry is a change of the members.
-func TestStorySnapshotAfterChangeOfMembers(t *testing.T) {
+func TestScenarioSnapshotAfterChangeOfMembers(t *testing.T) {
 	tell(t, threeNodes(), func(s *stage) {
 		leader, _, b := s.roles()
 		s.mustOperate(remove, b)
@@ -205,7 +205,7 @@ func TestStorySnapshotAfterChangeOfMembers(t *testing.T) {
 	})
 }
 
-func TestStoryNodesTakeSnapshotsInTurn(t *testing.T) {
+func TestScenarioNodesTakeSnapshotsInTurn(t *testing.T) {
 	frequent := threeNodes()
 	frequent.snapshotEntries = 30
 	tell(t, frequent, func(s *stage) {
@@ -224,7 +224,7 @@ func TestStoryNodesTakeSnapshotsInTurn(t *testing.T) {
 
 // A leader steps down for its disk while it sends a snapshot over a slow link. The only other node
 // needs the receiver's vote.
-func TestStoryDeposedLeaderGoesOnSendingSnapshot(t *testing.T) {
+func TestScenarioDeposedLeaderGoesOnSendingSnapshot(t *testing.T) {
 	large := threeNodes()
 	large.snapshotBytes = 8 << 20
 	tell(t, large, func(s *stage) {
@@ -238,7 +238,7 @@ func TestStoryDeposedLeaderGoesOnSendingSnapshot(t *testing.T) {
 }
 
 // The leader's snapshot waits for a node's own. Then the leader is lost, and the other node needs a vote.
-func TestStoryVoteWaitsForOwnSnapshot(t *testing.T) {
+func TestScenarioVoteWaitsForOwnSnapshot(t *testing.T) {
 	slow := threeNodes()
 	slow.snapshotTakes = 30 * time.Second
 	tell(t, slow, func(s *stage) {
@@ -260,7 +260,7 @@ func TestStoryVoteWaitsForOwnSnapshot(t *testing.T) {
 }
 
 // A candidate learns from a dead leader's snapshot that it has lost its vote, and stays a candidate.
-func TestStoryCandidateIsDemotedBySnapshot(t *testing.T) {
+func TestScenarioCandidateIsDemotedBySnapshot(t *testing.T) {
 	tell(t, threeNodes(), func(s *stage) {
 		leader, a, b := s.roles()
 		d := s.addFourthVoter()
@@ -290,7 +290,7 @@ func (s *stage) dropAllButSnapshot(from *machine) {
 }
 
 // A leader adds a node, but is lost before it has committed that. The new node restarts, and must still join.
-func TestStoryAdditionOfNewNodeIsLost(t *testing.T) {
+func TestScenarioAdditionOfNewNodeIsLost(t *testing.T) {
 	tell(t, threeNodes(), func(s *stage) {
 		leader, a, b := s.roles()
 		s.commitSeveral(6)

@@ -18,7 +18,7 @@ func atRoundTrip(cluster settings, roundTrip time.Duration) settings {
 }
 
 // The leader is killed, so that its connections end and its port refuses new ones.
-func TestStoryKilledLeaderIsReplacedEarly(t *testing.T) {
+func TestScenarioKilledLeaderIsReplacedEarly(t *testing.T) {
 	for name, c := range map[string]struct {
 		cluster settings
 		limit   time.Duration
@@ -52,7 +52,7 @@ func (s *stage) rejectCallsTo(m *machine) *activeFault {
 }
 
 // Again and again, a firewall resets the leader's connections and refuses new ones, but the leader lives.
-func TestStoryResetsMoveNoLeader(t *testing.T) {
+func TestScenarioResetsMoveNoLeader(t *testing.T) {
 	for _, roundTrip := range []time.Duration{2 * time.Millisecond, 100 * time.Millisecond} {
 		t.Run(roundTrip.String(), func(t *testing.T) {
 			tell(t, atRoundTrip(threeNodes(), roundTrip), func(s *stage) {
@@ -70,7 +70,7 @@ func TestStoryResetsMoveNoLeader(t *testing.T) {
 }
 
 // A firewall rejects all between the leader and a minority, which takes the leader for dead.
-func TestStoryRejectedMinorityMovesNoLeader(t *testing.T) {
+func TestScenarioRejectedMinorityMovesNoLeader(t *testing.T) {
 	tell(t, overWAN(fiveNodes()), func(s *stage) {
 		leader, a, b := s.roles()
 		term := leader.node().Status().Term
@@ -96,7 +96,7 @@ func (s *stage) rejectPackets(title string, matches func(packet) bool) {
 }
 
 // The leader falls silent, and ends no session.
-func TestStoryWorkerFollowsElectionAfterSilence(t *testing.T) {
+func TestScenarioWorkerFollowsElectionAfterSilence(t *testing.T) {
 	for _, roundTrip := range []time.Duration{2 * time.Millisecond, 100 * time.Millisecond, 400 * time.Millisecond} {
 		t.Run(roundTrip.String(), func(t *testing.T) {
 			tell(t, atRoundTrip(wholeCluster(), roundTrip), func(s *stage) {
@@ -118,7 +118,7 @@ func TestStoryWorkerFollowsElectionAfterSilence(t *testing.T) {
 }
 
 // A follower that is cut off from the other nodes keeps standing for election. The worker still reaches it.
-func TestStoryFollowerEndsNoSession(t *testing.T) {
+func TestScenarioFollowerEndsNoSession(t *testing.T) {
 	tell(t, overWAN(wholeCluster()), func(s *stage) {
 		_, follower, _ := s.roles()
 		begun := time.Now()
@@ -129,7 +129,7 @@ func TestStoryFollowerEndsNoSession(t *testing.T) {
 }
 
 // The client has a connection to the leader that falls silent, and makes a call just after the election.
-func TestStoryClientFollowsElectionAfterSilence(t *testing.T) {
+func TestScenarioClientFollowsElectionAfterSilence(t *testing.T) {
 	tell(t, overWAN(wholeCluster()), func(s *stage) {
 		l := s.level.(*clusterLevel)
 		var used *machine
@@ -152,7 +152,7 @@ func TestStoryClientFollowsElectionAfterSilence(t *testing.T) {
 
 // A firewall rejects all between the leader with one worker, and everyone else. The others elect early, while
 // the old leader still renews that worker's lease. If its disk hangs too, Raft never makes it step down.
-func TestStoryKeyHoldsBehindRejectingFirewall(t *testing.T) {
+func TestScenarioKeyHoldsBehindRejectingFirewall(t *testing.T) {
 	for name, doesDiskHang := range map[string]bool{"sound-disk": false, "hung-disk": true} {
 		t.Run(name, func(t *testing.T) {
 			tell(t, overWAN(wholeCluster()), func(s *stage) {

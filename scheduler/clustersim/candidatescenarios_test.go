@@ -11,7 +11,7 @@ import (
 
 // A candidate of three voters learns from a snapshot that there are five, and then gets a late pre-vote.
 // It must not win with two votes.
-func TestStoryCandidateCountsVotesOfOldMembers(t *testing.T) {
+func TestScenarioCandidateCountsVotesOfOldMembers(t *testing.T) {
 	cluster := overWAN(fiveNodes())
 	cluster.profile.Name = "wan-renamed" // or a preamble would have just the size of a heartbeat
 	tell(t, cluster, func(s *stage) {
@@ -98,7 +98,7 @@ func (s *stage) loseTransferElection(leader, candidate *machine) (winner *machin
 
 // The candidate of a transfer stays one although it hears the winner. Then the winner is lost, and the
 // third node needs the candidate's vote.
-func TestStoryTransferCandidateHearsLeaderThatDies(t *testing.T) {
+func TestScenarioTransferCandidateHearsLeaderThatDies(t *testing.T) {
 	tell(t, overWAN(threeNodes()), func(s *stage) {
 		leader, _, candidate := s.roles()
 		winner, resume := s.loseTransferElection(leader, candidate)
@@ -114,7 +114,7 @@ func TestStoryTransferCandidateHearsLeaderThatDies(t *testing.T) {
 
 // The candidate of a transfer gets the entry that demotes it. Then the winner is lost, and only the candidate
 // reaches a majority of the voters.
-func TestStoryTransferCandidateIsDemoted(t *testing.T) {
+func TestScenarioTransferCandidateIsDemoted(t *testing.T) {
 	tell(t, overWAN(fiveNodes()), func(s *stage) {
 		leader, _, candidate := s.roles()
 		winner, resume := s.loseTransferElection(leader, candidate)

@@ -15,7 +15,7 @@ import (
 )
 
 // The disk of a leader hangs, whose round trips to the others take 400 ms.
-func TestStoryDistantLeaderWithHungDisk(t *testing.T) {
+func TestScenarioDistantLeaderWithHungDisk(t *testing.T) {
 	tell(t, overWAN(threeNodes()), func(s *stage) {
 		leader, a, b := s.roles()
 		lag := 160 * time.Millisecond // the network adds a quarter, on average
@@ -42,7 +42,7 @@ func dialAsCommand(access capability.Capability) *client.Client {
 }
 
 // The operator is close to the nodes, so the client sees no sign of the distance.
-func TestStoryOperatorCommandsAtHighLatency(t *testing.T) {
+func TestScenarioOperatorCommandsAtHighLatency(t *testing.T) {
 	for _, nodes := range []int{3, 5} {
 		t.Run(fmt.Sprint(nodes), func(t *testing.T) {
 			cluster := overWAN(wholeCluster())
@@ -68,12 +68,12 @@ func TestStoryOperatorCommandsAtHighLatency(t *testing.T) {
 	}
 }
 
-func TestStoryFiveDistantNodesMakeACluster(t *testing.T) {
+func TestScenarioFiveDistantNodesMakeACluster(t *testing.T) {
 	tell(t, atRoundTrip(fiveNodes(), 400*time.Millisecond), func(s *stage) { s.requireSameLeader(20 * time.Second) })
 }
 
 // A follower catches up before it refuses. That must not look like an outage, even while other callers make it catch up too.
-func TestStoryRefusalsAtHighLatency(t *testing.T) {
+func TestScenarioRefusalsAtHighLatency(t *testing.T) {
 	tell(t, overWAN(wholeCluster()), func(s *stage) {
 		l := s.level.(*clusterLevel)
 		var revoked capability.Capability

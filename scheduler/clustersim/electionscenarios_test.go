@@ -9,7 +9,7 @@ import (
 )
 
 // The old leader's heartbeats arrive while a candidate stores its new term.
-func TestStoryHeartbeatWhileTermIsStored(t *testing.T) {
+func TestScenarioHeartbeatWhileTermIsStored(t *testing.T) {
 	slow := threeNodes()
 	slow.diskLatency = 20 * time.Millisecond
 	tell(t, slow, func(s *stage) {
@@ -22,7 +22,7 @@ func TestStoryHeartbeatWhileTermIsStored(t *testing.T) {
 }
 
 // All disks take longer for a write than a leader may be silent.
-func TestStorySlowDisksCauseNoElection(t *testing.T) {
+func TestScenarioSlowDisksCauseNoElection(t *testing.T) {
 	tell(t, threeNodes(), func(s *stage) {
 		leader, _, _ := s.roles()
 		term := leader.node().Status().Term
@@ -38,7 +38,7 @@ func TestStorySlowDisksCauseNoElection(t *testing.T) {
 
 // The leader's disk hangs while it stores a change of the members. The others must go on without it.
 // When it leads again, all nodes must agree on the members, and any two must be a majority.
-func TestStoryDiskHangsDuringChangeOfMembers(t *testing.T) {
+func TestScenarioDiskHangsDuringChangeOfMembers(t *testing.T) {
 	tell(t, threeNodes(), func(s *stage) {
 		former, a, b := s.roles()
 		call := s.level.prepareOperation(remove, b, s.noise)
@@ -57,7 +57,7 @@ func TestStoryDiskHangsDuringChangeOfMembers(t *testing.T) {
 }
 
 // A leader steps down for its disk, which recovers at once. Another node must win nevertheless.
-func TestStoryLeaderWithBadDiskIsNotElectedAgain(t *testing.T) {
+func TestScenarioLeaderWithBadDiskIsNotElectedAgain(t *testing.T) {
 	tell(t, threeNodes(), func(s *stage) {
 		for range 20 {
 			former, _, _ := s.roles()
@@ -74,7 +74,7 @@ func TestStoryLeaderWithBadDiskIsNotElectedAgain(t *testing.T) {
 
 // A node misses that a new node has replaced another voter. Then the leader is lost, and only the new
 // node has the whole log.
-func TestStoryCandidateWhosePromotionWasMissed(t *testing.T) {
+func TestScenarioCandidateWhosePromotionWasMissed(t *testing.T) {
 	tell(t, threeNodes(), func(s *stage) {
 		leader, away, replaced := s.roles()
 		down := s.begin("kill", away)
@@ -90,7 +90,7 @@ func TestStoryCandidateWhosePromotionWasMissed(t *testing.T) {
 
 // A voter crashes in the middle of storing a vote. Then the candidate for which it voted the last time
 // asks in that same term, although it lacks committed entries.
-func TestStoryCrashWhileVoteIsStored(t *testing.T) {
+func TestScenarioCrashWhileVoteIsStored(t *testing.T) {
 	tell(t, threeNodes(), func(s *stage) {
 		leader, behind, voter := s.roles()
 		s.makeLeader(behind)
@@ -122,7 +122,7 @@ func TestStoryCrashWhileVoteIsStored(t *testing.T) {
 }
 
 // The request to take over arrives long after the leadership transfer has failed, at a node that has lost its vote.
-func TestStoryLateHandover(t *testing.T) {
+func TestScenarioLateHandover(t *testing.T) {
 	tell(t, threeNodes(), func(s *stage) {
 		leader, _, b := s.roles()
 		s.addMachine().start()
@@ -143,7 +143,7 @@ func TestStoryLateHandover(t *testing.T) {
 
 // Two leadership transfers fail, because their target does not get the last entry. Commits must go on, also
 // after the node has been elected again.
-func TestStoryFailedHandovers(t *testing.T) {
+func TestScenarioFailedHandovers(t *testing.T) {
 	tell(t, threeNodes(), func(s *stage) {
 		leader, a, b := s.roles()
 		s.dropLargeCommands(leader, b)
@@ -159,7 +159,7 @@ func TestStoryFailedHandovers(t *testing.T) {
 }
 
 // A node stops just after it has won an election, while it waits for its disk.
-func TestStoryNewLeaderStopsWhileItsDiskHangs(t *testing.T) {
+func TestScenarioNewLeaderStopsWhileItsDiskHangs(t *testing.T) {
 	tell(t, threeNodes(), func(s *stage) {
 		leader, a, b := s.roles()
 		s.begin("kill", leader)
@@ -173,7 +173,7 @@ func TestStoryNewLeaderStopsWhileItsDiskHangs(t *testing.T) {
 
 // One of four voters is demoted or removed, and only that node gets the entry. Then the leader is lost.
 // The three others are a majority before and after the change.
-func TestStoryOnlyDemotedNodeHasItsDemotion(t *testing.T) {
+func TestScenarioOnlyDemotedNodeHasItsDemotion(t *testing.T) {
 	for _, op := range []operation{demote, remove} {
 		t.Run(string(op), func(t *testing.T) {
 			tell(t, threeNodes(), func(s *stage) {
@@ -193,7 +193,7 @@ func TestStoryOnlyDemotedNodeHasItsDemotion(t *testing.T) {
 }
 
 // A node with an empty log is elected. Its disk hangs after the first append, while it stores the floor.
-func TestStoryDiskHangsAfterFirstAppend(t *testing.T) {
+func TestScenarioDiskHangsAfterFirstAppend(t *testing.T) {
 	tell(t, threeNodes(), func(s *stage) {
 		leader, _, b := s.roles()
 		down := s.begin("kill", b)
@@ -212,7 +212,7 @@ func TestStoryDiskHangsAfterFirstAppend(t *testing.T) {
 }
 
 // The leader is lost while each write of the others takes as long as an election may.
-func TestStoryElectionWithSlowDisks(t *testing.T) {
+func TestScenarioElectionWithSlowDisks(t *testing.T) {
 	tell(t, threeNodes(), func(s *stage) {
 		leader, a, b := s.roles()
 		defer a.disk.slowDown(500 * time.Millisecond)()
