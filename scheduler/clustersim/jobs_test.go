@@ -191,7 +191,7 @@ func (l *clusterLevel) verifyJobs(state *fsm.State) {
 			l.verifyExits(stored)
 			l.verifyResult(j, stored)
 		case j != nil && j.isRefused() && l.w.couldDelayTraffic(time.UnixMilli(j.request.Key.CreatedMs), j.refused):
-			l.w.count("late-submits") // an earlier try has arrived after the refusal; see docs/limitations.md
+			l.w.count("late-submits") // an earlier try has arrived after the refusal; see docs/reference/known-issues.md
 		default:
 			l.w.report("extra-job", "no client was told that %s is job %v", stored.RequestKey, stored.ID)
 		}
