@@ -39,11 +39,19 @@ func (s *source) followRecipes(ctx context.Context) (needed []donor.Piece, err e
 	fetch := func(ctx context.Context, p donor.Piece) ([]byte, error) {
 		return s.donors[p.Donor].Fetch(ctx, p.Number)
 	}
+	recipes := make([]*pb.Recipe, len(s.layers))
+	var reads errgroup.Group
+	reads.SetLimit(piecesPrefetchedAtOnce)
 	for i, reader := range s.layers {
-		recipe, err := donor.ReadRecipe(ctx, reader)
-		if err != nil {
-			return nil, err
-		}
+		reads.Go(func() (err error) {
+			recipes[i], err = donor.ReadRecipe(ctx, reader)
+			return err
+		})
+	}
+	if err := reads.Wait(); err != nil {
+		return nil, err
+	}
+	for i, recipe := range recipes {
 		if recipe == nil {
 			continue
 		}
