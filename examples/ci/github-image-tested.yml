@@ -30,6 +30,7 @@ jobs:
         env:
           WEIR_CAPABILITY: ${{ secrets.WEIR_CAPABILITY }}
           LABELS: ${{ steps.meta.outputs.labels }}
+      # This ignores the image's entrypoint and user. To test a server, use --image TOOLS --service "app=$IMAGE@$DIGEST".
       - run: |
           exec weir run --ci auto --cancel-on-disconnect --cache= --prepare= --image "$IMAGE@$DIGEST" \
             --secret "docker-config:$HOME/.docker/config.json" -- sh -e test.sh
