@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/cli/internal/weirtest"
+	"github.com/weirbuild/weir/internal/testenv"
 )
 
 // repository is a git repository whose server can be started and stopped.
@@ -66,6 +67,6 @@ func (r *repository) serve() (stop func()) {
 	return func() {
 		r.w.t.Helper()
 		r.w.Must(server.Close())
-		<-served
+		testenv.Receive(r.w.t, served)
 	}
 }

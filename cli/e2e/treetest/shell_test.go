@@ -162,7 +162,7 @@ func (s *shell) returnToPrompt() {
 	}
 	s.noteStep("prompt")
 	s.must(layers.SendReceipt(s.toClient, &pb.EditReceipt{Prompt: &pb.Prompt{HasChanges: true}}))
-	applied := <-s.wroteBack
+	applied := testenv.Receive(s.t, s.wroteBack)
 	s.noteStep("weir: changed %v, made %v, deleted %v, skipped %v", applied.Changed, applied.Made, applied.Deleted, applied.Skipped)
 	s.counts["write-backs"]++
 	s.must(os.RemoveAll(applied.BackupDir))

@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/go-hclog"
+
+	"github.com/weirbuild/weir/internal/testenv"
 )
 
 func storeWithCopy(t *testing.T, key Key) *Store {
@@ -51,7 +53,7 @@ func TestPruneWaitsForTheReadersOfACopy(t *testing.T) {
 	defer pruning.Wait()
 	pruning.Go(func() {
 		defer close(isPruned)
-		<-isReading
+		testenv.Receive(t, isReading)
 		if err := s.Prune(t.Context(), time.Now().Add(time.Hour), func() bool { return false }); err != nil {
 			t.Error(err)
 		}
