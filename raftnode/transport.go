@@ -44,7 +44,7 @@ func (n *Node) newStream() *transport.Stream {
 func (n *Node) newWire() *transport.Wire {
 	return &transport.Wire{
 		NetworkTransport: raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
-			Stream: n.stream, Logger: newRaftLogger(n.log.Named("transport")), MaxPool: 4, Timeout: n.config.Profile.RPC,
+			Stream: n.stream, Logger: newRaftLogger(n.log.Named("transport")), MaxPool: transport.MaxPool, Timeout: n.config.Profile.RPC,
 			// Pipelining stops replication permanently after an error in a follower's
 			// store, while its heartbeats look healthy.
 			MaxRPCsInFlight:         1,

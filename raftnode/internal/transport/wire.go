@@ -3,6 +3,7 @@ package transport
 import (
 	"errors"
 	"io"
+	"syscall"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -114,13 +115,29 @@ func (t *Wire) RequestPreVote(id raft.ServerID, to raft.ServerAddress, req *raft
 	if t.ShouldSkipElection() {
 		return errors.New("not sent: this node has no vote or has just given way, so another one should lead")
 	}
-	return t.NetworkTransport.RequestPreVote(id, to, req, resp)
+	return skipStaleConns(func() error { return t.NetworkTransport.RequestPreVote(id, to, req, resp) })
 }
 
 // RequestVote implements raft.Transport.
 func (t *Wire) RequestVote(id raft.ServerID, to raft.ServerAddress, req *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
 	t.OnVoteRequest(req.Term)
-	return t.NetworkTransport.RequestVote(id, to, req, resp)
+	return skipStaleConns(func() error { return t.NetworkTransport.RequestVote(id, to, req, resp) })
+}
+
+// MaxPool is how many idle connections Raft keeps to each member.
+const MaxPool = 4
+
+// skipStaleConns repeats a call that has met a closed connection. Followers do not call each other, so
+// their pools still hold the connections from before a member's restart.
+func skipStaleConns(call func() error) error {
+	err := call()
+	for range MaxPool {
+		if !errors.Is(err, io.EOF) && !errors.Is(err, syscall.ECONNRESET) && !errors.Is(err, syscall.EPIPE) {
+			break
+		}
+		err = call()
+	}
+	return err
 }
 
 // SetHeartbeatHandler implements raft.Transport.
