@@ -20,6 +20,8 @@ import (
 // explainTimeout limits the time for asking the nodes after a call has given up.
 const explainTimeout = 1200 * time.Millisecond
 
+var errConnectedButLate = fmt.Errorf("connected, but it does not answer within %v", explainTimeout)
+
 // UnavailableError means that the cluster could not answer a call in time. It lists which nodes
 // were asked, what each reported, and what to do.
 type UnavailableError struct {
@@ -124,6 +126,8 @@ func (e *UnavailableError) suggestRemedy() string {
 		return "A node refused the capability: see its message above."
 	case answered+empty == 0 && e.allFailedTLS():
 		return "The nodes answer, but no connection can be trusted: see above."
+	case answered+empty == 0 && slices.ContainsFunc(e.Nodes, func(r NodeReport) bool { return r.Err == errConnectedButLate }):
+		return "A node is connected, but has not answered yet: it may be distant or busy. Check its log if this persists."
 	case answered+empty == 0:
 		return "No node was reached: check the addresses in the capability, the network, and that the nodes run."
 	case v.up > v.all/2 && e.nodesWithFailingDisks() != "":
@@ -350,7 +354,7 @@ func (n *node) fetchReport(ctx context.Context, p *pool) NodeReport {
 	r.Status, r.Err = pb.NewMembershipClient(n.conn).Status(p.outgoingContext(ctx), &pb.StatusRequest{})
 	isLate := errors.Is(r.Err, context.DeadlineExceeded) || status.Code(r.Err) == codes.DeadlineExceeded || context.Cause(ctx) == errLate
 	if r.Err != nil && isLate {
-		r.Err = fmt.Errorf("connected, but it does not answer within %v", explainTimeout)
+		r.Err = errConnectedButLate
 	}
 	return r
 }

@@ -97,3 +97,10 @@ func TestBrief(t *testing.T) {
 		}
 	}
 }
+
+func TestLateNodeIsNotCalledUnreachable(t *testing.T) {
+	e := &UnavailableError{Nodes: []NodeReport{{Err: errConnectedButLate}}}
+	if advice := e.suggestRemedy(); !strings.Contains(advice, "distant or busy") {
+		t.Errorf("the advice is %q", advice)
+	}
+}
