@@ -55,7 +55,7 @@ func runWorkerEvict(ctx context.Context, e *cmdenv.Env, cl *client.Client, req *
 	stopped := r.GetAtMostOnce()
 	done := fmt.Sprintf("moved %s from worker %s back to the queue", ui.Count(len(r.GetJobs())-len(stopped), "job", "jobs"), req.Worker)
 	if len(stopped) > 0 {
-		done += ", and stopped " + jobview.NameJobs(stopped) + " (--at-most-once)"
+		done += ", and told it to stop " + jobview.NameJobs(stopped) + " (--at-most-once)"
 	}
 	return e.ReportSuccess(err, "%s", done)
 }

@@ -117,11 +117,11 @@ func (w *Worker) killAll() {
 	running, _ := w.table.currentLoad()
 	w.log.Info("stopping: killing running jobs", "running", running)
 	w.StatusChanged()
-	cause := executor.ErrKilled
-	if w.isHandingBack() {
-		cause = errHandedBack
-	}
 	for _, a := range w.table.listAttempts() {
+		cause := executor.ErrKilled
+		if w.isHandingBack() {
+			cause = describeHandBack(a)
+		}
 		a.stop(cause)
 	}
 	for running > 0 {

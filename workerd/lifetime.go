@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/spf13/pflag"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/weirbuild/weir/internal/chans"
 	"github.com/weirbuild/weir/proto/pb"
@@ -38,7 +39,17 @@ func (l *Lifetime) addFlags(fs *pflag.FlagSet) {
 // as a failed attempt. Without a limit, a job that outlasts every machine would run for ever.
 const maxFreeHandBacks = 10
 
-var errHandedBack = errors.New("the worker is shutting down, and hands the job back to the cluster")
+var errShuttingDown = errors.New("the worker is shutting down")
+
+// describeHandBack returns why a worker with --hand-back stops an attempt, for the job's log.
+func describeHandBack(a *attempt) error {
+	var spec pb.JobSpec
+	_ = proto.Unmarshal(a.grant.Spec, &spec) // the attempt itself reports an unreadable spec
+	if spec.AtMostOnce {
+		return errShuttingDown
+	}
+	return fmt.Errorf("%w, and hands the job back to the cluster", errShuttingDown)
+}
 
 // grantRefusedError says why a worker that is shutting down does not start a granted job.
 type grantRefusedError struct{ why string }
@@ -89,7 +100,7 @@ func (w *Worker) admitAttempt(a *attempt) error {
 // for another reason.
 func (w *Worker) returnedOutcome(a *attempt, spec *pb.JobSpec, err error) *pb.Outcome {
 	_, isRefused := errors.AsType[*grantRefusedError](err)
-	isHandedBack := err != nil && context.Cause(a.ctx) == errHandedBack
+	isHandedBack := err != nil && errors.Is(context.Cause(a.ctx), errShuttingDown)
 	switch {
 	case isHandedBack && !w.session.LeaderKnowsLeaving():
 		return workerError(errors.New("the worker was shut down; the cluster's nodes are too old to take the job back without counting the attempt"))

@@ -234,6 +234,6 @@ func testEvictDeployment(w *world) {
 	w.worker("once", "o1", w.createPool("once", nil), 1)
 	deployment := w.startWeir(w.createClient("deployer"), "submit", "--pool", "once", "--at-most-once", "--", "sh", "-c", "echo begun; sleep 1000")
 	w.WaitUntil("the deployment", func() bool { return deployment.out.Contains("\nbegun\n") })
-	w.checkAnswer(w.weir(w.AdminFile, "worker", "evict", "once", "o1"), 0, "moved 0 jobs", "and stopped job ")
+	w.checkAnswer(w.weir(w.AdminFile, "worker", "evict", "once", "o1"), 0, "moved 0 jobs", "and told it to stop job ")
 	w.checkAnswer(deployment.wait(), 6, "stopped while it ran")
 }
