@@ -41,13 +41,12 @@ func (a *Attempt) UnpackLayers(ctx context.Context, dir string, sources *filetim
 // uploaded to gitDir.
 func describeLackedObject(checkout *os.Root, gitDir string) string {
 	const maxBytes = 8 << 10
-	warning := layers.MissedHistoryWarning + layers.MissedHistoryAdvice
 	heldBack, err := tree.ReadFile(checkout, gitDir+"/"+layers.HeldBack, maxBytes)
 	if err != nil {
-		return warning
+		return layers.MissedHistoryWarning + layers.MissedHistoryAdvice
 	}
 	line, _, _ := strings.Cut(string(heldBack), "\n")
-	return warning + "; " + strings.Replace(line, "weir: ", "weir has ", 1)
+	return layers.MissedHistoryWarning + strings.Replace(line, "weir: ", "weir has ", 1) + "; for others, " + layers.MissedHistoryAdvice
 }
 
 // listGitDirs returns the .git of an upload's repository, and those of its submodules.
