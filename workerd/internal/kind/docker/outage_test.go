@@ -175,8 +175,8 @@ func testRefusedPushes(b *fixture) {
 		b.mustFail(nil, job, "its own words")
 		end()
 	}
-	for _, status := range []int{429, 503} {
-		end := answer(3, status, "UNKNOWN")
+	for code, status := range map[string]int{"TOOMANYREQUESTS": 429, "UNKNOWN": 503} {
+		end := answer(3, status, code)
 		job.Push += "1"
 		b.mustBuild(nil, job)
 		end()
