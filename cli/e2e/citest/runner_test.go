@@ -4,6 +4,7 @@ package citest
 
 import (
 	"cmp"
+	"context"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -11,6 +12,7 @@ import (
 	"slices"
 	"strings"
 	"syscall"
+	"time"
 
 	"go.yaml.in/yaml/v3"
 
@@ -82,7 +84,10 @@ func (r *runner) runStep(s step, log *weirtest.Buffer) int {
 	r.Helper()
 	addedPath, _ := os.ReadFile(filepath.Join(r.home, "path")) // missing until a step adds to PATH
 	path := strings.Join(append(strings.Fields(string(addedPath)), r.home, "/usr/local/bin:/usr/bin:/bin"), ":")
-	cmd := exec.CommandContext(r.Context(), s.shell, "-ec", s.script)
+	ctx, cancel := context.WithTimeout(r.Context(), 5*time.Minute)
+	defer cancel()
+	cmd := exec.CommandContext(ctx, s.shell, "-ec", s.script)
+	cmd.WaitDelay = time.Minute // a killed shell's children may hold its output open
 	cmd.Dir, cmd.Env = r.checkout, slices.Concat([]string{"PATH=" + path}, r.env, s.env)
 	cmd.Stdout, cmd.Stderr = log, log
 	r.Must(cmd.Start())
