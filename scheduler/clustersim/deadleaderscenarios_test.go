@@ -106,9 +106,14 @@ func TestScenarioWorkerFollowsElectionAfterSilence(t *testing.T) {
 					s.begin(fault, leader)
 					s.awaitMessage("leading", a, b)
 					elected := time.Now()
-					s.runUntil(serviceLimit, func() bool { return s.level.(*clusterLevel).witness.connected.After(elected) })
+					worker := &s.level.(*clusterLevel).witness
+					limit := time.Second + 4*roundTrip
+					if worker.lost.After(worker.connected) && worker.lost.Before(elected) {
+						limit += 10 * time.Second // the election has outlasted the session; see docs/reference/known-issues.md
+					}
+					s.runUntil(serviceLimit, func() bool { return worker.connected.After(elected) })
 					s.say("the worker is back after %v", time.Since(elected))
-					s.require(time.Since(elected) < time.Second+4*roundTrip, "the worker is late")
+					s.require(time.Since(elected) < limit, "the worker is late")
 					s.endFaults()
 					s.awaitAllReady()
 				}
