@@ -29,11 +29,11 @@ const (
 
 // Drain makes the worker take no new jobs, wait for the running ones, deliver their
 // results and logs, and stop. Calling it again does nothing.
-func (w *Worker) Drain() { w.shutdown.advance(phaseDraining, byOperator) }
+func (w *Worker) Drain() { w.shutdown.enterPhase(phaseDraining, byOperator) }
 
 // Stop makes the worker kill its jobs, report them so that they run elsewhere, and stop.
 // It may follow Drain.
-func (w *Worker) Stop() { w.shutdown.advance(phaseStopping, byOperator) }
+func (w *Worker) Stop() { w.shutdown.enterPhase(phaseStopping, byOperator) }
 
 // runUntilShutdown waits until the worker is told to drain or stop, or until background ends
 // because the cluster refuses the worker. It returns once no job runs and the results and logs are
@@ -59,7 +59,7 @@ func (w *Worker) runUntilShutdown(ctx, background context.Context) {
 		w.waitIdle(refused)
 	}
 	if chans.IsClosed(refused) {
-		w.shutdown.advance(phaseStopping, byRefusal)
+		w.shutdown.enterPhase(phaseStopping, byRefusal)
 	}
 	if w.shutdown.isStopping() {
 		stoppedAt := time.Now()

@@ -63,7 +63,7 @@ func (w *Worker) Terminate() {
 	if w.cfg.HandBack {
 		phase = phaseStopping
 	}
-	w.shutdown.advance(phase, byOperator|byMachine)
+	w.shutdown.enterPhase(phase, byOperator|byMachine)
 }
 
 // isHandingBack reports whether jobs that are killed now go back to the cluster.
@@ -75,7 +75,7 @@ func (w *Worker) retireWorker(why string) {
 	if !w.shutdown.isCaused(byRetirement) {
 		w.log.Info("takes no more jobs, and will exit", "why", why)
 	}
-	w.shutdown.advance(phaseDraining, byRetirement)
+	w.shutdown.enterPhase(phaseDraining, byRetirement)
 	w.StatusChanged() // Report this before any result, so that the leader does not fill the freed slots.
 }
 

@@ -27,7 +27,7 @@ const (
 	byRefusal                               // the cluster will never accept this worker
 )
 
-// shutdown is the state of a worker's exit. Only advance changes it.
+// shutdown is the state of a worker's exit. Only enterPhase changes it.
 type shutdown struct {
 	begun    chan struct{} // closed from phaseDraining on
 	stopping chan struct{} // closed in phaseStopping
@@ -41,8 +41,8 @@ func newShutdown() *shutdown {
 	return &shutdown{begun: make(chan struct{}), stopping: make(chan struct{})}
 }
 
-// advance adds a reason, and enters a phase unless the worker is past it.
-func (s *shutdown) advance(to shutdownPhase, why shutdownReason) {
+// enterPhase adds a reason, and enters a phase unless the worker is past it.
+func (s *shutdown) enterPhase(to shutdownPhase, why shutdownReason) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.reasons |= why

@@ -29,7 +29,7 @@ const (
 // beginUpdate drains the worker, which then runs the update and restarts.
 func (w *Worker) beginUpdate() {
 	w.log.Info("the cluster requested an update", "command", w.cfg.UpdateCommand)
-	w.shutdown.advance(phaseDraining, byUpdate)
+	w.shutdown.enterPhase(phaseDraining, byUpdate)
 }
 
 // Restart reports, once Run has returned, that the worker was told to update itself: the caller

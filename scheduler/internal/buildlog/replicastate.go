@@ -94,8 +94,8 @@ func (c *replica) recordNewStream() {
 	}
 }
 
-// restart makes the peer start over, even if it has failed or has the whole log.
-func (c *replica) restart() {
+// restartCopy makes the peer start over, even if it has failed or has the whole log.
+func (c *replica) restartCopy() {
 	*c = replica{to: c.to, state: replicaSending, mustDrop: true, errors: min(c.errors, maxReplicaErrors-1), queued: c.queued}
 }
 

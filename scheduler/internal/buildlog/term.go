@@ -210,7 +210,7 @@ func (t *term) restartFlow(f *flow, end int64) {
 	f.stage, f.final, f.end, f.eagerPeer = growing, nil, end, nil
 	t.forgetRecent(f)
 	for i := range f.copies {
-		f.copies[i].restart()
+		f.copies[i].restartCopy()
 	}
 }
 

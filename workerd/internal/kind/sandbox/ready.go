@@ -41,7 +41,7 @@ func (s *serviceNetwork) probeService(v *service) {
 			return
 		}
 	}
-	v.advance(serviceReady)
+	v.enterState(serviceReady)
 }
 
 // doubtfulAnswer is an answer on a port that counts only if it is still there after setupServerWait.
@@ -83,7 +83,7 @@ func (s *serviceNetwork) probePort(v *service, port uint32) bool {
 			return true
 		}
 		if isLate {
-			v.advance(serviceSilent)
+			v.enterState(serviceSilent)
 			return false
 		}
 		select {
@@ -220,7 +220,7 @@ func (s *serviceNetwork) awaitService(ctx context.Context, v *service, deadline 
 			if !v.hasReached(serviceStarted) {
 				return errLate
 			}
-			v.advance(serviceOverdue)
+			v.enterState(serviceOverdue)
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		}

@@ -200,7 +200,7 @@ func (s *serviceNetwork) runService(containers Engine, r engine.ImageRequest, wa
 	env := c.Environment(jobdir.FormatVariables(wanted.GetEnv()), []string{"HOSTNAME=" + container.Hostname})
 	var once sync.Once
 	command := container.Command{Argv: wanted.GetArgs(), Env: bypassProxy(env, s.names), Options: r.Options, OnStart: func(listProcesses func() []int) {
-		once.Do(func() { v.listProcesses = listProcesses; v.advance(serviceStarted) })
+		once.Do(func() { v.listProcesses = listProcesses; v.enterState(serviceStarted) })
 	}}
 	v.image, v.ports = c.Name, wanted.GetPorts()
 	if len(v.ports) == 0 {
@@ -215,7 +215,7 @@ func (s *serviceNetwork) runService(containers Engine, r engine.ImageRequest, wa
 	if len(v.ports) > 0 {
 		v.awaited.Store(v.ports[0])
 	}
-	v.advance(servicePrepared)
+	v.enterState(servicePrepared)
 	for _, other := range v.after {
 		select {
 		case <-other.whenReached(serviceReady):

@@ -17,15 +17,15 @@ const (
 	serviceReady                 // all ports have answered
 )
 
-// startup holds a startupState. Only advance changes it. The zero value is ready for use.
+// startup holds a startupState. Only enterState changes it. The zero value is ready for use.
 type startup struct {
 	mu      sync.Mutex
 	state   startupState
 	reached [serviceReady + 1]chan struct{} // made on demand
 }
 
-// advance enters a state, unless the service is past it.
-func (s *startup) advance(to startupState) {
+// enterState moves on to a state, unless the service is past it.
+func (s *startup) enterState(to startupState) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for s.state < to {
