@@ -9,6 +9,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/weirbuild/weir/internal/waitlock"
 	"github.com/weirbuild/weir/internal/window"
 )
 
@@ -19,8 +20,8 @@ const bulkChoiceInterval = 30 * time.Second
 // other connections, so that a transfer delays no call and no log. Pieces go to the nearest node,
 // but a follower that is about as near is preferred, because the leader has more to do.
 type bulkNodes struct {
-	choosing sync.Mutex // concurrent transfers share one choice of node
-	traffic  traffic    // shared by all of these connections
+	choosing waitlock.Mutex // concurrent transfers share one choice of node
+	traffic  traffic        // shared by all of these connections
 	parallel parallelism
 
 	mu      sync.Mutex
