@@ -27,10 +27,22 @@ type race struct {
 	*dial.Race[*attempt]
 	pending     map[string]*attempt  // the latest attempt at each address, until it ends
 	silentSince map[string]time.Time // for each address, when the oldest unanswered dial began
+	takeover    *takeoverWatch
+	elected     <-chan string // the address of a new leader; nil once it has been received
 }
 
-func newRace(ctx context.Context) *race {
-	return &race{dial.NewRace[*attempt](ctx), map[string]*attempt{}, map[string]time.Time{}}
+func (s *Session) newRace(ctx context.Context) *race {
+	elected := make(chan string, 1)
+	onTakeover := func(leader string) {
+		select {
+		case elected <- leader:
+		default:
+		}
+	}
+	return &race{
+		Race: dial.NewRace[*attempt](ctx), pending: map[string]*attempt{}, silentSince: map[string]time.Time{},
+		takeover: &takeoverWatch{session: s, term: s.last.term, onTakeover: onTakeover}, elected: elected,
+	}
 }
 
 // stopRace ends all attempts and waits for them.
@@ -38,6 +50,7 @@ func (s *Session) stopRace() {
 	if s.race == nil {
 		return
 	}
+	s.race.takeover.stop()
 	s.race.Stop(func(late *attempt) {
 		if !late.isProbe {
 			late.conn.Close()
@@ -51,7 +64,7 @@ func (s *Session) stopRace() {
 // if ctx ends.
 func (s *Session) findNode(ctx context.Context) (string, error) {
 	if s.race == nil {
-		s.race = newRace(ctx)
+		s.race = s.newRace(ctx)
 	}
 	next := time.NewTimer(0)
 	defer next.Stop()
@@ -67,6 +80,8 @@ func (s *Session) findNode(ctx context.Context) (string, error) {
 			} else {
 				next.Reset(s.delayWithoutAttempt())
 			}
+		case leader := <-s.race.elected:
+			next.Reset(s.followTakeover(leader))
 		case result := <-s.race.Results:
 			ended := result.Value
 			if s.finishAttempt(ended) {

@@ -152,7 +152,8 @@ func (s *Session) serveSession(
 	pager := newPageServer(s)
 	in := &receiver{session: s, pager: pager, acks: acks, route: s.route, window: s.spread.window}
 	in.onAck = func() { watchdog.Reset(silence) }
-	spares := newSpareKeeper(s, st.addr, s.conns, s.spread.end, &takeoverWatch{session: s, term: w.Term, endSession: cancel})
+	endSession := func(leader string) { cancel(&redirectError{leader: leader, why: "another node has been elected"}) }
+	spares := newSpareKeeper(s, st.addr, s.conns, s.spread.end, &takeoverWatch{session: s, term: w.Term, onTakeover: endSession})
 	s.route, s.conns = nil, nil
 
 	var others sync.WaitGroup
@@ -175,6 +176,7 @@ func (s *Session) serveSession(
 
 	s.route, s.conns = in.route, spares.conns
 	s.spread.window = in.window
+	s.last = lastLeader{term: w.Term, window: in.window}
 	s.isForgotten = in.isForgotten
 	if direct != nil {
 		// Keep the probe's connection to the leader. A new dial might be so slow that the worker

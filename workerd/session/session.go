@@ -15,7 +15,6 @@ import (
 	"google.golang.org/grpc/metadata"
 
 	"github.com/weirbuild/weir/internal/dial"
-	"github.com/weirbuild/weir/internal/retry"
 	"github.com/weirbuild/weir/internal/simulated"
 	"github.com/weirbuild/weir/proto/capability"
 	"github.com/weirbuild/weir/proto/pb"
@@ -91,6 +90,7 @@ type Session struct {
 	// Only Run's goroutine uses the following fields.
 	route      *route // nil while a receiver has it
 	race       *race
+	last       lastLeader
 	backoff    backoff
 	spread     reconnectSpread
 	fatal      fatalRefusals
@@ -182,7 +182,7 @@ func (s *Session) Run(ctx context.Context) error {
 			s.conns.close(addr)
 			s.delayNextDial("", s.spread.window/earlyTurnShare)
 		}
-		if retry.Sleep(ctx, pause) != nil {
+		if s.awaitNextAttempt(ctx, pause) != nil {
 			return nil
 		}
 	}

@@ -16,12 +16,13 @@ import (
 // watch for a takeover. They must spread their return anyway, and each watch costs a node memory.
 const maxWatchingWindow = 2500 * time.Millisecond
 
-// takeoverWatch ends a session once another node says that it has become the leader. The worker would
-// otherwise notice a silent leader only after two missed heartbeats. No follower can end a session this way.
+// takeoverWatch waits until another node says that it has become the leader. A worker would otherwise notice
+// a silent leader only after two missed heartbeats, and the end of an election only at its next attempt.
+// A follower never answers, so it cannot end a session this way.
 type takeoverWatch struct {
 	session    *Session
-	term       uint64 // of the session's leader
-	endSession context.CancelCauseFunc
+	term       uint64 // of the last session's leader
+	onTakeover func(leader string)
 
 	watches map[*conn]context.CancelFunc
 	running sync.WaitGroup
@@ -37,7 +38,7 @@ func (w *takeoverWatch) watchConns(ctx context.Context, spares connSet) {
 			delete(outdated, c)
 			continue
 		}
-		ctx, stop := context.WithCancel(ctx)
+		ctx, stop := context.WithCancel(withCallMetadata(ctx, w.session.Capability(), w.session.cluster))
 		w.watches[c] = stop
 		w.running.Go(func() { w.watchNode(ctx, addr, c) })
 	}
@@ -47,7 +48,6 @@ func (w *takeoverWatch) watchConns(ctx context.Context, spares connSet) {
 }
 
 func (w *takeoverWatch) watchNode(ctx context.Context, addr string, c *conn) {
-	ctx = withCallMetadata(ctx, w.session.Capability(), w.session.cluster)
 	backoff := retry.Backoff{Min: time.Second, Max: spareRetryDelay}
 	for {
 		answers, err := pb.NewWorkerServiceClient(c).AwaitTakeover(ctx, &pb.AwaitTakeoverRequest{Term: w.term})
@@ -55,11 +55,53 @@ func (w *takeoverWatch) watchNode(ctx context.Context, addr string, c *conn) {
 			_, err = answers.Recv()
 		}
 		if err == nil {
-			w.endSession(&redirectError{leader: addr, why: "another node has been elected"})
+			w.onTakeover(addr)
 			return
 		}
 		if status.Code(err) == codes.Unimplemented || retry.Sleep(ctx, backoff.Next()) != nil {
 			return
 		}
 	}
+}
+
+// stop ends all watches, and waits for them.
+func (w *takeoverWatch) stop() {
+	for _, stop := range w.watches {
+		stop()
+	}
+	w.running.Wait()
+}
+
+// lastLeader is what the leader of the last session has said.
+type lastLeader struct {
+	term   uint64        // 0: there was no session
+	window time.Duration // see reconnectSpread
+}
+
+// awaitNextAttempt pauses between two hellos. Once a node has answered without a session, the worker
+// watches for the end of the election, which cuts all its waiting short.
+func (s *Session) awaitNextAttempt(ctx context.Context, pause time.Duration) error {
+	if s.race == nil || s.last.term == 0 || s.last.window > maxWatchingWindow {
+		return retry.Sleep(ctx, pause)
+	}
+	s.race.takeover.watchConns(ctx, s.conns)
+	timer := time.NewTimer(pause)
+	defer timer.Stop()
+	select {
+	case leader := <-s.race.elected:
+		return retry.Sleep(ctx, s.followTakeover(leader))
+	case <-timer.C:
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+// followTakeover makes a new leader the next address, and returns the pause before the attempt. It has an
+// effect once between two sessions, so a leader that refuses the worker is not asked in a loop.
+func (s *Session) followTakeover(leader string) time.Duration {
+	s.race.elected = nil
+	s.route.leader, s.route.preferred = leader, ""
+	s.spread.window = max(s.last.window, s.spread.busyDelay) // the slow answers came from the distance or the election
+	return s.firstPause()
 }
