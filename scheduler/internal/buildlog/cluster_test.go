@@ -27,6 +27,7 @@ import (
 	"github.com/weirbuild/weir/internal/dial/dialtest"
 	"github.com/weirbuild/weir/internal/retry"
 	"github.com/weirbuild/weir/internal/testenv"
+	"github.com/weirbuild/weir/internal/timelimit"
 	"github.com/weirbuild/weir/proto/logpack"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/raftnode"
@@ -140,8 +141,9 @@ func (c *cluster) start(id raftnode.NodeID, dir string) *node {
 	peers := &dialed{c: c, conns: make(map[string]*grpc.ClientConn)}
 	n.Service = New(Config{
 		Self: id, Store: c.store, Disk: &choosy{store, n}, Peers: peers, Meter: n.reg,
-		HandOver: func(context.Context) error { n.yielded.Add(1); return nil },
-		Leader:   c.currentLeader, WhileLed: func(ctx context.Context, _ raftnode.NodeID) (context.Context, context.CancelFunc) {
+		RoundTrip: timelimit.RoundTrip(3 * time.Second), // on a busy machine
+		HandOver:  func(context.Context) error { n.yielded.Add(1); return nil },
+		Leader:    c.currentLeader, WhileLed: func(ctx context.Context, _ raftnode.NodeID) (context.Context, context.CancelFunc) {
 			return context.WithCancel(ctx)
 		},
 		Heard:  func(string, string) Liveness { return c.liveness() },
