@@ -8,12 +8,16 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/internal/retry"
+	"github.com/weirbuild/weir/internal/simulated"
 )
 
 // Now returns the file system's current time in nanoseconds, which it reads from a temporary file
 // in the private directory dir. That clock lags the machine's by some milliseconds, and may be a
 // file server's.
 func Now(dir string) (int64, error) {
+	if simulated.HasFakeClock {
+		return time.Now().UnixNano(), nil
+	}
 	f, err := os.CreateTemp(dir, "clock-")
 	if err != nil {
 		return 0, err
