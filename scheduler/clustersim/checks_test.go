@@ -147,7 +147,10 @@ func canElect(group []*machine) bool {
 // settle ends all faults. Then all nodes must be ready, with the same state and the same members.
 func (w *world) settle() {
 	w.say("all faults end")
-	w.endFaults()
+	for _, f := range w.faults {
+		f.end()
+	}
+	w.startAll()
 	w.isIdle = false
 	w.sleep(w.beats(4)) // a deposed leader is still ready
 	w.awaitAllReady()

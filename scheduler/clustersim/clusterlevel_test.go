@@ -36,8 +36,9 @@ type clusterLevel struct {
 	workers          []*worker
 	witness          witness
 	jobs             []*job
-	wrongClock       *machine // nil: all clocks are nearly right
-	isClosing        bool     // no more jobs are submitted
+	versions         [sourceFiles]int // of the files of the project that clients upload
+	wrongClock       *machine         // nil: all clocks are nearly right
+	isClosing        bool             // no more jobs are submitted
 }
 
 // office is the host of all clients.
@@ -54,17 +55,24 @@ func newClusterLevel(w *world) *clusterLevel {
 
 func serverOf(p *process) *scheduler.Server { return p.service.(*scheduler.Server) }
 
-func (l *clusterLevel) openNode(p *process) (*raftnode.Node, func(context.Context) error, error) {
-	w, m := l.w, p.machine
+func (l *clusterLevel) configureNode(m *machine, dir string) scheduler.Config {
+	w := l.w
 	c := scheduler.Default()
-	c.DataDir, c.TLSDir = p.dir, m.tlsDir
+	c.DataDir, c.TLSDir = dir, m.tlsDir
 	c.Listen, c.HTTPListen, c.Gossip = m.address, "", false
-	c.Join, c.BootstrapExpect = p.join, m.bootstrapExpect()
 	c.Profile, c.LogStore, c.SnapshotEntries = w.profile.Name, w.store, w.snapshotEntries
 	if w.hasZones {
 		c.Zone = fmt.Sprint("zone", m.number%3)
 	}
-	s, err := scheduler.Open(c, p.log, scheduler.Hooks{Listen: p.Listen, Dial: p.DialTCP, Faults: p.faults, Wall: m.wallClock})
+	return c
+}
+
+func (l *clusterLevel) openNode(p *process) (*raftnode.Node, func(context.Context) error, error) {
+	m := p.machine
+	c := l.configureNode(m, p.dir)
+	c.Join, c.BootstrapExpect = p.join, m.bootstrapExpect()
+	hooks := scheduler.Hooks{Listen: p.Listen, Dial: p.DialTCP, Faults: p.faults, Wall: m.wallClock, SweepEvery: l.w.sweepEvery}
+	s, err := scheduler.Open(c, p.log, hooks)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -125,7 +133,8 @@ func (l *clusterLevel) setUpCluster(first *machine) {
 	must(err)
 
 	limit := int64(l.w.maxQueued)
-	_, err = l.admin.Admin().CreatePool(ctx, &pb.CreatePoolRequest{Name: poolName, Config: &pb.PoolConfig{MaxQueued: limit, MaxQueuedPerClient: limit}})
+	config := &pb.PoolConfig{MaxQueued: limit, MaxQueuedPerClient: limit, MaxStoredPerClientBytes: l.w.storageLimit}
+	_, err = l.admin.Admin().CreatePool(ctx, &pb.CreatePoolRequest{Name: poolName, Config: config})
 	must(err)
 	_, err = l.admin.Admin().CreatePool(ctx, &pb.CreatePoolRequest{Name: witnessPool})
 	must(err)
@@ -169,8 +178,8 @@ func (l *clusterLevel) proposeProbe(p *process, onCommit func()) {
 	})
 }
 
-func (l *clusterLevel) prepareOperation(op operation, m *machine, d *dice) func(context.Context) error {
-	members, force := l.admin.Members(), d.chance(0.5)
+func (l *clusterLevel) prepareOperation(op operation, m *machine, force bool) func(context.Context) error {
+	members := l.admin.Members()
 	return func(ctx context.Context) (err error) {
 		switch op {
 		case transferTo:
@@ -213,13 +222,16 @@ const maxTimeError = 10 * time.Second
 
 // inspectLeaders checks what must be true of a leader's state at any moment.
 func (l *clusterLevel) inspectLeaders() {
+	l.w.noteMembers()
 	for _, m := range l.w.claimants() {
-		serverOf(m.proc).Store().View(func(s *fsm.State) {
-			if ahead := time.Until(time.UnixMilli(s.Now())); ahead > maxTimeError {
-				l.w.report("time-ahead", "the cluster's time on %s is %v ahead", m.name, ahead)
-			}
-			l.inspectJobs(s)
-		})
+		s := serverOf(m.proc).Store().Copy(nil)
+		if ahead := time.Until(time.UnixMilli(s.Now())); ahead > maxTimeError {
+			l.w.report("time-ahead", "the cluster's time on %s is %v ahead", m.name, ahead)
+		}
+		if stored := s.StorageOf(poolName, "ci").Bytes; l.w.storageLimit > 0 && stored > l.w.storageLimit {
+			l.w.report("unbounded", "the client stores %d bytes, and its limit is %d", stored, l.w.storageLimit)
+		}
+		l.inspectJobs(s)
 	}
 }
 
@@ -240,6 +252,13 @@ func (l *clusterLevel) verifyEnd() {
 	}
 	w.awaitAllReady()
 	l.verifyJobs(state)
+	l.awaitEqualStates()
+	l.verifyCacheMaps()
+}
+
+// awaitEqualStates waits until all nodes have the same state, of which the cache map is a part.
+func (l *clusterLevel) awaitEqualStates() {
+	w := l.w
 	w.await("states-differ", settleLimit, func() string {
 		w.resetRemovedNodes()
 		var hashes []string

@@ -13,7 +13,7 @@ import (
 
 // atRoundTrip returns settings with the profile wan, and that average round trip between all machines.
 func atRoundTrip(cluster settings, roundTrip time.Duration) settings {
-	cluster.latency = roundTrip * 2 / 5 // the network adds a quarter, on average
+	cluster.latency = latencyFor(roundTrip)
 	return overWAN(cluster)
 }
 
@@ -104,22 +104,39 @@ func TestScenarioWorkerFollowsElectionAfterSilence(t *testing.T) {
 					s.sleep(15 * time.Second) // the worker opens its spare connections
 					leader, a, b := s.roles()
 					s.begin(fault, leader)
-					s.awaitMessage("leading", a, b)
-					elected := time.Now()
-					worker := &s.level.(*clusterLevel).witness
-					limit := time.Second + 4*roundTrip
-					if worker.lost.After(worker.connected) && worker.lost.Before(elected) {
-						limit += 10 * time.Second // the election has outlasted the session; see docs/reference/known-issues.md
-					}
-					s.runUntil(serviceLimit, func() bool { return worker.connected.After(elected) })
-					s.say("the worker is back after %v", time.Since(elected))
-					s.require(time.Since(elected) < limit, "the worker is late")
+					s.requireWorkerToFollow(roundTrip, a, b)
 					s.endFaults()
 					s.awaitAllReady()
 				}
 			})
 		})
 	}
+}
+
+// The leader falls silent, and the others can elect only after the worker has given up its session.
+func TestScenarioWorkerFollowsLongElection(t *testing.T) {
+	const roundTrip = 400 * time.Millisecond
+	tell(t, atRoundTrip(wholeCluster(), roundTrip), func(s *stage) {
+		for _, fault := range []string{"freeze", "power", "freeze"} {
+			s.sleep(15 * time.Second)
+			leader, a, b := s.roles()
+			s.begin(fault, leader)
+			s.after(6*time.Second+s.noise.upTo(8*time.Second), s.cutOff(a).end)
+			s.requireWorkerToFollow(roundTrip, a, b)
+			s.endFaults()
+			s.awaitAllReady()
+		}
+	})
+}
+
+// requireWorkerToFollow waits for an election. A second and four round trips later, the worker must have a session.
+func (s *stage) requireWorkerToFollow(roundTrip time.Duration, candidates ...*machine) {
+	s.awaitMessage("leading", candidates...)
+	elected := time.Now()
+	worker := &s.level.(*clusterLevel).witness
+	s.runUntil(serviceLimit, func() bool { return worker.connected.After(elected) })
+	s.say("the worker is back after %v", time.Since(elected))
+	s.require(time.Since(elected) < time.Second+4*roundTrip, "the worker is late")
 }
 
 // A follower that is cut off from the other nodes keeps standing for election. The worker still reaches it.

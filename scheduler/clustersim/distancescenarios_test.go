@@ -76,16 +76,8 @@ func TestScenarioFiveDistantNodesMakeACluster(t *testing.T) {
 func TestScenarioRefusalsAtHighLatency(t *testing.T) {
 	tell(t, overWAN(wholeCluster()), func(s *stage) {
 		l := s.level.(*clusterLevel)
-		var revoked capability.Capability
-		must(s.call("revoke a capability", func(ctx context.Context) (err error) {
-			var made *pb.NewCapability
-			revoked = makeCapability(func(hash []byte) (*pb.NewCapability, error) {
-				made, err = l.admin.Admin().CreateCapability(ctx, &pb.CreateCapabilityRequest{Kind: pb.CapabilityKind_CAPABILITY_SUBMIT, Client: "ci", TokenSha256: hash})
-				return made, err
-			})
-			_, err = l.admin.Admin().RevokeCapability(ctx, &pb.RevokeCapabilityRequest{Id: made.Capability.Id})
-			return err
-		}))
+		revoked, revoke := s.grantCapability()
+		revoke()
 		s.moveNodesApart()
 		for want, access := range map[string]capability.Capability{reason.Unauthenticated: revoked, reason.NotFound: l.adminAccess} {
 			for range 8 {

@@ -41,7 +41,7 @@ func TestScenarioSlowDisksCauseNoElection(t *testing.T) {
 func TestScenarioDiskHangsDuringChangeOfMembers(t *testing.T) {
 	tell(t, threeNodes(), func(s *stage) {
 		former, a, b := s.roles()
-		call := s.level.prepareOperation(remove, b, s.noise)
+		call := s.level.prepareOperation(remove, b, false)
 		go func() { s.note("remove %s: %v", b.name, call(context.Background())) }()
 		s.awaitMessage(changesMembers, former)
 		stall := s.begin("stall", former)

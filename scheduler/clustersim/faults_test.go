@@ -90,8 +90,9 @@ type activeFault struct {
 	dice   *dice
 	title  string // for the account
 
-	begun, ended time.Time // ended is zero while the fault lasts
-	undo         func()
+	begun, ended   time.Time // ended is zero while the fault lasts
+	undo           func()
+	outlastsStorms bool
 }
 
 // beginFault begins a fault that lasts until its end is called, or all faults end.
@@ -126,10 +127,12 @@ func (f *activeFault) end() {
 	}
 }
 
-// endFaults ends all faults, and starts all nodes.
+// endFaults ends all faults but those that outlast storms, and starts all nodes.
 func (w *world) endFaults() {
 	for _, f := range w.faults {
-		f.end()
+		if !f.outlastsStorms {
+			f.end()
+		}
 	}
 	w.startAll()
 }
@@ -385,7 +388,7 @@ func addNode(f *activeFault) func() {
 func operatorFault(op operation) func(*activeFault) func() {
 	return func(f *activeFault) func() {
 		m := f.target
-		call := f.w.level.prepareOperation(op, m, f.dice)
+		call := f.w.level.prepareOperation(op, m, f.dice.chance(0.5))
 		if call == nil {
 			return f.skip()
 		}

@@ -7,13 +7,14 @@ import (
 	"strings"
 	"time"
 
+	"github.com/weirbuild/weir/internal/timelimit"
 	"github.com/weirbuild/weir/raftnode"
 )
 
 // history is a few storms of overlapping faults. After each storm only a minority stays broken, and
-// the others must serve. At last all faults end.
+// the others must serve. At last all faults end. A calm may come before the storms, and a disaster after them.
 type history struct {
-	*world
+	*stage
 	dice *dice
 
 	kinds   []faultKind
@@ -47,7 +48,7 @@ var delicateMoments = map[string]delicateMoment{
 
 func playRandomHistory(seed uint64, dir string) {
 	d := newDice(seed)
-	h := &history{world: newWorld(chooseSettings(seed%2 == 0, d), seed, dir), dice: d}
+	h := &history{stage: &stage{newWorld(chooseSettings(seed%2 == 0, d), seed, dir)}, dice: d}
 	h.mayBeLate = *maxLate > 0
 	h.kinds = h.chooseFaultKinds()
 	h.mayAlterMembers = h.hasKindThat(altersMembers)
@@ -55,14 +56,57 @@ func playRandomHistory(seed uint64, dir string) {
 	h.longest = h.beats(pick(d, 10.0, 30, 60))
 	h.reflex = pick(d, 0, 0.3, 0.6)
 	h.startCluster()
+	if d.chance(0.3) {
+		h.runCalm(d.fork())
+	}
+	lastAct := h.chooseLastAct(d.fork())
+	if h.isCluster && h.hasKindThat(silencesWorkers) && d.chance(0.35) {
+		h.beginWorkerOutage(d.fork())
+	}
 	h.onMessage = h.reactToMessage
 	for range stormsPerHistory {
 		h.runStorm(d.fork())
 		h.breakMinority(d.fork())
 	}
 	h.settle()
+	if lastAct != nil {
+		h.runLastAct(lastAct)
+	}
 	h.finish()
 }
+
+// chooseLastAct returns what happens to a whole cluster once it has settled, or nil at level raft.
+func (h *history) chooseLastAct(d *dice) func() {
+	switch share := d.fraction(); {
+	case !h.isCluster:
+		return nil
+	case share < 0.2:
+		return h.prepareRestore(d)
+	case share < 0.4:
+		return func() { h.loseMajorityAndRecover(d) }
+	}
+	return func() { h.checkCachesSteerAfterFailover(d) }
+}
+
+func (h *history) runLastAct(act func()) {
+	h.say("the last act begins")
+	h.awaitAllReady()
+	act()
+	h.awaitAllReady()
+	if err := h.copyState().Check(); err != nil {
+		h.report("state-unsound", "%v", err)
+	}
+	h.level.(*clusterLevel).awaitEqualStates()
+}
+
+// chooseLatency covers the profile's whole range of round trips, and often its upper half.
+func chooseLatency(s settings, d *dice) time.Duration {
+	longest := max(s.beats(0.025), latencyFor(time.Duration(timelimit.ForHeartbeat(s.profile.Heartbeat))))
+	return pick(d, d.between(100*time.Microsecond, longest), d.between(100*time.Microsecond, longest), d.between(longest/2, longest), longest)
+}
+
+// latencyFor returns the latency for an average round trip. The network adds a quarter, on average.
+func latencyFor(roundTrip time.Duration) time.Duration { return roundTrip * 2 / 5 }
 
 func chooseSettings(isCluster bool, d *dice) settings {
 	s := settings{isCluster: isCluster}
@@ -71,7 +115,7 @@ func chooseSettings(isCluster bool, d *dice) settings {
 	s.store = pick(d, raftnode.DefaultLogStore, raftnode.DefaultLogStore, raftnode.WAL)
 	s.snapshotEntries = pick[uint64](d, 8, 8, 16, 100)
 	s.trailingLogs = pick[uint64](d, 2, 2, 8, 30, 10_240)
-	s.latency = d.between(100*time.Microsecond, s.beats(0.025))
+	s.latency = chooseLatency(s, d)
 	s.diskLatency = d.between(200*time.Microsecond, s.beats(0.025))
 	if isCluster {
 		s.loadPause = s.beats(pick(d, 1.0, 2, 3))
@@ -79,6 +123,9 @@ func chooseSettings(isCluster bool, d *dice) settings {
 		s.hasZones = d.chance(0.4)
 		s.stableAfter = pick(d, 2*time.Second, 10*time.Second)
 		s.maxQueued = pick(d, 2, 1000, 1000)
+		s.fileShare = pick(d, 0.1, 0.2, 0.5)
+		s.storageLimit = pick[int64](d, 0, 0, 70<<10)
+		s.sweepEvery = pick(d, 0, s.beats(8))
 		return s
 	}
 	s.loadPause = s.beats(pick(d, 0.25, 0.5, 1))
@@ -207,6 +254,7 @@ func (h *history) reactToMessage(m *machine, message string) {
 var minorityFaults = []string{
 	"power", "power", "power", "power", "kill", "stall", "failing-disk", "freeze",
 	"isolate", "deaf", "mute", "closed-port", "closed-port", "large-packets", "late-calls", "reject",
+	"slow-disk", "slow-link", "lag",
 }
 
 // breakMinority ends all faults, but at the same moment breaks a minority until the others have served.
@@ -226,6 +274,9 @@ func (h *history) breakMinority(d *dice) {
 	}
 	if h.awaitService(sound) {
 		h.count("majorities")
+		if l, ok := h.level.(*clusterLevel); ok {
+			l.readNewestArtifact(sound)
+		}
 	}
 	h.endFaults()
 }

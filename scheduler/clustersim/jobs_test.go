@@ -23,6 +23,7 @@ const (
 // job is what a client knows about one submit. Only the director changes it.
 type job struct {
 	request *pb.SubmitRequest
+	source  *source   // nil: the job has no upload
 	id      fsm.JobID // 0: not acknowledged
 	refused time.Time // zero: the cluster has not refused it
 	result  *pb.Job   // as its client saw it at the end
@@ -31,6 +32,9 @@ type job struct {
 
 func (j *job) isRefused() bool { return !j.refused.IsZero() }
 func (j *job) isOpen() bool    { return !j.isRefused() && j.result == nil }
+
+func (j *job) lastAttempt() *pb.Attempt { return j.result.Attempts[len(j.result.Attempts)-1] }
+func (j *job) lastLease() uint64        { return j.lastAttempt().Lease }
 
 func (l *clusterLevel) submitNextJob(d *dice) {
 	open := slices.DeleteFunc(slices.Clone(l.jobs), func(j *job) bool { return !j.isOpen() })
@@ -42,7 +46,12 @@ func (l *clusterLevel) submitNextJob(d *dice) {
 	if d.chance(0.2) {
 		spec.GetCommand().Argv = append(spec.GetCommand().Argv, failArgument)
 	}
-	l.submitSpec(spec)
+	spec.CacheHint = l.chooseHint(d)
+	var upload *source
+	if d.chance(l.w.fileShare) {
+		upload = l.addFiles(spec, d)
+	}
+	l.submitWithSource(spec, upload)
 	if len(open) > 0 && d.chance(0.3) {
 		go l.checkExplanation(pick(d, open...).id)
 	}
@@ -61,18 +70,40 @@ func newSpec(takes time.Duration, hasKey bool) *pb.JobSpec {
 	return spec
 }
 
-func (l *clusterLevel) submitSpec(spec *pb.JobSpec) *job {
+func (l *clusterLevel) submitSpec(spec *pb.JobSpec) *job { return l.submitWithSource(spec, nil) }
+
+func (l *clusterLevel) submitWithSource(spec *pb.JobSpec, upload *source) *job {
 	key := &pb.RequestKey{Id: fmt.Sprint("request-", len(l.jobs)), CreatedMs: time.Now().UnixMilli()}
-	j := &job{request: &pb.SubmitRequest{Pool: poolName, Spec: spec, Key: key}}
+	j := &job{request: &pb.SubmitRequest{Pool: poolName, Spec: spec, Key: key}, source: upload}
 	l.jobs = append(l.jobs, j)
 	go l.runClient(j)
 	return j
 }
 
+func (l *clusterLevel) uploadAndSubmit(ctx context.Context, j *job) (*pb.SubmitReply, error) {
+	if j.source != nil {
+		if err := l.uploadSource(ctx, j.source, j.request.Spec); err != nil {
+			return nil, err
+		}
+	}
+	return l.submitter.Submit(ctx, j.request)
+}
+
+// isAtLimit reports whether one of the pool's limits explains an error.
+func (l *clusterLevel) isAtLimit(j *job, err error) bool {
+	switch client.Reason(err) {
+	case reason.Full:
+		return strings.Contains(err.Error(), fmt.Sprintf("limit of %d waiting job", l.w.maxQueued)) || l.w.namesStorageLimit(err.Error())
+	case reason.NotFound: // A donor that another job has used meanwhile may be evicted. The CLI then uploads again.
+		return l.w.storageLimit > 0 && j.source != nil && j.source.borrows
+	}
+	return false
+}
+
 func (l *clusterLevel) runClient(j *job) {
 	w, ctx := l.w, context.Background()
-	reply, err := l.submitter.Submit(ctx, j.request)
-	if client.Reason(err) == reason.Full && strings.Contains(err.Error(), fmt.Sprintf("limit of %d waiting job", w.maxQueued)) {
+	reply, err := l.uploadAndSubmit(ctx, j)
+	if l.isAtLimit(j, err) {
 		w.count("refusals")
 		w.after(0, func() { j.refused = time.Now() })
 		return
@@ -140,6 +171,7 @@ func (l *clusterLevel) inspectJobs(state *fsm.State) {
 			queued++
 		case stored.Outcome != nil && stored.Last() != nil && stored.Last().Log != nil:
 			j.holders = slices.Clone(stored.Last().Log.Holders)
+			l.checkStoredResults(state, stored)
 		}
 	}
 	if queued > l.w.maxQueued {
@@ -233,12 +265,14 @@ func (l *clusterLevel) verifyExits(stored *fsm.Job) {
 			l.w.report("start-denied", "job %v, attempt %d has started: %v", stored.ID, a.No, known)
 		case known.Command == pb.CommandState_COMMAND_STATE_STOPPED && b.exit != pb.OutcomeKind_OUTCOME_UNSPECIFIED:
 			l.w.report("false-stop", "job %v, attempt %d has %v, and its build %v", stored.ID, a.No, known, b.exit)
-		case isExit && known.Kind != b.exit:
+		case isExit && l.exitOf(known) != b.exit:
 			l.w.report("false-exit", "job %v, attempt %d has %v, and its build %v", stored.ID, a.No, known.Kind, b.exit)
 		case b.isRecorded && !isExit:
 			l.w.report("exit-lost", "job %v, attempt %d has %v, and its build %v", stored.ID, a.No, known, b.exit)
 		case isExit && a.Late == nil && (a != stored.Last() || stored.Outcome.Kind != known.Kind):
 			l.w.report("exit-ignored", "job %v has %v, although attempt %d had %v", stored.ID, stored.Outcome, a.No, known.Kind)
+		case a.Late != nil && isExit && a != stored.Last() && b.isKnownAtGrantOf(&stored.Attempts[i+1]):
+			l.w.report("exit-ignored", "job %v runs again on %s, which had the result of attempt %d", stored.ID, a.Worker, a.No)
 		case a.Late != nil && a == stored.Last() && !endedWithoutResult(stored):
 			l.w.report("exit-ignored", "job %v has %v, and a late result of its last attempt", stored.ID, stored.Outcome)
 		}
@@ -277,7 +311,7 @@ func (l *clusterLevel) verifyResult(j *job, stored *fsm.Job) {
 	case kind == pb.OutcomeKind_OUTCOME_CANCELLED:
 		return
 	case kind == pb.OutcomeKind_OUTCOME_SUCCEEDED, kind == pb.OutcomeKind_OUTCOME_FAILED:
-		if b, _ := l.builds.findBuild(stored.Last().Lease); b.exit != kind {
+		if b, _ := l.builds.findBuild(stored.Last().Lease); b.exit != l.exitOf(stored.Outcome) {
 			w.report("false-result", "job %v has %v, and the build of lease %d %v", j.id, kind, stored.Last().Lease, b.exit)
 		}
 	case stored.AtMostOnce:
@@ -293,6 +327,9 @@ func (l *clusterLevel) verifyResult(j *job, stored *fsm.Job) {
 			w.report("sound-build-fails", "job %v: %v", j.id, stored.Outcome)
 		}
 		return
+	}
+	if stored.Artifacts() != nil || (stored.Outcome.Kind == pb.OutcomeKind_OUTCOME_SUCCEEDED && j.request.Spec.Artifacts != nil) {
+		w.runBeside(func() { l.verifyArtifact(stored.ID, uint64(stored.Last().Lease)) })
 	}
 	if stored.Outcome.Kind == pb.OutcomeKind_OUTCOME_FAILED {
 		return

@@ -20,6 +20,7 @@ import (
 
 	"github.com/weirbuild/weir/proto/mtls"
 	"github.com/weirbuild/weir/raftnode"
+	"github.com/weirbuild/weir/scheduler"
 )
 
 // machine is a node's computer.
@@ -162,11 +163,19 @@ func (m *machine) losePower() {
 	m.kill()
 }
 
-// wipe ends the process, and deletes its data.
+// wipe ends the process, and deletes its data. If the node has the last copy of a stored file, it keeps its
+// files, as with weir server reset.
 func (m *machine) wipe() {
 	m.kill()
 	m.w.note("%s is wiped", m.name)
-	must(os.RemoveAll(m.dir))
+	keepsFiles := !m.mayLoseFiles()
+	entries, _ := os.ReadDir(m.dir) // the node may never have started
+	for _, entry := range entries {
+		if !keepsFiles || entry.Name() != scheduler.FilesDir {
+			must(os.RemoveAll(filepath.Join(m.dir, entry.Name())))
+		}
+	}
+	m.w.membersChanged = time.Now()
 	m.term.Store(0)
 	m.mayBeRemoved = false
 }
@@ -254,7 +263,7 @@ func (p *process) observeMessage(message string, args []any) {
 		p.checkInstalledSnapshot()
 	case changesMembers:
 		servers := args[len(args)-1].(hclog.Format)[1].([]raft.Server)
-		w.after(0, func() { w.proposed = servers })
+		w.after(0, func() { w.proposed, w.membersChanged = servers, time.Now() })
 	case givesUpWrite:
 		w.after(0, func() { p.gaveUpWrite = time.Now() })
 	case winsPreVote:

@@ -138,12 +138,12 @@ func (l *raftLevel) checkRead(p *process, confirm func(context.Context) error) {
 	}
 }
 
-func (l *raftLevel) prepareOperation(op operation, m *machine, d *dice) func(context.Context) error {
+func (l *raftLevel) prepareOperation(op operation, m *machine, _ bool) func(context.Context) error {
 	claimants := l.w.claimants()
 	if len(claimants) == 0 {
 		return nil
 	}
-	leader := pick(d, claimants...).node()
+	leader := pick(l.w.noise, claimants...).node()
 	members := leader.Members()
 	i := slices.IndexFunc(members, func(member raftnode.Member) bool { return member.Name == m.name })
 	if i < 0 {
@@ -184,11 +184,16 @@ func (l *raftLevel) verifyEnd() {
 
 // demandService is served when a leader commits, and one of the sound nodes is that leader or can call it.
 func (l *raftLevel) demandService(sound []*machine) (isServed func() bool) {
-	w, hasReachedLeader := l.w, false
+	w, hasCommitted, hasReachedLeader := l.w, false, false
 	return func() bool {
-		if !w.commits() {
+		claimants := w.claimants()
+		for _, m := range claimants { // a slow leader may commit only during a later call
+			l.proposeProbe(m.proc, func() { w.after(0, func() { hasCommitted = true }) })
+		}
+		if len(claimants) == 0 || !w.runUntil(w.beats(2), func() bool { return hasCommitted }) {
 			return false
 		}
+		hasCommitted = false
 		for _, m := range sound {
 			if node := m.node(); node != nil {
 				life := m.proc.life

@@ -164,7 +164,7 @@ func (s *stage) call(title string, do func(context.Context) error) (err error) {
 
 // operate gives an operator's command, and waits for its answer.
 func (s *stage) operate(op operation, m *machine) error {
-	call := s.level.prepareOperation(op, m, s.noise)
+	call := s.level.prepareOperation(op, m, s.noise.chance(0.5))
 	s.require(call != nil, "no leader knows %s", m.name)
 	m.mayBeRemoved = m.mayBeRemoved || op == remove
 	return s.call(string(op)+" "+m.name, call)

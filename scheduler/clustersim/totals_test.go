@@ -36,6 +36,10 @@ func (t *totals) String() string {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	c := t.counts
-	return fmt.Sprintf("%d histories, %d minutes of cluster time, %d faults\n%d elections, %d changes of members, %d installed snapshots, %d jobs",
-		t.histories, c["seconds"]/60, c["faults"], c["elections"], c["member-changes"], c["snapshots-installed"], c["jobs"])
+	return strings.Join([]string{
+		fmt.Sprintf("%d histories, %d minutes of cluster time, %d faults", t.histories, c["seconds"]/60, c["faults"]),
+		fmt.Sprintf("%d elections, %d changes of members, %d installed snapshots, %d jobs", c["elections"], c["member-changes"], c["snapshots-installed"], c["jobs"]),
+		fmt.Sprintf("%d uploads (%d borrowed), %d artifacts read, %d caches restored", c["uploads"], c["borrowing-uploads"], c["artifacts-read"], c["restored-caches"]),
+		fmt.Sprintf("%d jobs sent to their caches after a failover, %d restores, %d recoveries", c["steered-jobs"], c["restores"], c["recoveries"]),
+	}, "\n")
 }

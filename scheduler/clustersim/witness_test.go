@@ -8,7 +8,6 @@ import (
 	"io"
 	"os"
 	"path/filepath"
-	"strings"
 	"sync"
 	"time"
 
@@ -28,7 +27,6 @@ type witness struct {
 	submitted int
 	started   sync.Map  // the argument of each build
 	connected time.Time // when its last session began; belongs to the director
-	lost      time.Time // when its last session ended; likewise
 }
 
 func (s *witness) Run(_ context.Context, task executor.Task, _ io.Writer) (*pb.Outcome, error) {
@@ -50,9 +48,6 @@ func (l *clusterLevel) startWitness() {
 	daemon, err := workerd.Open(c, func(workerd.Env) (map[string]executor.Executor, error) {
 		return map[string]executor.Executor{"command": &l.witness}, nil
 	}, newLogger(w.record, proc, func(message string, _ []any) {
-		if strings.HasPrefix(message, "lost session") {
-			w.after(0, func() { l.witness.lost = time.Now() })
-		}
 		if message == "connected" {
 			w.after(0, func() { l.witness.connected = time.Now() })
 		}

@@ -36,9 +36,12 @@ type settings struct {
 	timerDrift    float64       // by which share a node's timeouts may differ from the profile's
 
 	// Level cluster
-	hasZones    bool
-	stableAfter time.Duration
-	maxQueued   int
+	hasZones     bool
+	stableAfter  time.Duration
+	maxQueued    int
+	fileShare    float64       // of the jobs, which have an upload
+	storageLimit int64         // of the client's stored files, in bytes; 0: the default
+	sweepEvery   time.Duration // 0: the default
 }
 
 // level is what runs on the nodes' machines, with its load and its checks.
@@ -51,7 +54,7 @@ type level interface {
 	// demandService begins what a user wants from a cluster of which only some nodes are sound.
 	demandService(sound []*machine) (isServed func() bool)
 	// prepareOperation returns the call with which an operator would do something to a node.
-	prepareOperation(op operation, m *machine, d *dice) func(context.Context) error
+	prepareOperation(op operation, m *machine, force bool) func(context.Context) error
 	// verifyEnd checks the promises that can only be checked after all faults.
 	verifyEnd()
 }
@@ -85,10 +88,12 @@ type world struct {
 	mayBeLate       bool // see the flag -late
 	isLate          bool
 
-	faults    []*activeFault
-	leaders   map[uint64]string // the winner of each term
-	proposed  []raft.Server     // the last configuration that a leader has begun to store
-	onMessage func(m *machine, message string)
+	faults         []*activeFault
+	leaders        map[uint64]string // the winner of each term
+	proposed       []raft.Server     // the last configuration that a leader has begun to store
+	voters         []raftnode.Member // see noteMembers
+	membersChanged time.Time         // or a node has lost its data
+	onMessage      func(m *machine, message string)
 }
 
 func newWorld(s settings, seed uint64, dir string) *world {
