@@ -60,6 +60,7 @@ func (n *Node) answerCall(ctx context.Context, r *raft.Raft, call raft.RPC) raft
 	case *raft.AppendEntriesRequest:
 		limitCommitIndex(request)
 		skipAppliedEntries(r, request)
+		return n.addObjection(n.askRaft(ctx, call), request.Term)
 	case *raft.InstallSnapshotRequest:
 		return n.receiveSnapshot(ctx, r, request, call.Reader)
 	case *raft.RequestPreVoteRequest:
@@ -73,6 +74,15 @@ func (n *Node) answerCall(ctx context.Context, r *raft.Raft, call raft.RPC) raft
 		}
 	}
 	return n.askRaft(ctx, call)
+}
+
+// addObjection puts this node's objection into the answer to an append, as the wire does for a heartbeat. A leader
+// that can open no new connection may have only one left, and Raft may use that one for appends alone.
+func (n *Node) addObjection(answer raft.RPCResponse, term uint64) raft.RPCResponse {
+	if response, ok := answer.Response.(*raft.AppendEntriesResponse); ok && response.Success {
+		response.NoRetryBackoff = n.wantsOtherLeader(term)
+	}
+	return answer
 }
 
 // askRaft passes a call to Raft's main loop, and returns the answer.

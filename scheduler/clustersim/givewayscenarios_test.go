@@ -61,6 +61,22 @@ func TestScenarioLeaderBehindTunnelWithWrongMTU(t *testing.T) {
 	})
 }
 
+// A new leader's tunnel begins to drop handshakes. It has one connection left to each follower, which the appends occupy.
+func TestScenarioLeaderWithoutConnectionForHeartbeats(t *testing.T) {
+	tell(t, atRoundTrip(threeNodes(), 400*time.Millisecond), func(s *stage) {
+		old, a, b := s.roles()
+		s.isIdle = false
+		for _, m := range []*machine{a, b} {
+			s.begin("kill", m).end() // empties their pools of connections
+		}
+		down := s.begin("power", old)
+		leader := s.awaitMessage(winsPreVote, a, b)
+		s.begin("large-packets", leader)
+		down.end()
+		s.requireService(leader)
+	})
+}
+
 // Handshakes and small commands pass a tunnel that only lacks room for jumbo frames.
 func TestScenarioLeaderGetsNoLargeRequests(t *testing.T) {
 	tell(t, threeNodes(), func(s *stage) {
