@@ -98,7 +98,7 @@ func runInChild(t *testing.T, seed uint64, play func(seed uint64, dir string)) c
 		"-seed", fmt.Sprint(seed), "-seeds", "1", "-faults", *onlyFaults, "-late", fmt.Sprint(*maxLate))
 	// One CPU makes runs of a seed more alike. Post-quantum key exchanges would only cost time.
 	child.Env = append(os.Environ(), childVariable+"="+t.TempDir(), "GOMAXPROCS=1", "GOGC=400", "GORACE=halt_on_error=1",
-		"GODEBUG=randseednop=0,asyncpreemptoff=1,tlsmlkem=0")
+		"GODEBUG=randseednop=0,asyncpreemptoff=1,tlsmlkem=0,gcshrinkstackoff=1")
 	output, err := child.CombinedOutput()
 	result := childResult{output: string(output)}
 	result.hasPassed = err == nil && result.linesWith(summaryMark) != ""

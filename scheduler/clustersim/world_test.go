@@ -102,9 +102,7 @@ func newWorld(s settings, seed uint64, dir string) *world {
 	w.onMessage = func(*machine, string) {}
 	// raft-wal still serves deleted entries from its current segment, so only small segments make snapshots needed.
 	simulated.HasFakeClock, simulated.TrailingLogs, simulated.WALSegment = true, s.trailingLogs, 2<<10
-	var err error
-	w.ca, err = mtls.NewAuthority("simulation", 1000*time.Hour)
-	must(err)
+	w.ca = newQuickAuthority(dir)
 	name := "raft"
 	if s.isCluster {
 		name, w.level = "cluster", newClusterLevel(w)
