@@ -64,10 +64,12 @@ var (
 		`(?i): 40[13] (unauthorized|forbidden)|authentication required|no basic auth credentials|insufficient_scope|access denied|denied: requested access|unauthorized: `)
 	// retryablePattern matches answers after which the build may succeed later, or on another worker.
 	retryablePattern = lazyregexp.New(`(?i)status.*: (5[0-9][0-9]|429|408)\b|response status (5[0-9][0-9]|429|408)\b|toomanyrequests`)
-	// refusalPattern matches how engines print the error in a registry's answer: by one of the protocol's
-	// codes, or with a prefix of their own. They leave out the status.
-	refusalPattern = lazyregexp.New(
-		`(?:^|: )(denied|unauthorized|unsupported|unknown|(?:tag|name|manifest|size) invalid|error from registry)(?::|$)`)
+	// refusalPattern matches the protocol's codes for a refusal, as engines print them. They leave out the status.
+	refusalPattern = lazyregexp.New(`(?:^|: )(denied|unauthorized|unsupported|(?:tag|name|manifest|size) invalid)(?::|$)`)
+	// uncodedRefusalPattern matches a refusal of which Docker prints neither status nor code. A rate limit looks
+	// alike, so the words must be unmistakable. A refusal in other words only takes longer to end its job.
+	uncodedRefusalPattern = lazyregexp.New(
+		`(?:^|: )(unknown|error from registry): (?i:.*(?:immutab|overwrit|storage (?:quota|resource)|read.only|only read|denied|forbidden|permission))`)
 	// busyPattern matches the words of a rate limit or an outage whose status the engine has left out.
 	busyPattern = lazyregexp.New(`(?i)rate ?limit|too many requests|unavailable|internal server error|unknown error`)
 	// noSuchHostPattern matches a failed name lookup: the host does not exist, or the network is down.
@@ -78,6 +80,9 @@ var (
 // of the text may differ each time, by the id of a request or a layer.
 func findRefusal(reason string) string {
 	match := refusalPattern.FindStringSubmatch(reason)
+	if match == nil {
+		match = uncodedRefusalPattern.FindStringSubmatch(reason)
+	}
 	if match == nil || retryablePattern.MatchString(reason) || busyPattern.MatchString(reason) {
 		return ""
 	}

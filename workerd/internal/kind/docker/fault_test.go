@@ -130,3 +130,20 @@ func TestClassifyLostEngine(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyClearRefusalsEndTheRetries(t *testing.T) {
+	for reason, isRefusal := range map[string]bool{
+		"denied: its own words":                                      true,
+		"tag invalid: its own words":                                 true,
+		"unknown: 'app:1' is configured as immutable":                true,
+		"error from registry: this token may only read the project":  true,
+		"denied: rate limit reached":                                 false,
+		"toomanyrequests: its own words":                             false,
+		"unknown: slow down":                                         false,
+		"error from registry: quota of requests per minute exceeded": false,
+	} {
+		if kind := findRefusal("push example.org/immutable:1: " + reason); (kind != "") != isRefusal {
+			t.Errorf("%q counts as the refusal %q", reason, kind)
+		}
+	}
+}

@@ -166,17 +166,17 @@ func (s *flakyRegistry) readImageFile(t testing.TB, image, path string) string {
 func testRefusedPushes(b *fixture) {
 	job := inlineJob("FROM scratch\nWORKDIR /refused\n")
 	job.Push = b.registry.host + "/app/immutable:1"
-	answer := func(count, status int, code string) (end func()) {
-		body := fmt.Sprintf(`{"errors":[{"code":%q,"message":"its own words"}]}`, code)
+	answer := func(count, status int, code, words string) (end func()) {
+		body := fmt.Sprintf(`{"errors":[{"code":%q,"message":%q}]}`, code, words)
 		return b.registry.addFault(&registryFault{left: count, when: isManifestPush("app/immutable"), status: status, body: body})
 	}
 	for code, status := range map[string]int{"DENIED": 403, "TAG_INVALID": 400, "PRECONDITION": 412} {
-		end := answer(1000, status, code)
-		b.mustFail(nil, job, "its own words")
+		end := answer(1000, status, code, "this tag is immutable")
+		b.mustFail(nil, job, "this tag is immutable")
 		end()
 	}
-	for code, status := range map[string]int{"TOOMANYREQUESTS": 429, "UNKNOWN": 503} {
-		end := answer(3, status, code)
+	for code, status := range map[string]int{"TOOMANYREQUESTS": 429, "THROTTLED": 429, "UNKNOWN": 503} {
+		end := answer(3, status, code, "slow down")
 		job.Push += "1"
 		b.mustBuild(nil, job)
 		end()
