@@ -2,6 +2,7 @@ package cli
 
 import (
 	"context"
+	"slices"
 
 	"github.com/weirbuild/weir/cli/internal/cistep"
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
@@ -14,26 +15,29 @@ import (
 // used last in the request.
 type submitFunc func(context.Context) (*pb.SubmitReply, error)
 
-// prepareSubmit returns a submitFunc that also finds a job that release 0.7.0 has submitted with another spec.
+// prepareSubmit returns a submitFunc that also finds a job that an earlier release has submitted with another spec.
 func (o *submitOptions) prepareSubmit(
 	ctx context.Context, e *cmdenv.Env, cl *client.Client, req *pb.SubmitRequest, secrets map[string][]byte,
 ) (submitFunc, error) {
-	spec070 := o.files.MakeSpecOf070(req.Spec)
-	if spec070 != nil {
-		if err := o.secrets.Seal(ctx, e, cl, &pb.SubmitRequest{Pool: req.Pool, Spec: spec070}, secrets); err != nil {
+	spec070, spec080 := o.files.MakeEarlierSpecs(req.Spec)
+	earlier := slices.DeleteFunc([]*pb.JobSpec{spec080, spec070}, func(spec *pb.JobSpec) bool { return spec == nil })
+	for _, spec := range earlier {
+		if err := o.secrets.Seal(ctx, e, cl, &pb.SubmitRequest{Pool: req.Pool, Spec: spec}, secrets); err != nil {
 			return nil, err
 		}
 	}
 	return func(ctx context.Context) (*pb.SubmitReply, error) {
 		if o.ciStep != "" {
-			step := cistep.Step{ID: o.ciStep, SecretIDs: o.secrets.SortedIDs(), Spec070: spec070}
+			step := cistep.Step{ID: o.ciStep, SecretIDs: o.secrets.SortedIDs(), Spec070: spec070, Spec080: spec080}
 			return step.Submit(ctx, e, cl, req)
 		}
 		reply, err := cl.Submit(ctx, req)
-		if client.Reason(err) != reason.Conflict || spec070 == nil {
-			return reply, err
+		for _, spec := range earlier {
+			if client.Reason(err) == reason.Conflict {
+				req.Spec = spec
+				reply, err = cl.Submit(ctx, req)
+			}
 		}
-		req.Spec = spec070
-		return cl.Submit(ctx, req)
+		return reply, err
 	}, nil
 }

@@ -43,6 +43,12 @@ const retryRepository = `commit() { git add .; git -c user.name=a -c user.email=
 	echo 'FROM scratch' >Dockerfile; echo '((from busybox))' >build.spec; echo hidden >token; commit first 2>&1; git tag v1
 	echo staged >staged; git add staged; echo new >untracked`
 
+// shallowBaseRepository makes a repository in which only the base of a pull request is shallow.
+const shallowBaseRepository = `commit() { echo "$1" >file; git add .; git -c user.name=a -c user.email=a@example.org commit -qm "$1"; }
+	git init -q -b main; commit first
+	git init -q -b release .git/forge; (cd .git/forge; commit older; commit newer)
+	git fetch -q --depth 1 "file://$PWD/.git/forge" release:refs/remotes/origin/release`
+
 // retrier submits builds of a repository to a pool whose jobs all wait.
 type retrier struct {
 	*world
@@ -96,6 +102,15 @@ func TestRetryFindsTheJobOfAnotherRelease(t *testing.T) {
 			r.checkRetries(programs, name, kind, "--ci-step", kind.findsStepWith070)
 		})
 	}
+	t.Run("shallow base", func(t *testing.T) {
+		r := retrier{w.forSubtest(t), ci, w.makeTree(shallowBaseRepository)}
+		for _, keyFlag := range []string{"--request-key", "--ci-step"} {
+			args := []string{"run --pool p --detach --ci gitlab --secret token:file", keyFlag, "shallow -- true"}
+			if first, retry := r.submitJob(programs["0.8.0"], args...), r.submitJob(programs["new"], args...); retry != first {
+				t.Errorf("%s: 0.8.0 has submitted job %s, and the retry gets %s", keyFlag, first, retry)
+			}
+		}
+	})
 	t.Run("other builds", func(t *testing.T) { retrier{w.forSubtest(t), ci, tree}.checkOtherBuildsStayApart(programs) })
 	t.Run("replacement", func(t *testing.T) { retrier{w.forSubtest(t), ci, tree}.checkReplacementGetsSecrets(programs) })
 }

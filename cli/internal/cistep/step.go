@@ -20,8 +20,8 @@ import (
 type Step struct {
 	ID        string   // the id that all attempts of the step share
 	SecretIDs []string // sorted
-	// Spec070 is the build's spec as release 0.7.0 submits it, or nil if that does not differ.
-	Spec070 *pb.JobSpec
+	// These are the build's spec as releases 0.7.0 and 0.8.0 submit it, or nil if that does not differ.
+	Spec070, Spec080 *pb.JobSpec
 }
 
 // isFirstAttempt reports whether the CI system says that this step has not been retried.
@@ -66,28 +66,26 @@ func (s Step) Submit(ctx context.Context, e *cmdenv.Env, cl *client.Client, req 
 }
 
 // adoptEarlierKey gives req the request key of the earlier job that a retry should find, if there is
-// such a job. If the key is one of release 0.7.0, req also gets the spec that belongs to it.
+// such a job. If the key is one of an earlier release, req also gets the spec that belongs to it.
 func (s Step) adoptEarlierKey(ctx context.Context, e *cmdenv.Env, cl *client.Client, req *pb.SubmitRequest, key string) error {
-	spec070 := cmp.Or(s.Spec070, req.Spec)
-	key070, err := s.makeKeyOf070(req.Pool, spec070)
+	specs, err := s.listEarlierKeys(req)
 	if err != nil {
 		return err
 	}
-	earlier, err := listStepJobs(ctx, cl, req, key)
-	if err != nil {
-		return err
-	}
-	if key070 != key {
-		earlier070, err := listStepJobs(ctx, cl, req, key070)
+	specs[key] = req.Spec
+	name := req.About.GetName()
+	var earlier []*pb.Job
+	var ownKeys []string
+	for stepKey := range specs {
+		jobs, err := listStepJobs(ctx, cl, req, stepKey)
 		if err != nil {
 			return err
 		}
-		earlier = append(earlier, earlier070...)
-		slices.SortFunc(earlier, func(a, b *pb.Job) int { return cmp.Compare(b.Id, a.Id) })
+		earlier = append(earlier, jobs...)
+		ownKeys = append(ownKeys, entryKey(stepKey, name))
 	}
+	slices.SortFunc(earlier, func(a, b *pb.Job) int { return cmp.Compare(b.Id, a.Id) })
 
-	name := req.About.GetName()
-	ownKeys := []string{entryKey(key, name), entryKey(key070, name)}
 	found := slices.IndexFunc(earlier, func(j *pb.Job) bool { return slices.Contains(ownKeys, fsm.OriginalKey(j.RequestKey)) })
 	if onlyEntryKey(earlier) != "" {
 		isRenamed := earlier[0].About.GetName() != name
@@ -102,10 +100,19 @@ func (s Step) adoptEarlierKey(ctx context.Context, e *cmdenv.Env, cl *client.Cli
 		return nil
 	}
 	req.Key.Id = fsm.OriginalKey(earlier[found].RequestKey)
-	if stepKeyOf(earlier[found]) == key070 {
-		req.Spec = spec070
-	}
+	req.Spec = specs[stepKeyOf(earlier[found])]
 	return nil
+}
+
+// listEarlierKeys returns the step's keys in earlier releases, each with its spec.
+func (s Step) listEarlierKeys(req *pb.SubmitRequest) (map[string]*pb.JobSpec, error) {
+	spec070, spec080 := cmp.Or(s.Spec070, req.Spec), cmp.Or(s.Spec080, req.Spec)
+	key070, err := s.makeKeyOf070(req.Pool, spec070)
+	if err != nil {
+		return nil, err
+	}
+	key080, err := s.makeKey(req.Pool, spec080)
+	return map[string]*pb.JobSpec{key070: spec070, key080: spec080}, err
 }
 
 // listStepJobs returns the jobs that were submitted with stepKey under any name, the newest first.

@@ -300,13 +300,19 @@ func (o *FileOptions) warnOfDeadLinks(e *cmdenv.Env, s *bundle.Selection) {
 	e.PrintWarnings(warnings)
 }
 
-// MakeSpecOf070 returns a copy of spec with the id that release 0.7.0 gives its upload, by which a
-// retry finds a job of that release. It returns nil if that id does not differ.
-func (o *FileOptions) MakeSpecOf070(spec *pb.JobSpec) *pb.JobSpec {
-	if o.sent == nil || o.sent.ID070 == "" {
-		return nil
+// MakeEarlierSpecs returns copies of spec with the ids that releases 0.7.0 and 0.8.0 give its upload, by
+// which a retry finds a job of those releases. A copy is nil if its id does not differ.
+func (o *FileOptions) MakeEarlierSpecs(spec *pb.JobSpec) (spec070, spec080 *pb.JobSpec) {
+	if o.sent == nil {
+		return nil, nil
 	}
-	spec070 := proto.CloneOf(spec)
-	spec070.Upload = o.sent.ID070
-	return spec070
+	withUpload := func(id string) *pb.JobSpec {
+		if id == "" {
+			return nil
+		}
+		earlier := proto.CloneOf(spec)
+		earlier.Upload = id
+		return earlier
+	}
+	return withUpload(o.sent.ID070), withUpload(o.sent.ID080)
 }

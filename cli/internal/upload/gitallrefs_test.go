@@ -141,6 +141,32 @@ func TestAllRefsRenewTheExportButKeepTheIdentity(t *testing.T) {
 	}
 }
 
+func TestShallowBaseStaysOutOfTheIdentity(t *testing.T) {
+	for _, depth := range []string{"--depth 1", "--depth 2", "--single-branch"} {
+		store, f := newStore(t), newForge(t)
+		runner := f.checkOut("git clone -b fix " + depth + " $URL .")
+		send := func(scope GitScope) *Result {
+			r, err := Send(t.Context(), store, Options{Dir: runner, WithGit: true, GitScope: scope, NeedsStableID: true})
+			testenv.Must(t, err)
+			return r
+		}
+		want := send(GitScope{}).ID
+		for _, change := range []string{"moved", "again"} {
+			f.runScript(f.dir, "git checkout -q release; commit "+change)
+			f.runScript(runner, "git fetch --depth 1 origin +release:refs/remotes/origin/release")
+			r := send(pullRequestScope)
+			compareAnswers(t, store.unpackTree(t, r.Layers), runner, "for-each-ref")
+			if r.ID != want || r.ID080 != send(GitScope{}).ID {
+				t.Errorf("%s: the id is %s, want %s; for 0.8.0 it is %q", depth, r.ID, want, r.ID080)
+			}
+		}
+		f.runScript(runner, "git fetch --depth 3 origin fix")
+		if send(pullRequestScope).ID == want {
+			t.Errorf("%s: another depth of HEAD has the same id", depth)
+		}
+	}
+}
+
 func TestAllRefsOfCutHistory(t *testing.T) {
 	defer func(most int) { maxCommits = most }(maxCommits)
 	maxCommits = 1

@@ -115,7 +115,7 @@ type exportNote struct {
 	Files   int      `json:"files"`
 	Boot    string   `json:"boot"`
 
-	Identity gitIdentity `json:"identity"` // releases up to 0.7.0 leave it out
+	Identity gitIdentity `json:"identity"` // earlier releases leave out all or part of it
 }
 
 func digestValues(values ...any) string {
@@ -157,7 +157,7 @@ func (x *export) updateExport(ctx context.Context) (note exportNote, err error) 
 		last = exportNote{}
 	} else if last.Pushed != x.digestPushed(ctx) || x.fetchesObjects() {
 		last = exportNote{} // Choose the files again, but keep the copy's packs.
-	} else if last.Version == note.Version && last.Identity != (gitIdentity{}) {
+	} else if last.Version == note.Version && last.Identity.Of080 != "" {
 		return last, nil
 	}
 	index, err := x.listIndex(ctx)
@@ -165,7 +165,7 @@ func (x *export) updateExport(ctx context.Context) (note exportNote, err error) 
 		return note, err
 	}
 	note.Pins = x.listPins(index)
-	note.Identity = x.identifyRepository(string(shallow), excludes, string(attributes), index)
+	note.Identity = x.identifyRepository(ctx, string(shallow), excludes, string(attributes), index)
 	note.State = digestValues(note.History, excludes, string(attributes), index)
 	if note.State != last.State {
 		x.files = map[string][]byte{"info/exclude": []byte(excludes), "info/attributes": attributes}

@@ -1,8 +1,13 @@
 package upload
 
 import (
+	"cmp"
+	"context"
 	"crypto/sha256"
 	"fmt"
+	"maps"
+	"slices"
+	"strings"
 )
 
 // gitIdentity identifies the state of a repository, or of several, in the id of an upload. A retry
@@ -10,33 +15,62 @@ import (
 // nothing about how the repository is exported, and its inputs and their format must never change.
 type gitIdentity struct {
 	Usual string `json:"usual"`
+	Of080 string `json:"of_080"` // release 0.8.0 also counted the shallow roots of refs that it did not send
 	Of070 string `json:"of_070"` // release 0.7.0 also counted the version of its export
 }
 
 // identifyRepository returns the identity of the repository that x exports.
-func (x *export) identifyRepository(shallow, excludes, attributes string, index []string) gitIdentity {
+func (x *export) identifyRepository(ctx context.Context, shallow, excludes, attributes string, index []string) gitIdentity {
 	const exportVersionOf070 = 3
-	history := digestValues(x.refs.listing, x.settings, x.filters, x.origins, x.pinned, shallow)
+	history := digestValues(x.refs.listing, x.settings, x.filters, x.origins, x.pinned, x.dropAddedRoots(ctx, shallow))
+	history080 := digestValues(x.refs.listing, x.settings, x.filters, x.origins, x.pinned, shallow)
 	history070 := digestValues(exportVersionOf070, x.refs.listing, x.settings, x.filters, x.origins, x.pinned, shallow)
 	if x.scope.AllFiles { // A retry with this scope must not find a job that lacked the files.
 		history += " with all files"
-		history070 = history
+		history080, history070 = history, history
 	}
+	listed := fmt.Sprint(index)
 	return gitIdentity{
-		Usual: digestValues(history, excludes, attributes, index),
-		Of070: digestValues(history070, excludes, attributes, index),
+		Usual: digestValues(history, excludes, attributes, listed),
+		Of080: digestValues(history080, excludes, attributes, listed),
+		Of070: digestValues(history070, excludes, attributes, listed),
 	}
+}
+
+// dropAddedRoots returns the lines of .git/shallow without the commits that only the added refs of
+// GitScope.AllRefs reach. A base that is fetched with --depth then stays out of the identity.
+func (x *export) dropAddedRoots(ctx context.Context, shallow string) string {
+	if !x.scope.AllRefs || x.refs.head == "" || shallow == "" || shallow == x.refs.head+"\n" {
+		return shallow
+	}
+	tips := append(slices.Collect(maps.Values(x.refs.branches)), x.refs.head, cmp.Or(x.findPinned(ctx), x.refs.head))
+	for _, t := range x.refs.tags {
+		tips = append(tips, t.object)
+	}
+	out, err := x.runGit(ctx, tips, "rev-list", "--max-parents=0", "--stdin")
+	if err != nil { // a tag is damaged, and then is in every try
+		return shallow
+	}
+	var own strings.Builder
+	for line := range strings.Lines(shallow) {
+		if strings.Contains(out, line) {
+			own.WriteString(line)
+		}
+	}
+	return own.String()
 }
 
 func (g *gitIdentity) addRepository(other gitIdentity) {
 	g.Usual += other.Usual
+	g.Of080 += other.Of080
 	g.Of070 += other.Of070
 }
 
-// identifyUpload returns Result.ID and Result.ID070 of an upload whose files outside .git have the
-// given digest.
-func (g gitIdentity) identifyUpload(filesDigest string) (id, id070 string) {
-	id = fmt.Sprintf("%x", sha256.Sum256([]byte(filesDigest+g.Usual)))
-	id070 = fmt.Sprintf("%x", sha256.Sum256([]byte(filesDigest+g.Of070)))
-	return id, id070
+// identifyUpload sets the ids of an upload whose files outside .git have the given digest.
+func (g gitIdentity) identifyUpload(r *Result, filesDigest string) {
+	identify := func(git string) string { return fmt.Sprintf("%x", sha256.Sum256([]byte(filesDigest+git))) }
+	r.ID, r.ID070 = identify(g.Usual), identify(g.Of070)
+	if g.Of080 != g.Usual {
+		r.ID080 = identify(g.Of080)
+	}
 }

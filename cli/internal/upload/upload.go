@@ -168,7 +168,7 @@ func (r *Result) sendOnce(ctx context.Context, store Store, o Options, stateDir 
 	// Use git's logical state for the id, because the same objects can be split into packs in
 	// different ways.
 	case o.NeedsStableID && o.WithGit:
-		r.ID, r.ID070 = gitID.identifyUpload(layers.Digest(files.files))
+		gitID.identifyUpload(r, layers.Digest(files.files))
 	case o.NeedsStableID:
 		r.ID, err = files.digestWhole(ctx, selection)
 	default:
