@@ -7,11 +7,13 @@ import (
 	"fmt"
 	"io"
 	"sync"
+	"time"
 
 	"golang.org/x/sync/errgroup"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/weirbuild/weir/internal/retry"
 	"github.com/weirbuild/weir/proto/bundle"
 	"github.com/weirbuild/weir/proto/jobkind"
 	"github.com/weirbuild/weir/proto/pb"
@@ -19,9 +21,9 @@ import (
 )
 
 const (
-	// maxUploadRounds limits how often pieces are sent. A round is repeated when a node that had
-	// taken pieces is lost before the commit.
-	maxUploadRounds = 8
+	// minUploadRounds is how often pieces are sent before an upload may fail. A round is repeated when the leader
+	// cannot ask a node that has taken pieces. That is an outage, so rounds also go on for the client's RetryFor.
+	minUploadRounds = 8
 	// smallUploadBytes is the size up to which the pieces travel with the request that begins the upload.
 	smallUploadBytes = 64 << 10
 )
@@ -45,7 +47,9 @@ func (c *Client) UploadBundle(ctx context.Context, req *pb.BeginUploadRequest, p
 		// Check missing too: a committed source bundle may have lost pieces.
 		return record, nil
 	}
-	for range maxUploadRounds {
+	backoff := retry.Backoff{Min: 10 * time.Millisecond, Max: 5 * time.Second}
+	var lacksSince time.Time
+	for round := 1; ; round++ {
 		if err := c.sendPieces(ctx, record, req.Proof, packed, missing, progress); err != nil {
 			return nil, err
 		}
@@ -57,9 +61,14 @@ func (c *Client) UploadBundle(ctx context.Context, req *pb.BeginUploadRequest, p
 		if len(missing) == 0 {
 			return reply.GetBundle(), nil
 		}
+		lacksSince = cmp.Or(lacksSince, time.Now())
+		if round >= minUploadRounds && (record.GetInBucket() || time.Since(lacksSince) >= c.retryFor) {
+			return nil, fmt.Errorf("the cluster still lacks %d pieces of the upload after they were sent %d times; check the nodes' logs", len(missing), round)
+		}
+		if err := retry.Sleep(ctx, backoff.Next()); err != nil {
+			return nil, err
+		}
 	}
-	return nil, fmt.Errorf("the cluster still lacks %d pieces of the upload after they were sent %d times; check the nodes' logs",
-		len(missing), maxUploadRounds)
 }
 
 // beginUpload calls BeginUpload, with the pieces inline if the upload is small. It checks the

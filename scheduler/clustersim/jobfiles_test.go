@@ -45,8 +45,12 @@ func (l *clusterLevel) addFiles(spec *pb.JobSpec, d *dice) *source {
 		spec.CacheHint = "project"
 	}
 	slices.Sort(expected)
-	spec.GetCommand().Env = []*pb.EnvVar{{Name: filesVariable, Value: strings.Join(expected, " ")}}
+	expectFiles(spec, expected)
 	return s
+}
+
+func expectFiles(spec *pb.JobSpec, names []string) {
+	spec.GetCommand().Env = []*pb.EnvVar{{Name: filesVariable, Value: strings.Join(names, " ")}}
 }
 
 func (l *clusterLevel) listJobsWithArtifacts() []*job {
