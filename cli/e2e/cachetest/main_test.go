@@ -33,9 +33,12 @@ func TestLongHistory(t *testing.T) {
 	for name, c := range map[string]struct {
 		tool tool
 		jobs int
-	}{"make": {makeTool, 80}, "ninja": {ninjaTool, 30}, "cmake": {cmakeTool, 20}, "cargo": {cargoTool, 20}} {
+	}{
+		"make-briefly": {makeTool, 25}, "make": {makeTool, 80},
+		"ninja": {ninjaTool, 30}, "cmake": {cmakeTool, 20}, "cargo": {cargoTool, 20},
+	} {
 		t.Run(name, func(t *testing.T) {
-			if name != "make" {
+			if name != "make-briefly" {
 				testenv.ReleaseOnly(t)
 			}
 			t.Parallel()
