@@ -69,7 +69,8 @@ type Stream struct {
 	life  context.Context   // when this context ends, all connections are closed
 	end   context.CancelFunc
 
-	bulkReads atomic.Uint64 // see BulkReads
+	bulkReads    atomic.Uint64 // see BulkReads
+	lastTimeouts sync.Map      // see pooledConn; by the id of the member
 }
 
 // NewStream returns a stream that accepts connections once Run is called.
@@ -261,7 +262,7 @@ func (s *Stream) Dial(address raft.ServerAddress, timeout time.Duration) (net.Co
 	if err != nil {
 		return nil, err
 	}
-	return s.trackConn(&callConn{Conn: conn}), nil
+	return s.trackConn(&callConn{Conn: s.newPooledConn(conn, to.ID)}), nil
 }
 
 // Accept returns the next connection that carries Raft's messages.
