@@ -13,7 +13,6 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/metadata"
 
-	"github.com/weirbuild/weir/internal/timelimit"
 	"github.com/weirbuild/weir/proto/mtls"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/proto/reason"
@@ -32,7 +31,7 @@ func (n *Node) callMembership(ctx context.Context, address string, f func(contex
 // callOnKeptConn is like callMembership, but dials only if the call fails on the kept connection.
 func (n *Node) callOnKeptConn(ctx context.Context, address string, f func(context.Context, pb.MembershipClient) error) error {
 	if n.config.KeptConn != nil {
-		ctx, cancel := context.WithTimeout(ctx, timelimit.Query.At(n.roundTrip))
+		ctx, cancel := context.WithTimeout(ctx, n.queryTimeout(address))
 		defer cancel()
 		conn, err := n.config.KeptConn(address)
 		if err == nil && f(ctx, pb.NewMembershipClient(conn)) == nil {
@@ -44,7 +43,7 @@ func (n *Node) callOnKeptConn(ctx context.Context, address string, f func(contex
 
 // callAny is like callMembership, but for nodes of any cluster.
 func (n *Node) callAny(ctx context.Context, address string, f func(context.Context, pb.MembershipClient) error) error {
-	timeout := timelimit.Query.At(n.roundTrip)
+	timeout := n.queryTimeout(address)
 	ctx, cancel := context.WithTimeoutCause(ctx, timeout, fmt.Errorf("no answer within %v", timeout))
 	defer cancel()
 	conn, err := grpc.NewClient("passthrough:///"+address,

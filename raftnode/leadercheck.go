@@ -4,8 +4,10 @@ import (
 	"context"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
+	"github.com/weirbuild/weir/internal/timelimit"
 	"github.com/weirbuild/weir/raftnode/internal/transport"
 )
 
@@ -24,6 +26,8 @@ const (
 type leaderCheck struct {
 	leader Peer
 	term   uint64
+
+	lastTook atomic.Int64 // how long the last answered probe took, as a time.Duration
 
 	mu         sync.Mutex
 	unanswered int    // probes that have begun since the last answer
@@ -82,14 +86,26 @@ func (n *Node) renewLeaderCheck() *leaderCheck {
 func (n *Node) callLeader(ctx context.Context, check *leaderCheck) {
 	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
+	begun := time.Now()
 	progress, err := n.stream.TestCall(ctx, n.addresses.withCurrentAddress(check.leader))
 	if err != nil {
 		n.log.Debug("a test call to the leader failed", "leader", check.leader, "error", err)
 		return
 	}
+	check.lastTook.Store(int64(time.Since(begun)))
 	own := logEndOf(n.raft.Load())
 	hasEntryToCommit := own.Term == check.term && own.Index > progress.Commit
 	check.recordAnswer(progress, n.stream.BulkReads(), hasEntryToCommit)
+}
+
+// queryTimeout returns the time limit of a membership call. A leader stays as long as it answers probes, even
+// if it is further away than the profile allows. So a call to it may take as long as three probes.
+func (n *Node) queryTimeout(address string) time.Duration {
+	timeout := timelimit.Query.At(n.roundTrip)
+	if check := n.leaderCheck.Load(); check != nil && check.leader.Address == address {
+		return max(timeout, 3*time.Duration(check.lastTook.Load()).Round(time.Millisecond))
+	}
+	return timeout
 }
 
 // skipCall reports whether this tick needs no probe, which holds for every second tick while the leader

@@ -93,3 +93,13 @@ func TestScenarioRefusalsAtHighLatency(t *testing.T) {
 		s.sleep(15 * time.Second)
 	})
 }
+
+// The leader's links are much slower than its profile allows, but it keeps its majority.
+func TestScenarioFollowersOfLaggingLeaderAreServed(t *testing.T) {
+	tell(t, overWAN(threeNodes()), func(s *stage) {
+		leader, a, b := s.roles()
+		s.isIdle = false
+		s.disturb("delay the links of "+leader.name, &filter{matches: bothWays([]*host{leader.host}, []*host{a.host, b.host}), lag: 450 * time.Millisecond})
+		s.requireService(leader)
+	})
+}
