@@ -55,6 +55,12 @@ func (n *Node) hasJustGivenWay() bool {
 	return last != nil && time.Since(last.at) < abstention
 }
 
+// defersToSoundNodes reports whether this node leaves the first election to the others, because it may have the
+// same trouble as the leader. Replacing two such leaders in turn would take twice as long.
+func (n *Node) defersToSoundNodes() bool {
+	return n.mayBeCutOff.Load() && time.Since(n.catchUp.lastHeartbeat()) < 4*n.config.Profile.Heartbeat
+}
+
 // majority returns how many votes elect a leader. This node must be a voter.
 func (n *Node) majority() int { return (len(n.voterServers())+1)/2 + 1 }
 

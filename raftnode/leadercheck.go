@@ -62,8 +62,13 @@ func (n *Node) checkLeaders(ctx context.Context) {
 		if isNew {
 			n.log.Warn(trouble)
 		}
+		if trouble == "" || isNew {
+			n.mayBeCutOff.Store(trouble != "")
+		}
 		if trouble != "" {
-			check.setObjection(n.couldReplace(ctx, check.leader))
+			couldReplace := n.couldReplace(ctx, check.leader)
+			n.mayBeCutOff.Store(!couldReplace)
+			check.setObjection(couldReplace)
 		}
 	}
 }

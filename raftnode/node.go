@@ -53,6 +53,7 @@ type Node struct {
 	metrics   *metrics
 
 	leaderCheck  atomic.Pointer[leaderCheck] // nil: this node follows no leader
+	mayBeCutOff  atomic.Bool                 // the last leader did not serve this node, which has not shown that it could lead
 	deadLeader   atomic.Pointer[deadLeader]  // the last leader that seemed dead; nil: none
 	resignation  atomic.Pointer[resignation] // the last time that this node stepped down; nil: never
 	lastCampaign atomic.Uint64               // the last term in which this node asked for votes

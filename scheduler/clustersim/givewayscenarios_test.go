@@ -77,6 +77,19 @@ func TestScenarioLeaderWithoutConnectionForHeartbeats(t *testing.T) {
 	})
 }
 
+// A follower shares the leader's bad tunnel. It has led before, so its open connections would let it win an election.
+func TestScenarioFollowerBehindTheSameTunnelIsNotElected(t *testing.T) {
+	tell(t, fiveNodes(), func(s *stage) {
+		follower, leader, _ := s.roles()
+		s.makeLeader(leader)
+		s.begin("large-packets", follower)
+		s.sleep(3 * time.Second)
+		s.begin("large-packets", leader)
+		s.require(s.awaitMessage(winsPreVote, s.machines...) != follower, "%s stands first", follower.name)
+		s.requireService(leader, follower)
+	})
+}
+
 // Handshakes and small commands pass a tunnel that only lacks room for jumbo frames.
 func TestScenarioLeaderGetsNoLargeRequests(t *testing.T) {
 	tell(t, threeNodes(), func(s *stage) {
