@@ -267,6 +267,8 @@ func (l *clusterLevel) verifyExits(stored *fsm.Job) {
 			l.w.report("false-stop", "job %v, attempt %d has %v, and its build %v", stored.ID, a.No, known, b.exit)
 		case isExit && l.exitOf(known) != b.exit:
 			l.w.report("false-exit", "job %v, attempt %d has %v, and its build %v", stored.ID, a.No, known.Kind, b.exit)
+		case b.task.Spec.GetArtifacts() != nil && known.Kind == pb.OutcomeKind_OUTCOME_CANCELLED && known.Command == pb.CommandState_COMMAND_STATE_FAILED:
+			// The job was cancelled before its artifacts were stored, and the exit is on record.
 		case b.isRecorded && !isExit:
 			l.w.report("exit-lost", "job %v, attempt %d has %v, and its build %v", stored.ID, a.No, known, b.exit)
 		case isExit && a.Late == nil && (a != stored.Last() || stored.Outcome.Kind != known.Kind):
