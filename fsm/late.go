@@ -78,6 +78,9 @@ func (s *State) replaceEnding(j *Job, e ending, m Phases) *pb.Outcome {
 	}
 	v := s.decideSequel(next, e)
 	a.Outcome, a.Phases = v.attempt, m
+	if s.level >= LateHintLevel && a.MadeCache() {
+		s.correctHint(j, a) // the end of the lease has removed the hint
+	}
 	if j.AwaitsResult() || v.sequel == finish || v.sequel == giveUp {
 		s.followVerdict(j, next, v)
 		return v.attempt

@@ -65,7 +65,9 @@ func wholeCluster() settings {
 // The job is in the backlog when its worker returns with the result, and with a free slot.
 func TestScenarioLateResultCountsBeforeTheNextGrant(t *testing.T) {
 	tell(t, wholeCluster(), func(s *stage) {
-		j, cut := s.loseWorkersDuring(newSpec(3*time.Second, true))
+		spec := newSpec(3*time.Second, true)
+		spec.CacheHint = "app" // the cache map must have it in the end
+		j, cut := s.loseWorkersDuring(spec)
 		s.sleep(time.Minute)
 		cut.end()
 		stored := s.awaitJob(j, "finish", hasFinished)

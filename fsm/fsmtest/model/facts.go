@@ -129,6 +129,9 @@ func (m *Model) countLate(j *fsm.Job, out *pb.Outcome, isRepeatable bool) {
 	}
 	out, moves := m.judgeOutcome(j, out, isRepeatable)
 	a.Outcome = out
+	if m.level >= fsm.LateHintLevel && a.MadeCache() {
+		m.correctHint(j, a)
+	}
 	isRetried := out.Kind == failed && slices.Contains(j.RetryExits, out.ExitCode)
 	wantsRepeat := moves || isRetried || (!slices.Contains(results, out.Kind) && !mustKeepWork(j, out) && !j.AtMostOnce)
 	switch {
