@@ -129,6 +129,20 @@ func TestScenarioWorkerFollowsLongElection(t *testing.T) {
 	})
 }
 
+// The worker has lost all its connections, and the leader freezes before the new session's first heartbeat.
+func TestScenarioWorkerFollowsElectionJustAfterItsReturn(t *testing.T) {
+	tell(t, overWAN(wholeCluster()), func(s *stage) {
+		s.sleep(15 * time.Second)
+		leader, a, b := s.roles()
+		for _, h := range s.outside {
+			s.net.forgetConns(h, 1, true)
+		}
+		s.sleep(500 * time.Millisecond)
+		s.begin("freeze", leader)
+		s.requireWorkerToFollow(3*s.latency, a, b)
+	})
+}
+
 // requireWorkerToFollow waits for an election. A second and four round trips later, the worker must have a session.
 func (s *stage) requireWorkerToFollow(roundTrip time.Duration, candidates ...*machine) {
 	s.awaitMessage("leading", candidates...)

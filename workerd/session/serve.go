@@ -151,9 +151,17 @@ func (s *Session) serveSession(
 	acks := make(chan *pb.HeartbeatAck, 1)
 	pager := newPageServer(s)
 	in := &receiver{session: s, pager: pager, acks: acks, route: s.route, window: s.spread.window}
-	in.onAck = func() { watchdog.Reset(silence) }
+	isAcknowledged := false
+	in.onAck = func() {
+		watchdog.Reset(silence)
+		isAcknowledged = true
+	}
 	endSession := func(leader string) { cancel(&redirectError{leader: leader, why: "another node has been elected"}) }
 	spares := newSpareKeeper(s, st.addr, s.conns, s.spread.end, &takeoverWatch{session: s, term: w.Term, onTakeover: endSession})
+	if s.last.isSmall { // A small cluster has no crowd to wait for, and this leader may fall silent too.
+		spares.plan.notBefore = time.Time{}
+		acks <- &pb.HeartbeatAck{Addresses: w.Addresses}
+	}
 	s.route, s.conns = nil, nil
 
 	var others sync.WaitGroup
@@ -176,7 +184,10 @@ func (s *Session) serveSession(
 
 	s.route, s.conns = in.route, spares.conns
 	s.spread.window = in.window
-	s.last = lastLeader{term: w.Term, window: in.window}
+	s.last.term = w.Term
+	if isAcknowledged {
+		s.last.window, s.last.isSmall = in.window, in.window == 0
+	}
 	s.isForgotten = in.isForgotten
 	if direct != nil {
 		// Keep the probe's connection to the leader. A new dial might be so slow that the worker

@@ -74,8 +74,9 @@ func (w *takeoverWatch) stop() {
 
 // lastLeader is what the leader of the last session has said.
 type lastLeader struct {
-	term   uint64        // 0: there was no session
-	window time.Duration // see reconnectSpread
+	term    uint64        // 0: there was no session
+	window  time.Duration // see reconnectSpread
+	isSmall bool          // it has said that workers need not spread their return
 }
 
 // awaitNextAttempt pauses between two hellos. Once a node has answered without a session, the worker
