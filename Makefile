@@ -12,8 +12,11 @@ PROCESSOR_COUNT = $(shell CGO_ENABLED=0 $(GO) run -trimpath ./internal/testenv/c
 # One package at once for each processor, and one more; in each, two tests for each processor.
 # With more, a slow machine leaves the tests' nodes too little processor time to answer within their timeouts.
 # Tests are vetted by make check. The compiler and the linker are faster if they collect garbage less often.
-# Both run at a low priority, so that they do not make running tests miss their deadlines.
-TESTFLAGS ?= -timeout 40m -vet=off -toolexec 'nice env GOGC=400' -p $(shell echo $$(($(PROCESSOR_COUNT) + 1)))
+# Both run at a low priority, so that they do not make running tests miss their deadlines. For the quick tests it is
+# only a little lower, or other work on a developer's machine would starve them.
+NICENESS := 10
+test: NICENESS := 1
+TESTFLAGS ?= -timeout 40m -vet=off -toolexec 'nice -n $(NICENESS) env GOGC=400' -p $(shell echo $$(($(PROCESSOR_COUNT) + 1)))
 PARALLEL  ?= -parallel $(shell echo $$((2 * $(PROCESSOR_COUNT))))
 # Go starts packages as they are listed. The longest come first: none is then left over at the end.
 LONGEST := ./cli/e2e/processtest ./cli/release/packages ./workerd/internal/kind/docker ./cli/e2e/streamtest ./cli/e2e/cachetest ./scheduler/clustertest ./raftnode ./scheduler/internal/leader ./proto/client ./scheduler/internal/buildlog \
