@@ -284,9 +284,10 @@ func joiningCommandIsToldOfWatchersFiles(w *world) {
 func backgroundChangeIsNamed(w *world) {
 	w = w.inNewTree("echo 1 >a")
 	s := w.startPipedShell("shell")
-	s.expectLine("(until [ -e "+w.shared+"/go ]; do sleep 0.05; done; echo 2 >a; rm "+w.shared+"/go; sleep 600) >/dev/null & touch settled", "")
+	s.expectLine("(until [ -e go ]; do sleep 0.05; done; echo 2 >a; rm "+w.shared+"/go; sleep 600) >/dev/null & touch settled", "")
 	w.WaitUntil("the write-back", func() bool { return s.errs.Contains("made settled") })
-	w.editTree("touch $SHARED/go; while [ -e $SHARED/go ]; do sleep 0.05; done")
+	// The signal travels as an edit, so the worker has heard by then that the write-back is over.
+	w.editTree("touch $SHARED/go go; while [ -e $SHARED/go ]; do sleep 0.05; done")
 	s.expectDifference(`"a"`)
 	w.awaitFile("a", "2\n")
 }
