@@ -24,6 +24,8 @@ const (
 	// minUploadRounds is how often pieces are sent before an upload may fail. A round is repeated when the leader
 	// cannot ask a node that has taken pieces. That is an outage, so rounds also go on for the client's RetryFor.
 	minUploadRounds = 8
+	// maxUnconfirmedTime limits that for a worker, which retries for as long as its lease is renewed.
+	maxUnconfirmedTime = 5 * time.Minute
 	// smallUploadBytes is the size up to which the pieces travel with the request that begins the upload.
 	smallUploadBytes = 64 << 10
 )
@@ -62,7 +64,7 @@ func (c *Client) UploadBundle(ctx context.Context, req *pb.BeginUploadRequest, p
 			return reply.GetBundle(), nil
 		}
 		lacksSince = cmp.Or(lacksSince, time.Now())
-		if round >= minUploadRounds && (record.GetInBucket() || time.Since(lacksSince) >= c.retryFor) {
+		if round >= minUploadRounds && (record.GetInBucket() || time.Since(lacksSince) >= min(c.retryFor, maxUnconfirmedTime)) {
 			return nil, fmt.Errorf("the cluster still lacks %d pieces of the upload after they were sent %d times; check the nodes' logs", len(missing), round)
 		}
 		if err := retry.Sleep(ctx, backoff.Next()); err != nil {
