@@ -69,7 +69,7 @@ var (
 	// uncodedRefusalPattern matches a refusal of which Docker prints neither status nor code. A rate limit looks
 	// alike, so the words must be unmistakable. A refusal in other words only takes longer to end its job.
 	uncodedRefusalPattern = lazyregexp.New(
-		`(?:^|: )(unknown|error from registry): (?i:.*(?:immutab|overwrit|storage (?:quota|resource)|read.only|only read|denied|forbidden|permission))`)
+		`(?:^|: )(unknown|error from registry): (?i:.*(?:immutab|overwrit|storage (?:quota|resource)|only read|denied|forbidden|permission))`)
 	// busyPattern matches the words of a rate limit or an outage whose status the engine has left out.
 	busyPattern = lazyregexp.New(`(?i)rate ?limit|too many requests|unavailable|internal server error|unknown error`)
 	// noSuchHostPattern matches a failed name lookup: the host does not exist, or the network is down.

@@ -139,6 +139,7 @@ func TestOnlyClearRefusalsEndTheRetries(t *testing.T) {
 		"error from registry: this token may only read the project":  true,
 		"denied: rate limit reached":                                 false,
 		"toomanyrequests: its own words":                             false,
+		"unknown: read-only during maintenance":                      false,
 		"unknown: slow down":                                         false,
 		"error from registry: quota of requests per minute exceeded": false,
 	} {
