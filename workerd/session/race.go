@@ -50,7 +50,7 @@ func (s *Session) stopRace() {
 	if s.race == nil {
 		return
 	}
-	s.race.takeover.stop()
+	s.race.takeover.endWatches()
 	s.race.Stop(func(late *attempt) {
 		if !late.isProbe {
 			late.conn.Close()

@@ -46,7 +46,7 @@ func newSpareKeeper(s *Session, sessionAddr string, conns connSet, notBefore tim
 
 // run updates the connections after each acknowledged heartbeat, until ctx ends.
 func (k *spareKeeper) run(ctx context.Context, acks <-chan *pb.HeartbeatAck) {
-	defer k.takeover.stop()
+	defer k.takeover.endWatches()
 	k.updateWatches(ctx, k.session.spread.window)
 	for ctx.Err() == nil {
 		select {

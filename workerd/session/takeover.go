@@ -64,8 +64,8 @@ func (w *takeoverWatch) watchNode(ctx context.Context, addr string, c *conn) {
 	}
 }
 
-// stop ends all watches, and waits for them.
-func (w *takeoverWatch) stop() {
+// endWatches ends all watches, and waits for them.
+func (w *takeoverWatch) endWatches() {
 	for _, stop := range w.watches {
 		stop()
 	}
