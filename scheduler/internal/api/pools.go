@@ -266,23 +266,18 @@ func (s *Server) addLive(p *pb.Pool) {
 	if !s.Forwarder.Leads() {
 		return
 	}
-	workers := s.Leader.Workers(p.Name)
-	s.addSupport(p, workers)
-	ready := map[string]bool{}
-	for _, w := range workers {
-		if w.Connected {
-			p.WorkersConnected++
-			p.Slots += int64(w.Slots)
-			ready[w.Name] = (w.State == "ready" || w.Impaired) && !w.Blame.GetHeldBack()
-		}
-	}
+	sessions := s.Leader.Sessions(p.Name)
+	p.WorkersConnected, p.Slots = sessions.Count, sessions.Slots
+	releases := releaseSet{}
 	s.Store.View(func(st *fsm.State) {
 		for w := range st.Workers(p.Name) {
-			if ready[w.Name] {
+			releases[w.Version] = true
+			if sessions.Ready[w.Name] {
 				p.FreeSlots += int64(w.Free())
 			}
 		}
 	})
+	s.addSupport(p, sessions, releases)
 }
 
 // ListWorkers returns the workers of one pool, or of all.

@@ -5,6 +5,7 @@ import (
 
 	"github.com/weirbuild/weir/proto/jobkind"
 	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/scheduler/internal/leader"
 )
 
 // optionalFeature is a feature that clients use only if the pool says that it supports it.
@@ -23,11 +24,14 @@ type optionalFeature struct {
 // releaseWithoutLayers is the only release whose workers support uploads, but not layered uploads.
 const releaseWithoutLayers = "0.3.0"
 
+// releaseSet holds the releases of a pool's workers, connected or not.
+type releaseSet map[string]bool
+
 // addSupport says which optional features a pool supports. Nothing else decides that.
-func (s *Server) addSupport(p *pb.Pool, workers []*pb.Worker) {
-	takes := func(f optionalFeature) bool { return s.takesFeature(p.Name, workers, f) }
+func (s *Server) addSupport(p *pb.Pool, sessions leader.Sessions, releases releaseSet) {
+	takes := func(f optionalFeature) bool { return s.takesFeature(sessions, releases, f) }
 	// Layers carry .git. Here even a disconnected worker counts: it may return as the only one that can take a job.
-	p.TakesLayers = takes(optionalFeature{feature: jobkind.Layers, isWorthWaiting: true}) && !hasRelease(workers, releaseWithoutLayers)
+	p.TakesLayers = takes(optionalFeature{feature: jobkind.Layers, isWorthWaiting: true}) && !releases[releaseWithoutLayers]
 	p.TakesPrepare = takes(optionalFeature{feature: jobkind.Prepare, isWorthWaiting: true, releasesWithout: []string{"0.3.0", "0.4.0", "0.5.0"}})
 	p.TakesReaders = takes(optionalFeature{
 		feature: jobkind.OnlyReadsCaches, isWorthWaiting: true, releasesWithout: []string{"0.3.0", "0.4.0", "0.5.0", "0.6.0", "0.7.0"},
@@ -40,20 +44,16 @@ func (s *Server) addSupport(p *pb.Pool, workers []*pb.Worker) {
 
 // takesFeature reports whether the cluster and all workers that may get a job of the pool support a
 // feature. If no worker is connected, as just after an election, it goes by their versions.
-func (s *Server) takesFeature(pool string, workers []*pb.Worker, f optionalFeature) bool {
+func (s *Server) takesFeature(sessions leader.Sessions, releases releaseSet, f optionalFeature) bool {
 	switch {
 	case !s.hasLevel(f.feature.Level()):
 		return false
-	case f.followsLast && !slices.ContainsFunc(workers, (*pb.Worker).GetConnected):
-		return s.Leader.LastFeatures(pool).Has(f.feature)
-	case len(workers) == 0:
+	case sessions.Count > 0:
+		return sessions.Features.Has(f.feature)
+	case f.followsLast:
+		return sessions.LastFeatures.Has(f.feature)
+	case len(releases) == 0:
 		return f.isWorthWaiting
-	case slices.ContainsFunc(workers, (*pb.Worker).GetConnected):
-		return s.Leader.AllSupport(pool, f.feature)
 	}
-	return !hasRelease(workers, f.releasesWithout...)
-}
-
-func hasRelease(workers []*pb.Worker, releases ...string) bool {
-	return slices.ContainsFunc(workers, func(w *pb.Worker) bool { return slices.Contains(releases, w.Version) })
+	return !slices.ContainsFunc(f.releasesWithout, func(release string) bool { return releases[release] })
 }

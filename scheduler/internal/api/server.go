@@ -11,7 +11,6 @@ import (
 
 	"github.com/weirbuild/weir/fsm"
 	"github.com/weirbuild/weir/internal/window"
-	"github.com/weirbuild/weir/proto/jobkind"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/raftnode"
 	"github.com/weirbuild/weir/scheduler/internal/auth"
@@ -26,8 +25,7 @@ type Leader interface {
 	Suggest(pool, client string, spec *pb.JobSpec, rerunOf fsm.JobID) (worker string, release func(granted bool))
 	ClearFailures(pool string, workers []string)
 	Workers(pool string) []*pb.Worker
-	AllSupport(pool string, features jobkind.Features) bool
-	LastFeatures(pool string) jobkind.Features
+	Sessions(pool string) leader.Sessions
 	ShowPool(name string, limit int) (*pb.PoolView, error)
 	ShowWorker(pool, name string, limit int) (*pb.WorkerView, error)
 	Page(ctx context.Context, pool, worker, page string) ([]byte, error)

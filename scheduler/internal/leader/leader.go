@@ -11,7 +11,6 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/weirbuild/weir/fsm"
-	"github.com/weirbuild/weir/proto/jobkind"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/raftnode"
 	"github.com/weirbuild/weir/scheduler/internal/state"
@@ -191,45 +190,6 @@ func (l *Leader) Workers(pool string) []*pb.Worker {
 		t.addLiveStatus(list)
 	}
 	return list
-}
-
-// LastFeatures returns the features of the worker that has last left a pool in this term, or none.
-func (l *Leader) LastFeatures(pool string) jobkind.Features {
-	t, err := l.currentTerm()
-	if err != nil {
-		return 0
-	}
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if p, ok := t.pools[pool]; ok {
-		return p.lastFeatures
-	}
-	return 0
-}
-
-// AllSupport reports whether a pool has connected workers, and all of them support the given
-// features.
-func (l *Leader) AllSupport(pool string, features jobkind.Features) (all bool) {
-	t, err := l.currentTerm()
-	if err != nil {
-		return false
-	}
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	p, ok := t.pools[pool]
-	if !ok {
-		return false
-	}
-	for _, w := range p.roster.workers {
-		if w.session == nil {
-			continue
-		}
-		all = w.session.features.Has(features)
-		if !all {
-			break
-		}
-	}
-	return all
 }
 
 // Worker returns one entry of Workers, or nil.

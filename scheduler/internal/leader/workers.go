@@ -51,6 +51,51 @@ func (t *term) addLiveStatus(list []*pb.Worker) {
 	}
 }
 
+// Sessions sums up the connected workers of a pool.
+type Sessions struct {
+	Count    int32
+	Slots    int64
+	Ready    map[string]bool  // the workers that take jobs
+	Features jobkind.Features // those that all of them support
+	// LastFeatures are those of the worker that has last left the pool in this term.
+	LastFeatures jobkind.Features
+}
+
+// Sessions sums up a pool's sessions. Each weir run asks, so it is much cheaper than Workers.
+func (l *Leader) Sessions(pool string) (sum Sessions) {
+	t, err := l.currentTerm()
+	if err != nil {
+		return sum
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	p, ok := t.pools[pool]
+	if !ok {
+		return sum
+	}
+	sum.LastFeatures = p.lastFeatures
+	sum.Ready = make(map[string]bool, len(p.roster.workers))
+	for name, m := range p.roster.workers {
+		if m.session == nil {
+			continue
+		}
+		if sum.Count == 0 {
+			sum.Features = m.session.features
+		}
+		sum.Features &= m.session.features
+		sum.Count++
+		sum.Slots += int64(m.session.slots)
+		sum.Ready[name] = m.session.takesSomeJobs() && !p.plan.ShowBlame(name).GetHeldBack()
+	}
+	return sum
+}
+
+// takesSomeJobs reports whether the worker is ready, or only impaired.
+func (s *session) takesSomeJobs() bool {
+	state := s.stateName()
+	return state == "ready" || (state == "not ready" && s.status.GetReady())
+}
+
 // stateName is the worker's state in a word: ready, paused, draining, silent, or
 // not ready.
 func (s *session) stateName() string {
