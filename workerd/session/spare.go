@@ -47,7 +47,9 @@ func newSpareKeeper(s *Session, sessionAddr string, conns connSet, notBefore tim
 // run updates the connections after each acknowledged heartbeat, until ctx ends.
 func (k *spareKeeper) run(ctx context.Context, acks <-chan *pb.HeartbeatAck) {
 	defer k.takeover.endWatches()
-	k.updateWatches(ctx, k.session.spread.window)
+	if k.session.last.term != 0 { // In a first session, only a heartbeat tells how large the cluster is.
+		k.updateWatches(ctx, k.session.spread.window)
+	}
 	for ctx.Err() == nil {
 		select {
 		case ack := <-acks:

@@ -33,8 +33,7 @@ func (b *bench) measureSizing(ctx context.Context) error {
 // queuePool has no workers, so its jobs stay queued.
 const queuePool = "queue"
 
-// smallPool is the largest number of workers that connect only to the leader. In a larger pool,
-// workers also open spare connections to the other nodes.
+// smallPool is the largest number of workers that open their spare connections without spreading them over time.
 const smallPool = 100
 
 // workersPerProcess keeps a process below 20,000 open files: each worker has a connection to each node.
