@@ -208,6 +208,9 @@ func wipeNode(f *activeFault) func() {
 // mayWipe reports whether most voters have their data without m, in every configuration that a node
 // knows or is storing.
 func (w *world) mayWipe(m *machine) bool {
+	if w.votesAtStake > 0 {
+		return false // the next configuration is not known
+	}
 	hasData := map[raftnode.NodeID]bool{}
 	for _, other := range w.machines {
 		if other == m {
@@ -394,7 +397,13 @@ func operatorFault(op operation) func(*activeFault) func() {
 		}
 		m.mayBeRemoved = m.mayBeRemoved || op == remove
 		lives := m.lives
+		if op == demote || op == remove {
+			f.w.votesAtStake++
+		}
 		go func() {
+			if op == demote || op == remove {
+				defer f.w.after(0, func() { f.w.votesAtStake-- })
+			}
 			ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 			defer cancel()
 			err := call(ctx)

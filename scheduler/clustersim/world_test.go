@@ -91,6 +91,7 @@ type world struct {
 	faults         []*activeFault
 	leaders        map[uint64]string // the winner of each term
 	proposed       []raft.Server     // the last configuration that a leader has begun to store
+	votesAtStake   int               // demotions and removals that have not been answered yet
 	voters         []raftnode.Member // see noteMembers
 	membersChanged time.Time         // or a node has lost its data
 	onMessage      func(m *machine, message string)
