@@ -85,21 +85,12 @@ func (n *Node) campaignEarly(ctx context.Context, r *raft.Raft, dead *deadLeader
 	}
 	n.delivering.Lock() // so that this node grants no vote between the check and its own candidacy
 	defer n.delivering.Unlock()
-	hasRival := time.Since(n.rivalSeen) < n.config.Profile.Heartbeat
+	hasRival := n.rivals.isSeenSince(time.Now().Add(-n.config.Profile.Heartbeat))
 	if hasRival || ctx.Err() != nil || r.State() != raft.Follower || !n.isLeaderDead(r) {
 		return
 	}
 	n.log.Info("starting an election early: the leader has closed its connections, and refuses new ones")
 	n.askRaft(ctx, raft.RPC{Command: &raft.TimeoutNowRequest{RPCHeader: n.ownHeader()}})
-}
-
-// noteRival records a pre-vote request from a node with a newer log, or with the same log and a lower id.
-// All followers notice a death at the same moment, and would otherwise split the vote.
-func (n *Node) noteRival(r *raft.Raft, request *raft.RequestPreVoteRequest) {
-	own, theirs := logEndOf(r), LogEnd{Term: request.LastLogTerm, Index: request.LastLogIndex}
-	if theirs.After(own) || (theirs == own && NodeID(request.ID) < n.self.ID) {
-		n.rivalSeen = time.Now()
-	}
 }
 
 // collectPreVotes makes the pre-vote that Raft leaves out after TimeoutNow, and reports whether a majority has agreed.

@@ -66,7 +66,7 @@ type Node struct {
 	snapshotting waitlock.Mutex
 
 	delivering waitlock.Mutex // held while a call is examined and passed to Raft
-	rivalSeen  time.Time      // see noteRival; guarded by delivering
+	rivals     rivals
 
 	fitness  fitness
 	compared chan struct{} // closed once the other nodes were asked which cluster they belong to

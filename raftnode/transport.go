@@ -53,7 +53,7 @@ func (n *Node) newWire() *transport.Wire {
 		Calls: make(chan raft.RPC), Heartbeats: make(chan *raft.AppendEntriesRequest, 1), Term: n.currentTerm,
 		OnAnswer: n.contacts.recordAnswer, OnHeartbeat: n.catchUp.recordHeartbeat, ShouldSkipElection: n.shouldSkipElection,
 		IsHeldBack: n.isHeldBack, WantsOtherLeader: n.wantsOtherLeader, OnObjection: n.weighObjection,
-		OnVoteRequest: n.lengthenElections,
+		OnVoteRequest: n.lengthenElections, YieldsPreVote: n.yieldsPreVote,
 	}
 }
 

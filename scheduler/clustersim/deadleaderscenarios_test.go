@@ -4,6 +4,7 @@ package clustersim
 
 import (
 	"context"
+	"maps"
 	"slices"
 	"testing"
 	"time"
@@ -210,4 +211,23 @@ func TestScenarioKeyHoldsBehindRejectingFirewall(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestScenarioDistantCandidatesDoNotSplitTheVote(t *testing.T) {
+	tell(t, atRoundTrip(threeNodes(), 400*time.Millisecond), func(s *stage) {
+		const failovers = 60
+		splits := uint64(0)
+		for range failovers {
+			leader, _, _ := s.roles()
+			term := slices.Max(slices.Collect(maps.Keys(s.leaders)))
+			frozen := s.begin("freeze", leader)
+			s.awaitMessage("leading", s.machines...)
+			splits += slices.Max(slices.Collect(maps.Keys(s.leaders))) - term - 1
+			frozen.end()
+			s.sleep(5 * time.Second)
+			s.awaitAllReady()
+		}
+		s.say("split votes: %d", splits)
+		s.require(splits <= failovers/12, "%d votes were split in %d failovers", splits, failovers)
+	})
 }

@@ -38,6 +38,8 @@ type Wire struct {
 	OnVoteRequest func(term uint64)
 	// ShouldSkipElection reports whether pre-votes must be dropped.
 	ShouldSkipElection func() bool
+	// YieldsPreVote reports whether a granted pre-vote must count as denied. asked is when the request was sent.
+	YieldsPreVote func(term uint64, asked time.Time) bool
 
 	handleHeartbeat func(raft.RPC) // Raft's own handler; see ShowHeartbeat
 }
@@ -115,7 +117,12 @@ func (t *Wire) RequestPreVote(id raft.ServerID, to raft.ServerAddress, req *raft
 	if t.ShouldSkipElection() {
 		return errors.New("not sent: this node has no vote or has just given way, so another one should lead")
 	}
-	return skipStaleConns(func() error { return t.NetworkTransport.RequestPreVote(id, to, req, resp) })
+	asked := time.Now()
+	err := skipStaleConns(func() error { return t.NetworkTransport.RequestPreVote(id, to, req, resp) })
+	if err == nil && resp.Granted && t.YieldsPreVote(req.Term, asked) {
+		resp.Granted = false
+	}
+	return err
 }
 
 // RequestVote implements raft.Transport.
