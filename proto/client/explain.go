@@ -163,8 +163,10 @@ func showsWorkingMajority(err error) bool {
 	if !ok || e.nodesWithFailingDisks() != "" {
 		return false
 	}
+	// A node rejects a capability only after a leader has confirmed its state.
+	isRejected := slices.ContainsFunc(e.Nodes, func(n NodeReport) bool { return Reason(n.Err) == reason.Unauthenticated })
 	v := e.countVoters()
-	return e.leaderName() != "" || v.up > v.all/2
+	return isRejected || e.leaderName() != "" || v.up > v.all/2
 }
 
 // nodesWithFailingDisks returns the names of nodes whose disks fail.

@@ -104,3 +104,14 @@ func TestLateNodeIsNotCalledUnreachable(t *testing.T) {
 		t.Errorf("the advice is %q", advice)
 	}
 }
+
+// Distant followers may need longer than one period to refuse a capability.
+func TestRefusalInTheSurveyShowsAWorkingCluster(t *testing.T) {
+	late := NodeReport{Address: "h1:7", Err: errConnectedButLate}
+	for why, want := range map[string]bool{reason.Unauthenticated: true, reason.WrongCluster: false, reason.NoLeader: false} {
+		refusing := NodeReport{Address: "h2:7", Err: refusalStatus(codes.Unauthenticated, why)}
+		if got := showsWorkingMajority(&UnavailableError{Nodes: []NodeReport{late, refusing}}); got != want {
+			t.Errorf("%s: got %v, want %v", why, got, want)
+		}
+	}
+}
