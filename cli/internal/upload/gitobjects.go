@@ -1,11 +1,12 @@
 package upload
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"os"
+	"os/exec"
 	"path"
 	"path/filepath"
 	"slices"
@@ -14,7 +15,6 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/weirbuild/weir/internal/fsutil"
 	"github.com/weirbuild/weir/internal/gitcmd"
 )
 
@@ -176,34 +176,39 @@ func (x *export) addObjects(ctx context.Context, needed []string) error {
 }
 
 // copyObjects copies objects from the user's repository into a new pack in the export. It uses a
-// scratch file, so that git writes nothing into the user's repository.
+// pipe, so that git writes nothing into the user's repository.
 func (x *export) copyObjects(ctx context.Context, ids []string) error {
-	pack, err := fsutil.CreateNameless(filepath.Dir(x.noteFile), "pack-")
-	if err != nil {
-		return err
-	}
-	defer pack.Close()
-	var name, message strings.Builder
+	var name, writersMessage, readersMessage strings.Builder
 	write := gitcmd.New(ctx, x.from, "--no-replace-objects", "pack-objects", "--quiet", "--stdout", "--window=0")
 	if !x.scope.AllRefs { // Offsets are shorter, but they shift. The packs of two CI runners would then share few chunks.
 		write.Args = append(write.Args, "--delta-base-offset")
 	}
-	write.Stdin, write.Stdout, write.Stderr = strings.NewReader(strings.Join(ids, "\n")+"\n"), pack, &message
+	write.Stdin, write.Stderr = strings.NewReader(strings.Join(ids, "\n")+"\n"), &writersMessage
 	read := gitcmd.New(ctx, x.from, "-c", "pack.writeReverseIndex=false", "--git-dir="+x.to, "index-pack", "--stdin")
-	read.Stdin, read.Stdout, read.Stderr = pack, &name, &message
-	if err = write.Run(); err == nil {
-		_, err = pack.Seek(0, io.SeekStart)
-	}
-	if err == nil {
-		err = read.Run()
-	}
-	if err != nil {
-		return fmt.Errorf("copy git's objects: %w: %s", err, strings.TrimSpace(message.String()))
+	read.Stdout, read.Stderr = &name, &readersMessage
+	if err := runPipeline(write, read); err != nil {
+		message := writersMessage.String() + readersMessage.String()
+		return fmt.Errorf("copy git's objects: %w: %s", err, strings.TrimSpace(message))
 	}
 	// Mark the pack as a promisor pack. git tolerates a missing object only if such a pack refers
 	// to it.
 	id := strings.TrimSpace(strings.TrimPrefix(name.String(), "pack"))
 	return os.WriteFile(filepath.Join(x.to, packDir, "pack-"+id+".promisor"), nil, 0o600)
+}
+
+// runPipeline runs two commands at once, and passes the output of the first to the second.
+func runPipeline(first, second *exec.Cmd) error {
+	pipe, err := first.StdoutPipe()
+	if err != nil {
+		return err
+	}
+	if err := first.Start(); err != nil {
+		return err
+	}
+	second.Stdin = pipe
+	err = second.Run()
+	pipe.Close() // ends the first command, if the second has stopped reading
+	return cmp.Or(err, first.Wait())
 }
 
 func (x *export) hasTooManyPacks() bool {
