@@ -45,7 +45,7 @@ func TestReplayGivesTheResultsOfTheLastRelease(t *testing.T) {
 	testenv.Slow(t, "runs two clusters as processes, one of a past release")
 	testenv.Need(t, "make", "make")
 	released := weirtest.ReleasedProgram(t, *release)
-	c := &comparison{t: t, release: readVersion(t, released), hasOccurred: map[int]bool{}}
+	c := &comparison{t: t, release: readVersion(t, released), intended: intendedDifferences, hasOccurred: map[int]bool{}}
 	old, current := startUser(t, released), startUser(t, weirtest.Program(t))
 
 	for i, s := range generateHistory(*seed, *branches) {
@@ -80,7 +80,8 @@ func checkBuildHasRun(t *testing.T, s step, r jobResult) {
 type comparison struct {
 	t           *testing.T
 	release     string
-	hasOccurred map[int]bool // by the index in intendedDifferences
+	intended    []intendedDifference
+	hasOccurred map[int]bool // by the index in intended
 }
 
 // compareJobs reports each difference that is not intended. After an intended one, git must answer
@@ -107,15 +108,15 @@ func (c *comparison) compareJobs(s step, job string, old, current jobResult, loc
 	}
 }
 
-// findIntendedDifference returns an index in intendedDifferences, or -1.
+// findIntendedDifference returns an index in c.intended, or -1.
 func (c *comparison) findIntendedDifference(s step, aspect string) int {
-	return slices.IndexFunc(intendedDifferences, func(d intendedDifference) bool {
+	return slices.IndexFunc(c.intended, func(d intendedDifference) bool {
 		return d.release == c.release && d.situation == s.situation && slices.Contains(d.aspects, aspect)
 	})
 }
 
 func (c *comparison) checkIntendedDifferencesOccurred() {
-	for i, d := range intendedDifferences {
+	for i, d := range c.intended {
 		if d.release == c.release && !c.hasOccurred[i] {
 			c.t.Errorf("%s: this program answers as release %s does, but the changelog says: %s", d.situation, d.release, d.changelog)
 		}

@@ -53,14 +53,17 @@ type jobResult struct {
 }
 
 // user has a project, and a cluster whose node, worker and client are all the same program.
-type user struct{ weirtest.Fixture }
+type user struct {
+	weirtest.Fixture
+	variables []string // further ones for all commands
+}
 
-func startUser(t *testing.T, program string) *user {
-	u := &user{weirtest.Start(t, local.Config{Nodes: 1, Binary: program})}
+func startUser(t *testing.T, program string, workerFlags ...string) *user {
+	u := &user{Fixture: weirtest.Start(t, local.Config{Nodes: 1, Binary: program})}
 	// Use a long lease TTL. With a short one, leases would expire on a busy machine.
 	u.RunAsAdmin("pool", "create", "p", "--lease-ttl", "1m", "--worker-cap", u.Path("worker.cap"))
 	u.RunAsAdmin("client", "add", "me", "--file", u.Path("me.cap"))
-	u.StartHostWorker(nil, "w1", u.Path("worker.cap"), "--pool", "p", "--slots", "2", "--health-check", "0")
+	u.StartHostWorker(nil, "w1", u.Path("worker.cap"), append([]string{"--pool", "p", "--slots", "2", "--health-check", "0"}, workerFlags...)...)
 	u.WaitForWorker("p", "w1")
 	u.Must(os.Mkdir(u.Path(usersTree), 0o755))
 	u.runScript(usersTree, createProject)
@@ -78,7 +81,7 @@ func (u *user) command(tree string, argv ...string) *exec.Cmd {
 	c.Env = slices.Concat(weirtest.GitEnv, []string{
 		"PATH=" + os.Getenv("PATH"), "HOME=" + u.Path("home"), "GIT_AUTHOR_DATE=" + date, "GIT_COMMITTER_DATE=" + date,
 		"WEIR_POOL=p", "WEIR_CAPABILITY=" + u.Path("me.cap"),
-	})
+	}, u.variables)
 	return c
 }
 
