@@ -32,9 +32,13 @@ func (s *stage) runCalm(d *dice) {
 	}
 	s.requireCommit()
 	allowed := len(s.leaders)
-	for range 2 {
+	chosen := []routine{pick(d, routines...), pick(d, routines...)}
+	if s.isDistant() {
+		chosen = append(chosen, transferLeadership) // it needs the most round trips
+	}
+	for _, run := range chosen {
 		s.sleep(s.beats(2)) // the leader hears how its members are
-		allowed += pick(d, routines...)(s, d)
+		allowed += run(s, d)
 		s.awaitAllReady()
 		s.count("routines")
 	}

@@ -56,7 +56,7 @@ func playRandomHistory(seed uint64, dir string) {
 	h.longest = h.beats(pick(d, 10.0, 30, 60))
 	h.reflex = pick(d, 0, 0.3, 0.6)
 	h.startCluster()
-	if d.chance(0.3) {
+	if d.chance(0.3) || h.isDistant() {
 		h.runCalm(d.fork())
 	}
 	lastAct := h.chooseLastAct(d.fork())
@@ -104,6 +104,9 @@ func chooseLatency(s settings, d *dice) time.Duration {
 	longest := max(s.beats(0.025), latencyFor(time.Duration(timelimit.ForHeartbeat(s.profile.Heartbeat))))
 	return pick(d, d.between(100*time.Microsecond, longest), d.between(100*time.Microsecond, longest), d.between(longest/2, longest), longest)
 }
+
+// isDistant reports whether a few round trips take about as long as the time limits allow for disk and CPU.
+func (s settings) isDistant() bool { return s.latency >= latencyFor(200*time.Millisecond) }
 
 // latencyFor returns the latency for an average round trip. The network adds a quarter, on average.
 func latencyFor(roundTrip time.Duration) time.Duration { return roundTrip * 2 / 5 }
