@@ -256,9 +256,14 @@ type follower map[uint32]string
 func (follower) Event(*pb.JobEvent) error { return nil }
 
 func (f follower) Log(d *pb.LogData) error {
+	const warningStart = "(start of a warning)"
+	// After a late result, the rest of the log follows the warning.
+	if len(d.Data) > 0 && strings.HasSuffix(f[d.Attempt], incompleteMarker) {
+		f[d.Attempt], _, _ = strings.Cut(f[d.Attempt], warningStart)
+	}
 	f[d.Attempt] += string(d.Data)
 	if d.IncompleteWhy != "" {
-		f[d.Attempt] += d.IncompleteWhy + incompleteMarker
+		f[d.Attempt] += warningStart + d.IncompleteWhy + incompleteMarker
 	}
 	return nil
 }
