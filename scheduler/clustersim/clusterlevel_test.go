@@ -14,6 +14,7 @@ import (
 
 	"github.com/weirbuild/weir/fsm"
 	"github.com/weirbuild/weir/internal/simulated"
+	"github.com/weirbuild/weir/internal/timelimit"
 	"github.com/weirbuild/weir/proto/capability"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/mtls"
@@ -38,7 +39,8 @@ type clusterLevel struct {
 	jobs             []*job
 	versions         [sourceFiles]int // of the files of the project that clients upload
 	wrongClock       *machine         // nil: all clocks are nearly right
-	isClosing        bool             // no more jobs are submitted
+	clockCorrected   time.Time
+	isClosing        bool // no more jobs are submitted
 }
 
 // office is the host of all clients.
@@ -200,7 +202,8 @@ const ordinarySkew = 300 * time.Millisecond
 // the error is small if a change of the members could leave that node as the only voter.
 func setClockWrong(f *activeFault) func() {
 	l := f.w.level.(*clusterLevel)
-	if l.wrongClock != nil {
+	// One comparison of the clocks must not read two wrong ones, which could be a majority.
+	if l.wrongClock != nil || time.Since(l.clockCorrected) < timelimit.Status.At(timelimit.WAN) {
 		return f.skip()
 	}
 	most := 24 * time.Hour
@@ -212,7 +215,7 @@ func setClockWrong(f *activeFault) func() {
 	l.wrongClock = f.target
 	f.target.skew.Add(int64(jump))
 	return func() {
-		l.wrongClock = nil
+		l.wrongClock, l.clockCorrected = nil, time.Now()
 		f.target.skew.Add(-int64(jump))
 	}
 }
