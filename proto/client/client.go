@@ -20,8 +20,8 @@ import (
 
 // DefaultRetryFor is how long a call retries while no node can answer it. The client then asks the
 // nodes what is wrong. The retries and that survey take less than 5 s in total. On a congested
-// connection, a call gets up to 20 s more. If Options.RetryFor is 0 and the survey finds a leader or
-// an election, a unary call retries for a second period.
+// connection, a call gets up to 20 s more. If Options.RetryFor is 0 and the survey finds a leader,
+// an election or a late node behind a slow link, a unary call retries for a second period.
 const DefaultRetryFor = 3500 * time.Millisecond
 
 // DefaultPatience is DefaultRetryFor.

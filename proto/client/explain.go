@@ -126,7 +126,7 @@ func (e *UnavailableError) suggestRemedy() string {
 		return "A node refused the capability: see its message above."
 	case answered+empty == 0 && e.allFailedTLS():
 		return "The nodes answer, but no connection can be trusted: see above."
-	case answered+empty == 0 && slices.ContainsFunc(e.Nodes, func(r NodeReport) bool { return r.Err == errConnectedButLate }):
+	case answered+empty == 0 && e.hasLateNode():
 		return "A node is connected, but has not answered yet: it may be distant or busy. Check its log if this persists."
 	case answered+empty == 0:
 		return "No node was reached: check the addresses in the capability, the network, and that the nodes run."
@@ -167,6 +167,16 @@ func showsWorkingMajority(err error) bool {
 	isRejected := slices.ContainsFunc(e.Nodes, func(n NodeReport) bool { return Reason(n.Err) == reason.Unauthenticated })
 	v := e.countVoters()
 	return isRejected || e.leaderName() != "" || v.up > v.all/2
+}
+
+// showsDistantNodes reports whether err is an UnavailableError with a node that may only be late because of a slow link.
+func (c *Client) showsDistantNodes(err error) bool {
+	e, ok := errors.AsType[*UnavailableError](err)
+	return ok && e.hasLateNode() && c.pool.line.recentDelay() > 0
+}
+
+func (e *UnavailableError) hasLateNode() bool {
+	return slices.ContainsFunc(e.Nodes, func(r NodeReport) bool { return r.Err == errConnectedButLate })
 }
 
 // nodesWithFailingDisks returns the names of nodes whose disks fail.

@@ -56,13 +56,13 @@ func newUnaryCall(method string, args, reply any, opts []grpc.CallOption) *unary
 }
 
 // invokeWithRetries tries a call for one period. A client with the default period tries for a second
-// one if the nodes then report a leader or an election.
+// one if the nodes then report a leader or an election, or are too distant to report in time.
 func (c *Client) invokeWithRetries(ctx context.Context, call *unaryCall) error {
 	t := c.newRetryState(ctx)
 	defer t.stop()
 	defer c.warnIfSlow(t)()
 	err := c.invokeForOnePeriod(ctx, t, call)
-	if c.outlastsElection && call.mayTryAgain() && showsWorkingMajority(err) {
+	if c.outlastsElection && call.mayTryAgain() && (showsWorkingMajority(err) || c.showsDistantNodes(err)) {
 		t.restartPeriod(c.retryFor)
 		call.prepareNextTry()
 		err = c.invokeForOnePeriod(ctx, t, call)

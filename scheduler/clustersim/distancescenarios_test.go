@@ -94,6 +94,17 @@ func TestScenarioRefusalsAtHighLatency(t *testing.T) {
 	})
 }
 
+func TestScenarioDistantCommandLearnsOfRevocation(t *testing.T) {
+	tell(t, atRoundTrip(wholeCluster(), 400*time.Millisecond), func(s *stage) {
+		s.isIdle = false
+		revoked, revoke := s.grantCapability()
+		revoke()
+		for range 30 {
+			s.requireRefusal(revoked)
+		}
+	})
+}
+
 // The leader's links are much slower than its profile allows, but it keeps its majority.
 func TestScenarioFollowersOfLaggingLeaderAreServed(t *testing.T) {
 	tell(t, overWAN(threeNodes()), func(s *stage) {
