@@ -57,6 +57,7 @@ type team struct {
 	repository  string // for images
 	workerFlags []string
 	project     string // the directory of the current project
+	projects    int    // how many were started
 	names       int    // how many names were made
 }
 
@@ -79,9 +80,10 @@ func (m *team) makeName(prefix string) string {
 }
 
 func (m *team) startProject() {
-	m.project = m.makeName("project")
+	m.projects++
+	m.project = fmt.Sprint("project", m.projects)
 	m.Must(os.MkdirAll(m.Path(m.project, usersTree), 0o755))
-	m.runScript(m.project+"/"+usersTree, createProject+fmt.Sprintf(addDockerfile, m.names))
+	m.runScript(m.project+"/"+usersTree, createProject+fmt.Sprintf(addDockerfile, m.projects))
 }
 
 func (m *team) pushCommit(e event) {
