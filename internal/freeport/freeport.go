@@ -8,6 +8,7 @@ import (
 	"net"
 	"strconv"
 	"sync"
+	"time"
 )
 
 // The range of ports to choose from. It lies below the ephemeral ports, because an outgoing
@@ -29,20 +30,34 @@ func Find(host string) (string, error) {
 	var err error
 	for range 1000 {
 		port := strconv.Itoa(low + rand.IntN(high-low))
-		var claim, server net.Listener
+		var claim net.Listener
 		if claim, err = net.Listen("tcp", net.JoinHostPort(claimHost, port)); err != nil {
 			continue
 		}
 		address := net.JoinHostPort(host, port)
-		if server, err = net.Listen("tcp", address); err != nil {
+		if err = checkFree(address); err != nil {
 			_ = claim.Close() // the listener was never used
 			continue
 		}
-		_ = server.Close() // the listener was never used
 		mu.Lock()
 		claims = append(claims, claim)
 		mu.Unlock()
 		return address, nil
 	}
 	return "", fmt.Errorf("find a free port: %w", err)
+}
+
+// checkFree returns nil if a server can listen on the address at once.
+func checkFree(address string) error {
+	probe, err := net.Listen("tcp", address)
+	if err != nil {
+		return err
+	}
+	_ = probe.Close() // the listener was never used
+	// A child that was forked meanwhile keeps the probe open until its exec.
+	if conn, err := net.DialTimeout("tcp", address, time.Second); err == nil {
+		conn.Close()
+		return fmt.Errorf("a child process still listens on %s", address)
+	}
+	return nil
 }

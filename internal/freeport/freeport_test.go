@@ -3,6 +3,8 @@ package freeport
 import (
 	"net"
 	"testing"
+
+	"github.com/weirbuild/weir/internal/testenv"
 )
 
 func TestPortStaysReservedWhileServerIsDown(t *testing.T) {
@@ -20,5 +22,16 @@ func TestPortStaysReservedWhileServerIsDown(t *testing.T) {
 	}
 	if err := server.Close(); err != nil {
 		t.Error(err)
+	}
+}
+
+func TestServerCanListenWhileProcessesStart(t *testing.T) {
+	testenv.KeepForking(t)
+	for range 500 {
+		address, err := Find("127.0.0.1")
+		testenv.Must(t, err)
+		server, err := net.Listen("tcp", address)
+		testenv.Must(t, err)
+		testenv.Must(t, server.Close())
 	}
 }
