@@ -109,7 +109,7 @@ func hasEntries(dir string) bool {
 // errors, because the reset takes the lock again and reports them.
 func checkNodeStopped(dataDir string) error {
 	if lock, err := os.Open(filepath.Join(dataDir, "lock")); err == nil {
-		defer lock.Close()
+		defer func() { _ = fsutil.UnlockAndClose(lock) }() // nothing was written
 		if errors.Is(fsutil.TryLockFile(lock), syscall.EWOULDBLOCK) {
 			return fmt.Errorf("the node is running: stop it first (another process is using %s)", dataDir)
 		}

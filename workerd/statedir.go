@@ -110,7 +110,7 @@ func openState(path string, log hclog.Logger) (*stateDir, error) {
 		s.cluster, err = readCluster(filepath.Join(path, clusterFile), log)
 	}
 	if err != nil {
-		return nil, errors.Join(err, lock.Close())
+		return nil, errors.Join(err, fsutil.UnlockAndClose(lock))
 	}
 	return s, nil
 }
@@ -223,4 +223,4 @@ func (s *stateDir) saveCluster(now cluster) error {
 	return nil
 }
 
-func (s *stateDir) close() error { return s.lock.Close() }
+func (s *stateDir) close() error { return fsutil.UnlockAndClose(s.lock) }

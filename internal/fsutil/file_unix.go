@@ -52,6 +52,10 @@ func tryLock(f *os.File, how int) error {
 	return unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB)
 }
 
+func releaseLock(f *os.File) {
+	_ = unix.Flock(int(f.Fd()), unix.LOCK_UN) // if this fails, the lock ends with the file's last copy
+}
+
 // OwnerOf returns the user and the group of a file. ok is false on Windows.
 func OwnerOf(info fs.FileInfo) (uid, gid int, ok bool) {
 	stat := info.Sys().(*syscall.Stat_t)

@@ -97,6 +97,9 @@ func tryLock(f *os.File, how int) error {
 	return err
 }
 
+// releaseLock leaves the lock to Close, since no child inherits it on Windows.
+func releaseLock(*os.File) {}
+
 // OwnerOf returns the user and the group of a file. ok is false on Windows.
 func OwnerOf(fs.FileInfo) (uid, gid int, ok bool) { return 0, 0, false }
 

@@ -30,6 +30,13 @@ func TryLockFile(f *os.File) error {
 	return tryLock(f, Exclusive)
 }
 
+// UnlockAndClose releases a file's lock at once. After Close alone, a child that is being started would hold the
+// lock until its exec.
+func UnlockAndClose(f *os.File) error {
+	releaseLock(f)
+	return f.Close()
+}
+
 // pollInterval is how often a taken lock is tried again.
 const pollInterval = 20 * time.Millisecond
 
@@ -43,7 +50,7 @@ func Lock(ctx context.Context, path string, how int, waits func() error) (unlock
 			return nil, err
 		}
 		if isFileAtPath(f, path) {
-			return func() { f.Close() }, nil
+			return func() { _ = UnlockAndClose(f) }, nil // nothing was written
 		}
 		f.Close() // the file was deleted meanwhile: lock the new one
 	}

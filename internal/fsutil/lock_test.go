@@ -30,3 +30,13 @@ func TestLock(t *testing.T) {
 		t.Errorf("alone beside readers: %v", err)
 	}
 }
+
+func TestUnlockedFileIsFreeWhileProcessesStart(t *testing.T) {
+	testenv.KeepForking(t)
+	path := filepath.Join(t.TempDir(), "lock")
+	for range 5000 {
+		unlock, err := Try(t.Context(), path)
+		testenv.Must(t, err)
+		unlock()
+	}
+}

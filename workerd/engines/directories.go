@@ -52,7 +52,7 @@ func (x *Engines) lockWorkDir(path string) error {
 	if err != nil {
 		return fmt.Errorf("lock work directory: %w", err)
 	}
-	x.closers = append(x.closers, func() { _ = dir.Close() }) // nothing was written, so Close cannot lose data
+	x.closers = append(x.closers, func() { _ = fsutil.UnlockAndClose(dir) }) // nothing was written, so Close cannot lose data
 	if errors.Is(fsutil.TryLockFile(dir), syscall.EWOULDBLOCK) {
 		return fmt.Errorf("another worker is using the work directory %s: give each worker its own --work-dir", path)
 	}

@@ -20,7 +20,11 @@ func (r UIDRange) Reserve() (release func(), err error) {
 	if err != nil {
 		return nil, misconfig.Path(fmt.Errorf("reserve --job-uids: %w", err))
 	}
-	release = func() { _ = f.Close() } // nothing was written
+	release = func() {
+		// After Close alone, a child that is being started would hold the lock until its exec.
+		_ = unix.FcntlFlock(f.Fd(), unix.F_OFD_SETLK, &unix.Flock_t{Type: unix.F_UNLCK})
+		_ = f.Close() // nothing was written
+	}
 	err = unix.FcntlFlock(f.Fd(), unix.F_OFD_SETLK, &unix.Flock_t{Type: unix.F_WRLCK, Start: int64(r.First), Len: int64(r.Len())})
 	if err == nil {
 		return release, nil

@@ -64,7 +64,7 @@ func lockDataDir(path string) (*dataDir, error) {
 	return &dataDir{path: path, lock: lock}, nil
 }
 
-func (d *dataDir) releaseLock() error { return d.lock.Close() }
+func (d *dataDir) releaseLock() error { return fsutil.UnlockAndClose(d.lock) }
 
 // nodeID returns the node's id, and creates it in a new directory. If the id is missing but the
 // directory has Raft data, it returns an error, because a new id must not inherit the votes of the

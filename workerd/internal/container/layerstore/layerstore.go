@@ -84,7 +84,7 @@ func Lock(path string) (*os.File, error) {
 }
 
 // Close unlocks the directory.
-func (s *Store) Close() error { return s.lock.Close() }
+func (s *Store) Close() error { return fsutil.UnlockAndClose(s.lock) }
 
 // Root returns the directory.
 func (s *Store) Root() string { return s.root }

@@ -86,10 +86,10 @@ func Open(ctx context.Context, c Config) (e *Engine, err error) {
 	// to trees that the store is about to remove.
 	if e.sandbox, err = runc.Open(ctx, runc.Config{Dir: filepath.Join(c.Dir, "sandbox"), FastSync: c.FastSync, Limits: c.Limits,
 		Program: c.Runtime, Protections: c.Protections}); err != nil {
-		return nil, errors.Join(err, e.lock.Close())
+		return nil, errors.Join(err, fsutil.UnlockAndClose(e.lock))
 	}
 	if e.store, e.FallbackReason, err = openStore(c.Store, filepath.Join(c.Dir, "store"), c.Trash); err != nil {
-		return nil, errors.Join(err, e.sandbox.Close(), e.lock.Close())
+		return nil, errors.Join(err, e.sandbox.Close(), fsutil.UnlockAndClose(e.lock))
 	}
 	if layers, ok := e.store.(*overlay.Store); ok {
 		e.sandbox.UseRemapper(layers)
@@ -114,7 +114,7 @@ func Open(ctx context.Context, c Config) (e *Engine, err error) {
 		})
 	}
 	if err != nil {
-		return nil, errors.Join(err, e.sandbox.Close(), e.store.Close(), e.lock.Close())
+		return nil, errors.Join(err, e.sandbox.Close(), e.store.Close(), fsutil.UnlockAndClose(e.lock))
 	}
 	return e, nil
 }
@@ -199,5 +199,5 @@ func recordStoreKind(dir, kind string) error {
 
 // Close closes the engine, then its parts.
 func (e *Engine) Close() error {
-	return errors.Join(e.Engine.Close(), e.sandbox.Close(), e.store.Close(), e.lock.Close())
+	return errors.Join(e.Engine.Close(), e.sandbox.Close(), e.store.Close(), fsutil.UnlockAndClose(e.lock))
 }

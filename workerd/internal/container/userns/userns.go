@@ -101,7 +101,7 @@ func (r *Range) removeDir() error {
 }
 
 // Release removes the range's mounts and gives it back. Its processes must have ended.
-func (r *Range) Release() error { return errors.Join(r.removeDir(), r.lock.Close()) }
+func (r *Range) Release() error { return errors.Join(r.removeDir(), fsutil.UnlockAndClose(r.lock)) }
 
 // RemoveLeftovers removes the mounts of ranges whose processes were killed.
 func RemoveLeftovers() error {

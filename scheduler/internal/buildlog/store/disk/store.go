@@ -100,7 +100,7 @@ func Open(o Options) (*Store, error) {
 	s := &Store{opts: o, lock: lock, work: make(chan struct{}, 1)}
 	s.writer = &writer{store: s}
 	if s.ix, s.writer.active, err = loadIndex(o.open, o.Dir, o.Logger); err != nil {
-		return nil, fmt.Errorf("open log store %s: %w", o.Dir, errors.Join(err, lock.Close()))
+		return nil, fmt.Errorf("open log store %s: %w", o.Dir, errors.Join(err, fsutil.UnlockAndClose(lock)))
 	}
 	s.metrics = newMetrics(o.Registerer, s)
 	return s, nil
@@ -224,5 +224,5 @@ func (s *Store) Close() error {
 	s.ix.closed = true
 	s.mu.Unlock()
 	s.watchers.wakeAll()
-	return errors.Join(err, s.lock.Close())
+	return errors.Join(err, fsutil.UnlockAndClose(s.lock))
 }
