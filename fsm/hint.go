@@ -16,13 +16,11 @@ func (s *State) recordHint(pool, hint, worker string, lease LeaseID) (had bool) 
 	}
 	old, had := s.hints.get(h)
 	if had {
+		h.Built = old.Built
 		s.hintsByUse.del(old)
 		s.hintsLatest.del(old)
 	}
-	s.hints.set(h)
-	s.hintsByUse.set(h)
-	s.hintsLatest.set(h)
-	s.hintsByWorker.set(h)
+	s.setHint(h)
 	if !had && s.countHints(pool, +1) > MaxHints {
 		for oldest := range s.hintsByUse.ascendFrom(&Hint{Pool: pool}) {
 			s.dropHint(oldest)
@@ -35,22 +33,35 @@ func (s *State) recordHint(pool, hint, worker string, lease LeaseID) (had bool) 
 
 // correctHint corrects the cache hint that was recorded for the worker at the grant, now that the
 // attempt has ended. If the worker had no cache before and the build was cut short, the hint is
-// removed, unless the worker's latest build with this hint has run to its end. If a build made a
-// cache and the hint is missing, the hint is recorded again.
+// removed, unless another of the worker's builds with this hint has run to its end (before BuiltHintLevel:
+// its latest). If a build made a cache and the hint is missing, the hint is recorded again.
 func (s *State) correctHint(j *Job, a *Attempt) {
 	if j.Hint == "" || !s.measuresCacheWorth(j.Pool) {
 		return
 	}
 	h, known := s.hints.get(&Hint{Pool: j.Pool, Hint: j.Hint, Worker: a.Worker})
-	switch made := a.MadeCache() || s.keptWorkspace(j, a); {
-	case made && !known:
-		s.recordHint(j.Pool, j.Hint, a.Worker, a.Lease)
-	case !made && known && !a.Cached:
+	switch {
+	case a.MadeCache() || s.keptWorkspace(j, a):
+		if !known {
+			s.recordHint(j.Pool, j.Hint, a.Worker, a.Lease)
+		}
+		s.markHintBuilt(j.Pool, j.Hint, a.Worker)
+	case known && !a.Cached && !h.Built:
 		if _, latest, ok := s.Attempt(h.Lease); !ok || !latest.MadeCache() {
 			s.dropHint(h)
 			s.countHints(j.Pool, -1)
 		}
 	}
+}
+
+func (s *State) markHintBuilt(pool, hint, worker string) {
+	old, known := s.hints.get(&Hint{Pool: pool, Hint: hint, Worker: worker})
+	if !known || old.Built || s.level < BuiltHintLevel {
+		return
+	}
+	built := *old
+	built.Built = true
+	s.setHint(&built)
 }
 
 // keptWorkspace reports whether an attempt that was cut short has left a workspace on its worker.
@@ -90,6 +101,13 @@ func (s *State) forgetHints(c *pb.ForgetHints) Result {
 	s.countHints(w.Pool, -gone)
 	s.emitEvent(Event{Kind: HintsForgotten, Pool: w.Pool, Worker: w.Name, Message: fmt.Sprintf("cache hints: %d", gone)})
 	return Result{Worker: w.Name}
+}
+
+func (s *State) setHint(h *Hint) {
+	s.hints.set(h)
+	s.hintsByUse.set(h)
+	s.hintsLatest.set(h)
+	s.hintsByWorker.set(h)
 }
 
 func (s *State) dropHint(h *Hint) {

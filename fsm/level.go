@@ -86,6 +86,7 @@ const (
 	CheckoutLevel       = 18 // a job records the commit of its upload, the branch of its caches, and whether git lacked an object
 	SourceShareLevel    = 18 // unused uploads beyond a third of a limit are evicted before caches
 	LateHintLevel       = 18 // a late result puts its cache hint back
+	BuiltHintLevel      = 18 // a cache hint stays once any build with it has run to its end
 	DonorLevel          = 18 // an upload can borrow chunks from earlier ones
 	ReturnToBucketLevel = 18 // a move from the bucket to the nodes can be undone until it is committed
 )

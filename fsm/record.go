@@ -269,6 +269,7 @@ type Hint struct {
 	Worker string
 	Used   int64
 	Lease  LeaseID // the worker's latest lease with this hint; 0: recorded before HintLevel
+	Built  bool    // a build has left a cache, and has not merely begun; false before BuiltHintLevel
 }
 
 // Cost is the measured duration of the builds with one hint, or of one client. With Plain, it

@@ -342,7 +342,7 @@ func shareOf(m *pb.ShareRecord) *Share {
 }
 
 func hintOf(m *pb.HintRecord) *Hint {
-	return &Hint{Pool: m.GetPool(), Hint: m.GetHint(), Worker: m.GetWorker(), Used: m.GetUsedMs(), Lease: LeaseID(m.GetLease())}
+	return &Hint{Pool: m.GetPool(), Hint: m.GetHint(), Worker: m.GetWorker(), Used: m.GetUsedMs(), Lease: LeaseID(m.GetLease()), Built: m.GetBuilt()}
 }
 
 func costOf(m *pb.CostRecord) *Cost {

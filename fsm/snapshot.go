@@ -95,6 +95,7 @@ func (s *State) writeWorkers(e *encoder) {
 	record := &pb.SnapshotRecord{Record: &pb.SnapshotRecord_Hint{Hint: m}}
 	for h := range s.hints.all() {
 		m.Pool, m.Hint, m.Worker, m.UsedMs, m.Lease = h.Pool, h.Hint, h.Worker, h.Used, uint64(h.Lease)
+		m.Built = h.Built
 		e.writeRecord(record)
 	}
 }

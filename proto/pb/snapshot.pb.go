@@ -968,6 +968,7 @@ type HintRecord struct {
 	Worker        string                 `protobuf:"bytes,3,opt,name=worker,proto3" json:"worker,omitempty"`
 	UsedMs        int64                  `protobuf:"varint,4,opt,name=used_ms,json=usedMs,proto3" json:"used_ms,omitempty"`
 	Lease         uint64                 `protobuf:"varint,5,opt,name=lease,proto3" json:"lease,omitempty"` // the latest lease with this hint on the worker; 0: from before level 5
+	Built         bool                   `protobuf:"varint,6,opt,name=built,proto3" json:"built,omitempty"` // a build with this hint has left a cache on the worker; from level 18
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1035,6 +1036,13 @@ func (x *HintRecord) GetLease() uint64 {
 		return x.Lease
 	}
 	return 0
+}
+
+func (x *HintRecord) GetBuilt() bool {
+	if x != nil {
+		return x.Built
+	}
+	return false
 }
 
 type JobRecord struct {
@@ -1619,14 +1627,15 @@ const file_weir_v1_snapshot_proto_rawDesc = "" +
 	"\n" +
 	"capability\x18\x03 \x01(\tR\n" +
 	"capability\x12\x14\n" +
-	"\x05begun\x18\x04 \x01(\x04R\x05begun\"{\n" +
+	"\x05begun\x18\x04 \x01(\x04R\x05begun\"\x91\x01\n" +
 	"\n" +
 	"HintRecord\x12\x12\n" +
 	"\x04pool\x18\x01 \x01(\tR\x04pool\x12\x12\n" +
 	"\x04hint\x18\x02 \x01(\tR\x04hint\x12\x16\n" +
 	"\x06worker\x18\x03 \x01(\tR\x06worker\x12\x17\n" +
 	"\aused_ms\x18\x04 \x01(\x03R\x06usedMs\x12\x14\n" +
-	"\x05lease\x18\x05 \x01(\x04R\x05lease\"\x8f\x05\n" +
+	"\x05lease\x18\x05 \x01(\x04R\x05lease\x12\x14\n" +
+	"\x05built\x18\x06 \x01(\bR\x05built\"\x8f\x05\n" +
 	"\tJobRecord\x12\x1e\n" +
 	"\x03job\x18\x01 \x01(\v2\f.weir.v1.JobR\x03job\x12\x12\n" +
 	"\x04spec\x18\x02 \x01(\fR\x04spec\x12\x1f\n" +

@@ -64,13 +64,18 @@ func (m *Model) correctHint(j *fsm.Job, a *fsm.Attempt) {
 	}
 	pair := [3]string{j.Pool, j.Hint, a.Worker}
 	use, known := m.hints[pair]
-	if a.MadeCache() && !known {
-		m.hints[pair] = hintUse{m.now, a.Lease}
+	if a.MadeCache() {
+		if !known {
+			use = hintUse{at: m.now, lease: a.Lease}
+		}
+		use.isBuilt = m.level >= fsm.BuiltHintLevel
+		m.hints[pair] = use
+		return
 	}
 	madeByLatest := m.jobsWhere(func(o *fsm.Job) bool {
 		return slices.ContainsFunc(o.Attempts, func(b fsm.Attempt) bool { return b.Lease == use.lease && b.MadeCache() })
 	})
-	if !a.MadeCache() && !a.Cached && len(madeByLatest) == 0 {
+	if !use.isBuilt && !a.Cached && len(madeByLatest) == 0 {
 		delete(m.hints, pair)
 	}
 }

@@ -184,10 +184,11 @@ func (m *Model) startAttempt(j *fsm.Job, w *fsm.Worker, renewalTimeout int64) fs
 	if j.Hint != "" {
 		pair := [3]string{j.Pool, j.Hint, w.Name}
 		_, a.Cached = m.hints[pair]
-		m.hints[pair] = hintUse{at: m.now}
+		use := hintUse{at: m.now, isBuilt: m.hints[pair].isBuilt}
 		if m.level >= fsm.HintLevel {
-			m.hints[pair] = hintUse{m.now, a.Lease}
+			use.lease = a.Lease
 		}
+		m.hints[pair] = use
 	}
 	if _, charged := m.ends[j.ID]; charged && len(j.Attempts) == 0 {
 		share := [2]string{j.Pool, j.Client}

@@ -58,8 +58,9 @@ type pool struct {
 
 // hintUse records when a worker was last granted a job with a hint, and under which lease.
 type hintUse struct {
-	at    int64
-	lease fsm.LeaseID
+	at      int64
+	lease   fsm.LeaseID
+	isBuilt bool
 }
 
 type requestKey struct {
