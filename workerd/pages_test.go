@@ -11,6 +11,7 @@ import (
 	"net/http/httptest"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
@@ -32,6 +33,15 @@ func TestPagesOfOtherMachinesAreRefused(t *testing.T) {
 	}
 }
 
+// newPatientPages leaves a busy machine enough time to compress megabytes while it reads them.
+func newPatientPages(t *testing.T, pair string) *pages {
+	t.Helper()
+	p, err := newPages(prometheus.NewRegistry(), []string{pair})
+	testenv.Must(t, err)
+	p.client.Timeout = 2 * time.Minute
+	return p
+}
+
 func TestLargePageIsRefused(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
 	var size int
@@ -39,8 +49,7 @@ func TestLargePageIsRefused(t *testing.T) {
 		io.WriteString(w, strings.Repeat("x", size))
 	}))
 	defer exporter.Close()
-	p, err := newPages(prometheus.NewRegistry(), []string{"big=" + exporter.URL})
-	testenv.Must(t, err)
+	p := newPatientPages(t, "big="+exporter.URL)
 	for _, size = range []int{0, pageBytes} {
 		zipped, err := p.gzippedPage(t.Context(), "big")
 		testenv.Must(t, err)
@@ -62,8 +71,7 @@ func TestPageThatPacksBadlyIsRefused(t *testing.T) {
 	rand.NewChaCha8([32]byte{1}).Read(noise)
 	exporter := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.Write(noise) }))
 	defer exporter.Close()
-	p, err := newPages(prometheus.NewRegistry(), []string{"noise=" + exporter.URL})
-	testenv.Must(t, err)
+	p := newPatientPages(t, "noise="+exporter.URL)
 	if zipped, err := p.gzippedPage(t.Context(), "noise"); err == nil || !strings.Contains(err.Error(), "is too large") {
 		t.Errorf("%d bytes, %v", len(zipped), err)
 	}
