@@ -171,8 +171,12 @@ func testRefusedPushes(b *fixture) {
 		return b.registry.addFault(&registryFault{left: count, when: isManifestPush("app/immutable"), status: status, body: body})
 	}
 	for code, status := range map[string]int{"DENIED": 403, "TAG_INVALID": 400, "PRECONDITION": 412} {
-		end := answer(1000, status, code, "this tag is immutable")
-		b.mustFail(nil, job, "this tag is immutable")
+		reason := "this tag is immutable"
+		end := answer(1000, status, code, reason)
+		if b.hasContainerdStore { // Docker then prints the status instead of the registry's words
+			reason = fmt.Sprint(status, " ", http.StatusText(status))
+		}
+		b.mustFail(nil, job, reason)
 		end()
 	}
 	for code, status := range map[string]int{"TOOMANYREQUESTS": 429, "THROTTLED": 429, "UNKNOWN": 503} {
