@@ -69,7 +69,7 @@ var (
 	FirstCommit = Limit{300 * time.Millisecond, 2 * quorum} // a worker waits for it at a node that was just elected
 	Expiry      = Limit{2 * time.Second, 2 * quorum}        // to confirm the leader before leases expire
 	CatchUp     = Limit{2500 * time.Millisecond, catchUp}   // one round in which a node gets all that is committed
-	Refusal     = Limit{time.Second, 2 * catchUp}           // to catch up before a refusal, after the round under way
+	Refusal     = Limit{time.Second, 2 * catchUp}           // to catch up before a refusal, perhaps on a new connection
 	Backup      = Limit{4 * time.Second, 2 * catchUp}       // to catch up before a backup
 	Level       = Limit{3 * time.Second, call + quorum}     // for the cluster to raise its feature level
 	Survey      = Limit{800 * time.Millisecond, call}       // for the members to say why there is no leader

@@ -84,7 +84,7 @@ func TestScenarioRefusalsAtHighLatency(t *testing.T) {
 				go func() {
 					cl := dialAsCommand(access)
 					defer cl.Close()
-					_, err := cl.RetryFor(12*time.Second).Jobs().GetJob(context.Background(), &pb.GetJobRequest{Id: 999, Stale: true})
+					_, err := cl.Jobs().GetJob(context.Background(), &pb.GetJobRequest{Id: 999, Stale: true})
 					s.require(client.Reason(err) == want, "want %s, got %v", want, err)
 				}()
 				s.sleep(300 * time.Millisecond)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
 	"time"
 
 	"github.com/weirbuild/weir/internal/retry"
@@ -11,14 +12,14 @@ import (
 	"github.com/weirbuild/weir/raftnode"
 )
 
-// catchUpPause is the time between two rounds. Anybody can cause a round with a made-up token, so
-// the pause limits the leader's work.
-const catchUpPause = 50 * time.Millisecond
+// catchUpInterval is the least time between the starts of two rounds. Anybody can cause a round with
+// a made-up token, so the interval limits the leader's work.
+const catchUpInterval = 50 * time.Millisecond
 
 var errBehind = errors.New("it has not caught up with a leader in time")
 
 // CatchUp returns once a View shows every change that was acknowledged before the call. On the leader
-// it confirms the leadership. Calls that wait at the same time share one question to the leader.
+// it confirms the leadership. Calls that arrive at about the same time share one question to the leader.
 // The error is always a raftnode.ErrNotLeader, so that callers try another node.
 func (s *Store) CatchUp(ctx context.Context) error {
 	err := s.catchUps.awaitRound(ctx)
@@ -63,9 +64,12 @@ func (c catchUps) awaitRound(ctx context.Context) error {
 	}
 }
 
-// serveRounds calls catchUp once for all callers that wait, again and again until ctx ends.
+// serveRounds calls catchUp once for all callers that wait, again and again until ctx ends. Rounds
+// overlap, because with a distant leader two rounds in a row take longer than a client waits.
 func (c catchUps) serveRounds(ctx context.Context, catchUp func(context.Context) error) {
 	defer close(c.stopped)
+	var rounds sync.WaitGroup
+	defer rounds.Wait()
 	for {
 		var waiting []chan error
 		select {
@@ -74,11 +78,13 @@ func (c catchUps) serveRounds(ctx context.Context, catchUp func(context.Context)
 		case <-ctx.Done():
 			return
 		}
-		err := catchUp(ctx)
-		for _, answer := range waiting {
-			answer <- err
-		}
-		if retry.Sleep(ctx, catchUpPause) != nil {
+		rounds.Go(func() {
+			err := catchUp(ctx)
+			for _, answer := range waiting {
+				answer <- err
+			}
+		})
+		if retry.Sleep(ctx, catchUpInterval) != nil {
 			return
 		}
 	}
