@@ -119,7 +119,16 @@ func testFullDisk(t *testing.T, store string, mebibytes int) {
 	a := w.refusedCommand(ci)
 	testenv.CheckTimeIfTimed(w.t, "a submit that retries for 5 s", a.took, 5*time.Second+answerWithin)
 	w.checkRefused(a, 3, "no space left on device", "Make room on these disks")
-	w.WaitUntil("weir status to say why", func() bool { return strings.Contains(w.weir(w.AdminFile, "status").Out, "no space left on device") })
+	// A node reports a failed write only until a smaller one fits inside its files. Its warning stays.
+	w.WaitUntil("weir status to show the failing write", func() bool {
+		w.submitLargeJob(ci, time.Second)
+		return strings.Contains(w.weir(w.AdminFile, "status").Out, "no space left on device")
+	})
+	for name, d := range disks {
+		w.WaitUntil("weir status to warn of the disk of "+name, func() bool {
+			return strings.Contains(w.weir(w.AdminFile, "status").Out, name+": the disk of "+d.dir+" has only")
+		})
+	}
 	for _, d := range disks {
 		d.freeSpace()
 	}
@@ -140,10 +149,14 @@ func (w *world) refusedCommand(ci string) answer {
 	w.t.Helper()
 	var a answer
 	w.WaitUntil("weir submit to fail", func() bool {
-		a = w.weir(ci, "submit", "--pool", "p", "--retry-for", "5s", "--detach", "--", "true", strings.Repeat("x", 120_000))
+		a = w.submitLargeJob(ci, 5*time.Second)
 		return a.Code != 0
 	})
 	return a
+}
+
+func (w *world) submitLargeJob(ci string, retryFor time.Duration) answer {
+	return w.weir(ci, "submit", "--pool", "p", "--retry-for", retryFor.String(), "--detach", "--", "true", strings.Repeat("x", 120_000))
 }
 
 // submitUntilRefused uses up the free space inside the stores' files, by submitting jobs of 120 KB
