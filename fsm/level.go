@@ -8,7 +8,7 @@ const FeatureLevel = 18
 // numbers are stored in logs and snapshots, so they never change.
 //
 // A level is closed once a release has it: nodes of that release claim to understand all of it.
-// Level 17 is part of release 0.8.0, and level 18 is still open.
+// Level 18 is part of release 0.9.0, so the next change opens level 19.
 //
 // Packages proto and workerd may not import fsm, and repeat the numbers that they need. The
 // levels of job options are in proto/jobkind/features.go.
