@@ -122,9 +122,11 @@ func (o *oclusterOptions) gatewayConfig(e *cmdenv.Env) (c gateway.Config, err er
 	c.Show = func(w io.Writer, v *pb.PoolView) error {
 		return ui.Text{W: w, Now: e.Now(), Whole: true}.Print(v, func(t *ui.Table) { showPoolView(t, v, jobview.FormatID) })
 	}
-	c.Logger = hclog.New(&hclog.LoggerOptions{
-		Name: "ocluster", Level: hclog.LevelFromString(o.logLevel), JSONFormat: o.logJSON, Output: e.Stderr,
-		TimeFormat: "2006-01-02T15:04:05.000Z07:00",
+	c.Logger = e.OpenDaemonLog(func(w io.Writer) hclog.Logger {
+		return hclog.New(&hclog.LoggerOptions{
+			Name: "ocluster", Level: hclog.LevelFromString(o.logLevel), JSONFormat: o.logJSON, Output: w,
+			TimeFormat: "2006-01-02T15:04:05.000Z07:00",
+		})
 	})
 	return c, nil
 }

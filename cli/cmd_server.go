@@ -50,7 +50,7 @@ func newServer(e *cmdenv.Env) *cobra.Command {
 			cfg.ReportSettings = setup.Machine{Root: "/"}.NewSettingsReporter(c.Flags(), newAgentFlags)
 			ctx, stop := signal.NotifyContext(c.Context(), syscall.SIGINT, syscall.SIGTERM)
 			defer stop()
-			log := cfg.NewLogger(e.Stderr)
+			log := e.OpenDaemonLog(cfg.NewLogger)
 			defer cmdenv.IgnoreSIGHUP(func() {
 				log.Info("ignored SIGHUP: the node reads renewed certificates without it, and other settings need a restart")
 			})()
@@ -58,6 +58,7 @@ func newServer(e *cmdenv.Env) *cobra.Command {
 			// nodes.
 			cfg.Unreadable = func(err error) {
 				cmdenv.PrintError(e.Stderr, err)
+				e.FlushDaemonLog()
 				os.Exit(cmdenv.ExitUsage)
 			}
 			err := scheduler.Run(ctx, cfg, log)

@@ -22,6 +22,7 @@ import (
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/cmdline"
 	"github.com/weirbuild/weir/cli/internal/snapshots"
+	"github.com/weirbuild/weir/internal/logqueue"
 	"github.com/weirbuild/weir/internal/s3"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
@@ -96,7 +97,10 @@ func (o *agentOptions) run(ctx context.Context, e *cmdenv.Env) error {
 	signal.Notify(requests, syscall.SIGHUP)
 	defer signal.Stop(requests)
 	registry := prometheus.NewRegistry()
-	log := hclog.New(&hclog.LoggerOptions{Name: "backup", Output: e.Stderr, TimeFormat: "2006-01-02T15:04:05.000Z07:00"})
+	registry.MustRegister(logqueue.DroppedLines)
+	log := e.OpenDaemonLog(func(w io.Writer) hclog.Logger {
+		return hclog.New(&hclog.LoggerOptions{Name: "backup", Output: w, TimeFormat: "2006-01-02T15:04:05.000Z07:00"})
+	})
 	agent := &backups.Agent{Interval: o.every, Keep: o.keep, Store: store, Cluster: agentCluster{cl}, Log: log, Metrics: backups.NewMetrics(registry),
 		ReadNodeSpace: backups.ReadNodeSpace, Requests: requests}
 	stop, err := o.serveMetrics(agent, registry)

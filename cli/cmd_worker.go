@@ -63,6 +63,7 @@ func newWorker(e *cmdenv.Env) *cobra.Command {
 			}
 			restart, err := runWorker(c, e, cfg, x)
 			if err == nil && restart {
+				e.FlushDaemonLog()
 				err = again.ExecSelf()
 			}
 			return err
@@ -104,7 +105,7 @@ func checkClientNames(flag string, names []string) error {
 // runWorker runs the worker until it has stopped. restart is true if it should be started
 // again.
 func runWorker(c *cobra.Command, e *cmdenv.Env, cfg workerd.Config, x *engines.Engines) (restart bool, err error) {
-	log := cfg.NewLogger(e.Stderr)
+	log := e.OpenDaemonLog(cfg.NewLogger)
 	w, err := workerd.Open(cfg, x.Build, log)
 	if err != nil {
 		x.Close()

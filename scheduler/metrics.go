@@ -5,6 +5,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/collectors"
 
 	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/internal/logqueue"
 	"github.com/weirbuild/weir/scheduler/internal/state"
 )
 
@@ -12,7 +13,7 @@ import (
 // process.
 func newRegistry() *prometheus.Registry {
 	r := prometheus.NewRegistry()
-	r.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
+	r.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}), logqueue.DroppedLines)
 	return r
 }
 

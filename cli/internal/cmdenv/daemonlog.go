@@ -1,0 +1,24 @@
+package cmdenv
+
+import (
+	"io"
+
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/weirbuild/weir/internal/logqueue"
+)
+
+// OpenDaemonLog returns a logger for standard error. From now on, no write to Stderr waits for its
+// reader, not even that of the command's last error.
+func (e *Env) OpenDaemonLog(newLogger func(io.Writer) hclog.Logger) hclog.Logger {
+	e.Stderr = logqueue.New(e.Stderr, newLogger)
+	return newLogger(e.Stderr)
+}
+
+// FlushDaemonLog waits briefly for the last lines of a daemon's log. Call it before the process
+// exits or replaces itself.
+func (e *Env) FlushDaemonLog() {
+	if queue, ok := e.Stderr.(*logqueue.Queue); ok {
+		queue.Flush()
+	}
+}
