@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"net/url"
 	"strings"
+	"sync"
 
 	"github.com/minio/minio-go/v7"
 	"github.com/minio/minio-go/v7/pkg/s3utils"
@@ -19,11 +20,15 @@ const Scheme = "s3://"
 
 // Place is a prefix in a bucket, and a client for its server.
 type Place struct {
-	Client  *minio.Client
-	Options minio.Options // the options that Client was created with
+	Options minio.Options // as configured; Call may have found another region
 	Host    string
 	Bucket  string
 	Prefix  string // empty, or ends with a slash
+
+	mu          sync.Mutex
+	client      *minio.Client
+	region      string // of client
+	hasAnswered bool
 }
 
 // Options configures access to a bucket. Empty fields default to the settings of AWS's own tools.
@@ -73,7 +78,8 @@ func Open(place string, o Options) (*Place, error) {
 	if s.Options.Creds, err = findKeys(); err != nil {
 		return nil, err
 	}
-	if s.Client, err = minio.New(s.Host, &s.Options); err != nil {
+	s.region = s.Options.Region
+	if s.client, err = minio.New(s.Host, &s.Options); err != nil {
 		return nil, fmt.Errorf("--s3-endpoint: %w", err)
 	}
 	return s, nil

@@ -19,7 +19,7 @@ import (
 
 // S3 is a Store backed by a prefix in a bucket. Only ReadStart is safe for concurrent use.
 type S3 struct {
-	s3.Place
+	*s3.Place
 	unconditional bool // the server has no conditional writes
 }
 
@@ -29,42 +29,20 @@ func OpenS3(name string, o s3.Options) (*S3, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &S3{Place: *place}, nil
-}
-
-// followRegion switches to the bucket's region if err names a different one, and reports whether it did.
-func (s *S3) followRegion(err error) bool {
-	answer, _ := errors.AsType[minio.ErrorResponse](err)
-	if answer.Region == "" || answer.Region == s.Options.Region {
-		return false
-	}
-	s.Options.Region = answer.Region
-	client, err := minio.New(s.Host, &s.Options)
-	if err == nil {
-		s.Client = client
-	}
-	return err == nil
+	return &S3{Place: place}, nil
 }
 
 // List implements Store.
-func (s *S3) List(ctx context.Context) ([]string, error) {
-	names, err := s.listObjects(ctx)
-	if s.followRegion(err) {
-		return s.listObjects(ctx)
-	}
-	return names, err
-}
-
-func (s *S3) listObjects(ctx context.Context) (names []string, err error) {
-	for object := range s.Client.ListObjectsIter(ctx, s.Bucket, minio.ListObjectsOptions{Prefix: s.Prefix}) {
-		if object.Err != nil {
-			return nil, object.Err
-		}
+func (s *S3) List(ctx context.Context) (names []string, err error) {
+	err = s.VisitObjects(ctx, minio.ListObjectsOptions{Prefix: s.Prefix}, func(object minio.ObjectInfo) {
 		if !strings.HasSuffix(object.Key, "/") {
 			names = append(names, strings.TrimPrefix(object.Key, s.Prefix))
 		}
+	})
+	if err != nil {
+		return nil, err
 	}
-	return names, ctx.Err()
+	return names, nil
 }
 
 // Put implements Store. One request stores the whole file or nothing, and leaves no parts behind.
@@ -88,11 +66,7 @@ func (s *S3) Put(ctx context.Context, name string, file io.ReadSeeker, size int6
 	if slices.Contains(names, name) {
 		return ErrExists
 	}
-	if _, err := file.Seek(0, io.SeekStart); err != nil {
-		return err
-	}
-	_, err = s.Client.PutObject(ctx, s.Bucket, s.Prefix+name, file, size, o)
-	return err
+	return s.PutObject(ctx, s.Prefix+name, file, size, o)
 }
 
 // putIfAbsent stores an object only if its name is free. The S3 client repeats a request whose
@@ -106,7 +80,8 @@ func (s *S3) putIfAbsent(ctx context.Context, name string, file io.Reader, size 
 		}
 	}})
 	o.SetMatchETagExcept("*")
-	_, err := s.Client.PutObject(ctx, s.Bucket, s.Prefix+name, file, size, o)
+	// Call would count a request to the wrong region as sent. An earlier listing has found the region.
+	_, err := s.Client().PutObject(ctx, s.Bucket, s.Prefix+name, file, size, o)
 	switch {
 	case minio.ToErrorResponse(err).StatusCode != http.StatusPreconditionFailed:
 		return err
@@ -119,10 +94,7 @@ func (s *S3) putIfAbsent(ctx context.Context, name string, file io.Reader, size 
 // Download copies an object to w. It gives up if the transfer stalls.
 func (s *S3) Download(ctx context.Context, name string, w io.Writer) error {
 	return callWithDeadline(ctx, stallTimeout, func(error) {}, func(ctx context.Context, extend func()) error {
-		body, _, _, err := minio.Core{Client: s.Client}.GetObject(ctx, s.Bucket, s.Prefix+name, minio.GetObjectOptions{})
-		if s.followRegion(err) {
-			body, _, _, err = minio.Core{Client: s.Client}.GetObject(ctx, s.Bucket, s.Prefix+name, minio.GetObjectOptions{})
-		}
+		body, err := s.GetObject(ctx, s.Prefix+name, minio.GetObjectOptions{})
 		if err != nil {
 			return err
 		}
@@ -143,7 +115,7 @@ func MayBeNoObject(err error) bool {
 func (s *S3) ReadStart(ctx context.Context, name string, limit int) ([]byte, error) {
 	var o minio.GetObjectOptions
 	o.Set("Range", fmt.Sprintf("bytes=0-%d", limit-1))
-	body, _, _, err := minio.Core{Client: s.Client}.GetObject(ctx, s.Bucket, s.Prefix+name, o)
+	body, err := s.GetObject(ctx, s.Prefix+name, o)
 	switch {
 	case minio.ToErrorResponse(err).Code == "NoSuchKey":
 		return nil, fs.ErrNotExist
@@ -173,7 +145,7 @@ func (s *S3) Upload(ctx context.Context, name string, file io.ReadSeeker, size i
 
 // Remove implements Store.
 func (s *S3) Remove(ctx context.Context, name string) error {
-	return s.Client.RemoveObject(ctx, s.Bucket, s.Prefix+name, minio.RemoveObjectOptions{})
+	return s.RemoveObject(ctx, s.Prefix+name)
 }
 
 // Location implements Store.

@@ -22,7 +22,7 @@ func TestS3(t *testing.T) {
 		return store
 	}
 	beside := open("s3://backups", "right")
-	testenv.Must(t, beside.Client.MakeBucket(t.Context(), "backups", minio.MakeBucketOptions{}))
+	testenv.Must(t, beside.Client().MakeBucket(t.Context(), "backups", minio.MakeBucketOptions{}))
 	for _, name := range []string{"ci-other", "ci/below/file"} {
 		testenv.Must(t, beside.Put(t.Context(), name, strings.NewReader("x"), 1))
 	}

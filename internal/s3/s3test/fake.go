@@ -24,6 +24,8 @@ type Faults struct {
 	NoCopies     bool // it refuses to copy objects
 	NoAccess     bool // it refuses every request, as for wrong keys
 	HidesMissing bool // it answers 403 for a missing object
+	// Region makes it redirect requests for other regions, and refuse to tell the bucket's location.
+	Region string
 }
 
 // Fake is an in-memory S3 server with a single bucket. It accepts any bucket name and checks no
@@ -87,6 +89,11 @@ func (f *Fake) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	switch data, exists := f.objects[key]; {
 	case f.faults.NoAccess, f.faults.HidesMissing && r.Method == http.MethodGet && key != "" && !exists:
 		writeError(w, http.StatusForbidden, "AccessDenied")
+	case f.faults.Region != "" && query.Has("location"):
+		writeError(w, http.StatusForbidden, "AccessDenied")
+	case f.faults.Region != "" && !strings.Contains(r.Header.Get("Authorization")+query.Get("X-Amz-Credential"), "/"+f.faults.Region+"/"):
+		w.Header().Set("X-Amz-Bucket-Region", f.faults.Region)
+		writeError(w, http.StatusMovedPermanently, "PermanentRedirect")
 	case query.Has("location"):
 		fmt.Fprint(w, "<LocationConstraint/>")
 	case query.Has("list-type"):

@@ -61,7 +61,7 @@ func (k *bucket) putProbe(ctx context.Context, isConditional bool) error {
 	if isConditional {
 		options.SetMatchETagExcept("*")
 	}
-	if _, err := k.Client.PutObject(ctx, k.Bucket, k.probeKey(), strings.NewReader("weir\n"), 5, options); err != nil {
+	if err := k.PutObject(ctx, k.probeKey(), strings.NewReader("weir\n"), 5, options); err != nil {
 		return cmp.Or(context.Cause(ctx), err)
 	}
 	return nil
@@ -75,7 +75,7 @@ func (k *bucket) writeProbe(ctx context.Context, isConditional bool) error {
 	if err := k.putProbe(ctx, isConditional); err != nil {
 		return err
 	}
-	_ = k.Client.RemoveObject(ctx, k.Bucket, k.probeKey(), minio.RemoveObjectOptions{}) // the sweep reports failing deletions
+	_ = k.RemoveObject(ctx, k.probeKey()) // the sweep reports failing deletions
 	return nil
 }
 
@@ -117,11 +117,13 @@ func (k *bucket) signRequest(ctx context.Context, p pieceID, put bool) (*pb.Sign
 		if k.hasConditions(ctx) {
 			signed.Headers = append(signed.Headers, &pb.HttpHeader{Name: "If-None-Match", Value: "*"})
 		}
+	} else if !k.HasAnswered() {
+		k.hasConditions(ctx) // its probe finds the region, which is part of the signature
 	}
 	for _, h := range signed.Headers {
 		headers.Set(h.Name, h.Value)
 	}
-	u, err := k.Client.PresignHeader(ctx, method, k.Bucket, k.key(p), signatureTimeout, nil, headers)
+	u, err := k.Client().PresignHeader(ctx, method, k.Bucket, k.key(p), signatureTimeout, nil, headers)
 	if err != nil {
 		return nil, err
 	}
@@ -133,14 +135,13 @@ func (k *bucket) signRequest(ctx context.Context, p pieceID, put bool) (*pb.Sign
 func (k *bucket) putPiece(ctx context.Context, p pieceID, data *io.SectionReader) error {
 	ctx, cancel := context.WithTimeout(ctx, pieceTimeout)
 	defer cancel()
-	_, err := k.Client.PutObject(ctx, k.Bucket, k.key(p), data, data.Size(), minio.PutObjectOptions{DisableMultipart: true, SendContentMd5: true})
-	return err
+	return k.PutObject(ctx, k.key(p), data, data.Size(), minio.PutObjectOptions{DisableMultipart: true, SendContentMd5: true})
 }
 
 func (k *bucket) downloadPiece(ctx context.Context, p pieceID, w io.Writer) error {
 	ctx, cancel := context.WithTimeout(ctx, pieceTimeout)
 	defer cancel()
-	body, _, _, err := minio.Core{Client: k.Client}.GetObject(ctx, k.Bucket, k.key(p), minio.GetObjectOptions{})
+	body, err := k.GetObject(ctx, k.key(p), minio.GetObjectOptions{})
 	if err != nil {
 		return k.translateMissing(ctx, k.key(p), err)
 	}
@@ -175,8 +176,7 @@ func (k *bucket) adoptPiece(ctx context.Context, p pieceID, clusters []string) e
 	defer cancel()
 	for _, cluster := range clusters {
 		source := k.keyIn(cluster, p.bundle.Id, p.number)
-		_, err := k.Client.CopyObject(ctx, minio.CopyDestOptions{Bucket: k.Bucket, Object: k.key(p)},
-			minio.CopySrcOptions{Bucket: k.Bucket, Object: source})
+		err := k.CopyObject(ctx, source, k.key(p))
 		if err = k.translateMissing(ctx, source, err); !errors.Is(err, errNoObject) {
 			return err
 		}
@@ -187,7 +187,7 @@ func (k *bucket) adoptPiece(ctx context.Context, p pieceID, clusters []string) e
 func (k *bucket) removeObject(ctx context.Context, bundle string, number uint32) error {
 	ctx, cancel := context.WithTimeout(ctx, pieceTimeout)
 	defer cancel()
-	return k.Client.RemoveObject(ctx, k.Bucket, k.keyIn(k.cluster(), bundle, number), minio.RemoveObjectOptions{})
+	return k.RemoveObject(ctx, k.keyIn(k.cluster(), bundle, number))
 }
 
 // objectSizes has the sizes of stored pieces, by bundle and number.
@@ -236,18 +236,18 @@ func (k *bucket) measureObject(ctx context.Context, p pieceID) (int64, error) {
 	defer cancel()
 	var firstByte minio.GetObjectOptions
 	firstByte.Set("Range", "bytes=0-0")
-	body, info, header, err := minio.Core{Client: k.Client}.GetObject(ctx, k.Bucket, k.key(p), firstByte)
+	body, err := k.GetObject(ctx, k.key(p), firstByte)
 	if minio.ToErrorResponse(err).StatusCode == http.StatusRequestedRangeNotSatisfiable {
 		return 0, nil
 	} else if err != nil {
 		return 0, k.translateMissing(ctx, k.key(p), err)
 	}
 	defer body.Close()
-	if _, total, isPart := strings.Cut(header.Get("Content-Range"), "/"); isPart {
+	if _, total, isPart := strings.Cut(body.Header.Get("Content-Range"), "/"); isPart {
 		_, _ = io.CopyN(io.Discard, body, 2) // so that the connection can be used again
 		return strconv.ParseInt(total, 10, 64)
 	}
-	return info.Size, nil
+	return body.Size, nil
 }
 
 // listObjects lists this cluster's pieces whose names begin with prefix. It ignores objects that weir did not make.
@@ -283,12 +283,9 @@ func (k *bucket) visitObjects(ctx context.Context, o minio.ListObjectsOptions, v
 	defer cancel(nil)
 	stall := time.AfterFunc(stallTimeout, func() { cancel(fmt.Errorf("no answer for %v", stallTimeout)) })
 	defer stall.Stop()
-	for object := range k.Client.ListObjectsIter(ctx, k.Bucket, o) {
-		if object.Err != nil && ctx.Err() == nil {
-			return object.Err
-		}
+	err := k.VisitObjects(ctx, o, func(object minio.ObjectInfo) {
 		stall.Reset(stallTimeout)
 		visit(object)
-	}
-	return context.Cause(ctx)
+	})
+	return cmp.Or(context.Cause(ctx), err)
 }

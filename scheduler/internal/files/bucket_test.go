@@ -5,6 +5,7 @@ import (
 	"errors"
 	"net/http"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -144,5 +145,29 @@ func TestBucketThatAnswers403ForMissingObjectsWorks(t *testing.T) {
 	n.fake.SetFaults(s3test.Faults{NoAccess: true})
 	if _, err := n.bucket.measureObject(t.Context(), unknownPiece("a")); err == nil || errors.Is(err, errNoObject) {
 		t.Errorf("wrong credentials give %v", err)
+	}
+}
+
+func TestBucketFollowsItsRegion(t *testing.T) {
+	n := startNode(t, new(s3test.Fake))
+	n.fake.SetFaults(s3test.Faults{Region: "first"})
+	testenv.WaitUntil(t, "a download that is signed for the region", func() bool {
+		n.bucket = newBucket(n.Bucket, n.clusterName) // a slow probe is not repeated for a minute
+		signed, err := n.bucket.signRequest(t.Context(), unknownPiece("a"), false)
+		testenv.Must(t, err)
+		return strings.Contains(signed.Url, "%2Ffirst%2F")
+	})
+	p, ctx := n.storeSource("source"), t.Context()
+	for i, request := range []func() error{
+		func() error { return n.bucket.putProbe(ctx, false) },
+		func() error { return n.bucket.downloadPiece(ctx, p, new(strings.Builder)) },
+		func() error { _, err := n.bucket.listClusters(ctx); return err },
+		func() error { return n.bucket.adoptPiece(ctx, p, []string{n.clusterName()}) },
+		func() error { return n.bucket.removeObject(ctx, p.bundle.Id, p.number) },
+	} {
+		n.fake.SetFaults(s3test.Faults{Region: "region-" + strconv.Itoa(i)})
+		if err := request(); err != nil {
+			t.Errorf("request %d: %v", i, err)
+		}
 	}
 }

@@ -29,10 +29,10 @@ func (k *bucket) readID(ctx context.Context) (string, error) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
-	body, _, _, err := minio.Core{Client: k.Client}.GetObject(ctx, k.Bucket, k.idKey(), minio.GetObjectOptions{})
+	body, err := k.GetObject(ctx, k.idKey(), minio.GetObjectOptions{})
 	if errors.Is(k.translateMissing(ctx, k.idKey(), err), errNoObject) {
 		text := strings.NewReader(rand.Text())
-		_, err = k.Client.PutObject(ctx, k.Bucket, k.idKey(), text, text.Size(), minio.PutObjectOptions{DisableMultipart: true, SendContentMd5: true})
+		err = k.PutObject(ctx, k.idKey(), text, text.Size(), minio.PutObjectOptions{DisableMultipart: true, SendContentMd5: true})
 		return "", err
 	}
 	if err != nil {

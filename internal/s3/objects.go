@@ -1,0 +1,64 @@
+package s3
+
+import (
+	"context"
+	"io"
+	"net/http"
+
+	"github.com/minio/minio-go/v7"
+)
+
+// Object is the answer to GetObject. The caller must close it.
+type Object struct {
+	io.ReadCloser
+	Size   int64
+	Header http.Header
+}
+
+// GetObject begins to download an object. Keys include the prefix, here and in the other methods.
+func (p *Place) GetObject(ctx context.Context, key string, o minio.GetObjectOptions) (object Object, err error) {
+	err = p.Call(func(c *minio.Client) error {
+		body, info, header, err := minio.Core{Client: c}.GetObject(ctx, p.Bucket, key, o)
+		object = Object{body, info.Size, header}
+		return err
+	})
+	return object, err
+}
+
+// PutObject stores data from its start.
+func (p *Place) PutObject(ctx context.Context, key string, data io.ReadSeeker, size int64, o minio.PutObjectOptions) error {
+	return p.Call(func(c *minio.Client) error {
+		if _, err := data.Seek(0, io.SeekStart); err != nil {
+			return err
+		}
+		_, err := c.PutObject(ctx, p.Bucket, key, data, size, o)
+		return err
+	})
+}
+
+// CopyObject copies an object within the bucket.
+func (p *Place) CopyObject(ctx context.Context, from, to string) error {
+	return p.Call(func(c *minio.Client) error {
+		_, err := c.CopyObject(ctx, minio.CopyDestOptions{Bucket: p.Bucket, Object: to}, minio.CopySrcOptions{Bucket: p.Bucket, Object: from})
+		return err
+	})
+}
+
+// RemoveObject deletes an object.
+func (p *Place) RemoveObject(ctx context.Context, key string) error {
+	return p.Call(func(c *minio.Client) error { return c.RemoveObject(ctx, p.Bucket, key, minio.RemoveObjectOptions{}) })
+}
+
+// VisitObjects calls visit for each object of a listing.
+func (p *Place) VisitObjects(ctx context.Context, o minio.ListObjectsOptions, visit func(minio.ObjectInfo)) error {
+	return p.Call(func(c *minio.Client) error {
+		for object := range c.ListObjectsIter(ctx, p.Bucket, o) {
+			if object.Err != nil {
+				return object.Err
+			}
+			o.StartAfter = object.Key // a repeated listing must not visit it again
+			visit(object)
+		}
+		return ctx.Err()
+	})
+}
