@@ -58,7 +58,11 @@ func (p *Pool) wasLost(w *worker, j *job) bool { return slices.Contains(p.lost[j
 // longestIdle returns the worker that has been idle longest. It returns one of the workers that the
 // job uses only as a last resort (see lastResorts) only if no other worker is idle.
 func (p *Pool) longestIdle(idle *btree.BTreeG[*worker], j *job) *worker {
-	return longestIdleBesides(idle, p.lastResorts(j.hint, p.lost[j.id]))
+	lastResorts := p.lastResorts(j.hint, p.lost[j.id])
+	if steady := findIdleSteadyWorker(idle, j, lastResorts); steady != nil {
+		return steady
+	}
+	return longestIdleBesides(idle, lastResorts)
 }
 
 func longestIdleBesides(idle *btree.BTreeG[*worker], lastResorts []string) (longest *worker) {
@@ -87,18 +91,12 @@ func (c *class) avoidsByName(w *worker) bool {
 
 // wouldAvoid reports whether the class's jobs avoid a worker if they have an alternative.
 func (c *class) wouldAvoid(w *worker) bool {
-	return slices.Contains(c.avoid, w.name) || (w.handsBack && c.avoidsHandBack())
-}
-
-// avoidsHandBack reports whether the class's jobs run at most once, so that being handed back would end them.
-// Such a worker is still better than one that has already failed the job.
-func (c *class) avoidsHandBack() bool {
-	return c.features.Has(jobkind.AtMostOnce) && len(c.ownAvoid) == 0
+	return slices.Contains(c.avoid, w.name) || (w.handsBack && c.avoidsHandBack)
 }
 
 // mayAvoidWorkers reports whether the class avoids workers now, or may do so later.
 func (c *class) mayAvoidWorkers() bool {
-	return len(c.avoid) > 0 || c.client != "" || c.avoidsHandBack()
+	return len(c.avoid) > 0 || c.client != "" || c.avoidsHandBack
 }
 
 // isAlternative reports whether a worker can run the class's jobs instead of the workers that the
@@ -139,7 +137,7 @@ func (p *Pool) refitAvoidedWorkers(c *class) {
 
 // listAvoidable returns the sorted names of the workers that the class would avoid.
 func (p *Pool) listAvoidable(c *class) []string {
-	if !c.avoidsHandBack() {
+	if !c.avoidsHandBack {
 		return c.avoid
 	}
 	names := slices.Clone(c.avoid)

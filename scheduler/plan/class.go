@@ -28,6 +28,8 @@ type class struct {
 	jobs       int      // number of jobs in the class, wherever they wait
 	capacity   capacity // cached for Why
 
+	avoidsHandBack bool // see shouldAvoidHandBack
+
 	request *Request  // the jobs' resource limits; nil: they have none, or the pool ignores them
 	best    allotment // the largest part of request that any worker can give
 
@@ -89,6 +91,8 @@ func (p *Pool) classOf(n Need) *class {
 		idleReady:   newTree(waitedLonger),
 		idlePartial: newTree(waitedLonger),
 		deadlines:   newTree(deadlineLess),
+
+		avoidsHandBack: n.avoidsHandBack,
 	}
 	if n.Request != nil {
 		c.request = n.Request

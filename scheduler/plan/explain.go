@@ -90,7 +90,8 @@ func (p *Pool) explainDetails(j *job) []string {
 			"then a worker keeps slots free for this one (--wide-after)",
 			(time.Duration(left)*time.Millisecond + time.Second - 1).Truncate(time.Second))}
 	}
-	return slices.Concat(p.explainTurn(j), p.explainExtraSlots(j.class), p.explainAvoided(j.class), p.explainInactiveWorkers())
+	return slices.Concat(p.explainTurn(j), p.explainExtraSlots(j.class), p.explainAvoided(j.class),
+		p.explainHandBackAvoidance(j), p.explainInactiveWorkers())
 }
 
 // capacity describes the workers that can run a class's jobs, and how busy those workers are.
@@ -124,9 +125,6 @@ func (p *Pool) explainAvoided(c *class) (lines []string) {
 			}
 			lines = append(lines, fmt.Sprintf("avoids worker %q, %s, while other workers can run it", name, why))
 		}
-	}
-	if len(c.alternatives) > 0 && len(p.listAvoidable(c)) > len(c.avoid) {
-		lines = append(lines, "runs at most once, so it avoids workers with --hand-back while other workers can run it")
 	}
 	return lines
 }

@@ -20,7 +20,8 @@ type Need struct {
 	Interactive bool             // the job may use a worker's extra slots
 	Request     *Request         // the job's resource limits; nil: none
 
-	client string // set by needOf: the job also avoids this client's suspects
+	client         string // set by needOf: the job also avoids this client's suspects
+	avoidsHandBack bool   // set by needOf
 }
 
 // Job holds the properties of a queued job that affect decisions.
@@ -29,6 +30,7 @@ type Job struct {
 	Urgent    bool
 	FairStart int64 // ms
 	QueuedAt  int64 // when it was submitted, or its last attempt ended, in ms
+	WaitLimit int64 // ms; 0: none
 	Client    string
 	Hint      string // cache hint; empty: none
 	Priority  uint32 // orders the job among its client's jobs
@@ -72,6 +74,7 @@ type job struct {
 	awaited        *expectedWorker // the worker that it is kept for while it is awaiting
 	cost           int64           // what the job adds to its worker's workload while it is reserved
 	queuedAt       int64           // see Job.QueuedAt
+	waitLimit      int64           // see Job.WaitLimit
 	reservedAt     int64           // when the job began to wait for a cache, in ms; 0: not yet
 	deadline       int64           // for a reserved job: the time from which any idle worker may take it, in ms; 0: never
 	waitEnd        int64           // when the job stops waiting for a cache even in a full pool, in ms; 0: it has not waited yet
@@ -99,6 +102,7 @@ func (p *Pool) originalJob(j *job) *Job {
 		Urgent:      j.urgent,
 		FairStart:   j.stateFairStart,
 		QueuedAt:    p.toClusterTime(j.queuedAt),
+		WaitLimit:   j.waitLimit,
 		Client:      j.client,
 		Hint:        j.hint,
 		Priority:    j.priority,
@@ -190,6 +194,9 @@ func (n Need) classKey() string {
 	if n.Features != 0 {
 		key = append(key, "\x00\x00\x00"...)
 		key = strconv.AppendUint(key, uint64(n.Features), 16)
+	}
+	if n.avoidsHandBack {
+		key = append(key, "\x00-"...)
 	}
 	if n.Interactive {
 		key = append(key, "\x00+"...)

@@ -90,6 +90,7 @@ type Pool struct {
 	prioritized      int                    // jobs with a priority
 	lost             map[fsm.JobID][]string // workers that were lost while they ran a job
 	interactive      map[fsm.JobID]*job     // those of jobs that are interactive
+	avoidingHandBack *btree.BTreeG[*job]    // those that avoid workers with --hand-back, by the time at which that ends
 	mayFillExtraSlot bool                   // something has changed since fillExtraSlot last found nothing
 	classes          map[string]*class
 	sweepAt          int // the number of classes at which the empty ones are removed
@@ -131,22 +132,23 @@ type Pool struct {
 func New(policy Policy, history History) *Pool {
 	p := &Pool{
 		policy: policy, history: history, paused: true, sweepAt: minSweepClasses, capacityGeneration: 1,
-		jobs:          map[fsm.JobID]*job{},
-		lost:          map[fsm.JobID][]string{},
-		interactive:   map[fsm.JobID]*job{},
-		classes:       map[string]*class{},
-		usages:        usageTable{byClient: map[string]*usage{}, rates: map[string]float64{}},
-		limits:        newLimitTable(policy),
-		gathering:     newGathering(),
-		workers:       map[string]*worker{},
-		leases:        map[fsm.LeaseID]*lease{},
-		absent:        absences{},
-		returning:     absences{},
-		expected:      expectedWorkers{byName: map[string]*expectedWorker{}},
-		pendingCaches: pendingCaches{warming: map[string][]string{}, builds: map[cacheKey]*lease{}},
-		cacheWaits:    newTree(waitEndLess),
-		failedCaches:  failures.Caches{},
-		suspects:      map[string]suspects{},
+		jobs:             map[fsm.JobID]*job{},
+		lost:             map[fsm.JobID][]string{},
+		avoidingHandBack: newTree(handBackAvoidanceLess),
+		interactive:      map[fsm.JobID]*job{},
+		classes:          map[string]*class{},
+		usages:           usageTable{byClient: map[string]*usage{}, rates: map[string]float64{}},
+		limits:           newLimitTable(policy),
+		gathering:        newGathering(),
+		workers:          map[string]*worker{},
+		leases:           map[fsm.LeaseID]*lease{},
+		absent:           absences{},
+		returning:        absences{},
+		expected:         expectedWorkers{byName: map[string]*expectedWorker{}},
+		pendingCaches:    pendingCaches{warming: map[string][]string{}, builds: map[cacheKey]*lease{}},
+		cacheWaits:       newTree(waitEndLess),
+		failedCaches:     failures.Caches{},
+		suspects:         map[string]suspects{},
 	}
 	p.rule = p.newRule()
 	p.failures = failures.NewTracker(trackerView{p})
@@ -193,6 +195,7 @@ func (p *Pool) Advance(now int64) {
 	}
 	p.endElectionGrace()
 	p.endCacheWaits()
+	p.endHandBackAvoidance()
 	p.reviewSuspects()
 	p.advanceHeldBack()
 	p.mayFillExtraSlot = true
@@ -219,7 +222,7 @@ func (p *Pool) searchIfDue() {
 
 // NeedsTick reports whether the passing of time alone may lead to a decision.
 func (p *Pool) NeedsTick() bool {
-	if (len(p.returning)+len(p.expected.byName) > 0 && p.queued > 0) || p.avoidsSuspects() {
+	if (len(p.returning)+len(p.expected.byName) > 0 && p.queued > 0) || p.avoidsSuspects() || p.avoidingHandBack.Len() > 0 {
 		return true
 	}
 	return p.needsSearch() || p.hasPausedHeldBack() || len(p.interactive) > 0 ||
@@ -253,6 +256,7 @@ func (p *Pool) Reset() {
 	p.limits.reset()
 	p.usages.reset(p.now)
 	p.cacheWaits.Clear()
+	p.avoidingHandBack.Clear()
 	clear(p.interactive)
 	clear(p.expected.byName)
 	p.gathering.reset()

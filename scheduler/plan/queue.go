@@ -29,6 +29,7 @@ func (p *Pool) addJob(j Job) *job {
 		hint:           j.Hint,
 		class:          p.classOf(p.needOf(j)),
 		queuedAt:       p.fromClusterTime(j.QueuedAt),
+		waitLimit:      j.WaitLimit,
 		priority:       j.Priority,
 		key:            j.Concurrency,
 		keyMax:         int(j.AtMost),
@@ -42,6 +43,9 @@ func (p *Pool) addJob(j Job) *job {
 	r.usage.jobs.Load(r)
 	if r.class.interactive {
 		p.interactive[j.ID] = r
+	}
+	if r.class.avoidsHandBack {
+		p.avoidingHandBack.Set(r)
 	}
 	p.countPriority(r)
 	lost := p.lostOrFailed(j)
@@ -83,6 +87,7 @@ func (p *Pool) forgetJob(j *job) {
 	j.undoTrade()
 	j.class.jobs--
 	j.usage.jobs.Delete(j)
+	p.avoidingHandBack.Delete(j)
 	delete(p.interactive, j.id)
 	delete(p.jobs, j.id)
 	delete(p.lost, j.id)

@@ -124,6 +124,7 @@ func (p *Pool) needOf(j Job) Need {
 	if len(p.suspects[j.Client].all) > 0 && !j.Need.Interactive && !jobkind.IsWorkspaceHint(j.Hint) {
 		j.Need.client = j.Client
 	}
+	j.Need.avoidsHandBack = p.shouldAvoidHandBack(j)
 	return j.Need
 }
 
