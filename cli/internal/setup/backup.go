@@ -55,6 +55,9 @@ func (m Machine) installAgentConfig(text string) error {
 	if text == "" || len(have) > 0 || err != nil {
 		return err
 	}
+	if err := m.protectEnvFile(backupEnvFile); err != nil {
+		return err
+	}
 	// Chmod sets the mode regardless of the umask.
 	if err := errors.Join(os.MkdirAll(m.underRoot(backupConfigDir), 0o755), os.Chmod(m.underRoot(backupConfigDir), 0o755)); err != nil {
 		return err
@@ -67,14 +70,18 @@ func (m Machine) installAgentConfig(text string) error {
 // distinguishes an interrupted installation from an agent that was turned off. printf is a shell
 // builtin, so the capability never appears in a process's arguments.
 const installBackupAgent = `put() { rm -f "$4.new"; printf %s "$1" | install -o "$2" -m "$3" /dev/stdin "$4.new"; sync "$4.new"; mv -f "$4.new" "$4"; }
-if [ "$(systemctl show --property LoadState --value weir-backup)" = not-found ]; then
+open_dir() {
+	[ ! -e ` + backupEnvFile + ` ] || [ "$(stat -Lc %a ` + backupConfigDir + `)" = 755 ] || chmod go= ` + backupEnvFile + `
 	install -d -m 755 ` + backupConfigDir + `
+}
+if [ "$(systemctl show --property LoadState --value weir-backup)" = not-found ]; then
+	open_dir
 	touch ` + backupConfigDir + `/unfinished
 elif ! grep -qs '^# From weir setup' ` + backupUnit + `; then
 	echo "kept the service weir-backup, which is masked or not from weir setup"
 	exit 0
 fi
-install -d -m 755 ` + backupConfigDir + `
+open_dir
 [ -e ` + backupConfig + ` ] || put "$settings" root 644 ` + backupConfig + `
 if [ ! -e ` + backupCap + ` ] || ! printf %s "$capability" | cmp -s - ` + backupCap + `; then
 	put "$capability" weir 600 ` + backupCap + `

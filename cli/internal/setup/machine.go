@@ -118,7 +118,7 @@ func (m Machine) installConfig(c config, isEdited bool) error {
 }
 
 // makeConfigDir makes the directory of the configuration, or lets the services enter one that root has made
-// under a strict umask. The files in it keep their modes.
+// under a strict umask.
 func (m Machine) makeConfigDir() error {
 	dir := m.underRoot(configDir)
 	info, err := os.Stat(dir)
@@ -126,6 +126,9 @@ func (m Machine) makeConfigDir() error {
 		return errors.Join(os.MkdirAll(dir, 0o755), os.Chmod(dir, 0o755)) // Chmod ignores the umask
 	}
 	if err != nil || info.Mode()&0o011 != 0 {
+		return err
+	}
+	if err := errors.Join(m.protectEnvFile(nodeEnvFile), m.protectEnvFile(backupEnvFile)); err != nil {
 		return err
 	}
 	m.Notify("let the services enter %s", configDir)

@@ -237,3 +237,36 @@ func TestServicesMayEnterAPrivateConfigDir(t *testing.T) {
 		t.Errorf("the directory is %v, %v", info, err)
 	}
 }
+
+func TestOpeningTheConfigDirExposesNoVariables(t *testing.T) {
+	m := newMachine(t, nodeEnvFile, "A=b", backupEnvFile, "A=b")
+	files := []string{m.underRoot(nodeEnvFile), m.underRoot(backupEnvFile)}
+	for _, file := range files {
+		wantError(t, os.Chmod(file, 0o644), "")
+	}
+	wantError(t, os.Chmod(m.underRoot(configDir), 0o700), "")
+	wantError(t, m.makeConfigDir(), "")
+	for _, file := range files {
+		if info, err := os.Stat(file); err != nil || info.Mode().Perm() != 0o600 {
+			t.Errorf("%s is %v, %v", file, info, err)
+		}
+	}
+}
+
+func TestUnclosedQuoteIsFound(t *testing.T) {
+	for text, isUnclosed := range map[string]bool{
+		"A=\"SECRET\n":                  true,
+		"A='SECRET\nB=c\n":              true,
+		"A=\"SECRET\nB=\"c\"\n":         true,
+		"A=\"SECRET\\\"":                true,
+		"A=it's\nB=\"c\\\"d\"\n":        false,
+		"A=\"two\nbGluZXM=\"\nB='\"'\n": false,
+	} {
+		warnings, err := CheckEnvFiles(newRootedShell(t, newMachine(t, nodeEnvFile, text)))
+		wantError(t, err, "")
+		said := strings.Join(warnings, "")
+		if strings.Contains(said, "unclosed quote") != isUnclosed || strings.Contains(said, "SECRET") || strings.Contains(said, "misreads") {
+			t.Errorf("of %q, set-up says %q", text, said)
+		}
+	}
+}
