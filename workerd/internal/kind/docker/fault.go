@@ -4,6 +4,7 @@ package docker
 
 import (
 	"cmp"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -32,7 +33,7 @@ func classifyError(reason, of string) error {
 	if code := exitCode(reason); code != 0 {
 		return &jobfault.Failure{Text: reason, ExitCode: code}
 	}
-	if of == "" || isPermanentFailure(reason) {
+	if of == "" || isPermanentFailure(withoutNames(reason, of)) {
 		return &jobfault.Failure{Text: reason, Remote: of}
 	}
 	return &TransientError{Text: reason, Remote: of}
@@ -63,7 +64,8 @@ var (
 	deniedPattern = lazyregexp.New(
 		`(?i): 40[13] (unauthorized|forbidden)|authentication required|no basic auth credentials|insufficient_scope|access denied|denied: requested access|unauthorized: `)
 	// retryablePattern matches answers after which the build may succeed later, or on another worker.
-	retryablePattern = lazyregexp.New(`(?i)status.*: (5[0-9][0-9]|429|408)\b|response status (5[0-9][0-9]|429|408)\b|toomanyrequests`)
+	retryablePattern = lazyregexp.New(`(?i)(status.*: |(status|code|http)\W{1,3})(5[0-9][0-9]|429|408)\b|toomanyrequests|` +
+		`\b(5[0-9][0-9]|429|408)\W{1,2}(too many requests|internal server|bad gateway|service|gateway time|request time)`)
 	// refusalPattern matches the protocol's codes for a refusal, as engines print them. They leave out the status.
 	refusalPattern = lazyregexp.New(`(?:^|: )(denied|unauthorized|unsupported|(?:tag|name|manifest|size) invalid)(?::|$)`)
 	// uncodedRefusalPattern matches a refusal of which Docker prints neither status nor code. A rate limit looks
@@ -75,6 +77,26 @@ var (
 	// noSuchHostPattern matches a failed name lookup: the host does not exist, or the network is down.
 	noSuchHostPattern = lazyregexp.New(`no such host`)
 )
+
+// wordPattern matches a word, the name of an image or a URL, with its opening quote if it has one.
+var wordPattern = lazyregexp.New(`['"]?\w(?:[\w.:/@%?=&+-]*\w)?`)
+
+// withoutNames blanks out URLs and the names of images in an engine's message, so that no pattern takes a name
+// for the registry's answer. remote is what the engine was transferring.
+func withoutNames(reason, remote string) string {
+	parts := strings.FieldsFunc(remote, func(r rune) bool { return strings.ContainsRune("/:@", r) })
+	reason = strings.ReplaceAll(reason, "push "+remote+": ", "push: ")
+	return wordPattern.ReplaceAllStringFunc(reason, func(word string) string {
+		// A registry may repeat a part of the name. A plain word such as "denied" stays, since it can
+		// also be the answer.
+		start, _, _ := strings.Cut(strings.TrimLeft(word, `'"`), ":")
+		isPartOfName := slices.Contains(parts, start) && strings.ContainsAny(word, `'":._-`)
+		if isPartOfName || strings.ContainsAny(word, "/@") {
+			return "NAME"
+		}
+		return word
+	})
+}
 
 // findRefusal returns the kind of a registry's refusal, or "" if the failure may be an outage. The rest
 // of the text may differ each time, by the id of a request or a layer.
@@ -96,7 +118,7 @@ func isPermanentFailure(reason string) bool {
 // addLoginAdvice returns the text of a failure, with advice if a registry denied access. withheld
 // says why the job did not get the worker's logins, or is "" if it did.
 func addLoginAdvice(err error, f *jobfault.Failure, own *logins.Set, withheld string) string {
-	if f.ExitCode != 0 || !deniedPattern.MatchString(f.Text) {
+	if f.ExitCode != 0 || !deniedPattern.MatchString(withoutNames(f.Text, f.Remote)) {
 		return err.Error()
 	}
 	advice := "check the name, or give the job credentials for the registry with --secret docker-config:FILE"

@@ -148,3 +148,28 @@ func TestOnlyClearRefusalsEndTheRetries(t *testing.T) {
 		}
 	}
 }
+
+func TestImageNameNeverDecidesARetry(t *testing.T) {
+	for answer, isRetried := range map[string]bool{
+		"denied: its own words":                        false,
+		"denied: 500 MB are not enough for team/WORD":  false,
+		"tag invalid: the tag 'WORD' exists in 'WORD'": false,
+		"unexpected status from PUT request to https://example.org/v2/team/WORD/manifests/WORD: 403 Forbidden": false,
+		`Put "https://example.org/v2/team/WORD/manifests/WORD": EOF`:                                           true,
+		"unknown: slow down with WORD:WORD":                                                                    true,
+		"denied: rate limit reached":                                                                           true,
+		"denied: 502 Bad Gateway":                                                                              true,
+		"denied: requested access is refused (HTTP 429)":                                                       true,
+		"unauthorized: the token service gave status 503":                                                      true,
+		`error parsing HTTP 503 response body: "backend not found"`:                                            true,
+	} {
+		for _, word := range []string{"app", "ratelimit", "toomanyrequests", "unavailable", "unauthorized", "denied", "immutable", "status-503", "503"} {
+			image := "example.org/team/" + word + ":" + word
+			reason := "push " + image + ": " + strings.ReplaceAll(answer, "WORD", word)
+			_, isTransient := classifyError(reason, image).(*TransientError)
+			if got := isTransient && findRefusal(withoutNames(reason, image)) == ""; got != isRetried {
+				t.Errorf("%q is retried: %v", reason, got)
+			}
+		}
+	}
+}

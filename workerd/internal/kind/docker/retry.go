@@ -49,11 +49,12 @@ func (e *Executor) retryTransient(ctx context.Context, out io.Writer, do func() 
 		if !ok {
 			return err
 		}
+		answer := withoutNames(transient.Text, transient.Remote)
 		if !e.available.checkRegistryDown(ctx, transient.Remote) {
 			failures++
-			refusal = findRefusal(transient.Text)
+			refusal = findRefusal(answer)
 		}
-		if noSuchHostPattern.MatchString(transient.Text) && !e.available.isKnownRegistry(transient.Remote) {
+		if noSuchHostPattern.MatchString(answer) && !e.available.isKnownRegistry(transient.Remote) {
 			lookupFailures++
 		}
 		switch {
@@ -63,7 +64,7 @@ func (e *Executor) retryTransient(ctx context.Context, out io.Writer, do func() 
 			return &jobfault.Failure{Text: transient.Text}
 		case transient.Remote == "" && failures == engineTries:
 			return &jobfault.Failure{Text: transient.Text} // this build makes the engine disconnect
-		case failures == registryTries && !retryablePattern.MatchString(transient.Text):
+		case failures == registryTries && !retryablePattern.MatchString(answer):
 			return err
 		}
 		return &outage.Error{Service: transient.serviceName(), Err: err}
