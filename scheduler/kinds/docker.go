@@ -57,6 +57,7 @@ var docker = Kind{
 			if slices.ContainsFunc(*pushes, isBlank) {
 				s.Warnings = append(s.Warnings, "--push is empty, so it pushes nothing")
 			}
+			s.Warnings = append(s.Warnings, warnOfBrokenLabels(*labels)...)
 			for _, text := range splitLines(*labels) {
 				name, value, _ := strings.Cut(text, "=")
 				d.ImageLabels = append(d.ImageLabels, &pb.Label{Name: strings.TrimSpace(name), Value: value})
@@ -93,6 +94,20 @@ func BuildArgs(texts []string, lookup func(name string) (string, bool)) (args []
 		}
 	}
 	return args
+}
+
+// warnOfBrokenLabels returns a warning for each line without "=" in a list of labels. Such a line is usually
+// the rest of a value with a line break.
+func warnOfBrokenLabels(values []string) (warnings []string) {
+	for _, value := range values {
+		lines := splitLines([]string{value})
+		for _, line := range lines {
+			if len(lines) > 1 && !strings.Contains(line, "=") {
+				warnings = append(warnings, fmt.Sprintf(`--image-label: the line %.40q has no "=", so it becomes a label of its own; keep each value on one line`, line))
+			}
+		}
+	}
+	return warnings
 }
 
 func isBlank(text string) bool { return strings.TrimSpace(text) == "" }

@@ -91,4 +91,5 @@ func TestImageRecipes(t *testing.T) {
 	checkImage("tested", "amd64", w.runRecipe("github-image-tested.yml", registry+"/team/tested", buildx, 3, 0))
 	w.newRunner().checkScript(`weir run --ci auto --detach --dockerfile Dockerfile --push "" --label org.opencontainers.image.title=a`,
 		0, "--push is empty", "use --image-label")
+	w.newRunner().checkScript("weir run --ci auto --detach --dockerfile Dockerfile --image-label 'description=two\nlines'", 0, `"lines" has no "="`)
 }
