@@ -30,4 +30,5 @@ jobs:
       - uses: actions/setup-go@v5
         with:
           go-version: stable
-      - run: go run golang.org/x/vuln/cmd/govulncheck@v1.10.0 ./...
+      - name: Check the toolchain that go.mod names
+        run: GOTOOLCHAIN=$(sed -n 's/^toolchain //p' go.mod) go run golang.org/x/vuln/cmd/govulncheck@v1.10.0 ./...
