@@ -5,6 +5,8 @@ import (
 	"slices"
 	"testing"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/weirbuild/weir/fsm"
 	"github.com/weirbuild/weir/fsm/fsmtest"
 	"github.com/weirbuild/weir/proto/pb"
@@ -105,5 +107,26 @@ func TestUndoOfAnOlderRestoreNeedsAllBundles(t *testing.T) {
 	s.restoreUndoably(empty)
 	if !s.UndoNeedsBundle(id) {
 		t.Error("the bundle that the first restore displaced is given up")
+	}
+}
+
+func TestMissingArtifactsHaveOneReason(t *testing.T) {
+	for _, c := range []struct {
+		patterns      []string
+		message, want string
+	}{
+		{nil, "exit code 1", "artifacts: it was submitted without --artifact"},
+		{[]string{"out"}, "the worker was restarted", "artifacts: the worker was restarted; see weir logs"},
+	} {
+		s := newBundleState(t, nil)
+		spec, err := proto.Marshal(&pb.JobSpec{Artifacts: c.patterns})
+		if err != nil {
+			t.Fatal(err)
+		}
+		job := s.startJob("ci", func(submit *pb.SubmitJob) { submit.Spec = spec })
+		finish := fsmtest.Finish(job.Lease, s.holder, pb.OutcomeKind_OUTCOME_FAILED)
+		finish.GetFinishAttempt().Outcome.Message = c.message
+		s.mustApply(finish)
+		s.wantRefusal(fsmtest.DeleteArtifacts(job.Job), fsm.NotFound, c.want)
 	}
 }

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/weirbuild/weir/proto/pb"
 )
 
@@ -128,15 +130,22 @@ func (s *State) ArtifactsOf(id JobID) (*Bundle, *Refusal) {
 	case j.HasLostArtifacts():
 		return nil, refusal(NotFound, "job %d has no artifacts: they were lost in a recovery, or when its lease ended; run the job again", id)
 	case j.Artifacts() == nil:
-		return nil, refusal(NotFound,
-			"job %d has no artifacts: "+
-				"it was submitted without --artifact, no file matched, or they could not be stored; see weir logs %[1]d", id)
+		return nil, refusal(NotFound, "job %d has no artifacts: %s", id, explainMissingArtifacts(j))
 	}
 	b, ok := s.bundles.get(j.Artifacts().Bundle)
 	if !ok {
 		return nil, refusal(Expired, "the artifacts of job %d have expired after pool %s's --keep-files-for; run the job again", id, j.Pool)
 	}
 	return b, nil
+}
+
+// explainMissingArtifacts says why a finished job has never had artifacts.
+func explainMissingArtifacts(j *Job) string {
+	var spec pb.JobSpec
+	if proto.Unmarshal(j.Spec, &spec) == nil && len(spec.Artifacts) == 0 && spec.Workspace == nil {
+		return "it was submitted without --artifact"
+	}
+	return fmt.Sprintf("%s; see weir logs %d", cmp.Or(shownOutcome(j).GetMessage(), "its build left none"), j.ID)
 }
 
 // deleteArtifacts removes the artifacts of a finished job before they expire.
