@@ -1,8 +1,12 @@
 package copies
 
 import (
+	"cmp"
+	"fmt"
 	"strings"
 	"time"
+
+	"github.com/weirbuild/weir/internal/bytesize"
 )
 
 // Limits on the idle copies of all branches together.
@@ -11,6 +15,10 @@ const (
 	maxBranchBytes  = 20 << 30
 	maxBranchCopies = 1000
 )
+
+// BranchMinFree is the free space below which a worker keeps no copy of a branch. It is well above
+// the 2 GiB below which a node on the same disk refuses files.
+const BranchMinFree = 4 << 30
 
 // branchMark separates a scope from a branch. The branch is part of Key.Scope, because an older release
 // would ignore a field of its own, and give the copy to any job.
@@ -29,6 +37,14 @@ func (k Key) WithoutBranch() Key {
 }
 
 func (k Key) isOnBranch() bool { return strings.Contains(k.Scope, branchMark) }
+
+// describeCopy names a copy in a note about what the worker has done with it.
+func (k Key) describeCopy() string {
+	if k.isOnBranch() {
+		return "this branch's copy"
+	}
+	return "its copy"
+}
 
 // compareWorth orders copies from the first to be removed to the last: those of branches, and then
 // the others, each from the least recently used.
@@ -55,4 +71,23 @@ func (s *Store) discardSurplusOfBranches() {
 			s.DiscardCopies(s.RemoveIdle(func(other *Copy) bool { return other == c })...)
 		}
 	}
+}
+
+// PruneBranches removes the copies of branches, oldest first, until enough returns true. It reports whether
+// it has removed any.
+func (s *Store) PruneBranches(enough func() bool) bool {
+	hasRemoved, err := s.pruneMatching(func(c *Copy) bool { return c.Key.isOnBranch() }, enough)
+	if err != nil {
+		s.log.Warn("could not remove a branch's cache; the next start tries again", "error", err)
+	}
+	return hasRemoved
+}
+
+// CheckBranchLimits returns an error if a branch's copy is too large to be kept, even alone.
+func (s *Store) CheckBranchLimits(c *Copy) error {
+	limit := min(cmp.Or(s.limit, maxBranchBytes), maxBranchBytes)
+	if c.CountBytes() > limit {
+		return fmt.Errorf("this worker keeps at most %v for all branches", bytesize.Size(limit))
+	}
+	return nil
 }

@@ -35,6 +35,8 @@ func TestCopiesOfBranchesAreBoundedAndGoFirst(t *testing.T) {
 	expectLeft("b", "c", "d")
 	s.limit = 3 * size
 	expectLeft("c", "d")
-	testenv.Must(t, s.Prune(t.Context(), time.Now().Add(-time.Hour), func() bool { return isGone("c") }))
+	s.PruneBranches(func() bool { return isGone("c") })
 	expectLeft("d")
+	s.PruneBranches(func() bool { return false })
+	expectLeft()
 }

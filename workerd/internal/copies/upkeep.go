@@ -30,7 +30,7 @@ func (s *Store) DiscardSurplus() {
 		if c.CountBytes() <= room {
 			room -= c.CountBytes()
 		} else if len(s.RemoveIdle(func(other *Copy) bool { return other == c })) > 0 {
-			s.AddNote(c.Key, "this worker has removed its copy to stay within its --cache-limit of %v", bytesize.Size(s.limit))
+			s.AddNote(c.Key, "this worker has removed %s to stay within its --cache-limit of %v", c.Key.describeCopy(), bytesize.Size(s.limit))
 			s.DiscardCopies(c)
 		}
 	}
@@ -43,25 +43,31 @@ func (s *Store) listBestFirst() []*Copy {
 }
 
 // Prune removes the copies that were last used before the given time, oldest first, until enough
-// returns true. Before it removes any other copy, it removes those of branches, whatever their age.
-func (s *Store) Prune(ctx context.Context, before time.Time, enough func() bool) (err error) {
+// returns true.
+func (s *Store) Prune(ctx context.Context, before time.Time, enough func() bool) error {
+	_, err := s.pruneMatching(func(c *Copy) bool { return c.Used.Before(before) }, func() bool { return ctx.Err() != nil || enough() })
+	return err
+}
+
+// pruneMatching deletes idle copies that match, the least valuable first, until enough returns true.
+func (s *Store) pruneMatching(matches func(*Copy) bool, enough func() bool) (hasRemoved bool, err error) {
 	s.mu.Lock()
-	reachesOthers := slices.ContainsFunc(s.idle, func(c *Copy) bool { return c.Used.Before(before) && !c.Key.isOnBranch() })
-	old := slices.DeleteFunc(slices.Clone(s.idle), func(c *Copy) bool { return !c.Used.Before(before) && !(reachesOthers && c.Key.isOnBranch()) })
+	old := slices.DeleteFunc(slices.Clone(s.idle), func(c *Copy) bool { return !matches(c) })
 	slices.SortFunc(old, compareWorth)
 	s.mu.Unlock()
 	for _, c := range old {
-		if ctx.Err() != nil || enough() {
+		if enough() {
 			break
 		}
 		if len(s.RemoveIdle(func(other *Copy) bool { return other == c })) > 0 {
-			s.AddNote(c.Key, "this worker has removed its copy for lack of disk space")
+			s.AddNote(c.Key, "this worker has removed %s for lack of disk space", c.Key.describeCopy())
 			s.forgetCopy(c)
 			c.reading.Wait() // an open file keeps its space, and the caller measures what was freed
 			err = errors.Join(err, owndir.RemoveAll(c.Dir))
+			hasRemoved = true
 		}
 	}
-	return err
+	return hasRemoved, err
 }
 
 // Maintain removes old copies and syncs the others, until ctx ends.

@@ -131,5 +131,5 @@ func (p *Pruner) pruneForBuild(ctx context.Context, d *watchedDisk, began time.T
 	if hasGained {
 		p.Log.Warn("pruned caches, since a build has failed on a full disk", "dir", d.dir)
 	}
-	return hasGained
+	return hasGained || p.hasPrunedSparesSince(began, d.dir) // the build may have written faster than they were removed
 }

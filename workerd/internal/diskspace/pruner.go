@@ -32,6 +32,7 @@ type Cache struct {
 // If other files fill the disk, jobs keep running as long as MinFree bytes are free.
 type Pruner struct {
 	Caches  []Cache
+	Spares  []Spare
 	MinFree int64      // bytes that must always be free on each cache's disk
 	Running func() int // how many jobs run
 	Log     hclog.Logger
@@ -43,6 +44,10 @@ type Pruner struct {
 	futileAt time.Time // the last time that pruning everything freed too little; zero once enough is free
 
 	makingRoom sync.Mutex
+
+	pruningSpares   sync.Mutex
+	lastSpareDir    string    // where spare data was last removed
+	lastSparePruned time.Time // when that was
 
 	mu        sync.Mutex
 	why       string
@@ -76,7 +81,11 @@ func (p *Pruner) Why() string {
 // Run keeps space free until ctx ends. It calls changed whenever Why returns something
 // new.
 func (p *Pruner) Run(ctx context.Context, changed func()) {
+	var watching sync.WaitGroup
+	defer watching.Wait()
+	watching.Go(func() { p.watchSpares(ctx) })
 	for ctx.Err() == nil {
+		p.pruneSpares(ctx, p.hasRoom)
 		short, caches := p.findShortage()
 		if short == "" {
 			p.futileAt = time.Time{}
@@ -141,12 +150,13 @@ func (p *Pruner) pruneByAge(ctx context.Context) {
 	if p.AwaitDeletions != nil {
 		p.AwaitDeletions(ctx)
 	}
-	p.pruneOldestFirst(ctx, func(c Cache) bool { return p.cacheShortage(c) == "" || p.isSpared(c) }, time.Time{})
+	p.pruneOldestFirst(ctx, func(c Cache) bool { return p.hasRoom(c) || p.isSpared(c) }, time.Time{})
 }
 
 // pruneOldestFirst prunes each cache until enough returns true for it. It keeps what was used since
 // keepSince, unless that is zero.
 func (p *Pruner) pruneOldestFirst(ctx context.Context, enough func(Cache) bool, keepSince time.Time) {
+	p.pruneSpares(ctx, enough)
 	failed := map[string]bool{}
 	for _, age := range pruneAges {
 		for _, c := range p.Caches {

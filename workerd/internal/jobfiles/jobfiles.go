@@ -14,6 +14,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/weirbuild/weir/workerd/internal/copies"
+	"github.com/weirbuild/weir/workerd/internal/diskspace"
 	"github.com/weirbuild/weir/workerd/internal/filetimes"
 	"github.com/weirbuild/weir/workerd/internal/jobfiles/caches"
 	"github.com/weirbuild/weir/workerd/internal/jobfiles/transfer"
@@ -31,6 +32,9 @@ type Config struct {
 	// system of the checkouts.
 	Dir   string
 	Limit int64 // maximum bytes of idle caches; 0: no limit
+	// MakeBranchRoom gives up older spare data, and says why there is still no room for a branch's copy, or
+	// returns "". nil: there is always room.
+	MakeBranchRoom func() string
 	// Connect returns a connection whose calls keep retrying for up to retryFor during an outage.
 	Connect func(retryFor time.Duration) (transfer.Cluster, error)
 	Trash   *trash.Bin            // nil: jobs wait for deletions
@@ -52,6 +56,9 @@ func Open(c Config) (*Manager, error) {
 	if c.Log == nil {
 		c.Log = hclog.NewNullLogger()
 	}
+	if c.MakeBranchRoom == nil {
+		c.MakeBranchRoom = func() string { return "" }
+	}
 	store, err := copies.OpenStore(c.Dir, c.Limit, c.Trash, c.Log)
 	if err != nil {
 		return nil, fmt.Errorf("open the caches of jobs in %s: %w", c.Dir, err)
@@ -60,7 +67,7 @@ func Open(c Config) (*Manager, error) {
 	kept := pieces.NewStore(filepath.Join(c.Dir, "uploads"))
 	return &Manager{
 		store: store, pieces: kept, transfers: transfer.NewManager(c.Connect, kept, c.Metrics),
-		caches: caches.NewManager(store, c.Log, c.Metrics), workspaces: workspaces.NewManager(store, c.Log),
+		caches: caches.NewManager(store, c.MakeBranchRoom, c.Log, c.Metrics), workspaces: workspaces.NewManager(store, c.Log),
 	}, nil
 }
 
@@ -79,9 +86,16 @@ func (m *Manager) CountSaves() int { return m.caches.CountSaves() }
 // HasCache reports whether a name from Attempt.LeftCache still stands for a cache on this worker.
 func (m *Manager) HasCache(name string) bool { return m.store.HasCache(name) }
 
-// Prune removes kept uploads, and then the caches that were not used for some time, oldest first, until enough is free.
+// ListSpares returns the data that is kept only while the disk has ample room: the copies of branches, and uploads.
+func (m *Manager) ListSpares() []diskspace.Spare {
+	return []diskspace.Spare{
+		{Dir: m.store.Dir(), MinFree: copies.BranchMinFree, Prune: m.store.PruneBranches},
+		{Dir: m.store.Dir(), MinFree: pieces.MinFreeBytes, Prune: m.pieces.Prune},
+	}
+}
+
+// Prune removes the caches that were not used for some time, oldest first, until enough is free.
 func (m *Manager) Prune(ctx context.Context, unused time.Duration, enough func() bool) error {
-	m.pieces.Prune(func() bool { return ctx.Err() != nil || enough() })
 	return m.store.Prune(ctx, time.Now().Add(-unused), enough)
 }
 

@@ -26,8 +26,9 @@ const (
 	maxBytes     = 5 << 30
 	idleTimeout  = 24 * time.Hour // as for uploads in the cluster
 	trimInterval = 10 * time.Minute
-	// minFreeBytes is the free space below which no piece is kept, since the job may need it.
-	minFreeBytes = 2 << 30
+	// MinFreeBytes is the free space below which no piece is kept. Jobs may need it, and a node on the same
+	// disk refuses files below 2 GiB.
+	MinFreeBytes = 3 << 30
 	// fileOverhead counts for each file beside its size, and so bounds the number of files.
 	fileOverhead = 32 << 10
 )
@@ -45,7 +46,7 @@ type Store struct {
 }
 
 // NewStore returns the store in dir, which it makes when it first needs it.
-func NewStore(dir string) *Store { return &Store{dir: dir, limit: maxBytes, minFree: minFreeBytes} }
+func NewStore(dir string) *Store { return &Store{dir: dir, limit: maxBytes, minFree: MinFreeBytes} }
 
 // Bundle is a bundle whose pieces are read through a store.
 type Bundle struct {
@@ -120,8 +121,8 @@ func (s *Store) Maintain(ctx context.Context) {
 }
 
 // Prune removes the least recently used pieces, until none has expired, a tenth of the limit is free,
-// and enough returns true.
-func (s *Store) Prune(enough func() bool) {
+// and enough returns true. It reports whether it has removed any.
+func (s *Store) Prune(enough func() bool) (hasRemoved bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	entries, _ := os.ReadDir(s.dir) // missing until the first upload
@@ -136,10 +137,12 @@ func (s *Store) Prune(enough func() bool) {
 	slices.SortFunc(files, func(a, b fs.FileInfo) int { return a.ModTime().Compare(b.ModTime()) })
 	for _, info := range files {
 		if time.Since(info.ModTime()) < idleTimeout && s.bytes <= s.limit*9/10 && enough() {
-			return
+			break
 		}
 		if os.Remove(filepath.Join(s.dir, info.Name())) == nil {
 			s.bytes -= info.Size() + fileOverhead
+			hasRemoved = true
 		}
 	}
+	return hasRemoved
 }

@@ -19,12 +19,14 @@ type Manager struct {
 	metrics *metrics
 	saver   *saver
 
+	makeBranchRoom func() string // see jobfiles.Config
+
 	downloads keylock.Locks[copies.Key] // held while a job that only reads a cache downloads it
 }
 
 // NewManager returns a Manager that keeps idle caches in store. reg may be nil.
-func NewManager(store *copies.Store, log hclog.Logger, reg prometheus.Registerer) *Manager {
-	m := &Manager{store: store, log: log, metrics: newMetrics(reg)}
+func NewManager(store *copies.Store, makeBranchRoom func() string, log hclog.Logger, reg prometheus.Registerer) *Manager {
+	m := &Manager{store: store, makeBranchRoom: makeBranchRoom, log: log, metrics: newMetrics(reg)}
 	m.saver = newSaver(m)
 	return m
 }

@@ -92,9 +92,8 @@ func (c *Caches) keepForBranch(succeeded bool, log io.Writer) {
 		if o.inCheckout != "" {
 			own.BuiltAt = c.place.Checkout
 		}
-		store.DiscardCopies(store.RemoveIdle(func(idle *copies.Copy) bool { return idle.Key == key })...)
-		if err := store.PutCopy(own); err != nil {
-			logline.Write(log, "Cache %s: not kept: %v", o.text, err)
+		if err := a.manager.replaceBranchCopy(own); err != nil {
+			logline.Write(log, "Cache %s: not kept for this branch: %v", o.text, err)
 			store.DiscardCopies(own)
 			continue
 		}
@@ -106,4 +105,18 @@ func (c *Caches) keepForBranch(succeeded bool, log io.Writer) {
 		a.noteLeftCache(key)
 	}
 	c.open = nil
+}
+
+// replaceBranchCopy stores a copy in place of the earlier one with its key, or says why there is no room for it.
+func (m *Manager) replaceBranchCopy(own *copies.Copy) error {
+	// Make room first: the earlier copy can then be deleted for it, instead of waiting in the trash.
+	shortage := m.makeBranchRoom()
+	m.store.DiscardCopies(m.store.RemoveIdle(func(idle *copies.Copy) bool { return idle.Key == own.Key })...)
+	if shortage != "" {
+		return errors.New(shortage)
+	}
+	if err := m.store.CheckBranchLimits(own); err != nil {
+		return err
+	}
+	return m.store.PutCopy(own)
 }

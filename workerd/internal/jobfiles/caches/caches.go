@@ -191,6 +191,9 @@ func (c *Caches) placeAll(ctx context.Context, log io.Writer) error {
 		for _, name := range o.names {
 			o.origin += m.store.TakeNote(c.attempt.ownKey(name))
 		}
+		if c.attempt.isOnBranch() {
+			o.origin += m.store.TakeNote(o.copy.Key)
+		}
 		logline.Write(log, "Cache %s: %s%s", o.text, o.origin, c.explainMissingRecord(o))
 	}
 	return nil

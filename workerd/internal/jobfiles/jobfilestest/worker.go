@@ -30,6 +30,7 @@ type Worker struct {
 	Files     *pb.GrantFiles // Run fills in the source and the inputs
 	TimeLimit time.Duration
 	Secrets   map[string][]byte
+	Shortage  string // why the disk has no room for the copies of branches
 
 	t       testing.TB
 	cluster *Cluster
@@ -39,12 +40,18 @@ type Worker struct {
 // NewWorker returns a worker that keeps its caches in dir.
 func (c *Cluster) NewWorker(t testing.TB, exec executor.Executor, dir string) *Worker {
 	t.Helper()
-	m, err := jobfiles.Open(jobfiles.Config{Dir: dir, Limit: c.CacheLimit, Connect: func(time.Duration) (transfer.Cluster, error) { return c, nil }})
+	w := &Worker{Scope: "scope", Files: &pb.GrantFiles{}, t: t, cluster: c, exec: executor.Standard(exec, "w")}
+	m, err := jobfiles.Open(jobfiles.Config{
+		Dir: dir, Limit: c.CacheLimit,
+		Connect:        func(time.Duration) (transfer.Cluster, error) { return c, nil },
+		MakeBranchRoom: func() string { return w.Shortage },
+	})
 	check(t, err)
 	var background sync.WaitGroup
 	background.Go(func() { m.Run(t.Context()) })
 	t.Cleanup(background.Wait)
-	return &Worker{Manager: m, Scope: "scope", Files: &pb.GrantFiles{}, t: t, cluster: c, exec: executor.Standard(exec, "w")}
+	w.Manager = m
+	return w
 }
 
 // Result is how a job has ended.

@@ -70,3 +70,16 @@ func TestReadersDownloadAVersionOnce(t *testing.T) {
 	}
 	second.Run(f.build("1 2", "", "build")).Want(files.Succeeded, "", "kept on this worker", "built [] into 1 2\n")
 }
+
+func TestBranchCopyWithoutRoomIsNamedInTheLog(t *testing.T) {
+	f, w := newCacheFixture(t)
+	w.Run(f.build("1 1", "", "build"))
+	w.Shortage = "little room"
+	runOnBranch(w, "a", f.build("1 2", "", "build")).Want(files.Succeeded, "", "not kept for this branch: little room")
+	w.Shortage = ""
+	runOnBranch(w, "a", f.build("1 2", "", "build")).Want(files.Succeeded, "", "built [b.src ]")
+	for _, spare := range w.ListSpares() {
+		spare.Prune(func() bool { return false })
+	}
+	runOnBranch(w, "a", f.build("1 2", "", "build")).Want(files.Succeeded, "", "removed this branch's copy", "built [b.src ]")
+}
