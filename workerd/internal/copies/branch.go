@@ -3,6 +3,7 @@ package copies
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -60,11 +61,12 @@ func compareWorth(a, b *Copy) int {
 
 // discardSurplusOfBranches removes the copies of branches that are beyond their limits.
 func (s *Store) discardSurplusOfBranches() {
+	s.DiscardCopies(s.RemoveIdle(func(c *Copy) bool { return c.Key.isOnBranch() && time.Since(c.Used) > branchTimeout })...)
 	count, room := 0, int64(maxBranchBytes)
 	for _, c := range s.listBestFirst() {
 		switch {
 		case !c.Key.isOnBranch():
-		case count < maxBranchCopies && c.CountBytes() <= room && time.Since(c.Used) <= branchTimeout:
+		case count < maxBranchCopies && c.CountBytes() <= room:
 			count++
 			room -= c.CountBytes()
 		default:
@@ -90,4 +92,24 @@ func (s *Store) CheckBranchLimits(c *Copy) error {
 		return fmt.Errorf("this worker keeps at most %v for all branches", bytesize.Size(limit))
 	}
 	return nil
+}
+
+// ListBranchCopies returns the idle copies of branches that match, those of the latest jobs first. Jobs only
+// clone such copies, so their records do not change, apart from Used and Unsynced.
+func (s *Store) ListBranchCopies(matches func(*Copy) bool) []*Copy {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	found := slices.DeleteFunc(slices.Clone(s.idle), func(c *Copy) bool { return !c.Key.isOnBranch() || !matches(c) })
+	slices.SortFunc(found, func(a, b *Copy) int { return cmp.Compare(b.UsedBy, a.UsedBy) })
+	return found
+}
+
+// RenewCopy postpones the expiry of an idle copy that a job has cloned.
+func (s *Store) RenewCopy(c *Copy) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if slices.Contains(s.idle, c) {
+		c.Used = time.Now()
+		_ = c.writeRecord() // otherwise the copy expires earlier after a restart
+	}
 }

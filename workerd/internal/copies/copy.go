@@ -57,6 +57,10 @@ type Record struct {
 	IsRetired bool `json:"retired,omitempty"`
 	// BuiltAt is the checkout's path as its job saw it. Only a branch's copy in the checkout has it.
 	BuiltAt string `json:"built_at,omitempty"`
+	// CacheList is a hash of the caches that the job at BuiltAt asked for. Records of release 0.9.0 lack it.
+	CacheList string `json:"cache_list,omitempty"`
+	// Origin is the name of the shared cache under which a branch's copy began. Records of release 0.9.0 lack it.
+	Origin string `json:"origin,omitempty"`
 	// Expires is set for the kept directory of a failed job.
 	Expires time.Time `json:"expires,omitzero"`
 	// Shareable is set if other clients may get copies of the kept directory. Records of release 0.4.0 lack it.

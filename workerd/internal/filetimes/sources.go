@@ -45,7 +45,7 @@ type Source struct {
 // Sources are the sources of one job. The zero value has none.
 type Sources struct {
 	byName  map[string]*source
-	inDirs  map[string][]*source // the sources by directory; set by Date
+	inDirs  map[string][]*source // the sources by directory; set by computeIDs
 	isDated bool
 }
 
@@ -104,6 +104,20 @@ func (s *Sources) Order(name string, from Origin) (int64, bool) {
 		return f.Order, true
 	}
 	return 0, false
+}
+
+// CountChanges returns how many sources outside .git a record lacks, or has with other content. A directory
+// counts if its list of names differs, so deletions count too. Call it once all sources are added.
+func (s *Sources) CountChanges(r Record) (changes int) {
+	if s.inDirs == nil {
+		s.computeIDs()
+	}
+	for name, f := range s.byName {
+		if _, ok := r.findEntry(f.id); !ok && !tree.IsInGit(name) {
+			changes++
+		}
+	}
+	return changes
 }
 
 // LeaveDirs removes a cache's directory, and the directories below it, from the sources, so that

@@ -2,8 +2,11 @@ package caches
 
 import (
 	"context"
+	"crypto/sha256"
 	"errors"
+	"fmt"
 	"io"
+	"slices"
 	"strings"
 
 	"github.com/weirbuild/weir/workerd/internal/copies"
@@ -24,47 +27,43 @@ func (a *Attempt) branchKey(name string) copies.Key {
 	return a.ownKey(name).OnBranch(a.grant.Files.CacheBranch + " of " + a.describeRepository())
 }
 
-// FindBranchPath returns the checkout's path at which the job's branch has last built with this command, or "".
+// FindBranchPath returns the checkout's path at which the job's branch has last built with this command, or else
+// with the same caches. It returns "" if there is none.
 func (a *Attempt) FindBranchPath() string {
 	if a == nil || !a.isOnBranch() {
 		return ""
 	}
+	kept := a.manager.store.ListBranchCopies(func(c *copies.Copy) bool { return c.BuiltAt != "" && c.Key == a.branchKey(c.Key.Name) })
 	suffix := commandMark + a.hashCommand()
-	_, record := a.manager.store.FindIdle(func(c *copies.Copy) bool {
-		return c.BuiltAt != "" && strings.HasSuffix(c.Key.Name, suffix) && c.Key == a.branchKey(c.Key.Name)
-	})
-	return record.BuiltAt
+	i := slices.IndexFunc(kept, func(c *copies.Copy) bool { return strings.HasSuffix(c.Key.Name, suffix) })
+	if i < 0 {
+		i = slices.IndexFunc(kept, func(c *copies.Copy) bool { return c.CacheList == a.hashCacheList() })
+	}
+	if i < 0 {
+		return ""
+	}
+	return kept[i].BuiltAt
 }
 
-// findBranchCopy returns the branch's copy for this command, or nil. The copy of another command counts
-// too, unless the commands have separate shared caches.
-func (c *Caches) findBranchCopy(o *openCache) *copies.Copy {
-	a, store := c.attempt, c.attempt.manager.store
-	findByPrefix := func(prefix string) *copies.Copy {
-		found, _ := store.FindIdle(func(idle *copies.Copy) bool {
-			name := idle.Key.Name
-			return strings.HasPrefix(name, prefix) && idle.Key == a.branchKey(name) && idle.UID == c.uid() && !a.isReadCleared(name, idle.State)
-		})
-		return found
-	}
-	own := findByPrefix(o.names[0])
-	if own != nil || o.saved.GetCacheName() == o.names[0] || store.HasCache(a.ownKey(o.names[0]).ID()) {
-		return own
-	}
-	return findByPrefix(o.usualName() + commandMark)
+// hashCacheList returns a hash that is equal for jobs that ask for the same caches.
+func (a *Attempt) hashCacheList() string {
+	s := a.grant.Spec
+	return fmt.Sprintf("%.6x", sha256.Sum256(fmt.Appendf(nil, "%q %q %q", s.GetCommand().GetDir(), s.GetCacheKey(), s.GetCaches())))
 }
 
-// cloneBranchCopy gives the job a clone of its branch's copy, if there is one. A failed or cancelled
+// cloneBranchCopy gives the job a clone of a copy of its branch, unless idle is nil. A failed or cancelled
 // build then leaves the copy for the next.
-func (c *Caches) cloneBranchCopy(ctx context.Context, o *openCache) {
+func (c *Caches) cloneBranchCopy(ctx context.Context, o *openCache, idle *copies.Copy) {
 	store := c.attempt.manager.store
-	for idle := c.findBranchCopy(o); idle != nil; idle = c.findBranchCopy(o) {
+	for ; idle != nil; idle = c.findClosestBranchCopy(o) {
 		made, err := c.newEmptyCopy(o)
 		if err != nil { // the copy that takes its place fails likewise, and reports it
 			return
 		}
 		state, sources, err := cloneIdle(ctx, store, idle, made.TreeDir())
 		if err == nil {
+			store.RenewCopy(idle)
+			c.attempt.noteLeftCache(idle.Key)
 			made.State = state
 			o.copy, o.sources = made, sources
 			o.origin, o.label = "kept on this worker for this branch", fromWorker
@@ -77,32 +76,31 @@ func (c *Caches) cloneBranchCopy(ctx context.Context, o *openCache) {
 	}
 }
 
-// keepForBranch replaces the branch's copies with the job's.
-func (c *Caches) keepForBranch(succeeded bool, log io.Writer) {
+// keepForBranch replaces the branch's copies with the job's, if the job has changed any.
+func (c *Caches) keepForBranch(log io.Writer) {
 	a, store := c.attempt, c.attempt.manager.store
+	isChangedByJob := func(o *openCache) bool { return o.copy.Changed == o.copy.UsedBy }
+	hasChangedAny := slices.ContainsFunc(c.open, isChangedByJob)
 	for _, o := range c.open {
-		own, key, lease := o.copy, o.copy.Key, o.copy.UsedBy
-		newer, _ := store.FindIdle(func(idle *copies.Copy) bool { return idle.Key == key && idle.UsedBy > lease })
-		// An empty copy would hide a shared version that appears later.
-		isUseless := !o.isChanged && (!succeeded || o.label == fromNowhere)
-		if newer != nil || isUseless {
-			store.DiscardCopies(own)
-			continue
-		}
+		own := o.copy
+		own.Origin = o.sharedName
 		if o.inCheckout != "" {
-			own.BuiltAt = c.place.Checkout
+			own.BuiltAt, own.CacheList = c.place.Checkout, a.hashCacheList()
 		}
-		if err := a.manager.replaceBranchCopy(own); err != nil {
+		// Unchanged outputs stay with the changed ones, since main's may no longer match those.
+		isNeeded := isChangedByJob(o) || (hasChangedAny && own.Contents.NewestOutput != 0)
+		newer, _ := store.FindIdle(func(idle *copies.Copy) bool { return idle.Key == own.Key && idle.UsedBy > own.UsedBy })
+		if newer != nil || !isNeeded {
+			store.DiscardCopies(own)
+		} else if err := a.manager.replaceBranchCopy(own); err != nil {
 			logline.Write(log, "Cache %s: not kept for this branch: %v", o.text, err)
 			store.DiscardCopies(own)
-			continue
+		} else {
+			a.noteLeftCache(own.Key)
 		}
-		for _, name := range o.names { // A shared copy outlasts the branch's.
-			if store.HasCache(a.ownKey(name).ID()) {
-				key = a.ownKey(name)
-			}
+		if shared := a.ownKey(o.sharedName); store.HasCache(shared.ID()) { // it outlasts the branch's copy
+			a.noteLeftCache(shared)
 		}
-		a.noteLeftCache(key)
 	}
 	c.open = nil
 }

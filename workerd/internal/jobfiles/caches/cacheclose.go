@@ -76,7 +76,7 @@ func (c *Caches) Close(outcome *pb.Outcome, log io.Writer) {
 		}
 	}
 	if a.isOnBranch() {
-		c.keepForBranch(succeeded, log)
+		c.keepForBranch(log)
 	} else {
 		c.keepForAll(succeeded, log)
 	}

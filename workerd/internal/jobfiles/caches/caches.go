@@ -47,6 +47,12 @@ type openCache struct {
 	saved   *pb.Bundle       // the cluster's saved version in the job's own scope; nil if there is none or the lookup failed
 	laid    laidFiles
 
+	offers    []offer // the shared versions that are better than this worker's own copy
+	lookupErr error   // why saved is unknown
+
+	sharedName string       // for a branch's job: see findSharedName
+	branchCopy *copies.Copy // the branch's idle copy that the job starts from; nil: none
+
 	offeredState copies.State // the state of the version that copyOffer has copied
 
 	hadCopy   bool // this worker had an idle copy
@@ -92,12 +98,23 @@ func (c *Caches) SkipCheckout() {
 func (c *Caches) Open(ctx context.Context, log io.Writer) error {
 	a, place, paths := c.attempt, c.place, c.paths
 	DiscardCleared(a.manager.store, a.grant)
+	var usable []*openCache
 	for i, p := range paths {
 		o := &openCache{cachePath: p, owner: place.Owner}
 		if outer := findOuterPath(paths, i, place.ignoresCase()); outer != "" {
 			logline.Write(log, "Cache %s: part of the cache %s", p.text, outer)
-		} else if err := c.checkAndObtain(ctx, o); err != nil {
+		} else if err := c.checkPath(o); err != nil {
 			logline.Write(log, "Cache %s: not used: %v", p.text, err)
+		} else {
+			usable = append(usable, o)
+		}
+	}
+	if a.isOnBranch() {
+		c.chooseClosest(ctx, usable)
+	}
+	for _, o := range usable {
+		if err := c.obtainCopy(ctx, o); err != nil {
+			logline.Write(log, "Cache %s: not used: %v", o.text, err)
 		} else {
 			c.open = append(c.open, o)
 		}
@@ -132,21 +149,17 @@ func (c *Caches) uid() int {
 	return cmp.Or(c.place.JobUID, c.place.Owner.UID)
 }
 
-// checkAndObtain gets a copy for a cache. It fails if something other than a directory is at the
-// cache's path.
-func (c *Caches) checkAndObtain(ctx context.Context, o *openCache) error {
+// checkPath fails if something other than a directory is at a cache's path.
+func (c *Caches) checkPath(o *openCache) error {
 	if o.isMount {
-		if _, err := c.findInImage(o); err != nil {
-			return err
-		}
-		return c.obtainCopy(ctx, o)
-	}
-	parent, _, err := c.holdParent(o)
-	if err != nil {
+		_, err := c.findInImage(o)
 		return err
 	}
-	parent.Close()
-	return c.obtainCopy(ctx, o)
+	parent, _, err := c.holdParent(o)
+	if err == nil {
+		parent.Close()
+	}
+	return err
 }
 
 // holdParent opens the parent directory of a cache that is not mounted, and reports whether the

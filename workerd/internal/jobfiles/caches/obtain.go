@@ -42,22 +42,30 @@ func (c *Caches) obtainCopy(ctx context.Context, o *openCache) error {
 	if !a.clonesCaches() {
 		c.takeOwnCopy(ctx, o)
 	}
-	var trouble error
-	o.saved, trouble = a.findFirstSaved(ctx, a.grant.CacheScope, o.names, o.copy != nil)
-	if a.isOnBranch() {
-		c.cloneBranchCopy(ctx, o)
+	if !a.isOnBranch() { // chooseClosest has done it otherwise
+		c.lookUpOffers(ctx, o)
+	}
+	if o.branchCopy != nil {
+		c.cloneBranchCopy(ctx, o, o.branchCopy)
 		if o.copy != nil {
 			return c.finishOrDiscard(o)
 		}
 	}
+	trouble := o.lookupErr
 	isPartial := trouble != nil
-	for _, from := range c.listOffers(ctx, o) {
+	for _, from := range o.offers {
 		err := c.acceptOffer(ctx, o, from)
 		if err == nil {
 			break
 		}
 		if !errors.Is(err, errNotSaved) && !errors.Is(err, copies.ErrTaken) {
 			trouble, isPartial = err, isPartial || errors.Is(err, errUnreachable) || transfer.IsMachineFault(err)
+		}
+	}
+	if o.copy == nil && a.isOnBranch() { // a job of main may just have taken the shared copy
+		c.cloneBranchCopy(ctx, o, c.findClosestBranchCopy(o))
+		if o.copy != nil {
+			return c.finishOrDiscard(o)
 		}
 	}
 	if o.copy == nil {
@@ -71,6 +79,13 @@ func (c *Caches) obtainCopy(ctx context.Context, o *openCache) error {
 		o.origin += "; another job is using this worker's copy"
 	}
 	return c.finishOrDiscard(o)
+}
+
+// lookUpOffers finds the shared versions of a cache, on this worker and in the cluster.
+func (c *Caches) lookUpOffers(ctx context.Context, o *openCache) {
+	a := c.attempt
+	o.saved, o.lookupErr = a.findFirstSaved(ctx, a.grant.CacheScope, o.names, o.copy != nil)
+	o.offers = c.listOffers(ctx, o)
 }
 
 func (c *Caches) finishOrDiscard(o *openCache) error {

@@ -4,8 +4,12 @@ package command
 
 import (
 	"context"
+	"os"
+	"path/filepath"
+	"regexp"
 	"testing"
 
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/pb"
 	files "github.com/weirbuild/weir/workerd/internal/jobfiles/jobfilestest"
 )
@@ -58,6 +62,7 @@ func TestBranchReturnsToItsPath(t *testing.T) {
 		stop(nil)
 	})
 	runOnBranch(w, "a", f.build("1 1", "", "build")).Want(files.Succeeded, "", "built [] into 1 1\n")
+	runOnBranch(w, "a", f.build("1 1", ": another step", "build")).Want(files.Succeeded, "", "built [] into 1 1\n")
 }
 
 func TestReadersDownloadAVersionOnce(t *testing.T) {
@@ -82,4 +87,90 @@ func TestBranchCopyWithoutRoomIsNamedInTheLog(t *testing.T) {
 		spare.Prune(func() bool { return false })
 	}
 	runOnBranch(w, "a", f.build("1 2", "", "build")).Want(files.Succeeded, "", "removed this branch's copy", "built [b.src ]")
+}
+
+const fromBranch, fromMain = "for this branch", "copied on this worker"
+
+func TestBranchStartsFromTheClosestCache(t *testing.T) {
+	for _, cache := range []string{"build", "~/build"} {
+		t.Run(cache, func(t *testing.T) {
+			f, w := newCacheFixture(t)
+			w.Run(f.build("1 1 1", "", cache))
+			runOnBranch(w, "a", f.build("2 1 1", "", cache))
+			w.Run(f.build("1 2 2", "", cache))
+			runOnBranch(w, "a", f.build("2 2 2", "", cache)).Want(files.Succeeded, "", fromMain, "built [a.src ] into 2 2 2\n")
+			runOnBranch(w, "a", f.build("3 2 2", "", cache)).Want(files.Succeeded, "", fromBranch, "built [a.src ] into 3 2 2\n") // a tie
+		})
+	}
+}
+
+func TestBranchDownloadsNothingToCompare(t *testing.T) {
+	f, w := newCacheFixture(t)
+	runOnBranch(w, "a", f.build("1 1", "", "build"))
+	f.newWorker().Run(f.build("2 2", "", "build"))
+	runOnBranch(w, "a", f.build("2 2", "", "build")).Want(files.Succeeded, "", fromBranch, "into 2 2\n")
+}
+
+// step returns a job with the sources of build, and a script in place of its command.
+func (f *cacheFixture) step(contents, script string, caches ...string) *pb.JobSpec {
+	spec := f.build(contents, "", caches...)
+	spec.Kind = withCaches(script, caches...).Kind
+	return spec
+}
+
+func TestBranchesLaterStepGetsTheBuildOfItsOwnPush(t *testing.T) {
+	for name, test := range map[string]string{"reading": "echo tests $(cat build/a.src)", "writing": "echo tests $(cat build/a.src) | tee build/log"} {
+		t.Run(name, func(t *testing.T) {
+			f, w := newCacheFixture(t)
+			for _, content := range []string{"1", "2", "1"} {
+				runOnBranch(w, "a", f.step(content, "touch build/configured", "build"))
+				runOnBranch(w, "a", f.build(content, "", "build"))
+				runOnBranch(w, "a", f.step(content, test, "build")).Want(files.Succeeded, "", "tests "+content+"\n")
+			}
+		})
+	}
+}
+
+func TestBranchThatChangesNothingLeavesNoCopy(t *testing.T) {
+	f, w := newCacheFixture(t)
+	w.Run(f.build("1", "", "build"))
+	for range 2 {
+		runOnBranch(w, "a", f.build("1", "", "build")).Want(files.Succeeded, "", fromMain)
+	}
+}
+
+func TestBranchTakesAllCachesFromOneOrigin(t *testing.T) {
+	f, w := newCacheFixture(t)
+	const script = `echo "has $(cat x/v y/v | xargs)."; cp a.src x/v; cmp -s b.src y/v || cp b.src y/v`
+	w.Run(f.step("1 1", script, "x", "y"))
+	runOnBranch(w, "a", f.step("2 1", script, "x", "y")) // changes only x
+	w.Run(f.step("3 3", script, "x", "y"))
+	runOnBranch(w, "a", f.step("2 1", script, "x", "y")).Want(files.Succeeded, "", "has 2 1.")
+	runOnBranch(w, "a", f.step("4 3", script, "x", "y")).Want(files.Succeeded, "", "has 3 3.")
+}
+
+func TestBranchKeepsTheCachesOfJobsApartAsMainDoes(t *testing.T) {
+	f, w := newCacheFixture(t)
+	job := func(name string) *pb.JobSpec {
+		return f.step("1", `echo "has [$(ls ~/c)]"; touch ~/c/`+name+"; echo done", "~/c")
+	}
+	w.RunUntil(job("lint"), "done", func(context.CancelCauseFunc) { w.Run(job("test")) })
+	for _, name := range []string{"lint", "test", "lint"} {
+		runOnBranch(w, "a", job(name)).Want(files.Succeeded, "", "has ["+name+"]")
+	}
+}
+
+func TestBranchCopyOfUnknownOriginServesItsOwnCommand(t *testing.T) {
+	f, _ := newCacheFixture(t)
+	dir := t.TempDir()
+	runOnBranch(f.NewWorker(t, f.executor, dir), "a", f.build("1", "", "build"))
+	records, err := filepath.Glob(filepath.Join(dir, "*", "copy.json"))
+	testenv.Must(t, err)
+	text, err := os.ReadFile(records[0])
+	testenv.Must(t, err)
+	testenv.Must(t, os.WriteFile(records[0], regexp.MustCompile(`,"(origin|cache_list)":"[^"]*"`).ReplaceAll(text, nil), 0o600))
+
+	w := f.NewWorker(t, f.executor, dir)
+	runOnBranch(w, "a", f.step("1", "true", "build")).Want(files.Succeeded, "", "starts empty")
+	runOnBranch(w, "a", f.build("1", "", "build")).Want(files.Succeeded, "", fromBranch, "built [] into 1\n")
 }
