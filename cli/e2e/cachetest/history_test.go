@@ -42,6 +42,8 @@ type history struct {
 var steps = []func(*history){
 	(*history).playEdits,
 	(*history).playBranches,
+	(*history).playMovingMain,
+	(*history).playThreeSteps,
 	(*history).playNewWorker,
 	(*history).playOtherWorker,
 	(*history).playOtherInput,

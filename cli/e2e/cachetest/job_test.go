@@ -117,8 +117,7 @@ func (j *job) readLog() string {
 func (h *history) startJob(p plan) *job {
 	h.t.Helper()
 	j := &job{plan: p, ranOn: h.workers[p.worker], logFile: h.Path(fmt.Sprint("job-log-", len(h.played))), done: make(chan struct{})}
-	j.cmd = h.clientCommand(h.prepareSubmit(p)...)
-	j.cmd.Env = append(j.cmd.Env, "GITHUB_ACTIONS=true", "GITHUB_EVENT_NAME=push", "GITHUB_SHA=", "GITHUB_REF=refs/heads/"+p.branch)
+	j.cmd = h.newSubmitCommand(p, "sh", "build.sh")
 	log, err := os.Create(j.logFile)
 	testenv.Must(h.t, err)
 	defer log.Close()
@@ -144,7 +143,15 @@ func (h *history) waitForOutput(j *job, pattern *regexp.Regexp) string {
 	return log
 }
 
-// prepareSubmit commits or writes a job's sources, and returns the arguments of weir.
+// newSubmitCommand returns the weir submit that runs argv for a push of the plan's branch.
+func (h *history) newSubmitCommand(p plan, argv ...string) *exec.Cmd {
+	h.t.Helper()
+	cmd := h.clientCommand(append(h.prepareSubmit(p), argv...)...)
+	cmd.Env = append(cmd.Env, "GITHUB_ACTIONS=true", "GITHUB_EVENT_NAME=push", "GITHUB_SHA=", "GITHUB_REF=refs/heads/"+p.branch)
+	return cmd
+}
+
+// prepareSubmit commits or writes a job's sources, and returns the arguments of weir before the command.
 func (h *history) prepareSubmit(p plan) []string {
 	h.t.Helper()
 	args := []string{"submit", "--cache", "build", "--label", "name=" + h.workers[p.worker].Name, "--env", "PATH=" + systemPath}
@@ -171,7 +178,7 @@ func (h *history) prepareSubmit(p plan) []string {
 	add(p.ending != "", "--env", "ENDING=", p.ending)
 	add(p.clock != 0, "--env", "CLOCK=", time.Now().Add(p.clock).Unix())
 	add(p.pause != 0, "--env", "PAUSE=", p.pause.Seconds())
-	return append(args, "--", "sh", "build.sh")
+	return append(args, "--")
 }
 
 // makeInputs runs the jobs whose artifacts later jobs use as inputs. It runs first, so the inputs

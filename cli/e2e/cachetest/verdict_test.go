@@ -142,6 +142,10 @@ func (h *history) findCertainStart(kept *keptDirectory, j *job) string {
 		// An upload keeps the order of its files' modification times, and here an unchanged file
 		// may be newer than a changed one.
 		return ""
+	case j.branch != "" && !startsFromBranchCopy(j.readLog()): // playMovingMain checks such jobs
+		return ""
+	case j.branch != "" && len(h.tool.findCompiledUnits(last.readLog())) == 0: // it may have left no copy
+		return ""
 	case j.ranOn == last.ranOn:
 		return onSameWorker
 	case j.branch == "" && kept.isSaved && last.ranOn.hasExited() && !kept.seenBy[j.ranOn]:
