@@ -11,7 +11,7 @@ import (
 )
 
 // A branch's own copies of caches stay on their worker. All branches of a project have the same
-// cache hint, so the planner remembers by itself where each has last succeeded.
+// cache hint, so the planner remembers by itself where each has last built.
 
 // rememberedBranchJobs is how many of the latest jobs of branches the planner remembers at least.
 const rememberedBranchJobs = 4096
@@ -34,10 +34,10 @@ func branchOf(j *fsm.Job) *Branch {
 	return &Branch{branchID(anyCommand[:]), branchID(sameCommand[:])}
 }
 
-// branchWorkers says where branches have last succeeded. When recent is full, it replaces older.
+// branchWorkers says where branches have last built. When recent is full, it replaces older.
 type branchWorkers struct{ recent, older map[branchID]string }
 
-func (t *branchWorkers) recordSuccess(b *Branch, worker string) {
+func (t *branchWorkers) recordWorker(b *Branch, worker string) {
 	if b == nil {
 		return
 	}
@@ -49,13 +49,20 @@ func (t *branchWorkers) recordSuccess(b *Branch, worker string) {
 	t.recent[b.sameCommand] = worker
 }
 
+// mayLeaveBranchCopy reports whether a build has run to its end. A failed one still leaves the caches
+// outside its checkout.
+func mayLeaveBranchCopy(o *pb.Outcome) bool {
+	isOwnFailure := o.GetKind() == pb.OutcomeKind_OUTCOME_FAILED && o.GetMachineFault() == pb.MachineFault_MACHINE_FAULT_UNSPECIFIED
+	return isOwnFailure || o.GetKind() == pb.OutcomeKind_OUTCOME_SUCCEEDED
+}
+
 // loadFinished fills a new leader's table from a pool's finished jobs.
 func (t *branchWorkers) loadFinished(s *fsm.State, pool string) {
 	hasLeftCopy := func(j *fsm.Job) bool {
-		return j.About.GetCacheBranch() != "" && j.Outcome.GetKind() == pb.OutcomeKind_OUTCOME_SUCCEEDED
+		return j.About.GetCacheBranch() != "" && mayLeaveBranchCopy(j.Outcome)
 	}
 	for _, j := range slices.Backward(s.LastFinished(fsm.Filter{Pool: pool, Limit: rememberedBranchJobs, Also: hasLeftCopy})) {
-		t.recordSuccess(branchOf(j), j.Worker())
+		t.recordWorker(branchOf(j), j.Worker())
 	}
 }
 

@@ -12,8 +12,8 @@ func TestBranchWaitsForItsWorkerWithinTheUsualLimit(t *testing.T) {
 	for _, name := range []string{"a", "b", "c"} {
 		p.Join(Worker{Name: name, Slots: 1})
 	}
-	p.branchWorkers.recordSuccess(&Branch{branchID{1}, branchID{2}}, "b")
-	p.branchWorkers.recordSuccess(&Branch{branchID{1}, branchID{3}}, "c")
+	p.branchWorkers.recordWorker(&Branch{branchID{1}, branchID{2}}, "b")
+	p.branchWorkers.recordWorker(&Branch{branchID{1}, branchID{3}}, "c")
 	expectGrant := func(want string) {
 		t.Helper()
 		got := ""

@@ -33,12 +33,14 @@ func MayBeWorkersFault(j *fsm.Job, o *pb.Outcome) bool {
 
 // recordOutcome notes how an attempt has ended. It must run before the attempt's slots are freed.
 func (p *Pool) recordOutcome(j *fsm.Job, a *fsm.Attempt) {
+	if mayLeaveBranchCopy(a.Outcome) && !isInteractiveOrWorkspace(j) {
+		p.branchWorkers.recordWorker(branchOf(j), a.Worker)
+	}
 	switch {
 	case MayBeWorkersFault(j, a.Outcome):
 		p.recordFailure(p.describeAttempt(j, a))
 		p.recordCacheFailure(j.Hint, a.Worker)
 	case a.Outcome.GetKind() == pb.OutcomeKind_OUTCOME_SUCCEEDED && !isInteractiveOrWorkspace(j):
-		p.branchWorkers.recordSuccess(branchOf(j), a.Worker)
 		p.failedCaches.RecordSuccess(j.Hint, a.Worker)
 		if !p.failures.IsEmpty() { // saves decoding the spec
 			p.recordSuccess(p.describeAttempt(j, a))
