@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/internal/bytesize"
+	"github.com/weirbuild/weir/internal/lazyregexp"
 	"github.com/weirbuild/weir/proto/bundle"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/internal/copies"
@@ -57,6 +58,7 @@ func (c *Caches) planSaving(set []*openCache, log io.Writer) {
 		explain(o, "%s", why)
 		return
 	}
+	c.adviseCacheKey(set, log)
 	if !slices.ContainsFunc(set, (*openCache).hasRival) {
 		// Save only the changed caches, unless there is a rival version: its other caches would not
 		// match ours.
@@ -132,6 +134,20 @@ func (c *Caches) chooseNames(set []*openCache) (*openCache, string) {
 		}
 	}
 	return nil, ""
+}
+
+// commitPattern matches what may be the full or abbreviated hash of a commit.
+var commitPattern = lazyregexp.New(`\b[0-9a-f]{7,64}\b`)
+
+// adviseCacheKey tells a job whose caches are kept for its exact command that the next commit will not find them.
+func (c *Caches) adviseCacheKey(set []*openCache, log io.Writer) {
+	spec := c.attempt.grant.Spec
+	argv := cmp.Or(spec.GetCommand(), spec.GetSandbox().GetCommand()).GetArgv()
+	i := slices.IndexFunc(set, func(o *openCache) bool { return o.copy.Key.Name == o.names[0] })
+	if i >= 0 && slices.ContainsFunc(argv, commitPattern.MatchString) {
+		logline.Write(log, "Cache %s: kept only for this exact command, since another job writes it too. "+
+			"The command seems to name a commit, so the next one starts cold: give this job its own --cache-key", set[i].text)
+	}
 }
 
 // findSavedCommand returns the hashCommand of the job that has filled a saved cache. If that is not known,

@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"strings"
 	"testing"
 
 	"github.com/weirbuild/weir/internal/testenv"
@@ -173,4 +174,18 @@ func TestBranchCopyOfUnknownOriginServesItsOwnCommand(t *testing.T) {
 	w := f.NewWorker(t, f.executor, dir)
 	runOnBranch(w, "a", f.step("1", "true", "build")).Want(files.Succeeded, "", "starts empty")
 	runOnBranch(w, "a", f.build("1", "", "build")).Want(files.Succeeded, "", fromBranch, "built [] into 1\n")
+}
+
+func TestCommandThatNamesACommitIsPointedToCacheKey(t *testing.T) {
+	for revision, isAdvised := range map[string]bool{"1f3a9c0": true, "stable": false} {
+		t.Run(revision, func(t *testing.T) {
+			f, w := newCacheFixture(t)
+			r := w.RunUntil(f.step("1", "touch ~/c/a; REVISION="+revision+"; echo done", "~/c"), "done", func(context.CancelCauseFunc) {
+				w.Run(f.step("1", "touch ~/c/b", "~/c"))
+			})
+			if strings.Contains(r.Log, "--cache-key") != isAdvised {
+				t.Errorf("the log is:\n%s", r.Log)
+			}
+		})
+	}
 }
