@@ -97,7 +97,7 @@ func runExec(c *cobra.Command, e *cmdenv.Env, o *execOptions, argv []string) err
 
 // describeJob builds a job from the command line. The job's source is added later.
 func (o *execOptions) describeJob(c *cobra.Command, e *cmdenv.Env, argv []string) (*attach.Job, error) {
-	o.files.MayLackArtifacts = !c.Flags().Changed("artifact")
+	o.files.ReportsNoArtifacts = c.Flags().Changed("artifact")
 	if err := o.useWorkingTree(e, c.Flags()); err != nil {
 		return nil, err
 	}

@@ -24,28 +24,28 @@ import (
 
 // FileOptions say which files go into a job, come out of it, and are kept for the next one.
 type FileOptions struct {
-	Upload           string
-	Inputs           []string
-	Artifacts        []string
-	RequireArtifacts bool
-	MayLackArtifacts bool // the patterns are only the project's defaults, which most commands do not fill
-	Caches           []string
-	CacheKey         string
-	Download         Destination
-	Tree             *WorkingTree // the working tree for weir run; nil for weir submit
-	Quiet            bool         // print only warnings and unusual events
-	IsBrief          bool         // a person watches weir run: name no upload, and the ignored files only after a failure
-	Includes         []string
-	IncludeGit       bool
-	PrefersGit       bool // send .git if possible, but do not fail without it
-	GitScope         upload.GitScope
-	MayBorrow        bool // from the uploads of other machines; never with ForWorkspace
-	ForWorkspace     bool
-	IsCheckout       bool           // see upload.Options
-	Checkout         *pb.Checkout   // set by UploadSource; nil outside a repository
-	sent             *upload.Result // the result of the upload; nil if nothing was uploaded
-	pool             *pb.Pool       // the pool that the upload is for
-	ignored          []string       // what the upload has left out, until it is reported
+	Upload             string
+	Inputs             []string
+	Artifacts          []string
+	RequireArtifacts   bool
+	ReportsNoArtifacts bool // the user has asked for artifacts, and does not see the log, which says why there are none
+	Caches             []string
+	CacheKey           string
+	Download           Destination
+	Tree               *WorkingTree // the working tree for weir run; nil for weir submit
+	Quiet              bool         // print only warnings and unusual events
+	IsBrief            bool         // a person watches weir run: name no upload, and the ignored files only after a failure
+	Includes           []string
+	IncludeGit         bool
+	PrefersGit         bool // send .git if possible, but do not fail without it
+	GitScope           upload.GitScope
+	MayBorrow          bool // from the uploads of other machines; never with ForWorkspace
+	ForWorkspace       bool
+	IsCheckout         bool           // see upload.Options
+	Checkout           *pb.Checkout   // set by UploadSource; nil outside a repository
+	sent               *upload.Result // the result of the upload; nil if nothing was uploaded
+	pool               *pb.Pool       // the pool that the upload is for
+	ignored            []string       // what the upload has left out, until it is reported
 }
 
 // CheckFlags refuses flags that contradict each other, and directories that cannot work.
@@ -169,7 +169,7 @@ func (o *FileOptions) DownloadResult(ctx context.Context, e *cmdenv.Env, cl *cli
 		return result
 	}
 	if job.Artifacts == nil {
-		if job.Outcome.GetKind() != pb.OutcomeKind_OUTCOME_CANCELLED && !o.MayLackArtifacts {
+		if job.Outcome.GetKind() != pb.OutcomeKind_OUTCOME_CANCELLED && o.ReportsNoArtifacts {
 			e.PrintStatus("job %d has no artifacts, so nothing was downloaded", job.Id)
 		}
 		return result

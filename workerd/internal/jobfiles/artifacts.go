@@ -92,7 +92,7 @@ func (e *NoRoomError) Unwrap() error { return e.failure }
 // Upload stores the artifacts, if there are any; see transfer.Attempt.UploadArtifacts.
 func (x *Artifacts) Upload(ctx context.Context, log io.Writer) error {
 	if x.Content == nil {
-		if len(x.attempt.grant.Spec.GetArtifacts()) > 0 {
+		if len(x.attempt.grant.Spec.GetArtifacts()) > 0 && len(x.Notes) == 0 { // a note has said why
 			logline.Write(log, "No artifacts were stored")
 		}
 		return nil

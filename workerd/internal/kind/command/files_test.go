@@ -59,7 +59,7 @@ func TestArtifactsFollowTheOutcome(t *testing.T) {
 	w.Run(withArtifacts("echo 1 > a; exit 3", "a")).Want(files.Failed, "a=1", "Job failed: the program exited with code 3\n")
 	w.Run(withArtifacts("exit 3", "a")).Want(files.Failed, "", "matched nothing\n", "Job failed: the program exited with code 3\n")
 	w.Run(withArtifacts("mkdir -p b/x; touch b/x/app; ln -s x b/l", "b/l/a*")).Want(files.Succeeded, "", `matched nothing: "b/l" is a link to "x"`)
-	w.Run(withArtifacts("true", "a")).Want(files.Succeeded, "", "No artifacts were stored\n")
+	w.Run(withArtifacts("true", "a")).Want(files.Succeeded, "", "Artifacts: --artifact \"a\" matched nothing\nJob succeeded")
 	w.Run(withArtifacts("cd ..; rm -r checkout; ln -s /etc checkout", "passwd")).Want(files.Succeeded, "", "the working directory is gone")
 	w.Run(withArtifacts("echo started", "/etc/passwd")).Want(files.Failed, "", "Building on w\nJob failed: --artifact")
 
