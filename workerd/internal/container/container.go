@@ -32,7 +32,9 @@ type Store interface {
 	Delete(id string) error
 	// Cache returns a private copy of the newest version of a scope's cache. A new cache is an
 	// empty directory that belongs to owner. Committing the draft makes it the newest version,
-	// unless another draft was committed meanwhile: then this one is dropped.
+	// unless other drafts have changed the cache meanwhile. In that case it is merged if it and
+	// all of them have only added paths, and no path differs between them. Otherwise it is dropped.
+	// New times alone are no change.
 	Cache(scope, name string, owner spec.User) (Draft, error)
 	// DropCache removes the least recently copied cache, provided that it was last copied before
 	// the given time and no copy is in use. It reports whether it removed a cache.

@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"strings"
 	"syscall"
 	"time"
 
@@ -35,18 +36,31 @@ func Open(root string) (*Store, error) {
 
 // Create implements container.Store.
 func (s *Store) Create(id, base string) (container.Draft, error) {
-	dir, err := s.Work()
+	from := ""
+	if base != "" {
+		from = s.Tree(base)
+	}
+	d, err := s.copyToDraft(from)
 	if err != nil {
 		return nil, fmt.Errorf("create tree: %w", err)
 	}
-	d := &draft{store: s, id: id, work: dir, fs: filepath.Join(dir, "fs"), copied: map[string]stamp{}}
-	if err := makeRoot(d.fs); err != nil {
-		return nil, errors.Join(fmt.Errorf("create tree: %w", err), d.Discard())
+	d.id = id
+	return d, nil
+}
+
+// copyToDraft returns a draft with a copy of the directory from, or an empty draft if from is "".
+func (s *Store) copyToDraft(from string) (*draft, error) {
+	dir, err := s.Work()
+	if err != nil {
+		return nil, err
 	}
-	if base == "" {
+	d := &draft{store: s, base: from, work: dir, fs: filepath.Join(dir, "fs"), copied: map[string]stamp{}}
+	if err := makeRoot(d.fs); err != nil {
+		return nil, errors.Join(err, d.Discard())
+	}
+	if from == "" {
 		return d, nil
 	}
-	d.base = s.Tree(base)
 	if err := errors.Join(tree.Copy(d.base, d.fs, d.recordCopy), d.waitForClockTick()); err != nil {
 		return nil, errors.Join(err, d.Discard())
 	}
@@ -173,43 +187,48 @@ func (v view) Close() error { return nil }
 
 // Cache implements container.Store.
 func (s *Store) Cache(scope, name string, owner spec.User) (container.Draft, error) {
-	c, version, layers, err := s.Store.Cache(scope, name)
+	version, err := s.AcquireCache(scope, name)
 	if err != nil {
 		return nil, err
 	}
-	dir, err := s.Work()
-	if err != nil {
-		return nil, errors.Join(fmt.Errorf("copy cache %s: %w", name, err), c.Release())
+	from := ""
+	if len(version.Layers) > 0 {
+		from = version.Layers[0]
 	}
-	d := &cacheDraft{store: s, cache: c, name: name, version: version, work: dir, fs: filepath.Join(dir, "fs")}
-	err = makeRoot(d.fs)
-	switch {
-	case err != nil:
-	case len(layers) > 0:
-		err = tree.Copy(layers[0], d.fs, nil)
-	default:
-		err = os.Chown(d.fs, int(owner.UID), int(owner.GID))
-	}
+	files, err := s.copyToDraft(from)
 	if err != nil {
-		return nil, errors.Join(fmt.Errorf("copy cache %s: %w", name, err), d.Discard())
+		return nil, errors.Join(fmt.Errorf("copy cache %s: %w", name, err), version.Release())
+	}
+	d := &cacheDraft{version: version, files: files}
+	if from == "" {
+		if err := os.Chown(d.Dir(), int(owner.UID), int(owner.GID)); err != nil {
+			return nil, errors.Join(fmt.Errorf("copy cache %s: %w", name, err), d.Discard())
+		}
 	}
 	return d, nil
 }
 
 // cacheDraft is a private copy of a cache.
 type cacheDraft struct {
-	store    *Store
-	cache    *layerstore.Cache
-	name     string
-	version  int
-	work, fs string
+	version *layerstore.CacheVersion
+	files   *draft
 }
 
-func (d *cacheDraft) Dir() string { return d.fs }
+func (d *cacheDraft) Dir() string { return d.files.Dir() }
 
 func (d *cacheDraft) Commit() error {
-	_, err := d.cache.Publish(d.name, d.version, d.fs, nil)
+	err := d.version.Commit(layerstore.CacheDraft{Dir: d.Dir(), IsCopy: true, IsUntouched: d.isUntouched})
 	return errors.Join(err, d.Discard())
 }
 
-func (d *cacheDraft) Discard() error { return errors.Join(d.store.Discard(d.work), d.cache.Release()) }
+// isUntouched reports whether a file still has the stamp that it got when it was copied.
+func (d *cacheDraft) isUntouched(file string) bool {
+	before, wasCopied := d.files.copied[strings.TrimPrefix(file, d.Dir()+"/")]
+	if !wasCopied {
+		return false
+	}
+	now, err := stampOf(file)
+	return err == nil && now == before
+}
+
+func (d *cacheDraft) Discard() error { return errors.Join(d.files.Discard(), d.version.Release()) }

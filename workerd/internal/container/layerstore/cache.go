@@ -12,24 +12,29 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
 	"sync"
 	"time"
-
-	"github.com/weirbuild/weir/internal/fsutil"
 )
 
-// Cache is one cache, identified by its scope and name. Each version of it is a list of layer
-// directories, the uppermost first. The container.Store decides what the layers mean.
-type Cache struct {
+// cache is one cache, identified by its scope and name. Each version of it is a list of layer
+// directories, which never change.
+type cache struct {
 	store   *Store
+	name    string
 	dirName string // name of its directory
 
-	mu      sync.Mutex
-	version int
-	layers  []string // names in the cache's directory
-	users   int
+	// The mutexes are locked in this order. A starting step needs only mu, which is never held during I/O.
+	compactMu sync.Mutex // held by the one commit that merges layers
+
+	updateMu   sync.Mutex
+	lastNumber int // the name of the layer that was made last
+
+	mu         sync.Mutex
+	layers     []string // paths of the newest version's layers, the uppermost first
+	history    history
+	users      int
+	layerUsers map[string]int
 }
 
 // currentVersion is the content of the file "current" in a cache's directory.
@@ -55,29 +60,27 @@ func hashName(text string) string {
 	return hex.EncodeToString(sum[:])
 }
 
-// Cache returns a scope's cache, its newest version and the version's layers. All of them stay
-// until Release. A new cache has no layers.
-func (s *Store) Cache(scope, name string) (c *Cache, version int, layers []string, err error) {
+// AcquireCache returns the newest version of a scope's cache. The caller must release it.
+func (s *Store) AcquireCache(scope, name string) (_ *CacheVersion, err error) {
 	place := cacheDirName(scope, name)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	c = s.caches[place]
+	c := s.caches[place]
 	if c == nil {
-		if c, err = s.openCache(place); err != nil {
-			return nil, 0, nil, fmt.Errorf("open cache %s: %w", name, err)
+		if c, err = s.openCache(place, name); err != nil {
+			return nil, fmt.Errorf("open cache %s: %w", name, err)
 		}
 		s.caches[place] = c
 	}
 	now := time.Now()
 	if err := os.Chtimes(c.currentFile(), now, now); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return nil, 0, nil, fmt.Errorf("open cache %s: %w", name, err)
+		return nil, fmt.Errorf("open cache %s: %w", name, err)
 	}
-	version, layers = c.acquireVersion()
-	return c, version, layers, nil
+	return c.acquireNewest(), nil
 }
 
-func (s *Store) openCache(place string) (*Cache, error) {
-	c := &Cache{store: s, dirName: place}
+func (s *Store) openCache(place, name string) (*cache, error) {
+	c := &cache{store: s, name: name, dirName: place, layerUsers: map[string]int{}}
 	if err := os.MkdirAll(c.dir(), 0o700); err != nil {
 		return nil, err
 	}
@@ -87,59 +90,19 @@ func (s *Store) openCache(place string) (*Cache, error) {
 	}
 	var last currentVersion
 	if json.Unmarshal(text, &last) == nil { // If the record is missing or damaged, the cache starts empty.
-		c.version, c.layers = last.Version, last.Layers
+		c.lastNumber = last.Version
+		for _, layer := range last.Layers {
+			c.layers = append(c.layers, filepath.Join(c.dir(), layer))
+		}
 	}
-	return c, c.removeOld()
+	return c, c.removeLeftovers()
 }
 
-func (c *Cache) dir() string { return filepath.Join(c.store.root, cachesDir, c.dirName) }
+func (c *cache) dir() string { return filepath.Join(c.store.root, cachesDir, c.dirName) }
 
 // currentFile returns the file that names the newest version. Its modification time is the time of the
 // cache's last use.
-func (c *Cache) currentFile() string { return filepath.Join(c.dir(), "current") }
-
-func (c *Cache) acquireVersion() (version int, layers []string) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.users++
-	for _, l := range c.layers {
-		layers = append(layers, filepath.Join(c.dir(), l))
-	}
-	return c.version, layers
-}
-
-// Publish creates a new version of the cache, with the directory work as its top layer above the
-// layers in below. It does nothing and returns false if the newest version is no longer began, the
-// one that the caller started from.
-func (c *Cache) Publish(name string, began int, work string, below []string) (bool, error) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.version != began {
-		return false, nil
-	}
-	next := currentVersion{Name: name, Version: began + 1, Layers: []string{strconv.Itoa(began + 1)}}
-	for _, l := range below {
-		next.Layers = append(next.Layers, filepath.Base(l))
-	}
-	c.store.publishMu.RLock()
-	defer c.store.publishMu.RUnlock()
-	if err := c.store.markUnsynced("cache-" + c.dirName); err != nil {
-		return false, err
-	}
-	if err := os.Rename(work, filepath.Join(c.dir(), next.Layers[0])); err != nil {
-		return false, err
-	}
-	text, err := json.Marshal(next)
-	if err != nil {
-		return false, err
-	}
-	file := c.currentFile()
-	if err := fsutil.ReplaceFile(file, text); err != nil {
-		return false, err
-	}
-	c.version, c.layers = next.Version, next.Layers
-	return true, nil
-}
+func (c *cache) currentFile() string { return filepath.Join(c.dir(), "current") }
 
 // DropCache implements container.Store.
 func (s *Store) DropCache(before time.Time) (bool, error) {
@@ -202,31 +165,19 @@ func (s *Store) oldestCache(before time.Time) (oldest string, err error) {
 	return oldest, err
 }
 
-func (c *Cache) isBusy() bool {
-	if !c.mu.TryLock() { // If the lock is held, the cache's last user is removing old versions.
-		return true
-	}
+func (c *cache) isBusy() bool {
+	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.users > 0
 }
 
-// Release ends one use of the cache. After the last use, it removes the layers of old versions.
-func (c *Cache) Release() error {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.users--
-	if c.users > 0 {
-		return nil
-	}
-	return c.removeOld()
-}
-
-// removeOld removes the layers of old versions that nobody uses.
-func (c *Cache) removeOld() error {
+// removeLeftovers removes the layers of other versions, which a killed process leaves behind.
+func (c *cache) removeLeftovers() error {
 	all, err := listNames(c.dir())
 	for _, name := range all {
-		if name != "current" && !slices.Contains(c.layers, name) {
-			err = errors.Join(err, os.RemoveAll(filepath.Join(c.dir(), name)))
+		path := filepath.Join(c.dir(), name)
+		if path != c.currentFile() && !slices.Contains(c.layers, path) {
+			err = errors.Join(err, os.RemoveAll(path))
 		}
 	}
 	return err

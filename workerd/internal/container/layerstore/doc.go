@@ -2,8 +2,8 @@
 // keeps trees and caches.
 //
 // Only one process can use a directory at a time. Kept trees are always complete. After a crash, nothing
-// incomplete is left; after a crash of the machine, everything that the disk may have lost is removed. The
-// package does not inspect trees.
+// incomplete is left; after a crash of the machine, everything that the disk may have lost is removed.
+// The package also decides which drafts of a cache are kept, and when its layers are merged.
 //
 // The design is described in docs/design/obuilder.md.
 package layerstore

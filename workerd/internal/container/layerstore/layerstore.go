@@ -31,7 +31,7 @@ type Store struct {
 
 	mu     sync.Mutex
 	next   int
-	caches map[string]*Cache
+	caches map[string]*cache
 }
 
 // Names of the entries in the store's root directory.
@@ -59,7 +59,7 @@ func Open(root string) (*Store, error) {
 	if err := os.Chmod(root, 0o700); err != nil {
 		return nil, fmt.Errorf("open store: %w", err)
 	}
-	s := &Store{root: root, caches: map[string]*Cache{}}
+	s := &Store{root: root, caches: map[string]*cache{}}
 	if s.lock, err = Lock(filepath.Join(root, "lock")); err != nil {
 		return nil, fmt.Errorf("open store %s: %w", root, err)
 	}

@@ -17,7 +17,7 @@ func TestUnsyncedMarksAreUnique(t *testing.T) {
 	}
 	defer s.Close()
 	for made := 1; made <= 2; made++ {
-		c, version, below, err := s.Cache("s", "c")
+		version, err := s.AcquireCache("s", "c")
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -25,10 +25,13 @@ func TestUnsyncedMarksAreUnique(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if ok, err := c.Publish("c", version, work, below); !ok || err != nil {
-			t.Fatal(ok, err)
+		if err := os.WriteFile(filepath.Join(work, "file"), make([]byte, made), 0o600); err != nil {
+			t.Fatal(err)
 		}
-		if err := c.Release(); err != nil {
+		if err := version.Commit(CacheDraft{Dir: work}); err != nil {
+			t.Fatal(err)
+		}
+		if err := version.Release(); err != nil {
 			t.Error(err)
 		}
 		if marks, err := listNames(filepath.Join(s.root, unsyncedDir)); len(marks) != made || err != nil {
@@ -54,7 +57,7 @@ func TestCacheWithDamagedRecordStartsEmpty(t *testing.T) {
 		os.WriteFile(filepath.Join(dir, "current"), []byte(`{"version":1,"lay`), 0o600)); err != nil {
 		t.Fatal(err)
 	}
-	if _, version, layers, err := s.Cache("s", "c"); version != 0 || len(layers) != 0 || err != nil {
-		t.Errorf("version %d with the layers %q, %v", version, layers, err)
+	if version, err := s.AcquireCache("s", "c"); err != nil || len(version.Layers) != 0 {
+		t.Errorf("the version is %+v, %v", version, err)
 	}
 }

@@ -13,7 +13,6 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/weirbuild/weir/internal/obuilder/spec"
 	"github.com/weirbuild/weir/workerd/internal/container"
 	"github.com/weirbuild/weir/workerd/internal/container/layerstore"
 	"github.com/weirbuild/weir/workerd/internal/jobfault"
@@ -170,28 +169,6 @@ type view struct{ m *mount }
 
 func (v view) Dir() string  { return v.m.merged }
 func (v view) Close() error { return v.m.cleanUp() }
-
-// Cache implements container.Store.
-func (s *Store) Cache(scope, name string, owner spec.User) (container.Draft, error) {
-	c, version, below, err := s.Store.Cache(scope, name)
-	if err != nil {
-		return nil, err
-	}
-	m, err := s.prepareMount()
-	if err != nil {
-		return nil, errors.Join(fmt.Errorf("copy cache %s: %w", name, err), c.Release())
-	}
-	d := &cacheDraft{cache: c, name: name, version: version, below: below, mount: m}
-	if len(d.below) > 0 {
-		err = m.mountLayers(d.below, true)
-	} else {
-		err = os.Chown(m.upper, int(owner.UID), int(owner.GID))
-	}
-	if err != nil {
-		return nil, errors.Join(fmt.Errorf("copy cache %s: %w", name, err), d.Discard())
-	}
-	return d, nil
-}
 
 // unmountBelow removes mounts that an earlier process left.
 func unmountBelow(root string) error {

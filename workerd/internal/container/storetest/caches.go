@@ -60,7 +60,8 @@ func testCaches(s *suite) {
 	s.wantCache(map[string]string{"b": "2"})
 }
 
-// testCacheConflict checks that the first of two drafts of the same version wins.
+// testCacheConflict checks that the first of two drafts of the same version wins if
+// they change the same file.
 func testCacheConflict(s *suite) {
 	s.updateCache(func(dir string) { s.writeFile(filepath.Join(dir, "f"), "0") })
 	var drafts []container.Draft
@@ -72,14 +73,15 @@ func testCacheConflict(s *suite) {
 		}
 		drafts = append(drafts, d)
 		s.writeFile(filepath.Join(d.Dir(), strconv.Itoa(i)), "")
+		s.writeFile(filepath.Join(d.Dir(), "f"), "from "+strconv.Itoa(i))
 	}
 	s.must(drafts[1].Commit())
 	s.must(drafts[0].Commit())
-	if got := s.readFiles(drafts[2].Dir()); got["f"] != "0" || len(got) != 2 {
+	if got := s.readFiles(drafts[2].Dir()); got["f"] != "from 2" || len(got) != 2 {
 		s.Errorf("a copy changed under its owner: %v", got)
 	}
 	s.must(drafts[2].Commit())
-	s.wantCache(map[string]string{"f": "0", "1": ""})
+	s.wantCache(map[string]string{"f": "from 1", "1": ""})
 }
 
 // testCacheLayers checks a cache with many versions.

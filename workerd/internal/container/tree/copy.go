@@ -33,6 +33,19 @@ func CopyExcept(from, to string, skip func(path string) bool, note func(path, co
 	return nil
 }
 
+// CopyFile copies one file of any type, with its attributes.
+func CopyFile(from, to string) error {
+	info, err := os.Lstat(from)
+	if err != nil {
+		return err
+	}
+	c := &copier{from: from, to: to, links: map[inode]string{}}
+	return c.copyEntry(".", info.Mode().Type())
+}
+
+// CopyDirAttributes gives the directory to the owner, mode, time and extended attributes of from.
+func CopyDirAttributes(from, to string) error { return copyAttributes(from, to, fs.ModeDir) }
+
 type inode struct{ dev, ino uint64 }
 
 type copier struct {
@@ -154,28 +167,41 @@ func copyAttributes(from, to string, kind fs.FileMode) error {
 	return nil
 }
 
-// copyXattrs copies extended attributes, except those that overlayfs uses for itself.
 func copyXattrs(from, to string) error {
-	size, err := unix.Llistxattr(from, nil)
+	xattrs, err := ReadXattrs(from)
+	if err != nil {
+		return err
+	}
+	for name, value := range xattrs {
+		if err := unix.Lsetxattr(to, name, []byte(value), 0); err != nil && !inroot.IsDispensable(name, err) {
+			return &fs.PathError{Op: "copy attribute " + name, Path: from, Err: err}
+		}
+	}
+	return nil
+}
+
+// ReadXattrs returns a file's extended attributes, except those that overlayfs uses for itself.
+func ReadXattrs(path string) (map[string]string, error) {
+	size, err := unix.Llistxattr(path, nil)
 	if err != nil || size == 0 {
-		return nil // the file system has no attributes
+		return nil, nil // the file system has no attributes
 	}
 	list := make([]byte, size)
-	if size, err = unix.Llistxattr(from, list); err != nil {
-		return &fs.PathError{Op: "list attributes", Path: from, Err: err}
+	if size, err = unix.Llistxattr(path, list); err != nil {
+		return nil, &fs.PathError{Op: "list attributes", Path: path, Err: err}
 	}
+	xattrs := map[string]string{}
 	for name := range strings.SplitSeq(strings.Trim(string(list[:size]), "\x00"), "\x00") {
 		if name == "" || strings.HasPrefix(name, "trusted.overlay.") {
 			continue
 		}
 		value := make([]byte, 64<<10)
-		n, err := unix.Lgetxattr(from, name, value)
+		n, err := unix.Lgetxattr(path, name, value)
 		if err == nil {
-			err = unix.Lsetxattr(to, name, value[:n], 0)
-		}
-		if err != nil && !inroot.IsDispensable(name, err) {
-			return &fs.PathError{Op: "copy attribute " + name, Path: from, Err: err}
+			xattrs[name] = string(value[:n])
+		} else if !inroot.IsDispensable(name, err) {
+			return nil, &fs.PathError{Op: "read attribute " + name, Path: path, Err: err}
 		}
 	}
-	return nil
+	return xattrs, nil
 }
