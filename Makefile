@@ -147,7 +147,8 @@ examples: build ## run the examples; those for CI are tested in cli/e2e/citest
 BUILDKIT := $(lastword $(wildcard $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/weir/buildkit-v*))
 bench: build ## measure everything against its limit; takes about an hour
 	@PATH="$$PATH$(addprefix :,$(BUILDKIT))" bin/weir bench
-	@$(GO) test -run '^$$' -bench . -benchtime 20x ./workerd/internal/kind/obuilder
+	@$(GO) test -run '^$$' -bench 'Run|Cached' -benchtime 20x ./workerd/internal/kind/obuilder
+	@$(GO) test -run '^$$' -bench BusyCache -benchtime 3x -timeout 30m ./workerd/internal/kind/obuilder
 	@$(GO) test -run '^$$' -bench RecordOfSources -benchtime 9x ./workerd/internal/kind/command
 	@$(GO) test -run '^$$' -bench . -benchtime 1x ./cli/internal/web
 	@$(GO) test -run '^$$' -bench . -benchtime 1x -timeout 30m ./cli/e2e/streamtest
