@@ -13,19 +13,27 @@ type Locks[K comparable] struct {
 
 // Lock waits for the lock of a key, until ctx ends.
 func (l *Locks[K]) Lock(ctx context.Context, key K) (unlock func(), err error) {
+	for unlock == nil && err == nil {
+		unlock, err = l.LockOrWait(ctx, key)
+	}
+	return unlock, err
+}
+
+// LockOrWait takes the lock of a key if it is free. Otherwise it waits until the current holder has
+// unlocked it or ctx ends, and returns a nil function.
+func (l *Locks[K]) LockOrWait(ctx context.Context, key K) (unlock func(), err error) {
 	own := make(chan struct{})
-	for {
-		other, isHeld := l.held.LoadOrStore(key, own)
-		if !isHeld {
-			return func() {
-				l.held.Delete(key)
-				close(own)
-			}, nil
-		}
-		select {
-		case <-other.(chan struct{}):
-		case <-ctx.Done():
-			return nil, context.Cause(ctx)
-		}
+	other, isHeld := l.held.LoadOrStore(key, own)
+	if !isHeld {
+		return func() {
+			l.held.Delete(key)
+			close(own)
+		}, nil
+	}
+	select {
+	case <-other.(chan struct{}):
+		return nil, nil
+	case <-ctx.Done():
+		return nil, context.Cause(ctx)
 	}
 }

@@ -21,7 +21,7 @@ type Manager struct {
 
 	makeBranchRoom func() string // see jobfiles.Config
 
-	downloads keylock.Locks[copies.Key] // held while a job that only reads a cache downloads it
+	downloads keylock.Locks[copies.Key] // held while a job downloads a cache that other jobs will share
 }
 
 // NewManager returns a Manager that keeps idle caches in store. reg may be nil.

@@ -24,6 +24,8 @@ type StepCache struct {
 	Owner bundle.Owner
 	// Snapshot returns access to the newest version in one of the engine's scopes.
 	Snapshot func(scope string) Snapshot
+	// Reopen commits the step's copy, and returns the directory of a new copy of the newest version.
+	Reopen func() (dir string, err error)
 }
 
 // StepScope returns the scope in which an OBuilder engine keeps one of the attempt's caches.
@@ -50,7 +52,23 @@ func (a *Attempt) PrepareStepCache(ctx context.Context, c StepCache, log io.Writ
 	if isShared {
 		a.planSave(savePart{key: a.ownKey(name), snapshot: c.Snapshot(a.StepScope(c.Name))})
 	}
-	if !isEmptyDir(c.Dir) {
+	isEmpty := isEmptyDir(c.Dir)
+	if isEmpty {
+		// One step fills the cache for all. If it fails, the others try at the same time, so that
+		// their timeouts do not add up.
+		unlock, err := a.manager.downloads.LockOrWait(ctx, a.ownKey(name))
+		if err != nil {
+			return err
+		}
+		if unlock != nil {
+			defer unlock()
+		}
+		if c.Dir, err = c.Reopen(); err != nil {
+			return err
+		}
+		isEmpty = isEmptyDir(c.Dir)
+	}
+	if !isEmpty {
 		a.manager.metrics.cacheStarts.WithLabelValues(fromWorker).Inc()
 		if isShared {
 			// the lookup postpones the saved version's expiry
@@ -60,6 +78,9 @@ func (a *Attempt) PrepareStepCache(ctx context.Context, c StepCache, log io.Writ
 		return nil
 	}
 	origin, err := a.fillStepCache(ctx, name, c, isShared)
+	if err == nil && !isEmptyDir(c.Dir) {
+		_, err = c.Reopen()
+	}
 	if err != nil {
 		return fmt.Errorf("prepare the cache %s: %w", c.Name, err)
 	}

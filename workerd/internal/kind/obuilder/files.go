@@ -68,9 +68,22 @@ func (b *build) openCache(ctx context.Context, name string, user spec.User, log 
 			return errors.Join(read(ctx, private.Dir()), private.Discard())
 		}
 	}
+	reopen := func() (string, error) {
+		err := draft.Commit()
+		draft = nil
+		if err == nil {
+			draft, err = store.Cache(b.Files.Caches().StepScope(name), name, user)
+		}
+		if err != nil {
+			return "", err
+		}
+		return draft.Dir(), nil
+	}
 	owner := bundle.Owner{UID: int(user.UID), GID: int(user.GID)}
-	if err := b.Files.Caches().PrepareStepCache(ctx, caches.StepCache{Name: name, Dir: draft.Dir(), Owner: owner, Snapshot: snapshot}, log); err != nil {
+	cache := caches.StepCache{Name: name, Dir: draft.Dir(), Owner: owner, Snapshot: snapshot, Reopen: reopen}
+	err = b.Files.Caches().PrepareStepCache(ctx, cache, log)
+	if err != nil && draft != nil {
 		return nil, errors.Join(err, draft.Discard())
 	}
-	return draft, nil
+	return draft, err
 }

@@ -3,8 +3,11 @@
 package job_test
 
 import (
+	"context"
+	"fmt"
 	"path/filepath"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -98,4 +101,35 @@ func TestStepCachesAreSharedAndCleared(t *testing.T) {
 	w.Run(count()).Want(files.Succeeded, "out=3")
 	w.Files.ClearedAtLease = 5
 	w.Run(count()).Want(files.Succeeded, "out=1")
+}
+
+func TestConcurrentStepsRestoreCacheOnce(t *testing.T) {
+	cluster := new(files.Cluster)
+	step := func(script string) *pb.JobSpec {
+		return specWithSteps(`(run (cache (c (target /c))) (shell "` + script + `"))`)
+	}
+	w, fresh := newFilesWorker(t, cluster), newFilesWorker(t, cluster)
+	w.Files.ShareCaches, fresh.Files.ShareCaches = pb.CacheSharing_CACHE_SHARING_ALL, pb.CacheSharing_CACHE_SHARING_ALL
+	w.Run(step("echo saved >/c/f")).Want(files.Succeeded, "")
+	logs := make([]string, 4)
+	started := make(chan context.CancelCauseFunc, len(logs))
+	var running sync.WaitGroup
+	t.Cleanup(running.Wait)
+	for i := range logs {
+		running.Go(func() {
+			spec := step(fmt.Sprint("echo found $(cat /c/f); sleep 100", i))
+			logs[i] = fresh.RunUntil(spec, "found saved", func(stop context.CancelCauseFunc) { started <- stop }).Log
+		})
+	}
+	var stops []context.CancelCauseFunc
+	for range logs {
+		stops = append(stops, testenv.Receive(t, started))
+	}
+	for _, stop := range stops {
+		stop(nil)
+	}
+	running.Wait()
+	if all := strings.Join(logs, ""); strings.Count(all, "Cache c: restored") != 1 {
+		t.Errorf("want one restore:\n%s", all)
+	}
 }
