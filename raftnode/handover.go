@@ -185,7 +185,9 @@ func (n *Node) sendTimeoutNow(ctx context.Context, r *raft.Raft, m Member) error
 			}
 		case <-look.C:
 		case <-ctx.Done():
-			return context.Cause(ctx)
+			if r.State() == raft.Leader { // otherwise ctx may be the term's, which the transfer has ended
+				return context.Cause(ctx)
+			}
 		}
 	}
 	return nil

@@ -58,6 +58,19 @@ func (t *terms) watchLeadership(ctx context.Context, notices <-chan bool) {
 	}
 }
 
+// endTermOnStateChange ends the term the moment Raft stops leading. Raft's own notice comes only after it has
+// stored the next term, which a broken disk never does. This is an observer's filter, because filters run in Raft's
+// main loop, and so in order with Raft's notices. It selects no observation.
+func (n *Node) endTermOnStateChange(o *raft.Observation) bool {
+	if state, ok := o.Data.(raft.RaftState); ok && state != raft.Leader {
+		select {
+		case n.leadership <- false:
+		case <-n.stopping:
+		}
+	}
+	return false
+}
+
 func (t *terms) beginTerm(ctx context.Context) *term {
 	won := &term{number: t.node.raft.Load().CurrentTerm(), since: time.Now()}
 	won.ctx, won.end = context.WithCancelCause(ctx)

@@ -78,6 +78,7 @@ type Node struct {
 	claimedAt time.Time
 	invited   ClusterID // a cluster that lists this node as a member although the node has no data yet
 	boot      string    // what the node is doing until Raft runs
+	unready   string    // see SetUnready
 }
 
 // Open opens the node's identity and stores. It makes no connections.

@@ -116,6 +116,7 @@ func (n *Node) startRaft() (r *raft.Raft, err error) {
 	// ready meanwhile. announceUntilVoter clears this report.
 	n.setBoot("joining cluster " + string(n.currentClusterID()))
 	n.lastChange.CompareAndSwap(nil, &configChange{index: r.LastIndex()})
+	r.RegisterObserver(raft.NewObserver(nil, false, n.endTermOnStateChange))
 	n.raft.Store(r)
 	return r, nil
 }

@@ -78,6 +78,13 @@ func (n *Node) Status() Status {
 	return s
 }
 
+// SetUnready makes the node report that it is not ready, for a reason outside Raft. An empty reason undoes that.
+func (n *Node) SetUnready(why string) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.unready = why
+}
+
 // maxLag is how many committed entries a ready node may still have to apply.
 const maxLag = 1000
 
@@ -94,9 +101,11 @@ func (n *Node) notReadyReason(s Status, member bool) string {
 		return why
 	}
 	n.mu.Lock()
-	boot := n.boot
+	boot, unready := n.boot, n.unready
 	n.mu.Unlock()
 	switch {
+	case unready != "":
+		return unready
 	case !member && boot != "":
 		return boot
 	case len(s.Members) == 0: // it is new, and a removed node would still list the others

@@ -73,6 +73,5 @@ func (l storeLeadership) HasOtherWorkingDisk() bool {
 
 func (l storeLeadership) StepDown() {
 	l.n.log.Warn("stepping down: the disk has not stored a change of the members in time, and another voter's disk works")
-	l.n.leadership <- false // Raft says so only when the write has finished
 	l.n.wire.StepDown()
 }

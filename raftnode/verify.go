@@ -88,6 +88,29 @@ func (v *verifier) verifyRound(ctx context.Context, r *raft.Raft) error {
 	return nil
 }
 
+// AwaitConfirmation returns nil once a majority of the voters, including this node, has accepted a request that
+// this node sent after since, as the leader of the given term. No later leader had been elected at since. Unlike
+// Verify, it sends nothing, and does not depend on Raft's main loop, which may be waiting for the disk.
+func (n *Node) AwaitConfirmation(ctx context.Context, term uint64, since time.Time) error {
+	led := n.term.Load()
+	if led == nil || led.number != term {
+		return ErrNotLeader
+	}
+	if !n.hasQuorumSince(since) {
+		waiting, cancel := context.WithCancel(ctx)
+		defer cancel()
+		defer context.AfterFunc(led.ctx, cancel)()
+		if err := n.contacts.awaitAnswers(waiting, func() bool { return n.hasQuorumSince(since) }); err != nil {
+			return fmt.Errorf("%w: no majority of the voters confirmed it: %w", ErrNotLeader, err)
+		}
+	}
+	// This check comes last: it is this node's own confirmation, and shows that the answers belong to the term.
+	if r := n.raft.Load(); r.State() != raft.Leader || r.CurrentTerm() != term {
+		return ErrNotLeader
+	}
+	return nil
+}
+
 // hasQuorumSince reports whether a majority of the voters, including this node, has answered a
 // request that was sent after since.
 func (n *Node) hasQuorumSince(since time.Time) bool {
