@@ -173,12 +173,13 @@ func smallerLimit(a, b int64) int64 {
 	return a
 }
 
-// Stops implements session.Host.
+// Stops implements session.Host. The leader repeats a stop until the attempt has ended, and a repeat changes nothing.
 func (h host) Stops(stops []*pb.Stop) {
 	for _, s := range stops {
 		fenced := s.Reason != pb.StopReason_STOP_CANCELLED
 		a, ok := h.table.findAttempt(s.Lease)
 		switch {
+		case ok && a.isFenced():
 		case ok && fenced:
 			h.log.Info("killing job: its lease is over", "lease", s.Lease, "job", a.grant.Job, "why", s.Message)
 			a.stop(executor.ErrFenced)

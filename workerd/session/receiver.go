@@ -3,6 +3,7 @@ package session
 import (
 	"errors"
 	"io"
+	"slices"
 	"time"
 
 	"github.com/weirbuild/weir/proto/pb"
@@ -61,12 +62,7 @@ func (r *receiver) handleMessage(m *pb.NodeMessage) {
 		s.host.PrunedAcks(m.PrunedAcks)
 		s.Pruned() // Send the next batch of pruned cache hints, if there is one.
 	}
-	if len(m.Stops) > 0 {
-		s.host.Stops(m.Stops)
-	}
-	if len(m.Grants) > 0 {
-		s.host.Grants(m.Grants)
-	}
+	r.handleStopsAndGrants(m.Stops, m.Grants)
 	for _, ticket := range m.Consoles {
 		if s.cfg.Console != nil {
 			s.cfg.Console(ticket)
@@ -74,6 +70,23 @@ func (r *receiver) handleMessage(m *pb.NodeMessage) {
 	}
 	if u := m.Update; u != nil && u.BootId == s.boot && s.cfg.Update != nil {
 		s.cfg.Update()
+	}
+}
+
+// handleStopsAndGrants passes the stops on first, since they free slots that the grants may need. A leader of
+// release 0.9.0 or older may send a grant together with its own stop, so such a stop is repeated after the grant.
+func (r *receiver) handleStopsAndGrants(stops []*pb.Stop, grants []*pb.Grant) {
+	host := r.session.host
+	if len(stops) > 0 {
+		host.Stops(stops)
+	}
+	if len(grants) > 0 {
+		host.Grants(grants)
+	}
+	for _, stop := range stops {
+		if slices.ContainsFunc(grants, func(g *pb.Grant) bool { return g.Lease == stop.Lease }) {
+			host.Stops([]*pb.Stop{stop})
+		}
 	}
 }
 
