@@ -61,36 +61,3 @@ func (s *session) mayHaveBegun(j *fsm.Job, w *fsm.Worker, hello *pb.WorkerHello,
 	isReplaced := isLate && fsm.LeaseID(hello.HighestLease) < begun
 	return j.AtMostOnce && (hello.LostJournal || isReplaced)
 }
-
-// findUndeliveredGrants returns the ended leases for whose results at-most-once jobs wait, although the grants
-// never reached this worker. The lock is held.
-func (s *session) findUndeliveredGrants(w *fsm.Worker, hello *pb.WorkerHello) (undelivered []fsm.LeaseID) {
-	s.term.store.View(func(st *fsm.State) {
-		for j := range st.AwaitingResults() {
-			a := j.Last()
-			isOwn := j.Pool == s.pool.name && a.HeldBy(s.name, s.key[:])
-			if isOwn && uint64(a.Lease) > hello.HighestLease && !s.mayHaveBegun(j, w, hello, true) {
-				undelivered = append(undelivered, a.Lease)
-				s.lastSentLease = max(s.lastSentLease, a.Lease) // so that this grant is not sent after all
-			}
-		}
-	})
-	return undelivered
-}
-
-// reportUndeliveredGrants lets those jobs run. The worker itself cannot report a lease that it does not know.
-// It must first answer on this session: a hello that the network has delayed may be older than the grants.
-func (s *session) reportUndeliveredGrants() {
-	if len(s.undelivered) == 0 || !s.respondsToProbe(s.ctx, s.term.config.LeaseTTL) {
-		return
-	}
-	for _, lease := range s.undelivered {
-		s.term.proposeAndForget("report an undelivered grant", &pb.Command{
-			MinLevel: fsm.FactsLevel,
-			Op: &pb.Command_FinishAttempt{FinishAttempt: &pb.FinishAttempt{
-				Lease: uint64(lease), Holder: &pb.Holder{Pool: s.pool.name, Worker: s.name, KeySha256: s.key[:]}, Facts: &pb.FinishFacts{},
-				Outcome: &pb.Outcome{Kind: pb.OutcomeKind_OUTCOME_EVICTED, Command: pb.CommandState_COMMAND_STATE_NOT_STARTED},
-			}},
-		})
-	}
-}

@@ -7,7 +7,6 @@ import (
 
 	"github.com/weirbuild/weir/fsm"
 	"github.com/weirbuild/weir/proto/pb"
-	"github.com/weirbuild/weir/raftnode"
 )
 
 const (
@@ -17,40 +16,17 @@ const (
 	maxShownHolders = 5
 )
 
-// A worker kills a job with a concurrency key if no heartbeat is acknowledged within its renewal
-// timeout, counted from when the heartbeat was sent. This leader may have acknowledged heartbeats
-// until the lease ended, and a deposed leader may have done so until it missed its majority. After an early
-// election, that is up to an election timeout into this term. The key is therefore freed one renewal timeout
-// plus killGrace after the later of the two. Only the leader's own
-// monotonic clock is used, so a new leader restarts the wait.
-//
-// An at-most-once job waits just as long for a late result, unless its lease has had overtime.
-
 // renewalTimeout is the renewal timeout of new leases with a concurrency key.
 func (p *pool) renewalTimeout() int64 { return max(p.roster.ttl.Milliseconds(), fsm.MinLeaseTTL) }
-
-// hearsMajority reports whether most voters have answered this leader lately. If not, it must renew no lease.
-// Raft would make it step down, but not while Raft's main loop waits for a disk that hangs.
-func (t *term) hearsMajority() bool {
-	voters, heard := 0, 0
-	for _, m := range t.store.Node().Members() {
-		if !m.Voter {
-			continue
-		}
-		voters++
-		if m.Health != raftnode.Silent {
-			heard++
-		}
-	}
-	return 2*heard > voters
-}
 
 // isHolding reports whether an ended attempt holds its concurrency key, or its job waits for its result.
 func isHolding(j *fsm.Job, a *fsm.Attempt) bool {
 	return a.Held || (j.AwaitsResult() && a.No == j.Last().No)
 }
 
-// trackHold schedules the end of an ended attempt's hold, if it has one. The lock is held.
+// trackHold schedules the end of an ended attempt's hold, if it has one. docs/design/leases.md shows why the
+// build has ended by then. Only the leader's own monotonic clock is used, so a new leader restarts the wait. An
+// at-most-once job waits just as long for a late result, unless its lease has had overtime. The lock is held.
 func (t *term) trackHold(j *fsm.Job, a *fsm.Attempt) {
 	if !isHolding(j, a) {
 		return

@@ -12,5 +12,5 @@
 // replicated state and from what reconnecting workers report. It does not decide
 // who may call it, and does not handle build logs.
 //
-// The design is described in docs/design/leader.md.
+// The design is described in docs/design/leader.md and docs/design/leases.md.
 package leader

@@ -23,7 +23,7 @@ func (s *session) proposeFinish(f *pb.FinishedAttempt) {
 	}
 	outcome := sanitizeOutcome(f.Outcome)
 	repeat.AddFacts(outcome)
-	finish := &pb.FinishAttempt{Lease: f.Lease, Holder: &pb.Holder{Pool: s.pool.name, Worker: s.name, KeySha256: s.key[:]}, Outcome: outcome}
+	finish := &pb.FinishAttempt{Lease: f.Lease, Holder: s.holder(), Outcome: outcome}
 	c := &pb.Command{Op: &pb.Command_FinishAttempt{FinishAttempt: finish}}
 	if readsFacts {
 		c.MinLevel = fsm.FactsLevel
@@ -42,6 +42,10 @@ func (s *session) proposeFinish(f *pb.FinishedAttempt) {
 	s.mentionBlame(lease, outcome)
 	s.term.store.ProposeAsync(c, func(r fsm.Result, err error) { s.ackFinish(finish.Lease, r, err) })
 	s.stopAwaitingReport(lease)
+}
+
+func (s *session) holder() *pb.Holder {
+	return &pb.Holder{Pool: s.pool.name, Worker: s.name, KeySha256: s.key[:]}
 }
 
 // findSpec returns the spec of a lease's job, which is empty if the lease is unknown. It also reports

@@ -6,6 +6,7 @@ import (
 	"crypto/sha256"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/weirbuild/weir/fsm"
 	"github.com/weirbuild/weir/internal/chans"
@@ -33,7 +34,6 @@ func (t *term) serveSession(stream SessionStream, hello *pb.WorkerHello, by Call
 		t.log.Debug("worker refused", "pool", hello.Pool, "worker", hello.Name, "remote", by.Remote, "error", err)
 		return err
 	}
-	s.reportUndeliveredGrants()
 	err = s.waitForEnd()
 	t.detachSession(s, err)
 	return err
@@ -71,6 +71,9 @@ func (t *term) admitWorker(stream SessionStream, hello *pb.WorkerHello, by Calle
 	if err := t.skipLostLeases(ctx, hello); err != nil {
 		return nil, err
 	}
+	if err := t.confirmWelcome(ctx); err != nil {
+		return nil, err
+	}
 	return t.attachSession(stream, g)
 }
 
@@ -81,7 +84,7 @@ func (t *term) attachSession(stream SessionStream, g registration) (*session, er
 	defer t.mu.Unlock()
 	p, ok := t.pools[g.hello.Pool]
 	switch {
-	case t.leadership.Err() != nil, t.isCutOff.Load(): // a welcome renews leases too
+	case t.leadership.Err() != nil:
 		return nil, errLeadershipLost
 	case !ok:
 		return nil, poolNotFound(g.hello.Pool)
@@ -104,7 +107,7 @@ func (t *term) attachSession(stream SessionStream, g registration) (*session, er
 		term: t, pool: p, worker: m, name: g.hello.Name, key: g.key, bootID: g.hello.BootId, caller: g.caller, status: g.hello.Status,
 		update: updateSupport{g.hello.Updates, g.hello.UpdateError}, kinds: g.hello.Kinds, features: jobkind.Supported(g.hello), revision: g.hello.Revision,
 		missing: clipMissing(g.hello.Missing), isolation: clipIsolation(g.hello.ClientIsolation),
-		id: fmt.Sprintf("%d-%d", t.number, t.sessionNo),
+		id: fmt.Sprintf("%d-%d", t.number, t.sessionNo), begunAt: time.Now(),
 	}
 	s.ctx, s.end = context.WithCancelCause(stream.Context())
 	if m.isAwaited(now) {
@@ -165,11 +168,11 @@ func (t *term) sendWelcome(s *session) {
 //   - A lease newer than any that the worker has recorded never arrived, so it is sent again.
 //   - If such a lease is known to have begun, the worker has come back with an older copy of its
 //     state directory, and the lease is abandoned instead.
-//   - The worker is told to kill builds that have no lease.
+//   - The worker is told to stop builds that are cancelled, or have no lease.
 //
 // The worker itself reports recorded leases that are no longer running. isLate means that it returns in its overtime.
 func (t *term) reconcileLeases(s *session, hello *pb.WorkerHello, isLate bool) (w *fsm.Worker, err error) {
-	arrival := Arrival{Holder: &pb.Holder{Pool: s.pool.name, Worker: s.name, KeySha256: s.key[:]}, HighestLease: fsm.LeaseID(hello.HighestLease)}
+	arrival := Arrival{Holder: s.holder(), HighestLease: fsm.LeaseID(hello.HighestLease)}
 	t.store.View(func(st *fsm.State) {
 		arrival.At = st.Now()
 		var ok bool
@@ -177,16 +180,12 @@ func (t *term) reconcileLeases(s *session, hello *pb.WorkerHello, isLate bool) (
 			err = &fsm.Refusal{Kind: fsm.Refused, Message: "the worker was forgotten while it connected; it may try again"}
 			return
 		}
-		held := map[uint64]bool{}
 		for j := range st.WorkerLeases(s.pool.name, s.name) {
-			held[uint64(j.Lease)] = true
 			runs := slices.ContainsFunc(hello.Running, func(r *pb.RunningAttempt) bool { return r.Lease == uint64(j.Lease) })
 			if runs {
 				t.markBegun(s.worker, uint64(j.Lease))
 			}
 			switch forgotten := !runs && uint64(j.Lease) > hello.HighestLease; {
-			case runs && j.Cancel != nil:
-				s.sendStop(&pb.Stop{Lease: uint64(j.Lease), Reason: pb.StopReason_STOP_CANCELLED, Message: j.Cancel.Reason})
 			case forgotten && (s.mayHaveBegun(j, w, hello, isLate) || !s.supportsJob(j)):
 				s.worker.abandonLease(j.Lease)
 				arrival.Disowned = append(arrival.Disowned, j.Lease)
@@ -196,9 +195,7 @@ func (t *term) reconcileLeases(s *session, hello *pb.WorkerHello, isLate bool) (
 			s.lastSentLease = max(s.lastSentLease, j.Lease)
 		}
 		for _, r := range hello.Running {
-			if !held[r.Lease] {
-				s.sendStop(&pb.Stop{Lease: r.Lease, Reason: pb.StopReason_STOP_FENCED, Message: "the lease is over"})
-			}
+			s.sendStopIfDue(st, r.Lease)
 		}
 	})
 	if err == nil && t.config.Arrived != nil {

@@ -67,7 +67,7 @@ func (t *term) checkNameConflict(ctx context.Context, g registration) error {
 			g.hello.Name, g.hello.Pool, rival.caller.Remote)
 	case rival.bootID == g.hello.BootId:
 		return nil
-	case rival.respondsToProbe(ctx, probeTimeout):
+	case rival.respondsToProbe(ctx):
 		return conflictError(
 			"worker %s of pool %s is already running (from %s) with a copy of this worker's state directory: "+
 				"stop one of them, or give this one a new --state-dir and --name",

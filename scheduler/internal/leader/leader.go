@@ -22,16 +22,19 @@ type Config struct {
 	LeaseTTL     time.Duration // for pools that set no TTL; default 15 s
 	Election     time.Duration // the election timeout, added to the TTL after an election; default 500 ms
 	ReconnectMax time.Duration // longest back-off of a reconnecting worker; default 1 s
-	Arrived      func(Arrival) // called when a worker begins a session; must not block; may be nil
+	Arrived      func(Arrival) // called when a worker begins a session, or a grant is withheld; must not block; may be nil
 
 	// AwaitedFiles returns the ids of the bundles that are temporarily unavailable, each with the
 	// reason. IsLost reports whether a bundle is known to be lost. The functions must not block,
 	// and may be nil.
 	AwaitedFiles func() map[string]string
 	IsLost       func(bundle string) bool
+
+	watchdogInterval time.Duration // default 1 s; tests use a shorter one
 }
 
-// Arrival says which leases a worker knew when its session began.
+// Arrival says which leases a worker knew when its session began. For a grant that is withheld later, it has
+// only Holder and Disowned.
 type Arrival struct {
 	Holder       *pb.Holder
 	At           int64         // the state's time
@@ -57,6 +60,7 @@ func (c Config) withDefaults() Config {
 	c.LeaseTTL = cmp.Or(c.LeaseTTL, 15*time.Second)
 	c.Election = cmp.Or(c.Election, 500*time.Millisecond)
 	c.ReconnectMax = cmp.Or(c.ReconnectMax, time.Second)
+	c.watchdogInterval = cmp.Or(c.watchdogInterval, time.Second)
 	if c.AwaitedFiles == nil {
 		c.AwaitedFiles = func() map[string]string { return nil }
 	}
@@ -151,6 +155,9 @@ func (l *Leader) currentTerm() (*term, error) {
 	defer l.mu.Unlock()
 	if l.term == nil || l.term.leadership.Err() != nil {
 		return nil, fmt.Errorf("%w: its workers have moved to another node", raftnode.ErrNotLeader)
+	}
+	if l.term.isStuck() { // the caller might wait for the term's lock for ever
+		return nil, fmt.Errorf("%w: %s", raftnode.ErrNotLeader, stuckReason)
 	}
 	return l.term, nil
 }

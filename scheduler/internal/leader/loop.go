@@ -25,6 +25,7 @@ func (t *term) runEventLoop(ctx context.Context) error {
 		}
 		t.processBatch(&batch)
 		timer.Reset(t.untilUpkeep())
+		t.idleChecks.Store(0)
 	}
 }
 
@@ -240,11 +241,4 @@ func (t *term) handlePoolDeleted(p *pool) {
 		}
 	}
 	delete(t.pools, p.name)
-}
-
-// sendStop tells a worker, if it is connected, to end an attempt.
-func (p *pool) sendStop(worker string, lease fsm.LeaseID, why pb.StopReason, message string) {
-	if m, ok := p.roster.workers[worker]; ok && m.session != nil {
-		m.session.sendStop(&pb.Stop{Lease: uint64(lease), Reason: why, Message: message})
-	}
 }

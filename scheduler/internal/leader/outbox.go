@@ -26,8 +26,8 @@ type outbox struct {
 	sender sender
 
 	mu           sync.Mutex
-	welcome      *pb.Welcome // sent first, in a message of its own
-	probe        *pb.Probe   // sent next, also in a message of its own
+	welcome      *pb.Welcome // sent first, with only the stops
+	probe        *pb.Probe   // sent next, in a message of its own
 	heartbeatAck *pb.HeartbeatAck
 	grants       []*pb.Grant
 	stops        []*pb.Stop
@@ -98,9 +98,13 @@ func (o *outbox) queuePrunedAck(hints []*pb.PrunedHint) error {
 func (o *outbox) nextMessage() *pb.NodeMessage {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if w := o.welcome; w != nil {
+	room := targetMessageBytes
+	if o.welcome != nil {
+		m := &pb.NodeMessage{Welcome: o.welcome}
 		o.welcome = nil
-		return &pb.NodeMessage{Welcome: w}
+		// A welcome renews all leases that it does not stop, and the next message may never arrive.
+		m.Stops, o.stops = takeWhileRoom(o.stops, &room)
+		return m
 	}
 	if p := o.probe; p != nil {
 		o.probe = nil
@@ -113,7 +117,6 @@ func (o *outbox) nextMessage() *pb.NodeMessage {
 	o.heartbeatAck, o.update, o.forgotten = nil, nil, false
 	m.Pages, o.pages = o.pages, nil
 	m.Consoles, o.tickets = o.tickets, nil
-	room := targetMessageBytes
 	m.Stops, o.stops = takeWhileRoom(o.stops, &room)
 	m.FinishAcks, o.acks = takeWhileRoom(o.acks, &room)
 	m.PrunedAcks, o.pruned = takeWhileRoom(o.pruned, &room)

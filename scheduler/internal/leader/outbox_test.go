@@ -28,14 +28,15 @@ func TestOutboxSharesMessages(t *testing.T) {
 		put(o.queueFinishAck(&pb.FinishAck{Lease: i}))
 		put(o.queueHeartbeatAck(&pb.HeartbeatAck{Seq: i}))
 	}
-	if m := o.nextMessage(); m.Welcome.GetSession() != "s" || len(m.Grants) != 0 {
-		t.Errorf("the welcome is not alone and first: %v", m)
+	if m := o.nextMessage(); m.Welcome.GetSession() != "s" || len(m.Stops) != 3 || len(m.Grants) != 0 {
+		t.Errorf("the welcome is not first, with only the stops: %v", m)
 	}
+	put(o.queueStop(&pb.Stop{Lease: 3}))
 	if m := o.nextMessage(); m.Probe.GetNonce() != 7 || len(m.Grants) != 0 {
 		t.Errorf("the probe is not alone and second: %v", m)
 	}
 	m := o.nextMessage()
-	if len(m.Grants) != 3 || len(m.Stops) != 3 || len(m.FinishAcks) != 3 || m.HeartbeatAck.GetSeq() != 2 {
+	if len(m.Grants) != 3 || len(m.Stops) != 1 || len(m.FinishAcks) != 3 || m.HeartbeatAck.GetSeq() != 2 {
 		t.Errorf("not in one message: %v", m)
 	}
 	for i, g := range m.Grants {

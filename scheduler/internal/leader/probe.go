@@ -35,8 +35,8 @@ func (p *prober) handleReply(nonce uint64) {
 	}
 }
 
-// respondsToProbe reports whether the session's worker replies within the timeout.
-func (s *session) respondsToProbe(ctx context.Context, timeout time.Duration) bool {
+// respondsToProbe reports whether the session's worker replies within probeTimeout.
+func (s *session) respondsToProbe(ctx context.Context) bool {
 	nonce, answered := s.prober.startProbe()
 	if s.out.queueProbe(nonce) != nil {
 		return false
@@ -44,7 +44,7 @@ func (s *session) respondsToProbe(ctx context.Context, timeout time.Duration) bo
 	select {
 	case <-answered:
 		return true
-	case <-time.After(timeout):
+	case <-time.After(probeTimeout):
 	case <-s.ctx.Done():
 	case <-ctx.Done():
 	}

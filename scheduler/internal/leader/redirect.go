@@ -9,10 +9,10 @@ import (
 )
 
 // These set how long an outgoing leader polls for its successor. After a leadership transfer, the
-// successor is known within a few milliseconds. A leader that lost an election may never learn its
+// successor is known once the votes are on disk. A leader that lost an election may never learn its
 // successor.
 const (
-	successorTimeout      = 50 * time.Millisecond
+	successorTimeout      = 100 * time.Millisecond
 	successorPollInterval = 2 * time.Millisecond
 )
 

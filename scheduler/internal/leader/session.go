@@ -30,6 +30,7 @@ type session struct {
 	id            string
 	key           fsm.Digest
 	bootID        string
+	begunAt       time.Time
 	update        updateSupport
 	kinds         []string             // job kinds that the worker accepts
 	features      jobkind.Features     // job features that the worker supports
@@ -47,15 +48,16 @@ type session struct {
 	end context.CancelCauseFunc
 
 	silent       atomic.Bool // the worker has missed heartbeats
+	hasAnswered  atomic.Bool // the worker has sent a message after its hello
 	sendingSince atomic.Int64
 	prober       prober
 	pages        pageRequests
 
 	// Guarded by the term's lock.
 	status        *pb.WorkerStatus
-	disk          *pb.Disk      // from the worker's last heartbeat
-	lastSentLease fsm.LeaseID   // leases up to this one were already sent or reconciled
-	undelivered   []fsm.LeaseID // see findUndeliveredGrants
+	disk          *pb.Disk              // from the worker's last heartbeat
+	lastSentLease fsm.LeaseID           // leases up to this one were already sent or reconciled
+	undelivered   []*pb.FinishedAttempt // see reportUndeliveredGrants
 
 	awaitedReports     map[fsm.LeaseID]bool // see awaitLateReports
 	awaitsReportsUntil time.Duration
@@ -92,10 +94,15 @@ func (s *session) waitForEnd() error {
 }
 
 func (s *session) drainOutbox(stream SessionStream) error {
-	defer s.sendingSince.Store(0)
 	for m := s.out.nextMessage(); m != nil; m = s.out.nextMessage() {
+		if !s.confirmMessage(m) {
+			m.HeartbeatAck, m.Grants = nil, nil
+		}
+		m.Grants = s.withholdObsoleteGrants(m.Grants)
 		s.sendingSince.Store(int64(s.term.elapsed()) + 1)
-		if err := stream.Send(m); err != nil {
+		err := stream.Send(m)
+		s.sendingSince.Store(0)
+		if err != nil {
 			return fmt.Errorf("send to the worker: %w", err)
 		}
 	}
@@ -129,7 +136,11 @@ func (s *session) handleMessage(m *pb.WorkerMessage) error {
 	if m.Hello != nil {
 		return &fsm.Refusal{Kind: fsm.Invalid, Message: "the worker said hello twice in one session"}
 	}
-	if h := m.Heartbeat; h != nil && !s.term.isCutOff.Load() {
+	if !s.hasAnswered.Swap(true) {
+		s.reportUndeliveredGrants()
+	}
+	if h := m.Heartbeat; h != nil {
+		s.sendDueStops(h.Running) // first, since the acknowledgement renews all leases that it does not stop
 		if err := s.out.queueHeartbeatAck(s.term.handleHeartbeat(s, h)); err != nil {
 			return err
 		}
@@ -166,8 +177,6 @@ func (s *session) sendGrant(g *pb.Grant) {
 	s.lastSentLease = fsm.LeaseID(g.Lease)
 	s.endOnError(s.out.queueGrant(g))
 }
-
-func (s *session) sendStop(stop *pb.Stop) { s.endOnError(s.out.queueStop(stop)) }
 
 // endOnError ends the session if err is not nil: its outbox is full, or its stream broken.
 func (s *session) endOnError(err error) {

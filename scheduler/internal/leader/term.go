@@ -21,9 +21,9 @@ type term struct {
 	*Leader
 	leadership context.Context
 	number     uint64
-	isCutOff   atomic.Bool // see hearsMajority
 	startedAt  time.Time
 	ready      chan struct{} // closed when loadState has finished
+	idleChecks atomic.Int64  // checks of watchEventLoop since the event loop's last round
 
 	events     *state.Subscription
 	results    resultQueue
@@ -70,6 +70,7 @@ func (t *term) run() error {
 	defer t.events.Close()
 	t.loadState()
 	close(t.ready)
+	defer t.startWatchdog()()
 	t.log.Info("leading", "term", t.number, "took", t.elapsed().Round(time.Millisecond))
 	g, ctx := errgroup.WithContext(t.leadership)
 	g.Go(func() error { return t.runEventLoop(ctx) })

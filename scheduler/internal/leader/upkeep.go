@@ -48,7 +48,6 @@ func (t *term) runUpkeep() {
 	t.retryRevocations()
 	t.proposeNoteBegun()
 	t.freeDueKeys(now)
-	t.isCutOff.Store(!t.hearsMajority())
 	t.nodeAddresses = t.memberAddresses()
 	t.reconnects.updateWindow(t.pools, now)
 	for _, p := range t.pools {
@@ -114,9 +113,7 @@ func (t *term) handleSuspectedPartition(p *pool, v silenceReport) {
 	}
 	t.transferring = true
 	t.goroutines.Go(func() {
-		ctx, cancel := context.WithTimeout(t.leadership, timelimit.Transfer.At(t.store.RoundTrip()))
-		defer cancel()
-		if err := t.store.Node().Transfer(ctx, ""); err != nil && t.leadership.Err() == nil {
+		if err := t.transferLeadership(t.leadership); err != nil && t.leadership.Err() == nil {
 			t.log.Warn("cannot transfer leadership; still leading", "error", err)
 		}
 		t.mu.Lock()

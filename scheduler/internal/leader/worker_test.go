@@ -30,6 +30,7 @@ type worker struct {
 	acks     []*pb.FinishAck
 	pruned   []*pb.PrunedHint // pruned hints that the leader has acknowledged
 
+	lastStops   map[uint64]pb.StopReason // by lease, to ignore repeats
 	isForgotten bool
 
 	mu     sync.Mutex
@@ -78,6 +79,7 @@ func (c *cluster) dial(h *pb.WorkerHello, by Caller) *worker {
 func (c *cluster) newWorker(h *pb.WorkerHello, by Caller) *worker {
 	w := &worker{
 		c: c, hello: h, by: by, up: make(chan *pb.WorkerMessage, 64), down: make(chan *pb.NodeMessage, 1024), ended: make(chan error, 1),
+		lastStops: map[uint64]pb.StopReason{},
 	}
 	w.ctx, w.cancel = context.WithCancel(context.Background())
 	return w
@@ -186,7 +188,12 @@ func (w *worker) handleMessage(m *pb.NodeMessage) {
 		}
 		return runs
 	})
-	w.stops = append(w.stops, m.Stops...)
+	for _, stop := range m.Stops {
+		if stop.Reason > w.lastStops[stop.Lease] {
+			w.lastStops[stop.Lease] = stop.Reason
+			w.stops = append(w.stops, stop)
+		}
+	}
 	w.isForgotten = w.isForgotten || m.Forgotten
 	w.acks = append(w.acks, m.FinishAcks...)
 	w.pruned = append(w.pruned, m.PrunedAcks...)
@@ -236,6 +243,7 @@ func (w *worker) awaitStop() *pb.Stop {
 // finish reports the end of an attempt and returns the leader's acknowledgement.
 func (w *worker) finish(lease uint64, kind pb.OutcomeKind) *pb.FinishAck {
 	w.c.t.Helper()
+	w.lastStops[lease] = pb.StopReason_STOP_FENCED // the heartbeats still list the lease
 	w.sendToLeader(&pb.WorkerMessage{Finished: []*pb.FinishedAttempt{{Lease: lease, Outcome: &pb.Outcome{Kind: kind}}}})
 	w.await("an acknowledgement", func() bool { return len(w.acks) > 0 })
 	a := w.acks[0]
