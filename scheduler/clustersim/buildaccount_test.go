@@ -53,14 +53,22 @@ func (b build) isKnownAtGrantOf(next *fsm.Attempt) bool {
 	return next.Worker == b.on.host.name && !b.announced.IsZero() && time.UnixMilli(next.Started).Add(time.Second).After(b.announced)
 }
 
-// findRunningBuild describes a build that still runs, or returns "".
-func (a *buildAccount) findRunningBuild() string {
+// listRunningBuilds returns copies of the builds that still run.
+func (a *buildAccount) listRunningBuilds() (running []build) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	for _, b := range a.byLease {
 		if !b.hasEnded && !b.on.isDead() {
-			return fmt.Sprintf("job %s still runs on %s", b.task.Job, b.on.host.name)
+			running = append(running, *b)
 		}
+	}
+	return running
+}
+
+// findRunningBuild describes a build that still runs, or returns "".
+func (a *buildAccount) findRunningBuild() string {
+	if running := a.listRunningBuilds(); len(running) > 0 {
+		return fmt.Sprintf("job %s still runs on %s", running[0].task.Job, running[0].on.host.name)
 	}
 	return ""
 }

@@ -22,6 +22,7 @@ type builder struct {
 	account *buildAccount
 	on      *endpoint
 	area    *jobdirtest.Area
+	grace   time.Duration // how long a hanging build ignores its cancellation
 }
 
 // linesOfBuild returns what the build of a lease writes.
@@ -53,7 +54,8 @@ func (b builder) Run(ctx context.Context, task executor.Task, out io.Writer) (*p
 
 func (b builder) runCommand(ctx context.Context, task executor.Task, takes time.Duration, out io.Writer) (*pb.Outcome, error) {
 	argv := task.Spec.GetCommand().Argv
-	if slices.Contains(argv, hangArgument) && b.account.findBuilder(task.Job) == nil {
+	hangs := slices.Contains(argv, hangArgument) && b.account.findBuilder(task.Job) == nil
+	if hangs {
 		takes = time.Hour
 	}
 	if b.on.isDead() {
@@ -62,6 +64,9 @@ func (b builder) runCommand(ctx context.Context, task executor.Task, takes time.
 	task.Progress.ReportStart()
 	b.account.recordStart(task, b.on)
 	if err := writeBuildLines(ctx, task.Lease, takes, out); err != nil {
+		if hangs {
+			awaitSignal(task.Kill, time.Now().Add(b.grace))
+		}
 		b.account.recordEnd(task.Lease, pb.OutcomeKind_OUTCOME_UNSPECIFIED)
 		if ctx.Err() != nil {
 			return executor.Ended(ctx)

@@ -35,6 +35,8 @@ type clusterLevel struct {
 	adminAccess      capability.Capability
 	workerAccess     capability.Capability
 	workers          []*worker
+	sessions         map[*endpoint]*workerSession
+	stopsDue         map[fsm.LeaseID]time.Time // when a leader's state first showed that a lease must stop
 	witness          witness
 	jobs             []*job
 	versions         [sourceFiles]int // of the files of the project that clients upload
@@ -48,6 +50,7 @@ const office = "office"
 
 func newClusterLevel(w *world) *clusterLevel {
 	l := &clusterLevel{w: w, builds: &buildAccount{record: w.record, byLease: map[uint64]*build{}}}
+	l.sessions, l.stopsDue = map[*endpoint]*workerSession{}, map[fsm.LeaseID]time.Time{}
 	simulated.Network = func(caller string) simulated.DialFunc {
 		e, _ := l.endpoints.Load(caller)
 		return e.(*endpoint).Dial
@@ -235,6 +238,8 @@ func (l *clusterLevel) inspectLeaders() {
 			l.w.report("unbounded", "the client stores %d bytes, and its limit is %d", stored, l.w.storageLimit)
 		}
 		l.inspectJobs(s)
+		l.inspectStops(s)
+		l.inspectSessions(m.node().Status().Term)
 	}
 }
 

@@ -61,6 +61,7 @@ var faultKinds = []faultKind{
 	{"clock", needsCluster, setClockWrong},
 
 	{"transfer", 0, operatorFault(transferTo)},
+	{"handover-bad-disk", 0, handOverWithBadDisk},
 	{"demote", altersMembers, operatorFault(demote)},
 	{"promote", altersMembers, operatorFault(promote)},
 	{"remove", altersMembers, operatorFault(remove)},
@@ -71,7 +72,10 @@ var faultKinds = []faultKind{
 	{"worker-freeze", needsCluster | silencesWorkers, onWorker(freezeWorker)},
 	{"worker-isolate", needsCluster | silencesWorkers, onWorker(isolateWorker)},
 	{"worker-reset", needsCluster, onWorker(resetWorkerConnections)},
+	{"worker-one-node", needsCluster | silencesWorkers, confineWorker},
 	{"cancel", needsCluster, cancelJob},
+	{"cancel-race", needsCluster, raceCancellations},
+	{"block-log", 0, blockLogs},
 }
 
 func findFaultKind(name string) faultKind {

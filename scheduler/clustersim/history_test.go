@@ -60,8 +60,8 @@ func playRandomHistory(seed uint64, dir string) {
 		h.runCalm(d.fork())
 	}
 	lastAct := h.chooseLastAct(d.fork())
-	if h.isCluster && h.hasKindThat(silencesWorkers) && d.chance(0.35) {
-		h.beginWorkerOutage(d.fork())
+	if h.isCluster && h.hasKindThat(silencesWorkers) {
+		pick(d, h.beginWorkerOutage, h.interruptDeployment, h.deposeLeaderOfWorker)(d.fork())
 	}
 	h.onMessage = h.reactToMessage
 	for range stormsPerHistory {
@@ -257,7 +257,7 @@ func (h *history) reactToMessage(m *machine, message string) {
 var minorityFaults = []string{
 	"power", "power", "power", "power", "kill", "stall", "failing-disk", "freeze",
 	"isolate", "deaf", "mute", "closed-port", "closed-port", "large-packets", "late-calls", "reject",
-	"slow-disk", "slow-link", "lag",
+	"slow-disk", "slow-link", "lag", "block-log",
 }
 
 // breakMinority ends all faults, but at the same moment breaks a minority until the others have served.

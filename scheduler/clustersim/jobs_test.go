@@ -28,6 +28,8 @@ type job struct {
 	refused time.Time // zero: the cluster has not refused it
 	result  *pb.Job   // as its client saw it at the end
 	holders []string  // the nodes that had its log when that became complete
+
+	onAcknowledged func()
 }
 
 func (j *job) isRefused() bool { return !j.refused.IsZero() }
@@ -74,7 +76,7 @@ func (l *clusterLevel) submitSpec(spec *pb.JobSpec) *job { return l.submitWithSo
 
 func (l *clusterLevel) submitWithSource(spec *pb.JobSpec, upload *source) *job {
 	key := &pb.RequestKey{Id: fmt.Sprint("request-", len(l.jobs)), CreatedMs: time.Now().UnixMilli()}
-	j := &job{request: &pb.SubmitRequest{Pool: poolName, Spec: spec, Key: key}, source: upload}
+	j := &job{request: &pb.SubmitRequest{Pool: poolName, Spec: spec, Key: key}, source: upload, onAcknowledged: func() {}}
 	l.jobs = append(l.jobs, j)
 	go l.runClient(j)
 	return j
@@ -114,7 +116,10 @@ func (l *clusterLevel) runClient(j *job) {
 	id := fsm.JobID(reply.Job)
 	w.note("%s is acknowledged as job %v", j.request.Key.Id, id)
 	w.count("jobs")
-	w.after(0, func() { j.id = id })
+	w.after(0, func() {
+		j.id = id
+		j.onAcknowledged()
+	})
 	result := &pb.Job{}
 	err = l.submitter.Watch(ctx, &pb.WatchRequest{Id: reply.Job}, func(event *pb.JobEvent) error {
 		if event.Job != nil {
@@ -150,11 +155,13 @@ func cancelJob(f *activeFault) func() {
 	}
 	id := pick(f.dice, open...).id
 	f.title = fmt.Sprint("cancel job ", id)
-	go func() {
-		_, err := l.admin.Jobs().Cancel(context.Background(), &pb.CancelRequest{Id: uint64(id)})
-		f.w.note("cancel job %v: %v", id, err)
-	}()
+	go l.requestCancellation(id)
 	return nil
+}
+
+func (l *clusterLevel) requestCancellation(id fsm.JobID) {
+	_, err := l.admin.Jobs().Cancel(context.Background(), &pb.CancelRequest{Id: uint64(id)})
+	l.w.note("cancel job %v: %v", id, err)
 }
 
 // inspectJobs checks the limit of the queue, and notes who has each complete log.

@@ -9,6 +9,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"syscall"
@@ -26,12 +27,13 @@ import (
 // machine is a node's computer.
 type machine struct {
 	*host
-	w      *world
-	number int // from 1
-	tlsDir string
-	disk   disk
-	skew   atomic.Int64  // how far its wall clock is ahead, as a time.Duration
-	term   atomic.Uint64 // the highest term that its node has shown
+	w          *world
+	number     int // from 1
+	tlsDir     string
+	disk       disk
+	scheduling gate          // while it is shut, a new leader's event loop does not start
+	skew       atomic.Int64  // how far its wall clock is ahead, as a time.Duration
+	term       atomic.Uint64 // the highest term that its node has shown
 
 	dir          string
 	proc         *process // nil: down
@@ -248,6 +250,10 @@ func (p *process) observeMessage(message string, args []any) {
 		}
 	}
 	switch message {
+	case "leading":
+		if slices.Contains(args, "took") { // the message of package leader, not that of raftnode
+			m.scheduling.pass(p.dead)
+		}
 	case takesSnapshot:
 		p.isTakingSnapshot.Store(true)
 	case receivesSnapshot:

@@ -33,6 +33,8 @@ type host struct {
 	name, address string
 	userTimeout   time.Duration // TCP_USER_TIMEOUT of the connections that it opens; 0: none
 
+	logReader gate // shut while nothing reads the log of its process
+
 	isOff    bool
 	listener *listener
 }

@@ -20,12 +20,7 @@ func (s *stage) beginWorkerOutage(d *dice) {
 	if hasKey {
 		spec = newHangingSpec(true)
 	}
-	j := l.submitSpec(spec)
-	var builder *host
-	for builder == nil && j.isOpen() {
-		s.sleep(s.beats(0.2))
-		builder = l.builds.findBuilder(fmt.Sprint(j.id))
-	}
+	builder := s.awaitBuilder(l.submitSpec(spec))
 	if builder == nil {
 		return
 	}
@@ -40,4 +35,87 @@ func (s *stage) beginWorkerOutage(d *dice) {
 	ttl := leaseTTLs[s.profile.Name]
 	s.after(max(3*ttl, workerUserTimeout)+d.upTo(ttl), outage.end)
 	s.sleep(pick(d, ttl/2, 3*ttl/2, 5*ttl/2)) // each election of a storm would give the leases their whole time again
+}
+
+// awaitBuilder returns the host on which a job has started, or nil if the job was refused or has ended without a start.
+func (s *stage) awaitBuilder(j *job) (builder *host) {
+	for builder == nil && j.isOpen() {
+		s.sleep(s.beats(0.2))
+		builder = s.level.(*clusterLevel).builds.findBuilder(fmt.Sprint(j.id))
+	}
+	return builder
+}
+
+// interruptDeployment cuts the workers off while one at-most-once job runs, and just before others are granted.
+// The workers return while the leases last, or while the jobs wait for their results. Some jobs are cancelled meanwhile.
+func (s *stage) interruptDeployment(d *dice) {
+	l := s.level.(*clusterLevel)
+	var jobs []*job
+	submit := func(hasKey bool) {
+		spec := newHangingSpec(hasKey)
+		spec.AtMostOnce = true
+		jobs = append(jobs, l.submitSpec(spec))
+	}
+	submit(d.chance(0.7))
+	s.awaitBuilder(jobs[0])
+	outage := s.cutOffWorkers()
+	s.count("interrupted-deployments")
+	submit(false)
+	submit(true)
+	for _, j := range jobs {
+		if d.chance(0.4) {
+			l.cancelAfterSubmit(j, d.upTo(s.beats(2)))
+		}
+	}
+	ttl := leaseTTLs[s.profile.Name]
+	s.sleep(ttl/2 + d.upTo(2*ttl))
+	outage.end()
+	s.sleep(ttl / 2)
+	for _, j := range jobs {
+		l.cancelAfterSubmit(j, 0)
+	}
+}
+
+// deposeLeaderOfWorker replaces a leader whose disk hangs, while the worker of a build with a concurrency key
+// reaches only that leader.
+func (s *stage) deposeLeaderOfWorker(d *dice) {
+	l := s.level.(*clusterLevel)
+	j := l.submitSpec(newHangingSpec(true))
+	defer l.cancelAfterSubmit(j, 0)
+	builder, leader := s.awaitBuilder(j), s.leader()
+	if builder == nil || leader == nil {
+		return
+	}
+	s.count("deposed-leaders")
+	s.separate(builder, s.machinesExcept(leader)...)
+	pick(d, s.deposeByHandover, s.deposeByPartition, s.deposeByEarlyElection)(leader)
+	s.sleep(pick(d, 3*s.contactLimit()/2, 3*leaseTTLs[s.profile.Name]))
+	s.endFaults()
+}
+
+// separate drops all packets between a worker and some nodes.
+func (s *stage) separate(worker *host, from ...*machine) *activeFault {
+	nodes := hostsOf(from)
+	return s.disturb("separate "+worker.name+" from "+namesOf(nodes), &filter{matches: bothWays([]*host{worker}, nodes), drops: true})
+}
+
+// deposeByHandover lets a leader learn of a term that it cannot store.
+func (s *stage) deposeByHandover(leader *machine) { s.begin("handover-bad-disk", leader) }
+
+// deposeByPartition cuts a leader off while Raft's main loop waits for the disk, so that Raft's state never changes.
+func (s *stage) deposeByPartition(leader *machine) {
+	s.begin("stall", leader)
+	s.level.proposeProbe(leader.proc, func() {})
+	s.cutOff(leader)
+}
+
+// deposeByEarlyElection makes a leader with a hung disk seem dead for a moment.
+func (s *stage) deposeByEarlyElection(leader *machine) {
+	s.begin("stall", leader)
+	s.rejectBetween(leader, s.machinesExcept(leader)...)
+	firewall := s.faults[len(s.faults)-1]
+	isElecting := false
+	s.onMessage = func(_ *machine, message string) { isElecting = isElecting || message == becomesCandidate }
+	s.runUntil(s.beats(4), func() bool { return isElecting })
+	firewall.end()
 }

@@ -4,6 +4,7 @@ package clustersim
 
 import (
 	"fmt"
+	"io"
 	"maps"
 	"slices"
 	"strings"
@@ -11,6 +12,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/go-hclog"
+
+	"github.com/weirbuild/weir/internal/logqueue"
 )
 
 // The marks tell the kinds of line in a history's output apart from the logs of nodes and workers.
@@ -94,10 +97,20 @@ type logger struct {
 	record  *record
 	owner   *endpoint
 	observe func(message string, args []any)
+	stderr  io.Writer // as a daemon sets it up; see blockLogs
+}
+
+// fullPipe is the standard error of a process. A write waits until the log's reader runs.
+type fullPipe struct{ owner *endpoint }
+
+func (p fullPipe) Write(line []byte) (int, error) {
+	p.owner.host.logReader.pass(p.owner.dead)
+	return len(line), nil
 }
 
 func newLogger(r *record, owner *endpoint, observe func(message string, args []any)) *logger {
-	return &logger{Logger: hclog.NewNullLogger(), record: r, owner: owner, observe: observe}
+	stderr := logqueue.New(fullPipe{owner}, func(io.Writer) hclog.Logger { return hclog.NewNullLogger() })
+	return &logger{Logger: hclog.NewNullLogger(), record: r, owner: owner, observe: observe, stderr: stderr}
 }
 
 func (l *logger) Named(string) hclog.Logger         { return l }
@@ -122,4 +135,5 @@ func (l *logger) Log(_ hclog.Level, message string, args ...any) {
 		line += fmt.Sprintf(" %v=%v", args[i], value)
 	}
 	l.record.printLine(line)
+	fmt.Fprintln(l.stderr, line)
 }

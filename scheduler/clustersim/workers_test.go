@@ -48,8 +48,9 @@ func (k *worker) start() {
 	must(c.Complete())
 	daemon, err := workerd.Open(c, func(env workerd.Env) (map[string]executor.Executor, error) {
 		area, err := jobdirtest.Open(env.WorkDir)
-		return map[string]executor.Executor{"command": builder{l.builds, proc, area}}, err
-	}, newLogger(w.record, proc, func(message string, _ []any) {
+		return map[string]executor.Executor{"command": builder{l.builds, proc, area, w.cancelGrace()}}, err
+	}, newLogger(w.record, proc, func(message string, args []any) {
+		w.after(0, func() { l.observeWorker(proc, message, args) })
 		if message == "connected" {
 			l.builds.noteSession(proc.host)
 		}
