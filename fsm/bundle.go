@@ -70,6 +70,9 @@ func (b *Bundle) withChange(change func(*pb.Bundle)) *Bundle {
 	return &next
 }
 
+// IsDonor reports whether the bundle holds chunks for other uploads. No other source lacks an index.
+func (b *Bundle) IsDonor() bool { return b.Kind == sourceKind && b.Manifest.GetIndexPieces() == 0 }
+
 // String names the bundle in messages.
 func (b *Bundle) String() string {
 	switch b.Kind {

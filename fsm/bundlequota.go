@@ -90,8 +90,9 @@ func (s *State) findRoom(b, unfinished *Bundle, budget int64) (evicted []*Bundle
 		return evicted, nil
 	}
 	candidates := slices.DeleteFunc(s.evictableBundles(), func(e *Bundle) bool { return e == unfinished })
-	for _, e := range s.orderEvictions(candidates, isOwn, StorageUse{Bytes: quota, Pieces: MaxStoredPieces}) {
-		if isOverQuota() {
+	lastResort := s.listSpareDonors(b)
+	for _, e := range append(s.orderEvictions(candidates, isOwn, StorageUse{Bytes: quota, Pieces: MaxStoredPieces}), lastResort...) {
+		if isOverQuota() && isOwn(e) {
 			evict(e)
 		}
 	}
@@ -101,8 +102,8 @@ func (s *State) findRoom(b, unfinished *Bundle, budget int64) (evicted []*Bundle
 		_, isEvicted := slices.BinarySearchFunc(evictedForQuota, e, byID)
 		return !e.InBucket && !isEvicted
 	}
-	for _, e := range s.orderEvictions(candidates, isOnNodes, StorageUse{Bytes: budget, Pieces: math.MaxInt}) {
-		if isOverBudget() {
+	for _, e := range append(s.orderEvictions(candidates, isOnNodes, StorageUse{Bytes: budget, Pieces: math.MaxInt}), lastResort...) {
+		if isOverBudget() && isOnNodes(e) {
 			evict(e)
 		}
 	}
@@ -167,6 +168,21 @@ func (s *State) evictableBundles() (evictable []*Bundle) {
 	}
 	slices.SortStableFunc(evictable, func(a, b *Bundle) int { return cmp.Compare(lastUse(a), lastUse(b)) })
 	return evictable
+}
+
+// listSpareDonors returns the donors that evictableBundles keeps for a job that is yet to be submitted, the
+// least recently used first. They are evicted rather than refusing b, unless b is a cache. That job may need
+// only a part of them, and its client then sends its files without donors.
+func (s *State) listSpareDonors(b *Bundle) (donors []*Bundle) {
+	if s.level < SpareDonorLevel || b.Kind == cacheKind {
+		return nil
+	}
+	for e := range s.bundlesByExpiry.all() {
+		if e.IsDonor() && s.IsBeingUploaded(e, s.now) && e.key != b.key {
+			donors = append(donors, e)
+		}
+	}
+	return donors
 }
 
 // IsBeingUploaded reports whether a client has recently begun to upload a source, perhaps again, and has not

@@ -48,6 +48,33 @@ func TestUploadsOfFinishedJobsGiveWay(t *testing.T) {
 	s.wantBundles(s.storeBundle(pb.BundleKind_BUNDLE_ARTIFACTS, build.Lease, "a", 50))
 }
 
+func TestDonorsGiveWayUnlessAJobNeedsThem(t *testing.T) {
+	for limit, s := range map[string]*bundleState{
+		"--files-budget":          newBundleState(t, nil),
+		"--max-stored-per-client": newBundleState(t, &pb.PoolConfig{MaxStoredPerClientBytes: 100}),
+	} {
+		s.raiseLevel(fsm.DonorLevel)
+		s.budget = 100
+		begin := s.beginCommand(pb.BundleKind_BUNDLE_SOURCE, 0, "chunks", 60)
+		begin.GetBeginBundle().Bundle.Manifest.IndexPieces = 0
+		donor, _ := s.Bundle(s.mustApply(begin).ID)
+		s.mustApply(&pb.Command{Op: &pb.Command_CommitBundle{CommitBundle: &pb.CommitBundle{Id: donor.Id}}})
+		wantNoRoom := func(bytes int64) {
+			t.Helper()
+			s.wantRefusal(s.beginCommand(pb.BundleKind_BUNDLE_SOURCE, 0, "tree", bytes), fsm.Full, limit)
+			s.wantBundles(donor.Id)
+		}
+		wantNoRoom(50) // as older nodes decide
+		s.raiseLevel(fsm.SpareDonorLevel)
+		user := s.startJob("ci", func(c *pb.SubmitJob) { c.Upload = donor.Digest })
+		s.mustApply(begin)
+		wantNoRoom(50)
+		s.finishJob(user, pb.OutcomeKind_OUTCOME_SUCCEEDED)
+		wantNoRoom(101)
+		s.wantBundles(s.storeBundle(pb.BundleKind_BUNDLE_SOURCE, 0, "tree", 50))
+	}
+}
+
 func TestDeleteArtifactsFreesRoomAndIsAudited(t *testing.T) {
 	s := newBundleState(t, nil)
 	job := s.startJob("ci")

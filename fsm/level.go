@@ -1,14 +1,14 @@
 package fsm
 
 // FeatureLevel is the newest feature level that this binary understands.
-const FeatureLevel = 18
+const FeatureLevel = 19
 
 // The feature levels, by the features that they introduced. A command names the level that it needs
 // in MinLevel, and a node that only understands older levels stops instead of applying it. The
 // numbers are stored in logs and snapshots, so they never change.
 //
 // A level is closed once a release has it: nodes of that release claim to understand all of it.
-// Level 18 is part of release 0.9.0, so the next change opens level 19.
+// Level 18 is part of release 0.9.0. Level 19 is open.
 //
 // Packages proto and workerd may not import fsm, and repeat the numbers that they need. The
 // levels of job options are in proto/jobkind/features.go.
@@ -89,6 +89,8 @@ const (
 	BuiltHintLevel      = 18 // a cache hint stays once any build with it has run to its end
 	DonorLevel          = 18 // an upload can borrow chunks from earlier ones
 	ReturnToBucketLevel = 18 // a move from the bucket to the nodes can be undone until it is committed
+
+	SpareDonorLevel = 19 // donors that no job needs are evicted before an upload or artifacts are refused
 )
 
 // FirstGatedLevel is the first feature level whose commands wait until the whole cluster has it.

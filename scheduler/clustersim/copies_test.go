@@ -63,10 +63,10 @@ func (l *clusterLevel) checkCopies(b *pb.Bundle, begun time.Time) {
 	}
 }
 
-// mayBeEvicted reports whether a source may be gone before its client hears that it is stored. Another job must
-// have used it then.
+// mayBeEvicted reports whether a source may be gone before its client hears that it is stored. It is then a donor,
+// or another job has used it.
 func (l *clusterLevel) mayBeEvicted(b *pb.Bundle) bool {
-	return l.w.storageLimit > 0 && b.Kind == pb.BundleKind_BUNDLE_SOURCE && b.UsedMs > b.CreatedMs
+	return l.w.storageLimit > 0 && b.Kind == pb.BundleKind_BUNDLE_SOURCE && (b.Manifest.IndexPieces == 0 || b.UsedMs > b.CreatedMs)
 }
 
 func (m *machine) listPieceFiles(pattern string) []string {

@@ -96,7 +96,7 @@ func (l *clusterLevel) isAtLimit(j *job, err error) bool {
 	switch client.Reason(err) {
 	case reason.Full:
 		return strings.Contains(err.Error(), fmt.Sprintf("limit of %d waiting job", l.w.maxQueued)) || l.w.namesStorageLimit(err.Error())
-	case reason.NotFound: // A donor that another job has used meanwhile may be evicted. The CLI then uploads again.
+	case reason.NotFound, reason.Expired: // A donor may be evicted until its job is submitted. The CLI then uploads again.
 		return l.w.storageLimit > 0 && j.source != nil && j.source.borrows
 	}
 	return false
