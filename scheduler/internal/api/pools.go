@@ -268,16 +268,16 @@ func (s *Server) addLive(p *pb.Pool) {
 	}
 	sessions := s.Leader.Sessions(p.Name)
 	p.WorkersConnected, p.Slots = sessions.Count, sessions.Slots
-	releases := releaseSet{}
+	var listed []*fsm.Worker
 	s.Store.View(func(st *fsm.State) {
 		for w := range st.Workers(p.Name) {
-			releases[w.Version] = true
+			listed = append(listed, w)
 			if sessions.Ready[w.Name] {
 				p.FreeSlots += int64(w.Free())
 			}
 		}
 	})
-	s.addSupport(p, sessions, releases)
+	s.addSupport(p, sessions, listed)
 }
 
 // ListWorkers returns the workers of one pool, or of all.

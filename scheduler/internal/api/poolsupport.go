@@ -2,7 +2,11 @@ package api
 
 import (
 	"slices"
+	"strings"
 
+	"golang.org/x/mod/semver"
+
+	"github.com/weirbuild/weir/fsm"
 	"github.com/weirbuild/weir/proto/jobkind"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/scheduler/internal/leader"
@@ -28,7 +32,11 @@ const releaseWithoutLayers = "0.3.0"
 type releaseSet map[string]bool
 
 // addSupport says which optional features a pool supports. Nothing else decides that.
-func (s *Server) addSupport(p *pb.Pool, sessions leader.Sessions, releases releaseSet) {
+func (s *Server) addSupport(p *pb.Pool, sessions leader.Sessions, listed []*fsm.Worker) {
+	releases := releaseSet{}
+	for _, w := range listed {
+		releases[w.Version] = true
+	}
 	takes := func(f optionalFeature) bool { return s.takesFeature(sessions, releases, f) }
 	// Layers carry .git. Here even a disconnected worker counts: it may return as the only one that can take a job.
 	p.TakesLayers = takes(optionalFeature{feature: jobkind.Layers, isWorthWaiting: true}) && !releases[releaseWithoutLayers]
@@ -36,10 +44,25 @@ func (s *Server) addSupport(p *pb.Pool, sessions leader.Sessions, releases relea
 	p.TakesReaders = takes(optionalFeature{
 		feature: jobkind.OnlyReadsCaches, isWorthWaiting: true, releasesWithout: []string{"0.3.0", "0.4.0", "0.5.0", "0.6.0", "0.7.0"},
 	})
-	p.TakesDonors = takes(optionalFeature{feature: jobkind.Donors, followsLast: true})
+	p.TakesDonors = takes(optionalFeature{feature: jobkind.Donors, followsLast: true}) &&
+		!slices.ContainsFunc(listed, func(w *fsm.Worker) bool { return mayReturnWithoutDonors(w, sessions) })
 	p.TakesEdits = takes(optionalFeature{feature: jobkind.LiveEdits, releasesWithout: []string{"0.4.0"}})
 	p.TakesPrompts = takes(optionalFeature{feature: jobkind.Prompts, releasesWithout: []string{"0.4.0", "0.5.0"}})
 	p.TakesSharing = takes(optionalFeature{feature: jobkind.Sharing, releasesWithout: []string{"0.4.0", "0.5.0"}})
+}
+
+// mayReturnWithoutDonors reports whether a worker is disconnected, and not known to support donors. It may be
+// the only worker that can take a job.
+func mayReturnWithoutDonors(w *fsm.Worker, sessions leader.Sessions) bool {
+	if _, ok := sessions.Ready[w.Name]; ok {
+		return false
+	}
+	if features := sessions.Departed[w.Name]; features != 0 {
+		return !features.Has(jobkind.Donors)
+	}
+	// A version without a dot is no release, but "dev" or a commit's hash.
+	release := semver.MajorMinor("v" + strings.TrimPrefix(w.Version, "v"))
+	return !strings.Contains(w.Version, ".") || semver.Compare(release, "v0.9") < 0
 }
 
 // takesFeature reports whether the cluster and all workers that may get a job of the pool support a

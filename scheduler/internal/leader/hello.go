@@ -212,6 +212,7 @@ func (t *term) detachSession(s *session, cause error) {
 		return // a newer session has replaced it
 	}
 	s.worker.session = nil
+	s.worker.lastFeatures = s.features
 	s.pool.lastFeatures = s.features
 	s.worker.hasVanished = !s.status.GetDraining()
 	s.pool.plan.Leave(s.name)

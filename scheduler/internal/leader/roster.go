@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/proto/jobkind"
 )
 
 // roster tracks when each worker of a pool was last heard from, and decides whose leases expire. It
@@ -41,6 +42,8 @@ type workerState struct {
 	// hasVanished means that its last session ended although it was not draining, or that it had
 	// leases and never connected to this leader.
 	hasVanished bool
+
+	lastFeatures jobkind.Features // of its last session that has ended in this term
 }
 
 // silenceReport is the result of checkSilence.

@@ -55,10 +55,12 @@ func (t *term) addLiveStatus(list []*pb.Worker) {
 type Sessions struct {
 	Count    int32
 	Slots    int64
-	Ready    map[string]bool  // the workers that take jobs
+	Ready    map[string]bool  // for each of them, whether it takes jobs
 	Features jobkind.Features // those that all of them support
 	// LastFeatures are those of the worker that has last left the pool in this term.
 	LastFeatures jobkind.Features
+	// Departed has the last features of each disconnected worker, or none if it has not connected in this term.
+	Departed map[string]jobkind.Features
 }
 
 // Sessions sums up a pool's sessions. Each weir run asks, so it is much cheaper than Workers.
@@ -75,8 +77,10 @@ func (l *Leader) Sessions(pool string) (sum Sessions) {
 	}
 	sum.LastFeatures = p.lastFeatures
 	sum.Ready = make(map[string]bool, len(p.roster.workers))
+	sum.Departed = map[string]jobkind.Features{}
 	for name, m := range p.roster.workers {
 		if m.session == nil {
+			sum.Departed[name] = m.lastFeatures
 			continue
 		}
 		if sum.Count == 0 {
