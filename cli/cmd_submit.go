@@ -14,8 +14,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"google.golang.org/protobuf/proto"
-
 	"github.com/weirbuild/weir/cli/internal/cistep"
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/jobview"
@@ -142,6 +140,7 @@ func (o *submitOptions) completeRequest(ctx context.Context, e *cmdenv.Env, cl *
 	for _, text := range o.warnings {
 		e.WarnOnRunPage(text)
 	}
+	o.warnings = nil // the upload may be repeated
 	treesync.WarnOfFailedInputs(ctx, e, cl, req.Spec.Inputs)
 	if err := o.applyCacheBranch(ctx, e, cl, req); err != nil {
 		return err
@@ -258,22 +257,7 @@ func runSubmit(c *cobra.Command, e *cmdenv.Env, o submitOptions, argv []string) 
 		return err
 	}
 	defer cl.Close()
-	err = o.uploadAndSubmit(c.Context(), e, cl, proto.CloneOf(req), secrets)
-	if errors.Is(err, errLostDonor) {
-		o.files.MayBorrow = false
-		return o.uploadAndSubmit(c.Context(), e, cl, req, secrets)
-	}
-	return err
-}
-
-// errLostDonor means that a submit was refused, perhaps because an earlier upload has just been evicted.
-var errLostDonor = errors.New("the cluster lacks a part of the upload")
-
-func (o *submitOptions) uploadAndSubmit(ctx context.Context, e *cmdenv.Env, cl *client.Client, req *pb.SubmitRequest, secrets map[string][]byte) error {
-	if err := o.completeRequest(ctx, e, cl, req); err != nil {
-		return err
-	}
-	return o.submitAndFollow(ctx, e, cl, req, secrets)
+	return o.uploadAndSubmit(c.Context(), e, cl, req, secrets)
 }
 
 // isLocalFile reports whether word names an existing file by a relative path, and so may come from
@@ -299,7 +283,7 @@ func (o *submitOptions) submitAndFollow(ctx context.Context, e *cmdenv.Env, cl *
 	}
 	reply, err := submitOrInterrupt(ctx, cl, req, submit, interrupts, giveUp)
 	if client.Reason(err) == reason.NotFound && ctx.Err() == nil && len(req.Spec.Layers.GetDonors()) > 0 {
-		return errLostDonor
+		return errEvictedDonor
 	}
 	if err != nil {
 		return err
@@ -322,6 +306,10 @@ func (o *submitOptions) submitAndFollow(ctx context.Context, e *cmdenv.Env, cl *
 		}
 	}
 	job, err := jobview.Follow(ctx, e, cl, reply.Job, o.disconnect, interrupts, brief)
+	if o.mayReplaceJob(req.Spec, job) && o.files.HasLostDonor(ctx, cl, req) {
+		e.CI.FinishJob(nil)
+		return errDamagedDonor
+	}
 	if err != nil {
 		o.files.ReportIgnored(e)
 	}

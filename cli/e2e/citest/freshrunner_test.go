@@ -4,11 +4,13 @@ package citest
 
 import (
 	"fmt"
+	"io/fs"
 	"math/rand/v2"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"strconv"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -80,13 +82,18 @@ type randomProject struct {
 func newRandomProject(t testing.TB) *randomProject {
 	p := &randomProject{TB: t, dir: t.TempDir()}
 	weirtest.RunGit(t, p.dir, "init", "-q")
-	random := rand.NewChaCha8([32]byte{})
-	content := make([]byte, randomTreeBytes/64)
-	for i := range 64 {
-		_, _ = random.Read(content) // never fails
-		writeFile(t, filepath.Join(p.dir, fmt.Sprint("data", i)), string(content))
-	}
+	p.writeRandomFiles(64)
 	return p
+}
+
+// writeRandomFiles replaces the first of the project's 64 files.
+func (p *randomProject) writeRandomFiles(count int) {
+	random := rand.NewChaCha8([32]byte{byte(p.version)})
+	content := make([]byte, randomTreeBytes/64)
+	for i := range count {
+		_, _ = random.Read(content) // never fails
+		writeFile(p, filepath.Join(p.dir, fmt.Sprint("data", i)), string(content))
+	}
 }
 
 // push commits a small change. It returns a fresh runner, and a script that passes only for that commit.
@@ -128,6 +135,51 @@ func TestFreshRunnerSendsWhatTheClusterLacks(t *testing.T) {
 	m.WaitForWorker(pool, "w1")
 	home, script = p.push()
 	check("a runner after the loss of all files", "ci", home, script, true)
+}
+
+func TestDonorsNeverCostAJob(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
+	t.Parallel()
+	m, p := startMeteredCluster(t, local.Config{Nodes: 1}, 0), newRandomProject(t)
+	m.RunAsAdmin("pool", "set", pool, "--attempts", "1")
+	build := func() string {
+		t.Helper()
+		home, script := p.push()
+		return weirtest.MustRun(t, m.newBuild(home, "ci", script))
+	}
+	build()
+	build() // the leader now has the donors in its index
+	m.damageLargePieces()
+	if log := build(); strings.Contains(log, "::error") || strings.Contains(log, " failed") {
+		t.Errorf("a damaged donor looks like a failure of the build:\n%s", log)
+	}
+	if log := build(); strings.Contains(log, "has lost") {
+		t.Errorf("a damaged donor is lent again:\n%s", log)
+	}
+
+	// The tree and .git take 8 MiB. With the half-used donors, they would take 12.
+	m.RunAsAdmin("pool", "set", pool, "--max-stored-per-client", "10MiB")
+	p.writeRandomFiles(32)
+	build()
+}
+
+// damageLargePieces changes a byte in each large piece on the node, and in the worker's copies.
+func (m *meteredCluster) damageLargePieces() {
+	count := 0
+	m.Must(filepath.Walk(m.Path("."), func(file string, info fs.FileInfo, err error) error {
+		isPiece := strings.Contains(file, "/files/") || strings.Contains(file, "/weir-files/uploads/")
+		if err != nil || !isPiece || info.Size() < 1<<20 { // temporary files come and go
+			return nil
+		}
+		content, err := os.ReadFile(file)
+		m.Must(err)
+		content[len(content)/2]++
+		count++
+		return os.WriteFile(file, content, 0o600)
+	}))
+	if count == 0 {
+		m.Fatal("there is no large piece")
+	}
 }
 
 func TestTwentyFreshRunnersSurviveTheLeader(t *testing.T) {

@@ -144,6 +144,7 @@ func (c *ciLog) BeginJob(job uint64, spec *pb.JobSpec, upload string) {
 		return
 	}
 	c.job, c.spec, c.upload = fmt.Sprintf("weir job %d", job), spec, upload
+	c.logStarted, c.attempt = false, 0 // an earlier job may have been replaced
 	c.beginSection(c.job, false)
 }
 

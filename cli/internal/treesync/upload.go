@@ -73,6 +73,14 @@ func (o *FileOptions) describeCheckout(ctx context.Context) {
 	}
 }
 
+// HasLostDonor reports whether the cluster has lost chunks that the upload of req has borrowed.
+func (o *FileOptions) HasLostDonor(ctx context.Context, cl *client.Client, req *pb.SubmitRequest) bool {
+	return o.sent != nil && o.sent.HasLostDonor(ctx, &layerStore{cl, req})
+}
+
+// IdentifyUpload returns a text that differs between two uploads if their commit or their files do.
+func (o *FileOptions) IdentifyUpload() string { return o.Checkout.GetCommit() + o.sent.DigestFiles() }
+
 func isRegularFile(name string) bool {
 	info, err := os.Stat(name)
 	return err == nil && info.Mode().IsRegular()

@@ -158,6 +158,17 @@ func (s *stack) renewDonors(ctx context.Context, donors []*pb.Donor) ([]*pb.Dono
 	return slices.DeleteFunc(donors, func(d *pb.Donor) bool { return d == nil }), err
 }
 
+// HasLostDonor reports whether the store says that it lacks a part of the upload's donors or recipes.
+func (r *Result) HasLostDonor(ctx context.Context, store Store) bool {
+	for _, m := range r.borrowed {
+		isThere, err := store.Renew(ctx, m)
+		if err != nil || !isThere {
+			return err == nil
+		}
+	}
+	return false
+}
+
 // listMissingChunks returns the first of each set of equal chunks, unless a donor has it.
 func listMissingChunks(recipe *pb.Recipe) (missing []int) {
 	isPlaced, isSeen := map[int]bool{}, map[string]bool{}

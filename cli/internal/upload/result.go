@@ -9,6 +9,7 @@ import (
 
 	"github.com/weirbuild/weir/internal/tree"
 	"github.com/weirbuild/weir/proto/bundle"
+	"github.com/weirbuild/weir/proto/layers"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
@@ -29,6 +30,7 @@ type Result struct {
 	startedAt    time.Time   // the time just before the files were listed
 	files        []tree.File // the files as they were sent
 	repositories []repository
+	borrowed     []*pb.Manifest // see stack.borrowed
 
 	// These fields are for scanning the tree again, to find later edits.
 	options  Options
@@ -46,6 +48,9 @@ type Result struct {
 	writeBacks []*Applied              // at a shell's prompts
 	toldSkips  map[bundle.Skipped]bool // the files that the last of those write-backs skipped
 }
+
+// DigestFiles identifies the sent files outside .git, whatever their layers are.
+func (r *Result) DigestFiles() string { return layers.Digest(r.files) }
 
 // findSent returns a file as it was uploaded, or nil.
 func (r *Result) findSent(name string) *tree.File {

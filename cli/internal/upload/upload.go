@@ -15,8 +15,10 @@ import (
 
 	"github.com/weirbuild/weir/internal/tree"
 	"github.com/weirbuild/weir/proto/bundle"
+	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/layers"
 	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/proto/reason"
 )
 
 const (
@@ -70,6 +72,18 @@ type Options struct {
 
 // Send uploads the parts of a directory that the store does not have yet.
 func Send(ctx context.Context, store Store, o Options) (*Result, error) {
+	r, err := sendWithRetries(ctx, store, o)
+	if o.FindChunks != nil && (isEvicted(err) || client.Reason(err) == reason.Full) {
+		o.FindChunks = nil // Without donors, the upload takes less room, and is not evicted.
+		return sendWithRetries(ctx, store, o)
+	}
+	return r, err
+}
+
+// isEvicted reports whether the store has dropped a bundle while it was being sent.
+func isEvicted(err error) bool { return client.Reason(err) == reason.Expired }
+
+func sendWithRetries(ctx context.Context, store Store, o Options) (*Result, error) {
 	var err error
 	if o.Dir, err = ResolveDir(o.Dir); err != nil {
 		return nil, err
@@ -143,7 +157,8 @@ func (r *Result) sendOnce(ctx context.Context, store Store, o Options, stateDir 
 				gitStore = &delayedStore{Store: store, after: filesSent}
 			}
 			git, gitID, err = r.sendGit(sendCtx, gitStore, stateDir, selection, report)
-			if o.GitIsOptional && sendCtx.Err() == nil {
+			hasLostDonor := o.FindChunks != nil && isEvicted(err)
+			if o.GitIsOptional && sendCtx.Err() == nil && !hasLostDonor {
 				r.GitError = err
 				return nil
 			}
@@ -161,6 +176,7 @@ func (r *Result) sendOnce(ctx context.Context, store Store, o Options, stateDir 
 	r.gitFiles, r.skipped = git.files, selection.Skipped
 	r.Layers.Files, r.Layers.Git = files.listDigests(), git.listDigests()
 	r.Layers.Donors = slices.Compact(slices.Sorted(slices.Values(append(files.listDonors(), git.listDonors()...))))
+	r.borrowed = slices.Concat(files.borrowed, git.borrowed)
 	r.Layers.Tree = layers.Digest(files.files, git.files)
 	switch {
 	case files.isWhole() && !o.WithGit:

@@ -51,8 +51,9 @@ func (s *Service) FindChunks(ctx context.Context, req *pb.FindChunksRequest) (*p
 // listDonors returns the donors that a client may borrow from, the most recently used first.
 func (s *Service) listDonors(pool, client string) (donors []*fsm.Bundle) {
 	oldest := s.Store.Now() - maxDonorAge.Milliseconds()
+	isLost := s.lostBundles()
 	for b := range s.Store.Copy(nil).Sources(pool, client) {
-		if b.Committed && b.CreatedMs > oldest && b.InBucket == (s.bucket != nil) && donor.IsDonor(b.Manifest) {
+		if b.Committed && !isLost[b.Id] && b.CreatedMs > oldest && b.InBucket == (s.bucket != nil) && donor.IsDonor(b.Manifest) {
 			donors = append(donors, b)
 		}
 	}

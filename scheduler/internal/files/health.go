@@ -67,7 +67,7 @@ func explainReturn(st *fsm.State, b *fsm.Bundle, now int64) string {
 		return "it is in a bucket, but the leader has no --files-bucket; " + sameBucketAdvice
 	case st.MayBeBroughtBack(b):
 		return "the cluster was restored from another one, whose files are not here yet; ask an operator to copy them, as docs/operate/files.md says"
-	case st.IsBeingUploaded(b, now):
+	case st.IsBeingUploaded(b, now) && !b.IsDonor(): // whoever renews a damaged donor sends its chunks in a new one
 		return "the directory is being uploaded again"
 	}
 	return ""

@@ -2,14 +2,19 @@ package transfer
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"sync"
 
 	"golang.org/x/sync/errgroup"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	"github.com/weirbuild/weir/proto/bundle"
+	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/donor"
 	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/proto/reason"
 )
 
 const piecesPrefetchedAtOnce = 4
@@ -86,4 +91,28 @@ func (s *source) startPrefetching(ctx context.Context, needed []donor.Piece) (st
 		cancel()
 		running.Wait()
 	}
+}
+
+// errLostDonor is no fault of the job. Another worker may have kept the piece, and otherwise the client sends it again.
+var errLostDonor = errors.New("the cluster has lost files that this upload builds on")
+
+// explainLoss returns errLostDonor if err says that the cluster has lost a piece of an upload that borrows, and
+// otherwise err. It then asks for all needed pieces: the cluster finds damage by reading, and would otherwise lend
+// a second damaged donor to the next job.
+func (s *source) explainLoss(ctx context.Context, needed []donor.Piece, err error) error {
+	isLost := client.Reason(err) == reason.Expired || status.Code(err) == codes.DataLoss
+	if !isLost || len(s.donors) == 0 {
+		return err
+	}
+	isRead := map[donor.Piece]bool{}
+	for _, p := range needed {
+		if isRead[p] {
+			continue
+		}
+		isRead[p] = true
+		if _, err := s.donors[p.Donor].Fetch(ctx, p.Number); IsOutage(err) {
+			break
+		}
+	}
+	return fmt.Errorf("%w: %s", errLostDonor, client.Message(err))
 }

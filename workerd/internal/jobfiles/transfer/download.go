@@ -173,6 +173,8 @@ func (a *Attempt) downloadNeeded(ctx context.Context, what string, log io.Writer
 				return err
 			case client.Reason(err) == reason.FilesAway:
 				return fmt.Errorf("%w: %s", ErrFilesAway, client.Message(err))
+			case errors.Is(err, errLostDonor):
+				return err
 			case client.Reason(err) == reason.Expired:
 				return jobfault.Failed("could not get %s: %s", what, client.Message(err))
 			case IsOutage(err):

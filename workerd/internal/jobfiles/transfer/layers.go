@@ -16,12 +16,13 @@ import (
 // ReadLayers opens a layered upload and calls use with its tree. It may call use again after an
 // outage of the cluster. use reports whether it has read the whole upload.
 func (a *Attempt) ReadLayers(ctx context.Context, log io.Writer, use func(context.Context, *layers.Tree) (isWhole bool, err error)) error {
-	return a.downloadNeeded(ctx, "the uploaded directory", log, func(ctx context.Context, cluster Cluster) error {
+	return a.downloadNeeded(ctx, "the uploaded directory", log, func(ctx context.Context, cluster Cluster) (err error) {
 		source, err := a.openSource(ctx, cluster)
 		if err != nil {
 			return err
 		}
 		borrowed, err := source.followRecipes(ctx)
+		defer func() { err = source.explainLoss(ctx, borrowed, err) }()
 		if err != nil {
 			return err
 		}

@@ -1,0 +1,58 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
+	"github.com/weirbuild/weir/proto/client"
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+var (
+	// errEvictedDonor means that a submit was refused, perhaps because a donor has just been evicted.
+	errEvictedDonor = errors.New("the cluster lacks a part of the upload")
+	// errDamagedDonor means that a job has finished without starting its command.
+	errDamagedDonor = errors.New("the cluster has lost a part of the upload")
+)
+
+// uploadAndSubmit runs a job. If the cluster loses one of its donors, it starts again without donors.
+func (o *submitOptions) uploadAndSubmit(ctx context.Context, e *cmdenv.Env, cl *client.Client, req *pb.SubmitRequest, secrets map[string][]byte) error {
+	first := proto.CloneOf(req)
+	if err := o.completeRequest(ctx, e, cl, first); err != nil {
+		return err
+	}
+	err := o.submitAndFollow(ctx, e, cl, first, secrets)
+	replacesJob := errors.Is(err, errDamagedDonor)
+	if !replacesJob && !errors.Is(err, errEvictedDonor) {
+		return err
+	}
+	if replacesJob {
+		e.PrintStatus("%v; sending it again for a new job", err)
+		req.Key = client.NewRequestKey(e.Now())
+	}
+	firstUpload := o.files.IdentifyUpload()
+	o.files.MayBorrow = false
+	if err := o.completeRequest(ctx, e, cl, req); err != nil {
+		return err
+	}
+	if replacesJob && o.files.IdentifyUpload() != firstUpload {
+		return cmdenv.WithExitCode(cmdenv.ExitLost, fmt.Errorf("%w, and the files have changed since: run the command again", err))
+	}
+	return o.submitAndFollow(ctx, e, cl, req, secrets)
+}
+
+// mayReplaceJob reports whether a job has ended before its command started, and a new job may take its place.
+// A request key and --at-most-once promise one job.
+// With a concurrency key, the new job could run after that of a newer commit.
+func (o *submitOptions) mayReplaceJob(spec *pb.JobSpec, job *pb.Job) bool {
+	kind := job.GetOutcome().GetKind()
+	// Workers of 0.9.0 report a damaged donor as the job's failure.
+	hasFailed := kind == pb.OutcomeKind_OUTCOME_WORKER_ERROR || kind == pb.OutcomeKind_OUTCOME_FAILED
+	mayHaveStarted := func(a *pb.Attempt) bool { return a.Outcome.GetCommand() != pb.CommandState_COMMAND_STATE_NOT_STARTED }
+	return hasFailed && !slices.ContainsFunc(job.Attempts, mayHaveStarted) && o.requestKey == "" && spec.Concurrency == nil && !spec.AtMostOnce
+}
