@@ -124,7 +124,7 @@ func aboutFromCI(ci string, get func(string) string) *pb.JobAbout {
 			about.Link += "#" + job
 		}
 		return about
-	case ci == "auto" && cmp.Or(get("JENKINS_URL"), get("JENKINS_HOME")) != "":
+	case ci == "auto" && isInJenkins(get):
 		return &pb.JobAbout{
 			Name: get("JOB_NAME"), Link: get("BUILD_URL"),
 			Ref: cmp.Or(get("CHANGE_BRANCH"), get("BRANCH_NAME"), strings.TrimPrefix(get("GIT_BRANCH"), "origin/")),

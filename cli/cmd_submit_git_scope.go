@@ -12,8 +12,9 @@ import (
 // chooseGitScope applies --ci and --git-history to the upload's .git.
 func (o *submitOptions) chooseGitScope(f *pflag.FlagSet) error {
 	scope := &o.files.GitScope
-	if o.ci != "none" {
-		scope.AllRefs = true
+	scope.AllRefs = o.ci != "none"
+	scope.OnlyPushed = o.ci == "auto" && !isInCI(os.Getenv)
+	if scope.AllRefs && !scope.OnlyPushed {
 		scope.Bases = cistep.ListBases(os.Getenv)
 	}
 	switch {
@@ -29,4 +30,18 @@ func (o *submitOptions) chooseGitScope(f *pflag.FlagSet) error {
 	scope.AllFiles = true
 	o.files.PrefersGit = false // The job must not run without it.
 	return nil
+}
+
+// isInCI reports whether the environment is that of a CI system.
+func isInCI(get func(variable string) string) bool {
+	for _, system := range cmdenv.CISystems {
+		if get(system.Variable) == "true" {
+			return true
+		}
+	}
+	return isInJenkins(get) || get("CI") != ""
+}
+
+func isInJenkins(get func(variable string) string) bool {
+	return get("JENKINS_URL") != "" || get("JENKINS_HOME") != ""
 }

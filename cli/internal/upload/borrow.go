@@ -64,6 +64,22 @@ func (s *stack) beginBorrowing(ctx context.Context) (borrows bool) {
 	return true
 }
 
+// shouldBorrowAgain reports whether over a quarter of .git is pending, as after its packs were rewritten. The
+// cluster has most of their chunks, but only the first layer of a stack borrows.
+func (s *stack) shouldBorrowAgain() bool {
+	if !s.isGit || s.findChunks == nil {
+		return false
+	}
+	var total, changed int64
+	for i := range s.files {
+		total += s.files[i].Size
+		if s.files[i].Layer == pending {
+			changed += s.files[i].Size
+		}
+	}
+	return changed > max(minBorrowingBytes, total/4)
+}
+
 // listTracked returns the names in the indexes of s.repositoryNames, and the directories above them.
 func (s *stack) listTracked(ctx context.Context) map[string]bool {
 	isTracked := map[string]bool{".": true}

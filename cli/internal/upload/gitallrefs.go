@@ -23,7 +23,8 @@ type ref struct {
 
 // additions is the part of a history that only GitScope.AllRefs sends.
 type additions struct {
-	objects  []string // what the refs and FETCH_HEAD point to; the repository may lack some
+	tips     []string // the bases, and what the refs and FETCH_HEAD point to; the repository may lack some
+	objects  []string // those of the tips and shallow roots that the usual history lacks
 	commits  []string
 	branches []string // commits whose trees are sent
 	notes    []string // commits of git notes, whose files are sent
@@ -64,7 +65,7 @@ func (x *export) findBases(ctx context.Context, tips []string) ([]string, error)
 	if !x.scope.AllRefs {
 		return nil, nil
 	}
-	bases := keepIfFew(x.listFetchedTips(ctx))
+	bases := subtractIDs(keepIfFew(x.listFetchedTips(ctx)), x.memory.DroppedFetches)
 	for _, base := range x.scope.Bases {
 		if fullHash.MatchString(base) {
 			bases = append(bases, base)
@@ -97,16 +98,16 @@ func (x *export) resolveCommits(ctx context.Context, objects []string) ([]string
 // selectAdditions adds all other refs to the history of tips.
 func (x *export) selectAdditions(ctx context.Context, h *history, tips, bases []string) error {
 	// A shallow root without a ref is a commit that an earlier fetch has named by its hash.
-	otherRoots := subtractIDs(slices.Clone(h.shallowRoots), h.commits)
-	objects := slices.Concat(bases, otherRoots)
+	otherRoots := subtractIDs(slices.Clone(h.shallowRoots), slices.Concat(h.commits, x.memory.DroppedRoots))
+	h.added.tips = slices.Clone(bases)
 	for _, r := range x.refs.all {
-		objects = append(objects, r.object)
+		h.added.tips = append(h.added.tips, r.object)
 	}
 	for _, f := range x.refs.fetched {
-		objects = append(objects, f.object)
+		h.added.tips = append(h.added.tips, f.object)
 	}
-	h.added.objects = subtractIDs(objects, slices.Concat(h.commits, h.listTagObjects()))
-	if err := x.addOtherCommits(ctx, h, tips); err != nil || x.scope.omitsAddedFiles {
+	h.added.objects = subtractIDs(slices.Concat(h.added.tips, otherRoots), slices.Concat(h.commits, h.listTagObjects()))
+	if err := x.addOtherCommits(ctx, h, tips); err != nil || x.scope.addedFiles == noAddedFiles {
 		return err
 	}
 	for _, r := range x.refs.all {

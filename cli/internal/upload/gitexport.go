@@ -29,13 +29,20 @@ import (
 // ErrNoRepository means that a directory has no .git that could be sent.
 var ErrNoRepository = errors.New("it is not the top of a git repository")
 
+// exportSummary describes the exports of a tree's repositories.
+type exportSummary struct {
+	identity   gitIdentity
+	addedFiles addedFiles // the widest export.addedFiles, also after an error
+}
+
 // exportGit exports the repositories of a tree into dir, and lists the exported files. report comes
 // from makeReport. If it is nil, the previous report stays, so that it need not be sent again.
 func exportGit(
 	ctx context.Context, dir string, repositories []repository, scope GitScope, report []byte,
-) (_ *bundle.Selection, identity gitIdentity, err error) {
+) (_ *bundle.Selection, summary exportSummary, err error) {
+	summary.addedFiles = filesOfBases
 	if len(repositories) == 0 || repositories[0].prefix != "" {
-		return nil, identity, ErrNoRepository
+		return nil, summary, ErrNoRepository
 	}
 	var prefixes []byte
 	for _, r := range repositories {
@@ -44,7 +51,7 @@ func exportGit(
 	list := filepath.Join(filepath.Dir(dir), "repositories")
 	if last, _ := os.ReadFile(list); !bytes.Equal(last, prefixes) {
 		if err := errors.Join(os.RemoveAll(dir), os.MkdirAll(filepath.Dir(dir), 0o700), os.WriteFile(list, prefixes, 0o600)); err != nil {
-			return nil, identity, err
+			return nil, summary, err
 		}
 	}
 	pins := map[string]string{} // each submodule's pinned commit, by its prefix
@@ -52,7 +59,7 @@ func exportGit(
 		x := &export{
 			from: r.dir, to: filepath.Join(dir, filepath.FromSlash(r.prefix), ".git"), settings: r.formatSettings(),
 			hasExcludesFile: r.hasExcludesFile, filters: r.filters, origins: r.origins, pinned: pins[r.prefix],
-			promisor: r.promisor, scope: scope,
+			promisor: r.promisor, scope: scope, addedFiles: filesOfBases,
 			noteFile: filepath.Join(filepath.Dir(dir), fmt.Sprintf("exported-%.8x", sha256.Sum256([]byte(r.prefix)))),
 		}
 		for _, other := range repositories {
@@ -61,26 +68,30 @@ func exportGit(
 			}
 		}
 		note, err := x.updateExport(ctx)
-		if err != nil {
-			return nil, identity, fmt.Errorf("prepare .git for the job: %w", err)
+		summary.addedFiles = min(summary.addedFiles, x.addedFiles)
+		if err == nil {
+			err = x.saveRefMemory()
 		}
-		identity.addRepository(note.Identity)
+		if err != nil {
+			return nil, summary, fmt.Errorf("prepare .git for the job: %w", err)
+		}
+		summary.identity.addRepository(note.Identity)
 		for i, commit := range note.Pins {
 			pins[r.prefix+x.nested[i]+"/"] = commit
 		}
 	}
 	if report != nil {
 		if err := writeIfChanged(filepath.Join(dir, filepath.FromSlash(layers.ReportName)), report); err != nil {
-			return nil, identity, err
+			return nil, summary, err
 		}
 	}
 	root, err := os.OpenRoot(dir)
 	if err != nil {
-		return nil, identity, err
+		return nil, summary, err
 	}
 	defer root.Close()
 	selection, err := bundle.AllWithStamps(root)
-	return selection, identity, err
+	return selection, summary, err
 }
 
 // export builds the reduced copy of one git repository that a job gets.
@@ -97,12 +108,15 @@ type export struct {
 	pinned string
 	refs   *refs
 	files  map[string][]byte // the copy's files by name, except its packs
+	memory refMemory
+	// addedFiles says what objectList.refFiles holds. It is filesOfBases if that is empty.
+	addedFiles addedFiles
 
 	hasExcludesFile bool
 }
 
 // exportVersion must be increased whenever a release exports the same repository differently.
-const exportVersion = 5
+const exportVersion = 6
 
 // exportNote records which state of a repository its export was made from, so that an unchanged
 // export can be reused.
@@ -115,7 +129,8 @@ type exportNote struct {
 	Files   int      `json:"files"`
 	Boot    string   `json:"boot"`
 
-	Identity gitIdentity `json:"identity"` // earlier releases leave out all or part of it
+	AddedFiles addedFiles  `json:"added_files"`
+	Identity   gitIdentity `json:"identity"` // earlier releases leave out all or part of it
 }
 
 func digestValues(values ...any) string {
@@ -142,6 +157,13 @@ func (x *export) updateExport(ctx context.Context) (note exportNote, err error) 
 	// Ignore errors: most repositories have neither file.
 	shallow, _ := os.ReadFile(x.refs.shallowFile)
 	attributes, _ := os.ReadFile(x.refs.attributesFile)
+	shallowRoots := strings.Fields(string(shallow))
+	x.recallRefs(shallowRoots)
+	if x.scope.OnlyPushed {
+		if err := x.dropUnpushedRefs(ctx, shallowRoots); err != nil {
+			return note, err
+		}
+	}
 	note.Boot = digestValues(bootid.Read())
 	note.History = digestValues(exportVersion, x.refs.listing, x.refs.all, x.refs.fetched, x.scope.Bases,
 		x.settings, x.filters, x.origins, x.pinned, string(shallow))
@@ -155,9 +177,13 @@ func (x *export) updateExport(ctx context.Context) (note exportNote, err error) 
 			return note, err
 		}
 		last = exportNote{}
-	} else if last.Pushed != x.digestPushed(ctx) || x.fetchesObjects() {
+	} else if last.Pushed != x.digestPushed(ctx) || x.fetchesObjects() || x.memory.hasRemovedRef {
 		last = exportNote{} // Choose the files again, but keep the copy's packs.
-	} else if last.Version == note.Version && last.Identity.Of080 != "" {
+	}
+	if last.History == note.History {
+		x.addedFiles = last.AddedFiles
+	}
+	if last.Version == note.Version {
 		return last, nil
 	}
 	index, err := x.listIndex(ctx)
@@ -173,15 +199,16 @@ func (x *export) updateExport(ctx context.Context) (note exportNote, err error) 
 		if err := removeIfThere(x.noteFile); err != nil {
 			return note, err
 		}
-		if note.History == last.History && !x.hasTooManyPacks() {
-			err = x.writeExport(ctx, layers.IndexDir, listIndexObjects(index))
+		if note.History == last.History && x.refs.head != "" && !x.hasTooManyPacks() { // all new repositories have the same history
+			err = x.writeIndex(ctx, index)
 		} else {
-			err = x.writeWithHistory(ctx, index, strings.Fields(string(shallow)))
+			err = x.writeWithHistory(ctx, index, shallowRoots)
 		}
 		if err != nil {
 			return note, err
 		}
 	}
+	note.AddedFiles = x.addedFiles
 	note.Pushed, note.Files = x.digestPushed(ctx), x.countFiles()
 	if text, err = json.Marshal(note); err != nil {
 		return note, err
@@ -307,82 +334,4 @@ func (x *export) addIndex(entries []string) {
 		part := fmt.Sprint(layers.IndexDir, "/", crc32.ChecksumIEEE([]byte(name))%parts)
 		x.files[part] = append(append(x.files[part], entry...), 0)
 	}
-}
-
-// writeWithHistory updates the whole export: its commits, refs and configuration as well as its
-// index.
-func (x *export) writeWithHistory(ctx context.Context, index, shallow []string) error {
-	h, err := x.selectHistory(ctx, shallow)
-	if err != nil {
-		return err
-	}
-	if x.fetchesObjects() {
-		x.fetchMissingObjects(ctx, h)
-	}
-	objects, isPartial, err := x.listHistoryObjects(ctx, h)
-	if err == nil && x.hasTooManyPacks() {
-		err = x.removeOldPacks()
-	}
-	if err != nil {
-		return err
-	}
-	x.addRefs(h)
-	x.addOtherRefs(h)
-	x.addConfig()
-	if isPartial {
-		x.addMissingRemote()
-	}
-	return x.writeExport(ctx, ".", append(objects, listIndexObjects(index)...))
-}
-
-// writeExport writes x.files and the given objects to the export. It removes all other files under
-// the directory named by replaced.
-func (x *export) writeExport(ctx context.Context, replaced string, objects []string) error {
-	for _, dir := range []string{packDir, "hooks", "refs/heads", "refs/tags"} {
-		if err := os.MkdirAll(filepath.Join(x.to, dir), 0o700); err != nil {
-			return err
-		}
-	}
-	if err := x.removeOthers(replaced); err != nil {
-		return err
-	}
-	for name, content := range x.files {
-		if err := writeIfChanged(filepath.Join(x.to, filepath.FromSlash(name)), content); err != nil {
-			return err
-		}
-	}
-	return x.addObjects(ctx, objects)
-}
-
-// writeIfChanged writes a file unless it already has that content. An untouched file need not be
-// read again by the next upload.
-func writeIfChanged(file string, content []byte) error {
-	if old, err := os.ReadFile(file); err == nil && bytes.Equal(old, content) {
-		return nil
-	}
-	return errors.Join(os.MkdirAll(filepath.Dir(file), 0o700), os.WriteFile(file, content, 0o600))
-}
-
-// removeOthers removes the files under top that are left from earlier exports, such as the ref of
-// another branch.
-func (x *export) removeOthers(top string) error {
-	isWanted := map[string]bool{".": true, "hooks": true, "objects": true, "refs": true, "refs/heads": true, "refs/tags": true}
-	for name := range x.files {
-		for dir := path.Dir(name); dir != "."; dir = path.Dir(dir) {
-			isWanted[dir] = true
-		}
-	}
-	return fs.WalkDir(os.DirFS(x.to), top, func(name string, d fs.DirEntry, err error) error {
-		_, isFile := x.files[name]
-		switch {
-		case err != nil, d.IsDir() && isWanted[name], !d.IsDir() && isFile, name == reportName:
-			return err
-		case name != packDir:
-			err = os.RemoveAll(filepath.Join(x.to, filepath.FromSlash(name)))
-		}
-		if err == nil && d.IsDir() {
-			return fs.SkipDir
-		}
-		return err
-	})
 }

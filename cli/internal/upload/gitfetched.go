@@ -4,6 +4,7 @@ import (
 	"context"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"github.com/weirbuild/weir/internal/gitcmd"
@@ -20,8 +21,12 @@ type fetchedRef struct {
 
 var fetchHeadLine = lazyregexp.New(`^([0-9a-f]{40,64})\t([a-z-]*)\t([a-z -]*'[^ ]+' of )?(.*)`)
 
+func (x *export) findFetchHead() string {
+	return filepath.Join(gitcmd.FindGitDir(x.from), "FETCH_HEAD")
+}
+
 func (x *export) readFetchHead() (fetched []fetchedRef) {
-	text, _ := os.ReadFile(filepath.Join(gitcmd.FindGitDir(x.from), "FETCH_HEAD")) // missing until the first fetch
+	text, _ := os.ReadFile(x.findFetchHead()) // missing until the first fetch
 	for line := range strings.Lines(string(text)) {
 		fields := fetchHeadLine.FindStringSubmatch(line)
 		if fields != nil {
@@ -29,6 +34,14 @@ func (x *export) readFetchHead() (fetched []fetchedRef) {
 		}
 	}
 	return fetched
+}
+
+// dropFetched removes lines of FETCH_HEAD. With the first it removes all, or the name would mean another commit.
+func (r *refs) dropFetched(isDropped func(object string) bool) {
+	if len(r.fetched) > 0 && isDropped(r.fetched[0].object) {
+		r.fetched = nil
+	}
+	r.fetched = slices.DeleteFunc(r.fetched, func(f fetchedRef) bool { return isDropped(f.object) })
 }
 
 // listFetchedTips returns the objects that the last git fetch has got from another repository. A CI

@@ -31,6 +31,7 @@ type refs struct {
 	remoteHead string            // the default branch of origin
 	branches   map[string]string // the commits of the current and the default branch, by their full names
 	tags       []tag
+	objects    map[string]string // of all listed refs, sent or not, by their full names
 
 	// These are empty without GitScope.AllRefs, and are no part of listing.
 	all     []ref
@@ -72,8 +73,13 @@ func (x *export) readRefs(ctx context.Context) (*refs, error) {
 		shallowFile: x.makeAbsolute(lines[3]), objectFormat: lines[4], shortHead: lines[5], branch: ReadBranch(ctx, x.from),
 	}
 	r.chooseRefs(listed)
+	all := parseAllRefs(listed)
+	r.objects = make(map[string]string, len(all))
+	for _, each := range all {
+		r.objects[each.name] = each.object
+	}
 	if x.scope.AllRefs {
-		r.all = parseAllRefs(listed)
+		r.all = all
 		r.fetched = x.readFetchHead()
 	}
 	r.head = r.branches[r.branch]

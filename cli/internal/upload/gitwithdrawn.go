@@ -69,13 +69,11 @@ func (x *export) listFilesReplacedInHead(ctx context.Context, commits []string, 
 
 // diffUnpushed returns the changes in the unpushed ones of commits and their ancestors.
 func (x *export) diffUnpushed(ctx context.Context, h *history, commits []string) (*fileChanges, error) {
-	revisions := slices.Clone(commits)
-	for _, commit := range slices.Concat(h.shallowRoots, x.listFetchedTips(ctx)) {
-		revisions = append(revisions, "^"+commit)
+	count := maxCommitsWithFiles + len(h.added.commits)
+	if x.sendsUnpushedTips() { // an old tag's files are sent too
+		count += len(h.commits)
 	}
-	// FETCH_HEAD may name a commit that git has pruned since. A partial clone must not fetch it again.
-	unpushed, err := x.runGit(ctx, revisions, "rev-list", "--parents", x.limitCommits(maxCommitsWithFiles+len(h.added.commits)),
-		"--ignore-missing", "--missing=allow-any", "--stdin", "--not", "--remotes")
+	unpushed, err := x.listUnpushed(ctx, commits, h.shallowRoots, "--parents", x.limitCommits(count))
 	if err != nil || unpushed == "" {
 		return &fileChanges{}, err
 	}

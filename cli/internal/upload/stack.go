@@ -78,7 +78,7 @@ func (s *stack) sendChanges(ctx context.Context, entries []bundle.Entry) (err er
 	info, err := os.Stat(s.file)
 	// Assume that old layers have expired. Asking the cluster for them would reserve room for them.
 	hasExpired := err == nil && time.Since(info.ModTime()) > layerTimeout
-	s.dropLayers(slices.Repeat([]bool{hasExpired}, len(s.layers)))
+	s.dropLayers(slices.Repeat([]bool{hasExpired || s.shouldBorrowAgain()}, len(s.layers)))
 	hasChanges := slices.ContainsFunc(s.files, isPending)
 	isLost, err := s.renewAndSend(ctx, entries)
 	if err == nil && slices.Contains(isLost, true) {

@@ -152,11 +152,7 @@ func (r *Result) sendOnce(ctx context.Context, store Store, o Options, stateDir 
 	})
 	if o.WithGit {
 		sends.Go(func() (err error) {
-			gitStore := store
-			if o.GitIsOptional {
-				gitStore = &delayedStore{Store: store, after: filesSent}
-			}
-			git, gitID, err = r.sendGit(sendCtx, gitStore, stateDir, selection, report)
+			git, gitID, err = r.sendGit(sendCtx, store, stateDir, selection, filesSent, report)
 			hasLostDonor := o.FindChunks != nil && isEvicted(err)
 			if o.GitIsOptional && sendCtx.Err() == nil && !hasLostDonor {
 				r.GitError = err
