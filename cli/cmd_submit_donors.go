@@ -27,20 +27,20 @@ func (o *submitOptions) uploadAndSubmit(ctx context.Context, e *cmdenv.Env, cl *
 		return err
 	}
 	err := o.submitAndFollow(ctx, e, cl, first, secrets)
-	replacesJob := errors.Is(err, errDamagedDonor)
-	if !replacesJob && !errors.Is(err, errEvictedDonor) {
+	o.replacesJob = errors.Is(err, errDamagedDonor)
+	if !o.replacesJob && !errors.Is(err, errEvictedDonor) {
 		return err
 	}
-	if replacesJob {
+	if o.replacesJob {
 		e.PrintStatus("%v; sending it again for a new job", err)
 		req.Key = client.NewRequestKey(e.Now())
 	}
 	firstUpload := o.files.IdentifyUpload()
-	o.files.MayBorrow = false
+	o.files.ReplacesDonors = true
 	if err := o.completeRequest(ctx, e, cl, req); err != nil {
 		return err
 	}
-	if replacesJob && o.files.IdentifyUpload() != firstUpload {
+	if o.replacesJob && o.files.IdentifyUpload() != firstUpload {
 		return cmdenv.WithExitCode(cmdenv.ExitLost, fmt.Errorf("%w, and the files have changed since: run the command again", err))
 	}
 	return o.submitAndFollow(ctx, e, cl, req, secrets)

@@ -28,7 +28,7 @@ func (o *submitOptions) prepareSubmit(
 	}
 	return func(ctx context.Context) (*pb.SubmitReply, error) {
 		if o.ciStep != "" {
-			step := cistep.Step{ID: o.ciStep, SecretIDs: o.secrets.SortedIDs(), Spec070: spec070, Spec080: spec080}
+			step := cistep.Step{ID: o.ciStep, SecretIDs: o.secrets.SortedIDs(), Spec070: spec070, Spec080: spec080, ReplacesJob: o.replacesJob}
 			return step.Submit(ctx, e, cl, req)
 		}
 		reply, err := cl.Submit(ctx, req)

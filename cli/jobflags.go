@@ -62,6 +62,8 @@ type submitOptions struct {
 	workspace treesync.WorkspaceOptions
 	live      treesync.LiveOptions
 	job       string
+
+	replacesJob bool // see errDamagedDonor
 }
 
 // flagUses is the set of places where a job flag may be given.

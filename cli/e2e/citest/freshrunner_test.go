@@ -157,10 +157,14 @@ func TestDonorsNeverCostAJob(t *testing.T) {
 		t.Errorf("a damaged donor is lent again:\n%s", log)
 	}
 
-	// The tree and .git take 8 MiB. With the half-used donors, they would take 12.
-	m.RunAsAdmin("pool", "set", pool, "--max-stored-per-client", "10MiB")
+	// The tree and .git take 8 MiB, and an untracked file 3. The half-used donors would add 4.
+	m.RunAsAdmin("pool", "set", pool, "--max-stored-per-client", "13MiB")
 	p.writeRandomFiles(32)
-	build()
+	home, script := p.push()
+	untracked := make([]byte, 3<<20)
+	_, _ = rand.NewChaCha8([32]byte{0xff}).Read(untracked) // never fails
+	writeFile(t, filepath.Join(home, "app/untracked"), string(untracked))
+	weirtest.MustRun(t, m.newBuild(home, "ci", "rm untracked; "+script))
 }
 
 // damageLargePieces changes a byte in each large piece on the node, and in the worker's copies.

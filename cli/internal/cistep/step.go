@@ -22,6 +22,8 @@ type Step struct {
 	SecretIDs []string // sorted
 	// These are the build's spec as releases 0.7.0 and 0.8.0 submit it, or nil if that does not differ.
 	Spec070, Spec080 *pb.JobSpec
+	// ReplacesJob says that this command has submitted the build before, and has warned of duplicates then.
+	ReplacesJob bool
 }
 
 // isFirstAttempt reports whether the CI system says that this step has not been retried.
@@ -50,8 +52,8 @@ func (s Step) Submit(ctx context.Context, e *cmdenv.Env, cl *client.Client, req 
 		return submitOrReplace(ctx, e, cl, req)
 	}
 	reply, err := submitOrReplace(ctx, e, cl, req)
-	if err != nil {
-		return nil, err
+	if err != nil || s.ReplacesJob {
+		return reply, err
 	}
 	if reply.Repeat {
 		warnOfDuplicate(e, &pb.Job{Id: reply.Job, About: req.About}, name)

@@ -40,6 +40,7 @@ type FileOptions struct {
 	PrefersGit         bool // send .git if possible, but do not fail without it
 	GitScope           upload.GitScope
 	MayBorrow          bool // from the uploads of other machines; never with ForWorkspace
+	ReplacesDonors     bool // see upload.Options
 	ForWorkspace       bool
 	IsCheckout         bool           // see upload.Options
 	Checkout           *pb.Checkout   // set by UploadSource; nil outside a repository

@@ -206,7 +206,7 @@ func (o *FileOptions) uploadLayers(
 		Include: how.Include, WithGit: mode != withoutGit, GitIsOptional: o.PrefersGit,
 		AsCommitted: o.ForWorkspace, EmptyDirs: o.ForWorkspace, WithReport: o.ForWorkspace,
 		NeedsStableID: isKeyed, ListsIgnored: !o.Quiet, IsCheckout: o.IsCheckout, GitScope: o.GitScope, FindChunks: findChunks,
-		Selected: how.Selected, Packing: how.Packing, Sending: how.Sending,
+		Selected: how.Selected, Packing: how.Packing, Sending: how.Sending, ReplacesDonors: o.ReplacesDonors,
 	})
 	if _, isFromCluster := status.FromError(err); err != nil && isFromCluster {
 		return err

@@ -42,7 +42,7 @@ const postponed = pending - 1
 // beginBorrowing reports whether the first layer borrows. If so, it postpones the untracked files: later
 // uploads keep a donor alive, and must not prolong the storage of a stray secret.
 func (s *stack) beginBorrowing(ctx context.Context) (borrows bool) {
-	if s.findChunks == nil || len(s.layers) > 0 {
+	if s.findChunks == nil || s.replacesDonors || len(s.layers) > 0 {
 		return false
 	}
 	isTracked := s.listTracked(ctx)
@@ -67,7 +67,7 @@ func (s *stack) beginBorrowing(ctx context.Context) (borrows bool) {
 // shouldBorrowAgain reports whether over a quarter of .git is pending, as after its packs were rewritten. The
 // cluster has most of their chunks, but only the first layer of a stack borrows.
 func (s *stack) shouldBorrowAgain() bool {
-	if !s.isGit || s.findChunks == nil {
+	if !s.isGit || s.findChunks == nil || s.replacesDonors {
 		return false
 	}
 	var total, changed int64

@@ -71,7 +71,7 @@ func (r *Result) sendGit(
 		dir := scope.findDir(stateDir)
 		git := &stack{
 			store: store, dir: filepath.Join(dir, "export"), file: filepath.Join(dir, "git"), most: maxGitLayers, isGit: true, findChunks: o.FindChunks,
-			checkLimits: func() error { return o.checkLimits(files.Files(), files.Bytes) },
+			checkLimits: func() error { return o.checkLimits(files.Files(), files.Bytes) }, replacesDonors: o.ReplacesDonors,
 		}
 		exported, summary, err := exportGit(ctx, git.dir, r.repositories, scope, report)
 		hasRefFiles := summary.addedFiles < filesOfBases

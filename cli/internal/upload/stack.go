@@ -35,6 +35,7 @@ type stack struct {
 	isGit            bool   // the stack holds only names in .git, without modification times
 	repositories     []repository
 	findChunks       FindChunksFunc // nil: the stack borrows nothing
+	replacesDonors   bool           // see Options.ReplacesDonors
 	repositoryNames  []string       // see bundle.Selection.Repositories
 	checkLimits      func() error   // called before packing a large layer
 	packing, sending func(bytes, total int64)
@@ -78,7 +79,11 @@ func (s *stack) sendChanges(ctx context.Context, entries []bundle.Entry) (err er
 	info, err := os.Stat(s.file)
 	// Assume that old layers have expired. Asking the cluster for them would reserve room for them.
 	hasExpired := err == nil && time.Since(info.ModTime()) > layerTimeout
-	s.dropLayers(slices.Repeat([]bool{hasExpired || s.shouldBorrowAgain()}, len(s.layers)))
+	isDropped := slices.Repeat([]bool{hasExpired || s.shouldBorrowAgain()}, len(s.layers))
+	if s.replacesDonors && s.borrowed != nil && len(s.layers) > 0 {
+		isDropped[0] = true
+	}
+	s.dropLayers(isDropped)
 	hasChanges := slices.ContainsFunc(s.files, isPending)
 	isLost, err := s.renewAndSend(ctx, entries)
 	if err == nil && slices.Contains(isLost, true) {
@@ -90,9 +95,12 @@ func (s *stack) sendChanges(ctx context.Context, entries []bundle.Entry) (err er
 		return err
 	}
 	// Save the state, and ignore errors: without it, the next upload is merely larger.
-	if hasChanges || hasNewStamps || !slices.Equal(before, s.listDigests()) {
+	switch {
+	case s.replacesDonors: // the next upload should borrow again
+		_ = os.Remove(s.file)
+	case hasChanges || hasNewStamps || !slices.Equal(before, s.listDigests()):
 		_ = layers.WriteList(s.file, s.savedHeader(), s.files)
-	} else {
+	default:
 		_ = os.Chtimes(s.file, time.Time{}, time.Now())
 	}
 	return nil
@@ -302,8 +310,8 @@ func (s *stack) dropLayers(isDropped []bool) {
 		isDropped[smallest] = true
 	}
 	// If the first layer is dropped and is the largest, keeping the rest saves little, so start a
-	// new stack.
-	beginsAgain := len(s.layers) > 0 && isDropped[0] && live[0] == slices.Max(live)
+	// new stack. But the layers of a first try keep their room in the cluster, so a second try uses them.
+	beginsAgain := len(s.layers) > 0 && isDropped[0] && live[0] == slices.Max(live) && !s.replacesDonors
 	newPositions := slices.Repeat([]uint8{pending}, pending+1)
 	var kept []*pb.Manifest
 	for i, m := range s.layers {

@@ -46,6 +46,8 @@ type Options struct {
 	Include     []string // patterns of ignored files to send too
 	// FindChunks, if set, lets a first upload borrow from those of other machines.
 	FindChunks FindChunksFunc
+	// ReplacesDonors repeats an upload with FindChunks, and sends what that has borrowed in ordinary layers.
+	ReplacesDonors bool
 	// WithGit also sends a reduced .git, so that git commands work in the job. Dir must be the root
 	// of a repository.
 	WithGit  bool
@@ -73,12 +75,14 @@ type Options struct {
 // Send uploads the parts of a directory that the store does not have yet.
 func Send(ctx context.Context, store Store, o Options) (*Result, error) {
 	r, err := sendWithRetries(ctx, store, o)
-	if o.FindChunks != nil && (isEvicted(err) || client.Reason(err) == reason.Full) {
-		o.FindChunks = nil // Without donors, the upload takes less room, and is not evicted.
+	if o.mayBorrow() && (isEvicted(err) || client.Reason(err) == reason.Full) {
+		o.ReplacesDonors = true // Without donors, the upload takes less room, and is not evicted.
 		return sendWithRetries(ctx, store, o)
 	}
 	return r, err
 }
+
+func (o *Options) mayBorrow() bool { return o.FindChunks != nil && !o.ReplacesDonors }
 
 // isEvicted reports whether the store has dropped a bundle while it was being sent.
 func isEvicted(err error) bool { return client.Reason(err) == reason.Expired }
@@ -130,7 +134,7 @@ func (r *Result) sendOnce(ctx context.Context, store Store, o Options, stateDir 
 	}
 	checkLimits := func() error { return o.checkLimits(selection.Files(), selection.Bytes) }
 	files := &stack{
-		store: store, dir: o.Dir, file: filepath.Join(stateDir, "files"), most: maxFileLayers,
+		store: store, dir: o.Dir, file: filepath.Join(stateDir, "files"), most: maxFileLayers, replacesDonors: o.ReplacesDonors,
 		checkLimits: checkLimits, packing: o.Packing, sending: o.Sending, findChunks: o.FindChunks, repositoryNames: selection.Repositories,
 	}
 	if o.AsCommitted {
@@ -153,7 +157,7 @@ func (r *Result) sendOnce(ctx context.Context, store Store, o Options, stateDir 
 	if o.WithGit {
 		sends.Go(func() (err error) {
 			git, gitID, err = r.sendGit(sendCtx, store, stateDir, selection, filesSent, report)
-			hasLostDonor := o.FindChunks != nil && isEvicted(err)
+			hasLostDonor := o.mayBorrow() && isEvicted(err)
 			if o.GitIsOptional && sendCtx.Err() == nil && !hasLostDonor {
 				r.GitError = err
 				return nil
