@@ -40,6 +40,24 @@ func (s *State) clearedByName(pool, scope string) []clearedCaches {
 	return slices.Collect(takeWhile(s.cleared.ascendFrom(first), func(c clearedCaches) bool { return c.pool == pool && c.scope == scope }))
 }
 
+func (s *State) clearedInPool(pool string) iter.Seq[clearedCaches] {
+	return takeWhile(s.cleared.ascendFrom(clearedCaches{pool: pool}), func(c clearedCaches) bool { return c.pool == pool })
+}
+
+// ListClearedCaches returns the caches that were cleared in a pool, in all scopes.
+func (s *State) ListClearedCaches(pool string) []*pb.ClearedCache {
+	return clearedPB(slices.Collect(s.clearedInPool(pool)))
+}
+
+// DigestClearedCaches returns a cheap checksum of ListClearedCaches, or 0 if that list is empty.
+func (s *State) DigestClearedCaches(pool string) (digest uint64) {
+	const prime = 1099511628211
+	for c := range s.clearedInPool(pool) {
+		digest = (digest*prime+uint64(c.lease))*prime + uint64(len(c.name)) + 1
+	}
+	return digest
+}
+
 // wasCleared reports whether a cache was cleared after its lease had begun.
 func (s *State) wasCleared(b *Bundle) bool {
 	return LeaseID(b.Lease) <= s.clearedAt(b.Pool, b.CacheScope) || slices.ContainsFunc(s.clearedByName(b.Pool, b.CacheScope), func(c clearedCaches) bool {

@@ -50,3 +50,7 @@ func (w *Worker) beginFiles(g *pb.Grant, spec *pb.JobSpec) (*jobfiles.Attempt, e
 		Proof: &pb.LeaseProof{Job: g.Job, Lease: g.Lease, Pool: w.cfg.Pool, Worker: w.cfg.Name, InstanceKey: w.state.key},
 	})
 }
+
+func (w *Worker) freeClearedCaches(cleared []*pb.ClearedCache) {
+	w.files.FreeCleared(w.cluster.Load().ID, w.cfg.Pool, cleared)
+}

@@ -210,6 +210,7 @@ func (w *Worker) openResources(build Build) error {
 		LostJournal: func() bool { return env.HasServed && w.journal.MayLackLeases() },
 		Console:     w.consoles.QueueTicket,
 		Capability:  w.cfg.capability,
+		FreeCleared: w.freeClearedCaches,
 		Keys:        keyIDs(w.cfg.keys),
 		Pool:        w.cfg.Pool,
 		Name:        w.cfg.Name,

@@ -851,6 +851,7 @@ type NodeMessage struct {
 	PrunedAcks    []*PrunedHint          `protobuf:"bytes,10,rep,name=pruned_acks,json=prunedAcks,proto3" json:"pruned_acks,omitempty"` // hints that the cluster has dropped
 	Forgotten     bool                   `protobuf:"varint,11,opt,name=forgotten,proto3" json:"forgotten,omitempty"`                    // answers WorkerMessage.leave
 	Consoles      []string               `protobuf:"bytes,12,rep,name=consoles,proto3" json:"consoles,omitempty"`                       // tickets of clients that wait for ConsoleService.Answer
+	Cleared       []*ClearedCache        `protobuf:"bytes,13,rep,name=cleared,proto3" json:"cleared,omitempty"`                         // caches of the pool whose copies the worker can delete; an empty name means all
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -965,6 +966,13 @@ func (x *NodeMessage) GetForgotten() bool {
 func (x *NodeMessage) GetConsoles() []string {
 	if x != nil {
 		return x.Consoles
+	}
+	return nil
+}
+
+func (x *NodeMessage) GetCleared() []*ClearedCache {
+	if x != nil {
+		return x.Cleared
 	}
 	return nil
 }
@@ -2466,7 +2474,7 @@ const file_weir_v1_worker_proto_rawDesc = "" +
 	"\x04Page\x12\x14\n" +
 	"\x05nonce\x18\x01 \x01(\x04R\x05nonce\x12\x12\n" +
 	"\x04gzip\x18\x02 \x01(\fR\x04gzip\x12\x14\n" +
-	"\x05error\x18\x03 \x01(\tR\x05error\"\x96\x04\n" +
+	"\x05error\x18\x03 \x01(\tR\x05error\"\xc7\x04\n" +
 	"\vNodeMessage\x12*\n" +
 	"\awelcome\x18\x01 \x01(\v2\x10.weir.v1.WelcomeR\awelcome\x12-\n" +
 	"\bredirect\x18\x02 \x01(\v2\x11.weir.v1.RedirectR\bredirect\x12&\n" +
@@ -2482,7 +2490,8 @@ const file_weir_v1_worker_proto_rawDesc = "" +
 	" \x03(\v2\x13.weir.v1.PrunedHintR\n" +
 	"prunedAcks\x12\x1c\n" +
 	"\tforgotten\x18\v \x01(\bR\tforgotten\x12\x1a\n" +
-	"\bconsoles\x18\f \x03(\tR\bconsoles\"&\n" +
+	"\bconsoles\x18\f \x03(\tR\bconsoles\x12/\n" +
+	"\acleared\x18\r \x03(\v2\x15.weir.v1.ClearedCacheR\acleared\"&\n" +
 	"\vUpdateOrder\x12\x17\n" +
 	"\aboot_id\x18\x01 \x01(\tR\x06bootId\"7\n" +
 	"\vPageRequest\x12\x14\n" +
@@ -2699,31 +2708,32 @@ var file_weir_v1_worker_proto_depIdxs = []int32{
 	13, // 23: weir.v1.NodeMessage.pages:type_name -> weir.v1.PageRequest
 	12, // 24: weir.v1.NodeMessage.update:type_name -> weir.v1.UpdateOrder
 	31, // 25: weir.v1.NodeMessage.pruned_acks:type_name -> weir.v1.PrunedHint
-	17, // 26: weir.v1.Grant.files:type_name -> weir.v1.GrantFiles
-	39, // 27: weir.v1.Grant.reservation:type_name -> weir.v1.Reservation
-	40, // 28: weir.v1.GrantFiles.share_caches:type_name -> weir.v1.CacheSharing
-	19, // 29: weir.v1.GrantFiles.cleared:type_name -> weir.v1.ClearedCache
-	18, // 30: weir.v1.GrantFiles.kept_owner:type_name -> weir.v1.KeptOwner
-	19, // 31: weir.v1.KeptOwner.cleared:type_name -> weir.v1.ClearedCache
-	0,  // 32: weir.v1.Stop.reason:type_name -> weir.v1.StopReason
-	38, // 33: weir.v1.FinishAck.outcome:type_name -> weir.v1.Outcome
-	25, // 34: weir.v1.LogUp.hello:type_name -> weir.v1.LogHello
-	26, // 35: weir.v1.LogUp.offers:type_name -> weir.v1.LogOffer
-	27, // 36: weir.v1.LogUp.chunks:type_name -> weir.v1.LogChunk
-	28, // 37: weir.v1.LogChunk.end:type_name -> weir.v1.LogEnd
-	15, // 38: weir.v1.LogDown.redirect:type_name -> weir.v1.Redirect
-	30, // 39: weir.v1.LogDown.acks:type_name -> weir.v1.LogAck
-	3,  // 40: weir.v1.WorkerService.Session:input_type -> weir.v1.WorkerMessage
-	24, // 41: weir.v1.WorkerService.ShipLogs:input_type -> weir.v1.LogUp
-	1,  // 42: weir.v1.WorkerService.AwaitTakeover:input_type -> weir.v1.AwaitTakeoverRequest
-	11, // 43: weir.v1.WorkerService.Session:output_type -> weir.v1.NodeMessage
-	29, // 44: weir.v1.WorkerService.ShipLogs:output_type -> weir.v1.LogDown
-	2,  // 45: weir.v1.WorkerService.AwaitTakeover:output_type -> weir.v1.Takeover
-	43, // [43:46] is the sub-list for method output_type
-	40, // [40:43] is the sub-list for method input_type
-	40, // [40:40] is the sub-list for extension type_name
-	40, // [40:40] is the sub-list for extension extendee
-	0,  // [0:40] is the sub-list for field type_name
+	19, // 26: weir.v1.NodeMessage.cleared:type_name -> weir.v1.ClearedCache
+	17, // 27: weir.v1.Grant.files:type_name -> weir.v1.GrantFiles
+	39, // 28: weir.v1.Grant.reservation:type_name -> weir.v1.Reservation
+	40, // 29: weir.v1.GrantFiles.share_caches:type_name -> weir.v1.CacheSharing
+	19, // 30: weir.v1.GrantFiles.cleared:type_name -> weir.v1.ClearedCache
+	18, // 31: weir.v1.GrantFiles.kept_owner:type_name -> weir.v1.KeptOwner
+	19, // 32: weir.v1.KeptOwner.cleared:type_name -> weir.v1.ClearedCache
+	0,  // 33: weir.v1.Stop.reason:type_name -> weir.v1.StopReason
+	38, // 34: weir.v1.FinishAck.outcome:type_name -> weir.v1.Outcome
+	25, // 35: weir.v1.LogUp.hello:type_name -> weir.v1.LogHello
+	26, // 36: weir.v1.LogUp.offers:type_name -> weir.v1.LogOffer
+	27, // 37: weir.v1.LogUp.chunks:type_name -> weir.v1.LogChunk
+	28, // 38: weir.v1.LogChunk.end:type_name -> weir.v1.LogEnd
+	15, // 39: weir.v1.LogDown.redirect:type_name -> weir.v1.Redirect
+	30, // 40: weir.v1.LogDown.acks:type_name -> weir.v1.LogAck
+	3,  // 41: weir.v1.WorkerService.Session:input_type -> weir.v1.WorkerMessage
+	24, // 42: weir.v1.WorkerService.ShipLogs:input_type -> weir.v1.LogUp
+	1,  // 43: weir.v1.WorkerService.AwaitTakeover:input_type -> weir.v1.AwaitTakeoverRequest
+	11, // 44: weir.v1.WorkerService.Session:output_type -> weir.v1.NodeMessage
+	29, // 45: weir.v1.WorkerService.ShipLogs:output_type -> weir.v1.LogDown
+	2,  // 46: weir.v1.WorkerService.AwaitTakeover:output_type -> weir.v1.Takeover
+	44, // [44:47] is the sub-list for method output_type
+	41, // [41:44] is the sub-list for method input_type
+	41, // [41:41] is the sub-list for extension type_name
+	41, // [41:41] is the sub-list for extension extendee
+	0,  // [0:41] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_worker_proto_init() }

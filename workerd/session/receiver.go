@@ -68,6 +68,9 @@ func (r *receiver) handleMessage(m *pb.NodeMessage) {
 			s.cfg.Console(ticket)
 		}
 	}
+	if len(m.Cleared) > 0 && s.cfg.FreeCleared != nil {
+		s.cfg.FreeCleared(m.Cleared)
+	}
 	if u := m.Update; u != nil && u.BootId == s.boot && s.cfg.Update != nil {
 		s.cfg.Update()
 	}

@@ -64,6 +64,9 @@ type Config struct {
 	// block. If Console is nil, such requests are ignored.
 	Console func(ticket string)
 
+	// FreeCleared is called with caches that were cleared in the pool. It must not block, and may be nil.
+	FreeCleared func([]*pb.ClearedCache)
+
 	// Update is called when the cluster wants this process to update itself. It must not block. If
 	// Update is nil, the worker does not accept updates.
 	Update      func()

@@ -90,6 +90,26 @@ func TestBranchCopiesSurviveANewLeaderAndHideFromAnOlderWorker(t *testing.T) {
 	w.checkPush(0, "cached: M/M.")
 }
 
+func TestCacheClearFreesBranchCopiesWithoutAJob(t *testing.T) {
+	t.Parallel()
+	w := newWorldWithoutWorker(t, local.Config{Nodes: 1})
+	w.startWorker("w1")
+	w.runGit("checkout", "-q", "-b", "experiment")
+	w.commitCachingTest("B")
+	w.checkPush(0, "cached: /.")
+	awaitCopies := func(want int) {
+		w.WaitUntil(fmt.Sprint(want, " copies"), func() bool {
+			found, err := filepath.Glob(w.WorkerDir("w1") + "/*/weir-files/cache-*/tree/words")
+			return err == nil && len(found) == want
+		})
+	}
+	awaitCopies(2)
+	w.newRunner().checkScript("weir cache clear --pool "+pool+" deps", 0)
+	awaitCopies(1)
+	w.newRunner().checkScript("weir cache clear --pool "+pool, 0)
+	awaitCopies(0)
+}
+
 // A release that cannot keep a build from changing its caches gives other branches none.
 func TestCacheBranchWithOlderRelease(t *testing.T) {
 	t.Parallel()

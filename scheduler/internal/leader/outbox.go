@@ -35,6 +35,7 @@ type outbox struct {
 	pruned       []*pb.PrunedHint
 	pages        []*pb.PageRequest
 	tickets      []string // console tickets
+	cleared      []*pb.ClearedCache
 	update       *pb.UpdateOrder
 	forgotten    bool
 	redirect     *pb.Redirect // names the new leader; sent last
@@ -110,7 +111,7 @@ func (o *outbox) nextMessage() *pb.NodeMessage {
 		o.probe = nil
 		return &pb.NodeMessage{Probe: p}
 	}
-	if o.heartbeatAck == nil && o.update == nil && !o.forgotten && len(o.grants)+len(o.stops)+len(o.acks)+len(o.pruned)+len(o.pages)+len(o.tickets) == 0 {
+	if o.heartbeatAck == nil && o.update == nil && !o.forgotten && len(o.grants)+len(o.stops)+len(o.acks)+len(o.pruned)+len(o.pages)+len(o.tickets)+len(o.cleared) == 0 {
 		return o.takeRedirect()
 	}
 	m := &pb.NodeMessage{HeartbeatAck: o.heartbeatAck, Update: o.update, Forgotten: o.forgotten}
@@ -121,6 +122,7 @@ func (o *outbox) nextMessage() *pb.NodeMessage {
 	m.FinishAcks, o.acks = takeWhileRoom(o.acks, &room)
 	m.PrunedAcks, o.pruned = takeWhileRoom(o.pruned, &room)
 	m.Grants, o.grants = takeWhileRoom(o.grants, &room)
+	m.Cleared, o.cleared = takeWhileRoom(o.cleared, &room)
 	return m
 }
 

@@ -53,6 +53,8 @@ type session struct {
 	prober       prober
 	pages        pageRequests
 
+	clearedDigest uint64 // see sendClearedCaches; only receiveLoop uses it
+
 	// Guarded by the term's lock.
 	status        *pb.WorkerStatus
 	disk          *pb.Disk              // from the worker's last heartbeat
@@ -144,6 +146,7 @@ func (s *session) handleMessage(m *pb.WorkerMessage) error {
 		if err := s.out.queueHeartbeatAck(s.term.handleHeartbeat(s, h)); err != nil {
 			return err
 		}
+		s.sendClearedCaches()
 	}
 	if m.ProbeReply != nil {
 		s.prober.handleReply(m.ProbeReply.Nonce)

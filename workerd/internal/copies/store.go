@@ -48,6 +48,8 @@ type Store struct {
 	trash *trash.Bin
 	log   hclog.Logger
 
+	discards chan func(*Copy) bool // see DiscardLater
+
 	hasSyncFailed bool // after a failed sync, no more copies are marked as synced; only Maintain uses this
 
 	mu     sync.Mutex
@@ -63,6 +65,7 @@ func OpenStore(dir string, limit int64, bin *trash.Bin, log hclog.Logger) (*Stor
 		boot = []byte(rand.Text()) // without a boot id, each start counts as a reboot
 	}
 	s := &Store{dir: dir, boot: string(boot), limit: limit, trash: bin, log: log, counts: map[string]int{}, notes: map[Key]string{}}
+	s.discards = make(chan func(*Copy) bool, maxPendingDiscards)
 	entries, err := os.ReadDir(dir)
 	if errors.Is(err, fs.ErrNotExist) {
 		return s, nil

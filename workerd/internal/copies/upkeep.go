@@ -70,13 +70,28 @@ func (s *Store) pruneMatching(matches func(*Copy) bool, enough func() bool) (has
 	return hasRemoved, err
 }
 
+const maxPendingDiscards = 64
+
+// DiscardLater lets Maintain remove the idle copies that match. It never blocks. If Maintain is far behind,
+// it does nothing, so use it only to free space early.
+func (s *Store) DiscardLater(matches func(*Copy) bool) {
+	select {
+	case s.discards <- matches:
+	default:
+	}
+}
+
 // Maintain removes old copies and syncs the others, until ctx ends.
 func (s *Store) Maintain(ctx context.Context) {
 	tick := time.NewTicker(maintenanceInterval)
 	defer tick.Stop()
-	for ctx.Err() == nil {
+	for isStopping := false; !isStopping; {
 		select {
 		case <-ctx.Done():
+			isStopping = true
+		case matches := <-s.discards:
+			s.DiscardCopies(s.RemoveIdle(matches)...)
+			continue
 		case <-tick.C:
 			s.measureKept(ctx)
 			s.DiscardSurplus()
