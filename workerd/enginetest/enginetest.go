@@ -17,6 +17,7 @@ import (
 	"github.com/google/go-containerregistry/pkg/name"
 	"github.com/google/go-containerregistry/pkg/registry"
 	v1 "github.com/google/go-containerregistry/pkg/v1"
+	"github.com/google/go-containerregistry/pkg/v1/mutate"
 	"github.com/google/go-containerregistry/pkg/v1/remote"
 
 	"github.com/weirbuild/weir/internal/testenv"
@@ -99,4 +100,18 @@ func BusyboxTree(t testing.TB) string {
 		testenv.Must(t, err)
 	}
 	return dir
+}
+
+// ServeForeignBusybox runs a registry with a Busybox image that claims another architecture, but runs here.
+// It returns the image's name.
+func ServeForeignBusybox(t testing.TB) string {
+	t.Helper()
+	native := Busybox(t)
+	config, err := native.ConfigFile()
+	testenv.Must(t, err)
+	config = config.DeepCopy()
+	config.Architecture = "mips"
+	foreign, err := mutate.ConfigFile(native, config)
+	testenv.Must(t, err)
+	return ServeImages(t, map[string]v1.Image{"foreign": foreign}) + "/foreign"
 }

@@ -216,10 +216,11 @@ type View struct {
 	Checkout string // the checkout's path
 
 	// The remaining fields are only for containers.
-	Root        string // the container's root directory on the host
-	ImageDigest string
-	Home        string
-	User        *bundle.Owner // who runs the program; nil: root
+	Root         string // the container's root directory on the host
+	ImageDigest  string
+	Architecture string // the image's; "": the worker's own
+	Home         string
+	User         *bundle.Owner // who runs the program; nil: root
 }
 
 // Start is the last step before a program runs in the directory. It puts the job's caches in their places,
@@ -230,7 +231,7 @@ func (a *Attempt) Start(ctx context.Context, view View, out io.Writer) (mounts [
 		return a.shared.mounts, nil
 	}
 	place := caches.Place{Tree: a.tree, Owner: a.owner(), Home: cmp.Or(view.Home, filepath.Base(a.Home())),
-		Image: view.Root, ImageDigest: view.ImageDigest, Checkout: view.Checkout, Sources: &a.sources}
+		Image: view.Root, ImageDigest: view.ImageDigest, Architecture: view.Architecture, Checkout: view.Checkout, Sources: &a.sources}
 	if place.Owner != nil {
 		place.JobUID = int(a.area.JobUser.UID)
 	}

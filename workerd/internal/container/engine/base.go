@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net/url"
 	"runtime"
 	"strings"
 	"time"
@@ -237,10 +238,18 @@ func formatAge(d time.Duration) string {
 	return max(0, d).Round(time.Second).String()
 }
 
+// ForeignArchitecture returns an image's architecture as one short word, or "" if it is unknown or the worker's own.
+func (img Base) ForeignArchitecture() string {
+	if img.Architecture == runtime.GOARCH {
+		return ""
+	}
+	return fmt.Sprintf("%.32s", url.PathEscape(img.Architecture)) // the image's author chooses the text
+}
+
 // describeMismatch returns a note if an image is for another architecture, and otherwise "". Its programs
 // may still run, as those for 386 do on amd64, or in an emulator.
 func (img Base) describeMismatch() string {
-	if img.Architecture == "" || img.Architecture == runtime.GOARCH {
+	if img.ForeignArchitecture() == "" {
 		return ""
 	}
 	return fmt.Sprintf("the image is for linux/%s, and this worker runs linux/%s", img.Architecture, runtime.GOARCH)

@@ -31,9 +31,10 @@ type Place struct {
 	// Sources are what the job starts with. Close records them with the caches.
 	Sources *filetimes.Sources
 
-	ImageDigest string
-	Image       string // the container's root directory on the host; "": the job runs on the host
-	Checkout    string // the checkout's path, as the job sees it
+	ImageDigest  string
+	Architecture string // the image's; "": the worker's own
+	Image        string // the container's root directory on the host; "": the job runs on the host
+	Checkout     string // the checkout's path, as the job sees it
 }
 
 // ignoresCase reports whether the job's file system finds the checkout under its name in capitals.
@@ -129,11 +130,11 @@ func (a *Attempt) listNames(where, what string, p Place, mayForkByProject bool) 
 		// one user could not change the files of another, so each gets its own cache
 		what += " as " + user
 	}
-	names := []string{nameCache(where, what+commandMark+a.hashCommand())}
+	names := []string{nameCache(p.Architecture, where, what+commandMark+a.hashCommand())}
 	if project := a.describeBuild(p); mayForkByProject && project != "" {
-		names = append(names, nameCache(where, what+" for jobs"+project))
+		names = append(names, nameCache(p.Architecture, where, what+" for jobs"+project))
 	}
-	return append(names, nameCache(where, what))
+	return append(names, nameCache(p.Architecture, where, what))
 }
 
 // reservedDirs are the places in a container that no cache may cover.
@@ -206,8 +207,9 @@ func withoutLogin(address string) string {
 const maxNameBytes = 512
 
 // nameCache returns a cache's name in the cluster, such as "linux/amd64 container /go/pkg/mod".
-func nameCache(where, what string) string {
-	name := runtime.GOOS + "/" + runtime.GOARCH + " " + where + " " + what
+// An empty architecture means the worker's own.
+func nameCache(architecture, where, what string) string {
+	name := runtime.GOOS + "/" + cmp.Or(architecture, runtime.GOARCH) + " " + where + " " + what
 	printable := strings.Map(func(r rune) rune {
 		if unicode.IsControl(r) {
 			return '?'

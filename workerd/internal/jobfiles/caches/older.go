@@ -15,7 +15,7 @@ import (
 // nameOldCache returns the name that release 0.3.0 gave to a cache in the checkout of a job on the
 // host.
 func (a *Attempt) nameOldCache(inCheckout string) string {
-	return nameCache("host", strings.TrimSuffix("./"+inCheckout+" of "+a.describeRepository(), " of "))
+	return nameCache("", "host", strings.TrimSuffix("./"+inCheckout+" of "+a.describeRepository(), " of "))
 }
 
 // listOldOffers returns the saved versions of a cache under its name from release 0.3.0, unless a

@@ -19,9 +19,10 @@ import (
 
 // StepCache is a cache of an OBuilder step. The engine keeps its versions.
 type StepCache struct {
-	Name  string
-	Dir   string // the step's private copy
-	Owner bundle.Owner
+	Name         string
+	Architecture string // that of the step's image; "": the worker's own
+	Dir          string // the step's private copy
+	Owner        bundle.Owner
 	// Snapshot returns access to the newest version in one of the engine's scopes.
 	Snapshot func(scope string) Snapshot
 	// Reopen commits the step's copy, and returns the directory of a new copy of the newest version.
@@ -29,13 +30,16 @@ type StepCache struct {
 }
 
 // StepScope returns the scope in which an OBuilder engine keeps one of the attempt's caches.
-func (a *Attempt) StepScope(name string) string {
-	return stepScope(a.ownKey(nameCache("obuilder", name)))
+func (a *Attempt) StepScope(name, architecture string) string {
+	return stepScope(a.ownKey(nameCache(architecture, "obuilder", name)), architecture)
 }
 
 // stepScope returns the engine's scope for a cache key. The scope changes when the caches are
 // cleared, and the engine then prunes the old caches like any unused ones.
-func stepScope(k copies.Key) string {
+func stepScope(k copies.Key, architecture string) string {
+	if architecture != "" {
+		k.Scope += " as " + architecture
+	}
 	if k.Cleared == 0 {
 		return k.Scope
 	}
@@ -45,12 +49,12 @@ func stepScope(k copies.Key) string {
 // PrepareStepCache fills an empty step cache from another source, if there is one. If the pool
 // shares step caches, the cache is saved after a successful build.
 func (a *Attempt) PrepareStepCache(ctx context.Context, c StepCache, log io.Writer) error {
-	name, isShared := nameCache("obuilder", c.Name), a.grant.Files.GetShareCaches() == pb.CacheSharing_CACHE_SHARING_ALL
+	name, isShared := nameCache(c.Architecture, "obuilder", c.Name), a.grant.Files.GetShareCaches() == pb.CacheSharing_CACHE_SHARING_ALL
 	if !isShared && a.grant.Files.GetReadScope() == "" {
 		return nil
 	}
 	if isShared {
-		a.planSave(savePart{key: a.ownKey(name), snapshot: c.Snapshot(a.StepScope(c.Name))})
+		a.planSave(savePart{key: a.ownKey(name), snapshot: c.Snapshot(a.StepScope(c.Name, c.Architecture))})
 	}
 	isEmpty := isEmptyDir(c.Dir)
 	if isEmpty {
@@ -105,7 +109,7 @@ func (a *Attempt) fillStepCache(ctx context.Context, name string, c StepCache, i
 	}{
 		{isShared, fromCluster, func() (string, error) { return restore(own) }},
 		{other.Scope != "", fromReadScope, func() (string, error) {
-			return "copied on this worker", copySnapshot(ctx, c.Snapshot(stepScope(other)), c.Dir)
+			return "copied on this worker", copySnapshot(ctx, c.Snapshot(stepScope(other, c.Architecture)), c.Dir)
 		}},
 		{other.Scope != "" && isShared, fromReadScope, func() (string, error) { return restore(other) }},
 	} {

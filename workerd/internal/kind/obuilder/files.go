@@ -50,11 +50,11 @@ func (b *build) collectResult(c *buildState) error {
 }
 
 // openCache returns a step's private copy of a cache.
-func (b *build) openCache(ctx context.Context, name string, user spec.User, log io.Writer) (container.Draft, error) {
+func (b *build) openCache(ctx context.Context, name, architecture string, user spec.User, log io.Writer) (container.Draft, error) {
 	if b.Files == nil {
 		return b.Store().Cache(b.Scope, name, user)
 	}
-	draft, err := b.Store().Cache(b.Files.Caches().StepScope(name), name, user)
+	draft, err := b.Store().Cache(b.Files.Caches().StepScope(name, architecture), name, user)
 	if err != nil {
 		return nil, err
 	}
@@ -72,7 +72,7 @@ func (b *build) openCache(ctx context.Context, name string, user spec.User, log 
 		err := draft.Commit()
 		draft = nil
 		if err == nil {
-			draft, err = store.Cache(b.Files.Caches().StepScope(name), name, user)
+			draft, err = store.Cache(b.Files.Caches().StepScope(name, architecture), name, user)
 		}
 		if err != nil {
 			return "", err
@@ -80,7 +80,7 @@ func (b *build) openCache(ctx context.Context, name string, user spec.User, log 
 		return draft.Dir(), nil
 	}
 	owner := bundle.Owner{UID: int(user.UID), GID: int(user.GID)}
-	cache := caches.StepCache{Name: name, Dir: draft.Dir(), Owner: owner, Snapshot: snapshot, Reopen: reopen}
+	cache := caches.StepCache{Name: name, Architecture: architecture, Dir: draft.Dir(), Owner: owner, Snapshot: snapshot, Reopen: reopen}
 	err = b.Files.Caches().PrepareStepCache(ctx, cache, log)
 	if err != nil && draft != nil {
 		return nil, errors.Join(err, draft.Discard())

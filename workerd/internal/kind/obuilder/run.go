@@ -3,6 +3,7 @@
 package obuilder
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -26,6 +27,9 @@ type runInput struct {
 	Secrets       []signedSecret
 	Scope         string     `json:",omitempty"` // see scopeOf
 	Owner         *spec.User `json:",omitempty"` // see workdirOwner
+	// CacheArchitecture is set for a step with caches in an image that is not native. Its result from a release
+	// that gave all architectures one cache is thus not used again.
+	CacheArchitecture string `json:",omitempty"`
 	container.Options
 }
 
@@ -48,6 +52,9 @@ func (b *build) applyRun(ctx context.Context, c *buildState, op spec.Run) error 
 		Owner:   owner,
 		Options: b.Options,
 	}
+	if len(op.Caches) > 0 {
+		input.CacheArchitecture = c.image.ForeignArchitecture()
+	}
 	command := container.Command{
 		Argv: append(slices.Clone(c.shell), op.Command), Env: c.env.WithDefaults(b.Passed), Dir: c.workdir,
 		User: c.user, Network: op.Network, Options: b.Options,
@@ -64,7 +71,7 @@ func (b *build) applyRun(ctx context.Context, c *buildState, op spec.Run) error 
 		ID:   engine.ComputeID("run", input),
 		Base: c.base,
 		Produce: func(ctx context.Context, dir string, log io.Writer) error {
-			return b.runInDraft(ctx, dir, command, owner, op.Caches, log)
+			return b.runInDraft(ctx, dir, command, input, op.Caches, log)
 		},
 	})
 }
@@ -80,18 +87,16 @@ func (b *build) scopeOf(op spec.Run) string {
 }
 
 // runInDraft runs a command in a draft. It keeps the caches even if the command fails.
-func (b *build) runInDraft(ctx context.Context, dir string, c container.Command, owner *spec.User, caches []spec.Mount, log io.Writer) (err error) {
+func (b *build) runInDraft(ctx context.Context, dir string, c container.Command, input runInput, caches []spec.Mount, log io.Writer) (err error) {
 	for _, m := range caches {
-		draft, fault := b.openCache(ctx, m.ID, c.User, log)
+		draft, fault := b.openCache(ctx, m.ID, input.CacheArchitecture, c.User, log)
 		if fault != nil {
 			return fault
 		}
 		defer func() { err = errors.Join(err, draft.Commit()) }()
 		c.Binds = append(c.Binds, container.Bind{Source: draft.Dir(), Target: m.Target})
 	}
-	if owner == nil {
-		owner = &spec.User{}
-	}
+	owner := cmp.Or(input.Owner, &spec.User{})
 	if err := makeWorkdir(dir, c, *owner); err != nil {
 		return err
 	}

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/workerd/enginetest"
 	"github.com/weirbuild/weir/workerd/executor"
 	"github.com/weirbuild/weir/workerd/internal/container"
 	files "github.com/weirbuild/weir/workerd/internal/jobfiles/jobfilestest"
@@ -42,4 +43,17 @@ func TestFilesAndCaches(t *testing.T) {
 	}
 	odd.Caches = []string{"/run/secrets"}
 	w.Run(odd).Want(files.Failed, "", "covers a directory that the container needs")
+}
+
+func TestCacheBelongsToTheImagesArchitecture(t *testing.T) {
+	b := newFixture(t, container.Limits{})
+	w := new(files.Cluster).NewWorker(t, b.executor, t.TempDir())
+	images := []string{"busybox", enginetest.ServeForeignBusybox(t)}
+	for _, want := range []string{"out=1", "out=2"} {
+		for _, image := range images {
+			job := shell("echo x >>/c/runs; wc -l </c/runs >out")
+			job.Image = image
+			w.Run(&pb.JobSpec{Kind: &pb.JobSpec_Sandbox{Sandbox: job}, Artifacts: []string{"out"}, Caches: []string{"/c"}}).Want(files.Succeeded, want)
+		}
+	}
 }

@@ -145,7 +145,9 @@ func (e *Executor) runInContainer(ctx context.Context, a *jobdir.Attempt, own *l
 	}
 	env := c.Environment(append(t.Console.Variables(), a.Variables(job.GetCommand().GetEnv(), Mount, secretDir)...), defaults)
 	env = bypassProxy(env, serviceNet.names)
-	mounts, err := a.Start(ctx, jobdir.View{Checkout: Mount, Root: c.Root(), ImageDigest: c.Digest, Home: findHome(env), User: user.fileOwner()}, out)
+	mounts, err := a.Start(ctx, jobdir.View{
+		Checkout: Mount, Root: c.Root(), ImageDigest: c.Digest, Architecture: c.ForeignArchitecture(), Home: findHome(env), User: user.fileOwner(),
+	}, out)
 	if err != nil {
 		return nil, err
 	}

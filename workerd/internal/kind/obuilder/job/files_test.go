@@ -133,3 +133,16 @@ func TestConcurrentStepsRestoreCacheOnce(t *testing.T) {
 		t.Errorf("want one restore:\n%s", all)
 	}
 }
+
+func TestStepCacheBelongsToTheImagesArchitecture(t *testing.T) {
+	w := newFilesWorker(t, new(files.Cluster))
+	w.Files.ShareCaches = pb.CacheSharing_CACHE_SHARING_ALL
+	images := []string{"busybox", enginetest.ServeForeignBusybox(t)}
+	for _, want := range []string{"out=1", "out=2"} {
+		for _, image := range images {
+			spec := specWithSteps(`(run (cache (c (target /c))) (shell "echo x >>/c/runs; wc -l </c/runs >out # `+want+`"))`, "out")
+			spec.GetObuilder().Spec = strings.Replace(spec.GetObuilder().Spec, "busybox", image, 1)
+			w.Run(spec).Want(files.Succeeded, want)
+		}
+	}
+}
