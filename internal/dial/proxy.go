@@ -17,7 +17,7 @@ import (
 )
 
 // ExtraTime returns how much longer than usual a connection may take. A proxy has to look up the
-// node's name, perhaps with a sitemporary tag server, and connect to it.
+// node's name, perhaps with a silent name server, and connect to it.
 func (d Dialer) ExtraTime() time.Duration {
 	if d.Proxy == nil {
 		return 0
