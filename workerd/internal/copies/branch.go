@@ -78,7 +78,16 @@ func (s *Store) discardSurplusOfBranches() {
 // PruneBranches removes the copies of branches, oldest first, until enough returns true. It reports whether
 // it has removed any.
 func (s *Store) PruneBranches(enough func() bool) bool {
-	hasRemoved, err := s.pruneMatching(func(c *Copy) bool { return c.Key.isOnBranch() }, enough)
+	return s.pruneBranchesThat(func(*Copy) bool { return true }, enough)
+}
+
+// PruneUnreadBranches is like PruneBranches, but spares the copies that jobs are cloning.
+func (s *Store) PruneUnreadBranches(enough func() bool) bool {
+	return s.pruneBranchesThat(func(c *Copy) bool { return c.readerCount.Load() == 0 }, enough)
+}
+
+func (s *Store) pruneBranchesThat(match func(*Copy) bool, enough func() bool) bool {
+	hasRemoved, err := s.pruneMatching(func(c *Copy) bool { return c.Key.isOnBranch() && match(c) }, enough)
 	if err != nil {
 		s.log.Warn("could not remove a branch's cache; the next start tries again", "error", err)
 	}
@@ -104,7 +113,7 @@ func (s *Store) ListBranchCopies(matches func(*Copy) bool) []*Copy {
 	return found
 }
 
-// RenewCopy postpones the expiry of an idle copy that a job has cloned.
+// RenewCopy postpones the expiry of an idle copy that a job clones.
 func (s *Store) RenewCopy(c *Copy) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

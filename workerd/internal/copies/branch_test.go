@@ -1,6 +1,7 @@
 package copies
 
 import (
+	"context"
 	"slices"
 	"testing"
 	"time"
@@ -39,4 +40,16 @@ func TestCopiesOfBranchesAreBoundedAndGoFirst(t *testing.T) {
 	expectLeft("d")
 	s.PruneBranches(func() bool { return false })
 	expectLeft()
+}
+
+func TestPruneUnreadBranchesSparesACopyWhileItIsCloned(t *testing.T) {
+	s := storeWithCopy(t, Key{Name: "c"}.OnBranch("a"))
+	never := func() bool { return false }
+	testenv.Must(t, s.ReadCopy(t.Context(), func(*Copy) bool { return true }, func(context.Context, string) error {
+		s.PruneUnreadBranches(never)
+		return nil
+	}))
+	if !s.PruneUnreadBranches(never) {
+		t.Error("the copy is still spared after it was read")
+	}
 }

@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/weirbuild/weir/internal/fsutil"
@@ -96,9 +97,10 @@ func (r *Record) CountBytes() int64 {
 // in the store.
 type Copy struct {
 	Record
-	Dir     string
-	readers []context.CancelCauseFunc // each stops a reader of the idle copy
-	reading sync.WaitGroup            // counts the readers that have not returned yet
+	Dir         string
+	readers     []context.CancelCauseFunc // each stops a reader of the idle copy
+	reading     sync.WaitGroup            // counts the readers that have not returned yet
+	readerCount atomic.Int32              // the counter of reading, which a WaitGroup does not show
 	// generation counts how often the copy was put back into the store. A sync marks the copy as
 	// synced only if this has not changed meanwhile.
 	generation uint64

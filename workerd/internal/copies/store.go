@@ -330,6 +330,8 @@ func (s *Store) ReadCopy(ctx context.Context, matches func(*Copy) bool, read fun
 	c.readers = append(c.readers, stop)
 	c.reading.Add(1)
 	defer c.reading.Done()
+	c.readerCount.Add(1)
+	defer c.readerCount.Add(-1)
 	s.mu.Unlock()
 	err := read(ctx, c.TreeDir())
 	return cmp.Or(context.Cause(ctx), err)

@@ -89,8 +89,10 @@ func (m *Manager) HasCache(name string) bool { return m.store.HasCache(name) }
 // ListSpares returns the data that is kept only while the disk has ample room: the copies of branches, and uploads.
 func (m *Manager) ListSpares() []diskspace.Spare {
 	return []diskspace.Spare{
-		{Dir: m.store.Dir(), MinFree: copies.BranchMinFree, Prune: m.store.PruneBranches},
+		{Dir: m.store.Dir(), MinFree: copies.BranchMinFree, Prune: m.store.PruneUnreadBranches},
 		{Dir: m.store.Dir(), MinFree: pieces.MinFreeBytes, Prune: m.pieces.Prune},
+		// A copy that a job is cloning goes last, or each clone near the limit would evict its own source.
+		{Dir: m.store.Dir(), MinFree: pieces.MinFreeBytes, Prune: m.store.PruneBranches},
 	}
 }
 

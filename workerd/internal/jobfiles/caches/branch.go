@@ -60,9 +60,9 @@ func (c *Caches) cloneBranchCopy(ctx context.Context, o *openCache, idle *copies
 		if err != nil { // the copy that takes its place fails likewise, and reports it
 			return
 		}
+		store.RenewCopy(idle)
 		state, sources, err := cloneIdle(ctx, store, idle, made.TreeDir())
 		if err == nil {
-			store.RenewCopy(idle)
 			c.attempt.noteLeftCache(idle.Key)
 			made.State = state
 			o.copy, o.sources = made, sources
