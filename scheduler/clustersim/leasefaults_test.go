@@ -39,8 +39,8 @@ func raceCancellations(f *activeFault) func() {
 	hasKey, commit := f.dice.chance(0.5), 2*w.latency+4*w.diskLatency
 	for range 4 {
 		spec := newHangingSpec(hasKey)
-		spec.GetCommand().Argv[0] = (100 * commit).String() // most are cancelled before they start, and so end at once
-		l.cancelAfterSubmit(l.submitSpec(spec), f.dice.upTo(6*commit))
+		spec.GetCommand().Argv[0] = (300 * commit).String() // most are cancelled before they start, and so end at once
+		l.cancelAfterSubmit(l.submitSpec(spec), f.dice.upTo(20*commit))
 	}
 	return nil
 }

@@ -79,8 +79,10 @@ func TestScenarioCancelledGrantIsNotSentAtReconnect(t *testing.T) {
 
 func TestScenarioCancellationsRaceWithGrants(t *testing.T) {
 	tell(t, atRoundTrip(wholeCluster(), 100*time.Millisecond), func(s *stage) {
-		for range 8 {
-			s.begin("cancel-race", s.machines[0])
+		for range 4 {
+			for range 8 { // more jobs than slots, and so many commands that they share Raft entries
+				s.begin("cancel-race", s.machines[0])
+			}
 			s.sleep(3 * time.Second)
 		}
 	})
