@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"slices"
 	"time"
+
+	"github.com/weirbuild/weir/fsm"
 )
 
 // leaseTTLs has the default time to live of a lease, by profile.
@@ -46,34 +48,48 @@ func (s *stage) awaitBuilder(j *job) (builder *host) {
 	return builder
 }
 
-// interruptDeployment cuts the workers off while one at-most-once job runs, and just before others are granted.
-// The workers return while the leases last, or while the jobs wait for their results. Some jobs are cancelled meanwhile.
+// interruptDeployment cuts the workers off while one at-most-once job runs, and just before others are granted. Either
+// the jobs are cancelled, and the workers return while the leases last. Or they return once the first lease has ended.
 func (s *stage) interruptDeployment(d *dice) {
 	l := s.level.(*clusterLevel)
-	var jobs []*job
-	submit := func(hasKey bool) {
+	submit := func(hasKey bool) *job {
 		spec := newHangingSpec(hasKey)
 		spec.AtMostOnce = true
-		jobs = append(jobs, l.submitSpec(spec))
+		return l.submitSpec(spec)
 	}
-	submit(d.chance(0.7))
-	s.awaitBuilder(jobs[0])
+	first := submit(d.chance(0.8))
+	if s.awaitBuilder(first) == nil {
+		return
+	}
 	outage := s.cutOffWorkers()
 	s.count("interrupted-deployments")
-	submit(false)
-	submit(true)
-	for _, j := range jobs {
-		if d.chance(0.4) {
+	jobs := []*job{first, submit(false), submit(true)}
+	cancelAll := func() {
+		for _, j := range jobs {
 			l.cancelAfterSubmit(j, d.upTo(s.beats(2)))
 		}
 	}
 	ttl := leaseTTLs[s.profile.Name]
-	s.sleep(ttl/2 + d.upTo(2*ttl))
-	outage.end()
-	s.sleep(ttl / 2)
-	for _, j := range jobs {
-		l.cancelAfterSubmit(j, 0)
+	if d.chance(0.5) {
+		cancelAll()
+		s.runUntil(ttl, func() bool { return len(l.sessions) == 0 })
+	} else {
+		defer cancelAll()
+		s.runUntil(3*ttl, func() bool { return s.hasLostLease(first) })
 	}
+	s.sleep(d.upTo(ttl / 4))
+	outage.end()
+	s.runUntil(3*ttl, func() bool { return !first.isOpen() })
+}
+
+func (s *stage) hasLostLease(j *job) (hasLost bool) {
+	if leader := s.leader(); leader != nil {
+		serverOf(leader.proc).Store().View(func(state *fsm.State) {
+			stored, err := state.Job(j.id)
+			hasLost = err == nil && !stored.Running()
+		})
+	}
+	return hasLost
 }
 
 // deposeLeaderOfWorker replaces a leader whose disk hangs, while the worker of a build with a concurrency key
