@@ -15,6 +15,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"google.golang.org/grpc"
 
+	"github.com/weirbuild/weir/fsm"
 	"github.com/weirbuild/weir/internal/dataformat"
 	"github.com/weirbuild/weir/internal/pace"
 	"github.com/weirbuild/weir/internal/timelimit"
@@ -216,6 +217,7 @@ func (s *Server) wireServices() error {
 	timings.Arrived = func(w leader.Arrival) { s.logs.NoteArrival(w) }
 	timings.AwaitedFiles = func() map[string]string { return s.files.Awaited() }
 	timings.IsLost = func(bundle string) bool { return s.files.IsLost(bundle) }
+	timings.AwaitsGateway = func(j *fsm.Job) bool { return s.api.AwaitsGateway(j) }
 	s.leader = leader.New(timings, s.store, s.log.Named("lead"), s.registry)
 	refillLimit := &pace.Limiter{BytesPerSecond: refillRate}
 	s.logs = buildlog.New(buildlog.Config{

@@ -23,6 +23,56 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
+// ClaimResult says what became of the claim in a SubmitRequest.
+type ClaimResult int32
+
+const (
+	ClaimResult_CLAIM_RESULT_UNSPECIFIED   ClaimResult = 0
+	ClaimResult_CLAIM_RESULT_GRANTED       ClaimResult = 1
+	ClaimResult_CLAIM_RESULT_HELD_BY_OTHER ClaimResult = 2 // the request key has found another holder's job
+)
+
+// Enum value maps for ClaimResult.
+var (
+	ClaimResult_name = map[int32]string{
+		0: "CLAIM_RESULT_UNSPECIFIED",
+		1: "CLAIM_RESULT_GRANTED",
+		2: "CLAIM_RESULT_HELD_BY_OTHER",
+	}
+	ClaimResult_value = map[string]int32{
+		"CLAIM_RESULT_UNSPECIFIED":   0,
+		"CLAIM_RESULT_GRANTED":       1,
+		"CLAIM_RESULT_HELD_BY_OTHER": 2,
+	}
+)
+
+func (x ClaimResult) Enum() *ClaimResult {
+	p := new(ClaimResult)
+	*p = x
+	return p
+}
+
+func (x ClaimResult) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (ClaimResult) Descriptor() protoreflect.EnumDescriptor {
+	return file_weir_v1_client_proto_enumTypes[0].Descriptor()
+}
+
+func (ClaimResult) Type() protoreflect.EnumType {
+	return &file_weir_v1_client_proto_enumTypes[0]
+}
+
+func (x ClaimResult) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use ClaimResult.Descriptor instead.
+func (ClaimResult) EnumDescriptor() ([]byte, []int) {
+	return file_weir_v1_client_proto_rawDescGZIP(), []int{0}
+}
+
 type SubmitRequest struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Seq    uint64                 `protobuf:"varint,1,opt,name=seq,proto3" json:"seq,omitempty"` // SubmitStream: returned in the reply
@@ -36,7 +86,8 @@ type SubmitRequest struct {
 	UploadDetails string `protobuf:"bytes,7,opt,name=upload_details,json=uploadDetails,proto3" json:"upload_details,omitempty"`
 	// If set, spec.priority applies even if it is 0. Otherwise a job with streams and no priority
 	// goes before its client's other jobs that have no priority. From level 14.
-	ExplicitPriority bool `protobuf:"varint,8,opt,name=explicit_priority,json=explicitPriority,proto3" json:"explicit_priority,omitempty"`
+	ExplicitPriority bool      `protobuf:"varint,8,opt,name=explicit_priority,json=explicitPriority,proto3" json:"explicit_priority,omitempty"`
+	Claim            *JobClaim `protobuf:"bytes,9,opt,name=claim,proto3" json:"claim,omitempty"` // without its job; SubmitStream ignores it
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
@@ -127,6 +178,77 @@ func (x *SubmitRequest) GetExplicitPriority() bool {
 	return false
 }
 
+func (x *SubmitRequest) GetClaim() *JobClaim {
+	if x != nil {
+		return x.Claim
+	}
+	return nil
+}
+
+// JobClaim says that a client of a gateway for OCluster still wants a job. Only gateways make claims,
+// and nodes of 0.9.0 and older ignore them.
+type JobClaim struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Job    uint64                 `protobuf:"varint,1,opt,name=job,proto3" json:"job,omitempty"`
+	Holder uint64                 `protobuf:"fixed64,2,opt,name=holder,proto3" json:"holder,omitempty"` // random for each submission to a gateway
+	// Equal for equal submissions, one of which may adopt the job if the claim lapses. 0: none may,
+	// because the client is told that the job has started.
+	Fingerprint   uint64 `protobuf:"fixed64,3,opt,name=fingerprint,proto3" json:"fingerprint,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *JobClaim) Reset() {
+	*x = JobClaim{}
+	mi := &file_weir_v1_client_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *JobClaim) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*JobClaim) ProtoMessage() {}
+
+func (x *JobClaim) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_client_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use JobClaim.ProtoReflect.Descriptor instead.
+func (*JobClaim) Descriptor() ([]byte, []int) {
+	return file_weir_v1_client_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *JobClaim) GetJob() uint64 {
+	if x != nil {
+		return x.Job
+	}
+	return 0
+}
+
+func (x *JobClaim) GetHolder() uint64 {
+	if x != nil {
+		return x.Holder
+	}
+	return 0
+}
+
+func (x *JobClaim) GetFingerprint() uint64 {
+	if x != nil {
+		return x.Fingerprint
+	}
+	return 0
+}
+
 type SubmitReply struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Seq           uint64                 `protobuf:"varint,1,opt,name=seq,proto3" json:"seq,omitempty"`
@@ -135,13 +257,14 @@ type SubmitReply struct {
 	Lease         uint64                 `protobuf:"varint,4,opt,name=lease,proto3" json:"lease,omitempty"`   // set if the job started at once
 	Worker        string                 `protobuf:"bytes,5,opt,name=worker,proto3" json:"worker,omitempty"`
 	Error         *SubmitError           `protobuf:"bytes,6,opt,name=error,proto3" json:"error,omitempty"` // SubmitStream only; Submit returns a status
+	Claim         ClaimResult            `protobuf:"varint,7,opt,name=claim,proto3,enum=weir.v1.ClaimResult" json:"claim,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *SubmitReply) Reset() {
 	*x = SubmitReply{}
-	mi := &file_weir_v1_client_proto_msgTypes[1]
+	mi := &file_weir_v1_client_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -153,7 +276,7 @@ func (x *SubmitReply) String() string {
 func (*SubmitReply) ProtoMessage() {}
 
 func (x *SubmitReply) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_client_proto_msgTypes[1]
+	mi := &file_weir_v1_client_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -166,7 +289,7 @@ func (x *SubmitReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SubmitReply.ProtoReflect.Descriptor instead.
 func (*SubmitReply) Descriptor() ([]byte, []int) {
-	return file_weir_v1_client_proto_rawDescGZIP(), []int{1}
+	return file_weir_v1_client_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *SubmitReply) GetSeq() uint64 {
@@ -211,6 +334,13 @@ func (x *SubmitReply) GetError() *SubmitError {
 	return nil
 }
 
+func (x *SubmitReply) GetClaim() ClaimResult {
+	if x != nil {
+		return x.Claim
+	}
+	return ClaimResult_CLAIM_RESULT_UNSPECIFIED
+}
+
 type SubmitError struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Kind          string                 `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"` // the reason, as in the error details of a status
@@ -222,7 +352,7 @@ type SubmitError struct {
 
 func (x *SubmitError) Reset() {
 	*x = SubmitError{}
-	mi := &file_weir_v1_client_proto_msgTypes[2]
+	mi := &file_weir_v1_client_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -234,7 +364,7 @@ func (x *SubmitError) String() string {
 func (*SubmitError) ProtoMessage() {}
 
 func (x *SubmitError) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_client_proto_msgTypes[2]
+	mi := &file_weir_v1_client_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -247,7 +377,7 @@ func (x *SubmitError) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SubmitError.ProtoReflect.Descriptor instead.
 func (*SubmitError) Descriptor() ([]byte, []int) {
-	return file_weir_v1_client_proto_rawDescGZIP(), []int{2}
+	return file_weir_v1_client_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *SubmitError) GetKind() string {
@@ -281,7 +411,7 @@ type GetJobRequest struct {
 
 func (x *GetJobRequest) Reset() {
 	*x = GetJobRequest{}
-	mi := &file_weir_v1_client_proto_msgTypes[3]
+	mi := &file_weir_v1_client_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -293,7 +423,7 @@ func (x *GetJobRequest) String() string {
 func (*GetJobRequest) ProtoMessage() {}
 
 func (x *GetJobRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_client_proto_msgTypes[3]
+	mi := &file_weir_v1_client_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -306,7 +436,7 @@ func (x *GetJobRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetJobRequest.ProtoReflect.Descriptor instead.
 func (*GetJobRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_client_proto_rawDescGZIP(), []int{3}
+	return file_weir_v1_client_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *GetJobRequest) GetId() uint64 {
@@ -348,14 +478,17 @@ type ListJobsRequest struct {
 	LastFinished     bool   `protobuf:"varint,18,opt,name=last_finished,json=lastFinished,proto3" json:"last_finished,omitempty"`              // one page of the jobs that finished last, the latest first; max_age_ms counts from their end
 	// If a submit capability names no client, also list the jobs that other clients share with the
 	// caller. Nodes of 0.5.0 and older ignore this field.
-	WithShared    bool `protobuf:"varint,19,opt,name=with_shared,json=withShared,proto3" json:"with_shared,omitempty"`
+	WithShared bool `protobuf:"varint,19,opt,name=with_shared,json=withShared,proto3" json:"with_shared,omitempty"`
+	// Renew these claims instead of listing jobs. This has no call of its own, because an older follower
+	// would not forward that call to the leader.
+	Claims        []*JobClaim `protobuf:"bytes,20,rep,name=claims,proto3" json:"claims,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ListJobsRequest) Reset() {
 	*x = ListJobsRequest{}
-	mi := &file_weir_v1_client_proto_msgTypes[4]
+	mi := &file_weir_v1_client_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -367,7 +500,7 @@ func (x *ListJobsRequest) String() string {
 func (*ListJobsRequest) ProtoMessage() {}
 
 func (x *ListJobsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_client_proto_msgTypes[4]
+	mi := &file_weir_v1_client_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -380,7 +513,7 @@ func (x *ListJobsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListJobsRequest.ProtoReflect.Descriptor instead.
 func (*ListJobsRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_client_proto_rawDescGZIP(), []int{4}
+	return file_weir_v1_client_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *ListJobsRequest) GetPool() string {
@@ -516,21 +649,29 @@ func (x *ListJobsRequest) GetWithShared() bool {
 	return false
 }
 
+func (x *ListJobsRequest) GetClaims() []*JobClaim {
+	if x != nil {
+		return x.Claims
+	}
+	return nil
+}
+
 type ListJobsReply struct {
 	state      protoimpl.MessageState `protogen:"open.v1"`
 	Jobs       []*Job                 `protobuf:"bytes,1,rep,name=jobs,proto3" json:"jobs,omitempty"`
 	NextBefore uint64                 `protobuf:"varint,2,opt,name=next_before,json=nextBefore,proto3" json:"next_before,omitempty"` // the value of before for the next page; 0: this is the last page
 	// the feature level whose filters the node applied; 0: only the request's fields up to outcomes
-	FilterLevel   uint32   `protobuf:"varint,3,opt,name=filter_level,json=filterLevel,proto3" json:"filter_level,omitempty"`
-	SharedClients []string `protobuf:"bytes,4,rep,name=shared_clients,json=sharedClients,proto3" json:"shared_clients,omitempty"` // the clients that share their jobs with the caller; sorted
-	WithShared    bool     `protobuf:"varint,5,opt,name=with_shared,json=withShared,proto3" json:"with_shared,omitempty"`         // the jobs of shared_clients were listed too
+	FilterLevel   uint32      `protobuf:"varint,3,opt,name=filter_level,json=filterLevel,proto3" json:"filter_level,omitempty"`
+	SharedClients []string    `protobuf:"bytes,4,rep,name=shared_clients,json=sharedClients,proto3" json:"shared_clients,omitempty"` // the clients that share their jobs with the caller; sorted
+	WithShared    bool        `protobuf:"varint,5,opt,name=with_shared,json=withShared,proto3" json:"with_shared,omitempty"`         // the jobs of shared_clients were listed too
+	LostClaims    []*JobClaim `protobuf:"bytes,6,rep,name=lost_claims,json=lostClaims,proto3" json:"lost_claims,omitempty"`          // those of the request's claims whose jobs have other holders
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ListJobsReply) Reset() {
 	*x = ListJobsReply{}
-	mi := &file_weir_v1_client_proto_msgTypes[5]
+	mi := &file_weir_v1_client_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -542,7 +683,7 @@ func (x *ListJobsReply) String() string {
 func (*ListJobsReply) ProtoMessage() {}
 
 func (x *ListJobsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_client_proto_msgTypes[5]
+	mi := &file_weir_v1_client_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -555,7 +696,7 @@ func (x *ListJobsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListJobsReply.ProtoReflect.Descriptor instead.
 func (*ListJobsReply) Descriptor() ([]byte, []int) {
-	return file_weir_v1_client_proto_rawDescGZIP(), []int{5}
+	return file_weir_v1_client_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *ListJobsReply) GetJobs() []*Job {
@@ -593,6 +734,13 @@ func (x *ListJobsReply) GetWithShared() bool {
 	return false
 }
 
+func (x *ListJobsReply) GetLostClaims() []*JobClaim {
+	if x != nil {
+		return x.LostClaims
+	}
+	return nil
+}
+
 type ExplainRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -602,7 +750,7 @@ type ExplainRequest struct {
 
 func (x *ExplainRequest) Reset() {
 	*x = ExplainRequest{}
-	mi := &file_weir_v1_client_proto_msgTypes[6]
+	mi := &file_weir_v1_client_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -614,7 +762,7 @@ func (x *ExplainRequest) String() string {
 func (*ExplainRequest) ProtoMessage() {}
 
 func (x *ExplainRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_client_proto_msgTypes[6]
+	mi := &file_weir_v1_client_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -627,7 +775,7 @@ func (x *ExplainRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainRequest.ProtoReflect.Descriptor instead.
 func (*ExplainRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_client_proto_rawDescGZIP(), []int{6}
+	return file_weir_v1_client_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *ExplainRequest) GetId() uint64 {
@@ -649,7 +797,7 @@ type ExplainReply struct {
 
 func (x *ExplainReply) Reset() {
 	*x = ExplainReply{}
-	mi := &file_weir_v1_client_proto_msgTypes[7]
+	mi := &file_weir_v1_client_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -661,7 +809,7 @@ func (x *ExplainReply) String() string {
 func (*ExplainReply) ProtoMessage() {}
 
 func (x *ExplainReply) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_client_proto_msgTypes[7]
+	mi := &file_weir_v1_client_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -674,7 +822,7 @@ func (x *ExplainReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainReply.ProtoReflect.Descriptor instead.
 func (*ExplainReply) Descriptor() ([]byte, []int) {
-	return file_weir_v1_client_proto_rawDescGZIP(), []int{7}
+	return file_weir_v1_client_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *ExplainReply) GetJob() *Job {
@@ -709,13 +857,14 @@ type CancelRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
 	Reason        string                 `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
+	Holder        uint64                 `protobuf:"fixed64,3,opt,name=holder,proto3" json:"holder,omitempty"` // if set, refuse if the job has another JobClaim.holder
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *CancelRequest) Reset() {
 	*x = CancelRequest{}
-	mi := &file_weir_v1_client_proto_msgTypes[8]
+	mi := &file_weir_v1_client_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -727,7 +876,7 @@ func (x *CancelRequest) String() string {
 func (*CancelRequest) ProtoMessage() {}
 
 func (x *CancelRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_client_proto_msgTypes[8]
+	mi := &file_weir_v1_client_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -740,7 +889,7 @@ func (x *CancelRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelRequest.ProtoReflect.Descriptor instead.
 func (*CancelRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_client_proto_rawDescGZIP(), []int{8}
+	return file_weir_v1_client_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *CancelRequest) GetId() uint64 {
@@ -757,6 +906,13 @@ func (x *CancelRequest) GetReason() string {
 	return ""
 }
 
+func (x *CancelRequest) GetHolder() uint64 {
+	if x != nil {
+		return x.Holder
+	}
+	return 0
+}
+
 type WatchRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Id    uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -771,7 +927,7 @@ type WatchRequest struct {
 
 func (x *WatchRequest) Reset() {
 	*x = WatchRequest{}
-	mi := &file_weir_v1_client_proto_msgTypes[9]
+	mi := &file_weir_v1_client_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -783,7 +939,7 @@ func (x *WatchRequest) String() string {
 func (*WatchRequest) ProtoMessage() {}
 
 func (x *WatchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_client_proto_msgTypes[9]
+	mi := &file_weir_v1_client_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -796,7 +952,7 @@ func (x *WatchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchRequest.ProtoReflect.Descriptor instead.
 func (*WatchRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_client_proto_rawDescGZIP(), []int{9}
+	return file_weir_v1_client_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *WatchRequest) GetId() uint64 {
@@ -831,7 +987,7 @@ type JobEvent struct {
 
 func (x *JobEvent) Reset() {
 	*x = JobEvent{}
-	mi := &file_weir_v1_client_proto_msgTypes[10]
+	mi := &file_weir_v1_client_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -843,7 +999,7 @@ func (x *JobEvent) String() string {
 func (*JobEvent) ProtoMessage() {}
 
 func (x *JobEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_client_proto_msgTypes[10]
+	mi := &file_weir_v1_client_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -856,7 +1012,7 @@ func (x *JobEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobEvent.ProtoReflect.Descriptor instead.
 func (*JobEvent) Descriptor() ([]byte, []int) {
-	return file_weir_v1_client_proto_rawDescGZIP(), []int{10}
+	return file_weir_v1_client_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *JobEvent) GetJob() *Job {
@@ -897,7 +1053,7 @@ type ReadLogRequest struct {
 
 func (x *ReadLogRequest) Reset() {
 	*x = ReadLogRequest{}
-	mi := &file_weir_v1_client_proto_msgTypes[11]
+	mi := &file_weir_v1_client_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -909,7 +1065,7 @@ func (x *ReadLogRequest) String() string {
 func (*ReadLogRequest) ProtoMessage() {}
 
 func (x *ReadLogRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_client_proto_msgTypes[11]
+	mi := &file_weir_v1_client_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -922,7 +1078,7 @@ func (x *ReadLogRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadLogRequest.ProtoReflect.Descriptor instead.
 func (*ReadLogRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_client_proto_rawDescGZIP(), []int{11}
+	return file_weir_v1_client_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *ReadLogRequest) GetJob() uint64 {
@@ -1007,7 +1163,7 @@ type LogData struct {
 
 func (x *LogData) Reset() {
 	*x = LogData{}
-	mi := &file_weir_v1_client_proto_msgTypes[12]
+	mi := &file_weir_v1_client_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1019,7 +1175,7 @@ func (x *LogData) String() string {
 func (*LogData) ProtoMessage() {}
 
 func (x *LogData) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_client_proto_msgTypes[12]
+	mi := &file_weir_v1_client_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1032,7 +1188,7 @@ func (x *LogData) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogData.ProtoReflect.Descriptor instead.
 func (*LogData) Descriptor() ([]byte, []int) {
-	return file_weir_v1_client_proto_rawDescGZIP(), []int{12}
+	return file_weir_v1_client_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *LogData) GetAttempt() uint32 {
@@ -1106,7 +1262,7 @@ type WatchSettledRequest struct {
 
 func (x *WatchSettledRequest) Reset() {
 	*x = WatchSettledRequest{}
-	mi := &file_weir_v1_client_proto_msgTypes[13]
+	mi := &file_weir_v1_client_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1118,7 +1274,7 @@ func (x *WatchSettledRequest) String() string {
 func (*WatchSettledRequest) ProtoMessage() {}
 
 func (x *WatchSettledRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_client_proto_msgTypes[13]
+	mi := &file_weir_v1_client_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1131,7 +1287,7 @@ func (x *WatchSettledRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchSettledRequest.ProtoReflect.Descriptor instead.
 func (*WatchSettledRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_client_proto_rawDescGZIP(), []int{13}
+	return file_weir_v1_client_proto_rawDescGZIP(), []int{14}
 }
 
 type SettledJobs struct {
@@ -1144,7 +1300,7 @@ type SettledJobs struct {
 
 func (x *SettledJobs) Reset() {
 	*x = SettledJobs{}
-	mi := &file_weir_v1_client_proto_msgTypes[14]
+	mi := &file_weir_v1_client_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1156,7 +1312,7 @@ func (x *SettledJobs) String() string {
 func (*SettledJobs) ProtoMessage() {}
 
 func (x *SettledJobs) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_client_proto_msgTypes[14]
+	mi := &file_weir_v1_client_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1169,7 +1325,7 @@ func (x *SettledJobs) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SettledJobs.ProtoReflect.Descriptor instead.
 func (*SettledJobs) Descriptor() ([]byte, []int) {
-	return file_weir_v1_client_proto_rawDescGZIP(), []int{14}
+	return file_weir_v1_client_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *SettledJobs) GetJobs() []uint64 {
@@ -1190,7 +1346,7 @@ var File_weir_v1_client_proto protoreflect.FileDescriptor
 
 const file_weir_v1_client_proto_rawDesc = "" +
 	"\n" +
-	"\x14weir/v1/client.proto\x12\aweir.v1\x1a\x11weir/v1/job.proto\x1a\x15weir/v1/command.proto\x1a\x13weir/v1/event.proto\x1a\x14weir/v1/report.proto\"\x97\x02\n" +
+	"\x14weir/v1/client.proto\x12\aweir.v1\x1a\x11weir/v1/job.proto\x1a\x15weir/v1/command.proto\x1a\x13weir/v1/event.proto\x1a\x14weir/v1/report.proto\"\xc0\x02\n" +
 	"\rSubmitRequest\x12\x10\n" +
 	"\x03seq\x18\x01 \x01(\x04R\x03seq\x12\x12\n" +
 	"\x04pool\x18\x02 \x01(\tR\x04pool\x12$\n" +
@@ -1199,21 +1355,27 @@ const file_weir_v1_client_proto_rawDesc = "" +
 	"\x06client\x18\x05 \x01(\tR\x06client\x12'\n" +
 	"\x05about\x18\x06 \x01(\v2\x11.weir.v1.JobAboutR\x05about\x12%\n" +
 	"\x0eupload_details\x18\a \x01(\tR\ruploadDetails\x12+\n" +
-	"\x11explicit_priority\x18\b \x01(\bR\x10explicitPriority\"\xa3\x01\n" +
+	"\x11explicit_priority\x18\b \x01(\bR\x10explicitPriority\x12'\n" +
+	"\x05claim\x18\t \x01(\v2\x11.weir.v1.JobClaimR\x05claim\"V\n" +
+	"\bJobClaim\x12\x10\n" +
+	"\x03job\x18\x01 \x01(\x04R\x03job\x12\x16\n" +
+	"\x06holder\x18\x02 \x01(\x06R\x06holder\x12 \n" +
+	"\vfingerprint\x18\x03 \x01(\x06R\vfingerprint\"\xcf\x01\n" +
 	"\vSubmitReply\x12\x10\n" +
 	"\x03seq\x18\x01 \x01(\x04R\x03seq\x12\x10\n" +
 	"\x03job\x18\x02 \x01(\x04R\x03job\x12\x16\n" +
 	"\x06repeat\x18\x03 \x01(\bR\x06repeat\x12\x14\n" +
 	"\x05lease\x18\x04 \x01(\x04R\x05lease\x12\x16\n" +
 	"\x06worker\x18\x05 \x01(\tR\x06worker\x12*\n" +
-	"\x05error\x18\x06 \x01(\v2\x14.weir.v1.SubmitErrorR\x05error\"Q\n" +
+	"\x05error\x18\x06 \x01(\v2\x14.weir.v1.SubmitErrorR\x05error\x12*\n" +
+	"\x05claim\x18\a \x01(\x0e2\x14.weir.v1.ClaimResultR\x05claim\"Q\n" +
 	"\vSubmitError\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\tR\amessage\x12\x14\n" +
 	"\x05retry\x18\x03 \x01(\bR\x05retry\"5\n" +
 	"\rGetJobRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x14\n" +
-	"\x05stale\x18\x02 \x01(\bR\x05stale\"\xbd\x04\n" +
+	"\x05stale\x18\x02 \x01(\bR\x05stale\"\xe8\x04\n" +
 	"\x0fListJobsRequest\x12\x12\n" +
 	"\x04pool\x18\x01 \x01(\tR\x04pool\x12\x16\n" +
 	"\x06client\x18\x02 \x01(\tR\x06client\x12)\n" +
@@ -1241,7 +1403,8 @@ const file_weir_v1_client_proto_rawDesc = "" +
 	"\x12request_key_prefix\x18\x11 \x01(\tR\x10requestKeyPrefix\x12#\n" +
 	"\rlast_finished\x18\x12 \x01(\bR\flastFinished\x12\x1f\n" +
 	"\vwith_shared\x18\x13 \x01(\bR\n" +
-	"withShared\"\xbd\x01\n" +
+	"withShared\x12)\n" +
+	"\x06claims\x18\x14 \x03(\v2\x11.weir.v1.JobClaimR\x06claims\"\xf1\x01\n" +
 	"\rListJobsReply\x12 \n" +
 	"\x04jobs\x18\x01 \x03(\v2\f.weir.v1.JobR\x04jobs\x12\x1f\n" +
 	"\vnext_before\x18\x02 \x01(\x04R\n" +
@@ -1249,17 +1412,20 @@ const file_weir_v1_client_proto_rawDesc = "" +
 	"\ffilter_level\x18\x03 \x01(\rR\vfilterLevel\x12%\n" +
 	"\x0eshared_clients\x18\x04 \x03(\tR\rsharedClients\x12\x1f\n" +
 	"\vwith_shared\x18\x05 \x01(\bR\n" +
-	"withShared\" \n" +
+	"withShared\x122\n" +
+	"\vlost_claims\x18\x06 \x03(\v2\x11.weir.v1.JobClaimR\n" +
+	"lostClaims\" \n" +
 	"\x0eExplainRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\"p\n" +
 	"\fExplainReply\x12\x1e\n" +
 	"\x03job\x18\x01 \x01(\v2\f.weir.v1.JobR\x03job\x12\x14\n" +
 	"\x05ahead\x18\x02 \x01(\x04R\x05ahead\x12\x10\n" +
 	"\x03why\x18\x03 \x01(\tR\x03why\x12\x18\n" +
-	"\adetails\x18\x04 \x03(\tR\adetails\"7\n" +
+	"\adetails\x18\x04 \x03(\tR\adetails\"O\n" +
 	"\rCancelRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x16\n" +
-	"\x06reason\x18\x02 \x01(\tR\x06reason\"i\n" +
+	"\x06reason\x18\x02 \x01(\tR\x06reason\x12\x16\n" +
+	"\x06holder\x18\x03 \x01(\x06R\x06holder\"i\n" +
 	"\fWatchRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x120\n" +
 	"\x14cancel_on_disconnect\x18\x02 \x01(\bR\x12cancelOnDisconnect\x12\x17\n" +
@@ -1291,7 +1457,11 @@ const file_weir_v1_client_proto_rawDesc = "" +
 	"\x13WatchSettledRequest\"S\n" +
 	"\vSettledJobs\x12\x12\n" +
 	"\x04jobs\x18\x01 \x03(\x04R\x04jobs\x120\n" +
-	"\boutcomes\x18\x02 \x03(\x0e2\x14.weir.v1.OutcomeKindR\boutcomes2\x90\x05\n" +
+	"\boutcomes\x18\x02 \x03(\x0e2\x14.weir.v1.OutcomeKindR\boutcomes*e\n" +
+	"\vClaimResult\x12\x1c\n" +
+	"\x18CLAIM_RESULT_UNSPECIFIED\x10\x00\x12\x18\n" +
+	"\x14CLAIM_RESULT_GRANTED\x10\x01\x12\x1e\n" +
+	"\x1aCLAIM_RESULT_HELD_BY_OTHER\x10\x022\x90\x05\n" +
 	"\n" +
 	"JobService\x126\n" +
 	"\x06Submit\x12\x16.weir.v1.SubmitRequest\x1a\x14.weir.v1.SubmitReply\x12@\n" +
@@ -1319,72 +1489,79 @@ func file_weir_v1_client_proto_rawDescGZIP() []byte {
 	return file_weir_v1_client_proto_rawDescData
 }
 
-var file_weir_v1_client_proto_msgTypes = make([]protoimpl.MessageInfo, 15)
+var file_weir_v1_client_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
+var file_weir_v1_client_proto_msgTypes = make([]protoimpl.MessageInfo, 16)
 var file_weir_v1_client_proto_goTypes = []any{
-	(*SubmitRequest)(nil),       // 0: weir.v1.SubmitRequest
-	(*SubmitReply)(nil),         // 1: weir.v1.SubmitReply
-	(*SubmitError)(nil),         // 2: weir.v1.SubmitError
-	(*GetJobRequest)(nil),       // 3: weir.v1.GetJobRequest
-	(*ListJobsRequest)(nil),     // 4: weir.v1.ListJobsRequest
-	(*ListJobsReply)(nil),       // 5: weir.v1.ListJobsReply
-	(*ExplainRequest)(nil),      // 6: weir.v1.ExplainRequest
-	(*ExplainReply)(nil),        // 7: weir.v1.ExplainReply
-	(*CancelRequest)(nil),       // 8: weir.v1.CancelRequest
-	(*WatchRequest)(nil),        // 9: weir.v1.WatchRequest
-	(*JobEvent)(nil),            // 10: weir.v1.JobEvent
-	(*ReadLogRequest)(nil),      // 11: weir.v1.ReadLogRequest
-	(*LogData)(nil),             // 12: weir.v1.LogData
-	(*WatchSettledRequest)(nil), // 13: weir.v1.WatchSettledRequest
-	(*SettledJobs)(nil),         // 14: weir.v1.SettledJobs
-	(*JobSpec)(nil),             // 15: weir.v1.JobSpec
-	(*RequestKey)(nil),          // 16: weir.v1.RequestKey
-	(*JobAbout)(nil),            // 17: weir.v1.JobAbout
-	(JobState)(0),               // 18: weir.v1.JobState
-	(OutcomeKind)(0),            // 19: weir.v1.OutcomeKind
-	(*Job)(nil),                 // 20: weir.v1.Job
-	(*WatchEventsRequest)(nil),  // 21: weir.v1.WatchEventsRequest
-	(*ReportPoolRequest)(nil),   // 22: weir.v1.ReportPoolRequest
-	(*Events)(nil),              // 23: weir.v1.Events
-	(*PoolReport)(nil),          // 24: weir.v1.PoolReport
+	(ClaimResult)(0),            // 0: weir.v1.ClaimResult
+	(*SubmitRequest)(nil),       // 1: weir.v1.SubmitRequest
+	(*JobClaim)(nil),            // 2: weir.v1.JobClaim
+	(*SubmitReply)(nil),         // 3: weir.v1.SubmitReply
+	(*SubmitError)(nil),         // 4: weir.v1.SubmitError
+	(*GetJobRequest)(nil),       // 5: weir.v1.GetJobRequest
+	(*ListJobsRequest)(nil),     // 6: weir.v1.ListJobsRequest
+	(*ListJobsReply)(nil),       // 7: weir.v1.ListJobsReply
+	(*ExplainRequest)(nil),      // 8: weir.v1.ExplainRequest
+	(*ExplainReply)(nil),        // 9: weir.v1.ExplainReply
+	(*CancelRequest)(nil),       // 10: weir.v1.CancelRequest
+	(*WatchRequest)(nil),        // 11: weir.v1.WatchRequest
+	(*JobEvent)(nil),            // 12: weir.v1.JobEvent
+	(*ReadLogRequest)(nil),      // 13: weir.v1.ReadLogRequest
+	(*LogData)(nil),             // 14: weir.v1.LogData
+	(*WatchSettledRequest)(nil), // 15: weir.v1.WatchSettledRequest
+	(*SettledJobs)(nil),         // 16: weir.v1.SettledJobs
+	(*JobSpec)(nil),             // 17: weir.v1.JobSpec
+	(*RequestKey)(nil),          // 18: weir.v1.RequestKey
+	(*JobAbout)(nil),            // 19: weir.v1.JobAbout
+	(JobState)(0),               // 20: weir.v1.JobState
+	(OutcomeKind)(0),            // 21: weir.v1.OutcomeKind
+	(*Job)(nil),                 // 22: weir.v1.Job
+	(*WatchEventsRequest)(nil),  // 23: weir.v1.WatchEventsRequest
+	(*ReportPoolRequest)(nil),   // 24: weir.v1.ReportPoolRequest
+	(*Events)(nil),              // 25: weir.v1.Events
+	(*PoolReport)(nil),          // 26: weir.v1.PoolReport
 }
 var file_weir_v1_client_proto_depIdxs = []int32{
-	15, // 0: weir.v1.SubmitRequest.spec:type_name -> weir.v1.JobSpec
-	16, // 1: weir.v1.SubmitRequest.key:type_name -> weir.v1.RequestKey
-	17, // 2: weir.v1.SubmitRequest.about:type_name -> weir.v1.JobAbout
-	2,  // 3: weir.v1.SubmitReply.error:type_name -> weir.v1.SubmitError
-	18, // 4: weir.v1.ListJobsRequest.states:type_name -> weir.v1.JobState
-	19, // 5: weir.v1.ListJobsRequest.outcomes:type_name -> weir.v1.OutcomeKind
-	20, // 6: weir.v1.ListJobsReply.jobs:type_name -> weir.v1.Job
-	20, // 7: weir.v1.ExplainReply.job:type_name -> weir.v1.Job
-	20, // 8: weir.v1.JobEvent.job:type_name -> weir.v1.Job
-	19, // 9: weir.v1.SettledJobs.outcomes:type_name -> weir.v1.OutcomeKind
-	0,  // 10: weir.v1.JobService.Submit:input_type -> weir.v1.SubmitRequest
-	0,  // 11: weir.v1.JobService.SubmitStream:input_type -> weir.v1.SubmitRequest
-	3,  // 12: weir.v1.JobService.GetJob:input_type -> weir.v1.GetJobRequest
-	4,  // 13: weir.v1.JobService.ListJobs:input_type -> weir.v1.ListJobsRequest
-	6,  // 14: weir.v1.JobService.Explain:input_type -> weir.v1.ExplainRequest
-	8,  // 15: weir.v1.JobService.Cancel:input_type -> weir.v1.CancelRequest
-	9,  // 16: weir.v1.JobService.Watch:input_type -> weir.v1.WatchRequest
-	11, // 17: weir.v1.JobService.ReadLog:input_type -> weir.v1.ReadLogRequest
-	13, // 18: weir.v1.JobService.WatchSettled:input_type -> weir.v1.WatchSettledRequest
-	21, // 19: weir.v1.JobService.WatchEvents:input_type -> weir.v1.WatchEventsRequest
-	22, // 20: weir.v1.JobService.ReportPool:input_type -> weir.v1.ReportPoolRequest
-	1,  // 21: weir.v1.JobService.Submit:output_type -> weir.v1.SubmitReply
-	1,  // 22: weir.v1.JobService.SubmitStream:output_type -> weir.v1.SubmitReply
-	20, // 23: weir.v1.JobService.GetJob:output_type -> weir.v1.Job
-	5,  // 24: weir.v1.JobService.ListJobs:output_type -> weir.v1.ListJobsReply
-	7,  // 25: weir.v1.JobService.Explain:output_type -> weir.v1.ExplainReply
-	20, // 26: weir.v1.JobService.Cancel:output_type -> weir.v1.Job
-	10, // 27: weir.v1.JobService.Watch:output_type -> weir.v1.JobEvent
-	12, // 28: weir.v1.JobService.ReadLog:output_type -> weir.v1.LogData
-	14, // 29: weir.v1.JobService.WatchSettled:output_type -> weir.v1.SettledJobs
-	23, // 30: weir.v1.JobService.WatchEvents:output_type -> weir.v1.Events
-	24, // 31: weir.v1.JobService.ReportPool:output_type -> weir.v1.PoolReport
-	21, // [21:32] is the sub-list for method output_type
-	10, // [10:21] is the sub-list for method input_type
-	10, // [10:10] is the sub-list for extension type_name
-	10, // [10:10] is the sub-list for extension extendee
-	0,  // [0:10] is the sub-list for field type_name
+	17, // 0: weir.v1.SubmitRequest.spec:type_name -> weir.v1.JobSpec
+	18, // 1: weir.v1.SubmitRequest.key:type_name -> weir.v1.RequestKey
+	19, // 2: weir.v1.SubmitRequest.about:type_name -> weir.v1.JobAbout
+	2,  // 3: weir.v1.SubmitRequest.claim:type_name -> weir.v1.JobClaim
+	4,  // 4: weir.v1.SubmitReply.error:type_name -> weir.v1.SubmitError
+	0,  // 5: weir.v1.SubmitReply.claim:type_name -> weir.v1.ClaimResult
+	20, // 6: weir.v1.ListJobsRequest.states:type_name -> weir.v1.JobState
+	21, // 7: weir.v1.ListJobsRequest.outcomes:type_name -> weir.v1.OutcomeKind
+	2,  // 8: weir.v1.ListJobsRequest.claims:type_name -> weir.v1.JobClaim
+	22, // 9: weir.v1.ListJobsReply.jobs:type_name -> weir.v1.Job
+	2,  // 10: weir.v1.ListJobsReply.lost_claims:type_name -> weir.v1.JobClaim
+	22, // 11: weir.v1.ExplainReply.job:type_name -> weir.v1.Job
+	22, // 12: weir.v1.JobEvent.job:type_name -> weir.v1.Job
+	21, // 13: weir.v1.SettledJobs.outcomes:type_name -> weir.v1.OutcomeKind
+	1,  // 14: weir.v1.JobService.Submit:input_type -> weir.v1.SubmitRequest
+	1,  // 15: weir.v1.JobService.SubmitStream:input_type -> weir.v1.SubmitRequest
+	5,  // 16: weir.v1.JobService.GetJob:input_type -> weir.v1.GetJobRequest
+	6,  // 17: weir.v1.JobService.ListJobs:input_type -> weir.v1.ListJobsRequest
+	8,  // 18: weir.v1.JobService.Explain:input_type -> weir.v1.ExplainRequest
+	10, // 19: weir.v1.JobService.Cancel:input_type -> weir.v1.CancelRequest
+	11, // 20: weir.v1.JobService.Watch:input_type -> weir.v1.WatchRequest
+	13, // 21: weir.v1.JobService.ReadLog:input_type -> weir.v1.ReadLogRequest
+	15, // 22: weir.v1.JobService.WatchSettled:input_type -> weir.v1.WatchSettledRequest
+	23, // 23: weir.v1.JobService.WatchEvents:input_type -> weir.v1.WatchEventsRequest
+	24, // 24: weir.v1.JobService.ReportPool:input_type -> weir.v1.ReportPoolRequest
+	3,  // 25: weir.v1.JobService.Submit:output_type -> weir.v1.SubmitReply
+	3,  // 26: weir.v1.JobService.SubmitStream:output_type -> weir.v1.SubmitReply
+	22, // 27: weir.v1.JobService.GetJob:output_type -> weir.v1.Job
+	7,  // 28: weir.v1.JobService.ListJobs:output_type -> weir.v1.ListJobsReply
+	9,  // 29: weir.v1.JobService.Explain:output_type -> weir.v1.ExplainReply
+	22, // 30: weir.v1.JobService.Cancel:output_type -> weir.v1.Job
+	12, // 31: weir.v1.JobService.Watch:output_type -> weir.v1.JobEvent
+	14, // 32: weir.v1.JobService.ReadLog:output_type -> weir.v1.LogData
+	16, // 33: weir.v1.JobService.WatchSettled:output_type -> weir.v1.SettledJobs
+	25, // 34: weir.v1.JobService.WatchEvents:output_type -> weir.v1.Events
+	26, // 35: weir.v1.JobService.ReportPool:output_type -> weir.v1.PoolReport
+	25, // [25:36] is the sub-list for method output_type
+	14, // [14:25] is the sub-list for method input_type
+	14, // [14:14] is the sub-list for extension type_name
+	14, // [14:14] is the sub-list for extension extendee
+	0,  // [0:14] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_client_proto_init() }
@@ -1401,13 +1578,14 @@ func file_weir_v1_client_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_weir_v1_client_proto_rawDesc), len(file_weir_v1_client_proto_rawDesc)),
-			NumEnums:      0,
-			NumMessages:   15,
+			NumEnums:      1,
+			NumMessages:   16,
 			NumExtensions: 0,
 			NumServices:   1,
 		},
 		GoTypes:           file_weir_v1_client_proto_goTypes,
 		DependencyIndexes: file_weir_v1_client_proto_depIdxs,
+		EnumInfos:         file_weir_v1_client_proto_enumTypes,
 		MessageInfos:      file_weir_v1_client_proto_msgTypes,
 	}.Build()
 	File_weir_v1_client_proto = out.File

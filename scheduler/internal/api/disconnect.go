@@ -11,6 +11,7 @@ import (
 
 	"github.com/weirbuild/weir/fsm"
 	"github.com/weirbuild/weir/internal/chans"
+	"github.com/weirbuild/weir/internal/gatewayjob"
 	"github.com/weirbuild/weir/internal/retry"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/proto/reason"
@@ -109,10 +110,16 @@ func (a *absences) forgetJob(id fsm.JobID) {
 // leads. A new leader does not know which clients were connected, so it first gives them
 // time to reconnect. The state records which jobs need a connected client.
 func (s *Server) Lead(leadership context.Context) error {
+	s.claims.forgetAll()
+	defer s.claims.forgetAll()
 	if retry.Sleep(leadership, absenceCheckInterval) != nil { // let the workers reconnect first
 		return nil
 	}
-	s.absences.markAllAway(clientBound(s.Store.Copy(nil)))
+	bound := clientBound(s.Store.Copy(nil))
+	s.absences.markAllAway(bound)
+	for _, id := range bound {
+		s.markGatewayAway(id)
+	}
 	for {
 		select {
 		case <-s.absences.some:
@@ -142,7 +149,7 @@ func (s *Server) cancelAbandonedJob(leadership context.Context, id fsm.JobID) {
 			return // the worker ends a job with streams, since only it knows whether the job is suspended
 		}
 		_, err := s.Store.Propose(leadership, &pb.Command{Op: &pb.Command_CancelJob{CancelJob: &pb.CancelJob{
-			Job: uint64(id), Reason: "its client disconnected and did not come back",
+			Job: uint64(id), Reason: gatewayjob.AbandonedReason,
 		}}})
 		if _, refused := errors.AsType[*fsm.Refusal](err); err != nil && !refused {
 			return

@@ -58,6 +58,9 @@ func (s *Server) findJobFor(id uint64, check func(*fsm.State, *fsm.Job) error) (
 // follow.
 func (s *Server) ListJobs(ctx context.Context, req *pb.ListJobsRequest) (*pb.ListJobsReply, error) {
 	id := auth.From(ctx)
+	if len(req.Claims) > 0 {
+		return s.renewClaims(id, req.Claims)
+	}
 	filter, err := listFilter(id, req)
 	if err != nil {
 		return nil, err
@@ -196,10 +199,14 @@ func (s *Server) Explain(ctx context.Context, req *pb.ExplainRequest) (*pb.Expla
 // Cancel ends a waiting job, and asks the worker to stop a running one.
 func (s *Server) Cancel(ctx context.Context, req *pb.CancelRequest) (*pb.Job, error) {
 	id := auth.From(ctx)
-	if _, err := s.findJobFor(req.Id, id.MayCancel); err != nil {
+	job, err := s.findJobFor(req.Id, id.MayCancel)
+	if err != nil {
 		return nil, err
 	}
-	_, err := s.Store.Propose(ctx, &pb.Command{
+	if err := s.checkHolder(job, req.Holder); err != nil {
+		return nil, err
+	}
+	_, err = s.Store.Propose(ctx, &pb.Command{
 		Actor: id.Actor(),
 		Op:    &pb.Command_CancelJob{CancelJob: &pb.CancelJob{Job: req.Id, Reason: req.Reason}},
 	})

@@ -86,6 +86,7 @@ type Server struct {
 	Config
 	watches  *watches
 	absences *absences
+	claims   *claimTable
 	tickets  consoleTickets
 	hellos   *rate.Limiter // limits the rate at which workers open sessions
 
@@ -97,6 +98,7 @@ type Server struct {
 // New returns the services. Watch and WatchSettled send nothing unless Run is running.
 func New(c Config) *Server {
 	s := &Server{Config: c, watches: newWatches(), absences: newAbsences(c.Now), hellos: newHelloLimit(), reporting: make(chan struct{}, 1)}
+	s.claims = newClaimTable(s.watches.isKeptAlive)
 	if m, ok := c.Membership.(*membership); ok {
 		m.record, m.logs, m.files, m.pins = s.recordChange, c.Logs, c.Files, c.Pins
 	}

@@ -26,6 +26,13 @@ type submission struct {
 
 // Submit makes one job.
 func (s *Server) Submit(ctx context.Context, req *pb.SubmitRequest) (*pb.SubmitReply, error) {
+	if req.Claim != nil {
+		return s.submitWithClaim(ctx, req)
+	}
+	return s.proposeSubmit(ctx, req)
+}
+
+func (s *Server) proposeSubmit(ctx context.Context, req *pb.SubmitRequest) (*pb.SubmitReply, error) {
 	sub, err := s.prepareSubmission(auth.From(ctx), req)
 	if err != nil {
 		return nil, err

@@ -33,8 +33,11 @@ func (s *Server) Watch(req *pb.WatchRequest, stream grpc.ServerStreamingServer[p
 	w := s.watches.watchJob(fsm.JobID(req.Id))
 	err = s.streamJobEvents(ctx, w, req.CancelOnDisconnect, stream)
 	s.watches.forgetJob(w)
-	if w.keeps && hasClientLeft(stream.Context()) {
-		s.absences.markAwayFor(w.id, disconnectGraceOf(req))
+	if err != nil && w.keeps && hasClientLeft(stream.Context()) {
+		s.claims.noteLostWatch(w.id)
+		if !s.markGatewayAway(w.id) {
+			s.absences.markAwayFor(w.id, disconnectGraceOf(req))
+		}
 	}
 	return err
 }

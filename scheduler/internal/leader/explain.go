@@ -85,7 +85,7 @@ func (t *term) poolBlockReason(j *fsm.Job) (p *pool, why string) {
 	case p.pause != nil:
 		return p, "its pool " + p.pause.Words()
 	}
-	return p, explainAwaitedFiles(j, t.config.AwaitedFiles())
+	return p, t.explainWithholding(j, t.config.AwaitedFiles())
 }
 
 // countAhead returns how many jobs are ahead of a job under the pool's share rule. inState is the

@@ -10,10 +10,14 @@ import (
 )
 
 // A job whose source or input cannot be read now, but may come back, stays queued in the state and is
-// left out of its pool's plan. So it takes no slot, and uses up no attempt.
+// left out of its pool's plan. So it takes no slot, and uses up no attempt. The same goes for a job
+// whose gateway is away.
 
-// explainAwaitedFiles says why a job cannot get its files now, or returns "".
-func explainAwaitedFiles(j *fsm.Job, awaited map[string]string) string {
+// explainWithholding says why a job is left out of the plan, or returns "".
+func (t *term) explainWithholding(j *fsm.Job, awaited map[string]string) string {
+	if t.config.AwaitsGateway != nil && t.config.AwaitsGateway(j) {
+		return "waiting for its OCluster client or its gateway to come back"
+	}
 	for _, id := range j.Needs() {
 		if why, ok := awaited[id]; ok {
 			return "waiting for its uploaded directory or an input: " + why
@@ -23,45 +27,42 @@ func explainAwaitedFiles(j *fsm.Job, awaited map[string]string) string {
 }
 
 // takeGrants returns the grants that a pool's planner has decided on. Jobs that are waiting for
-// files are taken out of the plan instead. The lock is held.
+// files or a gateway are taken out of the plan instead. The lock is held.
 func (t *term) takeGrants(p *pool) []plan.Grant {
 	grants := p.plan.TakeGrants()
 	if len(grants) == 0 {
 		return nil
 	}
 	awaited := t.config.AwaitedFiles()
-	if len(awaited) == 0 {
-		return grants
-	}
 	var kept []plan.Grant
 	for ; len(grants) > 0; grants = p.plan.TakeGrants() {
 		// Repeat, because each withheld grant frees a slot for the next job.
 		for _, g := range grants {
 			var j *fsm.Job
 			t.store.View(func(s *fsm.State) { j, _ = s.Job(g.Job) })
-			if j == nil || explainAwaitedFiles(j, awaited) == "" {
+			if j == nil || t.explainWithholding(j, awaited) == "" {
 				kept = append(kept, g)
 				continue
 			}
-			t.awaitingFiles[g.Job] = true
+			t.withheld[g.Job] = true
 			p.plan.ResolveGrant(g.Job, false)
 		}
 	}
 	return kept
 }
 
-// releaseJobsWithFiles returns jobs to the plan once their files are available again, or are lost
-// for good. The lock is held.
-func (t *term) releaseJobsWithFiles() {
+// releaseWithheldJobs returns jobs to the plan once their gateway is back, and their files are
+// available again or lost for good. The lock is held.
+func (t *term) releaseWithheldJobs() {
 	awaited := t.config.AwaitedFiles()
-	for _, id := range slices.Sorted(maps.Keys(t.awaitingFiles)) {
+	for _, id := range slices.Sorted(maps.Keys(t.withheld)) {
 		var j *fsm.Job
 		t.store.View(func(s *fsm.State) { j, _ = s.Job(id) })
 		isQueued := j != nil && j.State == pb.JobState_JOB_STATE_QUEUED
-		if isQueued && explainAwaitedFiles(j, awaited) != "" {
+		if isQueued && t.explainWithholding(j, awaited) != "" {
 			continue
 		}
-		delete(t.awaitingFiles, id)
+		delete(t.withheld, id)
 		if isQueued && t.pools[j.Pool] != nil {
 			t.pools[j.Pool].plan.Queue(plan.JobOf(j))
 		}

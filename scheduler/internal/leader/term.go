@@ -42,7 +42,7 @@ type term struct {
 	excluded          []exclusion        // workers whose grant was refused
 	failedRevocations []fsm.LeaseID      // leases of revoked workers, for retryRevocations
 	unrecordedBegun   []fsm.LeaseID      // begun leases that NoteBegun has yet to record
-	awaitingFiles     map[fsm.JobID]bool // queued jobs kept out of the plans until their files are available
+	withheld          map[fsm.JobID]bool // queued jobs kept out of the plans until their files or their gateways are back
 	// heldKeys maps ended leases that still hold their concurrency key to when the key is freed.
 	heldKeys map[fsm.LeaseID]time.Duration
 
@@ -54,7 +54,7 @@ func newTerm(l *Leader, leadership context.Context) *term {
 		Leader: l, leadership: leadership, number: l.store.Node().Status().Term, startedAt: time.Now(),
 		ready: make(chan struct{}), results: newResultQueue(), reports: newReporter(),
 		pools: map[string]*pool{}, registering: map[workerName]chan struct{}{}, heldKeys: map[fsm.LeaseID]time.Duration{},
-		awaitingFiles: map[fsm.JobID]bool{},
+		withheld: map[fsm.JobID]bool{},
 	}
 }
 

@@ -44,7 +44,7 @@ func (t *term) runUpkeep() {
 	}
 	t.nextUpkeep = now + t.upkeepInterval()
 	t.clearExclusions()
-	t.releaseJobsWithFiles()
+	t.releaseWithheldJobs()
 	t.retryRevocations()
 	t.proposeNoteBegun()
 	t.freeDueKeys(now)
