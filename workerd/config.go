@@ -69,6 +69,11 @@ type Config struct {
 	// Page, if set, returns the named metrics page, and replaces the pages of this process and
 	// machine. It has no flag.
 	Page func(ctx context.Context, name string) (string, error)
+	// IsAlive, if set, is asked when another process with the same instance key wants this worker's
+	// name. It has no flag.
+	IsAlive func(context.Context) bool
+	// InstanceKey, if set, replaces the key in the state directory. It has 32 bytes, and no flag.
+	InstanceKey []byte
 
 	Version      string       // announced to the cluster; not a flag
 	Revision     *pb.Revision // announced to the cluster; not a flag

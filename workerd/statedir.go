@@ -93,8 +93,8 @@ func isStateFile(path string) bool {
 	return err == nil && start.Match(text)
 }
 
-// openState opens the state directory, or creates it, and locks it.
-func openState(path string, log hclog.Logger) (*stateDir, error) {
+// openState opens the state directory, or creates it, and locks it. givenKey is Config.InstanceKey.
+func openState(path string, givenKey []byte, log hclog.Logger) (*stateDir, error) {
 	if err := checkDir(path); err != nil {
 		return nil, err
 	}
@@ -106,7 +106,7 @@ func openState(path string, log hclog.Logger) (*stateDir, error) {
 		return nil, err
 	}
 	s := &stateDir{path: path, lock: lock}
-	if s.key, err = instanceKey(filepath.Join(path, keyFile), log); err == nil {
+	if s.key, err = instanceKey(filepath.Join(path, keyFile), givenKey, log); err == nil {
 		s.cluster, err = readCluster(filepath.Join(path, clusterFile), log)
 	}
 	if err != nil {
@@ -156,9 +156,25 @@ func lockDir(path string) (*os.File, error) {
 	return f, nil
 }
 
-// instanceKey reads the worker's key, or makes one if it is missing, cut short or all zeros.
-func instanceKey(path string, log hclog.Logger) ([]byte, error) {
+// ReadInstanceKey returns the instance key in a state directory, or nil if it is missing or damaged.
+func ReadInstanceKey(stateDir string) ([]byte, error) {
+	key, err := mtls.ReadSecret(filepath.Join(stateDir, keyFile))
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return nil, fmt.Errorf("open instance key: %w", err)
+	}
+	if len(key) != keySize || bytes.Equal(key, make([]byte, keySize)) {
+		return nil, nil
+	}
+	return key, nil
+}
+
+// instanceKey stores the given key, if any. Otherwise it reads the worker's key, or makes one if it is
+// missing, cut short or all zeros.
+func instanceKey(path string, given []byte, log hclog.Logger) ([]byte, error) {
 	key, err := mtls.ReadSecret(path)
+	if given != nil && !bytes.Equal(key, given) {
+		key, err = given, mtls.WriteSecret(path, given)
+	}
 	isDamaged := err == nil && (len(key) < keySize || bytes.Equal(key, make([]byte, keySize)))
 	if isDamaged {
 		log.Warn("the instance key is damaged: making a new one, which gets this worker's name once the old one's leases have expired", "file", path)

@@ -133,7 +133,7 @@ func Open(cfg Config, build Build, log hclog.Logger) (*Worker, error) {
 
 func (w *Worker) openResources(build Build) error {
 	var err error
-	if w.state, err = openState(w.cfg.StateDir, w.log); err != nil {
+	if w.state, err = openState(w.cfg.StateDir, w.cfg.InstanceKey, w.log); err != nil {
 		return err
 	}
 	w.journal, err = journal.Open(w.cfg.StateDir, journal.Options{Logger: w.log.Named("journal"), Synced: w.metrics.observeFsync, Sync: w.cfg.syncJournal})
@@ -203,6 +203,7 @@ func (w *Worker) openResources(build Build) error {
 	w.session = session.New(session.Config{
 		Update:      update,
 		UpdateError: updateError,
+		IsAlive:     w.cfg.IsAlive,
 		Page:        pages.gzippedPage,
 		Disk:        w.disk.Load,
 		Exited:      w.listExited,

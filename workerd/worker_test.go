@@ -407,7 +407,7 @@ func TestStateDirectoryThatOthersCanReachIsRefused(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "state")
 	testenv.Must(t, os.Mkdir(dir, 0o700))
 	testenv.Must(t, os.Chmod(dir, 0o750))
-	if _, err := openState(dir, hclog.NewNullLogger()); err == nil || !strings.Contains(err.Error(), "chmod 700") {
+	if _, err := openState(dir, nil, hclog.NewNullLogger()); err == nil || !strings.Contains(err.Error(), "chmod 700") {
 		t.Errorf("opened: %v", err)
 	}
 }

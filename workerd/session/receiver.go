@@ -13,6 +13,7 @@ import (
 type receiver struct {
 	session *Session
 	pager   *pageServer
+	probes  chan uint64
 	onAck   func()                  // called for each acknowledged heartbeat
 	acks    chan<- *pb.HeartbeatAck // for the spareKeeper
 
@@ -50,7 +51,7 @@ func (r *receiver) handleMessage(m *pb.NodeMessage) {
 		r.handleAck(m.HeartbeatAck)
 	}
 	if m.Probe != nil {
-		s.out.put(func() { s.out.probes = append(s.out.probes, m.Probe.Nonce) })
+		r.answerProbe(m.Probe.Nonce)
 	}
 	for _, p := range m.Pages {
 		r.pager.enqueueRequest(p)

@@ -150,7 +150,7 @@ func (s *Session) serveSession(
 	// The receiver and the spare keeper borrow what they change, until their goroutines have ended.
 	acks := make(chan *pb.HeartbeatAck, 1)
 	pager := newPageServer(s)
-	in := &receiver{session: s, pager: pager, acks: acks, route: s.route, window: s.spread.window}
+	in := &receiver{session: s, pager: pager, probes: make(chan uint64, 1), acks: acks, route: s.route, window: s.spread.window}
 	isAcknowledged := false
 	in.onAck = func() {
 		watchdog.Reset(silence)
@@ -167,6 +167,7 @@ func (s *Session) serveSession(
 	var others sync.WaitGroup
 	received := make(chan error, 1)
 	others.Go(func() { pager.run(ctx) })
+	others.Go(func() { s.checkProbes(ctx, in.probes) })
 	others.Go(func() { received <- in.run(up, first) })
 	others.Go(func() { spares.run(ctx, acks) })
 	var direct *conn

@@ -60,6 +60,10 @@ type Config struct {
 	// no metrics pages.
 	Page func(ctx context.Context, name string) ([]byte, error)
 
+	// IsAlive is asked when another process wants this worker's name, and may block. If IsAlive is nil,
+	// the worker always answers the leader's probe.
+	IsAlive func(context.Context) bool
+
 	// Console is called with the ticket of a client that wants to attach to a job. It must not
 	// block. If Console is nil, such requests are ignored.
 	Console func(ticket string)

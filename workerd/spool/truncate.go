@@ -3,7 +3,6 @@ package spool
 import (
 	"bytes"
 	"errors"
-	"fmt"
 
 	"github.com/weirbuild/weir/workerd/internal/diskspace"
 )
@@ -14,7 +13,23 @@ const (
 	tailReserve = 4 << 10
 	// maxLastLine is how much of the last write is kept.
 	maxLastLine = 2 << 10
+
+	// truncationNotice begins the line that says why a log was truncated.
+	truncationNotice = "\n[weir: the rest of this job's output was dropped: "
+	// LossNoticeWindow is how much of a log's end FindLossNotice needs.
+	LossNoticeWindow = tailReserve
 )
+
+// FindLossNotice returns the text by which the end of a log says that the spool has lost a part of it,
+// or "". The cluster has no other record of that. A log that has reached its size limit has no such notice.
+func FindLossNotice(tail []byte) string {
+	at := max(bytes.LastIndex(tail, []byte(truncationNotice)), bytes.LastIndex(tail, []byte(DamageNotice)))
+	if at < 0 {
+		return ""
+	}
+	text, _, _ := bytes.Cut(tail[at+len("\n[weir: "):], []byte("]\n"))
+	return string(text)
+}
 
 // truncation is the state of a truncated log. The log gets a notice, and later writes are dropped,
 // except for the last one, which says how the job finished.
@@ -33,7 +48,7 @@ func (l *Log) truncate(why error) {
 	case diskspace.IsFull(why):
 		said = "the worker's disk is full"
 	}
-	l.truncation = &truncation{why: why, unwritten: fmt.Appendf(nil, "\n[weir: the rest of this job's output was dropped: %s]\n", said)}
+	l.truncation = &truncation{why: why, unwritten: []byte(truncationNotice + said + "]\n")}
 	_ = l.writeTail() // finish tries again
 }
 
