@@ -50,7 +50,8 @@ func newOClusterServe(e *cmdenv.Env) *cobra.Command {
 		Use: "serve --connect CAP --key FILE", Short: "Run the gateway that OCluster's programs connect to",
 		Long: "Run the gateway that OCluster's programs connect to. It passes their calls on to the cluster, each with the " +
 			"rights of the capability that the program uses. It stores no jobs.\n\n" +
-			"If the gateway stops, builds continue for 45 seconds: a client that submits them again in that time reattaches to them.\n\n" +
+			"Gateways with the same key can take over from each other, or serve at once behind a load balancer. " +
+			"For health checks, --listen also answers /healthz and /readyz over HTTPS.\n\n" +
 			"Each flag is also a key of the --config file and an environment variable: --time-limit is time-limit in the file " +
 			"and WEIR_TIME_LIMIT in the environment.",
 		Example: "  weir ocluster serve --connect read.cap --key /etc/weir/ocluster.pem \\\n" +
@@ -173,6 +174,8 @@ func (o *oclusterOptions) serve(c *cobra.Command, e *cmdenv.Env) error {
 			}
 		}
 		workers := bridge.New(bridge.Config{
+			Home:      config.Home,
+			Key:       config.Key,
 			StateDir:  o.stateDir,
 			Kinds:     o.kinds,
 			Version:   Version,
@@ -180,7 +183,7 @@ func (o *oclusterOptions) serve(c *cobra.Command, e *cmdenv.Env) error {
 			Logger:    config.Logger.Named("workers"),
 		})
 		defer workers.Wait()
-		config.Workers = workers.Serve
+		config.Workers, config.OnLongOutage = workers.Serve, workers.DisconnectIdle
 	}
 	l, err := vat.Listen(o.listen)
 	if err != nil {

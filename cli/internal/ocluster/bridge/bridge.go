@@ -16,6 +16,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/weirbuild/weir/cli/internal/ocluster/capnp"
+	"github.com/weirbuild/weir/cli/internal/ocluster/identity"
 	"github.com/weirbuild/weir/cli/internal/ocluster/schema"
 	"github.com/weirbuild/weir/cli/internal/ocluster/vat"
 	"github.com/weirbuild/weir/fsm"
@@ -29,8 +30,10 @@ import (
 
 // Config holds a bridge's settings.
 type Config struct {
-	StateDir  string   // each worker has a directory below it
-	Kinds     []string // job kinds, as named by package jobkind
+	Home      capability.Capability // the gateway's own, to look up workers
+	Key       identity.Key          // the gateway's key
+	StateDir  string                // each worker has a directory below it
+	Kinds     []string              // job kinds, as named by package jobkind
 	Version   string
 	HTTPProxy string // for connections to the cluster; see client.Options
 	Logger    hclog.Logger
@@ -67,6 +70,17 @@ func New(c Config) *Bridge { return &Bridge{Config: c, workers: map[string]*queu
 
 // Wait blocks until all weir workers have stopped. Each stops when its connection ends.
 func (b *Bridge) Wait() { b.running.Wait() }
+
+// DisconnectIdle ends the connections of the workers that run no job, so that they can try another gateway.
+func (b *Bridge) DisconnectIdle(why error) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	for _, q := range b.workers {
+		if q.isIdle() {
+			q.conn.Break(why)
+		}
+	}
+}
 
 // Serve returns the object that workers of a pool register with.
 func (b *Bridge) Serve(card capability.Capability, conn *vat.Conn) (vat.Object, error) {
@@ -114,15 +128,29 @@ func (q *queue) checkAdmission(ctx context.Context, card capability.Capability) 
 	if err := cmp.Or(fsm.ValidateName("pool", q.pool), fsm.ValidateName("worker", q.name)); err != nil {
 		return err
 	}
-	cl, err := client.New(card, client.Options{RetryFor: time.Minute, Proxy: q.bridge.HTTPProxy})
+	cl, err := q.bridge.dialCluster(card)
 	if err != nil {
 		return err
 	}
 	defer cl.Close()
 	if _, err := cl.Members().Status(ctx, &pb.StatusRequest{}); err != nil {
-		return errors.New(client.Message(err))
+		return q.handleClusterError(err)
 	}
 	return nil
+}
+
+func (b *Bridge) dialCluster(card capability.Capability) (*client.Client, error) {
+	return client.New(card, client.Options{RetryFor: time.Minute, Proxy: b.HTTPProxy})
+}
+
+// handleClusterError converts an error for a registering worker. If the cluster does not answer, it also
+// ends the connection: the worker would try again on the same one, and never reach another gateway.
+func (q *queue) handleClusterError(err error) error {
+	readable := errors.New(client.Message(err))
+	if !client.Refused(err) {
+		q.conn.Break(readable)
+	}
+	return readable
 }
 
 // startWorker starts the weir worker.
@@ -137,10 +165,15 @@ func (q *queue) startWorker(ctx context.Context, card capability.Capability) err
 		cfg.Labels = append(cfg.Labels, jobkind.OBuilderLabel+"=yes")
 	}
 	cfg.Update, cfg.Page = q.selfUpdate, q.fetchMetricsPage
+	// A worker that has hung up is not silent. It keeps its name while its last results are delivered.
+	cfg.IsAlive = func(ctx context.Context) bool { return !q.dropIfSilent(ctx) }
 	if err := q.checkAdmission(ctx, card); err != nil {
 		return err
 	}
 	cfg.StateDir = filepath.Join(q.bridge.StateDir, q.pool, q.name)
+	if err := q.chooseInstanceKey(ctx, &cfg); err != nil {
+		return err
+	}
 	if err := cfg.Complete(); err != nil {
 		return err
 	}
@@ -183,42 +216,4 @@ func (q *queue) runWorker(ctx context.Context, w *workerd.Worker, start func() (
 		}
 		return
 	}
-}
-
-func (q *queue) workerKey() string { return q.pool + "/" + q.name }
-
-// disconnectTimeout is how long it may take to notice that a worker has disconnected. The worker may
-// reconnect before that.
-const disconnectTimeout = 5 * time.Second
-
-// claimName reserves the worker's name. If a closing connection still holds it, claimName waits.
-func (q *queue) claimName(ctx context.Context) error {
-	for {
-		b := q.bridge
-		b.mu.Lock()
-		old := b.workers[q.workerKey()]
-		if old == nil {
-			b.workers[q.workerKey()] = q
-		}
-		b.mu.Unlock()
-		if old == nil {
-			return nil
-		}
-		select {
-		case <-old.ended:
-		case <-time.After(disconnectTimeout):
-			if old.conn.Context().Err() == nil {
-				return errors.New("a worker with this name is already connected")
-			}
-		case <-ctx.Done():
-			return context.Cause(ctx)
-		}
-	}
-}
-
-func (q *queue) releaseName() {
-	q.bridge.mu.Lock()
-	defer q.bridge.mu.Unlock()
-	delete(q.bridge.workers, q.workerKey())
-	close(q.ended)
 }

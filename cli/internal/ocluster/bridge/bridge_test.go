@@ -5,32 +5,34 @@ package bridge
 import (
 	"strings"
 	"testing"
-	"testing/synctest"
 
-	"github.com/weirbuild/weir/cli/internal/ocluster/vat"
+	"github.com/weirbuild/weir/cli/internal/ocluster/identity"
+	"github.com/weirbuild/weir/fsm"
 	"github.com/weirbuild/weir/internal/testenv"
 )
 
-// A worker may reconnect before the bridge notices that its previous connection has ended.
-func TestClaimNameWaitsForOldConnection(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		b := New(Config{})
-		connect := func() *queue {
-			return &queue{bridge: b, conn: vat.New(nil, nil), pool: "p", name: "w", ended: make(chan struct{})}
+func TestEncryptedKeyOpensOnlyForItsWorkerAndGateways(t *testing.T) {
+	newBridge := func() *Bridge {
+		key, err := identity.Load(t.TempDir() + "/key.pem")
+		testenv.Must(t, err)
+		return New(Config{Key: key})
+	}
+	q, key := &queue{bridge: newBridge(), pool: "p", name: "w"}, strings.Repeat("k", 32)
+	label := q.encryptKey([]byte(key))
+	testenv.Must(t, fsm.ValidateLabel(keyLabel, label))
+	if got := q.decryptKey(label); string(got) != key {
+		t.Errorf("the key is %q", got)
+	}
+	for what, got := range map[string][]byte{
+		"another worker":      (&queue{bridge: q.bridge, pool: "p", name: "x"}).decryptKey(label),
+		"another gateway key": (&queue{bridge: newBridge(), pool: "p", name: "w"}).decryptKey(label),
+		"a changed label":     q.decryptKey(label[:56] + "AAAAAAAA"),
+		"a short label":       q.decryptKey("yes"),
+	} {
+		if got != nil {
+			t.Errorf("%s gives %q", what, got)
 		}
-		old := connect()
-		testenv.Must(t, old.claimName(t.Context()))
-		back := make(chan error, 1)
-		go func() { back <- connect().claimName(t.Context()) }()
-		synctest.Wait()
-		old.releaseName()
-		if err := <-back; err != nil {
-			t.Fatal(err)
-		}
-		if err := connect().claimName(t.Context()); err == nil {
-			t.Error("a second worker has the same name")
-		}
-	})
+	}
 }
 
 func TestCheckKind(t *testing.T) {

@@ -78,6 +78,12 @@ func (q *queue) maxJobs() int {
 	return q.pendingRequests + q.running
 }
 
+func (q *queue) isIdle() bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.running == 0
+}
+
 // jobRequest is a worker's pop call. The worker supplies the object that will represent the job.
 type jobRequest struct {
 	job  *vat.Ref

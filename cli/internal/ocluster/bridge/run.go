@@ -60,7 +60,11 @@ func (r runner) Run(ctx context.Context, t executor.Task, out io.Writer) (*pb.Ou
 		defer r.queue.adjustCounts(0, -1)
 		p.task <- describe
 		defer p.job.Release()
-		return followJob(ctx, p.job, out)
+		outcome, err := followJob(ctx, p.job, out)
+		if lost := context.Cause(r.queue.conn.Context()); err != nil && lost != nil {
+			return nil, fmt.Errorf("the connection to the OCluster worker has ended: %w", lost)
+		}
+		return outcome, err
 	case <-time.After(popTimeout):
 		return executor.Returned(fmt.Sprintf("the OCluster worker did not request a job within %v", popTimeout)), nil
 	case <-ctx.Done():

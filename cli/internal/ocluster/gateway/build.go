@@ -1,13 +1,18 @@
 package gateway
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
+	"github.com/weirbuild/weir/internal/gatewayjob"
+	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/proto/reason"
 )
 
 // build is a job that an OCluster client has submitted. Its holders are the ticket and job objects
@@ -16,25 +21,32 @@ type build struct {
 	account    *account
 	digest     digest
 	id         uint64
-	hideOutput bool // the client does not get the job's output value
+	pool       string
+	claim      *pb.JobClaim // as it was submitted
+	hideOutput bool         // the client does not get the job's output value
 
-	unwatch context.CancelFunc
+	unwatch      context.CancelFunc
+	verdict      logVerdict
+	hasLogReader atomic.Bool
 
-	mu      sync.Mutex
-	job     *pb.Job
-	err     error         // why the job can no longer be watched
-	changed chan struct{} // closed at the next change
-	holders int
-	adopted chan struct{}          // while the build has no client (an orphan): closed when the client reconnects
-	output  map[uint32]outputState // by attempt; see lost.go
+	mu          sync.Mutex
+	job         *pb.Job
+	err         error         // why the job can no longer be watched
+	changed     chan struct{} // closed at the next change
+	changedAt   time.Time
+	isAnnounced bool // the client has been told that the job has started
+	holders     int
+	adopted     chan struct{}          // while the build has no client (an orphan): closed when the client reconnects
+	output      map[uint32]outputState // by attempt; see lost.go
 }
 
+func (b *build) leaseTTL() time.Duration { return b.account.gateway.leaseTimes.leaseTTL(b.pool) }
+
 // orphanTimeout is how long a job waits for its client after a network failure or a gateway restart.
-// OCluster's clients reconnect every ten seconds.
-const orphanTimeout = 45 * time.Second
+func (b *build) orphanTimeout() time.Duration { return gatewayjob.Grace(b.leaseTTL()) }
 
 // watchJob starts watching a submitted job. The caller is the build's first holder.
-func (a *account) watchJob(id uint64, d *jobRequest, key digest) *build {
+func (a *account) watchJob(id uint64, d *jobRequest, key digest, claim *pb.JobClaim) *build {
 	g := a.gateway
 	ctx, unwatch := context.WithCancel(g.ctx)
 	push := d.spec.GetDocker()
@@ -42,19 +54,24 @@ func (a *account) watchJob(id uint64, d *jobRequest, key digest) *build {
 		account:    a.retain(),
 		digest:     key,
 		id:         id,
+		pool:       d.pool,
+		claim:      claim,
+		verdict:    logVerdict{known: make(chan struct{})},
 		hideOutput: push != nil && push.Push == "",
 		unwatch:    unwatch,
 		changed:    make(chan struct{}),
 		holders:    1,
 		output:     map[uint32]outputState{},
 	}
+	a.builds.Store(b, nil)
 	g.work.Go(func() {
 		defer a.release()
+		defer a.builds.Delete(b)
 		defer unwatch()
 		err := a.client.Watch(ctx, &pb.WatchRequest{
 			Id:                 id,
 			CancelOnDisconnect: true,
-			AwayMs:             uint32(orphanTimeout.Milliseconds()),
+			AwayMs:             uint32(b.orphanTimeout().Milliseconds()),
 		}, func(e *pb.JobEvent) error {
 			return b.applyJobEvent(ctx, e.Job)
 		})
@@ -72,7 +89,8 @@ func (b *build) setState(j *pb.Job, err error) {
 	if j != nil {
 		b.job = j
 	}
-	b.err = err
+	b.err = cmp.Or(b.err, err)
+	b.changedAt = time.Now()
 	close(b.changed)
 	b.changed = make(chan struct{})
 }
@@ -83,6 +101,12 @@ func (b *build) currentState() (*pb.Job, <-chan struct{}, error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.job, b.changed, b.err
+}
+
+func (b *build) sinceLastChange() time.Duration {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return time.Since(b.changedAt)
 }
 
 func isFinished(j *pb.Job) bool { return j.GetState() == pb.JobState_JOB_STATE_SETTLED }
@@ -106,7 +130,11 @@ func (b *build) waitUntil(ctx context.Context, wanted func(*pb.Job) bool) (*pb.J
 }
 
 func (b *build) cancelJob(ctx context.Context, why string) error {
-	_, err := b.account.client.Jobs().Cancel(ctx, &pb.CancelRequest{Id: b.id, Reason: why})
+	_, err := b.account.client.Jobs().Cancel(ctx, &pb.CancelRequest{Id: b.id, Reason: why, Holder: b.claim.Holder})
+	if client.Reason(err) == reason.Conflict { // the job now runs for another client
+		b.markGone()
+		return nil
+	}
 	return err
 }
 
@@ -128,7 +156,7 @@ func (b *build) release(lost error) {
 	}
 	g := b.account.gateway
 	switch {
-	case isFinished(b.job) || g.ctx.Err() != nil:
+	case isFinished(b.job) && b.isAnnounced, errors.Is(b.err, errJobGone), g.ctx.Err() != nil:
 		// if the gateway is stopping, the cluster itself waits for the client to return
 		b.unwatch()
 	case mayReconnect(lost):
@@ -145,7 +173,7 @@ func (b *build) release(lost error) {
 // orphanTimeout.
 func (g *Gateway) awaitAdoption(b *build, adopted <-chan struct{}) {
 	select {
-	case <-time.After(orphanTimeout):
+	case <-time.After(b.orphanTimeout()):
 		if g.takeOrphan(b) {
 			g.cancelAbandoned(b)
 		}
@@ -159,7 +187,9 @@ func (g *Gateway) cancelAbandoned(b *build) {
 	defer b.unwatch()
 	ctx, cancel := context.WithTimeout(g.ctx, retryTimeout)
 	defer cancel()
-	if err := b.cancelJob(ctx, "the client released the job, or disconnected"); err != nil && g.ctx.Err() == nil {
+	err := b.cancelJob(ctx, "the client released the job, or disconnected")
+	hasFinished := client.Reason(err) == reason.Refused
+	if err != nil && !hasFinished && g.ctx.Err() == nil {
 		g.log.Warn("could not cancel a job that its client has abandoned", "job", b.id, "error", err)
 	}
 }
@@ -203,10 +233,10 @@ func (g *Gateway) adoptOrphan(of digest) *build {
 		}
 		b.mu.Lock()
 		close(b.adopted)
-		known := b.err == nil
+		isUsable := b.err == nil && (!isFinished(b.job) || (len(b.job.Attempts) > 0 && mayHaveResult(b.job, latestAttempt(b.job))))
 		b.holders = 1
 		b.mu.Unlock()
-		if known {
+		if isUsable {
 			return b
 		}
 		b.release(nil)

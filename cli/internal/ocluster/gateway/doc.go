@@ -6,4 +6,5 @@
 // job when its client no longer wants it. If a connection or the gateway is lost, the client submits
 // the job again and gets the same one. If the cluster does not answer, the gateway ends the connection
 // instead of failing the build, and the client submits again. The gateway stores no state and no logs.
+// docs/design/gateway.md says how several gateways share jobs and workers.
 package gateway

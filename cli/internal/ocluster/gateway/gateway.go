@@ -8,6 +8,7 @@ import (
 	"io"
 	"net"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -23,7 +24,7 @@ import (
 
 // Config holds a gateway's settings.
 type Config struct {
-	Home        capability.Capability // supplies the cluster's addresses and pins; its token is not used
+	Home        capability.Capability // supplies the cluster's addresses and pins, and reads the pools
 	Key         identity.Key
 	Advertise   string                       // host:port in the capabilities that the gateway issues
 	TimeLimit   time.Duration                // time limit for each job; 0 means the pool's limit
@@ -31,7 +32,7 @@ type Config struct {
 	Agent       string
 	HTTPProxy   string // for connections to the cluster; see client.Options
 	// Instance distinguishes this gateway from other gateways of the cluster, and is stable across
-	// restarts. A resubmitted job is matched with its earlier submission only within the same
+	// restarts. A job whose client was told of its start is found again only within the same
 	// instance.
 	Instance string
 	// FailLostBuilds makes a job fail, instead of running again, if an attempt is lost after it has
@@ -40,7 +41,9 @@ type Config struct {
 	Show           func(io.Writer, *pb.PoolView) error // prints a pool as text
 	// Workers serves the capabilities of workers; nil: workers are refused.
 	Workers func(capability.Capability, *vat.Conn) (vat.Object, error)
-	Logger  hclog.Logger
+	// OnLongOutage is called repeatedly once the cluster has not answered for five minutes. It may be nil.
+	OnLongOutage func(error)
+	Logger       hclog.Logger
 }
 
 // Gateway serves OCluster's API.
@@ -50,6 +53,9 @@ type Gateway struct {
 	ctx       context.Context // ends with Run
 	startedAt time.Time
 	work      sync.WaitGroup // goroutines that watch jobs and read logs
+
+	leaseTimes *leaseTimes
+	answeredAt atomic.Pointer[time.Time] // when pollCluster last got an answer; nil: never
 
 	mu         sync.Mutex
 	accounts   map[string]*account // by object id
@@ -63,14 +69,22 @@ const retryTimeout = 5 * time.Minute
 
 // New returns a gateway.
 func New(c Config) *Gateway {
-	return &Gateway{Config: c, log: c.Logger, accounts: map[string]*account{}, orphans: map[digest][]*build{}}
+	return &Gateway{Config: c, log: c.Logger, leaseTimes: newLeaseTimes(), accounts: map[string]*account{}, orphans: map[digest][]*build{}}
 }
 
 // Run serves the listener until ctx ends. Jobs then keep running for as long as the cluster waits for
 // a disconnected client.
 func (g *Gateway) Run(ctx context.Context, l net.Listener) error {
-	g.ctx, g.startedAt = ctx, time.Now()
+	home, err := client.New(g.Home, client.Options{RetryFor: retryTimeout, Agent: g.Agent, Proxy: g.HTTPProxy})
+	if err != nil {
+		return errors.Join(err, l.Close())
+	}
+	defer home.Close()
 	defer g.work.Wait()
+	ctx, stop := context.WithCancel(ctx)
+	defer stop()
+	g.ctx, g.startedAt = ctx, time.Now()
+	g.work.Go(func() { g.pollCluster(ctx, home) })
 	return vat.Serve(ctx, l, g.Key.ServerTLS(), func(socket net.Conn) { g.serveConn(ctx, socket) })
 }
 
@@ -78,12 +92,17 @@ func (g *Gateway) Run(ctx context.Context, l net.Listener) error {
 var errStopping = errors.New("the weir gateway is stopping")
 
 func (g *Gateway) serveConn(ctx context.Context, socket net.Conn) {
+	socket = g.detectProtocol(ctx, socket)
+	if socket == nil {
+		return
+	}
 	serving, stop := context.WithCancelCause(context.WithoutCancel(ctx))
 	defer stop(nil)
 	defer context.AfterFunc(ctx, func() { stop(errStopping) })()
 	from := socket.RemoteAddr().String()
 	s := &session{gateway: g, log: g.log.With("client", from)}
 	s.conn = vat.New(socket, s.restoreObject)
+	defer g.leaseTimes.removeConn(s.conn)
 	s.log.Debug("connected")
 	err := s.conn.Run(serving)
 	switch {
@@ -123,6 +142,7 @@ func (s *session) restoreObject(id string) (vat.Object, error) {
 		if g.Workers == nil {
 			return nil, errors.New("this gateway takes no workers: start it with --state-dir")
 		}
+		g.leaseTimes.addConn(s.conn, card.Param(capability.ParamPool))
 		return g.Workers(card, s.conn)
 	default:
 		return nil, fmt.Errorf("a weir capability of kind %q cannot be used by OCluster's programs", kind)
@@ -178,13 +198,14 @@ func mayReconnect(cause error) bool {
 
 // account is the weir client for one capability. All connections that use the capability share it.
 type account struct {
-	gateway    *Gateway
-	id         string
-	credential capability.Capability
-	client     *client.Client
-	users      int
-	pools      poolCache
-	earlier    earlierJobs
+	gateway      *Gateway
+	id           string
+	credential   capability.Capability
+	client       *client.Client
+	users        int
+	pools        poolCache
+	builds       sync.Map // the set of each *build that is watched
+	stopRenewals context.CancelFunc
 }
 
 func (g *Gateway) acquireAccount(card capability.Capability) (*account, error) {
@@ -197,7 +218,9 @@ func (g *Gateway) acquireAccount(card capability.Capability) (*account, error) {
 		if err != nil {
 			return nil, err
 		}
-		a = &account{gateway: g, id: id, credential: card, client: cl, earlier: newEarlierJobs()}
+		renewing, stop := context.WithCancel(g.ctx)
+		a = &account{gateway: g, id: id, credential: card, client: cl, pools: newPoolCache(), stopRenewals: stop}
+		g.work.Go(func() { a.renewClaims(renewing) })
 		g.accounts[id] = a
 	}
 	a.users++
@@ -217,6 +240,7 @@ func (a *account) release() {
 	a.users--
 	if a.users == 0 {
 		delete(a.gateway.accounts, a.id)
+		a.stopRenewals()
 		if err := a.client.Close(); err != nil {
 			a.gateway.log.Warn("could not close a client of the cluster", "error", err)
 		}

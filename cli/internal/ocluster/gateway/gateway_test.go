@@ -27,7 +27,6 @@ import (
 	"github.com/weirbuild/weir/cli/internal/ocluster/vat"
 	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/capability"
-	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/proto/seal"
 	"github.com/weirbuild/weir/scheduler/clustertest"
@@ -99,7 +98,9 @@ func (w *fixture) must(err error) {
 // startGateway starts a gateway, which ends with the test.
 func (w *fixture) startGateway(l net.Listener) {
 	log := hclog.New(&hclog.LoggerOptions{Output: w.t.Output(), Level: hclog.Debug})
-	workers := bridge.New(bridge.Config{StateDir: w.state, Kinds: []string{"docker", "obuilder", "custom:solve"}, Logger: log.Named("workers")})
+	workers := bridge.New(bridge.Config{
+		Home: w.cluster.Admin, Key: w.key, StateDir: w.state, Kinds: []string{"docker", "obuilder", "custom:solve"}, Logger: log.Named("workers"),
+	})
 	g := gateway.New(gateway.Config{Workers: workers.Serve, Home: w.cluster.Admin, Key: w.key, Advertise: w.address, TimeLimit: time.Hour, Logger: log,
 		Instance: w.instance, FailLostBuilds: w.failLost,
 		Show: func(out io.Writer, v *pb.PoolView) error {
@@ -400,39 +401,6 @@ func TestJobCancellationAndResume(t *testing.T) {
 		t.Error(out)
 	}
 	w.waitForJob("a new job", func(j *pb.Job) bool { return j.Id == 5 })
-}
-
-// After a gateway restart, a resubmitted job is found even if its request key has expired.
-func TestResubmitFindsJobOfEarlierGateway(t *testing.T) {
-	t.Cleanup(gateway.ForgetKeys())
-	w := startFixture(t, 1)
-	cl := w.cluster.Client(w.card)
-	job, err := cl.Submit(t.Context(), &pb.SubmitRequest{Pool: "p", Key: client.NewRequestKey(time.Now()), Spec: &pb.JobSpec{
-		CancelOnDisconnect: true, TimeLimitMs: time.Hour.Milliseconds(), Kind: &pb.JobSpec_Obuilder{Obuilder: &pb.ObuilderJob{Spec: "wait 1"}},
-	}})
-	w.must(err)
-	ended := make(chan error, 1)
-	go func() { // watch the job until it ends
-		ended <- cl.Watch(w.cluster.Context(), &pb.WatchRequest{Id: job.Job, CancelOnDisconnect: true}, func(*pb.JobEvent) error { return nil })
-	}()
-	c := w.dialSubmitter()
-	found, other := c.submit("p", obuilderJob("wait 1")), c.submit("p", obuilderJob("wait 1"))
-	for _, s := range []*submittedJob{found, other} {
-		if _, err := s.ticket.Wait(t.Context()); err != nil {
-			t.Fatal(err)
-		}
-	}
-	close(w.gate("1"))
-	if a, b := found.output(), other.output(); a != "1" || b != "1" {
-		t.Errorf("%q, %q", a, b)
-	}
-	if err := testenv.Receive(t, ended); err != nil {
-		t.Error(err)
-	}
-	// The second submit must have created a new job.
-	if j := w.waitForJob("jobs", func(*pb.Job) bool { return true }); j.Id != job.Job+1 {
-		t.Errorf("the newest job is %d, want %d", j.Id, job.Job+1)
-	}
 }
 
 // The leader dies in the middle of a build: its client notices nothing.

@@ -10,6 +10,7 @@ import (
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/proto/reason"
 )
 
 // maxChunkBytes is the most log data in one response.
@@ -187,8 +188,7 @@ func (l *buildLog) readAttempt(ctx context.Context, p *logSegment, offset int64)
 	data, over, err := r.nextChunk(ctx)
 	if !l.build.maySend(p.attempt, len(data) > 0) {
 		r.close()
-		l.setAttemptEnd(p.attempt, p.from)
-		return nil, err
+		return nil, l.skipWithheld(ctx, p)
 	}
 	if p.end >= 0 {
 		data = data[:min(int64(len(data)), p.end-offset)]
@@ -199,9 +199,44 @@ func (l *buildLog) readAttempt(ctx context.Context, p *logSegment, offset int64)
 		l.cacheReader(r)
 	}
 	if over && err == nil {
-		err = l.findEnd(ctx, p, r)
+		err = l.endSegment(ctx, p, r)
 	}
 	return data, err
+}
+
+// skipWithheld ends the segment of a withheld attempt, unless its result arrives after all.
+func (l *buildLog) skipWithheld(ctx context.Context, p *logSegment) error {
+	_, err := l.build.awaitAttemptEnd(ctx, p.attempt)
+	if err == nil && !l.build.maySend(p.attempt, false) {
+		l.setAttemptEnd(p.attempt, p.from)
+	}
+	return err
+}
+
+// endSegment handles a reader that has run out of data. The log of a successful attempt may end early
+// only if the client's result then fails.
+func (l *buildLog) endSegment(ctx context.Context, p *logSegment, r *reader) error {
+	j, err := l.build.awaitAttemptEnd(ctx, p.attempt)
+	if err != nil {
+		return err
+	}
+	isBeyondEnd := client.Reason(r.ended) == reason.Invalid && r.offset == r.first
+	switch {
+	case !hasSucceededIn(j, p.attempt), isBeyondEnd:
+		return l.findEnd(ctx, p, r)
+	case r.ended != nil:
+		missing := r.ended
+		if !isIncomplete(missing) {
+			missing = &incompleteLogError{client.Message(missing)}
+		}
+		if l.build.verdict.decide(missing) == nil || p.end >= 0 { // too late to fail the result, or to move the end
+			return missing
+		}
+	case r.first == 0:
+		_ = l.build.verdict.decide(nil) // the result reports an earlier finding
+	}
+	l.setAttemptEnd(p.attempt, p.from+r.offset)
+	return nil
 }
 
 // findEnd asks the cluster for a log's size after a reader has run out of data. The reader may have
@@ -253,6 +288,7 @@ type reader struct {
 	rest    []byte
 	data    chan []byte
 	failed  error // valid once data is closed
+	ended   error // why the log is over for nextChunk; nil: it is whole
 	stop    context.CancelFunc
 }
 
@@ -261,12 +297,9 @@ func newReader(b *build, attempt uint32, offset int64) *reader {
 	r := &reader{build: b, attempt: attempt, first: offset, offset: offset, data: make(chan []byte, 2), stop: stop}
 	b.account.gateway.work.Go(func() {
 		defer close(r.data)
-		r.failed = b.account.client.Tail(ctx, &pb.ReadLogRequest{Job: b.id, Attempt: attempt, Offset: offset, Follow: true}, func(d *pb.LogData) error {
-			if len(d.Data) == 0 {
-				return nil
-			}
+		r.failed = b.followLog(ctx, attempt, offset, func(data []byte) error {
 			select {
-			case r.data <- slices.Clone(d.Data):
+			case r.data <- slices.Clone(data):
 				return nil
 			case <-ctx.Done():
 				return ctx.Err()
@@ -288,12 +321,13 @@ func (r *reader) nextChunk(ctx context.Context) (data []byte, over bool, err err
 	for len(r.rest) == 0 {
 		j, news, _ := r.build.currentState()
 		if !r.build.maySend(r.attempt, false) {
-			return nil, true, nil
+			return nil, false, nil
 		}
 		select {
 		case more, ok := <-r.data:
-			if !ok && client.Refused(r.failed) {
-				return nil, true, nil // the log has expired or never existed
+			if !ok && (client.Refused(r.failed) || isIncomplete(r.failed)) { // refused: the log has expired or never existed
+				r.ended = r.failed
+				return nil, true, nil
 			}
 			if !ok {
 				return nil, r.failed == nil, r.failed
@@ -301,6 +335,7 @@ func (r *reader) nextChunk(ctx context.Context) (data []byte, over bool, err err
 			r.rest = more
 		case <-news:
 		case <-optionalTimer(logIdleTimeout(j, r.attempt)):
+			r.ended = &incompleteLogError{"its worker is silent"}
 			return nil, true, nil
 		case <-ctx.Done():
 			return nil, false, context.Cause(ctx)
@@ -314,6 +349,9 @@ func (r *reader) nextChunk(ctx context.Context) (data []byte, over bool, err err
 
 // logIdleTimeout returns how long to wait for more of an attempt's log; 0 means no limit.
 func logIdleTimeout(j *pb.Job, attempt uint32) time.Duration {
+	if mayHaveResult(j, attempt) {
+		return 0 // followLog decides
+	}
 	for _, a := range j.GetAttempts() {
 		if a.Number != attempt || a.Outcome == nil {
 			continue

@@ -47,10 +47,10 @@ func (b *build) applyJobEvent(ctx context.Context, j *pb.Job) error {
 }
 
 // withholdOutput omits a lost attempt from the client's log. It reports whether that was possible: the
-// attempt must have sent no output, or ended before this client connected.
+// attempt must have sent no output, or ended before the client was told of the start.
 func (b *build) withholdOutput(ctx context.Context, attempt uint32) (bool, error) {
 	size := int64(0)
-	if known, _, _ := b.currentState(); known != nil && b.maySend(attempt, false) {
+	if b.wasAnnounced() && b.maySend(attempt, false) {
 		var err error
 		if size, err = b.logSize(ctx, attempt); err != nil && !client.Refused(err) {
 			return false, err
@@ -70,7 +70,8 @@ func (b *build) withholdOutput(ctx context.Context, attempt uint32) (bool, error
 func (b *build) maySend(attempt uint32, hasOutput bool) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.output[attempt] == outputWithheld {
+	// The result of a lost attempt may still arrive, and count.
+	if b.output[attempt] == outputWithheld && !(isFinished(b.job) && mayHaveResult(b.job, attempt)) {
 		return false
 	}
 	if hasOutput {

@@ -38,12 +38,13 @@ func (o *submission) Call(c *vat.Call) vat.Work {
 }
 
 func (o *submission) submitForTicket(ctx context.Context, d *jobRequest) (vat.Payload, error) {
+	o.session.gateway.leaseTimes.addConn(o.session.conn, d.pool)
 	b, err := o.account.submitOrResume(ctx, d)
 	if err != nil {
 		return vat.Payload{}, o.session.handleClusterError(err)
 	}
 	o.session.log.Debug("job submitted", "job", b.id, "pool", d.pool)
-	return objectPayload(&ticket{o.session, b}), nil
+	return objectPayload(&ticket{session: o.session, account: o.account.retain(), request: d, build: b}), nil
 }
 
 // accountURI returns the capability for an account.
@@ -61,43 +62,11 @@ func objectPayload(o vat.Object) vat.Payload {
 	return vat.Payload{Pointers: 1, Objects: []vat.Object{o}, Fill: func(b capnp.Builder) { b.SetCapability(0, 0) }}
 }
 
-// ticket represents a job from the moment it is submitted.
-type ticket struct {
-	session *session
-	build   *build
-}
-
-// Released implements vat.Object.
-func (o *ticket) Released() { o.build.release(context.Cause(o.session.conn.Context())) }
-
-// Call implements vat.Object.
-func (o *ticket) Call(c *vat.Call) vat.Work {
-	switch {
-	case c.Interface != schema.Ticket:
-	case c.Method == schema.TicketJob:
-		return o.waitForAssignment
-	case c.Method == schema.TicketCancel:
-		return cancelWork(o.session, o.build)
-	}
-	return vat.NoMethod(c)
-}
-
-// waitForAssignment waits until a worker has the job.
-func (o *ticket) waitForAssignment(ctx context.Context) (vat.Payload, error) {
-	j, err := o.build.waitUntil(ctx, func(j *pb.Job) bool { return len(j.Attempts) > 0 })
-	if err != nil {
-		return vat.Payload{}, o.session.handleClusterError(err)
-	}
-	if len(j.Attempts) == 0 {
-		return vat.Payload{}, failureError(j)
-	}
-	o.build.retain()
-	return objectPayload(&job{session: o.session, build: o.build, log: newLog(o.build)}), nil
-}
+const cancelledByClient = "cancelled by the client"
 
 func cancelWork(s *session, b *build) vat.Work {
 	return func(ctx context.Context) (vat.Payload, error) {
-		return vat.Payload{}, s.handleClusterError(b.cancelJob(ctx, "cancelled by the client"))
+		return vat.Payload{}, s.handleClusterError(b.cancelJob(ctx, cancelledByClient))
 	}
 }
 
@@ -132,6 +101,7 @@ func (o *job) Call(c *vat.Call) vat.Work {
 	switch {
 	case c.Interface != schema.Job:
 	case c.Method == schema.JobLog:
+		o.build.hasLogReader.Store(true)
 		start := int64(c.Params.Uint64(0))
 		return func(ctx context.Context) (vat.Payload, error) { return o.readLog(ctx, start) }
 	case c.Method == schema.JobResult:
@@ -160,6 +130,9 @@ func (o *job) waitForResult(ctx context.Context) (vat.Payload, error) {
 	}
 	if j.Outcome.GetKind() != pb.OutcomeKind_OUTCOME_SUCCEEDED {
 		return vat.Payload{}, failureError(j)
+	}
+	if err := o.build.awaitWholeLog(ctx, latestAttempt(j)); err != nil {
+		return vat.Payload{}, o.session.handleClusterError(err)
 	}
 	output := ""
 	if !o.build.hideOutput {

@@ -11,8 +11,10 @@ import (
 	"sync"
 	"time"
 
+	"golang.org/x/sync/semaphore"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/weirbuild/weir/internal/gatewayjob"
 	"github.com/weirbuild/weir/proto/capability"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/jobkind"
@@ -21,7 +23,7 @@ import (
 	"github.com/weirbuild/weir/proto/seal"
 )
 
-// digest identifies a job by its client, pool and spec.
+// digest identifies a job by its client, pool, spec and secrets.
 type digest [sha256.Size]byte
 
 // maxSpecBytes is the size of the largest spec that the cluster accepts.
@@ -36,7 +38,7 @@ func (a *account) submitOrResume(ctx context.Context, d *jobRequest) (*build, er
 	if err := a.applyPoolSettings(ctx, d); err != nil {
 		return nil, err
 	}
-	of, size, err := a.digestJob(d.pool, d.spec)
+	of, size, err := a.digestJob(d)
 	if err != nil {
 		return nil, err
 	}
@@ -50,14 +52,12 @@ func (a *account) submitOrResume(ctx context.Context, d *jobRequest) (*build, er
 	if b := a.gateway.adoptOrphan(of); b != nil {
 		return b, nil
 	}
-	id, err := a.takeEarlierJob(ctx, d.pool, of)
-	if id == 0 && err == nil {
-		id, err = a.submitWithRequestKey(ctx, d, of)
-	}
+	claim := newClaim(of)
+	id, err := a.submitWithRequestKey(ctx, d, of, claim)
 	if err != nil {
 		return nil, err
 	}
-	return a.watchJob(id, d, of), nil
+	return a.watchJob(id, d, of, claim), nil
 }
 
 // omitUnsupportedOptions clears the Pull and BuildKit options if the cluster is too old to pass
@@ -83,19 +83,23 @@ func (a *account) omitUnsupportedOptions(ctx context.Context, spec *pb.JobSpec) 
 }
 
 // digestJob returns the job's digest and the size of its spec.
-func (a *account) digestJob(pool string, spec *pb.JobSpec) (of digest, size int, err error) {
-	text, err := proto.MarshalOptions{Deterministic: true}.Marshal(seal.WithoutBox(spec))
+func (a *account) digestJob(d *jobRequest) (of digest, size int, err error) {
+	spec, err := proto.MarshalOptions{Deterministic: true}.Marshal(seal.WithoutBox(d.spec))
 	if err != nil {
 		return of, 0, fmt.Errorf("encode the job's spec: %w", err)
 	}
-	return sha256.Sum256(fmt.Appendf(nil, "%s\n%s\n%s", a.credential.Token().Hash(), pool, text)), len(text), nil
+	text := fmt.Appendf(nil, "%s\n%s\n%s", a.credential.Token().Hash(), d.pool, spec)
+	if len(d.secrets) > 0 { // The gateway's key keeps the nodes from guessing secrets by the digest.
+		text = append(text, a.gateway.Key.DeriveSecret(fmt.Sprintf("secrets %q", d.secrets))...)
+	}
+	return sha256.Sum256(text), len(spec), nil
 }
 
 // submitWithRequestKey submits a job under a request key derived from its digest, this gateway's
 // instance and a sequence number. A gateway that has just started does not know how many identical
 // jobs there were in the last hour, so it tries successive numbers until it finds an unfinished job or
 // creates a new one.
-func (a *account) submitWithRequestKey(ctx context.Context, d *jobRequest, of digest) (uint64, error) {
+func (a *account) submitWithRequestKey(ctx context.Context, d *jobRequest, of digest, claim *pb.JobClaim) (uint64, error) {
 	// If the key finds a job that was submitted after this time, this very call created the job and
 	// its first response was lost. One second is subtracted because the cluster's clock may be
 	// slightly behind.
@@ -103,11 +107,14 @@ func (a *account) submitWithRequestKey(ctx context.Context, d *jobRequest, of di
 	for {
 		n := a.gateway.duplicates.next(of)
 		key := sha256.Sum256(fmt.Appendf(nil, "%x %q %d", of, a.gateway.Instance, n))
-		reply, err := a.client.Submit(ctx, &pb.SubmitRequest{Pool: d.pool, Spec: d.spec, Key: &pb.RequestKey{
-			Id: "ocluster-" + hex.EncodeToString(key[:]), CreatedMs: time.Now().UnixMilli(),
+		reply, err := a.client.Submit(ctx, &pb.SubmitRequest{Pool: d.pool, Spec: d.spec, Claim: claim, Key: &pb.RequestKey{
+			Id: gatewayjob.KeyPrefix + hex.EncodeToString(key[:]), CreatedMs: time.Now().UnixMilli(),
 		}})
-		if err != nil || !reply.Repeat {
+		if err != nil || !reply.Repeat || reply.Claim == pb.ClaimResult_CLAIM_RESULT_GRANTED {
 			return reply.GetJob(), err
+		}
+		if reply.Claim == pb.ClaimResult_CLAIM_RESULT_HELD_BY_OTHER {
+			continue
 		}
 		j, err := a.client.Jobs().GetJob(ctx, &pb.GetJobRequest{Id: reply.Job})
 		if why := client.Reason(err); why == reason.NotFound || why == reason.Expired { // finished and no longer retained
@@ -187,7 +194,7 @@ func (a *account) checkSealKey(pool, recipient string) error {
 
 // poolCache caches pool settings briefly, so that a submit needs only one call.
 type poolCache struct {
-	mu    sync.Mutex
+	lock  *semaphore.Weighted // also held during a read, so that a burst of submits makes only one
 	known map[string]poolSettings
 }
 
@@ -198,22 +205,23 @@ type poolSettings struct {
 
 const poolCacheTTL = 30 * time.Second
 
+func newPoolCache() poolCache {
+	return poolCache{lock: semaphore.NewWeighted(1), known: map[string]poolSettings{}}
+}
+
 func (c *poolCache) get(ctx context.Context, a *account, pool string) (*pb.PoolConfig, error) {
-	c.mu.Lock()
-	s, ok := c.known[pool]
-	c.mu.Unlock()
-	if ok && time.Since(s.readAt) < poolCacheTTL {
+	if err := c.lock.Acquire(ctx, 1); err != nil {
+		return nil, context.Cause(ctx)
+	}
+	defer c.lock.Release(1)
+	if s, ok := c.known[pool]; ok && time.Since(s.readAt) < poolCacheTTL {
 		return s.PoolConfig, nil
 	}
 	p, err := a.client.Admin().GetPool(ctx, &pb.GetPoolRequest{Name: pool})
 	if err != nil {
 		return nil, err
 	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.known == nil {
-		c.known = map[string]poolSettings{}
-	}
+	a.gateway.leaseTimes.recordPool(p)
 	c.known[pool] = poolSettings{p.Config, time.Now()}
 	return p.Config, nil
 }

@@ -31,6 +31,7 @@ type Key struct {
 	certificate tls.Certificate
 	digest      string
 	fileHash    [sha256.Size]byte // hash of the key file, from which OCluster derives its service ids
+	keyHash     [sha256.Size]byte // hash of the private key, whatever the white space in its file
 }
 
 // Load reads a key, or generates one if the file does not exist.
@@ -84,7 +85,7 @@ func parseKey(text []byte) (Key, error) {
 	if !ok {
 		return Key{}, errors.New("a key of this kind cannot sign")
 	}
-	k := Key{fileHash: sha256.Sum256(text)}
+	k := Key{fileHash: sha256.Sum256(text), keyHash: sha256.Sum256(block.Bytes)}
 	if k.certificate, err = selfSignedCertificate(signer); err != nil {
 		return Key{}, err
 	}
@@ -126,6 +127,13 @@ func (k Key) ServiceID(name string) string {
 	mac := hmac.New(sha256.New, k.fileHash[:])
 	mac.Write([]byte(name))
 	return string(mac.Sum(nil))
+}
+
+// DeriveSecret returns 32 bytes that depend only on the private key and the purpose.
+func (k Key) DeriveSecret(purpose string) []byte {
+	mac := hmac.New(sha256.New, k.keyHash[:])
+	mac.Write([]byte(purpose))
+	return mac.Sum(nil)
 }
 
 // ServerTLS returns the TLS configuration for a server with this key. It requests no client certificate,

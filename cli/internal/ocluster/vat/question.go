@@ -120,6 +120,9 @@ func (c *Conn) Bootstrap(id string) *Question {
 // Ask calls a method without waiting for the answer. The caller must close the question.
 func (r *Ref) Ask(of uint64, method uint16, p Payload) *Question {
 	return r.conn.sendQuestion(func(q *Question) *capnp.Writer {
+		if r.released { // the peer would end the connection
+			return nil
+		}
 		ids := make([]uint32, len(p.Objects))
 		for i, o := range p.Objects {
 			h := r.conn.pinObject(o)
@@ -146,8 +149,13 @@ func (c *Conn) sendQuestion(write func(*Question) *capnp.Writer) *Question {
 		c.used = true
 		for q.id = 0; c.questions[q.id] != nil; q.id++ {
 		}
+		message := write(q)
+		if message == nil {
+			q.setResult(nil, errors.New("the object was released"))
+			return
+		}
 		c.questions[q.id] = q
-		c.send(write(q))
+		c.send(message)
 	})
 	if !sent {
 		q.setResult(nil, ErrLost)

@@ -18,6 +18,7 @@ type sender struct {
 	queue   [][]byte
 	unsent  int // bytes
 	closing bool
+	silence time.Duration // see Conn.TolerateSilence
 }
 
 func newSender() *sender { return &sender{wake: make(chan struct{}, 1)} }
@@ -78,7 +79,7 @@ func (s *sender) writeMessage(w *bufio.Writer, socket net.Conn, m []byte) error 
 	s.mu.Lock()
 	s.unsent -= len(m)
 	if !s.closing {
-		_ = socket.SetWriteDeadline(time.Now().Add(writeTimeout)) // if this fails, so does the write
+		_ = socket.SetWriteDeadline(time.Now().Add(writeTimeout + s.silence)) // if this fails, so does the write
 	}
 	s.mu.Unlock()
 	_, err := w.Write(m)

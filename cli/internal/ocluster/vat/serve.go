@@ -16,12 +16,9 @@ const (
 	maxConns         = 4096
 )
 
-// keepAlive detects a dead peer within half a minute, sooner than the peer detects a dead server.
-var keepAlive = net.KeepAliveConfig{Enable: true, Idle: 15 * time.Second, Interval: 5 * time.Second, Count: 3}
-
 // Listen returns a listener for Serve.
 func Listen(address string) (net.Listener, error) {
-	config := net.ListenConfig{KeepAliveConfig: keepAlive}
+	config := net.ListenConfig{KeepAliveConfig: keepAliveFor(0)}
 	return config.Listen(context.Background(), "tcp", address)
 }
 
