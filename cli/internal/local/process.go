@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"runtime"
 	"syscall"
 	"time"
@@ -117,4 +118,20 @@ func (p *Process) stopWorker() error {
 	case <-time.After(drainTimeout):
 		return p.Stop()
 	}
+}
+
+// StartProgram starts another program that belongs to the cluster, such as a gateway. Close stops it with the workers.
+func (c *Cluster) StartProgram(name string, argv ...string) (*Process, error) {
+	dir := filepath.Join(c.Dir, name)
+	if err := os.MkdirAll(dir, 0o700); err != nil {
+		return nil, fmt.Errorf("start %s: %w", name, err)
+	}
+	p, err := startProcess(name, filepath.Join(dir, "log"), argv[0], nil, argv[1:]...)
+	if err != nil {
+		return nil, err
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.workers = append(c.workers, p)
+	return p, nil
 }

@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math/rand/v2"
 	"net"
 	"path/filepath"
 	"strconv"
@@ -49,6 +50,7 @@ type fixture struct {
 
 	// These apply to gateways and OCluster workers that start later.
 	instance string
+	proxy    string
 	failLost bool
 	oldSlots uint32
 }
@@ -99,10 +101,11 @@ func (w *fixture) must(err error) {
 func (w *fixture) startGateway(l net.Listener) {
 	log := hclog.New(&hclog.LoggerOptions{Output: w.t.Output(), Level: hclog.Debug})
 	workers := bridge.New(bridge.Config{
-		Home: w.cluster.Admin, Key: w.key, StateDir: w.state, Kinds: []string{"docker", "obuilder", "custom:solve"}, Logger: log.Named("workers"),
+		Home: w.cluster.Admin, Key: w.key, HTTPProxy: w.proxy, StateDir: w.state,
+		Kinds: []string{"docker", "obuilder", "custom:solve"}, Logger: log.Named("workers"),
 	})
 	g := gateway.New(gateway.Config{Workers: workers.Serve, Home: w.cluster.Admin, Key: w.key, Advertise: w.address, TimeLimit: time.Hour, Logger: log,
-		Instance: w.instance, FailLostBuilds: w.failLost,
+		Instance: w.instance, HTTPProxy: w.proxy, FailLostBuilds: w.failLost,
 		Show: func(out io.Writer, v *pb.PoolView) error {
 			_, err := fmt.Fprintln(out, "pool", v.Pool.Name)
 			return err
@@ -129,10 +132,13 @@ func (w *fixture) restartGateway() {
 }
 
 // startWorker starts a worker that does what a job's text says; see runner.Run.
-func (w *fixture) startWorker(with capability.Capability, slots int) {
+func (w *fixture) startWorker(with capability.Capability, slots int, more ...func(*workerd.Config)) {
 	cfg := workerd.Default()
 	cfg.Connect, cfg.Name, cfg.Pool, cfg.Slots, cfg.StateDir = with.Reveal(), "w1", "p", slots, filepath.Join(w.t.TempDir(), "w1")
 	cfg.JobUser, cfg.MetricsListen = "nobody", ""
+	for _, change := range more {
+		change(&cfg)
+	}
 	w.must(cfg.Complete())
 	daemon, err := workerd.Open(cfg, func(workerd.Env) (map[string]executor.Executor, error) {
 		return map[string]executor.Executor{"docker": runner{w}, "obuilder": runner{w}, "custom:solve": runner{w}}, nil
@@ -145,7 +151,7 @@ func (w *fixture) startWorker(with capability.Capability, slots int) {
 
 type runner struct{ w *fixture }
 
-// Run does what the job's text says: ok OUTPUT, fail, lines N, or wait NAME.
+// Run does what the job's text says: ok OUTPUT, fail, noise OUTPUT, lines N, or wait NAME.
 func (r runner) Run(ctx context.Context, t executor.Task, out io.Writer) (*pb.Outcome, error) {
 	r.w.tasks <- t
 	text := t.Spec.GetDocker().GetContents() + t.Spec.GetObuilder().GetSpec() + string(t.Spec.GetCustom().GetKind())
@@ -160,6 +166,11 @@ func (r runner) Run(ctx context.Context, t executor.Task, out io.Writer) (*pb.Ou
 		}
 	case "long":
 		return executor.WithOutput(executor.Succeeded("", nil), strings.Repeat("long ", 100_000)), nil
+	case "noise":
+		if _, err := io.CopyN(out, rand.NewChaCha8([32]byte{}), noiseBytes); err != nil {
+			return nil, err
+		}
+		fmt.Fprintln(out)
 	case "lines":
 		n, _ := strconv.Atoi(rest)
 		for i := range n {

@@ -9,6 +9,10 @@ import (
 	"strings"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/common/expfmt"
+
+	"github.com/weirbuild/weir/internal/logqueue"
 	"github.com/weirbuild/weir/internal/retry"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
@@ -102,8 +106,10 @@ func (g *Gateway) answerHealthCheck(conn net.Conn) {
 	case err != nil:
 		code, text = http.StatusBadRequest, "this is not an HTTP request\n"
 	case req.URL.Path == "/healthz":
+	case req.URL.Path == "/metrics":
+		text = formatMetrics()
 	case req.URL.Path != "/readyz":
-		code, text = http.StatusNotFound, "a gateway has only /healthz and /readyz\n"
+		code, text = http.StatusNotFound, "a gateway has only /healthz, /readyz and /metrics\n"
 	case !g.isReady():
 		code, text = http.StatusServiceUnavailable, "the gateway cannot reach the cluster's leader\n"
 	}
@@ -115,4 +121,15 @@ func (g *Gateway) answerHealthCheck(conn net.Conn) {
 	if reply.Write(out) == nil {
 		_ = out.Flush() // the check then fails by itself
 	}
+}
+
+func formatMetrics() string {
+	registry := prometheus.NewRegistry()
+	registry.MustRegister(logqueue.DroppedLines)
+	families, _ := registry.Gather() // a counter cannot fail
+	var text strings.Builder
+	for _, family := range families {
+		_, _ = expfmt.MetricFamilyToText(&text, family) // nor can a strings.Builder
+	}
+	return text.String()
 }

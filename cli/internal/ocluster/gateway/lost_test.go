@@ -126,8 +126,7 @@ func TestEqualJobsOfTwoGatewaysAreTwoJobs(t *testing.T) {
 	w := startFixture(t, 2)
 	first := w.dialSubmitter().submit("p", obuilderJob("wait gate"))
 	first.log(0)
-	w.instance = "second"
-	w.startGateway(w.listen())
+	w.startGateway(w.listen()) // even with the same host name and --listen
 	second := w.dialSubmitter().submit("p", obuilderJob("wait gate"))
 	second.log(0)
 	w.must(second.ticket.Ref(0).Call(t.Context(), schema.Ticket, schema.TicketCancel, vat.Payload{}, nil))

@@ -8,8 +8,11 @@ import (
 	"net"
 	"os"
 	"testing"
+	"time"
 
 	"github.com/weirbuild/weir/cli/internal/ocluster/vat"
+	"github.com/weirbuild/weir/internal/testenv"
+	"github.com/weirbuild/weir/proto/pb"
 )
 
 // OCluster's plugin resubmits a waiting job only if its call failed because the connection closed.
@@ -78,5 +81,44 @@ func TestClientResumesJobAfterNetworkFailure(t *testing.T) {
 	close(w.gate("1"))
 	if out := again.output(); out != "1" || len(w.tasks) != 1 {
 		t.Errorf("result %q after %d builds", out, len(w.tasks))
+	}
+}
+
+// keepAliveListener reports how long each change of a connection's settings lets its peer be silent.
+type keepAliveListener struct {
+	net.Listener
+	silences chan time.Duration
+}
+
+func (l keepAliveListener) Accept() (net.Conn, error) {
+	c, err := l.Listener.Accept()
+	return keepAliveConn{c, l.silences}, err
+}
+
+type keepAliveConn struct {
+	net.Conn
+	silences chan time.Duration
+}
+
+func (c keepAliveConn) SetKeepAliveConfig(k net.KeepAliveConfig) error {
+	err := c.Conn.(*net.TCPConn).SetKeepAliveConfig(k)
+	if err == nil {
+		c.silences <- time.Duration(k.Count-1) * k.Interval // the silence may begin just before the first probe
+	}
+	return err
+}
+
+func TestKeepAliveOutlastsTheLeaseTime(t *testing.T) {
+	w := startFixture(t, 1)
+	silences := make(chan time.Duration, 10)
+	w.startGateway(keepAliveListener{w.listen(), silences})
+	w.startOClusterWorker(w.createOClusterPool(), "o1")
+	if got := testenv.Receive(t, silences); got < leaseMs*time.Millisecond {
+		t.Errorf("a worker may be silent for %v", got)
+	}
+	w.cluster.NewPool("patient", &pb.PoolConfig{LeaseTtlMs: time.Hour.Milliseconds()})
+	w.dialSubmitter().enqueue("patient", obuilderJob("x"))
+	if got := testenv.Receive(t, silences); got < time.Hour {
+		t.Errorf("a client may be silent for %v", got)
 	}
 }
