@@ -108,7 +108,7 @@ simulate: ## SEEDS (100) histories of a cluster on a fake clock, from SEED (1); 
 	@$(GO) test -C scheduler/clustersim -vet=off -count=1 -timeout 0 -run Histories -seed $(SEED) -seeds $(SEEDS) -late $(LATE) -logs '$(CURDIR)/bin/simulation'
 
 FAULTS ?= 100
-SITES  ?= 3 2+2+1 1+1+1 crowd
+SITES  ?= 3 2+2+1 1+1+1 crowd gateways
 chaos: ## as root: FAULTS (100) faults, or FOR=2h, in the order of SEED (1), for each layout in SITES
 	for sites in $(SITES); do \
 	  WEIR_NO_SKIP=1 $(GO) test -v -count=1 -timeout 0 ./cli/e2e/chaostest -run Chaos -sites $$sites -faults $(FAULTS) -seed $(SEED) $(if $(FOR),-for $(FOR)) || exit 1; done
@@ -152,6 +152,7 @@ bench: build ## measure everything against its limit; takes about an hour
 	@$(GO) test -run '^$$' -bench RecordOfSources -benchtime 9x ./workerd/internal/kind/command
 	@$(GO) test -run '^$$' -bench . -benchtime 1x ./cli/internal/web
 	@$(GO) test -run '^$$' -bench . -benchtime 1x -timeout 30m ./cli/e2e/streamtest
+	@$(GO) test -run '^$$' -bench GatewaySmallJobs -benchtime 10x ./cli/e2e/processtest
 	@$(GO) test -count=1 -parallel 1 -run 'LostQuorum|FullDisk' ./cli/e2e/processtest -timed
 	@WEIR_TEST_RELEASE=1 $(GO) test -count=1 -v -run ReportsDoNotDelayCommits ./scheduler/clustertest -timed
 

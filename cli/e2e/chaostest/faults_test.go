@@ -99,6 +99,7 @@ type injection struct {
 	leader, follower *local.Node
 	node             *local.Node // either leader or follower
 	worker           string
+	gateway          string
 	length           time.Duration
 
 	site, otherSite, thirdSite string // site is the site of the field node
@@ -111,6 +112,9 @@ func (w *world) newInjection(v *verdict, r *rand.Rand) injection {
 	w.Must(err)
 	s.follower = w.Nodes[(slices.Index(w.Nodes, s.leader)+1+r.IntN(len(nodes)-1))%len(nodes)]
 	s.node = []*local.Node{s.leader, s.follower}[r.IntN(2)]
+	if hasGateways() {
+		s.gateway = w.findBusierGateway()
+	}
 	if isAcrossSites() {
 		s.site = siteOf[s.node.Name]
 		others, first := slices.DeleteFunc(slices.Clone(sites), func(site string) bool { return site == s.site }), r.IntN(2)
@@ -123,6 +127,9 @@ func (s injection) String() string {
 	text := fmt.Sprintf("leader %s, follower %s, node %s, worker %s, %v", s.leader.Name, s.follower.Name, s.node.Name, s.worker, s.length)
 	if isAcrossSites() {
 		text += fmt.Sprintf(", site %s, other site %s", s.site, s.otherSite)
+	}
+	if hasGateways() {
+		text += ", gateway " + s.gateway
 	}
 	return text
 }

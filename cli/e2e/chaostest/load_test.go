@@ -103,6 +103,9 @@ func (w *world) startLoad() *load {
 	}
 	l.startStreams(running)
 	w.t.Cleanup(l.stopAndWait)
+	if hasGateways() {
+		l.startGateways(running)
+	}
 	return l
 }
 

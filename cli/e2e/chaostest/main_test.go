@@ -25,7 +25,7 @@ var (
 	duration   = flag.Duration("for", 0, "inject faults for this `time`, whatever -faults says")
 	buildTo    = flag.String("build", "", "only build the programs, into this `directory`")
 	seed       = flag.Uint64("seed", 1, "decides the faults, their order and their length")
-	layout     = flag.String("sites", "3", "`nodes` in each site: 3 for one site, or three numbers such as 2+2+1; or crowd")
+	layout     = flag.String("sites", "3", "`nodes` in each site: 3 for one site, or three numbers such as 2+2+1; crowd; or gateways")
 	only       = flag.String("only", "", "inject only faults whose names match this `regexp`")
 )
 
@@ -39,7 +39,7 @@ func isShortRun() bool {
 
 // hasMoreFaults reports whether the run includes moreFaults, and so needs loop disks, adjustable
 // clocks, a bucket and the released binary.
-func hasMoreFaults() bool { return !isShortRun() && !isAcrossSites() && !isCrowded() }
+func hasMoreFaults() bool { return !isShortRun() && !isAcrossSites() && !isCrowded() && !hasGateways() }
 
 func TestMain(m *testing.M) {
 	flag.Parse()
@@ -119,6 +119,8 @@ func TestChaos(t *testing.T) {
 		kinds = slices.Clone(siteFaults)
 	} else if isCrowded() {
 		kinds = crowdFaults()
+	} else if hasGateways() {
+		kinds = gatewayFaults()
 	} else if hasMoreFaults() {
 		first, kinds = upgradeSteps(order), append(kinds, moreFaults...)
 	}
@@ -152,6 +154,9 @@ func TestChaos(t *testing.T) {
 			v.outage, v.outageAfter = outage, f.name
 		}
 		w.waitUntilHealthy()
+		if hasGateways() {
+			w.waitForGatewayBuilds()
+		}
 		v.healed++
 		l.storesFiles.Store(v.healed >= len(first))
 	}

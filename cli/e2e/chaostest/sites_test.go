@@ -41,12 +41,16 @@ func placeHosts(layout string) error {
 		placeCrowdedHosts()
 		return nil
 	}
+	if hasGateways() {
+		placeGatewayHosts()
+		return nil
+	}
 	counts := strings.Split(layout, "+")
 	nodes, workers = nil, nil
 	for i, text := range counts {
 		count, _ := strconv.Atoi(text) // invalid text gives 0, which is refused below
 		if len(counts) != len(sites) || count < 1 || count > 3 {
-			return fmt.Errorf("-sites %s: give 3 for one site, crowd, or one to three nodes for each of three sites, such as 2+2+1", layout)
+			return fmt.Errorf("-sites %s: give 3 for one site, crowd, gateways, or one to three nodes for each of three sites, such as 2+2+1", layout)
 		}
 		for range count {
 			node := fmt.Sprint("n", len(nodes)+1)

@@ -107,6 +107,13 @@ func (v *verdict) checkAll() {
 		row(cacheLost, v.counts[cacheLost])
 		row(zoneOutvotes, v.counts[zoneOutvotes])
 	}
+	if hasGateways() {
+		v.checkGatewayBuilds()
+		row("OCluster builds", len(v.w.gateways.builds))
+		for _, promise := range []string{gatewayFailed, gatewayRepeated, gatewayShortLog} {
+			row(promise, v.counts[promise])
+		}
+	}
 	row("other failures", v.w.failures.Load())
 	row("longest time without service after a fault", fmt.Sprintf("%v (%s)", v.outage.Round(time.Millisecond), v.outageAfter))
 }
