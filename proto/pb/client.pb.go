@@ -194,6 +194,7 @@ type JobClaim struct {
 	// Equal for equal submissions, one of which may adopt the job if the claim lapses. 0: none may,
 	// because the client is told that the job has started.
 	Fingerprint   uint64 `protobuf:"fixed64,3,opt,name=fingerprint,proto3" json:"fingerprint,omitempty"`
+	Gateway       uint64 `protobuf:"fixed64,4,opt,name=gateway,proto3" json:"gateway,omitempty"` // only in a SubmitRequest: random for each start of a gateway
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -245,6 +246,13 @@ func (x *JobClaim) GetHolder() uint64 {
 func (x *JobClaim) GetFingerprint() uint64 {
 	if x != nil {
 		return x.Fingerprint
+	}
+	return 0
+}
+
+func (x *JobClaim) GetGateway() uint64 {
+	if x != nil {
+		return x.Gateway
 	}
 	return 0
 }
@@ -1356,11 +1364,12 @@ const file_weir_v1_client_proto_rawDesc = "" +
 	"\x05about\x18\x06 \x01(\v2\x11.weir.v1.JobAboutR\x05about\x12%\n" +
 	"\x0eupload_details\x18\a \x01(\tR\ruploadDetails\x12+\n" +
 	"\x11explicit_priority\x18\b \x01(\bR\x10explicitPriority\x12'\n" +
-	"\x05claim\x18\t \x01(\v2\x11.weir.v1.JobClaimR\x05claim\"V\n" +
+	"\x05claim\x18\t \x01(\v2\x11.weir.v1.JobClaimR\x05claim\"p\n" +
 	"\bJobClaim\x12\x10\n" +
 	"\x03job\x18\x01 \x01(\x04R\x03job\x12\x16\n" +
 	"\x06holder\x18\x02 \x01(\x06R\x06holder\x12 \n" +
-	"\vfingerprint\x18\x03 \x01(\x06R\vfingerprint\"\xcf\x01\n" +
+	"\vfingerprint\x18\x03 \x01(\x06R\vfingerprint\x12\x18\n" +
+	"\agateway\x18\x04 \x01(\x06R\agateway\"\xcf\x01\n" +
 	"\vSubmitReply\x12\x10\n" +
 	"\x03seq\x18\x01 \x01(\x04R\x03seq\x12\x10\n" +
 	"\x03job\x18\x02 \x01(\x04R\x03job\x12\x16\n" +

@@ -17,6 +17,7 @@ type claimTable struct {
 	mu          sync.Mutex
 	byJob       map[fsm.JobID]*claim
 	unannounced map[uint64]map[fsm.JobID]struct{} // by fingerprint: jobs whose clients still wait for their start
+	waived      map[fsm.JobID]bool                // see waiveClaim
 	prunedAt    time.Time
 }
 
@@ -24,19 +25,24 @@ type claimTable struct {
 type claim struct {
 	holder       uint64
 	fingerprint  uint64
+	submittedBy  uint64 // the gateway, until the first renewal
 	renewedAt    time.Time
 	endedAttempt fsm.AttemptNo // the latest attempt that had ended at renewedAt
 	hasLostWatch bool
 }
 
 func newClaimTable(isWatched func(fsm.JobID) bool) *claimTable {
-	return &claimTable{isWatched: isWatched, byJob: map[fsm.JobID]*claim{}, unannounced: map[uint64]map[fsm.JobID]struct{}{}}
+	return &claimTable{
+		isWatched: isWatched, waived: map[fsm.JobID]bool{},
+		byJob: map[fsm.JobID]*claim{}, unannounced: map[uint64]map[fsm.JobID]struct{}{},
+	}
 }
 
 func (t *claimTable) forgetAll() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	clear(t.byJob)
+	clear(t.waived)
 	clear(t.unannounced)
 }
 
@@ -49,7 +55,9 @@ func (t *claimTable) hasLapsed(id fsm.JobID, c *claim) bool {
 func (t *claimTable) assignJob(j *fsm.Job, to *pb.JobClaim) {
 	t.pruneClaims()
 	t.markAnnounced(j.ID)
-	t.byJob[j.ID] = &claim{holder: to.Holder, fingerprint: to.Fingerprint, renewedAt: time.Now(), endedAttempt: lastEndedAttempt(j)}
+	t.byJob[j.ID] = &claim{
+		holder: to.Holder, fingerprint: to.Fingerprint, submittedBy: to.Gateway, renewedAt: time.Now(), endedAttempt: lastEndedAttempt(j),
+	}
 	if to.Fingerprint != 0 {
 		addToSet(t.unannounced, to.Fingerprint, j.ID)
 	}
@@ -90,6 +98,7 @@ func (t *claimTable) renewClaim(j *fsm.Job, by *pb.JobClaim) bool {
 		return false
 	}
 	c.renewedAt, c.endedAttempt = time.Now(), lastEndedAttempt(j)
+	c.submittedBy = 0
 	if by.Fingerprint == 0 { // This is never undone, because renewals may overtake each other.
 		t.markAnnounced(j.ID)
 	}
@@ -126,7 +135,9 @@ func (t *claimTable) adoptJob(by *pb.JobClaim, grace time.Duration, find func(fs
 		if c.holder == by.Holder && find(id) != nil {
 			return id
 		}
-		if !t.hasLapsed(id, c) || time.Since(c.renewedAt) > grace || (oldest != nil && oldest.ID < id) {
+		// A gateway that dies just after its submit has no watch whose end would show that.
+		isUnconfirmed := c.submittedBy != 0 && c.submittedBy != by.Gateway && !t.isWatched(id)
+		if !(isUnconfirmed || t.hasLapsed(id, c)) || time.Since(c.renewedAt) > grace || (oldest != nil && oldest.ID < id) {
 			continue
 		}
 		if j := find(id); j != nil && canServeClient(j) {
@@ -159,11 +170,22 @@ func (t *claimTable) noteLostWatch(id fsm.JobID) {
 	}
 }
 
+// waiveClaim lets a job start without a claim, after this node has ended its watch. The jobs of a removed
+// client go on, although their gateway can no longer renew them.
+func (t *claimTable) waiveClaim(id fsm.JobID) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.waived[id] = true
+}
+
 // isWanted reports whether a gateway still wants a job of this age. After a lost attempt that needs a
 // new renewal, because the attempt may have been lost together with the gateway.
 func (t *claimTable) isWanted(j *fsm.Job, age time.Duration) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	if t.waived[j.ID] {
+		return true
+	}
 	c := t.byJob[j.ID]
 	if c == nil { // The job or the term is new, or the gateway's release makes no claims.
 		return t.isWatched(j.ID) || (age < gatewayjob.ClaimTTL && len(j.Attempts) == 0)

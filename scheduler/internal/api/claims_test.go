@@ -59,3 +59,20 @@ func TestClaimMustBeRenewedAfterLostAttempt(t *testing.T) {
 		}
 	})
 }
+
+func TestClaimWithoutWatchOrRenewalPassesToAnotherGateway(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		claims, j := newClaimTable(func(fsm.JobID) bool { return false }), &fsm.Job{ID: 1}
+		adopt := func(holder, gateway uint64) bool {
+			return claims.adoptJob(&pb.JobClaim{Holder: holder, Fingerprint: 7, Gateway: gateway}, time.Minute, func(fsm.JobID) *fsm.Job { return j }) != 0
+		}
+		claims.claimSubmitted(j, &pb.JobClaim{Holder: 1, Fingerprint: 7, Gateway: 1})
+		if same, other := adopt(2, 1), adopt(3, 2); same || !other {
+			t.Errorf("adopted by the same gateway: %v, by another: %v", same, other)
+		}
+		claims.renewClaim(j, &pb.JobClaim{Holder: 3, Fingerprint: 7})
+		if adopt(4, 1) {
+			t.Error("adopted after a renewal")
+		}
+	})
+}

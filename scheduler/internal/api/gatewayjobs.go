@@ -57,7 +57,7 @@ func (s *Server) submitWithClaim(ctx context.Context, req *pb.SubmitRequest) (*p
 		s.markGatewayAway(adopted) // until the new holder watches it
 		return &pb.SubmitReply{Seq: req.Seq, Job: uint64(adopted), Repeat: true, Claim: pb.ClaimResult_CLAIM_RESULT_GRANTED}, nil
 	}
-	reply, err := s.proposeSubmit(ctx, req)
+	reply, err := s.proposeSubmit(context.WithoutCancel(ctx), req) // the job needs its claim even if the gateway dies now
 	if err != nil {
 		return nil, err
 	}

@@ -33,11 +33,15 @@ func (s *Server) Watch(req *pb.WatchRequest, stream grpc.ServerStreamingServer[p
 	w := s.watches.watchJob(fsm.JobID(req.Id))
 	err = s.streamJobEvents(ctx, w, req.CancelOnDisconnect, stream)
 	s.watches.forgetJob(w)
-	if err != nil && w.keeps && hasClientLeft(stream.Context()) {
+	switch {
+	case err == nil || !w.keeps:
+	case hasClientLeft(stream.Context()):
 		s.claims.noteLostWatch(w.id)
 		if !s.markGatewayAway(w.id) {
 			s.absences.markAwayFor(w.id, disconnectGraceOf(req))
 		}
+	case stream.Context().Err() != nil:
+		s.claims.waiveClaim(w.id)
 	}
 	return err
 }

@@ -20,8 +20,8 @@ var errJobGone = errors.New("the job was cancelled while the gateway could not r
 const renewalTimeout = 10 * time.Second
 
 // newClaim returns the claim for a new submission. Its numbers are odd, because 0 means "none".
-func newClaim(of digest) *pb.JobClaim {
-	return &pb.JobClaim{Holder: rand.Uint64() | 1, Fingerprint: binary.BigEndian.Uint64(of[:]) | 1}
+func (g *Gateway) newClaim(of digest) *pb.JobClaim {
+	return &pb.JobClaim{Holder: rand.Uint64() | 1, Fingerprint: binary.BigEndian.Uint64(of[:]) | 1, Gateway: g.bootID}
 }
 
 // renewClaims keeps telling the leader which jobs the account's clients still want, until ctx ends.

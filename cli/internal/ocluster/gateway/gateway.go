@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math/rand/v2"
 	"net"
 	"sync"
 	"sync/atomic"
@@ -52,6 +53,7 @@ type Gateway struct {
 	log       hclog.Logger
 	ctx       context.Context // ends with Run
 	startedAt time.Time
+	bootID    uint64         // random, and not 0
 	work      sync.WaitGroup // goroutines that watch jobs and read logs
 
 	leaseTimes *leaseTimes
@@ -69,7 +71,10 @@ const retryTimeout = 5 * time.Minute
 
 // New returns a gateway.
 func New(c Config) *Gateway {
-	return &Gateway{Config: c, log: c.Logger, leaseTimes: newLeaseTimes(), accounts: map[string]*account{}, orphans: map[digest][]*build{}}
+	return &Gateway{
+		Config: c, log: c.Logger, bootID: rand.Uint64() | 1, leaseTimes: newLeaseTimes(),
+		accounts: map[string]*account{}, orphans: map[digest][]*build{},
+	}
 }
 
 // Run serves the listener until ctx ends. Jobs then keep running for as long as the cluster waits for

@@ -52,7 +52,7 @@ func (a *account) submitOrResume(ctx context.Context, d *jobRequest) (*build, er
 	if b := a.gateway.adoptOrphan(of); b != nil {
 		return b, nil
 	}
-	claim := newClaim(of)
+	claim := a.gateway.newClaim(of)
 	id, err := a.submitWithRequestKey(ctx, d, of, claim)
 	if err != nil {
 		return nil, err

@@ -189,3 +189,19 @@ func TestWorkerReplacesOnlyASilentConnection(t *testing.T) {
 		})
 	}
 }
+
+func TestJobOfRemovedClientStartsWithoutRenewals(t *testing.T) {
+	t.Parallel()
+	w := startFixture(t, 1)
+	id := w.createOClusterPool()
+	s := w.dialSubmitter().submit("old", obuilderJob("x"))
+	first := w.startOClusterWorker(id, "o1")
+	first.pop(&hangingJob{})
+	s.log(0)
+	_, err := w.cluster.Client(w.cluster.Admin).Admin().RemoveClient(t.Context(), &pb.RemoveClientRequest{Name: "ci"})
+	w.must(err)
+	s.output()
+	first.hangUp()
+	w.startOClusterWorker(id, "o2").pop(&oclusterJob{output: "built"})
+	w.waitForJob("the result", func(j *pb.Job) bool { return j.Outcome.GetOutput() == "built" })
+}
