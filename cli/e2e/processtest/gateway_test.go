@@ -180,7 +180,8 @@ func BenchmarkGatewaySmallJobs(b *testing.B) {
 			if worker == "weir" {
 				testenv.NeedRoot(b)
 				spec = fmt.Sprintf(`((from %s/library/busybox) (shell /bin/sh -c) (run (shell "echo built")))`, enginetest.ServeBusybox(b))
-				roles[c.StartHostWorker(nil, "w1", c.Path("worker.cap"), "--allow-obuilder", "--obuilder-min-free", "0", "--slots", fmt.Sprint(slots))] = "worker"
+				p := c.StartHostWorker(nil, "w1", c.Path("worker.cap"), "--allow-obuilder", "--obuilder-min-free", "0", "--slots", fmt.Sprint(slots))
+				roles[p] = "worker"
 			} else {
 				oclustertest.NewPeer(b, c.ports[0], c.Path("worker.cap")).StartWorker("o1", slots, func(context.Context, string) {})
 			}

@@ -31,6 +31,7 @@ type Config struct {
 	IsLost       func(bundle string) bool
 
 	watchdogInterval time.Duration // default 1 s; tests use a shorter one
+
 	// AwaitsGateway reports whether a job must not start because its gateway is away. It must not
 	// block, and may be nil.
 	AwaitsGateway func(*fsm.Job) bool

@@ -203,5 +203,5 @@ func TestJobOfRemovedClientStartsWithoutRenewals(t *testing.T) {
 	s.output()
 	first.hangUp()
 	w.startOClusterWorker(id, "o2").pop(&oclusterJob{output: "built"})
-	w.waitForJob("the result", func(j *pb.Job) bool { return j.Outcome.GetOutput() == "built" })
+	w.cluster.Wait("the result", func() bool { return w.getJob(1).Outcome.GetOutput() == "built" })
 }
