@@ -5,6 +5,7 @@ package clustersim
 import (
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/weirbuild/weir/fsm"
@@ -15,6 +16,8 @@ import (
 // buildAccount is the account of all builds, kept outside the cluster.
 type buildAccount struct {
 	record *record
+	// isRestoring keeps new builds from hanging, since a restore loses the cancellations that would end them.
+	isRestoring atomic.Bool
 
 	mu      sync.Mutex
 	byLease map[uint64]*build

@@ -54,7 +54,7 @@ func (b builder) Run(ctx context.Context, task executor.Task, out io.Writer) (*p
 
 func (b builder) runCommand(ctx context.Context, task executor.Task, takes time.Duration, out io.Writer) (*pb.Outcome, error) {
 	argv := task.Spec.GetCommand().Argv
-	hangs := slices.Contains(argv, hangArgument) && b.account.findBuilder(task.Job) == nil
+	hangs := slices.Contains(argv, hangArgument) && b.account.findBuilder(task.Job) == nil && !b.account.isRestoring.Load()
 	if hangs {
 		takes = time.Hour
 	}

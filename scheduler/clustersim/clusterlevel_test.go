@@ -238,6 +238,7 @@ func (l *clusterLevel) inspectLeaders() {
 			l.w.report("unbounded", "the client stores %d bytes, and its limit is %d", stored, l.w.storageLimit)
 		}
 		l.inspectJobs(s)
+		l.cancelLateSubmits(s)
 		l.inspectStops(s)
 		l.inspectSessions(m.node().Status().Term)
 	}

@@ -5,7 +5,10 @@ package clustersim
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
+
+	"github.com/weirbuild/weir/fsm"
 )
 
 // handOverWithBadDisk breaks the leader's disk just as the leader hands over, without a write of its own.
@@ -50,6 +53,19 @@ func (l *clusterLevel) cancelAfterSubmit(j *job, delay time.Duration) {
 	j.onAcknowledged = func() { l.w.after(delay, func() { go l.requestCancellation(j.id) }) }
 	if j.id != 0 {
 		j.onAcknowledged()
+	}
+}
+
+// cancelLateSubmits cancels hanging builds whose submits were refused, and then arrived after all; see verifyJobs.
+// No client knows these jobs, so nothing else would end them.
+func (l *clusterLevel) cancelLateSubmits(state *fsm.State) {
+	for stored := range state.Leases(poolName) {
+		isLate := slices.ContainsFunc(l.jobs, func(j *job) bool {
+			return j.isRefused() && j.request.Key.Id == stored.RequestKey && slices.Contains(j.request.Spec.GetCommand().Argv, hangArgument)
+		})
+		if isLate && stored.Cancel == nil && !l.builds.isRestoring.Load() {
+			go l.requestCancellation(stored.ID)
+		}
 	}
 }
 

@@ -67,6 +67,7 @@ func (s *stage) restoreAndVerify(file []byte, d *dice) {
 	must(err)
 	newer := s.submitUnwatched(newHangingSpec(false))
 	s.awaitStart(newer)
+	l.builds.isRestoring.Store(true)
 	before := s.copyState()
 	running, err := before.Job(newer.id)
 	must(err)
