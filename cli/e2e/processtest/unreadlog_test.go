@@ -29,8 +29,8 @@ func TestUnreadLogStopsNeitherBuildsNorTheExit(t *testing.T) {
 
 	// The first node holds the data directory, so a second one must exit with an error.
 	node := w.Nodes[0]
-	second := exec.Command("sh", append(withUnreadLog[1:], w.program, "server", "--data-dir", node.Dir,
-		"--tls-dir", w.Path("tls/"+node.Name), "--listen", node.Address, "--bootstrap-expect", "1")...)
+	second := exec.Command("sh", append(withUnreadLog[1:], w.program, "server", "--data-dir", node.DataDir(),
+		"--tls-dir", node.TLSDir(), "--listen", node.Address, "--bootstrap-expect", "1")...)
 	if a := w.launch(second, "").wait(); a.Code <= 0 {
 		t.Errorf("the second node exits with %d", a.Code)
 	}
