@@ -66,7 +66,7 @@ func matchesEntries(ctx context.Context, dir, entries string) bool {
 	if err != nil {
 		return false
 	}
-	defer os.RemoveAll(scratch)
+	defer func() { _ = os.RemoveAll(scratch) }() // a leftover holds only an index
 	updateIndex := func(input string, args ...string) error {
 		cmd := gitcmd.New(ctx, dir, "-c", "core.ignoreStat=false", "-c", "core.splitIndex=false", "-c", "core.sparseCheckout=false",
 			"-c", "core.hooksPath="+scratch, "update-index")
