@@ -62,7 +62,7 @@ func sampleValue(m protoreflect.Message, f protoreflect.FieldDescriptor, pick in
 		return protoreflect.ValueOfUint32(7)
 	case protoreflect.Int32Kind:
 		return protoreflect.ValueOfInt32(7)
-	case protoreflect.Uint64Kind:
+	case protoreflect.Uint64Kind, protoreflect.Fixed64Kind:
 		return protoreflect.ValueOfUint64(7)
 	}
 	return protoreflect.ValueOfInt64(7)
