@@ -63,8 +63,9 @@ const (
 	OnlyReadsCaches
 	Donors
 	ImageLabels
+	Platform
 
-	// AllFeatures is the set of features that this program knows.
+	// AllFeatures is the set of features that this program knows, except those of PlatformFeature.
 	AllFeatures Features = 1<<iota - 1
 )
 
@@ -72,13 +73,15 @@ const (
 // announces no features is assumed to have all features of earlier levels, up to its own level.
 const announcingLevel = 10
 
-var features = []struct {
+type featureInfo struct {
 	feature Features
 	name    string // as sent in WorkerHello.features; must never change
 	level   uint32 // the feature level of the first release that has it
 	words   string // how messages to users refer to the feature
 	usedBy  func(*pb.JobSpec) bool
-}{
+}
+
+var features = append([]featureInfo{
 	{ConcurrencyKey, "concurrency", 4, "concurrency keys", func(s *pb.JobSpec) bool { return s.GetConcurrency() != nil }},
 	{Limits, "limits", 4, "--cpu, --memory or --pids", usesLimits},
 	{Pull, "pull", 10, "--pull", (*pb.JobSpec).GetPull},
@@ -123,7 +126,8 @@ var features = []struct {
 	{Donors, "donors", 18, "uploads that build on earlier ones", func(s *pb.JobSpec) bool { return len(s.GetLayers().GetDonors()) > 0 }},
 	{ImageLabels, "image-labels", 18, "--image-label", func(s *pb.JobSpec) bool { return len(s.GetDocker().GetImageLabels()) > 0 }},
 	{Reopen, "reopen", 13, "a shell where a finished job ran", func(s *pb.JobSpec) bool { return s.GetReopens() != 0 || s.GetKeptOn() != "" }},
-}
+	{Platform, "platform", platformLevel, "--platform without a Dockerfile", func(s *pb.JobSpec) bool { return s.GetPlatform() != "" }},
+}, listPlatformFeatures()...)
 
 func usesServiceOrder(s *pb.JobSpec) bool {
 	return slices.ContainsFunc(s.GetServices(), func(v *pb.Service) bool { return len(v.GetAfter()) > 0 })
@@ -263,6 +267,9 @@ func (set Features) Above(level uint32) Features {
 
 // String describes the features in the user's terms, such as flag names.
 func (set Features) String() string {
+	if set.Has(Platform) { // Whoever does not know the flag lacks every platform.
+		set &^= allPlatforms
+	}
 	var words []string
 	for _, f := range features {
 		if set.Has(f.feature) {
@@ -279,6 +286,9 @@ func (set Features) Remedy() string {
 	}
 	if set == Terminal {
 		return "run the command with --no-tty, or add a worker that has terminals"
+	}
+	if set != 0 && allPlatforms.Has(set) {
+		return "add a worker whose CPU and container runtime can run such programs"
 	}
 	return "upgrade the workers"
 }

@@ -130,3 +130,19 @@ func TestSupportedFeatures(t *testing.T) {
 		}
 	}
 }
+
+func TestJobNeedsWorkerThatRunsItsPlatform(t *testing.T) {
+	if AllFeatures&allPlatforms != 0 {
+		t.Fatal("the features have grown into the platforms' bits: make Features wider")
+	}
+	worker := Supported(&pb.WorkerHello{Features: (AllFeatures | PlatformFeature("linux/arm64")).Names()})
+	for _, name := range ContainerPlatforms() {
+		if fits := worker.Has(Required(&pb.JobSpec{Platform: name})); fits != (name == "linux/arm64") {
+			t.Errorf("an arm64 worker takes a job for %s: %v", name, fits)
+		}
+	}
+	dockerfile := &pb.JobSpec{Kind: &pb.JobSpec_Docker{Docker: &pb.DockerJob{Platform: "linux/arm/v7"}}}
+	if got := Required(dockerfile); got != 0 {
+		t.Errorf("a Dockerfile, which may be cross-built, requires %q", got)
+	}
+}

@@ -24,8 +24,9 @@ func IsWorkspaceHint(hint string) bool { return strings.HasPrefix(hint, workspac
 // own gets a hint made from its repository's address. A job with a workspace gets a hint that
 // identifies the workspace.
 func CacheHint(spec *pb.JobSpec) string {
-	if w := spec.GetWorkspace(); w != nil { // A workspace has a separate directory for each image and user.
-		return fmt.Sprintf("%s%.8x", workspaceHintPrefix, sha256.Sum256([]byte(w.Id+spec.GetSandbox().GetImage()+" "+spec.GetSandbox().GetUser())))
+	if w := spec.GetWorkspace(); w != nil { // A workspace has a separate directory for each image, user and platform.
+		place := spec.GetSandbox().GetImage() + " " + spec.GetSandbox().GetUser() + spec.GetPlatform()
+		return fmt.Sprintf("%s%.8x", workspaceHintPrefix, sha256.Sum256([]byte(w.Id+place)))
 	}
 	if spec.GetCacheHint() != "" || len(spec.GetCaches()) == 0 {
 		return spec.GetCacheHint()

@@ -609,8 +609,11 @@ type JobSpec struct {
 	AtMostOnce bool `protobuf:"varint,52,opt,name=at_most_once,json=atMostOnce,proto3" json:"at_most_once,omitempty"`
 	// The job gets copies of its caches, and its changes to them are discarded. From level 17.
 	OnlyReadsCaches bool `protobuf:"varint,53,opt,name=only_reads_caches,json=onlyReadsCaches,proto3" json:"only_reads_caches,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// The platform that a container or an OBuilder spec runs as, such as linux/arm/v7. Empty: the
+	// worker's. A Dockerfile has DockerJob.platform instead. From level 19.
+	Platform      string `protobuf:"bytes,54,opt,name=platform,proto3" json:"platform,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *JobSpec) Reset() {
@@ -945,6 +948,13 @@ func (x *JobSpec) GetOnlyReadsCaches() bool {
 		return x.OnlyReadsCaches
 	}
 	return false
+}
+
+func (x *JobSpec) GetPlatform() string {
+	if x != nil {
+		return x.Platform
+	}
+	return ""
 }
 
 type isJobSpec_Kind interface {
@@ -4914,7 +4924,7 @@ var File_weir_v1_job_proto protoreflect.FileDescriptor
 
 const file_weir_v1_job_proto_rawDesc = "" +
 	"\n" +
-	"\x11weir/v1/job.proto\x12\aweir.v1\x1a\x14weir/v1/bundle.proto\"\xfd\v\n" +
+	"\x11weir/v1/job.proto\x12\aweir.v1\x1a\x14weir/v1/bundle.proto\"\x99\f\n" +
 	"\aJobSpec\x12/\n" +
 	"\acommand\x18\x01 \x01(\v2\x13.weir.v1.CommandJobH\x00R\acommand\x122\n" +
 	"\bobuilder\x18\x02 \x01(\v2\x14.weir.v1.ObuilderJobH\x00R\bobuilder\x12/\n" +
@@ -4960,7 +4970,8 @@ const file_weir_v1_job_proto_rawDesc = "" +
 	"\aprepare\x183 \x01(\tR\aprepare\x12 \n" +
 	"\fat_most_once\x184 \x01(\bR\n" +
 	"atMostOnce\x12*\n" +
-	"\x11only_reads_caches\x185 \x01(\bR\x0fonlyReadsCachesB\x06\n" +
+	"\x11only_reads_caches\x185 \x01(\bR\x0fonlyReadsCaches\x12\x1a\n" +
+	"\bplatform\x186 \x01(\tR\bplatformB\x06\n" +
 	"\x04kind\"G\n" +
 	"\bTerminal\x12\x12\n" +
 	"\x04term\x18\x01 \x01(\tR\x04term\x12'\n" +

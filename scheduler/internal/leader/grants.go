@@ -142,8 +142,9 @@ func labelsOf(labels []*pb.Label) []fsm.Label {
 
 // supportsJob reports whether the session's worker has the features that a job requires. The planner
 // checks this too, but a worker may reconnect as an older release while a grant is in flight.
+// A current worker checks a job's platform itself.
 func (s *session) supportsJob(j *fsm.Job) bool {
-	return s.features == jobkind.AllFeatures || s.features.Has(jobkind.RequiredByBytes(j.Spec))
+	return s.features.Has(jobkind.AllFeatures) || s.features.Has(jobkind.RequiredByBytes(j.Spec))
 }
 
 // buildGrant returns what a worker needs to run an attempt. It shares the spec with the state.
