@@ -11,8 +11,8 @@ import (
 	"cmp"
 	"strings"
 
+	"github.com/weirbuild/weir/cli/internal/term"
 	"github.com/weirbuild/weir/cli/internal/ui"
-	"github.com/weirbuild/weir/cli/internal/web/term"
 )
 
 const (

@@ -9,8 +9,8 @@ import (
 	"io"
 	"strings"
 
+	"github.com/weirbuild/weir/cli/internal/term"
 	"github.com/weirbuild/weir/cli/internal/ui"
-	"github.com/weirbuild/weir/cli/internal/web/term"
 	"github.com/weirbuild/weir/proto/bundle"
 )
 

@@ -5,5 +5,5 @@
 // (pages/*.html) and work without scripts. The scripts in static/ refresh them and load long logs in parts.
 // Browsers load nothing from other sites.
 //
-// Package logview reads the logs, and package term renders their lines. Package signins makes the cookies.
+// Package logview reads the logs, and cli/internal/term renders their lines. Package signins makes the cookies.
 package web

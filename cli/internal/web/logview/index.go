@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/weirbuild/weir/cli/internal/failure"
-	"github.com/weirbuild/weir/cli/internal/web/term"
+	"github.com/weirbuild/weir/cli/internal/term"
 	"github.com/weirbuild/weir/proto/logtime"
 )
 

@@ -5,7 +5,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/weirbuild/weir/cli/internal/web/term"
+	"github.com/weirbuild/weir/cli/internal/term"
 	"github.com/weirbuild/weir/internal/lazyregexp"
 )
 
