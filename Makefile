@@ -1,6 +1,6 @@
 # weir: see `make help`.
 GO      ?= go
-TOOLS   := $(GO) tool -modfile=proto/tools.mod
+TOOLS   := $(GO) tool -modfile=.ci/tools/go.mod
 VERSION ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo dev)
 LDFLAGS := -X github.com/weirbuild/weir/cli.Version=$(VERSION) \
   $(shell TZ=UTC git log -1 --date=format-local:%Y-%m-%dT%H:%M:%SZ --format='-X github.com/weirbuild/weir/cli.Commit=%H -X github.com/weirbuild/weir/cli.Date=%cd' 2>/dev/null)
@@ -40,8 +40,8 @@ tag: ## commit and tag VERSION=1.2.0, before make release
 release: ## make everything that VERSION=1.2.0 is published as, in bin/release
 	@$(GO) run ./cli/release -version '$(VERSION)' -out bin/release
 
-bin/vet: .ci/vet/main.go proto/tools.mod
-	@$(GO) build -modfile=proto/tools.mod -o $@ $<
+bin/vet: .ci/vet/main.go .ci/tools/go.mod
+	@$(GO) build -modfile=.ci/tools/go.mod -o $@ $<
 
 SYSTEMS ?= windows/amd64 darwin/arm64
 platforms: bin/vet ## vet everything for other SYSTEMS (Windows and macOS); make release compiles for them

@@ -68,7 +68,7 @@ func (r Release) buildPackages(ctx context.Context, program, arch, dir string, p
 
 // buildNfpm builds the nfpm version that the repository names and returns its path.
 func (r Release) buildNfpm(ctx context.Context) (string, error) {
-	c := exec.CommandContext(ctx, "go", "tool", "-modfile=proto/tools.mod", "-n", "nfpm")
+	c := exec.CommandContext(ctx, "go", "tool", "-modfile=.ci/tools/go.mod", "-n", "nfpm")
 	c.Dir = r.Checkout
 	c.Stderr = os.Stderr
 	out, err := c.Output()

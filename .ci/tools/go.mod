@@ -1,4 +1,5 @@
-module github.com/weirbuild/weir
+// The linters and the packager. They run from the root of the repository, with -modfile.
+module github.com/weirbuild/weir/ci/tools
 
 go 1.26.7
 
