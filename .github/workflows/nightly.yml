@@ -13,12 +13,12 @@ jobs:
       matrix:
         part: [race, simulate, chaos, test-release]
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v5
         with:
           fetch-depth: 0 # the tests build past releases
           persist-credentials: false
       - run: .ci/in-container .ci/nightly ${{ matrix.part }}
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         if: failure() && matrix.part == 'simulate'
         with:
           name: simulation
@@ -26,8 +26,8 @@ jobs:
   govulncheck:
     runs-on: ubuntu-latest
     steps:
-      - uses: actions/checkout@v4
-      - uses: actions/setup-go@v5
+      - uses: actions/checkout@v5
+      - uses: actions/setup-go@v6
         with:
           go-version: stable
       - name: Check the toolchain that go.mod names

@@ -13,15 +13,15 @@ jobs:
   image:
     runs-on: ubuntu-latest
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v5
       - uses: ./.github/actions/setup-weir
-      - uses: docker/login-action@v3 # writes ~/.docker/config.json
+      - uses: docker/login-action@v4 # writes ~/.docker/config.json
         with:
           registry: registry.example.org
           username: ${{ vars.REGISTRY_USER }}
           password: ${{ secrets.REGISTRY_TOKEN }}
       - id: meta
-        uses: docker/metadata-action@v5
+        uses: docker/metadata-action@v6
         with:
           images: ${{ env.IMAGE }}
       - id: amd64
