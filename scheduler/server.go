@@ -15,7 +15,6 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"google.golang.org/grpc"
 
-	"github.com/weirbuild/weir/fsm"
 	"github.com/weirbuild/weir/internal/dataformat"
 	"github.com/weirbuild/weir/internal/pace"
 	"github.com/weirbuild/weir/internal/timelimit"
@@ -151,6 +150,8 @@ func (s *Server) openPort() error {
 // auditRefusedConnection records a refused connection in the audit.
 func (s *Server) auditRefusedConnection(remote, what string) { s.guard.Alert(remote, what) }
 
+// openState opens the Raft node, from which all services are built. Raft calls some of those
+// services back, but only once Run has started it.
 func (s *Server) openState() (err error) {
 	profile, err := raftnode.ProfileByName(s.cfg.Profile)
 	if err != nil {
@@ -204,8 +205,23 @@ func (s *Server) openLogStore() (err error) {
 	return err
 }
 
-// wireServices makes the services and connects them to each other.
+// wireServices makes the services, each after those that it is built from.
 func (s *Server) wireServices() error {
+	refillLimit := &pace.Limiter{BytesPerSecond: refillRate}
+	s.wirePeersAndGuard()
+	if err := s.wireFiles(refillLimit); err != nil {
+		return err
+	}
+	s.wireLeader()
+	s.wireLogs(refillLimit)
+	s.wireMonitors()
+	s.wireAPI()
+	// The logs and the API are built from the leader, which also calls them.
+	s.leader.SetCallbacks(s.logs.NoteArrival, s.api.AwaitsGateway)
+	return s.openWeb()
+}
+
+func (s *Server) wirePeersAndGuard() {
 	node, roundTrip := s.store.Node(), s.store.RoundTrip()
 	cluster := func() string { return string(node.ClusterID()) }
 	s.peers = peers.New(peers.Config{
@@ -213,20 +229,54 @@ func (s *Server) wireServices() error {
 	})
 	s.guard = auth.New(auth.Config{State: s.store, CatchUp: s.store.CatchUp, Leads: s.Leads, Cluster: cluster, Name: s.cfg.Name, RoundTrip: roundTrip,
 		Empty: func() bool { return node.Status().LastIndex == 0 }, Why: func() string { return node.Status().Why }, Unfit: node.Unfit, Logger: s.log})
-	timings := leader.Timings(s.timingProfile())
-	timings.Arrived = func(w leader.Arrival) { s.logs.NoteArrival(w) }
-	timings.AwaitedFiles = func() map[string]string { return s.files.Awaited() }
-	timings.IsLost = func(bundle string) bool { return s.files.IsLost(bundle) }
-	timings.AwaitsGateway = func(j *fsm.Job) bool { return s.api.AwaitsGateway(j) }
-	s.leader = leader.New(timings, s.store, s.log.Named("lead"), s.registry)
-	refillLimit := &pace.Limiter{BytesPerSecond: refillRate}
+}
+
+// FilesDir is the subdirectory of the data directory that holds artifacts, uploaded sources and
+// saved caches.
+const FilesDir = "files"
+
+func (s *Server) wireFiles(refillLimit *pace.Limiter) error {
+	bucket, err := s.cfg.openBucket()
+	if err != nil {
+		return &raftnode.ConfigError{Err: err}
+	}
+	s.bulk = peers.New(s.peers.Config)
+	s.files = files.New(files.Config{
+		Name: s.cfg.Name, Dir: filepath.Join(s.cfg.DataDir, FilesDir), Budget: int64(s.cfg.FilesBudget), Bucket: bucket,
+		Store: s.store, Peers: s.peers, Bulk: s.bulk, Confirm: s.guard.Confirm, RoundTrip: s.store.RoundTrip(),
+		RefillLimit: refillLimit, SweepInterval: s.hooks.SweepEvery, DiskBytes: s.hooks.FilesDiskBytes,
+		Logger: s.log.Named("files"), Registerer: s.registry,
+	})
+	return nil
+}
+
+func (s *Server) wireLeader() {
+	config := leader.Timings(s.timingProfile())
+	config.AwaitedFiles = s.files.Awaited
+	config.IsLost = s.files.IsLost
+	s.leader = leader.New(config, s.store, s.log.Named("lead"), s.registry)
+}
+
+func (s *Server) wireLogs(refillLimit *pace.Limiter) {
+	node, roundTrip := s.store.Node(), s.store.RoundTrip()
 	s.logs = buildlog.New(buildlog.Config{
 		Self: node.ID(), Store: s.store, Disk: s.disk, Peers: s.peers, Leader: s.leaderAsMember, WhileLed: node.WhileLed, Heard: s.workerLiveness,
 		RoundTrip: roundTrip, RefillLimit: refillLimit, Logger: s.log.Named("logs"), Meter: s.registry,
 	})
-	if err := s.wireFiles(refillLimit); err != nil {
-		return err
-	}
+}
+
+func (s *Server) wireMonitors() {
+	s.clocks = newClocks(s.peers, s.cfg.Name, s.wallTime, s.store, s.log.Named("clocks"), s.registry)
+	s.same = newStateComparer(s.peers, s.store, s.cfg.Name, s.evictCallers, s.log.Named("state"), s.registry)
+	s.space = &diskMonitor{dir: s.cfg.DataDir, log: s.log.Named("disk"), onLogRoom: s.logs.NoteRoom}
+	watchBackup(s.registry, s.store)
+	s.expiry = newExpiryMonitor(s.tls, s.log.Named("tls"), s.registry)
+}
+
+// wireAPI makes the API together with autopilot, since each asks the other about the members.
+func (s *Server) wireAPI() {
+	node, roundTrip := s.store.Node(), s.store.RoundTrip()
+	timings := leader.Timings(s.timingProfile())
 	survey := &api.Survey{
 		Name:      s.cfg.Name,
 		Self:      func() string { return describeNodeState(node.Status()) },
@@ -249,7 +299,6 @@ func (s *Server) wireServices() error {
 	}
 	s.pilot = autopilot.New(autopilot.Config{Store: s.store, Heartbeat: s.timingProfile().Heartbeat, Status: s.statusOf,
 		ObjectToRemoval: s.objectToRemoval, Logger: s.log.Named("autopilot")})
-	s.registry.MustRegister(&zoneMetric{server: s})
 	s.api = api.New(api.Config{
 		Name: s.cfg.Name, Version: s.cfg.Version, Store: s.store, Leader: s.leader, Logs: s.logs, Files: s.files, Guard: s.guard, Forwarder: forwarder,
 		Membership: api.Membership(node, self{s}, s.pilot), LeaseTTL: timings.TTL, Pins: s.caPins, Registerer: s.registry, Now: s.hooks.Now,
@@ -257,31 +306,7 @@ func (s *Server) wireServices() error {
 	})
 	s.grpc = grpc.NewServer(s.api.Options()...)
 	s.api.Register(s.grpc)
-	s.clocks = newClocks(s.peers, s.cfg.Name, s.wallTime, s.store, s.log.Named("clocks"), s.registry)
-	s.same = newStateComparer(s.peers, s.store, s.cfg.Name, s.evictCallers, s.log.Named("state"), s.registry)
-	s.space = &diskMonitor{dir: s.cfg.DataDir, log: s.log.Named("disk"), onLogRoom: s.logs.NoteRoom}
-	watchBackup(s.registry, s.store)
-	s.expiry = newExpiryMonitor(s.tls, s.log.Named("tls"), s.registry)
-	return s.openWeb()
-}
-
-// FilesDir is the subdirectory of the data directory that holds artifacts, uploaded sources and
-// saved caches.
-const FilesDir = "files"
-
-func (s *Server) wireFiles(refillLimit *pace.Limiter) error {
-	bucket, err := s.cfg.openBucket()
-	if err != nil {
-		return &raftnode.ConfigError{Err: err}
-	}
-	s.bulk = peers.New(s.peers.Config)
-	s.files = files.New(files.Config{
-		Name: s.cfg.Name, Dir: filepath.Join(s.cfg.DataDir, FilesDir), Budget: int64(s.cfg.FilesBudget), Bucket: bucket,
-		Store: s.store, Peers: s.peers, Bulk: s.bulk, Confirm: s.guard.Confirm, RoundTrip: s.store.RoundTrip(),
-		RefillLimit: refillLimit, SweepInterval: s.hooks.SweepEvery, DiskBytes: s.hooks.FilesDiskBytes,
-		Logger: s.log.Named("files"), Registerer: s.registry,
-	})
-	return nil
+	s.registry.MustRegister(&zoneMetric{server: s})
 }
 
 // evictCallers ends the streams that clients and workers have open here, so that they move to another node.

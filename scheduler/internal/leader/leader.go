@@ -114,6 +114,13 @@ func New(cfg Config, store *state.Store, logger hclog.Logger, reg prometheus.Reg
 	return l
 }
 
+// SetCallbacks sets Config.Arrived and Config.AwaitsGateway, for services that are built from the
+// Leader. Call it before any other method.
+func (l *Leader) SetCallbacks(arrived func(Arrival), awaitsGateway func(*fsm.Job) bool) {
+	l.config.Arrived = arrived
+	l.config.AwaitsGateway = awaitsGateway
+}
+
 // Run does the leader's work for one term, until its context ends. It returns once every
 // session of the term has ended.
 func (l *Leader) Run(leadership context.Context) error {
