@@ -25,8 +25,8 @@ const (
 	lengthBytes = 4 // before each chunk, big-endian
 )
 
-// IsDonor reports whether a manifest is that of a donor. A donor has no index, and its pieces are
-// not compressed again.
+// IsDonor reports whether a manifest describes a donor. Unlike other bundles, a donor has no index.
+// Its chunks are already compressed, so each piece's stored size equals its plain size.
 func IsDonor(m *pb.Manifest) bool {
 	isInvalid := func(p *pb.Piece) bool {
 		size := p.GetStoredBytes()

@@ -18,7 +18,7 @@ const (
 	// several files, so that git add changes only one small file.
 	IndexDir = "weir-index"
 	// MissedHistoryWarning begins the warning for a job in which MissedHistory has appeared.
-	MissedHistoryWarning = "git has lacked files that were not sent, so what has asked it may have checked nothing; "
+	MissedHistoryWarning = "git needed files that were not sent, so a tool that ran git may have checked nothing; "
 	// MissedHistoryAdvice ends that warning.
 	MissedHistoryAdvice = "--git-history all sends older files; see docs/reference/exec.md#git"
 	// MissedHistory is the file that appears in a .git when git has asked for an object that was not sent.

@@ -66,7 +66,7 @@ func checkLackedObjects(r *runner) {
 	r.checkScript(`git init -q lib; cd lib; head -c 9000000 /dev/urandom >a
 		for i in 1 2 3; do git add a; git commit -qm $i; echo $i >a; done; cd ..; git submodule add ./lib`, 0)
 	r.checkScript("weir run --ci auto -- sh -c 'git -C lib cat-file -s HEAD~2:a; true'", 0,
-		"::warning title=weir::git has lacked", "--git-history all")
+		"::warning title=weir::git needed files", "--git-history all")
 	r.checkScript("weir run --ci auto --git-history all -- git -C lib cat-file -s HEAD~2:a", 0, "\n9000000\n")
 	r.checkScript("weir exec --git-history all -- git -C lib cat-file -s HEAD~2:a", 0, "9000000\n")
 	r.checkScript("weir run --git-history all --include-git=false -- true", 2, "needs a .git")

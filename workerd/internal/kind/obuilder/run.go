@@ -108,8 +108,9 @@ func (b *build) runInDraft(ctx context.Context, dir string, c container.Command,
 		b.OnCommandEnd()
 	}
 	if isCleanupError && exit.Code != 0 {
-		// Report the failure, since another attempt could hide it. The note leaves out the error,
-		// whose words would count as the step's own complaint of a full or broken disk.
+		// Both the step and the cleanup have failed. Report the step's failure: a worker error would
+		// repeat the job, and the repeat might pass. Keep the cleanup's error out of the log, because
+		// the worker searches the log for disk errors, and would blame its disk for the step's failure.
 		_ = out.WriteNote("[the worker could not remove this step's container]") // the step's log records a write error
 		err = nil
 	}
