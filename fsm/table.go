@@ -8,15 +8,15 @@ import (
 	"github.com/tidwall/btree"
 )
 
-// table is an ordered set of items that contain their keys, stored in a B-tree. copy takes O(1):
+// table is an ordered set of items that contain their keys, stored in a B-tree. copyTable takes O(1):
 // afterwards, the original and the copy each duplicate the tree nodes that they change. The trees
 // need no locks, because readers never write to nodes, and only one goroutine writes.
 type table[T any] struct{ t itemTree[T] }
 
 // itemTree and keyTree hide btree's types from the packages that import fsm. Otherwise each of them would
 // compile all of btree's methods again, for every type of table in State, which takes seconds.
+// For the same reason, no method of table or dict names those types.
 type itemTree[T any] interface {
-	clone() itemTree[T]
 	Len() int
 	Less(a, b T) bool
 	Get(key T) (T, bool)
@@ -31,15 +31,12 @@ type itemTree[T any] interface {
 	Descend(from T, yield func(T) bool)
 }
 
-type itemBTree[T any] struct{ *btree.BTreeG[T] }
-
-func (t itemBTree[T]) clone() itemTree[T] { return itemBTree[T]{t.Copy()} }
-
 func newTable[T any](less func(a, b T) bool) table[T] {
-	return table[T]{itemBTree[T]{btree.NewBTreeGOptions(less, btree.Options{NoLocks: true})}}
+	return table[T]{btree.NewBTreeGOptions(less, btree.Options{NoLocks: true})}
 }
 
-func (t table[T]) copy() table[T]      { return table[T]{t.t.clone()} }
+func copyTable[T any](t table[T]) table[T] { return table[T]{t.t.(*btree.BTreeG[T]).Copy()} }
+
 func (t table[T]) len() int            { return t.t.Len() }
 func (t table[T]) get(key T) (T, bool) { return t.t.Get(key) }
 func (t table[T]) set(item T)          { t.t.Set(item) }
@@ -66,7 +63,6 @@ func (t table[T]) rank(key T) int {
 type dict[K cmp.Ordered, V any] struct{ m keyTree[K, V] }
 
 type keyTree[K cmp.Ordered, V any] interface {
-	clone() keyTree[K, V]
 	Len() int
 	Get(key K) (V, bool)
 	Set(key K, value V) (V, bool)
@@ -80,15 +76,14 @@ type keyTree[K cmp.Ordered, V any] interface {
 	Descend(from K, yield func(K, V) bool)
 }
 
-type keyBTree[K cmp.Ordered, V any] struct{ *btree.Map[K, V] }
-
-func (t keyBTree[K, V]) clone() keyTree[K, V] { return keyBTree[K, V]{t.Copy()} }
-
 func newDict[K cmp.Ordered, V any]() dict[K, V] {
-	return dict[K, V]{keyBTree[K, V]{btree.NewMap[K, V](0)}}
+	return dict[K, V]{btree.NewMap[K, V](0)}
 }
 
-func (d dict[K, V]) copy() dict[K, V]     { return dict[K, V]{d.m.clone()} }
+func copyDict[K cmp.Ordered, V any](d dict[K, V]) dict[K, V] {
+	return dict[K, V]{d.m.(*btree.Map[K, V]).Copy()}
+}
+
 func (d dict[K, V]) len() int             { return d.m.Len() }
 func (d dict[K, V]) get(key K) (V, bool)  { return d.m.Get(key) }
 func (d dict[K, V]) set(key K, value V)   { d.m.Set(key, value) }
