@@ -8,17 +8,17 @@ import (
 	"testing"
 )
 
-// Slow skips a test under -short, which is how make test runs. It is for tests that take more than
+// Slow skips a test in a quick run, such as make test. It is for tests that take more than
 // about a second, or that change the machine. The test report groups skipped tests by the text of
 // why, so reuse an existing reason where one fits.
 func Slow(t testing.TB, why string) {
 	t.Helper()
-	if testing.Short() {
+	if isQuickRun() {
 		t.Skip(why)
 	}
 }
 
-// NeedRoot skips a test that does not run as root, and under -short.
+// NeedRoot skips a test that does not run as root, and in a quick run.
 func NeedRoot(t testing.TB) {
 	t.Helper()
 	Slow(t, "needs root")
@@ -27,7 +27,7 @@ func NeedRoot(t testing.TB) {
 	}
 }
 
-// Need returns the path of a program, and skips the test if the program is missing. Under -short,
+// Need returns the path of a program, and skips the test if the program is missing. In a quick run,
 // it skips the test for any program other than git.
 func Need(t testing.TB, program, pkg string) string {
 	t.Helper()

@@ -1,15 +1,33 @@
 package testenv
 
 import (
+	"flag"
 	"os"
+	"strings"
 	"testing"
 )
 
-// IsShrunk reports whether a test should do less than its full form, as under -short.
-func IsShrunk(testing.TB) bool { return testing.Short() }
+// isQuickRun reports whether slow tests are skipped and others shrunk. That is the default, since the
+// full form takes longer than go test allows, and changes the machine. With -short, every run is quick.
+func isQuickRun() bool { return testing.Short() || !isFullFormWanted() }
 
-// Shrink returns how many seeds or steps a test should run: full, but at most quick under -short.
-func Shrink[N int | uint64](t testing.TB, full, quick N) N {
+// isFullFormWanted reports whether a variable asks for the slow tests, or the command line asks for
+// particular ones: by name, or with a flag that the tests define, such as -seed.
+func isFullFormWanted() bool {
+	isWanted := os.Getenv("WEIR_TEST_SLOW") != "" || os.Getenv("WEIR_TEST_RELEASE") != "" || os.Getenv("WEIR_NO_SKIP") != ""
+	flag.Visit(func(f *flag.Flag) {
+		if f.Name == "test.run" || f.Name == "test.bench" || !strings.HasPrefix(f.Name, "test.") {
+			isWanted = true
+		}
+	})
+	return isWanted
+}
+
+// IsShrunk reports whether a test should do less than its full form, because this is a quick run.
+func IsShrunk(testing.TB) bool { return isQuickRun() }
+
+// Shrink returns how many seeds or steps a test should run: full, but at most quick in a quick run.
+func Shrink[N ~int | ~int64 | ~uint64](t testing.TB, full, quick N) N {
 	t.Helper()
 	if IsShrunk(t) {
 		return min(full, quick)
@@ -19,7 +37,7 @@ func Shrink[N int | uint64](t testing.TB, full, quick N) N {
 
 // IsPackageShrunk is IsShrunk for use in TestMain, after flag.Parse. Its result applies to all
 // tests of the package.
-func IsPackageShrunk() bool { return testing.Short() }
+func IsPackageShrunk() bool { return isQuickRun() }
 
 // ReleaseOnly skips a test except under make test-release. It is for long tests of things that code
 // changes rarely break. make test-release finds these tests by searching for the call, so call it
