@@ -2,13 +2,18 @@
 GO      ?= go
 TOOLS   := $(GO) tool -modfile=.ci/tools/go.mod
 VERSION ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo dev)
-LDFLAGS := -X github.com/weirbuild/weir/cli.Version=$(VERSION) \
+LDFLAGS := -w -X github.com/weirbuild/weir/cli.Version=$(VERSION) \
   $(shell TZ=UTC git log -1 --date=format-local:%Y-%m-%dT%H:%M:%SZ --format='-X github.com/weirbuild/weir/cli.Commit=%H -X github.com/weirbuild/weir/cli.Date=%cd' 2>/dev/null)
 PREFIX  ?= /usr/local
-# Programs need no C library. Tests are built as releases are, so that all share what is compiled.
+# Programs need no C library. Like releases, they have no debugging information. All targets share what is compiled.
 export CGO_ENABLED := 0
-export GOFLAGS := $(shell $(GO) env GOFLAGS) -trimpath
-PROCESSOR_COUNT = $(shell CGO_ENABLED=0 $(GO) run -trimpath ./internal/testenv/cpus)
+COMPILE_FLAGS := -trimpath -gcflags=all=-dwarf=false
+export GOFLAGS := $(COMPILE_FLAGS) $(shell $(GO) env GOFLAGS)
+# The demo and the quick tests spend more time compiling than running. So they compile weir's own packages
+# without inlining, and SQLite without optimisations.
+QUICK_FLAGS := '-gcflags=github.com/weirbuild/weir/...=-l -dwarf=false' '-gcflags=modernc.org/...=-N -l -dwarf=false'
+demo test: GOFLAGS += $(QUICK_FLAGS)
+PROCESSOR_COUNT = $(shell CGO_ENABLED=0 $(GO) run $(COMPILE_FLAGS) ./internal/testenv/cpus)
 # One package at once for each processor, and one more; in each, two tests for each processor.
 # With more, a slow machine leaves the tests' nodes too little processor time to answer within their timeouts.
 # Tests are vetted by make check. The compiler and the linker are faster if they collect garbage less often.
@@ -27,8 +32,9 @@ LONGEST := ./cli/e2e/processtest ./cli/release/packages ./workerd/internal/kind/
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "  make %-20s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
+BUILD = .ci/show-progress $(GO) build -v -ldflags '$(LDFLAGS)'
 build: ## bin/weir, the whole product
-	@$(GO) build -ldflags '$(LDFLAGS)' -o bin/weir ./cli/weir
+	@$(BUILD) -o bin/weir ./cli/weir
 
 install: build ## put the program in PREFIX/bin (/usr/local/bin)
 	install -d '$(DESTDIR)$(PREFIX)/bin'
@@ -48,19 +54,21 @@ platforms: bin/vet ## vet everything for other SYSTEMS (Windows and macOS); make
 	@for system in $(SYSTEMS); do \
 	  echo "vet $$system"; GOOS=$${system%/*} GOARCH=$${system#*/} bin/vet ./... || exit 1; done
 
-demo: build ## three nodes, two workers, a build, and the leader's death
-	@bin/weir dev
+demo: ## three nodes, two workers, a build, and the leader's death
+	@$(BUILD) -o bin/demo/weir ./cli/weir
+	@bin/demo/weir dev
 
-# The report prints what go test would, and then what was skipped and why.
+# The report prints what go test would, and then what was skipped and why. With -quick, it is shorter.
 REPORT := $(GO) run ./internal/testenv/report
 test test-slow race: SHELL := bash
 
 test: ## the quick tests: they need only Go and git, and change nothing on this machine
-	set -o pipefail; $(GO) test -short -json $(TESTFLAGS) $(PARALLEL) $(LONGEST) ./... | $(REPORT) -quick
-	@echo "To run the skipped tests too: make test-deps test-slow, as root on a machine that you can spare."
+	@echo 'Compiling and running the quick tests. The first time takes minutes.'
+	@set -o pipefail; $(GO) test -short -json $(TESTFLAGS) $(PARALLEL) $(LONGEST) ./... | \
+	  $(REPORT) -quick -packages $$($(GO) list -e -find ./... | wc -l)
 
 test-slow: ## all but the nightly tests, in their full form; many need root and what make test-deps installs
-	set -o pipefail; $(GO) test -json $(TESTFLAGS) $(PARALLEL) $(LONGEST) ./... | $(REPORT)
+	@set -o pipefail; WEIR_TEST_SLOW=1 $(GO) test -json $(TESTFLAGS) $(PARALLEL) $(LONGEST) ./... | $(REPORT)
 
 test-release: bin/vet ## as root, nightly: weir builds and installs itself, every benchmark runs, rarer systems are vetted
 	@$(MAKE) -s platforms SYSTEMS='freebsd/amd64 openbsd/amd64'
@@ -96,9 +104,9 @@ early-release-deps: ## builds releases 0.1.0 to 0.4.0 and a base image, which ma
 
 RACE_PACKAGES := ./raftnode/... ./scheduler/... ./workerd/... ./proto/... ./internal/spread
 RACE ?= -short $(RACE_PACKAGES)
-RACEFLAGS := -race -gcflags=all=-dwarf=false
+RACEFLAGS := -race
 race: ## the quick tests of nodes, worker and client under the race detector; or RACE='./cli/internal/...'
-	set -o pipefail; CGO_ENABLED=1 $(GO) test $(RACEFLAGS) -json $(TESTFLAGS) $(RACE) | $(REPORT)
+	@set -o pipefail; WEIR_TEST_SLOW=1 CGO_ENABLED=1 $(GO) test $(RACEFLAGS) -json $(TESTFLAGS) $(RACE) | $(REPORT)
 
 SEED   ?= 1
 SEEDS  ?= 100

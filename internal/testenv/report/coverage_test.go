@@ -22,16 +22,3 @@ func TestChosenTestsMustAllRun(t *testing.T) {
 		t.Errorf("a run that leaves out a test: %v", err)
 	}
 }
-
-func TestLongQuickTestsAreNamed(t *testing.T) {
-	const events = `{"Action":"pass","Package":"a","Test":"TestLong","Elapsed":31}
-{"Action":"pass","Package":"a","Test":"TestBrief","Elapsed":29}
-{"Action":"pass","Package":"a","Elapsed":60}`
-	var out strings.Builder
-	r := newReport(&out)
-	err := r.readEvents(strings.NewReader(events))
-	r.printLongTests()
-	if got := out.String(); err != nil || !strings.Contains(got, "a TestLong took 31 s") || strings.Count(got, " took ") != 1 {
-		t.Errorf("got %q, %v", got, err)
-	}
-}

@@ -4,7 +4,7 @@
 // failed test's last messages, and names the tests that never ended.
 // It exits with 1 if anything failed, or if no package was tested.
 //
-// With -quick, it also names the tests that have taken too long for a run with -short. With -run-release and a
+// With -quick, it prints only progress, failures and a summary of three lines. With -run-release and a
 // go test -json command as arguments, it runs the tests that call testenv.ReleaseOnly, and fails if one of them does not run.
 package main
 
@@ -23,23 +23,23 @@ import (
 	"slices"
 	"strings"
 	"syscall"
+	"time"
 )
 
 func main() {
-	isQuick := flag.Bool("quick", false, "name the tests that take too long for make test")
+	isQuick := flag.Bool("quick", false, "print only progress, failures and a summary")
+	total := flag.Int("packages", 0, "with -quick, the number of packages that are tested")
 	release := flag.Bool("run-release", false, "run the tests that are marked for releases with the command in the arguments")
 	flag.Parse()
 	// A signal for the process group also ends go test. The report must outlive that, to name the tests that hung.
 	signal.Notify(make(chan os.Signal, 1), os.Interrupt, syscall.SIGTERM)
 	r := newReport(os.Stdout)
+	r.isQuick, r.total = *isQuick, *total
 	var err error
 	if *release {
 		err = r.runReleaseTests(flag.Args())
 	} else {
 		err = r.readEvents(os.Stdin)
-	}
-	if *isQuick {
-		r.printLongTests()
 	}
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "FAIL:", err)
@@ -55,12 +55,16 @@ type event struct {
 
 type report struct {
 	out      io.Writer
+	isQuick  bool
+	total    int                            // number of packages that are expected
+	shownAt  time.Time                      // when the last line of progress was printed
 	running  map[string]map[string][]string // the output so far, by package and test
 	skipped  map[string]int                 // by reason
 	failed   []string                       // names of the failed packages and tests
 	causes   []string                       // the last messages of the failed tests
 	passed   int                            // number of tests that passed
 	packages int                            // number of packages that have ended
+	slowest  event                          // the end of the slowest test
 	ran      coverage
 }
 
@@ -83,7 +87,11 @@ func (r *report) readEvents(in io.Reader) error {
 	for _, pkg := range slices.Sorted(maps.Keys(r.running)) { // packages that are still running: the stream was cut off
 		r.handleEvent(event{Action: "fail", Package: pkg})
 	}
-	r.printSummary()
+	if r.isQuick {
+		r.printQuickSummary()
+	} else {
+		r.printSummary()
+	}
 	switch {
 	case lines.Err() != nil:
 		return fmt.Errorf("read the output of go test: %w", lines.Err())
@@ -133,6 +141,9 @@ func (r *report) handleEvent(e event) {
 }
 
 func (r *report) endTest(e event, output []string) {
+	if e.Elapsed >= r.slowest.Elapsed {
+		r.slowest = e
+	}
 	switch e.Action {
 	case "pass":
 		r.passed++
@@ -156,11 +167,16 @@ func (r *report) endPackage(e event, tests map[string][]string) {
 			r.failed = append(r.failed, e.Package+" "+test+" never ended")
 			r.noteCauses(test, tests[test])
 		}
+	} else if r.isQuick {
+		own = nil
 	} else if len(own) > 0 {
 		result := own[len(own)-1] // the line with "ok"
 		own = append(slices.DeleteFunc(own, func(line string) bool { return !strings.HasPrefix(line, "note: ") }), result)
 	}
 	r.printf("%s", strings.Join(own, ""))
+	if r.isQuick {
+		r.printProgress()
+	}
 }
 
 var logLine = regexp.MustCompile(`^\s+\S+\.go:\d+: (.+)`)
@@ -199,12 +215,15 @@ func findSkipReason(output []string) string {
 	return "no reason given"
 }
 
-func (r *report) printSummary() {
-	total := 0
+func (r *report) countSkipped() (total int) {
 	for _, n := range r.skipped {
 		total += n
 	}
-	r.printf("\n%d tests and subtests passed, %d were skipped\n", r.passed, total)
+	return total
+}
+
+func (r *report) printSummary() {
+	r.printf("\n%d tests and subtests passed, %d were skipped\n", r.passed, r.countSkipped())
 	for _, reason := range slices.SortedFunc(maps.Keys(r.skipped), func(a, b string) int {
 		return cmp.Or(r.skipped[b]-r.skipped[a], cmp.Compare(a, b))
 	}) {
