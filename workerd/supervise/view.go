@@ -15,6 +15,8 @@ type View struct {
 	// Network is the path of a network namespace to join, such as /proc/PID/ns/net or /proc/self/fd/N, as
 	// the caller sees it. It needs root.
 	Network string
+	// Is32Bit makes uname report the CPU's 32-bit mode, as linux32 does.
+	Is32Bit bool
 }
 
 // Mount shows a file or directory in the place of another.
@@ -24,6 +26,7 @@ type Mount struct {
 	ReadOnly bool
 }
 
-func (v View) isZero() bool { return v.hasOnlyNetwork() && v.Network == "" }
+func (v View) isZero() bool { return v.suitsRuntime() && v.Network == "" && !v.Is32Bit }
 
-func (v View) hasOnlyNetwork() bool { return len(v.Mounts) == 0 && !v.PrivateIPC && !v.ClearKeys }
+// suitsRuntime reports whether the view is possible in the mode Runtime.
+func (v View) suitsRuntime() bool { return len(v.Mounts) == 0 && !v.PrivateIPC && !v.ClearKeys }

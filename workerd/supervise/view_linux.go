@@ -22,7 +22,7 @@ func (r *Runner) ProbeView(ctx context.Context, v View) error {
 // runInView runs a command from a new thread, which enters the view. Namespaces belong to a thread,
 // and this thread ends with the command, so nothing of the view is left for the next command.
 func (s *supervisor) runInView(c startOrder, files []int) report {
-	if !s.mode.HasNamespaces() && (s.mode != Runtime || !c.View.hasOnlyNetwork()) {
+	if !s.mode.HasNamespaces() && (s.mode != Runtime || !c.View.suitsRuntime()) {
 		return report{Broken: fmt.Sprintf("a %s cannot give a command its own mounts or network", s.mode)}
 	}
 	done := make(chan report)
@@ -49,6 +49,11 @@ func (s *supervisor) enterView(c startOrder, files []int) error {
 			return fmt.Errorf("join the network namespace %s: %w", c.View.Network, err)
 		}
 	}
+	if c.View.Is32Bit {
+		if err := set32BitPersonality(); err != nil {
+			return err
+		}
+	}
 	if s.mode == Runtime { // The container runtime makes its own mounts.
 		return nil
 	}
@@ -69,6 +74,16 @@ func (s *supervisor) enterView(c startOrder, files []int) error {
 		}
 	}
 	return mountView(c)
+}
+
+// set32BitPersonality applies to this thread and its children. A CPU without a 32-bit mode answers EINVAL.
+// Only an emulator runs such programs there, and it answers uname itself.
+func set32BitPersonality() error {
+	const perLinux32 = 0x0008
+	if _, _, errno := unix.RawSyscall(unix.SYS_PERSONALITY, perLinux32, 0, 0); errno != 0 && errno != unix.EINVAL {
+		return fmt.Errorf("switch to the 32-bit personality, which LockPersonality in a systemd unit forbids: %w", errno)
+	}
+	return nil
 }
 
 func separateIPC() error {
