@@ -17,6 +17,7 @@ import (
 	"github.com/google/go-containerregistry/pkg/name"
 	"github.com/google/go-containerregistry/pkg/registry"
 	v1 "github.com/google/go-containerregistry/pkg/v1"
+	"github.com/google/go-containerregistry/pkg/v1/empty"
 	"github.com/google/go-containerregistry/pkg/v1/mutate"
 	"github.com/google/go-containerregistry/pkg/v1/remote"
 
@@ -106,12 +107,35 @@ func BusyboxTree(t testing.TB) string {
 // It returns the image's name.
 func ServeForeignBusybox(t testing.TB) string {
 	t.Helper()
+	return ServeImages(t, map[string]v1.Image{"foreign": BusyboxFor(t, "linux/mips")}) + "/foreign"
+}
+
+// BusyboxFor returns a Busybox image that claims a platform, and has it in the variable PLATFORM, but runs here.
+func BusyboxFor(t testing.TB, platform string) v1.Image {
+	t.Helper()
+	claimed, err := v1.ParsePlatform(platform)
+	testenv.Must(t, err)
 	native := Busybox(t)
 	config, err := native.ConfigFile()
 	testenv.Must(t, err)
 	config = config.DeepCopy()
-	config.Architecture = "mips"
-	foreign, err := mutate.ConfigFile(native, config)
+	config.OS, config.Architecture, config.Variant = claimed.OS, claimed.Architecture, claimed.Variant
+	config.Config.Env = append(config.Config.Env, "PLATFORM="+platform)
+	image, err := mutate.ConfigFile(native, config)
 	testenv.Must(t, err)
-	return ServeImages(t, map[string]v1.Image{"foreign": foreign}) + "/foreign"
+	return image
+}
+
+// PushIndex stores an index of images in a registry without TLS.
+func PushIndex(t testing.TB, reference string, images ...v1.Image) {
+	t.Helper()
+	var index v1.ImageIndex = empty.Index
+	for _, image := range images {
+		config, err := image.ConfigFile()
+		testenv.Must(t, err)
+		index = mutate.AppendManifests(index, mutate.IndexAddendum{Add: image, Descriptor: v1.Descriptor{Platform: config.Platform()}})
+	}
+	ref, err := name.ParseReference(reference, name.Insecure)
+	testenv.Must(t, err)
+	testenv.Must(t, remote.WriteIndex(ref, index))
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/weirbuild/weir/internal/bytesize"
 	"github.com/weirbuild/weir/internal/obuilder/spec"
 	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/proto/platform"
 	"github.com/weirbuild/weir/workerd/internal/container/logins"
 	"github.com/weirbuild/weir/workerd/internal/jobfault"
 	"github.com/weirbuild/weir/workerd/internal/privatenet"
@@ -185,6 +186,9 @@ func (e Exit) DescribeMemoryKill(what string) *jobfault.Failure {
 
 // Fetcher fetches base images. Package fetchtest tests implementations.
 type Fetcher interface {
+	// ForPlatform returns a fetcher that takes only images of a platform, unless a manifest's digest
+	// names them. With "", it takes from an index what suits this machine, and any other image as it is.
+	ForPlatform(wanted platform.Name) Fetcher
 	// Fetch unpacks the image ref into the empty directory dir, and writes progress messages to
 	// out. A *jobfault.Failure means that the reference is wrong, or that access is denied with
 	// both the job's logins and the machine's own credentials.
@@ -209,6 +213,7 @@ type Image struct {
 	Env    []string // variables NAME=VALUE from its configuration
 	// Architecture is the image's architecture, by its Go name; "": unknown.
 	Architecture string `json:",omitempty"`
+	Variant      string `json:",omitempty"` // such as v7; often unknown
 	Entry        *Entry `json:",omitempty"` // nil if the image was stored by an earlier release
 }
 

@@ -4,6 +4,7 @@ package container
 
 import (
 	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/proto/platform"
 	"github.com/weirbuild/weir/workerd/internal/container/cgroup"
 )
 
@@ -20,11 +21,13 @@ type Options struct {
 	Limits   Limits `json:",omitzero"` // in the id, because a command may succeed under limits and yet produce less
 	ShmBytes int64  `json:",omitzero"` // the size of /dev/shm; 0: the default
 	Pull     bool   `json:"-"`         // resolve the tags of base images again
+	// Platform chooses the base images, and is part of their ids; "": the machine's. Dockerfiles have their own field.
+	Platform platform.Name `json:"-"`
 
 	IsMemoryReserved bool `json:"-"` // the cluster has reserved Limits.Memory for the job
 }
 
-// OptionsOf returns a job's options.
+// OptionsOf returns a job's options, except the platform, which does not apply to its services.
 func OptionsOf(job *pb.JobSpec, isMemoryReserved bool) Options {
 	return Options{Limits: cgroup.LimitsOf(job), ShmBytes: job.GetShmBytes(), Pull: job.GetPull(), IsMemoryReserved: isMemoryReserved}
 }

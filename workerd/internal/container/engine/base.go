@@ -8,11 +8,10 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net/url"
-	"runtime"
 	"strings"
 	"time"
 
+	"github.com/weirbuild/weir/proto/platform"
 	"github.com/weirbuild/weir/workerd/internal/container"
 	"github.com/weirbuild/weir/workerd/internal/container/logins"
 	"github.com/weirbuild/weir/workerd/internal/jobfault"
@@ -36,6 +35,8 @@ type Base struct {
 	container.Image
 	ID   string // id of the image's tree in the store
 	Name string // NAME@DIGEST
+	// Platform is what the image's commands must run as; "": none was asked for, or it does not apply.
+	Platform platform.Name
 }
 
 // UseImage returns a base image, which it fetches first unless it is already stored.
@@ -59,6 +60,9 @@ func (s *Session) UseImage(ctx context.Context, r ImageRequest) (Base, error) {
 		base, err = s.obtainPrivateBase(ctx, r)
 	} else {
 		base, err = s.obtainBase(ctx, kind, r)
+	}
+	if err == nil {
+		err = base.applyPlatform(r)
 	}
 	if other := base.describeMismatch(); err == nil && other != "" {
 		err = s.Log.WriteNote("[%s]", other)
@@ -93,6 +97,7 @@ func (s *Session) obtainPrivateBase(ctx context.Context, r ImageRequest) (Base, 
 // obtainBase finds a stored image or fetches it. kind goes into the image's id, which keeps private
 // and public images apart.
 func (s *Session) obtainBase(ctx context.Context, kind string, r ImageRequest) (Base, error) {
+	kind = addPlatformToKind(kind, r.Platform)
 	tag := ComputeID(kind, r.Ref)
 	step, err := s.chooseBase(ctx, tag, r)
 	name, digest, isPinned := strings.Cut(r.Ref, "@")
@@ -127,6 +132,7 @@ type baseStep struct {
 // that steps on different images share no results.
 func (s *Session) chooseBase(ctx context.Context, tag string, r ImageRequest) (baseStep, error) {
 	image := r.Ref
+	fetcher := s.fetcher.ForPlatform(r.Platform)
 	id, last := s.lastResolved(tag)
 	step, digest := baseStep{Step: Step{ID: tag}}, last.Image.Digest
 	switch {
@@ -136,7 +142,7 @@ func (s *Session) chooseBase(ctx context.Context, tag string, r ImageRequest) (b
 		// Outdated means that the tag has moved to a newer image, which has since been pruned.
 		step.resolved = time.Now()
 		var err error
-		if digest, err = s.fetcher.Resolve(ctx, image, r.Logins, s.Log); err != nil {
+		if digest, err = fetcher.Resolve(ctx, image, r.Logins, s.Log); err != nil {
 			return step, err
 		}
 		step.ID = cmp.Or(s.findDigest(tag, digest), ComputeID("resolved base", []string{tag, digest}))
@@ -150,7 +156,7 @@ func (s *Session) chooseBase(ctx context.Context, tag string, r ImageRequest) (b
 		ref += "@" + digest
 	}
 	step.fetch = func(ctx context.Context, dir string, log io.Writer) (result, error) {
-		img, err := s.fetcher.Fetch(ctx, ref, r.Logins, dir, log)
+		img, err := fetcher.Fetch(ctx, ref, r.Logins, dir, log)
 		if err != nil {
 			return result{}, err
 		}
@@ -236,33 +242,4 @@ func formatAge(d time.Duration) string {
 		return fmt.Sprintf("%d minutes", d/time.Minute)
 	}
 	return max(0, d).Round(time.Second).String()
-}
-
-// ForeignArchitecture returns an image's architecture as one short word, or "" if it is unknown or the worker's own.
-func (img Base) ForeignArchitecture() string {
-	if img.Architecture == runtime.GOARCH {
-		return ""
-	}
-	return fmt.Sprintf("%.32s", url.PathEscape(img.Architecture)) // the image's author chooses the text
-}
-
-// describeMismatch returns a note if an image is for another architecture, and otherwise "". Its programs
-// may still run, as those for 386 do on amd64, or in an emulator.
-func (img Base) describeMismatch() string {
-	if img.ForeignArchitecture() == "" {
-		return ""
-	}
-	return fmt.Sprintf("the image is for linux/%s, and this worker runs linux/%s", img.Architecture, runtime.GOARCH)
-}
-
-// ExplainMismatch adds a note to a command's start failure if its image is for another
-// architecture.
-func (img Base) ExplainMismatch(err error) error {
-	f, ok := errors.AsType[*jobfault.Failure](err)
-	if !ok || !f.NotStarted || img.describeMismatch() == "" {
-		return err
-	}
-	explained := *f
-	explained.Text += "; " + img.describeMismatch()
-	return &explained
 }

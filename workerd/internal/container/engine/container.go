@@ -79,6 +79,7 @@ func (c *Container) FindEntry(ctx context.Context) (*container.Entry, error) {
 
 // Run runs the command. A *jobfault.Failure means that its program cannot be started.
 func (c *Container) Run(ctx context.Context, command container.Command, out io.Writer) (container.Exit, error) {
+	command.Platform = c.Platform
 	log := NewLog(out)
 	log.showHint, command.Streams = c.ShowHint, log.watchStreams(command.Streams)
 	exit, err := c.session.sandbox.Run(ctx, c.Root(), command, log)

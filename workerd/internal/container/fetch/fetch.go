@@ -24,6 +24,7 @@ import (
 	"github.com/google/go-containerregistry/pkg/v1/remote/transport"
 
 	"github.com/weirbuild/weir/internal/syserr"
+	"github.com/weirbuild/weir/proto/platform"
 	"github.com/weirbuild/weir/workerd/internal/container"
 	"github.com/weirbuild/weir/workerd/internal/container/logins"
 	"github.com/weirbuild/weir/workerd/internal/jobfault"
@@ -49,14 +50,17 @@ type Config struct {
 	Layers *LayerCache
 	// Local allows oci:PATH and docker-archive:PATH, which can read any file.
 	Local bool
+	// Fallback is the platform to take from an index that lacks the native one; "": none.
+	Fallback platform.Name
 }
 
 // Fetcher fetches images.
 type Fetcher struct {
 	cfg     Config
 	network http.RoundTripper
-	known   sync.Map // hosts of the registries that have answered
-	granted grantSet
+	known   *sync.Map // hosts of the registries that have answered
+	granted *grantSet
+	choice  platformChoice
 }
 
 var _ container.Fetcher = (*Fetcher)(nil)
@@ -66,7 +70,20 @@ func New(c Config) *Fetcher {
 	if c.Keychain == nil {
 		c.Keychain = anonymous{}
 	}
-	return &Fetcher{cfg: c, network: redirectTransport{stallTransport{cmp.Or(c.StallTimeout, defaultStallTimeout)}, c.RedirectTargets}}
+	return &Fetcher{
+		cfg:     c,
+		network: redirectTransport{stallTransport{cmp.Or(c.StallTimeout, defaultStallTimeout)}, c.RedirectTargets},
+		known:   &sync.Map{},
+		granted: &grantSet{},
+		choice:  platformChoice{fallback: c.Fallback},
+	}
+}
+
+// ForPlatform implements container.Fetcher.
+func (f *Fetcher) ForPlatform(wanted platform.Name) container.Fetcher {
+	other := *f
+	other.choice.wanted = wanted
+	return &other
 }
 
 type anonymous struct{}
@@ -117,7 +134,7 @@ func describeImage(img v1.Image, ref string) (container.Image, error) {
 		return container.Image{}, jobfault.Failed("image %s is for %s, and this worker runs linux/%s", ref, config.Platform(), runtime.GOARCH)
 	}
 	c := config.Config
-	return container.Image{Digest: digest.String(), Env: c.Env, Architecture: config.Architecture, Entry: &container.Entry{
+	return container.Image{Digest: digest.String(), Env: c.Env, Architecture: config.Architecture, Variant: config.Variant, Entry: &container.Entry{
 		Entrypoint: c.Entrypoint, Cmd: c.Cmd, User: c.User, Dir: c.WorkingDir,
 		Ports: slices.Sorted(maps.Keys(c.ExposedPorts)), Volumes: slices.Sorted(maps.Keys(c.Volumes)),
 	}}, nil
@@ -141,7 +158,7 @@ func (f *Fetcher) openImage(ctx context.Context, ref string, l *logins.Set, out 
 		if !f.cfg.Local {
 			return nil, jobfault.Failed("image %s is a local file, which only `weir obuilder build` can read: push the image to a registry", ref)
 		}
-		return openLocal(kind, path)
+		return openLocal(kind, path, f.choice)
 	}
 	parsed, err := name.ParseReference(ref)
 	if err != nil {
@@ -167,7 +184,7 @@ func (f *Fetcher) openImage(ctx context.Context, ref string, l *logins.Set, out 
 		}
 		r, err := origin(ctx)
 		if err == nil {
-			img, err = r.fetchImage(ctx)
+			img, err = r.fetchImage(ctx, f.choice)
 		}
 		return blameMirror(err, mirrorOutage)
 	})

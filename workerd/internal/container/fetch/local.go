@@ -32,11 +32,17 @@ func localRef(ref string) (kind, path string, ok bool) {
 }
 
 // openLocal opens a local image. If its path ends with @DIGEST, the image must have that digest.
-func openLocal(kind, path string) (v1.Image, error) {
+func openLocal(kind, path string, choice platformChoice) (v1.Image, error) {
 	path, hash, pinned := strings.Cut(path, "@sha256:")
-	img, err := openFile(kind, path)
-	if err != nil || !pinned {
-		return img, err
+	img, err := openFile(kind, path, choice)
+	if err != nil {
+		return nil, err
+	}
+	if !pinned {
+		if err := choice.checkSingleImage(img); err != nil {
+			return nil, jobfault.Failed("image %s%s: %s", kind, path, err)
+		}
+		return img, nil
 	}
 	if digest, err := img.Digest(); err != nil || digest.Hex != hash {
 		return nil, jobfault.Failed("image %s%s does not have the digest sha256:%s: has it just changed?", kind, path, hash)
@@ -44,7 +50,7 @@ func openLocal(kind, path string) (v1.Image, error) {
 	return img, nil
 }
 
-func openFile(kind, path string) (v1.Image, error) {
+func openFile(kind, path string, choice platformChoice) (v1.Image, error) {
 	if kind == archivePrefix {
 		img, err := tarball.ImageFromPath(path, nil)
 		if err != nil {
@@ -52,7 +58,7 @@ func openFile(kind, path string) (v1.Image, error) {
 		}
 		return img, nil
 	}
-	img, err := openLayout(path)
+	img, err := openLayout(path, choice)
 	if err != nil {
 		return nil, jobfault.Failed("image %s%s: %s", kind, path, err)
 	}
@@ -61,7 +67,7 @@ func openFile(kind, path string) (v1.Image, error) {
 
 // openLayout opens an image of an OCI layout: the one with the tag after the path or, without a
 // tag, the only one for this platform.
-func openLayout(path string) (v1.Image, error) {
+func openLayout(path string, choice platformChoice) (v1.Image, error) {
 	tag := ""
 	if i := strings.LastIndexByte(path, ':'); i > strings.LastIndexByte(path, '/') {
 		path, tag = path[:i], path[i+1:]
@@ -75,7 +81,7 @@ func openLayout(path string) (v1.Image, error) {
 		return nil, err
 	}
 	all := slices.DeleteFunc(manifest.Manifests, func(d v1.Descriptor) bool { return tag != "" && !match.Name(tag)(d) })
-	if best := bestForPlatform(all); len(best) > 0 {
+	if best := choice.findBest(all); len(best) > 0 {
 		all = best
 	}
 	switch {
@@ -84,5 +90,5 @@ func openLayout(path string) (v1.Image, error) {
 	case len(all) == 0:
 		return nil, fmt.Errorf("the layout has no image with the tag %s", tag)
 	}
-	return imageFromIndex(index, all[0])
+	return choice.imageFromIndex(index, all[0])
 }

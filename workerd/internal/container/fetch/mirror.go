@@ -69,7 +69,7 @@ func (f *Fetcher) fromMirror(
 		if err == nil {
 			r.origin = origin
 			var img v1.Image
-			if img, err = r.fetchImage(ctx); err == nil {
+			if img, err = r.fetchImage(ctx, f.choice); err == nil {
 				return img, nil
 			}
 		}

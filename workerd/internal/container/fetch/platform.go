@@ -3,83 +3,114 @@
 package fetch
 
 import (
+	"cmp"
 	"runtime"
 	"slices"
 	"strings"
 
 	v1 "github.com/google/go-containerregistry/pkg/v1"
-	"golang.org/x/sys/cpu"
 
+	"github.com/weirbuild/weir/proto/platform"
 	"github.com/weirbuild/weir/workerd/internal/jobfault"
 )
 
-// platformRank ranks how well this CPU runs programs of a platform. 0 means not at all; otherwise, a
-// lower number is better.
-func platformRank(p *v1.Platform) int {
-	if p == nil { // Old registries do not name the platform.
-		p = &v1.Platform{OS: "linux", Architecture: "amd64"}
-	}
-	if p.OS != "linux" || p.Architecture != runtime.GOARCH {
-		return 0
-	}
-	switch {
-	case p.Variant == "", p.Variant == "v1" && p.Architecture == "amd64", p.Variant == "v8" && p.Architecture == "arm64":
-		return 1
-	case p.Architecture != "amd64":
-		return 2 // an unknown variant, which may still run
-	}
-	if i := slices.Index(amd64Levels(), p.Variant); i >= 0 {
-		return 2 + i
-	}
-	return 0
+// platformChoice says which image of an index a job gets.
+type platformChoice struct {
+	wanted   platform.Name // from --platform; "": the native one, or else fallback
+	fallback platform.Name // may be ""
 }
 
-// amd64Levels returns the microarchitecture levels above v1 that this CPU supports.
-func amd64Levels() []string {
-	x := cpu.X86
-	all := []string{"v2", "v3", "v4"}
+// platformOf returns the platform of an index's entry; "" if it is not for Linux.
+func platformOf(d v1.Descriptor) platform.Name {
 	switch {
-	case !x.HasSSE42 || !x.HasPOPCNT || !x.HasCX16:
-		return nil
-	case !x.HasAVX2 || !x.HasBMI1 || !x.HasBMI2 || !x.HasFMA:
-		return all[:1]
-	case !x.HasAVX512F || !x.HasAVX512BW || !x.HasAVX512CD || !x.HasAVX512DQ || !x.HasAVX512VL:
-		return all[:2]
+	case d.Platform == nil: // Old registries do not name the platform.
+		return "linux/amd64"
+	case d.Platform.OS != "linux" || d.Platform.Architecture == "":
+		return ""
 	}
-	return all
+	return platform.Of(d.Platform.Architecture, d.Platform.Variant)
 }
 
-// bestForPlatform returns the images that suit this CPU best.
-func bestForPlatform(all []v1.Descriptor) (best []v1.Descriptor) {
-	least := 0
+// keepBest returns the entries with the best of the platforms that suit.
+func keepBest(all []v1.Descriptor, suits func(platform.Name) bool, isBetter func(a, b platform.Name) bool) (best []v1.Descriptor) {
 	for _, d := range all {
-		switch l := platformRank(d.Platform); {
-		case l == 0 || (least > 0 && l > least):
-		case l == least:
+		switch name := platformOf(d); {
+		case name == "" || !suits(name):
+		case len(best) == 0 || isBetter(name, platformOf(best[0])):
+			best = []v1.Descriptor{d}
+		case name == platformOf(best[0]):
 			best = append(best, d)
-		default:
-			least, best = l, []v1.Descriptor{d}
 		}
 	}
 	return best
 }
 
-// pickPlatformImage returns the image of an index for this machine.
-func pickPlatformImage(index v1.ImageIndex) (v1.Image, error) {
+// findBest returns the entries that suit best, without the fallback.
+func (c platformChoice) findBest(all []v1.Descriptor) []v1.Descriptor {
+	wanted := cmp.Or(c.wanted, platform.Native())
+	best := keepBest(all, wanted.Accepts, wanted.Prefers)
+	if len(best) > 0 || wanted != platform.Native() {
+		return best
+	}
+	// Only newer variants are left. Take the oldest that this CPU may run.
+	mayRun := func(name platform.Name) bool { return name.Architecture() == runtime.GOARCH && name.HasVariantHere() }
+	return keepBest(all, mayRun, cmp.Less)
+}
+
+// pickImage returns the image of an index that suits best.
+func (c platformChoice) pickImage(index v1.ImageIndex) (v1.Image, error) {
 	manifest, err := index.IndexManifest()
 	if err != nil {
 		return nil, err
 	}
-	best := bestForPlatform(manifest.Manifests)
-	if len(best) == 0 {
-		return nil, jobfault.Failed("it is not available for linux/%s, which this worker runs, only for %s",
-			runtime.GOARCH, describePlatforms(manifest.Manifests))
+	all := manifest.Manifests
+	if best := c.findBest(all); len(best) > 0 {
+		return c.imageFromIndex(index, best[0])
 	}
-	return imageFromIndex(index, best[0])
+	if c.wanted != "" {
+		return nil, c.refusePlatforms(describePlatforms(all))
+	}
+	if best := keepBest(all, c.fallback.Accepts, c.fallback.Prefers); len(best) > 0 {
+		return c.openFallback(index, best[0])
+	}
+	return nil, jobfault.Failed("it is not available for linux/%s, which this worker runs, only for %s", runtime.GOARCH, describePlatforms(all))
+}
+
+// openFallback returns a 32-bit image. Its configuration must say so too, or it would get the native caches.
+func (c platformChoice) openFallback(index v1.ImageIndex, d v1.Descriptor) (v1.Image, error) {
+	img, err := c.imageFromIndex(index, d)
+	if err != nil {
+		return nil, err
+	}
+	config, err := img.ConfigFile()
+	if err == nil && config.Architecture != c.fallback.Architecture() {
+		err = jobfault.Failed("its index says %s, but its configuration says %q: run it with --platform %[1]s", platformOf(d), config.Architecture)
+	}
+	return img, err
+}
+
+// checkSingleImage refuses an image without an index that is not for the wanted platform, as Docker does.
+func (c platformChoice) checkSingleImage(img v1.Image) error {
+	if c.wanted == "" {
+		return nil
+	}
+	config, err := img.ConfigFile()
+	if err != nil {
+		return err
+	}
+	own := platform.Of(config.Architecture, config.Variant)
+	if c.wanted.Accepts(own) || (config.Variant == "" && own.Architecture() == c.wanted.Architecture()) {
+		return nil
+	}
+	return c.refusePlatforms(string(own))
+}
+
+func (c platformChoice) refusePlatforms(available string) error {
+	return jobfault.Failed("it is not available for %s, the --platform of the job or its worker, only for %s", c.wanted, available)
 }
 
 // imageFromIndex returns an image of an index. The entry may itself be an index for several platforms.
-func imageFromIndex(index v1.ImageIndex, d v1.Descriptor) (v1.Image, error) {
+func (c platformChoice) imageFromIndex(index v1.ImageIndex, d v1.Descriptor) (v1.Image, error) {
 	if !d.MediaType.IsIndex() {
 		return index.Image(d.Digest)
 	}
@@ -87,7 +118,7 @@ func imageFromIndex(index v1.ImageIndex, d v1.Descriptor) (v1.Image, error) {
 	if err != nil {
 		return nil, err
 	}
-	return pickPlatformImage(inner)
+	return c.pickImage(inner)
 }
 
 // describePlatforms lists the images' platforms. It skips entries with an unknown platform, which only

@@ -67,7 +67,7 @@ func TestRedirectToPrivateAddressMustBeAllowed(t *testing.T) {
 			f := New(Config{RedirectTargets: targets})
 			r, err := f.connectRegistry(t.Context(), ref, login, f.network, io.Discard)
 			must(err)
-			fetched, err := r.fetchImage(t.Context())
+			fetched, err := r.fetchImage(t.Context(), platformChoice{})
 			if err == nil {
 				layers, _ = fetched.Layers()
 				content, _ := layers[0].Compressed()

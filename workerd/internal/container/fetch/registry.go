@@ -77,7 +77,7 @@ func (f *Fetcher) outageWaiter(ref name.Reference) outage.Waiter {
 func (r *registry) serviceName() string { return "registry " + r.ref.Context().RegistryStr() }
 
 // fetchImage returns an image without its layers.
-func (r *registry) fetchImage(ctx context.Context) (v1.Image, error) {
+func (r *registry) fetchImage(ctx context.Context, choice platformChoice) (v1.Image, error) {
 	found, err := remote.Get(r.ref, remote.WithContext(ctx), remote.WithTransport(r.transport))
 	if err != nil {
 		return nil, r.classifyError(err)
@@ -86,10 +86,13 @@ func (r *registry) fetchImage(ctx context.Context) (v1.Image, error) {
 	if found.MediaType.IsIndex() {
 		var index v1.ImageIndex
 		if index, err = found.ImageIndex(); err == nil {
-			img, err = pickPlatformImage(index)
+			img, err = choice.pickImage(index)
 		}
 	} else {
 		img, err = found.Image()
+		if _, isPinned := r.ref.(name.Digest); err == nil && !isPinned {
+			err = choice.checkSingleImage(img)
+		}
 	}
 	if err == nil {
 		_, err = img.ConfigFile() // fetch it now; the image caches the configuration

@@ -30,6 +30,7 @@ import (
 	"github.com/google/go-containerregistry/pkg/v1/remote"
 
 	"github.com/weirbuild/weir/internal/testenv"
+	"github.com/weirbuild/weir/proto/platform"
 	"github.com/weirbuild/weir/workerd/internal/container/fetch"
 	"github.com/weirbuild/weir/workerd/internal/container/fetchtest"
 	"github.com/weirbuild/weir/workerd/internal/jobfault"
@@ -330,5 +331,25 @@ func TestKnownRegistryIsWaitedFor(t *testing.T) {
 				}
 			}
 		})
+	}
+}
+
+func TestPlatformChoosesTheClosestVariant(t *testing.T) {
+	ref, err := name.ParseReference(serve(t, "a:v1", fetchtest.Image(t, nil), nil)+"/a:index", name.Insecure)
+	testenv.Must(t, err)
+	arm := func(variant string) v1.Platform {
+		return v1.Platform{OS: "linux", Architecture: "arm", Variant: variant}
+	}
+	windows := v1.Platform{OS: "windows", Architecture: "amd64"}
+	testenv.Must(t, remote.WriteIndex(ref, indexOf(t, windows, arm("v5"), arm("v7"), v1.Platform{OS: "linux", Architecture: "386"})))
+	for wanted, want := range map[platform.Name]string{
+		"linux/arm/v8": "linux/arm/v7", "linux/arm/v7": "linux/arm/v7", "linux/arm/v6": "linux/arm/v5", "linux/386": "linux/386",
+		"linux/arm64": "", "linux/amd64": "",
+	} {
+		img, err := fetch.New(fetch.Config{Fallback: "linux/386"}).ForPlatform(wanted).Describe(t.Context(), ref.String(), nil, io.Discard)
+		_, isRefused := errors.AsType[*jobfault.Failure](err)
+		if got := strings.TrimPrefix(strings.Join(img.Env, ""), "FOR="); got != want || isRefused != (want == "") {
+			t.Errorf("--platform %s gets %q (%v), want %q", wanted, got, err, want)
+		}
 	}
 }

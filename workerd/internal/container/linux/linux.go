@@ -9,6 +9,7 @@ import (
 	"net/netip"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -17,6 +18,7 @@ import (
 
 	"github.com/weirbuild/weir/internal/fsutil"
 	"github.com/weirbuild/weir/internal/owndir"
+	"github.com/weirbuild/weir/proto/platform"
 	"github.com/weirbuild/weir/workerd/internal/container"
 	"github.com/weirbuild/weir/workerd/internal/container/copystore"
 	"github.com/weirbuild/weir/workerd/internal/container/engine"
@@ -62,6 +64,9 @@ type Engine struct {
 	*engine.Engine
 	// FallbackReason is why the store uses copies although Config allowed overlayfs; otherwise nil.
 	FallbackReason error
+	// Platforms are those that containers can run as. If PlatformsErr is set, some may be missing.
+	Platforms    []platform.Name
+	PlatformsErr error
 
 	lock    *os.File
 	store   container.Store
@@ -94,6 +99,11 @@ func Open(ctx context.Context, c Config) (e *Engine, err error) {
 	if layers, ok := e.store.(*overlay.Store); ok {
 		e.sandbox.UseRemapper(layers)
 	}
+	e.Platforms, e.PlatformsErr = probePlatforms(ctx, c)
+	var fallback platform.Name
+	if slices.Contains(e.Platforms, platform.Native32Bit()) {
+		fallback = platform.Native32Bit()
+	}
 	if c.Scoped {
 		err = e.store.DropUnscoped()
 	}
@@ -110,6 +120,7 @@ func Open(ctx context.Context, c Config) (e *Engine, err error) {
 				IsKeychainLimited: c.AreLoginsLimited,
 				Local:             c.Local,
 				Layers:            e.layers,
+				Fallback:          fallback,
 			}),
 		})
 	}

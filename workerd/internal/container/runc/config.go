@@ -16,6 +16,7 @@ import (
 	"github.com/weirbuild/weir/internal/obuilder/spec"
 	"github.com/weirbuild/weir/workerd/internal/container"
 	"github.com/weirbuild/weir/workerd/internal/container/cgroup"
+	"github.com/weirbuild/weir/workerd/supervise"
 )
 
 // allowedCapabilities returns root's capabilities in the container, which are Docker's defaults. On
@@ -104,6 +105,12 @@ func (k *instance) processConfig() *specs.Process {
 		OOMScoreAdj:  &k.oomScore,
 		Rlimits:      []specs.POSIXRlimit{openFilesLimit()}, // package supervise sets the limit on core dumps
 	}
+}
+
+// runtimeView returns what the container inherits from the runtime's process. That includes the
+// personality, which runc before 1.2 ignores in its configuration.
+func (k *instance) runtimeView() supervise.View {
+	return supervise.View{Network: k.inheritedNetwork(), Is32Bit: k.Platform.Is32Bit()}
 }
 
 // usesHostNetwork reports whether the container is on the machine's network.

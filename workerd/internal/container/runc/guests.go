@@ -97,7 +97,7 @@ func (g guest) prepareCommand(wanted supervise.Guest) (c supervise.Command, err 
 	if err = errors.Join(err, os.Mkdir(g.file(""), 0o700), os.WriteFile(g.file("process.json"), config, 0o600)); err != nil {
 		return c, err
 	}
-	c = supervise.Command{Env: runcEnv, Dir: "/", View: supervise.View{Network: g.inheritedNetwork()}, Grace: func(error) time.Duration { return 0 }}
+	c = supervise.Command{Env: runcEnv, Dir: "/", View: g.runtimeView(), Grace: func(error) time.Duration { return 0 }}
 	args, err := g.connectStreams(&c, *wanted.Streams, filepath.Join(g.dir, "terminal"))
 	if g.gvisor { // Do not detach: runsc itself waits for the process.
 		args = append(args, "--internal-pid-file", g.file("pid"))

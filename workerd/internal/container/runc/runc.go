@@ -312,7 +312,7 @@ func (k *instance) superviseRunc(ctx context.Context, out io.Writer, c supervise
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	outputs := &outputs{cancel: cancel}
-	c.Env, c.Dir, c.View.Network = runcEnv, "/", k.inheritedNetwork()
+	c.Env, c.Dir, c.View = runcEnv, "/", k.runtimeView()
 	c.Meter, c.MemoryGroup = usage.MeterOf(ctx), k.group
 	more, err := k.connectCommand(&c, outputs.watch)
 	if err != nil {
