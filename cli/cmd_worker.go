@@ -75,7 +75,7 @@ func newWorker(e *cmdenv.Env) *cobra.Command {
 	allow, ofEngines := x.Sections()
 	setFlagSections(c, slices.Concat([]string{
 		"The worker", "connect http-proxy state-dir work-dir name pool label slots extra-slots memory",
-		"Which jobs it runs, and how", allow + " job-user job-paths pass-env git-credentials git-credentials-for registry-logins-for",
+		"Which jobs it runs, and how", allow + " platform job-user job-paths pass-env git-credentials git-credentials-for registry-logins-for",
 		"Keeping jobs apart", "teams " + isolation.FlagNames,
 		"Networks of jobs", engines.NetworkFlagNames,
 		"Limits of a job", "memory step-cpus step-memory step-pids log-limit grace",

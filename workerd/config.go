@@ -19,6 +19,7 @@ import (
 	"github.com/weirbuild/weir/internal/dial"
 	"github.com/weirbuild/weir/proto/capability"
 	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/proto/platform"
 	"github.com/weirbuild/weir/proto/seal"
 )
 
@@ -42,6 +43,7 @@ type Config struct {
 	PassEnv       []string
 	WorkDir       string // empty: StateDir with the suffix "-work"
 	JobPaths      string // auto, same or host
+	Platform      string // of containers, OBuilder specs and Dockerfiles that name none; empty: the machine's
 	UpdateCommand string // program that updates the worker; empty: the cluster cannot update this worker
 
 	Lifetime
@@ -133,6 +135,8 @@ func (c *Config) AddFlags(fs *pflag.FlagSet) {
 	fs.StringVar(&c.JobPaths, "job-paths", c.JobPaths,
 		"`kind` of paths that jobs on the host get: same (equal for all jobs, so that compilers' caches hit), "+
 			"host (also valid outside the job, as docker run -v needs), or auto (same, unless the job can use Docker or Podman)")
+	fs.StringVar(&c.Platform, "platform", c.Platform,
+		"`platform` of containers, OBuilder specs and Dockerfiles that name none, e.g. linux/arm/v7 (default: this machine's)")
 
 	fs.StringVar(&c.UpdateCommand, "update-command", c.UpdateCommand,
 		"`program` that installs the worker's next release when you run weir worker update; "+
@@ -207,12 +211,16 @@ func (c *Config) Complete() error {
 			return fmt.Errorf("find the working directory: %w; give --state-dir and --work-dir as absolute paths", err)
 		}
 	}
+	if name, err := platform.Parse(c.Platform); err == nil { // Validate reports the error, with all others.
+		c.Platform = string(name)
+	}
 	return c.Validate()
 }
 
 // Validate reports every invalid setting, and how to fix it.
 func (c *Config) Validate() error {
-	var errs []error
+	_, platformErr := platform.Parse(c.Platform)
+	errs := []error{platformErr}
 	bad := func(wrong bool, format string, args ...any) {
 		if wrong {
 			errs = append(errs, fmt.Errorf(format, args...))

@@ -46,8 +46,11 @@ func (w *Worker) findMissingFeatures(executors map[string]executor.Executor) exe
 }
 
 // checkFeatures refuses a job that needs a feature which this worker cannot enforce. Only a node of
-// an earlier release grants such a job.
+// an earlier release grants such a job, or one whose grant was under way while the worker restarted.
 func (w *Worker) checkFeatures(kind string, spec *pb.JobSpec) error {
+	if !w.platforms.Has(jobkind.PlatformFeature(spec.Platform)) {
+		return fmt.Errorf("the worker can no longer run containers for %s", spec.Platform)
+	}
 	missing := w.missing[kind]
 	if len(missing) == 0 {
 		return nil

@@ -46,7 +46,7 @@ func (w *Worker) connectForFiles(retryFor time.Duration) (transfer.Cluster, erro
 // beginFiles returns the files of a granted job.
 func (w *Worker) beginFiles(g *pb.Grant, spec *pb.JobSpec) (*jobfiles.Attempt, error) {
 	return w.files.Begin(transfer.Grant{
-		Cluster: w.cluster.Load().ID, Spec: spec, Files: g.Files, CacheScope: g.CacheScope, Client: g.Client,
+		Cluster: w.cluster.Load().ID, Spec: spec, Files: g.Files, CacheScope: g.CacheScope, Client: g.Client, DefaultPlatform: w.cfg.Platform,
 		Proof: &pb.LeaseProof{Job: g.Job, Lease: g.Lease, Pool: w.cfg.Pool, Worker: w.cfg.Name, InstanceKey: w.state.key},
 	})
 }

@@ -125,6 +125,7 @@ func (h host) prepareTask(a *attempt) (executor.Task, executor.Executor, error) 
 		task.CheckWorker = h.health.CheckAfterFailure
 	}
 	task.MayRepeat, task.EarlierFailure = g.MayRepeat, g.EarlierFailure
+	task.DefaultPlatform = h.cfg.Platform
 	task.HasWorkerLogins = slices.Contains(h.cfg.RegistryClients, g.Client)
 	if err := proto.Unmarshal(g.Spec, task.Spec); err != nil {
 		return task, nil, errors.New("the worker cannot read the job's specification: upgrade the worker")

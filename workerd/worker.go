@@ -20,6 +20,7 @@ import (
 	"github.com/weirbuild/weir/internal/dataformat"
 	"github.com/weirbuild/weir/internal/dial"
 	"github.com/weirbuild/weir/internal/lazyregexp"
+	"github.com/weirbuild/weir/proto/jobkind"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/executor"
 	"github.com/weirbuild/weir/workerd/internal/cachehints"
@@ -62,6 +63,8 @@ type Env struct {
 	ReportIsolation func(gaps []string)
 	// ReportResources tells the cluster what the worker can give to jobs.
 	ReportResources func(*pb.WorkerResources)
+	// AddPlatform tells the cluster that containers can run as one of jobkind.ContainerPlatforms.
+	AddPlatform func(name string)
 	// ReportGit tells the cluster why git does not run, or with nil that it runs again. Meanwhile the
 	// worker gets only jobs without a repository. It may be called once Open has returned.
 	ReportGit func(broken error)
@@ -81,6 +84,7 @@ type Worker struct {
 	executors map[string]executor.Executor
 	resources *pb.WorkerResources         // nil: unknown
 	missing   map[string]executor.Missing // by kind of job
+	platforms jobkind.Features            // those that its containers can run as
 
 	state      *stateDir
 	journal    *journal.Journal
@@ -156,6 +160,7 @@ func (w *Worker) openResources(build Build) error {
 		AddCache:         func(c diskspace.Cache) { w.pruner.Caches = append(w.pruner.Caches, c) },
 		Feature:          func(name string) { found = append(found, &pb.Label{Name: name, Value: "yes"}) },
 		ReportResources:  func(r *pb.WorkerResources) { w.resources = r },
+		AddPlatform:      func(name string) { w.platforms |= jobkind.PlatformFeature(name) },
 		ReportGit:        w.reportGit,
 		SetHealthCommand: func(run func(context.Context) error) { healthCommand = run },
 		ReportIsolation:  func(gaps []string) { isolation = &pb.ClientIsolation{Gaps: gaps} }}
@@ -223,7 +228,7 @@ func (w *Worker) openResources(build Build) error {
 		Version:     w.cfg.Version,
 		Revision:    w.cfg.Revision,
 		Level:       w.cfg.FeatureLevel,
-		Features:    (featuresOf(executors) &^ missing.Set()).Names(),
+		Features:    (featuresOf(executors)&^missing.Set() | w.platforms).Names(),
 		Missing:     missing.List(),
 		Isolation:   isolation,
 		Resources:   w.resources,

@@ -13,6 +13,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/spf13/pflag"
 
+	"github.com/weirbuild/weir/proto/platform"
 	"github.com/weirbuild/weir/workerd"
 	"github.com/weirbuild/weir/workerd/internal/container/fetch"
 	"github.com/weirbuild/weir/workerd/internal/container/linux"
@@ -136,7 +137,21 @@ func (x *Engines) openContainers(env workerd.Env) error {
 	if o.engine.FallbackReason != nil {
 		o.log.Warn("each step of an OBuilder job copies its base", "why", o.engine.FallbackReason)
 	}
-	return nil
+	o.announcePlatforms(env)
+	return o.engine.CheckPlatform(platform.Name(x.cfg.Platform))
+}
+
+// announcePlatforms tells the worker which platforms its containers can run as.
+func (o *obuilderEngine) announcePlatforms(env workerd.Env) {
+	if err := o.engine.PlatformsErr; err != nil {
+		o.log.Warn("this worker may get no jobs for other platforms until it restarts", "error", err)
+	}
+	o.log.Info("containers can run as", "platforms", o.engine.Platforms)
+	if env.AddPlatform != nil {
+		for _, name := range o.engine.Platforms {
+			env.AddPlatform(string(name))
+		}
+	}
 }
 
 // openOBuilder makes the executor of OBuilder jobs.

@@ -1,6 +1,7 @@
 package executor
 
 import (
+	"cmp"
 	"context"
 	"io"
 	"time"
@@ -31,6 +32,9 @@ type Task struct {
 	// CacheScope says whose caches the build may use. Builds with the same scope share the caches
 	// that builds can write to. It is empty if the job has no scope or the cluster did not send it.
 	CacheScope string
+
+	// DefaultPlatform is the worker's --platform, or "".
+	DefaultPlatform string
 
 	// HasWorkerLogins is true if the worker limits its registry logins to some clients, and this
 	// job's client is among them.
@@ -136,3 +140,6 @@ func (e refuse) Run(_ context.Context, t Task, _ io.Writer) (*pb.Outcome, error)
 	t.Progress.ReportPreparing()
 	return e.outcome, nil
 }
+
+// Platform returns the platform of a container or an OBuilder spec; "" if no flag has chosen one.
+func (t Task) Platform() string { return cmp.Or(t.Spec.GetPlatform(), t.DefaultPlatform) }

@@ -48,6 +48,8 @@ type Grant struct {
 	Files      *pb.GrantFiles
 	CacheScope string
 	Client     string
+
+	DefaultPlatform string // the worker's --platform
 }
 
 // Limits returns the pool's limits on one bundle.

@@ -73,6 +73,7 @@ func (a *Attempt) OpenWorkspace(ctx context.Context, p WorkspacePlace, sources *
 	spec := a.grant.Spec
 	// The name includes the client, because the clients in a cache group share one scope.
 	name := fmt.Sprintf("workspace %s of %s in %q as %q", spec.Workspace.Id, a.grant.Client, spec.GetSandbox().GetImage(), spec.GetSandbox().GetUser())
+	name += a.describePlatform()
 	w := &openWorkspace{WorkspacePlace: p, request: spec.Workspace, key: caches.OwnKey(a.grant, name), dirName: jobtree.CheckoutName}
 	var why string // why the job gets a new workspace
 	open := func(ctx context.Context, upload *layers.Tree) error {
@@ -114,6 +115,18 @@ func (a *Attempt) OpenWorkspace(ctx context.Context, p WorkspacePlace, sources *
 	}
 	a.describeStart(w, why, log)
 	return w.dirName, nil
+}
+
+// describePlatform returns the part of a workspace's name that keeps one platform's outputs from another.
+// The client numbers the commands with --platform apart from those without it, so these never share a workspace.
+func (a *Attempt) describePlatform() string {
+	switch g := a.grant; {
+	case g.Spec.GetPlatform() != "":
+		return " for " + g.Spec.GetPlatform()
+	case g.Spec.GetSandbox() != nil && g.DefaultPlatform != "":
+		return " by default for " + g.DefaultPlatform
+	}
+	return ""
 }
 
 // takeWorkspace moves the kept workspace into the attempt's directory. Otherwise it says why there is none.

@@ -13,6 +13,8 @@ import (
 	"sync"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/weirbuild/weir/proto/jobkind"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/executor"
@@ -95,6 +97,10 @@ func (e *Executor) Run(ctx context.Context, t executor.Task, out io.Writer) (*pb
 // digests of the pushed image.
 func (e *Executor) runJob(ctx context.Context, a *jobdir.Attempt, based func(string), out io.Writer) (string, error) {
 	t, job := a.Task, withoutRevealingArgs(a.Task.Spec.GetDocker(), out)
+	if job.GetPlatform() == "" && t.DefaultPlatform != "" {
+		job = proto.CloneOf(job)
+		job.Platform = t.DefaultPlatform
+	}
 	contents := jobdir.Contents{Dir: job.GetDir(), DirTitle: "the build context (--dir)", WithoutGit: !job.GetIncludeGit()}
 	err := a.Prepare(ctx, contents, out)
 	if err != nil {

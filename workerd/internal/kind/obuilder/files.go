@@ -52,7 +52,7 @@ func (b *build) collectResult(c *buildState) error {
 // openCache returns a step's private copy of a cache.
 func (b *build) openCache(ctx context.Context, name, architecture string, user spec.User, log io.Writer) (container.Draft, error) {
 	if b.Files == nil {
-		return b.Store().Cache(b.Scope, name, user)
+		return b.Store().Cache(b.Scope+architecture, name, user)
 	}
 	draft, err := b.Store().Cache(b.Files.Caches().StepScope(name, architecture), name, user)
 	if err != nil {

@@ -59,6 +59,7 @@ func (b *build) applyRun(ctx context.Context, c *buildState, op spec.Run) error 
 		Argv: append(slices.Clone(c.shell), op.Command), Env: c.env.WithDefaults(b.Passed), Dir: c.workdir,
 		User: c.user, Network: op.Network, Options: b.Options,
 	}
+	command.Platform = c.image.Platform
 	for _, m := range op.Secrets {
 		value := b.Secrets[m.ID]
 		input.Secrets = append(input.Secrets, signedSecret{m.Target, b.SignSecret(value)})

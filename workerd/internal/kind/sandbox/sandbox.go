@@ -16,6 +16,7 @@ import (
 	"github.com/weirbuild/weir/internal/obuilder/spec"
 	"github.com/weirbuild/weir/proto/jobkind"
 	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/proto/platform"
 	"github.com/weirbuild/weir/workerd/executor"
 	"github.com/weirbuild/weir/workerd/internal/container"
 	"github.com/weirbuild/weir/workerd/internal/container/engine"
@@ -121,6 +122,7 @@ func (e *Executor) runInContainer(ctx context.Context, a *jobdir.Attempt, own *l
 	}
 	out = serviceNet.log
 	options := container.OptionsOf(t.Spec, t.MemoryReserved)
+	options.Platform = platform.Name(t.Platform())
 	c, err := e.cfg.Engine.Prepare(ctx, engine.ImageRequest{Ref: job.GetImage(), Logins: own, Options: options}, out)
 	if err != nil {
 		return nil, err

@@ -11,6 +11,7 @@ import (
 	"github.com/weirbuild/weir/internal/obuilder/spec"
 	"github.com/weirbuild/weir/proto/jobkind"
 	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/proto/platform"
 	"github.com/weirbuild/weir/workerd/executor"
 	"github.com/weirbuild/weir/workerd/internal/container"
 	"github.com/weirbuild/weir/workerd/internal/container/logins"
@@ -91,6 +92,7 @@ func (e *Executor) Run(ctx context.Context, t executor.Task, out io.Writer) (*pb
 		Networks:    e.networks,
 		OnBaseImage: func(image string) { bases = append(bases, image) },
 	}
+	r.Platform = platform.Name(t.Platform())
 	var hasRunCommand atomic.Bool
 	r.OnCommandEnd = func() { hasRunCommand.Store(true) }
 	r.OnRunStep = t.Progress.ReportStart
