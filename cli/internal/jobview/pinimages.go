@@ -19,20 +19,23 @@ func PinImages(spec *pb.JobSpec, readLog func() []byte) (unpinned []string) {
 	if sandbox == nil {
 		return nil
 	}
-	images := []*string{&sandbox.Image}
+	var images []*string // in the order of their lines in the log
 	for _, service := range spec.Services {
 		images = append(images, &service.Image)
 	}
+	images = append(images, &sandbox.Image)
 	readLog = sync.OnceValue(readLog)
+	uses := map[string]int{}
 	for _, image := range images {
 		if strings.Contains(*image, "@") {
 			continue
 		}
-		// Use the first match. The worker writes it before the command starts, so it is not the
-		// build's own output.
+		// Each use of a tag has its own line, since --platform does not apply to services. The worker
+		// writes these lines before the command starts, so they are not the build's own output.
+		uses[*image]++
 		line := regexp.MustCompile(`(?m)^` + regexp.QuoteMeta(*image) + ` is (sha256:[0-9a-f]{64})\b`)
-		if found := line.FindSubmatch(readLog()); found != nil {
-			*image += "@" + string(found[1])
+		if found := line.FindAllSubmatch(readLog(), uses[*image]); found != nil {
+			*image += "@" + string(found[len(found)-1][1])
 		} else {
 			unpinned = append(unpinned, *image)
 		}

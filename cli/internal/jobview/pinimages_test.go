@@ -19,3 +19,12 @@ func TestPinImagesUsesTheDigestsInTheLog(t *testing.T) {
 		t.Errorf("images %q, of which %q are reported; want %q", got, unpinned, want)
 	}
 }
+
+func TestPinImagesTellsTheJobsPlatformFromItsServices(t *testing.T) {
+	native, narrow := "sha256:"+strings.Repeat("a", 64), "sha256:"+strings.Repeat("b", 64)
+	spec := &pb.JobSpec{Kind: &pb.JobSpec_Sandbox{Sandbox: &pb.SandboxJob{Image: "db"}}, Services: []*pb.Service{{Image: "db"}}}
+	PinImages(spec, func() []byte { return []byte("db is " + native + "\ndb is " + narrow + "\n") })
+	if spec.Services[0].Image != "db@"+native || spec.GetSandbox().Image != "db@"+narrow {
+		t.Errorf("got %v", spec)
+	}
+}
