@@ -17,6 +17,7 @@ import (
 	"github.com/weirbuild/weir/cli/internal/sealing"
 	"github.com/weirbuild/weir/internal/bytesize"
 	"github.com/weirbuild/weir/internal/obuilder/spec"
+	"github.com/weirbuild/weir/proto/platform"
 	"github.com/weirbuild/weir/workerd/engines"
 )
 
@@ -26,6 +27,7 @@ type obuilderBuildOptions struct {
 	passEnv  []string
 	limits   engines.Limits
 	shmBytes int64
+	platform string
 	pull     bool
 }
 
@@ -52,11 +54,12 @@ func newOBuilderBuild(e *cmdenv.Env) *cobra.Command {
 	f.Var((*bytesize.Size)(&o.limits.Memory), "memory", "memory `size` that a step may use, e.g. 2GiB (default: all)")
 	f.Int64Var(&o.limits.PIDs, "pids", 0, "`number` of processes and threads that a step may have at a time (default 16384)")
 	f.Var((*bytesize.Size)(&o.shmBytes), "shm-size", "`size` of /dev/shm in each step, e.g. 1GiB (default 64MiB)")
+	f.StringVar(&o.platform, "platform", "", "`platform` of the base images, e.g. linux/arm/v7 (default: this machine's)")
 	f.BoolVar(&o.pull, "pull", false, "resolve the tags of base images again, instead of using the images that were kept")
 	f.BoolVar(&o.engine.FastSync, "fast-sync", false, "ignore fsync in builds; this is safe, because a crash of the machine discards unfinished builds")
 	setFlagSections(c,
 		"The build", "secret pass-env cpu memory pids shm-size",
-		"Base images", "pull registry-mirror allow-redirect-to",
+		"Base images", "platform pull registry-mirror allow-redirect-to",
 		"Results", "dir store fast-sync",
 	)
 	return c
@@ -83,6 +86,9 @@ func runOBuilderBuild(ctx context.Context, e *cmdenv.Env, o obuilderBuildOptions
 		return cmdenv.UsageError("%w", err)
 	}
 	defer func() { err = errors.Join(err, engine.Close()) }()
+	if err := engine.CheckPlatform(r.Platform); err != nil {
+		return cmdenv.UsageError("%w", err)
+	}
 	if engine.FallbackReason != nil {
 		e.PrintStatus("builds are slow, because each step copies its base: %s", engine.FallbackReason)
 	}
@@ -102,6 +108,10 @@ func runOBuilderBuild(ctx context.Context, e *cmdenv.Env, o obuilderBuildOptions
 
 func (o *obuilderBuildOptions) buildRequest(s *spec.Spec, context []string) (engines.BuildRequest, error) {
 	r := engines.BuildRequest{Spec: s, Secrets: map[string][]byte{}, Options: engines.BuildOptions{Limits: o.limits, ShmBytes: o.shmBytes, Pull: o.pull}}
+	var err error
+	if r.Platform, err = platform.Parse(o.platform); err != nil {
+		return r, cmdenv.UsageError("%w", err)
+	}
 	for _, dir := range context {
 		if info, err := os.Stat(dir); err != nil || !info.IsDir() {
 			return r, cmdenv.UsageError("the context %s is not a directory", dir)

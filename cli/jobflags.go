@@ -107,7 +107,7 @@ func (o *submitOptions) declareFlags(c *cobra.Command, e *cmdenv.Env, wanted fla
 
 	t.beginSection("What to build")
 	t.adopt(inBuilds, ofKinds, commonOfKinds)
-	t.adopt(inAttached, ofKinds, "dir env image user pull shm-size")
+	t.adopt(inAttached, ofKinds, "dir env image user platform pull shm-size")
 	t.adopt(commandKey, ofKinds, "env image user")
 	t.declare(inRun|inAttached|commandKey).StringVar(&o.prepare.Script, "prepare", "",
 		"shell `command` that runs first in each new workspace or checkout, such as 'npm ci'")

@@ -33,7 +33,6 @@ var docker = Kind{
 		local := f.String("dockerfile-from", "", "build the Dockerfile in this local `file` (-: standard input) instead of one in the checkout")
 		args := f.StringArray("build-arg", nil, "build argument, as `NAME=VALUE`, or NAME for its value in your environment; not for secrets")
 		f.StringVar(&d.Target, "target", "", "`stage` to build (default: the last one)")
-		platforms := f.StringSlice("platform", nil, "`platform` to build for, e.g. linux/arm64; may be repeated (default: the worker's)")
 		f.BoolVar(&d.NoCache, "no-cache", false, "run every step again, instead of using cached results")
 		f.BoolVar(&d.Squash, "squash", false, "squash the image into one layer, if the worker's engine can")
 		f.BoolVar(&d.IncludeGit, "include-git", false,
@@ -62,7 +61,7 @@ var docker = Kind{
 				name, value, _ := strings.Cut(text, "=")
 				d.ImageLabels = append(d.ImageLabels, &pb.Label{Name: strings.TrimSpace(name), Value: value})
 			}
-			d.Platform, d.MorePlatforms = splitFirst(*platforms)
+			d.Platform, d.MorePlatforms = splitFirst(s.platforms)
 			if path.Clean(s.Dir) != "." {
 				d.Dir = s.Dir
 			}
@@ -175,7 +174,7 @@ const (
 	maxPlatform  = 64 // bytes of a platform's name
 )
 
-var platform = lazyregexp.New(`^[a-z0-9]+/[a-z0-9_]+(/[a-z0-9]+)?$`)
+var platformPattern = lazyregexp.New(`^[a-z0-9]+/[a-z0-9_]+(/[a-z0-9]+)?$`)
 
 func checkDocker(s *pb.JobSpec) error {
 	d := s.GetDocker()
@@ -250,7 +249,7 @@ func checkPlatforms(d *pb.DockerJob) error {
 		return fmt.Errorf("the job names %d platforms, at most %d are allowed", len(all), MaxPlatforms)
 	}
 	for _, p := range all {
-		if !platform.MatchString(p) || len(p) > maxPlatform {
+		if !platformPattern.MatchString(p) || len(p) > maxPlatform {
 			return fmt.Errorf("platform %s: want OS/ARCH, such as linux/arm64", Quote(p))
 		}
 	}

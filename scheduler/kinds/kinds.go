@@ -33,7 +33,7 @@ type Kind struct {
 	Flags     func(*pflag.FlagSet) func(*Submission) error
 	NoCommand string // why the kind takes no command, --env and --dir, if users may expect that it does
 	Limited   bool   // the kind takes --cpu, --memory and --pids
-	HasImages bool   // the kind runs containers from base images, and takes --pull and --shm-size
+	HasImages bool   // the kind runs containers from base images, and takes --platform, --pull and --shm-size
 	TakesDir  bool   // the kind takes --dir, although it runs no command
 
 	// The job's spec.
@@ -92,6 +92,10 @@ func checkContainerOptions(k *Kind, s *pb.JobSpec) error {
 	switch n := s.ShmBytes; {
 	case !k.HasImages && (s.Pull || n != 0):
 		return fmt.Errorf("a %s job has no container: leave out --pull and --shm-size", k.Name)
+	case s.Platform != "" && s.GetSandbox() == nil && s.GetObuilder() == nil:
+		return fmt.Errorf("a %s job does not take JobSpec.platform, which is for containers and OBuilder specs", k.Name)
+	case s.Platform != "" && jobkind.PlatformFeature(s.Platform) == 0:
+		return fmt.Errorf("platform %s: want one of %s", Quote(s.Platform), strings.Join(jobkind.ContainerPlatforms(), ", "))
 	case n != 0 && (n < minShm || n > maxMemory):
 		return fmt.Errorf("the size of /dev/shm is %v, want %v to %v, with a unit, such as 1GiB",
 			bytesize.Size(n), bytesize.Size(minShm), bytesize.Size(maxMemory))

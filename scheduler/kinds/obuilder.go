@@ -34,7 +34,7 @@ var obuilder = Kind{
 			s.Secrets = append([]string{}, parsed.Secrets()...)
 			s.Spec.Kind = &pb.JobSpec_Obuilder{Obuilder: &pb.ObuilderJob{Spec: text}}
 			s.Spec.Labels = append(s.Spec.Labels, &pb.Label{Name: jobkind.OBuilderLabel, Value: "yes"})
-			return nil
+			return s.setContainerPlatform()
 		}
 	},
 	// The client and the workers check the spec's syntax.

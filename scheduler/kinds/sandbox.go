@@ -29,7 +29,7 @@ var sandbox = Kind{
 				job.Network = cmp.Or(s.Network, privateNetwork)
 			}
 			s.Spec.Kind = &pb.JobSpec_Sandbox{Sandbox: job}
-			return checkServices(s.Spec)
+			return cmp.Or(s.setContainerPlatform(), checkServices(s.Spec))
 		}
 	},
 	Command: func(s *pb.JobSpec) *pb.CommandJob { return s.GetSandbox().GetCommand() },

@@ -1,6 +1,7 @@
 package kinds
 
 import (
+	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -11,6 +12,7 @@ import (
 
 	"github.com/weirbuild/weir/internal/bytesize"
 	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/proto/platform"
 )
 
 // Submission is a job whose spec is being built from the command line.
@@ -22,6 +24,19 @@ type Submission struct {
 	Stdin    io.Reader
 	Secrets  []string // ids of the secrets that the job uses; nil: any
 	Warnings []string // about flags that have no effect
+
+	platforms []string
+}
+
+// setContainerPlatform puts --platform into the spec of a container or an OBuilder job.
+func (s *Submission) setContainerPlatform() error {
+	first, more := splitFirst(s.platforms)
+	if len(more) > 0 {
+		return errors.New("only a Dockerfile takes several platforms: submit one job for each --platform")
+	}
+	name, err := platform.Parse(first)
+	s.Spec.Platform = string(name)
+	return err
 }
 
 // Options are the flags of all kinds.
@@ -39,9 +54,10 @@ type Options struct {
 	memory bytesize.Size
 	pids   *int64
 
-	images *pflag.FlagSet // for kinds that run containers from base images
-	pull   *bool
-	shm    bytesize.Size
+	images    *pflag.FlagSet // for kinds that run containers from base images
+	platforms *[]string
+	pull      *bool
+	shm       bytesize.Size
 }
 
 // AddFlags adds the flags of all kinds.
@@ -57,6 +73,8 @@ func AddFlags(f *pflag.FlagSet) *Options {
 	o.limits.Var(&o.memory, "memory",
 		"memory `size` that the command or step may use, e.g. 2GiB; takes its part of a worker's slots (default: the worker's limit)")
 	o.pids = o.limits.Int64("pids", 0, "`number` of processes and threads that the command or step may have at a time (default: the worker's limit)")
+	o.platforms = o.images.StringSlice("platform", nil,
+		"`platform` of the job's images, e.g. linux/arm/v7; may be repeated for a Dockerfile (default: the worker's)")
 	o.pull = o.images.Bool("pull", false, "resolve the tags of base images again, instead of using what the worker has")
 	o.images.Var(&o.shm, "shm-size", "`size` of /dev/shm in the job's containers, e.g. 1GiB (default: 64MiB)")
 	f.AddFlagSet(o.command)
@@ -93,7 +111,7 @@ func (o *Options) Sections() (common string, titlesAndFlags []string) {
 			common += " " + names
 		}
 	}
-	return common + " pull shm-size", titlesAndFlags
+	return common + " platform pull shm-size", titlesAndFlags
 }
 
 // Describe fills in the spec of the job that the flags and the command ask for. Every error is a
@@ -107,6 +125,7 @@ func (o *Options) Describe(s *Submission, argv []string) error {
 		s.Spec.Limits = &pb.Limits{CpuMillis: int64(*o.cpus * 1000), MemoryBytes: int64(o.memory), Pids: *o.pids}
 	}
 	s.Spec.Pull, s.Spec.ShmBytes, s.Dir = *o.pull, int64(o.shm), *o.dir
+	s.platforms = *o.platforms
 	if k.Command != nil {
 		env, err := parseVariables("--env", s.lookUpVariables(*o.env))
 		if err != nil {

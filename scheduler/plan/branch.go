@@ -28,7 +28,7 @@ func branchOf(j *fsm.Job) *Branch {
 	}
 	spec := decodeSpec(j)
 	command := cmp.Or(spec.GetCommand(), spec.GetSandbox().GetCommand())
-	parts := []string{j.Client, j.Hint, j.CacheBranch(), spec.GetCacheKey(), spec.GetSandbox().GetImage()}
+	parts := []string{j.Client, j.Hint, j.CacheBranch(), spec.GetCacheKey(), spec.GetSandbox().GetImage(), spec.GetPlatform()}
 	anyCommand := sha256.Sum256(fmt.Appendf(nil, "%q %q", parts, j.Labels))
 	sameCommand := sha256.Sum256(fmt.Appendf(nil, "%x %q %q", anyCommand, command.GetDir(), command.GetArgv()))
 	return &Branch{branchID(anyCommand[:]), branchID(sameCommand[:])}

@@ -24,6 +24,7 @@ func Describe(s *pb.JobSpec) []kinds.Row {
 	d.addScheduling(s)
 	d.addLimits(s)
 	d.addIf(s.Pull, "base images", "resolved again")
+	d.addIf(s.Platform != "", "platform", s.Platform)
 	d.addIf(s.ShmBytes != 0, "/dev/shm", ui.Size(s.ShmBytes))
 	d.addIf(s.CancelOnDisconnect, "cancelled", "when its submitter disconnects")
 	d.addIf(s.Streams && s.Terminal == nil, "streams", "its client's input and output")

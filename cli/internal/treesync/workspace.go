@@ -33,12 +33,12 @@ func (o *WorkspaceOptions) AddToSpec(ctx context.Context, e *cmdenv.Env, run *at
 	o.state = upload.FindWorkspace(files.Tree.Top)
 	// Include the pool's creation time, because another cluster may have a pool with the same name.
 	pool := fmt.Sprint(files.pool.Name, " ", files.pool.CreatedMs)
-	request, isAnother, err := o.state.BeginCommand(ctx, pool, spec.GetSandbox())
+	request, isAnother, err := o.state.BeginCommand(ctx, pool, spec)
 	if err != nil {
 		e.PrintStatus("warning: each command starts with an empty workspace, since weir cannot remember it: %v", err)
 		o.state, request = nil, &pb.Workspace{Id: upload.NewWorkspaceID(), Command: 1}
 	} else if isAnother && !o.Fresh {
-		e.PrintStatus("this starts an empty workspace, since each pool, --image and --user has its own")
+		e.PrintStatus("this starts an empty workspace, since each pool, --image, --user and --platform has its own")
 		run.HasNewWorkspace.Store(true)
 	}
 	request.Fresh, request.WriteBack, spec.Workspace = o.Fresh, !o.NoWriteBack, request

@@ -80,16 +80,16 @@ func NewWorkspaceID() string {
 }
 
 // BeginCommand gives the next command its number, and returns the part of its spec that names the
-// workspace. pool must identify the pool across clusters, and container is nil for a job on the
-// host. isAnother means that all earlier commands of the tree used other workspaces.
-func (w *Workspace) BeginCommand(ctx context.Context, pool string, container *pb.SandboxJob) (request *pb.Workspace, isAnother bool, err error) {
+// workspace. pool must identify the pool across clusters. spec gives the image, user and
+// platform. isAnother means that all earlier commands of the tree used other workspaces.
+func (w *Workspace) BeginCommand(ctx context.Context, pool string, spec *pb.JobSpec) (request *pb.Workspace, isAnother bool, err error) {
 	top := fmt.Sprintf("%.8x", sha256.Sum256([]byte(w.top)))
 	err = w.changeState(ctx, func(s *workspaceState) {
 		if s.Top != top {
 			s.ID, s.Top, s.Places = NewWorkspaceID(), top, nil
 		}
 		s.FirstPool = cmp.Or(s.FirstPool, pool)
-		w.place = strings.TrimSpace(container.GetImage() + " " + container.GetUser())
+		w.place = strings.TrimSpace(spec.GetSandbox().GetImage() + " " + spec.GetSandbox().GetUser() + " " + spec.GetPlatform())
 		if pool != s.FirstPool {
 			w.place += " in pool " + pool
 		}

@@ -28,7 +28,7 @@ func TestEachPoolAndImageCountsItsOwnCommands(t *testing.T) {
 		{pool: "2", command: 2},
 	} {
 		w := FindWorkspace(top)
-		request, isAnother, err := w.BeginCommand(t.Context(), "p"+c.pool, c.container)
+		request, isAnother, err := w.BeginCommand(t.Context(), "p"+c.pool, &pb.JobSpec{Kind: &pb.JobSpec_Sandbox{Sandbox: c.container}})
 		testenv.Must(t, err)
 		if request.Command != c.command || request.WrittenBack != c.command-1 || isAnother != c.isAnother {
 			t.Errorf("step %d: got %v and %v, want %+v", i, request, isAnother, c)
