@@ -14,6 +14,7 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/executor"
 	"github.com/weirbuild/weir/workerd/internal/journal"
+	"github.com/weirbuild/weir/workerd/internal/systemd"
 	"github.com/weirbuild/weir/workerd/session"
 )
 
@@ -124,6 +125,7 @@ func (h host) prepareTask(a *attempt) (executor.Task, executor.Executor, error) 
 	if h.health.HasCommand() {
 		task.CheckWorker = h.health.CheckAfterFailure
 	}
+	task.IsMachineStopping = systemd.IsStopping
 	task.MayRepeat, task.EarlierFailure = g.MayRepeat, g.EarlierFailure
 	task.DefaultPlatform = h.cfg.Platform
 	task.HasWorkerLogins = slices.Contains(h.cfg.RegistryClients, g.Client)

@@ -20,7 +20,8 @@ import (
 //
 //   - the build's output reports a full disk, and the disk has room now,
 //   - the build's output reports a read-only or failing disk, and the worker cannot write there either,
-//   - the job did not get the memory that was reserved for it, or
+//   - the job did not get the memory that was reserved for it,
+//   - the machine is shutting down, and may have stopped a service that the build used, or
 //   - the worker's health command fails.
 func BlameWorker(next Executor) Executor { return blameWorker{next} }
 
@@ -29,6 +30,8 @@ type blameWorker struct{ next Executor }
 // ErrReservationBroken means that the kernel killed a job because the machine ran out of memory,
 // although the job used no more than it had reserved.
 var ErrReservationBroken = errors.New("the worker ran out of memory, and the kernel killed the job although it was within its --memory")
+
+const machineStoppingNote = "the worker's machine is shutting down"
 
 const notRepeatedLine = "The worker may be at fault, but a job with a concurrency key or --at-most-once is not repeated."
 
@@ -70,6 +73,8 @@ func (t Task) findWorkersFault(ctx context.Context, o *pb.Outcome) (note string,
 		return "", nil
 	case o.MemoryKill == pb.MemoryKill_MEMORY_KILL_MACHINE && t.MemoryReserved:
 		return "", &FaultError{pb.MachineFault_MACHINE_FAULT_LACK_OF_MEMORY, ErrReservationBroken}
+	case t.isInShutdown():
+		return machineStoppingNote, &FaultError{pb.MachineFault_MACHINE_FAULT_SHUTDOWN, errors.New(machineStoppingNote + ": " + o.Message)}
 	}
 	if broken := t.checkHealth(ctx); broken != nil {
 		err := fmt.Errorf("%s%s), and %w", repeat.HealthCheckPrefix, o.Message, broken)
@@ -77,6 +82,8 @@ func (t Task) findWorkersFault(ctx context.Context, o *pb.Outcome) (note string,
 	}
 	return "", nil
 }
+
+func (t Task) isInShutdown() bool { return t.IsMachineStopping != nil && t.IsMachineStopping() }
 
 // checkHealth runs the worker's health command and returns its error. For weir exec and weir shell
 // it only starts the check and returns nil: a person is waiting, and the check cannot change the

@@ -65,6 +65,8 @@ type Task struct {
 	// worker broken. The command runs even if ctx has ended. CheckWorker is nil if the worker has
 	// no health command.
 	CheckWorker func(ctx context.Context) error
+	// IsMachineStopping reports whether the machine has begun to shut down. It may be nil.
+	IsMachineStopping func() bool
 	// Disks tells whether a full disk has made the build fail, and frees space. It may be nil.
 	Disks *diskspace.Watch
 	// MayRepeat is true if the job's pool allows the job another attempt.

@@ -14,7 +14,7 @@ import (
 // notesTrouble records in an outcome that its machine explains it:
 //
 //   - the time limit ran out before the command had started,
-//   - the machine shut down, or
+//   - the machine shut down, which ended the command or left it waiting until its time limit, or
 //   - the build complained of a full disk on which the worker could make no room.
 //
 // The outcome stays a failure, so that it is the job's result unless the cluster moves the job.
@@ -33,6 +33,9 @@ func (e notesTrouble) Run(ctx context.Context, t Task, out io.Writer) (*pb.Outco
 	case o.GetKind() == pb.OutcomeKind_OUTCOME_TIMED_OUT && !t.Progress.MayHaveStarted():
 		o = withFault(o, pb.MachineFault_MACHINE_FAULT_SLOW_START)
 		o.Message += " before the command had started"
+	case o.GetKind() == pb.OutcomeKind_OUTCOME_TIMED_OUT && t.isInShutdown():
+		o = withFault(o, pb.MachineFault_MACHINE_FAULT_SHUTDOWN)
+		o.Message += "; " + machineStoppingNote
 	case o.GetKind() == pb.OutcomeKind_OUTCOME_FAILED && t.Disks.HasFailedForSpace():
 		o = withFault(o, pb.MachineFault_MACHINE_FAULT_NO_ROOM)
 	}

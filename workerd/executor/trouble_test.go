@@ -43,3 +43,18 @@ func TestTroubleOfTheMachineIsRecorded(t *testing.T) {
 		}
 	}
 }
+
+func TestFailureDuringShutdownIsTheMachinesFault(t *testing.T) {
+	for kind, want := range map[pb.OutcomeKind]pb.MachineFault{
+		pb.OutcomeKind_OUTCOME_FAILED:    pb.MachineFault_MACHINE_FAULT_SHUTDOWN,
+		pb.OutcomeKind_OUTCOME_TIMED_OUT: pb.MachineFault_MACHINE_FAULT_SHUTDOWN,
+		pb.OutcomeKind_OUTCOME_SUCCEEDED: 0,
+		pb.OutcomeKind_OUTCOME_CANCELLED: 0,
+	} {
+		task := Task{Progress: new(Progress), IsMachineStopping: func() bool { return true }}
+		o, err := notesTrouble{BlameWorker(endsWith{outcome: &pb.Outcome{Kind: kind}})}.Run(t.Context(), task, io.Discard)
+		if err != nil || o.Kind != kind || o.MachineFault != want {
+			t.Errorf("%v became %v, %v", kind, o, err)
+		}
+	}
+}
