@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"io/fs"
-	"os"
 	"path/filepath"
 	"strings"
 
@@ -38,10 +37,8 @@ func (x *Engines) allowedKindNames() (names []string) {
 // user, it also reserves the range of user ids.
 func (x *Engines) openHostIsolation(env workerd.Env) (command.Isolation, error) {
 	host := command.Isolation{Tmp: x.protections[isolation.Tmp], IPC: x.protections[isolation.IPC], Shared: x.isolation.SharedPaths, HidesDaemons: x.teams}
-	for _, path := range host.Shared {
-		if _, err := os.Stat(path); err != nil && host.Tmp {
-			env.Logger.Warn("jobs see a --shared-path only if it exists when they start", "error", err)
-		}
+	for _, why := range host.FindSharedPaths().Missing {
+		env.Logger.Warn("jobs see a --shared-path only if it exists when they start", "error", why)
 	}
 	if !x.protections[isolation.User] {
 		return host, nil

@@ -114,13 +114,14 @@ func (p *process) shutDown() { p.conn.Close() }
 
 // runCommand runs one command from start to end.
 func (p *process) runCommand(ctx context.Context, c Command, out io.Writer) (Exit, error) {
-	var network *os.File
-	if c.View.Network != "" {
-		var err error
-		if network, err = os.Open(c.View.Network); err != nil {
-			return Exit{}, fmt.Errorf("open network namespace: %w", err)
+	lastFiles := []*os.File{c.Result}
+	for _, path := range c.View.listNamespaces() {
+		namespace, err := os.Open(path)
+		if err != nil {
+			return Exit{}, fmt.Errorf("open a namespace for the command: %w", err)
 		}
-		defer network.Close()
+		defer namespace.Close()
+		lastFiles = append(lastFiles, namespace)
 	}
 	if c.Streams.hasTerminal() {
 		p.tainted.Store(true) // not every system lets a supervisor give up its controlling terminal
@@ -131,7 +132,7 @@ func (p *process) runCommand(ctx context.Context, c Command, out io.Writer) (Exi
 	}
 	start := &startOrder{Argv: c.Argv, Env: c.Env, Dir: c.Dir, User: c.User.processCredential(), Result: c.Result != nil, Hide: c.Hide, Keep: c.Keep,
 		Alias: c.Alias, View: c.View, Group: c.Group, OOMScore: c.OOMScore, PIDFile: c.PIDFile, Probe: c.probe, TakesGuests: c.ServeGuests != nil}
-	err = p.orders.sendOrder(order{Start: start}, append(start.addStreams(c.Streams, streams, c.Stdin), c.Result, network)...)
+	err = p.orders.sendOrder(order{Start: start}, append(start.addStreams(c.Streams, streams, c.Stdin), lastFiles...)...)
 	streams.closeFarEnds()
 	if err != nil {
 		return Exit{}, errors.Join(p.reapAfterFailure(err), streams.finishCopying())

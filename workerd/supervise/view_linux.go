@@ -73,7 +73,7 @@ func (s *supervisor) enterView(c startOrder, files []int) error {
 			return err
 		}
 	}
-	return mountView(c)
+	return mountView(c, files)
 }
 
 // set32BitPersonality applies to this thread and its children. A CPU without a 32-bit mode answers EINVAL.
@@ -130,7 +130,7 @@ func clearUserKeys(uid uint32) {
 }
 
 // mountView hides the command's directories, and makes the mounts of its view.
-func mountView(c startOrder) error {
+func mountView(c startOrder, files []int) error {
 	var held heldPaths
 	defer func() { closeAll(held) }()
 	sources := make([]string, len(c.View.Mounts))
@@ -158,6 +158,11 @@ func mountView(c startOrder) error {
 	for i, m := range c.View.Mounts {
 		if err := mountOver(sources[i], m); err != nil {
 			return fmt.Errorf("mount a private %s: %w", m.Target, err)
+		}
+	}
+	if len(c.View.Imports) > 0 {
+		if err := mountImports(files[len(files)-len(c.View.listNamespaces())], c.View.Imports, &held); err != nil {
+			return err
 		}
 	}
 	for i, path := range c.View.Shared {
@@ -202,14 +207,22 @@ func mountOver(source string, m Mount) error {
 
 // uncoverPath mounts source, with the mounts below it, at path, unless path still leads to it.
 func uncoverPath(source, path string) error {
+	if isCovered, err := prepareMountPoint(source, path); err != nil || !isCovered {
+		return err
+	}
+	return unix.Mount(source, path, "", unix.MS_BIND|unix.MS_REC, "")
+}
+
+// prepareMountPoint makes path if it is missing. isCovered is false if path already leads to source.
+func prepareMountPoint(source, path string) (isCovered bool, err error) {
 	was, err := os.Stat(source)
 	if err != nil {
-		return err
+		return false, err
 	}
 	now, err := os.Stat(path)
 	switch {
 	case err == nil && os.SameFile(was, now):
-		return nil
+		return false, nil
 	case err == nil:
 	case was.IsDir():
 		err = os.MkdirAll(path, 0o755)
@@ -218,8 +231,5 @@ func uncoverPath(source, path string) error {
 			err = os.WriteFile(path, nil, 0o600)
 		}
 	}
-	if err != nil {
-		return err
-	}
-	return unix.Mount(source, path, "", unix.MS_BIND|unix.MS_REC, "")
+	return true, err
 }

@@ -29,7 +29,7 @@ type order struct {
 	Files int // number of attached file descriptors
 
 	// files are the attached descriptors. A start order has its output, or the socket for its
-	// terminal, followed by input, errors, result and network namespace, if used. A guest order has
+	// terminal, followed by input, errors, result and namespaces, if used. A guest order has
 	// the guest's own socket before these.
 	files []int
 }
@@ -142,7 +142,7 @@ func (r report) err() error {
 const fdControl = 3
 
 // maxFiles is the largest number of file descriptors that are attached to one order.
-const maxFiles = 5
+const maxFiles = 6
 
 // orderSender sends orders, from several goroutines.
 type orderSender struct {
@@ -242,4 +242,15 @@ func parseFiles(oob []byte) (files []int, err error) {
 		files = append(files, fds...)
 	}
 	return files, nil
+}
+
+// listNamespaces returns the paths of the namespaces whose descriptors are the last files of a start order.
+func (v View) listNamespaces() (paths []string) {
+	if len(v.Imports) > 0 {
+		paths = append(paths, v.ImportsFrom)
+	}
+	if v.Network != "" {
+		paths = append(paths, v.Network)
+	}
+	return paths
 }

@@ -182,7 +182,7 @@ func (a *attempt) visibleDirs() []string {
 // runInDir runs the job's prepare script, if it is due, and then the program in its working
 // directory.
 func (a *attempt) runInDir(ctx context.Context, dir string, out io.Writer) (*pb.Outcome, error) {
-	if err := a.isolateView(&a.view, a.buildEnvironment(nil)); err != nil {
+	if err := a.isolateView(&a.view, a.buildEnvironment(nil), out); err != nil {
 		return nil, err
 	}
 	ended, err := a.RunPrepareScript(ctx, out, func(argv []string, streams *supervise.Streams) (*pb.Outcome, error) {

@@ -14,6 +14,7 @@ import (
 
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/executor"
+	"github.com/weirbuild/weir/workerd/internal/systemd"
 	"github.com/weirbuild/weir/workerd/isolation"
 	"github.com/weirbuild/weir/workerd/supervise"
 )
@@ -36,7 +37,11 @@ var temporaryDirs = []struct {
 
 // isolateView adds the worker's protections to the view of the attempt's program. The files that they need
 // are in the attempt's directory, and are removed with it.
-func (a *attempt) isolateView(view *supervise.View, env []string) error {
+func (a *attempt) isolateView(view *supervise.View, env []string, out io.Writer) error {
+	shared := a.isolation.FindSharedPaths()
+	for _, why := range shared.Missing {
+		fmt.Fprintf(out, "Warning: %v\n", why)
+	}
 	view.PrivateIPC = a.isolation.IPC
 	if a.isolation.HidesDaemons {
 		if err := hideDaemons(view, "/"); err != nil {
@@ -49,7 +54,7 @@ func (a *attempt) isolateView(view *supervise.View, env []string) error {
 	dir := filepath.Join(a.OwnDir, "isolation")
 	err := makeDirWithMode(dir, 0o755)
 	if err == nil && a.isolation.Tmp {
-		err = a.addTemporaryDirs(view, dir, env)
+		err = a.addTemporaryDirs(view, dir, env, shared)
 	}
 	if err == nil && a.hasOwnUser() {
 		err = a.addAccount(view, dir)
@@ -98,9 +103,9 @@ func makeDirWithMode(dir string, mode fs.FileMode) error {
 	return os.Chmod(dir, mode)
 }
 
-func (a *attempt) addTemporaryDirs(view *supervise.View, dir string, env []string) error {
+func (a *attempt) addTemporaryDirs(view *supervise.View, dir string, env []string, paths SharedPaths) error {
 	var covered, sharedTargets []string
-	for _, path := range a.isolation.Shared {
+	for _, path := range paths.visible {
 		if target, err := filepath.EvalSymlinks(path); err == nil {
 			sharedTargets = append(sharedTargets, target)
 		}
@@ -120,12 +125,13 @@ func (a *attempt) addTemporaryDirs(view *supervise.View, dir string, env []strin
 		}
 		view.Mounts, covered = append(view.Mounts, mount), append(covered, target)
 	}
-	view.Shared = slices.Concat(view.Shared, a.isolation.Shared, []string{a.area.WorkDir})
+	view.Imports, view.ImportsFrom = paths.imported, systemd.MachineMounts
+	view.Shared = slices.Concat(view.Shared, paths.visible, []string{a.area.WorkDir})
 	if len(a.Task.Secrets) > 0 && a.area.Secrets != nil {
 		view.Shared = append(view.Shared, a.area.Secrets.Dir())
 	}
 	// Jobs can replace what is in a shared path with a link, so the supervisor must mount nothing from there.
-	shared := slices.Concat(view.Shared, sharedTargets)
+	shared := slices.Concat(view.Shared, view.Imports, sharedTargets)
 	for _, file := range a.findProgramFiles(env) {
 		if isBelowAny(file, covered) && !isBelowAny(file, shared) {
 			view.Shared = append(view.Shared, file)

@@ -1,0 +1,36 @@
+package systemd
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+)
+
+// The machine's own files, as root reaches them from a unit.
+const (
+	MachineRoot   = "/proc/1/root"
+	MachineMounts = "/proc/1/ns/mnt"
+)
+
+// IsInPrivateTmp reports whether the unit's PrivateTmp hides the machine's file at a path from this process.
+func IsInPrivateTmp(path string) bool {
+	for _, dir := range listPrivateTmpDirs() {
+		if strings.HasPrefix(filepath.Clean(path)+"/", dir+"/") {
+			return true
+		}
+	}
+	return false
+}
+
+// listPrivateTmpDirs returns the mount points whose source is a directory that systemd has made for PrivateTmp.
+var listPrivateTmpDirs = sync.OnceValue(func() (dirs []string) {
+	const sourceField, targetField = 3, 4
+	table, _ := os.ReadFile("/proc/self/mountinfo") // only Linux has this file
+	for line := range strings.Lines(string(table)) {
+		if fields := strings.Fields(line); len(fields) > targetField && strings.Contains(fields[sourceField], "/systemd-private-") {
+			dirs = append(dirs, fields[targetField])
+		}
+	}
+	return dirs
+})
