@@ -5,10 +5,8 @@ package cli
 import (
 	"flag"
 	"fmt"
-	"maps"
 	"os"
 	"regexp"
-	"slices"
 	"strings"
 	"testing"
 
@@ -24,8 +22,9 @@ var updateReference = flag.Bool("update-reference", false, "rewrite "+referenceP
 
 const referenceIntroduction = `# Commands and configuration keys
 
-This page is generated from the program. Each command's help also has its description, examples and exit codes.
-The flags of a node and of a worker, without the dashes, are the keys of their [configuration files](../configuration.md).
+This page is generated from the program. It lists all commands, and the keys of
+[configuration files](../configuration.md). Each command's help and man page have all its flags, with examples and
+exit codes. [A pool's settings](limits.md#settings-of-a-pool) have their own table.
 `
 
 var (
@@ -51,8 +50,8 @@ func TestCommandReferenceIsCurrent(t *testing.T) {
 
 const flagTableHeader = "\n| flag | meaning | default |\n|---|---|---|\n"
 
-// minSharingCommands is how many commands must have the same flag for it to be described only once.
-const minSharingCommands = 3
+// daemons are the commands whose flags the page lists, because they are configuration keys.
+var daemons = []string{"weir server", "weir worker", "weir web", "weir snapshot agent", "weir ocluster serve"}
 
 // flagRow is a flag's line in a table.
 type flagRow struct{ name, text string }
@@ -68,12 +67,9 @@ func listCommands(parent *cobra.Command) (all []*cobra.Command) {
 }
 
 func listFlagRows(c *cobra.Command) (rows []flagRow) {
-	if c.HasAvailableSubCommands() && !strings.Contains(c.Use, " ") {
-		return nil
-	}
 	for _, section := range FlagSections(c) {
 		section.Flags.VisitAll(func(f *pflag.Flag) {
-			if f.Name == "help" {
+			if f.Name == "help" || f.Name == "config" {
 				return
 			}
 			value, usage := pflag.UnquoteUsage(f)
@@ -84,42 +80,36 @@ func listFlagRows(c *cobra.Command) (rows []flagRow) {
 	return rows
 }
 
-// findSharedRows returns the table rows of the flags that many commands have, by flag name. If a
-// flag has several descriptions, it takes the most common.
-func findSharedRows(commands []*cobra.Command) map[string]flagRow {
-	uses, shared := map[flagRow]int{}, map[string]flagRow{}
-	for _, c := range commands {
-		for _, row := range listFlagRows(c) {
-			uses[row]++
-			if uses[row] >= minSharingCommands && uses[row] > uses[shared[row.name]] {
-				shared[row.name] = row
-			}
+func describeCommands(page *strings.Builder, root *cobra.Command) {
+	page.WriteString("\n## Commands\n\n| command | purpose |\n|---|---|\n")
+	flagRows := map[string][]flagRow{}
+	for _, c := range listCommands(root) {
+		if c.HasAvailableSubCommands() && !strings.Contains(c.Use, " ") {
+			continue // it only groups other commands
 		}
+		fmt.Fprintf(page, "| %s | %s |\n", escapeMarkdown.Replace(c.Parent().CommandPath()+" "+c.Use), escapeMarkdown.Replace(c.Short))
+		flagRows[c.CommandPath()] = listFlagRows(c)
 	}
-	return shared
+	describeConfigurationKeys(page, flagRows)
 }
 
-func describeCommands(page *strings.Builder, root *cobra.Command) {
-	commands := listCommands(root)
-	shared := findSharedRows(commands)
-	page.WriteString("\n## Shared flags\n\nEach command below names those of these flags that it takes.\n" + flagTableHeader)
-	for _, name := range slices.Sorted(maps.Keys(shared)) {
-		page.WriteString(shared[name].text)
-	}
-	for _, c := range commands {
-		fmt.Fprintf(page, "\n## %s\n\n%s.\n", escapeMarkdown.Replace(c.Parent().CommandPath()+" "+c.Use), escapeMarkdown.Replace(c.Short))
-		header := flagTableHeader
-		var names []string
-		for _, row := range listFlagRows(c) {
-			if shared[row.name] == row {
-				names = append(names, "`--"+row.name+"`")
+// describeConfigurationKeys writes a table for each daemon. A row that daemons share appears only in the first.
+func describeConfigurationKeys(page *strings.Builder, flagRows map[string][]flagRow) {
+	page.WriteString("\n## Configuration keys\n\nA key is a flag without its dashes.\n")
+	firstDaemon := map[flagRow]string{}
+	for _, daemon := range daemons {
+		fmt.Fprintf(page, "\n### %s\n%s", daemon, flagTableHeader)
+		var links []string
+		for _, row := range flagRows[daemon] {
+			if first, ok := firstDaemon[row]; ok {
+				links = append(links, fmt.Sprintf("[`--%s`](#%s)", row.name, strings.ReplaceAll(first, " ", "-")))
 				continue
 			}
-			page.WriteString(header + row.text)
-			header = ""
+			firstDaemon[row] = daemon
+			page.WriteString(row.text)
 		}
-		if len(names) > 0 {
-			fmt.Fprintf(page, "\n[Shared flags](#shared-flags): %s.\n", strings.Join(names, ", "))
+		if len(links) > 0 {
+			fmt.Fprintf(page, "\nAs above: %s.\n", strings.Join(links, ", "))
 		}
 	}
 }
