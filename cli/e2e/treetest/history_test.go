@@ -197,7 +197,7 @@ func (h *history) readFiles(dir string) files {
 
 // command is one run of weir exec.
 type command struct {
-	result  *upload.Result
+	result  *upload.Baseline
 	state   *upload.Workspace
 	request *pb.Workspace
 	at      int64
@@ -239,9 +239,9 @@ func (h *history) beginCommand(c *command) notes {
 	if h.includes {
 		options.Include = []string{includedName}
 	}
-	var err error
-	c.result, err = upload.Send(ctx, h.store, options)
+	result, err := upload.Send(ctx, h.store, options)
 	h.must(err)
+	c.result = upload.NewBaseline(result)
 	c.state = upload.FindWorkspace(h.top)
 	c.request, _, err = c.state.BeginCommand(ctx, "pool", nil)
 	h.must(err)
@@ -287,7 +287,7 @@ func (h *history) endCommand(c *command) {
 		h.noteStep("Ctrl-C")
 		h.noteUndone(changes, h.workspace.HasChangedFiles())
 		h.blurTouches(c)
-		h.must(c.state.EndCommand(ctx, c.request, "worker", c.result, nil))
+		h.must(c.state.EndCommand(ctx, c.request, "worker", c.result.DescribeEnd(nil)))
 		return
 	}
 	h.editMeanwhile(c)
@@ -297,7 +297,7 @@ func (h *history) endCommand(c *command) {
 		h.must(err)
 		applied, err = c.result.WriteBack(ctx, h.job, reader, upload.NewestTime{Time: time.Unix(0, c.at)})
 		h.must(err)
-		h.must(c.state.EndCommand(ctx, c.request, "worker", c.result, applied))
+		h.must(c.state.EndCommand(ctx, c.request, "worker", c.result.DescribeEnd(applied)))
 		h.must(os.RemoveAll(applied.BackupDir))
 		h.counts["write-backs"]++
 	}

@@ -191,7 +191,7 @@ func (c *liveCommand) startFollowing(polls bool) (stop func()) {
 // followEdits connects an upload.Follower to the workspace. noteWarning is called with each name
 // that the worker refuses to update.
 func (h *history) followEdits(
-	sent *upload.Result, o upload.FollowOptions, noteWarning func(name string),
+	sent *upload.Baseline, o upload.FollowOptions, noteWarning func(name string),
 ) (_ *upload.Follower, toClient io.Writer, stop func()) {
 	ends, err := syscall.Socketpair(syscall.AF_UNIX, syscall.SOCK_STREAM|syscall.SOCK_CLOEXEC|syscall.SOCK_NONBLOCK, 0)
 	h.must(err)
@@ -224,15 +224,15 @@ func (h *history) followEdits(
 		h.must(os.RemoveAll(dir))
 	}
 	h.copies = files{}
-	endSession, err := sent.BeginSession(h.t.Context())
+	session, err := upload.BeginSession(h.t.Context(), sent)
 	h.must(err)
-	follower := sent.Follow(client, o)
+	follower := session.Follow(client, o)
 	serving.Go(func() { follower.Serve(h.t.Context()) })
 	stop = sync.OnceFunc(func() {
 		client.Close()
 		serving.Wait()
 		_ = follower.Close(h.t.Context()) // a failed write-back has been reported
-		endSession()
+		session.End()
 		h.releaseHeld()
 	})
 	h.t.Cleanup(stop)
@@ -387,7 +387,7 @@ func (c *liveCommand) checkEnd() {
 	c.must(err)
 	if c.random.IntN(6) == 0 {
 		c.noteStep("Ctrl-C")
-		c.must(c.state.EndCommand(ctx, c.request, "worker", c.result, nil))
+		c.must(c.state.EndCommand(ctx, c.request, "worker", c.result.DescribeEnd(nil)))
 		return
 	}
 	applied := &upload.Applied{}
@@ -396,7 +396,7 @@ func (c *liveCommand) checkEnd() {
 		c.must(err)
 		applied, err = c.result.WriteBack(ctx, c.job, reader, c.result.ChooseNewestTime(ctx))
 		c.must(err)
-		c.must(c.state.EndCommand(ctx, c.request, "worker", c.result, applied))
+		c.must(c.state.EndCommand(ctx, c.request, "worker", c.result.DescribeEnd(applied)))
 		c.must(os.RemoveAll(applied.BackupDir))
 		c.releaseHeld()
 	}

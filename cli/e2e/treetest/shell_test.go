@@ -210,6 +210,6 @@ func (s *shell) checkExit() {
 			}
 		}
 	}
-	s.must(s.state.EndCommand(ctx, s.request, "worker", s.result, applied))
+	s.must(s.state.EndCommand(ctx, s.request, "worker", s.result.DescribeEnd(applied)))
 	s.user = s.readFiles(s.top)
 }

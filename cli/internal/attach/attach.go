@@ -51,7 +51,7 @@ type Job struct {
 	LocalTop string // the local directory that corresponds to the job's checkout; may be empty
 
 	// The following fields are for a job with a workspace.
-	Sent             *upload.Result
+	Sent             *upload.Baseline
 	IsLive           bool // the job follows edits even if it shares no other job's workspace
 	IsShell          bool
 	PoolTakesSharing bool
@@ -139,12 +139,13 @@ func Run(ctx context.Context, e *cmdenv.Env, cl *client.Client, j *Job) (*pb.Job
 	if shared.hasToldWhyNot {
 		marks = j.moveAside(e, marks)
 	}
+	var session *upload.Session
 	if j.Request.Spec.Workspace.GetFollowsEdits() {
-		endSession, err := j.Sent.BeginSession(ctx)
+		session, err = upload.BeginSession(ctx, j.Sent)
 		if err != nil {
 			return nil, err
 		}
-		defer endSession()
+		defer session.End()
 	}
 	var reply *pb.SubmitReply
 	submitted := make(chan struct{})
@@ -188,7 +189,7 @@ func Run(ctx context.Context, e *cmdenv.Env, cl *client.Client, j *Job) (*pb.Job
 			a.printNotice(line)
 		}
 	}
-	edits := &editFollowing{attachment: a, job: j, id: reply.Job, marks: marks, shared: shared}
+	edits := &editFollowing{attachment: a, job: j, id: reply.Job, marks: marks, shared: shared, session: session}
 	edits.hookInto(&local, spec.Terminal != nil && tty.File(e.Stdin) != nil)
 	forwarder.startWithCommand(ctx, cl, reply.Job, &local)
 	job, err := cl.Attach(ctx, reply, local)

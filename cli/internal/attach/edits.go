@@ -24,10 +24,11 @@ const joinNoticeDelay = 10 * time.Second
 // edits.
 type editFollowing struct {
 	*attachment
-	job    *Job
-	id     uint64
-	marks  jobMarks
-	shared *sharing
+	job     *Job
+	id      uint64
+	marks   jobMarks
+	shared  *sharing
+	session *upload.Session // nil if the job does not follow edits
 
 	notes   *promptNotes
 	cancel  context.CancelFunc // nil if the job does not follow edits
@@ -75,7 +76,7 @@ func (f *editFollowing) hookInto(local *client.Console, hasKeys bool) {
 func (f *editFollowing) startFollowing(ctx context.Context, stream io.ReadWriter, hasKeys bool) {
 	f.followerMu.Lock()
 	defer f.followerMu.Unlock()
-	follower := f.job.Sent.Follow(stream, upload.FollowOptions{
+	follower := f.session.Follow(stream, upload.FollowOptions{
 		Note:     f.printLine,
 		Failed:   func(err error) { f.warnOfMissingEdits(err, nil) },
 		Refused:  func(refused []bundle.Skipped) { f.warnOfMissingEdits(nil, refused) },

@@ -149,7 +149,7 @@ type Destination struct {
 	Within    string
 	options   bundle.UnpackOptions // how to treat existing files
 	uploaded  string               // the uploaded directory, in which no backups may be put; may be empty
-	sent      *upload.Result       // the upload that the job ran on; may be nil
+	sent      *upload.Baseline     // the upload that the job ran on; may be nil
 	workspace string               // identifies the workspace that the job ran in; may be empty
 }
 

@@ -57,11 +57,12 @@ func packArtifact(t *testing.T, name, text string, isListed bool) *bundle.Reader
 
 // downloadInto is a command that uploads top, and then downloads artifacts. workspace is "" for weir run.
 func downloadInto(t *testing.T, top, workspace string, artifacts *bundle.Reader) (kept []string) {
-	sent, err := upload.Send(t.Context(), forgetfulStore{}, upload.Options{Dir: top})
+	result, err := upload.Send(t.Context(), forgetfulStore{}, upload.Options{Dir: top})
 	testenv.Must(t, err)
 	root, err := os.OpenRoot(top)
 	testenv.Must(t, err)
 	defer root.Close()
+	sent := upload.NewBaseline(result)
 	options := sent.GuardDownload(top, workspace != "")
 	options.Only = func(name string) bool { return !strings.HasPrefix(name, layers.ChangesDir) }
 	to := Destination{Dir: top, sent: sent, workspace: workspace}

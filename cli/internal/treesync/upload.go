@@ -122,9 +122,12 @@ func (o *FileOptions) sendSource(ctx context.Context, e *cmdenv.Env, store *laye
 	case gitPreferred:
 		warnOfMissingGit(e, why+"; --include-git waits for one that can take it")
 	}
-	var err error
-	o.sent, err = upload.SendWhole(ctx, cl, req, o.Upload, o.IsCheckout, options)
-	return err
+	sent, err := upload.SendWhole(ctx, cl, req, o.Upload, o.IsCheckout, options)
+	if err != nil {
+		return err
+	}
+	o.sent = upload.NewBaseline(sent)
+	return nil
 }
 
 func warnOfMissingGit(e *cmdenv.Env, why string) {
@@ -201,7 +204,7 @@ func (o *FileOptions) uploadLayers(
 	}
 	req := store.req
 	mode := o.chooseUploadMode(req.Spec)
-	o.sent, err = upload.Send(ctx, store, upload.Options{
+	sent, err := upload.Send(ctx, store, upload.Options{
 		Dir: o.Upload, Place: fmt.Sprintf("%s %s %s", req.Pool, req.Client, capability.Token().Hash()), AwaitLimits: awaitLimits,
 		Include: how.Include, WithGit: mode != withoutGit, GitIsOptional: o.PrefersGit,
 		AsCommitted: o.ForWorkspace, EmptyDirs: o.ForWorkspace, WithReport: o.ForWorkspace,
@@ -215,6 +218,7 @@ func (o *FileOptions) uploadLayers(
 	} else if err != nil {
 		return cmp.Or(awaitPool(), client.ExplainUploadError(err, o.Upload, req.Pool))
 	}
+	o.sent = upload.NewBaseline(sent)
 	o.warnOfIncompleteGit(e, req.Pool)
 	spec := req.Spec
 	spec.Upload, spec.Layers = o.sent.ID, o.sent.Layers

@@ -78,7 +78,7 @@ func (o *WorkspaceOptions) CollectResults(
 	}
 	if attempts := job.Attempts; o.state != nil && len(attempts) > 0 {
 		o.state.HasShared = run.HasShared
-		_ = o.state.EndCommand(context.WithoutCancel(ctx), request, attempts[len(attempts)-1].Worker, files.sent, applied)
+		_ = o.state.EndCommand(context.WithoutCancel(ctx), request, attempts[len(attempts)-1].Worker, files.sent.DescribeEnd(applied))
 	}
 	// Do not download artifacts that the write-back has already delivered, which are those that git
 	// does not ignore.

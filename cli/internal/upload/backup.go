@@ -19,7 +19,7 @@ const backupTimeout = 24 * time.Hour
 func MakeBackupDir(ctx context.Context, job uint64, top string) (string, error) {
 	RemoveOldBackups()
 	prefix := fmt.Sprintf("job-%d-", job)
-	if all, err := makeCacheDir(ctx, "replaced", top); err == nil {
+	if all, err := MakeCacheDir(ctx, "replaced", top); err == nil {
 		if dir, err := os.MkdirTemp(all, prefix); err == nil {
 			return dir, nil
 		}
@@ -30,7 +30,7 @@ func MakeBackupDir(ctx context.Context, job uint64, top string) (string, error) 
 // RemoveOldBackups removes the backups that write-backs and downloads made more than a day ago.
 func RemoveOldBackups() {
 	if cache, err := os.UserCacheDir(); err == nil {
-		removeExpired(filepath.Join(cache, "weir", "replaced"), isBackupDir, backupTimeout)
+		RemoveExpired(filepath.Join(cache, "weir", "replaced"), isBackupDir, backupTimeout)
 	}
 }
 

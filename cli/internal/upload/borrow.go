@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/weirbuild/weir/internal/fsutil"
+	"github.com/weirbuild/weir/internal/gitcmd"
 	"github.com/weirbuild/weir/internal/tree"
 	"github.com/weirbuild/weir/proto/bundle"
 	"github.com/weirbuild/weir/proto/donor"
@@ -37,7 +38,7 @@ const (
 type FindChunksFunc func(ctx context.Context, chunks []*pb.Piece) []*pb.Donor
 
 // postponed is the layer number of a pending file that is left for the next layer.
-const postponed = pending - 1
+const postponed = Pending - 1
 
 // beginBorrowing reports whether the first layer borrows. If so, it postpones the untracked files: later
 // uploads keep a donor alive, and must not prolong the storage of a stray secret.
@@ -73,7 +74,7 @@ func (s *stack) shouldBorrowAgain() bool {
 	var total, changed int64
 	for i := range s.files {
 		total += s.files[i].Size
-		if s.files[i].Layer == pending {
+		if s.files[i].Layer == Pending {
 			changed += s.files[i].Size
 		}
 	}
@@ -85,7 +86,7 @@ func (s *stack) listTracked(ctx context.Context) map[string]bool {
 	isTracked := map[string]bool{".": true}
 	for _, repository := range s.repositoryNames {
 		// After an error, the files are merely sent in full.
-		out, _ := runGit(ctx, filepath.Join(s.dir, filepath.FromSlash(repository)), nil, "ls-files", "-z")
+		out, _ := gitcmd.Run(ctx, filepath.Join(s.dir, filepath.FromSlash(repository)), nil, "ls-files", "-z")
 		for name := range strings.SplitSeq(out, "\x00") {
 			for name = path.Join(".", repository, name); !isTracked[name]; name = path.Dir(name) {
 				isTracked[name] = true

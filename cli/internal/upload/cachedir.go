@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/internal/fsutil"
+	"github.com/weirbuild/weir/internal/gitcmd"
 	"github.com/weirbuild/weir/internal/owndir"
 )
 
@@ -22,10 +23,10 @@ var stateLockTimeout = 10 * time.Second
 
 var isStateDir = owndir.Named(`[0-9a-f]{32}`)
 
-// claimStateDir locks and returns the cache directory that records which layers of the tree at top
+// ClaimStateDir locks and returns the cache directory that records which layers of the tree at top
 // were uploaded to place. If that fails, it returns an empty temporary directory, so that
 // everything is sent again.
-func claimStateDir(ctx context.Context, top, place string) (dir string, release func(), err error) {
+func ClaimStateDir(ctx context.Context, top, place string) (dir string, release func(), err error) {
 	if dir, release, err = lockStateDir(ctx, top, place); err == nil || ctx.Err() != nil {
 		return dir, release, err
 	}
@@ -34,13 +35,13 @@ func claimStateDir(ctx context.Context, top, place string) (dir string, release 
 }
 
 func lockStateDir(ctx context.Context, top, place string) (dir string, unlock func(), err error) {
-	all, err := makeCacheDir(ctx, "uploads", top)
+	all, err := MakeCacheDir(ctx, "uploads", top)
 	if err != nil {
 		return "", nil, err
 	}
 	dir = filepath.Join(all, fmt.Sprintf("%.16x", sha256.Sum256([]byte(top+"\x00"+place))))
 	if os.Mkdir(dir, 0o700) == nil {
-		removeExpired(all, isStateDir, stateTimeout)
+		RemoveExpired(all, isStateDir, stateTimeout)
 	}
 	// Check that the directory is writable. This also updates its modification time, so that it
 	// does not expire.
@@ -55,9 +56,9 @@ func lockStateDir(ctx context.Context, top, place string) (dir string, unlock fu
 	return dir, unlock, err
 }
 
-// makeCacheDir creates a directory in weir's part of the user's cache. It fails if the cache is
+// MakeCacheDir creates a directory in weir's part of the user's cache. It fails if the cache is
 // inside the tree at top and git does not ignore it, because the cache would then be uploaded.
-func makeCacheDir(ctx context.Context, name, top string) (string, error) {
+func MakeCacheDir(ctx context.Context, name, top string) (string, error) {
 	cache, err := os.UserCacheDir()
 	if err == nil {
 		err = os.MkdirAll(filepath.Join(cache, "weir"), 0o700)
@@ -69,7 +70,7 @@ func makeCacheDir(ctx context.Context, name, top string) (string, error) {
 		return "", err
 	}
 	if inTree, err := filepath.Rel(top, cache); err == nil && filepath.IsLocal(inTree) {
-		if _, err := runGit(ctx, top, nil, "check-ignore", "--quiet", cache); err != nil {
+		if _, err := gitcmd.Run(ctx, top, nil, "check-ignore", "--quiet", cache); err != nil {
 			return "", errors.New("the cache directory is among the uploaded files")
 		}
 	}
@@ -77,9 +78,9 @@ func makeCacheDir(ctx context.Context, name, top string) (string, error) {
 	return dir, os.MkdirAll(dir, 0o700)
 }
 
-// removeExpired removes the entries of dir that isOwn accepts and that have not changed for
+// RemoveExpired removes the entries of dir that isOwn accepts and that have not changed for
 // timeout.
-func removeExpired(dir string, isOwn func(path string) bool, timeout time.Duration) {
+func RemoveExpired(dir string, isOwn func(path string) bool, timeout time.Duration) {
 	entries, _ := os.ReadDir(dir) // after an error, the next command tries again
 	for _, e := range entries {
 		path := filepath.Join(dir, e.Name())

@@ -57,12 +57,12 @@ func listCheckedOut(ctx context.Context, top, repository string, names map[strin
 	if err != nil {
 		return
 	}
-	tracked, err := runGit(ctx, dir, nil, "ls-files", "-z")
+	tracked, err := gitcmd.Run(ctx, dir, nil, "ls-files", "-z")
 	if err != nil {
 		return
 	}
 	// A runner may give the checkout to another user, so owners and inodes must not count.
-	changed, err := runGit(ctx, dir, nil, "-c", "core.checkStat=minimal", "diff-files", "-z", "--name-only", "--ignore-submodules")
+	changed, err := gitcmd.Run(ctx, dir, nil, "-c", "core.checkStat=minimal", "diff-files", "-z", "--name-only", "--ignore-submodules")
 	if err != nil {
 		return
 	}

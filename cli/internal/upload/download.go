@@ -4,6 +4,8 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
+	"time"
 
 	"github.com/weirbuild/weir/internal/tree"
 	"github.com/weirbuild/weir/proto/bundle"
@@ -11,12 +13,12 @@ import (
 
 // GuardDownload returns unpack options that keep a download into dir from overwriting what the user
 // changed while the job ran. With keepsSources, the download replaces no uploaded file at all.
-func (r *Result) GuardDownload(dir string, keepsSources bool) bundle.UnpackOptions {
+func (b *Baseline) GuardDownload(dir string, keepsSources bool) bundle.UnpackOptions {
 	g := &downloadGuard{
-		Result: r, destination: resolveDestination(dir), keepsSources: keepsSources,
+		Baseline: b, destination: resolveDestination(dir), keepsSources: keepsSources,
 		wasAsked: map[string]bool{}, replaceable: map[string]fs.FileInfo{},
 	}
-	return bundle.UnpackOptions{KeepLocal: true, NewestTime: r.chooseNewestTime(), Skip: g.findReasonToKeep}
+	return bundle.UnpackOptions{KeepLocal: true, NewestTime: b.chooseNewestTime(), Skip: g.findReasonToKeep}
 }
 
 // resolveDestination returns the absolute path of a download's directory, to compare it with the working tree's.
@@ -31,7 +33,7 @@ func resolveDestination(dir string) string {
 }
 
 type downloadGuard struct {
-	*Result
+	*Baseline
 	destination  string
 	keepsSources bool
 	// wasAsked holds the names that findReasonToKeep has seen. The unpacker asks about a name a
@@ -48,8 +50,8 @@ func (g *downloadGuard) findReasonToKeep(name string) string {
 	const advice = "; `weir job download` fetches the build's version"
 	file := filepath.Join(g.destination, filepath.FromSlash(name))
 	// After an error inTree is empty, so the file counts as not uploaded.
-	inTree, _ := filepath.Rel(g.dir, file)
-	sent := g.findSent(filepath.ToSlash(inTree))
+	inTree, _ := filepath.Rel(g.Dir, file)
+	sent := g.FindSent(filepath.ToSlash(inTree))
 	differs := g.wasAsked[name]
 	g.wasAsked[name] = true
 	switch {
@@ -66,12 +68,12 @@ func (g *downloadGuard) findReasonToKeep(name string) string {
 }
 
 func (g *downloadGuard) isAsSent(sent *tree.File) bool {
-	root, err := os.OpenRoot(g.dir)
+	root, err := os.OpenRoot(g.Dir)
 	if err != nil {
 		return false
 	}
 	defer root.Close()
-	local, _, err := g.readLocal(root, sent.Name)
+	local, _, err := g.ReadLocal(root, sent.Name)
 	return err == nil && local.HasSameContent(sent)
 }
 
@@ -87,7 +89,7 @@ func (g *downloadGuard) hasChangedSinceStart(file string) bool {
 	if before, ok := g.replaceable[file]; ok && isSameVersion(before, now) {
 		return false
 	}
-	if readChangeTime(file, now).After(g.startedAt) {
+	if readChangeTime(file, now).After(g.StartedAt) {
 		return true
 	}
 	g.replaceable[file] = now
@@ -96,4 +98,35 @@ func (g *downloadGuard) hasChangedSinceStart(file string) bool {
 
 func isSameVersion(a, b fs.FileInfo) bool {
 	return os.SameFile(a, b) && a.ModTime().Equal(b.ModTime()) && a.Size() == b.Size()
+}
+
+// chooseNewestTime returns the latest modification time that a downloaded artifact may get. That
+// time is before every edit that the job has not seen, so that a local make does not consider the
+// artifact up to date.
+func (b *Baseline) chooseNewestTime() time.Time {
+	newest := time.Now()
+	// The job may have built a file before it received the edit of that file's source.
+	if b.HasEdits {
+		newest = b.StartedAt
+	}
+	keepBefore := func(edit time.Time) {
+		newest = slices.MinFunc([]time.Time{newest, b.StartedAt, edit.Add(-time.Millisecond)}, time.Time.Compare)
+	}
+	// A newer root directory means that a file was created or deleted in it.
+	if top, err := os.Stat(b.Dir); err == nil && top.ModTime().After(b.StartedAt) {
+		keepBefore(top.ModTime())
+	}
+	for i := range b.Files {
+		sent := &b.Files[i]
+		now, err := os.Lstat(filepath.Join(b.Dir, filepath.FromSlash(sent.Name)))
+		// A deletion shows in the modification time of the parent directory.
+		if err != nil || sent.Type == tree.Absent {
+			continue
+		}
+		hasOtherSize := sent.Type == tree.Regular && sent.Flags&IsConverted == 0 && now.Size() != sent.Size
+		if hasOtherSize || now.ModTime().UnixNano() != sent.Time {
+			keepBefore(now.ModTime())
+		}
+	}
+	return newest
 }

@@ -15,7 +15,7 @@ import (
 
 // enterUploadedTree changes into a new directory and uploads it. The directory has main.c, and a
 // file named "ignored" that git ignores.
-func enterUploadedTree(t *testing.T) *Result {
+func enterUploadedTree(t *testing.T) *Baseline {
 	t.Helper()
 	store, dir := newStore(t), t.TempDir()
 	t.Chdir(dir)
@@ -28,9 +28,9 @@ func enterUploadedTree(t *testing.T) *Result {
 	testenv.WaitUntil(t, "the file system's coarser clock to pass the start", func() bool {
 		testenv.Must(t, os.WriteFile(probe, []byte("x"), 0o644))
 		info, err := os.Stat(probe)
-		return err == nil && info.ModTime().After(r.startedAt)
+		return err == nil && info.ModTime().After(r.StartedAt)
 	})
-	return r
+	return NewBaseline(r)
 }
 
 func TestDownloadKeepsFilesThatWereCreatedMeanwhile(t *testing.T) {
@@ -46,7 +46,7 @@ func TestDownloadKeepsFilesThatWereCreatedMeanwhile(t *testing.T) {
 
 func TestDownloadKeepsAnEditWithTheSameSizeAndTime(t *testing.T) {
 	r := enterUploadedTree(t)
-	sent := time.Unix(0, r.findSent("main.c").Time)
+	sent := time.Unix(0, r.FindSent("main.c").Time)
 	testenv.Must(t, errors.Join(os.WriteFile("main.c", []byte("changed"), 0o644), os.Chtimes("main.c", sent, sent)))
 	if r.GuardDownload(".", false).Skip("main.c") == "" {
 		t.Error("the edit may be replaced")
@@ -55,7 +55,7 @@ func TestDownloadKeepsAnEditWithTheSameSizeAndTime(t *testing.T) {
 
 func TestDownloadDatesArtifactsBeforeEdits(t *testing.T) {
 	r := enterUploadedTree(t)
-	if newest := r.chooseNewestTime(); !newest.After(r.startedAt) {
+	if newest := r.chooseNewestTime(); !newest.After(r.StartedAt) {
 		t.Errorf("without an edit, artifacts are dated back to %v", newest)
 	}
 	// The older time is that of a file that was edited earlier and then moved into place.
@@ -95,14 +95,14 @@ func TestDownloadReplacesAllNamesOfAFile(t *testing.T) {
 	testenv.Must(t, os.Link("ignored", "second"))
 	info, err := os.Lstat("second")
 	testenv.Must(t, err)
-	r.startedAt = readChangeTime("second", info)
+	r.StartedAt = readChangeTime("second", info)
 	skip := r.GuardDownload(".", false).Skip
 	if reason := skip("ignored") + skip("second"); reason != "" {
 		t.Fatal(reason)
 	}
 	testenv.WaitUntil(t, "a later change time", func() bool {
 		testenv.Must(t, errors.Join(os.Link("second", "third"), os.Remove("third")))
-		return readChangeTime("second", info).After(r.startedAt)
+		return readChangeTime("second", info).After(r.StartedAt)
 	})
 	if reason := skip("second"); reason != "" {
 		t.Errorf("the second name is kept: %s", reason)

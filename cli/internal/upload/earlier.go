@@ -23,7 +23,7 @@ type EarlierArtifacts struct {
 	// Kept lists the local files that differ from an earlier artifact, and stay.
 	Kept []string
 
-	result      *Result
+	baseline    *Baseline
 	workspace   string
 	destination string
 	entries     []bundle.Entry
@@ -55,14 +55,14 @@ func stampLocal(file string) uint64 {
 
 // FindEarlierArtifacts finds the artifacts that a command has not written, for a download into dir.
 // workspace identifies the command's workspace.
-func (r *Result) FindEarlierArtifacts(ctx context.Context, artifacts *bundle.Reader, dir, workspace string) (*EarlierArtifacts, error) {
+func (b *Baseline) FindEarlierArtifacts(ctx context.Context, artifacts *bundle.Reader, dir, workspace string) (*EarlierArtifacts, error) {
 	entries, err := artifacts.Entries(ctx)
 	if err != nil {
 		return nil, err
 	}
-	a := &EarlierArtifacts{result: r, workspace: workspace, destination: resolveDestination(dir), entries: entries, isEarlier: map[string]bool{}}
-	r.withDownloads(ctx, func(_ string, downloads map[string]download) { a.downloads = downloads })
-	if !hasEntry(entries, layers.EarlierList) {
+	a := &EarlierArtifacts{baseline: b, workspace: workspace, destination: resolveDestination(dir), entries: entries, isEarlier: map[string]bool{}}
+	b.withDownloads(ctx, func(_ string, downloads map[string]download) { a.downloads = downloads })
+	if !HasEntry(entries, layers.EarlierList) {
 		// Workers up to 0.7.0 send no list. An artifact is then earlier if it is as at the last download.
 		for i := range entries {
 			last := a.downloads[a.locateFile(entries[i].Name)]
@@ -154,7 +154,7 @@ func (a *EarlierArtifacts) hasOnlyEarlier(dir string, following []bundle.Entry) 
 }
 
 func (a *EarlierArtifacts) rememberDownloads(ctx context.Context, isSkipped map[string]bool) {
-	a.result.withDownloads(ctx, func(stateFile string, downloads map[string]download) {
+	a.baseline.withDownloads(ctx, func(stateFile string, downloads map[string]download) {
 		maps.DeleteFunc(downloads, func(file string, _ download) bool { return stampLocal(file) == 0 })
 		for i := range a.entries {
 			e := &a.entries[i]
@@ -175,8 +175,8 @@ func (a *EarlierArtifacts) rememberDownloads(ctx context.Context, isSkipped map[
 }
 
 // withDownloads calls use with the remembered downloads and their file, which is locked meanwhile.
-func (r *Result) withDownloads(ctx context.Context, use func(stateFile string, downloads map[string]download)) {
-	stateDir, release, err := claimStateDir(ctx, r.dir, r.options.Place)
+func (b *Baseline) withDownloads(ctx context.Context, use func(stateFile string, downloads map[string]download)) {
+	stateDir, release, err := ClaimStateDir(ctx, b.Dir, b.Options.Place)
 	if err != nil {
 		return
 	}

@@ -29,6 +29,10 @@ const (
 	// maxRetriedBytes limits the total size of the refused files that are sent again before each
 	// line of input.
 	maxRetriedBytes = 1 << 20
+	// closeTimeout limits the wait for the last turn, which a suspended weir may hold.
+	closeTimeout = 10 * time.Second
+	// maxRounds is how many times a delivery is repeated if the files keep changing.
+	maxRounds = 3
 )
 
 // FollowOptions configures a Follower. Most fields are callbacks that tell the user which edits did
@@ -63,21 +67,22 @@ type FollowOptions struct {
 }
 
 // Follower sends the user's edits to a running job, to keep its workspace equal to the working
-// tree. It records delivered files in the Result as sent, for the later write-back, so the Result
+// tree. It records delivered files in the baseline, for the later write-back, so the baseline
 // must not be used until Close.
 type Follower struct {
-	result    *Result
+	sent      *Baseline
 	options   FollowOptions
 	stream    io.ReadWriter
 	receipts  chan *pb.EditReceipt // the worker's answers, which Serve reads
 	readError error                // why Serve stopped; valid once receipts is closed
 
-	mu        sync.Mutex // guards the fields below; see beginTurn
-	view      *view
-	monitor   *monitor
-	seenGit   []tree.File
-	isSkipped map[bundle.Skipped]bool // files that cannot be sent, and that the user was warned about
-	refusals  map[string]*refusal     // the edits that the worker has refused, by name
+	mu          sync.Mutex // guards the fields below; see beginTurn
+	view        *view
+	monitor     *monitor
+	seenGit     []tree.File
+	isSkipped   map[bundle.Skipped]bool // files that cannot be sent, and that the user was warned about
+	refusals    map[string]*refusal     // the edits that the worker has refused, by name
+	hasJobEnded map[uint64]bool         // of the other commands with --include
 	// hasNewCopies means that the command's versions of conflicting files have been backed up, and
 	// that the user's versions are yet to be sent again.
 	hasNewCopies bool
@@ -119,30 +124,9 @@ type refusal struct {
 	copiedVersion []byte
 }
 
-// Follow returns a follower that sends edits to the stream of client.Console.Edits.
-func (r *Result) Follow(stream io.ReadWriter, o FollowOptions) *Follower {
-	r.files = tree.Patch(r.files, nil)
-	r.gitFiles = tree.Patch(r.gitFiles, nil)
-	r.isFollowed = true
-	r.inclusions = []inclusion{{Job: o.Job, Patterns: r.options.Include}}
-	f := &Follower{
-		result: r, options: o, stream: stream, receipts: make(chan *pb.EditReceipt),
-		view: r.newView(), seenGit: r.gitFiles, isSkipped: map[bundle.Skipped]bool{}, refusals: map[string]*refusal{},
-	}
-	f.monitor = newMonitor(f.view, o)
-	f.noteKept(r.keptTimes)
-	for _, s := range r.skipped {
-		f.isSkipped[s] = true
-	}
-	if !o.Joins {
-		o.Journal.addEntry(journalEntry{IsComplete: true, Files: r.files, GitFiles: r.gitFiles, KeptTimes: r.keptTimes})
-	}
-	return f
-}
-
 // noteKept records the ignored sources that the workspace has kept from an earlier session.
 func (f *Follower) noteKept(times map[string]int64) {
-	f.result.keptTimes = times
+	f.sent.KeptTimes = times
 	for name := range times {
 		f.view.unlisted[name] = true
 	}
@@ -177,7 +161,7 @@ func (f *Follower) Deliver(ctx context.Context) {
 // Close waits for a delivery in progress, which ends when its context and the stream do. Run and
 // Serve must have returned. Close returns the error of the last write-back, if any.
 func (f *Follower) Close(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, stateLockTimeout)
+	ctx, cancel := context.WithTimeout(ctx, closeTimeout)
 	defer cancel()
 	// Taking a turn reads the journal, so that a later write-back knows about everything that the
 	// worker has received.
@@ -189,12 +173,12 @@ func (f *Follower) Close(ctx context.Context) error {
 		f.endInclusion()
 	}
 	f.monitor.closeWatcher()
-	f.result.isFollowed = false
+	f.sent.IsFollowed = false
 	return f.writeBackFailure
 }
 
 func (f *Follower) deliverWithRetries(ctx context.Context, isThorough bool) (err error) {
-	for range maxTries {
+	for range maxRounds {
 		err = f.deliverOnce(ctx, isThorough)
 		if !isTransient(err) {
 			break
@@ -267,7 +251,7 @@ func (f *Follower) deliverOnce(ctx context.Context, isThorough bool) error {
 		f.monitor.restoreHints(hints)
 		return err
 	}
-	f.view.seenAt = startedAt
+	f.view.SeenAt = startedAt
 	f.forgetEndedInclusions()
 	return nil
 }
@@ -277,8 +261,8 @@ func (f *Follower) deliverOnce(ctx context.Context, isThorough bool) error {
 func (f *Follower) listRetried() (names []string) {
 	var bytes int64
 	for _, name := range slices.Sorted(maps.Keys(f.refusals)) {
-		cost := int64(entryCost)
-		if file := tree.Find(f.view.files, name); file != nil {
+		cost := int64(EntryCost)
+		if file := tree.Find(f.view.Files, name); file != nil {
 			cost += file.Size
 		}
 		if !tree.IsInGit(name) && !f.view.unlisted[name] && bytes+cost <= maxRetriedBytes {
@@ -296,7 +280,7 @@ func (f *Follower) listRefused(isWanted func(*refusal) bool) (refused []bundle.S
 	for _, name := range slices.Sorted(maps.Keys(f.refusals)) {
 		r := f.refusals[name]
 		reason := r.reason
-		if _, isRetried := slices.BinarySearch(retried, name); !isRetried && isFileOrLink(tree.Find(f.view.files, name)) {
+		if _, isRetried := slices.BinarySearch(retried, name); !isRetried && IsFileOrLink(tree.Find(f.view.Files, name)) {
 			reason += "; then save yours again"
 		}
 		if isWanted(r) {
@@ -313,25 +297,28 @@ func (f *Follower) listRefused(isWanted func(*refusal) bool) (refused []bundle.S
 // a file and writes it again.
 func (f *Follower) deliverFiles(ctx context.Context, hints *changeHints) error {
 	for round := 1; ; round++ {
-		now, err := f.listHinted(ctx, hints)
+		listed, err := f.listHinted(ctx, hints)
 		if err != nil {
 			return err
 		}
-		now.retried = hints.retried
+		now := &listing{Listing: listed, retried: hints.retried}
+		if now.IsComplete {
+			now.unlisted = f.view.unlisted
+		}
 		if f.hasNewCopies {
 			now.retried = slices.Sorted(maps.Keys(f.refusals))
 		}
-		changes, err := f.sendListing(ctx, now, &f.result.files)
+		changes, err := f.sendListing(ctx, now, &f.sent.Files)
 		if err != nil {
 			return err
 		}
-		f.view.files = tree.Patch(f.view.files, changes)
-		f.reportSkipped(now.skipped)
+		f.view.Files = tree.Patch(f.view.Files, changes)
+		f.reportSkipped(now.Skipped)
 		hasNewDirs, hasNewUnlisted := false, false
-		if now.isComplete {
-			hasNewUnlisted = round <= maxTries && !maps.Equal(now.unlisted, f.view.unlisted)
+		if now.IsComplete {
+			hasNewUnlisted = round <= maxRounds && !maps.Equal(now.unlisted, f.view.unlisted)
 			f.view.unlisted = now.unlisted
-			f.result.unlisted = now.unlisted
+			f.sent.Unlisted = now.unlisted
 			if !hasNewUnlisted {
 				f.reportUnlisted()
 			}
@@ -339,7 +326,7 @@ func (f *Follower) deliverFiles(ctx context.Context, hints *changeHints) error {
 		}
 		hints.retried = nil
 		// Limit the rounds, because the command may keep rewriting the file.
-		f.hasNewCopies = f.hasNewCopies && round <= maxTries
+		f.hasNewCopies = f.hasNewCopies && round <= maxRounds
 		if !hasNewDirs && !hasNewUnlisted && !f.hasNewCopies {
 			return nil
 		}
@@ -352,7 +339,7 @@ func (f *Follower) deliverFiles(ctx context.Context, hints *changeHints) error {
 // ignored files. Only a thorough delivery looks again at a file that the user has been warned of.
 func (f *Follower) hasOutdatedUnlisted(isThorough bool) bool {
 	for name := range f.view.unlisted {
-		if (isThorough || f.refusals[name] == nil) && f.result.isOutdated(name) {
+		if (isThorough || f.refusals[name] == nil) && f.sent.IsOutdated(name) {
 			return true
 		}
 	}
@@ -367,21 +354,21 @@ func (f *Follower) reportUnlisted() {
 		last := f.refusals[name]
 		delete(f.refusals, name)
 		switch {
-		case f.result.isIncluded(name):
-		case f.result.isOutdated(name):
+		case f.sent.IsIncluded(name):
+		case f.sent.IsOutdated(name):
 			f.refusals[name] = &refusal{reason: heldReason, isRepeated: true, isTold: last != nil && last.isTold}
-		case isFileOrLink(f.result.findSent(name)) && f.view.wasIgnoredInTree(name):
+		case IsFileOrLink(f.sent.FindSent(name)) && f.view.wasIgnoredInTree(name):
 			ignored = append(ignored, bundle.Skipped{Name: name, Reason: "git now ignores it, so your later saves stay here"})
 		}
 	}
 	f.reportSkipped(ignored)
 }
 
-func (f *Follower) listHinted(ctx context.Context, hints *changeHints) (*listing, error) {
-	if hints.needsListing {
+func (f *Follower) listHinted(ctx context.Context, hints *changeHints) (*Listing, error) {
+	if hints.needsListing || f.view.mayBeHeld(hints.names) {
 		return f.listHolding(ctx)
 	}
-	return f.view.listNames(ctx, hints.names, f.listHolding)
+	return f.view.ListNames(ctx, hints.names, f.listHolding)
 }
 
 func (f *Follower) reportSkipped(skipped []bundle.Skipped) {
@@ -408,12 +395,12 @@ func (f *Follower) reportSkipped(skipped []bundle.Skipped) {
 // deliverGit updates the export of .git, which all commands in this tree share, and sends the parts
 // that the job lacks.
 func (f *Follower) deliverGit(ctx context.Context) error {
-	now, release, err := f.listExport(ctx)
+	now, release, err := f.view.ListExport(ctx, f.seenGit)
 	if err != nil {
 		return err
 	}
 	defer release()
-	changes, err := f.sendListing(ctx, now, &f.result.gitFiles)
+	changes, err := f.sendListing(ctx, &listing{Listing: now}, &f.sent.GitFiles)
 	refused, isRefused := errors.AsType[*editError](err)
 	if isRefused && !f.isGitRefused {
 		f.options.Note(fmt.Sprintf("warning: the command's git does not follow yours: %v", refused))
@@ -427,3 +414,7 @@ func (f *Follower) deliverGit(ctx context.Context) error {
 	}
 	return err
 }
+
+// isTransient reports whether err is temporary, because a file changed while it was being read. A retry
+// may then succeed.
+func isTransient(err error) bool { return errors.Is(err, bundle.ErrChanged) || tree.IsGone(err) }

@@ -5,9 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"os"
-	"path"
 	"slices"
 
 	"github.com/weirbuild/weir/internal/fsutil"
@@ -85,30 +83,20 @@ func (f *Follower) receiveChanges(manifest *pb.Manifest, scratch *os.File) (*bun
 // writeBack applies a job's changes to the working tree. Even after an error, it returns the files
 // that are now the same locally and in the job.
 func (f *Follower) writeBack(ctx context.Context, changes *bundle.Reader) ([]tree.File, error) {
-	w := f.result.newWriteBack(f.options.Job, f.result.ChooseNewestTime(ctx))
-	w.isAtPrompt = true
-	err := w.applyAll(ctx, changes)
-	taken := w.listTaken(err == nil)
-	f.result.writeBacks = append(f.result.writeBacks, w.Applied)
-
-	told := f.result.toldSkips
-	f.result.toldSkips = map[bundle.Skipped]bool{}
-	w.Skipped = slices.DeleteFunc(w.Skipped, func(s bundle.Skipped) bool {
-		f.result.toldSkips[s] = true
-		return told[s] || f.refusals[s.Name] != nil
-	})
-	for _, name := range w.Unignored {
+	applied, taken, err := f.sent.WriteBackAtPrompt(ctx, f.options.Job, changes)
+	applied.Skipped = slices.DeleteFunc(applied.Skipped, func(s bundle.Skipped) bool { return f.refusals[s.Name] != nil })
+	for _, name := range applied.Unignored {
 		f.isSkipped[bundle.Skipped{Name: name, Reason: tree.HeldReason}] = true
 	}
-	f.options.WroteBack(w.Applied)
+	f.options.WroteBack(applied)
 	return taken, err
 }
 
 // confirmChanges tells the worker which of its changes the tree has taken. Both sides then treat
 // those files as if the client had sent them.
 func (f *Follower) confirmChanges(taken []tree.File) error {
-	f.result.files = tree.Patch(f.result.files, taken)
-	f.view.files = tree.Patch(f.view.files, taken)
+	f.sent.Files = tree.Patch(f.sent.Files, taken)
+	f.view.Files = tree.Patch(f.view.Files, taken)
 	answer := &pb.WrittenBack{}
 	for _, file := range taken {
 		delete(f.refusals, file.Name)
@@ -127,66 +115,4 @@ func (f *Follower) confirmChanges(taken []tree.File) error {
 	}
 	f.options.Journal.addEntry(journalEntry{Files: taken})
 	return nil
-}
-
-// listTaken returns the job's changes that the working tree now has, whether they were written or
-// were there already. A removed name has the type tree.Absent. If isComplete is false, the
-// write-back may have stopped early.
-func (w *writeBack) listTaken(isComplete bool) []tree.File {
-	root, err := os.OpenRoot(w.dir)
-	if err != nil {
-		return nil
-	}
-	defer root.Close()
-	t := &takenList{disk: tree.NewCursor(root), files: map[string]tree.File{}}
-	defer t.disk.Close()
-	isSkipped, isDeleted := map[string]bool{}, map[string]bool{}
-	for _, s := range w.Skipped {
-		isSkipped[s.Name] = true
-	}
-	for _, name := range w.Deleted {
-		isDeleted[name] = true
-	}
-	for _, listed := range w.list.GetRemoved() {
-		name := string(listed)
-		_, isReplaced := w.written[name]
-		if w.findSent(name) == nil || isReplaced {
-			continue
-		}
-		if _, err := t.disk.Stat(name); isDeleted[name] || tree.IsGone(err) {
-			t.files[name] = tree.File{Name: name}
-		}
-	}
-	for _, f := range w.staged {
-		isWritten := f.change != nil && f.change.IsDone
-		if isWritten || (isComplete && !isSkipped[f.Name]) {
-			t.addFile(f.File)
-		}
-	}
-	for _, name := range w.list.GetMadeDirs() {
-		if isComplete && !isSkipped[string(name)] {
-			t.addFile(tree.File{Name: string(name), Type: tree.Directory})
-		}
-	}
-	for name := range w.isTouched {
-		t.addFile(*w.findSent(name))
-	}
-	return slices.Collect(maps.Values(t.files))
-}
-
-type takenList struct {
-	disk  *tree.Cursor
-	files map[string]tree.File
-}
-
-// addFile adds a file, with its modification time on disk, and its parent directories.
-func (t *takenList) addFile(f tree.File) {
-	// Ignore the error: if the user has already deleted the file, the next edit sends the deletion.
-	stat, _ := t.disk.Stat(f.Name)
-	f.Time = stat.Modified
-	f.Stamp = 0
-	t.files[f.Name] = f
-	if dir := path.Dir(f.Name); dir != "." && t.files[dir].Type != tree.Directory {
-		t.addFile(tree.File{Name: dir, Type: tree.Directory})
-	}
 }

@@ -21,7 +21,17 @@ import (
 // root, the rules from .git/info/exclude come before those of .gitignore.
 type ruleTexts map[string]string
 
-func readRules(top string, files []tree.File, repositories []repository) ruleTexts {
+// view adds to a View what only a live session needs to remember.
+type view struct {
+	*View
+	rules       ruleTexts // the ignore rules at the last listing
+	parsedRules map[string]*tree.IgnoreRules
+	// unlisted holds the names that are no longer uploaded but that the job keeps, because they
+	// still existed locally when they disappeared from the listing.
+	unlisted map[string]bool
+}
+
+func readRules(top string, files []tree.File, repositories []Repository) ruleTexts {
 	texts := ruleTexts{}
 	addFile := func(prefix, file string) {
 		if text, err := os.ReadFile(file); err == nil {
@@ -29,7 +39,7 @@ func readRules(top string, files []tree.File, repositories []repository) ruleTex
 		}
 	}
 	for _, r := range repositories {
-		addFile(r.prefix, filepath.Join(gitcmd.FindGitDir(r.dir), "info", "exclude"))
+		addFile(r.Prefix, filepath.Join(gitcmd.FindGitDir(r.Dir), "info", "exclude"))
 	}
 	addFile("", filepath.Join(top, ".gitignore"))
 	for i := range files {
@@ -43,23 +53,23 @@ func readRules(top string, files []tree.File, repositories []repository) ruleTex
 
 // wasIgnored reports whether name, which is relative to repository r, is new since the last listing
 // and is ignored by the rules saved at that listing. A directory's name ends with a slash.
-func (v *view) wasIgnored(r *repository, name string) bool {
-	name, isDir := strings.CutSuffix(r.prefix+name, "/")
-	return tree.Find(v.files, name) == nil && v.findRules(r, name).IsIgnored(name, isDir)
+func (v *view) wasIgnored(r *Repository, name string) bool {
+	name, isDir := strings.CutSuffix(r.Prefix+name, "/")
+	return tree.Find(v.Files, name) == nil && v.findRules(r, name).IsIgnored(name, isDir)
 }
 
 // wasIgnoredInTree is like wasIgnored, for a name relative to the root of the working tree.
 func (v *view) wasIgnoredInTree(name string) bool {
-	r := findRepository(v.repositories, name)
-	return r != nil && v.wasIgnored(r, name[len(r.prefix):])
+	r := FindRepository(v.Repositories, name)
+	return r != nil && v.wasIgnored(r, name[len(r.Prefix):])
 }
 
 // findRules returns the saved ignore rules that apply in the directory that contains name.
-func (v *view) findRules(r *repository, name string) *tree.IgnoreRules {
+func (v *view) findRules(r *Repository, name string) *tree.IgnoreRules {
 	prefix, _ := path.Split(name)
 	if v.parsedRules[prefix] == nil {
 		var outer *tree.IgnoreRules
-		if prefix != r.prefix {
+		if prefix != r.Prefix {
 			outer = v.findRules(r, strings.TrimSuffix(prefix, "/"))
 		}
 		v.parsedRules[prefix] = tree.ParseIgnoreRules([]byte(v.rules[prefix]), prefix, outer)
@@ -70,47 +80,47 @@ func (v *view) findRules(r *repository, name string) *tree.IgnoreRules {
 // mayBeHeld reports whether any of names is a new file that may have to be held back from the
 // upload. Only a full listing can decide that.
 func (v *view) mayBeHeld(names []string) bool {
-	heldIn := map[*repository]tree.NameSet{}
+	heldIn := map[*Repository]tree.NameSet{}
 	for _, name := range names {
-		r := findRepository(v.repositories, name)
-		if r == nil || tree.Find(v.files, name) != nil {
+		r := FindRepository(v.Repositories, name)
+		if r == nil || tree.Find(v.Files, name) != nil {
 			continue
 		}
 		var err error
 		if heldIn[r] == nil {
-			heldIn[r], err = tree.ReadHeld(r.dir)
+			heldIn[r], err = tree.ReadHeld(r.Dir)
 		}
-		if err != nil || heldIn[r].Covers(name[len(r.prefix):]) || v.wasIgnored(r, name[len(r.prefix):]) {
+		if err != nil || heldIn[r].Covers(name[len(r.Prefix):]) || v.wasIgnored(r, name[len(r.Prefix):]) {
 			return true
 		}
 	}
 	return false
 }
 
-// listHolding is like listAll, but first holds back from uploads the files that git has stopped
+// listHolding is like ListAll, but first holds back from uploads the files that git has stopped
 // ignoring since the last listing.
-func (f *Follower) listHolding(ctx context.Context) (*listing, error) {
+func (f *Follower) listHolding(ctx context.Context) (*Listing, error) {
 	v := f.view
 	// checked holds the previous round's suspects. If they are listed again after being held, then
 	// git tracks them or --include matches them, and they may be sent.
 	var checked []string
 	for ctx.Err() == nil {
-		now, err := v.listAll(ctx)
+		now, err := v.ListAll(ctx)
 		if err != nil {
 			return nil, err
 		}
-		f.result.repositories = v.repositories
+		f.sent.Repositories = v.Repositories
 		var suspects []string
-		for i := range now.files {
-			if file := &now.files[i]; isFileOrLink(file) && v.wasIgnoredInTree(file.Name) {
+		for i := range now.Files {
+			if file := &now.Files[i]; IsFileOrLink(file) && v.wasIgnoredInTree(file.Name) {
 				suspects = append(suspects, file.Name)
 			}
 		}
-		rules := readRules(v.options.Dir, now.files, v.repositories)
+		rules := readRules(v.Options.Dir, now.Files, v.Repositories)
 		if maps.Equal(rules, v.rules) && slices.Equal(suspects, checked) {
 			return now, nil
 		}
-		if _, err := f.result.updateHeld(ctx, true, v.wasIgnored, nil); err != nil {
+		if err := f.sent.HoldUnignored(ctx, v.wasIgnored); err != nil {
 			return nil, err
 		}
 		v.rules, checked = rules, suspects

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"os"
 	"path"
-	"path/filepath"
 	"slices"
 	"sync"
 	"time"
@@ -62,44 +61,47 @@ func (f *Follower) awaitReceipt() (*pb.EditReceipt, error) {
 	return receipt, nil
 }
 
+// listing is a Listing that is about to be delivered.
+type listing struct {
+	*Listing
+	retried  []string        // see changeHints.retried
+	unlisted map[string]bool // see view.unlisted; selectChanges updates it
+}
+
 // sendListing sends the job what has changed since the last listing, and updates sent, the list of
 // files that the job has. It returns the changes to apply to the list of locally seen files,
 // including those that the worker refused.
 func (f *Follower) sendListing(ctx context.Context, now *listing, sent *[]tree.File) (seen []tree.File, err error) {
-	root, err := os.OpenRoot(now.dir)
+	root, err := os.OpenRoot(now.Dir)
 	if err != nil {
 		return nil, err
 	}
 	defer root.Close()
-	seen = now.files
-	for old, file := range tree.Pair(now.before, now.files) {
+	seen = now.Files
+	for old, file := range tree.Pair(now.Before, now.Files) {
 		if file == nil {
 			seen = append(seen, tree.File{Name: old.Name})
 		}
 	}
-	store := &editStore{follower: f, isGit: now.isGit, savedAt: now.earliestChangeTime(f.result.startedAt)}
-	layer := &stack{
-		store: store, dir: now.dir, root: root, file: filepath.Join(os.TempDir(), "weir"), isGit: now.isGit,
-		// checkLimits does nothing here, because making the listing has checked the limits.
-		files: now.selectChanges(root, *sent, f.result.isWithdrawn), checkLimits: func() error { return nil },
-	}
-	if len(layer.files) == 0 {
+	store := &editStore{follower: f, isGit: now.IsGit, savedAt: now.EarliestChangeTime(f.sent.StartedAt)}
+	changes := now.selectChanges(root, *sent, f.isWithdrawn)
+	if len(changes) == 0 {
 		return seen, nil
 	}
-	f.result.hasEdits = f.result.hasEdits || !now.isGit
-	if err := layer.sendLayer(ctx, now.entries, layerForm{hasListing: true}); err != nil {
+	f.sent.HasEdits = f.sent.HasEdits || !now.IsGit
+	if err := now.SendLayer(ctx, store, root, changes); err != nil {
 		return nil, err
 	}
 	tree.Sort(seen)
-	for _, packed := range layer.files {
+	for _, packed := range changes {
 		// A file that is missing from seen was in l.unlisted.
 		if file := tree.Find(seen, packed.Name); file != nil {
 			*file = packed
 		}
 	}
-	arrived := f.dropRefused(ctx, now.before, layer.files, store.refused)
+	arrived := f.dropRefused(ctx, now.Before, changes, store.refused)
 	*sent = tree.Patch(*sent, arrived)
-	if now.isGit {
+	if now.IsGit {
 		f.options.Journal.addEntry(journalEntry{GitFiles: arrived})
 	} else {
 		f.options.Journal.addEntry(journalEntry{Files: arrived})
@@ -115,14 +117,14 @@ func (f *Follower) dropRefused(ctx context.Context, before, files []tree.File, r
 	for _, r := range refused {
 		name := string(r.Name)
 		isRefused[name] = true
-		old, file, sent := tree.Find(before, name), tree.Find(files, name), f.result.findSent(name)
-		if r.IsConflict && isFileOrLink(sent) {
+		old, file, sent := tree.Find(before, name), tree.Find(files, name), f.sent.FindSent(name)
+		if r.IsConflict && IsFileOrLink(sent) {
 			// Record a digest that no file has. The user's content is then sent again, and no
 			// write-back can replace it.
 			sent.Digest = tree.Digest{1}
 		}
 		isDeletion := file == nil || file.Type == tree.Absent
-		isRetry := isUnchanged(old, file) || (old == nil && isDeletion)
+		isRetry := IsUnchanged(old, file) || (old == nil && isDeletion)
 		if last := f.refusals[name]; isRetry && last != nil && last.reason == r.Reason {
 			last.copiedVersion = copied[name]
 			continue
@@ -148,7 +150,7 @@ func (f *Follower) dropRefused(ctx context.Context, before, files []tree.File, r
 // updates the Reason of their refusals.
 func (f *Follower) copyVersions(ctx context.Context, refused []*pb.RefusedEdit) map[string][]byte {
 	copied := map[string][]byte{}
-	makeDir := sync.OnceValues(func() (string, error) { return MakeBackupDir(ctx, f.options.Job, f.result.dir) })
+	makeDir := sync.OnceValues(func() (string, error) { return MakeBackupDir(ctx, f.options.Job, f.sent.Dir) })
 	var names []string
 	for _, r := range refused {
 		if r.Version == nil {
@@ -195,52 +197,48 @@ func copyVersion(makeDir func() (string, error), name string, v *pb.FileVersion)
 	return root.WriteFile(name, v.Content, 0o600)
 }
 
-func isUnchanged(old, f *tree.File) bool {
-	return old != nil && f != nil && old.HasSameContent(f) && (f.Type != tree.Regular || f.Time == old.Time)
-}
-
 // selectChanges returns the changes that the next layer must contain, for a job that already has
 // the files in sent.
 func (l *listing) selectChanges(root *os.Root, sent []tree.File, isWithdrawn func(name string) bool) (changes []tree.File) {
 	var left []string
 	for name := range l.unlisted {
-		if tree.Find(l.files, name) == nil {
+		if tree.Find(l.Files, name) == nil {
 			left = append(left, name)
 		}
 	}
 	for _, name := range l.retried {
 		// The worker refused to delete this name before, so try again.
-		if tree.Find(l.before, name) == nil && tree.Find(l.files, name) == nil && !l.unlisted[name] {
+		if tree.Find(l.Before, name) == nil && tree.Find(l.Files, name) == nil && !l.unlisted[name] {
 			left = append(left, name)
 		}
 	}
 	isNeededDir := map[string]bool{}
-	for old, f := range tree.Pair(l.before, l.files) {
+	for old, f := range tree.Pair(l.Before, l.Files) {
 		if f == nil {
 			left = append(left, old.Name)
 			continue
 		}
 		_, isRetried := slices.BinarySearch(l.retried, f.Name)
-		if isUnchanged(old, f) && !isRetried {
+		if IsUnchanged(old, f) && !isRetried {
 			continue
 		}
 		change := *f
-		change.Layer, change.TimeLayer = pending, pending
+		change.Layer, change.TimeLayer = Pending, Pending
 		if has := tree.Find(sent, f.Name); has != nil && has.HasSameContent(f) {
 			change.Layer = 0 // the job has the content, so send only the time
 		}
 		changes = append(changes, change)
 		isNeededDir[f.Name] = true
-		for dir := path.Dir(f.Name); change.Layer == pending && !isNeededDir[dir]; dir = path.Dir(dir) {
+		for dir := path.Dir(f.Name); change.Layer == Pending && !isNeededDir[dir]; dir = path.Dir(dir) {
 			isNeededDir[dir] = true
 			// Send the parent directory again, because the worker may have refused it before.
-			if parent := tree.Find(l.files, dir); parent != nil {
+			if parent := tree.Find(l.Files, dir); parent != nil {
 				changes = append(changes, *parent)
 			}
 		}
 	}
 	for _, name := range l.selectDeleted(root, left, isWithdrawn) {
-		changes = append(changes, tree.File{Name: name, Layer: pending, TimeLayer: pending})
+		changes = append(changes, tree.File{Name: name, Layer: Pending, TimeLayer: Pending})
 	}
 	tree.Sort(changes)
 	return changes
@@ -259,13 +257,13 @@ func (l *listing) selectDeleted(root *os.Root, left []string, isWithdrawn func(n
 	var isListed map[string]bool
 	return slices.DeleteFunc(left, func(name string) bool {
 		stat, err := disk.Stat(name)
-		if err != nil || tree.TypeOf(stat.Mode) == tree.Absent || (!l.isGit && !stat.Mode.IsDir() && isWithdrawn(name)) {
+		if err != nil || tree.TypeOf(stat.Mode) == tree.Absent || (!l.IsGit && !stat.Mode.IsDir() && isWithdrawn(name)) {
 			return false
 		}
 		if isListed == nil {
 			isListed = map[string]bool{}
-			for i := range l.files {
-				isListed[tree.FoldName(l.files[i].Name)] = true
+			for i := range l.Files {
+				isListed[tree.FoldName(l.Files[i].Name)] = true
 			}
 		}
 		if isListed[tree.FoldName(name)] {
@@ -274,27 +272,4 @@ func (l *listing) selectDeleted(root *os.Root, left []string, isWithdrawn func(n
 		l.unlisted[name] = true
 		return true
 	})
-}
-
-// listExport updates and lists the export of the tree's git repositories. The export stays locked
-// until release is called.
-func (f *Follower) listExport(ctx context.Context) (_ *listing, release func(), err error) {
-	o := f.view.options
-	stateDir, release, err := claimStateDir(ctx, o.Dir, o.Place)
-	if err != nil {
-		return nil, nil, err
-	}
-	l := &listing{stack: &stack{dir: filepath.Join(o.GitScope.findDir(stateDir), "export"), isGit: true}}
-	exported, _, err := exportGit(ctx, l.dir, f.view.repositories, o.GitScope, nil)
-	if err == nil {
-		// Leave out the report, which is about earlier commands.
-		l.entries = slices.DeleteFunc(exported.Entries, func(e bundle.Entry) bool { return e.Name == layers.ReportName })
-		l.before = tree.Patch(f.seenGit, []tree.File{{Name: layers.ReportName}})
-		err = l.describeEntries(ctx)
-	}
-	if err != nil {
-		release()
-		return nil, nil, err
-	}
-	return l, release, nil
 }

@@ -56,12 +56,12 @@ func (f *Follower) catchUp() {
 		if entry.IsComplete {
 			f.knowsWorkspace = true
 			f.noteKept(entry.KeptTimes)
-			markAbsent(files, f.result.files)
-			markAbsent(gitFiles, f.result.gitFiles)
+			markAbsent(files, f.sent.Files)
+			markAbsent(gitFiles, f.sent.GitFiles)
 		}
-		f.result.inclusions = append(f.result.inclusions, entry.Inclusions...)
+		f.sent.Inclusions = append(f.sent.Inclusions, entry.Inclusions...)
 		if entry.WithdrawnJob != 0 && entry.WithdrawnJob != f.options.Job {
-			f.result.forgetInclusion(entry.WithdrawnJob)
+			f.forgetInclusion(entry.WithdrawnJob)
 		}
 		for _, file := range entry.Files {
 			files[file.Name] = file
@@ -75,7 +75,7 @@ func (f *Follower) catchUp() {
 	}
 	if len(gitFiles) > 0 {
 		changes := slices.Collect(maps.Values(gitFiles))
-		f.result.gitFiles = tree.Patch(f.result.gitFiles, changes)
+		f.sent.GitFiles = tree.Patch(f.sent.GitFiles, changes)
 		f.seenGit = tree.Patch(f.seenGit, changes)
 		f.mayHaveOtherGit = true
 	}
@@ -94,9 +94,9 @@ func (f *Follower) adoptFiles(files []tree.File) {
 	for i := range files {
 		file := &files[i]
 		delete(f.refusals, file.Name)
-		seen := tree.Find(f.view.files, file.Name)
+		seen := tree.Find(f.view.Files, file.Name)
 		switch {
-		case isUnchanged(seen, file), seen == nil && file.Type == tree.Absent:
+		case IsUnchanged(seen, file), seen == nil && file.Type == tree.Absent:
 			continue
 		case file.Type == tree.Regular && seen != nil:
 			pending.names = append(pending.names, file.Name)
@@ -105,8 +105,8 @@ func (f *Follower) adoptFiles(files []tree.File) {
 		default:
 			pending.needsListing = true
 		}
-		f.result.hasEdits = true
+		f.sent.HasEdits = true
 	}
-	f.result.files = tree.Patch(f.result.files, files)
-	f.view.files = tree.Patch(f.view.files, files)
+	f.sent.Files = tree.Patch(f.sent.Files, files)
+	f.view.Files = tree.Patch(f.view.Files, files)
 }

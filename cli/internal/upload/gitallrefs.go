@@ -10,7 +10,7 @@ import (
 	"github.com/weirbuild/weir/internal/lazyregexp"
 )
 
-// This file adds what GitScope.AllRefs asks for. The additions never count towards the limits of the
+// This file adds what Scope.AllRefs asks for. The additions never count towards the limits of the
 // usual history, so that a stale branch takes nothing away from HEAD.
 
 // maxFetchedBases is how many commits a fetch may have named, so that each counts as a base.
@@ -21,7 +21,7 @@ type ref struct {
 	target       string // the ref that a symbolic ref points to
 }
 
-// additions is the part of a history that only GitScope.AllRefs sends.
+// additions is the part of a history that only Scope.AllRefs sends.
 type additions struct {
 	tips     []string // the bases, and what the refs and FETCH_HEAD point to; the repository may lack some
 	objects  []string // those of the tips and shallow roots that the usual history lacks

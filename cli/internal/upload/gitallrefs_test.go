@@ -74,7 +74,7 @@ func compareAnswers(t *testing.T, job, runner string, questions ...string) {
 	}
 }
 
-var pullRequestScope = GitScope{AllRefs: true, Bases: []string{"release", strings.Repeat("1", 40)}}
+var pullRequestScope = Scope{AllRefs: true, Bases: []string{"release", strings.Repeat("1", 40)}}
 
 func TestAllRefsGiveTheRunnersAnswers(t *testing.T) {
 	const merge, all = " +refs/pull/1/merge:refs/remotes/pull/1/merge", " '+refs/heads/*:refs/remotes/origin/*' '+refs/tags/*:refs/tags/*'"
@@ -119,7 +119,7 @@ func TestAllRefsGiveTheRunnersAnswers(t *testing.T) {
 func TestAllRefsRenewTheExportButKeepTheIdentity(t *testing.T) {
 	store, f := newStore(t), newForge(t)
 	runner := f.checkOut("git clone -b fix $URL .")
-	send := func(scope GitScope) (id, job string) {
+	send := func(scope Scope) (id, job string) {
 		r, err := Send(t.Context(), store, Options{Dir: runner, WithGit: true, GitScope: scope, NeedsStableID: true})
 		testenv.Must(t, err)
 		return r.ID, store.unpackTree(t, r.Layers)
@@ -129,14 +129,14 @@ func TestAllRefsRenewTheExportButKeepTheIdentity(t *testing.T) {
 	f.runScript(runner, "git fetch")
 	second, job := send(pullRequestScope)
 	compareAnswers(t, job, runner, "for-each-ref", "log --all -p", "remote")
-	usual, job := send(GitScope{})
+	usual, job := send(Scope{})
 	if first != usual || second != usual {
 		t.Errorf("the ids are %s and %s, want %s as without the refs", first, second, usual)
 	}
 	if askGit(job, "", "cat-file", "-e", strings.TrimSpace(askGit(runner, "", "rev-parse", "origin/stale"))) != "failed" {
 		t.Error("the usual export has a commit of another branch")
 	}
-	if whole, _ := send(GitScope{AllFiles: true}); whole == usual {
+	if whole, _ := send(Scope{AllFiles: true}); whole == usual {
 		t.Error("a retry with all files would find the job that lacked them")
 	}
 }
@@ -145,18 +145,18 @@ func TestShallowBaseStaysOutOfTheIdentity(t *testing.T) {
 	for _, depth := range []string{"--depth 1", "--depth 2", "--single-branch"} {
 		store, f := newStore(t), newForge(t)
 		runner := f.checkOut("git clone -b fix " + depth + " $URL .")
-		send := func(scope GitScope) *Result {
+		send := func(scope Scope) *Result {
 			r, err := Send(t.Context(), store, Options{Dir: runner, WithGit: true, GitScope: scope, NeedsStableID: true})
 			testenv.Must(t, err)
 			return r
 		}
-		want := send(GitScope{}).ID
+		want := send(Scope{}).ID
 		for _, change := range []string{"moved", "again"} {
 			f.runScript(f.dir, "git checkout -q release; commit "+change)
 			f.runScript(runner, "git fetch --depth 1 origin +release:refs/remotes/origin/release")
 			r := send(pullRequestScope)
 			compareAnswers(t, store.unpackTree(t, r.Layers), runner, "for-each-ref")
-			if r.ID != want || r.ID080 != send(GitScope{}).ID {
+			if r.ID != want || r.ID080 != send(Scope{}).ID {
 				t.Errorf("%s: the id is %s, want %s; for 0.8.0 it is %q", depth, r.ID, want, r.ID080)
 			}
 		}
@@ -181,7 +181,7 @@ func TestWiderScopesSendNoStashAndNoWithdrawnFile(t *testing.T) {
 	store := newStore(t)
 	runner := newForge(t).checkOut(`git clone -b fix $URL .; git checkout -b mine
 		echo secret >.env; commit added; rm .env; commit removed; git checkout fix; echo stashed >in/a; git stash`)
-	for _, scope := range []GitScope{pullRequestScope, {AllRefs: true, AllFiles: true}} {
+	for _, scope := range []Scope{pullRequestScope, {AllRefs: true, AllFiles: true}} {
 		r, err := Send(t.Context(), store, Options{Dir: runner, WithGit: true, GitScope: scope})
 		testenv.Must(t, err)
 		objects := askGit(store.unpackTree(t, r.Layers), "", "cat-file", "--batch-all-objects", "--batch")
@@ -196,7 +196,7 @@ func TestAllFilesAreSent(t *testing.T) {
 	store, f := newStore(t), newForge(t)
 	for _, filter := range []string{"", "--filter=blob:none", "--filter=tree:0"} {
 		runner := f.checkOut("git clone -b fix " + filter + " $URL .")
-		r, err := Send(t.Context(), store, Options{Dir: runner, WithGit: true, GitScope: GitScope{AllFiles: true}})
+		r, err := Send(t.Context(), store, Options{Dir: runner, WithGit: true, GitScope: Scope{AllFiles: true}})
 		testenv.Must(t, err)
 		compareAnswers(t, store.unpackTree(t, r.Layers), runner, "log -p", "remote")
 	}

@@ -18,6 +18,7 @@ import (
 	"strings"
 
 	"github.com/weirbuild/weir/internal/bootid"
+	"github.com/weirbuild/weir/internal/gitcmd"
 	"github.com/weirbuild/weir/proto/bundle"
 	"github.com/weirbuild/weir/proto/layers"
 )
@@ -29,24 +30,27 @@ import (
 // ErrNoRepository means that a directory has no .git that could be sent.
 var ErrNoRepository = errors.New("it is not the top of a git repository")
 
-// exportSummary describes the exports of a tree's repositories.
-type exportSummary struct {
-	identity   gitIdentity
+// Summary describes the exports of a tree's repositories.
+type Summary struct {
+	Identity   Identity
 	addedFiles addedFiles // the widest export.addedFiles, also after an error
 }
 
-// exportGit exports the repositories of a tree into dir, and lists the exported files. report comes
+// HasRefFiles reports whether refs have added files beyond those of the bases.
+func (s Summary) HasRefFiles() bool { return s.addedFiles < filesOfBases }
+
+// Update exports the repositories of a tree into dir, and lists the exported files. report comes
 // from makeReport. If it is nil, the previous report stays, so that it need not be sent again.
-func exportGit(
-	ctx context.Context, dir string, repositories []repository, scope GitScope, report []byte,
-) (_ *bundle.Selection, summary exportSummary, err error) {
+func Update(
+	ctx context.Context, dir string, repositories []Repository, scope Scope, report []byte,
+) (_ *bundle.Selection, summary Summary, err error) {
 	summary.addedFiles = filesOfBases
-	if len(repositories) == 0 || repositories[0].prefix != "" {
+	if len(repositories) == 0 || repositories[0].Prefix != "" {
 		return nil, summary, ErrNoRepository
 	}
 	var prefixes []byte
 	for _, r := range repositories {
-		prefixes = fmt.Appendf(prefixes, "%q\n", r.prefix)
+		prefixes = fmt.Appendf(prefixes, "%q\n", r.Prefix)
 	}
 	list := filepath.Join(filepath.Dir(dir), "repositories")
 	if last, _ := os.ReadFile(list); !bytes.Equal(last, prefixes) {
@@ -57,13 +61,13 @@ func exportGit(
 	pins := map[string]string{} // each submodule's pinned commit, by its prefix
 	for _, r := range repositories {
 		x := &export{
-			from: r.dir, to: filepath.Join(dir, filepath.FromSlash(r.prefix), ".git"), settings: r.formatSettings(),
-			hasExcludesFile: r.hasExcludesFile, filters: r.filters, origins: r.origins, pinned: pins[r.prefix],
+			from: r.Dir, to: filepath.Join(dir, filepath.FromSlash(r.Prefix), ".git"), settings: r.formatSettings(),
+			hasExcludesFile: r.hasExcludesFile, filters: r.filters, origins: r.origins, pinned: pins[r.Prefix],
 			promisor: r.promisor, scope: scope, addedFiles: filesOfBases,
-			noteFile: filepath.Join(filepath.Dir(dir), fmt.Sprintf("exported-%.8x", sha256.Sum256([]byte(r.prefix)))),
+			noteFile: filepath.Join(filepath.Dir(dir), fmt.Sprintf("exported-%.8x", sha256.Sum256([]byte(r.Prefix)))),
 		}
 		for _, other := range repositories {
-			if below, isBelow := strings.CutPrefix(other.prefix, r.prefix); isBelow && below != "" {
+			if below, isBelow := strings.CutPrefix(other.Prefix, r.Prefix); isBelow && below != "" {
 				x.nested = append(x.nested, strings.TrimSuffix(below, "/"))
 			}
 		}
@@ -75,9 +79,9 @@ func exportGit(
 		if err != nil {
 			return nil, summary, fmt.Errorf("prepare .git for the job: %w", err)
 		}
-		summary.identity.addRepository(note.Identity)
+		summary.Identity.addRepository(note.Identity)
 		for i, commit := range note.Pins {
-			pins[r.prefix+x.nested[i]+"/"] = commit
+			pins[r.Prefix+x.nested[i]+"/"] = commit
 		}
 	}
 	if report != nil {
@@ -99,11 +103,11 @@ type export struct {
 	from, to string   // the working tree, and the copy's .git
 	noteFile string   // the file that holds the copy's exportNote
 	nested   []string // relative paths of the repositories inside this one
-	settings string   // see repository.formatSettings
-	filters  []string // see repository.filters
-	origins  []string // see repository.origins
-	promisor string   // see repository.promisor
-	scope    GitScope
+	settings string   // see Repository.formatSettings
+	filters  []string // see Repository.filters
+	origins  []string // see Repository.origins
+	promisor string   // see Repository.promisor
+	scope    Scope
 	// pinned is the commit that the outer repository's index records for this submodule, or "".
 	pinned string
 	refs   *refs
@@ -129,8 +133,8 @@ type exportNote struct {
 	Files   int      `json:"files"`
 	Boot    string   `json:"boot"`
 
-	AddedFiles addedFiles  `json:"added_files"`
-	Identity   gitIdentity `json:"identity"` // earlier releases leave out all or part of it
+	AddedFiles addedFiles `json:"added_files"`
+	Identity   Identity   `json:"identity"` // earlier releases leave out all or part of it
 }
 
 func digestValues(values ...any) string {
@@ -138,7 +142,7 @@ func digestValues(values ...any) string {
 }
 
 func (x *export) runGit(ctx context.Context, input []string, args ...string) (string, error) {
-	return runGit(ctx, x.from, input, args...)
+	return gitcmd.Run(ctx, x.from, input, args...)
 }
 
 // updateExport brings the export up to date, and redoes only the parts that changed since the last

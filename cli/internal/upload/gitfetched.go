@@ -75,7 +75,7 @@ func statCommonDir(ctx context.Context, dir string) (os.FileInfo, error) {
 	if _, err := os.Stat(dir); err != nil {
 		return nil, err
 	}
-	out, err := runGit(ctx, dir, nil, "rev-parse", "--git-common-dir")
+	out, err := gitcmd.Run(ctx, dir, nil, "rev-parse", "--git-common-dir")
 	if err != nil {
 		return nil, err
 	}

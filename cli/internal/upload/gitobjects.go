@@ -93,7 +93,7 @@ func (x *export) addIfSmall(ctx context.Context, ids, older []string) (_ []strin
 	return append(ids, older...), true, nil
 }
 
-// addFilesOfAdditions adds the files that GitScope.AllRefs asks for, beyond those of the bases.
+// addFilesOfAdditions adds the files that Scope.AllRefs asks for, beyond those of the bases.
 func (x *export) addFilesOfAdditions(ctx context.Context, l *objectList, h *history) (err error) {
 	isHeadWhole := !l.isPartial
 	if isHeadWhole && len(h.added.objects) > 0 {

@@ -42,7 +42,7 @@ func (x *export) findPushedTips(ctx context.Context, shallowRoots []string) (map
 	return isPushed, err
 }
 
-// dropUnpushedRefs applies GitScope.OnlyPushed.
+// dropUnpushedRefs applies Scope.OnlyPushed.
 func (x *export) dropUnpushedRefs(ctx context.Context, shallowRoots []string) error {
 	isPushed, err := x.findPushedTips(ctx, shallowRoots)
 	x.refs.all = slices.DeleteFunc(x.refs.all, func(r ref) bool { return !isPushed[r.object] })

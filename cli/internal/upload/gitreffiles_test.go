@@ -77,7 +77,7 @@ func TestTipsOfALongHistoryComeWithoutWithdrawnFiles(t *testing.T) {
 	store := newStore(t)
 	runner := newForge(t).checkOut(`git clone $URL .; git checkout -b mine; echo secret >.env; commit added; git tag leak
 		rm .env; commit removed; git checkout main`)
-	job := store.sendRepository(t, Options{Dir: runner, GitScope: GitScope{AllRefs: true}})
+	job := store.sendRepository(t, Options{Dir: runner, GitScope: Scope{AllRefs: true}})
 	compareAnswers(t, job, runner, "diff HEAD v1", "diff HEAD v1.1", "diff HEAD nested", "diff HEAD origin/fix", "diff HEAD mine", "show leak:in/a")
 	if objects := readAllObjects(job); strings.Contains(objects, "secret") || strings.Contains(objects, "in s1") {
 		t.Errorf("the job has a withdrawn or an older file: %q", objects)
@@ -88,9 +88,9 @@ func TestPartialCloneFetchesNothingForTips(t *testing.T) {
 	store, f := newStore(t), newForge(t)
 	for _, filter := range []string{"blob:none", "tree:0"} {
 		runner := f.checkOut("git clone --filter=" + filter + " -b fix $URL .; git checkout main; git branch -rd origin/stale")
-		store.sendRepository(t, Options{Dir: runner, GitScope: GitScope{AllRefs: true, addedFiles: filesOfBases}})
+		store.sendRepository(t, Options{Dir: runner, GitScope: Scope{AllRefs: true, addedFiles: filesOfBases}})
 		before := readAllObjects(runner)
-		job := store.sendRepository(t, Options{Dir: runner, GitScope: GitScope{AllRefs: true}})
+		job := store.sendRepository(t, Options{Dir: runner, GitScope: Scope{AllRefs: true}})
 		if readAllObjects(runner) != before {
 			t.Errorf("%s: the clone has fetched objects", filter)
 		}

@@ -33,7 +33,7 @@ type refs struct {
 	tags       []tag
 	objects    map[string]string // of all listed refs, sent or not, by their full names
 
-	// These are empty without GitScope.AllRefs, and are no part of listing.
+	// These are empty without Scope.AllRefs, and are no part of listing.
 	all     []ref
 	fetched []fetchedRef
 }
@@ -92,7 +92,7 @@ func (x *export) readRefs(ctx context.Context) (*refs, error) {
 	}
 	r.listing = fmt.Sprint(r.objectFormat, r.head, r.shortHead, r.branch, r.upstream, r.remoteHead, r.branches, r.tags)
 	// On a disk that ignores case, git checkout Fix accepts the branch fix, and git lists no Fix.
-	// Add it after making the listing, which is part of gitIdentity.
+	// Add it after making the listing, which is part of Identity.
 	if r.branch != "" && r.head != "" {
 		r.branches[r.branch] = r.head
 	}
@@ -101,7 +101,7 @@ func (x *export) readRefs(ctx context.Context) (*refs, error) {
 
 // ReadHead returns the commit that is checked out in dir, or "" if there is none.
 func ReadHead(ctx context.Context, dir string) string {
-	out, _ := runGit(ctx, dir, nil, "rev-parse", "--quiet", "--verify", "HEAD") // fails outside a repository
+	out, _ := gitcmd.Run(ctx, dir, nil, "rev-parse", "--quiet", "--verify", "HEAD") // fails outside a repository
 	return strings.TrimSpace(out)
 }
 
@@ -118,7 +118,7 @@ func ReadBranch(ctx context.Context, top string) string {
 			return branch
 		}
 	}
-	out, _ := runGit(ctx, top, nil, "symbolic-ref", "--quiet", "HEAD") // fails if HEAD is detached
+	out, _ := gitcmd.Run(ctx, top, nil, "symbolic-ref", "--quiet", "HEAD") // fails if HEAD is detached
 	return strings.TrimSpace(out)
 }
 

@@ -12,16 +12,16 @@ func TestOnlyPushedRefsAreAdded(t *testing.T) {
 	desk := f.checkOut(`git clone $URL .; git branch shared origin/fix; git checkout -b mine; commit private
 		git tag -am 1 inner; git tag -am 2 outer inner; git notes add -m private v1; git symbolic-ref refs/alias refs/heads/mine
 		git tag blob $(echo private | git hash-object -w --stdin); git checkout main; commit current; git fetch . mine`)
-	store.sendRepository(t, Options{Dir: desk, GitScope: GitScope{AllRefs: true}})
+	store.sendRepository(t, Options{Dir: desk, GitScope: Scope{AllRefs: true}})
 	for _, allFiles := range []bool{false, true} {
-		job := store.sendRepository(t, Options{Dir: desk, GitScope: GitScope{AllRefs: true, OnlyPushed: true, AllFiles: allFiles}})
+		job := store.sendRepository(t, Options{Dir: desk, GitScope: Scope{AllRefs: true, OnlyPushed: true, AllFiles: allFiles}})
 		compareAnswers(t, job, desk, "log --no-notes -p --remotes main shared nested", "rev-list --all --quiet")
 		if strings.Contains(readAllObjects(job), "private") {
 			t.Errorf("the job has private work, and these refs:\n%s", askGit(job, "", "for-each-ref"))
 		}
 	}
 	f.runScript(desk, "git push origin mine")
-	compareAnswers(t, store.sendRepository(t, Options{Dir: desk, GitScope: GitScope{AllRefs: true, OnlyPushed: true}}), desk, "show mine outer")
+	compareAnswers(t, store.sendRepository(t, Options{Dir: desk, GitScope: Scope{AllRefs: true, OnlyPushed: true}}), desk, "show mine outer")
 }
 
 func TestKeptExportDropsStaleObjects(t *testing.T) {
@@ -49,7 +49,7 @@ func TestKeptExportDropsStaleObjects(t *testing.T) {
 		runner := t.TempDir()
 		for i, script := range append(c.steps, "true") {
 			f.runScript(runner, script)
-			job := store.sendRepository(t, Options{Dir: runner, GitScope: GitScope{AllRefs: c.isCI}})
+			job := store.sendRepository(t, Options{Dir: runner, GitScope: Scope{AllRefs: c.isCI}})
 			if has := strings.Contains(readAllObjects(job), "private"); has != (i < len(c.steps)-1) {
 				t.Errorf("%s: after %q, the job has the private object: %v", name, script, has)
 			}
@@ -71,7 +71,7 @@ func TestKeptExportSendsOnlyTheChange(t *testing.T) {
 		{false, "--depth 1", "git fetch --depth 1; git reset --hard origin/main"},
 		{false, "--depth 2", "git commit --amend -m $$"},
 	} {
-		o := Options{Dir: f.checkOut("git clone " + c.clone + " $URL ."), GitScope: GitScope{AllRefs: c.isCI}}
+		o := Options{Dir: f.checkOut("git clone " + c.clone + " $URL ."), GitScope: Scope{AllRefs: c.isCI}}
 		store.sendRepository(t, o)
 		store.sent = 0
 		for range 3 {

@@ -3,24 +3,23 @@ package upload
 import (
 	"cmp"
 	"context"
-	"crypto/sha256"
 	"fmt"
 	"maps"
 	"slices"
 	"strings"
 )
 
-// gitIdentity identifies the state of a repository, or of several, in the id of an upload. A retry
+// Identity identifies the state of a repository, or of several, in the id of an upload. A retry
 // finds its job by that id, even if another release has sent the first try. So the identity says
 // nothing about how the repository is exported, and its inputs and their format must never change.
-type gitIdentity struct {
+type Identity struct {
 	Usual string `json:"usual"`
 	Of080 string `json:"of_080"` // release 0.8.0 also counted the shallow roots of refs that it did not send
 	Of070 string `json:"of_070"` // release 0.7.0 also counted the version of its export
 }
 
 // identifyRepository returns the identity of the repository that x exports.
-func (x *export) identifyRepository(ctx context.Context, shallow, excludes, attributes string, index []string) gitIdentity {
+func (x *export) identifyRepository(ctx context.Context, shallow, excludes, attributes string, index []string) Identity {
 	const exportVersionOf070 = 3
 	history := digestValues(x.refs.listing, x.settings, x.filters, x.origins, x.pinned, x.dropAddedRoots(ctx, shallow))
 	history080 := digestValues(x.refs.listing, x.settings, x.filters, x.origins, x.pinned, shallow)
@@ -30,7 +29,7 @@ func (x *export) identifyRepository(ctx context.Context, shallow, excludes, attr
 		history080, history070 = history, history
 	}
 	listed := fmt.Sprint(index)
-	return gitIdentity{
+	return Identity{
 		Usual: digestValues(history, excludes, attributes, listed),
 		Of080: digestValues(history080, excludes, attributes, listed),
 		Of070: digestValues(history070, excludes, attributes, listed),
@@ -38,7 +37,7 @@ func (x *export) identifyRepository(ctx context.Context, shallow, excludes, attr
 }
 
 // dropAddedRoots returns the lines of .git/shallow without the commits that only the added refs of
-// GitScope.AllRefs reach. A base that is fetched with --depth then stays out of the identity.
+// Scope.AllRefs reach. A base that is fetched with --depth then stays out of the identity.
 func (x *export) dropAddedRoots(ctx context.Context, shallow string) string {
 	if !x.scope.AllRefs || x.refs.head == "" || shallow == "" || shallow == x.refs.head+"\n" {
 		return shallow
@@ -60,17 +59,8 @@ func (x *export) dropAddedRoots(ctx context.Context, shallow string) string {
 	return own.String()
 }
 
-func (g *gitIdentity) addRepository(other gitIdentity) {
+func (g *Identity) addRepository(other Identity) {
 	g.Usual += other.Usual
 	g.Of080 += other.Of080
 	g.Of070 += other.Of070
-}
-
-// identifyUpload sets the ids of an upload whose files outside .git have the given digest.
-func (g gitIdentity) identifyUpload(r *Result, filesDigest string) {
-	identify := func(git string) string { return fmt.Sprintf("%x", sha256.Sum256([]byte(filesDigest+git))) }
-	r.ID, r.ID070 = identify(g.Usual), identify(g.Of070)
-	if g.Of080 != g.Usual {
-		r.ID080 = identify(g.Of080)
-	}
 }

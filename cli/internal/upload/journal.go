@@ -32,10 +32,10 @@ type Journal struct {
 type journalEntry struct {
 	IsComplete      bool // this is the first entry, which lists all files
 	Files, GitFiles []tree.File
-	Inclusions      []inclusion // release 0.6.0 neither writes nor reads these
+	Inclusions      []Inclusion // release 0.6.0 neither writes nor reads these
 	WithdrawnJob    uint64      // the files of this job's --include are off the worker
 
-	KeptTimes map[string]int64 // in the first entry, see Result.keptTimes; 0.6.0 passes over these too
+	KeptTimes map[string]int64 // in the first entry, see Result.KeptTimes; 0.6.0 passes over these too
 }
 
 // CreateJournal creates the journal for the first command in a workspace. It returns nil if it

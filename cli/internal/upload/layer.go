@@ -29,7 +29,7 @@ type layerForm struct {
 func (s *stack) sendLayer(ctx context.Context, entries []bundle.Entry, form layerForm) error {
 	const smallLayerBytes = 1 << 20
 	selection := s.selectPending(entries)
-	if selection.Bytes+selection.Files()*entryCost > smallLayerBytes {
+	if selection.Bytes+selection.Files()*EntryCost > smallLayerBytes {
 		if err := s.checkLimits(); err != nil {
 			return err
 		}
@@ -97,12 +97,12 @@ func (s *stack) addLayer(stored *pb.Manifest, form layerForm) {
 	for i := range s.files {
 		f := &s.files[i]
 		switch f.Layer {
-		case pending:
+		case Pending:
 			f.Layer = uint8(len(s.layers))
 		case postponed:
-			f.Layer = pending
+			f.Layer = Pending
 		}
-		if f.TimeLayer == pending && form.hasListing {
+		if f.TimeLayer == Pending && form.hasListing {
 			f.TimeLayer = uint8(len(s.layers))
 		}
 	}
@@ -112,7 +112,7 @@ func (s *stack) addLayer(stored *pb.Manifest, form layerForm) {
 // openConverted returns the content of a file with its line endings converted. It returns nil for a
 // file that is sent unchanged.
 func (s *stack) openConverted(e *bundle.Entry) (io.ReadCloser, error) {
-	if tree.Find(s.files, e.Name).Flags&isConverted == 0 {
+	if tree.Find(s.files, e.Name).Flags&IsConverted == 0 {
 		return nil, nil
 	}
 	text, err := readConverted(s.root, e.Name)
@@ -146,7 +146,7 @@ func (s *stack) selectPending(entries []bundle.Entry) *bundle.Selection {
 			files = files[:len(files)-1]
 		}
 		last := len(files) - 1
-		isPendingFile := last >= 0 && files[last].Name == e.Name && files[last].Layer == pending
+		isPendingFile := last >= 0 && files[last].Name == e.Name && files[last].Layer == Pending
 		if !isPendingFile && e.Name != parent {
 			continue
 		}
@@ -173,7 +173,7 @@ func (s *stack) listPending() *pb.LayerListing {
 	for i := range s.files {
 		f := &s.files[i]
 		switch {
-		case f.TimeLayer != pending:
+		case f.TimeLayer != Pending:
 		case f.Type == tree.Absent:
 			listing.Removed = append(listing.Removed, []byte(f.Name))
 		case !s.isGit:

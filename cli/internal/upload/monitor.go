@@ -2,6 +2,7 @@ package upload
 
 import (
 	"context"
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -87,15 +88,15 @@ func (m *monitor) beginPolling(why error) {
 // reports whether any directory was unwatched until now, and so may have changed unnoticed.
 func (m *monitor) watchDirs() (hasNewDirs bool) {
 	m.isIgnored = map[string]bool{}
-	m.gitDirs = listGitDirs(m.view.repositories)
+	m.gitDirs = listGitDirs(m.view.Repositories)
 	watcher := m.watcher.Load()
 	if watcher == nil {
 		return false
 	}
-	top := m.view.options.Dir
+	top := m.view.Options.Dir
 	dirs := append([]string{top}, m.gitDirs...)
-	for i := range m.view.files {
-		if f := &m.view.files[i]; f.Type == tree.Directory {
+	for i := range m.view.Files {
+		if f := &m.view.Files[i]; f.Type == tree.Directory {
 			dirs = append(dirs, filepath.Join(top, f.Name))
 		}
 	}
@@ -146,17 +147,9 @@ func (m *monitor) restoreHints(hints *changeHints) {
 
 // mayIncludeUnwatched reports whether --include may match a new file in an ignored directory.
 func (m *monitor) mayIncludeUnwatched() bool {
-	return slices.ContainsFunc(m.view.options.Include, func(pattern string) bool {
+	return slices.ContainsFunc(m.view.Options.Include, func(pattern string) bool {
 		dir := path.Dir(pattern)
-		return pattern[0] != '!' && (strings.Contains(pattern, "**") || (dir != "." && tree.Find(m.view.files, dir) == nil))
-	})
-}
-
-// mayInclude reports whether --include may match a name, or something below it.
-func (o *Options) mayInclude(name string) bool {
-	return slices.ContainsFunc(o.Include, func(pattern string) bool {
-		pattern = path.Clean(pattern)
-		return strings.ContainsAny(pattern, `*?[{\`) || tree.IsWithin(name, pattern) || tree.IsWithin(pattern, name)
+		return pattern[0] != '!' && (strings.Contains(pattern, "**") || (dir != "." && tree.Find(m.view.Files, dir) == nil))
 	})
 }
 
@@ -167,7 +160,7 @@ func (m *monitor) pollTimes(hints *changeHints) error {
 	gitTimes := describeGitDirs(m.gitDirs)
 	hints.hasGitChanged = hints.hasGitChanged || gitTimes != m.gitTimes
 	m.gitTimes = gitTimes
-	suspects, err := m.view.findSuspects()
+	suspects, err := m.view.FindSuspects()
 	hints.names = append(hints.names, suspects...)
 	m.pollCost.Store(int64(time.Since(startedAt)))
 	return err
@@ -179,9 +172,9 @@ func (m *monitor) findSilentWrites(hints *changeHints) error {
 	if startedAt.Before(m.nextCheck) {
 		return nil
 	}
-	suspects, err := m.view.findSuspects()
+	suspects, err := m.view.FindSuspects()
 	for _, name := range suspects {
-		if isFileOrLink(tree.Find(m.view.files, name)) {
+		if IsFileOrLink(tree.Find(m.view.Files, name)) {
 			hints.names = append(hints.names, name)
 		}
 	}
@@ -195,16 +188,16 @@ func (m *monitor) readEvents(ctx context.Context, watcher *dirwatch.Watcher, hin
 	hints.hasGitChanged = hints.hasGitChanged || !isComplete
 	var unknown []string
 	for _, file := range paths {
-		name := strings.TrimPrefix(file[min(len(file), len(m.view.options.Dir)):], "/")
+		name := strings.TrimPrefix(file[min(len(file), len(m.view.Options.Dir)):], "/")
 		switch {
 		case slices.Contains(m.gitDirs, filepath.Dir(file)):
 			hints.hasGitChanged = hints.hasGitChanged || isGitState(filepath.Base(file))
 		case path.Base(name) == ".git":
 			hints.hasGitChanged = true
 		// A change to a .gitignore matters even if git ignores that file itself.
-		case isRulesFile(name):
+		case IsRulesFile(name):
 			hints.needsListing = true
-		case tree.Find(m.view.files, name) != nil:
+		case tree.Find(m.view.Files, name) != nil:
 			hints.names = append(hints.names, name)
 		default:
 			unknown = append(unknown, name)
@@ -219,26 +212,26 @@ func (m *monitor) readEvents(ctx context.Context, watcher *dirwatch.Watcher, hin
 // addUnknownNames handles events for names that the view does not have, and adds the names that git does not ignore.
 // Most such names are an editor's temporary files, which are gone again, or the ignored outputs of a local build.
 func (m *monitor) addUnknownNames(ctx context.Context, names []string, hints *changeHints) error {
-	toCheck := map[*repository][]string{}
+	toCheck := map[*Repository][]string{}
 	for _, name := range names {
-		info, err := m.view.options.statName(name)
+		info, err := m.view.Options.StatName(name)
 		if tree.IsGone(err) && !m.view.unlisted[name] {
 			continue
 		}
-		r := findRepository(m.view.repositories, name)
-		if err != nil || r == nil || m.view.options.mayInclude(name) {
+		r := FindRepository(m.view.Repositories, name)
+		if err != nil || r == nil || m.view.Options.MayInclude(name) {
 			hints.needsListing = true
 			return nil
 		}
 		if info.IsDir() || !m.isIgnored[name] {
-			toCheck[r] = append(toCheck[r], name[len(r.prefix):])
+			toCheck[r] = append(toCheck[r], name[len(r.Prefix):])
 		}
 	}
 	for r, names := range toCheck {
-		matchesRule, err := tree.FindIgnoredByRules(ctx, r.dir, names)
+		matchesRule, err := tree.FindIgnoredByRules(ctx, r.Dir, names)
 		var isIgnored map[string]bool
 		if err == nil && len(matchesRule) > 0 {
-			isIgnored, err = tree.FindIgnored(ctx, r.dir, names)
+			isIgnored, err = tree.FindIgnored(ctx, r.Dir, names)
 		}
 		// git fails, for example, if a symlink has just replaced the files' directory.
 		if err != nil {
@@ -248,7 +241,7 @@ func (m *monitor) addUnknownNames(ctx context.Context, names []string, hints *ch
 		ignored := tree.NameSet{}
 		for _, name := range names {
 			if !matchesRule[name] {
-				hints.names = append(hints.names, r.prefix+name)
+				hints.names = append(hints.names, r.Prefix+name)
 				continue
 			}
 			// A rule matches, but the index has this name or files below it. Only a full listing
@@ -257,22 +250,22 @@ func (m *monitor) addUnknownNames(ctx context.Context, names []string, hints *ch
 				hints.needsListing = true
 				continue
 			}
-			info, err := m.view.options.statName(r.prefix + name)
+			info, err := m.view.Options.StatName(r.Prefix + name)
 			// Cache the answer only for files, because the rule may match only directories.
-			m.isIgnored[r.prefix+name] = err == nil && !info.IsDir()
+			m.isIgnored[r.Prefix+name] = err == nil && !info.IsDir()
 			ignored["/"+name] = true
 		}
 		// Hold the ignored names for the sake of other uploads. An error does not matter here,
 		// because this follower checks wasIgnored.
-		_ = tree.ChangeHeld(ctx, r.dir, ignored)
+		_ = tree.ChangeHeld(ctx, r.Dir, ignored)
 	}
 	return nil
 }
 
 // listGitDirs returns the directories in which git keeps HEAD, the index, the refs and the settings of the repositories.
-func listGitDirs(repositories []repository) (dirs []string) {
+func listGitDirs(repositories []Repository) (dirs []string) {
 	for _, r := range repositories {
-		own, err := ResolveDir(gitcmd.FindGitDir(r.dir))
+		own, err := ResolveDir(gitcmd.FindGitDir(r.Dir))
 		if err != nil { // exporting the repository reports this error
 			continue
 		}
@@ -313,5 +306,5 @@ func describeGitDirs(dirs []string) string {
 			}
 		}
 	}
-	return digestValues(times...)
+	return fmt.Sprintf("%x", sha256.Sum256(fmt.Appendln(nil, times...)))
 }

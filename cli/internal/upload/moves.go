@@ -35,7 +35,7 @@ func (w *writeBack) removeRules(ctx context.Context) error {
 	isRemoved := indexNames(w.removals)
 	var rules, others []*tree.Change
 	for _, c := range w.removals {
-		if isRulesFile(c.Name) && !c.Old.Mode.IsDir() && !isRemoved[path.Dir(c.Name)] {
+		if IsRulesFile(c.Name) && !c.Old.Mode.IsDir() && !isRemoved[path.Dir(c.Name)] {
 			rules = append(rules, c)
 		} else {
 			others = append(others, c)
@@ -83,7 +83,7 @@ func (w *writeBack) keepMovedFiles(removals []*tree.Change) (remaining []*tree.C
 		}
 	}
 	for _, c := range removals {
-		digest := w.findSent(c.Name).Digest
+		digest := w.FindSent(c.Name).Digest
 		hasContent := c.Old.Mode.IsRegular() && c.Old.Size > 0
 		if hasContent && w.skippedAs[digest] != "" && !hasArrived[digest] {
 			w.skipName(c.Name, fmt.Sprintf("the command has moved it to %q, which was skipped", w.skippedAs[digest]))
@@ -101,7 +101,7 @@ func (w *writeBack) keepNeededRules(removals []*tree.Change) (remaining []*tree.
 	isRemoved := indexNames(removals)
 	for _, c := range removals {
 		dir := path.Dir(c.Name)
-		if isRulesFile(c.Name) && isRemoved[dir] && w.hasOtherFiles(dir, isRemoved) {
+		if IsRulesFile(c.Name) && isRemoved[dir] && w.hasOtherFiles(dir, isRemoved) {
 			w.skipName(c.Name, "the command has moved or deleted its directory, but that stays for other files, such as your ignored ones")
 		} else {
 			remaining = append(remaining, c)

@@ -87,11 +87,11 @@ const changedMeanwhile = "you have changed it meanwhile"
 // planRemoval returns the change that deletes name. It returns nil if the file is already gone, or
 // must stay.
 func (w *writeBack) planRemoval(name string) (*tree.Change, error) {
-	sent := w.findSent(name)
+	sent := w.FindSent(name)
 	if sent == nil || w.findObstacle(name) != "" {
 		return nil, nil // this file was never uploaded from here
 	}
-	local, stat, err := w.readLocal(w.root, name)
+	local, stat, err := w.ReadLocal(w.root, name)
 	switch {
 	case err != nil || local.Type == tree.Absent:
 		return nil, err
@@ -158,7 +158,7 @@ func (w *writeBack) findReasonToRefuse(name string, e *bundle.Entry) string {
 // mentionHolding returns the end of a message about an ignored name. During a live session, the
 // name may instead be one that weir holds back from uploads.
 func (w *writeBack) mentionHolding(name string) string {
-	if w.unlisted[name] {
+	if w.Unlisted[name] {
 		return ", or weir holds it"
 	}
 	return ""
@@ -186,12 +186,12 @@ func (w *writeBack) createFile(f *stagedFile, e *bundle.Entry, content io.Reader
 	f.Digest = tree.Digest(sum.Sum(nil))
 	earlier, isRenamed := w.removed[f.Digest]
 	wasExecutable := earlier.mode&0o100 != 0
-	if sent := w.findSent(f.Name); sent != nil {
+	if sent := w.FindSent(f.Name); sent != nil {
 		earlier.flags = sent.Flags
 	} else if isRenamed && wasExecutable == f.IsExecutable {
 		err = w.root.Chmod(f.temp, earlier.mode|0o200)
 	}
-	f.Flags = earlier.flags & isConverted
+	f.Flags = earlier.flags & IsConverted
 	if err == nil && f.Flags != 0 {
 		err = w.restoreLineEnds(f.temp)
 	}
@@ -203,18 +203,18 @@ func (w *writeBack) restoreLineEnds(name string) error {
 	if err != nil || bytes.Contains(text, []byte{0}) { // do not convert a file that has become binary
 		return err
 	}
-	return w.root.WriteFile(name, toCRLF(text), 0o600)
+	return w.root.WriteFile(name, ToCRLF(text), 0o600)
 }
 
 // planReplacement returns the change that moves a staged file into place. It returns nil if the
 // working tree already has that content, or must keep its own version.
 func (w *writeBack) planReplacement(next *stagedFile) (*tree.Change, error) {
-	name, sent := next.Name, w.findSent(next.Name)
+	name, sent := next.Name, w.FindSent(next.Name)
 	if reason := w.findObstacle(name); reason != "" {
 		w.refuseName(name, reason)
 		return nil, nil
 	}
-	local, stat, err := w.readLocal(w.root, name)
+	local, stat, err := w.ReadLocal(w.root, name)
 	change := &tree.Change{Name: name, Temp: next.temp, Old: stat}
 	switch {
 	case err != nil || local.HasSameContent(&next.File):
@@ -268,10 +268,10 @@ func (w *writeBack) commitChanges(ctx context.Context, changes []*tree.Change, w
 
 // noteMode records a changed executable bit if git ignores file modes in that repository.
 func (w *writeBack) noteMode(name string, e bundle.Entry) {
-	sent := w.findSent(name)
+	sent := w.FindSent(name)
 	wasExecutable := sent != nil && sent.IsExecutable
 	isExecutable := layers.FileOf(&e).IsExecutable
-	if isExecutable != wasExecutable && ignoresModes(w.repositories, name) {
+	if isExecutable != wasExecutable && IgnoresModes(w.Repositories, name) {
 		w.isExecutable[name] = isExecutable
 	}
 }

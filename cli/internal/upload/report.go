@@ -7,6 +7,7 @@ import (
 	"path"
 	"path/filepath"
 	"slices"
+	"time"
 
 	"github.com/weirbuild/weir/internal/tree"
 	"github.com/weirbuild/weir/proto/bundle"
@@ -30,40 +31,53 @@ type writtenFile struct {
 	IsSource bool   `json:"source,omitempty"` // the file came from the client; see layers.Report.Kept
 }
 
-// rememberCommand saves what the next report must say about a finished command. last is the
-// command's final write-back, or nil.
-func (s *workspaceState) rememberCommand(p *placeState, sent *Result, last *Applied) {
+// CommandEnd says what has happened to the working tree during a command.
+type CommandEnd struct {
+	AtPrompts []*WrittenBack
+	Last      *WrittenBack // nil unless changes were written back at the command's end
+	Ignored   []tree.File  // the sources that the job has kept, although git began to ignore them
+}
+
+// WrittenBack describes one write-back.
+type WrittenBack struct {
+	Written   []string
+	IsTouched map[string]bool
+	Times     map[string]time.Time // the local times of the written and the touched files
+	Newest    time.Time
+	Receipt   layers.Receipt
+	IsPartial bool // a change was refused for a reason other than the user's edit
+}
+
+// rememberCommand saves what the next report must say about a finished command.
+func (s *workspaceState) rememberCommand(p *placeState, end CommandEnd) {
 	s.Written = s.Written[:min(len(s.Written), maxOlderNames)]
-	for _, applied := range sent.writeBacks {
-		s.rememberWriteBack(applied)
+	for _, w := range end.AtPrompts {
+		s.rememberWriteBack(w)
 	}
 	var ignored []writtenFile
-	for _, name := range slices.Sorted(maps.Keys(sent.unlisted)) {
-		f := sent.findSent(name)
-		if isFileOrLink(f) && !sent.isIncluded(name) {
-			ignored = append(ignored, writtenFile{Name: []byte(name), At: f.Time, IsSource: true})
-		}
+	for _, f := range end.Ignored {
+		ignored = append(ignored, writtenFile{Name: []byte(f.Name), At: f.Time, IsSource: true})
 	}
 	s.rememberFiles(ignored, true)
 	p.Receipt = nil
-	if last == nil {
+	if end.Last == nil {
 		return
 	}
-	s.rememberWriteBack(last)
-	if len(last.receipt.Refused) > 0 {
-		p.Receipt = &last.receipt
+	s.rememberWriteBack(end.Last)
+	if len(end.Last.Receipt.Refused) > 0 {
+		p.Receipt = &end.Last.Receipt
 	}
 }
 
-func (s *workspaceState) rememberWriteBack(applied *Applied) {
+func (s *workspaceState) rememberWriteBack(w *WrittenBack) {
 	for i, f := range s.Written {
-		if applied.isTouched[string(f.Name)] {
-			s.Written[i].At = applied.times[string(f.Name)].UnixNano()
+		if w.IsTouched[string(f.Name)] {
+			s.Written[i].At = w.Times[string(f.Name)].UnixNano()
 		}
 	}
 	var written []writtenFile
-	for _, name := range slices.Concat(applied.Made, applied.Changed) {
-		written = append(written, writtenFile{Name: []byte(name), At: applied.times[name].UnixNano()})
+	for _, name := range w.Written {
+		written = append(written, writtenFile{Name: []byte(name), At: w.Times[name].UnixNano()})
 	}
 	s.rememberFiles(written, false)
 }
@@ -79,19 +93,19 @@ func (s *workspaceState) rememberFiles(latest []writtenFile, areSources bool) {
 	s.Written = append(latest, older...)
 }
 
-// makeReport returns the layers.Report for an upload that has some entries. It also fills in r.keptTimes.
+// makeReport returns the layers.Report for an upload that has some entries. It also fills in r.KeptTimes.
 func (r *Result) makeReport(entries []bundle.Entry) ([]byte, error) {
 	var s workspaceState
-	if text, err := os.ReadFile(FindWorkspace(r.dir).file); err == nil && json.Unmarshal(text, &s) != nil {
+	if text, err := os.ReadFile(FindWorkspace(r.Dir).file); err == nil && json.Unmarshal(text, &s) != nil {
 		s = workspaceState{} // the tree then gets a new workspace
 	}
-	report := layers.Report{DirName: []byte(filepath.Base(r.dir))}
+	report := layers.Report{DirName: []byte(filepath.Base(r.Dir))}
 	for _, place := range slices.Sorted(maps.Keys(s.Places)) {
 		if p := s.Places[place]; p != nil && p.Receipt != nil {
 			report.Receipts = append(report.Receipts, *p.Receipt)
 		}
 	}
-	root, err := os.OpenRoot(r.dir)
+	root, err := os.OpenRoot(r.Dir)
 	if err != nil {
 		return nil, err
 	}
@@ -99,10 +113,10 @@ func (r *Result) makeReport(entries []bundle.Entry) ([]byte, error) {
 	disk := tree.NewCursor(root)
 	defer disk.Close()
 	isIgnored := map[string]bool{}
-	r.keptTimes = map[string]int64{}
+	r.KeptTimes = map[string]int64{}
 	for _, f := range s.Written {
 		name := string(f.Name)
-		if hasEntry(entries, name) {
+		if HasEntry(entries, name) {
 			continue
 		}
 		stat, err := disk.Stat(name)
@@ -111,13 +125,13 @@ func (r *Result) makeReport(entries []bundle.Entry) ([]byte, error) {
 		case err != nil:
 		case f.IsSource && stat.Modified == f.At:
 			report.Kept = append(report.Kept, layers.KeptFile{Name: f.Name, Time: f.At})
-			r.keptTimes[name] = f.At
+			r.KeptTimes[name] = f.At
 		case !f.IsSource && isAsWritten:
 			isIgnored[name] = true
 		case stat.Mode.IsRegular():
 			report.Edited = append(report.Edited, f.Name)
 		}
-		for dir := path.Dir(name); dir != "." && !isIgnored[dir+"/"] && !hasEntry(entries, dir); dir = path.Dir(dir) {
+		for dir := path.Dir(name); dir != "." && !isIgnored[dir+"/"] && !HasEntry(entries, dir); dir = path.Dir(dir) {
 			if _, err := disk.EnterDir(dir); err == nil {
 				isIgnored[dir+"/"] = true
 			}
@@ -129,7 +143,8 @@ func (r *Result) makeReport(entries []bundle.Entry) ([]byte, error) {
 	return json.Marshal(report)
 }
 
-func hasEntry(entries []bundle.Entry, name string) bool {
+// HasEntry reports whether sorted entries have a name.
+func HasEntry(entries []bundle.Entry, name string) bool {
 	_, found := slices.BinarySearchFunc(entries, name, func(e bundle.Entry, name string) int { return tree.CompareNames(e.Name, name) })
 	return found
 }

@@ -33,7 +33,7 @@ type stack struct {
 	file             string // the local file that saves the stack between uploads
 	most             int    // the maximum number of layers
 	isGit            bool   // the stack holds only names in .git, without modification times
-	repositories     []repository
+	repositories     []Repository
 	findChunks       FindChunksFunc // nil: the stack borrows nothing
 	replacesDonors   bool           // see Options.ReplacesDonors
 	repositoryNames  []string       // see bundle.Selection.Repositories
@@ -51,11 +51,11 @@ type stack struct {
 // layerTimeout is how long the cluster keeps an upload that no job uses.
 const layerTimeout = 24 * time.Hour
 
-// pending is the layer number of a file or time that has not been sent yet.
-const pending = 0xff
+// Pending is the layer number of a file or time that has not been sent yet.
+const Pending = 0xff
 
-// isConverted is the flag of a file that is sent with LF in place of CRLF.
-const isConverted = 1
+// IsConverted is the flag of a file that is sent with LF in place of CRLF.
+const IsConverted = 1
 
 // sendChanges uploads what is needed to make the stack match a directory's entries. That is usually
 // at most one new layer.
@@ -151,7 +151,7 @@ func (s *stack) sendPending(ctx context.Context, entries []bundle.Entry) error {
 	return s.sendLayer(ctx, entries, layerForm{hasListing: true})
 }
 
-func isPending(f tree.File) bool { return f.Layer == pending || f.TimeLayer == pending }
+func isPending(f tree.File) bool { return f.Layer == Pending || f.TimeLayer == Pending }
 
 // listFiles fills s.files from entries. All files start as pending, and regular files have no
 // digest yet.
@@ -160,7 +160,7 @@ func (s *stack) listFiles(ctx context.Context, entries []bundle.Entry) error {
 	for i := range entries {
 		e := &entries[i]
 		f := layers.FileOf(e)
-		f.Stamp, f.Layer, f.TimeLayer = e.Stamp(), pending, pending
+		f.Stamp, f.Layer, f.TimeLayer = e.Stamp(), Pending, Pending
 		if !s.isGit {
 			f.Time = e.ModTime.UnixNano()
 		} else if !tree.IsInGit(f.Name) {
@@ -177,7 +177,7 @@ func (s *stack) listFiles(ctx context.Context, entries []bundle.Entry) error {
 // endings are converted, a change to a .gitattributes also invalidates all stamps.
 func (s *stack) saltStamps() {
 	salt := uint64(crc32.ChecksumIEEE([]byte(bootid.Read())))
-	convertsLineEnds := slices.ContainsFunc(s.repositories, func(r repository) bool { return r.convertsLineEnds })
+	convertsLineEnds := slices.ContainsFunc(s.repositories, func(r Repository) bool { return r.ConvertsLineEnds })
 	for i := range s.files {
 		f := &s.files[i]
 		if convertsLineEnds && path.Base(f.Name) == ".gitattributes" {
@@ -206,7 +206,7 @@ func (s *stack) recallFiles() (doubtful []tree.File, err error) {
 		case !isThere && old.Type == tree.Absent:
 			removed = append(removed, *old)
 		case !isThere:
-			removed = append(removed, tree.File{Name: old.Name, Layer: pending, TimeLayer: pending})
+			removed = append(removed, tree.File{Name: old.Name, Layer: Pending, TimeLayer: Pending})
 		case rest[0].Type != tree.Regular:
 			keepLayers(&rest[0], old)
 		case rest[0].Stamp != 0 && rest[0].Stamp == old.Stamp:
@@ -268,8 +268,8 @@ func (s *stack) readUnknown(ctx context.Context, doubtful []tree.File) (hasNewSt
 	return hasNewStamps, nil
 }
 
-// entryCost is roughly how many bytes a file's entry adds to a layer, apart from its content.
-const entryCost = 100
+// EntryCost is roughly how many bytes a file's entry adds to a layer, apart from its content.
+const EntryCost = 100
 
 // measureLayers returns how many bytes of each layer are still in use, and not replaced by later
 // layers.
@@ -277,11 +277,11 @@ func (s *stack) measureLayers() []int64 {
 	live := make([]int64, len(s.layers))
 	for i := range s.files {
 		f := &s.files[i]
-		if f.Layer != pending {
-			live[f.Layer] += f.Size + entryCost
+		if f.Layer != Pending {
+			live[f.Layer] += f.Size + EntryCost
 		}
-		if f.TimeLayer != pending && f.TimeLayer != f.Layer {
-			live[f.TimeLayer] += entryCost
+		if f.TimeLayer != Pending && f.TimeLayer != f.Layer {
+			live[f.TimeLayer] += EntryCost
 		}
 	}
 	return live
@@ -312,7 +312,7 @@ func (s *stack) dropLayers(isDropped []bool) {
 	// If the first layer is dropped and is the largest, keeping the rest saves little, so start a
 	// new stack. But the layers of a first try keep their room in the cluster, so a second try uses them.
 	beginsAgain := len(s.layers) > 0 && isDropped[0] && live[0] == slices.Max(live) && !s.replacesDonors
-	newPositions := slices.Repeat([]uint8{pending}, pending+1)
+	newPositions := slices.Repeat([]uint8{Pending}, Pending+1)
 	var kept []*pb.Manifest
 	for i, m := range s.layers {
 		if !isDropped[i] && !beginsAgain {
@@ -321,14 +321,14 @@ func (s *stack) dropLayers(isDropped []bool) {
 		}
 	}
 	s.layers = kept
-	if newPositions[0] == pending {
+	if newPositions[0] == Pending {
 		s.borrowed = nil
 	}
 	for i := range s.files {
 		f := &s.files[i]
 		f.Layer, f.TimeLayer = newPositions[f.Layer], newPositions[f.TimeLayer]
-		if f.Layer == pending {
-			f.TimeLayer = pending
+		if f.Layer == Pending {
+			f.TimeLayer = Pending
 		}
 	}
 	if len(kept) == 0 {
@@ -352,7 +352,7 @@ func (s *stack) listDigests() (digests []string) {
 
 // openFile returns a file's content as it is sent.
 func openFile(root *os.Root, f *tree.File) (io.ReadCloser, error) {
-	if f.Flags&isConverted != 0 {
+	if f.Flags&IsConverted != 0 {
 		text, err := readConverted(root, f.Name)
 		return io.NopCloser(bytes.NewReader(text)), err
 	}

@@ -25,41 +25,41 @@ import (
 
 // lockHolding takes a shared lock that shows that this session or write-back needs the ignored
 // names to stay held.
-func (r *Result) lockHolding(ctx context.Context) (unlock func(), err error) {
-	if len(r.repositories) == 0 {
+func (b *Baseline) lockHolding(ctx context.Context) (unlock func(), err error) {
+	if len(b.Repositories) == 0 {
 		return func() {}, nil
 	}
-	return fsutil.Lock(ctx, r.holdingLock(), fsutil.Shared, func() error { return nil })
+	return fsutil.Lock(ctx, b.holdingLock(), fsutil.Shared, func() error { return nil })
 }
 
-func (r *Result) holdingLock() string {
-	return filepath.Join(gitcmd.FindGitDir(r.repositories[0].dir), tree.HeldFile+".in-use")
+func (b *Baseline) holdingLock() string {
+	return filepath.Join(gitcmd.FindGitDir(b.Repositories[0].Dir), tree.HeldFile+".in-use")
 }
 
 // tryHoldingLock reports whether another session or write-back holds the lock of lockHolding. If
 // not, it keeps them from taking the lock until release is called.
-func (r *Result) tryHoldingLock(ctx context.Context) (isInUse bool, release func()) {
-	if len(r.repositories) == 0 {
+func (b *Baseline) tryHoldingLock(ctx context.Context) (isInUse bool, release func()) {
+	if len(b.Repositories) == 0 {
 		return false, func() {}
 	}
-	unlock, err := fsutil.Try(context.WithoutCancel(ctx), r.holdingLock())
+	unlock, err := fsutil.Try(context.WithoutCancel(ctx), b.holdingLock())
 	if err != nil {
 		return errors.Is(err, fsutil.ErrBusy), func() {}
 	}
 	return false, func() {
-		_ = os.Remove(r.holdingLock()) // the lock file holds no data
+		_ = os.Remove(b.holdingLock()) // the lock file holds no data
 		unlock()
 	}
 }
 
 // listIgnored returns the names that git ignores, keyed by repository prefix. With holds, it also
 // holds those names in advance, so that uploads skip them if the rules change.
-func (r *Result) listIgnored(ctx context.Context, holds bool) (ignored map[string]tree.NameSet, err error) {
+func (b *Baseline) listIgnored(ctx context.Context, holds bool) (ignored map[string]tree.NameSet, err error) {
 	ignored = map[string]tree.NameSet{}
-	for _, repo := range r.repositories {
-		ignored[repo.prefix], err = tree.ListIgnored(ctx, repo.dir)
+	for _, repo := range b.Repositories {
+		ignored[repo.Prefix], err = tree.ListIgnored(ctx, repo.Dir)
 		if err == nil && holds {
-			err = tree.ChangeHeld(ctx, repo.dir, ignored[repo.prefix])
+			err = tree.ChangeHeld(ctx, repo.Dir, ignored[repo.Prefix])
 		}
 		if err != nil {
 			return nil, fmt.Errorf("note which files git ignores: %w", err)
@@ -68,66 +68,72 @@ func (r *Result) listIgnored(ctx context.Context, holds bool) (ignored map[strin
 	return ignored, nil
 }
 
-// nameTest is a predicate on a name relative to a repository. A directory's name ends with a slash.
-type nameTest func(r *repository, name string) bool
+// NameTest is a predicate on a name relative to a repository. A directory's name ends with a slash.
+type NameTest func(r *Repository, name string) bool
 
 // updateHeld holds back from uploads the untracked files that git no longer ignores but that were
 // ignored or held before, and returns their names. With holdsIgnored, it also holds in advance what
 // git ignores now. It never holds the names in isFromJob, whose content came from the job.
-func (r *Result) updateHeld(ctx context.Context, holdsIgnored bool, wasIgnored nameTest, isFromJob map[string]bool) (all []string, _ error) {
-	for i := range r.repositories {
-		repo := &r.repositories[i]
-		held, err := tree.ReadHeld(repo.dir)
+func (b *Baseline) updateHeld(ctx context.Context, holdsIgnored bool, wasIgnored NameTest, isFromJob map[string]bool) (all []string, _ error) {
+	for i := range b.Repositories {
+		repo := &b.Repositories[i]
+		held, err := tree.ReadHeld(repo.Dir)
 		ignored := tree.NameSet{}
 		if err == nil && (holdsIgnored || len(held) > 0) {
-			ignored, err = tree.ListIgnored(ctx, repo.dir)
+			ignored, err = tree.ListIgnored(ctx, repo.Dir)
 		}
 		if err != nil {
 			return all, err
 		}
-		untracked, err := tree.ListUntracked(ctx, repo.dir)
+		untracked, err := tree.ListUntracked(ctx, repo.Dir)
 		if err != nil {
 			return all, err
 		}
-		next := r.selectStillHeld(ctx, repo, held, ignored, holdsIgnored)
+		next := b.selectStillHeld(ctx, repo, held, ignored, holdsIgnored)
 		if holdsIgnored {
 			maps.Copy(next, ignored)
 		}
 		for _, name := range untracked {
-			if (!held.Covers(name) && !wasIgnored(repo, name)) || isFromJob[repo.prefix+name] || r.isKnownToJob(repo.prefix+name) {
+			if (!held.Covers(name) && !wasIgnored(repo, name)) || isFromJob[repo.Prefix+name] || b.isKnownToJob(repo.Prefix+name) {
 				continue
 			}
 			next[name] = true
-			all = append(all, repo.prefix+name)
+			all = append(all, repo.Prefix+name)
 			for dir := path.Dir(name); dir != "."; dir = path.Dir(dir) {
 				next[dir+"/"] = held.Covers(dir+"/") || wasIgnored(repo, dir+"/")
 			}
 		}
-		if err := tree.ChangeHeld(ctx, repo.dir, next); err != nil {
+		if err := tree.ChangeHeld(ctx, repo.Dir, next); err != nil {
 			return all, err
 		}
 	}
 	return all, nil
 }
 
+// HoldUnignored updates the held names during a live session, after the ignore rules have changed.
+func (b *Baseline) HoldUnignored(ctx context.Context, wasIgnored NameTest) error {
+	_, err := b.updateHeld(ctx, true, wasIgnored, nil)
+	return err
+}
+
 // selectStillHeld decides which held names stay held, among those that git does not list as
 // untracked. A name whose file is missing stays held, because a stash may bring the file back. A
 // name that is held only in advance is released when the last session ends, if git still ignores
 // it.
-func (r *Result) selectStillHeld(ctx context.Context, repo *repository, held, ignored tree.NameSet, isInUse bool) tree.NameSet {
+func (b *Baseline) selectStillHeld(ctx context.Context, repo *Repository, held, ignored tree.NameSet, isInUse bool) tree.NameSet {
 	next := tree.NameSet{}
 	// missing lists the names held in advance whose files are gone, each both as a file and as a
 	// directory.
 	var missing []string
 	for entry := range held {
 		name, isInAdvance := strings.CutPrefix(entry, "/")
-		_, err := r.options.statName(repo.prefix + name)
+		_, err := b.Options.StatName(repo.Prefix + name)
 		next[entry] = err != nil || (!isInAdvance && ignored.Covers(strings.TrimSuffix(name, "/")))
 		if err != nil && isInAdvance && !isInUse {
 			missing = append(missing, name, name+"/")
 		}
 	}
-	stillIgnored, _ := tree.FindIgnoredByRules(ctx, repo.dir, missing) // after an error, the names stay held
+	stillIgnored, _ := tree.FindIgnoredByRules(ctx, repo.Dir, missing) // after an error, the names stay held
 	for name := range stillIgnored {
 		next["/"+strings.TrimSuffix(name, "/")] = false
 	}
@@ -136,24 +142,22 @@ func (r *Result) selectStillHeld(ctx context.Context, repo *repository, held, ig
 
 // isKnownToJob reports whether the job already has the current version of a file, other than
 // through --include.
-func (r *Result) isKnownToJob(name string) bool {
-	return isFileOrLink(r.findSent(name)) && !r.isIncluded(name) && !r.options.mayInclude(name) && !r.isOutdated(name)
+func (b *Baseline) isKnownToJob(name string) bool {
+	return IsFileOrLink(b.FindSent(name)) && !b.IsIncluded(name) && !b.Options.MayInclude(name) && !b.IsOutdated(name)
 }
 
-// BeginSession starts a live session: it saves the ignore rules, and holds all ignored names so
-// that a change of rules cannot cause their upload. Call it as early as possible for a job that
-// follows edits, and call endSession after Follower.Close.
-func (r *Result) BeginSession(ctx context.Context) (endSession func(), err error) {
-	r.rules = readRules(r.dir, r.files, r.repositories)
-	isInUse, release := r.tryHoldingLock(ctx)
+// HoldIgnored holds all ignored names for a live session, so that a change of rules cannot cause
+// their upload.
+func (b *Baseline) HoldIgnored(ctx context.Context) (endSession func(), err error) {
+	isInUse, release := b.tryHoldingLock(ctx)
 	release()
-	unlock, err := r.lockHolding(ctx)
+	unlock, err := b.lockHolding(ctx)
 	// .git may be read-only. Continue, and let a delivery fail if it later has to hold a name.
 	if err != nil {
 		return func() {}, nil
 	}
 	if !isInUse { // otherwise another session holds the names already
-		_, err = r.listIgnored(ctx, true)
+		_, err = b.listIgnored(ctx, true)
 	}
 	if err != nil {
 		unlock()
@@ -161,11 +165,11 @@ func (r *Result) BeginSession(ctx context.Context) (endSession func(), err error
 	}
 	return func() {
 		unlock()
-		isInUse, release := r.tryHoldingLock(ctx)
+		isInUse, release := b.tryHoldingLock(ctx)
 		defer release()
 		// The last session releases the names. After an error they all stay held.
 		if !isInUse {
-			_, _ = r.updateHeld(context.WithoutCancel(ctx), false, func(*repository, string) bool { return false }, nil)
+			_, _ = b.updateHeld(context.WithoutCancel(ctx), false, func(*Repository, string) bool { return false }, nil)
 		}
 	}, nil
 }
@@ -186,43 +190,43 @@ func (w *writeBack) applyHoldingIgnored(ctx context.Context, artifacts *bundle.R
 
 // HoldIgnoredDuring calls unpack, which downloads some of a job's files. If git stops ignoring any
 // of the user's files as a result, it holds them back from uploads, and returns their names.
-func (r *Result) HoldIgnoredDuring(ctx context.Context, entries []bundle.Entry, unpack func() error) (unignored []string, err error) {
+func (b *Baseline) HoldIgnoredDuring(ctx context.Context, entries []bundle.Entry, unpack func() error) (unignored []string, err error) {
 	if !slices.ContainsFunc(entries, func(e bundle.Entry) bool { return mayHaveRules(e.Name) }) {
 		return nil, unpack()
 	}
-	return r.holdIgnoredDuring(ctx, true, func() (map[string]bool, error) { return nil, unpack() })
+	return b.holdIgnoredDuring(ctx, true, func() (map[string]bool, error) { return nil, unpack() })
 }
 
 func mayHaveRules(name string) bool { return tree.FoldName(path.Base(name)) == ".gitignore" }
 
 // holdIgnoredDuring calls change, and then holds and returns the user's files that git has stopped
 // ignoring. change returns the files that now have the job's content, which need not be held.
-func (r *Result) holdIgnoredDuring(ctx context.Context, changesRules bool, change func() (map[string]bool, error)) (_ []string, err error) {
-	if r.isFollowed && !changesRules { // the live session already holds all ignored names
+func (b *Baseline) holdIgnoredDuring(ctx context.Context, changesRules bool, change func() (map[string]bool, error)) (_ []string, err error) {
+	if b.IsFollowed && !changesRules { // the live session already holds all ignored names
 		_, err := change()
 		return nil, err
 	}
 	unlock := func() {}
 	if changesRules {
-		unlock, err = r.lockHolding(ctx)
+		unlock, err = b.lockHolding(ctx)
 	}
 	if err != nil {
 		return nil, err
 	}
-	ignored, err := r.listIgnored(ctx, changesRules)
+	ignored, err := b.listIgnored(ctx, changesRules)
 	if err != nil {
 		unlock()
 		return nil, err
 	}
 	isFromJob, err := change()
 	unlock()
-	isInUse, release := r.tryHoldingLock(ctx)
+	isInUse, release := b.tryHoldingLock(ctx)
 	defer release()
-	wasIgnored := func(r *repository, name string) bool { return ignored[r.prefix].Covers(name) }
-	held, holdErr := r.updateHeld(context.WithoutCancel(ctx), isInUse, wasIgnored, isFromJob)
+	wasIgnored := func(repo *Repository, name string) bool { return ignored[repo.Prefix].Covers(name) }
+	held, holdErr := b.updateHeld(context.WithoutCancel(ctx), isInUse, wasIgnored, isFromJob)
 	return slices.DeleteFunc(held, func(name string) bool {
-		repo := findRepository(r.repositories, name)
-		return !wasIgnored(repo, name[len(repo.prefix):])
+		repo := FindRepository(b.Repositories, name)
+		return !wasIgnored(repo, name[len(repo.Prefix):])
 	}), errors.Join(err, holdErr)
 }
 

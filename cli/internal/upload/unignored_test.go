@@ -44,7 +44,7 @@ func writeBackScript(t *testing.T, r *Result, script, removed string) *Applied {
 	packed := packArtifacts(t, dir)
 	artifacts, err := bundle.NewReader(packed.Manifest, packed.ReadPiece)
 	testenv.Must(t, err)
-	applied, err := r.WriteBack(t.Context(), 1, artifacts, NewestTime{Time: time.Now()})
+	applied, err := NewBaseline(r).WriteBack(t.Context(), 1, artifacts, NewestTime{Time: time.Now()})
 	testenv.Must(t, err)
 	return applied
 }
@@ -79,22 +79,22 @@ func TestWriteBackHoldsFilesThatGitStopsIgnoring(t *testing.T) {
 				t.Errorf("the next one has held %q", again.Unignored)
 			}
 			r := send(dir)
-			if r.findSent("a/key") != nil || len(r.skipped) != 1 ||
-				slices.ContainsFunc(applied.Made, func(name string) bool { return r.findSent(name) == nil }) {
-				t.Errorf("the upload has %v, and has skipped %v", r.files, r.skipped)
+			if r.FindSent("a/key") != nil || len(r.LeftOut) != 1 ||
+				slices.ContainsFunc(applied.Made, func(name string) bool { return r.FindSent(name) == nil }) {
+				t.Errorf("the upload has %v, and has skipped %v", r.Files, r.LeftOut)
 			}
-			if r := send(dir, "a/key"); r.findSent("a/key") == nil {
+			if r := send(dir, "a/key"); r.FindSent("a/key") == nil {
 				t.Error("--include does not send it")
 			}
 			if c.held == "a" {
 				return
 			}
-			if send(dir+"/a").findSent("key") != nil {
+			if send(dir+"/a").FindSent("key") != nil {
 				t.Error("an upload of its directory has it")
 			}
 			runScript(t, dir+"/a", "git add key")
-			if r := send(dir); r.findSent("a/key") == nil || len(r.skipped) > 0 {
-				t.Errorf("after git add, the upload has %v, and has skipped %v", r.files, r.skipped)
+			if r := send(dir); r.FindSent("a/key") == nil || len(r.LeftOut) > 0 {
+				t.Errorf("after git add, the upload has %v, and has skipped %v", r.Files, r.LeftOut)
 			}
 		})
 	}

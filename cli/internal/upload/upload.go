@@ -5,7 +5,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"os"
+	"path"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -51,7 +53,7 @@ type Options struct {
 	// WithGit also sends a reduced .git, so that git commands work in the job. Dir must be the root
 	// of a repository.
 	WithGit  bool
-	GitScope GitScope
+	GitScope Scope
 	// GitIsOptional leaves out .git instead of failing if it cannot be sent. Result.GitError then
 	// says why.
 	GitIsOptional bool
@@ -95,14 +97,14 @@ func sendWithRetries(ctx context.Context, store Store, o Options) (*Result, erro
 	if o.FindChunks != nil {
 		o.Place += " with donors" // see stack.savedHeader
 	}
-	stateDir, release, err := claimStateDir(ctx, o.Dir, o.Place)
+	stateDir, release, err := ClaimStateDir(ctx, o.Dir, o.Place)
 	if err != nil {
 		return nil, fmt.Errorf("make a scratch directory: %w", err)
 	}
 	defer release()
 	startedAt := time.Now()
 	for try := 1; ; try++ {
-		r := &Result{dir: o.Dir, startedAt: startedAt, options: o, Layers: &pb.UploadLayers{}}
+		r := &Result{Dir: o.Dir, StartedAt: startedAt, Options: o, Layers: &pb.UploadLayers{}}
 		err := r.sendOnce(ctx, store, o, stateDir)
 		if err == nil {
 			return r, nil
@@ -123,7 +125,7 @@ func (r *Result) sendOnce(ctx context.Context, store Store, o Options, stateDir 
 		err = o.Selected(selection)
 	}
 	if err == nil && (o.AsCommitted || o.WithGit) {
-		r.repositories, err = readRepositories(ctx, o.Dir, selection.Repositories)
+		r.Repositories, err = ReadRepositories(ctx, o.Dir, selection.Repositories)
 	}
 	if err != nil {
 		return err
@@ -138,7 +140,7 @@ func (r *Result) sendOnce(ctx context.Context, store Store, o Options, stateDir 
 		checkLimits: checkLimits, packing: o.Packing, sending: o.Sending, findChunks: o.FindChunks, repositoryNames: selection.Repositories,
 	}
 	if o.AsCommitted {
-		files.sendAsCommitted(r.repositories)
+		files.sendAsCommitted(r.Repositories)
 	}
 	git := &stack{}
 	var report []byte
@@ -147,7 +149,7 @@ func (r *Result) sendOnce(ctx context.Context, store Store, o Options, stateDir 
 			return err
 		}
 	}
-	var gitID gitIdentity
+	var gitID Identity
 	sends, sendCtx := errgroup.WithContext(ctx)
 	filesSent := make(chan struct{})
 	sends.Go(func() error {
@@ -172,8 +174,8 @@ func (r *Result) sendOnce(ctx context.Context, store Store, o Options, stateDir 
 	if r.GitError != nil {
 		o.WithGit, git = false, &stack{}
 	}
-	r.files, r.Grown = files.files, files.grown
-	r.gitFiles, r.skipped = git.files, selection.Skipped
+	r.Files, r.Grown = files.files, files.grown
+	r.GitFiles, r.LeftOut = git.files, selection.Skipped
 	r.Layers.Files, r.Layers.Git = files.listDigests(), git.listDigests()
 	r.Layers.Donors = slices.Compact(slices.Sorted(slices.Values(append(files.listDonors(), git.listDonors()...))))
 	r.borrowed = slices.Concat(files.borrowed, git.borrowed)
@@ -184,7 +186,7 @@ func (r *Result) sendOnce(ctx context.Context, store Store, o Options, stateDir 
 	// Use git's logical state for the id, because the same objects can be split into packs in
 	// different ways.
 	case o.NeedsStableID && o.WithGit:
-		gitID.identifyUpload(r, layers.Digest(files.files))
+		r.identifyUpload(gitID, layers.Digest(files.files))
 	case o.NeedsStableID:
 		r.ID, err = files.digestWhole(ctx, selection)
 	default:
@@ -196,22 +198,10 @@ func (r *Result) sendOnce(ctx context.Context, store Store, o Options, stateDir 
 // restoreTimes gives the sent files the times that they have on disk, by which a download detects edits.
 func (r *Result) restoreTimes(onDisk []bundle.Entry) {
 	for i := range onDisk {
-		if f := tree.Find(r.files, onDisk[i].Name); f != nil {
+		if f := tree.Find(r.Files, onDisk[i].Name); f != nil {
 			f.Time = onDisk[i].ModTime.UnixNano()
 		}
 	}
-}
-
-// delayedStore is a Store that waits until another upload has ended before it stores anything. If
-// little quota is left, the other upload gets it.
-type delayedStore struct {
-	Store
-	after <-chan struct{}
-}
-
-func (s *delayedStore) Put(ctx context.Context, packed *bundle.Packed, progress func(sent, total int64)) error {
-	<-s.after // the other upload also ends when ctx does
-	return s.Store.Put(ctx, packed, progress)
 }
 
 func (o *Options) checkLimits(files, bytes int64) error {
@@ -244,4 +234,17 @@ func ResolveDir(dir string) (string, error) {
 		return "", err
 	}
 	return filepath.EvalSymlinks(dir)
+}
+
+// MayInclude reports whether --include may match a name, or something below it.
+func (o *Options) MayInclude(name string) bool {
+	return slices.ContainsFunc(o.Include, func(pattern string) bool {
+		pattern = path.Clean(pattern)
+		return strings.ContainsAny(pattern, `*?[{\`) || tree.IsWithin(name, pattern) || tree.IsWithin(pattern, name)
+	})
+}
+
+// StatName describes a name in the tree, without following a final link.
+func (o *Options) StatName(name string) (fs.FileInfo, error) {
+	return os.Lstat(filepath.Join(o.Dir, filepath.FromSlash(name)))
 }

@@ -136,9 +136,8 @@ func (w *Workspace) UndoCommand(ctx context.Context, request *pb.Workspace) erro
 	})
 }
 
-// EndCommand records the worker on which a command ran, and its write-back. applied is nil unless
-// the command's changes were written back at its end.
-func (w *Workspace) EndCommand(ctx context.Context, request *pb.Workspace, worker string, sent *Result, applied *Applied) error {
+// EndCommand records the worker on which a command ran, and its write-backs.
+func (w *Workspace) EndCommand(ctx context.Context, request *pb.Workspace, worker string, end CommandEnd) error {
 	return w.changeState(ctx, func(s *workspaceState) {
 		p := s.findPlace(w.place)
 		p.Worker = worker
@@ -150,19 +149,19 @@ func (w *Workspace) EndCommand(ctx context.Context, request *pb.Workspace, worke
 		if !w.HasShared {
 			p.LastAlone = max(p.LastAlone, request.Command)
 		}
-		s.rememberCommand(p, sent, applied)
-		if applied == nil {
+		s.rememberCommand(p, end)
+		if end.Last == nil {
 			return
 		}
-		p.WrittenBackNs = applied.newest.UnixNano()
-		if !applied.isPartial {
+		p.WrittenBackNs = end.Last.Newest.UnixNano()
+		if !end.Last.IsPartial {
 			p.WrittenBack = request.Command
 		}
 	})
 }
 
-// rememberModes saves the executable bits that a command has changed.
-func (w *Workspace) rememberModes(ctx context.Context, isExecutable map[string]bool) error {
+// RememberModes saves the executable bits that a command has changed.
+func (w *Workspace) RememberModes(ctx context.Context, isExecutable map[string]bool) error {
 	if len(isExecutable) == 0 {
 		return nil
 	}
@@ -174,13 +173,13 @@ func (w *Workspace) rememberModes(ctx context.Context, isExecutable map[string]b
 	})
 }
 
-// applyModes sets the executable bits that rememberModes saved on files. It forgets a saved bit
+// applyModes sets the executable bits that RememberModes saved on files. It forgets a saved bit
 // once the file has that mode anyway, or is gone.
-func (w *Workspace) applyModes(ctx context.Context, files []tree.File, repositories []repository) {
+func (w *Workspace) applyModes(ctx context.Context, files []tree.File, repositories []Repository) {
 	// Ignore the error: if the state cannot be written, no mode was saved in it.
 	_ = w.changeState(ctx, func(s *workspaceState) {
 		for name, isExecutable := range s.IsExecutable {
-			if f := tree.Find(files, name); f != nil && f.Type == tree.Regular && f.IsExecutable != isExecutable && ignoresModes(repositories, name) {
+			if f := tree.Find(files, name); f != nil && f.Type == tree.Regular && f.IsExecutable != isExecutable && IgnoresModes(repositories, name) {
 				f.IsExecutable = isExecutable
 			} else {
 				delete(s.IsExecutable, name)

@@ -36,7 +36,7 @@ func TestEachPoolAndImageCountsItsOwnCommands(t *testing.T) {
 		if c.isUndone {
 			testenv.Must(t, w.UndoCommand(t.Context(), request))
 		} else {
-			testenv.Must(t, w.EndCommand(t.Context(), request, "w1", &Result{}, &Applied{}))
+			testenv.Must(t, w.EndCommand(t.Context(), request, "w1", CommandEnd{Last: &WrittenBack{}}))
 		}
 	}
 }

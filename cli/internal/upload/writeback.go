@@ -45,16 +45,16 @@ type Applied struct {
 // WriteBack applies a job's changes to the directory that was uploaded. It treats artifacts as
 // untrusted. Written files get modification times up to newest. After an error, the result says
 // what was done so far.
-func (r *Result) WriteBack(ctx context.Context, job uint64, artifacts *bundle.Reader, newest NewestTime) (*Applied, error) {
-	w := r.newWriteBack(job, newest)
+func (b *Baseline) WriteBack(ctx context.Context, job uint64, artifacts *bundle.Reader, newest NewestTime) (*Applied, error) {
+	w := b.newWriteBack(job, newest)
 	err := w.applyAll(ctx, artifacts)
-	w.Skipped = slices.DeleteFunc(w.Skipped, func(s bundle.Skipped) bool { return r.toldSkips[s] })
+	w.Skipped = slices.DeleteFunc(w.Skipped, func(s bundle.Skipped) bool { return b.toldSkips[s] })
 	return w.Applied, err
 }
 
-func (r *Result) newWriteBack(job uint64, newest NewestTime) *writeBack {
+func (b *Baseline) newWriteBack(job uint64, newest NewestTime) *writeBack {
 	return &writeBack{
-		Result: r, Applied: &Applied{newest: newest, receipt: layers.Receipt{Job: job}}, job: job,
+		Baseline: b, Applied: &Applied{newest: newest, receipt: layers.Receipt{Job: job}}, job: job,
 		skippedAs: map[tree.Digest]string{}, movedTo: map[string]string{},
 		removed: map[tree.Digest]removedFile{}, isExecutable: map[string]bool{},
 	}
@@ -68,12 +68,12 @@ func (w *writeBack) applyAll(ctx context.Context, artifacts *bundle.Reader) erro
 	if err != nil {
 		return err
 	}
-	if w.root, err = os.OpenRoot(w.dir); err != nil {
+	if w.root, err = os.OpenRoot(w.Dir); err != nil {
 		return err
 	}
 	defer w.root.Close()
 	w.writer = &tree.Writer{Root: w.root, MakeBackupDir: func() (dir string, err error) {
-		w.BackupDir, err = MakeBackupDir(ctx, w.job, w.dir)
+		w.BackupDir, err = MakeBackupDir(ctx, w.job, w.Dir)
 		return w.BackupDir, err
 	}}
 	defer w.writer.Close()
@@ -91,7 +91,7 @@ func (w *writeBack) applyAll(ctx context.Context, artifacts *bundle.Reader) erro
 		w.touchFiles(list.Touched)
 	}
 	slices.SortFunc(w.Deleted, tree.CompareNames)
-	return cmp.Or(err, FindWorkspace(w.dir).rememberModes(ctx, w.isExecutable))
+	return cmp.Or(err, FindWorkspace(w.Dir).RememberModes(ctx, w.isExecutable))
 }
 
 // applyByRules applies the changes, except to names that git ignores. If the changes include a
@@ -105,7 +105,7 @@ func (w *writeBack) applyByRules(ctx context.Context, artifacts *bundle.Reader, 
 	if err := w.checkWritable(names); err != nil {
 		return err
 	}
-	if slices.ContainsFunc(names, isRulesFile) {
+	if slices.ContainsFunc(names, IsRulesFile) {
 		ignored := changes.selectNames(func(name string) bool { return w.isIgnored[name] })
 		others := changes.selectNames(func(name string) bool { return !w.isIgnored[name] })
 		if err := w.applyWrites(ctx, artifacts, others); err != nil {
@@ -125,8 +125,6 @@ func (w *writeBack) applyByRules(ctx context.Context, artifacts *bundle.Reader, 
 	}
 	return w.applyRemovals(ctx)
 }
-
-func isRulesFile(name string) bool { return path.Base(name) == ".gitignore" }
 
 // changeList is what a job has changed.
 type changeList struct {
@@ -169,7 +167,7 @@ func readChanges(ctx context.Context, artifacts *bundle.Reader) (changeList, *pb
 }
 
 type writeBack struct {
-	*Result
+	*Baseline
 	*Applied
 	job                      uint64
 	isAtPrompt               bool                    // the job is still running
@@ -198,10 +196,10 @@ type removedFile struct {
 // for the worker.
 func (w *writeBack) refuseName(name, reason string) {
 	w.isPartial = true
-	sent := w.findSent(name)
+	sent := w.FindSent(name)
 	// Report the file as never sent. Otherwise the worker would treat it as a file of --include,
 	// and remove it before the next command.
-	if w.unlisted[name] {
+	if w.Unlisted[name] {
 		sent = nil
 	}
 	w.receipt.AddRefusal(name, sent)
@@ -220,7 +218,7 @@ func (w *writeBack) skipName(name, reason string) {
 }
 
 func (w *writeBack) wasDir(name string) bool {
-	sent := w.findSent(name)
+	sent := w.FindSent(name)
 	return sent != nil && sent.Type == tree.Directory
 }
 
@@ -245,10 +243,10 @@ func (w *writeBack) findObstacle(name string) string {
 // files in their directories.
 func (w *writeBack) findBareSubmodules(ctx context.Context) error {
 	w.isUninitializedSubmodule = map[string]bool{}
-	for _, r := range w.repositories {
-		err := r.walkIndex(ctx, func(mode, name string) {
+	for _, r := range w.Repositories {
+		err := r.WalkIndex(ctx, func(mode, name string) {
 			if mode == "160000" {
-				w.isUninitializedSubmodule[name] = findRepository(w.repositories, name+"/").prefix == r.prefix
+				w.isUninitializedSubmodule[name] = FindRepository(w.Repositories, name+"/").Prefix == r.Prefix
 			}
 		})
 		if err != nil {
@@ -261,24 +259,24 @@ func (w *writeBack) findBareSubmodules(ctx context.Context) error {
 // findIgnored returns the names that git ignores locally. Unless the worker has made a mistake,
 // those are only files that were sent with --include.
 func (w *writeBack) findIgnored(ctx context.Context, names []string) (map[string]bool, error) {
-	asked, isIgnored := map[*repository][]string{}, map[string]bool{}
+	asked, isIgnored := map[*Repository][]string{}, map[string]bool{}
 	for _, name := range names {
 		// An unlisted file was sent to the job earlier, and is now ignored or held back.
-		isIgnored[name] = w.unlisted[name] && !w.wasDir(name)
+		isIgnored[name] = w.Unlisted[name] && !w.wasDir(name)
 		// Do not ask git about a path through a symlink, which it refuses to check. A symlink that
 		// the job has replaced with a directory was not ignored.
-		r := findRepository(w.repositories, name)
+		r := FindRepository(w.Repositories, name)
 		if r != nil && w.findObstacle(name) == "" && !w.wasDir(name) {
-			asked[r] = append(asked[r], name[len(r.prefix):])
+			asked[r] = append(asked[r], name[len(r.Prefix):])
 		}
 	}
 	for r, names := range asked {
-		found, err := tree.FindIgnored(ctx, r.dir, names)
+		found, err := tree.FindIgnored(ctx, r.Dir, names)
 		if err != nil {
 			return nil, err
 		}
 		for name := range found {
-			isIgnored[r.prefix+name] = true
+			isIgnored[r.Prefix+name] = true
 		}
 	}
 	return isIgnored, nil

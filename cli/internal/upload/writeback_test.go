@@ -64,7 +64,7 @@ func TestWriteBackStaysInTheTreeWhateverTheWorkerSends(t *testing.T) {
 	testenv.Must(t, err)
 
 	before := readTree(t, around)
-	applied, err := r.WriteBack(t.Context(), 1, artifacts, NewestTime{Time: time.Now()})
+	applied, err := NewBaseline(r).WriteBack(t.Context(), 1, artifacts, NewestTime{Time: time.Now()})
 	testenv.Must(t, err)
 	if after := readTree(t, around); !maps.Equal(before, after) || len(applied.Skipped) != 13 {
 		t.Errorf("got %+v\nbefore: %q\nafter: %q", applied, before, after)

@@ -23,19 +23,19 @@ type NewestTime struct {
 // ChooseNewestTime returns the current time, or a time just before the earliest edit that the job
 // has not seen. Otherwise a local make would assume that the job's files were generated from that
 // edit.
-func (r *Result) ChooseNewestTime(ctx context.Context) NewestTime {
+func (b *Baseline) ChooseNewestTime(ctx context.Context) NewestTime {
 	// Read the clock first, because the listing may miss an edit that is made while it runs.
 	beforeListing := time.Now()
-	now, err := r.listSuspects(ctx)
+	now, err := b.listSuspects(ctx)
 	if err != nil {
-		return NewestTime{Time: r.startedAt, isBeforeEdit: true}
+		return NewestTime{Time: b.StartedAt, isBeforeEdit: true}
 	}
-	for old, f := range tree.Pair(now.before, now.files) {
+	for old, f := range tree.Pair(now.Before, now.Files) {
 		// The worker keeps a deleted directory while the command has files in it. The deletions of the
 		// user's files in that directory count by themselves.
 		isDeletedDir := f == nil && old.Type == tree.Directory
-		if !isDeletedDir && !isUnchanged(old, f) {
-			beforeEdit := now.earliestChangeTime(r.startedAt).Add(-time.Millisecond)
+		if !isDeletedDir && !IsUnchanged(old, f) {
+			beforeEdit := now.EarliestChangeTime(b.StartedAt).Add(-time.Millisecond)
 			return NewestTime{Time: slices.MinFunc([]time.Time{beforeEdit, beforeListing}, time.Time.Compare), isBeforeEdit: true}
 		}
 	}
@@ -128,7 +128,7 @@ func (w *writeBack) touchFiles(touched []*pb.FileTime) {
 	w.isTouched = map[string]bool{}
 	for _, f := range touched {
 		name := string(f.Name)
-		sent := w.findSent(name)
+		sent := w.FindSent(name)
 		if sent == nil || sent.Type != tree.Regular || !bundle.IsSafeName(name) {
 			continue
 		}

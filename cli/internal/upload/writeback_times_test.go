@@ -16,7 +16,7 @@ import (
 
 // writeBackSlowly writes back a new main.c, as if its download had begun a minute ago. It calls act
 // during the download.
-func writeBackSlowly(t *testing.T, r *Result, act func()) *Applied {
+func writeBackSlowly(t *testing.T, r *Baseline, act func()) *Applied {
 	t.Helper()
 	sent := t.TempDir()
 	writeFiles(t, filepath.Join(sent, layers.ChangedFiles), "theirs", "main.c")
