@@ -10,9 +10,9 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
+	"github.com/weirbuild/weir/cli/internal/gitexport"
 	"github.com/weirbuild/weir/cli/internal/treesync"
 	"github.com/weirbuild/weir/cli/internal/ui"
-	"github.com/weirbuild/weir/cli/internal/upload"
 	"github.com/weirbuild/weir/fsm"
 	"github.com/weirbuild/weir/internal/lazyregexp"
 	"github.com/weirbuild/weir/proto/client"
@@ -47,7 +47,7 @@ func (o *aboutOptions) explicitAbout() (*pb.JobAbout, error) {
 func (o *aboutOptions) findAutomatic(ctx context.Context, f *pflag.FlagSet, ci string, tree *treesync.WorkingTree) {
 	found := aboutFromCI(ci, os.Getenv)
 	if found.Ref == "" && tree != nil && !f.Changed("ref") {
-		found.Ref = strings.TrimPrefix(upload.ReadBranch(ctx, tree.Top), "refs/heads/")
+		found.Ref = strings.TrimPrefix(gitexport.ReadBranch(ctx, tree.Top), "refs/heads/")
 	}
 	found.Name, found.Ref = fitAboutText(found.Name, fsm.MaxJobNameLen), fitAboutText(found.Ref, fsm.MaxRefLen)
 	found.Link = strings.ReplaceAll(found.Link, " ", "%20")

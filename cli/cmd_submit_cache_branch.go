@@ -10,7 +10,7 @@ import (
 
 	"github.com/weirbuild/weir/cli/internal/cistep"
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
-	"github.com/weirbuild/weir/cli/internal/upload"
+	"github.com/weirbuild/weir/cli/internal/gitexport"
 	"github.com/weirbuild/weir/fsm"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
@@ -72,7 +72,7 @@ func (o *submitOptions) applyCacheBranch(ctx context.Context, e *cmdenv.Env, cl 
 func (o *submitOptions) explainOtherCommit(ctx context.Context, spec *pb.JobSpec, branch cistep.Branch) string {
 	commits := spec.GetGit().GetCommits()
 	if o.files.Upload != "" {
-		commits = strings.Fields(upload.ReadHead(ctx, o.files.Upload))
+		commits = strings.Fields(gitexport.ReadHead(ctx, o.files.Upload))
 	}
 	for _, commit := range commits {
 		if !branch.HasCommit(commit) {

@@ -12,6 +12,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/weirbuild/weir/cli/internal/liveedit"
 	"github.com/weirbuild/weir/cli/internal/upload"
 	"github.com/weirbuild/weir/proto/bundle"
 )
@@ -85,7 +86,7 @@ func (h *history) saveInDirectory(name, text string) {
 }
 
 func deliverEdit(h *history, c *command, name string) (failure error) {
-	options := upload.FollowOptions{
+	options := liveedit.FollowOptions{
 		Failed:  func(err error) { failure = errors.Join(failure, err) },
 		Refused: func(refused []bundle.Skipped) { failure = errors.Join(failure, fmt.Errorf("refused: %v", refused)) },
 	}
@@ -127,7 +128,7 @@ func TestBranchInOtherCase(t *testing.T) {
 					h.beginCommand(c)
 				}
 				if isLive {
-					follower, _, _ := h.followEdits(c.result, upload.FollowOptions{}, func(name string) { t.Errorf("%s is refused", name) })
+					follower, _, _ := h.followEdits(c.result, liveedit.FollowOptions{}, func(name string) { t.Errorf("%s is refused", name) })
 					bringToWorker = func() { follower.Deliver(t.Context()) }
 				}
 				for _, step := range [][]string{

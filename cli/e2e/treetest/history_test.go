@@ -21,6 +21,7 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/cli/internal/upload"
+	"github.com/weirbuild/weir/cli/internal/writeback"
 	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/internal/tree"
 	"github.com/weirbuild/weir/proto/bundle"
@@ -197,7 +198,7 @@ func (h *history) readFiles(dir string) files {
 
 // command is one run of weir exec.
 type command struct {
-	result  *upload.Baseline
+	result  *writeback.Baseline
 	state   *upload.Workspace
 	request *pb.Workspace
 	at      int64
@@ -241,7 +242,7 @@ func (h *history) beginCommand(c *command) notes {
 	}
 	result, err := upload.Send(ctx, h.store, options)
 	h.must(err)
-	c.result = upload.NewBaseline(result)
+	c.result = writeback.NewBaseline(result)
 	c.state = upload.FindWorkspace(h.top)
 	c.request, _, err = c.state.BeginCommand(ctx, "pool", nil)
 	h.must(err)
@@ -291,11 +292,11 @@ func (h *history) endCommand(c *command) {
 		return
 	}
 	h.editMeanwhile(c)
-	applied := &upload.Applied{}
+	applied := &writeback.Applied{}
 	if packed != nil {
 		reader, err := bundle.NewReader(packed.Manifest, packed.ReadPiece)
 		h.must(err)
-		applied, err = c.result.WriteBack(ctx, h.job, reader, upload.NewestTime{Time: time.Unix(0, c.at)})
+		applied, err = c.result.WriteBack(ctx, h.job, reader, writeback.NewestTime{Time: time.Unix(0, c.at)})
 		h.must(err)
 		h.must(c.state.EndCommand(ctx, c.request, "worker", c.result.DescribeEnd(applied)))
 		h.must(os.RemoveAll(applied.BackupDir))

@@ -17,7 +17,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/weirbuild/weir/cli/internal/upload"
+	"github.com/weirbuild/weir/cli/internal/liveedit"
+	"github.com/weirbuild/weir/cli/internal/writeback"
 	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/internal/tree"
 	"github.com/weirbuild/weir/proto/bundle"
@@ -63,7 +64,7 @@ func TestSaveWinsAfterFailedDelivery(t *testing.T) {
 		return bundle.Limits{}, bundle.ErrChanged
 	}}
 	h.beginCommand(c)
-	follower, _, _ := h.followEdits(c.result, upload.FollowOptions{}, func(name string) { t.Errorf("%s is refused", name) })
+	follower, _, _ := h.followEdits(c.result, liveedit.FollowOptions{}, func(name string) { t.Errorf("%s is refused", name) })
 	writeFile(h.workspace.Checkout(), "x.c", "theirs")
 	writeFile(h.workspace.Checkout(), "x.y", "theirs")
 	writeFile(h.top, "x.c", "mine")
@@ -99,7 +100,7 @@ func TestFileThatIsGoneForAMomentIsSent(t *testing.T) {
 		return bundle.Limits{}, os.WriteFile(file, []byte("newer"), 0o644)
 	}}
 	h.beginCommand(c)
-	follower, _, _ := h.followEdits(c.result, upload.FollowOptions{}, func(name string) { t.Errorf("%s is refused", name) })
+	follower, _, _ := h.followEdits(c.result, liveedit.FollowOptions{}, func(name string) { t.Errorf("%s is refused", name) })
 	h.must(os.Remove(file))
 	isGone = true
 	follower.Deliver(t.Context())
@@ -114,7 +115,7 @@ func TestFileThatIsGoneForAMomentIsSent(t *testing.T) {
 type liveCommand struct {
 	*history
 	*command
-	follower *upload.Follower
+	follower *liveedit.Follower
 
 	arrived   files           // the user's versions that the workspace has got last
 	kept      files           // an earlier command's versions, and sources that git now ignores, which give way to the user's next
@@ -184,15 +185,15 @@ func (c *liveCommand) checkBeginning(last *liveCommand, said notes) {
 }
 
 func (c *liveCommand) startFollowing(polls bool) (stop func()) {
-	c.follower, _, stop = c.followEdits(c.result, upload.FollowOptions{Polls: polls}, func(name string) { c.isWarned[name] = true })
+	c.follower, _, stop = c.followEdits(c.result, liveedit.FollowOptions{Polls: polls}, func(name string) { c.isWarned[name] = true })
 	return stop
 }
 
-// followEdits connects an upload.Follower to the workspace. noteWarning is called with each name
+// followEdits connects an liveedit.Follower to the workspace. noteWarning is called with each name
 // that the worker refuses to update.
 func (h *history) followEdits(
-	sent *upload.Baseline, o upload.FollowOptions, noteWarning func(name string),
-) (_ *upload.Follower, toClient io.Writer, stop func()) {
+	sent *writeback.Baseline, o liveedit.FollowOptions, noteWarning func(name string),
+) (_ *liveedit.Follower, toClient io.Writer, stop func()) {
 	ends, err := syscall.Socketpair(syscall.AF_UNIX, syscall.SOCK_STREAM|syscall.SOCK_CLOEXEC|syscall.SOCK_NONBLOCK, 0)
 	h.must(err)
 	client, worker := os.NewFile(uintptr(ends[0]), "client"), os.NewFile(uintptr(ends[1]), "worker")
@@ -224,7 +225,7 @@ func (h *history) followEdits(
 		h.must(os.RemoveAll(dir))
 	}
 	h.copies = files{}
-	session, err := upload.BeginSession(h.t.Context(), sent)
+	session, err := liveedit.BeginSession(h.t.Context(), sent)
 	h.must(err)
 	follower := session.Follow(client, o)
 	serving.Go(func() { follower.Serve(h.t.Context()) })
@@ -242,7 +243,7 @@ func (h *history) followEdits(
 
 // deliverWithConsent delivers the user's edits. It then releases the files that weir held back
 // because git used to ignore them, and delivers those too.
-func (h *history) deliverWithConsent(follower *upload.Follower) {
+func (h *history) deliverWithConsent(follower *liveedit.Follower) {
 	h.earlierWorkspaces = append(h.earlierWorkspaces, h.readFiles(h.workspace.Checkout()))
 	follower.Deliver(h.t.Context())
 	if h.releaseHeld() {
@@ -390,7 +391,7 @@ func (c *liveCommand) checkEnd() {
 		c.must(c.state.EndCommand(ctx, c.request, "worker", c.result.DescribeEnd(nil)))
 		return
 	}
-	applied := &upload.Applied{}
+	applied := &writeback.Applied{}
 	if packed != nil {
 		reader, err := bundle.NewReader(packed.Manifest, packed.ReadPiece)
 		c.must(err)

@@ -11,7 +11,8 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/weirbuild/weir/cli/internal/upload"
+	"github.com/weirbuild/weir/cli/internal/liveedit"
+	"github.com/weirbuild/weir/cli/internal/writeback"
 	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/internal/tree"
 	"github.com/weirbuild/weir/proto/bundle"
@@ -41,9 +42,9 @@ func TestShellHistories(t *testing.T) {
 type shell struct {
 	*history
 	*command
-	follower  *upload.Follower
+	follower  *liveedit.Follower
 	toClient  io.Writer
-	wroteBack chan *upload.Applied
+	wroteBack chan *writeback.Applied
 
 	shared    files           // the last version of each source that both sides have had
 	excused   files           // the user's version of the names whose change a write-back has skipped
@@ -54,7 +55,7 @@ type shell struct {
 func (h *history) playShell(polls bool) {
 	h.job++
 	h.noteStep("weir shell")
-	s := &shell{history: h, command: &command{followsEdits: true}, wroteBack: make(chan *upload.Applied, 1), shared: files{}, excused: files{}}
+	s := &shell{history: h, command: &command{followsEdits: true}, wroteBack: make(chan *writeback.Applied, 1), shared: files{}, excused: files{}}
 	said := h.beginCommand(s.command)
 	found := h.readFiles(h.workspace.Checkout())
 	for name, n := range h.user.selectSources(h.isTracked) {
@@ -69,9 +70,9 @@ func (h *history) playShell(polls bool) {
 			s.excused[name] = h.user[name]
 		}
 	}
-	options := upload.FollowOptions{
+	options := liveedit.FollowOptions{
 		Polls: polls, WarnsAtEachLine: true, Job: h.job,
-		WroteBack:  func(applied *upload.Applied) { s.wroteBack <- applied },
+		WroteBack:  func(applied *writeback.Applied) { s.wroteBack <- applied },
 		PromptNote: func(line string) { h.t.Errorf("weir: %s", line) },
 	}
 	var stop func()
@@ -195,7 +196,7 @@ func (s *shell) checkExit() {
 	defer scratch.Close()
 	packed, err := s.workspace.End(ctx, s.job, s.request, scratch)
 	s.must(err)
-	var applied *upload.Applied
+	var applied *writeback.Applied
 	if packed != nil {
 		reader, err := bundle.NewReader(packed.Manifest, packed.ReadPiece)
 		s.must(err)

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/weirbuild/weir/cli/internal/upload"
+	"github.com/weirbuild/weir/cli/internal/writeback"
 	"github.com/weirbuild/weir/internal/tree"
 	"github.com/weirbuild/weir/proto/bundle"
 )
@@ -39,7 +39,7 @@ func (h *history) listChanges(sent, found, left files) map[string]bool {
 
 // checkWriteBack checks that the user's tree got all of the command's changes, except those refused
 // for a valid reason, and nothing else. It returns the names of the refused changes.
-func (h *history) checkWriteBack(applied *upload.Applied, changes map[string]bool, sent, left, after files) (refused []string) {
+func (h *history) checkWriteBack(applied *writeback.Applied, changes map[string]bool, sent, left, after files) (refused []string) {
 	isSkipped := map[string]bool{}
 	for _, s := range applied.Skipped {
 		name := s.Name
@@ -80,7 +80,7 @@ func (h *history) checkWriteBack(applied *upload.Applied, changes map[string]boo
 
 // releaseUnignored checks that weir holds back from uploads exactly those files of the user that
 // git has stopped ignoring. It then releases them, as if the user had agreed to upload them.
-func (h *history) releaseUnignored(applied *upload.Applied, left, after files) {
+func (h *history) releaseUnignored(applied *writeback.Applied, left, after files) {
 	for name, n := range after {
 		isUsers := n.isFile() && n.hasSameContent(h.user[name]) && !h.isTracked[name]
 		isUnignored := isUsers && h.user.isIgnored(name, false) && !after.isIgnored(name, false)
@@ -97,7 +97,7 @@ func (h *history) releaseUnignored(applied *upload.Applied, left, after files) {
 
 // hasWarnedOf reports whether the write-back skipped dir, something inside it, or one of its
 // parents.
-func hasWarnedOf(applied *upload.Applied, dir string) bool {
+func hasWarnedOf(applied *writeback.Applied, dir string) bool {
 	return slices.ContainsFunc(applied.Skipped, func(s bundle.Skipped) bool { return tree.IsWithin(s.Name, dir) || tree.IsWithin(dir, s.Name) })
 }
 
@@ -113,7 +113,7 @@ func (f files) countContent(content string) (count int) {
 // checkNothingIsLost fails if the user has lost a file that the command only moved. If part of a
 // moved or deleted directory remains, weir must warn about it, and the remainder must keep its
 // ignore rules.
-func (h *history) checkNothingIsLost(c *command, applied *upload.Applied, after files) {
+func (h *history) checkNothingIsLost(c *command, applied *writeback.Applied, after files) {
 	for name, n := range c.sent {
 		if c.left[name].kind == n.kind || c.found[name].kind != n.kind {
 			continue
@@ -133,7 +133,7 @@ func (h *history) checkNothingIsLost(c *command, applied *upload.Applied, after 
 }
 
 // checkEmptyDirs fails unless the user has the empty directories that the command has made.
-func (h *history) checkEmptyDirs(c *command, applied *upload.Applied, after files) {
+func (h *history) checkEmptyDirs(c *command, applied *writeback.Applied, after files) {
 	real := h.readFiles(h.workspace.Checkout())
 	hasEntries := map[string]bool{}
 	for name := range real {

@@ -15,9 +15,10 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
+	"github.com/weirbuild/weir/cli/internal/liveedit"
 	"github.com/weirbuild/weir/cli/internal/sealing"
 	"github.com/weirbuild/weir/cli/internal/tty"
-	"github.com/weirbuild/weir/cli/internal/upload"
+	"github.com/weirbuild/weir/cli/internal/writeback"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/jobkind"
 	"github.com/weirbuild/weir/proto/pb"
@@ -51,7 +52,7 @@ type Job struct {
 	LocalTop string // the local directory that corresponds to the job's checkout; may be empty
 
 	// The following fields are for a job with a workspace.
-	Sent             *upload.Baseline
+	Sent             *writeback.Baseline
 	IsLive           bool // the job follows edits even if it shares no other job's workspace
 	IsShell          bool
 	PoolTakesSharing bool
@@ -139,9 +140,9 @@ func Run(ctx context.Context, e *cmdenv.Env, cl *client.Client, j *Job) (*pb.Job
 	if shared.hasToldWhyNot {
 		marks = j.moveAside(e, marks)
 	}
-	var session *upload.Session
+	var session *liveedit.Session
 	if j.Request.Spec.Workspace.GetFollowsEdits() {
-		session, err = upload.BeginSession(ctx, j.Sent)
+		session, err = liveedit.BeginSession(ctx, j.Sent)
 		if err != nil {
 			return nil, err
 		}

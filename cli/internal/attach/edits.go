@@ -9,8 +9,9 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
+	"github.com/weirbuild/weir/cli/internal/liveedit"
 	"github.com/weirbuild/weir/cli/internal/ui"
-	"github.com/weirbuild/weir/cli/internal/upload"
+	"github.com/weirbuild/weir/cli/internal/writeback"
 	"github.com/weirbuild/weir/proto/bundle"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/console"
@@ -28,7 +29,7 @@ type editFollowing struct {
 	id      uint64
 	marks   jobMarks
 	shared  *sharing
-	session *upload.Session // nil if the job does not follow edits
+	session *liveedit.Session // nil if the job does not follow edits
 
 	notes   *promptNotes
 	cancel  context.CancelFunc // nil if the job does not follow edits
@@ -37,7 +38,7 @@ type editFollowing struct {
 	// followerMu guards the fields below. It is needed because after an interrupt, the console may
 	// call its callbacks late.
 	followerMu sync.Mutex
-	follower   *upload.Follower
+	follower   *liveedit.Follower
 	cleanups   []func()
 	hasJoined  bool
 }
@@ -76,7 +77,7 @@ func (f *editFollowing) hookInto(local *client.Console, hasKeys bool) {
 func (f *editFollowing) startFollowing(ctx context.Context, stream io.ReadWriter, hasKeys bool) {
 	f.followerMu.Lock()
 	defer f.followerMu.Unlock()
-	follower := f.session.Follow(stream, upload.FollowOptions{
+	follower := f.session.Follow(stream, liveedit.FollowOptions{
 		Note:     f.printLine,
 		Failed:   func(err error) { f.warnOfMissingEdits(err, nil) },
 		Refused:  func(refused []bundle.Skipped) { f.warnOfMissingEdits(nil, refused) },
@@ -92,7 +93,7 @@ func (f *editFollowing) startFollowing(ctx context.Context, stream io.ReadWriter
 		Joins:           f.shared.isGranted,
 
 		Job:        f.id,
-		WroteBack:  func(applied *upload.Applied) { f.notes.addLines(DescribeWriteBack(applied)...) },
+		WroteBack:  func(applied *writeback.Applied) { f.notes.addLines(DescribeWriteBack(applied)...) },
 		PromptNote: func(line string) { f.notes.addLines(line) },
 	})
 	f.follower, f.hasJoined = follower, f.shared.isGranted
@@ -126,7 +127,7 @@ func (f *editFollowing) joinWorkspace(ctx context.Context) bool {
 
 // offerWorkspace lets later commands share this job's workspace, if the job is live or itself
 // shares a workspace. It returns the workspace's journal, or nil.
-func (f *editFollowing) offerWorkspace(ctx context.Context) *upload.Journal {
+func (f *editFollowing) offerWorkspace(ctx context.Context) *liveedit.Journal {
 	mark := liveMark{first: f.id, job: f.id}
 	if f.shared.isGranted {
 		mark.first = f.shared.first
@@ -140,7 +141,7 @@ func (f *editFollowing) offerWorkspace(ctx context.Context) *upload.Journal {
 	case !f.job.IsLive || f.marks.dir == "":
 		return nil
 	}
-	journal := upload.CreateJournal(f.marks.journalFile(f.id))
+	journal := liveedit.CreateJournal(f.marks.journalFile(f.id))
 	f.cleanups = append(f.cleanups, journal.Close)
 	return journal
 }

@@ -10,7 +10,7 @@ import (
 	"strings"
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
-	"github.com/weirbuild/weir/cli/internal/upload"
+	"github.com/weirbuild/weir/cli/internal/liveedit"
 	"github.com/weirbuild/weir/internal/fsutil"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/jobkind"
@@ -20,7 +20,7 @@ import (
 // A shell or a command with --live lets later commands run in its workspace, and those commands
 // offer the workspace in turn. Each offering client locks a file PREFIXlive.FIRST.JOB, next to the
 // marker files of abandoned.go. JOB is its own job, and FIRST is the job that opened the workspace.
-// The file PREFIXedits.FIRST is the upload.Journal that all commands in the workspace share.
+// The file PREFIXedits.FIRST is the liveedit.Journal that all commands in the workspace share.
 
 // liveMark identifies a job that offers its workspace to later commands. first is the job that
 // opened the workspace.
@@ -84,8 +84,8 @@ func (m jobMarks) sweepLiveMarks(ctx context.Context) (marks []liveMark) {
 
 // sharing is the state of a command's request to run in another job's workspace.
 type sharing struct {
-	liveMark                 // the job to share with; zero if the command does not ask to share
-	journal  *upload.Journal // may be nil
+	liveMark                   // the job to share with; zero if the command does not ask to share
+	journal  *liveedit.Journal // may be nil
 
 	isGranted     bool // the worker has agreed to share
 	hasToldWhyNot bool
@@ -110,7 +110,7 @@ func (j *Job) askToShare(ctx context.Context, e *cmdenv.Env, cl *client.Client, 
 			refusal = jobkind.DescribeNotSharing(mark.job, why)
 			continue
 		}
-		journal := upload.OpenJournal(marks.journalFile(mark.first))
+		journal := liveedit.OpenJournal(marks.journalFile(mark.first))
 		// The journal is gone, because the marked job joined just as the first job ended.
 		if journal == nil {
 			continue

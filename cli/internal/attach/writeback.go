@@ -7,12 +7,12 @@ import (
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/ui"
-	"github.com/weirbuild/weir/cli/internal/upload"
+	"github.com/weirbuild/weir/cli/internal/writeback"
 )
 
 // DescribeWriteBack returns lines that tell the user which of a command's changes were written to
 // the working tree, and which were skipped.
-func DescribeWriteBack(a *upload.Applied) []string {
+func DescribeWriteBack(a *writeback.Applied) []string {
 	var parts []string
 	for i, names := range [][]string{a.Changed, slices.Concat(a.Made, a.MadeDirs), a.Deleted} {
 		if len(names) > 0 {

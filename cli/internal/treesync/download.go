@@ -16,7 +16,7 @@ import (
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/jobview"
 	"github.com/weirbuild/weir/cli/internal/ui"
-	"github.com/weirbuild/weir/cli/internal/upload"
+	"github.com/weirbuild/weir/cli/internal/writeback"
 	"github.com/weirbuild/weir/proto/bundle"
 	"github.com/weirbuild/weir/proto/client"
 )
@@ -38,7 +38,7 @@ func DownloadArtifacts(ctx context.Context, e *cmdenv.Env, cl *client.Client, jo
 			options := to.options
 			options.Patterns, options.RefuseGit, options.Progress = patterns, true, e.TransferReporter("downloading")
 			options.MakeBackupDir = func() (dir string, err error) {
-				backupDir, err = upload.MakeBackupDir(ctx, job, to.uploaded)
+				backupDir, err = writeback.MakeBackupDir(ctx, job, to.uploaded)
 				return backupDir, err
 			}
 			got, kept, err = to.unpackProtectingTree(ctx, e, reader, root, options)
@@ -78,7 +78,7 @@ func DownloadArtifacts(ctx context.Context, e *cmdenv.Env, cl *client.Client, jo
 
 // unpackProtectingTree unpacks artifacts into root. If a downloaded .gitignore stops ignoring some
 // of the user's files, those files are excluded from later uploads, and the user is warned. kept is
-// upload.EarlierArtifacts.Kept.
+// writeback.EarlierArtifacts.Kept.
 func (to Destination) unpackProtectingTree(
 	ctx context.Context, e *cmdenv.Env, reader *bundle.Reader, root *os.Root, o bundle.UnpackOptions,
 ) (got *bundle.Unpacked, kept []string, err error) {
@@ -149,7 +149,7 @@ type Destination struct {
 	Within    string
 	options   bundle.UnpackOptions // how to treat existing files
 	uploaded  string               // the uploaded directory, in which no backups may be put; may be empty
-	sent      *upload.Baseline     // the upload that the job ran on; may be nil
+	sent      *writeback.Baseline  // the upload that the job ran on; may be nil
 	workspace string               // identifies the workspace that the job ran in; may be empty
 }
 

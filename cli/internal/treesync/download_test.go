@@ -14,6 +14,7 @@ import (
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/upload"
+	"github.com/weirbuild/weir/cli/internal/writeback"
 	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/bundle"
 	"github.com/weirbuild/weir/proto/layers"
@@ -62,7 +63,7 @@ func downloadInto(t *testing.T, top, workspace string, artifacts *bundle.Reader)
 	root, err := os.OpenRoot(top)
 	testenv.Must(t, err)
 	defer root.Close()
-	sent := upload.NewBaseline(result)
+	sent := writeback.NewBaseline(result)
 	options := sent.GuardDownload(top, workspace != "")
 	options.Only = func(name string) bool { return !strings.HasPrefix(name, layers.ChangesDir) }
 	to := Destination{Dir: top, sent: sent, workspace: workspace}

@@ -13,9 +13,11 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
+	"github.com/weirbuild/weir/cli/internal/gitexport"
 	"github.com/weirbuild/weir/cli/internal/jobview"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/cli/internal/upload"
+	"github.com/weirbuild/weir/cli/internal/writeback"
 	"github.com/weirbuild/weir/proto/bundle"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
@@ -38,15 +40,15 @@ type FileOptions struct {
 	Includes           []string
 	IncludeGit         bool
 	PrefersGit         bool // send .git if possible, but do not fail without it
-	GitScope           upload.Scope
+	GitScope           gitexport.Scope
 	MayBorrow          bool // from the uploads of other machines; never with ForWorkspace
 	ReplacesDonors     bool // see upload.Options
 	ForWorkspace       bool
-	IsCheckout         bool             // see upload.Options
-	Checkout           *pb.Checkout     // set by UploadSource; nil outside a repository
-	sent               *upload.Baseline // the result of the upload; nil if nothing was uploaded
-	pool               *pb.Pool         // the pool that the upload is for
-	ignored            []string         // what the upload has left out, until it is reported
+	IsCheckout         bool                // see upload.Options
+	Checkout           *pb.Checkout        // set by UploadSource; nil outside a repository
+	sent               *writeback.Baseline // the result of the upload; nil if nothing was uploaded
+	pool               *pb.Pool            // the pool that the upload is for
+	ignored            []string            // what the upload has left out, until it is reported
 }
 
 // CheckFlags refuses flags that contradict each other, and directories that cannot work.

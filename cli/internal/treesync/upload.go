@@ -17,8 +17,10 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
+	"github.com/weirbuild/weir/cli/internal/gitexport"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/cli/internal/upload"
+	"github.com/weirbuild/weir/cli/internal/writeback"
 	"github.com/weirbuild/weir/internal/owndir"
 	"github.com/weirbuild/weir/proto/bundle"
 	"github.com/weirbuild/weir/proto/client"
@@ -67,7 +69,7 @@ func (o *FileOptions) UploadSource(ctx context.Context, e *cmdenv.Env, cl *clien
 }
 
 func (o *FileOptions) describeCheckout(ctx context.Context) {
-	o.Checkout = upload.DescribeCheckout(ctx, o.Upload)
+	o.Checkout = gitexport.DescribeCheckout(ctx, o.Upload)
 	if o.Checkout != nil && len(o.Includes) > 0 {
 		o.Checkout.Modified = true
 	}
@@ -90,7 +92,7 @@ func (o *FileOptions) sendSource(ctx context.Context, e *cmdenv.Env, store *laye
 	cl, req := store.cl, store.req
 	// Do not fail here: a Dockerfile job with --include-git has always run, even if its upload had
 	// no .git.
-	if o.IncludeGit && req.Spec.GetDocker() != nil && !upload.IsRepositoryTop(ctx, o.Upload) {
+	if o.IncludeGit && req.Spec.GetDocker() != nil && !gitexport.IsRepositoryTop(ctx, o.Upload) {
 		o.IncludeGit = false
 		e.WarnOnRunPage(fmt.Sprintf("--include-git has no effect: %s is not the top of a git repository", ui.DisplayName(o.Upload)))
 	}
@@ -126,7 +128,7 @@ func (o *FileOptions) sendSource(ctx context.Context, e *cmdenv.Env, store *laye
 	if err != nil {
 		return err
 	}
-	o.sent = upload.NewBaseline(sent)
+	o.sent = writeback.NewBaseline(sent)
 	return nil
 }
 
@@ -213,12 +215,12 @@ func (o *FileOptions) uploadLayers(
 	})
 	if _, isFromCluster := status.FromError(err); err != nil && isFromCluster {
 		return err
-	} else if errors.Is(err, upload.ErrNoRepository) {
+	} else if errors.Is(err, gitexport.ErrNoRepository) {
 		return cmp.Or(awaitPool(), fmt.Errorf("upload %s: %w: upload that, or leave out --include-git", o.Upload, err))
 	} else if err != nil {
 		return cmp.Or(awaitPool(), client.ExplainUploadError(err, o.Upload, req.Pool))
 	}
-	o.sent = upload.NewBaseline(sent)
+	o.sent = writeback.NewBaseline(sent)
 	o.warnOfIncompleteGit(e, req.Pool)
 	spec := req.Spec
 	spec.Upload, spec.Layers = o.sent.ID, o.sent.Layers
@@ -244,7 +246,7 @@ func (o *FileOptions) ExplainFailedStart(ctx context.Context, e *cmdenv.Env, job
 	if code := job.GetOutcome().GetExitCode(); o.Upload == "" || (code != 126 && code != 127) {
 		return
 	}
-	if settings := upload.DescribeSettings(ctx, o.Upload); settings != "" {
+	if settings := gitexport.DescribeSettings(ctx, o.Upload); settings != "" {
 		e.PrintStatus("the files were sent as they are on disk, and git has set %s; weir exec sends them as git would commit them", settings)
 	}
 }

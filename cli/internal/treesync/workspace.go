@@ -11,6 +11,7 @@ import (
 	"github.com/weirbuild/weir/cli/internal/attach"
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/upload"
+	"github.com/weirbuild/weir/cli/internal/writeback"
 	"github.com/weirbuild/weir/proto/bundle"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/jobkind"
@@ -29,7 +30,7 @@ type WorkspaceOptions struct {
 // be submitted.
 func (o *WorkspaceOptions) AddToSpec(ctx context.Context, e *cmdenv.Env, run *attach.Job, files *FileOptions) {
 	spec := run.Request.Spec
-	upload.RemoveOldBackups()
+	writeback.RemoveOldBackups()
 	o.state = upload.FindWorkspace(files.Tree.Top)
 	// Include the pool's creation time, because another cluster may have a pool with the same name.
 	pool := fmt.Sprint(files.pool.Name, " ", files.pool.CreatedMs)
@@ -66,7 +67,7 @@ func (o *WorkspaceOptions) CollectResults(
 	if job == nil || !run.HasStarted.Load() {
 		return result
 	}
-	var applied *upload.Applied
+	var applied *writeback.Applied
 	var entries []bundle.Entry
 	var err error
 	if job.Artifacts != nil {
@@ -108,7 +109,7 @@ func hasExited(job *pb.Job) bool {
 // the entries of all artifacts. applied is nil if there are no changes.
 func (o *FileOptions) writeBack(
 	ctx context.Context, e *cmdenv.Env, cl *client.Client, job uint64,
-) (applied *upload.Applied, entries []bundle.Entry, err error) {
+) (applied *writeback.Applied, entries []bundle.Entry, err error) {
 	err = cmdenv.RunTransfer(ctx, "it was interrupted; each file is either complete or as it was", func(ctx context.Context) error {
 		reader, err := cl.OpenArtifacts(ctx, job)
 		if err == nil {

@@ -11,22 +11,23 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weirbuild/weir/cli/internal/upload/uploadtest"
 	"github.com/weirbuild/weir/internal/testenv"
 )
 
 // expectUpload sends a directory, and checks the names of the files that arrive.
-func expectUpload(t *testing.T, store *memoryStore, dir string, want ...string) {
+func expectUpload(t *testing.T, store *uploadtest.MemoryStore, dir string, want ...string) {
 	t.Helper()
 	r, err := Send(t.Context(), store, Options{Dir: dir})
 	testenv.Must(t, err)
-	if got := slices.Sorted(maps.Keys(readTree(t, store.unpackTree(t, r.Layers)))); !slices.Equal(got, want) {
+	if got := slices.Sorted(maps.Keys(uploadtest.ReadTree(t, store.UnpackTree(t, r.Layers)))); !slices.Equal(got, want) {
 		t.Errorf("the upload has %q, want %q", got, want)
 	}
 }
 
 func TestUploadOfParentIgnoresHowTheShellGotThere(t *testing.T) {
-	store, dir := newStore(t), t.TempDir()
-	writeFiles(t, dir, "1", "other", "real/sub/a")
+	store, dir := uploadtest.NewStore(t), t.TempDir()
+	uploadtest.WriteFiles(t, dir, "1", "other", "real/sub/a")
 	testenv.Must(t, os.Symlink("real/sub", dir+"/link"))
 	t.Chdir(dir + "/link")
 	expectUpload(t, store, "..", "sub/a")
@@ -34,9 +35,9 @@ func TestUploadOfParentIgnoresHowTheShellGotThere(t *testing.T) {
 }
 
 func TestUploadLeavesOutItsOwnState(t *testing.T) {
-	store := newStore(t)
+	store := uploadtest.NewStore(t)
 	dir := os.Getenv("HOME")
-	writeFiles(t, dir, "1", "a")
+	uploadtest.WriteFiles(t, dir, "1", "a")
 	expectUpload(t, store, dir, "a")
 	expectUpload(t, store, dir, "a")
 }
@@ -44,10 +45,10 @@ func TestUploadLeavesOutItsOwnState(t *testing.T) {
 func TestUploadWorksWithoutItsState(t *testing.T) {
 	defer func(usual time.Duration) { stateLockTimeout = usual }(stateLockTimeout)
 	stateLockTimeout = time.Millisecond
-	store := newStore(t)
+	store := uploadtest.NewStore(t)
 	dir, err := ResolveDir(t.TempDir())
 	testenv.Must(t, err)
-	writeFiles(t, dir, "1", "a")
+	uploadtest.WriteFiles(t, dir, "1", "a")
 	state, unlock, err := lockStateDir(t.Context(), dir, "")
 	testenv.Must(t, err)
 	expectUpload(t, store, dir, "a") // the state is locked, as by a suspended weir

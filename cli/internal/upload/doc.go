@@ -1,7 +1,6 @@
-// Package upload sends a working tree in layers, so that an upload is only as large as the change.
-// It also writes back what a job has changed in its workspace, and keeps downloads from overwriting
-// the user's work.
+// Package upload sends a working tree and its git export in layers, so that an upload is only as
+// large as the change. It also lists what has changed since, and keeps the record of the tree's
+// workspaces. Its list of sent layers is only a cache: without it, everything is sent again.
 //
-// The state that it saves about a tree is only a cache: without it, everything is sent again. The
-// design is described in docs/design/workspaces.md.
+// The design is described in docs/design/workspaces.md.
 package upload

@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"time"
 
+	"github.com/weirbuild/weir/cli/internal/gitexport"
 	"github.com/weirbuild/weir/internal/tree"
 	"github.com/weirbuild/weir/proto/bundle"
 )
@@ -38,7 +39,7 @@ func (l *Listing) SendLayer(ctx context.Context, store Store, root *os.Root, cha
 
 // describeEntries fills l.Files from l.entries. It reads only the files whose metadata cannot show
 // whether they have changed.
-func (l *Listing) describeEntries(ctx context.Context, repositories []Repository) (err error) {
+func (l *Listing) describeEntries(ctx context.Context, repositories []gitexport.Repository) (err error) {
 	s := &stack{dir: l.Dir, isGit: l.IsGit, repositories: repositories}
 	s.root, err = os.OpenRoot(l.Dir)
 	if err != nil {

@@ -5,6 +5,7 @@ import (
 	"runtime"
 	"time"
 
+	"github.com/weirbuild/weir/cli/internal/gitexport"
 	"github.com/weirbuild/weir/internal/tree"
 	"github.com/weirbuild/weir/proto/bundle"
 	"github.com/weirbuild/weir/proto/layers"
@@ -26,7 +27,7 @@ type Result struct {
 	Dir          string
 	StartedAt    time.Time // the time just before the files were listed
 	Options      Options
-	Repositories []Repository
+	Repositories []gitexport.Repository
 	// Files and GitFiles are the files as they were sent. Live edits keep them up to date.
 	Files, GitFiles []tree.File
 	LeftOut         []bundle.Skipped // the files that could not be sent
@@ -71,7 +72,7 @@ func (r *Result) ReadLocal(root *os.Root, name string) (tree.File, tree.Stat, er
 	if err != nil || f.Type != tree.Regular || sent == nil {
 		return f, stat, err
 	}
-	if runtime.GOOS == "windows" || IgnoresModes(r.Repositories, name) {
+	if runtime.GOOS == "windows" || gitexport.IgnoresModes(r.Repositories, name) {
 		f.IsExecutable = sent.IsExecutable
 	}
 	f.Flags = sent.Flags

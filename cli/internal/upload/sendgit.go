@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 
+	"github.com/weirbuild/weir/cli/internal/gitexport"
 	"github.com/weirbuild/weir/internal/syserr"
 	"github.com/weirbuild/weir/proto/bundle"
 	"github.com/weirbuild/weir/proto/client"
@@ -18,7 +19,7 @@ import (
 // tree's other files. What the job can do without is sent only after filesSent is closed.
 func (r *Result) sendGit(
 	ctx context.Context, store Store, stateDir string, files *bundle.Selection, filesSent <-chan struct{}, report []byte,
-) (*stack, Identity, error) {
+) (*stack, gitexport.Identity, error) {
 	o := r.Options
 	for scope := o.GitScope; ; {
 		dir := scope.FindDir(stateDir)
@@ -26,7 +27,7 @@ func (r *Result) sendGit(
 			store: store, dir: filepath.Join(dir, "export"), file: filepath.Join(dir, "git"), most: maxGitLayers, isGit: true, findChunks: o.FindChunks,
 			checkLimits: func() error { return o.checkLimits(files.Files(), files.Bytes) }, replacesDonors: o.ReplacesDonors,
 		}
-		exported, summary, err := Update(ctx, git.dir, r.Repositories, scope, report)
+		exported, summary, err := gitexport.Update(ctx, git.dir, r.Repositories, scope, report)
 		hasRefFiles := summary.HasRefFiles()
 		if o.GitIsOptional || hasRefFiles {
 			git.store = &delayedStore{Store: store, after: filesSent}
@@ -62,7 +63,7 @@ func isTooLarge(err error) bool {
 }
 
 // identifyUpload sets the ids of an upload whose files outside .git have the given digest.
-func (r *Result) identifyUpload(g Identity, filesDigest string) {
+func (r *Result) identifyUpload(g gitexport.Identity, filesDigest string) {
 	identify := func(git string) string { return fmt.Sprintf("%x", sha256.Sum256([]byte(filesDigest+git))) }
 	r.ID, r.ID070 = identify(g.Usual), identify(g.Of070)
 	if g.Of080 != g.Usual {

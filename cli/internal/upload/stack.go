@@ -16,6 +16,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/weirbuild/weir/cli/internal/gitexport"
 	"github.com/weirbuild/weir/internal/bootid"
 	"github.com/weirbuild/weir/internal/fsutil"
 	"github.com/weirbuild/weir/internal/tree"
@@ -33,7 +34,7 @@ type stack struct {
 	file             string // the local file that saves the stack between uploads
 	most             int    // the maximum number of layers
 	isGit            bool   // the stack holds only names in .git, without modification times
-	repositories     []Repository
+	repositories     []gitexport.Repository
 	findChunks       FindChunksFunc // nil: the stack borrows nothing
 	replacesDonors   bool           // see Options.ReplacesDonors
 	repositoryNames  []string       // see bundle.Selection.Repositories
@@ -177,7 +178,7 @@ func (s *stack) listFiles(ctx context.Context, entries []bundle.Entry) error {
 // endings are converted, a change to a .gitattributes also invalidates all stamps.
 func (s *stack) saltStamps() {
 	salt := uint64(crc32.ChecksumIEEE([]byte(bootid.Read())))
-	convertsLineEnds := slices.ContainsFunc(s.repositories, func(r Repository) bool { return r.ConvertsLineEnds })
+	convertsLineEnds := slices.ContainsFunc(s.repositories, func(r gitexport.Repository) bool { return r.ConvertsLineEnds })
 	for i := range s.files {
 		f := &s.files[i]
 		if convertsLineEnds && path.Base(f.Name) == ".gitattributes" {

@@ -15,6 +15,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/weirbuild/weir/cli/internal/gitexport"
 	"github.com/weirbuild/weir/internal/tree"
 	"github.com/weirbuild/weir/proto/bundle"
 	"github.com/weirbuild/weir/proto/client"
@@ -53,7 +54,7 @@ type Options struct {
 	// WithGit also sends a reduced .git, so that git commands work in the job. Dir must be the root
 	// of a repository.
 	WithGit  bool
-	GitScope Scope
+	GitScope gitexport.Scope
 	// GitIsOptional leaves out .git instead of failing if it cannot be sent. Result.GitError then
 	// says why.
 	GitIsOptional bool
@@ -125,7 +126,7 @@ func (r *Result) sendOnce(ctx context.Context, store Store, o Options, stateDir 
 		err = o.Selected(selection)
 	}
 	if err == nil && (o.AsCommitted || o.WithGit) {
-		r.Repositories, err = ReadRepositories(ctx, o.Dir, selection.Repositories)
+		r.Repositories, err = gitexport.ReadRepositories(ctx, o.Dir, selection.Repositories)
 	}
 	if err != nil {
 		return err
@@ -149,7 +150,7 @@ func (r *Result) sendOnce(ctx context.Context, store Store, o Options, stateDir 
 			return err
 		}
 	}
-	var gitID Identity
+	var gitID gitexport.Identity
 	sends, sendCtx := errgroup.WithContext(ctx)
 	filesSent := make(chan struct{})
 	sends.Go(func() error {

@@ -11,6 +11,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/weirbuild/weir/cli/internal/gitexport"
 	"github.com/weirbuild/weir/internal/tree"
 	"github.com/weirbuild/weir/proto/bundle"
 	"github.com/weirbuild/weir/proto/layers"
@@ -20,7 +21,7 @@ import (
 // since, and run git only if necessary.
 type View struct {
 	Options      *Options
-	Repositories []Repository
+	Repositories []gitexport.Repository
 	Files        []tree.File // a regular file has no digest if it was never needed
 	SeenAt       time.Time   // the time just before the last scan of the whole tree
 
@@ -79,7 +80,7 @@ func (v *View) isSuspect(f *tree.File, stat tree.Stat) bool {
 // a known directory, and cannot affect which other files are uploaded. Otherwise it calls listWhole.
 // The caller must have checked that none of the new names is ignored or held.
 func (v *View) ListNames(ctx context.Context, names []string, listWhole func(context.Context) (*Listing, error)) (*Listing, error) {
-	if slices.ContainsFunc(v.Repositories, func(r Repository) bool { return r.ConvertsLineEnds || r.IgnoresModes }) {
+	if slices.ContainsFunc(v.Repositories, func(r gitexport.Repository) bool { return r.ConvertsLineEnds || r.IgnoresModes }) {
 		return listWhole(ctx)
 	}
 	entries := map[string]bundle.Entry{}
@@ -149,7 +150,7 @@ func (v *View) ListAll(ctx context.Context) (*Listing, error) {
 	if err := o.checkLimits(selection.Files(), selection.Bytes); err != nil {
 		return nil, err
 	}
-	repositories, err := ReadRepositories(ctx, o.Dir, selection.Repositories)
+	repositories, err := gitexport.ReadRepositories(ctx, o.Dir, selection.Repositories)
 	if err != nil {
 		return nil, err
 	}
@@ -171,7 +172,7 @@ func (v *View) ListExport(ctx context.Context, before []tree.File) (_ *Listing, 
 		return nil, nil, err
 	}
 	l := &Listing{Dir: filepath.Join(o.GitScope.FindDir(stateDir), "export"), IsGit: true}
-	exported, _, err := Update(ctx, l.Dir, v.Repositories, o.GitScope, nil)
+	exported, _, err := gitexport.Update(ctx, l.Dir, v.Repositories, o.GitScope, nil)
 	if err == nil {
 		// Leave out the report, which is about earlier commands.
 		l.entries = slices.DeleteFunc(exported.Entries, func(e bundle.Entry) bool { return e.Name == layers.ReportName })

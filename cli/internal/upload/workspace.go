@@ -12,6 +12,7 @@ import (
 	"path/filepath"
 	"strings"
 
+	"github.com/weirbuild/weir/cli/internal/gitexport"
 	"github.com/weirbuild/weir/internal/fsutil"
 	"github.com/weirbuild/weir/internal/gitcmd"
 	"github.com/weirbuild/weir/internal/tree"
@@ -175,11 +176,11 @@ func (w *Workspace) RememberModes(ctx context.Context, isExecutable map[string]b
 
 // applyModes sets the executable bits that RememberModes saved on files. It forgets a saved bit
 // once the file has that mode anyway, or is gone.
-func (w *Workspace) applyModes(ctx context.Context, files []tree.File, repositories []Repository) {
+func (w *Workspace) applyModes(ctx context.Context, files []tree.File, repositories []gitexport.Repository) {
 	// Ignore the error: if the state cannot be written, no mode was saved in it.
 	_ = w.changeState(ctx, func(s *workspaceState) {
 		for name, isExecutable := range s.IsExecutable {
-			if f := tree.Find(files, name); f != nil && f.Type == tree.Regular && f.IsExecutable != isExecutable && IgnoresModes(repositories, name) {
+			if f := tree.Find(files, name); f != nil && f.Type == tree.Regular && f.IsExecutable != isExecutable && gitexport.IgnoresModes(repositories, name) {
 				f.IsExecutable = isExecutable
 			} else {
 				delete(s.IsExecutable, name)

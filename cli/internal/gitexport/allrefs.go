@@ -1,0 +1,173 @@
+package gitexport
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/weirbuild/weir/internal/lazyregexp"
+)
+
+// This file adds what Scope.AllRefs asks for. The additions never count towards the limits of the
+// usual history, so that a stale branch takes nothing away from HEAD.
+
+// maxFetchedBases is how many commits a fetch may have named, so that each counts as a base.
+const maxFetchedBases = 8
+
+type ref struct {
+	name, object string
+	target       string // the ref that a symbolic ref points to
+}
+
+// additions is the part of a history that only Scope.AllRefs sends.
+type additions struct {
+	tips     []string // the bases, and what the refs and FETCH_HEAD point to; the repository may lack some
+	objects  []string // those of the tips and shallow roots that the usual history lacks
+	commits  []string
+	branches []string // commits whose trees are sent
+	notes    []string // commits of git notes, whose files are sent
+}
+
+// parseAllRefs parses the output of git for-each-ref.
+func parseAllRefs(listed string) (all []ref) {
+	for line := range strings.Lines(listed) {
+		fields := strings.Split(line, " ")
+		if fields[0] != "refs/stash" && fields[3] != "refs/stash" {
+			all = append(all, ref{name: fields[0], object: fields[1], target: fields[3]})
+		}
+	}
+	return all
+}
+
+// branchName returns the name of a local or remote-tracking branch, without its remote. It returns "" for other refs.
+func (r ref) branchName() string {
+	if name, ok := strings.CutPrefix(r.name, "refs/heads/"); ok {
+		return name
+	}
+	if remoteAndName, ok := strings.CutPrefix(r.name, "refs/remotes/"); ok {
+		_, name, _ := strings.Cut(remoteAndName, "/")
+		return name
+	}
+	return ""
+}
+
+// hasBranch reports whether the job gets the branch with this full name.
+func (r *refs) hasBranch(name string) bool {
+	return r.branches[name] != "" || slices.ContainsFunc(r.all, func(other ref) bool { return other.name == name })
+}
+
+var fullHash = lazyregexp.New(`^([0-9a-f]{40}|[0-9a-f]{64})$`)
+
+// findBases returns the commits other than tips with which a build may compare HEAD.
+func (x *export) findBases(ctx context.Context, tips []string) ([]string, error) {
+	if !x.scope.AllRefs {
+		return nil, nil
+	}
+	bases := subtractIDs(keepIfFew(x.listFetchedTips(ctx)), x.memory.DroppedFetches)
+	for _, base := range x.scope.Bases {
+		if fullHash.MatchString(base) {
+			bases = append(bases, base)
+		}
+		for _, r := range x.refs.all {
+			if r.branchName() == base {
+				bases = append(bases, r.object)
+			}
+		}
+	}
+	return x.resolveCommits(ctx, subtractIDs(bases, tips))
+}
+
+func keepIfFew(ids []string) []string {
+	if len(ids) > maxFetchedBases {
+		return nil
+	}
+	return ids
+}
+
+// resolveCommits returns the commits that objects are or point to. It skips missing objects, and fetches none.
+func (x *export) resolveCommits(ctx context.Context, objects []string) ([]string, error) {
+	if len(objects) == 0 {
+		return nil, nil
+	}
+	out, err := x.runGit(ctx, objects, "rev-list", "--no-walk", "--ignore-missing", "--missing=allow-any", "--stdin")
+	return strings.Fields(out), err
+}
+
+// selectAdditions adds all other refs to the history of tips.
+func (x *export) selectAdditions(ctx context.Context, h *history, tips, bases []string) error {
+	// A shallow root without a ref is a commit that an earlier fetch has named by its hash.
+	otherRoots := subtractIDs(slices.Clone(h.shallowRoots), slices.Concat(h.commits, x.memory.DroppedRoots))
+	h.added.tips = slices.Clone(bases)
+	for _, r := range x.refs.all {
+		h.added.tips = append(h.added.tips, r.object)
+	}
+	for _, f := range x.refs.fetched {
+		h.added.tips = append(h.added.tips, f.object)
+	}
+	h.added.objects = subtractIDs(slices.Concat(h.added.tips, otherRoots), slices.Concat(h.commits, h.listTagObjects()))
+	if err := x.addOtherCommits(ctx, h, tips); err != nil || x.scope.addedFiles == noAddedFiles {
+		return err
+	}
+	for _, r := range x.refs.all {
+		if r.branchName() != "" && !slices.Contains(tips, r.object) {
+			h.added.branches = append(h.added.branches, r.object)
+		} else if strings.HasPrefix(r.name, "refs/notes/") { // git log reads their files
+			h.added.notes = append(h.added.notes, r.object)
+		}
+	}
+	roots, err := x.resolveCommits(ctx, subtractIDs(keepIfFew(otherRoots), bases))
+	h.snapshots = slices.Concat(h.snapshots, roots, bases, x.listForks(ctx, bases))
+	return err
+}
+
+// addOtherCommits adds the commits that h.added.objects reach, up to maxCommits.
+func (x *export) addOtherCommits(ctx context.Context, h *history, tips []string) error {
+	others, err := x.resolveCommits(ctx, h.added.objects)
+	if err != nil || len(others) == 0 {
+		return err
+	}
+	revisions := slices.Clone(others)
+	for _, tip := range tips {
+		revisions = append(revisions, "^"+tip)
+	}
+	out, err := x.runGit(ctx, revisions, "rev-list", "--parents", x.limitCommits(maxCommits), "--stdin")
+	if err != nil {
+		return err
+	}
+	parents := parseParents(out)
+	listed := slices.Collect(maps.Keys(parents))
+	named := slices.Concat(others, slices.Concat(slices.Collect(maps.Values(parents))...))
+	cutOff := subtractIDs(named, slices.Concat(listed, h.commits))
+	h.added.commits = slices.Concat(listed, cutOff)
+	slices.Sort(h.added.commits)
+	h.shallow = append(h.shallow, cutOff...)
+	for _, root := range h.shallowRoots {
+		if _, ok := parents[root]; ok {
+			h.shallow = append(h.shallow, root)
+		}
+	}
+	slices.Sort(h.shallow)
+	h.shallow = slices.Compact(h.shallow)
+	return nil
+}
+
+// addOtherRefs adds FETCH_HEAD, and the refs that addRefs has left out.
+func (x *export) addOtherRefs(h *history) {
+	hasTag := map[string]bool{}
+	for _, t := range h.tags {
+		hasTag[t.name] = true
+	}
+	for _, r := range x.refs.all {
+		switch {
+		case r.target != "":
+			x.files[r.name] = []byte("ref: " + r.target + "\n")
+		case x.refs.branches[r.name] == "" && !hasTag[r.name]:
+			x.files["packed-refs"] = fmt.Appendf(x.files["packed-refs"], "%s %s\n", r.object, r.name)
+		}
+	}
+	for _, f := range x.refs.fetched {
+		x.files["FETCH_HEAD"] = fmt.Appendf(x.files["FETCH_HEAD"], "%s\t%s\t%sremote\n", f.object, f.mergeNote, f.what)
+	}
+}

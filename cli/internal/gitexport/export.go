@@ -1,0 +1,337 @@
+package gitexport
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"io/fs"
+	"math/bits"
+	"os"
+	"path"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/weirbuild/weir/internal/bootid"
+	"github.com/weirbuild/weir/internal/gitcmd"
+	"github.com/weirbuild/weir/proto/bundle"
+	"github.com/weirbuild/weir/proto/layers"
+)
+
+// ErrNoRepository means that a directory has no .git that could be sent.
+var ErrNoRepository = errors.New("it is not the top of a git repository")
+
+// Summary describes the exports of a tree's repositories.
+type Summary struct {
+	Identity   Identity
+	addedFiles addedFiles // the widest export.addedFiles, also after an error
+}
+
+// HasRefFiles reports whether refs have added files beyond those of the bases.
+func (s Summary) HasRefFiles() bool { return s.addedFiles < filesOfBases }
+
+// Update exports the repositories of a tree into dir, and lists the exported files. report comes
+// from makeReport. If it is nil, the previous report stays, so that it need not be sent again.
+func Update(
+	ctx context.Context, dir string, repositories []Repository, scope Scope, report []byte,
+) (_ *bundle.Selection, summary Summary, err error) {
+	summary.addedFiles = filesOfBases
+	if len(repositories) == 0 || repositories[0].Prefix != "" {
+		return nil, summary, ErrNoRepository
+	}
+	var prefixes []byte
+	for _, r := range repositories {
+		prefixes = fmt.Appendf(prefixes, "%q\n", r.Prefix)
+	}
+	list := filepath.Join(filepath.Dir(dir), "repositories")
+	if last, _ := os.ReadFile(list); !bytes.Equal(last, prefixes) {
+		if err := errors.Join(os.RemoveAll(dir), os.MkdirAll(filepath.Dir(dir), 0o700), os.WriteFile(list, prefixes, 0o600)); err != nil {
+			return nil, summary, err
+		}
+	}
+	pins := map[string]string{} // each submodule's pinned commit, by its prefix
+	for _, r := range repositories {
+		x := &export{
+			from: r.Dir, to: filepath.Join(dir, filepath.FromSlash(r.Prefix), ".git"), settings: r.formatSettings(),
+			hasExcludesFile: r.hasExcludesFile, filters: r.filters, origins: r.origins, pinned: pins[r.Prefix],
+			promisor: r.promisor, scope: scope, addedFiles: filesOfBases,
+			noteFile: filepath.Join(filepath.Dir(dir), fmt.Sprintf("exported-%.8x", sha256.Sum256([]byte(r.Prefix)))),
+		}
+		for _, other := range repositories {
+			if below, isBelow := strings.CutPrefix(other.Prefix, r.Prefix); isBelow && below != "" {
+				x.nested = append(x.nested, strings.TrimSuffix(below, "/"))
+			}
+		}
+		note, err := x.updateExport(ctx)
+		summary.addedFiles = min(summary.addedFiles, x.addedFiles)
+		if err == nil {
+			err = x.saveRefMemory()
+		}
+		if err != nil {
+			return nil, summary, fmt.Errorf("prepare .git for the job: %w", err)
+		}
+		summary.Identity.addRepository(note.Identity)
+		for i, commit := range note.Pins {
+			pins[r.Prefix+x.nested[i]+"/"] = commit
+		}
+	}
+	if report != nil {
+		if err := writeIfChanged(filepath.Join(dir, filepath.FromSlash(layers.ReportName)), report); err != nil {
+			return nil, summary, err
+		}
+	}
+	root, err := os.OpenRoot(dir)
+	if err != nil {
+		return nil, summary, err
+	}
+	defer root.Close()
+	selection, err := bundle.AllWithStamps(root)
+	return selection, summary, err
+}
+
+// export builds the reduced copy of one git repository that a job gets.
+type export struct {
+	from, to string   // the working tree, and the copy's .git
+	noteFile string   // the file that holds the copy's exportNote
+	nested   []string // relative paths of the repositories inside this one
+	settings string   // see Repository.formatSettings
+	filters  []string // see Repository.filters
+	origins  []string // see Repository.origins
+	promisor string   // see Repository.promisor
+	scope    Scope
+	// pinned is the commit that the outer repository's index records for this submodule, or "".
+	pinned string
+	refs   *refs
+	files  map[string][]byte // the copy's files by name, except its packs
+	memory refMemory
+	// addedFiles says what objectList.refFiles holds. It is filesOfBases if that is empty.
+	addedFiles addedFiles
+
+	hasExcludesFile bool
+}
+
+// exportVersion must be increased whenever a release exports the same repository differently.
+const exportVersion = 6
+
+// exportNote records which state of a repository its export was made from, so that an unchanged
+// export can be reused.
+type exportNote struct {
+	Version string   `json:"version"` // a digest of everything that is known without listing the index
+	State   string   `json:"state"`   // a digest of the repository's state
+	History string   `json:"history"` // a digest of the part of the state that determines commits and refs
+	Pins    []string `json:"pins"`    // export.pinned for each of export.nested
+	Pushed  string   `json:"pushed"`  // see digestPushed
+	Files   int      `json:"files"`
+	Boot    string   `json:"boot"`
+
+	AddedFiles addedFiles `json:"added_files"`
+	Identity   Identity   `json:"identity"` // earlier releases leave out all or part of it
+}
+
+func digestValues(values ...any) string {
+	return fmt.Sprintf("%x", sha256.Sum256(fmt.Appendln(nil, values...)))
+}
+
+func (x *export) runGit(ctx context.Context, input []string, args ...string) (string, error) {
+	return gitcmd.Run(ctx, x.from, input, args...)
+}
+
+// updateExport brings the export up to date, and redoes only the parts that changed since the last
+// call.
+func (x *export) updateExport(ctx context.Context) (note exportNote, err error) {
+	if x.refs, err = x.readRefs(ctx); err != nil {
+		return note, err
+	}
+	excludes := x.readExcludes(ctx)
+	// Detect a changed index without reading all of it: git always replaces the whole file, and
+	// usually ends it with a checksum.
+	var indexVersion string
+	if info, err := os.Stat(x.refs.indexFile); err == nil {
+		indexVersion = fmt.Sprint(info.Size(), info.ModTime().UnixNano(), readTail(x.refs.indexFile, info.Size()))
+	}
+	// Ignore errors: most repositories have neither file.
+	shallow, _ := os.ReadFile(x.refs.shallowFile)
+	attributes, _ := os.ReadFile(x.refs.attributesFile)
+	shallowRoots := strings.Fields(string(shallow))
+	x.recallRefs(shallowRoots)
+	if x.scope.OnlyPushed {
+		if err := x.dropUnpushedRefs(ctx, shallowRoots); err != nil {
+			return note, err
+		}
+	}
+	note.Boot = digestValues(bootid.Read())
+	note.History = digestValues(exportVersion, x.refs.listing, x.refs.all, x.refs.fetched, x.scope.Bases,
+		x.settings, x.filters, x.origins, x.pinned, string(shallow))
+	note.Version = digestValues(note.History, excludes, string(attributes), indexVersion)
+	var last exportNote
+	text, _ := os.ReadFile(x.noteFile)
+	if json.Unmarshal(text, &last) != nil || last.Boot != note.Boot || last.Files != x.countFiles() || len(last.Pins) != len(x.nested) {
+		// Start again: a power cut, an interrupted weir or a cache cleaner may have left the copy
+		// incomplete.
+		if err := os.RemoveAll(x.to); err != nil {
+			return note, err
+		}
+		last = exportNote{}
+	} else if last.Pushed != x.digestPushed(ctx) || x.fetchesObjects() || x.memory.hasRemovedRef {
+		last = exportNote{} // Choose the files again, but keep the copy's packs.
+	}
+	if last.History == note.History {
+		x.addedFiles = last.AddedFiles
+	}
+	if last.Version == note.Version {
+		return last, nil
+	}
+	index, err := x.listIndex(ctx)
+	if err != nil {
+		return note, err
+	}
+	note.Pins = x.listPins(index)
+	note.Identity = x.identifyRepository(ctx, string(shallow), excludes, string(attributes), index)
+	note.State = digestValues(note.History, excludes, string(attributes), index)
+	if note.State != last.State {
+		x.files = map[string][]byte{"info/exclude": []byte(excludes), "info/attributes": attributes}
+		x.addIndex(index)
+		if err := removeIfThere(x.noteFile); err != nil {
+			return note, err
+		}
+		if note.History == last.History && x.refs.head != "" && !x.hasTooManyPacks() { // all new repositories have the same history
+			err = x.writeIndex(ctx, index)
+		} else {
+			err = x.writeWithHistory(ctx, index, shallowRoots)
+		}
+		if err != nil {
+			return note, err
+		}
+	}
+	note.AddedFiles = x.addedFiles
+	note.Pushed, note.Files = x.digestPushed(ctx), x.countFiles()
+	if text, err = json.Marshal(note); err != nil {
+		return note, err
+	}
+	return note, os.WriteFile(x.noteFile, text, 0o600)
+}
+
+// reportName is the only file in an export that does not come from the repository.
+var reportName = path.Base(layers.ReportName)
+
+// countFiles counts the files and directories of the copy.
+func (x *export) countFiles() (count int) {
+	// After an error the count is wrong, which makes the next update rebuild the export.
+	_ = filepath.WalkDir(x.to, func(file string, _ fs.DirEntry, err error) error {
+		if filepath.Base(file) != reportName {
+			count++
+		}
+		return err
+	})
+	return count
+}
+
+func removeIfThere(file string) error {
+	if err := os.Remove(file); !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	return nil
+}
+
+func readTail(file string, size int64) (tail [sha256.Size]byte) {
+	if f, err := os.Open(file); err == nil {
+		defer f.Close()
+		// After an error, the index's size and time still show most changes.
+		_, _ = f.ReadAt(tail[:], max(0, size-sha256.Size))
+	}
+	return tail
+}
+
+// readExcludes returns the patterns from the user's global ignore file and .git/info/exclude. They
+// affect what git status shows in the job, and which files are written back.
+func (x *export) readExcludes(ctx context.Context) string {
+	var global string
+	if x.hasExcludesFile {
+		// Ignore the error: listing the tree has already reported an invalid setting.
+		out, _ := x.runGit(ctx, nil, "config", "--type=path", "--get", "core.excludesFile")
+		global = strings.TrimSuffix(out, "\n")
+	}
+	if global == "" {
+		home, _ := os.UserHomeDir()
+		global = filepath.Join(cmp.Or(os.Getenv("XDG_CONFIG_HOME"), filepath.Join(home, ".config")), "git", "ignore")
+	}
+	var patterns strings.Builder
+	for _, file := range []string{x.makeAbsolute(global), x.refs.excludeFile} {
+		text, _ := os.ReadFile(file) // both files are optional
+		for line := range strings.Lines(string(text)) {
+			if line[0] != '#' {
+				patterns.WriteString(strings.TrimSuffix(line, "\n") + "\n")
+			}
+		}
+	}
+	return patterns.String()
+}
+
+func (x *export) makeAbsolute(file string) string {
+	if filepath.IsAbs(file) {
+		return file
+	}
+	return filepath.Join(x.from, file)
+}
+
+// listIndex returns the entries of the index, as layers.IndexDir describes them.
+func (x *export) listIndex(ctx context.Context) ([]string, error) {
+	out, err := x.runGit(ctx, nil, "ls-files", "-z", "--stage", "-v")
+	if err != nil || out == "" {
+		return nil, err
+	}
+	entries := strings.Split(strings.TrimSuffix(out, "\x00"), "\x00")
+	// Files added with "git add -N" have the id of the empty blob, in SHA-1 or SHA-256. Without
+	// that id there are no such files to mark.
+	if !strings.Contains(out, " e69de29bb2d1d6434b8b") && !strings.Contains(out, " 473a0f4c3be8a93681a2") {
+		return entries, nil
+	}
+	out, err = x.runGit(ctx, nil, "diff-files", "-z", "--name-only", "--diff-filter=A", "--ignore-submodules")
+	isIntended := map[string]bool{}
+	for name := range strings.SplitSeq(out, "\x00") {
+		isIntended[name] = true
+	}
+	for i, entry := range entries {
+		if _, name, _ := strings.Cut(entry, "\t"); isIntended[name] {
+			entries[i] = "N" + entry[1:]
+		}
+	}
+	return entries, err
+}
+
+const submoduleMode = "160000"
+
+// listPins returns the commit that the index records for each repository in x.nested, or "" if it
+// is not a submodule.
+func (x *export) listPins(index []string) []string {
+	pins := make([]string, len(x.nested))
+	for _, entry := range index {
+		about, name, _ := strings.Cut(entry, "\t")
+		if !strings.HasPrefix(about[2:], submoduleMode) {
+			continue
+		}
+		if i := slices.Index(x.nested, name); i >= 0 {
+			pins[i] = strings.Fields(about)[2]
+		}
+	}
+	return pins
+}
+
+func (x *export) addIndex(entries []string) {
+	const entriesPerPart = 128
+	parts := uint32(1) << bits.Len(uint(len(entries)/entriesPerPart))
+	// Add an empty part that is named after HEAD. A commit rewrites git's index, and builds watch
+	// for that. The worker rewrites the index when any part changes, so a new HEAD has the same
+	// effect there.
+	x.files[fmt.Sprintf("%s/head-%.16s", layers.IndexDir, digestValues(x.refs.describeHead()))] = nil
+	for _, entry := range entries {
+		_, name, _ := strings.Cut(entry, "\t")
+		part := fmt.Sprint(layers.IndexDir, "/", crc32.ChecksumIEEE([]byte(name))%parts)
+		x.files[part] = append(append(x.files[part], entry...), 0)
+	}
+}

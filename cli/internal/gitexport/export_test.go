@@ -1,0 +1,13 @@
+package gitexport
+
+// The tests send their exports with package upload, which imports this one.
+var (
+	MaxCommits          = &maxCommits
+	MaxCommitsWithNames = &maxCommitsWithNames
+	MaxCommitsWithFiles = &maxCommitsWithFiles
+	MaxRefFilesBytes    = &maxRefFilesBytes
+	RemoveLogin         = removeLogin
+	ScopeOfBases        = Scope{AllRefs: true, addedFiles: filesOfBases}
+)
+
+const MaxOlderBytes = maxOlderBytes

@@ -1,0 +1,66 @@
+package gitexport
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+)
+
+// Identity identifies the state of a repository, or of several, in the id of an upload. A retry
+// finds its job by that id, even if another release has sent the first try. So the identity says
+// nothing about how the repository is exported, and its inputs and their format must never change.
+type Identity struct {
+	Usual string `json:"usual"`
+	Of080 string `json:"of_080"` // release 0.8.0 also counted the shallow roots of refs that it did not send
+	Of070 string `json:"of_070"` // release 0.7.0 also counted the version of its export
+}
+
+// identifyRepository returns the identity of the repository that x exports.
+func (x *export) identifyRepository(ctx context.Context, shallow, excludes, attributes string, index []string) Identity {
+	const exportVersionOf070 = 3
+	history := digestValues(x.refs.listing, x.settings, x.filters, x.origins, x.pinned, x.dropAddedRoots(ctx, shallow))
+	history080 := digestValues(x.refs.listing, x.settings, x.filters, x.origins, x.pinned, shallow)
+	history070 := digestValues(exportVersionOf070, x.refs.listing, x.settings, x.filters, x.origins, x.pinned, shallow)
+	if x.scope.AllFiles { // A retry with this scope must not find a job that lacked the files.
+		history += " with all files"
+		history080, history070 = history, history
+	}
+	listed := fmt.Sprint(index)
+	return Identity{
+		Usual: digestValues(history, excludes, attributes, listed),
+		Of080: digestValues(history080, excludes, attributes, listed),
+		Of070: digestValues(history070, excludes, attributes, listed),
+	}
+}
+
+// dropAddedRoots returns the lines of .git/shallow without the commits that only the added refs of
+// Scope.AllRefs reach. A base that is fetched with --depth then stays out of the identity.
+func (x *export) dropAddedRoots(ctx context.Context, shallow string) string {
+	if !x.scope.AllRefs || x.refs.head == "" || shallow == "" || shallow == x.refs.head+"\n" {
+		return shallow
+	}
+	tips := append(slices.Collect(maps.Values(x.refs.branches)), x.refs.head, cmp.Or(x.findPinned(ctx), x.refs.head))
+	for _, t := range x.refs.tags {
+		tips = append(tips, t.object)
+	}
+	out, err := x.runGit(ctx, tips, "rev-list", "--max-parents=0", "--stdin")
+	if err != nil { // a tag is damaged, and then is in every try
+		return shallow
+	}
+	var own strings.Builder
+	for line := range strings.Lines(shallow) {
+		if strings.Contains(out, line) {
+			own.WriteString(line)
+		}
+	}
+	return own.String()
+}
+
+func (g *Identity) addRepository(other Identity) {
+	g.Usual += other.Usual
+	g.Of080 += other.Of080
+	g.Of070 += other.Of070
+}

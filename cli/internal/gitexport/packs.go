@@ -1,0 +1,209 @@
+package gitexport
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"path"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/weirbuild/weir/internal/gitcmd"
+)
+
+const (
+	packDir = "objects/pack"
+	// maxPacks is the number of packs at which an export's small packs are rebuilt, without the
+	// objects that are no longer needed.
+	maxPacks     = 32
+	filesPerPack = 3 // the .pack, .idx and .promisor files
+)
+
+// listAllObjects returns the ids of a repository's objects. Asking for single objects instead would make git
+// try to fetch those that are missing.
+func (x *export) listAllObjects(ctx context.Context, gitOptions ...string) ([]string, error) {
+	out, err := x.runGit(ctx, nil, append(gitOptions, "cat-file", "--buffer", "--batch-all-objects", "--unordered", "--batch-check=%(objectname)")...)
+	return strings.Fields(out), err
+}
+
+// addObjects adds one pack to the export, with those objects in needed that the export lacks.
+func (x *export) addObjects(ctx context.Context, needed []string) error {
+	exported, err := x.listAllObjects(ctx, "--git-dir="+x.to)
+	if err != nil {
+		return err
+	}
+	return x.copyObjects(ctx, subtractIDs(needed, exported))
+}
+
+// updateObjects removes the export's stale objects, and adds the needed ones that it lacks.
+func (x *export) updateObjects(ctx context.Context, needed *objectList) error {
+	exported, err := x.listAllObjects(ctx, "--git-dir="+x.to)
+	if err != nil {
+		return err
+	}
+	isRemoved, err := x.removePacksWith(ctx, x.listStaleObjects(ctx, exported, slices.Concat(needed.ids, needed.refFiles)))
+	if err != nil {
+		return err
+	}
+	// What has outlived one ref will probably outlive the next, so it gets other packs than the new objects.
+	wasExported := makeIDSet(exported)
+	for _, isSkipped := range []func(string) bool{
+		func(id string) bool { return !isRemoved[id] },
+		func(id string) bool { return wasExported[id] },
+	} {
+		if err := x.copyObjects(ctx, slices.DeleteFunc(slices.Clone(needed.ids), isSkipped)); err != nil {
+			return err
+		}
+		if err := x.copyRefFiles(ctx, slices.DeleteFunc(slices.Clone(needed.refFiles), isSkipped), needed.paths); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// copyObjects copies objects from the user's repository into a new pack in the export. It keeps their
+// order, in which a changed file keeps its place. git skips repeated ids.
+func (x *export) copyObjects(ctx context.Context, ids []string) error {
+	return x.writePack(ctx, ids, 0, "--window=0")
+}
+
+// writePack runs git pack-objects, unless it has no input. It uses a pipe, so that git writes nothing into
+// the user's repository. For maxBytes, see runPipeline.
+func (x *export) writePack(ctx context.Context, input []string, maxBytes int64, options ...string) error {
+	if len(input) == 0 {
+		return nil
+	}
+	var name, writersMessage, readersMessage strings.Builder
+	write := gitcmd.New(ctx, x.from, append([]string{"--no-replace-objects", "pack-objects", "--quiet", "--stdout"}, options...)...)
+	if !x.scope.AllRefs { // Offsets are shorter, but they shift. The packs of two CI runners would then share few chunks.
+		write.Args = append(write.Args, "--delta-base-offset")
+	}
+	write.Stdin, write.Stderr = strings.NewReader(strings.Join(input, "\n")+"\n"), &writersMessage
+	read := gitcmd.New(ctx, x.from, "-c", "pack.writeReverseIndex=false", "--git-dir="+x.to, "index-pack", "--stdin")
+	read.Stdout, read.Stderr = &name, &readersMessage
+	if err := runPipeline(write, read, maxBytes); err != nil {
+		message := writersMessage.String() + readersMessage.String()
+		return fmt.Errorf("copy git's objects: %w: %s", cmp.Or(x.removePackFiles("tmp_"), err), strings.TrimSpace(message))
+	}
+	// Mark the pack as a promisor pack. git tolerates a missing object only if such a pack refers
+	// to it.
+	id := strings.TrimSpace(strings.TrimPrefix(name.String(), "pack"))
+	return os.WriteFile(filepath.Join(x.to, packDir, "pack-"+id+".promisor"), nil, 0o600)
+}
+
+var errPackTooLarge = errors.New("the pack is too large")
+
+// runPipeline runs two commands at once, and passes the output of the first to the second. Unless maxBytes
+// is 0, it cuts the output there, and returns errPackTooLarge if the second command then fails.
+func runPipeline(first, second *exec.Cmd, maxBytes int64) error {
+	pipe, err := first.StdoutPipe()
+	if err != nil {
+		return err
+	}
+	if err := first.Start(); err != nil {
+		return err
+	}
+	second.Stdin = pipe
+	limited := &io.LimitedReader{R: pipe, N: maxBytes}
+	if maxBytes > 0 {
+		second.Stdin = limited
+	}
+	err = second.Run()
+	if err != nil && maxBytes > 0 && limited.N == 0 {
+		err = errPackTooLarge
+	}
+	pipe.Close() // ends the first command, if the second has stopped reading
+	return cmp.Or(err, first.Wait())
+}
+
+// removePacksWith removes the packs that have one of ids, and returns all objects of those packs.
+func (x *export) removePacksWith(ctx context.Context, ids []string) (isRemoved map[string]bool, err error) {
+	if len(ids) == 0 {
+		return nil, nil
+	}
+	isUnwanted, isRemoved := makeIDSet(ids), map[string]bool{}
+	entries, err := os.ReadDir(filepath.Join(x.to, packDir))
+	for _, e := range entries {
+		pack, ok := strings.CutSuffix(e.Name(), ".idx")
+		if !ok {
+			continue
+		}
+		packed, err := x.readPackIndex(ctx, e.Name())
+		if err != nil {
+			return nil, err
+		}
+		if !slices.ContainsFunc(packed, func(id string) bool { return isUnwanted[id] }) {
+			continue
+		}
+		if err := x.removePackFiles(pack); err != nil {
+			return nil, err
+		}
+		for _, id := range packed {
+			isRemoved[id] = true
+		}
+	}
+	return isRemoved, err
+}
+
+// readPackIndex returns the ids in one of the export's .idx files.
+func (x *export) readPackIndex(ctx context.Context, name string) (ids []string, err error) {
+	file, err := os.Open(filepath.Join(x.to, packDir, name))
+	if err != nil {
+		return nil, err
+	}
+	defer file.Close()
+	cmd := gitcmd.New(ctx, x.from, "show-index")
+	cmd.Stdin = file
+	out, err := cmd.Output()
+	if err != nil {
+		return nil, fmt.Errorf("git show-index of %s: %w", file.Name(), err)
+	}
+	for line := range strings.Lines(string(out)) {
+		ids = append(ids, strings.Fields(line)[1])
+	}
+	return ids, nil
+}
+
+// removePackFiles removes the files in the export's packDir whose names begin with prefix.
+func (x *export) removePackFiles(prefix string) error {
+	entries, err := os.ReadDir(filepath.Join(x.to, packDir))
+	for _, e := range entries {
+		if strings.HasPrefix(e.Name(), prefix) {
+			err = errors.Join(err, os.Remove(filepath.Join(x.to, packDir, e.Name())))
+		}
+	}
+	return err
+}
+
+func (x *export) hasTooManyPacks() bool {
+	entries, _ := os.ReadDir(filepath.Join(x.to, packDir)) // a new export has no pack directory
+	return len(entries) >= filesPerPack*maxPacks
+}
+
+// removeOldPacks removes all of the export's packs except the largest. It removes the largest too
+// if the others together are over twice its size.
+func (x *export) removeOldPacks() error {
+	dir := filepath.Join(x.to, packDir)
+	entries, err := os.ReadDir(dir)
+	var keep string
+	var largest, total int64
+	for _, e := range entries {
+		if info, err := e.Info(); err == nil {
+			total += info.Size()
+			if info.Size() > largest {
+				keep, largest = strings.TrimSuffix(e.Name(), path.Ext(e.Name())), info.Size()
+			}
+		}
+	}
+	for _, e := range entries {
+		if !strings.HasPrefix(e.Name(), keep) || total > 3*largest {
+			err = errors.Join(err, os.RemoveAll(filepath.Join(dir, e.Name())))
+		}
+	}
+	return err
+}

@@ -1,0 +1,104 @@
+//go:build unix
+
+package gitexport_test
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/weirbuild/weir/cli/internal/gitexport"
+	"github.com/weirbuild/weir/cli/internal/upload"
+	"github.com/weirbuild/weir/cli/internal/upload/uploadtest"
+	"github.com/weirbuild/weir/internal/testenv"
+	"github.com/weirbuild/weir/proto/bundle"
+)
+
+// sendRepository uploads a tree with its .git, and returns the job's directory.
+func sendRepository(t *testing.T, s *uploadtest.MemoryStore, o upload.Options) string {
+	t.Helper()
+	o.WithGit = true
+	r, err := upload.Send(t.Context(), s, o)
+	testenv.Must(t, err)
+	testenv.Must(t, r.GitError)
+	testenv.Must(t, r.RefsError)
+	return s.UnpackTree(t, r.Layers)
+}
+
+func readAllObjects(dir string) string {
+	return askGit(dir, "", "cat-file", "--batch-all-objects", "--batch")
+}
+
+func TestRefsComeWithTheFilesThatFit(t *testing.T) {
+	defer func(commits int, bytes int64) {
+		*gitexport.MaxCommitsWithFiles, *gitexport.MaxRefFilesBytes = commits, bytes
+	}(*gitexport.MaxCommitsWithFiles, *gitexport.MaxRefFilesBytes)
+	*gitexport.MaxCommitsWithFiles = 3 // main is whole, and the other refs are not short
+	store, f := uploadtest.NewStore(t), newForge(t)
+	f.runScript(f.dir, "git checkout -q stale; for i in 1 2; do head -c 200000 /dev/urandom >large; commit l$i; done; git checkout -q main")
+	runner := f.checkOut("git clone $URL .")
+	for name, c := range map[string]struct {
+		packed, pool    int64
+		hasOld, hasTips bool
+	}{
+		"all fits":         {1e6, 1e6, true, true},
+		"large history":    {3e5, 1e6, false, true},
+		"large tips":       {1e5, 1e6, false, false},
+		"pool for tips":    {1e6, 3e5, false, true},
+		"pool for neither": {1e6, 1e5, false, false},
+	} {
+		*gitexport.MaxRefFilesBytes = c.packed
+		for range 2 { // the second upload reuses the exports
+			job := sendRepository(t, store, upload.Options{Dir: runner, Place: name, GitScope: pullRequestScope, GitIsOptional: true,
+				AwaitLimits: func() (bundle.Limits, error) { return bundle.Limits{Files: 1000, Bytes: c.pool}, nil }})
+			has := func(object string) bool { return askGit(job, "", "cat-file", "-s", object) != "failed" }
+			if old, tips := has("origin/stale~:large"), has("origin/stale:large"); old != c.hasOld || tips != c.hasTips {
+				t.Errorf("%s: the job has older files: %v, those of tips: %v", name, old, tips)
+			}
+			compareAnswers(t, job, runner, "for-each-ref", "log -p", "diff HEAD origin/release")
+			if c.hasOld {
+				compareAnswers(t, job, runner, "log --all -p", "remote")
+			}
+		}
+	}
+}
+
+func TestRefFilesAreLimitedAsPacked(t *testing.T) {
+	omitOlderFiles(t)
+	defer func(bytes int64) { *gitexport.MaxRefFilesBytes = bytes }(*gitexport.MaxRefFilesBytes)
+	*gitexport.MaxRefFilesBytes = 100_000
+	store := uploadtest.NewStore(t)
+	// The repository stores the tip's file as a small delta.
+	runner := newForge(t).checkOut(`git clone -b stale $URL .; head -c 200000 /dev/urandom >large; commit long
+		git show HEAD:large | head -c 199000 >large; commit short; git checkout main; git repack -adf`)
+	job := sendRepository(t, store, upload.Options{Dir: runner, GitScope: pullRequestScope})
+	compareAnswers(t, job, runner, "for-each-ref", "diff HEAD origin/release")
+	if counts := askGit(job, "", "count-objects", "-v"); len(readAllObjects(job)) > 100_000 || !strings.Contains(counts, "\ngarbage: 0") {
+		t.Errorf("the job has the large file, or a part of it:\n%s", counts)
+	}
+}
+
+func TestTipsOfALongHistoryComeWithoutWithdrawnFiles(t *testing.T) {
+	omitOlderFiles(t)
+	store := uploadtest.NewStore(t)
+	runner := newForge(t).checkOut(`git clone $URL .; git checkout -b mine; echo secret >.env; commit added; git tag leak
+		rm .env; commit removed; git checkout main`)
+	job := sendRepository(t, store, upload.Options{Dir: runner, GitScope: gitexport.Scope{AllRefs: true}})
+	compareAnswers(t, job, runner, "diff HEAD v1", "diff HEAD v1.1", "diff HEAD nested", "diff HEAD origin/fix", "diff HEAD mine", "show leak:in/a")
+	if objects := readAllObjects(job); strings.Contains(objects, "secret") || strings.Contains(objects, "in s1") {
+		t.Errorf("the job has a withdrawn or an older file: %q", objects)
+	}
+}
+
+func TestPartialCloneFetchesNothingForTips(t *testing.T) {
+	store, f := uploadtest.NewStore(t), newForge(t)
+	for _, filter := range []string{"blob:none", "tree:0"} {
+		runner := f.checkOut("git clone --filter=" + filter + " -b fix $URL .; git checkout main; git branch -rd origin/stale")
+		sendRepository(t, store, upload.Options{Dir: runner, GitScope: gitexport.ScopeOfBases})
+		before := readAllObjects(runner)
+		job := sendRepository(t, store, upload.Options{Dir: runner, GitScope: gitexport.Scope{AllRefs: true}})
+		if readAllObjects(runner) != before {
+			t.Errorf("%s: the clone has fetched objects", filter)
+		}
+		compareAnswers(t, job, runner, "diff HEAD origin/fix")
+	}
+}
