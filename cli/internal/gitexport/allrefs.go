@@ -154,7 +154,7 @@ func (x *export) addOtherCommits(ctx context.Context, h *history, tips []string)
 }
 
 // addOtherRefs adds FETCH_HEAD, and the refs that addRefs has left out.
-func (x *export) addOtherRefs(h *history) {
+func (x *export) addOtherRefs(files exportFiles, h *history) {
 	hasTag := map[string]bool{}
 	for _, t := range h.tags {
 		hasTag[t.name] = true
@@ -162,12 +162,12 @@ func (x *export) addOtherRefs(h *history) {
 	for _, r := range x.refs.all {
 		switch {
 		case r.target != "":
-			x.files[r.name] = []byte("ref: " + r.target + "\n")
+			files[r.name] = []byte("ref: " + r.target + "\n")
 		case x.refs.branches[r.name] == "" && !hasTag[r.name]:
-			x.files["packed-refs"] = fmt.Appendf(x.files["packed-refs"], "%s %s\n", r.object, r.name)
+			files["packed-refs"] = fmt.Appendf(files["packed-refs"], "%s %s\n", r.object, r.name)
 		}
 	}
 	for _, f := range x.refs.fetched {
-		x.files["FETCH_HEAD"] = fmt.Appendf(x.files["FETCH_HEAD"], "%s\t%s\t%sremote\n", f.object, f.mergeNote, f.what)
+		files["FETCH_HEAD"] = fmt.Appendf(files["FETCH_HEAD"], "%s\t%s\t%sremote\n", f.object, f.mergeNote, f.what)
 	}
 }

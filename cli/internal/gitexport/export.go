@@ -35,8 +35,8 @@ type Summary struct {
 // HasRefFiles reports whether refs have added files beyond those of the bases.
 func (s Summary) HasRefFiles() bool { return s.addedFiles < filesOfBases }
 
-// Update exports the repositories of a tree into dir, and lists the exported files. report comes
-// from makeReport. If it is nil, the previous report stays, so that it need not be sent again.
+// Update exports the repositories of a tree into dir, and lists the exported files. report is
+// a layers.Report. If it is nil, the previous report stays, so that it need not be sent again.
 func Update(
 	ctx context.Context, dir string, repositories []Repository, scope Scope, report []byte,
 ) (_ *bundle.Selection, summary Summary, err error) {
@@ -107,7 +107,6 @@ type export struct {
 	// pinned is the commit that the outer repository's index records for this submodule, or "".
 	pinned string
 	refs   *refs
-	files  map[string][]byte // the copy's files by name, except its packs
 	memory refMemory
 	// addedFiles says what objectList.refFiles holds. It is filesOfBases if that is empty.
 	addedFiles addedFiles
@@ -194,15 +193,15 @@ func (x *export) updateExport(ctx context.Context) (note exportNote, err error) 
 	note.Identity = x.identifyRepository(ctx, string(shallow), excludes, string(attributes), index)
 	note.State = digestValues(note.History, excludes, string(attributes), index)
 	if note.State != last.State {
-		x.files = map[string][]byte{"info/exclude": []byte(excludes), "info/attributes": attributes}
-		x.addIndex(index)
+		indexFiles := x.formatIndex(index)
+		indexFiles["info/exclude"], indexFiles["info/attributes"] = []byte(excludes), attributes
 		if err := removeIfThere(x.noteFile); err != nil {
 			return note, err
 		}
 		if note.History == last.History && x.refs.head != "" && !x.hasTooManyPacks() { // all new repositories have the same history
-			err = x.writeIndex(ctx, index)
+			err = x.writeIndex(ctx, index, indexFiles)
 		} else {
-			err = x.writeWithHistory(ctx, index, shallowRoots)
+			err = x.writeWithHistory(ctx, index, indexFiles)
 		}
 		if err != nil {
 			return note, err
@@ -322,16 +321,19 @@ func (x *export) listPins(index []string) []string {
 	return pins
 }
 
-func (x *export) addIndex(entries []string) {
+// formatIndex returns the files of layers.IndexDir.
+func (x *export) formatIndex(entries []string) exportFiles {
 	const entriesPerPart = 128
+	files := exportFiles{}
 	parts := uint32(1) << bits.Len(uint(len(entries)/entriesPerPart))
 	// Add an empty part that is named after HEAD. A commit rewrites git's index, and builds watch
 	// for that. The worker rewrites the index when any part changes, so a new HEAD has the same
 	// effect there.
-	x.files[fmt.Sprintf("%s/head-%.16s", layers.IndexDir, digestValues(x.refs.describeHead()))] = nil
+	files[fmt.Sprintf("%s/head-%.16s", layers.IndexDir, digestValues(x.refs.describeHead()))] = nil
 	for _, entry := range entries {
 		_, name, _ := strings.Cut(entry, "\t")
 		part := fmt.Sprint(layers.IndexDir, "/", crc32.ChecksumIEEE([]byte(name))%parts)
-		x.files[part] = append(append(x.files[part], entry...), 0)
+		files[part] = append(append(files[part], entry...), 0)
 	}
+	return files
 }

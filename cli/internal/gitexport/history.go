@@ -54,8 +54,8 @@ func (h *history) listTagObjects() (ids []string) {
 }
 
 // selectHistory chooses the commits and tags to export.
-func (x *export) selectHistory(ctx context.Context, shallowRoots []string) (*history, error) {
-	h, head := &history{pinned: x.findPinned(ctx), shallowRoots: shallowRoots}, x.refs.head
+func (x *export) selectHistory(ctx context.Context) (*history, error) {
+	h, head := &history{pinned: x.findPinned(ctx), shallowRoots: x.memory.Roots}, x.refs.head
 	tips := append(slices.Collect(maps.Values(x.refs.branches)), head, h.pinned)
 	slices.Sort(tips)
 	tips = slices.DeleteFunc(slices.Compact(tips), func(commit string) bool { return commit == "" })

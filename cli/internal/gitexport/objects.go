@@ -10,8 +10,9 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// listHistoryObjects returns the objects that make up a history.
-func (x *export) listHistoryObjects(ctx context.Context, h *history) (_ *objectList, err error) {
+// listHistoryObjects returns the objects that make up a history, and the withdrawn files that
+// must be taken out of them.
+func (x *export) listHistoryObjects(ctx context.Context, h *history) (_ *objectList, withdrawn map[string]string, err error) {
 	var current, files, allFiles, names, branchNames, tags []string
 	var lists errgroup.Group
 	startListing := func(ids *[]string, from []string, options ...string) {
@@ -30,32 +31,27 @@ func (x *export) listHistoryObjects(ctx context.Context, h *history) (_ *objectL
 		startListing(&allFiles, h.commits, "--no-walk")
 	}
 	if err := lists.Wait(); err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	ids := slices.Concat(h.commits, files)
 	if isWhole {
 		if ids, isWhole, err = x.addIfSmall(ctx, ids, allFiles); err != nil {
-			return nil, err
+			return nil, nil, err
 		}
 	}
 	l := &objectList{ids: slices.Concat(ids, h.added.commits, current, tags, names, branchNames), isPartial: !isWhole}
 	if err := x.addFilesOfAdditions(ctx, l, h); err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	withFiles := slices.Concat(h.commits, h.snapshots)
 	if !l.isPartial || x.addedFiles == filesOfHistories || x.sendsUnpushedTips() {
 		withFiles = append(withFiles, h.added.commits...)
 	}
-	withdrawn, err := x.listWithdrawnFiles(ctx, h, withFiles, files)
+	withdrawn, err = x.listWithdrawnFiles(ctx, h, withFiles, files)
 	for _, id := range current {
 		delete(withdrawn, id)
 	}
-	ids = slices.Concat(l.ids, l.refFiles)
-	x.explainWithdrawnFiles(ids, withdrawn)
-	isLeftOut := func(id string) bool { return withdrawn[id] != "" || isMissingObject(id) }
-	l.ids, l.refFiles = slices.DeleteFunc(l.ids, isLeftOut), slices.DeleteFunc(l.refFiles, isLeftOut)
-	l.isPartial = l.isPartial || len(l.ids)+len(l.refFiles) < len(ids)
-	return l, err
+	return l, withdrawn, err
 }
 
 // listObjects returns the ids of the objects that git rev-list reaches. In a partial clone it fetches

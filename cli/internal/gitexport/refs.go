@@ -162,15 +162,15 @@ func (r *refs) describeHead() string { return strings.TrimSpace(r.head + " " + r
 
 // addRefs adds HEAD, its reflog, the branches and the tags to the export. Builds watch these files
 // to detect that their version has changed.
-func (x *export) addRefs(h *history) {
+func (x *export) addRefs(files exportFiles, h *history) {
 	const maxLooseTags = 16
 	r := x.refs
-	x.files["HEAD"] = []byte(r.head + "\n")
+	files["HEAD"] = []byte(r.head + "\n")
 	if r.branch != "" {
-		x.files["HEAD"] = []byte("ref: " + r.branch + "\n")
+		files["HEAD"] = []byte("ref: " + r.branch + "\n")
 	}
 	if r.head != "" {
-		x.files["logs/HEAD"] = fmt.Appendf(nil, "%s %s weir <weir@localhost> 1 +0000\tupload: %s\n", strings.Repeat("0", len(r.head)), r.head, r.describeHead())
+		files["logs/HEAD"] = fmt.Appendf(nil, "%s %s weir <weir@localhost> 1 +0000\tupload: %s\n", strings.Repeat("0", len(r.head)), r.head, r.describeHead())
 	}
 	var packed []byte
 	hasTwins := r.hasTwinBranches()
@@ -179,28 +179,28 @@ func (x *export) addRefs(h *history) {
 			packed = fmt.Appendf(packed, "%s %s\n", r.branches[name], name)
 		}
 		if !hasTwins || name == r.branch { // the worker looks for the current branch in its own file
-			x.files[name] = []byte(r.branches[name] + "\n")
+			files[name] = []byte(r.branches[name] + "\n")
 		}
 	}
 	if r.branches[r.remoteHead] != "" {
-		x.files["refs/remotes/origin/HEAD"] = []byte("ref: " + r.remoteHead + "\n")
+		files["refs/remotes/origin/HEAD"] = []byte("ref: " + r.remoteHead + "\n")
 	}
 	// Give the pinned commit a ref. Otherwise git submodule update would try to fetch it.
 	if h.pinned != "" {
-		x.files["refs/weir/pinned"] = []byte(h.pinned + "\n")
+		files["refs/weir/pinned"] = []byte(h.pinned + "\n")
 	}
 	looseTags := 0
 	for _, t := range h.tags {
 		packed = fmt.Appendf(packed, "%s %s\n", t.object, t.name)
 		// Also write a tag of HEAD as a loose file, as git tag does.
 		if t.commit == r.head && looseTags < maxLooseTags && isPortableRef(t.name) {
-			x.files[t.name] = []byte(t.object + "\n")
+			files[t.name] = []byte(t.object + "\n")
 			looseTags++
 		}
 	}
-	x.files["packed-refs"] = packed
+	files["packed-refs"] = packed
 	if len(h.shallow) > 0 {
-		x.files["shallow"] = []byte(strings.Join(h.shallow, "\n") + "\n")
+		files["shallow"] = []byte(strings.Join(h.shallow, "\n") + "\n")
 	}
 }
 
@@ -225,7 +225,7 @@ func isPortableRef(name string) bool {
 
 // addConfig adds the export's git configuration, which weir generates instead of copying the
 // user's.
-func (x *export) addConfig() {
+func (x *export) addConfig(files exportFiles) {
 	r := x.refs
 	config := fmt.Appendf(nil,
 		"[core]\n\trepositoryformatversion = 0\n\tabbrev = %d\n%s[gc]\n\tauto = 0\n[maintenance]\n\tauto = false\n",
@@ -236,7 +236,7 @@ func (x *export) addConfig() {
 	// Windows has no executable bit, so git there would report every script as modified. This
 	// condition matches a path with a drive letter, so it applies only on Windows.
 	config = append(config, "[includeIf \"gitdir:[A-Za-z]:/\"]\n\tpath = weir-windows\n"...)
-	x.files["weir-windows"] = []byte("[core]\n\tfileMode = false\n")
+	files["weir-windows"] = []byte("[core]\n\tfileMode = false\n")
 	for _, name := range x.nested {
 		config = fmt.Appendf(config, "[submodule]\n\tactive = \":(literal)%s\"\n", escapeConfigValue(name))
 	}
@@ -255,9 +255,9 @@ func (x *export) addConfig() {
 		config = append(config, "[include]\n\tpath = weir-filters\n"...)
 	}
 	for _, name := range x.filters {
-		x.files["weir-filters"] = fmt.Appendf(x.files["weir-filters"], "[filter \"%s\"]\n\tsmudge = \"%s\"\n", escapeConfigValue(name), missingFilter)
+		files["weir-filters"] = fmt.Appendf(files["weir-filters"], "[filter \"%s\"]\n\tsmudge = \"%s\"\n", escapeConfigValue(name), missingFilter)
 	}
-	x.files["config"] = config
+	files["config"] = config
 }
 
 // missingFilter replaces each of the user's smudge filters, such as LFS or git-crypt, in a job. A
@@ -266,12 +266,12 @@ func (x *export) addConfig() {
 const missingFilter = "if test -e .git/index.lock; then : >>.git/" + layers.MissedHistory + "; mkdir -p .git/logs/refs; : >>.git/logs/refs/stash; fi; cat"
 
 // addMissingRemote adds missingRemote to the configuration.
-func (x *export) addMissingRemote() {
+func addMissingRemote(files exportFiles) {
 	// Use an included file. Most libraries that parse git's configuration skip includes, and so do
 	// not see this remote.
-	x.files["config"] = append(x.files["config"], "[include]\n\tpath = weir-remote\n"...)
-	x.files["weir-remote"] = []byte(missingRemote)
-	x.files["weir-missing"] = []byte(missingScript)
+	files["config"] = append(files["config"], "[include]\n\tpath = weir-remote\n"...)
+	files["weir-remote"] = []byte(missingRemote)
+	files["weir-missing"] = []byte(missingScript)
 }
 
 // missingRemote is git configuration that makes the export a partial clone. In an ordinary

@@ -208,24 +208,17 @@ func isBelowLink(top, name string) bool {
 	return false
 }
 
-// explainWithdrawnFiles adds a message to the export that names the withdrawn files among ids.
-// missingScript prints the message when git asks for a missing object.
-func (x *export) explainWithdrawnFiles(ids []string, withdrawn map[string]string) {
+// explainWithheldFiles adds a message that names the withheld files. missingScript prints the message
+// when git asks for a missing object.
+func explainWithheldFiles(files exportFiles, withheld map[string]string) {
 	const maxNames = 20
-	var names []string
-	for _, id := range ids {
-		if withdrawn[id] != "" {
-			names = append(names, withdrawn[id])
-		}
-	}
-	if len(names) == 0 {
+	if len(withheld) == 0 {
 		return
 	}
-	slices.Sort(names)
-	names = slices.Compact(names)
+	names := slices.Compact(slices.Sorted(maps.Values(withheld)))
 	if len(names) > maxNames {
 		names = append(names[:maxNames], fmt.Sprint("and ", len(names)-maxNames, " more"))
 	}
 	const text = "weir: held back %s: a file that was committed and deleted again may be confidential, so it is not sent until you have pushed that commit\n"
-	x.files[layers.HeldBack] = fmt.Appendf(nil, text, strings.Join(names, ", "))
+	files[layers.HeldBack] = fmt.Appendf(nil, text, strings.Join(names, ", "))
 }

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"io/fs"
-	"maps"
 	"os"
 	"path"
 	"path/filepath"
@@ -14,8 +13,8 @@ import (
 )
 
 // writeIndex updates an export whose history has not changed.
-func (x *export) writeIndex(ctx context.Context, index []string) error {
-	if err := x.writeFiles(layers.IndexDir); err != nil {
+func (x *export) writeIndex(ctx context.Context, index []string, indexFiles exportFiles) error {
+	if err := x.writeFiles(indexFiles, layers.IndexDir); err != nil {
 		return err
 	}
 	return x.addObjects(ctx, listIndexObjects(index))
@@ -23,57 +22,51 @@ func (x *export) writeIndex(ctx context.Context, index []string) error {
 
 // writeWithHistory updates the whole export: its commits, refs and configuration as well as its
 // index.
-func (x *export) writeWithHistory(ctx context.Context, index, shallow []string) error {
-	h, err := x.selectHistory(ctx, shallow)
+func (x *export) writeWithHistory(ctx context.Context, index []string, indexFiles exportFiles) error {
+	h, err := x.selectHistory(ctx)
 	if err != nil {
 		return err
 	}
 	if x.fetchesObjects() {
 		x.fetchMissingObjects(ctx, h)
 	}
-	indexFiles := x.files
 	for {
-		x.files = maps.Clone(indexFiles)
-		if err := x.writeHistory(ctx, h, index); !errors.Is(err, errPackTooLarge) {
+		plan, err := x.makePlan(ctx, h, index, indexFiles)
+		if err != nil {
+			return err
+		}
+		if err := x.carryOut(ctx, plan); !errors.Is(err, errPackTooLarge) {
 			return err
 		}
 		x.scope = x.scope.narrow(x.addedFiles)
 	}
 }
 
-func (x *export) writeHistory(ctx context.Context, h *history, index []string) error {
-	objects, err := x.listHistoryObjects(ctx, h)
-	if err == nil && x.hasTooManyPacks() {
-		err = x.removeOldPacks()
+// carryOut writes a plan's files and objects to the export.
+func (x *export) carryOut(ctx context.Context, p *Plan) error {
+	if x.hasTooManyPacks() {
+		if err := x.removeOldPacks(); err != nil {
+			return err
+		}
 	}
-	if err != nil {
+	if err := x.writeFiles(p.files, "."); err != nil {
 		return err
 	}
-	x.addRefs(h)
-	x.addOtherRefs(h)
-	x.addConfig()
-	if objects.isPartial {
-		x.addMissingRemote()
-	}
-	if err := x.writeFiles("."); err != nil {
-		return err
-	}
-	objects.ids = append(objects.ids, listIndexObjects(index)...)
-	return x.updateObjects(ctx, objects)
+	return x.updateObjects(ctx, p.objects)
 }
 
-// writeFiles writes x.files to the export. It removes all other files under
+// writeFiles writes files to the export. It removes all other files under
 // the directory named by replaced.
-func (x *export) writeFiles(replaced string) error {
+func (x *export) writeFiles(files exportFiles, replaced string) error {
 	for _, dir := range []string{packDir, "hooks", "refs/heads", "refs/tags"} {
 		if err := os.MkdirAll(filepath.Join(x.to, dir), 0o700); err != nil {
 			return err
 		}
 	}
-	if err := x.removeOthers(replaced); err != nil {
+	if err := x.removeOthers(files, replaced); err != nil {
 		return err
 	}
-	for name, content := range x.files {
+	for name, content := range files {
 		if err := writeIfChanged(filepath.Join(x.to, filepath.FromSlash(name)), content); err != nil {
 			return err
 		}
@@ -92,15 +85,15 @@ func writeIfChanged(file string, content []byte) error {
 
 // removeOthers removes the files under top that are left from earlier exports, such as the ref of
 // another branch.
-func (x *export) removeOthers(top string) error {
+func (x *export) removeOthers(files exportFiles, top string) error {
 	isWanted := map[string]bool{".": true, "hooks": true, "objects": true, "refs": true, "refs/heads": true, "refs/tags": true}
-	for name := range x.files {
+	for name := range files {
 		for dir := path.Dir(name); dir != "."; dir = path.Dir(dir) {
 			isWanted[dir] = true
 		}
 	}
 	return fs.WalkDir(os.DirFS(x.to), top, func(name string, d fs.DirEntry, err error) error {
-		_, isFile := x.files[name]
+		_, isFile := files[name]
 		switch {
 		case err != nil, d.IsDir() && isWanted[name], !d.IsDir() && isFile, name == reportName:
 			return err
