@@ -3,7 +3,6 @@ package liveedit
 import (
 	"context"
 	"errors"
-	"fmt"
 	"io"
 	"maps"
 	"slices"
@@ -81,7 +80,7 @@ type Follower struct {
 	mu          sync.Mutex // guards the fields below; see beginTurn
 	view        *view
 	monitor     *monitor
-	seenGit     []tree.File
+	git         jobGit
 	isSkipped   map[bundle.Skipped]bool // files that cannot be sent, and that the user was warned about
 	refusals    map[string]*refusal     // the edits that the worker has refused, by name
 	hasJobEnded map[uint64]bool         // of the other commands with --include
@@ -94,36 +93,8 @@ type Follower struct {
 
 	writeBackFailure error // the error of the last write-back
 
-	// knowsWorkspace means that this follower has joined a shared workspace and has read the
-	// journal's first entry, which lists all files.
-	knowsWorkspace bool
-	// endHook releases hookMark. It is nil unless this command is run by a git hook and has joined
-	// a shared workspace.
-	endHook func()
-	// endInclusion releases the mark for this command's --include. It is nil until
-	// announceInclusion has taken the mark.
-	endInclusion func()
-	// hasWarnedOfHook means that the user was told that another command, run by a git hook, keeps
-	// the worker's .git from being updated.
-	hasWarnedOfHook bool
-	isGitRefused    bool // the worker refused the last edit of .git
-	// mayHaveOtherGit means that the worker's .git may differ from the local one, even if the local
-	// one has not changed.
-	mayHaveOtherGit bool
-}
-
-type refusal struct {
-	reason string
-	isTold bool
-	// isRepeated means that the client warns about the refusal before each line. Otherwise the
-	// worker does that, the name is in .git, or it is a leftover.
-	isRepeated bool
-	// isLeftover means that the user has deleted a directory in which the command has files, such
-	// as __pycache__. The worker then still has all sources.
-	isLeftover bool
-	// copiedVersion is the id of the command's version that has been backed up locally, or nil. An
-	// edit may overwrite that version.
-	copiedVersion []byte
+	membership membership
+	marks      map[string]func() // the journal's marks that this follower holds, and what releases each
 }
 
 // noteKept records the ignored sources that the workspace has kept from an earlier session.
@@ -154,7 +125,7 @@ func (f *Follower) Deliver(ctx context.Context) {
 	if f.options.WarnsAtEachLine {
 		f.warnedAt = time.Time{}
 		for _, r := range f.refusals {
-			r.isTold = r.isTold && !r.isRepeated
+			r.isTold = r.isTold && r.kind != toldAtEachLine
 		}
 	}
 	f.deliverEdits(ctx, true)
@@ -168,11 +139,8 @@ func (f *Follower) Close(ctx context.Context) error {
 	// Taking a turn reads the journal, so that a later write-back knows about everything that the
 	// worker has received.
 	defer f.beginTurn(ctx)()
-	if f.endHook != nil {
-		f.endHook()
-	}
-	if f.endInclusion != nil {
-		f.endInclusion()
+	for _, release := range f.marks {
+		release()
 	}
 	f.monitor.closeWatcher()
 	f.sent.IsFollowed = false
@@ -236,18 +204,9 @@ func (f *Follower) deliverOnce(ctx context.Context, isThorough bool) error {
 	if err == nil && (hints.needsListing || len(hints.names) > 0) {
 		err = f.deliverFiles(ctx, hints)
 	}
-	needsGit := hints.hasGitChanged || (f.mayHaveOtherGit && isThorough)
-	switch {
-	case err != nil || !needsGit:
-	case f.endHook == nil && f.options.Journal.isMarkHeld(ctx, hookMark):
-		f.mayHaveOtherGit = true
-		if isThorough && (f.options.WarnsAtEachLine || !f.hasWarnedOfHook) {
-			f.hasWarnedOfHook = true
-			f.options.Note("warning: git on the worker shows what your running git hook sees, until that has ended")
-		}
-	default:
-		err = f.deliverGit(ctx)
-		f.mayHaveOtherGit = err != nil || f.isGitRefused
+	needsGit := hints.hasGitChanged || (f.git.state != gitCurrent && isThorough)
+	if err == nil && needsGit {
+		err = f.deliverGit(ctx, isThorough)
 	}
 	if err != nil {
 		f.monitor.restoreHints(hints)
@@ -358,7 +317,7 @@ func (f *Follower) reportUnlisted() {
 		switch {
 		case f.sent.IsIncluded(name):
 		case f.sent.IsOutdated(name):
-			f.refusals[name] = &refusal{reason: heldReason, isRepeated: true, isTold: last != nil && last.isTold}
+			f.refusals[name] = &refusal{reason: heldReason, kind: toldAtEachLine, isTold: last != nil && last.isTold}
 		case upload.IsFileOrLink(f.sent.FindSent(name)) && f.view.wasIgnoredInTree(name):
 			ignored = append(ignored, bundle.Skipped{Name: name, Reason: "git now ignores it, so your later saves stay here"})
 		}
@@ -392,29 +351,6 @@ func (f *Follower) reportSkipped(skipped []bundle.Skipped) {
 	if len(others) > 0 {
 		f.options.Refused(others)
 	}
-}
-
-// deliverGit updates the export of .git, which all commands in this tree share, and sends the parts
-// that the job lacks.
-func (f *Follower) deliverGit(ctx context.Context) error {
-	now, release, err := f.view.ListExport(ctx, f.seenGit)
-	if err != nil {
-		return err
-	}
-	defer release()
-	changes, err := f.sendListing(ctx, &listing{Listing: now}, &f.sent.GitFiles)
-	refused, isRefused := errors.AsType[*editError](err)
-	if isRefused && !f.isGitRefused {
-		f.options.Note(fmt.Sprintf("warning: the command's git does not follow yours: %v", refused))
-	}
-	f.isGitRefused = isRefused
-	if isRefused {
-		return nil
-	}
-	if err == nil {
-		f.seenGit = tree.Patch(f.seenGit, changes)
-	}
-	return err
 }
 
 // isTransient reports whether err is temporary, because a file changed while it was being read. A retry

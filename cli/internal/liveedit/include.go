@@ -16,12 +16,12 @@ import (
 func nameMark(in writeback.Inclusion) string { return fmt.Sprint("include.", in.Job) }
 
 // announceInclusion tells the other followers of this command's --include, once.
-func (f *Follower) announceInclusion(ctx context.Context) (err error) {
+func (f *Follower) announceInclusion(ctx context.Context) error {
 	own := f.sent.Inclusions[0]
-	if len(own.Patterns) == 0 || f.options.Journal == nil || f.endInclusion != nil {
+	if len(own.Patterns) == 0 || f.options.Journal == nil || f.holdsMark(nameMark(own)) {
 		return nil
 	}
-	f.endInclusion, err = f.options.Journal.holdMark(ctx, nameMark(own))
+	err := f.takeMark(ctx, nameMark(own))
 	if err == nil {
 		f.options.Journal.addEntry(journalEntry{Inclusions: []writeback.Inclusion{own}})
 	}

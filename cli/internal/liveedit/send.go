@@ -121,9 +121,7 @@ func (f *Follower) dropRefused(ctx context.Context, before, files []tree.File, r
 		isRefused[name] = true
 		old, file, sent := tree.Find(before, name), tree.Find(files, name), f.sent.FindSent(name)
 		if r.IsConflict && upload.IsFileOrLink(sent) {
-			// Record a digest that no file has. The user's content is then sent again, and no
-			// write-back can replace it.
-			sent.Digest = tree.Digest{1}
+			sent.Digest = unknownContent
 		}
 		isDeletion := file == nil || file.Type == tree.Absent
 		isRetry := upload.IsUnchanged(old, file) || (old == nil && isDeletion)
@@ -131,14 +129,7 @@ func (f *Follower) dropRefused(ctx context.Context, before, files []tree.File, r
 			last.copiedVersion = copied[name]
 			continue
 		}
-		// The worker itself warns about a conflict on a file that was sent. Its scan skips an
-		// output that is in the way of a new file, so the client must warn about that.
-		isNamedByWorker := r.IsConflict && sent != nil
-		isLeftover := isDeletion && sent != nil && sent.Type == tree.Directory
-		f.refusals[name] = &refusal{
-			reason: r.Reason, copiedVersion: copied[name],
-			isLeftover: isLeftover, isRepeated: !tree.IsInGit(name) && !isNamedByWorker && !isLeftover,
-		}
+		f.refusals[name] = &refusal{kind: classifyRefusal(r, sent, isDeletion), reason: r.Reason, copiedVersion: copied[name]}
 	}
 	arrived := slices.DeleteFunc(files, func(file tree.File) bool { return isRefused[file.Name] })
 	for i := range arrived {

@@ -68,7 +68,7 @@ func (f *Follower) answerRequest(ctx context.Context, request uint64) {
 	if ctx.Err() != nil {
 		return
 	}
-	refused := f.listRefused(func(r *refusal) bool { return r.isRepeated })
+	refused := f.listRefused(func(r *refusal) bool { return r.kind == toldAtEachLine })
 	answer := &pb.EditsDelivered{Request: request}
 	for _, line := range f.options.Describe(f.failure, refused) {
 		answer.Warnings = append(answer.Warnings, strings.ToValidUTF8(line, "?"))

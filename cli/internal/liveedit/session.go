@@ -39,8 +39,8 @@ func (s *Session) Follow(stream io.ReadWriter, o FollowOptions) *Follower {
 	sent.IsFollowed = true
 	sent.Inclusions = []writeback.Inclusion{{Job: o.Job, Patterns: sent.Options.Include}}
 	f := &Follower{
-		sent: sent, options: o, stream: stream, receipts: make(chan *pb.EditReceipt), seenGit: sent.GitFiles,
-		isSkipped: map[bundle.Skipped]bool{}, refusals: map[string]*refusal{}, hasJobEnded: map[uint64]bool{},
+		sent: sent, options: o, stream: stream, receipts: make(chan *pb.EditReceipt), git: jobGit{seen: sent.GitFiles},
+		isSkipped: map[bundle.Skipped]bool{}, refusals: map[string]*refusal{}, hasJobEnded: map[uint64]bool{}, marks: map[string]func(){},
 	}
 	f.view = &view{View: sent.NewView(), rules: s.rules, parsedRules: map[string]*tree.IgnoreRules{}, unlisted: map[string]bool{}}
 	f.monitor = newMonitor(f.view, o)
@@ -48,7 +48,9 @@ func (s *Session) Follow(stream io.ReadWriter, o FollowOptions) *Follower {
 	for _, skipped := range sent.LeftOut {
 		f.isSkipped[skipped] = true
 	}
-	if !o.Joins {
+	if o.Joins {
+		f.membership = joining
+	} else {
 		o.Journal.addEntry(journalEntry{IsComplete: true, Files: sent.Files, GitFiles: sent.GitFiles, KeptTimes: sent.KeptTimes})
 	}
 	return f

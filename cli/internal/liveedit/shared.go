@@ -11,6 +11,26 @@ import (
 	"github.com/weirbuild/weir/internal/tree"
 )
 
+// membership says how a follower knows which files the workspace has.
+type membership int
+
+const (
+	firstInWorkspace membership = iota // the workspace has this command's upload
+	joining                            // it has another command's files, and the follower has yet to read their list
+	joined                             // the follower has read that list, which is the journal's first entry
+)
+
+// takeMark holds one of the journal's marks until Close.
+func (f *Follower) takeMark(ctx context.Context, name string) error {
+	release, err := f.options.Journal.holdMark(ctx, name)
+	if err == nil {
+		f.marks[name] = release
+	}
+	return err
+}
+
+func (f *Follower) holdsMark(name string) bool { return f.marks[name] != nil }
+
 // beginTurn takes this follower's mutex and the lock that all followers of the workspace share. It
 // then reads from the journal what the other followers have sent.
 func (f *Follower) beginTurn(ctx context.Context) (endTurn func()) {
@@ -30,19 +50,17 @@ func (f *Follower) Join(ctx context.Context) error {
 	if err := ctx.Err(); err != nil {
 		return err
 	}
-	if !f.knowsWorkspace {
+	if f.membership != joined {
 		return errors.New("weir has no record of the files there: end that job, or check the disk of your cache directory")
 	}
 	if os.Getenv("GIT_INDEX_FILE") != "" {
-		endHook, err := f.options.Journal.holdMark(ctx, hookMark)
-		if err != nil {
+		if err := f.takeMark(ctx, hookMark); err != nil {
 			return err
 		}
-		f.endHook = endHook
 	}
 	err := f.deliverWithRetries(ctx, true)
 	for _, r := range f.refusals {
-		r.isTold = r.isTold || r.isLeftover // the commands that were there before mention it
+		r.isTold = r.isTold || r.kind == leftoverDir // the commands that were there before mention it
 	}
 	f.reportRefusals(ctx)
 	return err
@@ -55,7 +73,7 @@ func (f *Follower) catchUp() {
 		// This entry lists all files in the workspace. Forget this follower's own upload, which the
 		// worker never received.
 		if entry.IsComplete {
-			f.knowsWorkspace = true
+			f.membership = joined
 			f.noteKept(entry.KeptTimes)
 			markAbsent(files, f.sent.Files)
 			markAbsent(gitFiles, f.sent.GitFiles)
@@ -77,8 +95,8 @@ func (f *Follower) catchUp() {
 	if len(gitFiles) > 0 {
 		changes := slices.Collect(maps.Values(gitFiles))
 		f.sent.GitFiles = tree.Patch(f.sent.GitFiles, changes)
-		f.seenGit = tree.Patch(f.seenGit, changes)
-		f.mayHaveOtherGit = true
+		f.git.seen = tree.Patch(f.git.seen, changes)
+		f.git.noteDoubt()
 	}
 }
 
