@@ -178,17 +178,6 @@ func (f *Follower) deliverEdits(ctx context.Context, isThorough bool) {
 	f.reportRefusals(ctx)
 }
 
-// reportRefusals names the files that the worker has left alone, unless the user has been told.
-func (f *Follower) reportRefusals(ctx context.Context) {
-	untold := f.listRefused(func(r *refusal) bool { return !r.isTold })
-	for _, s := range untold {
-		f.refusals[s.Name].isTold = true
-	}
-	if len(untold) > 0 && ctx.Err() == nil {
-		f.options.Refused(untold)
-	}
-}
-
 func (f *Follower) deliverOnce(ctx context.Context, isThorough bool) error {
 	if err := f.announceInclusion(ctx); err != nil {
 		return err
@@ -215,40 +204,6 @@ func (f *Follower) deliverOnce(ctx context.Context, isThorough bool) error {
 	f.view.SeenAt = startedAt
 	f.forgetEndedInclusions()
 	return nil
-}
-
-// listRetried returns the refused edits and deletions to send again, up to maxRetriedBytes. The
-// command may have removed the conflict by now.
-func (f *Follower) listRetried() (names []string) {
-	var bytes int64
-	for _, name := range slices.Sorted(maps.Keys(f.refusals)) {
-		cost := int64(upload.EntryCost)
-		if file := tree.Find(f.view.Files, name); file != nil {
-			cost += file.Size
-		}
-		if !tree.IsInGit(name) && !f.view.unlisted[name] && bytes+cost <= maxRetriedBytes {
-			bytes += cost
-			names = append(names, name)
-		}
-	}
-	return names
-}
-
-// listRefused returns the edits that the worker has refused and that isWanted accepts, each with
-// the reason.
-func (f *Follower) listRefused(isWanted func(*refusal) bool) (refused []bundle.Skipped) {
-	retried := f.listRetried()
-	for _, name := range slices.Sorted(maps.Keys(f.refusals)) {
-		r := f.refusals[name]
-		reason := r.reason
-		if _, isRetried := slices.BinarySearch(retried, name); !isRetried && upload.IsFileOrLink(tree.Find(f.view.Files, name)) {
-			reason += "; then save yours again"
-		}
-		if isWanted(r) {
-			refused = append(refused, bundle.Skipped{Name: name, Reason: reason})
-		}
-	}
-	return refused
 }
 
 // deliverFiles sends the changed files that hints point to. It scans the tree again if it found new
