@@ -15,7 +15,6 @@ import (
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/ui"
-	"github.com/weirbuild/weir/internal/chans"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/forward"
 	"github.com/weirbuild/weir/proto/jobkind"
@@ -64,12 +63,9 @@ func parseForwardedPorts(values []string) ([]forward.Port, error) {
 // portForwarder forwards connections from local ports into a job, through a relay process that it
 // keeps running in the job. A nil portForwarder does nothing.
 type portForwarder struct {
+	*forwardProgress
 	listeners *forward.Listeners
-	ready     chan struct{} // closed when the first relay has answered
-	hangup    chan struct{} // closed when the command has ended
-	ended     chan struct{} // closed when forwarding has stopped; nil until it has started
-	// err is valid once ended is closed. It says why forwarding stopped, and is nil if the job or
-	// the command simply ended.
+	// err says why forwarding has ended. It is nil if the job or the command simply ended.
 	err       error
 	leave     context.CancelFunc
 	hasWarned bool // the user was warned that the job shares the worker's network
@@ -86,7 +82,7 @@ func (o *Options) listenForForwards() (*portForwarder, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%w: choose another with --forward LOCAL:PORT", err)
 	}
-	return &portForwarder{listeners: listeners, ready: make(chan struct{}), hangup: make(chan struct{})}, nil
+	return &portForwarder{listeners: listeners, forwardProgress: newForwardProgress()}, nil
 }
 
 // startWithCommand sets up local to start forwarding when the remote process starts. If forwarding
@@ -98,15 +94,15 @@ func (f *portForwarder) startWithCommand(ctx context.Context, cl *client.Client,
 	// Do not warn about a shared network here. The worker does so before the command starts, when
 	// the warning cannot disturb a prompt.
 	f.hasWarned = true
-	started, starting, notice := make(chan struct{}), local.Starting, local.Notice
+	starting, notice := local.Starting, local.Notice
 	local.Starting = func(checkout string) {
 		starting(checkout)
-		close(started)
+		f.advanceTo(forwardConnecting)
 	}
+	f.advanceTo(forwardAwaitingCommand)
 	f.runInBackground(ctx, func(ctx context.Context) error {
-		select {
-		case <-started:
-		case <-f.hangup:
+		<-f.whenPast(forwardAwaitingCommand)
+		if f.isIn(forwardStopping) {
 			return nil
 		}
 		err := f.keepRelayRunning(ctx, cl, job, notice)
@@ -123,17 +119,19 @@ func (f *portForwarder) startInRunningJob(ctx context.Context, cl *client.Client
 	if f == nil {
 		return nil
 	}
+	f.advanceTo(forwardConnecting)
 	f.runInBackground(ctx, func(ctx context.Context) error {
 		err := f.keepRelayRunning(ctx, cl, job, notice)
-		if err != nil && chans.IsClosed(f.ready) {
+		if err != nil && f.isIn(forwardRelaying) {
 			notice("no port is forwarded: " + cmdenv.ErrorMessage(err))
 		}
 		return err
 	})
 	select {
-	case <-f.ready:
-		return nil
-	case <-f.ended:
+	case <-f.whenPast(forwardConnecting):
+		if !f.isIn(forwardEnded) {
+			return nil
+		}
 		return cmp.Or(f.err, fmt.Errorf("job %d has ended", job))
 	case <-interrupt:
 		return cmdenv.ErrInterrupted
@@ -160,7 +158,7 @@ func ForwardWithoutCommand(ctx context.Context, e *cmdenv.Env, cl *client.Client
 	select {
 	case <-interrupt:
 		return a.endAttachment(nil, cmdenv.ErrInterrupted)
-	case <-f.ended:
+	case <-f.whenPast(forwardStopping):
 	}
 	if err := a.endAttachment(&pb.Outcome{Kind: pb.OutcomeKind_OUTCOME_SUCCEEDED}, nil); err != nil || f.err == nil {
 		return err
@@ -172,9 +170,9 @@ func ForwardWithoutCommand(ctx context.Context, e *cmdenv.Env, cl *client.Client
 // stopForwarding can still tell the worker to end the relay.
 func (f *portForwarder) runInBackground(ctx context.Context, run func(context.Context) error) {
 	ctx, f.leave = context.WithCancel(context.WithoutCancel(ctx))
-	f.ended = make(chan struct{})
 	go func() { // stopForwarding waits for this goroutine
-		defer close(f.ended)
+		defer f.advanceTo(forwardEnded)
+		defer f.leave()
 		defer f.listeners.Close()
 		f.err = run(ctx)
 	}()
@@ -182,17 +180,21 @@ func (f *portForwarder) runInBackground(ctx context.Context, run func(context.Co
 
 // stopForwarding ends the relay and closes the local ports. It is safe to call more than once.
 func (f *portForwarder) stopForwarding() {
-	if f == nil || chans.IsClosed(f.hangup) {
+	if f == nil {
 		return
 	}
-	close(f.hangup)
-	f.listeners.Close()
-	if f.ended != nil {
-		late := time.AfterFunc(relayHangupTimeout, f.leave)
-		<-f.ended
-		late.Stop()
-		f.leave()
+	if f.isIn(forwardListening) {
+		f.listeners.Close()
+		f.advanceTo(forwardEnded)
 	}
+	if f.isIn(forwardEnded) {
+		return
+	}
+	f.advanceTo(forwardStopping)
+	f.listeners.Close()
+	late := time.AfterFunc(relayHangupTimeout, f.leave)
+	defer late.Stop()
+	<-f.whenPast(forwardStopping)
 }
 
 // keepRelayRunning runs a relay in the job, and returns nil when the attempt or the command ends.
@@ -205,13 +207,13 @@ func (f *portForwarder) keepRelayRunning(ctx context.Context, cl *client.Client,
 		job, err := cl.Jobs().GetJob(ctx, &pb.GetJobRequest{Id: id})
 		attempts = cmp.Or(attempts, len(job.GetAttempts()))
 		switch {
-		case chans.IsClosed(f.hangup):
+		case f.isIn(forwardStopping):
 			return nil
 		case err != nil:
 			return err
 		case job.State != pb.JobState_JOB_STATE_RUNNING || job.CancelRequested || len(job.Attempts) != attempts:
 			return nil
-		case whyEnded != nil && (shortRelays >= maxShortRelays || !chans.IsClosed(f.ready)):
+		case whyEnded != nil && (shortRelays >= maxShortRelays || f.isIn(forwardConnecting)):
 			return whyEnded
 		}
 		begun := time.Now()
@@ -224,7 +226,7 @@ func (f *portForwarder) keepRelayRunning(ctx context.Context, cl *client.Client,
 		}
 		select {
 		case <-time.After(relayRestartDelay):
-		case <-f.hangup:
+		case <-f.whenPast(forwardRelaying):
 			return nil
 		}
 	}
@@ -236,11 +238,7 @@ func (f *portForwarder) runRelay(ctx context.Context, cl *client.Client, job *pb
 	input, toRelay := io.Pipe()
 	fromRelay, output := io.Pipe()
 	hangup, tunnelEnded := make(chan struct{}), make(chan struct{})
-	tunnel := forward.Tunnel{Listeners: f.listeners, Notice: notice, Ready: func() {
-		if !chans.IsClosed(f.ready) {
-			close(f.ready)
-		}
-	}}
+	tunnel := forward.Tunnel{Listeners: f.listeners, Notice: notice, Ready: func() { f.advanceTo(forwardRelaying) }}
 	var tunnelErr error
 	var helpers sync.WaitGroup
 	helpers.Go(func() {
@@ -249,7 +247,7 @@ func (f *portForwarder) runRelay(ctx context.Context, cl *client.Client, job *pb
 	})
 	helpers.Go(func() {
 		select {
-		case <-f.hangup:
+		case <-f.whenPast(forwardRelaying):
 		case <-tunnelEnded:
 		}
 		close(hangup)
