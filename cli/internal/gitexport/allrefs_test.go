@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/fstest"
 
 	"github.com/weirbuild/weir/cli/internal/gitexport"
 	"github.com/weirbuild/weir/cli/internal/upload"
@@ -33,9 +34,22 @@ type forge struct {
 	dir string
 }
 
+// forgeFiles is the result of forgeScript, which starts too many processes to run for each test.
+var forgeFiles fstest.MapFS
+
 func newForge(t *testing.T) forge {
 	f := forge{t, t.TempDir()}
-	f.runScript(f.dir, forgeScript)
+	if forgeFiles != nil {
+		testenv.Must(t, os.CopyFS(f.dir, forgeFiles))
+		return f
+	}
+	f.runScript(f.dir, forgeScript+"; git repack -adq; rm -r .git/logs")
+	forgeFiles = fstest.MapFS{}
+	for name := range uploadtest.ReadTree(t, f.dir) {
+		content, err := os.ReadFile(filepath.Join(f.dir, name))
+		testenv.Must(t, err)
+		forgeFiles[name] = &fstest.MapFile{Data: content}
+	}
 	return f
 }
 
@@ -84,7 +98,7 @@ func TestAllRefsGiveTheRunnersAnswers(t *testing.T) {
 	const shallow = "start; git fetch --no-tags --depth 1 origin" + merge + "; git checkout pull/1/merge"
 	store, f := uploadtest.NewStore(t), newForge(t)
 	hash := strings.TrimSpace(askGit(f.dir, "", "rev-parse", "release"))
-	for name, c := range map[string]struct{ script, diff string }{
+	for name, c := range uploadtest.SelectCases(t, map[string]struct{ script, diff string }{
 		"GitHub":                   {shallow, "HEAD..HEAD"},
 		"GitHub with all refs":     {"start; git fetch origin" + all + merge + "; git checkout pull/1/merge", "origin/release...HEAD"},
 		"base by its hash":         {shallow + "; git fetch --depth 1 origin $(base)", "FETCH_HEAD..HEAD"},
@@ -97,7 +111,7 @@ func TestAllRefsGiveTheRunnersAnswers(t *testing.T) {
 		"blobless":                 {"git clone --filter=blob:none -b fix $URL .", "origin/release...HEAD"},
 		"treeless":                 {"git clone --filter=tree:0 -b fix $URL .", "origin/release...HEAD"},
 		"sparse":                   {"git clone --filter=blob:none --sparse -b fix $URL .; git sparse-checkout set in", "origin/release...HEAD"},
-	} {
+	}, "GitHub with all refs") {
 		t.Run(name, func(t *testing.T) {
 			omitOlderFiles(t)
 			runner := forge{t, f.dir}.checkOut(c.script)
@@ -120,6 +134,7 @@ func TestAllRefsGiveTheRunnersAnswers(t *testing.T) {
 }
 
 func TestAllRefsRenewTheExportButKeepTheIdentity(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	store, f := uploadtest.NewStore(t), newForge(t)
 	runner := f.checkOut("git clone -b fix $URL .")
 	send := func(scope gitexport.Scope) (id, job string) {
@@ -145,6 +160,7 @@ func TestAllRefsRenewTheExportButKeepTheIdentity(t *testing.T) {
 }
 
 func TestShallowBaseStaysOutOfTheIdentity(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	for _, depth := range []string{"--depth 1", "--depth 2", "--single-branch"} {
 		store, f := uploadtest.NewStore(t), newForge(t)
 		runner := f.checkOut("git clone -b fix " + depth + " $URL .")
@@ -184,7 +200,7 @@ func TestWiderScopesSendNoStashAndNoWithdrawnFile(t *testing.T) {
 	store := uploadtest.NewStore(t)
 	runner := newForge(t).checkOut(`git clone -b fix $URL .; git checkout -b mine
 		echo secret >.env; commit added; rm .env; commit removed; git checkout fix; echo stashed >in/a; git stash`)
-	for _, scope := range []gitexport.Scope{pullRequestScope, {AllRefs: true, AllFiles: true}} {
+	for _, scope := range uploadtest.SelectFirst(t, []gitexport.Scope{pullRequestScope, {AllRefs: true, AllFiles: true}}) {
 		r, err := upload.Send(t.Context(), store, upload.Options{Dir: runner, WithGit: true, GitScope: scope})
 		testenv.Must(t, err)
 		objects := askGit(store.UnpackTree(t, r.Layers), "", "cat-file", "--batch-all-objects", "--batch")
@@ -197,7 +213,7 @@ func TestWiderScopesSendNoStashAndNoWithdrawnFile(t *testing.T) {
 func TestAllFilesAreSent(t *testing.T) {
 	omitOlderFiles(t)
 	store, f := uploadtest.NewStore(t), newForge(t)
-	for _, filter := range []string{"", "--filter=blob:none", "--filter=tree:0"} {
+	for _, filter := range uploadtest.SelectFirst(t, []string{"", "--filter=blob:none", "--filter=tree:0"}) {
 		runner := f.checkOut("git clone -b fix " + filter + " $URL .")
 		r, err := upload.Send(t.Context(), store, upload.Options{Dir: runner, WithGit: true, GitScope: gitexport.Scope{AllFiles: true}})
 		testenv.Must(t, err)
@@ -206,6 +222,7 @@ func TestAllFilesAreSent(t *testing.T) {
 }
 
 func TestAllRefsGiveWayToLimitsAndDamage(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	store, f := uploadtest.NewStore(t), newForge(t)
 	f.runScript(f.dir, "git checkout -q release; head -c 300000 /dev/urandom >large; commit large; git checkout -q main")
 	runner := f.checkOut("git clone -b fix $URL .")

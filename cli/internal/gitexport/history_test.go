@@ -42,13 +42,14 @@ func describeRandomHistory(random *rand.Rand, commits int) string {
 }
 
 func TestExportOfLongHistoryGivesGitsOwnAnswers(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	const commits = 80
 	most, withNames, withFiles := *gitexport.MaxCommits, *gitexport.MaxCommitsWithNames, *gitexport.MaxCommitsWithFiles
 	defer func() {
 		*gitexport.MaxCommits, *gitexport.MaxCommitsWithNames, *gitexport.MaxCommitsWithFiles = most, withNames, withFiles
 	}()
 	*gitexport.MaxCommits, *gitexport.MaxCommitsWithNames, *gitexport.MaxCommitsWithFiles = 5, 2, 2
-	store, rounds, shortened := uploadtest.NewStore(t), testenv.Shrink(t, 12, 3), 0
+	store, rounds, shortened := uploadtest.NewStore(t), 12, 0
 	for seed := range uint64(rounds) {
 		dir, random := t.TempDir(), rand.New(rand.NewPCG(seed, 0))
 		askGit(dir, "", "init", "--quiet", "--object-format="+[]string{"sha1", "sha1", "sha256"}[seed%3])
@@ -98,12 +99,13 @@ func TestExportIsMadeAgainAfterDamage(t *testing.T) {
 func newRepository(t *testing.T) string {
 	dir := t.TempDir()
 	askGit(dir, "", "init", "--quiet")
-	askGit(dir, describeRandomHistory(rand.New(rand.NewPCG(1, 0)), 9), "fast-import", "--quiet")
+	askGit(dir, describeRandomHistory(rand.New(rand.NewPCG(1, 0)), 9), "-c", "fastimport.unpackLimit=0", "fast-import", "--quiet")
 	askGit(dir, "", "checkout", "--quiet", "b9")
 	return dir
 }
 
 func TestExportHasOlderFilesWhileTheyAreSmall(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	store, dir := uploadtest.NewStore(t), newRepository(t)
 	export := func() string {
 		r, err := upload.Send(t.Context(), store, upload.Options{Dir: dir, WithGit: true})
@@ -190,7 +192,7 @@ func TestOptionalGitIsLeftOutIfItCannotBeSent(t *testing.T) {
 func TestExportOfPartialCloneFetchesNothing(t *testing.T) {
 	store, origin := uploadtest.NewStore(t), newRepository(t)
 	askGit(origin, "", "config", "uploadpack.allowFilter", "true")
-	for _, filter := range []string{"blob:none", "tree:0"} {
+	for _, filter := range uploadtest.SelectFirst(t, []string{"blob:none", "tree:0"}) {
 		dir := t.TempDir()
 		askGit(dir, "", "clone", "--quiet", "--filter="+filter, "file://"+filepath.ToSlash(origin), ".")
 		before := askGit(dir, "", "count-objects", "-v")
@@ -225,7 +227,7 @@ func TestExportFollowsWithdrawnFileThroughRenamesAndMerges(t *testing.T) {
 	const first, merge = commit + "from b9^0\n", "merge refs/heads/side\n"
 	toExample := first + describeWrite(`"k\303\251y"`, "secret") + commit + `D "k\303\251y"` + "\n" + describeWrite("example", "none")
 	sideRenames := first + describeWrite("a", "secret") + strings.Replace(side, "b9^0", "refs/heads/b9", 1) + "D a\n" + describeWrite("b", "none")
-	for name, c := range map[string]struct {
+	for name, c := range uploadtest.SelectCases(t, map[string]struct {
 		history, ignored string
 		isSent           bool
 	}{
@@ -237,7 +239,7 @@ func TestExportFollowsWithdrawnFileThroughRenamesAndMerges(t *testing.T) {
 		"renamed by the side":   {history: sideRenames + commit + merge + "D a\n" + describeWrite("b", "none"), isSent: true},
 		"replaced and ignored":  {history: toExample, ignored: "k*y"},
 		"only renamed":          {history: toExample, isSent: true},
-	} {
+	}, "renamed, then deleted") {
 		store, dir := uploadtest.NewStore(t), newRepository(t)
 		askGit(dir, c.history+commit, "fast-import", "--quiet") // the last commit makes the file an older one
 		testenv.Must(t, os.WriteFile(filepath.Join(dir, ".gitignore"), []byte(c.ignored), 0o644))

@@ -36,7 +36,7 @@ func TestRefsComeWithTheFilesThatFit(t *testing.T) {
 	store, f := uploadtest.NewStore(t), newForge(t)
 	f.runScript(f.dir, "git checkout -q stale; for i in 1 2; do head -c 200000 /dev/urandom >large; commit l$i; done; git checkout -q main")
 	runner := f.checkOut("git clone $URL .")
-	for name, c := range map[string]struct {
+	for name, c := range uploadtest.SelectCases(t, map[string]struct {
 		packed, pool    int64
 		hasOld, hasTips bool
 	}{
@@ -45,7 +45,7 @@ func TestRefsComeWithTheFilesThatFit(t *testing.T) {
 		"large tips":       {1e5, 1e6, false, false},
 		"pool for tips":    {1e6, 3e5, false, true},
 		"pool for neither": {1e6, 1e5, false, false},
-	} {
+	}, "large history") {
 		*gitexport.MaxRefFilesBytes = c.packed
 		for range 2 { // the second upload reuses the exports
 			job := sendRepository(t, store, upload.Options{Dir: runner, Place: name, GitScope: pullRequestScope, GitIsOptional: true,
@@ -63,6 +63,7 @@ func TestRefsComeWithTheFilesThatFit(t *testing.T) {
 }
 
 func TestRefFilesAreLimitedAsPacked(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	omitOlderFiles(t)
 	defer func(bytes int64) { *gitexport.MaxRefFilesBytes = bytes }(*gitexport.MaxRefFilesBytes)
 	*gitexport.MaxRefFilesBytes = 100_000
@@ -90,6 +91,7 @@ func TestTipsOfALongHistoryComeWithoutWithdrawnFiles(t *testing.T) {
 }
 
 func TestPartialCloneFetchesNothingForTips(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	store, f := uploadtest.NewStore(t), newForge(t)
 	for _, filter := range []string{"blob:none", "tree:0"} {
 		runner := f.checkOut("git clone --filter=" + filter + " -b fix $URL .; git checkout main; git branch -rd origin/stale")

@@ -9,9 +9,11 @@ import (
 	"github.com/weirbuild/weir/cli/internal/gitexport"
 	"github.com/weirbuild/weir/cli/internal/upload"
 	"github.com/weirbuild/weir/cli/internal/upload/uploadtest"
+	"github.com/weirbuild/weir/internal/testenv"
 )
 
 func TestOnlyPushedRefsAreAdded(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	store, f := uploadtest.NewStore(t), newForge(t)
 	desk := f.checkOut(`git clone $URL .; git branch shared origin/fix; git checkout -b mine; commit private
 		git tag -am 1 inner; git tag -am 2 outer inner; git notes add -m private v1; git symbolic-ref refs/alias refs/heads/mine
@@ -34,7 +36,7 @@ func TestKeptExportDropsStaleObjects(t *testing.T) {
 	const branch = "git checkout -b mine; commit private"
 	store, f := uploadtest.NewStore(t), newForge(t)
 	f.runScript(f.dir, "git checkout -qb other; commit private; git checkout -q main")
-	for name, c := range map[string]struct {
+	for name, c := range uploadtest.SelectCases(t, map[string]struct {
 		isCI  bool
 		steps []string
 	}{
@@ -49,7 +51,7 @@ func TestKeptExportDropsStaleObjects(t *testing.T) {
 		"message of a tag":    {false, []string{clone + "git tag -am private note", "git tag -d note"}},
 		"built branch":        {false, []string{clone + branch, "echo 1 >in/a; git stash; git checkout main", "git branch -D mine"}},
 		"SHA-256":             {false, []string{"git init -b main --object-format=sha256; mkdir in out; commit 1; " + branch, "git checkout main; git branch -D mine"}},
-	} {
+	}, "fetched branch") {
 		runner := t.TempDir()
 		for i, script := range append(c.steps, "true") {
 			f.runScript(runner, script)
@@ -63,6 +65,7 @@ func TestKeptExportDropsStaleObjects(t *testing.T) {
 }
 
 func TestKeptExportSendsOnlyTheChange(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	omitOlderFiles(t)
 	store, f := uploadtest.NewStore(t), newForge(t)
 	f.runScript(f.dir, "head -c 300000 /dev/urandom >large; commit large")

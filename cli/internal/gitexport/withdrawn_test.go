@@ -49,7 +49,7 @@ func TestExportHoldsBackFileOfParentOnlyIfAddedAndIgnored(t *testing.T) {
 	const pushed = "reset refs/remotes/origin/b9\nfrom refs/heads/b9\n"
 	const side = "commit refs/heads/side\ncommitter a <a@localhost> 2000000000 +0000\ndata 0\nfrom refs/heads/b9\n"
 	secret, remove := describeWrite(".env", "secret"), nextCommit+"D .env\n"
-	for name, c := range map[string]struct {
+	for name, c := range uploadtest.SelectCases(t, map[string]struct {
 		commits, ignored string
 		isHeldBack       bool
 	}{
@@ -66,7 +66,7 @@ func TestExportHoldsBackFileOfParentOnlyIfAddedAndIgnored(t *testing.T) {
 		"equal to an ignored file": {
 			commits: secret + describeWrite("example", "secret") + remove + nextCommit + describeWrite("example", "none"), ignored: ".env",
 		},
-	} {
+	}, "deleted", "deleted and ignored") {
 		t.Run(name, func(t *testing.T) {
 			store, dir := uploadtest.NewStore(t), newRepository(t)
 			importCommits(t, dir, c.commits)
@@ -94,12 +94,12 @@ func TestExportTakesNoFetchedCommitForUnpushed(t *testing.T) {
 	importCommits(t, origin, describeWrite("old.c", "old")+nextCommit+"D old.c\n"+nextCommit+nextCommit)
 	mustRunGit(t, origin, "", "config", "uploadpack.allowAnySHA1InWant", "true")
 	url, head := "file://"+filepath.ToSlash(origin), mustRunGit(t, origin, "", "rev-parse", "HEAD")
-	for name, fetches := range map[string][][]string{
+	for name, fetches := range uploadtest.SelectCases(t, map[string][][]string{
 		"by hash":               {{url, head}},
 		"without a name":        {{url}},
 		"from a directory":      {{origin, "b9:refs/pull/1/head"}},
 		"shallow, then another": {{"--depth=4", url, head}, {"--depth=1", url, "b1"}},
-	} {
+	}, "by hash") {
 		t.Run(name, func(t *testing.T) {
 			store, dir := uploadtest.NewStore(t), t.TempDir()
 			mustRunGit(t, dir, "", "init", "--quiet")
@@ -113,7 +113,7 @@ func TestExportTakesNoFetchedCommitForUnpushed(t *testing.T) {
 }
 
 func TestExportHoldsBackFileAfterFetchOfOwnCommits(t *testing.T) {
-	for name, prepare := range map[string]func(t *testing.T, dir string){
+	for name, prepare := range uploadtest.SelectCases(t, map[string]func(t *testing.T, dir string){
 		"a local branch": func(t *testing.T, dir string) { mustRunGit(t, dir, "", "fetch", ".", "b9") },
 		"its own path":   func(t *testing.T, dir string) { mustRunGit(t, dir, "", "fetch", filepath.Join(dir, ".git")) },
 		"a worktree": func(t *testing.T, dir string) {
@@ -125,7 +125,7 @@ func TestExportHoldsBackFileAfterFetchOfOwnCommits(t *testing.T) {
 			entry := strings.Repeat("1", 40) + "\t\tbranch 'gone' of https://example.invalid/a\n"
 			testenv.Must(t, os.WriteFile(filepath.Join(dir, ".git", "FETCH_HEAD"), []byte(entry), 0o644))
 		},
-	} {
+	}, "a local branch") {
 		t.Run(name, func(t *testing.T) {
 			store, dir := uploadtest.NewStore(t), newRepository(t)
 			importCommits(t, dir, describeWrite("key", "secret")+nextCommit+"D key\n"+nextCommit)
@@ -139,7 +139,7 @@ func TestExportHoldsBackFileAfterFetchOfOwnCommits(t *testing.T) {
 }
 
 func TestExportHasHeldBackFileAfterPush(t *testing.T) {
-	for _, remote := range []string{"origin", "fork"} {
+	for _, remote := range uploadtest.SelectFirst(t, []string{"origin", "fork"}) {
 		t.Run(remote, func(t *testing.T) {
 			store, dir, server := uploadtest.NewStore(t), newRepository(t), t.TempDir()
 			mustRunGit(t, server, "", "init", "--quiet", "--bare")

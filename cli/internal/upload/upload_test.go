@@ -17,7 +17,7 @@ import (
 
 func TestLayersAddUpToTheTree(t *testing.T) {
 	store, dir, random := uploadtest.NewStore(t), t.TempDir(), rand.New(rand.NewPCG(1, 2))
-	steps := testenv.Shrink(t, 80, 20)
+	steps := testenv.Shrink(t, 80, 14)
 	for step := range steps {
 		for range 1 + random.IntN(2) {
 			name := filepath.Join(dir, fmt.Sprint("d", random.IntN(8)), []string{"", "a", "a/b", "a.txt", "c"}[random.IntN(5)])
@@ -63,10 +63,11 @@ func TestUploadIsAsLargeAsTheChange(t *testing.T) {
 		_, _ = random.Read(content)
 		testenv.Must(t, os.WriteFile(filepath.Join(dir, fmt.Sprint(i)), content, 0o644))
 	}
-	for i := range 200 {
+	for i := range testenv.Shrink(t, 199, 20) {
 		write(i)
 	}
-	for step := range 25 {
+	write(199)
+	for step := range testenv.Shrink(t, 25, 4) {
 		write(step)
 		testenv.Must(t, os.Chtimes(filepath.Join(dir, "199"), time.Time{}, time.Unix(int64(step), 0)))
 		store.Sent = 0

@@ -52,7 +52,7 @@ func writeBackScript(t *testing.T, r *upload.Result, script, removed string) *Ap
 }
 
 func TestWriteBackHoldsFilesThatGitStopsIgnoring(t *testing.T) {
-	for name, c := range map[string]struct{ before, written, removed, held string }{
+	for name, c := range uploadtest.SelectCases(t, map[string]struct{ before, written, removed, held string }{
 		"edited rules":          {before: "echo key >.gitignore", written: "echo other >.gitignore"},
 		"removed rules":         {before: "echo key >a/.gitignore", removed: "a/.gitignore"},
 		"an exception":          {before: "echo key >.gitignore", written: "mkdir a; echo '!key' >a/.gitignore"},
@@ -61,7 +61,7 @@ func TestWriteBackHoldsFilesThatGitStopsIgnoring(t *testing.T) {
 		"core.excludesFile":     {before: "echo key >rules; git config core.excludesFile rules", written: "touch rules"},
 		"in a submodule":        {before: "git init -q a; echo key >a/.gitignore", removed: "a/.gitignore"},
 		"an ignored repository": {before: "git init -q a; git -C a add key; echo a >.gitignore", removed: ".gitignore", held: "a"},
-	} {
+	}, "edited rules") {
 		t.Run(name, func(t *testing.T) {
 			store, dir := uploadtest.NewStore(t), t.TempDir()
 			send := func(dir string, include ...string) *upload.Result {

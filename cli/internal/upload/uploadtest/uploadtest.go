@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -37,6 +38,7 @@ func NewStore(t *testing.T) *MemoryStore {
 		t.Setenv(name, cache)
 	}
 	t.Setenv("GIT_CONFIG_GLOBAL", os.DevNull)
+	t.Setenv("GIT_TEMPLATE_DIR", "") // copying the sample hooks takes time
 	return &MemoryStore{Readers: map[string]*bundle.Reader{}}
 }
 
@@ -71,18 +73,22 @@ func (s *MemoryStore) UnpackTree(t *testing.T, spec *pb.UploadLayers) string {
 	upload, err := layers.Open(t.Context(), spec, readers, bundle.Limits{})
 	testenv.Must(t, err)
 	dir := t.TempDir()
-	for i := range upload.Files {
-		f := &upload.Files[i]
-		name := filepath.Join(dir, f.Name)
+	for _, f := range upload.Files {
 		if f.Type == tree.Directory {
-			testenv.Must(t, os.Mkdir(name, 0o755))
-			continue
+			testenv.Must(t, os.Mkdir(filepath.Join(dir, f.Name), 0o755))
 		}
-		file, _, err := readers[f.Layer].OpenFile(t.Context(), f.Name)
-		testenv.Must(t, err)
-		content, err := io.ReadAll(file)
-		f.Digest = sha256.Sum256(content)
-		testenv.Must(t, errors.Join(err, file.Close(), os.WriteFile(name, content, 0o644), os.Chtimes(name, time.Time{}, time.Unix(0, f.Time))))
+	}
+	for layer, reader := range readers {
+		isWanted := func(name string) bool {
+			f := tree.Find(upload.Files, name)
+			return f != nil && int(f.Layer) == layer
+		}
+		testenv.Must(t, reader.ReadFiles(t.Context(), isWanted, func(e *bundle.Entry, file io.Reader) error {
+			f, name := tree.Find(upload.Files, e.Name), filepath.Join(dir, e.Name)
+			content, err := io.ReadAll(file)
+			f.Digest = sha256.Sum256(content)
+			return errors.Join(err, os.WriteFile(name, content, 0o644), os.Chtimes(name, time.Time{}, time.Unix(0, f.Time)))
+		}))
 	}
 	if layers.Digest(upload.Files) != spec.Tree {
 		t.Fatal("the layers do not add up to the tree's digest")
@@ -116,4 +122,23 @@ func WriteFiles(t *testing.T, dir, content string, names ...string) {
 		name = filepath.Join(dir, name)
 		testenv.Must(t, errors.Join(os.MkdirAll(filepath.Dir(name), 0o755), os.WriteFile(name, []byte(content), 0o644)))
 	}
+}
+
+// SelectCases returns the cases of a table, but under -short only those with the given names.
+func SelectCases[Case any](t *testing.T, cases map[string]Case, quick ...string) map[string]Case {
+	t.Helper()
+	for _, name := range quick {
+		if _, ok := cases[name]; !ok {
+			t.Fatalf("the table has no case %q", name)
+		}
+	}
+	if testenv.IsShrunk(t) {
+		maps.DeleteFunc(cases, func(name string, _ Case) bool { return !slices.Contains(quick, name) })
+	}
+	return cases
+}
+
+// SelectFirst returns the cases, but under -short only the first.
+func SelectFirst[Case any](t *testing.T, cases []Case) []Case {
+	return cases[:testenv.Shrink(t, len(cases), 1)]
 }
