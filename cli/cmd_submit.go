@@ -145,6 +145,7 @@ func (o *submitOptions) completeRequest(ctx context.Context, e *cmdenv.Env, cl *
 	if err := o.applyCacheBranch(ctx, e, cl, req); err != nil {
 		return err
 	}
+	o.files.SecretFiles = o.listSecretFiles(e)
 	if err := o.files.UploadSource(ctx, e, cl, req, o.requestKey != "" || o.ciStep != ""); err != nil {
 		return err
 	}

@@ -43,12 +43,14 @@ type FileOptions struct {
 	GitScope           gitexport.Scope
 	MayBorrow          bool // from the uploads of other machines; never with ForWorkspace
 	ReplacesDonors     bool // see upload.Options
+	SecretFiles        []SecretFile
 	ForWorkspace       bool
 	IsCheckout         bool                // see upload.Options
 	Checkout           *pb.Checkout        // set by UploadSource; nil outside a repository
 	sent               *writeback.Baseline // the result of the upload; nil if nothing was uploaded
 	pool               *pb.Pool            // the pool that the upload is for
 	ignored            []string            // what the upload has left out, until it is reported
+	exposed            []string            // the names of SecretFiles in the upload
 }
 
 // CheckFlags refuses flags that contradict each other, and directories that cannot work.

@@ -273,6 +273,7 @@ func (o *FileOptions) announceUpload(e *cmdenv.Env, s *bundle.Selection) error {
 		o.ReportIgnored(e)
 	}
 	o.warnOfDeadLinks(e, s)
+	o.warnOfSecretFiles(e, s)
 	return nil
 }
 
