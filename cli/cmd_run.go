@@ -28,6 +28,7 @@ func newRun(e *cmdenv.Env) *cobra.Command {
 			"memory, cpu, include-git, " + strings.ReplaceAll(serviceFlags, " ", ", ") + " (see docs/files.md). " +
 			"An empty --image, --prepare, --label, --cache or --artifact switches off the file's value.",
 		Example: "  weir run -- make test\n" +
+			"  weir run --dry-run\n" +
 			"  weir run --image golang:1.26 --network private --cache /go/pkg/mod \\\n" +
 			"    --artifact bin/app -- go build -o bin/app .",
 		RunE: func(c *cobra.Command, args []string) error {
@@ -36,6 +37,9 @@ func newRun(e *cmdenv.Env) *cobra.Command {
 			}
 			o.files.PrefersGit = o.kindOptions.RunsCommand() && !c.Flags().Changed("include-git")
 			o.files.IsCheckout = o.ci != "none"
+			if o.dryRun && len(args) == 0 && o.kindOptions.RunsCommand() {
+				args = []string{"true"} // every command gets the same upload
+			}
 			return runSubmit(c, e, o, args)
 		},
 	}
@@ -57,7 +61,7 @@ func (o *submitOptions) useWorkingTree(e *cmdenv.Env, f *pflag.FlagSet) error {
 		return err
 	}
 	o.pool = cmp.Or(o.pool, os.Getenv(poolEnv), project.options.pool)
-	if o.pool == "" {
+	if o.pool == "" && !o.dryRun {
 		return cmdenv.UsageError("no pool: give --pool, set %s, or write \"pool: NAME\" into %s", poolEnv, filepath.Join(tree.Top, treesync.ProjectFile))
 	}
 	if dir := project.options.files.Download.Dir; dir != "" && !f.Changed("download") {

@@ -202,7 +202,7 @@ func runSubmit(c *cobra.Command, e *cmdenv.Env, o submitOptions, argv []string) 
 	if _, err := e.OutputPrinter(); err != nil {
 		return err
 	}
-	if e.Output != "text" && !o.detach {
+	if e.Output != "text" && !o.detach && !o.dryRun {
 		return cmdenv.UsageError("-o %s: want --detach; without it, the output is the build's log", e.Output)
 	}
 	// Flags end at the first word that is no flag. A later -- then stays in argv.
@@ -220,7 +220,7 @@ func runSubmit(c *cobra.Command, e *cmdenv.Env, o submitOptions, argv []string) 
 	if err := o.files.CheckFlags(c.Flags(), o.detach); err != nil {
 		return err
 	}
-	if o.pool, err = choosePool(o.pool); err != nil {
+	if o.pool, err = choosePool(o.pool); err != nil && !o.dryRun {
 		return err
 	}
 	if err := o.chooseGitScope(c.Flags()); err != nil {
@@ -233,6 +233,10 @@ func runSubmit(c *cobra.Command, e *cmdenv.Env, o submitOptions, argv []string) 
 	if err := o.checkCacheBranch(c.Flags(), req.Spec); err != nil {
 		return err
 	}
+	o.files.MayBorrow = o.ci != "none"
+	if o.dryRun {
+		return o.showUploadPlan(c, e, req)
+	}
 	o.about.findAutomatic(c.Context(), c.Flags(), o.ci, o.files.Tree)
 	if err := o.files.ChooseDestination(o.detach); err != nil {
 		return err
@@ -240,7 +244,6 @@ func runSubmit(c *cobra.Command, e *cmdenv.Env, o submitOptions, argv []string) 
 	if err := e.UseCI(o.ci, o.detach); err != nil {
 		return err
 	}
-	o.files.MayBorrow = o.ci != "none"
 	isWatched := e.WantsProgress() && cmdenv.TerminalWidth(e.Stdout) > 0
 	o.files.IsBrief = o.files.Tree != nil && !o.detach && isWatched
 	secrets, err := o.secrets.Read(e)

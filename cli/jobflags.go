@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/weirbuild/weir/cli/internal/attach"
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
@@ -39,6 +40,7 @@ type submitOptions struct {
 	wait         time.Duration
 	logLimit     int64
 	detach       bool
+	dryRun       bool
 	disconnect   bool
 	allowShell   bool
 	keepFailed   time.Duration
@@ -182,7 +184,11 @@ func (o *submitOptions) declareFlags(c *cobra.Command, e *cmdenv.Env, wanted fla
 		"format the log for a CI `system`, take --name, --ref and --link from it, and send all refs with .git: "+
 			"auto, github, gitlab, buildkite or none (see docs/ci.md)")
 	if wanted&inBuilds != 0 {
-		e.AddOutputFlag(c, &pb.SubmitReply{})
+		answers := []proto.Message{&pb.SubmitReply{}}
+		if wanted&inRun != 0 {
+			answers = append(answers, &pb.UploadPlan{})
+		}
+		e.AddOutputFlag(c, answers...)
 		t.adopt(inBuilds, c.Flags(), "output")
 	}
 
@@ -199,6 +205,7 @@ func (o *submitOptions) declareFileFlags(t *flagTable, ofKinds *pflag.FlagSet) {
 	t.declare(inExec).BoolVar(&o.live.IsAsked, "live", false, "send your edits to the command while it runs, as weir shell does")
 	t.declare(inAttached).BoolVar(&o.workspace.Fresh, "fresh", false, "start again with an empty workspace")
 	t.declare(inAttached).BoolVar(&o.workspace.NoWriteBack, "no-write-back", false, "leave your working tree as it is, whatever the command changes")
+	t.declare(inRun).BoolVar(&o.dryRun, "dry-run", false, "only show what the upload would send and withhold; -o json=v2 lists every file")
 	t.declare(inAll).StringArrayVar(&o.files.Includes, "include", nil,
 		"also upload the files that match this `pattern`, although git ignores them, such as .env; may be repeated")
 	t.adopt(inBuilds|jobKey, ofKinds, "include-git") // weir exec always sends .git

@@ -30,6 +30,7 @@ var ErrNoRepository = errors.New("it is not the top of a git repository")
 type Summary struct {
 	Identity   Identity
 	addedFiles addedFiles // the widest export.addedFiles, also after an error
+	Previews   []Preview  // only from DryRun, in the order of the repositories
 }
 
 // HasRefFiles reports whether refs have added files beyond those of the bases.
@@ -37,8 +38,14 @@ func (s Summary) HasRefFiles() bool { return s.addedFiles < filesOfBases }
 
 // Update exports the repositories of a tree into dir, and lists the exported files. report is
 // a layers.Report. If it is nil, the previous report stays, so that it need not be sent again.
-func Update(
+func Update(ctx context.Context, dir string, repositories []Repository, scope Scope, report []byte) (*bundle.Selection, Summary, error) {
+	return updateAll(ctx, dir, repositories, scope, report, (*export).updateExport)
+}
+
+// updateAll is Update with a function that updates each repository's export.
+func updateAll(
 	ctx context.Context, dir string, repositories []Repository, scope Scope, report []byte,
+	update func(*export, context.Context) (exportNote, error),
 ) (_ *bundle.Selection, summary Summary, err error) {
 	summary.addedFiles = filesOfBases
 	if len(repositories) == 0 || repositories[0].Prefix != "" {
@@ -67,7 +74,7 @@ func Update(
 				x.nested = append(x.nested, strings.TrimSuffix(below, "/"))
 			}
 		}
-		note, err := x.updateExport(ctx)
+		note, err := update(x, ctx)
 		summary.addedFiles = min(summary.addedFiles, x.addedFiles)
 		if err == nil {
 			err = x.saveRefMemory()
@@ -108,6 +115,8 @@ type export struct {
 	pinned string
 	refs   *refs
 	memory refMemory
+	plan   *Plan    // nil if the history has needed no update
+	env    []string // for git in the user's repository; see divertFetches
 	// addedFiles says what objectList.refFiles holds. It is filesOfBases if that is empty.
 	addedFiles addedFiles
 
@@ -137,7 +146,7 @@ func digestValues(values ...any) string {
 }
 
 func (x *export) runGit(ctx context.Context, input []string, args ...string) (string, error) {
-	return gitcmd.Run(ctx, x.from, input, args...)
+	return gitcmd.RunWithEnv(ctx, x.from, x.env, input, args...)
 }
 
 // updateExport brings the export up to date, and redoes only the parts that changed since the last

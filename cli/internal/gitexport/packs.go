@@ -24,16 +24,18 @@ const (
 	filesPerPack = 3 // the .pack, .idx and .promisor files
 )
 
-// listAllObjects returns the ids of a repository's objects. Asking for single objects instead would make git
+// listAllArgs make git list the ids of a repository's objects. Asking for single objects instead would make git
 // try to fetch those that are missing.
-func (x *export) listAllObjects(ctx context.Context, gitOptions ...string) ([]string, error) {
-	out, err := x.runGit(ctx, nil, append(gitOptions, "cat-file", "--buffer", "--batch-all-objects", "--unordered", "--batch-check=%(objectname)")...)
+var listAllArgs = []string{"cat-file", "--buffer", "--batch-all-objects", "--unordered", "--batch-check=%(objectname)"}
+
+func (x *export) listExportedObjects(ctx context.Context) ([]string, error) {
+	out, err := gitcmd.Run(ctx, x.from, nil, append([]string{"--git-dir=" + x.to}, listAllArgs...)...)
 	return strings.Fields(out), err
 }
 
 // addObjects adds one pack to the export, with those objects in needed that the export lacks.
 func (x *export) addObjects(ctx context.Context, needed []string) error {
-	exported, err := x.listAllObjects(ctx, "--git-dir="+x.to)
+	exported, err := x.listExportedObjects(ctx)
 	if err != nil {
 		return err
 	}
@@ -42,7 +44,7 @@ func (x *export) addObjects(ctx context.Context, needed []string) error {
 
 // updateObjects removes the export's stale objects, and adds the needed ones that it lacks.
 func (x *export) updateObjects(ctx context.Context, needed *objectList) error {
-	exported, err := x.listAllObjects(ctx, "--git-dir="+x.to)
+	exported, err := x.listExportedObjects(ctx)
 	if err != nil {
 		return err
 	}
@@ -83,6 +85,7 @@ func (x *export) writePack(ctx context.Context, input []string, maxBytes int64, 
 	if !x.scope.AllRefs { // Offsets are shorter, but they shift. The packs of two CI runners would then share few chunks.
 		write.Args = append(write.Args, "--delta-base-offset")
 	}
+	write.Env = append(write.Env, x.env...)
 	write.Stdin, write.Stderr = strings.NewReader(strings.Join(input, "\n")+"\n"), &writersMessage
 	read := gitcmd.New(ctx, x.from, "-c", "pack.writeReverseIndex=false", "--git-dir="+x.to, "index-pack", "--stdin")
 	read.Stdout, read.Stderr = &name, &readersMessage

@@ -56,7 +56,7 @@ func (x *export) runFetchingGit(ctx context.Context, input []string, args ...str
 		return
 	}
 	cmd := gitcmd.New(ctx, x.from, append([]string{"-c", "maintenance.auto=false"}, args...)...)
-	cmd.Env = append(cmd.Env, "GIT_TERMINAL_PROMPT=0")
+	cmd.Env = slices.Concat(cmd.Env, x.env, []string{"GIT_TERMINAL_PROMPT=0"})
 	cmd.Stdin = strings.NewReader(strings.Join(input, "\n") + "\n")
 	cmd.WaitDelay = time.Second
 	_ = cmd.Run()

@@ -97,8 +97,8 @@ func (x *export) listStaleObjects(ctx context.Context, exported, needed []string
 // selectCommitsAndTags returns the commits and tags among ids, if the user's repository has all of ids.
 func (x *export) selectCommitsAndTags(ctx context.Context, ids []string) (selected []string, hasAll bool) {
 	if x.promisor != "" {
-		present, err := x.listAllObjects(ctx)
-		if err != nil || len(subtractIDs(slices.Clone(ids), present)) > 0 {
+		present, err := x.runGit(ctx, nil, listAllArgs...)
+		if err != nil || len(subtractIDs(slices.Clone(ids), strings.Fields(present))) > 0 {
 			return nil, false
 		}
 	}

@@ -168,10 +168,7 @@ func (c *fileChanges) hasCreated(name string) bool {
 func (c *fileChanges) findIgnoredRemovals(ctx context.Context, dir string) map[string]bool {
 	quotedNames := map[string]string{}
 	for _, quoted := range slices.Concat(c.deleted, c.listOldNames()) {
-		name := quoted
-		if quoted[0] == '"' {
-			name, _ = strconv.Unquote(quoted) // Go knows all of git's escapes
-		}
+		name := unquoteName(quoted)
 		if !isBelowLink(dir, name) { // git refuses to answer for such a name
 			quotedNames[name] = quoted
 		}
@@ -197,6 +194,14 @@ func (c *fileChanges) findWithdrawn(isIgnored map[string]bool) map[string]bool {
 		}
 	}
 	return isWithdrawn
+}
+
+func unquoteName(quoted string) string {
+	if quoted[0] != '"' {
+		return quoted
+	}
+	name, _ := strconv.Unquote(quoted) // Go knows all of git's escapes
+	return name
 }
 
 func isBelowLink(top, name string) bool {

@@ -31,11 +31,11 @@ func (x *export) writeWithHistory(ctx context.Context, index []string, indexFile
 		x.fetchMissingObjects(ctx, h)
 	}
 	for {
-		plan, err := x.makePlan(ctx, h, index, indexFiles)
+		x.plan, err = x.makePlan(ctx, h, index, indexFiles)
 		if err != nil {
 			return err
 		}
-		if err := x.carryOut(ctx, plan); !errors.Is(err, errPackTooLarge) {
+		if err := x.carryOut(ctx, x.plan); !errors.Is(err, errPackTooLarge) {
 			return err
 		}
 		x.scope = x.scope.narrow(x.addedFiles)

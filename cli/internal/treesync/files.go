@@ -51,6 +51,7 @@ type FileOptions struct {
 	pool               *pb.Pool            // the pool that the upload is for
 	ignored            []string            // what the upload has left out, until it is reported
 	exposed            []string            // the names of SecretFiles in the upload
+	isDryRun           bool
 }
 
 // CheckFlags refuses flags that contradict each other, and directories that cannot work.

@@ -58,10 +58,12 @@ func (o *FileOptions) UploadSource(ctx context.Context, e *cmdenv.Env, cl *clien
 	err := cmdenv.RunTransfer(ctx, "the upload was interrupted; no job was submitted", func(ctx context.Context) error {
 		var describing sync.WaitGroup
 		defer describing.Wait()
-		describing.Go(func() { o.describeCheckout(ctx) })
+		if !o.isDryRun {
+			describing.Go(func() { o.describeCheckout(ctx) })
+		}
 		return o.sendSource(ctx, e, &layerStore{cl, req}, options, isKeyed)
 	})
-	if err == nil && len(o.sent.Grown) > 0 {
+	if err == nil && len(o.sent.Grown) > 0 && !o.isDryRun {
 		e.EndProgress()
 		e.PrintStatus("sent what keeps growing as it was at one moment: %s", ui.ListNames(o.sent.Grown))
 	}
@@ -124,6 +126,10 @@ func (o *FileOptions) sendSource(ctx context.Context, e *cmdenv.Env, store *laye
 	case gitPreferred:
 		warnOfMissingGit(e, why+"; --include-git waits for one that can take it")
 	}
+	if o.isDryRun { // one bundle has the same files as layers without .git
+		o.IncludeGit, o.PrefersGit = false, false
+		return o.uploadLayers(ctx, e, store, asks.Wait, options, isKeyed)
+	}
 	sent, err := upload.SendWhole(ctx, cl, req, o.Upload, o.IsCheckout, options)
 	if err != nil {
 		return err
@@ -156,6 +162,10 @@ func (o *FileOptions) warnOfIncompleteGit(e *cmdenv.Env, pool string) {
 // cluster's feature level, which the client then caches.
 func (o *FileOptions) askAboutPool(ctx context.Context, store *layerStore, needsLayers bool) *errgroup.Group {
 	var asks errgroup.Group
+	if store.cl == nil { // a dry run without a cluster
+		o.pool = &pb.Pool{TakesLayers: true, TakesDonors: true}
+		return &asks
+	}
 	asks.Go(func() (err error) {
 		o.pool, err = store.cl.Admin().GetPool(ctx, &pb.GetPoolRequest{Name: store.req.Pool})
 		return err
@@ -190,9 +200,9 @@ func (o *FileOptions) listIncludes() (patterns []string) {
 func (o *FileOptions) uploadLayers(
 	ctx context.Context, e *cmdenv.Env, store *layerStore, awaitPool func() error, how client.UploadOptions, isKeyed bool,
 ) error {
-	capability, err := e.LoadCapability()
-	if err != nil {
-		return err
+	var place string
+	if capability, err := e.LoadCapability(); err == nil { // only a dry run gets here without one
+		place = fmt.Sprintf("%s %s %s", store.req.Pool, store.req.Client, capability.Token().Hash())
 	}
 	awaitLimits := func() (bundle.Limits, error) {
 		if err := awaitPool(); err != nil {
@@ -207,7 +217,7 @@ func (o *FileOptions) uploadLayers(
 	req := store.req
 	mode := o.chooseUploadMode(req.Spec)
 	sent, err := upload.Send(ctx, store, upload.Options{
-		Dir: o.Upload, Place: fmt.Sprintf("%s %s %s", req.Pool, req.Client, capability.Token().Hash()), AwaitLimits: awaitLimits,
+		Dir: o.Upload, Place: place, IsDryRun: o.isDryRun, AwaitLimits: awaitLimits,
 		Include: how.Include, WithGit: mode != withoutGit, GitIsOptional: o.PrefersGit,
 		AsCommitted: o.ForWorkspace, EmptyDirs: o.ForWorkspace, WithReport: o.ForWorkspace,
 		NeedsStableID: isKeyed, ListsIgnored: !o.Quiet, IsCheckout: o.IsCheckout, GitScope: o.GitScope, FindChunks: findChunks,
@@ -264,6 +274,15 @@ func (o *FileOptions) announceUpload(e *cmdenv.Env, s *bundle.Selection) error {
 		return cmdenv.UsageError("the build cannot run in %q, because that directory is missing, "+
 			"empty or ignored by git: run it from %q", t.jobDir, filepath.Join(t.Top, path.Dir(t.jobDir)))
 	}
+	if !o.isDryRun { // its output says all that
+		o.printSelection(e, s)
+	}
+	o.warnOfDeadLinks(e, s)
+	o.warnOfSecretFiles(e, s)
+	return nil
+}
+
+func (o *FileOptions) printSelection(e *cmdenv.Env, s *bundle.Selection) {
 	if !o.Quiet {
 		o.printUploadSize(e, s)
 	}
@@ -272,9 +291,6 @@ func (o *FileOptions) announceUpload(e *cmdenv.Env, s *bundle.Selection) error {
 	if !o.IsBrief {
 		o.ReportIgnored(e)
 	}
-	o.warnOfDeadLinks(e, s)
-	o.warnOfSecretFiles(e, s)
-	return nil
 }
 
 func (o *FileOptions) printUploadSize(e *cmdenv.Env, s *bundle.Selection) {

@@ -21,6 +21,11 @@ const stateTimeout = 14 * 24 * time.Hour
 // holds. The other process may be suspended.
 var stateLockTimeout = 10 * time.Second
 
+const (
+	uploadsDir    = "uploads" // in weir's cache; it has the state directories
+	stateLockFile = "lock"
+)
+
 var isStateDir = owndir.Named(`[0-9a-f]{32}`)
 
 // ClaimStateDir locks and returns the cache directory that records which layers of the tree at top
@@ -35,11 +40,11 @@ func ClaimStateDir(ctx context.Context, top, place string) (dir string, release 
 }
 
 func lockStateDir(ctx context.Context, top, place string) (dir string, unlock func(), err error) {
-	all, err := MakeCacheDir(ctx, "uploads", top)
+	all, err := MakeCacheDir(ctx, uploadsDir, top)
 	if err != nil {
 		return "", nil, err
 	}
-	dir = filepath.Join(all, fmt.Sprintf("%.16x", sha256.Sum256([]byte(top+"\x00"+place))))
+	dir = filepath.Join(all, nameStateDir(top, place))
 	if os.Mkdir(dir, 0o700) == nil {
 		RemoveExpired(all, isStateDir, stateTimeout)
 	}
@@ -50,10 +55,18 @@ func lockStateDir(ctx context.Context, top, place string) (dir string, unlock fu
 		return "", nil, err
 	}
 	_ = probe.Close() // nothing was written
+	unlock, err = lockState(ctx, dir)
+	return dir, unlock, err
+}
+
+func nameStateDir(top, place string) string {
+	return fmt.Sprintf("%.16x", sha256.Sum256([]byte(top+"\x00"+place)))
+}
+
+func lockState(ctx context.Context, dir string) (unlock func(), err error) {
 	ctx, cancel := context.WithTimeout(ctx, stateLockTimeout)
 	defer cancel()
-	unlock, err = fsutil.Lock(ctx, filepath.Join(dir, "lock"), fsutil.Exclusive, func() error { return nil })
-	return dir, unlock, err
+	return fsutil.Lock(ctx, filepath.Join(dir, stateLockFile), fsutil.Exclusive, func() error { return nil })
 }
 
 // MakeCacheDir creates a directory in weir's part of the user's cache. It fails if the cache is

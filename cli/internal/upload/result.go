@@ -23,6 +23,7 @@ type Result struct {
 	GitError error
 	// RefsError is why GitScope.AllRefs was given up.
 	RefsError error
+	Preview   *Preview // nil unless Options.IsDryRun
 
 	Dir          string
 	StartedAt    time.Time // the time just before the files were listed

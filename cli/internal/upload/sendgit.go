@@ -19,15 +19,19 @@ import (
 // tree's other files. What the job can do without is sent only after filesSent is closed.
 func (r *Result) sendGit(
 	ctx context.Context, store Store, stateDir string, files *bundle.Selection, filesSent <-chan struct{}, report []byte,
-) (*stack, gitexport.Identity, error) {
+) (*stack, gitexport.Summary, error) {
 	o := r.Options
+	export := gitexport.Update
+	if o.IsDryRun {
+		export = gitexport.DryRun
+	}
 	for scope := o.GitScope; ; {
 		dir := scope.FindDir(stateDir)
 		git := &stack{
 			store: store, dir: filepath.Join(dir, "export"), file: filepath.Join(dir, "git"), most: maxGitLayers, isGit: true, findChunks: o.FindChunks,
 			checkLimits: func() error { return o.checkLimits(files.Files(), files.Bytes) }, replacesDonors: o.ReplacesDonors,
 		}
-		exported, summary, err := gitexport.Update(ctx, git.dir, r.Repositories, scope, report)
+		exported, summary, err := export(ctx, git.dir, r.Repositories, scope, report)
 		hasRefFiles := summary.HasRefFiles()
 		if o.GitIsOptional || hasRefFiles {
 			git.store = &delayedStore{Store: store, after: filesSent}
@@ -41,14 +45,14 @@ func (r *Result) sendGit(
 		if err == nil {
 			err = git.sendChanges(ctx, exported.Entries)
 			if !isTooLarge(err) && !syserr.IsExhausted(err) {
-				return git, summary.Identity, err
+				return git, summary, err
 			}
 		}
 		if hasRefFiles && !isTooLarge(err) && ctx.Err() == nil {
 			_ = os.RemoveAll(git.dir) // It may have filled the disk. If it stays, the next export reports that.
 		}
 		if !scope.AllRefs || scope.AllFiles { // the user has asked for AllFiles
-			return git, summary.Identity, err
+			return git, summary, err
 		}
 		scope = scope.NarrowAfter(summary)
 		if !scope.AllRefs {

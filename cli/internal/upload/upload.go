@@ -70,6 +70,9 @@ type Options struct {
 	NeedsStableID bool
 	EmptyDirs     bool // send empty directories too
 	ListsIgnored  bool // list the ignored files in the Selection passed to Selected
+	// IsDryRun sets Result.Preview, and neither uses the store nor changes the cache or a repository. It
+	// cannot be combined with AsCommitted.
+	IsDryRun bool
 
 	Selected         func(*bundle.Selection) error // called before any file is read; may be nil
 	Packing, Sending func(bytes, total int64)      // progress callbacks; may be nil
@@ -77,6 +80,9 @@ type Options struct {
 
 // Send uploads the parts of a directory that the store does not have yet.
 func Send(ctx context.Context, store Store, o Options) (*Result, error) {
+	if o.IsDryRun {
+		store, o = o.disconnect()
+	}
 	r, err := sendWithRetries(ctx, store, o)
 	if o.mayBorrow() && (isEvicted(err) || client.Reason(err) == reason.Full) {
 		o.ReplacesDonors = true // Without donors, the upload takes less room, and is not evicted.
@@ -98,7 +104,11 @@ func sendWithRetries(ctx context.Context, store Store, o Options) (*Result, erro
 	if o.FindChunks != nil {
 		o.Place += " with donors" // see stack.savedHeader
 	}
-	stateDir, release, err := ClaimStateDir(ctx, o.Dir, o.Place)
+	claim := ClaimStateDir
+	if o.IsDryRun {
+		claim = copyStateDir
+	}
+	stateDir, release, err := claim(ctx, o.Dir, o.Place)
 	if err != nil {
 		return nil, fmt.Errorf("make a scratch directory: %w", err)
 	}
@@ -150,7 +160,7 @@ func (r *Result) sendOnce(ctx context.Context, store Store, o Options, stateDir 
 			return err
 		}
 	}
-	var gitID gitexport.Identity
+	var exported gitexport.Summary
 	sends, sendCtx := errgroup.WithContext(ctx)
 	filesSent := make(chan struct{})
 	sends.Go(func() error {
@@ -159,7 +169,7 @@ func (r *Result) sendOnce(ctx context.Context, store Store, o Options, stateDir 
 	})
 	if o.WithGit {
 		sends.Go(func() (err error) {
-			git, gitID, err = r.sendGit(sendCtx, store, stateDir, selection, filesSent, report)
+			git, exported, err = r.sendGit(sendCtx, store, stateDir, selection, filesSent, report)
 			hasLostDonor := o.mayBorrow() && isEvicted(err)
 			if o.GitIsOptional && sendCtx.Err() == nil && !hasLostDonor {
 				r.GitError = err
@@ -173,7 +183,10 @@ func (r *Result) sendOnce(ctx context.Context, store Store, o Options, stateDir 
 		return err
 	}
 	if r.GitError != nil {
-		o.WithGit, git = false, &stack{}
+		o.WithGit, git, exported = false, &stack{}, gitexport.Summary{}
+	}
+	if o.IsDryRun {
+		r.Preview = &Preview{Selection: selection, IsTracked: files.listTracked(ctx), Git: exported.Previews}
 	}
 	r.Files, r.Grown = files.files, files.grown
 	r.GitFiles, r.LeftOut = git.files, selection.Skipped
@@ -187,7 +200,7 @@ func (r *Result) sendOnce(ctx context.Context, store Store, o Options, stateDir 
 	// Use git's logical state for the id, because the same objects can be split into packs in
 	// different ways.
 	case o.NeedsStableID && o.WithGit:
-		r.identifyUpload(gitID, layers.Digest(files.files))
+		r.identifyUpload(exported.Identity, layers.Digest(files.files))
 	case o.NeedsStableID:
 		r.ID, err = files.digestWhole(ctx, selection)
 	default:

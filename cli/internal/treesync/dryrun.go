@@ -1,0 +1,78 @@
+package treesync
+
+import (
+	"context"
+	"errors"
+	"path"
+
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
+	"github.com/weirbuild/weir/cli/internal/gitexport"
+	"github.com/weirbuild/weir/cli/internal/ui"
+	"github.com/weirbuild/weir/cli/internal/upload"
+	"github.com/weirbuild/weir/proto/bundle"
+	"github.com/weirbuild/weir/proto/client"
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+const (
+	ignoredReason   = "git ignores it; --include sends it"
+	withdrawnReason = "unpushed commits have written and removed it, so it may be a secret"
+)
+
+// PlanUpload returns what UploadSource would send. It asks the cluster only about the pool. If cl is
+// nil or the cluster does not answer, it assumes a pool of this release without limits.
+func (o *FileOptions) PlanUpload(ctx context.Context, e *cmdenv.Env, cl *client.Client, req *pb.SubmitRequest) (*pb.UploadPlan, error) {
+	o.isDryRun = true
+	err := o.UploadSource(ctx, e, cl, req, false)
+	if _, isDown := errors.AsType[*client.UnavailableError](err); isDown && cl != nil {
+		e.PrintStatus("warning: the cluster does not answer, so the pool's limits are not checked")
+		return o.PlanUpload(ctx, e, nil, req)
+	}
+	if err != nil {
+		return nil, err
+	}
+	plan := &pb.UploadPlan{Directory: ui.DisplayName(o.sent.Dir), SecretFiles: displayNames("", o.exposed), LimitsChecked: cl != nil}
+	addPlannedFiles(plan, o.sent.Preview)
+	for i, preview := range o.sent.Preview.Git {
+		addPlannedRepository(plan, o.sent.Repositories[i].Prefix, preview)
+	}
+	for _, f := range o.sent.GitFiles {
+		plan.GitBytes += f.Size
+	}
+	return plan, nil
+}
+
+func addPlannedFiles(plan *pb.UploadPlan, p *upload.Preview) {
+	plan.Bytes = p.Selection.Bytes
+	for _, entry := range p.Selection.Entries {
+		if entry.Type != bundle.Dir {
+			plan.Files = append(plan.Files, &pb.PlannedFile{
+				Name: ui.DisplayName(entry.Name), Bytes: entry.Size, Untracked: !p.IsTracked[entry.Name], Link: ui.DisplayName(entry.Link),
+			})
+		}
+	}
+	for _, name := range p.Selection.Ignored {
+		plan.Withheld = append(plan.Withheld, &pb.WithheldFile{Name: ui.DisplayName(name), Reason: ignoredReason})
+	}
+	for _, s := range p.Selection.Skipped {
+		plan.Withheld = append(plan.Withheld, &pb.WithheldFile{Name: ui.DisplayName(s.Name), Reason: ui.Clean(s.Reason)})
+	}
+}
+
+func addPlannedRepository(plan *pb.UploadPlan, prefix string, p gitexport.Preview) {
+	plan.Repositories = append(plan.Repositories, &pb.PlannedRepository{
+		Directory: ui.DisplayName(path.Clean(prefix)), Head: p.Head, Refs: displayNames("", p.ListRefs()),
+		Commits: int64(p.Commits), Shallow: p.IsShallow, OlderFiles: p.HasOlderFiles,
+		EarlierObjects: int64(p.EarlierObjects), EarlierFiles: displayNames(prefix, p.EarlierFiles),
+	})
+	for _, name := range displayNames(prefix, p.Withheld) {
+		plan.Withheld = append(plan.Withheld, &pb.WithheldFile{Name: name, Reason: withdrawnReason, InHistory: true})
+	}
+}
+
+func displayNames(prefix string, names []string) (shown []string) {
+	for _, name := range names {
+		shown = append(shown, ui.DisplayName(prefix+name))
+	}
+	return shown
+}
