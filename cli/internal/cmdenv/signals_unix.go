@@ -23,9 +23,17 @@ func DieOfInterrupt(target interruptTarget) {
 }
 
 // AwaitPendingSignals waits until the signals that this process has received so far have reached
-// their channels. To know when, it sends itself SIGWINCH. That signal is harmless and has a higher
-// number, so both the kernel and Go deliver it after the others.
+// their channels.
 func AwaitPendingSignals() {
+	awaitOwnSignal() // the kernel has now given each earlier signal to a thread
+	if awaitSignalHandlers() {
+		awaitOwnSignal() // Go has now passed on what those threads got
+	}
+}
+
+// awaitOwnSignal sends this process SIGWINCH, and waits for it. That signal is harmless and has a high
+// number, so both the kernel and Go deliver it after the others that they have queued.
+func awaitOwnSignal() {
 	last := make(chan os.Signal, 1)
 	signal.Notify(last, syscall.SIGWINCH)
 	defer signal.Stop(last)
