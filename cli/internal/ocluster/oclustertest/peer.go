@@ -74,9 +74,22 @@ type Result struct {
 	Err        error
 }
 
-// StartBuild runs an OBuilder spec as OCurrent's plugin does: it submits the build again if the
-// connection breaks before the build has started.
+// Build is an OBuilder job of OCluster.
+type Build struct {
+	Pool, Spec, Hint string
+	Repository       string // may be empty
+	Commits          []string
+	Cancel           <-chan struct{} // cancels the build's ticket when it is closed; may be nil
+}
+
+// StartBuild is Submit for a build without a repository.
 func (p *Peer) StartBuild(pool, spec string) <-chan Result {
+	return p.Submit(Build{Pool: pool, Spec: spec, Hint: "hint"})
+}
+
+// Submit runs a build as OCurrent's plugin does: it submits the build again if the connection breaks
+// before the build has started.
+func (p *Peer) Submit(build Build) <-chan Result {
 	done := make(chan Result, 1)
 	p.running.Go(func() {
 		for {
@@ -85,7 +98,7 @@ func (p *Peer) StartBuild(pool, spec string) <-chan Result {
 				done <- Result{Err: err}
 				return
 			}
-			if r := p.runBuild(p.ctx, service, pool, spec); r.HasStarted || conn.Context().Err() == nil {
+			if r := p.runBuild(p.ctx, service, build); r.HasStarted || conn.Context().Err() == nil {
 				done <- r
 				return
 			}
@@ -100,15 +113,18 @@ func (p *Peer) HasOutput(spec string) bool {
 	return ok
 }
 
-func (p *Peer) runBuild(ctx context.Context, service *vat.Ref, pool, spec string) (r Result) {
+func (p *Peer) runBuild(ctx context.Context, service *vat.Ref, build Build) (r Result) {
 	ticket := service.Ask(schema.Submission, schema.Submit, vat.Payload{Data: 1, Pointers: 2, Fill: func(b capnp.Builder) {
-		b.SetText(0, pool)
+		b.SetText(0, build.Pool)
 		description := b.Struct(1, 1, 5)
 		description.SetUint16(0, schema.ActionObuilder)
-		description.Struct(0, 0, 1).SetText(0, spec)
-		description.SetText(1, "hint")
+		description.Struct(0, 0, 1).SetText(0, build.Spec)
+		description.SetText(1, build.Hint)
+		description.SetText(2, build.Repository)
+		description.SetTexts(3, build.Commits)
 	}})
 	defer ticket.Close()
+	defer cancelOnRequest(ctx, ticket.Ref(0), build.Cancel)()
 	job := ticket.Ref(0).Ask(schema.Ticket, schema.TicketJob, vat.Payload{})
 	defer job.Close()
 	if _, err := job.Wait(ctx); err != nil {
@@ -122,10 +138,27 @@ func (p *Peer) runBuild(ctx context.Context, service *vat.Ref, pool, spec string
 		offset := uint64(size)
 		from := vat.Payload{Data: 1, Fill: func(b capnp.Builder) { b.SetUint64(0, offset) }}
 		r.Err = job.Ref(0).Call(ctx, schema.Job, schema.JobLog, from, func(got *vat.Results) { r.Log += string(got.Content.Struct().Pointer(0).Bytes()) })
-		p.withOutput.Store(spec, nil)
+		p.withOutput.Store(build.Spec, nil)
 	}
 	if r.Err == nil {
 		_, r.Err = result.Wait(ctx)
 	}
 	return r
+}
+
+// cancelOnRequest cancels a ticket if requested is closed before stop is called.
+func cancelOnRequest(ctx context.Context, ticket *vat.Ref, requested <-chan struct{}) (stop func()) {
+	ended := make(chan struct{})
+	var watching sync.WaitGroup
+	watching.Go(func() {
+		select {
+		case <-requested:
+			_ = ticket.Call(ctx, schema.Ticket, schema.TicketCancel, vat.Payload{}, func(*vat.Results) {}) // the build may have ended
+		case <-ended:
+		}
+	})
+	return func() {
+		close(ended)
+		watching.Wait()
+	}
 }
