@@ -39,9 +39,14 @@ type disk struct {
 
 // makeDisk mounts a new file system at a new directory.
 func (w *world) makeDisk(dir string, mode os.FileMode) *disk {
+	return w.makeDiskOfSize(dir, mode, 4<<30)
+}
+
+func (w *world) makeDiskOfSize(dir string, mode os.FileMode, bytes int64) *disk {
 	d := &disk{dir: dir, image: filepath.Join(dir+"-image", "ext4")}
 	w.mountTmpfs(filepath.Dir(d.image))
-	w.runShell("mkfs.ext4 -q -m 0 '%s' 4g", d.image)
+	w.Must(syscall.Mount("", filepath.Dir(d.image), "", syscall.MS_REMOUNT, fmt.Sprint("size=", bytes)))
+	w.runShell("mkfs.ext4 -q -m 0 -T default '%s' %dk", d.image, bytes>>10)
 	w.mountDisk(d)
 	w.t.Cleanup(func() { d.unmount() })
 	w.Must(errors.Join(d.root.Chmod(mode), d.root.Sync()))

@@ -93,14 +93,18 @@ func (w *world) startGateway(name string) {
 	w.gateways.processes[name] = oclustertest.StartGateway(&w.Fixture, append(hostCommand(name), w.Binary), name, gatewayAddress(name))
 }
 
+func (w *world) startBalancedGateways() {
+	w.startGateway("g1")
+	w.startGateway("g2")
+	oclustertest.StartHAProxy(&w.Fixture, hostCommand("lb"), gatewayAddress("lb"), gatewayAddress("g1"), gatewayAddress("g2"))
+}
+
 // startGateways also starts clients that keep more builds submitted than the workers have slots.
 func (l *load) startGateways(running context.Context) {
 	g := &gateways{processes: map[string]*local.Process{}, starts: map[string][]time.Time{}}
 	l.gateways = g
 	l.runWeirUntilDone("pool create old --lease-ttl 2m --worker-cap old.cap")
-	l.startGateway("g1")
-	l.startGateway("g2")
-	oclustertest.StartHAProxy(&l.Fixture, hostCommand("lb"), gatewayAddress("lb"), gatewayAddress("g1"), gatewayAddress("g2"))
+	l.startBalancedGateways()
 	for i := range gatewayClients {
 		oclustertest.NewPeer(l.t, gatewayAddress("lb"), l.Path("old.cap")).StartWorker(fmt.Sprint("o", i), 2, g.runOnWorker)
 		client := oclustertest.NewPeer(l.t, gatewayAddress("lb"), l.Path("ci.cap"))

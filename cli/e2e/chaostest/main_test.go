@@ -25,7 +25,7 @@ var (
 	duration   = flag.Duration("for", 0, "inject faults for this `time`, whatever -faults says")
 	buildTo    = flag.String("build", "", "only build the programs, into this `directory`")
 	seed       = flag.Uint64("seed", 1, "decides the faults, their order and their length")
-	layout     = flag.String("sites", "3", "`nodes` in each site: 3 for one site, or three numbers such as 2+2+1; crowd; or gateways")
+	layout     = flag.String("sites", "3", "`nodes` in each site: 3 for one site, or three numbers such as 2+2+1; crowd; gateways; or soak")
 	only       = flag.String("only", "", "inject only faults whose names match this `regexp`")
 )
 
@@ -34,7 +34,7 @@ const programEnv = "WEIR_CHAOSTEST_PROGRAM"
 
 // isShortRun reports whether the run is too short to have every kind of fault.
 func isShortRun() bool {
-	return *faultCount < len(faults) && *duration == 0 && *only == "" && *buildTo == ""
+	return *faultCount < len(faults) && *duration == 0 && *only == "" && *buildTo == "" && !isSoak()
 }
 
 // hasMoreFaults reports whether the run includes moreFaults, and so needs loop disks, adjustable
@@ -112,6 +112,10 @@ func TestChaos(t *testing.T) {
 	testenv.Slow(t, "runs whole clusters as processes")
 	if os.Getenv(programEnv) == "" {
 		testenv.Missing(t, "root, and unshare of util-linux")
+	}
+	if isSoak() {
+		runSoak(t)
+		return
 	}
 	var first []fault
 	kinds, order := slices.Clone(faults), rand.New(rand.NewPCG(*seed, 0))

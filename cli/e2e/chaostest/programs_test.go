@@ -33,7 +33,7 @@ func buildPrograms(dir string) error {
 			return err
 		}
 		flags = []string{"-overlay", overlay}
-	} else if isAcrossSites() {
+	} else if isAcrossSites() && !isSoak() {
 		overlay, err := writeShortLogOverlay(dir)
 		if err != nil {
 			return err

@@ -45,6 +45,9 @@ func placeHosts(layout string) error {
 		placeGatewayHosts()
 		return nil
 	}
+	if layout == "soak" {
+		return placeSoakHosts()
+	}
 	counts := strings.Split(layout, "+")
 	nodes, workers = nil, nil
 	for i, text := range counts {

@@ -15,9 +15,11 @@ import (
 	"github.com/weirbuild/weir/internal/netsim"
 )
 
+// wanDelay is the delay each way.
+var wanDelay = 15 * time.Millisecond
+
 const (
-	wanDelay = 15 * time.Millisecond // each way
-	wanMTU   = 9000                  // large packets mean less work for the simulated WAN
+	wanMTU = 9000 // large packets mean less work for the simulated WAN
 	// maxQueueing is how long a packet may wait for a line with limited bandwidth. As on a router,
 	// packets that would wait longer are dropped.
 	maxQueueing = 200 * time.Millisecond

@@ -21,6 +21,7 @@ import (
 	"github.com/weirbuild/weir/internal/s3/s3test"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/workerd/dockertest"
 )
 
 // testTimeout is the longest that any expected event may take on a slow machine.
@@ -29,9 +30,10 @@ const testTimeout = 5 * time.Minute
 // The default hosts, which placeHosts replaces for other layouts. Clients run in the test's own
 // process.
 var (
-	nodes   = []string{"n1", "n2", "n3"}
-	workers = []string{"w1", "w2"}
-	address = map[string]string{"clients": "192.0.2.1", "n1": "192.0.2.11", "n2": "192.0.2.12", "n3": "192.0.2.13", "w1": "192.0.2.21", "w2": "192.0.2.22"}
+	nodes        = []string{"n1", "n2", "n3"}
+	workers      = []string{"w1", "w2"}
+	otherWorkers []string // those outside the pool p
+	address      = map[string]string{"clients": "192.0.2.1", "n1": "192.0.2.11", "n2": "192.0.2.12", "n3": "192.0.2.13", "w1": "192.0.2.21", "w2": "192.0.2.22"}
 )
 
 // world is a cluster and its workers.
@@ -45,10 +47,11 @@ type world struct {
 	nameServers   []*dialtest.NameServer
 	abandonedLogs []string // logs that a follower abandoned during an outage
 
-	wan           *wan      // nil if the layout has only one site
-	balancer      *balancer // nil unless isCrowded
-	gateways      *gateways // nil unless hasGateways
-	hasLargeState bool      // see padState
+	wan           *wan                 // nil if the layout has only one site
+	balancer      *balancer            // nil unless isCrowded
+	gateways      *gateways            // nil unless hasGateways
+	buildKit      *dockertest.BuildKit // nil unless isSoak
+	hasLargeState bool                 // see padState
 
 	// These fields are used only by moreFaults.
 	disks     map[string]*disk // each host's disk, by host name
@@ -76,7 +79,8 @@ type death struct {
 	powerCut bool
 }
 
-func startWorld(t *testing.T) *world {
+// prepareWorld makes the hosts and their network, and returns the configuration of a cluster on them.
+func prepareWorld(t *testing.T) (*world, local.Config) {
 	w := &world{Fixture: weirtest.Fixture{TB: t}, t: t, workers: map[string]*local.Process{}, direct: map[string]*client.Client{},
 		disks: map[string]*disk{}, clocks: map[string]*atomic.Int64{}, stopped: map[uint64]bool{}, forgotten: map[uint64]bool{},
 		flipped: map[string]bool{}, wipedOut: map[string]bool{}}
@@ -99,12 +103,25 @@ func startWorld(t *testing.T) *world {
 	if isAcrossSites() {
 		w.prepareSites(&c)
 	}
+	return w, c
+}
+
+func (w *world) startNodes(c local.Config) {
+	w.Fixture = weirtest.Start(w.t, c)
+	w.AdminClient = w.dial(testTimeout, w.Addresses()...)
+	for _, n := range w.Nodes {
+		w.direct[n.Name] = w.dial(testTimeout, n.Address)
+	}
+}
+
+func startWorld(t *testing.T) *world {
+	w, c := prepareWorld(t)
 	if isCrowded() {
 		c.AlsoHosts = []string{balancerHost}
 	}
 	if !hasMoreFaults() {
 		for _, n := range nodes {
-			w.mountTmpfs(filepath.Join(dir, n, "data"))
+			w.mountTmpfs(filepath.Join(c.Dir, n, "data"))
 		}
 		// Set a fixed budget. The default depends on the disk's size, and the test shrinks its
 		// tmpfs, which never happens to a real disk.
@@ -112,13 +129,9 @@ func startWorld(t *testing.T) *world {
 	} else {
 		w.prepareMoreFaults(&c)
 	}
-	w.Fixture = weirtest.Start(t, c)
+	w.startNodes(c)
 	if hasMoreFaults() {
 		w.startBucket()
-	}
-	w.AdminClient = w.dial(testTimeout, w.Addresses()...)
-	for _, n := range w.Nodes {
-		w.direct[n.Name] = w.dial(testTimeout, n.Address)
 	}
 	w.runWeirUntilDone("pool create p --attempts 10 --keep-jobs 1000000 --worker-cap worker.cap")
 	w.runWeirUntilDone("client add ci --rate 10 --file ci.cap")
@@ -162,7 +175,7 @@ func (w *world) makeNetwork() {
 	// ports are free.
 	w.Must(os.WriteFile("/proc/sys/net/ipv4/ip_nonlocal_bind", []byte("1"), 0))
 	w.runShell("ip link set lo up; ip link add lan type bridge; ip address add %s/24 dev lan; ip link set lan up", address["clients"])
-	for _, host := range slices.Concat(nodes, workers, gatewayHosts) {
+	for _, host := range slices.Concat(nodes, workers, gatewayHosts, otherWorkers) {
 		w.runShell(`ip netns add %[1]s; ip link add %[1]s type veth peer name eth0 netns %[1]s; ip link set %[1]s master lan up
 			ip -n %[1]s address add %[2]s/24 dev eth0; ip -n %[1]s link set eth0 up; ip -n %[1]s link set lo up`, host, address[host])
 	}
@@ -276,6 +289,10 @@ func (w *world) exitCode(p *local.Process) int {
 func (w *world) startNode(n *local.Node) { w.Must(w.StartNode(slices.Index(w.Nodes, n))) }
 
 func (w *world) startWorker(name string) {
+	if isSoak() {
+		w.startSoakWorker(name)
+		return
+	}
 	capFile := "worker.cap"
 	if isCrowded() && name == hiddenWorker {
 		capFile = "balanced.cap"

@@ -1,0 +1,216 @@
+//go:build linux
+
+package chaostest
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"sync"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/weirbuild/weir/cli/internal/local"
+	"github.com/weirbuild/weir/internal/retry"
+	"github.com/weirbuild/weir/proto/capability"
+	"github.com/weirbuild/weir/proto/client"
+	"github.com/weirbuild/weir/workerd/dockertest"
+)
+
+// The layout "soak" runs a steady, mixed load on small disks, with few faults. See docs/chaos.md.
+
+func isSoak() bool { return *layout == "soak" }
+
+const (
+	// fullSoak is the default duration. A shorter run does not fill its disks in its first third, so its curves are not judged.
+	fullSoak      = time.Hour
+	faultInterval = 2 * time.Minute // from one fault's repair to the next fault
+	soakLeaseTTL  = time.Minute
+
+	// These two share a machine and its disk. That worker builds the pull requests and the Dockerfiles.
+	sharedNode, sharedWorker = "n1", "w1"
+	// Only this worker is killed, and never sharedNode, so that the others' leaks can add up.
+	killedWorker = "w3"
+	narrowWorker = "w4" // in the pool p386
+
+	branchReserve = 4 << 30 // the free space below which a worker keeps no copies of branches
+)
+
+var specWorkers = []string{"w2", "w3"}
+
+// soakDiskBytes leaves each host a few hundred MiB above its reserve.
+var soakDiskBytes = map[string]int64{
+	sharedWorker: branchReserve + 900<<20, "n2": 600 << 20, "n3": 600 << 20, "w2": 700 << 20, "w3": 700 << 20, narrowWorker: 420 << 20,
+}
+
+func placeSoakHosts() error {
+	wanDelay = 50 * time.Millisecond
+	placeGatewayHosts()
+	siteOf["g1"], siteOf["g2"] = "a", "b"
+	otherWorkers = []string{narrowWorker}
+	address[narrowWorker], siteOf[narrowWorker] = "192.0.2.24", "c"
+	return placeHosts("1+1+1")
+}
+
+// soak is the cluster of a soak test, with its clients.
+type soak struct {
+	*world
+	ledger *ledger
+	ci     *client.Client
+
+	injecting sync.Mutex // held while a fault replaces processes
+}
+
+func runSoak(t *testing.T) {
+	s := startSoak(t)
+	running, stop := context.WithTimeout(interruptContext(), cmp.Or(*duration, fullSoak))
+	curves := newCurves(s)
+	var lanes sync.WaitGroup
+	defer func() { // also if a fault could not be repaired
+		stop()
+		lanes.Wait()
+		s.ledger.awaitCancelled()
+		s.ledger.logCounts()
+		curves.checkAll()
+	}()
+	lanes.Go(func() { repeatEvery(running, sampleInterval, func(int) { curves.takeSample() }) })
+	s.startLanes(running, &lanes)
+	s.injectFaults(running)
+}
+
+// repeatEvery calls run with 0, 1, 2 and so on, at most once in each interval, until ctx ends.
+func repeatEvery(ctx context.Context, interval time.Duration, run func(round int)) {
+	for round := 0; ctx.Err() == nil; round++ {
+		begun := time.Now()
+		run(round)
+		_ = retry.Sleep(ctx, interval-time.Since(begun)) // the loop notices the end
+	}
+}
+
+func startSoak(t *testing.T) *soak {
+	w, c := prepareWorld(t)
+	w.makeSoakDisks(c.Dir)
+	c.Flags = []string{"--snapshot-entries", "2000", "--log-budget", "256MiB", "--files-budget", "64MiB"}
+	w.startNodes(c)
+	s := &soak{world: w, ledger: newLedger(w)}
+	s.startOutside()
+	w.buildKit = dockertest.StartBuildKit(t, outsideAddress)
+	t.Setenv("PATH", w.buildKit.Bin+":"+os.Getenv("PATH"))
+	limits := fmt.Sprint(" --keep-for 20m --keep-files-for 5m --max-stored-per-client 16MiB --lease-ttl ", soakLeaseTTL)
+	w.runWeirUntilDone("pool create p --keep-jobs 1200 --worker-cap worker.cap" + limits)
+	w.runWeirUntilDone("pool create p386 --keep-jobs 50 --worker-cap narrow.cap" + limits)
+	w.runWeirUntilDone("client add ci --file ci.cap")
+	card, err := capability.Load(w.Path("ci.cap"))
+	w.Must(err)
+	s.ci, err = client.New(card, client.Options{RetryFor: testTimeout})
+	w.Must(err)
+	t.Cleanup(func() { s.ci.Close() })
+	for _, name := range slices.Concat(workers, otherWorkers) {
+		w.startWorker(name)
+	}
+	w.gateways = &gateways{processes: map[string]*local.Process{}}
+	w.startBalancedGateways()
+	w.waitUntilHealthy()
+	w.WaitForWorker("p386", narrowWorker)
+	return s
+}
+
+func (w *world) makeSoakDisks(dir string) {
+	for host, bytes := range soakDiskBytes {
+		w.Must(os.Mkdir(filepath.Join(dir, host), 0o755))
+		if slices.Contains(nodes, host) {
+			w.disks[host] = w.makeDiskOfSize(filepath.Join(dir, host, "data"), 0o700, bytes)
+		} else {
+			w.disks[host] = w.makeDiskOfSize(filepath.Join(dir, host, "disk"), 0o755, bytes)
+		}
+	}
+	onShared, data := filepath.Join(w.disks[sharedWorker].dir, "node"), filepath.Join(dir, sharedNode, "data")
+	w.Must(errors.Join(os.Mkdir(onShared, 0o700), os.MkdirAll(data, 0o700), syscall.Mount(onShared, data, "", syscall.MS_BIND, "")))
+	w.t.Cleanup(func() { w.Must(syscall.Unmount(data, syscall.MNT_DETACH)) })
+}
+
+// machineOf returns the host whose network a worker uses.
+func machineOf(worker string) string {
+	if worker == sharedWorker {
+		return sharedNode
+	}
+	return worker
+}
+
+func (w *world) startSoakWorker(name string) {
+	capFile := "worker.cap"
+	flags := []string{"--slots", "4", "--label", "host=" + name, "--metrics-listen", workerMetricsAddress,
+		"--state-dir", filepath.Join(w.disks[name].dir, "state"), "--registry-mirror", "docker.io=http://" + outsideAddress}
+	switch name {
+	case sharedWorker:
+		flags = append(flags, "--docker", "buildkit", "--buildkit-addr", w.buildKit.Addr, "--dockerfile-min-free", "0", "--allow-push", pushRepository)
+	case narrowWorker:
+		capFile = "narrow.cap"
+		flags = append(flags, "--allow-obuilder", "--platform", "linux/386")
+	default:
+		flags = append(flags, "--allow-obuilder")
+	}
+	w.workers[name] = w.StartHostWorker(hostCommand(machineOf(name)), name, w.Path(capFile), flags...)
+}
+
+func (s *soak) listFaults() []fault {
+	holdWithinLease := func() { <-time.After(soakLeaseTTL / 2) }
+	return []fault{
+		{"the leader fails", func(f injection) {
+			if f.leader.Name == sharedNode {
+				f.freezeProcess(f.leader.Process, holdWithinLease)
+			} else {
+				f.killNodes(f.leader)
+			}
+		}},
+		{"kill worker " + killedWorker, func(f injection) {
+			f.worker = killedWorker
+			s.ledger.loseWorkerDuring(f.killWorker)
+		}},
+		{"cut a worker off until its leases expire", func(f injection) { s.ledger.loseWorkerDuring(f.loseWorker) }},
+		{"a worker's line fails while a build is cancelled", func(f injection) {
+			var building sync.WaitGroup
+			defer building.Wait()
+			f.dropPackets(narrowWorker, both, func() {
+				b := s.ledger.addBuild("386", false)
+				building.Go(func() { s.runNarrowBuild(b) })
+				<-time.After(2 * time.Second) // Its grant is on the way.
+				close(b.cancelled)
+				holdWithinLease()
+			}, nodes...)
+		}},
+		{"a link between sites fails", func(f injection) {
+			defer f.wan.heal()
+			f.wan.cutLinks(bothWays(f.site, f.otherSite)...)
+			<-time.After(soakLeaseTTL * 3 / 2)
+		}},
+	}
+}
+
+func (s *soak) injectFaults(running context.Context) {
+	order := rand.New(rand.NewPCG(*seed, 0))
+	kinds := slices.DeleteFunc(s.listFaults(), func(f fault) bool { return !regexp.MustCompile(*only).MatchString(f.name) })
+	if len(kinds) == 0 {
+		s.t.Fatalf("no fault matches %q", *only)
+	}
+	for f := range faultSequence(nil, kinds, order) {
+		if retry.Sleep(running, faultInterval) != nil || s.shouldAbort() {
+			return
+		}
+		victims := s.newInjection(&verdict{}, order)
+		victims.worker = specWorkers[order.IntN(len(specWorkers))]
+		s.t.Logf("%s %s (%s)", time.Now().Format(time.TimeOnly), f.name, victims)
+		s.ledger.addCount("faults", 1)
+		s.injecting.Lock()
+		f.inject(victims)
+		s.waitUntilHealthy()
+		s.injecting.Unlock()
+	}
+}

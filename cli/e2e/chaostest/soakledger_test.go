@@ -1,0 +1,212 @@
+//go:build linux
+
+package chaostest
+
+import (
+	"fmt"
+	"maps"
+	"net"
+	"net/http"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/weirbuild/weir/internal/chans"
+)
+
+const (
+	// stopLimit is how long a cancelled build may go on. A worker that is cut off must first return.
+	stopLimit = soakLeaseTTL * 5 / 2
+	// buildTime is how long each build waits for the ledger's answer.
+	buildTime      = time.Second
+	brokenExitCode = 3
+	archiveBytes   = 16 << 10
+)
+
+// ledger is a soak's account outside weir. Builds report to it while they run, and clients when they have a result.
+type ledger struct {
+	w        *world
+	waiting  atomic.Int64 // builds that wait in serveRun
+	finished atomic.Int64 // builds that have run to their end
+
+	mu         sync.Mutex
+	builds     map[string]*soakBuild
+	counts     map[string]int
+	cached     map[cachedArchive]time.Time // since when a worker's download cache has had an archive
+	isInLoss   bool                        // a worker is dead or cut off for longer than its leases
+	lastLossAt time.Time                   // when the last such fault ended
+}
+
+type cachedArchive struct{ worker, archive string }
+
+// soakBuild is a build, and what its client must see.
+type soakBuild struct {
+	name, kind string
+	isBroken   bool
+	submitted  time.Time
+	cancelled  chan struct{}
+	runs       atomic.Int64
+
+	// The build's lane sets these before it submits the build.
+	archive    string // what it downloads; "": nothing
+	firstLines string // a part of its log
+	wantResult string // its last line, and its artifact
+}
+
+// soakResult is what a client has learned about a build.
+type soakResult struct {
+	failure string // "": it has succeeded
+	log     string
+	// isExcusable means that the manual allows this result if the build's worker was lost.
+	isExcusable bool
+}
+
+func newLedger(w *world) *ledger {
+	return &ledger{w: w, builds: map[string]*soakBuild{}, counts: map[string]int{}, cached: map[cachedArchive]time.Time{}}
+}
+
+func (l *ledger) addBuild(kind string, isBroken bool) *soakBuild {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	b := &soakBuild{name: fmt.Sprint(kind, "-", len(l.builds)), kind: kind, isBroken: isBroken, submitted: time.Now(), cancelled: make(chan struct{})}
+	l.builds[b.name] = b
+	return b
+}
+
+// finishScript returns the last commands of a build. They report to the ledger, and print and store what the shell
+// makes of words, which must be want.
+func (b *soakBuild) finishScript(words, want string) string {
+	b.wantResult = fmt.Sprintf("result of %s: %s\n", b.name, want)
+	code := 0
+	if b.isBroken {
+		code = brokenExitCode
+	}
+	return fmt.Sprintf("busybox wget -qO- %s/runs/%s && echo result of %[2]s: %s | tee out && exit %d", outsideURL, b.name, words, code)
+}
+
+func (l *ledger) addCount(what string, n int) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.counts[what] += n
+}
+
+func (l *ledger) loseWorkerDuring(fault func()) {
+	setLoss := func(isInLoss bool) {
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		l.isInLoss, l.lastLossAt = isInLoss, time.Now()
+	}
+	setLoss(true)
+	defer setLoss(false)
+	fault()
+}
+
+func (l *ledger) hasLostWorkerSince(at time.Time) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.isInLoss || l.lastLossAt.After(at)
+}
+
+// findCaller returns the build that has sent a request. The caller holds l.mu.
+func (l *ledger) findCaller(r *http.Request) (*soakBuild, cachedArchive) {
+	b := l.builds[r.PathValue("build")]
+	worker, _, _ := net.SplitHostPort(r.RemoteAddr) // the server has formatted it
+	return b, cachedArchive{worker, b.archive}
+}
+
+func (l *ledger) serveArchive(w http.ResponseWriter, r *http.Request) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	b, key := l.findCaller(r)
+	l.counts["downloads"]++
+	if since, ok := l.cached[key]; ok && since.Before(b.submitted) {
+		l.w.fail("the cache of worker %s has lost %s, which %s downloads again", key.worker, key.archive, b.name)
+	}
+	fmt.Fprintf(w, "%*s", archiveBytes, b.archive)
+}
+
+// serveRun never answers a cancelled build, so only weir can end it. Its connection closes when its process dies.
+func (l *ledger) serveRun(_ http.ResponseWriter, r *http.Request) {
+	l.waiting.Add(1)
+	defer l.waiting.Add(-1)
+	l.mu.Lock()
+	b, key := l.findCaller(r)
+	if _, ok := l.cached[key]; !ok {
+		l.cached[key] = time.Now()
+	}
+	l.mu.Unlock()
+	if b.runs.Add(1) > 1 {
+		l.addCount("repeated runs", 1)
+		if b.kind == deploymentKind || !l.hasLostWorkerSince(b.submitted) {
+			l.w.fail("%s runs again", b.name)
+		}
+	}
+	select {
+	case <-time.After(buildTime):
+		return
+	case <-b.cancelled:
+	}
+	select {
+	case <-r.Context().Done():
+		l.addCount("cancelled builds seen to stop", 1)
+	case <-time.After(stopLimit):
+		l.w.fail("%s still runs %v after it was cancelled", b.name, stopLimit)
+	}
+}
+
+func (l *ledger) awaitCancelled() {
+	for tick := time.Tick(100 * time.Millisecond); l.waiting.Load() > 0; {
+		<-tick
+	}
+}
+
+// findFault returns what is wrong with the result of a build that was not cancelled, or "".
+func (b *soakBuild) findFault(r soakResult) string {
+	_, rest, hasFirstLines := strings.Cut(r.log, b.firstLines)
+	_, end, hasResult := strings.Cut(rest, "\n"+b.wantResult)
+	switch {
+	case b.isBroken && r.failure == "":
+		return "is broken, but has succeeded"
+	case !b.isBroken && r.failure != "":
+		return "is sound, but has failed"
+	case !hasFirstLines || !hasResult:
+		return "lacks a part of its log"
+	case !b.isBroken && !strings.Contains(end, "Job succeeded\n"), b.isBroken && !strings.Contains(end, "Job failed"):
+		return "lacks the end of its log"
+	case b.runs.Load() == 0:
+		return "has a result, but has never run"
+	}
+	return ""
+}
+
+func (l *ledger) judgeResult(b *soakBuild, r soakResult) {
+	l.addCount("OBuilder steps from the cache", strings.Count(r.log, "---> using "))
+	l.addCount("OBuilder steps that ran", strings.Count(r.log, "---> saved as "))
+	switch fault := b.findFault(r); {
+	case fault == "" && b.isBroken:
+		l.finished.Add(1)
+		l.addCount(b.kind+": broken, and failed", 1)
+	case fault == "":
+		l.finished.Add(1)
+		l.addCount(b.kind+": succeeded", 1)
+	case chans.IsClosed(b.cancelled) && strings.Contains(strings.ToLower(r.failure), "cancel"):
+		l.addCount(b.kind+": cancelled", 1)
+	case r.isExcusable && l.hasLostWorkerSince(b.submitted):
+		l.addCount(b.kind+": result or log lost with its worker", 1)
+		l.w.t.Logf("as the manual allows, %s %s: %s", b.name, fault, r.failure)
+	default:
+		l.w.fail("%s %s %s: %s\n%s", time.Now().Format(time.TimeOnly), b.name, fault, r.failure, r.log[max(0, len(r.log)-600):])
+	}
+}
+
+func (l *ledger) logCounts() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	var table strings.Builder
+	for _, what := range slices.Sorted(maps.Keys(l.counts)) {
+		fmt.Fprintf(&table, "\n%7d %s", l.counts[what], what)
+	}
+	l.w.t.Log(table.String())
+}

@@ -1,0 +1,181 @@
+//go:build linux
+
+package chaostest
+
+import (
+	"context"
+	"crypto/rand"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/weirbuild/weir/cli/internal/ocluster/oclustertest"
+	"github.com/weirbuild/weir/cli/internal/weirtest"
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+const (
+	burstSize     = 200
+	compilers     = 4 // each package of a burst is built with each
+	burstInterval = 4 * time.Minute
+	brokenShare   = 13 // one build in so many is broken
+
+	compilerLogLines = 60_000 // makes the logs outgrow their budget
+	deploymentKind   = "deployment"
+)
+
+// compilerLog is what the shared first step of a spec prints.
+var compilerLog = sync.OnceValue(func() string {
+	var log strings.Builder
+	for i := range compilerLogLines {
+		fmt.Fprintf(&log, "\n%d", i+1)
+	}
+	return log.String()
+})
+
+func (s *soak) startLanes(running context.Context, lanes *sync.WaitGroup) {
+	var peers []*oclustertest.Peer
+	for range gatewayClients {
+		peers = append(peers, oclustertest.NewPeer(s.t, gatewayAddress("lb"), s.Path("ci.cap")))
+	}
+	source := s.pushChange(0)
+	lanes.Go(func() { repeatEvery(running, burstInterval, func(round int) { s.pushTwice(peers, round) }) })
+	startLane := func(kind string, interval time.Duration, run func(b *soakBuild, round int)) {
+		lanes.Go(func() {
+			repeatEvery(running, interval, func(round int) { run(s.ledger.addBuild(kind, round%brokenShare == 5), round) })
+		})
+	}
+	startLane("386", 15*time.Second, func(b *soakBuild, _ int) { s.runNarrowBuild(b) })
+	startLane("dockerfile", 30*time.Second, func(b *soakBuild, _ int) { s.runDockerfile(b, source) })
+	startLane("ci", 12*time.Second, s.runCIStep)
+	for _, worker := range workers {
+		startLane(deploymentKind, 20*time.Second, func(b *soakBuild, _ int) { s.runDeployment(b, worker) })
+	}
+}
+
+// pushTwice pushes a change, and another when some of its builds have ended. That cancels the rest.
+// The gateways' builds are later in the queue, so only a late push finds them running.
+func (s *soak) pushTwice(peers []*oclustertest.Peer, round int) {
+	var building sync.WaitGroup
+	defer building.Wait()
+	builds, ended := s.startBurst(&building, peers, 2*round+1)
+	for range []int{burstSize / 10, burstSize * 6 / 10}[round%2] {
+		<-ended
+	}
+	for _, b := range builds {
+		close(b.cancelled)
+		<-time.After(10 * time.Millisecond) // so that cancellations meet the grants for the slots that they free
+	}
+	s.startBurst(&building, peers, 2*round+2)
+}
+
+// startBurst submits half of a push's builds through the gateways, and half directly, since only those have artifacts.
+func (s *soak) startBurst(building *sync.WaitGroup, peers []*oclustertest.Peer, push int) (builds []*soakBuild, ended chan struct{}) {
+	source := s.pushChange(push)
+	ended = make(chan struct{}, burstSize)
+	for i := range burstSize {
+		number, compiler := i/compilers, fmt.Sprint("compiler-", i%compilers)
+		kind := []string{"gateway", "spec"}[number%2]
+		b := s.ledger.addBuild(kind, i%brokenShare == 5)
+		b.archive = fmt.Sprint("package-", 5*push+number)
+		const addSource = `(copy (src .) (dst /src/)) (run (shell "echo $(cat /src/main) $(cat /src/change) >/merged"))`
+		text := formatSpec(b, compiler, addSource, b.finishScript("$(cat /merged /package) $PLATFORM", fmt.Sprintf("%d %[1]d %s linux/amd64", push, b.archive)))
+		builds = append(builds, b)
+		building.Go(func() {
+			defer func() { ended <- struct{}{} }()
+			if kind == "gateway" {
+				s.runThroughGateway(b, peers[i%len(peers)], oclustertest.Build{Pool: "p", Spec: text, Hint: compiler, Repository: source.Url, Commits: source.Commits})
+				return
+			}
+			spec := newSpecJob(text)
+			spec.Git, spec.CacheHint = source, compiler
+			s.runDirectly(b, "p", spec, s.readArtifact)
+		})
+	}
+	return builds, ended
+}
+
+// formatSpec returns a spec that begins with steps that many builds share, and then downloads an archive into a cache.
+func formatSpec(b *soakBuild, compiler, sharedSteps, finish string) string {
+	b.firstLines = compilerLog()
+	download := fmt.Sprintf("cd /archives; [ -e %s ] || { wget -qO %s %s/archive/%[2]s && mv %[2]s %[1]s; }; cp %[1]s /package", b.archive, b.name, outsideURL)
+	return fmt.Sprintf(`((from base) (shell /bin/sh -c)
+		(run (shell "seq %d; head -c 4000000 /dev/zero >/%s")) %s
+		(run (cache (archives (target /archives))) (network host) (shell %q))
+		(run (network host) (shell "head -c 2000000 /dev/zero >/objects && %s")))`, compilerLogLines, compiler, sharedSteps, download, finish)
+}
+
+func newSpecJob(text string) *pb.JobSpec {
+	return &pb.JobSpec{Kind: &pb.JobSpec_Obuilder{Obuilder: &pb.ObuilderJob{Spec: text}}, Artifacts: []string{"out"}}
+}
+
+func (s *soak) runNarrowBuild(b *soakBuild) {
+	b.archive = "package-0"
+	text := formatSpec(b, "compiler-0", "", b.finishScript("$PLATFORM $(uname -m)", "linux/386 i686"))
+	s.runDirectly(b, "p386", newSpecJob(text), s.readArtifact)
+}
+
+func (s *soak) runDockerfile(b *soakBuild, source *pb.GitContext) {
+	job := &pb.DockerJob{
+		Dockerfile: &pb.DockerJob_Contents{Contents: "FROM base\nCOPY . /src/\nRUN " + b.finishScript("$(cat /src/main /src/change)", "00") + "\n"},
+		Push:       pushRepository + ":" + b.name,
+	}
+	spec := &pb.JobSpec{Kind: &pb.JobSpec_Docker{Docker: job}, Git: source}
+	s.runDirectly(b, "p", spec, func(ctx context.Context, _ uint64) (string, error) { return readPushedResult(ctx, job.Push) })
+}
+
+// runDeployment runs a job with a key. The kernel holds its lock for as long as any of its processes lives.
+func (s *soak) runDeployment(b *soakBuild, worker string) {
+	script := fmt.Sprintf("exec 9>%s; flock -n 9 || busybox wget -qO- %s/overlaps/%s; %s",
+		s.Path("account", "deploy"), outsideURL, b.name, b.finishScript("deployed", "deployed"))
+	spec := &pb.JobSpec{
+		Kind:   &pb.JobSpec_Command{Command: &pb.CommandJob{Argv: []string{"sh", "-c", script}}},
+		Labels: []*pb.Label{{Name: "host", Value: worker}}, Artifacts: []string{"out"},
+		Concurrency: &pb.Concurrency{Key: "deploy", Most: 1}, AtMostOnce: true, Urgent: true,
+	}
+	s.runDirectly(b, "p", spec, s.readArtifact)
+}
+
+// ciScript fails if the cache has the work of another branch than main or its own, which is $0.
+const ciScript = `mkdir -p build; echo "$0" >>build/writers; ! grep -vx -e refs/heads/main -e "$0" build/writers || exit 9
+yes "$0" | head -c 32000000 >build/objects; cp assets build; `
+
+// runCIStep does what a fresh runner does for a push to main, or for one of two pushes to a pull request.
+func (s *soak) runCIStep(b *soakBuild, round int) {
+	event, ref := "pull_request", fmt.Sprintf("refs/pull/%d/merge", round/2)
+	if round%5 == 0 {
+		event, ref = "push", "refs/heads/main"
+	}
+	runner := s.Path("runner")
+	checkout := filepath.Join(runner, "app")
+	s.Must(os.RemoveAll(runner))
+	weirtest.RunGit(s.t, s.Dir, "init", "--quiet", checkout)
+	weirtest.RunGit(s.t, checkout, "remote", "add", "origin", outsideURL+"/app")
+	assets := make([]byte, 512<<10)
+	rand.Read(assets)
+	s.Must(os.WriteFile(filepath.Join(checkout, "assets"), assets, 0o644))
+	commit := s.commitFile(checkout, "source", b.name)
+
+	ctx, cancel := context.WithTimeout(s.t.Context(), soakBuildTimeout)
+	defer cancel()
+	step := exec.CommandContext(ctx, s.Binary, "run", "--ci", "auto", "--cache-branch", "main", "--cache", "build", "--artifact", "out",
+		"--pool", "p", "--label", "host="+sharedWorker, "--", "sh", "-c", ciScript+b.finishScript("$(cat source)", b.name), ref)
+	step.Dir = checkout
+	step.Env = []string{"PATH=" + os.Getenv("PATH"), "HOME=" + runner, "WEIR_CAPABILITY=" + s.Path("ci.cap"),
+		"CI=true", "GITHUB_ACTIONS=true", "GITHUB_REPOSITORY=team/app", "GITHUB_SHA=" + commit, "GITHUB_EVENT_NAME=" + event, "GITHUB_REF=" + ref}
+	var messages strings.Builder
+	step.Stderr = &messages
+	log, err := step.Output()
+	result := soakResult{log: string(log)}
+	if err != nil {
+		result.failure = fmt.Sprint(err, ": ", messages.String())
+	} else {
+		out, err := os.ReadFile(filepath.Join(checkout, "out"))
+		s.checkStoredResult(b, string(out), err)
+	}
+	s.ledger.judgeResult(b, result)
+}
