@@ -27,7 +27,7 @@ PARALLEL  ?= -parallel $(shell echo $$((2 * $(PROCESSOR_COUNT))))
 LONGEST := ./cli/e2e/processtest ./cli/release/packages ./workerd/internal/kind/docker ./cli/e2e/streamtest ./cli/e2e/cachetest ./scheduler/clustertest ./raftnode ./scheduler/internal/leader ./proto/client ./scheduler/internal/buildlog \
   ./workerd/internal/source/git ./workerd/session ./cli/release ./cli/e2e/treetest ./cli/internal/web ./workerd/internal/kind/obuilder ./workerd/internal/container/fetch ./workerd/supervise
 
-.PHONY: help build install tag release platforms demo test test-slow test-deps race simulate chaos fuzz check lint fmt proto proto-check examples bench test-release test-gitea vm-test test-processors test-kubernetes-deps test-kubernetes test-windows-deps test-windows api-check clean
+.PHONY: help build install tag release platforms demo test test-slow test-deps race simulate chaos soak fuzz check lint fmt proto proto-check examples bench test-release test-gitea vm-test test-processors test-kubernetes-deps test-kubernetes test-windows-deps test-windows api-check clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "  make %-20s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -120,6 +120,9 @@ SITES  ?= 3 2+2+1 1+1+1 crowd gateways
 chaos: ## as root: FAULTS (100) faults, or FOR=2h, in the order of SEED (1), for each layout in SITES
 	for sites in $(SITES); do \
 	  WEIR_NO_SKIP=1 $(GO) test -v -count=1 -timeout 0 ./cli/e2e/chaostest -run Chaos -sites $$sites -faults $(FAULTS) -seed $(SEED) $(if $(FOR),-for $(FOR)) || exit 1; done
+
+soak: ## as root: OCluster's load on small disks, with few faults, FOR an hour unless you say otherwise
+	@$(MAKE) -s chaos SITES=soak
 
 FUZZTIME ?= 30s
 fuzz: ## run every fuzzer, each for FUZZTIME (30s)
