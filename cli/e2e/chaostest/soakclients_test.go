@@ -33,6 +33,8 @@ func (s *soak) runThroughGateway(b *soakBuild, peer *oclustertest.Peer, build oc
 		result := soakResult{log: r.Log}
 		if r.Err != nil {
 			result.failure = r.Err.Error()
+			// The gateways have the manual's --fail-lost-builds.
+			result.isExcusable = strings.Contains(result.failure, "was interrupted") || strings.Contains(result.failure, "log is incomplete")
 		}
 		s.ledger.judgeResult(b, result)
 	case <-time.After(soakBuildTimeout):
