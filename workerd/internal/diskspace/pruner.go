@@ -68,8 +68,9 @@ const (
 	pruneTimeout = 10 * time.Minute
 )
 
-// pruneAges are the idle times above which data is pruned, in successive passes.
-var pruneAges = []time.Duration{7 * 24 * time.Hour, 24 * time.Hour, time.Hour, 0}
+// pruneAges are the idle times above which data is pruned, in successive passes. Within a pass, the
+// first cache loses everything before the next loses anything, and a busy worker can fill its disk in minutes.
+var pruneAges = []time.Duration{7 * 24 * time.Hour, 24 * time.Hour, time.Hour, 15 * time.Minute, 4 * time.Minute, time.Minute, 0}
 
 // Why returns the reason why no new job should start, or "". It never blocks.
 func (p *Pruner) Why() string {

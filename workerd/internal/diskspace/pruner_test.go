@@ -91,7 +91,7 @@ func TestPruner(t *testing.T) {
 			s.expectAfter(t, time.Minute, 0)
 
 			disktest.Fill(t, dir)
-			s.expectAfter(t, time.Minute, 4, "is 0.0% free, at least 50% required: pruning a cache",
+			s.expectAfter(t, time.Minute, 7, "is 0.0% free, at least 50% required: pruning a cache",
 				": waiting for running jobs to end, to prune a cache again")
 			s.expectAfter(t, 3*time.Minute, 0)
 			s.setState(0, nil)
@@ -217,5 +217,39 @@ func TestPrunerEmptiesCachesOnceForBuildsThatFillTheDisk(t *testing.T) {
 				}
 			}
 		})
+	})
+}
+
+// pruneFullDisk fills a disk just after the pruner's first check. The first cache is in steady use, and the second has
+// the data, which was last used a few minutes ago. It returns the names of the caches that have lost something after wait.
+func pruneFullDisk(t *testing.T, dir string, wait time.Duration) (pruned []string) {
+	synctest.Test(t, func(t *testing.T) {
+		newCache := func(name string, idle time.Duration, file string) diskspace.Cache {
+			return diskspace.Cache{Name: name, Dir: dir, Prune: func(_ context.Context, unused time.Duration, _ func() bool) error {
+				if idle < unused {
+					return nil
+				}
+				pruned = append(pruned, name)
+				return os.RemoveAll(filepath.Join(dir, file))
+			}}
+		}
+		p := &diskspace.Pruner{Log: hclog.NewNullLogger(), Running: func() int { return 0 }, MinFree: 1 << 10,
+			Caches: []diskspace.Cache{newCache("clones", 10*time.Second, "clone"), newCache("results", 3*time.Minute, "filler")}}
+		ctx, cancel := context.WithTimeout(t.Context(), wait)
+		defer cancel()
+		var running sync.WaitGroup
+		running.Go(func() { p.Run(ctx, func() {}) })
+		synctest.Wait()
+		disktest.Fill(t, dir)
+		running.Wait()
+	})
+	return pruned
+}
+
+func TestPrunerSparesWhatEveryJobUses(t *testing.T) {
+	disktest.Disk(t, 1<<20, func(t *testing.T, dir string) {
+		if pruned := pruneFullDisk(t, dir, time.Minute); !slices.Equal(pruned, []string{"results"}) {
+			t.Errorf("pruned %q, want only the older results", pruned)
+		}
 	})
 }
