@@ -57,7 +57,7 @@ type Pruner struct {
 const (
 	// checkInterval is how often the disks are checked.
 	checkInterval = 10 * time.Second
-	// recheckInterval is how often the disks are checked while one of them is short of space.
+	// recheckInterval is how often MinFree is checked, and everything while a disk is short of space.
 	recheckInterval = time.Second
 	// repruneInterval is how soon caches are pruned again even if no job has ended, since other
 	// programs may use the caches too.
@@ -99,7 +99,16 @@ func (p *Pruner) Run(ctx context.Context, changed func()) {
 				p.Took(time.Since(begun))
 			}
 		}
-		_ = retry.Sleep(ctx, checkInterval)
+		p.awaitNextCheck(ctx)
+	}
+}
+
+// awaitNextCheck returns early if less than MinFree is free, since the worker then starts no jobs.
+func (p *Pruner) awaitNextCheck(ctx context.Context) {
+	for range checkInterval / recheckInterval {
+		if retry.Sleep(ctx, recheckInterval) != nil || !p.hasMinFree() {
+			return
+		}
 	}
 }
 

@@ -253,3 +253,11 @@ func TestPrunerSparesWhatEveryJobUses(t *testing.T) {
 		}
 	})
 }
+
+func TestPrunerDoesNotKeepJobsWaiting(t *testing.T) {
+	disktest.Disk(t, 1<<20, func(t *testing.T, dir string) {
+		if len(pruneFullDisk(t, dir, 2*time.Second)) == 0 {
+			t.Error("nothing was pruned within two seconds, although no job could start")
+		}
+	})
+}
