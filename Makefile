@@ -62,9 +62,10 @@ demo: ## three nodes, two workers, a build, and the leader's death
 REPORT := $(GO) run ./internal/testenv/report
 test test-slow race: SHELL := bash
 
+# The tag leaves out the tests of proto/client that need a cluster: Go compiles 20 packages again for them.
 test: ## the quick tests: they need only Go and git, and change nothing on this machine
 	@echo 'Compiling and running the quick tests. The first time takes minutes.'
-	@set -o pipefail; $(GO) test -short -json $(TESTFLAGS) $(PARALLEL) $(LONGEST) ./... | \
+	@set -o pipefail; $(GO) test -short -tags quick -json $(TESTFLAGS) $(PARALLEL) $(LONGEST) ./... | \
 	  $(REPORT) -quick -packages $$($(GO) list -e -find ./... | wc -l)
 
 test-slow: ## all but the nightly tests, in their full form; many need root and what make test-deps installs
@@ -107,6 +108,9 @@ RACE ?= -short $(RACE_PACKAGES)
 RACEFLAGS := -race
 race: ## the quick tests of nodes, worker and client under the race detector; or RACE='./cli/internal/...'
 	@set -o pipefail; WEIR_TEST_SLOW=1 CGO_ENABLED=1 $(GO) test $(RACEFLAGS) -json $(TESTFLAGS) $(RACE) | $(REPORT)
+ifeq ($(origin RACE),file) # quick runs have only the small scenarios
+	@$(MAKE) -s race RACE=./scheduler/clustersim
+endif
 
 SEED   ?= 1
 SEEDS  ?= 100

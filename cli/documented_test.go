@@ -23,6 +23,7 @@ var (
 // arguments that are shown.
 func TestDocumentedCommands(t *testing.T) {
 	found := 0
+	isChecked := map[string]bool{}
 	err := filepath.WalkDir("..", func(path string, entry fs.DirEntry, err error) error {
 		document := strings.HasSuffix(path, ".md")
 		if err != nil || entry.IsDir() || (!document && !strings.HasPrefix(path, "../examples/")) {
@@ -41,6 +42,10 @@ func TestDocumentedCommands(t *testing.T) {
 			for _, m := range commands {
 				for _, line := range expandAlternatives(m[1]) {
 					found++
+					if isChecked[line] {
+						continue
+					}
+					isChecked[line] = true
 					if err := checkCommandExists(line); err != nil {
 						t.Errorf("%s: weir %s: %v", path, line, err)
 					}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/weirbuild/weir/fsm"
 	"github.com/weirbuild/weir/fsm/fsmtest"
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
@@ -66,7 +67,7 @@ func TestTimeOnlyMovesForward(t *testing.T) {
 // A refused command changes nothing but the time.
 func TestRefusalsChangeNothing(t *testing.T) {
 	s, g := fsm.New(), fsmtest.NewGenerator(3)
-	for range 2000 {
+	for range testenv.Shrink(t, 2000, 500) {
 		c := g.Next(s)
 		tick := fsmtest.At(c.GetIssuedAtMs(), fsmtest.Tick())
 		tick.TimeEpoch = c.GetTimeEpoch()

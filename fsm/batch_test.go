@@ -6,12 +6,13 @@ import (
 
 	"github.com/weirbuild/weir/fsm"
 	"github.com/weirbuild/weir/fsm/fsmtest"
+	"github.com/weirbuild/weir/internal/testenv"
 )
 
 // A batch's events equal those of its results, however they are split into slices.
 func TestBatchEventsMatchResults(t *testing.T) {
 	s, g := fsm.New(), fsmtest.NewGenerator(11)
-	for batch := range 300 {
+	for batch := range testenv.Shrink(t, 300, 100) {
 		s.Begin()
 		var want, got []fsm.Event
 		for range batch {

@@ -292,7 +292,7 @@ func TestTinyPiecesCannotFillTheState(t *testing.T) {
 // like the other nodes.
 func TestBundlesUnderRandomCommands(t *testing.T) {
 	reached := map[string]bool{}
-	for seed := range testenv.Shrink(t, uint64(12), 3) {
+	for seed := range testenv.Shrink(t, uint64(12), 1) {
 		s, restored, g := fsm.New(), fsm.New(), fsmtest.NewGenerator(seed)
 		for i := range 1500 {
 			c := g.NextWithBundles(s)

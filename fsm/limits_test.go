@@ -162,6 +162,7 @@ func TestTickDoesBoundedWork(t *testing.T) {
 
 // Recently finished jobs are trimmed if there are far too many.
 func TestTrimOverTheHardCap(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	s := stateWithWorker(t, &pb.PoolConfig{KeepJobs: 1, MaxQueued: fsm.MaxQueued})
 	for range fsm.HardKeepMargin + 3 {
 		job := fsmtest.Apply(t, s, fsmtest.At(1000, fsmtest.Submit("alice", "linux", ""))).Job

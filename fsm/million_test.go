@@ -85,6 +85,7 @@ func TestMemoryPerJob(t *testing.T) {
 // TestTrimsStayCheap checks that the cost of a Trim does not grow with the number of earlier ones.
 // If their events piled up in one slice, all would be copied whenever the slice had to grow.
 func TestTrimsStayCheap(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	const jobs, each = 60_000, 500
 	s := fsmtest.State(t, fsmtest.CreatePool("linux", &pb.PoolConfig{KeepJobs: 1}), fsmtest.AddClient("alice", 0),
 		fsmtest.RegisterWorker("linux", "w1", 1))

@@ -17,7 +17,7 @@ import (
 // TestModel runs random commands through the state and the naive model: every
 // answer, event and view must agree, and the state must be sound after each.
 func TestModel(t *testing.T) {
-	seeds, commands := testenv.Shrink(t, 8, 3), testenv.Shrink(t, 1200, 500)
+	seeds, commands := testenv.Shrink(t, 8, 1), testenv.Shrink(t, 1200, 500)
 	for seed := range uint64(seeds) {
 		t.Run(fmt.Sprintf("seed%d", seed), func(t *testing.T) {
 			t.Parallel()
@@ -101,7 +101,7 @@ func restore(t testing.TB, data []byte) *fsm.State {
 // TestReplay applies the same log twice. It also restores snapshots taken along the way, and
 // applies the rest of the log to them. Results and snapshot bytes must always be the same.
 func TestReplay(t *testing.T) {
-	log, results, end := recordLog(t, 42, 3000)
+	log, results, end := recordLog(t, 42, testenv.Shrink(t, 3000, 1000))
 	want := snapshot(t, end)
 	again := fsm.New()
 	replayLog(t, again, log, results)

@@ -34,7 +34,7 @@ func (c forgettableConn) Write(p []byte) (int, error) {
 // A call soon finds the one node that works, however the others fail.
 func TestHistoriesOfSilentAddresses(t *testing.T) {
 	t.Parallel()
-	for seed := range uint64(testenv.Shrink(t, 100, 20)) {
+	for seed := range uint64(testenv.Shrink(t, 100, 8)) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) { playSilentAddresses(t, rand.New(rand.NewPCG(seed, 0))) })
 		})

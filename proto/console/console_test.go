@@ -11,6 +11,7 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
@@ -72,7 +73,7 @@ func readToEnd(e *Endpoint) (data []byte, end *pb.ConsoleEnd) {
 }
 
 func TestBrokenStreamsLoseAndRepeatNothing(t *testing.T) {
-	for seed := range uint64(20) {
+	for seed := range uint64(testenv.Shrink(t, 20, 4)) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			ctx, stop := context.WithCancel(t.Context())
 			a, b := New(), New()

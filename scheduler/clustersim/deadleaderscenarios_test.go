@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
@@ -58,7 +59,7 @@ func TestScenarioResetsMoveNoLeader(t *testing.T) {
 		t.Run(roundTrip.String(), func(t *testing.T) {
 			tell(t, atRoundTrip(threeNodes(), roundTrip), func(s *stage) {
 				leader, _, _ := s.roles()
-				for range 20 {
+				for range testenv.Shrink(t, 20, 3) {
 					firewall := s.rejectCallsTo(leader)
 					s.net.forgetConns(leader.host, 1, true)
 					s.requireSameLeader(time.Second)
@@ -167,7 +168,7 @@ func TestScenarioFollowerEndsNoSession(t *testing.T) {
 
 // The client has a connection to the leader that falls silent, and makes a call just after the election.
 func TestScenarioClientFollowsElectionAfterSilence(t *testing.T) {
-	tell(t, overWAN(wholeCluster()), func(s *stage) {
+	tellInEveryRun(t, overWAN(wholeCluster()), func(s *stage) {
 		l := s.level.(*clusterLevel)
 		var used *machine
 		must(s.call("ask which node answers", func(ctx context.Context) error {
@@ -214,6 +215,7 @@ func TestScenarioKeyHoldsBehindRejectingFirewall(t *testing.T) {
 }
 
 func TestScenarioDistantCandidatesDoNotSplitTheVote(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	tell(t, atRoundTrip(threeNodes(), 400*time.Millisecond), func(s *stage) {
 		const failovers = 60
 		splits := uint64(0)

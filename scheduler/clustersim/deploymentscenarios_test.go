@@ -40,7 +40,7 @@ func (s *stage) requireSuccess(j *job) {
 }
 
 func TestScenarioDeploymentOutlastsItsWorkersAbsence(t *testing.T) {
-	tell(t, wholeCluster(), func(s *stage) {
+	tellInEveryRun(t, wholeCluster(), func(s *stage) {
 		l := s.level.(*clusterLevel)
 		l.workers[1].kill()
 		s.sleep(time.Second)

@@ -6,6 +6,8 @@ import (
 	"context"
 	"testing"
 	"time"
+
+	"github.com/weirbuild/weir/internal/testenv"
 )
 
 // The old leader's heartbeats arrive while a candidate stores its new term.
@@ -59,7 +61,7 @@ func TestScenarioDiskHangsDuringChangeOfMembers(t *testing.T) {
 // A leader steps down for its disk, which recovers at once. Another node must win nevertheless.
 func TestScenarioLeaderWithBadDiskIsNotElectedAgain(t *testing.T) {
 	tell(t, threeNodes(), func(s *stage) {
-		for range 20 {
+		for range testenv.Shrink(t, 20, 3) {
 			former, _, _ := s.roles()
 			stall := s.begin("stall", former)
 			s.propose(former, 0)

@@ -5,6 +5,8 @@ package clustersim
 import (
 	"testing"
 	"time"
+
+	"github.com/weirbuild/weir/internal/testenv"
 )
 
 // A new leader prepares an append for the former leader before it has stored an entry of its own, and
@@ -28,6 +30,7 @@ func TestScenarioEmptyAppendCommitsNothingStale(t *testing.T) {
 
 // A node catches up over a slow link, whose connections break before it could have sent the whole backlog.
 func TestScenarioCatchingUpOverSlowLink(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	tell(t, threeNodes(), func(s *stage) {
 		leader, _, b := s.roles()
 		down := s.begin("kill", b)

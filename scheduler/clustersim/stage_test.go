@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/raftnode"
 )
 
@@ -23,8 +24,17 @@ func threeNodes() settings {
 	}
 }
 
-// tell runs a scenario, which must keep all promises.
+// tell runs a scenario, which must keep all promises. Quick runs skip the scenarios that have workers or
+// more than three nodes, since each of those needs a CPU second or more.
 func tell(t *testing.T, s settings, scenario func(*stage)) {
+	if s.isCluster || s.nodes > 3 {
+		testenv.Slow(t, "takes seconds")
+	}
+	tellInEveryRun(t, s, scenario)
+}
+
+// tellInEveryRun is like tell, but quick runs have the scenario whatever its size.
+func tellInEveryRun(t *testing.T, s settings, scenario func(*stage)) {
 	if result := runScenario(t, s, scenario); !result.hasPassed {
 		t.Fatal("the scenario fails:\n" + result.describeFailure())
 	}

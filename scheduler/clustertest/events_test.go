@@ -82,7 +82,8 @@ func TestEventsSurviveFailover(t *testing.T) {
 	t.Parallel()
 	c := Start(t, Options{})
 	recorded := c.recordEvents(c.Admin, &pb.WatchEventsRequest{From: 1})
-	ledger := runWorkload(t, c, 200, func() {
+	jobs := testenv.Shrink(t, 200, 40)
+	ledger := runWorkload(t, c, jobs, func() {
 		for range 2 {
 			leader, changes := c.Leader(), recorded.countEvents("leader-changed")
 			leader.Crash()
@@ -109,7 +110,7 @@ func TestEventsSurviveFailover(t *testing.T) {
 			t.Errorf("job %d ended %d times in the events", id, ended[id])
 		}
 	}
-	if kinds["leader-changed"] < 2 || kinds["worker-connected"] == 0 || kinds["job-started"] < 200 {
+	if kinds["leader-changed"] < 2 || kinds["worker-connected"] == 0 || kinds["job-started"] < jobs {
 		t.Errorf("of each kind: %v", kinds)
 	}
 	for _, n := range c.Nodes {

@@ -92,7 +92,7 @@ func (c *Cluster) missedLeaders() int { return strings.Count(c.Log(), "heartbeat
 
 func TestLeaderCrashes(t *testing.T) {
 	onEachStore(t, func(t *testing.T, c *Cluster) {
-		runWorkload(t, c, 400, func() {
+		runWorkload(t, c, testenv.Shrink(t, 400, 60), func() {
 			for range 2 {
 				leader := c.Leader()
 				leader.Crash()
@@ -111,7 +111,7 @@ func TestLeaderCrashes(t *testing.T) {
 func TestLeaderStops(t *testing.T) {
 	t.Parallel()
 	c := Start(t, Options{})
-	runWorkload(t, c, 400, func() {
+	runWorkload(t, c, testenv.Shrink(t, 400, 60), func() {
 		leader, followers := c.leaderAndFollowers()
 		missed := c.missedLeaders()
 		leader.cancel()

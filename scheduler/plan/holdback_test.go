@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/jobkind"
 	"github.com/weirbuild/weir/proto/pb"
 )
@@ -46,7 +47,8 @@ type failingHistory struct {
 
 func TestHoldsKeepTheIndexesRight(t *testing.T) {
 	stepsWithHolds, stepsWithSuspects := 0, 0
-	for seed := range uint64(20) {
+	seeds := testenv.Shrink(t, 20, 6)
+	for seed := range uint64(seeds) {
 		policy := Policy{HoldBack: true, ByLoad: seed%2 == 0, Steal: seed%3 > 0, Learn: true, WideAfter: 60_000, MaxRunningPerClient: int(seed % 5 * 2)}
 		h := &failingHistory{Pool: New(policy, sharedCaches{}), random: rand.New(rand.NewPCG(seed, 3))}
 		h.Advance(1)
@@ -63,7 +65,7 @@ func TestHoldsKeepTheIndexesRight(t *testing.T) {
 			stepsWithSuspects += min(len(h.suspects), 1)
 		}
 	}
-	if min(stepsWithHolds, stepsWithSuspects) < 2000 {
+	if min(stepsWithHolds, stepsWithSuspects) < 100*seeds {
 		t.Errorf("workers were held back in only %d steps, and suspected in %d", stepsWithHolds, stepsWithSuspects)
 	}
 }

@@ -14,7 +14,7 @@ import (
 // TestLimitsHold runs random histories of jobs with concurrency keys, priorities and limits. No limit
 // is ever exceeded, and no job waits that could start.
 func TestLimitsHold(t *testing.T) {
-	for seed := range testenv.Shrink(t, uint64(300), 50) {
+	for seed := range testenv.Shrink(t, uint64(300), 15) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) { newLimitFixture(t, seed).run() })
 	}
 }

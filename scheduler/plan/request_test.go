@@ -23,7 +23,7 @@ var requestSeeds = flag.Uint64("request-seeds", 30, "how many random histories w
 // that change their size and stay away. No worker may be overcommitted, no job may wait for a worker that
 // is smaller than another, and in the end no job may be left, however large.
 func TestRequestsInRandomHistories(t *testing.T) {
-	for seed := range testenv.Shrink(t, *requestSeeds, 5) {
+	for seed := range testenv.Shrink(t, *requestSeeds, 2) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			o := newSimLeader(t, seed)
 			o.hasRequests = true

@@ -17,7 +17,7 @@ import (
 // arrive late, and the results of grants later still. Whenever everything has arrived, the planner
 // must agree with the state, and in the end no job may be left.
 func TestPlannerAgreesWithState(t *testing.T) {
-	for seed := range testenv.Shrink(t, uint64(60), 10) {
+	for seed := range testenv.Shrink(t, uint64(60), 4) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			o := newSimLeader(t, seed)
 			for range 300 {

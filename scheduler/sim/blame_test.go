@@ -36,6 +36,7 @@ func eachDay(t *testing.T, play func(f *farm, seed uint64)) {
 }
 
 func TestBlameSavesTheJobsOfADay(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	t.Parallel()
 	for _, c := range []struct {
 		name         string
@@ -83,12 +84,12 @@ func TestBlameSparesWorkersAfterBadCommits(t *testing.T) {
 				return nil
 			})
 		}
-		for hour := range 18 {
+		for hour := range testenv.Shrink(t, 18, 2) {
 			at, names := time.Duration(hour+1)*time.Hour, []int{1, 20, 500}[hour/2%3]
 			push(at, names, build{takes: []time.Duration{brokenBuildTime, 30 * time.Second}[hour%2], fails: true})
 			push(at+10*time.Minute, names, build{takes: 20 * time.Second})
 		}
-		f.pushFor(day, 40, seed)
+		f.pushFor(testenv.Shrink(t, day, 3*time.Hour), 40, seed)
 		f.expectEverBlamed()
 	})
 }
@@ -96,10 +97,11 @@ func TestBlameSparesWorkersAfterBadCommits(t *testing.T) {
 // No worker is blamed when a developer's builds fail for a while, and then pass for a while.
 func TestBlameSparesWorkersOfAFailingDeveloper(t *testing.T) {
 	t.Parallel()
+	length := testenv.Shrink(t, day, 2*time.Hour)
 	develop := func(f *farm, seed uint64, hint string) {
 		random := rand.New(rand.NewPCG(seed, 5))
 		b := build{takes: 20 * time.Second}
-		for at := time.Duration(0); at < day; at += 3 * time.Minute {
+		for at := time.Duration(0); at < length; at += 3 * time.Minute {
 			b.fails = random.IntN(10) < map[bool]int{true: 7, false: 4}[b.fails]
 			next := b
 			f.At(at, func() error {
@@ -111,13 +113,13 @@ func TestBlameSparesWorkersOfAFailingDeveloper(t *testing.T) {
 	eachDay(t, func(f *farm, seed uint64) {
 		develop(f, seed, "")
 		develop(f, seed+100, "app")
-		f.pushFor(day, 40, seed)
+		f.pushFor(length, 40, seed)
 		f.expectEverBlamed()
 	})
 	for seed := range uint64(12) {
 		f := newFarm(t, unlimitedQueueConfig(), 1+int(seed%3), 2)
 		develop(f, seed, []string{"", "app"}[seed%2])
-		f.must(f.Advance(day))
+		f.must(f.Advance(length))
 		f.expectEverBlamed()
 	}
 }

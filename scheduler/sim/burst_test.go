@@ -8,7 +8,7 @@ import (
 
 func TestBurstWithNewHintDoesNotQueueOnOneWorker(t *testing.T) {
 	worst := 0.0
-	for seed := range uint64(200) {
+	for seed := range uint64(testenv.Shrink(t, 200, 40)) {
 		b := RandomBurst(seed)
 		b.Takes.Joins = seed%4 > 0
 		took, err := b.Run()

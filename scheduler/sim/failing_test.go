@@ -241,6 +241,7 @@ func waitBesideBadCommit(t *testing.T, config *pb.PoolConfig, workers, badJobs i
 }
 
 func TestBadCommitHardlyDelaysOtherClients(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	for _, workers := range []int{10, 2} {
 		usual := waitBesideBadCommit(t, unlimitedQueueConfig(), workers, 0, 0)
 		quick := waitBesideBadCommit(t, unlimitedQueueConfig(), workers, 500, brokenBuildTime)

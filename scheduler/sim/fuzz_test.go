@@ -46,7 +46,7 @@ func FuzzScript(f *testing.F) {
 // lines are valid, so the scripts reach deep into the planner.
 func FuzzHistory(f *testing.F) {
 	f.Add([]byte("\x00\x01\x02\x03\x10\x20\x30\x40\x50\x60\x70\x80\x90\xa0\xb0\xc0\xd0\xe0\xf0\xff"))
-	for seed := range byte(50) {
+	for seed := range byte(testenv.Shrink(f, 50, 8)) {
 		choices := make([]byte, 500)
 		rand.NewChaCha8([32]byte{seed}).Read(choices)
 		f.Add(choices)

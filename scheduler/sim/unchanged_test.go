@@ -17,6 +17,7 @@ import (
 // decisions must not change. The digests were recorded before waits for a cache depended on
 // measurements; never rewrite them.
 func TestPoliciesWithoutLearningOrStealingAreUnchanged(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	for policy, want := range map[Policy]string{
 		{}:            "c9a29cbe0ae5bf4b",
 		{Learn: true}: "5dd808f55677b556",

@@ -52,7 +52,7 @@ func TestDefaultPolicyReducesWaits(t *testing.T) {
 // The same seed gives the same figures, and a different seed gives different ones.
 func TestWorkloadsAreDeterministic(t *testing.T) {
 	w := readExample(t, "opam-ci.json")
-	w.Lasts = Duration(3 * time.Hour)
+	w.Lasts = Duration(testenv.Shrink(t, 3*time.Hour, time.Hour))
 	measure := func(seed uint64) ClientFigures {
 		m, err := RunWorkload(w, Default, seed)
 		testenv.Must(t, err)

@@ -32,7 +32,7 @@ func TestHistoriesKeepThePromise(t *testing.T) {
 	t.Parallel()
 	count := *histories
 	if count == 0 {
-		count = testenv.Shrink(t, 100, 20)
+		count = testenv.Shrink(t, 100, 8)
 	}
 	for seed := *firstSeed; seed < *firstSeed+uint64(count); seed++ {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {

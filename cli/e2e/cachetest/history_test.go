@@ -74,7 +74,9 @@ func playHistory(t *testing.T, s setting) {
 	h.runJob(h.next)
 	h.runJob(h.next)
 	h.playNewWorker()
-	h.playBranches()
+	if !testenv.IsShrunk(t) {
+		h.playBranches()
+	}
 	for len(h.played) < s.jobs {
 		for _, i := range h.random.Perm(len(steps)) {
 			if len(h.played) < s.jobs {

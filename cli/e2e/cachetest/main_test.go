@@ -23,7 +23,7 @@ func TestMain(m *testing.M) { os.Exit(weirtest.Main(m)) }
 // TestQuickHistory builds with make, on the host.
 func TestQuickHistory(t *testing.T) {
 	makeTool.needPrograms(t)
-	playHistory(t, setting{tool: makeTool, jobs: cmp.Or(*jobCount, testenv.Shrink(t, 30, 8))})
+	playHistory(t, setting{tool: makeTool, jobs: cmp.Or(*jobCount, testenv.Shrink(t, 30, 3))})
 }
 
 // TestLongHistory adds other tools, containers, and workers whose jobs have the same path.

@@ -14,6 +14,7 @@ import (
 
 	"github.com/weirbuild/weir/cli/internal/liveedit"
 	"github.com/weirbuild/weir/cli/internal/upload"
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/bundle"
 )
 
@@ -112,7 +113,8 @@ func beginNextCommand(h *history, c *command, name string) error {
 // Branches whose names differ only in case stay apart on the worker, also if its disk ignores case.
 func TestBranchInOtherCase(t *testing.T) {
 	t.Parallel()
-	for _, branch := range []string{"Main", "Main/fix"} {
+	branches := []string{"Main", "Main/fix"}
+	for _, branch := range branches[:testenv.Shrink(t, len(branches), 1)] {
 		for _, isLive := range []bool{false, true} {
 			t.Run(fmt.Sprint(branch, ", live: ", isLive), func(t *testing.T) {
 				h := newCaseHistory(t)

@@ -106,7 +106,7 @@ func TestJobsGitAnswersAsTheUsersDoes(t *testing.T) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
 			r := newRandomRepository(t, seed)
-			for range 3 {
+			for range testenv.Shrink(t, 3, 1) {
 				for range 1 + r.random.IntN(4) {
 					r.playStep(r.pick(usersSteps))
 				}

@@ -68,11 +68,11 @@ func TestHistories(t *testing.T) {
 	totals := map[string]int{}
 	t.Cleanup(func() { t.Log(totals) })
 	seeds := listSeeds()
-	for _, seed := range seeds[:testenv.Shrink(t, len(seeds), 2)] {
+	for _, seed := range seeds[:testenv.Shrink(t, len(seeds), 1)] {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
 			h := newHistory(t, seed)
-			for range *commands {
+			for range testenv.Shrink(t, *commands, 15) {
 				for range h.random.IntN(3) {
 					h.playUsersStep()
 				}

@@ -28,7 +28,7 @@ import (
 func TestLiveHistories(t *testing.T) {
 	t.Parallel()
 	seeds := []uint64{424257} // an ignored file takes the name of a directory that git tracks
-	for i := range testenv.Shrink(t, *histories/2, 1) {
+	for i := range testenv.Shrink(t, *histories/2, 0) {
 		seeds = append(seeds, *firstSeed+uint64(i))
 	}
 	for _, seed := range seeds {
@@ -36,7 +36,7 @@ func TestLiveHistories(t *testing.T) {
 			t.Parallel()
 			h := newHistory(t, seed)
 			var last *liveCommand
-			for range *commands / 10 {
+			for range testenv.Shrink(t, *commands/10, 2) {
 				last = h.playLiveCommand(last, seed%2 == 0)
 			}
 			t.Log(h.counts)

@@ -30,7 +30,7 @@ func TestShellHistories(t *testing.T) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
 			h := newHistory(t, seed)
-			for range *commands / 15 {
+			for range testenv.Shrink(t, *commands/15, 1) {
 				h.playShell(seed%2 == 0)
 			}
 			t.Log(h.counts)

@@ -33,7 +33,11 @@ func interruptAtEachStep(t *testing.T, test func(*operator)) {
 	})
 	var running errgroup.Group
 	running.SetLimit(8) // The runs mostly wait for the disk.
-	for n := 1; n <= whole.steps && isSound; n++ {
+	stride := 1
+	if testenv.IsShrunk(t) {
+		stride = 7
+	}
+	for n := 1; n <= whole.steps && isSound; n += stride {
 		running.Go(func() error {
 			runInWorld(t, fmt.Sprint("Ctrl-C at ", n), func(w *world) { test(&operator{world: w, stopAt: n}) })
 			runInWorld(t, fmt.Sprint("death at ", n), func(w *world) { test(&operator{world: w, stopAt: n, dies: true}) })

@@ -9,6 +9,7 @@ import (
 )
 
 func TestChosenTestsMustAllRun(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	goTest := []string{"go", "test", "-json", "-vet=off"}
 	const pkg = modulePath + "/internal/testenv/report/testdata/mixed"
 	chosen := map[string][]string{pkg: {"TestSlow", "TestShrunk"}}

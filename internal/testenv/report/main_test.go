@@ -7,6 +7,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/weirbuild/weir/internal/testenv"
 )
 
 func TestReportOfRealRuns(t *testing.T) {
@@ -24,6 +26,9 @@ func TestReportOfRealRuns(t *testing.T) {
 		"build error": {`missing()`, "undefined: missing", "example"},
 	} {
 		t.Run(name, func(t *testing.T) {
+			if name != "failure" && name != "build error" {
+				testenv.Slow(t, "takes seconds")
+			}
 			dir := t.TempDir()
 			for file, text := range map[string]string{
 				"go.mod":    "module example\ngo 1.26\n",
