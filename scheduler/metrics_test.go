@@ -6,6 +6,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/weirbuild/weir/internal/testenv"
+	"github.com/weirbuild/weir/internal/testenv/metricstest"
 )
 
 // docs/reference/node-metrics.md lists every metric that a node has.
@@ -13,6 +14,6 @@ func TestTheMetricsAreDocumented(t *testing.T) {
 	s, err := Open(singleNodeConfig(t), hclog.NewNullLogger(), Hooks{})
 	testenv.Must(t, err)
 	defer s.close()
-	testenv.CheckMetrics(t, s.registry, "../docs/reference/node-metrics.md")
-	testenv.CheckCounters(t, s.registry, "../examples/monitoring")
+	metricstest.CheckMetrics(t, s.registry, "../docs/reference/node-metrics.md")
+	metricstest.CheckCounters(t, s.registry, "../examples/monitoring")
 }

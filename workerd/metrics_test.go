@@ -15,6 +15,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/weirbuild/weir/internal/testenv"
+	"github.com/weirbuild/weir/internal/testenv/metricstest"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/executor"
 	"github.com/weirbuild/weir/workerd/internal/container/copystore"
@@ -52,8 +53,8 @@ func TestTheMetricsAreDocumented(t *testing.T) {
 	testenv.Must(t, err)
 	defer w.close()
 	_ = logship.Run(canceled(t), logship.Config{Spool: w.spool, Logger: hclog.NewNullLogger(), Registerer: registry})
-	testenv.CheckMetrics(t, registry, "../docs/reference/worker-metrics.md")
-	testenv.CheckCounters(t, registry, "../examples/monitoring")
+	metricstest.CheckMetrics(t, registry, "../docs/reference/worker-metrics.md")
+	metricstest.CheckCounters(t, registry, "../examples/monitoring")
 	families, err := registry.Gather()
 	testenv.Must(t, err)
 	for _, f := range families {

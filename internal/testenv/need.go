@@ -1,5 +1,5 @@
 // Package testenv helps tests of all packages: it skips those that are slow or need something this machine
-// lacks, and compares the tables of metrics in the documents with what is registered. Only tests import it.
+// lacks, and waits for conditions. Only tests import it.
 package testenv
 
 import (

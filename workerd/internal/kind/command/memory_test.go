@@ -197,6 +197,9 @@ func TestMemoryAndTimeAreMeasured(t *testing.T) {
 			if c.spec.Limits != nil {
 				testenv.NeedRoot(t)
 			}
+			if name != "for a moment" {
+				testenv.Slow(t, "takes seconds")
+			}
 			meter := new(usage.Meter)
 			var log bytes.Buffer
 			o, err := e.Run(usage.WithMeter(t.Context(), meter), task(c.spec), &log)

@@ -1,4 +1,6 @@
-package testenv
+// Package metricstest compares the documents, alerts and dashboards with the registered metrics. It is
+// apart from testenv, so that other tests need not link Prometheus. Only tests import it.
+package metricstest
 
 import (
 	"bytes"
