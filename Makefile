@@ -9,9 +9,9 @@ PREFIX  ?= /usr/local
 export CGO_ENABLED := 0
 COMPILE_FLAGS := -trimpath -gcflags=all=-dwarf=false
 export GOFLAGS := $(COMPILE_FLAGS) $(shell $(GO) env GOFLAGS)
-# The demo and the quick tests spend more time compiling than running. So they compile weir's own packages
-# without inlining, and SQLite without optimisations.
-QUICK_FLAGS := '-gcflags=github.com/weirbuild/weir/...=-l -dwarf=false' '-gcflags=modernc.org/...=-N -l -dwarf=false'
+# The demo and the quick tests spend more time compiling than running. So they turn off inlining,
+# except in the standard library.
+QUICK_FLAGS := '-gcflags=all=-l -dwarf=false' -gcflags=std=-dwarf=false
 demo test: GOFLAGS += $(QUICK_FLAGS)
 PROCESSOR_COUNT = $(shell CGO_ENABLED=0 $(GO) run $(COMPILE_FLAGS) ./internal/testenv/cpus)
 # One package at once for each processor, and one more; in each, two tests for each processor.
@@ -32,7 +32,8 @@ LONGEST := ./cli/e2e/processtest ./cli/release/packages ./workerd/internal/kind/
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "  make %-20s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
-BUILD = .ci/show-progress $(GO) build -v -ldflags '$(LDFLAGS)'
+# The compiler collects garbage less often, while it uses little memory.
+BUILD = GOGC=400 GOMEMLIMIT=1GiB .ci/show-progress $(GO) build -v -ldflags '$(LDFLAGS)'
 build: ## bin/weir, the whole product
 	@$(BUILD) -o bin/weir ./cli/weir
 
