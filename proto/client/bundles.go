@@ -103,7 +103,7 @@ func (c *Client) sendPieces(
 	meter := &uploadMeter{report: progress, total: bundle.StoredBytes(packed.Manifest)}
 	meter.sent = meter.total
 	for _, i := range missing {
-		if int(i) >= len(pieces) {
+		if i >= uint32(len(pieces)) {
 			return fmt.Errorf("the cluster asks for piece %d of an upload that has %d", i, len(pieces))
 		}
 		meter.sent -= pieces[i].StoredBytes

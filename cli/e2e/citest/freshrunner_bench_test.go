@@ -74,7 +74,7 @@ func (m *meteredCluster) addBuildCost(c *replayCost, home string) {
 	began := time.Now()
 	weirtest.MustRun(m.TB, build)
 	c.took += time.Since(began)
-	c.memory += build.ProcessState.SysUsage().(*syscall.Rusage).Maxrss << 10
+	c.memory += int64(build.ProcessState.SysUsage().(*syscall.Rusage).Maxrss) << 10
 	c.sent += m.sent.Sent() - sent
 	c.stored += m.measureStored() - stored
 	c.downloaded += m.downloaded.Sent() - downloaded

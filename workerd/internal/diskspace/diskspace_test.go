@@ -24,7 +24,7 @@ func TestShortOfInodes(t *testing.T) {
 			t.Fatal(err)
 		}
 		// 9.5% of the disk, so 9 of the 100 inodes must be free, whatever the disk's size
-		least := int64(st.Blocks) * st.Bsize / 1000 * 95
+		least := int64(st.Blocks) * int64(st.Bsize) / 1000 * 95
 		for i := range 99 { // the root directory takes one of the 100 inodes
 			if why := diskspace.Shortage(dir, least); (why != "") != (i > 90) || (i > 90 && !strings.Contains(why, "inodes free, at least")) {
 				t.Fatalf("with %d files: %q", i, why)
