@@ -22,6 +22,7 @@ import (
 
 // Memory layout of the program. The code comes first. Then follow the number of the file descriptor
 // that process 1 closes, a list of pointers that ends with 0, and the paths that they point to.
+// Each number and pointer takes 8 bytes. The 32-bit programs are little-endian, and read the first 4.
 const (
 	codeSize      = 1152 // bytes reserved for the code
 	closedAddress = tinyelf.CodeAddress + codeSize
