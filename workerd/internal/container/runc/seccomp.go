@@ -13,12 +13,15 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// architectures lists the further architectures whose programs a machine can run. A seccomp
-// filter kills programs of architectures that it does not name.
+// architectures lists, by the worker's architecture, all those whose programs its machine may run.
+// A seccomp filter kills programs of architectures that it does not name. runc adds only its own,
+// which need not be the worker's: a 64-bit kernel can have a 32-bit system.
 var architectures = map[string][]specs.Arch{
-	"amd64": {specs.ArchX86, specs.ArchX32},
-	"arm64": {specs.ArchARM},
-	"s390x": {specs.ArchS390},
+	"386":   {specs.ArchX86_64, specs.ArchX86, specs.ArchX32},
+	"amd64": {specs.ArchX86_64, specs.ArchX86, specs.ArchX32},
+	"arm":   {specs.ArchAARCH64, specs.ArchARM},
+	"arm64": {specs.ArchAARCH64, specs.ArchARM},
+	"s390x": {specs.ArchS390X, specs.ArchS390},
 }
 
 // syncCalls succeed at once with Config.FastSync. A crash of the machine discards the build anyway.
@@ -35,6 +38,12 @@ func (c Config) seccompConfig(config *specs.Spec) (filter *specs.LinuxSeccomp, e
 	case c.Seccomp:
 		if filter, err = seccomp.GetDefaultProfile(config); err != nil {
 			return nil, fmt.Errorf("make the seccomp profile: %w", err)
+		}
+		if all, ok := architectures[runtime.GOARCH]; ok {
+			filter.Architectures = all
+		}
+		if runtime.GOARCH == "386" { // Every amd64 program needs this call, which the profile allows only on amd64.
+			replaceRules(filter, specs.LinuxSyscall{Names: []string{"arch_prctl"}, Action: specs.ActAllow})
 		}
 		if !c.ForbidNesting {
 			replaceRules(filter, specs.LinuxSyscall{Names: nestingCalls, Action: specs.ActAllow})
