@@ -16,10 +16,6 @@ import (
 // shellNames are the programs whose prompts count, also if the user has started one in the first shell.
 var shellNames = []string{"sh", "bash", "dash", "ash", "zsh", "fish", "ksh", "mksh", "csh", "tcsh"}
 
-// busyCalls are the system calls in which a shell waits for its commands, not for its user. -1
-// means that the shell is not in a system call.
-var busyCalls = []int{-1, unix.SYS_WAIT4, unix.SYS_WAITID, unix.SYS_RT_SIGSUSPEND, unix.SYS_WRITE, unix.SYS_WRITEV, unix.SYS_OPENAT}
-
 // ReadState returns what the shell is doing. It fails if the shell has not started or has ended, if
 // a sandbox such as gVisor hides it, or if this process may not trace it.
 func (s *Shell) ReadState() (ShellState, error) {
@@ -121,8 +117,9 @@ func waitsForInput(pid int) (bool, error) {
 	if _, err := fmt.Sscanf(string(text), "%d %v", &call, &descriptor); err != nil { // The shell has woken up.
 		return false, nil
 	}
-	if call != unix.SYS_READ {
-		return !slices.Contains(busyCalls, call), nil // line editors wait in one of the many forms of select and poll
+	numbers := findCallNumbers(pid)
+	if call != numbers.read {
+		return call != noCall && !slices.Contains(numbers.busy, call), nil // line editors wait in one of the many forms of select and poll
 	}
 	input, _ := os.Readlink(fmt.Sprintf("/proc/%d/fd/0", pid))
 	// zsh reads from a duplicate of its standard input
