@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"iter"
+	"math"
 )
 
 // Limits on incoming messages.
@@ -106,7 +107,7 @@ func (m *Message) setError(err error) {
 
 // chargeBudget deducts words from the read budget and reports whether the budget covered them.
 func (m *Message) chargeBudget(words int) bool {
-	m.readBudget -= max(words, 1)
+	m.readBudget = max(m.readBudget-max(words, 1), -1)
 	if m.readBudget < 0 {
 		m.setError(errAmplification)
 	}
@@ -161,7 +162,7 @@ func (m *Message) readWord(segment, at int) (uint64, bool) {
 
 // followFarPointer follows a pointer into another segment, by way of a landing pad there.
 func (m *Message) followFarPointer(value uint64, depth int) Pointer {
-	segment, pad := int(value>>32), int(uint32(value)>>3)*wordSize
+	segment, pad := int(value>>32), wordsToBytes(int(uint32(value)>>3))
 	target, ok := m.readWord(segment, pad)
 	if !ok || !m.chargeBudget(1) {
 		return Pointer{}
@@ -181,12 +182,12 @@ func (m *Message) followFarPointer(value uint64, depth int) Pointer {
 		m.setError(errors.New("invalid double far pointer"))
 		return Pointer{}
 	}
-	return m.followNearPointer(tag, int(target>>32), int(uint32(target)>>3)*wordSize, depth)
+	return m.followNearPointer(tag, int(target>>32), wordsToBytes(int(uint32(target)>>3)), depth)
 }
 
 // followNearPointer reads a pointer whose offset counts from base.
 func (m *Message) followNearPointer(value uint64, segment, base, depth int) Pointer {
-	p := Pointer{m: m, depth: depth, segment: segment, at: base + int(int32(uint32(value))>>2)*wordSize}
+	p := Pointer{m: m, depth: depth, segment: segment, at: base + wordsToBytes(int(int32(uint32(value))>>2))}
 	words := 0
 	switch value & 3 {
 	case 0:
@@ -202,9 +203,9 @@ func (m *Message) followNearPointer(value uint64, segment, base, depth int) Poin
 			m.setError(errors.New("unknown kind of pointer"))
 			return Pointer{}
 		}
-		return Pointer{m: m, kind: kindCapability, count: int(value >> 32)}
+		return Pointer{m: m, kind: kindCapability, count: int(min(value>>32, math.MaxInt32))}
 	}
-	if segment >= len(m.segments) || p.at < 0 || p.at+words*wordSize > len(m.segments[segment]) {
+	if segment < 0 || segment >= len(m.segments) || p.at < 0 || p.at+wordsToBytes(words) > len(m.segments[segment]) {
 		m.setError(errBounds)
 		return Pointer{}
 	}
@@ -219,7 +220,7 @@ func (m *Message) readListShape(p *Pointer, size, count int) int {
 	p.kind, p.count, p.size = kindList, count, size
 	switch size {
 	case 0: // void elements take no space in the message, but take time to read
-		if !m.chargeBudget(count * wordSize) {
+		if !m.chargeBudget(wordsToBytes(count)) {
 			return -1
 		}
 		return 0
@@ -237,13 +238,20 @@ func (m *Message) readListShape(p *Pointer, size, count int) int {
 		p.at += wordSize
 		p.count, p.data, p.pointers = int(uint32(tag)>>2), int(uint16(tag>>32))*wordSize, int(uint16(tag>>48))
 		each := p.data/wordSize + p.pointers
-		if tag&3 != 0 || p.count*each > count || (each == 0 && !m.chargeBudget(p.count*wordSize)) {
+		if tag&3 != 0 || int64(p.count)*int64(each) > int64(count) || (each == 0 && !m.chargeBudget(wordsToBytes(p.count))) {
 			m.setError(errors.New("invalid list of structs"))
 			return -1
 		}
 		return count
 	}
-	return (p.count*p.data + wordSize - 1 + p.pointers*p.count*wordSize) / wordSize
+	return int((int64(p.count)*int64(p.data+p.pointers*wordSize) + wordSize - 1) / wordSize)
+}
+
+// wordsToBytes converts a number from a message. It caps the result far beyond the size of any
+// message, so that sums do not overflow a 32-bit int.
+func wordsToBytes(words int) int {
+	const most = 1 << 26
+	return min(max(words, -most), most) * wordSize
 }
 
 // Struct returns the struct that p points to, or an empty struct if there is none.
