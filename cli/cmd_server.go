@@ -37,6 +37,9 @@ func newServer(e *cmdenv.Env) *cobra.Command {
 			if err := cmdline.LoadSettings(c.Flags(), os.Environ()); err != nil {
 				return cmdenv.UsageError("%w", err)
 			}
+			if err := setup.CheckNodeArchitecture(); err != nil {
+				return cmdenv.UsageError("%w", err)
+			}
 			if check {
 				if err := cfg.Check(); err != nil {
 					return cmdenv.UsageError("%w", err)

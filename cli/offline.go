@@ -14,6 +14,7 @@ import (
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/cmdline"
+	"github.com/weirbuild/weir/cli/internal/setup"
 	"github.com/weirbuild/weir/raftnode"
 	"github.com/weirbuild/weir/scheduler"
 )
@@ -37,6 +38,9 @@ func addOfflineFlags(c *cobra.Command, needs ...string) (cfg *scheduler.Config, 
 	c.Flags().AddFlagSet(fs)
 	return &own, func() error {
 		if err := cmdline.LoadSettings(fs, os.Environ()); err != nil {
+			return cmdenv.UsageError("%w", err)
+		}
+		if err := setup.CheckNodeArchitecture(); err != nil {
 			return cmdenv.UsageError("%w", err)
 		}
 		if own.DataDir == "" {

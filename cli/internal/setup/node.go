@@ -60,8 +60,21 @@ func (m Machine) IsNode() bool {
 	return err == nil
 }
 
+// CheckNodeArchitecture returns an error if this program must not be a node. Besides the reason in
+// the error, the state's limits could overflow a 32-bit int, and the nodes would then disagree.
+func CheckNodeArchitecture() error {
+	if strconv.IntSize < 64 {
+		return errors.New("a node needs a 64-bit weir, because its data can outgrow a 32-bit address space: " +
+			"use this one as a worker or a client")
+	}
+	return nil
+}
+
 // CheckNode returns the error that InstallNode's checks would return, without changing anything.
 func (m Machine) CheckNode(f NodeFile) error {
+	if err := CheckNodeArchitecture(); err != nil {
+		return err
+	}
 	_, err := m.checkNodeKeys(f)
 	if err == nil {
 		_, _, err = m.planNodeConfig(f)
