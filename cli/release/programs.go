@@ -18,6 +18,7 @@ type target struct{ os, arch string }
 
 var targets = []target{
 	{"linux", "amd64"},
+	{"linux", "arm"},
 	{"linux", "arm64"},
 	{"linux", "ppc64le"},
 	{"linux", "riscv64"},
@@ -58,7 +59,7 @@ func buildPrograms(ctx context.Context, r *release) error {
 		cmd := exec.CommandContext(ctx, "go", "build", "-trimpath", "-buildvcs=false", "-ldflags", flags, "-o", r.programPath(t.os, t.arch), "./cli/weir")
 		cmd.Dir, cmd.Stderr = r.source, os.Stderr
 		cmd.Env = append(os.Environ(), "CGO_ENABLED=0", "GOOS="+t.os, "GOARCH="+t.arch, "GOFLAGS=-mod=readonly",
-			"GOAMD64=v1", "GOARM64=v8.0", "GOPPC64=power8", "GORISCV64=rva20u64", "GOEXPERIMENT=", "GOFIPS140=off", "GOWORK=off")
+			"GOAMD64=v1", "GOARM=7", "GOARM64=v8.0", "GOPPC64=power8", "GORISCV64=rva20u64", "GOEXPERIMENT=", "GOFIPS140=off", "GOWORK=off")
 		if err := cmd.Run(); err != nil {
 			return fmt.Errorf("build weir for %s/%s: %w", t.os, t.arch, err)
 		}

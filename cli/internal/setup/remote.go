@@ -65,18 +65,21 @@ type Remote struct {
 
 	shell *sshshell.Shell
 
-	hostName   string
-	arch       string // architecture, as printed by uname -m
-	installed  string // path of the installed weir; empty if there is none
-	isMember   bool   // the machine has the keys of a node or a worker
-	hasPackage bool   // weir's package is completely installed
-	manager    string // package manager: apt-get, dnf or empty; always dnf if rpm has installed weir
+	hostName     string
+	arch         string   // architecture, as printed by uname -m
+	packageArchs []string // architectures of the packages that fit the machine, the best first
+	installed    string   // path of the installed weir; empty if there is none
+	isMember     bool     // the machine has the keys of a node or a worker
+	hasPackage   bool     // weir's package is completely installed
+	manager      string   // package manager: apt-get, dnf or empty; always dnf if rpm has installed weir
 
 	program     string // path of the weir that Send runs
 	packageFile string // uploaded package in the shell's directory; empty if none is to be installed
 }
 
 const describeMachine = `echo "system=$(uname -s)"; echo "arch=$(uname -m)"; echo "host=$(uname -n)"
+echo "deb-installed=$([ ! -x ` + PackagedProgram + ` ] || dpkg-query -W -f '${Architecture}' weir 2>/dev/null)"
+echo "deb-native=$(dpkg --print-architecture 2>/dev/null)"; echo deb-foreign= $(dpkg --print-foreign-architectures 2>/dev/null)
 [ ! -d /run/systemd/system ] || echo systemd=yes
 for path in ` + PlainProgram + " " + PackagedProgram + `; do [ ! -x $path ] || echo installed=$path; done
 [ ! -e ` + tlsDir + "/" + certFile + ` ] && [ ! -e ` + workerCap + ` ] || echo member=yes
@@ -108,8 +111,24 @@ func OpenRemote(ctx context.Context, d sshshell.Destination, ask sshshell.AskPas
 		return nil, err
 	}
 	return &Remote{HasNodeData: facts["data"] != "", HasNodeState: facts["state"] != "",
-		shell: shell, arch: facts["arch"], installed: facts["installed"], manager: facts["manager"],
+		shell: shell, arch: facts["arch"], packageArchs: listPackageArchs(facts), installed: facts["installed"], manager: facts["manager"],
 		isMember: facts["member"] != "", hostName: facts["host"], hasPackage: facts["package"] != ""}, nil
+}
+
+// listPackageArchs returns the architectures of the packages that fit a machine, the best first. The
+// kernel's need not be among them: 32-bit Raspberry Pi OS has a 64-bit kernel.
+func listPackageArchs(facts map[string]string) []string {
+	kernel, native := facts["arch"], facts["deb-native"]
+	isKernels := func(arch string) bool { return isSameProcessor(arch, kernel) }
+	switch {
+	case facts["manager"] != "apt-get", native == "":
+		return []string{kernel}
+	case facts["deb-installed"] != "":
+		return []string{facts["deb-installed"]}
+	case slices.ContainsFunc(strings.Fields(facts["deb-foreign"]), isKernels):
+		return []string{native, kernel}
+	}
+	return []string{native}
 }
 
 // Close removes what was copied to the machine, and logs out.
@@ -213,9 +232,9 @@ func MergePackages(given, earlier []string) []string {
 }
 
 // processorNames lists, for each architecture, its names in Go, in uname and in package
-// file names.
+// file names. Go's "arm" is left out, since a file name such as weir-farm.deb would match it.
 var processorNames = [][]string{
-	{"amd64", "x86_64"}, {"arm64", "aarch64"}, {"ppc64le", "ppc64el"}, {"riscv64"}, {"s390x"},
+	{"amd64", "x86_64"}, {"arm64", "aarch64"}, {"armhf", "armv7hl", "armv7l", "armv8l"}, {"ppc64le", "ppc64el"}, {"riscv64"}, {"s390x"},
 }
 
 // isSameProcessor reports whether a and b are names of the same architecture.
@@ -224,7 +243,12 @@ func isSameProcessor(a, b string) bool {
 }
 
 func (r *Remote) copyProgram() error {
-	if runtime.GOOS != "linux" || !isSameProcessor(runtime.GOARCH, r.arch) {
+	own := runtime.GOARCH
+	if own == "arm" {
+		own = "armhf"
+	}
+	fits := isSameProcessor(own, r.arch) || isSameProcessor(own, r.packageArchs[0])
+	if runtime.GOOS != "linux" || !fits {
 		return fmt.Errorf("it runs Linux on %s, and this program is for %s on %s: give a package for it with --package", r.arch, runtime.GOOS, runtime.GOARCH)
 	}
 	self, err := os.Executable()
@@ -236,21 +260,23 @@ func (r *Remote) copyProgram() error {
 }
 
 // choosePackage returns the first package that a machine can install, as far as its name tells.
-func choosePackage(packages []string, manager, arch string) (string, error) {
+func choosePackage(packages []string, manager string, archs ...string) (string, error) {
 	ending := map[string]string{"apt-get": ".deb", "dnf": ".rpm"}[manager]
 	if ending == "" {
 		return "", errors.New("it has neither apt-get nor dnf: leave out --package to install this program")
 	}
-	for _, file := range packages {
-		name, fits := strings.CutSuffix(filepath.Base(file), ending)
-		for _, other := range slices.Concat(processorNames...) {
-			fits = fits && (!strings.HasSuffix(name, other) || isSameProcessor(other, arch))
-		}
-		if fits {
-			return file, nil
+	for _, arch := range archs {
+		for _, file := range packages {
+			name, fits := strings.CutSuffix(filepath.Base(file), ending)
+			for _, other := range slices.Concat(processorNames...) {
+				fits = fits && (!strings.HasSuffix(name, other) || isSameProcessor(other, arch))
+			}
+			if fits {
+				return file, nil
+			}
 		}
 	}
-	return "", fmt.Errorf("it needs a %s package for %s: add one with --package", ending, arch)
+	return "", fmt.Errorf("it needs a %s package for %s: add one with --package", ending, archs[0])
 }
 
 // unpackRPM is a script that writes the weir executable in weir.rpm to standard output. A minimal
@@ -259,7 +285,7 @@ const unpackRPM = `if command -v cpio >/dev/null; then rpm2cpio weir.rpm | cpio 
 else rpm2archive - <weir.rpm | tar -xzO --wildcards '*usr/bin/weir'; fi`
 
 func (r *Remote) unpackPackage(packages []string) error {
-	file, err := choosePackage(packages, r.manager, r.arch)
+	file, err := choosePackage(packages, r.manager, r.packageArchs...)
 	if err != nil {
 		return err
 	}

@@ -283,6 +283,31 @@ func TestChoosePackage(t *testing.T) {
 	}
 }
 
+func TestChoosePackageFor32BitSystems(t *testing.T) {
+	const armhf, arm64, rpm = "weir_1_armhf.deb", "weir_1_arm64.deb", "weir-1-1.armv7hl.rpm"
+	all := []string{arm64, armhf, "weir-1-1.aarch64.rpm", rpm}
+	for name, c := range map[string]struct {
+		manager, kernel, native, foreign, installed string
+		given                                       []string
+		want                                        string
+	}{
+		"32-bit kernel":       {"apt-get", "armv7l", "armhf", "", "", all, armhf},
+		"rpm":                 {"dnf", "armv7l", "", "", "", all, rpm},
+		"64-bit kernel":       {"apt-get", "aarch64", "armhf", "arm64", "", all, armhf},
+		"dpkg takes arm64":    {"apt-get", "aarch64", "armhf", "arm64", "", []string{arm64}, arm64},
+		"dpkg refuses arm64":  {"apt-get", "aarch64", "armhf", "", "", []string{arm64}, ""},
+		"arm64 is installed":  {"apt-get", "aarch64", "armhf", "arm64", "arm64", all, arm64},
+		"64-bit system":       {"apt-get", "aarch64", "arm64", "armhf", "", []string{armhf}, ""},
+		"a name that ends so": {"apt-get", "x86_64", "amd64", "", "", []string{armhf, "weir-farm.deb"}, "weir-farm.deb"},
+	} {
+		archs := listPackageArchs(map[string]string{
+			"manager": c.manager, "arch": c.kernel, "deb-native": c.native, "deb-foreign": c.foreign, "deb-installed": c.installed})
+		if got, err := choosePackage(c.given, c.manager, archs...); got != c.want {
+			t.Errorf("%s: got %q, %v; want %q", name, got, err, c.want)
+		}
+	}
+}
+
 func TestNewWorkerGetsAnExtraSlotUnlessSlotsAreGiven(t *testing.T) {
 	card := must(capability.New(capability.NewToken(), []string{"n1:7000"}, []mtls.Pin{{1}}))
 	for name, test := range map[string]struct {

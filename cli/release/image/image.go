@@ -37,6 +37,9 @@ const (
 	UserID  = 65532
 )
 
+// variants has the CPU variant of each architecture whose platform needs one.
+var variants = map[string]string{"arm": "v7"}
+
 // Index returns an index with one image for each architecture. programs maps an architecture, such
 // as amd64, to the path of its static Linux program.
 func Index(r Release, programs map[string]string) (v1.ImageIndex, error) {
@@ -47,7 +50,7 @@ func Index(r Release, programs map[string]string) (v1.ImageIndex, error) {
 			return nil, fmt.Errorf("make the image for %s: %w", arch, err)
 		}
 		index = mutate.AppendManifests(index, mutate.IndexAddendum{Add: image, Descriptor: v1.Descriptor{
-			MediaType: types.OCIManifestSchema1, Platform: &v1.Platform{OS: "linux", Architecture: arch},
+			MediaType: types.OCIManifestSchema1, Platform: &v1.Platform{OS: "linux", Architecture: arch, Variant: variants[arch]},
 		}})
 	}
 	return mutate.Annotations(index, r.imageLabels()).(v1.ImageIndex), nil
@@ -69,7 +72,8 @@ func buildImage(r Release, arch, program string) (v1.Image, error) {
 	}
 	base := mutate.ConfigMediaType(mutate.MediaType(empty.Image, types.OCIManifestSchema1), types.OCIConfigJSON)
 	image, err := mutate.ConfigFile(base, &v1.ConfigFile{
-		Architecture: arch, OS: "linux", Created: v1.Time{Time: r.Created.UTC()}, RootFS: v1.RootFS{Type: "layers"}, Config: r.imageConfig(),
+		Architecture: arch, Variant: variants[arch], OS: "linux",
+		Created: v1.Time{Time: r.Created.UTC()}, RootFS: v1.RootFS{Type: "layers"}, Config: r.imageConfig(),
 	})
 	if err != nil {
 		return nil, err

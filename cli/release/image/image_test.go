@@ -30,7 +30,7 @@ var released = Release{Version: "1.2.0", Revision: "0123456789abcdef", Source: "
 // and registries accept.
 func TestTheImageIsReproducible(t *testing.T) {
 	programs := map[string]string{}
-	for _, arch := range []string{"arm64", "amd64"} {
+	for _, arch := range []string{"arm64", "amd64", "arm"} {
 		programs[arch] = filepath.Join(t.TempDir(), "weir")
 		testenv.Must(t, os.WriteFile(programs[arch], []byte("program for "+arch), 0o700))
 	}
@@ -51,12 +51,13 @@ func TestTheImageIsReproducible(t *testing.T) {
 		t.Error("two images of the same programs differ")
 	}
 	open := func() (io.ReadCloser, error) { return io.NopCloser(bytes.NewReader(saved[0])), nil }
-	for tag, arch := range map[string]string{"weir:1.2.0": "amd64", "weir:1.2.0-arm64": "arm64"} {
+	for tag, platform := range map[string]string{"weir:1.2.0": "linux/amd64", "weir:1.2.0-arm64": "linux/arm64", "weir:1.2.0-arm": "linux/arm/v7"} {
 		parsed, err := name.NewTag(tag)
 		testenv.Must(t, err)
 		image, err := tarball.Image(open, &parsed) // as docker load reads it
 		testenv.Must(t, err)
-		if config, err := image.ConfigFile(); err != nil || config.Architecture != arch || config.Config.Labels["org.opencontainers.image.version"] != "1.2.0" {
+		config, err := image.ConfigFile()
+		if err != nil || config.Platform().String() != platform || config.Config.Labels["org.opencontainers.image.version"] != "1.2.0" {
 			t.Errorf("%s: %v, %+v", tag, err, config)
 		}
 	}

@@ -55,6 +55,9 @@ func (r Release) buildPackages(ctx context.Context, program, arch, dir string, p
 	if err != nil {
 		return err
 	}
+	if arch == "arm" {
+		arch = "arm7" // nfpm turns this into armhf and armv7hl
+	}
 	for _, packager := range packagers {
 		c := exec.CommandContext(ctx, nfpm, "package", "--packager", packager, "--target", dir+"/")
 		c.Dir = stage

@@ -26,9 +26,9 @@ func TestMakeIsReproducible(t *testing.T) {
 	testenv.Must(t, err)
 	packages := func() map[string]string {
 		dir := t.TempDir()
-		testenv.Must(t, (Release{"../../..", "1.2.3-rc.1", date}).Make(t.Context(), program, "arm64", dir))
+		testenv.Must(t, (Release{"../../..", "1.2.3-rc.1", date}).Make(t.Context(), program, "arm", dir))
 		made := map[string]string{}
-		for _, name := range []string{"weir_1.2.3~rc.1_arm64.deb", "weir-1.2.3~rc.1-1.aarch64.rpm"} {
+		for _, name := range []string{"weir_1.2.3~rc.1_armhf.deb", "weir-1.2.3~rc.1-1.armv7hl.rpm"} {
 			data, err := os.ReadFile(filepath.Join(dir, name))
 			testenv.Must(t, err)
 			made[name] = string(data)
