@@ -73,7 +73,7 @@ test-slow: ## all but the nightly tests, in their full form; many need root and 
 	@set -o pipefail; WEIR_TEST_SLOW=1 $(GO) test -json $(TESTFLAGS) $(PARALLEL) $(LONGEST) ./... | $(REPORT)
 
 test-release: bin/vet ## as root, nightly: weir builds and installs itself, every benchmark runs, rarer systems are vetted
-	@$(MAKE) -s platforms SYSTEMS='freebsd/amd64 openbsd/amd64'
+	@$(MAKE) -s platforms SYSTEMS='freebsd/amd64 openbsd/amd64 linux/arm linux/386'
 	@for arch in ppc64le riscv64 s390x; do \
 	  echo "vet linux/$$arch"; GOOS=linux GOARCH=$$arch bin/vet -test=false ./cli/weir ./raftnode/... ./workerd/... || exit 1; done
 	WEIR_TEST_RELEASE=1 WEIR_NO_SKIP=1 $(REPORT) -run-release $(GO) test -json -vet=off -count=1 -p 1 -timeout 90m
@@ -174,6 +174,18 @@ bench: build ## measure everything against its limit; takes about an hour
 
 vm-test: ## containers, limits and isolation on Debian's kernel, with cgroups of version 2; up to half an hour
 	@.ci/vm/run
+
+.PHONY: test-386 test-arm-deps test-arm
+test-386: ## as root on amd64: a 32-bit client and worker, with files and logs above 4 GiB; needs 30 GiB of disk
+	WEIR_TEST_SLOW=1 GOARCH=386 $(GO) test -vet=off ./proto/bundle ./cli/internal/ocluster/capnp ./workerd/spool ./workerd/supervise \
+	  ./workerd/internal/proclist ./workerd/internal/container/pidone ./workerd/internal/container/runc
+	$(GO) test -vet=off -count=1 -timeout 60m ./cli/e2e/archtest -run Test386 -386
+
+test-arm-deps: ## INSTALLS QEMU and mmdebstrap
+	@DEBIAN_FRONTEND=noninteractive apt-get -qq -o DPkg::Lock::Timeout=500 install -y --no-install-recommends qemu-system-arm mmdebstrap
+
+test-arm: ## as root: workers and images for arm64 and arm, on Debian's arm64 kernel under QEMU
+	@.ci/vm/run-arm
 
 PROCESSORS ?= arm64 ppc64le riscv64 s390x
 test-processors: ## as root: a node, a worker and builds on other PROCESSORS, under QEMU
