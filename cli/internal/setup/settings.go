@@ -34,7 +34,7 @@ var sharedKeys = map[string][]string{
 	NodeConfig: {"snapshot-entries", "log-store", "log-budget", "files-budget", "files-bucket", "s3-endpoint", "s3-addressing", "s3-role",
 		"gossip", "log-level"},
 	WorkerConfig: {"pass-env", "job-paths", "git-credentials-for", "registry-logins-for", "allow-push", "registry-mirror", "allow-redirect-to",
-		"isolate-except", "nested-namespaces", "host-network", "private-network-deny", "service-timeout", "step-pids", "log-limit", "grace",
+		"isolate-except", "nested-namespaces", "host-network", "private-network-deny", "service-timeout", "step-pids", "log-limit", "grace", "platform",
 		"min-free", "spool-limit", "git-cache-limit", "cache-limit", "obuilder-min-free", "obuilder-results", "drain-wait", "health-check", "log-level"},
 }
 
