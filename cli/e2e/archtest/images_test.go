@@ -8,11 +8,9 @@ import (
 	"os"
 	"testing"
 
-	"github.com/google/go-containerregistry/pkg/name"
 	v1 "github.com/google/go-containerregistry/pkg/v1"
 	"github.com/google/go-containerregistry/pkg/v1/empty"
 	"github.com/google/go-containerregistry/pkg/v1/mutate"
-	"github.com/google/go-containerregistry/pkg/v1/remote"
 	"github.com/google/go-containerregistry/pkg/v1/static"
 	"github.com/google/go-containerregistry/pkg/v1/types"
 
@@ -26,16 +24,13 @@ func serveIndexes(t *testing.T) (host string) {
 	v6 := makeImage(t, "linux/arm/v6", armhfRoot+"/bin/busybox")
 	v7 := makeImage(t, "linux/arm/v7", armhfRoot+"/bin/busybox")
 	arm64 := makeImage(t, "linux/arm64", "/bin/busybox")
-	for repository, images := range map[string][]mutate.IndexAddendum{"multi": {v6, v7, arm64}, "only32": {v7}} {
-		ref, err := name.ParseReference(host + "/library/" + repository)
-		testenv.Must(t, err)
-		testenv.Must(t, remote.WriteIndex(ref, mutate.AppendManifests(empty.Index, images...)))
-	}
+	enginetest.PushIndex(t, host+"/library/multi", v6, v7, arm64)
+	enginetest.PushIndex(t, host+"/library/only32", v7)
 	return host
 }
 
 // makeImage returns an image whose shell is the given busybox, and whose $PLATFORM names its platform.
-func makeImage(t *testing.T, platformName, busybox string) mutate.IndexAddendum {
+func makeImage(t *testing.T, platformName, busybox string) v1.Image {
 	platform, err := v1.ParsePlatform(platformName)
 	testenv.Must(t, err)
 	program, err := os.ReadFile(busybox)
@@ -55,5 +50,5 @@ func makeImage(t *testing.T, platformName, busybox string) mutate.IndexAddendum 
 	testenv.Must(t, err)
 	image, err = mutate.AppendLayers(image, static.NewLayer(layer.Bytes(), types.DockerUncompressedLayer))
 	testenv.Must(t, err)
-	return mutate.IndexAddendum{Add: image, Descriptor: v1.Descriptor{Platform: platform}}
+	return image
 }

@@ -19,9 +19,9 @@ type pool struct{ weirtest.Fixture }
 
 // startPool starts a pool whose worker and client are the given program.
 func startPool(t *testing.T, program string, workerFlags ...string) pool {
-	p := pool{weirtest.Start(t, local.Config{Nodes: 1, Flags: []string{"--lease-ttl", "5m"}})}
+	p := pool{weirtest.Start(t, local.Config{Nodes: 1})}
 	p.Binary = program
-	p.RunAsAdmin("pool", "create", "p", "--worker-cap", "worker.cap")
+	p.RunAsAdmin("pool", "create", "p", "--lease-ttl", "5m", "--worker-cap", "worker.cap")
 	p.RunAsAdmin("client", "add", "ci", "--file", "ci.cap")
 	p.StartHostWorker(nil, "w", p.Path("worker.cap"), workerFlags...)
 	p.WaitForWorker("p", "w")

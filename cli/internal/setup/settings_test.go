@@ -11,10 +11,11 @@ import (
 func TestInheritanceLeavesOutWhatIsAMachinesOwn(t *testing.T) {
 	text := workerConfig(Worker{Name: "w1", Slots: 4, Teams: true}).text + `pass-env: [GOPROXY] # for Go
 docker: auto
+platform: linux/arm/v7
 registry-mirror: ["docker.io=https://me:secret@mirror"]
 git-credentials-for: []`
 	got := selectInheritance(WorkerConfig, strings.Replace(text, "isolate: true", "isolate: false", 1))
-	if got.Settings != "git-credentials-for: []\npass-env: [GOPROXY]\n" || !got.Teams ||
+	if got.Settings != "git-credentials-for: []\npass-env: [GOPROXY]\nplatform: linux/arm/v7\n" || !got.Teams ||
 		!slices.Equal(got.Skipped, []string{"docker", "isolate", "registry-mirror"}) {
 		t.Errorf("got %+v", got)
 	}
