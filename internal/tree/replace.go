@@ -184,7 +184,7 @@ func syncOpened(name string, stat func(string) (fs.FileInfo, error), open func(s
 	if !canSync {
 		return nil
 	}
-	file, err := open(name, flags, 0)
+	file, err := open(name, flags|LargeFile, 0)
 	if err == nil {
 		err = errors.Join(file.Sync(), file.Close())
 	}

@@ -219,7 +219,7 @@ func (p *packer) writeFromDisk(ctx context.Context, e *Entry) error {
 		return ErrChanged
 	}
 	e.Size = before.Size()
-	f, err := dir.OpenFile(base, os.O_RDONLY|openNonblocking, 0)
+	f, err := dir.OpenFile(base, os.O_RDONLY|openNonblocking|tree.LargeFile, 0)
 	if err != nil {
 		return err
 	}

@@ -319,7 +319,7 @@ func (u *unpacker) writeFile(ctx context.Context, name string, e *Entry, copyCon
 // createFile makes the file of an entry as base in dir. If that name is taken, even by a link, it
 // fails with fs.ErrExist before it calls copyContent.
 func (u *unpacker) createFile(dir *os.Root, base string, e *Entry, copyContent func(to io.Writer) error) error {
-	f, err := dir.OpenFile(base, os.O_WRONLY|os.O_CREATE|os.O_EXCL|openNonblocking, 0o600)
+	f, err := dir.OpenFile(base, os.O_WRONLY|os.O_CREATE|os.O_EXCL|openNonblocking|tree.LargeFile, 0o600)
 	if err != nil {
 		return err
 	}

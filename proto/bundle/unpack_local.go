@@ -122,7 +122,7 @@ func (u *unpacker) hasNarrowerMode(name, other string) bool {
 
 // copyFile makes a new file with the content, mode and time of another.
 func (u *unpacker) copyFile(from, to string) error {
-	source, err := u.root.OpenFile(from, os.O_RDONLY|openNonblocking, 0)
+	source, err := u.root.OpenFile(from, os.O_RDONLY|openNonblocking|tree.LargeFile, 0)
 	if err != nil {
 		return err
 	}
@@ -131,7 +131,7 @@ func (u *unpacker) copyFile(from, to string) error {
 	if err != nil {
 		return err
 	}
-	f, err := u.root.OpenFile(to, os.O_WRONLY|os.O_CREATE|os.O_EXCL|openNonblocking, 0o600)
+	f, err := u.root.OpenFile(to, os.O_WRONLY|os.O_CREATE|os.O_EXCL|openNonblocking|tree.LargeFile, 0o600)
 	if err != nil {
 		return err
 	}

@@ -176,7 +176,7 @@ func (w *writeBack) createFile(f *stagedFile, e *bundle.Entry, content io.Reader
 	if f.IsExecutable {
 		mode = 0o777
 	}
-	file, err := w.root.OpenFile(f.temp, os.O_WRONLY|os.O_CREATE|os.O_EXCL, mode&e.Mode|0o600)
+	file, err := w.root.OpenFile(f.temp, os.O_WRONLY|os.O_CREATE|os.O_EXCL|tree.LargeFile, mode&e.Mode|0o600)
 	if err != nil {
 		return err
 	}

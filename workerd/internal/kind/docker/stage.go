@@ -19,6 +19,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/weirbuild/weir/internal/syserr"
+	"github.com/weirbuild/weir/internal/tree"
 	"github.com/weirbuild/weir/proto/jobkind"
 	"github.com/weirbuild/weir/workerd/executor"
 	"github.com/weirbuild/weir/workerd/internal/artifacts"
@@ -188,7 +189,7 @@ func extractEntry(root *os.Root, h *tar.Header, content io.Reader) error {
 		}
 		return errors.Join(unix.Mkfifoat(int(parent.Fd()), path.Base(h.Name), 0o600), parent.Close())
 	}
-	f, err := root.OpenFile(h.Name, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	f, err := root.OpenFile(h.Name, os.O_WRONLY|os.O_CREATE|os.O_EXCL|tree.LargeFile, 0o600)
 	if err != nil {
 		return err
 	}

@@ -18,6 +18,7 @@ import (
 
 	"github.com/weirbuild/weir/internal/obuilder/spec"
 	"github.com/weirbuild/weir/internal/retry"
+	"github.com/weirbuild/weir/internal/tree"
 	"github.com/weirbuild/weir/workerd/internal/container/engine"
 	"github.com/weirbuild/weir/workerd/internal/container/inroot"
 	"github.com/weirbuild/weir/workerd/internal/jobfault"
@@ -193,7 +194,7 @@ func (c *copier) copyItem(it item, dest string) error {
 }
 
 func (c *copier) copyFile(it item, dest string, a inroot.Attributes) error {
-	f, err := c.from.Open(it.Path)
+	f, err := c.from.OpenFile(it.Path, os.O_RDONLY|tree.LargeFile, 0)
 	if err != nil {
 		return err
 	}

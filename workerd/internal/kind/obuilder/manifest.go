@@ -16,6 +16,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/weirbuild/weir/internal/tree"
 	"github.com/weirbuild/weir/workerd/internal/jobfault"
 )
 
@@ -139,7 +140,7 @@ func (s *scanner) scanDir(dir string) ([]item, error) {
 }
 
 func (s *scanner) hashFile(name string) (string, error) {
-	f, err := s.root.Open(name)
+	f, err := s.root.OpenFile(name, os.O_RDONLY|tree.LargeFile, 0)
 	if err != nil {
 		return "", err
 	}

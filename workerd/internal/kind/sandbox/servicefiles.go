@@ -12,6 +12,7 @@ import (
 	"syscall"
 
 	"github.com/weirbuild/weir/internal/obuilder/spec"
+	"github.com/weirbuild/weir/internal/tree"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/internal/container/inroot"
 	"github.com/weirbuild/weir/workerd/internal/jobfault"
@@ -72,7 +73,7 @@ func (c *serviceCopier) copyEntry(ctx context.Context, source, target string) er
 	if !info.IsDir() && !info.Mode().IsRegular() {
 		return jobfault.Failed("--service-file: %q is neither a file nor a directory", source)
 	}
-	file, err := c.from.Open(source)
+	file, err := c.from.OpenFile(source, os.O_RDONLY|tree.LargeFile, 0)
 	if err != nil {
 		return explainSource(source, err)
 	}
