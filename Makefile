@@ -54,6 +54,7 @@ SYSTEMS ?= windows/amd64 darwin/arm64
 platforms: bin/vet ## vet everything for other SYSTEMS (Windows and macOS); make release compiles for them
 	@for system in $(SYSTEMS); do \
 	  echo "vet $$system"; GOOS=$${system%/*} GOARCH=$${system#*/} bin/vet ./... || exit 1; done
+	@echo "check that linux/arm compiles"; GOOS=linux GOARCH=arm bin/vet -test=false -printf -asmdecl ./cli/weir
 
 demo: ## three nodes, two workers, a build, and the leader's death
 	@$(BUILD) -o bin/demo/weir ./cli/weir
