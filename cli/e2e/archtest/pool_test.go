@@ -31,6 +31,7 @@ func startPool(t *testing.T, program string, workerFlags ...string) pool {
 // checkCommand runs weir as the client, and checks its exit code and a part of its output.
 func (p pool) checkCommand(code int, part string, args ...string) {
 	p.Helper()
+	p.Log("weir", strings.Join(args, " ")) // shows progress, since an emulated job takes many seconds
 	r := weirtest.Run(p, p.WeirCommand(p.Path("ci.cap"), args...))
 	if r.Code != code || !strings.Contains(r.Out+r.Err, part) {
 		p.Errorf("weir %q: exit code %d; want %d and %q\n%s%s", args, r.Code, code, part, r.Out, r.Err)
