@@ -11,7 +11,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        part: [race, simulate, chaos, test-release, test-386, test-arm]
+        part: [race, simulate, chaos, soak, test-release, test-386, test-arm]
     steps:
       - uses: actions/checkout@v5
         with:
