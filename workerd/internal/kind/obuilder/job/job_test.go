@@ -189,7 +189,7 @@ func TestWorkDirOutOfReach(t *testing.T) {
 	testenv.Must(t, os.Mkdir(closed, 0o700))
 	_, err := job.New(job.Config{Settings: jobdir.Settings{
 		WorkDir: filepath.Join(closed, "work"),
-		JobUser: &supervise.User{Name: "nobody", UID: 65534, GID: 65534},
+		JobUser: &supervise.User{Name: "other", UID: uint32(os.Getuid()) + 1, GID: 65534},
 	}})
 	if err == nil || !strings.Contains(err.Error(), "may not pass "+closed) {
 		t.Error(err)
