@@ -65,7 +65,7 @@ func Test386LargeCache(t *testing.T) {
 }
 
 func Test386LargeLog(t *testing.T) {
-	p := start386Pool(t)
+	p := start386Pool(t, "--spool-limit", "6GiB")
 	script := fmt.Sprintf(`yes "$(printf %%4000s)" | head -c %d; echo the end`, largeOffset)
 	p.checkJob(0, "", "--detach --log-limit 5GiB", script)
 	p.checkCommand(0, "", "job", "wait", "1")
