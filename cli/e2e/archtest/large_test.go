@@ -69,8 +69,9 @@ func Test386LargeLog(t *testing.T) {
 	script := fmt.Sprintf(`yes "$(printf %%4000s)" | head -c %d; echo the end`, largeOffset)
 	p.checkJob(0, "", "--detach --log-limit 5GiB", script)
 	p.checkCommand(0, "", "job", "wait", "1")
-	for _, from := range []int64{largeOffset, -8} {
-		if got := p.RunAsAdmin("logs", "--from", fmt.Sprint(from), "1"); got != "the end\n" {
+	const head, tail = "Building on w\n", "the end\nJob succeeded\n"
+	for _, from := range []int64{int64(len(head)) + largeOffset, -int64(len(tail))} {
+		if got := p.RunAsAdmin("logs", "--from", fmt.Sprint(from), "1"); got != tail {
 			t.Errorf("the log from byte %d is %.50q", from, got)
 		}
 	}
