@@ -78,7 +78,7 @@ func TestCPUWithout32BitMode(t *testing.T) {
 	p := startARMPool(t, arm64Weir)
 	p.checkJob(0, shownARM64, "--image multi --platform linux/arm64", showPlatform)
 	p.checkJob(1, "did not start within its wait limit", "--image multi --platform linux/arm/v7 --wait-limit 5s", showPlatform)
-	p.checkJob(1, "only for linux/arm/v7", "--image only32", showPlatform)
+	p.checkJob(1, "only for linux/arm/v7", "--image "+serveIndexes(t)+"/library/only32", showPlatform)
 }
 
 // checkPlatform checks what showPlatform prints in a container and in a spec.
