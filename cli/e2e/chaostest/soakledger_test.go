@@ -122,7 +122,11 @@ func (l *ledger) serveArchive(w http.ResponseWriter, r *http.Request) {
 	b, key := l.findCaller(r)
 	l.counts["downloads"]++
 	if since, ok := l.cached[key]; ok && since.Before(b.submitted) {
-		l.w.fail("the cache of worker %s has lost %s, which %s downloads again", key.worker, key.archive, b.name)
+		const lost = "downloads that a cache has lost"
+		l.counts[lost]++
+		if l.counts[lost] == 1 { // Hundreds of these would end the run before it finds anything else.
+			l.w.fail("the cache of worker %s has lost %s, which %s downloads again", key.worker, key.archive, b.name)
+		}
 	}
 	fmt.Fprintf(w, "%*s", archiveBytes, b.archive)
 }
