@@ -142,6 +142,16 @@ func TestDryRun(t *testing.T) {
 		d.expectParts(fmt.Sprint(d.planUpload("").Repositories[0].EarlierFiles), "[.env]")
 		d.expectParts(weirtest.MustRun(t, d.newCommand("run -- git show HEAD~:.env")), "leaked")
 	})
+	t.Run("fails if it cannot write the history", func(t *testing.T) {
+		d := newDesk(t, m, "")
+		d.runScript("cd app; head -c 3000000 /dev/urandom >large; git add large; rm large")
+		cmd := d.newCommand("run --dry-run")
+		cmd.Args = append([]string{"sh", "-c", `ulimit -f 2000; exec "$@"`, "sh"}, cmd.Args...)
+		cmd.Path = "/bin/sh"
+		if r := weirtest.Run(t, cmd); r.Code == 0 || !strings.Contains(r.Err, "TMPDIR") {
+			t.Errorf("got %+v, want an error", r)
+		}
+	})
 	t.Run("works without a cluster", func(t *testing.T) {
 		d := newDesk(t, m, "")
 		cmd := d.newCommand("run --dry-run")

@@ -2,6 +2,7 @@ package upload
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -36,6 +37,12 @@ func (o Options) disconnect() (Store, Options) {
 		o.FindChunks = func(context.Context, []*pb.Piece) []*pb.Donor { return nil }
 	}
 	return discardingStore{o}, o
+}
+
+// spoilsDryRun reports whether an error in exporting .git may be the dry run's own, as when its temporary
+// directory is full. Going on with less would then show less than a real run sends.
+func (o *Options) spoilsDryRun(err error) bool {
+	return o.IsDryRun && err != nil && !isTooLarge(err) && !errors.Is(err, gitexport.ErrNoRepository)
 }
 
 // copyStateDir is like ClaimStateDir, but returns a temporary copy, and leaves the cache as it is.

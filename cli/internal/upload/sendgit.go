@@ -48,6 +48,9 @@ func (r *Result) sendGit(
 				return git, summary, err
 			}
 		}
+		if o.spoilsDryRun(err) {
+			return git, summary, err
+		}
 		if hasRefFiles && !isTooLarge(err) && ctx.Err() == nil {
 			_ = os.RemoveAll(git.dir) // It may have filled the disk. If it stays, the next export reports that.
 		}

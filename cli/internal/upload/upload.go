@@ -170,6 +170,9 @@ func (r *Result) sendOnce(ctx context.Context, store Store, o Options, stateDir 
 	if o.WithGit {
 		sends.Go(func() (err error) {
 			git, exported, err = r.sendGit(sendCtx, store, stateDir, selection, filesSent, report)
+			if o.spoilsDryRun(err) {
+				return fmt.Errorf("plan the job's .git in %s: %w; if that disk is full, set TMPDIR; or give --include-git=false", os.TempDir(), err)
+			}
 			hasLostDonor := o.mayBorrow() && isEvicted(err)
 			if o.GitIsOptional && sendCtx.Err() == nil && !hasLostDonor {
 				r.GitError = err
