@@ -45,7 +45,7 @@ func (o *submitOptions) showUploadPlan(c *cobra.Command, e *cmdenv.Env, req *pb.
 	if err := out.Print(plan, func(t *ui.Table) { treesync.PrintPlan(t, plan) }); err != nil {
 		return err
 	}
-	e.PrintStatus("dry run: nothing was sent, and flags for the job itself had no effect")
+	e.PrintStatus("dry run: nothing was sent, and no job was submitted")
 	return nil
 }
 

@@ -213,7 +213,9 @@ type PlannedRepository struct {
 	// The number of further objects that earlier uploads have sent, and that the job gets too.
 	EarlierObjects int64 `protobuf:"varint,7,opt,name=earlier_objects,json=earlierObjects,proto3" json:"earlier_objects,omitempty"`
 	// The files among those objects that a first upload would withhold.
-	EarlierFiles  []string `protobuf:"bytes,8,rep,name=earlier_files,json=earlierFiles,proto3" json:"earlier_files,omitempty"`
+	EarlierFiles []string `protobuf:"bytes,8,rep,name=earlier_files,json=earlierFiles,proto3" json:"earlier_files,omitempty"`
+	// The files whose staged content is not that of HEAD. The job gets it even if the working tree lacks them.
+	StagedFiles   []string `protobuf:"bytes,9,rep,name=staged_files,json=stagedFiles,proto3" json:"staged_files,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -304,6 +306,13 @@ func (x *PlannedRepository) GetEarlierFiles() []string {
 	return nil
 }
 
+func (x *PlannedRepository) GetStagedFiles() []string {
+	if x != nil {
+		return x.StagedFiles
+	}
+	return nil
+}
+
 type WithheldFile struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// A directory stands for all that it holds, except the names in UploadPlan.files.
@@ -385,7 +394,7 @@ const file_weir_v1_uploadplan_proto_rawDesc = "" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05bytes\x18\x02 \x01(\x03R\x05bytes\x12\x1c\n" +
 	"\tuntracked\x18\x03 \x01(\bR\tuntracked\x12\x12\n" +
-	"\x04link\x18\x04 \x01(\tR\x04link\"\xfc\x01\n" +
+	"\x04link\x18\x04 \x01(\tR\x04link\"\x9f\x02\n" +
 	"\x11PlannedRepository\x12\x1c\n" +
 	"\tdirectory\x18\x01 \x01(\tR\tdirectory\x12\x12\n" +
 	"\x04head\x18\x02 \x01(\tR\x04head\x12\x12\n" +
@@ -395,7 +404,8 @@ const file_weir_v1_uploadplan_proto_rawDesc = "" +
 	"\volder_files\x18\x06 \x01(\bR\n" +
 	"olderFiles\x12'\n" +
 	"\x0fearlier_objects\x18\a \x01(\x03R\x0eearlierObjects\x12#\n" +
-	"\rearlier_files\x18\b \x03(\tR\fearlierFiles\"Y\n" +
+	"\rearlier_files\x18\b \x03(\tR\fearlierFiles\x12!\n" +
+	"\fstaged_files\x18\t \x03(\tR\vstagedFiles\"Y\n" +
 	"\fWithheldFile\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\x12\x1d\n" +

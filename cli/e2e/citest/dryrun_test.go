@@ -152,6 +152,11 @@ func TestDryRun(t *testing.T) {
 			t.Errorf("got %+v, want an error", r)
 		}
 	})
+	t.Run("names a file that only the index has", func(t *testing.T) {
+		d := newDesk(t, m, "")
+		d.runScript("cd app; echo hush >key.pem; git add key.pem; rm key.pem")
+		d.expectParts(fmt.Sprint(d.planUpload("").Repositories[0].StagedFiles), "key.pem")
+	})
 	t.Run("works without a cluster", func(t *testing.T) {
 		d := newDesk(t, m, "")
 		cmd := d.newCommand("run --dry-run")

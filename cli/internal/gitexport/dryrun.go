@@ -16,6 +16,7 @@ type Preview struct {
 	*Plan
 	Withheld       []string // the files that the plan withholds, and the export lacks
 	EarlierFiles   []string // the files that the plan withholds, but the export has kept
+	Staged         []string // the files that the index has with other content than HEAD
 	EarlierObjects int      // how many objects the export has beyond the plan
 }
 
@@ -60,6 +61,11 @@ func (x *export) makePreview(ctx context.Context) (p Preview, err error) {
 	if err != nil {
 		return p, err
 	}
+	staged, err := x.runGit(ctx, nil, "diff", "--cached", "--name-only", "-z", "--no-renames", "--ignore-submodules", "--diff-filter=d")
+	if err != nil {
+		return p, err
+	}
+	p.Staged = strings.FieldsFunc(staged, func(r rune) bool { return r == 0 })
 	exported, err := x.listExportedObjects(ctx)
 	isExported := makeIDSet(exported)
 	isEarlier := makeIDSet(subtractIDs(exported, slices.Concat(p.objects.ids, p.objects.refFiles)))

@@ -63,7 +63,7 @@ func addPlannedRepository(plan *pb.UploadPlan, prefix string, p gitexport.Previe
 	plan.Repositories = append(plan.Repositories, &pb.PlannedRepository{
 		Directory: ui.DisplayName(path.Clean(prefix)), Head: p.Head, Refs: displayNames("", p.ListRefs()),
 		Commits: int64(p.Commits), Shallow: p.IsShallow, OlderFiles: p.HasOlderFiles,
-		EarlierObjects: int64(p.EarlierObjects), EarlierFiles: displayNames(prefix, p.EarlierFiles),
+		EarlierObjects: int64(p.EarlierObjects), EarlierFiles: displayNames(prefix, p.EarlierFiles), StagedFiles: displayNames(prefix, p.Staged),
 	})
 	for _, name := range displayNames(prefix, p.Withheld) {
 		plan.Withheld = append(plan.Withheld, &pb.WithheldFile{Name: name, Reason: withdrawnReason, InHistory: true})

@@ -61,6 +61,7 @@ func printRepository(t *ui.Table, r *pb.PlannedRepository) {
 		t.Line("History: %s, with only the files of tips and bases", history)
 	}
 	printList(t, "Refs:", describeRefs(r.Refs))
+	printList(t, "Staged, and sent even if the working tree lacks them:", r.StagedFiles)
 	if r.EarlierObjects > 0 {
 		t.Line("Kept from earlier runs: %s, such as amended or unstaged work", ui.Count(int(r.EarlierObjects), "object", "objects"))
 	}
