@@ -48,7 +48,7 @@ func TestPlatforms(t *testing.T) {
 	p.checkEveryKind()
 	digest, err := wide.Digest()
 	w.Must(err)
-	w.checkOutputHas(p.runContainer("narrow", "both@"+digest.String()), as64Bit)
+	w.checkOutputHas(p.runContainer("narrow", "both@"+digest.String()), "does not apply: the digest names an image for linux/amd64]\n"+as64Bit)
 	w.checkOutputHas(p.runContainer("wide", "small"), "[the image is for linux/386, and this worker runs linux/amd64]")
 	w.checkRefused(p.runContainer("wide", "small", "--platform", "amd64"), 1, "not for linux/amd64")
 	w.checkRefused(p.runContainer("narrow", registry+"/library/busybox"), 1, "not available for linux/386")

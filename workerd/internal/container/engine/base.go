@@ -64,6 +64,9 @@ func (s *Session) UseImage(ctx context.Context, r ImageRequest) (Base, error) {
 	if err == nil {
 		err = base.applyPlatform(r)
 	}
+	if err == nil && base.Platform != r.Platform {
+		err = s.Log.WriteNote("[--platform %s does not apply: the digest names an image for %s]", r.Platform, base.findOwnPlatform())
+	}
 	if other := base.describeMismatch(); err == nil && other != "" {
 		err = s.Log.WriteNote("[%s]", other)
 	}
