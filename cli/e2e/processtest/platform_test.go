@@ -22,6 +22,12 @@ const (
 	as32Bit = "runs linux/386 i686\n"
 )
 
+// dockerfileWithCache follows the manual's advice. It would print another platform's line from a shared cache.
+const dockerfileWithCache = `FROM both
+ARG TARGETPLATFORM
+RUN --mount=type=cache,id=out-$TARGETPLATFORM,target=/out echo built $PLATFORM >>/out/log; head -n 1 /out/log
+`
+
 // platformPools has the pool "wide", and the pool "narrow", whose worker has --platform linux/386.
 // The image "both" is an index for amd64 and 386, "small" one for 386, and "busybox" a single image for amd64.
 type platformPools struct {
@@ -60,7 +66,7 @@ func TestPlatforms(t *testing.T) {
 func (p platformPools) checkEveryKind() {
 	spec, dockerfile := filepath.Join(p.tree, "spec"), filepath.Join(p.tree, "Dockerfile")
 	p.Must(os.WriteFile(spec, []byte(`((from both) (shell /bin/sh -c) (run (shell "`+showPlatform+`")))`), 0o600))
-	p.Must(os.WriteFile(dockerfile, []byte("FROM both\nRUN echo built $PLATFORM\n"), 0o600))
+	p.Must(os.WriteFile(dockerfile, []byte(dockerfileWithCache), 0o600))
 	for _, c := range []struct{ pool, flag, want string }{
 		{"wide", "", as64Bit}, {"wide", "linux/386", as32Bit}, {"wide", "linux/amd64", as64Bit},
 		{"narrow", "", as32Bit}, {"narrow", "linux/amd64", as64Bit},
