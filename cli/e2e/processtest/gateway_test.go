@@ -15,6 +15,7 @@ import (
 	"github.com/weirbuild/weir/cli/internal/local"
 	"github.com/weirbuild/weir/cli/internal/ocluster/oclustertest"
 	"github.com/weirbuild/weir/cli/internal/weirtest"
+	"github.com/weirbuild/weir/internal/netsim"
 	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/enginetest"
@@ -163,6 +164,20 @@ func TestGatewaysBehindHAProxy(t *testing.T) {
 
 	defer g1.Kill()
 	c.checkTakeover("frozen gateway", func() { c.Must(g1.Signal(syscall.SIGSTOP)) })
+}
+
+// A health check takes three round trips, which here is well over a second, as on a very busy machine.
+func TestHAProxyKeepsSlowGateway(t *testing.T) {
+	testenv.Slow(t, "runs a cluster, a gateway and HAProxy as processes")
+	t.Parallel()
+	c := startGatewayCluster(t, local.Config{Nodes: 1})
+	oclustertest.StartGateway(&c.Fixture, []string{c.Binary}, "g1", c.ports[1])
+	slow, err := netsim.StartProxy(c.ports[1], netsim.Path{RoundTrip: 500 * time.Millisecond})
+	c.Must(err)
+	defer slow.Close()
+	oclustertest.StartHAProxy(&c.Fixture, nil, c.ports[0], slow.Address, c.ports[2])
+	c.startWorker()
+	c.expectSuccess("build", c.client.StartBuild("p", "build"))
 }
 
 // BenchmarkGatewaySmallJobs submits 200 jobs at once on one connection. weir's worker finds each in its
