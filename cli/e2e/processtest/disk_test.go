@@ -223,13 +223,9 @@ seq -f 'line %%.0f that the disk has no room for' 1 100000; while ! [ -e %[1]s/e
 
 	disk.fill()
 	w.touch("filled")
-	w.WaitUntil("the cluster to hear so", func() bool {
-		return strings.Contains(w.ok(w.AdminFile, "worker", "show", "p", "full"), "nearly full")
-	})
+	w.awaitOutput("worker show p full", "nearly full")
 	next := w.gatedJob("p", "next")
-	w.WaitUntil("the next job's wait to be explained", func() bool {
-		return strings.Contains(w.ok(w.AdminFile, "job", "explain", fmt.Sprint(next)), "nearly full")
-	})
+	w.waitForExplanation(next, "nearly full")
 	w.touch("end")
 	j := w.waitForJob(made.Job)
 	if len(j.Attempts) != 1 || j.Outcome.Kind != pb.OutcomeKind_OUTCOME_SUCCEEDED {
