@@ -148,8 +148,9 @@ func TestHiddenDaemonsLeaveOnlyTheResolver(t *testing.T) {
 func TestIsolatedJobsKeepSharedPathsAndTheirProgram(t *testing.T) {
 	shared, host := makeHostTmpDir(t), makeHostTmpDir(t)
 	e := newIsolatedExecutor(t, shared, filepath.Join(host, "missing"))
-	wantOutput(t, e, "echo 1 > "+shared+"/note", "")
-	wantOutput(t, e, "cat "+shared+"/note", "1\n")
+	warning := "Warning: the worker's --shared-path " + host + "/missing is not shared: no such file or directory\n"
+	wantOutput(t, e, "echo 1 > "+shared+"/note", warning)
+	wantOutput(t, e, "cat "+shared+"/note", warning+"1\n")
 
 	closed := filepath.Join(host, "closed")
 	if err := os.Mkdir(closed, 0o700); err != nil {
@@ -163,7 +164,7 @@ func TestIsolatedJobsKeepSharedPathsAndTheirProgram(t *testing.T) {
 	spec := script("", &pb.EnvVar{Name: "PATH", Value: host})
 	for _, name := range []string{host + "/tool", "tool"} {
 		spec.GetCommand().Argv = []string{name}
-		if o, log := run(t, e, spec); log != "tool\n" {
+		if o, log := run(t, e, spec); log != warning+"tool\n" {
 			t.Errorf("%s: %v, and it sees %q", name, o, log)
 		}
 	}
