@@ -154,6 +154,7 @@ var repeatable = map[string]bool{
 	pb.ConsoleService_Attach_FullMethodName:         true, // a repeat has the same attach id
 	pb.AdminService_AdminInit_FullMethodName:        true, // a repeat has the same token
 	pb.AdminService_CreateCapability_FullMethodName: true, // a repeat has the same token
+	pb.AdminService_RevokeCapability_FullMethodName: true,
 	pb.AdminService_ListPools_FullMethodName:        true,
 	pb.AdminService_GetPool_FullMethodName:          true,
 	pb.AdminService_ListClients_FullMethodName:      true,
