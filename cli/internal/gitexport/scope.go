@@ -44,8 +44,8 @@ func (s Scope) FindDir(stateDir string) string {
 	return stateDir
 }
 
-// narrow returns the scope to try after an export has failed that had the given files.
-func (s Scope) narrow(failed addedFiles) Scope {
+// narrowScope returns the scope to try after an export has failed that had the given files.
+func (s Scope) narrowScope(failed addedFiles) Scope {
 	if s.addedFiles == noAddedFiles {
 		return Scope{}
 	}
@@ -54,4 +54,4 @@ func (s Scope) narrow(failed addedFiles) Scope {
 }
 
 // NarrowAfter returns the scope to try after the summarised export has failed, or was too large.
-func (s Scope) NarrowAfter(failed Summary) Scope { return s.narrow(failed.addedFiles) }
+func (s Scope) NarrowAfter(failed Summary) Scope { return s.narrowScope(failed.addedFiles) }

@@ -31,8 +31,8 @@ func (s discardingStore) Put(_ context.Context, packed *bundle.Packed, _ func(se
 
 func (discardingStore) Renew(context.Context, *pb.Manifest) (bool, error) { return true, nil }
 
-// disconnect returns the store and the options for a dry run. Neither tells the cluster about a file.
-func (o Options) disconnect() (Store, Options) {
+// prepareDryRun returns the store and the options for a dry run. Neither tells the cluster about a file.
+func (o Options) prepareDryRun() (Store, Options) {
 	if o.FindChunks != nil {
 		o.FindChunks = func(context.Context, []*pb.Piece) []*pb.Donor { return nil }
 	}

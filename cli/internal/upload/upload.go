@@ -81,7 +81,7 @@ type Options struct {
 // Send uploads the parts of a directory that the store does not have yet.
 func Send(ctx context.Context, store Store, o Options) (*Result, error) {
 	if o.IsDryRun {
-		store, o = o.disconnect()
+		store, o = o.prepareDryRun()
 	}
 	r, err := sendWithRetries(ctx, store, o)
 	if o.mayBorrow() && (isEvicted(err) || client.Reason(err) == reason.Full) {

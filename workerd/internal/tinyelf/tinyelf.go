@@ -46,7 +46,7 @@ var architectures = map[string]architecture{
 // other, readable and executable. Each part must have a fixed size, as package encoding/binary
 // defines it.
 func Executable(parts ...any) []byte {
-	return architectures[runtime.GOARCH].link(parts...)
+	return architectures[runtime.GOARCH].linkProgram(parts...)
 }
 
 // ExitProgram returns an executable for the architecture goarch that exits with 0 at once. ok is
@@ -56,11 +56,11 @@ func ExitProgram(goarch string) (program []byte, ok bool) {
 	if !ok {
 		return nil, false
 	}
-	return a.link(a.exit), true
+	return a.linkProgram(a.exit), true
 }
 
-func (a architecture) link(parts ...any) []byte {
-	file := append(make([]byte, CodeAddress-baseAddress), a.encode(parts...)...)
+func (a architecture) linkProgram(parts ...any) []byte {
+	file := append(make([]byte, CodeAddress-baseAddress), a.encodeParts(parts...)...)
 	copy(file, a.encodeHeaders(len(file)))
 	return file
 }
@@ -68,13 +68,13 @@ func (a architecture) link(parts ...any) []byte {
 func (a architecture) encodeHeaders(fileSize int) []byte {
 	ident := [elf.EI_NIDENT]byte{0x7f, 'E', 'L', 'F', byte(a.class), byte(a.order), byte(elf.EV_CURRENT)}
 	if a.class == elf.ELFCLASS64 {
-		return a.encode(
+		return a.encodeParts(
 			elf.Header64{Ident: ident, Type: uint16(elf.ET_EXEC), Machine: uint16(a.machine), Version: 1, Entry: CodeAddress,
 				Phoff: 64, Flags: a.flags, Ehsize: 64, Phentsize: 56, Phnum: 1},
 			elf.Prog64{Type: uint32(elf.PT_LOAD), Flags: uint32(elf.PF_R | elf.PF_X), Vaddr: baseAddress,
 				Filesz: uint64(fileSize), Memsz: uint64(fileSize), Align: largestPageSize})
 	}
-	return a.encode(
+	return a.encodeParts(
 		elf.Header32{Ident: ident, Type: uint16(elf.ET_EXEC), Machine: uint16(a.machine), Version: 1, Entry: CodeAddress,
 			Phoff: 52, Flags: a.flags, Ehsize: 52, Phentsize: 32, Phnum: 2},
 		elf.Prog32{Type: uint32(elf.PT_LOAD), Flags: uint32(elf.PF_R | elf.PF_X), Vaddr: baseAddress,
@@ -83,7 +83,7 @@ func (a architecture) encodeHeaders(fileSize int) []byte {
 		elf.Prog32{Type: uint32(elf.PT_GNU_STACK), Flags: uint32(elf.PF_R | elf.PF_W)})
 }
 
-func (a architecture) encode(parts ...any) []byte {
+func (a architecture) encodeParts(parts ...any) []byte {
 	var order binary.ByteOrder = binary.LittleEndian
 	if a.order == elf.ELFDATA2MSB {
 		order = binary.BigEndian

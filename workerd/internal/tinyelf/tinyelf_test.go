@@ -17,7 +17,7 @@ func TestExitProgramIsEnteredAtItsCode(t *testing.T) {
 		}
 		segment := file.Progs[0]
 		loaded, err := io.ReadAll(segment.Open())
-		if err != nil || file.Machine != a.machine || !bytes.Equal(loaded[file.Entry-segment.Vaddr:], a.encode(a.exit)) {
+		if err != nil || file.Machine != a.machine || !bytes.Equal(loaded[file.Entry-segment.Vaddr:], a.encodeParts(a.exit)) {
 			t.Errorf("%s: the file %+v loads %x (%v)", name, file.FileHeader, loaded, err)
 		}
 	}
