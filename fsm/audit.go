@@ -3,6 +3,7 @@ package fsm
 import (
 	"fmt"
 	"iter"
+	"math"
 	"slices"
 	"strconv"
 	"strings"
@@ -282,21 +283,17 @@ func happeningKind(k pb.HappeningKind) EventKind {
 
 // Changes returns the audit log's entries whose numbers are greater than after, oldest first.
 func (s *State) Changes(after uint64) iter.Seq[*pb.Change] {
-	return func(yield func(*pb.Change) bool) {
-		s.changes.m.Ascend(after+1, func(_ uint64, c *pb.Change) bool { return yield(c) })
-	}
+	return s.changes.ascendFrom(after + 1)
 }
 
 // LastChanges returns the audit log's entries, newest first.
 func (s *State) LastChanges() iter.Seq[*pb.Change] {
-	return func(yield func(*pb.Change) bool) {
-		s.changes.m.Reverse(func(_ uint64, c *pb.Change) bool { return yield(c) })
-	}
+	return s.changes.descendFrom(math.MaxUint64)
 }
 
 // ForgottenChanges returns the number of the newest entry that has been dropped from the audit log.
 func (s *State) ForgottenChanges() uint64 {
-	if first, _, ok := s.changes.m.Min(); ok {
+	if first, _, ok := s.changes.min(); ok {
 		return first - 1
 	}
 	return s.lastChange
@@ -305,7 +302,7 @@ func (s *State) ForgottenChanges() uint64 {
 // addAuditEntry checks an entry of the audit log and adds it to the state being built.
 func (b *builder) addAuditEntry(c *pb.Change) error {
 	what := fmt.Sprintf("change %d", c.GetNumber())
-	last, _, some := b.s.changes.m.Max()
+	last, _, some := b.s.changes.max()
 	switch {
 	case c.GetNumber() == 0, c.GetNumber() > b.s.lastChange:
 		return fmt.Errorf("%s: the newest is %d", what, b.s.lastChange)

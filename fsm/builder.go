@@ -17,7 +17,7 @@ func (b *builder) addPool(p *Pool) error {
 	if err := ValidateName("pool", p.Name); err != nil {
 		return err
 	}
-	if _, last, ok := b.s.pools.m.Max(); ok && last.Name >= p.Name {
+	if _, last, ok := b.s.pools.max(); ok && last.Name >= p.Name {
 		return misplacedError("pool " + p.Name)
 	}
 	if err := ValidatePoolConfig(p.Config); err != nil {
@@ -38,7 +38,7 @@ func (b *builder) addClient(c *Client) error {
 	if err := ValidateName("client", c.Name); err != nil {
 		return err
 	}
-	if _, last, ok := b.s.clients.m.Max(); ok && last.Name >= c.Name {
+	if _, last, ok := b.s.clients.max(); ok && last.Name >= c.Name {
 		return misplacedError("client " + c.Name)
 	}
 	if err := c.validateAllowances(); err != nil {
@@ -69,7 +69,7 @@ func (b *builder) addShare(h *Share) error {
 	if err := ValidateName("client", h.Client); err != nil {
 		return fmt.Errorf("%s: %w", what, err)
 	}
-	if last, ok := b.s.shares.t.Max(); ok && !shareLess(last, h) {
+	if last, ok := b.s.shares.max(); ok && !shareLess(last, h) {
 		return misplacedError(what)
 	}
 	if h.Urgents < 0 {
@@ -94,7 +94,7 @@ func (b *builder) addCapability(c *Capability) error {
 	if c.number == 0 || c.number > b.s.lastCap {
 		return fmt.Errorf("%s: the newest is %d", what, b.s.lastCap)
 	}
-	if _, last, ok := b.s.caps.m.Max(); ok && last.number >= c.number {
+	if _, last, ok := b.s.caps.max(); ok && last.number >= c.number {
 		return misplacedError(what)
 	}
 	if err := c.validateKind(); err != nil {
@@ -125,7 +125,7 @@ func (b *builder) addWorker(w *Worker) error {
 	if err := w.validateRegistration(); err != nil {
 		return fmt.Errorf("%s: %w", what, err)
 	}
-	if last, ok := b.s.workers.t.Max(); ok && !workerLess(last, w) {
+	if last, ok := b.s.workers.max(); ok && !workerLess(last, w) {
 		return misplacedError(what)
 	}
 	w.Pool, w.Used, w.UsedInteractive, w.Leases = p.Name, 0, 0, 0
@@ -146,7 +146,7 @@ func (b *builder) addHint(h *Hint) error {
 	if err := ValidateHint(h.Hint); err != nil || h.Hint == "" {
 		return fmt.Errorf("%s: not a hint", what)
 	}
-	if last, ok := b.s.hints.t.Max(); ok {
+	if last, ok := b.s.hints.max(); ok {
 		if !hintLess(last, h) {
 			return misplacedError(what)
 		}
@@ -217,7 +217,7 @@ func (b *builder) addCost(c *Cost) error {
 	case c.Cached == 0 && c.Uncached == 0, c.Plain && c.Cached != 0:
 		return fmt.Errorf("%s: not measured", what)
 	}
-	if last, ok := b.s.costs.t.Max(); ok && !costLess(last, c) {
+	if last, ok := b.s.costs.max(); ok && !costLess(last, c) {
 		return misplacedError(what)
 	}
 	c.Pool = p.Name

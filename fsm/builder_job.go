@@ -13,7 +13,7 @@ func (b *builder) addJob(j *Job) error {
 	if err := j.validateRecord(b.s); err != nil {
 		return fmt.Errorf("job %d: %w", j.ID, err)
 	}
-	if last, _, ok := b.s.jobs.m.Max(); ok && last >= j.ID {
+	if last, _, ok := b.s.jobs.max(); ok && last >= j.ID {
 		return misplacedError("job " + j.ID.String())
 	}
 	p, _ := b.s.pools.get(j.Pool)

@@ -291,7 +291,11 @@ func (s *State) Bundle(id string) (*Bundle, bool) { return s.bundles.get(id) }
 // Bundles returns the bundles whose ids come after the given one, sorted by id.
 func (s *State) Bundles(after string) iter.Seq[*Bundle] {
 	return func(yield func(*Bundle) bool) {
-		s.bundles.m.Ascend(after, func(id string, b *Bundle) bool { return id == after || yield(b) })
+		for b := range s.bundles.ascendFrom(after) {
+			if b.Id != after && !yield(b) {
+				return
+			}
+		}
 	}
 }
 
@@ -369,7 +373,7 @@ func (b *builder) addBundle(m *pb.Bundle) error {
 	}
 	record := newBundle(m)
 	_, sameKey := b.s.bundlesByKey.get(record)
-	if last, _, ok := b.s.bundles.m.Max(); sameKey || (ok && last >= m.Id) {
+	if last, _, ok := b.s.bundles.max(); sameKey || (ok && last >= m.Id) {
 		return misplacedError("bundle " + m.Id)
 	}
 	b.s.linkBundle(record)

@@ -228,7 +228,7 @@ func (b *builder) addCleared(c clearedCaches) error {
 	if _, ok := b.s.Pool(c.pool); !ok || !b.s.wasGranted(c.lease) {
 		return fmt.Errorf("%s: no such pool or lease", what)
 	}
-	if last, ok := b.s.cleared.t.Max(); ok && !clearedLess(last, c) {
+	if last, ok := b.s.cleared.max(); ok && !clearedLess(last, c) {
 		return misplacedError(what)
 	}
 	b.s.cleared.load(c)

@@ -8,92 +8,105 @@ import (
 	"github.com/tidwall/btree"
 )
 
-// table is an ordered set of items that contain their keys, stored in a B-tree. copyTable takes O(1):
+// table is an ordered set of items that contain their keys, stored in a B-tree. clone takes O(1):
 // afterwards, the original and the copy each duplicate the tree nodes that they change. The trees
 // need no locks, because readers never write to nodes, and only one goroutine writes.
-type table[T any] struct{ t itemTree[T] }
-
-// itemTree and keyTree hide btree's types from the packages that import fsm. Otherwise each of them would
-// compile all of btree's methods again, for every type of table in State, which takes seconds.
-// For the same reason, no method of table or dict names those types.
-type itemTree[T any] interface {
-	Len() int
-	Less(a, b T) bool
-	Get(key T) (T, bool)
-	GetAt(index int) (T, bool)
-	Set(item T) (T, bool)
-	Load(item T) (T, bool)
-	Delete(key T) (T, bool)
-	Min() (T, bool)
-	Max() (T, bool)
-	Scan(yield func(T) bool)
-	Ascend(from T, yield func(T) bool)
-	Descend(from T, yield func(T) bool)
+//
+// table and dict are interfaces only to hide their code from the packages that import fsm. Otherwise each
+// of those would compile it again, with all of btree, for every type of table in State, which takes seconds.
+type table[T any] interface {
+	clone() table[T]
+	len() int
+	get(key T) (T, bool)
+	set(item T)
+	load(item T) // like set, but faster if the item has the highest key
+	del(key T)
+	min() (T, bool)
+	max() (T, bool)
+	rank(key T) int // the number of items before key, in O(log² n)
+	all() iter.Seq[T]
+	ascendFrom(key T) iter.Seq[T]
+	descendFrom(key T) iter.Seq[T]
 }
+
+type treeTable[T any] struct{ tree *btree.BTreeG[T] }
 
 func newTable[T any](less func(a, b T) bool) table[T] {
-	return table[T]{btree.NewBTreeGOptions(less, btree.Options{NoLocks: true})}
+	return treeTable[T]{btree.NewBTreeGOptions(less, btree.Options{NoLocks: true})}
 }
 
-func copyTable[T any](t table[T]) table[T] { return table[T]{t.t.(*btree.BTreeG[T]).Copy()} }
+func (t treeTable[T]) clone() table[T]     { return treeTable[T]{t.tree.Copy()} }
+func (t treeTable[T]) len() int            { return t.tree.Len() }
+func (t treeTable[T]) get(key T) (T, bool) { return t.tree.Get(key) }
+func (t treeTable[T]) set(item T)          { t.tree.Set(item) }
+func (t treeTable[T]) load(item T)         { t.tree.Load(item) }
+func (t treeTable[T]) del(key T)           { t.tree.Delete(key) }
+func (t treeTable[T]) min() (T, bool)      { return t.tree.Min() }
+func (t treeTable[T]) max() (T, bool)      { return t.tree.Max() }
+func (t treeTable[T]) all() iter.Seq[T]    { return t.tree.Scan }
 
-func (t table[T]) len() int            { return t.t.Len() }
-func (t table[T]) get(key T) (T, bool) { return t.t.Get(key) }
-func (t table[T]) set(item T)          { t.t.Set(item) }
-func (t table[T]) load(item T)         { t.t.Load(item) } // like set, but faster if the item has the highest key
-func (t table[T]) del(key T)           { t.t.Delete(key) }
-func (t table[T]) min() (T, bool)      { return t.t.Min() }
-func (t table[T]) all() iter.Seq[T]    { return t.t.Scan }
-func (t table[T]) ascendFrom(key T) iter.Seq[T] {
-	return func(yield func(T) bool) { t.t.Ascend(key, yield) }
-}
-func (t table[T]) descendFrom(key T) iter.Seq[T] {
-	return func(yield func(T) bool) { t.t.Descend(key, yield) }
+func (t treeTable[T]) ascendFrom(key T) iter.Seq[T] {
+	return func(yield func(T) bool) { t.tree.Ascend(key, yield) }
 }
 
-// rank returns the number of items before key, in O(log² n).
-func (t table[T]) rank(key T) int {
-	return sort.Search(t.t.Len(), func(i int) bool {
-		item, _ := t.t.GetAt(i)
-		return !t.t.Less(item, key)
+func (t treeTable[T]) descendFrom(key T) iter.Seq[T] {
+	return func(yield func(T) bool) { t.tree.Descend(key, yield) }
+}
+
+func (t treeTable[T]) rank(key T) int {
+	return sort.Search(t.tree.Len(), func(i int) bool {
+		item, _ := t.tree.GetAt(i)
+		return !t.tree.Less(item, key)
 	})
 }
 
 // dict is an ordered map that is copied in the same way as a table.
-type dict[K cmp.Ordered, V any] struct{ m keyTree[K, V] }
-
-type keyTree[K cmp.Ordered, V any] interface {
-	Len() int
-	Get(key K) (V, bool)
-	Set(key K, value V) (V, bool)
-	Load(key K, value V) (V, bool)
-	Delete(key K) (V, bool)
-	Min() (K, V, bool)
-	Max() (K, V, bool)
-	Scan(yield func(K, V) bool)
-	Reverse(yield func(K, V) bool)
-	Ascend(from K, yield func(K, V) bool)
-	Descend(from K, yield func(K, V) bool)
+type dict[K cmp.Ordered, V any] interface {
+	clone() dict[K, V]
+	len() int
+	get(key K) (V, bool)
+	set(key K, value V)
+	load(key K, value V)
+	del(key K)
+	min() (K, V, bool)
+	max() (K, V, bool)
+	all() iter.Seq2[K, V]
+	values() iter.Seq[V]
+	ascendFrom(key K) iter.Seq[V]
+	descendFrom(key K) iter.Seq[V]
 }
+
+type treeDict[K cmp.Ordered, V any] struct{ tree *btree.Map[K, V] }
 
 func newDict[K cmp.Ordered, V any]() dict[K, V] {
-	return dict[K, V]{btree.NewMap[K, V](0)}
+	return treeDict[K, V]{btree.NewMap[K, V](0)}
 }
 
-func copyDict[K cmp.Ordered, V any](d dict[K, V]) dict[K, V] {
-	return dict[K, V]{d.m.(*btree.Map[K, V]).Copy()}
-}
+func (d treeDict[K, V]) clone() dict[K, V]    { return treeDict[K, V]{d.tree.Copy()} }
+func (d treeDict[K, V]) len() int             { return d.tree.Len() }
+func (d treeDict[K, V]) get(key K) (V, bool)  { return d.tree.Get(key) }
+func (d treeDict[K, V]) set(key K, value V)   { d.tree.Set(key, value) }
+func (d treeDict[K, V]) load(key K, value V)  { d.tree.Load(key, value) }
+func (d treeDict[K, V]) del(key K)            { d.tree.Delete(key) }
+func (d treeDict[K, V]) min() (K, V, bool)    { return d.tree.Min() }
+func (d treeDict[K, V]) max() (K, V, bool)    { return d.tree.Max() }
+func (d treeDict[K, V]) all() iter.Seq2[K, V] { return d.tree.Scan }
 
-func (d dict[K, V]) len() int             { return d.m.Len() }
-func (d dict[K, V]) get(key K) (V, bool)  { return d.m.Get(key) }
-func (d dict[K, V]) set(key K, value V)   { d.m.Set(key, value) }
-func (d dict[K, V]) load(key K, value V)  { d.m.Load(key, value) }
-func (d dict[K, V]) del(key K)            { d.m.Delete(key) }
-func (d dict[K, V]) all() iter.Seq2[K, V] { return d.m.Scan }
-
-func (d dict[K, V]) values() iter.Seq[V] {
+func (d treeDict[K, V]) values() iter.Seq[V] {
 	return func(yield func(V) bool) {
-		d.m.Scan(func(_ K, value V) bool { return yield(value) })
+		d.tree.Scan(func(_ K, value V) bool { return yield(value) })
+	}
+}
+
+func (d treeDict[K, V]) ascendFrom(key K) iter.Seq[V] {
+	return func(yield func(V) bool) {
+		d.tree.Ascend(key, func(_ K, value V) bool { return yield(value) })
+	}
+}
+
+func (d treeDict[K, V]) descendFrom(key K) iter.Seq[V] {
+	return func(yield func(V) bool) {
+		d.tree.Descend(key, func(_ K, value V) bool { return yield(value) })
 	}
 }
 

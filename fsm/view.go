@@ -102,11 +102,10 @@ func (s *State) newestFirst(f Filter) iter.Seq[*Job] {
 	if f.Before > 0 {
 		start = f.Before - 1
 	}
+	if f.Client == "" {
+		return s.jobs.descendFrom(start)
+	}
 	return func(yield func(*Job) bool) {
-		if f.Client == "" {
-			s.jobs.m.Descend(start, func(_ JobID, j *Job) bool { return yield(j) })
-			return
-		}
 		for id := range s.jobsOf(f.Client, start) {
 			if j, ok := s.jobs.get(id); !ok || !yield(j) {
 				return
