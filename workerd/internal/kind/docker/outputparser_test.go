@@ -136,8 +136,8 @@ func TestBuildGoesOnIfAStepLogCannotBeSaved(t *testing.T) {
 func TestStepLogsArePruned(t *testing.T) {
 	dir := t.TempDir()
 	foreign := filepath.Join(dir, "notes")
-	testenv.Must(t, os.WriteFile(foreign, make([]byte, 20_000), 0o600))
-	l, err := openStepLogs(dir, 10_000)
+	testenv.Must(t, os.WriteFile(foreign, make([]byte, 40_000), 0o600))
+	l, err := openStepLogs(dir, 30_000)
 	testenv.Must(t, err)
 	log := []byte(strings.Repeat("x", 2000))
 	for i := range 4 {
@@ -153,7 +153,7 @@ func TestStepLogsArePruned(t *testing.T) {
 		t.Error("other sources are said to be the same")
 	}
 	testenv.Must(t, l.saveLog("4", "s", log))
-	if l, err = openStepLogs(dir, 10_000); err != nil {
+	if l, err = openStepLogs(dir, 30_000); err != nil {
 		t.Fatal(err)
 	}
 	for key, want := range map[string]bool{"0": true, "1": false, "3": true, "4": true} {
@@ -163,6 +163,21 @@ func TestStepLogsArePruned(t *testing.T) {
 	}
 	if _, err := os.Stat(foreign); err != nil {
 		t.Errorf("a file that is no log: %v", err)
+	}
+}
+
+func TestShortStepLogsCannotFillTheDisk(t *testing.T) {
+	const blocks = 20
+	dir := t.TempDir()
+	logs, err := openStepLogs(dir, blocks*4096)
+	testenv.Must(t, err)
+	for i := range 3 * blocks {
+		testenv.Must(t, logs.saveLog(fmt.Sprint(i), "sources", []byte("ok\n")))
+	}
+	files, err := os.ReadDir(dir)
+	testenv.Must(t, err)
+	if len(files) > blocks || len(files) < blocks/2 {
+		t.Errorf("%d logs are kept in the room of %d blocks", len(files), blocks)
 	}
 }
 

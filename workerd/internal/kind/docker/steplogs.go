@@ -30,8 +30,12 @@ type stepLogs struct {
 	size int64
 }
 
-// maxStepLogsSize is the limit for all step logs together, in bytes.
-const maxStepLogsSize = 256 << 20
+const (
+	// maxStepLogsSize is the limit for all step logs together, in bytes.
+	maxStepLogsSize = 256 << 20
+	// stepLogOverhead counts for each log beside its size, since even a short one takes a block and an inode.
+	stepLogOverhead = 4 << 10
+)
 
 func openStepLogs(dir string, limit int64) (*stepLogs, error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
@@ -50,7 +54,7 @@ func (l *stepLogs) saveLog(key, sources string, log []byte) error {
 	if err := fsutil.ReplaceFile(file, content); err != nil {
 		return fmt.Errorf("keep a step's log: %w", err)
 	}
-	l.size += int64(len(content))
+	l.size += int64(len(content)) + stepLogOverhead
 	if l.size > l.limit {
 		return l.pruneOldest()
 	}
@@ -94,7 +98,7 @@ func (l *stepLogs) pruneOldest() error {
 	for _, e := range entries {
 		if info, err := e.Info(); err == nil && info.Mode().IsRegular() && stepLogName.MatchString(e.Name()) {
 			files = append(files, info)
-			l.size += info.Size()
+			l.size += info.Size() + stepLogOverhead
 		}
 	}
 	slices.SortFunc(files, func(a, b fs.FileInfo) int {
@@ -107,7 +111,7 @@ func (l *stepLogs) pruneOldest() error {
 		if err := os.Remove(filepath.Join(l.dir, f.Name())); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return fmt.Errorf("prune step logs: %w", err)
 		}
-		l.size -= f.Size()
+		l.size -= f.Size() + stepLogOverhead
 	}
 	return nil
 }
