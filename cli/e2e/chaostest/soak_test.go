@@ -81,6 +81,7 @@ func runSoak(t *testing.T) {
 		curves.checkAll()
 	}()
 	lanes.Go(func() { repeatEvery(running, sampleInterval, func(int) { curves.takeSample() }) })
+	lanes.Go(func() { repeatEvery(running, time.Minute, func(int) { s.ageKeptUploads() }) })
 	s.startLanes(running, &lanes)
 	s.injectFaults(running)
 }
@@ -134,6 +135,15 @@ func (w *world) makeSoakDisks(dir string) {
 	onShared, data := filepath.Join(w.disks[sharedWorker].dir, "node"), filepath.Join(dir, sharedNode, "data")
 	w.Must(errors.Join(os.Mkdir(onShared, 0o700), os.MkdirAll(data, 0o700), syscall.Mount(onShared, data, "", syscall.MS_BIND, "")))
 	w.t.Cleanup(func() { w.Must(syscall.Unmount(data, syscall.MNT_DETACH)) })
+}
+
+// ageKeptUploads makes the worker's uploads expire. It keeps them for a day without use, and has no flag for that.
+func (s *soak) ageKeptUploads() {
+	files, err := filepath.Glob(filepath.Join(s.disks[sharedWorker].dir, "state-work", "weir-files", "uploads", "*"))
+	s.Must(err)
+	for _, file := range files {
+		_ = os.Chtimes(file, time.Time{}, time.Now().Add(-24*time.Hour)) // the worker may have removed it
+	}
 }
 
 // machineOf returns the host whose network a worker uses.
