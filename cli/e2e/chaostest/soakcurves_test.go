@@ -76,13 +76,13 @@ func (c *curves) takeSample() {
 	defer c.injecting.Unlock()
 	values := map[curve]float64{}
 	for _, n := range c.Nodes {
-		c.measureProcess(values, "nodes", n.Process.Pid(), c.scrapeNode(n.HTTP))
+		c.measureProcess(values, "nodes", n.Process.Pid(), c.scrapeServer(n.HTTP))
 	}
 	for name, p := range c.workers {
 		c.measureProcess(values, name, p.Pid(), c.scrapeWorker(name))
 	}
-	for _, p := range c.gateways.processes {
-		c.measureProcess(values, "gateways", p.Pid(), "") // A gateway does not publish its goroutines.
+	for name, p := range c.gateways.processes {
+		c.measureProcess(values, "gateways", p.Pid(), c.scrapeServer(gatewayAddress(name)))
 	}
 	mounts, err := os.ReadFile("/proc/self/mountinfo")
 	c.Must(err)
@@ -135,8 +135,8 @@ func (c *curves) measureProcess(values map[curve]float64, of string, pid int, me
 	}
 }
 
-func (c *curves) scrapeNode(address string) string {
-	transport := &http.Transport{DisableKeepAlives: true, TLSClientConfig: &tls.Config{InsecureSkipVerify: true}} // the test has started the node
+func (c *curves) scrapeServer(address string) string {
+	transport := &http.Transport{DisableKeepAlives: true, TLSClientConfig: &tls.Config{InsecureSkipVerify: true}} // the test has started the server
 	reply, err := (&http.Client{Transport: transport, Timeout: time.Minute}).Get("https://" + address + "/metrics")
 	c.Must(err)
 	defer reply.Body.Close()

@@ -6,6 +6,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"runtime"
 	"strings"
 	"time"
 
@@ -125,8 +126,11 @@ func (g *Gateway) answerHealthCheck(conn net.Conn) {
 
 func formatMetrics() string {
 	registry := prometheus.NewRegistry()
-	registry.MustRegister(logqueue.DroppedLines)
-	families, _ := registry.Gather() // a counter cannot fail
+	// The port is public, so the rest of Go's metrics, such as its version, are left out.
+	goroutines := prometheus.NewGauge(prometheus.GaugeOpts{Name: "go_goroutines", Help: "Goroutines of the gateway."})
+	goroutines.Set(float64(runtime.NumGoroutine()))
+	registry.MustRegister(logqueue.DroppedLines, goroutines)
+	families, _ := registry.Gather() // counters and gauges cannot fail
 	var text strings.Builder
 	for _, family := range families {
 		_, _ = expfmt.MetricFamilyToText(&text, family) // nor can a strings.Builder
