@@ -9,7 +9,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
@@ -59,7 +58,7 @@ func TestScenarioResetsMoveNoLeader(t *testing.T) {
 		t.Run(roundTrip.String(), func(t *testing.T) {
 			tell(t, atRoundTrip(threeNodes(), roundTrip), func(s *stage) {
 				leader, _, _ := s.roles()
-				for range testenv.Shrink(t, 20, 3) {
+				for range 20 {
 					firewall := s.rejectCallsTo(leader)
 					s.net.forgetConns(leader.host, 1, true)
 					s.requireSameLeader(time.Second)
@@ -215,7 +214,6 @@ func TestScenarioKeyHoldsBehindRejectingFirewall(t *testing.T) {
 }
 
 func TestScenarioDistantCandidatesDoNotSplitTheVote(t *testing.T) {
-	testenv.Slow(t, "takes seconds")
 	tell(t, atRoundTrip(threeNodes(), 400*time.Millisecond), func(s *stage) {
 		const failovers = 60
 		splits := uint64(0)

@@ -6,8 +6,6 @@ import (
 	"context"
 	"testing"
 	"time"
-
-	"github.com/weirbuild/weir/internal/testenv"
 )
 
 // The old leader's heartbeats arrive while a candidate stores its new term.
@@ -61,7 +59,7 @@ func TestScenarioDiskHangsDuringChangeOfMembers(t *testing.T) {
 // A leader steps down for its disk, which recovers at once. Another node must win nevertheless.
 func TestScenarioLeaderWithBadDiskIsNotElectedAgain(t *testing.T) {
 	tell(t, threeNodes(), func(s *stage) {
-		for range testenv.Shrink(t, 20, 3) {
+		for range 20 {
 			former, _, _ := s.roles()
 			stall := s.begin("stall", former)
 			s.propose(former, 0)
@@ -93,7 +91,7 @@ func TestScenarioCandidateWhosePromotionWasMissed(t *testing.T) {
 // A voter crashes in the middle of storing a vote. Then the candidate for which it voted the last time
 // asks in that same term, although it lacks committed entries.
 func TestScenarioCrashWhileVoteIsStored(t *testing.T) {
-	tell(t, threeNodes(), func(s *stage) {
+	tellInEveryRun(t, threeNodes(), func(s *stage) {
 		leader, behind, voter := s.roles()
 		s.makeLeader(behind)
 		s.sleep(time.Second)

@@ -9,7 +9,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/raftnode"
 )
 
@@ -127,7 +126,6 @@ func TestScenarioOneFollowerCannotCallLeader(t *testing.T) {
 
 // Each node can call only the next one, so none would be a better leader.
 func TestScenarioSameTroubleMovesNoLeader(t *testing.T) {
-	testenv.Slow(t, "takes seconds")
 	tell(t, threeNodes(), func(s *stage) {
 		leader, a, b := s.roles()
 		s.closePortFor(leader, a.host)
@@ -244,7 +242,7 @@ func (s *stage) stallAllDisks(leader *machine, lasts time.Duration) {
 func TestScenarioCommonStallMovesNoLeader(t *testing.T) {
 	tell(t, overWAN(threeNodes()), func(s *stage) {
 		leader, _, _ := s.roles()
-		for i := range testenv.Shrink(t, 8, 1) {
+		for i := range 8 {
 			lasts := 10*time.Second + time.Duration(i)*500*time.Millisecond
 			s.stallAllDisks(leader, lasts)
 			s.requireSameLeader(10 * time.Second)

@@ -35,7 +35,7 @@ func TestScenarioCapabilityNamesNoWorkingNode(t *testing.T) {
 
 // A node loses its disk just before its promotion. With its vote, the only voter would have no majority again.
 func TestScenarioPromotionOfNodeThatHasJustDied(t *testing.T) {
-	tell(t, threeNodes(), func(s *stage) {
+	tellInEveryRun(t, threeNodes(), func(s *stage) {
 		leader, a, b := s.roles()
 		s.mustOperate(demote, a)
 		s.mustOperate(demote, b)

@@ -5,14 +5,12 @@ package clustersim
 import (
 	"testing"
 	"time"
-
-	"github.com/weirbuild/weir/internal/testenv"
 )
 
 // A new leader prepares an append for the former leader before it has stored an entry of its own, and
 // sends it after it has committed some. The former leader has another entry in their place.
 func TestScenarioEmptyAppendCommitsNothingStale(t *testing.T) {
-	tell(t, threeNodes(), func(s *stage) {
+	tellInEveryRun(t, threeNodes(), func(s *stage) {
 		former, a, b := s.roles()
 		s.cutOff(former)
 		s.propose(former, 0)
@@ -30,7 +28,6 @@ func TestScenarioEmptyAppendCommitsNothingStale(t *testing.T) {
 
 // A node catches up over a slow link, whose connections break before it could have sent the whole backlog.
 func TestScenarioCatchingUpOverSlowLink(t *testing.T) {
-	testenv.Slow(t, "takes seconds")
 	tell(t, threeNodes(), func(s *stage) {
 		leader, _, b := s.roles()
 		down := s.begin("kill", b)
@@ -51,7 +48,7 @@ func TestScenarioCatchingUpOverSlowLink(t *testing.T) {
 
 // The leader reaches only a member without a vote.
 func TestScenarioNonVoterConfirmsNoLeader(t *testing.T) {
-	tell(t, threeNodes(), func(s *stage) {
+	tellInEveryRun(t, threeNodes(), func(s *stage) {
 		leader, _, b := s.roles()
 		s.addMachine().start()
 		s.awaitAllReady()

@@ -95,7 +95,7 @@ func runInChild(t *testing.T, seed uint64, play func(seed uint64, dir string)) c
 	testenv.Must(t, err)
 	pattern := "^" + strings.ReplaceAll(regexp.QuoteMeta(t.Name()), "/", "$/^") + "$"
 	child := exec.CommandContext(t.Context(), program, "-test.run", pattern, "-test.timeout", "15m",
-		fmt.Sprint("-test.short=", testenv.IsShrunk(t)), "-seed", fmt.Sprint(seed), "-seeds", "1", "-faults", *onlyFaults, "-late", fmt.Sprint(*maxLate))
+		"-seed", fmt.Sprint(seed), "-seeds", "1", "-faults", *onlyFaults, "-late", fmt.Sprint(*maxLate))
 	// One CPU makes runs of a seed more alike. Post-quantum key exchanges would only cost time.
 	child.Env = append(os.Environ(), childVariable+"="+t.TempDir(), "GOMAXPROCS=1", "GOGC=400", "GORACE=halt_on_error=1",
 		"GODEBUG=randseednop=0,asyncpreemptoff=1,tlsmlkem=0,gcshrinkstackoff=1")

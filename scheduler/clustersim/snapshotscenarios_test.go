@@ -123,7 +123,7 @@ func (s *stage) deposeWithLongLog(leader *machine, shorterBy uint64) (down *acti
 
 // A former leader installs a snapshot that ends before its own log did. It must accept appends again.
 func TestScenarioSnapshotReplacesLongerLog(t *testing.T) {
-	tell(t, threeNodes(), func(s *stage) {
+	tellInEveryRun(t, threeNodes(), func(s *stage) {
 		former, _, _ := s.roles()
 		s.deposeWithLongLog(former, 4).end()
 		s.awaitMessage(installedSnapshot, former)

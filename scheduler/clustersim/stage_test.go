@@ -24,16 +24,13 @@ func threeNodes() settings {
 	}
 }
 
-// tell runs a scenario, which must keep all promises. Quick runs skip the scenarios that have workers or
-// more than three nodes, since each of those needs a CPU second or more.
+// tell runs a scenario, which must keep all promises. Quick runs skip it.
 func tell(t *testing.T, s settings, scenario func(*stage)) {
-	if s.isCluster || s.nodes > 3 {
-		testenv.Slow(t, "takes seconds")
-	}
+	testenv.Slow(t, "simulates a cluster in a process of its own")
 	tellInEveryRun(t, s, scenario)
 }
 
-// tellInEveryRun is like tell, but quick runs have the scenario whatever its size.
+// tellInEveryRun is like tell, for the few scenarios that quick runs have too.
 func tellInEveryRun(t *testing.T, s settings, scenario func(*stage)) {
 	if result := runScenario(t, s, scenario); !result.hasPassed {
 		t.Fatal("the scenario fails:\n" + result.describeFailure())
