@@ -93,7 +93,7 @@ func (c *Cluster) missedLeaders() int { return strings.Count(c.Log(), "heartbeat
 func TestLeaderCrashes(t *testing.T) {
 	onEachStore(t, func(t *testing.T, c *Cluster) {
 		runWorkload(t, c, testenv.Shrink(t, 400, 60), func() {
-			for range 2 {
+			for range testenv.Shrink(t, 2, 1) {
 				leader := c.Leader()
 				leader.Crash()
 				c.Leader()
