@@ -10,18 +10,20 @@ export CGO_ENABLED := 0
 COMPILE_FLAGS := -trimpath -gcflags=all=-dwarf=false
 export GOFLAGS := $(COMPILE_FLAGS) $(shell $(GO) env GOFLAGS)
 # The demo and the quick tests spend more time compiling than running. So they turn off inlining,
-# except in the standard library.
-QUICK_FLAGS := '-gcflags=all=-l -dwarf=false' -gcflags=std=-dwarf=false
+# except in the standard library. gRPC's tracing is unused, and its templates make the linker keep every method.
+# The tag quick leaves out slow tests that take long to compile.
+QUICK_FLAGS := '-gcflags=all=-l -dwarf=false' -gcflags=std=-dwarf=false -tags=grpcnotrace,quick
 demo test: GOFLAGS += $(QUICK_FLAGS)
+# The compiler and the linker are faster if they collect garbage rarely, while they use little memory.
+RARE_GC := GOGC=1000 GOMEMLIMIT=1GiB
 PROCESSOR_COUNT = $(shell CGO_ENABLED=0 $(GO) run $(COMPILE_FLAGS) ./internal/testenv/cpus)
 # One package at once for each processor, and one more; in each, two tests for each processor.
 # With more, a slow machine leaves the tests' nodes too little processor time to answer within their timeouts.
-# Tests are vetted by make check. The compiler and the linker are faster if they collect garbage less often.
-# Both run at a low priority, so that they do not make running tests miss their deadlines. For the quick tests it is
-# only a little lower, or other work on a developer's machine would starve them.
+# Tests are vetted by make check. The compiler and the linker run at a low priority, so that they do not make running tests
+# miss their deadlines. For the quick tests it is only a little lower, or other work on a developer's machine would starve them.
 NICENESS := 10
 test: NICENESS := 1
-TESTFLAGS ?= -timeout 40m -vet=off -toolexec 'nice -n $(NICENESS) env GOGC=400' -p $(shell echo $$(($(PROCESSOR_COUNT) + 1)))
+TESTFLAGS ?= -timeout 40m -vet=off -toolexec 'nice -n $(NICENESS) env $(RARE_GC)' -p $(shell echo $$(($(PROCESSOR_COUNT) + 1)))
 PARALLEL  ?= -parallel $(shell echo $$((2 * $(PROCESSOR_COUNT))))
 # Go starts packages as they are listed. The longest come first: none is then left over at the end.
 LONGEST := ./cli/e2e/processtest ./cli/release/packages ./workerd/internal/kind/docker ./cli/e2e/streamtest ./cli/e2e/cachetest ./scheduler/clustertest ./raftnode ./scheduler/internal/leader ./proto/client ./scheduler/internal/buildlog \
@@ -32,8 +34,7 @@ LONGEST := ./cli/e2e/processtest ./cli/release/packages ./workerd/internal/kind/
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "  make %-20s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
-# The compiler collects garbage less often, while it uses little memory.
-BUILD = GOGC=400 GOMEMLIMIT=1GiB .ci/show-progress $(GO) build -v -ldflags '$(LDFLAGS)'
+BUILD = $(RARE_GC) .ci/show-progress $(GO) build -v -ldflags '$(LDFLAGS)'
 build: ## bin/weir, the whole product
 	@$(BUILD) -o bin/weir ./cli/weir
 
@@ -64,10 +65,9 @@ demo: ## three nodes, two workers, a build, and the leader's death
 REPORT := $(GO) run ./internal/testenv/report
 test test-slow race: SHELL := bash
 
-# The tag leaves out the tests of proto/client that need a cluster: Go compiles 20 packages again for them.
 test: ## the quick tests: they need only Go and git, and change nothing on this machine
 	@echo 'Compiling and running the quick tests. The first time takes minutes.'
-	@set -o pipefail; $(GO) test -short -tags quick -json $(TESTFLAGS) $(PARALLEL) $(LONGEST) ./... | \
+	@set -o pipefail; GOGC=400 $(GO) test -short -json $(TESTFLAGS) $(PARALLEL) $(LONGEST) ./... | \
 	  $(REPORT) -quick -packages $$($(GO) list -e -find ./... | wc -l)
 
 test-slow: ## all but the nightly tests, in their full form; many need root and what make test-deps installs
@@ -110,7 +110,7 @@ RACE ?= -short $(RACE_PACKAGES)
 RACEFLAGS := -race
 race: ## the quick tests of nodes, worker and client under the race detector; or RACE='./cli/internal/...'
 	@set -o pipefail; WEIR_TEST_SLOW=1 CGO_ENABLED=1 $(GO) test $(RACEFLAGS) -json $(TESTFLAGS) $(RACE) | $(REPORT)
-ifeq ($(origin RACE),file) # quick runs have only the small scenarios
+ifeq ($(origin RACE),file) # quick runs have only a few scenarios
 	@$(MAKE) -s race RACE=./scheduler/clustersim
 endif
 
@@ -140,6 +140,7 @@ check: build platforms lint proto-check api-check examples ## format, vet, linte
 lint: ## gofmt, vet, staticcheck, errcheck, actionlint
 	@out=$$(gofmt -l $$(git ls-files '*.go' 2>/dev/null || find . -name '*.go')); test -z "$$out" || { echo "not gofmt-clean:"; echo "$$out"; exit 1; }
 	$(GO) vet ./...
+	$(GO) vet -tags quick $$(grep -rl --include='*_test.go' '^//go:build.*!quick' . | xargs dirname | sort -u)
 	$(TOOLS) staticcheck ./...
 	$(TOOLS) errcheck -ignoretests -exclude .errcheck ./...
 	"$$(.ci/tool actionlint)" .github/workflows/*.yml
