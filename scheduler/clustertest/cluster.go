@@ -57,7 +57,9 @@ type Cluster struct {
 	options Options
 	dir     string
 	ca      *mtls.Authority
-	log     hclog.Logger
+
+	// Each has its own lock, or on a busy machine Raft would wait for seconds behind the lines of many workers.
+	nodeLog, workerLog hclog.Logger
 }
 
 // Start starts a cluster, which ends with the test, and makes its admin
@@ -66,7 +68,9 @@ func Start(t testing.TB, o Options) *Cluster {
 	t.Helper()
 	o.Nodes = cmp.Or(o.Nodes, 3)
 	c := &Cluster{Net: NewNetwork(), t: t, options: o, dir: t.TempDir()}
-	c.log = testLog(t, c.dir, o.Level)
+	t.Cleanup(c.printLogOfFailure)
+	c.nodeLog = openLogger(t, c.dir, o.Level)
+	c.workerLog = openLogger(t, c.dir, o.Level)
 	ca, err := mtls.NewAuthority("test cluster", time.Hour)
 	c.must(err)
 	c.ca = ca
@@ -306,19 +310,19 @@ func (c *Cluster) Log() string {
 
 const logFile = "log"
 
-// testLog keeps what the nodes log in a file, and prints it if the test fails.
-func testLog(t testing.TB, dir string, level hclog.Level) hclog.Logger {
+func (c *Cluster) printLogOfFailure() {
+	if text, err := os.ReadFile(filepath.Join(c.dir, logFile)); err == nil && c.t.Failed() {
+		_, _ = fmt.Fprintf(c.t.Output(), "the nodes' log:\n%s", text) // it cannot fail
+	}
+}
+
+// openLogger returns a logger that appends to the cluster's log file.
+func openLogger(t testing.TB, dir string, level hclog.Level) hclog.Logger {
 	if level == hclog.NoLevel {
 		level = hclog.Info
 	}
-	path := filepath.Join(dir, logFile)
-	file, err := os.Create(path)
+	file, err := os.OpenFile(filepath.Join(dir, logFile), os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o666)
 	testenv.Must(t, err)
-	t.Cleanup(func() {
-		file.Close()
-		if text, err := os.ReadFile(path); err == nil && t.Failed() {
-			_, _ = fmt.Fprintf(t.Output(), "the nodes' log:\n%s", text) // it cannot fail
-		}
-	})
+	t.Cleanup(func() { file.Close() })
 	return hclog.New(&hclog.LoggerOptions{Output: file, Level: level, TimeFormat: "15:04:05.000"})
 }

@@ -111,7 +111,7 @@ func (n *Node) TryStart() error {
 	if change := n.cluster.options.ChangeHooks; change != nil {
 		change(n.Name, &hooks)
 	}
-	server, err := scheduler.Open(n.serverConfig(), n.cluster.log.Named(n.Name), hooks)
+	server, err := scheduler.Open(n.serverConfig(), n.cluster.nodeLog.Named(n.Name), hooks)
 	if err != nil {
 		return err
 	}

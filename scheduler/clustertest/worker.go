@@ -35,7 +35,7 @@ func (c *Cluster) StartWorker(with capability.Capability, pool, name string, slo
 	daemon, err := workerd.Open(cfg, func(env workerd.Env) (map[string]executor.Executor, error) {
 		env.ReportResources(builds.Resources)
 		return map[string]executor.Executor{"command": builds, "obuilder": builds}, nil
-	}, c.log.Named(name))
+	}, c.workerLog.Named(name))
 	c.must(err)
 	w := &Worker{daemon: daemon, ended: make(chan error, 1)}
 	go func() { w.ended <- daemon.Run(context.Background()) }() // Stop waits for it
