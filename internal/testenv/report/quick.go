@@ -25,5 +25,6 @@ func (r *report) printQuickSummary() {
 	if r.slowest.Test != "" {
 		r.printf("Slowest: %s %s, %.0f s.\n", path.Base(r.slowest.Package), r.slowest.Test, r.slowest.Elapsed)
 	}
-	r.printf("Skipped: %d that are slow or need more than git; see docs/contributing.md.\n", r.countSkipped())
+	// Tests in files with the tag !quick are not compiled, and so not counted.
+	r.printf("Skipped: at least %d, slow or needing more than git; see docs/contributing.md.\n", r.countSkipped())
 }
