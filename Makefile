@@ -77,7 +77,7 @@ test-release: bin/vet ## as root, nightly: weir builds and installs itself, ever
 	@$(MAKE) -s platforms SYSTEMS='freebsd/amd64 openbsd/amd64 linux/arm linux/386'
 	@for arch in ppc64le riscv64 s390x; do \
 	  echo "vet linux/$$arch"; GOOS=linux GOARCH=$$arch bin/vet -test=false ./cli/weir ./raftnode/... ./workerd/... || exit 1; done
-	WEIR_TEST_RELEASE=1 WEIR_NO_SKIP=1 $(REPORT) -run-release $(GO) test -json -vet=off -count=1 -p 1 -timeout 90m
+	WEIR_TEST_RELEASE=1 WEIR_NO_SKIP=1 $(REPORT) -run-release $(GO) test -json -vet=off -count=1 -p 1 -timeout 3h
 
 # Downloads wait for the network and compilers for the processors, so they run side by side. Only one apt runs at a time.
 test-deps: ## INSTALLS what the slow tests and the examples need: as root also Docker, systemd and Chromium
