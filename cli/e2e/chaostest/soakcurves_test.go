@@ -121,6 +121,9 @@ func (c *curves) measureProcess(values map[curve]float64, of string, pid int, me
 	seconds := stat.CPUTime() + float64(stat.CUTime+stat.CSTime)/ticksPerSecond
 	values[curve{cpuPerJob, "all"}] += 1000 * (seconds - c.cpuSeconds[pid])
 	c.cpuSeconds[pid] = seconds
+	if !strings.Contains(metrics, "\ngo_goroutines ") {
+		c.fail("the metrics of %s lack go_goroutines, so a leak would go unnoticed", of)
+	}
 	for line := range strings.Lines(metrics) {
 		name, text, _ := strings.Cut(strings.TrimSpace(line), " ")
 		value, _ := strconv.ParseFloat(text, 64) // Only comments and lines with labels fail.
