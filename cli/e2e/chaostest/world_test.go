@@ -207,6 +207,7 @@ func (w *world) runWeirUntilDone(line string, done ...string) {
 func (w *world) tryWeir(line string, done ...string) error {
 	c := exec.Command(w.Binary, append(strings.Fields(line), "--connect", "admin.cap")...)
 	c.Dir = w.Dir
+	c.Env = append(c.Environ(), "XDG_CACHE_HOME="+w.Path("user-cache")) // a restore saves the earlier state there
 	said, err := c.CombinedOutput()
 	if err != nil && !slices.ContainsFunc(done, func(text string) bool { return strings.Contains(string(said), text) }) {
 		return fmt.Errorf("weir %s: %w: %s", line, err, said)
