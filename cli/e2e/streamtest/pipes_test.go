@@ -69,7 +69,11 @@ func testPaths(w *world) {
 }
 
 func testLog(w *world) {
-	w.expect(`echo typed-$((1 + 1)) | weir exec --log-limit 1KiB -- sh -c 'read x; echo problem >&2; sleep 0.1; seq 100000' | wc -l`,
+	// Two pipes have no common order. So the command waits for the end of its input, which comes once its error has arrived.
+	w.expect(`errors=$SHARED/log-errors
+		{ echo typed-$((1 + 1)); until grep -qs problem $errors; do sleep 0.05; done; } |
+			weir exec --log-limit 1KiB -- sh -c 'read x; echo problem >&2; read end; seq 100000' 2>$errors | wc -l
+		cat $errors >&2`,
 		result{Out: "100000\n", Err: "problem"})
 	log := w.RunAsAdmin("logs", "-f", fmt.Sprint(w.findLastJob().Id))
 	if !strings.Contains(log, "problem\n1\n2\n") || !strings.Contains(log, "log limit") || strings.Contains(log, "typed-2") || len(log) > 2000 {
