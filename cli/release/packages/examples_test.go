@@ -31,6 +31,7 @@ const exampleServer = "127.0.0.1:5000"
 const exampleProject = `git init -q app; cd app
 printf 'test:\n\tsh build.sh\n' >Makefile; touch requirements.txt
 echo 'mkdir -p bin; printf "#!/bin/sh\necho self-test passed\n" >bin/app; chmod +x bin/app; echo "<testsuite/>" >junit.xml' >build.sh
+echo '((from ` + exampleServer + `/golang:1.26) (shell /bin/sh -c) (run (shell "echo $((6*7))")))' >app.spec
 git add .; git -c user.name=a -c user.email=a@example.org commit -qm first; git rev-parse HEAD`
 
 // toolchains is a script that installs stubs for the examples' compilers and package managers,
@@ -50,6 +51,7 @@ func checkJobExamples(own, worker *machine) {
 	worker.run(toolchains + "\nmkdir /root/.docker; echo '" + string(enginetest.DockerConfig(exampleServer, "ci", "password")) + "' >/root/.docker/config.json")
 	prefix := fmt.Sprintf(`cd app; ln -sf ../weir-cluster/ci.cap ci.cap; echo ci.cap >.git/info/exclude
 		export WEIR_CAPABILITY=ci.cap WEIR_POOL=linux REPO=http://%s/app/.git SHA=%s CI_PIPELINE_ID=1 CI_JOB_NAME=test
+		repo=$REPO commit=$SHA
 		`, exampleServer, commit)
 	own.expect(prefix+"weir submit --image "+exampleServer+"/golang:1.26 -- true", 1, "registry-logins-for")
 	worker.run("sed -i 's/^# registry-logins-for/registry-logins-for/' /etc/weir/worker.yaml; systemctl restart weir-worker")
@@ -63,6 +65,9 @@ func checkJobExamples(own, worker *machine) {
 				settings = text
 			}
 			for line := range strings.Lines(block) {
+				if strings.Contains(line, "--dockerfile") {
+					continue // This worker has no engine for Dockerfiles.
+				}
 				if i%2 == 1 && regexp.MustCompile(`^weir (run|submit|job) `).MatchString(line) {
 					own.run(prefix + "built=$(cat ../built 2>/dev/null || :)\n" + jobNumber.ReplaceAllString(line, " $$built"))
 					count++
@@ -77,8 +82,7 @@ func checkJobExamples(own, worker *machine) {
 		t.Errorf("found only %d examples, and this .weir.yaml: %s", count, settings)
 	}
 	own.run(prefix + "cat >.weir.yaml <<'END'\n" + settings + "END\nweir run -- make test; [ -x out/bin/app ]")
-	own.expect(prefix+"echo '((from "+exampleServer+
-		`/golang:1.26) (shell /bin/sh -c) (run (shell "echo $((6*7))")))' >spec; weir submit --obuilder spec`, 0, "\n42\n")
+	own.expect(prefix+"weir submit --obuilder app.spec", 0, "\n42\n")
 }
 
 // serveExamples runs a registry that needs a login, and a git server for a directory, on a machine's loopback.
