@@ -71,7 +71,7 @@ func testPaths(w *world) {
 func testLog(w *world) {
 	// Two pipes have no common order. So the command waits for the end of its input, which comes once its error has arrived.
 	w.expect(`errors=$SHARED/log-errors
-		{ echo typed-$((1 + 1)); until grep -qs problem $errors; do sleep 0.05; done; } |
+		{ echo typed-$((1 + 1)); until grep -qs problem $errors || ((SECONDS > 120)); do sleep 0.05; done; } |
 			weir exec --log-limit 1KiB -- sh -c 'read x; echo problem >&2; read end; seq 100000' 2>$errors | wc -l
 		cat $errors >&2`,
 		result{Out: "100000\n", Err: "problem"})
