@@ -31,6 +31,7 @@ type fakeNode struct {
 	submit  func(*pb.SubmitRequest) (*pb.SubmitReply, error)
 	watch   func(*pb.WatchRequest, pb.JobService_WatchServer) error
 	readLog func(*pb.ReadLogRequest, pb.JobService_ReadLogServer) error
+	report  func(context.Context) error
 	status  func() (*pb.NodeStatus, error)
 	create  func() error
 	members func() []*pb.Member
@@ -49,6 +50,10 @@ func (n *fakeNode) Watch(r *pb.WatchRequest, s pb.JobService_WatchServer) error 
 
 func (n *fakeNode) ReadLog(r *pb.ReadLogRequest, s pb.JobService_ReadLogServer) error {
 	return n.readLog(r, s)
+}
+
+func (n *fakeNode) ReportPool(ctx context.Context, _ *pb.ReportPoolRequest) (*pb.PoolReport, error) {
+	return &pb.PoolReport{}, n.report(ctx)
 }
 
 // Status answers as a leader by default. Every test needs that: the client calls Status when a

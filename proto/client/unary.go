@@ -12,6 +12,7 @@ import (
 
 	"github.com/weirbuild/weir/internal/timelimit"
 	"github.com/weirbuild/weir/proto/membercall"
+	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/proto/reason"
 )
 
@@ -100,12 +101,21 @@ func (c *Client) invokeOnce(t *retryState, call *unaryCall) error {
 	if isLong {
 		period, timeout = t.whole, timeout+timelimit.MemberCall.At(timelimit.WAN)
 	}
+	report, isReport := call.args.(*pb.ReportPoolRequest)
+	mayBeSlow := isReport && !call.hasSeenOutage()
+	if mayBeSlow {
+		period = t.whole
+	}
 	ctx, end := context.WithCancelCause(period)
 	defer end(nil)
 	if call.isIdempotent || isLong {
 		// Use a timer, not a context deadline. The node would see a deadline and stop waiting for a
 		// leader too early.
-		defer time.AfterFunc(timeout, func() { end(errLate) }).Stop()
+		late := time.AfterFunc(timeout, func() { end(errLate) })
+		defer late.Stop()
+		if mayBeSlow {
+			defer c.pool.extendIfServing(ctx, n, report, timeout/2, func() { late.Reset(max(timeout, outcomeTimeout)) })()
+		}
 	}
 	if call.isIdempotent && !isLong { // a long call may itself replace the leader
 		defer c.pool.watchForReplacement(ctx, n, func() { end(errNodeReplaced) })()
@@ -140,6 +150,11 @@ func (call *unaryCall) mayTryAgain() bool {
 }
 
 func (call *unaryCall) hasTimedOut() bool { return status.Code(call.err) == codes.DeadlineExceeded }
+
+// hasSeenOutage reports whether the latest try has met a silent node, or one without a leader.
+func (call *unaryCall) hasSeenOutage() bool {
+	return call.hasTimedOut() || Reason(call.err) == reason.NoLeader
+}
 
 // hasRunOutOfTime reports whether the end of the period has cut the latest try short.
 func (call *unaryCall) hasRunOutOfTime(t *retryState) bool {
