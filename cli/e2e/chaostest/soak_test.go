@@ -41,6 +41,8 @@ const (
 	narrowWorker = "w4" // in the pool p386
 
 	branchReserve = 4 << 30 // the free space below which a worker keeps no copies of branches
+
+	buildKitDiskBytes = 440 << 20 // an hour's Dockerfiles write more, so they fail unless the worker prunes
 )
 
 var specWorkers = []string{"w2", "w3"}
@@ -102,8 +104,7 @@ func startSoak(t *testing.T) *soak {
 	w.startNodes(c)
 	s := &soak{world: w, ledger: newLedger(w)}
 	s.startOutside()
-	w.buildKit = dockertest.StartBuildKit(t, outsideAddress)
-	t.Setenv("PATH", w.buildKit.Bin+":"+os.Getenv("PATH"))
+	w.startBuildKitOnSmallDisk()
 	limits := fmt.Sprint(" --keep-for 20m --keep-files-for 5m --max-stored-per-client 16MiB --lease-ttl ", soakLeaseTTL)
 	w.runWeirUntilDone("pool create p --keep-jobs 1200 --worker-cap worker.cap" + limits)
 	w.runWeirUntilDone("pool create p386 --keep-jobs 50 --worker-cap narrow.cap" + limits)
@@ -137,6 +138,16 @@ func (w *world) makeSoakDisks(dir string) {
 	w.t.Cleanup(func() { w.Must(syscall.Unmount(data, syscall.MNT_DETACH)) })
 }
 
+func (w *world) startBuildKitOnSmallDisk() {
+	w.buildKit = dockertest.StartBuildKit(w.t, outsideAddress)
+	w.t.Setenv("PATH", w.buildKit.Bin+":"+os.Getenv("PATH"))
+	w.buildKit.Stop()
+	w.Must(os.RemoveAll(w.buildKit.Root()))
+	w.disks["buildkit"] = w.makeDiskOfSize(w.buildKit.Root(), 0o700, buildKitDiskBytes)
+	w.buildKit.Start()
+	w.t.Cleanup(w.buildKit.Stop) // before its disk is unmounted
+}
+
 // ageKeptUploads makes the worker's uploads expire. It keeps them for a day without use, and has no flag for that.
 func (s *soak) ageKeptUploads() {
 	files, err := filepath.Glob(filepath.Join(s.disks[sharedWorker].dir, "state-work", "weir-files", "uploads", "*"))
@@ -160,7 +171,7 @@ func (w *world) startSoakWorker(name string) {
 		"--state-dir", filepath.Join(w.disks[name].dir, "state"), "--registry-mirror", "docker.io=http://" + outsideAddress}
 	switch name {
 	case sharedWorker:
-		flags = append(flags, "--docker", "buildkit", "--buildkit-addr", w.buildKit.Addr, "--dockerfile-min-free", "0", "--allow-push", pushRepository)
+		flags = append(flags, "--docker", "buildkit", "--buildkit-addr", w.buildKit.Addr, "--buildkit-root", w.buildKit.Root(), "--allow-push", pushRepository)
 	case narrowWorker:
 		capFile = "narrow.cap"
 		flags = append(flags, "--allow-obuilder", "--platform", "linux/386")

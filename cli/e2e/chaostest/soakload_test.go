@@ -120,8 +120,9 @@ func (s *soak) runNarrowBuild(b *soakBuild) {
 }
 
 func (s *soak) runDockerfile(b *soakBuild, source *pb.GitContext) {
+	const firstSteps = "FROM base\nCOPY . /src/\nRUN head -c 6000000 /dev/zero >/objects && "
 	job := &pb.DockerJob{
-		Dockerfile: &pb.DockerJob_Contents{Contents: "FROM base\nCOPY . /src/\nRUN " + b.finishScript("$(cat /src/main /src/change)", "00") + "\n"},
+		Dockerfile: &pb.DockerJob_Contents{Contents: firstSteps + b.finishScript("$(cat /src/main /src/change)", "00") + "\n"},
 		Push:       pushRepository + ":" + b.name,
 	}
 	spec := &pb.JobSpec{Kind: &pb.JobSpec_Docker{Docker: job}, Git: source}
