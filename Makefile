@@ -98,7 +98,7 @@ engine-deps:
 	@[ "$$(id -u)" -ne 0 ] || .ci/buildkit/build
 
 release-deps: basic-deps
-	@for version in 0.5.0 0.6.0 0.7.0 0.8.0 0.9.0; do \
+	@for version in 0.5.0 0.6.0 0.7.0 0.8.0 0.9.0 0.10.0; do \
 	  .ci/released $$version >/dev/null || [ -z "$$WEIR_NO_SKIP" ] || exit 1; done
 
 early-release-deps: ## builds releases 0.1.0 to 0.4.0 and a base image, which make test-release and make chaos need
