@@ -166,7 +166,9 @@ func (x *export) updateExport(ctx context.Context) (note exportNote, err error) 
 	shallow, _ := os.ReadFile(x.refs.shallowFile)
 	attributes, _ := os.ReadFile(x.refs.attributesFile)
 	shallowRoots := strings.Fields(string(shallow))
-	x.recallRefs(shallowRoots)
+	if err := x.recallRefs(ctx, shallowRoots); err != nil {
+		return note, err
+	}
 	if x.scope.OnlyPushed {
 		if err := x.dropUnpushedRefs(ctx, shallowRoots); err != nil {
 			return note, err
@@ -174,7 +176,7 @@ func (x *export) updateExport(ctx context.Context) (note exportNote, err error) 
 	}
 	note.Boot = digestValues(bootid.Read())
 	note.History = digestValues(exportVersion, x.refs.listing, x.refs.all, x.refs.fetched, x.scope.Bases,
-		x.settings, x.filters, x.origins, x.pinned, string(shallow))
+		x.settings, x.filters, x.origins, x.pinned, string(shallow), x.memory.DroppedRoots)
 	note.Version = digestValues(note.History, excludes, string(attributes), indexVersion)
 	var last exportNote
 	text, _ := os.ReadFile(x.noteFile)

@@ -18,9 +18,9 @@ type refMemory struct {
 	Refs      map[string]string `json:"refs"`    // see refs.objects
 	Roots     []string          `json:"roots"`   // the lines of .git/shallow
 	FetchedAt int64             `json:"fetched_at"`
-	// .git/shallow and FETCH_HEAD still name the commits of a removed ref. These entries do not count.
-	DroppedRoots   []string `json:"dropped_roots"`
+	// FETCH_HEAD still names the commits of a removed ref. These entries do not count.
 	DroppedFetches []string `json:"dropped_fetches"`
+	rootMemory
 
 	formerTips    []string // what refs pointed to at the last export, and none does now
 	hasRemovedRef bool     // since the last export; a ref that has only moved does not count
@@ -29,11 +29,11 @@ type refMemory struct {
 func (x *export) findMemoryFile() string { return x.noteFile + "-refs" }
 
 // recallRefs sets x.memory, and takes the removed refs out of FETCH_HEAD.
-func (x *export) recallRefs(shallowRoots []string) {
+func (x *export) recallRefs(ctx context.Context, shallowRoots []string) error {
 	var last refMemory
 	text, _ := os.ReadFile(x.findMemoryFile())
 	_ = json.Unmarshal(text, &last) // after an error, the origins differ
-	m := refMemory{Origins: digestValues(x.origins), Refs: x.refs.objects, Roots: shallowRoots, DroppedRoots: last.DroppedRoots}
+	m := refMemory{Origins: digestValues(x.origins), Refs: x.refs.objects, Roots: shallowRoots}
 	isTip := makeIDSet(append(slices.Collect(maps.Values(m.Refs)), x.refs.head))
 	var removed []string
 	for name, object := range last.Refs {
@@ -46,9 +46,6 @@ func (x *export) recallRefs(shallowRoots []string) {
 		}
 	}
 	m.hasRemovedRef = len(removed) > 0 || m.Origins != last.Origins
-	if m.hasRemovedRef {
-		m.DroppedRoots = last.Roots // git does not say which of them the ref has ever reached
-	}
 	if info, err := os.Stat(x.findFetchHead()); err == nil {
 		m.FetchedAt = info.ModTime().UnixNano()
 	}
@@ -58,6 +55,7 @@ func (x *export) recallRefs(shallowRoots []string) {
 	isDropped := makeIDSet(m.DroppedFetches)
 	x.refs.dropFetched(func(object string) bool { return isDropped[object] })
 	x.memory = m
+	return x.recallRoots(ctx, last)
 }
 
 func (x *export) saveRefMemory() error {
