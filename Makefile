@@ -64,14 +64,16 @@ demo: ## three nodes, two workers, a build, and the leader's death
 # The report prints what go test would, and then what was skipped and why. With -quick, it is shorter.
 REPORT := $(GO) run ./internal/testenv/report
 test test-slow race: SHELL := bash
+# This variable chooses the full form of the tests.
+test-slow race simulate chaos fuzz bench test-386 test-gitea: export WEIR_TEST_SLOW := 1
 
 test: ## the quick tests: they need only Go and git, and change nothing on this machine
 	@echo 'Compiling and running the quick tests. The first time takes minutes.'
-	@set -o pipefail; GOGC=400 $(GO) test -short -json $(TESTFLAGS) $(PARALLEL) $(LONGEST) ./... | \
+	@set -o pipefail; unset WEIR_TEST_SLOW WEIR_TEST_RELEASE WEIR_NO_SKIP; GOGC=400 $(GO) test -json $(TESTFLAGS) $(PARALLEL) $(LONGEST) ./... | \
 	  $(REPORT) -quick -packages $$($(GO) list -e -find ./... | wc -l)
 
 test-slow: ## all but the nightly tests, in their full form; many need root and what make test-deps installs
-	@set -o pipefail; WEIR_TEST_SLOW=1 $(GO) test -json $(TESTFLAGS) $(PARALLEL) $(LONGEST) ./... | $(REPORT)
+	@set -o pipefail; $(GO) test -json $(TESTFLAGS) $(PARALLEL) $(LONGEST) ./... | $(REPORT)
 
 test-release: bin/vet ## as root, nightly: weir builds and installs itself, every benchmark runs, rarer systems are vetted
 	@$(MAKE) -s platforms SYSTEMS='freebsd/amd64 openbsd/amd64 linux/arm linux/386'
@@ -106,13 +108,10 @@ early-release-deps: ## builds releases 0.1.0 to 0.4.0 and a base image, which ma
 	@for version in 0.1.0 0.2.0 0.3.0 0.4.0; do .ci/released $$version >/dev/null || exit 1; done
 
 RACE_PACKAGES := ./raftnode/... ./scheduler/... ./workerd/... ./proto/... ./internal/spread
-RACE ?= -short $(RACE_PACKAGES)
+RACE ?= $(RACE_PACKAGES)
 RACEFLAGS := -race
-race: ## the quick tests of nodes, worker and client under the race detector; or RACE='./cli/internal/...'
-	@set -o pipefail; WEIR_TEST_SLOW=1 CGO_ENABLED=1 $(GO) test $(RACEFLAGS) -json $(TESTFLAGS) $(RACE) | $(REPORT)
-ifeq ($(origin RACE),file) # quick runs have only a few scenarios
-	@$(MAKE) -s race RACE=./scheduler/clustersim
-endif
+race: ## the tests of nodes, worker and client under the race detector; or RACE='./cli/internal/...'
+	@set -o pipefail; CGO_ENABLED=1 $(GO) test $(RACEFLAGS) -json $(TESTFLAGS) $(RACE) | $(REPORT)
 
 SEED   ?= 1
 SEEDS  ?= 100
@@ -179,7 +178,7 @@ vm-test: ## containers, limits and isolation on Debian's kernel, with cgroups of
 
 .PHONY: test-386 test-arm-deps test-arm
 test-386: ## as root on amd64: a 32-bit client and worker, with files and logs above 4 GiB; needs 30 GiB of disk
-	WEIR_TEST_SLOW=1 GOARCH=386 $(GO) test -vet=off ./proto/bundle ./cli/internal/ocluster/capnp ./workerd/spool ./workerd/supervise \
+	GOARCH=386 $(GO) test -vet=off ./proto/bundle ./cli/internal/ocluster/capnp ./workerd/spool ./workerd/supervise \
 	  ./workerd/internal/proclist ./workerd/internal/container/pidone ./workerd/internal/container/runc
 	$(GO) test -vet=off -count=1 -timeout 60m ./cli/e2e/archtest -run Test386 -386
 

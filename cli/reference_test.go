@@ -44,7 +44,7 @@ func TestCommandReferenceIsCurrent(t *testing.T) {
 	stored, err := os.ReadFile(referencePage)
 	testenv.Must(t, err)
 	if defaultColumn.ReplaceAllString(string(stored), "") != defaultColumn.ReplaceAllString(page.String(), "") {
-		t.Errorf("%s is out of date: run go test ./cli -run CommandReference -update-reference", referencePage)
+		t.Errorf("%s is out of date: run WEIR_TEST_SLOW=1 go test ./cli -run CommandReference -update-reference", referencePage)
 	}
 }
 

@@ -14,7 +14,7 @@ import (
 func Slow(t testing.TB, why string) {
 	t.Helper()
 	if isQuickRun() {
-		t.Skip(why)
+		t.Skipf("%s (%s runs it)", why, FullForm)
 	}
 }
 
@@ -41,11 +41,10 @@ func Need(t testing.TB, program, pkg string) string {
 	return path
 }
 
-// Missing skips a test and reports what is missing. With WEIR_NO_SKIP, as in CI, it fails the test,
-// except under -short.
+// Missing skips a test and reports what is missing. With WEIR_NO_SKIP, as in CI, it fails the test.
 func Missing(t testing.TB, what string) {
 	t.Helper()
-	if os.Getenv("WEIR_NO_SKIP") != "" && !testing.Short() {
+	if os.Getenv("WEIR_NO_SKIP") != "" {
 		t.Fatal(what)
 	}
 	t.Skip(what)

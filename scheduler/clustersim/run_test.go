@@ -94,8 +94,10 @@ func runInChild(t *testing.T, seed uint64, play func(seed uint64, dir string)) c
 	program, err := os.Executable()
 	testenv.Must(t, err)
 	pattern := "^" + strings.ReplaceAll(regexp.QuoteMeta(t.Name()), "/", "$/^") + "$"
-	child := exec.CommandContext(t.Context(), program, "-test.run", pattern, "-test.timeout", "15m",
-		"-seed", fmt.Sprint(seed), "-seeds", "1", "-faults", *onlyFaults, "-late", fmt.Sprint(*maxLate))
+	child := exec.CommandContext(t.Context(), program, "-test.run", pattern, "-test.timeout", "15m")
+	if !testenv.IsShrunk(t) { // a quick run takes no flags
+		child.Args = append(child.Args, "-seed", fmt.Sprint(seed), "-seeds", "1", "-faults", *onlyFaults, "-late", fmt.Sprint(*maxLate))
+	}
 	// One CPU makes runs of a seed more alike. Post-quantum key exchanges would only cost time.
 	child.Env = append(os.Environ(), childVariable+"="+t.TempDir(), "GOMAXPROCS=1", "GOGC=400", "GORACE=halt_on_error=1",
 		"GODEBUG=randseednop=0,asyncpreemptoff=1,tlsmlkem=0,gcshrinkstackoff=1")

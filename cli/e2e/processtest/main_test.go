@@ -4,7 +4,6 @@ package processtest
 
 import (
 	"errors"
-	"flag"
 	"fmt"
 	"log"
 	"os"
@@ -23,7 +22,6 @@ var private = os.Getenv(privateEnv) != ""
 const privateEnv = "WEIR_PROCESSTEST_PRIVATE"
 
 func TestMain(m *testing.M) {
-	flag.Parse()
 	if !testenv.IsPackageShrunk() {
 		hideMounts()
 	}

@@ -25,7 +25,7 @@ import (
 
 // These benchmarks measure bin/weir web, as a process of its own, in front of three nodes:
 //
-//	make build && go test -run '^$' -bench . -benchtime 1x ./cli/internal/web
+//	make build && WEIR_TEST_SLOW=1 go test -run '^$' -bench . -benchtime 1x ./cli/internal/web
 
 // startWebProcess starts weir web, and returns a visitor and a function that reports its peak memory.
 func startWebProcess(b *testing.B, w *world) (v *visitor, reportMemory func()) {

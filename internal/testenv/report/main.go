@@ -92,6 +92,9 @@ func (r *report) readEvents(in io.Reader) error {
 	} else {
 		r.printSummary()
 	}
+	if len(r.failed) > 0 {
+		r.printf("To repeat a test in this form: %sgo test -run NAME PACKAGE\n", describeForm())
+	}
 	switch {
 	case lines.Err() != nil:
 		return fmt.Errorf("read the output of go test: %w", lines.Err())
@@ -101,6 +104,16 @@ func (r *report) readEvents(in io.Reader) error {
 		return errors.New("go test reported no package")
 	}
 	return nil
+}
+
+// describeForm returns the setting that has chosen the form of the tests, as the start of a shell's command.
+func describeForm() string {
+	for _, variable := range []string{"WEIR_TEST_RELEASE", "WEIR_TEST_SLOW"} {
+		if os.Getenv(variable) != "" {
+			return variable + "=1 "
+		}
+	}
+	return ""
 }
 
 func (r *report) handleEvent(e event) {

@@ -85,3 +85,18 @@ func TestTestsThatNeverEndedAreNamed(t *testing.T) {
 		t.Errorf("the error is %v", err)
 	}
 }
+
+func TestFailureNamesTheFormToRepeat(t *testing.T) {
+	for _, c := range []struct{ slow, release, want string }{
+		{"", "", ": go test -run"},
+		{"1", "", ": WEIR_TEST_SLOW=1 go test -run"},
+		{"1", "1", ": WEIR_TEST_RELEASE=1 go test -run"},
+	} {
+		t.Setenv("WEIR_TEST_SLOW", c.slow)
+		t.Setenv("WEIR_TEST_RELEASE", c.release)
+		var out strings.Builder
+		if newReport(&out).readEvents(strings.NewReader(`{"Action":"fail","Package":"a"}`)) == nil || !strings.Contains(out.String(), c.want) {
+			t.Errorf("want a failure and %q in:\n%s", c.want, &out)
+		}
+	}
+}

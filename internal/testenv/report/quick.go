@@ -26,5 +26,5 @@ func (r *report) printQuickSummary() {
 		r.printf("Slowest: %s %s, %.0f s.\n", path.Base(r.slowest.Package), r.slowest.Test, r.slowest.Elapsed)
 	}
 	// Tests in files with the tag !quick are not compiled, and so not counted.
-	r.printf("Skipped: at least %d, slow or needing more than git; see docs/contributing.md.\n", r.countSkipped())
+	r.printf("Skipped: at least %d, slow or needing more than git. They need WEIR_TEST_SLOW=1: see docs/contributing.md.\n", r.countSkipped())
 }

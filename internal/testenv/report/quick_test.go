@@ -28,7 +28,7 @@ func TestQuickReportHasProgressAndThreeLines(t *testing.T) {
 
 ok: 2 tests and subtests passed in 2 packages.
 Slowest: a TestLong, 31 s.
-Skipped: at least 1, slow or needing more than git; see docs/contributing.md.
+Skipped: at least 1, slow or needing more than git. They need WEIR_TEST_SLOW=1: see docs/contributing.md.
 `
 	if got, err := makeQuickReport(t, passingEvents); err != nil || got != want {
 		t.Errorf("got %v and:\n%s", err, got)

@@ -124,7 +124,7 @@ func WriteFiles(t *testing.T, dir, content string, names ...string) {
 	}
 }
 
-// SelectCases returns the cases of a table, but under -short only those with the given names.
+// SelectCases returns the cases of a table, but in a quick run only those with the given names.
 func SelectCases[Case any](t *testing.T, cases map[string]Case, quick ...string) map[string]Case {
 	t.Helper()
 	for _, name := range quick {
@@ -138,7 +138,7 @@ func SelectCases[Case any](t *testing.T, cases map[string]Case, quick ...string)
 	return cases
 }
 
-// SelectFirst returns the cases, but under -short only the first.
+// SelectFirst returns the cases, but in a quick run only the first.
 func SelectFirst[Case any](t *testing.T, cases []Case) []Case {
 	return cases[:testenv.Shrink(t, len(cases), 1)]
 }

@@ -89,7 +89,7 @@ func TestOverSSH(t *testing.T) {
 				`mount --bind "$1" /etc/ssh; exec setpriv --reuid "$2" --regid "$2" --clear-groups /proc/self/fd/3 -test.v -test.run '^TestAsSomebodyOverSSH$'`,
 				"sh", etc, user)
 			cmd.Dir, cmd.ExtraFiles = "/", []*os.File{self}
-			cmd.Env = []string{"PATH=" + os.Getenv("PATH"), "TMPDIR=" + tempDirFor(t, uid),
+			cmd.Env = []string{"PATH=" + os.Getenv("PATH"), "TMPDIR=" + tempDirFor(t, uid), testenv.FullForm,
 				sshURL + "=ssh://git@" + address + s.root + "/project.git", sshCommit + "=" + commit}
 			out, err := cmd.CombinedOutput()
 			if err != nil || !strings.Contains(string(out), "--- PASS") {
