@@ -110,7 +110,7 @@ func TestAsNobody(t *testing.T) {
 	}
 	cmd := exec.Command("/proc/self/exe", "-test.v", "-test.timeout=300s")
 	cmd.Dir = "/"
-	cmd.Env = []string{"PATH=/usr/bin:/bin", "TMPDIR=" + tempDirFor(t, nobody)}
+	cmd.Env = []string{"PATH=/usr/bin:/bin", "TMPDIR=" + tempDirFor(t, nobody), testenv.FullForm}
 	cmd.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: nobody, Gid: nobody}}
 	out, err := cmd.CombinedOutput()
 	t.Logf("%s", out)
