@@ -62,6 +62,9 @@ type Record struct {
 	CacheList string `json:"cache_list,omitempty"`
 	// Origin is the name of the shared cache under which a branch's copy began. Records of release 0.9.0 lack it.
 	Origin string `json:"origin,omitempty"`
+	// SourcesHash identifies the sources of the job that has left a branch's copy. SourcesFile does not, since it lacks
+	// the directories in caches. Records of release 0.10.0 lack it.
+	SourcesHash string `json:"sources_hash,omitempty"`
 	// Expires is set for the kept directory of a failed job.
 	Expires time.Time `json:"expires,omitzero"`
 	// Shareable is set if other clients may get copies of the kept directory. Records of release 0.4.0 lack it.
@@ -139,6 +142,35 @@ type State struct {
 	RewrittenBy string `json:"rewritten_by,omitempty"`
 	// ReadFrom is the lease of the version in the read scope from which the cache descends, or 0.
 	ReadFrom uint64 `json:"read_from,omitempty"`
+	// Runs has the commands that have run in this version or its ancestors, the latest last. It is empty if that is
+	// unknown, as after release 0.10.0 has saved the cache. Copies share the slice, so only AddRun may change it.
+	Runs []Run `json:"runs,omitempty"`
+}
+
+// Run says that a command has run in a cache.
+type Run struct {
+	Command string `json:"command"`           // a hash, like State.Command
+	Changed uint64 `json:"changed,omitempty"` // the lease of the command's last job that changed the cache, or 0
+}
+
+// maxRuns limits State.Runs, since a command that names a commit is a new one each time.
+const maxRuns = 64
+
+// FindRun returns what is known of a command's runs in the cache, and whether it has run there at all.
+func (s *State) FindRun(command string) (Run, bool) {
+	i := slices.IndexFunc(s.Runs, func(r Run) bool { return r.Command == command })
+	if i < 0 {
+		return Run{}, false
+	}
+	return s.Runs[i], true
+}
+
+// AddRun records a job's run in the cache. If there are too many commands, it forgets the one that has not run for longest.
+func (s *State) AddRun(run Run) {
+	earlier, _ := s.FindRun(run.Command)
+	run.Changed = max(run.Changed, earlier.Changed)
+	others := slices.DeleteFunc(slices.Clone(s.Runs), func(r Run) bool { return r.Command == run.Command })
+	s.Runs = append(others[max(0, len(others)+1-maxRuns):], run)
 }
 
 // Contents sums up the files of a cache.

@@ -4,6 +4,7 @@ import (
 	"crypto/sha256"
 	"encoding/binary"
 	"errors"
+	"fmt"
 	"io/fs"
 	"maps"
 	"os"
@@ -118,6 +119,20 @@ func (s *Sources) CountChanges(r Record) (changes int) {
 		}
 	}
 	return changes
+}
+
+// Hash returns a text that is equal for jobs with the same sources outside .git. Call it before LeaveDirs.
+func (s *Sources) Hash() string {
+	if s.inDirs == nil {
+		s.computeIDs()
+	}
+	var entries []recordEntry
+	for name, f := range s.byName {
+		if !tree.IsInGit(name) {
+			entries = append(entries, recordEntry{id: f.id})
+		}
+	}
+	return fmt.Sprintf("%.16x", sha256.Sum256(encodeRecord(entries)))
 }
 
 // LeaveDirs removes a cache's directory, and the directories below it, from the sources, so that

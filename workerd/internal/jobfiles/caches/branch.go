@@ -76,19 +76,20 @@ func (c *Caches) cloneBranchCopy(ctx context.Context, o *openCache, idle *copies
 	}
 }
 
-// keepForBranch replaces the branch's copies with the job's, if the job has changed any.
-func (c *Caches) keepForBranch(log io.Writer) {
+// keepForBranch replaces the branch's copies with the job's, if the job has changed any. A push's first job leaves
+// even unchanged copies, or a later step would return to its own copy from an earlier push.
+func (c *Caches) keepForBranch(succeeded bool, log io.Writer) {
 	a, store := c.attempt, c.attempt.manager.store
-	isChangedByJob := func(o *openCache) bool { return o.copy.Changed == o.copy.UsedBy }
-	hasChangedAny := slices.ContainsFunc(c.open, isChangedByJob)
+	isNews := func(o *openCache) bool { return o.copy.Changed == o.copy.UsedBy || (succeeded && o.isFirstOfPush) }
+	hasAnyNews := slices.ContainsFunc(c.open, isNews)
 	for _, o := range c.open {
 		own := o.copy
-		own.Origin = o.sharedName
+		own.Origin, own.SourcesHash = o.sharedName, c.sourcesHash
 		if o.inCheckout != "" {
 			own.BuiltAt, own.CacheList = c.place.Checkout, a.hashCacheList()
 		}
 		// Unchanged outputs stay with the changed ones, since main's may no longer match those.
-		isNeeded := isChangedByJob(o) || (hasChangedAny && own.Contents.NewestOutput != 0)
+		isNeeded := isNews(o) || (hasAnyNews && own.Contents.NewestOutput != 0)
 		newer, _ := store.FindIdle(func(idle *copies.Copy) bool { return idle.Key == own.Key && idle.UsedBy > own.UsedBy })
 		if newer != nil || !isNeeded {
 			store.DiscardCopies(own)

@@ -76,7 +76,7 @@ func (c *Caches) Close(outcome *pb.Outcome, log io.Writer) {
 		}
 	}
 	if a.isOnBranch() {
-		c.keepForBranch(log)
+		c.keepForBranch(succeeded, log)
 	} else {
 		c.keepForAll(succeeded, log)
 	}
@@ -139,6 +139,9 @@ func (c *Caches) updateCopy(o *openCache, outcome *pb.Outcome) error {
 		if succeeded {
 			own.Filled, own.Command = own.UsedBy, a.hashCommand()
 		}
+		own.AddRun(copies.Run{Command: a.hashCommand(), Changed: own.UsedBy})
+	} else if succeeded && len(own.Runs) > 0 { // an earlier release's cache stays as it is until a job changes it
+		own.AddRun(copies.Run{Command: a.hashCommand()})
 	}
 	return nil
 }

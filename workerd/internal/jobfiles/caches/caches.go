@@ -29,6 +29,7 @@ type Caches struct {
 	paths   []cachePath
 	open    []*openCache
 
+	sourcesHash string // for a branch's job: see filetimes.Sources.Hash
 	wasDiskFull bool
 }
 
@@ -52,6 +53,8 @@ type openCache struct {
 
 	sharedName string       // for a branch's job: see findSharedName
 	branchCopy *copies.Copy // the branch's idle copy that the job starts from; nil: none
+	// isFirstOfPush means that the branch has copies of the cache, and that the job starts from none with its own sources.
+	isFirstOfPush bool
 
 	offeredState copies.State // the state of the version that copyOffer has copied
 

@@ -10,25 +10,56 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/filetimes"
 )
 
-// A branch's job starts from the candidate whose recorded sources differ least from its own, and on a tie
-// from the branch's newest. The candidates are the shared cache that the job would read on main, and the
-// branch's copies that began under that cache's name. See docs/design/caches.md.
+// A branch's job starts from the branch's copy with exactly its sources. Without one, it takes the candidate
+// whose recorded sources differ least from its own, among those that keep its command's work. The candidates
+// are the shared cache that the job would read on main, and the branch's copies that began under that
+// cache's name. See docs/reference/ci.md.
 
 // candidate is a version on this worker from which one of a branch's caches can start.
 type candidate struct {
-	cache   *openCache
-	idle    *copies.Copy // the branch's copy; nil for the shared cache
-	keptBy  uint64       // the lease of the job that has left the branch's copy; 0 for the shared cache
-	changes int          // how many of the job's sources its record lacks
+	cache     *openCache
+	idle      *copies.Copy // the branch's copy; nil for the shared cache
+	state     copies.State
+	keptBy    uint64 // the lease of the job that has left the branch's copy; 0 for the shared cache
+	changes   int    // how many of the job's sources its record lacks
+	isExact   bool   // it is the branch's copy, and has exactly the job's sources
+	losesWork bool   // see markLostWork
 }
 
-func compareCloseness(a, b candidate) int {
-	return cmp.Or(cmp.Compare(a.changes, b.changes), cmp.Compare(b.keptBy, a.keptBy))
+// rank is lower for a candidate that goes first, however close the others are.
+func (x candidate) rank() int {
+	switch {
+	case x.isExact:
+		return 0
+	case !x.losesWork:
+		return 1
+	}
+	return 2
+}
+
+// findLastChange returns the lease at which the command that has left a branch's copy last changed the cache, or 0.
+func (x candidate) findLastChange() uint64 {
+	if x.idle == nil || len(x.state.Runs) == 0 {
+		return x.keptBy
+	}
+	return x.state.Runs[len(x.state.Runs)-1].Changed
+}
+
+// compareCandidates puts the best first. On a tie, a job that has built goes before a later one that has only
+// read beside it, whose copy lacks that build.
+func compareCandidates(a, b candidate) int {
+	return cmp.Or(
+		cmp.Compare(a.rank(), b.rank()),
+		cmp.Compare(a.changes, b.changes),
+		cmp.Compare(b.findLastChange(), a.findLastChange()),
+		cmp.Compare(b.keptBy, a.keptBy),
+	)
 }
 
 // chooseClosest sets branchCopy for the caches that start from a copy of the branch. Caches that were built
-// together stay together: the origin of the closest candidate supplies all the caches that it has.
+// together stay together: the origin of the best candidate supplies all the caches that it has.
 func (c *Caches) chooseClosest(ctx context.Context, caches []*openCache) {
+	c.sourcesHash = c.place.Sources.Hash()
 	var candidates []candidate
 	for _, o := range caches {
 		c.lookUpOffers(ctx, o)
@@ -40,17 +71,48 @@ func (c *Caches) chooseClosest(ctx context.Context, caches []*openCache) {
 			candidates = slices.Concat(candidates, own, c.listSharedCandidate(o))
 		}
 	}
+	markLostWork(candidates, c.attempt.hashCommand())
 	for len(candidates) > 0 {
-		origin := slices.MinFunc(candidates, compareCloseness).keptBy
+		origin := slices.MinFunc(candidates, compareCandidates).keptBy
 		isChosen := map[*openCache]bool{}
 		for _, x := range candidates {
 			if x.keptBy == origin {
-				x.cache.branchCopy = x.idle
+				x.cache.branchCopy, x.cache.isFirstOfPush = x.idle, !x.isExact
 				isChosen[x.cache] = true
 			}
 		}
 		candidates = slices.DeleteFunc(candidates, func(x candidate) bool { return isChosen[x.cache] })
 	}
+}
+
+// markLostWork sets losesWork for all candidates of an origin, if one of them lacks the work in the command's own copy.
+func markLostWork(candidates []candidate, command string) {
+	ownWork := map[*openCache]uint64{}
+	for _, x := range candidates {
+		if x.idle != nil && x.idle.Key.Name == x.cache.names[0] {
+			run, _ := x.state.FindRun(command)
+			ownWork[x.cache] = run.Changed
+		}
+	}
+	losesWork := map[uint64]bool{}
+	for _, x := range candidates {
+		if !x.mayHoldWork(command, ownWork[x.cache]) {
+			losesWork[x.keptBy] = true
+		}
+	}
+	for i, x := range candidates {
+		candidates[i].losesWork = losesWork[x.keptBy]
+	}
+}
+
+// mayHoldWork reports whether a candidate can stand in for a copy that the command last changed at a lease.
+// The shared cache never has a branch's work, so it is enough that the command has run there.
+func (x candidate) mayHoldWork(command string, lease uint64) bool {
+	if lease == 0 || len(x.state.Runs) == 0 {
+		return true
+	}
+	run, hasRun := x.state.FindRun(command)
+	return hasRun && (x.idle == nil || run.Changed >= lease)
 }
 
 // findSharedName returns the name of the shared cache that the job would read on main, or would create there.
@@ -74,7 +136,12 @@ func (c *Caches) listBranchCandidates(o *openCache) (candidates []candidate) {
 		return isRelated && idle.Key == a.branchKey(name) && idle.UID == c.uid() && !a.isReadCleared(name, idle.State)
 	}
 	for _, idle := range a.manager.store.ListBranchCopies(isCandidate) {
-		candidates = append(candidates, candidate{cache: o, idle: idle, keptBy: idle.UsedBy, changes: c.countChangesSince(idle)})
+		changes := c.countChangesSince(idle)
+		isExact := changes == 0 || idle.SourcesHash == c.sourcesHash
+		if isExact {
+			changes = 0
+		}
+		candidates = append(candidates, candidate{cache: o, idle: idle, state: idle.State, keptBy: idle.UsedBy, changes: changes, isExact: isExact})
 	}
 	return candidates
 }
@@ -87,7 +154,7 @@ func (c *Caches) listSharedCandidate(o *openCache) []candidate {
 	}
 	for _, from := range o.offers {
 		if from.idle != nil && from.key.Name == o.sharedName {
-			return []candidate{{cache: o, changes: c.countChangesSince(from.idle)}}
+			return []candidate{{cache: o, state: from.idle.State, changes: c.countChangesSince(from.idle)}}
 		}
 	}
 	return []candidate{{cache: o, changes: c.place.Sources.CountChanges(nil)}}
@@ -104,5 +171,6 @@ func (c *Caches) findClosestBranchCopy(o *openCache) *copies.Copy {
 	if len(candidates) == 0 {
 		return nil
 	}
-	return slices.MinFunc(candidates, compareCloseness).idle
+	markLostWork(candidates, c.attempt.hashCommand())
+	return slices.MinFunc(candidates, compareCandidates).idle
 }

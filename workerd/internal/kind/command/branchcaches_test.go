@@ -169,7 +169,7 @@ func TestBranchCopyOfUnknownOriginServesItsOwnCommand(t *testing.T) {
 	testenv.Must(t, err)
 	text, err := os.ReadFile(records[0])
 	testenv.Must(t, err)
-	testenv.Must(t, os.WriteFile(records[0], regexp.MustCompile(`,"(origin|cache_list)":"[^"]*"`).ReplaceAll(text, nil), 0o600))
+	testenv.Must(t, os.WriteFile(records[0], regexp.MustCompile(`,"(origin|cache_list|sources_hash)":"[^"]*"`).ReplaceAll(text, nil), 0o600))
 
 	w := f.NewWorker(t, f.executor, dir)
 	runOnBranch(w, "a", f.step("1", "true", "build")).Want(files.Succeeded, "", "starts empty")
