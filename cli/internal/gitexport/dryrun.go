@@ -2,8 +2,6 @@ package gitexport
 
 import (
 	"context"
-	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 
@@ -41,18 +39,12 @@ func DryRun(ctx context.Context, dir string, repositories []Repository, scope Sc
 }
 
 // divertFetches makes git store what a partial clone fetches beside the export, and not in the clone.
-func (x *export) divertFetches(ctx context.Context) error {
+func (x *export) divertFetches(ctx context.Context) (err error) {
 	if x.promisor == "" {
 		return nil
 	}
-	own, err := x.runGit(ctx, nil, "rev-parse", "--git-path", "objects")
-	if err != nil {
-		return err
-	}
-	objects := x.noteFile + "-objects"
-	settings := strings.TrimSpace(os.Getenv("GIT_CONFIG_PARAMETERS") + " 'maintenance.auto=false'")
-	x.env = []string{"GIT_OBJECT_DIRECTORY=" + objects, "GIT_CONFIG_PARAMETERS=" + settings}
-	return writeIfChanged(filepath.Join(objects, "info", "alternates"), []byte(x.makeAbsolute(own)))
+	x.env, err = x.divertObjects(ctx, x.noteFile+"-objects")
+	return err
 }
 
 // makePreview describes an export that is up to date.

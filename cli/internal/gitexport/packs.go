@@ -1,13 +1,10 @@
 package gitexport
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"os"
-	"os/exec"
 	"path"
 	"path/filepath"
 	"slices"
@@ -72,56 +69,6 @@ func (x *export) updateObjects(ctx context.Context, needed *objectList) error {
 // order, in which a changed file keeps its place. git skips repeated ids.
 func (x *export) copyObjects(ctx context.Context, ids []string) error {
 	return x.writePack(ctx, ids, 0, "--window=0")
-}
-
-// writePack runs git pack-objects, unless it has no input. It uses a pipe, so that git writes nothing into
-// the user's repository. For maxBytes, see runPipeline.
-func (x *export) writePack(ctx context.Context, input []string, maxBytes int64, options ...string) error {
-	if len(input) == 0 {
-		return nil
-	}
-	var name, writersMessage, readersMessage strings.Builder
-	write := gitcmd.New(ctx, x.from, append([]string{"--no-replace-objects", "pack-objects", "--quiet", "--stdout"}, options...)...)
-	if !x.scope.AllRefs { // Offsets are shorter, but they shift. The packs of two CI runners would then share few chunks.
-		write.Args = append(write.Args, "--delta-base-offset")
-	}
-	write.Env = append(write.Env, x.env...)
-	write.Stdin, write.Stderr = strings.NewReader(strings.Join(input, "\n")+"\n"), &writersMessage
-	read := gitcmd.New(ctx, x.from, "-c", "pack.writeReverseIndex=false", "--git-dir="+x.to, "index-pack", "--stdin")
-	read.Stdout, read.Stderr = &name, &readersMessage
-	if err := runPipeline(write, read, maxBytes); err != nil {
-		message := writersMessage.String() + readersMessage.String()
-		return fmt.Errorf("copy git's objects: %w: %s", cmp.Or(x.removePackFiles("tmp_"), err), strings.TrimSpace(message))
-	}
-	// Mark the pack as a promisor pack. git tolerates a missing object only if such a pack refers
-	// to it.
-	id := strings.TrimSpace(strings.TrimPrefix(name.String(), "pack"))
-	return os.WriteFile(filepath.Join(x.to, packDir, "pack-"+id+".promisor"), nil, 0o600)
-}
-
-var errPackTooLarge = errors.New("the pack is too large")
-
-// runPipeline runs two commands at once, and passes the output of the first to the second. Unless maxBytes
-// is 0, it cuts the output there, and returns errPackTooLarge if the second command then fails.
-func runPipeline(first, second *exec.Cmd, maxBytes int64) error {
-	pipe, err := first.StdoutPipe()
-	if err != nil {
-		return err
-	}
-	if err := first.Start(); err != nil {
-		return err
-	}
-	second.Stdin = pipe
-	limited := &io.LimitedReader{R: pipe, N: maxBytes}
-	if maxBytes > 0 {
-		second.Stdin = limited
-	}
-	err = second.Run()
-	if err != nil && maxBytes > 0 && limited.N == 0 {
-		err = errPackTooLarge
-	}
-	pipe.Close() // ends the first command, if the second has stopped reading
-	return cmp.Or(err, first.Wait())
 }
 
 // removePacksWith removes the packs that have one of ids, and returns all objects of those packs.
