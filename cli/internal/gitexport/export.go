@@ -31,6 +31,8 @@ type Summary struct {
 	Identity   Identity
 	addedFiles addedFiles // the widest export.addedFiles, also after an error
 	Previews   []Preview  // only from DryRun, in the order of the repositories
+	// RefFilesWarning says which files of refs were too large to pack, if any.
+	RefFilesWarning string
 }
 
 // HasRefFiles reports whether refs have added files beyond those of the bases.
@@ -82,6 +84,7 @@ func updateAll(
 		if err != nil {
 			return nil, summary, fmt.Errorf("prepare .git for the job: %w", err)
 		}
+		summary.RefFilesWarning = cmp.Or(summary.RefFilesWarning, x.describeOversizedRefs())
 		summary.Identity.addRepository(note.Identity)
 		for i, commit := range note.Pins {
 			pins[r.Prefix+x.nested[i]+"/"] = commit
@@ -174,6 +177,7 @@ func (x *export) updateExport(ctx context.Context) (note exportNote, err error) 
 			return note, err
 		}
 	}
+	x.recallOversizedRefs(ctx)
 	note.Boot = digestValues(bootid.Read())
 	note.History = digestValues(exportVersion, x.refs.listing, x.refs.all, x.refs.fetched, x.scope.Bases,
 		x.settings, x.filters, x.origins, x.pinned, string(shallow), x.memory.DroppedRoots)

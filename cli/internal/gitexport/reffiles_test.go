@@ -78,6 +78,44 @@ func TestRefFilesAreLimitedAsPacked(t *testing.T) {
 	}
 }
 
+func TestKeptExportRemembersOversizedRefs(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
+	omitOlderFiles(t)
+	defer func(bytes int64) { *gitexport.MaxRefFilesBytes = bytes }(*gitexport.MaxRefFilesBytes)
+	f := newForge(t)
+	for _, change := range []string{"git tag -d light", "git branch -f stale stale~"} {
+		k := newKeptExport(f)
+		*gitexport.MaxRefFilesBytes = 100_000
+		for _, script := range []string{
+			`git clone -b stale $URL .; head -c 200000 /dev/urandom >large; commit long; git show HEAD:large | head -c 199000 >large
+				commit short; git checkout main; git repack -adf; git update-ref refs/pipelines/1 HEAD`,
+			"true",
+			"commit next; git update-ref -d refs/pipelines/1; git update-ref refs/pipelines/2 HEAD; git tag new v1",
+			"git checkout stale; commit advanced; git checkout main",
+		} {
+			if s := k.updateAfter(script); s.HasRefFiles() || !strings.Contains(s.RefFilesWarning, "lacks the files of") {
+				t.Errorf("after %q, the summary is %+v", script, s)
+			}
+			*gitexport.MaxRefFilesBytes = 1_000_000 // so that packing again would show
+		}
+		if s := k.updateAfter(change); s.RefFilesWarning != "" {
+			t.Errorf("after %q, weir warns that %s", change, s.RefFilesWarning)
+		}
+		compareAnswers(t, k.findJobDir(), k.runner, "cat-file -s stale:large")
+	}
+}
+
+func TestPackingIgnoresTheUsersPackSettings(t *testing.T) {
+	runner := newForge(t).checkOut(`git clone $URL .; for i in 1 2 3; do head -c 600000 /dev/urandom >large$i; done; commit large
+		git config pack.packSizeLimit 1m; git config pack.writeReverseIndex true; git config pack.indexVersion 1`)
+	before := askGit(runner, "", "count-objects", "-v")
+	job := sendRepository(t, uploadtest.NewStore(t), upload.Options{Dir: runner})
+	compareAnswers(t, job, runner, "show --stat")
+	if after := askGit(runner, "", "count-objects", "-v"); after != before {
+		t.Errorf("the user's repository had\n%sand has\n%s", before, after)
+	}
+}
+
 func TestTipsOfALongHistoryComeWithoutWithdrawnFiles(t *testing.T) {
 	omitOlderFiles(t)
 	store := uploadtest.NewStore(t)

@@ -21,6 +21,7 @@ type refMemory struct {
 	// FETCH_HEAD still names the commits of a removed ref. These entries do not count.
 	DroppedFetches []string `json:"dropped_fetches"`
 	rootMemory
+	Oversized *oversizedRefs `json:"oversized,omitempty"`
 
 	formerTips    []string // what refs pointed to at the last export, and none does now
 	hasRemovedRef bool     // since the last export; a ref that has only moved does not count
@@ -34,6 +35,9 @@ func (x *export) recallRefs(ctx context.Context, shallowRoots []string) error {
 	text, _ := os.ReadFile(x.findMemoryFile())
 	_ = json.Unmarshal(text, &last) // after an error, the origins differ
 	m := refMemory{Origins: digestValues(x.origins), Refs: x.refs.objects, Roots: shallowRoots}
+	if m.Origins == last.Origins {
+		m.Oversized = last.Oversized
+	}
 	isTip := makeIDSet(append(slices.Collect(maps.Values(m.Refs)), x.refs.head))
 	var removed []string
 	for name, object := range last.Refs {

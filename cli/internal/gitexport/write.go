@@ -38,7 +38,7 @@ func (x *export) writeWithHistory(ctx context.Context, index []string, indexFile
 		if err := x.carryOut(ctx, x.plan); !errors.Is(err, errPackTooLarge) {
 			return err
 		}
-		x.scope = x.scope.narrowScope(x.addedFiles)
+		x.rememberOversizedRefs(h)
 	}
 }
 

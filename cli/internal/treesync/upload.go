@@ -145,6 +145,10 @@ func warnOfMissingGit(e *cmdenv.Env, why string) {
 
 // warnOfIncompleteGit says what the upload had to leave out of .git, if anything.
 func (o *FileOptions) warnOfIncompleteGit(e *cmdenv.Env, pool string) {
+	if o.sent.RefFilesWarning != "" { // not on the run's page: most builds never miss those files
+		e.EndProgress()
+		e.PrintStatus("warning: %s", o.sent.RefFilesWarning)
+	}
 	err := cmp.Or(o.sent.GitError, o.sent.RefsError)
 	if err == nil {
 		return

@@ -23,7 +23,9 @@ type Result struct {
 	GitError error
 	// RefsError is why GitScope.AllRefs was given up.
 	RefsError error
-	Preview   *Preview // nil unless Options.IsDryRun
+	// RefFilesWarning says which files of refs the job lacks, because they were too large to pack.
+	RefFilesWarning string
+	Preview         *Preview // nil unless Options.IsDryRun
 
 	Dir          string
 	StartedAt    time.Time // the time just before the files were listed

@@ -192,7 +192,7 @@ func (r *Result) sendOnce(ctx context.Context, store Store, o Options, stateDir 
 		r.Preview = &Preview{Selection: selection, IsTracked: files.listTracked(ctx), Git: exported.Previews}
 	}
 	r.Files, r.Grown = files.files, files.grown
-	r.GitFiles, r.LeftOut = git.files, selection.Skipped
+	r.GitFiles, r.LeftOut, r.RefFilesWarning = git.files, selection.Skipped, exported.RefFilesWarning
 	r.Layers.Files, r.Layers.Git = files.listDigests(), git.listDigests()
 	r.Layers.Donors = slices.Compact(slices.Sorted(slices.Values(append(files.listDonors(), git.listDonors()...))))
 	r.borrowed = slices.Concat(files.borrowed, git.borrowed)
