@@ -189,15 +189,18 @@ type Fetcher interface {
 	// ForPlatform returns a fetcher that takes only images of a platform, unless a manifest's digest
 	// names them. With "", it takes from an index what suits this machine, and any other image as it is.
 	ForPlatform(wanted platform.Name) Fetcher
+	// WithoutWaiting returns a fetcher that fails at once if a registry is unavailable or busy.
+	WithoutWaiting() Fetcher
 	// Fetch unpacks the image ref into the empty directory dir, and writes progress messages to
 	// out. A *jobfault.Failure means that the reference is wrong, or that access is denied with
 	// both the job's logins and the machine's own credentials.
 	Fetch(ctx context.Context, ref string, l *logins.Set, dir string, out io.Writer) (Image, error)
-	// Describe returns the same Image as Fetch, but does not download the image's files.
+	// Describe returns the same Image as Fetch, but does not download the image's files. Fetch
+	// accepts REF@DIGEST.
 	Describe(ctx context.Context, ref string, l *logins.Set, out io.Writer) (Image, error)
-	// Resolve returns the digest of the image that Fetch would fetch now. Fetch accepts
-	// REF@DIGEST.
-	Resolve(ctx context.Context, ref string, l *logins.Set, out io.Writer) (string, error)
+	// FindTagDigest returns the Image.TagDigest that Describe would return now. It asks for nothing that
+	// a registry counts as a pull, and does not wait for an unavailable registry.
+	FindTagDigest(ctx context.Context, ref string, l *logins.Set) (string, error)
 	// IsPrivate reports whether access to an image needs the job's logins, in which case other jobs
 	// must not get the image. It asks the registry, and writes progress messages to out. A
 	// *jobfault.Failure means that the logins give no access.
@@ -215,6 +218,12 @@ type Image struct {
 	Architecture string `json:",omitempty"`
 	Variant      string `json:",omitempty"` // such as v7; often unknown
 	Entry        *Entry `json:",omitempty"` // nil if the image was stored by an earlier release
+
+	// TagDigest is the digest that the reference named: that of an index, or else Digest. Releases up
+	// to 0.10.0 stored neither it nor IsFallback.
+	TagDigest string `json:",omitempty"`
+	// IsFallback is set for a 32-bit image that was chosen because its index has no native one.
+	IsFallback bool `json:",omitempty"`
 }
 
 // Entry is the part of an image's configuration that says how to start it. Jobs ignore it, but

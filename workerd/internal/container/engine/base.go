@@ -103,73 +103,111 @@ func (s *Session) obtainBase(ctx context.Context, kind string, r ImageRequest) (
 	kind = addPlatformToKind(kind, r.Platform)
 	tag := ComputeID(kind, r.Ref)
 	step, err := s.chooseBase(ctx, tag, r)
+	if err != nil {
+		return Base{}, err
+	}
 	name, digest, isPinned := strings.Cut(r.Ref, "@")
 	if isPinned && r.mayUseTagged {
 		step.ID = cmp.Or(s.findDigest(ComputeID(kind, name), digest), step.ID)
 	}
-	if err == nil {
+	base, err := s.applyBaseStep(ctx, tag, r, step)
+	if err == nil && r.Platform == "" && !isPinned && step.resolved.IsZero() && !step.hasFetched && mayBeFallback(base.Image) {
+		return s.renewFallback(ctx, tag, r, base)
+	}
+	return base, err
+}
+
+// applyBaseStep finds or fetches an image, and records what the registry has said about its tag.
+func (s *Session) applyBaseStep(ctx context.Context, tag string, r ImageRequest, step *baseStep) (Base, error) {
+	err := s.ApplyStep(ctx, step.Step)
+	for errors.Is(err, errRenewal) && !step.isRenewal { // This job had joined a download that waits for nothing.
 		err = s.ApplyStep(ctx, step.Step)
 	}
 	if err != nil {
 		return Base{}, err
 	}
 	if !step.resolved.IsZero() {
-		if err := s.moveTag(tag, step.ID, step.resolved); err != nil {
+		if err := s.moveTag(tag, step.ID, step.image, step.resolved); err != nil {
 			return Base{}, fmt.Errorf("record the digest of image %s: %w", r.Ref, err)
 		}
 	}
+	name, _, _ := strings.Cut(r.Ref, "@")
 	s.mu.Lock()
-	defer s.mu.Unlock()
-	image := s.index.entries[step.ID].Image
-	return Base{Image: image, ID: step.ID, Name: name + "@" + image.Digest}, nil
+	stored := s.index.entries[step.ID].result
+	s.mu.Unlock()
+	if step.image.IsFallback && stored.Outdated {
+		err = s.Log.WriteNote("[the tag has no native image now: only this job uses its 32-bit one]")
+	}
+	return Base{Image: stored.Image, ID: step.ID, Name: name + "@" + stored.Image.Digest}, err
 }
 
 // baseStep is the step that fetches a base image, or finds it in the store.
 type baseStep struct {
 	Step
-	resolved time.Time // when this build resolved the tag at the registry; zero if it did not need to
+	image      container.Image // what the tag has resolved to; zero: the step resolves it
+	resolved   time.Time       // when this build resolved the tag at the registry; zero if it did not need to
+	isRenewal  bool            // the job has a stored image that it can use if this step fails
+	hasFetched bool            // this build has run the step itself
 }
 
 // chooseBase decides which image a reference resolves to. tag is the id of the first image that was
 // fetched for the reference. Later images for the same reference have their digest in their id, so
 // that steps on different images share no results.
-func (s *Session) chooseBase(ctx context.Context, tag string, r ImageRequest) (baseStep, error) {
-	image := r.Ref
+func (s *Session) chooseBase(ctx context.Context, tag string, r ImageRequest) (*baseStep, error) {
 	fetcher := s.fetcher.ForPlatform(r.Platform)
 	id, last := s.lastResolved(tag)
-	step, digest := baseStep{Step: Step{ID: tag}}, last.Image.Digest
+	step := newBaseStep(fetcher, tag, r)
 	switch {
-	case strings.Contains(image, "@sha256:"):
-		digest = ""
-	case r.Pull || last.Outdated:
+	case strings.Contains(r.Ref, "@sha256:"):
+	case r.Pull || last.Outdated || (r.Platform == platform.Native() && mayBeFallback(last.Image)):
 		// Outdated means that the tag has moved to a newer image, which has since been pruned.
-		step.resolved = time.Now()
-		var err error
-		if digest, err = fetcher.Resolve(ctx, image, r.Logins, s.Log); err != nil {
-			return step, err
+		asked := time.Now()
+		image, err := fetcher.Describe(ctx, r.Ref, r.Logins, s.Log)
+		if err != nil {
+			return nil, err
 		}
-		step.ID = cmp.Or(s.findDigest(tag, digest), ComputeID("resolved base", []string{tag, digest}))
-		step.cacheHitNote = fmt.Sprintf("%s is %s (resolved just now)\n", image, digest)
+		s.aimAtImage(step, tag, r, image, asked)
 	case id != "":
-		step.ID = id
-		step.cacheHitNote = fmt.Sprintf("%s is %s (resolved %s ago; --pull resolves it again)\n", image, digest, formatAge(time.Since(last.resolvedAt())))
+		step.ID, step.image = id, last.Image
+		step.cacheHitNote = fmt.Sprintf("%s is %s (resolved %s ago; --pull resolves it again)\n",
+			r.Ref, last.Image.Digest, formatAge(time.Since(last.resolvedAt())))
 	}
-	ref := image
-	if digest != "" {
-		ref += "@" + digest
-	}
+	return step, nil
+}
+
+// newBaseStep returns a step that fetches the first image of a tag.
+func newBaseStep(fetcher container.Fetcher, tag string, r ImageRequest) *baseStep {
+	step := &baseStep{Step: Step{ID: tag}}
 	step.fetch = func(ctx context.Context, dir string, log io.Writer) (result, error) {
+		ref := r.Ref
+		if step.image.Digest != "" {
+			ref += "@" + step.image.Digest
+		}
 		img, err := fetcher.Fetch(ctx, ref, r.Logins, dir, log)
+		if err != nil && step.isRenewal {
+			return result{}, fmt.Errorf("%w: %w", errRenewal, err)
+		}
 		if err != nil {
 			return result{}, err
 		}
-		known := fmt.Sprintf("%s is %s", image, img.Digest)
+		step.hasFetched = true
+		if step.image.Digest != "" { // The digest of a manifest says nothing about the index.
+			img.TagDigest, img.IsFallback = step.image.TagDigest, step.image.IsFallback
+		}
+		known := fmt.Sprintf("%s is %s", r.Ref, img.Digest)
 		_, err = fmt.Fprintf(log, "%s (resolved just now)\n", known)
 		// Store only this line as the step's log. Later builds do not need the messages about
-		// registry outages.
-		return result{Image: img, Tag: tag, log: known + "\n"}, err
+		// registry outages. moveTag decides whether later jobs get a fallback that this job has resolved.
+		return result{Image: img, Tag: tag, Outdated: img.IsFallback && !step.resolved.IsZero(), log: known + "\n"}, err
 	}
-	return step, nil
+	return step
+}
+
+// aimAtImage makes a step find or fetch the image to which its tag has just resolved.
+func (e *Engine) aimAtImage(step *baseStep, tag string, r ImageRequest, image container.Image, resolved time.Time) {
+	step.image, step.resolved = image, resolved
+	step.ID = cmp.Or(e.findDigest(tag, image.Digest), ComputeID("resolved base", []string{tag, image.Digest}))
+	step.cacheHitNote = fmt.Sprintf("%s is %s (resolved just now)\n", r.Ref, image.Digest)
 }
 
 func (r result) resolvedAt() time.Time { return cmp.Or(r.Resolved, r.Created) }
@@ -204,9 +242,9 @@ func (e *Engine) findDigest(tag, digest string) string {
 }
 
 // moveTag records that at the time at, the tag resolved to the image with the id current. It does
-// nothing if a later answer of the registry is already recorded. The tag's other images stay until
-// they are pruned.
-func (e *Engine) moveTag(tag, current string, at time.Time) error {
+// nothing if a later answer of the registry is already recorded, or if a fallback would displace a
+// native image. The tag's other images stay until they are pruned.
+func (e *Engine) moveTag(tag, current string, image container.Image, at time.Time) error {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	var images []string
@@ -217,6 +255,9 @@ func (e *Engine) moveTag(tag, current string, at time.Time) error {
 				// back.
 				return nil
 			}
+			if image.IsFallback && !x.Outdated && isNative(x.Image) {
+				return nil
+			}
 			images = append(images, id)
 		}
 	}
@@ -224,7 +265,7 @@ func (e *Engine) moveTag(tag, current string, at time.Time) error {
 		x := e.index.entries[id]
 		x.Outdated = id != current
 		if !x.Outdated {
-			x.Resolved = at
+			x.Resolved, x.Image.TagDigest, x.Image.IsFallback = at, image.TagDigest, image.IsFallback
 		}
 		if err := e.index.rewriteResult(id); err != nil {
 			return err

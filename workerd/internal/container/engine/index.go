@@ -27,7 +27,7 @@ type result struct {
 	// Releases up to 0.2.0 did not write them.
 	Tag      string    `json:"tag,omitempty"`
 	Resolved time.Time `json:"resolved,omitzero"`  // when the tag last resolved to this image; zero: Created
-	Outdated bool      `json:"outdated,omitempty"` // the tag has since resolved to another image
+	Outdated bool      `json:"outdated,omitempty"` // the tag has since resolved to another image, or this fallback was for one job
 
 	// keys of a copy step's result, oldest first; releases up to 0.2.0 wrote none
 	CopyKeys []CopyKey `json:"copyKeys,omitempty"`

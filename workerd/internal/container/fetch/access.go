@@ -12,7 +12,6 @@ import (
 	"github.com/google/go-containerregistry/pkg/authn"
 	"github.com/google/go-containerregistry/pkg/name"
 	v1 "github.com/google/go-containerregistry/pkg/v1"
-	"github.com/google/go-containerregistry/pkg/v1/remote"
 	"golang.org/x/sync/errgroup"
 
 	"github.com/weirbuild/weir/workerd/internal/container/logins"
@@ -64,10 +63,9 @@ func (f *Fetcher) IsPrivate(ctx context.Context, ref string, l *logins.Set, out 
 		return false, err
 	}
 	err = f.outageWaiter(parsed).Do(ctx, out, func(ctx context.Context) error {
-		r, err := f.connectRegistry(ctx, parsed, l, rateLimitTransport{f.network, out}, out)
+		r, err := f.connectOrigin(ctx, parsed, l, out)
 		if err == nil {
-			_, err = remote.Head(parsed, remote.WithContext(ctx), remote.WithTransport(r.transport))
-			err = r.classifyError(err)
+			_, err = r.findDigest(ctx)
 		}
 		return err
 	})

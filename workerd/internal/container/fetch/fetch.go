@@ -61,6 +61,8 @@ type Fetcher struct {
 	known   *sync.Map // hosts of the registries that have answered
 	granted *grantSet
 	choice  platformChoice
+
+	isImpatient bool // see WithoutWaiting
 }
 
 var _ container.Fetcher = (*Fetcher)(nil)
@@ -83,6 +85,13 @@ func New(c Config) *Fetcher {
 func (f *Fetcher) ForPlatform(wanted platform.Name) container.Fetcher {
 	other := *f
 	other.choice.wanted = wanted
+	return &other
+}
+
+// WithoutWaiting implements container.Fetcher.
+func (f *Fetcher) WithoutWaiting() container.Fetcher {
+	other := *f
+	other.isImpatient = true
 	return &other
 }
 
@@ -133,24 +142,20 @@ func describeImage(img v1.Image, ref string) (container.Image, error) {
 	if config.OS != "" && config.OS != "linux" {
 		return container.Image{}, jobfault.Failed("image %s is for %s, and this worker runs linux/%s", ref, config.Platform(), runtime.GOARCH)
 	}
+	tagDigest := digest
+	if pulled, ok := img.(resumableImage); ok {
+		img, tagDigest = pulled.Image, pulled.tagDigest
+	}
+	_, isFallback := img.(fallbackImage)
 	c := config.Config
-	return container.Image{Digest: digest.String(), Env: c.Env, Architecture: config.Architecture, Variant: config.Variant, Entry: &container.Entry{
-		Entrypoint: c.Entrypoint, Cmd: c.Cmd, User: c.User, Dir: c.WorkingDir,
-		Ports: slices.Sorted(maps.Keys(c.ExposedPorts)), Volumes: slices.Sorted(maps.Keys(c.Volumes)),
-	}}, nil
-}
-
-// Resolve implements container.Fetcher.
-func (f *Fetcher) Resolve(ctx context.Context, ref string, l *logins.Set, out io.Writer) (string, error) {
-	img, err := f.openImage(ctx, ref, l, out)
-	if err != nil {
-		return "", err
-	}
-	digest, err := img.Digest()
-	if err != nil {
-		return "", fmt.Errorf("resolve image %s: %w", ref, err)
-	}
-	return digest.String(), nil
+	return container.Image{
+		Digest: digest.String(), TagDigest: tagDigest.String(), IsFallback: isFallback,
+		Env: c.Env, Architecture: config.Architecture, Variant: config.Variant,
+		Entry: &container.Entry{
+			Entrypoint: c.Entrypoint, Cmd: c.Cmd, User: c.User, Dir: c.WorkingDir,
+			Ports: slices.Sorted(maps.Keys(c.ExposedPorts)), Volumes: slices.Sorted(maps.Keys(c.Volumes)),
+		},
+	}, nil
 }
 
 func (f *Fetcher) openImage(ctx context.Context, ref string, l *logins.Set, out io.Writer) (v1.Image, error) {
@@ -165,7 +170,7 @@ func (f *Fetcher) openImage(ctx context.Context, ref string, l *logins.Set, out 
 		return nil, jobfault.Failed("image reference %s: %s", ref, err)
 	}
 	origin := func(ctx context.Context) (*registry, error) {
-		return f.connectRegistry(ctx, parsed, l, rateLimitTransport{f.network, out}, out)
+		return f.connectOrigin(ctx, parsed, l, out)
 	}
 	var img v1.Image
 	err = f.outageWaiter(parsed).Do(ctx, out, func(ctx context.Context) (err error) {

@@ -102,10 +102,10 @@ func TestCredentialStoreIsNamed(t *testing.T) {
 	} {
 		l, err := logins.Of(map[string][]byte{logins.Secret: []byte(strings.ReplaceAll(config, "HOST", private))})
 		testenv.Must(t, err)
-		if _, err := fetch.New(fetch.Config{}).Resolve(t.Context(), private+"/a:v1", l, io.Discard); err == nil || !strings.Contains(err.Error(), says) {
+		if _, err := fetch.New(fetch.Config{}).Describe(t.Context(), private+"/a:v1", l, io.Discard); err == nil || !strings.Contains(err.Error(), says) {
 			t.Errorf("%s: %v", config, err)
 		}
-		if _, err := fetch.New(fetch.Config{}).Resolve(t.Context(), public+"/a:v1", l, io.Discard); err != nil {
+		if _, err := fetch.New(fetch.Config{}).Describe(t.Context(), public+"/a:v1", l, io.Discard); err != nil {
 			t.Errorf("%s, with a public image: %v", config, err)
 		}
 	}

@@ -24,6 +24,8 @@ type resumableImage struct {
 	v1.Image
 	ctx  context.Context
 	from *registry
+
+	tagDigest v1.Hash // of the index or manifest that the reference named
 }
 
 func (r resumableImage) Layers() ([]v1.Layer, error) {

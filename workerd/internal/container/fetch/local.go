@@ -81,14 +81,21 @@ func openLayout(path string, choice platformChoice) (v1.Image, error) {
 		return nil, err
 	}
 	all := slices.DeleteFunc(manifest.Manifests, func(d v1.Descriptor) bool { return tag != "" && !match.Name(tag)(d) })
-	if best := choice.findBest(all); len(best) > 0 {
-		all = best
+	if best := choice.findBest(listEntries(index, all)); len(best) > 0 {
+		all = nil
+		for _, e := range best {
+			all = append(all, e.Descriptor)
+		}
+	} else if slices.ContainsFunc(all, lacksPlatform) {
+		all = slices.DeleteFunc(all, func(d v1.Descriptor) bool { return !lacksPlatform(d) })
 	}
 	switch {
 	case len(all) != 1 && tag == "":
 		return nil, fmt.Errorf("the layout has %d images: name one with oci:PATH:TAG", len(all))
 	case len(all) == 0:
 		return nil, fmt.Errorf("the layout has no image with the tag %s", tag)
+	case len(all) > 1 && lacksPlatform(all[0]):
+		return choice.pickEntry(listEntries(index, all))
 	}
-	return choice.imageFromIndex(index, all[0])
+	return choice.openEntry(indexEntry{all[0], index})
 }

@@ -9,6 +9,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"time"
 
 	"github.com/google/go-containerregistry/pkg/authn"
 	"github.com/google/go-containerregistry/pkg/name"
@@ -31,6 +32,14 @@ type registry struct {
 	layers    *LayerCache // may be nil
 	// origin connects to the registry that this one mirrors; nil: it is not a mirror.
 	origin func(context.Context) (*registry, error)
+}
+
+// connectOrigin logs in to an image's own registry, as opposed to a mirror.
+func (f *Fetcher) connectOrigin(ctx context.Context, ref name.Reference, l *logins.Set, log io.Writer) (*registry, error) {
+	if f.isImpatient {
+		return f.connectRegistry(ctx, ref, l, f.network, log)
+	}
+	return f.connectRegistry(ctx, ref, l, rateLimitTransport{f.network, log}, log)
 }
 
 // connectRegistry logs in to a registry. It tries the job's own logins first.
@@ -70,11 +79,23 @@ func (f *Fetcher) findLogin(ctx context.Context, repo name.Repository, l *logins
 // outageWaiter returns the waiter for an image's registry.
 func (f *Fetcher) outageWaiter(ref name.Reference) outage.Waiter {
 	w := f.cfg.Outages
+	if f.isImpatient {
+		w.Limit = time.Nanosecond
+	}
 	_, w.Known = f.known.Load(ref.Context().RegistryStr())
 	return w
 }
 
 func (r *registry) serviceName() string { return "registry " + r.ref.Context().RegistryStr() }
+
+// findDigest asks with a HEAD request which digest the reference names.
+func (r *registry) findDigest(ctx context.Context) (string, error) {
+	found, err := remote.Head(r.ref, remote.WithContext(ctx), remote.WithTransport(r.transport))
+	if err != nil {
+		return "", r.classifyError(err)
+	}
+	return found.Digest.String(), nil
+}
 
 // fetchImage returns an image without its layers.
 func (r *registry) fetchImage(ctx context.Context, choice platformChoice) (v1.Image, error) {
@@ -97,7 +118,7 @@ func (r *registry) fetchImage(ctx context.Context, choice platformChoice) (v1.Im
 	if err == nil {
 		_, err = img.ConfigFile() // fetch it now; the image caches the configuration
 	}
-	return resumableImage{img, ctx, r}, r.classifyError(err)
+	return resumableImage{img, ctx, r, found.Digest}, r.classifyError(err)
 }
 
 // classifyError returns an *outage.Error if trying again may help.
@@ -109,7 +130,7 @@ func (r *registry) classifyError(err error) error {
 	switch {
 	case errors.As(err, &answer) && (answer.StatusCode >= 500 || answer.StatusCode == http.StatusRequestTimeout):
 	case errors.As(err, &answer) && answer.StatusCode == http.StatusTooManyRequests:
-		// Only a mirror gets here. For a registry, rateLimitTransport retries such requests.
+		// Only a mirror or an impatient fetcher gets here. Otherwise rateLimitTransport retries such requests.
 	case errors.As(err, &unreachable), errors.As(err, &unknown), errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF):
 	case errors.Is(err, errStalled):
 	case errors.As(err, &slow) && slow.Timeout(): // A timeout, for example in a TLS handshake.

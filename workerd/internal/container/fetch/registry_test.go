@@ -215,7 +215,7 @@ func TestMirrorOutageWithoutRegistryName(t *testing.T) {
 			Mirrors: []fetch.Mirror{{Registry: unnamed, Host: mirror, Plain: true}},
 			Outages: outage.Waiter{Limit: time.Nanosecond},
 		}
-		_, err := fetch.New(c).Resolve(t.Context(), unnamed+"/team/a:v1", nil, io.Discard)
+		_, err := fetch.New(c).Describe(t.Context(), unnamed+"/team/a:v1", nil, io.Discard)
 		away, isOutage := errors.AsType[*outage.Error](err)
 		_, isLookup := errors.AsType[*net.DNSError](err) // a few of these fail the job
 		if !isOutage || strings.HasSuffix(away.Service, mirror) != isMirrorDown || isLookup == isMirrorDown {

@@ -15,6 +15,7 @@ import (
 	"github.com/google/go-containerregistry/pkg/v1/tarball"
 
 	"github.com/weirbuild/weir/internal/testenv"
+	"github.com/weirbuild/weir/proto/platform"
 )
 
 // Entry is an entry of a layer: a header and its content.
@@ -52,6 +53,18 @@ func Image(t testing.TB, env []string, layers ...[]Entry) v1.Image {
 		}
 		testenv.Must(t, err)
 	}
+	testenv.Must(t, err)
+	return img
+}
+
+// ImageFor returns a small image for a platform, with the variable FOR=PLATFORM.
+func ImageFor(t testing.TB, name platform.Name) v1.Image {
+	t.Helper()
+	img := Image(t, []string{"FOR=" + string(name)}, []Entry{File("platform", string(name), 0o644)})
+	config, err := img.ConfigFile()
+	testenv.Must(t, err)
+	config.Architecture, config.Variant = name.Architecture(), name.Variant()
+	img, err = mutate.ConfigFile(img, config)
 	testenv.Must(t, err)
 	return img
 }
