@@ -1,27 +1,25 @@
-// Package outage lets an attempt wait for an unavailable service, such as a git server or a registry.
+// Package outage decides how long an attempt waits for a service, such as a git server or a registry,
+// and how the wait ends.
 //
-// It retries with backoff and logs what the attempt is waiting for; the last error names the service.
-// Do not guess from a program's error text whether a service is unavailable: check with ProbeHTTP or
-// ProbeTCP. Any answer is final, even a refusal.
+// A failure is the job's own only if the server clearly refuses the request. The caller describes any
+// other failure as an *Error with its Trouble. Waiter.Do then retries with backoff, logs what the
+// attempt is waiting for, and tells the attempt's Watch, through which the job may move to another
+// worker. rule.go has the waits.
 //
-// The design is described in docs/design/executor.md.
+// The design is described in docs/design/git.md.
 package outage
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
 	"math/rand/v2"
-	"net"
 	"time"
 
 	"github.com/weirbuild/weir/internal/retry"
 )
-
-// DefaultLimit is how long an attempt waits for a service: long enough for a restart or an
-// upgrade.
-const DefaultLimit = 5 * time.Minute
 
 // The pause between tries doubles from minBackoff to maxBackoff.
 const (
@@ -29,11 +27,20 @@ const (
 	maxBackoff = 15 * time.Second
 )
 
-// Error means that a service is unavailable: it does not answer, or reports that it cannot work now.
+// Error is a failed request that the service has not clearly refused.
 type Error struct {
 	Service string // such as "git server git.example.org"
 	Err     error
 	After   time.Duration // how long the attempt has waited for the service; 0: it has not waited
+
+	Trouble Trouble
+	// Final is what Do returns if the wait ends with this error. If it is nil, Do returns an *Error, which
+	// counts as the worker's. Final must not wrap an *Error.
+	Final error
+	// MinTries makes the wait last for at least that many tries, however long they take.
+	MinTries int
+	// Subject replaces Waiter.Subject for this error, unless it is empty.
+	Subject string
 }
 
 func (e *Error) Error() string {
@@ -45,67 +52,87 @@ func (e *Error) Error() string {
 
 func (e *Error) Unwrap() error { return e.Err }
 
-// NoHostError means that a service's address is probably wrong: several DNS lookups have not found the
-// host.
+// NoHostError means that a service's address is probably wrong: DNS has not found the host during a
+// whole wait.
 type NoHostError struct{ Host string }
 
 func (e *NoHostError) Error() string {
 	return fmt.Sprintf("host %s does not exist; is the address correct?", e.Host)
 }
 
-// maxFailedLookups is how many failed name lookups make a NoHostError.
-const maxFailedLookups = 4
-
 // Waiter waits for unavailable services. The zero value is ready for use.
 type Waiter struct {
-	Limit time.Duration // for each call of Do; 0: DefaultLimit
-	// Known is set if the service has answered before. A failed DNS lookup then counts as an
-	// outage, since a service in a container loses its DNS name while it restarts.
+	Limit time.Duration // the longest wait, for each call of Do; 0: DefaultLimit
+	// Known is set if the service has answered since the worker's start. A failed DNS lookup then counts
+	// as Unavailable, since a service in a container loses its DNS name while it restarts.
 	Known bool
+	// Subject is the repository that is asked for. If it is empty, the attempt's Watch hears nothing of
+	// the wait: the job does not move, and weir status does not name the service.
+	Subject string
+	// History knows whether the subject has worked. It may be nil.
+	History *History
 }
 
-// Do calls try until it returns nil or an error that is not an *Error, and logs each wait. After the
-// limit, Do returns the last *Error. If the host does not exist, it returns a *NoHostError within
-// seconds. If ctx ends, it returns the cause. A try that ran for a long time before failing resets the
-// limit. Between tries, the caller must not hold a lock that others need.
+// Do calls try until it returns nil or an error that is not an *Error, and logs each pause. It waits for
+// the longest time that any of the errors' troubles allows. Then it returns the last error's Final, or
+// else a *NoHostError if the host does not exist, or else an *Error. If ctx ends, as when the job moves,
+// it returns the cause. Between tries, the caller must not hold a lock that others need.
 func (w Waiter) Do(ctx context.Context, log io.Writer, try func(context.Context) error) error {
-	limit := w.Limit
-	if limit == 0 {
-		limit = DefaultLimit
-	}
-	began := time.Time{} // when the outage began
-	unnamed := 0
+	var began time.Time // when the outage began
+	var limit time.Duration
 	backoff := retry.Backoff{Min: minBackoff, Max: maxBackoff}
-	for {
+	for tries := 1; ; tries++ {
 		tried := time.Now()
 		err := try(ctx)
 		away, ok := errors.AsType[*Error](err)
 		if !ok || ctx.Err() != nil {
 			return err
 		}
-		if dns, ok := errors.AsType[*net.DNSError](away); ok && dns.IsNotFound && !w.Known {
-			unnamed++
-			if unnamed == maxFailedLookups {
-				return &NoHostError{dns.Name}
-			}
+		subject, trouble := cmp.Or(away.Subject, w.Subject), w.troubleOf(away)
+		watch := watchOf(ctx, subject)
+		patience := w.choosePatience(trouble, subject, watch)
+		if patience.Limit == 0 {
+			return giveUp(away, trouble, 0, watch)
 		}
-		if began.IsZero() || time.Since(tried) >= DefaultLimit { // a long try made progress, so this is a new outage
+		hasMadeProgress := time.Since(tried) >= DefaultLimit && trouble == Unavailable // so this is a new outage
+		if began.IsZero() || hasMadeProgress {
 			began = time.Now()
 			backoff.Reset()
 		}
+		limit = max(limit, patience.Limit)
+		patience.Limit = limit
 		left := limit - time.Since(began)
-		if left <= 0 {
-			return &Error{Service: away.Service, Err: away.Err, After: time.Since(began).Round(time.Second)}
+		if left <= 0 && tries >= away.MinTries {
+			return giveUp(away, trouble, time.Since(began), watch)
 		}
 		// Jitter spreads out the retries of attempts that wait for the same service.
-		pause := backoff.Next()
-		wait := min(pause/2+rand.N(pause), left)
-		if _, err := fmt.Fprintf(log, "%s; trying again in %v, giving up in %v\n", away,
-			wait.Round(100*time.Millisecond), left.Round(time.Second)); err != nil {
+		next := backoff.Next()
+		p := pause{service: away.Service, patience: patience, began: began, length: next/2 + rand.N(next)}
+		end := ""
+		if left > 0 {
+			p.length = min(p.length, left)
+			end = fmt.Sprintf(", giving up in %v", left.Round(time.Second))
+		}
+		if _, err := fmt.Fprintf(log, "%s; trying again in %v%s\n", away, p.length.Round(100*time.Millisecond), end); err != nil {
 			return err
 		}
-		if retry.Sleep(ctx, wait) != nil {
+		watch.sleepThrough(ctx, &p)
+		if ctx.Err() != nil {
 			return fmt.Errorf("wait for %s: %w", away.Service, context.Cause(ctx))
 		}
 	}
+}
+
+// giveUp returns the error with which a wait ends.
+func giveUp(last *Error, trouble Trouble, waited time.Duration, watch *Watch) error {
+	if trouble == NoAccess || trouble == NoAddress {
+		watch.setLacksAccess(true)
+	}
+	if last.Final != nil {
+		return last.Final
+	}
+	if host := findMissingHost(last); host != "" && trouble == NoAddress {
+		return &NoHostError{host}
+	}
+	return &Error{Service: last.Service, Err: last.Err, After: waited.Round(time.Second)}
 }

@@ -217,8 +217,8 @@ func TestMirrorOutageWithoutRegistryName(t *testing.T) {
 		}
 		_, err := fetch.New(c).Describe(t.Context(), unnamed+"/team/a:v1", nil, io.Discard)
 		away, isOutage := errors.AsType[*outage.Error](err)
-		_, isLookup := errors.AsType[*net.DNSError](err) // a few of these fail the job
-		if !isOutage || strings.HasSuffix(away.Service, mirror) != isMirrorDown || isLookup == isMirrorDown {
+		blamesName := strings.Contains(err.Error(), "does not exist; is the address correct?")
+		if isOutage != isMirrorDown || blamesName == isMirrorDown || (isOutage && !strings.HasSuffix(away.Service, mirror)) {
 			t.Errorf("with the mirror %s: %v", mirror, err)
 		}
 	}
