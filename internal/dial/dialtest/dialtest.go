@@ -126,6 +126,7 @@ func NewName() string { return strings.ToLower(rand.Text()) + ".weir.test" }
 type Proxy struct {
 	Address string
 	Tunnels atomic.Int32 // number of tunnels opened so far
+	Status  atomic.Int32 // answers all requests in place of a tunnel; 0: none
 }
 
 // StartProxy starts a proxy that requires this value of Proxy-Authorization.
@@ -138,6 +139,10 @@ func StartProxy(t testing.TB, authorization string) *Proxy {
 		defer tunnels.Done()
 		if r.Method != http.MethodConnect || r.Header.Get("Proxy-Authorization") != authorization {
 			w.WriteHeader(http.StatusProxyAuthRequired)
+			return
+		}
+		if status := p.Status.Load(); status != 0 {
+			w.WriteHeader(int(status))
 			return
 		}
 		p.serveTunnel(ctx, w, r.URL.Port())
