@@ -8,10 +8,12 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"sync"
 	"syscall"
 	"time"
 
 	"github.com/weirbuild/weir/workerd/internal/container"
+	"github.com/weirbuild/weir/workerd/internal/container/sharedwait"
 	"github.com/weirbuild/weir/workerd/internal/diskspace"
 	"github.com/weirbuild/weir/workerd/internal/jobfault"
 	"github.com/weirbuild/weir/workerd/internal/proclist"
@@ -24,6 +26,7 @@ type flight struct {
 	users   int // number of builds that wait for the flight; 0: it is being stopped
 	cancel  context.CancelCauseFunc
 	log     *stepLog
+	waits   *sharedwait.Relay // nil unless the step fetches an image
 	done    chan struct{}
 	err     error // the flight's error, set before done is closed
 	pending bool  // not done yet
@@ -138,6 +141,10 @@ func (e *Engine) startFlight(starter context.Context, s Step) (*flight, error) {
 	// it.
 	ctx, cancel := context.WithCancelCause(usage.WithMeter(observed, usage.MeterOf(starter)))
 	f := &flight{users: 1, cancel: cancel, log: log, done: make(chan struct{}), pending: true}
+	if s.fetch != nil {
+		f.waits = sharedwait.New()
+		ctx = sharedwait.WithRelay(ctx, f.waits)
+	}
 	e.flights[s.ID] = f
 	e.metrics.misses.Inc()
 	e.running.Go(func() {
@@ -221,7 +228,7 @@ func (e *Engine) finishFlight(id string, f *flight, r result, err error) {
 // for other builds; the last build to leave stops it, and waits for it to end.
 func (e *Engine) followFlight(ctx context.Context, f *flight, id string, out *Log) error {
 	defer f.log.removeReader()
-	err := f.log.streamTo(ctx, out)
+	err := f.streamAndWait(ctx, out)
 	if err == nil {
 		<-f.done
 		if f.err != nil {
@@ -247,6 +254,32 @@ func (e *Engine) followFlight(ctx context.Context, f *flight, id string, out *Lo
 		<-f.done
 	}
 	return err
+}
+
+// streamAndWait copies the flight's log to out. If the flight's registry is unavailable, the caller waits
+// for it under its own limit, and gets an error after that.
+func (f *flight) streamAndWait(ctx context.Context, out io.Writer) error {
+	if f.waits == nil {
+		return f.log.streamTo(ctx, out)
+	}
+	var waiting sync.WaitGroup
+	defer waiting.Wait()
+	ctx, stop := context.WithCancelCause(ctx)
+	defer stop(nil)
+	shared := &lockedWriter{to: out}
+	waiting.Go(func() { stop(f.waits.Follow(ctx, shared)) })
+	return f.log.streamTo(ctx, shared)
+}
+
+type lockedWriter struct {
+	mu sync.Mutex
+	to io.Writer
+}
+
+func (w *lockedWriter) Write(p []byte) (int, error) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.to.Write(p)
 }
 
 // holdFailedTree keeps the tree of a failed step if a build wants to read it, and otherwise discards it.

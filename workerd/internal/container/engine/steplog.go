@@ -126,6 +126,7 @@ func (l *stepLog) closeIfUnused() {
 func (l *stepLog) streamTo(ctx context.Context, out io.Writer) error {
 	var at int64
 	for {
+		cause := context.Cause(ctx) // read it first, so that all that was written before the end is copied
 		size, ended, changed := l.currentState()
 		if size > at {
 			if _, err := io.Copy(out, io.NewSectionReader(l, at, size-at)); err != nil {
@@ -137,10 +138,12 @@ func (l *stepLog) streamTo(ctx context.Context, out io.Writer) error {
 		if ended {
 			return nil
 		}
+		if cause != nil {
+			return cause
+		}
 		select {
 		case <-changed:
 		case <-ctx.Done():
-			return context.Cause(ctx)
 		}
 	}
 }

@@ -62,7 +62,7 @@ func (f *Fetcher) IsPrivate(ctx context.Context, ref string, l *logins.Set, out 
 	if has, err := f.hasPrivateLogin(ctx, parsed.Context(), l); !has {
 		return false, err
 	}
-	err = f.outageWaiter(parsed).Do(ctx, out, func(ctx context.Context) error {
+	err = f.newWait(ref, parsed, l).retryRequest(ctx, out, func(ctx context.Context) error {
 		r, err := f.connectOrigin(ctx, parsed, l, out)
 		if err == nil {
 			_, err = r.findDigest(ctx)

@@ -42,7 +42,7 @@ type Config struct {
 	// IsKeychainLimited means that Keychain is used only for jobs with logins.Set.HasWorkerLogins,
 	// and never for mirrors.
 	IsKeychainLimited bool
-	// Outages waits for unavailable registries.
+	// Outages waits for unavailable registries. The fetcher sets its Known and Subject.
 	Outages outage.Waiter
 	// StallTimeout is how long a registry may send nothing; 0: a default.
 	StallTimeout time.Duration
@@ -172,8 +172,9 @@ func (f *Fetcher) openImage(ctx context.Context, ref string, l *logins.Set, out 
 	origin := func(ctx context.Context) (*registry, error) {
 		return f.connectOrigin(ctx, parsed, l, out)
 	}
-	var img v1.Image
-	err = f.outageWaiter(parsed).Do(ctx, out, func(ctx context.Context) (err error) {
+	var img resumableImage
+	wait := f.newWait(ref, parsed, l)
+	err = wait.retryRequest(ctx, out, func(ctx context.Context) (err error) {
 		var mirrorOutage *outage.Error
 		for _, m := range f.cfg.Mirrors {
 			if m.Registry != registryName(parsed) {
@@ -183,7 +184,7 @@ func (f *Fetcher) openImage(ctx context.Context, ref string, l *logins.Set, out 
 				return err
 			}
 			fmt.Fprintf(out, "mirror %s did not provide %s: %s\n", m.Host+m.Path, ref, l.Mask(firstErrorLine(err)))
-			if away, ok := errors.AsType[*outage.Error](err); ok {
+			if away, ok := errors.AsType[*outage.Error](err); ok && (mirrorOutage == nil || away.Trouble == outage.Unavailable) {
 				mirrorOutage = away
 			}
 		}
@@ -196,6 +197,9 @@ func (f *Fetcher) openImage(ctx context.Context, ref string, l *logins.Set, out 
 	if err != nil {
 		return nil, f.explainFetchError(ctx, ref, l, err)
 	}
+	_ = wait.History.RecordSuccess(wait.Subject) // without the record, a later wait may only be shorter
+	wait.Known = true
+	img.from.wait = wait
 	return img, nil
 }
 

@@ -78,7 +78,7 @@ func (d *download) Read(p []byte) (n int, err error) {
 		return 0, d.verifyDigest()
 	}
 	p = p[:min(int64(len(p)), d.size-d.offset)]
-	err = d.from.wait.Do(d.ctx, d.from.log, func(context.Context) (err error) {
+	err = d.from.wait.retryRequest(d.ctx, d.from.log, func(context.Context) (err error) {
 		n, err = d.readChunk(p)
 		return err
 	})
@@ -116,8 +116,9 @@ func (d *download) requestRemainder() (err error) {
 		d.body, fault = origin.openBlob(d.ctx, d.digest, d.offset, d.size)
 	}
 	if fault != nil {
-		return err
+		return chooseLayerError(err, fault)
 	}
+	origin.wait = d.from.wait
 	d.from = origin
 	return nil
 }
@@ -180,7 +181,11 @@ func (r *registry) openBlob(ctx context.Context, digest v1.Hash, from, size int6
 		return nil, r.classifyError(withoutURL(err))
 	}
 	err = transport.CheckError(answer, http.StatusOK, http.StatusPartialContent)
-	if err == nil && answer.StatusCode == http.StatusOK { // the registry ignores the range and sends everything
+	switch {
+	case err != nil || answer.StatusCode != http.StatusOK:
+	case answer.ContentLength >= 0 && answer.ContentLength < size: // such as a page about maintenance
+		err = fmt.Errorf("it answered with %d bytes in place of a layer of %d", answer.ContentLength, size)
+	default: // the registry ignores the range and sends everything
 		_, err = io.CopyN(io.Discard, answer.Body, from)
 	}
 	if err != nil {

@@ -13,7 +13,6 @@ import (
 	"strings"
 
 	"github.com/google/go-containerregistry/pkg/name"
-	v1 "github.com/google/go-containerregistry/pkg/v1"
 
 	"github.com/weirbuild/weir/workerd/internal/outage"
 )
@@ -61,38 +60,64 @@ func (m Mirror) candidateRoutes() []route {
 // result. If the mirror is unavailable, the error is an *outage.Error.
 func (f *Fetcher) fromMirror(
 	ctx context.Context, m Mirror, ref name.Reference, origin func(context.Context) (*registry, error), out io.Writer,
-) (v1.Image, error) {
+) (resumableImage, error) {
 	var reasons []string
-	var unavailable error
+	var unavailable, unrouted error
+	hasAnswered := false
 	for _, route := range m.candidateRoutes() {
 		r, err := f.connectMirror(ctx, m, route, ref, out)
 		if err == nil {
 			r.origin = origin
-			var img v1.Image
+			var img resumableImage
 			if img, err = r.fetchImage(ctx, f.choice); err == nil {
 				return img, nil
 			}
 		}
-		if _, ok := errors.AsType[*outage.Error](err); ok {
+		switch away, ok := errors.AsType[*outage.Error](err); {
+		case ok && away.Trouble == outage.Unavailable:
 			unavailable = err
+		case ok && away.Trouble == outage.NoRoute:
+			unrouted = err
+		default:
+			hasAnswered = true
 		}
 		reasons = append(reasons, firstErrorLine(err))
 	}
-	if unavailable != nil {
-		return nil, unavailable
+	switch {
+	case unavailable != nil:
+		return resumableImage{}, unavailable
+	case !hasAnswered: // Otherwise the route without a registry was only the wrong meaning of the path.
+		return resumableImage{}, unrouted
 	}
-	return nil, errors.New(strings.Join(reasons, "; "))
+	return resumableImage{}, errors.New(strings.Join(reasons, "; "))
 }
 
 // blameMirror returns the outage of a mirror in place of a failed lookup of its registry's name, and
 // otherwise err. A worker without internet never finds that name, so the job must wait for the mirror.
 // away is nil if no mirror is unavailable.
 func blameMirror(err error, away *outage.Error) error {
-	if _, isLookup := errors.AsType[*net.DNSError](err); !isLookup || away == nil {
+	dns, isLookup := errors.AsType[*net.DNSError](err)
+	switch {
+	case !isLookup || away == nil:
 		return err
+	case away.Trouble == outage.Unavailable:
+		// Keep only the text: if the mirror's name is missing too, that is no mistake of the job.
+		return &outage.Error{Service: away.Service, Err: errors.New(away.Err.Error())}
+	case dns.IsNotFound:
+		return &outage.Error{Service: away.Service, Err: away.Err, Trouble: away.Trouble, Final: &outage.NoHostError{Host: dns.Name}}
 	}
-	// Keep only the text: if the mirror's name is missing too, that is no mistake of the job.
-	return &outage.Error{Service: away.Service, Err: errors.New(away.Err.Error())}
+	return err
+}
+
+// chooseLayerError returns why neither a mirror nor its registry has sent a layer. The mirror's refusal
+// is final only if the registry refuses too, or does not answer in time.
+func chooseLayerError(ofMirror, ofOrigin error) error {
+	_, isMirrorAway := errors.AsType[*outage.Error](ofMirror)
+	away, isOriginAway := errors.AsType[*outage.Error](ofOrigin)
+	if isMirrorAway || !isOriginAway || away.Trouble == outage.NoAccess {
+		return ofMirror
+	}
+	return &outage.Error{Service: away.Service, Err: away.Err, Trouble: outage.Unclear, Final: ofMirror}
 }
 
 func (f *Fetcher) connectMirror(ctx context.Context, m Mirror, route route, ref name.Reference, out io.Writer) (*registry, error) {

@@ -19,7 +19,10 @@ const (
 	redirectAdvice = "if it keeps its files there, give that address to --allow-redirect-to"
 )
 
-var errTooManyRedirects = errors.New("the registry redirects too many times")
+var (
+	errTooManyRedirects = errors.New("the registry redirects too many times")
+	errOwnNetwork       = errors.New("which is an address of the worker's own network")
+)
 
 // ParseRedirectTargets parses the values of --allow-redirect-to: IP addresses, and ranges of them.
 func ParseRedirectTargets(texts []string) (targets []netip.Prefix, err error) {
@@ -88,9 +91,15 @@ func checkRedirect(next *http.Request, before []*http.Request) error {
 	}
 	ip = ip.Unmap()
 	if ip.IsPrivate() || ip.IsLoopback() || ip.IsLinkLocalUnicast() || ip.IsUnspecified() {
-		return fmt.Errorf("the registry redirects to %s, which is an address of the worker's own network: %s", host, redirectAdvice)
+		return fmt.Errorf("the registry redirects to %s, %w: %s", host, errOwnNetwork, redirectAdvice)
 	}
 	return nil
+}
+
+// isRefusedAddress reports whether the worker itself has refused to go where a registry has sent it.
+// go-containerregistry's errors have no types.
+func isRefusedAddress(err error) bool {
+	return errors.Is(err, errOwnNetwork) || strings.Contains(err.Error(), "SSRF protection") || strings.Contains(err.Error(), "invalid realm")
 }
 
 // explainRefusedRedirect adds advice to go-containerregistry's refusal of a redirect. It matches

@@ -4,12 +4,9 @@ package fetch
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
-	"net"
 	"net/http"
-	"time"
 
 	"github.com/google/go-containerregistry/pkg/authn"
 	"github.com/google/go-containerregistry/pkg/name"
@@ -27,7 +24,7 @@ type registry struct {
 	ref       name.Reference
 	transport http.RoundTripper // adds the login
 	logins    *logins.Set
-	wait      outage.Waiter
+	wait      registryWait // for layers
 	log       io.Writer
 	layers    *LayerCache // may be nil
 	// origin connects to the registry that this one mirrors; nil: it is not a mirror.
@@ -49,12 +46,13 @@ func (f *Fetcher) connectRegistry(ctx context.Context, ref name.Reference, l *lo
 	if err != nil {
 		return nil, err
 	}
+	way = routeCheckTransport{way, ref.Context().RegistryStr()}
 	r.transport, err = transport.NewWithContext(ctx, ref.Context().Registry, keys, way, []string{ref.Context().Scope(transport.PullScope)})
-	if err == nil {
-		f.known.Store(ref.Context().RegistryStr(), true)
+	if err != nil {
+		return nil, r.classifyLoginError(err)
 	}
-	r.wait = f.outageWaiter(ref)
-	return r, r.classifyError(err)
+	f.known.Store(ref.Context().RegistryStr(), true)
+	return r, nil
 }
 
 // findLogin returns the login for a repository. The lookup may run a credential helper, which
@@ -76,16 +74,6 @@ func (f *Fetcher) findLogin(ctx context.Context, repo name.Repository, l *logins
 	return keys, err
 }
 
-// outageWaiter returns the waiter for an image's registry.
-func (f *Fetcher) outageWaiter(ref name.Reference) outage.Waiter {
-	w := f.cfg.Outages
-	if f.isImpatient {
-		w.Limit = time.Nanosecond
-	}
-	_, w.Known = f.known.Load(ref.Context().RegistryStr())
-	return w
-}
-
 func (r *registry) serviceName() string { return "registry " + r.ref.Context().RegistryStr() }
 
 // findDigest asks with a HEAD request which digest the reference names.
@@ -98,10 +86,10 @@ func (r *registry) findDigest(ctx context.Context) (string, error) {
 }
 
 // fetchImage returns an image without its layers.
-func (r *registry) fetchImage(ctx context.Context, choice platformChoice) (v1.Image, error) {
+func (r *registry) fetchImage(ctx context.Context, choice platformChoice) (resumableImage, error) {
 	found, err := remote.Get(r.ref, remote.WithContext(ctx), remote.WithTransport(r.transport))
 	if err != nil {
-		return nil, r.classifyError(err)
+		return resumableImage{}, r.classifyError(err)
 	}
 	var img v1.Image
 	if found.MediaType.IsIndex() {
@@ -119,30 +107,4 @@ func (r *registry) fetchImage(ctx context.Context, choice platformChoice) (v1.Im
 		_, err = img.ConfigFile() // fetch it now; the image caches the configuration
 	}
 	return resumableImage{img, ctx, r, found.Digest}, r.classifyError(err)
-}
-
-// classifyError returns an *outage.Error if trying again may help.
-func (r *registry) classifyError(err error) error {
-	var answer *transport.Error
-	var unreachable *net.OpError
-	var unknown *net.DNSError
-	var slow net.Error
-	switch {
-	case errors.As(err, &answer) && (answer.StatusCode >= 500 || answer.StatusCode == http.StatusRequestTimeout):
-	case errors.As(err, &answer) && answer.StatusCode == http.StatusTooManyRequests:
-		// Only a mirror or an impatient fetcher gets here. Otherwise rateLimitTransport retries such requests.
-	case errors.As(err, &unreachable), errors.As(err, &unknown), errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF):
-	case errors.Is(err, errStalled):
-	case errors.As(err, &slow) && slow.Timeout(): // A timeout, for example in a TLS handshake.
-	default:
-		return explainRefusedRedirect(err)
-	}
-	return r.outageError(err)
-}
-
-func (r *registry) outageError(err error) error {
-	if dns, ok := errors.AsType[*net.DNSError](err); ok {
-		return &outage.Error{Service: r.serviceName(), Err: dns}
-	}
-	return &outage.Error{Service: r.serviceName(), Err: errors.New(r.logins.Mask(firstErrorLine(err)))}
 }

@@ -145,7 +145,7 @@ func TestRegistryOutage(t *testing.T) {
 // A wrong registry name is the job's mistake, and is reported soon.
 func TestRegistryWithoutAHost(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
-	c := fetch.Config{Outages: outage.Waiter{Limit: time.Minute}}
+	c := fetch.Config{Outages: outage.Waiter{Limit: time.Second}}
 	// this name is invalid, so no name server is asked
 	_, err := fetch.New(c).Fetch(t.Context(), "registry..nowhere/a:v1", nil, t.TempDir(), io.Discard)
 	var failure *jobfault.Failure

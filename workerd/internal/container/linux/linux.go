@@ -26,6 +26,7 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/container/layerstore"
 	"github.com/weirbuild/weir/workerd/internal/container/overlay"
 	"github.com/weirbuild/weir/workerd/internal/container/runc"
+	"github.com/weirbuild/weir/workerd/internal/outage"
 	"github.com/weirbuild/weir/workerd/internal/trash"
 )
 
@@ -110,6 +111,10 @@ func Open(ctx context.Context, c Config) (e *Engine, err error) {
 	if err == nil {
 		e.layers, err = fetch.OpenLayerCache(filepath.Join(c.Dir, "downloads"), maxKeptLayers)
 	}
+	history := &outage.History{Dir: filepath.Join(c.Dir, "worked")}
+	if err == nil {
+		err = history.Trim()
+	}
 	if err == nil {
 		e.Engine, err = engine.Open(engine.Config{
 			Dir: c.Dir, Store: e.store, Sandbox: e.sandbox, Metrics: c.Metrics, AreLoginsLimited: c.AreLoginsLimited,
@@ -118,6 +123,7 @@ func Open(ctx context.Context, c Config) (e *Engine, err error) {
 				RedirectTargets:   c.Redirects,
 				Keychain:          authn.DefaultKeychain,
 				IsKeychainLimited: c.AreLoginsLimited,
+				Outages:           outage.Waiter{History: history},
 				Local:             c.Local,
 				Layers:            e.layers,
 				Fallback:          fallback,
