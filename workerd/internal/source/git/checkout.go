@@ -11,6 +11,7 @@ import (
 	"runtime"
 	"strings"
 
+	"github.com/weirbuild/weir/workerd/internal/outage"
 	"github.com/weirbuild/weir/workerd/supervise"
 )
 
@@ -47,6 +48,7 @@ func (s *Source) Checkout(ctx context.Context, r Request, p Place, log io.Writer
 			return err
 		}
 	}
+	outage.ForgetLackOfAccess(ctx)
 	return nil
 }
 

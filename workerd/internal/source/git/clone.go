@@ -28,7 +28,8 @@ type clone struct {
 	out    io.Writer // log of the current job
 
 	rights    rights
-	ownAccess *access // set by prepareAccess; nil: use the worker's access
+	ownAccess *access           // set by prepareAccess; nil: use the worker's access
+	loginHash [sha256.Size]byte // of the job's own credentials, if the clone uses them
 
 	shallow       bool // the clone's commits have no history
 	fetched       bool // a fetch ran, so the clone may have grown
@@ -43,6 +44,8 @@ type clone struct {
 	head        string          // the server's default branch, as refs/heads/NAME; may be empty
 	lfsFiles    map[string]bool // hashes of the commits' files in Git LFS
 	lfsRefused  bool            // the server refused some of the LFS files
+
+	hasWaitedForLFS bool // see errLFSWaitOver
 }
 
 var unsafeNameChars = lazyregexp.New(`[^A-Za-z0-9_.]+`)

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/weirbuild/weir/internal/lazyregexp"
 	"github.com/weirbuild/weir/workerd/internal/jobfault"
 )
 
@@ -19,37 +20,64 @@ type fault int
 const (
 	faultUnknown     fault = iota
 	faultMissing           // the server does not have the commit, or does not allow fetching it
-	faultRefused           // the server denies access to the repository
+	faultUntrusted         // this worker rejects the server's host key or certificate
+	faultNoLogin           // ssh's login is refused
+	faultNotFound          // an HTTP server answers 404
+	faultRefused           // the server denies access to the repository, or does not have it
 	faultMachine           // this machine lacks something, such as disk space
+	faultNoAddress         // the name of the server, a proxy or a jump host is not found
 	faultUnavailable       // the server is unavailable, perhaps behind a proxy or a jump host that answers
+	faultDropped           // the connection is dropped before the login
 )
 
+// isAnswer reports whether the fault shows that the server is running.
+func (f fault) isAnswer() bool {
+	return f == faultUntrusted || f == faultNoLogin || f == faultNotFound || f == faultRefused
+}
+
 // Git has no exit codes for these causes. Its messages are in English because of LC_ALL=C, and are
-// matched in this order. The list need not be complete: for other messages, the worker probes the
-// server.
+// matched in this order. The list need not be complete: a refusal in other words is retried for a
+// while, and then fails the job all the same.
 var faultPatterns = []struct {
 	fault fault
 	words []string
 }{
 	{faultMissing, []string{"not our ref", "unadvertised object", "couldn't find remote ref", "no such remote ref", "cannot obtain needed object"}},
+	{faultUntrusted, []string{
+		"host key verification failed", "ssl certificate problem", "certificate verification failed", "server verification failed",
+		"certificate subject name", "does not match pinned public key", "sec_e_untrusted_root", "x509: ",
+	}},
+	{faultNoLogin, []string{"permission denied ("}},
+	{faultNotFound, []string{"fatal: repository url not found", "returned error: 404"}},
 	{faultRefused, []string{
 		"' not found", "repository not found", "does not appear to be a git repository", "repository not exported",
-		"authentication failed", "could not read username", "could not read password", "permission denied (",
-		"returned error: 401", "returned error: 403", "returned error: 404", "returned error: 410", "access denied",
+		"authentication failed", "could not read username", "could not read password", "too many authentication failures",
+		"returned error: 401", "returned error: 403", "returned error: 410", "access denied",
+		// the words of forges over ssh
+		"cannot find repository", "is not authorized to", "user permission denied", "could not be found or you don't have permission",
+		"repository does not exist", "denied by fallthru", "tf401019",
 	}},
 	{faultMachine, []string{
 		"no space left on device", "disk quota exceeded", "cannot allocate memory", "out of memory", "read-only file system",
 		"unable to write file", // git checkout's message for a full disk, which gives no reason
 		"error while loading shared libraries",
 	}},
+	{faultNoAddress, []string{"could not resolve host", "could not resolve proxy", "unable to look up"}},
 	{faultUnavailable, []string{
 		"returned error: 5", "returned error: 408", "returned error: 429", "failed to connect to", "empty reply from server",
 		"connection reset by peer", "ssh: connect to host", "open failed: connect failed",
 	}},
+	{faultDropped, []string{
+		"_exchange_identification", "banner exchange", "connection closed by", "connection reset by",
+		"handshake() failed: the tls connection was non-properly terminated", "handshake() failed: error in the pu", "ssl_connect: ssl_error_syscall",
+	}},
 }
 
+// quotedWebAddress matches an address in git's messages. Its words say nothing about a failure.
+var quotedWebAddress = lazyregexp.New(`'https?://[^\s']*'`)
+
 func classifyFault(said string) fault {
-	said = strings.ToLower(said)
+	said = strings.ToLower(quotedWebAddress.ReplaceAllString(said, "URL"))
 	for _, f := range faultPatterns {
 		if slices.ContainsFunc(f.words, func(w string) bool { return strings.Contains(said, w) }) {
 			return f.fault

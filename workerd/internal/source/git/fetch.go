@@ -97,32 +97,63 @@ func (c *clone) diagnoseFetch(ctx context.Context, said string) error {
 	return c.recordBrokenFetch(errorLine(said))
 }
 
-// diagnoseServer returns the error for a failed request. If git's messages do not reveal the cause, it
+// diagnoseServer returns the error for a failed request. Unless the server has answered clearly, it
 // probes the server. It returns nil if the server answers and offers the repository.
 func (c *clone) diagnoseServer(ctx context.Context, said string) error {
 	if _, err := io.WriteString(c.out, said); err != nil {
 		return err
 	}
-	switch classifyFault(said) {
-	case faultMachine:
-		return fmt.Errorf("fetch %s: %s", c.url, errorLine(said))
-	case faultRefused:
-		return c.refusedError(said)
+	cause := classifyFault(said)
+	if cause == faultMachine || cause.isAnswer() {
+		return c.requestError(said)
 	}
 	if err := c.probeServer(ctx); err != nil {
 		return err
 	}
-	given, ok, err := c.contactServer(ctx, c.listCommand(io.Discard, []string{"--heads"}))
-	if err != nil {
+	if cause == faultDropped && usesSSH(c.url) { // The server is probably busy with other logins.
+		return c.requestError(said)
+	}
+	given, ok, err := c.listRefs(ctx, nil, "--heads")
+	if err != nil || ok {
 		return err
 	}
-	if !ok && classifyFault(given) == faultUnavailable {
-		return &outage.Error{Service: c.serverName(), Err: errors.New(errorLine(given))}
+	return c.requestError(given)
+}
+
+// requestError returns the error for a request that has failed with these messages.
+func (c *clone) requestError(said string) error {
+	cause := classifyFault(said)
+	switch {
+	case cause == faultMachine:
+		return fmt.Errorf("fetch %s: %s", c.url, errorLine(said))
+	case c.isRefusal(cause):
+		return c.refusedError(said)
 	}
-	if !ok {
-		return c.refusedError(given)
+	away := &outage.Error{Service: c.serverName(), Err: errors.New(errorLine(said)), Trouble: troubleOf(cause)}
+	if cause != faultUnavailable {
+		away.Final = c.refusedError(said)
 	}
-	return nil
+	return away
+}
+
+// isRefusal reports whether a fault is the job's own. A refused login is not if the key is the worker's.
+func (c *clone) isRefusal(cause fault) bool {
+	return cause == faultRefused || cause == faultMissing || (cause == faultNoLogin && c.rights != workerRights)
+}
+
+// troubleOf returns the trouble for a fault that is no refusal.
+func troubleOf(cause fault) outage.Trouble {
+	switch cause {
+	case faultUntrusted, faultNoLogin:
+		return outage.NoAccess
+	case faultNotFound:
+		return outage.NotFound
+	case faultNoAddress:
+		return outage.NoAddress
+	case faultUnavailable, faultDropped:
+		return outage.Unavailable
+	}
+	return outage.Unclear
 }
 
 const authorityHint = " (if the server has a private certificate authority, name it in the worker's SSL_CERT_FILE)"

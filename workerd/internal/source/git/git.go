@@ -36,6 +36,8 @@ type command struct {
 	hide     []string  // see supervise.Command
 	keep     string
 
+	turn *loginTurn // a turn that the caller has already waited for; may be nil
+
 	publicMark string // file that is removed before credentials are sent; "": the clone's publicMark
 }
 

@@ -1,7 +1,6 @@
 package git
 
 import (
-	"bufio"
 	"bytes"
 	"cmp"
 	"context"
@@ -10,7 +9,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"math"
 	"os"
 	"path/filepath"
 	"slices"
@@ -18,7 +16,6 @@ import (
 
 	"github.com/weirbuild/weir/internal/lazyregexp"
 	"github.com/weirbuild/weir/workerd/internal/jobfault"
-	"github.com/weirbuild/weir/workerd/internal/outage"
 )
 
 // Git LFS stores large files outside a repository, which only has a pointer to each. The worker
@@ -53,9 +50,8 @@ func (l *lfsList) Write(p []byte) (int, error) {
 	}
 }
 
-// fetchLFS fetches the commits' files from Git LFS. The clone is locked. If the server is
-// unavailable, it returns an *outage.Error. If the server refuses a file, it only logs why: the
-// checkout fails if git needs that file, and only git knows whether it does.
+// fetchLFS fetches the commits' files from Git LFS. The clone is locked. If the server refuses
+// a file, it only logs why: the checkout fails if git needs that file, and only git knows whether it does.
 func (c *clone) fetchLFS(ctx context.Context) error {
 	uses, err := c.usesLFS(ctx)
 	if err != nil || !uses {
@@ -117,10 +113,14 @@ func (c *clone) fetchLFSOf(ctx context.Context, commit string) error {
 	cmd.env = append(cmd.env, "GIT_TRACE="+nameTraceFile(cmd.trace))
 	c.fetched = true
 	said, ok, err := c.runWatched(ctx, cmd, c.lfsServerName(), "lfs")
-	if err != nil || ok {
+	if err != nil {
 		return err
 	}
-	return c.diagnoseLFS(said, cmd.trace)
+	if !ok {
+		return c.diagnoseLFS(said, cmd.trace)
+	}
+	c.recordSuccess(c.lfsServerName())
+	return nil
 }
 
 func (c *clone) lfsServerName() string { return "Git LFS server of " + c.url }
@@ -136,45 +136,6 @@ func (c *clone) forgetLFSLogins(ctx context.Context) error {
 		}
 	}
 	return err
-}
-
-var (
-	// lfsUnavailableMessage matches the messages of git-lfs for a server that does not answer, or that
-	// has a transient problem with a file.
-	lfsUnavailableMessage = lazyregexp.New(
-		`(Get|Post) "|dial tcp|proxyconnect|connection re(set|fused)|broken pipe|[Tt]imeout|timed out|\bEOF\b|stream error|ssh: connect to host|` +
-			`Could not resolve hostname|Connection (closed|reset)|\[` + transientStatus + `\]`)
-	// lfsUnavailableTrace matches a response with a transient HTTP status in git-lfs's trace. Its
-	// messages omit the status if the server sends a text.
-	lfsUnavailableTrace = lazyregexp.New(`trace git-lfs: HTTP: ` + transientStatus + `\n`)
-	// signedQuery matches the query of a download address, which may contain a token.
-	signedQuery = lazyregexp.New(`(https?://[^\s?"]*)\?[^\s"]*`)
-)
-
-const transientStatus = `(408|429|50[0234]|52\d)`
-
-// diagnoseLFS returns the error for a failed git lfs fetch. Its files may come from any number of
-// servers that only git-lfs knows, so the worker cannot probe them.
-func (c *clone) diagnoseLFS(said string, trace *os.File) error {
-	var reasons []string
-	for line := range strings.Lines(signedQuery.ReplaceAllString(said, "$1")) {
-		line = strings.TrimSpace(line)
-		if line != "" && !strings.HasPrefix(line, "fetch: ") && !slices.Contains(reasons, line) {
-			reasons = append(reasons, line)
-		}
-	}
-	why := strings.Join(reasons[:min(len(reasons), 5)], "; ")
-	switch {
-	case classifyFault(said) == faultMachine:
-		return fmt.Errorf("fetch Git LFS files of %s: %s", c.url, why)
-	case strings.Contains(said, "x509: "):
-		why += authorityHint
-	case lfsUnavailableMessage.MatchString(said), lfsUnavailableTrace.MatchReader(bufio.NewReader(io.NewSectionReader(trace, 0, math.MaxInt64))):
-		return &outage.Error{Service: c.lfsServerName(), Err: errors.New(why)}
-	case strings.Contains(said, "credentials"):
-		why += ": " + c.explainLogin()
-	}
-	return newFailure("%s", why)
 }
 
 // usesLFS reports whether the commits have the attribute that git lfs track writes.

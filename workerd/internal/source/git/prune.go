@@ -22,7 +22,9 @@ const removingSuffix = ".gone"
 
 // Maintain prunes clones above the limit, which may have been in use at the last fetch. Call it about
 // once an hour.
-func (s *Source) Maintain(ctx context.Context) error { return s.pruneToLimit(ctx) }
+func (s *Source) Maintain(ctx context.Context) error {
+	return errors.Join(s.pruneToLimit(ctx), s.history.Trim())
+}
 
 // pruneToLimit removes the least recently used clones until the others fit the limit. It keeps clones
 // in use, and the last one used: otherwise, a repository above the limit would be fetched for

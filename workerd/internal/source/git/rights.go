@@ -3,6 +3,7 @@ package git
 import (
 	"cmp"
 	"context"
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"io"
@@ -71,6 +72,7 @@ func (c *clone) prepareAccess(ctx context.Context, r Request) (err error) {
 	switch {
 	case c.rights == jobRights:
 		c.ownAccess, err = c.makeJobAccess(ctx, r.login)
+		c.loginHash = sha256.Sum256(r.Client.Credentials)
 	case c.rights == noRights && usesSSH(c.url):
 		err = newFailure("this worker cannot read %s: ssh needs a key, and %s", c.url, c.explainLogin())
 	case c.rights == noRights:
@@ -135,24 +137,29 @@ func (c *clone) confirmAccess(ctx context.Context, r Request) error {
 	if c.isPublic() || (answered && !mayBePublic) {
 		return nil
 	}
-	list := c.listCommand(io.Discard, []string{"--heads"})
-	if mayBePublic {
-		// named *.lock, so that removeStaleFiles removes it after a crash
-		draft, err := os.CreateTemp(c.bare, publicMark+"-*.lock")
-		if err != nil {
-			return fmt.Errorf("find out whether the clone is public: %w", err)
+	if !mayBePublic {
+		said, ok, err := c.listRefs(ctx, nil, "--heads")
+		if err != nil || ok {
+			return err
 		}
-		_ = draft.Close() // nothing was written
-		defer func() { _ = os.Remove(draft.Name()) }()
-		list.publicMark = draft.Name()
+		return c.diagnoseServer(ctx, said)
 	}
+	// named *.lock, so that removeStaleFiles removes it after a crash
+	draft, err := os.CreateTemp(c.bare, publicMark+"-*.lock")
+	if err != nil {
+		return fmt.Errorf("find out whether the clone is public: %w", err)
+	}
+	_ = draft.Close() // nothing was written
+	defer func() { _ = os.Remove(draft.Name()) }()
+	list := c.listCommand(io.Discard, []string{"--heads"})
+	list.publicMark = draft.Name()
 	said, ok, err := c.contactServer(ctx, list)
 	switch {
 	case err != nil:
 		return err
 	case !ok:
 		return c.diagnoseServer(ctx, said)
-	case mayBePublic && os.Rename(list.publicMark, filepath.Join(c.bare, publicMark)) != nil:
+	case os.Rename(list.publicMark, filepath.Join(c.bare, publicMark)) != nil:
 		// the credential helper has removed the draft, so the server needs a login
 		c.remember(func(m *memo) { m.needsLogin = true })
 	}

@@ -33,7 +33,7 @@ func (c *clone) listServerRefs(ctx context.Context, r Request) (err error) {
 		}
 	}
 	list := refList{head: head}
-	said, ok, err := c.contactServer(ctx, c.listCommand(&list, options))
+	said, ok, err := c.listRefs(ctx, &list, options...)
 	if err == nil && !ok {
 		if err = c.diagnoseServer(ctx, said); err == nil {
 			err = c.recordBrokenFetch(errorLine(said))

@@ -84,6 +84,10 @@ type Source struct {
 	clients      []string
 	logins       atomic.Uint64 // number of job logins opened so far
 	outage       outage.Waiter
+	history      *outage.History
+	sshServers   sshServers
+	listings     sharedCalls[listingKey, listing]
+	greetings    sharedCalls[string, error] // by the server's address
 	stallTimeout time.Duration
 	lfs          bool // git-lfs is installed
 
@@ -114,6 +118,7 @@ func New(ctx context.Context, c Config) (*Source, error) {
 		credentials:  c.Credentials,
 		clients:      c.Clients,
 		outage:       c.Outage,
+		history:      &outage.History{Dir: filepath.Join(c.Dir, historyDir)},
 		log:          c.Log,
 		metrics:      newMetrics(c.Metrics),
 		memos:        map[string]memo{},

@@ -40,8 +40,17 @@ func (c *clone) runWatched(ctx context.Context, cmd command, server, downloads s
 	if err := c.guardPublicMark(&cmd); err != nil {
 		return "", false, err
 	}
+	turn := cmd.turn
+	if cmd.ssh && turn == nil {
+		if turn, err = c.awaitLoginTurn(ctx); err != nil {
+			return "", false, err
+		}
+	}
 	watched, stop := context.WithCancelCause(ctx)
 	var watcher sync.WaitGroup
+	if turn != nil {
+		watcher.Go(func() { turn.endAfterLogin(watched, cmd.trace) })
+	}
 	watcher.Go(func() { stop(c.watchServer(watched, cmd.trace, server, downloads)) })
 	said, ok, err = c.runGit(watched, cmd)
 	stop(nil)

@@ -16,16 +16,16 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/phase"
 )
 
-// lockWithRetry calls lockUpToDate, retrying while the server is unavailable. The clone is unlocked
+// lockWithRetry calls lockUpToDate, retrying unless the server clearly refuses. The clone is unlocked
 // between tries, so other jobs can use what it has.
 func (c *clone) lockWithRetry(ctx context.Context, r Request, rebuild bool) (unlock func(), err error) {
 	defer phase.Begin(ctx, phase.Fetching)()
 	if err := c.prepareAccess(ctx, r); err != nil {
 		return nil, err
 	}
-	away := false
-	err = c.outageWaiter().Do(ctx, c.out, func(ctx context.Context) (err error) {
-		if away { // Probe first: a fetch would hold the lock for minutes if the server still does not answer.
+	isDown := false
+	try := func(ctx context.Context) (err error) {
+		if isDown { // Probe first: a fetch would hold the lock for minutes if the server still does not answer.
 			if err := c.probeServer(ctx); err != nil {
 				return err
 			}
@@ -33,15 +33,23 @@ func (c *clone) lockWithRetry(ctx context.Context, r Request, rebuild bool) (unl
 		if unlock, err = c.lockUpToDate(ctx, r, rebuild); err == nil {
 			rebuild = false
 			if err = c.confirmAccess(ctx, r); err == nil {
+				c.recordSuccess(c.url)
 				err = c.fetchLFS(ctx)
 			}
 			if err != nil {
 				unlock()
 			}
 		}
-		_, away = errors.AsType[*outage.Error](err)
+		away, ok := errors.AsType[*outage.Error](err)
+		isDown = ok && away.Trouble == outage.Unavailable
 		return err
-	})
+	}
+	c.hasWaitedForLFS = false
+	err = c.outageWaiter().Do(ctx, c.out, try)
+	if errors.Is(err, errLFSWaitOver) { // The checkout may not need the missing files.
+		c.hasWaitedForLFS = true
+		err = c.outageWaiter().Do(ctx, c.out, try)
+	}
 	if none, ok := errors.AsType[*outage.NoHostError](err); ok {
 		err = newFailure("%s cannot be read: %s", c.url, none)
 	}
@@ -51,11 +59,22 @@ func (c *clone) lockWithRetry(ctx context.Context, r Request, rebuild bool) (unl
 	return unlock, err
 }
 
-// outageWaiter returns the waiter for the clone's server.
+// historyDir is the directory of the outage.History, beside the clones.
+const historyDir = "worked"
+
+// outageWaiter returns the waiter for the clone's repository.
 func (c *clone) outageWaiter() outage.Waiter {
 	w := c.outage
+	w.Subject, w.History = c.url, c.history
 	_, w.Known = c.knownServers.Load(c.serverName())
 	return w
+}
+
+// recordSuccess records that a repository has worked.
+func (c *clone) recordSuccess(subject string) {
+	if err := c.history.RecordSuccess(subject); err != nil {
+		c.log.Warn("could not record a successful fetch: jobs may give up sooner if the git server restarts", "error", err)
+	}
 }
 
 // probeTimeout is how long git may take to find out whether a server answers.
@@ -72,7 +91,7 @@ func (c *clone) probeServer(ctx context.Context) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
-	if said, ok, _ := c.runGit(ctx, c.listCommand(io.Discard, []string{"--heads"})); ok || classifyFault(said) == faultRefused {
+	if said, ok, _ := c.runGit(ctx, c.listCommand(io.Discard, []string{"--heads"})); ok || classifyFault(said).isAnswer() {
 		return nil
 	}
 	return err
@@ -104,7 +123,7 @@ func (c *clone) probeSSH(ctx context.Context) error {
 			return nil
 		}
 	}
-	return outage.ProbeTCP(ctx, c.serverName(), net.JoinHostPort(settings["hostname"], settings["port"]), "SSH-")
+	return c.awaitGreeting(ctx, net.JoinHostPort(settings["hostname"], settings["port"]))
 }
 
 // readSSHSettings returns the settings that an ssh command has for the clone's server; none if it refuses.
@@ -139,18 +158,16 @@ func (c *clone) serverName() string {
 	return "git server " + strings.TrimSuffix(net.JoinHostPort(a.Host, a.Port), ":")
 }
 
-// maxBrokenFetches is how often a reachable server may interrupt a fetch.
-const maxBrokenFetches = 6
+// minBrokenFetches is how often a fetch is tried, at least, if a reachable server interrupts it.
+const minBrokenFetches = 6
 
 // recordBrokenFetch counts a failed fetch of a repository that the server offers, and returns its
 // error.
 func (c *clone) recordBrokenFetch(why string) error {
 	c.brokenFetches++
-	switch {
-	case c.shallow && c.brokenFetches > 1:
+	if c.shallow && c.brokenFetches > 1 {
 		return errNoShallowFetch
-	case c.brokenFetches >= maxBrokenFetches:
-		return fmt.Errorf("fetch %s: %s", c.url, why)
 	}
-	return &outage.Error{Service: c.serverName(), Err: errors.New(why)}
+	return &outage.Error{Service: c.serverName(), Err: errors.New(why), Trouble: outage.Unclear,
+		Final: fmt.Errorf("fetch %s: %s", c.url, why), MinTries: minBrokenFetches}
 }

@@ -154,7 +154,7 @@ func TestProbeSSH(t *testing.T) {
 func TestUnknownHostFailsQuickly(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
 	b := newFixture(t)
-	b.outage.Limit = time.Minute
+	b.outage.Limit = time.Second
 	r := Request{URL: "http://git..nowhere/project.git", Commits: []string{strings.Repeat("a", 40)}} // no name server is asked for such a name
 	wantFailure(t, b.Prepare(t.Context(), r, t.TempDir()+"/checkout", io.Discard), "host git..nowhere does not exist")
 }
