@@ -215,7 +215,10 @@ type PlannedRepository struct {
 	// The files among those objects that a first upload would withhold.
 	EarlierFiles []string `protobuf:"bytes,8,rep,name=earlier_files,json=earlierFiles,proto3" json:"earlier_files,omitempty"`
 	// The files whose staged content is not that of HEAD. The job gets it even if the working tree lacks them.
-	StagedFiles   []string `protobuf:"bytes,9,rep,name=staged_files,json=stagedFiles,proto3" json:"staged_files,omitempty"`
+	StagedFiles []string `protobuf:"bytes,9,rep,name=staged_files,json=stagedFiles,proto3" json:"staged_files,omitempty"`
+	// The files that are ignored, held or removed, but of which the job can read a version from a commit,
+	// the index or an earlier upload. UploadPlan.withheld does not name them.
+	ReadableFiles []string `protobuf:"bytes,10,rep,name=readable_files,json=readableFiles,proto3" json:"readable_files,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -313,9 +316,17 @@ func (x *PlannedRepository) GetStagedFiles() []string {
 	return nil
 }
 
+func (x *PlannedRepository) GetReadableFiles() []string {
+	if x != nil {
+		return x.ReadableFiles
+	}
+	return nil
+}
+
 type WithheldFile struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// A directory stands for all that it holds, except the names in UploadPlan.files.
+	// A directory stands for all that it holds, except the names in UploadPlan.files and
+	// PlannedRepository.readable_files.
 	Name   string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	Reason string `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
 	// The file is withheld from git's history, not from the working tree.
@@ -394,7 +405,7 @@ const file_weir_v1_uploadplan_proto_rawDesc = "" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05bytes\x18\x02 \x01(\x03R\x05bytes\x12\x1c\n" +
 	"\tuntracked\x18\x03 \x01(\bR\tuntracked\x12\x12\n" +
-	"\x04link\x18\x04 \x01(\tR\x04link\"\x9f\x02\n" +
+	"\x04link\x18\x04 \x01(\tR\x04link\"\xc6\x02\n" +
 	"\x11PlannedRepository\x12\x1c\n" +
 	"\tdirectory\x18\x01 \x01(\tR\tdirectory\x12\x12\n" +
 	"\x04head\x18\x02 \x01(\tR\x04head\x12\x12\n" +
@@ -405,7 +416,9 @@ const file_weir_v1_uploadplan_proto_rawDesc = "" +
 	"olderFiles\x12'\n" +
 	"\x0fearlier_objects\x18\a \x01(\x03R\x0eearlierObjects\x12#\n" +
 	"\rearlier_files\x18\b \x03(\tR\fearlierFiles\x12!\n" +
-	"\fstaged_files\x18\t \x03(\tR\vstagedFiles\"Y\n" +
+	"\fstaged_files\x18\t \x03(\tR\vstagedFiles\x12%\n" +
+	"\x0ereadable_files\x18\n" +
+	" \x03(\tR\rreadableFiles\"Y\n" +
 	"\fWithheldFile\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\x12\x1d\n" +

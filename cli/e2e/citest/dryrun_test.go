@@ -181,6 +181,22 @@ func TestDryRun(t *testing.T) {
 			}
 		}
 	})
+	t.Run("calls nothing withheld that git has", func(t *testing.T) {
+		d := newDesk(t, m, "")
+		d.runScript(`cd app; printf 'env\r\n' >.env; echo a >build/a; git -c core.autocrlf=true add -f .env build/a; git commit -qm leak
+			git rm -q --cached .env build/a; echo unsent >build/b; echo unsent >held`)
+		const secrets = " --secret a:.env --secret b:build/b"
+		plan := d.planUpload(secrets)
+		d.expectParts(fmt.Sprint(plan.Repositories[0].ReadableFiles, plan.SecretFiles), "[.env build/a] [.env]")
+		text := weirtest.MustRun(t, d.newCommand("run --dry-run"))
+		d.expectParts(text, "from .git:\n  .env\n  build/a\n", "from .git):\n  build\n")
+		if strings.Count(text, ".env") != 1 {
+			t.Errorf("the dry run calls .env withheld:\n%s", text)
+		}
+		for _, command := range []string{"run", "exec"} {
+			d.expectParts(weirtest.Run(t, d.newCommand(command+secrets+" -- true")).Err, ".env holds the secret a, and the job's .git has")
+		}
+	})
 	t.Run("applies the pool's limits", func(t *testing.T) {
 		m.RunAsAdmin("pool", "set", pool, "--max-upload-files", "15")
 		if plan := newDesk(t, m, "").compareWithJob(""); len(plan.Repositories) > 0 {

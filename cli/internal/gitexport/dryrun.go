@@ -13,14 +13,15 @@ import (
 type Preview struct {
 	*Plan
 	Withheld       []string // the files that the plan withholds, and the export lacks
+	Readable       []string // the files that the upload or the plan leaves out, but the export has in some version
 	EarlierFiles   []string // the files that the plan withholds, but the export has kept
 	Staged         []string // the files that the index has with other content than HEAD
 	EarlierObjects int      // how many objects the export has beyond the plan
 }
 
 // DryRun is Update for a disposable copy of the export. It changes nothing in the repositories, and
-// sets Summary.Previews.
-func DryRun(ctx context.Context, dir string, repositories []Repository, scope Scope, report []byte) (*bundle.Selection, Summary, error) {
+// sets Summary.Previews. leftOut names the files and directories of the tree that are not sent.
+func DryRun(ctx context.Context, dir string, repositories []Repository, scope Scope, report []byte, leftOut []string) (*bundle.Selection, Summary, error) {
 	var previews []Preview
 	exported, summary, err := updateAll(ctx, dir, repositories, scope, report, func(x *export, ctx context.Context) (exportNote, error) {
 		if err := x.divertFetches(ctx); err != nil {
@@ -30,7 +31,7 @@ func DryRun(ctx context.Context, dir string, repositories []Repository, scope Sc
 		if err != nil {
 			return note, err
 		}
-		preview, err := x.makePreview(ctx)
+		preview, err := x.makePreview(ctx, leftOut)
 		previews = append(previews, preview)
 		return note, err
 	})
@@ -48,7 +49,7 @@ func (x *export) divertFetches(ctx context.Context) (err error) {
 }
 
 // makePreview describes an export that is up to date.
-func (x *export) makePreview(ctx context.Context) (p Preview, err error) {
+func (x *export) makePreview(ctx context.Context, leftOut []string) (p Preview, err error) {
 	p.Plan, err = x.findPlan(ctx)
 	if err != nil {
 		return p, err
@@ -58,19 +59,31 @@ func (x *export) makePreview(ctx context.Context) (p Preview, err error) {
 		return p, err
 	}
 	p.Staged = strings.FieldsFunc(staged, func(r rune) bool { return r == 0 })
-	exported, err := x.listExportedObjects(ctx)
-	isExported := makeIDSet(exported)
-	isEarlier := makeIDSet(subtractIDs(exported, slices.Concat(p.objects.ids, p.objects.refFiles)))
+	exported, err := x.describeExportedObjects(ctx)
+	if err != nil {
+		return p, err
+	}
+	isEarlier := makeIDSet(subtractIDs(slices.Clone(exported.ids), slices.Concat(p.objects.ids, p.objects.refFiles)))
 	p.EarlierObjects = len(isEarlier)
 	for id, name := range p.withheld {
 		switch {
 		case isEarlier[id]:
 			p.EarlierFiles = append(p.EarlierFiles, unquoteName(name))
-		case !isExported[id]: // otherwise the index has the same content
+		case exported.has[id]: // the index has the same content
+			p.Readable = append(p.Readable, unquoteName(name))
+		default:
 			p.Withheld = append(p.Withheld, unquoteName(name))
 		}
 	}
-	p.Withheld = slices.Compact(slices.Sorted(slices.Values(p.Withheld)))
+	names := slices.Clone(p.Withheld)
+	for _, name := range leftOut {
+		if own, isOwn := strings.CutPrefix(name, x.prefix); isOwn && own != "" {
+			names = append(names, own)
+		}
+	}
+	readable, err := x.listReadableFiles(ctx, names, exported, isEarlier)
+	p.Readable = slices.Compact(slices.Sorted(slices.Values(slices.Concat(p.Readable, p.EarlierFiles, readable))))
+	p.Withheld = subtractIDs(slices.Compact(slices.Sorted(slices.Values(p.Withheld))), p.Readable)
 	p.EarlierFiles = slices.Compact(slices.Sorted(slices.Values(p.EarlierFiles)))
 	return p, err
 }

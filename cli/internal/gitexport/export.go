@@ -68,7 +68,7 @@ func updateAll(
 		x := &export{
 			from: r.Dir, to: filepath.Join(dir, filepath.FromSlash(r.Prefix), ".git"), settings: r.formatSettings(),
 			hasExcludesFile: r.hasExcludesFile, filters: r.filters, origins: r.origins, pinned: pins[r.Prefix],
-			promisor: r.promisor, scope: scope, addedFiles: filesOfBases,
+			prefix: r.Prefix, promisor: r.promisor, scope: scope, addedFiles: filesOfBases,
 			noteFile: filepath.Join(filepath.Dir(dir), fmt.Sprintf("exported-%.8x", sha256.Sum256([]byte(r.Prefix)))),
 		}
 		for _, other := range repositories {
@@ -107,6 +107,7 @@ func updateAll(
 // export builds the reduced copy of one git repository that a job gets.
 type export struct {
 	from, to string   // the working tree, and the copy's .git
+	prefix   string   // see Repository.Prefix
 	noteFile string   // the file that holds the copy's exportNote
 	nested   []string // relative paths of the repositories inside this one
 	settings string   // see Repository.formatSettings
@@ -217,6 +218,9 @@ func (x *export) updateExport(ctx context.Context) (note exportNote, err error) 
 			err = x.writeIndex(ctx, index, indexFiles)
 		} else {
 			err = x.writeWithHistory(ctx, index, indexFiles)
+		}
+		if err == nil {
+			err = x.recordStagedNames(ctx)
 		}
 		if err != nil {
 			return note, err

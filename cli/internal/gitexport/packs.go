@@ -25,8 +25,13 @@ const (
 // try to fetch those that are missing.
 var listAllArgs = []string{"cat-file", "--buffer", "--batch-all-objects", "--unordered", "--batch-check=%(objectname)"}
 
+// runExportGit runs git in the export. Asking for an object that it lacks would start missingScript.
+func (x *export) runExportGit(ctx context.Context, input []string, args ...string) (string, error) {
+	return gitcmd.Run(ctx, x.from, input, append([]string{"--git-dir=" + x.to}, args...)...)
+}
+
 func (x *export) listExportedObjects(ctx context.Context) ([]string, error) {
-	out, err := gitcmd.Run(ctx, x.from, nil, append([]string{"--git-dir=" + x.to}, listAllArgs...)...)
+	out, err := x.runExportGit(ctx, nil, listAllArgs...)
 	return strings.Fields(out), err
 }
 

@@ -17,6 +17,8 @@ import (
 const (
 	ignoredReason   = "git ignores it; --include sends it"
 	withdrawnReason = "unpushed commits have written and removed it, so it may be a secret"
+
+	partlyReadableRemark = "; but the job can read some of its files from .git"
 )
 
 // PlanUpload returns what UploadSource would send. It asks the cluster only about the pool. If cl is
@@ -33,8 +35,10 @@ func (o *FileOptions) PlanUpload(ctx context.Context, e *cmdenv.Env, cl *client.
 	}
 	plan := &pb.UploadPlan{Directory: ui.DisplayName(o.sent.Dir), SecretFiles: displayNames("", o.exposed), LimitsChecked: cl != nil}
 	addPlannedFiles(plan, o.sent.Preview)
+	isReadable := o.findReadableNames()
+	o.addWithheldFiles(plan, isReadable)
 	for i, preview := range o.sent.Preview.Git {
-		addPlannedRepository(plan, o.sent.Repositories[i].Prefix, preview)
+		addPlannedRepository(plan, o.sent.Repositories[i].Prefix, preview, isReadable)
 	}
 	for _, f := range o.sent.GitFiles {
 		plan.GitBytes += f.Size
@@ -51,22 +55,52 @@ func addPlannedFiles(plan *pb.UploadPlan, p *upload.Preview) {
 			})
 		}
 	}
-	for _, name := range p.Selection.Ignored {
-		plan.Withheld = append(plan.Withheld, &pb.WithheldFile{Name: ui.DisplayName(name), Reason: ignoredReason})
+}
+
+// findReadableNames returns the left-out files that the job can read from .git, and their directories with a trailing slash.
+func (o *FileOptions) findReadableNames() map[string]bool {
+	isReadable := map[string]bool{}
+	for i, preview := range o.sent.Preview.Git {
+		for _, name := range preview.Readable {
+			name = o.sent.Repositories[i].Prefix + name
+			isReadable[name] = true
+			for dir := path.Dir(name); dir != "." && dir != "/"; dir = path.Dir(dir) {
+				isReadable[dir+"/"] = true
+			}
+		}
 	}
-	for _, s := range p.Selection.Skipped {
-		plan.Withheld = append(plan.Withheld, &pb.WithheldFile{Name: ui.DisplayName(s.Name), Reason: ui.Clean(s.Reason)})
+	return isReadable
+}
+
+func (o *FileOptions) addWithheldFiles(plan *pb.UploadPlan, isReadable map[string]bool) {
+	withhold := func(name, reason string) {
+		if info, err := o.sent.Options.StatName(name); isReadable[name] && (err != nil || !info.IsDir()) {
+			return
+		}
+		if isReadable[name+"/"] {
+			reason += partlyReadableRemark
+		}
+		plan.Withheld = append(plan.Withheld, &pb.WithheldFile{Name: ui.DisplayName(name), Reason: reason})
+	}
+	for _, name := range o.sent.Preview.Selection.Ignored {
+		withhold(name, ignoredReason)
+	}
+	for _, s := range o.sent.Preview.Selection.Skipped {
+		withhold(s.Name, ui.Clean(s.Reason))
 	}
 }
 
-func addPlannedRepository(plan *pb.UploadPlan, prefix string, p gitexport.Preview) {
+func addPlannedRepository(plan *pb.UploadPlan, prefix string, p gitexport.Preview, isReadable map[string]bool) {
 	plan.Repositories = append(plan.Repositories, &pb.PlannedRepository{
 		Directory: ui.DisplayName(path.Clean(prefix)), Head: p.Head, Refs: displayNames("", p.ListRefs()),
 		Commits: int64(p.Commits), Shallow: p.IsShallow, OlderFiles: p.HasOlderFiles,
 		EarlierObjects: int64(p.EarlierObjects), EarlierFiles: displayNames(prefix, p.EarlierFiles), StagedFiles: displayNames(prefix, p.Staged),
+		ReadableFiles: displayNames(prefix, p.Readable),
 	})
-	for _, name := range displayNames(prefix, p.Withheld) {
-		plan.Withheld = append(plan.Withheld, &pb.WithheldFile{Name: name, Reason: withdrawnReason, InHistory: true})
+	for _, name := range p.Withheld {
+		if !isReadable[prefix+name] { // another repository may have it
+			plan.Withheld = append(plan.Withheld, &pb.WithheldFile{Name: ui.DisplayName(prefix + name), Reason: withdrawnReason, InHistory: true})
+		}
 	}
 }
 

@@ -65,7 +65,7 @@ func printRepository(t *ui.Table, r *pb.PlannedRepository) {
 	if r.EarlierObjects > 0 {
 		t.Line("Kept from earlier runs: %s, such as amended or unstaged work", ui.Count(int(r.EarlierObjects), "object", "objects"))
 	}
-	printList(t, "Removed, but sent by an earlier run, and still in the job's .git:", r.EarlierFiles)
+	printList(t, "Ignored or removed, but the job can read a version from .git:", r.ReadableFiles)
 }
 
 // describeRefs only counts the tags if there are many, so that they hide no branch.

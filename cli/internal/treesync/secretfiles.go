@@ -8,6 +8,7 @@ import (
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/ui"
+	"github.com/weirbuild/weir/cli/internal/upload"
 	"github.com/weirbuild/weir/proto/bundle"
 )
 
@@ -28,6 +29,41 @@ func (o *FileOptions) warnOfSecretFiles(e *cmdenv.Env, s *bundle.Selection) {
 			}
 		}
 	}
+}
+
+func (o *FileOptions) listSecretPaths() (paths []string) {
+	for _, secret := range o.SecretFiles {
+		paths = append(paths, secret.Path)
+	}
+	return paths
+}
+
+// warnOfSecretsInGit warns of each of o.SecretFiles whose content the sent .git has, unless warnOfSecretFiles has named it.
+func (o *FileOptions) warnOfSecretsInGit(e *cmdenv.Env) {
+	const text = "%s holds %s, and the job's .git has its content from a commit, the index or an earlier run; " +
+		"the nodes and the job can read it, so replace it with a new one"
+	for _, secret := range o.SecretFiles {
+		if !slices.Contains(o.sent.SecretsInGit, secret.Path) {
+			continue
+		}
+		if name := nameInTree(o.sent.Dir, secret.Path); !slices.Contains(o.exposed, name) {
+			o.exposed = append(o.exposed, name)
+			e.EndProgress()
+			e.WarnOnRunPage(fmt.Sprintf(text, ui.DisplayName(name), secret.Holds))
+		}
+	}
+}
+
+// nameInTree returns the name, relative to top, of the file to which path leads.
+func nameInTree(top, path string) string {
+	name, err := upload.ResolveDir(path)
+	if err == nil {
+		name, err = filepath.Rel(top, name)
+	}
+	if err != nil { // it is on another drive
+		return path
+	}
+	return filepath.ToSlash(name)
 }
 
 // findNamesOf returns the selected names of the file to which path leads.

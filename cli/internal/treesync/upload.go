@@ -225,7 +225,7 @@ func (o *FileOptions) uploadLayers(
 		Include: how.Include, WithGit: mode != withoutGit, GitIsOptional: o.PrefersGit,
 		AsCommitted: o.ForWorkspace, EmptyDirs: o.ForWorkspace, WithReport: o.ForWorkspace,
 		NeedsStableID: isKeyed, ListsIgnored: !o.Quiet, IsCheckout: o.IsCheckout, GitScope: o.GitScope, FindChunks: findChunks,
-		Selected: how.Selected, Packing: how.Packing, Sending: how.Sending, ReplacesDonors: o.ReplacesDonors,
+		Selected: how.Selected, Packing: how.Packing, Sending: how.Sending, ReplacesDonors: o.ReplacesDonors, SecretFiles: o.listSecretPaths(),
 	})
 	if _, isFromCluster := status.FromError(err); err != nil && isFromCluster {
 		return err
@@ -236,6 +236,7 @@ func (o *FileOptions) uploadLayers(
 	}
 	o.sent = writeback.NewBaseline(sent)
 	o.warnOfIncompleteGit(e, req.Pool)
+	o.warnOfSecretsInGit(e)
 	spec := req.Spec
 	spec.Upload, spec.Layers = o.sent.ID, o.sent.Layers
 	if spec.CacheHint == "" && len(spec.Caches) > 0 {

@@ -25,6 +25,7 @@ type Result struct {
 	RefsError error
 	// RefFilesWarning says which files of refs the job lacks, because they were too large to pack.
 	RefFilesWarning string
+	SecretsInGit    []string // those of Options.SecretFiles whose content the job can read from .git
 	Preview         *Preview // nil unless Options.IsDryRun
 
 	Dir          string

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 
 	"github.com/weirbuild/weir/cli/internal/gitexport"
 	"github.com/weirbuild/weir/internal/syserr"
@@ -21,17 +22,13 @@ func (r *Result) sendGit(
 	ctx context.Context, store Store, stateDir string, files *bundle.Selection, filesSent <-chan struct{}, report []byte,
 ) (*stack, gitexport.Summary, error) {
 	o := r.Options
-	export := gitexport.Update
-	if o.IsDryRun {
-		export = gitexport.DryRun
-	}
 	for scope := o.GitScope; ; {
 		dir := scope.FindDir(stateDir)
 		git := &stack{
 			store: store, dir: filepath.Join(dir, "export"), file: filepath.Join(dir, "git"), most: maxGitLayers, isGit: true, findChunks: o.FindChunks,
 			checkLimits: func() error { return o.checkLimits(files.Files(), files.Bytes) }, replacesDonors: o.ReplacesDonors,
 		}
-		exported, summary, err := export(ctx, git.dir, r.Repositories, scope, report)
+		exported, summary, err := r.exportGit(ctx, git.dir, scope, files, report)
 		hasRefFiles := summary.HasRefFiles()
 		if o.GitIsOptional || hasRefFiles {
 			git.store = &delayedStore{Store: store, after: filesSent}
@@ -62,6 +59,25 @@ func (r *Result) sendGit(
 			r.RefsError = err
 		}
 	}
+}
+
+// exportGit updates the exports in dir, and sets r.SecretsInGit.
+func (r *Result) exportGit(
+	ctx context.Context, dir string, scope gitexport.Scope, files *bundle.Selection, report []byte,
+) (exported *bundle.Selection, summary gitexport.Summary, err error) {
+	if r.Options.IsDryRun {
+		leftOut := slices.Clone(files.Ignored)
+		for _, skipped := range files.Skipped {
+			leftOut = append(leftOut, skipped.Name)
+		}
+		exported, summary, err = gitexport.DryRun(ctx, dir, r.Repositories, scope, report, leftOut)
+	} else {
+		exported, summary, err = gitexport.Update(ctx, dir, r.Repositories, scope, report)
+	}
+	if err == nil {
+		r.SecretsInGit, err = gitexport.FindExportedFiles(dir, r.Repositories, r.Options.SecretFiles)
+	}
+	return exported, summary, err
 }
 
 func isTooLarge(err error) bool {

@@ -58,6 +58,8 @@ type Options struct {
 	// GitIsOptional leaves out .git instead of failing if it cannot be sent. Result.GitError then
 	// says why.
 	GitIsOptional bool
+	// SecretFiles are the paths of local files that the job should not get; see Result.SecretsInGit.
+	SecretFiles []string
 	// WithReport adds a layers.Report for the workspace to the .git that is sent.
 	WithReport bool
 	// AsCommitted sends files as git would commit them, undoing the effects of core.autocrlf and
@@ -186,7 +188,7 @@ func (r *Result) sendOnce(ctx context.Context, store Store, o Options, stateDir 
 		return err
 	}
 	if r.GitError != nil {
-		o.WithGit, git, exported = false, &stack{}, gitexport.Summary{}
+		o.WithGit, git, exported, r.SecretsInGit = false, &stack{}, gitexport.Summary{}, nil
 	}
 	if o.IsDryRun {
 		r.Preview = &Preview{Selection: selection, IsTracked: files.listTracked(ctx), Git: exported.Previews}
