@@ -24,9 +24,9 @@ func newRun(e *cmdenv.Env) *cobra.Command {
 			"The artifacts arrive where a local command would have left them, " +
 			"but never replace a file that you have edited meanwhile.\n\n" +
 			"Defaults come from $" + poolEnv + " and from the repository's " + treesync.ProjectFile + ", which may set pool, image, " +
-			"user, network, env, prepare, cache, cache-key, artifact, download, timeout, label, " +
+			"platform, user, network, env, prepare, cache, cache-key, artifact, download, timeout, label, " +
 			"memory, cpu, include-git, " + strings.ReplaceAll(serviceFlags, " ", ", ") + " (see docs/files.md). " +
-			"An empty --image, --prepare, --label, --cache or --artifact switches off the file's value.",
+			"An empty --image, --platform, --prepare, --label, --cache or --artifact switches off the file's value.",
 		Example: "  weir run -- make test\n" +
 			"  weir run --dry-run\n" +
 			"  weir run --image golang:1.26 --network private --cache /go/pkg/mod \\\n" +

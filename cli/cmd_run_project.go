@@ -214,6 +214,7 @@ func (p *project) findIgnoredKeys(f *pflag.FlagSet, kind *kinds.Options) map[str
 		"download":  true, // useWorkingTree sets the download directory
 		"memory":    !kind.TakesLimits(),
 		"cpu":       !kind.TakesLimits(),
+		"platform":  !kind.TakesPlatform() || (kind.RunsCommand() && isOnHost),
 		"user":      isOnHost || hasOtherImage, // the file's user may not exist in another image
 		"network":   inFile("network") != "private" && (isOnHost || hasOwnServices),
 		"cache-key": inEffect("cache") == "",

@@ -159,6 +159,37 @@ func TestProjectFileSetsLabelsLimitsAndGit(t *testing.T) {
 	}
 }
 
+func TestProjectFileSetsThePlatformOfImages(t *testing.T) {
+	enterTree(t)
+	testenv.Must(t, os.WriteFile(treesync.ProjectFile, []byte("image: debian\nplatform: linux/386"), 0o644))
+	testenv.Must(t, os.WriteFile("spec", []byte("((from debian))"), 0o644))
+	for _, c := range []struct {
+		command    flagUses
+		args, want string
+	}{
+		{inRun, "-- true", "linux/386"},
+		{inExec, "-- true", "linux/386"},
+		{inRun, "--image alpine -- true", "linux/386"},
+		{inRun, "--platform linux/arm64 -- true", "linux/arm64"},
+		{inRun, "--platform= -- true", ""},
+		{inRun, "--image= -- true", ""},
+		{inRun, "--dockerfile Dockerfile", "linux/386"},
+		{inRun, "--obuilder spec", "linux/386"},
+		{inRun, "--kind lint", ""},
+	} {
+		var o submitOptions
+		command, e := &cobra.Command{}, &cmdenv.Env{Now: time.Now}
+		o.addFlags(command, e, c.command)
+		cmdline.CheckValues(command.Flags(), io.Discard)
+		testenv.Must(t, cmp.Or(command.ParseFlags(strings.Fields(c.args)), o.useWorkingTree(e, command.Flags())))
+		req, err := o.buildRequest(e, command.Flags().Args())
+		testenv.Must(t, err)
+		if got := req.Spec.Platform + req.Spec.GetDocker().GetPlatform(); got != c.want {
+			t.Errorf("%s: the platform is %q, want %q", c.args, got, c.want)
+		}
+	}
+}
+
 func TestArtifactNamesStayText(t *testing.T) {
 	entries := []bundle.Entry{
 		{Name: "a\x1b[2J\n\xff", Type: bundle.File, Mode: 0o755, Size: 3}, {Name: "é x", Type: bundle.Symlink, Mode: 0o777, Link: "\tb"},

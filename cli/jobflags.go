@@ -111,6 +111,7 @@ func (o *submitOptions) declareFlags(c *cobra.Command, e *cmdenv.Env, wanted fla
 	t.adopt(inBuilds, ofKinds, commonOfKinds)
 	t.adopt(inAttached, ofKinds, "dir env image user platform pull shm-size")
 	t.adopt(commandKey, ofKinds, "env image user")
+	t.adopt(jobKey, ofKinds, "platform")
 	t.declare(inRun|inAttached|commandKey).StringVar(&o.prepare.Script, "prepare", "",
 		"shell `command` that runs first in each new workspace or checkout, such as 'npm ci'")
 	t.declare(inExec|withAnyJob).StringVar(&o.job, "job", "", "run the command in the job with this `id` instead, or where it ran (see weir shell)")

@@ -147,6 +147,11 @@ func (o *Options) TakesLimits() bool {
 	return !slices.ContainsFunc(All, func(k *Kind) bool { return !k.Limited && slices.ContainsFunc(k.ChosenBy, o.own[k].Changed) })
 }
 
+// TakesPlatform reports whether the flags choose no kind of job that refuses --platform. A command needs --image too.
+func (o *Options) TakesPlatform() bool {
+	return !slices.ContainsFunc(All, func(k *Kind) bool { return !k.HasImages && slices.ContainsFunc(k.ChosenBy, o.own[k].Changed) })
+}
+
 // UseIncludeGit returns the value of --include-git for a job with an uploaded directory. With an
 // upload, every kind takes that flag, so UseIncludeGit marks it as unchanged to keep it from being
 // refused as a Dockerfile flag.
