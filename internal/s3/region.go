@@ -2,6 +2,8 @@ package s3
 
 import (
 	"errors"
+	"net/http"
+	"strings"
 
 	"github.com/minio/minio-go/v7"
 )
@@ -12,9 +14,23 @@ func (p *Place) Call(request func(*minio.Client) error) error {
 	client := p.Client()
 	err := request(client)
 	if next := p.followRegion(err); err != nil && next != client {
-		return request(next)
+		err = request(next)
 	}
-	return err
+	return explainUnnamedRegion(err)
+}
+
+// explainUnnamedRegion adds advice to an answer that refuses the region, but names no other. The error keeps
+// its type, because minio.ToErrorResponse does not unwrap errors.
+func explainUnnamedRegion(err error) error {
+	answer := minio.ToErrorResponse(err)
+	isAboutRegion := answer.StatusCode == http.StatusMovedPermanently || answer.Code == "IllegalLocationConstraintException" ||
+		answer.Code == minio.InvalidRegion ||
+		(answer.Code == minio.AuthorizationHeaderMalformed && strings.Contains(strings.ToLower(answer.Message), "region"))
+	if !isAboutRegion || answer.Region != "" {
+		return err
+	}
+	answer.Message = strings.TrimSuffix(answer.Error(), ".") + "; set AWS_REGION to the bucket's region"
+	return answer
 }
 
 // Client returns the client for the region that the latest Call has found.

@@ -195,6 +195,29 @@ func TestS3BucketInAnotherRegion(t *testing.T) {
 	})}))
 }
 
+func TestS3ErrorWithoutARegionNamesTheVariable(t *testing.T) {
+	for _, c := range []struct {
+		status        int
+		code, message string
+		isAboutRegion bool
+	}{
+		{http.StatusBadRequest, "IllegalLocationConstraintException", "The location constraint is incompatible.", true},
+		{http.StatusBadRequest, "AuthorizationHeaderMalformed", "The region is wrong.", true},
+		{http.StatusMovedPermanently, "PermanentRedirect", "", true},
+		{http.StatusBadRequest, "AuthorizationHeaderMalformed", "The date is wrong.", false},
+		{http.StatusForbidden, "AccessDenied", "", false},
+	} {
+		_, err := openBucket(t, s3.Options{Endpoint: startOddS3(t, func(w http.ResponseWriter, _ *http.Request, _ func() bool) bool {
+			w.WriteHeader(c.status)
+			fmt.Fprintf(w, "<Error><Code>%s</Code><Message>%s</Message></Error>", c.code, c.message)
+			return true
+		})}).List(t.Context())
+		if minio.ToErrorResponse(err).Code != c.code || strings.Contains(err.Error(), "AWS_REGION") != c.isAboutRegion {
+			t.Errorf("%+v gives %v", c, err)
+		}
+	}
+}
+
 func TestS3UsesARoleOnlyWhenAsked(t *testing.T) {
 	var asked atomic.Bool
 	metadata := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
