@@ -3,6 +3,7 @@ package gitexport
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"os"
@@ -68,6 +69,9 @@ func (x *export) readRefs(ctx context.Context) (*refs, error) {
 		return nil, err
 	}
 	lines := strings.Split(about, "\n")
+	if strings.HasPrefix(lines[4], "--") { // git rev-parse repeats an option that it does not know
+		return nil, errors.New("this machine's git is too old: install git 2.25 or later")
+	}
 	r := &refs{
 		indexFile: x.makeAbsolute(lines[0]), excludeFile: x.makeAbsolute(lines[1]), attributesFile: x.makeAbsolute(lines[2]),
 		shallowFile: x.makeAbsolute(lines[3]), objectFormat: lines[4], shortHead: lines[5], branch: ReadBranch(ctx, x.from),

@@ -5,6 +5,7 @@ import (
 	"path/filepath"
 	"runtime"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/weirbuild/weir/internal/gitcmd"
@@ -32,13 +33,15 @@ func ReadRepositories(ctx context.Context, top string, names []string) (all []Re
 	for _, name := range names {
 		r := Repository{Dir: filepath.Join(top, filepath.FromSlash(name)), Prefix: strings.TrimPrefix(name+"/", "/")}
 		// Ignore the error: git config fails if none of the settings is set.
-		out, _ := gitcmd.Run(ctx, r.Dir, nil, "config", "--null", "--type=bool-or-str", "--get-regexp", settingsPattern)
+		// Older versions of git have no --type=bool-or-str.
+		out, _ := gitcmd.Run(ctx, r.Dir, nil, "config", "--null", "--get-regexp", settingsPattern)
 		for entry := range strings.SplitSeq(out, "\x00") {
-			key, value, _ := strings.Cut(entry, "\n")
+			key, value, hasValue := strings.Cut(entry, "\n")
+			isOn := !hasValue || !meansFalse(value)
 			if strings.HasPrefix(key, "filter.") {
 				r.filters = append(r.filters, key[len("filter."):strings.LastIndex(key, ".")])
 			}
-			if strings.HasSuffix(key, ".promisor") && value == "true" {
+			if strings.HasSuffix(key, ".promisor") && isOn {
 				r.promisor = strings.TrimSuffix(strings.TrimPrefix(key, "remote."), ".promisor")
 			}
 			switch key {
@@ -49,11 +52,11 @@ func ReadRepositories(ctx context.Context, top string, names []string) (all []Re
 			case "core.excludesfile":
 				r.hasExcludesFile = true
 			case "core.autocrlf":
-				r.ConvertsLineEnds = value != "false"
+				r.ConvertsLineEnds = isOn // "input" counts too
 			case "core.filemode":
-				r.IgnoresModes = value == "false"
+				r.IgnoresModes = !isOn
 			case "core.ignorecase":
-				r.ignoresCase = value == "true"
+				r.ignoresCase = isOn
 			}
 		}
 		r.filters = slices.Compact(r.filters)
@@ -61,6 +64,14 @@ func ReadRepositories(ctx context.Context, top string, names []string) (all []Re
 		all = append(all, r)
 	}
 	return all, ctx.Err()
+}
+
+// meansFalse reports whether git takes the value of a setting for false.
+func meansFalse(value string) bool {
+	if number, err := strconv.ParseInt(value, 0, 64); err == nil {
+		return number == 0
+	}
+	return slices.Contains([]string{"", "false", "no", "off"}, strings.ToLower(value))
 }
 
 // DescribeSettings names the settings that make the files in a repository differ from those of a commit, or returns "".
