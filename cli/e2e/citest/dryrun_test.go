@@ -27,7 +27,7 @@ printf '.env\nbuild\n' >.gitignore; for i in 1 2 3; do echo $i >main.c; commit $
 cd ..; git clone -q $FILTER file://$PWD/origin app; cd app
 echo hush >key; commit added; rm key; commit removed; echo 4 >main.c; commit 4; git branch private
 git init -q lib; (cd lib; echo 1 >lib.c; commit 1)
-mkdir build; echo 1 >.env; echo 1 >build/a; echo 1 >build/b; echo 1 >'my notes'; echo 1 >held; ln -s main.c link
+mkdir build; echo local >.env; echo 1 >build/a; echo 1 >build/b; echo 1 >'my notes'; echo held >held; ln -s main.c link
 printf 'held\0' >.git/weir-unignored`
 
 // describeCheckout prints what describePlan returns.
@@ -184,7 +184,7 @@ func TestDryRun(t *testing.T) {
 	t.Run("calls nothing withheld that git has", func(t *testing.T) {
 		d := newDesk(t, m, "")
 		d.runScript(`cd app; printf 'env\r\n' >.env; echo a >build/a; git -c core.autocrlf=true add -f .env build/a; git commit -qm leak
-			git rm -q --cached .env build/a; echo unsent >build/b; echo unsent >held`)
+			git rm -q --cached .env build/a; echo unsent >build/b`)
 		const secrets = " --secret a:.env --secret b:build/b"
 		plan := d.planUpload(secrets)
 		d.expectParts(fmt.Sprint(plan.Repositories[0].ReadableFiles, plan.SecretFiles), "[.env build/a] [.env]")
