@@ -220,7 +220,7 @@ func (r result) hasTag(id, tag string) bool { return id == tag || r.Tag == tag }
 func (e *Engine) lastResolved(tag string) (id string, last result) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	for other, x := range e.index.entries {
+	for other, x := range e.index.images {
 		if x.hasTag(other, tag) && (id == "" || (last.Outdated && !x.Outdated) || (last.Outdated == x.Outdated && x.resolvedAt().After(last.resolvedAt()))) {
 			id, last = other, x.result
 		}
@@ -233,7 +233,7 @@ func (e *Engine) lastResolved(tag string) (id string, last result) {
 func (e *Engine) findDigest(tag, digest string) string {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	for id, x := range e.index.entries {
+	for id, x := range e.index.images {
 		if x.hasTag(id, tag) && x.Image.Digest == digest {
 			return id
 		}
@@ -248,7 +248,7 @@ func (e *Engine) moveTag(tag, current string, image container.Image, at time.Tim
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	var images []string
-	for id, x := range e.index.entries {
+	for id, x := range e.index.images {
 		if x.hasTag(id, tag) {
 			if x.Resolved.After(at) && x.Resolved.Before(time.Now()) {
 				// A recorded time in the future does not count: it means that the clock was set

@@ -22,12 +22,7 @@ const maxCopyKeys = 64
 func (e *Engine) HasCopyOf(sources string) bool {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	for _, x := range e.index.entries {
-		if slices.ContainsFunc(x.CopyKeys, func(k CopyKey) bool { return k.Sources == sources }) {
-			return true
-		}
-	}
-	return false
+	return e.index.copySources[sources] > 0
 }
 
 // FindCopy returns the id of the result that has the key, or "" if there is none. The result is not
@@ -35,14 +30,13 @@ func (e *Engine) HasCopyOf(sources string) bool {
 func (s *Session) FindCopy(key CopyKey) string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for id, x := range s.index.entries {
-		if slices.Contains(x.CopyKeys, key) {
-			x.pins++
-			s.pinned = append(s.pinned, id)
-			return id
-		}
+	x := s.index.byCopyKey[key]
+	if x == nil {
+		return ""
 	}
-	return ""
+	x.pins++
+	s.pinned = append(s.pinned, x.id)
+	return x.id
 }
 
 // RememberCopyKey adds a key to a pinned result.
@@ -53,9 +47,32 @@ func (e *Engine) RememberCopyKey(id string, key CopyKey) error {
 	if slices.Contains(x.CopyKeys, key) {
 		return nil
 	}
-	x.CopyKeys = append(x.CopyKeys[max(0, len(x.CopyKeys)+1-maxCopyKeys):], key)
+	if len(x.CopyKeys) >= maxCopyKeys {
+		e.index.removeCopyKey(x.CopyKeys[0], x)
+		x.CopyKeys = x.CopyKeys[1:]
+	}
+	x.CopyKeys = append(x.CopyKeys, key)
+	e.index.addCopyKey(key, x)
 	if err := e.index.rewriteResult(id); err != nil {
 		return fmt.Errorf("record the sources of result %s: %w", id, err)
 	}
 	return nil
+}
+
+func (x *index) addCopyKey(key CopyKey, e *entry) {
+	if x.byCopyKey[key] == nil {
+		x.copySources[key.Sources]++
+	}
+	x.byCopyKey[key] = e
+}
+
+func (x *index) removeCopyKey(key CopyKey, e *entry) {
+	if x.byCopyKey[key] != e {
+		return
+	}
+	delete(x.byCopyKey, key)
+	x.copySources[key.Sources]--
+	if x.copySources[key.Sources] == 0 {
+		delete(x.copySources, key.Sources)
+	}
 }

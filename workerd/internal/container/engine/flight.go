@@ -213,7 +213,7 @@ func withDiskError(err, fault error, dir string) error {
 func (e *Engine) finishFlight(id string, f *flight, r result, err error) {
 	e.mu.Lock()
 	if err == nil {
-		e.index.entries[id] = &entry{result: r, used: time.Now(), pins: f.users}
+		e.index.addEntry(&entry{result: r, id: id, used: time.Now(), pins: f.users})
 	} else {
 		err = errors.Join(err, os.Remove(e.index.logPath(id)))
 	}

@@ -3,6 +3,7 @@
 package engine
 
 import (
+	"container/heap"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -38,21 +39,31 @@ type result struct {
 // entry is a result in memory. Its file's modification time is the time of its last use.
 type entry struct {
 	result
+	id   string
 	used time.Time
 	pins int // builds that use it now
+
+	children  int // results that are based on it
+	leafIndex int // its position in index.leaves, while it has no children
 }
 
 // index lists all results. The engine's lock guards it.
 type index struct {
 	dir     string
 	entries map[string]*entry
+
+	// These let a step or the pruner find an entry without reading all others.
+	leaves      leaves
+	images      map[string]*entry // the entries without a base
+	byCopyKey   map[CopyKey]*entry
+	copySources map[string]int // how many keys in byCopyKey have each Sources hash
 }
 
 const resultSuffix = ".json"
 
 // openIndex reads the index, and removes trees without a result and results without a tree.
 func openIndex(dir string, store container.Store) (*index, error) {
-	x := &index{dir: dir, entries: map[string]*entry{}}
+	x := &index{dir: dir, entries: map[string]*entry{}, images: map[string]*entry{}, byCopyKey: map[CopyKey]*entry{}, copySources: map[string]int{}}
 	for _, d := range []string{x.dir, x.logDir()} {
 		if err := os.MkdirAll(d, 0o700); err != nil {
 			return nil, err
@@ -62,13 +73,19 @@ func openIndex(dir string, store container.Store) (*index, error) {
 	if err != nil {
 		return nil, err
 	}
+	stored := map[string]*entry{}
 	for _, id := range ids {
-		if err := x.loadResult(id); err != nil {
+		if stored[id], err = x.loadResult(id); err != nil {
 			return nil, err
 		}
 	}
-	if err := x.dropOrphans(ids, store); err != nil {
-		return nil, err
+	for _, id := range ids {
+		if x.addWithBases(id, stored) {
+			continue
+		}
+		if err := store.Delete(id); err != nil {
+			return nil, err
+		}
 	}
 	return x, x.dropStrayFiles()
 }
@@ -77,45 +94,52 @@ func (x *index) resultPath(id string) string { return filepath.Join(x.dir, id+re
 func (x *index) logDir() string              { return filepath.Join(x.dir, "logs") }
 func (x *index) logPath(id string) string    { return filepath.Join(x.logDir(), id) }
 
-// loadResult reads a result. It ignores one that is damaged.
-func (x *index) loadResult(id string) error {
+// loadResult reads a result. It returns nil if that is missing or damaged.
+func (x *index) loadResult(id string) (*entry, error) {
 	text, err := os.ReadFile(x.resultPath(id))
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil
+		return nil, nil
 	}
 	if err != nil {
-		return err
+		return nil, err
 	}
 	info, err := os.Stat(x.resultPath(id))
 	if err != nil {
-		return err
+		return nil, err
 	}
-	e := &entry{used: info.ModTime()}
-	if json.Unmarshal(text, &e.result) == nil {
-		x.entries[id] = e
+	e := &entry{id: id, used: info.ModTime()}
+	if json.Unmarshal(text, &e.result) != nil {
+		return nil, nil
 	}
-	return nil
+	return e, nil
 }
 
-// dropOrphans removes trees without a result, and results without their base.
-func (x *index) dropOrphans(trees []string, store container.Store) error {
-	for again := true; again; {
-		again = false
-		for id, e := range x.entries {
-			if e.Base != "" && x.entries[e.Base] == nil {
-				delete(x.entries, id)
-				again = true
-			}
-		}
+// addWithBases moves a result and its bases from stored to the index. It reports false if one of them is missing.
+func (x *index) addWithBases(id string, stored map[string]*entry) bool {
+	e := stored[id]
+	delete(stored, id)
+	if e != nil && (e.Base == "" || x.addWithBases(e.Base, stored)) {
+		x.addEntry(e)
 	}
-	for _, id := range trees {
-		if x.entries[id] == nil {
-			if err := store.Delete(id); err != nil {
-				return err
-			}
-		}
+	return x.entries[id] != nil
+}
+
+// addEntry adds a result whose base is in the index.
+func (x *index) addEntry(e *entry) {
+	x.entries[e.id] = e
+	heap.Push(&x.leaves, e)
+	for _, key := range e.CopyKeys {
+		x.addCopyKey(key, e)
 	}
-	return nil
+	if e.Base == "" {
+		x.images[e.id] = e
+		return
+	}
+	base := x.entries[e.Base]
+	if base.children == 0 {
+		heap.Remove(&x.leaves, base.leafIndex)
+	}
+	base.children++
 }
 
 // dropStrayFiles removes files that belong to no result.
@@ -162,24 +186,31 @@ func (x *index) rewriteResult(id string) error {
 
 // markUsed records that a result is used now.
 func (x *index) markUsed(id string, now time.Time) error {
-	x.entries[id].used = now
+	e := x.entries[id]
+	e.used = now
+	if e.children == 0 {
+		heap.Fix(&x.leaves, e.leafIndex)
+	}
 	return os.Chtimes(x.resultPath(id), now, now)
 }
 
-// removeResult removes a result from the index, before its tree is deleted.
+// removeResult removes a result without children from the index, before its tree is deleted.
 func (x *index) removeResult(id string) error {
 	if err := os.Remove(x.resultPath(id)); err != nil {
 		return fmt.Errorf("forget result %s: %w", id, err)
 	}
+	e := x.entries[id]
 	delete(x.entries, id)
-	return nil
-}
-
-// countChildren counts the results that are based on each result.
-func (x *index) countChildren() map[string]int {
-	n := map[string]int{}
-	for _, e := range x.entries {
-		n[e.Base]++
+	delete(x.images, id)
+	heap.Remove(&x.leaves, e.leafIndex)
+	for _, key := range e.CopyKeys {
+		x.removeCopyKey(key, e)
 	}
-	return n
+	if base := x.entries[e.Base]; base != nil {
+		base.children--
+		if base.children == 0 {
+			heap.Push(&x.leaves, base)
+		}
+	}
+	return nil
 }

@@ -20,12 +20,12 @@ func (e *Engine) Prune(ctx context.Context, before time.Time, n int) (int, error
 			return removed, context.Cause(ctx)
 		}
 		e.mu.Lock()
-		id := e.oldestLeaf(before)
-		if id == "" {
+		oldest := e.index.leaves.findOldest(before)
+		if oldest == nil {
 			e.mu.Unlock()
 			return removed, nil
 		}
-		finish, err := e.beginRemoval(id)
+		finish, err := e.beginRemoval(oldest.id)
 		e.mu.Unlock()
 		if err == nil {
 			err = finish()
@@ -38,15 +38,12 @@ func (e *Engine) Prune(ctx context.Context, before time.Time, n int) (int, error
 	return n, nil
 }
 
-// pruneBatchSize is how many results are removed between two checks of the disk.
-const pruneBatchSize = 10
-
 // PruneUntil removes results, then caches, until enough returns true. It keeps those that are in
 // use, or were last used at or after the time before. It returns how many results and caches it
 // removed.
 func (e *Engine) PruneUntil(ctx context.Context, enough func() bool, before time.Time) (removed int, err error) {
 	for !enough() {
-		n, err := e.Prune(ctx, before, pruneBatchSize)
+		n, err := e.Prune(ctx, before, 1)
 		removed += n
 		if err != nil {
 			return removed, err
@@ -62,18 +59,6 @@ func (e *Engine) PruneUntil(ctx context.Context, enough func() bool, before time
 		e.metrics.pruned.Inc()
 	}
 	return removed, nil
-}
-
-func (e *Engine) oldestLeaf(before time.Time) string {
-	parents := e.index.countChildren()
-	oldest := ""
-	for id, x := range e.index.entries {
-		if x.pins == 0 && parents[id] == 0 && x.used.Before(before) &&
-			(oldest == "" || x.used.Before(e.index.entries[oldest].used)) {
-			oldest = id
-		}
-	}
-	return oldest
 }
 
 // Delete removes a result and all results that are based on it. None may be in use.

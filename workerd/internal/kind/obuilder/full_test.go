@@ -61,13 +61,13 @@ func TestPruneUntil(t *testing.T) {
 					log     string // expected in the log of a build that uses the cache
 				}{
 					{50, time.Hour, 0, "---> using"},
-					{50, 0, 3, "\n1\n"},
+					{50, 0, 1, "---> using"},
 					{90, 0, 3, "\n0\n"},
 				} {
 					if n, err := b.PruneUntil(t.Context(), isFree(b.Dir(), step.percent), time.Now().Add(-step.unused)); n != step.removed || err != nil {
 						t.Errorf("%+v: removed %d, %v", step, n, err)
 					}
-					if _, log := b.build(b.request(cached)); !strings.Contains(strings.ReplaceAll(log, "\n900\n", "\n1\n"), step.log) {
+					if _, log := b.build(b.request(cached)); !strings.Contains(log, step.log) {
 						t.Errorf("%+v: the log is\n%s", step, log)
 					}
 				}
