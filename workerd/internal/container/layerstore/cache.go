@@ -15,6 +15,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/weirbuild/weir/workerd/internal/diskspace"
 )
 
 // cache is one cache, identified by its scope and name. Each version of it is a list of layer
@@ -37,7 +39,10 @@ type cache struct {
 	layerUsers map[string]int
 }
 
-// currentVersion is the content of the file "current" in a cache's directory.
+// currentName is the file in a cache's directory that has its currentVersion.
+const currentName = "current"
+
+// currentVersion names the layers of a cache's newest version.
 type currentVersion struct {
 	Name    string   `json:"name"`
 	Version int      `json:"version"`
@@ -102,7 +107,7 @@ func (c *cache) dir() string { return filepath.Join(c.store.root, cachesDir, c.d
 
 // currentFile returns the file that names the newest version. Its modification time is the time of the
 // cache's last use.
-func (c *cache) currentFile() string { return filepath.Join(c.dir(), "current") }
+func (c *cache) currentFile() string { return filepath.Join(c.dir(), currentName) }
 
 // DropCache implements container.Store.
 func (s *Store) DropCache(before time.Time) (bool, error) {
@@ -114,7 +119,7 @@ func (s *Store) DropCache(before time.Time) (bool, error) {
 	}
 	trash, err := s.moveToTrash(place)
 	s.mu.Unlock()
-	if err = errors.Join(err, os.RemoveAll(trash)); err != nil {
+	if err = errors.Join(err, removeTree(trash)); err != nil {
 		return false, fmt.Errorf("remove cache: %w", err)
 	}
 	return true, nil
@@ -130,7 +135,7 @@ func (s *Store) DropUnscoped() error {
 			continue
 		}
 		trash, fault := s.moveToTrash(place)
-		err = errors.Join(err, fault, os.RemoveAll(trash))
+		err = errors.Join(err, fault, removeTree(trash))
 	}
 	if err != nil {
 		return fmt.Errorf("remove caches without a scope: %w", err)
@@ -138,13 +143,18 @@ func (s *Store) DropUnscoped() error {
 	return nil
 }
 
-// moveToTrash moves a cache to a directory that will be removed.
+// moveToTrash moves a cache to a path that the caller must remove. The caller holds mu.
 func (s *Store) moveToTrash(place string) (trash string, err error) {
 	delete(s.caches, place)
-	if trash, err = s.makeWorkDir(); err == nil {
-		err = os.Rename(filepath.Join(s.root, cachesDir, place), filepath.Join(trash, "cache"))
+	dir, trash := filepath.Join(s.root, cachesDir, place), s.newWorkPath()
+	if err := os.Rename(dir, trash); !diskspace.IsFull(err) {
+		return trash, err
 	}
-	return trash, err
+	// The disk has no room even for a rename. Without its record, the cache is empty.
+	if err := os.Remove(filepath.Join(dir, currentName)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return trash, err
+	}
+	return trash, removeTree(dir)
 }
 
 // oldestCache returns the least recently used cache that is not in use.
@@ -154,7 +164,7 @@ func (s *Store) oldestCache(before time.Time) (oldest string, err error) {
 		if c := s.caches[place]; c != nil && c.isBusy() {
 			continue
 		}
-		info, err := os.Stat(filepath.Join(s.root, cachesDir, place, "current"))
+		info, err := os.Stat(filepath.Join(s.root, cachesDir, place, currentName))
 		if err != nil { // The cache never had a version, so it is empty.
 			continue
 		}

@@ -5,7 +5,6 @@ package layerstore
 import (
 	"errors"
 	"fmt"
-	"io/fs"
 	"os"
 	"path/filepath"
 	"strconv"
@@ -101,14 +100,15 @@ func (s *Store) Has(id string) bool {
 // Work creates a new, empty scratch directory in the store.
 func (s *Store) Work() (string, error) {
 	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.makeWorkDir()
+	dir := s.newWorkPath()
+	s.mu.Unlock()
+	return dir, os.Mkdir(dir, 0o700)
 }
 
-func (s *Store) makeWorkDir() (string, error) {
+// newWorkPath returns an unused path for scratch files. The caller holds mu.
+func (s *Store) newWorkPath() string {
 	s.next++
-	dir := filepath.Join(s.root, workDir, strconv.Itoa(s.next))
-	return dir, os.Mkdir(dir, 0o700)
+	return filepath.Join(s.root, workDir, strconv.Itoa(s.next))
 }
 
 // UseTrash lets Discard delete in the background. Call it before the store is used.
@@ -125,19 +125,6 @@ func (s *Store) Keep(id, from string) error {
 		return err
 	}
 	return os.Rename(from, s.Tree(id))
-}
-
-// Delete removes a tree. Even if the process dies, no part of the tree remains visible.
-func (s *Store) Delete(id string) error {
-	dir, err := s.Work()
-	if err != nil {
-		return err
-	}
-	err = os.Rename(s.Tree(id), filepath.Join(dir, "tree"))
-	if errors.Is(err, fs.ErrNotExist) {
-		err = nil
-	}
-	return errors.Join(err, os.RemoveAll(dir))
 }
 
 // List returns the ids of all trees.
@@ -218,7 +205,7 @@ func (s *Store) dropUnsynced() error {
 func (s *Store) emptyDir(part string) error {
 	all, err := listNames(filepath.Join(s.root, part))
 	for _, name := range all {
-		err = errors.Join(err, os.RemoveAll(filepath.Join(s.root, part, name)))
+		err = errors.Join(err, removeTree(filepath.Join(s.root, part, name)))
 	}
 	return err
 }
