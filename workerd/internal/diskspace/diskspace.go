@@ -31,12 +31,26 @@ func Full(dir string) string { return Shortage(dir, fullBytes) }
 
 // Shortage returns a message if a directory's disk has fewer than least bytes free for users other than
 // root, or an equally small share of its inodes. Otherwise it returns "".
-func Shortage(dir string, least int64) string {
+func Shortage(dir string, least int64) string { return takeSample(dir).describeShortage(least) }
+
+// diskSample is the state of a directory's disk at one moment.
+type diskSample struct {
+	dir  string
+	disk fsutil.Disk
+	err  error
+}
+
+func takeSample(dir string) diskSample {
 	disk, err := fsutil.StatDisk(dir)
-	if errors.Is(err, fs.ErrNotExist) {
+	return diskSample{dir, disk, err}
+}
+
+func (s diskSample) describeShortage(least int64) string {
+	dir, disk := s.dir, s.disk
+	if errors.Is(s.err, fs.ErrNotExist) {
 		return "" // the code that uses the directory creates it or reports the error
-	} else if err != nil {
-		return fmt.Sprintf("cannot read the free space of %s: %v", dir, err)
+	} else if s.err != nil {
+		return fmt.Sprintf("cannot read the free space of %s: %v", dir, s.err)
 	}
 	free, inodes := disk.Free, uint64(0)
 	if size := float64(disk.Size); size > 0 {

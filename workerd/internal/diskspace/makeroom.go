@@ -72,7 +72,7 @@ func (p *Pruner) StartWatch(workDir string) *Watch {
 	for _, c := range p.Caches {
 		dirs = append(dirs, c.Dir)
 	}
-	w := StartWatch(append(dirs, workDir)...)
+	w := startWatch(&p.sampler, append(dirs, workDir))
 	w.pruner = p
 	for _, d := range w.disks {
 		if last := p.findEmptying(d.dir); last != nil && d.atStart.isAtLeastHalfOf(last.room) {

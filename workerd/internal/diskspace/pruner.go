@@ -43,6 +43,7 @@ type Pruner struct {
 
 	futileAt time.Time // the last time that pruning everything freed too little; zero once enough is free
 
+	sampler    sampler // for the watches of all builds
 	makingRoom sync.Mutex
 
 	pruningSpares   sync.Mutex

@@ -29,8 +29,8 @@ func (e *FullError) Unwrap() error { return e.Err }
 // Watch observes disks during a build, to tell afterwards whether it has failed for lack of space. A nil
 // Watch finds nothing, and makes no room.
 type Watch struct {
-	began time.Time
-	stop  func()
+	began   time.Time
+	sampler *sampler
 
 	pruner            *Pruner // nil: it cannot make room
 	hasFailedForSpace bool    // see FindFullDisk
@@ -57,38 +57,23 @@ type watchedDisk struct {
 }
 
 // StartWatch watches the disks of some directories until Stop is called.
-func StartWatch(dirs ...string) *Watch {
-	w := &Watch{began: time.Now()}
+func StartWatch(dirs ...string) *Watch { return startWatch(new(sampler), dirs) }
+
+func startWatch(s *sampler, dirs []string) *Watch {
+	w := &Watch{began: time.Now(), sampler: s}
 	for _, dir := range dirs {
 		free, _, err := Usage(dir)
 		if err == nil && w.findDisk(dir) == nil { // Ignore errors here: the code that uses the disk reports them.
 			w.disks = append(w.disks, &watchedDisk{dir: dir, atStart: measureRoom(dir), lowMark: max(fullBytes, min(free/2, nearlyFull))})
 		}
 	}
-	done := make(chan struct{})
-	var sampling sync.WaitGroup
-	sampling.Go(func() {
-		tick := time.NewTicker(sampleInterval)
-		defer tick.Stop()
-		for {
-			select {
-			case <-done:
-				return
-			case <-tick.C:
-				w.sampleDisks()
-			}
-		}
-	})
-	w.stop = func() {
-		close(done)
-		sampling.Wait()
-	}
+	s.addWatch(w)
 	return w
 }
 
 // Stop ends the watch.
 func (w *Watch) Stop() {
-	w.stop()
+	w.sampler.removeWatch(w)
 	for _, e := range w.countedIn {
 		e.buildsWithRoom.Add(-1)
 	}
@@ -100,17 +85,6 @@ func (w *Watch) findDisk(dir string) *watchedDisk {
 		return nil
 	}
 	return w.disks[i]
-}
-
-func (w *Watch) sampleDisks() {
-	for _, d := range w.disks {
-		if Shortage(d.dir, d.lowMark) == "" {
-			continue
-		}
-		w.mu.Lock()
-		d.wasNearlyFull = true
-		w.mu.Unlock()
-	}
 }
 
 func (w *Watch) noteComplaint() {
@@ -125,7 +99,7 @@ func (w *Watch) NoteUse(dir string) {
 	if w == nil {
 		return
 	}
-	w.sampleDisks()
+	sampleDisks(w)
 	if d := w.findDisk(dir); d != nil {
 		isFull := Full(dir) != ""
 		w.mu.Lock()
@@ -136,7 +110,7 @@ func (w *Watch) NoteUse(dir string) {
 
 // WasNearlyFull reports whether a disk was nearly full at some time.
 func (w *Watch) WasNearlyFull() bool {
-	w.sampleDisks()
+	sampleDisks(w)
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return slices.ContainsFunc(w.disks, func(d *watchedDisk) bool { return d.wasNearlyFull })
@@ -152,7 +126,7 @@ func (w *Watch) FindFullDisk(err error) string {
 	if w == nil {
 		return ""
 	}
-	w.sampleDisks()
+	sampleDisks(w)
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	hasComplaint := w.hasComplaint || IsFull(err) || (err != nil && isComplaint([]byte(err.Error())))
