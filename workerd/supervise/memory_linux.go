@@ -36,6 +36,7 @@ type memorySampler struct {
 
 	peak   int64
 	mapped int64 // the most bytes of mapped files that one process has had resident
+	faults int64 // the group's page faults at the last sample
 }
 
 // sampleMemory samples a command's memory until stop is called. stop takes the largest resident
@@ -46,7 +47,7 @@ func sampleMemory(supervisor int, group string) (stop func(largestResident int64
 	ctx, cancel := context.WithCancel(context.Background())
 	var sampling sync.WaitGroup
 	sampling.Go(func() {
-		for age, pause := time.Duration(0), firstSampleInterval; retry.Sleep(ctx, pause) == nil; {
+		for age, pause := time.Duration(0), firstSampleInterval; retry.Sleep(ctx, alignPause(pause)) == nil; {
 			begun := time.Now()
 			s.takeSample()
 			age += pause
@@ -68,22 +69,51 @@ func sampleMemory(supervisor int, group string) (stop func(largestResident int64
 	}
 }
 
+// alignPause shortens the usual pause so that the samplers of all commands wake together, which costs much less.
+func alignPause(pause time.Duration) time.Duration {
+	if pause != lastSampleInterval {
+		return pause
+	}
+	return time.Until(time.Now().Truncate(pause).Add(pause))
+}
+
 func (s *memorySampler) takeSample() {
-	pids := listChildren(s.supervisor)
-	var total int64
+	if s.group == "" || !s.sampleGroup() {
+		s.sampleProcesses()
+	}
+}
+
+// sampleGroup reports false if the cgroup cannot be read. Its count is better than that of the processes, since it
+// includes the files in a tmpfs.
+func (s *memorySampler) sampleGroup() bool {
+	used, faults, err := machineGroups().UsedMemory(s.group)
+	if err != nil {
+		return false
+	}
+	s.peak = max(s.peak, used)
+	if faults == 0 || faults != s.faults { // Without a page fault, no process has more of a file resident.
+		s.faults = faults
+		s.readProcesses()
+	}
+	return true
+}
+
+var machineGroups = sync.OnceValue(cgroup.Here)
+
+// readProcesses updates mapped, and returns the command's processes and the sum of their own memory.
+func (s *memorySampler) readProcesses() (pids []int, total int64) {
+	pids = listChildren(s.supervisor)
 	for i := 0; i < len(pids); i++ {
 		pids = append(pids, listChildren(pids[i])...)
 		status := readProcessFile(pids[i], "status")
 		total += findKibibytes(status, "RssAnon") + findKibibytes(status, "RssShmem") + findKibibytes(status, "VmSwap")
 		s.mapped = max(s.mapped, findKibibytes(status, "RssFile"))
 	}
-	if s.group != "" {
-		if used, err := cgroup.Here().UsedMemory(s.group); err == nil {
-			// Prefer the cgroup's count, which also includes the files in a tmpfs.
-			s.peak = max(s.peak, used)
-			return
-		}
-	}
+	return pids, total
+}
+
+func (s *memorySampler) sampleProcesses() {
+	pids, total := s.readProcesses()
 	if total > s.peak && total > residentNoise && len(pids) > 1 {
 		total = sumShares(pids) // sumShares is slow, so use it only for a possible new peak
 	}

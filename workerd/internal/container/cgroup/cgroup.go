@@ -30,8 +30,8 @@ type Groups interface {
 	WatchLimit(group string) (stop func() (wasExhausted bool))
 	// OwnMemoryGroup returns the group to which this process's memory is charged.
 	OwnMemoryGroup() (string, error)
-	// UsedMemory returns the bytes that a group's processes use, without the page cache.
-	UsedMemory(group string) (int64, error)
+	// UsedMemory returns the bytes that a group's processes use, without the page cache, and counts their page faults.
+	UsedMemory(group string) (bytes, faults int64, err error)
 	// Processes returns the processes of a group, without those of its subgroups.
 	Processes(group string) ([]int, error)
 	// Start calls fork, which starts a process with attr, so that the process begins in a group. An
@@ -146,8 +146,24 @@ func readCounter(f Files, file string, keys ...string) (sum int64, err error) {
 	if err != nil {
 		return 0, fmt.Errorf("read the counters of a cgroup: %w", err)
 	}
+	return sumCounters(file, string(text), keys...)
+}
+
+// readMemoryStat returns the sum of some counters in a group's memory.stat, and its page faults.
+func readMemoryStat(f Files, file, faultsKey string, keys ...string) (bytes, faults int64, err error) {
+	text, err := f.ReadFile(file)
+	if err != nil {
+		return 0, 0, fmt.Errorf("read the counters of a cgroup: %w", err)
+	}
+	faults, _ = sumCounters(file, string(text), faultsKey) // 0 if the kernel does not count them
+	bytes, err = sumCounters(file, string(text), keys...)
+	return bytes, faults, err
+}
+
+func sumCounters(file, text string, keys ...string) (sum int64, err error) {
+	text = "\n" + text
 	for _, key := range keys {
-		_, rest, _ := strings.Cut("\n"+string(text), "\n"+key+" ")
+		_, rest, _ := strings.Cut(text, "\n"+key+" ")
 		value, _, _ := strings.Cut(rest, "\n")
 		n, err := strconv.ParseInt(value, 10, 64)
 		if err != nil {

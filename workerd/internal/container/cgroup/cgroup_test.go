@@ -110,7 +110,7 @@ func TestAnswers(t *testing.T) {
 	for _, version := range []string{"1", "2"} {
 		g := In(machineOf(version))
 		kills, err := g.Kills("killed")
-		used, err2 := g.UsedMemory("killed")
+		used, _, err2 := g.UsedMemory("killed")
 		pids, err3 := g.Processes("killed")
 		if err != nil || err2 != nil || err3 != nil || kills != 1 || used != 1200 || !slices.Equal(pids, []int{17, 4711}) {
 			t.Errorf("version %s: %d kills, %d bytes, processes %v; %v, %v, %v", version, kills, used, pids, err, err2, err3)
@@ -260,7 +260,7 @@ func TestHere(t *testing.T) {
 		testenv.Must(t, g.Limit(group, Limits{CPUs: 1, Memory: memory, PIDs: 2}))
 	}
 	kills, err := g.Kills(group)
-	used, err2 := g.UsedMemory(group)
+	used, _, err2 := g.UsedMemory(group)
 	pids, err3 := g.Processes(group)
 	if err != nil || err2 != nil || err3 != nil || kills != 0 || used != 0 || len(pids) != 0 {
 		t.Errorf("%d, %d, %v; %v, %v, %v", kills, used, pids, err, err2, err3)

@@ -170,8 +170,8 @@ func (v version1) OwnMemoryGroup() (string, error) {
 	return group, nil
 }
 
-func (v version1) UsedMemory(group string) (int64, error) {
-	return readCounter(v, v.filePath("memory", group, "memory.stat"), "total_rss", "total_shmem")
+func (v version1) UsedMemory(group string) (bytes, faults int64, err error) {
+	return readMemoryStat(v, v.filePath("memory", group, "memory.stat"), "total_pgfault", "total_rss", "total_shmem")
 }
 
 func (v version1) Processes(group string) ([]int, error) {

@@ -145,8 +145,8 @@ func (v version2) countExhaustions(group string) (int64, error) {
 
 func (v version2) OwnMemoryGroup() (string, error) { return v.ownGroup() }
 
-func (v version2) UsedMemory(group string) (int64, error) {
-	return readCounter(v, v.filePath(group, "memory.stat"), "anon", "shmem")
+func (v version2) UsedMemory(group string) (bytes, faults int64, err error) {
+	return readMemoryStat(v, v.filePath(group, "memory.stat"), "pgfault", "anon", "shmem")
 }
 
 func (v version2) Processes(group string) ([]int, error) { return readPIDs(v, v.filePath(group, "")) }
