@@ -29,7 +29,7 @@ func (w *Worker) openFiles() (err error) {
 	})
 	if err == nil {
 		w.pruner.Caches = append(w.pruner.Caches, diskspace.Cache{Name: "caches of jobs", Dir: dir, Prune: w.files.Prune})
-		w.pruner.Spares = w.files.ListSpares()
+		w.pruner.Spares = append(w.pruner.Spares, w.files.ListSpares()...)
 	}
 	return err
 }

@@ -55,6 +55,8 @@ type Env struct {
 	// AddCache registers a cache to be pruned when its disk runs short. No new job starts during
 	// the pruning.
 	AddCache func(diskspace.Cache)
+	// AddSpare registers data that is given up before any cache. It may be nil.
+	AddSpare func(diskspace.Spare)
 	// Feature adds the label NAME=yes, which tells jobs that they can use something on
 	// this machine. A label that the operator set wins.
 	Feature func(name string)
@@ -158,6 +160,7 @@ func (w *Worker) openResources(build Build) error {
 	env := Env{StateDir: w.cfg.StateDir, WorkDir: w.cfg.WorkDir, Logger: w.log, Registerer: w.reg, Trash: w.trash,
 		HasServed:        w.state.cluster.ID != "",
 		AddCache:         func(c diskspace.Cache) { w.pruner.Caches = append(w.pruner.Caches, c) },
+		AddSpare:         func(s diskspace.Spare) { w.pruner.Spares = append(w.pruner.Spares, s) },
 		Feature:          func(name string) { found = append(found, &pb.Label{Name: name, Value: "yes"}) },
 		ReportResources:  func(r *pb.WorkerResources) { w.resources = r },
 		AddPlatform:      func(name string) { w.platforms |= jobkind.PlatformFeature(name) },

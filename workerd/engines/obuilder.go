@@ -161,7 +161,14 @@ func (x *Engines) openOBuilder(env workerd.Env) (Executors, error) {
 	}
 	e, err := job.New(job.Config{Settings: x.jobDirs(env, filepath.Join(env.WorkDir, "obuilder"), x.obuilder.log),
 		Builder: obuilder.Builder{Engine: x.obuilder.engine.Engine}, Networks: x.networks.policy})
-	return Executors{"obuilder": e}, err
+	if err != nil {
+		return nil, err
+	}
+	x.maintenanceLoops = append(x.maintenanceLoops, e.KeepCheckouts)
+	if env.AddSpare != nil {
+		env.AddSpare(e.SpareCheckouts())
+	}
+	return Executors{"obuilder": e}, nil
 }
 
 // openSandbox makes the executor of commands in base images.

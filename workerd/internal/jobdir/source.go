@@ -151,10 +151,10 @@ func (a *Attempt) checkOutRepository(ctx context.Context, seesGit bool, out io.W
 }
 
 // Fingerprint identifies parts of the checkout that Prepare would make without .git: see
-// git.Source.Fingerprint. It returns nil if only a checkout can tell what they contain.
-func (a *Attempt) Fingerprint(ctx context.Context, selections []git.Selection, out io.Writer) ([]string, error) {
+// git.Source.Fingerprint.
+func (a *Attempt) Fingerprint(ctx context.Context, selections []git.Selection, out io.Writer) (git.Fingerprints, error) {
 	if a.area.Source == nil {
-		return nil, nil
+		return git.Fingerprints{}, nil
 	}
 	defer phase.Begin(ctx, phase.CheckingOut)()
 	return a.area.Source.Fingerprint(ctx, a.gitRequest(false), selections, out)

@@ -317,11 +317,7 @@ func IsDispensable(attribute string, err error) bool {
 }
 
 func setTime(host string, t time.Time) error {
-	if t.IsZero() {
-		return nil
-	}
-	spec := unix.NsecToTimespec(t.UnixNano())
-	if err := unix.UtimesNanoAt(unix.AT_FDCWD, host, []unix.Timespec{spec, spec}, unix.AT_SYMLINK_NOFOLLOW); err != nil {
+	if err := setTimeAt(unix.AT_FDCWD, host, t); err != nil {
 		return &fs.PathError{Op: "set time", Path: host, Err: err}
 	}
 	return nil

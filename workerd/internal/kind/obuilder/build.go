@@ -21,6 +21,8 @@ type build struct {
 	Request
 
 	fingerprints map[string]string // of the sources of copies from a lazy context, by selectionID
+	checkout     *Checkout         // of the lazy context, while the build needs it
+	copiesLeft   int               // copies from the lazy context that have not ended
 }
 
 // buildState is the state that steps change and later steps see. Each spec has its own.

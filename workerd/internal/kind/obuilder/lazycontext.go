@@ -18,8 +18,10 @@ type LazyContext interface {
 	// Fingerprint returns a hash for each selection, which changes whenever the selected files do.
 	// It returns nil if only a checkout can tell what the files contain.
 	Fingerprint(ctx context.Context, selections []git.Selection, out io.Writer) ([]string, error)
-	// Checkout makes the files and returns their directory. It is called at most once.
-	Checkout(ctx context.Context, out io.Writer) (dir string, err error)
+	// Checkout makes the files, or finds them. It is called at most once, and after Fingerprint.
+	Checkout(ctx context.Context, out io.Writer) (*Checkout, error)
+	// Release says that the build needs the files no more. A build that fails may not call it.
+	Release()
 }
 
 // listContextCopies returns the copies that read the context, also in nested builds.
@@ -47,6 +49,8 @@ func (b *build) fingerprintContext(ctx context.Context) error {
 		return nil
 	}
 	copies := listContextCopies(b.Spec)
+	b.copiesLeft = len(copies)
+	defer b.releaseUnneededContext()
 	var selections []git.Selection
 	for _, op := range copies {
 		// a context never contains .git
@@ -77,13 +81,30 @@ func (b *build) fingerprintContext(ctx context.Context) error {
 
 // checkOutContext makes the files of a lazy context, unless they exist.
 func (b *build) checkOutContext(ctx context.Context) (err error) {
-	if b.Lazy != nil && b.Context == "" {
-		b.Context, err = b.Lazy.Checkout(ctx, b.Log)
+	if b.Lazy == nil || b.checkout != nil {
+		return nil
+	}
+	b.checkout, err = b.Lazy.Checkout(ctx, b.Log)
+	if err == nil {
+		b.Context = b.checkout.Dir
 	}
 	return err
 }
 
-// copyKeyOf returns the engine.CopyKey of a copy step. input must not have its Items yet. ok is
+// endContextCopy counts a copy from the context that has ended.
+func (b *build) endContextCopy() {
+	b.copiesLeft--
+	b.releaseUnneededContext()
+}
+
+func (b *build) releaseUnneededContext() {
+	if b.Lazy != nil && b.copiesLeft == 0 {
+		b.checkout = nil
+		b.Lazy.Release()
+	}
+}
+
+// copyKeyOf returns the engine.CopyKey of a copy step. ok is
 // false if the step's sources have no fingerprint, or are in a nested build.
 func (b *build) copyKeyOf(op spec.Copy, input copyInput) (key engine.CopyKey, ok bool) {
 	sum, ok := b.fingerprints[selectionID(op)]

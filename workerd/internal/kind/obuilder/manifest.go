@@ -16,13 +16,22 @@ import (
 	"slices"
 	"strings"
 
+	"golang.org/x/sys/unix"
+
+	"github.com/weirbuild/weir/internal/obuilder/spec"
 	"github.com/weirbuild/weir/internal/tree"
 	"github.com/weirbuild/weir/workerd/internal/jobfault"
 )
 
+// manifest describes the files that a copy step reads. It never changes.
+type manifest struct {
+	paths   []string // of the step's sources, below the root
+	items   []item   // one for each path
+	encoded []byte   // the items as JSON, which is part of the step's id
+}
+
 // item is a file, link or directory to copy.
 type item struct {
-	Path    string    `json:"-"` // in the source
 	Name    rawString // its base name; empty: the source's root
 	Hash    string    // of a file's content
 	Exec    bool      // of a file
@@ -37,14 +46,23 @@ type rawString string
 
 func (e rawString) MarshalJSON() ([]byte, error) { return json.Marshal([]byte(e)) }
 
-// scanSource describes the file or tree at a source path, without excluded files.
-func scanSource(root *os.Root, source string, exclude []string) (item, error) {
-	clean := cleanSource(source)
-	if err := checkSourcePath(root, clean, source); err != nil {
-		return item{}, err
+// scanSources describes the sources of a copy in a directory, without excluded files.
+func scanSources(dir string, op spec.Copy) (*manifest, error) {
+	root, err := os.OpenRoot(dir)
+	if err != nil {
+		return nil, fmt.Errorf("open the source of a copy: %w", err)
 	}
-	s := &scanner{root, exclude}
-	return s.scanItem(clean)
+	defer root.Close()
+	m, s := &manifest{}, &scanner{root: root, exclude: op.Exclude, buffer: make([]byte, 128<<10)}
+	for _, source := range op.Sources {
+		it, err := s.scanSource(source)
+		if err != nil {
+			return nil, err
+		}
+		m.paths, m.items = append(m.paths, cleanSource(source)), append(m.items, it)
+	}
+	m.encoded, err = json.Marshal(m.items)
+	return m, err
 }
 
 // cleanSource returns a source as a path below the root; ".": the root itself.
@@ -73,56 +91,77 @@ func checkSourcePath(root *os.Root, clean, source string) error {
 	return nil
 }
 
+// sourceEntry is an entry of an open directory in the source of a copy.
+type sourceEntry struct {
+	dir           tree.Dir
+	dirPath, base string
+}
+
+func (e sourceEntry) joinPath() string { return path.Join(e.dirPath, e.base) }
+
+// maxDepth limits the directories that a copy has open. A deeper file has a longer path than Linux allows.
+const maxDepth = unix.PathMax / 2
+
 type scanner struct {
 	root    *os.Root
 	exclude []string
+	buffer  []byte // for file contents
 }
 
-func (s *scanner) scanItem(name string) (item, error) {
-	it := item{Path: name, Name: rawString(path.Base(name))}
-	if name == "." {
+func (s *scanner) scanSource(source string) (item, error) {
+	clean := cleanSource(source)
+	if err := checkSourcePath(s.root, clean, source); err != nil {
+		return item{}, err
+	}
+	dir, err := tree.OpenDir(s.root, path.Dir(clean))
+	if err != nil {
+		return item{}, fmt.Errorf("open source %q: %w", source, err)
+	}
+	defer dir.Close()
+	return s.scanItem(sourceEntry{dir, path.Dir(clean), path.Base(clean)}, 0)
+}
+
+func (s *scanner) scanItem(e sourceEntry, depth int) (item, error) {
+	it := item{Name: rawString(e.base)}
+	if e.base == "." {
 		it.Name = ""
 	}
-	info, err := s.root.Lstat(name)
-	if err != nil {
-		return it, fmt.Errorf("stat source: %w", err)
-	}
+	stat, err := e.dir.Stat(e.base)
 	switch {
-	case info.IsDir():
+	case err != nil:
+	case depth > maxDepth:
+		return it, jobfault.Failed("source %.80q has directories that are nested more than %d deep: exclude them", e.dirPath, maxDepth)
+	case stat.Mode.IsDir():
 		it.Kind = "dir"
-		it.Entries, err = s.scanDir(name)
-	case info.Mode().IsRegular():
-		it.Kind, it.Exec = "file", info.Mode()&0o111 != 0
-		it.Hash, err = s.hashFile(name)
-	case info.Mode()&fs.ModeSymlink != 0:
+		it.Entries, err = s.scanDir(e, depth)
+		return it, err
+	case stat.Mode.IsRegular():
+		it.Kind, it.Exec = "file", stat.Mode&0o111 != 0
+		it.Hash, err = s.hashFile(e)
+	case stat.Mode&fs.ModeSymlink != 0:
 		it.Kind = "link"
 		var target string
-		target, err = s.root.Readlink(name)
+		target, err = e.dir.Readlink(e.base)
 		it.Target = rawString(target)
 	default:
-		err = jobfault.Failed("source %q is a %s: only files, directories and symbolic links can be copied", name, kindOf(info.Mode()))
+		return it, jobfault.Failed("source %q is a %s: only files, directories and symbolic links can be copied", e.joinPath(), s.describeType(e))
 	}
-	return it, err
-}
-
-func kindOf(m fs.FileMode) string {
-	switch {
-	case m&fs.ModeNamedPipe != 0:
-		return "named pipe"
-	case m&fs.ModeSocket != 0:
-		return "socket"
-	}
-	return "device"
-}
-
-func (s *scanner) scanDir(dir string) ([]item, error) {
-	d, err := s.root.Open(dir)
 	if err != nil {
-		return nil, err
+		return it, fmt.Errorf("read source %q: %w", e.joinPath(), err)
 	}
-	names, err := d.Readdirnames(-1)
-	if err = errors.Join(err, d.Close()); err != nil {
-		return nil, err
+	return it, nil
+}
+
+func (s *scanner) scanDir(e sourceEntry, depth int) ([]item, error) {
+	dirPath := e.joinPath()
+	dir, err := e.dir.OpenBelow(e.base)
+	if err != nil {
+		return nil, fmt.Errorf("read source %q: %w", dirPath, err)
+	}
+	defer dir.Close()
+	names, err := dir.ListNames()
+	if err != nil {
+		return nil, fmt.Errorf("read source %q: %w", dirPath, err)
 	}
 	slices.Sort(names)
 	var all []item
@@ -130,7 +169,7 @@ func (s *scanner) scanDir(dir string) ([]item, error) {
 		if slices.Contains(s.exclude, name) {
 			continue
 		}
-		it, err := s.scanItem(path.Join(dir, name))
+		it, err := s.scanItem(sourceEntry{dir, dirPath, name}, depth+1)
 		if err != nil {
 			return nil, err
 		}
@@ -139,15 +178,30 @@ func (s *scanner) scanDir(dir string) ([]item, error) {
 	return all, nil
 }
 
-func (s *scanner) hashFile(name string) (string, error) {
-	f, err := s.root.OpenFile(name, os.O_RDONLY|tree.LargeFile, 0)
+func (s *scanner) hashFile(e sourceEntry) (string, error) {
+	f, err := e.dir.Open(e.base)
 	if err != nil {
 		return "", err
 	}
 	defer f.Close()
 	h := sha256.New()
-	if _, err := io.Copy(h, f); err != nil {
+	// The wrapper hides the file's WriteTo, which would allocate a buffer of its own.
+	if _, err := io.CopyBuffer(h, struct{ io.Reader }{f}, s.buffer); err != nil {
 		return "", err
 	}
 	return hex.EncodeToString(h.Sum(nil)), nil
+}
+
+// describeType names the type of an entry that is no file, directory or link.
+func (s *scanner) describeType(e sourceEntry) string {
+	info, err := s.root.Lstat(e.joinPath())
+	switch {
+	case err != nil:
+		return "special file"
+	case info.Mode()&fs.ModeNamedPipe != 0:
+		return "named pipe"
+	case info.Mode()&fs.ModeSocket != 0:
+		return "socket"
+	}
+	return "device"
 }

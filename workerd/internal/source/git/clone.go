@@ -12,6 +12,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/weirbuild/weir/internal/fsutil"
@@ -110,7 +111,15 @@ func (c *clone) lockUpToDate(ctx context.Context, r Request, rebuild bool) (unlo
 // last used.
 func (c *clone) lock(ctx context.Context, how int) (unlock func(), err error) {
 	path := lockFileOf(c.bare)
-	unlock, err = fsutil.Lock(ctx, path, how, c.logLockWait)
+	// The file's lock is polled, so a fetch would starve while readers overlap. Whoever waits for it
+	// therefore keeps later jobs out.
+	logWait := sync.OnceValue(c.logLockWait)
+	leaveGate, err := c.enterGate(ctx, logWait)
+	if err != nil {
+		return nil, err
+	}
+	unlock, err = fsutil.Lock(ctx, path, how, logWait)
+	leaveGate()
 	if err != nil {
 		return nil, err
 	}
@@ -120,6 +129,22 @@ func (c *clone) lock(ctx context.Context, how int) (unlock func(), err error) {
 		return nil, fmt.Errorf("note use of clone: %w", err)
 	}
 	return unlock, nil
+}
+
+// gatePatience is how long a job waits at a clone's gate before its log says so.
+const gatePatience = time.Second
+
+func (c *clone) enterGate(ctx context.Context, logWait func() error) (leave func(), err error) {
+	brief, cancel := context.WithTimeout(ctx, gatePatience)
+	defer cancel()
+	leave, err = c.gates.Lock(brief, c.bare)
+	if err == nil {
+		return leave, nil
+	}
+	if err := logWait(); err != nil {
+		return nil, err
+	}
+	return c.gates.Lock(ctx, c.bare)
 }
 
 func (c *clone) logLockWait() error {

@@ -16,10 +16,10 @@ import (
 type checkoutBuilder struct {
 	*Source
 	log      io.Writer
-	merges   bool // the job merges commits
-	needsAll bool // copy of Request.NeedsAll
-	modules  int  // number of submodules seen so far
-	fetched  bool // something was fetched, so the cache may need pruning
+	merges   bool     // the job merges commits
+	needsAll bool     // copy of Request.NeedsAll
+	modules  int      // number of submodules seen so far
+	grown    []string // the clones into which something was fetched
 }
 
 // Limits on submodules.
@@ -65,7 +65,9 @@ func (d *checkoutBuilder) fetchAndExport(ctx context.Context, r Request, gitDir 
 		return nil, err
 	}
 	defer unlock()
-	d.fetched = d.fetched || c.fetched
+	if c.fetched {
+		d.grown = append(d.grown, c.bare)
+	}
 	if d.needsAll && c.lfsRefused {
 		return nil, newFailure("not all Git LFS files of %s could be fetched", r.URL)
 	}

@@ -23,19 +23,27 @@ type Selection struct {
 	Exclude []string // names that are left out at any depth below Path
 }
 
+// Fingerprints identify a checkout and parts of it. The zero value means that only a checkout can tell what they contain.
+type Fingerprints struct {
+	Selections []string
+	// Checkout is equal for requests that get the same files from the same clones, and that have proved their
+	// access to all of these. It is "" if no selection was asked for.
+	Checkout string
+}
+
 // Fingerprint returns a hash for each selection, without making a checkout. Selections with equal
 // hashes have the same names, contents, modes and links when checked out; their times and .git may
 // differ. It fetches missing commits, and its errors are like those of Prepare.
 //
-// It returns nil and no error if the clone is damaged, or if the job cannot fetch a submodule or a
+// It returns no hashes and no error if the clone is damaged, or if the job cannot fetch a submodule or a
 // Git LFS file. A later call of Prepare then repairs the clone, or reports what is missing.
-func (s *Source) Fingerprint(ctx context.Context, r Request, selections []Selection, log io.Writer) (_ []string, err error) {
+func (s *Source) Fingerprint(ctx context.Context, r Request, selections []Selection, log io.Writer) (found Fingerprints, err error) {
 	_, err = gitaddress.Parse(r.URL)
 	if err == nil {
 		r.Commits, err = gitaddress.ParseCommits(r.Commits)
 	}
 	if err != nil {
-		return nil, newFailure("%s", err)
+		return found, newFailure("%s", err)
 	}
 	defer s.blameBrokenGit(ctx, &err)
 	list := &treeList{}
@@ -55,26 +63,25 @@ func (s *Source) Fingerprint(ctx context.Context, r Request, selections []Select
 	}
 	closeLogin, err := s.openLogin(&r)
 	if err != nil {
-		return nil, err
+		return found, err
 	}
 	defer closeLogin()
 	reader := &treeReader{Source: s, log: log}
 	err = reader.readSource(ctx, r, list, 0)
-	if reader.fetched {
-		if e := s.pruneToLimit(ctx); e != nil && ctx.Err() == nil {
-			s.log.Warn("could not prune git clones", "error", e)
-		}
-	}
+	s.pruneAfterFetch(ctx, reader.grown)
 	if errors.Is(err, errDamaged) || errors.Is(err, errIncomplete) {
-		return nil, nil
+		return found, nil
 	} else if err != nil {
-		return nil, err
+		return found, err
 	}
-	sums := make([]string, len(selections))
+	found.Selections = make([]string, len(selections))
 	for i, h := range list.hashes {
-		sums[i] = hex.EncodeToString(h.sum.Sum(nil))
+		found.Selections[i] = hex.EncodeToString(h.sum.Sum(nil))
 	}
-	return sums, nil
+	if len(selections) > 0 {
+		found.Checkout = fmt.Sprintf("%x", sha256.Sum256(fmt.Appendf(nil, "%q %t %q", r.Commits, r.NoSubmodules, reader.clones)))
+	}
+	return found, nil
 }
 
 // errIncomplete means that a job cannot fetch a part of its source. Only a real checkout shows
@@ -85,8 +92,9 @@ var errIncomplete = errors.New("a part of the source cannot be fetched")
 type treeReader struct {
 	*Source
 	log     io.Writer
-	modules int  // number of submodules seen so far
-	fetched bool // something was fetched, so the cache may need pruning
+	modules int      // number of submodules seen so far
+	clones  []string // the directories of the clones that were read
+	grown   []string // the clones into which something was fetched
 }
 
 // readSource writes the tree entries of a single commit to list, which is nil for a submodule. It
@@ -122,7 +130,10 @@ func (t *treeReader) readRepository(ctx context.Context, r Request, list *treeLi
 		return nil, err
 	}
 	defer unlock()
-	t.fetched = t.fetched || c.fetched
+	if c.fetched {
+		t.grown = append(t.grown, c.bare)
+	}
+	t.clones = append(t.clones, c.bare)
 	switch {
 	case list != nil && len(list.hashes) == 0:
 		return nil, nil // no file is needed

@@ -23,15 +23,32 @@ const removingSuffix = ".gone"
 // Maintain prunes clones above the limit, which may have been in use at the last fetch. Call it about
 // once an hour.
 func (s *Source) Maintain(ctx context.Context) error {
+	s.pruning.Lock()
+	defer s.pruning.Unlock()
+	s.sizes = nil
 	return errors.Join(s.pruneToLimit(ctx), s.history.Trim())
+}
+
+// pruneAfterFetch prunes clones above the limit, if some have grown. It measures only those. The job has what
+// it needs, so a failure must not fail it.
+func (s *Source) pruneAfterFetch(ctx context.Context, grown []string) {
+	if len(grown) == 0 {
+		return
+	}
+	s.pruning.Lock()
+	defer s.pruning.Unlock()
+	for _, bare := range grown {
+		delete(s.sizes, bare)
+	}
+	if err := s.pruneToLimit(ctx); err != nil && ctx.Err() == nil {
+		s.log.Warn("could not prune git clones", "error", err)
+	}
 }
 
 // pruneToLimit removes the least recently used clones until the others fit the limit. It keeps clones
 // in use, and the last one used: otherwise, a repository above the limit would be fetched for
-// each of its jobs.
+// each of its jobs. The caller holds the pruning lock.
 func (s *Source) pruneToLimit(ctx context.Context) error {
-	s.pruning.Lock()
-	defer s.pruning.Unlock()
 	clones, total, err := s.measureClones(ctx)
 	if err != nil {
 		return err
@@ -103,17 +120,22 @@ type cloneUsage struct {
 	used  time.Time
 }
 
-// measureClones returns the clones, the least recently used first, and their total size.
+// measureClones returns the clones, the least recently used first, and their total size. It measures only
+// those that s.sizes lacks.
 func (s *Source) measureClones(ctx context.Context) (clones []cloneUsage, total int64, err error) {
 	dirs, err := s.listClones("")
 	if err != nil {
 		return nil, 0, err
 	}
+	sizes := map[string]int64{}
 	for _, bare := range dirs {
-		bytes, err := diskUsage(ctx, bare)
-		if err != nil {
-			return nil, 0, fmt.Errorf("measure clone: %w", err)
+		bytes, isKnown := s.sizes[bare]
+		if !isKnown {
+			if bytes, err = diskUsage(ctx, bare); err != nil {
+				return nil, 0, fmt.Errorf("measure clone: %w", err)
+			}
 		}
+		sizes[bare] = bytes
 		c := cloneUsage{bare: bare, bytes: bytes}
 		if info, err := os.Stat(lockFileOf(bare)); err == nil { // without a lock file, nobody has used it
 			c.used = info.ModTime()
@@ -121,6 +143,7 @@ func (s *Source) measureClones(ctx context.Context) (clones []cloneUsage, total 
 		clones = append(clones, c)
 		total += bytes
 	}
+	s.sizes = sizes
 	slices.SortFunc(clones, func(a, b cloneUsage) int {
 		return cmp.Or(a.used.Compare(b.used), cmp.Compare(a.bare, b.bare))
 	})

@@ -71,7 +71,7 @@ func (b *fixture) wantRefused(t *testing.T, c Client, words, url string, commits
 	b.client = c
 	_, _, err := b.checkout(t.Context(), url, commits...)
 	wantFailure(t, err, words)
-	if sums, _ := b.Fingerprint(t.Context(), Request{URL: url, Commits: commits, Bare: true, Client: c}, []Selection{{Path: "."}}, io.Discard); sums != nil {
+	if sums, _ := b.Fingerprint(t.Context(), Request{URL: url, Commits: commits, Bare: true, Client: c}, []Selection{{Path: "."}}, io.Discard); sums.Selections != nil || sums.Checkout != "" {
 		t.Errorf("%s gets a fingerprint of %s", c.Name, url)
 	}
 }
@@ -84,7 +84,7 @@ func (b *fixture) wantAdmitted(t *testing.T, c Client, url string, commits ...st
 		t.Errorf("the log shows the password: %s", log)
 	}
 	if sums, err := b.Fingerprint(t.Context(), Request{URL: url, Commits: commits, Bare: true, Client: c},
-		[]Selection{{Path: "."}}, io.Discard); len(sums) != 1 {
+		[]Selection{{Path: "."}}, io.Discard); len(sums.Selections) != 1 {
 		t.Errorf("%s gets no fingerprint of %s: %v", c.Name, url, err)
 	}
 	return dir

@@ -17,6 +17,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/weirbuild/weir/internal/gitaddress"
+	"github.com/weirbuild/weir/workerd/internal/keylock"
 	"github.com/weirbuild/weir/workerd/internal/outage"
 	"github.com/weirbuild/weir/workerd/misconfig"
 	"github.com/weirbuild/weir/workerd/supervise"
@@ -101,6 +102,9 @@ type Source struct {
 	restoring    sync.Mutex // held by restoreCache
 	pruning      sync.Mutex // held to measure and remove clones
 	knownServers sync.Map   // names of the servers from which some job has fetched its commits successfully
+
+	gates keylock.Locks[string] // by the clone's directory; held while a job waits for the clone's lock
+	sizes map[string]int64      // of the clones, by their directories; guarded by pruning
 
 	mu    sync.Mutex
 	memos map[string]memo // by the clone's directory
@@ -212,13 +216,7 @@ func (s *Source) Prepare(ctx context.Context, r Request, dir string, log io.Writ
 	defer closeLogin()
 	d := &checkoutBuilder{Source: s, log: log, merges: len(r.Commits) > 1, needsAll: r.NeedsAll}
 	err = d.buildRepository(ctx, r, filepath.Join(dir, ".git"), 0)
-	if !d.fetched {
-		return err
-	}
-	// The job has what it needs, so a failure to prune must not fail it.
-	if e := s.pruneToLimit(ctx); e != nil && ctx.Err() == nil {
-		s.log.Warn("could not prune git clones", "error", e)
-	}
+	s.pruneAfterFetch(ctx, d.grown)
 	return err
 }
 

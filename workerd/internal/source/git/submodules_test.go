@@ -84,7 +84,7 @@ func TestNoSubmodules(t *testing.T) {
 		request := Request{URL: r.url, Commits: []string{commit}, Bare: true, NoSubmodules: noSubmodules}
 		sums, err := b.Fingerprint(t.Context(), request, []Selection{{Path: "."}}, io.Discard)
 		testenv.Must(t, err)
-		return strings.Join(sums, "")
+		return strings.Join(sums.Selections, "")
 	}
 	if fingerprint(sound, true) == fingerprint(sound, false) {
 		t.Error("checkouts with and without submodules have the same fingerprint")

@@ -15,12 +15,13 @@ import (
 	"github.com/weirbuild/weir/workerd/executor"
 	"github.com/weirbuild/weir/workerd/internal/container"
 	"github.com/weirbuild/weir/workerd/internal/container/logins"
+	"github.com/weirbuild/weir/workerd/internal/copies"
+	"github.com/weirbuild/weir/workerd/internal/diskspace"
 	"github.com/weirbuild/weir/workerd/internal/jobdir"
 	"github.com/weirbuild/weir/workerd/internal/jobfault"
 	"github.com/weirbuild/weir/workerd/internal/kind/obuilder"
 	"github.com/weirbuild/weir/workerd/internal/outage"
 	"github.com/weirbuild/weir/workerd/internal/privatenet"
-	"github.com/weirbuild/weir/workerd/internal/source/git"
 )
 
 // Builder builds specs, like obuilder.Builder.
@@ -39,9 +40,10 @@ type Config struct {
 
 // Executor runs OBuilder jobs.
 type Executor struct {
-	area     *jobdir.Area
-	builder  Builder
-	networks privatenet.Policy
+	area      *jobdir.Area
+	checkouts *checkouts
+	builder   Builder
+	networks  privatenet.Policy
 }
 
 var _ executor.Checked = (*Executor)(nil)
@@ -49,7 +51,16 @@ var _ executor.Checked = (*Executor)(nil)
 // New creates the work directory, and removes what an earlier worker left in it.
 func New(c Config) (*Executor, error) {
 	area, err := jobdir.Open(c.Settings, jobdir.BuildContext)
-	return &Executor{area: area, builder: c.Builder, networks: c.Networks}, err
+	shared := &checkouts{area: area, byKey: map[string]*sharedCheckout{}}
+	return &Executor{area: area, checkouts: shared, builder: c.Builder, networks: c.Networks}, err
+}
+
+// KeepCheckouts keeps each checkout for a while after its last job, for later jobs of the same commits, until ctx ends.
+func (e *Executor) KeepCheckouts(ctx context.Context) { e.checkouts.expireIdle(ctx) }
+
+// SpareCheckouts returns the checkouts that no job needs, for the disk pruner.
+func (e *Executor) SpareCheckouts() diskspace.Spare {
+	return diskspace.Spare{Dir: e.area.WorkDir, MinFree: copies.BranchMinFree, Prune: e.checkouts.pruneIdle}
 }
 
 // HasCache implements executor.Cacher: jobs leave the results of their steps. The last result is pruned
@@ -100,8 +111,11 @@ func (e *Executor) Run(ctx context.Context, t executor.Task, out io.Writer) (*pb
 		r.OnSuccess = func(id string) { t.ReportExit(executor.Succeeded(id, bases)) }
 		r.Collect = t.CollectArtifacts
 	}
+	source := &buildContext{checkouts: e.checkouts}
+	defer source.Release()
 	return e.area.Run(ctx, t, out, func(a *jobdir.Attempt) (*pb.Outcome, error) {
-		if err := prepareContext(ctx, buildContext{a}, &r, out); err != nil {
+		source.attempt = a
+		if err := source.prepareRequest(ctx, &r, out); err != nil {
 			return nil, err
 		}
 		id, err := e.builder.Build(ctx, r, out)
@@ -125,34 +139,4 @@ func isOutageBetweenSteps(err error) bool {
 	_, isOutage := errors.AsType[*outage.Error](err)
 	_, isInStep := errors.AsType[*container.CleanupError](err) // a runtime that hangs counts as an outage too
 	return isOutage && !isInStep
-}
-
-// prepareContext sets a request's build context. If the job's source is only a repository, the
-// checkout is put off until a step needs it.
-func prepareContext(ctx context.Context, c buildContext, r *obuilder.Request, out io.Writer) (err error) {
-	switch t := c.attempt.Task; {
-	case t.Files.Transfers().HasUpload() || t.Files.Transfers().HasInputs():
-		r.Context, err = c.Checkout(ctx, out)
-	case t.Spec.GetGit() != nil:
-		r.Lazy = c
-	}
-	return err
-}
-
-// buildContext is a job's source as the context of its build.
-type buildContext struct{ attempt *jobdir.Attempt }
-
-// Fingerprint implements obuilder.LazyContext.
-func (c buildContext) Fingerprint(ctx context.Context, selections []git.Selection, out io.Writer) ([]string, error) {
-	if len(selections) == 0 && len(c.attempt.Task.Spec.GetGit().GetCommits()) > 1 {
-		// Force a checkout. No cached copy step can show that the commits merge, and a conflict
-		// must fail the job.
-		return nil, nil
-	}
-	return c.attempt.Fingerprint(ctx, selections, out)
-}
-
-// Checkout implements obuilder.LazyContext.
-func (c buildContext) Checkout(ctx context.Context, out io.Writer) (string, error) {
-	return c.attempt.Checkout(), c.attempt.Prepare(ctx, jobdir.Contents{WithoutGit: true}, out)
 }

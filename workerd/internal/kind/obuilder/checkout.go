@@ -1,0 +1,54 @@
+//go:build linux
+
+package obuilder
+
+import (
+	"context"
+	"sync"
+
+	"github.com/weirbuild/weir/internal/obuilder/spec"
+	"github.com/weirbuild/weir/workerd/internal/keylock"
+)
+
+// Checkout is a directory that weir has checked out, and that never changes. Several builds can copy from it,
+// and hash each selection of its files once.
+type Checkout struct {
+	Dir string
+
+	scanning keylock.Locks[string] // by selectionID
+
+	mu        sync.Mutex
+	manifests map[string]*manifest // by selectionID
+	bytes     int                  // of their encodings
+}
+
+// maxManifestBytes limits the memory that a checkout's manifests keep. It is enough for about 200,000 paths.
+const maxManifestBytes = 32 << 20
+
+// scanOnce returns the manifest of a copy's sources.
+func (c *Checkout) scanOnce(ctx context.Context, op spec.Copy) (*manifest, error) {
+	id := selectionID(op)
+	unlock, err := c.scanning.Lock(ctx, id)
+	if err != nil {
+		return nil, err
+	}
+	defer unlock()
+	c.mu.Lock()
+	m := c.manifests[id]
+	c.mu.Unlock()
+	if m != nil {
+		return m, nil
+	}
+	m, err = scanSources(c.Dir, op)
+	if err != nil {
+		return nil, err
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.manifests == nil || c.bytes+len(m.encoded) > maxManifestBytes {
+		c.manifests, c.bytes = map[string]*manifest{}, 0
+	}
+	c.manifests[id] = m
+	c.bytes += len(m.encoded)
+	return m, nil
+}
