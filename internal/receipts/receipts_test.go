@@ -9,6 +9,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/weirbuild/weir/internal/testenv"
 )
 
 // busyPeer always has a byte to read, and keeps what is written.
@@ -65,7 +67,7 @@ func TestReceiptsStandOnlyBetweenFrames(t *testing.T) {
 // Node.js is built on it.
 func TestNodeTakesReceipts(t *testing.T) {
 	if _, err := exec.LookPath("node"); err != nil {
-		t.Skip("needs Node.js")
+		testenv.Missing(t, "this test needs node: apt-get install nodejs")
 	}
 	const typeSettings, typeGoAway = 4, 7
 	const script = `

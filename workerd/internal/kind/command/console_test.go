@@ -28,7 +28,7 @@ func TestConsole(t *testing.T) {
 func TestConsoleOfAnIsolatedJob(t *testing.T) {
 	testenv.Slow(t, "makes namespaces and cgroups")
 	if os.Geteuid() != 0 {
-		t.Skip("needs root")
+		testenv.Missing(t, "this test needs root")
 	}
 	r := &supervise.Runner{Mode: supervise.Namespace}
 	t.Cleanup(r.Close)
