@@ -99,13 +99,13 @@ engine-deps:
 	@.ci/s3
 	@[ "$$(id -u)" -ne 0 ] || .ci/buildkit/build
 
-release-deps: basic-deps
-	@for version in 0.5.0 0.6.0 0.7.0 0.8.0 0.9.0 0.10.0; do \
+release-deps: basic-deps ## the part of test-deps that builds releases from 0.6.0 on
+	@for version in 0.6.0 0.7.0 0.8.0 0.9.0 0.10.0; do \
 	  .ci/released $$version >/dev/null || [ -z "$$WEIR_NO_SKIP" ] || exit 1; done
 
-early-release-deps: ## builds releases 0.1.0 to 0.4.0 and a base image, which make test-release and make chaos need
+early-release-deps: ## builds releases 0.1.0 to 0.5.0 and a base image, which make test-release and make chaos need
 	@.ci/base-image >/dev/null
-	@for version in 0.1.0 0.2.0 0.3.0 0.4.0; do .ci/released $$version >/dev/null || exit 1; done
+	@for version in 0.1.0 0.2.0 0.3.0 0.4.0 0.5.0; do .ci/released $$version >/dev/null || exit 1; done
 
 RACE_PACKAGES := ./raftnode/... ./scheduler/... ./workerd/... ./proto/... ./internal/spread
 RACE ?= $(RACE_PACKAGES)

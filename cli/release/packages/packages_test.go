@@ -21,7 +21,7 @@ var date = time.Unix(1_800_000_000, 0)
 
 // The same program, version and date give the same packages.
 func TestMakeIsReproducible(t *testing.T) {
-	testenv.Slow(t, "compiles nfpm")
+	testenv.ReleaseOnly(t) // it compiles nfpm
 	program, err := exec.LookPath("true")
 	testenv.Must(t, err)
 	packages := func() map[string]string {
@@ -47,6 +47,7 @@ func TestMakeIsReproducible(t *testing.T) {
 
 // The packages work on Debian with systemd.
 func TestOnDebian(t *testing.T) {
+	testenv.ReleaseOnly(t)
 	t.Parallel()
 	testenv.NeedRoot(t)
 	testenv.Need(t, "dpkg", "dpkg")
@@ -67,7 +68,6 @@ func TestOnDebian(t *testing.T) {
 		checkSetup(t, program, filepath.Join(dir, "old.deb"))
 	})
 	t.Run("ssh", func(t *testing.T) {
-		testenv.ReleaseOnly(t)
 		t.Parallel()
 		for program, debianPackage := range map[string]string{
 			"ip": "iproute2", "/usr/sbin/sshd": "openssh-server", "sudo": "sudo", "tcsh": "tcsh", "runc": "runc", "slirp4netns": "slirp4netns", "make": "make",

@@ -23,6 +23,7 @@ rm -r /etc/weir /var/lib/weir /var/lib/weir-backups /usr/local/bin/weir /etc/sys
 
 // A cluster is set up over ssh, loses its node and is restored from an agent's snapshot. Then its directory is stolen.
 func TestSetupRestoreAndReclaim(t *testing.T) {
+	testenv.ReleaseOnly(t)
 	t.Parallel()
 	c := bootPlainMachines(t, buildReleasesFrom(t, "0.5.0", false), "n1", "w1")
 	own, n1 := c.own, c.named["n1"]

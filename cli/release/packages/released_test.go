@@ -42,7 +42,7 @@ func buildReleases(t *testing.T, withPackages bool) (files []string) {
 	return buildReleasesFrom(t, "0.4.0", withPackages)
 }
 
-// buildReleasesFrom is buildReleases with another old release.
+// buildReleasesFrom is buildReleases with another old release; "" means the latest.
 func buildReleasesFrom(t *testing.T, oldVersion string, withPackages bool) (files []string) {
 	testenv.NeedRoot(t)
 	for program, debianPackage := range map[string]string{

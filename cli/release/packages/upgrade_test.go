@@ -23,9 +23,10 @@ const (
 )
 
 // The manual's commands upgrade the packages of release 0.5.0 and renew the certificates, under
-// load and despite interruptions. The release-only tests interrupt the commands at every step, and
+// load and despite interruptions. Other tests interrupt the commands at every step, and
 // add more machines and faults.
 func TestSetupUpgrade(t *testing.T) {
+	testenv.ReleaseOnly(t)
 	t.Parallel()
 	c := bootPlainMachines(t, buildReleasesFrom(t, "0.5.0", true), "n1", "n2", "n3")
 	// This test runs beside others, so it keeps weir setup's profile, wan. On a busy machine, the local
