@@ -29,7 +29,7 @@ PARALLEL  ?= -parallel $(shell echo $$((2 * $(PROCESSOR_COUNT))))
 LONGEST := ./cli/e2e/processtest ./cli/release/packages ./workerd/internal/kind/docker ./cli/e2e/streamtest ./cli/e2e/cachetest ./scheduler/clustertest ./raftnode ./scheduler/internal/leader ./proto/client ./scheduler/internal/buildlog \
   ./workerd/internal/source/git ./workerd/session ./cli/release ./cli/e2e/treetest ./cli/internal/web ./workerd/internal/kind/obuilder ./workerd/internal/container/fetch ./workerd/supervise
 
-.PHONY: help build install tag release platforms demo test test-slow test-deps race simulate chaos soak fuzz check lint fmt proto proto-check examples bench test-release test-gitea vm-test test-processors test-kubernetes-deps test-kubernetes test-windows-deps test-windows api-check clean
+.PHONY: help build install tag release platforms demo test test-slow test-deps race race-build simulate chaos soak fuzz check lint fmt proto proto-check examples bench test-release test-gitea vm-test test-processors test-kubernetes-deps test-kubernetes test-windows-deps test-windows api-check clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "  make %-20s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -107,11 +107,14 @@ early-release-deps: ## builds releases 0.1.0 to 0.5.0 and a base image, which ma
 	@.ci/base-image >/dev/null
 	@for version in 0.1.0 0.2.0 0.3.0 0.4.0 0.5.0; do .ci/released $$version >/dev/null || exit 1; done
 
-RACE_PACKAGES := ./raftnode/... ./scheduler/... ./workerd/... ./proto/... ./internal/spread
-RACE ?= $(RACE_PACKAGES)
-RACEFLAGS := -race
-race: ## the tests of nodes, worker and client under the race detector; or RACE='./cli/internal/...'
-	@set -o pipefail; CGO_ENABLED=1 $(GO) test $(RACEFLAGS) -json $(TESTFLAGS) $(RACE) | $(REPORT)
+# End-to-end tests are left out: the programs that they start have no detector.
+RACE ?= $(shell $(GO) list -e -find ./... | grep -v /cli/e2e/)
+# Only the test binaries need cgo. The programs that they build share what the other targets have compiled.
+race: ## all but the end-to-end tests under the race detector, like make test-slow; or only RACE='./cli/internal/...'
+	@set -o pipefail; CGO_ENABLED=1 $(GO) test -race -exec 'env CGO_ENABLED=0' -json $(TESTFLAGS) $(RACE) | $(REPORT)
+
+race-build: ## only compile what make race needs
+	@CGO_ENABLED=1 $(GO) list -race -test -deps -export $(RACE) >/dev/null
 
 SEED   ?= 1
 SEEDS  ?= 100
