@@ -32,7 +32,7 @@ LONGEST := ./cli/e2e/processtest ./cli/release/packages ./workerd/internal/kind/
 .PHONY: help build install tag release platforms demo test test-slow test-deps race race-build simulate chaos soak fuzz check lint fmt proto proto-check examples bench test-release test-gitea vm-test test-processors test-kubernetes-deps test-kubernetes test-windows-deps test-windows api-check clean
 
 help: ## list the targets
-	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "  make %-20s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
+	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / {printf "  make %-20s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
 BUILD = $(RARE_GC) .ci/show-progress $(GO) build -v -ldflags '$(LDFLAGS)'
 build: ## bin/weir, the whole product
@@ -65,7 +65,7 @@ demo: ## three nodes, two workers, a build, and the leader's death
 REPORT := $(GO) run ./internal/testenv/report
 test test-slow race: SHELL := bash
 # This variable chooses the full form of the tests.
-test-slow race simulate chaos fuzz bench test-386 test-gitea: export WEIR_TEST_SLOW := 1
+test-slow race simulate chaos fuzz bench test-386 test-386-small test-gitea: export WEIR_TEST_SLOW := 1
 
 test: ## the quick tests: they need only Go and git, and change nothing on this machine
 	@echo 'Compiling and running the quick tests. The first time takes minutes.'
@@ -86,16 +86,16 @@ test-deps: ## INSTALLS what the slow tests and the examples need: as root also D
 	@$(MAKE) -s -j 3 download-deps engine-deps release-deps
 
 .PHONY: basic-deps download-deps engine-deps release-deps early-release-deps
-basic-deps:
+basic-deps: ## INSTALLS the part of test-deps that comes from Debian
 	@.ci/deps
 
-download-deps: basic-deps
+download-deps: basic-deps ## INSTALLS the part of test-deps with Docker, Chromium and the linters
 	@.ci/docker
 	@.ci/browser
 	@.ci/promtool
 	@for tool in buf actionlint buildx; do .ci/tool $$tool >/dev/null || exit 1; done
 
-engine-deps:
+engine-deps: ## the part of test-deps that builds an S3 server and BuildKit
 	@.ci/s3
 	@[ "$$(id -u)" -ne 0 ] || .ci/buildkit/build
 
@@ -179,11 +179,15 @@ bench: build ## measure everything against its limit; takes about an hour
 vm-test: ## containers, limits and isolation on Debian's kernel, with cgroups of version 2; up to half an hour
 	@.ci/vm/run
 
-.PHONY: test-386 test-arm-deps test-arm
-test-386: ## as root on amd64: a 32-bit client and worker, with files and logs above 4 GiB; needs 30 GiB of disk
+.PHONY: test-386 test-386-small test-arm-deps test-arm
+TEST_386 = $(GO) test -vet=off -count=1 -timeout 60m ./cli/e2e/archtest -386
+test-386: test-386-small ## as root on amd64: a 32-bit client and worker, with files and logs above 4 GiB; needs 30 GiB of disk
+	$(TEST_386) -run Test386Large
+
+test-386-small: ## test-386 without the large files
 	GOARCH=386 $(GO) test -vet=off ./proto/bundle ./cli/internal/ocluster/capnp ./workerd/spool ./workerd/supervise \
 	  ./workerd/internal/proclist ./workerd/internal/container/pidone ./workerd/internal/container/runc
-	$(GO) test -vet=off -count=1 -timeout 60m ./cli/e2e/archtest -run Test386 -386
+	$(TEST_386) -run Test386 -skip Test386Large
 
 test-arm-deps: ## INSTALLS QEMU and mmdebstrap
 	@DEBIAN_FRONTEND=noninteractive apt-get -qq -o DPkg::Lock::Timeout=500 install -y --no-install-recommends qemu-system-arm mmdebstrap

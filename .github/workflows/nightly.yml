@@ -11,7 +11,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        part: [race, simulate, chaos, soak, test-release, test-386, test-arm]
+        part: [race, fuzz, simulate, chaos, soak, test-release, test-386-small, test-arm]
     steps:
       - uses: actions/checkout@v5
         with:
@@ -23,6 +23,11 @@ jobs:
         with:
           name: simulation
           path: bin/simulation
+      - uses: actions/upload-artifact@v7
+        if: failure() && matrix.part == 'fuzz'
+        with:
+          name: fuzz
+          path: "**/testdata/fuzz"
   govulncheck:
     runs-on: ubuntu-latest
     steps:
