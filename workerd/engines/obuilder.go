@@ -160,7 +160,7 @@ func (x *Engines) openOBuilder(env workerd.Env) (Executors, error) {
 		return nil, err
 	}
 	e, err := job.New(job.Config{Settings: x.jobDirs(env, filepath.Join(env.WorkDir, "obuilder"), x.obuilder.log),
-		Builder: obuilder.Builder{Engine: x.obuilder.engine.Engine}, Networks: x.networks.policy})
+		Builder: obuilder.Builder{Engine: x.obuilder.engine.Engine}, Networks: x.networks.policy, Grace: x.cfg.Grace, KeepsLargeCaches: x.obuilder.minFree == 0})
 	if err != nil {
 		return nil, err
 	}

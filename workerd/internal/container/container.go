@@ -31,12 +31,15 @@ type Store interface {
 	// Delete removes a tree. No other tree may be based on it, and no view of it may be open.
 	// The tree need not exist.
 	Delete(id string) error
-	// Cache returns a private copy of the newest version of a scope's cache. A new cache is an
-	// empty directory that belongs to owner. Committing the draft makes it the newest version,
+	// Cache returns a private copy of the newest version of a scope's cache. A new cache is an empty
+	// directory. The top directory belongs to owner. Committing the draft makes it the newest version,
 	// unless other drafts have changed the cache meanwhile. In that case it is merged if it and
 	// all of them have only added paths, and no path differs between them. Otherwise it is dropped.
-	// New times alone are no change.
-	Cache(scope, name string, owner spec.User) (Draft, error)
+	// New times alone are no change, nor is the owner of the top directory.
+	Cache(scope, name string, owner spec.User) (CacheDraft, error)
+	// DropLargeCache empties a cache if it took over a tenth of its disk's bytes or inodes at the given
+	// time, and reports whether it has. Drafts keep their files, but their changes are dropped.
+	DropLargeCache(scope, name string, at time.Time) (bool, error)
 	// DropCache removes the least recently copied cache, provided that it was last copied before
 	// the given time and no copy is in use. It reports whether it removed a cache.
 	DropCache(before time.Time) (bool, error)
@@ -53,6 +56,13 @@ type Draft interface {
 	Dir() string // on the host
 	Commit() error
 	Discard() error
+}
+
+// CacheDraft is a step's private copy of a cache.
+type CacheDraft interface {
+	Draft
+	// Conflict returns a path because of which Commit has dropped the draft's changes, or "".
+	Conflict() string
 }
 
 // View is a tree that is open for reading.

@@ -72,7 +72,7 @@ func (p *Pruner) StartWatch(workDir string) *Watch {
 	for _, c := range p.Caches {
 		dirs = append(dirs, c.Dir)
 	}
-	w := startWatch(&p.sampler, append(dirs, workDir))
+	w := p.sampler.StartWatch(append(dirs, workDir)...)
 	w.pruner = p
 	for _, d := range w.disks {
 		if last := p.findEmptying(d.dir); last != nil && d.atStart.isAtLeastHalfOf(last.room) {
@@ -95,9 +95,44 @@ func (w *Watch) MakeRoom(ctx context.Context, dir string) bool {
 		return false
 	}
 	if d := w.findDisk(dir); d != nil && !w.hasMadeRoom {
-		w.hasMadeRoom = w.pruner.pruneForBuild(ctx, d, w.began)
+		w.hasMadeRoom = w.pruner.pruneForBuild(ctx, d, w.began) || w.useLastResort(d.dir)
 	}
 	return w.hasMadeRoom
+}
+
+// LastResort removes data that a build has used, but that is older than the build and large, from dir's
+// disk. It reports whether there was any.
+type LastResort func(dir string, began time.Time) (bool, error)
+
+// SetLastResort gives MakeRoom something to do if nothing else makes room.
+func (w *Watch) SetLastResort(remove LastResort) {
+	if w != nil {
+		w.lastResort = remove
+	}
+}
+
+// useLastResort reports whether the build would now have more room. Some builds would fill any disk, so
+// data is removed at most once in an emptyInterval.
+func (w *Watch) useLastResort(dir string) bool {
+	if w.lastResort == nil || !w.hasFailedForSpace {
+		return false
+	}
+	p := w.pruner
+	p.makingRoom.Lock()
+	defer p.makingRoom.Unlock()
+	if time.Since(p.lastResortAt) <= emptyInterval {
+		// The removed data may have stayed on the disk for this build.
+		return p.lastResortAt.After(w.began) && fsutil.IsSameDisk(p.lastResortDir, dir)
+	}
+	hasRemoved, err := w.lastResort(dir, w.began)
+	if err != nil {
+		p.Log.Warn("could not remove the large caches of a build that has failed on a full disk", "dir", dir, "error", err)
+	}
+	if hasRemoved {
+		p.lastResortAt, p.lastResortDir = time.Now(), dir
+		p.Log.Warn("removed the large caches of a build that has failed on a full disk", "dir", dir)
+	}
+	return hasRemoved
 }
 
 func (p *Pruner) pruneForBuild(ctx context.Context, d *watchedDisk, began time.Time) (hasGained bool) {

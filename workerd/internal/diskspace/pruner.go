@@ -43,8 +43,10 @@ type Pruner struct {
 
 	futileAt time.Time // the last time that pruning everything freed too little; zero once enough is free
 
-	sampler    sampler // for the watches of all builds
-	makingRoom sync.Mutex
+	sampler       Sampler // for the watches of all builds
+	makingRoom    sync.Mutex
+	lastResortAt  time.Time // when a LastResort last removed something; guarded by makingRoom
+	lastResortDir string
 
 	pruningSpares   sync.Mutex
 	lastSpareDir    string    // where spare data was last removed

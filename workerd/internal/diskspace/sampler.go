@@ -5,14 +5,15 @@ import (
 	"time"
 )
 
-// sampler checks the disks of several watches, each disk once for all of them. Its goroutine runs while there is a watch.
-type sampler struct {
+// Sampler checks the disks of several watches, each disk once for all of them. Its goroutine runs while there is a
+// watch. The zero value is ready for use.
+type Sampler struct {
 	mu      sync.Mutex
 	watches map[*Watch]bool
 	stop    func() // ends the goroutine, and waits for it
 }
 
-func (s *sampler) addWatch(w *Watch) {
+func (s *Sampler) addWatch(w *Watch) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if len(s.watches) > 0 {
@@ -38,7 +39,7 @@ func (s *sampler) addWatch(w *Watch) {
 	}
 }
 
-func (s *sampler) removeWatch(w *Watch) {
+func (s *Sampler) removeWatch(w *Watch) {
 	s.mu.Lock()
 	delete(s.watches, w)
 	isLast, stop := len(s.watches) == 0, s.stop
@@ -48,7 +49,7 @@ func (s *sampler) removeWatch(w *Watch) {
 	}
 }
 
-func (s *sampler) listWatches() (all []*Watch) {
+func (s *Sampler) listWatches() (all []*Watch) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for w := range s.watches {

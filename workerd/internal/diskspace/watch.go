@@ -30,10 +30,11 @@ func (e *FullError) Unwrap() error { return e.Err }
 // Watch finds nothing, and makes no room.
 type Watch struct {
 	began   time.Time
-	sampler *sampler
+	sampler *Sampler
 
-	pruner            *Pruner // nil: it cannot make room
-	hasFailedForSpace bool    // see FindFullDisk
+	pruner            *Pruner    // nil: it cannot make room
+	hasFailedForSpace bool       // see FindFullDisk
+	lastResort        LastResort // may be nil
 	hasMadeRoom       bool
 	isBroken          bool        // see CheckForBrokenDisk
 	countedIn         []*emptying // those whose buildsWithRoom include this build
@@ -57,9 +58,10 @@ type watchedDisk struct {
 }
 
 // StartWatch watches the disks of some directories until Stop is called.
-func StartWatch(dirs ...string) *Watch { return startWatch(new(sampler), dirs) }
+func StartWatch(dirs ...string) *Watch { return new(Sampler).StartWatch(dirs...) }
 
-func startWatch(s *sampler, dirs []string) *Watch {
+// StartWatch is like the function of that name, but shares the samples with s's other watches.
+func (s *Sampler) StartWatch(dirs ...string) *Watch {
 	w := &Watch{began: time.Now(), sampler: s}
 	for _, dir := range dirs {
 		free, _, err := Usage(dir)

@@ -186,7 +186,7 @@ func (v view) Dir() string  { return string(v) }
 func (v view) Close() error { return nil }
 
 // Cache implements container.Store.
-func (s *Store) Cache(scope, name string, owner spec.User) (container.Draft, error) {
+func (s *Store) Cache(scope, name string, owner spec.User) (container.CacheDraft, error) {
 	version, err := s.AcquireCache(scope, name)
 	if err != nil {
 		return nil, err
@@ -200,10 +200,8 @@ func (s *Store) Cache(scope, name string, owner spec.User) (container.Draft, err
 		return nil, errors.Join(fmt.Errorf("copy cache %s: %w", name, err), version.Release())
 	}
 	d := &cacheDraft{version: version, files: files}
-	if from == "" {
-		if err := os.Chown(d.Dir(), int(owner.UID), int(owner.GID)); err != nil {
-			return nil, errors.Join(fmt.Errorf("copy cache %s: %w", name, err), d.Discard())
-		}
+	if err := os.Chown(d.Dir(), int(owner.UID), int(owner.GID)); err != nil {
+		return nil, errors.Join(fmt.Errorf("copy cache %s: %w", name, err), d.Discard())
 	}
 	return d, nil
 }
@@ -230,5 +228,7 @@ func (d *cacheDraft) isUntouched(file string) bool {
 	now, err := stampOf(file)
 	return err == nil && now == before
 }
+
+func (d *cacheDraft) Conflict() string { return d.version.Conflict() }
 
 func (d *cacheDraft) Discard() error { return errors.Join(d.files.Discard(), d.version.Release()) }

@@ -15,6 +15,7 @@ import (
 
 	"github.com/weirbuild/weir/internal/fsutil"
 	"github.com/weirbuild/weir/workerd/internal/container"
+	"github.com/weirbuild/weir/workerd/internal/diskspace"
 )
 
 // Config holds the parts of an engine.
@@ -37,6 +38,7 @@ type Engine struct {
 	key     []byte // for SignSecret
 	metrics *metrics
 	running sync.WaitGroup
+	disks   diskspace.Sampler
 
 	areLoginsLimited bool
 
@@ -94,6 +96,9 @@ func (e *Engine) Close() error {
 
 // Dir returns the directory in which results are kept.
 func (e *Engine) Dir() string { return e.dir }
+
+// WatchDisk watches the disk of the results. The caller must stop the watch.
+func (e *Engine) WatchDisk() *diskspace.Watch { return e.disks.StartWatch(e.dir) }
 
 // Has reports whether a result is kept.
 func (e *Engine) Has(id string) bool {

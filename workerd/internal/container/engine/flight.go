@@ -25,7 +25,9 @@ import (
 type flight struct {
 	users   int // number of builds that wait for the flight; 0: it is being stopped
 	cancel  context.CancelCauseFunc
+	kill    chan struct{} // see Work.Kill
 	log     *stepLog
+	notes   []string          // see Step.Finish; set before done is closed
 	waits   *sharedwait.Relay // nil unless the step fetches an image
 	done    chan struct{}
 	err     error // the flight's error, set before done is closed
@@ -73,7 +75,7 @@ func (e *Engine) ensureResult(ctx context.Context, s Step, out *Log) error {
 			f.inspectors++
 		}
 		e.mu.Unlock()
-		err := e.followFlight(ctx, f, s.ID, out)
+		err := e.followFlight(ctx, f, s, out)
 		if began && s.BorrowsContext {
 			<-f.done
 		}
@@ -140,7 +142,7 @@ func (e *Engine) startFlight(starter context.Context, s Step) (*flight, error) {
 	// The step's resource usage counts for the build that started it, not for builds that wait for
 	// it.
 	ctx, cancel := context.WithCancelCause(usage.WithMeter(observed, usage.MeterOf(starter)))
-	f := &flight{users: 1, cancel: cancel, log: log, done: make(chan struct{}), pending: true}
+	f := &flight{users: 1, cancel: cancel, kill: make(chan struct{}), log: log, done: make(chan struct{}), pending: true}
 	if s.fetch != nil {
 		f.waits = sharedwait.New()
 		ctx = sharedwait.WithRelay(ctx, f.waits)
@@ -163,9 +165,15 @@ func (e *Engine) produceResult(ctx context.Context, s Step, f *flight) (result, 
 		return result{}, err
 	}
 	began := time.Now()
-	r, err := s.produceInto(ctx, draft.Dir(), log)
+	r, err := s.produceInto(ctx, Work{Dir: draft.Dir(), Log: log, Kill: f.kill})
 	r.Base, r.Created = s.Base, began
-	if err = withDiskError(err, log.fileError(), e.dir); err != nil {
+	err = withDiskError(err, log.fileError(), e.dir)
+	if s.Finish != nil {
+		var fault error
+		f.notes, fault = s.Finish(err)
+		err = errors.Join(err, withDiskError(fault, nil, e.dir))
+	}
+	if err != nil {
 		return r, errors.Join(err, e.holdFailedTree(f, draft))
 	}
 	if err := draft.Commit(); err != nil {
@@ -226,11 +234,13 @@ func (e *Engine) finishFlight(id string, f *flight, r result, err error) {
 
 // followFlight copies a flight's log to out until the flight ends. If ctx ends first, the flight continues
 // for other builds; the last build to leave stops it, and waits for it to end.
-func (e *Engine) followFlight(ctx context.Context, f *flight, id string, out *Log) error {
+func (e *Engine) followFlight(ctx context.Context, f *flight, s Step, out *Log) error {
 	defer f.log.removeReader()
-	err := f.streamAndWait(ctx, out)
+	id, reader := s.ID, &logReader{log: f.log}
+	err := f.streamAndWait(ctx, reader, out)
 	if err == nil {
 		<-f.done
+		f.writeNotes(out)
 		if f.err != nil {
 			return f.err
 		}
@@ -250,17 +260,44 @@ func (e *Engine) followFlight(ctx context.Context, f *flight, id string, out *Lo
 	}
 	e.mu.Unlock()
 	if last {
-		f.cancel(errAbandoned)
-		<-f.done
+		f.stopStep(err, s.Kill, func() {
+			if s.Produce != nil && ctx.Err() != nil { // show what the command prints while it cleans up
+				_ = reader.streamTo(context.WithoutCancel(ctx), out) // the build has its error already
+				<-f.done
+				f.writeNotes(out)
+			}
+		})
 	}
 	return err
 }
 
+// stopStep stops a flight for its last build, calls meanwhile, and waits for the flight's end.
+func (f *flight) stopStep(cause error, kill <-chan struct{}, meanwhile func()) {
+	f.cancel(fmt.Errorf("%w: %w", errAbandoned, cause))
+	var killing sync.WaitGroup
+	killing.Go(func() {
+		select {
+		case <-kill:
+			close(f.kill)
+			<-f.done
+		case <-f.done:
+		}
+	})
+	meanwhile()
+	killing.Wait()
+}
+
+func (f *flight) writeNotes(out *Log) {
+	for _, note := range f.notes {
+		_ = out.WriteNote("%s", note) // a broken log is reported when its last line is written
+	}
+}
+
 // streamAndWait copies the flight's log to out. If the flight's registry is unavailable, the caller waits
 // for it under its own limit, and gets an error after that.
-func (f *flight) streamAndWait(ctx context.Context, out io.Writer) error {
+func (f *flight) streamAndWait(ctx context.Context, reader *logReader, out io.Writer) error {
 	if f.waits == nil {
-		return f.log.streamTo(ctx, out)
+		return reader.streamTo(ctx, out)
 	}
 	var waiting sync.WaitGroup
 	defer waiting.Wait()
@@ -268,7 +305,7 @@ func (f *flight) streamAndWait(ctx context.Context, out io.Writer) error {
 	defer stop(nil)
 	shared := &lockedWriter{to: out}
 	waiting.Go(func() { stop(f.waits.Follow(ctx, shared)) })
-	return f.log.streamTo(ctx, shared)
+	return reader.streamTo(ctx, shared)
 }
 
 type lockedWriter struct {

@@ -43,6 +43,8 @@ type entry struct {
 	used time.Time
 	pins int // builds that use it now
 
+	isRetired bool // see Engine.RetireResult; it has no file
+
 	children  int // results that are based on it
 	leafIndex int // its position in index.leaves, while it has no children
 }
@@ -196,7 +198,7 @@ func (x *index) markUsed(id string, now time.Time) error {
 
 // removeResult removes a result without children from the index, before its tree is deleted.
 func (x *index) removeResult(id string) error {
-	if err := os.Remove(x.resultPath(id)); err != nil {
+	if err := os.Remove(x.resultPath(id)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("forget result %s: %w", id, err)
 	}
 	e := x.entries[id]

@@ -61,6 +61,8 @@ func (e *Engine) PruneUntil(ctx context.Context, enough func() bool, before time
 	return removed, nil
 }
 
+var errResultInUse = errors.New("a build is using it: try again when the build has ended")
+
 // Delete removes a result and all results that are based on it. None may be in use.
 func (e *Engine) Delete(id string) error {
 	e.mu.Lock()
@@ -69,7 +71,7 @@ func (e *Engine) Delete(id string) error {
 	for _, d := range doomed {
 		if e.index.entries[d].pins > 0 {
 			e.mu.Unlock()
-			return fmt.Errorf("delete result %s: a build is using it: try again when the build has ended", d)
+			return fmt.Errorf("delete result %s: %w", d, errResultInUse)
 		}
 	}
 	var finish []func() error

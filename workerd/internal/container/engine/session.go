@@ -28,8 +28,14 @@ func (s *Session) Close() {
 // Step describes how to produce a result that may not exist yet.
 type Step struct {
 	ID, Base string
-	// Produce changes dir, a private copy of the base.
-	Produce func(ctx context.Context, dir string, log io.Writer) error
+	// Produce changes a private copy of the base. If the step is stopped, the cause of ctx wraps that of
+	// the last build that has waited for it.
+	Produce func(ctx context.Context, w Work) error
+	// Finish is called after Produce, with the step's error, which says if the disk was full. Its notes go
+	// to the builds that wait for the step, but not to the step's stored log. It may be nil.
+	Finish func(err error) (notes []string, _ error)
+	// Kill is closed when this build allows the step no more time to stop. It may be nil.
+	Kill <-chan struct{}
 	// BorrowsContext is set if Produce reads files of the build that started the step. That build must wait
 	// for the step to end, even if it is cancelled.
 	BorrowsContext bool
@@ -42,11 +48,18 @@ type Step struct {
 	cacheHitNote string
 }
 
-func (s Step) produceInto(ctx context.Context, dir string, log io.Writer) (result, error) {
+// Work is what a running step has.
+type Work struct {
+	Dir  string
+	Log  io.Writer
+	Kill <-chan struct{} // see Step.Kill; that of the build that has stopped the step
+}
+
+func (s Step) produceInto(ctx context.Context, w Work) (result, error) {
 	if s.fetch != nil {
-		return s.fetch(ctx, dir, log)
+		return s.fetch(ctx, w.Dir, w.Log)
 	}
-	return result{}, s.Produce(ctx, dir, log)
+	return result{}, s.Produce(ctx, w)
 }
 
 // ApplyStep makes or finds a step's result.

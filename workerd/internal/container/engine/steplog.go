@@ -122,17 +122,22 @@ func (l *stepLog) closeIfUnused() {
 	}
 }
 
-// streamTo copies the log to out until the log or ctx ends.
-func (l *stepLog) streamTo(ctx context.Context, out io.Writer) error {
-	var at int64
+// logReader is a position in a stepLog.
+type logReader struct {
+	log *stepLog
+	at  int64
+}
+
+// streamTo copies the rest of the log to out until the log or ctx ends.
+func (r *logReader) streamTo(ctx context.Context, out io.Writer) error {
 	for {
 		cause := context.Cause(ctx) // read it first, so that all that was written before the end is copied
-		size, ended, changed := l.currentState()
-		if size > at {
-			if _, err := io.Copy(out, io.NewSectionReader(l, at, size-at)); err != nil {
+		size, ended, changed := r.log.currentState()
+		if size > r.at {
+			if _, err := io.Copy(out, io.NewSectionReader(r.log, r.at, size-r.at)); err != nil {
 				return fmt.Errorf("copy log: %w", err)
 			}
-			at = size
+			r.at = size
 			continue
 		}
 		if ended {

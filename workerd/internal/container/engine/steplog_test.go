@@ -58,7 +58,7 @@ func TestStepLogIsFollowed(t *testing.T) {
 	logs := make(chan string)
 	read := func() {
 		var out bytes.Buffer
-		err := l.streamTo(t.Context(), &out)
+		err := (&logReader{log: l}).streamTo(t.Context(), &out)
 		l.removeReader()
 		if err != nil {
 			out.WriteString(err.Error())

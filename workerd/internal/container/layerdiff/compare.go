@@ -7,6 +7,7 @@ import (
 	"errors"
 	"maps"
 	"os"
+	"path"
 
 	"golang.org/x/sys/unix"
 
@@ -24,23 +25,41 @@ const (
 	Rewritten        // a path is gone or differs
 )
 
-// ErrDiffers means that a path has different types, contents, modes, owners or extended attributes
+// Difference is a Change and, if that is Rewritten, a path that is gone or differs.
+type Difference struct {
+	Change Change
+	Path   string // below the root; ".": the root itself
+}
+
+// DiffersError means that a path has different types, contents, modes, owners or extended attributes
 // in two stacks.
-var ErrDiffers = errors.New("a path differs")
+type DiffersError struct{ Path string }
+
+func (e *DiffersError) Error() string { return e.Path + " differs" }
+
+func newDiffersError() error { return &DiffersError{Path: "."} }
+
+// addParent makes the path of a DiffersError relative to the directory that has the entry name.
+func addParent(name string, err error) error {
+	if differs, ok := errors.AsType[*DiffersError](err); ok {
+		differs.Path = path.Join(name, differs.Path)
+	}
+	return err
+}
 
 // Compare returns the change from one stack to another. It does not read those files of after for
 // whose path on the host isUntouched returns true. isUntouched may be nil.
-func Compare(before, after []string, isUntouched func(path string) bool) (Change, error) {
+func Compare(before, after []string, isUntouched func(hostPath string) bool) (Difference, error) {
 	roots, err := pairRoots(before, after)
 	if err != nil {
-		return Rewritten, err
+		return Difference{}, err
 	}
 	c := comparison{isUntouched: isUntouched}
 	err = c.comparePair("", roots)
-	if errors.Is(err, ErrDiffers) {
-		return Rewritten, nil
+	if differs, ok := errors.AsType[*DiffersError](err); ok {
+		return Difference{Rewritten, differs.Path}, nil
 	}
-	return c.change, err
+	return Difference{Change: c.change}, err
 }
 
 type comparison struct {
@@ -54,7 +73,7 @@ func (c *comparison) comparePair(_ string, p pair) error {
 		c.change = Added
 		return nil
 	case !p.after.exists():
-		return ErrDiffers
+		return newDiffersError()
 	case c.isUntouched != nil && c.isUntouched(p.after.path):
 		return nil
 	}
@@ -70,10 +89,10 @@ func (c *comparison) comparePair(_ string, p pair) error {
 	return nil
 }
 
-// checkEqual returns ErrDiffers if two entries differ. It does not look into directories.
+// checkEqual returns a DiffersError if two entries differ. It does not look into directories.
 func checkEqual(a, b entry) error {
 	if a.stat.Mode != b.stat.Mode || a.stat.Uid != b.stat.Uid || a.stat.Gid != b.stat.Gid || a.stat.Rdev != b.stat.Rdev {
-		return ErrDiffers
+		return newDiffersError()
 	}
 	xattrsA, errA := tree.ReadXattrs(a.path)
 	xattrsB, errB := tree.ReadXattrs(b.path)
@@ -82,7 +101,7 @@ func checkEqual(a, b entry) error {
 	}
 	switch {
 	case !maps.Equal(xattrsA, xattrsB):
-		return ErrDiffers
+		return newDiffersError()
 	case a.fileType() == unix.S_IFLNK:
 		return checkEqualTargets(a, b)
 	case a.fileType() == unix.S_IFREG:
@@ -98,7 +117,7 @@ func checkEqualTargets(a, b entry) error {
 		return err
 	}
 	if targetA != targetB {
-		return ErrDiffers
+		return newDiffersError()
 	}
 	return nil
 }
@@ -108,7 +127,7 @@ const compareBufferBytes = 128 << 10
 func checkEqualContents(a, b entry) error {
 	size := a.stat.Size
 	if size != b.stat.Size {
-		return ErrDiffers
+		return newDiffersError()
 	}
 	const flags = os.O_RDONLY | unix.O_NOFOLLOW | unix.O_NONBLOCK
 	fileA, err := os.OpenFile(a.path, flags, 0)
@@ -133,7 +152,7 @@ func checkEqualContents(a, b entry) error {
 			return err
 		}
 		if !bytes.Equal(bufferA[:n], bufferB[:n]) {
-			return ErrDiffers
+			return newDiffersError()
 		}
 		offset += n
 	}

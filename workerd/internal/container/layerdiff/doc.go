@@ -2,7 +2,7 @@
 // a list of directories, the uppermost first. An ordinary tree is a stack of one layer.
 //
 // The work depends on how much two stacks differ: the layers that they share are searched, but not
-// listed. New layers consist of hard links, so nobody may write to a layer's files afterwards.
+// listed. New layers may consist of hard links, so nobody may write to a layer's files afterwards.
 //
 // The design is described in docs/design/obuilder.md.
 package layerdiff

@@ -52,6 +52,7 @@ func findRoot(layers []string) (entry, error) {
 		return entry{}, nil
 	}
 	root, err := statEntry(layers[0])
+	root.stat.Uid, root.stat.Gid = 0, 0 // the root belongs to each step's user, so its owner is never compared
 	for i, layer := range layers {
 		root.parts = append(root.parts, dirPart{path: layer, below: layers[i+1:]})
 	}
@@ -167,7 +168,7 @@ func (p pair) visitChildren(visit func(name string, child pair) error) error {
 			continue
 		}
 		if err := visit(name, child); err != nil {
-			return err
+			return addParent(name, err)
 		}
 	}
 	return nil

@@ -3,16 +3,18 @@
 package layerdiff
 
 import (
-	"errors"
-	"io"
-	"os"
-	"path/filepath"
+	"strings"
 )
 
 // Size describes what one layer changes.
 type Size struct {
 	Paths       int64 // paths that it adds, replaces or deletes, and their parents
+	Inodes      int64 // paths that are in the layer itself
+	Bytes       int64 // disk space of its own files
 	HiddenBytes int64 // disk space of the files that it replaces or deletes
+
+	CopyBytes  int64 // what a copy of its changes writes, holes included
+	MovedBytes int64 // the part of CopyBytes that is in lower layers, in directories that it has renamed
 }
 
 // MeasureTop returns the size of a stack's uppermost layer.
@@ -21,48 +23,45 @@ func MeasureTop(layers []string) (Size, error) {
 	if err != nil {
 		return Size{}, err
 	}
-	var size Size
-	err = size.addPair("", roots)
-	return size, err
+	m := measurement{top: layers[0]}
+	err = m.addPair("", roots)
+	return m.Size, err
 }
 
-func (s *Size) addPair(_ string, p pair) error {
+type measurement struct {
+	Size
+	top string
+}
+
+func (m *measurement) addPair(_ string, p pair) error {
+	m.Paths++
+	m.HiddenBytes += p.before.countFileBytes()
+	bytes, copied := p.after.countFileBytes(), int64(0)
+	if !p.after.isDir() {
+		copied = max(bytes, p.after.stat.Size)
+	}
+	m.CopyBytes += copied
+	if p.after.isIn(m.top) {
+		m.Inodes++
+		m.Bytes += bytes
+	} else {
+		m.MovedBytes += copied
+		m.HiddenBytes -= bytes // it has counted, or will count, as deleted at its old path
+	}
+	return p.visitChildren(m.addPair)
+}
+
+// countFileBytes returns the disk space of an entry that is no directory, and otherwise 0.
+func (e entry) countFileBytes() int64 {
 	const statBlockBytes = 512
-	s.Paths++
-	if !p.before.isDir() {
-		s.HiddenBytes += p.before.stat.Blocks * statBlockBytes
+	if e.isDir() {
+		return 0
 	}
-	return p.visitChildren(s.addPair)
+	return int64(e.stat.Blocks) * statBlockBytes
 }
 
-// CountPaths returns the number of paths below a directory. It stops counting soon after limit.
-func CountPaths(dir string, limit int64) (int64, error) {
-	const batchSize = 64
-	f, err := os.Open(dir)
-	if err != nil {
-		return 0, err
-	}
-	defer f.Close()
-	var count int64
-	for count <= limit {
-		children, err := f.ReadDir(batchSize)
-		if errors.Is(err, io.EOF) {
-			break
-		}
-		if err != nil {
-			return 0, err
-		}
-		count += int64(len(children))
-		for _, child := range children {
-			if !child.IsDir() || count > limit {
-				continue
-			}
-			below, err := CountPaths(filepath.Join(dir, child.Name()), limit-count)
-			if err != nil {
-				return 0, err
-			}
-			count += below
-		}
-	}
-	return count, nil
+// isIn reports whether the entry is stored in a layer.
+func (e entry) isIn(layer string) bool {
+	rest, ok := strings.CutPrefix(e.path, layer)
+	return ok && (rest == "" || rest[0] == '/')
 }

@@ -16,6 +16,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/weirbuild/weir/workerd/internal/container/layerdiff"
 	"github.com/weirbuild/weir/workerd/internal/diskspace"
 )
 
@@ -26,17 +27,24 @@ type cache struct {
 	name    string
 	dirName string // name of its directory
 
-	// The mutexes are locked in this order. A starting step needs only mu, which is never held during I/O.
+	// The mutexes are locked in this order. A starting step needs only mu, which is never held during I/O,
+	// and waits only while isLinking is set.
 	compactMu sync.Mutex // held by the one commit that merges layers
 
 	updateMu   sync.Mutex
-	lastNumber int // the name of the layer that was made last
+	lastNumber int         // the name of the layer that was made last
+	pastUsages []pastUsage // the oldest first
 
-	mu         sync.Mutex
-	layers     []string // paths of the newest version's layers, the uppermost first
-	history    history
-	users      int
-	layerUsers map[string]int
+	sizesMu sync.Mutex
+	sizes   map[string]layerdiff.Size // by layer; see measureLayers
+
+	mu           sync.Mutex
+	layers       []string // paths of the newest version's layers, the uppermost first
+	history      history
+	users        int
+	layerUsers   map[string]int
+	isLinking    bool // files of the newest version have a second link
+	linkingEnded sync.Cond
 }
 
 // currentName is the file in a cache's directory that has its currentVersion.
@@ -65,8 +73,27 @@ func hashName(text string) string {
 	return hex.EncodeToString(sum[:])
 }
 
-// AcquireCache returns the newest version of a scope's cache. The caller must release it.
-func (s *Store) AcquireCache(scope, name string) (_ *CacheVersion, err error) {
+// AcquireCache returns the newest version of a scope's cache, for a step. The caller must release it.
+func (s *Store) AcquireCache(scope, name string) (*CacheVersion, error) {
+	c, err := s.holdCache(scope, name)
+	if err != nil {
+		return nil, err
+	}
+	defer c.endUse()
+	now := time.Now()
+	if err := os.Chtimes(c.currentFile(), now, now); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return nil, fmt.Errorf("open cache %s: %w", name, err)
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for c.isLinking {
+		c.linkingEnded.Wait()
+	}
+	return c.acquireLocked(), nil
+}
+
+// holdCache opens a scope's cache, and keeps DropCache from it until endUse.
+func (s *Store) holdCache(scope, name string) (_ *cache, err error) {
 	place := cacheDirName(scope, name)
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -77,15 +104,21 @@ func (s *Store) AcquireCache(scope, name string) (_ *CacheVersion, err error) {
 		}
 		s.caches[place] = c
 	}
-	now := time.Now()
-	if err := os.Chtimes(c.currentFile(), now, now); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return nil, fmt.Errorf("open cache %s: %w", name, err)
-	}
-	return c.acquireNewest(), nil
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.users++
+	return c, nil
+}
+
+func (c *cache) endUse() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.users--
 }
 
 func (s *Store) openCache(place, name string) (*cache, error) {
 	c := &cache{store: s, name: name, dirName: place, layerUsers: map[string]int{}}
+	c.linkingEnded.L = &c.mu
 	if err := os.MkdirAll(c.dir(), 0o700); err != nil {
 		return nil, err
 	}

@@ -40,49 +40,59 @@ func (v *CacheVersion) Commit(d CacheDraft) error {
 	return nil
 }
 
+// Conflict returns a path because of which Commit has dropped the draft's changes, or "".
+func (v *CacheVersion) Conflict() string { return v.conflict }
+
 func (v *CacheVersion) commitDraft(d CacheDraft) error {
 	c := v.cache
-	change, err := v.findChange(d)
-	if err != nil || change == layerdiff.Unchanged {
+	diff, err := v.findChange(d)
+	v.isCommitted, v.hasChanged = true, diff.Change != layerdiff.Unchanged
+	if err != nil || !v.hasChanged {
 		return err
 	}
-	err = c.updateNewest(func(newest *CacheVersion) error {
+	return c.updateNewest(func(newest *CacheVersion) error {
+		c.recordUsage(newest)
 		switch {
 		case newest.history == v.history:
 			// The newest version has the same files, but its layers may have been merged.
-			return c.publishLayer(nil, d.Dir, d.stackOn(newest.Layers)[1:], change)
-		case change == layerdiff.Touched:
-			return nil
+			return c.publishLayer(nil, d.Dir, d.stackOn(newest.Layers)[1:], diff)
+		case diff.Change == layerdiff.Touched:
 		case newest.history.changes == v.history.changes:
 			// Others have only touched files. Their times are dropped, because they could make an
 			// output look newer than a source that this draft has changed.
-			return c.publishLayer(nil, d.Dir, d.stackOn(v.Layers)[1:], change)
-		case change == layerdiff.Added && newest.history.rewrites == v.history.rewrites:
-			return v.publishAdditions(d, newest)
+			return c.publishLayer(nil, d.Dir, d.stackOn(v.Layers)[1:], diff)
+		case diff.Change == layerdiff.Rewritten:
+			v.conflict = diff.Path
+		case newest.history.rewrites != v.history.rewrites:
+			v.conflict = newest.history.lastRewritten
 		default:
-			return nil
+			return v.publishAdditions(d, newest)
 		}
+		return nil
 	})
-	if err != nil {
-		return err
-	}
-	return c.compactLayers()
 }
 
+// tooLongPath stands for a conflicting path that the kernel cannot look up.
+const tooLongPath = "(a very long path)"
+
 // findChange compares a draft with its version.
-func (v *CacheVersion) findChange(d CacheDraft) (layerdiff.Change, error) {
+func (v *CacheVersion) findChange(d CacheDraft) (layerdiff.Difference, error) {
 	if len(v.Layers) == 0 {
-		// An empty first version records the cache's owner, but must displace no other draft.
-		count, err := layerdiff.CountPaths(d.Dir, 0)
-		if err != nil || count == 0 {
-			return layerdiff.Touched, err
+		// An empty first version records the root's mode, but must displace no other draft.
+		if isEmpty, err := isEmptyDir(d.Dir); err != nil || isEmpty {
+			return layerdiff.Difference{Change: layerdiff.Touched}, err
 		}
 	}
-	change, err := layerdiff.Compare(v.Layers, d.stackOn(v.Layers), d.IsUntouched)
+	diff, err := layerdiff.Compare(v.Layers, d.stackOn(v.Layers), d.IsUntouched)
 	if errors.Is(err, syscall.ENAMETOOLONG) { // The draft cannot be compared, but it can still be the first.
-		return layerdiff.Rewritten, nil
+		return layerdiff.Difference{Change: layerdiff.Rewritten, Path: tooLongPath}, nil
 	}
-	return change, err
+	return diff, err
+}
+
+func isEmptyDir(dir string) (bool, error) {
+	names, err := listNames(dir)
+	return len(names) == 0, err
 }
 
 // publishAdditions adds a draft's new paths to the newest version, unless one of them differs there.
@@ -95,7 +105,12 @@ func (v *CacheVersion) publishAdditions(d CacheDraft, newest *CacheVersion) (err
 	defer func() { err = errors.Join(err, os.RemoveAll(work)) }()
 	additions := filepath.Join(work, "additions")
 	hasNewPaths, err := layerdiff.Rebase(v.Layers, d.stackOn(v.Layers), newest.Layers, additions)
-	if errors.Is(err, layerdiff.ErrDiffers) || errors.Is(err, syscall.ENAMETOOLONG) {
+	if differs, ok := errors.AsType[*layerdiff.DiffersError](err); ok {
+		v.conflict = differs.Path
+		return nil
+	}
+	if errors.Is(err, syscall.ENAMETOOLONG) {
+		v.conflict = tooLongPath
 		return nil
 	}
 	if err != nil || !hasNewPaths {
@@ -106,12 +121,12 @@ func (v *CacheVersion) publishAdditions(d CacheDraft, newest *CacheVersion) (err
 		return err
 	}
 	if !d.IsCopy {
-		return c.publishLayer(nil, additions, newest.Layers, layerdiff.Added)
+		return c.publishLayer(nil, additions, newest.Layers, layerdiff.Difference{Change: layerdiff.Added})
 	}
 	whole := filepath.Join(work, "whole")
 	layers := slices.Concat([]string{additions}, newest.Layers)
-	if err := layerdiff.Merge(layers, len(layers), whole); err != nil {
+	if err := layerdiff.Merge(layers, len(layers), layers, whole); err != nil { // steps see only copies of such layers
 		return err
 	}
-	return c.publishLayer(nil, whole, nil, layerdiff.Added)
+	return c.publishLayer(nil, whole, nil, layerdiff.Difference{Change: layerdiff.Added})
 }

@@ -5,6 +5,7 @@ package layerstore
 import (
 	"encoding/json"
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
@@ -21,6 +22,10 @@ type CacheVersion struct {
 
 	cache   *cache
 	history history
+
+	conflict    string // see Conflict
+	isCommitted bool
+	hasChanged  bool // the committed draft differs from the version
 }
 
 // history counts the commits to a cache since the store was opened. It is not stored, because no
@@ -29,9 +34,12 @@ type history struct {
 	commits  int
 	changes  int // commits that have added or rewritten paths
 	rewrites int
+
+	lastRewritten string // a path that the last rewrite has changed
 }
 
-func (h *history) countCommit(change layerdiff.Change) {
+func (h *history) countCommit(d layerdiff.Difference) {
+	change := d.Change
 	if change >= layerdiff.Touched {
 		h.commits++
 	}
@@ -40,12 +48,17 @@ func (h *history) countCommit(change layerdiff.Change) {
 	}
 	if change == layerdiff.Rewritten {
 		h.rewrites++
+		h.lastRewritten = d.Path
 	}
 }
 
 func (c *cache) acquireNewest() *CacheVersion {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	return c.acquireLocked()
+}
+
+func (c *cache) acquireLocked() *CacheVersion {
 	c.users++
 	for _, layer := range c.layers {
 		c.layerUsers[layer]++
@@ -53,16 +66,20 @@ func (c *cache) acquireNewest() *CacheVersion {
 	return &CacheVersion{Layers: c.layers, cache: c, history: c.history}
 }
 
-// Release ends the use of a version, and removes those of its layers that nobody needs any more.
+// Release ends the use of a version, and removes those of its layers that nobody needs any more. After Commit,
+// it also merges the cache's layers if that is due.
 func (v *CacheVersion) Release() (err error) {
 	c := v.cache
+	defer c.endUse() // The cache stays busy until then, so that DropCache does not move it meanwhile.
 	for _, layer := range c.releaseLayers(v.Layers) {
-		err = errors.Join(err, os.RemoveAll(layer))
+		err = errors.Join(err, removeTree(layer))
 	}
-	// The cache stays busy until here, so that DropCache does not move it during the removal.
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.users--
+	if !v.isCommitted {
+		return err
+	}
+	if fault := c.compactLayers(); fault != nil && v.hasChanged {
+		err = errors.Join(err, fmt.Errorf("keep cache %s: %w", c.name, fault))
+	}
 	return err
 }
 
@@ -92,8 +109,8 @@ func (c *cache) updateNewest(update func(newest *CacheVersion) error) error {
 }
 
 // publishLayer moves the directory dir into the cache, and makes a new version that has it between the
-// layers above and below. It must be called within updateNewest.
-func (c *cache) publishLayer(above []string, dir string, below []string, change layerdiff.Change) error {
+// layers above and below. The caller holds updateMu, and has acquired the newest version.
+func (c *cache) publishLayer(above []string, dir string, below []string, change layerdiff.Difference) error {
 	c.lastNumber++
 	layer := filepath.Join(c.dir(), strconv.Itoa(c.lastNumber))
 	layers := slices.Concat(above, []string{layer}, below)
@@ -116,9 +133,13 @@ func (c *cache) publishLayer(above []string, dir string, below []string, change 
 	if err := fsutil.ReplaceFile(c.currentFile(), text); err != nil {
 		return errors.Join(err, os.RemoveAll(layer))
 	}
+	c.setNewest(layers, change)
+	return nil
+}
+
+func (c *cache) setNewest(layers []string, change layerdiff.Difference) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.layers = layers
 	c.history.countCommit(change)
-	return nil
 }

@@ -13,7 +13,7 @@ import (
 )
 
 // Cache implements container.Store.
-func (s *Store) Cache(scope, name string, owner spec.User) (container.Draft, error) {
+func (s *Store) Cache(scope, name string, owner spec.User) (container.CacheDraft, error) {
 	version, err := s.AcquireCache(scope, name)
 	if err != nil {
 		return nil, err
@@ -25,8 +25,9 @@ func (s *Store) Cache(scope, name string, owner spec.User) (container.Draft, err
 	d := &cacheDraft{name: name, version: version, mount: m}
 	if len(version.Layers) > 0 {
 		err = m.mountLayers(version.Layers, true)
-	} else {
-		err = os.Chown(m.upper, int(owner.UID), int(owner.GID))
+	}
+	if err == nil {
+		err = os.Chown(d.Dir(), int(owner.UID), int(owner.GID))
 	}
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("copy cache %s: %w", name, err), d.Discard())
@@ -55,5 +56,7 @@ func (d *cacheDraft) Commit() error {
 	err := d.version.Commit(layerstore.CacheDraft{Dir: d.upper})
 	return errors.Join(err, d.Discard())
 }
+
+func (d *cacheDraft) Conflict() string { return d.version.Conflict() }
 
 func (d *cacheDraft) Discard() error { return errors.Join(d.cleanUp(), d.version.Release()) }

@@ -3,7 +3,6 @@
 package storetest
 
 import (
-	"os"
 	"os/exec"
 	"path/filepath"
 	"strconv"
@@ -17,7 +16,7 @@ import (
 )
 
 // startScript runs a shell script in a new draft of a cache, and returns the words of its output.
-func (s *suite) startScript(cache, script string) (container.Draft, string) {
+func (s *suite) startScript(cache, script string) (container.CacheDraft, string) {
 	s.Helper()
 	d, err := s.store.Cache("s", cache, spec.User{})
 	s.must(err)
@@ -95,11 +94,6 @@ func testBusyCacheFreesSpace(s *suite) {
 		d, _ := s.startScript("c", script)
 		s.must(d.Commit())
 	}
-	s.must(filepath.WalkDir(s.root, func(path string, _ os.DirEntry, err error) error {
-		if filepath.Base(path) == "large" {
-			s.Errorf("%s is still on the disk", path)
-		}
-		return err
-	}))
+	s.wantGone("large")
 	s.must(long.Discard())
 }

@@ -10,8 +10,8 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 
-	"github.com/weirbuild/weir/internal/obuilder/spec"
 	"github.com/weirbuild/weir/workerd/internal/container"
 )
 
@@ -54,7 +54,7 @@ func (m *cacheModel) commit(start int, files Listing) (outcome string) {
 
 // modelStep is a running step of a random history.
 type modelStep struct {
-	draft container.Draft
+	draft container.CacheDraft
 	start int // index in cacheModel.versions
 	files Listing
 }
@@ -67,17 +67,19 @@ type randomHistory struct {
 	model    cacheModel
 	running  []modelStep
 	outcomes map[string]int
+
+	makesLinks bool
 }
 
 func testCacheHistories(s *suite) {
 	const events = 300
 	outcomes := map[string]int{}
 	for seed := *firstSeed; seed < *firstSeed+*histories; seed++ {
-		h := randomHistory{suite: s, name: fmt.Sprint("seed ", seed), random: rand.New(rand.NewPCG(seed, 0)), outcomes: outcomes}
+		h := randomHistory{suite: s, name: fmt.Sprint("seed ", seed), random: rand.New(rand.NewPCG(seed, 0)), outcomes: outcomes, makesLinks: seed%2 == 1}
 		h.run(events)
 	}
 	s.Log(outcomes)
-	if len(outcomes) < 6 {
+	if len(outcomes) < 7 {
 		s.Errorf("the histories do not reach every part of the rule: %v", outcomes)
 	}
 }
@@ -85,7 +87,7 @@ func testCacheHistories(s *suite) {
 func (h *randomHistory) run(events int) {
 	empty := h.TempDir()
 	h.must(os.Chmod(empty, 0o755))
-	h.model.versions = []Listing{List(h, empty)}
+	h.model.versions = []Listing{listWithoutOwner(h.suite, empty)}
 	defer h.killWorker()
 	for range events {
 		switch {
@@ -108,15 +110,15 @@ func (h *randomHistory) killWorker() {
 }
 
 func (h *randomHistory) startStep() {
-	draft, err := h.store.Cache("s", h.name, spec.User{})
-	h.must(err)
+	draft := h.openAs(h.name, h.random.Uint32N(3))
+	h.wantOwnLinks("a new step", draft.Dir())
 	h.wantListing("a new step", draft.Dir(), h.model.newest())
-	editor := randomEditor{suite: h.suite, random: h.random, root: draft.Dir(), paths: slices.Sorted(maps.Keys(h.model.newest()))}
+	editor := randomEditor{suite: h.suite, random: h.random, root: draft.Dir(), makesLinks: h.makesLinks, paths: slices.Sorted(maps.Keys(h.model.newest()))}
 	editor.editTree()
-	if len(h.model.versions) == 1 { // The model leaves out the owner of a cache that has never had a file.
+	if len(h.model.versions) == 1 { // The model leaves out the mode of a cache that has never had a file.
 		h.writeFile(filepath.Join(draft.Dir(), "first"), "")
 	}
-	h.running = append(h.running, modelStep{draft: draft, start: len(h.model.versions) - 1, files: List(h, draft.Dir())})
+	h.running = append(h.running, modelStep{draft: draft, start: len(h.model.versions) - 1, files: listWithoutOwner(h.suite, draft.Dir())})
 }
 
 func (h *randomHistory) finishStep() {
@@ -124,13 +126,39 @@ func (h *randomHistory) finishStep() {
 	step := h.running[i]
 	h.running = slices.Delete(h.running, i, i+1)
 	h.wantListing("a running step", step.draft.Dir(), step.files)
+	h.wantOwnLinks("a running step", step.draft.Dir())
+	if h.random.IntN(10) == 0 {
+		h.must(step.draft.Discard())
+		h.outcomes["stopped"]++
+		return
+	}
 	h.must(step.draft.Commit())
-	h.outcomes[h.model.commit(step.start, step.files)]++
+	outcome := h.model.commit(step.start, step.files)
+	h.outcomes[outcome]++
+	isKept := slices.Contains([]string{"unchanged", "first", "merged"}, outcome)
+	if conflict := step.draft.Conflict(); isKept != (conflict == "") {
+		h.Fatalf("%s: the outcome is %q, but the conflict %q", h.name, outcome, conflict)
+	}
+}
+
+// listWithoutOwner is List without the owner of the top directory, which is no part of a cache.
+func listWithoutOwner(s *suite, dir string) Listing {
+	files := List(s, dir)
+	files[""], _, _ = strings.Cut(files[""], " ")
+	return files
+}
+
+// wantOwnLinks checks that a step sees no hard links, in those histories whose steps make none.
+func (h *randomHistory) wantOwnLinks(who, dir string) {
+	h.Helper()
+	if !h.makesLinks {
+		h.wantSingleLinks(h.name+": "+who, dir)
+	}
 }
 
 func (h *randomHistory) wantListing(who, dir string, want Listing) {
 	h.Helper()
-	if difference := List(h, dir).DescribeDifference(want); difference != "" {
+	if difference := listWithoutOwner(h.suite, dir).DescribeDifference(want); difference != "" {
 		h.Fatalf("%s, version %d: for %s,\n%s", h.name, len(h.model.versions)-1, who, difference)
 	}
 }

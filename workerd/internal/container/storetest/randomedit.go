@@ -20,6 +20,8 @@ type randomEditor struct {
 	random *rand.Rand
 	root   string
 	paths  []string // what the tree had at the start, sorted
+
+	makesLinks bool
 }
 
 func (e randomEditor) editTree() {
@@ -76,6 +78,9 @@ func (e randomEditor) createAt(path string) error {
 	case 0:
 		return os.Symlink("missing/"+e.pickName(), path)
 	case 1:
+		if !e.makesLinks {
+			return nil
+		}
 		return os.Link(e.pickPath(), path)
 	case 2:
 		return syscall.Mkfifo(path, 0o600)

@@ -23,6 +23,7 @@ type build struct {
 	fingerprints map[string]string // of the sources of copies from a lazy context, by selectionID
 	checkout     *Checkout         // of the lazy context, while the build needs it
 	copiesLeft   int               // copies from the lazy context that have not ended
+	cacheUses    []cacheUse        // of the steps so far, cached or not
 }
 
 // buildState is the state that steps change and later steps see. Each spec has its own.

@@ -5,11 +5,14 @@ package obuilder
 import (
 	"context"
 	"io"
+	"time"
 
+	"github.com/weirbuild/weir/internal/fsutil"
 	"github.com/weirbuild/weir/internal/obuilder/spec"
 	"github.com/weirbuild/weir/workerd/internal/container"
 	"github.com/weirbuild/weir/workerd/internal/container/engine"
 	"github.com/weirbuild/weir/workerd/internal/container/logins"
+	"github.com/weirbuild/weir/workerd/internal/diskspace"
 	"github.com/weirbuild/weir/workerd/internal/jobfiles"
 	"github.com/weirbuild/weir/workerd/internal/jobfiles/jobtree"
 	"github.com/weirbuild/weir/workerd/internal/privatenet"
@@ -33,6 +36,11 @@ type Request struct {
 	container.Options
 	// Networks makes the private networks of steps.
 	Networks privatenet.Policy
+	// Grace and Kill say how a run step is stopped: see container.Command. Both may be nil.
+	Grace func(cause error) time.Duration
+	Kill  <-chan struct{}
+	// Disks, unless nil, may remove the build's large caches after it has failed on a full disk.
+	Disks *diskspace.Watch
 	// OnBaseImage is called with each base image, as NAME@DIGEST. It may be nil.
 	OnBaseImage func(image string)
 	// OnCommandEnd is called, from another goroutine, when the command of a run step has ended. It may be nil.
@@ -57,6 +65,12 @@ type Builder struct{ *engine.Engine }
 func (e Builder) Build(ctx context.Context, r Request, out io.Writer) (string, error) {
 	b := &build{Session: e.Begin(out), Request: r}
 	defer b.Close()
+	r.Disks.SetLastResort(func(dir string, began time.Time) (bool, error) {
+		if !fsutil.IsSameDisk(dir, e.Dir()) {
+			return false, nil
+		}
+		return b.dropLargeCaches(began)
+	})
 	if err := b.checkSecrets(r.Spec); err != nil {
 		return "", err
 	}

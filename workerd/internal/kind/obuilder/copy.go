@@ -5,7 +5,6 @@ package obuilder
 import (
 	"context"
 	"fmt"
-	"io"
 	"time"
 
 	"github.com/weirbuild/weir/internal/obuilder/spec"
@@ -71,9 +70,9 @@ func (b *build) scanAndCopy(ctx context.Context, c *buildState, op spec.Copy, in
 		ID:             id,
 		Base:           c.base,
 		BorrowsContext: true,
-		Produce: func(ctx context.Context, dir string, _ io.Writer) error {
+		Produce: func(ctx context.Context, w engine.Work) error {
 			files := copier{ctx: ctx, user: input.User, modTime: second, isFrozen: isCheckout}
-			if err := files.copyInto(dir, input.Dest, source, m); err != nil {
+			if err := files.copyInto(w.Dir, input.Dest, source, m); err != nil {
 				return err
 			}
 			// The files of the next step must be newer, although the kernel dates them by a clock that lags.

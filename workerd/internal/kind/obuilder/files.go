@@ -49,14 +49,19 @@ func (b *build) collectResult(c *buildState) error {
 	return view.Close()
 }
 
-// openCache returns a step's private copy of a cache.
-func (b *build) openCache(ctx context.Context, name, architecture string, user spec.User, log io.Writer) (container.Draft, error) {
+// findCacheScope returns the engine's scope for one of the build's caches.
+func (b *build) findCacheScope(name, architecture string) string {
 	if b.Files == nil {
-		return b.Store().Cache(b.Scope+architecture, name, user)
+		return b.Scope + architecture
 	}
-	draft, err := b.Store().Cache(b.Files.Caches().StepScope(name, architecture), name, user)
-	if err != nil {
-		return nil, err
+	return b.Files.Caches().StepScope(name, architecture)
+}
+
+// openCache returns a step's private copy of a cache.
+func (b *build) openCache(ctx context.Context, name, architecture string, user spec.User, log io.Writer) (container.CacheDraft, error) {
+	draft, err := b.Store().Cache(b.findCacheScope(name, architecture), name, user)
+	if err != nil || b.Files == nil {
+		return draft, err
 	}
 	store := b.Store()
 	snapshot := func(scope string) caches.Snapshot {
@@ -72,7 +77,7 @@ func (b *build) openCache(ctx context.Context, name, architecture string, user s
 		err := draft.Commit()
 		draft = nil
 		if err == nil {
-			draft, err = store.Cache(b.Files.Caches().StepScope(name, architecture), name, user)
+			draft, err = store.Cache(b.findCacheScope(name, architecture), name, user)
 		}
 		if err != nil {
 			return "", err

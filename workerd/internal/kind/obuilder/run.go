@@ -57,7 +57,7 @@ func (b *build) applyRun(ctx context.Context, c *buildState, op spec.Run) error 
 	}
 	command := container.Command{
 		Argv: append(slices.Clone(c.shell), op.Command), Env: c.env.WithDefaults(b.Passed), Dir: c.workdir,
-		User: c.user, Network: op.Network, Options: b.Options,
+		User: c.user, Network: op.Network, Options: b.Options, Grace: b.Grace,
 	}
 	command.Platform = c.image.Platform
 	for _, m := range op.Secrets {
@@ -68,13 +68,42 @@ func (b *build) applyRun(ctx context.Context, c *buildState, op spec.Run) error 
 	if b.OnRunStep != nil {
 		b.OnRunStep()
 	}
+	id := b.AvoidRetired(engine.ComputeID("run", input))
+	for _, m := range op.Caches {
+		b.cacheUses = append(b.cacheUses, cacheUse{scope: b.findCacheScope(m.ID, input.CacheArchitecture), name: m.ID, result: id})
+	}
+	caches := &stepCaches{secrets: valuesOf(command.Secrets)}
 	return b.advanceBy(ctx, c, engine.Step{
-		ID:   engine.ComputeID("run", input),
+		ID:   id,
 		Base: c.base,
-		Produce: func(ctx context.Context, dir string, log io.Writer) error {
-			return b.runInDraft(ctx, dir, command, input, op.Caches, log)
+		Produce: func(ctx context.Context, w engine.Work) error {
+			command.Kill = w.Kill
+			for _, m := range op.Caches {
+				draft, err := b.openCache(ctx, m.ID, input.CacheArchitecture, command.User, w.Log)
+				if err != nil {
+					return err
+				}
+				caches.names, caches.drafts = append(caches.names, m.ID), append(caches.drafts, draft)
+				command.Binds = append(command.Binds, container.Bind{Source: draft.Dir(), Target: m.Target})
+			}
+			return b.runWithCaches(ctx, w, command, input, caches)
 		},
+		Finish: caches.finish,
+		Kill:   b.Kill,
 	})
+}
+
+// runWithCaches is runInDraft, and notes in caches whether the command has failed for lack of space. The
+// command may have deleted its files by then. The job's own watch would not do, since other jobs may share the step.
+func (b *build) runWithCaches(ctx context.Context, w engine.Work, c container.Command, input runInput, caches *stepCaches) error {
+	if len(caches.drafts) == 0 {
+		return b.runInDraft(ctx, w.Dir, c, input, w.Log)
+	}
+	disk := b.WatchDisk()
+	defer disk.Stop()
+	err := b.runInDraft(ctx, w.Dir, c, input, disk.ScanOutput(w.Log))
+	caches.wasDiskFull = err != nil && disk.FindFullDisk(err) != ""
+	return err
 }
 
 // scopeOf returns the cache scope that may use the result of a run step, or "" if every build may.
@@ -87,16 +116,8 @@ func (b *build) scopeOf(op spec.Run) string {
 	return ""
 }
 
-// runInDraft runs a command in a draft. It keeps the caches even if the command fails.
-func (b *build) runInDraft(ctx context.Context, dir string, c container.Command, input runInput, caches []spec.Mount, log io.Writer) (err error) {
-	for _, m := range caches {
-		draft, fault := b.openCache(ctx, m.ID, input.CacheArchitecture, c.User, log)
-		if fault != nil {
-			return fault
-		}
-		defer func() { err = errors.Join(err, draft.Commit()) }()
-		c.Binds = append(c.Binds, container.Bind{Source: draft.Dir(), Target: m.Target})
-	}
+// runInDraft runs a command in a draft.
+func (b *build) runInDraft(ctx context.Context, dir string, c container.Command, input runInput, log io.Writer) error {
 	owner := cmp.Or(input.Owner, &spec.User{})
 	if err := makeWorkdir(dir, c, *owner); err != nil {
 		return err

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"io"
 	"sync/atomic"
+	"time"
 
 	"github.com/weirbuild/weir/internal/obuilder/spec"
 	"github.com/weirbuild/weir/proto/jobkind"
@@ -36,6 +37,9 @@ type Config struct {
 	jobdir.Settings
 	Builder  Builder
 	Networks privatenet.Policy
+	Grace    time.Duration // between SIGTERM and SIGKILL
+	// KeepsLargeCaches forbids removing the caches of a build that has failed on a full disk.
+	KeepsLargeCaches bool
 }
 
 // Executor runs OBuilder jobs.
@@ -44,6 +48,9 @@ type Executor struct {
 	checkouts *checkouts
 	builder   Builder
 	networks  privatenet.Policy
+	grace     time.Duration
+
+	keepsLargeCaches bool
 }
 
 var _ executor.Checked = (*Executor)(nil)
@@ -52,7 +59,7 @@ var _ executor.Checked = (*Executor)(nil)
 func New(c Config) (*Executor, error) {
 	area, err := jobdir.Open(c.Settings, jobdir.BuildContext)
 	shared := &checkouts{area: area, byKey: map[string]*sharedCheckout{}}
-	return &Executor{area: area, checkouts: shared, builder: c.Builder, networks: c.Networks}, err
+	return &Executor{area: area, checkouts: shared, builder: c.Builder, networks: c.Networks, grace: c.Grace, keepsLargeCaches: c.KeepsLargeCaches}, err
 }
 
 // KeepCheckouts keeps each checkout for a while after its last job, for later jobs of the same commits, until ctx ends.
@@ -101,9 +108,14 @@ func (e *Executor) Run(ctx context.Context, t executor.Task, out io.Writer) (*pb
 		Options:     container.OptionsOf(t.Spec, t.MemoryReserved),
 		Files:       t.Files,
 		Networks:    e.networks,
+		Grace:       func(cause error) time.Duration { return executor.Grace(cause, e.grace) },
+		Kill:        t.Kill,
 		OnBaseImage: func(image string) { bases = append(bases, image) },
 	}
 	r.Platform = platform.Name(t.Platform())
+	if !e.keepsLargeCaches {
+		r.Disks = t.Disks
+	}
 	var hasRunCommand atomic.Bool
 	r.OnCommandEnd = func() { hasRunCommand.Store(true) }
 	r.OnRunStep = t.Progress.ReportStart
