@@ -236,5 +236,13 @@ func outcomeOf(c *pb.Outcome) *pb.Outcome {
 		Kind: c.GetKind(), ExitCode: c.GetExitCode(), Signal: clipAndCopy(c.GetSignal(), MaxValueLen),
 		Message: clipAndCopy(c.GetMessage(), MaxReasonLen), Output: clipAndCopy(c.GetOutput(), MaxOutputLen),
 		MemoryKill: c.GetMemoryKill(), Command: command, MachineFault: c.GetMachineFault(), LackedGitObject: c.GetLackedGitObject(),
+		ServerWait: copyServerWait(c.GetServerWait()),
 	}
+}
+
+func copyServerWait(w *pb.ServerWait) *pb.ServerWait {
+	if w == nil {
+		return nil
+	}
+	return &pb.ServerWait{Subject: w.Subject, LimitMs: w.LimitMs, HasWorked: w.HasWorked}
 }

@@ -1,14 +1,14 @@
 package fsm
 
 // FeatureLevel is the newest feature level that this binary understands.
-const FeatureLevel = 19
+const FeatureLevel = 20
 
 // The feature levels, by the features that they introduced. A command names the level that it needs
 // in MinLevel, and a node that only understands older levels stops instead of applying it. The
 // numbers are stored in logs and snapshots, so they never change.
 //
 // A level is closed once a release has it: nodes of that release claim to understand all of it.
-// Level 19 is part of release 0.10.0, so the next feature needs level 20.
+// Level 19 is part of release 0.10.0. Level 20 is open.
 //
 // Packages proto and workerd may not import fsm, and repeat the numbers that they need. The
 // levels of job options are in proto/jobkind/features.go.
@@ -91,6 +91,8 @@ const (
 	ReturnToBucketLevel = 18 // a move from the bucket to the nodes can be undone until it is committed
 
 	SpareDonorLevel = 19 // donors that no job needs are evicted before an upload or artifacts are refused
+
+	MoveLevel = 20 // an attempt records that its job has left a worker that was waiting for a server
 )
 
 // FirstGatedLevel is the first feature level whose commands wait until the whole cluster has it.

@@ -48,6 +48,10 @@ func (s *State) withinLevel(o *pb.Outcome) *pb.Outcome {
 		o = proto.CloneOf(o)
 		o.LackedGitObject = false
 	}
+	if s.level < MoveLevel && o.GetServerWait() != nil {
+		o = proto.CloneOf(o)
+		o.ServerWait = nil
+	}
 	if s.level >= UsageLevel {
 		return o
 	}

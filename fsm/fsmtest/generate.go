@@ -320,6 +320,9 @@ func (g *Generator) finishAttempt(s *fsm.State) *pb.Command {
 	}
 	finish := c.GetFinishAttempt()
 	finish.Outcome.Command = pb.CommandState(g.r.IntN(len(pb.CommandState_name)))
+	if finish.Outcome.Kind == pb.OutcomeKind_OUTCOME_EVICTED && finish.Outcome.ExitCode == 0 {
+		finish.Outcome.ServerWait = &pb.ServerWait{Subject: uint64(id), LimitMs: 60_000, HasWorked: true}
+	}
 	if g.oneIn(3) {
 		finish.Outcome.MachineFault = pb.MachineFault_MACHINE_FAULT_HEALTH_CHECK
 	}

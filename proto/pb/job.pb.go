@@ -229,6 +229,7 @@ const (
 	MachineFault_MACHINE_FAULT_SLOW_START     MachineFault = 5 // the time limit ran out before the command had started
 	MachineFault_MACHINE_FAULT_SHUTDOWN       MachineFault = 6 // the command's supervisor got SIGTERM
 	MachineFault_MACHINE_FAULT_NO_ROOM        MachineFault = 7 // the disk was full, and the worker could not make room
+	MachineFault_MACHINE_FAULT_NO_ACCESS      MachineFault = 8 // the worker lacks a server's host key, CA or address, or a login of its own
 )
 
 // Enum value maps for MachineFault.
@@ -242,6 +243,7 @@ var (
 		5: "MACHINE_FAULT_SLOW_START",
 		6: "MACHINE_FAULT_SHUTDOWN",
 		7: "MACHINE_FAULT_NO_ROOM",
+		8: "MACHINE_FAULT_NO_ACCESS",
 	}
 	MachineFault_value = map[string]int32{
 		"MACHINE_FAULT_UNSPECIFIED":    0,
@@ -252,6 +254,7 @@ var (
 		"MACHINE_FAULT_SLOW_START":     5,
 		"MACHINE_FAULT_SHUTDOWN":       6,
 		"MACHINE_FAULT_NO_ROOM":        7,
+		"MACHINE_FAULT_NO_ACCESS":      8,
 	}
 )
 
@@ -2480,6 +2483,7 @@ type Outcome struct {
 	Command         CommandState `protobuf:"varint,10,opt,name=command,proto3,enum=weir.v1.CommandState" json:"command,omitempty"`                               // how far the command got; from level 17
 	MachineFault    MachineFault `protobuf:"varint,11,opt,name=machine_fault,json=machineFault,proto3,enum=weir.v1.MachineFault" json:"machine_fault,omitempty"` // set if the worker's machine explains the failure; from level 17
 	LackedGitObject bool         `protobuf:"varint,12,opt,name=lacked_git_object,json=lackedGitObject,proto3" json:"lacked_git_object,omitempty"`                // git in the job has asked for an object that was not uploaded; from level 18
+	ServerWait      *ServerWait  `protobuf:"bytes,13,opt,name=server_wait,json=serverWait,proto3" json:"server_wait,omitempty"`                                  // with EVICTED: the job has left for a free worker while it waited for a server; from level 20
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -2598,6 +2602,75 @@ func (x *Outcome) GetLackedGitObject() bool {
 	return false
 }
 
+func (x *Outcome) GetServerWait() *ServerWait {
+	if x != nil {
+		return x.ServerWait
+	}
+	return nil
+}
+
+// ServerWait says how patiently a job has waited for a git server or a registry. Its next worker is
+// at least as patient.
+type ServerWait struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Subject       uint64                 `protobuf:"fixed64,1,opt,name=subject,proto3" json:"subject,omitempty"` // a hash of the repository's address
+	LimitMs       int64                  `protobuf:"varint,2,opt,name=limit_ms,json=limitMs,proto3" json:"limit_ms,omitempty"`
+	HasWorked     bool                   `protobuf:"varint,3,opt,name=has_worked,json=hasWorked,proto3" json:"has_worked,omitempty"` // the worker had fetched from the repository before
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ServerWait) Reset() {
+	*x = ServerWait{}
+	mi := &file_weir_v1_job_proto_msgTypes[22]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ServerWait) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ServerWait) ProtoMessage() {}
+
+func (x *ServerWait) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_job_proto_msgTypes[22]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ServerWait.ProtoReflect.Descriptor instead.
+func (*ServerWait) Descriptor() ([]byte, []int) {
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{22}
+}
+
+func (x *ServerWait) GetSubject() uint64 {
+	if x != nil {
+		return x.Subject
+	}
+	return 0
+}
+
+func (x *ServerWait) GetLimitMs() int64 {
+	if x != nil {
+		return x.LimitMs
+	}
+	return 0
+}
+
+func (x *ServerWait) GetHasWorked() bool {
+	if x != nil {
+		return x.HasWorked
+	}
+	return false
+}
+
 // Usage is what the processes of an attempt have used. Zero means unknown.
 type Usage struct {
 	state           protoimpl.MessageState `protogen:"open.v1"`
@@ -2609,7 +2682,7 @@ type Usage struct {
 
 func (x *Usage) Reset() {
 	*x = Usage{}
-	mi := &file_weir_v1_job_proto_msgTypes[22]
+	mi := &file_weir_v1_job_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2621,7 +2694,7 @@ func (x *Usage) String() string {
 func (*Usage) ProtoMessage() {}
 
 func (x *Usage) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[22]
+	mi := &file_weir_v1_job_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2634,7 +2707,7 @@ func (x *Usage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Usage.ProtoReflect.Descriptor instead.
 func (*Usage) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{22}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Usage) GetPeakMemoryBytes() int64 {
@@ -2662,7 +2735,7 @@ type Phase struct {
 
 func (x *Phase) Reset() {
 	*x = Phase{}
-	mi := &file_weir_v1_job_proto_msgTypes[23]
+	mi := &file_weir_v1_job_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2674,7 +2747,7 @@ func (x *Phase) String() string {
 func (*Phase) ProtoMessage() {}
 
 func (x *Phase) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[23]
+	mi := &file_weir_v1_job_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2687,7 +2760,7 @@ func (x *Phase) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Phase.ProtoReflect.Descriptor instead.
 func (*Phase) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{23}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Phase) GetName() string {
@@ -2728,7 +2801,7 @@ type Attempt struct {
 
 func (x *Attempt) Reset() {
 	*x = Attempt{}
-	mi := &file_weir_v1_job_proto_msgTypes[24]
+	mi := &file_weir_v1_job_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2740,7 +2813,7 @@ func (x *Attempt) String() string {
 func (*Attempt) ProtoMessage() {}
 
 func (x *Attempt) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[24]
+	mi := &file_weir_v1_job_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2753,7 +2826,7 @@ func (x *Attempt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Attempt.ProtoReflect.Descriptor instead.
 func (*Attempt) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{24}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Attempt) GetNumber() uint32 {
@@ -2852,7 +2925,7 @@ type Reservation struct {
 
 func (x *Reservation) Reset() {
 	*x = Reservation{}
-	mi := &file_weir_v1_job_proto_msgTypes[25]
+	mi := &file_weir_v1_job_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2864,7 +2937,7 @@ func (x *Reservation) String() string {
 func (*Reservation) ProtoMessage() {}
 
 func (x *Reservation) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[25]
+	mi := &file_weir_v1_job_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2877,7 +2950,7 @@ func (x *Reservation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reservation.ProtoReflect.Descriptor instead.
 func (*Reservation) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{25}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Reservation) GetSlots() uint32 {
@@ -2909,7 +2982,7 @@ type LogInfo struct {
 
 func (x *LogInfo) Reset() {
 	*x = LogInfo{}
-	mi := &file_weir_v1_job_proto_msgTypes[26]
+	mi := &file_weir_v1_job_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2921,7 +2994,7 @@ func (x *LogInfo) String() string {
 func (*LogInfo) ProtoMessage() {}
 
 func (x *LogInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[26]
+	mi := &file_weir_v1_job_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2934,7 +3007,7 @@ func (x *LogInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogInfo.ProtoReflect.Descriptor instead.
 func (*LogInfo) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{26}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *LogInfo) GetBytes() int64 {
@@ -3009,7 +3082,7 @@ type Job struct {
 
 func (x *Job) Reset() {
 	*x = Job{}
-	mi := &file_weir_v1_job_proto_msgTypes[27]
+	mi := &file_weir_v1_job_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3021,7 +3094,7 @@ func (x *Job) String() string {
 func (*Job) ProtoMessage() {}
 
 func (x *Job) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[27]
+	mi := &file_weir_v1_job_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3034,7 +3107,7 @@ func (x *Job) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Job.ProtoReflect.Descriptor instead.
 func (*Job) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{27}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Job) GetId() uint64 {
@@ -3238,7 +3311,7 @@ type FirstError struct {
 
 func (x *FirstError) Reset() {
 	*x = FirstError{}
-	mi := &file_weir_v1_job_proto_msgTypes[28]
+	mi := &file_weir_v1_job_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3250,7 +3323,7 @@ func (x *FirstError) String() string {
 func (*FirstError) ProtoMessage() {}
 
 func (x *FirstError) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[28]
+	mi := &file_weir_v1_job_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3263,7 +3336,7 @@ func (x *FirstError) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FirstError.ProtoReflect.Descriptor instead.
 func (*FirstError) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{28}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *FirstError) GetLine() uint32 {
@@ -3317,7 +3390,7 @@ type Pool struct {
 
 func (x *Pool) Reset() {
 	*x = Pool{}
-	mi := &file_weir_v1_job_proto_msgTypes[29]
+	mi := &file_weir_v1_job_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3329,7 +3402,7 @@ func (x *Pool) String() string {
 func (*Pool) ProtoMessage() {}
 
 func (x *Pool) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[29]
+	mi := &file_weir_v1_job_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3342,7 +3415,7 @@ func (x *Pool) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Pool.ProtoReflect.Descriptor instead.
 func (*Pool) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{29}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *Pool) GetName() string {
@@ -3535,7 +3608,7 @@ type PoolConfig struct {
 
 func (x *PoolConfig) Reset() {
 	*x = PoolConfig{}
-	mi := &file_weir_v1_job_proto_msgTypes[30]
+	mi := &file_weir_v1_job_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3547,7 +3620,7 @@ func (x *PoolConfig) String() string {
 func (*PoolConfig) ProtoMessage() {}
 
 func (x *PoolConfig) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[30]
+	mi := &file_weir_v1_job_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3560,7 +3633,7 @@ func (x *PoolConfig) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PoolConfig.ProtoReflect.Descriptor instead.
 func (*PoolConfig) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{30}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *PoolConfig) GetLeaseTtlMs() int64 {
@@ -3784,7 +3857,7 @@ type Pause struct {
 
 func (x *Pause) Reset() {
 	*x = Pause{}
-	mi := &file_weir_v1_job_proto_msgTypes[31]
+	mi := &file_weir_v1_job_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3796,7 +3869,7 @@ func (x *Pause) String() string {
 func (*Pause) ProtoMessage() {}
 
 func (x *Pause) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[31]
+	mi := &file_weir_v1_job_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3809,7 +3882,7 @@ func (x *Pause) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Pause.ProtoReflect.Descriptor instead.
 func (*Pause) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{31}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *Pause) GetSinceMs() int64 {
@@ -3862,14 +3935,15 @@ type Worker struct {
 	Impaired  bool         `protobuf:"varint,28,opt,name=impaired,proto3" json:"impaired,omitempty"`                    // it is not ready because some jobs cannot work there, but it still takes jobs
 	// Present for a day after the leader has lost contact with a worker that had not announced its
 	// stop, unless the worker is paused. A new leader knows this only of workers that had jobs.
-	Death         *WorkerDeath `protobuf:"bytes,29,opt,name=death,proto3" json:"death,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Death          *WorkerDeath `protobuf:"bytes,29,opt,name=death,proto3" json:"death,omitempty"`
+	AwaitedServers []string     `protobuf:"bytes,30,rep,name=awaited_servers,json=awaitedServers,proto3" json:"awaited_servers,omitempty"` // as in Heartbeat
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *Worker) Reset() {
 	*x = Worker{}
-	mi := &file_weir_v1_job_proto_msgTypes[32]
+	mi := &file_weir_v1_job_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3881,7 +3955,7 @@ func (x *Worker) String() string {
 func (*Worker) ProtoMessage() {}
 
 func (x *Worker) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[32]
+	mi := &file_weir_v1_job_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3894,7 +3968,7 @@ func (x *Worker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Worker.ProtoReflect.Descriptor instead.
 func (*Worker) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{32}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *Worker) GetPool() string {
@@ -4093,6 +4167,13 @@ func (x *Worker) GetDeath() *WorkerDeath {
 	return nil
 }
 
+func (x *Worker) GetAwaitedServers() []string {
+	if x != nil {
+		return x.AwaitedServers
+	}
+	return nil
+}
+
 // WorkerDeath describes a worker that has crashed, or has lost its machine or its network.
 type WorkerDeath struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -4103,7 +4184,7 @@ type WorkerDeath struct {
 
 func (x *WorkerDeath) Reset() {
 	*x = WorkerDeath{}
-	mi := &file_weir_v1_job_proto_msgTypes[33]
+	mi := &file_weir_v1_job_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4115,7 +4196,7 @@ func (x *WorkerDeath) String() string {
 func (*WorkerDeath) ProtoMessage() {}
 
 func (x *WorkerDeath) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[33]
+	mi := &file_weir_v1_job_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4128,7 +4209,7 @@ func (x *WorkerDeath) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerDeath.ProtoReflect.Descriptor instead.
 func (*WorkerDeath) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{33}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *WorkerDeath) GetSilentMs() int64 {
@@ -4150,7 +4231,7 @@ type WorkerBlame struct {
 
 func (x *WorkerBlame) Reset() {
 	*x = WorkerBlame{}
-	mi := &file_weir_v1_job_proto_msgTypes[34]
+	mi := &file_weir_v1_job_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4162,7 +4243,7 @@ func (x *WorkerBlame) String() string {
 func (*WorkerBlame) ProtoMessage() {}
 
 func (x *WorkerBlame) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[34]
+	mi := &file_weir_v1_job_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4175,7 +4256,7 @@ func (x *WorkerBlame) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerBlame.ProtoReflect.Descriptor instead.
 func (*WorkerBlame) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{34}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *WorkerBlame) GetFailures() uint32 {
@@ -4212,7 +4293,7 @@ type FailureStreak struct {
 
 func (x *FailureStreak) Reset() {
 	*x = FailureStreak{}
-	mi := &file_weir_v1_job_proto_msgTypes[35]
+	mi := &file_weir_v1_job_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4224,7 +4305,7 @@ func (x *FailureStreak) String() string {
 func (*FailureStreak) ProtoMessage() {}
 
 func (x *FailureStreak) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[35]
+	mi := &file_weir_v1_job_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4237,7 +4318,7 @@ func (x *FailureStreak) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FailureStreak.ProtoReflect.Descriptor instead.
 func (*FailureStreak) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{35}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *FailureStreak) GetFailures() uint32 {
@@ -4272,7 +4353,7 @@ type WorkerResources struct {
 
 func (x *WorkerResources) Reset() {
 	*x = WorkerResources{}
-	mi := &file_weir_v1_job_proto_msgTypes[36]
+	mi := &file_weir_v1_job_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4284,7 +4365,7 @@ func (x *WorkerResources) String() string {
 func (*WorkerResources) ProtoMessage() {}
 
 func (x *WorkerResources) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[36]
+	mi := &file_weir_v1_job_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4297,7 +4378,7 @@ func (x *WorkerResources) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerResources.ProtoReflect.Descriptor instead.
 func (*WorkerResources) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{36}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *WorkerResources) GetMemoryBytes() int64 {
@@ -4324,7 +4405,7 @@ type ClientIsolation struct {
 
 func (x *ClientIsolation) Reset() {
 	*x = ClientIsolation{}
-	mi := &file_weir_v1_job_proto_msgTypes[37]
+	mi := &file_weir_v1_job_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4336,7 +4417,7 @@ func (x *ClientIsolation) String() string {
 func (*ClientIsolation) ProtoMessage() {}
 
 func (x *ClientIsolation) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[37]
+	mi := &file_weir_v1_job_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4349,7 +4430,7 @@ func (x *ClientIsolation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClientIsolation.ProtoReflect.Descriptor instead.
 func (*ClientIsolation) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{37}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *ClientIsolation) GetGaps() []string {
@@ -4370,7 +4451,7 @@ type MissingFeature struct {
 
 func (x *MissingFeature) Reset() {
 	*x = MissingFeature{}
-	mi := &file_weir_v1_job_proto_msgTypes[38]
+	mi := &file_weir_v1_job_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4382,7 +4463,7 @@ func (x *MissingFeature) String() string {
 func (*MissingFeature) ProtoMessage() {}
 
 func (x *MissingFeature) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[38]
+	mi := &file_weir_v1_job_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4395,7 +4476,7 @@ func (x *MissingFeature) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MissingFeature.ProtoReflect.Descriptor instead.
 func (*MissingFeature) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{38}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *MissingFeature) GetName() string {
@@ -4423,7 +4504,7 @@ type Disk struct {
 
 func (x *Disk) Reset() {
 	*x = Disk{}
-	mi := &file_weir_v1_job_proto_msgTypes[39]
+	mi := &file_weir_v1_job_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4435,7 +4516,7 @@ func (x *Disk) String() string {
 func (*Disk) ProtoMessage() {}
 
 func (x *Disk) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[39]
+	mi := &file_weir_v1_job_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4448,7 +4529,7 @@ func (x *Disk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Disk.ProtoReflect.Descriptor instead.
 func (*Disk) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{39}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *Disk) GetFreeBytes() int64 {
@@ -4476,7 +4557,7 @@ type Revision struct {
 
 func (x *Revision) Reset() {
 	*x = Revision{}
-	mi := &file_weir_v1_job_proto_msgTypes[40]
+	mi := &file_weir_v1_job_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4488,7 +4569,7 @@ func (x *Revision) String() string {
 func (*Revision) ProtoMessage() {}
 
 func (x *Revision) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[40]
+	mi := &file_weir_v1_job_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4501,7 +4582,7 @@ func (x *Revision) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Revision.ProtoReflect.Descriptor instead.
 func (*Revision) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{40}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *Revision) GetCommit() string {
@@ -4537,7 +4618,7 @@ type Client struct {
 
 func (x *Client) Reset() {
 	*x = Client{}
-	mi := &file_weir_v1_job_proto_msgTypes[41]
+	mi := &file_weir_v1_job_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4549,7 +4630,7 @@ func (x *Client) String() string {
 func (*Client) ProtoMessage() {}
 
 func (x *Client) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[41]
+	mi := &file_weir_v1_job_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4562,7 +4643,7 @@ func (x *Client) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Client.ProtoReflect.Descriptor instead.
 func (*Client) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{41}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *Client) GetName() string {
@@ -4653,7 +4734,7 @@ type SharedJobs struct {
 
 func (x *SharedJobs) Reset() {
 	*x = SharedJobs{}
-	mi := &file_weir_v1_job_proto_msgTypes[42]
+	mi := &file_weir_v1_job_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4665,7 +4746,7 @@ func (x *SharedJobs) String() string {
 func (*SharedJobs) ProtoMessage() {}
 
 func (x *SharedJobs) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[42]
+	mi := &file_weir_v1_job_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4678,7 +4759,7 @@ func (x *SharedJobs) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SharedJobs.ProtoReflect.Descriptor instead.
 func (*SharedJobs) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{42}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *SharedJobs) GetClient() string {
@@ -4710,7 +4791,7 @@ type ClientInPool struct {
 
 func (x *ClientInPool) Reset() {
 	*x = ClientInPool{}
-	mi := &file_weir_v1_job_proto_msgTypes[43]
+	mi := &file_weir_v1_job_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4722,7 +4803,7 @@ func (x *ClientInPool) String() string {
 func (*ClientInPool) ProtoMessage() {}
 
 func (x *ClientInPool) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[43]
+	mi := &file_weir_v1_job_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4735,7 +4816,7 @@ func (x *ClientInPool) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClientInPool.ProtoReflect.Descriptor instead.
 func (*ClientInPool) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{43}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *ClientInPool) GetPool() string {
@@ -4785,7 +4866,7 @@ type PrunedHint struct {
 
 func (x *PrunedHint) Reset() {
 	*x = PrunedHint{}
-	mi := &file_weir_v1_job_proto_msgTypes[44]
+	mi := &file_weir_v1_job_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4797,7 +4878,7 @@ func (x *PrunedHint) String() string {
 func (*PrunedHint) ProtoMessage() {}
 
 func (x *PrunedHint) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[44]
+	mi := &file_weir_v1_job_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4810,7 +4891,7 @@ func (x *PrunedHint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PrunedHint.ProtoReflect.Descriptor instead.
 func (*PrunedHint) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{44}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *PrunedHint) GetHint() string {
@@ -4843,7 +4924,7 @@ type Capability struct {
 
 func (x *Capability) Reset() {
 	*x = Capability{}
-	mi := &file_weir_v1_job_proto_msgTypes[45]
+	mi := &file_weir_v1_job_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4855,7 +4936,7 @@ func (x *Capability) String() string {
 func (*Capability) ProtoMessage() {}
 
 func (x *Capability) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[45]
+	mi := &file_weir_v1_job_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4868,7 +4949,7 @@ func (x *Capability) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Capability.ProtoReflect.Descriptor instead.
 func (*Capability) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{45}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *Capability) GetId() string {
@@ -5098,7 +5179,7 @@ const file_weir_v1_job_proto_rawDesc = "" +
 	"\n" +
 	"no_history\x18\x03 \x01(\bR\tnoHistory\x12-\n" +
 	"\x12credentials_secret\x18\x04 \x01(\tR\x11credentialsSecret\x12#\n" +
-	"\rno_submodules\x18\x05 \x01(\bR\fnoSubmodules\"\xfc\x03\n" +
+	"\rno_submodules\x18\x05 \x01(\bR\fnoSubmodules\"\xb2\x04\n" +
 	"\aOutcome\x12(\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x14.weir.v1.OutcomeKindR\x04kind\x12\x1b\n" +
 	"\texit_code\x18\x02 \x01(\x05R\bexitCode\x12\x16\n" +
@@ -5113,8 +5194,16 @@ const file_weir_v1_job_proto_rawDesc = "" +
 	"\acommand\x18\n" +
 	" \x01(\x0e2\x15.weir.v1.CommandStateR\acommand\x12:\n" +
 	"\rmachine_fault\x18\v \x01(\x0e2\x15.weir.v1.MachineFaultR\fmachineFault\x12*\n" +
-	"\x11lacked_git_object\x18\f \x01(\bR\x0flackedGitObjectB\x13\n" +
-	"\x11_artifacts_bundle\"J\n" +
+	"\x11lacked_git_object\x18\f \x01(\bR\x0flackedGitObject\x124\n" +
+	"\vserver_wait\x18\r \x01(\v2\x13.weir.v1.ServerWaitR\n" +
+	"serverWaitB\x13\n" +
+	"\x11_artifacts_bundle\"`\n" +
+	"\n" +
+	"ServerWait\x12\x18\n" +
+	"\asubject\x18\x01 \x01(\x06R\asubject\x12\x19\n" +
+	"\blimit_ms\x18\x02 \x01(\x03R\alimitMs\x12\x1d\n" +
+	"\n" +
+	"has_worked\x18\x03 \x01(\bR\thasWorked\"J\n" +
 	"\x05Usage\x12*\n" +
 	"\x11peak_memory_bytes\x18\x01 \x01(\x03R\x0fpeakMemoryBytes\x12\x15\n" +
 	"\x06cpu_ms\x18\x02 \x01(\x03R\x05cpuMs\"<\n" +
@@ -5252,7 +5341,7 @@ const file_weir_v1_job_proto_rawDesc = "" +
 	"\x0ereserve_memory\x18\x1d \x01(\x0e2\x0f.weir.v1.SwitchR\rreserveMemory\":\n" +
 	"\x05Pause\x12\x19\n" +
 	"\bsince_ms\x18\x01 \x01(\x03R\asinceMs\x12\x16\n" +
-	"\x06reason\x18\x02 \x01(\tR\x06reason\"\xd0\a\n" +
+	"\x06reason\x18\x02 \x01(\tR\x06reason\"\xf9\a\n" +
 	"\x06Worker\x12\x12\n" +
 	"\x04pool\x18\x01 \x01(\tR\x04pool\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x14\n" +
@@ -5285,7 +5374,8 @@ const file_weir_v1_job_proto_rawDesc = "" +
 	"\n" +
 	"used_slots\x18\x1b \x01(\rR\tusedSlots\x12\x1a\n" +
 	"\bimpaired\x18\x1c \x01(\bR\bimpaired\x12*\n" +
-	"\x05death\x18\x1d \x01(\v2\x14.weir.v1.WorkerDeathR\x05death\"*\n" +
+	"\x05death\x18\x1d \x01(\v2\x14.weir.v1.WorkerDeathR\x05death\x12'\n" +
+	"\x0fawaited_servers\x18\x1e \x03(\tR\x0eawaitedServers\"*\n" +
 	"\vWorkerDeath\x12\x1b\n" +
 	"\tsilent_ms\x18\x01 \x01(\x03R\bsilentMs\"v\n" +
 	"\vWorkerBlame\x12\x1a\n" +
@@ -5383,7 +5473,7 @@ const file_weir_v1_job_proto_rawDesc = "" +
 	"\x1cCOMMAND_STATE_STEP_SUCCEEDED\x10\x03\x12\x1b\n" +
 	"\x17COMMAND_STATE_SUCCEEDED\x10\x04\x12\x18\n" +
 	"\x14COMMAND_STATE_FAILED\x10\x05\x12\x19\n" +
-	"\x15COMMAND_STATE_STOPPED\x10\x06*\x80\x02\n" +
+	"\x15COMMAND_STATE_STOPPED\x10\x06*\x9d\x02\n" +
 	"\fMachineFault\x12\x1d\n" +
 	"\x19MACHINE_FAULT_UNSPECIFIED\x10\x00\x12\x1b\n" +
 	"\x17MACHINE_FAULT_FULL_DISK\x10\x01\x12\x1d\n" +
@@ -5392,7 +5482,8 @@ const file_weir_v1_job_proto_rawDesc = "" +
 	"\x1aMACHINE_FAULT_HEALTH_CHECK\x10\x04\x12\x1c\n" +
 	"\x18MACHINE_FAULT_SLOW_START\x10\x05\x12\x1a\n" +
 	"\x16MACHINE_FAULT_SHUTDOWN\x10\x06\x12\x19\n" +
-	"\x15MACHINE_FAULT_NO_ROOM\x10\a*]\n" +
+	"\x15MACHINE_FAULT_NO_ROOM\x10\a\x12\x1b\n" +
+	"\x17MACHINE_FAULT_NO_ACCESS\x10\b*]\n" +
 	"\n" +
 	"MemoryKill\x12\x1b\n" +
 	"\x17MEMORY_KILL_UNSPECIFIED\x10\x00\x12\x19\n" +
@@ -5433,7 +5524,7 @@ func file_weir_v1_job_proto_rawDescGZIP() []byte {
 }
 
 var file_weir_v1_job_proto_enumTypes = make([]protoimpl.EnumInfo, 9)
-var file_weir_v1_job_proto_msgTypes = make([]protoimpl.MessageInfo, 46)
+var file_weir_v1_job_proto_msgTypes = make([]protoimpl.MessageInfo, 47)
 var file_weir_v1_job_proto_goTypes = []any{
 	(JobState)(0),           // 0: weir.v1.JobState
 	(OutcomeKind)(0),        // 1: weir.v1.OutcomeKind
@@ -5466,32 +5557,33 @@ var file_weir_v1_job_proto_goTypes = []any{
 	(*Label)(nil),           // 28: weir.v1.Label
 	(*GitContext)(nil),      // 29: weir.v1.GitContext
 	(*Outcome)(nil),         // 30: weir.v1.Outcome
-	(*Usage)(nil),           // 31: weir.v1.Usage
-	(*Phase)(nil),           // 32: weir.v1.Phase
-	(*Attempt)(nil),         // 33: weir.v1.Attempt
-	(*Reservation)(nil),     // 34: weir.v1.Reservation
-	(*LogInfo)(nil),         // 35: weir.v1.LogInfo
-	(*Job)(nil),             // 36: weir.v1.Job
-	(*FirstError)(nil),      // 37: weir.v1.FirstError
-	(*Pool)(nil),            // 38: weir.v1.Pool
-	(*PoolConfig)(nil),      // 39: weir.v1.PoolConfig
-	(*Pause)(nil),           // 40: weir.v1.Pause
-	(*Worker)(nil),          // 41: weir.v1.Worker
-	(*WorkerDeath)(nil),     // 42: weir.v1.WorkerDeath
-	(*WorkerBlame)(nil),     // 43: weir.v1.WorkerBlame
-	(*FailureStreak)(nil),   // 44: weir.v1.FailureStreak
-	(*WorkerResources)(nil), // 45: weir.v1.WorkerResources
-	(*ClientIsolation)(nil), // 46: weir.v1.ClientIsolation
-	(*MissingFeature)(nil),  // 47: weir.v1.MissingFeature
-	(*Disk)(nil),            // 48: weir.v1.Disk
-	(*Revision)(nil),        // 49: weir.v1.Revision
-	(*Client)(nil),          // 50: weir.v1.Client
-	(*SharedJobs)(nil),      // 51: weir.v1.SharedJobs
-	(*ClientInPool)(nil),    // 52: weir.v1.ClientInPool
-	(*PrunedHint)(nil),      // 53: weir.v1.PrunedHint
-	(*Capability)(nil),      // 54: weir.v1.Capability
-	(*Artifacts)(nil),       // 55: weir.v1.Artifacts
-	(CacheSharing)(0),       // 56: weir.v1.CacheSharing
+	(*ServerWait)(nil),      // 31: weir.v1.ServerWait
+	(*Usage)(nil),           // 32: weir.v1.Usage
+	(*Phase)(nil),           // 33: weir.v1.Phase
+	(*Attempt)(nil),         // 34: weir.v1.Attempt
+	(*Reservation)(nil),     // 35: weir.v1.Reservation
+	(*LogInfo)(nil),         // 36: weir.v1.LogInfo
+	(*Job)(nil),             // 37: weir.v1.Job
+	(*FirstError)(nil),      // 38: weir.v1.FirstError
+	(*Pool)(nil),            // 39: weir.v1.Pool
+	(*PoolConfig)(nil),      // 40: weir.v1.PoolConfig
+	(*Pause)(nil),           // 41: weir.v1.Pause
+	(*Worker)(nil),          // 42: weir.v1.Worker
+	(*WorkerDeath)(nil),     // 43: weir.v1.WorkerDeath
+	(*WorkerBlame)(nil),     // 44: weir.v1.WorkerBlame
+	(*FailureStreak)(nil),   // 45: weir.v1.FailureStreak
+	(*WorkerResources)(nil), // 46: weir.v1.WorkerResources
+	(*ClientIsolation)(nil), // 47: weir.v1.ClientIsolation
+	(*MissingFeature)(nil),  // 48: weir.v1.MissingFeature
+	(*Disk)(nil),            // 49: weir.v1.Disk
+	(*Revision)(nil),        // 50: weir.v1.Revision
+	(*Client)(nil),          // 51: weir.v1.Client
+	(*SharedJobs)(nil),      // 52: weir.v1.SharedJobs
+	(*ClientInPool)(nil),    // 53: weir.v1.ClientInPool
+	(*PrunedHint)(nil),      // 54: weir.v1.PrunedHint
+	(*Capability)(nil),      // 55: weir.v1.Capability
+	(*Artifacts)(nil),       // 56: weir.v1.Artifacts
+	(CacheSharing)(0),       // 57: weir.v1.CacheSharing
 }
 var file_weir_v1_job_proto_depIdxs = []int32{
 	22, // 0: weir.v1.JobSpec.command:type_name -> weir.v1.CommandJob
@@ -5517,55 +5609,56 @@ var file_weir_v1_job_proto_depIdxs = []int32{
 	27, // 20: weir.v1.DockerJob.build_args:type_name -> weir.v1.EnvVar
 	28, // 21: weir.v1.DockerJob.image_labels:type_name -> weir.v1.Label
 	1,  // 22: weir.v1.Outcome.kind:type_name -> weir.v1.OutcomeKind
-	32, // 23: weir.v1.Outcome.phases:type_name -> weir.v1.Phase
-	31, // 24: weir.v1.Outcome.usage:type_name -> weir.v1.Usage
+	33, // 23: weir.v1.Outcome.phases:type_name -> weir.v1.Phase
+	32, // 24: weir.v1.Outcome.usage:type_name -> weir.v1.Usage
 	4,  // 25: weir.v1.Outcome.memory_kill:type_name -> weir.v1.MemoryKill
 	2,  // 26: weir.v1.Outcome.command:type_name -> weir.v1.CommandState
 	3,  // 27: weir.v1.Outcome.machine_fault:type_name -> weir.v1.MachineFault
-	30, // 28: weir.v1.Attempt.outcome:type_name -> weir.v1.Outcome
-	35, // 29: weir.v1.Attempt.log:type_name -> weir.v1.LogInfo
-	34, // 30: weir.v1.Attempt.reservation:type_name -> weir.v1.Reservation
-	30, // 31: weir.v1.Attempt.late_outcome:type_name -> weir.v1.Outcome
-	9,  // 32: weir.v1.Job.spec:type_name -> weir.v1.JobSpec
-	0,  // 33: weir.v1.Job.state:type_name -> weir.v1.JobState
-	30, // 34: weir.v1.Job.outcome:type_name -> weir.v1.Outcome
-	33, // 35: weir.v1.Job.attempts:type_name -> weir.v1.Attempt
-	20, // 36: weir.v1.Job.concurrency:type_name -> weir.v1.Concurrency
-	55, // 37: weir.v1.Job.artifacts:type_name -> weir.v1.Artifacts
-	16, // 38: weir.v1.Job.about:type_name -> weir.v1.JobAbout
-	18, // 39: weir.v1.Job.summary:type_name -> weir.v1.JobSummary
-	7,  // 40: weir.v1.Job.shared:type_name -> weir.v1.JobAccess
-	37, // 41: weir.v1.Job.first_error:type_name -> weir.v1.FirstError
-	39, // 42: weir.v1.Pool.config:type_name -> weir.v1.PoolConfig
-	40, // 43: weir.v1.Pool.pause:type_name -> weir.v1.Pause
-	39, // 44: weir.v1.Pool.effective:type_name -> weir.v1.PoolConfig
-	6,  // 45: weir.v1.PoolConfig.learn:type_name -> weir.v1.Switch
-	6,  // 46: weir.v1.PoolConfig.steal:type_name -> weir.v1.Switch
-	56, // 47: weir.v1.PoolConfig.share_caches:type_name -> weir.v1.CacheSharing
-	6,  // 48: weir.v1.PoolConfig.terminals:type_name -> weir.v1.Switch
-	5,  // 49: weir.v1.PoolConfig.shares:type_name -> weir.v1.ShareRule
-	6,  // 50: weir.v1.PoolConfig.hold_back:type_name -> weir.v1.Switch
-	6,  // 51: weir.v1.PoolConfig.reserve_memory:type_name -> weir.v1.Switch
-	28, // 52: weir.v1.Worker.labels:type_name -> weir.v1.Label
-	40, // 53: weir.v1.Worker.pause:type_name -> weir.v1.Pause
-	49, // 54: weir.v1.Worker.revision:type_name -> weir.v1.Revision
-	48, // 55: weir.v1.Worker.disk:type_name -> weir.v1.Disk
-	47, // 56: weir.v1.Worker.missing:type_name -> weir.v1.MissingFeature
-	46, // 57: weir.v1.Worker.client_isolation:type_name -> weir.v1.ClientIsolation
-	45, // 58: weir.v1.Worker.resources:type_name -> weir.v1.WorkerResources
-	44, // 59: weir.v1.Worker.failing:type_name -> weir.v1.FailureStreak
-	43, // 60: weir.v1.Worker.blame:type_name -> weir.v1.WorkerBlame
-	42, // 61: weir.v1.Worker.death:type_name -> weir.v1.WorkerDeath
-	19, // 62: weir.v1.WorkerResources.step_limits:type_name -> weir.v1.Limits
-	52, // 63: weir.v1.Client.pools:type_name -> weir.v1.ClientInPool
-	51, // 64: weir.v1.Client.sees:type_name -> weir.v1.SharedJobs
-	7,  // 65: weir.v1.SharedJobs.access:type_name -> weir.v1.JobAccess
-	8,  // 66: weir.v1.Capability.kind:type_name -> weir.v1.CapabilityKind
-	67, // [67:67] is the sub-list for method output_type
-	67, // [67:67] is the sub-list for method input_type
-	67, // [67:67] is the sub-list for extension type_name
-	67, // [67:67] is the sub-list for extension extendee
-	0,  // [0:67] is the sub-list for field type_name
+	31, // 28: weir.v1.Outcome.server_wait:type_name -> weir.v1.ServerWait
+	30, // 29: weir.v1.Attempt.outcome:type_name -> weir.v1.Outcome
+	36, // 30: weir.v1.Attempt.log:type_name -> weir.v1.LogInfo
+	35, // 31: weir.v1.Attempt.reservation:type_name -> weir.v1.Reservation
+	30, // 32: weir.v1.Attempt.late_outcome:type_name -> weir.v1.Outcome
+	9,  // 33: weir.v1.Job.spec:type_name -> weir.v1.JobSpec
+	0,  // 34: weir.v1.Job.state:type_name -> weir.v1.JobState
+	30, // 35: weir.v1.Job.outcome:type_name -> weir.v1.Outcome
+	34, // 36: weir.v1.Job.attempts:type_name -> weir.v1.Attempt
+	20, // 37: weir.v1.Job.concurrency:type_name -> weir.v1.Concurrency
+	56, // 38: weir.v1.Job.artifacts:type_name -> weir.v1.Artifacts
+	16, // 39: weir.v1.Job.about:type_name -> weir.v1.JobAbout
+	18, // 40: weir.v1.Job.summary:type_name -> weir.v1.JobSummary
+	7,  // 41: weir.v1.Job.shared:type_name -> weir.v1.JobAccess
+	38, // 42: weir.v1.Job.first_error:type_name -> weir.v1.FirstError
+	40, // 43: weir.v1.Pool.config:type_name -> weir.v1.PoolConfig
+	41, // 44: weir.v1.Pool.pause:type_name -> weir.v1.Pause
+	40, // 45: weir.v1.Pool.effective:type_name -> weir.v1.PoolConfig
+	6,  // 46: weir.v1.PoolConfig.learn:type_name -> weir.v1.Switch
+	6,  // 47: weir.v1.PoolConfig.steal:type_name -> weir.v1.Switch
+	57, // 48: weir.v1.PoolConfig.share_caches:type_name -> weir.v1.CacheSharing
+	6,  // 49: weir.v1.PoolConfig.terminals:type_name -> weir.v1.Switch
+	5,  // 50: weir.v1.PoolConfig.shares:type_name -> weir.v1.ShareRule
+	6,  // 51: weir.v1.PoolConfig.hold_back:type_name -> weir.v1.Switch
+	6,  // 52: weir.v1.PoolConfig.reserve_memory:type_name -> weir.v1.Switch
+	28, // 53: weir.v1.Worker.labels:type_name -> weir.v1.Label
+	41, // 54: weir.v1.Worker.pause:type_name -> weir.v1.Pause
+	50, // 55: weir.v1.Worker.revision:type_name -> weir.v1.Revision
+	49, // 56: weir.v1.Worker.disk:type_name -> weir.v1.Disk
+	48, // 57: weir.v1.Worker.missing:type_name -> weir.v1.MissingFeature
+	47, // 58: weir.v1.Worker.client_isolation:type_name -> weir.v1.ClientIsolation
+	46, // 59: weir.v1.Worker.resources:type_name -> weir.v1.WorkerResources
+	45, // 60: weir.v1.Worker.failing:type_name -> weir.v1.FailureStreak
+	44, // 61: weir.v1.Worker.blame:type_name -> weir.v1.WorkerBlame
+	43, // 62: weir.v1.Worker.death:type_name -> weir.v1.WorkerDeath
+	19, // 63: weir.v1.WorkerResources.step_limits:type_name -> weir.v1.Limits
+	53, // 64: weir.v1.Client.pools:type_name -> weir.v1.ClientInPool
+	52, // 65: weir.v1.Client.sees:type_name -> weir.v1.SharedJobs
+	7,  // 66: weir.v1.SharedJobs.access:type_name -> weir.v1.JobAccess
+	8,  // 67: weir.v1.Capability.kind:type_name -> weir.v1.CapabilityKind
+	68, // [68:68] is the sub-list for method output_type
+	68, // [68:68] is the sub-list for method input_type
+	68, // [68:68] is the sub-list for extension type_name
+	68, // [68:68] is the sub-list for extension extendee
+	0,  // [0:68] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_job_proto_init() }
@@ -5592,7 +5685,7 @@ func file_weir_v1_job_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_weir_v1_job_proto_rawDesc), len(file_weir_v1_job_proto_rawDesc)),
 			NumEnums:      9,
-			NumMessages:   46,
+			NumMessages:   47,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -286,11 +286,12 @@ type WorkerHello struct {
 	Features        []string          `protobuf:"bytes,18,rep,name=features,proto3" json:"features,omitempty"`                          // the features of jobs that it supports, see proto/jobkind
 	Missing         []*MissingFeature `protobuf:"bytes,19,rep,name=missing,proto3" json:"missing,omitempty"`
 	ClientIsolation *ClientIsolation  `protobuf:"bytes,20,opt,name=client_isolation,json=clientIsolation,proto3" json:"client_isolation,omitempty"`
-	ExtraSlots      uint32            `protobuf:"varint,21,opt,name=extra_slots,json=extraSlots,proto3" json:"extra_slots,omitempty"`    // further slots, only for jobs with streams
-	Resources       *WorkerResources  `protobuf:"bytes,22,opt,name=resources,proto3" json:"resources,omitempty"`                         // absent: unknown
-	Exited          []uint64          `protobuf:"varint,23,rep,packed,name=exited,proto3" json:"exited,omitempty"`                       // leases whose command has exited, and whose result the worker is going to report
-	LostJournal     bool              `protobuf:"varint,24,opt,name=lost_journal,json=lostJournal,proto3" json:"lost_journal,omitempty"` // its journal was missing or damaged, so highest_lease may be too low
-	HandsBack       bool              `protobuf:"varint,25,opt,name=hands_back,json=handsBack,proto3" json:"hands_back,omitempty"`       // it kills its jobs when it is told to stop
+	ExtraSlots      uint32            `protobuf:"varint,21,opt,name=extra_slots,json=extraSlots,proto3" json:"extra_slots,omitempty"`          // further slots, only for jobs with streams
+	Resources       *WorkerResources  `protobuf:"bytes,22,opt,name=resources,proto3" json:"resources,omitempty"`                               // absent: unknown
+	Exited          []uint64          `protobuf:"varint,23,rep,packed,name=exited,proto3" json:"exited,omitempty"`                             // leases whose command has exited, and whose result the worker is going to report
+	LostJournal     bool              `protobuf:"varint,24,opt,name=lost_journal,json=lostJournal,proto3" json:"lost_journal,omitempty"`       // its journal was missing or damaged, so highest_lease may be too low
+	HandsBack       bool              `protobuf:"varint,25,opt,name=hands_back,json=handsBack,proto3" json:"hands_back,omitempty"`             // it kills its jobs when it is told to stop
+	KeepsPatience   bool              `protobuf:"varint,26,opt,name=keeps_patience,json=keepsPatience,proto3" json:"keeps_patience,omitempty"` // it honours Grant.server_waits
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -500,6 +501,13 @@ func (x *WorkerHello) GetHandsBack() bool {
 	return false
 }
 
+func (x *WorkerHello) GetKeepsPatience() bool {
+	if x != nil {
+		return x.KeepsPatience
+	}
+	return false
+}
+
 type RunningAttempt struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Lease         uint64                 `protobuf:"varint,1,opt,name=lease,proto3" json:"lease,omitempty"`
@@ -558,6 +566,7 @@ type WorkerStatus struct {
 	Draining      bool                   `protobuf:"varint,2,opt,name=draining,proto3" json:"draining,omitempty"`
 	Why           string                 `protobuf:"bytes,3,opt,name=why,proto3" json:"why,omitempty"`                               // why the worker is not ready; with ready, why some jobs cannot work there
 	MaxJobs       *uint32                `protobuf:"varint,4,opt,name=max_jobs,json=maxJobs,proto3,oneof" json:"max_jobs,omitempty"` // the most jobs that the worker runs at a time, even if slots are free
+	Movable       []uint64               `protobuf:"varint,5,rep,packed,name=movable,proto3" json:"movable,omitempty"`               // leases whose job has not started, and has waited so long for a server that it may move
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -620,13 +629,22 @@ func (x *WorkerStatus) GetMaxJobs() uint32 {
 	return 0
 }
 
+func (x *WorkerStatus) GetMovable() []uint64 {
+	if x != nil {
+		return x.Movable
+	}
+	return nil
+}
+
 type Heartbeat struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Seq           uint64                 `protobuf:"varint,1,opt,name=seq,proto3" json:"seq,omitempty"`
-	Running       []uint64               `protobuf:"varint,2,rep,packed,name=running,proto3" json:"running,omitempty"` // leases that the worker is running
-	Disk          *Disk                  `protobuf:"bytes,3,opt,name=disk,proto3" json:"disk,omitempty"`               // as Worker.disk
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Seq     uint64                 `protobuf:"varint,1,opt,name=seq,proto3" json:"seq,omitempty"`
+	Running []uint64               `protobuf:"varint,2,rep,packed,name=running,proto3" json:"running,omitempty"` // leases that the worker is running
+	Disk    *Disk                  `protobuf:"bytes,3,opt,name=disk,proto3" json:"disk,omitempty"`               // as Worker.disk
+	// the git servers and registries for which jobs have waited in the last five minutes, the latest first
+	AwaitedServers []string `protobuf:"bytes,4,rep,name=awaited_servers,json=awaitedServers,proto3" json:"awaited_servers,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *Heartbeat) Reset() {
@@ -676,6 +694,13 @@ func (x *Heartbeat) GetRunning() []uint64 {
 func (x *Heartbeat) GetDisk() *Disk {
 	if x != nil {
 		return x.Disk
+	}
+	return nil
+}
+
+func (x *Heartbeat) GetAwaitedServers() []string {
+	if x != nil {
+		return x.AwaitedServers
 	}
 	return nil
 }
@@ -852,6 +877,7 @@ type NodeMessage struct {
 	Forgotten     bool                   `protobuf:"varint,11,opt,name=forgotten,proto3" json:"forgotten,omitempty"`                    // answers WorkerMessage.leave
 	Consoles      []string               `protobuf:"bytes,12,rep,name=consoles,proto3" json:"consoles,omitempty"`                       // tickets of clients that wait for ConsoleService.Answer
 	Cleared       []*ClearedCache        `protobuf:"bytes,13,rep,name=cleared,proto3" json:"cleared,omitempty"`                         // caches of the pool whose copies the worker can delete; an empty name means all
+	Moves         []uint64               `protobuf:"varint,14,rep,packed,name=moves,proto3" json:"moves,omitempty"`                     // leases to give back if they are still movable, since another worker is free
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -973,6 +999,13 @@ func (x *NodeMessage) GetConsoles() []string {
 func (x *NodeMessage) GetCleared() []*ClearedCache {
 	if x != nil {
 		return x.Cleared
+	}
+	return nil
+}
+
+func (x *NodeMessage) GetMoves() []uint64 {
+	if x != nil {
+		return x.Moves
 	}
 	return nil
 }
@@ -1263,8 +1296,10 @@ type Grant struct {
 	MemoryReserved bool                   `protobuf:"varint,16,opt,name=memory_reserved,json=memoryReserved,proto3" json:"memory_reserved,omitempty"` // the reservation covers all the memory that the job and its services ask for
 	MayRepeat      bool                   `protobuf:"varint,17,opt,name=may_repeat,json=mayRepeat,proto3" json:"may_repeat,omitempty"`                // the pool would allow another attempt
 	// describes an earlier attempt whose build failed through its worker's fault; empty: none
-	EarlierFailure string `protobuf:"bytes,18,opt,name=earlier_failure,json=earlierFailure,proto3" json:"earlier_failure,omitempty"`
-	ReadsFacts     bool   `protobuf:"varint,19,opt,name=reads_facts,json=readsFacts,proto3" json:"reads_facts,omitempty"` // the cluster decides by Outcome.command and Outcome.machine_fault; from level 17
+	EarlierFailure string        `protobuf:"bytes,18,opt,name=earlier_failure,json=earlierFailure,proto3" json:"earlier_failure,omitempty"`
+	ReadsFacts     bool          `protobuf:"varint,19,opt,name=reads_facts,json=readsFacts,proto3" json:"reads_facts,omitempty"`   // the cluster decides by Outcome.command and Outcome.machine_fault; from level 17
+	MovesJobs      bool          `protobuf:"varint,20,opt,name=moves_jobs,json=movesJobs,proto3" json:"moves_jobs,omitempty"`      // the cluster knows WorkerStatus.movable and MACHINE_FAULT_NO_ACCESS; from level 20
+	ServerWaits    []*ServerWait `protobuf:"bytes,21,rep,name=server_waits,json=serverWaits,proto3" json:"server_waits,omitempty"` // from the outcomes of earlier attempts
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -1430,6 +1465,20 @@ func (x *Grant) GetReadsFacts() bool {
 		return x.ReadsFacts
 	}
 	return false
+}
+
+func (x *Grant) GetMovesJobs() bool {
+	if x != nil {
+		return x.MovesJobs
+	}
+	return false
+}
+
+func (x *Grant) GetServerWaits() []*ServerWait {
+	if x != nil {
+		return x.ServerWaits
+	}
+	return nil
 }
 
 // GrantFiles tells a worker about the files of an attempt.
@@ -2422,7 +2471,7 @@ const file_weir_v1_worker_proto_rawDesc = "" +
 	"probeReply\x12#\n" +
 	"\x05pages\x18\a \x03(\v2\r.weir.v1.PageR\x05pages\x12+\n" +
 	"\x06pruned\x18\b \x03(\v2\x13.weir.v1.PrunedHintR\x06pruned\x12\x14\n" +
-	"\x05leave\x18\t \x01(\bR\x05leave\"\xe8\x06\n" +
+	"\x05leave\x18\t \x01(\bR\x05leave\"\x8f\a\n" +
 	"\vWorkerHello\x12\x12\n" +
 	"\x04pool\x18\x01 \x01(\tR\x04pool\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12!\n" +
@@ -2451,20 +2500,23 @@ const file_weir_v1_worker_proto_rawDesc = "" +
 	"\x06exited\x18\x17 \x03(\x04R\x06exited\x12!\n" +
 	"\flost_journal\x18\x18 \x01(\bR\vlostJournal\x12\x1d\n" +
 	"\n" +
-	"hands_back\x18\x19 \x01(\bR\thandsBack\"C\n" +
+	"hands_back\x18\x19 \x01(\bR\thandsBack\x12%\n" +
+	"\x0ekeeps_patience\x18\x1a \x01(\bR\rkeepsPatience\"C\n" +
 	"\x0eRunningAttempt\x12\x14\n" +
 	"\x05lease\x18\x01 \x01(\x04R\x05lease\x12\x1b\n" +
-	"\tlog_bytes\x18\x02 \x01(\x03R\blogBytes\"\x7f\n" +
+	"\tlog_bytes\x18\x02 \x01(\x03R\blogBytes\"\x99\x01\n" +
 	"\fWorkerStatus\x12\x14\n" +
 	"\x05ready\x18\x01 \x01(\bR\x05ready\x12\x1a\n" +
 	"\bdraining\x18\x02 \x01(\bR\bdraining\x12\x10\n" +
 	"\x03why\x18\x03 \x01(\tR\x03why\x12\x1e\n" +
-	"\bmax_jobs\x18\x04 \x01(\rH\x00R\amaxJobs\x88\x01\x01B\v\n" +
-	"\t_max_jobs\"Z\n" +
+	"\bmax_jobs\x18\x04 \x01(\rH\x00R\amaxJobs\x88\x01\x01\x12\x18\n" +
+	"\amovable\x18\x05 \x03(\x04R\amovableB\v\n" +
+	"\t_max_jobs\"\x83\x01\n" +
 	"\tHeartbeat\x12\x10\n" +
 	"\x03seq\x18\x01 \x01(\x04R\x03seq\x12\x18\n" +
 	"\arunning\x18\x02 \x03(\x04R\arunning\x12!\n" +
-	"\x04disk\x18\x03 \x01(\v2\r.weir.v1.DiskR\x04disk\"S\n" +
+	"\x04disk\x18\x03 \x01(\v2\r.weir.v1.DiskR\x04disk\x12'\n" +
+	"\x0fawaited_servers\x18\x04 \x03(\tR\x0eawaitedServers\"S\n" +
 	"\x0fFinishedAttempt\x12\x14\n" +
 	"\x05lease\x18\x01 \x01(\x04R\x05lease\x12*\n" +
 	"\aoutcome\x18\x02 \x01(\v2\x10.weir.v1.OutcomeR\aoutcome\"\"\n" +
@@ -2474,7 +2526,7 @@ const file_weir_v1_worker_proto_rawDesc = "" +
 	"\x04Page\x12\x14\n" +
 	"\x05nonce\x18\x01 \x01(\x04R\x05nonce\x12\x12\n" +
 	"\x04gzip\x18\x02 \x01(\fR\x04gzip\x12\x14\n" +
-	"\x05error\x18\x03 \x01(\tR\x05error\"\xc7\x04\n" +
+	"\x05error\x18\x03 \x01(\tR\x05error\"\xdd\x04\n" +
 	"\vNodeMessage\x12*\n" +
 	"\awelcome\x18\x01 \x01(\v2\x10.weir.v1.WelcomeR\awelcome\x12-\n" +
 	"\bredirect\x18\x02 \x01(\v2\x11.weir.v1.RedirectR\bredirect\x12&\n" +
@@ -2491,7 +2543,8 @@ const file_weir_v1_worker_proto_rawDesc = "" +
 	"prunedAcks\x12\x1c\n" +
 	"\tforgotten\x18\v \x01(\bR\tforgotten\x12\x1a\n" +
 	"\bconsoles\x18\f \x03(\tR\bconsoles\x12/\n" +
-	"\acleared\x18\r \x03(\v2\x15.weir.v1.ClearedCacheR\acleared\"&\n" +
+	"\acleared\x18\r \x03(\v2\x15.weir.v1.ClearedCacheR\acleared\x12\x14\n" +
+	"\x05moves\x18\x0e \x03(\x04R\x05moves\"&\n" +
 	"\vUpdateOrder\x12\x17\n" +
 	"\aboot_id\x18\x01 \x01(\tR\x06bootId\"7\n" +
 	"\vPageRequest\x12\x14\n" +
@@ -2512,7 +2565,7 @@ const file_weir_v1_worker_proto_rawDesc = "" +
 	"\bRedirect\x12\x16\n" +
 	"\x06leader\x18\x01 \x01(\tR\x06leader\x12\x1c\n" +
 	"\taddresses\x18\x02 \x03(\tR\taddresses\x12\x10\n" +
-	"\x03why\x18\x03 \x01(\tR\x03why\"\xd3\x04\n" +
+	"\x03why\x18\x03 \x01(\tR\x03why\"\xaa\x05\n" +
 	"\x05Grant\x12\x14\n" +
 	"\x05lease\x18\x01 \x01(\x04R\x05lease\x12\x10\n" +
 	"\x03job\x18\x02 \x01(\x04R\x03job\x12\x18\n" +
@@ -2536,7 +2589,10 @@ const file_weir_v1_worker_proto_rawDesc = "" +
 	"may_repeat\x18\x11 \x01(\bR\tmayRepeat\x12'\n" +
 	"\x0fearlier_failure\x18\x12 \x01(\tR\x0eearlierFailure\x12\x1f\n" +
 	"\vreads_facts\x18\x13 \x01(\bR\n" +
-	"readsFacts\"\x95\x04\n" +
+	"readsFacts\x12\x1d\n" +
+	"\n" +
+	"moves_jobs\x18\x14 \x01(\bR\tmovesJobs\x126\n" +
+	"\fserver_waits\x18\x15 \x03(\v2\x13.weir.v1.ServerWaitR\vserverWaits\"\x95\x04\n" +
 	"\n" +
 	"GrantFiles\x12\x16\n" +
 	"\x06source\x18\x01 \x01(\tR\x06source\x12\x16\n" +
@@ -2679,7 +2735,8 @@ var file_weir_v1_worker_proto_goTypes = []any{
 	(*Disk)(nil),                 // 37: weir.v1.Disk
 	(*Outcome)(nil),              // 38: weir.v1.Outcome
 	(*Reservation)(nil),          // 39: weir.v1.Reservation
-	(CacheSharing)(0),            // 40: weir.v1.CacheSharing
+	(*ServerWait)(nil),           // 40: weir.v1.ServerWait
+	(CacheSharing)(0),            // 41: weir.v1.CacheSharing
 }
 var file_weir_v1_worker_proto_depIdxs = []int32{
 	4,  // 0: weir.v1.WorkerMessage.hello:type_name -> weir.v1.WorkerHello
@@ -2711,29 +2768,30 @@ var file_weir_v1_worker_proto_depIdxs = []int32{
 	19, // 26: weir.v1.NodeMessage.cleared:type_name -> weir.v1.ClearedCache
 	17, // 27: weir.v1.Grant.files:type_name -> weir.v1.GrantFiles
 	39, // 28: weir.v1.Grant.reservation:type_name -> weir.v1.Reservation
-	40, // 29: weir.v1.GrantFiles.share_caches:type_name -> weir.v1.CacheSharing
-	19, // 30: weir.v1.GrantFiles.cleared:type_name -> weir.v1.ClearedCache
-	18, // 31: weir.v1.GrantFiles.kept_owner:type_name -> weir.v1.KeptOwner
-	19, // 32: weir.v1.KeptOwner.cleared:type_name -> weir.v1.ClearedCache
-	0,  // 33: weir.v1.Stop.reason:type_name -> weir.v1.StopReason
-	38, // 34: weir.v1.FinishAck.outcome:type_name -> weir.v1.Outcome
-	25, // 35: weir.v1.LogUp.hello:type_name -> weir.v1.LogHello
-	26, // 36: weir.v1.LogUp.offers:type_name -> weir.v1.LogOffer
-	27, // 37: weir.v1.LogUp.chunks:type_name -> weir.v1.LogChunk
-	28, // 38: weir.v1.LogChunk.end:type_name -> weir.v1.LogEnd
-	15, // 39: weir.v1.LogDown.redirect:type_name -> weir.v1.Redirect
-	30, // 40: weir.v1.LogDown.acks:type_name -> weir.v1.LogAck
-	3,  // 41: weir.v1.WorkerService.Session:input_type -> weir.v1.WorkerMessage
-	24, // 42: weir.v1.WorkerService.ShipLogs:input_type -> weir.v1.LogUp
-	1,  // 43: weir.v1.WorkerService.AwaitTakeover:input_type -> weir.v1.AwaitTakeoverRequest
-	11, // 44: weir.v1.WorkerService.Session:output_type -> weir.v1.NodeMessage
-	29, // 45: weir.v1.WorkerService.ShipLogs:output_type -> weir.v1.LogDown
-	2,  // 46: weir.v1.WorkerService.AwaitTakeover:output_type -> weir.v1.Takeover
-	44, // [44:47] is the sub-list for method output_type
-	41, // [41:44] is the sub-list for method input_type
-	41, // [41:41] is the sub-list for extension type_name
-	41, // [41:41] is the sub-list for extension extendee
-	0,  // [0:41] is the sub-list for field type_name
+	40, // 29: weir.v1.Grant.server_waits:type_name -> weir.v1.ServerWait
+	41, // 30: weir.v1.GrantFiles.share_caches:type_name -> weir.v1.CacheSharing
+	19, // 31: weir.v1.GrantFiles.cleared:type_name -> weir.v1.ClearedCache
+	18, // 32: weir.v1.GrantFiles.kept_owner:type_name -> weir.v1.KeptOwner
+	19, // 33: weir.v1.KeptOwner.cleared:type_name -> weir.v1.ClearedCache
+	0,  // 34: weir.v1.Stop.reason:type_name -> weir.v1.StopReason
+	38, // 35: weir.v1.FinishAck.outcome:type_name -> weir.v1.Outcome
+	25, // 36: weir.v1.LogUp.hello:type_name -> weir.v1.LogHello
+	26, // 37: weir.v1.LogUp.offers:type_name -> weir.v1.LogOffer
+	27, // 38: weir.v1.LogUp.chunks:type_name -> weir.v1.LogChunk
+	28, // 39: weir.v1.LogChunk.end:type_name -> weir.v1.LogEnd
+	15, // 40: weir.v1.LogDown.redirect:type_name -> weir.v1.Redirect
+	30, // 41: weir.v1.LogDown.acks:type_name -> weir.v1.LogAck
+	3,  // 42: weir.v1.WorkerService.Session:input_type -> weir.v1.WorkerMessage
+	24, // 43: weir.v1.WorkerService.ShipLogs:input_type -> weir.v1.LogUp
+	1,  // 44: weir.v1.WorkerService.AwaitTakeover:input_type -> weir.v1.AwaitTakeoverRequest
+	11, // 45: weir.v1.WorkerService.Session:output_type -> weir.v1.NodeMessage
+	29, // 46: weir.v1.WorkerService.ShipLogs:output_type -> weir.v1.LogDown
+	2,  // 47: weir.v1.WorkerService.AwaitTakeover:output_type -> weir.v1.Takeover
+	45, // [45:48] is the sub-list for method output_type
+	42, // [42:45] is the sub-list for method input_type
+	42, // [42:42] is the sub-list for extension type_name
+	42, // [42:42] is the sub-list for extension extendee
+	0,  // [0:42] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_worker_proto_init() }

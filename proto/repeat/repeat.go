@@ -22,6 +22,7 @@ const (
 	SlowStart    Cause = "slow start"
 	Shutdown     Cause = "shutdown"
 	NoRoom       Cause = "no room on disk"
+	NoAccess     Cause = "no access to a server"
 )
 
 var causes = map[pb.MachineFault]Cause{
@@ -32,6 +33,7 @@ var causes = map[pb.MachineFault]Cause{
 	pb.MachineFault_MACHINE_FAULT_SLOW_START:     SlowStart,
 	pb.MachineFault_MACHINE_FAULT_SHUTDOWN:       Shutdown,
 	pb.MachineFault_MACHINE_FAULT_NO_ROOM:        NoRoom,
+	pb.MachineFault_MACHINE_FAULT_NO_ACCESS:      NoAccess,
 }
 
 // CauseOf returns the machine's fault for which an attempt has ended as a worker error, or "".

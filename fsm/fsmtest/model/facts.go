@@ -36,9 +36,12 @@ func isReported(out *pb.Outcome) bool {
 }
 
 // readReport returns a worker's report as the state reads it.
-func readReport(c *pb.FinishAttempt, lacksFiles bool) *pb.Outcome {
+func (m *Model) readReport(c *pb.FinishAttempt, lacksFiles bool) *pb.Outcome {
 	const lostFiles = "the cluster has lost the artifacts of this attempt"
 	out := proto.CloneOf(c.GetOutcome())
+	if m.level < fsm.MoveLevel {
+		out.ServerWait = nil
+	}
 	switch {
 	case c.Facts == nil:
 		out.Command, out.MachineFault = 0, 0
@@ -106,7 +109,7 @@ func (m *Model) finishLate(j *fsm.Job, a *fsm.Attempt, c *pb.FinishAttempt) bool
 	counts := j.Waiting() && a == j.Last() && m.mayCountLate(a)
 	switch {
 	case counts && hasExited:
-		m.countLate(j, readReport(c, c.Facts.StoresFiles), c.Facts.IsRepeatable)
+		m.countLate(j, m.readReport(c, c.Facts.StoresFiles), c.Facts.IsRepeatable)
 	case counts && isAwaiting(j) && (report.Command == notStarted || (report.Command == commandStopped && m.level >= fsm.StoppedLevel)):
 		a.Outcome = &pb.Outcome{Kind: a.Outcome.Kind, Message: a.Outcome.Message, Command: report.Command}
 		m.continueJob(j, false)

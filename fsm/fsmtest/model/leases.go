@@ -37,7 +37,7 @@ func (m *Model) finishAttempt(c *pb.FinishAttempt) fsm.Result {
 	r := fsm.Result{Job: j.ID, Lease: a.Lease, Attempt: a.No, Worker: a.Worker, Recorded: true}
 	switch {
 	case a.Outcome == nil:
-		m.endAttempt(j, a, readReport(c, facts.GetLacksFiles()), facts.GetIsRepeatable())
+		m.endAttempt(j, a, m.readReport(c, facts.GetLacksFiles()), facts.GetIsRepeatable())
 	case isReported(a.Outcome), facts != nil && a.Late != nil:
 		r.Repeat = true
 	case facts == nil || !m.finishLate(j, a, c):
