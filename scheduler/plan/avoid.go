@@ -18,19 +18,20 @@ const maxAvoided = 3
 // A job avoids the workers that failed it, could not run it, or had to give it up, as long as any
 // other suitable worker takes jobs. That holds even if the other worker is busy for a long time. A
 // worker that was lost while it ran the job may well be lost again. After it has reconnected, it
-// gets the job only if the job would otherwise wait.
+// gets the job only if the job would otherwise wait. So does a worker that the job has left while it
+// waited for a server: see move.go.
 
 // avoidedWorkers returns the workers that a waiting job avoids, sorted.
-func avoidedWorkers(j *fsm.Job) []string { return earlierWorkers(j, false) }
+func avoidedWorkers(j *fsm.Job) []string { return earlierWorkers(j.Attempts, false) }
 
 // lostWorkers returns the workers that were lost during earlier attempts of a waiting job, sorted.
-func lostWorkers(j *fsm.Job) []string { return earlierWorkers(j, true) }
+func lostWorkers(j *fsm.Job) []string { return earlierWorkers(j.Attempts, true) }
 
-func earlierWorkers(j *fsm.Job, lost bool) (names []string) {
-	for i := len(j.Attempts) - 1; i >= 0 && len(names) < maxAvoided; i-- {
-		a := &j.Attempts[i]
+func earlierWorkers(attempts []fsm.Attempt, lost bool) (names []string) {
+	for i := len(attempts) - 1; i >= 0 && len(names) < maxAvoided; i-- {
+		a := &attempts[i]
 		kind := a.Outcome.GetKind()
-		gone := kind == pb.OutcomeKind_OUTCOME_WORKER_LOST || kind == pb.OutcomeKind_OUTCOME_WORKER_REVOKED
+		gone := kind == pb.OutcomeKind_OUTCOME_WORKER_LOST || kind == pb.OutcomeKind_OUTCOME_WORKER_REVOKED || hasMoved(a)
 		// An eviction only to give the job a slot of its own says nothing against the worker.
 		onlyNeedsSlot := kind == pb.OutcomeKind_OUTCOME_EVICTED && a.Outcome.Message == jobkind.NeedsOwnSlot
 		hasMadeRoom := repeat.CauseOf(a.Outcome) == repeat.FullDisk
@@ -62,7 +63,11 @@ func (p *Pool) longestIdle(idle *btree.BTreeG[*worker], j *job) *worker {
 	if steady := findIdleSteadyWorker(idle, j, lastResorts); steady != nil {
 		return steady
 	}
-	return longestIdleBesides(idle, lastResorts)
+	longest := longestIdleBesides(idle, lastResorts)
+	if longest != nil && longest.name == j.movedFrom { // all idle workers are last resorts
+		return longestIdleBesides(idle, []string{j.movedFrom})
+	}
+	return longest
 }
 
 func longestIdleBesides(idle *btree.BTreeG[*worker], lastResorts []string) (longest *worker) {

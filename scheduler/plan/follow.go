@@ -156,7 +156,7 @@ func JobOf(j *fsm.Job) Job {
 	return Job{
 		ID: j.ID, Urgent: j.Urgent, FairStart: j.FairStart, QueuedAt: queuedAt(j), Client: j.Client, Hint: j.Hint, Branch: branchOf(j),
 		Priority: j.Priority, GoesFirst: j.GoesFirst, Concurrency: j.Concurrency, AtMost: j.AtMost, Lost: lostWorkers(j), RoomOn: workerWithRoom(j),
-		WaitLimit: j.WaitLimit,
+		WaitLimit: j.WaitLimit, MovedFrom: workerMovedFrom(j),
 		Need: Need{
 			Kind:        jobkind.OfBytes(j.Spec),
 			Slots:       j.Slots,

@@ -38,6 +38,7 @@ type Job struct {
 	Need      Need
 	Lost      []string // workers that were lost while running the job; they are never preferred
 	FailedOn  string   // for a rerun: the worker on which the original job failed; treated like those in Lost
+	MovedFrom string   // the worker that the job has just left for a free one; it is in Lost too
 	RoomOn    string   // the worker that has freed disk space for the job; preferred like a worker with its cache
 	Branch    *Branch  // nil: the job has no copies of caches of its own
 
@@ -66,6 +67,7 @@ type job struct {
 	usage          *usage // the usage of the job's client
 	hint           string
 	roomOn         string // see Job.RoomOn
+	movedFrom      string // see Job.MovedFrom
 	branch         *Branch
 	class          *class
 	request        *Request        // as in Need; the class's request may be rounded up or nil
@@ -111,6 +113,7 @@ func (p *Pool) originalJob(j *job) *Job {
 		Lost:        p.lost[j.id],
 		GoesFirst:   j.goesFirst,
 		RoomOn:      j.roomOn,
+		MovedFrom:   j.movedFrom,
 		Branch:      j.branch,
 		Need: Need{
 			Kind:        c.kind,

@@ -109,6 +109,7 @@ type Pool struct {
 	absent    absences               // workers for which jobs keep their turn at a concurrency key; see keyorder.go
 	returning absences               // workers that jobs with a request wait for; see largest.go
 	expected  expectedWorkers
+	impatient map[string]bool // connected workers without Worker.KeepsPatience
 
 	// Caches.
 	pendingCaches pendingCaches
@@ -143,6 +144,7 @@ func New(policy Policy, history History) *Pool {
 		workers:          map[string]*worker{},
 		leases:           map[fsm.LeaseID]*lease{},
 		absent:           absences{},
+		impatient:        map[string]bool{},
 		returning:        absences{},
 		expected:         expectedWorkers{byName: map[string]*expectedWorker{}},
 		pendingCaches:    pendingCaches{warming: map[string][]string{}, builds: map[cacheKey]*lease{}},

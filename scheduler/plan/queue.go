@@ -35,6 +35,7 @@ func (p *Pool) addJob(j Job) *job {
 		keyMax:         int(j.AtMost),
 		goesFirst:      j.GoesFirst,
 		roomOn:         j.RoomOn,
+		movedFrom:      j.MovedFrom,
 		branch:         j.Branch,
 		request:        j.Need.Request,
 		usage:          p.usages.getOrAdd(j.Client, p.now),

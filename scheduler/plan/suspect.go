@@ -119,12 +119,15 @@ func (p *Pool) reclassifyJobsOf(client string) {
 }
 
 // needOf returns the needs that decide a job's class. Interactive jobs and jobs with a workspace
-// never avoid suspects.
+// never avoid suspects. A job that has just moved avoids workers that would give up sooner.
 func (p *Pool) needOf(j Job) Need {
 	if len(p.suspects[j.Client].all) > 0 && !j.Need.Interactive && !jobkind.IsWorkspaceHint(j.Hint) {
 		j.Need.client = j.Client
 	}
 	j.Need.avoidsHandBack = p.shouldAvoidHandBack(j)
+	if j.MovedFrom != "" {
+		j.Need.Avoid = mergeNames(j.Need.Avoid, slices.Collect(maps.Keys(p.impatient)))
+	}
 	return j.Need
 }
 

@@ -24,6 +24,8 @@ type Worker struct {
 	Inactive   string               // why it takes no jobs, such as "is draining"; empty: it takes jobs
 	MaxJobs    *uint32              // the most jobs that the worker runs at once, even with free slots; nil: only slots count
 	HandsBack  bool                 // it kills its jobs when it is told to stop
+	// KeepsPatience is set if a job that moves to the worker waits for a server as long as it would have before.
+	KeepsPatience bool
 }
 
 type worker struct {
@@ -96,6 +98,9 @@ func (p *Pool) Join(offer Worker) {
 	w.extraSlots, p.mayFillExtraSlot = int(offer.ExtraSlots), true
 	w.resources, w.isForgotten = offer.Resources, false
 	w.handsBack = offer.HandsBack
+	if !offer.KeepsPatience {
+		p.impatient[w.name] = true
+	}
 	w.setMaxJobs(offer.MaxJobs)
 	p.usages.countLeasesByLabels(w, p.now)
 	p.updateAlternatives(w)
@@ -307,6 +312,7 @@ func (p *Pool) getOrAddWorker(name string) *worker {
 func (p *Pool) disconnectWorker(w *worker) {
 	p.unmarkIdle(w)
 	w.connected = false
+	delete(p.impatient, w.name)
 	p.updateAlternatives(w)
 	w.fits = nil
 	p.releaseReservedJobs(w)

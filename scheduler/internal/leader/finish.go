@@ -23,6 +23,7 @@ func (s *session) proposeFinish(f *pb.FinishedAttempt) {
 	}
 	outcome := sanitizeOutcome(f.Outcome)
 	repeat.AddFacts(outcome)
+	s.judgeLackOfAccess(lease, outcome)
 	finish := &pb.FinishAttempt{Lease: f.Lease, Holder: s.holder(), Outcome: outcome}
 	c := &pb.Command{Op: &pb.Command_FinishAttempt{FinishAttempt: finish}}
 	if readsFacts {
@@ -63,13 +64,7 @@ func (t *term) findSpec(lease fsm.LeaseID) (spec *pb.JobSpec, readsFacts bool) {
 	return spec, readsFacts
 }
 
-func (s *session) holdsLease(id fsm.LeaseID) (holds bool) {
-	s.term.store.View(func(st *fsm.State) {
-		j, a, ok := st.Attempt(id)
-		holds = ok && a.Outcome == nil && j.Pool == s.pool.name && a.Worker == s.name
-	})
-	return holds
-}
+func (s *session) holdsLease(id fsm.LeaseID) bool { return s.findRunningJob(id) != nil }
 
 // returnJob ends the lease of a job that the worker gives back, or whose artifacts are lost, in a
 // cluster below fsm.FactsLevel. Like an eviction, this does not count as a failed attempt.

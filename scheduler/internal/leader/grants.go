@@ -170,6 +170,8 @@ func buildGrant(j *fsm.Job, a *fsm.Attempt, p *pool, cacheScope string, files *p
 		MayRepeat:      j.Failures+1 < p.limits.Attempts,
 		EarlierFailure: describeEarlierFailure(j),
 		ReadsFacts:     level >= fsm.FactsLevel,
+		MovesJobs:      level >= fsm.MoveLevel,
+		ServerWaits:    plan.ServerWaitsOf(j),
 	}
 }
 

@@ -143,6 +143,8 @@ func (t *term) attachSession(stream SessionStream, g registration) (*session, er
 		Inactive:   s.inactiveReason(),
 		MaxJobs:    s.maxJobs(),
 		HandsBack:  g.hello.HandsBack,
+
+		KeepsPatience: g.hello.KeepsPatience,
 	})
 	chans.Wake(t.results.wake)
 	s.start(stream)

@@ -193,6 +193,7 @@ func (t *term) handleAttemptEnded(p *pool, e fsm.Event, f subject) {
 	if m, ok := p.roster.workers[e.Worker]; ok {
 		delete(m.leases, e.Lease)
 	}
+	delete(p.moves, e.Lease) // the same batch of events queues the job, which then takes its slots itself
 	if f.Attempt != nil {
 		t.trackHold(f.Job, f.Attempt)
 		t.metrics.observeAttempt(f.Attempt)

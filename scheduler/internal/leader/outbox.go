@@ -31,6 +31,7 @@ type outbox struct {
 	heartbeatAck *pb.HeartbeatAck
 	grants       []*pb.Grant
 	stops        []*pb.Stop
+	moves        []uint64
 	acks         []*pb.FinishAck
 	pruned       []*pb.PrunedHint
 	pages        []*pb.PageRequest
@@ -87,6 +88,11 @@ func (o *outbox) queueStop(s *pb.Stop) error {
 	return o.updateAndWake(func() { o.stops = append(o.stops, s) })
 }
 
+// queueMoves replaces the moves that have not been sent yet.
+func (o *outbox) queueMoves(leases []uint64) error {
+	return o.updateAndWake(func() { o.moves = leases })
+}
+
 func (o *outbox) queueFinishAck(a *pb.FinishAck) error {
 	return o.updateAndWake(func() { o.acks = append(o.acks, a) })
 }
@@ -111,12 +117,14 @@ func (o *outbox) nextMessage() *pb.NodeMessage {
 		o.probe = nil
 		return &pb.NodeMessage{Probe: p}
 	}
-	if o.heartbeatAck == nil && o.update == nil && !o.forgotten && len(o.grants)+len(o.stops)+len(o.acks)+len(o.pruned)+len(o.pages)+len(o.tickets)+len(o.cleared) == 0 {
+	items := len(o.grants) + len(o.stops) + len(o.moves) + len(o.acks) + len(o.pruned) + len(o.pages) + len(o.tickets) + len(o.cleared)
+	if o.heartbeatAck == nil && o.update == nil && !o.forgotten && items == 0 {
 		return o.takeRedirect()
 	}
 	m := &pb.NodeMessage{HeartbeatAck: o.heartbeatAck, Update: o.update, Forgotten: o.forgotten}
 	o.heartbeatAck, o.update, o.forgotten = nil, nil, false
 	m.Pages, o.pages = o.pages, nil
+	m.Moves, o.moves = o.moves, nil
 	m.Consoles, o.tickets = o.tickets, nil
 	m.Stops, o.stops = takeWhileRoom(o.stops, &room)
 	m.FinishAcks, o.acks = takeWhileRoom(o.acks, &room)

@@ -21,6 +21,8 @@ type pool struct {
 	capacityCheckedAt time.Time      // when the planner last scanned the workers to explain why jobs wait
 
 	lastFeatures jobkind.Features // of the worker that has disconnected last
+
+	moves map[fsm.LeaseID]orderedMove // see orderMoves
 }
 
 // stateHistory implements plan.History with the replicated state.

@@ -56,10 +56,11 @@ type session struct {
 	clearedDigest uint64 // see sendClearedCaches; only receiveLoop uses it
 
 	// Guarded by the term's lock.
-	status        *pb.WorkerStatus
-	disk          *pb.Disk              // from the worker's last heartbeat
-	lastSentLease fsm.LeaseID           // leases up to this one were already sent or reconciled
-	undelivered   []*pb.FinishedAttempt // see reportUndeliveredGrants
+	status         *pb.WorkerStatus
+	disk           *pb.Disk              // from the worker's last heartbeat
+	awaitedServers []string              // likewise
+	lastSentLease  fsm.LeaseID           // leases up to this one were already sent or reconciled
+	undelivered    []*pb.FinishedAttempt // see reportUndeliveredGrants
 
 	awaitedReports     map[fsm.LeaseID]bool // see awaitLateReports
 	awaitsReportsUntil time.Duration
@@ -232,7 +233,7 @@ func (t *term) setStatus(s *session, status *pb.WorkerStatus) {
 func (t *term) handleHeartbeat(s *session, h *pb.Heartbeat) *pb.HeartbeatAck {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	s.disk = h.Disk
+	s.disk, s.awaitedServers = h.Disk, clipServerNames(h.AwaitedServers)
 	s.dropOverdueReports(t.elapsed())
 	if s.worker.session == s {
 		s.worker.recordReportedLeases(h.Running, t.elapsed())

@@ -54,6 +54,7 @@ func (t *term) runUpkeep() {
 		p.plan.Advance(t.store.Now())
 		p.plan.UnbindJobs(func(worker string) bool { return p.roster.mayReconnect(worker, now) })
 		t.handleSilence(p, now)
+		t.orderMoves(p, now)
 		t.reconnectForNewLevel(p)
 	}
 }

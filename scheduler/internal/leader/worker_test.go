@@ -27,6 +27,7 @@ type worker struct {
 	welcome  *pb.Welcome
 	grants   []*pb.Grant // received, but not yet returned by awaitGrant
 	stops    []*pb.Stop
+	moves    []uint64 // those of the latest message that had any
 	acks     []*pb.FinishAck
 	pruned   []*pb.PrunedHint // pruned hints that the leader has acknowledged
 
@@ -194,6 +195,9 @@ func (w *worker) handleMessage(m *pb.NodeMessage) {
 			w.stops = append(w.stops, stop)
 		}
 	}
+	if len(m.Moves) > 0 {
+		w.moves = m.Moves
+	}
 	w.isForgotten = w.isForgotten || m.Forgotten
 	w.acks = append(w.acks, m.FinishAcks...)
 	w.pruned = append(w.pruned, m.PrunedAcks...)
@@ -243,8 +247,13 @@ func (w *worker) awaitStop() *pb.Stop {
 // finish reports the end of an attempt and returns the leader's acknowledgement.
 func (w *worker) finish(lease uint64, kind pb.OutcomeKind) *pb.FinishAck {
 	w.c.t.Helper()
+	return w.report(lease, &pb.Outcome{Kind: kind})
+}
+
+func (w *worker) report(lease uint64, o *pb.Outcome) *pb.FinishAck {
+	w.c.t.Helper()
 	w.lastStops[lease] = pb.StopReason_STOP_FENCED // the heartbeats still list the lease
-	w.sendToLeader(&pb.WorkerMessage{Finished: []*pb.FinishedAttempt{{Lease: lease, Outcome: &pb.Outcome{Kind: kind}}}})
+	w.sendToLeader(&pb.WorkerMessage{Finished: []*pb.FinishedAttempt{{Lease: lease, Outcome: o}}})
 	w.await("an acknowledgement", func() bool { return len(w.acks) > 0 })
 	a := w.acks[0]
 	w.acks = w.acks[1:]

@@ -40,7 +40,7 @@ func (t *term) addLiveStatus(list []*pb.Worker) {
 		if m.session != nil {
 			w.Connected, w.RelayedBy, w.State = true, m.session.caller.RelayedBy, m.session.stateName()
 			w.Kinds, w.Missing, w.Revision, w.Disk = m.session.kinds, m.session.missing, m.session.revision, m.session.disk
-			w.ClientIsolation = m.session.isolation
+			w.ClientIsolation, w.AwaitedServers = m.session.isolation, m.session.awaitedServers
 			if status := m.session.status; !status.GetReady() {
 				w.Why = status.GetWhy()
 			} else if why := m.session.impairment(); why != "" {
