@@ -38,7 +38,7 @@ func (w *Worker) runAttempt(a *attempt, ticket journal.Ticket, task executor.Tas
 	var phases []*pb.Phase
 	meter := new(usage.Meter)
 	task.CacheLeft = func(name string) { left = name }
-	task.Progress = new(executor.Progress)
+	task.Progress = &a.progress
 	task.Progress.ReportPreparing()
 	if e := ticket.Wait(); e != nil {
 		w.StatusChanged()
@@ -69,6 +69,7 @@ func (w *Worker) runAttempt(a *attempt, ticket journal.Ticket, task executor.Tas
 	if err != nil && a.hasStoppedDeployment(task.Spec, outcome) {
 		outcome.Command = pb.CommandState_COMMAND_STATE_STOPPED
 	}
+	a.noteLackOfAccess(outcome)
 	outcome.Phases, outcome.Usage = phases, meter.Total()
 	// Call Finish before endAttempt, because a draining worker may stop as soon as it sees the
 	// attempt end.
@@ -86,7 +87,7 @@ func (w *Worker) executeJob(a *attempt, task executor.Task, exec executor.Execut
 	}
 	a.setLog(log)
 	w.session.Started(a.lease)
-	ctx := phase.Start(usage.WithMeter(a.ctx, meter), durationFromMillis(a.grant.WaitedMs)+time.Since(a.granted))
+	ctx := phase.Start(usage.WithMeter(outage.WithWatch(a.ctx, a.waits), meter), durationFromMillis(a.grant.WaitedMs)+time.Since(a.granted))
 	attached := w.consoles.Open(&task, func(why *executor.CancelledError) { a.stop(why) })
 	defer attached.Close()
 	task.Disks = w.pruner.StartWatch(w.cfg.WorkDir)

@@ -39,7 +39,7 @@ func (h host) HighestLease() uint64 { return h.journal.Highest() }
 // Status implements session.Host.
 func (h host) Status() *pb.WorkerStatus {
 	why := h.noNewJobsReason()
-	status := &pb.WorkerStatus{Ready: why == "", Draining: h.isLeaving(), Why: why, MaxJobs: h.maxJobs()}
+	status := &pb.WorkerStatus{Ready: why == "", Draining: h.isLeaving(), Why: why, MaxJobs: h.maxJobs(), Movable: h.listMovable()}
 	if status.Ready && h.impaired != nil {
 		status.Why = h.impaired.Impairment()
 	}
@@ -94,6 +94,7 @@ func (h host) acceptGrant(g *pb.Grant) {
 		return
 	}
 	a := newAttempt(g)
+	a.waits = h.newWaitWatch(g)
 	task, exec, err := h.prepareTask(a)
 	if refusal := h.admitAttempt(a); err == nil {
 		err = refusal

@@ -13,6 +13,7 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/executor"
 	"github.com/weirbuild/weir/workerd/internal/jobfiles/transfer"
+	"github.com/weirbuild/weir/workerd/internal/outage"
 )
 
 // Lifetime holds the settings of an ephemeral worker: when it exits, and what it does then.
@@ -96,12 +97,15 @@ func (w *Worker) admitAttempt(a *attempt) error {
 }
 
 // returnedOutcome returns the outcome of an attempt that ended with err because the worker is
-// shutting down, or because the job's files are unavailable. It returns nil if the attempt ended
-// for another reason.
+// shutting down, the job moves, or the job's files are unavailable. It returns nil if the attempt
+// ended for another reason.
 func (w *Worker) returnedOutcome(a *attempt, spec *pb.JobSpec, err error) *pb.Outcome {
 	_, isRefused := errors.AsType[*grantRefusedError](err)
 	isHandedBack := err != nil && errors.Is(context.Cause(a.ctx), errShuttingDown)
+	moved, isMoved := errors.AsType[*outage.MovedError](context.Cause(a.ctx))
 	switch {
+	case isMoved && err != nil:
+		return movedOutcome(moved)
 	case isHandedBack && !w.session.LeaderKnowsLeaving():
 		return workerError(errors.New("the worker was shut down; the cluster's nodes are too old to take the job back without counting the attempt"))
 	case isHandedBack && !isRefused && a.grant.Attempt > maxFreeHandBacks:

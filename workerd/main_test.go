@@ -104,6 +104,14 @@ func (s *script) Run(ctx context.Context, t executor.Task, out io.Writer) (*pb.O
 		return nil, fmt.Errorf("clone repository: no route to host")
 	case "away":
 		return nil, fmt.Errorf("clone repository: %w", &outage.Error{Service: "git server git.example.org", Err: syscall.ECONNREFUSED})
+	case "cut off":
+		t.Progress.ReportPreparing()
+		return executor.BlameJob(nil, askServer(ctx, outage.Unavailable))
+	case "cut off after start":
+		return executor.BlameJob(nil, askServer(ctx, outage.Unavailable))
+	case "no host key":
+		t.Progress.ReportPreparing()
+		return executor.BlameJob(nil, askServer(ctx, outage.NoAccess))
 	case "panic":
 		panic("a bug")
 	case "wait": // Ends when it is cancelled or released.

@@ -26,6 +26,7 @@ type metrics struct {
 	fsync    prometheus.Histogram
 	refused  prometheus.Counter
 	cut      prometheus.Counter
+	waits    prometheus.Counter
 	pruning  prometheus.Histogram
 }
 
@@ -43,6 +44,8 @@ func newMetrics(reg prometheus.Registerer) *metrics {
 			Name: "weir_worker_results_refused_total", Help: "Results that the cluster did not record because their lease was over."}),
 		cut: prometheus.NewCounter(prometheus.CounterOpts{
 			Name: "weir_worker_logs_cut_total", Help: "Job logs cut off because the spool was full, or its disk full or broken."}),
+		waits: prometheus.NewCounter(prometheus.CounterOpts{
+			Name: "weir_worker_server_waits_total", Help: "Attempts that have waited for a git server or a registry."}),
 		pruning: prometheus.NewHistogram(prometheus.HistogramOpts{
 			Name: "weir_worker_prune_seconds", Help: "Time during which no new job started because caches were being pruned.",
 			Buckets: prometheus.ExponentialBuckets(0.1, 4, 8)}),
@@ -53,7 +56,7 @@ func newMetrics(reg prometheus.Registerer) *metrics {
 		m.outcomes.WithLabelValues(outcome)
 	}
 	if reg != nil {
-		reg.MustRegister(m.outcomes, m.seconds, m.fsync, m.refused, m.cut, m.pruning)
+		reg.MustRegister(m.outcomes, m.seconds, m.fsync, m.refused, m.cut, m.waits, m.pruning)
 	}
 	return m
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/weirbuild/weir/internal/chans"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/executor"
+	"github.com/weirbuild/weir/workerd/internal/outage"
 )
 
 // attemptTable holds attempts from their grant until their result is stored, and enforces the
@@ -178,6 +179,9 @@ type attempt struct {
 	cancel context.CancelCauseFunc // called with one of the causes in package executor
 	kill   chan struct{}           // closed to kill the attempt without a grace period
 	turn   chan struct{}           // closed when the attempt has its slots
+
+	progress executor.Progress
+	waits    *outage.Watch
 
 	exit atomic.Pointer[pb.Outcome] // how the command has ended by itself; see recordExit
 

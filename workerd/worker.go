@@ -104,6 +104,7 @@ type Worker struct {
 	keys       keyring
 	cacheHints *cachehints.Record
 	table      *attemptTable
+	awaited    awaitedServers
 	consoles   *consoles.Hub
 	watchdog   watchdog.Watchdog
 	http       *httpServer // nil: no metrics are served
@@ -238,6 +239,9 @@ func (w *Worker) openResources(build Build) error {
 		Addresses:   w.state.cluster.Addresses,
 		ClusterID:   w.state.cluster.ID,
 		Proxy:       proxy,
+
+		Move:           w.moveJobs,
+		AwaitedServers: w.awaited.listRecent,
 	}, host{w}, w.log.Named("session"), w.reg)
 	w.failInterrupted()
 	return nil

@@ -64,6 +64,9 @@ func (r *receiver) handleMessage(m *pb.NodeMessage) {
 		s.Pruned() // Send the next batch of pruned cache hints, if there is one.
 	}
 	r.handleStopsAndGrants(m.Stops, m.Grants)
+	if len(m.Moves) > 0 && s.cfg.Move != nil {
+		s.cfg.Move(m.Moves)
+	}
 	for _, ticket := range m.Consoles {
 		if s.cfg.Console != nil {
 			s.cfg.Console(ticket)

@@ -275,6 +275,9 @@ func (s *Session) heartbeatMessage(seq uint64) *pb.WorkerMessage {
 	if s.cfg.Disk != nil {
 		h.Disk = s.cfg.Disk()
 	}
+	if s.cfg.AwaitedServers != nil {
+		h.AwaitedServers = s.cfg.AwaitedServers()
+	}
 	return &pb.WorkerMessage{Heartbeat: h}
 }
 

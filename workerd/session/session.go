@@ -51,6 +51,11 @@ type Config struct {
 	// Disk returns the disk space to report with a heartbeat. It must not block. If Disk is nil, no
 	// disk space is reported.
 	Disk func() *pb.Disk
+	// AwaitedServers returns Heartbeat.awaited_servers. It must not block, and may be nil.
+	AwaitedServers func() []string
+	// Move gives back the jobs of NodeMessage.moves. It must not block. It is nil if the worker moves no
+	// jobs, and ignores Grant.server_waits.
+	Move func(leases []uint64)
 	// Exited returns the leases for WorkerHello.exited. It must not block, and may be nil.
 	Exited func() []uint64
 	// LostJournal returns WorkerHello.lost_journal. It must not block, and may be nil.
@@ -247,6 +252,7 @@ func (s *Session) helloMessage(st dialTarget, keys []string) *pb.WorkerMessage {
 		Slots:           s.cfg.Slots,
 		ExtraSlots:      s.cfg.ExtraSlots,
 		HandsBack:       s.cfg.HandsBack,
+		KeepsPatience:   s.cfg.Move != nil,
 		Resources:       s.cfg.Resources,
 		Labels:          s.cfg.Labels,
 		Kinds:           s.cfg.Kinds,

@@ -1,0 +1,89 @@
+//go:build linux
+
+package workerd
+
+import (
+	"context"
+	"io"
+	"slices"
+	"syscall"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/weirbuild/weir/internal/testenv"
+	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/workerd/internal/jobfault"
+	"github.com/weirbuild/weir/workerd/internal/outage"
+)
+
+// askServer waits for a server that always has a trouble.
+func askServer(ctx context.Context, trouble outage.Trouble) error {
+	return outage.Waiter{Subject: "app"}.Do(ctx, io.Discard, func(context.Context) error {
+		return &outage.Error{Service: "git server forge", Err: syscall.ECONNREFUSED, Trouble: trouble, Final: jobfault.Failed("cannot read app")}
+	})
+}
+
+func (b *fixture) grantWithMoves(lease uint64, what string) {
+	b.t.Helper()
+	spec, err := proto.Marshal(&pb.JobSpec{Kind: &pb.JobSpec_Command{Command: &pb.CommandJob{Argv: []string{what}}}})
+	testenv.Must(b.t, err)
+	b.send(&pb.NodeMessage{Grants: []*pb.Grant{{Lease: lease, Job: 100 + lease, Attempt: 1, Pool: "p", Spec: spec, ReadsFacts: true, MovesJobs: true}}})
+}
+
+func TestLackOfAccessIsReportedOnlyToNewerNodes(t *testing.T) {
+	b := newFixture(t)
+	b.start()
+	b.grant(1, "no host key")
+	if o := b.result(1); o.Kind != pb.OutcomeKind_OUTCOME_FAILED || o.MachineFault != 0 {
+		t.Errorf("to older nodes: %v", o)
+	}
+	b.ack(1)
+	b.grantWithMoves(2, "no host key")
+	if o := b.result(2); o.Kind != pb.OutcomeKind_OUTCOME_FAILED || o.MachineFault != pb.MachineFault_MACHINE_FAULT_NO_ACCESS {
+		t.Errorf("to newer nodes: %v", o)
+	}
+}
+
+func TestMoveEndsOnlyJobThatHasNotStarted(t *testing.T) {
+	testenv.Slow(t, "waits 15 s")
+	t.Parallel()
+	b := newFixture(t)
+	b.start(func(c *Config) { c.Slots = 3 })
+	b.grant(1, "cut off") // as by an older node
+	b.grantWithMoves(2, "cut off after start")
+	b.grantWithMoves(3, "cut off")
+	for {
+		m := testenv.Receive(t, b.Ups)
+		if movable := m.Status.GetMovable(); len(movable) > 0 {
+			if !slices.Equal(movable, []uint64{3}) {
+				t.Fatalf("leases %v are movable", movable)
+			}
+			b.send(&pb.NodeMessage{Moves: []uint64{2, 3}})
+		}
+		if len(m.Finished) == 0 {
+			continue
+		}
+		f, servers := m.Finished[0], b.worker.awaited.listRecent()
+		if o := f.Outcome; f.Lease != 3 || o.Kind != pb.OutcomeKind_OUTCOME_EVICTED || o.Command != pb.CommandState_COMMAND_STATE_NOT_STARTED ||
+			o.ServerWait.GetLimitMs() != outage.DefaultLimit.Milliseconds() || !slices.Equal(servers, []string{"git server forge"}) {
+			t.Errorf("the report is %v, and the awaited servers are %q", f, servers)
+		}
+		return
+	}
+}
+
+func TestAwaitedServersAreForgotten(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var s awaitedServers
+		for _, name := range []string{"old", "recent", "latest"} {
+			s.recordWait(name)
+			<-time.After(2 * time.Minute)
+		}
+		if got := s.listRecent(); !slices.Equal(got, []string{"latest", "recent"}) {
+			t.Errorf("got %q", got)
+		}
+	})
+}
