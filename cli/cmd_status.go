@@ -17,7 +17,7 @@ func newStatus(e *cmdenv.Env) *cobra.Command {
 	c := &cobra.Command{
 		Use: "status", Short: "Show the state of every node, even without a quorum",
 		Long: "Show the state of every node, which of them may be stopped now, jobs that no worker can run, " +
-			"workers that have died or keep failing, and the versions in use. This works without a quorum: " +
+			"workers that have died or keep failing, servers that jobs have waited for, and the versions in use. This works without a quorum: " +
 			"weir asks the nodes in the capability and the other " +
 			"members that those nodes know. The exit code is 3 if no node is ready.",
 		Args: cobra.NoArgs,
@@ -40,6 +40,7 @@ func newStatus(e *cmdenv.Env) *cobra.Command {
 					if ready && all.Quorum {
 						health.PrintRemarks(t, health.DescribeDeadWorkers(all.Workers), width)
 						health.PrintRemarks(t, health.DescribeFailingWorkers(all.Workers), width)
+						health.PrintRemarks(t, health.DescribeAwaitedServers(all.Workers), width)
 						health.PrintRemarks(t, health.DescribeUnrunnable(c.Context(), cl), width)
 						health.PrintRemarks(t, health.DescribeSharedPools(c.Context(), cl, all.Workers), width)
 					}
