@@ -86,7 +86,7 @@ func (c *clone) probeServer(ctx context.Context) error {
 	if _, untrusted := errors.AsType[*tls.CertificateVerificationError](err); untrusted {
 		return nil // git has its own trust store, and will report it if that fails too
 	}
-	if err == nil || !c.access.indirect {
+	if err == nil || !c.access.indirect || usesSSH(c.url) {
 		return err
 	}
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
