@@ -228,7 +228,8 @@ func (b *BuildKit) runBuild(ctx context.Context, r Request, args []string, n *ou
 		// removes them later.
 		defer func() { err = withCleanupError(err, b.history.removeRecords(ctx, mark)) }()
 	}
-	env := slices.Concat(basicEnv(), r.passedEnv(), []string{"DOCKER_CONFIG=" + r.ConfigDir(), "HOME=" + r.Scratch, fewerCollections})
+	env := slices.Concat(basicEnv(), r.passedEnv(), r.tokenEnv(b.addr),
+		[]string{"DOCKER_CONFIG=" + r.ConfigDir(), "HOME=" + r.Scratch, fewerCollections})
 	exit, err := b.runner.Run(ctx, supervise.Command{Argv: append(args, "--opt", markOption+"="+mark), Env: env,
 		Dir: r.Scratch, Grace: r.Grace, Kill: r.Kill}, n)
 	n.endPulls()

@@ -68,6 +68,15 @@ func TestBuildKit(t *testing.T) {
 		"same size and time": testSameSizeAndTime, "random histories": testShortHistory, "directory modes": testDirectoryModes,
 		"same second": testOtherBuildInSameSecond,
 	})
+	b.runWithOwnExecutors(subtests{"busy layers": testBusyLayers, "proxy": testTokensBehindProxy, "large push": testPushTooLarge})
+	t.Run("engine beside proxy", func(t *testing.T) {
+		b := b.forSubtest(t)
+		testEngineBesideProxy(b, daemon.Addr, func(addr string) (docker.Engine, error) {
+			c := b.engineConfig(daemon)
+			c.BuildkitAddr = addr
+			return docker.OpenBuildKit(t.Context(), c)
+		})
+	})
 	t.Run("history", func(t *testing.T) { testBuildKitHistory(b.forSubtest(t), daemon) })
 	t.Run("restarted", func(t *testing.T) { testBuildKitRestart(b.forSubtest(t), daemon) })
 	t.Run("daemon gone", func(t *testing.T) { testDaemonDown(b.forSubtest(t), daemon) })

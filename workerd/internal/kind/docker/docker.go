@@ -46,6 +46,7 @@ type Executor struct {
 	area      *jobdir.Area
 	allowed   []string
 	available availability
+	tokens    tokenRouter
 	removals  chan func(context.Context) // queues work for RemoveImages
 
 	mu           sync.Mutex
@@ -185,7 +186,7 @@ func (e *Executor) buildAndPush(ctx context.Context, r Request, out io.Writer) (
 	err = e.buildWithWorkerLogins(ctx, r, out, func() error {
 		return e.retryTransient(ctx, out, func() error {
 			bases = nil // a tag may have moved since the last try
-			return e.cfg.Engine.Build(ctx, r, out)
+			return e.tokens.buildOnEitherWay(ctx, e.cfg.Engine, r, out)
 		})
 	})
 	if err != nil {

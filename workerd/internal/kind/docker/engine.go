@@ -69,6 +69,9 @@ type Request struct {
 	CacheScope string          // step results and cache mounts are shared only with builds of this scope
 	Logged     map[string]bool // what earlier tries of this build have logged; nil: there is only one try
 
+	UsesProxy    bool                       // the engine's client fetches tokens through the worker's proxy
+	OnCacheError func(image, reason string) // called if the import of a cache fails; may be nil
+
 	CgroupParent string // the cgroup for the steps; "": the engine's own
 	DiscardCache bool   // no later build can use this build's cache
 

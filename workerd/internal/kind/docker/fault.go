@@ -183,9 +183,9 @@ func (n *outputParser) classifyBuildError(reason string) error {
 		if s.push {
 			reason = "push " + wants + ": " + reason
 		}
-		return classifyError(reason, wants)
+		return n.classifyStepError(reason, wants)
 	}
-	return classifyError(reason, of)
+	return n.classifyStepError(reason, of)
 }
 
 // remoteOfStep returns the image or URL that a step transfers.

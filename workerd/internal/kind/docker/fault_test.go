@@ -64,6 +64,57 @@ func TestClassifyBuildError(t *testing.T) {
 	}
 }
 
+func TestClassifyLayerErrors(t *testing.T) {
+	const (
+		first, second, cache = "a.example/one:1", "b.example/two:1", "b.example/cache:1"
+		open                 = "failed to compute cache key: failed to copy: httpReadSeeker: failed open: "
+	)
+	for fault, want := range map[string]string{
+		open + "unexpected status code https://b.example/v2/two/blobs/sha256:00: 429 Too Many Requests":     "stumble " + second,
+		open + `failed to do request: Get "https://b.example/v2/cache/blobs/sha256:00": connection refused`: "stumble " + cache,
+		open + "unexpected status code https://a.example/v2/one/blobs/sha256:00: 403 Forbidden":             "failure 0",
+		open + "content at https://a.example/v2/one/blobs/sha256:00 not found: not found":                   "failure 0",
+		"failed to prepare x as y: short read: expected 9 bytes but got 4: unexpected EOF":                  "stumble " + first,
+		"failed to read expected number of bytes: unexpected EOF":                                           "stumble " + first,
+		"failed to copy: read tcp 10.0.0.1:1->10.0.0.2:443: read: connection reset by peer":                 "stumble " + first,
+		"failed to copy: write /var/lib/buildkit/ingest/data: no space left on device":                      "failure 0",
+		`process "/bin/sh -c echo \": failed to copy: EOF" did not complete successfully: exit code: 2`:     "failure 2",
+		`failed to calculate checksum of ref x: "/a: failed to copy: 503 Service Unavailable": not found`:   "failure 0",
+	} {
+		n := &outputParser{out: &strings.Builder{}}
+		for _, name := range []string{"[a 1/1] FROM " + first, "[b 1/2] FROM " + second, cacheImportPrefix + cache} {
+			n.newStep(name, nil, name)
+		}
+		s := n.newStep("run", nil, "[b 2/2] RUN x")
+		s.completed, s.errorText = true, fault
+		testenv.Must(t, n.finishStep(s))
+		n.errorLine = solveError + fault
+		if got := kindOf(n.buildError()); got != want {
+			t.Errorf("%s\nis %s, want %s", fault, got, want)
+		}
+	}
+}
+
+func TestClassifyPushError(t *testing.T) {
+	const progress = "The push refers to repository [r/app]\n2877b948227d: Retrying in 1 second\n"
+	page := func(status string) string {
+		return "<html>\r\n<head><title>" + status + "</title></head>\r\n<body>\r\n<center><h1>" + status + "</h1></center>\r\n</body>\r\n</html>\r\n"
+	}
+	const tooLarge = "413 Request Entity Too Large"
+	for _, c := range []struct{ said, want, says string }{
+		{"unknown: " + page(tooLarge), "failure 0", tooLarge},
+		{fmt.Sprintf("error parsing HTTP 413 response body: invalid character '<' looking for beginning of value: %q", page(tooLarge)), "failure 0", tooLarge},
+		{"unknown: Request Entity Too Large", "failure 0", tooLarge},
+		{"unknown: " + page("404 Not Found"), "stumble r/app:413", "unknown: 404 Not Found"},
+		{"write tcp 10.0.0.1:413->10.0.0.2:443: write: broken pipe", "stumble r/app:413", "broken pipe"},
+	} {
+		said := tailBuffer(progress + c.said + "\n")
+		if err := classifyPushError(&said, "r/app:413"); kindOf(err) != c.want || !strings.Contains(err.Error(), c.says) {
+			t.Errorf("%s\nis %s: %v", c.said, kindOf(err), err)
+		}
+	}
+}
+
 func contentsWith(push, cache string) *pb.DockerJob { return &pb.DockerJob{Push: push, CacheTo: cache} }
 
 func kindOf(err error) string {

@@ -55,6 +55,7 @@ func runInSubprocess(t *testing.T) bool {
 	t.Helper()
 	if os.Getenv(subprocessEnv) == t.Name() {
 		testenv.Must(t, syscall.Mount("weir-test", os.TempDir(), "tmpfs", 0, "mode=755"))
+		addHostNames(t)
 		return true
 	}
 	testenv.Slow(t, "needs Docker")
@@ -228,6 +229,7 @@ type registryFault struct {
 
 	status int
 	body   string
+	serve  http.Handler // answers in place of the above; may be nil
 }
 
 func (s *flakyRegistry) ServeHTTP(w http.ResponseWriter, r *http.Request) {
@@ -240,7 +242,10 @@ func (s *flakyRegistry) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		<-r.Context().Done()
 		return
 	}
-	if fault := s.nextFault(r); fault != nil && fault.cuts {
+	if fault := s.nextFault(r); fault != nil && fault.serve != nil {
+		fault.serve.ServeHTTP(w, r)
+		return
+	} else if fault != nil && fault.cuts {
 		panic(http.ErrAbortHandler) // closes the connection without an answer
 	} else if fault != nil {
 		w.Header().Set("Content-Type", "application/json")

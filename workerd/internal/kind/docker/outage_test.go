@@ -5,8 +5,10 @@ package docker_test
 import (
 	"archive/tar"
 	"context"
+	"crypto/rand"
 	"fmt"
 	"io"
+	"math"
 	"net/http"
 	"strings"
 	"sync"
@@ -184,5 +186,39 @@ func testRefusedPushes(b *fixture) {
 		job.Push += "1"
 		b.mustBuild(nil, job)
 		end()
+	}
+}
+
+// BuildKit reports a layer's failed download for the step that needs it. Only a refusal fails the job.
+func testBusyLayers(b *fixture) {
+	for _, c := range []struct {
+		dockerfile string
+		fault      registryFault
+	}{
+		{"FROM %s\nRUN cat /version\n", registryFault{status: http.StatusTooManyRequests}},
+		{"FROM busybox\nCOPY --from=%s /version /\n", registryFault{status: http.StatusTooManyRequests}},
+		{"FROM %s\nRUN cat /version\n", registryFault{status: http.StatusNotFound}},
+	} {
+		image := "layers/" + strings.ToLower(rand.Text())
+		b.registry.publishVersion(b, image, image)
+		img, err := remote.Image(b.registry.ref(b, image))
+		testenv.Must(b, err)
+		manifest, err := img.Manifest()
+		testenv.Must(b, err)
+		top := manifest.Layers[len(manifest.Layers)-1].Digest.Hex
+		c.fault.left, c.fault.when = math.MaxInt, func(r *http.Request) bool { return strings.HasSuffix(r.URL.Path, top) }
+		out := &watchedLog{want: "; trying again in ", then: b.registry.addFault(&c.fault)}
+		o, err := b.executor.Run(b.Context(), b.task(nil, inlineJob(fmt.Sprintf(c.dockerfile, b.registry.host+"/"+image))), out)
+		want, hasWaited := pb.OutcomeKind_OUTCOME_SUCCEEDED, strings.Contains(out.text.String(), "registry "+b.registry.host+" is unavailable")
+		if c.fault.status == http.StatusNotFound {
+			want = pb.OutcomeKind_OUTCOME_FAILED
+		}
+		if o.GetKind() != want || hasWaited != (want == pb.OutcomeKind_OUTCOME_SUCCEEDED) {
+			b.Errorf("with status %d: %v, %v\n%s", c.fault.status, o, err, out.text.String())
+		}
+	}
+	const words = "x: failed to copy: httpReadSeeker: failed open: 503 Service Unavailable"
+	if o, said := b.run(nil, inlineJob("FROM busybox\nRUN echo "+words+"; exit 3\n")); o.ExitCode != 3 || strings.Contains(said, "trying again") {
+		b.Errorf("%v\n%s", o, said)
 	}
 }

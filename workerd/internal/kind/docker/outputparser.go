@@ -313,6 +313,9 @@ func (n *outputParser) finishStep(s *stepState) error {
 	}
 	switch {
 	case s.errorText != "" && isCacheImport(s.name):
+		if n.request.OnCacheError != nil {
+			n.request.OnCacheError(strings.TrimPrefix(s.name, cacheImportPrefix), s.errorText)
+		}
 		if s.replayed || n.wasLoggedEarlier(s) {
 			return nil
 		}

@@ -11,6 +11,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -242,14 +243,14 @@ func (p *Program) runShortOrFail(ctx context.Context, r Request, out io.Writer, 
 
 // runWithBuildConfig runs docker with the build's own configuration, and reports whether it has succeeded.
 func (p *Program) runWithBuildConfig(ctx context.Context, r Request, modern bool, out io.Writer, args ...string) (ok bool, err error) {
-	engine := "DOCKER_BUILDKIT=0"
-	if modern {
-		engine = "DOCKER_BUILDKIT=1"
+	env := append(r.passedEnv(), "DOCKER_BUILDKIT=0")
+	if modern { // otherwise the daemon fetches the tokens
+		env = slices.Concat(r.passedEnv(), r.tokenEnv(os.Getenv("DOCKER_HOST")), []string{"DOCKER_BUILDKIT=1"})
 	}
 	const noGit = "BUILDX_GIT_INFO=false" // buildx would run git in the context, which may look like a repository with its own configuration
 	exit, err := p.runner.Run(ctx, supervise.Command{
 		Argv:  p.commandLine(modern, args),
-		Env:   p.dockerEnv(append(r.passedEnv(), engine, noGit, noProvenance, "HOME="+r.Scratch, "DOCKER_CONFIG="+r.ConfigDir())...),
+		Env:   p.dockerEnv(append(env, noGit, noProvenance, "HOME="+r.Scratch, "DOCKER_CONFIG="+r.ConfigDir())...),
 		Dir:   r.Scratch,
 		Grace: r.Grace,
 		Kill:  r.Kill,
@@ -293,7 +294,7 @@ func (p *Program) Push(ctx context.Context, r Request, to string, out io.Writer)
 func (p *Program) pushName(ctx context.Context, r Request, to string, out io.Writer) (string, error) {
 	said, err := p.runOrFail(ctx, r, false, out, "push", to)
 	if _, ok := errors.AsType[*jobfault.Failure](err); ok {
-		return "", classifyError("push "+to+": "+said.lastLine(), to)
+		return "", classifyPushError(said, to)
 	}
 	if err != nil {
 		return "", err

@@ -64,6 +64,14 @@ func TestDocker(t *testing.T) {
 		"bases": testDockerBaseImages, "subdirectory": testContextSubdirectory, "needs BuildKit": testNeedsBuildKit,
 		"classic options": testClassicOptions, "logins": testWorkerLogins, "public names": testPublicNames,
 	})
+	b.runWithOwnExecutors(subtests{"proxy": testTokensBehindProxy})
+	t.Run("engine beside proxy", func(t *testing.T) {
+		b := b.forSubtest(t)
+		testEngineBesideProxy(b, daemon.Host, func(addr string) (docker.Engine, error) {
+			t.Setenv("DOCKER_HOST", addr)
+			return docker.OpenProgram(t.Context(), docker.EngineConfig{Dir: filepath.Join(b.dir, "steps"), Runner: b.runner})
+		})
+	})
 	t.Run("history", func(t *testing.T) { testDockerHistory(b.forSubtest(t), daemon) })
 	t.Run("classic scopes", func(t *testing.T) { testClassicScopes(b.forSubtest(t)) })
 	t.Run("pruned meanwhile", func(t *testing.T) { testPruneDuringClassicBuild(b.forSubtest(t)) })
@@ -84,7 +92,7 @@ func TestDockerWithContainerdsImages(t *testing.T) {
 	b, _ := dockerFixture(t, dockertest.Docker26, dockertest.Buildx(t), "Docker 26.", containerdStore)
 	b.runWithOwnExecutors(subtests{
 		"files": testFiles, "squashed": testSquash, "moved": testMovedBaseTag, "platforms": testSeveralPlatforms,
-		"discreet": testPushRevealsNothing, "replaced files": testReplacedFiles,
+		"discreet": testPushRevealsNothing, "replaced files": testReplacedFiles, "busy layers": testBusyLayers, "large push": testPushTooLarge,
 	})
 	b.runWithSharedExecutor(subtests{"logins": testWorkerLogins, "public names": testPublicNames})
 	job := inlineJob("FROM busybox\nRUN echo with layers > /y\n")
@@ -107,6 +115,7 @@ func TestContainerdStoreInFull(t *testing.T) {
 		"fresh": testNoCacheAndPull, "pushes": testSeveralPushes, "shm": testSharedMemory, "random histories": testLongHistory,
 		"labels": testImageLabels, "refused pushes": testRefusedPushes,
 		"directory modes": testDirectoryModes, "output in a cache mount": testOutputInCacheMount, "output in a base image": testOutputInBaseImage,
+		"proxy": testTokensBehindProxy,
 	})
 	b.runWithSharedExecutor(subtests{
 		"killed": testDockerKilledClient, "secrets": testSecrets, "images": testDockerImages, "bases": testDockerBaseImages,
@@ -114,6 +123,16 @@ func TestContainerdStoreInFull(t *testing.T) {
 	})
 	t.Run("history", func(t *testing.T) { testDockerHistory(b.forSubtest(t), daemon) })
 	t.Run("restarted", func(t *testing.T) { testEngineRestart(b.forSubtest(t), daemon, false) })
+}
+
+// With its own image store, the daemon repeats a layer's transfer for 50 s before it says why that fails.
+func TestDockerLayerFaults(t *testing.T) {
+	testenv.ReleaseOnly(t)
+	if !runInSubprocess(t) {
+		return
+	}
+	b, _ := dockerFixture(t, dockertest.Docker26, dockertest.Buildx(t), "Docker 26.")
+	b.runWithOwnExecutors(subtests{"busy layers": testBusyLayers, "large push": testPushTooLarge})
 }
 
 // containerdStore is the part of a daemon's configuration that selects containerd's image store.
