@@ -74,8 +74,30 @@ func In(f Files) Groups {
 
 type machine struct{}
 
-func (machine) ReadFile(path string) ([]byte, error) { return os.ReadFile(path) }
-func (machine) MkdirAll(path string) error           { return os.MkdirAll(path, 0o755) }
+// ReadFile is called several times a second for each running command. os.ReadFile would cost twice as much, since
+// it registers the file with the poller and reads it in small parts.
+func (machine) ReadFile(path string) ([]byte, error) {
+	fd, err := unix.Open(path, unix.O_RDONLY|unix.O_CLOEXEC, 0)
+	if err != nil {
+		return nil, &fs.PathError{Op: "open", Path: path, Err: err}
+	}
+	defer unix.Close(fd)
+	var text []byte
+	var buffer [4096]byte
+	for {
+		switch n, err := unix.Read(fd, buffer[:]); {
+		case err == unix.EINTR:
+		case err != nil:
+			return nil, &fs.PathError{Op: "read", Path: path, Err: err}
+		case n == 0:
+			return text, nil
+		default:
+			text = append(text, buffer[:n]...)
+		}
+	}
+}
+
+func (machine) MkdirAll(path string) error { return os.MkdirAll(path, 0o755) }
 
 func (machine) WriteFile(path string, text []byte) error {
 	f, err := os.OpenFile(path, os.O_WRONLY, 0) // no O_CREATE: only the kernel creates these files
@@ -155,15 +177,18 @@ func readMemoryStat(f Files, file, faultsKey string, keys ...string) (bytes, fau
 	if err != nil {
 		return 0, 0, fmt.Errorf("read the counters of a cgroup: %w", err)
 	}
-	faults, _ = sumCounters(file, string(text), faultsKey) // 0 if the kernel does not count them
-	bytes, err = sumCounters(file, string(text), keys...)
+	counters := string(text)
+	faults, _ = sumCounters(file, counters, faultsKey) // 0 if the kernel does not count them
+	bytes, err = sumCounters(file, counters, keys...)
 	return bytes, faults, err
 }
 
 func sumCounters(file, text string, keys ...string) (sum int64, err error) {
-	text = "\n" + text
 	for _, key := range keys {
-		_, rest, _ := strings.Cut(text, "\n"+key+" ")
+		rest, isFirst := strings.CutPrefix(text, key+" ")
+		if !isFirst {
+			_, rest, _ = strings.Cut(text, "\n"+key+" ")
+		}
 		value, _, _ := strings.Cut(rest, "\n")
 		n, err := strconv.ParseInt(value, 10, 64)
 		if err != nil {
