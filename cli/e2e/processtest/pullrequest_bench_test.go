@@ -39,10 +39,10 @@ func BenchmarkPullRequest(b *testing.B) {
 		first := p.measure(func() { p.awaitJob(p.startJob(pull, 0, 0)) })
 		b.ReportMetric(p.measure(func() { p.awaitJob(p.startJob(pull, 1, 0)) }), "other-base-cpu-s")
 		b.ReportMetric(p.measure(func() { p.awaitJob(p.startJob(pull, 1, 1)) }), "cached-cpu-s")
-		b.ReportMetric(first+p.measure(p.awaitRemoval), "new-cpu-s")
+		b.ReportMetric(first+p.measureRemoval(), "new-cpu-s")
 
 		pull = p.proposeChange()
-		b.ReportMetric(p.measure(func() {
+		whole := p.measure(func() {
 			var jobs []uint64
 			for i := range *benchBases * jobsPerBase {
 				jobs = append(jobs, p.startJob(pull, i/jobsPerBase, i%jobsPerBase))
@@ -50,8 +50,8 @@ func BenchmarkPullRequest(b *testing.B) {
 			for _, job := range jobs {
 				p.awaitJob(job)
 			}
-			p.awaitRemoval()
-		}), "whole-cpu-s")
+		})
+		b.ReportMetric(whole+p.measureRemoval(), "whole-cpu-s")
 	}
 	b.ReportMetric(p.readPeakMegabytes(), "worker-MB")
 }
@@ -84,7 +84,7 @@ func startPullRequestBench(b *testing.B, slots int) *pullRequestBench {
 		p.awaitJob(p.submitSpec(describeBase(base), nil))
 	}
 	p.awaitJob(p.startJob(p.proposeChange(), 0, 0))
-	p.awaitRemoval()
+	p.measureRemoval()
 	return p
 }
 
@@ -152,19 +152,35 @@ func (silentFollower) Log(*pb.LogData) error    { return nil }
 
 // measure returns the worker's CPU seconds for some work, and for the deletions that it has begun.
 func (p *pullRequestBench) measure(work func()) float64 {
-	roles := map[*local.Process]string{p.worker: "worker"}
-	before := sumCPUSeconds(p, roles)["worker"]
+	before := p.readCPUSeconds()
 	work()
-	p.awaitWorkDir(func(name string) bool { return strings.HasPrefix(name, "attempt-0") })
-	return sumCPUSeconds(p, roles)["worker"] - before
+	p.awaitWorkDir(isKeptCheckout)
+	return p.readCPUSeconds() - before
 }
 
-// awaitRemoval waits until the worker has also deleted the checkouts that it keeps for later jobs.
-func (p *pullRequestBench) awaitRemoval() { p.awaitWorkDir(func(string) bool { return false }) }
+func isKeptCheckout(name string) bool { return strings.HasPrefix(name, "attempt-0") }
+
+// measureRemoval waits until the worker has deleted the checkouts that it keeps for later jobs. It returns the
+// CPU seconds for that, without the idle time before.
+func (p *pullRequestBench) measureRemoval() float64 {
+	before, hasBegun := p.readCPUSeconds(), false
+	p.awaitWorkDir(func(name string) bool {
+		hasBegun = hasBegun || !isKeptCheckout(name)
+		if !hasBegun {
+			before = p.readCPUSeconds()
+		}
+		return false
+	})
+	return p.readCPUSeconds() - before
+}
+
+func (p *pullRequestBench) readCPUSeconds() float64 {
+	return sumCPUSeconds(p, map[*local.Process]string{p.worker: "worker"})["worker"]
+}
 
 func (p *pullRequestBench) awaitWorkDir(mayStay func(name string) bool) {
 	deadline := time.Now().Add(10 * time.Minute)
-	for range time.Tick(100 * time.Millisecond) {
+	for range time.Tick(20 * time.Millisecond) {
 		entries, err := os.ReadDir(p.Path("work", "obuilder"))
 		p.Must(err)
 		if !slices.ContainsFunc(entries, func(e os.DirEntry) bool { return !mayStay(e.Name()) }) {
