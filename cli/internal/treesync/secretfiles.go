@@ -41,7 +41,7 @@ func (o *FileOptions) listSecretPaths() (paths []string) {
 // warnOfSecretsInGit warns of each of o.SecretFiles whose content the sent .git has, unless warnOfSecretFiles has named it.
 func (o *FileOptions) warnOfSecretsInGit(e *cmdenv.Env) {
 	const text = "%s holds %s, and the job's .git has its content from a commit, the index or an earlier run; " +
-		"the nodes and the job can read it, so replace it with a new one"
+		"the nodes and the job can read it, so change the secret"
 	for _, secret := range o.SecretFiles {
 		if !slices.Contains(o.sent.SecretsInGit, secret.Path) {
 			continue
