@@ -56,7 +56,7 @@ func TestPlatforms(t *testing.T) {
 	w.Must(err)
 	w.checkOutputHas(p.runContainer("narrow", "both@"+digest.String()), "does not apply: the digest names an image for linux/amd64]\n"+as64Bit)
 	w.checkOutputHas(p.runContainer("wide", "small"), "[the image is for linux/386, and this worker runs linux/amd64]")
-	w.checkRefused(p.runContainer("wide", "small", "--platform", "amd64"), 1, "not available for linux/amd64")
+	w.checkRefused(p.runContainer("wide", "small", "--platform", "amd64"), 1, "not for linux/amd64")
 	w.checkRefused(p.runContainer("narrow", registry+"/library/busybox"), 1, "not available for linux/386")
 	w.checkRefused(p.runContainer("wide", "both", "--platform", "linux/386,linux/amd64"), 2, "one job for each")
 	p.checkWorkspacesAreSeparate()

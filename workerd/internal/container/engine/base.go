@@ -111,7 +111,8 @@ func (s *Session) obtainBase(ctx context.Context, kind string, r ImageRequest) (
 		step.ID = cmp.Or(s.findDigest(ComputeID(kind, name), digest), step.ID)
 	}
 	base, err := s.applyBaseStep(ctx, tag, r, step)
-	if err == nil && r.Platform == "" && !isPinned && step.resolved.IsZero() && !step.hasFetched && mayBeFallback(base.Image) {
+	wantsNative := r.Platform == "" || r.Platform == platform.Native()
+	if err == nil && wantsNative && !isPinned && step.resolved.IsZero() && !step.hasFetched && mayBeFallback(base.Image) {
 		return s.renewFallback(ctx, tag, r, base)
 	}
 	return base, err
@@ -159,7 +160,7 @@ func (s *Session) chooseBase(ctx context.Context, tag string, r ImageRequest) (*
 	step := newBaseStep(fetcher, tag, r)
 	switch {
 	case strings.Contains(r.Ref, "@sha256:"):
-	case r.Pull || last.Outdated || (r.Platform == platform.Native() && mayBeFallback(last.Image)):
+	case r.Pull || last.Outdated:
 		// Outdated means that the tag has moved to a newer image, which has since been pruned.
 		asked := time.Now()
 		image, err := fetcher.Describe(ctx, r.Ref, r.Logins, s.Log)
