@@ -197,7 +197,9 @@ func (f *Fetcher) openImage(ctx context.Context, ref string, l *logins.Set, out 
 	if err != nil {
 		return nil, f.explainFetchError(ctx, ref, l, err)
 	}
-	_ = wait.History.RecordSuccess(wait.Subject) // without the record, a later wait may only be shorter
+	if img.from.origin == nil { // A mirror's answer does not show that this worker can ever reach the registry.
+		_ = wait.History.RecordSuccess(wait.Subject) // without the record, a later wait may only be shorter
+	}
 	wait.Known = true
 	img.from.wait = wait
 	return img, nil

@@ -158,8 +158,9 @@ func TestWaitsForLastingTrouble(t *testing.T) {
 func TestPullRecordsThatItsRepositoryHasWorked(t *testing.T) {
 	host := serve(t, "a:v1", fetchtest.Image(t, nil), nil)
 	history := &outage.History{Dir: t.TempDir()}
-	for repository, hasWorked := range map[string]bool{host + "/a": true, host + "/typo": false} {
-		_, err := fetch.New(fetch.Config{Outages: outage.Waiter{History: history}}).Describe(t.Context(), repository+":v1", nil, io.Discard)
+	c := fetch.Config{Outages: outage.Waiter{History: history}, Mirrors: []fetch.Mirror{{Registry: "127.0.0.1:1", Host: host, Plain: true}}}
+	for repository, hasWorked := range map[string]bool{host + "/a": true, host + "/typo": false, "127.0.0.1:1/a": false} {
+		_, err := fetch.New(c).Describe(t.Context(), repository+":v1", nil, io.Discard)
 		if history.HasWorked("image "+repository) != hasWorked {
 			t.Errorf("%s has worked: %v, after %v", repository, !hasWorked, err)
 		}
