@@ -33,6 +33,21 @@ type pause struct {
 	length   time.Duration
 }
 
+// Pause is a wait that a busy service has asked for. Unlike those of Waiter.Do, such waits have no limit.
+type Pause struct {
+	Waiter  Waiter
+	Service string
+	Began   time.Time // when the service first asked to wait
+	Until   time.Time
+}
+
+// Sleep returns when the pause or ctx has ended. The job may move meanwhile.
+func (p Pause) Sleep(ctx context.Context) {
+	watch := watchOf(ctx, p.Waiter.Subject)
+	patience := p.Waiter.choosePatience(Unavailable, p.Waiter.Subject, watch)
+	watch.sleepThrough(ctx, &pause{service: p.Service, patience: patience, began: p.Began, length: time.Until(p.Until)})
+}
+
 // MovedError ends an attempt whose job moves to another worker.
 type MovedError struct {
 	Service  string

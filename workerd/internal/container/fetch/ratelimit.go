@@ -3,6 +3,7 @@
 package fetch
 
 import (
+	"context"
 	"fmt"
 	"io"
 	"net/http"
@@ -10,6 +11,8 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/internal/retry"
+	"github.com/weirbuild/weir/workerd/internal/container/sharedwait"
+	"github.com/weirbuild/weir/workerd/internal/outage"
 )
 
 // If a busy registry does not say when to try again, the pauses double from initialBackoff up to
@@ -22,12 +25,14 @@ const (
 // rateLimitTransport repeats a request that a registry answers with "too many requests". It waits as long
 // as the registry asks, but at most maxBackoff each time, until the request's context ends.
 type rateLimitTransport struct {
-	next http.RoundTripper
-	log  io.Writer
+	next  http.RoundTripper
+	log   io.Writer
+	pause outage.Pause // without its times
 }
 
 func (h rateLimitTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	backoff := retry.Backoff{Min: initialBackoff, Max: maxBackoff}
+	began := time.Now()
 	for {
 		answer, err := h.next.RoundTrip(r)
 		if err != nil || answer.StatusCode != http.StatusTooManyRequests {
@@ -43,13 +48,25 @@ func (h rateLimitTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 			r.URL.Host, wait.Round(time.Second)); err != nil {
 			return nil, err
 		}
-		if err := retry.Sleep(r.Context(), wait); err != nil {
+		if err := h.sleepUntil(r.Context(), began, time.Now().Add(wait)); err != nil {
 			return nil, err
 		}
 		if r, err = cloneForRetry(r); err != nil {
 			return nil, err
 		}
 	}
+}
+
+// sleepUntil waits in such a way that the jobs which need the image can move to a free worker.
+func (h rateLimitTransport) sleepUntil(ctx context.Context, began, until time.Time) error {
+	p := h.pause
+	p.Began, p.Until = began, until
+	if relay := sharedwait.RelayOf(ctx); relay != nil {
+		relay.Pause(ctx, p)
+	} else {
+		p.Sleep(ctx)
+	}
+	return context.Cause(ctx)
 }
 
 // cloneForRetry returns a copy of a request that can be sent again.

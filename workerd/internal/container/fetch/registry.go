@@ -36,7 +36,8 @@ func (f *Fetcher) connectOrigin(ctx context.Context, ref name.Reference, l *logi
 	if f.isImpatient {
 		return f.connectRegistry(ctx, ref, l, f.network, log)
 	}
-	return f.connectRegistry(ctx, ref, l, rateLimitTransport{f.network, log}, log)
+	pause := outage.Pause{Waiter: f.newWait(ref.Name(), ref, l).Waiter, Service: (&registry{ref: ref}).serviceName()}
+	return f.connectRegistry(ctx, ref, l, rateLimitTransport{f.network, log, pause}, log)
 }
 
 // connectRegistry logs in to a registry. It tries the job's own logins first.

@@ -19,6 +19,9 @@ type Relay struct {
 	mu      sync.Mutex
 	current *wait         // nil while the server works
 	began   chan struct{} // closed when current is set
+
+	pause        *pause // nil unless the server has asked for one
+	pauseChanged chan struct{}
 }
 
 // wait is one outage of the server.
@@ -41,7 +44,7 @@ func newFailedTry(err error) *failedTry {
 }
 
 // New returns a relay for one download.
-func New() *Relay { return &Relay{began: make(chan struct{})} }
+func New() *Relay { return &Relay{began: make(chan struct{}), pauseChanged: make(chan struct{})} }
 
 type relayKey struct{}
 
@@ -106,6 +109,11 @@ func (r *Relay) latestTry(w *wait) *failedTry {
 // Follow waits for the download's server whenever that is necessary, and logs the pauses. It returns
 // why the job has given up, or the cause of ctx.
 func (r *Relay) Follow(ctx context.Context, log io.Writer) error {
+	var pausing sync.WaitGroup
+	defer pausing.Wait()
+	following, stop := context.WithCancel(ctx)
+	defer stop()
+	pausing.Go(func() { r.followPauses(following) })
 	for ctx.Err() == nil {
 		r.mu.Lock()
 		w, began := r.current, r.began
