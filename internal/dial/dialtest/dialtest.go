@@ -76,7 +76,8 @@ func UseNameServer(t testing.TB) *NameServer {
 	s := StartNameServer(t, "127.0.0.1:0")
 	system := net.DefaultResolver
 	net.DefaultResolver = &net.Resolver{PreferGo: true, Dial: func(ctx context.Context, _, _ string) (net.Conn, error) {
-		return new(net.Dialer).DialContext(ctx, "udp", s.conn.LocalAddr().String())
+		// A lookup may outlast the test, so it must not read net.DefaultResolver, which the cleanup writes.
+		return (&net.Dialer{Resolver: new(net.Resolver)}).DialContext(ctx, "udp", s.conn.LocalAddr().String())
 	}}
 	t.Cleanup(func() { net.DefaultResolver = system })
 	return s
