@@ -5,9 +5,11 @@ import (
 	"io"
 )
 
-// complaints are the messages with which Unix, Windows and git checkout report a full disk. Each
+// complaints are the messages with which Unix, Windows and git report a full disk. Each
 // lacks its first letter, whose case varies.
-var complaints = [][]byte{[]byte("o space left on device"), []byte("ot enough space on the disk"), []byte("nable to write file")}
+var complaints = [][]byte{
+	[]byte("o space left on device"), []byte("ot enough space on the disk"), []byte("nable to write file"), []byte("ut of diskspace"),
+}
 
 // brokenDiskComplaints are like complaints, for a disk that has turned read-only or fails.
 var brokenDiskComplaints = [][]byte{[]byte("ead-only file system"), []byte("nput/output error")}

@@ -32,6 +32,7 @@ func TestWatchBlamesADiskOnlyWithEvidence(t *testing.T) {
 			"full long before, with words":    {isUsed: true, fills: true, runsOn: time.Minute, output: complaint, isBlamed: true},
 			"full long before, with an error": {fills: true, runsOn: time.Minute, err: errors.New("git: " + complaint), isBlamed: true},
 			"full, with an error of git":      {fills: true, err: errors.New("unable to write file a"), isBlamed: true},
+			"full, with git's own words":      {fills: true, output: "write error. Out of diskspace", isBlamed: true},
 			"another build's disk":            {fills: true},
 			"an error that names the disk":    {err: &diskspace.FullError{Dir: dir, Err: io.EOF}, isBlamed: true},
 		} {
