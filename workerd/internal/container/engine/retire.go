@@ -14,9 +14,11 @@ import (
 func (e *Engine) RetireResult(id string) error {
 	e.mu.Lock()
 	x := e.index.entries[id]
-	if x != nil {
-		x.isRetired = true
+	if x == nil {
+		e.mu.Unlock()
+		return nil
 	}
+	x.isRetired = true
 	err := os.Remove(e.index.resultPath(id))
 	e.mu.Unlock()
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
