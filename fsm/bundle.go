@@ -154,6 +154,7 @@ func (s *State) admitBundle(c *pb.BeginBundle) (*Bundle, *Refusal) {
 		Id: asked.GetId(), Kind: asked.GetKind(), Manifest: knownManifest(asked.GetManifest()), InBucket: asked.GetInBucket(),
 		CreatedMs: s.now, UsedMs: s.now,
 	}
+	m.Manifest.SecretInReports = m.Kind == artifactsKind && s.level >= SecretReportLevel && asked.GetManifest().GetSecretInReports()
 	if m.Kind == sourceKind {
 		if _, ok := s.Client(asked.GetClient()); !ok {
 			return nil, noClient(asked.GetClient())

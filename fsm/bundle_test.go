@@ -115,6 +115,19 @@ func TestArtifactsBelongToTheAttemptWithTheResult(t *testing.T) {
 	}
 }
 
+// Older nodes drop the mark, so all nodes do until the cluster has its level.
+func TestArtifactsKeepTheMarkOfASecretFromItsLevel(t *testing.T) {
+	s := newBundleState(t, nil)
+	for _, level := range []uint32{fsm.SecretReportLevel - 1, fsm.SecretReportLevel} {
+		s.mustApply(&pb.Command{Op: &pb.Command_SetFeatureLevel{SetFeatureLevel: &pb.SetFeatureLevel{Level: level}}})
+		begin := s.beginCommand(pb.BundleKind_BUNDLE_ARTIFACTS, s.startJob("ci").Lease, "a", 10)
+		begin.GetBeginBundle().Bundle.Manifest.SecretInReports = true
+		if b, _ := s.Bundle(s.mustApply(begin).ID); b.Manifest.SecretInReports != (level == fsm.SecretReportLevel) {
+			t.Errorf("at level %d, the manifest is %v", level, b.Manifest)
+		}
+	}
+}
+
 func TestArtifactsOfAFencedAttemptAreRefused(t *testing.T) {
 	s := newBundleState(t, nil)
 	job := s.startJob("ci")

@@ -93,6 +93,8 @@ const (
 	SpareDonorLevel = 19 // donors that no job needs are evicted before an upload or artifacts are refused
 
 	MoveLevel = 20 // an attempt records that its job has left a worker that was waiting for a server
+
+	SecretReportLevel = 20 // artifacts record that the summary of their test reports has a secret
 )
 
 // FirstGatedLevel is the first feature level whose commands wait until the whole cluster has it.

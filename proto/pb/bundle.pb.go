@@ -133,12 +133,14 @@ func (CacheSharing) EnumDescriptor() ([]byte, []int) {
 type Manifest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// A tar stream cut into pieces, and after them the pieces of its index.
-	Pieces        []*Piece `protobuf:"bytes,1,rep,name=pieces,proto3" json:"pieces,omitempty"`
-	IndexPieces   uint32   `protobuf:"varint,2,opt,name=index_pieces,json=indexPieces,proto3" json:"index_pieces,omitempty"` // how many of the pieces, at the end, are the index
-	Files         int64    `protobuf:"varint,3,opt,name=files,proto3" json:"files,omitempty"`                                // entries: files, links and directories
-	Bytes         int64    `protobuf:"varint,4,opt,name=bytes,proto3" json:"bytes,omitempty"`                                // total size of the files, unpacked
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Pieces      []*Piece `protobuf:"bytes,1,rep,name=pieces,proto3" json:"pieces,omitempty"`
+	IndexPieces uint32   `protobuf:"varint,2,opt,name=index_pieces,json=indexPieces,proto3" json:"index_pieces,omitempty"` // how many of the pieces, at the end, are the index
+	Files       int64    `protobuf:"varint,3,opt,name=files,proto3" json:"files,omitempty"`                                // entries: files, links and directories
+	Bytes       int64    `protobuf:"varint,4,opt,name=bytes,proto3" json:"bytes,omitempty"`                                // total size of the files, unpacked
+	// for artifacts: the summary of their test reports has a secret of the job, so show only its counts; from level 20
+	SecretInReports bool `protobuf:"varint,5,opt,name=secret_in_reports,json=secretInReports,proto3" json:"secret_in_reports,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *Manifest) Reset() {
@@ -197,6 +199,13 @@ func (x *Manifest) GetBytes() int64 {
 		return x.Bytes
 	}
 	return 0
+}
+
+func (x *Manifest) GetSecretInReports() bool {
+	if x != nil {
+		return x.SecretInReports
+	}
+	return false
 }
 
 // Piece is at most 16 MiB of a bundle, compressed on its own with zstd.
@@ -1487,12 +1496,13 @@ var File_weir_v1_bundle_proto protoreflect.FileDescriptor
 
 const file_weir_v1_bundle_proto_rawDesc = "" +
 	"\n" +
-	"\x14weir/v1/bundle.proto\x12\aweir.v1\"\x81\x01\n" +
+	"\x14weir/v1/bundle.proto\x12\aweir.v1\"\xad\x01\n" +
 	"\bManifest\x12&\n" +
 	"\x06pieces\x18\x01 \x03(\v2\x0e.weir.v1.PieceR\x06pieces\x12!\n" +
 	"\findex_pieces\x18\x02 \x01(\rR\vindexPieces\x12\x14\n" +
 	"\x05files\x18\x03 \x01(\x03R\x05files\x12\x14\n" +
-	"\x05bytes\x18\x04 \x01(\x03R\x05bytes\"c\n" +
+	"\x05bytes\x18\x04 \x01(\x03R\x05bytes\x12*\n" +
+	"\x11secret_in_reports\x18\x05 \x01(\bR\x0fsecretInReports\"c\n" +
 	"\x05Piece\x12\x16\n" +
 	"\x06sha256\x18\x01 \x01(\fR\x06sha256\x12!\n" +
 	"\fstored_bytes\x18\x02 \x01(\x03R\vstoredBytes\x12\x1f\n" +

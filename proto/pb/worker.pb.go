@@ -1297,9 +1297,10 @@ type Grant struct {
 	MayRepeat      bool                   `protobuf:"varint,17,opt,name=may_repeat,json=mayRepeat,proto3" json:"may_repeat,omitempty"`                // the pool would allow another attempt
 	// describes an earlier attempt whose build failed through its worker's fault; empty: none
 	EarlierFailure string        `protobuf:"bytes,18,opt,name=earlier_failure,json=earlierFailure,proto3" json:"earlier_failure,omitempty"`
-	ReadsFacts     bool          `protobuf:"varint,19,opt,name=reads_facts,json=readsFacts,proto3" json:"reads_facts,omitempty"`   // the cluster decides by Outcome.command and Outcome.machine_fault; from level 17
-	MovesJobs      bool          `protobuf:"varint,20,opt,name=moves_jobs,json=movesJobs,proto3" json:"moves_jobs,omitempty"`      // the cluster knows WorkerStatus.movable and MACHINE_FAULT_NO_ACCESS; from level 20
-	ServerWaits    []*ServerWait `protobuf:"bytes,21,rep,name=server_waits,json=serverWaits,proto3" json:"server_waits,omitempty"` // from the outcomes of earlier attempts
+	ReadsFacts     bool          `protobuf:"varint,19,opt,name=reads_facts,json=readsFacts,proto3" json:"reads_facts,omitempty"`       // the cluster decides by Outcome.command and Outcome.machine_fault; from level 17
+	MovesJobs      bool          `protobuf:"varint,20,opt,name=moves_jobs,json=movesJobs,proto3" json:"moves_jobs,omitempty"`          // the cluster knows WorkerStatus.movable and MACHINE_FAULT_NO_ACCESS; from level 20
+	ServerWaits    []*ServerWait `protobuf:"bytes,21,rep,name=server_waits,json=serverWaits,proto3" json:"server_waits,omitempty"`     // from the outcomes of earlier attempts
+	MarksReports   bool          `protobuf:"varint,22,opt,name=marks_reports,json=marksReports,proto3" json:"marks_reports,omitempty"` // the cluster keeps Manifest.secret_in_reports; from level 20
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -1479,6 +1480,13 @@ func (x *Grant) GetServerWaits() []*ServerWait {
 		return x.ServerWaits
 	}
 	return nil
+}
+
+func (x *Grant) GetMarksReports() bool {
+	if x != nil {
+		return x.MarksReports
+	}
+	return false
 }
 
 // GrantFiles tells a worker about the files of an attempt.
@@ -2565,7 +2573,7 @@ const file_weir_v1_worker_proto_rawDesc = "" +
 	"\bRedirect\x12\x16\n" +
 	"\x06leader\x18\x01 \x01(\tR\x06leader\x12\x1c\n" +
 	"\taddresses\x18\x02 \x03(\tR\taddresses\x12\x10\n" +
-	"\x03why\x18\x03 \x01(\tR\x03why\"\xaa\x05\n" +
+	"\x03why\x18\x03 \x01(\tR\x03why\"\xcf\x05\n" +
 	"\x05Grant\x12\x14\n" +
 	"\x05lease\x18\x01 \x01(\x04R\x05lease\x12\x10\n" +
 	"\x03job\x18\x02 \x01(\x04R\x03job\x12\x18\n" +
@@ -2592,7 +2600,8 @@ const file_weir_v1_worker_proto_rawDesc = "" +
 	"readsFacts\x12\x1d\n" +
 	"\n" +
 	"moves_jobs\x18\x14 \x01(\bR\tmovesJobs\x126\n" +
-	"\fserver_waits\x18\x15 \x03(\v2\x13.weir.v1.ServerWaitR\vserverWaits\"\x95\x04\n" +
+	"\fserver_waits\x18\x15 \x03(\v2\x13.weir.v1.ServerWaitR\vserverWaits\x12#\n" +
+	"\rmarks_reports\x18\x16 \x01(\bR\fmarksReports\"\x95\x04\n" +
 	"\n" +
 	"GrantFiles\x12\x16\n" +
 	"\x06source\x18\x01 \x01(\tR\x06source\x12\x16\n" +

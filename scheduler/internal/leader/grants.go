@@ -171,6 +171,7 @@ func buildGrant(j *fsm.Job, a *fsm.Attempt, p *pool, cacheScope string, files *p
 		EarlierFailure: describeEarlierFailure(j),
 		ReadsFacts:     level >= fsm.FactsLevel,
 		MovesJobs:      level >= fsm.MoveLevel,
+		MarksReports:   level >= fsm.SecretReportLevel,
 		ServerWaits:    plan.ServerWaitsOf(j),
 	}
 }
