@@ -12,6 +12,7 @@ import (
 	"github.com/weirbuild/weir/internal/obuilder/sexp"
 	"github.com/weirbuild/weir/internal/obuilder/spec"
 	"github.com/weirbuild/weir/workerd/internal/container/engine"
+	"github.com/weirbuild/weir/workerd/internal/diskspace"
 	"github.com/weirbuild/weir/workerd/internal/jobfault"
 )
 
@@ -63,20 +64,27 @@ func (b *build) checkSecrets(s *spec.Spec) error {
 
 // withPosition adds the position in the spec to a failure.
 func withPosition(place sexp.Pos, err error) error {
-	var f *jobfault.Failure
-	if !errors.As(err, &f) {
+	return rewordFailure(err, func(text string) string { return sexp.Errorf(place, "%s", text).Error() })
+}
+
+// rewordFailure changes the text of a failure, and keeps the mark of a full disk. It returns other errors as they are.
+func rewordFailure(err error, reword func(text string) string) error {
+	f, ok := errors.AsType[*jobfault.Failure](err)
+	if !ok {
 		return err
 	}
-	located := *f
-	located.Text = sexp.Errorf(place, "%s", f.Text).Error()
-	return &located
+	reworded := *f
+	reworded.Text = reword(f.Text)
+	if full, ok := errors.AsType[*diskspace.FullError](err); ok {
+		return &diskspace.FullError{Dir: full.Dir, Err: &reworded}
+	}
+	return &reworded
 }
 
 // nameCommand adds the beginning of a run step to its failure. Failures of copies already name their files.
 func nameCommand(op spec.Op, err error) error {
-	f, ok := errors.AsType[*jobfault.Failure](err)
 	run, isRun := op.(spec.Run)
-	if !ok || !isRun {
+	if err == nil || !isRun {
 		return err
 	}
 	const longest = 80
@@ -84,9 +92,7 @@ func nameCommand(op spec.Op, err error) error {
 	if len(text) > longest {
 		text = append(text[:longest-3], []rune("...")...)
 	}
-	named := *f
-	named.Text = string(text) + ": " + f.Text
-	return &named
+	return rewordFailure(err, func(failure string) string { return string(text) + ": " + failure })
 }
 
 // buildSpec builds a spec, its nested builds first. builds are the results that it may copy from. If a step
