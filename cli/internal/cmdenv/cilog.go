@@ -15,8 +15,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/weirbuild/weir/cli/internal/failure"
 	"github.com/weirbuild/weir/cli/internal/ui"
+	"github.com/weirbuild/weir/proto/failure"
 	"github.com/weirbuild/weir/proto/pb"
 )
 

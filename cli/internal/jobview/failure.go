@@ -8,11 +8,11 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
-	"github.com/weirbuild/weir/cli/internal/failure"
 	"github.com/weirbuild/weir/cli/internal/jobspec"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/internal/lazyregexp"
 	"github.com/weirbuild/weir/proto/client"
+	"github.com/weirbuild/weir/proto/failure"
 	"github.com/weirbuild/weir/proto/pb"
 )
 

@@ -12,6 +12,8 @@ import (
 
 	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/proto"
+
+	"github.com/weirbuild/weir/internal/term"
 )
 
 // Printer prints an answer.
@@ -124,21 +126,8 @@ func (t *Table) Clip(text string, n int) string {
 	return Clip(text, n)
 }
 
-// Clip shortens text to n characters and removes control characters.
-func Clip(text string, n int) string {
-	text = Clean(text)
-	if r := []rune(text); len(r) > n {
-		return string(r[:n-1]) + "…"
-	}
-	return text
-}
+// Clip shortens text to n characters and cleans it.
+func Clip(text string, n int) string { return term.Clip(text, n) }
 
-// Clean removes control characters, which could move a terminal's cursor.
-func Clean(text string) string {
-	return strings.Map(func(r rune) rune {
-		if r < ' ' || r == 0x7f || (r >= 0x80 && r < 0xa0) {
-			return ' '
-		}
-		return r
-	}, text)
-}
+// Clean makes text safe to print on a terminal; see term.Clean.
+func Clean(text string) string { return term.Clean(text) }

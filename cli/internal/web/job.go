@@ -12,11 +12,11 @@ import (
 	"strings"
 	"time"
 
-	"github.com/weirbuild/weir/cli/internal/failure"
 	"github.com/weirbuild/weir/cli/internal/jobspec"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/internal/shellcmd"
 	"github.com/weirbuild/weir/proto/client"
+	"github.com/weirbuild/weir/proto/failure"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/scheduler/kinds"
 )

@@ -7,8 +7,8 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/weirbuild/weir/cli/internal/failure"
 	"github.com/weirbuild/weir/proto/client"
+	"github.com/weirbuild/weir/proto/failure"
 	"github.com/weirbuild/weir/proto/pb"
 )
 

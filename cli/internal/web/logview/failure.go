@@ -3,7 +3,7 @@ package logview
 import (
 	"context"
 
-	"github.com/weirbuild/weir/cli/internal/failure"
+	"github.com/weirbuild/weir/proto/failure"
 )
 
 // failureSearch is the search for a log's first error. All viewers share it.

@@ -4,8 +4,8 @@ import (
 	"bytes"
 	"slices"
 
-	"github.com/weirbuild/weir/cli/internal/failure"
-	"github.com/weirbuild/weir/cli/internal/term"
+	"github.com/weirbuild/weir/internal/term"
+	"github.com/weirbuild/weir/proto/failure"
 	"github.com/weirbuild/weir/proto/logtime"
 )
 

@@ -7,8 +7,8 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/weirbuild/weir/cli/internal/failure"
-	"github.com/weirbuild/weir/cli/internal/term"
+	"github.com/weirbuild/weir/internal/term"
+	"github.com/weirbuild/weir/proto/failure"
 	"github.com/weirbuild/weir/proto/pb"
 )
 

@@ -9,8 +9,9 @@ import (
 	"io"
 	"strings"
 
-	"github.com/weirbuild/weir/cli/internal/term"
-	"github.com/weirbuild/weir/cli/internal/ui"
+	"github.com/weirbuild/weir/internal/bytesize"
+	"github.com/weirbuild/weir/internal/plural"
+	"github.com/weirbuild/weir/internal/term"
 	"github.com/weirbuild/weir/proto/bundle"
 )
 
@@ -67,7 +68,7 @@ func ReadReports(ctx context.Context, artifacts *bundle.Reader) (*Report, error)
 		case ctx.Err() != nil:
 			return nil, context.Cause(ctx)
 		case err != nil && limited.N == 0:
-			problems = append(problems, fmt.Sprintf("only the first %s of %s were read", ui.Size(maxReportBytes), cleanText(e.Name)))
+			problems = append(problems, fmt.Sprintf("only the first %s of %s were read", bytesize.Rounded(maxReportBytes), cleanText(e.Name)))
 		case err != nil:
 			problems = append(problems, cleanText(fmt.Sprintf("%s is damaged: %v", e.Name, err)))
 		}
@@ -79,10 +80,10 @@ func ReadReports(ctx context.Context, artifacts *bundle.Reader) (*Report, error)
 // summarizeProblems names the first files that were not read to their end, and counts the others.
 func summarizeProblems(problems []string, unopened int) string {
 	if more := len(problems) - maxProblems; more > 0 {
-		problems = append(problems[:maxProblems:maxProblems], ui.Count(more, "more file", "more files")+" could not be read")
+		problems = append(problems[:maxProblems:maxProblems], plural.Count(more, "more file", "more files")+" could not be read")
 	}
 	if unopened > 0 {
-		problems = append(problems, ui.Count(unopened, "XML file was", "XML files were")+" not read, because there are too many")
+		problems = append(problems, plural.Count(unopened, "XML file was", "XML files were")+" not read, because there are too many")
 	}
 	return strings.Join(problems, "; ")
 }
@@ -166,5 +167,5 @@ func (r *Report) addTest(c testCase) {
 func cleanText(text string) string {
 	text = strings.TrimSpace(text)
 	text = strings.Join(strings.Fields(text[:min(len(text), maxLineBytes)]), " ")
-	return ui.Clip(string(term.Text([]byte(strings.ReplaceAll(text, escapeStandIn, "\x1b")))), maxWidth)
+	return term.Clip(string(term.Text([]byte(strings.ReplaceAll(text, escapeStandIn, "\x1b")))), maxWidth)
 }

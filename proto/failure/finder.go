@@ -11,8 +11,7 @@ import (
 	"cmp"
 	"strings"
 
-	"github.com/weirbuild/weir/cli/internal/term"
-	"github.com/weirbuild/weir/cli/internal/ui"
+	"github.com/weirbuild/weir/internal/term"
 )
 
 const (
@@ -49,7 +48,7 @@ type rawLine struct {
 }
 
 func (l rawLine) copyToLine() Line {
-	return Line{l.number, ui.Clip(string(term.Text(l.text[:min(len(l.text), 4*maxWidth+4)])), maxWidth)}
+	return Line{l.number, term.Clip(string(term.Text(l.text[:min(len(l.text), 4*maxWidth+4)])), maxWidth)}
 }
 
 // Finder looks for the first error in a log that is written to it. The zero value is ready.
