@@ -5,18 +5,18 @@
 // bytes of a value that is cut off by the end of the text. Text that may be the beginning of a value
 // is held back until more is written or Flush is called.
 //
-// A value that begins with a byte order mark is also masked as plain UTF-8 without the mark.
-// Each value is also masked as go test -json escapes it, because the summary of a failure decodes that.
-// A value that a program encodes in another way, reverses or takes apart is not recognised.
+// The summary of a failure removes escape sequences, so values are matched both with and without
+// them. Sequences within a match are masked with it, and all others are kept.
+//
+// forms.go lists the encodings in which a value is recognised. A value that a program encodes in
+// another way, reverses or takes apart is not.
 package mask
 
 import (
 	"bytes"
-	"encoding/json"
+	"cmp"
 	"io"
 	"slices"
-
-	"github.com/weirbuild/weir/internal/textfile"
 )
 
 // Mark replaces a masked value.
@@ -26,122 +26,153 @@ const Mark = "***"
 // as a brace, would spoil the log and protect nothing.
 const MinLine = 4
 
+// maxHeldLine is how much of an unfinished line is held back for foreign values. No secret is longer.
+const maxHeldLine = 64 << 10
+
 // Writer masks what goes through it. It is not safe for use by several goroutines.
 type Writer struct {
-	to          io.Writer
-	values      [][]byte
-	byFirstByte [256][][]byte // values by their first byte
-	held        []byte        // text that is held back because it may be the beginning of a value
-	covered     int           // bytes at the start of held that belong to a value whose Mark is already written
+	to           io.Writer
+	own, foreign *matcher // nil: no such values
+
+	held      []byte // text that is not written yet
+	start     int64  // the offset of held in the whole text
+	lineStart int64  // the offset of the unfinished line; maintained only for foreign values
+	found     []span // matches whose Mark is not written yet
+	covered   int64  // the end of the last match whose Mark is written
 }
+
+// span is a range of offsets in the whole text.
+type span struct{ start, end int64 }
 
 // New returns a writer that masks the values in its text and passes the text on to to.
 func New(to io.Writer, values ...[]byte) *Writer {
-	w := &Writer{to: to}
-	for _, v := range values {
-		w.addWithLines(v)
-		// Programs that read a file as text drop its byte order mark, and decode UTF-16.
-		w.addWithLines([]byte(textfile.String(v)))
-	}
-	for _, v := range slices.Clone(w.values) {
-		quoted, _ := json.Marshal(string(v)) // it cannot fail for a string
-		w.addValue(quoted[1 : len(quoted)-1])
-	}
-	return w
+	return &Writer{to: to, own: newMatcher(values, 0)}
 }
 
-func (w *Writer) addWithLines(v []byte) {
-	// A file's final newline is seldom part of what is printed.
-	whole := bytes.TrimRight(v, "\r\n")
-	w.addValue(whole)
-	w.addValue(bytes.ReplaceAll(whole, []byte("\n"), []byte("\r\n"))) // the value as a terminal shows it, with CRLF
-	for line := range bytes.Lines(v) {
-		line = bytes.TrimSpace(line)
-		if len(line) >= MinLine {
-			w.addValue(line)
-		}
-	}
-}
-
-func (w *Writer) addValue(v []byte) {
-	if len(v) == 0 || slices.ContainsFunc(w.values, func(o []byte) bool { return bytes.Equal(o, v) }) {
-		return
-	}
-	v = bytes.Clone(v)
-	w.values = append(w.values, v)
-	w.byFirstByte[v[0]] = append(w.byFirstByte[v[0]], v)
+// SetForeign sets further values to mask, which the author of the text must not be able to guess.
+// So a beginning that is cut off is not masked, and each unfinished line is held back, whether or not it
+// ends like the beginning of a value.
+func (w *Writer) SetForeign(values ...[]byte) {
+	w.foreign = newMatcher(values, w.start)
+	w.scanForeign(w.held, w.start)
 }
 
 // Write masks p and passes it on, except for a suffix that may begin a value.
 func (w *Writer) Write(p []byte) (int, error) {
-	if len(w.values) == 0 {
+	if w.own == nil && w.foreign == nil && len(w.held) == 0 {
 		return w.to.Write(p)
 	}
-	w.held = append(w.held, p...)
-	if err := w.writeSafeText(false); err != nil {
+	w.scanText(p)
+	safe := w.findFirstOpen()
+	if w.foreign != nil {
+		safe = min(safe, max(w.lineStart, w.start, w.end()-maxHeldLine))
+	}
+	if err := w.writeUpTo(safe); err != nil {
 		return 0, err
 	}
 	return len(p), nil
 }
 
 // Holds reports whether text is held back because it may begin a value.
-func (w *Writer) Holds() bool { return len(w.held) > 0 }
+func (w *Writer) Holds() bool { return w.findFirstOpen() < w.end() }
 
 // Flush passes on the text that was held back.
-func (w *Writer) Flush() error { return w.writeSafeText(true) }
+func (w *Writer) Flush() error {
+	if w.own != nil {
+		w.found = w.own.appendCutOff(w.found)
+		w.own.forgetText()
+	}
+	if w.foreign != nil {
+		w.foreign.forgetText()
+	}
+	return w.writeUpTo(w.end())
+}
 
 // String masks the values in a complete text.
 func String(text string, values ...[]byte) string {
 	var b bytes.Buffer
 	w := New(&b, values...)
-	w.held = []byte(text)
+	w.scanText([]byte(text))
 	_ = w.Flush() // writes to a buffer cannot fail
 	return b.String()
 }
 
-// writeSafeText writes all text that cannot belong to an unfinished value. Overlapping values become one
-// mark.
-func (w *Writer) writeSafeText(all bool) error {
-	safe := make([]byte, 0, len(w.held))
-	at := 0
-	for ; at < len(w.held); at++ {
-		found, open := w.valueAt(w.held[at:])
-		if open && !all {
-			break
+// Searcher returns a function that reports whether a text has something to mask. The beginning of a
+// value counts only at the end of a text that is cut off.
+func Searcher(values ...[]byte) func(text string, isCutOff bool) bool {
+	m := newMatcher(values, 0)
+	return func(text string, isCutOff bool) bool {
+		if m == nil {
+			return false
 		}
-		if open && len(w.held)-at >= MinLine {
-			found = len(w.held) - at // the text has ended within a value
+		defer m.forgetText()
+		found := m.appendMatches(nil, []byte(text))
+		if isCutOff {
+			found = m.appendCutOff(found)
 		}
-		if found > w.covered {
-			if w.covered == 0 {
-				safe = append(safe, Mark...)
-			}
-			w.covered = found
-		}
-		if w.covered == 0 {
-			safe = append(safe, w.held[at])
-			continue
-		}
-		w.covered--
+		return len(found) > 0
 	}
-	w.held = append(w.held[:0], w.held[at:]...)
-	if len(safe) == 0 {
-		return nil
-	}
-	_, err := w.to.Write(safe)
-	return err
 }
 
-// valueAt returns the length of the longest value that text begins with, and
-// whether a longer one may begin here.
-func (w *Writer) valueAt(text []byte) (found int, open bool) {
-	for _, v := range w.byFirstByte[text[0]] {
-		switch {
-		case bytes.HasPrefix(text, v):
-			found = max(found, len(v))
-		case len(v) > len(text) && bytes.HasPrefix(v, text):
-			open = true
+func (w *Writer) end() int64 { return w.start + int64(len(w.held)) }
+
+func (w *Writer) scanText(text []byte) {
+	if w.own != nil {
+		w.found = w.own.appendMatches(w.found, text)
+	}
+	w.scanForeign(text, w.end())
+	w.held = append(w.held, text...)
+}
+
+func (w *Writer) scanForeign(text []byte, offset int64) {
+	if w.foreign == nil {
+		return
+	}
+	w.found = w.foreign.appendMatches(w.found, text)
+	if i := bytes.LastIndexAny(text, "\r\n"); i >= 0 {
+		w.lineStart = offset + int64(i) + 1
+	}
+}
+
+// findFirstOpen returns the first offset at which an unfinished value may begin, or else the end.
+func (w *Writer) findFirstOpen() int64 {
+	first := w.end()
+	for _, m := range [...]*matcher{w.own, w.foreign} {
+		if m != nil {
+			first = min(first, m.findFirstOpen())
 		}
 	}
-	return found, open
+	return max(first, w.start)
+}
+
+// writeUpTo writes the text before an offset. Overlapping matches become one mark.
+func (w *Writer) writeUpTo(safe int64) error {
+	if safe == w.start {
+		return nil
+	}
+	slices.SortFunc(w.found, func(a, b span) int { return cmp.Compare(a.start, b.start) })
+	out := make([]byte, 0, safe-w.start)
+	copyUpTo := func(end int64) {
+		if from := max(w.start, w.covered); from < end {
+			out = append(out, w.held[from-w.start:end-w.start]...)
+		}
+	}
+	done := 0
+	for ; done < len(w.found) && w.found[done].start < safe; done++ {
+		match := w.found[done]
+		if match.start >= w.covered {
+			copyUpTo(match.start)
+			out = append(out, Mark...)
+		}
+		w.covered = max(w.covered, match.end)
+	}
+	copyUpTo(safe)
+	w.found = slices.Delete(w.found, 0, done)
+	w.held = append(w.held[:0], w.held[safe-w.start:]...)
+	w.start = safe
+	if len(out) == 0 {
+		return nil
+	}
+	_, err := w.to.Write(out)
+	return err
 }
