@@ -47,7 +47,8 @@ func (w *Worker) connectForFiles(retryFor time.Duration) (transfer.Cluster, erro
 func (w *Worker) beginFiles(g *pb.Grant, spec *pb.JobSpec) (*jobfiles.Attempt, error) {
 	return w.files.Begin(transfer.Grant{
 		Cluster: w.cluster.Load().ID, Spec: spec, Files: g.Files, CacheScope: g.CacheScope, Client: g.Client, DefaultPlatform: w.cfg.Platform,
-		Proof: &pb.LeaseProof{Job: g.Job, Lease: g.Lease, Pool: w.cfg.Pool, Worker: w.cfg.Name, InstanceKey: w.state.key},
+		Proof:        &pb.LeaseProof{Job: g.Job, Lease: g.Lease, Pool: w.cfg.Pool, Worker: w.cfg.Name, InstanceKey: w.state.key},
+		MarksReports: g.MarksReports,
 	})
 }
 

@@ -47,6 +47,9 @@ func (r *Reader) SetParallelism(countPieces func() int) { r.parallelism = countP
 // WrapFetch replaces the reader's FetchFunc with one that may call it. Call it before the reader's other methods.
 func (r *Reader) WrapFetch(wrap func(FetchFunc) FetchFunc) { r.fetch = wrap(r.fetch) }
 
+// HasSecretInReports reports whether the bundle's worker has found a secret in the summary of its test reports.
+func (r *Reader) HasSecretInReports() bool { return r.manifest.SecretInReports }
+
 func (r *Reader) streamBytes() int64 { return r.starts[firstIndexPiece(r.manifest)] }
 
 // Entries returns the index, which it fetches once. The caller must not change it.

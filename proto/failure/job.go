@@ -9,5 +9,5 @@ func IsBuildFailure(o *pb.Outcome) bool {
 
 // MayHaveReports reports whether a job has artifacts, and few enough to look for reports among them.
 func MayHaveReports(j *pb.Job) bool {
-	return j.GetArtifacts().GetBundle() != "" && j.Artifacts.Files <= maxArtifacts
+	return j.GetArtifacts().GetBundle() != "" && j.Artifacts.Files <= MaxArtifacts
 }

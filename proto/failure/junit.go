@@ -17,8 +17,8 @@ import (
 
 // Limits on reading reports.
 const (
-	maxArtifacts   = 100_000
-	maxReports     = 500 // most files that are opened
+	MaxArtifacts   = 100_000 // reports are not looked for among more files
+	maxReports     = 500     // most files that are opened
 	maxReportBytes = 16 << 20
 	maxTotalBytes  = 64 << 20
 	maxDepth       = 64
@@ -37,11 +37,22 @@ type Report struct {
 	Tests, Failed int
 	First         []FailedTest // the first failed tests, at most maxFailedTests
 	Problem       string       // why the numbers may be too low
+	HasSecret     bool         // the text had a secret, so only the numbers are left
+
+	quotes []quote // all of the text that comes from the files
 }
 
 // ReadReports reads the artifacts whose names end in .xml and that are JUnit reports. A damaged
 // report does not cause an error; it is noted in Report.Problem.
 func ReadReports(ctx context.Context, artifacts *bundle.Reader) (*Report, error) {
+	r, err := summarizeReports(ctx, artifacts)
+	if err == nil && artifacts.HasSecretInReports() {
+		r = r.withoutText()
+	}
+	return r, err
+}
+
+func summarizeReports(ctx context.Context, artifacts *bundle.Reader) (*Report, error) {
 	entries, err := artifacts.Entries(ctx)
 	if err != nil {
 		return nil, err
@@ -62,8 +73,12 @@ func ReadReports(ctx context.Context, artifacts *bundle.Reader) (*Report, error)
 			return nil, err
 		}
 		limited := &io.LimitedReader{R: file, N: maxReportBytes}
+		listed := len(r.First)
 		err = errors.Join(r.addFile(limited), file.Close())
 		budget -= maxReportBytes - limited.N
+		for _, test := range r.First[listed:] {
+			r.quotes = append(r.quotes, quote{e.Name, test.Name}, quote{e.Name, test.Message})
+		}
 		switch {
 		case ctx.Err() != nil:
 			return nil, context.Cause(ctx)
@@ -71,6 +86,9 @@ func ReadReports(ctx context.Context, artifacts *bundle.Reader) (*Report, error)
 			problems = append(problems, fmt.Sprintf("only the first %s of %s were read", bytesize.Rounded(maxReportBytes), cleanText(e.Name)))
 		case err != nil:
 			problems = append(problems, cleanText(fmt.Sprintf("%s is damaged: %v", e.Name, err)))
+		}
+		if err != nil && len(problems) <= maxProblems {
+			r.quotes = append(r.quotes, quote{e.Name, problems[len(problems)-1]})
 		}
 	}
 	r.Problem = summarizeProblems(problems, unopened)
@@ -166,6 +184,12 @@ func (r *Report) addTest(c testCase) {
 // cleanText returns the start of a text as one printable line.
 func cleanText(text string) string {
 	text = strings.TrimSpace(text)
-	text = strings.Join(strings.Fields(text[:min(len(text), maxLineBytes)]), " ")
-	return term.Clip(string(term.Text([]byte(strings.ReplaceAll(text, escapeStandIn, "\x1b")))), maxWidth)
+	return term.Clip(FlattenText(text[:min(len(text), maxLineBytes)]), maxWidth)
+}
+
+// FlattenText returns a text as the summary of reports shows it: on one line, with single spaces, and
+// without colours.
+func FlattenText(text string) string {
+	text = strings.Join(strings.Fields(text), " ")
+	return string(term.Text([]byte(strings.ReplaceAll(text, escapeStandIn, "\x1b"))))
 }

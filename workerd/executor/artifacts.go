@@ -64,7 +64,7 @@ func (e withFiles) Run(ctx context.Context, t Task, out io.Writer) (*pb.Outcome,
 		}
 		isRescue = t.Files.Workspace().IsRescuingChanges()
 		if storing.Err() == nil {
-			c.artifacts, c.err = t.Files.PackArtifacts(storing, from, t.Disks)
+			c.artifacts, c.err = t.Files.PackArtifacts(storing, from, t.Disks, c.secrets)
 		} else {
 			c.err = context.Cause(storing)
 		}
@@ -124,6 +124,9 @@ func (c *collection) storeArtifacts(ctx context.Context, o *pb.Outcome) (*pb.Out
 	case c.artifacts != nil:
 		for _, note := range shortenNotes(c.artifacts.Notes, maxLoggedNotes) {
 			c.writeLine("Artifacts: " + note)
+		}
+		if c.artifacts.SecretNote != "" {
+			c.writeLine("Artifacts: " + c.artifacts.SecretNote)
 		}
 		if o.Kind == pb.OutcomeKind_OUTCOME_SUCCEEDED {
 			// Put the notes only into a successful outcome. In a failed one they would read as the

@@ -26,7 +26,7 @@ func TestFileCommands(t *testing.T) {
 	all.worker("files", "w1", workerCap, 2)
 	for name, test := range map[string]func(*world, string){
 		"artifacts": testArtifactCommands, "run": testRunCommand, "caches": testCacheCommands, "retries": testRepeatedUploads,
-		"matrix": testMatrixEntries, "failures": testFailureAdvice,
+		"matrix": testMatrixEntries, "failures": testFailureAdvice, "secret in a report": testSecretInReport,
 	} {
 		t.Run(name, func(t *testing.T) { test(all.forSubtest(t), ci) })
 	}
@@ -149,4 +149,19 @@ func testRepeatedUploads(w *world, ci string) {
 	w.checkAnswer(step(), 0, "already submitted")
 	w.Must(os.WriteFile(filepath.Join(dir, "file"), []byte("two\n"), 0o644))
 	w.checkAnswer(step(), 0, "two\n***")
+}
+
+// The log names a report that has a secret. The summary then has only counts, and the file keeps its bytes.
+func testSecretInReport(w *world, ci string) {
+	dir := w.makeTree("echo swordfish > token")
+	const report = `<testsuite><testcase name="login"><failure message="401 for %s"/></testcase></testsuite>`
+	job := strings.TrimSpace(w.ok(ci, "submit", "--detach", "--secret", "token:"+filepath.Join(dir, "token"), "--artifact", "junit.xml", "--",
+		"sh", "-c", `printf '`+report+`' "$(cat "$WEIR_SECRETS/token")" >junit.xml`))
+	w.checkAnswer(w.weir(ci, "logs", "--follow", job), 0, `Artifacts: a secret is in "junit.xml"`)
+	w.ok(ci, "job", "wait", job)
+	if shown := w.ok(ci, "job", "show", job); !strings.Contains(shown, "1 of 1 test failed") || strings.Contains(shown, "swordfish") {
+		w.t.Errorf("weir job show prints:\n%s", shown)
+	}
+	w.ok(ci, "job", "download", job, dir)
+	w.checkFileHolds(filepath.Join(dir, "junit.xml"), strings.Replace(report, "%s", "swordfish", 1))
 }

@@ -117,7 +117,9 @@ func showReport(t *ui.Table, r *failure.Report) {
 			t.Line("    %s", ui.Clip(test.Message, 76))
 		}
 	}
-	if more := r.Failed - len(r.First); more > 0 {
+	if more := r.Failed - len(r.First); more > 0 && r.HasSecret {
+		t.Line("  they are not listed, because a report has a secret; the artifacts have all")
+	} else if more > 0 {
 		t.Line("  and %d more", more)
 	}
 	if r.Problem != "" {

@@ -28,6 +28,7 @@ type Request struct {
 	Limits      bundle.Limits
 	Store       *copies.Store // for scratch files
 	Changes     *Changes      // the job's workspace changes to pack too; nil: none
+	Secrets     [][]byte      // values that the summary of test reports must not show
 	// StartInWorkspace is the file system's time at which the job began in a workspace; 0: it has none.
 	StartInWorkspace int64
 	// RemoveForeign, if set, removes other jobs' files from a selection, and returns notes about
@@ -41,6 +42,8 @@ type Packed struct {
 	Missing []string       // patterns for which no file was kept; set only with Request.AreRequired
 	Content *bundle.Packed // nil: nothing matched
 	Files   int64          // number of files, not counting directories
+	// SecretNote says why summaries of the test reports show only numbers, or is empty. It is only for the log.
+	SecretNote string
 
 	file *os.File // scratch file that holds Content's data
 }
@@ -59,6 +62,7 @@ func Pack(ctx context.Context, r Request) (*Packed, error) {
 		x.Close()
 		return nil, err
 	}
+	x.markSecretReports(ctx)
 	return x.Packed, nil
 }
 

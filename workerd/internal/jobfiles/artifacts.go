@@ -31,9 +31,12 @@ type Artifacts struct {
 
 // PackArtifacts packs the files that the job's patterns match. All of the job's processes must have
 // ended. A *jobfault.Failure says why the artifacts cannot be kept.
-func (a *Attempt) PackArtifacts(ctx context.Context, from jobtree.Tree, disks *diskspace.Watch) (*Artifacts, error) {
+func (a *Attempt) PackArtifacts(ctx context.Context, from jobtree.Tree, disks *diskspace.Watch, secrets [][]byte) (*Artifacts, error) {
 	defer phase.Begin(ctx, phase.Uploading)()
 	request := a.describeArtifacts(from)
+	if a.grant.MarksReports {
+		request.Secrets = secrets
+	}
 	packed, err := artifacts.Pack(ctx, request)
 	if syserr.IsDiskFull(err) && disks.MakeRoom(ctx, a.manager.store.Dir()) {
 		packed, err = artifacts.Pack(ctx, request)

@@ -50,6 +50,7 @@ type Grant struct {
 	Client     string
 
 	DefaultPlatform string // the worker's --platform
+	MarksReports    bool   // see pb.Grant
 }
 
 // Limits returns the pool's limits on one bundle.
