@@ -232,6 +232,7 @@ func (b *BuildKit) runBuild(ctx context.Context, r Request, args []string, n *ou
 		[]string{"DOCKER_CONFIG=" + r.ConfigDir(), "HOME=" + r.Scratch, fewerCollections})
 	exit, err := b.runner.Run(ctx, supervise.Command{Argv: append(args, "--opt", markOption+"="+mark), Env: env,
 		Dir: r.Scratch, Grace: r.Grace, Kill: r.Kill}, n)
+	n.flushSteps()
 	n.endPulls()
 	n.recordLoggedSteps()
 	logRunningSteps(ctx, n.out, n.listUnfinishedSteps()...)

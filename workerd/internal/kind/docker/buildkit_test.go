@@ -62,7 +62,8 @@ func TestBuildKit(t *testing.T) {
 		"output in a cache mount": testOutputInCacheMount, "output in a base image": testOutputInBaseImage,
 	})
 	b.runWithSharedExecutor(subtests{
-		"killed": testKilledClient, "secrets": testSecrets, "big line": testLongLine, "passed": testPassedEnv, "size": testCacheSizeLimit,
+		"killed": testKilledClient, "secrets": testSecrets, "shared step": testSharedStep,
+		"big line": testLongLine, "passed": testPassedEnv, "size": testCacheSizeLimit,
 		"subdirectory": testContextSubdirectory, "phases": testPhases, "logins": testWorkerLogins,
 		// These subtests rely on the daemon still holding the context of their previous build.
 		"same size and time": testSameSizeAndTime, "random histories": testShortHistory, "directory modes": testDirectoryModes,

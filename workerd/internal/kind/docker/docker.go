@@ -47,6 +47,7 @@ type Executor struct {
 	allowed   []string
 	available availability
 	tokens    tokenRouter
+	secrets   sharedSecrets
 	removals  chan func(context.Context) // queues work for RemoveImages
 
 	mu           sync.Mutex
@@ -143,6 +144,8 @@ func (e *Executor) runJob(ctx context.Context, a *jobdir.Attempt, based func(str
 	if err != nil {
 		return "", err
 	}
+	r.overlap = e.secrets.beginJob(r.CacheScope, r.pickStepSecrets(t.Secrets))
+	defer r.overlap.endJob()
 	log := mask.New(out, hide...)
 	t.Progress.ReportStart()
 	output, err := e.buildAndPush(ctx, r, log)

@@ -79,6 +79,7 @@ type Request struct {
 	Kill  <-chan struct{}
 
 	contextFiles []contextFile // the context as it was before the first try; nil: listContext reads it
+	overlap      *overlap      // has other jobs' secrets, which the output of steps must not show; may be nil
 }
 
 // ConfigDir is the private configuration directory of docker programs.

@@ -79,9 +79,10 @@ type stepState struct {
 	replayed   bool
 	endPull    func() // set while the step resolves or pulls a base image
 
-	masker *mask.Writer // masks its output before it is interleaved with that of other steps
-	log    bytes.Buffer // the beginning of its masked output
-	saved  int          // how many bytes of log are kept for later builds
+	masker         *mask.Writer // masks its output before it is interleaved with that of other steps
+	foreignVersion int          // of the other jobs' secrets that masker has
+	log            bytes.Buffer // the beginning of its masked output
+	saved          int          // how many bytes of log are kept for later builds
 }
 
 // BuildKit's names for the transfer of the context, and for the push.
@@ -204,6 +205,10 @@ func (n *outputParser) writeStepOutput(l stepOutput) error {
 	s := n.steps[l.Vertex]
 	if s == nil {
 		s = n.newStep(l.Vertex, nil, "[unknown step]")
+	}
+	if values, version := n.request.overlap.listForeign(s.foreignVersion); version != s.foreignVersion {
+		s.masker.SetForeign(values...)
+		s.foreignVersion = version
 	}
 	_, err := s.masker.Write(l.Data)
 	return err

@@ -155,6 +155,7 @@ func (p *Program) buildWithBuildKit(ctx context.Context, r Request, found *baseI
 		n.out, progress = io.Discard, io.MultiWriter(out, progress)
 	}
 	ok, err := p.runWithBuildConfig(ctx, r, true, progress, p.buildArguments(r)...)
+	n.flushSteps()
 	n.endPulls()
 	n.recordLoggedSteps()
 	logRunningSteps(ctx, out, n.listUnfinishedSteps()...)

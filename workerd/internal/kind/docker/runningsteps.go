@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"slices"
 	"strings"
 
@@ -21,6 +22,13 @@ func logRunningSteps(ctx context.Context, out io.Writer, steps ...string) {
 	if _, isLate := errors.AsType[*executor.TimeLimitError](context.Cause(ctx)); isLate && len(steps) > 0 {
 		// a broken log is reported when its last line is written
 		_, _ = fmt.Fprintf(out, "\nSteps that were still running:\n  %s\n", strings.Join(steps, "\n  "))
+	}
+}
+
+// flushSteps logs the output that is still held back when the build ends, as that of a stopped step is.
+func (n *outputParser) flushSteps() {
+	for _, digest := range slices.Sorted(maps.Keys(n.steps)) {
+		_ = n.steps[digest].masker.Flush() // a broken log is reported when its last line is written
 	}
 }
 

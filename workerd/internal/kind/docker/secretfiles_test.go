@@ -10,6 +10,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/executor"
@@ -105,5 +106,34 @@ COPY --from=two /two /
 	begun, rest, ok := strings.Cut(said, "first\nit is ")
 	if !ok || strings.Contains(begun, "***") || !strings.Contains(said, "\naside 20\n") || !strings.Contains(rest, "*** or so\n") {
 		b.Errorf("the log is\n%s", said)
+	}
+}
+
+// BuildKit runs a common step once, and gives its output to a second job, which has no secret.
+func testSharedStep(b *fixture) {
+	job := inlineJob("FROM busybox\nRUN --mount=type=secret,id=token echo got-$((1)) $(cat /run/secrets/token); sleep 1000\n")
+	ctx, cancel := context.WithCancelCause(b.Context())
+	var jobs sync.WaitGroup
+	start := func(secrets map[string][]byte) *watchedLog {
+		printed, ended := make(chan struct{}), make(chan struct{})
+		task, log := b.task(nil, job), &watchedLog{want: "got-1 ", then: func() { close(printed) }}
+		task.Secrets = secrets
+		jobs.Go(func() {
+			defer close(ended)
+			_, _ = b.executor.Run(ctx, task, log) // it is cancelled
+		})
+		select {
+		case <-printed:
+		case <-ended:
+		}
+		return log
+	}
+	logs := []*watchedLog{start(map[string][]byte{"token": []byte("hunter2-shared")}), start(nil)}
+	cancel(executor.ErrCancelled)
+	jobs.Wait()
+	for i, log := range logs {
+		if !strings.Contains(log.text.String(), "got-1 ***\n") {
+			b.Errorf("the log of job %d:\n%s", i+1, &log.text)
+		}
 	}
 }

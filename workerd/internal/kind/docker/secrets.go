@@ -39,6 +39,14 @@ func writeSecretFiles(a *jobdir.Attempt, r *Request) (hide [][]byte, err error) 
 	return own.Values(), writeDockerConfig(r.ConfigDir(), own.Config())
 }
 
+// pickStepSecrets returns the values of the job's secrets that its steps can read.
+func (r Request) pickStepSecrets(all map[string][]byte) (values [][]byte) {
+	for _, id := range r.Secrets {
+		values = append(values, all[id])
+	}
+	return values
+}
+
 // secretFlags returns the flags that give steps the job's secrets and the worker's variables.
 // The variables are passed as secrets to keep them out of the cache key.
 func (r Request) secretFlags() (flags []string) {
