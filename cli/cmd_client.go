@@ -272,6 +272,7 @@ func showClients(t *ui.Table, clients []*pb.Client) {
 func newClientRemove(e *cmdenv.Env) *cobra.Command {
 	return &cobra.Command{
 		Use: "remove NAME", Short: "Remove a client and revoke its capabilities",
+		Long: "Remove a client and revoke its capabilities. Its unfinished jobs run on, unless you cancel them.",
 		Args: cobra.ExactArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
 			return e.WithClient(func(cl *client.Client) error {
@@ -279,6 +280,7 @@ func newClientRemove(e *cmdenv.Env) *cobra.Command {
 				if err != nil {
 					return err
 				}
+				defer e.PrintStatus("its unfinished jobs, if it has any, run on; list them with weir jobs --client %s, and end them with weir job cancel", args[0])
 				return e.TextPrinter().Print(r, func(t *ui.Table) {
 					t.Line("removed client %s; revoked capabilities: %s", args[0], ui.OrDash(strings.Join(r.Revoked, ", ")))
 				})

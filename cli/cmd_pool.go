@@ -41,8 +41,15 @@ func newPoolCreate(e *cmdenv.Env) *cobra.Command {
 				return err
 			}
 			return e.WithClient(func(cl *client.Client) error {
+				isCreated := false
+				defer func() {
+					if isCreated {
+						warnOfOlderCapabilities(c.Context(), e, cl, args[0])
+					}
+				}()
 				create := func(hash []byte) (*pb.NewCapability, error) {
 					r, err := cl.Admin().CreatePool(c.Context(), &pb.CreatePoolRequest{Name: args[0], Config: &config, WorkerTokenSha256: hash})
+					isCreated = err == nil
 					if err == nil && isShareRuleIgnored(&config, r.Pool) {
 						e.PrintStatus("pool %s has OCluster's rule: upgrade all nodes, then run weir pool set %[1]s --shares load", args[0])
 					}
@@ -165,11 +172,18 @@ func findIgnoredSwitch(asked *pb.PoolConfig, got *pb.Pool) string {
 func newPoolDelete(e *cmdenv.Env) *cobra.Command {
 	return &cobra.Command{
 		Use: "delete NAME", Short: "Delete a pool that has no waiting or running job",
+		Long: "Delete a pool that has no waiting or running job, and revoke its workers' capabilities. Other capabilities " +
+			"that name the pool stay valid, and work in a new pool of that name. Its finished jobs stay readable.",
 		Args: cobra.ExactArgs(1), ValidArgsFunction: completePools(e),
 		RunE: func(c *cobra.Command, args []string) error {
 			return e.WithClient(func(cl *client.Client) error {
 				_, err := cl.Admin().DeletePool(c.Context(), &pb.DeletePoolRequest{Name: args[0]})
-				return e.ReportSuccess(err, "deleted pool %s", args[0])
+				if err != nil {
+					return err
+				}
+				e.PrintStatus("deleted pool %s", args[0])
+				warnOfDeletedPool(c.Context(), e, cl, args[0])
+				return nil
 			})
 		},
 	}

@@ -24,6 +24,7 @@ func TestOperatorCommands(t *testing.T) {
 	w.createClient("tests")
 	t.Run("drain", func(t *testing.T) { testDrainCommand(w.forSubtest(t)) })
 	t.Run("pool-pause", func(t *testing.T) { testPoolPause(w.forSubtest(t)) })
+	t.Run("pool-name", func(t *testing.T) { testReusedPoolName(w.forSubtest(t)) })
 	t.Run("rerun", func(t *testing.T) { testRerun(w.forSubtest(t)) })
 	t.Run("rules", func(t *testing.T) { testRules(w.forSubtest(t)) })
 	t.Run("evict-deployment", func(t *testing.T) { testEvictDeployment(w.forSubtest(t)) })
@@ -206,7 +207,7 @@ func testRerun(w *world) {
 	w.ok(w.AdminFile, "client", "add", "leaver", "--pool", "rerun", "--file", file("leaver.cap"))
 	w.checkRefused(w.weir(file("leaver.cap"), "submit", "--pool", "rerun", "--", "sh", "-c", "exit 5"), 1, "")
 	last := run("5", "z")
-	w.ok(w.AdminFile, "client", "remove", "leaver")
+	w.checkAnswer(w.weir(w.AdminFile, "client", "remove", "leaver"), 0, "unfinished jobs")
 	a := w.weir(w.AdminFile, "job", "rerun", "--failed", "--since", "1h", "--pool", "rerun", "--exit-code", "5")
 	if first, second, _ := strings.Cut(a.Out, "\n"); a.Code != 4 || !strings.Contains(first, ` skipped: `) ||
 		!strings.HasPrefix(second, last+" runs again as ") {
