@@ -76,11 +76,17 @@ func (t *Table) Row(cells ...any) {
 	for i, c := range cells {
 		parts[i] = fmt.Sprint(c)
 	}
-	fmt.Fprintln(t.w, strings.TrimRight(strings.Join(parts, "\t"), "\t "))
+	t.Line("%s", strings.TrimRight(strings.Join(parts, "\t"), "\t "))
 }
 
 // Line adds a line outside the table.
-func (t *Table) Line(format string, args ...any) { fmt.Fprintf(t.w, format+"\n", args...) }
+func (t *Table) Line(format string, args ...any) {
+	line := fmt.Sprintf(format, args...)
+	if !t.whole {
+		line = term.KeepOrder(line)
+	}
+	fmt.Fprintln(t.w, line)
+}
 
 // Ago is the time since a moment in milliseconds, or "-".
 func (t *Table) Ago(ms int64) string {

@@ -106,3 +106,16 @@ func TestCommandLine(t *testing.T) {
 		}
 	}
 }
+
+func TestTablesReplaceCharactersThatReorderText(t *testing.T) {
+	const name = "a\u202etxt.exe"
+	var out strings.Builder
+	err := Text{W: &out}.Print(nil, func(table *Table) {
+		table.Row(name)
+		table.Line("%s", name)
+		table.Columns([]Column{{Title: "NAME"}}, [][]string{{name}})
+	})
+	if got := out.String() + Clean(name); err != nil || strings.Count(got, "a\ufffdtxt.exe") != 4 {
+		t.Errorf("got %q, %v", got, err)
+	}
+}
