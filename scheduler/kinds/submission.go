@@ -10,6 +10,7 @@ import (
 
 	"github.com/spf13/pflag"
 
+	"github.com/weirbuild/weir/fsm"
 	"github.com/weirbuild/weir/internal/bytesize"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/proto/platform"
@@ -298,7 +299,7 @@ func (s *Submission) readFlagFile(flag, file string) ([]byte, error) {
 		return nil, &ReadError{fmt.Errorf("%s: read %s: %w", flag, file, err)}
 	}
 	if len(text) > maxInput {
-		return nil, fmt.Errorf("%s: %s is larger than %v, the most that a job can carry: put it in the repository", flag, file, bytesize.Size(maxInput))
+		return nil, fmt.Errorf("%s: %s is larger than %v, the most that a job can carry: put it in the repository", flag, file, bytesize.Rounded(fsm.MaxSpecBytes))
 	}
 	return text, nil
 }

@@ -8,6 +8,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/internal/bytesize"
 	"github.com/weirbuild/weir/proto/jobkind"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/proto/seal"
@@ -67,7 +68,8 @@ func (s *Server) prepareSubmission(id auth.Identity, req *pb.SubmitRequest) (sub
 		return submission{}, invalidError("cannot store the job's spec: %v", err)
 	}
 	if len(spec) > fsm.MaxSpecBytes {
-		return submission{}, invalidError("the job's spec is %d bytes, at most %d are allowed", len(spec), fsm.MaxSpecBytes)
+		return submission{}, invalidError("the job's spec is %d bytes, at most %d are allowed (%s): put large files in the repository",
+			len(spec), fsm.MaxSpecBytes, bytesize.Rounded(fsm.MaxSpecBytes))
 	}
 	digest, err := digestOf(req.Spec, spec)
 	if err != nil {
