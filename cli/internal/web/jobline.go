@@ -23,12 +23,16 @@ type jobLine struct {
 	ShownHint              string // Hint, unless Project stands for it or it is a workspace's
 	RerunOf                uint64
 	SharedBy               string // see sharingClient
+	Owner                  string // the job's client, unless the viewer is that client
 }
 
 func newJobLine(p *page, j *pb.Job) jobLine {
 	l := jobLine{
 		Root: p.Root, ID: j.Id, Title: ui.JobTitle(j), Named: j.GetAbout().GetName() != "", Repo: j.GetSummary().GetRepository(),
 		Ref: j.GetAbout().GetRef(), ShortCommit: ui.ShortCommit(j), Hint: j.CacheHint, RerunOf: j.GetAbout().GetRerunOf(), SharedBy: sharingClient(j),
+	}
+	if l.SharedBy != "" || !p.Viewer.OwnJobsOnly() {
+		l.Owner = j.Client
 	}
 	l.Project = ui.JobProject(j)
 	if l.Project == "" {

@@ -31,6 +31,7 @@ func TestPages(t *testing.T) {
 		}},
 		{"groups", func(w *world) { testGroups(w, ci) }},
 		{"a failure", func(w *world) { testFailure(w, ci) }},
+		{"a waiting job on a phone", func(w *world) { testWaitingJobOnPhone(w, w.submit(ci, unrunnableJob(""))) }},
 		{"hostile text", func(w *world) {
 			spec := clustertest.Job("say", hostile)
 			spec.CacheHint = hostileName
@@ -254,4 +255,13 @@ func testAccessibility(w *world, id uint64) {
 	}
 	w.runInBrowser(chromedp.KeyEvent("red\r"))
 	w.waitForValue(`document.getElementById("found").textContent`, "1 line")
+}
+
+// The empty log of a waiting job hides none of its settings.
+func testWaitingJobOnPhone(w *world, id uint64) {
+	w.emulateDisplay("light", 390)
+	defer w.emulateDisplay("light", 1280)
+	w.open(fmt.Sprint("/job/", id))
+	w.click("#spec summary")
+	w.waitUntilTrue(`document.querySelector("#spec[open]")?.getBoundingClientRect().bottom <= document.getElementById("log").getBoundingClientRect().top`)
 }

@@ -31,6 +31,8 @@ func TestSharedJobsOnPages(t *testing.T) {
 	w.submitNamed(w.NewClient("other"), "private tests", unrunnableJob(""))
 	v.expect("/", ">unit tests<", ">long tests<", ">stuck tests<", "shared with you by",
 		"Other clients have 1 waiting job", "!private tests", "!Your finished jobs")
+	w.signIn(at, read).expect("/", `<span class="tag">ci</span>`, `<span class="tag">other</span>`)
+	w.signIn(at, ci).expect("/", ">unit tests<", `!<span class="tag">ci</span>`)
 	v.expect("/jobs", "Your jobs", `href="/jobs?client=ci"`, "!unit tests")
 	v.expect("/jobs?client=ci", "Jobs of ci", "unit tests", "/jobs?client=ci&amp;ref=", `name="client" value="ci"`, "!Run again", "!Cancel…")
 	v.expect(page, "unit tests", "Shared by", "0 of the last 1 build", "!Run again")
