@@ -1163,8 +1163,9 @@ type LogData struct {
 	Packed        []byte                 `protobuf:"bytes,7,opt,name=packed,proto3" json:"packed,omitempty"`                                    // instead of data: the data as an S2 block
 	// The attempt's lease, or 0 if it is unknown. The lease changes if a restore or recovery makes
 	// the attempt run again.
-	Lease         uint64 `protobuf:"varint,8,opt,name=lease,proto3" json:"lease,omitempty"`
-	Times         []byte `protobuf:"bytes,9,opt,name=times,proto3" json:"times,omitempty"` // when parts of the log were written, as package logtime encodes it
+	Lease         uint64  `protobuf:"varint,8,opt,name=lease,proto3" json:"lease,omitempty"`
+	Times         []byte  `protobuf:"bytes,9,opt,name=times,proto3" json:"times,omitempty"`                      // when parts of the log were written, as package logtime encodes it
+	Loss          LogLoss `protobuf:"varint,10,opt,name=loss,proto3,enum=weir.v1.LogLoss" json:"loss,omitempty"` // with complete: as in LogInfo
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1260,6 +1261,13 @@ func (x *LogData) GetTimes() []byte {
 		return x.Times
 	}
 	return nil
+}
+
+func (x *LogData) GetLoss() LogLoss {
+	if x != nil {
+		return x.Loss
+	}
+	return LogLoss_LOG_LOSS_UNSPECIFIED
 }
 
 type WatchSettledRequest struct {
@@ -1452,7 +1460,7 @@ const file_weir_v1_client_proto_rawDesc = "" +
 	"\tpassed_on\x18\x06 \x01(\bR\bpassedOn\x12\x16\n" +
 	"\x06packed\x18\a \x01(\bR\x06packed\x12\x14\n" +
 	"\x05stale\x18\b \x01(\bR\x05stale\x12\x14\n" +
-	"\x05times\x18\t \x01(\bR\x05times\"\xea\x01\n" +
+	"\x05times\x18\t \x01(\bR\x05times\"\x90\x02\n" +
 	"\aLogData\x12\x18\n" +
 	"\aattempt\x18\x01 \x01(\rR\aattempt\x12\x16\n" +
 	"\x06offset\x18\x02 \x01(\x03R\x06offset\x12\x12\n" +
@@ -1462,7 +1470,9 @@ const file_weir_v1_client_proto_rawDesc = "" +
 	"\x04note\x18\x06 \x01(\tR\x04note\x12\x16\n" +
 	"\x06packed\x18\a \x01(\fR\x06packed\x12\x14\n" +
 	"\x05lease\x18\b \x01(\x04R\x05lease\x12\x14\n" +
-	"\x05times\x18\t \x01(\fR\x05times\"\x15\n" +
+	"\x05times\x18\t \x01(\fR\x05times\x12$\n" +
+	"\x04loss\x18\n" +
+	" \x01(\x0e2\x10.weir.v1.LogLossR\x04loss\"\x15\n" +
 	"\x13WatchSettledRequest\"S\n" +
 	"\vSettledJobs\x12\x12\n" +
 	"\x04jobs\x18\x01 \x03(\x04R\x04jobs\x120\n" +
@@ -1524,10 +1534,11 @@ var file_weir_v1_client_proto_goTypes = []any{
 	(JobState)(0),               // 20: weir.v1.JobState
 	(OutcomeKind)(0),            // 21: weir.v1.OutcomeKind
 	(*Job)(nil),                 // 22: weir.v1.Job
-	(*WatchEventsRequest)(nil),  // 23: weir.v1.WatchEventsRequest
-	(*ReportPoolRequest)(nil),   // 24: weir.v1.ReportPoolRequest
-	(*Events)(nil),              // 25: weir.v1.Events
-	(*PoolReport)(nil),          // 26: weir.v1.PoolReport
+	(LogLoss)(0),                // 23: weir.v1.LogLoss
+	(*WatchEventsRequest)(nil),  // 24: weir.v1.WatchEventsRequest
+	(*ReportPoolRequest)(nil),   // 25: weir.v1.ReportPoolRequest
+	(*Events)(nil),              // 26: weir.v1.Events
+	(*PoolReport)(nil),          // 27: weir.v1.PoolReport
 }
 var file_weir_v1_client_proto_depIdxs = []int32{
 	17, // 0: weir.v1.SubmitRequest.spec:type_name -> weir.v1.JobSpec
@@ -1543,34 +1554,35 @@ var file_weir_v1_client_proto_depIdxs = []int32{
 	2,  // 10: weir.v1.ListJobsReply.lost_claims:type_name -> weir.v1.JobClaim
 	22, // 11: weir.v1.ExplainReply.job:type_name -> weir.v1.Job
 	22, // 12: weir.v1.JobEvent.job:type_name -> weir.v1.Job
-	21, // 13: weir.v1.SettledJobs.outcomes:type_name -> weir.v1.OutcomeKind
-	1,  // 14: weir.v1.JobService.Submit:input_type -> weir.v1.SubmitRequest
-	1,  // 15: weir.v1.JobService.SubmitStream:input_type -> weir.v1.SubmitRequest
-	5,  // 16: weir.v1.JobService.GetJob:input_type -> weir.v1.GetJobRequest
-	6,  // 17: weir.v1.JobService.ListJobs:input_type -> weir.v1.ListJobsRequest
-	8,  // 18: weir.v1.JobService.Explain:input_type -> weir.v1.ExplainRequest
-	10, // 19: weir.v1.JobService.Cancel:input_type -> weir.v1.CancelRequest
-	11, // 20: weir.v1.JobService.Watch:input_type -> weir.v1.WatchRequest
-	13, // 21: weir.v1.JobService.ReadLog:input_type -> weir.v1.ReadLogRequest
-	15, // 22: weir.v1.JobService.WatchSettled:input_type -> weir.v1.WatchSettledRequest
-	23, // 23: weir.v1.JobService.WatchEvents:input_type -> weir.v1.WatchEventsRequest
-	24, // 24: weir.v1.JobService.ReportPool:input_type -> weir.v1.ReportPoolRequest
-	3,  // 25: weir.v1.JobService.Submit:output_type -> weir.v1.SubmitReply
-	3,  // 26: weir.v1.JobService.SubmitStream:output_type -> weir.v1.SubmitReply
-	22, // 27: weir.v1.JobService.GetJob:output_type -> weir.v1.Job
-	7,  // 28: weir.v1.JobService.ListJobs:output_type -> weir.v1.ListJobsReply
-	9,  // 29: weir.v1.JobService.Explain:output_type -> weir.v1.ExplainReply
-	22, // 30: weir.v1.JobService.Cancel:output_type -> weir.v1.Job
-	12, // 31: weir.v1.JobService.Watch:output_type -> weir.v1.JobEvent
-	14, // 32: weir.v1.JobService.ReadLog:output_type -> weir.v1.LogData
-	16, // 33: weir.v1.JobService.WatchSettled:output_type -> weir.v1.SettledJobs
-	25, // 34: weir.v1.JobService.WatchEvents:output_type -> weir.v1.Events
-	26, // 35: weir.v1.JobService.ReportPool:output_type -> weir.v1.PoolReport
-	25, // [25:36] is the sub-list for method output_type
-	14, // [14:25] is the sub-list for method input_type
-	14, // [14:14] is the sub-list for extension type_name
-	14, // [14:14] is the sub-list for extension extendee
-	0,  // [0:14] is the sub-list for field type_name
+	23, // 13: weir.v1.LogData.loss:type_name -> weir.v1.LogLoss
+	21, // 14: weir.v1.SettledJobs.outcomes:type_name -> weir.v1.OutcomeKind
+	1,  // 15: weir.v1.JobService.Submit:input_type -> weir.v1.SubmitRequest
+	1,  // 16: weir.v1.JobService.SubmitStream:input_type -> weir.v1.SubmitRequest
+	5,  // 17: weir.v1.JobService.GetJob:input_type -> weir.v1.GetJobRequest
+	6,  // 18: weir.v1.JobService.ListJobs:input_type -> weir.v1.ListJobsRequest
+	8,  // 19: weir.v1.JobService.Explain:input_type -> weir.v1.ExplainRequest
+	10, // 20: weir.v1.JobService.Cancel:input_type -> weir.v1.CancelRequest
+	11, // 21: weir.v1.JobService.Watch:input_type -> weir.v1.WatchRequest
+	13, // 22: weir.v1.JobService.ReadLog:input_type -> weir.v1.ReadLogRequest
+	15, // 23: weir.v1.JobService.WatchSettled:input_type -> weir.v1.WatchSettledRequest
+	24, // 24: weir.v1.JobService.WatchEvents:input_type -> weir.v1.WatchEventsRequest
+	25, // 25: weir.v1.JobService.ReportPool:input_type -> weir.v1.ReportPoolRequest
+	3,  // 26: weir.v1.JobService.Submit:output_type -> weir.v1.SubmitReply
+	3,  // 27: weir.v1.JobService.SubmitStream:output_type -> weir.v1.SubmitReply
+	22, // 28: weir.v1.JobService.GetJob:output_type -> weir.v1.Job
+	7,  // 29: weir.v1.JobService.ListJobs:output_type -> weir.v1.ListJobsReply
+	9,  // 30: weir.v1.JobService.Explain:output_type -> weir.v1.ExplainReply
+	22, // 31: weir.v1.JobService.Cancel:output_type -> weir.v1.Job
+	12, // 32: weir.v1.JobService.Watch:output_type -> weir.v1.JobEvent
+	14, // 33: weir.v1.JobService.ReadLog:output_type -> weir.v1.LogData
+	16, // 34: weir.v1.JobService.WatchSettled:output_type -> weir.v1.SettledJobs
+	26, // 35: weir.v1.JobService.WatchEvents:output_type -> weir.v1.Events
+	27, // 36: weir.v1.JobService.ReportPool:output_type -> weir.v1.PoolReport
+	26, // [26:37] is the sub-list for method output_type
+	15, // [15:26] is the sub-list for method input_type
+	15, // [15:15] is the sub-list for extension type_name
+	15, // [15:15] is the sub-list for extension extendee
+	0,  // [0:15] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_client_proto_init() }

@@ -1599,8 +1599,9 @@ type SealLog struct {
 	Holder        *Holder                `protobuf:"bytes,2,opt,name=holder,proto3" json:"holder,omitempty"` // absent: the leader seals what it has of a lost worker's log
 	Bytes         int64                  `protobuf:"varint,3,opt,name=bytes,proto3" json:"bytes,omitempty"`
 	Sha256        []byte                 `protobuf:"bytes,4,opt,name=sha256,proto3" json:"sha256,omitempty"`
-	Holders       []string               `protobuf:"bytes,5,rep,name=holders,proto3" json:"holders,omitempty"` // node ids, sorted
-	Times         []byte                 `protobuf:"bytes,6,opt,name=times,proto3" json:"times,omitempty"`     // as in LogInfo; from level 12
+	Holders       []string               `protobuf:"bytes,5,rep,name=holders,proto3" json:"holders,omitempty"`                 // node ids, sorted
+	Times         []byte                 `protobuf:"bytes,6,opt,name=times,proto3" json:"times,omitempty"`                     // as in LogInfo; from level 12
+	Loss          LogLoss                `protobuf:"varint,7,opt,name=loss,proto3,enum=weir.v1.LogLoss" json:"loss,omitempty"` // from level 20
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1675,6 +1676,13 @@ func (x *SealLog) GetTimes() []byte {
 		return x.Times
 	}
 	return nil
+}
+
+func (x *SealLog) GetLoss() LogLoss {
+	if x != nil {
+		return x.Loss
+	}
+	return LogLoss_LOG_LOSS_UNSPECIFIED
 }
 
 type MoveLog struct {
@@ -4110,14 +4118,15 @@ const file_weir_v1_command_proto_rawDesc = "" +
 	"\ris_repeatable\x18\x01 \x01(\bR\fisRepeatable\x12!\n" +
 	"\fstores_files\x18\x02 \x01(\bR\vstoresFiles\x12\x1f\n" +
 	"\vlacks_files\x18\x03 \x01(\bR\n" +
-	"lacksFiles\"\xa6\x01\n" +
+	"lacksFiles\"\xcc\x01\n" +
 	"\aSealLog\x12\x14\n" +
 	"\x05lease\x18\x01 \x01(\x04R\x05lease\x12'\n" +
 	"\x06holder\x18\x02 \x01(\v2\x0f.weir.v1.HolderR\x06holder\x12\x14\n" +
 	"\x05bytes\x18\x03 \x01(\x03R\x05bytes\x12\x16\n" +
 	"\x06sha256\x18\x04 \x01(\fR\x06sha256\x12\x18\n" +
 	"\aholders\x18\x05 \x03(\tR\aholders\x12\x14\n" +
-	"\x05times\x18\x06 \x01(\fR\x05times\"O\n" +
+	"\x05times\x18\x06 \x01(\fR\x05times\x12$\n" +
+	"\x04loss\x18\a \x01(\x0e2\x10.weir.v1.LogLossR\x04loss\"O\n" +
 	"\aMoveLog\x12\x10\n" +
 	"\x03job\x18\x01 \x01(\x04R\x03job\x12\x18\n" +
 	"\aattempt\x18\x02 \x01(\rR\aattempt\x12\x18\n" +
@@ -4360,13 +4369,14 @@ var file_weir_v1_command_proto_goTypes = []any{
 	(*JobAbout)(nil),         // 56: weir.v1.JobAbout
 	(*Reservation)(nil),      // 57: weir.v1.Reservation
 	(*Outcome)(nil),          // 58: weir.v1.Outcome
-	(OutcomeKind)(0),         // 59: weir.v1.OutcomeKind
-	(*WorkerResources)(nil),  // 60: weir.v1.WorkerResources
-	(*PoolConfig)(nil),       // 61: weir.v1.PoolConfig
-	(*PrunedHint)(nil),       // 62: weir.v1.PrunedHint
-	(*Capability)(nil),       // 63: weir.v1.Capability
-	(*Bundle)(nil),           // 64: weir.v1.Bundle
-	(JobAccess)(0),           // 65: weir.v1.JobAccess
+	(LogLoss)(0),             // 59: weir.v1.LogLoss
+	(OutcomeKind)(0),         // 60: weir.v1.OutcomeKind
+	(*WorkerResources)(nil),  // 61: weir.v1.WorkerResources
+	(*PoolConfig)(nil),       // 62: weir.v1.PoolConfig
+	(*PrunedHint)(nil),       // 63: weir.v1.PrunedHint
+	(*Capability)(nil),       // 64: weir.v1.Capability
+	(*Bundle)(nil),           // 65: weir.v1.Bundle
+	(JobAccess)(0),           // 66: weir.v1.JobAccess
 }
 var file_weir_v1_command_proto_depIdxs = []int32{
 	2,  // 0: weir.v1.Command.actor:type_name -> weir.v1.Actor
@@ -4426,25 +4436,26 @@ var file_weir_v1_command_proto_depIdxs = []int32{
 	58, // 54: weir.v1.FinishAttempt.outcome:type_name -> weir.v1.Outcome
 	9,  // 55: weir.v1.FinishAttempt.facts:type_name -> weir.v1.FinishFacts
 	7,  // 56: weir.v1.SealLog.holder:type_name -> weir.v1.Holder
-	59, // 57: weir.v1.ExpireLease.why:type_name -> weir.v1.OutcomeKind
-	54, // 58: weir.v1.RegisterWorker.labels:type_name -> weir.v1.Label
-	60, // 59: weir.v1.RegisterWorker.resources:type_name -> weir.v1.WorkerResources
-	23, // 60: weir.v1.Tell.happenings:type_name -> weir.v1.Happening
-	0,  // 61: weir.v1.Happening.kind:type_name -> weir.v1.HappeningKind
-	61, // 62: weir.v1.CreatePool.config:type_name -> weir.v1.PoolConfig
-	61, // 63: weir.v1.UpdatePool.config:type_name -> weir.v1.PoolConfig
-	61, // 64: weir.v1.UpdatePool.base:type_name -> weir.v1.PoolConfig
-	62, // 65: weir.v1.ForgetHints.hints:type_name -> weir.v1.PrunedHint
-	63, // 66: weir.v1.CreateCapability.capability:type_name -> weir.v1.Capability
-	64, // 67: weir.v1.BeginBundle.bundle:type_name -> weir.v1.Bundle
-	7,  // 68: weir.v1.BeginBundle.holder:type_name -> weir.v1.Holder
-	7,  // 69: weir.v1.CommitBundle.holder:type_name -> weir.v1.Holder
-	65, // 70: weir.v1.ShareJobs.access:type_name -> weir.v1.JobAccess
-	71, // [71:71] is the sub-list for method output_type
-	71, // [71:71] is the sub-list for method input_type
-	71, // [71:71] is the sub-list for extension type_name
-	71, // [71:71] is the sub-list for extension extendee
-	0,  // [0:71] is the sub-list for field type_name
+	59, // 57: weir.v1.SealLog.loss:type_name -> weir.v1.LogLoss
+	60, // 58: weir.v1.ExpireLease.why:type_name -> weir.v1.OutcomeKind
+	54, // 59: weir.v1.RegisterWorker.labels:type_name -> weir.v1.Label
+	61, // 60: weir.v1.RegisterWorker.resources:type_name -> weir.v1.WorkerResources
+	23, // 61: weir.v1.Tell.happenings:type_name -> weir.v1.Happening
+	0,  // 62: weir.v1.Happening.kind:type_name -> weir.v1.HappeningKind
+	62, // 63: weir.v1.CreatePool.config:type_name -> weir.v1.PoolConfig
+	62, // 64: weir.v1.UpdatePool.config:type_name -> weir.v1.PoolConfig
+	62, // 65: weir.v1.UpdatePool.base:type_name -> weir.v1.PoolConfig
+	63, // 66: weir.v1.ForgetHints.hints:type_name -> weir.v1.PrunedHint
+	64, // 67: weir.v1.CreateCapability.capability:type_name -> weir.v1.Capability
+	65, // 68: weir.v1.BeginBundle.bundle:type_name -> weir.v1.Bundle
+	7,  // 69: weir.v1.BeginBundle.holder:type_name -> weir.v1.Holder
+	7,  // 70: weir.v1.CommitBundle.holder:type_name -> weir.v1.Holder
+	66, // 71: weir.v1.ShareJobs.access:type_name -> weir.v1.JobAccess
+	72, // [72:72] is the sub-list for method output_type
+	72, // [72:72] is the sub-list for method input_type
+	72, // [72:72] is the sub-list for extension type_name
+	72, // [72:72] is the sub-list for extension extendee
+	0,  // [0:72] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_command_proto_init() }

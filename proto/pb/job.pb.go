@@ -335,6 +335,65 @@ func (MemoryKill) EnumDescriptor() ([]byte, []int) {
 	return file_weir_v1_job_proto_rawDescGZIP(), []int{4}
 }
 
+// LogLoss says whether a worker has lost a part of a log. Reaching the log's size limit is no loss.
+type LogLoss int32
+
+const (
+	LogLoss_LOG_LOSS_UNSPECIFIED LogLoss = 0 // not recorded: only a notice near the log's end would tell
+	LogLoss_LOG_LOSS_NONE        LogLoss = 1
+	LogLoss_LOG_LOSS_FULL_SPOOL  LogLoss = 2
+	LogLoss_LOG_LOSS_FULL_DISK   LogLoss = 3
+	LogLoss_LOG_LOSS_BROKEN_DISK LogLoss = 4
+	LogLoss_LOG_LOSS_CRASH       LogLoss = 5 // of the worker's machine
+)
+
+// Enum value maps for LogLoss.
+var (
+	LogLoss_name = map[int32]string{
+		0: "LOG_LOSS_UNSPECIFIED",
+		1: "LOG_LOSS_NONE",
+		2: "LOG_LOSS_FULL_SPOOL",
+		3: "LOG_LOSS_FULL_DISK",
+		4: "LOG_LOSS_BROKEN_DISK",
+		5: "LOG_LOSS_CRASH",
+	}
+	LogLoss_value = map[string]int32{
+		"LOG_LOSS_UNSPECIFIED": 0,
+		"LOG_LOSS_NONE":        1,
+		"LOG_LOSS_FULL_SPOOL":  2,
+		"LOG_LOSS_FULL_DISK":   3,
+		"LOG_LOSS_BROKEN_DISK": 4,
+		"LOG_LOSS_CRASH":       5,
+	}
+)
+
+func (x LogLoss) Enum() *LogLoss {
+	p := new(LogLoss)
+	*p = x
+	return p
+}
+
+func (x LogLoss) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (LogLoss) Descriptor() protoreflect.EnumDescriptor {
+	return file_weir_v1_job_proto_enumTypes[5].Descriptor()
+}
+
+func (LogLoss) Type() protoreflect.EnumType {
+	return &file_weir_v1_job_proto_enumTypes[5]
+}
+
+func (x LogLoss) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use LogLoss.Descriptor instead.
+func (LogLoss) EnumDescriptor() ([]byte, []int) {
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{5}
+}
+
 // ShareRule is how a pool divides its slots among clients.
 type ShareRule int32
 
@@ -369,11 +428,11 @@ func (x ShareRule) String() string {
 }
 
 func (ShareRule) Descriptor() protoreflect.EnumDescriptor {
-	return file_weir_v1_job_proto_enumTypes[5].Descriptor()
+	return file_weir_v1_job_proto_enumTypes[6].Descriptor()
 }
 
 func (ShareRule) Type() protoreflect.EnumType {
-	return &file_weir_v1_job_proto_enumTypes[5]
+	return &file_weir_v1_job_proto_enumTypes[6]
 }
 
 func (x ShareRule) Number() protoreflect.EnumNumber {
@@ -382,7 +441,7 @@ func (x ShareRule) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use ShareRule.Descriptor instead.
 func (ShareRule) EnumDescriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{5}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{6}
 }
 
 type Switch int32
@@ -418,11 +477,11 @@ func (x Switch) String() string {
 }
 
 func (Switch) Descriptor() protoreflect.EnumDescriptor {
-	return file_weir_v1_job_proto_enumTypes[6].Descriptor()
+	return file_weir_v1_job_proto_enumTypes[7].Descriptor()
 }
 
 func (Switch) Type() protoreflect.EnumType {
-	return &file_weir_v1_job_proto_enumTypes[6]
+	return &file_weir_v1_job_proto_enumTypes[7]
 }
 
 func (x Switch) Number() protoreflect.EnumNumber {
@@ -431,7 +490,7 @@ func (x Switch) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Switch.Descriptor instead.
 func (Switch) EnumDescriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{6}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{7}
 }
 
 // JobAccess is how much of its jobs a client shares with another client. Each value includes the
@@ -469,11 +528,11 @@ func (x JobAccess) String() string {
 }
 
 func (JobAccess) Descriptor() protoreflect.EnumDescriptor {
-	return file_weir_v1_job_proto_enumTypes[7].Descriptor()
+	return file_weir_v1_job_proto_enumTypes[8].Descriptor()
 }
 
 func (JobAccess) Type() protoreflect.EnumType {
-	return &file_weir_v1_job_proto_enumTypes[7]
+	return &file_weir_v1_job_proto_enumTypes[8]
 }
 
 func (x JobAccess) Number() protoreflect.EnumNumber {
@@ -482,7 +541,7 @@ func (x JobAccess) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use JobAccess.Descriptor instead.
 func (JobAccess) EnumDescriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{7}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{8}
 }
 
 type CapabilityKind int32
@@ -530,11 +589,11 @@ func (x CapabilityKind) String() string {
 }
 
 func (CapabilityKind) Descriptor() protoreflect.EnumDescriptor {
-	return file_weir_v1_job_proto_enumTypes[8].Descriptor()
+	return file_weir_v1_job_proto_enumTypes[9].Descriptor()
 }
 
 func (CapabilityKind) Type() protoreflect.EnumType {
-	return &file_weir_v1_job_proto_enumTypes[8]
+	return &file_weir_v1_job_proto_enumTypes[9]
 }
 
 func (x CapabilityKind) Number() protoreflect.EnumNumber {
@@ -543,7 +602,7 @@ func (x CapabilityKind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use CapabilityKind.Descriptor instead.
 func (CapabilityKind) EnumDescriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{8}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{9}
 }
 
 // JobSpec describes what to build. It never changes after the submit. Nodes and workers refuse a
@@ -2975,7 +3034,8 @@ type LogInfo struct {
 	Holders []string               `protobuf:"bytes,3,rep,name=holders,proto3" json:"holders,omitempty"`  // node ids, sorted
 	Expired bool                   `protobuf:"varint,4,opt,name=expired,proto3" json:"expired,omitempty"` // removed to stay within the nodes' log budget
 	// when the log's parts were written, as package logtime encodes it; not in replies; from level 12
-	Times         []byte `protobuf:"bytes,5,opt,name=times,proto3" json:"times,omitempty"`
+	Times         []byte  `protobuf:"bytes,5,opt,name=times,proto3" json:"times,omitempty"`
+	Loss          LogLoss `protobuf:"varint,6,opt,name=loss,proto3,enum=weir.v1.LogLoss" json:"loss,omitempty"` // from level 20
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3043,6 +3103,13 @@ func (x *LogInfo) GetTimes() []byte {
 		return x.Times
 	}
 	return nil
+}
+
+func (x *LogInfo) GetLoss() LogLoss {
+	if x != nil {
+		return x.Loss
+	}
+	return LogLoss_LOG_LOSS_UNSPECIFIED
 }
 
 // Job is a job as clients see it.
@@ -5228,13 +5295,14 @@ const file_weir_v1_job_proto_rawDesc = "" +
 	"\flate_outcome\x18\f \x01(\v2\x10.weir.v1.OutcomeR\vlateOutcome\"F\n" +
 	"\vReservation\x12\x14\n" +
 	"\x05slots\x18\x01 \x01(\rR\x05slots\x12!\n" +
-	"\fmemory_bytes\x18\x02 \x01(\x03R\vmemoryBytes\"\x81\x01\n" +
+	"\fmemory_bytes\x18\x02 \x01(\x03R\vmemoryBytes\"\xa7\x01\n" +
 	"\aLogInfo\x12\x14\n" +
 	"\x05bytes\x18\x01 \x01(\x03R\x05bytes\x12\x16\n" +
 	"\x06sha256\x18\x02 \x01(\fR\x06sha256\x12\x18\n" +
 	"\aholders\x18\x03 \x03(\tR\aholders\x12\x18\n" +
 	"\aexpired\x18\x04 \x01(\bR\aexpired\x12\x14\n" +
-	"\x05times\x18\x05 \x01(\fR\x05times\"\xd7\a\n" +
+	"\x05times\x18\x05 \x01(\fR\x05times\x12$\n" +
+	"\x04loss\x18\x06 \x01(\x0e2\x10.weir.v1.LogLossR\x04loss\"\xd7\a\n" +
 	"\x03Job\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04pool\x18\x02 \x01(\tR\x04pool\x12\x16\n" +
@@ -5488,7 +5556,14 @@ const file_weir_v1_job_proto_rawDesc = "" +
 	"MemoryKill\x12\x1b\n" +
 	"\x17MEMORY_KILL_UNSPECIFIED\x10\x00\x12\x19\n" +
 	"\x15MEMORY_KILL_OWN_LIMIT\x10\x01\x12\x17\n" +
-	"\x13MEMORY_KILL_MACHINE\x10\x02*U\n" +
+	"\x13MEMORY_KILL_MACHINE\x10\x02*\x95\x01\n" +
+	"\aLogLoss\x12\x18\n" +
+	"\x14LOG_LOSS_UNSPECIFIED\x10\x00\x12\x11\n" +
+	"\rLOG_LOSS_NONE\x10\x01\x12\x17\n" +
+	"\x13LOG_LOSS_FULL_SPOOL\x10\x02\x12\x16\n" +
+	"\x12LOG_LOSS_FULL_DISK\x10\x03\x12\x18\n" +
+	"\x14LOG_LOSS_BROKEN_DISK\x10\x04\x12\x12\n" +
+	"\x0eLOG_LOSS_CRASH\x10\x05*U\n" +
 	"\tShareRule\x12\x1a\n" +
 	"\x16SHARE_RULE_UNSPECIFIED\x10\x00\x12\x13\n" +
 	"\x0fSHARE_RULE_LOAD\x10\x01\x12\x17\n" +
@@ -5523,7 +5598,7 @@ func file_weir_v1_job_proto_rawDescGZIP() []byte {
 	return file_weir_v1_job_proto_rawDescData
 }
 
-var file_weir_v1_job_proto_enumTypes = make([]protoimpl.EnumInfo, 9)
+var file_weir_v1_job_proto_enumTypes = make([]protoimpl.EnumInfo, 10)
 var file_weir_v1_job_proto_msgTypes = make([]protoimpl.MessageInfo, 47)
 var file_weir_v1_job_proto_goTypes = []any{
 	(JobState)(0),           // 0: weir.v1.JobState
@@ -5531,134 +5606,136 @@ var file_weir_v1_job_proto_goTypes = []any{
 	(CommandState)(0),       // 2: weir.v1.CommandState
 	(MachineFault)(0),       // 3: weir.v1.MachineFault
 	(MemoryKill)(0),         // 4: weir.v1.MemoryKill
-	(ShareRule)(0),          // 5: weir.v1.ShareRule
-	(Switch)(0),             // 6: weir.v1.Switch
-	(JobAccess)(0),          // 7: weir.v1.JobAccess
-	(CapabilityKind)(0),     // 8: weir.v1.CapabilityKind
-	(*JobSpec)(nil),         // 9: weir.v1.JobSpec
-	(*Terminal)(nil),        // 10: weir.v1.Terminal
-	(*WindowSize)(nil),      // 11: weir.v1.WindowSize
-	(*UploadLayers)(nil),    // 12: weir.v1.UploadLayers
-	(*Workspace)(nil),       // 13: weir.v1.Workspace
-	(*Service)(nil),         // 14: weir.v1.Service
-	(*ServiceFile)(nil),     // 15: weir.v1.ServiceFile
-	(*JobAbout)(nil),        // 16: weir.v1.JobAbout
-	(*Checkout)(nil),        // 17: weir.v1.Checkout
-	(*JobSummary)(nil),      // 18: weir.v1.JobSummary
-	(*Limits)(nil),          // 19: weir.v1.Limits
-	(*Concurrency)(nil),     // 20: weir.v1.Concurrency
-	(*SealedSecrets)(nil),   // 21: weir.v1.SealedSecrets
-	(*CommandJob)(nil),      // 22: weir.v1.CommandJob
-	(*ObuilderJob)(nil),     // 23: weir.v1.ObuilderJob
-	(*SandboxJob)(nil),      // 24: weir.v1.SandboxJob
-	(*DockerJob)(nil),       // 25: weir.v1.DockerJob
-	(*CustomJob)(nil),       // 26: weir.v1.CustomJob
-	(*EnvVar)(nil),          // 27: weir.v1.EnvVar
-	(*Label)(nil),           // 28: weir.v1.Label
-	(*GitContext)(nil),      // 29: weir.v1.GitContext
-	(*Outcome)(nil),         // 30: weir.v1.Outcome
-	(*ServerWait)(nil),      // 31: weir.v1.ServerWait
-	(*Usage)(nil),           // 32: weir.v1.Usage
-	(*Phase)(nil),           // 33: weir.v1.Phase
-	(*Attempt)(nil),         // 34: weir.v1.Attempt
-	(*Reservation)(nil),     // 35: weir.v1.Reservation
-	(*LogInfo)(nil),         // 36: weir.v1.LogInfo
-	(*Job)(nil),             // 37: weir.v1.Job
-	(*FirstError)(nil),      // 38: weir.v1.FirstError
-	(*Pool)(nil),            // 39: weir.v1.Pool
-	(*PoolConfig)(nil),      // 40: weir.v1.PoolConfig
-	(*Pause)(nil),           // 41: weir.v1.Pause
-	(*Worker)(nil),          // 42: weir.v1.Worker
-	(*WorkerDeath)(nil),     // 43: weir.v1.WorkerDeath
-	(*WorkerBlame)(nil),     // 44: weir.v1.WorkerBlame
-	(*FailureStreak)(nil),   // 45: weir.v1.FailureStreak
-	(*WorkerResources)(nil), // 46: weir.v1.WorkerResources
-	(*ClientIsolation)(nil), // 47: weir.v1.ClientIsolation
-	(*MissingFeature)(nil),  // 48: weir.v1.MissingFeature
-	(*Disk)(nil),            // 49: weir.v1.Disk
-	(*Revision)(nil),        // 50: weir.v1.Revision
-	(*Client)(nil),          // 51: weir.v1.Client
-	(*SharedJobs)(nil),      // 52: weir.v1.SharedJobs
-	(*ClientInPool)(nil),    // 53: weir.v1.ClientInPool
-	(*PrunedHint)(nil),      // 54: weir.v1.PrunedHint
-	(*Capability)(nil),      // 55: weir.v1.Capability
-	(*Artifacts)(nil),       // 56: weir.v1.Artifacts
-	(CacheSharing)(0),       // 57: weir.v1.CacheSharing
+	(LogLoss)(0),            // 5: weir.v1.LogLoss
+	(ShareRule)(0),          // 6: weir.v1.ShareRule
+	(Switch)(0),             // 7: weir.v1.Switch
+	(JobAccess)(0),          // 8: weir.v1.JobAccess
+	(CapabilityKind)(0),     // 9: weir.v1.CapabilityKind
+	(*JobSpec)(nil),         // 10: weir.v1.JobSpec
+	(*Terminal)(nil),        // 11: weir.v1.Terminal
+	(*WindowSize)(nil),      // 12: weir.v1.WindowSize
+	(*UploadLayers)(nil),    // 13: weir.v1.UploadLayers
+	(*Workspace)(nil),       // 14: weir.v1.Workspace
+	(*Service)(nil),         // 15: weir.v1.Service
+	(*ServiceFile)(nil),     // 16: weir.v1.ServiceFile
+	(*JobAbout)(nil),        // 17: weir.v1.JobAbout
+	(*Checkout)(nil),        // 18: weir.v1.Checkout
+	(*JobSummary)(nil),      // 19: weir.v1.JobSummary
+	(*Limits)(nil),          // 20: weir.v1.Limits
+	(*Concurrency)(nil),     // 21: weir.v1.Concurrency
+	(*SealedSecrets)(nil),   // 22: weir.v1.SealedSecrets
+	(*CommandJob)(nil),      // 23: weir.v1.CommandJob
+	(*ObuilderJob)(nil),     // 24: weir.v1.ObuilderJob
+	(*SandboxJob)(nil),      // 25: weir.v1.SandboxJob
+	(*DockerJob)(nil),       // 26: weir.v1.DockerJob
+	(*CustomJob)(nil),       // 27: weir.v1.CustomJob
+	(*EnvVar)(nil),          // 28: weir.v1.EnvVar
+	(*Label)(nil),           // 29: weir.v1.Label
+	(*GitContext)(nil),      // 30: weir.v1.GitContext
+	(*Outcome)(nil),         // 31: weir.v1.Outcome
+	(*ServerWait)(nil),      // 32: weir.v1.ServerWait
+	(*Usage)(nil),           // 33: weir.v1.Usage
+	(*Phase)(nil),           // 34: weir.v1.Phase
+	(*Attempt)(nil),         // 35: weir.v1.Attempt
+	(*Reservation)(nil),     // 36: weir.v1.Reservation
+	(*LogInfo)(nil),         // 37: weir.v1.LogInfo
+	(*Job)(nil),             // 38: weir.v1.Job
+	(*FirstError)(nil),      // 39: weir.v1.FirstError
+	(*Pool)(nil),            // 40: weir.v1.Pool
+	(*PoolConfig)(nil),      // 41: weir.v1.PoolConfig
+	(*Pause)(nil),           // 42: weir.v1.Pause
+	(*Worker)(nil),          // 43: weir.v1.Worker
+	(*WorkerDeath)(nil),     // 44: weir.v1.WorkerDeath
+	(*WorkerBlame)(nil),     // 45: weir.v1.WorkerBlame
+	(*FailureStreak)(nil),   // 46: weir.v1.FailureStreak
+	(*WorkerResources)(nil), // 47: weir.v1.WorkerResources
+	(*ClientIsolation)(nil), // 48: weir.v1.ClientIsolation
+	(*MissingFeature)(nil),  // 49: weir.v1.MissingFeature
+	(*Disk)(nil),            // 50: weir.v1.Disk
+	(*Revision)(nil),        // 51: weir.v1.Revision
+	(*Client)(nil),          // 52: weir.v1.Client
+	(*SharedJobs)(nil),      // 53: weir.v1.SharedJobs
+	(*ClientInPool)(nil),    // 54: weir.v1.ClientInPool
+	(*PrunedHint)(nil),      // 55: weir.v1.PrunedHint
+	(*Capability)(nil),      // 56: weir.v1.Capability
+	(*Artifacts)(nil),       // 57: weir.v1.Artifacts
+	(CacheSharing)(0),       // 58: weir.v1.CacheSharing
 }
 var file_weir_v1_job_proto_depIdxs = []int32{
-	22, // 0: weir.v1.JobSpec.command:type_name -> weir.v1.CommandJob
-	23, // 1: weir.v1.JobSpec.obuilder:type_name -> weir.v1.ObuilderJob
-	24, // 2: weir.v1.JobSpec.sandbox:type_name -> weir.v1.SandboxJob
-	25, // 3: weir.v1.JobSpec.docker:type_name -> weir.v1.DockerJob
-	26, // 4: weir.v1.JobSpec.custom:type_name -> weir.v1.CustomJob
-	29, // 5: weir.v1.JobSpec.git:type_name -> weir.v1.GitContext
-	28, // 6: weir.v1.JobSpec.labels:type_name -> weir.v1.Label
-	21, // 7: weir.v1.JobSpec.sealed:type_name -> weir.v1.SealedSecrets
-	20, // 8: weir.v1.JobSpec.concurrency:type_name -> weir.v1.Concurrency
-	19, // 9: weir.v1.JobSpec.limits:type_name -> weir.v1.Limits
-	14, // 10: weir.v1.JobSpec.services:type_name -> weir.v1.Service
-	12, // 11: weir.v1.JobSpec.layers:type_name -> weir.v1.UploadLayers
-	13, // 12: weir.v1.JobSpec.workspace:type_name -> weir.v1.Workspace
-	10, // 13: weir.v1.JobSpec.terminal:type_name -> weir.v1.Terminal
-	11, // 14: weir.v1.Terminal.size:type_name -> weir.v1.WindowSize
-	27, // 15: weir.v1.Service.env:type_name -> weir.v1.EnvVar
-	15, // 16: weir.v1.Service.files:type_name -> weir.v1.ServiceFile
-	17, // 17: weir.v1.JobAbout.checkout:type_name -> weir.v1.Checkout
-	27, // 18: weir.v1.CommandJob.env:type_name -> weir.v1.EnvVar
-	22, // 19: weir.v1.SandboxJob.command:type_name -> weir.v1.CommandJob
-	27, // 20: weir.v1.DockerJob.build_args:type_name -> weir.v1.EnvVar
-	28, // 21: weir.v1.DockerJob.image_labels:type_name -> weir.v1.Label
+	23, // 0: weir.v1.JobSpec.command:type_name -> weir.v1.CommandJob
+	24, // 1: weir.v1.JobSpec.obuilder:type_name -> weir.v1.ObuilderJob
+	25, // 2: weir.v1.JobSpec.sandbox:type_name -> weir.v1.SandboxJob
+	26, // 3: weir.v1.JobSpec.docker:type_name -> weir.v1.DockerJob
+	27, // 4: weir.v1.JobSpec.custom:type_name -> weir.v1.CustomJob
+	30, // 5: weir.v1.JobSpec.git:type_name -> weir.v1.GitContext
+	29, // 6: weir.v1.JobSpec.labels:type_name -> weir.v1.Label
+	22, // 7: weir.v1.JobSpec.sealed:type_name -> weir.v1.SealedSecrets
+	21, // 8: weir.v1.JobSpec.concurrency:type_name -> weir.v1.Concurrency
+	20, // 9: weir.v1.JobSpec.limits:type_name -> weir.v1.Limits
+	15, // 10: weir.v1.JobSpec.services:type_name -> weir.v1.Service
+	13, // 11: weir.v1.JobSpec.layers:type_name -> weir.v1.UploadLayers
+	14, // 12: weir.v1.JobSpec.workspace:type_name -> weir.v1.Workspace
+	11, // 13: weir.v1.JobSpec.terminal:type_name -> weir.v1.Terminal
+	12, // 14: weir.v1.Terminal.size:type_name -> weir.v1.WindowSize
+	28, // 15: weir.v1.Service.env:type_name -> weir.v1.EnvVar
+	16, // 16: weir.v1.Service.files:type_name -> weir.v1.ServiceFile
+	18, // 17: weir.v1.JobAbout.checkout:type_name -> weir.v1.Checkout
+	28, // 18: weir.v1.CommandJob.env:type_name -> weir.v1.EnvVar
+	23, // 19: weir.v1.SandboxJob.command:type_name -> weir.v1.CommandJob
+	28, // 20: weir.v1.DockerJob.build_args:type_name -> weir.v1.EnvVar
+	29, // 21: weir.v1.DockerJob.image_labels:type_name -> weir.v1.Label
 	1,  // 22: weir.v1.Outcome.kind:type_name -> weir.v1.OutcomeKind
-	33, // 23: weir.v1.Outcome.phases:type_name -> weir.v1.Phase
-	32, // 24: weir.v1.Outcome.usage:type_name -> weir.v1.Usage
+	34, // 23: weir.v1.Outcome.phases:type_name -> weir.v1.Phase
+	33, // 24: weir.v1.Outcome.usage:type_name -> weir.v1.Usage
 	4,  // 25: weir.v1.Outcome.memory_kill:type_name -> weir.v1.MemoryKill
 	2,  // 26: weir.v1.Outcome.command:type_name -> weir.v1.CommandState
 	3,  // 27: weir.v1.Outcome.machine_fault:type_name -> weir.v1.MachineFault
-	31, // 28: weir.v1.Outcome.server_wait:type_name -> weir.v1.ServerWait
-	30, // 29: weir.v1.Attempt.outcome:type_name -> weir.v1.Outcome
-	36, // 30: weir.v1.Attempt.log:type_name -> weir.v1.LogInfo
-	35, // 31: weir.v1.Attempt.reservation:type_name -> weir.v1.Reservation
-	30, // 32: weir.v1.Attempt.late_outcome:type_name -> weir.v1.Outcome
-	9,  // 33: weir.v1.Job.spec:type_name -> weir.v1.JobSpec
-	0,  // 34: weir.v1.Job.state:type_name -> weir.v1.JobState
-	30, // 35: weir.v1.Job.outcome:type_name -> weir.v1.Outcome
-	34, // 36: weir.v1.Job.attempts:type_name -> weir.v1.Attempt
-	20, // 37: weir.v1.Job.concurrency:type_name -> weir.v1.Concurrency
-	56, // 38: weir.v1.Job.artifacts:type_name -> weir.v1.Artifacts
-	16, // 39: weir.v1.Job.about:type_name -> weir.v1.JobAbout
-	18, // 40: weir.v1.Job.summary:type_name -> weir.v1.JobSummary
-	7,  // 41: weir.v1.Job.shared:type_name -> weir.v1.JobAccess
-	38, // 42: weir.v1.Job.first_error:type_name -> weir.v1.FirstError
-	40, // 43: weir.v1.Pool.config:type_name -> weir.v1.PoolConfig
-	41, // 44: weir.v1.Pool.pause:type_name -> weir.v1.Pause
-	40, // 45: weir.v1.Pool.effective:type_name -> weir.v1.PoolConfig
-	6,  // 46: weir.v1.PoolConfig.learn:type_name -> weir.v1.Switch
-	6,  // 47: weir.v1.PoolConfig.steal:type_name -> weir.v1.Switch
-	57, // 48: weir.v1.PoolConfig.share_caches:type_name -> weir.v1.CacheSharing
-	6,  // 49: weir.v1.PoolConfig.terminals:type_name -> weir.v1.Switch
-	5,  // 50: weir.v1.PoolConfig.shares:type_name -> weir.v1.ShareRule
-	6,  // 51: weir.v1.PoolConfig.hold_back:type_name -> weir.v1.Switch
-	6,  // 52: weir.v1.PoolConfig.reserve_memory:type_name -> weir.v1.Switch
-	28, // 53: weir.v1.Worker.labels:type_name -> weir.v1.Label
-	41, // 54: weir.v1.Worker.pause:type_name -> weir.v1.Pause
-	50, // 55: weir.v1.Worker.revision:type_name -> weir.v1.Revision
-	49, // 56: weir.v1.Worker.disk:type_name -> weir.v1.Disk
-	48, // 57: weir.v1.Worker.missing:type_name -> weir.v1.MissingFeature
-	47, // 58: weir.v1.Worker.client_isolation:type_name -> weir.v1.ClientIsolation
-	46, // 59: weir.v1.Worker.resources:type_name -> weir.v1.WorkerResources
-	45, // 60: weir.v1.Worker.failing:type_name -> weir.v1.FailureStreak
-	44, // 61: weir.v1.Worker.blame:type_name -> weir.v1.WorkerBlame
-	43, // 62: weir.v1.Worker.death:type_name -> weir.v1.WorkerDeath
-	19, // 63: weir.v1.WorkerResources.step_limits:type_name -> weir.v1.Limits
-	53, // 64: weir.v1.Client.pools:type_name -> weir.v1.ClientInPool
-	52, // 65: weir.v1.Client.sees:type_name -> weir.v1.SharedJobs
-	7,  // 66: weir.v1.SharedJobs.access:type_name -> weir.v1.JobAccess
-	8,  // 67: weir.v1.Capability.kind:type_name -> weir.v1.CapabilityKind
-	68, // [68:68] is the sub-list for method output_type
-	68, // [68:68] is the sub-list for method input_type
-	68, // [68:68] is the sub-list for extension type_name
-	68, // [68:68] is the sub-list for extension extendee
-	0,  // [0:68] is the sub-list for field type_name
+	32, // 28: weir.v1.Outcome.server_wait:type_name -> weir.v1.ServerWait
+	31, // 29: weir.v1.Attempt.outcome:type_name -> weir.v1.Outcome
+	37, // 30: weir.v1.Attempt.log:type_name -> weir.v1.LogInfo
+	36, // 31: weir.v1.Attempt.reservation:type_name -> weir.v1.Reservation
+	31, // 32: weir.v1.Attempt.late_outcome:type_name -> weir.v1.Outcome
+	5,  // 33: weir.v1.LogInfo.loss:type_name -> weir.v1.LogLoss
+	10, // 34: weir.v1.Job.spec:type_name -> weir.v1.JobSpec
+	0,  // 35: weir.v1.Job.state:type_name -> weir.v1.JobState
+	31, // 36: weir.v1.Job.outcome:type_name -> weir.v1.Outcome
+	35, // 37: weir.v1.Job.attempts:type_name -> weir.v1.Attempt
+	21, // 38: weir.v1.Job.concurrency:type_name -> weir.v1.Concurrency
+	57, // 39: weir.v1.Job.artifacts:type_name -> weir.v1.Artifacts
+	17, // 40: weir.v1.Job.about:type_name -> weir.v1.JobAbout
+	19, // 41: weir.v1.Job.summary:type_name -> weir.v1.JobSummary
+	8,  // 42: weir.v1.Job.shared:type_name -> weir.v1.JobAccess
+	39, // 43: weir.v1.Job.first_error:type_name -> weir.v1.FirstError
+	41, // 44: weir.v1.Pool.config:type_name -> weir.v1.PoolConfig
+	42, // 45: weir.v1.Pool.pause:type_name -> weir.v1.Pause
+	41, // 46: weir.v1.Pool.effective:type_name -> weir.v1.PoolConfig
+	7,  // 47: weir.v1.PoolConfig.learn:type_name -> weir.v1.Switch
+	7,  // 48: weir.v1.PoolConfig.steal:type_name -> weir.v1.Switch
+	58, // 49: weir.v1.PoolConfig.share_caches:type_name -> weir.v1.CacheSharing
+	7,  // 50: weir.v1.PoolConfig.terminals:type_name -> weir.v1.Switch
+	6,  // 51: weir.v1.PoolConfig.shares:type_name -> weir.v1.ShareRule
+	7,  // 52: weir.v1.PoolConfig.hold_back:type_name -> weir.v1.Switch
+	7,  // 53: weir.v1.PoolConfig.reserve_memory:type_name -> weir.v1.Switch
+	29, // 54: weir.v1.Worker.labels:type_name -> weir.v1.Label
+	42, // 55: weir.v1.Worker.pause:type_name -> weir.v1.Pause
+	51, // 56: weir.v1.Worker.revision:type_name -> weir.v1.Revision
+	50, // 57: weir.v1.Worker.disk:type_name -> weir.v1.Disk
+	49, // 58: weir.v1.Worker.missing:type_name -> weir.v1.MissingFeature
+	48, // 59: weir.v1.Worker.client_isolation:type_name -> weir.v1.ClientIsolation
+	47, // 60: weir.v1.Worker.resources:type_name -> weir.v1.WorkerResources
+	46, // 61: weir.v1.Worker.failing:type_name -> weir.v1.FailureStreak
+	45, // 62: weir.v1.Worker.blame:type_name -> weir.v1.WorkerBlame
+	44, // 63: weir.v1.Worker.death:type_name -> weir.v1.WorkerDeath
+	20, // 64: weir.v1.WorkerResources.step_limits:type_name -> weir.v1.Limits
+	54, // 65: weir.v1.Client.pools:type_name -> weir.v1.ClientInPool
+	53, // 66: weir.v1.Client.sees:type_name -> weir.v1.SharedJobs
+	8,  // 67: weir.v1.SharedJobs.access:type_name -> weir.v1.JobAccess
+	9,  // 68: weir.v1.Capability.kind:type_name -> weir.v1.CapabilityKind
+	69, // [69:69] is the sub-list for method output_type
+	69, // [69:69] is the sub-list for method input_type
+	69, // [69:69] is the sub-list for extension type_name
+	69, // [69:69] is the sub-list for extension extendee
+	0,  // [0:69] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_job_proto_init() }
@@ -5684,7 +5761,7 @@ func file_weir_v1_job_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_weir_v1_job_proto_rawDesc), len(file_weir_v1_job_proto_rawDesc)),
-			NumEnums:      9,
+			NumEnums:      10,
 			NumMessages:   47,
 			NumExtensions: 0,
 			NumServices:   0,

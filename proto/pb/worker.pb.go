@@ -1829,6 +1829,8 @@ type HeartbeatAck struct {
 	Seq               uint64                 `protobuf:"varint,1,opt,name=seq,proto3" json:"seq,omitempty"`
 	ReconnectWindowMs int64                  `protobuf:"varint,2,opt,name=reconnect_window_ms,json=reconnectWindowMs,proto3" json:"reconnect_window_ms,omitempty"` // if the session ends, reconnect at a random moment within this time
 	Addresses         []string               `protobuf:"bytes,3,rep,name=addresses,proto3" json:"addresses,omitempty"`                                             // advertised addresses of all members, as they are now
+	LeaseTtlMs        int64                  `protobuf:"varint,4,opt,name=lease_ttl_ms,json=leaseTtlMs,proto3" json:"lease_ttl_ms,omitempty"`                      // as in Welcome, as it is now; 0: the node is of an older release
+	HeartbeatMs       int64                  `protobuf:"varint,5,opt,name=heartbeat_ms,json=heartbeatMs,proto3" json:"heartbeat_ms,omitempty"`                     // likewise
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
 }
@@ -1882,6 +1884,20 @@ func (x *HeartbeatAck) GetAddresses() []string {
 		return x.Addresses
 	}
 	return nil
+}
+
+func (x *HeartbeatAck) GetLeaseTtlMs() int64 {
+	if x != nil {
+		return x.LeaseTtlMs
+	}
+	return 0
+}
+
+func (x *HeartbeatAck) GetHeartbeatMs() int64 {
+	if x != nil {
+		return x.HeartbeatMs
+	}
+	return 0
 }
 
 // FinishAck acknowledges a FinishedAttempt. The worker need not send it again.
@@ -2268,7 +2284,8 @@ type LogEnd struct {
 	Sha256 []byte                 `protobuf:"bytes,2,opt,name=sha256,proto3" json:"sha256,omitempty"`
 	// This stream has carried the whole log, and the worker has checked the bytes that it read from
 	// its spool against those that it wrote. So the leader need not compute the digest.
-	Vouched       bool `protobuf:"varint,3,opt,name=vouched,proto3" json:"vouched,omitempty"`
+	Vouched       bool    `protobuf:"varint,3,opt,name=vouched,proto3" json:"vouched,omitempty"`
+	Loss          LogLoss `protobuf:"varint,4,opt,name=loss,proto3,enum=weir.v1.LogLoss" json:"loss,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2322,6 +2339,13 @@ func (x *LogEnd) GetVouched() bool {
 		return x.Vouched
 	}
 	return false
+}
+
+func (x *LogEnd) GetLoss() LogLoss {
+	if x != nil {
+		return x.Loss
+	}
+	return LogLoss_LOG_LOSS_UNSPECIFIED
 }
 
 type LogDown struct {
@@ -2634,11 +2658,14 @@ const file_weir_v1_worker_proto_rawDesc = "" +
 	"\x04Stop\x12\x14\n" +
 	"\x05lease\x18\x01 \x01(\x04R\x05lease\x12+\n" +
 	"\x06reason\x18\x02 \x01(\x0e2\x13.weir.v1.StopReasonR\x06reason\x12\x18\n" +
-	"\amessage\x18\x03 \x01(\tR\amessage\"n\n" +
+	"\amessage\x18\x03 \x01(\tR\amessage\"\xb3\x01\n" +
 	"\fHeartbeatAck\x12\x10\n" +
 	"\x03seq\x18\x01 \x01(\x04R\x03seq\x12.\n" +
 	"\x13reconnect_window_ms\x18\x02 \x01(\x03R\x11reconnectWindowMs\x12\x1c\n" +
-	"\taddresses\x18\x03 \x03(\tR\taddresses\"i\n" +
+	"\taddresses\x18\x03 \x03(\tR\taddresses\x12 \n" +
+	"\flease_ttl_ms\x18\x04 \x01(\x03R\n" +
+	"leaseTtlMs\x12!\n" +
+	"\fheartbeat_ms\x18\x05 \x01(\x03R\vheartbeatMs\"i\n" +
 	"\tFinishAck\x12\x14\n" +
 	"\x05lease\x18\x01 \x01(\x04R\x05lease\x12\x1a\n" +
 	"\brecorded\x18\x02 \x01(\bR\brecorded\x12*\n" +
@@ -2664,11 +2691,12 @@ const file_weir_v1_worker_proto_rawDesc = "" +
 	"\x04data\x18\x03 \x01(\fR\x04data\x12!\n" +
 	"\x03end\x18\x04 \x01(\v2\x0f.weir.v1.LogEndR\x03end\x12\x16\n" +
 	"\x06packed\x18\x05 \x01(\fR\x06packed\x12\x14\n" +
-	"\x05times\x18\x06 \x01(\fR\x05times\"P\n" +
+	"\x05times\x18\x06 \x01(\fR\x05times\"v\n" +
 	"\x06LogEnd\x12\x14\n" +
 	"\x05bytes\x18\x01 \x01(\x03R\x05bytes\x12\x16\n" +
 	"\x06sha256\x18\x02 \x01(\fR\x06sha256\x12\x18\n" +
-	"\avouched\x18\x03 \x01(\bR\avouched\"]\n" +
+	"\avouched\x18\x03 \x01(\bR\avouched\x12$\n" +
+	"\x04loss\x18\x04 \x01(\x0e2\x10.weir.v1.LogLossR\x04loss\"]\n" +
 	"\aLogDown\x12-\n" +
 	"\bredirect\x18\x01 \x01(\v2\x11.weir.v1.RedirectR\bredirect\x12#\n" +
 	"\x04acks\x18\x02 \x03(\v2\x0f.weir.v1.LogAckR\x04acks\"\x8e\x01\n" +
@@ -2746,6 +2774,7 @@ var file_weir_v1_worker_proto_goTypes = []any{
 	(*Reservation)(nil),          // 39: weir.v1.Reservation
 	(*ServerWait)(nil),           // 40: weir.v1.ServerWait
 	(CacheSharing)(0),            // 41: weir.v1.CacheSharing
+	(LogLoss)(0),                 // 42: weir.v1.LogLoss
 }
 var file_weir_v1_worker_proto_depIdxs = []int32{
 	4,  // 0: weir.v1.WorkerMessage.hello:type_name -> weir.v1.WorkerHello
@@ -2788,19 +2817,20 @@ var file_weir_v1_worker_proto_depIdxs = []int32{
 	26, // 37: weir.v1.LogUp.offers:type_name -> weir.v1.LogOffer
 	27, // 38: weir.v1.LogUp.chunks:type_name -> weir.v1.LogChunk
 	28, // 39: weir.v1.LogChunk.end:type_name -> weir.v1.LogEnd
-	15, // 40: weir.v1.LogDown.redirect:type_name -> weir.v1.Redirect
-	30, // 41: weir.v1.LogDown.acks:type_name -> weir.v1.LogAck
-	3,  // 42: weir.v1.WorkerService.Session:input_type -> weir.v1.WorkerMessage
-	24, // 43: weir.v1.WorkerService.ShipLogs:input_type -> weir.v1.LogUp
-	1,  // 44: weir.v1.WorkerService.AwaitTakeover:input_type -> weir.v1.AwaitTakeoverRequest
-	11, // 45: weir.v1.WorkerService.Session:output_type -> weir.v1.NodeMessage
-	29, // 46: weir.v1.WorkerService.ShipLogs:output_type -> weir.v1.LogDown
-	2,  // 47: weir.v1.WorkerService.AwaitTakeover:output_type -> weir.v1.Takeover
-	45, // [45:48] is the sub-list for method output_type
-	42, // [42:45] is the sub-list for method input_type
-	42, // [42:42] is the sub-list for extension type_name
-	42, // [42:42] is the sub-list for extension extendee
-	0,  // [0:42] is the sub-list for field type_name
+	42, // 40: weir.v1.LogEnd.loss:type_name -> weir.v1.LogLoss
+	15, // 41: weir.v1.LogDown.redirect:type_name -> weir.v1.Redirect
+	30, // 42: weir.v1.LogDown.acks:type_name -> weir.v1.LogAck
+	3,  // 43: weir.v1.WorkerService.Session:input_type -> weir.v1.WorkerMessage
+	24, // 44: weir.v1.WorkerService.ShipLogs:input_type -> weir.v1.LogUp
+	1,  // 45: weir.v1.WorkerService.AwaitTakeover:input_type -> weir.v1.AwaitTakeoverRequest
+	11, // 46: weir.v1.WorkerService.Session:output_type -> weir.v1.NodeMessage
+	29, // 47: weir.v1.WorkerService.ShipLogs:output_type -> weir.v1.LogDown
+	2,  // 48: weir.v1.WorkerService.AwaitTakeover:output_type -> weir.v1.Takeover
+	46, // [46:49] is the sub-list for method output_type
+	43, // [43:46] is the sub-list for method input_type
+	43, // [43:43] is the sub-list for extension type_name
+	43, // [43:43] is the sub-list for extension extendee
+	0,  // [0:43] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_worker_proto_init() }
