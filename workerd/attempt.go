@@ -45,6 +45,9 @@ func (w *Worker) runAttempt(a *attempt, ticket journal.Ticket, task executor.Tas
 		err = errors.Join(err, e)
 	}
 	if err == nil {
+		err = w.awaitRenewal(a)
+	}
+	if err == nil {
 		stopTimeout := w.enforceRenewalTimeout(a)
 		task.OnBuildEnd = stopTimeout
 		task.OnExit = func(exit *pb.Outcome) {
@@ -55,6 +58,9 @@ func (w *Worker) runAttempt(a *attempt, ticket journal.Ticket, task executor.Tas
 		stopTimeout()
 	} else {
 		w.explainInLog(spool.ID{Lease: a.lease, Job: a.grant.Job, Attempt: a.grant.Attempt}, err)
+		if errors.Is(err, executor.ErrCancelled) {
+			outcome, err = executor.Ended(a.ctx)
+		}
 	}
 	label := ""
 	if returned := w.returnedOutcome(a, task.Spec, err); returned != nil {
@@ -189,6 +195,9 @@ func (w *Worker) explainInLog(id spool.ID, why error) {
 	}
 	if err == nil {
 		line := "\nJob stopped by its worker: " + oneLine(why.Error()) + "\n"
+		if errors.Is(why, executor.ErrCancelled) {
+			line = "\n" + executor.LastLine(&pb.Outcome{Kind: pb.OutcomeKind_OUTCOME_CANCELLED}) + "\n"
+		}
 		if log.Size() == 0 {
 			line = executor.FirstLine(w.cfg.Name) + line
 		}

@@ -52,7 +52,7 @@ func describeHandBack(a *attempt) error {
 	return fmt.Errorf("%w, and hands the job back to the cluster", errShuttingDown)
 }
 
-// grantRefusedError says why a worker that is shutting down does not start a granted job.
+// grantRefusedError says why a worker does not start a granted job, which loses no attempt for that.
 type grantRefusedError struct{ why string }
 
 func (e *grantRefusedError) Error() string { return e.why }

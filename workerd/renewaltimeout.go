@@ -55,8 +55,9 @@ func (w *Worker) enforceRenewalTimeout(a *attempt) (stop func()) {
 // watchdog its next deadline.
 func (w *Worker) checkRenewal(a *attempt) {
 	length := durationFromMillis(a.grant.LeashMs)
-	now, until := session.Boottime(), w.session.Renewed()+length
-	if now >= until-min(length/8, maxKillMargin) {
+	now, renewed := session.Boottime(), w.session.Renewed()
+	until := renewed + length
+	if now-renewed >= withoutKillMargin(length) {
 		if a.stop(executor.ErrUnrenewed) {
 			w.log.Warn("killing job: the cluster acknowledged no renewal of its lease within the renewal timeout",
 				"lease", a.lease, "job", a.grant.Job, "timeout", length)
@@ -69,4 +70,19 @@ func (w *Worker) checkRenewal(a *attempt) {
 	if err := w.watchdog.Allow(a.lease, until); err != nil {
 		a.stop(err)
 	}
+}
+
+// withoutKillMargin returns how long a job with a renewal timeout may run after a renewal.
+func withoutKillMargin(timeout time.Duration) time.Duration {
+	return timeout - min(timeout/8, maxKillMargin)
+}
+
+// findShortestRenewalTimeout returns 0 if no attempt has a renewal timeout.
+func (w *Worker) findShortestRenewalTimeout() (shortest time.Duration) {
+	for _, a := range w.table.listAttempts() {
+		if timeout := durationFromMillis(a.grant.LeashMs); timeout > 0 && (shortest == 0 || timeout < shortest) {
+			shortest = timeout
+		}
+	}
+	return shortest
 }

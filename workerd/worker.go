@@ -242,6 +242,8 @@ func (w *Worker) openResources(build Build) error {
 
 		Move:           w.moveJobs,
 		AwaitedServers: w.awaited.listRecent,
+
+		ShortestRenewalTimeout: w.findShortestRenewalTimeout,
 	}, host{w}, w.log.Named("session"), w.reg)
 	w.failInterrupted()
 	return nil

@@ -4,10 +4,12 @@ package workerd
 
 import (
 	"context"
+	"io"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -31,6 +33,7 @@ type fixture struct {
 	script  *script
 	build   Build // nil: use the script executor
 
+	ownLog lockedText
 	worker *Worker
 	ended  chan struct{}
 	err    error
@@ -66,7 +69,7 @@ func (b *fixture) start(change ...func(*Config)) *pb.WorkerHello {
 	if build == nil {
 		build = scripted(b.script)
 	}
-	w, err := Open(cfg, build, hclog.New(&hclog.LoggerOptions{Level: hclog.Debug, Output: testWriter{b.t}}))
+	w, err := Open(cfg, build, hclog.New(&hclog.LoggerOptions{Level: hclog.Debug, Output: io.MultiWriter(testWriter{b.t}, &b.ownLog)}))
 	testenv.Must(b.t, err)
 	b.worker, b.ended = w, make(chan struct{})
 	ctx, cancel := context.WithCancel(b.t.Context())
@@ -189,6 +192,24 @@ func (b *fixture) stopped() error {
 		b.t.Fatal("the worker goes on")
 		return nil
 	}
+}
+
+// lockedText is what a worker has logged.
+type lockedText struct {
+	mu   sync.Mutex
+	text strings.Builder
+}
+
+func (l *lockedText) Write(p []byte) (int, error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.text.Write(p)
+}
+
+func (b *fixture) hasLogged(message string) bool {
+	b.ownLog.mu.Lock()
+	defer b.ownLog.mu.Unlock()
+	return strings.Contains(b.ownLog.text.String(), message)
 }
 
 type testWriter struct{ t *testing.T }

@@ -16,6 +16,7 @@ type receiver struct {
 	probes  chan uint64
 	onAck   func()                  // called for each acknowledged heartbeat
 	acks    chan<- *pb.HeartbeatAck // for the spareKeeper
+	pace    *heartbeatPace
 
 	// What the receiver learns. The Session takes it when run has returned.
 	route       *route
@@ -63,7 +64,7 @@ func (r *receiver) handleMessage(m *pb.NodeMessage) {
 		s.host.PrunedAcks(m.PrunedAcks)
 		s.Pruned() // Send the next batch of pruned cache hints, if there is one.
 	}
-	r.handleStopsAndGrants(m.Stops, m.Grants)
+	r.handleLeases(m)
 	if len(m.Moves) > 0 && s.cfg.Move != nil {
 		s.cfg.Move(m.Moves)
 	}
@@ -80,25 +81,39 @@ func (r *receiver) handleMessage(m *pb.NodeMessage) {
 	}
 }
 
-// handleStopsAndGrants passes the stops on first, since they free slots that the grants may need. A leader of
-// release 0.9.0 or older may send a grant together with its own stop, so such a stop is repeated after the grant.
-func (r *receiver) handleStopsAndGrants(stops []*pb.Stop, grants []*pb.Grant) {
-	host := r.session.host
-	if len(stops) > 0 {
-		host.Stops(stops)
+// handleLeases passes a message's stops on first. Its renewal lets waiting builds start, and its grants may need
+// the slots that the stops free.
+func (r *receiver) handleLeases(m *pb.NodeMessage) {
+	s := r.session
+	if len(m.Stops) > 0 {
+		s.host.Stops(m.Stops)
 	}
-	if len(grants) > 0 {
-		host.Grants(grants)
+	if w := m.Welcome; w != nil {
+		s.renewed.recordAck(helloSeq, durationFromMillis(w.LeaseTtlMs))
 	}
-	for _, stop := range stops {
-		if slices.ContainsFunc(grants, func(g *pb.Grant) bool { return g.Lease == stop.Lease }) {
-			host.Stops([]*pb.Stop{stop})
+	if ack := m.HeartbeatAck; ack != nil {
+		s.renewed.recordAck(ack.Seq, durationFromMillis(ack.LeaseTtlMs))
+	}
+	if len(m.Grants) > 0 {
+		s.host.Grants(m.Grants)
+	}
+	// A leader of release 0.9.0 or older may send a grant together with its own stop.
+	for _, stop := range m.Stops {
+		if slices.ContainsFunc(m.Grants, func(g *pb.Grant) bool { return g.Lease == stop.Lease }) {
+			s.host.Stops([]*pb.Stop{stop})
 		}
+	}
+	if slices.ContainsFunc(m.Grants, func(g *pb.Grant) bool { return g.LeashMs > 0 }) {
+		r.pace.adjustInterval(s.findShortestRenewalTimeout())
 	}
 }
 
+// handleAck handles all of a heartbeat's acknowledgement but its renewal.
 func (r *receiver) handleAck(ack *pb.HeartbeatAck) {
-	r.session.renewed.recordAck(ack.Seq)
+	if ack.HeartbeatMs > 0 {
+		r.pace.ordered = durationFromMillis(ack.HeartbeatMs)
+	}
+	r.pace.adjustInterval(r.session.findShortestRenewalTimeout())
 	r.window = time.Duration(ack.ReconnectWindowMs) * time.Millisecond
 	r.session.learnMembers(r.route, ack.Addresses)
 	r.onAck()

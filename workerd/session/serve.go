@@ -135,10 +135,8 @@ func (s *Session) serveSession(
 	if err := s.handleWelcome(w, st); err != nil {
 		return err
 	}
-	beat := max(time.Duration(w.HeartbeatMs)*time.Millisecond, minHeartbeatInterval)
-	s.spread.ttl = time.Duration(w.LeaseTtlMs) * time.Millisecond
-	silence := 2*beat + min(beat, time.Second)
-	watchdog := time.AfterFunc(silence+beat, func() { cancel(errSilent) })
+	pace := newHeartbeatPace(durationFromMillis(w.HeartbeatMs), s.findShortestRenewalTimeout())
+	watchdog := time.AfterFunc(pace.silenceLimit()+pace.currentInterval(), func() { cancel(errSilent) })
 	defer watchdog.Stop()
 
 	s.out.resetAndOpen()
@@ -150,10 +148,10 @@ func (s *Session) serveSession(
 	// The receiver and the spare keeper borrow what they change, until their goroutines have ended.
 	acks := make(chan *pb.HeartbeatAck, 1)
 	pager := newPageServer(s)
-	in := &receiver{session: s, pager: pager, probes: make(chan uint64, 1), acks: acks, route: s.route, window: s.spread.window}
+	in := &receiver{session: s, pager: pager, probes: make(chan uint64, 1), acks: acks, pace: pace, route: s.route, window: s.spread.window}
 	isAcknowledged := false
 	in.onAck = func() {
-		watchdog.Reset(silence)
+		watchdog.Reset(pace.silenceLimit())
 		isAcknowledged = true
 	}
 	endSession := func(leader string) { cancel(&redirectError{leader: leader, why: "another node has been elected"}) }
@@ -179,12 +177,12 @@ func (s *Session) serveSession(
 		case <-ctx.Done():
 		}
 	})
-	err := s.sendLoop(ctx, up, beat, received)
+	err := s.sendLoop(ctx, up, pace, received)
 	cancel(err)
 	others.Wait()
 
 	s.route, s.conns = in.route, spares.conns
-	s.spread.window = in.window
+	s.spread.window, s.spread.ttl = in.window, s.LeaseTTL()
 	s.last.term = w.Term
 	if isAcknowledged {
 		s.last.window, s.last.isSmall = in.window, in.window == 0
@@ -198,8 +196,6 @@ func (s *Session) serveSession(
 	}
 	return &endedError{streamError(ctx, err)}
 }
-
-const minHeartbeatInterval = 50 * time.Millisecond
 
 // handleWelcome checks the cluster and stores what the leader says about it.
 func (s *Session) handleWelcome(w *pb.Welcome, st dialTarget) error {
@@ -234,8 +230,8 @@ func (s *Session) learnMembers(r *route, addrs []string) {
 
 // sendLoop sends heartbeats and the outbox's messages until ctx ends, or the receiver reports its
 // end on received.
-func (s *Session) sendLoop(ctx context.Context, up stream, beat time.Duration, received <-chan error) error {
-	timer := time.NewTimer(jitter(beat))
+func (s *Session) sendLoop(ctx context.Context, up stream, pace *heartbeatPace, received <-chan error) error {
+	timer := time.NewTimer(jitter(pace.currentInterval()))
 	defer timer.Stop()
 	var seq uint64
 	repeat := resender{interval: s.timing.resendInterval}
@@ -251,8 +247,10 @@ func (s *Session) sendLoop(ctx context.Context, up stream, beat time.Duration, r
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		case <-s.out.wake:
+		case <-pace.shortened:
+			timer.Reset(0) // the last heartbeat may be as old as the former interval
 		case now := <-timer.C:
-			timer.Reset(beat)
+			timer.Reset(pace.currentInterval())
 			seq++
 			s.renewed.recordSent(seq)
 			if err := up.Send(s.heartbeatMessage(seq)); err != nil {

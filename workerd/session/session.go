@@ -58,6 +58,9 @@ type Config struct {
 	Move func(leases []uint64)
 	// Exited returns the leases for WorkerHello.exited. It must not block, and may be nil.
 	Exited func() []uint64
+	// ShortestRenewalTimeout returns the lowest Grant.leash_ms of the running attempts, or 0 if none has
+	// one. It must not block, and may be nil.
+	ShortestRenewalTimeout func() time.Duration
 	// LostJournal returns WorkerHello.lost_journal. It must not block, and may be nil.
 	LostJournal func() bool
 

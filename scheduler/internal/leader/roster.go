@@ -69,8 +69,14 @@ func newRoster(now time.Duration) *roster {
 	return &roster{workers: map[string]*workerState{}, checkedAt: now}
 }
 
-// setTTL sets the lease TTL, and the heartbeat interval that follows from it.
+// setTTL sets the lease TTL, and the heartbeat interval that follows from it. A worker learns
+// of a change only at its next heartbeat, so a shorter TTL allows for one more of the former intervals.
 func (r *roster) setTTL(ttl time.Duration) {
+	if ttl < r.ttl {
+		for _, m := range r.workers {
+			m.graceUntil = max(m.graceUntil, m.lastHeard()+min(r.ttl, r.heartbeatInterval+ttl))
+		}
+	}
 	r.ttl = ttl
 	r.heartbeatInterval = min(ttl/5, 3*time.Second)
 }

@@ -289,3 +289,12 @@ func TestLeasesOfANewPoolExpireInTime(t *testing.T) {
 		t.Errorf("the leases hold for %v", holds)
 	}
 }
+
+func TestShorterTTLAllowsForTheFormerHeartbeatInterval(t *testing.T) {
+	w := newRosterFixture()
+	m := w.addWorker("w", 1, true)
+	w.setTTL(time.Second)
+	if got := w.leaseDeadline(m); got != 3*time.Second {
+		t.Errorf("the lease lasts until %v", got)
+	}
+}

@@ -238,7 +238,10 @@ func (t *term) handleHeartbeat(s *session, h *pb.Heartbeat) *pb.HeartbeatAck {
 	if s.worker.session == s {
 		s.worker.recordReportedLeases(h.Running, t.elapsed())
 	}
-	return &pb.HeartbeatAck{Seq: h.Seq, ReconnectWindowMs: t.reconnects.window.Milliseconds(), Addresses: t.nodeAddresses}
+	return &pb.HeartbeatAck{
+		Seq: h.Seq, ReconnectWindowMs: t.reconnects.window.Milliseconds(), Addresses: t.nodeAddresses,
+		LeaseTtlMs: s.pool.roster.ttl.Milliseconds(), HeartbeatMs: s.pool.roster.heartbeatInterval.Milliseconds(),
+	}
 }
 
 // handleStarted records which leases a worker has begun to run.
