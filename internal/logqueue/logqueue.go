@@ -22,7 +22,7 @@ const (
 // DroppedLines counts for the whole process, which has one standard error.
 var DroppedLines = prometheus.NewCounter(prometheus.CounterOpts{
 	Name: "weir_stderr_dropped_lines_total",
-	Help: "Lines of the process's own log that were dropped because their reader was too far behind.",
+	Help: "Lines of the process's own log that were dropped because their reader was too far behind, or had ended.",
 })
 
 // Queue is a writer that never waits. Each write is one line, which is passed on or dropped as a whole.
@@ -85,7 +85,9 @@ func (q *Queue) writeLines() {
 		if !ok {
 			return
 		}
-		_, _ = q.out.Write(text) // there is no other place to report a broken log
+		if _, err := q.out.Write(text); err != nil {
+			DroppedLines.Inc() // there is no other place to report a broken log
+		}
 		dropped := q.removeFirstLine().droppedAfter
 		if dropped > 0 {
 			q.notices.Error("dropped lines of this log, because its reader was 8 MiB behind; check what reads standard error", "lines", dropped)

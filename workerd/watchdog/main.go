@@ -39,8 +39,8 @@ const wakeUpGrace = time.Second
 // watchDeadlines reads deadlines until the pipe closes, and kills the process when one has passed.
 func watchDeadlines(pid int) error {
 	// These signals may go to all processes of a service. The watchdog ends when the
-	// worker does.
-	signal.Ignore(syscall.SIGHUP, syscall.SIGINT, syscall.SIGTERM)
+	// worker does, and not with the reader of the worker's log.
+	signal.Ignore(syscall.SIGHUP, syscall.SIGINT, syscall.SIGTERM, syscall.SIGPIPE)
 	timer, err := unix.TimerfdCreate(unix.CLOCK_BOOTTIME, unix.TFD_CLOEXEC)
 	if err != nil {
 		return fmt.Errorf("make timer: %w", err)

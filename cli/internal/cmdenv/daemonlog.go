@@ -2,6 +2,9 @@ package cmdenv
 
 import (
 	"io"
+	"os"
+	"os/signal"
+	"syscall"
 
 	"github.com/hashicorp/go-hclog"
 
@@ -9,8 +12,11 @@ import (
 )
 
 // OpenDaemonLog returns a logger for standard error. From now on, no write to Stderr waits for its
-// reader, not even that of the command's last error.
+// reader, not even that of the command's last error. The process also outlives that reader.
 func (e *Env) OpenDaemonLog(newLogger func(io.Writer) hclog.Logger) hclog.Logger {
+	// Go ends a process whose standard error is a broken pipe, unless it asks for the signal. Jobs would
+	// inherit signal.Ignore.
+	signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE)
 	e.Stderr = logqueue.New(e.Stderr, newLogger)
 	return newLogger(e.Stderr)
 }
