@@ -2,13 +2,16 @@ package raftnode
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
+	"time"
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/weirbuild/weir/internal/retry"
 	"github.com/weirbuild/weir/internal/smallfile"
 	"github.com/weirbuild/weir/proto/gossipkey"
 	"github.com/weirbuild/weir/proto/pb"
@@ -49,18 +52,42 @@ func (n *Node) gossipConfig(log hclog.Logger) (gossip.Config, error) {
 	}, err
 }
 
-func (n *Node) startGossip() (*gossip.Gossip, error) {
+func (n *Node) startGossip(ctx context.Context) (*gossip.Gossip, error) {
 	config, err := n.gossipConfig(n.log.Named("gossip"))
 	if err != nil {
 		return nil, fmt.Errorf("start gossip: %w", err)
 	}
-	g, err := gossip.Start(config)
+	g, err := gossip.Start(ctx, config)
 	if err != nil {
 		return nil, err
 	}
 	n.gossip.Store(g)
 	return g, nil
 }
+
+func isUnresolved(err error) bool {
+	_, ok := errors.AsType[*gossip.UnresolvedError](err)
+	return ok
+}
+
+// gossipOnceResolved starts gossip as soon as this node's name resolves, and runs it until ctx ends.
+func (n *Node) gossipOnceResolved(ctx context.Context) {
+	backoff := retry.Backoff{Min: time.Second, Max: 10 * time.Second}
+	for retry.Sleep(ctx, backoff.Next()) == nil {
+		switch g, err := n.startGossip(ctx); {
+		case err == nil:
+			n.log.Info("gossip has started")
+			g.Run(ctx)
+			g.Stop()
+			return
+		case !isUnresolved(err):
+			n.log.Warn(withoutGossip, "error", err)
+			return
+		}
+	}
+}
+
+const withoutGossip = "running without gossip: set --gossip-listen, or --gossip=false"
 
 // healthByGossip returns a node's health as gossip sees it, or "" if gossip does not know the node.
 func healthByGossip(g *gossip.Gossip, id NodeID) Health {

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/weirbuild/weir/internal/dial/dialtest"
 	"github.com/weirbuild/weir/internal/freeport"
 	"github.com/weirbuild/weir/internal/testenv"
 )
@@ -109,4 +110,21 @@ func TestGossipFindsTheCluster(t *testing.T) {
 	wait(Healthy)
 	must(t, leader.shutdown())
 	wait(Silent)
+}
+
+func TestGossipStartsOnceItsNameResolves(t *testing.T) {
+	names := dialtest.UseNameServer(t)
+	names.Set(dialtest.Answer{Code: dialtest.NoSuchName})
+	key := filepath.Join(t.TempDir(), "gossip.key")
+	must(t, WriteGossipKey(key))
+	_, port, _ := net.SplitHostPort(freePort(t))
+	listen := net.JoinHostPort(dialtest.NewName(), port)
+	c := newTestCluster(t, 1, func(c *Config) { c.GossipKeyFile, c.GossipListen = key, listen })
+	c.startAll()
+	node := c.leader().node
+	if len(node.GossipKeyState().InUse) > 0 {
+		t.Fatal("the node gossips without an address")
+	}
+	names.Set(dialtest.Loopback)
+	testenv.WaitUntil(t, "gossip", func() bool { return len(node.GossipKeyState().InUse) > 0 })
 }

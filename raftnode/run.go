@@ -39,12 +39,15 @@ func (n *Node) Run(ctx context.Context, lead func(term context.Context) error) (
 	defer n.stream.Close()
 	parts.Go(n.stream.Run)
 	if n.config.GossipKeyFile != "" {
-		switch g, err := n.startGossip(); {
+		switch g, err := n.startGossip(ctx); {
 		case err == nil:
 			defer g.Stop()
 			parts.Go(func() { g.Run(work) })
+		case isUnresolved(err):
+			n.log.Warn("running without gossip until this node's name resolves", "error", err)
+			parts.Go(func() { n.gossipOnceResolved(work) })
 		case n.config.GossipOptional:
-			n.log.Warn("running without gossip: set --gossip-listen, or --gossip=false", "error", err)
+			n.log.Warn(withoutGossip, "error", err)
 		default:
 			return err
 		}

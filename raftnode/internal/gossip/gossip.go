@@ -71,9 +71,9 @@ func newGossip(config Config) *Gossip {
 }
 
 // Start listens for other nodes.
-func Start(config Config) (*Gossip, error) {
+func Start(ctx context.Context, config Config) (*Gossip, error) {
 	g := newGossip(config)
-	c, err := g.memberlistConfig()
+	c, err := g.memberlistConfig(ctx)
 	if err != nil {
 		return nil, fmt.Errorf("start gossip: %w", err)
 	}
@@ -83,7 +83,7 @@ func Start(config Config) (*Gossip, error) {
 	return g, nil
 }
 
-func (g *Gossip) memberlistConfig() (*memberlist.Config, error) {
+func (g *Gossip) memberlistConfig(ctx context.Context) (*memberlist.Config, error) {
 	config := &g.config
 	keys, err := openKeyring(config)
 	if err != nil {
@@ -94,7 +94,7 @@ func (g *Gossip) memberlistConfig() (*memberlist.Config, error) {
 		return nil, err
 	}
 	isAdvertisedName := config.Listen == "" && net.ParseIP(host) == nil
-	if host, err = resolveHost(host); err != nil {
+	if host, err = resolveHost(ctx, host); err != nil {
 		return nil, err
 	}
 	if isAdvertisedName && !isLocalAddress(host) {
@@ -103,7 +103,7 @@ func (g *Gossip) memberlistConfig() (*memberlist.Config, error) {
 	}
 	advertise, _, err := net.SplitHostPort(config.Self.Address)
 	if err == nil {
-		advertise, err = resolveHost(advertise)
+		advertise, err = resolveHost(ctx, advertise)
 	}
 	if err != nil {
 		return nil, err
@@ -144,12 +144,23 @@ func gossipAddress(config *Config) (host string, port int, err error) {
 	return host, port, nil
 }
 
+// UnresolvedError means that Start cannot find this node's own address. A later call may succeed.
+type UnresolvedError struct {
+	Host string
+	Err  error
+}
+
+func (e *UnresolvedError) Error() string {
+	return fmt.Sprintf("find the address of %s: %v", e.Host, e.Err)
+}
+func (e *UnresolvedError) Unwrap() error { return e.Err }
+
 // resolveHost returns one IP address of a host, preferring IPv4. memberlist accepts no host names,
 // and would listen on all interfaces if it were given one.
-func resolveHost(host string) (string, error) {
-	ips, err := dial.LookUp(context.Background(), host)
+func resolveHost(ctx context.Context, host string) (string, error) {
+	ips, err := dial.LookUp(ctx, host)
 	if err != nil {
-		return "", fmt.Errorf("find the address of %s: %w", host, err)
+		return "", &UnresolvedError{Host: host, Err: err}
 	}
 	return ips[max(0, slices.IndexFunc(ips, func(ip string) bool { return !strings.Contains(ip, ":") }))], nil
 }

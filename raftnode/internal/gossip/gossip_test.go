@@ -29,7 +29,7 @@ var testKey = make([]byte, gossipkey.Size)
 func TestGossipListensOnlyAtItsHostName(t *testing.T) {
 	dialtest.UseNameServer(t)
 	config := Config{Self: identity.Peer{Address: dialtest.NewName() + ":7000"}, Key: testKey, Logger: hclog.NewNullLogger()}
-	c, err := newGossip(config).memberlistConfig()
+	c, err := newGossip(config).memberlistConfig(t.Context())
 	must(t, err)
 	if c.BindAddr != "127.0.0.1" || c.AdvertiseAddr != "127.0.0.1" {
 		t.Errorf("it listens at %q and advertises %q", c.BindAddr, c.AdvertiseAddr)
@@ -46,7 +46,7 @@ func TestGossipListensEverywhereIfItsNameIsElsewhere(t *testing.T) {
 	name := dialtest.NewName()
 	for listen, want := range map[string]string{"": "0.0.0.0", "127.0.0.1:7946": "127.0.0.1", name + ":7946": public} {
 		config := Config{Self: identity.Peer{Address: name + ":7000"}, Listen: listen, Key: testKey, Logger: hclog.NewNullLogger()}
-		c, err := newGossip(config).memberlistConfig()
+		c, err := newGossip(config).memberlistConfig(t.Context())
 		must(t, err)
 		if c.BindAddr != want || c.AdvertiseAddr != public {
 			t.Errorf("with --gossip-listen %q it listens at %q and advertises %q", listen, c.BindAddr, c.AdvertiseAddr)
@@ -105,7 +105,7 @@ func TestGossipHealsAfterALongPartition(t *testing.T) {
 			CallTimeout: time.Second,
 			Logger:      nodetest.Logger("gossip"),
 		})
-		c, err := g.memberlistConfig()
+		c, err := g.memberlistConfig(t.Context())
 		must(t, err)
 		c.ProbeInterval, c.ProbeTimeout, c.GossipToTheDeadTime = 100*time.Millisecond, 50*time.Millisecond, time.Second
 		udp, err := memberlist.NewNetTransport(&memberlist.NetTransportConfig{BindAddrs: []string{c.BindAddr}, BindPort: c.BindPort, Logger: c.Logger})
