@@ -148,11 +148,20 @@ func (f *followState) explainMissingLog(err error, r *logReader) string {
 	_, down := errors.AsType[*UnavailableError](err)
 	switch quiet := r.silence.totalDuration(); {
 	case errors.Is(err, errSilent), down && r.grace > 0 && quiet >= r.grace:
-		return fmt.Sprintf("no more of it arrived for %v; `weir logs %d` may have the rest later", quiet.Round(time.Second), f.id)
+		return fmt.Sprintf("%sno more of it arrived for %v; `weir logs %d` may have the rest later",
+			describeLostWorker(attemptOf(f.job, f.attempt)), quiet.Round(time.Second), f.id)
 	case err != nil && (Reason(err) == reason.Expired || status.Code(err) == codes.NotFound):
 		return Brief(err)
 	}
 	return ""
+}
+
+// describeLostWorker returns the beginning of a sentence, or "" unless the cluster has lost the attempt's worker.
+func describeLostWorker(a *pb.Attempt) string {
+	if a.GetOutcome().GetKind() != pb.OutcomeKind_OUTCOME_WORKER_LOST {
+		return ""
+	}
+	return "its worker " + a.Worker + " was lost, and "
 }
 
 // logReader reads one attempt's log in its own goroutine.

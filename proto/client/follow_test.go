@@ -305,3 +305,15 @@ func TestStuckFollowerKeepsItsWatch(t *testing.T) {
 		t.Errorf("%v, %v, seen %v", job, err, to.states)
 	}
 }
+
+func TestWarningAboutACutLogNamesTheLostWorker(t *testing.T) {
+	for kind, want := range map[pb.OutcomeKind]string{
+		pb.OutcomeKind_OUTCOME_WORKER_LOST: "its worker w1 was lost, and no more of it arrived",
+		pb.OutcomeKind_OUTCOME_FAILED:      "no more of it arrived",
+	} {
+		f := &followState{attempt: 1, job: &pb.Job{Attempts: []*pb.Attempt{{Number: 1, Worker: "w1", Outcome: &pb.Outcome{Kind: kind}}}}}
+		if got := f.explainMissingLog(errSilent, newReader(f)); !strings.HasPrefix(got, want) {
+			t.Errorf("after %v: %q", kind, got)
+		}
+	}
+}
