@@ -23,7 +23,10 @@ import (
 	"github.com/weirbuild/weir/scheduler"
 )
 
-const poolName = "linux"
+const (
+	poolName    = "linux"
+	poolWorkers = 2
+)
 
 // clusterLevel runs real servers, workers and clients. Only the builds are imitated.
 type clusterLevel struct {
@@ -33,7 +36,7 @@ type clusterLevel struct {
 
 	admin, submitter *client.Client
 	adminAccess      capability.Capability
-	workerAccess     capability.Capability
+	unusedAccesses   []workerAccess
 	workers          []*worker
 	sessions         map[*endpoint]*workerSession
 	stopsDue         map[fsm.LeaseID]time.Time // when a leader's state first showed that a lease must stop
@@ -107,7 +110,7 @@ func (l *clusterLevel) startLoad() {
 	})
 	first := w.machines[0]
 	w.runBeside(func() { l.setUpCluster(first) })
-	for i := range 2 {
+	for i := range poolWorkers {
 		l.addWorker(fmt.Sprint("w", i+1))
 	}
 	l.startWitness()
@@ -148,15 +151,22 @@ func (l *clusterLevel) setUpCluster(first *machine) {
 	_, err = l.admin.Members().SetAutopilot(ctx, &pb.AutopilotSettings{StableAfterMs: new(l.w.stableAfter.Milliseconds())})
 	must(err)
 
-	grant := func(request *pb.CreateCapabilityRequest) capability.Capability {
-		return makeCapability(func(hash []byte) (*pb.NewCapability, error) {
+	grant := func(request *pb.CreateCapabilityRequest) (access capability.Capability, id string) {
+		access = makeCapability(func(hash []byte) (*pb.NewCapability, error) {
 			request.TokenSha256 = hash
-			return l.admin.Admin().CreateCapability(ctx, request)
+			made, err := l.admin.Admin().CreateCapability(ctx, request)
+			id = made.GetCapability().GetId()
+			return made, err
 		})
+		return access, id
 	}
-	l.workerAccess = grant(&pb.CreateCapabilityRequest{Kind: pb.CapabilityKind_CAPABILITY_WORKER, Pools: []string{poolName}})
-	l.witness.access = grant(&pb.CreateCapabilityRequest{Kind: pb.CapabilityKind_CAPABILITY_WORKER, Pools: []string{witnessPool}})
-	l.submitter, err = client.New(grant(&pb.CreateCapabilityRequest{Kind: pb.CapabilityKind_CAPABILITY_SUBMIT, Client: "ci"}), options)
+	for range poolWorkers + spareAccesses {
+		secret, id := grant(&pb.CreateCapabilityRequest{Kind: pb.CapabilityKind_CAPABILITY_WORKER, Pools: []string{poolName}})
+		l.unusedAccesses = append(l.unusedAccesses, workerAccess{id, secret})
+	}
+	l.witness.access, _ = grant(&pb.CreateCapabilityRequest{Kind: pb.CapabilityKind_CAPABILITY_WORKER, Pools: []string{witnessPool}})
+	submitAccess, _ := grant(&pb.CreateCapabilityRequest{Kind: pb.CapabilityKind_CAPABILITY_SUBMIT, Client: "ci"})
+	l.submitter, err = client.New(submitAccess, options)
 	must(err)
 }
 

@@ -25,7 +25,7 @@ type faultKind struct {
 type trait int
 
 const (
-	silencesWorkers trait = 1 << iota // a worker may stay unheard for longer than its lease
+	silencesWorkers trait = 1 << iota // a worker may stay unheard for longer than its lease, or be deprived of it
 	altersMembers
 	needsCluster // only at level cluster
 )
@@ -55,6 +55,7 @@ var faultKinds = []faultKind{
 	{"lag", silencesWorkers, delayLinks},
 
 	{"stall", 0, stallDisk},
+	{"stall-many", 0, stallSeveralDisks},
 	{"slow-disk", 0, slowDownDisk},
 	{"failing-disk", 0, failDisk},
 	{"snapshot", 0, takeSnapshot},
@@ -73,6 +74,9 @@ var faultKinds = []faultKind{
 	{"worker-isolate", needsCluster | silencesWorkers, onWorker(isolateWorker)},
 	{"worker-reset", needsCluster, onWorker(resetWorkerConnections)},
 	{"worker-one-node", needsCluster | silencesWorkers, confineWorker},
+	{"worker-revoke", needsCluster | silencesWorkers, revokeSomeWorker},
+	{"evict", needsCluster | silencesWorkers, evictJobs},
+	{"lease-time", needsCluster, changeLeaseTime},
 	{"cancel", needsCluster, cancelJob},
 	{"cancel-race", needsCluster, raceCancellations},
 	{"block-log", 0, blockLogs},

@@ -61,7 +61,7 @@ func playRandomHistory(seed uint64, dir string) {
 	}
 	lastAct := h.chooseLastAct(d.fork())
 	if h.isCluster && h.hasKindThat(silencesWorkers) {
-		pick(d, h.beginWorkerOutage, h.interruptDeployment, h.deposeLeaderOfWorker)(d.fork())
+		pick(d, h.beginWorkerOutage, h.interruptDeployment, h.deposeLeaderOfWorker, h.takeDeploymentFromWorker)(d.fork())
 	}
 	h.onMessage = h.reactToMessage
 	for range stormsPerHistory {

@@ -276,7 +276,7 @@ func (l *clusterLevel) verifyExits(stored *fsm.Job) {
 			l.w.report("false-exit", "job %v, attempt %d has %v, and its build %v", stored.ID, a.No, known.Kind, b.exit)
 		case b.task.Spec.GetArtifacts() != nil && known.Kind == pb.OutcomeKind_OUTCOME_CANCELLED && known.Command == pb.CommandState_COMMAND_STATE_FAILED:
 			// The job was cancelled before its artifacts were stored, and the exit is on record.
-		case b.isRecorded && !isExit:
+		case b.isRecorded && !isExit && !l.mayRefuseExit(a):
 			l.w.report("exit-lost", "job %v, attempt %d has %v, and its build %v", stored.ID, a.No, known, b.exit)
 		case isExit && a.Late == nil && (a != stored.Last() || stored.Outcome.Kind != known.Kind):
 			l.w.report("exit-ignored", "job %v has %v, although attempt %d had %v", stored.ID, stored.Outcome, a.No, known.Kind)
@@ -296,18 +296,20 @@ func endedWithoutResult(stored *fsm.Job) bool {
 func (l *clusterLevel) findUnreportedExit(stored *fsm.Job) string {
 	for _, a := range stored.Attempts {
 		b, _ := l.builds.findBuild(a.Lease)
-		if b.isRecorded && a.Late == nil && a.Outcome.GetKind() == pb.OutcomeKind_OUTCOME_WORKER_LOST {
+		if b.isRecorded && a.Late == nil && wasEndedByCluster(&a) && !l.mayRefuseExit(&a) {
 			return fmt.Sprintf("the exit of job %v, attempt %d is not on record", stored.ID, a.No)
 		}
 	}
 	return ""
 }
 
+// faultAftermath is how long after its end a fault can still delay traffic.
+const faultAftermath = maxRetransmitPause + workerUserTimeout
+
 // couldDelayTraffic reports whether a fault may have kept a worker or client from being heard between two times.
 func (w *world) couldDelayTraffic(from, to time.Time) bool {
-	const aftermath = maxRetransmitPause + workerUserTimeout
 	return slices.ContainsFunc(w.faults, func(f *activeFault) bool {
-		return f.kind.traits&silencesWorkers != 0 && f.begun.Before(to) && f.ended.Add(aftermath).After(from)
+		return f.kind.traits&silencesWorkers != 0 && f.begun.Before(to) && f.ended.Add(faultAftermath).After(from)
 	})
 }
 

@@ -4,12 +4,14 @@ package clustersim
 
 import (
 	"context"
+	"maps"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/weirbuild/weir/fsm"
 	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/raftnode"
 )
 
 func hasLease(j *fsm.Job) bool { return j.Lease != 0 }
@@ -118,5 +120,35 @@ func TestScenarioLeaderWithStuckSchedulingStepsDown(t *testing.T) {
 		must(s.call("elect it again", func(ctx context.Context) error { return successor.Transfer(ctx, stuck.name) }))
 		s.requireService(stuck)
 		resume()
+	})
+}
+
+// With the profile local, the lease times of 1 min and 1 s need heartbeats every 3 s and every half second.
+func TestScenarioChangesOfTheLeaseTimeCostNoSessionOrLease(t *testing.T) {
+	cluster := wholeCluster()
+	cluster.profile = raftnode.Local
+	tell(t, cluster, func(s *stage) {
+		l := s.level.(*clusterLevel)
+		setLeaseTime := func(ttl time.Duration) {
+			s.mustCall("set the lease time", func(ctx context.Context) error {
+				_, err := l.admin.Admin().UpdatePool(ctx, &pb.UpdatePoolRequest{Name: poolName, Config: &pb.PoolConfig{LeaseTtlMs: ttl.Milliseconds()}})
+				return err
+			})
+		}
+		setLeaseTime(time.Second)
+		s.awaitWorkers()
+		sessions := maps.Clone(l.sessions)
+		jobs := []*job{l.submitSpec(newDeployment(100*time.Second, true)), l.submitJob(100*time.Second, false), l.submitJob(100*time.Second, false)}
+		s.awaitStart(jobs[0])
+		for i := range 6 {
+			setLeaseTime(time.Minute)
+			s.sleep(6*time.Second + time.Duration(i)*time.Second/2)
+			setLeaseTime(time.Second)
+			s.sleep(6 * time.Second)
+		}
+		for _, j := range jobs {
+			s.requireSuccess(j)
+		}
+		s.require(maps.Equal(sessions, l.sessions), "a worker has lost its session")
 	})
 }

@@ -22,10 +22,14 @@ type workerSession struct {
 var sessionEndMessages = []string{"lost session", "redirected", "reconnecting with", "leader is reachable directly"}
 
 // contactLimit is five of a worker's heartbeats.
-func (s settings) contactLimit() time.Duration { return min(leaseTTLs[s.profile.Name], 15*time.Second) }
+func (w *world) contactLimit() time.Duration {
+	return min(max(leaseTTLs[w.profile.Name], w.longestTTL), 15*time.Second)
+}
 
 // cancelGrace is how long a hanging build runs on after its cancellation.
-func (s settings) cancelGrace() time.Duration { return s.contactLimit() / 2 }
+func (s settings) cancelGrace() time.Duration {
+	return min(leaseTTLs[s.profile.Name], 15*time.Second) / 2
+}
 
 func findLogValue(args []any, name string) any { return args[slices.Index(args, any(name))+1] }
 

@@ -4,6 +4,7 @@ package clustersim
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -25,20 +26,28 @@ type worker struct {
 	lives  int
 	proc   *endpoint // nil: down
 	daemon *workerd.Worker
+
+	access     workerAccess
+	isRevoked  bool      // an operator has asked to revoke access
+	readmitted time.Time // when it last got another capability; zero: never
 }
 
 func (l *clusterLevel) addWorker(name string) {
-	k := &worker{host: l.addOutsider(name, workerUserTimeout), level: l, dir: filepath.Join(l.w.dir, name+"-0")}
+	k := &worker{host: l.addOutsider(name, workerUserTimeout), level: l, access: l.takeWorkerAccess(), dir: filepath.Join(l.w.dir, name+"-0")}
 	l.workers = append(l.workers, k)
 	k.start()
 }
 
+// start starts a process, unless one runs.
 func (k *worker) start() {
+	if k.proc != nil {
+		return
+	}
 	l, w := k.level, k.level.w
 	proc, dir := w.net.boot(k.host), k.dir
 	l.endpoints.Store(k.name, proc)
 	c := workerd.Default()
-	c.Connect, c.Name, c.Pool, c.Slots = l.workerAccess.Reveal(), k.name, poolName, 3
+	c.Connect, c.Name, c.Pool, c.Slots = k.access.secret.Reveal(), k.name, poolName, 3
 	c.StateDir, c.MetricsListen, c.MinFree = dir, "", 0
 	if os.Getuid() == 0 {
 		c.JobUser = "nobody"
@@ -60,10 +69,16 @@ func (k *worker) start() {
 	}
 	k.proc, k.daemon = proc, daemon
 	go func() {
-		if err := daemon.Run(context.Background()); !proc.isDead() {
-			w.abort("worker-exits", "%s: %v", k.name, err)
-		}
-		must(os.RemoveAll(dir))
+		err := daemon.Run(context.Background())
+		w.after(0, func() {
+			if k.proc == proc {
+				if _, isRefused := errors.AsType[*workerd.RefusedError](err); !isRefused || !k.isRevoked {
+					w.abort("worker-exits", "%s: %v", k.name, err)
+				}
+				k.kill()
+			}
+			must(os.RemoveAll(dir))
+		})
 	}()
 }
 

@@ -88,6 +88,8 @@ type world struct {
 	mayBeLate       bool // see the flag -late
 	isLate          bool
 
+	longestTTL time.Duration // of the lease times that faults have set
+
 	faults         []*activeFault
 	leaders        map[uint64]string // the winner of each term
 	proposed       []raft.Server     // the last configuration that a leader has begun to store
