@@ -94,6 +94,8 @@ const (
 
 	MoveLevel = 20 // an attempt records that its job has left a worker that was waiting for a server
 
+	LogLossLevel = 20 // a complete log records whether its worker has lost a part of it
+
 	SecretReportLevel = 20 // artifacts record that the summary of their test reports has a secret
 )
 

@@ -356,6 +356,7 @@ func (g *Generator) completeLog(s *fsm.State) *pb.Command {
 	}
 	c := CompleteLog(id, holder, int64(g.r.IntN(2)))
 	c.GetSealLog().Times = make([]byte, []int{0, 8, 8, fsm.MaxLogTimesBytes + 1}[id%4])
+	c.GetSealLog().Loss = pb.LogLoss(id % 3)
 	return c
 }
 

@@ -186,6 +186,9 @@ func (m *Model) completeLog(c *pb.SealLog) fsm.Result {
 		if m.level >= fsm.LogTimesLevel && len(c.GetTimes()) <= fsm.MaxLogTimesBytes {
 			a.Log.Times = c.GetTimes()
 		}
+		if m.level >= fsm.LogLossLevel {
+			a.Log.Loss = c.GetLoss()
+		}
 		m.emitAttemptEvent(fsm.LogSealed, j, a)
 	}
 	return r
@@ -222,7 +225,7 @@ func (m *Model) moveLog(c *pb.MoveLog) fsm.Result {
 	case slices.Equal(a.Log.GetHolders(), c.GetHolders()):
 		return fsm.Result{Job: j.ID, Attempt: a.No, Repeat: true}
 	}
-	a.Log = &pb.LogInfo{Bytes: a.Log.GetBytes(), Sha256: a.Log.GetSha256(), Holders: c.GetHolders(), Times: a.Log.GetTimes()}
+	a.Log = &pb.LogInfo{Bytes: a.Log.GetBytes(), Sha256: a.Log.GetSha256(), Holders: c.GetHolders(), Times: a.Log.GetTimes(), Loss: a.Log.GetLoss()}
 	m.emitAttemptEvent(fsm.LogMoved, j, a)
 	return fsm.Result{Job: j.ID, Attempt: a.No}
 }

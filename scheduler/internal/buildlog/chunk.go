@@ -93,7 +93,7 @@ func (h *shipment) admitChunks(chunks []*pb.LogChunk) []delivery {
 			d.size, d.Data = int64(n), nil
 		}
 		if e := d.End; e != nil {
-			d.final = &endMarker{bytes: e.Bytes, at: now}
+			d.final = &endMarker{bytes: e.Bytes, loss: e.Loss, at: now}
 			if copy(d.final.digest[:], e.Sha256) != len(d.final.digest) {
 				return fmt.Sprintf("invalid digest of %d bytes", len(e.Sha256))
 			}

@@ -192,7 +192,7 @@ func (r *reader) readComplete(ctx context.Context, log *pb.LogInfo) (done bool, 
 		r.useTimes(log.Times)
 		err := r.sendStored(ctx, log.Bytes)
 		if err == nil {
-			return true, r.sendMessage(&pb.LogData{Attempt: uint32(r.attempt), Offset: r.offset, Complete: true, Times: r.marks.Encode()})
+			return true, r.sendMessage(&pb.LogData{Attempt: uint32(r.attempt), Offset: r.offset, Complete: true, Loss: log.Loss, Times: r.marks.Encode()})
 		}
 		if !isLogMissing(err) {
 			return true, err

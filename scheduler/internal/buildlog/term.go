@@ -115,6 +115,7 @@ type flow struct {
 type endMarker struct {
 	bytes  int64
 	digest store.Digest
+	loss   pb.LogLoss
 	at     time.Time
 }
 
