@@ -143,13 +143,16 @@ func (w *Worker) openResources(build Build) error {
 	if w.state, err = openState(w.cfg.StateDir, w.cfg.InstanceKey, w.log); err != nil {
 		return err
 	}
-	w.journal, err = journal.Open(w.cfg.StateDir, journal.Options{Logger: w.log.Named("journal"), Synced: w.metrics.observeFsync, Sync: w.cfg.syncJournal})
+	w.journal, err = journal.Open(w.cfg.StateDir, journal.Options{
+		Logger: w.log.Named("journal"), Synced: w.metrics.observeFsync, Sync: w.cfg.syncJournal, MeasureLog: w.measureLog,
+	})
 	if err != nil {
 		return err
 	}
 	if w.spool, err = spool.Open(filepath.Join(w.cfg.StateDir, spoolDir), w.cfg.SpoolLimit); err != nil {
 		return err
 	}
+	w.markShortenedLogs()
 	// Allow two trees per slot, since a job in a container leaves its checkout and its root file
 	// system.
 	w.trash = trash.New(max(4, 2*w.cfg.Slots), 2*w.cfg.MinFree, w.log.Named("trash"))

@@ -5246,7 +5246,7 @@ const file_weir_v1_job_proto_rawDesc = "" +
 	"\n" +
 	"no_history\x18\x03 \x01(\bR\tnoHistory\x12-\n" +
 	"\x12credentials_secret\x18\x04 \x01(\tR\x11credentialsSecret\x12#\n" +
-	"\rno_submodules\x18\x05 \x01(\bR\fnoSubmodules\"\xb2\x04\n" +
+	"\rno_submodules\x18\x05 \x01(\bR\fnoSubmodules\"\xba\x04\n" +
 	"\aOutcome\x12(\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x14.weir.v1.OutcomeKindR\x04kind\x12\x1b\n" +
 	"\texit_code\x18\x02 \x01(\x05R\bexitCode\x12\x16\n" +
@@ -5264,7 +5264,7 @@ const file_weir_v1_job_proto_rawDesc = "" +
 	"\x11lacked_git_object\x18\f \x01(\bR\x0flackedGitObject\x124\n" +
 	"\vserver_wait\x18\r \x01(\v2\x13.weir.v1.ServerWaitR\n" +
 	"serverWaitB\x13\n" +
-	"\x11_artifacts_bundle\"`\n" +
+	"\x11_artifacts_bundleJ\x06\b\xe8\a\x10\xe9\a\"`\n" +
 	"\n" +
 	"ServerWait\x12\x18\n" +
 	"\asubject\x18\x01 \x01(\x06R\asubject\x12\x19\n" +

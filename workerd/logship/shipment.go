@@ -153,7 +153,7 @@ func (s *shipment) nextChunk(p *logState) (_ *pb.LogChunk, n int64) {
 	p.next += n
 	s.inFlight += n
 	if ended && p.next >= end.Bytes && !p.endSent {
-		c.End = &pb.LogEnd{Bytes: end.Bytes, Sha256: end.SHA256[:], Vouched: p.canVouch(end)}
+		c.End = &pb.LogEnd{Bytes: end.Bytes, Sha256: end.SHA256[:], Vouched: p.canVouch(end), Loss: p.log.Loss()}
 		p.endSent = true
 	}
 	c.Times = p.timesFor(c, n)

@@ -8,6 +8,8 @@ import (
 	"hash/crc32"
 	"io"
 	"sync"
+
+	"github.com/weirbuild/weir/proto/pb"
 )
 
 // Log is the log of one attempt. One goroutine writes; others may read at the same time.
@@ -30,6 +32,7 @@ type Log struct {
 	dirty         bool // changed since the last sync
 	times         logTimes
 	truncation    *truncation // nil: the log was not cut off
+	loss          pb.LogLoss
 }
 
 // ID names the log.

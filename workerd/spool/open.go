@@ -21,9 +21,6 @@ const (
 	kernelBootID = "/proc/sys/kernel/random/boot_id"
 )
 
-// DamageNotice is the last line of a log that lost its end when the machine crashed.
-const DamageNotice = "\n[weir: the rest of this log was lost when the worker's machine crashed]\n"
-
 // Open opens the spool in dir, or creates it with mode 0700, and loads the logs of
 // earlier processes. It ignores files that are not logs. budget limits the total size of
 // all logs, in bytes.
@@ -114,7 +111,7 @@ func (s *Spool) verifyAfterReboot(dir string) error {
 
 // repairAfterCrash checks whether a log lost its end in a machine crash, and if so appends
 // DamageNotice. A finished log is checked against the digest in its name. For an unfinished log,
-// the only sign of damage is zeros at its end.
+// the spool's only sign of damage is zeros at its end.
 func (l *Log) repairAfterCrash() error {
 	if l.finished {
 		if err := l.restoreHash(); err != nil {
@@ -132,16 +129,9 @@ func (l *Log) repairAfterCrash() error {
 	if !wasFinished && l.size == size {
 		return nil
 	}
-	if err := l.restoreHash(); err != nil {
-		return err
-	}
 	l.finished = false
-	n, err := l.appendBytes([]byte(DamageNotice), true)
-	l.spool.used += int64(n)
-	if err != nil {
-		return fmt.Errorf("mark damaged log of lease %d: %w", l.id.Lease, err)
-	}
-	if wasFinished {
+	err := l.MarkLostEnd()
+	if err == nil && wasFinished {
 		_, err = l.finish()
 	}
 	return err

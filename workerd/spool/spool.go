@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/internal/chans"
+	"github.com/weirbuild/weir/proto/pb"
 )
 
 // SyncInterval is how often Run syncs changed logs to disk. Most logs are shipped and deleted before
@@ -83,7 +84,7 @@ func Memory(budget int64) *Spool {
 
 // Create begins the log of an attempt.
 func (s *Spool) Create(id ID) (*Log, error) {
-	l := &Log{id: id, spool: s, hash: sha256.New()}
+	l := &Log{id: id, spool: s, hash: sha256.New(), loss: pb.LogLoss_LOG_LOSS_NONE}
 	if err := s.registerLog(l, true); err != nil {
 		return nil, err
 	}
@@ -100,7 +101,7 @@ func (s *Spool) Create(id ID) (*Log, error) {
 // CreateInMemory begins a log that needs no disk space and is lost with the process. Such a log is
 // used to explain why an attempt could not have a normal one.
 func (s *Spool) CreateInMemory(id ID) (*Log, error) {
-	l := &Log{id: id, spool: s, hash: sha256.New()}
+	l := &Log{id: id, spool: s, hash: sha256.New(), loss: pb.LogLoss_LOG_LOSS_NONE}
 	if err := s.registerLog(l, false); err != nil {
 		return nil, err
 	}

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 
+	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/internal/diskspace"
 )
 
@@ -13,23 +14,7 @@ const (
 	tailReserve = 4 << 10
 	// maxLastLine is how much of the last write is kept.
 	maxLastLine = 2 << 10
-
-	// truncationNotice begins the line that says why a log was truncated.
-	truncationNotice = "\n[weir: the rest of this job's output was dropped: "
-	// LossNoticeWindow is how much of a log's end FindLossNotice needs.
-	LossNoticeWindow = tailReserve
 )
-
-// FindLossNotice returns the text by which the end of a log says that the spool has lost a part of it,
-// or "". The cluster has no other record of that. A log that has reached its size limit has no such notice.
-func FindLossNotice(tail []byte) string {
-	at := max(bytes.LastIndex(tail, []byte(truncationNotice)), bytes.LastIndex(tail, []byte(DamageNotice)))
-	if at < 0 {
-		return ""
-	}
-	text, _, _ := bytes.Cut(tail[at+len("\n[weir: "):], []byte("]\n"))
-	return string(text)
-}
 
 // truncation is the state of a truncated log. The log gets a notice, and later writes are dropped,
 // except for the last one, which says how the job finished.
@@ -41,14 +26,15 @@ type truncation struct {
 
 // truncate writes the truncation notice; mu is held.
 func (l *Log) truncate(why error) {
-	said := "the worker cannot write to its disk"
 	switch {
 	case errors.Is(why, ErrFull):
-		said = "the worker's log spool is full"
+		l.loss = pb.LogLoss_LOG_LOSS_FULL_SPOOL
 	case diskspace.IsFull(why):
-		said = "the worker's disk is full"
+		l.loss = pb.LogLoss_LOG_LOSS_FULL_DISK
+	default:
+		l.loss = pb.LogLoss_LOG_LOSS_BROKEN_DISK
 	}
-	l.truncation = &truncation{why: why, unwritten: []byte(truncationNotice + said + "]\n")}
+	l.truncation = &truncation{why: why, unwritten: []byte(noticePrefix + DescribeLoss(l.loss) + noticeSuffix)}
 	_ = l.writeTail() // finish tries again
 }
 

@@ -37,6 +37,8 @@ type Journal struct {
 	synced func(time.Duration) // called with the duration of each flush
 	sync   func(*os.File) error
 
+	measureLog func(lease uint64) int64 // may be nil
+
 	mu          sync.Mutex
 	flushed     sync.Cond // signalled when a flush has ended
 	state       *state
@@ -76,12 +78,14 @@ type Options struct {
 	Logger hclog.Logger
 	Synced func(time.Duration)  // called with the duration of each flush; may be nil
 	Sync   func(*os.File) error // syncs a file's data to disk; nil: fdatasync
+	// MeasureLog returns the length of a lease's log, which is stored with each of its results. It may be nil.
+	MeasureLog func(lease uint64) int64
 }
 
 // Open reads the journal in a locked state directory, or creates it. It repairs what a
 // crash left, and logs any damage.
 func Open(dir string, o Options) (*Journal, error) {
-	j := &Journal{dir: dir, log: o.Logger, synced: o.Synced, sync: o.Sync, batch: new(flushBatch), provisional: map[uint64]bool{}}
+	j := &Journal{dir: dir, log: o.Logger, synced: o.Synced, sync: o.Sync, measureLog: o.MeasureLog, batch: new(flushBatch), provisional: map[uint64]bool{}}
 	if j.synced == nil {
 		j.synced = func(time.Duration) {}
 	}
@@ -133,6 +137,10 @@ func (j *Journal) Finish(lease uint64, outcome *pb.Outcome) error {
 }
 
 func (j *Journal) storeResult(lease uint64, outcome *pb.Outcome, isProvisional bool) error {
+	var logBytes int64
+	if j.measureLog != nil {
+		logBytes = j.measureLog(lease)
+	}
 	j.mu.Lock()
 	if !hasLease(j.state.open, lease) && !j.provisional[lease] {
 		stored := hasLease(j.state.results, lease)
@@ -142,7 +150,7 @@ func (j *Journal) storeResult(lease uint64, outcome *pb.Outcome, isProvisional b
 		}
 		return ErrOver
 	}
-	r, err := j.appendRecord(record{kind: kindResult, lease: lease, outcome: outcome})
+	r, err := j.appendRecord(record{kind: kindResult, lease: lease, outcome: outcome, logBytes: logBytes})
 	delete(j.provisional, lease)
 	if isProvisional && err == nil {
 		j.provisional[lease] = true
@@ -199,6 +207,15 @@ func (j *Journal) Result(lease uint64) *pb.Outcome {
 		return nil
 	}
 	return j.state.results[lease]
+}
+
+// LogBytes returns how long a lease's log was at its latest result, or 0 if it has none. isKnown is false
+// if the lease is settled, or was never begun.
+func (j *Journal) LogBytes(lease uint64) (length int64, isKnown bool) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	length, hasResult := j.state.logBytes[lease]
+	return length, hasResult || hasLease(j.state.open, lease)
 }
 
 // Waiting returns the number of results that the cluster has not acknowledged.

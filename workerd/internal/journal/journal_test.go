@@ -232,3 +232,19 @@ func TestAfterClose(t *testing.T) {
 		t.Errorf("begin after close: %v, want ErrClosed", err)
 	}
 }
+
+func TestLengthOfALogSurvivesRewritesAndIsAnUnknownFieldForOlderReleases(t *testing.T) {
+	stored := record{kind: kindResult, lease: 1, outcome: failedOutcome("no"), logBytes: 300}
+	s := newState()
+	s.applyRecord(stored)
+	encoded, err := s.minimalRecords()[1].appendTo(nil)
+	testenv.Must(t, err)
+	if got, _, ok := readRecord(encoded); !ok || got.logBytes != 300 || !proto.Equal(got.outcome, stored.outcome) {
+		t.Errorf("read %+v, %v", got, ok)
+	}
+	var asOlder pb.Outcome
+	testenv.Must(t, proto.UnmarshalOptions{DiscardUnknown: true}.Unmarshal(encoded[headSize+2:], &asOlder))
+	if !proto.Equal(&asOlder, stored.outcome) {
+		t.Errorf("an older release reads %v", &asOlder)
+	}
+}

@@ -7,6 +7,7 @@ import (
 	"hash/crc32"
 	"strconv"
 
+	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/weirbuild/weir/proto/pb"
@@ -15,7 +16,7 @@ import (
 // The file is a magic line with the format version, followed by records. A record is the length of its
 // body and the body's CRC-32C (four bytes each, little-endian), then the body. A body is the kind (one
 // byte) and the lease (a varint). kindSeen adds the job and attempt as varints, and kindResult adds
-// the Outcome. A new kind of record requires a new version.
+// the Outcome, which may begin with logBytesField. A new kind of record requires a new version.
 const (
 	magicName = "weir worker journal "
 	version   = 1
@@ -23,6 +24,10 @@ const (
 	headSize  = 8
 	maxRecord = 64 << 10 // an Outcome is at most slightly over 5 KiB
 )
+
+// logBytesField holds the length of a result's log. Outcome reserves its number, so releases up to 0.10.0
+// read it as an unknown field.
+const logBytesField protowire.Number = 1000
 
 // versionOf reads the version from a file's first line; 0: it has none.
 func versionOf(b []byte) int {
@@ -48,11 +53,12 @@ const (
 )
 
 type record struct {
-	kind    kind
-	lease   uint64
-	job     uint64      // only for kindSeen
-	attempt uint32      // only for kindSeen
-	outcome *pb.Outcome // only for kindResult
+	kind     kind
+	lease    uint64
+	job      uint64      // only for kindSeen
+	attempt  uint32      // only for kindSeen
+	outcome  *pb.Outcome // only for kindResult
+	logBytes int64       // only for kindResult; 0: unknown
 }
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -65,6 +71,9 @@ func (r record) appendTo(b []byte) ([]byte, error) {
 	if r.kind == kindSeen {
 		b = binary.AppendUvarint(b, r.job)
 		b = binary.AppendUvarint(b, uint64(r.attempt))
+	}
+	if r.logBytes > 0 {
+		b = protowire.AppendVarint(protowire.AppendTag(b, logBytesField, protowire.VarintType), uint64(r.logBytes))
 	}
 	if r.outcome != nil {
 		var err error
@@ -119,6 +128,10 @@ func (r *record) decodeBody(body []byte) bool {
 	case kindSeen:
 		r.job, r.attempt = number(), uint32(number())
 	case kindResult:
+		if field, wireType, n := protowire.ConsumeTag(rest); field == logBytesField && wireType == protowire.VarintType {
+			rest = rest[n:]
+			r.logBytes = int64(number())
+		}
 		r.outcome = new(pb.Outcome)
 		return rest != nil && proto.Unmarshal(rest, r.outcome) == nil
 	default:

@@ -14,18 +14,20 @@ const maxSettled = 4096
 
 // state is the result of applying all records.
 type state struct {
-	floor   uint64
-	highest uint64
-	open    map[uint64]Lease       // seen, no result yet
-	results map[uint64]*pb.Outcome // ended, not acknowledged
-	settled map[uint64]struct{}    // acknowledged or fenced, and above the floor
+	floor    uint64
+	highest  uint64
+	open     map[uint64]Lease       // seen, no result yet
+	results  map[uint64]*pb.Outcome // ended, not acknowledged
+	logBytes map[uint64]int64       // the length of each result's log
+	settled  map[uint64]struct{}    // acknowledged or fenced, and above the floor
 }
 
 func newState() *state {
 	return &state{
-		open:    map[uint64]Lease{},
-		results: map[uint64]*pb.Outcome{},
-		settled: map[uint64]struct{}{},
+		open:     map[uint64]Lease{},
+		results:  map[uint64]*pb.Outcome{},
+		logBytes: map[uint64]int64{},
+		settled:  map[uint64]struct{}{},
 	}
 }
 
@@ -43,10 +45,11 @@ func (s *state) applyRecord(r record) {
 		s.open[r.lease] = Lease{r.lease, r.job, r.attempt}
 	case kindResult:
 		delete(s.open, r.lease)
-		s.results[r.lease] = r.outcome
+		s.results[r.lease], s.logBytes[r.lease] = r.outcome, r.logBytes
 	case kindSettled:
 		delete(s.open, r.lease)
 		delete(s.results, r.lease)
+		delete(s.logBytes, r.lease)
 		s.settled[r.lease] = struct{}{}
 		s.raiseFloor()
 	}
@@ -81,7 +84,7 @@ func (s *state) minimalRecords() []record {
 		all = append(all, record{kind: kindSeen, lease: l.Number, job: l.Job, attempt: l.Attempt})
 	}
 	for lease, outcome := range s.results {
-		all = append(all, record{kind: kindResult, lease: lease, outcome: outcome})
+		all = append(all, record{kind: kindResult, lease: lease, outcome: outcome, logBytes: s.logBytes[lease]})
 	}
 	for lease := range s.settled {
 		all = append(all, record{kind: kindSettled, lease: lease})
