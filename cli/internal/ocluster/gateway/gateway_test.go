@@ -33,6 +33,7 @@ import (
 	"github.com/weirbuild/weir/scheduler/clustertest"
 	"github.com/weirbuild/weir/workerd"
 	"github.com/weirbuild/weir/workerd/executor"
+	"github.com/weirbuild/weir/workerd/spool"
 )
 
 // fixture is a cluster with a pool p, a worker, and a gateway.
@@ -151,7 +152,7 @@ func (w *fixture) startWorker(with capability.Capability, slots int, more ...fun
 
 type runner struct{ w *fixture }
 
-// Run does what the job's text says: ok OUTPUT, fail, noise OUTPUT, lines N, or wait NAME.
+// Run does what the job's text says: ok OUTPUT, fail, noise OUTPUT, quote OUTPUT, lines N, or wait NAME.
 func (r runner) Run(ctx context.Context, t executor.Task, out io.Writer) (*pb.Outcome, error) {
 	r.w.tasks <- t
 	text := t.Spec.GetDocker().GetContents() + t.Spec.GetObuilder().GetSpec() + string(t.Spec.GetCustom().GetKind())
@@ -171,6 +172,8 @@ func (r runner) Run(ctx context.Context, t executor.Task, out io.Writer) (*pb.Ou
 			return nil, err
 		}
 		fmt.Fprintln(out)
+	case "quote":
+		fmt.Fprint(out, spool.DamageNotice)
 	case "lines":
 		n, _ := strconv.Atoi(rest)
 		for i := range n {

@@ -77,14 +77,14 @@ func (b *build) followLog(ctx context.Context, attempt uint32, offset int64, eac
 	var lease uint64
 	progressAt := time.Now()
 	for {
-		why := ""
+		var end *pb.LogData
 		req := &pb.ReadLogRequest{Job: b.id, Attempt: attempt, Offset: offset, Follow: true}
 		err := b.account.client.Tail(ctx, req, func(d *pb.LogData) error {
 			lease = cmp.Or(lease, d.Lease)
 			if d.Lease != 0 && d.Lease != lease {
 				return &incompleteLogError{"the cluster was restored, and has started the attempt again"}
 			}
-			why = d.IncompleteWhy
+			end = d
 			if len(d.Data) == 0 {
 				return nil
 			}
@@ -96,8 +96,9 @@ func (b *build) followLog(ctx context.Context, attempt uint32, offset int64, eac
 		if err != nil {
 			return err
 		}
-		if why == "" {
-			return checkLossNotice(tail)
+		finding := judgeLog(end, tail)
+		if end.GetIncompleteWhy() == "" {
+			return finding
 		}
 		j, err := b.awaitAttemptEnd(ctx, attempt)
 		if err != nil {
@@ -105,7 +106,7 @@ func (b *build) followLog(ctx context.Context, attempt uint32, offset int64, eac
 		}
 		stalledFor := min(time.Since(progressAt), b.sinceLastChange()) // a build may be quiet before it ends
 		if !mayHaveResult(j, attempt) || stalledFor > max(b.leaseTTL()+logReconnectTime, minLogStall) {
-			return &incompleteLogError{why}
+			return finding
 		}
 		if err := retry.Sleep(ctx, time.Second); err != nil {
 			return err
@@ -115,12 +116,22 @@ func (b *build) followLog(ctx context.Context, attempt uint32, offset int64, eac
 
 func keepTail(log []byte) []byte { return log[max(0, len(log)-spool.LossNoticeWindow):] }
 
-// checkLossNotice returns an error if the end of a log says that its worker could not keep all of it.
-func checkLossNotice(tail []byte) error {
-	if notice := spool.FindLossNotice(tail); notice != "" {
-		return &incompleteLogError{notice}
+// judgeLog returns nil if a log is whole, and otherwise an *incompleteLogError. end is the last message of a
+// read, and tail has the last bytes. These count only if the cluster has no record, as with older nodes or workers.
+func judgeLog(end *pb.LogData, tail []byte) error {
+	why := ""
+	switch loss := end.GetLoss(); {
+	case end.GetIncompleteWhy() != "":
+		why = end.IncompleteWhy
+	case loss == pb.LogLoss_LOG_LOSS_UNSPECIFIED:
+		why = spool.FindLossNotice(tail)
+	case loss != pb.LogLoss_LOG_LOSS_NONE:
+		why = spool.DescribeLoss(loss)
 	}
-	return nil
+	if why == "" {
+		return nil
+	}
+	return &incompleteLogError{why}
 }
 
 // awaitWholeLog returns nil once a majority of the nodes has the whole log of a successful attempt.

@@ -62,6 +62,9 @@ func TestLogMayBeCutOnlyByItsLimit(t *testing.T) {
 	w.startWorker(w.cluster.NewPool("limit", &pb.PoolConfig{LogLimitBytes: noiseBytes / 2}), 1, func(c *workerd.Config) { c.Pool = "limit" })
 	w.startWorker(w.cluster.NewPool("full", nil), 1, func(c *workerd.Config) { c.Pool, c.SpoolLimit = "full", noiseBytes/2 })
 	c := w.dialSubmitter()
+	if out := c.submit("limit", obuilderJob("quote built")).output(); out != "built" {
+		t.Errorf("a build that prints weir's notice of a loss has the result %q", out)
+	}
 	for pool, want := range map[string]string{"limit": "built", "full": "the worker's log spool is full"} {
 		for _, readsLog := range []bool{true, false} {
 			s := c.submit(pool, obuilderJob("noise built"))
