@@ -34,8 +34,6 @@ type queue struct {
 	pendingRequests int       // pop calls that wait for a job
 	running         int       // jobs handed to the worker
 	countsChangedAt time.Time // when either count last changed
-	lookahead       int       // see maxJobs
-	lookaheadAt     time.Time
 }
 
 // idleTimeout is how long an OCluster worker with free slots may go without requesting a job and
@@ -74,31 +72,10 @@ func (q *queue) reportStatus() {
 
 // maxJobs returns the number of jobs that the OCluster worker is running or requesting. That may be
 // fewer than its slots, because it counts some jobs as two or three slots.
-//
-// The worker requests one job at a time, so each job would need a commit of its own. While it finishes
-// short jobs, some are therefore granted ahead of its requests.
 func (q *queue) maxJobs() int {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if time.Since(q.lookaheadAt) > shortJobTime {
-		q.lookahead = 0
-	}
-	return q.pendingRequests + q.running + q.lookahead
-}
-
-const (
-	shortJobTime = time.Second
-	maxLookahead = 16
-)
-
-// recordJobTime grows the lookahead by one after a short job, and ends it after any other.
-func (q *queue) recordJobTime(took time.Duration) {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	q.lookahead, q.lookaheadAt = min(q.lookahead+1, maxLookahead), time.Now()
-	if took > shortJobTime {
-		q.lookahead = 0
-	}
+	return q.pendingRequests + q.running
 }
 
 func (q *queue) isIdle() bool {

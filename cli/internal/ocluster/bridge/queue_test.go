@@ -36,22 +36,3 @@ func TestWorkerWithoutRequestsIsUnready(t *testing.T) {
 		check("it has paused itself", false)
 	})
 }
-
-func TestLookaheadLastsOnlyWhileJobsAreShort(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		q := &queue{slots: 100, pendingRequests: 1}
-		for what, end := range map[string]func(){
-			"a long job": func() { q.recordJobTime(time.Minute) },
-			"a pause":    func() { <-time.After(2 * shortJobTime) },
-		} {
-			for range 2 * maxLookahead {
-				q.recordJobTime(time.Millisecond)
-			}
-			before := q.maxJobs()
-			end()
-			if after := q.maxJobs(); before != 1+maxLookahead || after != 1 {
-				t.Errorf("%d jobs before %s, and %d after it", before, what, after)
-			}
-		}
-	})
-}

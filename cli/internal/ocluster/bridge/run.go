@@ -20,8 +20,8 @@ import (
 const (
 	// popTimeout is how long a granted job waits for the OCluster worker to request a job. After
 	// that, the job is returned to the cluster. This happens if the worker has withdrawn its
-	// request, if the job was granted ahead of a request, or if the leader ignores MaxJobs.
-	popTimeout = idleTimeout
+	// request, or if the leader ignores MaxJobs.
+	popTimeout = 30 * time.Second
 	// cancelTimeout is how long a cancelled job may take to stop.
 	cancelTimeout = 30 * time.Second
 )
@@ -54,7 +54,6 @@ func (r runner) Run(ctx context.Context, t executor.Task, out io.Writer) (*pb.Ou
 	if err != nil {
 		return executor.Failed("%v", err), nil
 	}
-	grantedAt := time.Now()
 	select {
 	case p := <-r.queue.requests:
 		r.queue.adjustCounts(-1, 1)
@@ -62,14 +61,11 @@ func (r runner) Run(ctx context.Context, t executor.Task, out io.Writer) (*pb.Ou
 		p.task <- describe
 		defer p.job.Release()
 		outcome, err := followJob(ctx, p.job, out)
-		r.queue.recordJobTime(time.Since(grantedAt))
 		if lost := context.Cause(r.queue.conn.Context()); err != nil && lost != nil {
 			return nil, fmt.Errorf("the connection to the OCluster worker has ended: %w", lost)
 		}
 		return outcome, err
 	case <-time.After(popTimeout):
-		r.queue.recordJobTime(popTimeout)
-		r.queue.reportStatus()
 		return executor.Returned(fmt.Sprintf("the OCluster worker did not request a job within %v", popTimeout)), nil
 	case <-ctx.Done():
 		if outcome, err := executor.Ended(ctx); err == nil {

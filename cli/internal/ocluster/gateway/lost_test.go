@@ -149,19 +149,3 @@ func TestStoppingGatewayNamesItself(t *testing.T) {
 		t.Errorf("the connection ended with %q", why)
 	}
 }
-
-// After a short job the next one is granted ahead of a request, which this worker never makes.
-func TestJobThatItsWorkerNeverRequestsRunsElsewhere(t *testing.T) {
-	t.Parallel()
-	w := startFixture(t, 1)
-	w.failLost = true
-	w.restartGateway()
-	id, c := w.createOClusterPool(), w.dialSubmitter()
-	short, next := c.enqueue("old", obuilderJob("short")), c.enqueue("old", obuilderJob("next"))
-	w.startOClusterWorker(id, "o1").pop(&oclusterJob{log: "short\n"})
-	short.output()
-	w.startOClusterWorker(id, "o2").pop(&oclusterJob{log: "next\n", output: "built"})
-	if log, out := next.wholeLog(), next.output(); log != "next\n" || out != "built" {
-		t.Errorf("log %q, result %q", log, out)
-	}
-}
