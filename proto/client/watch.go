@@ -10,6 +10,7 @@ import (
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/weirbuild/weir/proto/pb"
 )
@@ -17,6 +18,9 @@ import (
 // Watch calls the function each with the job's current state, and again after every change, until
 // the job has finished. It continues if a node fails or the leader changes.
 func (c *Client) Watch(ctx context.Context, req *pb.WatchRequest, each func(*pb.JobEvent) error) error {
+	req = proto.CloneOf(req)
+	req.SpecOnce = true
+	var spec *pb.JobSpec
 	settled := false
 	for !settled {
 		err := c.streamWithRetries(ctx, pb.JobService_Watch_FullMethodName, true, func(ctx context.Context, alive func()) error {
@@ -36,6 +40,7 @@ func (c *Client) Watch(ctx context.Context, req *pb.WatchRequest, each func(*pb.
 				}
 				alive()
 				c.noteRecovery() // only a leader sends job events
+				spec = restoreSpec(e, spec)
 				settled = e.Job.GetState() == pb.JobState_JOB_STATE_SETTLED
 				if err := each(e); err != nil {
 					return &callerError{err}
@@ -50,6 +55,16 @@ func (c *Client) Watch(ctx context.Context, req *pb.WatchRequest, each func(*pb.
 		}
 	}
 	return nil
+}
+
+// restoreSpec puts the previous event's spec into an event that has left it out, and returns the spec
+// for the next event. Each event gets its own copy, because the caller may change it.
+func restoreSpec(e *pb.JobEvent, previous *pb.JobSpec) *pb.JobSpec {
+	if !e.SameSpec || e.Job == nil {
+		return proto.CloneOf(e.Job.GetSpec())
+	}
+	e.Job.Spec, e.SameSpec = proto.CloneOf(previous), false
+	return previous
 }
 
 // callerError is an error from the caller's own function. It is never retried.

@@ -929,8 +929,12 @@ type WatchRequest struct {
 	// that dies together with the leader, set cancel_on_disconnect in the JobSpec as well.
 	CancelOnDisconnect bool   `protobuf:"varint,2,opt,name=cancel_on_disconnect,json=cancelOnDisconnect,proto3" json:"cancel_on_disconnect,omitempty"`
 	AwayMs             uint32 `protobuf:"varint,3,opt,name=away_ms,json=awayMs,proto3" json:"away_ms,omitempty"` // at most five minutes; 0: ten seconds
-	unknownFields      protoimpl.UnknownFields
-	sizeCache          protoimpl.SizeCache
+	// Nodes of 0.10.0 and older ignore the fields below.
+	SpecOnce bool `protobuf:"varint,4,opt,name=spec_once,json=specOnce,proto3" json:"spec_once,omitempty"` // the reader accepts JobEvent.same_spec
+	// Send an event only when the job changes, and leave out its spec, its place and why it waits.
+	StateOnly     bool `protobuf:"varint,5,opt,name=state_only,json=stateOnly,proto3" json:"state_only,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *WatchRequest) Reset() {
@@ -984,11 +988,26 @@ func (x *WatchRequest) GetAwayMs() uint32 {
 	return 0
 }
 
+func (x *WatchRequest) GetSpecOnce() bool {
+	if x != nil {
+		return x.SpecOnce
+	}
+	return false
+}
+
+func (x *WatchRequest) GetStateOnly() bool {
+	if x != nil {
+		return x.StateOnly
+	}
+	return false
+}
+
 type JobEvent struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Job           *Job                   `protobuf:"bytes,1,opt,name=job,proto3" json:"job,omitempty"`
 	Ahead         uint64                 `protobuf:"varint,2,opt,name=ahead,proto3" json:"ahead,omitempty"`
-	Why           string                 `protobuf:"bytes,3,opt,name=why,proto3" json:"why,omitempty"` // why the job waits, as text for the user
+	Why           string                 `protobuf:"bytes,3,opt,name=why,proto3" json:"why,omitempty"`                            // why the job waits, as text for the user
+	SameSpec      bool                   `protobuf:"varint,4,opt,name=same_spec,json=sameSpec,proto3" json:"same_spec,omitempty"` // job.spec is left out, because it is that of the stream's previous event
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1042,6 +1061,13 @@ func (x *JobEvent) GetWhy() string {
 		return x.Why
 	}
 	return ""
+}
+
+func (x *JobEvent) GetSameSpec() bool {
+	if x != nil {
+		return x.SameSpec
+	}
+	return false
 }
 
 type ReadLogRequest struct {
@@ -1442,15 +1468,19 @@ const file_weir_v1_client_proto_rawDesc = "" +
 	"\rCancelRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\x12\x16\n" +
-	"\x06holder\x18\x03 \x01(\x06R\x06holder\"i\n" +
+	"\x06holder\x18\x03 \x01(\x06R\x06holder\"\xa5\x01\n" +
 	"\fWatchRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x120\n" +
 	"\x14cancel_on_disconnect\x18\x02 \x01(\bR\x12cancelOnDisconnect\x12\x17\n" +
-	"\aaway_ms\x18\x03 \x01(\rR\x06awayMs\"R\n" +
+	"\aaway_ms\x18\x03 \x01(\rR\x06awayMs\x12\x1b\n" +
+	"\tspec_once\x18\x04 \x01(\bR\bspecOnce\x12\x1d\n" +
+	"\n" +
+	"state_only\x18\x05 \x01(\bR\tstateOnly\"o\n" +
 	"\bJobEvent\x12\x1e\n" +
 	"\x03job\x18\x01 \x01(\v2\f.weir.v1.JobR\x03job\x12\x14\n" +
 	"\x05ahead\x18\x02 \x01(\x04R\x05ahead\x12\x10\n" +
-	"\x03why\x18\x03 \x01(\tR\x03why\"\xe3\x01\n" +
+	"\x03why\x18\x03 \x01(\tR\x03why\x12\x1b\n" +
+	"\tsame_spec\x18\x04 \x01(\bR\bsameSpec\"\xe3\x01\n" +
 	"\x0eReadLogRequest\x12\x10\n" +
 	"\x03job\x18\x01 \x01(\x04R\x03job\x12\x18\n" +
 	"\aattempt\x18\x02 \x01(\rR\aattempt\x12\x16\n" +

@@ -1,6 +1,7 @@
 package api
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -16,9 +17,9 @@ import (
 )
 
 // Watch sends a job's state now and after each change, until the job finishes. While the job
-// waits, changes of its place and of the reason are sent at most once a second. The stream ends
-// with no_leader when this node stops leading. With CancelOnDisconnect, the job is cancelled if
-// the client disconnects and does not come back.
+// waits, changes of its place and of the reason are sent at most once a second, or with StateOnly
+// never. The stream ends with no_leader when this node stops leading. With CancelOnDisconnect, the
+// job is cancelled if the client disconnects and does not come back.
 func (s *Server) Watch(req *pb.WatchRequest, stream grpc.ServerStreamingServer[pb.JobEvent]) error {
 	ctx, cancel, err := s.whileLeading(stream.Context())
 	if err != nil {
@@ -31,7 +32,7 @@ func (s *Server) Watch(req *pb.WatchRequest, stream grpc.ServerStreamingServer[p
 		}
 	}
 	w := s.watches.watchJob(fsm.JobID(req.Id))
-	err = s.streamJobEvents(ctx, w, req.CancelOnDisconnect, stream)
+	err = s.streamJobEvents(ctx, w, req, stream)
 	s.watches.forgetJob(w)
 	switch {
 	case err == nil || !w.keeps:
@@ -46,11 +47,11 @@ func (s *Server) Watch(req *pb.WatchRequest, stream grpc.ServerStreamingServer[p
 	return err
 }
 
-func (s *Server) streamJobEvents(ctx context.Context, w *jobWatch, keep bool, stream grpc.ServerStreamingServer[pb.JobEvent]) error {
+func (s *Server) streamJobEvents(ctx context.Context, w *jobWatch, req *pb.WatchRequest, stream grpc.ServerStreamingServer[pb.JobEvent]) error {
 	if err := s.Store.Read(ctx, func(*fsm.State) {}); err != nil {
 		return err
 	}
-	if job, refusal := s.localJob(uint64(w.id)); refusal == nil && job.Waiting() {
+	if job, refusal := s.localJob(uint64(w.id)); refusal == nil && job.Waiting() && !req.StateOnly {
 		// Wait so that the first event can say why the job waits. If this fails, a later event says
 		// it.
 		_ = s.Leader.AwaitPlanner(ctx)
@@ -64,15 +65,20 @@ func (s *Server) streamJobEvents(ctx context.Context, w *jobWatch, keep bool, st
 		if err := auth.AdmitReader(ctx, id, job); err != nil {
 			return err
 		}
-		if keep && !w.keeps {
+		if req.CancelOnDisconnect && !w.keeps {
 			if _, err := s.findJobFor(uint64(w.id), id.MayCancel); err != nil {
 				return err
 			}
 			s.watches.markKeepAlive(w)
 		}
-		s.watches.setWaiting(w, job.Pool, job.Waiting())
-		if now := s.seeJob(job, since); now != w.seen {
-			event := &pb.JobEvent{Job: s.showJob(id, job, true), Ahead: now.ahead, Why: now.why}
+		now := jobView{job: job}
+		if !req.StateOnly {
+			s.watches.setWaiting(w, job.Pool, job.Waiting())
+			now = s.seeJob(job, since)
+		}
+		if now != w.seen {
+			isSameSpec := req.SpecOnce && w.seen.job != nil && bytes.Equal(w.seen.job.Spec, job.Spec)
+			event := &pb.JobEvent{Job: s.showJob(id, job, !isSameSpec && !req.StateOnly), Ahead: now.ahead, Why: now.why, SameSpec: isSameSpec}
 			if err := stream.Send(event); err != nil {
 				return err
 			}
