@@ -71,6 +71,7 @@ func (a *account) watchJob(id uint64, d *jobRequest, key digest, claim *pb.JobCl
 		err := a.client.Watch(ctx, &pb.WatchRequest{
 			Id:                 id,
 			CancelOnDisconnect: true,
+			StateOnly:          true,
 			AwayMs:             uint32(b.orphanTimeout().Milliseconds()),
 		}, func(e *pb.JobEvent) error {
 			return b.applyJobEvent(ctx, e.Job)
