@@ -55,6 +55,7 @@ func (t *term) takeGrants(p *pool) []plan.Grant {
 // available again or lost for good. The lock is held.
 func (t *term) releaseWithheldJobs() {
 	awaited := t.config.AwaitedFiles()
+	released := map[*pool][]*fsm.Job{}
 	for _, id := range slices.Sorted(maps.Keys(t.withheld)) {
 		var j *fsm.Job
 		t.store.View(func(s *fsm.State) { j, _ = s.Job(id) })
@@ -64,8 +65,15 @@ func (t *term) releaseWithheldJobs() {
 		}
 		delete(t.withheld, id)
 		if isQueued && t.pools[j.Pool] != nil {
-			t.pools[j.Pool].plan.Queue(plan.JobOf(j))
+			released[t.pools[j.Pool]] = append(released[t.pools[j.Pool]], j)
 		}
+	}
+	for p, jobs := range released {
+		p.plan.Batch(func() { // Otherwise the oldest jobs would take the free slots, ahead of urgent ones.
+			for _, j := range jobs {
+				p.plan.Queue(plan.JobOf(j))
+			}
+		})
 	}
 }
 
