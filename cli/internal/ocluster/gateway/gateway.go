@@ -208,7 +208,7 @@ type account struct {
 	credential   capability.Capability
 	client       *client.Client
 	users        int
-	pools        poolCache
+	poolReads    *poolReads
 	builds       sync.Map // the set of each *build that is watched
 	stopRenewals context.CancelFunc
 }
@@ -224,7 +224,7 @@ func (g *Gateway) acquireAccount(card capability.Capability) (*account, error) {
 			return nil, err
 		}
 		renewing, stop := context.WithCancel(g.ctx)
-		a = &account{gateway: g, id: id, credential: card, client: cl, pools: newPoolCache(), stopRenewals: stop}
+		a = &account{gateway: g, id: id, credential: card, client: cl, poolReads: newPoolReads(), stopRenewals: stop}
 		g.work.Go(func() { a.renewClaims(renewing) })
 		g.accounts[id] = a
 	}

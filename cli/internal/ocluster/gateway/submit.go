@@ -4,18 +4,13 @@ import (
 	"context"
 	"crypto/sha256"
 	"encoding/hex"
-	"errors"
 	"fmt"
-	"slices"
-	"strings"
 	"sync"
 	"time"
 
-	"golang.org/x/sync/semaphore"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/weirbuild/weir/internal/gatewayjob"
-	"github.com/weirbuild/weir/proto/capability"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/jobkind"
 	"github.com/weirbuild/weir/proto/pb"
@@ -35,7 +30,26 @@ func (a *account) submitOrResume(ctx context.Context, d *jobRequest) (*build, er
 	if err := a.omitUnsupportedOptions(ctx, d.spec); err != nil {
 		return nil, err
 	}
-	if err := a.applyPoolSettings(ctx, d); err != nil {
+	if a.gateway.TimeLimit == 0 && len(d.secrets) == 0 {
+		return a.submitWithSettings(ctx, d, poolSettings{})
+	}
+	settings, err := a.readPoolSettings(ctx, d.pool)
+	for err == nil {
+		b, submitErr := a.submitWithSettings(ctx, d, settings)
+		if !client.Refused(submitErr) {
+			return b, submitErr
+		}
+		// An operator may have changed the pool between the read and the submit.
+		used := settings
+		if settings, err = a.readPoolSettings(ctx, d.pool); err == nil && settings == used {
+			return nil, submitErr
+		}
+	}
+	return nil, err
+}
+
+func (a *account) submitWithSettings(ctx context.Context, d *jobRequest, settings poolSettings) (*build, error) {
+	if err := a.applyPoolSettings(d, settings); err != nil {
 		return nil, err
 	}
 	of, size, err := a.digestJob(d)
@@ -145,83 +159,4 @@ func (c *duplicateCounter) next(of digest) int {
 	n := max(c.current[of], c.previous[of])
 	c.current[of] = n + 1
 	return n
-}
-
-// applyPoolSettings sets the job's time limit, capped by the pool's, and seals its secrets with the
-// pool's key.
-func (a *account) applyPoolSettings(ctx context.Context, d *jobRequest) error {
-	limit := a.gateway.TimeLimit.Milliseconds()
-	if limit == 0 && len(d.secrets) == 0 {
-		return nil
-	}
-	config, err := a.pools.get(ctx, a, d.pool)
-	if err != nil {
-		return err
-	}
-	if most := config.GetTimeLimitMs(); most > 0 && limit > most {
-		limit = most
-	}
-	d.spec.TimeLimitMs = limit
-	if len(d.secrets) == 0 {
-		return nil
-	}
-	if err := seal.Check(d.secrets); err != nil {
-		return err
-	}
-	if err := a.checkSealKey(d.pool, config.GetRecipient()); err != nil {
-		return err
-	}
-	return seal.Seal(config.GetRecipient(), d.pool, d.spec, d.secrets)
-}
-
-// checkSealKey checks the key that the cluster reports against those pinned in the capability, since a
-// compromised node could substitute its own.
-func (a *account) checkSealKey(pool, recipient string) error {
-	if recipient == "" {
-		return fmt.Errorf("pool %s has no key to encrypt secrets to: ask its operator to make one with `weir pool rotate-key`", pool)
-	}
-	key := seal.KeyID(recipient)
-	if slices.Contains(a.credential.Values(capability.ParamSeal), pool+":"+key) {
-		return nil
-	}
-	known := slices.ContainsFunc(a.credential.Values(capability.ParamSeal), func(s string) bool { return strings.HasPrefix(s, pool+":") })
-	if known {
-		return fmt.Errorf("the cluster names key %s for the secrets of pool %s, but the capability trusts another one: "+
-			"make a new capability with `weir cap ocluster` if the key was changed", key, pool)
-	}
-	return errors.New("the capability names no key for the secrets of pool " + pool + ": make a new one with `weir cap ocluster`")
-}
-
-// poolCache caches pool settings briefly, so that a submit needs only one call.
-type poolCache struct {
-	lock  *semaphore.Weighted // also held during a read, so that a burst of submits makes only one
-	known map[string]poolSettings
-}
-
-type poolSettings struct {
-	*pb.PoolConfig
-	readAt time.Time
-}
-
-const poolCacheTTL = 30 * time.Second
-
-func newPoolCache() poolCache {
-	return poolCache{lock: semaphore.NewWeighted(1), known: map[string]poolSettings{}}
-}
-
-func (c *poolCache) get(ctx context.Context, a *account, pool string) (*pb.PoolConfig, error) {
-	if err := c.lock.Acquire(ctx, 1); err != nil {
-		return nil, context.Cause(ctx)
-	}
-	defer c.lock.Release(1)
-	if s, ok := c.known[pool]; ok && time.Since(s.readAt) < poolCacheTTL {
-		return s.PoolConfig, nil
-	}
-	p, err := a.client.Admin().GetPool(ctx, &pb.GetPoolRequest{Name: pool})
-	if err != nil {
-		return nil, err
-	}
-	a.gateway.leaseTimes.recordPool(p)
-	c.known[pool] = poolSettings{p.Config, time.Now()}
-	return p.Config, nil
 }
