@@ -3,12 +3,14 @@
 package bridge
 
 import (
+	"bytes"
 	"strings"
 	"testing"
 
 	"github.com/weirbuild/weir/cli/internal/ocluster/identity"
 	"github.com/weirbuild/weir/fsm"
 	"github.com/weirbuild/weir/internal/testenv"
+	"github.com/weirbuild/weir/proto/pb"
 )
 
 func TestEncryptedKeyOpensOnlyForItsWorkerAndGateways(t *testing.T) {
@@ -31,6 +33,30 @@ func TestEncryptedKeyOpensOnlyForItsWorkerAndGateways(t *testing.T) {
 	} {
 		if got != nil {
 			t.Errorf("%s gives %q", what, got)
+		}
+	}
+}
+
+func TestKeyInUseFollowsFromTheWorkersRecord(t *testing.T) {
+	gatewayKey, err := identity.Load(t.TempDir() + "/key.pem")
+	testenv.Must(t, err)
+	q, older := &queue{bridge: New(Config{Key: gatewayKey}), pool: "p", name: "w"}, bytes.Repeat([]byte("k"), 32)
+	for _, c := range []struct {
+		version, label string
+		want           []byte
+	}{
+		{"0.9.0", "", nil},
+		{"dev", "", nil},
+		{"0.10.0", "", q.deriveInstanceKey()},
+		{"0.10.0", q.encryptKey(older), older},
+		{"dev", derivedLabel, q.deriveInstanceKey()},
+	} {
+		known := &pb.Worker{Version: c.version}
+		if c.label != "" {
+			known.Labels = []*pb.Label{{Name: keyLabel, Value: c.label}}
+		}
+		if got := q.findKeyInUse(known); !bytes.Equal(got, c.want) {
+			t.Errorf("version %s, label %q: key %x, want %x", c.version, c.label, got, c.want)
 		}
 	}
 }

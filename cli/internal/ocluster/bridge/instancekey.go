@@ -10,6 +10,9 @@ import (
 	"crypto/subtle"
 	"encoding/base64"
 	"fmt"
+	"strings"
+
+	"golang.org/x/mod/semver"
 
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
@@ -19,33 +22,39 @@ import (
 
 // All gateways with the same key give a worker the same instance key, so the cluster takes a move to
 // another gateway for a restart. A new worker's key is derived from the gateway's key. A worker whose
-// state directory has another key keeps it, and with it its leases, logs and cache hints. The other
-// gateways find that key, encrypted, in one of the worker's labels.
+// state directory has another key keeps it, and with it its leases, logs and cache hints. One of the
+// worker's labels tells the other gateways which key is in use: it holds that key, encrypted, or says
+// that the key is derived.
 
 const (
-	keyLabel = "ocluster-key"
-	tagBytes = 16 // with the key, this fills a label's 64 characters
+	keyLabel     = "ocluster-key"
+	derivedLabel = "derived"
+	tagBytes     = 16 // with the key, this fills a label's 64 characters
 )
 
-// chooseInstanceKey sets the worker's instance key, and the label for it if it needs one.
+// chooseInstanceKey sets the worker's instance key, and the label for it.
 func (q *queue) chooseInstanceKey(ctx context.Context, cfg *workerd.Config) error {
-	key, err := q.fetchPublishedKey(ctx)
-	if err == nil && key == nil {
-		key, err = workerd.ReadInstanceKey(cfg.StateDir)
-	}
+	known, err := q.fetchWorker(ctx)
 	if err != nil {
 		return err
 	}
-	cfg.InstanceKey = q.deriveSecret("instance key", nil)
-	if key != nil && !bytes.Equal(key, cfg.InstanceKey) {
-		cfg.InstanceKey = key
-		cfg.Labels = append(cfg.Labels, keyLabel+"="+q.encryptKey(key))
+	key := q.findKeyInUse(known)
+	if key == nil {
+		if key, err = workerd.ReadInstanceKey(cfg.StateDir); err != nil {
+			return err
+		}
 	}
+	label := derivedLabel
+	cfg.InstanceKey = q.deriveInstanceKey()
+	if key != nil && !bytes.Equal(key, cfg.InstanceKey) {
+		cfg.InstanceKey, label = key, q.encryptKey(key)
+	}
+	cfg.Labels = append(cfg.Labels, keyLabel+"="+label)
 	return nil
 }
 
-// fetchPublishedKey returns the instance key from the worker's label, or nil.
-func (q *queue) fetchPublishedKey(ctx context.Context) ([]byte, error) {
+// fetchWorker returns the cluster's record of the worker, or nil.
+func (q *queue) fetchWorker(ctx context.Context) (*pb.Worker, error) {
 	cl, err := q.bridge.dialCluster(q.bridge.Home)
 	if err != nil {
 		return nil, err
@@ -60,13 +69,29 @@ func (q *queue) fetchPublishedKey(ctx context.Context) ([]byte, error) {
 	default:
 		return nil, q.handleClusterError(err)
 	}
-	for _, label := range view.GetWorker().GetLabels() {
-		if label.Name == keyLabel {
-			return q.decryptKey(label.Value), nil
+	return view.GetWorker(), nil
+}
+
+// findKeyInUse returns the instance key that a worker has last registered with, or nil if its record
+// does not say.
+func (q *queue) findKeyInUse(known *pb.Worker) []byte {
+	for _, label := range known.GetLabels() {
+		switch {
+		case label.Name != keyLabel:
+		case label.Value == derivedLabel:
+			return q.deriveInstanceKey()
+		default:
+			return q.decryptKey(label.Value)
 		}
 	}
-	return nil, nil
+	// Gateways of 0.10.0 set no label for a derived key.
+	if semver.MajorMinor("v"+strings.TrimPrefix(known.GetVersion(), "v")) == "v0.10" {
+		return q.deriveInstanceKey()
+	}
+	return nil
 }
+
+func (q *queue) deriveInstanceKey() []byte { return q.deriveSecret("instance key", nil) }
 
 // deriveSecret returns an HMAC that is specific to the gateway's key, this worker and a purpose.
 func (q *queue) deriveSecret(purpose string, data []byte) []byte {
