@@ -184,6 +184,7 @@ func (o *oclusterOptions) serve(c *cobra.Command, e *cmdenv.Env) error {
 		})
 		defer workers.Wait()
 		config.Workers, config.OnLongOutage = workers.Serve, workers.DisconnectIdle
+		config.CheckDisk, config.OnFullDisk = workers.CheckDisk, workers.DisconnectDelivered
 	}
 	l, err := vat.Listen(o.listen)
 	if err != nil {

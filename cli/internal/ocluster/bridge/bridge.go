@@ -117,6 +117,9 @@ func (o *registration) Call(c *vat.Call) vat.Work {
 		if err := q.startWorker(ctx, o.workerCap); err != nil {
 			q.worker.Release()
 			o.bridge.Logger.Warn("worker refused", "pool", q.pool, "name", q.name, "why", err)
+			if full := o.bridge.CheckDisk(); full != nil { // the worker would try again on this connection
+				o.conn.Break(full)
+			}
 			return vat.Payload{}, fmt.Errorf("register worker %s: %w", q.name, err)
 		}
 		return vat.Payload{Pointers: 1, Objects: []vat.Object{q}, Fill: func(b capnp.Builder) { b.SetCapability(0, 0) }}, nil

@@ -44,7 +44,11 @@ type Config struct {
 	Workers func(capability.Capability, *vat.Conn) (vat.Object, error)
 	// OnLongOutage is called repeatedly once the cluster has not answered for five minutes. It may be nil.
 	OnLongOutage func(error)
-	Logger       hclog.Logger
+	// CheckDisk returns an error while the disk is too full for workers. OnFullDisk is then called
+	// repeatedly. Both are nil if workers are refused.
+	CheckDisk  func() error
+	OnFullDisk func(error)
+	Logger     hclog.Logger
 }
 
 // Gateway serves OCluster's API.
@@ -58,6 +62,7 @@ type Gateway struct {
 
 	leaseTimes *leaseTimes
 	answeredAt atomic.Pointer[time.Time] // when pollCluster last got an answer; nil: never
+	isDiskFull atomic.Bool
 
 	mu         sync.Mutex
 	accounts   map[string]*account // by object id
@@ -90,6 +95,9 @@ func (g *Gateway) Run(ctx context.Context, l net.Listener) error {
 	defer stop()
 	g.ctx, g.startedAt = ctx, time.Now()
 	g.work.Go(func() { g.pollCluster(ctx, home) })
+	if g.CheckDisk != nil {
+		g.work.Go(func() { g.pollDisk(ctx) })
+	}
 	return vat.Serve(ctx, l, g.Key.ServerTLS(), func(socket net.Conn) { g.serveConn(ctx, socket) })
 }
 

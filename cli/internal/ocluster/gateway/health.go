@@ -65,7 +65,23 @@ func (g *Gateway) pollCluster(ctx context.Context, home *client.Client) {
 	}
 }
 
-func (g *Gateway) isReady() bool {
+// pollDisk keeps checking the disk of the workers' state, until ctx ends.
+func (g *Gateway) pollDisk(ctx context.Context) {
+	for ctx.Err() == nil {
+		err := g.CheckDisk()
+		switch wasFull := g.isDiskFull.Swap(err != nil); {
+		case err != nil && !wasFull:
+			g.log.Warn("not ready, and disconnecting idle workers: free space under --state-dir", "error", err)
+		case err != nil: // A balancer has had time to notice, so it sends the workers elsewhere.
+			g.OnFullDisk(err)
+		case wasFull:
+			g.log.Info("the disk has room again")
+		}
+		_ = retry.Sleep(ctx, pollInterval) // the loop notices the end of ctx
+	}
+}
+
+func (g *Gateway) reachesLeader() bool {
 	at := g.answeredAt.Load()
 	return at != nil && time.Since(*at) < unreadyAfter
 }
@@ -111,7 +127,9 @@ func (g *Gateway) answerHealthCheck(conn net.Conn) {
 		text = formatMetrics()
 	case req.URL.Path != "/readyz":
 		code, text = http.StatusNotFound, "a gateway has only /healthz, /readyz and /metrics\n"
-	case !g.isReady():
+	case g.isDiskFull.Load():
+		code, text = http.StatusServiceUnavailable, "the disk of the gateway's --state-dir is nearly full\n"
+	case !g.reachesLeader():
 		code, text = http.StatusServiceUnavailable, "the gateway cannot reach the cluster's leader\n"
 	}
 	reply := http.Response{
