@@ -63,6 +63,9 @@ type Gateway struct {
 	leaseTimes *leaseTimes
 	answeredAt atomic.Pointer[time.Time] // when pollCluster last got an answer; nil: never
 	isDiskFull atomic.Bool
+	// startedBuilds counts the job objects that clients hold. A client releases one when it has the log and
+	// the result, which the gateway cannot see otherwise: its last answers may still be on their way.
+	startedBuilds atomic.Int64
 
 	mu         sync.Mutex
 	accounts   map[string]*account // by object id

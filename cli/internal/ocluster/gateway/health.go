@@ -124,7 +124,7 @@ func (g *Gateway) answerHealthCheck(conn net.Conn) {
 		code, text = http.StatusBadRequest, "this is not an HTTP request\n"
 	case req.URL.Path == "/healthz":
 	case req.URL.Path == "/metrics":
-		text = formatMetrics()
+		text = g.formatMetrics()
 	case req.URL.Path != "/readyz":
 		code, text = http.StatusNotFound, "a gateway has only /healthz, /readyz and /metrics\n"
 	case g.isDiskFull.Load():
@@ -142,12 +142,16 @@ func (g *Gateway) answerHealthCheck(conn net.Conn) {
 	}
 }
 
-func formatMetrics() string {
+func (g *Gateway) formatMetrics() string {
 	registry := prometheus.NewRegistry()
 	// The port is public, so the rest of Go's metrics, such as its version, are left out.
 	goroutines := prometheus.NewGauge(prometheus.GaugeOpts{Name: "go_goroutines", Help: "Goroutines of the gateway."})
 	goroutines.Set(float64(runtime.NumGoroutine()))
-	registry.MustRegister(logqueue.DroppedLines, goroutines)
+	started := prometheus.NewGauge(prometheus.GaugeOpts{
+		Name: "weir_gateway_started_builds", Help: "Started builds that their clients still hold, and that a restart of the gateway would fail.",
+	})
+	started.Set(float64(g.startedBuilds.Load()))
+	registry.MustRegister(logqueue.DroppedLines, goroutines, started)
 	families, _ := registry.Gather() // counters and gauges cannot fail
 	var text strings.Builder
 	for _, family := range families {

@@ -25,7 +25,7 @@ func TestMetricsAreOnlyThoseOfTheManual(t *testing.T) {
 	w.must(err)
 
 	names := regexp.MustCompile(`(?m)^\w+`).FindAllString(string(page), -1)
-	if want := []string{"go_goroutines", "weir_stderr_dropped_lines_total"}; !slices.Equal(names, want) {
+	if want := []string{"go_goroutines", "weir_gateway_started_builds", "weir_stderr_dropped_lines_total"}; !slices.Equal(names, want) {
 		t.Errorf("the metrics are %q, want %q", names, want)
 	}
 	if !regexp.MustCompile(`(?m)^go_goroutines [1-9]`).Match(page) {

@@ -92,6 +92,7 @@ type job struct {
 
 // Released implements vat.Object.
 func (o *job) Released() {
+	o.session.gateway.startedBuilds.Add(-1)
 	o.log.close()
 	o.build.release(context.Cause(o.session.conn.Context()))
 }

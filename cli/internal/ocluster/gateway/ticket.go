@@ -51,6 +51,7 @@ func (o *ticket) waitForAssignment(ctx context.Context) (vat.Payload, error) {
 		err := b.awaitStart(ctx)
 		if err == nil {
 			b.retain()
+			o.session.gateway.startedBuilds.Add(1)
 			return objectPayload(&job{session: o.session, build: b, log: newLog(b)}), nil
 		}
 		if errors.Is(err, errJobGone) {
