@@ -8,6 +8,7 @@ import (
 	"net"
 	"net/http"
 	"sync"
+	"sync/atomic"
 	"testing"
 
 	"github.com/weirbuild/weir/internal/testenv"
@@ -17,9 +18,12 @@ import (
 type Link struct {
 	Address string
 
+	there, back atomic.Int64 // bytes
+
 	mu      sync.Mutex
 	changed sync.Cond
 	limit   int
+	rejects bool
 }
 
 // StartLink starts a link to target. Without a target it is an HTTP proxy, which a client of the cluster
@@ -63,8 +67,27 @@ func (l *Link) Silence() { l.StallAfter(0) }
 // Mend lets everything pass again.
 func (l *Link) Mend() { l.StallAfter(math.MaxInt) }
 
+// RejectConns says whether new connections are closed at once. Open ones go on.
+func (l *Link) RejectConns(rejects bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.rejects = rejects
+}
+
+func (l *Link) rejectsConn() bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.rejects
+}
+
+// CarriedBytes returns how many bytes the link has carried to its targets, and back.
+func (l *Link) CarriedBytes() (there, back int64) { return l.there.Load(), l.back.Load() }
+
 func (l *Link) forwardConn(ctx context.Context, near net.Conn, target string) {
 	defer near.Close()
+	if l.rejectsConn() {
+		return
+	}
 	defer context.AfterFunc(ctx, func() { _ = near.Close() })()
 	if target == "" {
 		req, err := http.ReadRequest(bufio.NewReader(near))
@@ -79,12 +102,12 @@ func (l *Link) forwardConn(ctx context.Context, near net.Conn, target string) {
 		return
 	}
 	var back sync.WaitGroup
-	back.Go(func() { l.copyBytes(near, far) })
-	l.copyBytes(far, near)
+	back.Go(func() { l.copyBytes(near, far, &l.back) })
+	l.copyBytes(far, near, &l.there)
 	back.Wait()
 }
 
-func (l *Link) copyBytes(to, from net.Conn) {
+func (l *Link) copyBytes(to, from net.Conn, total *atomic.Int64) {
 	defer to.Close()
 	buffer := make([]byte, 32<<10)
 	for carried := 0; ; {
@@ -98,5 +121,6 @@ func (l *Link) copyBytes(to, from net.Conn) {
 			return
 		}
 		carried += n
+		total.Add(int64(n))
 	}
 }

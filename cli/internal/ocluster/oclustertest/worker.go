@@ -2,6 +2,8 @@ package oclustertest
 
 import (
 	"context"
+	"strings"
+	"sync"
 
 	"github.com/weirbuild/weir/cli/internal/ocluster/capnp"
 	"github.com/weirbuild/weir/cli/internal/ocluster/schema"
@@ -12,7 +14,20 @@ import (
 const firstLine = "started\n"
 
 // WholeLog returns the log that a worker of this package writes for a spec.
-func WholeLog(spec string) string { return firstLine + spec + "\nJob succeeded\n" }
+func WholeLog(spec string) string {
+	if strings.HasSuffix(spec, LongLogSuffix) {
+		spec += longOutput()
+	}
+	return firstLine + spec + "\nJob succeeded\n"
+}
+
+// A build whose spec ends with LongLogSuffix prints LongLogBytes more when it ends.
+const (
+	LongLogSuffix = " with a long log"
+	LongLogBytes  = 4 << 20
+)
+
+var longOutput = sync.OnceValue(func() string { return strings.Repeat("\nanother line...", LongLogBytes/16) })
 
 // StartWorker makes the peer a worker. Like ocluster-worker, it asks for one job at a time until its
 // slots are full. A job succeeds when build returns, unless it was cancelled.
@@ -106,6 +121,8 @@ func (j *workerJob) Call(c *vat.Call) vat.Work {
 }
 
 func logPayload(log string, offset uint64) vat.Payload {
+	const maxChunkBytes = 1 << 20
+	log = log[:min(uint64(len(log)), offset+maxChunkBytes)]
 	return vat.Payload{Data: 1, Pointers: 1, Fill: func(b capnp.Builder) {
 		b.SetUint64(0, uint64(len(log)))
 		b.SetBytes(0, []byte(log[offset:]))
