@@ -172,7 +172,7 @@ bench: build ## measure everything against its limit; takes about an hour
 	@$(GO) test -run '^$$' -bench RecordOfSources -benchtime 9x ./workerd/internal/kind/command
 	@$(GO) test -run '^$$' -bench . -benchtime 1x ./cli/internal/web
 	@$(GO) test -run '^$$' -bench . -benchtime 1x -timeout 30m ./cli/e2e/streamtest
-	@$(GO) test -run '^$$' -bench GatewaySmallJobs -benchtime 10x ./cli/e2e/processtest
+	@$(GO) test -run '^$$' -bench 'Gateway(Small|Waiting)Jobs' -benchtime 10x ./cli/e2e/processtest
 	@$(GO) test -run '^$$' -bench PullRequest -benchtime 1x -timeout 2h ./cli/e2e/processtest
 	@$(GO) test -count=1 -parallel 1 -run 'LostQuorum|FullDisk' ./cli/e2e/processtest -timed
 	@WEIR_TEST_RELEASE=1 $(GO) test -count=1 -v -run ReportsDoNotDelayCommits ./scheduler/clustertest -timed

@@ -64,7 +64,7 @@ func (c *gatewayCluster) expectStart(spec string) {
 func (c *gatewayCluster) expectSuccess(spec string, result <-chan oclustertest.Result) {
 	c.Helper()
 	if r := testenv.Receive(c, result); r.Err != nil || r.Log != oclustertest.WholeLog(spec) {
-		c.Fatalf("build %q: %+v", spec, r)
+		c.Fatalf("build %q: error %v, and a log of %d bytes: %.200q", spec, r.Err, len(r.Log), r.Log)
 	}
 }
 
@@ -111,6 +111,25 @@ func TestGatewayTakesOverFromUpgradedGateway(t *testing.T) {
 	}
 }
 
+// The first gateway's state directory still has the key of 0.9.0, which the worker has given up meanwhile.
+func TestGatewayIgnoresStaleInstanceKey(t *testing.T) {
+	testenv.Slow(t, "runs a cluster and a released gateway as processes")
+	t.Parallel()
+	c := startGatewayCluster(t, local.Config{Nodes: 1})
+	gateway := oclustertest.StartGateway(&c.Fixture, []string{weirtest.ReleasedProgram(t, "0.9.0")}, "g1", c.ports[0])
+	c.startWorker()
+	c.WaitForWorker("p", "o1")
+	gateway.Kill()
+	c.WaitUntil("the worker's name is free, as it is after a lease time", func() bool {
+		return weirtest.Run(t, c.WeirCommand(c.AdminFile, "worker", "forget", "p", "o1")).Code == 0
+	})
+	gateway = oclustertest.StartGateway(&c.Fixture, []string{c.Binary}, "g2", c.ports[0])
+	c.checkTakeover("return", func() {
+		gateway.Kill()
+		oclustertest.StartGateway(&c.Fixture, []string{c.Binary}, "g1", c.ports[0])
+	})
+}
+
 func TestGatewayWorksWithReleasedNodes(t *testing.T) {
 	testenv.Slow(t, "runs a released cluster as processes")
 	t.Parallel()
@@ -123,6 +142,18 @@ func TestGatewayWorksWithReleasedNodes(t *testing.T) {
 	}
 }
 
+// waitForHAProxy waits until the latest change of a server that HAProxy has logged is to this state.
+func (c *gatewayCluster) waitForHAProxy(haproxy *local.Process, server, state string) {
+	c.Helper()
+	c.WaitUntil(server+" is "+state, func() bool {
+		c.Must(haproxy.CheckStarted())
+		log, err := os.ReadFile(haproxy.Log)
+		c.Must(err)
+		changes := strings.Split(string(log), server+" is ")
+		return strings.HasPrefix(changes[len(changes)-1], state)
+	})
+}
+
 func TestGatewaysBehindHAProxy(t *testing.T) {
 	testenv.Slow(t, "runs a cluster, gateways and HAProxy as processes")
 	t.Parallel()
@@ -130,15 +161,7 @@ func TestGatewaysBehindHAProxy(t *testing.T) {
 	link := oclustertest.StartLink(t, "")
 	g1 := oclustertest.StartGateway(&c.Fixture, []string{c.Binary}, "g1", c.ports[1], "--http-proxy", "http://"+link.Address)
 	haproxy := oclustertest.StartHAProxy(&c.Fixture, nil, c.ports[0], c.ports[1], c.ports[2])
-	waitForState := func(server, state string) {
-		c.WaitUntil(server+" is "+state, func() bool {
-			c.Must(haproxy.CheckStarted())
-			log, err := os.ReadFile(haproxy.Log)
-			c.Must(err)
-			changes := strings.Split(string(log), server+" is ")
-			return strings.HasPrefix(changes[len(changes)-1], state)
-		})
-	}
+	waitForState := func(server, state string) { c.waitForHAProxy(haproxy, server, state) }
 	waitForState("ready/g2", "DOWN")
 	waitForState("gateways/g2", "DOWN")
 	c.startWorker()
@@ -210,6 +233,39 @@ func BenchmarkGatewaySmallJobs(b *testing.B) {
 			}
 		})
 	}
+}
+
+// BenchmarkGatewayWaitingJobs measures the traffic between a gateway and the nodes while 1,000 jobs of
+// 8 kB wait, and one ends each second.
+func BenchmarkGatewayWaitingJobs(b *testing.B) {
+	const jobs = 1000
+	c := startGatewayCluster(b, local.Config{Nodes: 3})
+	link := oclustertest.StartLink(b, "")
+	oclustertest.StartGateway(&c.Fixture, []string{c.Binary}, "g1", c.ports[0], "--http-proxy", "http://"+link.Address)
+	for i := range jobs {
+		c.client.StartBuild("p", fmt.Sprintf("long %8000d", i))
+	}
+	c.WaitUntil("all jobs wait", func() bool {
+		pool, err := c.AdminClient.Admin().GetPool(c.Context(), &pb.GetPoolRequest{Name: "p"})
+		return err == nil && pool.Queued == jobs
+	})
+	c.startWorker()
+	tick := time.Tick(time.Second)
+	finishJob := func() {
+		testenv.Receive(b, c.started)
+		<-tick
+		c.finish <- struct{}{}
+	}
+	for range 5 { // until all watches have begun
+		finishJob()
+	}
+	sentBefore, receivedBefore := link.CarriedBytes()
+	for b.Loop() {
+		finishJob()
+	}
+	sent, received := link.CarriedBytes()
+	b.ReportMetric(float64(sent-sentBefore)*8e-6/b.Elapsed().Seconds(), "sent-Mbit/s")
+	b.ReportMetric(float64(received-receivedBefore)*8e-6/b.Elapsed().Seconds(), "received-Mbit/s")
 }
 
 func (c *gatewayCluster) runBuilds(count int, spec string) {
