@@ -103,5 +103,7 @@ func (x *export) findPlan(ctx context.Context) (*Plan, error) {
 		return nil, err
 	}
 	x.scope.addedFiles = max(x.scope.addedFiles, x.addedFiles)
-	return x.makePlan(ctx, h, index, x.formatIndex(index))
+	p, err := x.makePlan(ctx, h, index, x.formatIndex(index))
+	x.addedFiles = p.objects.addedFiles
+	return p, err
 }

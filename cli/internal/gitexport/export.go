@@ -121,7 +121,7 @@ type export struct {
 	memory refMemory
 	plan   *Plan    // nil if the history has needed no update
 	env    []string // for git in the user's repository; see divertFetches
-	// addedFiles says what objectList.refFiles holds. It is filesOfBases if that is empty.
+	// addedFiles is that of the last plan for this history, which an earlier export may have made.
 	addedFiles addedFiles
 
 	hasExcludesFile bool

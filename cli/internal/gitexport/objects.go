@@ -10,9 +10,9 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// listHistoryObjects returns the objects that make up a history, and the withdrawn files that
+// listHistoryObjects fills l with the objects that make up a history, and returns the withdrawn files that
 // must be taken out of them.
-func (x *export) listHistoryObjects(ctx context.Context, h *history) (_ *objectList, withdrawn map[string]string, err error) {
+func (x *export) listHistoryObjects(ctx context.Context, l *objectList, h *history) (withdrawn map[string]string, err error) {
 	var current, files, allFiles, names, branchNames, tags []string
 	var lists errgroup.Group
 	startListing := func(ids *[]string, from []string, options ...string) {
@@ -31,27 +31,27 @@ func (x *export) listHistoryObjects(ctx context.Context, h *history) (_ *objectL
 		startListing(&allFiles, h.commits, "--no-walk")
 	}
 	if err := lists.Wait(); err != nil {
-		return nil, nil, err
+		return nil, err
 	}
 	ids := slices.Concat(h.commits, files)
 	if isWhole {
 		if ids, isWhole, err = x.addIfSmall(ctx, ids, allFiles); err != nil {
-			return nil, nil, err
+			return nil, err
 		}
 	}
-	l := &objectList{ids: slices.Concat(ids, h.added.commits, current, tags, names, branchNames), isPartial: !isWhole}
+	l.ids, l.isPartial = slices.Concat(ids, h.added.commits, current, tags, names, branchNames), !isWhole
 	if err := x.addFilesOfAdditions(ctx, l, h); err != nil {
-		return nil, nil, err
+		return nil, err
 	}
 	withFiles := slices.Concat(h.commits, h.snapshots)
-	if !l.isPartial || x.addedFiles == filesOfHistories || x.sendsUnpushedTips() {
+	if !l.isPartial || l.addedFiles == filesOfHistories || x.sendsUnpushedTips(l) {
 		withFiles = append(withFiles, h.added.commits...)
 	}
-	withdrawn, err = x.listWithdrawnFiles(ctx, h, withFiles, files)
+	withdrawn, err = x.listWithdrawnFiles(ctx, l, h, withFiles, files)
 	for _, id := range current {
 		delete(withdrawn, id)
 	}
-	return l, withdrawn, err
+	return withdrawn, err
 }
 
 // listObjects returns the ids of the objects that git rev-list reaches. In a partial clone it fetches
@@ -105,7 +105,7 @@ func (x *export) addFilesOfAdditions(ctx context.Context, l *objectList, h *hist
 		}
 	}
 	if len(l.refFiles) == 0 {
-		x.addedFiles = filesOfBases
+		l.addedFiles = filesOfBases
 	}
 	return nil
 }

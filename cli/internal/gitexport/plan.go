@@ -23,10 +23,12 @@ type Plan struct {
 type exportFiles map[string][]byte
 
 // makePlan chooses the objects and refs for a history. indexFiles come from formatIndex.
+// After an error, the plan says only which files of refs it has tried to add.
 func (x *export) makePlan(ctx context.Context, h *history, index []string, indexFiles exportFiles) (*Plan, error) {
-	objects, withdrawn, err := x.listHistoryObjects(ctx, h)
+	objects := &objectList{addedFiles: x.addedFiles}
+	withdrawn, err := x.listHistoryObjects(ctx, objects, h)
 	if err != nil {
-		return nil, err
+		return &Plan{objects: objects}, err
 	}
 	p := &Plan{
 		Head: x.refs.head, Commits: len(h.commits) + len(h.added.commits), IsShallow: len(h.shallow) > 0,

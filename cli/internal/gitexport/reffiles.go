@@ -18,21 +18,23 @@ type objectList struct {
 	refFiles  []string          // further ids, which maxRefFilesBytes limits
 	paths     map[string]string // of refFiles; git finds deltas by them
 	isPartial bool              // older files are left out
+	// addedFiles says what refFiles holds. It is filesOfBases if that is empty.
+	addedFiles addedFiles
 }
 
-// addRefFiles adds the most files of the refs that the scope and maxRefFilesBytes allow, and notes
-// that in x.addedFiles. isHeadWhole says that l has all files of the usual history.
+// addRefFiles adds the files of the refs' whole histories to l, or else those at their tips, as far as the
+// scope and maxRefFilesBytes allow. isHeadWhole says that l has all files of the usual history.
 func (x *export) addRefFiles(ctx context.Context, l *objectList, h *history, isHeadWhole bool) error {
 	if isHeadWhole && x.scope.addedFiles == filesOfHistories {
-		x.addedFiles = filesOfHistories
+		l.addedFiles = filesOfHistories
 		isAdded, err := x.addFilesOfHistories(ctx, l, h)
 		if err != nil || isAdded {
 			return err
 		}
 	}
-	x.addedFiles = filesOfTips
+	l.addedFiles = filesOfTips
 	tips := h.added.tips
-	if !x.sendsUnpushedTips() {
+	if !x.sendsUnpushedTips(l) {
 		isPushed, err := x.findPushedTips(ctx, h.shallowRoots)
 		if err != nil {
 			return err
@@ -48,7 +50,9 @@ func (x *export) addRefFiles(ctx context.Context, l *objectList, h *history, isH
 
 // sendsUnpushedTips reports whether the export has the files at the tips of unpushed refs. That of a
 // partial clone has not, since the search for withdrawn files in their commits could make git fetch.
-func (x *export) sendsUnpushedTips() bool { return x.addedFiles == filesOfTips && x.promisor == "" }
+func (x *export) sendsUnpushedTips(l *objectList) bool {
+	return l.addedFiles == filesOfTips && x.promisor == ""
+}
 
 func (x *export) addFilesOfHistories(ctx context.Context, l *objectList, h *history) (isAdded bool, err error) {
 	// Leave out the shallow roots that no ref reaches. A kept runner gains one with each fetch.

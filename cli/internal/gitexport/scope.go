@@ -16,7 +16,8 @@ type Scope struct {
 	addedFiles addedFiles
 }
 
-// addedFiles says which files Scope.AllRefs adds at most. Each value includes the later ones.
+// addedFiles says which files Scope.AllRefs adds at most. Each value is a step of narrowing, and so adds
+// fewer files than the one before. Exports store these numbers.
 type addedFiles int
 
 const (

@@ -21,11 +21,11 @@ import (
 //
 // Everyday commands such as git show need the files of h.snapshots, whose ids are in snapshotFiles.
 // So such a file counts only if unpushed commits have added it, and git now ignores its name.
-func (x *export) listWithdrawnFiles(ctx context.Context, h *history, commits, snapshotFiles []string) (map[string]string, error) {
+func (x *export) listWithdrawnFiles(ctx context.Context, l *objectList, h *history, commits, snapshotFiles []string) (map[string]string, error) {
 	if len(commits) == 0 {
 		return nil, nil
 	}
-	changes, err := x.diffUnpushed(ctx, h, commits)
+	changes, err := x.diffUnpushed(ctx, l, h, commits)
 	if err != nil {
 		return nil, err
 	}
@@ -68,9 +68,9 @@ func (x *export) listFilesReplacedInHead(ctx context.Context, commits []string, 
 }
 
 // diffUnpushed returns the changes in the unpushed ones of commits and their ancestors.
-func (x *export) diffUnpushed(ctx context.Context, h *history, commits []string) (*fileChanges, error) {
+func (x *export) diffUnpushed(ctx context.Context, l *objectList, h *history, commits []string) (*fileChanges, error) {
 	count := maxCommitsWithFiles + len(h.added.commits)
-	if x.sendsUnpushedTips() { // an old tag's files are sent too
+	if x.sendsUnpushedTips(l) { // an old tag's files are sent too
 		count += len(h.commits)
 	}
 	unpushed, err := x.listUnpushed(ctx, commits, h.shallowRoots, "--parents", x.limitCommits(count))

@@ -32,6 +32,7 @@ func (x *export) writeWithHistory(ctx context.Context, index []string, indexFile
 	}
 	for {
 		x.plan, err = x.makePlan(ctx, h, index, indexFiles)
+		x.addedFiles = x.plan.objects.addedFiles
 		if err != nil {
 			return err
 		}
