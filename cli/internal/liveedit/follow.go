@@ -99,7 +99,7 @@ type Follower struct {
 
 // noteKept records the ignored sources that the workspace has kept from an earlier session.
 func (f *Follower) noteKept(times map[string]int64) {
-	f.sent.KeptTimes = times
+	f.sent.NoteKeptTimes(times)
 	for name := range times {
 		f.view.unlisted[name] = true
 	}
@@ -143,7 +143,7 @@ func (f *Follower) Close(ctx context.Context) error {
 		release()
 	}
 	f.monitor.closeWatcher()
-	f.sent.IsFollowed = false
+	f.sent.EndFollowing()
 	return f.writeBackFailure
 }
 
@@ -224,7 +224,7 @@ func (f *Follower) deliverFiles(ctx context.Context, hints *changeHints) error {
 		if f.hasNewCopies {
 			now.retried = slices.Sorted(maps.Keys(f.refusals))
 		}
-		changes, err := f.sendListing(ctx, now, &f.sent.Files)
+		changes, err := f.sendListing(ctx, now)
 		if err != nil {
 			return err
 		}
@@ -234,7 +234,7 @@ func (f *Follower) deliverFiles(ctx context.Context, hints *changeHints) error {
 		if now.IsComplete {
 			hasNewUnlisted = round <= maxRounds && !maps.Equal(now.unlisted, f.view.unlisted)
 			f.view.unlisted = now.unlisted
-			f.sent.Unlisted = now.unlisted
+			f.sent.NoteUnlisted(now.unlisted)
 			if !hasNewUnlisted {
 				f.reportUnlisted()
 			}

@@ -50,7 +50,7 @@ func (f *Follower) deliverGit(ctx context.Context, isThorough bool) error {
 		return err
 	}
 	defer release()
-	changes, err := f.sendListing(ctx, &listing{Listing: now}, &f.sent.GitFiles)
+	changes, err := f.sendListing(ctx, &listing{Listing: now})
 	if refused, ok := errors.AsType[*editError](err); ok {
 		if f.git.state != gitRefused {
 			f.options.Note(fmt.Sprintf("warning: the command's git does not follow yours: %v", refused))

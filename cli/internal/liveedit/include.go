@@ -17,7 +17,7 @@ func nameMark(in writeback.Inclusion) string { return fmt.Sprint("include.", in.
 
 // announceInclusion tells the other followers of this command's --include, once.
 func (f *Follower) announceInclusion(ctx context.Context) error {
-	own := f.sent.Inclusions[0]
+	own := f.sent.Inclusions()[0]
 	if len(own.Patterns) == 0 || f.options.Journal == nil || f.holdsMark(nameMark(own)) {
 		return nil
 	}
@@ -31,7 +31,7 @@ func (f *Follower) announceInclusion(ctx context.Context) error {
 // noteEndedInclusions finds the commands with --include that have ended, and makes the next
 // delivery remove their included files.
 func (f *Follower) noteEndedInclusions(ctx context.Context) {
-	for _, in := range f.sent.Inclusions {
+	for _, in := range f.sent.Inclusions() {
 		if in.Job != f.options.Job && !f.hasJobEnded[in.Job] && !f.options.Journal.isMarkHeld(ctx, nameMark(in)) {
 			f.hasJobEnded[in.Job] = true
 			f.monitor.pending.needsListing = true
@@ -43,7 +43,7 @@ func (f *Follower) noteEndedInclusions(ctx context.Context) {
 // Otherwise a source that matches them would be removed too, if git began to ignore it later.
 func (f *Follower) forgetEndedInclusions() {
 	refused := slices.Collect(maps.Keys(f.refusals))
-	for _, in := range slices.Clone(f.sent.Inclusions) {
+	for _, in := range f.sent.Inclusions() {
 		if f.hasJobEnded[in.Job] && !slices.ContainsFunc(refused, in.Matches) {
 			f.forgetInclusion(in.Job)
 			f.options.Journal.addEntry(journalEntry{WithdrawnJob: in.Job})
@@ -52,7 +52,7 @@ func (f *Follower) forgetEndedInclusions() {
 }
 
 func (f *Follower) forgetInclusion(job uint64) {
-	f.sent.Inclusions = slices.DeleteFunc(f.sent.Inclusions, func(in writeback.Inclusion) bool { return in.Job == job })
+	f.sent.ForgetInclusion(job)
 	delete(f.hasJobEnded, job)
 }
 
@@ -60,5 +60,5 @@ func (f *Follower) forgetInclusion(job uint64) {
 // have ended.
 func (f *Follower) isWithdrawn(name string) bool {
 	isStillWanted := func(in writeback.Inclusion) bool { return !f.hasJobEnded[in.Job] && in.Matches(name) }
-	return f.sent.IsIncluded(name) && !slices.ContainsFunc(f.sent.Inclusions, isStillWanted)
+	return f.sent.IsIncluded(name) && !slices.ContainsFunc(f.sent.Inclusions(), isStillWanted)
 }

@@ -36,7 +36,7 @@ type journalEntry struct {
 	Inclusions      []writeback.Inclusion // release 0.6.0 neither writes nor reads these
 	WithdrawnJob    uint64                // the files of this job's --include are off the worker
 
-	KeptTimes map[string]int64 // in the first entry, see upload.Result.KeptTimes; 0.6.0 passes over these too
+	KeptTimes map[string]int64 // in the first entry, see upload.Record.KeptTimes; 0.6.0 passes over these too
 }
 
 // CreateJournal creates the journal for the first command in a workspace. It returns nil if it

@@ -95,7 +95,7 @@ func (f *Follower) writeBack(ctx context.Context, changes *bundle.Reader) ([]tre
 // confirmChanges tells the worker which of its changes the tree has taken. Both sides then treat
 // those files as if the client had sent them.
 func (f *Follower) confirmChanges(taken []tree.File) error {
-	f.sent.Files = tree.Patch(f.sent.Files, taken)
+	f.sent.NoteFiles(taken)
 	f.view.Files = tree.Patch(f.view.Files, taken)
 	answer := &pb.WrittenBack{}
 	for _, file := range taken {

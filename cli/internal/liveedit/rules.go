@@ -111,7 +111,7 @@ func (f *Follower) listHolding(ctx context.Context) (*upload.Listing, error) {
 		if err != nil {
 			return nil, err
 		}
-		f.sent.Repositories = v.Repositories
+		f.sent.NoteRepositories(v.View)
 		var suspects []string
 		for i := range now.Files {
 			if file := &now.Files[i]; upload.IsFileOrLink(file) && v.wasIgnoredInTree(file.Name) {

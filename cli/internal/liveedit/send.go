@@ -67,10 +67,9 @@ type listing struct {
 	unlisted map[string]bool // see view.unlisted; selectChanges updates it
 }
 
-// sendListing sends the job what has changed since the last listing, and updates sent, the list of
-// files that the job has. It returns the changes to apply to the list of locally seen files,
-// including those that the worker refused.
-func (f *Follower) sendListing(ctx context.Context, now *listing, sent *[]tree.File) (seen []tree.File, err error) {
+// sendListing sends the job what has changed since the last listing, and notes that in f.sent. It returns
+// the changes to apply to the list of locally seen files, including those that the worker refused.
+func (f *Follower) sendListing(ctx context.Context, now *listing) (seen []tree.File, err error) {
 	root, err := os.OpenRoot(now.Dir)
 	if err != nil {
 		return nil, err
@@ -83,11 +82,17 @@ func (f *Follower) sendListing(ctx context.Context, now *listing, sent *[]tree.F
 		}
 	}
 	store := &editStore{follower: f, isGit: now.IsGit, savedAt: now.EarliestChangeTime(f.sent.StartedAt)}
-	changes := now.selectChanges(root, *sent, f.isWithdrawn)
+	sent := f.sent.Files()
+	if now.IsGit {
+		sent = f.sent.GitFiles()
+	}
+	changes := now.selectChanges(root, sent, f.isWithdrawn)
 	if len(changes) == 0 {
 		return seen, nil
 	}
-	f.sent.HasEdits = f.sent.HasEdits || !now.IsGit
+	if !now.IsGit {
+		f.sent.NoteEdit()
+	}
 	if err := now.SendLayer(ctx, store, root, changes); err != nil {
 		return nil, err
 	}
@@ -99,10 +104,11 @@ func (f *Follower) sendListing(ctx context.Context, now *listing, sent *[]tree.F
 		}
 	}
 	arrived := f.dropRefused(ctx, now.Before, changes, store.refused)
-	*sent = tree.Patch(*sent, arrived)
 	if now.IsGit {
+		f.sent.NoteGitFiles(arrived)
 		f.options.Journal.addEntry(journalEntry{GitFiles: arrived})
 	} else {
+		f.sent.NoteFiles(arrived)
 		f.options.Journal.addEntry(journalEntry{Files: arrived})
 	}
 	return seen, nil

@@ -20,7 +20,7 @@ type Session struct {
 
 // BeginSession saves the ignore rules, and holds all ignored names. Call it as early as possible.
 func BeginSession(ctx context.Context, sent *writeback.Baseline) (*Session, error) {
-	rules := readRules(sent.Dir, sent.Files, sent.Repositories)
+	rules := readRules(sent.Dir, sent.Files(), sent.Repositories())
 	release, err := sent.HoldIgnored(ctx)
 	if err != nil {
 		return nil, err
@@ -34,24 +34,21 @@ func (s *Session) End() { s.release() }
 // Follow returns a follower that sends edits to the stream of client.Console.Edits.
 func (s *Session) Follow(stream io.ReadWriter, o FollowOptions) *Follower {
 	sent := s.sent
-	sent.Files = tree.Patch(sent.Files, nil)
-	sent.GitFiles = tree.Patch(sent.GitFiles, nil)
-	sent.IsFollowed = true
-	sent.Inclusions = []writeback.Inclusion{{Job: o.Job, Patterns: sent.Options.Include}}
+	sent.BeginFollowing(o.Job)
 	f := &Follower{
-		sent: sent, options: o, stream: stream, receipts: make(chan *pb.EditReceipt), git: jobGit{seen: sent.GitFiles},
+		sent: sent, options: o, stream: stream, receipts: make(chan *pb.EditReceipt), git: jobGit{seen: sent.GitFiles()},
 		isSkipped: map[bundle.Skipped]bool{}, refusals: map[string]*refusal{}, hasJobEnded: map[uint64]bool{}, marks: map[string]func(){},
 	}
 	f.view = &view{View: sent.NewView(), rules: s.rules, parsedRules: map[string]*tree.IgnoreRules{}, unlisted: map[string]bool{}}
 	f.monitor = newMonitor(f.view, o)
-	f.noteKept(sent.KeptTimes)
+	f.noteKept(sent.KeptTimes())
 	for _, skipped := range sent.LeftOut {
 		f.isSkipped[skipped] = true
 	}
 	if o.Joins {
 		f.membership = joining
 	} else {
-		o.Journal.addEntry(journalEntry{IsComplete: true, Files: sent.Files, GitFiles: sent.GitFiles, KeptTimes: sent.KeptTimes})
+		o.Journal.addEntry(journalEntry{IsComplete: true, Files: sent.Files(), GitFiles: sent.GitFiles(), KeptTimes: sent.KeptTimes()})
 	}
 	return f
 }

@@ -75,10 +75,10 @@ func (f *Follower) catchUp() {
 		if entry.IsComplete {
 			f.membership = joined
 			f.noteKept(entry.KeptTimes)
-			markAbsent(files, f.sent.Files)
-			markAbsent(gitFiles, f.sent.GitFiles)
+			markAbsent(files, f.sent.Files())
+			markAbsent(gitFiles, f.sent.GitFiles())
 		}
-		f.sent.Inclusions = append(f.sent.Inclusions, entry.Inclusions...)
+		f.sent.AddInclusions(entry.Inclusions)
 		if entry.WithdrawnJob != 0 && entry.WithdrawnJob != f.options.Job {
 			f.forgetInclusion(entry.WithdrawnJob)
 		}
@@ -94,7 +94,7 @@ func (f *Follower) catchUp() {
 	}
 	if len(gitFiles) > 0 {
 		changes := slices.Collect(maps.Values(gitFiles))
-		f.sent.GitFiles = tree.Patch(f.sent.GitFiles, changes)
+		f.sent.NoteGitFiles(changes)
 		f.git.seen = tree.Patch(f.git.seen, changes)
 		f.git.noteDoubt()
 	}
@@ -124,8 +124,8 @@ func (f *Follower) adoptFiles(files []tree.File) {
 		default:
 			pending.needsListing = true
 		}
-		f.sent.HasEdits = true
+		f.sent.NoteEdit()
 	}
-	f.sent.Files = tree.Patch(f.sent.Files, files)
+	f.sent.NoteFiles(files)
 	f.view.Files = tree.Patch(f.view.Files, files)
 }

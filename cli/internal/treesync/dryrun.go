@@ -38,9 +38,9 @@ func (o *FileOptions) PlanUpload(ctx context.Context, e *cmdenv.Env, cl *client.
 	isReadable := o.findReadableNames()
 	o.addWithheldFiles(plan, isReadable)
 	for i, preview := range o.sent.Preview.Git {
-		addPlannedRepository(plan, o.sent.Repositories[i].Prefix, preview, isReadable)
+		addPlannedRepository(plan, o.sent.Repositories()[i].Prefix, preview, isReadable)
 	}
-	for _, f := range o.sent.GitFiles {
+	for _, f := range o.sent.GitFiles() {
 		plan.GitBytes += f.Size
 	}
 	return plan, nil
@@ -62,7 +62,7 @@ func (o *FileOptions) findReadableNames() map[string]bool {
 	isReadable := map[string]bool{}
 	for i, preview := range o.sent.Preview.Git {
 		for _, name := range preview.Readable {
-			name = o.sent.Repositories[i].Prefix + name
+			name = o.sent.Repositories()[i].Prefix + name
 			isReadable[name] = true
 			for dir := path.Dir(name); dir != "." && dir != "/"; dir = path.Dir(dir) {
 				isReadable[dir+"/"] = true

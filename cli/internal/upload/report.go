@@ -93,7 +93,7 @@ func (s *workspaceState) rememberFiles(latest []writtenFile, areSources bool) {
 	s.Written = append(latest, older...)
 }
 
-// makeReport returns the layers.Report for an upload that has some entries. It also fills in r.KeptTimes.
+// makeReport returns the layers.Report for an upload that has some entries. It also fills in r.keptTimes.
 func (r *Result) makeReport(entries []bundle.Entry) ([]byte, error) {
 	var s workspaceState
 	if text, err := os.ReadFile(FindWorkspace(r.Dir).file); err == nil && json.Unmarshal(text, &s) != nil {
@@ -113,7 +113,7 @@ func (r *Result) makeReport(entries []bundle.Entry) ([]byte, error) {
 	disk := tree.NewCursor(root)
 	defer disk.Close()
 	isIgnored := map[string]bool{}
-	r.KeptTimes = map[string]int64{}
+	r.keptTimes = map[string]int64{}
 	for _, f := range s.Written {
 		name := string(f.Name)
 		if HasEntry(entries, name) {
@@ -125,7 +125,7 @@ func (r *Result) makeReport(entries []bundle.Entry) ([]byte, error) {
 		case err != nil:
 		case f.IsSource && stat.Modified == f.At:
 			report.Kept = append(report.Kept, layers.KeptFile{Name: f.Name, Time: f.At})
-			r.KeptTimes[name] = f.At
+			r.keptTimes[name] = f.At
 		case !f.IsSource && isAsWritten:
 			isIgnored[name] = true
 		case stat.Mode.IsRegular():

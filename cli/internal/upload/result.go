@@ -8,7 +8,6 @@ import (
 	"github.com/weirbuild/weir/cli/internal/gitexport"
 	"github.com/weirbuild/weir/internal/tree"
 	"github.com/weirbuild/weir/proto/bundle"
-	"github.com/weirbuild/weir/proto/layers"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
@@ -28,34 +27,19 @@ type Result struct {
 	SecretsInGit    []string // those of Options.SecretFiles whose content the job can read from .git
 	Preview         *Preview // nil unless Options.IsDryRun
 
-	Dir          string
-	StartedAt    time.Time // the time just before the files were listed
-	Options      Options
-	Repositories []gitexport.Repository
-	// Files and GitFiles are the files as they were sent. Live edits keep them up to date.
-	Files, GitFiles []tree.File
-	LeftOut         []bundle.Skipped // the files that could not be sent
-	KeptTimes       map[string]int64 // the sources of layers.Report.Kept, which the workspace may have from an earlier session
+	Dir       string
+	StartedAt time.Time // the time just before the files were listed
+	Options   Options
+	LeftOut   []bundle.Skipped // the files that could not be sent
+	Record
 
 	topTime  int64          // modification time of Dir, before the files were listed
 	borrowed []*pb.Manifest // see stack.borrowed
 }
 
-// DigestFiles identifies the sent files outside .git, whatever their layers are.
-func (r *Result) DigestFiles() string { return layers.Digest(r.Files) }
-
-// FindSent returns a file as it was uploaded, or nil.
-func (r *Result) FindSent(name string) *tree.File {
-	f := tree.Find(r.Files, name)
-	if f == nil || f.Type == tree.Absent {
-		return nil
-	}
-	return f
-}
-
 // IsOutdated reports whether the user has saved or deleted a file since the workspace got it.
 func (r *Result) IsOutdated(name string) bool {
-	sentTime, isKnown := r.KeptTimes[name]
+	sentTime, isKnown := r.keptTimes[name]
 	if sent := r.FindSent(name); sent != nil {
 		sentTime, isKnown = sent.Time, IsFileOrLink(sent)
 	}
@@ -76,7 +60,7 @@ func (r *Result) ReadLocal(root *os.Root, name string) (tree.File, tree.Stat, er
 	if err != nil || f.Type != tree.Regular || sent == nil {
 		return f, stat, err
 	}
-	if runtime.GOOS == "windows" || gitexport.IgnoresModes(r.Repositories, name) {
+	if runtime.GOOS == "windows" || gitexport.IgnoresModes(r.repositories, name) {
 		f.IsExecutable = sent.IsExecutable
 	}
 	f.Flags = sent.Flags

@@ -70,12 +70,12 @@ func (r *Result) exportGit(
 		for _, skipped := range files.Skipped {
 			leftOut = append(leftOut, skipped.Name)
 		}
-		exported, summary, err = gitexport.DryRun(ctx, dir, r.Repositories, scope, report, leftOut)
+		exported, summary, err = gitexport.DryRun(ctx, dir, r.repositories, scope, report, leftOut)
 	} else {
-		exported, summary, err = gitexport.Update(ctx, dir, r.Repositories, scope, report)
+		exported, summary, err = gitexport.Update(ctx, dir, r.repositories, scope, report)
 	}
 	if err == nil {
-		r.SecretsInGit, err = gitexport.FindExportedFiles(dir, r.Repositories, r.Options.SecretFiles)
+		r.SecretsInGit, err = gitexport.FindExportedFiles(dir, r.repositories, r.Options.SecretFiles)
 	}
 	return exported, summary, err
 }

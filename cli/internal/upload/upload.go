@@ -138,7 +138,7 @@ func (r *Result) sendOnce(ctx context.Context, store Store, o Options, stateDir 
 		err = o.Selected(selection)
 	}
 	if err == nil && (o.AsCommitted || o.WithGit) {
-		r.Repositories, err = gitexport.ReadRepositories(ctx, o.Dir, selection.Repositories)
+		r.repositories, err = gitexport.ReadRepositories(ctx, o.Dir, selection.Repositories)
 	}
 	if err != nil {
 		return err
@@ -153,7 +153,7 @@ func (r *Result) sendOnce(ctx context.Context, store Store, o Options, stateDir 
 		checkLimits: checkLimits, packing: o.Packing, sending: o.Sending, findChunks: o.FindChunks, repositoryNames: selection.Repositories,
 	}
 	if o.AsCommitted {
-		files.sendAsCommitted(r.Repositories)
+		files.sendAsCommitted(r.repositories)
 	}
 	git := &stack{}
 	var report []byte
@@ -193,8 +193,8 @@ func (r *Result) sendOnce(ctx context.Context, store Store, o Options, stateDir 
 	if o.IsDryRun {
 		r.Preview = &Preview{Selection: selection, IsTracked: files.listTracked(ctx), Git: exported.Previews}
 	}
-	r.Files, r.Grown = files.files, files.grown
-	r.GitFiles, r.LeftOut, r.RefFilesWarning = git.files, selection.Skipped, exported.RefFilesWarning
+	r.files, r.Grown = files.files, files.grown
+	r.gitFiles, r.LeftOut, r.RefFilesWarning = git.files, selection.Skipped, exported.RefFilesWarning
 	r.Layers.Files, r.Layers.Git = files.listDigests(), git.listDigests()
 	r.Layers.Donors = slices.Compact(slices.Sorted(slices.Values(append(files.listDonors(), git.listDonors()...))))
 	r.borrowed = slices.Concat(files.borrowed, git.borrowed)
@@ -217,7 +217,7 @@ func (r *Result) sendOnce(ctx context.Context, store Store, o Options, stateDir 
 // restoreTimes gives the sent files the times that they have on disk, by which a download detects edits.
 func (r *Result) restoreTimes(onDisk []bundle.Entry) {
 	for i := range onDisk {
-		if f := tree.Find(r.Files, onDisk[i].Name); f != nil {
+		if f := tree.Find(r.files, onDisk[i].Name); f != nil {
 			f.Time = onDisk[i].ModTime.UnixNano()
 		}
 	}

@@ -30,7 +30,7 @@ type View struct {
 
 // NewView returns the tree as it was sent.
 func (r *Result) NewView() *View {
-	return &View{Options: &r.Options, Repositories: r.Repositories, Files: tree.Patch(r.Files, nil), SeenAt: r.StartedAt, topTime: r.topTime}
+	return &View{Options: &r.Options, Repositories: r.repositories, Files: tree.Patch(r.files, nil), SeenAt: r.StartedAt, topTime: r.topTime}
 }
 
 // FindSuspects returns the sorted names whose metadata shows that they may have changed. For a new

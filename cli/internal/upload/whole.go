@@ -23,17 +23,17 @@ func SendWhole(
 	r := &Result{Dir: resolved, StartedAt: time.Now()}
 	selected := o.Selected
 	o.Selected = func(s *bundle.Selection) error {
-		r.Files, r.Grown = make([]tree.File, len(s.Entries)), nil
+		r.files, r.Grown = make([]tree.File, len(s.Entries)), nil
 		for i := range s.Entries {
-			r.Files[i] = layers.FileOf(&s.Entries[i])
-			r.Files[i].Time = s.Entries[i].ModTime.UnixNano()
+			r.files[i] = layers.FileOf(&s.Entries[i])
+			r.files[i].Time = s.Entries[i].ModTime.UnixNano()
 		}
 		if isCheckout {
 			levelCheckoutTimes(ctx, resolved, s)
 		}
 		return selected(s)
 	}
-	o.Digested = func(name string, sum tree.Digest) { tree.Find(r.Files, name).Digest = sum }
+	o.Digested = func(name string, sum tree.Digest) { tree.Find(r.files, name).Digest = sum }
 	o.Grown = func(name string, _ int64) { r.Grown = append(r.Grown, name) }
 	if err := cl.UploadDir(ctx, req, dir, o); err != nil {
 		return nil, err

@@ -107,7 +107,7 @@ func isSameVersion(a, b fs.FileInfo) bool {
 func (b *Baseline) chooseNewestTime() time.Time {
 	newest := time.Now()
 	// The job may have built a file before it received the edit of that file's source.
-	if b.HasEdits {
+	if b.hasEdits {
 		newest = b.StartedAt
 	}
 	keepBefore := func(edit time.Time) {
@@ -117,8 +117,8 @@ func (b *Baseline) chooseNewestTime() time.Time {
 	if top, err := os.Stat(b.Dir); err == nil && top.ModTime().After(b.StartedAt) {
 		keepBefore(top.ModTime())
 	}
-	for i := range b.Files {
-		sent := &b.Files[i]
+	for i := range b.Files() {
+		sent := &b.Files()[i]
 		now, err := os.Lstat(filepath.Join(b.Dir, filepath.FromSlash(sent.Name)))
 		// A deletion shows in the modification time of the parent directory.
 		if err != nil || sent.Type == tree.Absent {

@@ -160,7 +160,7 @@ func (w *writeBack) findReasonToRefuse(name string, e *bundle.Entry) string {
 // mentionHolding returns the end of a message about an ignored name. During a live session, the
 // name may instead be one that weir holds back from uploads.
 func (w *writeBack) mentionHolding(name string) string {
-	if w.Unlisted[name] {
+	if w.unlisted[name] {
 		return ", or weir holds it"
 	}
 	return ""
@@ -273,7 +273,7 @@ func (w *writeBack) noteMode(name string, e bundle.Entry) {
 	sent := w.FindSent(name)
 	wasExecutable := sent != nil && sent.IsExecutable
 	isExecutable := layers.FileOf(&e).IsExecutable
-	if isExecutable != wasExecutable && gitexport.IgnoresModes(w.Repositories, name) {
+	if isExecutable != wasExecutable && gitexport.IgnoresModes(w.Repositories(), name) {
 		w.isExecutable[name] = isExecutable
 	}
 }

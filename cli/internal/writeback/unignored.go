@@ -28,20 +28,20 @@ import (
 // lockHolding takes a shared lock that shows that this session or write-back needs the ignored
 // names to stay held.
 func (b *Baseline) lockHolding(ctx context.Context) (unlock func(), err error) {
-	if len(b.Repositories) == 0 {
+	if len(b.Repositories()) == 0 {
 		return func() {}, nil
 	}
 	return fsutil.Lock(ctx, b.holdingLock(), fsutil.Shared, func() error { return nil })
 }
 
 func (b *Baseline) holdingLock() string {
-	return filepath.Join(gitcmd.FindGitDir(b.Repositories[0].Dir), tree.HeldFile+".in-use")
+	return filepath.Join(gitcmd.FindGitDir(b.Repositories()[0].Dir), tree.HeldFile+".in-use")
 }
 
 // tryHoldingLock reports whether another session or write-back holds the lock of lockHolding. If
 // not, it keeps them from taking the lock until release is called.
 func (b *Baseline) tryHoldingLock(ctx context.Context) (isInUse bool, release func()) {
-	if len(b.Repositories) == 0 {
+	if len(b.Repositories()) == 0 {
 		return false, func() {}
 	}
 	unlock, err := fsutil.Try(context.WithoutCancel(ctx), b.holdingLock())
@@ -58,7 +58,7 @@ func (b *Baseline) tryHoldingLock(ctx context.Context) (isInUse bool, release fu
 // holds those names in advance, so that uploads skip them if the rules change.
 func (b *Baseline) listIgnored(ctx context.Context, holds bool) (ignored map[string]tree.NameSet, err error) {
 	ignored = map[string]tree.NameSet{}
-	for _, repo := range b.Repositories {
+	for _, repo := range b.Repositories() {
 		ignored[repo.Prefix], err = tree.ListIgnored(ctx, repo.Dir)
 		if err == nil && holds {
 			err = tree.ChangeHeld(ctx, repo.Dir, ignored[repo.Prefix])
@@ -77,8 +77,8 @@ type NameTest func(r *gitexport.Repository, name string) bool
 // ignored or held before, and returns their names. With holdsIgnored, it also holds in advance what
 // git ignores now. It never holds the names in isFromJob, whose content came from the job.
 func (b *Baseline) updateHeld(ctx context.Context, holdsIgnored bool, wasIgnored NameTest, isFromJob map[string]bool) (all []string, _ error) {
-	for i := range b.Repositories {
-		repo := &b.Repositories[i]
+	for i := range b.Repositories() {
+		repo := &b.Repositories()[i]
 		held, err := tree.ReadHeld(repo.Dir)
 		ignored := tree.NameSet{}
 		if err == nil && (holdsIgnored || len(held) > 0) {
@@ -204,7 +204,7 @@ func mayHaveRules(name string) bool { return tree.FoldName(path.Base(name)) == "
 // holdIgnoredDuring calls change, and then holds and returns the user's files that git has stopped
 // ignoring. change returns the files that now have the job's content, which need not be held.
 func (b *Baseline) holdIgnoredDuring(ctx context.Context, changesRules bool, change func() (map[string]bool, error)) (_ []string, err error) {
-	if b.IsFollowed && !changesRules { // the live session already holds all ignored names
+	if b.isFollowed && !changesRules { // the live session already holds all ignored names
 		_, err := change()
 		return nil, err
 	}
@@ -227,7 +227,7 @@ func (b *Baseline) holdIgnoredDuring(ctx context.Context, changesRules bool, cha
 	wasIgnored := func(repo *gitexport.Repository, name string) bool { return ignored[repo.Prefix].Covers(name) }
 	held, holdErr := b.updateHeld(context.WithoutCancel(ctx), isInUse, wasIgnored, isFromJob)
 	return slices.DeleteFunc(held, func(name string) bool {
-		repo := gitexport.FindRepository(b.Repositories, name)
+		repo := gitexport.FindRepository(b.Repositories(), name)
 		return !wasIgnored(repo, name[len(repo.Prefix):])
 	}), errors.Join(err, holdErr)
 }

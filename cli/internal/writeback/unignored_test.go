@@ -83,7 +83,7 @@ func TestWriteBackHoldsFilesThatGitStopsIgnoring(t *testing.T) {
 			r := send(dir)
 			if r.FindSent("a/key") != nil || len(r.LeftOut) != 1 ||
 				slices.ContainsFunc(applied.Made, func(name string) bool { return r.FindSent(name) == nil }) {
-				t.Errorf("the upload has %v, and has skipped %v", r.Files, r.LeftOut)
+				t.Errorf("the upload has %v, and has skipped %v", r.Files(), r.LeftOut)
 			}
 			if r := send(dir, "a/key"); r.FindSent("a/key") == nil {
 				t.Error("--include does not send it")
@@ -96,7 +96,7 @@ func TestWriteBackHoldsFilesThatGitStopsIgnoring(t *testing.T) {
 			}
 			runScript(t, dir+"/a", "git add key")
 			if r := send(dir); r.FindSent("a/key") == nil || len(r.LeftOut) > 0 {
-				t.Errorf("after git add, the upload has %v, and has skipped %v", r.Files, r.LeftOut)
+				t.Errorf("after git add, the upload has %v, and has skipped %v", r.Files(), r.LeftOut)
 			}
 		})
 	}

@@ -201,7 +201,7 @@ func (w *writeBack) refuseName(name, reason string) {
 	sent := w.FindSent(name)
 	// Report the file as never sent. Otherwise the worker would treat it as a file of --include,
 	// and remove it before the next command.
-	if w.Unlisted[name] {
+	if w.unlisted[name] {
 		sent = nil
 	}
 	w.receipt.AddRefusal(name, sent)
@@ -245,10 +245,10 @@ func (w *writeBack) findObstacle(name string) string {
 // files in their directories.
 func (w *writeBack) findBareSubmodules(ctx context.Context) error {
 	w.isUninitializedSubmodule = map[string]bool{}
-	for _, r := range w.Repositories {
+	for _, r := range w.Repositories() {
 		err := r.WalkIndex(ctx, func(mode, name string) {
 			if mode == "160000" {
-				w.isUninitializedSubmodule[name] = gitexport.FindRepository(w.Repositories, name+"/").Prefix == r.Prefix
+				w.isUninitializedSubmodule[name] = gitexport.FindRepository(w.Repositories(), name+"/").Prefix == r.Prefix
 			}
 		})
 		if err != nil {
@@ -264,10 +264,10 @@ func (w *writeBack) findIgnored(ctx context.Context, names []string) (map[string
 	asked, isIgnored := map[*gitexport.Repository][]string{}, map[string]bool{}
 	for _, name := range names {
 		// An unlisted file was sent to the job earlier, and is now ignored or held back.
-		isIgnored[name] = w.Unlisted[name] && !w.wasDir(name)
+		isIgnored[name] = w.unlisted[name] && !w.wasDir(name)
 		// Do not ask git about a path through a symlink, which it refuses to check. A symlink that
 		// the job has replaced with a directory was not ignored.
-		r := gitexport.FindRepository(w.Repositories, name)
+		r := gitexport.FindRepository(w.Repositories(), name)
 		if r != nil && w.findObstacle(name) == "" && !w.wasDir(name) {
 			asked[r] = append(asked[r], name[len(r.Prefix):])
 		}
