@@ -7,6 +7,8 @@ import (
 	"path/filepath"
 	"runtime"
 	"strings"
+
+	"github.com/weirbuild/weir/internal/mountinfo"
 )
 
 // RemoveAll removes a directory that weir made, even if parts are read-only. It follows no
@@ -90,8 +92,6 @@ func emptyAndClose(dir *os.Root, depth int, goOn func() bool) (finished bool) {
 	return true
 }
 
-var unescapeMountPoint = strings.NewReplacer(`\040`, " ", `\011`, "\t", `\012`, "\n", `\134`, `\`)
-
 // findMount returns a mount point at or below dir, or "". Comparing devices would miss bind
 // mounts.
 func findMount(dir string) string {
@@ -104,11 +104,9 @@ func findMount(dir string) string {
 	runtime.LockOSThread() // /proc/thread-self becomes invalid if the thread exits
 	defer runtime.UnlockOSThread()
 	table, _ := os.ReadFile("/proc/thread-self/mountinfo") // only Linux has this file
-	for line := range strings.Lines(string(table)) {
-		if fields := strings.SplitN(line, " ", 6); len(fields) == 6 {
-			if point := unescapeMountPoint.Replace(fields[4]); strings.HasPrefix(point+"/", dir+"/") {
-				return point
-			}
+	for m := range mountinfo.Parse(table) {
+		if strings.HasPrefix(m.Point+"/", dir+"/") {
+			return m.Point
 		}
 	}
 	return ""

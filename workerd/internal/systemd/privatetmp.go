@@ -5,6 +5,8 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
+
+	"github.com/weirbuild/weir/internal/mountinfo"
 )
 
 // The machine's own files, as root reaches them from a unit.
@@ -25,11 +27,10 @@ func IsInPrivateTmp(path string) bool {
 
 // listPrivateTmpDirs returns the mount points whose source is a directory that systemd has made for PrivateTmp.
 var listPrivateTmpDirs = sync.OnceValue(func() (dirs []string) {
-	const sourceField, targetField = 3, 4
 	table, _ := os.ReadFile("/proc/self/mountinfo") // only Linux has this file
-	for line := range strings.Lines(string(table)) {
-		if fields := strings.Fields(line); len(fields) > targetField && strings.Contains(fields[sourceField], "/systemd-private-") {
-			dirs = append(dirs, fields[targetField])
+	for m := range mountinfo.Parse(table) {
+		if strings.Contains(m.Root, "/systemd-private-") {
+			dirs = append(dirs, m.Point)
 		}
 	}
 	return dirs

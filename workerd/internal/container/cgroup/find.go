@@ -6,6 +6,8 @@ import (
 	"errors"
 	"slices"
 	"strings"
+
+	"github.com/weirbuild/weir/internal/mountinfo"
 )
 
 // Find returns the machine's cgroup version, the controllers that limits need, and those of them
@@ -19,7 +21,10 @@ func Find(f Files) (version string, needed, missing []string, err error) {
 		if text, err = f.ReadFile("/proc/self/mountinfo"); err != nil {
 			return "", nil, nil, err
 		}
-		has = mountedControllers(string(text))
+		has = nil
+		for m := range mountinfo.Parse(text) {
+			has = append(has, mountedControllers(m)...)
+		}
 	}
 	for _, c := range controllers {
 		if !slices.Contains(has, c) {
@@ -29,19 +34,12 @@ func Find(f Files) (version string, needed, missing []string, err error) {
 	return version, controllers, missing, nil
 }
 
-// mountedControllers parses mountinfo and returns the version 1 controllers that are mounted below
-// /sys/fs/cgroup.
-func mountedControllers(mountinfo string) (has []string) {
-	for line := range strings.Lines(mountinfo) {
-		before, after, ok := strings.Cut(line, " - cgroup ")
-		fields := strings.Fields(before)
-		if !ok || len(fields) < 5 || !strings.HasPrefix(fields[4], root+"/") {
-			continue
-		}
-		rest := strings.Fields(after)
-		has = append(has, strings.Split(rest[len(rest)-1], ",")...)
+// mountedControllers returns the version 1 controllers of a mount below /sys/fs/cgroup, among other options.
+func mountedControllers(m mountinfo.Mount) []string {
+	if m.Type != "cgroup" || !strings.HasPrefix(m.Point, root+"/") {
+		return nil
 	}
-	return has
+	return m.ListSuperOptions()
 }
 
 // IsReadOnly reports whether the groups that limits need are mounted read-only, as they are in an
@@ -49,14 +47,13 @@ func mountedControllers(mountinfo string) (has []string) {
 func IsReadOnly(f Files) bool {
 	text, _ := f.ReadFile("/proc/self/mountinfo") // if the file cannot be read, assume that the groups are writable
 	readOnly := map[string]bool{}                 // by controller; the last mount hides earlier ones
-	for line := range strings.Lines(string(text)) {
-		fields := strings.Fields(line)
-		has := mountedControllers(line)
-		if strings.Contains(line, " - cgroup2 ") && len(fields) > 5 && fields[4] == root {
+	for m := range mountinfo.Parse(text) {
+		has := mountedControllers(m)
+		if m.Type == "cgroup2" && m.Point == root {
 			has = controllers
 		}
 		for _, c := range has {
-			readOnly[c] = len(fields) > 5 && slices.Contains(strings.Split(fields[5], ","), "ro")
+			readOnly[c] = m.IsReadOnly()
 		}
 	}
 	return slices.ContainsFunc(controllers, func(c string) bool { return readOnly[c] })

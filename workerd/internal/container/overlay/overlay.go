@@ -13,6 +13,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/weirbuild/weir/internal/mountinfo"
 	"github.com/weirbuild/weir/workerd/internal/container"
 	"github.com/weirbuild/weir/workerd/internal/container/layerstore"
 	"github.com/weirbuild/weir/workerd/internal/jobfault"
@@ -183,19 +184,13 @@ func unmountBelow(root string) error {
 	if err != nil {
 		return err
 	}
-	for line := range strings.Lines(string(text)) {
-		fields := strings.Fields(line)
-		if len(fields) < 5 || !strings.HasPrefix(unescapeMountPath(fields[4]), root+"/work/") {
+	for m := range mountinfo.Parse(text) {
+		if !strings.HasPrefix(m.Point, root+"/work/") {
 			continue
 		}
-		if err := unix.Unmount(unescapeMountPath(fields[4]), unix.MNT_DETACH); err != nil {
-			return &fs.PathError{Op: "unmount", Path: fields[4], Err: err}
+		if err := unix.Unmount(m.Point, unix.MNT_DETACH); err != nil {
+			return &fs.PathError{Op: "unmount", Path: m.Point, Err: err}
 		}
 	}
 	return nil
-}
-
-// unescapeMountPath decodes a path from mountinfo.
-func unescapeMountPath(path string) string {
-	return strings.NewReplacer(`\040`, " ", `\011`, "\t", `\012`, "\n", `\134`, `\`).Replace(path)
 }
