@@ -23,8 +23,8 @@ func newDev(e *cmdenv.Env) *cobra.Command {
 		Long: "Run a cluster of three nodes and two workers on this machine, start a build, kill the leader in the middle of " +
 			"it, and report what happened. The build compiles and tests a small C program, and needs no network. Without make " +
 			"and a C compiler, it only reads the program's files.\n\n" +
-			"weir dev does not need root and leaves nothing running. Builds run as your user, or as nobody if you are root: do not build code that you do " +
-			"not trust.",
+			"weir dev needs root only for containers, and leaves nothing running. Commands run as your user, or as nobody if you are root: " +
+			"do not build code that you do not trust.",
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
 			ctx, stop := signal.NotifyContext(c.Context(), syscall.SIGINT, syscall.SIGTERM)
@@ -40,5 +40,7 @@ func newDev(e *cmdenv.Env) *cobra.Command {
 	c.Flags().StringVar(&o.Dir, "dir", "", "new `directory` for all data, which is then kept (default: a temporary one)")
 	c.Flags().BoolVar(&o.Serve, "serve", false,
 		"do not kill the leader, and keep the cluster and its web pages running until Ctrl-C, so that you can try other commands")
+	c.Flags().BoolVar(&o.Containers, "containers", false,
+		"like --serve, and also build Dockerfiles if Docker or buildkitd answers, and OBuilder specs and containers with root and runc")
 	return c
 }

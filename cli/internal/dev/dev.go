@@ -18,6 +18,7 @@ import (
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/cli/internal/web"
 	"github.com/weirbuild/weir/internal/fsutil"
+	"github.com/weirbuild/weir/internal/shellquote"
 	"github.com/weirbuild/weir/proto/capability"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
@@ -27,9 +28,11 @@ import (
 type Options struct {
 	Dir    string // if "", Run creates a temporary directory and removes it
 	Binary string
-	Serve  bool      // do not kill the leader; run until ctx ends
-	Out    io.Writer // the build's log
-	Err    io.Writer // the demo's messages
+	Serve  bool // do not kill the leader; run until ctx ends
+	// Containers implies Serve, and lets the workers build Dockerfiles, specs and containers, as far as this machine can.
+	Containers bool
+	Out        io.Writer // the build's log
+	Err        io.Writer // the demo's messages
 }
 
 const poolName = "dev"
@@ -43,6 +46,7 @@ type demo struct {
 	repoURL   string
 	commit    string
 	started   time.Time
+	support   containerSupport
 }
 
 // Run runs the demo. It fails if the build restarts, its log is incomplete or an artifact is lost.
@@ -51,6 +55,11 @@ func Run(ctx context.Context, o Options) (err error) {
 		return fmt.Errorf("the demo builds from a repository: install git (%w)", err)
 	}
 	d := &demo{Options: o, started: time.Now()}
+	if o.Containers {
+		if d.support, err = findContainerSupport(ctx, o); err != nil {
+			return err
+		}
+	}
 	if d.Dir == "" {
 		var remove func() error
 		if d.Dir, remove, err = local.MakeDir("weir-dev-"); err != nil {
@@ -60,7 +69,7 @@ func Run(ctx context.Context, o Options) (err error) {
 	} else if err := makePublicDir(d.Dir); err != nil {
 		return fmt.Errorf("make the demo's directory: %w", err)
 	}
-	if d.commit, err = makeSampleRepository(ctx, d.Dir); err != nil {
+	if d.commit, err = makeSampleRepository(ctx, d.Dir, o.Containers); err != nil {
 		return err
 	}
 	url, stopGit, err := serveGit(ctx, d.Dir)
@@ -73,7 +82,7 @@ func Run(ctx context.Context, o Options) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, d.cluster.Close()) }()
-	if o.Serve {
+	if o.Serve || o.Containers {
 		return d.serve(ctx)
 	}
 	return d.whileProgressing(ctx, d.runFailover)
@@ -98,7 +107,7 @@ func (d *demo) printStep(format string, args ...any) {
 // startCluster brings up three nodes, a pool, two workers and a client.
 func (d *demo) startCluster(ctx context.Context) (err error) {
 	d.printStep("starting three nodes, each with its own data and certificate")
-	if d.cluster, err = local.Start(ctx, local.Config{Dir: d.Dir, Binary: d.Binary}); err != nil {
+	if d.cluster, err = local.Start(ctx, local.Config{Dir: d.Dir, Binary: d.Binary, HasPrivateMounts: d.support.hasSpecs}); err != nil {
 		return err
 	}
 	if err := d.whileProgressing(ctx, d.setUp); err != nil {
@@ -126,6 +135,7 @@ func (d *demo) setUp(ctx context.Context) error {
 		}
 		flags = append(flags, "--job-user", "nobody")
 	}
+	flags = append(flags, d.support.listWorkerFlags()...)
 	var workers []*local.Process
 	for _, name := range []string{"w1", "w2"} {
 		p, err := d.cluster.StartWorker(name, d.workerCap, flags...)
@@ -135,6 +145,9 @@ func (d *demo) setUp(ctx context.Context) error {
 		workers = append(workers, p)
 	}
 	d.printStep("started two workers in pool %q", poolName)
+	for _, line := range d.support.lines {
+		d.printStep("%s", line)
+	}
 	return waitWorkers(ctx, cl, workers)
 }
 
@@ -154,23 +167,38 @@ func (d *demo) serve(ctx context.Context) error {
 	if err := d.announcePages(ctx, "http://"+l.Addr().String()); err != nil {
 		return err
 	}
-	submit := filepath.Join(d.Dir, "submit.cap")
-	if err := d.submitCap.Save(submit); err != nil {
+	file, err := d.writeEnvironment()
+	if err != nil {
 		return err
-	}
-	lines := fmt.Sprintf("export WEIR_ADMIN=%s\nexport WEIR_CAPABILITY=%s\nexport WEIR_POOL=%s\nexport WEIR_REPO=%s\nexport WEIR_COMMIT=%s\n",
-		filepath.Join(d.Dir, "admin.cap"), submit, poolName, d.repoURL, d.commit)
-	file := filepath.Join(d.Dir, "env")
-	if err := fsutil.ReplaceFile(file, []byte(lines)); err != nil {
-		return fmt.Errorf("write the environment: %w", err)
 	}
 	d.printStep("ready; run this in another terminal:")
 	fmt.Fprintf(d.Err, "\n  . %s\n  weir submit --repo $WEIR_REPO --commit $WEIR_COMMIT -- ls\n"+
 		"  weir submit --artifact now.txt --download out -- sh -c 'date >now.txt'\n"+
 		"  weir run -- ls    # in a git repository: its working tree is uploaded\n"+
-		"  weir status --connect $WEIR_ADMIN\n\nThe web pages show the jobs and their logs:\n\n  %s\n\nCtrl-C stops everything.\n",
-		file, pages.StartURL(l.Addr().String()))
+		"  weir status --connect $WEIR_ADMIN\n%s\nThe web pages show the jobs and their logs:\n\n  %s\n\nCtrl-C stops everything.\n",
+		file, d.support.formatCommands(filepath.Join(d.Dir, sampleTree)), pages.StartURL(l.Addr().String()))
 	return pages.Serve(ctx, l, "", "")
+}
+
+// writeEnvironment writes the client's capability, and the file of variables for another terminal.
+func (d *demo) writeEnvironment() (file string, err error) {
+	submit := filepath.Join(d.Dir, "submit.cap")
+	if err := d.submitCap.Save(submit); err != nil {
+		return "", err
+	}
+	lines := fmt.Sprintf("export WEIR_ADMIN=%s\nexport WEIR_CAPABILITY=%s\nexport WEIR_POOL=%s\nexport WEIR_REPO=%s\nexport WEIR_COMMIT=%s\n",
+		filepath.Join(d.Dir, "admin.cap"), submit, poolName, d.repoURL, d.commit)
+	if d.Containers { // This program may not be installed yet.
+		lines += "export PATH=\"$PATH\":" + shellquote.Word(filepath.Dir(d.Binary)) + "\n"
+	}
+	file = filepath.Join(d.Dir, "env")
+	if err := fsutil.ReplaceFile(file, []byte(lines)); err != nil {
+		return "", fmt.Errorf("write the environment: %w", err)
+	}
+	if d.Containers {
+		err = giveToSudoUser(d.Dir, "admin.cap", "submit.cap", "env")
+	}
+	return file, err
 }
 
 // announcePages makes weir submit print a link to each job's page.

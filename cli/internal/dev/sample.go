@@ -18,15 +18,23 @@ import (
 //go:embed all:sample
 var sampleFiles embed.FS
 
+// recipeFiles build the sample in a container.
+//
+//go:embed recipes
+var recipeFiles embed.FS
+
+// sampleTree is the name of the sample's working tree in the demo's directory.
+const sampleTree = "sample"
+
 // sampleRepository is the name of the bare repository in the demo's directory.
 const sampleRepository = "sample.git"
 
 // makeSampleRepository commits the sample to a new repository in dir, and returns the commit.
-func makeSampleRepository(ctx context.Context, dir string) (commit string, err error) {
-	source := filepath.Join(dir, "sample")
-	files, err := fs.Sub(sampleFiles, "sample")
-	if err == nil {
-		err = os.CopyFS(source, files)
+func makeSampleRepository(ctx context.Context, dir string, withRecipes bool) (commit string, err error) {
+	source := filepath.Join(dir, sampleTree)
+	err = copyEmbedded(source, sampleFiles, "sample")
+	if err == nil && withRecipes {
+		err = copyEmbedded(source, recipeFiles, "recipes")
 	}
 	if err != nil {
 		return "", fmt.Errorf("make the sample repository: %w", err)
@@ -42,6 +50,14 @@ func makeSampleRepository(ctx context.Context, dir string) (commit string, err e
 		}
 	}
 	return runGit(ctx, source, "rev-parse", "HEAD")
+}
+
+func copyEmbedded(to string, from embed.FS, dir string) error {
+	files, err := fs.Sub(from, dir)
+	if err != nil {
+		return err
+	}
+	return os.CopyFS(to, files)
 }
 
 // sampleBuild is a way to build the sample.

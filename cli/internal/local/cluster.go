@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"slices"
 	"sync"
+	"syscall"
 	"time"
 
 	"github.com/weirbuild/weir/internal/freeport"
@@ -35,6 +36,9 @@ type Config struct {
 	NodeFlags map[string][]string // more flags for a node, by its name
 	NodesBy   map[string][]string // a program that starts a node, by the node's name; see StartWorkerBy
 	Command   []string            // a node's command; nil: "server", and Start makes an admin capability
+
+	// HasPrivateMounts gives each worker a mount namespace, so that even a killed one leaves no mount. It needs root.
+	HasPrivateMounts bool
 
 	// Proxy, if not nil, starts a proxy to a node's address and returns the address for the node to
 	// advertise.
@@ -166,7 +170,7 @@ func (c *Cluster) StartNode(i int) error {
 		args = append(args, "--log-store", c.LogStore)
 	}
 	argv := slices.Concat(c.NodesBy[n.Name], []string{c.Binary}, args, c.Flags, c.NodeFlags[n.Name])
-	p, err := startProcess(n.Name, filepath.Join(n.Dir, "log"), argv[0], nil, argv[1:]...)
+	p, err := startProcess(n.Name, filepath.Join(n.Dir, "log"), argv[0], 0, argv[1:]...)
 	n.Process = p
 	return err
 }
@@ -178,7 +182,7 @@ func (c *Cluster) initAdmin(ctx context.Context) error {
 	for _, a := range c.Addresses() {
 		args = append(args, "--node", a)
 	}
-	p, err := startProcess("admin init", filepath.Join(c.Dir, "admin-init.log"), c.Binary, nil, args...)
+	p, err := startProcess("admin init", filepath.Join(c.Dir, "admin-init.log"), c.Binary, 0, args...)
 	if err != nil {
 		return err
 	}
@@ -233,7 +237,11 @@ func (c *Cluster) StartWorkerBy(by []string, name string, capFile string, flags 
 	argv := append(slices.Clone(by), c.Binary, "worker", "--connect", capFile, "--name", name, "--state-dir", filepath.Join(dir, "state"),
 		"--metrics-listen", "")
 	argv = append(argv, flags...)
-	p, err := startProcess(name, filepath.Join(dir, "log"), argv[0], nil, argv[1:]...)
+	var unshare uintptr
+	if c.HasPrivateMounts {
+		unshare = syscall.CLONE_NEWNS
+	}
+	p, err := startProcess(name, filepath.Join(dir, "log"), argv[0], unshare, argv[1:]...)
 	if err != nil {
 		return nil, err
 	}

@@ -28,17 +28,16 @@ type Process struct {
 	done chan struct{} // closed once the process has ended and been reaped
 }
 
-// startProcess starts the binary and appends its output to a log file.
-func startProcess(name, log, binary string, env []string, args ...string) (*Process, error) {
+// startProcess starts the binary and appends its output to a log file. unshare has the flags of its new namespaces.
+func startProcess(name, log, binary string, unshare uintptr, args ...string) (*Process, error) {
 	out, err := os.OpenFile(log, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	if err != nil {
 		return nil, fmt.Errorf("start %s: %w", name, err)
 	}
 	cmd := exec.Command(binary, args...)
-	cmd.Env = append(os.Environ(), env...)
 	cmd.Stdout, cmd.Stderr = out, out
 	// Use a separate process group, so that Ctrl-C does not end all processes at the same time.
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL, Unshareflags: unshare}
 	p := &Process{Name: name, Log: log, cmd: cmd, done: make(chan struct{})}
 	started := make(chan error)
 	go p.startAndWait(out, started) // ends with the process
@@ -126,7 +125,7 @@ func (c *Cluster) StartProgram(name string, argv ...string) (*Process, error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, fmt.Errorf("start %s: %w", name, err)
 	}
-	p, err := startProcess(name, filepath.Join(dir, "log"), argv[0], nil, argv[1:]...)
+	p, err := startProcess(name, filepath.Join(dir, "log"), argv[0], 0, argv[1:]...)
 	if err != nil {
 		return nil, err
 	}

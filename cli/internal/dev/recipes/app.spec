@@ -1,0 +1,5 @@
+((from busybox:1.37)
+ (shell /bin/sh -c)
+ (workdir /src)
+ (copy (src .) (dst ./))
+ (run (shell "echo The calculator has $(cat *.c | wc -l) lines.")))
