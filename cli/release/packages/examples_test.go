@@ -51,7 +51,7 @@ func checkJobExamples(own, worker *machine) {
 	worker.run(toolchains + "\nmkdir /root/.docker; echo '" + string(enginetest.DockerConfig(exampleServer, "ci", "password")) + "' >/root/.docker/config.json")
 	prefix := fmt.Sprintf(`cd app; ln -sf ../weir-cluster/ci.cap ci.cap; echo ci.cap >.git/info/exclude
 		export WEIR_CAPABILITY=ci.cap WEIR_POOL=linux REPO=http://%s/app/.git SHA=%s CI_PIPELINE_ID=1 CI_JOB_NAME=test
-		repo=$REPO commit=$SHA
+		WEIR_REPO=$REPO WEIR_COMMIT=$SHA
 		`, exampleServer, commit)
 	own.expect(prefix+"weir submit --image "+exampleServer+"/golang:1.26 -- true", 1, "registry-logins-for")
 	worker.run("sed -i 's/^# registry-logins-for/registry-logins-for/' /etc/weir/worker.yaml; systemctl restart weir-worker")

@@ -1,0 +1,148 @@
+//go:build linux
+
+package processtest
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/weirbuild/weir/cli/internal/weirtest"
+	"github.com/weirbuild/weir/internal/testenv"
+	"github.com/weirbuild/weir/workerd/dockertest"
+	"github.com/weirbuild/weir/workerd/enginetest"
+)
+
+// sudoUser is the uid and gid of the user "daemon", who has the second terminal.
+const sudoUser = 1
+
+// TestDemoWithContainers runs the commands with which the README and the tutorial build in containers.
+func TestDemoWithContainers(t *testing.T) {
+	testenv.NeedRoot(t)
+	t.Parallel()
+	registry := enginetest.ServeBusybox(t)
+	engine := dockertest.StartBuildKit(t, registry)
+	listCache := func() string {
+		return weirtest.MustRun(t, exec.Command(filepath.Join(engine.Bin, "buildctl"), "--addr", engine.Addr, "du", "--verbose"))
+	}
+	// The first run leaves a cache in the engine, which the second must not prune.
+	for _, c := range []struct {
+		page string
+		end  syscall.Signal
+	}{{"README.md", syscall.SIGINT}, {"docs/first-build.md", syscall.SIGKILL}} {
+		cacheBefore := listCache()
+		d := startContainerDemo(t, c.page, engine, registry+"/library/busybox")
+		if said := weirtest.MustRun(t, d.commandAsUser("exec 2>&1\n"+d.commands)); strings.Count(said, "The calculator has 1") < 2 {
+			t.Errorf("the commands of %s print:\n%s", c.page, said)
+		}
+		d.endDuringStep(c.end)
+		if cache := listCache(); strings.Count(cache, "echo \"The calculator") <= strings.Count(cacheBefore, "echo \"The calculator") {
+			t.Errorf("the engine's cache was\n%s\nand is\n%s", cacheBefore, cache)
+		}
+	}
+}
+
+// containerDemo is a running weir dev --containers.
+type containerDemo struct {
+	*testing.T
+	dir, image string
+	commands   string // what the page tells its reader to run in the second terminal
+	cmd        *exec.Cmd
+}
+
+func startContainerDemo(t *testing.T, page string, engine *dockertest.BuildKit, image string) containerDemo {
+	d := containerDemo{T: t, dir: filepath.Join(weirtest.PublicDir(t), "demo"), image: image}
+	text, err := os.ReadFile("../../../" + page)
+	testenv.Must(t, err)
+	here := strings.NewReplacer("/tmp/weir-demo", d.dir, "busybox:1.37", image)
+	blocks := strings.Split(here.Replace(string(text)), "```sh\n")
+	start, _, _ := strings.Cut(blocks[1], "```")
+	d.commands, _, _ = strings.Cut(blocks[2], "```")
+	_, flags, ok := strings.Cut(start, " dev ")
+	if !ok || !strings.HasPrefix(start, "sudo ") {
+		t.Fatalf("%s starts the cluster with %q", page, start)
+	}
+	var said weirtest.Buffer
+	d.cmd = exec.Command(weirtest.Program(t), append([]string{"dev"}, strings.Fields(flags)...)...)
+	d.cmd.Env = []string{
+		"PATH=" + engine.Bin + ":" + os.Getenv("PATH"), fmt.Sprint("SUDO_UID=", sudoUser), fmt.Sprint("SUDO_GID=", sudoUser),
+		"WEIR_BUILDKIT_ADDR=" + engine.Addr, "DOCKER_HOST=unix://" + d.dir + "/no-docker", "WEIR_DOCKERFILE_CACHE_SIZE=1KiB",
+	}
+	d.cmd.Stderr = &said
+	testenv.Must(t, d.cmd.Start())
+	t.Cleanup(func() {
+		if d.cmd.Process.Kill() == nil {
+			_ = d.cmd.Wait() // it was killed
+			t.Logf("weir dev has said:\n%s", &said)
+		}
+	})
+	testenv.WaitUntil(t, "weir dev to be ready", func() bool { return said.Contains("Ctrl-C stops everything") })
+	for _, want := range []string{"Dockerfiles: yes", "containers: yes", "--dockerfile Dockerfile\n", "--obuilder app.spec\n"} {
+		if !said.Contains(want) {
+			t.Errorf("weir dev does not say %q:\n%s", want, &said)
+		}
+	}
+
+	// Put the test's image into the sample. The page's commands then build that commit.
+	sample := filepath.Join(d.dir, "sample")
+	weirtest.MustRun(t, exec.Command("sed", "-i", "s|busybox:1.37|"+image+"|", sample+"/Dockerfile", sample+"/app.spec"))
+	weirtest.RunGit(t, sample, "commit", "-qam", "Use a local image")
+	weirtest.RunGit(t, sample, "push", "-q", "../sample.git", "HEAD")
+	load, builds, _ := strings.Cut(d.commands, "\n")
+	d.commands = load + "\nWEIR_COMMIT=" + weirtest.RunGit(t, sample, "rev-parse", "HEAD") + "\n" + builds
+	return d
+}
+
+// commandAsUser returns a script of the user of sudo, who does not have weir on the PATH.
+func (d containerDemo) commandAsUser(script string) *exec.Cmd {
+	cmd := exec.CommandContext(d.Context(), "sh", "-ec", script)
+	cmd.Dir, cmd.Env = d.dir, []string{"PATH=/usr/bin:/bin"}
+	cmd.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: sudoUser, Gid: sudoUser}}
+	return cmd
+}
+
+// endDuringStep sends weir dev a signal while a container runs, and checks that no mount or process stays.
+func (d containerDemo) endDuringStep(signal syscall.Signal) {
+	seconds := fmt.Sprint(1e8 + d.cmd.Process.Pid)
+	weirtest.MustRun(d, d.commandAsUser(". ./env; weir submit --detach --image "+d.image+" -- sleep "+seconds))
+	step := "sleep\x00" + seconds
+	testenv.WaitUntil(d, "the container to start", func() bool { return strings.Contains(readCommandLines(), "\n"+step) })
+	testenv.Must(d, d.cmd.Process.Signal(signal))
+	if err := d.cmd.Wait(); err != nil && signal != syscall.SIGKILL {
+		d.Errorf("after %v: %v", signal, err)
+	}
+	testenv.WaitUntil(d, "the demo's processes to end", func() bool {
+		all := readCommandLines()
+		return !strings.Contains(all, step) && !strings.Contains(all, d.dir)
+	})
+	if mounts, err := os.ReadFile("/proc/self/mountinfo"); err != nil || strings.Contains(string(mounts), d.dir) {
+		d.Errorf("after %v, mounts are left (%v):\n%s", signal, err, mounts)
+	}
+}
+
+// readCommandLines returns the arguments of all processes, each after a line break.
+func readCommandLines() string {
+	var all strings.Builder
+	files, _ := filepath.Glob("/proc/[0-9]*/cmdline") // the pattern is valid
+	for _, file := range files {
+		line, _ := os.ReadFile(file) // the process may have ended
+		all.WriteString("\n" + string(line))
+	}
+	return all.String()
+}
+
+func TestDemoWithoutContainersGivesAdvice(t *testing.T) {
+	testenv.NeedRoot(t)
+	t.Parallel()
+	d := containerDemo{T: t, dir: weirtest.PublicDir(t)}
+	r := weirtest.Run(t, d.commandAsUser("DOCKER_HOST=unix://$PWD/none WEIR_BUILDKIT_ADDR=unix://$PWD/none "+weirtest.Program(t)+" dev --containers"))
+	for _, want := range []string{"can build nothing in containers", "start Docker", "need root", "sudo "} {
+		if r.Code == 0 || !strings.Contains(r.Err, want) {
+			t.Errorf("exit code %d, and no %q:\n%s", r.Code, want, r.Err)
+		}
+	}
+}
