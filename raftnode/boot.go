@@ -16,6 +16,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/weirbuild/weir/internal/statustext"
 	"github.com/weirbuild/weir/internal/timelimit"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/raftnode/internal/identity"
@@ -184,7 +185,7 @@ func describeWait(waits string, answers []helloAnswer) string {
 		case a.err == nil:
 			fmt.Fprintf(&b, "%s says %.500q", cmp.Or(a.peer, Peer{Address: a.address}), a.says)
 		case code == codes.Unavailable || code == codes.DeadlineExceeded:
-			fmt.Fprintf(&b, "cannot reach %s: %s", a.address, client.Brief(a.err))
+			fmt.Fprintf(&b, statustext.CannotReach+"%s: %s", a.address, client.Brief(a.err))
 		default:
 			fmt.Fprintf(&b, "%s refused: %s", a.address, status.Convert(a.err).Message())
 		}

@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/weirbuild/weir/internal/chans"
+	"github.com/weirbuild/weir/internal/statustext"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
@@ -79,7 +80,7 @@ func (c *catchUp) targetIndex() (goal uint64, why string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.goal == 0 {
-		return 0, "catching up: waiting for the leader to report its last entry"
+		return 0, "catching up: " + statustext.AwaitsLeadersReport + " its last entry"
 	}
 	if silent := time.Since(c.heard); silent > c.silence {
 		return 0, fmt.Sprintf("the leader has been silent for %v", silent.Round(10*time.Millisecond))

@@ -20,6 +20,7 @@ import (
 	"github.com/weirbuild/weir/internal/dataformat"
 	"github.com/weirbuild/weir/internal/dial"
 	"github.com/weirbuild/weir/internal/lazyregexp"
+	"github.com/weirbuild/weir/internal/statustext"
 	"github.com/weirbuild/weir/proto/jobkind"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/executor"
@@ -418,7 +419,7 @@ func (w *Worker) finishLogs() {
 // noNewJobsReason returns the reason why the worker takes no new jobs, or "" if it takes them.
 func (w *Worker) noNewJobsReason() string {
 	if w.isLeaving() {
-		return "draining"
+		return statustext.Draining
 	}
 	if err := w.journal.Err(); err != nil {
 		return oneLine(err.Error())

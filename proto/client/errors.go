@@ -7,6 +7,7 @@ import (
 	"google.golang.org/genproto/googleapis/rpc/errdetails"
 	"google.golang.org/grpc/status"
 
+	"github.com/weirbuild/weir/internal/statustext"
 	"github.com/weirbuild/weir/proto/mtls"
 	"github.com/weirbuild/weir/proto/reason"
 )
@@ -56,7 +57,7 @@ func Brief(err error) string {
 		text = strings.Trim(after, `"`)
 	}
 	if strings.Contains(text, "context deadline exceeded") {
-		return "no answer in time"
+		return statustext.NoAnswer + " in time"
 	}
 	text = strings.TrimPrefix(text, "transport: Error while dialing: ")
 	if rest, ok := strings.CutPrefix(text, "dial tcp "); ok {

@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/weirbuild/weir/internal/statustext"
 	"github.com/weirbuild/weir/proto/mtls"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/proto/reason"
@@ -151,7 +152,8 @@ func (e *UnavailableError) suggestRemedy() string {
 	if slices.ContainsFunc(e.Nodes, func(r NodeReport) bool { return r.Status != nil }) {
 		// Suggest --stale only if some node has reported its status. Otherwise no node can check a
 		// capability.
-		text += " Reads with --stale show what a node knows meanwhile. If the data of most nodes is permanently lost, the last resort is 'weir server recover'."
+		text += " Reads with --stale show what a node knows meanwhile. " +
+			"If the data of most nodes is permanently lost, the last resort is '" + statustext.RecoverCommand + "'."
 	}
 	return text
 }

@@ -17,6 +17,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/weirbuild/weir/internal/chans"
+	"github.com/weirbuild/weir/internal/statustext"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
@@ -97,7 +98,7 @@ func (a *Agent) Run(ctx context.Context) error {
 		}
 		switch {
 		case err != nil:
-			a.Log.Error("no snapshot was stored; trying again", "error", err)
+			a.Log.Error(statustext.SnapshotFailed+"; trying again", "error", err)
 			next = time.Now().Add(a.retryDelay())
 		case !a.active:
 			next = next.Add(a.retryDelay())
@@ -222,7 +223,7 @@ func (a *Agent) announceStored(ctx context.Context, slot time.Time) {
 
 func (a *Agent) enterStandby(slot time.Time, name string) {
 	if a.active || a.LastError() != "" {
-		a.Log.Info("another agent stored the snapshot; standing by", "snapshot", a.Store.Location(name))
+		a.Log.Info("another agent stored the snapshot; "+statustext.StandingBy, "snapshot", a.Store.Location(name))
 	}
 	a.active = false
 	a.Metrics.recordStandby(slot)

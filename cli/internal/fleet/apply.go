@@ -20,6 +20,7 @@ import (
 	"github.com/weirbuild/weir/cli/internal/setup"
 	"github.com/weirbuild/weir/cli/internal/tlsdir"
 	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/internal/statustext"
 	"github.com/weirbuild/weir/internal/textfile"
 	"github.com/weirbuild/weir/proto/capability"
 	"github.com/weirbuild/weir/proto/client"
@@ -336,7 +337,7 @@ func checkServiceHealth(ctx context.Context, listen string, live bool) error {
 		targets = []health.Page{{Address: address}}
 	}
 	_, err := health.CheckPage(ctx, targets, live)
-	if err != nil && strings.HasSuffix(err.Error(), ": draining") {
+	if page, ok := errors.AsType[*health.PageError](err); ok && page.Says == statustext.Draining {
 		// A draining worker counts as healthy. With --one-job, a worker drains as soon as it has a
 		// job.
 		return nil

@@ -7,6 +7,7 @@ import (
 
 	"github.com/weirbuild/weir/cli/internal/setup"
 	"github.com/weirbuild/weir/internal/retry"
+	"github.com/weirbuild/weir/internal/statustext"
 	"github.com/weirbuild/weir/proto/capability"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/scheduler/backup"
@@ -14,12 +15,6 @@ import (
 
 // backupAgentTimeout is how long set-up waits for an agent's first snapshot. It includes a restart by systemd.
 const backupAgentTimeout = 20 * time.Second
-
-// failedSnapshotText is what an agent logs after each failure. It logs another line once it works again.
-const failedSnapshotText = "no snapshot was stored"
-
-// standbyText is what an agent logs if another one has stored the snapshot in the place that they share.
-const standbyText = "standing by"
 
 // readLastBackup returns the time of the newest backup that any node knows of.
 func readLastBackup(ctx context.Context, cl *client.Client) time.Time {
@@ -57,7 +52,7 @@ func installBackupAgent(ctx context.Context, cl *client.Client, agent setup.Back
 	switch {
 	case err != nil:
 		return "", err
-	case hasStored && strings.Contains(lastLine, failedSnapshotText):
+	case hasStored && strings.Contains(lastLine, statustext.SnapshotFailed):
 		problem = "warning: weir-backup could not store its last snapshot: read 'journalctl -u weir-backup' there"
 	case hasStored:
 		return "", nil
@@ -84,9 +79,9 @@ func awaitBackup(ctx context.Context, cl *client.Client, agent setup.BackupAgent
 			return state, false, err
 		}
 		lastLine := agent.ReadLastLogLine()
-		ok = state == setup.AgentRunning && (strings.Contains(lastLine, standbyText) || readLastBackup(ctx, cl).After(after))
+		ok = state == setup.AgentRunning && (strings.Contains(lastLine, statustext.StandingBy) || readLastBackup(ctx, cl).After(after))
 		// A last failure may be from before the agent got its new capability.
-		isWorking := ok && !strings.Contains(lastLine, failedSnapshotText)
+		isWorking := ok && !strings.Contains(lastLine, statustext.SnapshotFailed)
 		if isWorking || time.Now().After(deadline) {
 			return state, ok, nil
 		}

@@ -19,6 +19,7 @@ import (
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/fsm"
 	"github.com/weirbuild/weir/internal/retry"
+	"github.com/weirbuild/weir/internal/statustext"
 	"github.com/weirbuild/weir/proto/capability"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/mtls"
@@ -267,11 +268,10 @@ func isBlocked(from *pb.NodeStatus, to client.NodeReport) bool {
 		return !to.Status.Ready && to.Status.LeaderName == "" &&
 			slices.ContainsFunc(from.Members, func(m *pb.Member) bool { return m.Name == to.Status.Name && m.Health == "silent" })
 	case from.LeaderName == to.Status.Name:
-		return strings.Contains(from.Why, "waiting for the leader to report")
+		return strings.Contains(from.Why, statustext.AwaitsLeadersReport)
 	}
-	// A node that has not joined the cluster yet reports failed connections in these words.
-	_, why, _ := strings.Cut(from.Why, "cannot reach "+to.Address+": ")
-	return strings.HasPrefix(why, "no answer") || strings.HasPrefix(why, "connect: ")
+	_, why, _ := strings.Cut(from.Why, statustext.CannotReach+to.Address+": ")
+	return strings.HasPrefix(why, statustext.NoAnswer) || strings.HasPrefix(why, "connect: ")
 }
 
 // explainUnreachable says why a node of a new cluster does not answer, and what to do.

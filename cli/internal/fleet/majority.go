@@ -8,6 +8,7 @@ import (
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/health"
 	"github.com/weirbuild/weir/cli/internal/ui"
+	"github.com/weirbuild/weir/internal/statustext"
 )
 
 // describeLostMajority says what to do if most voters do not answer. Otherwise it returns "".
@@ -29,7 +30,7 @@ func describeLostMajority(ctx context.Context, e *cmdenv.Env, cl health.Cluster)
 // withMajorityAdvice appends the advice from describeLostMajority to a command's error, unless the
 // error already has such advice.
 func withMajorityAdvice(ctx context.Context, e *cmdenv.Env, cl health.Cluster, err error) error {
-	if err == nil || ctx.Err() != nil || strings.Contains(err.Error(), "weir server recover") {
+	if err == nil || ctx.Err() != nil || strings.Contains(err.Error(), statustext.RecoverCommand) {
 		return err
 	}
 	advice := describeLostMajority(ctx, e, cl)

@@ -67,6 +67,14 @@ func CheckPage(ctx context.Context, targets []Page, live bool) (says string, err
 	return "", fmt.Errorf("no node or worker listens on %s: give the address in its --http-listen or --metrics-listen", strings.Join(addresses, " or "))
 }
 
+// PageError is the answer of a health page that reports a problem.
+type PageError struct {
+	url, status string
+	Says        string // the page's text
+}
+
+func (e *PageError) Error() string { return fmt.Sprintf("%s answers %s: %s", e.url, e.status, e.Says) }
+
 // fetchHealthPage fetches a page from a loopback address. It does not verify the certificate,
 // because a node's certificate names the host that others dial, not loopback.
 func fetchHealthPage(ctx context.Context, url string) (string, error) {
@@ -93,7 +101,7 @@ func fetchHealthPage(ctx context.Context, url string) (string, error) {
 	}
 	says := strings.Join(lines, "\n")
 	if answer.StatusCode != http.StatusOK {
-		return "", fmt.Errorf("%s answers %s: %s", url, answer.Status, says)
+		return "", &PageError{url: url, status: answer.Status, Says: says}
 	}
 	return says, nil
 }

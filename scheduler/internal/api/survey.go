@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/internal/statustext"
 	"github.com/weirbuild/weir/internal/timelimit"
 	"github.com/weirbuild/weir/internal/waitlock"
 	"github.com/weirbuild/weir/proto/client"
@@ -104,7 +105,7 @@ func (s *Survey) countVoters(members []raftnode.Member, states map[string]nodeSt
 	return e
 }
 
-const lastResort = "If the data of most nodes is permanently lost, the last resort is 'weir server recover'"
+const lastResort = "If the data of most nodes is permanently lost, the last resort is '" + statustext.RecoverCommand + "'"
 
 func (e electorate) recoveryAdvice() string {
 	need := e.voters/2 + 1
