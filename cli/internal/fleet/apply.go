@@ -257,6 +257,7 @@ func installWorker(ctx context.Context, e *cmdenv.Env, m setup.Machine, w setup.
 		e.PrintStatus("warning: the worker takes no --image or OBuilder jobs: %s. "+
 			"Fix that and run this command again, or set allow-sandbox and allow-obuilder yourself", whyNoContainers)
 	}
+	adviseOnDockerfiles(e, m)
 	if why := report.Missing[jobkind.PrivateNetwork]; why != "" {
 		e.PrintStatus("warning: the worker takes no jobs with --network private or --service: %s, and restart weir-worker", why)
 	} else if program, err := exec.LookPath("slirp4netns"); err == nil && setup.WorkerService.PredatesFile(ctx, program) {
@@ -266,6 +267,14 @@ func installWorker(ctx context.Context, e *cmdenv.Env, m setup.Machine, w setup.
 		e.PrintStatus("warning: weir-worker: %v", err)
 	}
 	return nil
+}
+
+// adviseOnDockerfiles says how to turn on Dockerfiles, if the machine has Docker and the worker has no such setting.
+func adviseOnDockerfiles(e *cmdenv.Env, m setup.Machine) {
+	engine, _ := m.Setting(setup.WorkerConfig, "docker")
+	if _, err := exec.LookPath("docker"); err == nil && engine == "" {
+		e.PrintStatus("Docker is installed, but the worker builds no Dockerfiles: see \"Build Dockerfiles\" in docs/operate/install.md")
+	}
 }
 
 // inspectMachine tests whether this machine has what a new worker needs to run command, sandbox and
