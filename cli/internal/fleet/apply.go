@@ -270,9 +270,10 @@ func installWorker(ctx context.Context, e *cmdenv.Env, m setup.Machine, w setup.
 }
 
 // adviseOnDockerfiles says how to turn on Dockerfiles, if the machine has Docker and the worker has no such setting.
+// A worker with teams would refuse it.
 func adviseOnDockerfiles(e *cmdenv.Env, m setup.Machine) {
 	engine, _ := m.Setting(setup.WorkerConfig, "docker")
-	if _, err := exec.LookPath("docker"); err == nil && engine == "" {
+	if _, err := exec.LookPath("docker"); err == nil && engine == "" && !m.HasTeams() {
 		e.PrintStatus("Docker is installed, but the worker builds no Dockerfiles: see \"Build Dockerfiles\" in docs/operate/install.md")
 	}
 }
