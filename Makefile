@@ -107,8 +107,8 @@ early-release-deps: ## builds releases 0.1.0 to 0.5.0 and a base image, which ma
 	@.ci/base-image >/dev/null
 	@for version in 0.1.0 0.2.0 0.3.0 0.4.0 0.5.0; do .ci/released $$version >/dev/null || exit 1; done
 
-# End-to-end tests are left out: the programs that they start have no detector.
-RACE ?= $(shell $(GO) list -e -find ./... | grep -v /cli/e2e/)
+# End-to-end tests, also those of releases, are left out: the programs that they start have no detector.
+RACE ?= $(shell $(GO) list -e -find ./... | grep -v -e /cli/e2e/ -e /cli/release)
 # Only the test binaries need cgo. The programs that they build share what the other targets have compiled.
 race: ## all but the end-to-end tests under the race detector, like make test-slow; or only RACE='./cli/internal/...'
 	@set -o pipefail; CGO_ENABLED=1 $(GO) test -race -exec 'env CGO_ENABLED=0' -json $(TESTFLAGS) $(RACE) | $(REPORT)

@@ -86,7 +86,7 @@ func TestRefusals(t *testing.T) {
 
 // The same programs produce the same bytes, whatever their directory and the time.
 func TestArtifactsAreReproducible(t *testing.T) {
-	testenv.Slow(t, "takes seconds")
+	testenv.ReleaseOnly(t)
 	self, err := os.ReadFile("/proc/self/exe") // any Go program will do, since it lists its modules
 	testenv.Must(t, err)
 	var made [2]string

@@ -23,6 +23,7 @@ import (
 // The image runs a node as configured, with a read-only root file system and no root privileges. Its health
 // check distinguishes a ready node from one that is not ready.
 func TestTheImageRunsANode(t *testing.T) {
+	testenv.ReleaseOnly(t)
 	testenv.NeedRoot(t)
 	b := &bench{T: t, runc: testenv.Need(t, "runc", "runc"), dir: t.TempDir()}
 	b.program = filepath.Join(b.dir, "weir")
