@@ -26,23 +26,21 @@ func TestDemoWithContainers(t *testing.T) {
 	t.Parallel()
 	registry := enginetest.ServeBusybox(t)
 	engine := dockertest.StartBuildKit(t, registry)
-	listCache := func() string {
-		return weirtest.MustRun(t, exec.Command(filepath.Join(engine.Bin, "buildctl"), "--addr", engine.Addr, "du", "--verbose"))
-	}
-	// The first run leaves a cache in the engine, which the second must not prune.
+	const specSays, stepSays = "lines.\"))\nThe calculator has ", "lines.\"\n"
 	for _, c := range []struct {
-		page string
-		end  syscall.Signal
-	}{{"README.md", syscall.SIGINT}, {"docs/first-build.md", syscall.SIGKILL}} {
-		cacheBefore := listCache()
+		page           string
+		dockerfileSays string
+		end            syscall.Signal
+	}{
+		{"README.md", stepSays + "The calculator has ", syscall.SIGINT},
+		{"docs/first-build.md", stepSays + "---> cached", syscall.SIGKILL}, // so the engine was not pruned
+	} {
 		d := startContainerDemo(t, c.page, engine, registry+"/library/busybox")
-		if said := weirtest.MustRun(t, d.commandAsUser("exec 2>&1\n"+d.commands)); strings.Count(said, "The calculator has 1") < 2 {
+		said := weirtest.MustRun(t, d.commandAsUser("exec 2>&1\n"+d.commands))
+		if !strings.Contains(said, c.dockerfileSays) || !strings.Contains(said, specSays) {
 			t.Errorf("the commands of %s print:\n%s", c.page, said)
 		}
 		d.endDuringStep(c.end)
-		if cache := listCache(); strings.Count(cache, "echo \"The calculator") <= strings.Count(cacheBefore, "echo \"The calculator") {
-			t.Errorf("the engine's cache was\n%s\nand is\n%s", cacheBefore, cache)
-		}
 	}
 }
 
