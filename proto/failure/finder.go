@@ -244,7 +244,8 @@ func IsWorkersLine(text []byte) bool {
 // files, times or outcome.
 func isClosingLine(text []byte) bool {
 	return hasAnyPrefix(text, "Job succeeded", "Job failed", "Job cancelled", "Job stopped", "Time: waiting ", "Artifacts: ", "Caches: ",
-		"Stored the artifacts: ", "No artifacts were stored", "Waiting for the cluster to store ", "The job's directory ") ||
+		"Stored the artifacts: ", "No artifacts were stored", "Waiting for the cluster to store ", "The job's directory ",
+		"The artifacts are not stored yet: ") ||
 		(hasAnyPrefix(text, "Cache ") && cacheLine.Match(text))
 }
 
