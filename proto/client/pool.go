@@ -13,6 +13,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"golang.org/x/sync/semaphore"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/backoff"
 	"google.golang.org/grpc/connectivity"
@@ -53,6 +54,9 @@ type node struct {
 	// See awaitReplacement.
 	isSuspected atomic.Bool
 	replacedAt  atomic.Pointer[time.Time]
+
+	probing   *semaphore.Weighted // guards lastProbe, and is held during a probe
+	lastProbe nodeProbe
 }
 
 // pool has a connection to each address, and remembers which node answered last.
@@ -110,7 +114,7 @@ func newPool(addrs []string, creds credentials.TransportCredentials, header meta
 // newNode creates the node for an address, without connecting to it yet. The overrides take
 // precedence over the usual options.
 func (p *pool) newNode(addr string, traffic *traffic, overrides ...grpc.DialOption) (*node, error) {
-	n := &node{addr: addr, err: new(lastError), traffic: traffic, line: &p.line}
+	n := &node{addr: addr, err: new(lastError), traffic: traffic, line: &p.line, probing: semaphore.NewWeighted(1)}
 	options := []grpc.DialOption{
 		grpc.WithTransportCredentials(nodeCredentials{p.creds, n}),
 		grpc.WithContextDialer(func(ctx context.Context, addr string) (net.Conn, error) {

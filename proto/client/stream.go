@@ -108,8 +108,8 @@ func (s *stream) monitorNode(ctx context.Context) {
 			timer.Reset(silenceTimeout - silent)
 			continue
 		}
-		status, answers := s.queryStatus(ctx)
-		if status == nil || hasRecentLeader(status) {
+		probe := s.probeNode(ctx)
+		if probe.status == nil || hasRecentLeader(probe.status) {
 			lost = 0
 		} else {
 			lost++
@@ -118,13 +118,39 @@ func (s *stream) monitorNode(ctx context.Context) {
 		switch {
 		case ctx.Err() != nil:
 			return
-		case !answers:
+		case !probe.answers:
 			s.abandonNode("does not answer any more")
 		case lost == 2 && needLeader[s.method]:
 			s.abandonNode("has lost its leader")
 		}
-		timer.Reset(silenceTimeout)
+		timer.Reset(silenceTimeout - time.Since(probe.endedAt))
 	}
+}
+
+// nodeProbe is the result of queryStatus.
+type nodeProbe struct {
+	status  *pb.NodeStatus
+	answers bool
+	endedAt time.Time
+}
+
+// probeNode returns a probe that has ended within silenceTimeout. The streams to a node share their
+// probes, because a client may watch thousands of waiting jobs.
+func (s *stream) probeNode(ctx context.Context) nodeProbe {
+	n := s.node
+	if n.probing.Acquire(ctx, 1) != nil {
+		return nodeProbe{}
+	}
+	defer n.probing.Release(1)
+	if time.Since(n.lastProbe.endedAt) < silenceTimeout {
+		return n.lastProbe
+	}
+	status, answers := s.queryStatus(ctx)
+	if ctx.Err() != nil { // the result says nothing about the node
+		return nodeProbe{}
+	}
+	n.lastProbe = nodeProbe{status, answers, time.Now()}
+	return n.lastProbe
 }
 
 func (s *stream) abandonNode(why string) {

@@ -2,7 +2,10 @@ package client
 
 import (
 	"bytes"
+	"context"
 	"errors"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -71,6 +74,41 @@ func TestTailStaysWithAQuietNode(t *testing.T) {
 	if err != nil || got.String() != "one two" {
 		t.Errorf("read %q: %v", got.String(), err)
 	}
+}
+
+func TestQuietStreamsShareTheirProbes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const streams, rounds = 50, 10
+		var probes atomic.Int64
+		quiet := &fakeNode{
+			watch: func(_ *pb.WatchRequest, s pb.JobService_WatchServer) error {
+				if err := s.Send(&pb.JobEvent{Job: &pb.Job{}}); err != nil {
+					return err
+				}
+				<-s.Context().Done()
+				return nil
+			},
+			status: func() (*pb.NodeStatus, error) { probes.Add(1); return &pb.NodeStatus{State: "leader"}, nil },
+		}
+		cl := newMemoryCluster(t, quiet).client(t, Options{})
+		var watches sync.WaitGroup
+		for i := range streams { // They begin and end at different times, the first ones first.
+			ctx, cancel := context.WithTimeout(t.Context(), rounds*silenceTimeout)
+			defer cancel()
+			watches.Go(func() {
+				events := 0
+				_ = cl.Watch(ctx, &pb.WatchRequest{Id: 1}, func(*pb.JobEvent) error { events++; return nil }) // until ctx ends
+				if events != 1 {
+					t.Errorf("stream %d was opened %d times", i, events)
+				}
+			})
+			<-time.After(silenceTimeout / streams)
+		}
+		watches.Wait()
+		if got := probes.Load(); got < rounds-1 || got > 2*rounds {
+			t.Errorf("%d streams have made %d probes in %d rounds", streams, got, rounds)
+		}
+	})
 }
 
 // If a log is idle for longer than the retry time and its node then fails, the retry time starts at the
