@@ -128,6 +128,8 @@ func (s *State) dispatchCommand(c *pb.Command) Result {
 		return s.pausePool(op.PausePool)
 	case *pb.Command_FreePermit:
 		return s.freeConcurrencyKey(op.FreePermit)
+	case *pb.Command_EndArtifactWait:
+		return s.endArtifactWait(op.EndArtifactWait)
 	case *pb.Command_SetClientLimit:
 		return s.setClientLimit(op.SetClientLimit)
 	case *pb.Command_SetAllowance:

@@ -143,13 +143,13 @@ func (j *Job) validateState() error {
 	case pb.JobState_JOB_STATE_QUEUED:
 		good = j.Lease == 0 && j.Outcome == nil && j.Settled == 0 && j.NotBefore == 0 && j.Cancel == nil
 	case pb.JobState_JOB_STATE_BACKOFF:
-		good = j.Lease == 0 && j.Outcome == nil && j.Settled == 0 && (j.NotBefore != 0 || j.AtMostOnce) && j.Cancel == nil && j.Last() != nil
+		good = j.Lease == 0 && j.Outcome == nil && j.Settled == 0 && (j.NotBefore != 0 || j.AtMostOnce || j.AwaitsArtifacts()) && j.Cancel == nil && j.Last() != nil
 	case pb.JobState_JOB_STATE_RUNNING:
 		good = j.Last() != nil && j.Lease == j.Last().Lease && j.Outcome == nil && j.Settled == 0 && j.NotBefore == 0
 	case pb.JobState_JOB_STATE_SETTLED:
 		good = j.Lease == 0 && j.Outcome != nil && j.NotBefore == 0 && len(j.Sealed) == 0
 	}
-	if !good {
+	if !good || (j.AwaitsArtifacts() && (!j.AwaitsResult() || !isOwnExit(j.Announced.GetOutcome()))) {
 		return fmt.Errorf("its fields do not match its state, %s", StateName(j.State))
 	}
 	return nil

@@ -189,7 +189,7 @@ func knownManifest(m *pb.Manifest) *pb.Manifest {
 	return known
 }
 
-// checkStillWanted refuses artifacts whose lease has ended, and caches that nobody would use.
+// checkStillWanted refuses artifacts whose lease has ended unless their job waits for them, and caches that nobody would use.
 func (s *State) checkStillWanted(b *Bundle, holder *pb.Holder) *Refusal {
 	p, ok := s.Pool(b.Pool)
 	if !ok {
@@ -198,10 +198,11 @@ func (s *State) checkStillWanted(b *Bundle, holder *pb.Holder) *Refusal {
 	if b.Kind == sourceKind {
 		return nil
 	}
-	_, a, r := s.heldAttempt(LeaseID(b.Lease), holder)
+	j, a, r := s.heldAttempt(LeaseID(b.Lease), holder)
 	switch {
 	case r != nil:
 		return r
+	case b.Kind == artifactsKind && j.awaitsArtifactsOf(a.Lease):
 	case a.Outcome != nil && (b.Kind == artifactsKind || a.Outcome.GetKind() != pb.OutcomeKind_OUTCOME_SUCCEEDED):
 		return refusal(Fenced, "store %v: lease %d has already ended: %s", b, b.Lease, OutcomeName(a.Outcome.GetKind()))
 	case b.Kind == cacheKind:

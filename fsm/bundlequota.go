@@ -203,7 +203,7 @@ func (s *State) expiryOf(b *Bundle) int64 {
 	j, hasJob := s.jobs.get(JobID(b.Job))
 	p, hasPool := s.pools.get(b.Pool)
 	switch {
-	case b.Kind == artifactsKind && hasJob && j.Lease == LeaseID(b.Lease):
+	case b.Kind == artifactsKind && hasJob && j.takesArtifactsOf(LeaseID(b.Lease)):
 		return 0
 	case b.Kind == artifactsKind && !hasJob, !hasPool:
 		return 1 // a time in the past, so the bundle expires at once

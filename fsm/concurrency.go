@@ -145,7 +145,7 @@ func (s *State) freeConcurrencyKey(c *pb.FreePermit) Result {
 		return refuse(NotFound, "lease %d is unknown: it never existed, or its job has been removed", lease)
 	}
 	r := Result{Job: j.ID, Lease: lease, Attempt: a.No, Worker: a.Worker}
-	isAwaited := j.AwaitsResult() && a.No == j.Last().No
+	isAwaited := j.AwaitsResult() && !j.AwaitsArtifacts() && a.No == j.Last().No
 	if isAwaited {
 		s.stopAwaiting(j)
 		j, _ = s.jobs.get(j.ID)

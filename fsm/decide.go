@@ -15,6 +15,8 @@ type ending struct {
 	outcome      *pb.Outcome
 	isReported   bool // the worker has ended the attempt itself, so it has nothing more to report
 	isRepeatable bool // see pb.FinishFacts
+
+	announced *pb.AnnouncedExit // set if the worker is about to store the artifacts, and then to report the result
 }
 
 // sequel is what happens to a job after an attempt.
@@ -25,7 +27,7 @@ const (
 	giveUp                    // the job has used up its attempts, and finishes
 	retry                     // the job runs again after a back-off, and has used up an attempt
 	requeue                   // the job returns to its old place in the backlog, at no cost
-	awaitResult               // the job never runs again, and waits for a late result
+	awaitResult               // the job does not run again while it waits for a late result
 )
 
 // verdict is the decision about an ended attempt.
@@ -39,6 +41,9 @@ type verdict struct {
 // runs again. It changes nothing, and the first rule that matches applies.
 func (s *State) decideSequel(j *Job, e ending) verdict {
 	out, last := e.outcome, j.Last()
+	if e.announced != nil {
+		return verdict{sequel: awaitResult, attempt: out}
+	}
 	p, _ := s.pools.get(j.Pool)
 	retryOrGiveUp := retry
 	if j.Failures+1 >= p.Limits().Attempts {

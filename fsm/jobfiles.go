@@ -207,9 +207,9 @@ func (s *State) countPins(j *Job, delta int) {
 }
 
 // settleArtifacts is called when an attempt has ended. The attempt's artifacts become the job's if
-// the attempt gave the job its result, and are removed otherwise.
+// the attempt gave the job its result, and are removed otherwise, unless the job waits for them.
 func (s *State) settleArtifacts(j *Job, a *Attempt) {
-	if s.bundles.len() == 0 {
+	if s.bundles.len() == 0 || j.AwaitsArtifacts() {
 		return
 	}
 	b, ok := s.bundlesByKey.get(&Bundle{key: bundleKey{kind: artifactsKind, pool: j.Pool, lease: a.Lease}})
@@ -298,7 +298,7 @@ func (s *State) checkJobFiles() error {
 		}
 	}
 	for b := range s.bundles.values() {
-		if j, ok := s.jobs.get(JobID(b.Job)); ok && b.Kind == artifactsKind && j.Lease != LeaseID(b.Lease) && j.Artifacts().GetBundle() != b.Id {
+		if j, ok := s.jobs.get(JobID(b.Job)); ok && b.Kind == artifactsKind && !j.takesArtifactsOf(LeaseID(b.Lease)) && j.Artifacts().GetBundle() != b.Id {
 			return fmt.Errorf("bundle %s: it is not the artifacts of job %d", b.Id, j.ID)
 		}
 	}

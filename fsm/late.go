@@ -72,7 +72,11 @@ func (s *State) isHolderRevoked(j *Job, a *Attempt) bool {
 // ended with e. It returns the outcome that it has recorded.
 func (s *State) replaceEnding(j *Job, e ending, m Phases) *pb.Outcome {
 	next := cloneJobAndAttempts(j)
+	next.Announced = e.announced
 	a := next.Last()
+	if j.AwaitsArtifacts() {
+		a.Ended = s.now // so that the upload does not count towards the job's wait limit
+	}
 	if a.Outcome.GetKind() == pb.OutcomeKind_OUTCOME_WORKER_LOST && !j.AwaitsResult() {
 		next.Failures-- // the loss no longer counts
 	}
@@ -81,8 +85,9 @@ func (s *State) replaceEnding(j *Job, e ending, m Phases) *pb.Outcome {
 	if s.level >= LateHintLevel && a.MadeCache() {
 		s.correctHint(j, a) // the end of the lease has removed the hint
 	}
-	if j.AwaitsResult() || v.sequel == finish || v.sequel == giveUp {
+	if j.AwaitsResult() || v.sequel == finish || v.sequel == giveUp || v.sequel == awaitResult {
 		s.followVerdict(j, next, v)
+		s.settleArtifacts(next, a)
 		return v.attempt
 	}
 	// The job is on its way to the next attempt already.
@@ -93,12 +98,14 @@ func (s *State) replaceEnding(j *Job, e ending, m Phases) *pb.Outcome {
 	return v.attempt
 }
 
-// AwaitsResult reports whether the job never starts again, and waits for a late result of its last attempt.
+// AwaitsResult reports whether the job cannot start, since it waits for a late result of its last attempt:
+// it runs at most once, or see AwaitsArtifacts.
 func (j *Job) AwaitsResult() bool {
 	return j.State == pb.JobState_JOB_STATE_BACKOFF && j.NotBefore == 0
 }
 
-// AwaitingResults returns the jobs that wait for a late result. The leader ends each wait with FreePermit.
+// AwaitingResults returns the jobs that wait for a late result. The leader ends each wait with FreePermit,
+// or with EndArtifactWait.
 func (s *State) AwaitingResults() iter.Seq[*Job] { return s.awaiting.all() }
 
 // stopAwaiting finishes a job for which no late result has come.
@@ -108,8 +115,9 @@ func (s *State) stopAwaiting(j *Job) {
 }
 
 // endWaitingAtMostOnce finishes all waiting at-most-once jobs after a restore, since they may have
-// run in the part of the log that is lost.
+// run in the part of the log that is lost. No job waits for artifacts any longer either.
 func (s *State) endWaitingAtMostOnce() {
+	s.endAllArtifactWaits()
 	var ended []*Job
 	for _, jobs := range []iter.Seq[*Job]{s.backlog.all(), s.backoff.all(), s.awaiting.all()} {
 		for j := range jobs {

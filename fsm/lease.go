@@ -97,6 +97,10 @@ func (s *State) finishAttempt(c *pb.FinishAttempt) Result {
 	done := Result{Job: j.ID, Lease: id, Attempt: a.No, Worker: a.Worker, Recorded: true, Outcome: a.Outcome}
 	reported := s.withinLevel(c.GetOutcome())
 	switch {
+	case j.awaitsArtifactsOf(id):
+		return s.finishAwaited(j, reported, facts)
+	case s.shouldAwaitArtifacts(j, a, reported, facts):
+		return s.awaitArtifacts(j, reported, facts)
 	case a.Outcome == nil:
 		e := endingOf(reported, facts, facts.GetLacksFiles())
 		done.Outcome = s.endMeasuredAttempt(j, e, measurementsOf(reported))
@@ -175,7 +179,7 @@ func (s *State) endMeasuredAttempt(j *Job, e ending, m Phases) *pb.Outcome {
 	v := s.decideSequel(j, e)
 	out := v.attempt
 	next := cloneJobAndAttempts(j)
-	next.Lease = 0
+	next.Lease, next.Announced = 0, e.announced
 	a := next.Last()
 	a.Ended, a.Outcome, a.Phases = s.now, out, m
 	s.correctHint(j, a)

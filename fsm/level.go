@@ -94,7 +94,8 @@ const (
 
 	MoveLevel = 20 // an attempt records that its job has left a worker that was waiting for a server
 
-	LogLossLevel = 20 // a complete log records whether its worker has lost a part of it
+	LogLossLevel       = 20 // a complete log records whether its worker has lost a part of it
+	LateArtifactsLevel = 20 // a job waits for the artifacts of an attempt that has lost its lease
 
 	SecretReportLevel = 20 // artifacts record that the summary of their test reports has a secret
 )

@@ -50,6 +50,8 @@ type Job struct {
 	Settled   int64
 	Outcome   *pb.Outcome // set once it is finished
 	Files     *JobFiles   // nil: it has no source, inputs or artifacts
+
+	Announced *pb.AnnouncedExit // set while it waits for the artifacts of its last attempt; see AwaitsArtifacts
 }
 
 // Submission holds the values that a job was submitted with.

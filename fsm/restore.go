@@ -265,7 +265,7 @@ func jobOf(m *pb.JobRecord) (*Job, error) {
 		ID: JobID(v.GetId()), Pool: v.GetPool(), Urgent: v.GetUrgent(), Sealed: m.GetSealed(), State: v.GetState(),
 		FairStart: v.GetFairStartMs(), Charge: m.GetCostMs(), ChargedTo: m.GetChargedToMs(), NotBefore: v.GetNotBeforeMs(),
 		Lease: LeaseID(m.GetLease()), Failures: m.GetFailures(), Attempts: attempts, Settled: v.GetSettledMs(), Outcome: v.GetOutcome(),
-		Files: jobFilesOf(m),
+		Files: jobFilesOf(m), Announced: m.GetAnnouncedExit(),
 		Submission: &Submission{
 			Client: v.GetClient(), Spec: m.GetSpec(), SpecSHA256: sum,
 			RequestKey: m.GetRequestKey(), Hint: v.GetCacheHint(), About: KnownAbout(v.GetAbout()), UploadDetails: v.GetUploadDetails(),

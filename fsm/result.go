@@ -21,6 +21,8 @@ type Result struct {
 	Recorded bool        // FinishAttempt: the attempt's outcome is the one that the lease's holder reported
 	Outcome  *pb.Outcome // recorded for the attempt or the job
 	Events   []Event     // in order; the passing of time may cause events even if the command is refused
+
+	AwaitsArtifacts bool // FinishAttempt: the report is not yet the result, since the job waits for the offered artifacts
 }
 
 // Refusal explains why a command or a query was refused.

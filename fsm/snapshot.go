@@ -117,7 +117,7 @@ func (s *State) writeJobs(e *encoder) {
 		if j.Files != nil {
 			m.SourceBundle, m.DetailsBundle, m.LayerBundles, m.InputBundles = j.Files.Source, j.Files.Details, j.Files.Layers, j.Files.Inputs
 		}
-		m.SharedUse = j.SharedUse
+		m.SharedUse, m.AnnouncedExit = j.SharedUse, j.Announced
 		m.CancelReason = ""
 		if j.Cancel != nil {
 			m.CancelReason = j.Cancel.Reason

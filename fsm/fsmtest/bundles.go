@@ -43,6 +43,11 @@ func DeleteArtifacts(job fsm.JobID) *pb.Command {
 	return &pb.Command{Op: &pb.Command_DeleteArtifacts{DeleteArtifacts: &pb.DeleteArtifacts{Job: uint64(job)}}}
 }
 
+// EndArtifactWait ends the wait for the artifacts of a lease.
+func EndArtifactWait(lease fsm.LeaseID) *pb.Command {
+	return &pb.Command{Op: &pb.Command_EndArtifactWait{EndArtifactWait: &pb.EndArtifactWait{Lease: uint64(lease)}}}
+}
+
 // SetCacheReader lets a client read the caches of another.
 func SetCacheReader(client, reads string) *pb.Command {
 	return &pb.Command{Op: &pb.Command_SetCacheReader{SetCacheReader: &pb.SetCacheReader{Client: client, Reads: reads}}}
@@ -51,8 +56,14 @@ func SetCacheReader(client, reads string) *pb.Command {
 // NextWithBundles is like Next, but half of the commands are about bundles. Package model does not
 // implement bundles.
 func (g *Generator) NextWithBundles(s *fsm.State) *pb.Command {
+	if c := g.continueArtifactWait(s); c != nil {
+		return c
+	}
 	if g.oneIn(2) {
 		c := g.Next(s)
+		if facts := c.GetFinishAttempt().GetFacts(); facts != nil {
+			facts.OffersArtifacts, facts.NamesArtifacts = g.oneIn(2), g.oneIn(3)
+		}
 		if update := c.GetUpdatePool(); update != nil && update.Config != nil {
 			update.Config.KeepFilesForMs, update.Config.MaxStoredPerClientBytes = g.r.Int64N(100_000), g.r.Int64N(5000)
 		}
@@ -96,6 +107,28 @@ func (g *Generator) NextWithBundles(s *fsm.State) *pb.Command {
 		holder = Holder(j.Pool, a.Worker)
 	}
 	return CommitBundle(b.Id, holder)
+}
+
+// continueArtifactWait sometimes returns a command about a job that waits for its artifacts, and otherwise nil.
+func (g *Generator) continueArtifactWait(s *fsm.State) *pb.Command {
+	for j := range s.AwaitingResults() {
+		if !j.AwaitsArtifacts() || !g.oneIn(5) {
+			continue
+		}
+		lease, holder := j.Last().Lease, Holder(j.Pool, j.Worker())
+		switch g.r.IntN(8) {
+		case 0:
+			return EndArtifactWait(lease)
+		case 1:
+			c := Finish(lease, holder, pb.OutcomeKind_OUTCOME_SUCCEEDED)
+			c.GetFinishAttempt().Facts = &pb.FinishFacts{StoresFiles: true, NamesArtifacts: true}
+			return c
+		}
+		return BeginBundle(&pb.Bundle{
+			Id: BundleID(fmt.Sprint(g.r.Uint64())), Kind: pb.BundleKind_BUNDLE_ARTIFACTS, Lease: uint64(lease), Manifest: Manifest("late", 10),
+		}, holder, 8000)
+	}
+	return nil
 }
 
 func (g *Generator) beginBundle(s *fsm.State) *pb.Command {

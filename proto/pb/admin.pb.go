@@ -1494,11 +1494,12 @@ func (x *RevokeCapabilityReply) GetCapability() *Capability {
 }
 
 type ListWorkersRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Pool          string                 `protobuf:"bytes,1,opt,name=pool,proto3" json:"pool,omitempty"` // empty: all
-	Stale         bool                   `protobuf:"varint,2,opt,name=stale,proto3" json:"stale,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	Pool           string                 `protobuf:"bytes,1,opt,name=pool,proto3" json:"pool,omitempty"` // empty: all
+	Stale          bool                   `protobuf:"varint,2,opt,name=stale,proto3" json:"stale,omitempty"`
+	WithDeliveries bool                   `protobuf:"varint,3,opt,name=with_deliveries,json=withDeliveries,proto3" json:"with_deliveries,omitempty"` // set Worker.deliveries, which takes a scan of all jobs
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *ListWorkersRequest) Reset() {
@@ -1541,6 +1542,13 @@ func (x *ListWorkersRequest) GetPool() string {
 func (x *ListWorkersRequest) GetStale() bool {
 	if x != nil {
 		return x.Stale
+	}
+	return false
+}
+
+func (x *ListWorkersRequest) GetWithDeliveries() bool {
+	if x != nil {
+		return x.WithDeliveries
 	}
 	return false
 }
@@ -2981,10 +2989,11 @@ const file_weir_v1_admin_proto_rawDesc = "" +
 	"\x15RevokeCapabilityReply\x123\n" +
 	"\n" +
 	"capability\x18\x01 \x01(\v2\x13.weir.v1.CapabilityR\n" +
-	"capability\">\n" +
+	"capability\"g\n" +
 	"\x12ListWorkersRequest\x12\x12\n" +
 	"\x04pool\x18\x01 \x01(\tR\x04pool\x12\x14\n" +
-	"\x05stale\x18\x02 \x01(\bR\x05stale\"=\n" +
+	"\x05stale\x18\x02 \x01(\bR\x05stale\x12'\n" +
+	"\x0fwith_deliveries\x18\x03 \x01(\bR\x0ewithDeliveries\"=\n" +
 	"\x10ListWorkersReply\x12)\n" +
 	"\aworkers\x18\x01 \x03(\v2\x0f.weir.v1.WorkerR\aworkers\"=\n" +
 	"\x13ForgetWorkerRequest\x12\x12\n" +

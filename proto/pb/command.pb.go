@@ -134,6 +134,7 @@ type Command struct {
 	//	*Command_DeleteArtifacts
 	//	*Command_ShareJobs
 	//	*Command_SetFilesBudget
+	//	*Command_EndArtifactWait
 	Op            isCommand_Op `protobuf_oneof:"op"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -618,6 +619,15 @@ func (x *Command) GetSetFilesBudget() *FilesBudget {
 	return nil
 }
 
+func (x *Command) GetEndArtifactWait() *EndArtifactWait {
+	if x != nil {
+		if x, ok := x.Op.(*Command_EndArtifactWait); ok {
+			return x.EndArtifactWait
+		}
+	}
+	return nil
+}
+
 type isCommand_Op interface {
 	isCommand_Op()
 }
@@ -806,6 +816,10 @@ type Command_SetFilesBudget struct {
 	SetFilesBudget *FilesBudget `protobuf:"bytes,55,opt,name=set_files_budget,json=setFilesBudget,proto3,oneof"` // from level 16
 }
 
+type Command_EndArtifactWait struct {
+	EndArtifactWait *EndArtifactWait `protobuf:"bytes,56,opt,name=end_artifact_wait,json=endArtifactWait,proto3,oneof"` // from level 20
+}
+
 func (*Command_SubmitJob) isCommand_Op() {}
 
 func (*Command_GrantLease) isCommand_Op() {}
@@ -897,6 +911,8 @@ func (*Command_DeleteArtifacts) isCommand_Op() {}
 func (*Command_ShareJobs) isCommand_Op() {}
 
 func (*Command_SetFilesBudget) isCommand_Op() {}
+
+func (*Command_EndArtifactWait) isCommand_Op() {}
 
 type Actor struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1534,12 +1550,14 @@ func (x *FinishAttempt) GetFacts() *FinishFacts {
 
 // FinishFacts is what the leader adds to a worker's report, because the state cannot know it.
 type FinishFacts struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	IsRepeatable  bool                   `protobuf:"varint,1,opt,name=is_repeatable,json=isRepeatable,proto3" json:"is_repeatable,omitempty"` // the spec allows a failed build to run again if its machine was at fault
-	StoresFiles   bool                   `protobuf:"varint,2,opt,name=stores_files,json=storesFiles,proto3" json:"stores_files,omitempty"`    // the spec asks for artifacts, or for the changes of a workspace
-	LacksFiles    bool                   `protobuf:"varint,3,opt,name=lacks_files,json=lacksFiles,proto3" json:"lacks_files,omitempty"`       // the cluster has lost the files that the attempt had stored
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state           protoimpl.MessageState `protogen:"open.v1"`
+	IsRepeatable    bool                   `protobuf:"varint,1,opt,name=is_repeatable,json=isRepeatable,proto3" json:"is_repeatable,omitempty"`          // the spec allows a failed build to run again if its machine was at fault
+	StoresFiles     bool                   `protobuf:"varint,2,opt,name=stores_files,json=storesFiles,proto3" json:"stores_files,omitempty"`             // the spec asks for artifacts, or for the changes of a workspace
+	LacksFiles      bool                   `protobuf:"varint,3,opt,name=lacks_files,json=lacksFiles,proto3" json:"lacks_files,omitempty"`                // the cluster has lost the files that the attempt had stored
+	OffersArtifacts bool                   `protobuf:"varint,4,opt,name=offers_artifacts,json=offersArtifacts,proto3" json:"offers_artifacts,omitempty"` // as in FinishedAttempt; from level 20
+	NamesArtifacts  bool                   `protobuf:"varint,5,opt,name=names_artifacts,json=namesArtifacts,proto3" json:"names_artifacts,omitempty"`    // the report has Outcome.artifacts_bundle, so the attempt has stored all that it had; from level 20
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *FinishFacts) Reset() {
@@ -1593,6 +1611,65 @@ func (x *FinishFacts) GetLacksFiles() bool {
 	return false
 }
 
+func (x *FinishFacts) GetOffersArtifacts() bool {
+	if x != nil {
+		return x.OffersArtifacts
+	}
+	return false
+}
+
+func (x *FinishFacts) GetNamesArtifacts() bool {
+	if x != nil {
+		return x.NamesArtifacts
+	}
+	return false
+}
+
+// EndArtifactWait ends a job's wait for the artifacts of an ended attempt, since none of their bytes arrive.
+type EndArtifactWait struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Lease         uint64                 `protobuf:"varint,1,opt,name=lease,proto3" json:"lease,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *EndArtifactWait) Reset() {
+	*x = EndArtifactWait{}
+	mi := &file_weir_v1_command_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *EndArtifactWait) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*EndArtifactWait) ProtoMessage() {}
+
+func (x *EndArtifactWait) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_command_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use EndArtifactWait.ProtoReflect.Descriptor instead.
+func (*EndArtifactWait) Descriptor() ([]byte, []int) {
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *EndArtifactWait) GetLease() uint64 {
+	if x != nil {
+		return x.Lease
+	}
+	return 0
+}
+
 type SealLog struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Lease         uint64                 `protobuf:"varint,1,opt,name=lease,proto3" json:"lease,omitempty"`
@@ -1608,7 +1685,7 @@ type SealLog struct {
 
 func (x *SealLog) Reset() {
 	*x = SealLog{}
-	mi := &file_weir_v1_command_proto_msgTypes[9]
+	mi := &file_weir_v1_command_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1620,7 +1697,7 @@ func (x *SealLog) String() string {
 func (*SealLog) ProtoMessage() {}
 
 func (x *SealLog) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[9]
+	mi := &file_weir_v1_command_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1633,7 +1710,7 @@ func (x *SealLog) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealLog.ProtoReflect.Descriptor instead.
 func (*SealLog) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{9}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *SealLog) GetLease() uint64 {
@@ -1696,7 +1773,7 @@ type MoveLog struct {
 
 func (x *MoveLog) Reset() {
 	*x = MoveLog{}
-	mi := &file_weir_v1_command_proto_msgTypes[10]
+	mi := &file_weir_v1_command_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1708,7 +1785,7 @@ func (x *MoveLog) String() string {
 func (*MoveLog) ProtoMessage() {}
 
 func (x *MoveLog) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[10]
+	mi := &file_weir_v1_command_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1721,7 +1798,7 @@ func (x *MoveLog) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveLog.ProtoReflect.Descriptor instead.
 func (*MoveLog) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{10}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *MoveLog) GetJob() uint64 {
@@ -1755,7 +1832,7 @@ type ExpireLog struct {
 
 func (x *ExpireLog) Reset() {
 	*x = ExpireLog{}
-	mi := &file_weir_v1_command_proto_msgTypes[11]
+	mi := &file_weir_v1_command_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1767,7 +1844,7 @@ func (x *ExpireLog) String() string {
 func (*ExpireLog) ProtoMessage() {}
 
 func (x *ExpireLog) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[11]
+	mi := &file_weir_v1_command_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1780,7 +1857,7 @@ func (x *ExpireLog) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExpireLog.ProtoReflect.Descriptor instead.
 func (*ExpireLog) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{11}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *ExpireLog) GetJob() uint64 {
@@ -1808,7 +1885,7 @@ type ExpireLease struct {
 
 func (x *ExpireLease) Reset() {
 	*x = ExpireLease{}
-	mi := &file_weir_v1_command_proto_msgTypes[12]
+	mi := &file_weir_v1_command_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1820,7 +1897,7 @@ func (x *ExpireLease) String() string {
 func (*ExpireLease) ProtoMessage() {}
 
 func (x *ExpireLease) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[12]
+	mi := &file_weir_v1_command_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1833,7 +1910,7 @@ func (x *ExpireLease) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExpireLease.ProtoReflect.Descriptor instead.
 func (*ExpireLease) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{12}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ExpireLease) GetLease() uint64 {
@@ -1867,7 +1944,7 @@ type CancelJob struct {
 
 func (x *CancelJob) Reset() {
 	*x = CancelJob{}
-	mi := &file_weir_v1_command_proto_msgTypes[13]
+	mi := &file_weir_v1_command_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1879,7 +1956,7 @@ func (x *CancelJob) String() string {
 func (*CancelJob) ProtoMessage() {}
 
 func (x *CancelJob) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[13]
+	mi := &file_weir_v1_command_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1892,7 +1969,7 @@ func (x *CancelJob) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelJob.ProtoReflect.Descriptor instead.
 func (*CancelJob) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{13}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *CancelJob) GetJob() uint64 {
@@ -1919,7 +1996,7 @@ type Trim struct {
 
 func (x *Trim) Reset() {
 	*x = Trim{}
-	mi := &file_weir_v1_command_proto_msgTypes[14]
+	mi := &file_weir_v1_command_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1931,7 +2008,7 @@ func (x *Trim) String() string {
 func (*Trim) ProtoMessage() {}
 
 func (x *Trim) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[14]
+	mi := &file_weir_v1_command_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1944,7 +2021,7 @@ func (x *Trim) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Trim.ProtoReflect.Descriptor instead.
 func (*Trim) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{14}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Trim) GetJobs() []uint64 {
@@ -1963,7 +2040,7 @@ type Tick struct {
 
 func (x *Tick) Reset() {
 	*x = Tick{}
-	mi := &file_weir_v1_command_proto_msgTypes[15]
+	mi := &file_weir_v1_command_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1975,7 +2052,7 @@ func (x *Tick) String() string {
 func (*Tick) ProtoMessage() {}
 
 func (x *Tick) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[15]
+	mi := &file_weir_v1_command_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1988,7 +2065,7 @@ func (x *Tick) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Tick.ProtoReflect.Descriptor instead.
 func (*Tick) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{15}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{16}
 }
 
 type RegisterWorker struct {
@@ -2009,7 +2086,7 @@ type RegisterWorker struct {
 
 func (x *RegisterWorker) Reset() {
 	*x = RegisterWorker{}
-	mi := &file_weir_v1_command_proto_msgTypes[16]
+	mi := &file_weir_v1_command_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2021,7 +2098,7 @@ func (x *RegisterWorker) String() string {
 func (*RegisterWorker) ProtoMessage() {}
 
 func (x *RegisterWorker) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[16]
+	mi := &file_weir_v1_command_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2034,7 +2111,7 @@ func (x *RegisterWorker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegisterWorker.ProtoReflect.Descriptor instead.
 func (*RegisterWorker) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{16}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *RegisterWorker) GetPool() string {
@@ -2117,7 +2194,7 @@ type ForgetWorker struct {
 
 func (x *ForgetWorker) Reset() {
 	*x = ForgetWorker{}
-	mi := &file_weir_v1_command_proto_msgTypes[17]
+	mi := &file_weir_v1_command_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2129,7 +2206,7 @@ func (x *ForgetWorker) String() string {
 func (*ForgetWorker) ProtoMessage() {}
 
 func (x *ForgetWorker) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[17]
+	mi := &file_weir_v1_command_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2142,7 +2219,7 @@ func (x *ForgetWorker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForgetWorker.ProtoReflect.Descriptor instead.
 func (*ForgetWorker) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{17}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *ForgetWorker) GetPool() string {
@@ -2174,7 +2251,7 @@ type PauseWorkers struct {
 
 func (x *PauseWorkers) Reset() {
 	*x = PauseWorkers{}
-	mi := &file_weir_v1_command_proto_msgTypes[18]
+	mi := &file_weir_v1_command_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2186,7 +2263,7 @@ func (x *PauseWorkers) String() string {
 func (*PauseWorkers) ProtoMessage() {}
 
 func (x *PauseWorkers) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[18]
+	mi := &file_weir_v1_command_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2199,7 +2276,7 @@ func (x *PauseWorkers) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PauseWorkers.ProtoReflect.Descriptor instead.
 func (*PauseWorkers) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{18}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *PauseWorkers) GetPool() string {
@@ -2249,7 +2326,7 @@ type PausePool struct {
 
 func (x *PausePool) Reset() {
 	*x = PausePool{}
-	mi := &file_weir_v1_command_proto_msgTypes[19]
+	mi := &file_weir_v1_command_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2261,7 +2338,7 @@ func (x *PausePool) String() string {
 func (*PausePool) ProtoMessage() {}
 
 func (x *PausePool) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[19]
+	mi := &file_weir_v1_command_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2274,7 +2351,7 @@ func (x *PausePool) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PausePool.ProtoReflect.Descriptor instead.
 func (*PausePool) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{19}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *PausePool) GetName() string {
@@ -2312,7 +2389,7 @@ type RecordChange struct {
 
 func (x *RecordChange) Reset() {
 	*x = RecordChange{}
-	mi := &file_weir_v1_command_proto_msgTypes[20]
+	mi := &file_weir_v1_command_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2324,7 +2401,7 @@ func (x *RecordChange) String() string {
 func (*RecordChange) ProtoMessage() {}
 
 func (x *RecordChange) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[20]
+	mi := &file_weir_v1_command_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2337,7 +2414,7 @@ func (x *RecordChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordChange.ProtoReflect.Descriptor instead.
 func (*RecordChange) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{20}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *RecordChange) GetAction() string {
@@ -2378,7 +2455,7 @@ type Tell struct {
 
 func (x *Tell) Reset() {
 	*x = Tell{}
-	mi := &file_weir_v1_command_proto_msgTypes[21]
+	mi := &file_weir_v1_command_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2390,7 +2467,7 @@ func (x *Tell) String() string {
 func (*Tell) ProtoMessage() {}
 
 func (x *Tell) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[21]
+	mi := &file_weir_v1_command_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2403,7 +2480,7 @@ func (x *Tell) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Tell.ProtoReflect.Descriptor instead.
 func (*Tell) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{21}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Tell) GetHappenings() []*Happening {
@@ -2425,7 +2502,7 @@ type Happening struct {
 
 func (x *Happening) Reset() {
 	*x = Happening{}
-	mi := &file_weir_v1_command_proto_msgTypes[22]
+	mi := &file_weir_v1_command_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2437,7 +2514,7 @@ func (x *Happening) String() string {
 func (*Happening) ProtoMessage() {}
 
 func (x *Happening) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[22]
+	mi := &file_weir_v1_command_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2450,7 +2527,7 @@ func (x *Happening) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Happening.ProtoReflect.Descriptor instead.
 func (*Happening) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{22}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Happening) GetKind() HappeningKind {
@@ -2491,7 +2568,7 @@ type CreatePool struct {
 
 func (x *CreatePool) Reset() {
 	*x = CreatePool{}
-	mi := &file_weir_v1_command_proto_msgTypes[23]
+	mi := &file_weir_v1_command_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2503,7 +2580,7 @@ func (x *CreatePool) String() string {
 func (*CreatePool) ProtoMessage() {}
 
 func (x *CreatePool) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[23]
+	mi := &file_weir_v1_command_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2516,7 +2593,7 @@ func (x *CreatePool) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreatePool.ProtoReflect.Descriptor instead.
 func (*CreatePool) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{23}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *CreatePool) GetName() string {
@@ -2546,7 +2623,7 @@ type UpdatePool struct {
 
 func (x *UpdatePool) Reset() {
 	*x = UpdatePool{}
-	mi := &file_weir_v1_command_proto_msgTypes[24]
+	mi := &file_weir_v1_command_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2558,7 +2635,7 @@ func (x *UpdatePool) String() string {
 func (*UpdatePool) ProtoMessage() {}
 
 func (x *UpdatePool) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[24]
+	mi := &file_weir_v1_command_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2571,7 +2648,7 @@ func (x *UpdatePool) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdatePool.ProtoReflect.Descriptor instead.
 func (*UpdatePool) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{24}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *UpdatePool) GetName() string {
@@ -2604,7 +2681,7 @@ type DeletePool struct {
 
 func (x *DeletePool) Reset() {
 	*x = DeletePool{}
-	mi := &file_weir_v1_command_proto_msgTypes[25]
+	mi := &file_weir_v1_command_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2616,7 +2693,7 @@ func (x *DeletePool) String() string {
 func (*DeletePool) ProtoMessage() {}
 
 func (x *DeletePool) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[25]
+	mi := &file_weir_v1_command_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2629,7 +2706,7 @@ func (x *DeletePool) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeletePool.ProtoReflect.Descriptor instead.
 func (*DeletePool) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{25}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *DeletePool) GetName() string {
@@ -2649,7 +2726,7 @@ type AddClient struct {
 
 func (x *AddClient) Reset() {
 	*x = AddClient{}
-	mi := &file_weir_v1_command_proto_msgTypes[26]
+	mi := &file_weir_v1_command_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2661,7 +2738,7 @@ func (x *AddClient) String() string {
 func (*AddClient) ProtoMessage() {}
 
 func (x *AddClient) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[26]
+	mi := &file_weir_v1_command_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2674,7 +2751,7 @@ func (x *AddClient) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddClient.ProtoReflect.Descriptor instead.
 func (*AddClient) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{26}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *AddClient) GetName() string {
@@ -2700,7 +2777,7 @@ type RemoveClient struct {
 
 func (x *RemoveClient) Reset() {
 	*x = RemoveClient{}
-	mi := &file_weir_v1_command_proto_msgTypes[27]
+	mi := &file_weir_v1_command_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2712,7 +2789,7 @@ func (x *RemoveClient) String() string {
 func (*RemoveClient) ProtoMessage() {}
 
 func (x *RemoveClient) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[27]
+	mi := &file_weir_v1_command_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2725,7 +2802,7 @@ func (x *RemoveClient) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveClient.ProtoReflect.Descriptor instead.
 func (*RemoveClient) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{27}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *RemoveClient) GetName() string {
@@ -2745,7 +2822,7 @@ type SetClientRate struct {
 
 func (x *SetClientRate) Reset() {
 	*x = SetClientRate{}
-	mi := &file_weir_v1_command_proto_msgTypes[28]
+	mi := &file_weir_v1_command_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2757,7 +2834,7 @@ func (x *SetClientRate) String() string {
 func (*SetClientRate) ProtoMessage() {}
 
 func (x *SetClientRate) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[28]
+	mi := &file_weir_v1_command_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2770,7 +2847,7 @@ func (x *SetClientRate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetClientRate.ProtoReflect.Descriptor instead.
 func (*SetClientRate) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{28}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *SetClientRate) GetName() string {
@@ -2797,7 +2874,7 @@ type SetClientLimit struct {
 
 func (x *SetClientLimit) Reset() {
 	*x = SetClientLimit{}
-	mi := &file_weir_v1_command_proto_msgTypes[29]
+	mi := &file_weir_v1_command_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2809,7 +2886,7 @@ func (x *SetClientLimit) String() string {
 func (*SetClientLimit) ProtoMessage() {}
 
 func (x *SetClientLimit) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[29]
+	mi := &file_weir_v1_command_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2822,7 +2899,7 @@ func (x *SetClientLimit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetClientLimit.ProtoReflect.Descriptor instead.
 func (*SetClientLimit) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{29}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *SetClientLimit) GetName() string {
@@ -2855,7 +2932,7 @@ type SetAllowance struct {
 
 func (x *SetAllowance) Reset() {
 	*x = SetAllowance{}
-	mi := &file_weir_v1_command_proto_msgTypes[30]
+	mi := &file_weir_v1_command_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2867,7 +2944,7 @@ func (x *SetAllowance) String() string {
 func (*SetAllowance) ProtoMessage() {}
 
 func (x *SetAllowance) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[30]
+	mi := &file_weir_v1_command_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2880,7 +2957,7 @@ func (x *SetAllowance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetAllowance.ProtoReflect.Descriptor instead.
 func (*SetAllowance) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{30}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *SetAllowance) GetClient() string {
@@ -2937,7 +3014,7 @@ type SetCacheGroup struct {
 
 func (x *SetCacheGroup) Reset() {
 	*x = SetCacheGroup{}
-	mi := &file_weir_v1_command_proto_msgTypes[31]
+	mi := &file_weir_v1_command_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2949,7 +3026,7 @@ func (x *SetCacheGroup) String() string {
 func (*SetCacheGroup) ProtoMessage() {}
 
 func (x *SetCacheGroup) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[31]
+	mi := &file_weir_v1_command_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2962,7 +3039,7 @@ func (x *SetCacheGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetCacheGroup.ProtoReflect.Descriptor instead.
 func (*SetCacheGroup) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{31}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *SetCacheGroup) GetClient() string {
@@ -2989,7 +3066,7 @@ type SetWebUrl struct {
 
 func (x *SetWebUrl) Reset() {
 	*x = SetWebUrl{}
-	mi := &file_weir_v1_command_proto_msgTypes[32]
+	mi := &file_weir_v1_command_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3001,7 +3078,7 @@ func (x *SetWebUrl) String() string {
 func (*SetWebUrl) ProtoMessage() {}
 
 func (x *SetWebUrl) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[32]
+	mi := &file_weir_v1_command_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3014,7 +3091,7 @@ func (x *SetWebUrl) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetWebUrl.ProtoReflect.Descriptor instead.
 func (*SetWebUrl) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{32}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *SetWebUrl) GetUrl() string {
@@ -3034,7 +3111,7 @@ type SetTime struct {
 
 func (x *SetTime) Reset() {
 	*x = SetTime{}
-	mi := &file_weir_v1_command_proto_msgTypes[33]
+	mi := &file_weir_v1_command_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3046,7 +3123,7 @@ func (x *SetTime) String() string {
 func (*SetTime) ProtoMessage() {}
 
 func (x *SetTime) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[33]
+	mi := &file_weir_v1_command_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3059,7 +3136,7 @@ func (x *SetTime) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetTime.ProtoReflect.Descriptor instead.
 func (*SetTime) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{33}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *SetTime) GetToMs() int64 {
@@ -3082,7 +3159,7 @@ type ForgetHints struct {
 
 func (x *ForgetHints) Reset() {
 	*x = ForgetHints{}
-	mi := &file_weir_v1_command_proto_msgTypes[34]
+	mi := &file_weir_v1_command_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3094,7 +3171,7 @@ func (x *ForgetHints) String() string {
 func (*ForgetHints) ProtoMessage() {}
 
 func (x *ForgetHints) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[34]
+	mi := &file_weir_v1_command_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3107,7 +3184,7 @@ func (x *ForgetHints) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForgetHints.ProtoReflect.Descriptor instead.
 func (*ForgetHints) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{34}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *ForgetHints) GetPool() string {
@@ -3143,7 +3220,7 @@ type FreePermit struct {
 
 func (x *FreePermit) Reset() {
 	*x = FreePermit{}
-	mi := &file_weir_v1_command_proto_msgTypes[35]
+	mi := &file_weir_v1_command_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3155,7 +3232,7 @@ func (x *FreePermit) String() string {
 func (*FreePermit) ProtoMessage() {}
 
 func (x *FreePermit) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[35]
+	mi := &file_weir_v1_command_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3168,7 +3245,7 @@ func (x *FreePermit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FreePermit.ProtoReflect.Descriptor instead.
 func (*FreePermit) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{35}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *FreePermit) GetLease() uint64 {
@@ -3189,7 +3266,7 @@ type CreateCapability struct {
 
 func (x *CreateCapability) Reset() {
 	*x = CreateCapability{}
-	mi := &file_weir_v1_command_proto_msgTypes[36]
+	mi := &file_weir_v1_command_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3201,7 +3278,7 @@ func (x *CreateCapability) String() string {
 func (*CreateCapability) ProtoMessage() {}
 
 func (x *CreateCapability) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[36]
+	mi := &file_weir_v1_command_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3214,7 +3291,7 @@ func (x *CreateCapability) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateCapability.ProtoReflect.Descriptor instead.
 func (*CreateCapability) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{36}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *CreateCapability) GetCapability() *Capability {
@@ -3247,7 +3324,7 @@ type RevokeCapability struct {
 
 func (x *RevokeCapability) Reset() {
 	*x = RevokeCapability{}
-	mi := &file_weir_v1_command_proto_msgTypes[37]
+	mi := &file_weir_v1_command_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3259,7 +3336,7 @@ func (x *RevokeCapability) String() string {
 func (*RevokeCapability) ProtoMessage() {}
 
 func (x *RevokeCapability) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[37]
+	mi := &file_weir_v1_command_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3272,7 +3349,7 @@ func (x *RevokeCapability) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeCapability.ProtoReflect.Descriptor instead.
 func (*RevokeCapability) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{37}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *RevokeCapability) GetId() string {
@@ -3291,7 +3368,7 @@ type SetFeatureLevel struct {
 
 func (x *SetFeatureLevel) Reset() {
 	*x = SetFeatureLevel{}
-	mi := &file_weir_v1_command_proto_msgTypes[38]
+	mi := &file_weir_v1_command_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3303,7 +3380,7 @@ func (x *SetFeatureLevel) String() string {
 func (*SetFeatureLevel) ProtoMessage() {}
 
 func (x *SetFeatureLevel) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[38]
+	mi := &file_weir_v1_command_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3316,7 +3393,7 @@ func (x *SetFeatureLevel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetFeatureLevel.ProtoReflect.Descriptor instead.
 func (*SetFeatureLevel) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{38}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *SetFeatureLevel) GetLevel() uint32 {
@@ -3338,7 +3415,7 @@ type BumpEpoch struct {
 
 func (x *BumpEpoch) Reset() {
 	*x = BumpEpoch{}
-	mi := &file_weir_v1_command_proto_msgTypes[39]
+	mi := &file_weir_v1_command_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3350,7 +3427,7 @@ func (x *BumpEpoch) String() string {
 func (*BumpEpoch) ProtoMessage() {}
 
 func (x *BumpEpoch) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[39]
+	mi := &file_weir_v1_command_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3363,7 +3440,7 @@ func (x *BumpEpoch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BumpEpoch.ProtoReflect.Descriptor instead.
 func (*BumpEpoch) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{39}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *BumpEpoch) GetAbove() uint64 {
@@ -3394,7 +3471,7 @@ type StageSnapshot struct {
 
 func (x *StageSnapshot) Reset() {
 	*x = StageSnapshot{}
-	mi := &file_weir_v1_command_proto_msgTypes[40]
+	mi := &file_weir_v1_command_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3406,7 +3483,7 @@ func (x *StageSnapshot) String() string {
 func (*StageSnapshot) ProtoMessage() {}
 
 func (x *StageSnapshot) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[40]
+	mi := &file_weir_v1_command_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3419,7 +3496,7 @@ func (x *StageSnapshot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StageSnapshot.ProtoReflect.Descriptor instead.
 func (*StageSnapshot) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{40}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *StageSnapshot) GetUpload() uint64 {
@@ -3467,7 +3544,7 @@ type RestoreSnapshot struct {
 
 func (x *RestoreSnapshot) Reset() {
 	*x = RestoreSnapshot{}
-	mi := &file_weir_v1_command_proto_msgTypes[41]
+	mi := &file_weir_v1_command_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3479,7 +3556,7 @@ func (x *RestoreSnapshot) String() string {
 func (*RestoreSnapshot) ProtoMessage() {}
 
 func (x *RestoreSnapshot) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[41]
+	mi := &file_weir_v1_command_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3492,7 +3569,7 @@ func (x *RestoreSnapshot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreSnapshot.ProtoReflect.Descriptor instead.
 func (*RestoreSnapshot) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{41}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *RestoreSnapshot) GetUpload() uint64 {
@@ -3548,7 +3625,7 @@ type NoteBegun struct {
 
 func (x *NoteBegun) Reset() {
 	*x = NoteBegun{}
-	mi := &file_weir_v1_command_proto_msgTypes[42]
+	mi := &file_weir_v1_command_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3560,7 +3637,7 @@ func (x *NoteBegun) String() string {
 func (*NoteBegun) ProtoMessage() {}
 
 func (x *NoteBegun) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[42]
+	mi := &file_weir_v1_command_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3573,7 +3650,7 @@ func (x *NoteBegun) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NoteBegun.ProtoReflect.Descriptor instead.
 func (*NoteBegun) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{42}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *NoteBegun) GetLeases() []uint64 {
@@ -3596,7 +3673,7 @@ type BeginBundle struct {
 
 func (x *BeginBundle) Reset() {
 	*x = BeginBundle{}
-	mi := &file_weir_v1_command_proto_msgTypes[43]
+	mi := &file_weir_v1_command_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3608,7 +3685,7 @@ func (x *BeginBundle) String() string {
 func (*BeginBundle) ProtoMessage() {}
 
 func (x *BeginBundle) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[43]
+	mi := &file_weir_v1_command_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3621,7 +3698,7 @@ func (x *BeginBundle) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeginBundle.ProtoReflect.Descriptor instead.
 func (*BeginBundle) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{43}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *BeginBundle) GetBundle() *Bundle {
@@ -3656,7 +3733,7 @@ type CommitBundle struct {
 
 func (x *CommitBundle) Reset() {
 	*x = CommitBundle{}
-	mi := &file_weir_v1_command_proto_msgTypes[44]
+	mi := &file_weir_v1_command_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3668,7 +3745,7 @@ func (x *CommitBundle) String() string {
 func (*CommitBundle) ProtoMessage() {}
 
 func (x *CommitBundle) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[44]
+	mi := &file_weir_v1_command_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3681,7 +3758,7 @@ func (x *CommitBundle) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommitBundle.ProtoReflect.Descriptor instead.
 func (*CommitBundle) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{44}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *CommitBundle) GetId() string {
@@ -3709,7 +3786,7 @@ type UseBundle struct {
 
 func (x *UseBundle) Reset() {
 	*x = UseBundle{}
-	mi := &file_weir_v1_command_proto_msgTypes[45]
+	mi := &file_weir_v1_command_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3721,7 +3798,7 @@ func (x *UseBundle) String() string {
 func (*UseBundle) ProtoMessage() {}
 
 func (x *UseBundle) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[45]
+	mi := &file_weir_v1_command_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3734,7 +3811,7 @@ func (x *UseBundle) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UseBundle.ProtoReflect.Descriptor instead.
 func (*UseBundle) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{45}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *UseBundle) GetId() string {
@@ -3764,7 +3841,7 @@ type ClearCaches struct {
 
 func (x *ClearCaches) Reset() {
 	*x = ClearCaches{}
-	mi := &file_weir_v1_command_proto_msgTypes[46]
+	mi := &file_weir_v1_command_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3776,7 +3853,7 @@ func (x *ClearCaches) String() string {
 func (*ClearCaches) ProtoMessage() {}
 
 func (x *ClearCaches) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[46]
+	mi := &file_weir_v1_command_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3789,7 +3866,7 @@ func (x *ClearCaches) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClearCaches.ProtoReflect.Descriptor instead.
 func (*ClearCaches) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{46}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *ClearCaches) GetPool() string {
@@ -3823,7 +3900,7 @@ type DeleteArtifacts struct {
 
 func (x *DeleteArtifacts) Reset() {
 	*x = DeleteArtifacts{}
-	mi := &file_weir_v1_command_proto_msgTypes[47]
+	mi := &file_weir_v1_command_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3835,7 +3912,7 @@ func (x *DeleteArtifacts) String() string {
 func (*DeleteArtifacts) ProtoMessage() {}
 
 func (x *DeleteArtifacts) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[47]
+	mi := &file_weir_v1_command_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3848,7 +3925,7 @@ func (x *DeleteArtifacts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteArtifacts.ProtoReflect.Descriptor instead.
 func (*DeleteArtifacts) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{47}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *DeleteArtifacts) GetJob() uint64 {
@@ -3869,7 +3946,7 @@ type SetCacheReader struct {
 
 func (x *SetCacheReader) Reset() {
 	*x = SetCacheReader{}
-	mi := &file_weir_v1_command_proto_msgTypes[48]
+	mi := &file_weir_v1_command_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3881,7 +3958,7 @@ func (x *SetCacheReader) String() string {
 func (*SetCacheReader) ProtoMessage() {}
 
 func (x *SetCacheReader) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[48]
+	mi := &file_weir_v1_command_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3894,7 +3971,7 @@ func (x *SetCacheReader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetCacheReader.ProtoReflect.Descriptor instead.
 func (*SetCacheReader) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{48}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *SetCacheReader) GetClient() string {
@@ -3923,7 +4000,7 @@ type ShareJobs struct {
 
 func (x *ShareJobs) Reset() {
 	*x = ShareJobs{}
-	mi := &file_weir_v1_command_proto_msgTypes[49]
+	mi := &file_weir_v1_command_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3935,7 +4012,7 @@ func (x *ShareJobs) String() string {
 func (*ShareJobs) ProtoMessage() {}
 
 func (x *ShareJobs) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[49]
+	mi := &file_weir_v1_command_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3948,7 +4025,7 @@ func (x *ShareJobs) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShareJobs.ProtoReflect.Descriptor instead.
 func (*ShareJobs) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{49}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *ShareJobs) GetClient() string {
@@ -3976,7 +4053,7 @@ var File_weir_v1_command_proto protoreflect.FileDescriptor
 
 const file_weir_v1_command_proto_rawDesc = "" +
 	"\n" +
-	"\x15weir/v1/command.proto\x12\aweir.v1\x1a\x17weir/v1/autopilot.proto\x1a\x14weir/v1/backup.proto\x1a\x14weir/v1/bundle.proto\x1a\x11weir/v1/job.proto\"\x89\x16\n" +
+	"\x15weir/v1/command.proto\x12\aweir.v1\x1a\x17weir/v1/autopilot.proto\x1a\x14weir/v1/backup.proto\x1a\x14weir/v1/bundle.proto\x1a\x11weir/v1/job.proto\"\xd1\x16\n" +
 	"\aCommand\x12 \n" +
 	"\fissued_at_ms\x18\x01 \x01(\x03R\n" +
 	"issuedAtMs\x12\x1b\n" +
@@ -4045,7 +4122,8 @@ const file_weir_v1_command_proto_rawDesc = "" +
 	"\x10delete_artifacts\x185 \x01(\v2\x18.weir.v1.DeleteArtifactsH\x00R\x0fdeleteArtifacts\x123\n" +
 	"\n" +
 	"share_jobs\x186 \x01(\v2\x12.weir.v1.ShareJobsH\x00R\tshareJobs\x12@\n" +
-	"\x10set_files_budget\x187 \x01(\v2\x14.weir.v1.FilesBudgetH\x00R\x0esetFilesBudgetB\x04\n" +
+	"\x10set_files_budget\x187 \x01(\v2\x14.weir.v1.FilesBudgetH\x00R\x0esetFilesBudget\x12F\n" +
+	"\x11end_artifact_wait\x188 \x01(\v2\x18.weir.v1.EndArtifactWaitH\x00R\x0fendArtifactWaitB\x04\n" +
 	"\x02op\";\n" +
 	"\x05Actor\x12\x1e\n" +
 	"\n" +
@@ -4113,12 +4191,16 @@ const file_weir_v1_command_proto_rawDesc = "" +
 	"\x05lease\x18\x01 \x01(\x04R\x05lease\x12'\n" +
 	"\x06holder\x18\x02 \x01(\v2\x0f.weir.v1.HolderR\x06holder\x12*\n" +
 	"\aoutcome\x18\x03 \x01(\v2\x10.weir.v1.OutcomeR\aoutcome\x12*\n" +
-	"\x05facts\x18\x04 \x01(\v2\x14.weir.v1.FinishFactsR\x05facts\"v\n" +
+	"\x05facts\x18\x04 \x01(\v2\x14.weir.v1.FinishFactsR\x05facts\"\xca\x01\n" +
 	"\vFinishFacts\x12#\n" +
 	"\ris_repeatable\x18\x01 \x01(\bR\fisRepeatable\x12!\n" +
 	"\fstores_files\x18\x02 \x01(\bR\vstoresFiles\x12\x1f\n" +
 	"\vlacks_files\x18\x03 \x01(\bR\n" +
-	"lacksFiles\"\xcc\x01\n" +
+	"lacksFiles\x12)\n" +
+	"\x10offers_artifacts\x18\x04 \x01(\bR\x0foffersArtifacts\x12'\n" +
+	"\x0fnames_artifacts\x18\x05 \x01(\bR\x0enamesArtifacts\"'\n" +
+	"\x0fEndArtifactWait\x12\x14\n" +
+	"\x05lease\x18\x01 \x01(\x04R\x05lease\"\xcc\x01\n" +
 	"\aSealLog\x12\x14\n" +
 	"\x05lease\x18\x01 \x01(\x04R\x05lease\x12'\n" +
 	"\x06holder\x18\x02 \x01(\v2\x0f.weir.v1.HolderR\x06holder\x12\x14\n" +
@@ -4308,7 +4390,7 @@ func file_weir_v1_command_proto_rawDescGZIP() []byte {
 }
 
 var file_weir_v1_command_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_weir_v1_command_proto_msgTypes = make([]protoimpl.MessageInfo, 50)
+var file_weir_v1_command_proto_msgTypes = make([]protoimpl.MessageInfo, 51)
 var file_weir_v1_command_proto_goTypes = []any{
 	(HappeningKind)(0),       // 0: weir.v1.HappeningKind
 	(*Command)(nil),          // 1: weir.v1.Command
@@ -4320,142 +4402,144 @@ var file_weir_v1_command_proto_goTypes = []any{
 	(*Holder)(nil),           // 7: weir.v1.Holder
 	(*FinishAttempt)(nil),    // 8: weir.v1.FinishAttempt
 	(*FinishFacts)(nil),      // 9: weir.v1.FinishFacts
-	(*SealLog)(nil),          // 10: weir.v1.SealLog
-	(*MoveLog)(nil),          // 11: weir.v1.MoveLog
-	(*ExpireLog)(nil),        // 12: weir.v1.ExpireLog
-	(*ExpireLease)(nil),      // 13: weir.v1.ExpireLease
-	(*CancelJob)(nil),        // 14: weir.v1.CancelJob
-	(*Trim)(nil),             // 15: weir.v1.Trim
-	(*Tick)(nil),             // 16: weir.v1.Tick
-	(*RegisterWorker)(nil),   // 17: weir.v1.RegisterWorker
-	(*ForgetWorker)(nil),     // 18: weir.v1.ForgetWorker
-	(*PauseWorkers)(nil),     // 19: weir.v1.PauseWorkers
-	(*PausePool)(nil),        // 20: weir.v1.PausePool
-	(*RecordChange)(nil),     // 21: weir.v1.RecordChange
-	(*Tell)(nil),             // 22: weir.v1.Tell
-	(*Happening)(nil),        // 23: weir.v1.Happening
-	(*CreatePool)(nil),       // 24: weir.v1.CreatePool
-	(*UpdatePool)(nil),       // 25: weir.v1.UpdatePool
-	(*DeletePool)(nil),       // 26: weir.v1.DeletePool
-	(*AddClient)(nil),        // 27: weir.v1.AddClient
-	(*RemoveClient)(nil),     // 28: weir.v1.RemoveClient
-	(*SetClientRate)(nil),    // 29: weir.v1.SetClientRate
-	(*SetClientLimit)(nil),   // 30: weir.v1.SetClientLimit
-	(*SetAllowance)(nil),     // 31: weir.v1.SetAllowance
-	(*SetCacheGroup)(nil),    // 32: weir.v1.SetCacheGroup
-	(*SetWebUrl)(nil),        // 33: weir.v1.SetWebUrl
-	(*SetTime)(nil),          // 34: weir.v1.SetTime
-	(*ForgetHints)(nil),      // 35: weir.v1.ForgetHints
-	(*FreePermit)(nil),       // 36: weir.v1.FreePermit
-	(*CreateCapability)(nil), // 37: weir.v1.CreateCapability
-	(*RevokeCapability)(nil), // 38: weir.v1.RevokeCapability
-	(*SetFeatureLevel)(nil),  // 39: weir.v1.SetFeatureLevel
-	(*BumpEpoch)(nil),        // 40: weir.v1.BumpEpoch
-	(*StageSnapshot)(nil),    // 41: weir.v1.StageSnapshot
-	(*RestoreSnapshot)(nil),  // 42: weir.v1.RestoreSnapshot
-	(*NoteBegun)(nil),        // 43: weir.v1.NoteBegun
-	(*BeginBundle)(nil),      // 44: weir.v1.BeginBundle
-	(*CommitBundle)(nil),     // 45: weir.v1.CommitBundle
-	(*UseBundle)(nil),        // 46: weir.v1.UseBundle
-	(*ClearCaches)(nil),      // 47: weir.v1.ClearCaches
-	(*DeleteArtifacts)(nil),  // 48: weir.v1.DeleteArtifacts
-	(*SetCacheReader)(nil),   // 49: weir.v1.SetCacheReader
-	(*ShareJobs)(nil),        // 50: weir.v1.ShareJobs
-	(*Backup)(nil),           // 51: weir.v1.Backup
-	(*Autopilot)(nil),        // 52: weir.v1.Autopilot
-	(*FilesBudget)(nil),      // 53: weir.v1.FilesBudget
-	(*Label)(nil),            // 54: weir.v1.Label
-	(*Concurrency)(nil),      // 55: weir.v1.Concurrency
-	(*JobAbout)(nil),         // 56: weir.v1.JobAbout
-	(*Reservation)(nil),      // 57: weir.v1.Reservation
-	(*Outcome)(nil),          // 58: weir.v1.Outcome
-	(LogLoss)(0),             // 59: weir.v1.LogLoss
-	(OutcomeKind)(0),         // 60: weir.v1.OutcomeKind
-	(*WorkerResources)(nil),  // 61: weir.v1.WorkerResources
-	(*PoolConfig)(nil),       // 62: weir.v1.PoolConfig
-	(*PrunedHint)(nil),       // 63: weir.v1.PrunedHint
-	(*Capability)(nil),       // 64: weir.v1.Capability
-	(*Bundle)(nil),           // 65: weir.v1.Bundle
-	(JobAccess)(0),           // 66: weir.v1.JobAccess
+	(*EndArtifactWait)(nil),  // 10: weir.v1.EndArtifactWait
+	(*SealLog)(nil),          // 11: weir.v1.SealLog
+	(*MoveLog)(nil),          // 12: weir.v1.MoveLog
+	(*ExpireLog)(nil),        // 13: weir.v1.ExpireLog
+	(*ExpireLease)(nil),      // 14: weir.v1.ExpireLease
+	(*CancelJob)(nil),        // 15: weir.v1.CancelJob
+	(*Trim)(nil),             // 16: weir.v1.Trim
+	(*Tick)(nil),             // 17: weir.v1.Tick
+	(*RegisterWorker)(nil),   // 18: weir.v1.RegisterWorker
+	(*ForgetWorker)(nil),     // 19: weir.v1.ForgetWorker
+	(*PauseWorkers)(nil),     // 20: weir.v1.PauseWorkers
+	(*PausePool)(nil),        // 21: weir.v1.PausePool
+	(*RecordChange)(nil),     // 22: weir.v1.RecordChange
+	(*Tell)(nil),             // 23: weir.v1.Tell
+	(*Happening)(nil),        // 24: weir.v1.Happening
+	(*CreatePool)(nil),       // 25: weir.v1.CreatePool
+	(*UpdatePool)(nil),       // 26: weir.v1.UpdatePool
+	(*DeletePool)(nil),       // 27: weir.v1.DeletePool
+	(*AddClient)(nil),        // 28: weir.v1.AddClient
+	(*RemoveClient)(nil),     // 29: weir.v1.RemoveClient
+	(*SetClientRate)(nil),    // 30: weir.v1.SetClientRate
+	(*SetClientLimit)(nil),   // 31: weir.v1.SetClientLimit
+	(*SetAllowance)(nil),     // 32: weir.v1.SetAllowance
+	(*SetCacheGroup)(nil),    // 33: weir.v1.SetCacheGroup
+	(*SetWebUrl)(nil),        // 34: weir.v1.SetWebUrl
+	(*SetTime)(nil),          // 35: weir.v1.SetTime
+	(*ForgetHints)(nil),      // 36: weir.v1.ForgetHints
+	(*FreePermit)(nil),       // 37: weir.v1.FreePermit
+	(*CreateCapability)(nil), // 38: weir.v1.CreateCapability
+	(*RevokeCapability)(nil), // 39: weir.v1.RevokeCapability
+	(*SetFeatureLevel)(nil),  // 40: weir.v1.SetFeatureLevel
+	(*BumpEpoch)(nil),        // 41: weir.v1.BumpEpoch
+	(*StageSnapshot)(nil),    // 42: weir.v1.StageSnapshot
+	(*RestoreSnapshot)(nil),  // 43: weir.v1.RestoreSnapshot
+	(*NoteBegun)(nil),        // 44: weir.v1.NoteBegun
+	(*BeginBundle)(nil),      // 45: weir.v1.BeginBundle
+	(*CommitBundle)(nil),     // 46: weir.v1.CommitBundle
+	(*UseBundle)(nil),        // 47: weir.v1.UseBundle
+	(*ClearCaches)(nil),      // 48: weir.v1.ClearCaches
+	(*DeleteArtifacts)(nil),  // 49: weir.v1.DeleteArtifacts
+	(*SetCacheReader)(nil),   // 50: weir.v1.SetCacheReader
+	(*ShareJobs)(nil),        // 51: weir.v1.ShareJobs
+	(*Backup)(nil),           // 52: weir.v1.Backup
+	(*Autopilot)(nil),        // 53: weir.v1.Autopilot
+	(*FilesBudget)(nil),      // 54: weir.v1.FilesBudget
+	(*Label)(nil),            // 55: weir.v1.Label
+	(*Concurrency)(nil),      // 56: weir.v1.Concurrency
+	(*JobAbout)(nil),         // 57: weir.v1.JobAbout
+	(*Reservation)(nil),      // 58: weir.v1.Reservation
+	(*Outcome)(nil),          // 59: weir.v1.Outcome
+	(LogLoss)(0),             // 60: weir.v1.LogLoss
+	(OutcomeKind)(0),         // 61: weir.v1.OutcomeKind
+	(*WorkerResources)(nil),  // 62: weir.v1.WorkerResources
+	(*PoolConfig)(nil),       // 63: weir.v1.PoolConfig
+	(*PrunedHint)(nil),       // 64: weir.v1.PrunedHint
+	(*Capability)(nil),       // 65: weir.v1.Capability
+	(*Bundle)(nil),           // 66: weir.v1.Bundle
+	(JobAccess)(0),           // 67: weir.v1.JobAccess
 }
 var file_weir_v1_command_proto_depIdxs = []int32{
 	2,  // 0: weir.v1.Command.actor:type_name -> weir.v1.Actor
 	4,  // 1: weir.v1.Command.submit_job:type_name -> weir.v1.SubmitJob
 	6,  // 2: weir.v1.Command.grant_lease:type_name -> weir.v1.GrantLease
 	8,  // 3: weir.v1.Command.finish_attempt:type_name -> weir.v1.FinishAttempt
-	10, // 4: weir.v1.Command.seal_log:type_name -> weir.v1.SealLog
-	13, // 5: weir.v1.Command.expire_lease:type_name -> weir.v1.ExpireLease
-	14, // 6: weir.v1.Command.cancel_job:type_name -> weir.v1.CancelJob
-	15, // 7: weir.v1.Command.trim:type_name -> weir.v1.Trim
-	11, // 8: weir.v1.Command.move_log:type_name -> weir.v1.MoveLog
-	12, // 9: weir.v1.Command.expire_log:type_name -> weir.v1.ExpireLog
-	16, // 10: weir.v1.Command.tick:type_name -> weir.v1.Tick
-	17, // 11: weir.v1.Command.register_worker:type_name -> weir.v1.RegisterWorker
-	18, // 12: weir.v1.Command.forget_worker:type_name -> weir.v1.ForgetWorker
-	24, // 13: weir.v1.Command.create_pool:type_name -> weir.v1.CreatePool
-	25, // 14: weir.v1.Command.update_pool:type_name -> weir.v1.UpdatePool
-	26, // 15: weir.v1.Command.delete_pool:type_name -> weir.v1.DeletePool
-	27, // 16: weir.v1.Command.add_client:type_name -> weir.v1.AddClient
-	28, // 17: weir.v1.Command.remove_client:type_name -> weir.v1.RemoveClient
-	29, // 18: weir.v1.Command.set_client_rate:type_name -> weir.v1.SetClientRate
-	37, // 19: weir.v1.Command.create_capability:type_name -> weir.v1.CreateCapability
-	38, // 20: weir.v1.Command.revoke_capability:type_name -> weir.v1.RevokeCapability
-	39, // 21: weir.v1.Command.set_feature_level:type_name -> weir.v1.SetFeatureLevel
-	40, // 22: weir.v1.Command.bump_epoch:type_name -> weir.v1.BumpEpoch
-	19, // 23: weir.v1.Command.pause_workers:type_name -> weir.v1.PauseWorkers
-	20, // 24: weir.v1.Command.pause_pool:type_name -> weir.v1.PausePool
-	21, // 25: weir.v1.Command.record_change:type_name -> weir.v1.RecordChange
-	22, // 26: weir.v1.Command.tell:type_name -> weir.v1.Tell
-	34, // 27: weir.v1.Command.set_time:type_name -> weir.v1.SetTime
-	36, // 28: weir.v1.Command.free_permit:type_name -> weir.v1.FreePermit
-	30, // 29: weir.v1.Command.set_client_limit:type_name -> weir.v1.SetClientLimit
-	31, // 30: weir.v1.Command.set_allowance:type_name -> weir.v1.SetAllowance
-	35, // 31: weir.v1.Command.forget_hints:type_name -> weir.v1.ForgetHints
-	32, // 32: weir.v1.Command.set_cache_group:type_name -> weir.v1.SetCacheGroup
-	43, // 33: weir.v1.Command.note_begun:type_name -> weir.v1.NoteBegun
-	33, // 34: weir.v1.Command.set_web_url:type_name -> weir.v1.SetWebUrl
-	41, // 35: weir.v1.Command.stage_snapshot:type_name -> weir.v1.StageSnapshot
-	42, // 36: weir.v1.Command.restore_snapshot:type_name -> weir.v1.RestoreSnapshot
-	51, // 37: weir.v1.Command.note_backup:type_name -> weir.v1.Backup
-	52, // 38: weir.v1.Command.set_autopilot:type_name -> weir.v1.Autopilot
-	44, // 39: weir.v1.Command.begin_bundle:type_name -> weir.v1.BeginBundle
-	45, // 40: weir.v1.Command.commit_bundle:type_name -> weir.v1.CommitBundle
-	46, // 41: weir.v1.Command.use_bundle:type_name -> weir.v1.UseBundle
-	47, // 42: weir.v1.Command.clear_caches:type_name -> weir.v1.ClearCaches
-	49, // 43: weir.v1.Command.set_cache_reader:type_name -> weir.v1.SetCacheReader
-	48, // 44: weir.v1.Command.delete_artifacts:type_name -> weir.v1.DeleteArtifacts
-	50, // 45: weir.v1.Command.share_jobs:type_name -> weir.v1.ShareJobs
-	53, // 46: weir.v1.Command.set_files_budget:type_name -> weir.v1.FilesBudget
-	3,  // 47: weir.v1.SubmitJob.key:type_name -> weir.v1.RequestKey
-	54, // 48: weir.v1.SubmitJob.labels:type_name -> weir.v1.Label
-	55, // 49: weir.v1.SubmitJob.concurrency:type_name -> weir.v1.Concurrency
-	56, // 50: weir.v1.SubmitJob.about:type_name -> weir.v1.JobAbout
-	5,  // 51: weir.v1.SubmitJob.shared_use:type_name -> weir.v1.SharedUse
-	57, // 52: weir.v1.GrantLease.reservation:type_name -> weir.v1.Reservation
-	7,  // 53: weir.v1.FinishAttempt.holder:type_name -> weir.v1.Holder
-	58, // 54: weir.v1.FinishAttempt.outcome:type_name -> weir.v1.Outcome
-	9,  // 55: weir.v1.FinishAttempt.facts:type_name -> weir.v1.FinishFacts
-	7,  // 56: weir.v1.SealLog.holder:type_name -> weir.v1.Holder
-	59, // 57: weir.v1.SealLog.loss:type_name -> weir.v1.LogLoss
-	60, // 58: weir.v1.ExpireLease.why:type_name -> weir.v1.OutcomeKind
-	54, // 59: weir.v1.RegisterWorker.labels:type_name -> weir.v1.Label
-	61, // 60: weir.v1.RegisterWorker.resources:type_name -> weir.v1.WorkerResources
-	23, // 61: weir.v1.Tell.happenings:type_name -> weir.v1.Happening
-	0,  // 62: weir.v1.Happening.kind:type_name -> weir.v1.HappeningKind
-	62, // 63: weir.v1.CreatePool.config:type_name -> weir.v1.PoolConfig
-	62, // 64: weir.v1.UpdatePool.config:type_name -> weir.v1.PoolConfig
-	62, // 65: weir.v1.UpdatePool.base:type_name -> weir.v1.PoolConfig
-	63, // 66: weir.v1.ForgetHints.hints:type_name -> weir.v1.PrunedHint
-	64, // 67: weir.v1.CreateCapability.capability:type_name -> weir.v1.Capability
-	65, // 68: weir.v1.BeginBundle.bundle:type_name -> weir.v1.Bundle
-	7,  // 69: weir.v1.BeginBundle.holder:type_name -> weir.v1.Holder
-	7,  // 70: weir.v1.CommitBundle.holder:type_name -> weir.v1.Holder
-	66, // 71: weir.v1.ShareJobs.access:type_name -> weir.v1.JobAccess
-	72, // [72:72] is the sub-list for method output_type
-	72, // [72:72] is the sub-list for method input_type
-	72, // [72:72] is the sub-list for extension type_name
-	72, // [72:72] is the sub-list for extension extendee
-	0,  // [0:72] is the sub-list for field type_name
+	11, // 4: weir.v1.Command.seal_log:type_name -> weir.v1.SealLog
+	14, // 5: weir.v1.Command.expire_lease:type_name -> weir.v1.ExpireLease
+	15, // 6: weir.v1.Command.cancel_job:type_name -> weir.v1.CancelJob
+	16, // 7: weir.v1.Command.trim:type_name -> weir.v1.Trim
+	12, // 8: weir.v1.Command.move_log:type_name -> weir.v1.MoveLog
+	13, // 9: weir.v1.Command.expire_log:type_name -> weir.v1.ExpireLog
+	17, // 10: weir.v1.Command.tick:type_name -> weir.v1.Tick
+	18, // 11: weir.v1.Command.register_worker:type_name -> weir.v1.RegisterWorker
+	19, // 12: weir.v1.Command.forget_worker:type_name -> weir.v1.ForgetWorker
+	25, // 13: weir.v1.Command.create_pool:type_name -> weir.v1.CreatePool
+	26, // 14: weir.v1.Command.update_pool:type_name -> weir.v1.UpdatePool
+	27, // 15: weir.v1.Command.delete_pool:type_name -> weir.v1.DeletePool
+	28, // 16: weir.v1.Command.add_client:type_name -> weir.v1.AddClient
+	29, // 17: weir.v1.Command.remove_client:type_name -> weir.v1.RemoveClient
+	30, // 18: weir.v1.Command.set_client_rate:type_name -> weir.v1.SetClientRate
+	38, // 19: weir.v1.Command.create_capability:type_name -> weir.v1.CreateCapability
+	39, // 20: weir.v1.Command.revoke_capability:type_name -> weir.v1.RevokeCapability
+	40, // 21: weir.v1.Command.set_feature_level:type_name -> weir.v1.SetFeatureLevel
+	41, // 22: weir.v1.Command.bump_epoch:type_name -> weir.v1.BumpEpoch
+	20, // 23: weir.v1.Command.pause_workers:type_name -> weir.v1.PauseWorkers
+	21, // 24: weir.v1.Command.pause_pool:type_name -> weir.v1.PausePool
+	22, // 25: weir.v1.Command.record_change:type_name -> weir.v1.RecordChange
+	23, // 26: weir.v1.Command.tell:type_name -> weir.v1.Tell
+	35, // 27: weir.v1.Command.set_time:type_name -> weir.v1.SetTime
+	37, // 28: weir.v1.Command.free_permit:type_name -> weir.v1.FreePermit
+	31, // 29: weir.v1.Command.set_client_limit:type_name -> weir.v1.SetClientLimit
+	32, // 30: weir.v1.Command.set_allowance:type_name -> weir.v1.SetAllowance
+	36, // 31: weir.v1.Command.forget_hints:type_name -> weir.v1.ForgetHints
+	33, // 32: weir.v1.Command.set_cache_group:type_name -> weir.v1.SetCacheGroup
+	44, // 33: weir.v1.Command.note_begun:type_name -> weir.v1.NoteBegun
+	34, // 34: weir.v1.Command.set_web_url:type_name -> weir.v1.SetWebUrl
+	42, // 35: weir.v1.Command.stage_snapshot:type_name -> weir.v1.StageSnapshot
+	43, // 36: weir.v1.Command.restore_snapshot:type_name -> weir.v1.RestoreSnapshot
+	52, // 37: weir.v1.Command.note_backup:type_name -> weir.v1.Backup
+	53, // 38: weir.v1.Command.set_autopilot:type_name -> weir.v1.Autopilot
+	45, // 39: weir.v1.Command.begin_bundle:type_name -> weir.v1.BeginBundle
+	46, // 40: weir.v1.Command.commit_bundle:type_name -> weir.v1.CommitBundle
+	47, // 41: weir.v1.Command.use_bundle:type_name -> weir.v1.UseBundle
+	48, // 42: weir.v1.Command.clear_caches:type_name -> weir.v1.ClearCaches
+	50, // 43: weir.v1.Command.set_cache_reader:type_name -> weir.v1.SetCacheReader
+	49, // 44: weir.v1.Command.delete_artifacts:type_name -> weir.v1.DeleteArtifacts
+	51, // 45: weir.v1.Command.share_jobs:type_name -> weir.v1.ShareJobs
+	54, // 46: weir.v1.Command.set_files_budget:type_name -> weir.v1.FilesBudget
+	10, // 47: weir.v1.Command.end_artifact_wait:type_name -> weir.v1.EndArtifactWait
+	3,  // 48: weir.v1.SubmitJob.key:type_name -> weir.v1.RequestKey
+	55, // 49: weir.v1.SubmitJob.labels:type_name -> weir.v1.Label
+	56, // 50: weir.v1.SubmitJob.concurrency:type_name -> weir.v1.Concurrency
+	57, // 51: weir.v1.SubmitJob.about:type_name -> weir.v1.JobAbout
+	5,  // 52: weir.v1.SubmitJob.shared_use:type_name -> weir.v1.SharedUse
+	58, // 53: weir.v1.GrantLease.reservation:type_name -> weir.v1.Reservation
+	7,  // 54: weir.v1.FinishAttempt.holder:type_name -> weir.v1.Holder
+	59, // 55: weir.v1.FinishAttempt.outcome:type_name -> weir.v1.Outcome
+	9,  // 56: weir.v1.FinishAttempt.facts:type_name -> weir.v1.FinishFacts
+	7,  // 57: weir.v1.SealLog.holder:type_name -> weir.v1.Holder
+	60, // 58: weir.v1.SealLog.loss:type_name -> weir.v1.LogLoss
+	61, // 59: weir.v1.ExpireLease.why:type_name -> weir.v1.OutcomeKind
+	55, // 60: weir.v1.RegisterWorker.labels:type_name -> weir.v1.Label
+	62, // 61: weir.v1.RegisterWorker.resources:type_name -> weir.v1.WorkerResources
+	24, // 62: weir.v1.Tell.happenings:type_name -> weir.v1.Happening
+	0,  // 63: weir.v1.Happening.kind:type_name -> weir.v1.HappeningKind
+	63, // 64: weir.v1.CreatePool.config:type_name -> weir.v1.PoolConfig
+	63, // 65: weir.v1.UpdatePool.config:type_name -> weir.v1.PoolConfig
+	63, // 66: weir.v1.UpdatePool.base:type_name -> weir.v1.PoolConfig
+	64, // 67: weir.v1.ForgetHints.hints:type_name -> weir.v1.PrunedHint
+	65, // 68: weir.v1.CreateCapability.capability:type_name -> weir.v1.Capability
+	66, // 69: weir.v1.BeginBundle.bundle:type_name -> weir.v1.Bundle
+	7,  // 70: weir.v1.BeginBundle.holder:type_name -> weir.v1.Holder
+	7,  // 71: weir.v1.CommitBundle.holder:type_name -> weir.v1.Holder
+	67, // 72: weir.v1.ShareJobs.access:type_name -> weir.v1.JobAccess
+	73, // [73:73] is the sub-list for method output_type
+	73, // [73:73] is the sub-list for method input_type
+	73, // [73:73] is the sub-list for extension type_name
+	73, // [73:73] is the sub-list for extension extendee
+	0,  // [0:73] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_command_proto_init() }
@@ -4514,15 +4598,16 @@ func file_weir_v1_command_proto_init() {
 		(*Command_DeleteArtifacts)(nil),
 		(*Command_ShareJobs)(nil),
 		(*Command_SetFilesBudget)(nil),
+		(*Command_EndArtifactWait)(nil),
 	}
-	file_weir_v1_command_proto_msgTypes[30].OneofWrappers = []any{}
+	file_weir_v1_command_proto_msgTypes[31].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_weir_v1_command_proto_rawDesc), len(file_weir_v1_command_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   50,
+			NumMessages:   51,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -2536,7 +2536,7 @@ type Outcome struct {
 	// instead, which client.Output resolves.
 	Output          string       `protobuf:"bytes,5,opt,name=output,proto3" json:"output,omitempty"`
 	Phases          []*Phase     `protobuf:"bytes,6,rep,name=phases,proto3" json:"phases,omitempty"`                                                             // where the attempt's time went on the worker; from level 11
-	ArtifactsBundle *string      `protobuf:"bytes,7,opt,name=artifacts_bundle,json=artifactsBundle,proto3,oneof" json:"artifacts_bundle,omitempty"`              // only in a worker's report: the id of the bundle that the attempt has stored
+	ArtifactsBundle *string      `protobuf:"bytes,7,opt,name=artifacts_bundle,json=artifactsBundle,proto3,oneof" json:"artifacts_bundle,omitempty"`              // only in a worker's report: the id of the bundle that the attempt has stored; empty: nothing matched
 	Usage           *Usage       `protobuf:"bytes,8,opt,name=usage,proto3" json:"usage,omitempty"`                                                               // absent: unknown; from level 15
 	MemoryKill      MemoryKill   `protobuf:"varint,9,opt,name=memory_kill,json=memoryKill,proto3,enum=weir.v1.MemoryKill" json:"memory_kill,omitempty"`          // set if the attempt failed because the kernel killed a process for memory; from level 15
 	Command         CommandState `protobuf:"varint,10,opt,name=command,proto3,enum=weir.v1.CommandState" json:"command,omitempty"`                               // how far the command got; from level 17
@@ -4002,8 +4002,9 @@ type Worker struct {
 	Impaired  bool         `protobuf:"varint,28,opt,name=impaired,proto3" json:"impaired,omitempty"`                    // it is not ready because some jobs cannot work there, but it still takes jobs
 	// Present for a day after the leader has lost contact with a worker that had not announced its
 	// stop, unless the worker is paused. A new leader knows this only of workers that had jobs.
-	Death          *WorkerDeath `protobuf:"bytes,29,opt,name=death,proto3" json:"death,omitempty"`
-	AwaitedServers []string     `protobuf:"bytes,30,rep,name=awaited_servers,json=awaitedServers,proto3" json:"awaited_servers,omitempty"` // as in Heartbeat
+	Death          *WorkerDeath      `protobuf:"bytes,29,opt,name=death,proto3" json:"death,omitempty"`
+	AwaitedServers []string          `protobuf:"bytes,30,rep,name=awaited_servers,json=awaitedServers,proto3" json:"awaited_servers,omitempty"` // as in Heartbeat
+	Deliveries     *WorkerDeliveries `protobuf:"bytes,31,opt,name=deliveries,proto3" json:"deliveries,omitempty"`                               // only with ListWorkersRequest.with_deliveries, and not from a node of an older release
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -4241,6 +4242,74 @@ func (x *Worker) GetAwaitedServers() []string {
 	return nil
 }
 
+func (x *Worker) GetDeliveries() *WorkerDeliveries {
+	if x != nil {
+		return x.Deliveries
+	}
+	return nil
+}
+
+// WorkerDeliveries counts what only a worker has of its ended attempts.
+type WorkerDeliveries struct {
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	Artifacts      uint32                 `protobuf:"varint,1,opt,name=artifacts,proto3" json:"artifacts,omitempty"`                                   // jobs that wait for its artifacts
+	Logs           uint32                 `protobuf:"varint,2,opt,name=logs,proto3" json:"logs,omitempty"`                                             // logs that are not complete
+	StoredLogBytes int64                  `protobuf:"varint,3,opt,name=stored_log_bytes,json=storedLogBytes,proto3" json:"stored_log_bytes,omitempty"` // how much of those logs the answering node has
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
+}
+
+func (x *WorkerDeliveries) Reset() {
+	*x = WorkerDeliveries{}
+	mi := &file_weir_v1_job_proto_msgTypes[34]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WorkerDeliveries) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WorkerDeliveries) ProtoMessage() {}
+
+func (x *WorkerDeliveries) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_job_proto_msgTypes[34]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WorkerDeliveries.ProtoReflect.Descriptor instead.
+func (*WorkerDeliveries) Descriptor() ([]byte, []int) {
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{34}
+}
+
+func (x *WorkerDeliveries) GetArtifacts() uint32 {
+	if x != nil {
+		return x.Artifacts
+	}
+	return 0
+}
+
+func (x *WorkerDeliveries) GetLogs() uint32 {
+	if x != nil {
+		return x.Logs
+	}
+	return 0
+}
+
+func (x *WorkerDeliveries) GetStoredLogBytes() int64 {
+	if x != nil {
+		return x.StoredLogBytes
+	}
+	return 0
+}
+
 // WorkerDeath describes a worker that has crashed, or has lost its machine or its network.
 type WorkerDeath struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -4251,7 +4320,7 @@ type WorkerDeath struct {
 
 func (x *WorkerDeath) Reset() {
 	*x = WorkerDeath{}
-	mi := &file_weir_v1_job_proto_msgTypes[34]
+	mi := &file_weir_v1_job_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4263,7 +4332,7 @@ func (x *WorkerDeath) String() string {
 func (*WorkerDeath) ProtoMessage() {}
 
 func (x *WorkerDeath) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[34]
+	mi := &file_weir_v1_job_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4276,7 +4345,7 @@ func (x *WorkerDeath) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerDeath.ProtoReflect.Descriptor instead.
 func (*WorkerDeath) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{34}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *WorkerDeath) GetSilentMs() int64 {
@@ -4298,7 +4367,7 @@ type WorkerBlame struct {
 
 func (x *WorkerBlame) Reset() {
 	*x = WorkerBlame{}
-	mi := &file_weir_v1_job_proto_msgTypes[35]
+	mi := &file_weir_v1_job_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4310,7 +4379,7 @@ func (x *WorkerBlame) String() string {
 func (*WorkerBlame) ProtoMessage() {}
 
 func (x *WorkerBlame) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[35]
+	mi := &file_weir_v1_job_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4323,7 +4392,7 @@ func (x *WorkerBlame) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerBlame.ProtoReflect.Descriptor instead.
 func (*WorkerBlame) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{35}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *WorkerBlame) GetFailures() uint32 {
@@ -4360,7 +4429,7 @@ type FailureStreak struct {
 
 func (x *FailureStreak) Reset() {
 	*x = FailureStreak{}
-	mi := &file_weir_v1_job_proto_msgTypes[36]
+	mi := &file_weir_v1_job_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4372,7 +4441,7 @@ func (x *FailureStreak) String() string {
 func (*FailureStreak) ProtoMessage() {}
 
 func (x *FailureStreak) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[36]
+	mi := &file_weir_v1_job_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4385,7 +4454,7 @@ func (x *FailureStreak) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FailureStreak.ProtoReflect.Descriptor instead.
 func (*FailureStreak) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{36}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *FailureStreak) GetFailures() uint32 {
@@ -4420,7 +4489,7 @@ type WorkerResources struct {
 
 func (x *WorkerResources) Reset() {
 	*x = WorkerResources{}
-	mi := &file_weir_v1_job_proto_msgTypes[37]
+	mi := &file_weir_v1_job_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4432,7 +4501,7 @@ func (x *WorkerResources) String() string {
 func (*WorkerResources) ProtoMessage() {}
 
 func (x *WorkerResources) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[37]
+	mi := &file_weir_v1_job_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4445,7 +4514,7 @@ func (x *WorkerResources) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerResources.ProtoReflect.Descriptor instead.
 func (*WorkerResources) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{37}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *WorkerResources) GetMemoryBytes() int64 {
@@ -4472,7 +4541,7 @@ type ClientIsolation struct {
 
 func (x *ClientIsolation) Reset() {
 	*x = ClientIsolation{}
-	mi := &file_weir_v1_job_proto_msgTypes[38]
+	mi := &file_weir_v1_job_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4484,7 +4553,7 @@ func (x *ClientIsolation) String() string {
 func (*ClientIsolation) ProtoMessage() {}
 
 func (x *ClientIsolation) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[38]
+	mi := &file_weir_v1_job_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4497,7 +4566,7 @@ func (x *ClientIsolation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClientIsolation.ProtoReflect.Descriptor instead.
 func (*ClientIsolation) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{38}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *ClientIsolation) GetGaps() []string {
@@ -4518,7 +4587,7 @@ type MissingFeature struct {
 
 func (x *MissingFeature) Reset() {
 	*x = MissingFeature{}
-	mi := &file_weir_v1_job_proto_msgTypes[39]
+	mi := &file_weir_v1_job_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4530,7 +4599,7 @@ func (x *MissingFeature) String() string {
 func (*MissingFeature) ProtoMessage() {}
 
 func (x *MissingFeature) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[39]
+	mi := &file_weir_v1_job_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4543,7 +4612,7 @@ func (x *MissingFeature) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MissingFeature.ProtoReflect.Descriptor instead.
 func (*MissingFeature) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{39}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *MissingFeature) GetName() string {
@@ -4571,7 +4640,7 @@ type Disk struct {
 
 func (x *Disk) Reset() {
 	*x = Disk{}
-	mi := &file_weir_v1_job_proto_msgTypes[40]
+	mi := &file_weir_v1_job_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4583,7 +4652,7 @@ func (x *Disk) String() string {
 func (*Disk) ProtoMessage() {}
 
 func (x *Disk) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[40]
+	mi := &file_weir_v1_job_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4596,7 +4665,7 @@ func (x *Disk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Disk.ProtoReflect.Descriptor instead.
 func (*Disk) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{40}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *Disk) GetFreeBytes() int64 {
@@ -4624,7 +4693,7 @@ type Revision struct {
 
 func (x *Revision) Reset() {
 	*x = Revision{}
-	mi := &file_weir_v1_job_proto_msgTypes[41]
+	mi := &file_weir_v1_job_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4636,7 +4705,7 @@ func (x *Revision) String() string {
 func (*Revision) ProtoMessage() {}
 
 func (x *Revision) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[41]
+	mi := &file_weir_v1_job_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4649,7 +4718,7 @@ func (x *Revision) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Revision.ProtoReflect.Descriptor instead.
 func (*Revision) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{41}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *Revision) GetCommit() string {
@@ -4685,7 +4754,7 @@ type Client struct {
 
 func (x *Client) Reset() {
 	*x = Client{}
-	mi := &file_weir_v1_job_proto_msgTypes[42]
+	mi := &file_weir_v1_job_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4697,7 +4766,7 @@ func (x *Client) String() string {
 func (*Client) ProtoMessage() {}
 
 func (x *Client) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[42]
+	mi := &file_weir_v1_job_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4710,7 +4779,7 @@ func (x *Client) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Client.ProtoReflect.Descriptor instead.
 func (*Client) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{42}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *Client) GetName() string {
@@ -4801,7 +4870,7 @@ type SharedJobs struct {
 
 func (x *SharedJobs) Reset() {
 	*x = SharedJobs{}
-	mi := &file_weir_v1_job_proto_msgTypes[43]
+	mi := &file_weir_v1_job_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4813,7 +4882,7 @@ func (x *SharedJobs) String() string {
 func (*SharedJobs) ProtoMessage() {}
 
 func (x *SharedJobs) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[43]
+	mi := &file_weir_v1_job_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4826,7 +4895,7 @@ func (x *SharedJobs) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SharedJobs.ProtoReflect.Descriptor instead.
 func (*SharedJobs) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{43}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *SharedJobs) GetClient() string {
@@ -4858,7 +4927,7 @@ type ClientInPool struct {
 
 func (x *ClientInPool) Reset() {
 	*x = ClientInPool{}
-	mi := &file_weir_v1_job_proto_msgTypes[44]
+	mi := &file_weir_v1_job_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4870,7 +4939,7 @@ func (x *ClientInPool) String() string {
 func (*ClientInPool) ProtoMessage() {}
 
 func (x *ClientInPool) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[44]
+	mi := &file_weir_v1_job_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4883,7 +4952,7 @@ func (x *ClientInPool) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClientInPool.ProtoReflect.Descriptor instead.
 func (*ClientInPool) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{44}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *ClientInPool) GetPool() string {
@@ -4933,7 +5002,7 @@ type PrunedHint struct {
 
 func (x *PrunedHint) Reset() {
 	*x = PrunedHint{}
-	mi := &file_weir_v1_job_proto_msgTypes[45]
+	mi := &file_weir_v1_job_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4945,7 +5014,7 @@ func (x *PrunedHint) String() string {
 func (*PrunedHint) ProtoMessage() {}
 
 func (x *PrunedHint) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[45]
+	mi := &file_weir_v1_job_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4958,7 +5027,7 @@ func (x *PrunedHint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PrunedHint.ProtoReflect.Descriptor instead.
 func (*PrunedHint) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{45}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *PrunedHint) GetHint() string {
@@ -4991,7 +5060,7 @@ type Capability struct {
 
 func (x *Capability) Reset() {
 	*x = Capability{}
-	mi := &file_weir_v1_job_proto_msgTypes[46]
+	mi := &file_weir_v1_job_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5003,7 +5072,7 @@ func (x *Capability) String() string {
 func (*Capability) ProtoMessage() {}
 
 func (x *Capability) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[46]
+	mi := &file_weir_v1_job_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5016,7 +5085,7 @@ func (x *Capability) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Capability.ProtoReflect.Descriptor instead.
 func (*Capability) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{46}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *Capability) GetId() string {
@@ -5409,7 +5478,7 @@ const file_weir_v1_job_proto_rawDesc = "" +
 	"\x0ereserve_memory\x18\x1d \x01(\x0e2\x0f.weir.v1.SwitchR\rreserveMemory\":\n" +
 	"\x05Pause\x12\x19\n" +
 	"\bsince_ms\x18\x01 \x01(\x03R\asinceMs\x12\x16\n" +
-	"\x06reason\x18\x02 \x01(\tR\x06reason\"\xf9\a\n" +
+	"\x06reason\x18\x02 \x01(\tR\x06reason\"\xb4\b\n" +
 	"\x06Worker\x12\x12\n" +
 	"\x04pool\x18\x01 \x01(\tR\x04pool\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x14\n" +
@@ -5443,7 +5512,14 @@ const file_weir_v1_job_proto_rawDesc = "" +
 	"used_slots\x18\x1b \x01(\rR\tusedSlots\x12\x1a\n" +
 	"\bimpaired\x18\x1c \x01(\bR\bimpaired\x12*\n" +
 	"\x05death\x18\x1d \x01(\v2\x14.weir.v1.WorkerDeathR\x05death\x12'\n" +
-	"\x0fawaited_servers\x18\x1e \x03(\tR\x0eawaitedServers\"*\n" +
+	"\x0fawaited_servers\x18\x1e \x03(\tR\x0eawaitedServers\x129\n" +
+	"\n" +
+	"deliveries\x18\x1f \x01(\v2\x19.weir.v1.WorkerDeliveriesR\n" +
+	"deliveries\"n\n" +
+	"\x10WorkerDeliveries\x12\x1c\n" +
+	"\tartifacts\x18\x01 \x01(\rR\tartifacts\x12\x12\n" +
+	"\x04logs\x18\x02 \x01(\rR\x04logs\x12(\n" +
+	"\x10stored_log_bytes\x18\x03 \x01(\x03R\x0estoredLogBytes\"*\n" +
 	"\vWorkerDeath\x12\x1b\n" +
 	"\tsilent_ms\x18\x01 \x01(\x03R\bsilentMs\"v\n" +
 	"\vWorkerBlame\x12\x1a\n" +
@@ -5599,67 +5675,68 @@ func file_weir_v1_job_proto_rawDescGZIP() []byte {
 }
 
 var file_weir_v1_job_proto_enumTypes = make([]protoimpl.EnumInfo, 10)
-var file_weir_v1_job_proto_msgTypes = make([]protoimpl.MessageInfo, 47)
+var file_weir_v1_job_proto_msgTypes = make([]protoimpl.MessageInfo, 48)
 var file_weir_v1_job_proto_goTypes = []any{
-	(JobState)(0),           // 0: weir.v1.JobState
-	(OutcomeKind)(0),        // 1: weir.v1.OutcomeKind
-	(CommandState)(0),       // 2: weir.v1.CommandState
-	(MachineFault)(0),       // 3: weir.v1.MachineFault
-	(MemoryKill)(0),         // 4: weir.v1.MemoryKill
-	(LogLoss)(0),            // 5: weir.v1.LogLoss
-	(ShareRule)(0),          // 6: weir.v1.ShareRule
-	(Switch)(0),             // 7: weir.v1.Switch
-	(JobAccess)(0),          // 8: weir.v1.JobAccess
-	(CapabilityKind)(0),     // 9: weir.v1.CapabilityKind
-	(*JobSpec)(nil),         // 10: weir.v1.JobSpec
-	(*Terminal)(nil),        // 11: weir.v1.Terminal
-	(*WindowSize)(nil),      // 12: weir.v1.WindowSize
-	(*UploadLayers)(nil),    // 13: weir.v1.UploadLayers
-	(*Workspace)(nil),       // 14: weir.v1.Workspace
-	(*Service)(nil),         // 15: weir.v1.Service
-	(*ServiceFile)(nil),     // 16: weir.v1.ServiceFile
-	(*JobAbout)(nil),        // 17: weir.v1.JobAbout
-	(*Checkout)(nil),        // 18: weir.v1.Checkout
-	(*JobSummary)(nil),      // 19: weir.v1.JobSummary
-	(*Limits)(nil),          // 20: weir.v1.Limits
-	(*Concurrency)(nil),     // 21: weir.v1.Concurrency
-	(*SealedSecrets)(nil),   // 22: weir.v1.SealedSecrets
-	(*CommandJob)(nil),      // 23: weir.v1.CommandJob
-	(*ObuilderJob)(nil),     // 24: weir.v1.ObuilderJob
-	(*SandboxJob)(nil),      // 25: weir.v1.SandboxJob
-	(*DockerJob)(nil),       // 26: weir.v1.DockerJob
-	(*CustomJob)(nil),       // 27: weir.v1.CustomJob
-	(*EnvVar)(nil),          // 28: weir.v1.EnvVar
-	(*Label)(nil),           // 29: weir.v1.Label
-	(*GitContext)(nil),      // 30: weir.v1.GitContext
-	(*Outcome)(nil),         // 31: weir.v1.Outcome
-	(*ServerWait)(nil),      // 32: weir.v1.ServerWait
-	(*Usage)(nil),           // 33: weir.v1.Usage
-	(*Phase)(nil),           // 34: weir.v1.Phase
-	(*Attempt)(nil),         // 35: weir.v1.Attempt
-	(*Reservation)(nil),     // 36: weir.v1.Reservation
-	(*LogInfo)(nil),         // 37: weir.v1.LogInfo
-	(*Job)(nil),             // 38: weir.v1.Job
-	(*FirstError)(nil),      // 39: weir.v1.FirstError
-	(*Pool)(nil),            // 40: weir.v1.Pool
-	(*PoolConfig)(nil),      // 41: weir.v1.PoolConfig
-	(*Pause)(nil),           // 42: weir.v1.Pause
-	(*Worker)(nil),          // 43: weir.v1.Worker
-	(*WorkerDeath)(nil),     // 44: weir.v1.WorkerDeath
-	(*WorkerBlame)(nil),     // 45: weir.v1.WorkerBlame
-	(*FailureStreak)(nil),   // 46: weir.v1.FailureStreak
-	(*WorkerResources)(nil), // 47: weir.v1.WorkerResources
-	(*ClientIsolation)(nil), // 48: weir.v1.ClientIsolation
-	(*MissingFeature)(nil),  // 49: weir.v1.MissingFeature
-	(*Disk)(nil),            // 50: weir.v1.Disk
-	(*Revision)(nil),        // 51: weir.v1.Revision
-	(*Client)(nil),          // 52: weir.v1.Client
-	(*SharedJobs)(nil),      // 53: weir.v1.SharedJobs
-	(*ClientInPool)(nil),    // 54: weir.v1.ClientInPool
-	(*PrunedHint)(nil),      // 55: weir.v1.PrunedHint
-	(*Capability)(nil),      // 56: weir.v1.Capability
-	(*Artifacts)(nil),       // 57: weir.v1.Artifacts
-	(CacheSharing)(0),       // 58: weir.v1.CacheSharing
+	(JobState)(0),            // 0: weir.v1.JobState
+	(OutcomeKind)(0),         // 1: weir.v1.OutcomeKind
+	(CommandState)(0),        // 2: weir.v1.CommandState
+	(MachineFault)(0),        // 3: weir.v1.MachineFault
+	(MemoryKill)(0),          // 4: weir.v1.MemoryKill
+	(LogLoss)(0),             // 5: weir.v1.LogLoss
+	(ShareRule)(0),           // 6: weir.v1.ShareRule
+	(Switch)(0),              // 7: weir.v1.Switch
+	(JobAccess)(0),           // 8: weir.v1.JobAccess
+	(CapabilityKind)(0),      // 9: weir.v1.CapabilityKind
+	(*JobSpec)(nil),          // 10: weir.v1.JobSpec
+	(*Terminal)(nil),         // 11: weir.v1.Terminal
+	(*WindowSize)(nil),       // 12: weir.v1.WindowSize
+	(*UploadLayers)(nil),     // 13: weir.v1.UploadLayers
+	(*Workspace)(nil),        // 14: weir.v1.Workspace
+	(*Service)(nil),          // 15: weir.v1.Service
+	(*ServiceFile)(nil),      // 16: weir.v1.ServiceFile
+	(*JobAbout)(nil),         // 17: weir.v1.JobAbout
+	(*Checkout)(nil),         // 18: weir.v1.Checkout
+	(*JobSummary)(nil),       // 19: weir.v1.JobSummary
+	(*Limits)(nil),           // 20: weir.v1.Limits
+	(*Concurrency)(nil),      // 21: weir.v1.Concurrency
+	(*SealedSecrets)(nil),    // 22: weir.v1.SealedSecrets
+	(*CommandJob)(nil),       // 23: weir.v1.CommandJob
+	(*ObuilderJob)(nil),      // 24: weir.v1.ObuilderJob
+	(*SandboxJob)(nil),       // 25: weir.v1.SandboxJob
+	(*DockerJob)(nil),        // 26: weir.v1.DockerJob
+	(*CustomJob)(nil),        // 27: weir.v1.CustomJob
+	(*EnvVar)(nil),           // 28: weir.v1.EnvVar
+	(*Label)(nil),            // 29: weir.v1.Label
+	(*GitContext)(nil),       // 30: weir.v1.GitContext
+	(*Outcome)(nil),          // 31: weir.v1.Outcome
+	(*ServerWait)(nil),       // 32: weir.v1.ServerWait
+	(*Usage)(nil),            // 33: weir.v1.Usage
+	(*Phase)(nil),            // 34: weir.v1.Phase
+	(*Attempt)(nil),          // 35: weir.v1.Attempt
+	(*Reservation)(nil),      // 36: weir.v1.Reservation
+	(*LogInfo)(nil),          // 37: weir.v1.LogInfo
+	(*Job)(nil),              // 38: weir.v1.Job
+	(*FirstError)(nil),       // 39: weir.v1.FirstError
+	(*Pool)(nil),             // 40: weir.v1.Pool
+	(*PoolConfig)(nil),       // 41: weir.v1.PoolConfig
+	(*Pause)(nil),            // 42: weir.v1.Pause
+	(*Worker)(nil),           // 43: weir.v1.Worker
+	(*WorkerDeliveries)(nil), // 44: weir.v1.WorkerDeliveries
+	(*WorkerDeath)(nil),      // 45: weir.v1.WorkerDeath
+	(*WorkerBlame)(nil),      // 46: weir.v1.WorkerBlame
+	(*FailureStreak)(nil),    // 47: weir.v1.FailureStreak
+	(*WorkerResources)(nil),  // 48: weir.v1.WorkerResources
+	(*ClientIsolation)(nil),  // 49: weir.v1.ClientIsolation
+	(*MissingFeature)(nil),   // 50: weir.v1.MissingFeature
+	(*Disk)(nil),             // 51: weir.v1.Disk
+	(*Revision)(nil),         // 52: weir.v1.Revision
+	(*Client)(nil),           // 53: weir.v1.Client
+	(*SharedJobs)(nil),       // 54: weir.v1.SharedJobs
+	(*ClientInPool)(nil),     // 55: weir.v1.ClientInPool
+	(*PrunedHint)(nil),       // 56: weir.v1.PrunedHint
+	(*Capability)(nil),       // 57: weir.v1.Capability
+	(*Artifacts)(nil),        // 58: weir.v1.Artifacts
+	(CacheSharing)(0),        // 59: weir.v1.CacheSharing
 }
 var file_weir_v1_job_proto_depIdxs = []int32{
 	23, // 0: weir.v1.JobSpec.command:type_name -> weir.v1.CommandJob
@@ -5701,7 +5778,7 @@ var file_weir_v1_job_proto_depIdxs = []int32{
 	31, // 36: weir.v1.Job.outcome:type_name -> weir.v1.Outcome
 	35, // 37: weir.v1.Job.attempts:type_name -> weir.v1.Attempt
 	21, // 38: weir.v1.Job.concurrency:type_name -> weir.v1.Concurrency
-	57, // 39: weir.v1.Job.artifacts:type_name -> weir.v1.Artifacts
+	58, // 39: weir.v1.Job.artifacts:type_name -> weir.v1.Artifacts
 	17, // 40: weir.v1.Job.about:type_name -> weir.v1.JobAbout
 	19, // 41: weir.v1.Job.summary:type_name -> weir.v1.JobSummary
 	8,  // 42: weir.v1.Job.shared:type_name -> weir.v1.JobAccess
@@ -5711,31 +5788,32 @@ var file_weir_v1_job_proto_depIdxs = []int32{
 	41, // 46: weir.v1.Pool.effective:type_name -> weir.v1.PoolConfig
 	7,  // 47: weir.v1.PoolConfig.learn:type_name -> weir.v1.Switch
 	7,  // 48: weir.v1.PoolConfig.steal:type_name -> weir.v1.Switch
-	58, // 49: weir.v1.PoolConfig.share_caches:type_name -> weir.v1.CacheSharing
+	59, // 49: weir.v1.PoolConfig.share_caches:type_name -> weir.v1.CacheSharing
 	7,  // 50: weir.v1.PoolConfig.terminals:type_name -> weir.v1.Switch
 	6,  // 51: weir.v1.PoolConfig.shares:type_name -> weir.v1.ShareRule
 	7,  // 52: weir.v1.PoolConfig.hold_back:type_name -> weir.v1.Switch
 	7,  // 53: weir.v1.PoolConfig.reserve_memory:type_name -> weir.v1.Switch
 	29, // 54: weir.v1.Worker.labels:type_name -> weir.v1.Label
 	42, // 55: weir.v1.Worker.pause:type_name -> weir.v1.Pause
-	51, // 56: weir.v1.Worker.revision:type_name -> weir.v1.Revision
-	50, // 57: weir.v1.Worker.disk:type_name -> weir.v1.Disk
-	49, // 58: weir.v1.Worker.missing:type_name -> weir.v1.MissingFeature
-	48, // 59: weir.v1.Worker.client_isolation:type_name -> weir.v1.ClientIsolation
-	47, // 60: weir.v1.Worker.resources:type_name -> weir.v1.WorkerResources
-	46, // 61: weir.v1.Worker.failing:type_name -> weir.v1.FailureStreak
-	45, // 62: weir.v1.Worker.blame:type_name -> weir.v1.WorkerBlame
-	44, // 63: weir.v1.Worker.death:type_name -> weir.v1.WorkerDeath
-	20, // 64: weir.v1.WorkerResources.step_limits:type_name -> weir.v1.Limits
-	54, // 65: weir.v1.Client.pools:type_name -> weir.v1.ClientInPool
-	53, // 66: weir.v1.Client.sees:type_name -> weir.v1.SharedJobs
-	8,  // 67: weir.v1.SharedJobs.access:type_name -> weir.v1.JobAccess
-	9,  // 68: weir.v1.Capability.kind:type_name -> weir.v1.CapabilityKind
-	69, // [69:69] is the sub-list for method output_type
-	69, // [69:69] is the sub-list for method input_type
-	69, // [69:69] is the sub-list for extension type_name
-	69, // [69:69] is the sub-list for extension extendee
-	0,  // [0:69] is the sub-list for field type_name
+	52, // 56: weir.v1.Worker.revision:type_name -> weir.v1.Revision
+	51, // 57: weir.v1.Worker.disk:type_name -> weir.v1.Disk
+	50, // 58: weir.v1.Worker.missing:type_name -> weir.v1.MissingFeature
+	49, // 59: weir.v1.Worker.client_isolation:type_name -> weir.v1.ClientIsolation
+	48, // 60: weir.v1.Worker.resources:type_name -> weir.v1.WorkerResources
+	47, // 61: weir.v1.Worker.failing:type_name -> weir.v1.FailureStreak
+	46, // 62: weir.v1.Worker.blame:type_name -> weir.v1.WorkerBlame
+	45, // 63: weir.v1.Worker.death:type_name -> weir.v1.WorkerDeath
+	44, // 64: weir.v1.Worker.deliveries:type_name -> weir.v1.WorkerDeliveries
+	20, // 65: weir.v1.WorkerResources.step_limits:type_name -> weir.v1.Limits
+	55, // 66: weir.v1.Client.pools:type_name -> weir.v1.ClientInPool
+	54, // 67: weir.v1.Client.sees:type_name -> weir.v1.SharedJobs
+	8,  // 68: weir.v1.SharedJobs.access:type_name -> weir.v1.JobAccess
+	9,  // 69: weir.v1.Capability.kind:type_name -> weir.v1.CapabilityKind
+	70, // [70:70] is the sub-list for method output_type
+	70, // [70:70] is the sub-list for method input_type
+	70, // [70:70] is the sub-list for extension type_name
+	70, // [70:70] is the sub-list for extension extendee
+	0,  // [0:70] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_job_proto_init() }
@@ -5762,7 +5840,7 @@ func file_weir_v1_job_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_weir_v1_job_proto_rawDesc), len(file_weir_v1_job_proto_rawDesc)),
 			NumEnums:      10,
-			NumMessages:   47,
+			NumMessages:   48,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -1062,12 +1062,13 @@ type JobRecord struct {
 	RetryExitCodes []int32                `protobuf:"varint,13,rep,packed,name=retry_exit_codes,json=retryExitCodes,proto3" json:"retry_exit_codes,omitempty"`
 	// The share's next_ms plus its returned_ms, just after cost_ms was charged. It is 0 for a job
 	// from before level 6.
-	ChargedToMs   int64      `protobuf:"varint,14,opt,name=charged_to_ms,json=chargedToMs,proto3" json:"charged_to_ms,omitempty"`
-	SourceBundle  string     `protobuf:"bytes,15,opt,name=source_bundle,json=sourceBundle,proto3" json:"source_bundle,omitempty"` // this and the next bundle ids are kept until the job finishes
-	InputBundles  []string   `protobuf:"bytes,16,rep,name=input_bundles,json=inputBundles,proto3" json:"input_bundles,omitempty"`
-	DetailsBundle string     `protobuf:"bytes,17,opt,name=details_bundle,json=detailsBundle,proto3" json:"details_bundle,omitempty"`
-	LayerBundles  []string   `protobuf:"bytes,19,rep,name=layer_bundles,json=layerBundles,proto3" json:"layer_bundles,omitempty"`
-	SharedUse     *SharedUse `protobuf:"bytes,20,opt,name=shared_use,json=sharedUse,proto3" json:"shared_use,omitempty"`
+	ChargedToMs   int64          `protobuf:"varint,14,opt,name=charged_to_ms,json=chargedToMs,proto3" json:"charged_to_ms,omitempty"`
+	SourceBundle  string         `protobuf:"bytes,15,opt,name=source_bundle,json=sourceBundle,proto3" json:"source_bundle,omitempty"` // this and the next bundle ids are kept until the job finishes
+	InputBundles  []string       `protobuf:"bytes,16,rep,name=input_bundles,json=inputBundles,proto3" json:"input_bundles,omitempty"`
+	DetailsBundle string         `protobuf:"bytes,17,opt,name=details_bundle,json=detailsBundle,proto3" json:"details_bundle,omitempty"`
+	LayerBundles  []string       `protobuf:"bytes,19,rep,name=layer_bundles,json=layerBundles,proto3" json:"layer_bundles,omitempty"`
+	SharedUse     *SharedUse     `protobuf:"bytes,20,opt,name=shared_use,json=sharedUse,proto3" json:"shared_use,omitempty"`
+	AnnouncedExit *AnnouncedExit `protobuf:"bytes,21,opt,name=announced_exit,json=announcedExit,proto3" json:"announced_exit,omitempty"` // present while the job waits for artifacts; from level 20
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1235,6 +1236,66 @@ func (x *JobRecord) GetSharedUse() *SharedUse {
 	return nil
 }
 
+func (x *JobRecord) GetAnnouncedExit() *AnnouncedExit {
+	if x != nil {
+		return x.AnnouncedExit
+	}
+	return nil
+}
+
+// AnnouncedExit is how a job's last attempt ends if the artifacts that its worker has offered do not arrive.
+type AnnouncedExit struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Outcome       *Outcome               `protobuf:"bytes,1,opt,name=outcome,proto3" json:"outcome,omitempty"`
+	IsRepeatable  bool                   `protobuf:"varint,2,opt,name=is_repeatable,json=isRepeatable,proto3" json:"is_repeatable,omitempty"` // as in FinishFacts
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AnnouncedExit) Reset() {
+	*x = AnnouncedExit{}
+	mi := &file_weir_v1_snapshot_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AnnouncedExit) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AnnouncedExit) ProtoMessage() {}
+
+func (x *AnnouncedExit) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_snapshot_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AnnouncedExit.ProtoReflect.Descriptor instead.
+func (*AnnouncedExit) Descriptor() ([]byte, []int) {
+	return file_weir_v1_snapshot_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *AnnouncedExit) GetOutcome() *Outcome {
+	if x != nil {
+		return x.Outcome
+	}
+	return nil
+}
+
+func (x *AnnouncedExit) GetIsRepeatable() bool {
+	if x != nil {
+		return x.IsRepeatable
+	}
+	return false
+}
+
 type KeyRecord struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Client        string                 `protobuf:"bytes,1,opt,name=client,proto3" json:"client,omitempty"`
@@ -1249,7 +1310,7 @@ type KeyRecord struct {
 
 func (x *KeyRecord) Reset() {
 	*x = KeyRecord{}
-	mi := &file_weir_v1_snapshot_proto_msgTypes[11]
+	mi := &file_weir_v1_snapshot_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1261,7 +1322,7 @@ func (x *KeyRecord) String() string {
 func (*KeyRecord) ProtoMessage() {}
 
 func (x *KeyRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_snapshot_proto_msgTypes[11]
+	mi := &file_weir_v1_snapshot_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1274,7 +1335,7 @@ func (x *KeyRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeyRecord.ProtoReflect.Descriptor instead.
 func (*KeyRecord) Descriptor() ([]byte, []int) {
-	return file_weir_v1_snapshot_proto_rawDescGZIP(), []int{11}
+	return file_weir_v1_snapshot_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *KeyRecord) GetClient() string {
@@ -1335,7 +1396,7 @@ type CostRecord struct {
 
 func (x *CostRecord) Reset() {
 	*x = CostRecord{}
-	mi := &file_weir_v1_snapshot_proto_msgTypes[12]
+	mi := &file_weir_v1_snapshot_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1347,7 +1408,7 @@ func (x *CostRecord) String() string {
 func (*CostRecord) ProtoMessage() {}
 
 func (x *CostRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_snapshot_proto_msgTypes[12]
+	mi := &file_weir_v1_snapshot_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1360,7 +1421,7 @@ func (x *CostRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CostRecord.ProtoReflect.Descriptor instead.
 func (*CostRecord) Descriptor() ([]byte, []int) {
-	return file_weir_v1_snapshot_proto_rawDescGZIP(), []int{12}
+	return file_weir_v1_snapshot_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *CostRecord) GetPool() string {
@@ -1425,7 +1486,7 @@ type ClearedRecord struct {
 
 func (x *ClearedRecord) Reset() {
 	*x = ClearedRecord{}
-	mi := &file_weir_v1_snapshot_proto_msgTypes[13]
+	mi := &file_weir_v1_snapshot_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1437,7 +1498,7 @@ func (x *ClearedRecord) String() string {
 func (*ClearedRecord) ProtoMessage() {}
 
 func (x *ClearedRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_snapshot_proto_msgTypes[13]
+	mi := &file_weir_v1_snapshot_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1450,7 +1511,7 @@ func (x *ClearedRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClearedRecord.ProtoReflect.Descriptor instead.
 func (*ClearedRecord) Descriptor() ([]byte, []int) {
-	return file_weir_v1_snapshot_proto_rawDescGZIP(), []int{13}
+	return file_weir_v1_snapshot_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ClearedRecord) GetPool() string {
@@ -1493,7 +1554,7 @@ type UndoRecord struct {
 
 func (x *UndoRecord) Reset() {
 	*x = UndoRecord{}
-	mi := &file_weir_v1_snapshot_proto_msgTypes[14]
+	mi := &file_weir_v1_snapshot_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1505,7 +1566,7 @@ func (x *UndoRecord) String() string {
 func (*UndoRecord) ProtoMessage() {}
 
 func (x *UndoRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_snapshot_proto_msgTypes[14]
+	mi := &file_weir_v1_snapshot_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1518,7 +1579,7 @@ func (x *UndoRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UndoRecord.ProtoReflect.Descriptor instead.
 func (*UndoRecord) Descriptor() ([]byte, []int) {
-	return file_weir_v1_snapshot_proto_rawDescGZIP(), []int{14}
+	return file_weir_v1_snapshot_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *UndoRecord) GetUntilMs() int64 {
@@ -1635,7 +1696,7 @@ const file_weir_v1_snapshot_proto_rawDesc = "" +
 	"\x06worker\x18\x03 \x01(\tR\x06worker\x12\x17\n" +
 	"\aused_ms\x18\x04 \x01(\x03R\x06usedMs\x12\x14\n" +
 	"\x05lease\x18\x05 \x01(\x04R\x05lease\x12\x14\n" +
-	"\x05built\x18\x06 \x01(\bR\x05built\"\x8f\x05\n" +
+	"\x05built\x18\x06 \x01(\bR\x05built\"\xce\x05\n" +
 	"\tJobRecord\x12\x1e\n" +
 	"\x03job\x18\x01 \x01(\v2\f.weir.v1.JobR\x03job\x12\x12\n" +
 	"\x04spec\x18\x02 \x01(\fR\x04spec\x12\x1f\n" +
@@ -1659,7 +1720,11 @@ const file_weir_v1_snapshot_proto_rawDesc = "" +
 	"\x0edetails_bundle\x18\x11 \x01(\tR\rdetailsBundle\x12#\n" +
 	"\rlayer_bundles\x18\x13 \x03(\tR\flayerBundles\x121\n" +
 	"\n" +
-	"shared_use\x18\x14 \x01(\v2\x12.weir.v1.SharedUseR\tsharedUse\"\x93\x01\n" +
+	"shared_use\x18\x14 \x01(\v2\x12.weir.v1.SharedUseR\tsharedUse\x12=\n" +
+	"\x0eannounced_exit\x18\x15 \x01(\v2\x16.weir.v1.AnnouncedExitR\rannouncedExit\"`\n" +
+	"\rAnnouncedExit\x12*\n" +
+	"\aoutcome\x18\x01 \x01(\v2\x10.weir.v1.OutcomeR\aoutcome\x12#\n" +
+	"\ris_repeatable\x18\x02 \x01(\bR\fisRepeatable\"\x93\x01\n" +
 	"\tKeyRecord\x12\x16\n" +
 	"\x06client\x18\x01 \x01(\tR\x06client\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\tR\x02id\x12\x10\n" +
@@ -1701,7 +1766,7 @@ func file_weir_v1_snapshot_proto_rawDescGZIP() []byte {
 	return file_weir_v1_snapshot_proto_rawDescData
 }
 
-var file_weir_v1_snapshot_proto_msgTypes = make([]protoimpl.MessageInfo, 15)
+var file_weir_v1_snapshot_proto_msgTypes = make([]protoimpl.MessageInfo, 16)
 var file_weir_v1_snapshot_proto_goTypes = []any{
 	(*SnapshotRecord)(nil),   // 0: weir.v1.SnapshotRecord
 	(*SnapshotHeader)(nil),   // 1: weir.v1.SnapshotHeader
@@ -1714,22 +1779,24 @@ var file_weir_v1_snapshot_proto_goTypes = []any{
 	(*WorkerRecord)(nil),     // 8: weir.v1.WorkerRecord
 	(*HintRecord)(nil),       // 9: weir.v1.HintRecord
 	(*JobRecord)(nil),        // 10: weir.v1.JobRecord
-	(*KeyRecord)(nil),        // 11: weir.v1.KeyRecord
-	(*CostRecord)(nil),       // 12: weir.v1.CostRecord
-	(*ClearedRecord)(nil),    // 13: weir.v1.ClearedRecord
-	(*UndoRecord)(nil),       // 14: weir.v1.UndoRecord
-	(*Change)(nil),           // 15: weir.v1.Change
-	(*Bundle)(nil),           // 16: weir.v1.Bundle
-	(*Backup)(nil),           // 17: weir.v1.Backup
-	(*Autopilot)(nil),        // 18: weir.v1.Autopilot
-	(*FilesBudget)(nil),      // 19: weir.v1.FilesBudget
-	(*Pool)(nil),             // 20: weir.v1.Pool
-	(*Client)(nil),           // 21: weir.v1.Client
-	(*Capability)(nil),       // 22: weir.v1.Capability
-	(*Worker)(nil),           // 23: weir.v1.Worker
-	(*Job)(nil),              // 24: weir.v1.Job
-	(*Label)(nil),            // 25: weir.v1.Label
-	(*SharedUse)(nil),        // 26: weir.v1.SharedUse
+	(*AnnouncedExit)(nil),    // 11: weir.v1.AnnouncedExit
+	(*KeyRecord)(nil),        // 12: weir.v1.KeyRecord
+	(*CostRecord)(nil),       // 13: weir.v1.CostRecord
+	(*ClearedRecord)(nil),    // 14: weir.v1.ClearedRecord
+	(*UndoRecord)(nil),       // 15: weir.v1.UndoRecord
+	(*Change)(nil),           // 16: weir.v1.Change
+	(*Bundle)(nil),           // 17: weir.v1.Bundle
+	(*Backup)(nil),           // 18: weir.v1.Backup
+	(*Autopilot)(nil),        // 19: weir.v1.Autopilot
+	(*FilesBudget)(nil),      // 20: weir.v1.FilesBudget
+	(*Pool)(nil),             // 21: weir.v1.Pool
+	(*Client)(nil),           // 22: weir.v1.Client
+	(*Capability)(nil),       // 23: weir.v1.Capability
+	(*Worker)(nil),           // 24: weir.v1.Worker
+	(*Job)(nil),              // 25: weir.v1.Job
+	(*Label)(nil),            // 26: weir.v1.Label
+	(*SharedUse)(nil),        // 27: weir.v1.SharedUse
+	(*Outcome)(nil),          // 28: weir.v1.Outcome
 }
 var file_weir_v1_snapshot_proto_depIdxs = []int32{
 	1,  // 0: weir.v1.SnapshotRecord.header:type_name -> weir.v1.SnapshotHeader
@@ -1740,30 +1807,32 @@ var file_weir_v1_snapshot_proto_depIdxs = []int32{
 	8,  // 5: weir.v1.SnapshotRecord.worker:type_name -> weir.v1.WorkerRecord
 	9,  // 6: weir.v1.SnapshotRecord.hint:type_name -> weir.v1.HintRecord
 	10, // 7: weir.v1.SnapshotRecord.job:type_name -> weir.v1.JobRecord
-	11, // 8: weir.v1.SnapshotRecord.key:type_name -> weir.v1.KeyRecord
-	12, // 9: weir.v1.SnapshotRecord.cost:type_name -> weir.v1.CostRecord
-	15, // 10: weir.v1.SnapshotRecord.change:type_name -> weir.v1.Change
+	12, // 8: weir.v1.SnapshotRecord.key:type_name -> weir.v1.KeyRecord
+	13, // 9: weir.v1.SnapshotRecord.cost:type_name -> weir.v1.CostRecord
+	16, // 10: weir.v1.SnapshotRecord.change:type_name -> weir.v1.Change
 	2,  // 11: weir.v1.SnapshotRecord.staged:type_name -> weir.v1.StagedPart
-	16, // 12: weir.v1.SnapshotRecord.bundle:type_name -> weir.v1.Bundle
-	13, // 13: weir.v1.SnapshotRecord.cleared:type_name -> weir.v1.ClearedRecord
-	14, // 14: weir.v1.SnapshotRecord.undo:type_name -> weir.v1.UndoRecord
-	17, // 15: weir.v1.SnapshotHeader.last_backup:type_name -> weir.v1.Backup
-	18, // 16: weir.v1.SnapshotHeader.autopilot:type_name -> weir.v1.Autopilot
-	19, // 17: weir.v1.SnapshotHeader.files_budget:type_name -> weir.v1.FilesBudget
-	20, // 18: weir.v1.PoolRecord.pool:type_name -> weir.v1.Pool
+	17, // 12: weir.v1.SnapshotRecord.bundle:type_name -> weir.v1.Bundle
+	14, // 13: weir.v1.SnapshotRecord.cleared:type_name -> weir.v1.ClearedRecord
+	15, // 14: weir.v1.SnapshotRecord.undo:type_name -> weir.v1.UndoRecord
+	18, // 15: weir.v1.SnapshotHeader.last_backup:type_name -> weir.v1.Backup
+	19, // 16: weir.v1.SnapshotHeader.autopilot:type_name -> weir.v1.Autopilot
+	20, // 17: weir.v1.SnapshotHeader.files_budget:type_name -> weir.v1.FilesBudget
+	21, // 18: weir.v1.PoolRecord.pool:type_name -> weir.v1.Pool
 	6,  // 19: weir.v1.PoolRecord.urgent_minutes:type_name -> weir.v1.UrgentMinute
-	21, // 20: weir.v1.ClientRecord.client:type_name -> weir.v1.Client
+	22, // 20: weir.v1.ClientRecord.client:type_name -> weir.v1.Client
 	6,  // 21: weir.v1.ShareRecord.urgent_minutes:type_name -> weir.v1.UrgentMinute
-	22, // 22: weir.v1.CapabilityRecord.capability:type_name -> weir.v1.Capability
-	23, // 23: weir.v1.WorkerRecord.worker:type_name -> weir.v1.Worker
-	24, // 24: weir.v1.JobRecord.job:type_name -> weir.v1.Job
-	25, // 25: weir.v1.JobRecord.labels:type_name -> weir.v1.Label
-	26, // 26: weir.v1.JobRecord.shared_use:type_name -> weir.v1.SharedUse
-	27, // [27:27] is the sub-list for method output_type
-	27, // [27:27] is the sub-list for method input_type
-	27, // [27:27] is the sub-list for extension type_name
-	27, // [27:27] is the sub-list for extension extendee
-	0,  // [0:27] is the sub-list for field type_name
+	23, // 22: weir.v1.CapabilityRecord.capability:type_name -> weir.v1.Capability
+	24, // 23: weir.v1.WorkerRecord.worker:type_name -> weir.v1.Worker
+	25, // 24: weir.v1.JobRecord.job:type_name -> weir.v1.Job
+	26, // 25: weir.v1.JobRecord.labels:type_name -> weir.v1.Label
+	27, // 26: weir.v1.JobRecord.shared_use:type_name -> weir.v1.SharedUse
+	11, // 27: weir.v1.JobRecord.announced_exit:type_name -> weir.v1.AnnouncedExit
+	28, // 28: weir.v1.AnnouncedExit.outcome:type_name -> weir.v1.Outcome
+	29, // [29:29] is the sub-list for method output_type
+	29, // [29:29] is the sub-list for method input_type
+	29, // [29:29] is the sub-list for extension type_name
+	29, // [29:29] is the sub-list for extension extendee
+	0,  // [0:29] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_snapshot_proto_init() }
@@ -1800,7 +1869,7 @@ func file_weir_v1_snapshot_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_weir_v1_snapshot_proto_rawDesc), len(file_weir_v1_snapshot_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   15,
+			NumMessages:   16,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -642,9 +642,10 @@ type Heartbeat struct {
 	Running []uint64               `protobuf:"varint,2,rep,packed,name=running,proto3" json:"running,omitempty"` // leases that the worker is running
 	Disk    *Disk                  `protobuf:"bytes,3,opt,name=disk,proto3" json:"disk,omitempty"`               // as Worker.disk
 	// the git servers and registries for which jobs have waited in the last five minutes, the latest first
-	AwaitedServers []string `protobuf:"bytes,4,rep,name=awaited_servers,json=awaitedServers,proto3" json:"awaited_servers,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	AwaitedServers   []string `protobuf:"bytes,4,rep,name=awaited_servers,json=awaitedServers,proto3" json:"awaited_servers,omitempty"`
+	SendingArtifacts []uint64 `protobuf:"varint,5,rep,packed,name=sending_artifacts,json=sendingArtifacts,proto3" json:"sending_artifacts,omitempty"` // ended leases of whose awaited artifacts it has sent bytes since its last heartbeat
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *Heartbeat) Reset() {
@@ -705,12 +706,22 @@ func (x *Heartbeat) GetAwaitedServers() []string {
 	return nil
 }
 
+func (x *Heartbeat) GetSendingArtifacts() []uint64 {
+	if x != nil {
+		return x.SendingArtifacts
+	}
+	return nil
+}
+
 type FinishedAttempt struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Lease         uint64                 `protobuf:"varint,1,opt,name=lease,proto3" json:"lease,omitempty"`
-	Outcome       *Outcome               `protobuf:"bytes,2,opt,name=outcome,proto3" json:"outcome,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Lease   uint64                 `protobuf:"varint,1,opt,name=lease,proto3" json:"lease,omitempty"`
+	Outcome *Outcome               `protobuf:"bytes,2,opt,name=outcome,proto3" json:"outcome,omitempty"`
+	// The worker still has the attempt's packed artifacts. If the cluster lacks them and waits for them,
+	// outcome is not yet the result: it counts only if they do not arrive.
+	OffersArtifacts bool `protobuf:"varint,3,opt,name=offers_artifacts,json=offersArtifacts,proto3" json:"offers_artifacts,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *FinishedAttempt) Reset() {
@@ -755,6 +766,13 @@ func (x *FinishedAttempt) GetOutcome() *Outcome {
 		return x.Outcome
 	}
 	return nil
+}
+
+func (x *FinishedAttempt) GetOffersArtifacts() bool {
+	if x != nil {
+		return x.OffersArtifacts
+	}
+	return false
 }
 
 type ProbeReply struct {
@@ -1296,13 +1314,14 @@ type Grant struct {
 	MemoryReserved bool                   `protobuf:"varint,16,opt,name=memory_reserved,json=memoryReserved,proto3" json:"memory_reserved,omitempty"` // the reservation covers all the memory that the job and its services ask for
 	MayRepeat      bool                   `protobuf:"varint,17,opt,name=may_repeat,json=mayRepeat,proto3" json:"may_repeat,omitempty"`                // the pool would allow another attempt
 	// describes an earlier attempt whose build failed through its worker's fault; empty: none
-	EarlierFailure string        `protobuf:"bytes,18,opt,name=earlier_failure,json=earlierFailure,proto3" json:"earlier_failure,omitempty"`
-	ReadsFacts     bool          `protobuf:"varint,19,opt,name=reads_facts,json=readsFacts,proto3" json:"reads_facts,omitempty"`       // the cluster decides by Outcome.command and Outcome.machine_fault; from level 17
-	MovesJobs      bool          `protobuf:"varint,20,opt,name=moves_jobs,json=movesJobs,proto3" json:"moves_jobs,omitempty"`          // the cluster knows WorkerStatus.movable and MACHINE_FAULT_NO_ACCESS; from level 20
-	ServerWaits    []*ServerWait `protobuf:"bytes,21,rep,name=server_waits,json=serverWaits,proto3" json:"server_waits,omitempty"`     // from the outcomes of earlier attempts
-	MarksReports   bool          `protobuf:"varint,22,opt,name=marks_reports,json=marksReports,proto3" json:"marks_reports,omitempty"` // the cluster keeps Manifest.secret_in_reports; from level 20
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	EarlierFailure     string        `protobuf:"bytes,18,opt,name=earlier_failure,json=earlierFailure,proto3" json:"earlier_failure,omitempty"`
+	ReadsFacts         bool          `protobuf:"varint,19,opt,name=reads_facts,json=readsFacts,proto3" json:"reads_facts,omitempty"`                           // the cluster decides by Outcome.command and Outcome.machine_fault; from level 17
+	MovesJobs          bool          `protobuf:"varint,20,opt,name=moves_jobs,json=movesJobs,proto3" json:"moves_jobs,omitempty"`                              // the cluster knows WorkerStatus.movable and MACHINE_FAULT_NO_ACCESS; from level 20
+	ServerWaits        []*ServerWait `protobuf:"bytes,21,rep,name=server_waits,json=serverWaits,proto3" json:"server_waits,omitempty"`                         // from the outcomes of earlier attempts
+	MarksReports       bool          `protobuf:"varint,22,opt,name=marks_reports,json=marksReports,proto3" json:"marks_reports,omitempty"`                     // the cluster keeps Manifest.secret_in_reports; from level 20
+	TakesLateArtifacts bool          `protobuf:"varint,23,opt,name=takes_late_artifacts,json=takesLateArtifacts,proto3" json:"takes_late_artifacts,omitempty"` // the cluster knows FinishedAttempt.offers_artifacts; from level 20
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *Grant) Reset() {
@@ -1485,6 +1504,13 @@ func (x *Grant) GetServerWaits() []*ServerWait {
 func (x *Grant) GetMarksReports() bool {
 	if x != nil {
 		return x.MarksReports
+	}
+	return false
+}
+
+func (x *Grant) GetTakesLateArtifacts() bool {
+	if x != nil {
+		return x.TakesLateArtifacts
 	}
 	return false
 }
@@ -1902,12 +1928,15 @@ func (x *HeartbeatAck) GetHeartbeatMs() int64 {
 
 // FinishAck acknowledges a FinishedAttempt. The worker need not send it again.
 type FinishAck struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Lease         uint64                 `protobuf:"varint,1,opt,name=lease,proto3" json:"lease,omitempty"`
-	Recorded      bool                   `protobuf:"varint,2,opt,name=recorded,proto3" json:"recorded,omitempty"` // false: the lease had already ended, and the report has changed nothing
-	Outcome       *Outcome               `protobuf:"bytes,3,opt,name=outcome,proto3" json:"outcome,omitempty"`    // what the cluster recorded for the attempt
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Lease    uint64                 `protobuf:"varint,1,opt,name=lease,proto3" json:"lease,omitempty"`
+	Recorded bool                   `protobuf:"varint,2,opt,name=recorded,proto3" json:"recorded,omitempty"` // false: the lease had already ended, and the report has changed nothing
+	Outcome  *Outcome               `protobuf:"bytes,3,opt,name=outcome,proto3" json:"outcome,omitempty"`    // what the cluster recorded for the attempt
+	// The job waits for the offered artifacts. The worker stores them and reports its result, and until
+	// then it repeats its offer.
+	AwaitsArtifacts bool `protobuf:"varint,4,opt,name=awaits_artifacts,json=awaitsArtifacts,proto3" json:"awaits_artifacts,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *FinishAck) Reset() {
@@ -1959,6 +1988,13 @@ func (x *FinishAck) GetOutcome() *Outcome {
 		return x.Outcome
 	}
 	return nil
+}
+
+func (x *FinishAck) GetAwaitsArtifacts() bool {
+	if x != nil {
+		return x.AwaitsArtifacts
+	}
+	return false
 }
 
 type Probe struct {
@@ -2543,15 +2579,17 @@ const file_weir_v1_worker_proto_rawDesc = "" +
 	"\x03why\x18\x03 \x01(\tR\x03why\x12\x1e\n" +
 	"\bmax_jobs\x18\x04 \x01(\rH\x00R\amaxJobs\x88\x01\x01\x12\x18\n" +
 	"\amovable\x18\x05 \x03(\x04R\amovableB\v\n" +
-	"\t_max_jobs\"\x83\x01\n" +
+	"\t_max_jobs\"\xb0\x01\n" +
 	"\tHeartbeat\x12\x10\n" +
 	"\x03seq\x18\x01 \x01(\x04R\x03seq\x12\x18\n" +
 	"\arunning\x18\x02 \x03(\x04R\arunning\x12!\n" +
 	"\x04disk\x18\x03 \x01(\v2\r.weir.v1.DiskR\x04disk\x12'\n" +
-	"\x0fawaited_servers\x18\x04 \x03(\tR\x0eawaitedServers\"S\n" +
+	"\x0fawaited_servers\x18\x04 \x03(\tR\x0eawaitedServers\x12+\n" +
+	"\x11sending_artifacts\x18\x05 \x03(\x04R\x10sendingArtifacts\"~\n" +
 	"\x0fFinishedAttempt\x12\x14\n" +
 	"\x05lease\x18\x01 \x01(\x04R\x05lease\x12*\n" +
-	"\aoutcome\x18\x02 \x01(\v2\x10.weir.v1.OutcomeR\aoutcome\"\"\n" +
+	"\aoutcome\x18\x02 \x01(\v2\x10.weir.v1.OutcomeR\aoutcome\x12)\n" +
+	"\x10offers_artifacts\x18\x03 \x01(\bR\x0foffersArtifacts\"\"\n" +
 	"\n" +
 	"ProbeReply\x12\x14\n" +
 	"\x05nonce\x18\x01 \x01(\x04R\x05nonce\"F\n" +
@@ -2597,7 +2635,7 @@ const file_weir_v1_worker_proto_rawDesc = "" +
 	"\bRedirect\x12\x16\n" +
 	"\x06leader\x18\x01 \x01(\tR\x06leader\x12\x1c\n" +
 	"\taddresses\x18\x02 \x03(\tR\taddresses\x12\x10\n" +
-	"\x03why\x18\x03 \x01(\tR\x03why\"\xcf\x05\n" +
+	"\x03why\x18\x03 \x01(\tR\x03why\"\x81\x06\n" +
 	"\x05Grant\x12\x14\n" +
 	"\x05lease\x18\x01 \x01(\x04R\x05lease\x12\x10\n" +
 	"\x03job\x18\x02 \x01(\x04R\x03job\x12\x18\n" +
@@ -2625,7 +2663,8 @@ const file_weir_v1_worker_proto_rawDesc = "" +
 	"\n" +
 	"moves_jobs\x18\x14 \x01(\bR\tmovesJobs\x126\n" +
 	"\fserver_waits\x18\x15 \x03(\v2\x13.weir.v1.ServerWaitR\vserverWaits\x12#\n" +
-	"\rmarks_reports\x18\x16 \x01(\bR\fmarksReports\"\x95\x04\n" +
+	"\rmarks_reports\x18\x16 \x01(\bR\fmarksReports\x120\n" +
+	"\x14takes_late_artifacts\x18\x17 \x01(\bR\x12takesLateArtifacts\"\x95\x04\n" +
 	"\n" +
 	"GrantFiles\x12\x16\n" +
 	"\x06source\x18\x01 \x01(\tR\x06source\x12\x16\n" +
@@ -2665,11 +2704,12 @@ const file_weir_v1_worker_proto_rawDesc = "" +
 	"\taddresses\x18\x03 \x03(\tR\taddresses\x12 \n" +
 	"\flease_ttl_ms\x18\x04 \x01(\x03R\n" +
 	"leaseTtlMs\x12!\n" +
-	"\fheartbeat_ms\x18\x05 \x01(\x03R\vheartbeatMs\"i\n" +
+	"\fheartbeat_ms\x18\x05 \x01(\x03R\vheartbeatMs\"\x94\x01\n" +
 	"\tFinishAck\x12\x14\n" +
 	"\x05lease\x18\x01 \x01(\x04R\x05lease\x12\x1a\n" +
 	"\brecorded\x18\x02 \x01(\bR\brecorded\x12*\n" +
-	"\aoutcome\x18\x03 \x01(\v2\x10.weir.v1.OutcomeR\aoutcome\"\x1d\n" +
+	"\aoutcome\x18\x03 \x01(\v2\x10.weir.v1.OutcomeR\aoutcome\x12)\n" +
+	"\x10awaits_artifacts\x18\x04 \x01(\bR\x0fawaitsArtifacts\"\x1d\n" +
 	"\x05Probe\x12\x14\n" +
 	"\x05nonce\x18\x01 \x01(\x04R\x05nonce\"\x86\x01\n" +
 	"\x05LogUp\x12'\n" +

@@ -49,6 +49,12 @@ func (p *Pool) HandleEvent(e fsm.Event, f Subject) {
 			j.FailedOn = f.failedOn
 			p.Queue(j)
 		}
+	case fsm.JobBackoff:
+		if _, isPlanned := p.jobs[e.Job]; isPlanned && f.Job != nil && f.Job.State == pb.JobState_JOB_STATE_BACKOFF {
+			p.removeJob(e.Job) // it has left the backlog to wait for its artifacts
+			p.awaitRetry(f.Job)
+			p.matchWorkers()
+		}
 	case fsm.LeaseGranted:
 		if f.IsRunning() {
 			p.AddLease(leaseOf(f.Job, f.Attempt))

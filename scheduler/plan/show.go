@@ -50,6 +50,9 @@ func (p *Pool) listBacklog(s *fsm.State, pool string, most int) (jobs []*fsm.Job
 
 // WhyBackoff says until when a job is in back-off, and what happened to its last attempt.
 func WhyBackoff(s *fsm.State, j *fsm.Job, now int64) string {
+	if j.AwaitsArtifacts() {
+		return fmt.Sprintf("its command has exited, and worker %s is still storing its artifacts; %s", j.Worker(), j.Last().End())
+	}
 	if j.AwaitsResult() {
 		return "it runs at most once, and its worker may still report a result; " + j.Last().End()
 	}
