@@ -16,7 +16,8 @@ import (
 // report in its next session.
 func (s *session) proposeFinish(f *pb.FinishedAttempt) {
 	lease := fsm.LeaseID(f.Lease)
-	spec, readsFacts := s.term.findSpec(lease)
+	spec, level := s.term.findSpec(lease)
+	namesArtifacts := f.Outcome != nil && f.Outcome.ArtifactsBundle != nil
 	lacksArtifacts := s.term.lacksArtifacts(f.Outcome)
 	if lacksArtifacts {
 		s.term.noteLostArtifacts(lease)
@@ -26,9 +27,13 @@ func (s *session) proposeFinish(f *pb.FinishedAttempt) {
 	s.judgeLackOfAccess(lease, outcome)
 	finish := &pb.FinishAttempt{Lease: f.Lease, Holder: s.holder(), Outcome: outcome}
 	c := &pb.Command{Op: &pb.Command_FinishAttempt{FinishAttempt: finish}}
-	if readsFacts {
+	if level >= fsm.FactsLevel {
 		c.MinLevel = fsm.FactsLevel
 		finish.Facts = &pb.FinishFacts{IsRepeatable: repeat.IsAllowed(spec), StoresFiles: repeat.StoresFiles(spec), LacksFiles: lacksArtifacts}
+		if level >= fsm.LateArtifactsLevel && (f.OffersArtifacts || namesArtifacts) {
+			c.MinLevel = fsm.LateArtifactsLevel
+			finish.Facts.OffersArtifacts, finish.Facts.NamesArtifacts = f.OffersArtifacts, namesArtifacts
+		}
 	} else {
 		repeat.AdaptToOlderNodes(spec, outcome)
 		switch {
@@ -49,19 +54,19 @@ func (s *session) holder() *pb.Holder {
 	return &pb.Holder{Pool: s.pool.name, Worker: s.name, KeySha256: s.key[:]}
 }
 
-// findSpec returns the spec of a lease's job, which is empty if the lease is unknown. It also reports
-// whether the cluster has fsm.FactsLevel.
-func (t *term) findSpec(lease fsm.LeaseID) (spec *pb.JobSpec, readsFacts bool) {
+// findSpec returns the spec of a lease's job, which is empty if the lease is unknown. It also returns
+// the cluster's feature level.
+func (t *term) findSpec(lease fsm.LeaseID) (spec *pb.JobSpec, level uint32) {
 	var stored []byte
 	t.store.View(func(st *fsm.State) {
-		readsFacts = st.FeatureLevel() >= fsm.FactsLevel
+		level = st.FeatureLevel()
 		if j, _, ok := st.Attempt(lease); ok {
 			stored = j.Spec
 		}
 	})
 	spec = new(pb.JobSpec)
 	_ = proto.Unmarshal(stored, spec) // no worker has run a job whose spec is unreadable
-	return spec, readsFacts
+	return spec, level
 }
 
 func (s *session) holdsLease(id fsm.LeaseID) bool { return s.findRunningJob(id) != nil }
@@ -81,7 +86,7 @@ func (s *session) returnJob(lease uint64, why string) {
 }
 
 func (s *session) ackFinish(lease uint64, r fsm.Result, err error) {
-	ack := &pb.FinishAck{Lease: lease, Recorded: r.Recorded, Outcome: r.Outcome}
+	ack := &pb.FinishAck{Lease: lease, Recorded: r.Recorded, Outcome: r.Outcome, AwaitsArtifacts: r.AwaitsArtifacts}
 	refusal, refused := errors.AsType[*fsm.Refusal](err)
 	switch {
 	case refused && refusal.Kind != fsm.Fenced:

@@ -145,6 +145,7 @@ func (t *term) handleEvent(e fsm.Event, f subject) {
 		if f.Job == nil {
 			break
 		}
+		t.trackArtifactWait(p, f.Job)
 		if due := f.Job.Due(); due > 0 && (t.due == 0 || due < t.due) {
 			t.due = due
 		}

@@ -235,6 +235,7 @@ func (t *term) handleHeartbeat(s *session, h *pb.Heartbeat) *pb.HeartbeatAck {
 	defer t.mu.Unlock()
 	s.disk, s.awaitedServers = h.Disk, clipServerNames(h.AwaitedServers)
 	s.dropOverdueReports(t.elapsed())
+	s.extendArtifactWaits(h.SendingArtifacts)
 	if s.worker.session == s {
 		s.worker.recordReportedLeases(h.Running, t.elapsed())
 	}

@@ -45,6 +45,8 @@ type term struct {
 	withheld          map[fsm.JobID]bool // queued jobs kept out of the plans until their files or their gateways are back
 	// heldKeys maps ended leases that still hold their concurrency key to when the key is freed.
 	heldKeys map[fsm.LeaseID]time.Duration
+	// artifactWaits maps the leases for whose artifacts jobs wait to the end of each wait, unless bytes arrive.
+	artifactWaits map[fsm.LeaseID]time.Duration
 
 	sessionNo uint64
 }
@@ -54,7 +56,7 @@ func newTerm(l *Leader, leadership context.Context) *term {
 		Leader: l, leadership: leadership, number: l.store.Node().Status().Term, startedAt: time.Now(),
 		ready: make(chan struct{}), results: newResultQueue(), reports: newReporter(),
 		pools: map[string]*pool{}, registering: map[workerName]chan struct{}{}, heldKeys: map[fsm.LeaseID]time.Duration{},
-		withheld: map[fsm.JobID]bool{},
+		withheld: map[fsm.JobID]bool{}, artifactWaits: map[fsm.LeaseID]time.Duration{},
 	}
 }
 
@@ -94,6 +96,7 @@ func (t *term) loadState() {
 		t.loadPool(s, p)
 	}
 	t.loadHeldKeys(s)
+	t.loadArtifactWaits(s)
 	t.due = s.Due()
 }
 

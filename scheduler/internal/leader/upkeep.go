@@ -42,6 +42,7 @@ func (t *term) runUpkeep() {
 	if now < t.nextUpkeep {
 		return
 	}
+	t.endSilentArtifactWaits(now, now-t.nextUpkeep)
 	t.nextUpkeep = now + t.upkeepInterval()
 	t.clearExclusions()
 	t.releaseWithheldJobs()
