@@ -80,6 +80,7 @@ func (w *Worker) runAttempt(a *attempt, ticket journal.Ticket, task executor.Tas
 	// Call Finish before endAttempt, because a draining worker may stop as soon as it sees the
 	// attempt end.
 	task.Files.Caches().Finish(outcome.Kind == pb.OutcomeKind_OUTCOME_SUCCEEDED && !a.isFenced())
+	w.holdOffer(task.Files, outcome)
 	w.endAttempt(a, outcome, label, time.Since(start))
 }
 
@@ -174,8 +175,10 @@ func (w *Worker) endAttempt(a *attempt, outcome *pb.Outcome, label string, took 
 	w.metrics.observeAttempt(label, took)
 	w.log.Debug("job ended", "lease", a.lease, "job", a.grant.Job, "outcome", label, "message", outcome.Message, "took", took)
 	w.table.removeAttempt(a)
-	if !errors.Is(err, journal.ErrOver) {
-		w.session.Finished(&pb.FinishedAttempt{Lease: a.lease, Outcome: outcome})
+	if errors.Is(err, journal.ErrOver) {
+		w.offers.dropOffer(a.lease)
+	} else {
+		w.session.Finished(w.offers.buildReport(a.lease, outcome))
 	}
 	if w.journal.Err() != nil {
 		w.StatusChanged()

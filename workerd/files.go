@@ -47,9 +47,12 @@ func (w *Worker) connectForFiles(retryFor time.Duration) (transfer.Cluster, erro
 func (w *Worker) beginFiles(g *pb.Grant, spec *pb.JobSpec) (*jobfiles.Attempt, error) {
 	return w.files.Begin(transfer.Grant{
 		Cluster: w.cluster.Load().ID, Spec: spec, Files: g.Files, CacheScope: g.CacheScope, Client: g.Client, DefaultPlatform: w.cfg.Platform,
-		Proof:        &pb.LeaseProof{Job: g.Job, Lease: g.Lease, Pool: w.cfg.Pool, Worker: w.cfg.Name, InstanceKey: w.state.key},
-		MarksReports: g.MarksReports,
+		Proof: w.proveLease(g.Job, g.Lease), TakesLateArtifacts: g.TakesLateArtifacts, MarksReports: g.MarksReports,
 	})
+}
+
+func (w *Worker) proveLease(job, lease uint64) *pb.LeaseProof {
+	return &pb.LeaseProof{Job: job, Lease: lease, Pool: w.cfg.Pool, Worker: w.cfg.Name, InstanceKey: w.state.key}
 }
 
 func (w *Worker) freeClearedCaches(cleared []*pb.ClearedCache) {

@@ -52,7 +52,7 @@ func (h host) Results() []*pb.FinishedAttempt {
 	var results []*pb.FinishedAttempt
 	for _, r := range h.journal.Results() {
 		if _, storing := h.table.findAttempt(r.Lease); !storing {
-			results = append(results, &pb.FinishedAttempt{Lease: r.Lease, Outcome: r.Outcome})
+			results = append(results, h.offers.buildReport(r.Lease, r.Outcome))
 		}
 	}
 	return results
@@ -78,7 +78,7 @@ func (h host) Grants(grants []*pb.Grant) {
 			continue
 		}
 		if o := h.journal.Result(g.Lease); o != nil {
-			h.session.Finished(&pb.FinishedAttempt{Lease: g.Lease, Outcome: o})
+			h.session.Finished(h.offers.buildReport(g.Lease, o))
 			continue
 		}
 		h.acceptGrant(g)
@@ -209,12 +209,16 @@ func (h host) PrunedAcks(hints []*pb.PrunedHint) { h.cacheHints.Acknowledged(hin
 // FinishAcks implements session.Host.
 func (h host) FinishAcks(acks []*pb.FinishAck) {
 	for _, ack := range acks {
+		if ack.AwaitsArtifacts {
+			h.offers.markAwaited(ack.Lease)
+			continue
+		}
 		if !ack.Recorded {
 			h.metrics.refused.Inc()
 			h.log.Info("result came too late: the lease was over", "lease", ack.Lease, "recorded", ack.Outcome.GetKind())
 		}
 		if _, storing := h.table.findAttempt(ack.Lease); !storing {
-			h.journal.Settle(ack.Lease)
+			h.settleLease(ack.Lease)
 		}
 	}
 }

@@ -105,6 +105,7 @@ type Worker struct {
 	keys       keyring
 	cacheHints *cachehints.Record
 	table      *attemptTable
+	offers     *offerTable
 	awaited    awaitedServers
 	consoles   *consoles.Hub
 	watchdog   watchdog.Watchdog
@@ -120,7 +121,7 @@ type Worker struct {
 func Open(cfg Config, build Build, log hclog.Logger) (*Worker, error) {
 	w := &Worker{
 		cfg: cfg, log: log.Named("worker"), reg: newRegistry(), table: newAttemptTable(cfg.Slots, cfg.ExtraSlots),
-		shutdown: newShutdown(),
+		shutdown: newShutdown(), offers: newOfferTable(),
 	}
 	w.metrics = newMetrics(w.reg)
 	w.consoles = consoles.NewHub((&consoleDialer{worker: w}).answerTicket, w.log.Named("consoles"))
@@ -220,6 +221,7 @@ func (w *Worker) openResources(build Build) error {
 		Page:        pages.gzippedPage,
 		Disk:        w.disk.Load,
 		Exited:      w.listExited,
+		Sending:     w.offers.takeAdvanced,
 		HandsBack:   w.cfg.HandBack,
 		LostJournal: func() bool { return env.HasServed && w.journal.MayLackLeases() },
 		Console:     w.consoles.QueueTicket,
@@ -249,6 +251,7 @@ func (w *Worker) openResources(build Build) error {
 
 		ShortestRenewalTimeout: w.findShortestRenewalTimeout,
 	}, host{w}, w.log.Named("session"), w.reg)
+	w.loadOffers()
 	w.failInterrupted()
 	return nil
 }
@@ -267,9 +270,13 @@ func (w *Worker) failInterrupted() {
 	}
 	for _, l := range w.spool.Pending() {
 		// A log is still open here if the restart came after the command's exit.
-		switch o := w.journal.Result(l.ID().Lease); o.GetKind() {
+		o, note := w.journal.Result(l.ID().Lease), ""
+		if offer := w.offers.findOffer(l.ID().Lease); offer != nil {
+			o, note = offer.Result, executor.LateArtifactsLine+"\n"
+		}
+		switch o.GetKind() {
 		case pb.OutcomeKind_OUTCOME_SUCCEEDED, pb.OutcomeKind_OUTCOME_FAILED:
-			if err := ensureLastLine(l, w.cfg.Name, executor.LastLine(o)); err != nil {
+			if err := ensureLastLine(l, w.cfg.Name, note+executor.LastLine(o)); err != nil {
 				w.log.Warn("could not write the result to the job log", "lease", l.ID().Lease, "error", err)
 			}
 		case pb.OutcomeKind_OUTCOME_WORKER_RESTARTED:
@@ -301,6 +308,7 @@ func (w *Worker) Run(ctx context.Context) error {
 	group.Go(func() error { w.pruner.Run(background, w.StatusChanged); return nil })
 	group.Go(func() error { w.trash.Run(background); return nil })
 	group.Go(func() error { w.files.Run(background); return nil })
+	group.Go(func() error { w.runOffers(background); return nil })
 	if w.http != nil {
 		group.Go(func() error { return w.http.run(background) })
 	}

@@ -25,10 +25,12 @@ import (
 //	claim ID     succeed, and in the first attempt name the bundle ID as the artifacts
 //	hold NAME    write a line, wait until Release(NAME), write another, succeed
 //	stream NAME  write a line every few milliseconds until Release(NAME), succeed
+//	pack NAME    as hold, then a first attempt leaves ArtifactsDir; "pack-and-fail" exits with 1
 //
 // An OBuilder job writes its spec, and waits at each line "hold NAME" until Release(NAME).
 type Builds struct {
-	Resources *pb.WorkerResources // what the workers report; nil reports nothing, like older releases
+	Resources    *pb.WorkerResources // what the workers report; nil reports nothing, like older releases
+	ArtifactsDir string              // what a first attempt of "pack" takes its artifacts from
 
 	mu       sync.Mutex
 	started  map[uint64]int
@@ -125,6 +127,17 @@ func (b *Builds) Run(ctx context.Context, t executor.Task, out io.Writer) (*pb.O
 		return o, nil
 	case "hold":
 		return b.runHeldBuild(ctx, t, out, argv[1])
+	case "pack", "pack-and-fail":
+		o, err := b.runHeldBuild(ctx, t, out, argv[1])
+		if o.GetKind() != pb.OutcomeKind_OUTCOME_SUCCEEDED || t.Attempt > 1 {
+			return o, err
+		}
+		if argv[0] == "pack-and-fail" {
+			o = &pb.Outcome{Kind: pb.OutcomeKind_OUTCOME_FAILED, ExitCode: 1, Message: "exit status 1"}
+		}
+		t.ReportExit(o)
+		t.CollectArtifacts(executor.Tree{Root: b.ArtifactsDir})
+		return o, err
 	case "stream":
 		return b.runStreamingBuild(ctx, t, out, argv[1])
 	}

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"strings"
+	"sync/atomic"
 
 	"google.golang.org/protobuf/proto"
 
@@ -26,13 +27,16 @@ const (
 	maxOutcomeNotes = 3
 )
 
+// Tree says where a build has left its files.
+type Tree = jobtree.Tree
+
 // WantsArtifacts reports whether CollectArtifacts does anything.
 func (t Task) WantsArtifacts() bool { return t.collect != nil }
 
 // CollectArtifacts packs the job's artifacts. An executor calls it from Run, at most once, after
 // the build has ended in any way and all its processes are gone. The job's time limit does not
 // apply to the packing. The files may be removed as soon as the call returns.
-func (t Task) CollectArtifacts(from jobtree.Tree) {
+func (t Task) CollectArtifacts(from Tree) {
 	if t.collect != nil {
 		t.collect(from)
 	}
@@ -58,6 +62,13 @@ func (e withFiles) Run(ctx context.Context, t Task, out io.Writer) (*pb.Outcome,
 	c.isDeployment = t.Spec.AtMostOnce || t.Spec.GetConcurrency().GetKey() != ""
 	storing, release, isRescue := ctx, func() {}, false
 	defer func() { release() }()
+	var exit atomic.Pointer[pb.Outcome]
+	if onExit := t.OnExit; onExit != nil {
+		t.OnExit = func(o *pb.Outcome) {
+			onExit(o)
+			exit.CompareAndSwap(nil, proto.CloneOf(o))
+		}
+	}
 	t.collect = func(from jobtree.Tree) {
 		if t.Files.Workspace().HasChanges() {
 			storing, release = outlastStop(ctx, t.Kill)
@@ -68,15 +79,20 @@ func (e withFiles) Run(ctx context.Context, t Task, out io.Writer) (*pb.Outcome,
 		} else {
 			c.err = context.Cause(storing)
 		}
+		if !isRescue {
+			c.keepOffer(t.Files, exit.Load()) // now, since saving caches and the health command take their time
+		}
 	}
-	defer c.dropArtifacts()
+	defer c.releaseArtifacts(ctx, t.Files)
 	outcome, err := e.next.Run(ctx, t, c.log)
 	if isRescue {
 		return c.rescueChanges(storing, ctx, t.Console)
 	}
 	if err != nil || outcome.GetKind() == pb.OutcomeKind_OUTCOME_CANCELLED || outcome.GetKind() == pb.OutcomeKind_OUTCOME_EVICTED {
+		c.hasOffer = c.hasOffer && isInterruption(ctx, err)
 		return outcome, err
 	}
+	c.keepOffer(t.Files, outcome)
 	hasFailed := outcome.GetKind() == pb.OutcomeKind_OUTCOME_FAILED
 	outcome, err = c.storeArtifacts(storing, proto.CloneOf(outcome))
 	// Only a cancellation replaces a failure: after an error, another attempt could hide it.
@@ -93,17 +109,11 @@ type collection struct {
 	artifacts  *jobfiles.Artifacts // nil: none were packed
 	err        error               // why the artifacts could not be packed or stored
 	isStored   bool
+	hasOffer   bool // see keepOffer
 	isRequired bool // every artifact pattern must match (--require-artifacts)
 	// isDeployment is set for a job that is not repeated after its command has succeeded. Its user must
 	// learn that, so a refusal of its artifacts must not look like a failure of the command.
 	isDeployment bool
-}
-
-func (c *collection) dropArtifacts() {
-	if c.artifacts != nil {
-		c.artifacts.Close()
-		c.artifacts = nil
-	}
 }
 
 func (c *collection) writeLine(line string) {
@@ -119,7 +129,6 @@ func (c *collection) Write(line []byte) (int, error) {
 
 // storeArtifacts uploads the artifacts, and notes in the outcome which ones are missing.
 func (c *collection) storeArtifacts(ctx context.Context, o *pb.Outcome) (*pb.Outcome, error) {
-	var notes []string
 	switch {
 	case c.artifacts != nil:
 		for _, note := range shortenNotes(c.artifacts.Notes, maxLoggedNotes) {
@@ -128,19 +137,25 @@ func (c *collection) storeArtifacts(ctx context.Context, o *pb.Outcome) (*pb.Out
 		if c.artifacts.SecretNote != "" {
 			c.writeLine("Artifacts: " + c.artifacts.SecretNote)
 		}
-		if o.Kind == pb.OutcomeKind_OUTCOME_SUCCEEDED {
-			// Put the notes only into a successful outcome. In a failed one they would read as the
-			// cause of the failure.
-			notes = shortenNotes(c.artifacts.Notes, maxOutcomeNotes)
-		}
 		c.err = c.artifacts.Upload(ctx, c)
 		c.isStored = c.err == nil
-		if c.artifacts.Bundle != "" {
+		if c.artifacts.Bundle != "" || (c.isStored && c.hasOffer) {
 			o.ArtifactsBundle = new(c.artifacts.Bundle)
 		}
 		c.err = cmp.Or(c.err, c.artifacts.Refusal)
 	case c.err == nil && ctx.Err() == nil:
 		c.writeLine("No artifacts were stored: the build has left no files to take them from")
+	}
+	return c.judgeStoring(o)
+}
+
+// judgeStoring changes a build's outcome by what has become of its artifacts.
+func (c *collection) judgeStoring(o *pb.Outcome) (*pb.Outcome, error) {
+	var notes []string
+	if c.artifacts != nil && o.Kind == pb.OutcomeKind_OUTCOME_SUCCEEDED {
+		// Put the notes only into a successful outcome. In a failed one they would read as the
+		// cause of the failure.
+		notes = shortenNotes(c.artifacts.Notes, maxOutcomeNotes)
 	}
 	_, isRefused := errors.AsType[*jobfault.Failure](c.err)
 	if isRefused && !c.isStored && c.isDeployment && o.Kind == pb.OutcomeKind_OUTCOME_SUCCEEDED {

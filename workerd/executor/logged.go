@@ -41,7 +41,11 @@ func (e logged) Run(ctx context.Context, t Task, out io.Writer) (*pb.Outcome, er
 		// a broken log is reported when its last line is written
 		_ = log.writeLine("Time: " + phasetext.FormatWithUsage(phases, used))
 	}
-	if logErr := log.writeLine(lastLine(outcome, err, t.EarlierFailure)); logErr != nil {
+	last := lastLine(outcome, err, t.EarlierFailure)
+	if offer, isLate := t.Files.Offer(); isLate {
+		last = lastLine(offer.Result, nil, t.EarlierFailure)
+	}
+	if logErr := log.writeLine(last); logErr != nil {
 		return nil, errors.Join(err, fmt.Errorf("write log: %w", logErr))
 	}
 	return outcome, err

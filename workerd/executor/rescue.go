@@ -45,8 +45,8 @@ func outlastStop(ctx context.Context, kill <-chan struct{}) (lasting context.Con
 	return lasting, func() { cancel(nil); waiting.Wait() }
 }
 
-// IsFenced reports whether an attempt was stopped because its lease is over. The cluster accepts no
-// file from such an attempt, and at most a late result.
+// IsFenced reports whether an attempt was stopped because its lease is over. The cluster accepts at
+// most a late result from such an attempt, and the artifacts that it has packed already.
 func IsFenced(ctx context.Context) bool { return errors.Is(context.Cause(ctx), ErrFenced) }
 
 // rescueChanges stores the workspace changes of a command that was stopped, and returns the

@@ -17,6 +17,7 @@ type Link struct {
 	ctx     context.Context // ends with the session
 	session *Session
 	cluster string
+	term    uint64
 }
 
 // links holds the current link.
@@ -35,7 +36,7 @@ func (l *links) set(to *Link) {
 }
 
 func (l *links) publishLink(ctx context.Context, s *Session, st dialTarget, w *pb.Welcome) (end func()) {
-	l.set(&Link{Addr: st.addr, Relay: st.relay, ctx: ctx, session: s, cluster: w.ClusterId})
+	l.set(&Link{Addr: st.addr, Relay: st.relay, ctx: ctx, session: s, cluster: w.ClusterId, term: w.Term})
 	s.metrics.connected.Set(1)
 	if st.relay {
 		s.metrics.relayed.Set(1)
@@ -73,6 +74,22 @@ func (s *Session) WaitLink(ctx context.Context) (*Link, error) {
 		select {
 		case <-ctx.Done():
 			return nil, context.Cause(ctx)
+		case <-changed:
+		}
+	}
+}
+
+// AwaitNewLeader returns once the worker has a session in another term than its present or next one, or ctx has ended.
+func (s *Session) AwaitNewLeader(ctx context.Context) {
+	first, err := s.WaitLink(ctx)
+	for err == nil {
+		changed := s.LinkChanged()
+		if link := s.Link(); link != nil && link.term != first.term {
+			return
+		}
+		select {
+		case <-ctx.Done():
+			return
 		case <-changed:
 		}
 	}

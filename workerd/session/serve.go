@@ -273,6 +273,9 @@ func (s *Session) heartbeatMessage(seq uint64) *pb.WorkerMessage {
 	if s.cfg.Disk != nil {
 		h.Disk = s.cfg.Disk()
 	}
+	if s.cfg.Sending != nil {
+		h.SendingArtifacts = s.cfg.Sending()
+	}
 	if s.cfg.AwaitedServers != nil {
 		h.AwaitedServers = s.cfg.AwaitedServers()
 	}

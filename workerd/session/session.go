@@ -51,6 +51,8 @@ type Config struct {
 	// Disk returns the disk space to report with a heartbeat. It must not block. If Disk is nil, no
 	// disk space is reported.
 	Disk func() *pb.Disk
+	// Sending returns Heartbeat.sending_artifacts. It must not block, and may be nil.
+	Sending func() []uint64
 	// AwaitedServers returns Heartbeat.awaited_servers. It must not block, and may be nil.
 	AwaitedServers func() []string
 	// Move gives back the jobs of NodeMessage.moves. It must not block. It is nil if the worker moves no

@@ -29,6 +29,8 @@ type Request struct {
 	Store       *copies.Store // for scratch files
 	Changes     *Changes      // the job's workspace changes to pack too; nil: none
 	Secrets     [][]byte      // values that the summary of test reports must not show
+	// CreateFile, if set, returns the empty file to pack into, in place of a scratch file. Each call discards the last content.
+	CreateFile func() (*os.File, error)
 	// StartInWorkspace is the file system's time at which the job began in a workspace; 0: it has none.
 	StartInWorkspace int64
 	// RemoveForeign, if set, removes other jobs' files from a selection, and returns notes about
@@ -45,13 +47,13 @@ type Packed struct {
 	// SecretNote says why summaries of the test reports show only numbers, or is empty. It is only for the log.
 	SecretNote string
 
-	file *os.File // scratch file that holds Content's data
+	file *os.File // holds Content's data
 }
 
-// Close frees the disk space of the artifacts.
+// Close closes the file of the artifacts, which frees the disk space of a scratch file.
 func (p *Packed) Close() {
 	if p.file != nil {
-		_ = p.file.Close() // an unlinked scratch file that is no longer needed
+		_ = p.file.Close() // whoever reads it again checks its content
 	}
 }
 
@@ -138,7 +140,11 @@ func (x *packer) packResult(ctx context.Context, s selected) error {
 func (x *packer) packSelection(ctx context.Context, s selected) (err error) {
 	x.Close()
 	x.Files = int64(len(slices.DeleteFunc(slices.Clone(s.Entries), func(e bundle.Entry) bool { return e.Type == bundle.Dir })))
-	x.file, x.Content, err = PackToScratch(ctx, x.Store, s.root, s.Selection, s.open)
+	create := x.CreateFile
+	if create == nil {
+		create = x.Store.MakeScratchFile
+	}
+	x.file, x.Content, err = packToFile(ctx, create, s)
 	return err
 }
 
@@ -197,12 +203,17 @@ func checkNamesDiffer(parts []selected) error {
 // PackToScratch packs a selection of a job's files into an unlinked scratch file, which the caller
 // closes. open may be nil.
 func PackToScratch(ctx context.Context, store *copies.Store, root *os.Root, s *bundle.Selection, open workspace.OpenFunc) (*os.File, *bundle.Packed, error) {
-	file, err := store.MakeScratchFile()
+	return packToFile(ctx, store.MakeScratchFile, selected{root, s, open})
+}
+
+func packToFile(ctx context.Context, create func() (*os.File, error), s selected) (*os.File, *bundle.Packed, error) {
+	file, err := create()
 	if err != nil {
 		return nil, nil, err
 	}
-	packed, err := bundle.Pack(ctx, root, s, file, bundle.PackOptions{CheckFile: newFileCheck(root), Open: open})
+	packed, err := bundle.Pack(ctx, s.root, s.Selection, file, bundle.PackOptions{CheckFile: newFileCheck(s.root), Open: s.open})
 	if err != nil {
+		_ = file.Truncate(0) // a file with a name would keep its space, which a full disk needs now
 		return nil, nil, errors.Join(err, file.Close())
 	}
 	return file, packed, nil

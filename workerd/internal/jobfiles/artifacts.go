@@ -69,6 +69,9 @@ func (a *Attempt) describeArtifacts(from jobtree.Tree) artifacts.Request {
 		Patterns: spec.GetArtifacts(), AreRequired: spec.GetRequireArtifacts(),
 		Root: from.Root, Dir: from.Dir, Limits: a.grant.Limits(), Store: a.manager.store,
 	}
+	if a.CanOffer() {
+		r.CreateFile = a.createOfferFile
+	}
 	if a.workspace.IsRescuingChanges() {
 		r.Patterns, r.AreRequired = nil, false
 	} else if from.Foreign != nil {

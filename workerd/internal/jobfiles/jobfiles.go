@@ -17,6 +17,7 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/diskspace"
 	"github.com/weirbuild/weir/workerd/internal/filetimes"
 	"github.com/weirbuild/weir/workerd/internal/jobfiles/caches"
+	"github.com/weirbuild/weir/workerd/internal/jobfiles/offers"
 	"github.com/weirbuild/weir/workerd/internal/jobfiles/transfer"
 	"github.com/weirbuild/weir/workerd/internal/jobfiles/workspaces"
 	"github.com/weirbuild/weir/workerd/internal/pieces"
@@ -46,6 +47,7 @@ type Config struct {
 type Manager struct {
 	store      *copies.Store
 	pieces     *pieces.Store
+	offers     *offers.Dir
 	transfers  *transfer.Manager
 	caches     *caches.Manager
 	workspaces *workspaces.Manager
@@ -66,7 +68,8 @@ func Open(c Config) (*Manager, error) {
 	discardKeptContexts(store)
 	kept := pieces.NewStore(filepath.Join(c.Dir, "uploads"))
 	return &Manager{
-		store: store, pieces: kept, transfers: transfer.NewManager(c.Connect, kept, c.Metrics),
+		offers: offers.NewDir(filepath.Join(c.Dir, "artifacts")),
+		store:  store, pieces: kept, transfers: transfer.NewManager(c.Connect, kept, c.Metrics),
 		caches: caches.NewManager(store, c.MakeBranchRoom, c.Log, c.Metrics), workspaces: workspaces.NewManager(store, c.Log),
 	}, nil
 }
@@ -112,6 +115,9 @@ type Attempt struct {
 	kept        *copies.Copy // the failed job's directory that this attempt has reopened
 	hasKeptCopy bool         // the attempt runs in a copy of another client's kept directory
 	cacheDirs   []string     // the paths of its caches in the attempt's directory
+
+	offer       *offers.Offer // see Offer
+	isOfferLate bool
 }
 
 // Begin begins an attempt. Finish of its caches ends it.

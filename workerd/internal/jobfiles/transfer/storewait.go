@@ -28,15 +28,17 @@ type storeWait struct {
 	timer     *time.Timer
 }
 
-// noteProgress gets the bytes that the current try has sent.
-func (w *storeWait) noteProgress(sent, _ int64) {
+// noteProgress gets the bytes that the current try has sent, and reports whether no try has got so far.
+func (w *storeWait) noteProgress(sent, _ int64) (isFurther bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.isSending = true
-	if sent > w.mostSent {
+	isFurther = sent > w.mostSent
+	if isFurther {
 		w.mostSent, w.since = sent, time.Now()
 		w.stopLocked()
 	}
+	return isFurther
 }
 
 // noteTry gets the result of each try.

@@ -49,6 +49,8 @@ type Grant struct {
 	CacheScope string
 	Client     string
 
+	TakesLateArtifacts bool // see pb.Grant
+
 	DefaultPlatform string // the worker's --platform
 	MarksReports    bool   // see pb.Grant
 }

@@ -1,7 +1,9 @@
 package transfer
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"strings"
@@ -20,18 +22,45 @@ import (
 // maxUploadFaults is how often an upload may fail although the cluster answers.
 const maxUploadFaults = 5
 
+// bufferFillTime is how long a new try may take to fill the buffers of its connection. Until then, bytes that it
+// sends again are no sign that any arrive.
+const bufferFillTime = time.Second
+
+// ErrLeaseEnded matches the error of an upload that the cluster has refused because the lease has ended.
+var ErrLeaseEnded = errors.New("the lease has ended")
+
+type leaseEndedError string
+
+func (e leaseEndedError) Error() string { return string(e) }
+func (e leaseEndedError) Unwrap() error { return ErrLeaseEnded }
+
 // UploadArtifacts returns once the artifacts are durable. It waits for the cluster as long as ctx lasts, but returns
 // an *outage.Error if the cluster's store for files stays broken. A *jobfault.Failure
 // is a refusal, such as a limit.
 func (a *Attempt) UploadArtifacts(ctx context.Context, content *bundle.Packed, log io.Writer) (*pb.Bundle, error) {
 	defer phase.Begin(ctx, phase.Uploading)()
+	return a.uploadPatiently(ctx, content, log, func() {})
+}
+
+// UploadLateArtifacts is UploadArtifacts for an attempt that has ended. It calls onProgress while bytes arrive.
+func (a *Attempt) UploadLateArtifacts(ctx context.Context, content *bundle.Packed, onProgress func()) (*pb.Bundle, error) {
+	return a.uploadPatiently(ctx, content, io.Discard, onProgress)
+}
+
+func (a *Attempt) uploadPatiently(ctx context.Context, content *bundle.Packed, log io.Writer, onProgress func()) (*pb.Bundle, error) {
 	ctx, giveUp := context.WithCancelCause(ctx)
 	defer giveUp(nil)
 	wait := &storeWait{giveUp: giveUp, since: time.Now()}
 	defer wait.stop()
 	backoff := retry.Backoff{Min: 250 * time.Millisecond, Max: 5 * time.Second}
 	for faults, hasTold := 0, false; ; {
-		record, err := a.UploadBundle(ctx, &pb.BeginUploadRequest{Kind: pb.BundleKind_BUNDLE_ARTIFACTS}, content, wait.noteProgress)
+		var sendingSince time.Time
+		record, err := a.UploadBundle(ctx, &pb.BeginUploadRequest{Kind: pb.BundleKind_BUNDLE_ARTIFACTS}, content, func(sent, total int64) {
+			sendingSince = cmp.Or(sendingSince, time.Now())
+			if isFurther := wait.noteProgress(sent, total); isFurther || time.Since(sendingSince) > bufferFillTime {
+				onProgress()
+			}
+		})
 		wait.noteTry(err)
 		switch why := client.Reason(err); {
 		case err == nil:
@@ -43,6 +72,8 @@ func (a *Attempt) UploadArtifacts(ctx context.Context, content *bundle.Packed, l
 				return nil, jobfault.Failed("could not store %s", rest)
 			}
 			return nil, jobfault.Failed("the artifacts were not stored: %s", client.Message(err))
+		case why == reason.Fenced:
+			return nil, leaseEndedError("store the artifacts: " + client.Message(err))
 		case !IsOutage(err):
 			faults++
 			if faults == maxUploadFaults || (client.Refused(err) && why != reason.Expired) {

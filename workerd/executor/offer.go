@@ -1,0 +1,70 @@
+package executor
+
+import (
+	"context"
+	"errors"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/weirbuild/weir/proto/longoutput"
+	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/workerd/internal/jobfiles"
+	"github.com/weirbuild/weir/workerd/internal/jobfiles/offers"
+	"github.com/weirbuild/weir/workerd/internal/jobfiles/transfer"
+)
+
+// Packed artifacts outlast their attempt, together with the outcome that it has once they are stored. The
+// worker offers them to the cluster if it loses the lease or restarts before the cluster has the result.
+
+// LateArtifactsLine tells the reader of a log why the job's result may differ from the log's last line.
+const LateArtifactsLine = "The artifacts are not stored yet: the worker stores them if this attempt's result still counts"
+
+// keepOffer keeps the packed artifacts for a build that has ended with exit, which may be nil. A later call
+// replaces the outcome.
+func (c *collection) keepOffer(files *jobfiles.Attempt, exit *pb.Outcome) {
+	hasExited := exit.GetKind() == pb.OutcomeKind_OUTCOME_SUCCEEDED || exit.GetKind() == pb.OutcomeKind_OUTCOME_FAILED
+	// Long output becomes a part of the log, and only if the attempt is not interrupted.
+	c.hasOffer = files.CanOffer() && c.artifacts != nil && hasExited && len(exit.Output) <= longoutput.MaxInlineBytes
+	if old, _ := files.Offer(); !c.hasOffer || (old != nil && proto.Equal(old.Exit, exit)) {
+		return
+	}
+	stored := *c
+	stored.isStored, stored.err = true, c.artifacts.Refusal
+	result, err := stored.judgeStoring(proto.CloneOf(exit))
+	c.hasOffer = err == nil
+	if c.hasOffer {
+		// After an error, only a restart loses the artifacts.
+		_ = c.artifacts.KeepOffer(proto.CloneOf(exit), result, c.isDeployment)
+	}
+}
+
+// releaseArtifacts closes the packed artifacts, and removes them unless the worker may still have to offer them.
+func (c *collection) releaseArtifacts(ctx context.Context, files *jobfiles.Attempt) {
+	if c.artifacts != nil {
+		c.artifacts.Close()
+	}
+	hasLostLease := IsFenced(ctx) || errors.Is(c.err, transfer.ErrLeaseEnded)
+	isShuttingDown := ctx.Err() != nil && !errors.Is(context.Cause(ctx), ErrCancelled)
+	switch {
+	case c.hasOffer && c.isStored: // the lease may still end before the result arrives
+	case c.hasOffer && hasLostLease:
+		files.MarkOfferLate()
+		c.writeLine(LateArtifactsLine)
+	case c.hasOffer && isShuttingDown: // the next start offers them, unless the cluster has the result by then
+	default:
+		files.DropOffer()
+	}
+}
+
+// isInterruption reports whether an executor's error only says that the attempt was stopped.
+func isInterruption(ctx context.Context, err error) bool {
+	_, isFault := errors.AsType[*FaultError](err)
+	return ctx.Err() != nil && errors.Is(err, context.Cause(ctx)) && !isFault
+}
+
+// JudgeRefusedOffer returns the outcome of an attempt whose offered artifacts the cluster has refused with a
+// *jobfault.Failure. As with Executor.Run, an error means that the job is not at fault.
+func JudgeRefusedOffer(o *offers.Offer, refusal error) (*pb.Outcome, error) {
+	c := &collection{err: refusal, isDeployment: o.IsDeployment}
+	return c.judgeStoring(proto.CloneOf(o.Exit))
+}
