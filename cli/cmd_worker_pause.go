@@ -33,7 +33,7 @@ func newWorkerPause(e *cmdenv.Env) *cobra.Command {
 		RunE: func(c *cobra.Command, args []string) error { return o.run(c, e, args, false) },
 	}
 	o.addFlags(e, c)
-	c.Flags().BoolVar(&o.wait, "wait", false, "wait until the workers run no more jobs, as weir worker drain does")
+	c.Flags().BoolVar(&o.wait, "wait", false, "wait for the workers' jobs, artifacts and logs, as weir worker drain does")
 	return c
 }
 
@@ -41,7 +41,8 @@ func newWorkerDrain(e *cmdenv.Env) *cobra.Command {
 	o := pauseOptions{wait: true}
 	c := &cobra.Command{
 		Use: "drain POOL [NAME...]", Short: "Pause workers and wait until their jobs have finished",
-		Long: "Pause workers, as weir worker pause does, and wait until their jobs have finished. The workers stay paused " +
+		Long: "Pause workers, as weir worker pause does, and wait until their jobs have finished and the cluster has their artifacts and logs. " +
+			"If no byte of a worker's logs is stored for 30 seconds, the command warns and waits for them no longer. The workers stay paused " +
 			"afterwards, even if you interrupt the command or --timeout expires (exit code 7).",
 		Example: "  weir worker drain linux w1 --reason \"new disks\" && ssh w1 poweroff",
 		Args:    cobra.MinimumNArgs(1), ValidArgsFunction: completeWorkers(e),

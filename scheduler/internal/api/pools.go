@@ -314,6 +314,9 @@ func (s *Server) ListWorkers(ctx context.Context, req *pb.ListWorkersRequest) (*
 			reply.Workers = append(reply.Workers, w)
 		}
 	}
+	if req.WithDeliveries {
+		s.countDeliveries(reply.Workers)
+	}
 	return reply, nil
 }
 

@@ -43,6 +43,8 @@ type Logs interface {
 	pb.NodeServiceServer
 	LogCopies
 	Ship(stream pb.WorkerService_ShipLogsServer, hello *pb.LogHello, by leader.Caller) error
+	// CountStoredBytes returns how much of an attempt's log this node has.
+	CountStoredBytes(fsm.JobID, fsm.AttemptNo) int64
 	Read(ctx context.Context, req *pb.ReadLogRequest, send func(*pb.LogData) error) error
 }
 

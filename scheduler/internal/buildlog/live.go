@@ -186,3 +186,8 @@ func (l Liveness) String() string {
 	}
 	return fmt.Sprintf("it was last heard from %v ago", ago)
 }
+
+// CountStoredBytes returns how much of an attempt's log this node has.
+func (s *Service) CountStoredBytes(job fsm.JobID, attempt fsm.AttemptNo) int64 {
+	return s.statLog(keyOf(job, attempt)).Size
+}
