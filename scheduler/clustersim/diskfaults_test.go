@@ -41,6 +41,16 @@ func stallSeveralDisks(f *activeFault) func() {
 	}
 }
 
+// storeDeadline is the default of raftnode.Config.StoreDeadline.
+const storeDeadline = 2 * time.Second
+
+// outlastStoreDeadline hangs several disks for so long that their writes miss the deadline, as few faults of a storm do.
+func (s *stage) outlastStoreDeadline(d *dice) {
+	fault := s.beginFault(findFaultKind("stall-many"), s.requireCommit(), d)
+	s.sleep(d.between(5*storeDeadline/4, 4*storeDeadline))
+	fault.end()
+}
+
 // hasMajorityAmong reports whether most voters run on some machines.
 func hasMajorityAmong(members []raftnode.Member, machines []*machine) bool {
 	voters, among := 0, 0

@@ -63,6 +63,9 @@ func playRandomHistory(seed uint64, dir string) {
 	if h.isCluster && h.hasKindThat(silencesWorkers) {
 		pick(d, h.beginWorkerOutage, h.interruptDeployment, h.deposeLeaderOfWorker, h.takeDeploymentFromWorker)(d.fork())
 	}
+	if !h.isCluster && h.noise.chance(0.3) {
+		h.outlastStoreDeadline(h.noise.fork())
+	}
 	h.onMessage = h.reactToMessage
 	for range stormsPerHistory {
 		h.runStorm(d.fork())
