@@ -104,8 +104,9 @@ func (s *stage) deposeLeaderOfWorker(d *dice) {
 	}
 	s.count("deposed-leaders")
 	s.separate(builder, s.machinesExcept(leader)...)
-	pick(d, s.deposeByHandover, s.deposeByPartition, s.deposeByEarlyElection)(leader)
-	s.sleep(pick(d, 3*s.contactLimit()/2, 3*leaseTTLs[s.profile.Name]))
+	// Only after a partition does the old leader never learn of the next term.
+	pick(d, s.deposeByHandover, s.deposeByPartition, s.deposeByPartition, s.deposeByPartition, s.deposeByEarlyElection)(leader)
+	s.sleep(pick(d, 2*s.contactLimit(), 3*leaseTTLs[s.profile.Name]))
 	s.endFaults()
 }
 
