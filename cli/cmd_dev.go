@@ -27,7 +27,11 @@ func newDev(e *cmdenv.Env) *cobra.Command {
 			"do not build code that you do not trust.",
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
-			ctx, stop := signal.NotifyContext(c.Context(), syscall.SIGINT, syscall.SIGTERM)
+			stops := []os.Signal{syscall.SIGINT, syscall.SIGTERM}
+			if o.Containers && !signal.Ignored(syscall.SIGHUP) { // Killed workers would leave their containers' cgroups.
+				stops = append(stops, syscall.SIGHUP)
+			}
+			ctx, stop := signal.NotifyContext(c.Context(), stops...)
 			defer stop()
 			self, err := os.Executable()
 			if err != nil {

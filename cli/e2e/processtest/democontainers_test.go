@@ -87,11 +87,11 @@ func startContainerDemo(t *testing.T, page string, engine *dockertest.BuildKit, 
 
 	// Put the test's image into the sample. The page's commands then build that commit.
 	sample := filepath.Join(d.dir, "sample")
-	weirtest.MustRun(t, exec.Command("sed", "-i", "s|busybox:1.37|"+image+"|", sample+"/Dockerfile", sample+"/app.spec"))
-	weirtest.RunGit(t, sample, "commit", "-qam", "Use a local image")
-	weirtest.RunGit(t, sample, "push", "-q", "../sample.git", "HEAD")
+	commit := weirtest.MustRun(t, d.commandAsUser("cd sample; sed -i 's|busybox:1.37|"+image+"|' Dockerfile app.spec\n"+
+		"git -c user.name=a -c user.email=a@b commit -qam 'Use a local image'; git bundle create -q new.bundle HEAD; git rev-parse HEAD"))
+	weirtest.RunGit(t, sample+".git", "fetch", "-q", sample+"/new.bundle", "HEAD:refs/heads/local-image")
 	load, builds, _ := strings.Cut(d.commands, "\n")
-	d.commands = load + "\nWEIR_COMMIT=" + weirtest.RunGit(t, sample, "rev-parse", "HEAD") + "\n" + builds
+	d.commands = load + "\nWEIR_COMMIT=" + commit + builds
 	return d
 }
 

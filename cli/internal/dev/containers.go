@@ -7,8 +7,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"os"
-	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -104,15 +104,23 @@ func (s containerSupport) formatCommands(sampleDir string) (text string) {
 	return text
 }
 
-// giveToSudoUser gives files in dir to the user who has run sudo, if any, for the other terminal.
+// giveToSudoUser gives files and directories in dir to the user who has run sudo, if any, for the other terminal.
 func giveToSudoUser(dir string, names ...string) error {
 	uid, uidErr := strconv.Atoi(os.Getenv("SUDO_UID"))
 	gid, gidErr := strconv.Atoi(os.Getenv("SUDO_GID"))
 	if os.Geteuid() != 0 || uidErr != nil || gidErr != nil {
 		return nil
 	}
+	root, err := os.OpenRoot(dir)
+	if err != nil {
+		return err
+	}
+	defer root.Close()
 	for _, name := range names {
-		if err := os.Lchown(filepath.Join(dir, name), uid, gid); err != nil {
+		err := fs.WalkDir(root.FS(), name, func(path string, _ fs.DirEntry, err error) error {
+			return cmp.Or(err, root.Lchown(path, uid, gid))
+		})
+		if err != nil {
 			return fmt.Errorf("give the demo's files to the user of sudo: %w", err)
 		}
 	}

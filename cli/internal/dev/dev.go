@@ -66,7 +66,9 @@ func Run(ctx context.Context, o Options) (err error) {
 			return err
 		}
 		defer func() { err = errors.Join(err, remove()) }()
-	} else if err := makePublicDir(d.Dir); err != nil {
+	} else if err := makePublicDir(d.Dir); errors.Is(err, os.ErrExist) {
+		return fmt.Errorf("make the demo's directory: %w; remove it, or give another --dir", err)
+	} else if err != nil {
 		return fmt.Errorf("make the demo's directory: %w", err)
 	}
 	if d.commit, err = makeSampleRepository(ctx, d.Dir, o.Containers); err != nil {
@@ -196,7 +198,7 @@ func (d *demo) writeEnvironment() (file string, err error) {
 		return "", fmt.Errorf("write the environment: %w", err)
 	}
 	if d.Containers {
-		err = giveToSudoUser(d.Dir, "admin.cap", "submit.cap", "env")
+		err = giveToSudoUser(d.Dir, "admin.cap", "submit.cap", "env", sampleTree)
 	}
 	return file, err
 }

@@ -43,7 +43,7 @@ func makeSampleRepository(ctx context.Context, dir string, withRecipes bool) (co
 		{"init", "--quiet"},
 		{"add", "."},
 		{"commit", "--quiet", "-m", "Add a calculator"},
-		{"clone", "--quiet", "--bare", ".", filepath.Join("..", sampleRepository)},
+		{"clone", "--quiet", "--bare", "--no-hardlinks", ".", filepath.Join("..", sampleRepository)},
 	} {
 		if _, err := runGit(ctx, source, args...); err != nil {
 			return "", err
