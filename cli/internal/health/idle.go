@@ -30,7 +30,7 @@ func (r *DrainReporter) AwaitIdle(ctx context.Context, names []string, timeout t
 		defer cancel()
 	}
 	defer r.Env.EndProgress()
-	d := &drainWait{DrainReporter: r, names: names, wanted: map[string]bool{}, silences: map[string]*logSilence{}}
+	d := &drainWait{DrainReporter: r, names: names, wanted: map[string]bool{}, silences: map[string]*logSilence{}, artifacts: map[string]uint32{}}
 	for _, name := range names {
 		d.wanted[name] = true
 	}
@@ -47,10 +47,11 @@ func (r *DrainReporter) AwaitIdle(ctx context.Context, names []string, timeout t
 // drainWait is the state of AwaitIdle.
 type drainWait struct {
 	*DrainReporter
-	names    []string
-	wanted   map[string]bool
-	delivery string // what the drain waits for once no job runs; empty: it waits for jobs
-	silences map[string]*logSilence
+	names     []string
+	wanted    map[string]bool
+	delivery  string // what the drain waits for once no job runs; empty: it waits for jobs
+	silences  map[string]*logSilence
+	artifacts map[string]uint32 // how many jobs were waiting for each worker's artifacts at the last look
 }
 
 // logSilence measures for how long nothing of a worker's logs has been stored.
@@ -77,6 +78,7 @@ func (d *drainWait) checkWorkers(ctx context.Context) (isOver bool, err error) {
 		d.Env.ShowProgress("waiting for %s", ui.Count(jobs, "job", "jobs"))
 		return false, nil
 	}
+	d.warnOfLostArtifacts(workers)
 	hasWaited := d.delivery != ""
 	d.delivery = d.describeDelivery(workers)
 	switch {
@@ -96,6 +98,18 @@ func runsJobs(w *pb.Worker) bool { return w.Running > 0 }
 func (d *drainWait) listWorkers(ctx context.Context, withDeliveries bool) ([]*pb.Worker, error) {
 	list, err := d.Cluster.Admin().ListWorkers(ctx, &pb.ListWorkersRequest{Pool: d.Pool, WithDeliveries: withDeliveries})
 	return slices.DeleteFunc(list.GetWorkers(), func(w *pb.Worker) bool { return !d.wanted[w.Name] }), err
+}
+
+// warnOfLostArtifacts warns if jobs have stopped waiting for the artifacts of a worker that is out of contact.
+func (d *drainWait) warnOfLostArtifacts(workers []*pb.Worker) {
+	for _, w := range workers {
+		before, now := d.artifacts[w.Name], w.Deliveries.GetArtifacts()
+		if now < before && (!w.Connected || w.State == "silent") {
+			d.Env.PrintStatus("warning: worker %s is out of contact, so the artifacts of %s may be lost; see weir worker show %s %[1]s",
+				ui.Clean(w.Name), ui.Count(int(before-now), "job", "jobs"), d.Pool)
+		}
+		d.artifacts[w.Name] = now
+	}
 }
 
 // describeDelivery says what the drain still waits for from workers that run no jobs, or returns "".

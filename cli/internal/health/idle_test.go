@@ -17,6 +17,7 @@ import (
 type idleCluster struct {
 	pb.AdminServiceClient
 	begun      time.Time
+	isLost     bool
 	deliveries func(elapsed time.Duration) *pb.WorkerDeliveries
 }
 
@@ -24,7 +25,7 @@ func (c idleCluster) Admin() pb.AdminServiceClient { return c }
 func (c idleCluster) Jobs() pb.JobServiceClient    { return nil }
 
 func (c idleCluster) ListWorkers(_ context.Context, req *pb.ListWorkersRequest, _ ...grpc.CallOption) (*pb.ListWorkersReply, error) {
-	drained := &pb.Worker{Name: "w1"}
+	drained := &pb.Worker{Name: "w1", Connected: !c.isLost}
 	if req.WithDeliveries {
 		drained.Deliveries = c.deliveries(time.Since(c.begun))
 	}
@@ -45,12 +46,17 @@ func TestDrainWaitsForDeliveries(t *testing.T) {
 	for name, test := range map[string]struct {
 		deliveries func(time.Duration) *pb.WorkerDeliveries
 		timeout    time.Duration
+		isLost     bool
 
 		took          time.Duration
 		says, failure string
 	}{
 		"older nodes": {deliveries: func(time.Duration) *pb.WorkerDeliveries { return nil }, says: "no jobs are running on w1"},
 		"artifacts":   {deliveries: until(time.Hour, stuckArtifacts), took: time.Hour, says: "waiting for the artifacts of 1 job from w1"},
+		"artifacts of a lost worker": {
+			deliveries: until(time.Minute, stuckArtifacts), isLost: true,
+			took: time.Minute, says: "warning: worker w1 is out of contact, so the artifacts of 1 job may be lost",
+		},
 		"slow log": {
 			deliveries: until(time.Hour, func(elapsed time.Duration) *pb.WorkerDeliveries {
 				return &pb.WorkerDeliveries{Logs: 1, StoredLogBytes: int64(elapsed / (29 * time.Second))}
@@ -68,7 +74,7 @@ func TestDrainWaitsForDeliveries(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				var out strings.Builder
-				cluster := idleCluster{begun: time.Now(), deliveries: test.deliveries}
+				cluster := idleCluster{begun: time.Now(), deliveries: test.deliveries, isLost: test.isLost}
 				drain := &DrainReporter{Env: &cmdenv.Env{Stderr: &out, Now: time.Now}, Cluster: cluster, Pool: "p"}
 				err := drain.AwaitIdle(t.Context(), []string{"w1"}, test.timeout)
 				if (err != nil) != (test.failure != "") || (err != nil && !strings.Contains(err.Error(), test.failure)) {
