@@ -56,6 +56,7 @@ func TestReceiptsStandOnlyBetweenFrames(t *testing.T) {
 				}
 				want = slices.Concat(want, unit, receipt)
 			}
+			synctest.Wait() // for the goroutine of the last receipt
 			if !bytes.Equal(peer.written, want) {
 				t.Errorf("seed %d: wrote\n%v, want\n%v", seed, peer.written, want)
 			}
