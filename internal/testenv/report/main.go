@@ -160,6 +160,10 @@ func (r *report) endTest(e event, output []string) {
 	switch e.Action {
 	case "pass":
 		r.passed++
+		// go test gives a race's report to whichever parallel test has printed last.
+		if text := strings.Join(output, ""); strings.Contains(text, "WARNING: DATA RACE") {
+			r.printf("%s", text)
+		}
 	case "skip":
 		r.skipped[findSkipReason(output)]++
 	case "fail":

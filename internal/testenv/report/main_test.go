@@ -23,6 +23,7 @@ func TestReportOfRealRuns(t *testing.T) {
 		"crash":       {`go func() { panic("broken") }(); select {}`, "panic: broken", "TestA: panic: broken"},
 		"signal":      {`println("SIGSEGV: segmentation violation"); t.Fail()`, "SIGSEGV", "TestA: SIGSEGV: segmentation violation"},
 		"sanitizer":   {`println("ThreadSanitizer: CHECK failed"); t.Fail()`, "CHECK", "TestA: ThreadSanitizer: CHECK failed"},
+		"race":        {`println("WARNING: DATA RACE")`, "DATA RACE", ""},
 		"build error": {`missing()`, "undefined: missing", "example"},
 	} {
 		t.Run(name, func(t *testing.T) {
