@@ -330,6 +330,7 @@ func TestMovedNodeIsFoundAgain(t *testing.T) {
 	moved.kill()
 	spare := c.add("spare") // added only to get a free address
 	c.nodes = c.nodes[:3]
+	skipUnderRaceDetector(t)
 	moved.addr = spare.addr
 	moved.start()
 	c.propose("a")

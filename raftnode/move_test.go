@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"runtime/debug"
 	"slices"
 	"strings"
 	"testing"
@@ -13,7 +14,16 @@ import (
 	"github.com/weirbuild/weir/raftnode/internal/identity"
 )
 
+// skipUnderRaceDetector skips a test in which a member's address changes. hashicorp/raft 1.7.3 then replaces its
+// record of that peer while replication reads the peer's unchanged id (hashicorp/raft#681).
+func skipUnderRaceDetector(t testing.TB) {
+	if build, ok := debug.ReadBuildInfo(); ok && slices.Contains(build.Settings, debug.BuildSetting{Key: "-race", Value: "true"}) {
+		t.Skip("hashicorp/raft has a data race when an address changes: make test-slow")
+	}
+}
+
 func (n *testNode) takeNewAddress() {
+	skipUnderRaceDetector(n.cluster.t)
 	var err error
 	n.addr, err = freeport.Find("127.0.0.1")
 	must(n.cluster.t, err)
@@ -50,6 +60,7 @@ func (c *testCluster) awaitStoredAddresses() {
 
 func TestMovedNodesElectALeader(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
+	skipUnderRaceDetector(t)
 	t.Parallel()
 	moveAll := func(c *testCluster) {
 		for _, n := range c.nodes {
@@ -115,6 +126,7 @@ func TestMovedVotersMeetThroughANonvoter(t *testing.T) {
 }
 
 func TestMoveToTheAddressOfAStoppedMemberKeepsThatMember(t *testing.T) {
+	skipUnderRaceDetector(t)
 	testenv.Slow(t, "takes seconds")
 	t.Parallel()
 	for _, down := range []int{0, 2} {
