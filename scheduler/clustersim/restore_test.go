@@ -69,6 +69,7 @@ func (s *stage) restoreAndVerify(file []byte, d *dice) {
 	s.awaitStart(newer)
 	l.builds.isRestoring.Store(true)
 	before := s.copyState()
+	mayGetOldSubmits := s.couldDelayTraffic(time.Now(), time.Now())
 	running, err := before.Job(newer.id)
 	must(err)
 
@@ -93,8 +94,13 @@ func (s *stage) restoreAndVerify(file []byte, d *dice) {
 	restored := s.awaitAllJobs()
 	s.awaitAllReady()
 	for j := range restored.AllJobs() {
-		if _, err := saved.Job(j.ID); err != nil {
-			s.report("extra-job", "job %v is not in the snapshot", j.ID)
+		hasSameKey := func(old *fsm.Job) bool { return old.RequestKey == j.RequestKey }
+		switch _, err := saved.Job(j.ID); {
+		case err == nil:
+		case mayGetOldSubmits && slices.ContainsFunc(slices.Collect(before.AllJobs()), hasSameKey):
+			s.count("late-submits") // a delayed try has arrived, and the snapshot lacks its request key
+		default:
+			s.report("extra-job", "job %v of %s is not in the snapshot", j.ID, j.RequestKey)
 		}
 	}
 	for j := range saved.AllJobs() {
