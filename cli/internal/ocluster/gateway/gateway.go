@@ -37,7 +37,7 @@ type Config struct {
 	// instance.
 	Instance string
 	// FailLostBuilds makes a job fail, instead of running again, if an attempt is lost after it has
-	// sent output.
+	// sent output of the build.
 	FailLostBuilds bool
 	Show           func(io.Writer, *pb.PoolView) error // prints a pool as text
 	// Workers serves the capabilities of workers; nil: workers are refused.

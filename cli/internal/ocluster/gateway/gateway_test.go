@@ -153,6 +153,7 @@ func (w *fixture) startWorker(with capability.Capability, slots int, more ...fun
 type runner struct{ w *fixture }
 
 // Run does what the job's text says: ok OUTPUT, fail, noise OUTPUT, quote OUTPUT, lines N, or wait NAME.
+// With unprepared NAME or interrupted NAME, the first attempt waits, and then ends before or after its command's start.
 func (r runner) Run(ctx context.Context, t executor.Task, out io.Writer) (*pb.Outcome, error) {
 	r.w.tasks <- t
 	text := t.Spec.GetDocker().GetContents() + t.Spec.GetObuilder().GetSpec() + string(t.Spec.GetCustom().GetKind())
@@ -165,6 +166,18 @@ func (r runner) Run(ctx context.Context, t executor.Task, out io.Writer) (*pb.Ou
 			fmt.Fprintln(out, "first try")
 			return nil, errors.New("the disk is broken")
 		}
+	case "unprepared", "interrupted":
+		if t.Attempt > 1 {
+			break
+		}
+		if verb == "unprepared" {
+			t.Progress.ReportPreparing()
+		}
+		select {
+		case <-r.w.gate(rest):
+		case <-ctx.Done():
+		}
+		return nil, errors.New("the server is unavailable")
 	case "long":
 		return executor.WithOutput(executor.Succeeded("", nil), strings.Repeat("long ", 100_000)), nil
 	case "noise":

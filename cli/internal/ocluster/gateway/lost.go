@@ -27,7 +27,7 @@ const (
 var errBuildLost = errors.New("the build lost its worker")
 
 // applyJobEvent records the job's new state. With FailLostBuilds, it fails the job when an attempt
-// with output is lost, and cancels it in the cluster.
+// with output of the build is lost, and cancels it in the cluster.
 func (b *build) applyJobEvent(ctx context.Context, j *pb.Job) error {
 	if b.account.gateway.FailLostBuilds {
 		for i, a := range j.GetAttempts() {
@@ -37,13 +37,19 @@ func (b *build) applyJobEvent(ctx context.Context, j *pb.Job) error {
 			switch withheld, err := b.withholdOutput(ctx, a.Number); {
 			case err != nil:
 				return err
-			case !withheld:
+			case !withheld && mayHaveBuildOutput(a):
 				return b.failAfter(ctx, j, i)
 			}
 		}
 	}
 	b.setState(j, nil)
 	return nil
+}
+
+// mayHaveBuildOutput reports whether the log of an ended attempt may have more than its worker's own lines, such as
+// those about a fetch. Even a cached step counts as the command's start.
+func mayHaveBuildOutput(a *pb.Attempt) bool {
+	return a.Outcome.Command != pb.CommandState_COMMAND_STATE_NOT_STARTED
 }
 
 // withholdOutput omits a lost attempt from the client's log. It reports whether that was possible: the

@@ -81,6 +81,23 @@ func TestFailLostBuilds(t *testing.T) {
 	}
 }
 
+// A weir worker writes to the log while it fetches and pulls, and may then pass the job on.
+func TestFailLostBuildsSparesBuildThatHasNotStarted(t *testing.T) {
+	w := startFixture(t, 1)
+	w.failLost = true
+	w.restartGateway()
+	c := w.dialSubmitter()
+	for verb, want := range map[string]string{"unprepared": "Job succeeded\n", "interrupted": "the server is unavailable\n"} {
+		s := c.submit("p", obuilderJob(verb+" "+verb))
+		s.log(0)
+		close(w.gate(verb))
+		log, out := s.wholeLog(), s.output()
+		if hasSucceeded := out == verb; !strings.HasSuffix(log, want) || hasSucceeded != (verb == "unprepared") {
+			t.Errorf("%s: log %q, result %q", verb, log, out)
+		}
+	}
+}
+
 // An OCluster worker counts some jobs as three slots, and then requests no more jobs although it
 // seems to have free slots.
 func TestOClusterWorkerGetsOnlyRequestedJobs(t *testing.T) {
