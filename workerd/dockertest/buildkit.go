@@ -9,6 +9,7 @@ import (
 	"path"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"syscall"
 	"testing"
 
@@ -18,7 +19,8 @@ import (
 // BuildKit is a running buildkitd.
 type BuildKit struct {
 	Addr string
-	Bin  string // the directory of buildkitd and buildctl
+	Bin  string   // the directory of buildkitd and buildctl
+	By   []string // a prefix for the daemon's command, from its next Start on
 
 	t    testing.TB
 	root string
@@ -91,9 +93,10 @@ func (b *BuildKit) Start() {
 	log, err := os.OpenFile(filepath.Join(b.root, "log"), os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o600)
 	testenv.Must(b.t, err)
 	defer log.Close()
-	b.cmd = exec.Command(filepath.Join(b.Bin, "buildkitd"), "--root", filepath.Join(b.root, "root"), "--addr", b.Addr,
+	argv := append(slices.Clone(b.By), filepath.Join(b.Bin, "buildkitd"), "--root", filepath.Join(b.root, "root"), "--addr", b.Addr,
 		"--otel-socket-path", filepath.Join(b.root, "ot.sock"), // by default, all daemons of a machine use the same one
 		"--config", filepath.Join(b.root, "buildkitd.toml"), "--oci-worker=true", "--containerd-worker=false", "--oci-worker-snapshotter=overlayfs")
+	b.cmd = exec.Command(argv[0], argv[1:]...)
 	b.cmd.Env = append(os.Environ(), "BUILDKIT_STEP_LOG_MAX_SIZE=-1", "BUILDKIT_STEP_LOG_MAX_SPEED=-1")
 	b.cmd.Env = append(b.cmd.Env, thriftyGo...)
 	b.cmd.Stdout, b.cmd.Stderr = log, log

@@ -30,13 +30,13 @@ func StartGateway(f *weirtest.Fixture, program []string, name, address string, f
 }
 
 // StartHAProxy runs the example's configuration at address, for two gateways. by is a prefix for its command.
-func StartHAProxy(f *weirtest.Fixture, by []string, address, g1, g2 string) *local.Process {
+func StartHAProxy(f *weirtest.Fixture, by []string, address, g1, g2 string, flags ...string) *local.Process {
 	program := testenv.Need(f, "/usr/sbin/haproxy", "haproxy")
 	config, err := os.ReadFile("../../../examples/ocluster/haproxy.cfg")
 	f.Must(err)
 	edits := strings.NewReplacer("bind :9000", "bind "+address, "g1.example.org:9000", g1, "g2.example.org:9000", g2, "maxconn 4000", "maxconn 100")
 	f.Must(os.WriteFile(f.Path("haproxy.cfg"), []byte(edits.Replace(string(config))), 0o600))
-	p, err := f.StartProgram("haproxy", slices.Concat(by, []string{program, "-db", "-f", f.Path("haproxy.cfg")})...)
+	p, err := f.StartProgram("haproxy", slices.Concat(by, []string{program, "-db", "-f", f.Path("haproxy.cfg")}, flags)...)
 	f.Must(err)
 	return p
 }
