@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strings"
 	"sync"
 	"syscall"
 	"time"
@@ -42,11 +43,11 @@ func (w *world) makeDisk(dir string, mode os.FileMode) *disk {
 	return w.makeDiskOfSize(dir, mode, 4<<30)
 }
 
-func (w *world) makeDiskOfSize(dir string, mode os.FileMode, bytes int64) *disk {
+func (w *world) makeDiskOfSize(dir string, mode os.FileMode, bytes int64, mkfsOptions ...string) *disk {
 	d := &disk{dir: dir, image: filepath.Join(dir+"-image", "ext4")}
 	w.mountTmpfs(filepath.Dir(d.image))
 	w.Must(syscall.Mount("", filepath.Dir(d.image), "", syscall.MS_REMOUNT, fmt.Sprint("size=", bytes)))
-	w.runShell("mkfs.ext4 -q -m 0 -T default '%s' %dk", d.image, bytes>>10)
+	w.runShell("mkfs.ext4 -q -m 0 -T default %s '%s' %dk", strings.Join(mkfsOptions, " "), d.image, bytes>>10)
 	w.mountDisk(d)
 	w.t.Cleanup(func() { d.unmount() })
 	w.Must(errors.Join(d.root.Chmod(mode), d.root.Sync()))

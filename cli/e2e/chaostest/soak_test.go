@@ -21,6 +21,7 @@ import (
 	"github.com/weirbuild/weir/internal/retry"
 	"github.com/weirbuild/weir/proto/capability"
 	"github.com/weirbuild/weir/proto/client"
+	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/dockertest"
 )
 
@@ -31,32 +32,37 @@ func isSoak() bool { return *layout == "soak" }
 const (
 	// fullSoak is the default duration. A shorter run does not fill its disks in its first third, so its curves are not judged.
 	fullSoak      = time.Hour
-	faultInterval = 2 * time.Minute // from one fault's repair to the next fault
+	faultInterval = time.Minute // the least time from one fault's repair to the next fault
 	soakLeaseTTL  = time.Minute
 
 	// These two share a machine and its disk. That worker builds the pull requests and the Dockerfiles.
 	sharedNode, sharedWorker = "n1", "w1"
-	// Only this worker is killed, and never sharedNode, so that the others' leaks can add up.
+	agedWorker               = "w2" // see ageWorker
+	// Only this worker is killed or wiped, and never sharedNode, so that the others' leaks can add up.
 	killedWorker = "w3"
 	narrowWorker = "w4" // in the pool p386
+	newWorker    = "w5" // runs only during a fault
 
 	branchReserve = 4 << 30 // the free space below which a worker keeps no copies of branches
 
 	buildKitDiskBytes = 440 << 20 // an hour's Dockerfiles write more, so they fail unless the worker prunes
 )
 
-var specWorkers = []string{"w2", "w3"}
+var specWorkers = []string{agedWorker, killedWorker}
 
-// soakDiskBytes leaves each host a few hundred MiB above its reserve.
+// soakDiskBytes leaves each host less above its reserve than a few bursts write.
 var soakDiskBytes = map[string]int64{
-	sharedWorker: branchReserve + 900<<20, "n2": 600 << 20, "n3": 600 << 20, "w2": 700 << 20, "w3": 700 << 20, narrowWorker: 420 << 20,
+	sharedWorker: branchReserve + 900<<20, "n2": 600 << 20, "n3": 600 << 20,
+	agedWorker: 1400 << 20, killedWorker: 1400 << 20, newWorker: 1400 << 20, narrowWorker: 420 << 20,
 }
 
 func placeSoakHosts() error {
 	wanDelay = 50 * time.Millisecond
 	placeGatewayHosts()
 	siteOf["g1"], siteOf["g2"] = "a", "b"
-	otherWorkers = []string{narrowWorker}
+	placeServerHosts()
+	otherWorkers = []string{narrowWorker, newWorker}
+	address[newWorker], siteOf[newWorker] = "192.0.2.25", "a"
 	address[narrowWorker], siteOf[narrowWorker] = "192.0.2.24", "c"
 	return placeHosts("1+1+1")
 }
@@ -66,6 +72,9 @@ type soak struct {
 	*world
 	ledger *ledger
 	ci     *client.Client
+
+	sshd, nginx, registry *server
+	firstChanges          map[string]*pb.GitContext // by repository
 
 	injecting sync.Mutex // held while a fault replaces processes
 }
@@ -114,9 +123,11 @@ func startSoak(t *testing.T) *soak {
 	s.ci, err = client.New(card, client.Options{RetryFor: testTimeout})
 	w.Must(err)
 	t.Cleanup(func() { s.ci.Close() })
-	for _, name := range slices.Concat(workers, otherWorkers) {
+	for _, name := range append(slices.Clone(workers), narrowWorker) {
+		s.giveHostKey(name)
 		w.startWorker(name)
 	}
+	s.ageWorker()
 	w.gateways = &gateways{processes: map[string]*local.Process{}}
 	w.startBalancedGateways()
 	w.waitUntilHealthy()
@@ -129,8 +140,10 @@ func (w *world) makeSoakDisks(dir string) {
 		w.Must(os.Mkdir(filepath.Join(dir, host), 0o755))
 		if slices.Contains(nodes, host) {
 			w.disks[host] = w.makeDiskOfSize(filepath.Join(dir, host, "data"), 0o700, bytes)
-		} else {
+		} else if host == sharedWorker || host == narrowWorker {
 			w.disks[host] = w.makeDiskOfSize(filepath.Join(dir, host, "disk"), 0o755, bytes)
+		} else { // with inodes for the old results, and the large repository's copies
+			w.disks[host] = w.makeDiskOfSize(filepath.Join(dir, host, "disk"), 0o755, bytes, "-i 4096")
 		}
 	}
 	onShared, data := filepath.Join(w.disks[sharedWorker].dir, "node"), filepath.Join(dir, sharedNode, "data")
@@ -144,6 +157,7 @@ func (w *world) startBuildKitOnSmallDisk() {
 	w.buildKit.Stop()
 	w.Must(os.RemoveAll(w.buildKit.Root()))
 	w.disks["buildkit"] = w.makeDiskOfSize(w.buildKit.Root(), 0o700, buildKitDiskBytes)
+	w.buildKit.By = w.machineCommand(sharedWorker)
 	w.buildKit.Start()
 	w.t.Cleanup(w.buildKit.Stop) // before its disk is unmounted
 }
@@ -167,18 +181,19 @@ func machineOf(worker string) string {
 
 func (w *world) startSoakWorker(name string) {
 	capFile := "worker.cap"
-	flags := []string{"--slots", "4", "--label", "host=" + name, "--metrics-listen", workerMetricsAddress,
-		"--state-dir", filepath.Join(w.disks[name].dir, "state"), "--registry-mirror", "docker.io=http://" + outsideAddress}
+	flags := []string{"--label", "host=" + name, "--metrics-listen", workerMetricsAddress, "--state-dir", filepath.Join(w.disks[name].dir, "state")}
 	switch name {
 	case sharedWorker:
-		flags = append(flags, "--docker", "buildkit", "--buildkit-addr", w.buildKit.Addr, "--buildkit-root", w.buildKit.Root(), "--allow-push", pushRepository)
+		flags = append(flags, "--slots", "4", "--allow-push", pushRepository,
+			"--docker", "buildkit", "--buildkit-addr", w.buildKit.Addr, "--buildkit-root", w.buildKit.Root())
 	case narrowWorker:
 		capFile = "narrow.cap"
-		flags = append(flags, "--allow-obuilder", "--platform", "linux/386")
+		flags = append(flags, "--slots", "4", "--allow-obuilder", "--platform", "linux/386")
 	default:
-		flags = append(flags, "--allow-obuilder")
+		flags = append(flags, "--slots", "8", "--allow-obuilder") // Two such workers start more jobs at once than sshd allows logins.
 	}
-	w.workers[name] = w.StartHostWorker(hostCommand(machineOf(name)), name, w.Path(capFile), flags...)
+	by := w.machineCommand(name)
+	w.workers[name] = w.StartHostWorker(by, name, w.Path(capFile), flags...)
 }
 
 func (s *soak) listFaults() []fault {
@@ -193,9 +208,13 @@ func (s *soak) listFaults() []fault {
 		}},
 		{"kill worker " + killedWorker, func(f injection) {
 			f.worker = killedWorker
-			s.ledger.loseWorkerDuring(f.killWorker)
+			s.ledger.setLostWorker(f.worker)
+			f.killWorker()
 		}},
-		{"cut a worker off until its leases expire", func(f injection) { s.ledger.loseWorkerDuring(f.loseWorker) }},
+		{"cut a worker off until its leases expire", func(f injection) {
+			s.ledger.setLostWorker(f.worker)
+			f.loseWorker()
+		}},
 		{"a worker's line fails while a build is cancelled", func(f injection) {
 			var building sync.WaitGroup
 			defer building.Wait()
@@ -221,14 +240,20 @@ func (s *soak) injectFaults(running context.Context) {
 	if len(kinds) == 0 {
 		s.t.Fatalf("no fault matches %q", *only)
 	}
+	order.Shuffle(len(kinds), func(i, j int) { kinds[i], kinds[j] = kinds[j], kinds[i] })
 	for f := range faultSequence(nil, kinds, order) {
 		if retry.Sleep(running, faultInterval) != nil || s.shouldAbort() {
 			return
 		}
+		s.ledger.awaitBurst()
+		if running.Err() != nil {
+			return
+		}
+		s.ledger.setLostWorker("")
 		victims := s.newInjection(&verdict{}, order)
 		victims.worker = specWorkers[order.IntN(len(specWorkers))]
 		s.t.Logf("%s %s (%s)", time.Now().Format(time.TimeOnly), f.name, victims)
-		s.ledger.addCount("faults", 1)
+		s.ledger.addCount("fault: "+f.name, 1)
 		s.injecting.Lock()
 		f.inject(victims)
 		s.waitUntilHealthy()

@@ -18,6 +18,7 @@ import (
 	"github.com/google/go-containerregistry/pkg/v1/remote"
 
 	"github.com/weirbuild/weir/cli/internal/ocluster/oclustertest"
+	"github.com/weirbuild/weir/internal/retry"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/proto/reason"
@@ -30,7 +31,7 @@ func (s *soak) runThroughGateway(b *soakBuild, peer *oclustertest.Peer, build oc
 	build.Cancel = b.cancelled
 	select {
 	case r := <-peer.Submit(build):
-		result := soakResult{log: r.Log}
+		result := soakResult{log: r.Log, worker: findLastWorker(r.Log)}
 		if r.Err != nil {
 			result.failure = r.Err.Error()
 			// The gateways have the manual's --fail-lost-builds.
@@ -40,6 +41,13 @@ func (s *soak) runThroughGateway(b *soakBuild, peer *oclustertest.Peer, build oc
 	case <-time.After(soakBuildTimeout):
 		s.fail("%s has not ended after %v", b.name, soakBuildTimeout)
 	}
+}
+
+// findLastWorker returns the worker of the last attempt in a log, or "".
+func findLastWorker(log string) string {
+	attempts := strings.Split(log, "Building on ")
+	worker, _, _ := strings.Cut(attempts[len(attempts)-1], "\n")
+	return worker
 }
 
 // runDirectly runs a build with the Go client. readResult returns what a successful job has stored.
@@ -61,22 +69,33 @@ func (s *soak) runDirectly(b *soakBuild, pool string, spec *pb.JobSpec, readResu
 		s.fail("follow %s, job %d: %v", b.name, id, err)
 		return
 	}
-	result := soakResult{log: logs[lastAttempt(j).GetNumber()]}
-	isLogLost := strings.HasSuffix(result.log, incompleteMarker)
-	if j.Outcome.Kind != pb.OutcomeKind_OUTCOME_SUCCEEDED {
-		result.failure = fmt.Sprintf("job %d: %v: %s", id, j.Outcome.Kind, j.Outcome.Message)
+	attempt := lastAttempt(j)
+	if strings.HasSuffix(logs[attempt.GetNumber()], incompleteMarker) && s.ledger.isLost(attempt.Worker) {
+		s.ledger.addCount("logs that were whole only after their lost worker had returned", 1)
+		logs = s.awaitWholeLog(ctx, id, attempt.Number)
 	}
-	switch j.Outcome.Kind {
-	case pb.OutcomeKind_OUTCOME_SUCCEEDED:
+	result := soakResult{log: logs[attempt.GetNumber()], worker: attempt.GetWorker()}
+	if j.Outcome.Kind == pb.OutcomeKind_OUTCOME_SUCCEEDED {
 		stored, err := readResult(ctx, id)
 		s.checkStoredResult(b, stored, err)
-		result.isExcusable = isLogLost && !b.isBroken
-	case pb.OutcomeKind_OUTCOME_FAILED:
-		result.isExcusable = isLogLost && b.isBroken
-	case pb.OutcomeKind_OUTCOME_LOST, pb.OutcomeKind_OUTCOME_WORKER_ERROR:
-		result.isExcusable = spec.AtMostOnce
+	} else {
+		result.failure = fmt.Sprintf("job %d: %v: %s", id, j.Outcome.Kind, j.Outcome.Message)
+		// A command that is known to have succeeded must keep its result and its artifacts.
+		isInterrupted := j.Outcome.Kind == pb.OutcomeKind_OUTCOME_LOST || j.Outcome.Kind == pb.OutcomeKind_OUTCOME_WORKER_ERROR
+		result.isExcusable = spec.AtMostOnce && isInterrupted && j.Outcome.Command != pb.CommandState_COMMAND_STATE_SUCCEEDED
 	}
 	s.ledger.judgeResult(b, result)
+}
+
+// awaitWholeLog returns what it has got when ctx ends.
+func (s *soak) awaitWholeLog(ctx context.Context, job uint64, attempt uint32) follower {
+	for {
+		logs := follower{}
+		err := s.ci.Tail(ctx, &pb.ReadLogRequest{Job: job, Attempt: attempt, Follow: true}, logs.Log)
+		if (err == nil && !strings.HasSuffix(logs[attempt], incompleteMarker)) || retry.Sleep(ctx, time.Second) != nil {
+			return logs
+		}
+	}
 }
 
 func (s *soak) cancelOnRequest(ctx context.Context, b *soakBuild, job uint64) {
@@ -106,9 +125,18 @@ func (s *soak) readArtifact(ctx context.Context, job uint64) (string, error) {
 	return string(text), err
 }
 
-// readPushedResult returns the file /out of an image in the registry.
-func readPushedResult(ctx context.Context, reference string) (string, error) {
-	ref, err := name.ParseReference(reference, name.Insecure)
+// readPushedResult returns the file /out of an image in the registry, which may be restarting.
+func readPushedResult(ctx context.Context, reference string) (text string, err error) {
+	for end := time.Now().Add(time.Minute); ; {
+		text, err = readFileOfImage(ctx, reference, "out")
+		if err == nil || time.Now().After(end) || retry.Sleep(ctx, time.Second) != nil {
+			return text, err
+		}
+	}
+}
+
+func readFileOfImage(ctx context.Context, reference, file string) (string, error) {
+	ref, err := name.ParseReference(reference)
 	if err != nil {
 		return "", err
 	}
@@ -123,7 +151,7 @@ func readPushedResult(ctx context.Context, reference string) (string, error) {
 		if err != nil {
 			return "", err
 		}
-		if header.Name == "out" {
+		if header.Name == file {
 			text, err := io.ReadAll(archive)
 			return string(text), err
 		}

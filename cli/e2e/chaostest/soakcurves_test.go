@@ -172,6 +172,17 @@ func (k curve) findLevel(samples []sample) float64 {
 	return values[len(values)/10]
 }
 
+func (k curve) hasGrown(second, last float64) bool {
+	noise := k.noise
+	switch {
+	case k.of == killedWorker: // Its level depends on the time since it was last killed or wiped.
+		return false
+	case k.of == agedWorker && k.quantity == inodes: // Its store may have the copies of one large push more.
+		noise += float64(compilers * repositoryFiles[largeRepository])
+	}
+	return last > second*maxGrowth+noise
+}
+
 func (c *curves) checkAll() {
 	third := len(c.samples) / 3
 	if third == 0 {
@@ -182,12 +193,15 @@ func (c *curves) checkAll() {
 	for k := range c.samples[0].values {
 		first, second, last := k.findLevel(c.samples[:third]), k.findLevel(c.samples[third:2*third]), k.findLevel(c.samples[2*third:])
 		rows = append(rows, fmt.Sprintf("%-22s %-9s %7.0f %7.0f %7.0f", k.name, k.of, first, second, last))
-		if isJudged && last > second*maxGrowth+k.noise {
+		if isJudged && k.hasGrown(second, last) {
 			c.fail("%s of %s has grown from %.0f in the second third to %.0f in the last", k.name, k.of, second, last)
 		}
 	}
 	slices.Sort(rows)
 	c.t.Logf("levels in each third (judged: %v):\n%s", isJudged, strings.Join(rows, "\n"))
+	if isJudged && c.ledger.readCount(stopsWithLock) == 0 {
+		c.fail("there were no %s", stopsWithLock)
+	}
 	for _, name := range removalNames {
 		var sum float64
 		for _, count := range c.removals[name] {

@@ -23,20 +23,23 @@ const (
 	buildTime      = time.Second
 	brokenExitCode = 3
 	archiveBytes   = 16 << 10
+
+	stopsWithLock = "cancelled builds seen to stop while git held a lock"
 )
 
 // ledger is a soak's account outside weir. Builds report to it while they run, and clients when they have a result.
 type ledger struct {
 	w        *world
-	waiting  atomic.Int64 // builds that wait in serveRun
-	finished atomic.Int64 // builds that have run to their end
+	waiting  atomic.Int64    // builds that wait in holdStep
+	finished atomic.Int64    // builds that have run to their end
+	inBursts atomic.Int64    // unfinished builds of bursts
+	locking  chan *soakBuild // see awaitLock
 
 	mu         sync.Mutex
 	builds     map[string]*soakBuild
 	counts     map[string]int
 	cached     map[cachedArchive]time.Time // since when a worker's download cache has had an archive
-	isInLoss   bool                        // a worker is dead or cut off for longer than its leases
-	lastLossAt time.Time                   // when the last such fault ended
+	lostWorker string                      // the worker that the latest fault has killed, or cut off for longer than its leases
 }
 
 type cachedArchive struct{ worker, archive string }
@@ -48,6 +51,7 @@ type soakBuild struct {
 	submitted  time.Time
 	cancelled  chan struct{}
 	runs       atomic.Int64
+	ranOn      string // the address of the worker that has last run it; guarded by the ledger's lock
 
 	// The build's lane sets these before it submits the build.
 	archive    string // what it downloads; "": nothing
@@ -59,12 +63,13 @@ type soakBuild struct {
 type soakResult struct {
 	failure string // "": it has succeeded
 	log     string
+	worker  string // of its last attempt
 	// isExcusable means that the manual allows this result if the build's worker was lost.
 	isExcusable bool
 }
 
 func newLedger(w *world) *ledger {
-	return &ledger{w: w, builds: map[string]*soakBuild{}, counts: map[string]int{}, cached: map[cachedArchive]time.Time{}}
+	return &ledger{w: w, locking: make(chan *soakBuild), builds: map[string]*soakBuild{}, counts: map[string]int{}, cached: map[cachedArchive]time.Time{}}
 }
 
 func (l *ledger) addBuild(kind string, isBroken bool) *soakBuild {
@@ -92,21 +97,36 @@ func (l *ledger) addCount(what string, n int) {
 	l.counts[what] += n
 }
 
-func (l *ledger) loseWorkerDuring(fault func()) {
-	setLoss := func(isInLoss bool) {
-		l.mu.Lock()
-		defer l.mu.Unlock()
-		l.isInLoss, l.lastLossAt = isInLoss, time.Now()
-	}
-	setLoss(true)
-	defer setLoss(false)
-	fault()
-}
-
-func (l *ledger) hasLostWorkerSince(at time.Time) bool {
+func (l *ledger) readCount(what string) int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.isInLoss || l.lastLossAt.After(at)
+	return l.counts[what]
+}
+
+func (l *ledger) setLostWorker(name string) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.lostWorker = name
+}
+
+func (l *ledger) isLost(worker string) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return worker != "" && worker == l.lostWorker
+}
+
+// forgetDownloads allows a worker whose disk was wiped to download everything again.
+func (l *ledger) forgetDownloads(worker string) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	maps.DeleteFunc(l.cached, func(key cachedArchive, _ time.Time) bool { return key.worker == address[worker] })
+}
+
+// awaitBurst waits until a fault would find the workers busy, but not beyond the time of the next burst.
+func (l *ledger) awaitBurst() {
+	for end, tick := time.Now().Add(burstInterval), time.Tick(100*time.Millisecond); l.inBursts.Load() < burstSize/4 && time.Now().Before(end); {
+		<-tick
+	}
 }
 
 // findCaller returns the build that has sent a request. The caller holds l.mu.
@@ -131,22 +151,51 @@ func (l *ledger) serveArchive(w http.ResponseWriter, r *http.Request) {
 	fmt.Fprintf(w, "%*s", archiveBytes, b.archive)
 }
 
-// serveRun never answers a cancelled build, so only weir can end it. Its connection closes when its process dies.
 func (l *ledger) serveRun(_ http.ResponseWriter, r *http.Request) {
-	l.waiting.Add(1)
-	defer l.waiting.Add(-1)
 	l.mu.Lock()
 	b, key := l.findCaller(r)
 	if _, ok := l.cached[key]; !ok {
 		l.cached[key] = time.Now()
 	}
+	lostWorker, ranOn := l.lostWorker, b.ranOn
+	b.ranOn = key.worker
 	l.mu.Unlock()
-	if b.runs.Add(1) > 1 {
-		l.addCount("repeated runs", 1)
-		if b.kind == deploymentKind || !l.hasLostWorkerSince(b.submitted) {
-			l.w.fail("%s runs again", b.name)
-		}
+	switch {
+	case b.runs.Add(1) == 1:
+	case b.kind != deploymentKind && ranOn == address[lostWorker]:
+		l.recordExcuse(b, lostWorker, "runs again")
+	default:
+		l.w.fail("%s %s has run at %s, and runs again at %s", time.Now().Format(time.TimeOnly), b.name, ranOn, key.worker)
 	}
+	l.holdStep(r, b, "cancelled builds seen to stop")
+}
+
+// serveLock is called by a hook of git, which has locked a ref in a cache.
+func (l *ledger) serveLock(_ http.ResponseWriter, r *http.Request) {
+	l.mu.Lock()
+	b, _ := l.findCaller(r)
+	l.mu.Unlock()
+	select {
+	case l.locking <- b:
+	default:
+	}
+	l.holdStep(r, b, stopsWithLock)
+}
+
+// awaitLock returns the next build in which git takes a lock, or nil if none does so soon.
+func (l *ledger) awaitLock() *soakBuild {
+	select {
+	case b := <-l.locking:
+		return b
+	case <-time.After(15 * time.Second):
+		return nil
+	}
+}
+
+// holdStep never answers a cancelled build, so only weir can end it. Its connection closes when its process dies.
+func (l *ledger) holdStep(r *http.Request, b *soakBuild, countOfStops string) {
+	l.waiting.Add(1)
+	defer l.waiting.Add(-1)
 	select {
 	case <-time.After(buildTime):
 		return
@@ -154,10 +203,15 @@ func (l *ledger) serveRun(_ http.ResponseWriter, r *http.Request) {
 	}
 	select {
 	case <-r.Context().Done():
-		l.addCount("cancelled builds seen to stop", 1)
+		l.addCount(countOfStops, 1)
 	case <-time.After(stopLimit):
 		l.w.fail("%s still runs %v after it was cancelled", b.name, stopLimit)
 	}
+}
+
+func (l *ledger) recordExcuse(b *soakBuild, lostWorker, what string) {
+	l.addCount(b.kind+": excused by a lost worker", 1)
+	l.w.t.Logf("%s excused, because %s was lost: %s %s", time.Now().Format(time.TimeOnly), lostWorker, b.name, what)
 }
 
 func (l *ledger) awaitCancelled() {
@@ -197,9 +251,8 @@ func (l *ledger) judgeResult(b *soakBuild, r soakResult) {
 		l.addCount(b.kind+": succeeded", 1)
 	case chans.IsClosed(b.cancelled) && strings.Contains(strings.ToLower(r.failure), "cancel"):
 		l.addCount(b.kind+": cancelled", 1)
-	case r.isExcusable && l.hasLostWorkerSince(b.submitted):
-		l.addCount(b.kind+": result or log lost with its worker", 1)
-		l.w.t.Logf("as the manual allows, %s %s: %s", b.name, fault, r.failure)
+	case r.isExcusable && l.isLost(r.worker):
+		l.recordExcuse(b, r.worker, fault+": "+r.failure)
 	default:
 		l.w.fail("%s %s %s: %s\n%s", time.Now().Format(time.TimeOnly), b.name, fault, r.failure, r.log[max(0, len(r.log)-600):])
 	}

@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -23,26 +24,17 @@ const (
 	compilers     = 4 // each package of a burst is built with each
 	burstInterval = 4 * time.Minute
 	brokenShare   = 13 // one build in so many is broken
+	toolsShare    = 5  // one package in so many uses git and ccache
+	largeShare    = 3  // one push in so many is to the large repository
 
-	compilerLogLines = 60_000 // makes the logs outgrow their budget
-	deploymentKind   = "deployment"
+	deploymentKind = "deployment"
 )
-
-// compilerLog is what the shared first step of a spec prints.
-var compilerLog = sync.OnceValue(func() string {
-	var log strings.Builder
-	for i := range compilerLogLines {
-		fmt.Fprintf(&log, "\n%d", i+1)
-	}
-	return log.String()
-})
 
 func (s *soak) startLanes(running context.Context, lanes *sync.WaitGroup) {
 	var peers []*oclustertest.Peer
 	for range gatewayClients {
 		peers = append(peers, oclustertest.NewPeer(s.t, gatewayAddress("lb"), s.Path("ci.cap")))
 	}
-	source := s.pushChange(0)
 	lanes.Go(func() { repeatEvery(running, burstInterval, func(round int) { s.pushTwice(peers, round) }) })
 	startLane := func(kind string, interval time.Duration, run func(b *soakBuild, round int)) {
 		lanes.Go(func() {
@@ -50,7 +42,7 @@ func (s *soak) startLanes(running context.Context, lanes *sync.WaitGroup) {
 		})
 	}
 	startLane("386", 15*time.Second, func(b *soakBuild, _ int) { s.runNarrowBuild(b) })
-	startLane("dockerfile", 30*time.Second, func(b *soakBuild, _ int) { s.runDockerfile(b, source) })
+	startLane("dockerfile", 30*time.Second, func(b *soakBuild, _ int) { s.runDockerfile(b) })
 	startLane("ci", 12*time.Second, s.runCIStep)
 	for _, worker := range workers {
 		startLane(deploymentKind, 20*time.Second, func(b *soakBuild, _ int) { s.runDeployment(b, worker) })
@@ -66,6 +58,9 @@ func (s *soak) pushTwice(peers []*oclustertest.Peer, round int) {
 	for range []int{burstSize / 10, burstSize * 6 / 10}[round%2] {
 		<-ended
 	}
+	if i := slices.Index(builds, s.ledger.awaitLock()); i > 0 { // It must be cancelled before git goes on.
+		builds[0], builds[i] = builds[i], builds[0]
+	}
 	for _, b := range builds {
 		close(b.cancelled)
 		<-time.After(10 * time.Millisecond) // so that cancellations meet the grants for the slots that they free
@@ -75,57 +70,68 @@ func (s *soak) pushTwice(peers []*oclustertest.Peer, round int) {
 
 // startBurst submits half of a push's builds through the gateways, and half directly, since only those have artifacts.
 func (s *soak) startBurst(building *sync.WaitGroup, peers []*oclustertest.Peer, push int) (builds []*soakBuild, ended chan struct{}) {
-	source := s.pushChange(push)
+	repository := smallRepository
+	if push%largeShare == 0 {
+		repository = largeRepository
+	}
+	source := s.pushChange(repository, push)
 	ended = make(chan struct{}, burstSize)
+	s.ledger.inBursts.Add(burstSize)
 	for i := range burstSize {
-		number, compiler := i/compilers, fmt.Sprint("compiler-", i%compilers)
+		number := i / compilers
 		kind := []string{"gateway", "spec"}[number%2]
 		b := s.ledger.addBuild(kind, i%brokenShare == 5)
 		b.archive = fmt.Sprint("package-", 5*push+number)
-		const addSource = `(copy (src .) (dst /src/)) (run (shell "echo $(cat /src/main) $(cat /src/change) >/merged"))`
-		text := formatSpec(b, compiler, addSource, b.finishScript("$(cat /merged /package) $PLATFORM", fmt.Sprintf("%d %[1]d %s linux/amd64", push, b.archive)))
+		r := newCopyRecipe(compilerName(i%compilers), repository, push)
+		if number%toolsShare == 0 {
+			r = newToolsRecipe(b, push, i%libraryVersions)
+		}
+		text := r.formatSpec(b)
 		builds = append(builds, b)
 		building.Go(func() {
 			defer func() { ended <- struct{}{} }()
+			defer s.ledger.inBursts.Add(-1)
 			if kind == "gateway" {
-				s.runThroughGateway(b, peers[i%len(peers)], oclustertest.Build{Pool: "p", Spec: text, Hint: compiler, Repository: source.Url, Commits: source.Commits})
+				s.runThroughGateway(b, peers[i%len(peers)], oclustertest.Build{Pool: "p", Spec: text, Hint: r.image, Repository: source.Url, Commits: source.Commits})
 				return
 			}
-			spec := newSpecJob(text)
-			spec.Git, spec.CacheHint = source, compiler
+			spec := newSpecJob(text, source)
+			spec.CacheHint, spec.Pull = r.image, r.image == toolsImage
 			s.runDirectly(b, "p", spec, s.readArtifact)
 		})
 	}
 	return builds, ended
 }
 
-// formatSpec returns a spec that begins with steps that many builds share, and then downloads an archive into a cache.
-func formatSpec(b *soakBuild, compiler, sharedSteps, finish string) string {
-	b.firstLines = compilerLog()
-	download := fmt.Sprintf("cd /archives; [ -e %s ] || { wget -qO %s %s/archive/%[2]s && mv %[2]s %[1]s; }; cp %[1]s /package", b.archive, b.name, outsideURL)
-	return fmt.Sprintf(`((from base) (shell /bin/sh -c)
-		(run (shell "seq %d; head -c 4000000 /dev/zero >/%s")) %s
-		(run (cache (archives (target /archives))) (network host) (shell %q))
-		(run (network host) (shell "head -c 2000000 /dev/zero >/objects && %s")))`, compilerLogLines, compiler, sharedSteps, download, finish)
+func newSpecJob(text string, source *pb.GitContext) *pb.JobSpec {
+	return &pb.JobSpec{Kind: &pb.JobSpec_Obuilder{Obuilder: &pb.ObuilderJob{Spec: text}}, Git: source, Artifacts: []string{"out"}}
 }
 
-func newSpecJob(text string) *pb.JobSpec {
-	return &pb.JobSpec{Kind: &pb.JobSpec_Obuilder{Obuilder: &pb.ObuilderJob{Spec: text}}, Artifacts: []string{"out"}}
+// runSpecOn builds a repository's first change on a worker, ahead of any burst.
+func (s *soak) runSpecOn(worker, repository string) {
+	b := s.ledger.addBuild("spec", false)
+	b.archive = "package-0"
+	spec := newSpecJob(newCopyRecipe(compilerName(0), repository, 0).formatSpec(b), s.firstChanges[repository])
+	spec.Labels, spec.Urgent = []*pb.Label{{Name: "host", Value: worker}}, true
+	s.runDirectly(b, "p", spec, s.readArtifact)
 }
 
 func (s *soak) runNarrowBuild(b *soakBuild) {
 	b.archive = "package-0"
-	text := formatSpec(b, "compiler-0", "", b.finishScript("$PLATFORM $(uname -m)", "linux/386 i686"))
-	s.runDirectly(b, "p386", newSpecJob(text), s.readArtifact)
+	r := newCopyRecipe(compilerName(0), smallRepository, 0)
+	r.words, r.want = "$(cat /merged) $PLATFORM $(uname -m)", "0 0 1 linux/386 i686"
+	spec := newSpecJob(r.formatSpec(b), s.firstChanges[smallRepository])
+	spec.Pull = true
+	s.runDirectly(b, "p386", spec, s.readArtifact)
 }
 
-func (s *soak) runDockerfile(b *soakBuild, source *pb.GitContext) {
-	const firstSteps = "FROM base\nCOPY . /src/\nRUN head -c 6000000 /dev/zero >/objects && "
+func (s *soak) runDockerfile(b *soakBuild) {
+	firstSteps := fmt.Sprintf("FROM %s:%s\nCOPY . /src/\nRUN head -c 6000000 /dev/zero >/objects && ", baseImage, compilerName(0))
 	job := &pb.DockerJob{
 		Dockerfile: &pb.DockerJob_Contents{Contents: firstSteps + b.finishScript("$(cat /src/main /src/change)", "00") + "\n"},
 		Push:       pushRepository + ":" + b.name,
 	}
-	spec := &pb.JobSpec{Kind: &pb.JobSpec_Docker{Docker: job}, Git: source}
+	spec := &pb.JobSpec{Kind: &pb.JobSpec_Docker{Docker: job}, Git: s.firstChanges[smallRepository]}
 	s.runDirectly(b, "p", spec, func(ctx context.Context, _ uint64) (string, error) { return readPushedResult(ctx, job.Push) })
 }
 

@@ -175,7 +175,7 @@ func (w *world) makeNetwork() {
 	// ports are free.
 	w.Must(os.WriteFile("/proc/sys/net/ipv4/ip_nonlocal_bind", []byte("1"), 0))
 	w.runShell("ip link set lo up; ip link add lan type bridge; ip address add %s/24 dev lan; ip link set lan up", address["clients"])
-	for _, host := range slices.Concat(nodes, workers, gatewayHosts, otherWorkers) {
+	for _, host := range slices.Concat(nodes, workers, gatewayHosts, otherWorkers, serverHosts) {
 		w.runShell(`ip netns add %[1]s; ip link add %[1]s type veth peer name eth0 netns %[1]s; ip link set %[1]s master lan up
 			ip -n %[1]s address add %[2]s/24 dev eth0; ip -n %[1]s link set eth0 up; ip -n %[1]s link set lo up`, host, address[host])
 	}
