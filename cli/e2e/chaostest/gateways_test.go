@@ -71,6 +71,7 @@ func gatewayFaults() []fault {
 // gateways holds the gateways, and what their clients and workers have seen.
 type gateways struct {
 	processes map[string]*local.Process
+	haproxy   *local.Process
 	losses    []time.Time
 
 	mu     sync.Mutex
@@ -96,7 +97,11 @@ func (w *world) startGateway(name string) {
 func (w *world) startBalancedGateways() {
 	w.startGateway("g1")
 	w.startGateway("g2")
-	oclustertest.StartHAProxy(&w.Fixture, hostCommand("lb"), gatewayAddress("lb"), gatewayAddress("g1"), gatewayAddress("g2"))
+	w.startHAProxy()
+}
+
+func (w *world) startHAProxy(flags ...string) {
+	w.gateways.haproxy = oclustertest.StartHAProxy(&w.Fixture, hostCommand("lb"), gatewayAddress("lb"), gatewayAddress("g1"), gatewayAddress("g2"), flags...)
 }
 
 // startGateways also starts clients that keep more builds submitted than the workers have slots.

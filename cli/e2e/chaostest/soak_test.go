@@ -236,11 +236,12 @@ func (s *soak) listFaults() []fault {
 
 func (s *soak) injectFaults(running context.Context) {
 	order := rand.New(rand.NewPCG(*seed, 0))
-	kinds := slices.DeleteFunc(s.listFaults(), func(f fault) bool { return !regexp.MustCompile(*only).MatchString(f.name) })
+	kinds := slices.DeleteFunc(append(s.listFaults(), s.listRoutine()...), func(f fault) bool { return !regexp.MustCompile(*only).MatchString(f.name) })
 	if len(kinds) == 0 {
 		s.t.Fatalf("no fault matches %q", *only)
 	}
 	order.Shuffle(len(kinds), func(i, j int) { kinds[i], kinds[j] = kinds[j], kinds[i] })
+	s.runFirstBuilds()
 	for f := range faultSequence(nil, kinds, order) {
 		if retry.Sleep(running, faultInterval) != nil || s.shouldAbort() {
 			return

@@ -127,7 +127,7 @@ func (s *soak) readArtifact(ctx context.Context, job uint64) (string, error) {
 
 // readPushedResult returns the file /out of an image in the registry, which may be restarting.
 func readPushedResult(ctx context.Context, reference string) (text string, err error) {
-	for end := time.Now().Add(time.Minute); ; {
+	for end := time.Now().Add(2 * outageLength); ; {
 		text, err = readFileOfImage(ctx, reference, "out")
 		if err == nil || time.Now().After(end) || retry.Sleep(ctx, time.Second) != nil {
 			return text, err
