@@ -4,6 +4,7 @@ package chaostest
 
 import (
 	"context"
+	"errors"
 	"flag"
 	"fmt"
 	"iter"
@@ -27,6 +28,8 @@ var (
 	seed       = flag.Uint64("seed", 1, "decides the faults, their order and their length")
 	layout     = flag.String("sites", "3", "`nodes` in each site: 3 for one site, or three numbers such as 2+2+1; crowd; gateways; or soak")
 	only       = flag.String("only", "", "inject only faults whose names match this `regexp`")
+
+	workerRelease = flag.String("workers", "", "run a soak's workers from this `release`, such as 0.10.0")
 )
 
 // programEnv holds the path of the weir binary. It is set once the tests run in their own namespaces.
@@ -46,6 +49,8 @@ func TestMain(m *testing.M) {
 	err := placeHosts(*layout)
 	switch {
 	case err != nil:
+	case *workerRelease != "" && !isSoak():
+		err = errors.New("-workers needs -sites soak")
 	case *buildTo != "":
 		err = buildPrograms(*buildTo)
 	case testenv.IsPackageShrunk() || os.Getenv(programEnv) != "" || exec.Command("unshare", "--mount", "--net", "true").Run() != nil:

@@ -21,11 +21,7 @@ const releasedName = "weir-released"
 func buildPrograms(dir string) error {
 	var flags []string
 	if hasMoreFaults() {
-		path, err := commandOutput("../../../.ci/released", "--find", "0.1.0")
-		if err != nil {
-			return err
-		}
-		if err := weirtest.CopyProgram(path, filepath.Join(dir, releasedName)); err != nil {
+		if err := copyRelease("0.1.0", dir); err != nil {
 			return err
 		}
 		overlay, err := writeClockOverlay(dir)
@@ -33,6 +29,10 @@ func buildPrograms(dir string) error {
 			return err
 		}
 		flags = []string{"-overlay", overlay}
+	} else if *workerRelease != "" {
+		if err := copyRelease(*workerRelease, dir); err != nil {
+			return err
+		}
 	} else if isAcrossSites() && !isSoak() {
 		overlay, err := writeShortLogOverlay(dir)
 		if err != nil {
@@ -41,6 +41,14 @@ func buildPrograms(dir string) error {
 		flags = []string{"-overlay", overlay}
 	}
 	return weirtest.Build(filepath.Join(dir, "weir"), weirtest.BuildOptions{Flags: flags})
+}
+
+func copyRelease(version, dir string) error {
+	path, err := commandOutput("../../../.ci/released", "--find", version)
+	if err != nil {
+		return err
+	}
+	return weirtest.CopyProgram(path, filepath.Join(dir, releasedName))
 }
 
 func commandOutput(program string, args ...string) (string, error) {
