@@ -38,7 +38,7 @@ const (
 	// These two share a machine and its disk. That worker builds the pull requests and the Dockerfiles.
 	sharedNode, sharedWorker = "n1", "w1"
 	agedWorker               = "w2" // see ageWorker
-	// Only this worker is killed or wiped, and never sharedNode, so that the others' leaks can add up.
+	// Of the lasting workers, only this one is killed or wiped, and never sharedNode, so that the others' leaks can add up.
 	killedWorker = "w3"
 	narrowWorker = "w4" // in the pool p386
 	newWorker    = "w5" // runs only during a fault
@@ -246,11 +246,7 @@ func (s *soak) injectFaults(running context.Context) {
 	order.Shuffle(len(kinds), func(i, j int) { kinds[i], kinds[j] = kinds[j], kinds[i] })
 	s.runFirstBuilds()
 	for f := range faultSequence(nil, kinds, order) {
-		if retry.Sleep(running, faultInterval) != nil || s.shouldAbort() {
-			return
-		}
-		s.ledger.awaitBurst()
-		if running.Err() != nil {
+		if retry.Sleep(running, faultInterval) != nil || s.ledger.awaitBurst(running) != nil || s.shouldAbort() {
 			return
 		}
 		s.ledger.setLostWorker("")

@@ -3,6 +3,7 @@
 package chaostest
 
 import (
+	"context"
 	"fmt"
 	"maps"
 	"net"
@@ -14,6 +15,7 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/internal/chans"
+	"github.com/weirbuild/weir/internal/retry"
 )
 
 const (
@@ -123,11 +125,14 @@ func (l *ledger) forgetDownloads(worker string) {
 	maps.DeleteFunc(l.cached, func(key cachedArchive, _ time.Time) bool { return key.worker == address[worker] })
 }
 
-// awaitBurst waits until a fault would find the workers busy, but not beyond the time of the next burst.
-func (l *ledger) awaitBurst() {
-	for end, tick := time.Now().Add(burstInterval), time.Tick(100*time.Millisecond); l.inBursts.Load() < burstSize/4 && time.Now().Before(end); {
-		<-tick
+// awaitBurst waits until a fault would find the workers busy.
+func (l *ledger) awaitBurst(ctx context.Context) error {
+	for l.inBursts.Load() < burstSize/4 {
+		if err := retry.Sleep(ctx, 100*time.Millisecond); err != nil {
+			return err
+		}
 	}
+	return nil
 }
 
 // findCaller returns the build that has sent a request. The caller holds l.mu.
