@@ -31,7 +31,9 @@ func (s *soak) runThroughGateway(b *soakBuild, peer *oclustertest.Peer, build oc
 	build.Cancel = b.cancelled
 	select {
 	case r := <-peer.Submit(build):
-		result := soakResult{log: r.Log, worker: findLastWorker(r.Log)}
+		attempts := strings.Split(r.Log, "Building on ")
+		result := soakResult{log: r.Log, attempts: len(attempts) - 1}
+		result.worker, _, _ = strings.Cut(attempts[len(attempts)-1], "\n")
 		if r.Err != nil {
 			result.failure = r.Err.Error()
 			// The gateways have the manual's --fail-lost-builds.
@@ -41,13 +43,6 @@ func (s *soak) runThroughGateway(b *soakBuild, peer *oclustertest.Peer, build oc
 	case <-time.After(soakBuildTimeout):
 		s.fail("%s has not ended after %v", b.name, soakBuildTimeout)
 	}
-}
-
-// findLastWorker returns the worker of the last attempt in a log, or "".
-func findLastWorker(log string) string {
-	attempts := strings.Split(log, "Building on ")
-	worker, _, _ := strings.Cut(attempts[len(attempts)-1], "\n")
-	return worker
 }
 
 // runDirectly runs a build with the Go client. readResult returns what a successful job has stored.
@@ -74,7 +69,7 @@ func (s *soak) runDirectly(b *soakBuild, pool string, spec *pb.JobSpec, readResu
 		s.ledger.addCount("logs that were whole only after their lost worker had returned", 1)
 		logs = s.awaitWholeLog(ctx, id, attempt.Number)
 	}
-	result := soakResult{log: logs[attempt.GetNumber()], worker: attempt.GetWorker()}
+	result := soakResult{log: logs[attempt.GetNumber()], worker: attempt.GetWorker(), attempts: len(j.Attempts)}
 	if j.Outcome.Kind == pb.OutcomeKind_OUTCOME_SUCCEEDED {
 		stored, err := readResult(ctx, id)
 		s.checkStoredResult(b, stored, err)

@@ -8,6 +8,7 @@ import (
 	"maps"
 	"net"
 	"net/http"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -64,9 +65,10 @@ type soakBuild struct {
 
 // soakResult is what a client has learned about a build.
 type soakResult struct {
-	failure string // "": it has succeeded
-	log     string
-	worker  string // of its last attempt
+	failure  string // "": it has succeeded
+	log      string
+	worker   string // of its last attempt
+	attempts int
 	// isExcusable means that the manual allows this result if the build's worker was lost.
 	isExcusable bool
 }
@@ -226,6 +228,9 @@ func (l *ledger) awaitCancelled() {
 	}
 }
 
+// successLine also names the failure of an earlier attempt, if the job has left a worker that lacked access to a server.
+var successLine = regexp.MustCompile(`Job succeeded(, but .*)?\n`)
+
 // findFault returns what is wrong with the result of a build that was not cancelled, or "".
 func (b *soakBuild) findFault(r soakResult) string {
 	_, rest, hasFirstLines := strings.Cut(r.log, b.firstLines)
@@ -237,7 +242,7 @@ func (b *soakBuild) findFault(r soakResult) string {
 		return "is sound, but has failed"
 	case !hasFirstLines || !hasResult:
 		return "lacks a part of its log"
-	case !b.isBroken && !strings.Contains(end, "Job succeeded\n"), b.isBroken && !strings.Contains(end, "Job failed"):
+	case !b.isBroken && !successLine.MatchString(end), b.isBroken && !strings.Contains(end, "Job failed"):
 		return "lacks the end of its log"
 	case b.runs.Load() == 0:
 		return "has a result, but has never run"
@@ -248,6 +253,9 @@ func (b *soakBuild) findFault(r soakResult) string {
 func (l *ledger) judgeResult(b *soakBuild, r soakResult) {
 	l.addCount("OBuilder steps from the cache", strings.Count(r.log, "---> using "))
 	l.addCount("OBuilder steps that ran", strings.Count(r.log, "---> saved as "))
+	if r.attempts > 1 {
+		l.addCount(b.kind+": had several attempts", 1)
+	}
 	switch fault := b.findFault(r); {
 	case fault == "" && b.isBroken:
 		l.finished.Add(1)
