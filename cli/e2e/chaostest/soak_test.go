@@ -246,7 +246,8 @@ func (s *soak) injectFaults(running context.Context) {
 	order.Shuffle(len(kinds), func(i, j int) { kinds[i], kinds[j] = kinds[j], kinds[i] })
 	s.runFirstBuilds()
 	for f := range faultSequence(nil, kinds, order) {
-		if retry.Sleep(running, faultInterval) != nil || s.ledger.awaitBurst(running) != nil || s.shouldAbort() {
+		kind := burstKinds[order.IntN(len(burstKinds))] // A burst begins with builds of one kind only.
+		if retry.Sleep(running, faultInterval) != nil || s.ledger.awaitBurst(running, kind) != nil || s.shouldAbort() {
 			return
 		}
 		s.ledger.setLostWorker("")

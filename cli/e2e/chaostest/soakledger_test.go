@@ -16,7 +16,6 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/internal/chans"
-	"github.com/weirbuild/weir/internal/retry"
 )
 
 const (
@@ -37,6 +36,7 @@ type ledger struct {
 	waiting  atomic.Int64    // builds that wait in holdStep
 	finished atomic.Int64    // builds that have run to their end
 	inBursts atomic.Int64    // unfinished builds of bursts
+	running  chan *soakBuild // see awaitBurst
 	locking  chan *soakBuild // see awaitLock
 
 	mu         sync.Mutex
@@ -74,7 +74,7 @@ type soakResult struct {
 }
 
 func newLedger(w *world) *ledger {
-	return &ledger{w: w, locking: make(chan *soakBuild), builds: map[string]*soakBuild{}, counts: map[string]int{}, cached: map[cachedArchive]time.Time{}}
+	return &ledger{w: w, running: make(chan *soakBuild), locking: make(chan *soakBuild), builds: map[string]*soakBuild{}, counts: map[string]int{}, cached: map[cachedArchive]time.Time{}}
 }
 
 func (l *ledger) addBuild(kind string, isBroken bool) *soakBuild {
@@ -127,14 +127,26 @@ func (l *ledger) forgetDownloads(worker string) {
 	maps.DeleteFunc(l.cached, func(key cachedArchive, _ time.Time) bool { return key.worker == address[worker] })
 }
 
-// awaitBurst waits until a fault would find the workers busy.
-func (l *ledger) awaitBurst(ctx context.Context) error {
-	for l.inBursts.Load() < burstSize/4 {
-		if err := retry.Sleep(ctx, 100*time.Millisecond); err != nil {
-			return err
+// awaitBurst waits until a build of a kind runs its last step, while many more of its burst are to come.
+func (l *ledger) awaitBurst(ctx context.Context, kind string) error {
+	for {
+		select {
+		case b := <-l.running:
+			if b.kind == kind && l.inBursts.Load() >= burstSize/4 {
+				return nil
+			}
+		case <-ctx.Done():
+			return ctx.Err()
 		}
 	}
-	return nil
+}
+
+// offerBuild passes a build to whoever waits on the channel now.
+func offerBuild(to chan<- *soakBuild, b *soakBuild) {
+	select {
+	case to <- b:
+	default:
+	}
 }
 
 // findCaller returns the build that has sent a request. The caller holds l.mu.
@@ -175,6 +187,7 @@ func (l *ledger) serveRun(_ http.ResponseWriter, r *http.Request) {
 	default:
 		l.w.fail("%s %s has run at %s, and runs again at %s", time.Now().Format(time.TimeOnly), b.name, ranOn, key.worker)
 	}
+	offerBuild(l.running, b)
 	l.holdStep(r, b, "cancelled builds seen to stop")
 }
 
@@ -183,10 +196,7 @@ func (l *ledger) serveLock(_ http.ResponseWriter, r *http.Request) {
 	l.mu.Lock()
 	b, _ := l.findCaller(r)
 	l.mu.Unlock()
-	select {
-	case l.locking <- b:
-	default:
-	}
+	offerBuild(l.locking, b)
 	l.holdStep(r, b, stopsWithLock)
 }
 

@@ -30,6 +30,8 @@ const (
 	deploymentKind = "deployment"
 )
 
+var burstKinds = []string{"gateway", "spec"}
+
 func (s *soak) startLanes(running context.Context, lanes *sync.WaitGroup) {
 	var peers []*oclustertest.Peer
 	for range gatewayClients {
@@ -79,7 +81,7 @@ func (s *soak) startBurst(building *sync.WaitGroup, peers []*oclustertest.Peer, 
 	s.ledger.inBursts.Add(burstSize)
 	for i := range burstSize {
 		number := i / compilers
-		kind := []string{"gateway", "spec"}[number%2]
+		kind := burstKinds[number%2]
 		b := s.ledger.addBuild(kind, i%brokenShare == 5)
 		b.archive = fmt.Sprint("package-", 5*push+number)
 		r := newCopyRecipe(compilerName(i%compilers), repository, push)
