@@ -100,7 +100,7 @@ engine-deps: ## the part of test-deps that builds an S3 server and BuildKit
 	@[ "$$(id -u)" -ne 0 ] || .ci/buildkit/build
 
 release-deps: basic-deps ## the part of test-deps that builds releases from 0.6.0 on
-	@for version in 0.6.0 0.7.0 0.8.0 0.9.0 0.10.0; do \
+	@for version in 0.6.0 0.7.0 0.8.0 0.9.0 0.10.0 0.11.0; do \
 	  .ci/released $$version >/dev/null || [ -z "$$WEIR_NO_SKIP" ] || exit 1; done
 
 early-release-deps: ## builds releases 0.1.0 to 0.5.0 and a base image, which make test-release and make chaos need

@@ -63,6 +63,9 @@ func TestReleasedData(t *testing.T) {
 		{"40ee467a", "8e9edfb3df7ed1d2b2a951eec9693113",
 			[]string{"7 files ci queued", "6 files ci succeeded fixture", "5 linux ci queued", "4 linux ci cancelled"},
 			[]string{"ci 20 web", "nightly 2"}, "attempts=5 keep-for=87000h", true},
+		{"d7c02d7f", "8e9edfb3df7ed1d2b2a951eec9693113",
+			[]string{"7 files ci queued", "6 files ci succeeded fixture", "5 linux ci queued", "4 linux ci cancelled"},
+			[]string{"ci 20 web", "nightly 2"}, "attempts=5 keep-for=87000h", true},
 	} {
 		dir := w.Path("released-" + r.commit)
 		unpackArchive(t, "testdata/released-"+r.commit+".tar.zst", dir)

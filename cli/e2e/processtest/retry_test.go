@@ -91,7 +91,7 @@ func TestRetryFindsTheJobOfAnotherRelease(t *testing.T) {
 	w.ok(w.AdminFile, "client", "add", "ci", "--pool", "p", "--pool", "deploy", "--file", ci)
 	tree := w.makeTree(retryRepository)
 	programs := map[string]string{"new": w.program}
-	for _, version := range []string{"0.6.0", "0.7.0", "0.8.0", "0.9.0", "0.10.0"} {
+	for _, version := range []string{"0.6.0", "0.7.0", "0.8.0", "0.9.0", "0.10.0", "0.11.0"} {
 		programs[version] = weirtest.ReleasedProgram(t, version)
 	}
 
@@ -118,8 +118,8 @@ func TestRetryFindsTheJobOfAnotherRelease(t *testing.T) {
 // checkRetries submits a build with each release, and retries it with the others.
 func (r retrier) checkRetries(programs map[string]string, name string, kind retryKind, keyFlag string, findsWith070 bool) {
 	retries := map[string][]string{
-		"0.6.0": {"new"}, "0.7.0": {"new"}, "0.8.0": {"new"}, "0.9.0": {"new"}, "0.10.0": {"new"},
-		"new": {"0.6.0", "0.8.0", "0.9.0", "0.10.0"},
+		"0.6.0": {"new"}, "0.7.0": {"new"}, "0.8.0": {"new"}, "0.9.0": {"new"}, "0.10.0": {"new"}, "0.11.0": {"new"},
+		"new": {"0.6.0", "0.8.0", "0.9.0", "0.10.0", "0.11.0"},
 	}
 	if findsWith070 {
 		retries["new"] = append(retries["new"], "0.7.0")

@@ -21,7 +21,7 @@ import (
 )
 
 // previousRelease is the newest release that .ci/released builds.
-const previousRelease = "0.10.0"
+const previousRelease = "0.11.0"
 
 // TestUpgrade starts a cluster of a past release and upgrades it to this build one process at a
 // time, nodes first or workers first. Meanwhile clients of the past release submit and follow
@@ -30,10 +30,10 @@ func TestUpgrade(t *testing.T) {
 	testenv.Slow(t, "runs whole clusters as processes")
 	t.Parallel()
 	playUpgrades(t, map[string]upgradeCase{
-		"0.9.0-nodes-first":    {"0.9.0", "bolt", 18, (*upgrade).nodesFirst},
-		"0.9.0-workers-first":  {"0.9.0", "wal", 18, (*upgrade).workersFirst},
 		"0.10.0-nodes-first":   {"0.10.0", "wal", 19, (*upgrade).nodesFirst},
 		"0.10.0-workers-first": {"0.10.0", "bolt", 19, (*upgrade).workersFirst},
+		"0.11.0-nodes-first":   {"0.11.0", "bolt", 20, (*upgrade).nodesFirst},
+		"0.11.0-workers-first": {"0.11.0", "wal", 20, (*upgrade).workersFirst},
 	})
 }
 
@@ -57,6 +57,8 @@ func TestUpgradeFromEarlyReleases(t *testing.T) {
 		"0.7.0-workers-first": {"0.7.0", "wal", 16, (*upgrade).workersFirst},
 		"0.8.0-nodes-first":   {"0.8.0", "wal", 17, (*upgrade).nodesFirst},
 		"0.8.0-workers-first": {"0.8.0", "bolt", 17, (*upgrade).workersFirst},
+		"0.9.0-nodes-first":   {"0.9.0", "bolt", 18, (*upgrade).nodesFirst},
+		"0.9.0-workers-first": {"0.9.0", "wal", 18, (*upgrade).workersFirst},
 	})
 }
 
