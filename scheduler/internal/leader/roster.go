@@ -54,8 +54,7 @@ type silenceReport struct {
 	// suspectPartition means that so many leases would expire at once that this node itself may be cut
 	// off. Those leases were extended by one TTL.
 	suspectPartition bool
-	heardThisTerm    bool // some of the silent workers had connected to this leader
-	leases           int  // number of extended leases
+	census           silenceCensus // set only with suspectPartition
 	orphans          []orphan
 }
 
@@ -221,32 +220,55 @@ func (m *workerState) isExtended() bool { return m.extendedAt != 0 && m.extended
 
 func (m *workerState) mayBeExtended() bool { return !m.isExtended() && !m.isInOvertime() }
 
-// countSilentLeases counts the leases of silent workers that have had no extension yet. heard is
-// true if one of those workers has connected to this leader. many is true if there are at least
-// three such leases, and they are more than a third of the pool's leases.
-func (r *roster) countSilentLeases(now time.Duration) (leases int, heard, many bool) {
-	all := 0
+// silenceCensus says how far a silence has spread in a pool. It leaves out the workers that are in overtime.
+type silenceCensus struct {
+	allLeases     int
+	silentLeases  int  // of silent workers that have had no extension yet
+	silentWorkers int  // that have leases
+	heardThisTerm bool // a worker with one of the silentLeases has connected to this leader
+	hearsOthers   bool // some worker has connected to this leader, and is not silent
+}
+
+func (r *roster) takeCensus(now time.Duration) (c silenceCensus) {
 	for _, m := range r.workers {
 		if m.isInOvertime() {
 			continue
 		}
-		all += len(m.leases)
-		if r.isSilent(m, now) && m.mayBeExtended() {
-			leases += len(m.leases)
-			heard = heard || (m.heardThisTerm && len(m.leases) > 0)
+		c.allLeases += len(m.leases)
+		switch {
+		case !r.isSilent(m, now):
+			c.hearsOthers = c.hearsOthers || m.heardThisTerm
+		case len(m.leases) > 0:
+			c.silentWorkers++
+			if !m.isExtended() {
+				c.silentLeases += len(m.leases)
+				c.heardThisTerm = c.heardThisTerm || m.heardThisTerm
+			}
 		}
 	}
-	return leases, heard, leases >= 3 && leases*3 > all
+	return c
 }
 
-// extendIfManySilent extends the silent workers' leases by one TTL, if countSilentLeases finds many
-// such leases. In that case this node may be the one that is cut off.
+// suggestsPartition reports whether this node may be the one that is cut off. That needs at least three silent
+// leases, which are more than a third of the pool's. One silent worker is no such sign while another is heard.
+func (c silenceCensus) suggestsPartition() bool {
+	areMany := c.silentLeases >= 3 && c.silentLeases*3 > c.allLeases
+	return areMany && (c.silentWorkers > 1 || !c.hearsOthers)
+}
+
+// callsForTransfer reports whether another leader might hear the silent workers. A follower would relay a
+// single worker that is cut off only from this node. Workers that never connected in this term have been away
+// since the election, so they have tried another leader already.
+func (c silenceCensus) callsForTransfer() bool { return c.silentWorkers > 1 && c.heardThisTerm }
+
+// extendIfManySilent extends the silent workers' leases by one TTL, if this node may be cut off.
 func (r *roster) extendIfManySilent(now time.Duration, v *silenceReport) {
-	silent, heard, many := r.countSilentLeases(now)
-	if !many {
+	census := r.takeCensus(now)
+	if !census.suggestsPartition() {
 		return
 	}
-	v.suspectPartition, v.heardThisTerm, v.leases = true, heard, silent
+	v.suspectPartition = true
+	v.census = census
 	var expired []*workerState
 	for _, m := range v.expired {
 		if !m.mayBeExtended() {
@@ -278,7 +300,7 @@ func (r *roster) explainDeadline(m *workerState, now time.Duration) string {
 		return fmt.Sprintf("the worker %s; its lease is about to expire", m.describeSilence(now))
 	}
 	text := fmt.Sprintf("the worker %s; its lease holds for another %v", m.describeSilence(now), left)
-	if _, _, many := r.countSilentLeases(now); many && !m.isExtended() {
+	if r.takeCensus(now).suggestsPartition() && !m.isExtended() {
 		text += fmt.Sprintf(", and then for %v more if as many workers stay silent", r.ttl)
 	}
 	return text

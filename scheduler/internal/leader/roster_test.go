@@ -144,11 +144,41 @@ func TestSuspicion(t *testing.T) {
 			if !slices.Equal(at, want) {
 				t.Fatalf("verdicts at %v, want %v", at, want)
 			}
-			if tt.suspect && (!told[0].suspectPartition || len(told[0].expired) != 0 || told[0].leases != tt.silent || !told[0].heardThisTerm) {
+			if tt.suspect && (!told[0].suspectPartition || len(told[0].expired) != 0 || told[0].census.silentLeases != tt.silent || !told[0].census.callsForTransfer()) {
 				t.Errorf("first verdict: %+v", told[0])
 			}
 			if last := told[len(told)-1]; len(last.expired) != tt.silent || last.suspectPartition {
 				t.Errorf("last verdict: %+v", last)
+			}
+		})
+	}
+}
+
+// One silent worker with leases never causes a transfer. It gets an extension only if no other worker is heard.
+func TestSuspicionOfOneWorker(t *testing.T) {
+	t.Parallel()
+	for _, tt := range []struct {
+		name         string
+		otherLeases  int
+		isOtherHeard bool
+		want         []time.Duration
+	}{
+		{"beside an idle worker", 0, true, []time.Duration{ttl}},
+		{"beside a busy worker", 2, true, []time.Duration{ttl}},
+		{"beside a silent idle worker", 0, false, []time.Duration{ttl, 2 * ttl}},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			w := newRosterFixture()
+			w.addWorker("dead", 4, true)
+			w.addWorker("long gone", 0, false)
+			other := w.addWorker("other", tt.otherLeases, true)
+			var alive []*workerState
+			if tt.isOtherHeard {
+				alive = append(alive, other)
+			}
+			told, at := w.runUntil(time.Minute, alive...)
+			if !slices.Equal(at, tt.want) || told[0].census.callsForTransfer() {
+				t.Errorf("verdicts at %v, want %v: %+v", at, tt.want, told)
 			}
 		})
 	}
@@ -182,7 +212,7 @@ func TestSuspicionOfWorkersNeverHeard(t *testing.T) {
 		w.addWorker(name, 1, false)
 	}
 	told, at := w.runUntil(60 * time.Second)
-	if len(told) != 2 || !told[0].suspectPartition || told[0].heardThisTerm {
+	if len(told) != 2 || !told[0].suspectPartition || told[0].census.callsForTransfer() {
 		t.Errorf("verdicts: %+v at %v", told, at)
 	}
 }

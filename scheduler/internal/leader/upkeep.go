@@ -98,19 +98,21 @@ func (t *term) handleSilence(p *pool, now time.Duration) {
 		}
 	}
 	if v.suspectPartition {
-		t.handleSuspectedPartition(p, v)
+		t.handleSuspectedPartition(p, v.census)
 	}
 	t.expireLeases(t.leasesToExpire(p, v, now))
 }
 
-// handleSuspectedPartition transfers leadership, because so many workers fell silent at once that
-// this node itself may be cut off. There is no transfer if none of those workers ever connected in
-// this term: they have been away since the election, so another leader would not help.
-func (t *term) handleSuspectedPartition(p *pool, v silenceReport) {
+// handleSuspectedPartition reports that this node itself may be cut off, and transfers leadership if that may help.
+func (t *term) handleSuspectedPartition(p *pool, census silenceCensus) {
 	t.metrics.suspected.Inc()
-	t.log.Warn("many workers fell silent at once; this node may be cut off, so their leases hold for one more time to live",
-		"pool", p.name, "leases", v.leases, "ttl", p.roster.ttl)
-	if !v.heardThisTerm || t.transferring {
+	sign := "many workers fell silent at once"
+	if census.silentWorkers == 1 {
+		sign = "no worker of the pool is heard"
+	}
+	t.log.Warn(sign+"; this node may be cut off, so the leases hold for one more time to live",
+		"pool", p.name, "leases", census.silentLeases, "ttl", p.roster.ttl)
+	if !census.callsForTransfer() || t.transferring {
 		return
 	}
 	t.transferring = true
