@@ -2077,14 +2077,15 @@ func (x *JobView) GetAtMostOnce() bool {
 }
 
 type WorkerView struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Worker        *Worker                `protobuf:"bytes,1,opt,name=worker,proto3" json:"worker,omitempty"`
-	Running       []*JobView             `protobuf:"bytes,2,rep,name=running,proto3" json:"running,omitempty"`
-	Reserved      []*JobView             `protobuf:"bytes,3,rep,name=reserved,proto3" json:"reserved,omitempty"`                              // jobs that wait for this worker because it has their cache
-	WorkloadMs    int64                  `protobuf:"varint,4,opt,name=workload_ms,json=workloadMs,proto3" json:"workload_ms,omitempty"`       // expected duration of the reserved jobs
-	ReservedJobs  uint32                 `protobuf:"varint,5,opt,name=reserved_jobs,json=reservedJobs,proto3" json:"reserved_jobs,omitempty"` // number of reserved jobs, listed or not
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state             protoimpl.MessageState `protogen:"open.v1"`
+	Worker            *Worker                `protobuf:"bytes,1,opt,name=worker,proto3" json:"worker,omitempty"`
+	Running           []*JobView             `protobuf:"bytes,2,rep,name=running,proto3" json:"running,omitempty"`
+	Reserved          []*JobView             `protobuf:"bytes,3,rep,name=reserved,proto3" json:"reserved,omitempty"`                                            // jobs that wait for this worker because it has their cache
+	WorkloadMs        int64                  `protobuf:"varint,4,opt,name=workload_ms,json=workloadMs,proto3" json:"workload_ms,omitempty"`                     // expected duration of the reserved jobs
+	ReservedJobs      uint32                 `protobuf:"varint,5,opt,name=reserved_jobs,json=reservedJobs,proto3" json:"reserved_jobs,omitempty"`               // number of reserved jobs, listed or not
+	AwaitingArtifacts []*JobView             `protobuf:"bytes,6,rep,name=awaiting_artifacts,json=awaitingArtifacts,proto3" json:"awaiting_artifacts,omitempty"` // jobs that wait until this worker has delivered their artifacts
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *WorkerView) Reset() {
@@ -2150,6 +2151,13 @@ func (x *WorkerView) GetReservedJobs() uint32 {
 		return x.ReservedJobs
 	}
 	return 0
+}
+
+func (x *WorkerView) GetAwaitingArtifacts() []*JobView {
+	if x != nil {
+		return x.AwaitingArtifacts
+	}
+	return nil
 }
 
 // ShareView shows a client's share of a pool.
@@ -2315,11 +2323,13 @@ func (x *ShowWorkerRequest) GetLimit() uint32 {
 }
 
 type EvictJobsRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Pool          string                 `protobuf:"bytes,1,opt,name=pool,proto3" json:"pool,omitempty"`
-	Worker        string                 `protobuf:"bytes,2,opt,name=worker,proto3" json:"worker,omitempty"`
-	Jobs          []uint64               `protobuf:"varint,3,rep,packed,name=jobs,proto3" json:"jobs,omitempty"` // empty: every job that runs on the worker
-	Reason        string                 `protobuf:"bytes,4,opt,name=reason,proto3" json:"reason,omitempty"`
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Pool   string                 `protobuf:"bytes,1,opt,name=pool,proto3" json:"pool,omitempty"`
+	Worker string                 `protobuf:"bytes,2,opt,name=worker,proto3" json:"worker,omitempty"`
+	// Empty: every job that runs on the worker, or waits for artifacts from it. A job with a concurrency
+	// key or at_most_once gives up its artifacts only if it is named here.
+	Jobs          []uint64 `protobuf:"varint,3,rep,packed,name=jobs,proto3" json:"jobs,omitempty"`
+	Reason        string   `protobuf:"bytes,4,opt,name=reason,proto3" json:"reason,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2386,7 +2396,13 @@ type EvictJobsReply struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Jobs  []uint64               `protobuf:"varint,1,rep,packed,name=jobs,proto3" json:"jobs,omitempty"` // the jobs taken off the worker
 	// Those of the jobs that run at most once. They return to the queue only if they had not started.
-	AtMostOnce    []uint64 `protobuf:"varint,2,rep,packed,name=at_most_once,json=atMostOnce,proto3" json:"at_most_once,omitempty"`
+	AtMostOnce []uint64 `protobuf:"varint,2,rep,packed,name=at_most_once,json=atMostOnce,proto3" json:"at_most_once,omitempty"`
+	// Those of the other jobs that a gateway has submitted. The gateway may fail them instead of waiting for a repeat.
+	FromGateway []uint64 `protobuf:"varint,3,rep,packed,name=from_gateway,json=fromGateway,proto3" json:"from_gateway,omitempty"`
+	// Jobs that have waited for artifacts, and have now finished without them. They are not in jobs.
+	Finished []uint64 `protobuf:"varint,4,rep,packed,name=finished,proto3" json:"finished,omitempty"`
+	// Jobs that still wait for artifacts from the worker, or will if their command has exited.
+	KeepArtifacts []uint64 `protobuf:"varint,5,rep,packed,name=keep_artifacts,json=keepArtifacts,proto3" json:"keep_artifacts,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2431,6 +2447,27 @@ func (x *EvictJobsReply) GetJobs() []uint64 {
 func (x *EvictJobsReply) GetAtMostOnce() []uint64 {
 	if x != nil {
 		return x.AtMostOnce
+	}
+	return nil
+}
+
+func (x *EvictJobsReply) GetFromGateway() []uint64 {
+	if x != nil {
+		return x.FromGateway
+	}
+	return nil
+}
+
+func (x *EvictJobsReply) GetFinished() []uint64 {
+	if x != nil {
+		return x.Finished
+	}
+	return nil
+}
+
+func (x *EvictJobsReply) GetKeepArtifacts() []uint64 {
+	if x != nil {
+		return x.KeepArtifacts
 	}
 	return nil
 }
@@ -3034,7 +3071,7 @@ const file_weir_v1_admin_proto_rawDesc = "" +
 	"\rnot_before_ms\x18\f \x01(\x03R\vnotBeforeMs\x12\x17\n" +
 	"\acost_ms\x18\v \x01(\x03R\x06costMs\x12 \n" +
 	"\fat_most_once\x18\r \x01(\bR\n" +
-	"atMostOnce\"\xd5\x01\n" +
+	"atMostOnce\"\x96\x02\n" +
 	"\n" +
 	"WorkerView\x12'\n" +
 	"\x06worker\x18\x01 \x01(\v2\x0f.weir.v1.WorkerR\x06worker\x12*\n" +
@@ -3042,7 +3079,8 @@ const file_weir_v1_admin_proto_rawDesc = "" +
 	"\breserved\x18\x03 \x03(\v2\x10.weir.v1.JobViewR\breserved\x12\x1f\n" +
 	"\vworkload_ms\x18\x04 \x01(\x03R\n" +
 	"workloadMs\x12#\n" +
-	"\rreserved_jobs\x18\x05 \x01(\rR\freservedJobs\"\xe9\x01\n" +
+	"\rreserved_jobs\x18\x05 \x01(\rR\freservedJobs\x12?\n" +
+	"\x12awaiting_artifacts\x18\x06 \x03(\v2\x10.weir.v1.JobViewR\x11awaitingArtifacts\"\xe9\x01\n" +
 	"\tShareView\x12\x16\n" +
 	"\x06client\x18\x01 \x01(\tR\x06client\x12\x12\n" +
 	"\x04rate\x18\x02 \x01(\x01R\x04rate\x12\x18\n" +
@@ -3062,11 +3100,14 @@ const file_weir_v1_admin_proto_rawDesc = "" +
 	"\x04pool\x18\x01 \x01(\tR\x04pool\x12\x16\n" +
 	"\x06worker\x18\x02 \x01(\tR\x06worker\x12\x12\n" +
 	"\x04jobs\x18\x03 \x03(\x04R\x04jobs\x12\x16\n" +
-	"\x06reason\x18\x04 \x01(\tR\x06reason\"F\n" +
+	"\x06reason\x18\x04 \x01(\tR\x06reason\"\xac\x01\n" +
 	"\x0eEvictJobsReply\x12\x12\n" +
 	"\x04jobs\x18\x01 \x03(\x04R\x04jobs\x12 \n" +
 	"\fat_most_once\x18\x02 \x03(\x04R\n" +
-	"atMostOnce\"V\n" +
+	"atMostOnce\x12!\n" +
+	"\ffrom_gateway\x18\x03 \x03(\x04R\vfromGateway\x12\x1a\n" +
+	"\bfinished\x18\x04 \x03(\x04R\bfinished\x12%\n" +
+	"\x0ekeep_artifacts\x18\x05 \x03(\x04R\rkeepArtifacts\"V\n" +
 	"\x13UpdateWorkerRequest\x12\x12\n" +
 	"\x04pool\x18\x01 \x01(\tR\x04pool\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x17\n" +
@@ -3225,72 +3266,73 @@ var file_weir_v1_admin_proto_depIdxs = []int32{
 	57, // 16: weir.v1.WorkerView.worker:type_name -> weir.v1.Worker
 	36, // 17: weir.v1.WorkerView.running:type_name -> weir.v1.JobView
 	36, // 18: weir.v1.WorkerView.reserved:type_name -> weir.v1.JobView
-	58, // 19: weir.v1.ListChangesReply.changes:type_name -> weir.v1.Change
-	0,  // 20: weir.v1.AdminService.AdminInit:input_type -> weir.v1.AdminInitRequest
-	2,  // 21: weir.v1.AdminService.CreatePool:input_type -> weir.v1.CreatePoolRequest
-	4,  // 22: weir.v1.AdminService.UpdatePool:input_type -> weir.v1.UpdatePoolRequest
-	5,  // 23: weir.v1.AdminService.DeletePool:input_type -> weir.v1.DeletePoolRequest
-	7,  // 24: weir.v1.AdminService.ListPools:input_type -> weir.v1.ListPoolsRequest
-	9,  // 25: weir.v1.AdminService.GetPool:input_type -> weir.v1.GetPoolRequest
-	34, // 26: weir.v1.AdminService.ShowPool:input_type -> weir.v1.ShowPoolRequest
-	10, // 27: weir.v1.AdminService.PausePool:input_type -> weir.v1.PausePoolRequest
-	18, // 28: weir.v1.AdminService.AddClient:input_type -> weir.v1.AddClientRequest
-	19, // 29: weir.v1.AdminService.RemoveClient:input_type -> weir.v1.RemoveClientRequest
-	17, // 30: weir.v1.AdminService.SetClientRate:input_type -> weir.v1.SetClientRateRequest
-	11, // 31: weir.v1.AdminService.SetClientLimit:input_type -> weir.v1.SetClientLimitRequest
-	12, // 32: weir.v1.AdminService.SetAllowance:input_type -> weir.v1.SetAllowanceRequest
-	16, // 33: weir.v1.AdminService.SetCacheGroup:input_type -> weir.v1.SetCacheGroupRequest
-	13, // 34: weir.v1.AdminService.SetCacheReader:input_type -> weir.v1.SetCacheReaderRequest
-	14, // 35: weir.v1.AdminService.ShareJobs:input_type -> weir.v1.ShareJobsRequest
-	21, // 36: weir.v1.AdminService.ListClients:input_type -> weir.v1.ListClientsRequest
-	23, // 37: weir.v1.AdminService.CreateCapability:input_type -> weir.v1.CreateCapabilityRequest
-	24, // 38: weir.v1.AdminService.ListCapabilities:input_type -> weir.v1.ListCapabilitiesRequest
-	26, // 39: weir.v1.AdminService.RevokeCapability:input_type -> weir.v1.RevokeCapabilityRequest
-	28, // 40: weir.v1.AdminService.ListWorkers:input_type -> weir.v1.ListWorkersRequest
-	39, // 41: weir.v1.AdminService.ShowWorker:input_type -> weir.v1.ShowWorkerRequest
-	30, // 42: weir.v1.AdminService.ForgetWorker:input_type -> weir.v1.ForgetWorkerRequest
-	32, // 43: weir.v1.AdminService.PauseWorkers:input_type -> weir.v1.PauseWorkersRequest
-	40, // 44: weir.v1.AdminService.EvictJobs:input_type -> weir.v1.EvictJobsRequest
-	42, // 45: weir.v1.AdminService.UpdateWorker:input_type -> weir.v1.UpdateWorkerRequest
-	44, // 46: weir.v1.AdminService.SetTime:input_type -> weir.v1.SetTimeRequest
-	46, // 47: weir.v1.AdminService.GetSettings:input_type -> weir.v1.GetSettingsRequest
-	48, // 48: weir.v1.AdminService.ChangeSettings:input_type -> weir.v1.ChangeSettingsRequest
-	49, // 49: weir.v1.AdminService.ListChanges:input_type -> weir.v1.ListChangesRequest
-	1,  // 50: weir.v1.AdminService.AdminInit:output_type -> weir.v1.NewCapability
-	3,  // 51: weir.v1.AdminService.CreatePool:output_type -> weir.v1.CreatePoolReply
-	53, // 52: weir.v1.AdminService.UpdatePool:output_type -> weir.v1.Pool
-	6,  // 53: weir.v1.AdminService.DeletePool:output_type -> weir.v1.DeletePoolReply
-	8,  // 54: weir.v1.AdminService.ListPools:output_type -> weir.v1.ListPoolsReply
-	53, // 55: weir.v1.AdminService.GetPool:output_type -> weir.v1.Pool
-	35, // 56: weir.v1.AdminService.ShowPool:output_type -> weir.v1.PoolView
-	53, // 57: weir.v1.AdminService.PausePool:output_type -> weir.v1.Pool
-	1,  // 58: weir.v1.AdminService.AddClient:output_type -> weir.v1.NewCapability
-	20, // 59: weir.v1.AdminService.RemoveClient:output_type -> weir.v1.RemoveClientReply
-	55, // 60: weir.v1.AdminService.SetClientRate:output_type -> weir.v1.Client
-	55, // 61: weir.v1.AdminService.SetClientLimit:output_type -> weir.v1.Client
-	55, // 62: weir.v1.AdminService.SetAllowance:output_type -> weir.v1.Client
-	55, // 63: weir.v1.AdminService.SetCacheGroup:output_type -> weir.v1.Client
-	55, // 64: weir.v1.AdminService.SetCacheReader:output_type -> weir.v1.Client
-	15, // 65: weir.v1.AdminService.ShareJobs:output_type -> weir.v1.ShareJobsReply
-	22, // 66: weir.v1.AdminService.ListClients:output_type -> weir.v1.ListClientsReply
-	1,  // 67: weir.v1.AdminService.CreateCapability:output_type -> weir.v1.NewCapability
-	25, // 68: weir.v1.AdminService.ListCapabilities:output_type -> weir.v1.ListCapabilitiesReply
-	27, // 69: weir.v1.AdminService.RevokeCapability:output_type -> weir.v1.RevokeCapabilityReply
-	29, // 70: weir.v1.AdminService.ListWorkers:output_type -> weir.v1.ListWorkersReply
-	37, // 71: weir.v1.AdminService.ShowWorker:output_type -> weir.v1.WorkerView
-	31, // 72: weir.v1.AdminService.ForgetWorker:output_type -> weir.v1.ForgetWorkerReply
-	33, // 73: weir.v1.AdminService.PauseWorkers:output_type -> weir.v1.PauseWorkersReply
-	41, // 74: weir.v1.AdminService.EvictJobs:output_type -> weir.v1.EvictJobsReply
-	43, // 75: weir.v1.AdminService.UpdateWorker:output_type -> weir.v1.UpdateWorkerReply
-	45, // 76: weir.v1.AdminService.SetTime:output_type -> weir.v1.SetTimeReply
-	47, // 77: weir.v1.AdminService.GetSettings:output_type -> weir.v1.ClusterSettings
-	47, // 78: weir.v1.AdminService.ChangeSettings:output_type -> weir.v1.ClusterSettings
-	50, // 79: weir.v1.AdminService.ListChanges:output_type -> weir.v1.ListChangesReply
-	50, // [50:80] is the sub-list for method output_type
-	20, // [20:50] is the sub-list for method input_type
-	20, // [20:20] is the sub-list for extension type_name
-	20, // [20:20] is the sub-list for extension extendee
-	0,  // [0:20] is the sub-list for field type_name
+	36, // 19: weir.v1.WorkerView.awaiting_artifacts:type_name -> weir.v1.JobView
+	58, // 20: weir.v1.ListChangesReply.changes:type_name -> weir.v1.Change
+	0,  // 21: weir.v1.AdminService.AdminInit:input_type -> weir.v1.AdminInitRequest
+	2,  // 22: weir.v1.AdminService.CreatePool:input_type -> weir.v1.CreatePoolRequest
+	4,  // 23: weir.v1.AdminService.UpdatePool:input_type -> weir.v1.UpdatePoolRequest
+	5,  // 24: weir.v1.AdminService.DeletePool:input_type -> weir.v1.DeletePoolRequest
+	7,  // 25: weir.v1.AdminService.ListPools:input_type -> weir.v1.ListPoolsRequest
+	9,  // 26: weir.v1.AdminService.GetPool:input_type -> weir.v1.GetPoolRequest
+	34, // 27: weir.v1.AdminService.ShowPool:input_type -> weir.v1.ShowPoolRequest
+	10, // 28: weir.v1.AdminService.PausePool:input_type -> weir.v1.PausePoolRequest
+	18, // 29: weir.v1.AdminService.AddClient:input_type -> weir.v1.AddClientRequest
+	19, // 30: weir.v1.AdminService.RemoveClient:input_type -> weir.v1.RemoveClientRequest
+	17, // 31: weir.v1.AdminService.SetClientRate:input_type -> weir.v1.SetClientRateRequest
+	11, // 32: weir.v1.AdminService.SetClientLimit:input_type -> weir.v1.SetClientLimitRequest
+	12, // 33: weir.v1.AdminService.SetAllowance:input_type -> weir.v1.SetAllowanceRequest
+	16, // 34: weir.v1.AdminService.SetCacheGroup:input_type -> weir.v1.SetCacheGroupRequest
+	13, // 35: weir.v1.AdminService.SetCacheReader:input_type -> weir.v1.SetCacheReaderRequest
+	14, // 36: weir.v1.AdminService.ShareJobs:input_type -> weir.v1.ShareJobsRequest
+	21, // 37: weir.v1.AdminService.ListClients:input_type -> weir.v1.ListClientsRequest
+	23, // 38: weir.v1.AdminService.CreateCapability:input_type -> weir.v1.CreateCapabilityRequest
+	24, // 39: weir.v1.AdminService.ListCapabilities:input_type -> weir.v1.ListCapabilitiesRequest
+	26, // 40: weir.v1.AdminService.RevokeCapability:input_type -> weir.v1.RevokeCapabilityRequest
+	28, // 41: weir.v1.AdminService.ListWorkers:input_type -> weir.v1.ListWorkersRequest
+	39, // 42: weir.v1.AdminService.ShowWorker:input_type -> weir.v1.ShowWorkerRequest
+	30, // 43: weir.v1.AdminService.ForgetWorker:input_type -> weir.v1.ForgetWorkerRequest
+	32, // 44: weir.v1.AdminService.PauseWorkers:input_type -> weir.v1.PauseWorkersRequest
+	40, // 45: weir.v1.AdminService.EvictJobs:input_type -> weir.v1.EvictJobsRequest
+	42, // 46: weir.v1.AdminService.UpdateWorker:input_type -> weir.v1.UpdateWorkerRequest
+	44, // 47: weir.v1.AdminService.SetTime:input_type -> weir.v1.SetTimeRequest
+	46, // 48: weir.v1.AdminService.GetSettings:input_type -> weir.v1.GetSettingsRequest
+	48, // 49: weir.v1.AdminService.ChangeSettings:input_type -> weir.v1.ChangeSettingsRequest
+	49, // 50: weir.v1.AdminService.ListChanges:input_type -> weir.v1.ListChangesRequest
+	1,  // 51: weir.v1.AdminService.AdminInit:output_type -> weir.v1.NewCapability
+	3,  // 52: weir.v1.AdminService.CreatePool:output_type -> weir.v1.CreatePoolReply
+	53, // 53: weir.v1.AdminService.UpdatePool:output_type -> weir.v1.Pool
+	6,  // 54: weir.v1.AdminService.DeletePool:output_type -> weir.v1.DeletePoolReply
+	8,  // 55: weir.v1.AdminService.ListPools:output_type -> weir.v1.ListPoolsReply
+	53, // 56: weir.v1.AdminService.GetPool:output_type -> weir.v1.Pool
+	35, // 57: weir.v1.AdminService.ShowPool:output_type -> weir.v1.PoolView
+	53, // 58: weir.v1.AdminService.PausePool:output_type -> weir.v1.Pool
+	1,  // 59: weir.v1.AdminService.AddClient:output_type -> weir.v1.NewCapability
+	20, // 60: weir.v1.AdminService.RemoveClient:output_type -> weir.v1.RemoveClientReply
+	55, // 61: weir.v1.AdminService.SetClientRate:output_type -> weir.v1.Client
+	55, // 62: weir.v1.AdminService.SetClientLimit:output_type -> weir.v1.Client
+	55, // 63: weir.v1.AdminService.SetAllowance:output_type -> weir.v1.Client
+	55, // 64: weir.v1.AdminService.SetCacheGroup:output_type -> weir.v1.Client
+	55, // 65: weir.v1.AdminService.SetCacheReader:output_type -> weir.v1.Client
+	15, // 66: weir.v1.AdminService.ShareJobs:output_type -> weir.v1.ShareJobsReply
+	22, // 67: weir.v1.AdminService.ListClients:output_type -> weir.v1.ListClientsReply
+	1,  // 68: weir.v1.AdminService.CreateCapability:output_type -> weir.v1.NewCapability
+	25, // 69: weir.v1.AdminService.ListCapabilities:output_type -> weir.v1.ListCapabilitiesReply
+	27, // 70: weir.v1.AdminService.RevokeCapability:output_type -> weir.v1.RevokeCapabilityReply
+	29, // 71: weir.v1.AdminService.ListWorkers:output_type -> weir.v1.ListWorkersReply
+	37, // 72: weir.v1.AdminService.ShowWorker:output_type -> weir.v1.WorkerView
+	31, // 73: weir.v1.AdminService.ForgetWorker:output_type -> weir.v1.ForgetWorkerReply
+	33, // 74: weir.v1.AdminService.PauseWorkers:output_type -> weir.v1.PauseWorkersReply
+	41, // 75: weir.v1.AdminService.EvictJobs:output_type -> weir.v1.EvictJobsReply
+	43, // 76: weir.v1.AdminService.UpdateWorker:output_type -> weir.v1.UpdateWorkerReply
+	45, // 77: weir.v1.AdminService.SetTime:output_type -> weir.v1.SetTimeReply
+	47, // 78: weir.v1.AdminService.GetSettings:output_type -> weir.v1.ClusterSettings
+	47, // 79: weir.v1.AdminService.ChangeSettings:output_type -> weir.v1.ClusterSettings
+	50, // 80: weir.v1.AdminService.ListChanges:output_type -> weir.v1.ListChangesReply
+	51, // [51:81] is the sub-list for method output_type
+	21, // [21:51] is the sub-list for method input_type
+	21, // [21:21] is the sub-list for extension type_name
+	21, // [21:21] is the sub-list for extension extendee
+	0,  // [0:21] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_admin_proto_init() }

@@ -1625,7 +1625,7 @@ func (x *FinishFacts) GetNamesArtifacts() bool {
 	return false
 }
 
-// EndArtifactWait ends a job's wait for the artifacts of an ended attempt, since none of their bytes arrive.
+// EndArtifactWait ends a job's wait for the artifacts of an ended attempt, since its worker no longer delivers them.
 type EndArtifactWait struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Lease         uint64                 `protobuf:"varint,1,opt,name=lease,proto3" json:"lease,omitempty"`
@@ -1875,12 +1875,14 @@ func (x *ExpireLog) GetAttempt() uint32 {
 }
 
 type ExpireLease struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Lease         uint64                 `protobuf:"varint,1,opt,name=lease,proto3" json:"lease,omitempty"`
-	Why           OutcomeKind            `protobuf:"varint,2,opt,name=why,proto3,enum=weir.v1.OutcomeKind" json:"why,omitempty"` // WORKER_LOST, WORKER_REVOKED or EVICTED
-	Message       string                 `protobuf:"bytes,3,opt,name=message,proto3" json:"message,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Lease   uint64                 `protobuf:"varint,1,opt,name=lease,proto3" json:"lease,omitempty"`
+	Why     OutcomeKind            `protobuf:"varint,2,opt,name=why,proto3,enum=weir.v1.OutcomeKind" json:"why,omitempty"` // WORKER_LOST, WORKER_REVOKED or EVICTED
+	Message string                 `protobuf:"bytes,3,opt,name=message,proto3" json:"message,omitempty"`
+	// With EVICTED: the job does not wait for this attempt's artifacts. If it does so already, that wait ends. From level 21.
+	ForfeitsArtifacts bool `protobuf:"varint,4,opt,name=forfeits_artifacts,json=forfeitsArtifacts,proto3" json:"forfeits_artifacts,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *ExpireLease) Reset() {
@@ -1932,6 +1934,13 @@ func (x *ExpireLease) GetMessage() string {
 		return x.Message
 	}
 	return ""
+}
+
+func (x *ExpireLease) GetForfeitsArtifacts() bool {
+	if x != nil {
+		return x.ForfeitsArtifacts
+	}
+	return false
 }
 
 type CancelJob struct {
@@ -4215,11 +4224,12 @@ const file_weir_v1_command_proto_rawDesc = "" +
 	"\aholders\x18\x03 \x03(\tR\aholders\"7\n" +
 	"\tExpireLog\x12\x10\n" +
 	"\x03job\x18\x01 \x01(\x04R\x03job\x12\x18\n" +
-	"\aattempt\x18\x02 \x01(\rR\aattempt\"e\n" +
+	"\aattempt\x18\x02 \x01(\rR\aattempt\"\x94\x01\n" +
 	"\vExpireLease\x12\x14\n" +
 	"\x05lease\x18\x01 \x01(\x04R\x05lease\x12&\n" +
 	"\x03why\x18\x02 \x01(\x0e2\x14.weir.v1.OutcomeKindR\x03why\x12\x18\n" +
-	"\amessage\x18\x03 \x01(\tR\amessage\"5\n" +
+	"\amessage\x18\x03 \x01(\tR\amessage\x12-\n" +
+	"\x12forfeits_artifacts\x18\x04 \x01(\bR\x11forfeitsArtifacts\"5\n" +
 	"\tCancelJob\x12\x10\n" +
 	"\x03job\x18\x01 \x01(\x04R\x03job\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\"\x1a\n" +

@@ -2853,9 +2853,13 @@ type Attempt struct {
 	// absent: the attempt takes the job's slots, and no memory is reserved; from level 15
 	Reservation *Reservation `protobuf:"bytes,11,opt,name=reservation,proto3" json:"reservation,omitempty"`
 	// what the worker reported about the command's exit when it was too late to count; from level 17
-	LateOutcome   *Outcome `protobuf:"bytes,12,opt,name=late_outcome,json=lateOutcome,proto3" json:"late_outcome,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	LateOutcome *Outcome `protobuf:"bytes,12,opt,name=late_outcome,json=lateOutcome,proto3" json:"late_outcome,omitempty"`
+	// its worker has ended it before the command had started, so it holds no concurrency key and has made no cache; from level 21
+	NeverStarted bool `protobuf:"varint,13,opt,name=never_started,json=neverStarted,proto3" json:"never_started,omitempty"`
+	// it was evicted, and its job does not wait for its artifacts; from level 21
+	ArtifactsForfeited bool `protobuf:"varint,14,opt,name=artifacts_forfeited,json=artifactsForfeited,proto3" json:"artifacts_forfeited,omitempty"`
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *Attempt) Reset() {
@@ -2970,6 +2974,20 @@ func (x *Attempt) GetLateOutcome() *Outcome {
 		return x.LateOutcome
 	}
 	return nil
+}
+
+func (x *Attempt) GetNeverStarted() bool {
+	if x != nil {
+		return x.NeverStarted
+	}
+	return false
+}
+
+func (x *Attempt) GetArtifactsForfeited() bool {
+	if x != nil {
+		return x.ArtifactsForfeited
+	}
+	return false
 }
 
 // Reservation is the share of a worker's slots and memory that an attempt holds because its job
@@ -3139,12 +3157,13 @@ type Job struct {
 	Interactive     bool                   `protobuf:"varint,23,opt,name=interactive,proto3" json:"interactive,omitempty"`                         // the job has streams, and may use a worker's extra slots; from level 14
 	GoesFirst       bool                   `protobuf:"varint,24,opt,name=goes_first,json=goesFirst,proto3" json:"goes_first,omitempty"`            // the job goes before its client's jobs that have no priority; from level 14
 	// the caller's access, if it sees the job only because the owner shares it; only set in replies
-	Shared        JobAccess   `protobuf:"varint,25,opt,name=shared,proto3,enum=weir.v1.JobAccess" json:"shared,omitempty"`
-	RequestKey    string      `protobuf:"bytes,26,opt,name=request_key,json=requestKey,proto3" json:"request_key,omitempty"`    // only set in listings by request_key_prefix
-	FirstError    *FirstError `protobuf:"bytes,27,opt,name=first_error,json=firstError,proto3" json:"first_error,omitempty"`    // only set by weir job show, which searches the log of a failed build
-	AtMostOnce    bool        `protobuf:"varint,28,opt,name=at_most_once,json=atMostOnce,proto3" json:"at_most_once,omitempty"` // as in JobSpec
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Shared          JobAccess   `protobuf:"varint,25,opt,name=shared,proto3,enum=weir.v1.JobAccess" json:"shared,omitempty"`
+	RequestKey      string      `protobuf:"bytes,26,opt,name=request_key,json=requestKey,proto3" json:"request_key,omitempty"`                 // only set in listings by request_key_prefix
+	FirstError      *FirstError `protobuf:"bytes,27,opt,name=first_error,json=firstError,proto3" json:"first_error,omitempty"`                 // only set by weir job show, which searches the log of a failed build
+	AtMostOnce      bool        `protobuf:"varint,28,opt,name=at_most_once,json=atMostOnce,proto3" json:"at_most_once,omitempty"`              // as in JobSpec
+	AwaitsArtifacts bool        `protobuf:"varint,29,opt,name=awaits_artifacts,json=awaitsArtifacts,proto3" json:"awaits_artifacts,omitempty"` // in back-off: the worker of its last attempt still delivers its artifacts; only set in replies
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *Job) Reset() {
@@ -3362,6 +3381,13 @@ func (x *Job) GetFirstError() *FirstError {
 func (x *Job) GetAtMostOnce() bool {
 	if x != nil {
 		return x.AtMostOnce
+	}
+	return false
+}
+
+func (x *Job) GetAwaitsArtifacts() bool {
+	if x != nil {
+		return x.AwaitsArtifacts
 	}
 	return false
 }
@@ -5346,7 +5372,7 @@ const file_weir_v1_job_proto_rawDesc = "" +
 	"\x05Phase\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1f\n" +
 	"\vduration_ms\x18\x02 \x01(\x03R\n" +
-	"durationMs\"\x8d\x03\n" +
+	"durationMs\"\xe3\x03\n" +
 	"\aAttempt\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\rR\x06number\x12\x14\n" +
 	"\x05lease\x18\x02 \x01(\x04R\x05lease\x12\x16\n" +
@@ -5361,7 +5387,9 @@ const file_weir_v1_job_proto_rawDesc = "" +
 	"\x04held\x18\n" +
 	" \x01(\bR\x04held\x126\n" +
 	"\vreservation\x18\v \x01(\v2\x14.weir.v1.ReservationR\vreservation\x123\n" +
-	"\flate_outcome\x18\f \x01(\v2\x10.weir.v1.OutcomeR\vlateOutcome\"F\n" +
+	"\flate_outcome\x18\f \x01(\v2\x10.weir.v1.OutcomeR\vlateOutcome\x12#\n" +
+	"\rnever_started\x18\r \x01(\bR\fneverStarted\x12/\n" +
+	"\x13artifacts_forfeited\x18\x0e \x01(\bR\x12artifactsForfeited\"F\n" +
 	"\vReservation\x12\x14\n" +
 	"\x05slots\x18\x01 \x01(\rR\x05slots\x12!\n" +
 	"\fmemory_bytes\x18\x02 \x01(\x03R\vmemoryBytes\"\xa7\x01\n" +
@@ -5371,7 +5399,7 @@ const file_weir_v1_job_proto_rawDesc = "" +
 	"\aholders\x18\x03 \x03(\tR\aholders\x12\x18\n" +
 	"\aexpired\x18\x04 \x01(\bR\aexpired\x12\x14\n" +
 	"\x05times\x18\x05 \x01(\fR\x05times\x12$\n" +
-	"\x04loss\x18\x06 \x01(\x0e2\x10.weir.v1.LogLossR\x04loss\"\xd7\a\n" +
+	"\x04loss\x18\x06 \x01(\x0e2\x10.weir.v1.LogLossR\x04loss\"\x82\b\n" +
 	"\x03Job\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04pool\x18\x02 \x01(\tR\x04pool\x12\x16\n" +
@@ -5406,7 +5434,8 @@ const file_weir_v1_job_proto_rawDesc = "" +
 	"\vfirst_error\x18\x1b \x01(\v2\x13.weir.v1.FirstErrorR\n" +
 	"firstError\x12 \n" +
 	"\fat_most_once\x18\x1c \x01(\bR\n" +
-	"atMostOnce\"J\n" +
+	"atMostOnce\x12)\n" +
+	"\x10awaits_artifacts\x18\x1d \x01(\bR\x0fawaitsArtifacts\"J\n" +
 	"\n" +
 	"FirstError\x12\x12\n" +
 	"\x04line\x18\x01 \x01(\rR\x04line\x12\x12\n" +

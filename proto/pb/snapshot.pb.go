@@ -962,13 +962,16 @@ func (x *WorkerRecord) GetBegun() uint64 {
 }
 
 type HintRecord struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Pool          string                 `protobuf:"bytes,1,opt,name=pool,proto3" json:"pool,omitempty"`
-	Hint          string                 `protobuf:"bytes,2,opt,name=hint,proto3" json:"hint,omitempty"`
-	Worker        string                 `protobuf:"bytes,3,opt,name=worker,proto3" json:"worker,omitempty"`
-	UsedMs        int64                  `protobuf:"varint,4,opt,name=used_ms,json=usedMs,proto3" json:"used_ms,omitempty"`
-	Lease         uint64                 `protobuf:"varint,5,opt,name=lease,proto3" json:"lease,omitempty"` // the latest lease with this hint on the worker; 0: from before level 5
-	Built         bool                   `protobuf:"varint,6,opt,name=built,proto3" json:"built,omitempty"` // a build with this hint has left a cache on the worker; from level 18
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Pool   string                 `protobuf:"bytes,1,opt,name=pool,proto3" json:"pool,omitempty"`
+	Hint   string                 `protobuf:"bytes,2,opt,name=hint,proto3" json:"hint,omitempty"`
+	Worker string                 `protobuf:"bytes,3,opt,name=worker,proto3" json:"worker,omitempty"`
+	UsedMs int64                  `protobuf:"varint,4,opt,name=used_ms,json=usedMs,proto3" json:"used_ms,omitempty"`
+	Lease  uint64                 `protobuf:"varint,5,opt,name=lease,proto3" json:"lease,omitempty"` // the latest lease with this hint on the worker; 0: from before level 5
+	Built  bool                   `protobuf:"varint,6,opt,name=built,proto3" json:"built,omitempty"` // a build with this hint has left a cache on the worker; from level 18
+	// The use to which the hint falls back if the attempt of lease never starts; from level 21.
+	EarlierUsedMs int64  `protobuf:"varint,7,opt,name=earlier_used_ms,json=earlierUsedMs,proto3" json:"earlier_used_ms,omitempty"`
+	EarlierLease  uint64 `protobuf:"varint,8,opt,name=earlier_lease,json=earlierLease,proto3" json:"earlier_lease,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1043,6 +1046,20 @@ func (x *HintRecord) GetBuilt() bool {
 		return x.Built
 	}
 	return false
+}
+
+func (x *HintRecord) GetEarlierUsedMs() int64 {
+	if x != nil {
+		return x.EarlierUsedMs
+	}
+	return 0
+}
+
+func (x *HintRecord) GetEarlierLease() uint64 {
+	if x != nil {
+		return x.EarlierLease
+	}
+	return 0
 }
 
 type JobRecord struct {
@@ -1688,7 +1705,7 @@ const file_weir_v1_snapshot_proto_rawDesc = "" +
 	"\n" +
 	"capability\x18\x03 \x01(\tR\n" +
 	"capability\x12\x14\n" +
-	"\x05begun\x18\x04 \x01(\x04R\x05begun\"\x91\x01\n" +
+	"\x05begun\x18\x04 \x01(\x04R\x05begun\"\xde\x01\n" +
 	"\n" +
 	"HintRecord\x12\x12\n" +
 	"\x04pool\x18\x01 \x01(\tR\x04pool\x12\x12\n" +
@@ -1696,7 +1713,9 @@ const file_weir_v1_snapshot_proto_rawDesc = "" +
 	"\x06worker\x18\x03 \x01(\tR\x06worker\x12\x17\n" +
 	"\aused_ms\x18\x04 \x01(\x03R\x06usedMs\x12\x14\n" +
 	"\x05lease\x18\x05 \x01(\x04R\x05lease\x12\x14\n" +
-	"\x05built\x18\x06 \x01(\bR\x05built\"\xce\x05\n" +
+	"\x05built\x18\x06 \x01(\bR\x05built\x12&\n" +
+	"\x0fearlier_used_ms\x18\a \x01(\x03R\rearlierUsedMs\x12#\n" +
+	"\rearlier_lease\x18\b \x01(\x04R\fearlierLease\"\xce\x05\n" +
 	"\tJobRecord\x12\x1e\n" +
 	"\x03job\x18\x01 \x01(\v2\f.weir.v1.JobR\x03job\x12\x12\n" +
 	"\x04spec\x18\x02 \x01(\fR\x04spec\x12\x1f\n" +

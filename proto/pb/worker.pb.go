@@ -643,7 +643,7 @@ type Heartbeat struct {
 	Disk    *Disk                  `protobuf:"bytes,3,opt,name=disk,proto3" json:"disk,omitempty"`               // as Worker.disk
 	// the git servers and registries for which jobs have waited in the last five minutes, the latest first
 	AwaitedServers   []string `protobuf:"bytes,4,rep,name=awaited_servers,json=awaitedServers,proto3" json:"awaited_servers,omitempty"`
-	SendingArtifacts []uint64 `protobuf:"varint,5,rep,packed,name=sending_artifacts,json=sendingArtifacts,proto3" json:"sending_artifacts,omitempty"` // ended leases of whose awaited artifacts it has sent bytes since its last heartbeat
+	SendingArtifacts []uint64 `protobuf:"varint,5,rep,packed,name=sending_artifacts,json=sendingArtifacts,proto3" json:"sending_artifacts,omitempty"` // ended leases whose awaited artifacts it is delivering
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
