@@ -32,6 +32,7 @@ func Pack(data []byte) []byte {
 	}
 	b := buffers.Get().(*[]byte)
 	defer buffers.Put(b)
+	//lint:ignore SA1019 S2 is the format that released nodes read
 	packed := s2.Encode(*b, data)
 	if len(packed) > len(data)-len(data)/8 {
 		return nil

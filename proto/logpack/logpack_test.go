@@ -43,6 +43,7 @@ func TestPackSkipsPoorSavings(t *testing.T) {
 // Untrusted input may claim to unpack to gigabytes, or not be an S2 block at all.
 func TestUnpackRejectsBadInput(t *testing.T) {
 	for what, packed := range map[string][]byte{
+		//lint:ignore SA1019 S2 is the format of packed logs
 		"a bomb": s2.Encode(nil, make([]byte, MaxBytes+1)), "no block": []byte("\xff\xff\xff\xff\xff\xff"), "nothing": {},
 		"a claim alone": {0x80, 0x80, 0x04},
 	} {

@@ -20,6 +20,7 @@ type Key struct {
 
 // NewKey generates a key.
 func NewKey() (Key, error) {
+	//lint:ignore SA1019 released workers and clients know only X25519 keys
 	own, err := age.GenerateX25519Identity()
 	if err != nil {
 		return Key{}, fmt.Errorf("make a pool's key: %w", err)
@@ -106,6 +107,7 @@ func parseRecipient(text string) (age.Recipient, error) {
 	if len(text) > maxRecipient {
 		return nil, errors.New("the recipient for a pool's secrets is too long: want age1 and 58 more characters")
 	}
+	//lint:ignore SA1019 existing pools have X25519 keys
 	to, err := age.ParseX25519Recipient(text)
 	if err != nil {
 		return nil, errors.New("the recipient for a pool's secrets is malformed: want age1... with a valid checksum")

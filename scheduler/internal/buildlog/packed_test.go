@@ -61,6 +61,7 @@ func TestPackedOnce(t *testing.T) {
 func TestBadPackedPieces(t *testing.T) {
 	t.Parallel()
 	for name, packed := range map[string][]byte{
+		//lint:ignore SA1019 S2 is the format of packed logs
 		"damaged": []byte("\x80\x20damaged"), "too long": s2.Encode(nil, make([]byte, logpack.MaxBytes+1)),
 	} {
 		t.Run(name, func(t *testing.T) {
