@@ -38,10 +38,16 @@ func (h host) HighestLease() uint64 { return h.journal.Highest() }
 
 // Status implements session.Host.
 func (h host) Status() *pb.WorkerStatus {
-	why := h.noNewJobsReason()
-	status := &pb.WorkerStatus{Ready: why == "", Draining: h.isLeaving(), Why: why, MaxJobs: h.maxJobs(), Movable: h.listMovable()}
-	if status.Ready && h.impaired != nil {
-		status.Why = h.impaired.Impairment()
+	status := h.buildStatus(h.noNewJobsReason())
+	h.sentStatus.Store(status)
+	return status
+}
+
+// buildStatus returns the worker's status, given its noNewJobsReason.
+func (w *Worker) buildStatus(why string) *pb.WorkerStatus {
+	status := &pb.WorkerStatus{Ready: why == "", Draining: w.isLeaving(), Why: why, MaxJobs: w.maxJobs(), Movable: w.listMovable()}
+	if status.Ready && w.impaired != nil {
+		status.Why = w.impaired.Impairment()
 	}
 	return status
 }

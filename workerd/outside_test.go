@@ -8,6 +8,8 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/weirbuild/weir/internal/testenv"
+	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/proto/seal"
 	"github.com/weirbuild/weir/workerd/executor"
 )
@@ -42,6 +44,44 @@ func TestWorkerIsNotReadyWithoutWhatItsJobsNeed(t *testing.T) {
 	e.away.Store(false)
 	if s := (host{b.worker}).Status(); !s.Ready {
 		t.Errorf("with it: %v", s)
+	}
+}
+
+// briefOutage is an executor whose daemon is away for one question only.
+type briefOutage struct {
+	*script
+	isAway atomic.Bool
+}
+
+func (b *briefOutage) Unready() string {
+	if b.isAway.Swap(false) {
+		return "the daemon is unavailable"
+	}
+	return ""
+}
+
+// The cluster learns of the end of an outage that only one status message has seen.
+func TestStatusIsCorrectedAfterABriefOutage(t *testing.T) {
+	b := newFixture(t)
+	e := &briefOutage{script: b.script}
+	b.build = func(Env) (map[string]executor.Executor, error) {
+		return map[string]executor.Executor{"command": e}, nil
+	}
+	b.start()
+	receiveStatus := func() (status *pb.WorkerStatus) {
+		for status == nil {
+			status = testenv.Receive(t, b.Ups).Status
+		}
+		return status
+	}
+	receiveStatus()                 // each session begins with one
+	for isReady := true; isReady; { // the worker's own check may meet the outage first
+		e.isAway.Store(true)
+		b.worker.StatusChanged()
+		isReady = receiveStatus().Ready
+	}
+	for isReady := false; !isReady; {
+		isReady = receiveStatus().Ready
 	}
 }
 

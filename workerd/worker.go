@@ -15,6 +15,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/sync/errgroup"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/weirbuild/weir/internal/chans"
 	"github.com/weirbuild/weir/internal/dataformat"
@@ -112,7 +113,8 @@ type Worker struct {
 	http       *httpServer // nil: no metrics are served
 	attempts   sync.WaitGroup
 
-	wasAdmitted atomic.Bool // a leader has welcomed this process
+	sentStatus  atomic.Pointer[pb.WorkerStatus] // the last one that the session has asked for
+	wasAdmitted atomic.Bool                     // a leader has welcomed this process
 	shutdown    *shutdown
 }
 
@@ -375,11 +377,11 @@ func (w *Worker) spoolFailed(err error) {
 	w.log.Error("could not sync job logs to disk: a machine crash may lose logs that the cluster has not sealed yet", "error", err)
 }
 
-// keepHealthy retries writes that the disk refused, and tells the cluster when the worker
-// becomes ready or not ready.
+// keepHealthy retries writes that the disk refused, and sends the worker's status whenever it differs from
+// the last one sent. That message may have seen a shortage that began and ended between two ticks.
 func (w *Worker) keepHealthy(ctx context.Context) {
 	tick := time.Tick(healthInterval)
-	told := ""
+	logged := ""
 	for {
 		w.measureDisk()
 		select {
@@ -390,12 +392,13 @@ func (w *Worker) keepHealthy(ctx context.Context) {
 		_ = w.journal.Sync() // noNewJobsReason reports the error
 		w.finishLogs()
 		why := w.noNewJobsReason()
-		if why == told {
-			continue
+		if why != logged {
+			w.logReady(logged, why)
+			logged = why
 		}
-		w.logReady(told, why)
-		told = why
-		w.StatusChanged()
+		if !proto.Equal(w.buildStatus(why), w.sentStatus.Load()) {
+			w.StatusChanged()
+		}
 	}
 }
 
