@@ -159,15 +159,17 @@ func (b *builder) addHint(h *Hint) error {
 	b.s.hintsByUse.set(h)
 	b.s.hintsByWorker.set(h)
 	b.s.hintsLatest.set(h)
-	if !b.s.wasGranted(h.Lease) {
-		return fmt.Errorf("%s: lease %d was never given", what, h.Lease)
+	for _, lease := range []LeaseID{h.Lease, h.Earlier.Lease} {
+		if !b.s.wasGranted(lease) {
+			return fmt.Errorf("%s: lease %d was never given", what, lease)
+		}
 	}
 	p, _ := b.s.pools.get(h.Pool)
 	p.Hints++
 	if p.Hints > MaxHints {
 		return fmt.Errorf("pool %s has more than %d hints", p.Name, MaxHints)
 	}
-	return validateTimes(what, h.Used)
+	return validateTimes(what, h.Used, h.Earlier.Used)
 }
 
 func (b *builder) addRequestKey(k *requestKey) error {

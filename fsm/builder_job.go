@@ -126,6 +126,9 @@ func (j *Job) validateAttempts(s *State) error {
 		if (a.Held && (a.Outcome == nil || j.Concurrency == "")) || (a.RenewalTimeout != 0) != (j.Concurrency != "") {
 			return fmt.Errorf("attempt %d has a renewal timeout or holds a concurrency key, which does not match the job", a.No)
 		}
+		if a.NeverStarted && (a.Outcome == nil || a.Held) {
+			return fmt.Errorf("attempt %d has ended before its command, but still runs or holds a concurrency key", a.No)
+		}
 		if a.Reservation != nil && !a.Reservation.isValidFor(j) {
 			return fmt.Errorf("attempt %d has a reservation that is out of range", a.No)
 		}

@@ -122,7 +122,7 @@ func (s *State) checkRunningLimits(j *Job, renewalTimeout int64) *Refusal {
 // holdConcurrencyKey makes an ended attempt keep its concurrency key if its worker may not have
 // killed the build yet. next is the job's new record, and a must point into next.Attempts.
 func (s *State) holdConcurrencyKey(next *Job, a *Attempt) {
-	if next.Concurrency == "" || !mayStillRun(a.Outcome.GetKind()) {
+	if next.Concurrency == "" || a.NeverStarted || !mayStillRun(a.Outcome.GetKind()) {
 		return
 	}
 	a.Held = true

@@ -16,7 +16,7 @@ const (
 // client's average serves as the estimate for hints that have not been measured. The calculation
 // uses only integers, so that all nodes agree.
 func (s *State) learnDuration(j *Job, a *Attempt) {
-	if !isRepresentative(a.Outcome.GetKind()) || !s.isLearning(j.Pool) {
+	if a.NeverStarted || !isRepresentative(a.Outcome.GetKind()) || !s.isLearning(j.Pool) {
 		return
 	}
 	took := max(a.Ended-a.Started, 1)

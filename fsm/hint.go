@@ -17,6 +17,7 @@ func (s *State) recordHint(pool, hint, worker string, lease LeaseID) (had bool) 
 	old, had := s.hints.get(h)
 	if had {
 		h.Built = old.Built
+		h.Earlier = s.findEarlierUse(old)
 		s.hintsByUse.del(old)
 		s.hintsLatest.del(old)
 	}
@@ -29,6 +30,18 @@ func (s *State) recordHint(pool, hint, worker string, lease LeaseID) (had bool) 
 		}
 	}
 	return had
+}
+
+// recordHintOutcome updates the cache hint of a job whose running attempt has just ended.
+func (s *State) recordHintOutcome(j *Job, a *Attempt) {
+	switch {
+	case j.Hint == "":
+	case a.NeverStarted:
+		s.undoHintUse(j, a)
+	default:
+		s.rememberHintUse(j, a)
+		s.correctHint(j, a)
+	}
 }
 
 // correctHint corrects the cache hint that was recorded for the worker at the grant, now that the
@@ -64,7 +77,7 @@ func (s *State) markHintBuilt(pool, hint, worker string) {
 	s.setHint(&built)
 }
 
-// keptWorkspace reports whether an attempt that was cut short has left a workspace on its worker.
+// keptWorkspace reports whether an attempt that was cut short after its start has left a workspace on its worker.
 func (s *State) keptWorkspace(j *Job, a *Attempt) bool {
 	kind := a.Outcome.GetKind()
 	return s.level >= WorkspaceLevel && strings.HasPrefix(j.Hint, "weir-workspace/") &&
@@ -74,7 +87,7 @@ func (s *State) keptWorkspace(j *Job, a *Attempt) bool {
 // MadeCache reports whether the attempt's build ran to its own end, and so left a cache.
 func (a *Attempt) MadeCache() bool {
 	kind := a.Outcome.GetKind()
-	return kind == pb.OutcomeKind_OUTCOME_SUCCEEDED || kind == pb.OutcomeKind_OUTCOME_FAILED
+	return !a.NeverStarted && (kind == pb.OutcomeKind_OUTCOME_SUCCEEDED || kind == pb.OutcomeKind_OUTCOME_FAILED)
 }
 
 // forgetHints removes hints of a worker that has pruned their caches. It keeps a hint that a

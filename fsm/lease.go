@@ -182,7 +182,8 @@ func (s *State) endMeasuredAttempt(j *Job, e ending, m Phases) *pb.Outcome {
 	next.Lease, next.Announced = 0, e.announced
 	a := next.Last()
 	a.Ended, a.Outcome, a.Phases = s.now, out, m
-	s.correctHint(j, a)
+	a.NeverStarted = s.hasNeverStarted(e)
+	s.recordHintOutcome(j, a)
 	s.learnDuration(j, a)
 	s.correctCharge(j, a)
 	s.holdConcurrencyKey(next, a)
@@ -194,6 +195,13 @@ func (s *State) endMeasuredAttempt(j *Job, e ending, m Phases) *pb.Outcome {
 	s.followVerdict(j, next, v)
 	s.settleArtifacts(next, a)
 	return out
+}
+
+// hasNeverStarted reports whether the worker has ended a running attempt before its command had started.
+// Such an attempt holds no concurrency key, has made no cache, and says nothing about a build's duration.
+// If the cluster has ended the attempt, a later report changes none of that.
+func (s *State) hasNeverStarted(e ending) bool {
+	return s.level >= NeverStartedLevel && e.isReported && e.outcome.GetCommand() == pb.CommandState_COMMAND_STATE_NOT_STARTED
 }
 
 // heldAttempt returns the attempt of a lease, if the holder is the worker that got it.

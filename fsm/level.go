@@ -1,14 +1,14 @@
 package fsm
 
 // FeatureLevel is the newest feature level that this binary understands.
-const FeatureLevel = 20
+const FeatureLevel = 21
 
 // The feature levels, by the features that they introduced. A command names the level that it needs
 // in MinLevel, and a node that only understands older levels stops instead of applying it. The
 // numbers are stored in logs and snapshots, so they never change.
 //
 // A level is closed once a release has it: nodes of that release claim to understand all of it.
-// Level 20 is part of release 0.11.0, so the next feature needs level 21.
+// Level 20 is part of release 0.11.0. Level 21 is open.
 //
 // Packages proto and workerd may not import fsm, and repeat the numbers that they need. The
 // levels of job options are in proto/jobkind/features.go.
@@ -98,6 +98,8 @@ const (
 	LateArtifactsLevel = 20 // a job waits for the artifacts of an attempt that has lost its lease
 
 	SecretReportLevel = 20 // artifacts record that the summary of their test reports has a secret
+
+	NeverStartedLevel = 21 // an attempt that its worker ends before the command holds no concurrency key, and has made no cache
 )
 
 // FirstGatedLevel is the first feature level whose commands wait until the whole cluster has it.

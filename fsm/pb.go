@@ -43,6 +43,7 @@ func attemptPB(a *Attempt) *pb.Attempt {
 		Number: uint32(a.No), Lease: uint64(a.Lease), Worker: a.Worker, StartedMs: a.Started,
 		EndedMs: a.Ended, Outcome: a.Phases.addTo(a.Outcome), Log: a.Log, Cached: a.Cached,
 		LeashMs: a.RenewalTimeout, Held: a.Held, Reservation: ReservationPB(a.Reservation), LateOutcome: a.Late,
+		NeverStarted: a.NeverStarted,
 	}
 }
 

@@ -93,6 +93,7 @@ type Attempt struct {
 	No             AttemptNo
 	Cached         bool // the worker had the cache for the job's hint
 	Held           bool // the lease has ended, but still holds the concurrency key
+	NeverStarted   bool // its worker has ended it before the command had started; see hasNeverStarted
 	Lease          LeaseID
 	Worker         string
 	Key            *Digest // hash of the worker's instance key
@@ -272,6 +273,9 @@ type Hint struct {
 	Used   int64
 	Lease  LeaseID // the worker's latest lease with this hint; 0: recorded before HintLevel
 	Built  bool    // a build has left a cache, and has not merely begun; false before BuiltHintLevel
+
+	// The use to which the hint falls back if the attempt of Lease never starts; zero: none. See hintuse.go.
+	Earlier HintUse
 }
 
 // Cost is the measured duration of the builds with one hint, or of one client. With Plain, it

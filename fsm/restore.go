@@ -308,6 +308,7 @@ func attemptsOf(m *pb.JobRecord) ([]Attempt, error) {
 			Cached:         v.GetCached(),
 			RenewalTimeout: v.GetLeashMs(),
 			Held:           v.GetHeld(),
+			NeverStarted:   v.GetNeverStarted(),
 			Reservation:    reservationOf(v.GetReservation()),
 		})
 	}
@@ -342,7 +343,10 @@ func shareOf(m *pb.ShareRecord) *Share {
 }
 
 func hintOf(m *pb.HintRecord) *Hint {
-	return &Hint{Pool: m.GetPool(), Hint: m.GetHint(), Worker: m.GetWorker(), Used: m.GetUsedMs(), Lease: LeaseID(m.GetLease()), Built: m.GetBuilt()}
+	return &Hint{
+		Pool: m.GetPool(), Hint: m.GetHint(), Worker: m.GetWorker(), Used: m.GetUsedMs(), Lease: LeaseID(m.GetLease()), Built: m.GetBuilt(),
+		Earlier: HintUse{Used: m.GetEarlierUsedMs(), Lease: LeaseID(m.GetEarlierLease())},
+	}
 }
 
 func costOf(m *pb.CostRecord) *Cost {

@@ -131,7 +131,7 @@ func (s *State) rewindJobs(t timeChange) {
 	}
 	for _, old := range slices.Collect(s.hints.all()) {
 		h := *old
-		t.clampToNow(&h.Used)
+		t.clampToNow(&h.Used, &h.Earlier.Used)
 		s.hints.set(&h)
 	}
 	for _, old := range slices.Collect(s.costs.all()) {

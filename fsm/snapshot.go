@@ -96,6 +96,8 @@ func (s *State) writeWorkers(e *encoder) {
 	for h := range s.hints.all() {
 		m.Pool, m.Hint, m.Worker, m.UsedMs, m.Lease = h.Pool, h.Hint, h.Worker, h.Used, uint64(h.Lease)
 		m.Built = h.Built
+		m.EarlierUsedMs = h.Earlier.Used
+		m.EarlierLease = uint64(h.Earlier.Lease)
 		e.writeRecord(record)
 	}
 }

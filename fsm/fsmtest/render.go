@@ -118,6 +118,7 @@ func renderAttempt(a *fsm.Attempt) string {
 	f.addFlag("cached", a.Cached)
 	f.addNumber("renewal", uint64(a.RenewalTimeout))
 	f.addFlag("held", a.Held)
+	f.addFlag("never-started", a.NeverStarted)
 	if r := a.Reservation; r != nil {
 		f.addWord("slots=%d memory=%d", r.Slots, r.Memory)
 	}

@@ -1,6 +1,7 @@
 package model
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -76,6 +77,38 @@ func (m *Model) correctHint(j *fsm.Job, a *fsm.Attempt) {
 		return slices.ContainsFunc(o.Attempts, func(b fsm.Attempt) bool { return b.Lease == use.lease && b.MadeCache() })
 	})
 	if !use.isBuilt && !a.Cached && len(madeByLatest) == 0 {
+		delete(m.hints, pair)
+	}
+}
+
+func (m *Model) rememberHintUse(j *fsm.Job, a *fsm.Attempt) {
+	pair := [3]string{j.Pool, j.Hint, a.Worker}
+	if use, known := m.hints[pair]; known && m.level >= fsm.NeverStartedLevel && a.Lease < use.lease {
+		use.ended = append(use.ended, fsm.HintUse{Used: a.Started, Lease: a.Lease})
+		m.hints[pair] = use
+	}
+}
+
+// undoHintUse lets a hint fall back to the latest of its other uses.
+func (m *Model) undoHintUse(j *fsm.Job, a *fsm.Attempt) {
+	pair := [3]string{j.Pool, j.Hint, a.Worker}
+	use, known := m.hints[pair]
+	if !known || use.lease != a.Lease {
+		return
+	}
+	others := slices.Clone(use.ended)
+	for _, o := range m.jobsWhere(func(o *fsm.Job) bool { return o.Running() && o.ID != j.ID }) {
+		if pair == [3]string{o.Pool, o.Hint, o.Worker()} {
+			others = append(others, fsm.HintUse{Used: o.Last().Started, Lease: o.Lease})
+		}
+	}
+	switch {
+	case len(others) > 0:
+		latest := slices.MaxFunc(others, func(a, b fsm.HintUse) int { return cmp.Compare(a.Lease, b.Lease) })
+		use.at = latest.Used
+		use.lease = latest.Lease
+		m.hints[pair] = use
+	case !use.isBuilt:
 		delete(m.hints, pair)
 	}
 }

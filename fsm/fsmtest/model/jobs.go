@@ -184,7 +184,12 @@ func (m *Model) startAttempt(j *fsm.Job, w *fsm.Worker, renewalTimeout int64) fs
 	if j.Hint != "" {
 		pair := [3]string{j.Pool, j.Hint, w.Name}
 		_, a.Cached = m.hints[pair]
-		use := hintUse{at: m.now, isBuilt: m.hints[pair].isBuilt}
+		old := m.hints[pair]
+		use := hintUse{at: m.now, isBuilt: old.isBuilt, ended: old.ended}
+		_, previous := m.findAttempt(uint64(old.lease))
+		if a.Cached && m.level >= fsm.NeverStartedLevel && (previous == nil || previous.Outcome != nil) {
+			use.ended = append(use.ended, fsm.HintUse{Used: old.at, Lease: old.lease})
+		}
 		if m.level >= fsm.HintLevel {
 			use.lease = a.Lease
 		}

@@ -68,9 +68,16 @@ func (m *Model) endAttempt(j *fsm.Job, a *fsm.Attempt, out *pb.Outcome, isRepeat
 	out, moves := m.judgeOutcome(j, out, isRepeatable)
 	a.Outcome, a.Ended = out, m.now
 	a.Held = j.Concurrency != "" && (!slices.Contains(workerOutcomes, out.GetKind()) || out.GetKind() == pb.OutcomeKind_OUTCOME_WORKER_RESTARTED)
-	m.learnDuration(j, a)
+	a.NeverStarted = m.level >= fsm.NeverStartedLevel && out.Command == notStarted
+	if a.NeverStarted {
+		a.Held = false
+		m.undoHintUse(j, a)
+	} else {
+		m.learnDuration(j, a)
+		m.rememberHintUse(j, a)
+		m.correctHint(j, a)
+	}
 	m.correctCharge(j, a)
-	m.correctHint(j, a)
 	m.emitEvent(fsm.Event{
 		Kind:    fsm.AttemptEnded,
 		Job:     j.ID,

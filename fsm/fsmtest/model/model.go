@@ -61,6 +61,7 @@ type hintUse struct {
 	at      int64
 	lease   fsm.LeaseID
 	isBuilt bool
+	ended   []fsm.HintUse // uses by ended attempts that may have started
 }
 
 type requestKey struct {

@@ -46,6 +46,9 @@ func (m *Model) setTime(c *pb.SetTime) fsm.Result {
 	}
 	for id, u := range m.hints {
 		past(&u.at)
+		for i := range u.ended {
+			past(&u.ended[i].Used)
+		}
 		m.hints[id] = u
 	}
 	for _, a := range m.costs {
