@@ -49,9 +49,13 @@ func (t *branchWorkers) recordWorker(b *Branch, worker string) {
 	t.recent[b.sameCommand] = worker
 }
 
-// mayLeaveBranchCopy reports whether a build has run to its end. A failed one still leaves the caches
-// outside its checkout.
-func mayLeaveBranchCopy(o *pb.Outcome) bool {
+// mayLeaveBranchCopy reports whether an attempt's build has run to its end. A failed one still leaves
+// the caches outside its checkout. a may be nil.
+func mayLeaveBranchCopy(a *fsm.Attempt) bool {
+	if a == nil || a.NeverStarted {
+		return false
+	}
+	o := a.Outcome
 	isOwnFailure := o.GetKind() == pb.OutcomeKind_OUTCOME_FAILED && o.GetMachineFault() == pb.MachineFault_MACHINE_FAULT_UNSPECIFIED
 	return isOwnFailure || o.GetKind() == pb.OutcomeKind_OUTCOME_SUCCEEDED
 }
@@ -59,7 +63,7 @@ func mayLeaveBranchCopy(o *pb.Outcome) bool {
 // loadFinished fills a new leader's table from a pool's finished jobs.
 func (t *branchWorkers) loadFinished(s *fsm.State, pool string) {
 	hasLeftCopy := func(j *fsm.Job) bool {
-		return j.About.GetCacheBranch() != "" && mayLeaveBranchCopy(j.Outcome)
+		return j.About.GetCacheBranch() != "" && mayLeaveBranchCopy(j.Last())
 	}
 	for _, j := range slices.Backward(s.LastFinished(fsm.Filter{Pool: pool, Limit: rememberedBranchJobs, Also: hasLeftCopy})) {
 		t.recordWorker(branchOf(j), j.Worker())

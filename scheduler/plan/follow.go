@@ -68,10 +68,8 @@ func (p *Pool) HandleEvent(e fsm.Event, f Subject) {
 		if f.Attempt != nil && f.Attempt.Held {
 			p.HoldKey(e.Lease, f.Job.Concurrency, f.Job.AtMost)
 		}
-		if p.policy.limitsCacheWaits() && f.Attempt != nil && f.Job.Hint != "" && !f.Attempt.Cached && !f.Attempt.MadeCache() {
-			p.CachesLost(e.Worker)
-		}
 		if f.Attempt != nil {
+			p.reviewWaitsForCache(f.Job, f.Attempt)
 			p.recordOutcome(f.Job, f.Attempt)
 		}
 		p.RemoveLease(e.Lease)

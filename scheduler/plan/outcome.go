@@ -33,7 +33,7 @@ func MayBeWorkersFault(j *fsm.Job, o *pb.Outcome) bool {
 
 // recordOutcome notes how an attempt has ended. It must run before the attempt's slots are freed.
 func (p *Pool) recordOutcome(j *fsm.Job, a *fsm.Attempt) {
-	if mayLeaveBranchCopy(a.Outcome) && !isInteractiveOrWorkspace(j) {
+	if mayLeaveBranchCopy(a) && !isInteractiveOrWorkspace(j) {
 		p.branchWorkers.recordWorker(branchOf(j), a.Worker)
 	}
 	switch {
