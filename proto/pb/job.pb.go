@@ -2675,6 +2675,7 @@ type ServerWait struct {
 	Subject       uint64                 `protobuf:"fixed64,1,opt,name=subject,proto3" json:"subject,omitempty"` // a hash of the repository's address
 	LimitMs       int64                  `protobuf:"varint,2,opt,name=limit_ms,json=limitMs,proto3" json:"limit_ms,omitempty"`
 	HasWorked     bool                   `protobuf:"varint,3,opt,name=has_worked,json=hasWorked,proto3" json:"has_worked,omitempty"` // the worker had fetched from the repository before
+	IsPublic      bool                   `protobuf:"varint,4,opt,name=is_public,json=isPublic,proto3" json:"is_public,omitempty"`    // it had done so without a login; from level 21
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2726,6 +2727,13 @@ func (x *ServerWait) GetLimitMs() int64 {
 func (x *ServerWait) GetHasWorked() bool {
 	if x != nil {
 		return x.HasWorked
+	}
+	return false
+}
+
+func (x *ServerWait) GetIsPublic() bool {
+	if x != nil {
+		return x.IsPublic
 	}
 	return false
 }
@@ -5359,13 +5367,14 @@ const file_weir_v1_job_proto_rawDesc = "" +
 	"\x11lacked_git_object\x18\f \x01(\bR\x0flackedGitObject\x124\n" +
 	"\vserver_wait\x18\r \x01(\v2\x13.weir.v1.ServerWaitR\n" +
 	"serverWaitB\x13\n" +
-	"\x11_artifacts_bundleJ\x06\b\xe8\a\x10\xe9\a\"`\n" +
+	"\x11_artifacts_bundleJ\x06\b\xe8\a\x10\xe9\a\"}\n" +
 	"\n" +
 	"ServerWait\x12\x18\n" +
 	"\asubject\x18\x01 \x01(\x06R\asubject\x12\x19\n" +
 	"\blimit_ms\x18\x02 \x01(\x03R\alimitMs\x12\x1d\n" +
 	"\n" +
-	"has_worked\x18\x03 \x01(\bR\thasWorked\"J\n" +
+	"has_worked\x18\x03 \x01(\bR\thasWorked\x12\x1b\n" +
+	"\tis_public\x18\x04 \x01(\bR\bisPublic\"J\n" +
 	"\x05Usage\x12*\n" +
 	"\x11peak_memory_bytes\x18\x01 \x01(\x03R\x0fpeakMemoryBytes\x12\x15\n" +
 	"\x06cpu_ms\x18\x02 \x01(\x03R\x05cpuMs\"<\n" +
