@@ -42,6 +42,8 @@ func (p *Pool) Why(id fsm.JobID, ahead int) string {
 		return fmt.Sprintf("waiting for %s on worker %q, which has %d free", slotCount(j.slotsOn(j.worker)), j.worker.name, max(j.worker.freeSlots(), 0))
 	case j.place == granted:
 		return fmt.Sprintf("about to start on worker %q", j.worker.name)
+	case j.place == reserved && j.worker.name == j.roomOn:
+		return fmt.Sprintf("reserved for worker %q, which has made room for it on its disk", j.worker.name)
 	case j.place == reserved:
 		return fmt.Sprintf("reserved for worker %q, which has the cache for hint %q", j.worker.name, j.hint)
 	case j.place == awaiting:
@@ -86,12 +88,12 @@ func (p *Pool) explainDetails(j *job) []string {
 		return p.explainInactiveWorkers()
 	case j.passedOverAt != 0:
 		left := max(p.policy.WideAfter-(p.now-j.passedOverAt), 0)
-		return []string{fmt.Sprintf("smaller jobs may go first for another %v; "+
+		overtaking := fmt.Sprintf("smaller jobs may go first for another %v; "+
 			"then a worker keeps slots free for this one (--wide-after)",
-			(time.Duration(left)*time.Millisecond + time.Second - 1).Truncate(time.Second))}
+			(time.Duration(left)*time.Millisecond + time.Second - 1).Truncate(time.Second))
+		return slices.Concat([]string{overtaking}, p.explainUnusedWorkers(j))
 	}
-	return slices.Concat(p.explainTurn(j), p.explainExtraSlots(j.class), p.explainAvoided(j.class),
-		p.explainHandBackAvoidance(j), p.explainInactiveWorkers())
+	return slices.Concat(p.explainTurn(j), p.explainExtraSlots(j.class), p.explainUnusedWorkers(j))
 }
 
 // capacity describes the workers that can run a class's jobs, and how busy those workers are.
@@ -113,20 +115,6 @@ func (p *Pool) classCapacity(c *class) *capacity {
 		c.capacity.busy += min(w.slots-w.freeSlots(), w.slots)
 	}
 	return &c.capacity
-}
-
-// explainAvoided names the workers that could run the class's jobs, but are avoided.
-func (p *Pool) explainAvoided(c *class) (lines []string) {
-	for _, name := range c.avoid {
-		if w, ok := p.workers[name]; ok && w.isActive() && c.couldRun(w) && c.avoidsWorker(w) {
-			why := "where an earlier attempt ended"
-			if !slices.Contains(c.ownAvoid, name) {
-				why = "where several jobs of its client have just failed"
-			}
-			lines = append(lines, fmt.Sprintf("avoids worker %q, %s, while other workers can run it", name, why))
-		}
-	}
-	return lines
 }
 
 // explainReserved describes the wait of a job that is reserved for the worker with its cache.

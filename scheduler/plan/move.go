@@ -45,10 +45,7 @@ func FollowsMove(j *fsm.Job) bool {
 // It returns "" if there is none, or if the job must stay. promised has the free slots of each worker
 // that other moves are about to take.
 func (p *Pool) FindRoomToMove(j *fsm.Job, promised map[string]int) (name string, slots int) {
-	if p.paused || p.idleFree == 0 || j.Cancel != nil || len(ServerWaitsOf(j)) >= maxMoves {
-		return "", 0
-	}
-	if spec := decodeSpec(j); spec.GetWorkspace() != nil || spec.GetReopens() != 0 {
+	if p.paused || p.idleFree == 0 || j.Cancel != nil || explainStay(j) != "" {
 		return "", 0
 	}
 	again := JobOf(j)
@@ -61,6 +58,26 @@ func (p *Pool) FindRoomToMove(j *fsm.Job, promised map[string]int) (name string,
 		return name == ""
 	})
 	return name, slots
+}
+
+// explainStay says why a job cannot move to a free worker, or returns "".
+func explainStay(j *fsm.Job) string {
+	if len(ServerWaitsOf(j)) >= maxMoves {
+		return "it has moved twice already"
+	}
+	if spec := decodeSpec(j); spec.GetWorkspace() != nil || spec.GetReopens() != 0 {
+		return "its directory is on this worker"
+	}
+	return ""
+}
+
+// ExplainServerWait says what becomes of a running job that its worker has offered to move.
+func ExplainServerWait(j *fsm.Job) string {
+	const wait = "it waits for a git server or a registry"
+	if why := explainStay(j); why != "" {
+		return wait + ", and stays because " + why
+	}
+	return wait + ", and moves once a suitable worker is free"
 }
 
 // avoidedBeforeLast returns the workers that a running job avoids because of its earlier attempts.

@@ -126,7 +126,8 @@ func (s *script) command(a args) string {
 	id := a.job()
 	switch a.verb {
 	case "worker":
-		s.pool.Join(Worker{Name: a.subject(), Slots: uint32(a.num("slots", 1)), Labels: a.labels(), Kinds: a.list("kinds"), Inactive: a.str("inactive")})
+		s.pool.Join(Worker{Name: a.subject(), Slots: uint32(a.num("slots", 1)), Labels: a.labels(), Kinds: a.list("kinds"), Inactive: a.str("inactive"),
+			KeepsPatience: !a.has("impatient")})
 	case "leave":
 		s.pool.Leave(a.subject())
 	case "inactive":
@@ -261,6 +262,7 @@ func (a args) asJob(id fsm.JobID) Job {
 	return Job{
 		ID: id, Urgent: a.has("urgent"), FairStart: int64(a.num("fair", 0)), Hint: a.str("hint"), Need: a.need(),
 		Client: a.str("client"), Priority: uint32(a.num("priority", 0)), Concurrency: a.str("key"), AtMost: uint32(a.num("most", 1)),
+		MovedFrom: a.str("moved"), RoomOn: a.str("room"),
 	}
 }
 

@@ -142,8 +142,14 @@ func (t *term) explainRunning(j *fsm.Job) (why string, details []string) {
 		return why, details
 	}
 	m, ok := p.roster.workers[j.Worker()]
-	if !ok || (m.session != nil && !m.session.silent.Load()) {
+	if !ok {
 		return why, details
+	}
+	if m.session != nil && !m.session.silent.Load() {
+		if slices.Contains(m.session.status.GetMovable(), uint64(j.Lease)) {
+			details = append(details, plan.ExplainServerWait(j))
+		}
+		return why, append(details, p.roster.explainUnreported(m, j.Lease, t.elapsed())...)
 	}
 	if now := t.elapsed(); t.getsOvertime(m, j.Lease) {
 		left := max(p.overtimeEnd(m)-now, 0).Round(100 * time.Millisecond)

@@ -1,6 +1,7 @@
 package leader
 
 import (
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -56,6 +57,36 @@ func TestExplainPredictsLeaseExpiry(t *testing.T) {
 			t.Errorf("not given up: %+v", v)
 		}
 	})
+}
+
+func TestExplainUnreportedLease(t *testing.T) {
+	t.Parallel()
+	w := newRosterFixture()
+	a := w.addWorker("a", 0, true)
+	a.leases[7] = false
+	a.recordReportedLeases(nil, 0)
+	if got := w.explainUnreported(a, 7, w.heartbeatInterval); got != nil {
+		t.Errorf("the grant may be under way, but: %q", got)
+	}
+	want := "the worker does not report the job; its lease holds for another 14s"
+	if got := w.explainUnreported(a, 7, 6*time.Second); len(got) != 1 || got[0] != want {
+		t.Errorf("it says %q", got)
+	}
+}
+
+func TestExplainWaitForServer(t *testing.T) {
+	c := newMovingCluster(t, 1)
+	w := c.connectPatient("w", 2)
+	for want, spec := range map[string]*pb.JobSpec{
+		"it waits for a git server or a registry, and moves once a suitable worker is free":          {},
+		"it waits for a git server or a registry, and stays because its directory is on this worker": {Workspace: &pb.Workspace{}},
+	} {
+		id := c.submit(spec)
+		w.offerMoves(w.awaitGrant().Lease)
+		if _, _, details, err := c.explain(id); err != nil || !slices.Contains(details, want) {
+			t.Errorf("it says %q, %v, want %q", details, err, want)
+		}
+	}
 }
 
 // Callers that poll for why jobs wait share one scan of the workers. The scan is repeated only if a

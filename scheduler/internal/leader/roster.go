@@ -140,10 +140,13 @@ func (m *workerState) markLeaseBegun(lease uint64) (news bool) {
 // for a lease that the worker has forgotten or cannot run.
 func (m *workerState) abandonLease(id fsm.LeaseID) { m.unreported[id] = math.MinInt64 / 2 }
 
-// appendOrphans appends the leases that a worker has not reported for two TTLs.
+// orphanTimeout is how long a lease may be missing from its worker's heartbeats.
+func (r *roster) orphanTimeout() time.Duration { return 2 * r.ttl }
+
+// appendOrphans appends the leases that a worker has not reported for too long.
 func (r *roster) appendOrphans(m *workerState, now time.Duration, found []orphan) []orphan {
 	for id, since := range m.unreported {
-		if _, held := m.leases[id]; held && now-since > 2*r.ttl {
+		if _, held := m.leases[id]; held && now-since > r.orphanTimeout() {
 			found = append(found, orphan{m, id})
 			m.unreported[id] = now // report it again later if expiring it fails
 		}
@@ -304,6 +307,16 @@ func (r *roster) explainDeadline(m *workerState, now time.Duration) string {
 		text += fmt.Sprintf(", and then for %v more if as many workers stay silent", r.ttl)
 	}
 	return text
+}
+
+// explainUnreported says when a lease expires that has been missing from several heartbeats.
+func (r *roster) explainUnreported(m *workerState, id fsm.LeaseID, now time.Duration) []string {
+	since, isMissing := m.unreported[id]
+	if !isMissing || now-since <= r.silenceThreshold() {
+		return nil
+	}
+	left := max(since+r.orphanTimeout()-now, 0).Round(100 * time.Millisecond)
+	return []string{fmt.Sprintf("the worker does not report the job; its lease holds for another %v", left)}
 }
 
 // jitterFor returns a duration below most that is derived from a worker's name, so that the
