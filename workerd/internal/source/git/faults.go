@@ -46,6 +46,7 @@ var faultPatterns = []struct {
 	{faultUntrusted, []string{
 		"host key verification failed", "ssl certificate problem", "certificate verification failed", "server verification failed",
 		"certificate subject name", "does not match pinned public key", "sec_e_untrusted_root", "x509: ",
+		"ssl certificate openssl verify result", // from curl 8.17 on
 	}},
 	{faultNoLogin, []string{"permission denied ("}},
 	{faultNotFound, []string{"fatal: repository url not found", "returned error: 404"}},

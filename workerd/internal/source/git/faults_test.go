@@ -30,6 +30,18 @@ func TestErrorLine(t *testing.T) {
 	}
 }
 
+func TestUntrustedCertificateInEachCurlsWords(t *testing.T) {
+	for _, words := range []string{
+		"SSL certificate problem: unable to get local issuer certificate",
+		"SSL certificate OpenSSL verify result: self-signed certificate (18)",
+		"server certificate verification failed. CAfile: none CRLfile: none",
+	} {
+		if got := classifyFault("fatal: unable to access 'https://example.org/app.git/': " + words + "\n"); got != faultUntrusted {
+			t.Errorf("%q is fault %d", words, got)
+		}
+	}
+}
+
 // Git gives no reason when it cannot write a file's content, and removes the file, so the disk has room again.
 func TestCheckoutOnFullDiskIsNotTheJobsFault(t *testing.T) {
 	disktest.Disk(t, 2<<20, func(t *testing.T, dir string) {
