@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"strings"
 
 	"github.com/google/go-containerregistry/pkg/authn"
 	"github.com/google/go-containerregistry/pkg/name"
@@ -77,13 +78,27 @@ func (f *Fetcher) findLogin(ctx context.Context, repo name.Repository, l *logins
 
 func (r *registry) serviceName() string { return "registry " + r.ref.Context().RegistryStr() }
 
-// findDigest asks with a HEAD request which digest the reference names.
+// findDigest asks which digest the reference names. It downloads the manifest only if the answer to
+// HEAD has no digest, since Docker Hub counts each download as a pull.
 func (r *registry) findDigest(ctx context.Context) (string, error) {
-	found, err := remote.Head(r.ref, remote.WithContext(ctx), remote.WithTransport(r.transport))
+	options := []remote.Option{remote.WithContext(ctx), remote.WithTransport(r.transport)}
+	head, err := remote.Head(r.ref, options...)
+	if err == nil {
+		return head.Digest.String(), nil
+	}
+	if !lacksDigestHeader(err) {
+		return "", r.classifyError(err)
+	}
+	manifest, err := remote.Get(r.ref, options...)
 	if err != nil {
 		return "", r.classifyError(err)
 	}
-	return found.Digest.String(), nil
+	return manifest.Digest.String(), nil
+}
+
+// lacksDigestHeader reports whether remote.Head has got an answer without a digest. That error has no type.
+func lacksDigestHeader(err error) bool {
+	return strings.HasSuffix(err.Error(), "response did not include Docker-Content-Digest header")
 }
 
 // fetchImage returns an image without its layers.
