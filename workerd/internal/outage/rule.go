@@ -29,6 +29,9 @@ const (
 	// NoAccess means that this worker lacks what another may have: the server's host key, its
 	// certificate authority, or a login of the worker's own.
 	NoAccess
+	// Busy means that the service runs, but reports that it cannot serve this request now. The wait is
+	// that of Unavailable, but a long try does not begin it anew: each try may end so.
+	Busy
 )
 
 const (
@@ -61,7 +64,7 @@ func (w Waiter) choosePatience(trouble Trouble, subject string, watch *Watch) Pa
 		return Patience{}
 	case trouble == NotFound, trouble == NoRoute:
 		own = noRouteLimit
-	case trouble == Unavailable, p.HasWorked:
+	case trouble == Unavailable, trouble == Busy, p.HasWorked:
 		own = longest
 	default:
 		own = typoLimit

@@ -32,6 +32,7 @@ func TestTroubleDecidesWait(t *testing.T) {
 	testenv.Must(t, (&History{Dir: dir}).RecordSuccess("old"))
 	for trouble, want := range map[Trouble]map[string]time.Duration{
 		Unavailable: {"new": 5 * time.Minute, "old": 5 * time.Minute},
+		Busy:        {"new": 5 * time.Minute, "old": 5 * time.Minute},
 		Unclear:     {"new": 15 * time.Second, "old": 5 * time.Minute},
 		NotFound:    {"new": 0, "old": time.Minute},
 		NoRoute:     {"new": time.Minute, "old": time.Minute},
@@ -84,6 +85,24 @@ func TestMinTriesOutlastLimit(t *testing.T) {
 			return &Error{Err: errDown, Trouble: Unclear, Final: errFinal, MinTries: 6}
 		})
 		if err != errFinal || tries != 6 {
+			t.Errorf("%v after %d tries", err, tries)
+		}
+	})
+}
+
+// A server may run out of memory only after it has packed for a long time, and do so each time.
+func TestLongTriesOfBusyServerEnd(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		tries := 0
+		err := Waiter{}.Do(t.Context(), io.Discard, func(context.Context) error {
+			tries++
+			if tries > 2 {
+				return nil
+			}
+			<-time.After(time.Hour)
+			return &Error{Err: errDown, Trouble: Busy}
+		})
+		if !errors.Is(err, errDown) {
 			t.Errorf("%v after %d tries", err, tries)
 		}
 	})

@@ -25,6 +25,8 @@ const (
 	faultNotFound          // an HTTP server answers 404
 	faultRefused           // the server denies access to the repository, or does not have it
 	faultMachine           // this machine lacks something, such as disk space
+	faultOverloaded        // the server lacks memory or disk space, or limits requests
+	faultServerError       // an HTTP server answers 408 or 5xx
 	faultNoAddress         // the name of the server, a proxy or a jump host is not found
 	faultUnavailable       // the server is unavailable, perhaps behind a proxy or a jump host that answers
 	faultDropped           // the connection is dropped before the login
@@ -34,6 +36,21 @@ const (
 func (f fault) isAnswer() bool {
 	return f == faultUntrusted || f == faultNoLogin || f == faultNotFound || f == faultRefused
 }
+
+// isOutage reports whether the fault is never the job's, however long it lasts.
+func (f fault) isOutage() bool {
+	return f == faultOverloaded || f == faultServerError || f == faultUnavailable
+}
+
+// shortageWords are git's words for a machine that lacks something. They describe the server in its
+// own lines, and this machine in all others.
+var shortageWords = []string{
+	"no space left on device", "disk quota exceeded", "cannot allocate memory", "out of memory", "read-only file system",
+	"unable to write file", // git checkout's message for a full disk, which gives no reason
+	"error while loading shared libraries",
+}
+
+var overloadWords = append([]string{"returned error: 429"}, shortageWords...)
 
 // Git has no exit codes for these causes. Its messages are in English because of LC_ALL=C, and are
 // matched in this order. The list need not be complete: a refusal in other words is retried for a
@@ -58,15 +75,12 @@ var faultPatterns = []struct {
 		"cannot find repository", "is not authorized to", "user permission denied", "could not be found or you don't have permission",
 		"repository does not exist", "denied by fallthru", "tf401019",
 	}},
-	{faultMachine, []string{
-		"no space left on device", "disk quota exceeded", "cannot allocate memory", "out of memory", "read-only file system",
-		"unable to write file", // git checkout's message for a full disk, which gives no reason
-		"error while loading shared libraries",
-	}},
+	{faultMachine, shortageWords},
+	{faultOverloaded, overloadWords},
+	{faultServerError, []string{"returned error: 5", "returned error: 408"}},
 	{faultNoAddress, []string{"could not resolve host", "could not resolve proxy", "unable to look up"}},
 	{faultUnavailable, []string{
-		"returned error: 5", "returned error: 408", "returned error: 429", "failed to connect to", "empty reply from server",
-		"connection reset by peer", "ssh: connect to host", "open failed: connect failed",
+		"failed to connect to", "empty reply from server", "connection reset by peer", "ssh: connect to host", "open failed: connect failed",
 	}},
 	{faultDropped, []string{
 		"_exchange_identification", "banner exchange", "connection closed by", "connection reset by",
@@ -78,13 +92,46 @@ var faultPatterns = []struct {
 var quotedWebAddress = lazyregexp.New(`'https?://[^\s']*'`)
 
 func classifyFault(said string) fault {
-	said = strings.ToLower(quotedWebAddress.ReplaceAllString(said, "URL"))
+	cause, _ := findFault(said)
+	return cause
+}
+
+// findFault returns the cause of a failure, and the first line that shows it.
+func findFault(said string) (cause fault, line string) {
+	lines := splitLines(said)
+	texts := make([]string, len(lines))
+	for i, line := range lines {
+		texts[i] = strings.ToLower(quotedWebAddress.ReplaceAllString(line, "URL"))
+	}
 	for _, f := range faultPatterns {
-		if slices.ContainsFunc(f.words, func(w string) bool { return strings.Contains(said, w) }) {
-			return f.fault
+		for i, text := range texts {
+			if f.fault == faultMachine && isServersLine(text) {
+				continue
+			}
+			if slices.ContainsFunc(f.words, func(w string) bool { return strings.Contains(text, w) }) {
+				return f.fault, lines[i]
+			}
 		}
 	}
-	return faultUnknown
+	return faultUnknown, ""
+}
+
+// isServersLine reports whether git has only passed on a line for the server.
+func isServersLine(line string) bool {
+	return strings.HasPrefix(line, "remote: ") || strings.HasPrefix(line, "fatal: remote error: ")
+}
+
+func splitLines(said string) []string {
+	return strings.FieldsFunc(said, func(r rune) bool { return r == '\n' || r == '\r' })
+}
+
+// explainFault is errorLine for a failed request. If a server fails in a download, git's last lines
+// only say that the pack is missing, so explainFault returns the server's reason instead.
+func explainFault(said string) string {
+	if cause, line := findFault(said); cause == faultOverloaded || cause == faultServerError {
+		return errorLine(strings.TrimSpace(line))
+	}
+	return errorLine(said)
 }
 
 // errorLine returns the line of git's output that best explains a failure. It skips lines that
@@ -93,7 +140,7 @@ func errorLine(said string) string {
 	if before, _, ssh := strings.Cut(said, "fatal: Could not read from remote repository"); ssh && strings.TrimSpace(before) != "" {
 		said = before
 	}
-	lines := strings.FieldsFunc(said, func(r rune) bool { return r == '\n' || r == '\r' })
+	lines := splitLines(said)
 	for i, line := range slices.Backward(lines) {
 		for _, prefix := range []string{"fatal: ", "error: ", "remote: "} {
 			if rest, ok := strings.CutPrefix(line, prefix); ok && rest != "" && !strings.HasPrefix(rest, "clone of '") {

@@ -42,6 +42,25 @@ func TestUntrustedCertificateInEachCurlsWords(t *testing.T) {
 	}
 }
 
+func TestShortageIsTheirsWhoReportIt(t *testing.T) {
+	const ofServer = "remote: fatal: Out of memory, malloc failed        \n"
+	for said, want := range map[string]fault{
+		ofServer + "fatal: early EOF\n":                              faultOverloaded,
+		"remote: Counting\rremote: error: No space left on device\n": faultOverloaded,
+		"fatal: remote error: disk quota exceeded\n":                 faultOverloaded,
+		strings.Repeat(ofServer, 1000) + "fatal: early EOF, too\n":   faultOverloaded,
+		"fatal: Out of memory, malloc failed\n":                      faultMachine,
+		ofServer + "fatal: write error: No space left on device\n":   faultMachine,
+		"error: unable to write file remote: notes\n":                faultMachine,
+	} {
+		var kept tail
+		_, _ = kept.Write([]byte(said)) // it cannot fail
+		if got := classifyFault(string(kept)); got != want {
+			t.Errorf("%.100q is fault %d, want %d", said, got, want)
+		}
+	}
+}
+
 // Git gives no reason when it cannot write a file's content, and removes the file, so the disk has room again.
 func TestCheckoutOnFullDiskIsNotTheJobsFault(t *testing.T) {
 	disktest.Disk(t, 2<<20, func(t *testing.T, dir string) {

@@ -94,7 +94,7 @@ func (c *clone) diagnoseFetch(ctx context.Context, said string) error {
 	case !healthy:
 		return fmt.Errorf("%w: %s", errDamaged, errorLine(checked))
 	}
-	return c.recordBrokenFetch(errorLine(said))
+	return c.recordBrokenFetch(said)
 }
 
 // diagnoseServer returns the error for a failed request. Unless the server has answered clearly, it
@@ -104,7 +104,7 @@ func (c *clone) diagnoseServer(ctx context.Context, said string) error {
 		return err
 	}
 	cause := classifyFault(said)
-	if cause == faultMachine || cause.isAnswer() {
+	if cause == faultMachine || cause == faultOverloaded || cause.isAnswer() {
 		return c.requestError(said)
 	}
 	if err := c.probeServer(ctx); err != nil {
@@ -129,8 +129,8 @@ func (c *clone) requestError(said string) error {
 	case c.isRefusal(cause):
 		return c.refusedError(said)
 	}
-	away := &outage.Error{Service: c.serverName(), Err: errors.New(errorLine(said)), Trouble: troubleOf(cause)}
-	if cause != faultUnavailable {
+	away := &outage.Error{Service: c.serverName(), Err: errors.New(explainFault(said)), Trouble: troubleOf(cause)}
+	if !cause.isOutage() {
 		away.Final = c.refusedError(said)
 	}
 	return away
@@ -150,8 +150,10 @@ func troubleOf(cause fault) outage.Trouble {
 		return outage.NotFound
 	case faultNoAddress:
 		return outage.NoAddress
-	case faultUnavailable, faultDropped:
+	case faultUnavailable, faultServerError, faultDropped:
 		return outage.Unavailable
+	case faultOverloaded:
+		return outage.Busy
 	}
 	return outage.Unclear
 }

@@ -1,6 +1,7 @@
 package git
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"fmt"
@@ -151,12 +152,16 @@ func formatConfigParameters(settings []string) string {
 	return "GIT_CONFIG_PARAMETERS=" + strings.Join(quoted, " ")
 }
 
-// tail keeps the last 16 KiB written.
+// tail keeps the last 16 KiB written. It drops whole lines if it can, since only the start of a line
+// shows that the server has sent it.
 type tail []byte
 
 func (t *tail) Write(p []byte) (int, error) {
 	*t = append(*t, p...)
 	if extra := len(*t) - 16<<10; extra > 0 {
+		if rest := bytes.IndexByte((*t)[extra-1:len(*t)-1], '\n'); rest > 0 {
+			extra += rest
+		}
 		*t = slices.Delete(*t, 0, extra)
 	}
 	return len(p), nil

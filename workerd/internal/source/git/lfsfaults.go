@@ -50,7 +50,7 @@ func (c *clone) diagnoseLFS(said string, trace *os.File) error {
 		away.Trouble, why = outage.NoAccess, why+authorityHint
 	case cause == faultUntrusted, cause == faultNoLogin && !c.isRefusal(cause):
 		away.Trouble = outage.NoAccess
-	case wasBusy, lfsUnavailableMessage.MatchString(said):
+	case wasBusy, cause == faultOverloaded, lfsUnavailableMessage.MatchString(said):
 		return &outage.Error{Service: away.Service, Err: away.Err}
 	case status == "404" && strings.Contains(said, "batch response: "):
 		// A git server without LFS answers so too, so only earlier fetches of LFS files count.

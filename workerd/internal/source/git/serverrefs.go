@@ -36,7 +36,7 @@ func (c *clone) listServerRefs(ctx context.Context, r Request) (err error) {
 	said, ok, err := c.listRefs(ctx, &list, options...)
 	if err == nil && !ok {
 		if err = c.diagnoseServer(ctx, said); err == nil {
-			err = c.recordBrokenFetch(errorLine(said))
+			err = c.recordBrokenFetch(said)
 		}
 	}
 	if list.others > maxOtherRefs {

@@ -163,11 +163,16 @@ const minBrokenFetches = 6
 
 // recordBrokenFetch counts a failed fetch of a repository that the server offers, and returns its
 // error.
-func (c *clone) recordBrokenFetch(why string) error {
+func (c *clone) recordBrokenFetch(said string) error {
 	c.brokenFetches++
 	if c.shallow && c.brokenFetches > 1 {
 		return errNoShallowFetch
 	}
-	return &outage.Error{Service: c.serverName(), Err: errors.New(why), Trouble: outage.Unclear,
+	why := explainFault(said)
+	trouble := outage.Unclear
+	if classifyFault(said) == faultServerError {
+		trouble = outage.Busy
+	}
+	return &outage.Error{Service: c.serverName(), Err: errors.New(why), Trouble: trouble,
 		Final: fmt.Errorf("fetch %s: %s", c.url, why), MinTries: minBrokenFetches}
 }

@@ -1,0 +1,110 @@
+//go:build linux
+
+package git
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"strings"
+	"testing"
+
+	"github.com/weirbuild/weir/internal/testenv"
+	"github.com/weirbuild/weir/workerd/internal/outage"
+)
+
+// failDownloads makes the server fail the requests for a pack. It still lists its refs.
+func (s *server) failDownloads(fail http.HandlerFunc) {
+	s.before.Store(new(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		body, _ := io.ReadAll(r.Body) // serve has read it before
+		r.Body = io.NopCloser(bytes.NewReader(body))
+		if bytes.Contains(body, []byte("command=fetch")) {
+			fail(w, r)
+			return
+		}
+		s.answer(w, r)
+	})))
+}
+
+func answerWith(status int) http.HandlerFunc {
+	return func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(status) }
+}
+
+// waitLog is a job's log that calls onWait with each line about a wait.
+type waitLog struct {
+	strings.Builder
+	onWait func(line string)
+}
+
+func (l *waitLog) Write(p []byte) (int, error) {
+	if bytes.Contains(p, []byte("; trying again in ")) {
+		l.onWait(string(p))
+	}
+	return l.Builder.Write(p)
+}
+
+// wantFirstWait checks the line with which a job begins to wait, and returns the log until then.
+func (b *fixture) wantFirstWait(t *testing.T, url, commit string, words ...string) (log string) {
+	t.Helper()
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	first := ""
+	out := &waitLog{onWait: func(line string) {
+		first = line
+		cancel()
+	}}
+	b.outage.Limit = outage.DefaultLimit
+	err := b.Prepare(ctx, Request{URL: url, Commits: []string{commit}, Bare: b.bare, Client: b.client}, t.TempDir()+"/checkout", out)
+	for _, w := range words {
+		if !strings.Contains(first, w) {
+			t.Errorf("no wait with %q: %v\n%s", w, err, out)
+		}
+	}
+	return out.String()
+}
+
+func TestFailedFirstDownloadGetsFiveMinutes(t *testing.T) {
+	s, b := newServer(t), newFixture(t)
+	r := s.repo(t, "project")
+	commit := r.commitAndPush("file", "x")
+	for _, status := range []int{http.StatusTooManyRequests, http.StatusBadGateway} {
+		s.failDownloads(answerWith(status))
+		b.wantFirstWait(t, r.url, commit, fmt.Sprint("error: ", status), "giving up in 5m0s")
+	}
+}
+
+func TestServerShortOfMemoryKeepsFetchShallow(t *testing.T) {
+	f := startForge(t)
+	r := newServer(t).repo(t, "project")
+	commit, url := r.commitAndPush("file", "x"), "forge:"+r.bare
+	write(t, f.dir+"/pack", "echo 'fatal: Out of memory, malloc failed' >&2; exit 128")
+	write(t, f.dir+"/before", "export GIT_CONFIG_COUNT=1 GIT_CONFIG_KEY_0=uploadpack.packObjectsHook GIT_CONFIG_VALUE_0='sh "+f.dir+"/pack'")
+	b := f.newWorker(t, "")
+	b.wantFirstWait(t, url, commit, "Out of memory", "giving up in 5m0s")
+
+	waits := 0
+	log := &waitLog{onWait: func(string) {
+		waits++
+		if waits == 2 {
+			write(t, f.dir+"/before", "")
+		}
+	}}
+	request := Request{URL: url, Commits: []string{commit}, Bare: true}
+	testenv.Must(t, b.Prepare(t.Context(), request, t.TempDir()+"/checkout", log))
+	if b.cloneOf(request, io.Discard).existsOnDisk() {
+		t.Errorf("the worker has fetched the history:\n%s", log)
+	}
+}
+
+func TestLastingThrottleIsNotTheJobsFault(t *testing.T) {
+	s, b := newServer(t), newFixture(t)
+	r := s.repo(t, "project")
+	s.failDownloads(answerWith(http.StatusTooManyRequests))
+	_, _, err := b.checkout(t.Context(), r.url, r.commitAndPush("file", "x"))
+	if _, isOutage := errors.AsType[*outage.Error](err); !isOutage || !strings.Contains(err.Error(), "error: 429") {
+		t.Errorf("got %v, want an outage that names the answer", err)
+	}
+}
