@@ -82,8 +82,7 @@ func (w Waiter) Do(ctx context.Context, log io.Writer, try func(context.Context)
 	var limit time.Duration
 	backoff := retry.Backoff{Min: minBackoff, Max: maxBackoff}
 	for tries := 1; ; tries++ {
-		tried := time.Now()
-		err := try(ctx)
+		worked, err := timeTry(ctx, try)
 		away, ok := errors.AsType[*Error](err)
 		if !ok || ctx.Err() != nil {
 			return err
@@ -94,7 +93,7 @@ func (w Waiter) Do(ctx context.Context, log io.Writer, try func(context.Context)
 		if patience.Limit == 0 {
 			return giveUp(away, trouble, 0, watch)
 		}
-		hasMadeProgress := time.Since(tried) >= DefaultLimit && trouble == Unavailable // so this is a new outage
+		hasMadeProgress := worked >= DefaultLimit && trouble == Unavailable // so this is a new outage
 		if began.IsZero() || hasMadeProgress {
 			began = time.Now()
 			backoff.Reset()

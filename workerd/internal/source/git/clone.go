@@ -17,6 +17,7 @@ import (
 
 	"github.com/weirbuild/weir/internal/fsutil"
 	"github.com/weirbuild/weir/internal/lazyregexp"
+	"github.com/weirbuild/weir/workerd/internal/outage"
 )
 
 // clone is the bare clone of one repository. Its lock is shared to read it, and exclusive to
@@ -110,6 +111,7 @@ func (c *clone) lockUpToDate(ctx context.Context, r Request, rebuild bool) (unlo
 // lock takes the clone's lock. The modification time of the lock file says when the clone was
 // last used.
 func (c *clone) lock(ctx context.Context, how int) (unlock func(), err error) {
+	defer outage.BeginQueuing(ctx)()
 	path := lockFileOf(c.bare)
 	// The file's lock is polled, so a fetch would starve while readers overlap. Whoever waits for it
 	// therefore keeps later jobs out.

@@ -9,6 +9,8 @@ import (
 	"slices"
 	"strings"
 	"sync"
+
+	"github.com/weirbuild/weir/workerd/internal/outage"
 )
 
 // listingKey is equal for requests that the server cannot tell apart.
@@ -84,15 +86,23 @@ func (s *sharedCalls[K, R]) shareCall(ctx context.Context, key K, awaitTurn func
 			}
 			return shared.result, err
 		}
-		select {
-		case <-shared.done:
-			if shared.isValid {
-				return shared.result, nil
-			}
-		case <-ctx.Done():
+		if err := shared.awaitEnd(ctx); err != nil {
 			var none R
-			return none, fmt.Errorf("wait for the git server: %w", context.Cause(ctx))
+			return none, err
 		}
+		if shared.isValid {
+			return shared.result, nil
+		}
+	}
+}
+
+func (s *sharedCall[R]) awaitEnd(ctx context.Context) error {
+	defer outage.BeginQueuing(ctx)()
+	select {
+	case <-s.done:
+		return nil
+	case <-ctx.Done():
+		return fmt.Errorf("wait for the git server: %w", context.Cause(ctx))
 	}
 }
 
