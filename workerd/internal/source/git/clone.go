@@ -47,7 +47,8 @@ type clone struct {
 	lfsFiles    map[string]bool // hashes of the commits' files in Git LFS
 	lfsRefused  bool            // the server refused some of the LFS files
 
-	hasWaitedForLFS bool // see errLFSWaitOver
+	hasWaitedForLFS bool      // see errLFSWaitOver
+	queuedAt        time.Time // see lockUnlessDown; zero: the job fetches whatever has happened to others
 }
 
 var unsafeNameChars = lazyregexp.New(`[^A-Za-z0-9_.]+`)
@@ -171,6 +172,9 @@ func (c *clone) repairAndFetch(ctx context.Context, r Request, rebuild bool) err
 	if err != nil || len(lacking) == 0 {
 		return err
 	}
+	if !c.queuedAt.IsZero() && c.recall().unavailableAt.After(c.queuedAt) {
+		return errOtherFetchFailed
+	}
 	if _, err := fmt.Fprintf(c.out, "Fetching %s\n", c.url); err != nil {
 		return err
 	}
@@ -179,6 +183,9 @@ func (c *clone) repairAndFetch(ctx context.Context, r Request, rebuild bool) err
 	err = c.fetchCommits(ctx, r, lacking)
 	c.metrics.observeFetch(time.Since(began), err)
 	c.admitted = err == nil
+	if isUnavailable(err) {
+		c.remember(func(m *memo) { m.unavailableAt = time.Now() })
+	}
 	if err != nil || !slices.Contains(lacking, allTags) {
 		return err
 	}

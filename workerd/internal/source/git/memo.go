@@ -1,5 +1,7 @@
 package git
 
+import "time"
+
 // memo is what the worker remembers of a clone until it stops or prunes the clone. It only saves
 // time: checkouts are the same without it.
 type memo struct {
@@ -9,6 +11,8 @@ type memo struct {
 	manyOtherRefs bool // the server has many refs besides branches and tags
 	headUntraced  bool // traceDefaultBranch does not work with the server
 	needsLogin    bool // the server has asked for credentials; see confirmAccess
+
+	unavailableAt time.Time // when a fetch has last found the server unavailable
 }
 
 // fileVersion identifies the content of a file in a clone.

@@ -6,7 +6,9 @@ import (
 	"context"
 	"errors"
 	"io"
+	"net/http"
 	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -57,5 +59,50 @@ func TestQueuingDoesNotBeginWaitAnew(t *testing.T) {
 				t.Errorf("queuing for %s has begun the wait anew", name)
 			}
 		})
+	}
+}
+
+// A fetch from a server that does not answer holds the lock until its timeout, so only one job may make it.
+func TestQueuedJobsDoNotFetchFromDeadServerInTurn(t *testing.T) {
+	const jobs = 3
+	s, b := newServer(t), newFixture(t)
+	r := s.repo(t, "project")
+	request := Request{URL: r.url, Commits: []string{r.commitAndPush("file", "x")}}
+	queued := make(chan struct{})
+	s.before.Store(new(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		select {
+		case <-queued:
+		case <-r.Context().Done():
+		}
+		if strings.HasPrefix(r.UserAgent(), "git/") { // as behind a jump host, only git notices
+			hangUp(w, r)
+		}
+	})))
+	var logs [jobs]struct {
+		text  strings.Builder
+		first firstWrite
+	}
+	var ended sync.WaitGroup
+	for i := range logs {
+		log := &logs[i]
+		log.first = firstWrite{of: "Waiting for another job", done: make(chan struct{})}
+		if i == 0 {
+			log.first.of = "Fetching "
+		}
+		ended.Go(func() {
+			if err := b.Prepare(t.Context(), request, t.TempDir()+"/checkout", io.MultiWriter(&log.text, &log.first)); !isUnavailable(err) {
+				t.Errorf("job %d: %v", i, err)
+			}
+		})
+		testenv.Receive(t, log.first.done)
+	}
+	close(queued)
+	ended.Wait()
+	fetches := 0
+	for i := range logs {
+		fetches += strings.Count(logs[i].text.String(), "Fetching ")
+	}
+	if fetches != 1 {
+		t.Errorf("%d fetches for %d jobs", fetches, jobs)
 	}
 }

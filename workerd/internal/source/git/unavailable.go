@@ -26,11 +26,11 @@ func (c *clone) lockWithRetry(ctx context.Context, r Request, rebuild bool) (unl
 	isDown := false
 	try := func(ctx context.Context) (err error) {
 		if isDown { // Probe first: a fetch would hold the lock for minutes if the server still does not answer.
-			if err := c.probeServer(ctx); err != nil {
+			if err := c.probeBeforeFetch(ctx, r); err != nil {
 				return err
 			}
 		}
-		if unlock, err = c.lockUpToDate(ctx, r, rebuild); err == nil {
+		if unlock, err = c.lockUnlessDown(ctx, r, rebuild); err == nil {
 			rebuild = false
 			if err = c.confirmAccess(ctx, r); err == nil {
 				c.recordSuccess(c.url)
@@ -40,8 +40,7 @@ func (c *clone) lockWithRetry(ctx context.Context, r Request, rebuild bool) (unl
 				unlock()
 			}
 		}
-		away, ok := errors.AsType[*outage.Error](err)
-		isDown = ok && away.Trouble == outage.Unavailable
+		isDown = isUnavailable(err)
 		return err
 	}
 	c.hasWaitedForLFS = false
@@ -57,6 +56,42 @@ func (c *clone) lockWithRetry(ctx context.Context, r Request, rebuild bool) (unl
 		c.knownServers.Store(c.serverName(), true)
 	}
 	return unlock, err
+}
+
+func isUnavailable(err error) bool {
+	away, ok := errors.AsType[*outage.Error](err)
+	return ok && away.Trouble == outage.Unavailable
+}
+
+// errOtherFetchFailed means that another job has found the server unavailable while this one queued.
+var errOtherFetchFailed = errors.New("another job's fetch has failed")
+
+// lockUnlessDown calls lockUpToDate. If the server fails a job ahead in the queue, this job probes it
+// without the lock. Otherwise the jobs would run into a silent server's timeout one after another.
+func (c *clone) lockUnlessDown(ctx context.Context, r Request, rebuild bool) (unlock func(), err error) {
+	c.queuedAt = time.Now()
+	unlock, err = c.lockUpToDate(ctx, r, rebuild)
+	c.queuedAt = time.Time{}
+	if !errors.Is(err, errOtherFetchFailed) {
+		return unlock, err
+	}
+	if err := c.probeBeforeFetch(ctx, r); err != nil {
+		return nil, err
+	}
+	return c.lockUpToDate(ctx, r, rebuild)
+}
+
+// probeBeforeFetch checks without the clone's lock that the server answers. Only git can do that
+// behind a jump host, or if the server accepts connections and then hangs.
+func (c *clone) probeBeforeFetch(ctx context.Context, r Request) error {
+	if err := c.probeServer(ctx); err != nil || r.Tags { // with Tags, listServerRefs asks next
+		return err
+	}
+	said, ok, err := c.listRefs(ctx, nil, "--heads")
+	if err != nil || ok || troubleOf(classifyFault(said)) != outage.Unavailable {
+		return err
+	}
+	return c.requestError(said)
 }
 
 // historyDir is the directory of the outage.History, beside the clones.
