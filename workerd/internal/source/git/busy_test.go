@@ -108,3 +108,11 @@ func TestLastingThrottleIsNotTheJobsFault(t *testing.T) {
 		t.Errorf("got %v, want an outage that names the answer", err)
 	}
 }
+
+func TestWaitAfterNotFoundNamesOtherCauses(t *testing.T) {
+	s, b := newServer(t), newFixture(t)
+	r := s.repo(t, "project")
+	b.mustCheckout(t, r.url, r.commitAndPush("file", "x"))
+	s.before.Store(new(answerWith(http.StatusNotFound)))
+	b.wantFirstWait(t, r.url, r.commitAndPush("file", "y"), "not found", "may also be deleted, or closed to this login", "giving up in 1m0s")
+}

@@ -129,11 +129,22 @@ func (c *clone) requestError(said string) error {
 	case c.isRefusal(cause):
 		return c.refusedError(said)
 	}
-	away := &outage.Error{Service: c.serverName(), Err: errors.New(explainFault(said)), Trouble: troubleOf(cause)}
+	away := &outage.Error{Service: c.serverName(), Err: errors.New(explainWait(said)), Trouble: troubleOf(cause)}
 	if !cause.isOutage() {
 		away.Final = c.refusedError(said)
 	}
 	return away
+}
+
+// notFoundHint follows a 404 in the log of a job that waits.
+const notFoundHint = " (the server may be restarting, but the repository may also be deleted, or closed to this login)"
+
+// explainWait tells the user of a job why it waits after a failed request.
+func explainWait(said string) string {
+	if classifyFault(said) == faultNotFound {
+		return errorLine(said) + notFoundHint
+	}
+	return explainFault(said)
 }
 
 // isRefusal reports whether a fault is the job's own. A refused login is not if the key is the worker's.

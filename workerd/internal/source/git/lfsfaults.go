@@ -55,6 +55,7 @@ func (c *clone) diagnoseLFS(said string, trace *os.File) error {
 	case status == "404" && strings.Contains(said, "batch response: "):
 		// A git server without LFS answers so too, so only earlier fetches of LFS files count.
 		away.Trouble, away.Subject = outage.NotFound, c.lfsServerName()
+		away.Err = errors.New(why + notFoundHint)
 	default:
 		isRefusal = c.isRefusal(cause) || lfsRefusalMessage.MatchString(said) || strings.HasPrefix(status, "4") || status == "501"
 	}
