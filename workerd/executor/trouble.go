@@ -8,6 +8,8 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/workerd/internal/mask"
+	"github.com/weirbuild/weir/workerd/internal/outage"
 	"github.com/weirbuild/weir/workerd/supervise"
 )
 
@@ -39,7 +41,21 @@ func (e notesTrouble) Run(ctx context.Context, t Task, out io.Writer) (*pb.Outco
 	case o.GetKind() == pb.OutcomeKind_OUTCOME_FAILED && t.Disks.HasFailedForSpace():
 		o = withFault(o, pb.MachineFault_MACHINE_FAULT_NO_ROOM)
 	}
+	if err == nil && o.GetKind() == pb.OutcomeKind_OUTCOME_TIMED_OUT {
+		o = withLastRequest(ctx, o, t)
+	}
 	return o, err
+}
+
+// withLastRequest adds the server's last words to an outcome, if the time limit has ended a wait for it.
+func withLastRequest(ctx context.Context, o *pb.Outcome, t Task) *pb.Outcome {
+	wait := outage.LastInterruption(ctx)
+	if _, isLimit := errors.AsType[*TimeLimitError](wait.Cause); !isLimit {
+		return o
+	}
+	o = proto.CloneOf(o)
+	o.Message = oneLine(o.Message + "; the last failed request: " + mask.String(wait.Last.Error(), t.listMaskedValues()...))
+	return o
 }
 
 func withFault(o *pb.Outcome, fault pb.MachineFault) *pb.Outcome {

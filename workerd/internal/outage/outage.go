@@ -80,13 +80,18 @@ type Waiter struct {
 func (w Waiter) Do(ctx context.Context, log io.Writer, try func(context.Context) error) error {
 	var began time.Time // when the outage began
 	var limit time.Duration
+	var last *Error
 	backoff := retry.Backoff{Min: minBackoff, Max: maxBackoff}
 	for tries := 1; ; tries++ {
 		worked, err := timeTry(ctx, try)
 		away, ok := errors.AsType[*Error](err)
 		if !ok || ctx.Err() != nil {
+			if err != nil && last != nil && w.Subject != "" { // without a subject, the try may have been a whole build
+				recordInterruption(ctx, last)
+			}
 			return err
 		}
+		last = away
 		subject, trouble := cmp.Or(away.Subject, w.Subject), w.troubleOf(away)
 		watch := watchOf(ctx, subject)
 		patience := w.choosePatience(trouble, subject, watch)
@@ -117,6 +122,7 @@ func (w Waiter) Do(ctx context.Context, log io.Writer, try func(context.Context)
 		}
 		watch.sleepThrough(ctx, &p)
 		if ctx.Err() != nil {
+			recordInterruption(ctx, last)
 			return fmt.Errorf("wait for %s: %w", away.Service, context.Cause(ctx))
 		}
 	}

@@ -2,6 +2,7 @@ package outage
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"sync"
 	"time"
@@ -22,6 +23,35 @@ type Watch struct {
 	hasWaited   bool
 	lacksAccess bool
 	movable     []*pause
+	interrupted Interruption
+}
+
+// Interruption is a wait that a deadline has ended.
+type Interruption struct {
+	Cause error  // of the context
+	Last  *Error // the last failed request
+}
+
+// recordInterruption records the wait that ends now, if the deadline of ctx has passed.
+func recordInterruption(ctx context.Context, last *Error) {
+	w, ok := ctx.Value(watchKey{}).(*Watch)
+	if !ok || !errors.Is(ctx.Err(), context.DeadlineExceeded) {
+		return
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.interrupted = Interruption{Cause: context.Cause(ctx), Last: last}
+}
+
+// LastInterruption returns the attempt's last wait that a deadline has ended, or the zero value.
+func LastInterruption(ctx context.Context) Interruption {
+	w, ok := ctx.Value(watchKey{}).(*Watch)
+	if !ok {
+		return Interruption{}
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.interrupted
 }
 
 // pause is the time between two tries. A job moves only during a pause, because a try may be a long
@@ -46,6 +76,7 @@ func (p Pause) Sleep(ctx context.Context) {
 	watch := watchOf(ctx, p.Waiter.Subject)
 	patience := p.Waiter.choosePatience(Unavailable, p.Waiter.Subject, watch)
 	watch.sleepThrough(ctx, &pause{service: p.Service, patience: patience, began: p.Began, length: time.Until(p.Until)})
+	recordInterruption(ctx, &Error{Service: p.Service, Err: errors.New("it answered that it gets too many requests (429)")})
 }
 
 // MovedError ends an attempt whose job moves to another worker.
