@@ -28,7 +28,7 @@ func ProbeHTTP(ctx context.Context, service, page string) error {
 		return fmt.Errorf("ask %s: %w", service, err)
 	}
 	client := http.Client{
-		Transport:     &http.Transport{Proxy: http.ProxyFromEnvironment, DisableKeepAlives: true},
+		Transport:     &http.Transport{Proxy: http.ProxyFromEnvironment, OnProxyConnectResponse: CheckProxyLogin, DisableKeepAlives: true},
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 	}
 	answer, err := client.Do(r)

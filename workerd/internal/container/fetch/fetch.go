@@ -74,7 +74,7 @@ func New(c Config) *Fetcher {
 	}
 	return &Fetcher{
 		cfg:     c,
-		network: redirectTransport{stallTransport{cmp.Or(c.StallTimeout, defaultStallTimeout)}, c.RedirectTargets},
+		network: redirectTransport{stallTransport{newBaseTransport(), cmp.Or(c.StallTimeout, defaultStallTimeout)}, c.RedirectTargets},
 		known:   &sync.Map{},
 		granted: &grantSet{},
 		choice:  platformChoice{fallback: c.Fallback},

@@ -322,9 +322,11 @@ func TestKnownRegistryIsWaitedFor(t *testing.T) {
 	defer func(was http.RoundTripper) { remote.DefaultTransport = was }(remote.DefaultTransport)
 	for _, lost := range []error{&net.DNSError{Name: "registry.example", IsNotFound: true}, os.ErrDeadlineExceeded} {
 		synctest.Test(t, func(t *testing.T) {
+			network := new(lostNetwork)
+			remote.DefaultTransport = network
 			f := fetch.New(fetch.Config{})
 			for _, away := range []time.Duration{0, 2 * time.Minute} {
-				remote.DefaultTransport = &lostNetwork{time.Now().Add(away), lost}
+				*network = lostNetwork{time.Now().Add(away), lost}
 				_, err := f.Fetch(t.Context(), "registry.example/app:v1", nil, t.TempDir(), io.Discard)
 				if err == nil || !strings.Contains(err.Error(), "does not exist in its registry") {
 					t.Errorf("away for %v: %v, want the registry's answer", away, err)

@@ -7,8 +7,6 @@ import (
 	"io"
 	"net/http"
 	"time"
-
-	"github.com/google/go-containerregistry/pkg/v1/remote"
 )
 
 // defaultStallTimeout is how long a registry may send nothing. There is no time limit on a transfer
@@ -18,13 +16,16 @@ const defaultStallTimeout = 90 * time.Second
 var errStalled = errors.New("it sent nothing")
 
 // stallTransport sends requests, and ends those for which the server sends nothing for too long.
-type stallTransport struct{ timeout time.Duration }
+type stallTransport struct {
+	next    http.RoundTripper
+	timeout time.Duration
+}
 
 func (t stallTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	w := &stallWatch{timeout: t.timeout}
 	w.ctx, w.cancel = context.WithCancelCause(r.Context())
 	w.timer = time.AfterFunc(t.timeout, func() { w.cancel(fmt.Errorf("%w for %v", errStalled, t.timeout)) })
-	answer, err := remote.DefaultTransport.RoundTrip(r.WithContext(w.ctx))
+	answer, err := t.next.RoundTrip(r.WithContext(w.ctx))
 	if err = w.endWait(err); err != nil {
 		w.cancel(nil)
 		return nil, err

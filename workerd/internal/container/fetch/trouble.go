@@ -114,6 +114,9 @@ func (r *registry) outageError(err error) *outage.Error {
 	if dns, ok := errors.AsType[*net.DNSError](err); ok {
 		return &outage.Error{Service: r.serviceName(), Err: dns}
 	}
+	if proxy, ok := errors.AsType[*outage.ProxyLoginError](err); ok {
+		return &outage.Error{Service: r.serviceName(), Err: proxy}
+	}
 	return &outage.Error{Service: r.serviceName(), Err: errors.New(r.logins.Mask(firstErrorLine(err)))}
 }
 

@@ -6,6 +6,7 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
+	"fmt"
 	"io"
 	"net"
 	"net/http"
@@ -191,4 +192,20 @@ func TestMirrorWithoutRoute(t *testing.T) {
 		return len(line), nil
 	}))
 	testenv.Must(t, err)
+}
+
+func TestProxyThatRefusesItsLoginIsNamed(t *testing.T) {
+	proxy := dialtest.StartProxy(t, "Basic another")
+	useTransport(t, &http.Transport{Proxy: http.ProxyURL(&url.URL{Scheme: "http", User: url.UserPassword("robot", "sesame"), Host: proxy.Address})})
+	f := fetch.New(fetch.Config{Outages: outage.Waiter{Limit: time.Millisecond}})
+	for _, registry := range []string{"registry.example", "127.0.0.1:1"} { // the second is asked with plain HTTP too
+		var log strings.Builder
+		_, err := f.Describe(t.Context(), registry+"/a:v1", nil, &log)
+		for _, text := range []string{log.String(), fmt.Sprint(err)} {
+			showsLogin := strings.Contains(text, "robot") || strings.Contains(text, "sesame")
+			if showsLogin || !strings.Contains(text, "proxy "+proxy.Address+" refuses this worker's login") {
+				t.Errorf("%s: %q", registry, text)
+			}
+		}
+	}
 }

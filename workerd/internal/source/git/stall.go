@@ -55,6 +55,9 @@ func (c *clone) runWatched(ctx context.Context, cmd command, server, downloads s
 	said, ok, err = c.runGit(watched, cmd)
 	stop(nil)
 	watcher.Wait()
+	if err == nil && !ok {
+		said = c.explainProxy(ctx, said)
+	}
 	return said, ok, err
 }
 

@@ -126,8 +126,13 @@ func (c *clone) probeServer(ctx context.Context) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
-	if said, ok, _ := c.runGit(ctx, c.listCommand(io.Discard, []string{"--heads"})); ok || classifyFault(said).isAnswer() {
+	said, ok, _ := c.runGit(ctx, c.listCommand(io.Discard, []string{"--heads"}))
+	if ok || classifyFault(said).isAnswer() {
 		return nil
+	}
+	// The direct probe has not used git's proxy, so it cannot know of a refusal.
+	if said = c.explainProxy(ctx, said); proxyRefusal.MatchString(said) {
+		return &outage.Error{Service: c.serverName(), Err: errors.New(errorLine(said))}
 	}
 	return err
 }
