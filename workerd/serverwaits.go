@@ -25,8 +25,9 @@ func (w *Worker) newWaitWatch(g *pb.Grant) *outage.Watch {
 		}
 	}
 	for _, earlier := range g.ServerWaits {
-		watch.Earlier = append(watch.Earlier,
-			outage.Patience{Subject: earlier.Subject, Limit: durationFromMillis(earlier.LimitMs), HasWorked: earlier.HasWorked})
+		watch.Earlier = append(watch.Earlier, outage.Patience{
+			Subject: earlier.Subject, Limit: durationFromMillis(earlier.LimitMs), HasWorked: earlier.HasWorked, IsPublic: earlier.IsPublic,
+		})
 	}
 	return watch
 }
@@ -59,7 +60,7 @@ func (w *Worker) moveJobs(leases []uint64) {
 
 func movedOutcome(why *outage.MovedError) *pb.Outcome {
 	o, p := executor.Returned(why.Error()), why.Patience
-	o.ServerWait = &pb.ServerWait{Subject: p.Subject, LimitMs: p.Limit.Milliseconds(), HasWorked: p.HasWorked}
+	o.ServerWait = &pb.ServerWait{Subject: p.Subject, LimitMs: p.Limit.Milliseconds(), HasWorked: p.HasWorked, IsPublic: p.IsPublic}
 	return o
 }
 

@@ -13,7 +13,7 @@ import (
 	"github.com/weirbuild/weir/internal/lazyregexp"
 )
 
-// maxHistory is how many repositories Trim keeps.
+// maxHistory is how many subjects Trim keeps.
 const maxHistory = 10_000
 
 // History records the repositories from which this worker has fetched, and outlasts restarts and
@@ -21,6 +21,9 @@ const maxHistory = 10_000
 type History struct {
 	Dir string // made when it is needed
 }
+
+// PublicSubject returns the subject under which a repository's success without a login is recorded too.
+func PublicSubject(subject string) string { return "public " + subject }
 
 // HasWorked reports whether RecordSuccess was called for the subject.
 func (h *History) HasWorked(subject string) bool {
@@ -53,7 +56,7 @@ func (h *History) fileOf(subject string) string {
 	return filepath.Join(h.Dir, fmt.Sprintf("%x", sum[:16]))
 }
 
-// Trim forgets all but the maxHistory repositories that have worked last.
+// Trim forgets all but the maxHistory subjects that have worked last.
 func (h *History) Trim() error {
 	entries, err := os.ReadDir(h.Dir)
 	if errors.Is(err, fs.ErrNotExist) {

@@ -21,6 +21,9 @@ const (
 	Unclear
 	// NotFound is a 404 for a git repository. It is a refusal unless the repository has worked.
 	NotFound
+	// NeedsLogin is a 401 for a git repository. It is a refusal unless the repository has worked without
+	// a login: GitHub throttles such downloads with a 401.
+	NeedsLogin
 	// NoRoute is a 404 for a path that every such server has, such as a registry's /v2/.
 	NoRoute
 	// NoAddress means that DNS does not know the server's name. An Unavailable error that wraps such a
@@ -50,6 +53,7 @@ type Patience struct {
 	Subject   uint64 // a hash of Waiter.Subject
 	Limit     time.Duration
 	HasWorked bool
+	IsPublic  bool // it has worked without a login
 }
 
 // choosePatience returns the wait for a trouble. Its Limit is 0 if waiting cannot help.
@@ -57,12 +61,13 @@ func (w Waiter) choosePatience(trouble Trouble, subject string, watch *Watch) Pa
 	sum := sha256.Sum256([]byte(subject))
 	p := watch.earlierPatience(binary.BigEndian.Uint64(sum[:]))
 	p.HasWorked = p.HasWorked || w.History.HasWorked(subject)
+	p.IsPublic = p.IsPublic || w.History.HasWorked(PublicSubject(subject))
 	longest := cmp.Or(w.Limit, DefaultLimit)
 	var own time.Duration
 	switch {
-	case trouble == NoAccess, trouble == NotFound && !p.HasWorked:
+	case trouble == NoAccess, trouble == NotFound && !p.HasWorked, trouble == NeedsLogin && !p.IsPublic:
 		return Patience{}
-	case trouble == NotFound, trouble == NoRoute:
+	case trouble == NotFound, trouble == NeedsLogin, trouble == NoRoute:
 		own = noRouteLimit
 	case trouble == Unavailable, trouble == Busy, p.HasWorked:
 		own = longest

@@ -30,11 +30,13 @@ func timeWait(ctx context.Context, w Waiter, trouble Trouble) (time.Duration, er
 func TestTroubleDecidesWait(t *testing.T) {
 	dir := t.TempDir() + "/history"
 	testenv.Must(t, (&History{Dir: dir}).RecordSuccess("old"))
+	testenv.Must(t, (&History{Dir: dir}).RecordSuccess(PublicSubject("open")))
 	for trouble, want := range map[Trouble]map[string]time.Duration{
 		Unavailable: {"new": 5 * time.Minute, "old": 5 * time.Minute},
 		Busy:        {"new": 5 * time.Minute, "old": 5 * time.Minute},
 		Unclear:     {"new": 15 * time.Second, "old": 5 * time.Minute},
 		NotFound:    {"new": 0, "old": time.Minute},
+		NeedsLogin:  {"new": 0, "old": 0, "open": time.Minute},
 		NoRoute:     {"new": time.Minute, "old": time.Minute},
 		NoAddress:   {"new": 15 * time.Second, "old": 5 * time.Minute},
 		NoAccess:    {"new": 0, "old": 0},
@@ -132,6 +134,34 @@ func TestMoveKeepsPatience(t *testing.T) {
 			}
 		}
 	})
+}
+
+// A server that throttles may change its answer, so the job must know at any move that its repository is public.
+func TestMoveKeepsPatienceForLogin(t *testing.T) {
+	history := &History{Dir: t.TempDir()}
+	for _, subject := range []string{"open", PublicSubject("open"), "private"} {
+		testenv.Must(t, history.RecordSuccess(subject))
+	}
+	for _, c := range []struct {
+		subject string
+		first   Trouble
+		want    time.Duration
+	}{
+		{"open", NeedsLogin, time.Minute},
+		{"open", Busy, DefaultLimit},
+		{"private", Busy, 0},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			_, err := timeWait(moveWhenMovable(t), Waiter{Subject: c.subject, History: history}, c.first)
+			moved, ok := errors.AsType[*MovedError](err)
+			if !ok {
+				t.Fatalf("%+v: %v", c, err)
+			}
+			if took, _ := timeWait(WithWatch(t.Context(), newWatch(moved.Patience)), Waiter{Subject: c.subject}, NeedsLogin); took != c.want {
+				t.Errorf("%+v: the next worker waited %v", c, took)
+			}
+		})
+	}
 }
 
 func TestMoveSparesShortWaitsAndLongDownloads(t *testing.T) {

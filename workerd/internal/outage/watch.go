@@ -150,7 +150,9 @@ func (w *Watch) earlierPatience(subject uint64) Patience {
 	}
 	for _, p := range w.Earlier {
 		if p.Subject == subject {
-			longest.Limit, longest.HasWorked = max(longest.Limit, p.Limit), longest.HasWorked || p.HasWorked
+			longest.Limit = max(longest.Limit, p.Limit)
+			longest.HasWorked = longest.HasWorked || p.HasWorked
+			longest.IsPublic = longest.IsPublic || p.IsPublic
 		}
 	}
 	return longest

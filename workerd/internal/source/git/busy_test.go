@@ -11,6 +11,7 @@ import (
 	"net/http"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/workerd/internal/outage"
@@ -115,4 +116,46 @@ func TestWaitAfterNotFoundNamesOtherCauses(t *testing.T) {
 	b.mustCheckout(t, r.url, r.commitAndPush("file", "x"))
 	s.before.Store(new(answerWith(http.StatusNotFound)))
 	b.wantFirstWait(t, r.url, r.commitAndPush("file", "y"), "not found", "may also be deleted, or closed to this login", "giving up in 1m0s")
+}
+
+// throttle answers as GitHub does to an address that has downloaded too much without a login.
+func throttle(w http.ResponseWriter, _ *http.Request) {
+	w.Header().Set("WWW-Authenticate", "Basic")
+	http.Error(w, "Repository not found.", http.StatusUnauthorized)
+}
+
+func TestLoginIsAwaitedOnlyIfRepositoryHasWorkedWithout(t *testing.T) {
+	s, b := newServer(t), newLoginFixture(t, Config{})
+	public, private := s.repo(t, "public"), s.repo(t, "private")
+	s.requireLogin("private")
+	b.mustCheckout(t, public.url, public.commitAndPush("file", "x"))
+	b.client = ann
+	b.mustCheckout(t, private.url, private.commitAndPush("file", "x"))
+	b.client = bob
+	b.outage.Limit = outage.DefaultLimit
+	b.wantFailureAtOnce(t, private.url, private.head(), "the server requires a login", false)
+
+	commit := public.commitAndPush("file", "y")
+	s.failDownloads(throttle)
+	b.wantFirstWait(t, public.url, commit, "has worked without a login", "giving up in 1m0s")
+	b.client = ann // The server refuses her login, which it would not have asked for otherwise.
+	b.wantFirstWait(t, public.url, commit, "has worked without a login", "giving up in 1m0s")
+	b.client = bob
+	b.outage.Limit = time.Millisecond
+	_, _, err := b.checkout(t.Context(), public.url, commit)
+	wantFailure(t, err, "the server requires a login")
+}
+
+// The worker's login opens the repository, and its submodule on another server needs none.
+func TestThrottledSubmoduleOfPrivateRepositoryIsAwaited(t *testing.T) {
+	own, other := newServer(t), newServer(t)
+	b := newLoginFixture(t, Config{Credentials: writeCredentials(t, own)})
+	app, lib := own.repo(t, "private"), other.repo(t, "lib")
+	own.requireLogin("private")
+	b.mustCheckout(t, app.url, app.commitSubmodule(lib.url, lib.commitAndPush("file", "x")))
+	other.failDownloads(throttle)
+	b.wantFirstWait(t, app.url, app.commitSubmodule(lib.url, lib.commitAndPush("file", "y")), "has worked without a login", "giving up in 1m0s")
+
+	write(t, b.credentials, "")
+	b.wantFailureAtOnce(t, app.url, app.head(), "the server requires a login", false)
 }

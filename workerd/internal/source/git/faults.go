@@ -23,6 +23,7 @@ const (
 	faultUntrusted         // this worker rejects the server's host key or certificate
 	faultNoLogin           // ssh's login is refused
 	faultNotFound          // an HTTP server answers 404
+	faultNeedsLogin        // the server asks for a login, and gets none that it accepts
 	faultRefused           // the server denies access to the repository, or does not have it
 	faultMachine           // this machine lacks something, such as disk space
 	faultOverloaded        // the server lacks memory or disk space, or limits requests
@@ -34,7 +35,7 @@ const (
 
 // isAnswer reports whether the fault shows that the server is running.
 func (f fault) isAnswer() bool {
-	return f == faultUntrusted || f == faultNoLogin || f == faultNotFound || f == faultRefused
+	return f == faultUntrusted || f == faultNoLogin || f == faultNotFound || f == faultNeedsLogin || f == faultRefused
 }
 
 // isOutage reports whether the fault is never the job's, however long it lasts.
@@ -67,10 +68,10 @@ var faultPatterns = []struct {
 	}},
 	{faultNoLogin, []string{"permission denied ("}},
 	{faultNotFound, []string{"fatal: repository url not found", "returned error: 404"}},
+	{faultNeedsLogin, []string{"authentication failed", "could not read username", "could not read password", "returned error: 401"}},
 	{faultRefused, []string{
 		"' not found", "repository not found", "does not appear to be a git repository", "repository not exported",
-		"authentication failed", "could not read username", "could not read password", "too many authentication failures",
-		"returned error: 401", "returned error: 403", "returned error: 410", "access denied",
+		"too many authentication failures", "returned error: 403", "returned error: 410", "access denied",
 		// the words of forges over ssh
 		"cannot find repository", "is not authorized to", "user permission denied", "could not be found or you don't have permission",
 		"repository does not exist", "denied by fallthru", "tf401019",
@@ -128,7 +129,7 @@ func splitLines(said string) []string {
 // explainFault is errorLine for a failed request. If a server fails in a download, git's last lines
 // only say that the pack is missing, so explainFault returns the server's reason instead.
 func explainFault(said string) string {
-	if cause, line := findFault(said); cause == faultOverloaded || cause == faultServerError {
+	if cause, line := findFault(said); cause == faultOverloaded || strings.HasPrefix(line, "error: RPC failed") {
 		return errorLine(strings.TrimSpace(line))
 	}
 	return errorLine(said)

@@ -136,13 +136,20 @@ func (c *clone) requestError(said string) error {
 	return away
 }
 
-// notFoundHint follows a 404 in the log of a job that waits.
-const notFoundHint = " (the server may be restarting, but the repository may also be deleted, or closed to this login)"
+// These hints follow a 404 and a 401 in the log of a job that waits.
+const (
+	notFoundHint   = " (the server may be restarting, but the repository may also be deleted, or closed to this login)"
+	needsLoginHint = " (the repository has worked without a login: the server may be throttling such downloads, " +
+		"which --git-credentials avoids, or the repository is now private or deleted)"
+)
 
 // explainWait tells the user of a job why it waits after a failed request.
 func explainWait(said string) string {
-	if classifyFault(said) == faultNotFound {
-		return errorLine(said) + notFoundHint
+	switch classifyFault(said) {
+	case faultNotFound:
+		return explainFault(said) + notFoundHint
+	case faultNeedsLogin:
+		return explainFault(said) + needsLoginHint
 	}
 	return explainFault(said)
 }
@@ -159,6 +166,8 @@ func troubleOf(cause fault) outage.Trouble {
 		return outage.NoAccess
 	case faultNotFound:
 		return outage.NotFound
+	case faultNeedsLogin:
+		return outage.NeedsLogin
 	case faultNoAddress:
 		return outage.NoAddress
 	case faultUnavailable, faultServerError, faultDropped:
@@ -173,7 +182,7 @@ const authorityHint = " (if the server has a private certificate authority, name
 
 // refusedError returns the failure for a repository that the server does not offer.
 func (c *clone) refusedError(said string) error {
-	why := errorLine(said)
+	why := explainFault(said)
 	if strings.Contains(said, "could not read Username") {
 		why = "the server requires a login, and " + c.explainLogin()
 	} else if c.rights == jobRights {

@@ -57,7 +57,8 @@ func (c *clone) diagnoseLFS(said string, trace *os.File) error {
 		away.Trouble, away.Subject = outage.NotFound, c.lfsServerName()
 		away.Err = errors.New(why + notFoundHint)
 	default:
-		isRefusal = c.isRefusal(cause) || lfsRefusalMessage.MatchString(said) || strings.HasPrefix(status, "4") || status == "501"
+		hasRefusingStatus := strings.HasPrefix(status, "4") || status == "501"
+		isRefusal = c.isRefusal(cause) || cause == faultNeedsLogin || lfsRefusalMessage.MatchString(said) || hasRefusingStatus
 	}
 	if !isRefusal && !c.hasWaitedForLFS {
 		return away

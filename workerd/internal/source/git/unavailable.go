@@ -33,7 +33,7 @@ func (c *clone) lockWithRetry(ctx context.Context, r Request, rebuild bool) (unl
 		if unlock, err = c.lockUnlessDown(ctx, r, rebuild); err == nil {
 			rebuild = false
 			if err = c.confirmAccess(ctx, r); err == nil {
-				c.recordSuccess(c.url)
+				c.recordRepository()
 				err = c.fetchLFS(ctx)
 			}
 			if err != nil {
@@ -105,7 +105,15 @@ func (c *clone) outageWaiter() outage.Waiter {
 	return w
 }
 
-// recordSuccess records that a repository has worked.
+// recordRepository records that the clone's repository has worked, and whether it has without a login.
+func (c *clone) recordRepository() {
+	c.recordSuccess(c.url)
+	if c.isPublic() {
+		c.recordSuccess(outage.PublicSubject(c.url))
+	}
+}
+
+// recordSuccess records that a subject has worked.
 func (c *clone) recordSuccess(subject string) {
 	if err := c.history.RecordSuccess(subject); err != nil {
 		c.log.Warn("could not record a successful fetch: jobs may give up sooner if the git server restarts", "error", err)
