@@ -65,6 +65,7 @@ func TestPruneOBuilderResults(t *testing.T) {
 			defer running.Store(0)
 			ended <- build(ctx, `(run (shell "dd if=/dev/zero of=/f bs=1M count=40")) (run (shell "sleep 1000"))`)
 		}()
+		testenv.WaitUntil(t, "the large result", func() bool { return o.engine.Count() == 4 })
 		var told []string
 		runUntil(t, func(ctx context.Context) {
 			pruner.Run(ctx, func() {

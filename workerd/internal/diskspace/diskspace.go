@@ -9,13 +9,19 @@ import (
 	"github.com/weirbuild/weir/internal/syserr"
 )
 
+// The package knows disks only through these two functions, so that its model test can imitate them.
+var (
+	statDisk   = fsutil.StatDisk
+	isSameDisk = fsutil.IsSameDisk
+)
+
 // IsFull reports whether an error means that a disk is full or a quota is exceeded.
 func IsFull(err error) bool { return syserr.IsDiskFull(err) }
 
 // Usage returns the size of a directory's disk, and how much of it users other than root
 // can still use.
 func Usage(dir string) (free, size int64, err error) {
-	disk, err := fsutil.StatDisk(dir)
+	disk, err := statDisk(dir)
 	if err != nil {
 		return 0, 0, fmt.Errorf("read free space of %s: %w", dir, err)
 	}
@@ -41,7 +47,7 @@ type diskSample struct {
 }
 
 func takeSample(dir string) diskSample {
-	disk, err := fsutil.StatDisk(dir)
+	disk, err := statDisk(dir)
 	return diskSample{dir, disk, err}
 }
 

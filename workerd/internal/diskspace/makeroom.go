@@ -25,6 +25,18 @@ func measureRoom(dir string) room {
 	return room{bytes, inodes}
 }
 
+// findRoom counts all of a disk as free if its file system does not tell its size, or its inodes.
+func findRoom(disk fsutil.Disk) room {
+	free := room{bytes: 100, inodes: 100}
+	if disk.Size > 0 {
+		free.bytes = 100 * float64(disk.Free) / float64(disk.Size)
+	}
+	if disk.Inodes > 0 {
+		free.inodes = 100 * float64(disk.FreeInodes) / float64(disk.Inodes)
+	}
+	return free
+}
+
 func (r room) plus(other room) room  { return room{r.bytes + other.bytes, r.inodes + other.inodes} }
 func (r room) minus(other room) room { return room{r.bytes - other.bytes, r.inodes - other.inodes} }
 
@@ -49,7 +61,7 @@ func (p *Pruner) findEmptying(dir string) *emptying {
 	defer p.mu.Unlock()
 	p.emptyings = slices.DeleteFunc(p.emptyings, func(e *emptying) bool { return time.Since(e.at) > emptyInterval })
 	for _, e := range p.emptyings {
-		if fsutil.IsSameDisk(e.dir, dir) {
+		if isSameDisk(e.dir, dir) {
 			return e
 		}
 	}
@@ -122,7 +134,7 @@ func (w *Watch) useLastResort(dir string) bool {
 	defer p.makingRoom.Unlock()
 	if time.Since(p.lastResortAt) <= emptyInterval {
 		// The removed data may have stayed on the disk for this build.
-		return p.lastResortAt.After(w.began) && fsutil.IsSameDisk(p.lastResortDir, dir)
+		return p.lastResortAt.After(w.began) && isSameDisk(p.lastResortDir, dir)
 	}
 	hasRemoved, err := w.lastResort(dir, w.began)
 	if err != nil {
@@ -148,7 +160,9 @@ func (p *Pruner) pruneForBuild(ctx context.Context, d *watchedDisk, began time.T
 
 	last := p.findEmptying(d.dir)
 	enough := func() bool { return last != nil && d.atStart.plus(gain()).isAtLeastHalfOf(last.room) }
-	p.pruneOldestFirst(ctx, func(c Cache) bool { return !fsutil.IsSameDisk(c.Dir, d.dir) || enough() }, began)
+	isDone := func(c Cache) bool { return !isSameDisk(c.Dir, d.dir) || enough() }
+	p.pruneSpares(ctx, isDone)
+	p.pruneOldestFirst(ctx, p.Caches, pruneRule{mayBegin: func(c Cache) bool { return !isDone(c) }, isDone: isDone, keepSince: began})
 
 	gained := gain()
 	hasGained = gained.bytes >= minGain || gained.inodes >= minGain

@@ -1,18 +1,16 @@
 package diskspace
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
 
-	"github.com/weirbuild/weir/internal/fsutil"
 	"github.com/weirbuild/weir/internal/retry"
 )
 
@@ -41,9 +39,11 @@ type Pruner struct {
 	// space, so that no cache has to be pruned.
 	AwaitDeletions func(context.Context)
 
-	futileAt time.Time // the last time that pruning everything freed too little; zero once enough is free
+	impasses     map[string]*impasse // by shortDisk.dir; only Run uses it
+	refusesSince time.Time           // when Why last stopped returning ""; only Run uses it
 
-	sampler       Sampler // for the watches of all builds
+	sampler       Sampler      // for the watches of all builds
+	endedBuilds   atomic.Int64 // counts the watches that have stopped
 	makingRoom    sync.Mutex
 	lastResortAt  time.Time // when a LastResort last removed something; guarded by makingRoom
 	lastResortDir string
@@ -59,14 +59,7 @@ type Pruner struct {
 
 const (
 	// checkInterval is how often the disks are checked.
-	checkInterval = 10 * time.Second
-	// recheckInterval is how often MinFree is checked, and everything while a disk is short of space.
-	recheckInterval = time.Second
-	// repruneInterval is how soon caches are pruned again even if no job has ended, since other
-	// programs may use the caches too.
-	repruneInterval = 5 * time.Minute
-	// futileRetryInterval is how soon caches are pruned again after pruning everything freed too little.
-	futileRetryInterval = time.Hour
+	checkInterval = time.Second
 	// pruneTimeout is how long jobs may wait for a cache to be pruned.
 	pruneTimeout = 10 * time.Minute
 )
@@ -88,99 +81,78 @@ func (p *Pruner) Run(ctx context.Context, changed func()) {
 	var watching sync.WaitGroup
 	defer watching.Wait()
 	watching.Go(func() { p.watchSpares(ctx) })
+	defer p.setReason("", changed)
 	for ctx.Err() == nil {
 		p.pruneSpares(ctx, p.hasRoom)
-		short, caches := p.findShortage()
-		if short == "" {
-			p.futileAt = time.Time{}
-		} else if time.Since(p.futileAt) > futileRetryInterval || !p.hasMinFree() {
-			begun := time.Now()
-			p.setReason(short+": pruning "+caches, changed)
-			p.pruneUntilFree(ctx, changed)
-			p.setReason("", changed)
-			if p.Took != nil {
-				p.Took(time.Since(begun))
-			}
+		due, whyWait := p.reviewDisks(p.findShortDisks())
+		if len(due) == 0 {
+			p.setReason(whyWait, changed)
+			_ = retry.Sleep(ctx, checkInterval) // the loop's condition sees the end of ctx
+			continue
 		}
-		p.awaitNextCheck(ctx)
+		if p.Why() == "" {
+			p.setReason(due[0].why+": pruning "+joinNames(listCaches(due)), changed)
+		}
+		p.pruneDisks(ctx, due)
 	}
 }
 
-// awaitNextCheck returns early if less than MinFree is free, since the worker then starts no jobs.
-func (p *Pruner) awaitNextCheck(ctx context.Context) {
-	for range checkInterval / recheckInterval {
-		if retry.Sleep(ctx, recheckInterval) != nil || !p.hasMinFree() {
-			return
+// pruneDisks prunes some disks once, and records an impasse for each on which that has not helped.
+func (p *Pruner) pruneDisks(ctx context.Context, disks []shortDisk) {
+	goals, states := map[string]*goal{}, map[string]diskState{}
+	for _, d := range disks {
+		states[d.dir] = p.readState(d)
+		g := p.newGoal(d.caches[0])
+		for _, c := range d.caches {
+			goals[c.Dir] = g
 		}
 	}
-}
-
-// pruneUntilFree prunes until enough is free, or the caches are empty, or ctx ends.
-func (p *Pruner) pruneUntilFree(ctx context.Context, changed func()) {
-	for {
-		running := p.Running()
-		p.pruneByAge(ctx)
-		short, caches := p.findShortage()
-		switch {
-		case ctx.Err() != nil:
-			return
-		case short == "":
-			p.Log.Info("pruned caches to free disk space")
-			return
-		case p.hasMinFree() && (running == 0 || !p.futileAt.IsZero()):
-			p.Log.Warn("pruning all caches did not free enough disk space: "+
-				"remove other files, or lower the share that must be free; jobs continue", "why", short, "pruned", caches)
-			p.futileAt = time.Now()
-			return
-		case running > 0:
-			p.setReason(short+": waiting for running jobs to end, to prune "+caches+" again", changed)
-		default:
-			p.setReason(short+": pruning "+caches+" was not enough: remove other files", changed)
-		}
-		p.waitForChange(ctx, running)
-	}
-}
-
-// hasMinFree reports whether each disk has MinFree bytes free.
-func (p *Pruner) hasMinFree() bool {
-	return !slices.ContainsFunc(p.Caches, func(c Cache) bool { return Shortage(c.Dir, p.MinFree) != "" })
-}
-
-// waitForChange waits until enough is free, or MinFree is reached, or a job has finished and may have
-// left something to prune.
-func (p *Pruner) waitForChange(ctx context.Context, running int) {
-	hasLeast := p.hasMinFree()
-	for again := time.Now().Add(repruneInterval); ctx.Err() == nil && time.Now().Before(again); {
-		_ = retry.Sleep(ctx, recheckInterval)
-		if short, _ := p.findShortage(); short == "" || p.Running() < running || (!hasLeast && p.hasMinFree()) {
-			return
-		}
-	}
-}
-
-// pruneByAge removes cached data until enough is free, or only data in use is left.
-func (p *Pruner) pruneByAge(ctx context.Context) {
 	if p.AwaitDeletions != nil {
 		p.AwaitDeletions(ctx)
 	}
-	p.pruneOldestFirst(ctx, func(c Cache) bool { return p.hasRoom(c) || p.isSpared(c) }, time.Time{})
+	p.pruneSpares(ctx, func(spare Cache) bool {
+		i := slices.IndexFunc(disks, func(d shortDisk) bool { return isSameDisk(d.dir, spare.Dir) })
+		return i < 0 || p.isSpared(spare) || goals[disks[i].dir].hasMargin()
+	})
+	p.pruneOldestFirst(ctx, listCaches(disks), pruneRule{
+		mayBegin: func(c Cache) bool { return !goals[c.Dir].hasRoom() && !p.isSpared(c) },
+		isDone:   func(c Cache) bool { return goals[c.Dir].hasMargin() || p.isSpared(c) },
+	})
+	if ctx.Err() != nil {
+		return
+	}
+	for _, d := range disks {
+		// If the disk has had room at any time, its caches may have stopped early. They are not empty, even
+		// if a job has used that room up again.
+		if g := goals[d.dir]; g.hasRoom() || g.hasHadRoom() {
+			p.Log.Info("pruned caches to free disk space")
+			delete(p.impasses, d.dir)
+		} else {
+			p.recordImpasse(d, states[d.dir])
+		}
+	}
 }
 
-// pruneOldestFirst prunes each cache until enough returns true for it. It keeps what was used since
-// keepSince, unless that is zero.
-func (p *Pruner) pruneOldestFirst(ctx context.Context, enough func(Cache) bool, keepSince time.Time) {
-	p.pruneSpares(ctx, enough)
+// pruneRule says how far to prune caches.
+type pruneRule struct {
+	mayBegin  func(Cache) bool // asked before each pass of a cache
+	isDone    func(Cache) bool // asked during the pass
+	keepSince time.Time        // data that was used since then is kept; zero: none is
+}
+
+// pruneOldestFirst prunes caches in one pass for each of pruneAges.
+func (p *Pruner) pruneOldestFirst(ctx context.Context, caches []Cache, rule pruneRule) {
 	failed := map[string]bool{}
 	for _, age := range pruneAges {
-		for _, c := range p.Caches {
-			if failed[c.Name] || enough(c) {
+		for _, c := range caches {
+			if failed[c.Name] || !rule.mayBegin(c) {
 				continue
 			}
 			unused := age
-			if !keepSince.IsZero() {
-				unused = max(age, time.Since(keepSince))
+			if !rule.keepSince.IsZero() {
+				unused = max(age, time.Since(rule.keepSince))
 			}
-			if err := pruneCache(ctx, c, unused, enough); err != nil && ctx.Err() == nil {
+			if err := pruneCache(ctx, c, unused, rule.isDone); err != nil && ctx.Err() == nil {
 				p.Log.Warn("could not prune cache", "cache", c.Name, "error", err)
 				failed[c.Name] = true
 			}
@@ -196,39 +168,35 @@ func pruneCache(ctx context.Context, c Cache, unused time.Duration, enough func(
 
 func (p *Pruner) setReason(why string, changed func()) {
 	p.mu.Lock()
-	same := why == p.why
+	before := p.why
 	p.why = why
 	p.mu.Unlock()
-	if !same {
-		changed()
+	if why == before {
+		return
 	}
-}
-
-// findShortage describes the first disk that is short of space, and names the caches on all such
-// disks.
-func (p *Pruner) findShortage() (why, caches string) {
-	var names []string
-	for _, c := range p.Caches {
-		if short := p.cacheShortage(c); short != "" {
-			why, names = cmp.Or(why, short), append(names, c.Name)
-		}
+	changed()
+	if before == "" {
+		p.refusesSince = time.Now()
+	} else if why == "" && p.Took != nil {
+		p.Took(time.Since(p.refusesSince))
 	}
-	return why, strings.Join(names, ", ")
 }
 
 // cacheShortage describes what a cache's disk lacks, or returns "" if it has enough.
 func (p *Pruner) cacheShortage(c Cache) string {
-	bytes, inodes, err := FreePercent(c.Dir)
-	wanted := p.requiredFreePercent(c)
-	switch {
-	case err != nil:
+	return takeSample(c.Dir).describeCacheShortage(p.requiredFreePercent(c), p.MinFree)
+}
+
+func (s diskSample) describeCacheShortage(percent float64, minFree int64) string {
+	switch free := findRoom(s.disk); {
+	case s.err != nil:
 		return "" // the code that uses the disk reports the error
-	case bytes < wanted:
-		return fmt.Sprintf("the disk of %s is %.1f%% free, at least %g%% required", c.Dir, bytes, wanted)
-	case inodes < wanted:
-		return fmt.Sprintf("the disk of %s has %.1f%% of its inodes free, at least %g%% required", c.Dir, inodes, wanted)
+	case free.bytes < percent:
+		return fmt.Sprintf("the disk of %s is %.1f%% free, at least %g%% required", s.dir, free.bytes, percent)
+	case free.inodes < percent:
+		return fmt.Sprintf("the disk of %s has %.1f%% of its inodes free, at least %g%% required", s.dir, free.inodes, percent)
 	}
-	return Shortage(c.Dir, p.MinFree)
+	return s.describeShortage(minFree)
 }
 
 // requiredFreePercent returns the largest FreePercent of all caches on c's disk. If each cache used
@@ -236,7 +204,7 @@ func (p *Pruner) cacheShortage(c Cache) string {
 func (p *Pruner) requiredFreePercent(c Cache) float64 {
 	most := c.FreePercent
 	for _, other := range p.Caches {
-		if other.FreePercent > most && fsutil.IsSameDisk(c.Dir, other.Dir) {
+		if other.FreePercent > most && isSameDisk(c.Dir, other.Dir) {
 			most = other.FreePercent
 		}
 	}
@@ -246,16 +214,10 @@ func (p *Pruner) requiredFreePercent(c Cache) float64 {
 // FreePercent returns the free share of a directory's disk for users other than root, in
 // percent. A file system without an inode count has 100 % of them free.
 func FreePercent(dir string) (bytes, inodes float64, err error) {
-	disk, err := fsutil.StatDisk(dir)
+	disk, err := statDisk(dir)
 	if err != nil {
 		return 0, 0, fmt.Errorf("read free space of %s: %w", dir, err)
 	}
-	bytes, inodes = 100, 100
-	if disk.Size > 0 {
-		bytes = 100 * float64(disk.Free) / float64(disk.Size)
-	}
-	if disk.Inodes > 0 {
-		inodes = 100 * float64(disk.FreeInodes) / float64(disk.Inodes)
-	}
-	return bytes, inodes, nil
+	free := findRoom(disk)
+	return free.bytes, free.inodes, nil
 }

@@ -5,7 +5,6 @@ import (
 	"context"
 	"time"
 
-	"github.com/weirbuild/weir/internal/fsutil"
 	"github.com/weirbuild/weir/internal/retry"
 )
 
@@ -56,5 +55,5 @@ func (p *Pruner) pruneSpares(ctx context.Context, enough func(Cache) bool) {
 func (p *Pruner) hasPrunedSparesSince(began time.Time, dir string) bool {
 	p.pruningSpares.Lock()
 	defer p.pruningSpares.Unlock()
-	return p.lastSparePruned.After(began) && fsutil.IsSameDisk(p.lastSpareDir, dir)
+	return p.lastSparePruned.After(began) && isSameDisk(p.lastSpareDir, dir)
 }

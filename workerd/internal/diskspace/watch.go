@@ -5,8 +5,6 @@ import (
 	"slices"
 	"sync"
 	"time"
-
-	"github.com/weirbuild/weir/internal/fsutil"
 )
 
 const (
@@ -79,10 +77,13 @@ func (w *Watch) Stop() {
 	for _, e := range w.countedIn {
 		e.buildsWithRoom.Add(-1)
 	}
+	if w.pruner != nil {
+		w.pruner.endedBuilds.Add(1)
+	}
 }
 
 func (w *Watch) findDisk(dir string) *watchedDisk {
-	i := slices.IndexFunc(w.disks, func(d *watchedDisk) bool { return fsutil.IsSameDisk(d.dir, dir) })
+	i := slices.IndexFunc(w.disks, func(d *watchedDisk) bool { return isSameDisk(d.dir, dir) })
 	if i < 0 {
 		return nil
 	}
