@@ -40,6 +40,12 @@ func findRoom(disk fsutil.Disk) room {
 func (r room) plus(other room) room  { return room{r.bytes + other.bytes, r.inodes + other.inodes} }
 func (r room) minus(other room) room { return room{r.bytes - other.bytes, r.inodes - other.inodes} }
 
+func (r room) atLeast(other room) room {
+	return room{max(r.bytes, other.bytes), max(r.inodes, other.inodes)}
+}
+
+func (r room) isWorthARepeat() bool { return r.bytes >= minGain || r.inodes >= minGain }
+
 func (r room) isAtLeastHalfOf(other room) bool {
 	return 2*r.bytes >= other.bytes && 2*r.inodes >= other.inodes
 }
@@ -87,7 +93,9 @@ func (p *Pruner) StartWatch(workDir string) *Watch {
 	w := p.sampler.StartWatch(append(dirs, workDir)...)
 	w.pruner = p
 	for _, d := range w.disks {
-		if last := p.findEmptying(d.dir); last != nil && d.atStart.isAtLeastHalfOf(last.room) {
+		last := p.findEmptying(d.dir)
+		d.followsFailure = last != nil
+		if last != nil && d.atStart.isAtLeastHalfOf(last.room) {
 			last.buildsWithRoom.Add(1)
 			w.countedIn = append(w.countedIn, last)
 		}
@@ -106,8 +114,21 @@ func (w *Watch) MakeRoom(ctx context.Context, dir string) bool {
 	if w == nil {
 		return false
 	}
-	if d := w.findDisk(dir); d != nil && !w.hasMadeRoom {
-		w.hasMadeRoom = w.pruner.pruneForBuild(ctx, d, w.began) || w.useLastResort(d.dir)
+	d := w.findDisk(dir)
+	if d == nil || w.hasMadeRoom {
+		return w.hasMadeRoom
+	}
+	switch p := w.pruner; {
+	case p.pruneForBuild(ctx, d, w.began):
+		w.hasMadeRoom = true
+	case p.haveSparesEarnedRepeat(w.began, d.dir):
+		// Other jobs may leave new spare data during every attempt, so it puts the last resort off only once.
+		if d.followsFailure {
+			w.useLastResort(d.dir)
+		}
+		w.hasMadeRoom = true
+	default:
+		w.hasMadeRoom = w.useLastResort(d.dir)
 	}
 	return w.hasMadeRoom
 }
@@ -147,10 +168,11 @@ func (w *Watch) useLastResort(dir string) bool {
 	return hasRemoved
 }
 
+// pruneForBuild reports whether it has gained room by other means than the removal of spare data.
 func (p *Pruner) pruneForBuild(ctx context.Context, d *watchedDisk, began time.Time) (hasGained bool) {
 	// Measure before taking the lock, so that builds that fail together all count what the first of
 	// them frees.
-	before := measureRoom(d.dir)
+	before, beforeWithoutSpares := measureRoom(d.dir), p.measureRoomWithoutSpares(d.dir)
 	gain := func() room { return measureRoom(d.dir).minus(before) }
 	p.makingRoom.Lock()
 	defer p.makingRoom.Unlock()
@@ -165,7 +187,7 @@ func (p *Pruner) pruneForBuild(ctx context.Context, d *watchedDisk, began time.T
 	p.pruneOldestFirst(ctx, p.Caches, pruneRule{mayBegin: func(c Cache) bool { return !isDone(c) }, isDone: isDone, keepSince: began})
 
 	gained := gain()
-	hasGained = gained.bytes >= minGain || gained.inodes >= minGain
+	hasGained = p.measureRoomWithoutSpares(d.dir).minus(beforeWithoutSpares).isWorthARepeat()
 	if last == nil && ctx.Err() == nil {
 		e := &emptying{dir: d.dir, at: time.Now(), room: d.atStart.plus(gained)}
 		if !hasGained {
@@ -180,5 +202,5 @@ func (p *Pruner) pruneForBuild(ctx context.Context, d *watchedDisk, began time.T
 	if hasGained {
 		p.Log.Warn("pruned caches, since a build has failed on a full disk", "dir", d.dir)
 	}
-	return hasGained || p.hasPrunedSparesSince(began, d.dir) // the build may have written faster than they were removed
+	return hasGained
 }

@@ -48,9 +48,8 @@ type Pruner struct {
 	lastResortAt  time.Time // when a LastResort last removed something; guarded by makingRoom
 	lastResortDir string
 
-	pruningSpares   sync.Mutex
-	lastSpareDir    string    // where spare data was last removed
-	lastSparePruned time.Time // when that was
+	pruningSpares  sync.Mutex
+	spareHistories map[int]spareHistory // by index in Spares; guarded by pruningSpares
 
 	mu        sync.Mutex
 	why       string

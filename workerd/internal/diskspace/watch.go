@@ -48,6 +48,8 @@ type Watch struct {
 type watchedDisk struct {
 	dir     string
 	atStart room
+	// followsFailure is true if the disk had an emptying when the build began, as it has for the repeat of a build.
+	followsFailure bool
 	// lowMark is the free space below which the disk counts as nearly full. If the disk was already
 	// short when the build began, it is half of the space that was free then.
 	lowMark       int64

@@ -110,6 +110,9 @@ func TestJobsShareACheckout(t *testing.T) {
 	if !p.executor.SpareCheckouts().Prune(func() bool { return len(p.listWorkDir()) == 1 }) || len(p.listWorkDir()) != 1 {
 		t.Errorf("after pruning all but one, the checkouts are %q", p.listWorkDir())
 	}
+	if !p.executor.SpareCheckouts().EarnsNoRepeat {
+		t.Error("giving up a checkout would repeat a build that fits no disk")
+	}
 	testenv.Must(t, os.RemoveAll(filepath.Join(p.root, "work")))
 	withOwnClone.Spec = p.newCopyTask(ours, theirs).Spec
 	p.wantLog(withOwnClone, &watchedLog{}, makesCheckout, "has 2 3.")

@@ -67,7 +67,7 @@ func (e *Executor) KeepCheckouts(ctx context.Context) { e.checkouts.expireIdle(c
 
 // SpareCheckouts returns the checkouts that no job needs, for the disk pruner.
 func (e *Executor) SpareCheckouts() diskspace.Spare {
-	return diskspace.Spare{Dir: e.area.WorkDir, MinFree: copies.BranchMinFree, Prune: e.checkouts.pruneIdle}
+	return diskspace.Spare{Dir: e.area.WorkDir, MinFree: copies.BranchMinFree, Prune: e.checkouts.pruneIdle, EarnsNoRepeat: true}
 }
 
 // HasCache implements executor.Cacher: jobs leave the results of their steps. The last result is pruned
