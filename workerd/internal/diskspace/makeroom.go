@@ -3,6 +3,7 @@ package diskspace
 import (
 	"context"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -46,19 +47,31 @@ func (r room) atLeast(other room) room {
 
 func (r room) isWorthARepeat() bool { return r.bytes >= minGain || r.inodes >= minGain }
 
-func (r room) isAtLeastHalfOf(other room) bool {
-	return 2*r.bytes >= other.bytes && 2*r.inodes >= other.inodes
-}
-
 // emptying records that the caches on a disk were emptied because a build failed for lack of space.
 type emptying struct {
-	dir  string
-	at   time.Time
-	room room // the free space that a build would have started with after the emptying
+	dir string
+	at  time.Time
 
 	// running builds that started with at least half of room; Run prunes no cache on this disk for
 	// them
 	buildsWithRoom atomic.Int32
+
+	mu   sync.Mutex
+	room room // the free space that a build would have started with after the emptying
+}
+
+// noteStart corrects the emptying's room by that of a later build. The failed build has not measured what
+// Pruner.Run removed while it ran.
+func (e *emptying) noteStart(free room) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	e.room = e.room.atLeast(free)
+}
+
+func (e *emptying) isHalfOfRoom(free room) bool {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	return 2*free.bytes >= e.room.bytes && 2*free.inodes >= e.room.inodes
 }
 
 // findEmptying returns the emptying of a directory's disk within the last emptyInterval, or nil.
@@ -94,8 +107,12 @@ func (p *Pruner) StartWatch(workDir string) *Watch {
 	w.pruner = p
 	for _, d := range w.disks {
 		last := p.findEmptying(d.dir)
-		d.followsFailure = last != nil
-		if last != nil && d.atStart.isAtLeastHalfOf(last.room) {
+		if last == nil {
+			continue
+		}
+		d.followsFailure = true
+		last.noteStart(d.atStart)
+		if last.isHalfOfRoom(d.atStart) {
 			last.buildsWithRoom.Add(1)
 			w.countedIn = append(w.countedIn, last)
 		}
@@ -181,7 +198,7 @@ func (p *Pruner) pruneForBuild(ctx context.Context, d *watchedDisk, began time.T
 	}
 
 	last := p.findEmptying(d.dir)
-	enough := func() bool { return last != nil && d.atStart.plus(gain()).isAtLeastHalfOf(last.room) }
+	enough := func() bool { return last != nil && last.isHalfOfRoom(d.atStart.plus(gain())) }
 	isDone := func(c Cache) bool { return !isSameDisk(c.Dir, d.dir) || enough() }
 	p.pruneSpares(ctx, isDone)
 	p.pruneOldestFirst(ctx, p.Caches, pruneRule{mayBegin: func(c Cache) bool { return !isDone(c) }, isDone: isDone, keepSince: began})
@@ -190,9 +207,9 @@ func (p *Pruner) pruneForBuild(ctx context.Context, d *watchedDisk, began time.T
 	hasGained = p.measureRoomWithoutSpares(d.dir).minus(beforeWithoutSpares).isWorthARepeat()
 	if last == nil && ctx.Err() == nil {
 		e := &emptying{dir: d.dir, at: time.Now(), room: d.atStart.plus(gained)}
-		if !hasGained {
-			// How much room an emptying gives is unknown, because Pruner.Run may have emptied the
-			// caches during the build. Assume the most that it can give: the whole disk.
+		if !hasGained && len(p.sampler.listWatches()) > 1 {
+			// Pruner.Run may have emptied the caches during the build, and the other builds' files will
+			// hide that room from noteStart too. Assume the most that an emptying can give: the whole disk.
 			e.room = room{bytes: 100, inodes: 100}
 		}
 		p.mu.Lock()

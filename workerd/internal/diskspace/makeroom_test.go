@@ -97,3 +97,38 @@ func TestOldResultsEarnARepeatBesideACheckout(t *testing.T) {
 		}
 	})
 }
+
+// The pruner removes all or most of the caches before a slow build fails, so the failure cannot measure their room.
+func TestRoomOfAnEmptyingIsLearntFromLaterBuilds(t *testing.T) {
+	t.Run("the pruner has removed all, on a disk of other files", func(t *testing.T) {
+		runOnMachine(t, func(m *machine) {
+			results := m.addCache("a/results", 10)
+			results.disk.write(share(60, 0))
+			results.addItems(25, share(1, 0), day)
+			m.startPruner()
+			m.fillDisk(results, time.Minute, func() {})
+			m.update(func() { results.addItems(5, share(1, 0), 0) })
+			m.fillDisk(results, time.Minute, func() {})
+			m.wantItems(results, 5)
+		})
+	})
+	t.Run("the pruner has removed most", func(t *testing.T) {
+		runOnMachine(t, func(m *machine) {
+			results := m.addCache("a/results", 10)
+			results.addItems(85, share(1, 0), day)
+			m.startPruner()
+			m.fillDisk(results, time.Minute, func() { results.disk.release(share(1, 0)); results.addItems(1, share(1, 0), day) })
+			m.pruner.StartWatch(results.dir).Stop()
+
+			m.update(func() { results.addItems(80, share(1, 0), 0) })
+			ordinary := m.pruner.StartWatch(results.dir)
+			defer ordinary.Stop()
+			m.update(func() {
+				m.running = 1
+				results.disk.write(share(15, 0))
+			})
+			m.pass(2 * time.Second)
+			m.wantReady()
+		})
+	})
+}
