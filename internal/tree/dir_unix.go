@@ -90,6 +90,19 @@ func (d Dir) Stat(base string) (Stat, error) {
 		Modified: toNanoseconds(s.Mtim.Unix()), Changed: toNanoseconds(s.Ctim.Unix())}, nil
 }
 
+// MeasureRemoval returns the bytes and inodes that the removal of an entry frees. A file with other hard links frees none.
+func (d Dir) MeasureRemoval(base string) (bytes, inodes int64, err error) {
+	var s unix.Stat_t
+	if err := unix.Fstatat(d.fd, base, &s, unix.AT_SYMLINK_NOFOLLOW); err != nil {
+		return 0, 0, &fs.PathError{Op: "stat", Path: base, Err: err}
+	}
+	if s.Nlink > 1 && s.Mode&unix.S_IFMT != unix.S_IFDIR {
+		return 0, 0, nil
+	}
+	const statBlockBytes = 512
+	return int64(s.Blocks) * statBlockBytes, 1, nil
+}
+
 func convertMode(bits uint32) fs.FileMode {
 	mode := fs.FileMode(bits) & fs.ModePerm
 	switch bits & unix.S_IFMT {

@@ -105,6 +105,7 @@ func (x *Engines) openContainers(env workerd.Env) error {
 	o.log = env.Logger.Named("obuilder")
 	c := linux.Config{Dir: filepath.Join(env.StateDir, "obuilder"), Store: o.store, FastSync: true, Scoped: true, Metrics: env.Registerer,
 		Limits: x.limits, Trash: env.Trash, Runtime: o.runtime, AreLoginsLimited: x.cfg.RegistryClients != nil,
+		MakesRoom: o.minFree > 0, Log: o.log,
 		Protections: runc.Protections{
 			UserNamespace: x.protections[isolation.UserNamespace],
 			Seccomp:       x.protections[isolation.Seccomp],

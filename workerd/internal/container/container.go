@@ -13,6 +13,7 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/proto/platform"
 	"github.com/weirbuild/weir/workerd/internal/container/logins"
+	"github.com/weirbuild/weir/workerd/internal/diskspace"
 	"github.com/weirbuild/weir/workerd/internal/jobfault"
 	"github.com/weirbuild/weir/workerd/internal/privatenet"
 	"github.com/weirbuild/weir/workerd/supervise"
@@ -31,6 +32,8 @@ type Store interface {
 	// Delete removes a tree. No other tree may be based on it, and no view of it may be open.
 	// The tree need not exist.
 	Delete(id string) error
+	// DeleteAndMeasure is like Delete, and returns the space that it has freed. It may report less, but never more.
+	DeleteAndMeasure(id string) (diskspace.Amount, error)
 	// Cache returns a private copy of the newest version of a scope's cache. A new cache is an empty
 	// directory. The top directory belongs to owner. Committing the draft makes it the newest version,
 	// unless other drafts have changed the cache meanwhile. In that case it is merged if it and

@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"sync"
 
+	"github.com/hashicorp/go-hclog"
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/weirbuild/weir/internal/fsutil"
@@ -27,6 +28,10 @@ type Config struct {
 	Metrics prometheus.Registerer // nil: none
 
 	AreLoginsLimited bool // the fetcher uses the machine's registry logins only for some jobs
+
+	// MakesRoom lets a step remove old results if the disk is short for what it writes: see Step.Writes.
+	MakesRoom bool
+	Log       hclog.Logger // needed only with MakesRoom
 }
 
 // Engine keeps images and results. One engine serves many jobs at the same time.
@@ -41,6 +46,10 @@ type Engine struct {
 	disks   diskspace.Sampler
 
 	areLoginsLimited bool
+
+	makesRoom bool
+	writes    diskspace.Writes
+	log       hclog.Logger
 
 	healthcheckMu sync.Mutex // held during a health check
 
@@ -64,7 +73,7 @@ func Open(c Config) (*Engine, error) {
 		return nil, fmt.Errorf("open build engine: %w", err)
 	}
 	return &Engine{dir: c.Dir, store: c.Store, sandbox: c.Sandbox, fetcher: c.Fetcher, key: key, areLoginsLimited: c.AreLoginsLimited,
-		metrics: newMetrics(c.Metrics), index: x, flights: map[string]*flight{}}, nil
+		makesRoom: c.MakesRoom, log: c.Log, metrics: newMetrics(c.Metrics), index: x, flights: map[string]*flight{}}, nil
 }
 
 // readKey reads the store's key, and makes one for a new store.

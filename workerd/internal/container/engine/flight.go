@@ -160,6 +160,8 @@ func (e *Engine) startFlight(starter context.Context, s Step) (*flight, error) {
 // produceResult makes a step's tree, and keeps it.
 func (e *Engine) produceResult(ctx context.Context, s Step, f *flight) (result, error) {
 	log := f.log
+	done := e.makeRoom(ctx, s.Writes)
+	defer done()
 	draft, err := e.store.Create(s.ID, s.Base)
 	if err != nil {
 		return result{}, err

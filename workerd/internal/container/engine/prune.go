@@ -19,23 +19,31 @@ func (e *Engine) Prune(ctx context.Context, before time.Time, n int) (int, error
 		if ctx.Err() != nil {
 			return removed, context.Cause(ctx)
 		}
-		e.mu.Lock()
-		oldest := e.index.leaves.findOldest(before)
-		if oldest == nil {
-			e.mu.Unlock()
-			return removed, nil
-		}
-		finish, err := e.beginRemoval(oldest.id)
-		e.mu.Unlock()
-		if err == nil {
-			err = finish()
-		}
-		if err != nil {
+		if isRemoved, err := e.pruneOldest(before, e.store.Delete); !isRemoved {
 			return removed, err
 		}
-		e.metrics.pruned.Inc()
 	}
 	return n, nil
+}
+
+// pruneOldest removes the result that Prune would remove first, and reports whether it has succeeded.
+func (e *Engine) pruneOldest(before time.Time, deleteTree func(id string) error) (isRemoved bool, err error) {
+	e.mu.Lock()
+	oldest := e.index.leaves.findOldest(before)
+	if oldest == nil {
+		e.mu.Unlock()
+		return false, nil
+	}
+	finish, err := e.beginRemoval(oldest.id, deleteTree)
+	e.mu.Unlock()
+	if err == nil {
+		err = finish()
+	}
+	if err != nil {
+		return false, err
+	}
+	e.metrics.pruned.Inc()
+	return true, nil
 }
 
 // PruneUntil removes results, then caches, until enough returns true. It keeps those that are in
@@ -77,7 +85,7 @@ func (e *Engine) Delete(id string) error {
 	var finish []func() error
 	var all error
 	for _, d := range doomed {
-		f, err := e.beginRemoval(d)
+		f, err := e.beginRemoval(d, e.store.Delete)
 		if err != nil {
 			all = err
 			break
@@ -106,14 +114,14 @@ func (e *Engine) collectDescendants(id string, into *[]string) {
 
 // beginRemoval takes a result out of the index. The caller must call finish without the lock to remove
 // its tree and log; until then nobody can make the result again.
-func (e *Engine) beginRemoval(id string) (finish func() error, err error) {
+func (e *Engine) beginRemoval(id string, deleteTree func(id string) error) (finish func() error, err error) {
 	if err := e.index.removeResult(id); err != nil {
 		return nil, err
 	}
 	f := &flight{done: make(chan struct{})}
 	e.flights[id] = f
 	return func() error {
-		err := e.store.Delete(id)
+		err := deleteTree(id)
 		if logErr := os.Remove(e.index.logPath(id)); !errors.Is(logErr, fs.ErrNotExist) {
 			err = errors.Join(err, logErr)
 		}

@@ -5,6 +5,8 @@ package engine
 import (
 	"context"
 	"io"
+
+	"github.com/weirbuild/weir/workerd/internal/diskspace"
 )
 
 // Session is one job's use of the engine. The results that it makes or finds are not pruned until Close.
@@ -31,6 +33,8 @@ type Step struct {
 	// Produce changes a private copy of the base. If the step is stopped, the cause of ctx wraps that of
 	// the last build that has waited for it.
 	Produce func(ctx context.Context, w Work) error
+	// Writes is how much Produce writes, if that is known. The engine makes room for it only if the step runs.
+	Writes diskspace.Amount
 	// Finish is called after Produce, with the step's error, which says if the disk was full. Its notes go
 	// to the builds that wait for the step, but not to the step's stored log. It may be nil.
 	Finish func(err error) (notes []string, _ error)

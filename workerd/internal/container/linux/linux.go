@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/google/go-containerregistry/pkg/authn"
+	"github.com/hashicorp/go-hclog"
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/weirbuild/weir/internal/fsutil"
@@ -55,6 +56,9 @@ type Config struct {
 	Metrics   prometheus.Registerer
 
 	AreLoginsLimited bool // only some jobs may use the machine's registry logins
+
+	MakesRoom bool         // see engine.Config
+	Log       hclog.Logger // needed only with MakesRoom
 
 	Runtime     string // see runc.Config.Program
 	Protections runc.Protections
@@ -118,6 +122,7 @@ func Open(ctx context.Context, c Config) (e *Engine, err error) {
 	if err == nil {
 		e.Engine, err = engine.Open(engine.Config{
 			Dir: c.Dir, Store: e.store, Sandbox: e.sandbox, Metrics: c.Metrics, AreLoginsLimited: c.AreLoginsLimited,
+			MakesRoom: c.MakesRoom, Log: c.Log,
 			Fetcher: fetch.New(fetch.Config{
 				Mirrors:           c.Mirrors,
 				RedirectTargets:   c.Redirects,

@@ -3,6 +3,7 @@
 package storetest
 
 import (
+	"crypto/rand"
 	"errors"
 	"io/fs"
 	"maps"
@@ -31,6 +32,7 @@ func Run(t *testing.T, open Open) {
 		"changes":        testChanges,
 		"renames":        testRenames,
 		"discards":       testDiscard,
+		"measures":       testDeleteAndMeasure,
 		"deep":           testDeepStack,
 		"caches":         testCaches,
 		"cache conflict": testCacheConflict,
@@ -252,6 +254,33 @@ func testDiscard(s *suite) {
 	s.commitTree("x", "base", func(dir string) { s.writeFile(filepath.Join(dir, "g"), "2") })
 	s.must(s.store.Delete("x"))
 	s.must(s.store.Delete("x"))
+	if ids, err := s.store.List(); err != nil || !slices.Equal(ids, []string{"base"}) {
+		s.Errorf("kept: %v, %v", ids, err)
+	}
+}
+
+// testDeleteAndMeasure checks that a deleted tree's own files count, but neither its holes nor its base's files.
+func testDeleteAndMeasure(s *suite) {
+	const files, fileBytes = 20, 64 << 10
+	writeFiles := func(dir string) {
+		s.must(os.Mkdir(dir, 0o755))
+		for i := range files {
+			content := make([]byte, fileBytes)
+			_, _ = rand.Read(content) // never fails; random bytes defeat compression
+			s.writeFile(filepath.Join(dir, strconv.Itoa(i)), string(content))
+		}
+	}
+	s.commitTree("base", "", func(dir string) { writeFiles(filepath.Join(dir, "old")) })
+	s.commitTree("x", "base", func(dir string) {
+		writeFiles(filepath.Join(dir, "new"))
+		s.writeFile(filepath.Join(dir, "sparse"), "")
+		s.must(os.Truncate(filepath.Join(dir, "sparse"), 1<<30))
+	})
+	freed, err := s.store.DeleteAndMeasure("x")
+	s.must(err)
+	if freed.Bytes < files*fileBytes || freed.Bytes >= 2*files*fileBytes || freed.Inodes < files || freed.Inodes >= 2*files {
+		s.Errorf("deleting %d files of %d bytes has freed %+v", files, fileBytes, freed)
+	}
 	if ids, err := s.store.List(); err != nil || !slices.Equal(ids, []string{"base"}) {
 		s.Errorf("kept: %v, %v", ids, err)
 	}

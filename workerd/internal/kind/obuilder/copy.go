@@ -70,6 +70,7 @@ func (b *build) scanAndCopy(ctx context.Context, c *buildState, op spec.Copy, in
 		ID:             id,
 		Base:           c.base,
 		BorrowsContext: true,
+		Writes:         m.size,
 		Produce: func(ctx context.Context, w engine.Work) error {
 			files := copier{ctx: ctx, user: input.User, modTime: second, isFrozen: isCheckout}
 			if err := files.copyInto(w.Dir, input.Dest, source, m); err != nil {

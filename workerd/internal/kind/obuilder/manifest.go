@@ -20,6 +20,7 @@ import (
 
 	"github.com/weirbuild/weir/internal/obuilder/spec"
 	"github.com/weirbuild/weir/internal/tree"
+	"github.com/weirbuild/weir/workerd/internal/diskspace"
 	"github.com/weirbuild/weir/workerd/internal/jobfault"
 )
 
@@ -28,6 +29,8 @@ type manifest struct {
 	paths   []string // of the step's sources, below the root
 	items   []item   // one for each path
 	encoded []byte   // the items as JSON, which is part of the step's id
+
+	size diskspace.Amount // what a copy of the items takes on a disk; not part of the id
 }
 
 // item is a file, link or directory to copy.
@@ -61,6 +64,7 @@ func scanSources(dir string, op spec.Copy) (*manifest, error) {
 		}
 		m.paths, m.items = append(m.paths, cleanSource(source)), append(m.items, it)
 	}
+	m.size = s.size
 	m.encoded, err = json.Marshal(m.items)
 	return m, err
 }
@@ -105,7 +109,20 @@ const maxDepth = unix.PathMax / 2
 type scanner struct {
 	root    *os.Root
 	exclude []string
-	buffer  []byte // for file contents
+	buffer  []byte           // for file contents
+	size    diskspace.Amount // of the items so far
+}
+
+// blockBytes is the unit in which the usual file systems allocate space.
+const blockBytes = 4096
+
+// measureCopy returns what the copy of an entry takes on a disk. That of a sparse file has no holes.
+func measureCopy(stat tree.Stat) diskspace.Amount {
+	blocks := (stat.Size + blockBytes - 1) / blockBytes
+	if stat.Mode.IsDir() {
+		blocks = max(1, blocks)
+	}
+	return diskspace.Amount{Bytes: blocks * blockBytes, Inodes: 1}
 }
 
 func (s *scanner) scanSource(source string) (item, error) {
@@ -127,6 +144,7 @@ func (s *scanner) scanItem(e sourceEntry, depth int) (item, error) {
 		it.Name = ""
 	}
 	stat, err := e.dir.Stat(e.base)
+	s.size = s.size.Plus(measureCopy(stat))
 	switch {
 	case err != nil:
 	case depth > maxDepth:

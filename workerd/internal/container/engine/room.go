@@ -1,0 +1,43 @@
+//go:build linux
+
+package engine
+
+import (
+	"context"
+	"os"
+	"time"
+
+	"github.com/weirbuild/weir/internal/fsutil"
+	"github.com/weirbuild/weir/workerd/internal/diskspace"
+)
+
+// makeRoom counts a tree that a step is about to write, until the step calls done. If the disk is short for it, makeRoom
+// removes old results. It counts what it removes itself, since other steps use the free space up meanwhile.
+func (e *Engine) makeRoom(ctx context.Context, size diskspace.Amount) (done func()) {
+	if !e.makesRoom || size == (diskspace.Amount{}) {
+		return func() {}
+	}
+	toFree := e.writes.Begin(e.dir, size)
+	var freed diskspace.Amount
+	deleteTree := func(id string) error {
+		space, err := e.store.DeleteAndMeasure(id)
+		freed = freed.Plus(space).Plus(e.measureLog(id))
+		return err
+	}
+	for isRemoved := true; isRemoved && !freed.Covers(toFree) && ctx.Err() == nil; {
+		var err error
+		if isRemoved, err = e.pruneOldest(time.Now(), deleteTree); err != nil {
+			e.log.Warn("could not remove an old result to make room for a copy", "error", err)
+		}
+	}
+	return func() { e.writes.End(size) }
+}
+
+// measureLog returns the space of a result's log, or nothing if it has none.
+func (e *Engine) measureLog(id string) diskspace.Amount {
+	info, err := os.Lstat(e.index.logPath(id))
+	if err != nil {
+		return diskspace.Amount{}
+	}
+	return diskspace.Amount{Bytes: fsutil.SpaceOf(info), Inodes: 1}
+}
