@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"sync"
-	"sync/atomic"
 
 	"google.golang.org/protobuf/proto"
 
@@ -37,7 +36,6 @@ type heldOffer struct {
 	isAwaited   bool               // the cluster has asked for the artifacts
 	stopStoring context.CancelFunc // nil: the delivery has not begun
 	result      *pb.Outcome        // set when the delivery has ended in any way
-	hasAdvanced atomic.Bool        // since the last heartbeat
 }
 
 func newOfferTable() *offerTable {
@@ -98,12 +96,13 @@ func (t *offerTable) dropOffer(lease uint64) {
 	chans.Wake(t.wake)
 }
 
-// takeAdvanced returns the leases whose delivery has made progress since the last call.
-func (t *offerTable) takeAdvanced() (leases []uint64) {
+// listDeliveries returns the leases whose delivery is under way. Their jobs keep waiting, whether bytes
+// arrive or not: the worker cannot tell that, since connections and proxies buffer them.
+func (t *offerTable) listDeliveries() (leases []uint64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for lease, h := range t.byLease {
-		if h.hasAdvanced.Swap(false) {
+		if h.isAwaited && h.result == nil {
 			leases = append(leases, lease)
 		}
 	}
@@ -200,7 +199,7 @@ func (w *Worker) storeOffer(ctx context.Context, h *heldOffer) (id string, err e
 		try, endTry := context.WithCancel(ctx)
 		var watching sync.WaitGroup
 		watching.Go(func() { defer endTry(); w.session.AwaitNewLeader(try) })
-		id, err = w.files.StoreOffer(try, h.Offer, w.proveLease(h.Job, h.Lease), func() { h.hasAdvanced.Store(true) })
+		id, err = w.files.StoreOffer(try, h.Offer, w.proveLease(h.Job, h.Lease))
 		isOvertaken := err != nil && try.Err() != nil && ctx.Err() == nil
 		endTry()
 		watching.Wait()

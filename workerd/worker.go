@@ -223,7 +223,7 @@ func (w *Worker) openResources(build Build) error {
 		Page:        pages.gzippedPage,
 		Disk:        w.disk.Load,
 		Exited:      w.listExited,
-		Sending:     w.offers.takeAdvanced,
+		Sending:     w.offers.listDeliveries,
 		HandsBack:   w.cfg.HandBack,
 		LostJournal: func() bool { return env.HasServed && w.journal.MayLackLeases() },
 		Console:     w.consoles.QueueTicket,

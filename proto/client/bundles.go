@@ -192,25 +192,13 @@ type uploadMeter struct {
 
 // meteredPiece is a piece that counts once towards the progress, however often it is sent.
 type meteredPiece struct {
-	piece *io.SectionReader
-	meter *uploadMeter
-
-	// Guarded by meter.mu.
-	counted  int64
-	openedAt time.Time
+	piece   *io.SectionReader
+	meter   *uploadMeter
+	counted int64 // guarded by meter.mu
 }
-
-// bufferFillTime is how long a try may take to fill the buffers of its connection. Bytes that it reads later show
-// that earlier ones have arrived.
-const bufferFillTime = time.Second
 
 // open returns a reader that starts at the beginning of the piece.
-func (p *meteredPiece) open() io.Reader {
-	p.meter.mu.Lock()
-	defer p.meter.mu.Unlock()
-	p.openedAt = time.Now()
-	return io.NewSectionReader(p, 0, p.piece.Size())
-}
+func (p *meteredPiece) open() io.Reader { return io.NewSectionReader(p, 0, p.piece.Size()) }
 
 // ReadAt implements io.ReaderAt.
 func (p *meteredPiece) ReadAt(data []byte, offset int64) (int, error) {
@@ -218,12 +206,8 @@ func (p *meteredPiece) ReadAt(data []byte, offset int64) (int, error) {
 	m, end := p.meter, offset+int64(n)
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	switch {
-	case m.report == nil:
-	case end > p.counted:
+	if end > p.counted && m.report != nil {
 		m.sent, p.counted = m.sent+end-p.counted, end
-		m.report(m.sent, m.total)
-	case time.Since(p.openedAt) > bufferFillTime: // bytes that are sent again add nothing, but the upload is alive
 		m.report(m.sent, m.total)
 	}
 	return n, err

@@ -7,8 +7,8 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// A job waits for offered artifacts until a lease's time to live passes without progress. Their pieces may go to
-// any node, or straight to a bucket, so the leader learns of progress from the worker's heartbeats.
+// A job waits for offered artifacts while their worker is heard and still delivers them. The wait ends once a
+// lease's time to live has passed without a heartbeat that lists the delivery.
 
 // trackArtifactWait schedules the end of a job's wait for artifacts, if that has just begun. The lock is held.
 func (t *term) trackArtifactWait(p *pool, j *fsm.Job) {
@@ -27,7 +27,7 @@ func (t *term) loadArtifactWaits(s *fsm.State) {
 	}
 }
 
-// extendArtifactWaits restarts the waits for those of the worker's own artifacts that are arriving. The lock is held.
+// extendArtifactWaits restarts the waits for the artifacts that the worker says it delivers. The lock is held.
 func (s *session) extendArtifactWaits(sending []uint64) {
 	t := s.term
 	for _, id := range sending {
@@ -52,7 +52,7 @@ func (t *term) endSilentArtifactWaits(now, stall time.Duration) {
 		case stall >= 2*t.upkeepInterval():
 			t.artifactWaits[lease] = end + stall
 		case now >= end:
-			t.log.Warn("giving up on artifacts that do not arrive", "job", j.ID, "pool", j.Pool, "worker", j.Worker())
+			t.log.Warn("giving up on artifacts that their worker no longer delivers", "job", j.ID, "pool", j.Pool, "worker", j.Worker())
 			t.artifactWaits[lease] = now + retryDelay // retry if the proposal fails
 			t.proposeAndForget("end the wait for artifacts", &pb.Command{
 				MinLevel: fsm.LateArtifactsLevel, Op: &pb.Command_EndArtifactWait{EndArtifactWait: &pb.EndArtifactWait{Lease: uint64(lease)}},

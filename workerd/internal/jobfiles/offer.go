@@ -54,14 +54,14 @@ func (x *Artifacts) KeepOffer(exit, result *pb.Outcome, isDeployment bool) error
 	return a.manager.offers.WriteOffer(o)
 }
 
-// StoreOffer stores offered artifacts, with the patience and the errors of Artifacts.Upload. It calls onProgress
-// whenever it has read some of them. The id is empty if there was nothing to store.
-func (m *Manager) StoreOffer(ctx context.Context, o *offers.Offer, proof *pb.LeaseProof, onProgress func()) (id string, err error) {
+// StoreOffer stores offered artifacts, with the patience and the errors of Artifacts.Upload.
+// The id is empty if there was nothing to store.
+func (m *Manager) StoreOffer(ctx context.Context, o *offers.Offer, proof *pb.LeaseProof) (id string, err error) {
 	if o.Manifest == nil {
 		return "", nil
 	}
-	err = m.offers.UsePieces(ctx, o, onProgress, func(content *bundle.Packed) error {
-		record, err := m.transfers.Begin(transfer.Grant{Cluster: o.Cluster, Proof: proof}).UploadLateArtifacts(ctx, content, onProgress)
+	err = m.offers.UsePieces(ctx, o, func(content *bundle.Packed) error {
+		record, err := m.transfers.Begin(transfer.Grant{Cluster: o.Cluster, Proof: proof}).UploadLateArtifacts(ctx, content)
 		id = record.GetId()
 		return err
 	})

@@ -99,9 +99,8 @@ func (d *Dir) ReadOffer(lease uint64) (*Offer, error) {
 	return o, err
 }
 
-// UsePieces checks an offer's pieces against its manifest, and then calls use. It calls onProgress
-// after each piece that it has checked.
-func (d *Dir) UsePieces(ctx context.Context, o *Offer, onProgress func(), use func(*bundle.Packed) error) error {
+// UsePieces checks an offer's pieces against its manifest, and then calls use.
+func (d *Dir) UsePieces(ctx context.Context, o *Offer, use func(*bundle.Packed) error) error {
 	file, err := fsutil.OpenFile(d.pathOf(o.Lease), os.O_RDONLY, 0)
 	if err != nil {
 		return err
@@ -116,7 +115,6 @@ func (d *Dir) UsePieces(ctx context.Context, o *Offer, onProgress func(), use fu
 		if !bytes.Equal(sum.Sum(nil), piece.Sha256) {
 			return fmt.Errorf("piece %d in %s is damaged", i, file.Name())
 		}
-		onProgress()
 	}
 	return use(packed)
 }

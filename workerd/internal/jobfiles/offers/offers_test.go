@@ -39,7 +39,7 @@ func readAndCheck(t *testing.T, dir *Dir) (*Offer, error) {
 	if err != nil {
 		return nil, err
 	}
-	return o, dir.UsePieces(t.Context(), o, func() {}, func(*bundle.Packed) error { return nil })
+	return o, dir.UsePieces(t.Context(), o, func(*bundle.Packed) error { return nil })
 }
 
 func TestOfferIsReadAsItWasLastWritten(t *testing.T) {

@@ -28,17 +28,15 @@ type storeWait struct {
 	timer     *time.Timer
 }
 
-// noteProgress gets the bytes that the current try has sent, and reports whether no try has got so far.
-func (w *storeWait) noteProgress(sent, _ int64) (isFurther bool) {
+// noteProgress gets the bytes that the current try has sent.
+func (w *storeWait) noteProgress(sent, _ int64) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.isSending = true
-	isFurther = sent > w.mostSent
-	if isFurther {
+	if sent > w.mostSent {
 		w.mostSent, w.since = sent, time.Now()
 		w.stopLocked()
 	}
-	return isFurther
 }
 
 // noteTry gets the result of each try.

@@ -1,7 +1,6 @@
 package transfer
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -22,10 +21,6 @@ import (
 // maxUploadFaults is how often an upload may fail although the cluster answers.
 const maxUploadFaults = 5
 
-// bufferFillTime is how long a new try may take to fill the buffers of its connection. Until then, bytes that it
-// sends again are no sign that any arrive.
-const bufferFillTime = time.Second
-
 // ErrLeaseEnded matches the error of an upload that the cluster has refused because the lease has ended.
 var ErrLeaseEnded = errors.New("the lease has ended")
 
@@ -39,28 +34,22 @@ func (e leaseEndedError) Unwrap() error { return ErrLeaseEnded }
 // is a refusal, such as a limit.
 func (a *Attempt) UploadArtifacts(ctx context.Context, content *bundle.Packed, log io.Writer) (*pb.Bundle, error) {
 	defer phase.Begin(ctx, phase.Uploading)()
-	return a.uploadPatiently(ctx, content, log, func() {})
+	return a.uploadPatiently(ctx, content, log)
 }
 
-// UploadLateArtifacts is UploadArtifacts for an attempt that has ended. It calls onProgress while bytes arrive.
-func (a *Attempt) UploadLateArtifacts(ctx context.Context, content *bundle.Packed, onProgress func()) (*pb.Bundle, error) {
-	return a.uploadPatiently(ctx, content, io.Discard, onProgress)
+// UploadLateArtifacts is UploadArtifacts for an attempt that has ended.
+func (a *Attempt) UploadLateArtifacts(ctx context.Context, content *bundle.Packed) (*pb.Bundle, error) {
+	return a.uploadPatiently(ctx, content, io.Discard)
 }
 
-func (a *Attempt) uploadPatiently(ctx context.Context, content *bundle.Packed, log io.Writer, onProgress func()) (*pb.Bundle, error) {
+func (a *Attempt) uploadPatiently(ctx context.Context, content *bundle.Packed, log io.Writer) (*pb.Bundle, error) {
 	ctx, giveUp := context.WithCancelCause(ctx)
 	defer giveUp(nil)
 	wait := &storeWait{giveUp: giveUp, since: time.Now()}
 	defer wait.stop()
 	backoff := retry.Backoff{Min: 250 * time.Millisecond, Max: 5 * time.Second}
 	for faults, hasTold := 0, false; ; {
-		var sendingSince time.Time
-		record, err := a.UploadBundle(ctx, &pb.BeginUploadRequest{Kind: pb.BundleKind_BUNDLE_ARTIFACTS}, content, func(sent, total int64) {
-			sendingSince = cmp.Or(sendingSince, time.Now())
-			if isFurther := wait.noteProgress(sent, total); isFurther || time.Since(sendingSince) > bufferFillTime {
-				onProgress()
-			}
-		})
+		record, err := a.UploadBundle(ctx, &pb.BeginUploadRequest{Kind: pb.BundleKind_BUNDLE_ARTIFACTS}, content, wait.noteProgress)
 		wait.noteTry(err)
 		switch why := client.Reason(err); {
 		case err == nil:
