@@ -17,6 +17,9 @@ type ending struct {
 	isRepeatable bool // see pb.FinishFacts
 
 	announced *pb.AnnouncedExit // set if the worker is about to store the artifacts, and then to report the result
+
+	forfeitsArtifacts bool // see Attempt.ArtifactsForfeited
+	isCancelled       bool // a cancellation ends the job next, if the job would run again
 }
 
 // sequel is what happens to a job after an attempt.
@@ -79,7 +82,7 @@ func (s *State) decideSequel(j *Job, e ending) verdict {
 		return verdict{sequel: awaitResult, attempt: out}
 	case j.AtMostOnce && mayHaveStarted:
 		return verdict{sequel: finish, attempt: out, result: unknownOutcome(out)}
-	case kind == pb.OutcomeKind_OUTCOME_WORKER_REVOKED, kind == pb.OutcomeKind_OUTCOME_EVICTED:
+	case kind == pb.OutcomeKind_OUTCOME_WORKER_REVOKED, kind == pb.OutcomeKind_OUTCOME_EVICTED, e.isCancelled:
 		return verdict{sequel: requeue, attempt: out}
 	}
 	return verdict{sequel: retryOrGiveUp, attempt: out}

@@ -37,7 +37,11 @@ func (s *State) finishLate(j *Job, a *Attempt, reported *pb.Outcome, facts *pb.F
 		return refuseEndedLease(a)
 	case hasExited && s.MayCountLate(a.Lease):
 		// The attempt's files were removed when its lease ended.
-		done.Outcome = s.replaceEnding(j, endingOf(reported, facts, facts.GetStoresFiles()), measurementsOf(reported))
+		e := endingOf(reported, facts, facts.GetStoresFiles())
+		if a.ArtifactsForfeited {
+			e = asEviction(e, "the job was evicted before it had stored its files: "+a.Outcome.GetMessage())
+		}
+		done.Outcome = s.replaceEnding(j, e, measurementsOf(reported))
 	case endsWait && s.MayCountLate(a.Lease):
 		withFact := &pb.Outcome{Kind: a.Outcome.GetKind(), Message: a.Outcome.GetMessage(), Command: reported.GetCommand()}
 		done.Outcome = s.replaceEnding(j, ending{outcome: withFact, isReported: true}, "")
@@ -82,6 +86,7 @@ func (s *State) replaceEnding(j *Job, e ending, m Phases) *pb.Outcome {
 	}
 	v := s.decideSequel(next, e)
 	a.Outcome, a.Phases = v.attempt, m
+	a.ArtifactsForfeited = a.ArtifactsForfeited || e.forfeitsArtifacts
 	if s.level >= LateHintLevel && a.MadeCache() {
 		s.correctHint(j, a) // the end of the lease has removed the hint
 	}

@@ -2,7 +2,11 @@ package fsm
 
 import (
 	"cmp"
+	"iter"
 	"slices"
+	"strings"
+
+	"google.golang.org/protobuf/proto"
 
 	"github.com/weirbuild/weir/proto/pb"
 )
@@ -15,6 +19,17 @@ import (
 // AwaitsArtifacts reports whether the job waits for the artifacts of its last attempt, whose command has exited.
 func (j *Job) AwaitsArtifacts() bool { return j.Announced != nil }
 
+// AwaitingArtifactsFrom returns the jobs that wait for artifacts from a worker.
+func (s *State) AwaitingArtifactsFrom(pool, worker string) iter.Seq[*Job] {
+	return func(yield func(*Job) bool) {
+		for j := range s.awaiting.all() {
+			if j.AwaitsArtifacts() && j.Pool == pool && j.Worker() == worker && !yield(j) {
+				return
+			}
+		}
+	}
+}
+
 func (j *Job) awaitsArtifactsOf(id LeaseID) bool { return j.AwaitsArtifacts() && j.Last().Lease == id }
 
 // takesArtifactsOf reports whether the artifacts of a lease can still become the job's.
@@ -23,7 +38,7 @@ func (j *Job) takesArtifactsOf(id LeaseID) bool { return j.Lease == id || j.awai
 // shouldAwaitArtifacts reports whether a report would count now, and offers artifacts that the cluster lacks.
 func (s *State) shouldAwaitArtifacts(j *Job, a *Attempt, reported *pb.Outcome, facts *pb.FinishFacts) bool {
 	switch {
-	case !facts.GetOffersArtifacts() || s.level < LateArtifactsLevel || !isOwnExit(reported):
+	case !facts.GetOffersArtifacts() || s.level < LateArtifactsLevel || !isOwnExit(reported) || a.ArtifactsForfeited:
 		return false
 	case a.Outcome == nil:
 		return !facts.GetNamesArtifacts() && j.Cancel == nil
@@ -64,7 +79,7 @@ func (s *State) finishAwaited(j *Job, reported *pb.Outcome, facts *pb.FinishFact
 	return done
 }
 
-// endArtifactWait ends a wait in which the leader has seen no progress.
+// endArtifactWait ends a wait whose worker no longer delivers the artifacts.
 func (s *State) endArtifactWait(c *pb.EndArtifactWait) Result {
 	id := LeaseID(c.GetLease())
 	j, a, ok := s.Attempt(id)
@@ -76,9 +91,37 @@ func (s *State) endArtifactWait(c *pb.EndArtifactWait) Result {
 
 // giveUpOnArtifacts lets the announced exit count without its artifacts, and returns the job's new record.
 func (s *State) giveUpOnArtifacts(j *Job) *Job {
-	s.replaceEnding(j, ending{outcome: j.Announced.GetOutcome(), isReported: true, isRepeatable: j.Announced.GetIsRepeatable()}, j.Last().Phases)
+	s.replaceEnding(j, announcedEnding(j), j.Last().Phases)
 	next, _ := s.jobs.get(j.ID)
 	return next
+}
+
+// cancelArtifactWait is giveUpOnArtifacts for a job that is being cancelled.
+func (s *State) cancelArtifactWait(j *Job, reason string) *Job {
+	e := announcedEnding(j)
+	if s.level >= FinalEvictionLevel {
+		e.outcome = withNote(e.outcome, "a cancellation has ended the wait for its artifacts", reason)
+		e.isCancelled = true
+	}
+	s.replaceEnding(j, e, j.Last().Phases)
+	next, _ := s.jobs.get(j.ID)
+	return next
+}
+
+// announcedEnding returns how the attempt of a job that waits for its artifacts ends without them.
+func announcedEnding(j *Job) ending {
+	return ending{outcome: j.Announced.GetOutcome(), isReported: true, isRepeatable: j.Announced.GetIsRepeatable()}
+}
+
+// withNote returns a copy of an outcome whose message also has a note, and its reason if there is one.
+// The notes are stored, so they must never change.
+func withNote(out *pb.Outcome, note, reason string) *pb.Outcome {
+	if reason != "" {
+		note += ": " + reason
+	}
+	noted := proto.CloneOf(out)
+	noted.Message = clipText(strings.TrimPrefix(out.GetMessage()+"; "+note, "; "), MaxReasonLen)
+	return noted
 }
 
 func (s *State) endAllArtifactWaits() {

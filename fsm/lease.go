@@ -158,13 +158,17 @@ func (s *State) expireLease(c *pb.ExpireLease) Result {
 	default:
 		return refuse(Invalid, "expire lease %d: %q is not a valid reason", id, OutcomeName(why))
 	}
+	forfeitsArtifacts := c.GetForfeitsArtifacts() && why == pb.OutcomeKind_OUTCOME_EVICTED && s.level >= FinalEvictionLevel
 	j, a, ok := s.Attempt(id)
+	if ok && forfeitsArtifacts && j.awaitsArtifactsOf(id) {
+		return s.evictAwaitingJob(j, c.GetMessage())
+	}
 	if !ok || a.Outcome != nil {
 		return refuse(Fenced, "lease %d has already ended", id)
 	}
 	out := &pb.Outcome{Kind: why, Message: clipText(c.GetMessage(), MaxReasonLen)}
 	no, worker := a.No, a.Worker
-	s.endAttempt(j, out)
+	s.endMeasuredAttempt(j, ending{outcome: out, forfeitsArtifacts: forfeitsArtifacts}, "")
 	return Result{Job: j.ID, Lease: id, Attempt: no, Worker: worker, Outcome: out}
 }
 
@@ -183,6 +187,7 @@ func (s *State) endMeasuredAttempt(j *Job, e ending, m Phases) *pb.Outcome {
 	a := next.Last()
 	a.Ended, a.Outcome, a.Phases = s.now, out, m
 	a.NeverStarted = s.hasNeverStarted(e)
+	a.ArtifactsForfeited = e.forfeitsArtifacts
 	s.recordHintOutcome(j, a)
 	s.learnDuration(j, a)
 	s.correctCharge(j, a)

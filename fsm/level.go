@@ -99,7 +99,8 @@ const (
 
 	SecretReportLevel = 20 // artifacts record that the summary of their test reports has a secret
 
-	NeverStartedLevel = 21 // an attempt that its worker ends before the command holds no concurrency key, and has made no cache
+	NeverStartedLevel  = 21 // an attempt that its worker ends before the command holds no concurrency key, and has made no cache
+	FinalEvictionLevel = 21 // an eviction can forfeit an attempt's artifacts, and a cancellation in the wait for them is named
 )
 
 // FirstGatedLevel is the first feature level whose commands wait until the whole cluster has it.

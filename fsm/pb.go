@@ -12,6 +12,7 @@ func JobPB(j *Job, withSpec bool) *pb.Job {
 	m := new(pb.Job)
 	fillJob(m, j)
 	m.Outcome = shownOutcome(j)
+	m.AwaitsArtifacts = j.AwaitsArtifacts()
 	for _, a := range m.Attempts {
 		a.Log = withoutTimes(a.Log)
 	}
@@ -43,7 +44,7 @@ func attemptPB(a *Attempt) *pb.Attempt {
 		Number: uint32(a.No), Lease: uint64(a.Lease), Worker: a.Worker, StartedMs: a.Started,
 		EndedMs: a.Ended, Outcome: a.Phases.addTo(a.Outcome), Log: a.Log, Cached: a.Cached,
 		LeashMs: a.RenewalTimeout, Held: a.Held, Reservation: ReservationPB(a.Reservation), LateOutcome: a.Late,
-		NeverStarted: a.NeverStarted,
+		NeverStarted: a.NeverStarted, ArtifactsForfeited: a.ArtifactsForfeited,
 	}
 }
 

@@ -105,6 +105,8 @@ type Attempt struct {
 	Log            *pb.LogInfo  // nil: not complete yet
 	RenewalTimeout int64        // ms without an acknowledged renewal after which the worker kills the build; 0: never
 	Reservation    *Reservation // nil: the attempt takes the job's slots, and no memory is reserved
+
+	ArtifactsForfeited bool // it was evicted, and its job does not wait for its artifacts; see eviction.go
 }
 
 // Running reports whether a worker holds the job.

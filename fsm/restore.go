@@ -310,6 +310,8 @@ func attemptsOf(m *pb.JobRecord) ([]Attempt, error) {
 			Held:           v.GetHeld(),
 			NeverStarted:   v.GetNeverStarted(),
 			Reservation:    reservationOf(v.GetReservation()),
+
+			ArtifactsForfeited: v.GetArtifactsForfeited(),
 		})
 	}
 	return attempts, nil

@@ -98,6 +98,13 @@ func Expire(lease fsm.LeaseID, why pb.OutcomeKind, message string) *pb.Command {
 	return &pb.Command{Op: &pb.Command_ExpireLease{ExpireLease: &pb.ExpireLease{Lease: uint64(lease), Why: why, Message: message}}}
 }
 
+// Evict returns an eviction that forfeits the attempt's artifacts.
+func Evict(lease fsm.LeaseID, reason string) *pb.Command {
+	c := Expire(lease, pb.OutcomeKind_OUTCOME_EVICTED, reason)
+	c.GetExpireLease().ForfeitsArtifacts = true
+	return c
+}
+
 // Cancel cancels a job.
 func Cancel(job fsm.JobID, reason string) *pb.Command {
 	return &pb.Command{Op: &pb.Command_CancelJob{CancelJob: &pb.CancelJob{Job: uint64(job), Reason: reason}}}
