@@ -177,6 +177,13 @@ func TestLateArtifactsAfterLostLease(t *testing.T) {
 			if err != nil || !strings.Contains(explained.Why, "worker w1 is still storing its artifacts") {
 				t.Errorf("the wait is explained as %v: %v", explained, err)
 			}
+			if !explained.GetJob().GetAwaitsArtifacts() || explained.Job.State != pb.JobState_JOB_STATE_BACKOFF {
+				t.Errorf("the job is shown as %v", explained.GetJob())
+			}
+			shown, err := c.Client(c.Admin).Admin().ShowWorker(c.Context(), &pb.ShowWorkerRequest{Pool: "p", Name: "w1"})
+			if err != nil || len(shown.Running) != 0 || len(shown.AwaitingArtifacts) != 1 {
+				t.Errorf("the worker is shown as %v: %v", shown, err)
+			}
 			if w := c.describeWorker(); w.Running != 0 || w.Deliveries.Artifacts != 1 {
 				t.Errorf("a drain would see %v", w)
 			}
@@ -298,13 +305,104 @@ const lateTTL = 4 * time.Second
 // withShortTTL chooses the profile that allows lateTTL. A single node has no elections to fear.
 var withShortTTL = Options{Change: func(c *scheduler.Config) { c.Profile = raftnode.Local.Name }}
 
-func TestLateArtifactsThatDoNotArrive(t *testing.T) {
+// The worker cannot tell a line that is full of its bytes from one that lets none pass.
+func TestLateArtifactsAreAwaitedWhileTheirWorkerKeepsTrying(t *testing.T) {
+	testenv.Slow(t, "waits for a time to live")
+	c := startLateCluster(t, lateOptions{Options: withShortTTL, pool: &pb.PoolConfig{LeaseTtlMs: lateTTL.Milliseconds()}, spec: asDeployment})
+	c.beginWait()
+	begun := time.Now()
+	c.Wait("two times to live to pass", func() bool { return time.Since(begun) > 2*lateTTL })
+	c.uplink.limitUploads(unlimited)
+	c.checkEnd(pb.OutcomeKind_OUTCOME_SUCCEEDED, "", 1, true)
+}
+
+func TestLateArtifactsOfSilentWorker(t *testing.T) {
 	testenv.Slow(t, "waits for a time to live")
 	c := startLateCluster(t, lateOptions{Options: withShortTTL, pool: &pb.PoolConfig{LeaseTtlMs: lateTTL.Milliseconds()}})
 	c.beginWait()
+	c.uplink.setCut(true)
 	c.Wait("the wait to end", func() bool { return !jobAt(c.Cluster, c.job).AwaitsArtifacts() })
-	c.uplink.limitUploads(unlimited)
+	c.reconnectAtFullSpeed()
 	c.checkEnd(pb.OutcomeKind_OUTCOME_SUCCEEDED, "", 2, false) // the second attempt leaves nothing
+}
+
+// evictJobs pauses the worker w1, and evicts all its jobs or the named ones.
+func (c *lateCluster) evictJobs(named ...uint64) *pb.EvictJobsReply {
+	admin := c.Client(c.Admin).Admin()
+	c.must(errorOf(admin.PauseWorkers(c.Context(), &pb.PauseWorkersRequest{Pool: "p", Names: []string{"w1"}})))
+	reply, err := admin.EvictJobs(c.Context(), &pb.EvictJobsRequest{Pool: "p", Worker: "w1", Jobs: named})
+	c.must(err)
+	return reply
+}
+
+func TestEvictedJobDoesNotWaitForItsArtifacts(t *testing.T) {
+	for name, test := range map[string]struct {
+		prepare  func(*lateCluster)
+		attempts uint32
+	}{
+		"during the upload": {(*lateCluster).beginUpload, 1},
+		"during the wait":   {(*lateCluster).beginWait, 2}, // the loss of the lease must not end the job
+	} {
+		t.Run(name, func(t *testing.T) {
+			c := startLateCluster(t, lateOptions{pool: &pb.PoolConfig{Attempts: test.attempts}})
+			test.prepare(c)
+			if r := c.evictJobs(); !slices.Equal(r.Jobs, []uint64{c.job}) || len(r.KeepArtifacts)+len(r.Finished) > 0 {
+				t.Errorf("the eviction answers %v", r)
+			}
+			c.Wait("the command's exit to be recorded", func() bool {
+				j := jobAt(c.Cluster, c.job)
+				return j.AwaitsArtifacts() || j.Last().Outcome.Command == pb.CommandState_COMMAND_STATE_SUCCEEDED
+			})
+			if j := jobAt(c.Cluster, c.job); j.State != pb.JobState_JOB_STATE_QUEUED || j.Failures != 0 {
+				t.Errorf("the job is %+v", j)
+			}
+			c.uplink.limitUploads(unlimited)
+			c.StartWorker(c.pool, "p", "w2", 1, c.builds)
+			c.checkEnd(pb.OutcomeKind_OUTCOME_SUCCEEDED, "", 2, false)
+		})
+	}
+}
+
+func TestEvictedDeploymentKeepsItsArtifactsUnlessItIsNamed(t *testing.T) {
+	startWaiting := func(t *testing.T) *lateCluster {
+		c := startLateCluster(t, lateOptions{spec: asDeployment})
+		c.beginUpload()
+		if r := c.evictJobs(); !slices.Equal(r.KeepArtifacts, []uint64{c.job}) {
+			t.Errorf("the first eviction answers %v", r)
+		}
+		c.Wait("the job to wait for its artifacts", func() bool { return jobAt(c.Cluster, c.job).AwaitsArtifacts() })
+		if r := c.evictJobs(); !slices.Equal(r.KeepArtifacts, []uint64{c.job}) || len(r.Jobs)+len(r.Finished) > 0 {
+			t.Errorf("the second eviction answers %v", r)
+		}
+		return c
+	}
+	t.Run("all jobs", func(t *testing.T) {
+		c := startWaiting(t)
+		c.uplink.limitUploads(unlimited)
+		c.checkEnd(pb.OutcomeKind_OUTCOME_SUCCEEDED, "", 1, true)
+	})
+	t.Run("named", func(t *testing.T) {
+		c := startWaiting(t)
+		if r := c.evictJobs(c.job); !slices.Equal(r.Finished, []uint64{c.job}) || len(r.Jobs)+len(r.KeepArtifacts) > 0 {
+			t.Errorf("the eviction answers %v", r)
+		}
+		c.uplink.limitUploads(unlimited)
+		c.checkEnd(pb.OutcomeKind_OUTCOME_WORKER_ERROR, "an eviction has ended the wait for its artifacts", 1, false)
+	})
+}
+
+func TestEvictionSaysThatOlderNodesKeepTheWait(t *testing.T) {
+	c := startLateCluster(t, lateOptions{Options: Options{Older: fsm.FinalEvictionLevel - 1}})
+	c.beginWait()
+	if r := c.evictJobs(); !slices.Equal(r.KeepArtifacts, []uint64{c.job}) || len(r.Jobs) > 0 {
+		t.Errorf("the eviction answers %v", r)
+	}
+	_, err := c.Client(c.Admin).Admin().EvictJobs(c.Context(), &pb.EvictJobsRequest{Pool: "p", Worker: "w1", Jobs: []uint64{c.job}})
+	if !strings.Contains(client.Message(err), "feature level 21") {
+		t.Errorf("the eviction of the named job fails with %v", err)
+	}
+	c.uplink.limitUploads(unlimited)
+	c.checkEnd(pb.OutcomeKind_OUTCOME_SUCCEEDED, "", 1, true)
 }
 
 func TestLateArtifactsOnSlowUplinkBesideFreeWorker(t *testing.T) {

@@ -89,6 +89,12 @@ func (p *Pool) ShowWorker(s *fsm.State, w *pb.Worker, most int) *pb.WorkerView {
 		}
 		v.Running = append(v.Running, p.jobView(j))
 	}
+	for j := range s.AwaitingArtifactsFrom(w.Pool, w.Name) {
+		if len(v.AwaitingArtifacts) == most {
+			break
+		}
+		v.AwaitingArtifacts = append(v.AwaitingArtifacts, p.jobView(j))
+	}
 	known, ok := p.workers[w.Name]
 	if !ok {
 		return v
