@@ -85,7 +85,7 @@ func newJobExplain(e *cmdenv.Env) *cobra.Command {
 				if r.Job.State == pb.JobState_JOB_STATE_SETTLED {
 					t.Line("job %d has finished: %s; see `weir job show %d`", id, ui.Outcome(r.Job.Outcome), id)
 				} else {
-					t.Line("job %d is %s: %s", id, ui.State(r.Job), r.Why)
+					t.Line("job %d is %s: %s", id, ui.StateOrWait(r.Job), r.Why)
 				}
 				for _, d := range r.Details {
 					t.Line("  %s", d)
@@ -123,6 +123,10 @@ func cancelState(j *pb.Job) string {
 	if j.State == pb.JobState_JOB_STATE_RUNNING {
 		return "being cancelled"
 	}
+	if kind := j.GetOutcome().GetKind(); kind != pb.OutcomeKind_OUTCOME_CANCELLED && j.Outcome != nil {
+		// The command had exited, and the job was only waiting for its artifacts.
+		return "over: " + ui.Outcome(j.Outcome) + ui.Why(j.Outcome)
+	}
 	return ui.State(j)
 }
 
@@ -159,7 +163,7 @@ func showJob(t *ui.Table, j *pb.Job, areArtifactsLost bool) {
 	showAbout(t, j.About)
 	t.Row("pool", j.Pool)
 	t.Row("client", j.Client)
-	t.Row("state", ui.State(j))
+	t.Row("state", ui.StateOrWait(j))
 	t.Row("submitted", ui.FormatDateTime(j.SubmittedMs)+" ("+t.Ago(j.SubmittedMs)+" ago)")
 	if j.SettledMs != 0 {
 		t.Row("settled", ui.FormatDateTime(j.SettledMs))

@@ -88,8 +88,7 @@ func runJobs(c *cobra.Command, e *cmdenv.Env, o jobsOptions) error {
 		return err
 	}
 	return e.WithClientAndPrinter(func(cl *client.Client, out ui.Printer) error {
-		onlyCancelling := normalizeState(o.state) == "cancelling"
-		list, err := jobview.FindJobsWhere(c.Context(), cl, req, func(j *pb.Job) bool { return !onlyCancelling || j.CancelRequested })
+		list, err := jobview.FindJobsWhere(c.Context(), cl, req, func(j *pb.Job) bool { return hasNarrowState(j, o.state) })
 		if err != nil {
 			return err
 		}
@@ -124,7 +123,7 @@ func listJobs(t *ui.Table, jobs []*pb.Job) {
 	var rows [][]string
 	for _, j := range jobs {
 		rows = append(rows, append([]string{
-			jobview.FormatID(j.Id), j.Pool, j.Client, ui.State(j), t.Ago(j.SubmittedMs), formatRunTime(t, j), jobview.LastAttempt(j).GetWorker(),
+			jobview.FormatID(j.Id), j.Pool, j.Client, ui.StateOrWait(j), t.Ago(j.SubmittedMs), formatRunTime(t, j), jobview.LastAttempt(j).GetWorker(),
 		}, ui.JobCells(j)...))
 	}
 	t.Columns(slices.Concat([]ui.Column{

@@ -37,13 +37,13 @@ func normalizeState(text string) string {
 }
 
 // selectState sets the filter of req to the state that text names. It accepts every state that weir
-// prints. For "cancelling" it selects all running jobs, which the caller must filter further.
+// prints. The cluster cannot select some of them, so the caller must also filter with hasNarrowState.
 func selectState(req *pb.ListJobsRequest, text string) error {
 	switch state := normalizeState(text); state {
 	case "", "all":
 	case "queued":
 		req.States = []pb.JobState{pb.JobState_JOB_STATE_QUEUED, pb.JobState_JOB_STATE_BACKOFF}
-	case "back off":
+	case "back off", "waiting for artifacts":
 		req.States = []pb.JobState{pb.JobState_JOB_STATE_BACKOFF}
 	case "running", "cancelling":
 		req.States = []pb.JobState{pb.JobState_JOB_STATE_RUNNING}
@@ -63,6 +63,17 @@ func selectState(req *pb.ListJobsRequest, text string) error {
 		return unknownStateError(text)
 	}
 	return nil
+}
+
+// hasNarrowState reports whether a job that the filter of selectState has passed is in the state that text names.
+func hasNarrowState(j *pb.Job, text string) bool {
+	switch normalizeState(text) {
+	case "cancelling":
+		return j.CancelRequested
+	case "waiting for artifacts":
+		return j.AwaitsArtifacts
+	}
+	return true
 }
 
 func unknownStateError(text string) error {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -20,7 +21,11 @@ func newWorkerEvict(e *cmdenv.Env) *cobra.Command {
 		Use: "evict POOL NAME [JOB...]", Short: "Move running jobs from a worker back to the queue",
 		Long: "Move running jobs from a worker back to their places in the queue: the named jobs, or all. The worker kills " +
 			"their processes. This does not count as a failed attempt. Pause the worker first, or it may get the same jobs " +
-			"again.\n\nA job with --at-most-once that has started is stopped for good. At a terminal, weir asks first.",
+			"again.\n\nA job that waits for artifacts from the worker stops waiting, and runs again if its command had succeeded. " +
+			"A job with a concurrency key or --at-most-once keeps waiting for its artifacts, unless you name it. It then " +
+			"loses them, and is not repeated.\n\nA job with --at-most-once that has started is stopped for good. " +
+			"A gateway with --fail-lost-builds fails its evicted builds instead of repeating them.\n\n" +
+			"At a terminal, weir asks before it stops a job for good or gives up such artifacts.",
 		Example: "  weir worker pause linux w1 && weir worker evict linux w1",
 		Args:    cobra.MinimumNArgs(2), ValidArgsFunction: completeWorkers(e),
 		RunE: func(c *cobra.Command, args []string) error {
@@ -41,32 +46,68 @@ func newWorkerEvict(e *cmdenv.Env) *cobra.Command {
 }
 
 func runWorkerEvict(ctx context.Context, e *cmdenv.Env, cl *client.Client, req *pb.EvictJobsRequest) error {
-	deployments, err := findDeploymentsToEvict(ctx, cl, req)
+	risks, err := describeEvictionRisks(ctx, cl, req)
 	if err != nil {
 		return err
 	}
-	if len(deployments) > 0 {
-		risk := fmt.Sprintf("This stops %s for good: a job with --at-most-once is not repeated once it has started.", jobview.NameJobs(deployments))
-		if err := e.ConfirmAtTerminal(risk); err != nil {
-			return err
-		}
+	if err := e.ConfirmAtTerminal(strings.Join(risks, " ")); err != nil {
+		return err
 	}
 	r, err := cl.Admin().EvictJobs(ctx, req)
 	stopped := r.GetAtMostOnce()
-	done := fmt.Sprintf("moved %s from worker %s back to the queue", ui.Count(len(r.GetJobs())-len(stopped), "job", "jobs"), req.Worker)
+	moved := len(r.GetJobs()) - len(stopped)
+	done := fmt.Sprintf("moved %s from worker %s back to the queue", ui.Count(moved, "job", "jobs"), req.Worker)
 	if len(stopped) > 0 {
 		done += ", and told it to stop " + jobview.NameJobs(stopped) + " (--at-most-once)"
 	}
-	return e.ReportSuccess(err, "%s", done)
+	if err := e.ReportSuccess(err, "%s", done); err != nil {
+		return err
+	}
+	for _, note := range jobview.DescribeEviction(req, r) {
+		e.PrintStatus("%s", note)
+	}
+	return nil
 }
 
-// findDeploymentsToEvict returns the at-most-once jobs that a request would evict now.
-func findDeploymentsToEvict(ctx context.Context, cl *client.Client, req *pb.EvictJobsRequest) (ids []uint64, err error) {
+// describeEvictionRisks returns a sentence for each kind of loss that a request would cause now.
+func describeEvictionRisks(ctx context.Context, cl *client.Client, req *pb.EvictJobsRequest) (risks []string, err error) {
 	shown, err := cl.Admin().ShowWorker(ctx, &pb.ShowWorkerRequest{Pool: req.Pool, Name: req.Worker})
-	for _, j := range shown.GetRunning() {
+	if err != nil {
+		return nil, err
+	}
+	var stopped []uint64
+	for _, j := range shown.Running {
 		if j.AtMostOnce && (len(req.Jobs) == 0 || slices.Contains(req.Jobs, j.Job)) {
-			ids = append(ids, j.Job)
+			stopped = append(stopped, j.Job)
 		}
 	}
-	return ids, err
+	if len(stopped) > 0 {
+		risks = append(risks,
+			fmt.Sprintf("This stops %s for good: a job with --at-most-once is not repeated once it has started.", jobview.NameJobs(stopped)))
+	}
+	forfeited, err := findForfeitedArtifacts(ctx, cl, req, shown)
+	if len(forfeited) > 0 {
+		risks = append(risks, fmt.Sprintf(
+			"The artifacts of %s will be lost: a job with a concurrency key or --at-most-once is not repeated once its command has succeeded.",
+			jobview.NameJobs(forfeited)))
+	}
+	return risks, err
+}
+
+// findForfeitedArtifacts returns those of the named jobs whose artifacts no other attempt may replace.
+func findForfeitedArtifacts(ctx context.Context, cl *client.Client, req *pb.EvictJobsRequest, shown *pb.WorkerView) (ids []uint64, err error) {
+	for _, v := range slices.Concat(shown.Running, shown.AwaitingArtifacts) {
+		if !slices.Contains(req.Jobs, v.Job) {
+			continue
+		}
+		j, err := cl.Jobs().GetJob(ctx, &pb.GetJobRequest{Id: v.Job})
+		if err != nil {
+			return nil, err
+		}
+		isDeployment := j.AtMostOnce || j.Concurrency != nil
+		if isDeployment && len(j.GetSpec().GetArtifacts()) > 0 {
+			ids = append(ids, v.Job)
+		}
+	}
+	return ids, nil
 }

@@ -30,7 +30,7 @@ func newWorkerShow(e *cmdenv.Env) *cobra.Command {
 			return e.WithClientAndPrinter(func(cl *client.Client, out ui.Printer) error {
 				v, err := cl.Admin().ShowWorker(c.Context(), &pb.ShowWorkerRequest{Pool: args[0], Name: args[1]})
 				return cmdenv.PrintReply(out, v, err, func(t *ui.Table) {
-					ids := joblookup.IDs(v.Running, v.Reserved)
+					ids := joblookup.IDs(v.Running, v.AwaitingArtifacts, v.Reserved)
 					showWorker(t, v, joblookup.ByID(c.Context(), cl.Jobs(), ids))
 					showPastJobs(c.Context(), t, cl, v.Worker)
 				})
@@ -86,6 +86,7 @@ func showWorker(t *ui.Table, v *pb.WorkerView, jobs map[uint64]*pb.Job) {
 	t.Row("version", t.Clip(ui.FormatVersion(w.Version, w.Revision), 64))
 	t.Row("first seen", ui.FormatDateTime(w.FirstSeenMs))
 	showWorkerJobs(t, "RUNNING", "FOR", v.Running, jobs, func(j *pb.JobView) string { return t.Ago(j.StartedMs) })
+	showWorkerJobs(t, "AWAITS ARTIFACTS", "AGE", v.AwaitingArtifacts, jobs, func(j *pb.JobView) string { return t.Ago(j.SubmittedMs) })
 	showWorkerJobs(t, "RESERVED", "AGE", v.Reserved, jobs, func(j *pb.JobView) string { return t.Ago(j.SubmittedMs) })
 	if more := int(v.ReservedJobs) - len(v.Reserved); more > 0 {
 		t.Row("and " + ui.Count(more, "job", "jobs") + " more")

@@ -110,6 +110,7 @@ func TestHelpBeginsWithWhatPeopleNeed(t *testing.T) {
 
 func TestEveryPrintedStateIsAccepted(t *testing.T) {
 	states := append([]string{ui.State(&pb.Job{State: pb.JobState_JOB_STATE_RUNNING, CancelRequested: true})}, jobStateNames...)
+	states = append(states, ui.StateOrWait(&pb.Job{State: pb.JobState_JOB_STATE_BACKOFF, AwaitsArtifacts: true}))
 	for state := range len(pb.JobState_name) - 1 {
 		for kind := range len(pb.OutcomeKind_name) - 1 {
 			states = append(states, ui.State(&pb.Job{State: pb.JobState(state + 1), Outcome: &pb.Outcome{Kind: pb.OutcomeKind(kind + 1)}}))

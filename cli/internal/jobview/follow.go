@@ -132,7 +132,7 @@ func (p *ProgressPrinter) Event(ev *pb.JobEvent) error {
 	told := line
 	if j.State == pb.JobState_JOB_STATE_BACKOFF && ev.Why != "" {
 		// use a fixed key, since the text changes with the remaining time
-		told = "back-off"
+		told = ui.StateOrWait(j)
 	}
 	progress := DescribeWaiting(ev)
 	if p.brief != nil && line != "" {

@@ -30,6 +30,14 @@ func State(j *pb.Job) string {
 	return "unknown"
 }
 
+// StateOrWait is like State, but names a wait for artifacts, which State and JSON call a back-off.
+func StateOrWait(j *pb.Job) string {
+	if j.AwaitsArtifacts {
+		return "waiting for artifacts"
+	}
+	return State(j)
+}
+
 // OutcomeKind is a kind in words: OUTCOME_WORKER_LOST is "worker lost".
 func OutcomeKind(k pb.OutcomeKind) string {
 	return enumToWords(k.String(), "OUTCOME_")

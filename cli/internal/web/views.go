@@ -207,7 +207,7 @@ func jobLabel(j *pb.Job) stateLabel {
 	case pb.JobState_JOB_STATE_SETTLED:
 		return outcomeLabel(j.Outcome)
 	}
-	return stateLabel{"wait", ui.State(j)}
+	return stateLabel{"wait", ui.StateOrWait(j)}
 }
 
 func outcomeLabel(o *pb.Outcome) stateLabel {

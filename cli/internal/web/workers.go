@@ -71,6 +71,7 @@ type workerData struct {
 	*pb.WorkerView
 	Used             uint32 // slots in use
 	Jobs, Waiting    []jobRow
+	Delivering       []jobRow // jobs that wait for artifacts from the worker
 	Past             []*pb.Job
 	PastErr, AllJobs string // AllJobs is the path of the list of all the worker's jobs
 }
@@ -124,7 +125,8 @@ func readWorker(ctx context.Context, cl *client.Client, pool, name string) (*wor
 		d.Used += j.Slots
 	}
 	d.Jobs, d.Waiting = rowsOfViews(pool, d.Running), rowsOfViews(pool, d.Reserved)
-	describeRows(ctx, cl, d.Jobs, d.Waiting)
+	d.Delivering = rowsOfViews(pool, d.AwaitingArtifacts)
+	describeRows(ctx, cl, d.Jobs, d.Waiting, d.Delivering)
 	return d, nil
 }
 
@@ -143,11 +145,15 @@ func changeWorker(ctx context.Context, v *viewer, r *http.Request) (to, notice s
 		}
 		return to, notice, err
 	case "evict":
-		done, err := v.client.Admin().EvictJobs(ctx, &pb.EvictJobsRequest{Pool: pool, Worker: name, Reason: why})
+		req := &pb.EvictJobsRequest{Pool: pool, Worker: name, Reason: why}
+		done, err := v.client.Admin().EvictJobs(ctx, req)
 		stopped := done.GetAtMostOnce()
 		notice = ui.Count(len(done.GetJobs())-len(stopped), "job", "jobs") + " went back to the queue."
 		if len(stopped) > 0 {
 			notice += " Stopped " + jobview.NameJobs(stopped) + ": a job that runs at most once is not repeated."
+		}
+		for _, note := range jobview.DescribeEviction(req, done) {
+			notice += " " + note
 		}
 		return to, notice, err
 	}
