@@ -210,3 +210,16 @@ func TestOfferedExitCountsAfterRestore(t *testing.T) {
 	}
 	s.wantBundles()
 }
+
+// The leader has found that the bundle which the report names is gone.
+func TestOfferedArtifactsThatTheClusterHasLostGiveNoSuccess(t *testing.T) {
+	for terms, change := range jobTerms {
+		s := newOfferState(t, fsm.LateArtifactsLevel, change)
+		s.offerArtifacts(undeliveredSuccess)
+		s.storeBundle(pb.BundleKind_BUNDLE_ARTIFACTS, s.Lease, "receipt", 10)
+		s.mustApply(s.reportCommand(plainSuccess, &pb.FinishFacts{NamesArtifacts: true, LacksFiles: true}))
+		if j := s.currentJob(); j.Outcome.GetKind() == plainSuccess.Kind || j.AwaitsArtifacts() || j.Artifacts() != nil {
+			t.Errorf("%s: the job is %+v", terms, j)
+		}
+	}
+}
