@@ -31,7 +31,7 @@ func TestFailuresCountOnlyWhatMayBeTheWorkersFault(t *testing.T) {
 		{Kind: pb.OutcomeKind_OUTCOME_TIMED_OUT}:                        false,
 		{Kind: pb.OutcomeKind_OUTCOME_WORKER_LOST}:                      false,
 	} {
-		if got := MayBeWorkersFault(&fsm.Job{Submission: &fsm.Submission{}}, outcome); got != want {
+		if got := MayBeWorkersFault(&fsm.Job{Submission: &fsm.Submission{}}, 1, outcome); got != want {
 			t.Errorf("%v counts: %v, want %v", outcome, got, want)
 		}
 	}

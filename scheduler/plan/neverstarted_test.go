@@ -48,3 +48,24 @@ func TestNeverStartedAttemptSendsWaitingJobBackToItsWorkspace(t *testing.T) {
 	}
 	checkIndexes(t, p)
 }
+
+func TestFailuresBeforeCommandCountOnlyUntilAnAttemptHasLackedAccess(t *testing.T) {
+	const (
+		noFault    = pb.MachineFault_MACHINE_FAULT_UNSPECIFIED
+		noAccess   = pb.MachineFault_MACHINE_FAULT_NO_ACCESS
+		brokenDisk = pb.MachineFault_MACHINE_FAULT_BROKEN_DISK
+	)
+	j := &fsm.Job{Submission: &fsm.Submission{}, Attempts: []fsm.Attempt{
+		failBeforeCommand(1, "w1", brokenDisk),
+		failBeforeCommand(2, "w2", noAccess),
+		failBeforeCommand(3, "w3", noAccess),
+		failBeforeCommand(4, "w4", noFault),
+		{No: 5, Worker: "w5", Outcome: &pb.Outcome{Kind: pb.OutcomeKind_OUTCOME_FAILED, Command: pb.CommandState_COMMAND_STATE_FAILED}},
+	}}
+	for i, want := range []bool{true, true, false, false, true} {
+		a := j.Attempts[i]
+		if got := MayBeWorkersFault(j, a.No, a.Outcome); got != want {
+			t.Errorf("attempt %d counts: %v, want %v", a.No, got, want)
+		}
+	}
+}

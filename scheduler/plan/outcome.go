@@ -25,10 +25,23 @@ func isInteractiveOrWorkspace(j *fsm.Job) bool {
 	return j.Interactive || jobkind.IsWorkspaceHint(j.Hint)
 }
 
-// MayBeWorkersFault reports whether an outcome of a job counts against the worker.
-func MayBeWorkersFault(j *fsm.Job, o *pb.Outcome) bool {
+// MayBeWorkersFault reports whether the outcome of one of a job's attempts counts against the worker.
+func MayBeWorkersFault(j *fsm.Job, no fsm.AttemptNo, o *pb.Outcome) bool {
 	isFailure := o.GetKind() == pb.OutcomeKind_OUTCOME_FAILED || o.GetKind() == pb.OutcomeKind_OUTCOME_WORKER_ERROR
-	return isFailure && o.MemoryKill != pb.MemoryKill_MEMORY_KILL_OWN_LIMIT && !isInteractiveOrWorkspace(j)
+	if !isFailure || o.MemoryKill == pb.MemoryKill_MEMORY_KILL_OWN_LIMIT || isInteractiveOrWorkspace(j) {
+		return false
+	}
+	// A job that no worker can fetch tries several of them. Only its first failure counts, or a worker
+	// that gets no other jobs would seem to fail them all.
+	isBeforeCommand := o.Command == pb.CommandState_COMMAND_STATE_NOT_STARTED
+	return !isBeforeCommand || !hasLackedAccessBefore(j, no)
+}
+
+// hasLackedAccessBefore reports whether the worker of an attempt before this one has lacked access to a server.
+func hasLackedAccessBefore(j *fsm.Job, no fsm.AttemptNo) bool {
+	return slices.ContainsFunc(j.Attempts, func(a fsm.Attempt) bool {
+		return a.No < no && a.Outcome.GetMachineFault() == pb.MachineFault_MACHINE_FAULT_NO_ACCESS
+	})
 }
 
 // recordOutcome notes how an attempt has ended. It must run before the attempt's slots are freed.
@@ -37,7 +50,7 @@ func (p *Pool) recordOutcome(j *fsm.Job, a *fsm.Attempt) {
 		p.branchWorkers.recordWorker(branchOf(j), a.Worker)
 	}
 	switch {
-	case MayBeWorkersFault(j, a.Outcome):
+	case MayBeWorkersFault(j, a.No, a.Outcome):
 		p.recordFailure(p.describeAttempt(j, a))
 		p.recordCacheFailure(j.Hint, a.Worker)
 	case a.Outcome.GetKind() == pb.OutcomeKind_OUTCOME_SUCCEEDED && !isInteractiveOrWorkspace(j):

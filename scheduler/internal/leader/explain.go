@@ -31,7 +31,7 @@ func (t *term) explainJob(id fsm.JobID) (ahead int, why string, details []string
 		details = append(details, t.explainBlame(j)...)
 	default:
 		why = "the job has finished: " + fsm.OutcomeName(j.Outcome.GetKind())
-		if plan.MayBeWorkersFault(j, j.Outcome) {
+		if last := j.Last(); last != nil && plan.MayBeWorkersFault(j, last.No, j.Outcome) {
 			details = t.explainBlame(j)
 		}
 	}

@@ -36,8 +36,8 @@ func (s *session) mentionBlame(lease fsm.LeaseID, o *pb.Outcome) {
 	}
 	counts := false
 	s.term.store.View(func(st *fsm.State) {
-		j, _, ok := st.Attempt(lease)
-		counts = ok && plan.MayBeWorkersFault(j, o)
+		j, a, ok := st.Attempt(lease)
+		counts = ok && plan.MayBeWorkersFault(j, a.No, o)
 	})
 	s.term.mu.Lock()
 	blame := s.pool.plan.ShowBlame(s.name)
