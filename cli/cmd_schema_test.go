@@ -194,8 +194,8 @@ func TestDocumentOfAJob(t *testing.T) {
 		`"at_most_once":false,"only_reads_caches":false},"state":"succeeded",` +
 		`"outcome":{"kind":"succeeded","exit_code":0,"phases":[],"lacked_git_object":false},"submitted_at":"2026-03-01T09:30:00.250Z","cancel_requested":false,` +
 		`"attempts":[{"number":1,"worker":"w1","outcome":{"kind":"worker lost","phases":[],"lacked_git_object":false},` +
-		`"log":{"bytes":0,"sha256":"ab01","holders":[],"expired":false},"cached":false,"held":false}],"urgent":false,"slots":1,"priority":0,` +
-		`"interactive":false,"goes_first":false,"at_most_once":false}` + "\n"
+		`"log":{"bytes":0,"sha256":"ab01","holders":[],"expired":false},"cached":false,"held":false,"never_started":false,"artifacts_forfeited":false}],"urgent":false,"slots":1,"priority":0,` +
+		`"interactive":false,"goes_first":false,"at_most_once":false,"awaits_artifacts":false}` + "\n"
 	if out.String() != want {
 		t.Errorf("got\n%swant\n%s", out.String(), want)
 	}
