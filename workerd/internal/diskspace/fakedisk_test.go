@@ -30,9 +30,9 @@ type machine struct {
 	mu       sync.Mutex // guards the machine, its disks and their stores; the hooks are called with it
 	disks    map[string]*fakeDisk
 	running  int
-	reasons  []string // all that Why has returned
-	pruning  int      // calls of Cache.Prune under way
-	onStat   func(*fakeDisk)
+	reasons  []string                      // all that Why has returned
+	pruning  int                           // calls of Cache.Prune under way
+	onStat   func(*fakeDisk) (free Amount) // replaces the disk's free space
 	onRemove func(context.Context, *fakeStore, *item)
 }
 
@@ -49,6 +49,8 @@ type fakeStore struct {
 	dir     string
 	isSpare bool
 	items   []*item // the least recently used first
+
+	ranOutAt time.Time // when the pruner last asked for more than the store could remove
 }
 
 type item struct {
@@ -80,10 +82,11 @@ func (m *machine) statDisk(dir string) (fsutil.Disk, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	d := m.disks[path.Dir(dir)]
+	free := d.free
 	if m.onStat != nil {
-		m.onStat(d)
+		free = m.onStat(d)
 	}
-	return fsutil.Disk{Size: diskSize.Bytes, Free: d.free.Bytes, Inodes: uint64(diskSize.Inodes), FreeInodes: uint64(d.free.Inodes)}, nil
+	return fsutil.Disk{Size: diskSize.Bytes, Free: free.Bytes, Inodes: uint64(diskSize.Inodes), FreeInodes: uint64(free.Inodes)}, nil
 }
 
 func (m *machine) addStore(dir string) *fakeStore {
@@ -170,8 +173,8 @@ func (s *fakeStore) takeOldest(ctx context.Context, before time.Time) *item {
 	return it
 }
 
-// removalTime is how long a cache takes to remove an item.
-const removalTime = 30 * time.Millisecond
+// removalTime is how long a cache takes to remove an item. It is odd, so that a removal ends between the ticks of other goroutines.
+const removalTime = 30*time.Millisecond + 7
 
 func (s *fakeStore) pruneCache(ctx context.Context, unused time.Duration, enough func() bool) error {
 	m, before := s.machine, time.Now().Add(-unused)
@@ -179,6 +182,9 @@ func (s *fakeStore) pruneCache(ctx context.Context, unused time.Duration, enough
 	defer m.update(func() { m.pruning-- })
 	for ctx.Err() == nil && !enough() {
 		it := s.takeOldest(ctx, before)
+		if it == nil && unused == 0 {
+			m.update(func() { s.ranOutAt = time.Now() })
+		}
 		if it == nil {
 			break
 		}
