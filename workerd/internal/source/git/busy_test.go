@@ -137,7 +137,7 @@ func TestLoginIsAwaitedOnlyIfRepositoryHasWorkedWithout(t *testing.T) {
 
 	commit := public.commitAndPush("file", "y")
 	s.failDownloads(throttle)
-	b.wantFirstWait(t, public.url, commit, "has worked without a login", "giving up in 1m0s")
+	b.wantFirstWait(t, public.url, commit, "could not read Username", "has worked without a login", "giving up in 1m0s")
 	b.client = ann // The server refuses her login, which it would not have asked for otherwise.
 	b.wantFirstWait(t, public.url, commit, "has worked without a login", "giving up in 1m0s")
 	b.client = bob

@@ -129,7 +129,8 @@ func splitLines(said string) []string {
 // explainFault is errorLine for a failed request. If a server fails in a download, git's last lines
 // only say that the pack is missing, so explainFault returns the server's reason instead.
 func explainFault(said string) string {
-	if cause, line := findFault(said); cause == faultOverloaded || strings.HasPrefix(line, "error: RPC failed") {
+	cause, line := findFault(said)
+	if cause == faultOverloaded || cause == faultNeedsLogin || strings.HasPrefix(line, "error: RPC failed") {
 		return errorLine(strings.TrimSpace(line))
 	}
 	return errorLine(said)
