@@ -261,5 +261,5 @@ func copyServerWait(w *pb.ServerWait) *pb.ServerWait {
 	if w == nil {
 		return nil
 	}
-	return &pb.ServerWait{Subject: w.Subject, LimitMs: w.LimitMs, HasWorked: w.HasWorked}
+	return &pb.ServerWait{Subject: w.Subject, LimitMs: w.LimitMs, HasWorked: w.HasWorked, IsPublic: w.IsPublic}
 }

@@ -101,6 +101,8 @@ const (
 
 	NeverStartedLevel  = 21 // an attempt that its worker ends before the command holds no concurrency key, and has made no cache
 	FinalEvictionLevel = 21 // an eviction can forfeit an attempt's artifacts, and a cancellation in the wait for them is named
+
+	PublicWaitLevel = 21 // a job that has left a worker records that its repository has worked without a login
 )
 
 // FirstGatedLevel is the first feature level whose commands wait until the whole cluster has it.

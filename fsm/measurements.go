@@ -52,6 +52,10 @@ func (s *State) withinLevel(o *pb.Outcome) *pb.Outcome {
 		o = proto.CloneOf(o)
 		o.ServerWait = nil
 	}
+	if s.level < PublicWaitLevel && o.GetServerWait().GetIsPublic() {
+		o = proto.CloneOf(o)
+		o.ServerWait.IsPublic = false
+	}
 	if s.level >= UsageLevel {
 		return o
 	}
