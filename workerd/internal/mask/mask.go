@@ -8,6 +8,8 @@
 // The summary of a failure removes escape sequences, so values are matched both with and without
 // them. Sequences within a match are masked with it, and all others are kept.
 //
+// A value is also found across the cuts that go test -json makes in long lines; see logMatcher.
+//
 // forms.go lists the encodings in which a value is recognised. A value that a program encodes in
 // another way, reverses or takes apart is not.
 package mask
@@ -32,7 +34,7 @@ const maxHeldLine = 64 << 10
 // Writer masks what goes through it. It is not safe for use by several goroutines.
 type Writer struct {
 	to           io.Writer
-	own, foreign *matcher // nil: no such values
+	own, foreign *logMatcher // nil: no such values
 
 	held      []byte // text that is not written yet
 	start     int64  // the offset of held in the whole text
@@ -46,14 +48,14 @@ type span struct{ start, end int64 }
 
 // New returns a writer that masks the values in its text and passes the text on to to.
 func New(to io.Writer, values ...[]byte) *Writer {
-	return &Writer{to: to, own: newMatcher(values, 0)}
+	return &Writer{to: to, own: newLogMatcher(values, 0)}
 }
 
 // SetForeign sets further values to mask, which the author of the text must not be able to guess.
 // So a beginning that is cut off is not masked, and each unfinished line is held back, whether or not it
 // ends like the beginning of a value.
 func (w *Writer) SetForeign(values ...[]byte) {
-	w.foreign = newMatcher(values, w.start)
+	w.foreign = newLogMatcher(values, w.start)
 	w.scanForeign(w.held, w.start)
 }
 
@@ -65,7 +67,7 @@ func (w *Writer) Write(p []byte) (int, error) {
 	w.scanText(p)
 	safe := w.findFirstOpen()
 	if w.foreign != nil {
-		safe = min(safe, max(w.lineStart, w.start, w.end()-maxHeldLine))
+		safe = min(safe, max(w.findLineStart(), w.start, w.end()-maxHeldLine))
 	}
 	if err := w.writeUpTo(safe); err != nil {
 		return 0, err
@@ -134,10 +136,19 @@ func (w *Writer) scanForeign(text []byte, offset int64) {
 	}
 }
 
+// findLineStart returns the offset of the unfinished line. For foreign values, the events into which
+// go test -json has cut a line count as one line.
+func (w *Writer) findLineStart() int64 {
+	if cut := w.foreign.cut; cut != nil {
+		return min(cut.start, w.lineStart)
+	}
+	return w.lineStart
+}
+
 // findFirstOpen returns the first offset at which an unfinished value may begin, or else the end.
 func (w *Writer) findFirstOpen() int64 {
 	first := w.end()
-	for _, m := range [...]*matcher{w.own, w.foreign} {
+	for _, m := range [...]*logMatcher{w.own, w.foreign} {
 		if m != nil {
 			first = min(first, m.findFirstOpen())
 		}

@@ -1,6 +1,7 @@
 package mask
 
 import (
+	"slices"
 	"sort"
 	"strconv"
 
@@ -53,6 +54,14 @@ func newMatcher(values [][]byte, offset int64) *matcher {
 	}
 	m.forgetText()
 	return m
+}
+
+// clone returns a matcher that goes on from the same state.
+func (m *matcher) clone() *matcher {
+	other := *m
+	other.gaps = slices.Clone(m.gaps)
+	other.escape = slices.Clone(m.escape)
+	return &other
 }
 
 // forgetText makes the next byte the beginning of a text.
