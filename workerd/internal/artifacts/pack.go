@@ -29,6 +29,9 @@ type Request struct {
 	Store       *copies.Store // for scratch files
 	Changes     *Changes      // the job's workspace changes to pack too; nil: none
 	Secrets     [][]byte      // values that the summary of test reports must not show
+	// MarkedInputs are the job's inputs with a secret in their test reports. The job may have copied those reports.
+	MarkedInputs []uint64
+	Job          uint64 // the job's id, for advice
 	// CreateFile, if set, returns the empty file to pack into, in place of a scratch file. Each call discards the last content.
 	CreateFile func() (*os.File, error)
 	// StartInWorkspace is the file system's time at which the job began in a workspace; 0: it has none.

@@ -36,6 +36,7 @@ func (a *Attempt) PackArtifacts(ctx context.Context, from jobtree.Tree, disks *d
 	request := a.describeArtifacts(from)
 	if a.grant.MarksReports {
 		request.Secrets = secrets
+		request.MarkedInputs = a.transfers.MarkedInputs()
 	}
 	packed, err := artifacts.Pack(ctx, request)
 	if syserr.IsDiskFull(err) && disks.MakeRoom(ctx, a.manager.store.Dir()) {
@@ -67,7 +68,7 @@ func (a *Attempt) describeArtifacts(from jobtree.Tree) artifacts.Request {
 	spec := a.grant.Spec
 	r := artifacts.Request{
 		Patterns: spec.GetArtifacts(), AreRequired: spec.GetRequireArtifacts(),
-		Root: from.Root, Dir: from.Dir, Limits: a.grant.Limits(), Store: a.manager.store,
+		Root: from.Root, Dir: from.Dir, Limits: a.grant.Limits(), Store: a.manager.store, Job: a.grant.Proof.GetJob(),
 	}
 	if a.CanOffer() {
 		r.CreateFile = a.createOfferFile

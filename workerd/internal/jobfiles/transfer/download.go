@@ -86,9 +86,12 @@ func (a *Attempt) UnpackInputs(ctx context.Context, into jobtree.Tree, owner *bu
 		if a.hasCaches() {
 			options.Digested = digests.addDigest
 		}
-		entries, err := a.unpackNeeded(ctx, id, what, into, options, log)
+		entries, isMarked, err := a.unpackNeeded(ctx, id, what, into, options, log)
 		if err != nil {
 			return 0, err
+		}
+		if isMarked {
+			a.markedInputs = append(a.markedInputs, a.grant.Spec.Inputs[i])
 		}
 		for _, e := range entries {
 			source := digests.describeEntry(e, into.WorkingDir(), filetimes.Input, e.ModTime.UnixNano())
@@ -108,13 +111,14 @@ func (a *Attempt) UnpackInputs(ctx context.Context, into jobtree.Tree, owner *bu
 	return newest, nil
 }
 
-// unpackNeeded unpacks a bundle without which the job cannot run, and returns its entries.
+// unpackNeeded unpacks a bundle without which the job cannot run, and returns its entries. isMarked
+// means that its test reports have a secret.
 func (a *Attempt) unpackNeeded(
 	ctx context.Context, id, what string, into jobtree.Tree, options bundle.UnpackOptions, log io.Writer,
-) (entries []bundle.Entry, err error) {
+) (entries []bundle.Entry, isMarked bool, err error) {
 	root, err := helddir.OpenRoot(into.Root, into.Dir)
 	if err != nil {
-		return nil, fmt.Errorf("unpack %s: %w", what, err)
+		return nil, false, fmt.Errorf("unpack %s: %w", what, err)
 	}
 	defer root.Close()
 	err = a.readNeeded(ctx, id, what, log, func(ctx context.Context, reader *bundle.Reader) error {
@@ -123,10 +127,11 @@ func (a *Attempt) unpackNeeded(
 			return err
 		}
 		logline.Write(log, "Unpacked %s: %s", what, logline.DescribeSize(unpacked.Files, unpacked.Bytes))
+		isMarked = reader.HasSecretInReports()
 		entries, err = reader.Entries(ctx)
 		return err
 	})
-	return entries, err
+	return entries, isMarked, err
 }
 
 // readNeeded reads a bundle without which the job cannot run.

@@ -26,7 +26,7 @@ func (a *Attempt) UnpackSingleBundle(ctx context.Context, dir string, sources *f
 	if a.hasCaches() {
 		options.Digested = digests.addDigest
 	}
-	entries, err := a.unpackNeeded(ctx, a.grant.Files.Source, "the uploaded directory", jobtree.Tree{Root: dir}, options, log)
+	entries, _, err := a.unpackNeeded(ctx, a.grant.Files.Source, "the uploaded directory", jobtree.Tree{Root: dir}, options, log)
 	if err != nil || (!a.hasCaches() && len(details.TimeSteps) == 0) {
 		return err
 	}

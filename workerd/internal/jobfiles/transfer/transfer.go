@@ -66,6 +66,8 @@ type Attempt struct {
 	grant      Grant
 	project    string
 	inputFiles map[string]bool // the XML files among the inputs, by their names in the checkout
+
+	markedInputs []uint64
 }
 
 // Begin returns the Attempt for a grant.
@@ -78,6 +80,9 @@ func (a *Attempt) Project() string { return a.project }
 
 // IsXMLInput reports whether a name in the checkout is an XML file from the job's inputs.
 func (a *Attempt) IsXMLInput(name string) bool { return a.inputFiles[name] }
+
+// MarkedInputs returns the jobs among the unpacked inputs whose artifacts have a secret in their test reports.
+func (a *Attempt) MarkedInputs() []uint64 { return a.markedInputs }
 
 func (a *Attempt) hasCaches() bool { return len(a.grant.Spec.GetCaches()) > 0 }
 
