@@ -164,4 +164,29 @@ func testSecretInReport(w *world, ci string) {
 	}
 	w.ok(ci, "job", "download", job, dir)
 	w.checkFileHolds(filepath.Join(dir, "junit.xml"), strings.Replace(report, "%s", "swordfish", 1))
+	testCollectedSecret(w, ci, job)
+}
+
+// A job without secrets collects a report that has one. The mark also survives a job that only passes on an archive.
+func testCollectedSecret(w *world, ci, marked string) {
+	runJob := func(artifact, script string, inputs ...string) string {
+		args := []string{"submit", "--detach", "--artifact", artifact}
+		for _, input := range inputs {
+			args = append(args, "--input", input)
+		}
+		job := strings.TrimSpace(w.ok(ci, append(args, "--", "sh", "-c", script)...))
+		w.ok(ci, "job", "wait", job)
+		return job
+	}
+	const deletion = "weir job delete-artifacts "
+	clean := runJob("clean.xml", `echo '<testsuite><testcase name="sum"><failure/></testcase></testsuite>' >clean.xml`)
+	archive := runJob("all.tar", "tar cf all.tar *.xml", clean, marked)
+	if shown := w.ok(ci, "job", "show", archive); !strings.HasSuffix(shown, deletion+archive+"\n  "+deletion+marked+"\n") {
+		w.t.Errorf("weir job show prints:\n%s", shown)
+	}
+	collector := runJob("*.xml", "tar xf all.tar", archive)
+	if shown := w.ok(ci, "job", "show", collector); !strings.Contains(shown, "2 of 2 tests failed") || strings.Contains(shown, "swordfish") {
+		w.t.Errorf("weir job show prints:\n%s", shown)
+	}
+	w.checkAnswer(w.weir(ci, "job", "show", runJob("*.xml", "true", clean)), 0, "failed:\n  sum")
 }

@@ -49,6 +49,19 @@ func ShowFailure(ctx context.Context, e *cmdenv.Env, cl *client.Client, t *ui.Ta
 		return
 	}
 	showReport(t, report)
+	if report.HasSecret {
+		showSecretAdvice(ctx, cl, t, j)
+	}
+}
+
+func showSecretAdvice(ctx context.Context, cl *client.Client, t *ui.Table, j *pb.Job) {
+	ctx, cancel := context.WithTimeout(ctx, failureTimeout)
+	defer cancel()
+	t.Line("\nfailed tests are not listed, because a report of this job or of an input has a")
+	t.Line("secret. The artifacts are not masked. To delete them:")
+	for _, command := range ListArtifactDeletions(ctx, cl, j) {
+		t.Line("  %s", command)
+	}
 }
 
 // FillFirstError sets FirstError of a failed job to the first error in the job's log, for JSON
@@ -106,10 +119,14 @@ func readReports(ctx context.Context, cl *client.Client, job uint64) (*failure.R
 }
 
 func showReport(t *ui.Table, r *failure.Report) {
+	colon := ":"
+	if r.HasSecret { // no list follows
+		colon = ""
+	}
 	if r.Failed > 0 && r.Problem != "" {
-		t.Line("\n%d of %s failed, as far as the reports could be read:", r.Failed, ui.Count(r.Tests, "test", "tests"))
+		t.Line("\n%d of %s failed, as far as the reports could be read%s", r.Failed, ui.Count(r.Tests, "test", "tests"), colon)
 	} else if r.Failed > 0 {
-		t.Line("\n%d of %s failed:", r.Failed, ui.Count(r.Tests, "test", "tests"))
+		t.Line("\n%d of %s failed%s", r.Failed, ui.Count(r.Tests, "test", "tests"), colon)
 	}
 	for _, test := range r.First {
 		t.Line("  %s", test.Name)
@@ -117,9 +134,7 @@ func showReport(t *ui.Table, r *failure.Report) {
 			t.Line("    %s", ui.Clip(test.Message, 76))
 		}
 	}
-	if more := r.Failed - len(r.First); more > 0 && r.HasSecret {
-		t.Line("  they are not listed, because a report has a secret; the artifacts have all")
-	} else if more > 0 {
+	if more := r.Failed - len(r.First); more > 0 && !r.HasSecret {
 		t.Line("  and %d more", more)
 	}
 	if r.Problem != "" {

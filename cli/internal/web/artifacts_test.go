@@ -37,6 +37,8 @@ type artifactSite struct {
 	job     uint64
 	page    string
 	dir     string
+
+	hasSecret bool // the worker marks the artifacts
 }
 
 func TestArtifacts(t *testing.T) {
@@ -56,6 +58,29 @@ func TestArtifacts(t *testing.T) {
 	s.testRights()
 	s.testLostPieces()
 	s.testExpiry()
+}
+
+func TestOnlyVisitorsWhoSignInLearnOfASecretInAReport(t *testing.T) {
+	w := startCluster(t, 1)
+	s := &artifactSite{world: w, ci: w.NewClient("ci"), dir: t.TempDir(), hasSecret: true}
+	s.runShell(`echo '<testsuite><testcase name="login"><failure message="swordfish"/></testcase></testsuite>' >junit.xml`)
+	s.storeArtifacts()
+	at, _ := w.serve(web.Options{Capability: w.Admin, BaseURL: "http://ci.example.org", Public: true})
+	page, deletion := fmt.Sprint("/job/", s.job), fmt.Sprint("weir job delete-artifacts ", s.job)
+	w.Wait("the page to show the report", func() bool { // the page leaves out a report that loads slowly
+		_, _, text := w.newVisitor(at).request(page, nil, signedAs(s.ci))
+		return strings.Contains(text, deletion) && !strings.Contains(text, "swordfish")
+	})
+	var text string
+	w.Wait("the public page to show the report", func() bool {
+		_, _, text = w.newVisitor(at).request(page, nil)
+		return strings.Contains(text, "1 of 1 test failed")
+	})
+	for _, word := range []string{"secret", "swordfish", "artifacts have all", deletion} {
+		if strings.Contains(text, word) {
+			t.Errorf("the public page has %q:\n%s", word, text)
+		}
+	}
 }
 
 func (s *artifactSite) runShell(script string, args ...string) {
@@ -94,6 +119,7 @@ func (s *artifactSite) storeArtifacts() {
 	defer scratch.Close()
 	packed, err := bundle.Pack(s.Context(), root, selection, scratch, bundle.PackOptions{})
 	s.must(err)
+	packed.Manifest.SecretInReports = s.hasSecret
 	_, err = s.Client(worker).UploadBundle(s.Context(), &pb.BeginUploadRequest{Kind: pb.BundleKind_BUNDLE_ARTIFACTS, Proof: proof}, packed, nil)
 	s.must(err)
 	s.builds.Release("files")

@@ -43,6 +43,9 @@ type jobData struct {
 	History *history
 	Shell   *jobspec.ShellOffer
 	Badge   string // URL of the badge for its client's builds with its cache hint
+
+	// Deletions are the commands that delete a secret in the test reports. Anonymous visitors get none.
+	Deletions []string
 }
 
 // LinkHost returns the site of the CI run that submitted the job.
@@ -126,6 +129,7 @@ func (s *Server) jobPage(r *http.Request, v *viewer) (*page, error) {
 	d.History = s.readJobHistory(r.Context(), v, j)
 	if d.Latest {
 		d.Report = s.readReports(r.Context(), v, j)
+		d.Deletions = listDeletions(r.Context(), v, j, d.Report)
 	}
 	command, live := fmt.Sprintf("weir logs -f %d", j.Id), 2000
 	if j.State == pb.JobState_JOB_STATE_SETTLED {

@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/weirbuild/weir/cli/internal/jobview"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/failure"
 	"github.com/weirbuild/weir/proto/pb"
@@ -68,8 +69,19 @@ func (s *Server) readReports(ctx context.Context, v *viewer, j *pb.Job) *failure
 		return &failure.Report{Problem: fmt.Sprintf("reading them takes too long for this page; weir job show %d waits longer", j.Id)}
 	case err != nil && code != http.StatusGone:
 		return &failure.Report{Problem: "the artifacts cannot be read now"}
-	case err != nil || (report.Failed == 0 && report.Problem == ""):
+	case err != nil || (report.Failed == 0 && report.Problem == "" && !report.HasSecret):
 		return nil
 	}
 	return report
+}
+
+// listDeletions returns the commands that delete the secret in a job's test reports, if there is one. An
+// anonymous visitor can download the artifacts too, and must not be told that they are worth it.
+func listDeletions(ctx context.Context, v *viewer, j *pb.Job, report *failure.Report) []string {
+	if report == nil || !report.HasSecret || v.isAnonymous {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, previewTimeout)
+	defer cancel()
+	return jobview.ListArtifactDeletions(ctx, v.client, j)
 }

@@ -23,6 +23,7 @@ type viewer struct {
 	CSRF          string
 	HasSession    bool // is signed in, and so can sign out
 	JobsOnly      bool // admitted by Options.PublicJobs
+	isAnonymous   bool // admitted by Options.Public or Options.PublicJobs
 	ownCapability bool // the viewer has its own capability, so the page header names its holder
 	signIn        signins.SignIn
 	streams       streamQuota
@@ -107,7 +108,8 @@ func (p *sessionStore) admittedViewer(r *http.Request) *viewer {
 		return &viewer{connection: p.base, Name: name, streams: streamQuota{"user " + name, maxStreamsPerViewer}, release: func() {}}
 	}
 	if o.Public || o.PublicJobs {
-		return &viewer{connection: p.base, JobsOnly: o.PublicJobs, streams: streamQuota{"from " + p.clientIP(r), maxStreamsPerAddress}, release: func() {}}
+		streams := streamQuota{"from " + p.clientIP(r), maxStreamsPerAddress}
+		return &viewer{connection: p.base, JobsOnly: o.PublicJobs, isAnonymous: true, streams: streams, release: func() {}}
 	}
 	return nil
 }
