@@ -13,6 +13,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/common/expfmt"
 
+	"github.com/weirbuild/weir/cli/internal/ocluster/vat"
 	"github.com/weirbuild/weir/internal/logqueue"
 	"github.com/weirbuild/weir/internal/retry"
 	"github.com/weirbuild/weir/proto/client"
@@ -101,7 +102,7 @@ func (c peekedConn) NetConn() net.Conn { return c.Conn }
 // detectProtocol returns the connection if its peer speaks Cap'n Proto. Otherwise it answers a health
 // check, closes the connection and returns nil.
 func (g *Gateway) detectProtocol(ctx context.Context, socket net.Conn) net.Conn {
-	ctx, cancel := context.WithTimeout(ctx, firstRequestTimeout)
+	ctx, cancel := vat.OutlastStop(ctx, firstRequestTimeout)
 	defer cancel()
 	defer context.AfterFunc(ctx, func() { _ = socket.Close() })() // ends the read
 	conn := peekedConn{socket, bufio.NewReader(socket)}
@@ -127,6 +128,8 @@ func (g *Gateway) answerHealthCheck(conn net.Conn) {
 		text = g.formatMetrics()
 	case req.URL.Path != "/readyz":
 		code, text = http.StatusNotFound, "a gateway has only /healthz, /readyz and /metrics\n"
+	case g.ctx.Err() != nil:
+		code, text = http.StatusServiceUnavailable, "the gateway is stopping\n"
 	case g.isDiskFull.Load():
 		code, text = http.StatusServiceUnavailable, "the disk of the gateway's --state-dir is nearly full\n"
 	case !g.reachesLeader():

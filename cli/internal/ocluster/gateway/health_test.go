@@ -9,7 +9,11 @@ import (
 	"net/http"
 	"regexp"
 	"slices"
+	"strings"
+	"sync"
 	"testing"
+
+	"github.com/weirbuild/weir/internal/testenv"
 )
 
 // Anyone who reaches the gateway's port can read its metrics.
@@ -30,5 +34,33 @@ func TestMetricsAreOnlyThoseOfTheManual(t *testing.T) {
 	}
 	if !regexp.MustCompile(`(?m)^go_goroutines [1-9]`).Match(page) {
 		t.Errorf("the gateway counts no goroutines:\n%s", page)
+	}
+}
+
+// A gateway that stops still waits for the first bytes of a new connection.
+func TestNewConnectionOutlastsTheStop(t *testing.T) {
+	w := startFixture(t, 1)
+	const tries = 5 // on a busy machine, the request may come after the gateway has stopped waiting
+	var reply []byte
+	for range tries {
+		conn, err := dialPinned(t.Context(), w.address, w.key.Digest())
+		w.must(err)
+		var stopping sync.WaitGroup
+		stopping.Go(w.stop)
+		testenv.WaitUntil(t, "the gateway to close its port", func() bool {
+			probe, err := net.Dial("tcp", w.address)
+			return err != nil || probe.Close() != nil
+		})
+		_, _ = io.WriteString(conn, "GET /readyz HTTP/1.0\r\n\r\n") // a failure leaves the reply empty
+		reply, _ = io.ReadAll(conn)
+		_ = conn.Close() // the gateway has closed its end
+		stopping.Wait()
+		if len(reply) > 0 {
+			break
+		}
+		w.startGateway(w.listen())
+	}
+	if !strings.Contains(string(reply), "the gateway is stopping") {
+		t.Errorf("the reply is %q", reply)
 	}
 }

@@ -13,6 +13,7 @@ import (
 
 const (
 	handshakeTimeout = 10 * time.Second
+	stopDelay        = 2 * time.Second // see OutlastStop
 	maxConns         = 4096
 )
 
@@ -59,10 +60,25 @@ func Serve(ctx context.Context, l net.Listener, config *tls.Config, handle func(
 }
 
 func handshakeTLS(ctx context.Context, conn *tls.Conn) (*tls.Conn, error) {
-	ctx, cancel := context.WithTimeout(ctx, handshakeTimeout)
+	ctx, cancel := OutlastStop(ctx, handshakeTimeout)
 	defer cancel()
 	if err := conn.HandshakeContext(ctx); err != nil {
 		return nil, errors.Join(err, conn.Close())
 	}
 	return conn, nil
+}
+
+// OutlastStop returns a context for a step in setting up a connection. It ends after the timeout, or
+// two seconds after ctx. If a connection is closed before capnp-rpc has begun to read from it, that
+// library keeps the dead connection, and never dials again.
+func OutlastStop(ctx context.Context, timeout time.Duration) (context.Context, context.CancelFunc) {
+	step, cancel := context.WithTimeout(context.WithoutCancel(ctx), timeout)
+	stopWatching := context.AfterFunc(ctx, func() {
+		_ = retry.Sleep(step, stopDelay) // an error means that the step has ended
+		cancel()
+	})
+	return step, func() {
+		stopWatching()
+		cancel()
+	}
 }

@@ -2,9 +2,11 @@ package vat
 
 import (
 	"context"
+	"crypto/tls"
 	"io"
 	"net"
 	"testing"
+	"testing/synctest"
 	"time"
 )
 
@@ -31,4 +33,18 @@ func TestServeClosesALateConnection(t *testing.T) {
 	if _, err := far.Read(make([]byte, 1)); err != io.EOF {
 		t.Errorf("the peer reads %v, want EOF", err)
 	}
+}
+
+func TestHandshakeOutlastsTheStop(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		near, far := net.Pipe()
+		defer far.Close()
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		start := time.Now()
+		_, err := handshakeTLS(ctx, tls.Server(near, &tls.Config{}))
+		if took := time.Since(start); err == nil || took != 3*time.Second {
+			t.Errorf("the handshake with a silent peer ended after %v: %v", took, err)
+		}
+	})
 }
