@@ -18,6 +18,7 @@ import (
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/cli/internal/web"
 	"github.com/weirbuild/weir/internal/fsutil"
+	"github.com/weirbuild/weir/internal/noproxy"
 	"github.com/weirbuild/weir/internal/shellquote"
 	"github.com/weirbuild/weir/proto/capability"
 	"github.com/weirbuild/weir/proto/client"
@@ -109,7 +110,12 @@ func (d *demo) printStep(format string, args ...any) {
 // startCluster brings up three nodes, a pool, two workers and a client.
 func (d *demo) startCluster(ctx context.Context) (err error) {
 	d.printStep("starting three nodes, each with its own data and certificate")
-	if d.cluster, err = local.Start(ctx, local.Config{Dir: d.Dir, Binary: d.Binary, HasPrivateMounts: d.support.hasSpecs}); err != nil {
+	config := local.Config{
+		Dir: d.Dir, Binary: d.Binary, HasPrivateMounts: d.support.hasSpecs,
+		// A company's proxy cannot reach the sample's repository, but the workers need it for registries.
+		WorkerEnv: noproxy.AddHosts(os.Getenv, gitHost),
+	}
+	if d.cluster, err = local.Start(ctx, config); err != nil {
 		return err
 	}
 	if err := d.whileProgressing(ctx, d.setUp); err != nil {

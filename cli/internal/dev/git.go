@@ -16,6 +16,9 @@ import (
 	"time"
 )
 
+// gitHost is the address at which serveGit listens.
+const gitHost = "127.0.0.1"
+
 // runGit runs a git command without the user's configuration.
 func runGit(ctx context.Context, dir string, args ...string) (string, error) {
 	cmd := exec.CommandContext(ctx, "git", args...)
@@ -40,7 +43,7 @@ func serveGit(ctx context.Context, root string) (url string, stop func() error, 
 	if err != nil {
 		return "", nil, fmt.Errorf("serve git: %w; install git", err)
 	}
-	l, err := net.Listen("tcp", "127.0.0.1:0")
+	l, err := net.Listen("tcp", gitHost+":0")
 	if err != nil {
 		return "", nil, fmt.Errorf("serve git: %w", err)
 	}

@@ -36,6 +36,7 @@ type Config struct {
 	NodeFlags map[string][]string // more flags for a node, by its name
 	NodesBy   map[string][]string // a program that starts a node, by the node's name; see StartWorkerBy
 	Command   []string            // a node's command; nil: "server", and Start makes an admin capability
+	WorkerEnv []string            // more variables for every worker, as NAME=VALUE
 
 	// HasPrivateMounts gives each worker a mount namespace, so that even a killed one leaves no mount. It needs root.
 	HasPrivateMounts bool
@@ -170,7 +171,7 @@ func (c *Cluster) StartNode(i int) error {
 		args = append(args, "--log-store", c.LogStore)
 	}
 	argv := slices.Concat(c.NodesBy[n.Name], []string{c.Binary}, args, c.Flags, c.NodeFlags[n.Name])
-	p, err := startProcess(n.Name, filepath.Join(n.Dir, "log"), argv[0], 0, argv[1:]...)
+	p, err := startProcess(n.Name, filepath.Join(n.Dir, "log"), argv[0], 0, nil, argv[1:]...)
 	n.Process = p
 	return err
 }
@@ -182,7 +183,7 @@ func (c *Cluster) initAdmin(ctx context.Context) error {
 	for _, a := range c.Addresses() {
 		args = append(args, "--node", a)
 	}
-	p, err := startProcess("admin init", filepath.Join(c.Dir, "admin-init.log"), c.Binary, 0, args...)
+	p, err := startProcess("admin init", filepath.Join(c.Dir, "admin-init.log"), c.Binary, 0, nil, args...)
 	if err != nil {
 		return err
 	}
@@ -241,7 +242,7 @@ func (c *Cluster) StartWorkerBy(by []string, name string, capFile string, flags 
 	if c.HasPrivateMounts {
 		unshare = syscall.CLONE_NEWNS
 	}
-	p, err := startProcess(name, filepath.Join(dir, "log"), argv[0], unshare, argv[1:]...)
+	p, err := startProcess(name, filepath.Join(dir, "log"), argv[0], unshare, c.WorkerEnv, argv[1:]...)
 	if err != nil {
 		return nil, err
 	}

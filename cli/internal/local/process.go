@@ -29,12 +29,14 @@ type Process struct {
 }
 
 // startProcess starts the binary and appends its output to a log file. unshare has the flags of its new namespaces.
-func startProcess(name, log, binary string, unshare uintptr, args ...string) (*Process, error) {
+// env has variables that replace those of this process.
+func startProcess(name, log, binary string, unshare uintptr, env []string, args ...string) (*Process, error) {
 	out, err := os.OpenFile(log, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	if err != nil {
 		return nil, fmt.Errorf("start %s: %w", name, err)
 	}
 	cmd := exec.Command(binary, args...)
+	cmd.Env = append(os.Environ(), env...)
 	cmd.Stdout, cmd.Stderr = out, out
 	// Use a separate process group, so that Ctrl-C does not end all processes at the same time.
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL, Unshareflags: unshare}
@@ -125,7 +127,7 @@ func (c *Cluster) StartProgram(name string, argv ...string) (*Process, error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, fmt.Errorf("start %s: %w", name, err)
 	}
-	p, err := startProcess(name, filepath.Join(dir, "log"), argv[0], 0, argv[1:]...)
+	p, err := startProcess(name, filepath.Join(dir, "log"), argv[0], 0, nil, argv[1:]...)
 	if err != nil {
 		return nil, err
 	}

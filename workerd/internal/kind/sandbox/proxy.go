@@ -3,16 +3,14 @@
 package sandbox
 
 import (
-	"cmp"
 	"slices"
 	"strings"
 
+	"github.com/weirbuild/weir/internal/noproxy"
 	"github.com/weirbuild/weir/workerd/internal/container/engine"
 )
 
 // bypassProxy adds the names of services to no_proxy and NO_PROXY, if env configures a proxy.
-// Programs differ in which of the two variables they prefer, so if only one is set, the other
-// begins as a copy of it.
 func bypassProxy(env, names []string) []string {
 	values, hasProxy := map[string]string{}, false
 	for _, v := range env {
@@ -23,12 +21,6 @@ func bypassProxy(env, names []string) []string {
 	if !hasProxy || len(names) == 0 {
 		return env
 	}
-	for _, name := range []string{"no_proxy", "NO_PROXY"} {
-		list := cmp.Or(values[name], values["no_proxy"], values["NO_PROXY"])
-		if list != "*" { // Leave "*" as it is: it means all hosts only if it stands alone.
-			list = strings.TrimPrefix(list+","+strings.Join(names, ","), ",")
-		}
-		env = engine.Environment(env).With(name + "=" + list)
-	}
-	return env
+	getenv := func(name string) string { return values[name] }
+	return engine.Environment(env).With(noproxy.AddHosts(getenv, names...)...)
 }
