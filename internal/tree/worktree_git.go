@@ -2,10 +2,8 @@ package tree
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -101,36 +99,6 @@ func (g *gitDir) listExecutables(ctx context.Context) (map[string]bool, error) {
 		}
 	}
 	return names, err
-}
-
-// FindIgnored returns the subset of names that the repository at dir neither tracks nor would add.
-// No name may be below a symbolic link.
-func FindIgnored(ctx context.Context, dir string, names []string) (map[string]bool, error) {
-	return (&gitDir{dir: dir}).findIgnored(ctx, names)
-}
-
-// FindIgnoredByRules is like FindIgnored, but does not consult git's index. With the index, git
-// treats a name as tracked if tracked files are below it, as happens when a file has replaced their
-// directory.
-func FindIgnoredByRules(ctx context.Context, dir string, names []string) (map[string]bool, error) {
-	return (&gitDir{dir: dir}).findIgnored(ctx, names, "--no-index")
-}
-
-func (g *gitDir) findIgnored(ctx context.Context, names []string, options ...string) (map[string]bool, error) {
-	if len(names) == 0 {
-		return nil, nil
-	}
-	// "./" keeps git from reading a leading colon as pathspec magic
-	input := "./" + strings.Join(names, "\x00./") + "\x00"
-	out, err := g.runGit(ctx, input, append([]string{"check-ignore", "-z", "--stdin"}, options...)...)
-	if exit, ok := errors.AsType[*exec.ExitError](err); ok && exit.ExitCode() == 1 { // no name is ignored
-		return nil, nil
-	}
-	isIgnored := map[string]bool{}
-	for name := range strings.SplitSeq(out, "\x00") {
-		isIgnored[strings.TrimPrefix(name, "./")] = true
-	}
-	return isIgnored, err
 }
 
 func (g *gitDir) runLsFiles(ctx context.Context, options ...string) ([]string, error) {
