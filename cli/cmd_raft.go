@@ -126,8 +126,11 @@ func newRaftRemove(e *cmdenv.Env) *cobra.Command {
 		RunE: func(c *cobra.Command, args []string) error {
 			return e.WithClient(func(cl *client.Client) error {
 				req.Member = args[0]
-				warnOfLastThirdZone(c.Context(), e, cl, req.Member)
-				_, err := cl.Members().RemoveMember(c.Context(), &req)
+				report := askAutopilot(c.Context(), cl)
+				if text := health.WarnOfLastThirdZone(report, req.Member); text != "" {
+					e.PrintWrapped("warning: %s", text)
+				}
+				err := health.RemoveMember(c.Context(), e, cl.Members(), &req, report)
 				return e.ReportSuccess(err, "removed %s; to bring it back, empty its data directory and start it with --join", args[0])
 			})
 		},
@@ -137,14 +140,12 @@ func newRaftRemove(e *cmdenv.Env) *cobra.Command {
 	return c
 }
 
-func warnOfLastThirdZone(ctx context.Context, e *cmdenv.Env, cl *client.Client, member string) {
+// askAutopilot returns autopilot's report, or nil. If no leader answers, the removal that follows reports why.
+func askAutopilot(ctx context.Context, cl *client.Client) *pb.AutopilotStatus {
 	ctx, cancel := context.WithTimeout(ctx, health.StopCheckTimeout)
 	defer cancel()
-	// Ignore the error: if no leader answers, the removal that follows reports why.
 	report, _ := cl.Members().GetAutopilot(ctx, &pb.GetAutopilotRequest{})
-	if text := health.WarnOfLastThirdZone(report, member); text != "" {
-		e.PrintWrapped("warning: %s", text)
-	}
+	return report
 }
 
 func newRaftTransfer(e *cmdenv.Env) *cobra.Command {

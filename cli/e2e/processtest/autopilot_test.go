@@ -108,6 +108,30 @@ func TestAutopilot(t *testing.T) {
 	w.finishInFirstAttempt(build)
 }
 
+// The next leader has not seen the standby work for long, so it refuses the removal at first.
+func TestRemovalOfTheLeaderWaitsForTheStandby(t *testing.T) {
+	testenv.Slow(t, "runs whole clusters as processes")
+	t.Parallel()
+	w := start(t, local.Config{Nodes: 4, NodeFlags: map[string][]string{
+		"n1": {"--zone=a"}, "n2": {"--zone=b"}, "n3": {"--zone=c"}, "n4": {"--zone=a", "--standby"},
+	}})
+	w.WaitUntil("the newest feature level", func() bool { s := w.NodeStatus(w.Nodes[0]); return s != nil && s.AgreedLevel == s.FeatureLevel })
+	w.ok(w.AdminFile, "raft", "autopilot", "set", "--stable-after", "2s")
+	w.untilMembers("n1 n2 n3 (n4)")
+	w.WaitUntil("n1 to lead, and to have seen the standby work", func() bool {
+		if w.NodeStatus(w.Nodes[0]).GetState() != "leader" {
+			w.weir(w.AdminFile, "raft", "transfer", "n1")
+			return false
+		}
+		report, _ := w.AdminClient.Members().GetAutopilot(w.ctx, &pb.GetAutopilotRequest{})
+		isNew := func(m *pb.MemberHealth) bool { return m.Health != "ok" || m.ForMs < 4000 || m.Role.GetZone() == "" }
+		return report != nil && !slices.ContainsFunc(report.Members, isNew)
+	})
+	w.ok(w.AdminFile, "raft", "remove", "n1")
+	w.untilMembers("n2 n3 n4")
+	w.checkRefused(w.weir(w.AdminFile, "raft", "remove", "n4"), 4, "--force")
+}
+
 // checkLastZone checks that a new leader knows the zone of a removed node.
 func (w *world) checkLastZone(removed *local.Node, zone string) {
 	w.t.Helper()

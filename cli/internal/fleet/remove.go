@@ -189,6 +189,12 @@ func (r *hostRemoval) tryRemovalWithStandby(ctx context.Context, m *pb.Member) (
 		return false, err
 	}
 	err := r.requestRemoval(ctx, m, false)
+	if client.Reason(err) == reason.Refused && m.Leader { // the next leader counts stable-after from its election
+		if err := r.awaitStableStandbys(ctx); err != nil {
+			return false, err
+		}
+		err = r.requestRemoval(ctx, m, false)
+	}
 	if client.Reason(err) == reason.Refused {
 		r.noteState("nothing has been changed")
 		return false, nil
@@ -203,11 +209,10 @@ func (r *hostRemoval) tryRemovalWithStandby(ctx context.Context, m *pb.Member) (
 // awaitStableStandbys waits, for as long as --wait allows, while a sound standby only lacks the time of stable-after.
 func (r *hostRemoval) awaitStableStandbys(ctx context.Context) error {
 	deadline := r.Now().Add(r.Wait)
-	const readyDelayMs = 2000 // a new standby reports that it is ready only after that time
 	return cmdenv.PollUntil(ctx, cmdenv.WorkerPollInterval, func() (bool, error) {
 		report, err := r.admin.Members().GetAutopilot(ctx, &pb.GetAutopilotRequest{})
 		isWaiting := func(m *pb.MemberHealth) bool {
-			return !m.Voter && m.Health == "ok" && m.ForMs < report.Settings.GetStableAfterMs()+readyDelayMs
+			return !m.Voter && m.Health == "ok" && m.ForMs < report.Settings.GetStableAfterMs()+health.StandbyReadyDelay.Milliseconds()
 		}
 		// If the leader cannot say, the removal itself says why.
 		return err != nil || !slices.ContainsFunc(report.Members, isWaiting) || !r.Now().Before(deadline), nil

@@ -107,3 +107,19 @@ func TestRemovalFindsItsMachines(t *testing.T) {
 		w.expectRemoved("")
 	})
 }
+
+// The next leader refuses at first. Giving up then would lead to a forced removal, although a standby is there.
+func TestRemovalOfTheLeaderIsRequestedAgain(t *testing.T) {
+	for name, isLeader := range map[string]bool{"leader": true, "follower": false} {
+		runInWorld(t, name, func(w *world) {
+			o := &operator{world: w, refusedRemovals: 1}
+			testenv.Must(w.t, o.run(oldBuild, nil, func(ctx context.Context, s *maintenance) error {
+				r := &hostRemoval{maintenance: s}
+				testenv.Must(w.t, r.lockReachableNodes(ctx))
+				isRemoved, err := r.tryRemovalWithStandby(ctx, &pb.Member{Name: "n1", NodeId: "n1", Leader: isLeader})
+				w.expect(isRemoved == isLeader, "n1 is removed: %v", isRemoved)
+				return err
+			}))
+		})
+	}
+}

@@ -1,15 +1,20 @@
 package fleet
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"time"
 
+	"google.golang.org/genproto/googleapis/rpc/errdetails"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	"github.com/weirbuild/weir/cli/internal/setup"
 	"github.com/weirbuild/weir/proto/mtls"
 	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/proto/reason"
 )
 
 var errUnaskedDeletion = errors.New("data is deleted without --delete-data")
@@ -44,6 +49,11 @@ func (o *operator) changeService(call string, services []*fakeService, name stri
 }
 
 func (m fakeMembers) RemoveMember(_ context.Context, req *pb.RemoveMemberRequest, _ ...grpc.CallOption) (*pb.RemoveMemberReply, error) {
+	if m.o.refusedRemovals > 0 {
+		m.o.refusedRemovals--
+		refusal, err := status.New(codes.FailedPrecondition, "refused").WithDetails(&errdetails.ErrorInfo{Domain: reason.Domain, Reason: reason.Refused})
+		return nil, cmp.Or(err, refusal.Err())
+	}
 	return &pb.RemoveMemberReply{}, m.o.changeService("remove member", m.o.nodes, req.Member, func(s *fakeService) { s.hasLeft = true })
 }
 

@@ -189,6 +189,8 @@ type operator struct {
 	// remote shells linger. Otherwise it is a Ctrl-C, which ends the shells before the step.
 	dies bool
 
+	refusedRemovals int // how many more removals of a member the cluster refuses
+
 	options MaintenanceOptions // only the options for logging in are used
 	said    strings.Builder
 	logins  []string // the ssh destinations that the command has tried
