@@ -21,6 +21,9 @@ import (
 // explainTimeout limits the time for asking the nodes after a call has given up.
 const explainTimeout = 1200 * time.Millisecond
 
+// refreshAdvice follows the remedies for addresses at which no member of the cluster answers.
+const refreshAdvice = "\nIf the cluster has moved to other addresses, run 'weir cap refresh FILE --node HOST:PORT' with a new one."
+
 var errConnectedButLate = fmt.Errorf("connected, but it does not answer within %v", explainTimeout)
 
 // UnavailableError means that the cluster could not answer a call in time. It lists which nodes
@@ -122,15 +125,15 @@ func (e *UnavailableError) suggestRemedy() string {
 	v := e.countVoters()
 	switch {
 	case empty > 0 && empty == len(e.Nodes):
-		return "No node belongs to a cluster yet; each says above what it waits for."
+		return "No node belongs to a cluster yet; each says above what it waits for." + refreshAdvice
 	case answered+empty == 0 && e.isAccessDenied():
 		return "A node refused the capability: see its message above."
 	case answered+empty == 0 && e.allFailedTLS():
-		return "The nodes answer, but no connection can be trusted: see above."
+		return "The nodes answer, but no connection can be trusted: see above." + refreshAdvice
 	case answered+empty == 0 && e.hasLateNode():
 		return "A node is connected, but has not answered yet: it may be distant or busy. Check its log if this persists."
 	case answered+empty == 0:
-		return "No node was reached: check the addresses in the capability, the network, and that the nodes run."
+		return "No node was reached: check the addresses in the capability, the network, and that the nodes run." + refreshAdvice
 	case v.up > v.all/2 && e.nodesWithFailingDisks() != "":
 		return "A majority is up, but some nodes have failing disks (see above): " + e.nodesWithFailingDisks() +
 			". Make room on these disks, or repair them: the cluster then recovers automatically. Reads with --stale work meanwhile."

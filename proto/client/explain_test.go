@@ -36,6 +36,9 @@ func TestUnavailableTellsOnce(t *testing.T) {
 			"reached in time\n  h1:7: connect: connection refused\nNo node was reached",
 			"h1:7: refused",
 		},
+		"the addresses are old":   {&unreachedError{[]error{silent.Err}}, []NodeReport{silent}, "weir cap refresh", "majority"},
+		"they are another's now":  {&unreachedError{[]error{pinned.Err}}, []NodeReport{pinned}, "weir cap refresh", "majority"},
+		"one address still works": {refusalThatSays(survey), []NodeReport{silent, reached}, "majority", "weir cap refresh"},
 		"nobody can be trusted": {
 			&unreachedError{[]error{pinned.Err}},
 			[]NodeReport{pinned},

@@ -141,6 +141,15 @@ func (s *Session) isSilent(addr string) bool {
 	return ok && time.Since(since) >= s.silenceLimit()
 }
 
+// warnIfAllAreSilent gives advice if no known address answers. Nobody can tell the worker new ones then.
+func (s *Session) warnIfAllAreSilent() {
+	mayAnswer := func(addr string) bool { return !s.isSilent(addr) }
+	if !slices.ContainsFunc(s.route.addrs, mayAnswer) {
+		s.warnLimited(time.Now(), "no node can be reached: if the cluster has moved to other addresses, "+
+			"run 'weir cap refresh FILE --node HOST:PORT' on the worker's capability, and restart the worker")
+	}
+}
+
 // startAttempt probes the open connection to addr. If there is no connection, or an earlier probe
 // is still unanswered, it dials instead. It returns nil if no attempt may start now.
 func (s *Session) startAttempt(ctx context.Context, addr string) *attempt {
@@ -198,6 +207,7 @@ func (s *Session) finishAttempt(a *attempt) bool {
 		s.delayNextDial(a.addr, s.spread.recordBusy(true, time.Now()))
 	case a.err != nil && !a.isProbe:
 		s.warnLimited(time.Now(), "could not reach node", "node", a.addr, "error", errorText(a.err))
+		s.warnIfAllAreSilent()
 	case a.err != nil && s.conns[a.addr] == a.conn:
 		s.conns.close(a.addr)
 	case a.err == nil && !a.isProbe:

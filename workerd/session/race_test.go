@@ -8,12 +8,14 @@ import (
 	"net"
 	"net/url"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/hashicorp/go-hclog"
 	"golang.org/x/time/rate"
 
 	"github.com/weirbuild/weir/internal/retry"
@@ -118,6 +120,24 @@ func startSettled(w *world) *Session {
 	w.runWorker(s)
 	time.Sleep(20 * time.Second)
 	return s
+}
+
+func TestWorkerAdvisesARefreshOnlyIfNoNodeAnswers(t *testing.T) {
+	t.Parallel()
+	for last, wantsAdvice := range map[condition]bool{killed: true, cutOff: false} {
+		var log strings.Builder
+		synctest.Test(t, func(t *testing.T) {
+			w := newWorld(t, 3, 0)
+			w.conditions = []condition{killed, killed, last}
+			s := w.newWorker("w", w.cluster.Capability(t), false)
+			s.log = hclog.New(&hclog.LoggerOptions{Output: &log})
+			w.runWorker(s)
+			time.Sleep(30 * time.Second)
+		})
+		if strings.Contains(log.String(), "weir cap refresh") != wantsAdvice {
+			t.Errorf("with the last node %s, the log is:\n%s", last, &log)
+		}
+	}
 }
 
 func TestFailoverNeedsNoHandshake(t *testing.T) {
