@@ -44,6 +44,15 @@ start b w1
 	}
 }
 
+func TestSimReadsEveryKindOfLineEnd(t *testing.T) {
+	for _, end := range []string{"\n", "\r\n", "\r"} {
+		_, out, said := runSim(t, strings.ReplaceAll("# a morning\nworker w1\n\nsubmit a client=c\nmistake\n", "\n", end))
+		if out != "start a w1\n" || !strings.Contains(said, "line 5: ") {
+			t.Errorf("with %q, it printed\n%s%s", end, out, said)
+		}
+	}
+}
+
 func TestSimPrintsTimes(t *testing.T) {
 	_, out, _ := runSim(t, "worker w1\nsubmit a client=c takes=1s/90s\nadvance 2m\n", "--times")
 	if want := "0s start a w1\n1m30s end a succeeded\n"; out != want {

@@ -2,6 +2,7 @@ package sim
 
 import (
 	"bufio"
+	"bytes"
 	"fmt"
 	"io"
 	"strings"
@@ -44,6 +45,7 @@ func unlimitedQueueConfig() *pb.PoolConfig {
 func (s *Script) Run(r io.Reader) error {
 	lines := bufio.NewScanner(r)
 	lines.Buffer(nil, 1<<20)
+	lines.Split(splitLine)
 	no := 0
 	for lines.Scan() {
 		no++
@@ -55,6 +57,16 @@ func (s *Script) Run(r io.Reader) error {
 		return fmt.Errorf("line %d: %w", no+1, err)
 	}
 	return nil
+}
+
+// splitLine is a bufio.SplitFunc for lines that end with LF, CR LF or a bare CR.
+func splitLine(data []byte, atEOF bool) (advance int, line []byte, err error) {
+	end := bytes.IndexAny(data, "\r\n")
+	isBareCR := end >= 0 && end+1 < len(data) && data[end] == '\r' && data[end+1] != '\n'
+	if isBareCR {
+		return end + 1, data[:end], nil
+	}
+	return bufio.ScanLines(data, atEOF)
 }
 
 // Line runs one line.
