@@ -6,6 +6,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/weirbuild/weir/internal/fsutil"
 )
 
 const day = 24 * time.Hour
@@ -127,6 +129,28 @@ func TestPrunerNoticesAJobsEndWhileAnotherBegins(t *testing.T) {
 		m.update(func() { results.items[0].isInUse = false })
 		build.Stop()
 		m.pass(2 * time.Second)
+		m.wantReady()
+	})
+}
+
+// A directory with a project quota has a size and free space of its own, although it is on the same file system.
+func TestCacheWithAQuotaIsPrunedAlone(t *testing.T) {
+	runOnMachine(t, func(m *machine) {
+		clones, results := m.addCache("a/clones", 0), m.addCache("quota/results", 10)
+		clones.addItems(1, share(1, 0), 2*day)
+		results.addItems(2, share(46, 0), day)
+		isSameDisk = func(string, string) bool { return true }
+		statDisk = func(dir string) (fsutil.Disk, error) {
+			disk, err := m.statDisk(dir)
+			if dir == clones.dir {
+				disk.Size *= 2
+			}
+			return disk, err
+		}
+		m.startPruner()
+		m.pass(time.Second)
+		m.wantItems(clones, 1)
+		m.wantItems(results, 1)
 		m.wantReady()
 	})
 }

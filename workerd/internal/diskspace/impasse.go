@@ -17,22 +17,34 @@ const (
 
 // shortDisk is a disk that is short of space.
 type shortDisk struct {
-	dir    string // that of its first cache
+	dir    string // that of its first cache, whichever was found short
+	short  Cache  // the one that was found short; the disk is measured there
 	why    string
 	caches []Cache
 }
 
 func (p *Pruner) findShortDisks() (disks []shortDisk) {
+	isListed := func(c Cache) bool {
+		return slices.ContainsFunc(listCaches(disks), func(other Cache) bool { return other.Dir == c.Dir })
+	}
 	for _, c := range p.Caches {
-		isOnDisk := func(dir string) bool { return dir == c.Dir || isSameDisk(dir, c.Dir) }
 		why := p.cacheShortage(c)
-		if why == "" || slices.ContainsFunc(disks, func(d shortDisk) bool { return isOnDisk(d.dir) }) {
+		if why == "" || isListed(c) {
 			continue
 		}
-		caches := slices.DeleteFunc(slices.Clone(p.Caches), func(other Cache) bool { return !isOnDisk(other.Dir) })
-		disks = append(disks, shortDisk{dir: caches[0].Dir, why: why, caches: caches})
+		caches := slices.DeleteFunc(slices.Clone(p.Caches), func(other Cache) bool { return isListed(other) || !p.sharesShortage(other, c) })
+		disks = append(disks, shortDisk{dir: caches[0].Dir, short: c, why: why, caches: caches})
 	}
 	return disks
+}
+
+// sharesShortage reports whether a cache is on the disk of one that is short. It may have room at this moment, since
+// jobs write and delete. But a directory with a quota has another size, and counts as a disk of its own.
+func (p *Pruner) sharesShortage(c, short Cache) bool {
+	if c.Dir == short.Dir {
+		return true
+	}
+	return isSameDisk(c.Dir, short.Dir) && (takeSample(c.Dir).disk.Size == takeSample(short.Dir).disk.Size || !p.hasRoom(c))
 }
 
 func listCaches(disks []shortDisk) (caches []Cache) {
@@ -58,7 +70,7 @@ type diskState struct {
 }
 
 func (p *Pruner) readState(d shortDisk) diskState {
-	return diskState{running: p.Running(), endedBuilds: p.endedBuilds.Load(), isSpared: p.isSpared(d.caches[0])}
+	return diskState{running: p.Running(), endedBuilds: p.endedBuilds.Load(), isSpared: p.isSpared(d.short)}
 }
 
 // impasse records that a disk is short, although nothing was left to prune there.
@@ -71,13 +83,13 @@ type impasse struct {
 	wasFutile bool   // jobs have continued during this shortage
 }
 
-func (p *Pruner) hasMinFree(d shortDisk) bool { return Shortage(d.dir, p.MinFree) == "" }
+func (p *Pruner) hasMinFree(d shortDisk) bool { return Shortage(d.short.Dir, p.MinFree) == "" }
 
 // recordImpasse decides whether jobs wait for a disk that a pruning has left short.
 func (p *Pruner) recordImpasse(d shortDisk, before diskState) {
 	last := p.impasses[d.dir]
 	next := &impasse{at: time.Now(), before: before, hadMinFree: p.hasMinFree(d), wasFutile: last != nil && last.wasFutile}
-	why, names := cmp.Or(p.cacheShortage(d.caches[0]), d.why), joinNames(d.caches)
+	why, names := cmp.Or(p.cacheShortage(d.short), d.why), joinNames(d.caches)
 	switch {
 	case next.hadMinFree && (before.running == 0 || next.wasFutile):
 		p.Log.Warn("pruning all caches did not free enough disk space: "+

@@ -101,7 +101,7 @@ func (p *Pruner) pruneDisks(ctx context.Context, disks []shortDisk) {
 	goals, states := map[string]*goal{}, map[string]diskState{}
 	for _, d := range disks {
 		states[d.dir] = p.readState(d)
-		g := p.newGoal(d.caches[0])
+		g := p.newGoal(d.short)
 		for _, c := range d.caches {
 			goals[c.Dir] = g
 		}
