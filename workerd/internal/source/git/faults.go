@@ -126,11 +126,12 @@ func splitLines(said string) []string {
 	return strings.FieldsFunc(said, func(r rune) bool { return r == '\n' || r == '\r' })
 }
 
-// explainFault is errorLine for a failed request. If a server fails in a download, git's last lines
-// only say that the pack is missing, so explainFault returns the server's reason instead.
+// explainFault is errorLine for a failed request. It prefers the line with the cause wherever the last
+// lines only give the consequence, such as a missing pack.
 func explainFault(said string) string {
 	cause, line := findFault(said)
-	if cause == faultOverloaded || cause == faultNeedsLogin || strings.HasPrefix(line, "error: RPC failed") {
+	isFollowedByConsequence := cause == faultOverloaded || cause == faultNeedsLogin || cause == faultDropped
+	if isFollowedByConsequence || strings.HasPrefix(line, "error: RPC failed") {
 		return errorLine(strings.TrimSpace(line))
 	}
 	return errorLine(said)

@@ -42,6 +42,14 @@ func TestUntrustedCertificateInEachCurlsWords(t *testing.T) {
 	}
 }
 
+func TestSilenceBehindJumpHostIsExplained(t *testing.T) {
+	const cause = "Connection timed out during banner exchange"
+	said := cause + "\r\nConnection to UNKNOWN port 65535 timed out\r\nfatal: Could not read from remote repository.\n"
+	if got := explainFault(said); got != cause {
+		t.Errorf("got %q", got)
+	}
+}
+
 func TestShortageIsTheirsWhoReportIt(t *testing.T) {
 	const ofServer = "remote: fatal: Out of memory, malloc failed        \n"
 	for said, want := range map[string]fault{
