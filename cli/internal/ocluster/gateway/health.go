@@ -51,7 +51,8 @@ func (g *Gateway) pollCluster(ctx context.Context, home *client.Client) {
 			g.log.Warn("cannot read the pools' lease times, so silent workers may be dropped early: give --connect a read capability",
 				"error", client.Message(err))
 		case isCutOff && !wasCutOff:
-			g.log.Warn("cannot reach the cluster", "error", client.Brief(err))
+			g.log.Warn("cannot reach the cluster: if it has moved to other addresses, "+
+				"run 'weir cap refresh FILE --node HOST:PORT' on the capability of --connect, and restart the gateway", "error", client.Brief(err))
 		case wasCutOff && !isCutOff:
 			g.log.Info("the cluster answers again")
 		}
