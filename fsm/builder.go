@@ -137,11 +137,12 @@ func (b *builder) addWorker(w *Worker) error {
 	return validateTimes(what, w.FirstSeen)
 }
 
+// addHint also takes the hint of a worker that is gone, since a log from before ForgottenHintLevel can leave one.
 func (b *builder) addHint(h *Hint) error {
 	what := fmt.Sprintf("hint %s of worker %s of pool %s", quote(h.Hint), h.Worker, h.Pool)
-	w, ok := b.s.Worker(h.Pool, h.Worker)
+	p, ok := b.s.pools.get(h.Pool)
 	if !ok {
-		return fmt.Errorf("%s: no such worker", what)
+		return nil // such a hint has even outlasted its pool
 	}
 	if err := ValidateHint(h.Hint); err != nil || h.Hint == "" {
 		return fmt.Errorf("%s: not a hint", what)
@@ -154,7 +155,10 @@ func (b *builder) addHint(h *Hint) error {
 			h.Hint = last.Hint
 		}
 	}
-	h.Pool, h.Worker = w.Pool, w.Name
+	h.Pool = p.Name
+	if w, ok := b.s.Worker(h.Pool, h.Worker); ok {
+		h.Worker = w.Name
+	}
 	b.s.hints.load(h)
 	b.s.hintsByUse.set(h)
 	b.s.hintsByWorker.set(h)
@@ -164,7 +168,6 @@ func (b *builder) addHint(h *Hint) error {
 			return fmt.Errorf("%s: lease %d was never given", what, lease)
 		}
 	}
-	p, _ := b.s.pools.get(h.Pool)
 	p.Hints++
 	if p.Hints > MaxHints {
 		return fmt.Errorf("pool %s has more than %d hints", p.Name, MaxHints)

@@ -62,10 +62,16 @@ func isOwnExit(o *pb.Outcome) bool {
 	return o.GetKind() == pb.OutcomeKind_OUTCOME_SUCCEEDED || (hasExited && o.GetKind() != pb.OutcomeKind_OUTCOME_CANCELLED)
 }
 
+// lookupHolder returns the worker of an attempt, unless that has been forgotten or replaced since.
+func (s *State) lookupHolder(j *Job, a *Attempt) (*Worker, bool) {
+	w, ok := s.lookupWorker(j.Pool, a.Worker)
+	return w, ok && w.Key == *a.Key
+}
+
 // isHolderRevoked reports whether the worker of an ended attempt is no longer trusted.
 func (s *State) isHolderRevoked(j *Job, a *Attempt) bool {
-	w, ok := s.lookupWorker(j.Pool, a.Worker)
-	if !ok || w.Key != *a.Key || a.Outcome.GetKind() == pb.OutcomeKind_OUTCOME_WORKER_REVOKED {
+	w, ok := s.lookupHolder(j, a)
+	if !ok || a.Outcome.GetKind() == pb.OutcomeKind_OUTCOME_WORKER_REVOKED {
 		return true
 	}
 	c, ok := s.Capability(w.Capability)
@@ -87,7 +93,9 @@ func (s *State) replaceEnding(j *Job, e ending, m Phases) *pb.Outcome {
 	v := s.decideSequel(next, e)
 	a.Outcome, a.Phases = v.attempt, m
 	a.ArtifactsForfeited = a.ArtifactsForfeited || e.forfeitsArtifacts
-	if s.level >= LateHintLevel && a.MadeCache() {
+	_, hasHolder := s.lookupHolder(j, a)
+	mayHaveHint := hasHolder || s.level < ForgottenHintLevel
+	if s.level >= LateHintLevel && a.MadeCache() && mayHaveHint {
 		s.correctHint(j, a) // the end of the lease has removed the hint
 	}
 	if j.AwaitsResult() || v.sequel == finish || v.sequel == giveUp || v.sequel == awaitResult {

@@ -223,3 +223,22 @@ func TestOfferedArtifactsThatTheClusterHasLostGiveNoSuccess(t *testing.T) {
 		}
 	}
 }
+
+// A worker without leases can be forgotten while a job waits for its artifacts. A snapshot must load also at the
+// level whose log still gives that worker a hint.
+func TestEndOfArtifactWaitGivesForgottenWorkerNoHint(t *testing.T) {
+	for level, wantsHint := range map[uint32]bool{fsm.LateArtifactsLevel: true, fsm.ForgottenHintLevel: false} {
+		s := newOfferState(t, level, func(c *pb.SubmitJob) { c.CacheHint = "app" })
+		learning := &pb.PoolConfig{Learn: pb.Switch_SWITCH_ON, Steal: pb.Switch_SWITCH_ON}
+		s.mustApply(&pb.Command{Op: &pb.Command_UpdatePool{UpdatePool: &pb.UpdatePool{Name: "p", Config: learning}}})
+		s.offerArtifacts(undeliveredFailure)
+		s.mustApply(&pb.Command{Op: &pb.Command_ForgetWorker{ForgetWorker: &pb.ForgetWorker{Pool: "p", Name: "w"}}})
+		s.mustApply(fsmtest.EndArtifactWait(s.Lease))
+		if has := s.HasHint("p", "app", "w"); has != wantsHint {
+			t.Errorf("level %d: the worker has the hint: %v", level, has)
+		}
+		if restore(t, snapshot(t, s.State)).Hash() != s.Hash() {
+			t.Errorf("level %d: the snapshot gives another state", level)
+		}
+	}
+}

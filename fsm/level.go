@@ -101,6 +101,7 @@ const (
 
 	NeverStartedLevel  = 21 // an attempt that its worker ends before the command holds no concurrency key, and has made no cache
 	FinalEvictionLevel = 21 // an eviction can forfeit an attempt's artifacts, and a cancellation in the wait for them is named
+	ForgottenHintLevel = 21 // the end of a wait for artifacts records no hint for a worker that was forgotten or replaced
 
 	PublicWaitLevel = 21 // a job that has left a worker records that its repository has worked without a login
 )
