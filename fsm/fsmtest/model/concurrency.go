@@ -121,6 +121,7 @@ func (m *Model) countUrgent(pool, client string, sliding bool) {
 		return
 	}
 	u.fixed = nil
+	u.sliding = m.lastHour(u.sliding) // older ones stay forgotten if the time is set back
 	for range fixed {
 		u.sliding = append(u.sliding, m.now)
 	}

@@ -59,7 +59,7 @@ func (m *Model) submitJob(c *pb.SubmitJob) fsm.Result {
 		m.countUrgent(c.GetPool(), c.GetClient(), c.GetSlidingHour())
 	}
 	if total {
-		m.pools[c.GetPool()].urgents = append(m.pools[c.GetPool()].urgents, m.now)
+		m.pools[c.GetPool()].urgents = append(m.lastHour(m.pools[c.GetPool()].urgents), m.now)
 	}
 	j := m.acceptJob(c, limits)
 	if id[1] != "" {
