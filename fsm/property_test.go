@@ -17,11 +17,14 @@ import (
 // TestModel runs random commands through the state and the naive model: every
 // answer, event and view must agree, and the state must be sound after each.
 func TestModel(t *testing.T) {
-	seeds, commands := testenv.Shrink(t, 8, 1), testenv.Shrink(t, 1200, 500)
+	seeds, commands := testenv.Shrink(t, 16, 2), testenv.Shrink(t, 1200, 500)
 	for seed := range uint64(seeds) {
 		t.Run(fmt.Sprintf("seed%d", seed), func(t *testing.T) {
 			t.Parallel()
 			s, m, g := fsm.New(), model.New(), fsmtest.NewGenerator(seed)
+			if seed%2 == 1 {
+				g.FavourArtifactWaits()
+			}
 			for n := range commands {
 				c := g.Next(s)
 				got, want := s.Apply(proto.CloneOf(c)), m.Apply(proto.CloneOf(c))
@@ -30,6 +33,9 @@ func TestModel(t *testing.T) {
 				}
 				if g, w := fsmtest.Render(got), fsmtest.Render(want); g != w {
 					t.Fatalf("command %d: %v\nanswered\n%sand should have\n%s", n, c, g, w)
+				}
+				if got.AwaitsArtifacts != want.AwaitsArtifacts {
+					t.Fatalf("command %d: %v\nanswered that the job awaits artifacts: %v", n, c, got.AwaitsArtifacts)
 				}
 				if err := s.Check(); err != nil {
 					t.Fatalf("command %d: %v\n%v", n, c, err)

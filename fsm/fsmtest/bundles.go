@@ -56,14 +56,11 @@ func SetCacheReader(client, reads string) *pb.Command {
 // NextWithBundles is like Next, but half of the commands are about bundles. Package model does not
 // implement bundles.
 func (g *Generator) NextWithBundles(s *fsm.State) *pb.Command {
-	if c := g.continueArtifactWait(s); c != nil {
+	if c := g.beginAwaitedBundle(s); c != nil {
 		return c
 	}
 	if g.oneIn(2) {
 		c := g.Next(s)
-		if facts := c.GetFinishAttempt().GetFacts(); facts != nil {
-			facts.OffersArtifacts, facts.NamesArtifacts = g.oneIn(2), g.oneIn(3)
-		}
 		if update := c.GetUpdatePool(); update != nil && update.Config != nil {
 			update.Config.KeepFilesForMs, update.Config.MaxStoredPerClientBytes = g.r.Int64N(100_000), g.r.Int64N(5000)
 		}
@@ -109,21 +106,13 @@ func (g *Generator) NextWithBundles(s *fsm.State) *pb.Command {
 	return CommitBundle(b.Id, holder)
 }
 
-// continueArtifactWait sometimes returns a command about a job that waits for its artifacts, and otherwise nil.
-func (g *Generator) continueArtifactWait(s *fsm.State) *pb.Command {
+// beginAwaitedBundle sometimes begins the upload of artifacts for which a job waits, and otherwise returns nil.
+func (g *Generator) beginAwaitedBundle(s *fsm.State) *pb.Command {
 	for j := range s.AwaitingResults() {
 		if !j.AwaitsArtifacts() || !g.oneIn(5) {
 			continue
 		}
 		lease, holder := j.Last().Lease, Holder(j.Pool, j.Worker())
-		switch g.r.IntN(8) {
-		case 0:
-			return EndArtifactWait(lease)
-		case 1:
-			c := Finish(lease, holder, pb.OutcomeKind_OUTCOME_SUCCEEDED)
-			c.GetFinishAttempt().Facts = &pb.FinishFacts{StoresFiles: true, NamesArtifacts: true}
-			return c
-		}
 		return BeginBundle(&pb.Bundle{
 			Id: BundleID(fmt.Sprint(g.r.Uint64())), Kind: pb.BundleKind_BUNDLE_ARTIFACTS, Lease: uint64(lease), Manifest: Manifest("late", 10),
 		}, holder, 8000)

@@ -34,6 +34,7 @@ func NewGenerator(seed uint64) *Generator {
 		{30, g.grantLease},
 		{18, g.finishAttempt},
 		{6, g.expireLease},
+		{8, g.continueArtifactWait},
 		{6, g.cancelJob},
 		{8, g.completeLog},
 		{3, g.moveLog},
@@ -306,6 +307,11 @@ func (g *Generator) finishAttempt(s *fsm.State) *pb.Command {
 			id, j = waiting.Last().Lease, waiting
 		}
 	}
+	return g.reportOn(id, j)
+}
+
+// reportOn returns a random report on a lease of a job.
+func (g *Generator) reportOn(id fsm.LeaseID, j *fsm.Job) *pb.Command {
 	kinds := []pb.OutcomeKind{
 		pb.OutcomeKind_OUTCOME_SUCCEEDED, pb.OutcomeKind_OUTCOME_SUCCEEDED, pb.OutcomeKind_OUTCOME_FAILED,
 		pb.OutcomeKind_OUTCOME_CANCELLED, pb.OutcomeKind_OUTCOME_TIMED_OUT, pb.OutcomeKind_OUTCOME_WORKER_RESTARTED,
@@ -329,6 +335,8 @@ func (g *Generator) finishAttempt(s *fsm.State) *pb.Command {
 	if !g.oneIn(4) {
 		c.MinLevel = fsm.FactsLevel
 		finish.Facts = &pb.FinishFacts{IsRepeatable: g.oneIn(2), StoresFiles: g.oneIn(3), LacksFiles: g.oneIn(10)}
+		finish.Facts.OffersArtifacts = g.oneIn(3)
+		finish.Facts.NamesArtifacts = g.oneIn(3)
 	}
 	return c
 }
@@ -341,7 +349,9 @@ func (g *Generator) expireLease(s *fsm.State) *pb.Command {
 	} else if g.oneIn(3) {
 		why = pb.OutcomeKind_OUTCOME_EVICTED
 	}
-	return Expire(id, why, "silent")
+	c := Expire(id, why, "silent")
+	c.GetExpireLease().ForfeitsArtifacts = g.oneIn(2)
+	return c
 }
 
 func (g *Generator) cancelJob(s *fsm.State) *pb.Command {

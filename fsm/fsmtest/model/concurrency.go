@@ -56,7 +56,7 @@ func (m *Model) freeConcurrencyKey(c *pb.FreePermit) fsm.Result {
 		return refuse(fsm.NotFound)
 	}
 	r := fsm.Result{Job: j.ID, Lease: a.Lease, Attempt: a.No, Worker: a.Worker, Repeat: !a.Held}
-	if isAwaiting(j) && a == j.Last() {
+	if isAwaiting(j) && j.Announced == nil && a == j.Last() {
 		r.Repeat = false
 		m.finishJob(j, unknownOutcome(a))
 	}

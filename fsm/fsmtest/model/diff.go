@@ -14,8 +14,10 @@ import (
 
 // Diff compares every view of a state with the model, and returns the first difference.
 func (m *Model) Diff(s *fsm.State) error {
+	jobs := m.jobsWhere(func(*fsm.Job) bool { return true })
 	for _, view := range []struct{ what, got, want string }{
-		{"jobs", showLines(slices.Collect(s.AllJobs()), fsmtest.RenderJob), showLines(m.jobsWhere(func(*fsm.Job) bool { return true }), fsmtest.RenderJob)},
+		{"jobs", showLines(slices.Collect(s.AllJobs()), fsmtest.RenderJob), showLines(jobs, fsmtest.RenderJob)},
+		{"waits for artifacts", showLines(slices.Collect(s.AllJobs()), showArtifactWait), showLines(jobs, showArtifactWait)},
 		{"pools", showLines(slices.Collect(s.Pools()), showPool), m.showPools()},
 		{"workers", showLines(slices.Collect(s.Workers("")), showWorker), m.showWorkers()},
 		{"shares", showLines(slices.Collect(s.Shares("")), showShare), m.showShares()},

@@ -27,7 +27,19 @@ const (
 	commandFailed    = pb.CommandState_COMMAND_STATE_FAILED
 )
 
-var results = []pb.OutcomeKind{succeeded, failed, timedOut, cancelled}
+func isResult(out *pb.Outcome) bool {
+	return slices.Contains([]pb.OutcomeKind{succeeded, failed, timedOut, cancelled}, out.Kind)
+}
+
+// hasExited reports whether a report tells of a command that has ended by itself.
+func hasExited(report *pb.Outcome) bool {
+	return report.Kind == succeeded || (report.Kind != cancelled && (report.Command == commandSucceeded || report.Command == commandFailed))
+}
+
+func isBlamedOnMachine(out *pb.Outcome) bool {
+	hasFailed := out.Kind == failed || out.Kind == timedOut || (out.Kind == workerError && out.Command == commandFailed)
+	return hasFailed && out.MachineFault != 0
+}
 
 func isAwaiting(j *fsm.Job) bool { return j.State == backoff && j.NotBefore == 0 }
 
@@ -42,16 +54,17 @@ func (m *Model) readReport(c *pb.FinishAttempt, lacksFiles bool) *pb.Outcome {
 	if m.level < fsm.MoveLevel {
 		out.ServerWait = nil
 	}
-	switch {
-	case c.Facts == nil:
+	if c.Facts == nil {
 		out.Command, out.MachineFault = 0, 0
+	}
+	switch {
 	case out.Kind == succeeded && lacksFiles:
 		return &pb.Outcome{Kind: evicted, Message: lostFiles, Command: commandSucceeded}
 	case out.Kind == succeeded:
 		out.Command = 0
 	case out.Kind == evicted:
 		out.Command = cmp.Or(out.Command, pb.CommandState_COMMAND_STATE_UNKNOWN)
-	case lacksFiles && slices.Contains(results, out.Kind):
+	case lacksFiles && isResult(out):
 		out.Message = strings.TrimPrefix(out.Message+"; "+lostFiles, "; ")
 	}
 	return out
@@ -74,8 +87,7 @@ func mustKeepWork(j *fsm.Job, out *pb.Outcome) bool {
 
 // judgeOutcome returns the outcome that an attempt records, and whether the job moves because of its machine.
 func (m *Model) judgeOutcome(j *fsm.Job, out *pb.Outcome, isRepeatable bool) (recorded *pb.Outcome, moves bool) {
-	hasFailed := out.Kind == failed || out.Kind == timedOut || (out.Kind == workerError && out.Command == commandFailed)
-	isBlamed := hasFailed && out.MachineFault != 0
+	isBlamed := isBlamedOnMachine(out)
 	isSafe := !m.mayHaveStarted(j, out) || (isRepeatable && !j.AtMostOnce)
 	moves = isBlamed && isSafe && j.Cancel == nil && j.Failures+1 < m.poolLimits(j.Pool).Attempts
 	for _, a := range j.Attempts[:len(j.Attempts)-1] {
@@ -88,32 +100,39 @@ func (m *Model) judgeOutcome(j *fsm.Job, out *pb.Outcome, isRepeatable bool) (re
 		out.Kind = workerError
 	case isBlamed && out.Kind == workerError:
 		out.Kind = failed
-	case !slices.Contains(results, out.Kind) && j.Cancel == nil && mustKeepWork(j, out):
+	case !isResult(out) && j.Cancel == nil && mustKeepWork(j, out):
 		out.Kind = workerError
 	}
 	return out, moves
 }
 
-// finishLate takes a report on an attempt that the cluster has ended, and reports whether it was of use.
-func (m *Model) finishLate(j *fsm.Job, a *fsm.Attempt, c *pb.FinishAttempt) bool {
-	index := slices.IndexFunc(m.workersByName(), func(w *fsm.Worker) bool { return w.Pool == j.Pool && w.Name == a.Worker && w.Key == *a.Key })
-	if index < 0 || a.Outcome.Kind == pb.OutcomeKind_OUTCOME_WORKER_REVOKED {
+// isHolderTrusted reports whether the worker of an ended attempt is still registered, and is not revoked.
+func (m *Model) isHolderTrusted(j *fsm.Job, a *fsm.Attempt) bool {
+	w, isKnown := m.workers[[2]string{j.Pool, a.Worker}]
+	if !isKnown || w.Key != *a.Key || a.Outcome.Kind == pb.OutcomeKind_OUTCOME_WORKER_REVOKED {
 		return false
 	}
-	capability := m.workersByName()[index].Capability
-	if slices.ContainsFunc(m.caps, func(c *fsm.Capability) bool { return c.ID == capability && c.Revoked != 0 }) {
+	return !slices.ContainsFunc(m.caps, func(c *fsm.Capability) bool { return c.ID == w.Capability && c.Revoked != 0 })
+}
+
+// finishLate takes a report on an attempt that the cluster has ended, and reports whether it was of use.
+func (m *Model) finishLate(j *fsm.Job, a *fsm.Attempt, c *pb.FinishAttempt) bool {
+	if !m.isHolderTrusted(j, a) {
 		return false
 	}
 	report := c.GetOutcome()
-	hasExited := report.Kind == succeeded || (report.Kind != cancelled && (report.Command == commandSucceeded || report.Command == commandFailed))
 	counts := j.Waiting() && a == j.Last() && m.mayCountLate(a)
 	switch {
-	case counts && hasExited:
-		m.countLate(j, m.readReport(c, c.Facts.StoresFiles), c.Facts.IsRepeatable)
+	case counts && hasExited(report):
+		exit := m.readReport(c, c.Facts.StoresFiles)
+		if a.ArtifactsForfeited {
+			exit = keepEvicted(exit, "the job was evicted before it had stored its files: "+a.Outcome.Message)
+		}
+		m.countLate(j, exit, c.Facts.IsRepeatable)
 	case counts && isAwaiting(j) && (report.Command == notStarted || (report.Command == commandStopped && m.level >= fsm.StoppedLevel)):
 		a.Outcome = &pb.Outcome{Kind: a.Outcome.Kind, Message: a.Outcome.Message, Command: report.Command}
 		m.continueJob(j, false)
-	case hasExited:
+	case hasExited(report):
 		a.Late = proto.CloneOf(report)
 		if report.Kind == succeeded {
 			a.Late.Command = 0
@@ -136,7 +155,7 @@ func (m *Model) countLate(j *fsm.Job, out *pb.Outcome, isRepeatable bool) {
 		m.correctHint(j, a)
 	}
 	isRetried := out.Kind == failed && slices.Contains(j.RetryExits, out.ExitCode)
-	wantsRepeat := moves || isRetried || (!slices.Contains(results, out.Kind) && !mustKeepWork(j, out) && !j.AtMostOnce)
+	wantsRepeat := moves || isRetried || (!isResult(out) && !mustKeepWork(j, out) && !j.AtMostOnce)
 	switch {
 	case wantsRepeat && out.Kind == evicted:
 	case wantsRepeat && j.Failures+1 < m.poolLimits(j.Pool).Attempts:
@@ -147,6 +166,9 @@ func (m *Model) countLate(j *fsm.Job, out *pb.Outcome, isRepeatable bool) {
 }
 
 func (m *Model) endWaitingAtMostOnce() {
+	for _, j := range m.jobsWhere(func(j *fsm.Job) bool { return j.Announced != nil }) {
+		m.giveUpOnArtifacts(j)
+	}
 	jobs := m.jobsWhere(func(j *fsm.Job) bool { return j.AtMostOnce && j.Waiting() })
 	slices.SortFunc(jobs, func(a, b *fsm.Job) int { return cmp.Compare(a.ID, b.ID) })
 	for _, j := range jobs {

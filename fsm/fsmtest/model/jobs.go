@@ -213,6 +213,12 @@ func (m *Model) cancelJob(c *pb.CancelJob) fsm.Result {
 	if kind != "" {
 		return refuse(kind)
 	}
+	if j.Announced != nil {
+		m.cancelArtifactWait(j, c.GetReason())
+		if j.State == finished {
+			return fsm.Result{Job: j.ID, Outcome: j.Outcome}
+		}
+	}
 	switch {
 	case j.Waiting():
 		m.refundCharge(j)

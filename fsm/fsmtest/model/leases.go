@@ -36,6 +36,11 @@ func (m *Model) finishAttempt(c *pb.FinishAttempt) fsm.Result {
 	}
 	r := fsm.Result{Job: j.ID, Lease: a.Lease, Attempt: a.No, Worker: a.Worker, Recorded: true}
 	switch {
+	case awaitsArtifactsOf(j, a):
+		return m.finishAwaited(j, a, c)
+	case m.beginsArtifactWait(j, a, c):
+		m.beginArtifactWait(j, a, c)
+		r.AwaitsArtifacts = true
 	case a.Outcome == nil:
 		m.endAttempt(j, a, m.readReport(c, facts.GetLacksFiles()), facts.GetIsRepeatable())
 	case isReported(a.Outcome), facts != nil && a.Late != nil:
@@ -52,10 +57,16 @@ func (m *Model) expireLease(c *pb.ExpireLease) fsm.Result {
 		return refuse(fsm.Invalid)
 	}
 	j, a := m.findAttempt(c.GetLease())
-	if a == nil || a.Outcome != nil {
+	forfeits := c.GetForfeitsArtifacts() && c.GetWhy() == evicted && m.level >= fsm.FinalEvictionLevel
+	switch {
+	case a != nil && forfeits && awaitsArtifactsOf(j, a):
+		m.evictAwaitingJob(j, c.GetMessage())
+	case a == nil || a.Outcome != nil:
 		return refuse(fsm.Fenced)
+	default:
+		a.ArtifactsForfeited = forfeits
+		m.endAttempt(j, a, &pb.Outcome{Kind: c.GetWhy(), Message: c.GetMessage()}, false)
 	}
-	m.endAttempt(j, a, &pb.Outcome{Kind: c.GetWhy(), Message: c.GetMessage()}, false)
 	return fsm.Result{Job: j.ID, Lease: a.Lease, Attempt: a.No, Worker: a.Worker, Outcome: a.Outcome}
 }
 
@@ -66,6 +77,12 @@ func isTakenFromWorker(kind pb.OutcomeKind) bool {
 
 func (m *Model) endAttempt(j *fsm.Job, a *fsm.Attempt, out *pb.Outcome, isRepeatable bool) {
 	out, moves := m.judgeOutcome(j, out, isRepeatable)
+	m.recordEnd(j, a, out)
+	m.continueJob(j, moves)
+}
+
+// recordEnd ends a running attempt, and leaves open what becomes of its job.
+func (m *Model) recordEnd(j *fsm.Job, a *fsm.Attempt, out *pb.Outcome) {
 	a.Outcome, a.Ended = out, m.now
 	a.Held = j.Concurrency != "" && (!slices.Contains(workerOutcomes, out.GetKind()) || out.GetKind() == pb.OutcomeKind_OUTCOME_WORKER_RESTARTED)
 	a.NeverStarted = m.level >= fsm.NeverStartedLevel && out.Command == notStarted
@@ -89,7 +106,6 @@ func (m *Model) endAttempt(j *fsm.Job, a *fsm.Attempt, out *pb.Outcome, isRepeat
 		Outcome: out.GetKind(),
 	})
 	j.Lease = 0
-	m.continueJob(j, moves)
 }
 
 // continueJob finishes or repeats a job after its last attempt.
@@ -110,8 +126,7 @@ func (m *Model) continueJob(j *fsm.Job, moves bool) {
 			m.finishJob(j, unknownOutcome(a))
 			return
 		}
-		j.State, j.NotBefore = backoff, 0
-		m.emitEvent(fsm.Event{Kind: fsm.JobBackoff, Job: j.ID, Pool: j.Pool, Client: j.Client})
+		m.awaitResult(j)
 	case taken:
 		m.requeueJob(j)
 	case infrastructure:
@@ -121,6 +136,11 @@ func (m *Model) continueJob(j *fsm.Job, moves bool) {
 	default:
 		m.finishJob(j, out)
 	}
+}
+
+func (m *Model) awaitResult(j *fsm.Job) {
+	j.State, j.NotBefore = backoff, 0
+	m.emitEvent(fsm.Event{Kind: fsm.JobBackoff, Job: j.ID, Pool: j.Pool, Client: j.Client})
 }
 
 func (m *Model) retryOrFinish(j *fsm.Job, out *pb.Outcome) {

@@ -129,6 +129,8 @@ func (m *Model) dispatchCommand(c *pb.Command) fsm.Result {
 		return m.completeLog(op.SealLog)
 	case *pb.Command_ExpireLease:
 		return m.expireLease(op.ExpireLease)
+	case *pb.Command_EndArtifactWait:
+		return m.endArtifactWait(op.EndArtifactWait)
 	case *pb.Command_CancelJob:
 		return m.cancelJob(op.CancelJob)
 	case *pb.Command_Trim:
