@@ -17,9 +17,11 @@ import (
 
 // builder runs builds that write a few lines. Their arguments say how long they take, and whether they
 // fail. A tenth of that time passes before the start, as for a checkout, and a third after the exit, as
-// for saving caches.
+// for saving caches. A job without an upload also asks the git server.
 type builder struct {
 	account *buildAccount
+	visits  *visitAccount
+	git     *gitAccess
 	on      *endpoint
 	area    *jobdirtest.Area
 	grace   time.Duration // how long a hanging build ignores its cancellation
@@ -36,11 +38,19 @@ func linesOfBuild(lease uint64) (lines []string) {
 func (b builder) Run(ctx context.Context, task executor.Task, out io.Writer) (*pb.Outcome, error) {
 	takes, err := time.ParseDuration(task.Spec.GetCommand().Argv[0])
 	must(err)
+	defer b.visits.beginVisit(task, b.on)()
 	task.Progress.ReportPreparing()
 	if retry.Sleep(ctx, takes/10) != nil {
 		return executor.Ended(ctx)
 	}
 	if task.Spec.Upload == "" {
+		err := b.fetchSource(ctx, task, out)
+		if ctx.Err() != nil {
+			return executor.Ended(ctx)
+		}
+		if err != nil {
+			return executor.BlameJob(nil, err)
+		}
 		return b.runCommand(ctx, task, takes, out)
 	}
 	return b.area.Run(ctx, task, out, func(checkout string) (*pb.Outcome, error) {

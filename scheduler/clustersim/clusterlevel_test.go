@@ -7,6 +7,7 @@ import (
 	"encoding/hex"
 	"fmt"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -26,6 +27,9 @@ import (
 const (
 	poolName    = "linux"
 	poolWorkers = 2
+	workerSlots = 3
+	// filesAgent begins the name under which a worker dials for transfers of files.
+	filesAgent = "weir-worker/"
 )
 
 // clusterLevel runs real servers, workers and clients. Only the builds are imitated.
@@ -33,6 +37,8 @@ type clusterLevel struct {
 	w         *world
 	endpoints sync.Map // the *endpoint of each worker and of the office, by name
 	builds    *buildAccount
+	visits    *visitAccount
+	waits     *waitCheck
 
 	admin, submitter *client.Client
 	adminAccess      capability.Capability
@@ -54,8 +60,13 @@ const office = "office"
 func newClusterLevel(w *world) *clusterLevel {
 	l := &clusterLevel{w: w, builds: &buildAccount{record: w.record, byLease: map[uint64]*build{}}}
 	l.sessions, l.stopsDue = map[*endpoint]*workerSession{}, map[fsm.LeaseID]time.Time{}
+	l.visits = &visitAccount{byLease: map[fsm.LeaseID]*visit{}}
+	l.waits = newWaitCheck(l)
 	simulated.Network = func(caller string) simulated.DialFunc {
 		e, _ := l.endpoints.Load(caller)
+		if strings.HasPrefix(caller, filesAgent) {
+			return e.(*endpoint).dialForFiles
+		}
 		return e.(*endpoint).Dial
 	}
 	return l
@@ -121,6 +132,7 @@ func (l *clusterLevel) startLoad() {
 	})
 	w.repeat(func() time.Duration {
 		l.inspectLeaders()
+		l.waits.inspectWaits()
 		return w.beats(1)
 	})
 }
@@ -266,6 +278,7 @@ func (l *clusterLevel) verifyEnd() {
 		state = serverOf(leader.proc).Store().Copy(nil)
 		return l.findUnfinishedJob(state)
 	})
+	l.waits.isOff = true // a restore or a recovery may follow, which rewrites the attempts
 	if err := state.Check(); err != nil {
 		w.report("state-unsound", "%v", err)
 	}

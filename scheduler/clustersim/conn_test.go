@@ -46,6 +46,7 @@ type conn struct {
 	readBy, writeBy    time.Time
 	userTimeout        time.Duration
 	isClosed, isLost   bool
+	carriesFiles       bool // a worker has opened it for a transfer of files
 	err                error
 }
 

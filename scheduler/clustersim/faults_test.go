@@ -28,6 +28,10 @@ const (
 	silencesWorkers trait = 1 << iota // a worker may stay unheard for longer than its lease, or be deprived of it
 	altersMembers
 	needsCluster // only at level cluster
+	sparesNodes  // the nodes and the links between them work as before
+	hitsOneWorker
+
+	ofWorker = needsCluster | sparesNodes | hitsOneWorker
 )
 
 var faultKinds = []faultKind{
@@ -68,18 +72,22 @@ var faultKinds = []faultKind{
 	{"remove", altersMembers, operatorFault(remove)},
 	{"add", altersMembers, addNode},
 
-	{"worker-kill", needsCluster | silencesWorkers, onWorker(killWorker)},
-	{"worker-power", needsCluster | silencesWorkers, onWorker(cutWorkerPower)},
-	{"worker-freeze", needsCluster | silencesWorkers, onWorker(freezeWorker)},
-	{"worker-isolate", needsCluster | silencesWorkers, onWorker(isolateWorker)},
-	{"worker-reset", needsCluster, onWorker(resetWorkerConnections)},
-	{"worker-one-node", needsCluster | silencesWorkers, confineWorker},
-	{"worker-revoke", needsCluster | silencesWorkers, revokeSomeWorker},
-	{"evict", needsCluster | silencesWorkers, evictJobs},
-	{"lease-time", needsCluster, changeLeaseTime},
-	{"cancel", needsCluster, cancelJob},
-	{"cancel-race", needsCluster, raceCancellations},
-	{"block-log", 0, blockLogs},
+	{"worker-kill", ofWorker | silencesWorkers, onWorker(killWorker)},
+	{"worker-power", ofWorker | silencesWorkers, onWorker(cutWorkerPower)},
+	{"worker-freeze", ofWorker | silencesWorkers, onWorker(freezeWorker)},
+	{"worker-isolate", ofWorker | silencesWorkers, onWorker(isolateWorker)},
+	{"worker-reset", ofWorker, onWorker(resetWorkerConnections)},
+	{"worker-one-node", ofWorker | silencesWorkers, confineWorker},
+	{"worker-revoke", ofWorker | silencesWorkers, revokeSomeWorker},
+	{"worker-no-git", ofWorker, onWorker(cutWorkerFromGit)},
+	{"worker-no-access", ofWorker, onWorker(lockWorkerOut)},
+	{"worker-no-upload", ofWorker, onWorker(stallUploads)},
+	{"no-git", needsCluster | sparesNodes, stopGitServer},
+	{"evict", ofWorker | silencesWorkers, evictJobs},
+	{"lease-time", needsCluster | sparesNodes, changeLeaseTime},
+	{"cancel", needsCluster | sparesNodes, cancelJob},
+	{"cancel-race", needsCluster | sparesNodes, raceCancellations},
+	{"block-log", sparesNodes, blockLogs},
 }
 
 func findFaultKind(name string) faultKind {
@@ -95,6 +103,7 @@ type activeFault struct {
 	w      *world
 	kind   faultKind
 	target *machine
+	worker *worker // nil: it hits no single worker
 	dice   *dice
 	title  string // for the account
 
@@ -108,8 +117,19 @@ func (w *world) beginFault(kind faultKind, target *machine, d *dice) *activeFaul
 	if kind.traits&needsCluster != 0 && !w.isCluster {
 		return &activeFault{ended: time.Now()}
 	}
-	f := &activeFault{w: w, kind: kind, target: target, dice: d, title: kind.name + " " + target.name, begun: time.Now()}
-	f.undo = kind.begin(f)
+	return w.applyFault(&activeFault{kind: kind, target: target, dice: d})
+}
+
+// beginWorkerFault is beginFault for a kind that hits one worker, if that is not to be chosen at random.
+func (w *world) beginWorkerFault(kind faultKind, k *worker, d *dice) *activeFault {
+	return w.applyFault(&activeFault{kind: kind, target: pick(d, w.machines...), worker: k, dice: d})
+}
+
+func (w *world) applyFault(f *activeFault) *activeFault {
+	f.w = w
+	f.title = f.kind.name + " " + f.target.name
+	f.begun = time.Now()
+	f.undo = f.kind.begin(f)
 	if f.undo == nil {
 		f.ended = f.begun
 	}

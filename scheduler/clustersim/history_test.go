@@ -61,6 +61,7 @@ func playRandomHistory(seed uint64, dir string) {
 	}
 	lastAct := h.chooseLastAct(d.fork())
 	if h.isCluster && h.hasKindThat(silencesWorkers) {
+		h.runWorkerTrouble(chooseWorkerTrouble(d), d.fork())
 		pick(d, h.beginWorkerOutage, h.interruptDeployment, h.deposeLeaderOfWorker, h.takeDeploymentFromWorker)(d.fork())
 	}
 	if !h.isCluster && h.noise.chance(0.3) {

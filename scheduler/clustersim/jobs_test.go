@@ -249,6 +249,9 @@ func (l *clusterLevel) verifyAttempts(j *job, stored *fsm.Job) {
 		if stored.Attempts[i].Lease <= earlier.Lease {
 			l.w.report("lease-went-back", "job %v has lease %d after %d", j.id, stored.Attempts[i].Lease, earlier.Lease)
 		}
+		if l.waits.wasGivenBack(&earlier) {
+			continue
+		}
 		// A worker kills a job with a key if the cluster has no leader for long.
 		if j.request.Spec.Concurrency == nil && !l.w.couldDelayTraffic(time.UnixMilli(earlier.Started), time.UnixMilli(earlier.Ended)) {
 			l.w.report("build-repeated", "job %v, although its worker could be heard: %v", j.id, earlier.Outcome)
@@ -272,6 +275,8 @@ func (l *clusterLevel) verifyExits(stored *fsm.Job) {
 			l.w.report("start-denied", "job %v, attempt %d has started: %v", stored.ID, a.No, known)
 		case known.Command == pb.CommandState_COMMAND_STATE_STOPPED && b.exit != pb.OutcomeKind_OUTCOME_UNSPECIFIED:
 			l.w.report("false-stop", "job %v, attempt %d has %v, and its build %v", stored.ID, a.No, known, b.exit)
+		case known.Kind == pb.OutcomeKind_OUTCOME_FAILED && l.visits.findVisit(a.Lease).hasLackedAccess:
+			// The job had no other worker or attempt left.
 		case isExit && l.exitOf(known) != b.exit:
 			l.w.report("false-exit", "job %v, attempt %d has %v, and its build %v", stored.ID, a.No, known.Kind, b.exit)
 		case b.task.Spec.GetArtifacts() != nil && known.Kind == pb.OutcomeKind_OUTCOME_CANCELLED && known.Command == pb.CommandState_COMMAND_STATE_FAILED:
@@ -320,6 +325,16 @@ func (l *clusterLevel) verifyResult(j *job, stored *fsm.Job) {
 	}
 	switch kind := stored.Outcome.Kind; {
 	case kind == pb.OutcomeKind_OUTCOME_CANCELLED:
+		return
+	case kind == pb.OutcomeKind_OUTCOME_FAILED && l.visits.findVisit(stored.Last().Lease).hasLackedAccess:
+		return
+	case stored.Concurrency != "" && j.request.Spec.Artifacts != nil && kind == pb.OutcomeKind_OUTCOME_WORKER_ERROR:
+		// A deployment whose artifacts are lost is not repeated.
+		last := stored.Last()
+		b, _ := l.builds.findBuild(last.Lease)
+		if b.exit != pb.OutcomeKind_OUTCOME_SUCCEEDED || !w.couldDelayTraffic(time.UnixMilli(last.Started), time.UnixMilli(last.Ended)) {
+			w.report("sound-build-fails", "job %v has %v, and its build %v", j.id, stored.Outcome, b.exit)
+		}
 		return
 	case kind == pb.OutcomeKind_OUTCOME_SUCCEEDED, kind == pb.OutcomeKind_OUTCOME_FAILED:
 		if b, _ := l.builds.findBuild(stored.Last().Lease); b.exit != l.exitOf(stored.Outcome) {

@@ -29,7 +29,7 @@ func handOverWithBadDisk(f *activeFault) func() {
 
 // confineWorker lets a worker reach only one node, as behind a site's firewall.
 func confineWorker(f *activeFault) func() {
-	k := pick(f.dice, f.w.level.(*clusterLevel).workers...)
+	k := f.pickWorker()
 	f.title = fmt.Sprintf("%s reaches only %s", k.name, f.target.name)
 	return f.w.net.drop(bothWays([]*host{k.host}, f.w.hostsExcept(f.target, false)))
 }

@@ -28,23 +28,40 @@ func (l *clusterLevel) giveCommand(title string, call func(context.Context, pb.A
 
 // evictJobs takes all jobs off a worker. Half of the time, the worker is cut off and does not hear of it.
 func evictJobs(f *activeFault) func() {
-	k := pick(f.dice, f.w.level.(*clusterLevel).workers...)
+	k := f.pickWorker()
 	f.title = "evict the jobs of " + k.name
 	k.requestEviction()
 	if f.dice.chance(0.5) {
+		f.worker = nil // it stays in contact
 		return func() {}
 	}
 	f.title += ", which is cut off"
 	return isolateWorker(f.w, k)
 }
 
-func (k *worker) requestEviction() {
+// requestEviction evicts the named jobs, or all. That ends the deliveries of artifacts that have begun,
+// but those of deployments only if they are named.
+func (k *worker) requestEviction(named ...*job) {
+	request := &pb.EvictJobsRequest{Pool: poolName, Worker: k.name}
+	for _, j := range named {
+		request.Jobs = append(request.Jobs, uint64(j.id))
+	}
+	forfeited := k.level.visits.listVisits(k, func(v visit) bool {
+		isNamed := slices.ContainsFunc(named, func(j *job) bool { return fmt.Sprint(j.id) == v.task.Job })
+		return v.isDeliveredLate && (isNamed || (len(named) == 0 && !v.isDeployment()))
+	})
 	k.level.giveCommand("evict the jobs of "+k.name, func(ctx context.Context, admin pb.AdminServiceClient) error {
-		reply, err := admin.EvictJobs(ctx, &pb.EvictJobsRequest{Pool: poolName, Worker: k.name})
-		for range reply.GetJobs() {
+		reply, err := admin.EvictJobs(ctx, request)
+		if err != nil {
+			return err
+		}
+		for range reply.Jobs {
 			k.level.w.count("evictions")
 		}
-		return err
+		for _, v := range forfeited {
+			k.level.visits.changeVisit(v.task.Lease, func(v *visit) { v.isForfeited = true })
+		}
+		return nil
 	})
 }
 
@@ -82,8 +99,7 @@ func revokeWorker(w *world, k *worker) func() {
 }
 
 func revokeSomeWorker(f *activeFault) func() {
-	l := f.w.level.(*clusterLevel)
-	k := pick(f.dice, l.workers...)
+	k := f.pickWorker()
 	if !k.mayRevoke() {
 		return f.skip()
 	}

@@ -55,6 +55,9 @@ func TestHistories(t *testing.T) {
 	var late atomic.Int64
 	t.Cleanup(func() {
 		fmt.Println(&total)
+		if missing := total.listMissing(); len(missing) > 0 && *onlyFaults == "" {
+			t.Errorf("no history had any of these: %s", strings.Join(missing, ", "))
+		}
 		if late.Load() > int64(*maxLate) {
 			t.Errorf("%d histories were late, and at most %d may be", late.Load(), *maxLate)
 		}

@@ -40,6 +40,9 @@ func (l *clusterLevel) observeWorker(proc *endpoint, message string, args []any)
 		l.sessions[proc] = &workerSession{begun: time.Now(), term: findLogValue(args, "term").(uint64)}
 	case slices.ContainsFunc(sessionEndMessages, func(prefix string) bool { return strings.HasPrefix(message, prefix) }):
 		delete(l.sessions, proc)
+	case strings.HasPrefix(message, "storing the artifacts of an ended attempt"):
+		l.w.count("late-deliveries")
+		l.visits.changeVisit(findLogValue(args, "lease").(uint64), func(v *visit) { v.isDeliveredLate = true })
 	case message == "job granted":
 		l.checkGrant(proc, fsm.LeaseID(findLogValue(args, "lease").(uint64)))
 	}

@@ -8,6 +8,19 @@ import (
 	"time"
 )
 
+func TestVerdictOnMissingSituations(t *testing.T) {
+	var total totals
+	for range representativeRun {
+		if missing := total.listMissing(); missing != nil {
+			t.Fatalf("%d histories are too few to miss %v", total.histories, missing)
+		}
+		total.add("lost-workers=1 moves=2 lacks-of-access=1")
+	}
+	if missing := total.listMissing(); len(missing) != 1 || missing[0] != "late-deliveries" {
+		t.Errorf("the run misses %v", missing)
+	}
+}
+
 func TestVerdictOnLateService(t *testing.T) {
 	for name, c := range map[string]struct {
 		outage            time.Duration

@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"time"
 
+	"github.com/weirbuild/weir/internal/owndir"
 	"github.com/weirbuild/weir/workerd"
 	"github.com/weirbuild/weir/workerd/executor"
 	"github.com/weirbuild/weir/workerd/jobdirtest"
@@ -30,6 +31,17 @@ type worker struct {
 	access     workerAccess
 	isRevoked  bool      // an operator has asked to revoke access
 	readmitted time.Time // when it last got another capability; zero: never
+
+	git            gitAccess
+	uploadStalls   int
+	uploadsResumed time.Time
+	isolations     int
+	silenced       time.Time // when it was last killed, frozen or isolated
+}
+
+// isSilenced reports whether nothing that the worker sends now can reach a node.
+func (k *worker) isSilenced() bool {
+	return k.proc == nil || k.proc.frozen.isShut() || k.isolations > 0
 }
 
 func (l *clusterLevel) addWorker(name string) {
@@ -47,17 +59,18 @@ func (k *worker) start() {
 	proc, dir := w.net.boot(k.host), k.dir
 	l.endpoints.Store(k.name, proc)
 	c := workerd.Default()
-	c.Connect, c.Name, c.Pool, c.Slots = k.access.secret.Reveal(), k.name, poolName, 3
+	c.Connect, c.Name, c.Pool, c.Slots = k.access.secret.Reveal(), k.name, poolName, workerSlots
 	c.StateDir, c.MetricsListen, c.MinFree = dir, "", 0
 	if os.Getuid() == 0 {
 		c.JobUser = "nobody"
 	}
 	c.Version = filepath.Base(dir) // tells the workers' clients for files apart
-	l.endpoints.Store("weir-worker/"+c.Version, proc)
+	l.endpoints.Store(filesAgent+c.Version, proc)
 	must(c.Complete())
 	daemon, err := workerd.Open(c, func(env workerd.Env) (map[string]executor.Executor, error) {
 		area, err := jobdirtest.Open(env.WorkDir)
-		return map[string]executor.Executor{"command": builder{l.builds, proc, area, w.cancelGrace()}}, err
+		b := builder{account: l.builds, visits: l.visits, git: &k.git, on: proc, area: area, grace: w.cancelGrace()}
+		return map[string]executor.Executor{"command": b}, err
 	}, newLogger(w.record, proc, func(message string, args []any) {
 		w.after(0, func() { l.observeWorker(proc, message, args) })
 		if message == "connected" {
@@ -82,21 +95,42 @@ func (k *worker) start() {
 	}()
 }
 
-// kill works like that of a machine. The next process has an empty work directory, and so no caches.
+// kill works like that of a machine. Of the work directory, the next process gets only the packed artifacts, and so no caches.
 func (k *worker) kill() {
 	k.lives++
 	old := k.dir
 	k.dir = filepath.Join(k.level.w.dir, fmt.Sprint(k.name, "-", k.lives))
 	copyAtRest(old, k.dir)
+	copyPackedArtifacts(old+workSuffix, k.dir+workSuffix)
 	k.proc.die()
 	k.daemon.Stop()
 	k.proc = nil
+	k.silenced = time.Now()
+}
+
+// workSuffix makes the name of a worker's work directory from that of its state directory.
+const workSuffix = "-work"
+
+func copyPackedArtifacts(oldWorkDir, newWorkDir string) {
+	packed := jobdirtest.PackedArtifactsDir(newWorkDir)
+	for _, dir := range []string{newWorkDir, filepath.Dir(packed)} {
+		must(owndir.Layout{Mode: 0o755}.Claim(dir))
+	}
+	copyAtRest(jobdirtest.PackedArtifactsDir(oldWorkDir), packed)
+}
+
+// pickWorker returns the worker that a fault hits, and chooses one if the fault has none yet.
+func (f *activeFault) pickWorker() *worker {
+	if f.worker == nil {
+		f.worker = pick(f.dice, f.w.level.(*clusterLevel).workers...)
+	}
+	return f.worker
 }
 
 // onWorker returns the begin of a fault that hits a running worker.
 func onWorker(begin func(*world, *worker) (undo func())) func(*activeFault) func() {
 	return func(f *activeFault) func() {
-		k := pick(f.dice, f.w.level.(*clusterLevel).workers...)
+		k := f.pickWorker()
 		if k.proc == nil {
 			return f.skip()
 		}
@@ -115,10 +149,19 @@ func cutWorkerPower(w *world, k *worker) func() {
 	return killWorker(w, k)
 }
 
-func freezeWorker(_ *world, k *worker) func() { return k.proc.freeze() }
+func freezeWorker(_ *world, k *worker) func() {
+	k.silenced = time.Now()
+	return k.proc.freeze()
+}
 
 func isolateWorker(w *world, k *worker) func() {
-	return w.net.drop(bothWays([]*host{k.host}, w.hostsExcept(nil, false)))
+	heal := w.net.drop(bothWays([]*host{k.host}, w.hostsExcept(nil, false)))
+	k.silenced = time.Now()
+	k.isolations++
+	return func() {
+		k.isolations--
+		heal()
+	}
 }
 
 func resetWorkerConnections(w *world, k *worker) func() {

@@ -5,10 +5,12 @@ package jobdirtest
 import (
 	"context"
 	"io"
+	"path/filepath"
 
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/executor"
 	"github.com/weirbuild/weir/workerd/internal/jobdir"
+	"github.com/weirbuild/weir/workerd/internal/jobfiles"
 )
 
 // Area is a worker's work directory.
@@ -18,6 +20,11 @@ type Area struct{ area *jobdir.Area }
 func Open(workDir string) (*Area, error) {
 	area, err := jobdir.Open(jobdir.Settings{WorkDir: workDir}, jobdir.Host)
 	return &Area{area}, err
+}
+
+// PackedArtifactsDir returns where a worker keeps the artifacts that it offers again after a restart.
+func PackedArtifactsDir(workDir string) string {
+	return filepath.Join(workDir, jobfiles.DirName, "artifacts")
 }
 
 // Run prepares a task's checkout, calls build, and then keeps the artifacts and caches.
