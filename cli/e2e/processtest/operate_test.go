@@ -28,6 +28,7 @@ func TestOperatorCommands(t *testing.T) {
 	t.Run("rerun", func(t *testing.T) { testRerun(w.forSubtest(t)) })
 	t.Run("rules", func(t *testing.T) { testRules(w.forSubtest(t)) })
 	t.Run("evict-deployment", func(t *testing.T) { testEvictDeployment(w.forSubtest(t)) })
+	t.Run("evict-artifacts", func(t *testing.T) { testEvictDeploymentWithArtifacts(w.forSubtest(t)) })
 	t.Run("evict", func(t *testing.T) { testEvict(w.forSubtest(t)) })
 	t.Run("support", func(t *testing.T) { testSupport(w.forSubtest(t)) })
 	t.Run("update", func(t *testing.T) { testUpdate(w.forSubtest(t)) })
@@ -229,6 +230,21 @@ func testRerun(w *world) {
 	w.checkRefused(w.weir(w.AdminFile, "jobs", "--pool", "reran"), 4, `no pool "reran"`)
 	w.touch("job-1")
 	w.waitForJob(waits)
+}
+
+// testEvictDeploymentWithArtifacts: the operator learns that a job with a key keeps its artifacts, and that naming it loses them.
+func testEvictDeploymentWithArtifacts(w *world) {
+	w.worker("keyed", "k1", w.createPool("keyed", nil), 2)
+	deployer := w.createClient("keyed-deployer")
+	startDeployment := func(key string) string {
+		id := strings.TrimSpace(w.ok(deployer, "submit", "--pool", "keyed", "--detach", "--concurrency", key+"=1", "--artifact", "receipt", "--", "sleep", "1000"))
+		w.WaitUntil("the deployment", func() bool { return hasLine(w.ok(deployer, "jobs"), []string{id + " ", "running"}) })
+		return id
+	}
+	named, other := startDeployment("a"), startDeployment("b")
+	w.ok(w.AdminFile, "worker", "pause", "keyed", "k1")
+	w.checkAnswer(w.weir(w.AdminFile, "worker", "evict", "keyed", "k1", named), 0, "The artifacts of job "+named+" will be lost")
+	w.checkAnswer(w.weir(w.AdminFile, "worker", "evict", "keyed", "k1"), 0, "moved 1 job", "weir worker evict keyed k1 "+other)
 }
 
 func testEvictDeployment(w *world) {
