@@ -54,6 +54,7 @@ type outputParser struct {
 	pushes     bool // this build also pushes the image
 
 	line      []byte // the beginning of an unfinished line
+	record    []byte // the lines so far of a record that has several; nil: none has begun
 	steps     map[string]*stepState
 	current   *stepState
 	midLine   bool
@@ -106,7 +107,7 @@ func (n *outputParser) Write(p []byte) (int, error) {
 	written := len(p)
 	for {
 		line, rest, ended := bytes.Cut(p, []byte("\n"))
-		if len(n.line)+len(line) > maxLine {
+		if len(n.record)+len(n.line)+len(line) > maxLine {
 			return 0, fmt.Errorf("read progress records: one is over %d bytes", maxLine)
 		}
 		n.line = append(n.line, line...)
@@ -121,8 +122,17 @@ func (n *outputParser) Write(p []byte) (int, error) {
 	}
 }
 
-// parseLine reads one line: a record, or a message of the program.
+// parseLine reads one line: a record, a part of one, or a message of the program.
 func (n *outputParser) parseLine(line []byte) error {
+	// BuildKit 0.13 indents its records. Only their first and last lines begin with a brace.
+	if n.record != nil || string(line) == "{" {
+		n.record = append(n.record, line...)
+		if string(line) != "}" {
+			return nil
+		}
+		line = n.record
+		n.record = nil
+	}
 	var r progress
 	if !bytes.HasPrefix(line, []byte("{")) || json.Unmarshal(line, &r) != nil {
 		return n.logMessage(line)

@@ -37,6 +37,25 @@ func logEntry(id, text string) map[string]any {
 	return map[string]any{"vertex": id, "data": []byte(text)}
 }
 
+// BuildKit 0.13 spreads each record over lines. The output of steps is in them as base64, which no mask would find.
+func TestOutputParserReadsIndentedRecords(t *testing.T) {
+	var input bytes.Buffer
+	for _, line := range []string{
+		record(t, []map[string]any{vertex("a", nil)}, nil),
+		record(t, nil, []map[string]any{logEntry("a", "the token is hunter2-hunter2\n")}),
+	} {
+		testenv.Must(t, json.Indent(&input, []byte(line), "", "  "))
+	}
+	input.WriteString("error: failed to solve: broke\n")
+	var out bytes.Buffer
+	n := &outputParser{out: &out, request: Request{MaskedValues: [][]byte{[]byte("hunter2-hunter2")}}}
+	_, err := n.Write(input.Bytes())
+	testenv.Must(t, err)
+	if want := "[1/2] RUN a\nthe token is ***\nerror: failed to solve: broke\n"; out.String() != want {
+		t.Errorf("the log is\n%s\nwant\n%s", out.String(), want)
+	}
+}
+
 // With parallel steps, every switch between steps shows in the log, and no line mixes the text of two
 // steps. The records arrive in pieces of any size.
 func TestOutputParserTellsStepsApart(t *testing.T) {
