@@ -117,6 +117,7 @@ func (d *dockerEngine) runMaintenance(ctx context.Context) {
 	defer background.Wait()
 	background.Go(func() { d.executor.Watch(ctx) })
 	background.Go(func() { d.executor.RemoveImages(ctx) })
+	background.Go(func() { d.executor.RemoveSharedContexts(ctx) })
 	if d.maxCacheSize > 0 {
 		d.enforceCacheSize(ctx)
 	}

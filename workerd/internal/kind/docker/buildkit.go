@@ -91,15 +91,12 @@ func (b *BuildKit) Ping(ctx context.Context) error {
 // Build implements Engine. It also pushes the image: a separate push could resolve base tags again,
 // and push an image that was never logged.
 func (b *BuildKit) Build(ctx context.Context, r Request, out io.Writer) error {
-	files, err := r.listContext()
+	policy, err := prepareTransfer(ctx, r)
 	if err != nil {
 		return err
 	}
-	if err := renewFileTimes(ctx, r.Context, files, true); err != nil {
-		return err
-	}
 	policyFile := filepath.Join(r.Scratch, "source-policy.json")
-	if err := os.WriteFile(policyFile, fmt.Appendf(nil, transferPolicy, digestDirectoryModes(files)), 0o600); err != nil {
+	if err := os.WriteFile(policyFile, []byte(policy), 0o600); err != nil {
 		return fmt.Errorf("write BuildKit's source policy: %w", err)
 	}
 	n := &outputParser{out: out, request: r, stepLogs: b.stepLogs, pushes: r.Job.GetPush() != "", onStep: func(step string) {
@@ -126,6 +123,21 @@ func (b *BuildKit) Build(ctx context.Context, r Request, out io.Writer) error {
 		args = append(args, "--output", `type=tar,"dest=`+r.StageFile+`"`)
 	}
 	return b.runBuild(ctx, r, args, n)
+}
+
+// prepareTransfer gives the files of a context new times, unless it is shared, and returns the source policy for it.
+func prepareTransfer(ctx context.Context, r Request) (policy string, err error) {
+	if r.SharedContext != "" {
+		return fmt.Sprintf(sharedTransferPolicy, r.SharedContext), nil
+	}
+	files, err := r.listContext()
+	if err != nil {
+		return "", err
+	}
+	if err := renewFileTimes(ctx, r.Context, files, true); err != nil {
+		return "", err
+	}
+	return fmt.Sprintf(transferPolicy, digestDirectoryModes(files)), nil
 }
 
 // asksForInlineCache reports whether a build argument is the one that buildx turns into an export.
@@ -183,6 +195,9 @@ func (b *BuildKit) Push(_ context.Context, r Request, _ string, _ io.Writer) (st
 func (b *BuildKit) buildCommandLine(r Request) []string {
 	args := []string{b.program, "--addr", b.addr, "build", "--progress=rawjson", "--frontend", "dockerfile.v0",
 		"--local", "context=" + r.Context, "--local", "dockerfile=" + filepath.Dir(r.Dockerfile), "--opt", "filename=" + filepath.Base(r.Dockerfile)}
+	if r.SharedContext != "" {
+		args = append(args, "--local", r.SharedContext+"="+r.Context)
+	}
 	if t := r.Job.GetTarget(); t != "" {
 		args = append(args, "--opt", "target="+t)
 	}
@@ -244,7 +259,11 @@ func (b *BuildKit) runBuild(ctx context.Context, r Request, args []string, n *ou
 	case exit.Ok():
 		return nil
 	}
-	return n.buildError()
+	err = n.buildError()
+	if n.hasMissedSharedContext(err) {
+		return errSharedTransfer
+	}
+	return err
 }
 
 // runBuildctl runs a short buildctl command and returns its output.

@@ -22,9 +22,9 @@ import (
 
 // prepareDockerfile returns the path of the job's Dockerfile. If the job has the Dockerfile as
 // text, it writes the file, and also puts a copy into the build context for steps that COPY it.
-func prepareDockerfile(a *jobdir.Attempt, context string, job *pb.DockerJob) (string, error) {
+func prepareDockerfile(a *jobdir.Attempt, checkout, context string, job *pb.DockerJob) (string, error) {
 	if name := job.GetPath(); name != "" {
-		return filepath.Join(a.Checkout(), name), checkDockerfilePath(a.Checkout(), name)
+		return filepath.Join(checkout, name), checkDockerfilePath(checkout, name)
 	}
 	dir, err := a.Scratch("dockerfile")
 	if err != nil {

@@ -48,6 +48,7 @@ type Executor struct {
 	available availability
 	tokens    tokenRouter
 	secrets   sharedSecrets
+	batches   *batches
 	removals  chan func(context.Context) // queues work for RemoveImages
 
 	mu           sync.Mutex
@@ -68,7 +69,7 @@ func New(c Config) (*Executor, error) {
 	}
 	area, err := jobdir.Open(c.Settings, jobdir.BuildContext)
 	return &Executor{cfg: c, area: area, allowed: allowed, available: availability{engine: c.Engine},
-		removals: make(chan func(context.Context))}, err
+		batches: newBatches(area), removals: make(chan func(context.Context))}, err
 }
 
 // Run runs one attempt. See executor.Executor.
@@ -104,12 +105,17 @@ func (e *Executor) runJob(ctx context.Context, a *jobdir.Attempt, based func(str
 		job.Platform = t.DefaultPlatform
 	}
 	contents := jobdir.Contents{Dir: job.GetDir(), DirTitle: "the build context (--dir)", WithoutGit: !job.GetIncludeGit()}
-	err := a.Prepare(ctx, contents, out)
+	source := &jobContext{Engine: e.cfg.Engine, batches: e.batches, attempt: a, contents: contents}
+	defer source.releaseCheckout()
+	if err := source.prepareContext(ctx, out); err != nil {
+		return "", err
+	}
+	contextDir, err := source.findDir()
 	if err != nil {
 		return "", err
 	}
 	r := Request{
-		Context:     a.WorkingDir(),
+		Context:     contextDir,
 		Job:         job,
 		Options:     container.OptionsOf(t.Spec, t.MemoryReserved),
 		Sources:     describeSources(t.Spec),
@@ -128,7 +134,7 @@ func (e *Executor) runJob(ctx context.Context, a *jobdir.Attempt, based func(str
 		r.Artifacts = t.Spec.GetArtifacts()
 		r.OnStageExtras = func(names []string) { stageExtras = names }
 	}
-	if r.Dockerfile, err = prepareDockerfile(a, r.Context, job); err != nil {
+	if r.Dockerfile, err = prepareDockerfile(a, source.checkout, r.Context, job); err != nil {
 		return "", err
 	}
 	if err := hideCacheNamespace(&r, out); err != nil {
@@ -137,8 +143,10 @@ func (e *Executor) runJob(ctx context.Context, a *jobdir.Attempt, based func(str
 	if t.Files.Transfers().HasUploadTimes() {
 		r.UploadTime = a.UploadTime
 	}
-	if r.contextFiles, err = r.listContext(); err != nil {
-		return "", err
+	if source.batch == nil {
+		if r.contextFiles, err = r.listContext(); err != nil {
+			return "", err
+		}
 	}
 	hide, err := writeSecretFiles(a, &r)
 	if err != nil {
@@ -148,7 +156,7 @@ func (e *Executor) runJob(ctx context.Context, a *jobdir.Attempt, based func(str
 	defer r.overlap.endJob()
 	log := mask.New(out, hide...)
 	t.Progress.ReportStart()
-	output, err := e.buildAndPush(ctx, r, log)
+	output, err := e.buildAndPush(ctx, source, r, log)
 	if err == nil && t.WantsArtifacts() {
 		t.ReportExit(executor.Succeeded(output, nil))
 	}
@@ -170,7 +178,7 @@ func (e *Executor) runJob(ctx context.Context, a *jobdir.Attempt, based func(str
 }
 
 // buildAndPush builds a request, and pushes the image if the job asks for that.
-func (e *Executor) buildAndPush(ctx context.Context, r Request, out io.Writer) (output string, err error) {
+func (e *Executor) buildAndPush(ctx context.Context, source *jobContext, r Request, out io.Writer) (output string, err error) {
 	var begun time.Time // when the push started
 	r.OnPush = func() {
 		if begun.IsZero() {
@@ -187,9 +195,12 @@ func (e *Executor) buildAndPush(ctx context.Context, r Request, out io.Writer) (
 	based := r.OnBaseImage
 	r.Logged, r.OnBaseImage = map[string]bool{}, func(image string) { bases = append(bases, image) }
 	err = e.buildWithWorkerLogins(ctx, r, out, func() error {
-		return e.retryTransient(ctx, out, func() error {
+		return e.retryTransient(ctx, out, func(hasWaited bool) error {
+			if hasWaited { // other builds may have left outputs that are newer than the batch's files
+				source.leaveBatch()
+			}
 			bases = nil // a tag may have moved since the last try
-			return e.tokens.buildOnEitherWay(ctx, e.cfg.Engine, r, out)
+			return e.tokens.buildOnEitherWay(ctx, source, r, out)
 		})
 	})
 	if err != nil {
@@ -208,7 +219,7 @@ func (e *Executor) pushImage(ctx context.Context, r Request, out io.Writer) (str
 	var pushed []string
 	for _, name := range names {
 		digest := ""
-		err := e.retryTransient(ctx, out, func() (err error) {
+		err := e.retryTransient(ctx, out, func(bool) (err error) {
 			digest, err = e.cfg.Engine.Push(ctx, r, name, out)
 			return err
 		})

@@ -28,6 +28,10 @@ type Engine interface {
 	Push(ctx context.Context, r Request, to string, out io.Writer) (digest string, err error)
 	// PushesInBuild reports whether Build pushes images and caches, with the same logins as it pulls.
 	PushesInBuild() bool
+	// SharesContexts reports whether Build honours Request.SharedContext.
+	SharesContexts() bool
+	// PruneSharedContexts removes the engine's copies of shared contexts that are not in use, and reports whether it had any.
+	PruneSharedContexts(ctx context.Context) (hasFound bool, err error)
 	// PlanRemoval returns a function that removes the image that Build made, if there is one. It needs none of the
 	// request's directories. Caches for later builds stay, unless the request has DiscardCache.
 	PlanRemoval(r Request) func(context.Context) error
@@ -65,6 +69,9 @@ type Request struct {
 
 	// UploadTime returns the time that an uploaded file of the context had on the client. If it is nil, all files get one time.
 	UploadTime func(name string) (nanoseconds int64, isUploaded bool)
+
+	// SharedContext is the name of a context that other builds use too; "": none. Its files have their times, and must not change.
+	SharedContext string
 
 	CacheScope string          // step results and cache mounts are shared only with builds of this scope
 	Logged     map[string]bool // what earlier tries of this build have logged; nil: there is only one try

@@ -51,7 +51,7 @@ func (e *Executor) buildTrivialImage(ctx context.Context, a *jobdir.Attempt) (er
 	if r.Scratch, err = a.Scratch("engine"); err != nil {
 		return err
 	}
-	if r.Dockerfile, err = prepareDockerfile(a, r.Context, job); err != nil {
+	if r.Dockerfile, err = prepareDockerfile(a, a.Checkout(), r.Context, job); err != nil {
 		return err
 	}
 	if err := writeDockerConfig(r.ConfigDir(), []byte(`{"auths":{}}`)); err != nil {
