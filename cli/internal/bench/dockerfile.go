@@ -5,6 +5,7 @@ package bench
 import (
 	"context"
 	"errors"
+	"fmt"
 	"os/exec"
 	"slices"
 )
@@ -32,7 +33,7 @@ func (b *bench) measureEngine(ctx context.Context, start func(context.Context) (
 		return err
 	}
 	defer daemon.stop()
-	flags := slices.Concat([]string{"--docker", daemon.name}, daemon.workerFlags)
+	flags := slices.Concat([]string{"--docker", daemon.name, "--slots", fmt.Sprint(matrixJobs)}, daemon.workerFlags)
 	c, err := b.startGitClusterWithEnv(ctx, "dockerfile-"+daemon.name, daemon.workerEnv, flags...)
 	if err != nil {
 		return err

@@ -53,7 +53,10 @@ func (b *bench) measureWarmBuilds(ctx context.Context, c *gitCluster, daemon *en
 	if err := w.compareWithFreshClone(ctx, title); err != nil {
 		return err
 	}
-	return w.measureKeptCheckout(ctx, title)
+	if err := w.measureKeptCheckout(ctx, title); err != nil || !daemon.sharesContexts {
+		return err
+	}
+	return w.compareMatrix(ctx, title)
 }
 
 // warmCases are the changes between builds that are measured.
@@ -201,8 +204,10 @@ func (w *warmComparison) timeRun(ctx context.Context, edit bool) (time.Duration,
 	return time.Since(began), nil
 }
 
+const benchDockerfile = "FROM scratch\nCOPY packages/0 /first\nCOPY . /src/\n"
+
 // dockerfileFiles are the names and contents of the files that make a generated repository a build context.
-var dockerfileFiles = []string{"Dockerfile", "FROM scratch\nCOPY packages/0 /first\nCOPY . /src/\n", ".dockerignore", ".git\n", editedFile, "no edit\n"}
+var dockerfileFiles = []string{"Dockerfile", benchDockerfile, ".dockerignore", ".git\n", editedFile, "no edit\n"}
 
 // dockerfileSpec returns a job that builds the Dockerfile in the latest commit of repo.
 func dockerfileSpec(repo *repository) *pb.JobSpec {

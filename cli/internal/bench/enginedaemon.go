@@ -25,6 +25,9 @@ type engineDaemon struct {
 	// keeps no images.
 	listImages []string
 	stop       func()
+	pid        int
+
+	sharesContexts bool // jobs of one commit send it their context once
 }
 
 func (b *bench) makeDaemonDir(name string) (string, error) {
@@ -42,7 +45,7 @@ func (b *bench) startBuildKit(ctx context.Context) (*engineDaemon, error) {
 	}
 	address, root := "unix://"+filepath.Join(dir, "bk.sock"), filepath.Join(dir, "root")
 	d := &engineDaemon{name: "buildkit", builder: "buildctl", client: []string{"buildctl", "--addr", address},
-		workerFlags: []string{"--buildkit-addr", address, "--buildkit-root", root}}
+		workerFlags: []string{"--buildkit-addr", address, "--buildkit-root", root}, sharesContexts: true}
 	d.buildArgs = func(dir string) []string {
 		return []string{"build", "--frontend", "dockerfile.v0", "--local", "context=" + dir, "--local", "dockerfile=" + dir}
 	}
@@ -87,6 +90,7 @@ func (d *engineDaemon) start(ctx context.Context, dir string, ping []string, arg
 		cancel()
 		return fmt.Errorf("start the daemon of %s: %w", d.name, err)
 	}
+	d.pid = cmd.Process.Pid
 	d.stop = func() {
 		cancel()
 		_ = cmd.Wait() // the error only reports the signal
