@@ -31,17 +31,7 @@ func MayBeWorkersFault(j *fsm.Job, no fsm.AttemptNo, o *pb.Outcome) bool {
 	if !isFailure || o.MemoryKill == pb.MemoryKill_MEMORY_KILL_OWN_LIMIT || isInteractiveOrWorkspace(j) {
 		return false
 	}
-	// A job that no worker can fetch tries several of them. Only its first failure counts, or a worker
-	// that gets no other jobs would seem to fail them all.
-	isBeforeCommand := o.Command == pb.CommandState_COMMAND_STATE_NOT_STARTED
-	return !isBeforeCommand || !hasLackedAccessBefore(j, no)
-}
-
-// hasLackedAccessBefore reports whether the worker of an attempt before this one has lacked access to a server.
-func hasLackedAccessBefore(j *fsm.Job, no fsm.AttemptNo) bool {
-	return slices.ContainsFunc(j.Attempts, func(a fsm.Attempt) bool {
-		return a.No < no && a.Outcome.GetMachineFault() == pb.MachineFault_MACHINE_FAULT_NO_ACCESS
-	})
+	return !work.FollowsLackOfAccess(j, no, o)
 }
 
 // recordOutcome notes how an attempt has ended. It must run before the attempt's slots are freed.

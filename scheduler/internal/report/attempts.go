@@ -3,6 +3,7 @@ package report
 import (
 	"github.com/weirbuild/weir/fsm"
 	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/scheduler/internal/work"
 )
 
 // verdict is what the end of an attempt says about its build or its worker.
@@ -22,6 +23,8 @@ type attempt struct {
 	inPeriod interval
 	slots    int64
 	verdict  verdict
+
+	followsLackOfAccess bool // see work.FollowsLackOfAccess
 }
 
 func (a attempt) slotTime() int64 { return a.inPeriod.length() * a.slots }
@@ -52,7 +55,10 @@ func attemptsIn(period interval, j *fsm.Job, spec *pb.JobSpec) (attempts []attem
 	for i := range j.Attempts {
 		a := &j.Attempts[i]
 		if ran := runTime(a, period.to); ran.to >= period.from {
-			attempts = append(attempts, attempt{a, period.clip(ran), int64(j.SlotsOf(a)), judgeAttempt(j, spec, a)})
+			attempts = append(attempts, attempt{
+				Attempt: a, inPeriod: period.clip(ran), slots: int64(j.SlotsOf(a)), verdict: judgeAttempt(j, spec, a),
+				followsLackOfAccess: work.FollowsLackOfAccess(j, a.No, a.Outcome),
+			})
 		}
 	}
 	return attempts

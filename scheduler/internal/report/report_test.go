@@ -123,6 +123,27 @@ func TestReportTellsNothingOfHiddenJobs(t *testing.T) {
 	}
 }
 
+// The sound builds stay with their cache on w0. So w1 sees only the jobs that neither worker can fetch.
+func TestJobsThatNoWorkerCanFetchAccuseNoWorker(t *testing.T) {
+	var jobs []job
+	for i := range int64(10) {
+		at := 1 + i*hour
+		jobs = append(jobs, job{name: "test", submitted: at, runs: []run{
+			{worker: "w0", from: at, to: at + minute, outcome: broken, lacksAccess: true},
+			{worker: "w1", from: at + 5*minute, to: at + 6*minute, outcome: failed, lacksAccess: true},
+			{worker: "w0", from: at + 10*minute, to: at + 11*minute, outcome: failed, lacksAccess: true},
+		}})
+		for sound := at + 20*minute; sound < at+hour-minute; sound += 2 * minute {
+			jobs = append(jobs, job{name: "test", submitted: sound, runs: ran("w0", sound, sound+minute, ok)})
+		}
+	}
+	for _, w := range compute(t, play(t, jobs...), 0, 11*hour).Workers {
+		if w.FailsMore || w.WorkerErrors != 10 {
+			t.Errorf("the report on worker %s is %v", w.Worker, w)
+		}
+	}
+}
+
 func TestHoursFollowTheTimeZone(t *testing.T) {
 	st := play(t, job{submitted: 1, runs: ran("w0", hour, 2*hour, ok)}, job{submitted: 2, runs: ran("w0", 25*hour, 26*hour, ok)})
 	for offset, want := range map[int32]string{0: "1:120 ", 345: "6:30 7:90 ", -90: "0:60 23:60 "} {

@@ -81,6 +81,9 @@ func (t *workerTallies) addAttempts(key work.Key, hint string, attempts []attemp
 			continue
 		}
 		w.countVerdict(a.verdict)
+		if a.followsLackOfAccess { // the worker's counts show it, but workers are not compared by it
+			continue
+		}
 		group := entryOf(t.byWork, key)
 		if len(group.samples) == 0 {
 			t.groups = append(t.groups, group)

@@ -51,6 +51,8 @@ type run struct {
 	kill     pb.MemoryKill
 	reserved uint32 // slots reserved for the attempt
 	message  string
+
+	lacksAccess bool // it ends before its command, for lack of access to a server
 }
 
 // step is a command of a workload, which may need the results of earlier ones.
@@ -138,6 +140,11 @@ func (r run) endCommand(pool string, lease fsm.LeaseID) *pb.Command {
 	out.Phases = []*pb.Phase{{Name: "fetching", DurationMs: 1}, {Name: "running", DurationMs: r.to - r.from}}
 	if r.outcome == failed {
 		out.ExitCode = 1
+	}
+	if r.lacksAccess {
+		out.Command = pb.CommandState_COMMAND_STATE_NOT_STARTED
+		out.MachineFault = pb.MachineFault_MACHINE_FAULT_NO_ACCESS
+		c.GetFinishAttempt().Facts = &pb.FinishFacts{}
 	}
 	return c
 }
