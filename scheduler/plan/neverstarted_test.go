@@ -26,6 +26,17 @@ func TestNeverStartedAttemptLeavesNoBranchCopy(t *testing.T) {
 	}
 }
 
+func TestNeverStartedAttemptsDoNotMakeCacheFailing(t *testing.T) {
+	p := New(Policy{HoldBack: true}, fixedHistory{fakeHints{}, Costs{}})
+	visit := failBeforeCommand(1, "warm", pb.MachineFault_MACHINE_FAULT_NO_ACCESS)
+	for id := range fsm.JobID(3) {
+		p.recordOutcome(&fsm.Job{ID: id + 1, Submission: &fsm.Submission{Hint: "app"}}, &visit)
+	}
+	if avoided := p.lastResorts("app", nil); len(avoided) > 0 {
+		t.Errorf("the next build avoids %v", avoided)
+	}
+}
+
 // A job has followed a visit to a worker with an older workspace. It returns to the workspace that was used last.
 func TestNeverStartedAttemptSendsWaitingJobBackToItsWorkspace(t *testing.T) {
 	const hint = "weir-workspace/abc"

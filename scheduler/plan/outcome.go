@@ -42,7 +42,9 @@ func (p *Pool) recordOutcome(j *fsm.Job, a *fsm.Attempt) {
 	switch {
 	case MayBeWorkersFault(j, a.No, a.Outcome):
 		p.recordFailure(p.describeAttempt(j, a))
-		p.recordCacheFailure(j.Hint, a.Worker)
+		if !a.NeverStarted { // otherwise it has not used the cache
+			p.recordCacheFailure(j.Hint, a.Worker)
+		}
 	case a.Outcome.GetKind() == pb.OutcomeKind_OUTCOME_SUCCEEDED && !isInteractiveOrWorkspace(j):
 		p.failedCaches.RecordSuccess(j.Hint, a.Worker)
 		if !p.failures.IsEmpty() { // saves decoding the spec
