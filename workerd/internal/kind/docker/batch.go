@@ -5,16 +5,24 @@ package docker
 import (
 	"context"
 	"crypto/rand"
+	"errors"
 	"fmt"
+	"io"
+	"path/filepath"
+	"strings"
 	"sync"
 
 	"github.com/weirbuild/weir/internal/chans"
 	"github.com/weirbuild/weir/workerd/internal/jobdir"
+	"github.com/weirbuild/weir/workerd/internal/jobfiles/jobtree"
+	"github.com/weirbuild/weir/workerd/internal/phase"
+	"github.com/weirbuild/weir/workerd/internal/source/git"
 )
 
 // Jobs of one scope, checkout and directory share a context if they have asked for it before its files got their
 // times. So each job's files are newer than its start, as they are in a checkout of its own. The first job makes
-// the checkout, nothing changes it afterwards, and the last job deletes it.
+// the checkout, nothing changes it afterwards, and the last job deletes it. A job uses it for one build: any
+// further build needs new times, and so a checkout of its own.
 
 // batchKey is equal for jobs that may share a context.
 type batchKey struct {
@@ -25,13 +33,10 @@ type batchKey struct {
 
 // batch is a group of jobs that share a context.
 type batch struct {
-	key   batchKey
-	ready chan struct{} // closed once the first job has set the fields below, or has given up
-
-	checkout string // from DetachCheckout; "": each job goes on by itself
-	name     string // see Request.SharedContext
-
-	members int // guarded by batches.mu
+	ready    chan struct{} // closed once the first job has set the checkout, or has given up
+	checkout string        // from DetachCheckout; "": each job goes on by itself
+	name     string        // see Request.SharedContext
+	members  int           // guarded by batches.mu
 }
 
 // batches holds the batches that jobs can still join.
@@ -43,62 +48,165 @@ type batches struct {
 	open map[batchKey]*batch
 }
 
-func newBatches(area *jobdir.Area) *batches {
-	return &batches{area: area, ended: make(chan struct{}, 1), open: map[batchKey]*batch{}}
-}
-
-// joinBatch adds a job to the open batch with a key. The first job must call fillBatch, and each must call leaveBatch.
+// joinBatch adds a job to the open batch with a key, or to a new one.
 func (p *batches) joinBatch(key batchKey) (b *batch, isFirst bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	b, ok := p.open[key]
 	if !ok {
-		b = &batch{key: key, ready: make(chan struct{})}
+		b = &batch{ready: make(chan struct{}), name: sharedContextPrefix + rand.Text()}
 		p.open[key] = b
 	}
 	b.members++
 	return b, !ok
 }
 
-// closeBatch lets no further job join, and returns how many have.
-func (p *batches) closeBatch(b *batch) (members int) {
+// closeBatch lets no further job join the open batch with a key, and returns how many jobs it has.
+func (p *batches) closeBatch(key batchKey) (members int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	delete(p.open, b.key)
-	return b.members
+	members = p.open[key].members
+	delete(p.open, key)
+	return members
+}
+
+// jobContext is the context of one job, and an engine that builds with it.
+type jobContext struct {
+	Engine
+	batches  *batches
+	attempt  *jobdir.Attempt
+	contents jobdir.Contents
+
+	checkout string // that the next build uses; "": the job has none
+	batch    *batch // nil: the job is in none
+	isOwn    bool   // checkout is from PrepareDetached
+}
+
+// prepareContext makes a job's checkout, or gets that of a batch. The caller must call releaseCheckout in any case.
+func (c *jobContext) prepareContext(ctx context.Context, out io.Writer) error {
+	key, err := c.findBatchKey(ctx, out)
+	if err != nil {
+		return err
+	}
+	if key.checkout == "" {
+		return c.prepareAlone(ctx, out)
+	}
+	b, isFirst := c.batches.joinBatch(key)
+	c.batch = b
+	if isFirst {
+		return c.fillBatch(ctx, key, out)
+	}
+	return c.awaitBatch(ctx, out)
+}
+
+// findBatchKey proves the job's access to its repository. The key has no checkout if the job must not share one.
+func (c *jobContext) findBatchKey(ctx context.Context, out io.Writer) (batchKey, error) {
+	spec, job := c.attempt.Task.Spec, c.attempt.Task.Spec.GetDocker()
+	hasOtherFiles := len(spec.GetInputs()) > 0 || spec.GetUpload() != "" || job.GetIncludeGit() || job.GetPath() == ""
+	if !c.SharesContexts() || spec.GetGit() == nil || hasOtherFiles {
+		return batchKey{}, nil
+	}
+	found, err := c.attempt.Fingerprint(ctx, []git.Selection{{Path: "."}}, out)
+	return batchKey{scope: c.attempt.Task.CacheScope, checkout: found.Checkout, dir: c.contents.Dir}, err
+}
+
+func (c *jobContext) prepareAlone(ctx context.Context, out io.Writer) error {
+	c.checkout = c.attempt.Checkout()
+	return c.attempt.Prepare(ctx, c.contents, out)
 }
 
 // fillBatch makes the first job's checkout. If other jobs have joined by then, it becomes the batch's checkout.
-// Otherwise, and after an error, b.checkout stays empty.
-func (p *batches) fillBatch(ctx context.Context, b *batch, a *jobdir.Attempt, prepare func() error) error {
-	defer close(b.ready)
-	err := prepare()
-	if members := p.closeBatch(b); err != nil || members == 1 {
+func (c *jobContext) fillBatch(ctx context.Context, key batchKey, out io.Writer) error {
+	defer close(c.batch.ready)
+	err := c.prepareAlone(ctx, out)
+	if members := c.batches.closeBatch(key); err != nil || members == 1 {
+		c.batch = nil // it has no checkout that its last job would have to delete
 		return err
 	}
-	files, err := Request{Context: a.WorkingDir()}.listContext()
-	if err != nil {
+	if _, err := renewContextTimes(ctx, Request{Context: c.attempt.WorkingDir()}); err != nil {
 		return err
 	}
-	if err := renewFileTimes(ctx, a.WorkingDir(), files, true); err != nil {
-		return err
-	}
-	b.name = sharedContextPrefix + rand.Text()
-	b.checkout, err = a.DetachCheckout()
-	if err != nil {
-		return fmt.Errorf("share the build context: %w", err)
-	}
-	return nil
+	c.checkout, err = c.attempt.DetachCheckout()
+	c.batch.checkout = c.checkout
+	return err
 }
 
-// leaveBatch ends a job's use of a batch. The first job leaves only after fillBatch, so the last one sees its result.
-func (p *batches) leaveBatch(b *batch) {
-	p.mu.Lock()
+// awaitBatch gets the checkout of the batch's first job. If that job has given up, it makes another.
+func (c *jobContext) awaitBatch(ctx context.Context, out io.Writer) error {
+	endPhase := phase.Begin(ctx, phase.CheckingOut)
+	select {
+	case <-c.batch.ready:
+		endPhase()
+	case <-ctx.Done():
+		endPhase()
+		return context.Cause(ctx)
+	}
+	if c.batch.checkout == "" {
+		c.leaveBatch()
+		return c.prepareAlone(ctx, out)
+	}
+	c.checkout = c.batch.checkout
+	commits := strings.Join(c.attempt.Task.Spec.GetGit().GetCommits(), ", merged with ")
+	_, err := fmt.Fprintf(out, "Sharing another job's checkout of %s\n", commits)
+	return err
+}
+
+// leaveBatch makes the job's next build use a checkout of its own. The last job deletes the shared one.
+func (c *jobContext) leaveBatch() {
+	b := c.batch
+	if b == nil {
+		return
+	}
+	c.batch = nil
+	c.checkout = ""
+	c.batches.mu.Lock()
 	b.members--
 	isLast := b.members == 0
-	p.mu.Unlock()
+	c.batches.mu.Unlock()
 	if isLast && b.checkout != "" {
-		p.area.DiscardDetached(b.checkout)
-		chans.Wake(p.ended)
+		c.batches.area.DiscardDetached(b.checkout)
+		chans.Wake(c.batches.ended)
 	}
+}
+
+func (c *jobContext) releaseCheckout() {
+	c.leaveBatch()
+	if c.isOwn {
+		c.batches.area.DiscardDetached(c.checkout)
+	}
+}
+
+// findDir returns the real path of the context's directory.
+func (c *jobContext) findDir() (string, error) {
+	tree, err := jobtree.CheckoutTree(c.checkout, c.contents.Dir)
+	return filepath.Join(tree.Root, tree.Dir), err
+}
+
+// Build implements Engine.
+func (c *jobContext) Build(ctx context.Context, r Request, out io.Writer) (err error) {
+	if c.batch != nil {
+		shared := r
+		shared.SharedContext = c.batch.name
+		err := c.Engine.Build(ctx, shared, out)
+		c.leaveBatch()
+		if !errors.Is(err, errSharedTransfer) {
+			return err
+		}
+		if _, err := fmt.Fprintf(out, "%v; building again with a checkout of this job's own\n", err); err != nil {
+			return err
+		}
+	}
+	if c.checkout == "" {
+		if c.checkout, err = c.attempt.PrepareDetached(ctx, c.contents, out); err != nil {
+			return err
+		}
+		c.isOwn = true
+	}
+	if c.isOwn {
+		r.Dockerfile = filepath.Join(c.checkout, r.Job.GetPath())
+		if r.Context, err = c.findDir(); err != nil {
+			return err
+		}
+	}
+	return c.Engine.Build(ctx, r, out)
 }

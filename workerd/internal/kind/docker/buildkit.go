@@ -130,14 +130,17 @@ func prepareTransfer(ctx context.Context, r Request) (policy string, err error) 
 	if r.SharedContext != "" {
 		return fmt.Sprintf(sharedTransferPolicy, r.SharedContext), nil
 	}
+	files, err := renewContextTimes(ctx, r)
+	return fmt.Sprintf(transferPolicy, digestDirectoryModes(files)), err
+}
+
+// renewContextTimes gives the files of a context new times for buildkitd, and returns the files.
+func renewContextTimes(ctx context.Context, r Request) ([]contextFile, error) {
 	files, err := r.listContext()
 	if err != nil {
-		return "", err
+		return nil, err
 	}
-	if err := renewFileTimes(ctx, r.Context, files, true); err != nil {
-		return "", err
-	}
-	return fmt.Sprintf(transferPolicy, digestDirectoryModes(files)), nil
+	return files, renewFileTimes(ctx, r.Context, files, true)
 }
 
 // asksForInlineCache reports whether a build argument is the one that buildx turns into an export.

@@ -68,8 +68,9 @@ func New(c Config) (*Executor, error) {
 		return nil, err
 	}
 	area, err := jobdir.Open(c.Settings, jobdir.BuildContext)
+	batches := &batches{area: area, ended: make(chan struct{}, 1), open: map[batchKey]*batch{}}
 	return &Executor{cfg: c, area: area, allowed: allowed, available: availability{engine: c.Engine},
-		batches: newBatches(area), removals: make(chan func(context.Context))}, err
+		batches: batches, removals: make(chan func(context.Context))}, err
 }
 
 // Run runs one attempt. See executor.Executor.
