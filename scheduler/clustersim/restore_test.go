@@ -128,6 +128,13 @@ func (s *stage) verifyRestoredJob(saved *fsm.Job, before, restored *fsm.State) {
 		if now.Outcome.Kind != pb.OutcomeKind_OUTCOME_LOST {
 			s.report("deployment-survives-restore", "job %v has %v", now.ID, now.Outcome)
 		}
+	case saved.AwaitsArtifacts() && len(now.Attempts) == len(saved.Attempts):
+		// The snapshot knows the command's exit. A failure counts without its artifacts, and a deployment is not repeated.
+		b, _ := l.builds.findBuild(now.Last().Lease)
+		isFinal := b.exit == pb.OutcomeKind_OUTCOME_FAILED || saved.Concurrency != "" || len(saved.Attempts) >= attemptLimit
+		if !isFinal || now.Outcome.Kind == pb.OutcomeKind_OUTCOME_SUCCEEDED {
+			s.report("not-run-again", "job %v has %v without its artifacts, and its build %v", now.ID, now.Outcome, b.exit)
+		}
 	case hasLostFiles, len(saved.Attempts) >= attemptLimit:
 	default:
 		last := now.Last()
