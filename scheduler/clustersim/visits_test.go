@@ -20,7 +20,7 @@ type visitAccount struct {
 type visit struct {
 	task     executor.Task
 	on       *endpoint
-	hasEnded bool // the executor has returned
+	hasEnded bool // the executor has returned; the upload of the artifacts follows
 
 	awaitsServerSince time.Time // zero: it does not wait for the git server
 	hasLackedAccess   bool

@@ -74,6 +74,8 @@ func (c *waitCheck) mayStayOnWorker(j *fsm.Job) bool {
 		return c.isWithin(c.limitSilence(j, k), c.silentSince(k))
 	case c.heardSince[k].IsZero():
 		return true // the leader may hear it or not
+	case c.hasPackedArtifacts(j.Lease):
+		return c.mayStillUpload(k, c.lastUnderWay[j.Lease])
 	case !v.isUnderWay():
 		return c.isWithin(2*c.ttl()+c.w.contactLimit()/5, c.heardSince[k], c.lastUnderWay[j.Lease])
 	case v.awaitsServerSince.IsZero():
@@ -105,19 +107,29 @@ func (c *waitCheck) mayAwaitArtifacts(j *fsm.Job) bool {
 	if last == nil {
 		return false
 	}
-	b, _ := c.builds.findBuild(last.Lease)
 	v, k := c.visits.findVisit(last.Lease), c.findWorker(last.Worker)
-	hasArtifacts := b.exit != pb.OutcomeKind_OUTCOME_UNSPECIFIED && b.task.Spec.Artifacts != nil
 	isEvicted := last.Outcome.Kind == pb.OutcomeKind_OUTCOME_EVICTED && !v.isDeployment()
 	switch {
-	case !hasArtifacts, isEvicted, v.isForfeited:
+	case !c.hasPackedArtifacts(last.Lease), isEvicted, v.isForfeited:
 		return false
 	case k.isSilenced():
 		return c.isWithin(c.ttl(), c.silentSince(k))
-	case c.heardSince[k].IsZero(), k.uploadStalls > 0:
+	case c.heardSince[k].IsZero():
 		return true
 	}
-	return c.isWithin(faultAftermath+c.ttl(), k.uploadsResumed, c.heardSince[k], c.endSeen[last.Lease])
+	return c.mayStillUpload(k, c.endSeen[last.Lease])
+}
+
+// hasPackedArtifacts reports whether the build of a lease has exited, and has artifacts to store.
+func (c *waitCheck) hasPackedArtifacts(lease fsm.LeaseID) bool {
+	b, _ := c.builds.findBuild(lease)
+	return b.exit != pb.OutcomeKind_OUTCOME_UNSPECIFIED && b.task.Spec.Artifacts != nil
+}
+
+// mayStillUpload reports whether an upload of a worker that is heard may last until now. It has no limit of
+// its own, so it counts from the end of the last fault that could hold it up.
+func (c *waitCheck) mayStillUpload(k *worker, began time.Time) bool {
+	return k.uploadStalls > 0 || c.isWithin(faultAftermath+c.ttl(), began, k.uploadsResumed, c.heardSince[k])
 }
 
 // mayAwaitResult reports whether an at-most-once job may still get the result of an attempt that the cluster has ended.

@@ -87,23 +87,28 @@ func (t *workerTrouble) awaitVisit(j *job, isMet func(visit) bool) (hasMet bool)
 
 // steerToVictim pauses the other workers and the load, so that the stage's next jobs go to the victim.
 func (t *workerTrouble) steerToVictim() (release func()) {
+	wasIdle := t.isIdle
+	t.isIdle = true
+	unpause := t.pauseWorkers(slices.DeleteFunc(slices.Clone(t.level.workers), func(k *worker) bool { return k == t.victim })...)
+	return func() {
+		unpause()
+		t.isIdle = wasIdle
+	}
+}
+
+func (t *workerTrouble) pauseWorkers(workers ...*worker) (unpause func()) {
 	request := &pb.PauseWorkersRequest{Pool: poolName}
-	for _, k := range t.level.workers {
-		if k != t.victim {
-			request.Names = append(request.Names, k.name)
-		}
+	for _, k := range workers {
+		request.Names = append(request.Names, k.name)
 	}
 	send := func(ctx context.Context) error {
 		_, err := t.level.admin.Admin().PauseWorkers(ctx, request)
 		return err
 	}
-	wasIdle := t.isIdle
-	t.isIdle = true
-	t.mustCall("pause the other workers", send)
+	t.mustCall(fmt.Sprint("pause ", request.Names), send)
 	return func() {
 		request.Resume = true
-		t.mustCall("unpause the other workers", send)
-		t.isIdle = wasIdle
+		t.mustCall(fmt.Sprint("unpause ", request.Names), send)
 	}
 }
 
@@ -146,6 +151,7 @@ func (t *workerTrouble) lockOutOfGit() {
 // delayArtifacts ends an attempt whose upload hangs, while no other worker is free. If the job then waits for the
 // artifacts, an eviction, the worker's death or the end of the fault ends that wait.
 func (t *workerTrouble) delayArtifacts() {
+	t.isIdle = true // so that the other worker stays free
 	release := t.steerToVictim()
 	t.beginOnVictim("worker-no-upload")
 	j := t.submitWithArtifact(t.dice.chance(0.25))
@@ -155,6 +161,7 @@ func (t *workerTrouble) delayArtifacts() {
 	}
 	isDeployment := j.request.Spec.Concurrency != nil
 	if t.dice.chance(0.35) && !isDeployment {
+		defer t.pauseWorkers(t.victim)() // or it would get the job again at once
 		t.evictFromVictim()
 		t.sleep(t.beats(4))
 		release()
