@@ -105,6 +105,12 @@ func (t *term) describeKeyHolders(j *fsm.Job) (lines []string) {
 				lines = append(lines, t.explainHold(o, a))
 			}
 		}
+		for o := range s.AwaitingResults() {
+			hasKey := o.Pool == j.Pool && o.Concurrency == j.Concurrency
+			if hasKey && o.AwaitsArtifacts() && len(lines) < maxShownHolders {
+				lines = append(lines, fmt.Sprintf("job %d has the same key; %s", o.ID, explainArtifactWait(o)))
+			}
+		}
 	})
 	return lines
 }

@@ -26,6 +26,9 @@ func (t *term) explainJob(id fsm.JobID) (ahead int, why string, details []string
 		}
 	case pb.JobState_JOB_STATE_BACKOFF:
 		why, details = t.backoffReason(j), t.explainBlame(j)
+		if j.AwaitsArtifacts() {
+			details = append(details, explainArtifactWait(j))
+		}
 	case pb.JobState_JOB_STATE_RUNNING:
 		why, details = t.explainRunning(j)
 		details = append(details, t.explainBlame(j)...)

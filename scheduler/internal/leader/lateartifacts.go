@@ -1,6 +1,7 @@
 package leader
 
 import (
+	"fmt"
 	"time"
 
 	"github.com/weirbuild/weir/fsm"
@@ -59,6 +60,12 @@ func (t *term) endSilentArtifactWaits(now, stall time.Duration) {
 			})
 		}
 	}
+}
+
+// explainArtifactWait says how long a job waits for its artifacts, and how to end that.
+func explainArtifactWait(j *fsm.Job) string {
+	return fmt.Sprintf("job %d waits for its artifacts as long as worker %s keeps trying; to give them up, run: weir worker evict %s %[2]s %[1]d",
+		j.ID, j.Worker(), j.Pool)
 }
 
 // findAwaitingJob returns the job that waits for the artifacts of a lease, or nil.
