@@ -225,6 +225,9 @@ func (n *outputParser) writeStepOutput(l stepOutput) error {
 }
 
 func (n *outputParser) newStep(digest string, inputs []string, name string) *stepState {
+	if n.request.SharedContext != "" && name == "local://"+n.request.SharedContext {
+		name = contextStep // BuildKit 0.13 forgets the name of a step that a source policy has changed
+	}
 	s := &stepState{digest: digest, inputs: inputs, name: name}
 	s.push = name == exportStep && n.pushes
 	if s.push {

@@ -22,6 +22,7 @@ func TestBuildIsRepeatedOnlyIfItMayHaveLackedItsSharedContext(t *testing.T) {
 	}{
 		"failed transfer":      {"weir-A", "Canceled: context canceled", broken, true},
 		"unfinished transfer":  {"weir-A", "no active sessions", m{"name": contextStep}, true},
+		"BuildKit 0.13":        {"weir-A", "no active sessions", m{"name": "local://weir-A"}, true},
 		"own context":          {"", "Canceled: context canceled", broken, false},
 		"another step's exit":  {"weir-A", exited, broken, false},
 		"missing file to copy": {"weir-A", `"/a": not found`, m{"name": contextStep, "completed": time.Unix(2, 0)}, false},
