@@ -19,7 +19,9 @@ func TestPartitionFromAllWorkersRetriesJobs(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
 	c := Start(t, Options{Change: func(cfg *scheduler.Config) { cfg.Profile = "default" }})
 	builds := NewBuilds()
-	c.StartWorker(c.NewPool("p", &pb.PoolConfig{LeaseTtlMs: 4500}), "p", "w", 3, builds)
+	access := c.NewPool("p", &pb.PoolConfig{LeaseTtlMs: 4500})
+	c.StartWorker(access, "p", "w1", 2, builds)
+	c.StartWorker(access, "p", "w2", 1, builds) // one silent worker alone causes no transfer
 	ctx, ci := c.Context(), c.Client(c.NewClient("ci"))
 	ledger := c.NewLedger(builds)
 	for _, key := range []string{"a", "b", "c"} {

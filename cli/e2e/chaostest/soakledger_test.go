@@ -19,8 +19,8 @@ import (
 )
 
 const (
-	// stopLimit is how long a cancelled build may go on. A worker that is cut off must first return. If it has over a
-	// third of its pool's leases, they last three lease times, because two leaders in turn suspect their own links.
+	// stopLimit is how long a cancelled build may go on. A worker that is cut off must first return. If several are cut off
+	// with over a third of their pool's leases, those last three lease times, because two leaders in turn suspect their own links.
 	stopLimit = 4 * soakLeaseTTL
 	// buildTime is how long each build waits for the ledger's answer.
 	buildTime      = time.Second
