@@ -312,9 +312,12 @@ func (l *clusterLevel) findUnreportedExit(stored *fsm.Job) string {
 const faultAftermath = maxRetransmitPause + workerUserTimeout
 
 // couldDelayTraffic reports whether a fault may have kept a worker or client from being heard between two times.
+// They may come from the cluster's clock, which is only nearly right.
 func (w *world) couldDelayTraffic(from, to time.Time) bool {
 	return slices.ContainsFunc(w.faults, func(f *activeFault) bool {
-		return f.kind.traits&silencesWorkers != 0 && f.begun.Before(to) && f.ended.Add(faultAftermath).After(from)
+		hasBegun := f.begun.Before(to.Add(ordinarySkew))
+		isOver := !f.ended.IsZero() && !f.ended.Add(faultAftermath).After(from)
+		return f.kind.traits&silencesWorkers != 0 && hasBegun && !isOver
 	})
 }
 
