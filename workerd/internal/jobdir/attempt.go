@@ -41,6 +41,7 @@ type Attempt struct {
 	seenAs       string       // see Contents
 	checkoutName string       // the name of the checkout, if it is a workspace
 	scratch      []string
+	provenClones []string // see git.Fingerprints
 	caches       *caches.Caches
 	isKept       bool // the attempt has reopened the kept directory of a failed job
 	hasStarted   bool

@@ -33,7 +33,7 @@ func (a *Attempt) PrepareDetached(ctx context.Context, c Contents, out io.Writer
 	if err != nil {
 		return "", fmt.Errorf("make work directory: %w", err)
 	}
-	other := &Attempt{Task: a.Task, Dir: dir, User: a.User, area: a.area}
+	other := &Attempt{Task: a.Task, Dir: dir, User: a.User, area: a.area, provenClones: a.provenClones}
 	err = os.Mkdir(other.Home(), 0o700)
 	if err == nil {
 		err = other.checkOutRepository(ctx, !c.WithoutGit, out)

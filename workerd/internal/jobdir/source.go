@@ -108,8 +108,9 @@ func (a *Attempt) unpackUpload(ctx context.Context, out io.Writer) error {
 // history, only the commit is fetched, if the server allows that.
 func (a *Attempt) gitRequest(seesGit bool) git.Request {
 	t, repo := a.Task, a.Task.Spec.GetGit()
+	client := git.Client{Name: t.Client, Scope: t.CacheScope, Credentials: t.GitCredentials, ProvenClones: a.provenClones}
 	return git.Request{URL: repo.GetUrl(), Commits: repo.GetCommits(), Bare: !seesGit || repo.GetNoHistory(), Tags: seesGit,
-		NoSubmodules: repo.GetNoSubmodules(), Client: git.Client{Name: t.Client, Scope: t.CacheScope, Credentials: t.GitCredentials}}
+		NoSubmodules: repo.GetNoSubmodules(), Client: client}
 }
 
 // checkOutRepository makes the checkout with the rights of the attempt's user. Except on the host, only
@@ -157,7 +158,9 @@ func (a *Attempt) Fingerprint(ctx context.Context, selections []git.Selection, o
 		return git.Fingerprints{}, nil
 	}
 	defer phase.Begin(ctx, phase.CheckingOut)()
-	return a.area.Source.Fingerprint(ctx, a.gitRequest(false), selections, out)
+	found, err := a.area.Source.Fingerprint(ctx, a.gitRequest(false), selections, out)
+	a.provenClones = found.ProvenClones
+	return found, err
 }
 
 // checkWorkingDir refuses a working directory that is not a directory, or that ".." or a link puts

@@ -29,6 +29,8 @@ type Fingerprints struct {
 	// Checkout is equal for requests that get the same files from the same clones, and that have proved their
 	// access to all of these. It is "" if no selection was asked for.
 	Checkout string
+	// ProvenClones are the clones to which the request has proved its access.
+	ProvenClones []string
 }
 
 // Fingerprint returns a hash for each selection, without making a checkout. Selections with equal
@@ -74,6 +76,7 @@ func (s *Source) Fingerprint(ctx context.Context, r Request, selections []Select
 	} else if err != nil {
 		return found, err
 	}
+	found.ProvenClones = reader.clones
 	found.Selections = make([]string, len(selections))
 	for i, h := range list.hashes {
 		found.Selections[i] = hex.EncodeToString(h.sum.Sum(nil))

@@ -21,6 +21,8 @@ type Client struct {
 	Name        string // empty: unknown
 	Scope       string // clients of one scope trust each other; see executor.Task.CacheScope
 	Credentials []byte // the job's own credentials, in package gitlogin's format; nil: none
+
+	ProvenClones []string // from the Fingerprints of the same attempt; the server is not asked about them again
 }
 
 // rights says whose credentials a clone is fetched with. Each kind of rights has separate clones,
@@ -134,7 +136,7 @@ func (c *clone) isPublic() bool {
 func (c *clone) confirmAccess(ctx context.Context, r Request) error {
 	mayBePublic := c.rights == workerRights && !usesSSH(c.url) && !c.access.certificate && !c.recall().needsLogin
 	answered := r.Tags || c.admitted // if the job needs tags, listServerRefs has already asked the server
-	if c.isPublic() || (answered && !mayBePublic) {
+	if c.isPublic() || (answered && !mayBePublic) || slices.Contains(r.Client.ProvenClones, c.bare) {
 		return nil
 	}
 	if !mayBePublic {

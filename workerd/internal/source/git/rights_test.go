@@ -287,3 +287,21 @@ func TestStartLogsWhoMayUseCredentials(t *testing.T) {
 		}
 	}
 }
+
+func TestCheckoutAfterFingerprintLogsInOnlyOnce(t *testing.T) {
+	t.Parallel()
+	s, b := newServer(t), newLoginFixture(t, Config{})
+	logins := s.requireLogin("private")
+	repo := s.repo(t, "private")
+	r := Request{URL: repo.url, Commits: []string{repo.commitAndPush("a", "1")}, Bare: true, Client: ann}
+	found, err := b.Fingerprint(t.Context(), r, []Selection{{Path: "."}}, io.Discard)
+	testenv.Must(t, err)
+	for _, proven := range [][]string{found.ProvenClones, nil} {
+		before := logins.Load()
+		r.Client.ProvenClones = proven
+		testenv.Must(t, b.Prepare(t.Context(), r, filepath.Join(t.TempDir(), "checkout"), io.Discard))
+		if hasAsked := logins.Load() > before; hasAsked != (proven == nil) {
+			t.Errorf("with the proof %q, the server was asked: %v", proven, hasAsked)
+		}
+	}
+}
