@@ -137,7 +137,7 @@ type Manifest struct {
 	IndexPieces uint32   `protobuf:"varint,2,opt,name=index_pieces,json=indexPieces,proto3" json:"index_pieces,omitempty"` // how many of the pieces, at the end, are the index
 	Files       int64    `protobuf:"varint,3,opt,name=files,proto3" json:"files,omitempty"`                                // entries: files, links and directories
 	Bytes       int64    `protobuf:"varint,4,opt,name=bytes,proto3" json:"bytes,omitempty"`                                // total size of the files, unpacked
-	// for artifacts: the summary of their test reports has a secret of the job, so show only its counts; from level 20
+	// for artifacts: the summary of their test reports has a secret of the job or of its inputs, so show only its counts; from level 20
 	SecretInReports bool `protobuf:"varint,5,opt,name=secret_in_reports,json=secretInReports,proto3" json:"secret_in_reports,omitempty"`
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
