@@ -46,22 +46,32 @@ func newWorkerEvict(e *cmdenv.Env) *cobra.Command {
 }
 
 func runWorkerEvict(ctx context.Context, e *cmdenv.Env, cl *client.Client, req *pb.EvictJobsRequest) error {
-	risks, err := describeEvictionRisks(ctx, cl, req)
+	shown, err := cl.Admin().ShowWorker(ctx, &pb.ShowWorkerRequest{Pool: req.Pool, Name: req.Worker})
 	if err != nil {
 		return err
 	}
-	if err := e.ConfirmAtTerminal(strings.Join(risks, " ")); err != nil {
+	forfeited, err := findForfeitedArtifacts(ctx, cl, req, shown)
+	if err != nil {
+		return err
+	}
+	if err := e.ConfirmAtTerminal(describeEvictionRisks(req, shown, forfeited)); err != nil {
 		return err
 	}
 	r, err := cl.Admin().EvictJobs(ctx, req)
-	stopped := r.GetAtMostOnce()
-	moved := len(r.GetJobs()) - len(stopped)
+	if err != nil {
+		return err
+	}
+	moved := jobview.CountMoved(r, forfeited)
 	done := fmt.Sprintf("moved %s from worker %s back to the queue", ui.Count(moved, "job", "jobs"), req.Worker)
-	if len(stopped) > 0 {
+	if stopped := r.AtMostOnce; len(stopped) > 0 {
 		done += ", and told it to stop " + jobview.NameJobs(stopped) + " (--at-most-once)"
 	}
-	if err := e.ReportSuccess(err, "%s", done); err != nil {
-		return err
+	e.PrintStatus("%s", done)
+	withOnlyKey := slices.DeleteFunc(forfeited, func(id uint64) bool {
+		return !slices.Contains(r.Jobs, id) || slices.Contains(r.AtMostOnce, id)
+	})
+	if len(withOnlyKey) > 0 {
+		e.PrintStatus("Evicted, and back in the queue only if the command had not exited: %s.", jobview.NameJobs(withOnlyKey))
 	}
 	for _, note := range jobview.DescribeEviction(req, r) {
 		e.PrintStatus("%s", note)
@@ -70,28 +80,25 @@ func runWorkerEvict(ctx context.Context, e *cmdenv.Env, cl *client.Client, req *
 }
 
 // describeEvictionRisks returns a sentence for each kind of loss that a request would cause now.
-func describeEvictionRisks(ctx context.Context, cl *client.Client, req *pb.EvictJobsRequest) (risks []string, err error) {
-	shown, err := cl.Admin().ShowWorker(ctx, &pb.ShowWorkerRequest{Pool: req.Pool, Name: req.Worker})
-	if err != nil {
-		return nil, err
-	}
+func describeEvictionRisks(req *pb.EvictJobsRequest, shown *pb.WorkerView, forfeited []uint64) string {
 	var stopped []uint64
 	for _, j := range shown.Running {
 		if j.AtMostOnce && (len(req.Jobs) == 0 || slices.Contains(req.Jobs, j.Job)) {
 			stopped = append(stopped, j.Job)
 		}
 	}
+	var risks []string
 	if len(stopped) > 0 {
-		risks = append(risks,
-			fmt.Sprintf("This stops %s for good: a job with --at-most-once is not repeated once it has started.", jobview.NameJobs(stopped)))
+		risks = append(risks, fmt.Sprintf(
+			"This stops %s for good, if the command still runs: a job with --at-most-once is not repeated once it has started.",
+			jobview.NameJobs(stopped)))
 	}
-	forfeited, err := findForfeitedArtifacts(ctx, cl, req, shown)
 	if len(forfeited) > 0 {
 		risks = append(risks, fmt.Sprintf(
 			"The artifacts of %s will be lost: a job with a concurrency key or --at-most-once is not repeated once its command has succeeded.",
 			jobview.NameJobs(forfeited)))
 	}
-	return risks, err
+	return strings.Join(risks, " ")
 }
 
 // findForfeitedArtifacts returns those of the named jobs whose artifacts no other attempt may replace.

@@ -243,8 +243,8 @@ func testEvictDeploymentWithArtifacts(w *world) {
 	}
 	named, other := startDeployment("a"), startDeployment("b")
 	w.ok(w.AdminFile, "worker", "pause", "keyed", "k1")
-	w.checkAnswer(w.weir(w.AdminFile, "worker", "evict", "keyed", "k1", named), 0, "The artifacts of job "+named+" will be lost")
-	w.checkAnswer(w.weir(w.AdminFile, "worker", "evict", "keyed", "k1"), 0, "moved 1 job", "weir worker evict keyed k1 "+other)
+	w.checkAnswer(w.weir(w.AdminFile, "worker", "evict", "keyed", "k1", named), 0, "The artifacts of job "+named+" will be lost", "only if the command had not exited")
+	w.checkAnswer(w.weir(w.AdminFile, "worker", "evict", "keyed", "k1"), 0, "moved 0 jobs", "weir worker evict keyed k1 "+other)
 }
 
 func testEvictDeployment(w *world) {

@@ -148,7 +148,7 @@ func changeWorker(ctx context.Context, v *viewer, r *http.Request) (to, notice s
 		req := &pb.EvictJobsRequest{Pool: pool, Worker: name, Reason: why}
 		done, err := v.client.Admin().EvictJobs(ctx, req)
 		stopped := done.GetAtMostOnce()
-		notice = ui.Count(len(done.GetJobs())-len(stopped), "job", "jobs") + " went back to the queue."
+		notice = ui.Count(jobview.CountMoved(done, nil), "job", "jobs") + " went back to the queue."
 		if len(stopped) > 0 {
 			notice += " Stopped " + jobview.NameJobs(stopped) + ": a job that runs at most once is not repeated."
 		}
