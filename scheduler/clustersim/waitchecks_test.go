@@ -40,6 +40,7 @@ type unexcusedWait struct {
 	since    time.Time
 	lease    fsm.LeaseID // 0: the job has none
 	attempts int
+	allowed  time.Duration // the most that allowQueueing has said, for any of the free workers
 }
 
 // failureCount follows the failures of a worker's builds, for which jobs may avoid the worker.
@@ -88,9 +89,10 @@ func (c *waitCheck) inspectWait(state *fsm.State, j *fsm.Job, wait unexcusedWait
 	if !isSameWait {
 		wait = unexcusedWait{since: time.Now(), lease: j.Lease, attempts: len(j.Attempts)}
 	}
+	wait.allowed = max(wait.allowed, c.allowQueueing(j, free))
 	c.unexcused[j.ID] = wait
-	if waited := time.Since(wait.since); waited > c.allowQueueing(j, free)+c.slack() {
-		c.w.report("waits-in-vain", "job %v %s, although %s has been free for %v", j.ID, describePlace(j), free.name, waited)
+	if waited := time.Since(wait.since); waited > wait.allowed+c.slack() {
+		c.w.report("waits-in-vain", "job %v %s, although a worker has been free for %v, now %s", j.ID, describePlace(j), waited, free.name)
 	}
 }
 
