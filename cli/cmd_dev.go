@@ -11,7 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
-	"github.com/weirbuild/weir/cli/internal/dev"
+	"github.com/weirbuild/weir/cli/internal/local/dev"
 )
 
 const startHere = "To try it, run `weir dev`: it starts three nodes and two workers on this machine and runs a build."

@@ -8,12 +8,12 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/weirbuild/weir/cli/internal/attach"
+	"github.com/weirbuild/weir/cli/internal/attach/localpaths"
+	"github.com/weirbuild/weir/cli/internal/attach/tty"
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
-	"github.com/weirbuild/weir/cli/internal/jobspec"
-	"github.com/weirbuild/weir/cli/internal/jobview"
-	"github.com/weirbuild/weir/cli/internal/localpaths"
-	"github.com/weirbuild/weir/cli/internal/treesync"
-	"github.com/weirbuild/weir/cli/internal/tty"
+	"github.com/weirbuild/weir/cli/internal/jobs/jobspec"
+	"github.com/weirbuild/weir/cli/internal/jobs/jobview"
+	"github.com/weirbuild/weir/cli/internal/submit/treesync"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/proto/pb"
 )

@@ -14,9 +14,9 @@ import (
 
 	"github.com/weirbuild/weir/cli/internal/attach"
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
-	"github.com/weirbuild/weir/cli/internal/jobspec"
-	"github.com/weirbuild/weir/cli/internal/jobview"
-	"github.com/weirbuild/weir/cli/internal/treesync"
+	"github.com/weirbuild/weir/cli/internal/jobs/jobspec"
+	"github.com/weirbuild/weir/cli/internal/jobs/jobview"
+	"github.com/weirbuild/weir/cli/internal/submit/treesync"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/internal/shellcmd"
 	"github.com/weirbuild/weir/proto/client"

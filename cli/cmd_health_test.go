@@ -9,8 +9,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/weirbuild/weir/cli/internal/admin/health"
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
-	"github.com/weirbuild/weir/cli/internal/health"
 )
 
 // A node serves its health page over TLS and a worker over plain HTTP. weir health detects which.

@@ -18,7 +18,7 @@ import (
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/cmdline"
-	"github.com/weirbuild/weir/cli/internal/jobview"
+	"github.com/weirbuild/weir/cli/internal/jobs/jobview"
 	"github.com/weirbuild/weir/cli/internal/ocluster/bridge"
 	"github.com/weirbuild/weir/cli/internal/ocluster/gateway"
 	"github.com/weirbuild/weir/cli/internal/ocluster/identity"

@@ -11,7 +11,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
-	"github.com/weirbuild/weir/cli/internal/treesync"
+	"github.com/weirbuild/weir/cli/internal/submit/treesync"
 )
 
 func newRun(e *cmdenv.Env) *cobra.Command {

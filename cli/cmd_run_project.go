@@ -16,7 +16,7 @@ import (
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/cmdline"
-	"github.com/weirbuild/weir/cli/internal/treesync"
+	"github.com/weirbuild/weir/cli/internal/submit/treesync"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/internal/smallfile"
 	"github.com/weirbuild/weir/internal/textfile"

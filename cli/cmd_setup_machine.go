@@ -10,9 +10,9 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/weirbuild/weir/cli/internal/admin/fleet"
+	"github.com/weirbuild/weir/cli/internal/admin/setup"
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
-	"github.com/weirbuild/weir/cli/internal/fleet"
-	"github.com/weirbuild/weir/cli/internal/setup"
 )
 
 func newSetupApply(e *cmdenv.Env) *cobra.Command {

@@ -12,8 +12,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/weirbuild/weir/cli/internal/admin/simreport"
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
-	"github.com/weirbuild/weir/cli/internal/simreport"
 	"github.com/weirbuild/weir/internal/testenv"
 )
 

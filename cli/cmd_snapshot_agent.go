@@ -18,10 +18,10 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 	"github.com/spf13/cobra"
 
-	"github.com/weirbuild/weir/cli/internal/backups"
+	"github.com/weirbuild/weir/cli/internal/admin/snapshotagent"
+	"github.com/weirbuild/weir/cli/internal/admin/snapshots"
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/cmdline"
-	"github.com/weirbuild/weir/cli/internal/snapshots"
 	"github.com/weirbuild/weir/internal/logqueue"
 	"github.com/weirbuild/weir/internal/s3"
 	"github.com/weirbuild/weir/proto/client"
@@ -101,8 +101,8 @@ func (o *agentOptions) run(ctx context.Context, e *cmdenv.Env) error {
 	log := e.OpenDaemonLog(func(w io.Writer) hclog.Logger {
 		return hclog.New(&hclog.LoggerOptions{Name: "backup", Output: w, TimeFormat: "2006-01-02T15:04:05.000Z07:00"})
 	})
-	agent := &backups.Agent{Interval: o.every, Keep: o.keep, Store: store, Cluster: agentCluster{cl}, Log: log, Metrics: backups.NewMetrics(registry),
-		ReadNodeSpace: backups.ReadNodeSpace, Requests: requests}
+	agent := &snapshotagent.Agent{Interval: o.every, Keep: o.keep, Store: store, Cluster: agentCluster{cl}, Log: log, Metrics: snapshotagent.NewMetrics(registry),
+		ReadNodeSpace: snapshotagent.ReadNodeSpace, Requests: requests}
 	stop, err := o.serveMetrics(agent, registry)
 	if err != nil {
 		return err
@@ -120,21 +120,21 @@ func reportFailedStart(ctx context.Context, e *cmdenv.Env) {
 		return
 	}
 	defer cl.Close()
-	backups.ReportHealth(ctx, agentCluster{cl}, true)
+	snapshotagent.ReportHealth(ctx, agentCluster{cl}, true)
 }
 
-func (o *agentOptions) openStore() (backups.Store, error) {
+func (o *agentOptions) openStore() (snapshotagent.Store, error) {
 	switch {
 	case strings.HasPrefix(o.to, s3.Scheme):
-		return backups.OpenS3(o.to, o.s3)
+		return snapshotagent.OpenS3(o.to, o.s3)
 	case strings.Contains(o.to, "://") || o.s3 != s3.Options{}:
 		return nil, errors.New("--to does not name a bucket: use s3://BUCKET/PREFIX, or a directory without --s3-endpoint, --s3-addressing and --s3-role")
 	}
-	return backups.OpenDir(o.to)
+	return snapshotagent.OpenDir(o.to)
 }
 
 // serveMetrics serves metrics and health until stop is called.
-func (o *agentOptions) serveMetrics(agent *backups.Agent, registry *prometheus.Registry) (stop func(), err error) {
+func (o *agentOptions) serveMetrics(agent *snapshotagent.Agent, registry *prometheus.Registry) (stop func(), err error) {
 	if o.listen == "" {
 		return func() {}, nil
 	}
@@ -165,7 +165,7 @@ func (o *agentOptions) serveMetrics(agent *backups.Agent, registry *prometheus.R
 	return func() { _ = server.Close(); <-ended }, nil
 }
 
-// agentCluster implements backups.Cluster with a client.
+// agentCluster implements snapshotagent.Cluster with a client.
 type agentCluster struct{ cl *client.Client }
 
 func (b agentCluster) ID(ctx context.Context) (string, error) {

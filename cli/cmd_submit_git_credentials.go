@@ -9,7 +9,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
-	"github.com/weirbuild/weir/cli/internal/sealing"
+	"github.com/weirbuild/weir/cli/internal/credentials/sealing"
 	"github.com/weirbuild/weir/internal/gitlogin"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/proto/seal"

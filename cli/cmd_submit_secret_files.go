@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
-	"github.com/weirbuild/weir/cli/internal/treesync"
+	"github.com/weirbuild/weir/cli/internal/submit/treesync"
 	"github.com/weirbuild/weir/proto/capability"
 )
 

@@ -8,7 +8,7 @@ import (
 	"os"
 	"testing"
 
-	"github.com/weirbuild/weir/cli/internal/weirtest"
+	"github.com/weirbuild/weir/cli/internal/local/weirtest"
 )
 
 var isInGuest = flag.Bool("guest", false, "the test runs in the virtual machine of make test-arm")

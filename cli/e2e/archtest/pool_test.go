@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"github.com/weirbuild/weir/cli/internal/local"
-	"github.com/weirbuild/weir/cli/internal/weirtest"
+	"github.com/weirbuild/weir/cli/internal/local/weirtest"
 )
 
 func TestMain(m *testing.M) { os.Exit(weirtest.Main(m)) }

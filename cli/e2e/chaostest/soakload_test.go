@@ -14,8 +14,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/weirbuild/weir/cli/internal/local/weirtest"
 	"github.com/weirbuild/weir/cli/internal/ocluster/oclustertest"
-	"github.com/weirbuild/weir/cli/internal/weirtest"
 	"github.com/weirbuild/weir/proto/pb"
 )
 

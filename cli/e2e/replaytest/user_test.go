@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/cli/internal/local"
-	"github.com/weirbuild/weir/cli/internal/weirtest"
+	"github.com/weirbuild/weir/cli/internal/local/weirtest"
 )
 
 // gitQuestions are asked in each job. Their standard output and exit codes are compared.

@@ -19,7 +19,7 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/cli/internal/local"
-	"github.com/weirbuild/weir/cli/internal/weirtest"
+	"github.com/weirbuild/weir/cli/internal/local/weirtest"
 	"github.com/weirbuild/weir/internal/netsim"
 	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/pb"

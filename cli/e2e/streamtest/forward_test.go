@@ -20,7 +20,7 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/cli/internal/local"
-	"github.com/weirbuild/weir/cli/internal/weirtest"
+	"github.com/weirbuild/weir/cli/internal/local/weirtest"
 	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/jobkind"

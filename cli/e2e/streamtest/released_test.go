@@ -5,7 +5,7 @@ package streamtest
 import (
 	"testing"
 
-	"github.com/weirbuild/weir/cli/internal/weirtest"
+	"github.com/weirbuild/weir/cli/internal/local/weirtest"
 )
 
 func TestShellWithRelease060(t *testing.T) {

@@ -12,8 +12,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/weirbuild/weir/cli/internal/liveedit"
-	"github.com/weirbuild/weir/cli/internal/upload"
+	"github.com/weirbuild/weir/cli/internal/worktree/liveedit"
+	"github.com/weirbuild/weir/cli/internal/worktree/upload"
 	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/bundle"
 )

@@ -17,8 +17,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/weirbuild/weir/cli/internal/liveedit"
-	"github.com/weirbuild/weir/cli/internal/writeback"
+	"github.com/weirbuild/weir/cli/internal/worktree/liveedit"
+	"github.com/weirbuild/weir/cli/internal/worktree/writeback"
 	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/internal/tree"
 	"github.com/weirbuild/weir/proto/bundle"

@@ -11,8 +11,8 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/weirbuild/weir/cli/internal/liveedit"
-	"github.com/weirbuild/weir/cli/internal/writeback"
+	"github.com/weirbuild/weir/cli/internal/worktree/liveedit"
+	"github.com/weirbuild/weir/cli/internal/worktree/writeback"
 	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/internal/tree"
 	"github.com/weirbuild/weir/proto/bundle"

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/weirbuild/weir/cli/internal/weirtest"
+	"github.com/weirbuild/weir/cli/internal/local/weirtest"
 )
 
 // binaryInput contains bytes that Windows tends to translate: line endings, Ctrl-Z and invalid

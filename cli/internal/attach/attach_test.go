@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
-	"github.com/weirbuild/weir/cli/internal/sealing"
+	"github.com/weirbuild/weir/cli/internal/credentials/sealing"
 	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/forward"
 	"github.com/weirbuild/weir/proto/jobkind"

@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
-	"github.com/weirbuild/weir/cli/internal/liveedit"
 	"github.com/weirbuild/weir/cli/internal/ui"
-	"github.com/weirbuild/weir/cli/internal/writeback"
+	"github.com/weirbuild/weir/cli/internal/worktree/liveedit"
+	"github.com/weirbuild/weir/cli/internal/worktree/writeback"
 	"github.com/weirbuild/weir/proto/bundle"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/console"

@@ -14,10 +14,10 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/weirbuild/weir/cli/internal/attach/localpaths"
+	"github.com/weirbuild/weir/cli/internal/attach/tty"
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
-	"github.com/weirbuild/weir/cli/internal/jobview"
-	"github.com/weirbuild/weir/cli/internal/localpaths"
-	"github.com/weirbuild/weir/cli/internal/tty"
+	"github.com/weirbuild/weir/cli/internal/jobs/jobview"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"

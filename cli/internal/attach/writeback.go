@@ -7,7 +7,7 @@ import (
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/ui"
-	"github.com/weirbuild/weir/cli/internal/writeback"
+	"github.com/weirbuild/weir/cli/internal/worktree/writeback"
 )
 
 // DescribeWriteBack returns lines that tell the user which of a command's changes were written to

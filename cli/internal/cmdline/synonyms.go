@@ -6,7 +6,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/weirbuild/weir/cli/internal/jobview"
+	"github.com/weirbuild/weir/cli/internal/jobs/jobview"
 )
 
 // synonymousVerbs lists groups of verbs that are interchangeable as the subcommand of any command.

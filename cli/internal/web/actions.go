@@ -11,8 +11,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/weirbuild/weir/cli/internal/joblookup"
-	"github.com/weirbuild/weir/cli/internal/rerun"
+	"github.com/weirbuild/weir/cli/internal/jobs/joblookup"
+	"github.com/weirbuild/weir/cli/internal/jobs/rerun"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"

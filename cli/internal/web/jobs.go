@@ -13,8 +13,8 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/weirbuild/weir/cli/internal/joblookup"
-	"github.com/weirbuild/weir/cli/internal/jobspec"
+	"github.com/weirbuild/weir/cli/internal/jobs/joblookup"
+	"github.com/weirbuild/weir/cli/internal/jobs/jobspec"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/internal/duration"
 	"github.com/weirbuild/weir/proto/client"

@@ -11,7 +11,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/weirbuild/weir/cli/internal/poolreport"
+	"github.com/weirbuild/weir/cli/internal/admin/poolreport"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/internal/duration"
 	"github.com/weirbuild/weir/proto/client"

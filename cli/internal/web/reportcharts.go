@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/weirbuild/weir/cli/internal/poolreport"
+	"github.com/weirbuild/weir/cli/internal/admin/poolreport"
 )
 
 const (

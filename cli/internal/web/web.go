@@ -18,8 +18,8 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/weirbuild/weir/cli/internal/poolreport"
-	"github.com/weirbuild/weir/cli/internal/rerun"
+	"github.com/weirbuild/weir/cli/internal/admin/poolreport"
+	"github.com/weirbuild/weir/cli/internal/jobs/rerun"
 	"github.com/weirbuild/weir/cli/internal/web/logview"
 	"github.com/weirbuild/weir/cli/internal/web/signins"
 	"github.com/weirbuild/weir/proto/capability"

@@ -7,8 +7,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/weirbuild/weir/cli/internal/joblookup"
-	"github.com/weirbuild/weir/cli/internal/jobview"
+	"github.com/weirbuild/weir/cli/internal/jobs/joblookup"
+	"github.com/weirbuild/weir/cli/internal/jobs/jobview"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"

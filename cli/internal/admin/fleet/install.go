@@ -1,0 +1,470 @@
+package fleet
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/charmbracelet/x/term"
+
+	"github.com/weirbuild/weir/cli/internal/admin/setup"
+	"github.com/weirbuild/weir/cli/internal/admin/sshshell"
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
+	"github.com/weirbuild/weir/cli/internal/ui"
+	"github.com/weirbuild/weir/proto/capability"
+	"github.com/weirbuild/weir/proto/client"
+	"github.com/weirbuild/weir/proto/mtls"
+	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/proto/reason"
+)
+
+type InstallOptions struct {
+	Dir, Pool, Profile string
+	Workers, Packages  []string
+	Zones              []string
+	SSHUser            SSHUser
+	Teams, BehindNAT   bool
+	Wait               time.Duration
+
+	Restore string // snapshot to restore onto empty nodes, or ""
+	Yes     bool   // confirms for Restore that the old nodes are switched off
+}
+
+// InstallOverSSH sets up a cluster, or adds machines to one. isGiven reports whether the command line has a flag.
+func InstallOverSSH(ctx context.Context, e *cmdenv.Env, nodes []string, o InstallOptions, isGiven func(flag string) bool) error {
+	if err := o.SSHUser.check(); err != nil {
+		return err
+	}
+	nodes, o.Workers = o.SSHUser.addToAll(nodes), o.SSHUser.addToAll(o.Workers)
+	s := &installer{Env: e, InstallOptions: o, dir: findClusterDir(o.Dir)}
+	defer s.logOut()
+	defer explainInterrupts(e, &s.interruptNote)()
+	err := s.install(ctx, nodes, isGiven)
+	if err != nil && s.restoration != nil && s.restoration.isDone {
+		return fmt.Errorf("%w\nThe snapshot is restored, so leave out --restore and --yes from now on", err)
+	}
+	if s.restoration == nil && !s.hadNoMajority && client.Reason(err) == reason.Empty {
+		advice := "If a run with --restore was interrupted, it has not restored the snapshot yet: repeat it with --restore"
+		return cmdenv.WithExitCode(cmdenv.ExitCode(err), fmt.Errorf("%s\n%s", cmdenv.ErrorMessage(err), advice))
+	}
+	if err == nil || !s.hadNoMajority {
+		return err
+	}
+	return e.WithClient(func(cl *client.Client) error { return withMajorityAdvice(ctx, e, cl, err) })
+}
+
+func (s *installer) install(ctx context.Context, nodes []string, isGiven func(flag string) bool) error {
+	if err := s.openSnapshot(ctx, nodes); err != nil {
+		return err
+	}
+	if err := s.makePlan(ctx, nodes, isGiven); err != nil {
+		return cmdenv.UsageError("%w", err)
+	}
+	if s.restoration != nil {
+		if err := s.refuseExpiredCertificates(); err != nil {
+			return err
+		}
+		if err := s.refuseAnsweringCluster(ctx); err != nil {
+			return err
+		}
+	}
+	if s.isNewPlan {
+		s.PrintWrapped("setting up a NEW cluster, since %s has none. To extend one, name its directory with --dir; "+
+			"if that is lost, see `weir setup reclaim`", s.dir)
+	}
+	if err := s.ConfirmAtTerminal(s.describeNewPool()); err != nil {
+		return err
+	}
+	if err := s.checkMachines(ctx); err != nil {
+		return cmdenv.UsageError("%w\nNothing has been changed. Fix this and run the command again", withUserAdvice(err))
+	}
+	if err := s.ConfirmAtTerminal(s.describeOlderPackage()); err != nil {
+		return err
+	}
+	if err := s.ConfirmAtTerminal(s.describeZoneDoubts()); err != nil {
+		return err
+	}
+	if err := s.ConfirmAtTerminal(s.describeSettingsDoubts()); err != nil {
+		return err
+	}
+	wrongProfile, err := s.measureRoundTrips()
+	if err != nil {
+		return cmdenv.UsageError("%w\nNothing has been changed. Fix this and run the command again", err)
+	}
+	if err := s.ConfirmAtTerminal(wrongProfile); err != nil {
+		return err
+	}
+	if err := s.confirmRestore(); err != nil {
+		return err
+	}
+	s.noteState("the machines are partly set up\nThe services that have started keep running.")
+	return s.setUpMachines(ctx)
+}
+
+// installer is one run of weir setup ssh.
+type installer struct {
+	*cmdenv.Env
+	InstallOptions
+	interruptNote
+	dir clusterDir
+
+	unlock          func() // nil if the directory is not locked
+	plan            setup.Plan
+	declinesTeams   bool         // the command line has --teams=false
+	isNewPlan       bool         // the plan has not been saved to the directory yet
+	added           []setup.Node // new nodes that the saved plan does not have yet
+	isClusterSilent bool         // the cluster was set up earlier, but no node answers
+	machines        []*sshMachine
+	password        sudoPassword
+	restoration     *restoration // nil: the command line has no --restore
+
+	// The following fields describe the existing cluster, if there is one.
+	pins          []mtls.Pin
+	members       []*pb.Member
+	nodeVersions  []string
+	lastZones     map[string]string  // by the names of members and former members
+	lastSettings  []*pb.NodeSettings // likewise; with --restore, those in the snapshot
+	agreedLevel   uint32
+	hadNoMajority bool
+	listedPools   []*pb.Pool
+	listedWorkers []*pb.Worker
+	inherited     inheritance
+}
+
+// sshMachine is a machine that the command line names: as a node, as a worker, or as both.
+type sshMachine struct {
+	sshshell.Destination
+	address    string      // ADDRESS (HOST or HOST:PORT) from an argument of the form LOGIN=ADDRESS
+	node       *setup.Node // nil if the machine is only a worker
+	zone       string      // from --zone; after chooseZone, the zone that the node has or will get
+	workerName string      // empty if the machine is only a node
+	remote     *setup.Remote
+	identity   setup.Identity // the roles that the machine already has in the cluster
+
+	carried setup.Carried // the settings that a new or restored node gets
+
+	version         string // version of weir that the machine has or will get
+	hasOtherVersion bool   // no node of the cluster runs that version
+}
+
+func (m *sshMachine) becomesNode() bool { return m.node != nil && m.identity.Node == "" }
+
+func (m *sshMachine) becomesWorker() bool { return m.workerName != "" && m.identity.Worker == "" }
+
+// checkMachines logs in to all machines and collects every problem with them, before any machine is
+// changed.
+func (s *installer) checkMachines(ctx context.Context) error {
+	var errs []error
+	var open []*sshMachine
+	var remotes []*setup.Remote
+	for _, m := range s.machines { // Log in to one machine at a time, because ssh and sudo may prompt the user.
+		s.PrintStatus("logging in to %s", m.Text)
+		var err error
+		if m.remote, err = setup.OpenRemote(ctx, m.Destination, s.password.askFor(s.Env, m.Text)); err == nil {
+			var same int
+			if same, err = m.remote.FindSameMachine(remotes); same >= 0 {
+				err = fmt.Errorf("it is the same machine as %s: "+
+					"each node and each worker needs its own, but a node can also be a worker under the same name", open[same].Text)
+			}
+		}
+		if err == nil {
+			err = s.recognizeMachine(m)
+		}
+		if err == nil {
+			err = s.chooseZone(m)
+		}
+		if err == nil && m.node != nil {
+			err = warnOfEnvFiles(s.Env, m.Text, m.remote.Shell())
+		}
+		errs = append(errs, m.describeError(err))
+		if err == nil {
+			open, remotes = append(open, m), append(remotes, m.remote)
+		}
+	}
+	files, err := s.draftFiles()
+	if err != nil {
+		return err
+	}
+	if err := s.refuseRevokedPoolFile(ctx, files.worker, open); err != nil {
+		return err
+	}
+	s.learnFromOthers(ctx, open)
+	errs = append(errs, s.planSettings(ctx, open))
+	if len(open) > 0 {
+		s.PrintStatus("checking %s", ui.Count(len(open), "machine", "machines"))
+	}
+	return errors.Join(append(errs, s.checkAddresses(ctx), s.refuseSecondCluster(), s.runOnMachines(open, func(m *sshMachine) (string, error) {
+		warnings, err := s.prepareProgram(m)
+		if err == nil {
+			err = s.checkRestoreMachine(m)
+		}
+		if err != nil {
+			return "", err
+		}
+		said, err := s.sendCheck(m, setup.StepCheck, files)
+		return warnings + said, err
+	}))...)
+}
+
+// checkAddresses returns an error if this machine cannot resolve a node's host name, because it
+// could not check later that the node works.
+func (s *installer) checkAddresses(ctx context.Context) error {
+	proxy, err := s.ProxyURL()
+	errs := []error{err}
+	for _, m := range s.machines {
+		if m.node != nil && proxy == "" {
+			if _, err := m.node.LookUp(ctx); err != nil {
+				errs = append(errs,
+					m.describeError(
+						fmt.Errorf("your machine cannot resolve %s: add it to DNS or /etc/hosts, or write the node as %s=ADDRESS",
+							m.node.Host, m.Text)))
+			}
+		}
+	}
+	return errors.Join(errs...)
+}
+
+// machineFiles are the keys that the machines get.
+type machineFiles struct {
+	nodes  map[string]*setup.NodeFile // by node name
+	worker capability.Capability
+}
+
+func (s *installer) nodeRequest(m *sshMachine, step setup.Step, files machineFiles) setup.Request {
+	f := *files.nodes[m.node.Name]
+	f.SetZone(m.zone)
+	m.carried.AddTo(&f)
+	// If the node's address is the one that ssh connected to, it is known to lead to this machine.
+	// So BehindNAT is set to skip the check that the machine has the address itself.
+	return setup.Request{Step: step, Node: &f, BehindNAT: s.BehindNAT || m.address == "", Wait: s.Wait}
+}
+
+func (s *installer) workerRequest(m *sshMachine, step setup.Step, files machineFiles) setup.Request {
+	req := setup.Request{Step: step, Capability: files.worker.Reveal(), WorkerName: m.workerName, Teams: s.plan.Teams, Wait: s.Wait}
+	if m.becomesWorker() {
+		req.Settings, req.Teams = s.inherited.worker.Settings, req.Teams || (s.inherited.worker.Teams && !s.declinesTeams)
+	}
+	return req
+}
+
+func (s *installer) sendCheck(m *sshMachine, step setup.Step, files machineFiles) (warnings string, err error) {
+	if m.node != nil {
+		warnings, err = m.remote.Send(s.nodeRequest(m, step, files))
+	}
+	if m.workerName != "" && err == nil {
+		_, err = m.remote.Send(s.workerRequest(m, step, files))
+	}
+	return keepNotices(warnings), err
+}
+
+// setUpMachines does the work of weir setup plan, apply and finish. It starts the workers only
+// after the pool exists, so that each worker has passed its own test builds by the end of its step.
+func (s *installer) setUpMachines(ctx context.Context) error {
+	if err := s.updateOtherNodes(ctx); err != nil {
+		return err
+	}
+	s.removeDroppedFromJoin()
+	files, err := s.saveFiles(ctx)
+	if err != nil {
+		return err
+	}
+	var bare []string
+	for _, m := range s.machines {
+		if m.remote.WillInstall() {
+			bare = append(bare, m.Text)
+		}
+	}
+	if len(bare) > 0 {
+		s.PrintStatus("installing weir on %s", ui.AbbreviateNames(bare))
+	}
+	if err := s.runOnMachines(s.machines, func(m *sshMachine) (string, error) {
+		said, err := m.remote.Install(m.workerName != "")
+		if err == nil {
+			_, err = s.sendCheck(m, setup.StepCheckInstalled, files)
+		}
+		return said, err
+	}); err != nil {
+		return withRepeatAdvice(err)
+	}
+	f := finisher{Env: s.Env, dir: s.dir, plan: s.plan, pool: s.Pool, client: DefaultClient, wait: s.Wait, buildWait: s.Wait, again: "the command",
+		isRepeat: hasFile(s.dir.adminFile())}
+	if err := s.startNodes(ctx, f, files); err != nil {
+		return err
+	}
+	admin, err := connectWith(s.Env, f.adminFile(), s.Wait)
+	if err != nil {
+		return err
+	}
+	defer admin.Close()
+	for _, step := range []func(context.Context, *client.Client) error{f.createPool, s.startWorkers, f.createClient} {
+		if err := step(ctx, admin); err != nil {
+			return err
+		}
+	}
+	if err := s.startBackups(ctx, f, admin); err != nil {
+		return err
+	}
+	s.reportZones(ctx, admin)
+	return s.testCluster(ctx, f, admin)
+}
+
+func withRepeatAdvice(err error) error {
+	if err == nil {
+		return nil
+	}
+	return fmt.Errorf("%w\nFix this and run the command again", err)
+}
+
+// startNodes starts the nodes named on the command line and waits until they are ready. If nodes
+// were added, it then writes their addresses into the capability files.
+func (s *installer) startNodes(ctx context.Context, f finisher, files machineFiles) error {
+	nodes := slices.DeleteFunc(slices.Clone(s.machines), func(m *sshMachine) bool { return m.node == nil })
+	start := func(m *sshMachine) (string, error) {
+		said, err := m.remote.Send(s.nodeRequest(m, setup.StepApply, files))
+		return keepNotices(said), err
+	}
+	if s.restoration != nil {
+		return s.startRestoredNodes(ctx, f, nodes, start)
+	}
+	if err := s.runOnMachines(nodes, start); err != nil {
+		return withRepeatAdvice(err)
+	}
+	for _, m := range nodes {
+		f.nodes = append(f.nodes, *m.node)
+	}
+	if !hasFile(f.adminFile()) {
+		f.nodes = s.plan.AllNodes()
+	}
+	if len(f.nodes) == 0 {
+		return nil
+	}
+	if err := f.createAdmin(ctx); err != nil {
+		return err
+	}
+	if !slices.ContainsFunc(f.nodes, func(n setup.Node) bool { return slices.Contains(s.plan.Added, n) }) {
+		return nil
+	}
+	refreshCapabilities(ctx, s.Env, s.dir, s.plan)
+	return nil
+}
+
+func (s *installer) startWorkers(ctx context.Context, admin *client.Client) (err error) {
+	workers := slices.DeleteFunc(slices.Clone(s.machines), func(m *sshMachine) bool { return m.workerName == "" })
+	if len(workers) == 0 {
+		return nil
+	}
+	var files machineFiles
+	// Reload the capability: the pool now exists, so it is no longer marked as pending.
+	if files.worker, err = s.loadPoolCapability(); err != nil {
+		return err
+	}
+	s.PrintStatus("starting %s; each runs a test build of every kind that it takes", ui.Count(len(workers), "worker", "workers"))
+	defer s.reportDrains(ctx, admin, workers)()
+	return withRepeatAdvice(s.runOnMachines(workers, func(m *sshMachine) (string, error) {
+		said, err := m.remote.Send(s.workerRequest(m, setup.StepApply, files))
+		return keepNotices(said), err
+	}))
+}
+
+// maxParallelMachines limits how many machines are worked on at once, because the uploads share the
+// operator's network connection.
+const maxParallelMachines = 8
+
+// runOnMachines calls do for the machines concurrently. It then prints each machine's output, and
+// returns all their errors.
+func (s *installer) runOnMachines(machines []*sshMachine, do func(*sshMachine) (said string, err error)) error {
+	said, errs := make([]string, len(machines)), make([]error, len(machines))
+	turns := make(chan struct{}, maxParallelMachines)
+	var running sync.WaitGroup
+	for i, m := range machines {
+		turns <- struct{}{}
+		running.Go(func() {
+			said[i], errs[i] = do(m)
+			<-turns
+		})
+	}
+	running.Wait()
+	for i, m := range machines {
+		for line := range strings.Lines(said[i]) {
+			s.PrintStatus("%s: %s", m.Text, ui.Clean(strings.TrimSpace(line)))
+		}
+		errs[i] = m.describeError(errs[i])
+	}
+	return errors.Join(errs...)
+}
+
+// keepNotices filters the output of weir setup apply, and returns only the status messages, which
+// start with "weir: ". The other lines are advice for somebody who runs that command by hand.
+func keepNotices(said string) (notices string) {
+	for line := range strings.Lines(said) {
+		if rest, ok := strings.CutPrefix(line, "weir: "); ok {
+			notices += rest
+		}
+	}
+	return notices
+}
+
+func (m *sshMachine) describeError(err error) error { return describeErrorAt(m.Text, err) }
+
+// describeErrorAt prefixes err with the machine's ssh destination, and makes the text safe to print
+// on a terminal. It returns nil if err is nil.
+func describeErrorAt(login string, err error) error {
+	if err == nil {
+		return nil
+	}
+	var lines []string
+	// An older weir on the remote machine gives outdated advice. Replace it with the current text.
+	text := strings.ReplaceAll(err.Error(), setup.OlderAdviceOnOtherCluster, setup.AdviceOnOtherCluster)
+	for line := range strings.Lines(text) {
+		lines = append(lines, ui.Clean(strings.TrimPrefix(strings.TrimRight(line, "\n"), "weir: ")))
+	}
+	return fmt.Errorf("%s: %s", login, strings.Join(lines, "\n  "))
+}
+
+// sudoPassword keeps the last password that the user has typed.
+type sudoPassword struct{ last string }
+
+// askFor returns a function that prompts at the terminal for the sudo password of login. The
+// previous machine's password is reused only if the user asks for that by pressing Enter.
+func (p *sudoPassword) askFor(e *cmdenv.Env, login string) sshshell.AskPassword {
+	return func(isRetry bool) (string, error) {
+		terminal, ok := e.Stdin.(*os.File)
+		if !ok || !term.IsTerminal(terminal.Fd()) {
+			return "", errors.New("sudo wants a password: run this command in a terminal, log in as root, or allow sudo without one")
+		}
+		hint := ""
+		if isRetry {
+			hint = " (that was wrong)"
+		} else if p.last != "" {
+			hint = " (Enter: the same)"
+		}
+		fmt.Fprintf(e.Stderr, "Password for sudo on %s%s: ", login, hint)
+		typed, err := term.ReadPassword(terminal.Fd())
+		fmt.Fprintln(e.Stderr)
+		if len(typed) > 0 || isRetry {
+			p.last = string(typed)
+		}
+		return p.last, err
+	}
+}
+
+func (s *installer) logOut() {
+	var closing sync.WaitGroup
+	for _, m := range s.machines {
+		if m.remote != nil {
+			closing.Go(m.remote.Close)
+		}
+	}
+	closing.Wait()
+	if s.restoration != nil {
+		s.restoration.Close()
+	}
+	if s.unlock != nil {
+		s.unlock()
+	}
+}

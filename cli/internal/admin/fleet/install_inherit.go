@@ -1,0 +1,262 @@
+package fleet
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/weirbuild/weir/cli/internal/admin/setup"
+	"github.com/weirbuild/weir/cli/internal/admin/sshshell"
+	"github.com/weirbuild/weir/cli/internal/ui"
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+// inheritance holds the settings that new machines copy from the cluster's existing machines.
+type inheritance struct {
+	node, worker setup.Inheritance
+	hasPackage   bool // the existing machine that was read has weir's package installed
+}
+
+// maxSettingsSources limits how many existing machines are tried as the source of the settings for one role
+// (node or worker). Any of them may be down.
+const maxSettingsSources = 2
+
+// learnFromOthers reads the settings that new machines should copy: from an existing node for nodes whose
+// own settings the cluster does not know, and from a worker of the pool if workers are added. The plan
+// is not enough. It lacks the settings that were edited after set-up, and plans of release 0.4.0 do not
+// record whether a package was used.
+func (s *installer) learnFromOthers(ctx context.Context, machines []*sshMachine) {
+	if s.isClusterSilent || len(s.members) == 0 {
+		return
+	}
+	hasLearned := false
+	if slices.ContainsFunc(machines, (*sshMachine).becomesWorker) {
+		isSettingsSource := func(h setup.Host) bool {
+			return slices.ContainsFunc(h.Workers, func(w setup.HostWorker) bool { return w.Pool == s.Pool && w.Status.GetConnected() })
+		}
+		s.inherited.worker, hasLearned = s.readSettingsFromPeer(ctx, setup.WorkerConfig, isSettingsSource)
+	}
+	switch {
+	case slices.ContainsFunc(machines, s.isNodeWithoutRecord):
+		s.inherited.node, _ = s.readSettingsFromPeer(ctx, setup.NodeConfig, isRunningNode)
+	case !hasLearned && len(s.Packages)+len(s.plan.Packages) == 0 && slices.ContainsFunc(machines, func(m *sshMachine) bool { return m.remote.NeedsProgram() }):
+		s.readSettingsFromPeer(ctx, "", isRunningNode)
+	}
+}
+
+func isRunningNode(h setup.Host) bool { return h.Member != nil && h.Member.Health != "silent" }
+
+// hasPeerWithBucket reports whether files-bucket is in the node.yaml of the first running node that accepts the login.
+func (s *installer) hasPeerWithBucket(ctx context.Context) bool {
+	for _, login := range s.listSourceLogins(isRunningNode) {
+		s.PrintStatus("reading %s of %s", setup.NodeConfig, ui.Clean(login))
+		if found, err := s.readSettingsOf(ctx, &sshMachine{Destination: sshshell.Destination{Text: login}}, setup.NodeConfig); err == nil {
+			return found.NamesFilesBucket()
+		}
+	}
+	return false
+}
+
+// listSourceLogins returns the logins to try for the settings of a host that satisfies isSettingsSource.
+func (s *installer) listSourceLogins(isSettingsSource func(setup.Host) bool) (logins []string) {
+	hosts := slices.DeleteFunc(s.plan.ListHosts(s.members, s.listedWorkers), func(h setup.Host) bool { return !isSettingsSource(h) })
+	slices.SortStableFunc(hosts, func(a, b setup.Host) int { return rankSettingsSource(a) - rankSettingsSource(b) })
+	for _, h := range hosts[:min(len(hosts), maxSettingsSources)] {
+		logins = append(logins, s.SSHUser.listLogins(s.plan, h)...)
+	}
+	return logins
+}
+
+// rankSettingsSource returns a sort key that puts hosts with a known ssh destination before hosts whose
+// destination is a guess.
+func rankSettingsSource(h setup.Host) int {
+	if h.IsGuess {
+		return 1
+	}
+	return 0
+}
+
+// readSettingsFromPeer reads the configuration file named config from the first host that satisfies isSettingsSource
+// and accepts the login. If config is empty, it only checks whether the host has weir's package.
+func (s *installer) readSettingsFromPeer(ctx context.Context, config string, isSettingsSource func(setup.Host) bool) (_ setup.Inheritance, ok bool) {
+	var failure error
+	for _, login := range s.listSourceLogins(isSettingsSource) {
+		m := &sshMachine{Destination: sshshell.Destination{Text: login}}
+		s.PrintStatus("reading %s of %s", cmp.Or(config, "the settings"), ui.Clean(login))
+		found, err := s.readSettingsOf(ctx, m, config)
+		if err != nil {
+			failure = m.describeError(err)
+			continue
+		}
+		if len(found.Skipped) > 0 {
+			s.PrintStatus("warning: the new machines do not get these settings of %s, which may not suit them: %s. If they do, add them to /etc/weir/%s there",
+				ui.Clean(login), ui.Clean(strings.Join(found.Skipped, ", ")), config)
+		}
+		return found, true
+	}
+	if failure != nil {
+		s.PrintStatus("warning: %v\n  So the new machines get weir's usual settings: compare their files in /etc/weir with those of the others", failure)
+	}
+	return setup.Inheritance{}, false
+}
+
+func (s *installer) readSettingsOf(ctx context.Context, m *sshMachine, config string) (found setup.Inheritance, err error) {
+	if i := slices.IndexFunc(s.machines, func(named *sshMachine) bool { return named.Text == m.Text && named.remote != nil }); i >= 0 {
+		m = s.machines[i]
+	} else {
+		if err := s.logInTo(ctx, m); err != nil {
+			return found, err
+		}
+		defer m.remote.Close()
+	}
+	id, err := m.remote.ReadIdentity(s.pins)
+	if err != nil {
+		return found, err
+	}
+	if (config == setup.WorkerConfig && id.Pool != s.Pool) || (config != setup.WorkerConfig && id.Node == "") {
+		return found, fmt.Errorf("it is another machine than the cluster's %s", ui.Clean(m.Text))
+	}
+	s.inherited.hasPackage = m.remote.HasPackage()
+	if config == "" {
+		return found, nil
+	}
+	return m.remote.ReadInheritance(config)
+}
+
+// logInTo resolves the ssh destination m.Text and logs in to it, setting m.remote.
+func (s *installer) logInTo(ctx context.Context, m *sshMachine) error {
+	d, err := sshshell.LookUp(ctx, m.Text)
+	if err != nil {
+		return err
+	}
+	m.remote, err = setup.OpenRemote(ctx, d, s.password.askFor(s.Env, m.Text))
+	return err
+}
+
+// prepareProgram copies the weir package or program to the machine, unless the machine keeps the
+// weir that it has. It installs nothing, and returns warnings for the user.
+func (s *installer) prepareProgram(m *sshMachine) (said string, err error) {
+	if said, err = s.preparePackageOrProgram(m); err != nil {
+		return "", err
+	}
+	version, takesSettings, err := m.remote.DescribePrepared()
+	if err != nil {
+		return "", err
+	}
+	m.version = version
+	m.hasOtherVersion = len(s.nodeVersions) > 0 && !slices.Contains(s.nodeVersions, version)
+	if err := s.checkNewNodeLevel(m, m.remote.ReadPreparedLevel); err != nil {
+		return "", err
+	}
+	if err := s.checkTakesZone(m); err != nil {
+		return "", err
+	}
+	switch running := strings.Join(s.nodeVersions, " and "); {
+	case !m.remote.WillInstall() && m.hasOtherVersion:
+		said += fmt.Sprintf("warning: it keeps its weir %s, but the nodes run %s: see `weir setup upgrade`\n", version, running)
+	case m.remote.KeepsProgram() && len(s.Packages) > 0:
+		said += fmt.Sprintf("it keeps its weir %s; `weir setup upgrade` installs another\n", version)
+	case m.hasOtherVersion:
+		said += fmt.Sprintf("warning: it gets weir %s, but the nodes run %s\n", version, running)
+	}
+	if !takesSettings && (m.becomesNode() || m.becomesWorker()) {
+		said += fmt.Sprintf("warning: weir %s is too old to take the others' settings or a proxy, "+
+			"or to check all ports and the disk: do that by hand, or use a later release\n", version)
+	}
+	return said, nil
+}
+
+// checkNewNodeLevel returns an error if a new node's weir is too old for the cluster's feature
+// level, and so could not read its state. Workers are not checked: they may be of any release.
+func (s *installer) checkNewNodeLevel(m *sshMachine, readLevel func() (uint32, error)) error {
+	if !m.becomesNode() || !m.hasOtherVersion {
+		return nil
+	}
+	level, err := readLevel()
+	if err != nil || level >= s.agreedLevel {
+		return err
+	}
+	return fmt.Errorf("weir %s cannot be a node here: it knows only feature level %d, and the cluster uses %d\nGive --package with the nodes' release, %s",
+		m.version, level, s.agreedLevel, strings.Join(s.nodeVersions, " or "))
+}
+
+// describeOlderPackage returns a warning for the user to confirm if --package has an older weir
+// than every node runs. Otherwise it returns "".
+func (s *installer) describeOlderPackage() string {
+	for _, m := range s.machines {
+		isNotNewer := func(running string) bool { return !setup.IsOlderRelease(m.version, running) }
+		if len(s.Packages) > 0 && m.hasOtherVersion && m.remote.WillInstall() && !slices.ContainsFunc(s.nodeVersions, isNotNewer) {
+			return ui.Clean(fmt.Sprintf("The package has weir %s, which is older than the nodes' %s.", m.version, strings.Join(s.nodeVersions, " and ")))
+		}
+	}
+	return ""
+}
+
+// preparePackageOrProgram uploads the package given with --package, or else the package that the
+// other machines were set up with. If that package is unavailable, it uploads the running program
+// and returns a warning. That is not an error, because --package has always been optional.
+func (s *installer) preparePackageOrProgram(m *sshMachine) (warning string, err error) {
+	remembered := s.dir.listPackages(s.plan)
+	var whyNoPackage error
+	switch {
+	case len(s.Packages) > 0:
+		return "", m.remote.Prepare(setup.MergePackages(s.Packages, remembered))
+	case m.remote.KeepsProgram():
+	case len(remembered) > 0:
+		whyNoPackage = s.prepareRememberedPackage(m, remembered)
+		if whyNoPackage == nil {
+			return "", nil
+		}
+	case s.inherited.hasPackage:
+		whyNoPackage = fmt.Errorf("%s has no copy of it", s.dir)
+	}
+	err = m.remote.Prepare(nil)
+	if whyNoPackage == nil || (err == nil && !m.remote.WillInstall()) {
+		return "", err
+	}
+	return fmt.Sprintf("warning: it gets this program as %s instead of the others' package: %v\n"+
+		"`weir setup upgrade` keeps that up to date. To give later machines the package, add --package once\n", setup.PlainProgram, whyNoPackage), err
+}
+
+// prepareRememberedPackage uploads the package that is saved in the cluster directory. It returns
+// an error if no node runs that version any more, as after a manual upgrade.
+func (s *installer) prepareRememberedPackage(m *sshMachine, packages []string) error {
+	if !m.remote.TakesPackages() {
+		return errors.New("it has neither apt-get nor dnf")
+	}
+	if err := m.remote.Prepare(packages); err != nil {
+		return err
+	}
+	version, _, err := m.remote.DescribePrepared()
+	if err == nil && len(s.nodeVersions) > 0 && !slices.Contains(s.nodeVersions, version) {
+		return fmt.Errorf("the copy in %s has weir %s, but the nodes run %s", s.dir.joinPath("packages"), version, strings.Join(s.nodeVersions, " and "))
+	}
+	return err
+}
+
+// rememberPackages saves the packages given with --package in the cluster directory, for machines
+// that are added later. It does so only if a machine uses them and the nodes run the same version.
+func (s *installer) rememberPackages() error {
+	isUsed := func(m *sshMachine) bool {
+		return !m.hasOtherVersion && (m.remote.WillInstall() || (m.remote.HasPackage() && len(s.plan.Packages) == 0))
+	}
+	if len(s.Packages) == 0 || !slices.ContainsFunc(s.machines, isUsed) {
+		return nil
+	}
+	earlier := slices.DeleteFunc(s.dir.listPackages(s.plan), func(file string) bool { return !hasFile(file) })
+	if err := s.dir.savePackages(&s.plan, setup.MergePackages(s.Packages, earlier)); err != nil {
+		return fmt.Errorf("keep a copy of the package in %s: %w", s.dir.joinPath("packages"), err)
+	}
+	return nil
+}
+
+// noteVersion keeps the version that a node runs, and the cluster's feature level.
+func (s *installer) noteVersion(status *pb.NodeStatus) {
+	s.agreedLevel = max(s.agreedLevel, status.GetAgreedLevel())
+	if v := status.GetVersion(); v != "" && !slices.Contains(s.nodeVersions, v) {
+		s.nodeVersions = append(s.nodeVersions, ui.Clean(v))
+	}
+}

@@ -1,0 +1,258 @@
+package fleet
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/weirbuild/weir/cli/internal/admin/setup"
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
+	"github.com/weirbuild/weir/cli/internal/ui"
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+// MaintenanceOptions are the flags that weir setup upgrade, renew and remove share.
+type MaintenanceOptions struct {
+	Dir     string
+	Logins  []string
+	SSHUser SSHUser
+	Wait    time.Duration
+	Yes     bool
+}
+
+// maintenance is one run of weir setup upgrade, renew or remove: a cluster, and root shells on its machines.
+type maintenance struct {
+	*cmdenv.Env
+	*openedCluster
+	MaintenanceOptions
+	interruptNote
+
+	machines   []*memberMachine
+	hasMissing bool    // some node or worker of the cluster was not reached
+	copies     []error // one error for each machine that runs a duplicate of a node
+
+	loginResults map[string]loginResult // by ssh destination
+	unwanted     map[*pb.Worker]bool    // workers that the command does not need to log in to
+
+	findsOutdatedWorkers bool // also recognize workers that trust none of the cluster's current CAs
+}
+
+// memberMachine is a machine whose own files show that it is a node of the cluster, a worker, or both.
+type memberMachine struct {
+	login    string // the machine's ssh destination
+	sshHost  string // the host name that ssh resolves login to
+	remote   remoteMachine
+	identity setup.Identity
+	node     *setup.Node // nil if the machine is only a worker
+	worker   *pb.Worker  // as the cluster listed it; nil if the machine is only a node
+}
+
+func (m *memberMachine) describeError(err error) error { return describeErrorAt(m.login, err) }
+
+func (o MaintenanceOptions) checkWait() error {
+	if o.Wait <= 0 {
+		return cmdenv.UsageError("--wait %v: give a time above 0", o.Wait)
+	}
+	return nil
+}
+
+// beginMaintenance opens the cluster. The caller must call endMaintenance.
+func beginMaintenance(ctx context.Context, e *cmdenv.Env, o MaintenanceOptions) (*maintenance, error) {
+	if err := o.SSHUser.check(); err != nil {
+		return nil, err
+	}
+	o.Logins = o.SSHUser.addToAll(o.Logins)
+	c, err := openCluster(ctx, e, o.Dir, o.Wait)
+	if err != nil {
+		return nil, err
+	}
+	return &maintenance{Env: e, openedCluster: c, MaintenanceOptions: o, loginResults: map[string]loginResult{}}, nil
+}
+
+func (s *maintenance) endMaintenance() {
+	var closing sync.WaitGroup
+	for _, result := range s.loginResults {
+		if result.err == nil {
+			closing.Go(result.machine.remote.Close)
+		}
+	}
+	closing.Wait()
+	s.openedCluster.Close()
+}
+
+// listClusterHosts returns the machines of these members and workers. Without members, as when no node
+// answers, it takes the plan's nodes.
+func (s *maintenance) listClusterHosts(members []*pb.Member, workers []*pb.Worker) []setup.Host {
+	if len(members) == 0 {
+		for _, n := range slices.Concat(s.plan.AllNodes(), s.plan.Others) {
+			members = append(members, &pb.Member{Name: n.Name, Address: n.Address()})
+		}
+	}
+	hosts := s.plan.ListHosts(members, workers)
+	for i := range hosts {
+		h := &hosts[i]
+		if h.Node != nil && h.Member == nil {
+			s.PrintStatus("leaving out node %s, which is in the plan but not in the cluster", h.Node.Name)
+			h.Node = nil
+		}
+		h.Workers = slices.DeleteFunc(h.Workers, func(w setup.HostWorker) bool { return w.Status == nil })
+	}
+	return hosts
+}
+
+// logInToHosts logs in to the hosts and adds them to s.machines. It returns an error for each node
+// and worker that it did not reach. It logs in to one machine at a time, because ssh and sudo may
+// prompt the user.
+func (s *maintenance) logInToHosts(ctx context.Context, hosts []setup.Host) (missingNodes, missingWorkers []error, err error) {
+	for _, login := range s.Logins {
+		if err := s.logInToMachine(ctx, login, hosts); err != nil {
+			return nil, nil, cmdenv.UsageError("--login %w", err)
+		}
+	}
+	failures := make([]error, len(hosts))
+	for i, h := range hosts {
+		for _, login := range s.SSHUser.listLogins(s.plan, h) {
+			if s.hasFoundAll(h) {
+				break
+			}
+			failures[i] = errors.Join(failures[i], s.logInToMachine(ctx, login, hosts))
+		}
+	}
+	for i, h := range hosts {
+		why := failures[i]
+		if why == nil {
+			why = fmt.Errorf("%s is another machine of the cluster", h.Login)
+		}
+		if h.Node != nil && !s.hasFoundNode(h.Node.Name) {
+			missingNodes = append(missingNodes, fmt.Errorf("node %s was not reached: %w", ui.Clean(h.Node.Name), why))
+		}
+		for _, w := range h.Workers {
+			if s.isMissing(w) {
+				missingWorkers = append(missingWorkers, fmt.Errorf("%s (%s) was not reached: %w", nameWorker(w.Status), ui.Clean(w.Status.State), why))
+			}
+		}
+	}
+	s.hasMissing = s.hasMissing || len(missingNodes)+len(missingWorkers) > 0
+	return missingNodes, missingWorkers, nil
+}
+
+// adviseOnRepeat returns the advice to append to an error that lists problems with machines.
+func (s *maintenance) adviseOnRepeat() string {
+	const advice = "Fix this and run the command again"
+	if !s.hasMissing {
+		return advice
+	}
+	return advice + ". If ssh knows a machine by another name, give\n" +
+		"that with --login; another user, with --ssh-user. If it is gone for good,\nuse `weir setup remove`"
+}
+
+// logInToMachine logs in to a machine and adds it to s.machines, as the node or worker that its
+// files show it to be. A role for which another machine was already found is skipped.
+func (s *maintenance) logInToMachine(ctx context.Context, login string, hosts []setup.Host) error {
+	m, err := s.openMachine(ctx, login)
+	if err != nil {
+		return err
+	}
+	id := m.identity
+	if id.Node == "" && id.Worker == "" {
+		return m.describeError(errors.New("it is no node or worker of this cluster"))
+	}
+	var notTheNode error
+	for _, h := range hosts {
+		if h.Node != nil && h.Node.Name == id.Node {
+			notTheNode = s.recognizeNode(ctx, m, h)
+		}
+		for _, w := range h.Workers {
+			if w.Name == id.Worker && w.Pool == id.Pool && !s.hasFoundWorker(w.Status) {
+				m.worker = w.Status
+			}
+		}
+	}
+	if (m.node != nil || m.worker != nil) && !slices.Contains(s.machines, m) {
+		s.machines = append(s.machines, m)
+	}
+	return m.describeError(notTheNode)
+}
+
+// recognizeNode records m, which has the keys of h's node, as the machine of that node. It does not
+// if m is only a copy of the node, or if the node's machine was already found.
+func (s *maintenance) recognizeNode(ctx context.Context, m *memberMachine, h setup.Host) error {
+	err := checkRunsMember(ctx, s.Env, s.admin, m.remote, h.Member)
+	if errors.Is(err, errRunningCopy) {
+		s.copies = append(s.copies, m.describeError(err))
+	}
+	if s.hasFoundNode(h.Node.Name) {
+		return nil
+	}
+	if err == nil {
+		m.node = h.Node
+	}
+	return err
+}
+
+func (s *maintenance) hasFoundNode(name string) bool {
+	return slices.ContainsFunc(s.machines, func(m *memberMachine) bool { return m.node != nil && m.node.Name == name })
+}
+
+func (s *maintenance) hasFoundWorker(w *pb.Worker) bool {
+	return slices.ContainsFunc(s.machines, func(m *memberMachine) bool { return m.worker == w })
+}
+
+func (s *maintenance) isMissing(w setup.HostWorker) bool {
+	return !s.unwanted[w.Status] && !s.hasFoundWorker(w.Status)
+}
+
+func (s *maintenance) hasFoundAll(h setup.Host) bool {
+	return (h.Node == nil || s.hasFoundNode(h.Node.Name)) && !slices.ContainsFunc(h.Workers, s.isMissing)
+}
+
+// saveLogins records the ssh destinations given with --login in the plan.
+func (s *maintenance) saveLogins() error {
+	if len(s.Logins) == 0 {
+		return nil
+	}
+	if s.plan.Logins == nil {
+		s.plan.Logins = map[string]string{}
+	}
+	for _, m := range s.machines {
+		if !slices.Contains(s.Logins, m.login) {
+			continue
+		}
+		if m.node != nil {
+			s.plan.Logins[m.node.Name] = m.login
+		}
+		if m.worker != nil {
+			s.notePlannedWorker(m)
+		}
+	}
+	return s.dir.savePlan(s.plan)
+}
+
+func (s *maintenance) notePlannedWorker(m *memberMachine) {
+	w := m.worker
+	others := slices.DeleteFunc(s.plan.Workers, func(p setup.PlannedWorker) bool { return p.Name == w.Name && p.Pool == w.Pool })
+	s.plan.Workers = append(others, setup.PlannedWorker{Name: w.Name, Pool: w.Pool, Login: m.login})
+}
+
+func nameWorker(w *pb.Worker) string { return ui.Clean("worker " + w.Pool + "/" + w.Name) }
+
+// confirmRisk announces a risk, and asks unless --yes was given.
+func (s *maintenance) confirmRisk(risk string) error {
+	s.AnnounceRisk(risk)
+	if !s.Yes && !s.AskToGoOn() {
+		return cmdenv.UsageError("nothing has been changed: the answer was not yes; --yes goes on without asking")
+	}
+	return nil
+}
+
+// listErrors puts errors below a heading, one to a paragraph.
+func listErrors(heading string, errs []error) string {
+	for _, err := range errs {
+		heading += "\n  " + strings.ReplaceAll(cmdenv.ErrorMessage(err), "\n", "\n  ")
+	}
+	return heading
+}

@@ -1,0 +1,354 @@
+package treesync
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+
+	"golang.org/x/sync/errgroup"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
+	"github.com/weirbuild/weir/cli/internal/ui"
+	"github.com/weirbuild/weir/cli/internal/worktree/gitexport"
+	"github.com/weirbuild/weir/cli/internal/worktree/upload"
+	"github.com/weirbuild/weir/cli/internal/worktree/writeback"
+	"github.com/weirbuild/weir/internal/owndir"
+	"github.com/weirbuild/weir/proto/bundle"
+	"github.com/weirbuild/weir/proto/client"
+	"github.com/weirbuild/weir/proto/jobkind"
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+// UploadSource uploads the directory of --upload, if there is one, and adds it to the request.
+// isKeyed means that the request has a key by which the cluster must recognise a repeat, so the
+// upload's id must be stable.
+func (o *FileOptions) UploadSource(ctx context.Context, e *cmdenv.Env, cl *client.Client, req *pb.SubmitRequest, isKeyed bool) error {
+	if o.Upload == "" {
+		return nil
+	}
+	if file := filepath.Join(o.Upload, ProjectFile); o.Tree == nil && isRegularFile(file) {
+		e.PrintStatus("weir submit ignores %s: only weir run and weir exec read it", ui.DisplayName(file))
+	}
+	defer e.EndProgress()
+	isAnnounced := false
+	options := client.UploadOptions{
+		Include: o.listIncludes(),
+		Selected: func(s *bundle.Selection) error {
+			e.EndProgress()
+			// The files are selected again if they changed during the upload, perhaps because the
+			// announcement itself was written to one of them. Announce only once.
+			if isAnnounced {
+				return nil
+			}
+			isAnnounced = true
+			return o.announceUpload(e, s)
+		},
+		Packing: e.TransferReporter("packing"),
+		Sending: e.TransferReporter("sending"),
+	}
+	err := cmdenv.RunTransfer(ctx, "the upload was interrupted; no job was submitted", func(ctx context.Context) error {
+		var describing sync.WaitGroup
+		defer describing.Wait()
+		if !o.isDryRun {
+			describing.Go(func() { o.describeCheckout(ctx) })
+		}
+		return o.sendSource(ctx, e, &layerStore{cl, req}, options, isKeyed)
+	})
+	if err == nil && len(o.sent.Grown) > 0 && !o.isDryRun {
+		e.EndProgress()
+		e.PrintStatus("sent what keeps growing as it was at one moment: %s", ui.ListNames(o.sent.Grown))
+	}
+	return err
+}
+
+func (o *FileOptions) describeCheckout(ctx context.Context) {
+	o.Checkout = gitexport.DescribeCheckout(ctx, o.Upload)
+	if o.Checkout != nil && len(o.Includes) > 0 {
+		o.Checkout.Modified = true
+	}
+}
+
+// HasLostDonor reports whether the cluster has lost chunks that the upload of req has borrowed.
+func (o *FileOptions) HasLostDonor(ctx context.Context, cl *client.Client, req *pb.SubmitRequest) bool {
+	return o.sent != nil && o.sent.HasLostDonor(ctx, &layerStore{cl, req})
+}
+
+// IdentifyUpload returns a text that differs between two uploads if their commit or their files do.
+func (o *FileOptions) IdentifyUpload() string { return o.Checkout.GetCommit() + o.sent.DigestFiles() }
+
+func isRegularFile(name string) bool {
+	info, err := os.Stat(name)
+	return err == nil && info.Mode().IsRegular()
+}
+
+func (o *FileOptions) sendSource(ctx context.Context, e *cmdenv.Env, store *layerStore, options client.UploadOptions, isKeyed bool) error {
+	cl, req := store.cl, store.req
+	// Do not fail here: a Dockerfile job with --include-git has always run, even if its upload had
+	// no .git.
+	if o.IncludeGit && req.Spec.GetDocker() != nil && !gitexport.IsRepositoryTop(ctx, o.Upload) {
+		o.IncludeGit = false
+		e.WarnOnRunPage(fmt.Sprintf("--include-git has no effect: %s is not the top of a git repository", ui.DisplayName(o.Upload)))
+	}
+	// With equal times, BuildKit would leave a file out of the image if it replaces one of the same size.
+	if req.Spec.GetDocker() != nil {
+		o.IsCheckout = false
+	}
+	mode := o.chooseUploadMode(req.Spec)
+	asking, stop := context.WithCancel(ctx)
+	asks := o.askAboutPool(asking, store, mode.needsLayers())
+	defer func() {
+		stop()
+		_ = asks.Wait() // any code that needed the answers has seen the error already
+	}()
+	// weir exec does not wait here. It sends its changes while the requests are in flight, which
+	// saves a round trip.
+	if mode != forWorkspace {
+		if err := asks.Wait(); err != nil {
+			return err
+		}
+	}
+	if mode.needsLayers() || o.pool.TakesLayers {
+		return o.uploadLayers(ctx, e, store, asks.Wait, options, isKeyed)
+	}
+	why := fmt.Sprintf("pool %s has a worker or node of an older release", req.Pool)
+	switch mode {
+	case gitInContext:
+		e.WarnOnRunPage("--include-git has no effect: " + why)
+	case gitPreferred:
+		warnOfMissingGit(e, why+"; --include-git waits for one that can take it")
+	}
+	if o.isDryRun { // one bundle has the same files as layers without .git
+		o.IncludeGit, o.PrefersGit = false, false
+		return o.uploadLayers(ctx, e, store, asks.Wait, options, isKeyed)
+	}
+	sent, err := upload.SendWhole(ctx, cl, req, o.Upload, o.IsCheckout, options)
+	if err != nil {
+		return err
+	}
+	o.sent = writeback.NewBaseline(sent)
+	return nil
+}
+
+func warnOfMissingGit(e *cmdenv.Env, why string) {
+	e.EndProgress()
+	e.WarnOnRunPage("the job gets no .git, so what asks git may fail or check nothing: " + ui.Clean(why))
+}
+
+// warnOfIncompleteGit says what the upload had to leave out of .git, if anything.
+func (o *FileOptions) warnOfIncompleteGit(e *cmdenv.Env, pool string) {
+	if o.sent.RefFilesWarning != "" { // not on the run's page: most builds never miss those files
+		e.EndProgress()
+		e.PrintStatus("warning: %s", o.sent.RefFilesWarning)
+	}
+	err := cmp.Or(o.sent.GitError, o.sent.RefsError)
+	if err == nil {
+		return
+	}
+	why, _, _ := strings.Cut(cmdenv.ErrorMessage(client.ExplainUploadError(err, o.Upload, pool)), "\n")
+	if o.sent.GitError != nil {
+		warnOfMissingGit(e, why)
+		return
+	}
+	e.EndProgress()
+	e.WarnOnRunPage("the job gets only the current and the default branch, so what asks git for others may check nothing: " + ui.Clean(why))
+}
+
+// askAboutPool starts two requests in the background: one sets o.pool, and the other fetches the
+// cluster's feature level, which the client then caches.
+func (o *FileOptions) askAboutPool(ctx context.Context, store *layerStore, needsLayers bool) *errgroup.Group {
+	var asks errgroup.Group
+	if store.cl == nil { // a dry run without a cluster
+		o.pool = &pb.Pool{TakesLayers: true, TakesDonors: true}
+		return &asks
+	}
+	asks.Go(func() (err error) {
+		o.pool, err = store.cl.Admin().GetPool(ctx, &pb.GetPoolRequest{Name: store.req.Pool})
+		return err
+	})
+	asks.Go(func() error {
+		lacking, err := store.cl.Unsupported(ctx, jobkind.Layers)
+		if err == nil && lacking != 0 && needsLayers {
+			return cmdenv.RefusedError("the cluster supports neither weir exec nor --include-git with an upload: "+
+				"upgrade all of its nodes to a release with feature level %d", lacking.Level())
+		}
+		return err
+	})
+	return &asks
+}
+
+// listIncludes returns the patterns of --include, made relative to the root of the uploaded
+// directory.
+func (o *FileOptions) listIncludes() (patterns []string) {
+	for _, text := range o.Includes {
+		glob, excludes := strings.CutPrefix(text, "!")
+		if o.Tree != nil && !path.IsAbs(glob) && glob != "" {
+			glob = path.Join(o.Tree.Current, glob)
+		}
+		if excludes {
+			glob = "!" + glob
+		}
+		patterns = append(patterns, glob)
+	}
+	return patterns
+}
+
+func (o *FileOptions) uploadLayers(
+	ctx context.Context, e *cmdenv.Env, store *layerStore, awaitPool func() error, how client.UploadOptions, isKeyed bool,
+) error {
+	var place string
+	if capability, err := e.LoadCapability(); err == nil { // only a dry run gets here without one
+		place = fmt.Sprintf("%s %s %s", store.req.Pool, store.req.Client, capability.Token().Hash())
+	}
+	awaitLimits := func() (bundle.Limits, error) {
+		if err := awaitPool(); err != nil {
+			return bundle.Limits{}, err
+		}
+		return bundle.Limits{Files: o.pool.Effective.GetMaxUploadFiles(), Bytes: o.pool.Effective.GetMaxUploadBytes()}, nil
+	}
+	var findChunks upload.FindChunksFunc
+	if o.MayBorrow && o.pool.TakesDonors {
+		findChunks = store.findChunks
+	}
+	req := store.req
+	mode := o.chooseUploadMode(req.Spec)
+	sent, err := upload.Send(ctx, store, upload.Options{
+		Dir: o.Upload, Place: place, IsDryRun: o.isDryRun, AwaitLimits: awaitLimits,
+		Include: how.Include, WithGit: mode != withoutGit, GitIsOptional: o.PrefersGit,
+		AsCommitted: o.ForWorkspace, EmptyDirs: o.ForWorkspace, WithReport: o.ForWorkspace,
+		NeedsStableID: isKeyed, ListsIgnored: !o.Quiet, IsCheckout: o.IsCheckout, GitScope: o.GitScope, FindChunks: findChunks,
+		Selected: how.Selected, Packing: how.Packing, Sending: how.Sending, ReplacesDonors: o.ReplacesDonors, SecretFiles: o.listSecretPaths(),
+	})
+	if _, isFromCluster := status.FromError(err); err != nil && isFromCluster {
+		return err
+	} else if errors.Is(err, gitexport.ErrNoRepository) {
+		return cmp.Or(awaitPool(), fmt.Errorf("upload %s: %w: upload that, or leave out --include-git", o.Upload, err))
+	} else if err != nil {
+		return cmp.Or(awaitPool(), client.ExplainUploadError(err, o.Upload, req.Pool))
+	}
+	o.sent = writeback.NewBaseline(sent)
+	o.warnOfIncompleteGit(e, req.Pool)
+	o.warnOfSecretsInGit(e)
+	spec := req.Spec
+	spec.Upload, spec.Layers = o.sent.ID, o.sent.Layers
+	if spec.CacheHint == "" && len(spec.Caches) > 0 {
+		spec.CacheHint, spec.Layers.Project = client.IdentifyProject(ctx, o.Upload)
+	} else if spec.CacheHint == "" {
+		spec.Layers.Project = nameProject(ctx, o.Upload)
+	}
+	return nil
+}
+
+// nameProject returns pb.UploadLayers.Project for a job without a cache hint. Lists show its name, and the cluster
+// compares workers only on jobs of the same project.
+func nameProject(ctx context.Context, dir string) string {
+	const maxNameBytes = 200 // the whole Project field may have 256 bytes
+	name, directory := client.IdentifyProject(ctx, dir)
+	return strings.ToValidUTF8(name[max(len(name)-maxNameBytes, 0):], "") + " #" + directory
+}
+
+// ExplainFailedStart prints the git settings that may have kept an uploaded script from starting,
+// if the job exited with 126 or 127.
+func (o *FileOptions) ExplainFailedStart(ctx context.Context, e *cmdenv.Env, job *pb.Job) {
+	if code := job.GetOutcome().GetExitCode(); o.Upload == "" || (code != 126 && code != 127) {
+		return
+	}
+	if settings := gitexport.DescribeSettings(ctx, o.Upload); settings != "" {
+		e.PrintStatus("the files were sent as they are on disk, and git has set %s; weir exec sends them as git would commit them", settings)
+	}
+}
+
+// largeFileBytes is the size from which weir points out the largest file of an upload.
+const largeFileBytes = 50 << 20
+
+func (o *FileOptions) announceUpload(e *cmdenv.Env, s *bundle.Selection) error {
+	if len(s.Unmatched) > 0 {
+		return cmdenv.UsageError("--include %q matches no file in %s", s.Unmatched[0], ui.DisplayName(o.Upload))
+	}
+	if t := o.Tree; t != nil && !o.ForWorkspace && t.jobDir != "." && !slices.ContainsFunc(s.Entries, func(entry bundle.Entry) bool {
+		return entry.Name == t.jobDir || (entry.Type == bundle.Symlink && strings.HasPrefix(t.jobDir, entry.Name+"/"))
+	}) {
+		return cmdenv.UsageError("the build cannot run in %q, because that directory is missing, "+
+			"empty or ignored by git: run it from %q", t.jobDir, filepath.Join(t.Top, path.Dir(t.jobDir)))
+	}
+	if !o.isDryRun { // its output says all that
+		o.printSelection(e, s)
+	}
+	o.warnOfDeadLinks(e, s)
+	o.warnOfSecretFiles(e, s)
+	return nil
+}
+
+func (o *FileOptions) printSelection(e *cmdenv.Env, s *bundle.Selection) {
+	if !o.Quiet {
+		o.printUploadSize(e, s)
+	}
+	e.PrintSkipped(s.Skipped)
+	o.ignored = s.Ignored
+	if !o.IsBrief {
+		o.ReportIgnored(e)
+	}
+}
+
+func (o *FileOptions) printUploadSize(e *cmdenv.Env, s *bundle.Selection) {
+	files, largest := 0, bundle.Entry{}
+	for _, entry := range s.Entries {
+		if entry.Type != bundle.Dir {
+			files++
+		}
+		if entry.Size > largest.Size {
+			largest = entry
+		}
+	}
+	if !o.IsBrief {
+		e.PrintStatus("uploading %s: %s, %s", ui.DisplayName(o.Upload), ui.Count(files, "file", "files"), ui.Size(s.Bytes))
+	}
+	if largest.Size >= largeFileBytes && files > 1 {
+		e.PrintStatus("%s alone is %s; if the build does not need it, list it in .gitignore", ui.DisplayName(largest.Name), ui.Size(largest.Size))
+	}
+}
+
+// ReportIgnored names the ignored files that the job lacks, unless it has done so before.
+func (o *FileOptions) ReportIgnored(e *cmdenv.Env) {
+	if len(o.ignored) > 0 {
+		e.PrintStatus("left out what git ignores: %s", owndir.List(o.ignored))
+	}
+	o.ignored = nil
+}
+
+// warnOfDeadLinks names the symlinks that work locally, but whose targets will be missing in the job.
+func (o *FileOptions) warnOfDeadLinks(e *cmdenv.Env, s *bundle.Selection) {
+	var warnings []string
+	for _, link := range s.DeadLinks() {
+		// Warn only if the link's target exists locally.
+		if _, err := os.Stat(filepath.Join(o.Upload, filepath.FromSlash(link.Name))); err == nil {
+			warnings = append(warnings, fmt.Sprintf("%q is a link to %q, which is not uploaded", link.Name, link.Link))
+		}
+	}
+	e.PrintWarnings(warnings)
+}
+
+// MakeEarlierSpecs returns copies of spec with the ids that releases 0.7.0 and 0.8.0 give its upload, by
+// which a retry finds a job of those releases. A copy is nil if its id does not differ.
+func (o *FileOptions) MakeEarlierSpecs(spec *pb.JobSpec) (spec070, spec080 *pb.JobSpec) {
+	if o.sent == nil {
+		return nil, nil
+	}
+	withUpload := func(id string) *pb.JobSpec {
+		if id == "" {
+			return nil
+		}
+		earlier := proto.CloneOf(spec)
+		earlier.Upload = id
+		return earlier
+	}
+	return withUpload(o.sent.ID070), withUpload(o.sent.ID080)
+}

@@ -1,0 +1,127 @@
+package treesync
+
+import (
+	"context"
+	"fmt"
+	"path"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/weirbuild/weir/cli/internal/attach"
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
+	"github.com/weirbuild/weir/cli/internal/worktree/upload"
+	"github.com/weirbuild/weir/cli/internal/worktree/writeback"
+	"github.com/weirbuild/weir/proto/bundle"
+	"github.com/weirbuild/weir/proto/client"
+	"github.com/weirbuild/weir/proto/jobkind"
+	"github.com/weirbuild/weir/proto/layers"
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+// WorkspaceOptions say how a command uses the directory that a worker keeps for the working tree.
+type WorkspaceOptions struct {
+	Fresh, NoWriteBack bool
+
+	state *upload.Workspace // nil if the workspace's state cannot be saved locally
+}
+
+// AddToSpec adds the workspace's id and the command's number to the spec of a job that is about to
+// be submitted.
+func (o *WorkspaceOptions) AddToSpec(ctx context.Context, e *cmdenv.Env, run *attach.Job, files *FileOptions) {
+	spec := run.Request.Spec
+	writeback.RemoveOldBackups()
+	o.state = upload.FindWorkspace(files.Tree.Top)
+	// Include the pool's creation time, because another cluster may have a pool with the same name.
+	pool := fmt.Sprint(files.pool.Name, " ", files.pool.CreatedMs)
+	request, isAnother, err := o.state.BeginCommand(ctx, pool, spec)
+	if err != nil {
+		e.PrintStatus("warning: each command starts with an empty workspace, since weir cannot remember it: %v", err)
+		o.state, request = nil, &pb.Workspace{Id: upload.NewWorkspaceID(), Command: 1}
+	} else if isAnother && !o.Fresh {
+		e.PrintStatus("this starts an empty workspace, since each pool, --image, --user and --platform has its own")
+		run.HasNewWorkspace.Store(true)
+	}
+	request.Fresh, request.WriteBack, spec.Workspace = o.Fresh, !o.NoWriteBack, request
+	run.Sent, run.PoolTakesSharing = files.sent, files.pool.GetTakesSharing()
+	if o.state != nil {
+		run.MoveAside = func() error { return o.state.MoveAside(ctx, request) }
+	}
+}
+
+// CollectResults writes a job's changes back to the working tree, and downloads its artifacts. job
+// is nil unless it has finished. It returns the error that weir exits with, which is result unless
+// one of these steps fails.
+func (o *WorkspaceOptions) CollectResults(
+	ctx context.Context, e *cmdenv.Env, cl *client.Client, files *FileOptions, run *attach.Job, job *pb.Job, result error,
+) error {
+	// Errors in saving o.state are ignored. At worst, the next command prints a needless warning.
+	request := run.Request.Spec.Workspace
+	if o.state != nil && !run.HasStarted.Load() {
+		_ = o.state.UndoCommand(context.WithoutCancel(ctx), request)
+	}
+	isSettled := job != nil && job.Artifacts == nil
+	if run.ReleaseMark != nil {
+		defer func() { run.ReleaseMark(isSettled) }()
+	}
+	if job == nil || !run.HasStarted.Load() {
+		return result
+	}
+	var applied *writeback.Applied
+	var entries []bundle.Entry
+	var err error
+	if job.Artifacts != nil {
+		applied, entries, err = files.writeBack(ctx, e, cl, job.Id)
+		isSettled = hasExited(job) && err == nil
+	}
+	if err != nil {
+		applied, result = nil, fmt.Errorf("bring back the changes of job %d: %w; weir job download %[1]d has them in %[3]s", job.Id, err, layers.ChangedFiles)
+	}
+	if attempts := job.Attempts; o.state != nil && len(attempts) > 0 {
+		o.state.HasShared = run.HasShared
+		_ = o.state.EndCommand(context.WithoutCancel(ctx), request, attempts[len(attempts)-1].Worker, files.sent.DescribeEnd(applied))
+	}
+	// Do not download artifacts that the write-back has already delivered, which are those that git
+	// does not ignore.
+	isInTree := files.Download.String() == filepath.Join(files.Tree.Top, filepath.FromSlash(files.Tree.jobDir))
+	isChange := map[string]bool{}
+	for _, entry := range entries {
+		isChange[entry.Name] = applied != nil && isInTree && entry.Type != bundle.Dir
+	}
+	files.Download.options.Only = func(name string) bool {
+		return !strings.HasPrefix(name+"/", layers.ChangesDir+"/") && !isChange[path.Join(layers.ChangedFiles, files.Tree.jobDir, name)]
+	}
+	if job.Artifacts != nil && !slices.ContainsFunc(entries, func(entry bundle.Entry) bool { return files.Download.options.Only(entry.Name) }) {
+		return result
+	}
+	files.Download.workspace = jobkind.CacheHint(run.Request.Spec)
+	return files.DownloadResult(ctx, e, cl, job, result)
+}
+
+// hasExited reports whether a job's command exited by itself, and was not cancelled, timed out or
+// lost.
+func hasExited(job *pb.Job) bool {
+	kind := job.Outcome.GetKind()
+	return kind == pb.OutcomeKind_OUTCOME_SUCCEEDED || kind == pb.OutcomeKind_OUTCOME_FAILED
+}
+
+// writeBack applies the changes stored among a job's artifacts to the working tree. It also returns
+// the entries of all artifacts. applied is nil if there are no changes.
+func (o *FileOptions) writeBack(
+	ctx context.Context, e *cmdenv.Env, cl *client.Client, job uint64,
+) (applied *writeback.Applied, entries []bundle.Entry, err error) {
+	err = cmdenv.RunTransfer(ctx, "it was interrupted; each file is either complete or as it was", func(ctx context.Context) error {
+		reader, err := cl.OpenArtifacts(ctx, job)
+		if err == nil {
+			entries, err = reader.Entries(ctx)
+		}
+		if err == nil && slices.ContainsFunc(entries, func(entry bundle.Entry) bool { return entry.Name == layers.ChangeList }) {
+			applied, err = o.sent.WriteBack(ctx, job, reader, o.sent.ChooseNewestTime(ctx))
+			for _, line := range attach.DescribeWriteBack(applied) {
+				e.PrintStatus("%s", line)
+			}
+		}
+		return err
+	})
+	return applied, entries, err
+}

@@ -1,0 +1,71 @@
+package upload
+
+import (
+	"os"
+	"runtime"
+	"time"
+
+	"github.com/weirbuild/weir/cli/internal/worktree/gitexport"
+	"github.com/weirbuild/weir/internal/tree"
+	"github.com/weirbuild/weir/proto/bundle"
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+// Result describes a finished upload.
+type Result struct {
+	ID     string           // for pb.JobSpec.Upload
+	ID070  string           // the ID that release 0.7.0 gives the same upload; empty if it does not differ
+	ID080  string           // likewise, for release 0.8.0
+	Layers *pb.UploadLayers // nil if the upload is a single bundle
+	Grown  []string         // the files that have grown while they were sent
+	// GitError is why .git was left out, see Options.GitIsOptional.
+	GitError error
+	// RefsError is why GitScope.AllRefs was given up.
+	RefsError error
+	// RefFilesWarning says which files of refs the job lacks, because they were too large to pack.
+	RefFilesWarning string
+	SecretsInGit    []string // those of Options.SecretFiles whose content the job can read from .git
+	Preview         *Preview // nil unless Options.IsDryRun
+
+	Dir       string
+	StartedAt time.Time // the time just before the files were listed
+	Options   Options
+	LeftOut   []bundle.Skipped // the files that could not be sent
+	Record
+
+	topTime  int64          // modification time of Dir, before the files were listed
+	borrowed []*pb.Manifest // see stack.borrowed
+}
+
+// IsOutdated reports whether the user has saved or deleted a file since the workspace got it.
+func (r *Result) IsOutdated(name string) bool {
+	sentTime, isKnown := r.keptTimes[name]
+	if sent := r.FindSent(name); sent != nil {
+		sentTime, isKnown = sent.Time, IsFileOrLink(sent)
+	}
+	info, err := r.Options.StatName(name)
+	return isKnown && (err != nil || info.ModTime().UnixNano() != sentTime)
+}
+
+// ReadLocal describes what has a name in the tree now, as it would be sent.
+func (r *Result) ReadLocal(root *os.Root, name string) (tree.File, tree.Stat, error) {
+	cursor := tree.NewCursor(root)
+	defer cursor.Close()
+	f, stat, err := cursor.Describe(name)
+	if f.Type == tree.Absent && stat != (tree.Stat{}) {
+		// Treat a socket or pipe as a directory, so that it is never replaced.
+		f.Type = tree.Directory
+	}
+	sent := r.FindSent(name)
+	if err != nil || f.Type != tree.Regular || sent == nil {
+		return f, stat, err
+	}
+	if runtime.GOOS == "windows" || gitexport.IgnoresModes(r.repositories, name) {
+		f.IsExecutable = sent.IsExecutable
+	}
+	f.Flags = sent.Flags
+	if f.Flags&IsConverted != 0 {
+		f.Digest, err = digestFile(root, &f)
+	}
+	return f, stat, err
+}

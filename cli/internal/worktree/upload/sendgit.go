@@ -1,0 +1,107 @@
+package upload
+
+import (
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"github.com/weirbuild/weir/cli/internal/worktree/gitexport"
+	"github.com/weirbuild/weir/internal/syserr"
+	"github.com/weirbuild/weir/proto/bundle"
+	"github.com/weirbuild/weir/proto/client"
+	"github.com/weirbuild/weir/proto/reason"
+)
+
+// sendGit exports and sends the tree's repositories, in the widest scope that works. files are the
+// tree's other files. What the job can do without is sent only after filesSent is closed.
+func (r *Result) sendGit(
+	ctx context.Context, store Store, stateDir string, files *bundle.Selection, filesSent <-chan struct{}, report []byte,
+) (*stack, gitexport.Summary, error) {
+	o := r.Options
+	for scope := o.GitScope; ; {
+		dir := scope.FindDir(stateDir)
+		git := &stack{
+			store: store, dir: filepath.Join(dir, "export"), file: filepath.Join(dir, "git"), most: maxGitLayers, isGit: true, findChunks: o.FindChunks,
+			checkLimits: func() error { return o.checkLimits(files.Files(), files.Bytes) }, replacesDonors: o.ReplacesDonors,
+		}
+		exported, summary, err := r.exportGit(ctx, git.dir, scope, files, report)
+		hasRefFiles := summary.HasRefFiles()
+		if o.GitIsOptional || hasRefFiles {
+			git.store = &delayedStore{Store: store, after: filesSent}
+		}
+		if err == nil && o.GitIsOptional {
+			err = o.checkLimits(files.Files()+exported.Files(), files.Bytes+exported.Bytes)
+		}
+		if err == nil && (o.FindChunks != nil || hasRefFiles) { // the cluster measures only single layers, and none that borrows
+			err = o.checkLimits(exported.Files(), exported.Bytes)
+		}
+		if err == nil {
+			err = git.sendChanges(ctx, exported.Entries)
+			if !isTooLarge(err) && !syserr.IsExhausted(err) {
+				return git, summary, err
+			}
+		}
+		if o.spoilsDryRun(err) {
+			return git, summary, err
+		}
+		if hasRefFiles && !isTooLarge(err) && ctx.Err() == nil {
+			_ = os.RemoveAll(git.dir) // It may have filled the disk. If it stays, the next export reports that.
+		}
+		if !scope.AllRefs || scope.AllFiles { // the user has asked for AllFiles
+			return git, summary, err
+		}
+		scope = scope.NarrowAfter(summary)
+		if !scope.AllRefs {
+			r.RefsError = err
+		}
+	}
+}
+
+// exportGit updates the exports in dir, and sets r.SecretsInGit.
+func (r *Result) exportGit(
+	ctx context.Context, dir string, scope gitexport.Scope, files *bundle.Selection, report []byte,
+) (exported *bundle.Selection, summary gitexport.Summary, err error) {
+	if r.Options.IsDryRun {
+		leftOut := slices.Clone(files.Ignored)
+		for _, skipped := range files.Skipped {
+			leftOut = append(leftOut, skipped.Name)
+		}
+		exported, summary, err = gitexport.DryRun(ctx, dir, r.repositories, scope, report, leftOut)
+	} else {
+		exported, summary, err = gitexport.Update(ctx, dir, r.repositories, scope, report)
+	}
+	if err == nil {
+		r.SecretsInGit, err = gitexport.FindExportedFiles(dir, r.repositories, r.Options.SecretFiles)
+	}
+	return exported, summary, err
+}
+
+func isTooLarge(err error) bool {
+	_, isOverLimit := errors.AsType[*bundle.LimitError](err)
+	return isOverLimit || client.Reason(err) == reason.Full
+}
+
+// identifyUpload sets the ids of an upload whose files outside .git have the given digest.
+func (r *Result) identifyUpload(g gitexport.Identity, filesDigest string) {
+	identify := func(git string) string { return fmt.Sprintf("%x", sha256.Sum256([]byte(filesDigest+git))) }
+	r.ID, r.ID070 = identify(g.Usual), identify(g.Of070)
+	if g.Of080 != g.Usual {
+		r.ID080 = identify(g.Of080)
+	}
+}
+
+// delayedStore is a Store that waits until another upload has ended before it stores anything. If
+// little quota is left, the other upload gets it.
+type delayedStore struct {
+	Store
+	after <-chan struct{}
+}
+
+func (s *delayedStore) Put(ctx context.Context, packed *bundle.Packed, progress func(sent, total int64)) error {
+	<-s.after // the other upload also ends when ctx does
+	return s.Store.Put(ctx, packed, progress)
+}

@@ -1,0 +1,269 @@
+package upload
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/weirbuild/weir/cli/internal/worktree/gitexport"
+	"github.com/weirbuild/weir/internal/tree"
+	"github.com/weirbuild/weir/proto/bundle"
+	"github.com/weirbuild/weir/proto/client"
+	"github.com/weirbuild/weir/proto/layers"
+	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/proto/reason"
+)
+
+const (
+	// maxTries is how many times a directory is read if its files keep changing during the upload.
+	maxTries = 3
+
+	maxFileLayers = 10
+	maxGitLayers  = 4
+)
+
+// Store keeps the layers of one client in one pool.
+type Store interface {
+	// Put stores a layer. progress may be nil.
+	Put(ctx context.Context, packed *bundle.Packed, progress func(sent, total int64)) error
+	// Renew postpones the expiry of a layer, and reports whether the store still has all of it.
+	Renew(ctx context.Context, m *pb.Manifest) (bool, error)
+}
+
+// Options say what to upload.
+type Options struct {
+	Dir   string
+	Place string // identifies the store by its cluster, pool and client
+	// AwaitLimits, if set, returns the limits of the pool. A small change is sent without waiting for them.
+	AwaitLimits func() (bundle.Limits, error)
+	Include     []string // patterns of ignored files to send too
+	// FindChunks, if set, lets a first upload borrow from those of other machines.
+	FindChunks FindChunksFunc
+	// ReplacesDonors repeats an upload with FindChunks, and sends what that has borrowed in ordinary layers.
+	ReplacesDonors bool
+	// WithGit also sends a reduced .git, so that git commands work in the job. Dir must be the root
+	// of a repository.
+	WithGit  bool
+	GitScope gitexport.Scope
+	// GitIsOptional leaves out .git instead of failing if it cannot be sent. Result.GitError then
+	// says why.
+	GitIsOptional bool
+	// SecretFiles are the paths of local files that the job should not get; see Result.SecretsInGit.
+	SecretFiles []string
+	// WithReport adds a layers.Report for the workspace to the .git that is sent.
+	WithReport bool
+	// AsCommitted sends files as git would commit them, undoing the effects of core.autocrlf and
+	// core.fileMode.
+	AsCommitted bool
+	// IsCheckout says that a CI runner has checked Dir out, so that the order in which git wrote the
+	// files means nothing.
+	IsCheckout bool
+	// NeedsStableID makes Result.ID the same as that of an upload without layers, which may cost time.
+	NeedsStableID bool
+	EmptyDirs     bool // send empty directories too
+	ListsIgnored  bool // list the ignored files in the Selection passed to Selected
+	// IsDryRun sets Result.Preview, and neither uses the store nor changes the cache or a repository. It
+	// cannot be combined with AsCommitted.
+	IsDryRun bool
+
+	Selected         func(*bundle.Selection) error // called before any file is read; may be nil
+	Packing, Sending func(bytes, total int64)      // progress callbacks; may be nil
+}
+
+// Send uploads the parts of a directory that the store does not have yet.
+func Send(ctx context.Context, store Store, o Options) (*Result, error) {
+	if o.IsDryRun {
+		store, o = o.prepareDryRun()
+	}
+	r, err := sendWithRetries(ctx, store, o)
+	if o.mayBorrow() && (isEvicted(err) || client.Reason(err) == reason.Full) {
+		o.ReplacesDonors = true // Without donors, the upload takes less room, and is not evicted.
+		return sendWithRetries(ctx, store, o)
+	}
+	return r, err
+}
+
+func (o *Options) mayBorrow() bool { return o.FindChunks != nil && !o.ReplacesDonors }
+
+// isEvicted reports whether the store has dropped a bundle while it was being sent.
+func isEvicted(err error) bool { return client.Reason(err) == reason.Expired }
+
+func sendWithRetries(ctx context.Context, store Store, o Options) (*Result, error) {
+	var err error
+	if o.Dir, err = ResolveDir(o.Dir); err != nil {
+		return nil, err
+	}
+	if o.FindChunks != nil {
+		o.Place += " with donors" // see stack.savedHeader
+	}
+	claim := ClaimStateDir
+	if o.IsDryRun {
+		claim = copyStateDir
+	}
+	stateDir, release, err := claim(ctx, o.Dir, o.Place)
+	if err != nil {
+		return nil, fmt.Errorf("make a scratch directory: %w", err)
+	}
+	defer release()
+	startedAt := time.Now()
+	for try := 1; ; try++ {
+		r := &Result{Dir: o.Dir, StartedAt: startedAt, Options: o, Layers: &pb.UploadLayers{}}
+		err := r.sendOnce(ctx, store, o, stateDir)
+		if err == nil {
+			return r, nil
+		}
+		if !errors.Is(err, bundle.ErrChanged) || try == maxTries {
+			return nil, err
+		}
+	}
+}
+
+func (r *Result) sendOnce(ctx context.Context, store Store, o Options, stateDir string) error {
+	if top, err := os.Lstat(o.Dir); err == nil { // after an error, the listing below fails too
+		r.topTime = top.ModTime().UnixNano()
+	}
+	listing := bundle.TreeOptions{Include: o.Include, ListIgnored: o.ListsIgnored, EmptyDirs: o.EmptyDirs, Stamps: true}
+	selection, err := bundle.WorkingTreeWith(ctx, o.Dir, bundle.Limits{}, listing)
+	if err == nil && o.Selected != nil {
+		err = o.Selected(selection)
+	}
+	if err == nil && (o.AsCommitted || o.WithGit) {
+		r.repositories, err = gitexport.ReadRepositories(ctx, o.Dir, selection.Repositories)
+	}
+	if err != nil {
+		return err
+	}
+	if o.IsCheckout {
+		defer r.restoreTimes(slices.Clone(selection.Entries))
+		levelCheckoutTimes(ctx, o.Dir, selection)
+	}
+	checkLimits := func() error { return o.checkLimits(selection.Files(), selection.Bytes) }
+	files := &stack{
+		store: store, dir: o.Dir, file: filepath.Join(stateDir, "files"), most: maxFileLayers, replacesDonors: o.ReplacesDonors,
+		checkLimits: checkLimits, packing: o.Packing, sending: o.Sending, findChunks: o.FindChunks, repositoryNames: selection.Repositories,
+	}
+	if o.AsCommitted {
+		files.sendAsCommitted(r.repositories)
+	}
+	git := &stack{}
+	var report []byte
+	if o.WithReport {
+		if report, err = r.makeReport(selection.Entries); err != nil {
+			return err
+		}
+	}
+	var exported gitexport.Summary
+	sends, sendCtx := errgroup.WithContext(ctx)
+	filesSent := make(chan struct{})
+	sends.Go(func() error {
+		defer close(filesSent)
+		return files.sendChanges(sendCtx, selection.Entries)
+	})
+	if o.WithGit {
+		sends.Go(func() (err error) {
+			git, exported, err = r.sendGit(sendCtx, store, stateDir, selection, filesSent, report)
+			if o.spoilsDryRun(err) {
+				return fmt.Errorf("plan the job's .git in %s: %w; if that disk is full, set TMPDIR; or give --include-git=false", os.TempDir(), err)
+			}
+			hasLostDonor := o.mayBorrow() && isEvicted(err)
+			if o.GitIsOptional && sendCtx.Err() == nil && !hasLostDonor {
+				r.GitError = err
+				return nil
+			}
+			return err
+		})
+	}
+	sendErr := sends.Wait()
+	if err := cmp.Or(checkLimits(), sendErr); err != nil {
+		return err
+	}
+	if r.GitError != nil {
+		o.WithGit, git, exported, r.SecretsInGit = false, &stack{}, gitexport.Summary{}, nil
+	}
+	if o.IsDryRun {
+		r.Preview = &Preview{Selection: selection, IsTracked: files.listTracked(ctx), Git: exported.Previews}
+	}
+	r.files, r.Grown = files.files, files.grown
+	r.gitFiles, r.LeftOut, r.RefFilesWarning = git.files, selection.Skipped, exported.RefFilesWarning
+	r.Layers.Files, r.Layers.Git = files.listDigests(), git.listDigests()
+	r.Layers.Donors = slices.Compact(slices.Sorted(slices.Values(append(files.listDonors(), git.listDonors()...))))
+	r.borrowed = slices.Concat(files.borrowed, git.borrowed)
+	r.Layers.Tree = layers.Digest(files.files, git.files)
+	switch {
+	case files.isWhole() && !o.WithGit:
+		r.ID = r.Layers.Files[0]
+	// Use git's logical state for the id, because the same objects can be split into packs in
+	// different ways.
+	case o.NeedsStableID && o.WithGit:
+		r.identifyUpload(exported.Identity, layers.Digest(files.files))
+	case o.NeedsStableID:
+		r.ID, err = files.digestWhole(ctx, selection)
+	default:
+		r.ID = r.Layers.Tree
+	}
+	return err
+}
+
+// restoreTimes gives the sent files the times that they have on disk, by which a download detects edits.
+func (r *Result) restoreTimes(onDisk []bundle.Entry) {
+	for i := range onDisk {
+		if f := tree.Find(r.files, onDisk[i].Name); f != nil {
+			f.Time = onDisk[i].ModTime.UnixNano()
+		}
+	}
+}
+
+func (o *Options) checkLimits(files, bytes int64) error {
+	if o.AwaitLimits == nil {
+		return nil
+	}
+	limits, err := o.AwaitLimits()
+	if err != nil {
+		return err
+	}
+	return limits.Check(files, bytes)
+}
+
+// ResolveDir returns the absolute path of an existing directory, with symlinks resolved.
+// filepath.Abs is not enough: it applies ".." to the shell's name for the current directory, which
+// may be a symlink.
+func ResolveDir(dir string) (string, error) {
+	dir, err := filepath.EvalSymlinks(dir)
+	if err != nil {
+		return "", err
+	}
+	if dir == ".." || strings.HasPrefix(dir, ".."+string(os.PathSeparator)) {
+		var current string
+		if current, err = ResolveDir("."); err != nil {
+			return "", err
+		}
+		return filepath.Join(current, dir), nil
+	}
+	if dir, err = filepath.Abs(dir); err != nil {
+		return "", err
+	}
+	return filepath.EvalSymlinks(dir)
+}
+
+// MayInclude reports whether --include may match a name, or something below it.
+func (o *Options) MayInclude(name string) bool {
+	return slices.ContainsFunc(o.Include, func(pattern string) bool {
+		pattern = path.Clean(pattern)
+		return strings.ContainsAny(pattern, `*?[{\`) || tree.IsWithin(name, pattern) || tree.IsWithin(pattern, name)
+	})
+}
+
+// StatName describes a name in the tree, without following a final link.
+func (o *Options) StatName(name string) (fs.FileInfo, error) {
+	return os.Lstat(filepath.Join(o.Dir, filepath.FromSlash(name)))
+}

@@ -1,0 +1,192 @@
+package writeback
+
+import (
+	"context"
+	"encoding/json"
+	"io"
+	"maps"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"github.com/weirbuild/weir/cli/internal/worktree/upload"
+	"github.com/weirbuild/weir/internal/fsutil"
+	"github.com/weirbuild/weir/internal/tree"
+	"github.com/weirbuild/weir/proto/bundle"
+	"github.com/weirbuild/weir/proto/layers"
+)
+
+// A workspace keeps its outputs, so a command's artifacts include those of earlier commands. Such an
+// artifact replaces a local file only if that file came from the same workspace, and is unchanged.
+
+// EarlierArtifacts guards one download from a workspace.
+type EarlierArtifacts struct {
+	// Kept lists the local files that differ from an earlier artifact, and stay.
+	Kept []string
+
+	baseline    *Baseline
+	workspace   string
+	destination string
+	entries     []bundle.Entry
+	isEarlier   map[string]bool
+	downloads   map[string]download // by the local file's absolute path
+}
+
+// download is what the last download from a workspace knew about a file.
+type download struct {
+	Workspace string `json:"workspace"`
+	Artifact  uint64 `json:"artifact"` // see stampArtifact
+	Local     uint64 `json:"local"`    // see stampLocal; 0: the local file was not replaced
+}
+
+// downloadsFile is the file in a tree's state directory that has the downloads. If it is lost, all
+// local files count as the user's own.
+const downloadsFile = "downloads"
+
+func stampArtifact(e *bundle.Entry) uint64 { return fsutil.Stamp(e.Size, e.ModTime.UnixNano(), 0, 0) }
+
+// stampLocal returns a number that changes whenever a file does, or 0 if there is no such file.
+func stampLocal(file string) uint64 {
+	info, err := os.Lstat(file)
+	if err != nil {
+		return 0
+	}
+	return fsutil.Stamp(info.Size(), info.ModTime().UnixNano(), readChangeTime(file, info).UnixNano(), 0)
+}
+
+// FindEarlierArtifacts finds the artifacts that a command has not written, for a download into dir.
+// workspace identifies the command's workspace.
+func (b *Baseline) FindEarlierArtifacts(ctx context.Context, artifacts *bundle.Reader, dir, workspace string) (*EarlierArtifacts, error) {
+	entries, err := artifacts.Entries(ctx)
+	if err != nil {
+		return nil, err
+	}
+	a := &EarlierArtifacts{baseline: b, workspace: workspace, destination: resolveDestination(dir), entries: entries, isEarlier: map[string]bool{}}
+	b.withDownloads(ctx, func(_ string, downloads map[string]download) { a.downloads = downloads })
+	if !upload.HasEntry(entries, layers.EarlierList) {
+		// Workers up to 0.7.0 send no list. An artifact is then earlier if it is as at the last download.
+		for i := range entries {
+			last := a.downloads[a.locateFile(entries[i].Name)]
+			a.isEarlier[entries[i].Name] = last.Workspace == workspace && last.Artifact == stampArtifact(&entries[i])
+		}
+		return a, nil
+	}
+	return a, artifacts.ReadFiles(ctx, func(name string) bool { return name == layers.EarlierList }, func(_ *bundle.Entry, content io.Reader) error {
+		list, err := io.ReadAll(io.LimitReader(content, maxListBytes))
+		for name := range strings.SplitSeq(string(list), "\x00") {
+			a.isEarlier[name] = true
+		}
+		return err
+	})
+}
+
+func (a *EarlierArtifacts) locateFile(name string) string {
+	return filepath.Join(a.destination, filepath.FromSlash(name))
+}
+
+// keptReason marks the names that Unpack moves from the skipped files to Kept.
+const keptReason = "the command has not written it"
+
+// Unpack downloads the artifacts, and remembers which local files have come from the workspace.
+// options must come from GuardDownload.
+func (a *EarlierArtifacts) Unpack(ctx context.Context, artifacts *bundle.Reader, root *os.Root, options bundle.UnpackOptions) (*bundle.Unpacked, error) {
+	isOwn, inTheWay := a.findUsersFiles()
+	findOtherReason, wasAsked := options.Skip, map[string]bool{}
+	options.Skip = func(name string) string {
+		differs := wasAsked[name] // see downloadGuard.wasAsked
+		wasAsked[name] = true
+		reason := findOtherReason(name)
+		if reason == "" && (inTheWay[name] || (isOwn[name] && differs)) {
+			return keptReason
+		}
+		return reason
+	}
+	got, err := artifacts.Unpack(ctx, root, options)
+	if err != nil {
+		return nil, err
+	}
+	skipped, isSkipped := got.Skipped, map[string]bool{}
+	got.Skipped = nil
+	for _, s := range skipped {
+		isSkipped[s.Name] = true
+		if s.Reason == keptReason {
+			a.Kept = append(a.Kept, s.Name)
+		} else {
+			got.Skipped = append(got.Skipped, s)
+		}
+	}
+	a.rememberDownloads(ctx, isSkipped)
+	return got, nil
+}
+
+// findUsersFiles returns the local files that no earlier artifact may replace. Those in inTheWay have the name
+// of a directory that holds only earlier artifacts.
+func (a *EarlierArtifacts) findUsersFiles() (isOwn, inTheWay map[string]bool) {
+	isOwn, inTheWay = map[string]bool{}, map[string]bool{}
+	for i, e := range a.entries {
+		file := a.locateFile(e.Name)
+		info, err := os.Lstat(file)
+		if err != nil || info.IsDir() {
+			continue
+		}
+		if last := a.downloads[file]; last.Workspace == a.workspace && last.Local == stampLocal(file) {
+			continue
+		}
+		if e.Type == bundle.Dir {
+			inTheWay[e.Name] = a.hasOnlyEarlier(e.Name, a.entries[i+1:])
+		} else {
+			isOwn[e.Name] = a.isEarlier[e.Name]
+		}
+	}
+	return isOwn, inTheWay
+}
+
+// hasOnlyEarlier reports whether the command has written no file in a directory. following are the entries after that of dir.
+func (a *EarlierArtifacts) hasOnlyEarlier(dir string, following []bundle.Entry) bool {
+	for _, e := range following {
+		if !tree.IsWithin(e.Name, dir) {
+			break
+		}
+		if e.Type != bundle.Dir && !a.isEarlier[e.Name] {
+			return false
+		}
+	}
+	return true
+}
+
+func (a *EarlierArtifacts) rememberDownloads(ctx context.Context, isSkipped map[string]bool) {
+	a.baseline.withDownloads(ctx, func(stateFile string, downloads map[string]download) {
+		maps.DeleteFunc(downloads, func(file string, _ download) bool { return stampLocal(file) == 0 })
+		for i := range a.entries {
+			e := &a.entries[i]
+			if e.Type == bundle.Dir || tree.IsWithin(e.Name, layers.ChangesDir) {
+				continue
+			}
+			file := a.locateFile(e.Name)
+			d := download{Workspace: a.workspace, Artifact: stampArtifact(e)}
+			if !isSkipped[e.Name] {
+				d.Local = stampLocal(file)
+			}
+			downloads[file] = d
+		}
+		if text, err := json.Marshal(downloads); err == nil {
+			_ = os.WriteFile(stateFile, text, 0o600) // see downloadsFile
+		}
+	})
+}
+
+// withDownloads calls use with the remembered downloads and their file, which is locked meanwhile.
+func (b *Baseline) withDownloads(ctx context.Context, use func(stateFile string, downloads map[string]download)) {
+	stateDir, release, err := upload.ClaimStateDir(ctx, b.Dir, b.Options.Place)
+	if err != nil {
+		return
+	}
+	defer release()
+	stateFile := filepath.Join(stateDir, downloadsFile)
+	var downloads map[string]download
+	text, _ := os.ReadFile(stateFile) // missing before the first download
+	if json.Unmarshal(text, &downloads) != nil || downloads == nil {
+		downloads = map[string]download{}
+	}
+	use(stateFile, downloads)
+}
