@@ -27,7 +27,7 @@ TESTFLAGS ?= -timeout 40m -vet=off -toolexec 'nice -n $(NICENESS) env $(RARE_GC)
 PARALLEL  ?= -parallel $(shell echo $$((2 * $(PROCESSOR_COUNT))))
 # Go starts packages as they are listed. The longest come first: none is then left over at the end.
 LONGEST := ./cli/e2e/processtest ./cli/release/packages ./workerd/internal/kind/docker ./cli/e2e/streamtest ./cli/e2e/cachetest ./scheduler/clustertest ./raftnode ./scheduler/internal/leader ./proto/client ./scheduler/internal/buildlog \
-  ./workerd/internal/source/git ./workerd/session ./cli/release ./cli/e2e/treetest ./cli/internal/web ./workerd/internal/kind/obuilder ./workerd/internal/container/fetch ./workerd/supervise
+  ./workerd/internal/git ./workerd/session ./cli/release ./cli/e2e/treetest ./cli/internal/web ./workerd/internal/kind/obuilder ./workerd/internal/container/fetch ./workerd/supervise
 
 .PHONY: help build install tag release platforms demo test test-slow test-deps race race-build simulate chaos soak fuzz check lint fmt proto proto-check examples bench test-release test-gitea vm-test test-processors test-kubernetes-deps test-kubernetes test-windows-deps test-windows api-check clean
 
@@ -187,7 +187,7 @@ test-386: test-386-small ## as root on amd64: a 32-bit client and worker, with f
 
 test-386-small: ## test-386 without the large files
 	GOARCH=386 $(GO) test -vet=off ./proto/bundle ./cli/internal/ocluster/capnp ./workerd/spool ./workerd/supervise \
-	  ./workerd/internal/proclist ./workerd/internal/container/pidone ./workerd/internal/container/runc
+	  ./workerd/internal/process/proclist ./workerd/internal/container/runc/pidone ./workerd/internal/container/runc
 	$(TEST_386) -run Test386 -skip Test386Large
 
 test-arm-deps: ## INSTALLS QEMU and mmdebstrap

@@ -17,10 +17,10 @@ import (
 	"github.com/weirbuild/weir/proto/longoutput"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/executor"
+	"github.com/weirbuild/weir/workerd/internal/attempt/outage"
+	"github.com/weirbuild/weir/workerd/internal/attempt/phase"
 	"github.com/weirbuild/weir/workerd/internal/journal"
-	"github.com/weirbuild/weir/workerd/internal/outage"
-	"github.com/weirbuild/weir/workerd/internal/phase"
-	"github.com/weirbuild/weir/workerd/internal/usage"
+	"github.com/weirbuild/weir/workerd/internal/process/usage"
 	"github.com/weirbuild/weir/workerd/spool"
 )
 

@@ -8,7 +8,7 @@ import (
 
 	"github.com/weirbuild/weir/internal/dataformat"
 	"github.com/weirbuild/weir/workerd/executor"
-	"github.com/weirbuild/weir/workerd/internal/cachehints"
+	"github.com/weirbuild/weir/workerd/internal/jobfiles/cachehints"
 )
 
 // cacheHintsSaveInterval is how often cache hints are written to disk.

@@ -6,7 +6,7 @@ import (
 
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
-	"github.com/weirbuild/weir/workerd/internal/copies"
+	"github.com/weirbuild/weir/workerd/internal/dirs/dirstore"
 	"github.com/weirbuild/weir/workerd/internal/diskspace"
 	"github.com/weirbuild/weir/workerd/internal/jobfiles"
 	"github.com/weirbuild/weir/workerd/internal/jobfiles/transfer"
@@ -25,7 +25,7 @@ func (w *Worker) openFiles() (err error) {
 		Log:     w.log.Named("files"),
 		Metrics: w.reg,
 
-		MakeBranchRoom: func() string { return w.pruner.MakeSpareRoom(dir, copies.BranchMinFree) },
+		MakeBranchRoom: func() string { return w.pruner.MakeSpareRoom(dir, dirstore.BranchMinFree) },
 	})
 	if err == nil {
 		w.pruner.Caches = append(w.pruner.Caches, diskspace.Cache{Name: "caches of jobs", Dir: dir, Prune: w.files.Prune})

@@ -14,7 +14,7 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/executor"
 	"github.com/weirbuild/weir/workerd/internal/journal"
-	"github.com/weirbuild/weir/workerd/internal/systemd"
+	"github.com/weirbuild/weir/workerd/internal/process/systemd"
 	"github.com/weirbuild/weir/workerd/session"
 )
 

@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"github.com/weirbuild/weir/proto/pb"
-	"github.com/weirbuild/weir/workerd/internal/container/cgroup"
+	"github.com/weirbuild/weir/workerd/internal/process/cgroup"
 )
 
 func listed(labels []*pb.Label) string {

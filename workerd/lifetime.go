@@ -12,8 +12,8 @@ import (
 	"github.com/weirbuild/weir/internal/chans"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/executor"
+	"github.com/weirbuild/weir/workerd/internal/attempt/outage"
 	"github.com/weirbuild/weir/workerd/internal/jobfiles/transfer"
-	"github.com/weirbuild/weir/workerd/internal/outage"
 )
 
 // Lifetime holds the settings of an ephemeral worker: when it exits, and what it does then.

@@ -18,10 +18,10 @@ import (
 	"github.com/weirbuild/weir/internal/testenv/metricstest"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/executor"
-	"github.com/weirbuild/weir/workerd/internal/container/copystore"
 	"github.com/weirbuild/weir/workerd/internal/container/engine"
+	"github.com/weirbuild/weir/workerd/internal/container/store/copystore"
+	"github.com/weirbuild/weir/workerd/internal/git"
 	"github.com/weirbuild/weir/workerd/internal/kind/docker"
-	"github.com/weirbuild/weir/workerd/internal/source/git"
 	"github.com/weirbuild/weir/workerd/logship"
 	"github.com/weirbuild/weir/workerd/supervise"
 )

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/proto/mtls"
-	"github.com/weirbuild/weir/workerd/internal/oomscore"
+	"github.com/weirbuild/weir/workerd/internal/process/oomscore"
 )
 
 const (

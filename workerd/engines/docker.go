@@ -14,10 +14,10 @@ import (
 
 	"github.com/weirbuild/weir/internal/bytesize"
 	"github.com/weirbuild/weir/workerd"
-	"github.com/weirbuild/weir/workerd/internal/container/cgroup"
 	"github.com/weirbuild/weir/workerd/internal/container/logins"
 	"github.com/weirbuild/weir/workerd/internal/diskspace"
 	"github.com/weirbuild/weir/workerd/internal/kind/docker"
+	"github.com/weirbuild/weir/workerd/internal/process/cgroup"
 )
 
 // dockerEngine holds the flags and the state of the engine that builds Dockerfiles.

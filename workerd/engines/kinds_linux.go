@@ -9,7 +9,7 @@ import (
 
 	"github.com/weirbuild/weir/proto/jobkind"
 	"github.com/weirbuild/weir/workerd/internal/container/runc"
-	"github.com/weirbuild/weir/workerd/internal/secretdir"
+	"github.com/weirbuild/weir/workerd/internal/dirs/secretdir"
 )
 
 var hostNeeds = []string{"git", "processes", "disk", "programs"}

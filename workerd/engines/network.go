@@ -10,7 +10,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/weirbuild/weir/internal/obuilder/spec"
-	"github.com/weirbuild/weir/workerd/internal/privatenet"
+	"github.com/weirbuild/weir/workerd/internal/container/privatenet"
 	"github.com/weirbuild/weir/workerd/misconfig"
 )
 

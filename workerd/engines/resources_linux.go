@@ -1,6 +1,6 @@
 package engines
 
-import "github.com/weirbuild/weir/workerd/internal/container/cgroup"
+import "github.com/weirbuild/weir/workerd/internal/process/cgroup"
 
 // findMachineMemory returns the bytes of memory of the machine or the worker's cgroup; 0: unknown.
 func (x *Engines) findMachineMemory() int64 {

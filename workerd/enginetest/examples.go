@@ -11,7 +11,7 @@ import (
 	"github.com/google/go-containerregistry/pkg/v1/remote"
 
 	"github.com/weirbuild/weir/internal/testenv"
-	"github.com/weirbuild/weir/workerd/internal/container/fetchtest"
+	"github.com/weirbuild/weir/workerd/internal/container/fetch/fetchtest"
 )
 
 // PushExampleImages pushes small stand-ins for the images that the manual uses to a registry

@@ -14,8 +14,8 @@ import (
 	"github.com/google/go-containerregistry/pkg/v1/remote"
 
 	"github.com/weirbuild/weir/internal/testenv"
-	"github.com/weirbuild/weir/workerd/internal/container/fetchtest"
-	"github.com/weirbuild/weir/workerd/internal/container/overlay"
+	"github.com/weirbuild/weir/workerd/internal/container/fetch/fetchtest"
+	"github.com/weirbuild/weir/workerd/internal/container/store/overlay"
 )
 
 // NeedUserNamespaces skips the test unless containers can have their own user ids here.

@@ -14,11 +14,11 @@ import (
 	"github.com/weirbuild/weir/internal/owndir"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/proto/repeat"
-	"github.com/weirbuild/weir/workerd/internal/artifacts"
-	"github.com/weirbuild/weir/workerd/internal/jobfault"
+	"github.com/weirbuild/weir/workerd/internal/attempt/jobfault"
+	"github.com/weirbuild/weir/workerd/internal/attempt/mask"
 	"github.com/weirbuild/weir/workerd/internal/jobfiles"
+	"github.com/weirbuild/weir/workerd/internal/jobfiles/artifacts"
 	"github.com/weirbuild/weir/workerd/internal/jobfiles/jobtree"
-	"github.com/weirbuild/weir/workerd/internal/mask"
 )
 
 // Limits on how many notes about artifacts go into a job's log and into its outcome.

@@ -10,7 +10,7 @@ import (
 
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/proto/repeat"
-	"github.com/weirbuild/weir/workerd/internal/phase"
+	"github.com/weirbuild/weir/workerd/internal/attempt/phase"
 )
 
 // BlameWorker finds out whether the machine was at fault for a failed build, and records that in the

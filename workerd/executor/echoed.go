@@ -8,7 +8,7 @@ import (
 
 	"github.com/weirbuild/weir/proto/jobkind"
 	"github.com/weirbuild/weir/proto/pb"
-	"github.com/weirbuild/weir/workerd/internal/mask"
+	"github.com/weirbuild/weir/workerd/internal/attempt/mask"
 )
 
 // Echoed copies the output of a command that has a console into the log. Unless the job trusts the

@@ -10,9 +10,9 @@ import (
 
 	"github.com/weirbuild/weir/internal/phasetext"
 	"github.com/weirbuild/weir/proto/pb"
-	"github.com/weirbuild/weir/workerd/internal/outage"
-	"github.com/weirbuild/weir/workerd/internal/phase"
-	"github.com/weirbuild/weir/workerd/internal/usage"
+	"github.com/weirbuild/weir/workerd/internal/attempt/outage"
+	"github.com/weirbuild/weir/workerd/internal/attempt/phase"
+	"github.com/weirbuild/weir/workerd/internal/process/usage"
 )
 
 // Logged begins a log with a line that names the worker, and ends it with a line that gives the

@@ -10,7 +10,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/weirbuild/weir/proto/pb"
-	"github.com/weirbuild/weir/workerd/internal/mask"
+	"github.com/weirbuild/weir/workerd/internal/attempt/mask"
 )
 
 // Masked keeps the values of a job's secrets out of its log, its outcome and its

@@ -9,8 +9,8 @@ import (
 	"time"
 	"unicode"
 
-	"github.com/weirbuild/weir/workerd/internal/mask"
-	"github.com/weirbuild/weir/workerd/internal/proclist"
+	"github.com/weirbuild/weir/workerd/internal/attempt/mask"
+	"github.com/weirbuild/weir/workerd/internal/process/proclist"
 )
 
 // Limits on the list of processes in the log of a job that has reached its time limit.

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/proto/pb"
-	"github.com/weirbuild/weir/workerd/internal/mask"
+	"github.com/weirbuild/weir/workerd/internal/attempt/mask"
 )
 
 // Time limits for storing the workspace changes of a command that was stopped. The worker still

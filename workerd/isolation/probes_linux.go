@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"os"
 
-	"github.com/weirbuild/weir/workerd/internal/container/overlay"
 	"github.com/weirbuild/weir/workerd/internal/container/runc"
+	"github.com/weirbuild/weir/workerd/internal/container/store/overlay"
 	"github.com/weirbuild/weir/workerd/internal/container/userns"
 	"github.com/weirbuild/weir/workerd/supervise"
 )

@@ -5,8 +5,8 @@ import (
 	"errors"
 	"io"
 
-	"github.com/weirbuild/weir/workerd/internal/jobfault"
-	"github.com/weirbuild/weir/workerd/internal/outage"
+	"github.com/weirbuild/weir/workerd/internal/attempt/jobfault"
+	"github.com/weirbuild/weir/workerd/internal/attempt/outage"
 )
 
 // Answer is how a request to a git server ends.

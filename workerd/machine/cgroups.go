@@ -5,7 +5,7 @@ package machine
 import (
 	"strings"
 
-	"github.com/weirbuild/weir/workerd/internal/container/cgroup"
+	"github.com/weirbuild/weir/workerd/internal/process/cgroup"
 )
 
 // checkControllers checks for the controllers that limit resources.

@@ -9,8 +9,8 @@ import (
 
 	"github.com/weirbuild/weir/proto/jobkind"
 	"github.com/weirbuild/weir/workerd/executor"
-	"github.com/weirbuild/weir/workerd/internal/privatenet"
-	"github.com/weirbuild/weir/workerd/internal/secretdir"
+	"github.com/weirbuild/weir/workerd/internal/container/privatenet"
+	"github.com/weirbuild/weir/workerd/internal/dirs/secretdir"
 	"github.com/weirbuild/weir/workerd/watchdog"
 )
 

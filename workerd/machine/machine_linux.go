@@ -6,9 +6,9 @@ import (
 	"os/exec"
 	"path/filepath"
 
-	"github.com/weirbuild/weir/workerd/internal/container/cgroup"
-	"github.com/weirbuild/weir/workerd/internal/container/overlay"
+	"github.com/weirbuild/weir/workerd/internal/container/store/overlay"
 	"github.com/weirbuild/weir/workerd/internal/kind/docker"
+	"github.com/weirbuild/weir/workerd/internal/process/cgroup"
 )
 
 // listChecks returns the checks of this system, in the order of the report.

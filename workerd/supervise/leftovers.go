@@ -10,7 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/weirbuild/weir/internal/retry"
-	"github.com/weirbuild/weir/workerd/internal/proclist"
+	"github.com/weirbuild/weir/workerd/internal/process/proclist"
 )
 
 // exitOfKilledLeftovers is reported instead of the first process's exit if the command is stopped while its

@@ -11,7 +11,7 @@ import (
 	"strconv"
 	"syscall"
 
-	"github.com/weirbuild/weir/workerd/internal/portrelay"
+	"github.com/weirbuild/weir/workerd/internal/process/portrelay"
 )
 
 // Main must be the first call in main and in a test's TestMain. If this process was

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/internal/retry"
-	"github.com/weirbuild/weir/workerd/internal/container/cgroup"
+	"github.com/weirbuild/weir/workerd/internal/process/cgroup"
 )
 
 // The pause between memory samples grows from firstSampleInterval to lastSampleInterval. If samples

@@ -11,7 +11,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/weirbuild/weir/workerd/internal/oomscore"
+	"github.com/weirbuild/weir/workerd/internal/process/oomscore"
 )
 
 // closeOnExec keeps all files but 0, 1 and 2 from the command, including those that the

@@ -19,8 +19,8 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/weirbuild/weir/workerd/internal/oomscore"
-	"github.com/weirbuild/weir/workerd/internal/proclist"
+	"github.com/weirbuild/weir/workerd/internal/process/oomscore"
+	"github.com/weirbuild/weir/workerd/internal/process/proclist"
 )
 
 // processTitle is argv[0] of a supervisor, which Main checks. The mode follows.

@@ -17,7 +17,7 @@ import (
 	"golang.org/x/sys/windows"
 
 	"github.com/weirbuild/weir/internal/retry"
-	"github.com/weirbuild/weir/workerd/internal/proclist"
+	"github.com/weirbuild/weir/workerd/internal/process/proclist"
 )
 
 // process is a job object for one command. Only the worker's process has a handle to it, so the

@@ -12,8 +12,8 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/weirbuild/weir/workerd/internal/proclist"
-	"github.com/weirbuild/weir/workerd/internal/usage"
+	"github.com/weirbuild/weir/workerd/internal/process/proclist"
+	"github.com/weirbuild/weir/workerd/internal/process/usage"
 )
 
 // DefaultGrace is the default time between SIGTERM and SIGKILL.

@@ -11,8 +11,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/weirbuild/weir/workerd/internal/container/cgroup"
-	"github.com/weirbuild/weir/workerd/internal/oomscore"
+	"github.com/weirbuild/weir/workerd/internal/process/cgroup"
+	"github.com/weirbuild/weir/workerd/internal/process/oomscore"
 )
 
 const (

@@ -6,7 +6,7 @@ import (
 	"os"
 	"syscall"
 
-	"github.com/weirbuild/weir/workerd/internal/portrelay"
+	"github.com/weirbuild/weir/workerd/internal/process/portrelay"
 )
 
 // Main must be the first call in main and in a test's TestMain. It returns at once, unless this process is

@@ -13,7 +13,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/weirbuild/weir/workerd/internal/oomscore"
+	"github.com/weirbuild/weir/workerd/internal/process/oomscore"
 )
 
 // processTitle is argv[0] of a watchdog, which Main checks. The worker's pid follows.

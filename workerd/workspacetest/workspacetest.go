@@ -16,15 +16,15 @@ import (
 	"github.com/weirbuild/weir/proto/bundle"
 	"github.com/weirbuild/weir/proto/layers"
 	"github.com/weirbuild/weir/proto/pb"
-	"github.com/weirbuild/weir/workerd/internal/filetimes"
-	"github.com/weirbuild/weir/workerd/internal/workspace"
+	"github.com/weirbuild/weir/workerd/internal/jobfiles/dirsync"
+	"github.com/weirbuild/weir/workerd/internal/jobfiles/filetimes"
 )
 
 // Workspace is a kept directory. Like a worker, it reads its record from disk for each command.
 type Workspace struct {
 	Dir string // private; it must exist
 
-	update *workspace.Update
+	update *dirsync.Update
 }
 
 // Checkout returns the directory in which commands run.
@@ -34,7 +34,7 @@ func (w *Workspace) recordFile() string { return filepath.Join(w.Dir, "record") 
 
 // Begin makes the checkout ready for a command, and returns what the user would be told.
 func (w *Workspace) Begin(ctx context.Context, upload *layers.Tree, request *pb.Workspace) (notes []string, err error) {
-	last, err := workspace.ReadRecord(w.recordFile(), upload.Files)
+	last, err := dirsync.ReadRecord(w.recordFile(), upload.Files)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, w.beginEmpty(ctx, upload, request)
 	}
@@ -49,8 +49,8 @@ func (w *Workspace) Begin(ctx context.Context, upload *layers.Tree, request *pb.
 	if err := last.Refresh(root); err != nil {
 		return nil, err
 	}
-	w.update, err = workspace.Apply(ctx, root, last, upload, request, nil)
-	if doubt, ok := errors.AsType[*workspace.UnknownStateError](err); ok {
+	w.update, err = dirsync.Apply(ctx, root, last, upload, request, nil)
+	if doubt, ok := errors.AsType[*dirsync.UnknownStateError](err); ok {
 		return []string{"an empty workspace, since " + doubt.Why}, w.beginEmpty(ctx, upload, request)
 	}
 	if err == nil {
@@ -71,7 +71,7 @@ func (w *Workspace) beginEmpty(ctx context.Context, upload *layers.Tree, request
 		return err
 	}
 	defer root.Close()
-	if w.update, err = workspace.Apply(ctx, root, &workspace.Record{}, upload, request, nil); err != nil {
+	if w.update, err = dirsync.Apply(ctx, root, &dirsync.Record{}, upload, request, nil); err != nil {
 		return err
 	}
 	var sources filetimes.Sources
@@ -110,7 +110,7 @@ func (w *Workspace) ServeEdits(ctx context.Context, stream io.ReadWriter) error 
 	}
 }
 
-func (w *Workspace) findChanges() (*workspace.Changes, error) {
+func (w *Workspace) findChanges() (*dirsync.Changes, error) {
 	root, err := os.OpenRoot(w.Checkout())
 	if err != nil {
 		return nil, err
@@ -200,7 +200,7 @@ func (w *Workspace) End(ctx context.Context, job uint64, request *pb.Workspace, 
 	return packChanges(ctx, root, changes, scratch)
 }
 
-func packChanges(ctx context.Context, root *os.Root, changes *workspace.Changes, scratch *os.File) (*bundle.Packed, error) {
+func packChanges(ctx context.Context, root *os.Root, changes *dirsync.Changes, scratch *os.File) (*bundle.Packed, error) {
 	selection, open, err := changes.AddToArtifacts(&bundle.Selection{}, true, func(name string) (io.ReadCloser, error) { return tree.Open(root, name) })
 	if err != nil {
 		return nil, err

@@ -11,7 +11,7 @@ import (
 
 	"github.com/weirbuild/weir/internal/chans"
 	"github.com/weirbuild/weir/workerd/executor"
-	"github.com/weirbuild/weir/workerd/internal/proclist"
+	"github.com/weirbuild/weir/workerd/internal/process/proclist"
 )
 
 // The files that a shell changes are sent back to the client at each prompt, so the worker must

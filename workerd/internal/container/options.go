@@ -5,7 +5,7 @@ package container
 import (
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/proto/platform"
-	"github.com/weirbuild/weir/workerd/internal/container/cgroup"
+	"github.com/weirbuild/weir/workerd/internal/process/cgroup"
 )
 
 // Limits are a command's resource limits. A zero field means the sandbox's own limit, which no

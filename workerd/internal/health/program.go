@@ -3,7 +3,7 @@ package health
 import (
 	"runtime"
 
-	"github.com/weirbuild/weir/workerd/internal/tinyelf"
+	"github.com/weirbuild/weir/workerd/internal/process/tinyelf"
 )
 
 // Program returns a Linux executable that exits with 0 at once and needs no other file, so a container

@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/internal/tree"
-	"github.com/weirbuild/weir/workerd/internal/filetimes"
-	"github.com/weirbuild/weir/workerd/internal/gitindex"
+	"github.com/weirbuild/weir/workerd/internal/jobfiles/filetimes"
+	"github.com/weirbuild/weir/workerd/internal/jobfiles/gitindex"
 )
 
 const (

@@ -10,10 +10,10 @@ import (
 
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/executor"
-	"github.com/weirbuild/weir/workerd/internal/jobfault"
+	"github.com/weirbuild/weir/workerd/internal/attempt/jobfault"
+	"github.com/weirbuild/weir/workerd/internal/attempt/phase"
 	"github.com/weirbuild/weir/workerd/internal/jobfiles"
 	"github.com/weirbuild/weir/workerd/internal/jobfiles/jobtree"
-	"github.com/weirbuild/weir/workerd/internal/phase"
 )
 
 // reclaimKeptPath handles an attempt that reopens the kept directory of a failed job, or continues the

@@ -12,7 +12,7 @@ import (
 
 	"github.com/weirbuild/weir/proto/jobkind"
 	"github.com/weirbuild/weir/workerd/executor"
-	"github.com/weirbuild/weir/workerd/internal/helddir"
+	"github.com/weirbuild/weir/workerd/internal/dirs/nofollow"
 	"github.com/weirbuild/weir/workerd/internal/jobfiles/caches"
 	"github.com/weirbuild/weir/workerd/internal/jobfiles/jobtree"
 )
@@ -119,7 +119,7 @@ func (a *Attempt) borrowDir(shared *sharedDir, out io.Writer) {
 // enterWorkingDir is Prepare for an attempt that borrows its directory: it only creates and checks
 // the working directory.
 func (a *Attempt) enterWorkingDir(c Contents) error {
-	dir, err := helddir.Hold(a.Dir, path.Join(a.checkoutName, filepath.ToSlash(c.Dir)), &helddir.Create{Owner: a.Task.Files.Workspace().WorkspaceOwner()})
+	dir, err := nofollow.Hold(a.Dir, path.Join(a.checkoutName, filepath.ToSlash(c.Dir)), &nofollow.Create{Owner: a.Task.Files.Workspace().WorkspaceOwner()})
 	if err == nil { // Ignore an error here: checkWorkingDir reports what is wrong with the path.
 		dir.Close()
 	}

@@ -11,8 +11,8 @@ import (
 
 	"github.com/weirbuild/weir/proto/bundle"
 	"github.com/weirbuild/weir/proto/jobkind"
-	"github.com/weirbuild/weir/workerd/internal/copies"
-	"github.com/weirbuild/weir/workerd/internal/helddir"
+	"github.com/weirbuild/weir/workerd/internal/dirs/dirstore"
+	"github.com/weirbuild/weir/workerd/internal/dirs/nofollow"
 	"github.com/weirbuild/weir/workerd/internal/jobfiles/caches"
 	"github.com/weirbuild/weir/workerd/internal/jobfiles/jobtree"
 	"github.com/weirbuild/weir/workerd/internal/jobfiles/logline"
@@ -43,7 +43,7 @@ func (p KeptPlace) listDirs() map[string]string {
 // clients do not find the directory (except through reopenedKey). It also includes the kind of job,
 // because files that root has made in a container, such as devices, must not reach a job on the
 // host.
-func (a *Attempt) keptKey(job uint64) copies.Key {
+func (a *Attempt) keptKey(job uint64) dirstore.Key {
 	spec := a.grant.Spec
 	// drop the digest, which only the reopening job's spec adds
 	image, _, _ := strings.Cut(spec.GetSandbox().GetImage(), "@")
@@ -60,7 +60,7 @@ func (a *Attempt) FindKeptPath() string {
 		return ""
 	}
 	key := a.reopenedKey()
-	_, record := a.manager.store.FindIdle(func(c *copies.Copy) bool { return c.Key == key })
+	_, record := a.manager.store.FindIdle(func(c *dirstore.Copy) bool { return c.Key == key })
 	return record.Project
 }
 
@@ -70,7 +70,7 @@ func (a *Attempt) IsPathKept(checkout string) bool {
 	if a == nil {
 		return false
 	}
-	kept, _ := a.manager.store.FindIdle(func(c *copies.Copy) bool { return !c.Expires.IsZero() && c.Project == checkout && !c.HasExpired() })
+	kept, _ := a.manager.store.FindIdle(func(c *dirstore.Copy) bool { return !c.Expires.IsZero() && c.Project == checkout && !c.HasExpired() })
 	return kept != nil
 }
 
@@ -78,7 +78,7 @@ func (a *Attempt) IsPathKept(checkout string) bool {
 func (a *Attempt) ForgetEarlierAttempt() {
 	if a != nil && a.grant.Spec.GetKeepFailedMs() > 0 {
 		store, key := a.manager.store, a.keptKey(a.grant.Proof.GetJob())
-		store.DiscardCopies(store.RemoveIdle(func(c *copies.Copy) bool { return c.Key == key })...)
+		store.DiscardCopies(store.RemoveIdle(func(c *dirstore.Copy) bool { return c.Key == key })...)
 	}
 }
 
@@ -90,7 +90,7 @@ func (a *Attempt) KeepDirectory(p KeptPlace, log io.Writer) {
 	kept, err := a.manager.store.NewCopy(a.keptKey(job), 0)
 	if err == nil {
 		kept.Project, kept.Expires = p.SeenAs, time.Now().Add(keepFor)
-		kept.Shareable = &copies.Shareable{}
+		kept.Shareable = &dirstore.Shareable{}
 		err = a.putKept(kept, p)
 	}
 	if err != nil {
@@ -102,14 +102,14 @@ func (a *Attempt) KeepDirectory(p KeptPlace, log io.Writer) {
 
 // putKept moves an attempt's files into the copy kept, and returns the copy to the store. If that
 // fails, it discards the copy.
-func (a *Attempt) putKept(kept *copies.Copy, p KeptPlace) error {
+func (a *Attempt) putKept(kept *dirstore.Copy, p KeptPlace) error {
 	store := a.manager.store
-	err := cmp.Or(os.MkdirAll(kept.TreeDir(), 0o700), copies.AllowChanges(p.Dir))
+	err := cmp.Or(os.MkdirAll(kept.TreeDir(), 0o700), dirstore.AllowChanges(p.Dir))
 	dirs := p.listDirs()
 	for name := range dirs {
 		if err == nil && name != jobtree.CheckoutName && !jobtree.IsDir(filepath.Join(p.Dir, name)) { // the job has removed it
 			delete(dirs, name)
-			err = helddir.Make(filepath.Join(kept.TreeDir(), name), p.Owner)
+			err = nofollow.Make(filepath.Join(kept.TreeDir(), name), p.Owner)
 		}
 	}
 	if err == nil {
@@ -138,7 +138,7 @@ func (a *Attempt) OpenKept(p KeptPlace, notice func(line string), log io.Writer)
 	key := a.keptKey(job)
 	caches.DiscardCleared(a.manager.store, a.grant)
 	store.DiscardSurplus()
-	kept := store.TakeCopy(func(c *copies.Copy) bool { return c.Key == key })
+	kept := store.TakeCopy(func(c *dirstore.Copy) bool { return c.Key == key })
 	if kept == nil {
 		tellUser("%s", a.explainMissingKept(key, store.TakeNote(key)))
 		return false, nil
@@ -168,7 +168,7 @@ func newKeptTeller(notice func(line string), log io.Writer) keptTeller {
 }
 
 // explainMissingKept says why the store has no idle directory with a key. note is from the store, and may be empty.
-func (a *Attempt) explainMissingKept(key copies.Key, note string) string {
+func (a *Attempt) explainMissingKept(key dirstore.Key, note string) string {
 	why := cmp.Or(note, "; it has expired, was cleared, or was never kept")
 	if a.manager.store.HasCache(key.ID()) {
 		why = "; another command is using it"

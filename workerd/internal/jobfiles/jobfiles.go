@@ -13,14 +13,14 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/weirbuild/weir/workerd/internal/copies"
+	"github.com/weirbuild/weir/workerd/internal/dirs/dirstore"
 	"github.com/weirbuild/weir/workerd/internal/diskspace"
-	"github.com/weirbuild/weir/workerd/internal/filetimes"
 	"github.com/weirbuild/weir/workerd/internal/jobfiles/caches"
+	"github.com/weirbuild/weir/workerd/internal/jobfiles/filetimes"
 	"github.com/weirbuild/weir/workerd/internal/jobfiles/offers"
 	"github.com/weirbuild/weir/workerd/internal/jobfiles/transfer"
+	"github.com/weirbuild/weir/workerd/internal/jobfiles/transfer/pieces"
 	"github.com/weirbuild/weir/workerd/internal/jobfiles/workspaces"
-	"github.com/weirbuild/weir/workerd/internal/pieces"
 	"github.com/weirbuild/weir/workerd/internal/trash"
 )
 
@@ -45,7 +45,7 @@ type Config struct {
 
 // Manager handles the files of all attempts of a worker.
 type Manager struct {
-	store      *copies.Store
+	store      *dirstore.Store
 	pieces     *pieces.Store
 	offers     *offers.Dir
 	transfers  *transfer.Manager
@@ -61,7 +61,7 @@ func Open(c Config) (*Manager, error) {
 	if c.MakeBranchRoom == nil {
 		c.MakeBranchRoom = func() string { return "" }
 	}
-	store, err := copies.OpenStore(c.Dir, c.Limit, c.Trash, c.Log)
+	store, err := dirstore.OpenStore(c.Dir, c.Limit, c.Trash, c.Log)
 	if err != nil {
 		return nil, fmt.Errorf("open the caches of jobs in %s: %w", c.Dir, err)
 	}
@@ -92,7 +92,7 @@ func (m *Manager) HasCache(name string) bool { return m.store.HasCache(name) }
 // ListSpares returns the data that is kept only while the disk has ample room: the copies of branches, and uploads.
 func (m *Manager) ListSpares() []diskspace.Spare {
 	return []diskspace.Spare{
-		{Dir: m.store.Dir(), MinFree: copies.BranchMinFree, Prune: m.store.PruneUnreadBranches},
+		{Dir: m.store.Dir(), MinFree: dirstore.BranchMinFree, Prune: m.store.PruneUnreadBranches},
 		{Dir: m.store.Dir(), MinFree: pieces.MinFreeBytes, Prune: m.pieces.Prune},
 		// A copy that a job is cloning goes last, or each clone near the limit would evict its own source.
 		{Dir: m.store.Dir(), MinFree: pieces.MinFreeBytes, Prune: m.store.PruneBranches},
@@ -112,9 +112,9 @@ type Attempt struct {
 	caches    *caches.Attempt
 	workspace *workspaces.Attempt
 
-	kept        *copies.Copy // the failed job's directory that this attempt has reopened
-	hasKeptCopy bool         // the attempt runs in a copy of another client's kept directory
-	cacheDirs   []string     // the paths of its caches in the attempt's directory
+	kept        *dirstore.Copy // the failed job's directory that this attempt has reopened
+	hasKeptCopy bool           // the attempt runs in a copy of another client's kept directory
+	cacheDirs   []string       // the paths of its caches in the attempt's directory
 
 	offer       *offers.Offer // see Offer
 	isOfferLate bool

@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/weirbuild/weir/internal/testenv"
-	"github.com/weirbuild/weir/workerd/internal/copies"
+	"github.com/weirbuild/weir/workerd/internal/dirs/dirstore"
 )
 
 func TestOpenRemovesOnlyKeptContexts(t *testing.T) {
@@ -13,9 +13,9 @@ func TestOpenRemovesOnlyKeptContexts(t *testing.T) {
 	config := Config{Dir: t.TempDir()}
 	older, err := Open(config)
 	testenv.Must(t, err)
-	isKept := map[*copies.Copy]bool{}
+	isKept := map[*dirstore.Copy]bool{}
 	for name, stays := range map[string]bool{`build context of "ci" from "https://example.org/app": "" "Dockerfile" ""`: false, "target": true} {
-		c, err := older.store.NewCopy(copies.Key{Name: name}, 0)
+		c, err := older.store.NewCopy(dirstore.Key{Name: name}, 0)
 		testenv.Must(t, err)
 		testenv.Must(t, os.Mkdir(c.TreeDir(), 0o700))
 		testenv.Must(t, older.store.PutCopy(c))

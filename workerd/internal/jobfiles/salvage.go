@@ -10,9 +10,9 @@ import (
 
 	"github.com/weirbuild/weir/proto/bundle"
 	"github.com/weirbuild/weir/proto/layers"
-	"github.com/weirbuild/weir/workerd/internal/artifacts"
+	"github.com/weirbuild/weir/workerd/internal/jobfiles/artifacts"
+	"github.com/weirbuild/weir/workerd/internal/jobfiles/dirsync"
 	"github.com/weirbuild/weir/workerd/internal/jobfiles/logline"
-	"github.com/weirbuild/weir/workerd/internal/workspace"
 )
 
 // The next command in a workspace undoes the changes that were not sent back to the user. So when
@@ -43,7 +43,7 @@ func (a *Attempt) salvageChanges(ctx context.Context, request artifacts.Request,
 		return nil, refusal
 	}
 	request.Patterns, request.AreRequired = nil, false
-	request.Changes.Changes, request.Changes.IsWithheld = &workspace.Changes{Written: kept, Deleted: deleted, Commits: commits}, true
+	request.Changes.Changes, request.Changes.IsWithheld = &dirsync.Changes{Written: kept, Deleted: deleted, Commits: commits}, true
 	packed, err := artifacts.Pack(ctx, request)
 	if err != nil {
 		return nil, refusal
@@ -59,7 +59,7 @@ func (a *Attempt) salvageChanges(ctx context.Context, request artifacts.Request,
 }
 
 // measureCommits returns how many files and directories the commits add to the artifacts, and their size.
-func measureCommits(commits []workspace.Commits) (files, bytes int64) {
+func measureCommits(commits []dirsync.Commits) (files, bytes int64) {
 	names := map[string]bool{}
 	for _, c := range commits {
 		for _, e := range c.Files {

@@ -11,8 +11,8 @@ import (
 	"slices"
 
 	"github.com/weirbuild/weir/proto/pb"
-	"github.com/weirbuild/weir/workerd/internal/container/tree"
-	"github.com/weirbuild/weir/workerd/internal/copies"
+	"github.com/weirbuild/weir/workerd/internal/dirs/dirstore"
+	"github.com/weirbuild/weir/workerd/internal/dirs/treecopy"
 )
 
 // A client may share the kept directories of its failed jobs. Another client's job then gets a copy
@@ -23,7 +23,7 @@ import (
 func (a *Attempt) CopiesKept() bool { return a.isReopening() && a.grant.Files.GetKeptOwner() != nil }
 
 // reopenedKey returns the key of the directory that the job opens or copies.
-func (a *Attempt) reopenedKey() copies.Key {
+func (a *Attempt) reopenedKey() dirstore.Key {
 	g := a.grant
 	if owner := g.Files.GetKeptOwner(); owner != nil {
 		g.Client, g.CacheScope = owner.Client, owner.CacheScope
@@ -34,13 +34,13 @@ func (a *Attempt) reopenedKey() copies.Key {
 
 // updateShareable returns which parts of a kept directory other clients may copy after this job has
 // run in it. It returns nil, meaning none, once a job with secrets has run there.
-func (a *Attempt) updateShareable(before *copies.Shareable) *copies.Shareable {
+func (a *Attempt) updateShareable(before *dirstore.Shareable) *dirstore.Shareable {
 	if before == nil || a.grant.Spec.GetSealed() != nil {
 		return nil
 	}
 	caches := slices.Concat(before.Caches, a.cacheDirs)
 	slices.Sort(caches)
-	return &copies.Shareable{Caches: slices.Compact(caches)}
+	return &dirstore.Shareable{Caches: slices.Compact(caches)}
 }
 
 // CopyKept replaces OpenKept for a job for which CopiesKept is true. The caller need not call
@@ -49,7 +49,7 @@ func (a *Attempt) CopyKept(ctx context.Context, p KeptPlace, notice func(line st
 	tellUser := newKeptTeller(notice, log)
 	store, job, key := a.manager.store, a.grant.Spec.Reopens, a.reopenedKey()
 	store.DiscardSurplus()
-	kept, record := store.FindIdle(func(c *copies.Copy) bool { return c.Key == key })
+	kept, record := store.FindIdle(func(c *dirstore.Copy) bool { return c.Key == key })
 	switch {
 	case kept == nil:
 		tellUser("%s", a.explainMissingKept(key, ""))
@@ -64,14 +64,14 @@ func (a *Attempt) CopyKept(ctx context.Context, p KeptPlace, notice func(line st
 		return false, fmt.Errorf("copy the directory of job %d: %w", job, err)
 	}
 	defer store.DiscardDir(scratch)
-	own := &copies.Copy{Dir: scratch}
-	err = store.ReadCopy(ctx, func(c *copies.Copy) bool { return c == kept }, func(ctx context.Context, dir string) error {
+	own := &dirstore.Copy{Dir: scratch}
+	err = store.ReadCopy(ctx, func(c *dirstore.Copy) bool { return c == kept }, func(ctx context.Context, dir string) error {
 		return copyWithoutCaches(ctx, dir, own.TreeDir(), record.Shareable.Caches)
 	})
 	switch {
 	case ctx.Err() != nil:
 		return false, context.Cause(ctx)
-	case errors.Is(err, copies.ErrTaken):
+	case errors.Is(err, dirstore.ErrTaken):
 		tellUser("%s", a.explainMissingKept(key, ""))
 		return false, nil
 	case err != nil:
@@ -104,5 +104,5 @@ func copyWithoutCaches(ctx context.Context, from, to string, caches []string) er
 	if err := os.Mkdir(to, 0o700); err != nil {
 		return err
 	}
-	return tree.CopyExcept(from, to, isCache, func(string, string) error { return context.Cause(ctx) })
+	return treecopy.CopyExcept(from, to, isCache, func(string, string) error { return context.Cause(ctx) })
 }

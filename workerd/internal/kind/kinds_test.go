@@ -18,6 +18,7 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/container/engine"
 	"github.com/weirbuild/weir/workerd/internal/container/fetch"
 	"github.com/weirbuild/weir/workerd/internal/container/linux"
+	"github.com/weirbuild/weir/workerd/internal/dirs/secretdir"
 	"github.com/weirbuild/weir/workerd/internal/jobdir"
 	files "github.com/weirbuild/weir/workerd/internal/jobfiles/jobfilestest"
 	"github.com/weirbuild/weir/workerd/internal/kind/command"
@@ -26,7 +27,6 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/kind/obuilder"
 	"github.com/weirbuild/weir/workerd/internal/kind/obuilder/job"
 	"github.com/weirbuild/weir/workerd/internal/kind/sandbox"
-	"github.com/weirbuild/weir/workerd/internal/secretdir"
 	"github.com/weirbuild/weir/workerd/supervise"
 )
 

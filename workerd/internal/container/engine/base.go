@@ -12,10 +12,10 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/proto/platform"
+	"github.com/weirbuild/weir/workerd/internal/attempt/jobfault"
+	"github.com/weirbuild/weir/workerd/internal/attempt/phase"
 	"github.com/weirbuild/weir/workerd/internal/container"
 	"github.com/weirbuild/weir/workerd/internal/container/logins"
-	"github.com/weirbuild/weir/workerd/internal/jobfault"
-	"github.com/weirbuild/weir/workerd/internal/phase"
 )
 
 // ImageRequest names a base image.

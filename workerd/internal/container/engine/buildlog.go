@@ -8,8 +8,8 @@ import (
 	"io"
 
 	"github.com/weirbuild/weir/internal/bytesize"
+	"github.com/weirbuild/weir/workerd/internal/attempt/sidelog"
 	"github.com/weirbuild/weir/workerd/internal/container"
-	"github.com/weirbuild/weir/workerd/internal/sidelog"
 )
 
 // Log is a build's log. Notes always begin on a new line, whatever a command has printed.

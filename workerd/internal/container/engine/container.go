@@ -11,8 +11,8 @@ import (
 	"strings"
 
 	"github.com/weirbuild/weir/workerd/internal/container"
-	"github.com/weirbuild/weir/workerd/internal/container/inroot"
 	"github.com/weirbuild/weir/workerd/internal/container/logins"
+	"github.com/weirbuild/weir/workerd/internal/dirs/inroot"
 	"github.com/weirbuild/weir/workerd/internal/diskspace"
 )
 

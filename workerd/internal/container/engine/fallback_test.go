@@ -23,9 +23,9 @@ import (
 	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/platform"
 	"github.com/weirbuild/weir/workerd/internal/container"
-	"github.com/weirbuild/weir/workerd/internal/container/copystore"
 	"github.com/weirbuild/weir/workerd/internal/container/fetch"
-	"github.com/weirbuild/weir/workerd/internal/container/fetchtest"
+	"github.com/weirbuild/weir/workerd/internal/container/fetch/fetchtest"
+	"github.com/weirbuild/weir/workerd/internal/container/store/copystore"
 )
 
 // movingTag is an engine, and a registry with one tag.

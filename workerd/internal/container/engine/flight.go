@@ -12,12 +12,12 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/weirbuild/weir/workerd/internal/attempt/jobfault"
 	"github.com/weirbuild/weir/workerd/internal/container"
 	"github.com/weirbuild/weir/workerd/internal/container/sharedwait"
 	"github.com/weirbuild/weir/workerd/internal/diskspace"
-	"github.com/weirbuild/weir/workerd/internal/jobfault"
-	"github.com/weirbuild/weir/workerd/internal/proclist"
-	"github.com/weirbuild/weir/workerd/internal/usage"
+	"github.com/weirbuild/weir/workerd/internal/process/proclist"
+	"github.com/weirbuild/weir/workerd/internal/process/usage"
 )
 
 // flight is an operation in flight, which builds can wait for: a running step, or the removal of a result.

@@ -10,7 +10,7 @@ import (
 	"strings"
 
 	"github.com/weirbuild/weir/proto/platform"
-	"github.com/weirbuild/weir/workerd/internal/jobfault"
+	"github.com/weirbuild/weir/workerd/internal/attempt/jobfault"
 )
 
 // addPlatformToKind returns the kind of an image's id. Each platform has its own images, and thus its own

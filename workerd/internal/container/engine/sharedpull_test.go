@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"github.com/weirbuild/weir/internal/testenv"
-	"github.com/weirbuild/weir/workerd/internal/outage"
+	"github.com/weirbuild/weir/workerd/internal/attempt/outage"
 )
 
 // Each job that shares a pull reports its own wait, and the pull goes on when its first job leaves.

@@ -25,10 +25,10 @@ import (
 
 	"github.com/weirbuild/weir/internal/syserr"
 	"github.com/weirbuild/weir/proto/platform"
+	"github.com/weirbuild/weir/workerd/internal/attempt/jobfault"
+	"github.com/weirbuild/weir/workerd/internal/attempt/outage"
 	"github.com/weirbuild/weir/workerd/internal/container"
 	"github.com/weirbuild/weir/workerd/internal/container/logins"
-	"github.com/weirbuild/weir/workerd/internal/jobfault"
-	"github.com/weirbuild/weir/workerd/internal/outage"
 )
 
 // Config configures where images come from.

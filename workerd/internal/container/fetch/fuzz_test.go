@@ -14,7 +14,7 @@ import (
 	"testing"
 
 	"github.com/weirbuild/weir/internal/testenv"
-	"github.com/weirbuild/weir/workerd/internal/container/fetchtest"
+	"github.com/weirbuild/weir/workerd/internal/container/fetch/fetchtest"
 )
 
 // tree is the combined result of layers: files with their content, and directories.

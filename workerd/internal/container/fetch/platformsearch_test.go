@@ -16,9 +16,9 @@ import (
 
 	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/platform"
+	"github.com/weirbuild/weir/workerd/internal/attempt/jobfault"
 	"github.com/weirbuild/weir/workerd/internal/container/fetch"
-	"github.com/weirbuild/weir/workerd/internal/container/fetchtest"
-	"github.com/weirbuild/weir/workerd/internal/jobfault"
+	"github.com/weirbuild/weir/workerd/internal/container/fetch/fetchtest"
 )
 
 func TestEntriesWithoutAPlatform(t *testing.T) {

@@ -5,7 +5,7 @@ import (
 
 	"github.com/google/go-containerregistry/pkg/v1/remote"
 
-	"github.com/weirbuild/weir/workerd/internal/outage"
+	"github.com/weirbuild/weir/workerd/internal/attempt/outage"
 )
 
 // newBaseTransport returns go-containerregistry's transport, with errors that name a proxy which refuses its login.

@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/internal/retry"
+	"github.com/weirbuild/weir/workerd/internal/attempt/outage"
 	"github.com/weirbuild/weir/workerd/internal/container/sharedwait"
-	"github.com/weirbuild/weir/workerd/internal/outage"
 )
 
 // If a busy registry does not say when to try again, the pauses double from initialBackoff up to

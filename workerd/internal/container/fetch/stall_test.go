@@ -12,9 +12,9 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/internal/testenv"
+	"github.com/weirbuild/weir/workerd/internal/attempt/outage"
 	"github.com/weirbuild/weir/workerd/internal/container/fetch"
-	"github.com/weirbuild/weir/workerd/internal/container/fetchtest"
-	"github.com/weirbuild/weir/workerd/internal/outage"
+	"github.com/weirbuild/weir/workerd/internal/container/fetch/fetchtest"
 )
 
 // A registry that falls silent, before or during an answer, is unavailable.

@@ -8,8 +8,8 @@ import (
 
 	"github.com/google/go-containerregistry/pkg/name"
 
+	"github.com/weirbuild/weir/workerd/internal/attempt/jobfault"
 	"github.com/weirbuild/weir/workerd/internal/container/logins"
-	"github.com/weirbuild/weir/workerd/internal/jobfault"
 )
 
 // FindTagDigest implements container.Fetcher. Like Fetch, it asks the mirrors before the registry.

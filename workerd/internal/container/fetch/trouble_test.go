@@ -21,10 +21,10 @@ import (
 
 	"github.com/weirbuild/weir/internal/dial/dialtest"
 	"github.com/weirbuild/weir/internal/testenv"
+	"github.com/weirbuild/weir/workerd/internal/attempt/jobfault"
+	"github.com/weirbuild/weir/workerd/internal/attempt/outage"
 	"github.com/weirbuild/weir/workerd/internal/container/fetch"
-	"github.com/weirbuild/weir/workerd/internal/container/fetchtest"
-	"github.com/weirbuild/weir/workerd/internal/jobfault"
-	"github.com/weirbuild/weir/workerd/internal/outage"
+	"github.com/weirbuild/weir/workerd/internal/container/fetch/fetchtest"
 )
 
 func useTransport(t *testing.T, transport http.RoundTripper) {

@@ -15,9 +15,9 @@ import (
 
 	"github.com/weirbuild/weir/proto/jobkind"
 	"github.com/weirbuild/weir/proto/platform"
+	"github.com/weirbuild/weir/workerd/internal/attempt/outage"
 	"github.com/weirbuild/weir/workerd/internal/container/runc"
-	"github.com/weirbuild/weir/workerd/internal/outage"
-	"github.com/weirbuild/weir/workerd/internal/tinyelf"
+	"github.com/weirbuild/weir/workerd/internal/process/tinyelf"
 	"github.com/weirbuild/weir/workerd/misconfig"
 )
 

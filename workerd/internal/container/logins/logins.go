@@ -21,7 +21,7 @@ import (
 
 	"github.com/weirbuild/weir/internal/textfile"
 	"github.com/weirbuild/weir/proto/seal"
-	"github.com/weirbuild/weir/workerd/internal/mask"
+	"github.com/weirbuild/weir/workerd/internal/attempt/mask"
 )
 
 // Secret is the id of the secret that holds a config.json of the docker program. Its credentials

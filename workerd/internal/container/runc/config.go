@@ -15,7 +15,7 @@ import (
 
 	"github.com/weirbuild/weir/internal/obuilder/spec"
 	"github.com/weirbuild/weir/workerd/internal/container"
-	"github.com/weirbuild/weir/workerd/internal/container/cgroup"
+	"github.com/weirbuild/weir/workerd/internal/process/cgroup"
 	"github.com/weirbuild/weir/workerd/supervise"
 )
 

@@ -11,7 +11,7 @@ import (
 	"syscall"
 
 	"github.com/weirbuild/weir/workerd/internal/container"
-	"github.com/weirbuild/weir/workerd/internal/container/pidone"
+	"github.com/weirbuild/weir/workerd/internal/container/runc/pidone"
 )
 
 // ownHosts is the /etc/hosts of a container with its own network.

@@ -20,9 +20,9 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/weirbuild/weir/workerd/internal/container/pidone"
-	"github.com/weirbuild/weir/workerd/internal/outage"
-	"github.com/weirbuild/weir/workerd/internal/proclist"
+	"github.com/weirbuild/weir/workerd/internal/attempt/outage"
+	"github.com/weirbuild/weir/workerd/internal/container/runc/pidone"
+	"github.com/weirbuild/weir/workerd/internal/process/proclist"
 	"github.com/weirbuild/weir/workerd/supervise"
 )
 

@@ -17,8 +17,8 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/weirbuild/weir/workerd/internal/container/pidone"
-	"github.com/weirbuild/weir/workerd/internal/jobfault"
+	"github.com/weirbuild/weir/workerd/internal/attempt/jobfault"
+	"github.com/weirbuild/weir/workerd/internal/container/runc/pidone"
 	"github.com/weirbuild/weir/workerd/supervise"
 )
 

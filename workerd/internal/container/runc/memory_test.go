@@ -10,8 +10,8 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/enginetest"
 	"github.com/weirbuild/weir/workerd/internal/container"
-	"github.com/weirbuild/weir/workerd/internal/container/cgrouptest"
-	"github.com/weirbuild/weir/workerd/internal/usage"
+	"github.com/weirbuild/weir/workerd/internal/process/cgrouptest"
+	"github.com/weirbuild/weir/workerd/internal/process/usage"
 )
 
 func TestMemoryOfContainers(t *testing.T) {

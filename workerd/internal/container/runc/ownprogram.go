@@ -13,8 +13,8 @@ import (
 	"slices"
 	"syscall"
 
+	"github.com/weirbuild/weir/workerd/internal/attempt/jobfault"
 	"github.com/weirbuild/weir/workerd/internal/container"
-	"github.com/weirbuild/weir/workerd/internal/jobfault"
 )
 
 // ownProgram is the path of the running executable. It stays valid after an upgrade has replaced

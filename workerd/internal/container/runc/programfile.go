@@ -9,7 +9,7 @@ import (
 	"path"
 	"strings"
 
-	"github.com/weirbuild/weir/workerd/internal/container/inroot"
+	"github.com/weirbuild/weir/workerd/internal/dirs/inroot"
 )
 
 // readHead returns the beginning of a regular file of the container; nil: it cannot be read.

@@ -26,13 +26,13 @@ import (
 	"github.com/opencontainers/runtime-spec/specs-go"
 
 	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/workerd/internal/attempt/outage"
 	"github.com/weirbuild/weir/workerd/internal/container"
-	"github.com/weirbuild/weir/workerd/internal/container/cgroup"
 	"github.com/weirbuild/weir/workerd/internal/container/userns"
-	"github.com/weirbuild/weir/workerd/internal/oomscore"
-	"github.com/weirbuild/weir/workerd/internal/outage"
-	"github.com/weirbuild/weir/workerd/internal/proclist"
-	"github.com/weirbuild/weir/workerd/internal/usage"
+	"github.com/weirbuild/weir/workerd/internal/process/cgroup"
+	"github.com/weirbuild/weir/workerd/internal/process/oomscore"
+	"github.com/weirbuild/weir/workerd/internal/process/proclist"
+	"github.com/weirbuild/weir/workerd/internal/process/usage"
 	"github.com/weirbuild/weir/workerd/misconfig"
 	"github.com/weirbuild/weir/workerd/supervise"
 )

@@ -16,8 +16,8 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/internal/retry"
-	"github.com/weirbuild/weir/workerd/internal/container/pidone"
-	"github.com/weirbuild/weir/workerd/internal/outage"
+	"github.com/weirbuild/weir/workerd/internal/attempt/outage"
+	"github.com/weirbuild/weir/workerd/internal/container/runc/pidone"
 )
 
 // watchStart closes started and calls OnStart when the command's program runs, unless stop is called first.

@@ -10,7 +10,7 @@ import (
 	"os"
 	"strings"
 
-	"github.com/weirbuild/weir/workerd/internal/jobfault"
+	"github.com/weirbuild/weir/workerd/internal/attempt/jobfault"
 )
 
 // startError returns why runc could not run a command, from runc's own log. A program that is

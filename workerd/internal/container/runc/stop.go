@@ -14,8 +14,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/weirbuild/weir/internal/retry"
-	"github.com/weirbuild/weir/workerd/internal/container/pidone"
-	"github.com/weirbuild/weir/workerd/internal/proclist"
+	"github.com/weirbuild/weir/workerd/internal/container/runc/pidone"
+	"github.com/weirbuild/weir/workerd/internal/process/proclist"
 	"github.com/weirbuild/weir/workerd/supervise"
 )
 

@@ -10,9 +10,9 @@ import (
 
 	"github.com/opencontainers/runtime-spec/specs-go"
 
+	"github.com/weirbuild/weir/workerd/internal/attempt/jobfault"
 	"github.com/weirbuild/weir/workerd/internal/container"
 	"github.com/weirbuild/weir/workerd/internal/container/userns"
-	"github.com/weirbuild/weir/workerd/internal/jobfault"
 )
 
 // Remapper gives a container with its own user ids access to directories that the kernel cannot

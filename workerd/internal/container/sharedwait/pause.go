@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/internal/retry"
-	"github.com/weirbuild/weir/workerd/internal/outage"
+	"github.com/weirbuild/weir/workerd/internal/attempt/outage"
 )
 
 // pause is a time for which a busy server has told the download to wait.

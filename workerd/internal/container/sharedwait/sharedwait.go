@@ -11,7 +11,7 @@ import (
 	"io"
 	"sync"
 
-	"github.com/weirbuild/weir/workerd/internal/outage"
+	"github.com/weirbuild/weir/workerd/internal/attempt/outage"
 )
 
 // Relay connects one download, which calls Do, with the jobs that call Follow.

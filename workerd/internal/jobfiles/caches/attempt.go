@@ -7,25 +7,25 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/weirbuild/weir/workerd/internal/copies"
+	"github.com/weirbuild/weir/workerd/internal/dirs/dirstore"
 	"github.com/weirbuild/weir/workerd/internal/jobfiles/transfer"
 	"github.com/weirbuild/weir/workerd/internal/keylock"
 )
 
 // Manager handles the caches of a worker.
 type Manager struct {
-	store   *copies.Store
+	store   *dirstore.Store
 	log     hclog.Logger
 	metrics *metrics
 	saver   *saver
 
 	makeBranchRoom func() string // see jobfiles.Config
 
-	downloads keylock.Locks[copies.Key] // held while a job downloads a cache that other jobs will share
+	downloads keylock.Locks[dirstore.Key] // held while a job downloads a cache that other jobs will share
 }
 
 // NewManager returns a Manager that keeps idle caches in store. reg may be nil.
-func NewManager(store *copies.Store, makeBranchRoom func() string, log hclog.Logger, reg prometheus.Registerer) *Manager {
+func NewManager(store *dirstore.Store, makeBranchRoom func() string, log hclog.Logger, reg prometheus.Registerer) *Manager {
 	m := &Manager{store: store, makeBranchRoom: makeBranchRoom, log: log, metrics: newMetrics(reg)}
 	m.saver = newSaver(m)
 	return m
@@ -79,7 +79,7 @@ func (a *Attempt) LeftCache() string {
 	return a.leftCache
 }
 
-func (a *Attempt) noteLeftCache(key copies.Key) {
+func (a *Attempt) noteLeftCache(key dirstore.Key) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.leftCache = key.ID()

@@ -9,7 +9,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/weirbuild/weir/workerd/internal/copies"
+	"github.com/weirbuild/weir/workerd/internal/dirs/dirstore"
 	"github.com/weirbuild/weir/workerd/internal/jobfiles/logline"
 )
 
@@ -23,7 +23,7 @@ func (a *Attempt) isOnBranch() bool {
 	return a.grant.Files.GetCacheBranch() != "" && spec.GetOnlyReadsCaches() && !a.hasWorkspace() && spec.GetReopens() == 0
 }
 
-func (a *Attempt) branchKey(name string) copies.Key {
+func (a *Attempt) branchKey(name string) dirstore.Key {
 	return a.ownKey(name).OnBranch(a.grant.Files.CacheBranch + " of " + a.describeRepository())
 }
 
@@ -33,11 +33,11 @@ func (a *Attempt) FindBranchPath() string {
 	if a == nil || !a.isOnBranch() {
 		return ""
 	}
-	kept := a.manager.store.ListBranchCopies(func(c *copies.Copy) bool { return c.BuiltAt != "" && c.Key == a.branchKey(c.Key.Name) })
+	kept := a.manager.store.ListBranchCopies(func(c *dirstore.Copy) bool { return c.BuiltAt != "" && c.Key == a.branchKey(c.Key.Name) })
 	suffix := commandMark + a.hashCommand()
-	i := slices.IndexFunc(kept, func(c *copies.Copy) bool { return strings.HasSuffix(c.Key.Name, suffix) })
+	i := slices.IndexFunc(kept, func(c *dirstore.Copy) bool { return strings.HasSuffix(c.Key.Name, suffix) })
 	if i < 0 {
-		i = slices.IndexFunc(kept, func(c *copies.Copy) bool { return c.CacheList == a.hashCacheList() })
+		i = slices.IndexFunc(kept, func(c *dirstore.Copy) bool { return c.CacheList == a.hashCacheList() })
 	}
 	if i < 0 {
 		return ""
@@ -53,7 +53,7 @@ func (a *Attempt) hashCacheList() string {
 
 // cloneBranchCopy gives the job a clone of a copy of its branch, unless idle is nil. A failed or cancelled
 // build then leaves the copy for the next.
-func (c *Caches) cloneBranchCopy(ctx context.Context, o *openCache, idle *copies.Copy) {
+func (c *Caches) cloneBranchCopy(ctx context.Context, o *openCache, idle *dirstore.Copy) {
 	store := c.attempt.manager.store
 	for ; idle != nil; idle = c.findClosestBranchCopy(o) {
 		made, err := c.newEmptyCopy(o)
@@ -70,7 +70,7 @@ func (c *Caches) cloneBranchCopy(ctx context.Context, o *openCache, idle *copies
 			return
 		}
 		store.DiscardCopies(made)
-		if !errors.Is(err, copies.ErrTaken) { // otherwise another job of the branch has just replaced it
+		if !errors.Is(err, dirstore.ErrTaken) { // otherwise another job of the branch has just replaced it
 			return
 		}
 	}
@@ -90,7 +90,7 @@ func (c *Caches) keepForBranch(succeeded bool, log io.Writer) {
 		}
 		// Unchanged outputs stay with the changed ones, since main's may no longer match those.
 		isNeeded := isNews(o) || (hasAnyNews && own.Contents.NewestOutput != 0)
-		newer, _ := store.FindIdle(func(idle *copies.Copy) bool { return idle.Key == own.Key && idle.UsedBy > own.UsedBy })
+		newer, _ := store.FindIdle(func(idle *dirstore.Copy) bool { return idle.Key == own.Key && idle.UsedBy > own.UsedBy })
 		if newer != nil || !isNeeded {
 			store.DiscardCopies(own)
 		} else if err := a.manager.replaceBranchCopy(own); err != nil {
@@ -107,10 +107,10 @@ func (c *Caches) keepForBranch(succeeded bool, log io.Writer) {
 }
 
 // replaceBranchCopy stores a copy in place of the earlier one with its key, or says why there is no room for it.
-func (m *Manager) replaceBranchCopy(own *copies.Copy) error {
+func (m *Manager) replaceBranchCopy(own *dirstore.Copy) error {
 	// Make room first: the earlier copy can then be deleted for it, instead of waiting in the trash.
 	shortage := m.makeBranchRoom()
-	m.store.DiscardCopies(m.store.RemoveIdle(func(idle *copies.Copy) bool { return idle.Key == own.Key })...)
+	m.store.DiscardCopies(m.store.RemoveIdle(func(idle *dirstore.Copy) bool { return idle.Key == own.Key })...)
 	if shortage != "" {
 		return errors.New(shortage)
 	}

@@ -11,10 +11,10 @@ import (
 	"slices"
 
 	"github.com/weirbuild/weir/proto/pb"
-	"github.com/weirbuild/weir/workerd/internal/copies"
+	"github.com/weirbuild/weir/workerd/internal/dirs/dirstore"
+	"github.com/weirbuild/weir/workerd/internal/dirs/nofollow"
 	"github.com/weirbuild/weir/workerd/internal/diskspace"
-	"github.com/weirbuild/weir/workerd/internal/filetimes"
-	"github.com/weirbuild/weir/workerd/internal/helddir"
+	"github.com/weirbuild/weir/workerd/internal/jobfiles/filetimes"
 	"github.com/weirbuild/weir/workerd/internal/jobfiles/jobtree"
 	"github.com/weirbuild/weir/workerd/internal/jobfiles/logline"
 )
@@ -139,9 +139,9 @@ func (c *Caches) updateCopy(o *openCache, outcome *pb.Outcome) error {
 		if succeeded {
 			own.Filled, own.Command = own.UsedBy, a.hashCommand()
 		}
-		own.AddRun(copies.Run{Command: a.hashCommand(), Changed: own.UsedBy})
+		own.AddRun(dirstore.Run{Command: a.hashCommand(), Changed: own.UsedBy})
 	} else if succeeded && len(own.Runs) > 0 { // an earlier release's cache stays as it is until a job changes it
-		own.AddRun(copies.Run{Command: a.hashCommand()})
+		own.AddRun(dirstore.Run{Command: a.hashCommand()})
 	}
 	return nil
 }
@@ -211,23 +211,23 @@ func (c *Caches) takeBack(open *openCache) error {
 	if open.isMount {
 		return nil
 	}
-	dir, err := helddir.Hold(c.place.Tree.Root, open.path, nil)
+	dir, err := nofollow.Hold(c.place.Tree.Root, open.path, nil)
 	if errors.Is(err, fs.ErrNotExist) {
-		return errors.Join(helddir.Make(open.copy.TreeDir(), open.owner), os.Chtimes(open.copy.TreeDir(), emptyCacheTime, emptyCacheTime))
+		return errors.Join(nofollow.Make(open.copy.TreeDir(), open.owner), os.Chtimes(open.copy.TreeDir(), emptyCacheTime, emptyCacheTime))
 	}
 	if err != nil {
 		return err
 	}
-	allowed := copies.AllowChanges(dir.Path())
+	allowed := dirstore.AllowChanges(dir.Path())
 	dir.Close() // Windows cannot move an open directory
-	parent, err := helddir.Hold(c.place.Tree.Root, path.Dir(open.path), nil)
+	parent, err := nofollow.Hold(c.place.Tree.Root, path.Dir(open.path), nil)
 	if err != nil {
 		return err
 	}
 	defer parent.Close()
-	err = errors.Join(copies.AllowChanges(parent.Path()), allowed, parent.MoveOut(path.Base(open.path), open.copy.TreeDir()))
+	err = errors.Join(dirstore.AllowChanges(parent.Path()), allowed, parent.MoveOut(path.Base(open.path), open.copy.TreeDir()))
 	if err == nil && !jobtree.IsDir(open.copy.TreeDir()) { // another job of the same user can have replaced it
-		return fmt.Errorf("it is %w", helddir.ErrNotDirectory)
+		return fmt.Errorf("it is %w", nofollow.ErrNotDirectory)
 	}
 	return err
 }

@@ -13,9 +13,9 @@ import (
 
 	"github.com/weirbuild/weir/proto/bundle"
 	"github.com/weirbuild/weir/proto/pb"
-	"github.com/weirbuild/weir/workerd/internal/copies"
-	"github.com/weirbuild/weir/workerd/internal/filetimes"
-	"github.com/weirbuild/weir/workerd/internal/helddir"
+	"github.com/weirbuild/weir/workerd/internal/dirs/dirstore"
+	"github.com/weirbuild/weir/workerd/internal/dirs/nofollow"
+	"github.com/weirbuild/weir/workerd/internal/jobfiles/filetimes"
 	"github.com/weirbuild/weir/workerd/internal/jobfiles/jobtree"
 	"github.com/weirbuild/weir/workerd/internal/jobfiles/logline"
 )
@@ -41,7 +41,7 @@ type openCache struct {
 	cachePath
 	owner *bundle.Owner // owner for files without a recorded one; nil: the worker's user
 
-	copy    *copies.Copy
+	copy    *dirstore.Copy
 	sources filetimes.Record // the sources from which the copy was built
 	origin  string           // where the copy came from, in words for the job's log
 	label   string           // where the copy came from, as a metrics label
@@ -51,18 +51,18 @@ type openCache struct {
 	offers    []offer // the shared versions that are better than this worker's own copy
 	lookupErr error   // why saved is unknown
 
-	sharedName string       // for a branch's job: see findSharedName
-	branchCopy *copies.Copy // the branch's idle copy that the job starts from; nil: none
+	sharedName string         // for a branch's job: see findSharedName
+	branchCopy *dirstore.Copy // the branch's idle copy that the job starts from; nil: none
 	// isFirstOfPush means that the branch has copies of the cache, and that the job starts from none with its own sources.
 	isFirstOfPush bool
 
-	offeredState copies.State // the state of the version that copyOffer has copied
+	offeredState dirstore.State // the state of the version that copyOffer has copied
 
 	hadCopy   bool // this worker had an idle copy
 	isOld     bool // the copy had the name that release 0.3.0 gave it
 	isChanged bool // the copy has changed since it was last offered for saving
 
-	before *copies.Contents // the copy's contents at the job's start; set after the job
+	before *dirstore.Contents // the copy's contents at the job's start; set after the job
 }
 
 // unusableError says why a job runs without one of its caches.
@@ -167,14 +167,14 @@ func (c *Caches) checkPath(o *openCache) error {
 
 // holdParent opens the parent directory of a cache that is not mounted, and reports whether the
 // cache's own directory exists.
-func (c *Caches) holdParent(o *openCache) (parent helddir.Dir, exists bool, err error) {
-	if parent, err = helddir.Hold(c.place.Tree.Root, path.Dir(o.path), &helddir.Create{Owner: c.place.Owner}); err != nil {
+func (c *Caches) holdParent(o *openCache) (parent nofollow.Dir, exists bool, err error) {
+	if parent, err = nofollow.Hold(c.place.Tree.Root, path.Dir(o.path), &nofollow.Create{Owner: c.place.Owner}); err != nil {
 		return parent, false, err
 	}
 	info, err := os.Lstat(parent.Path() + "/" + path.Base(o.path))
 	if err == nil && !info.IsDir() {
 		parent.Close()
-		return parent, true, fmt.Errorf("it is %w", helddir.ErrNotDirectory)
+		return parent, true, fmt.Errorf("it is %w", nofollow.ErrNotDirectory)
 	}
 	return parent, err == nil, nil
 }
@@ -224,7 +224,7 @@ func (c *Caches) moveIntoPlace(o *openCache) error {
 	base := path.Base(o.path)
 	if exists {
 		err = o.layOver(func(aside string) error {
-			return errors.Join(copies.AllowChanges(parent.Path()+"/"+base), parent.MoveOut(base, aside))
+			return errors.Join(dirstore.AllowChanges(parent.Path()+"/"+base), parent.MoveOut(base, aside))
 		})
 	}
 	if err == nil {

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/internal/tree"
-	"github.com/weirbuild/weir/workerd/internal/filetimes"
+	"github.com/weirbuild/weir/workerd/internal/jobfiles/filetimes"
 	"github.com/weirbuild/weir/workerd/internal/jobfiles/logline"
 )
 

@@ -6,8 +6,8 @@ import (
 	"os"
 	"slices"
 
-	"github.com/weirbuild/weir/workerd/internal/copies"
-	"github.com/weirbuild/weir/workerd/internal/filetimes"
+	"github.com/weirbuild/weir/workerd/internal/dirs/dirstore"
+	"github.com/weirbuild/weir/workerd/internal/jobfiles/filetimes"
 )
 
 // A branch's job starts from the branch's copy with exactly its sources. Without one, it takes the candidate
@@ -18,8 +18,8 @@ import (
 // candidate is a version on this worker from which one of a branch's caches can start.
 type candidate struct {
 	cache     *openCache
-	idle      *copies.Copy // the branch's copy; nil for the shared cache
-	state     copies.State
+	idle      *dirstore.Copy // the branch's copy; nil for the shared cache
+	state     dirstore.State
 	keptBy    uint64 // the lease of the job that has left the branch's copy; 0 for the shared cache
 	changes   int    // how many of the job's sources its record lacks
 	isExact   bool   // it is the branch's copy, and has exactly the job's sources
@@ -130,7 +130,7 @@ func (c *Caches) findSharedName(o *openCache) string {
 // is only for its own command.
 func (c *Caches) listBranchCandidates(o *openCache) (candidates []candidate) {
 	a := c.attempt
-	isCandidate := func(idle *copies.Copy) bool {
+	isCandidate := func(idle *dirstore.Copy) bool {
 		name := idle.Key.Name
 		isRelated := idle.Origin == o.sharedName || (idle.Origin == "" && name == o.names[0])
 		return isRelated && idle.Key == a.branchKey(name) && idle.UID == c.uid() && !a.isReadCleared(name, idle.State)
@@ -160,13 +160,13 @@ func (c *Caches) listSharedCandidate(o *openCache) []candidate {
 	return []candidate{{cache: o, changes: c.place.Sources.CountChanges(nil)}}
 }
 
-func (c *Caches) countChangesSince(idle *copies.Copy) int {
+func (c *Caches) countChangesSince(idle *dirstore.Copy) int {
 	record, _ := os.ReadFile(idle.SourcesFile()) // without the record, all sources count as changed
 	return c.place.Sources.CountChanges(filetimes.Record(record))
 }
 
 // findClosestBranchCopy returns the best of the branch's copies for one cache, or nil.
-func (c *Caches) findClosestBranchCopy(o *openCache) *copies.Copy {
+func (c *Caches) findClosestBranchCopy(o *openCache) *dirstore.Copy {
 	candidates := c.listBranchCandidates(o)
 	if len(candidates) == 0 {
 		return nil

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/internal/tree"
-	"github.com/weirbuild/weir/workerd/internal/copies"
+	"github.com/weirbuild/weir/workerd/internal/dirs/dirstore"
 	"github.com/weirbuild/weir/workerd/internal/jobfiles/jobtree"
 )
 
@@ -66,8 +66,8 @@ func walkCache(dir string, p cachePath, visit func(dir tree.Dir, name string, st
 }
 
 // scanContents reads the names and times of a copy's files, but none of their content. last may be nil.
-func scanContents(dir string, p cachePath, last *copies.Contents) (*copies.Contents, error) {
-	c, all, outputs := &copies.Contents{Files: -1}, sha256.New(), sha256.New()
+func scanContents(dir string, p cachePath, last *dirstore.Contents) (*dirstore.Contents, error) {
+	c, all, outputs := &dirstore.Contents{Files: -1}, sha256.New(), sha256.New()
 	now, linked := time.Now().UnixNano(), map[uint64]bool{}
 	var line []byte
 	err := walkCache(dir, p, func(_ tree.Dir, name string, s tree.Stat, isOutput bool) error {

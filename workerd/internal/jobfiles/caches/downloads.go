@@ -4,9 +4,9 @@ import (
 	"context"
 	"os"
 
-	"github.com/weirbuild/weir/workerd/internal/container/tree"
-	"github.com/weirbuild/weir/workerd/internal/copies"
-	"github.com/weirbuild/weir/workerd/internal/helddir"
+	"github.com/weirbuild/weir/workerd/internal/dirs/dirstore"
+	"github.com/weirbuild/weir/workerd/internal/dirs/nofollow"
+	"github.com/weirbuild/weir/workerd/internal/dirs/treecopy"
 )
 
 // acceptOffer replaces the job's copy, if it has one, with a copy of another version. A job that only
@@ -21,7 +21,7 @@ func (c *Caches) acceptOffer(ctx context.Context, o *openCache, from offer) erro
 		return err
 	}
 	local := from
-	local.idle, _ = m.store.FindIdle(func(idle *copies.Copy) bool {
+	local.idle, _ = m.store.FindIdle(func(idle *dirstore.Copy) bool {
 		return idle.Key == from.key && idle.UID == c.uid() && isUnusedDownload(idle) && idle.NewestLease() >= from.lease
 	})
 	if local.idle != nil {
@@ -41,13 +41,13 @@ func (c *Caches) acceptOffer(ctx context.Context, o *openCache, from offer) erro
 	return nil
 }
 
-func isUnusedDownload(idle *copies.Copy) bool { return idle.UsedBy == 0 && len(idle.Ancestors) > 0 }
+func isUnusedDownload(idle *dirstore.Copy) bool { return idle.UsedBy == 0 && len(idle.Ancestors) > 0 }
 
 // keepDownload stores a clone of a copy that was just restored, in place of earlier downloads. No job
 // may have seen the copy yet.
 func (c *Caches) keepDownload(ctx context.Context, o *openCache, from offer) error {
 	store := c.attempt.manager.store
-	store.DiscardCopies(store.RemoveIdle(func(idle *copies.Copy) bool { return idle.Key == from.key && isUnusedDownload(idle) })...)
+	store.DiscardCopies(store.RemoveIdle(func(idle *dirstore.Copy) bool { return idle.Key == from.key && isUnusedDownload(idle) })...)
 	kept, err := store.NewCopy(from.key, c.uid())
 	if err != nil {
 		return err
@@ -64,11 +64,11 @@ func (c *Caches) keepDownload(ctx context.Context, o *openCache, from offer) err
 	return err
 }
 
-func (o *openCache) cloneInto(ctx context.Context, clone *copies.Copy) (err error) {
-	if err := helddir.Make(clone.TreeDir(), o.owner); err != nil {
+func (o *openCache) cloneInto(ctx context.Context, clone *dirstore.Copy) (err error) {
+	if err := nofollow.Make(clone.TreeDir(), o.owner); err != nil {
 		return err
 	}
-	if err := tree.Copy(o.copy.TreeDir(), clone.TreeDir(), func(string, string) error { return context.Cause(ctx) }); err != nil {
+	if err := treecopy.Copy(o.copy.TreeDir(), clone.TreeDir(), func(string, string) error { return context.Cause(ctx) }); err != nil {
 		return err
 	}
 	if clone.Contents, err = scanContents(clone.TreeDir(), o.cachePath, nil); err != nil {

@@ -2,18 +2,18 @@ package caches
 
 import (
 	"github.com/weirbuild/weir/internal/cachename"
-	"github.com/weirbuild/weir/workerd/internal/copies"
+	"github.com/weirbuild/weir/workerd/internal/dirs/dirstore"
 	"github.com/weirbuild/weir/workerd/internal/jobfiles/transfer"
 )
 
 // OwnKey returns the key of a cache, a workspace or a kept directory in a job's own scope.
-func OwnKey(g transfer.Grant, name string) copies.Key { return keyIn(g, g.CacheScope, name) }
+func OwnKey(g transfer.Grant, name string) dirstore.Key { return keyIn(g, g.CacheScope, name) }
 
-func (a *Attempt) ownKey(name string) copies.Key { return OwnKey(a.grant, name) }
+func (a *Attempt) ownKey(name string) dirstore.Key { return OwnKey(a.grant, name) }
 
 // keyIn returns the key of a cache in the job's own scope, or in the one that it may read.
-func keyIn(g transfer.Grant, scope, name string) copies.Key {
-	key := copies.Key{Cluster: g.Cluster, Pool: g.Proof.GetPool(), Scope: scope, Name: name, Cleared: g.Files.GetReadClearedAtLease()}
+func keyIn(g transfer.Grant, scope, name string) dirstore.Key {
+	key := dirstore.Key{Cluster: g.Cluster, Pool: g.Proof.GetPool(), Scope: scope, Name: name, Cleared: g.Files.GetReadClearedAtLease()}
 	if scope == g.CacheScope {
 		key.Cleared = g.Files.GetClearedAtLease()
 	}
@@ -26,8 +26,8 @@ func keyIn(g transfer.Grant, scope, name string) copies.Key {
 }
 
 // DiscardCleared removes this worker's copies of the caches that were cleared in the job's scope.
-func DiscardCleared(store *copies.Store, g transfer.Grant) {
-	store.DiscardCopies(store.RemoveIdle(func(c *copies.Copy) bool {
+func DiscardCleared(store *dirstore.Store, g transfer.Grant) {
+	store.DiscardCopies(store.RemoveIdle(func(c *dirstore.Copy) bool {
 		key, now := c.Key.WithoutBranch(), OwnKey(g, c.Key.Name)
 		key.Cleared = now.Cleared
 		return key == now && c.Key.Cleared < now.Cleared
@@ -35,11 +35,11 @@ func DiscardCleared(store *copies.Store, g transfer.Grant) {
 }
 
 // isReadCleared reports whether a version descends from one in the read scope that was cleared.
-func (a *Attempt) isReadCleared(name string, state copies.State) bool {
+func (a *Attempt) isReadCleared(name string, state dirstore.State) bool {
 	return state.ReadFrom != 0 && a.readKey(name).Scope != "" && state.ReadFrom <= a.readKey(name).Cleared
 }
 
 // readKey returns the key of the cache that the attempt may start from, but not write.
-func (a *Attempt) readKey(name string) copies.Key {
+func (a *Attempt) readKey(name string) dirstore.Key {
 	return keyIn(a.grant, a.grant.Files.GetReadScope(), name)
 }

@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/internal/owndir"
-	"github.com/weirbuild/weir/workerd/internal/copies"
-	"github.com/weirbuild/weir/workerd/internal/helddir"
+	"github.com/weirbuild/weir/workerd/internal/dirs/dirstore"
+	"github.com/weirbuild/weir/workerd/internal/dirs/nofollow"
 	"github.com/weirbuild/weir/workerd/internal/jobfiles/jobtree"
 )
 
@@ -34,7 +34,7 @@ func (o *openCache) layOver(bring func(dir string) error) error {
 		return unusableError{err}
 	}
 	if !jobtree.IsDir(aside) { // another job of the same user can have replaced it
-		return unusableError{fmt.Errorf("it is %w", helddir.ErrNotDirectory)}
+		return unusableError{fmt.Errorf("it is %w", nofollow.ErrNotDirectory)}
 	}
 	if err := o.laid.moveEntries(aside, o.copy.TreeDir(), "."); err != nil {
 		return err
@@ -46,7 +46,7 @@ func (o *openCache) layOver(bring func(dir string) error) error {
 // replaces everything else.
 func (l *laidFiles) moveEntries(from, to, dir string) error {
 	return keepingDirTime(filepath.Join(to, dir), func() error {
-		if err := errors.Join(copies.AllowChanges(filepath.Join(from, dir)), copies.AllowChanges(filepath.Join(to, dir))); err != nil {
+		if err := errors.Join(dirstore.AllowChanges(filepath.Join(from, dir)), dirstore.AllowChanges(filepath.Join(to, dir))); err != nil {
 			return err
 		}
 		entries, err := os.ReadDir(filepath.Join(from, dir))
@@ -73,7 +73,7 @@ func (l *laidFiles) addTree(top, name string) error {
 		}
 		*l = append(*l, laidFile{filepath.ToSlash(file[len(top)+1:]), d.IsDir()})
 		if d.IsDir() {
-			return copies.AllowChanges(file)
+			return dirstore.AllowChanges(file)
 		}
 		return nil
 	})
@@ -83,8 +83,8 @@ func (l *laidFiles) addTree(top, name string) error {
 // changed them. A directory stays if the job has added files to it.
 func (l laidFiles) removeFrom(tree string) error {
 	for _, f := range slices.Backward(l) {
-		parent, err := helddir.Hold(tree, path.Dir(f.name), nil)
-		if errors.Is(err, fs.ErrNotExist) || errors.Is(err, helddir.ErrNotDirectory) {
+		parent, err := nofollow.Hold(tree, path.Dir(f.name), nil)
+		if errors.Is(err, fs.ErrNotExist) || errors.Is(err, nofollow.ErrNotDirectory) {
 			continue
 		} else if err != nil {
 			return err
@@ -95,7 +95,7 @@ func (l laidFiles) removeFrom(tree string) error {
 			continue
 		}
 		dir := filepath.Dir(file)
-		if err := keepingDirTime(dir, func() error { return errors.Join(copies.AllowChanges(dir), owndir.RemoveAll(file)) }); err != nil {
+		if err := keepingDirTime(dir, func() error { return errors.Join(dirstore.AllowChanges(dir), owndir.RemoveAll(file)) }); err != nil {
 			return err
 		}
 	}

@@ -11,19 +11,19 @@ import (
 
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
-	"github.com/weirbuild/weir/workerd/internal/container/tree"
-	"github.com/weirbuild/weir/workerd/internal/copies"
-	"github.com/weirbuild/weir/workerd/internal/filetimes"
-	"github.com/weirbuild/weir/workerd/internal/helddir"
+	"github.com/weirbuild/weir/workerd/internal/dirs/dirstore"
+	"github.com/weirbuild/weir/workerd/internal/dirs/nofollow"
+	"github.com/weirbuild/weir/workerd/internal/dirs/treecopy"
+	"github.com/weirbuild/weir/workerd/internal/jobfiles/filetimes"
 	"github.com/weirbuild/weir/workerd/internal/jobfiles/transfer"
 )
 
 // offer is a version of a cache from which a job can get a copy of its own.
 type offer struct {
-	key   copies.Key
+	key   dirstore.Key
 	lease uint64
 	bytes int64
-	idle  *copies.Copy // an idle copy on this worker; nil if the version is in the cluster
+	idle  *dirstore.Copy // an idle copy on this worker; nil if the version is in the cluster
 }
 
 func (a *Attempt) offerSaved(b *pb.Bundle) offer {
@@ -58,7 +58,7 @@ func (c *Caches) obtainCopy(ctx context.Context, o *openCache) error {
 		if err == nil {
 			break
 		}
-		if !errors.Is(err, errNotSaved) && !errors.Is(err, copies.ErrTaken) {
+		if !errors.Is(err, errNotSaved) && !errors.Is(err, dirstore.ErrTaken) {
 			trouble, isPartial = err, isPartial || errors.Is(err, errUnreachable) || transfer.IsMachineFault(err)
 		}
 	}
@@ -99,21 +99,21 @@ func (c *Caches) finishOrDiscard(o *openCache) error {
 // takeOwnCopy takes the idle copy that suits the job best, if there is one.
 func (c *Caches) takeOwnCopy(ctx context.Context, o *openCache) {
 	a, m := c.attempt, c.attempt.manager
-	preferences := []func(*copies.Copy) bool{
-		func(idle *copies.Copy) bool { // prefer a copy that was last used together with another of this job's caches
+	preferences := []func(*dirstore.Copy) bool{
+		func(idle *dirstore.Copy) bool { // prefer a copy that was last used together with another of this job's caches
 			return slices.ContainsFunc(c.open, func(other *openCache) bool { return other.label == fromWorker && other.copy.UsedBy == idle.UsedBy })
 		},
-		func(idle *copies.Copy) bool { return idle.Command == a.hashCommand() },
-		func(*copies.Copy) bool { return true },
+		func(idle *dirstore.Copy) bool { return idle.Command == a.hashCommand() },
+		func(*dirstore.Copy) bool { return true },
 	}
 	for _, name := range append(slices.Clip(o.names), o.oldName) {
 		key := a.ownKey(name)
-		m.store.DiscardCopies(m.store.RemoveIdle(func(idle *copies.Copy) bool {
+		m.store.DiscardCopies(m.store.RemoveIdle(func(idle *dirstore.Copy) bool {
 			return idle.Key == key && (idle.UID != c.uid() || a.isReadCleared(name, idle.State))
 		})...)
 		isPending := m.saver.awaitPacking(ctx, key, o.inCheckout != "")
 		for _, isPreferred := range preferences {
-			o.copy = m.store.TakeCopy(func(idle *copies.Copy) bool { return idle.Key == key && !idle.IsRetired && isPreferred(idle) })
+			o.copy = m.store.TakeCopy(func(idle *dirstore.Copy) bool { return idle.Key == key && !idle.IsRetired && isPreferred(idle) })
 			if o.copy != nil {
 				o.origin, o.label, o.hadCopy, o.isChanged = "kept on this worker", fromWorker, true, isPending
 				o.sources, _ = os.ReadFile(o.copy.SourcesFile()) // without the record, all sources count as changed
@@ -177,7 +177,7 @@ func (c *Caches) listIdle(o *openCache, scope string) []offer {
 	a := c.attempt
 	for _, name := range o.names {
 		key := keyIn(a.grant, scope, name)
-		if idle, record := a.manager.store.FindIdle(func(idle *copies.Copy) bool {
+		if idle, record := a.manager.store.FindIdle(func(idle *dirstore.Copy) bool {
 			return idle.Key == key && idle.UID == c.uid() && idle.Filled != 0
 		}); idle != nil {
 			return []offer{{key: key, lease: record.NewestLease(), bytes: record.CountBytes(), idle: idle}}
@@ -187,7 +187,7 @@ func (c *Caches) listIdle(o *openCache, scope string) []offer {
 }
 
 // newEmptyCopy returns an empty copy under the most specific name that a cache has so far.
-func (c *Caches) newEmptyCopy(o *openCache) (*copies.Copy, error) {
+func (c *Caches) newEmptyCopy(o *openCache) (*dirstore.Copy, error) {
 	rank := min(len(o.names)-1, o.rankName(o.saved.GetCacheName()))
 	if o.copy != nil {
 		rank = min(rank, o.rankName(o.copy.Key.Name))
@@ -201,7 +201,7 @@ func (c *Caches) newEmptyCopy(o *openCache) (*copies.Copy, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := errors.Join(helddir.Make(made.TreeDir(), o.owner), os.Chtimes(made.TreeDir(), emptyCacheTime, emptyCacheTime)); err != nil {
+	if err := errors.Join(nofollow.Make(made.TreeDir(), o.owner), os.Chtimes(made.TreeDir(), emptyCacheTime, emptyCacheTime)); err != nil {
 		store.DiscardCopies(made)
 		return nil, err
 	}
@@ -210,7 +210,7 @@ func (c *Caches) newEmptyCopy(o *openCache) (*copies.Copy, error) {
 
 // replaceCopy makes made the job's copy. The previous copy is discarded if it has the same key or
 // the old release's name. Otherwise it goes back to the store, since other jobs use its name.
-func (c *Caches) replaceCopy(o *openCache, made *copies.Copy) {
+func (c *Caches) replaceCopy(o *openCache, made *dirstore.Copy) {
 	store := c.attempt.manager.store
 	if old := o.copy; old != nil && (old.Key == made.Key || old.Key.Name == o.oldName || store.PutCopy(old) != nil) {
 		store.DiscardCopies(old)
@@ -258,11 +258,11 @@ func (c *Caches) copyOffer(ctx context.Context, o *openCache, from offer) error 
 }
 
 // cloneIdle copies an idle copy into an empty directory.
-func cloneIdle(ctx context.Context, s *copies.Store, idle *copies.Copy, dir string) (state copies.State, sources filetimes.Record, err error) {
-	err = s.ReadCopy(ctx, func(other *copies.Copy) bool { return other == idle }, func(ctx context.Context, from string) error {
+func cloneIdle(ctx context.Context, s *dirstore.Store, idle *dirstore.Copy, dir string) (state dirstore.State, sources filetimes.Record, err error) {
+	err = s.ReadCopy(ctx, func(other *dirstore.Copy) bool { return other == idle }, func(ctx context.Context, from string) error {
 		state = idle.State
 		sources, _ = os.ReadFile(idle.SourcesFile()) // without the record, all sources count as changed
-		return tree.Copy(from, dir, func(string, string) error { return context.Cause(ctx) })
+		return treecopy.Copy(from, dir, func(string, string) error { return context.Cause(ctx) })
 	})
 	return state, sources, err
 }
@@ -314,8 +314,8 @@ func (c *Caches) finishCopy(o *openCache) (err error) {
 	if err := c.upgradeOldCopy(o, isKnown); err != nil {
 		return err
 	}
-	isReowned, err := copies.Reown(own.TreeDir(), c.place.Owner)
-	if err = cmp.Or(err, copies.AllowChanges(own.TreeDir())); err == nil && (!isKnown || isReowned) {
+	isReowned, err := dirstore.Reown(own.TreeDir(), c.place.Owner)
+	if err = cmp.Or(err, dirstore.AllowChanges(own.TreeDir())); err == nil && (!isKnown || isReowned) {
 		own.Contents, err = scanContents(own.TreeDir(), o.cachePath, nil)
 	}
 	return err

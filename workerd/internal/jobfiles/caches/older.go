@@ -6,7 +6,7 @@ import (
 	"path/filepath"
 	"strings"
 
-	"github.com/weirbuild/weir/workerd/internal/copies"
+	"github.com/weirbuild/weir/workerd/internal/dirs/dirstore"
 )
 
 // This file handles caches from release 0.3.0. That release kept no record of a cache's sources,
@@ -22,7 +22,7 @@ func (a *Attempt) nameOldCache(inCheckout string) string {
 // job on this worker has failed with such a version.
 func (c *Caches) listOldOffers(ctx context.Context, o *openCache) (offers []offer) {
 	a := c.attempt
-	retired, _ := a.manager.store.FindIdle(func(idle *copies.Copy) bool { return idle.IsRetired && idle.Key == a.ownKey(o.oldName) })
+	retired, _ := a.manager.store.FindIdle(func(idle *dirstore.Copy) bool { return idle.IsRetired && idle.Key == a.ownKey(o.oldName) })
 	if o.oldName == "" || retired != nil {
 		return nil
 	}
@@ -55,7 +55,7 @@ func (c *Caches) upgradeOldCopy(o *openCache, hasKnownContents bool) error {
 func (c *Caches) retireOldCache(o *openCache) {
 	store := c.attempt.manager.store
 	key := c.attempt.ownKey(o.oldName)
-	store.DiscardCopies(store.RemoveIdle(func(idle *copies.Copy) bool { return idle.Key == key })...)
+	store.DiscardCopies(store.RemoveIdle(func(idle *dirstore.Copy) bool { return idle.Key == key })...)
 	mark, err := store.NewCopy(key, c.uid())
 	if err != nil {
 		return

@@ -14,7 +14,7 @@ import (
 	"github.com/weirbuild/weir/internal/lazyregexp"
 	"github.com/weirbuild/weir/proto/bundle"
 	"github.com/weirbuild/weir/proto/pb"
-	"github.com/weirbuild/weir/workerd/internal/copies"
+	"github.com/weirbuild/weir/workerd/internal/dirs/dirstore"
 	"github.com/weirbuild/weir/workerd/internal/jobfiles/logline"
 	"github.com/weirbuild/weir/workerd/internal/jobfiles/transfer"
 )
@@ -84,7 +84,7 @@ func (c *Caches) planSaving(set []*openCache, log io.Writer) {
 		parts = append(parts, savePart{key: own.Key, bytes: own.CountBytes(),
 			addState: func(root *os.Root, all *bundle.Selection) error { return addStateFile(root, all, state, sources) },
 			snapshot: func(ctx context.Context, read readFunc) error {
-				return a.manager.store.ReadCopy(ctx, func(other *copies.Copy) bool { return other == own }, read)
+				return a.manager.store.ReadCopy(ctx, func(other *dirstore.Copy) bool { return other == own }, read)
 			}})
 	}
 	a.planSave(parts...)

@@ -12,9 +12,9 @@ import (
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/proto/reason"
-	"github.com/weirbuild/weir/workerd/internal/copies"
+	"github.com/weirbuild/weir/workerd/internal/attempt/phase"
+	"github.com/weirbuild/weir/workerd/internal/dirs/dirstore"
 	"github.com/weirbuild/weir/workerd/internal/jobfiles/transfer"
-	"github.com/weirbuild/weir/workerd/internal/phase"
 )
 
 const (
@@ -96,7 +96,7 @@ func isEmptyDir(dir string) bool {
 }
 
 // restoreSaved unpacks the newest saved version of a cache. Its state may be nil: see readSavedState.
-func (a *Attempt) restoreSaved(ctx context.Context, key copies.Key, f cacheFill) (how string, state *savedState, err error) {
+func (a *Attempt) restoreSaved(ctx context.Context, key dirstore.Key, f cacheFill) (how string, state *savedState, err error) {
 	defer phase.Begin(ctx, phase.Downloading)()
 	a.mu.Lock()
 	isUnreachable := a.isUnreachable
@@ -126,7 +126,7 @@ func (a *Attempt) restoreSaved(ctx context.Context, key copies.Key, f cacheFill)
 }
 
 // findSaved looks up a saved cache in the cluster. The lookup also postpones the cache's expiry.
-func (a *Attempt) findSaved(ctx context.Context, cluster transfer.Cluster, key copies.Key) (*bundle.Reader, *pb.Bundle, error) {
+func (a *Attempt) findSaved(ctx context.Context, cluster transfer.Cluster, key dirstore.Key) (*bundle.Reader, *pb.Bundle, error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, lookupTimeout, errUnreachable)
 	defer cancel()
 	reader, record, err := cluster.OpenBundle(ctx, &pb.FindBundleRequest{

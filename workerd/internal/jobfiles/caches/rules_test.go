@@ -5,14 +5,14 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/proto/pb"
-	"github.com/weirbuild/weir/workerd/internal/copies"
+	"github.com/weirbuild/weir/workerd/internal/dirs/dirstore"
 )
 
 // newOwnCopy returns a cache whose copy of 100 bytes was just used, and is the saved version 5.
 func newOwnCopy() *openCache {
-	record := copies.Record{Key: copies.Key{Name: "usual"}, Used: time.Now(), Ancestors: []uint64{5}, Contents: &copies.Contents{Bytes: 100}}
+	record := dirstore.Record{Key: dirstore.Key{Name: "usual"}, Used: time.Now(), Ancestors: []uint64{5}, Contents: &dirstore.Contents{Bytes: 100}}
 	record.Filled = 5
-	return &openCache{cachePath: cachePath{names: []string{"specific", "usual"}}, copy: &copies.Copy{Record: record}}
+	return &openCache{cachePath: cachePath{names: []string{"specific", "usual"}}, copy: &dirstore.Copy{Record: record}}
 }
 
 func TestSavedVersionReplacesOwnCopy(t *testing.T) {
@@ -29,7 +29,7 @@ func TestSavedVersionReplacesOwnCopy(t *testing.T) {
 		"less specific":            {func(o *openCache, _ *offer) { o.copy.Key.Name = "specific" }, false},
 		"after a failed download":  {func(o *openCache, s *offer) { s.lease, o.copy.IsPartial = 1, true }, true},
 	} {
-		o, saved := newOwnCopy(), offer{key: copies.Key{Name: "usual"}, lease: 6, bytes: 1000}
+		o, saved := newOwnCopy(), offer{key: dirstore.Key{Name: "usual"}, lease: 6, bytes: 1000}
 		c.change(o, &saved)
 		if o.prefersSaved(saved) != c.want {
 			t.Errorf("%s: want %v", name, c.want)

@@ -12,8 +12,8 @@ import (
 	"github.com/weirbuild/weir/proto/bundle"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
-	"github.com/weirbuild/weir/workerd/internal/artifacts"
-	"github.com/weirbuild/weir/workerd/internal/copies"
+	"github.com/weirbuild/weir/workerd/internal/dirs/dirstore"
+	"github.com/weirbuild/weir/workerd/internal/jobfiles/artifacts"
 )
 
 const (
@@ -41,7 +41,7 @@ type saveRequest struct {
 
 // savePart is one cache of a saveRequest.
 type savePart struct {
-	key      copies.Key
+	key      dirstore.Key
 	snapshot Snapshot
 	// addState adds the stateFile to the cache's files. It is nil for the cache of an OBuilder
 	// step, where only the saver can tell whether the cache has changed.
@@ -49,7 +49,7 @@ type savePart struct {
 	bytes    int64
 }
 
-func (r *saveRequest) hasKey(key copies.Key) bool {
+func (r *saveRequest) hasKey(key dirstore.Key) bool {
 	return slices.ContainsFunc(r.parts, func(p savePart) bool { return p.key == key })
 }
 
@@ -72,13 +72,13 @@ type saver struct {
 	wake    chan struct{} // buffer 1: the queue has grown
 
 	mu       sync.Mutex
-	queue    []*saveRequest              // the first request is being saved
-	versions map[copies.Key]savedVersion // the known saved versions of OBuilder steps' caches
-	dueSince map[copies.Key]time.Time    // since when each cache has waited to be saved, while jobs keep taking it
+	queue    []*saveRequest                // the first request is being saved
+	versions map[dirstore.Key]savedVersion // the known saved versions of OBuilder steps' caches
+	dueSince map[dirstore.Key]time.Time    // since when each cache has waited to be saved, while jobs keep taking it
 }
 
 func newSaver(m *Manager) *saver {
-	return &saver{manager: m, wake: make(chan struct{}, 1), versions: map[copies.Key]savedVersion{}, dueSince: map[copies.Key]time.Time{}}
+	return &saver{manager: m, wake: make(chan struct{}, 1), versions: map[dirstore.Key]savedVersion{}, dueSince: map[dirstore.Key]time.Time{}}
 }
 
 // planSave arranges for a set of caches to be saved if the attempt succeeds.
@@ -112,7 +112,7 @@ func (s *saver) enqueueSave(r *saveRequest) {
 }
 
 // findLast returns the position of the last request for a cache, or -1.
-func (s *saver) findLast(key copies.Key) int {
+func (s *saver) findLast(key dirstore.Key) int {
 	for i, r := range slices.Backward(s.queue) {
 		if r.hasKey(key) {
 			return i
@@ -129,7 +129,7 @@ func (s *saver) countPending() int {
 
 // awaitPacking is called before a job takes a cache. It returns at once, unless the cache is overdue (see
 // overdueTimeout), or small and in the checkout. It reports whether the job interrupts its saving.
-func (s *saver) awaitPacking(ctx context.Context, key copies.Key, isInCheckout bool) (interrupts bool) {
+func (s *saver) awaitPacking(ctx context.Context, key dirstore.Key, isInCheckout bool) (interrupts bool) {
 	s.mu.Lock()
 	i, since := s.findLast(key), s.dueSince[key]
 	if i < 0 {
@@ -159,7 +159,7 @@ func (s *saver) awaitPacking(ctx context.Context, key copies.Key, isInCheckout b
 
 // recordRestored records that dir was just restored, so that the cache is not saved again unless it
 // changes.
-func (s *saver) recordRestored(key copies.Key, dir string) {
+func (s *saver) recordRestored(key dirstore.Key, dir string) {
 	root, err := os.OpenRoot(dir)
 	if err != nil {
 		return
@@ -174,10 +174,10 @@ func versionOf(all *bundle.Selection) savedVersion {
 	return savedVersion{fingerprint: hashEntries(all.Entries), bytes: all.Bytes, at: time.Now()}
 }
 
-func (s *saver) recordVersion(key copies.Key, v savedVersion) {
+func (s *saver) recordVersion(key dirstore.Key, v savedVersion) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	maps.DeleteFunc(s.versions, func(_ copies.Key, old savedVersion) bool { return time.Since(old.at) > copies.Timeout })
+	maps.DeleteFunc(s.versions, func(_ dirstore.Key, old savedVersion) bool { return time.Since(old.at) > dirstore.Timeout })
 	s.versions[key] = v
 }
 
@@ -197,7 +197,7 @@ func (s *saver) run(ctx context.Context) {
 		s.mu.Unlock()
 		result, err := s.saveCaches(ctx, r)
 		switch {
-		case errors.Is(err, copies.ErrTaken):
+		case errors.Is(err, dirstore.ErrTaken):
 			result = saveInterrupted
 		case err != nil:
 			result = saveFailed
@@ -238,9 +238,11 @@ func (s *saver) saveCaches(ctx context.Context, r *saveRequest) (result string, 
 		}
 	}
 	close(r.released)
-	if !errors.Is(err, copies.ErrTaken) {
+	if !errors.Is(err, dirstore.ErrTaken) {
 		s.mu.Lock()
-		maps.DeleteFunc(s.dueSince, func(key copies.Key, since time.Time) bool { return r.hasKey(key) || time.Since(since) > copies.Timeout })
+		maps.DeleteFunc(s.dueSince, func(key dirstore.Key, since time.Time) bool {
+			return r.hasKey(key) || time.Since(since) > dirstore.Timeout
+		})
 		s.mu.Unlock()
 	}
 	if err != nil || len(ready) == 0 {
@@ -281,7 +283,7 @@ func (s *saver) packPart(ctx context.Context, a *Attempt, p *packedPart, dir str
 }
 
 // needsSaving reports whether a cache has changed enough, or the cluster may not have it.
-func (s *saver) needsSaving(key copies.Key, now savedVersion) bool {
+func (s *saver) needsSaving(key dirstore.Key, now savedVersion) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	old, isKnown := s.versions[key]
@@ -289,7 +291,7 @@ func (s *saver) needsSaving(key copies.Key, now savedVersion) bool {
 }
 
 // forgetVersion notes that the cluster does not have a cache.
-func (s *saver) forgetVersion(key copies.Key) {
+func (s *saver) forgetVersion(key dirstore.Key) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	delete(s.versions, key)

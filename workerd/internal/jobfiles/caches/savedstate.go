@@ -13,8 +13,8 @@ import (
 
 	"github.com/weirbuild/weir/internal/tree"
 	"github.com/weirbuild/weir/proto/bundle"
-	"github.com/weirbuild/weir/workerd/internal/copies"
-	"github.com/weirbuild/weir/workerd/internal/filetimes"
+	"github.com/weirbuild/weir/workerd/internal/dirs/dirstore"
+	"github.com/weirbuild/weir/workerd/internal/jobfiles/filetimes"
 	"github.com/weirbuild/weir/workerd/internal/jobfiles/jobtree"
 )
 
@@ -34,7 +34,7 @@ type savedState struct {
 	// Entries is the hashEntries of the cache's other files. If it does not match, this state
 	// describes different files and is ignored.
 	Entries string `json:"entries"`
-	copies.State
+	dirstore.State
 	Sources filetimes.Record `json:"sources,omitempty"`
 	Top     topDir           `json:"top"`
 	Owners  []ownerRun       `json:"owners,omitempty"`
@@ -72,7 +72,7 @@ func withoutStateFile(entries []bundle.Entry) []bundle.Entry {
 }
 
 // addStateFile adds the state of a copy to the selection of all its files.
-func addStateFile(root *os.Root, all *bundle.Selection, state copies.State, sources filetimes.Record) error {
+func addStateFile(root *os.Root, all *bundle.Selection, state dirstore.State, sources filetimes.Record) error {
 	all.Entries = withoutStateFile(all.Entries)
 	saved := savedState{Format: stateFormat, Entries: hashEntries(all.Entries), State: state, Sources: sources}
 	next, last := -1, ownerRun{}

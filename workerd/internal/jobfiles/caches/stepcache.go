@@ -12,8 +12,8 @@ import (
 	"github.com/weirbuild/weir/proto/bundle"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
-	"github.com/weirbuild/weir/workerd/internal/container/tree"
-	"github.com/weirbuild/weir/workerd/internal/copies"
+	"github.com/weirbuild/weir/workerd/internal/dirs/dirstore"
+	"github.com/weirbuild/weir/workerd/internal/dirs/treecopy"
 	"github.com/weirbuild/weir/workerd/internal/jobfiles/logline"
 )
 
@@ -36,7 +36,7 @@ func (a *Attempt) StepScope(name, architecture string) string {
 
 // stepScope returns the engine's scope for a cache key. The scope changes when the caches are
 // cleared, and the engine then prunes the old caches like any unused ones.
-func stepScope(k copies.Key, architecture string) string {
+func stepScope(k dirstore.Key, architecture string) string {
 	if architecture != "" {
 		k.Scope += " as " + architecture
 	}
@@ -96,7 +96,7 @@ func (a *Attempt) PrepareStepCache(ctx context.Context, c StepCache, log io.Writ
 // empty. An error means that it could not be emptied again.
 func (a *Attempt) fillStepCache(ctx context.Context, name string, c StepCache, isShared bool) (origin string, err error) {
 	own, other := a.ownKey(name), a.readKey(name)
-	restore := func(key copies.Key) (string, error) {
+	restore := func(key dirstore.Key) (string, error) {
 		how, _, err := a.restoreSaved(ctx, key, cacheFill{dir: c.Dir, owner: &c.Owner})
 		return how, err
 	}
@@ -125,7 +125,7 @@ func (a *Attempt) fillStepCache(ctx context.Context, name string, c StepCache, i
 			}
 			return how, nil
 		}
-		if !errors.Is(err, errNotSaved) && !errors.Is(err, copies.ErrTaken) && !errors.Is(err, errEmpty) {
+		if !errors.Is(err, errNotSaved) && !errors.Is(err, dirstore.ErrTaken) && !errors.Is(err, errEmpty) {
 			origin = "starts empty, since it could not be restored: " + client.Message(err)
 		}
 		if err := removeEntries(c.Dir); err != nil {
@@ -140,12 +140,12 @@ func copySnapshot(ctx context.Context, snapshot Snapshot, to string) error {
 		if isEmptyDir(dir) {
 			return errEmpty
 		}
-		return tree.Copy(dir, to, func(string, string) error { return context.Cause(ctx) })
+		return treecopy.Copy(dir, to, func(string, string) error { return context.Cause(ctx) })
 	})
 }
 
 func removeEntries(dir string) error {
-	if err := copies.AllowChanges(dir); err != nil {
+	if err := dirstore.AllowChanges(dir); err != nil {
 		return err
 	}
 	entries, err := os.ReadDir(dir)

@@ -8,8 +8,8 @@ import (
 	"syscall"
 
 	"github.com/weirbuild/weir/proto/bundle"
-	"github.com/weirbuild/weir/workerd/internal/container/inroot"
-	"github.com/weirbuild/weir/workerd/internal/container/tree"
+	"github.com/weirbuild/weir/workerd/internal/dirs/inroot"
+	"github.com/weirbuild/weir/workerd/internal/dirs/treecopy"
 )
 
 // findInImage returns the directory that the image has at a cache's path, or "". Its owner becomes the cache's,
@@ -47,5 +47,5 @@ func copyTree(from, to string) error {
 	if err := os.Mkdir(to, 0o700); err != nil {
 		return err
 	}
-	return tree.Copy(from, to, nil)
+	return treecopy.Copy(from, to, nil)
 }

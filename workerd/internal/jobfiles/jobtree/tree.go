@@ -8,8 +8,8 @@ import (
 	"path/filepath"
 	"strings"
 
-	"github.com/weirbuild/weir/workerd/internal/helddir"
-	"github.com/weirbuild/weir/workerd/internal/jobfault"
+	"github.com/weirbuild/weir/workerd/internal/attempt/jobfault"
+	"github.com/weirbuild/weir/workerd/internal/dirs/nofollow"
 )
 
 // Tree is the working directory of a job.
@@ -55,7 +55,7 @@ func CheckoutTree(checkout, dir string) (Tree, error) {
 // OpenCheckout opens the checkout of a tree from CheckoutTree.
 func (t Tree) OpenCheckout() (*os.Root, error) {
 	checkout, _, _ := strings.Cut(t.Dir, "/")
-	return helddir.OpenRoot(t.Root, checkout)
+	return nofollow.OpenRoot(t.Root, checkout)
 }
 
 // WorkingDir returns the working directory's name in the checkout.

@@ -18,14 +18,14 @@ import (
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/proto/reason"
-	"github.com/weirbuild/weir/workerd/internal/filetimes"
-	"github.com/weirbuild/weir/workerd/internal/helddir"
-	"github.com/weirbuild/weir/workerd/internal/jobfault"
+	"github.com/weirbuild/weir/workerd/internal/attempt/jobfault"
+	"github.com/weirbuild/weir/workerd/internal/attempt/outage"
+	"github.com/weirbuild/weir/workerd/internal/attempt/phase"
+	"github.com/weirbuild/weir/workerd/internal/dirs/nofollow"
+	"github.com/weirbuild/weir/workerd/internal/jobfiles/filetimes"
 	"github.com/weirbuild/weir/workerd/internal/jobfiles/jobtree"
 	"github.com/weirbuild/weir/workerd/internal/jobfiles/logline"
-	"github.com/weirbuild/weir/workerd/internal/outage"
-	"github.com/weirbuild/weir/workerd/internal/phase"
-	"github.com/weirbuild/weir/workerd/internal/pieces"
+	"github.com/weirbuild/weir/workerd/internal/jobfiles/transfer/pieces"
 )
 
 // electionTimeout is how long a transfer keeps retrying while no node answers. It is longer than an
@@ -116,7 +116,7 @@ func (a *Attempt) UnpackInputs(ctx context.Context, into jobtree.Tree, owner *bu
 func (a *Attempt) unpackNeeded(
 	ctx context.Context, id, what string, into jobtree.Tree, options bundle.UnpackOptions, log io.Writer,
 ) (entries []bundle.Entry, isMarked bool, err error) {
-	root, err := helddir.OpenRoot(into.Root, into.Dir)
+	root, err := nofollow.OpenRoot(into.Root, into.Dir)
 	if err != nil {
 		return nil, false, fmt.Errorf("unpack %s: %w", what, err)
 	}

@@ -10,7 +10,7 @@ import (
 	"github.com/weirbuild/weir/internal/syserr"
 	"github.com/weirbuild/weir/proto/bundle"
 	"github.com/weirbuild/weir/proto/client"
-	"github.com/weirbuild/weir/workerd/internal/jobfault"
+	"github.com/weirbuild/weir/workerd/internal/attempt/jobfault"
 )
 
 // IsOutage reports whether a call has failed because the cluster did not answer.

@@ -10,7 +10,7 @@ import (
 	"github.com/weirbuild/weir/proto/bundle"
 	"github.com/weirbuild/weir/proto/layers"
 	"github.com/weirbuild/weir/proto/pb"
-	"github.com/weirbuild/weir/workerd/internal/pieces"
+	"github.com/weirbuild/weir/workerd/internal/jobfiles/transfer/pieces"
 )
 
 // ReadLayers opens a layered upload and calls use with its tree. It may call use again after an

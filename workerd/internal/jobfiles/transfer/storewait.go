@@ -8,7 +8,7 @@ import (
 
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/reason"
-	"github.com/weirbuild/weir/workerd/internal/outage"
+	"github.com/weirbuild/weir/workerd/internal/attempt/outage"
 )
 
 // brokenStoreTimeout is how long an upload may make no progress because of a broken store. It is

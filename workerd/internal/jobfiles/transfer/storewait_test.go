@@ -16,7 +16,7 @@ import (
 	"github.com/weirbuild/weir/proto/bundle"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/proto/reason"
-	"github.com/weirbuild/weir/workerd/internal/outage"
+	"github.com/weirbuild/weir/workerd/internal/attempt/outage"
 )
 
 // failingCluster is a fake cluster whose uploads take as long to fail as those of a real client.

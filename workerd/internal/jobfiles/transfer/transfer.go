@@ -8,7 +8,7 @@ import (
 
 	"github.com/weirbuild/weir/proto/bundle"
 	"github.com/weirbuild/weir/proto/pb"
-	"github.com/weirbuild/weir/workerd/internal/pieces"
+	"github.com/weirbuild/weir/workerd/internal/jobfiles/transfer/pieces"
 )
 
 // Cluster stores bundles, as a *client.Client does.

@@ -13,9 +13,9 @@ import (
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/proto/reason"
-	"github.com/weirbuild/weir/workerd/internal/jobfault"
+	"github.com/weirbuild/weir/workerd/internal/attempt/jobfault"
+	"github.com/weirbuild/weir/workerd/internal/attempt/phase"
 	"github.com/weirbuild/weir/workerd/internal/jobfiles/logline"
-	"github.com/weirbuild/weir/workerd/internal/phase"
 )
 
 // maxUploadFaults is how often an upload may fail although the cluster answers.

@@ -7,21 +7,21 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
-	"github.com/weirbuild/weir/workerd/internal/copies"
+	"github.com/weirbuild/weir/workerd/internal/dirs/dirstore"
+	"github.com/weirbuild/weir/workerd/internal/jobfiles/dirsync"
 	"github.com/weirbuild/weir/workerd/internal/jobfiles/transfer"
-	"github.com/weirbuild/weir/workerd/internal/workspace"
 )
 
 // Manager handles the workspaces of a worker.
 type Manager struct {
-	store *copies.Store
+	store *dirstore.Store
 	log   hclog.Logger
 
 	workspaceJobs sync.Map // the first running job of each working tree, by the id of its workspace's key
 }
 
 // NewManager returns a Manager that keeps workspaces in store.
-func NewManager(store *copies.Store, log hclog.Logger) *Manager {
+func NewManager(store *dirstore.Store, log hclog.Logger) *Manager {
 	return &Manager{store: store, log: log}
 }
 
@@ -30,7 +30,7 @@ type Attempt struct {
 	manager   *Manager
 	grant     transfer.Grant
 	transfers *transfer.Attempt
-	update    *workspace.Update // set if the job's upload has layers
+	update    *dirsync.Update // set if the job's upload has layers
 	workspace *openWorkspace
 	edits     atomic.Pointer[editSession] // nil if the job takes no edits, or not yet
 

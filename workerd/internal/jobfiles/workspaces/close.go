@@ -8,13 +8,13 @@ import (
 
 	"github.com/weirbuild/weir/proto/jobkind"
 	"github.com/weirbuild/weir/proto/pb"
-	"github.com/weirbuild/weir/workerd/internal/artifacts"
-	"github.com/weirbuild/weir/workerd/internal/copies"
-	"github.com/weirbuild/weir/workerd/internal/helddir"
-	"github.com/weirbuild/weir/workerd/internal/jobfault"
+	"github.com/weirbuild/weir/workerd/internal/attempt/jobfault"
+	"github.com/weirbuild/weir/workerd/internal/dirs/dirstore"
+	"github.com/weirbuild/weir/workerd/internal/dirs/nofollow"
+	"github.com/weirbuild/weir/workerd/internal/jobfiles/artifacts"
+	"github.com/weirbuild/weir/workerd/internal/jobfiles/dirsync"
 	"github.com/weirbuild/weir/workerd/internal/jobfiles/jobtree"
 	"github.com/weirbuild/weir/workerd/internal/jobfiles/logline"
-	"github.com/weirbuild/weir/workerd/internal/workspace"
 )
 
 // WorkspaceEnd says how a job in a workspace has ended.
@@ -77,7 +77,7 @@ func (end WorkspaceEnd) hasExited() bool {
 
 // describeRefusal returns "" if the changes may be written back. Otherwise it returns the reason,
 // as the start of a message that ends with "changes do not come back".
-func describeRefusal(changes *workspace.Changes, end WorkspaceEnd) string {
+func describeRefusal(changes *dirsync.Changes, end WorkspaceEnd) string {
 	switch {
 	case jobkind.HasPrepareFailed(end.Outcome):
 		return "prepare's"
@@ -91,7 +91,7 @@ func describeRefusal(changes *workspace.Changes, end WorkspaceEnd) string {
 	return ""
 }
 
-func (a *Attempt) findLastChanges(end WorkspaceEnd) (*workspace.Changes, error) {
+func (a *Attempt) findLastChanges(end WorkspaceEnd) (*dirsync.Changes, error) {
 	if end.OthersStillRun {
 		return a.edits.Load().scanBeforeLeaving()
 	}
@@ -106,8 +106,8 @@ func (a *Attempt) findLastChanges(end WorkspaceEnd) (*workspace.Changes, error) 
 	return changes, err
 }
 
-func (a *Attempt) endUpdate(w *openWorkspace) (*workspace.Changes, error) {
-	root, err := helddir.OpenRoot(w.Dir, w.dirName)
+func (a *Attempt) endUpdate(w *openWorkspace) (*dirsync.Changes, error) {
+	root, err := nofollow.OpenRoot(w.Dir, w.dirName)
 	if err != nil {
 		return nil, err
 	}
@@ -131,7 +131,7 @@ func (a *Attempt) endUpdate(w *openWorkspace) (*workspace.Changes, error) {
 	return own, nil
 }
 
-func describeChanges(c *workspace.Changes) string {
+func describeChanges(c *dirsync.Changes) string {
 	names := slices.Clone(c.Removed)
 	for _, e := range c.Written {
 		names = append(names, e.Name)
@@ -181,8 +181,8 @@ func (a *Attempt) keepWorkspace(ctx context.Context, w *openWorkspace, hasStarte
 	}
 	w.copy.Contents = nil
 	if err == nil && a.manager.store.HasLimit() {
-		w.copy.Contents = &copies.Contents{}
-		w.copy.Contents.Bytes, err = copies.MeasureBytes(w.copy.TreeDir())
+		w.copy.Contents = &dirstore.Contents{}
+		w.copy.Contents.Bytes, err = dirstore.MeasureBytes(w.copy.TreeDir())
 	}
 	if err = cmp.Or(err, a.update.Write(w.copy.SourcesFile())); err != nil {
 		return err

@@ -13,8 +13,8 @@ import (
 	"github.com/weirbuild/weir/proto/bundle"
 	"github.com/weirbuild/weir/proto/layers"
 	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/workerd/internal/jobfiles/dirsync"
 	"github.com/weirbuild/weir/workerd/internal/jobfiles/jobtree"
-	"github.com/weirbuild/weir/workerd/internal/workspace"
 )
 
 var errNotRunning = errors.New("the command is not running")
@@ -23,7 +23,7 @@ var errNotRunning = errors.New("the command is not running")
 type editGate struct {
 	mu        sync.Mutex    // held while an edit is applied, and during a scan
 	workspace openWorkspace // the workspace as the first command opened it
-	update    *workspace.Update
+	update    *dirsync.Update
 	tree      jobtree.Tree
 	owner     *bundle.Owner
 	dir       string // for scratch files; "": the gate is closed
@@ -40,21 +40,21 @@ type editGate struct {
 type editSession struct {
 	*editGate
 	job     uint64
-	command *workspace.Command
+	command *dirsync.Command
 	notice  func(line string)
 
 	hasPrompts        bool   // the command is a shell whose changes come back at its prompts
 	hasUncheckedLines bool   // the command got an input line without a check for changes just before it
-	headStamps        string // workspace.Update.StampHeads at the last line that followed a check
+	headStamps        string // dirsync.Update.StampHeads at the last line that followed a check
 
 	wantsUsersGit bool // the shells' index and refs stay aside for this command; see sharedgit.go
 
-	lastScan    *workspace.Changes // the changes of all commands, scanned when this one ended before others
-	isSettled   bool               // the write-back after the shell's last line is over, or there is none
-	hasEnded    bool               // the command has ended while other commands still run
-	isLastFetch bool               // the client has asked for changes since the command ended
-	hasLeft     bool               // the command no longer takes part in the shared workspace
-	fetched     chan error         // buffer 1: receives nil when the client has fetched an ended command's changes, or else why not
+	lastScan    *dirsync.Changes // the changes of all commands, scanned when this one ended before others
+	isSettled   bool             // the write-back after the shell's last line is over, or there is none
+	hasEnded    bool             // the command has ended while other commands still run
+	isLastFetch bool             // the client has asked for changes since the command ended
+	hasLeft     bool             // the command no longer takes part in the shared workspace
+	fetched     chan error       // buffer 1: receives nil when the client has fetched an ended command's changes, or else why not
 }
 
 // admitEdits opens the workspace to the client's edits. It is called when the job's files are
@@ -69,7 +69,7 @@ func (a *Attempt) addSession(g *editGate) {
 	request := a.workspace.request
 	isLive := !request.HasPrompts && (request.Shares == 0 || request.IsLive)
 	s := &editSession{
-		editGate: g, job: a.Job(), command: &workspace.Command{IsLive: isLive}, notice: a.workspace.Notice,
+		editGate: g, job: a.Job(), command: &dirsync.Command{IsLive: isLive}, notice: a.workspace.Notice,
 		hasPrompts: request.HasPrompts, fetched: make(chan error, 1),
 	}
 	g.sessions = append(g.sessions, s)
@@ -188,7 +188,7 @@ func (g *editGate) applyEdit(ctx context.Context, edit *layers.Edit, limits bund
 	return refused, err
 }
 
-// changeFunc changes the checkout at root. Its arguments are those of workspace.Update.ApplyEdit.
+// changeFunc changes the checkout at root. Its arguments are those of dirsync.Update.ApplyEdit.
 type changeFunc func(root *os.Root, scratchDir string, owner *bundle.Owner) error
 
 // withScratchDir calls change with the checkout and a new scratch directory.

@@ -11,11 +11,11 @@ import (
 	"github.com/weirbuild/weir/internal/tree"
 	"github.com/weirbuild/weir/proto/bundle"
 	"github.com/weirbuild/weir/proto/layers"
-	"github.com/weirbuild/weir/workerd/internal/filetimes"
-	"github.com/weirbuild/weir/workerd/internal/helddir"
+	"github.com/weirbuild/weir/workerd/internal/dirs/nofollow"
+	"github.com/weirbuild/weir/workerd/internal/jobfiles/dirsync"
+	"github.com/weirbuild/weir/workerd/internal/jobfiles/filetimes"
 	"github.com/weirbuild/weir/workerd/internal/jobfiles/jobtree"
 	"github.com/weirbuild/weir/workerd/internal/jobfiles/logline"
-	"github.com/weirbuild/weir/workerd/internal/workspace"
 )
 
 // UnpackLayers unpacks an upload in layers into an empty directory.
@@ -27,7 +27,7 @@ func (a *Attempt) UnpackLayers(ctx context.Context, dir string, sources *filetim
 	defer root.Close()
 	err = a.transfers.ReadLayers(ctx, log, func(ctx context.Context, upload *layers.Tree) (isWhole bool, err error) {
 		a.gitDirs = listGitDirs(upload)
-		a.update, err = workspace.Apply(ctx, root, &workspace.Record{}, upload, nil, nil)
+		a.update, err = dirsync.Apply(ctx, root, &dirsync.Record{}, upload, nil, nil)
 		return true, err
 	})
 	if err == nil {
@@ -62,7 +62,7 @@ func listGitDirs(upload *layers.Tree) (dirs []string) {
 // warnOfLackedObject warns the user that git in the workspace needed objects that were not
 // uploaded.
 func (w *openWorkspace) warnOfLackedObject(log io.Writer) {
-	root, err := helddir.OpenRoot(w.Dir, w.dirName)
+	root, err := nofollow.OpenRoot(w.Dir, w.dirName)
 	if err != nil { // unlikely: the directory has just been scanned
 		return
 	}

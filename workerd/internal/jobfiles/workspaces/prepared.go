@@ -1,6 +1,6 @@
 package workspaces
 
-import "github.com/weirbuild/weir/workerd/internal/helddir"
+import "github.com/weirbuild/weir/workerd/internal/dirs/nofollow"
 
 // BeginPrepare reports whether the job's JobSpec.prepare command has to run. It does, unless it has
 // already succeeded in the job's workspace.
@@ -14,7 +14,7 @@ func (a *Attempt) EndPrepare() {
 	if a == nil || a.workspace == nil {
 		return
 	}
-	root, err := helddir.OpenRoot(a.workspace.Dir, a.workspace.dirName)
+	root, err := nofollow.OpenRoot(a.workspace.Dir, a.workspace.dirName)
 	if err != nil { // prepare has removed the checkout; the scan after the job reports that
 		return
 	}

@@ -11,8 +11,8 @@ import (
 	"github.com/weirbuild/weir/proto/bundle"
 	"github.com/weirbuild/weir/proto/layers"
 	"github.com/weirbuild/weir/proto/pb"
-	"github.com/weirbuild/weir/workerd/internal/artifacts"
-	"github.com/weirbuild/weir/workerd/internal/workspace"
+	"github.com/weirbuild/weir/workerd/internal/jobfiles/artifacts"
+	"github.com/weirbuild/weir/workerd/internal/jobfiles/dirsync"
 )
 
 // The files that a shell changes are sent back to the client at each prompt, on the stream of
@@ -126,7 +126,7 @@ func (s *editSession) checkBeforeLine(isAtPrompt bool) {
 
 // warnOfDifference warns if the workspace's sources differ from the user's files. It ignores the
 // shell's own changes until the client has had a chance to fetch them.
-func (s *editSession) warnOfDifference(all *workspace.Changes) {
+func (s *editSession) warnOfDifference(all *dirsync.Changes) {
 	returning := s.update.SelectOwn(all, s.command)
 	if !s.hasPrompts || s.isSettled || !mayComeBack(returning) {
 		returning = nil
@@ -140,7 +140,7 @@ func (s *editSession) warnOfDifference(all *workspace.Changes) {
 // warnOfUncheckedLines warns if pasted or typed-ahead lines have moved HEAD or the stash,
 // even if they have moved it back. If they have not so far, the next prompt is checked too,
 // because a script's question also looks like a prompt.
-func (s *editSession) warnOfUncheckedLines(all *workspace.Changes) {
+func (s *editSession) warnOfUncheckedLines(all *dirsync.Changes) {
 	line := all.DescribeUncheckedLines(s.headStamps)
 	if s.hasUncheckedLines && line != "" {
 		s.notice(line)
@@ -182,12 +182,12 @@ func (g *editGate) selectNewNotes(notes []string) []string {
 	return notes
 }
 
-func mayComeBack(changes *workspace.Changes) bool {
+func mayComeBack(changes *dirsync.Changes) bool {
 	return !changes.HasMissedHistory && !changes.HasMovedHead
 }
 
 // findChanges returns what the running commands have changed. The gate's lock is held.
-func (g *editGate) findChanges() (changes *workspace.Changes, err error) {
+func (g *editGate) findChanges() (changes *dirsync.Changes, err error) {
 	if g.dir == "" {
 		return nil, errNotRunning
 	}

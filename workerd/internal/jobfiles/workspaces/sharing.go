@@ -12,9 +12,9 @@ import (
 	"github.com/weirbuild/weir/proto/console"
 	"github.com/weirbuild/weir/proto/layers"
 	"github.com/weirbuild/weir/proto/pb"
-	"github.com/weirbuild/weir/workerd/internal/filetimes"
-	"github.com/weirbuild/weir/workerd/internal/jobfault"
-	"github.com/weirbuild/weir/workerd/internal/workspace"
+	"github.com/weirbuild/weir/workerd/internal/attempt/jobfault"
+	"github.com/weirbuild/weir/workerd/internal/jobfiles/dirsync"
+	"github.com/weirbuild/weir/workerd/internal/jobfiles/filetimes"
 )
 
 // Commands that run in the same workspace share its editGate. The last command to end scans and
@@ -71,7 +71,7 @@ func (a *Attempt) JoinWorkspace(first *Attempt, notice func(line string), log io
 
 // describeDoubts returns notes for a command about the changes that it may have made, but that are
 // not sent back with its own.
-func describeDoubts(u *workspace.Update, all *workspace.Changes, c *workspace.Command) (lines []string) {
+func describeDoubts(u *dirsync.Update, all *dirsync.Changes, c *dirsync.Command) (lines []string) {
 	waiting, withheld, byGit := u.SelectDoubtful(all, c)
 	if waiting.HasFiles() {
 		lines = append(lines, fmt.Sprintf("the changes to %s come back with those of another command, which may have made them", describeChanges(waiting)))
@@ -87,7 +87,7 @@ func describeDoubts(u *workspace.Update, all *workspace.Changes, c *workspace.Co
 }
 
 // scanBeforeLeaving returns the changes of a command that has ended before others.
-func (s *editSession) scanBeforeLeaving() (*workspace.Changes, error) {
+func (s *editSession) scanBeforeLeaving() (*dirsync.Changes, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.hasEnded = true
@@ -109,7 +109,7 @@ func (s *editSession) scanBeforeLeaving() (*workspace.Changes, error) {
 
 // withholdFromOthers keeps the changes of a command that has ended from being sent back with other
 // commands' changes. It returns the withheld changes.
-func (s *editSession) withholdFromOthers() *workspace.Changes {
+func (s *editSession) withholdFromOthers() *dirsync.Changes {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	withheld := s.update.WithholdChanges(s.lastScan, s.command)
@@ -117,14 +117,14 @@ func (s *editSession) withholdFromOthers() *workspace.Changes {
 	return withheld
 }
 
-func (s *editSession) hasNews(changes *workspace.Changes) bool {
+func (s *editSession) hasNews(changes *dirsync.Changes) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.update.HasUndeclinedChanges(changes)
 }
 
 // returnChanges lets the client fetch the changes of a command that has ended before others, and waits for that.
-func (a *Attempt) returnChanges(ctx context.Context, changes *workspace.Changes, end WorkspaceEnd) error {
+func (a *Attempt) returnChanges(ctx context.Context, changes *dirsync.Changes, end WorkspaceEnd) error {
 	s := a.edits.Load()
 	if !s.hasNews(changes) {
 		return nil

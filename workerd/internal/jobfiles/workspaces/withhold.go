@@ -7,7 +7,7 @@ import (
 
 	"github.com/weirbuild/weir/proto/layers"
 	"github.com/weirbuild/weir/proto/pb"
-	"github.com/weirbuild/weir/workerd/internal/workspace"
+	"github.com/weirbuild/weir/workerd/internal/jobfiles/dirsync"
 )
 
 // Changes that are not written back to the user's tree may still have been typed by hand. So they
@@ -16,7 +16,7 @@ import (
 // withholdChanges stores the files that a job has written, and the names of those that it has
 // deleted, for download only. It returns the end of a message that says where they are, or "" if
 // nothing was stored.
-func (a *Attempt) withholdChanges(changes *workspace.Changes, end WorkspaceEnd) string {
+func (a *Attempt) withholdChanges(changes *dirsync.Changes, end WorkspaceEnd) string {
 	if len(changes.Written)+len(changes.Deleted) == 0 || !a.workspace.storeForDownload(changes, end) {
 		return ""
 	}
@@ -29,17 +29,17 @@ func (a *Attempt) withholdChanges(changes *workspace.Changes, end WorkspaceEnd) 
 
 // withholdCommits stores the git commits and stashes that a user made interactively, for download
 // only. Those made by a script are dropped.
-func (a *Attempt) withholdCommits(changes *workspace.Changes, end WorkspaceEnd, log io.Writer) {
+func (a *Attempt) withholdCommits(changes *dirsync.Changes, end WorkspaceEnd, log io.Writer) {
 	w, spec := a.workspace, a.grant.Spec
 	isByHand := spec.GetTerminal() != nil || w.request.GetFollowsEdits()
 	if len(changes.Commits) == 0 || !isByHand || !w.request.WriteBack {
 		changes.Commits = nil
 		return
 	}
-	hasFiles := slices.ContainsFunc(changes.Commits, func(c workspace.Commits) bool { return len(c.Files) > 0 })
+	hasFiles := slices.ContainsFunc(changes.Commits, func(c dirsync.Commits) bool { return len(c.Files) > 0 })
 	// If w.changes is nil, the other changes are empty or must not be stored, so store only the
 	// commits.
-	canStore := hasFiles && (w.changes != nil || w.storeForDownload(&workspace.Changes{Commits: changes.Commits}, end))
+	canStore := hasFiles && (w.changes != nil || w.storeForDownload(&dirsync.Changes{Commits: changes.Commits}, end))
 	for _, commits := range changes.Commits {
 		if canStore && len(commits.Files) > 0 {
 			w.tellUser(log,
@@ -53,7 +53,7 @@ func (a *Attempt) withholdCommits(changes *workspace.Changes, end WorkspaceEnd, 
 
 // storeForDownload marks changes to be stored for download only. It reports false if the way in
 // which the job ended allows nothing to be stored.
-func (w *openWorkspace) storeForDownload(changes *workspace.Changes, end WorkspaceEnd) bool {
+func (w *openWorkspace) storeForDownload(changes *dirsync.Changes, end WorkspaceEnd) bool {
 	kind := end.Outcome.GetKind()
 	hasResult := kind == pb.OutcomeKind_OUTCOME_SUCCEEDED || kind == pb.OutcomeKind_OUTCOME_FAILED || kind == pb.OutcomeKind_OUTCOME_TIMED_OUT
 	if !hasResult && !end.IsRescuable {

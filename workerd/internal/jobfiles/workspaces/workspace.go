@@ -19,14 +19,14 @@ import (
 	"github.com/weirbuild/weir/proto/jobkind"
 	"github.com/weirbuild/weir/proto/layers"
 	"github.com/weirbuild/weir/proto/pb"
-	"github.com/weirbuild/weir/workerd/internal/copies"
-	"github.com/weirbuild/weir/workerd/internal/filetimes"
-	"github.com/weirbuild/weir/workerd/internal/helddir"
+	"github.com/weirbuild/weir/workerd/internal/dirs/dirstore"
+	"github.com/weirbuild/weir/workerd/internal/dirs/nofollow"
 	"github.com/weirbuild/weir/workerd/internal/jobfiles/caches"
+	"github.com/weirbuild/weir/workerd/internal/jobfiles/dirsync"
+	"github.com/weirbuild/weir/workerd/internal/jobfiles/filetimes"
 	"github.com/weirbuild/weir/workerd/internal/jobfiles/jobtree"
 	"github.com/weirbuild/weir/workerd/internal/jobfiles/logline"
 	"github.com/weirbuild/weir/workerd/internal/jobfiles/transfer"
-	"github.com/weirbuild/weir/workerd/internal/workspace"
 )
 
 // A workspace is stored as a copy in the cache store. The copy's tree holds the checkout and the
@@ -46,15 +46,15 @@ type WorkspacePlace struct {
 type openWorkspace struct {
 	WorkspacePlace
 	request    *pb.Workspace
-	key        copies.Key
-	copy       *copies.Copy
+	key        dirstore.Key
+	copy       *dirstore.Copy
 	dirName    string // the checkout's name in Dir
 	isReowned  bool
-	startedAt  int64              // the file system's time at which the command began
-	isSpare    bool               // another command is using another workspace of the same working tree
-	changes    *workspace.Changes // the changes to store after the job; nil: none
-	isWithheld bool               // the changes are stored only for download, not for write-back
-	isRescued  bool               // the changes are stored without the job's artifacts
+	startedAt  int64            // the file system's time at which the command began
+	isSpare    bool             // another command is using another workspace of the same working tree
+	changes    *dirsync.Changes // the changes to store after the job; nil: none
+	isWithheld bool             // the changes are stored only for download, not for write-back
+	isRescued  bool             // the changes are stored without the job's artifacts
 }
 
 // HasWorkspace reports whether the job runs in a directory that this worker keeps.
@@ -77,7 +77,7 @@ func (a *Attempt) OpenWorkspace(ctx context.Context, p WorkspacePlace, sources *
 	w := &openWorkspace{WorkspacePlace: p, request: spec.Workspace, key: caches.OwnKey(a.grant, name), dirName: jobtree.CheckoutName}
 	var why string // why the job gets a new workspace
 	open := func(ctx context.Context, upload *layers.Tree) error {
-		var last *workspace.Record
+		var last *dirsync.Record
 		if w.copy == nil {
 			last, why = a.takeWorkspace(w, upload)
 		}
@@ -87,7 +87,7 @@ func (a *Attempt) OpenWorkspace(ctx context.Context, p WorkspacePlace, sources *
 			if err == nil || ctx.Err() != nil || transfer.IsFromCluster(err) {
 				return err
 			}
-			if doubt, ok := errors.AsType[*workspace.UnknownStateError](err); ok {
+			if doubt, ok := errors.AsType[*dirsync.UnknownStateError](err); ok {
 				why = doubt.Why
 			} else {
 				a.manager.log.Warn("dropped a workspace that could not be updated", "job", a.grant.Proof.GetJob(), "error", err)
@@ -130,13 +130,13 @@ func (a *Attempt) describePlatform() string {
 }
 
 // takeWorkspace moves the kept workspace into the attempt's directory. Otherwise it says why there is none.
-func (a *Attempt) takeWorkspace(w *openWorkspace, next *layers.Tree) (_ *workspace.Record, why string) {
+func (a *Attempt) takeWorkspace(w *openWorkspace, next *layers.Tree) (_ *dirsync.Record, why string) {
 	store := a.manager.store
 	caches.DiscardCleared(a.manager.store, a.grant)
 	// There are several copies after two commands ran at once. Take the oldest since the last
 	// --fresh, which has seen the most commands.
-	idle := store.RemoveIdle(func(c *copies.Copy) bool { return c.Key == w.key && (w.request.Fresh || c.Project == w.SeenAs) })
-	slices.SortFunc(idle, func(x, y *copies.Copy) int { return cmp.Or(cmp.Compare(y.Filled, x.Filled), x.Made.Compare(y.Made)) })
+	idle := store.RemoveIdle(func(c *dirstore.Copy) bool { return c.Key == w.key && (w.request.Fresh || c.Project == w.SeenAs) })
+	slices.SortFunc(idle, func(x, y *dirstore.Copy) int { return cmp.Or(cmp.Compare(y.Filled, x.Filled), x.Made.Compare(y.Made)) })
 	if len(idle) > 0 && !w.request.Fresh {
 		w.copy, idle = idle[0], idle[1:]
 	}
@@ -146,7 +146,7 @@ func (a *Attempt) takeWorkspace(w *openWorkspace, next *layers.Tree) (_ *workspa
 		return nil, a.explainMissingWorkspace(w, strings.TrimPrefix(note, "; "))
 	}
 	w.isSpare = store.CountCopies(w.key.ID()) > 1
-	last, err := workspace.ReadRecord(w.copy.SourcesFile(), next.Files)
+	last, err := dirsync.ReadRecord(w.copy.SourcesFile(), next.Files)
 	err = cmp.Or(err, store.MarkInUse(w.copy), os.Remove(filepath.Join(w.Dir, "home")))
 	if err == nil {
 		err = refreshRecord(last, w.copy)
@@ -163,8 +163,8 @@ func (a *Attempt) takeWorkspace(w *openWorkspace, next *layers.Tree) (_ *workspa
 
 // refreshRecord updates the record from the files of the kept checkout. It must run before the
 // files get another owner, which changes all their stamps.
-func refreshRecord(last *workspace.Record, kept *copies.Copy) error {
-	root, err := helddir.OpenRoot(kept.TreeDir(), jobtree.CheckoutName)
+func refreshRecord(last *dirsync.Record, kept *dirstore.Copy) error {
+	root, err := nofollow.OpenRoot(kept.TreeDir(), jobtree.CheckoutName)
 	if err != nil {
 		return err
 	}
@@ -195,7 +195,7 @@ func (a *Attempt) describeOtherUser(w *openWorkspace, workspace string) string {
 
 // startEmptyWorkspace gives the attempt a new workspace in place of any that it has.
 func (a *Attempt) startEmptyWorkspace(ctx context.Context, w *openWorkspace, upload *layers.Tree) error {
-	report, err := workspace.ReadReport(ctx, upload)
+	report, err := dirsync.ReadReport(ctx, upload)
 	if err != nil {
 		return err
 	}
@@ -218,11 +218,11 @@ func (a *Attempt) startEmptyWorkspace(ctx context.Context, w *openWorkspace, upl
 	w.dirName = a.chooseDirName(w, string(report.DirName))
 	checkout, home := filepath.Join(w.Dir, w.dirName), filepath.Join(w.Dir, "home")
 	err = errors.Join(os.Mkdir(w.copy.TreeDir(), 0o700), owndir.RemoveAll(home),
-		helddir.Make(checkout, w.Owner), os.Chmod(checkout, 0o755), helddir.Make(home, w.Owner), os.Chmod(home, 0o700))
+		nofollow.Make(checkout, w.Owner), os.Chmod(checkout, 0o755), nofollow.Make(home, w.Owner), os.Chmod(home, 0o700))
 	if err != nil {
 		return err
 	}
-	return a.updateWorkspace(ctx, w, &workspace.Record{State: workspace.State{DirName: w.dirName}}, upload)
+	return a.updateWorkspace(ctx, w, &dirsync.Record{State: dirsync.State{DirName: w.dirName}}, upload)
 }
 
 // takenNames are the names that a checkout cannot have, because an attempt's directory on the host
@@ -247,17 +247,17 @@ func (a *Attempt) chooseDirName(w *openWorkspace, users string) string {
 	return users
 }
 
-func (a *Attempt) updateWorkspace(ctx context.Context, w *openWorkspace, last *workspace.Record, upload *layers.Tree) error {
-	root, err := helddir.OpenRoot(w.Dir, w.dirName)
+func (a *Attempt) updateWorkspace(ctx context.Context, w *openWorkspace, last *dirsync.Record, upload *layers.Tree) error {
+	root, err := nofollow.OpenRoot(w.Dir, w.dirName)
 	if err != nil {
 		return err
 	}
 	defer root.Close()
-	a.update, err = workspace.Apply(ctx, root, last, upload, w.request, w.Owner)
+	a.update, err = dirsync.Apply(ctx, root, last, upload, w.request, w.Owner)
 	if err != nil {
 		return err
 	}
-	if dir, err := helddir.Hold(w.Dir, path.Join(w.dirName, w.WorkingDir), &helddir.Create{Owner: w.Owner}); err == nil {
+	if dir, err := nofollow.Hold(w.Dir, path.Join(w.dirName, w.WorkingDir), &nofollow.Create{Owner: w.Owner}); err == nil {
 		// a later check reports it if the path is not a directory
 		dir.Close()
 	}

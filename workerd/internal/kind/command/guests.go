@@ -6,7 +6,7 @@ import (
 
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/executor"
-	"github.com/weirbuild/weir/workerd/internal/portrelay"
+	"github.com/weirbuild/weir/workerd/internal/process/portrelay"
 	"github.com/weirbuild/weir/workerd/supervise"
 )
 

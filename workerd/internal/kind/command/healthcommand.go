@@ -7,8 +7,8 @@ import (
 
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/executor"
+	"github.com/weirbuild/weir/workerd/internal/attempt/sidelog"
 	"github.com/weirbuild/weir/workerd/internal/health"
-	"github.com/weirbuild/weir/workerd/internal/sidelog"
 )
 
 // killedExitCode is how a shell reports that SIGKILL has ended its command.

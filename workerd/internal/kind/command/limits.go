@@ -18,8 +18,8 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/weirbuild/weir/proto/pb"
-	"github.com/weirbuild/weir/workerd/internal/container/cgroup"
-	"github.com/weirbuild/weir/workerd/internal/oomscore"
+	"github.com/weirbuild/weir/workerd/internal/process/cgroup"
+	"github.com/weirbuild/weir/workerd/internal/process/oomscore"
 	"github.com/weirbuild/weir/workerd/misconfig"
 	"github.com/weirbuild/weir/workerd/supervise"
 )

@@ -14,9 +14,9 @@ import (
 
 	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/pb"
-	"github.com/weirbuild/weir/workerd/internal/container/cgroup"
-	"github.com/weirbuild/weir/workerd/internal/container/cgrouptest"
-	"github.com/weirbuild/weir/workerd/internal/usage"
+	"github.com/weirbuild/weir/workerd/internal/process/cgroup"
+	"github.com/weirbuild/weir/workerd/internal/process/cgrouptest"
+	"github.com/weirbuild/weir/workerd/internal/process/usage"
 	"github.com/weirbuild/weir/workerd/supervise"
 )
 

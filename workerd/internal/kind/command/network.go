@@ -13,8 +13,8 @@ import (
 	"github.com/weirbuild/weir/internal/obuilder/spec"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/executor"
-	"github.com/weirbuild/weir/workerd/internal/privatenet"
-	"github.com/weirbuild/weir/workerd/internal/sidelog"
+	"github.com/weirbuild/weir/workerd/internal/attempt/sidelog"
+	"github.com/weirbuild/weir/workerd/internal/container/privatenet"
 	"github.com/weirbuild/weir/workerd/supervise"
 )
 

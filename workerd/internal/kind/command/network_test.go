@@ -8,8 +8,8 @@ import (
 
 	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/pb"
-	"github.com/weirbuild/weir/workerd/internal/privatenet"
-	world "github.com/weirbuild/weir/workerd/internal/privatenet/privatenettest"
+	"github.com/weirbuild/weir/workerd/internal/container/privatenet"
+	world "github.com/weirbuild/weir/workerd/internal/container/privatenet/privatenettest"
 	"github.com/weirbuild/weir/workerd/supervise"
 )
 

@@ -11,7 +11,7 @@ import (
 	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/executor"
-	"github.com/weirbuild/weir/workerd/internal/secretdir"
+	"github.com/weirbuild/weir/workerd/internal/dirs/secretdir"
 	"github.com/weirbuild/weir/workerd/supervise"
 )
 

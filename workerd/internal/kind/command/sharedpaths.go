@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"os"
 
-	"github.com/weirbuild/weir/workerd/internal/systemd"
+	"github.com/weirbuild/weir/workerd/internal/process/systemd"
 	"github.com/weirbuild/weir/workerd/supervise"
 )
 

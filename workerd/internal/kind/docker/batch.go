@@ -13,10 +13,10 @@ import (
 	"sync"
 
 	"github.com/weirbuild/weir/internal/chans"
+	"github.com/weirbuild/weir/workerd/internal/attempt/phase"
+	"github.com/weirbuild/weir/workerd/internal/git"
 	"github.com/weirbuild/weir/workerd/internal/jobdir"
 	"github.com/weirbuild/weir/workerd/internal/jobfiles/jobtree"
-	"github.com/weirbuild/weir/workerd/internal/phase"
-	"github.com/weirbuild/weir/workerd/internal/source/git"
 )
 
 // Jobs of one scope, checkout and directory share a context if they have asked for it before its files got their

@@ -12,8 +12,8 @@ import (
 
 	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/workerd/internal/attempt/phase"
 	"github.com/weirbuild/weir/workerd/internal/kind/docker"
-	"github.com/weirbuild/weir/workerd/internal/phase"
 )
 
 // Two checkouts that are written at the same moment may have different files of the same size and time.

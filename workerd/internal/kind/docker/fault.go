@@ -12,8 +12,8 @@ import (
 
 	"github.com/weirbuild/weir/internal/lazyregexp"
 	"github.com/weirbuild/weir/proto/jobkind"
+	"github.com/weirbuild/weir/workerd/internal/attempt/jobfault"
 	"github.com/weirbuild/weir/workerd/internal/container/logins"
-	"github.com/weirbuild/weir/workerd/internal/jobfault"
 )
 
 // TransientError is a failure that may be temporary and is not the build's fault: the engine disconnected,

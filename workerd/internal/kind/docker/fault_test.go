@@ -10,7 +10,7 @@ import (
 
 	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/pb"
-	"github.com/weirbuild/weir/workerd/internal/jobfault"
+	"github.com/weirbuild/weir/workerd/internal/attempt/jobfault"
 )
 
 // The failed step decides who is to blame for a BuildKit error, because no list of messages can cover all

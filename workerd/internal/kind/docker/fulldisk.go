@@ -7,8 +7,8 @@ import (
 	"errors"
 	"io"
 
+	"github.com/weirbuild/weir/workerd/internal/attempt/jobfault"
 	"github.com/weirbuild/weir/workerd/internal/diskspace"
-	"github.com/weirbuild/weir/workerd/internal/jobfault"
 )
 
 // fullDiskReporter is an engine whose errors mention a full disk. The engines themselves report only that a

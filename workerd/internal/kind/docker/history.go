@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/internal/retry"
-	"github.com/weirbuild/weir/workerd/internal/outage"
+	"github.com/weirbuild/weir/workerd/internal/attempt/outage"
 )
 
 // history removes the records that buildkitd keeps of this worker's builds, because they contain the

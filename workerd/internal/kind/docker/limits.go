@@ -11,8 +11,8 @@ import (
 
 	"github.com/weirbuild/weir/internal/bytesize"
 	"github.com/weirbuild/weir/proto/pb"
-	"github.com/weirbuild/weir/workerd/internal/container/cgroup"
-	"github.com/weirbuild/weir/workerd/internal/jobfault"
+	"github.com/weirbuild/weir/workerd/internal/attempt/jobfault"
+	"github.com/weirbuild/weir/workerd/internal/process/cgroup"
 )
 
 // stepsGroup is the cgroup of all steps of Dockerfiles on this machine. It has the same name on all

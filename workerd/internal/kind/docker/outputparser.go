@@ -14,7 +14,7 @@ import (
 
 	"github.com/weirbuild/weir/internal/lazyregexp"
 	"github.com/weirbuild/weir/proto/jobkind"
-	"github.com/weirbuild/weir/workerd/internal/mask"
+	"github.com/weirbuild/weir/workerd/internal/attempt/mask"
 )
 
 // progress is one of BuildKit's progress records, with only the fields that are used here.

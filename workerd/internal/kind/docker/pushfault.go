@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"github.com/weirbuild/weir/internal/lazyregexp"
-	"github.com/weirbuild/weir/workerd/internal/jobfault"
+	"github.com/weirbuild/weir/workerd/internal/attempt/jobfault"
 )
 
 var (

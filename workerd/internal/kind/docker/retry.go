@@ -8,8 +8,8 @@ import (
 	"errors"
 	"io"
 
-	"github.com/weirbuild/weir/workerd/internal/jobfault"
-	"github.com/weirbuild/weir/workerd/internal/outage"
+	"github.com/weirbuild/weir/workerd/internal/attempt/jobfault"
+	"github.com/weirbuild/weir/workerd/internal/attempt/outage"
 )
 
 // How many times a build or push is tried if it fails although the engine and the registry answer. Eight

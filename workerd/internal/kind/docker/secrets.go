@@ -11,11 +11,11 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/weirbuild/weir/workerd/internal/attempt/jobfault"
+	"github.com/weirbuild/weir/workerd/internal/attempt/mask"
+	"github.com/weirbuild/weir/workerd/internal/attempt/outage"
 	"github.com/weirbuild/weir/workerd/internal/container/logins"
 	"github.com/weirbuild/weir/workerd/internal/jobdir"
-	"github.com/weirbuild/weir/workerd/internal/jobfault"
-	"github.com/weirbuild/weir/workerd/internal/mask"
-	"github.com/weirbuild/weir/workerd/internal/outage"
 )
 
 // writeSecretFiles writes a job's secrets to files in memory, beside a docker configuration with

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/internal/retry"
-	"github.com/weirbuild/weir/workerd/internal/jobfault"
+	"github.com/weirbuild/weir/workerd/internal/attempt/jobfault"
 )
 
 // This file has BuildKit's side of a context that several jobs share: see batch.go.

@@ -22,10 +22,10 @@ import (
 	"github.com/weirbuild/weir/internal/tree"
 	"github.com/weirbuild/weir/proto/jobkind"
 	"github.com/weirbuild/weir/workerd/executor"
-	"github.com/weirbuild/weir/workerd/internal/artifacts"
+	"github.com/weirbuild/weir/workerd/internal/attempt/jobfault"
 	"github.com/weirbuild/weir/workerd/internal/jobdir"
-	"github.com/weirbuild/weir/workerd/internal/jobfault"
 	"github.com/weirbuild/weir/workerd/internal/jobfiles"
+	"github.com/weirbuild/weir/workerd/internal/jobfiles/artifacts"
 	"github.com/weirbuild/weir/workerd/internal/jobfiles/jobtree"
 )
 

@@ -10,7 +10,7 @@ import (
 	"sync/atomic"
 
 	"github.com/weirbuild/weir/internal/lazyregexp"
-	"github.com/weirbuild/weir/workerd/internal/jobfault"
+	"github.com/weirbuild/weir/workerd/internal/attempt/jobfault"
 )
 
 // tokenRouter decides whether the engine's client fetches a registry's tokens through the worker's proxy.

@@ -11,7 +11,7 @@ import (
 
 	"github.com/weirbuild/weir/internal/deadline"
 	"github.com/weirbuild/weir/proto/pb"
-	"github.com/weirbuild/weir/workerd/internal/outage"
+	"github.com/weirbuild/weir/workerd/internal/attempt/outage"
 )
 
 // explainWithheldLogins says why a job's build cannot pull with the worker's logins; "" if it can.

@@ -11,9 +11,9 @@ import (
 
 	"github.com/weirbuild/weir/internal/obuilder/sexp"
 	"github.com/weirbuild/weir/internal/obuilder/spec"
+	"github.com/weirbuild/weir/workerd/internal/attempt/jobfault"
 	"github.com/weirbuild/weir/workerd/internal/container/engine"
 	"github.com/weirbuild/weir/workerd/internal/diskspace"
-	"github.com/weirbuild/weir/workerd/internal/jobfault"
 )
 
 // build runs one request.

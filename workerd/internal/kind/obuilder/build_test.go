@@ -9,8 +9,8 @@ import (
 
 	"github.com/weirbuild/weir/internal/obuilder/sexp"
 	"github.com/weirbuild/weir/internal/obuilder/spec"
+	"github.com/weirbuild/weir/workerd/internal/attempt/jobfault"
 	"github.com/weirbuild/weir/workerd/internal/diskspace"
-	"github.com/weirbuild/weir/workerd/internal/jobfault"
 )
 
 func TestFailureOfAStepKeepsTheMarkOfAFullDisk(t *testing.T) {

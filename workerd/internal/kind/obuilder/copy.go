@@ -9,8 +9,8 @@ import (
 
 	"github.com/weirbuild/weir/internal/obuilder/spec"
 	"github.com/weirbuild/weir/internal/retry"
+	"github.com/weirbuild/weir/workerd/internal/attempt/jobfault"
 	"github.com/weirbuild/weir/workerd/internal/container/engine"
-	"github.com/weirbuild/weir/workerd/internal/jobfault"
 )
 
 // copyInput is everything that the result of a copy depends on.

@@ -11,7 +11,7 @@ import (
 	"github.com/weirbuild/weir/internal/obuilder/spec"
 	"github.com/weirbuild/weir/proto/bundle"
 	"github.com/weirbuild/weir/workerd/internal/container"
-	"github.com/weirbuild/weir/workerd/internal/container/inroot"
+	"github.com/weirbuild/weir/workerd/internal/dirs/inroot"
 	"github.com/weirbuild/weir/workerd/internal/jobfiles/caches"
 	"github.com/weirbuild/weir/workerd/internal/jobfiles/jobtree"
 )

@@ -10,7 +10,7 @@ import (
 
 	"github.com/weirbuild/weir/internal/obuilder/spec"
 	"github.com/weirbuild/weir/workerd/internal/container/engine"
-	"github.com/weirbuild/weir/workerd/internal/source/git"
+	"github.com/weirbuild/weir/workerd/internal/git"
 )
 
 // LazyContext is a build context whose files are checked out only if a step needs them.

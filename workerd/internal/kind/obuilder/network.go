@@ -7,9 +7,9 @@ import (
 	"io"
 
 	"github.com/weirbuild/weir/internal/obuilder/spec"
+	"github.com/weirbuild/weir/workerd/internal/attempt/sidelog"
 	"github.com/weirbuild/weir/workerd/internal/container"
-	"github.com/weirbuild/weir/workerd/internal/privatenet"
-	"github.com/weirbuild/weir/workerd/internal/sidelog"
+	"github.com/weirbuild/weir/workerd/internal/container/privatenet"
 )
 
 // runInNetwork runs the command of a step, in a new private network if it gets one.

@@ -9,9 +9,9 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/weirbuild/weir/workerd/internal/attempt/jobfault"
 	"github.com/weirbuild/weir/workerd/internal/container"
-	"github.com/weirbuild/weir/workerd/internal/container/inroot"
-	"github.com/weirbuild/weir/workerd/internal/jobfault"
+	"github.com/weirbuild/weir/workerd/internal/dirs/inroot"
 )
 
 // applyEntry makes a command start as its image says, as Docker does. The command's own arguments

@@ -16,7 +16,7 @@ import (
 	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/internal/container"
-	"github.com/weirbuild/weir/workerd/internal/source/git"
+	"github.com/weirbuild/weir/workerd/internal/git"
 	"github.com/weirbuild/weir/workerd/supervise"
 )
 

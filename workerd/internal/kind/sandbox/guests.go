@@ -12,8 +12,8 @@ import (
 	"github.com/weirbuild/weir/workerd/executor"
 	"github.com/weirbuild/weir/workerd/internal/container"
 	"github.com/weirbuild/weir/workerd/internal/container/engine"
-	"github.com/weirbuild/weir/workerd/internal/portrelay"
-	"github.com/weirbuild/weir/workerd/internal/privatenet"
+	"github.com/weirbuild/weir/workerd/internal/container/privatenet"
+	"github.com/weirbuild/weir/workerd/internal/process/portrelay"
 	"github.com/weirbuild/weir/workerd/supervise"
 )
 

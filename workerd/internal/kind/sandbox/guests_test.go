@@ -9,11 +9,11 @@ import (
 
 	"github.com/weirbuild/weir/workerd/enginetest"
 	"github.com/weirbuild/weir/workerd/internal/container"
-	"github.com/weirbuild/weir/workerd/internal/container/fetchtest"
+	"github.com/weirbuild/weir/workerd/internal/container/fetch/fetchtest"
 	"github.com/weirbuild/weir/workerd/internal/container/linux"
+	world "github.com/weirbuild/weir/workerd/internal/container/privatenet/privatenettest"
 	"github.com/weirbuild/weir/workerd/internal/container/runc"
 	"github.com/weirbuild/weir/workerd/internal/kind/consoletest"
-	world "github.com/weirbuild/weir/workerd/internal/privatenet/privatenettest"
 )
 
 // A guest in an isolated container is in the job's private network. The test also gives the job's

@@ -12,11 +12,11 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/executor"
 	"github.com/weirbuild/weir/workerd/internal/container"
+	"github.com/weirbuild/weir/workerd/internal/container/privatenet"
+	world "github.com/weirbuild/weir/workerd/internal/container/privatenet/privatenettest"
 	"github.com/weirbuild/weir/workerd/internal/jobdir"
 	"github.com/weirbuild/weir/workerd/internal/kind/obuilder"
 	"github.com/weirbuild/weir/workerd/internal/kind/obuilder/job"
-	"github.com/weirbuild/weir/workerd/internal/privatenet"
-	world "github.com/weirbuild/weir/workerd/internal/privatenet/privatenettest"
 )
 
 // runBoth runs a script as a job in a container and as an OBuilder step, and returns their logs.

@@ -11,8 +11,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/weirbuild/weir/workerd/internal/jobfault"
-	"github.com/weirbuild/weir/workerd/internal/privatenet"
+	"github.com/weirbuild/weir/workerd/internal/attempt/jobfault"
+	"github.com/weirbuild/weir/workerd/internal/container/privatenet"
 )
 
 const portPollInterval = 50 * time.Millisecond

@@ -14,9 +14,9 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/executor"
 	"github.com/weirbuild/weir/workerd/internal/container"
+	"github.com/weirbuild/weir/workerd/internal/container/privatenet"
+	world "github.com/weirbuild/weir/workerd/internal/container/privatenet/privatenettest"
 	"github.com/weirbuild/weir/workerd/internal/kind/sandbox"
-	"github.com/weirbuild/weir/workerd/internal/privatenet"
-	world "github.com/weirbuild/weir/workerd/internal/privatenet/privatenettest"
 )
 
 func scriptService(name, script string, ports ...uint32) *pb.Service {

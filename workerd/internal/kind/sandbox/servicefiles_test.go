@@ -14,7 +14,7 @@ import (
 	"github.com/weirbuild/weir/internal/obuilder/spec"
 	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/pb"
-	"github.com/weirbuild/weir/workerd/internal/jobfault"
+	"github.com/weirbuild/weir/workerd/internal/attempt/jobfault"
 )
 
 func TestServiceFilesStayWithinBothTrees(t *testing.T) {

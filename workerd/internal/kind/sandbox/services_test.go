@@ -28,12 +28,12 @@ import (
 	"github.com/weirbuild/weir/workerd/executor"
 	"github.com/weirbuild/weir/workerd/internal/container"
 	"github.com/weirbuild/weir/workerd/internal/container/fetch"
-	"github.com/weirbuild/weir/workerd/internal/container/fetchtest"
+	"github.com/weirbuild/weir/workerd/internal/container/fetch/fetchtest"
 	"github.com/weirbuild/weir/workerd/internal/container/linux"
+	world "github.com/weirbuild/weir/workerd/internal/container/privatenet/privatenettest"
 	"github.com/weirbuild/weir/workerd/internal/container/runc"
 	files "github.com/weirbuild/weir/workerd/internal/jobfiles/jobfilestest"
 	"github.com/weirbuild/weir/workerd/internal/kind/sandbox"
-	world "github.com/weirbuild/weir/workerd/internal/privatenet/privatenettest"
 )
 
 const accounts = "root:x:0:0::/root:/bin/sh\npostgres:x:999:998::/var/lib/postgresql:/bin/sh\n"

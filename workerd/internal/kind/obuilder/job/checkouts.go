@@ -11,12 +11,12 @@ import (
 	"sync"
 	"time"
 
+	"github.com/weirbuild/weir/workerd/internal/attempt/jobfault"
+	"github.com/weirbuild/weir/workerd/internal/attempt/outage"
+	"github.com/weirbuild/weir/workerd/internal/attempt/phase"
 	"github.com/weirbuild/weir/workerd/internal/jobdir"
-	"github.com/weirbuild/weir/workerd/internal/jobfault"
 	"github.com/weirbuild/weir/workerd/internal/jobfiles/jobtree"
 	"github.com/weirbuild/weir/workerd/internal/kind/obuilder"
-	"github.com/weirbuild/weir/workerd/internal/outage"
-	"github.com/weirbuild/weir/workerd/internal/phase"
 )
 
 const (

@@ -7,9 +7,9 @@ import (
 	"errors"
 	"io"
 
+	"github.com/weirbuild/weir/workerd/internal/git"
 	"github.com/weirbuild/weir/workerd/internal/jobdir"
 	"github.com/weirbuild/weir/workerd/internal/kind/obuilder"
-	"github.com/weirbuild/weir/workerd/internal/source/git"
 )
 
 // buildContext is a job's source as the context of its build.

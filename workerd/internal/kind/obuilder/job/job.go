@@ -14,15 +14,15 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/proto/platform"
 	"github.com/weirbuild/weir/workerd/executor"
+	"github.com/weirbuild/weir/workerd/internal/attempt/jobfault"
+	"github.com/weirbuild/weir/workerd/internal/attempt/outage"
 	"github.com/weirbuild/weir/workerd/internal/container"
 	"github.com/weirbuild/weir/workerd/internal/container/logins"
-	"github.com/weirbuild/weir/workerd/internal/copies"
+	"github.com/weirbuild/weir/workerd/internal/container/privatenet"
+	"github.com/weirbuild/weir/workerd/internal/dirs/dirstore"
 	"github.com/weirbuild/weir/workerd/internal/diskspace"
 	"github.com/weirbuild/weir/workerd/internal/jobdir"
-	"github.com/weirbuild/weir/workerd/internal/jobfault"
 	"github.com/weirbuild/weir/workerd/internal/kind/obuilder"
-	"github.com/weirbuild/weir/workerd/internal/outage"
-	"github.com/weirbuild/weir/workerd/internal/privatenet"
 )
 
 // Builder builds specs, like obuilder.Builder.
@@ -67,7 +67,7 @@ func (e *Executor) KeepCheckouts(ctx context.Context) { e.checkouts.expireIdle(c
 
 // SpareCheckouts returns the checkouts that no job needs, for the disk pruner.
 func (e *Executor) SpareCheckouts() diskspace.Spare {
-	return diskspace.Spare{Dir: e.area.WorkDir, MinFree: copies.BranchMinFree, Prune: e.checkouts.pruneIdle, EarnsNoRepeat: true}
+	return diskspace.Spare{Dir: e.area.WorkDir, MinFree: dirstore.BranchMinFree, Prune: e.checkouts.pruneIdle, EarnsNoRepeat: true}
 }
 
 // HasCache implements executor.Cacher: jobs leave the results of their steps. The last result is pruned

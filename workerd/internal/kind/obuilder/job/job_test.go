@@ -20,13 +20,13 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/enginetest"
 	"github.com/weirbuild/weir/workerd/executor"
-	"github.com/weirbuild/weir/workerd/internal/container/cgrouptest"
 	"github.com/weirbuild/weir/workerd/internal/container/fetch"
 	"github.com/weirbuild/weir/workerd/internal/container/linux"
 	"github.com/weirbuild/weir/workerd/internal/jobdir"
 	"github.com/weirbuild/weir/workerd/internal/kind/obuilder"
 	"github.com/weirbuild/weir/workerd/internal/kind/obuilder/job"
-	"github.com/weirbuild/weir/workerd/internal/usage"
+	"github.com/weirbuild/weir/workerd/internal/process/cgrouptest"
+	"github.com/weirbuild/weir/workerd/internal/process/usage"
 	"github.com/weirbuild/weir/workerd/supervise"
 )
 

@@ -1,0 +1,15 @@
+package dirstore
+
+import (
+	"io/fs"
+
+	"github.com/weirbuild/weir/internal/fsutil"
+)
+
+// flushEntry flushes a file to the drive. It skips directories, which Windows cannot flush.
+func flushEntry(path string, d fs.DirEntry) error {
+	if d.IsDir() {
+		return nil
+	}
+	return fsutil.SyncFile(path)
+}

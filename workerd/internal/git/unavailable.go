@@ -1,0 +1,226 @@
+package git
+
+import (
+	"cmp"
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"strings"
+	"time"
+
+	"github.com/weirbuild/weir/internal/gitaddress"
+	"github.com/weirbuild/weir/workerd/internal/attempt/outage"
+	"github.com/weirbuild/weir/workerd/internal/attempt/phase"
+)
+
+// lockWithRetry calls lockUpToDate, retrying unless the server clearly refuses. The clone is unlocked
+// between tries, so other jobs can use what it has.
+func (c *clone) lockWithRetry(ctx context.Context, r Request, rebuild bool) (unlock func(), err error) {
+	defer phase.Begin(ctx, phase.Fetching)()
+	if err := c.prepareAccess(ctx, r); err != nil {
+		return nil, err
+	}
+	isDown := false
+	try := func(ctx context.Context) (err error) {
+		if isDown { // Probe first: a fetch would hold the lock for minutes if the server still does not answer.
+			if err := c.probeBeforeFetch(ctx, r); err != nil {
+				return err
+			}
+		}
+		if unlock, err = c.lockUnlessDown(ctx, r, rebuild); err == nil {
+			rebuild = false
+			if err = c.confirmAccess(ctx, r); err == nil {
+				c.recordRepository()
+				err = c.fetchLFS(ctx)
+			}
+			if err != nil {
+				unlock()
+			}
+		}
+		isDown = isUnavailable(err)
+		return err
+	}
+	c.hasWaitedForLFS = false
+	err = c.outageWaiter().Do(ctx, c.out, try)
+	if errors.Is(err, errLFSWaitOver) { // The checkout may not need the missing files.
+		c.hasWaitedForLFS = true
+		err = c.outageWaiter().Do(ctx, c.out, try)
+	}
+	if none, ok := errors.AsType[*outage.NoHostError](err); ok {
+		err = newFailure("%s cannot be read: %s", c.url, none)
+	}
+	if err == nil {
+		c.knownServers.Store(c.serverName(), true)
+	}
+	return unlock, err
+}
+
+func isUnavailable(err error) bool {
+	away, ok := errors.AsType[*outage.Error](err)
+	return ok && away.Trouble == outage.Unavailable
+}
+
+// errOtherFetchFailed means that another job has found the server unavailable while this one queued.
+var errOtherFetchFailed = errors.New("another job's fetch has failed")
+
+// lockUnlessDown calls lockUpToDate. If the server fails a job ahead in the queue, this job probes it
+// without the lock. Otherwise the jobs would run into a silent server's timeout one after another.
+func (c *clone) lockUnlessDown(ctx context.Context, r Request, rebuild bool) (unlock func(), err error) {
+	c.queuedAt = time.Now()
+	unlock, err = c.lockUpToDate(ctx, r, rebuild)
+	c.queuedAt = time.Time{}
+	if !errors.Is(err, errOtherFetchFailed) {
+		return unlock, err
+	}
+	if err := c.probeBeforeFetch(ctx, r); err != nil {
+		return nil, err
+	}
+	return c.lockUpToDate(ctx, r, rebuild)
+}
+
+// probeBeforeFetch checks without the clone's lock that the server answers. Only git can do that
+// behind a jump host, or if the server accepts connections and then hangs.
+func (c *clone) probeBeforeFetch(ctx context.Context, r Request) error {
+	if err := c.probeServer(ctx); err != nil || r.Tags { // with Tags, listServerRefs asks next
+		return err
+	}
+	said, ok, err := c.listRefs(ctx, nil, "--heads")
+	if err != nil || ok || troubleOf(classifyFault(said)) != outage.Unavailable {
+		return err
+	}
+	return c.requestError(said)
+}
+
+// historyDir is the directory of the outage.History, beside the clones.
+const historyDir = "worked"
+
+// outageWaiter returns the waiter for the clone's repository.
+func (c *clone) outageWaiter() outage.Waiter {
+	w := c.outage
+	w.Subject, w.History = c.url, c.history
+	_, w.Known = c.knownServers.Load(c.serverName())
+	return w
+}
+
+// recordRepository records that the clone's repository has worked, and whether it has without a login.
+func (c *clone) recordRepository() {
+	c.recordSuccess(c.url)
+	if c.isPublic() {
+		c.recordSuccess(outage.PublicSubject(c.url))
+	}
+}
+
+// recordSuccess records that a subject has worked.
+func (c *clone) recordSuccess(subject string) {
+	if err := c.history.RecordSuccess(subject); err != nil {
+		c.log.Warn("could not record a successful fetch: jobs may give up sooner if the git server restarts", "error", err)
+	}
+}
+
+// probeTimeout is how long git may take to find out whether a server answers.
+const probeTimeout = 20 * time.Second
+
+// probeServer checks that the server answers, even if it refuses the repository.
+func (c *clone) probeServer(ctx context.Context) error {
+	err := c.probeDirectly(ctx)
+	if _, untrusted := errors.AsType[*tls.CertificateVerificationError](err); untrusted {
+		return nil // git has its own trust store, and will report it if that fails too
+	}
+	if err == nil || !c.access.indirect || usesSSH(c.url) {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
+	defer cancel()
+	said, ok, _ := c.runGit(ctx, c.listCommand(io.Discard, []string{"--heads"}))
+	if ok || classifyFault(said).isAnswer() {
+		return nil
+	}
+	// The direct probe has not used git's proxy, so it cannot know of a refusal.
+	if said = c.explainProxy(ctx, said); proxyRefusal.MatchString(said) {
+		return &outage.Error{Service: c.serverName(), Err: errors.New(errorLine(said))}
+	}
+	return err
+}
+
+// probeDirectly probes the server without git.
+func (c *clone) probeDirectly(ctx context.Context) error {
+	switch a := c.parsedAddress(); a.Transport {
+	case "ssh":
+		return c.probeSSH(ctx)
+	case "git":
+		return outage.ProbeTCP(ctx, c.serverName(), net.JoinHostPort(a.Host, cmp.Or(a.Port, "9418")), "")
+	}
+	return outage.ProbeHTTP(ctx, c.serverName(), strings.TrimSuffix(c.url, "/")+"/info/refs?service=git-upload-pack")
+}
+
+// probeSSH connects to the address that the ssh program would use, unless it uses a jump host or
+// is an unknown program.
+func (c *clone) probeSSH(ctx context.Context) error {
+	if !c.access.openSSH {
+		return nil
+	}
+	settings, err := c.readSSHSettings(ctx, c.access.ssh)
+	if err != nil || len(settings) == 0 {
+		return err
+	}
+	for _, way := range []string{"proxyjump", "proxycommand"} {
+		if value := settings[way]; value != "" && value != "none" {
+			return nil
+		}
+	}
+	return c.awaitGreeting(ctx, net.JoinHostPort(settings["hostname"], settings["port"]))
+}
+
+// readSSHSettings returns the settings that an ssh command has for the clone's server; none if it refuses.
+func (c *clone) readSSHSettings(ctx context.Context, ssh string) (map[string]string, error) {
+	a := c.parsedAddress()
+	args := []string{"-G", "--", strings.TrimPrefix(a.User+"@"+a.Host, "@")}
+	if a.Port != "" {
+		args = append([]string{"-p", a.Port}, args...)
+	}
+	args = append([]string{"-c", ssh + ` "$@"`, "ssh"}, args...)
+	said, ok, err := c.runGitWithin(ctx, "ssh -G", outage.AnswerTimeout, command{program: "sh", dir: c.dir, args: args, ssh: true})
+	settings := map[string]string{}
+	if err != nil || !ok {
+		return settings, err
+	}
+	for line := range strings.Lines(said) {
+		key, value, _ := strings.Cut(strings.TrimSpace(line), " ")
+		settings[key] = value
+	}
+	return settings, nil
+}
+
+// parsedAddress returns the parts of the clone's address.
+func (c *clone) parsedAddress() gitaddress.Address {
+	a, _ := gitaddress.Parse(c.url) // Prepare has checked it
+	return a
+}
+
+// serverName returns the server's name for messages.
+func (c *clone) serverName() string {
+	a := c.parsedAddress()
+	return "git server " + strings.TrimSuffix(net.JoinHostPort(a.Host, a.Port), ":")
+}
+
+// minBrokenFetches is how often a fetch is tried, at least, if a reachable server interrupts it.
+const minBrokenFetches = 6
+
+// recordBrokenFetch counts a failed fetch of a repository that the server offers, and returns its
+// error.
+func (c *clone) recordBrokenFetch(said string) error {
+	c.brokenFetches++
+	if c.shallow && c.brokenFetches > 1 {
+		return errNoShallowFetch
+	}
+	why := explainFault(said)
+	trouble := outage.Unclear
+	if classifyFault(said) == faultServerError {
+		trouble = outage.Busy
+	}
+	return &outage.Error{Service: c.serverName(), Err: errors.New(why), Trouble: trouble,
+		Final: fmt.Errorf("fetch %s: %s", c.url, why), MinTries: minBrokenFetches}
+}

@@ -1,0 +1,58 @@
+package artifacts
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"io"
+	"os"
+
+	"github.com/weirbuild/weir/internal/tree"
+	"github.com/weirbuild/weir/workerd/internal/dirs/nofollow"
+	"github.com/weirbuild/weir/workerd/internal/jobfiles/dirsync"
+)
+
+// Changes are the files that a job has written or deleted in its workspace. They travel in the same bundle as the job's
+// artifacts, and the client writes them back into the user's working tree.
+type Changes struct {
+	*dirsync.Changes
+	Root, Checkout string // the attempt's directory, and the name of the checkout within that directory
+	IsWithheld     bool   // the user can download the changes, but the client does not write them back
+}
+
+// packWithChanges packs the selected artifacts and the job's changes into one bundle. The limits apply to both together.
+func (x *packer) packWithChanges(ctx context.Context, artifacts selected) error {
+	checkout, err := nofollow.OpenRoot(x.Changes.Root, x.Changes.Checkout)
+	if err != nil {
+		return err
+	}
+	defer checkout.Close()
+	openChanged := func(name string) (io.ReadCloser, error) { return openChecked(checkout, name) }
+	earlier := x.listEarlier(artifacts)
+	all, open, err := x.Changes.AddToArtifacts(artifacts.Selection, !x.Changes.IsWithheld, openChanged)
+	if err != nil {
+		return err
+	}
+	if err := x.Limits.Check(all.Files(), all.Bytes); err != nil {
+		return err
+	}
+	addEarlierList(all, earlier)
+	root := cmp.Or(artifacts.root, checkout) // an empty selection has no root
+	return x.packSelection(ctx, selected{root: root, Selection: all, open: open})
+}
+
+// openChecked opens a changed file, and refuses a file that the job itself could not read: see newFileCheck.
+func openChecked(root *os.Root, name string) (io.ReadCloser, error) {
+	file, err := tree.Open(root, name)
+	if err != nil {
+		return nil, err
+	}
+	info, err := file.Stat()
+	if check := newFileCheck(root); err == nil && check != nil {
+		err = check(info)
+	}
+	if err != nil {
+		return nil, errors.Join(err, file.Close())
+	}
+	return file, nil
+}

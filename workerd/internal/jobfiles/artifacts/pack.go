@@ -1,0 +1,249 @@
+// Package artifacts selects and packs the files that a job leaves for its user. It follows no link that the job has
+// made, and knows nothing of the cluster. docs/design/bundles.md describes the design.
+package artifacts
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"os"
+	"runtime"
+	"slices"
+
+	"github.com/weirbuild/weir/internal/fsutil"
+	"github.com/weirbuild/weir/proto/bundle"
+	"github.com/weirbuild/weir/workerd/internal/dirs/dirstore"
+	"github.com/weirbuild/weir/workerd/internal/dirs/nofollow"
+	"github.com/weirbuild/weir/workerd/internal/jobfiles/dirsync"
+)
+
+// Request says what to pack.
+type Request struct {
+	Patterns    []string // see pb.JobSpec.Artifacts
+	AreRequired bool
+	Root        string // a path that no job can change; absolute patterns begin there
+	Dir         string // the working directory below Root
+	Limits      bundle.Limits
+	Store       *dirstore.Store // for scratch files
+	Changes     *Changes        // the job's workspace changes to pack too; nil: none
+	Secrets     [][]byte        // values that the summary of test reports must not show
+	// MarkedInputs are the job's inputs with a secret in their test reports. The job may have copied those reports.
+	MarkedInputs []uint64
+	Job          uint64 // the job's id, for advice
+	// CreateFile, if set, returns the empty file to pack into, in place of a scratch file. Each call discards the last content.
+	CreateFile func() (*os.File, error)
+	// StartInWorkspace is the file system's time at which the job began in a workspace; 0: it has none.
+	StartInWorkspace int64
+	// RemoveForeign, if set, removes other jobs' files from a selection, and returns notes about
+	// the removed files.
+	RemoveForeign func(root *os.Root, s *bundle.Selection, lacksRequired bool) []string
+}
+
+// Packed is the result of Pack. The caller must close it.
+type Packed struct {
+	Notes   []string       // what was left out, for the user
+	Missing []string       // patterns for which no file was kept; set only with Request.AreRequired
+	Content *bundle.Packed // nil: nothing matched
+	Files   int64          // number of files, not counting directories
+	// SecretNote says why summaries of the test reports show only numbers, or is empty. It is only for the log.
+	SecretNote string
+
+	file *os.File // holds Content's data
+}
+
+// Close closes the file of the artifacts, which frees the disk space of a scratch file.
+func (p *Packed) Close() {
+	if p.file != nil {
+		_ = p.file.Close() // whoever reads it again checks its content
+	}
+}
+
+// Pack packs the files that a job's patterns match. All of the job's processes must have ended.
+func Pack(ctx context.Context, r Request) (*Packed, error) {
+	x := &packer{Request: r, Packed: &Packed{}}
+	if err := x.selectAndPack(ctx); err != nil {
+		x.Close()
+		return nil, err
+	}
+	x.markSecretReports(ctx)
+	return x.Packed, nil
+}
+
+type packer struct {
+	Request
+	*Packed
+}
+
+// selected is a selection of files, together with the directory that contains them.
+type selected struct {
+	root *os.Root
+	*bundle.Selection
+	open dirsync.OpenFunc
+}
+
+func (x *packer) selectAndPack(ctx context.Context) error {
+	var parts []selected
+	patterns := x.Patterns
+	unusedExclusions := slices.DeleteFunc(slices.Clone(patterns), func(text string) bool { return !parsePattern(text).excludes })
+	for _, group := range groupPatterns(patterns, x.Dir) {
+		root, err := nofollow.OpenRoot(x.Root, group.dir)
+		if errors.Is(err, fs.ErrNotExist) || errors.Is(err, nofollow.ErrNotDirectory) {
+			x.addNote("the working directory is gone (%v)", err)
+			x.noteLeftOut(nil, group, &bundle.Selection{Unmatched: slices.Sorted(maps.Keys(group.asGiven))})
+			continue
+		}
+		if err != nil {
+			return err
+		}
+		defer root.Close()
+		selection, err := bundle.Match(root, group.patterns, x.Limits)
+		if err != nil {
+			return err
+		}
+		x.noteLeftOut(root, group, selection)
+		unusedExclusions = slices.DeleteFunc(unusedExclusions, func(text string) bool {
+			pattern, applies := group.exclusions[text]
+			return applies && !slices.Contains(selection.UnusedExclusions, pattern)
+		})
+		if x.RemoveForeign != nil {
+			x.Notes = append(x.Notes, x.RemoveForeign(root, selection, len(x.Missing) > 0)...)
+		}
+		if selection.Files() > 0 {
+			parts = append(parts, selected{root: root, Selection: selection})
+		}
+	}
+	if len(parts) == 0 {
+		return x.packResult(ctx, selected{Selection: &bundle.Selection{}})
+	}
+	for _, text := range unusedExclusions {
+		x.addNote("--artifact %q matched nothing%s", text, bundle.AdviseDepth(text))
+	}
+	if len(parts) > 1 {
+		return x.packTogether(ctx, parts)
+	}
+	x.noteDeadLinks(parts[0].Selection)
+	return x.packResult(ctx, parts[0])
+}
+
+// packResult packs the selected artifacts and the job's workspace changes, if there are any of
+// either.
+func (x *packer) packResult(ctx context.Context, s selected) error {
+	switch {
+	case x.Changes != nil:
+		return x.packWithChanges(ctx, s)
+	case s.Files() == 0:
+		return nil
+	}
+	addEarlierList(s.Selection, x.listEarlier(s))
+	return x.packSelection(ctx, s)
+}
+
+func (x *packer) packSelection(ctx context.Context, s selected) (err error) {
+	x.Close()
+	x.Files = int64(len(slices.DeleteFunc(slices.Clone(s.Entries), func(e bundle.Entry) bool { return e.Type == bundle.Dir })))
+	create := x.CreateFile
+	if create == nil {
+		create = x.Store.MakeScratchFile
+	}
+	x.file, x.Content, err = packToFile(ctx, create, s)
+	return err
+}
+
+// packTogether packs files from several directories into one bundle. It first copies them into one
+// scratch directory.
+func (x *packer) packTogether(ctx context.Context, parts []selected) error {
+	if err := checkNamesDiffer(parts); err != nil {
+		return err
+	}
+	dir, err := x.Store.MakeScratchDir()
+	if err != nil {
+		return err
+	}
+	defer x.Store.DiscardDir(dir)
+	root, err := os.OpenRoot(dir)
+	if err != nil {
+		return err
+	}
+	defer root.Close()
+	for _, part := range parts {
+		if err := x.packSelection(ctx, part); err != nil {
+			return err
+		}
+		reader, err := bundle.NewReader(x.Content.Manifest, x.Content.ReadPiece)
+		if err == nil {
+			_, err = reader.Unpack(ctx, root, bundle.UnpackOptions{KeepOutsideLinks: true})
+		}
+		if err != nil {
+			return err
+		}
+	}
+	// Use Match, not bundle.All, because Match accepts unreadable directories.
+	all, err := bundle.Match(root, []string{".", "**/.git"}, x.Limits)
+	if err != nil {
+		return err
+	}
+	x.noteDeadLinks(all)
+	return x.packResult(ctx, selected{root: root, Selection: all})
+}
+
+// checkNamesDiffer returns an error if files from different parts would be stored under the same
+// name.
+func checkNamesDiffer(parts []selected) error {
+	types := map[string]bundle.Type{}
+	for _, part := range parts {
+		for _, e := range part.Entries {
+			if other, taken := types[e.Name]; taken && (other != bundle.Dir || e.Type != bundle.Dir) {
+				return fmt.Errorf("a relative and an absolute pattern both match a file that would be stored as %q; make both absolute", e.Name)
+			}
+			types[e.Name] = e.Type
+		}
+	}
+	return nil
+}
+
+// PackToScratch packs a selection of a job's files into an unlinked scratch file, which the caller
+// closes. open may be nil.
+func PackToScratch(ctx context.Context, store *dirstore.Store, root *os.Root, s *bundle.Selection, open dirsync.OpenFunc) (*os.File, *bundle.Packed, error) {
+	return packToFile(ctx, store.MakeScratchFile, selected{root, s, open})
+}
+
+func packToFile(ctx context.Context, create func() (*os.File, error), s selected) (*os.File, *bundle.Packed, error) {
+	file, err := create()
+	if err != nil {
+		return nil, nil, err
+	}
+	packed, err := bundle.Pack(ctx, s.root, s.Selection, file, bundle.PackOptions{CheckFile: newFileCheck(s.root), Open: s.open})
+	if err != nil {
+		_ = file.Truncate(0) // a file with a name would keep its space, which a full disk needs now
+		return nil, nil, errors.Join(err, file.Close())
+	}
+	return file, packed, nil
+}
+
+// newFileCheck returns a check that keeps a root worker from packing a file that the job could not
+// read. On macOS and the BSDs, a job can make a hard link to any file. It returns nil on Linux,
+// which forbids such links, and where containers have files of several users.
+func newFileCheck(root *os.Root) func(fs.FileInfo) error {
+	if runtime.GOOS == "linux" || os.Geteuid() != 0 {
+		return nil
+	}
+	return refuseOtherOwners(root)
+}
+
+// refuseOtherOwners returns a check that accepts only files with the same owner as the directory.
+// It always refuses files of the superuser.
+func refuseOtherOwners(root *os.Root) func(fs.FileInfo) error {
+	dir, err := root.Stat(".")
+	return func(file fs.FileInfo) error {
+		if err != nil {
+			return err
+		}
+		want, _, _ := fsutil.OwnerOf(dir)
+		if got, _, _ := fsutil.OwnerOf(file); got != want || got == 0 {
+			return errors.New("it belongs to another user than the job's: copy it, instead of linking it")
+		}
+		return nil
+	}
+}

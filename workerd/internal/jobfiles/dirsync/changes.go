@@ -1,0 +1,276 @@
+package dirsync
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"os"
+	"path"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/weirbuild/weir/internal/tree"
+	"github.com/weirbuild/weir/proto/bundle"
+	"github.com/weirbuild/weir/proto/layers"
+	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/workerd/internal/jobfiles/filetimes"
+)
+
+// Changes are what a job has done to the files that git tracks or would add.
+type Changes struct {
+	Written []bundle.Entry // files and links, sorted by name
+	Removed []string       // sorted by name, including directories
+	Deleted []string       // the files and links in Removed that no file or link has replaced
+	Commits []Commits
+	// Notes tell the user about changes that cannot be written back.
+	Notes []string
+	// HasMovedHead means that the job has committed, stashed or checked out something, so that its files
+	// belong to another state of the repository than the user's.
+	HasMovedHead bool
+	// HasLackedObject means that git needed something that was not uploaded: an older file, a
+	// filter or a file in LFS.
+	HasLackedObject bool
+	// HasMissedHistory means that HasLackedObject may be the cause of other changes: files are gone
+	// or shorter, or HEAD has moved.
+	HasMissedHistory bool
+
+	details pb.WorkspaceChanges // the list for the client, except for Removed
+	files   []tree.File         // the record's files with the changes applied
+
+	hasOtherHead      bool     // HEAD itself has moved, and not only the stash
+	shortened         []string // the files that are gone or shorter
+	headStamps        string   // see StampHeads
+	lackedObjectMarks []string
+}
+
+// HasFiles reports whether a file was written or removed. Only such changes are undone if they are
+// not written back.
+func (c *Changes) HasFiles() bool { return len(c.Written)+len(c.Removed) > 0 }
+
+// IsEmpty reports whether there is nothing to write back.
+func (c *Changes) IsEmpty() bool {
+	return !c.HasFiles() && len(c.details.Touched)+len(c.details.MadeDirs) == 0
+}
+
+// EndJob looks at the directory after the job. It brings the record up to date, and returns the job's changes.
+func (u *Update) EndJob(root *os.Root, clockDir string) (*Changes, error) {
+	u.doubtOffered()
+	disk := tree.NewCursor(root)
+	defer disk.Close()
+	view := u.openView(preferTexts(u.gitSettings, readFromDisk(root)))
+	var unsentGitDirs []string
+	files, err := scanFiles(root, u.files, func(name string, t tree.Type) bool {
+		wasIgnored := u.lastRules != nil && u.lastRules.isIgnored(name, t)
+		// otherwise part of a held node_modules would be written back
+		isInHeldDir := u.isHeld[path.Dir(name)] && !u.Has(path.Dir(name))
+		if (wasIgnored || isInHeldDir) && !tree.IsInGit(name) && !view.isIgnored(name, t) {
+			u.isHeld[name] = true
+		}
+		belongs := view.belongs(name, t)
+		if !belongs && t == tree.Directory && path.Base(name) == ".git" {
+			unsentGitDirs = append(unsentGitDirs, name)
+		}
+		return belongs
+	})
+	if err != nil {
+		return nil, err
+	}
+	hasOtherHead := u.isGitBehind || len(u.listMovedHeads(root)) > 0
+	changes := &Changes{HasMovedHead: hasOtherHead, hasOtherHead: hasOtherHead}
+	if u.lastRules != nil {
+		u.lastRules = view.freezeRules(files)
+	}
+	if held := view.heldBack; len(held) > 0 {
+		const note = "git no longer ignores %s in the workspace; such files stay there until git tracks them, and --artifact fetches them"
+		changes.Notes = append(changes.Notes, fmt.Sprintf(note, describeNames(held[0], len(held))))
+	}
+	takesDetails := u.Has(layers.ReportName) // a client of 0.4.0 sends no report, and accepts only files as changes
+	if takesDetails {
+		changes.details.MadeDirs = u.markMadeDirs(disk, files)
+	}
+	files = dropOutputDirs(files)
+	commits := gitChanges{}
+	u.IsIndexStale = u.hasEdits || hasTouchedIndex(disk, u.files, u.startedAt)
+	for old, f := range tree.Diff(u.files, files) {
+		if name := cmp.Or(old, f).Name; tree.IsInGit(name) {
+			u.IsIndexStale = true
+			changes.HasMovedHead = changes.HasMovedHead || u.isStash(name)
+			if old == nil && isMarkOfLackedObject(name) {
+				changes.lackedObjectMarks = append(changes.lackedObjectMarks, name)
+			}
+			commits.addChange(old, f)
+			continue
+		}
+		if old != nil && old.Size > 0 && (f == nil || f.Size < old.Size) {
+			changes.shortened = append(changes.shortened, old.Name)
+		}
+		u.Departed.noteDeparture(old, f)
+		if old != nil && (f == nil || f.Type != old.Type) {
+			changes.Removed = append(changes.Removed, old.Name)
+		}
+		if f == nil || f.Type == tree.Directory {
+			if old != nil && old.Type != tree.Directory {
+				changes.Deleted = append(changes.Deleted, old.Name)
+			}
+			continue
+		}
+		f.Flags |= byCommand | byLastCommand
+		if f.Time < u.startedAt {
+			f.Flags |= hasOldTime
+		}
+		entry, err := describeChange(disk, f)
+		if err != nil {
+			return nil, err
+		}
+		changes.Written = append(changes.Written, entry)
+	}
+	for _, gitDir := range unsentGitDirs {
+		if err := commits.addUnsentRepository(root, gitDir, u.startedAt); err != nil {
+			// an entry without files tells the user that the commits are not stored
+			changes.Commits = append(changes.Commits, Commits{GitDir: gitDir})
+		}
+	}
+	changes.Commits = append(changes.Commits, commits.findCommits(disk, readFromDisk(root))...)
+	changes.HasLackedObject = len(changes.lackedObjectMarks) > 0
+	changes.HasMissedHistory = changes.HasLackedObject && (len(changes.shortened) > 0 || changes.HasMovedHead)
+	if changes.HasFiles() && commits.hasStaged(u.files, readFromDisk(root)) {
+		// warn, since in a pre-commit hook the commit would silently lack the changes
+		changes.Notes = append(changes.Notes, "only files come back, so your index lacks what the command has staged: run git add yourself")
+	}
+	changes.notePermissions(u.files, files)
+	changes.headStamps = u.StampHeads(root)
+	if takesDetails {
+		u.describeTimes(files, &changes.details)
+		changes.details.IgnoredMoves, err = u.findIgnoredMoves(root, files)
+		if err != nil {
+			return nil, err
+		}
+	}
+	changes.files = files
+	u.files = files
+	u.HasChanges = changes.HasFiles()
+	u.Ended, err = filetimes.Now(clockDir)
+	return changes, err
+}
+
+// isMarkOfLackedObject reports whether a new file in a .git shows that git needed something that
+// was not uploaded. That is weir's own marker file, or an error log of Git LFS.
+func isMarkOfLackedObject(name string) bool {
+	return path.Base(name) == layers.MissedHistory || strings.HasSuffix(path.Dir(name), ".git/lfs/logs")
+}
+
+func describeChange(disk *tree.Cursor, f *tree.File) (bundle.Entry, error) {
+	stat, err := disk.Stat(f.Name)
+	e := bundle.Entry{Name: f.Name, Type: bundle.Type(f.Type), Mode: stat.Mode.Perm(), Size: f.Size, ModTime: time.Unix(0, f.Time)}
+	if f.IsExecutable && e.Mode&0o100 == 0 { // Windows has no executable bit on disk
+		e.Mode |= 0o111
+	}
+	if err == nil && f.Type == tree.Symlink {
+		e.Link, err = disk.Readlink(f.Name)
+	}
+	return e, err
+}
+
+// Refresh records what has happened to the directory since the last job, such as the work of a program that cleans
+// disks, so that the next update undoes it. Otherwise the next job would run with it, and pass it to the user's tree as its own.
+func (r *Record) Refresh(root *os.Root) error {
+	files, err := scanFiles(root, r.files, r.openView(readFromDisk(root)).belongs)
+	if err != nil {
+		return err
+	}
+	files = dropOutputDirs(files)
+	disk := tree.NewCursor(root)
+	defer disk.Close()
+	maps.DeleteFunc(r.isHeld, func(name string, _ bool) bool {
+		_, err := disk.Stat(name)
+		return err != nil || r.Has(name)
+	})
+	r.IsIndexStale = r.IsIndexStale || hasTouchedIndex(disk, r.files, r.Ended+1)
+	for old, f := range tree.Pair(r.files, files) {
+		name := cmp.Or(old, f).Name
+		isSame := old != nil && f != nil && f.HasSameContent(old)
+		if !isSame && isIgnoreFile(name) {
+			return fmt.Errorf("%s has changed, so outputs cannot be told from strays", name)
+		}
+		if !isSame || (f.Type != tree.Directory && f.Stamp != old.Stamp) {
+			r.IsIndexStale = true
+		}
+	}
+	r.files = files
+	return nil
+}
+
+// scanFiles returns the record of a directory as it is now.
+func scanFiles(root *os.Root, previous []tree.File, belongs func(string, tree.Type) bool) ([]tree.File, error) {
+	files, err := tree.Scan(root, previous, belongs)
+	if err != nil {
+		return nil, err
+	}
+	for old, f := range tree.Diff(previous, files) {
+		if f == nil {
+			continue
+		}
+		f.Layer = noLayer
+		isOverFile := old != nil && old.Type != tree.Directory && f.Type != tree.Directory
+		if isOverFile && (old.Layer != noLayer || old.Flags&replacesSent != 0) {
+			f.Flags = replacesSent
+		}
+	}
+	return files, nil
+}
+
+func isMadeDir(f *tree.File) bool {
+	return f.Type == tree.Directory && f.Layer == noLayer && !tree.IsInGit(f.Name)
+}
+
+// markMadeDirs returns the directories that the job has made and left empty.
+func (u *Update) markMadeDirs(disk *tree.Cursor, files []tree.File) (names [][]byte) {
+	for i := range files {
+		f := &files[i]
+		hasNoOutputs := f.Stamp != 0
+		if hasNoOutputs && isMadeDir(f) && !u.isHeld[f.Name] && len(tree.Below(files, f.Name)) == 0 && u.isJobsWork(disk, f.Name) {
+			f.Flags |= byLastCommand
+			names = append(names, []byte(f.Name))
+		}
+	}
+	return names
+}
+
+// isJobsWork reports whether the job may have created a directory, or moved it along with a parent.
+// The worker also creates directories, for caches.
+func (u *Update) isJobsWork(disk *tree.Cursor, name string) bool {
+	for dir := name; dir != "."; dir = path.Dir(dir) {
+		if stat, err := disk.Stat(dir); err == nil && stat.Changed >= u.startedAt {
+			return true
+		}
+	}
+	return false
+}
+
+// dropOutputDirs removes from files the directories that a job has created, unless they or
+// something in them is written back. A directory that holds only outputs, such as __pycache__, is
+// an output itself.
+func dropOutputDirs(files []tree.File) []tree.File {
+	next := "" // the nearest name after f that is kept
+	for i := range slices.Backward(files) {
+		f := &files[i]
+		if !isMadeDir(f) || f.Flags&byLastCommand != 0 || tree.IsWithin(next, f.Name) {
+			next = f.Name
+			continue
+		}
+		f.Type = tree.Absent
+		if parent := tree.Find(files, path.Dir(f.Name)); parent != nil {
+			parent.Stamp = 0
+		}
+	}
+	return slices.DeleteFunc(files, func(f tree.File) bool { return f.Type == tree.Absent })
+}
+
+// hasTouchedIndex reports whether the index of a repository was written or removed since a time.
+func hasTouchedIndex(disk *tree.Cursor, files []tree.File, since int64) bool {
+	return slices.ContainsFunc(listRepositories(files), func(prefix string) bool {
+		stat, err := disk.Stat(prefix + ".git/index")
+		return err != nil || !stat.Mode.IsRegular() || stat.Changed >= since
+	})
+}

@@ -1,0 +1,208 @@
+package dirsync
+
+import (
+	"os"
+	"slices"
+
+	"github.com/weirbuild/weir/internal/tree"
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+// Several commands can run in one directory, and a scan cannot tell which command has written a
+// file. So the worker scans whenever a command becomes busy or idle, and each new change is claimed
+// by all commands that were busy since the previous scan. The change is written back with the
+// command that became busy last. Commands with --live rank after all others, since they are always
+// busy.
+
+// Command is one of the commands in a directory.
+type Command struct {
+	IsIdle bool // the command is a shell at its prompt, or has ended
+	IsLive bool // the command has --live, and is not a shell
+
+	busyOrder       int  // higher for a command that has become busy later
+	hasLackedObject bool // see Changes.HasLackedObject
+}
+
+// claim says which commands may have made the change of one name.
+type claim struct {
+	version    version
+	commands   []*Command // the likeliest author first; empty: any command may bring the change back
+	isWithheld bool       // one of the commands was stopped, so the file may be half written
+	// a scan saw the change while HEAD or the stash had moved, so writing it back could undo the
+	// user's work
+	mayBeByGit bool
+	// the user switched branches before their tree took the change; mayBeByGit is set too
+	isForOtherBranch bool
+}
+
+// staysOnWorker reports whether the change must never reach the user's tree.
+func (claim claim) staysOnWorker() bool { return claim.isWithheld || claim.mayBeByGit }
+
+// AddCommand notes that a command begins. If other commands are running, the caller must scan first, so that the new
+// command does not claim their changes.
+func (u *Update) AddCommand(c *Command, number uint64) {
+	u.commands = append(u.commands, c)
+	u.LatestCommand = max(u.LatestCommand, number)
+	u.MarkBusy(c)
+}
+
+// MarkBusy notes that a command begins, or a shell runs a line.
+func (u *Update) MarkBusy(c *Command) {
+	u.busyCount++
+	c.busyOrder = u.busyCount
+	c.IsIdle = false
+}
+
+// listPossibleAuthors returns the commands that may have made the latest changes, the likeliest first.
+func (u *Update) listPossibleAuthors() []*Command {
+	authors := slices.DeleteFunc(slices.Clone(u.commands), func(c *Command) bool { return c.IsIdle })
+	if len(authors) == 0 { // a process in the background has made the changes, and any command may have started it
+		authors = slices.Clone(u.commands)
+	}
+	rank := func(c *Command) int {
+		if c.IsLive {
+			return c.busyOrder - u.busyCount // at most 0, and so below all other commands
+		}
+		return c.busyOrder
+	}
+	slices.SortFunc(authors, func(a, b *Command) int { return rank(b) - rank(a) })
+	return authors
+}
+
+// claimChanges gives the changes that are new in a scan to the commands that may have made them. Older changes keep their claims.
+func (u *Update) claimChanges(root *os.Root, all *Changes) {
+	if u.claims == nil {
+		return
+	}
+	authors := u.listPossibleAuthors()
+	mayBeByGit := all.HasMovedHead || u.hadOtherHead || u.hasOutdatedStash // the way back also rewrites files
+	claims := map[string]claim{}
+	for name, now := range all.listVersions() {
+		if now.fileType == tree.Regular || now.fileType == tree.Symlink { // the same content with a new time is a new change
+			now.modified = tree.Find(all.files, name).OnDisk.Modified
+		}
+		next, isKnown := u.claims[name]
+		if !isKnown || next.version != now {
+			next = claim{version: now, commands: authors}
+		}
+		next.mayBeByGit = next.mayBeByGit || mayBeByGit
+		claims[name] = next
+	}
+	u.claims, u.hadOtherHead = claims, all.hasOtherHead
+	u.hasOutdatedStash = u.hasOutdatedStash && all.HasMovedHead
+	for _, mark := range all.lackedObjectMarks {
+		_ = root.Remove(mark) // if the mark stays, later commands are warned too
+		for _, c := range authors {
+			c.hasLackedObject = true
+		}
+	}
+}
+
+// SelectOwn returns the changes of a scan that belong to one command. It includes changes that git
+// may have made only if HasMovedHead is set. In that case nothing is written back, and the caller
+// stores the changes for download.
+func (u *Update) SelectOwn(all *Changes, c *Command) *Changes {
+	own := all.selectNames(func(name string) bool {
+		claim := u.claims[name]
+		isClaimed := len(claim.commands) == 0 || slices.Contains(claim.commands, c)
+		return isClaimed && !claim.isWithheld && (!claim.mayBeByGit || all.HasMovedHead) && !claim.hasLikelierThan(c)
+	})
+	own.HasLackedObject = c.hasLackedObject
+	own.HasMissedHistory = own.HasLackedObject && (len(own.shortened) > 0 || own.HasMovedHead)
+	return own
+}
+
+// hasLikelierThan reports whether a command that is still busy ranks before c as the author of the change.
+func (claim claim) hasLikelierThan(c *Command) bool {
+	likelier := claim.commands[:max(0, slices.Index(claim.commands, c))]
+	return slices.ContainsFunc(likelier, func(other *Command) bool { return !other.IsIdle })
+}
+
+// SelectDoubtful returns the changes that a command may have made, but that SelectOwn leaves out.
+// The changes in waiting are written back with another command. Those in withheld may be from a
+// stopped command, and those in byGit from a checkout or a stash.
+func (u *Update) SelectDoubtful(all *Changes, c *Command) (waiting, withheld, byGit *Changes) {
+	claimed := all.selectNames(func(name string) bool { return slices.Contains(u.claims[name].commands, c) })
+	waiting = claimed.selectNames(func(name string) bool { return !u.claims[name].staysOnWorker() && u.claims[name].hasLikelierThan(c) })
+	withheld = claimed.selectNames(func(name string) bool { return u.claims[name].isWithheld })
+	return waiting, withheld, claimed.selectNames(func(name string) bool { return u.claims[name].mayBeByGit && !u.claims[name].isWithheld })
+}
+
+// WithholdChanges marks all changes that a stopped command may have made, so that no other command
+// writes them back, and returns them. For a --live command it skips the changes that have a
+// likelier author: stopping a development server must not discard the work of a formatter that runs
+// beside it.
+func (u *Update) WithholdChanges(all *Changes, c *Command) *Changes {
+	isNew := map[string]bool{}
+	for name, claim := range u.claims {
+		hasOtherAuthor := c.IsLive && claim.hasLikelierThan(c)
+		if slices.Contains(claim.commands, c) && !claim.isWithheld && !hasOtherAuthor {
+			claim.isWithheld = true
+			u.claims[name] = claim
+			isNew[name] = true
+		}
+	}
+	return all.selectNames(func(name string) bool { return isNew[name] })
+}
+
+// RemoveCommand forgets a command that has ended. The other commands may bring back its remaining changes.
+func (u *Update) RemoveCommand(c *Command) {
+	isEnded := func(other *Command) bool { return other == c }
+	u.commands = slices.DeleteFunc(u.commands, isEnded)
+	for name, claim := range u.claims {
+		claim.commands = slices.DeleteFunc(slices.Clone(claim.commands), isEnded)
+		u.claims[name] = claim
+	}
+}
+
+// EndLastCommand is EndJob for a directory that may have been shared.
+func (u *Update) EndLastCommand(root *os.Root, clockDir string) (all *Changes, err error) {
+	all, err = u.EndJob(root, clockDir)
+	if err != nil {
+		return nil, err
+	}
+	u.claimChanges(root, all)
+	u.HasWithheldChanges = all.selectNames(func(name string) bool { return u.claims[name].staysOnWorker() }).HasFiles()
+	return all, nil
+}
+
+// hasWithheldVersion reports whether a file is still as a stopped command has left it. Only clients
+// of 0.6.0 need this: their edits normally do not overwrite the job's changes, but may overwrite
+// such a version.
+func (e *editor) hasWithheldVersion(name string) bool {
+	claim := e.claims[name]
+	switch {
+	case e.edit.SaveWins || !claim.isWithheld || claim.version.fileType == tree.Directory:
+		return false
+	case claim.version.fileType == tree.Absent:
+		return e.isOnDisk(name, nil)
+	}
+	stat, err := e.disk.Stat(name)
+	return err == nil && stat.Modified == claim.version.modified
+}
+
+// selectNames returns a copy of the changes that has only the wanted names.
+func (c *Changes) selectNames(isWanted func(name string) bool) *Changes {
+	part := &Changes{Commits: c.Commits, Notes: c.Notes, files: c.files}
+	part.HasMovedHead, part.HasLackedObject, part.HasMissedHistory = c.HasMovedHead, c.HasLackedObject, c.HasMissedHistory
+	for _, e := range c.Written {
+		if isWanted(e.Name) {
+			part.Written = append(part.Written, e)
+		}
+	}
+	isUnwanted := func(name string) bool { return !isWanted(name) }
+	part.Removed = deleteFromCopy(c.Removed, isUnwanted)
+	part.Deleted = deleteFromCopy(c.Deleted, isUnwanted)
+	part.shortened = deleteFromCopy(c.shortened, isUnwanted)
+	isUnwantedTime := func(f *pb.FileTime) bool { return isUnwanted(string(f.Name)) }
+	part.details.Touched = deleteFromCopy(c.details.Touched, isUnwantedTime)
+	part.details.OldFiles = deleteFromCopy(c.details.OldFiles, isUnwantedTime)
+	part.details.BeforeEdits = deleteFromCopy(c.details.BeforeEdits, isUnwantedTime)
+	part.details.MadeDirs = deleteFromCopy(c.details.MadeDirs, func(name []byte) bool { return isUnwanted(string(name)) })
+	part.details.IgnoredMoves = deleteFromCopy(c.details.IgnoredMoves, func(m *pb.IgnoredMove) bool { return isUnwanted(string(m.OldName)) })
+	return part
+}
+
+func deleteFromCopy[T any](list []T, isUnwanted func(T) bool) []T {
+	return slices.DeleteFunc(slices.Clone(list), isUnwanted)
+}

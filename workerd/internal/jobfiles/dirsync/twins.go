@@ -1,0 +1,118 @@
+package dirsync
+
+import (
+	"fmt"
+	"os"
+	"path"
+	"slices"
+	"strings"
+
+	"github.com/weirbuild/weir/internal/tree"
+	"github.com/weirbuild/weir/proto/bundle"
+)
+
+// On a disk that ignores case, the files of a directory LIB land in an existing lib. A scan would
+// then report that the job has moved them, and the write-back would move or delete the user's files.
+
+// checkSpelling returns an error if the disk has put one of the written names under a name in other case.
+func checkSpelling(root *os.Root, written []*tree.File) error {
+	twins := newTwinFinder(root)
+	defer twins.disk.Close()
+	for _, f := range written {
+		if twin := twins.findTwin(f.Name); twin != "" {
+			collision := &bundle.NameError{Names: []string{f.Name}, Twin: twin}
+			return fmt.Errorf("%w; rename one of them with git mv, or use --no-write-back", collision)
+		}
+	}
+	return nil
+}
+
+// checkNewDirectory returns an error if the disk would merge an edit's new directory with another.
+func (e *editor) checkNewDirectory(name string) error {
+	twins := newTwinFinder(e.root)
+	defer twins.disk.Close()
+	if twin := twins.findTwin(name); twin != "" {
+		return fmt.Errorf("the worker's disk takes it and %q for the same name; rename or delete one of them", twin)
+	}
+	return nil
+}
+
+// revealTwinBranch removes the file of the current branch if the disk takes it for that of another
+// branch too, as with Main and main. git then finds both in packed-refs, where the client has put them.
+func revealTwinBranch(root *os.Root, prefix string) error {
+	if !ignoresCase(root) {
+		return nil
+	}
+	read := readFromDisk(root)
+	current := readHead(read, prefix)
+	packed, _ := read(prefix + ".git/packed-refs") // without that file there is no twin
+	var isPacked, hasTwin bool
+	for line := range strings.Lines(string(packed)) {
+		commit, name, _ := strings.Cut(strings.TrimSuffix(line, "\n"), " ")
+		if name == current.branch {
+			isPacked = commit == current.commit
+		} else if strings.EqualFold(name, current.branch) {
+			hasTwin = true
+		}
+	}
+	if !isPacked || !hasTwin {
+		return nil
+	}
+	disk := tree.NewCursor(root)
+	defer disk.Close()
+	dir, base, err := disk.EnterParent(prefix + ".git/" + current.branch)
+	if err == nil {
+		err = dir.Remove(base, false)
+	}
+	if tree.IsGone(err) {
+		return nil
+	}
+	return err
+}
+
+// ignoresCase reports whether the disk of a directory with a .git ignores case. Every workspace has a .git.
+func ignoresCase(root *os.Root) bool {
+	_, err := root.Lstat(".GIT")
+	return err == nil
+}
+
+type twinFinder struct {
+	disk        *tree.Cursor
+	ignoresCase bool
+	listings    map[string][]string // the sorted names in each directory that was read
+}
+
+func newTwinFinder(root *os.Root) *twinFinder {
+	return &twinFinder{disk: tree.NewCursor(root), ignoresCase: ignoresCase(root), listings: map[string][]string{}}
+}
+
+// findTwin returns the name in other case that the disk has in place of name, or "". Names in .git
+// have no twins, since they are never written back.
+func (t *twinFinder) findTwin(name string) string {
+	if !t.ignoresCase || tree.IsInGit(name) {
+		return ""
+	}
+	parent, base := path.Dir(name), path.Base(name)
+	listing := t.listDirectory(parent)
+	if _, isListed := slices.BinarySearch(listing, base); isListed {
+		return ""
+	}
+	i := slices.IndexFunc(listing, func(other string) bool { return strings.EqualFold(other, base) })
+	if i < 0 {
+		return ""
+	}
+	return path.Join(parent, listing[i])
+}
+
+func (t *twinFinder) listDirectory(name string) []string {
+	if listing, ok := t.listings[name]; ok {
+		return listing
+	}
+	var listing []string
+	if dir, err := t.disk.EnterDir(name); err == nil {
+		listing, _ = dir.ListNames() // the next scan reports a directory that cannot be read
+	}
+	slices.Sort(listing)
+	t.listings[name] = listing
+	return listing
+}

@@ -1,0 +1,318 @@
+package dirsync
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"os"
+	"path"
+	"slices"
+	"strconv"
+
+	"github.com/weirbuild/weir/internal/tree"
+	"github.com/weirbuild/weir/proto/bundle"
+	"github.com/weirbuild/weir/proto/layers"
+	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/workerd/internal/jobfiles/filetimes"
+)
+
+// ErrOtherFiles means that the layers do not make the directory that the client has described.
+var ErrOtherFiles = errors.New("its layers do not add up to the client's files: run the command again, and report this if it stays")
+
+// Update is the state of a directory during one command, from Apply until EndJob.
+type Update struct {
+	*Record              // the record after the update
+	Written, Bytes int64 // number and size of the written files and links outside .git, as the client counts its upload
+	// Notes tell the user, after DateChanges, what makes this command differ from one in their own directory.
+	Notes []string
+
+	request *pb.Workspace // nil: the directory is not kept
+	isCold  bool
+	// hasLostChanges means that the update has undone changes of the last command. A stamp file
+	// among the outputs may then wrongly say that a generator has run, so all sources count as
+	// changed.
+	hasLostChanges bool
+
+	// The next three fields are used only until the job begins.
+	arrivals []arrival
+	redated  []*tree.File
+	// overwritten is the latest modification time of a file that the update has replaced with other
+	// content of the same size.
+	overwritten int64
+
+	// The remaining fields are used once the job has begun.
+	startedAt      int64
+	gitSettings    map[string][]byte      // see isKeptAsSent; the job's own versions never reach the user
+	hasEdits       bool                   // see ApplyEdit
+	editedAt       map[string]editTime    // the last edit of each name that edits have changed
+	conflicts      map[string]bool        // names where the job's change has blocked the user's edit
+	lastRules      *gitView               // the ignore rules at the last scan; nil: the job follows no edits
+	hadOtherHead   bool                   // HEAD had moved at the last scan
+	isGitBehind    bool                   // the user's last change of .git was refused
+	hasOlderClient bool                   // the last edit is from release 0.6.0, whose edits never overwrite the job's changes
+	offered        *Changes               // changes that the client has fetched at a prompt, and not yet answered
+	declined       map[string]version     // the changes that the user's tree has not taken at the last prompt
+	declinedLinks  map[string]tree.Digest // the links that it has not taken at any prompt
+
+	// hasOutdatedStash means that the user has stashed too, or moved HEAD, since the job made its stash.
+	// A pop would then bring back edits that the user has put aside, perhaps on another branch.
+	hasOutdatedStash bool
+
+	gitAside []*gitDifference // see SetGitAside
+
+	commands  []*Command       // the running commands that follow edits
+	busyCount int              // the highest Command.busyOrder so far
+	claims    map[string]claim // the claim on each changed name; nil: the job follows no edits
+}
+
+// Apply makes the directory at root, which last describes, equal to an upload. Its outputs stay. owner and
+// request may be nil. After an error, which may be an *UnknownStateError, the directory is of no use.
+func Apply(ctx context.Context, root *os.Root, last *Record, upload *layers.Tree, request *pb.Workspace, owner *bundle.Owner) (*Update, error) {
+	for i := range upload.Files { // reset what an earlier try recorded, perhaps about another directory
+		f := &upload.Files[i]
+		f.Stamp = 0
+		f.Flags = 0
+		f.OnDisk = tree.Attributes{}
+	}
+	p, err := makePlan(ctx, root, last, upload, request)
+	if err != nil {
+		return nil, err
+	}
+	if slices.ContainsFunc(p.written, func(f *tree.File) bool { return !last.Has(f.Name) }) {
+		if err := checkNames(root, upload.Files); err != nil {
+			return nil, err
+		}
+	}
+	u := &Update{Record: &Record{State: last.State, files: upload.Files}, request: request, isCold: last.Ended == 0, hasLostChanges: p.hasLostChanges}
+	u.isHeld = map[string]bool{}
+	maps.Copy(u.isHeld, last.isHeld)
+	u.Layers = upload.Layers
+	u.Overrides = p.overrides
+	u.Hidden = p.hidden
+	u.forgetUndonePrepare(p)
+	u.IsIndexStale = u.IsIndexStale || slices.ContainsFunc(p.removed, isIndexPart) ||
+		slices.ContainsFunc(p.written, func(f *tree.File) bool { return isIndexPart(f.Name) })
+	if !u.isCold {
+		u.explainPlan(p)
+		err = u.makeWay(root, last, p)
+	}
+	u.LatestCommand = 0
+	if err == nil {
+		err = u.writeFiles(ctx, root, upload, p.written, owner)
+	}
+	if err == nil && request.GetWriteBack() {
+		err = checkSpelling(root, p.written)
+	}
+	if err != nil {
+		return nil, err
+	}
+	if layers.Digest(u.files) != upload.Digest {
+		return nil, ErrOtherFiles
+	}
+	u.recordStaying(p.staying)
+	u.updateDepartures(last)
+	return u, nil
+}
+
+// IsCold reports whether the directory was empty.
+func (u *Update) IsCold() bool { return u.isCold }
+
+// StartedAt returns the file system's time after BeginJob. No file that the job writes is older.
+func (u *Update) StartedAt() int64 { return u.startedAt }
+
+func (u *Update) explainPlan(p *plan) {
+	switch command, latest := u.request.GetCommand(), max(u.Command, u.LatestCommand); {
+	case command != latest && command != latest+1:
+		u.Prepared = nil // the missed command may have upgraded dependencies
+		u.addNote("the workspace has missed a command of this working tree, so ignored files may be out of date; --fresh starts again")
+	case u.hasLostChanges:
+		u.addNote("changes of the last command did not reach your tree, so they are undone, and all sources count as changed")
+	}
+	if len(p.clearedDirs) > 0 {
+		u.addNote("the workspace has lost the ignored files in %s, which your tree no longer has", describeNames(p.clearedDirs[0], len(p.clearedDirs)))
+	}
+	if len(p.overrides) > 0 {
+		u.addNote("the workspace keeps a command's version of %s, until you change yours", describeNames(string(p.overrides[0].Name), len(p.overrides)))
+	}
+}
+
+func (u *Update) addNote(format string, args ...any) {
+	u.Notes = append(u.Notes, fmt.Sprintf(format, args...))
+}
+
+func describeNames(first string, count int) string {
+	if count == 1 {
+		return strconv.Quote(first)
+	}
+	return fmt.Sprintf("%q and %d more", first, count-1)
+}
+
+// makeWay removes the files that have left the upload, and the output directories that are where a
+// new file belongs. It also fills in u.arrivals.
+func (u *Update) makeWay(root *os.Root, last *Record, p *plan) error {
+	disk := tree.NewCursor(root)
+	defer disk.Close()
+	var inTheWay []string
+	for _, f := range p.written {
+		if f.Type == tree.Directory {
+			continue
+		}
+		stat, err := disk.Stat(f.Name)
+		if err != nil && !tree.IsGone(err) {
+			return err
+		}
+		old := tree.Find(last.files, f.Name)
+		hasOnlyNewMode := old != nil && old.Type == f.Type && old.Digest == f.Digest
+		isReplacement := err == nil && !stat.Mode.IsDir() && !hasOnlyNewMode
+		u.arrivals = append(u.arrivals, arrival{name: f.Name, isReplacement: isReplacement})
+		if stat.Mode.IsDir() {
+			inTheWay = append(inTheWay, f.Name)
+		} else if isReplacement && stat.Size == f.Size && !tree.IsInGit(f.Name) {
+			u.overwritten = max(u.overwritten, stat.Modified)
+		}
+	}
+	for _, f := range p.touched {
+		u.arrivals = append(u.arrivals, arrival{name: f.Name})
+	}
+	disk.Close()
+	for _, name := range slices.Concat(p.removed, inTheWay) {
+		if err := root.RemoveAll(name); err != nil {
+			return err
+		}
+	}
+	for _, dir := range slices.Backward(p.emptied) {
+		if u.hasLostChanges {
+			_ = root.RemoveAll(dir + "/.git") // remove the .git of a clone that the job made, whose files are gone now
+		}
+		_ = root.Remove(dir) // fails harmlessly if the directory is not empty
+	}
+	return nil
+}
+
+func (u *Update) writeFiles(ctx context.Context, root *os.Root, upload *layers.Tree, files []*tree.File, owner *bundle.Owner) error {
+	if len(files) == 0 {
+		return nil
+	}
+	for layer, wanted := range groupByLayer(upload, files) {
+		if len(wanted) == 0 {
+			continue
+		}
+		_, err := upload.Readers[layer].Unpack(ctx, root, bundle.UnpackOptions{
+			KeepOutsideLinks: true,
+			InPlace:          u.isCold, // no program runs in a cold directory yet
+			Owner:            owner,
+			Only:             func(name string) bool { return wanted[name] != nil },
+			Digested:         func(name string, sum tree.Digest) { wanted[name].Digest = sum },
+		})
+		if err != nil {
+			return err
+		}
+	}
+	for _, f := range files {
+		if f.Type != tree.Directory && !tree.IsInGit(f.Name) {
+			u.Written++
+			u.Bytes += f.Size
+		}
+	}
+	return nil
+}
+
+// checkNames refuses names that root's file system treats as the same name, also if they come in
+// different layers or edits. It is slow for a large tree, and needed only when a name is new.
+// It skips .git, where clients up to 0.7.0 send a file for each of the branches Main and main.
+func checkNames(root *os.Root, files []tree.File) error {
+	entries := make([]bundle.Entry, 0, len(files))
+	for _, f := range files {
+		if !tree.IsInGit(f.Name) {
+			entries = append(entries, bundle.Entry{Name: f.Name, Type: bundle.Type(f.Type)})
+		}
+	}
+	return bundle.CheckNames(root, entries)
+}
+
+// recordStaying adds files that the upload does not have, and the directories above them.
+func (u *Update) recordStaying(staying []tree.File) {
+	if len(staying) == 0 {
+		return
+	}
+	u.files = slices.Clone(u.files) // the upload may be needed for another try
+	var added []tree.File
+	isAdded := map[string]bool{".": true}
+	for _, f := range staying {
+		if sent := tree.Find(u.files, f.Name); sent != nil {
+			*sent = f
+			continue
+		}
+		added = append(added, f)
+		for dir := path.Dir(f.Name); !isAdded[dir] && !u.Has(dir); dir = path.Dir(dir) {
+			isAdded[dir] = true
+			added = append(added, tree.File{Name: dir, Type: tree.Directory, Layer: noLayer})
+		}
+	}
+	u.files = append(u.files, added...)
+	tree.Sort(u.files)
+}
+
+// BeginJob is the last step before the job runs, after the sources have their times. It writes git's index, and
+// notes how the files are now. isReowned means that all of them have changed their owner.
+func (u *Update) BeginJob(ctx context.Context, root *os.Root, clockDir string, owner *bundle.Owner, isReowned bool) error {
+	if err := u.writeIndexes(root, owner, isReowned); err != nil {
+		return err
+	}
+	if u.request != nil {
+		if err := u.recordStart(ctx, root, clockDir, isReowned); err != nil {
+			return err
+		}
+	}
+	for _, prefix := range listRepositories(u.files) {
+		if err := revealTwinBranch(root, prefix); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// recordStart notes how the files of a kept directory are, so that EndJob can find the job's changes.
+func (u *Update) recordStart(ctx context.Context, root *os.Root, clockDir string, isReowned bool) error {
+	u.arrivals = nil // free the lists, which may be large
+	u.redated = nil
+	u.gitSettings = map[string][]byte{}
+	u.editedAt = map[string]editTime{}
+	u.conflicts = map[string]bool{}
+	u.declinedLinks = map[string]tree.Digest{}
+	disk := tree.NewCursor(root)
+	defer disk.Close()
+	if u.request.FollowsEdits {
+		u.claims = map[string]claim{}
+		u.lastRules = u.openView(readFromDisk(root)).freezeRules(u.files)
+	}
+	for _, prefix := range listRepositories(u.files) {
+		// record these files as empty unless they were sent, since the job may create them
+		u.gitSettings[prefix+".git/config"], u.gitSettings[prefix+".git/info/exclude"] = nil, nil
+	}
+	for i := range u.files {
+		f := &u.files[i]
+		if isKeptAsSent(f.Name) {
+			u.gitSettings[f.Name], _ = readFromDisk(root)(f.Name) // ignore errors: the name may be a directory
+		}
+		isKnown := f.OnDisk != tree.Attributes{} && (f.Stamp != 0 || f.Type == tree.Directory)
+		if isKnown && !isReowned {
+			continue
+		}
+		stat, err := disk.Stat(f.Name)
+		if err != nil && !tree.IsGone(err) {
+			return err
+		}
+		f.OnDisk = stat.Attributes()
+		if f.Type != tree.Directory { // a directory's stamp has a special meaning; see tree.Scan
+			f.Stamp = stat.Stamp()
+		}
+	}
+	now, err := filetimes.Now(clockDir)
+	if err == nil {
+		// wait for the clock's next tick, so that every write by the job gets a later time
+		u.startedAt, err = filetimes.AwaitTime(ctx, clockDir, now+1)
+	}
+	return err
+}
