@@ -13,7 +13,7 @@ import (
 	"github.com/weirbuild/weir/cli/internal/jobs/jobspec"
 	"github.com/weirbuild/weir/cli/internal/jobs/jobview"
 	"github.com/weirbuild/weir/cli/internal/ui"
-	"github.com/weirbuild/weir/internal/phasetext"
+	"github.com/weirbuild/weir/internal/protocol/phasetext"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
 )

@@ -19,7 +19,7 @@ import (
 	"github.com/weirbuild/weir/cli/internal/submit/treesync"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/internal/smallfile"
-	"github.com/weirbuild/weir/internal/textfile"
+	"github.com/weirbuild/weir/internal/text/textfile"
 	"github.com/weirbuild/weir/scheduler/kinds"
 )
 

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
-	"github.com/weirbuild/weir/internal/freeport"
+	"github.com/weirbuild/weir/internal/network/freeport"
 	"github.com/weirbuild/weir/internal/testenv"
 )
 

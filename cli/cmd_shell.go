@@ -4,7 +4,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
-	"github.com/weirbuild/weir/internal/shellcmd"
+	"github.com/weirbuild/weir/internal/protocol/shellcmd"
 )
 
 func newShell(e *cmdenv.Env) *cobra.Command {

@@ -22,8 +22,8 @@ import (
 	"github.com/weirbuild/weir/cli/internal/admin/snapshots"
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/cmdline"
-	"github.com/weirbuild/weir/internal/logqueue"
 	"github.com/weirbuild/weir/internal/s3"
+	"github.com/weirbuild/weir/internal/sys/logqueue"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
 )

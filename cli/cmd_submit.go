@@ -20,7 +20,7 @@ import (
 	"github.com/weirbuild/weir/cli/internal/submit/cistep"
 	"github.com/weirbuild/weir/cli/internal/submit/treesync"
 	"github.com/weirbuild/weir/cli/internal/ui"
-	"github.com/weirbuild/weir/internal/gitaddress"
+	"github.com/weirbuild/weir/internal/git/gitaddress"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/layers"
 	"github.com/weirbuild/weir/proto/pb"

@@ -10,7 +10,7 @@ import (
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/credentials/sealing"
-	"github.com/weirbuild/weir/internal/gitlogin"
+	"github.com/weirbuild/weir/internal/git/gitlogin"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/proto/seal"
 )

@@ -14,7 +14,7 @@ import (
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/cli/internal/workerproc"
 	"github.com/weirbuild/weir/internal/bytesize"
-	"github.com/weirbuild/weir/internal/kindname"
+	"github.com/weirbuild/weir/internal/protocol/kindname"
 	"github.com/weirbuild/weir/proto/jobkind"
 	"github.com/weirbuild/weir/workerd"
 	"github.com/weirbuild/weir/workerd/engines"

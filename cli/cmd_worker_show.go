@@ -16,7 +16,7 @@ import (
 	"github.com/weirbuild/weir/cli/internal/jobs/jobview"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/internal/bytesize"
-	"github.com/weirbuild/weir/internal/kindname"
+	"github.com/weirbuild/weir/internal/protocol/kindname"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/jobkind"
 	"github.com/weirbuild/weir/proto/pb"

@@ -10,7 +10,7 @@ import (
 
 	"github.com/weirbuild/weir/fsm"
 	"github.com/weirbuild/weir/fsm/fsmtest"
-	"github.com/weirbuild/weir/internal/phasetext"
+	"github.com/weirbuild/weir/internal/protocol/phasetext"
 	"github.com/weirbuild/weir/proto/pb"
 )
 

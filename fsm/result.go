@@ -3,7 +3,7 @@ package fsm
 import (
 	"fmt"
 
-	"github.com/weirbuild/weir/internal/plural"
+	"github.com/weirbuild/weir/internal/text/plural"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/proto/reason"
 )

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"unicode"
 
-	"github.com/weirbuild/weir/internal/cachename"
+	"github.com/weirbuild/weir/internal/protocol/cachename"
 	"github.com/weirbuild/weir/proto/pb"
 )
 

@@ -10,7 +10,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/weirbuild/weir/internal/chans"
-	"github.com/weirbuild/weir/internal/statustext"
+	"github.com/weirbuild/weir/internal/protocol/statustext"
 	"github.com/weirbuild/weir/proto/pb"
 )
 

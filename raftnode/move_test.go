@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/weirbuild/weir/internal/freeport"
+	"github.com/weirbuild/weir/internal/network/freeport"
 	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/raftnode/internal/identity"
 )

@@ -9,7 +9,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 
-	"github.com/weirbuild/weir/internal/timelimit"
+	"github.com/weirbuild/weir/internal/protocol/timelimit"
 	"github.com/weirbuild/weir/internal/waitlock"
 	"github.com/weirbuild/weir/raftnode/internal/gossip"
 	"github.com/weirbuild/weir/raftnode/internal/storage"

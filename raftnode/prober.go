@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/weirbuild/weir/internal/timelimit"
+	"github.com/weirbuild/weir/internal/protocol/timelimit"
 	"github.com/weirbuild/weir/raftnode/internal/transport"
 )
 

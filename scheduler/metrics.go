@@ -5,7 +5,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/collectors"
 
 	"github.com/weirbuild/weir/fsm"
-	"github.com/weirbuild/weir/internal/logqueue"
+	"github.com/weirbuild/weir/internal/sys/logqueue"
 	"github.com/weirbuild/weir/scheduler/internal/state"
 )
 

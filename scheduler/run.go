@@ -10,8 +10,8 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/weirbuild/weir/fsm"
-	"github.com/weirbuild/weir/internal/dataformat"
 	"github.com/weirbuild/weir/internal/retry"
+	"github.com/weirbuild/weir/internal/sys/dataformat"
 	"github.com/weirbuild/weir/raftnode"
 	"github.com/weirbuild/weir/scheduler/internal/auth"
 )

@@ -15,9 +15,9 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"google.golang.org/grpc"
 
-	"github.com/weirbuild/weir/internal/dataformat"
-	"github.com/weirbuild/weir/internal/pace"
-	"github.com/weirbuild/weir/internal/timelimit"
+	"github.com/weirbuild/weir/internal/network/pace"
+	"github.com/weirbuild/weir/internal/protocol/timelimit"
+	"github.com/weirbuild/weir/internal/sys/dataformat"
 	"github.com/weirbuild/weir/proto/mtls"
 	"github.com/weirbuild/weir/raftnode"
 	"github.com/weirbuild/weir/scheduler/internal/api"

@@ -6,7 +6,7 @@ import (
 	"path/filepath"
 	"time"
 
-	"github.com/weirbuild/weir/internal/dataformat"
+	"github.com/weirbuild/weir/internal/sys/dataformat"
 	"github.com/weirbuild/weir/workerd/executor"
 	"github.com/weirbuild/weir/workerd/internal/jobfiles/cachehints"
 )

@@ -8,7 +8,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/weirbuild/weir/internal/kindname"
+	"github.com/weirbuild/weir/internal/protocol/kindname"
 	"github.com/weirbuild/weir/proto/console"
 	"github.com/weirbuild/weir/proto/jobkind"
 	"github.com/weirbuild/weir/proto/pb"

@@ -10,7 +10,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
-	"github.com/weirbuild/weir/internal/syserr"
+	"github.com/weirbuild/weir/internal/sys/syserr"
 )
 
 // httpServer serves metrics and health on loopback.

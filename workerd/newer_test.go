@@ -11,7 +11,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
-	"github.com/weirbuild/weir/internal/dataformat"
+	"github.com/weirbuild/weir/internal/sys/dataformat"
 	"github.com/weirbuild/weir/internal/testenv"
 )
 

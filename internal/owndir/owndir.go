@@ -13,8 +13,8 @@ import (
 	"strings"
 
 	"github.com/weirbuild/weir/internal/fsutil"
-	"github.com/weirbuild/weir/internal/lazyregexp"
-	"github.com/weirbuild/weir/internal/syserr"
+	"github.com/weirbuild/weir/internal/sys/syserr"
+	"github.com/weirbuild/weir/internal/text/lazyregexp"
 )
 
 // Mark is the name of an empty file in each directory that weir has claimed.

@@ -8,7 +8,7 @@ import (
 	"runtime"
 	"strings"
 
-	"github.com/weirbuild/weir/internal/mountinfo"
+	"github.com/weirbuild/weir/internal/sys/mountinfo"
 )
 
 // RemoveAll removes a directory that weir made, even if parts are read-only. It follows no

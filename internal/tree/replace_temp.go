@@ -10,7 +10,7 @@ import (
 	"strings"
 	"syscall"
 
-	"github.com/weirbuild/weir/internal/lazyregexp"
+	"github.com/weirbuild/weir/internal/text/lazyregexp"
 )
 
 // NewTempName returns a base name for a temporary file in a user's directory. The name contains

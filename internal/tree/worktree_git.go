@@ -9,7 +9,7 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/weirbuild/weir/internal/gitcmd"
+	"github.com/weirbuild/weir/internal/git/gitcmd"
 )
 
 // gitDir asks git about a directory.

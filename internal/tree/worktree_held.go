@@ -10,7 +10,7 @@ import (
 	"strings"
 
 	"github.com/weirbuild/weir/internal/fsutil"
-	"github.com/weirbuild/weir/internal/gitcmd"
+	"github.com/weirbuild/weir/internal/git/gitcmd"
 )
 
 // git may stop ignoring one of the user's files, such as a .env, because a job changed the ignore

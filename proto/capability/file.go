@@ -5,7 +5,7 @@ import (
 	"os"
 	"strings"
 
-	"github.com/weirbuild/weir/internal/textfile"
+	"github.com/weirbuild/weir/internal/text/textfile"
 	"github.com/weirbuild/weir/proto/mtls"
 )
 

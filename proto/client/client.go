@@ -10,7 +10,7 @@ import (
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/metadata"
 
-	"github.com/weirbuild/weir/internal/dial"
+	"github.com/weirbuild/weir/internal/network/dial"
 	"github.com/weirbuild/weir/internal/simulated"
 	"github.com/weirbuild/weir/proto/capability"
 	"github.com/weirbuild/weir/proto/mtls"

@@ -9,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/weirbuild/weir/internal/dial"
+	"github.com/weirbuild/weir/internal/network/dial"
 )
 
 // This file chooses the node that a client calls: the nearest node that works. There are two ways

@@ -21,8 +21,8 @@ import (
 	"google.golang.org/grpc/keepalive"
 	"google.golang.org/grpc/metadata"
 
-	"github.com/weirbuild/weir/internal/dial"
-	"github.com/weirbuild/weir/internal/spread"
+	"github.com/weirbuild/weir/internal/network/dial"
+	"github.com/weirbuild/weir/internal/network/spread"
 )
 
 // dialTimeout is how long an address may take to connect.

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/weirbuild/weir/internal/dial"
+	"github.com/weirbuild/weir/internal/network/dial"
 	"github.com/weirbuild/weir/internal/retry"
 	"github.com/weirbuild/weir/proto/pb"
 )

@@ -12,7 +12,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/weirbuild/weir/internal/heapfloor"
+	"github.com/weirbuild/weir/internal/sys/heapfloor"
 	"github.com/weirbuild/weir/proto/pb"
 )
 

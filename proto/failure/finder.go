@@ -11,7 +11,7 @@ import (
 	"cmp"
 	"strings"
 
-	"github.com/weirbuild/weir/internal/term"
+	"github.com/weirbuild/weir/internal/text/term"
 )
 
 const (

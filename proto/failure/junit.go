@@ -10,8 +10,8 @@ import (
 	"strings"
 
 	"github.com/weirbuild/weir/internal/bytesize"
-	"github.com/weirbuild/weir/internal/plural"
-	"github.com/weirbuild/weir/internal/term"
+	"github.com/weirbuild/weir/internal/text/plural"
+	"github.com/weirbuild/weir/internal/text/term"
 	"github.com/weirbuild/weir/proto/bundle"
 )
 

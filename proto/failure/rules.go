@@ -3,7 +3,7 @@ package failure
 import (
 	"bytes"
 
-	"github.com/weirbuild/weir/internal/lazyregexp"
+	"github.com/weirbuild/weir/internal/text/lazyregexp"
 )
 
 var re = lazyregexp.New

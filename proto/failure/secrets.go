@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/weirbuild/weir/internal/term"
+	"github.com/weirbuild/weir/internal/text/term"
 	"github.com/weirbuild/weir/proto/bundle"
 )
 

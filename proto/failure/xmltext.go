@@ -11,7 +11,7 @@ import (
 	"golang.org/x/text/runes"
 	"golang.org/x/text/transform"
 
-	"github.com/weirbuild/weir/internal/textfile"
+	"github.com/weirbuild/weir/internal/text/textfile"
 )
 
 // escapeStandIn replaces the escape character of colour codes while the text passes through the XML

@@ -10,7 +10,7 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/weirbuild/weir/internal/textfile"
+	"github.com/weirbuild/weir/internal/text/textfile"
 	"github.com/weirbuild/weir/proto/mtls"
 )
 

@@ -15,7 +15,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/weirbuild/weir/internal/lazyregexp"
+	"github.com/weirbuild/weir/internal/text/lazyregexp"
 )
 
 // backdate is how long before now a certificate becomes valid, so that machines whose clocks are a

@@ -9,7 +9,7 @@ import (
 
 	"filippo.io/age"
 
-	"github.com/weirbuild/weir/internal/lazyregexp"
+	"github.com/weirbuild/weir/internal/text/lazyregexp"
 )
 
 // Key is a pool's key. It decrypts what was encrypted to its recipient. The zero Key decrypts

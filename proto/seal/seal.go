@@ -23,7 +23,7 @@ import (
 	"filippo.io/age"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/weirbuild/weir/internal/lazyregexp"
+	"github.com/weirbuild/weir/internal/text/lazyregexp"
 	"github.com/weirbuild/weir/proto/pb"
 )
 

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/weirbuild/weir/internal/timelimit"
+	"github.com/weirbuild/weir/internal/protocol/timelimit"
 	"github.com/weirbuild/weir/raftnode"
 )
 

@@ -13,7 +13,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
-	"github.com/weirbuild/weir/internal/logqueue"
+	"github.com/weirbuild/weir/internal/sys/logqueue"
 )
 
 // The marks tell the kinds of line in a history's output apart from the logs of nodes and workers.

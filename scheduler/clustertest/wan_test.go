@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/weirbuild/weir/internal/netsim"
+	"github.com/weirbuild/weir/internal/network/netsim"
 	"github.com/weirbuild/weir/internal/testenv"
 )
 

@@ -10,7 +10,7 @@ import (
 	"unicode"
 
 	"github.com/weirbuild/weir/fsm"
-	"github.com/weirbuild/weir/internal/lazyregexp"
+	"github.com/weirbuild/weir/internal/text/lazyregexp"
 	"github.com/weirbuild/weir/proto/bundle"
 	"github.com/weirbuild/weir/proto/pb"
 )

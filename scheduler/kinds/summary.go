@@ -4,8 +4,8 @@ import (
 	"strings"
 	"unicode"
 
-	"github.com/weirbuild/weir/internal/lazyregexp"
-	"github.com/weirbuild/weir/internal/shellquote"
+	"github.com/weirbuild/weir/internal/text/lazyregexp"
+	"github.com/weirbuild/weir/internal/text/shellquote"
 	"github.com/weirbuild/weir/proto/jobkind"
 	"github.com/weirbuild/weir/proto/pb"
 )

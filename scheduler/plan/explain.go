@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/fsm"
-	"github.com/weirbuild/weir/internal/kindname"
-	"github.com/weirbuild/weir/internal/plural"
+	"github.com/weirbuild/weir/internal/protocol/kindname"
+	"github.com/weirbuild/weir/internal/text/plural"
 	"github.com/weirbuild/weir/proto/jobkind"
 )
 

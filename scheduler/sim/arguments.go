@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/weirbuild/weir/internal/duration"
+	"github.com/weirbuild/weir/internal/text/duration"
 	"github.com/weirbuild/weir/proto/pb"
 )
 

@@ -4,7 +4,7 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/weirbuild/weir/internal/gitlogin"
+	"github.com/weirbuild/weir/internal/git/gitlogin"
 )
 
 // SetSecrets gives the task the job's secrets. The secret with the job's git credentials goes to

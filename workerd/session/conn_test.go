@@ -6,8 +6,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/weirbuild/weir/internal/dial"
-	"github.com/weirbuild/weir/internal/dial/dialtest"
+	"github.com/weirbuild/weir/internal/network/dial"
+	"github.com/weirbuild/weir/internal/network/dial/dialtest"
 	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/capability"
 	"github.com/weirbuild/weir/workerd/session/sessiontest"

@@ -14,7 +14,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"google.golang.org/grpc/metadata"
 
-	"github.com/weirbuild/weir/internal/dial"
+	"github.com/weirbuild/weir/internal/network/dial"
 	"github.com/weirbuild/weir/internal/simulated"
 	"github.com/weirbuild/weir/proto/capability"
 	"github.com/weirbuild/weir/proto/pb"

@@ -12,8 +12,8 @@ import (
 
 	"golang.org/x/sys/windows"
 
-	"github.com/weirbuild/weir/internal/lazyregexp"
-	"github.com/weirbuild/weir/internal/syserr"
+	"github.com/weirbuild/weir/internal/sys/syserr"
+	"github.com/weirbuild/weir/internal/text/lazyregexp"
 )
 
 // On Windows, a program gets a single command line, and splits it into arguments itself. Nearly all

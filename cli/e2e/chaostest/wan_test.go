@@ -12,7 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/weirbuild/weir/internal/netsim"
+	"github.com/weirbuild/weir/internal/network/netsim"
 )
 
 // wanDelay is the delay each way.

@@ -17,8 +17,8 @@ import (
 
 	"github.com/weirbuild/weir/cli/internal/local"
 	"github.com/weirbuild/weir/cli/internal/local/weirtest"
-	"github.com/weirbuild/weir/internal/dial/dialtest"
-	"github.com/weirbuild/weir/internal/netsim"
+	"github.com/weirbuild/weir/internal/network/dial/dialtest"
+	"github.com/weirbuild/weir/internal/network/netsim"
 	"github.com/weirbuild/weir/internal/testenv"
 )
 

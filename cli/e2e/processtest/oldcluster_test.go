@@ -15,7 +15,7 @@ import (
 	"github.com/weirbuild/weir/cli/internal/local"
 	"github.com/weirbuild/weir/cli/internal/local/weirtest"
 	"github.com/weirbuild/weir/fsm"
-	"github.com/weirbuild/weir/internal/freeport"
+	"github.com/weirbuild/weir/internal/network/freeport"
 	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/capability"
 	"github.com/weirbuild/weir/proto/gossipkey"

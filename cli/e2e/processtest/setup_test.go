@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"github.com/weirbuild/weir/cli/internal/local/weirtest"
-	"github.com/weirbuild/weir/internal/freeport"
+	"github.com/weirbuild/weir/internal/network/freeport"
 )
 
 // TestSetupPlanWaitsAndFinishes tests weir setup plan. The test starts the node and the worker

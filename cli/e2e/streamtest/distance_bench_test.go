@@ -20,7 +20,7 @@ import (
 
 	"github.com/weirbuild/weir/cli/internal/local"
 	"github.com/weirbuild/weir/cli/internal/local/weirtest"
-	"github.com/weirbuild/weir/internal/netsim"
+	"github.com/weirbuild/weir/internal/network/netsim"
 	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/pb"
 )

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/weirbuild/weir/internal/netsim"
+	"github.com/weirbuild/weir/internal/network/netsim"
 	"github.com/weirbuild/weir/proto/pb"
 )
 

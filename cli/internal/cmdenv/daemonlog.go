@@ -8,7 +8,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
-	"github.com/weirbuild/weir/internal/logqueue"
+	"github.com/weirbuild/weir/internal/sys/logqueue"
 )
 
 // OpenDaemonLog returns a logger for standard error. From now on, no write to Stderr waits for its

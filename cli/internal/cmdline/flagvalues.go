@@ -12,7 +12,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/weirbuild/weir/internal/bytesize"
-	"github.com/weirbuild/weir/internal/duration"
+	"github.com/weirbuild/weir/internal/text/duration"
 )
 
 // checkedValue wraps a flag's value. It converts common spellings, such as "yes", to the form that

@@ -13,7 +13,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/weirbuild/weir/internal/smallfile"
-	"github.com/weirbuild/weir/internal/textfile"
+	"github.com/weirbuild/weir/internal/text/textfile"
 )
 
 // AddConfigFlag adds --config, which names a daemon's configuration file.

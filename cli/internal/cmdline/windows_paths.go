@@ -7,7 +7,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
-	"github.com/weirbuild/weir/internal/lazyregexp"
+	"github.com/weirbuild/weir/internal/text/lazyregexp"
 )
 
 const quotingAdvice = "in double quotes, a backslash begins an escape: put a Windows path in single quotes"

@@ -5,9 +5,9 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/weirbuild/weir/internal/gitaddress"
-	"github.com/weirbuild/weir/internal/shellcmd"
-	"github.com/weirbuild/weir/internal/shellquote"
+	"github.com/weirbuild/weir/internal/git/gitaddress"
+	"github.com/weirbuild/weir/internal/protocol/shellcmd"
+	"github.com/weirbuild/weir/internal/text/shellquote"
 	"github.com/weirbuild/weir/proto/jobkind"
 	"github.com/weirbuild/weir/proto/pb"
 )

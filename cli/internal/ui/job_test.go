@@ -4,7 +4,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/weirbuild/weir/internal/shellcmd"
+	"github.com/weirbuild/weir/internal/protocol/shellcmd"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/scheduler/kinds"
 )

@@ -13,7 +13,7 @@ import (
 	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/weirbuild/weir/internal/term"
+	"github.com/weirbuild/weir/internal/text/term"
 )
 
 // Printer prints an answer.

@@ -16,7 +16,7 @@ import (
 	"github.com/weirbuild/weir/cli/internal/jobs/joblookup"
 	"github.com/weirbuild/weir/cli/internal/jobs/jobspec"
 	"github.com/weirbuild/weir/cli/internal/ui"
-	"github.com/weirbuild/weir/internal/duration"
+	"github.com/weirbuild/weir/internal/text/duration"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
 )

@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"github.com/weirbuild/weir/cli/internal/ui"
-	"github.com/weirbuild/weir/internal/shellcmd"
+	"github.com/weirbuild/weir/internal/protocol/shellcmd"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/scheduler/kinds"
 )

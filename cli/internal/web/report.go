@@ -13,7 +13,7 @@ import (
 
 	"github.com/weirbuild/weir/cli/internal/admin/poolreport"
 	"github.com/weirbuild/weir/cli/internal/ui"
-	"github.com/weirbuild/weir/internal/duration"
+	"github.com/weirbuild/weir/internal/text/duration"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
 )

@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/weirbuild/weir/cli/internal/web/logview"
-	"github.com/weirbuild/weir/internal/lazyregexp"
+	"github.com/weirbuild/weir/internal/text/lazyregexp"
 	"github.com/weirbuild/weir/proto/pb"
 )
 

@@ -14,8 +14,8 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/cli/internal/ui"
-	"github.com/weirbuild/weir/internal/kindname"
-	"github.com/weirbuild/weir/internal/phasetext"
+	"github.com/weirbuild/weir/internal/protocol/kindname"
+	"github.com/weirbuild/weir/internal/protocol/phasetext"
 	"github.com/weirbuild/weir/proto/pb"
 )
 

@@ -12,7 +12,7 @@ import (
 
 	"testing/synctest"
 
-	"github.com/weirbuild/weir/internal/freeport"
+	"github.com/weirbuild/weir/internal/network/freeport"
 	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/raftnode/internal/identity"
 )

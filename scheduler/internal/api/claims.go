@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/fsm"
-	"github.com/weirbuild/weir/internal/gatewayjob"
+	"github.com/weirbuild/weir/internal/protocol/gatewayjob"
 	"github.com/weirbuild/weir/proto/pb"
 )
 

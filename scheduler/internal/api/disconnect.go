@@ -11,7 +11,7 @@ import (
 
 	"github.com/weirbuild/weir/fsm"
 	"github.com/weirbuild/weir/internal/chans"
-	"github.com/weirbuild/weir/internal/gatewayjob"
+	"github.com/weirbuild/weir/internal/protocol/gatewayjob"
 	"github.com/weirbuild/weir/internal/retry"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/proto/reason"

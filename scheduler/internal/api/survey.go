@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/fsm"
-	"github.com/weirbuild/weir/internal/statustext"
-	"github.com/weirbuild/weir/internal/timelimit"
+	"github.com/weirbuild/weir/internal/protocol/statustext"
+	"github.com/weirbuild/weir/internal/protocol/timelimit"
 	"github.com/weirbuild/weir/internal/waitlock"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"

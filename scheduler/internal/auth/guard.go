@@ -12,7 +12,7 @@ import (
 	"google.golang.org/grpc/peer"
 
 	"github.com/weirbuild/weir/fsm"
-	"github.com/weirbuild/weir/internal/timelimit"
+	"github.com/weirbuild/weir/internal/protocol/timelimit"
 	"github.com/weirbuild/weir/proto/capability"
 	"github.com/weirbuild/weir/proto/mtls"
 	"github.com/weirbuild/weir/proto/pb"

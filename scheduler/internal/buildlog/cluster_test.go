@@ -24,10 +24,10 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/weirbuild/weir/fsm"
-	"github.com/weirbuild/weir/internal/dial/dialtest"
+	"github.com/weirbuild/weir/internal/network/dial/dialtest"
+	"github.com/weirbuild/weir/internal/protocol/timelimit"
 	"github.com/weirbuild/weir/internal/retry"
 	"github.com/weirbuild/weir/internal/testenv"
-	"github.com/weirbuild/weir/internal/timelimit"
 	"github.com/weirbuild/weir/proto/logpack"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/raftnode"

@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"github.com/weirbuild/weir/fsm"
-	"github.com/weirbuild/weir/internal/dial/dialtest"
+	"github.com/weirbuild/weir/internal/network/dial/dialtest"
 	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/raftnode"
 	"github.com/weirbuild/weir/workerd/spool"

@@ -18,8 +18,8 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"github.com/weirbuild/weir/fsm"
-	"github.com/weirbuild/weir/internal/lazyregexp"
 	"github.com/weirbuild/weir/internal/s3"
+	"github.com/weirbuild/weir/internal/text/lazyregexp"
 	"github.com/weirbuild/weir/proto/pb"
 )
 

@@ -19,8 +19,8 @@ import (
 	"github.com/weirbuild/weir/fsm"
 	"github.com/weirbuild/weir/internal/bytesize"
 	"github.com/weirbuild/weir/internal/fsutil"
-	"github.com/weirbuild/weir/internal/lazyregexp"
 	"github.com/weirbuild/weir/internal/retry"
+	"github.com/weirbuild/weir/internal/text/lazyregexp"
 )
 
 const (

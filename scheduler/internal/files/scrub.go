@@ -10,7 +10,7 @@ import (
 	"math/rand/v2"
 	"slices"
 
-	"github.com/weirbuild/weir/internal/pace"
+	"github.com/weirbuild/weir/internal/network/pace"
 	"github.com/weirbuild/weir/internal/retry"
 )
 

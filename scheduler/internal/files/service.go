@@ -19,10 +19,10 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/weirbuild/weir/fsm"
-	"github.com/weirbuild/weir/internal/pace"
+	"github.com/weirbuild/weir/internal/network/pace"
+	"github.com/weirbuild/weir/internal/protocol/timelimit"
 	"github.com/weirbuild/weir/internal/retry"
 	"github.com/weirbuild/weir/internal/s3"
-	"github.com/weirbuild/weir/internal/timelimit"
 	"github.com/weirbuild/weir/proto/bundle"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"

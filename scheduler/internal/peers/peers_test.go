@@ -18,8 +18,8 @@ import (
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/metadata"
 
-	"github.com/weirbuild/weir/internal/dial/dialtest"
-	"github.com/weirbuild/weir/internal/spread"
+	"github.com/weirbuild/weir/internal/network/dial/dialtest"
+	"github.com/weirbuild/weir/internal/network/spread"
 	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/mtls"
 	"github.com/weirbuild/weir/proto/pb"

@@ -7,8 +7,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/weirbuild/weir/internal/protocol/timelimit"
 	"github.com/weirbuild/weir/internal/retry"
-	"github.com/weirbuild/weir/internal/timelimit"
 	"github.com/weirbuild/weir/raftnode"
 )
 

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/weirbuild/weir/internal/shellcmd"
+	"github.com/weirbuild/weir/internal/protocol/shellcmd"
 	"github.com/weirbuild/weir/proto/pb"
 )
 

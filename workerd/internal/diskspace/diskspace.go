@@ -6,7 +6,7 @@ import (
 	"io/fs"
 
 	"github.com/weirbuild/weir/internal/fsutil"
-	"github.com/weirbuild/weir/internal/syserr"
+	"github.com/weirbuild/weir/internal/sys/syserr"
 )
 
 // The package knows disks only through these two functions, so that its model test can imitate them.

@@ -13,7 +13,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/weirbuild/weir/internal/gitaddress"
+	"github.com/weirbuild/weir/internal/git/gitaddress"
 	"github.com/weirbuild/weir/workerd/internal/attempt/jobfault"
 )
 

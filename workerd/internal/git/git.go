@@ -13,8 +13,8 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/weirbuild/weir/internal/gitaddress"
-	"github.com/weirbuild/weir/internal/shellquote"
+	"github.com/weirbuild/weir/internal/git/gitaddress"
+	"github.com/weirbuild/weir/internal/text/shellquote"
 	"github.com/weirbuild/weir/workerd/internal/attempt/outage"
 	"github.com/weirbuild/weir/workerd/supervise"
 )

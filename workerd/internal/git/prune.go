@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/internal/fsutil"
-	"github.com/weirbuild/weir/internal/lazyregexp"
+	"github.com/weirbuild/weir/internal/text/lazyregexp"
 )
 
 // removingSuffix marks a clone that is being removed, so that its remains are not mistaken for a clone

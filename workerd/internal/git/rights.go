@@ -13,7 +13,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/weirbuild/weir/internal/gitaddress"
+	"github.com/weirbuild/weir/internal/git/gitaddress"
 )
 
 // Client identifies the client whose job needs a checkout.

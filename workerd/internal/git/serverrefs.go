@@ -6,7 +6,7 @@ import (
 	"io"
 	"math"
 
-	"github.com/weirbuild/weir/internal/lazyregexp"
+	"github.com/weirbuild/weir/internal/text/lazyregexp"
 )
 
 // maxOtherRefs is how many refs that are neither branches nor tags, such as those of pull requests,

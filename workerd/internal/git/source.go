@@ -16,7 +16,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/weirbuild/weir/internal/gitaddress"
+	"github.com/weirbuild/weir/internal/git/gitaddress"
 	"github.com/weirbuild/weir/workerd/internal/attempt/outage"
 	"github.com/weirbuild/weir/workerd/internal/keylock"
 	"github.com/weirbuild/weir/workerd/misconfig"

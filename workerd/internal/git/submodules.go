@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/weirbuild/weir/internal/gitaddress"
+	"github.com/weirbuild/weir/internal/git/gitaddress"
 )
 
 // submodule is an entry of .gitmodules. All its values are untrusted.

@@ -17,7 +17,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/weirbuild/weir/internal/kindname"
+	"github.com/weirbuild/weir/internal/protocol/kindname"
 )
 
 const (

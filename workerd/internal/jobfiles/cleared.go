@@ -3,7 +3,7 @@ package jobfiles
 import (
 	"slices"
 
-	"github.com/weirbuild/weir/internal/cachename"
+	"github.com/weirbuild/weir/internal/protocol/cachename"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/internal/dirs/dirstore"
 )

@@ -7,8 +7,8 @@ import (
 	"runtime"
 	"time"
 
-	"github.com/weirbuild/weir/internal/dataformat"
 	"github.com/weirbuild/weir/internal/fsutil"
+	"github.com/weirbuild/weir/internal/sys/dataformat"
 	"github.com/weirbuild/weir/workerd/internal/diskspace"
 )
 

@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/cli/internal/admin/setup"
+	"github.com/weirbuild/weir/internal/protocol/statustext"
 	"github.com/weirbuild/weir/internal/retry"
-	"github.com/weirbuild/weir/internal/statustext"
 	"github.com/weirbuild/weir/proto/capability"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/scheduler/backup"

@@ -7,7 +7,7 @@ import (
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/credentials/tlsdir"
-	"github.com/weirbuild/weir/internal/shellquote"
+	"github.com/weirbuild/weir/internal/text/shellquote"
 )
 
 // refuseExpiredCertificates returns an error with the commands that renew the named nodes' certificates in the

@@ -8,7 +8,7 @@ import (
 	"github.com/weirbuild/weir/cli/internal/admin/health"
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/ui"
-	"github.com/weirbuild/weir/internal/statustext"
+	"github.com/weirbuild/weir/internal/protocol/statustext"
 )
 
 // describeLostMajority says what to do if most voters do not answer. Otherwise it returns "".

@@ -9,7 +9,7 @@ import (
 	"os/exec"
 	"strings"
 
-	"github.com/weirbuild/weir/internal/shellquote"
+	"github.com/weirbuild/weir/internal/text/shellquote"
 	"github.com/weirbuild/weir/proto/capability"
 	"github.com/weirbuild/weir/scheduler/backup"
 )

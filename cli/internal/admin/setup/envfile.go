@@ -7,8 +7,8 @@ import (
 	"os"
 	"strings"
 
-	"github.com/weirbuild/weir/internal/lazyregexp"
-	"github.com/weirbuild/weir/internal/shellquote"
+	"github.com/weirbuild/weir/internal/text/lazyregexp"
+	"github.com/weirbuild/weir/internal/text/shellquote"
 )
 
 // findBadLines is a sed script for a file of variables. It prints the number of each line that is no

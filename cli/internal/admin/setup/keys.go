@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/weirbuild/weir/internal/shellquote"
-	"github.com/weirbuild/weir/internal/textfile"
+	"github.com/weirbuild/weir/internal/text/shellquote"
+	"github.com/weirbuild/weir/internal/text/textfile"
 	"github.com/weirbuild/weir/proto/capability"
 	"github.com/weirbuild/weir/proto/mtls"
 )

@@ -14,7 +14,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/weirbuild/weir/internal/dial"
+	"github.com/weirbuild/weir/internal/network/dial"
 	"github.com/weirbuild/weir/proto/mtls"
 )
 

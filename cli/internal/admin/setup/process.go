@@ -10,8 +10,8 @@ import (
 
 	"golang.org/x/mod/semver"
 
-	"github.com/weirbuild/weir/internal/lazyregexp"
-	"github.com/weirbuild/weir/internal/shellquote"
+	"github.com/weirbuild/weir/internal/text/lazyregexp"
+	"github.com/weirbuild/weir/internal/text/shellquote"
 )
 
 // Build identifies a weir executable. Two builds may have the same version, so only the checksum

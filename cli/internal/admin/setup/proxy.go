@@ -14,7 +14,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/weirbuild/weir/internal/fsutil"
-	"github.com/weirbuild/weir/internal/lazyregexp"
+	"github.com/weirbuild/weir/internal/text/lazyregexp"
 )
 
 // proxyFile holds the worker's proxy variables, which may contain a password. proxyDropIn is the

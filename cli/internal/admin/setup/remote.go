@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/cli/internal/admin/sshshell"
-	"github.com/weirbuild/weir/internal/shellquote"
+	"github.com/weirbuild/weir/internal/text/shellquote"
 )
 
 // Request is one step that weir setup ssh asks a remote machine to take. It is sent as JSON to the

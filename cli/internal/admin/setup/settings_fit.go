@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"github.com/weirbuild/weir/internal/s3"
-	"github.com/weirbuild/weir/internal/shellquote"
+	"github.com/weirbuild/weir/internal/text/shellquote"
 )
 
 // needsBucket is why a setting that describes a bucket is left out with that bucket.

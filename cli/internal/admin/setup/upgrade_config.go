@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/weirbuild/weir/internal/shellquote"
+	"github.com/weirbuild/weir/internal/text/shellquote"
 )
 
 // CheckStagedConfig returns an error if the service would not start with the new weir and its

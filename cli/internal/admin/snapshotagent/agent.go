@@ -17,7 +17,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/weirbuild/weir/internal/chans"
-	"github.com/weirbuild/weir/internal/statustext"
+	"github.com/weirbuild/weir/internal/protocol/statustext"
 	"github.com/weirbuild/weir/proto/pb"
 )
 

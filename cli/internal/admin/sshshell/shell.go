@@ -20,7 +20,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/weirbuild/weir/internal/shellquote"
+	"github.com/weirbuild/weir/internal/text/shellquote"
 )
 
 const (

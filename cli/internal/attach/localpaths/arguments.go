@@ -6,8 +6,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/weirbuild/weir/internal/lazyregexp"
-	"github.com/weirbuild/weir/internal/shellquote"
+	"github.com/weirbuild/weir/internal/text/lazyregexp"
+	"github.com/weirbuild/weir/internal/text/shellquote"
 )
 
 // optionIntro matches a prefix that may come before a path in the same argument, as in -I/path,

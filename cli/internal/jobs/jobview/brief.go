@@ -4,7 +4,7 @@ import (
 	"bytes"
 	"strings"
 
-	"github.com/weirbuild/weir/internal/lazyregexp"
+	"github.com/weirbuild/weir/internal/text/lazyregexp"
 )
 
 // Brief makes Follow show little more than the build's own output, as long as all goes well.

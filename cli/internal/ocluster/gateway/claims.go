@@ -7,7 +7,7 @@ import (
 	"math/rand/v2"
 	"time"
 
-	"github.com/weirbuild/weir/internal/gatewayjob"
+	"github.com/weirbuild/weir/internal/protocol/gatewayjob"
 	"github.com/weirbuild/weir/internal/retry"
 	"github.com/weirbuild/weir/proto/pb"
 )

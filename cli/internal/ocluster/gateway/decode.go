@@ -16,7 +16,7 @@ import (
 
 	"github.com/weirbuild/weir/cli/internal/ocluster/capnp"
 	"github.com/weirbuild/weir/cli/internal/ocluster/schema"
-	"github.com/weirbuild/weir/internal/gitaddress"
+	"github.com/weirbuild/weir/internal/git/gitaddress"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/proto/seal"
 	"github.com/weirbuild/weir/scheduler/kinds"

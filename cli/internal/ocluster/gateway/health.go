@@ -14,8 +14,8 @@ import (
 	"github.com/prometheus/common/expfmt"
 
 	"github.com/weirbuild/weir/cli/internal/ocluster/vat"
-	"github.com/weirbuild/weir/internal/logqueue"
 	"github.com/weirbuild/weir/internal/retry"
+	"github.com/weirbuild/weir/internal/sys/logqueue"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
 )

@@ -11,7 +11,7 @@ import (
 	"github.com/weirbuild/weir/cli/internal/ocluster/oclustertest"
 	"github.com/weirbuild/weir/cli/internal/ocluster/schema"
 	"github.com/weirbuild/weir/cli/internal/ocluster/vat"
-	"github.com/weirbuild/weir/internal/gatewayjob"
+	"github.com/weirbuild/weir/internal/protocol/gatewayjob"
 	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/pb"
 )

@@ -4,7 +4,7 @@ import (
 	"bytes"
 	"slices"
 
-	"github.com/weirbuild/weir/internal/term"
+	"github.com/weirbuild/weir/internal/text/term"
 	"github.com/weirbuild/weir/proto/failure"
 	"github.com/weirbuild/weir/proto/logtime"
 )

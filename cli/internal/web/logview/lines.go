@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/weirbuild/weir/internal/term"
+	"github.com/weirbuild/weir/internal/text/term"
 	"github.com/weirbuild/weir/proto/failure"
 	"github.com/weirbuild/weir/proto/pb"
 )

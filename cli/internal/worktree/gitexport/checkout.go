@@ -6,7 +6,7 @@ import (
 	"path/filepath"
 	"strings"
 
-	"github.com/weirbuild/weir/internal/gitcmd"
+	"github.com/weirbuild/weir/internal/git/gitcmd"
 	"github.com/weirbuild/weir/proto/pb"
 )
 

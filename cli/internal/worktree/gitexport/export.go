@@ -17,8 +17,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/weirbuild/weir/internal/bootid"
-	"github.com/weirbuild/weir/internal/gitcmd"
+	"github.com/weirbuild/weir/internal/git/gitcmd"
+	"github.com/weirbuild/weir/internal/sys/bootid"
 	"github.com/weirbuild/weir/proto/bundle"
 	"github.com/weirbuild/weir/proto/layers"
 )

@@ -7,8 +7,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/weirbuild/weir/internal/gitcmd"
-	"github.com/weirbuild/weir/internal/lazyregexp"
+	"github.com/weirbuild/weir/internal/git/gitcmd"
+	"github.com/weirbuild/weir/internal/text/lazyregexp"
 )
 
 // fetchedRef is a line of FETCH_HEAD.

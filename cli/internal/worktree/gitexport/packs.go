@@ -10,7 +10,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/weirbuild/weir/internal/gitcmd"
+	"github.com/weirbuild/weir/internal/git/gitcmd"
 )
 
 const (

@@ -10,7 +10,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/weirbuild/weir/internal/gitcmd"
+	"github.com/weirbuild/weir/internal/git/gitcmd"
 )
 
 // packSizeInterval is how often the size of a growing pack is checked.

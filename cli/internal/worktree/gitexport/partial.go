@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/weirbuild/weir/internal/gitcmd"
+	"github.com/weirbuild/weir/internal/git/gitcmd"
 )
 
 // baseFetchTimeout limits the wait for the files of the bases, which the build may not even need.

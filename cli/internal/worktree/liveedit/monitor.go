@@ -17,7 +17,7 @@ import (
 	"github.com/weirbuild/weir/cli/internal/worktree/dirwatch"
 	"github.com/weirbuild/weir/cli/internal/worktree/gitexport"
 	"github.com/weirbuild/weir/cli/internal/worktree/upload"
-	"github.com/weirbuild/weir/internal/gitcmd"
+	"github.com/weirbuild/weir/internal/git/gitcmd"
 	"github.com/weirbuild/weir/internal/retry"
 	"github.com/weirbuild/weir/internal/tree"
 )

@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"github.com/weirbuild/weir/cli/internal/worktree/gitexport"
-	"github.com/weirbuild/weir/internal/gitcmd"
+	"github.com/weirbuild/weir/internal/git/gitcmd"
 	"github.com/weirbuild/weir/internal/tree"
 )
 

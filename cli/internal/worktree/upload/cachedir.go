@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/internal/fsutil"
-	"github.com/weirbuild/weir/internal/gitcmd"
+	"github.com/weirbuild/weir/internal/git/gitcmd"
 	"github.com/weirbuild/weir/internal/owndir"
 )
 

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/weirbuild/weir/internal/gitcmd"
+	"github.com/weirbuild/weir/internal/git/gitcmd"
 	"github.com/weirbuild/weir/proto/bundle"
 )
 

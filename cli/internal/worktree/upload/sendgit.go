@@ -10,7 +10,7 @@ import (
 	"slices"
 
 	"github.com/weirbuild/weir/cli/internal/worktree/gitexport"
-	"github.com/weirbuild/weir/internal/syserr"
+	"github.com/weirbuild/weir/internal/sys/syserr"
 	"github.com/weirbuild/weir/proto/bundle"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/reason"

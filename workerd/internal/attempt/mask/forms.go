@@ -5,7 +5,7 @@ import (
 	"encoding/json"
 	"slices"
 
-	"github.com/weirbuild/weir/internal/textfile"
+	"github.com/weirbuild/weir/internal/text/textfile"
 )
 
 // listForms returns all texts that stand for the values, sorted. None is empty or listed twice.

@@ -5,7 +5,7 @@ import (
 	"sort"
 	"strconv"
 
-	"github.com/weirbuild/weir/internal/term"
+	"github.com/weirbuild/weir/internal/text/term"
 )
 
 // maxHidden is how many bytes of escape sequences a match may have. It bounds the text that is held back.

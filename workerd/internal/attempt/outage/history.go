@@ -10,7 +10,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/weirbuild/weir/internal/lazyregexp"
+	"github.com/weirbuild/weir/internal/text/lazyregexp"
 )
 
 // maxHistory is how many subjects Trim keeps.

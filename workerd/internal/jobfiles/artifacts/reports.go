@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/weirbuild/weir/internal/owndir"
-	"github.com/weirbuild/weir/internal/textfile"
+	"github.com/weirbuild/weir/internal/text/textfile"
 	"github.com/weirbuild/weir/proto/bundle"
 	"github.com/weirbuild/weir/proto/failure"
 	"github.com/weirbuild/weir/workerd/internal/attempt/mask"

@@ -19,7 +19,7 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/weirbuild/weir/internal/dataformat"
+	"github.com/weirbuild/weir/internal/sys/dataformat"
 	"github.com/weirbuild/weir/proto/mtls"
 	"github.com/weirbuild/weir/proto/pb"
 )

@@ -1,7 +1,7 @@
 package caches
 
 import (
-	"github.com/weirbuild/weir/internal/cachename"
+	"github.com/weirbuild/weir/internal/protocol/cachename"
 	"github.com/weirbuild/weir/workerd/internal/dirs/dirstore"
 	"github.com/weirbuild/weir/workerd/internal/jobfiles/transfer"
 )

@@ -7,7 +7,7 @@ import (
 	"io"
 	"runtime"
 
-	"github.com/weirbuild/weir/internal/shellcmd"
+	"github.com/weirbuild/weir/internal/protocol/shellcmd"
 	"github.com/weirbuild/weir/workerd/supervise"
 )
 

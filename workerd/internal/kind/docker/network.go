@@ -5,7 +5,7 @@ package docker
 import (
 	"context"
 
-	"github.com/weirbuild/weir/internal/lazyregexp"
+	"github.com/weirbuild/weir/internal/text/lazyregexp"
 )
 
 // hostNetworkLabel matches the label of a BuildKit worker whose steps have no network of their own.

@@ -12,7 +12,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/weirbuild/weir/internal/lazyregexp"
+	"github.com/weirbuild/weir/internal/text/lazyregexp"
 	"github.com/weirbuild/weir/proto/jobkind"
 	"github.com/weirbuild/weir/workerd/internal/attempt/mask"
 )

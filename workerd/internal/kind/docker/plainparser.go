@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/weirbuild/weir/internal/lazyregexp"
+	"github.com/weirbuild/weir/internal/text/lazyregexp"
 )
 
 // plainParser parses the human-readable progress of docker 19 and 20, and passes it to an outputParser step

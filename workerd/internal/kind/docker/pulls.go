@@ -2,7 +2,7 @@
 
 package docker
 
-import "github.com/weirbuild/weir/internal/lazyregexp"
+import "github.com/weirbuild/weir/internal/text/lazyregexp"
 
 // pullStep matches the names of the steps in which BuildKit resolves or pulls an image.
 var pullStep = lazyregexp.New(`^(\[[^\]]*\] )?(FROM |load metadata for |resolve image config for |docker-image://)`)

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/weirbuild/weir/internal/lazyregexp"
+	"github.com/weirbuild/weir/internal/text/lazyregexp"
 )
 
 // Shrink prunes the engine's cache while it is larger than a limit, least recently used entries first. It

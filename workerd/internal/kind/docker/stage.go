@@ -18,7 +18,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/weirbuild/weir/internal/syserr"
+	"github.com/weirbuild/weir/internal/sys/syserr"
 	"github.com/weirbuild/weir/internal/tree"
 	"github.com/weirbuild/weir/proto/jobkind"
 	"github.com/weirbuild/weir/workerd/executor"

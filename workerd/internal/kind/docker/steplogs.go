@@ -17,7 +17,7 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/internal/fsutil"
-	"github.com/weirbuild/weir/internal/lazyregexp"
+	"github.com/weirbuild/weir/internal/text/lazyregexp"
 )
 
 // stepLogs keeps the last log of each step in a file, because BuildKit does not replay logs.

@@ -7,7 +7,7 @@ import (
 
 	"golang.org/x/mod/semver"
 
-	"github.com/weirbuild/weir/internal/dataformat"
+	"github.com/weirbuild/weir/internal/sys/dataformat"
 )
 
 // OldCacheWarning is the warning for the operator when MayHaveOldCache is true.

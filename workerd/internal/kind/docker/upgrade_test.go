@@ -5,7 +5,7 @@ package docker
 import (
 	"testing"
 
-	"github.com/weirbuild/weir/internal/dataformat"
+	"github.com/weirbuild/weir/internal/sys/dataformat"
 	"github.com/weirbuild/weir/internal/testenv"
 )
 

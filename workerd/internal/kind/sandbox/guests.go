@@ -7,7 +7,7 @@ import (
 	"net/netip"
 
 	"github.com/weirbuild/weir/internal/obuilder/spec"
-	"github.com/weirbuild/weir/internal/shellcmd"
+	"github.com/weirbuild/weir/internal/protocol/shellcmd"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/executor"
 	"github.com/weirbuild/weir/workerd/internal/container"

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/weirbuild/weir/internal/noproxy"
+	"github.com/weirbuild/weir/internal/network/noproxy"
 	"github.com/weirbuild/weir/workerd/internal/container/engine"
 )
 

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/weirbuild/weir/internal/mountinfo"
+	"github.com/weirbuild/weir/internal/sys/mountinfo"
 )
 
 // Find returns the machine's cgroup version, the controllers that limits need, and those of them

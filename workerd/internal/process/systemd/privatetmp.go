@@ -6,7 +6,7 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/weirbuild/weir/internal/mountinfo"
+	"github.com/weirbuild/weir/internal/sys/mountinfo"
 )
 
 // The machine's own files, as root reaches them from a unit.

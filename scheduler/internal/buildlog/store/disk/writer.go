@@ -9,7 +9,7 @@ import (
 
 	"github.com/weirbuild/weir/internal/chans"
 	"github.com/weirbuild/weir/internal/fsutil"
-	"github.com/weirbuild/weir/internal/syserr"
+	"github.com/weirbuild/weir/internal/sys/syserr"
 	"github.com/weirbuild/weir/scheduler/internal/buildlog/store"
 )
 

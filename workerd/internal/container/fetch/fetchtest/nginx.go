@@ -18,7 +18,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/weirbuild/weir/internal/freeport"
+	"github.com/weirbuild/weir/internal/network/freeport"
 	"github.com/weirbuild/weir/internal/testenv"
 )
 

@@ -13,9 +13,9 @@ import (
 	"sync"
 	"time"
 
-	"github.com/weirbuild/weir/internal/lazyregexp"
 	"github.com/weirbuild/weir/internal/owndir"
 	"github.com/weirbuild/weir/internal/retry"
+	"github.com/weirbuild/weir/internal/text/lazyregexp"
 	"github.com/weirbuild/weir/proto/bundle"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/internal/diskspace"

@@ -12,7 +12,7 @@ import (
 	"path/filepath"
 
 	"github.com/weirbuild/weir/internal/fsutil"
-	"github.com/weirbuild/weir/internal/lazyregexp"
+	"github.com/weirbuild/weir/internal/text/lazyregexp"
 )
 
 const fileName = "last-release"

@@ -8,9 +8,9 @@ import (
 	"sync"
 	"time"
 
-	"github.com/weirbuild/weir/internal/freeport"
+	"github.com/weirbuild/weir/internal/network/freeport"
 	"github.com/weirbuild/weir/internal/retry"
-	"github.com/weirbuild/weir/internal/syserr"
+	"github.com/weirbuild/weir/internal/sys/syserr"
 )
 
 // Path describes the network between a proxy's callers and its target.

@@ -9,8 +9,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/weirbuild/weir/internal/freeport"
-	"github.com/weirbuild/weir/internal/syserr"
+	"github.com/weirbuild/weir/internal/network/freeport"
+	"github.com/weirbuild/weir/internal/sys/syserr"
 	"github.com/weirbuild/weir/internal/testenv"
 )
 

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/weirbuild/weir/internal/lazyregexp"
+	"github.com/weirbuild/weir/internal/text/lazyregexp"
 )
 
 var (

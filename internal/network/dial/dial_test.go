@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/weirbuild/weir/internal/dial/dialtest"
+	"github.com/weirbuild/weir/internal/network/dial/dialtest"
 )
 
 // listen returns the port of a listener on 127.0.0.1.

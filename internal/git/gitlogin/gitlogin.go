@@ -10,8 +10,8 @@ import (
 
 	"golang.org/x/crypto/ssh"
 
-	"github.com/weirbuild/weir/internal/gitaddress"
-	"github.com/weirbuild/weir/internal/textfile"
+	"github.com/weirbuild/weir/internal/git/gitaddress"
+	"github.com/weirbuild/weir/internal/text/textfile"
 )
 
 // Login is a user and password for HTTP, or a key for ssh.
