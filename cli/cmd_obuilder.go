@@ -9,8 +9,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
-	"github.com/weirbuild/weir/internal/fsutil"
 	"github.com/weirbuild/weir/internal/obuilder/spec"
+	"github.com/weirbuild/weir/internal/sys/osfile"
 	"github.com/weirbuild/weir/scheduler/kinds"
 )
 
@@ -116,10 +116,10 @@ func readSpec(e *cmdenv.Env, file string) (string, *spec.Spec, error) {
 func rewriteSpec(file, text string) error {
 	info, err := os.Stat(file)
 	if err == nil {
-		file, err = fsutil.FindTarget(file)
+		file, err = osfile.FindTarget(file)
 	}
 	if err == nil {
-		err = fsutil.WriteFile(file, []byte(text), info.Mode().Perm(), 0)
+		err = osfile.WriteFile(file, []byte(text), info.Mode().Perm(), 0)
 	}
 	if err != nil {
 		return fmt.Errorf("write the spec: %w", err)

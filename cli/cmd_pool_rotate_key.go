@@ -8,7 +8,7 @@ import (
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/credentials/capfile"
-	"github.com/weirbuild/weir/internal/fsutil"
+	"github.com/weirbuild/weir/internal/sys/osfile"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/proto/seal"
@@ -70,7 +70,7 @@ func rotateKey(e *cmdenv.Env, c *cobra.Command, cl *client.Client, pool, file st
 	if card, err = capfile.WithKeys(keys...)(card); err != nil {
 		return err
 	}
-	target, err := fsutil.FindTarget(file)
+	target, err := osfile.FindTarget(file)
 	if err != nil {
 		return cmdenv.UsageError("--worker-cap: %w", err)
 	}

@@ -18,7 +18,7 @@ import (
 	"github.com/weirbuild/weir/cli/internal/cmdline"
 	"github.com/weirbuild/weir/cli/internal/submit/treesync"
 	"github.com/weirbuild/weir/cli/internal/ui"
-	"github.com/weirbuild/weir/internal/smallfile"
+	"github.com/weirbuild/weir/internal/sys/osfile"
 	"github.com/weirbuild/weir/internal/text/textfile"
 	"github.com/weirbuild/weir/scheduler/kinds"
 )
@@ -66,7 +66,7 @@ func readProject(t *treesync.WorkingTree, e *cmdenv.Env) (*project, error) {
 // parseProject parses a project file. dir is the file's directory, relative to the root of the
 // working tree.
 func parseProject(e *cmdenv.Env, file, dir string) (*project, error) {
-	data, err := smallfile.Read(file)
+	data, err := osfile.ReadSmall(file)
 	if err != nil {
 		return nil, err
 	}

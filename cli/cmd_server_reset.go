@@ -14,8 +14,8 @@ import (
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/ui"
-	"github.com/weirbuild/weir/internal/fsutil"
 	"github.com/weirbuild/weir/internal/owndir"
+	"github.com/weirbuild/weir/internal/sys/osfile"
 	"github.com/weirbuild/weir/raftnode"
 	"github.com/weirbuild/weir/scheduler"
 )
@@ -109,8 +109,8 @@ func hasEntries(dir string) bool {
 // errors, because the reset takes the lock again and reports them.
 func checkNodeStopped(dataDir string) error {
 	if lock, err := os.Open(filepath.Join(dataDir, "lock")); err == nil {
-		defer func() { _ = fsutil.UnlockAndClose(lock) }() // nothing was written
-		if errors.Is(fsutil.TryLockFile(lock), syscall.EWOULDBLOCK) {
+		defer func() { _ = osfile.UnlockAndClose(lock) }() // nothing was written
+		if errors.Is(osfile.TryLockFile(lock), syscall.EWOULDBLOCK) {
 			return fmt.Errorf("the node is running: stop it first (another process is using %s)", dataDir)
 		}
 	}

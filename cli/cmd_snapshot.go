@@ -15,8 +15,8 @@ import (
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/credentials/tlsdir"
 	"github.com/weirbuild/weir/cli/internal/ui"
-	"github.com/weirbuild/weir/internal/fsutil"
 	"github.com/weirbuild/weir/internal/s3"
+	"github.com/weirbuild/weir/internal/sys/osfile"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
 )
@@ -79,7 +79,7 @@ func newSnapshotSave(e *cmdenv.Env) *cobra.Command {
 }
 
 func saveSnapshotFile(ctx context.Context, e *cmdenv.Env, cl *client.Client, name string, force bool) (header *pb.SnapshotFile, size int64, err error) {
-	file, err := fsutil.FindTarget(name)
+	file, err := osfile.FindTarget(name)
 	if err != nil {
 		return nil, 0, cmdenv.UsageError("nothing was saved: %w; name a regular file, or - for standard output", err)
 	}

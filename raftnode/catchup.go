@@ -9,8 +9,8 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/weirbuild/weir/internal/chans"
 	"github.com/weirbuild/weir/internal/protocol/statustext"
+	"github.com/weirbuild/weir/internal/syncs"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
@@ -48,7 +48,7 @@ func (c *catchUp) recordHeartbeat(term uint64) {
 	}
 	// Signal again with each heartbeat: the first may arrive while this node still believes that it leads.
 	if c.goal == 0 {
-		chans.Wake(c.wake)
+		syncs.Wake(c.wake)
 	}
 	c.term, c.heard = term, now
 }

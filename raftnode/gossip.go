@@ -12,7 +12,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/weirbuild/weir/internal/retry"
-	"github.com/weirbuild/weir/internal/smallfile"
+	"github.com/weirbuild/weir/internal/sys/osfile"
 	"github.com/weirbuild/weir/proto/gossipkey"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/raftnode/internal/gossip"
@@ -33,7 +33,7 @@ func ReadGossipKey(path string) ([]byte, error) {
 	if info.Mode().Perm()&0o007 != 0 {
 		return nil, fmt.Errorf("gossip key %s can be read by others (mode %04o): run chmod 600 %s, or mount it with mode 0440", path, info.Mode().Perm(), path)
 	}
-	text, err := smallfile.Read(path)
+	text, err := osfile.ReadSmall(path)
 	if err != nil {
 		return nil, storage.ExplainDisk("read gossip key", path, err)
 	}

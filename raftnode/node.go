@@ -10,7 +10,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/weirbuild/weir/internal/protocol/timelimit"
-	"github.com/weirbuild/weir/internal/waitlock"
+	"github.com/weirbuild/weir/internal/syncs"
 	"github.com/weirbuild/weir/raftnode/internal/gossip"
 	"github.com/weirbuild/weir/raftnode/internal/storage"
 	"github.com/weirbuild/weir/raftnode/internal/transport"
@@ -63,9 +63,9 @@ type Node struct {
 	leadership chan bool                    // receives true when this node has won a term, and false when it has lost it
 	// snapshotting is held while a snapshot is taken or installed. If Raft finished taking one after
 	// it had installed a newer one, it would go back to the older one's index.
-	snapshotting waitlock.Mutex
+	snapshotting syncs.WaitMutex
 
-	delivering waitlock.Mutex // held while a call is examined and passed to Raft
+	delivering syncs.WaitMutex // held while a call is examined and passed to Raft
 	rivals     rivals
 
 	fitness  fitness

@@ -10,7 +10,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/weirbuild/weir/internal/bytesize"
-	"github.com/weirbuild/weir/internal/fsutil"
+	"github.com/weirbuild/weir/internal/sys/osfile"
 )
 
 const (
@@ -61,12 +61,12 @@ func (s *diskMonitor) fullLogDiskWarning() string {
 
 // measureUsage reads the disk's usage, and logs the warning when it is new.
 func (s *diskMonitor) measureUsage() {
-	disk, err := fsutil.StatDisk(s.dir)
+	disk, err := osfile.StatDisk(s.dir)
 	if err != nil {
 		return // the node's own writes report what is wrong with the disk
 	}
 	was, wasLogDiskFull := s.lowSpaceWarning(), s.lastUsage().isLogDiskFull
-	logDisk, err := fsutil.StatDisk(filepath.Join(s.dir, logsDir))
+	logDisk, err := osfile.StatDisk(filepath.Join(s.dir, logsDir))
 	s.now.Store(&usage{free: disk.Free, size: disk.Size, isLogDiskFull: err == nil && logDisk.Size > 0 && logDisk.Free < minFreeLogSpace})
 	if wasLogDiskFull && err == nil && !s.lastUsage().isLogDiskFull {
 		s.onLogRoom()

@@ -7,7 +7,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/weirbuild/weir/internal/chans"
+	"github.com/weirbuild/weir/internal/syncs"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/executor"
 	"github.com/weirbuild/weir/workerd/internal/consoles"
@@ -46,7 +46,7 @@ func (w *Worker) runUntilShutdown(ctx, background context.Context) {
 	case <-w.shutdown.begun:
 	case <-refused:
 	}
-	if !w.shutdown.isStopping() && !chans.IsClosed(refused) {
+	if !w.shutdown.isStopping() && !syncs.IsClosed(refused) {
 		running, _ := w.table.currentLoad()
 		w.log.Info("draining: waiting for running jobs to end", "running", running, "update", w.shutdown.isCaused(byUpdate))
 		w.logAwaitedJobs()
@@ -58,7 +58,7 @@ func (w *Worker) runUntilShutdown(ctx, background context.Context) {
 		}
 		w.waitIdle(refused)
 	}
-	if chans.IsClosed(refused) {
+	if syncs.IsClosed(refused) {
 		w.shutdown.enterPhase(phaseStopping, byRefusal)
 	}
 	if w.shutdown.isStopping() {

@@ -7,7 +7,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/weirbuild/weir/internal/chans"
+	"github.com/weirbuild/weir/internal/syncs"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/executor"
 	"github.com/weirbuild/weir/workerd/internal/attempt/jobfault"
@@ -76,7 +76,7 @@ func (t *offerTable) markAwaited(lease uint64) {
 	if h, ok := t.byLease[lease]; ok && !h.isAwaited {
 		h.isAwaited = true
 		t.awaited = append(t.awaited, h)
-		chans.Wake(t.wake)
+		syncs.Wake(t.wake)
 	}
 }
 
@@ -93,7 +93,7 @@ func (t *offerTable) dropOffer(lease uint64) {
 	}
 	delete(t.byLease, lease)
 	t.settled = append(t.settled, lease)
-	chans.Wake(t.wake)
+	syncs.Wake(t.wake)
 }
 
 // listDeliveries returns the leases whose delivery is under way. Their jobs keep waiting, whether bytes

@@ -9,7 +9,7 @@ import (
 	"github.com/spf13/pflag"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/weirbuild/weir/internal/chans"
+	"github.com/weirbuild/weir/internal/syncs"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/executor"
 	"github.com/weirbuild/weir/workerd/internal/attempt/outage"
@@ -200,7 +200,7 @@ const (
 // the worker is exiting for good.
 func (w *Worker) leaveCluster(refused <-chan struct{}) {
 	isFinal := w.shutdown.isCaused(byMachine | byRetirement)
-	if !w.cfg.ForgetOnExit || !isFinal || chans.IsClosed(refused) || !w.wasAdmitted.Load() {
+	if !w.cfg.ForgetOnExit || !isFinal || syncs.IsClosed(refused) || !w.wasAdmitted.Load() {
 		return
 	}
 	tick := time.Tick(forgetInterval)

@@ -14,8 +14,8 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"golang.org/x/sys/unix"
 
-	"github.com/weirbuild/weir/internal/chans"
-	"github.com/weirbuild/weir/internal/fsutil"
+	"github.com/weirbuild/weir/internal/syncs"
+	"github.com/weirbuild/weir/internal/sys/osfile"
 	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/internal/journal"
@@ -44,7 +44,7 @@ func (d *disk) sync(f *os.File) error {
 	d.mu.Lock()
 	held := d.held
 	d.mu.Unlock()
-	if !chans.IsClosed(held) {
+	if !syncs.IsClosed(held) {
 		d.syncing <- struct{}{}
 		<-held
 	}
@@ -53,7 +53,7 @@ func (d *disk) sync(f *os.File) error {
 	if d.fault != nil {
 		return d.fault
 	}
-	if err := fsutil.SyncData(f); err != nil {
+	if err := osfile.SyncData(f); err != nil {
 		return err
 	}
 	b, err := io.ReadAll(io.NewSectionReader(f, 0, 1<<30))

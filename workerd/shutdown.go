@@ -3,7 +3,7 @@ package workerd
 import (
 	"sync"
 
-	"github.com/weirbuild/weir/internal/chans"
+	"github.com/weirbuild/weir/internal/syncs"
 )
 
 // shutdownPhase says what a worker does with its jobs. The phase only ever advances.
@@ -58,7 +58,7 @@ func (s *shutdown) enterPhase(to shutdownPhase, why shutdownReason) {
 	s.phase = to
 }
 
-func (s *shutdown) isStopping() bool { return chans.IsClosed(s.stopping) }
+func (s *shutdown) isStopping() bool { return syncs.IsClosed(s.stopping) }
 
 // isCaused reports whether any of the reasons applies.
 func (s *shutdown) isCaused(by shutdownReason) bool {

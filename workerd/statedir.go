@@ -16,9 +16,9 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
-	"github.com/weirbuild/weir/internal/fsutil"
 	"github.com/weirbuild/weir/internal/owndir"
 	"github.com/weirbuild/weir/internal/sys/dataformat"
+	"github.com/weirbuild/weir/internal/sys/osfile"
 	"github.com/weirbuild/weir/internal/text/lazyregexp"
 	"github.com/weirbuild/weir/proto/mtls"
 	"github.com/weirbuild/weir/workerd/misconfig"
@@ -110,7 +110,7 @@ func openState(path string, givenKey []byte, log hclog.Logger) (*stateDir, error
 		s.cluster, err = readCluster(filepath.Join(path, clusterFile), log)
 	}
 	if err != nil {
-		return nil, errors.Join(err, fsutil.UnlockAndClose(lock))
+		return nil, errors.Join(err, osfile.UnlockAndClose(lock))
 	}
 	return s, nil
 }
@@ -136,7 +136,7 @@ func lockDir(path string) (*os.File, error) {
 	if err != nil {
 		return nil, fmt.Errorf("lock state directory: %w", err)
 	}
-	if err := fsutil.TryLockFile(f); err != nil {
+	if err := osfile.TryLockFile(f); err != nil {
 		holder, _ := os.ReadFile(f.Name()) // the holder's pid is only for the message
 		_ = f.Close()
 		if errors.Is(err, syscall.EWOULDBLOCK) {
@@ -239,4 +239,4 @@ func (s *stateDir) saveCluster(now cluster) error {
 	return nil
 }
 
-func (s *stateDir) close() error { return fsutil.UnlockAndClose(s.lock) }
+func (s *stateDir) close() error { return osfile.UnlockAndClose(s.lock) }

@@ -4,13 +4,13 @@ import (
 	"fmt"
 	"io/fs"
 
-	"github.com/weirbuild/weir/internal/fsutil"
+	"github.com/weirbuild/weir/internal/sys/osfile"
 	"github.com/weirbuild/weir/workerd/misconfig"
 )
 
 // checkPrivate refuses a state directory that other accounts can reach.
 func checkPrivate(path string, _ fs.FileInfo) error {
-	stranger, err := fsutil.FindStranger(path)
+	stranger, err := osfile.FindStranger(path)
 	if err != nil {
 		return fmt.Errorf("open state directory: %w", err)
 	}

@@ -7,7 +7,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/weirbuild/weir/internal/chans"
+	"github.com/weirbuild/weir/internal/syncs"
 	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/pb"
 )
@@ -21,7 +21,7 @@ func TestRepeatedCancellationKeepsTheGracePeriod(t *testing.T) {
 		b.stop(1, pb.StopReason_STOP_CANCELLED)
 	}
 	b.heard()
-	if a, ok := b.worker.table.findAttempt(1); !ok || chans.IsClosed(a.kill) {
+	if a, ok := b.worker.table.findAttempt(1); !ok || syncs.IsClosed(a.kill) {
 		t.Error("the job was killed")
 	}
 	b.stop(1, pb.StopReason_STOP_FENCED)

@@ -10,7 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/weirbuild/weir/internal/chans"
+	"github.com/weirbuild/weir/internal/syncs"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/executor"
 	"github.com/weirbuild/weir/workerd/internal/attempt/outage"
@@ -119,13 +119,13 @@ func (t *attemptTable) removeAttempt(a *attempt) {
 	t.mu.Lock()
 	delete(t.running, a.lease)
 	t.used.add(a, -1)
-	if chans.IsClosed(a.turn) {
+	if syncs.IsClosed(a.turn) {
 		t.taken.add(a, -1)
 	}
 	t.waiting = slices.DeleteFunc(t.waiting, func(w *attempt) bool { return w == a })
 	t.giveTurns()
 	t.mu.Unlock()
-	chans.Wake(t.wake)
+	syncs.Wake(t.wake)
 }
 
 func (t *attemptTable) findAttempt(lease uint64) (*attempt, bool) {

@@ -17,9 +17,9 @@ import (
 	"golang.org/x/sync/errgroup"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/weirbuild/weir/internal/chans"
 	"github.com/weirbuild/weir/internal/network/dial"
 	"github.com/weirbuild/weir/internal/protocol/statustext"
+	"github.com/weirbuild/weir/internal/syncs"
 	"github.com/weirbuild/weir/internal/sys/dataformat"
 	"github.com/weirbuild/weir/internal/text/lazyregexp"
 	"github.com/weirbuild/weir/proto/jobkind"
@@ -470,7 +470,7 @@ func (w *Worker) measureDisk() {
 	w.disk.Store(least)
 }
 
-func (w *Worker) isLeaving() bool { return chans.IsClosed(w.shutdown.begun) }
+func (w *Worker) isLeaving() bool { return syncs.IsClosed(w.shutdown.begun) }
 
 // StatusChanged makes the worker report its status now, as when the MaxJobs of an executor has changed.
 func (w *Worker) StatusChanged() { w.session.StatusChanged() }

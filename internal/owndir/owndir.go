@@ -12,7 +12,7 @@ import (
 	"path/filepath"
 	"strings"
 
-	"github.com/weirbuild/weir/internal/fsutil"
+	"github.com/weirbuild/weir/internal/sys/osfile"
 	"github.com/weirbuild/weir/internal/sys/syserr"
 	"github.com/weirbuild/weir/internal/text/lazyregexp"
 )
@@ -74,7 +74,7 @@ func (l Layout) Prepare(dir string) error {
 	case err != nil:
 		return err
 	case len(foreign) == 0:
-		return fsutil.SetDirMode(dir, l.Mode)
+		return osfile.SetDirMode(dir, l.Mode)
 	case isMarked(dir), l.Shared != nil && l.Shared(dir):
 		return nil
 	}
@@ -120,7 +120,7 @@ func Make(dir string, mode fs.FileMode) error {
 	} else if err != nil {
 		return err
 	}
-	return fsutil.SetDirMode(dir, mode)
+	return osfile.SetDirMode(dir, mode)
 }
 
 func isMarked(dir string) bool {

@@ -14,7 +14,7 @@ import (
 
 	"github.com/minio/minio-go/v7/pkg/credentials"
 
-	"github.com/weirbuild/weir/internal/deadline"
+	"github.com/weirbuild/weir/internal/syncs"
 )
 
 // roleTimeout limits each request for a role's keys.
@@ -133,5 +133,5 @@ func (k timedKeys) RetrieveWithCredContext(c *credentials.CredContext) (credenti
 		"end that program if it hangs, and try it by hand", keysTimeout)
 	ctx, cancel := context.WithTimeoutCause(context.Background(), keysTimeout, late)
 	defer cancel()
-	return deadline.Await(ctx, func() (credentials.Value, error) { return k.source.GetWithContext(c) })
+	return syncs.Await(ctx, func() (credentials.Value, error) { return k.source.GetWithContext(c) })
 }

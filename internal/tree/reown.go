@@ -5,7 +5,7 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/weirbuild/weir/internal/fsutil"
+	"github.com/weirbuild/weir/internal/sys/osfile"
 )
 
 // Reown changes the owner of dir, and of the files in it whose current owner isTaken accepts. A nil
@@ -24,7 +24,7 @@ func Reown(dir string, uid, gid int, isTaken func(uid int) bool) error {
 			if err != nil {
 				return err
 			}
-			if owner, _, _ := fsutil.OwnerOf(info); !isTaken(owner) {
+			if owner, _, _ := osfile.OwnerOf(info); !isTaken(owner) {
 				return nil
 			}
 		}

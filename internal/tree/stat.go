@@ -9,7 +9,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/weirbuild/weir/internal/fsutil"
+	"github.com/weirbuild/weir/internal/sys/osfile"
 )
 
 // ErrNotRegular means that a name which was to be read is not that of a regular file.
@@ -32,7 +32,7 @@ type Stat struct {
 
 // Stamp returns a number, never 0, that changes whenever the file does. A second change within one tick of the
 // file system's clock may go unnoticed, so only the stamp of an older file can be trusted.
-func (s Stat) Stamp() uint64 { return fsutil.Stamp(s.Size, s.Modified, s.Changed, s.Inode) }
+func (s Stat) Stamp() uint64 { return osfile.Stamp(s.Size, s.Modified, s.Changed, s.Inode) }
 
 // Attributes returns the fields of s that File.OnDisk stores.
 func (s Stat) Attributes() Attributes { return Attributes{Modified: s.Modified, Mode: s.Mode} }

@@ -10,7 +10,7 @@ import (
 
 	"golang.org/x/text/unicode/norm"
 
-	"github.com/weirbuild/weir/internal/fsutil"
+	"github.com/weirbuild/weir/internal/sys/osfile"
 )
 
 // git lists only files. The code in this file finds the directories in which git listed no file.
@@ -86,7 +86,7 @@ func (t *WorkingTree) probeLinkCounts() bool {
 
 func hasSubdirCount(dir fs.FileInfo, count int) bool {
 	const ownLinks = 2 // its name, and its "."
-	return fsutil.CountLinks(dir) == uint64(ownLinks+count)
+	return osfile.CountLinks(dir) == uint64(ownLinks+count)
 }
 
 // FoldCase returns the same text for names that differ only in case.

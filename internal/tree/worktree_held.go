@@ -9,8 +9,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/weirbuild/weir/internal/fsutil"
 	"github.com/weirbuild/weir/internal/git/gitcmd"
+	"github.com/weirbuild/weir/internal/sys/osfile"
 )
 
 // git may stop ignoring one of the user's files, such as a .env, because a job changed the ignore
@@ -63,7 +63,7 @@ func ChangeHeld(ctx context.Context, top string, changes NameSet) error {
 	if err != nil || !slices.ContainsFunc(slices.Collect(maps.Keys(changes)), isChanged) { // the usual case needs no lock
 		return err
 	}
-	unlock, err := fsutil.Lock(ctx, findHeldFile(top)+".lock", fsutil.Exclusive, func() error { return nil })
+	unlock, err := osfile.Lock(ctx, findHeldFile(top)+".lock", osfile.Exclusive, func() error { return nil })
 	if err != nil {
 		return err
 	}
@@ -78,7 +78,7 @@ func ChangeHeld(ctx context.Context, top string, changes NameSet) error {
 			text = append(append(text, name...), 0)
 		}
 	}
-	return fsutil.WriteFile(findHeldFile(top), text, 0o600, fsutil.SoleWriter|fsutil.Durable)
+	return osfile.WriteFile(findHeldFile(top), text, 0o600, osfile.SoleWriter|osfile.Durable)
 }
 
 // ListIgnored returns the untracked names that git ignores in the repository at top, in the form /NAME.

@@ -4,7 +4,7 @@ import (
 	"io/fs"
 	"time"
 
-	"github.com/weirbuild/weir/internal/fsutil"
+	"github.com/weirbuild/weir/internal/sys/osfile"
 )
 
 // stampAge is how old a file must be to get a stamp. A second edit within one tick of the file
@@ -24,5 +24,5 @@ func (s *selector) stampFile(name string, info fs.FileInfo) uint64 {
 	if !ok || changed >= s.stampsBefore.UnixNano() || !info.ModTime().Before(s.stampsBefore) {
 		return 0
 	}
-	return fsutil.Stamp(info.Size(), info.ModTime().UnixNano(), changed, inode)
+	return osfile.Stamp(info.Size(), info.ModTime().UnixNano(), changed, inode)
 }

@@ -9,8 +9,8 @@ import (
 
 	"google.golang.org/grpc"
 
-	"github.com/weirbuild/weir/internal/waitlock"
-	"github.com/weirbuild/weir/internal/window"
+	"github.com/weirbuild/weir/internal/network/grpcconn"
+	"github.com/weirbuild/weir/internal/syncs"
 )
 
 // bulkChoiceInterval is how long pieces go to one node before the client chooses again.
@@ -20,8 +20,8 @@ const bulkChoiceInterval = 30 * time.Second
 // other connections, so that a transfer delays no call and no log. Pieces go to the nearest node,
 // but a follower that is about as near is preferred, because the leader has more to do.
 type bulkNodes struct {
-	choosing waitlock.Mutex // concurrent transfers share one choice of node
-	traffic  traffic        // shared by all of these connections
+	choosing syncs.WaitMutex // concurrent transfers share one choice of node
+	traffic  traffic         // shared by all of these connections
 	parallel parallelism
 
 	mu      sync.Mutex
@@ -74,7 +74,7 @@ func (p *pool) chooseBulkNode(ctx context.Context) (*node, error) {
 		b.dialed = map[string]*node{}
 	}
 	if b.dialed[best.addr] == nil {
-		n, err := p.newNode(best.addr, &b.traffic, grpc.WithStaticStreamWindowSize(window.BulkStream), grpc.WithStaticConnWindowSize(window.BulkConn))
+		n, err := p.newNode(best.addr, &b.traffic, grpc.WithStaticStreamWindowSize(grpcconn.BulkStreamWindow), grpc.WithStaticConnWindowSize(grpcconn.BulkConnWindow))
 		if err != nil {
 			return nil, err
 		}

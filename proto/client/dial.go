@@ -9,9 +9,8 @@ import (
 
 	"google.golang.org/grpc/credentials"
 
-	"github.com/weirbuild/weir/internal/coalesce"
 	"github.com/weirbuild/weir/internal/network/dial"
-	"github.com/weirbuild/weir/internal/receipts"
+	"github.com/weirbuild/weir/internal/network/grpcconn"
 )
 
 // Flow-control windows for the answers to calls, in bytes: how much one stream, or all streams
@@ -77,7 +76,7 @@ func (c nodeCredentials) ClientHandshake(ctx context.Context, authority string, 
 	if c.node.cutWith != nil {
 		raw = newCutConn(c.node.cutWith, raw)
 	}
-	below := coalesce.Below(watchedConn{raw, c.node.traffic})
+	below := grpcconn.CoalesceBelow(watchedConn{raw, c.node.traffic})
 	conn, info, err := c.TransportCredentials.ClientHandshake(ctx, authority, below)
 	c.node.err.set(err)
 	if err != nil {
@@ -85,7 +84,7 @@ func (c nodeCredentials) ClientHandshake(ctx context.Context, authority string, 
 	}
 	c.node.line.recordRoundTrip(begun)
 	c.node.handshakeTime.Store(int64(time.Since(begun)))
-	return receipts.WrapClient(below.Above(conn)), info, nil
+	return grpcconn.ClientWithReceipts(below.Above(conn)), info, nil
 }
 
 func (c nodeCredentials) Clone() credentials.TransportCredentials {

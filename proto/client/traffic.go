@@ -8,7 +8,7 @@ import (
 
 // On a slow link, an answer can queue behind other data in either direction. So the client gives up
 // on a late node only if no bytes arrive from it, or if it is late by minutes. A node that is only
-// receiving still sends a few bytes: see package receipts.
+// receiving still sends a few bytes: see the receipts of package grpcconn.
 
 // quietTimeout is how long a late node may send no bytes before the client gives up on it. It
 // allows for the retransmission of a lost packet.

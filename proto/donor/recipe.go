@@ -9,7 +9,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/weirbuild/weir/internal/waitlock"
+	"github.com/weirbuild/weir/internal/syncs"
 	"github.com/weirbuild/weir/proto/bundle"
 	"github.com/weirbuild/weir/proto/pb"
 )
@@ -65,8 +65,8 @@ type Layer struct {
 	offsets []int64
 	fetch   func(context.Context, Piece) ([]byte, error)
 
-	mu   waitlock.Mutex // held during a fetch, since the next chunks are mostly in the same piece
-	held []heldPiece    // the most recently used last
+	mu   syncs.WaitMutex // held during a fetch, since the next chunks are mostly in the same piece
+	held []heldPiece     // the most recently used last
 }
 
 type heldPiece struct {

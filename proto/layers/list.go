@@ -11,7 +11,7 @@ import (
 	"math"
 	"os"
 
-	"github.com/weirbuild/weir/internal/fsutil"
+	"github.com/weirbuild/weir/internal/sys/osfile"
 	"github.com/weirbuild/weir/internal/tree"
 )
 
@@ -32,7 +32,7 @@ func WriteList(path string, header any, files []tree.File) error {
 	if err != nil {
 		return err
 	}
-	return fsutil.WriteWith(path, 0o600, fsutil.SoleWriter, func(file *os.File) error {
+	return osfile.WriteWith(path, 0o600, osfile.SoleWriter, func(file *os.File) error {
 		order, sum := binary.LittleEndian, crc32.NewIEEE()
 		w := bufio.NewWriterSize(io.MultiWriter(file, sum), 64<<10)
 		_, _ = fmt.Fprintf(w, listStart+"%s\n", len(files), text) // Flush reports errors

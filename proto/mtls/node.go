@@ -13,7 +13,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
-	"github.com/weirbuild/weir/internal/smallfile"
+	"github.com/weirbuild/weir/internal/sys/osfile"
 )
 
 // recheckInterval is the shortest time between two checks whether the files have changed.
@@ -179,7 +179,7 @@ func (f Files) loadMaterial(now time.Time) (*material, error) {
 }
 
 func (f Files) loadPair() (tls.Certificate, error) {
-	certs, err := smallfile.Read(f.Cert)
+	certs, err := osfile.ReadSmall(f.Cert)
 	if err != nil {
 		return tls.Certificate{}, err
 	}

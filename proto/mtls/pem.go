@@ -12,8 +12,7 @@ import (
 	"os"
 	"slices"
 
-	"github.com/weirbuild/weir/internal/fsutil"
-	"github.com/weirbuild/weir/internal/smallfile"
+	"github.com/weirbuild/weir/internal/sys/osfile"
 )
 
 const (
@@ -72,7 +71,7 @@ func (a *Authority) Save(certFile, keyFile string) error {
 	if err := CreateSecret(keyFile, key); err != nil {
 		return fmt.Errorf("create CA: %w", err)
 	}
-	if err := writeFile(certFile, a.CertPEM(), publicMode, fsutil.MustBeNew); err != nil {
+	if err := writeFile(certFile, a.CertPEM(), publicMode, osfile.MustBeNew); err != nil {
 		return fmt.Errorf("create CA: %w", err)
 	}
 	return nil
@@ -124,7 +123,7 @@ func parseKey(data []byte) (crypto.Signer, error) {
 
 // readCerts reads all certificates in a PEM file, which must have at least one.
 func readCerts(path string) ([]*x509.Certificate, error) {
-	data, err := smallfile.Read(path)
+	data, err := osfile.ReadSmall(path)
 	if err != nil {
 		return nil, fmt.Errorf("read certificates: %w", err)
 	}

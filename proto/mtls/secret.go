@@ -8,7 +8,7 @@ import (
 	"os"
 	"runtime"
 
-	"github.com/weirbuild/weir/internal/fsutil"
+	"github.com/weirbuild/weir/internal/sys/osfile"
 )
 
 // hasModes reports whether files have Unix modes. On Windows, the folder decides who can read a
@@ -31,11 +31,11 @@ func WriteSecret(path string, data []byte) error {
 
 // CreateSecret is like WriteSecret, but returns an error that wraps fs.ErrExist if the file exists.
 func CreateSecret(path string, data []byte) error {
-	return writeFile(path, data, secretMode, fsutil.MustBeNew)
+	return writeFile(path, data, secretMode, osfile.MustBeNew)
 }
 
-func writeFile(path string, data []byte, mode fs.FileMode, flags fsutil.WriteFlags) error {
-	if err := fsutil.WriteFile(path, data, mode, flags|fsutil.Durable); err != nil {
+func writeFile(path string, data []byte, mode fs.FileMode, flags osfile.WriteFlags) error {
+	if err := osfile.WriteFile(path, data, mode, flags|osfile.Durable); err != nil {
 		return fmt.Errorf("write %s: %w", path, err)
 	}
 	return nil

@@ -12,7 +12,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/weirbuild/weir/internal/smallfile"
+	"github.com/weirbuild/weir/internal/sys/osfile"
 )
 
 // A CA file says whom a node trusts: it has the certificates of authorities, and their revocation
@@ -58,7 +58,7 @@ func readRevoked(caFile string) (map[serial]bool, error) {
 }
 
 func readLists(caFile string) (lists []*x509.RevocationList, err error) {
-	data, err := smallfile.Read(caFile)
+	data, err := osfile.ReadSmall(caFile)
 	if err != nil {
 		return nil, fmt.Errorf("read revocation lists: %w", err)
 	}

@@ -11,7 +11,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/weirbuild/weir/internal/chans"
+	"github.com/weirbuild/weir/internal/syncs"
 )
 
 const (
@@ -87,7 +87,7 @@ func (c *conn) takeData(p []byte) (int, error) {
 		c.incoming = c.incoming[1:]
 	}
 	c.unread -= n
-	chans.Wake(c.peer.writable)
+	syncs.Wake(c.peer.writable)
 	return n, nil
 }
 
@@ -145,7 +145,7 @@ func (c *conn) sendSegment(data []byte) {
 	}
 	c.peer.incoming = append(c.peer.incoming, s)
 	if len(c.peer.incoming) == 1 {
-		chans.Wake(c.peer.readable)
+		syncs.Wake(c.peer.readable)
 	}
 }
 
@@ -184,7 +184,7 @@ func (c *conn) retransmitHeld(pause time.Duration) {
 			pause = n.dice.upTo(min(time.Since(s.sent), maxRetransmitPause))
 		}
 		s.arrives = time.Now().Add(pause + delay)
-		chans.Wake(c.peer.readable)
+		syncs.Wake(c.peer.readable)
 	}
 }
 
@@ -213,8 +213,8 @@ func (c *conn) failAfter(delay time.Duration, err error) {
 
 func (c *conn) fail(err error) {
 	c.err = cmp.Or(c.err, err)
-	chans.Wake(c.readable)
-	chans.Wake(c.writable)
+	syncs.Wake(c.readable)
+	syncs.Wake(c.writable)
 }
 
 func (c *conn) currentError(op string, deadline time.Time) error {
@@ -245,9 +245,9 @@ func (c *conn) closeLocked() {
 	}
 	c.isClosed = true
 	c.sendSegment(nil)
-	chans.Wake(c.readable)
-	chans.Wake(c.writable)
-	chans.Wake(c.peer.writable)
+	syncs.Wake(c.readable)
+	syncs.Wake(c.writable)
+	syncs.Wake(c.peer.writable)
 }
 
 func (c *conn) LocalAddr() net.Addr  { return c.owner.host.tcpAddress() }
@@ -261,7 +261,7 @@ func (c *conn) SetReadDeadline(t time.Time) error {
 	c.owner.net.mu.Lock()
 	defer c.owner.net.mu.Unlock()
 	c.readBy = t
-	chans.Wake(c.readable)
+	syncs.Wake(c.readable)
 	return nil
 }
 
@@ -269,6 +269,6 @@ func (c *conn) SetWriteDeadline(t time.Time) error {
 	c.owner.net.mu.Lock()
 	defer c.owner.net.mu.Unlock()
 	c.writeBy = t
-	chans.Wake(c.writable)
+	syncs.Wake(c.writable)
 	return nil
 }

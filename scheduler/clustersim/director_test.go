@@ -9,7 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/weirbuild/weir/internal/chans"
+	"github.com/weirbuild/weir/internal/syncs"
 )
 
 // director runs actions at their times, one after the other, while all other goroutines are blocked.
@@ -35,7 +35,7 @@ func (d *director) after(delay time.Duration, do func()) {
 	at := time.Now().Add(delay)
 	i := sort.Search(len(d.actions), func(i int) bool { return d.actions[i].at.After(at) })
 	d.actions = slices.Insert(d.actions, i, action{at, do})
-	chans.Wake(d.wake)
+	syncs.Wake(d.wake)
 }
 
 // repeat calls do again and again, after the pause that it returns.

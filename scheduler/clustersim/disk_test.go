@@ -7,12 +7,12 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/weirbuild/weir/internal/waitlock"
+	"github.com/weirbuild/weir/internal/syncs"
 )
 
 // disk is the device of a node's Raft log, term and vote. The files themselves are real.
 type disk struct {
-	queue    waitlock.Mutex // a device does one write at a time
+	queue    syncs.WaitMutex // a device does one write at a time
 	stalled  gate
 	slowBy   atomic.Int64 // the longest extra time of a write, as a time.Duration
 	failures atomic.Int32 // the number of faults that make most writes fail

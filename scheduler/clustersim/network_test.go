@@ -12,8 +12,8 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/weirbuild/weir/internal/chans"
 	"github.com/weirbuild/weir/internal/retry"
+	"github.com/weirbuild/weir/internal/syncs"
 )
 
 // network imitates TCP. A filter holds data back. When the filter is removed, the data arrives late,
@@ -202,7 +202,7 @@ func (n *network) powerOff(h *host) {
 	}
 }
 
-func (e *endpoint) isDead() bool { return chans.IsClosed(e.dead) }
+func (e *endpoint) isDead() bool { return syncs.IsClosed(e.dead) }
 
 // die ends the process. Its kernel closes its port and its connections.
 func (e *endpoint) die() {
@@ -330,7 +330,7 @@ func (l *listener) Close() error {
 }
 
 func (l *listener) closeLocked() {
-	if !chans.IsClosed(l.closed) {
+	if !syncs.IsClosed(l.closed) {
 		close(l.closed)
 	}
 	if l.owner.host.listener == l {

@@ -152,7 +152,7 @@ func watchForStoppedClock() {
 		case stopped > longestStep:
 			failWithStacks("these goroutines never wait", isBusy, stacks)
 		case !isBusy.MatchString(stacks) && waitsForMutex.MatchString(stacks) && stopped > interval:
-			failWithStacks("use package waitlock for the mutex that these goroutines wait for", waitsForMutex, stacks)
+			failWithStacks("use syncs.WaitMutex for the mutex that these goroutines wait for", waitsForMutex, stacks)
 		}
 	}
 }

@@ -11,7 +11,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/weirbuild/weir/internal/fsutil"
+	"github.com/weirbuild/weir/internal/sys/osfile"
 	"github.com/weirbuild/weir/internal/tree"
 	"github.com/weirbuild/weir/proto/bundle"
 	"github.com/weirbuild/weir/proto/client"
@@ -108,7 +108,7 @@ func splitEvenly(int64) bundle.SplitFunc {
 }
 
 func (u *uploader) createScratch() *os.File {
-	file, err := fsutil.CreateNameless(u.level.w.dir, "upload-")
+	file, err := osfile.CreateNameless(u.level.w.dir, "upload-")
 	must(err)
 	u.scratch = append(u.scratch, file)
 	return file

@@ -10,8 +10,8 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
-	"github.com/weirbuild/weir/internal/fsutil"
 	"github.com/weirbuild/weir/internal/owndir"
+	"github.com/weirbuild/weir/internal/sys/osfile"
 	"github.com/weirbuild/weir/workerd"
 	"github.com/weirbuild/weir/workerd/internal/jobdir"
 	"github.com/weirbuild/weir/workerd/misconfig"
@@ -52,8 +52,8 @@ func (x *Engines) lockWorkDir(path string) error {
 	if err != nil {
 		return fmt.Errorf("lock work directory: %w", err)
 	}
-	x.closers = append(x.closers, func() { _ = fsutil.UnlockAndClose(dir) }) // nothing was written, so Close cannot lose data
-	if errors.Is(fsutil.TryLockFile(dir), syscall.EWOULDBLOCK) {
+	x.closers = append(x.closers, func() { _ = osfile.UnlockAndClose(dir) }) // nothing was written, so Close cannot lose data
+	if errors.Is(osfile.TryLockFile(dir), syscall.EWOULDBLOCK) {
 		return fmt.Errorf("another worker is using the work directory %s: give each worker its own --work-dir", path)
 	}
 	return nil

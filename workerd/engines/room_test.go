@@ -14,8 +14,8 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
-	"github.com/weirbuild/weir/internal/fsutil"
 	"github.com/weirbuild/weir/internal/obuilder/spec"
+	"github.com/weirbuild/weir/internal/sys/osfile"
 	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/workerd"
 	"github.com/weirbuild/weir/workerd/enginetest"
@@ -86,13 +86,13 @@ func (w *agedWorker) countRemoved() int {
 }
 
 func leaveBytesForThreeTrees(t *testing.T, dir string) {
-	disk, err := fsutil.StatDisk(dir)
+	disk, err := osfile.StatDisk(dir)
 	testenv.Must(t, err)
 	testenv.Must(t, os.WriteFile(filepath.Join(dir, "other"), make([]byte, disk.Free-3*treeFiles*treeFileBytes), 0o600))
 }
 
 func leaveInodesForThreeTrees(t *testing.T, dir string) {
-	disk, err := fsutil.StatDisk(dir)
+	disk, err := osfile.StatDisk(dir)
 	testenv.Must(t, err)
 	for i := range disk.FreeInodes - 3*treeFiles {
 		testenv.Must(t, os.WriteFile(filepath.Join(dir, fmt.Sprint("other", i)), nil, 0o600))

@@ -9,7 +9,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
-	"github.com/weirbuild/weir/internal/chans"
+	"github.com/weirbuild/weir/internal/syncs"
 	"github.com/weirbuild/weir/proto/logpack"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/spool"
@@ -116,7 +116,7 @@ func (s *shipment) appendOffers(up *pb.LogUp) {
 	if len(s.offers) == 0 {
 		s.offers = nil
 	} else {
-		chans.Wake(s.wake)
+		syncs.Wake(s.wake)
 	}
 }
 
@@ -242,7 +242,7 @@ func (s *shipment) applyAcks(acks []*pb.LogAck) (drop []uint64) {
 		s.updateOffset(p, a)
 		s.enqueueIfReady(p)
 	}
-	chans.Wake(s.wake)
+	syncs.Wake(s.wake)
 	return drop
 }
 

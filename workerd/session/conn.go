@@ -16,8 +16,8 @@ import (
 	"google.golang.org/grpc/connectivity"
 	"google.golang.org/grpc/credentials"
 
-	"github.com/weirbuild/weir/internal/coalesce"
 	"github.com/weirbuild/weir/internal/network/dial"
+	"github.com/weirbuild/weir/internal/network/grpcconn"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/mtls"
 )
@@ -114,7 +114,7 @@ func dialTLS(ctx context.Context, d dial.Dialer, addr string, pins []mtls.Pin, t
 	}
 	config := mtls.PinnedConfig(pins, addr, mtls.ProtoGRPC)
 	config.NextProtos = slices.Concat(config.NextProtos, []string{mtls.ProtoWorker}, protocols)
-	conn := tls.Client(coalesce.Below(tcp), config)
+	conn := tls.Client(grpcconn.CoalesceBelow(tcp), config)
 	if err := conn.HandshakeContext(ctx); err != nil {
 		_ = tcp.Close() // the handshake error is the one to report
 		return nil, err
@@ -142,7 +142,7 @@ func (establishedTLS) ClientHandshake(_ context.Context, _ string, raw net.Conn)
 	if !ok || !conn.ConnectionState().HandshakeComplete {
 		return nil, nil, errors.New("use connection: it is not an established TLS connection")
 	}
-	return conn.NetConn().(*coalesce.Conn).Above(conn), credentials.TLSInfo{
+	return conn.NetConn().(*grpcconn.CoalescingConn).Above(conn), credentials.TLSInfo{
 		State:          conn.ConnectionState(),
 		CommonAuthInfo: credentials.CommonAuthInfo{SecurityLevel: credentials.PrivacyAndIntegrity},
 	}, nil

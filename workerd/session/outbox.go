@@ -3,7 +3,7 @@ package session
 import (
 	"sync"
 
-	"github.com/weirbuild/weir/internal/chans"
+	"github.com/weirbuild/weir/internal/syncs"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
@@ -55,7 +55,7 @@ func (o *outbox) put(add func()) {
 		return
 	}
 	add()
-	chans.Wake(o.wake)
+	syncs.Wake(o.wake)
 }
 
 // nextMessage returns the next message, or nil if there is nothing to send.

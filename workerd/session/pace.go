@@ -4,7 +4,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/weirbuild/weir/internal/chans"
+	"github.com/weirbuild/weir/internal/syncs"
 )
 
 const (
@@ -35,7 +35,7 @@ func (p *heartbeatPace) adjustInterval(shortestTimeout time.Duration) {
 	}
 	next = max(next, minHeartbeatInterval)
 	if time.Duration(p.current.Swap(int64(next))) > next {
-		chans.Wake(p.shortened)
+		syncs.Wake(p.shortened)
 	}
 }
 

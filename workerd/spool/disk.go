@@ -12,7 +12,7 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/weirbuild/weir/internal/fsutil"
+	"github.com/weirbuild/weir/internal/sys/osfile"
 	"github.com/weirbuild/weir/workerd/internal/diskspace"
 )
 
@@ -26,7 +26,7 @@ func (d directory) String() string { return strconv.Quote(d.path) }
 func (d directory) create(id ID) (backing, error) {
 	name := openName(id)
 	_ = os.Mkdir(d.path, 0o700) // in case an operator has deleted the spool; OpenFile reports a failure
-	f, err := fsutil.OpenFile(filepath.Join(d.path, name), os.O_RDWR|os.O_CREATE|os.O_EXCL|os.O_APPEND, 0o600)
+	f, err := osfile.OpenFile(filepath.Join(d.path, name), os.O_RDWR|os.O_CREATE|os.O_EXCL|os.O_APPEND, 0o600)
 	if err != nil {
 		return nil, err
 	}
@@ -37,7 +37,7 @@ func (d directory) create(id ID) (backing, error) {
 	return created, nil
 }
 
-func (d directory) syncNames() error { return fsutil.SyncDir(d.path) }
+func (d directory) syncNames() error { return osfile.SyncDir(d.path) }
 
 func openName(id ID) string { return fmt.Sprintf("%d-%d-%d.open", id.Lease, id.Job, id.Attempt) }
 
@@ -112,7 +112,7 @@ func (f *file) append(p []byte, last bool) (int, error) {
 }
 
 func (f *file) open() error {
-	opened, err := fsutil.OpenFile(f.path(), os.O_RDWR|os.O_APPEND, 0o600)
+	opened, err := osfile.OpenFile(f.path(), os.O_RDWR|os.O_APPEND, 0o600)
 	if err != nil {
 		return err
 	}
@@ -149,7 +149,7 @@ func (f *file) readAt(p []byte, off int64) (int, error) {
 	if f.f != nil {
 		return f.f.ReadAt(p, off)
 	}
-	r, err := fsutil.OpenFile(f.path(), os.O_RDONLY, 0)
+	r, err := osfile.OpenFile(f.path(), os.O_RDONLY, 0)
 	if err != nil {
 		return 0, err
 	}
@@ -200,9 +200,9 @@ func (f *file) close() error {
 // sync syncs the log's file through a file descriptor of its own. If the file was renamed
 // meanwhile, it tries the new name; if it was removed, there is nothing to sync.
 func (f *file) sync() error {
-	err := fsutil.SyncFile(f.path())
+	err := osfile.SyncFile(f.path())
 	if errors.Is(err, fs.ErrNotExist) {
-		err = fsutil.SyncFile(f.path())
+		err = osfile.SyncFile(f.path())
 	}
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil

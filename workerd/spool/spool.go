@@ -11,7 +11,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/weirbuild/weir/internal/chans"
+	"github.com/weirbuild/weir/internal/syncs"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
@@ -248,7 +248,7 @@ func (s *Spool) markChanged(l *Log) {
 	}
 	s.mu.Unlock()
 	if fresh {
-		chans.Wake(s.wake)
+		syncs.Wake(s.wake)
 	}
 }
 

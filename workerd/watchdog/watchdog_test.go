@@ -17,7 +17,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/weirbuild/weir/internal/chans"
+	"github.com/weirbuild/weir/internal/syncs"
 	"github.com/weirbuild/weir/internal/testenv"
 )
 
@@ -135,14 +135,14 @@ func TestFrozenProcessIsKilled(t *testing.T) {
 	}
 	begun := time.Now()
 	testenv.Must(t, w.Process.Signal(syscall.SIGSTOP))
-	testenv.WaitUntil(t, "its death", func() bool { return chans.IsClosed(w.ended) })
+	testenv.WaitUntil(t, "its death", func() bool { return syncs.IsClosed(w.ended) })
 	took := time.Since(begun)
 	t.Logf("killed after %v", took)
 	if took < length-100*time.Millisecond { // The last renewal may have been up to 100 ms before the freeze.
 		t.Errorf("killed after %v of %v", took, length)
 	}
 	testenv.WaitUntil(t, "the watchdog's end", func() bool { return !isAlive(dog) })
-	if chans.IsClosed(other.ended) {
+	if syncs.IsClosed(other.ended) {
 		t.Error("the one that did not stand still is dead too")
 	}
 }
@@ -155,7 +155,7 @@ func TestFrozenFirstProcess(t *testing.T) {
 	child := w.children()["sleep"]
 	testenv.Must(t, w.Process.Signal(syscall.SIGSTOP))
 	testenv.WaitUntil(t, "the death of what it has started", func() bool { return !isAlive(child) })
-	if chans.IsClosed(w.ended) {
+	if syncs.IsClosed(w.ended) {
 		t.Error("process 1 could be killed: this test tests nothing")
 	}
 }

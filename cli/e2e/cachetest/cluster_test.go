@@ -14,7 +14,7 @@ import (
 
 	"github.com/weirbuild/weir/cli/internal/local"
 	"github.com/weirbuild/weir/cli/internal/local/weirtest"
-	"github.com/weirbuild/weir/internal/chans"
+	"github.com/weirbuild/weir/internal/syncs"
 	"github.com/weirbuild/weir/internal/testenv"
 )
 
@@ -107,7 +107,7 @@ func (c *cluster) replaceWorker(i int, atCommonPath bool) {
 	c.startWorker(i, atCommonPath)
 }
 
-func (w *worker) hasExited() bool { return chans.IsClosed(w.Done()) }
+func (w *worker) hasExited() bool { return syncs.IsClosed(w.Done()) }
 
 func (c *cluster) serveRepository() {
 	c.t.Helper()

@@ -11,7 +11,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/weirbuild/weir/internal/chans"
+	"github.com/weirbuild/weir/internal/syncs"
 	"github.com/weirbuild/weir/internal/testenv"
 )
 
@@ -135,7 +135,7 @@ func (h *history) startJob(p plan) *job {
 // waitForOutput returns a job's log as soon as it matches a pattern.
 func (h *history) waitForOutput(j *job, pattern *regexp.Regexp) string {
 	h.t.Helper()
-	testenv.WaitUntil(h.t, fmt.Sprintf("%q from the last job", pattern), func() bool { return chans.IsClosed(j.done) || pattern.MatchString(j.readLog()) })
+	testenv.WaitUntil(h.t, fmt.Sprintf("%q from the last job", pattern), func() bool { return syncs.IsClosed(j.done) || pattern.MatchString(j.readLog()) })
 	log := j.readLog()
 	if !pattern.MatchString(log) {
 		h.failJob(j, "ended before it printed %q", pattern)

@@ -10,14 +10,14 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/weirbuild/weir/internal/chans"
+	"github.com/weirbuild/weir/internal/syncs"
 	"github.com/weirbuild/weir/internal/testenv"
 )
 
 // checkJob waits for a job, and compares it with local builds of the same sources.
 func (h *history) checkJob(j *job) {
 	h.t.Helper()
-	testenv.WaitUntil(h.t, "the end of job "+j.id, func() bool { return chans.IsClosed(j.done) })
+	testenv.WaitUntil(h.t, "the end of job "+j.id, func() bool { return syncs.IsClosed(j.done) })
 	log, wantCode := j.readLog(), 0
 	switch {
 	case j.ending == endCancelled:

@@ -15,7 +15,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/weirbuild/weir/internal/chans"
+	"github.com/weirbuild/weir/internal/syncs"
 )
 
 const (
@@ -273,7 +273,7 @@ func (l *ledger) judgeResult(b *soakBuild, r soakResult) {
 	case fault == "":
 		l.finished.Add(1)
 		l.addCount(b.kind+": succeeded", 1)
-	case chans.IsClosed(b.cancelled) && strings.Contains(strings.ToLower(r.failure), "cancel"):
+	case syncs.IsClosed(b.cancelled) && strings.Contains(strings.ToLower(r.failure), "cancel"):
 		l.addCount(b.kind+": cancelled", 1)
 	case r.isExcusable && l.isLost(r.worker):
 		l.recordExcuse(b, r.worker, fault+": "+r.failure)

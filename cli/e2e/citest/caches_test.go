@@ -13,7 +13,7 @@ import (
 
 	"github.com/weirbuild/weir/cli/internal/local"
 	"github.com/weirbuild/weir/cli/internal/local/weirtest"
-	"github.com/weirbuild/weir/internal/chans"
+	"github.com/weirbuild/weir/internal/syncs"
 )
 
 // commitCachingTest pushes a test that prints its two caches, and adds a word to each.
@@ -29,7 +29,7 @@ func (w *world) commitCachingTest(word string) {
 func (w *world) stopWorker(p *local.Process) {
 	w.Helper()
 	w.Must(p.Signal(syscall.SIGTERM)) // it saves its caches first
-	w.WaitUntil(p.Name+" to exit", func() bool { return chans.IsClosed(p.Done()) })
+	w.WaitUntil(p.Name+" to exit", func() bool { return syncs.IsClosed(p.Done()) })
 }
 
 func TestOnlyCacheBranchChangesCaches(t *testing.T) {

@@ -13,7 +13,7 @@ import (
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/ui"
-	"github.com/weirbuild/weir/internal/fsutil"
+	"github.com/weirbuild/weir/internal/sys/osfile"
 	"github.com/weirbuild/weir/proto/bundle"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/layers"
@@ -61,7 +61,7 @@ func (m jobMarks) markJob(ctx context.Context, id uint64) (release func(isSettle
 		return func(bool) {}
 	}
 	file := filepath.Join(m.dir, fmt.Sprintf("%s%d-%d", m.prefix, m.workspace.Command, id))
-	unlock, err := fsutil.Try(ctx, file+".new")
+	unlock, err := osfile.Try(ctx, file+".new")
 	if err != nil {
 		return func(bool) {}
 	}
@@ -89,7 +89,7 @@ func (m jobMarks) endAbandonedJobs(ctx context.Context, e *cmdenv.Env, cl *clien
 			continue
 		}
 		file := filepath.Join(m.dir, entry.Name())
-		if unlock, err := fsutil.Try(ctx, file); err == nil {
+		if unlock, err := osfile.Try(ctx, file); err == nil {
 			err := m.endJob(ctx, e, cl, id, command)
 			if why := client.Reason(err); err == nil || why == reason.NotFound || why == reason.Denied {
 				_ = os.Remove(file)

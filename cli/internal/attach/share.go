@@ -11,7 +11,7 @@ import (
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/worktree/liveedit"
-	"github.com/weirbuild/weir/internal/fsutil"
+	"github.com/weirbuild/weir/internal/sys/osfile"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/jobkind"
 	"github.com/weirbuild/weir/proto/pb"
@@ -36,7 +36,7 @@ func (m jobMarks) markLive(ctx context.Context, mark liveMark) (release func()) 
 		return func() {}
 	}
 	file := filepath.Join(m.dir, fmt.Sprintf("%slive.%d.%d", m.prefix, mark.first, mark.job))
-	unlock, err := fsutil.Lock(ctx, file, fsutil.Exclusive, func() error { return nil })
+	unlock, err := osfile.Lock(ctx, file, osfile.Exclusive, func() error { return nil })
 	if err != nil {
 		return func() {}
 	}
@@ -66,7 +66,7 @@ func (m jobMarks) sweepLiveMarks(ctx context.Context) (marks []liveMark) {
 		if _, err := fmt.Sscanf(name, "live.%d.%d", &mark.first, &mark.job); err != nil {
 			continue
 		}
-		unlock, err := fsutil.Try(ctx, file)
+		unlock, err := osfile.Try(ctx, file)
 		if err != nil {
 			marks = append(marks, mark)
 			continue

@@ -10,7 +10,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/weirbuild/weir/internal/fsutil"
+	"github.com/weirbuild/weir/internal/sys/osfile"
 	"github.com/weirbuild/weir/proto/capability"
 	"github.com/weirbuild/weir/proto/client"
 )
@@ -56,7 +56,7 @@ func writeMembers(file string, addresses []string) error {
 		return err
 	}
 	pruneOldFiles(dir, maxMemberFiles-1)
-	return fsutil.WriteFile(file, []byte(strings.Join(addresses, "\n")+"\n"), 0o600, 0)
+	return osfile.WriteFile(file, []byte(strings.Join(addresses, "\n")+"\n"), 0o600, 0)
 }
 
 // pruneOldFiles removes all but the newest files of a directory, as far as it can.

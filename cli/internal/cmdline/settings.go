@@ -12,7 +12,7 @@ import (
 	"github.com/spf13/pflag"
 	"go.yaml.in/yaml/v3"
 
-	"github.com/weirbuild/weir/internal/smallfile"
+	"github.com/weirbuild/weir/internal/sys/osfile"
 	"github.com/weirbuild/weir/internal/text/textfile"
 )
 
@@ -41,7 +41,7 @@ func LoadSettings(fs *pflag.FlagSet, environ []string) error {
 // SalvageSetting sets one flag from its own line in the configuration file, after LoadSettings has failed.
 // It ignores errors, since the caller has one to report already.
 func SalvageSetting(fs *pflag.FlagSet, key string) {
-	data, _ := smallfile.Read(fs.Lookup(ConfigFlag).Value.String())
+	data, _ := osfile.ReadSmall(fs.Lookup(ConfigFlag).Value.String())
 	for line := range strings.Lines(textfile.String(data)) {
 		pairs, _ := ReadPairs(line)
 		if len(pairs) == 2 && pairs[0].Value == key {
@@ -104,7 +104,7 @@ func flagNames(fs *pflag.FlagSet) string {
 // loadFile sets the flags that are not set yet from a YAML file. It reports all errors at
 // once.
 func loadFile(fs *pflag.FlagSet, file string) error {
-	data, err := smallfile.Read(file)
+	data, err := osfile.ReadSmall(file)
 	if err != nil {
 		return fmt.Errorf("read configuration: %w", err)
 	}

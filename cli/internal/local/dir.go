@@ -12,8 +12,8 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/weirbuild/weir/internal/fsutil"
 	"github.com/weirbuild/weir/internal/owndir"
+	"github.com/weirbuild/weir/internal/sys/osfile"
 )
 
 // MakeDir makes a temporary directory for a cluster, on a disk if possible: many systems keep
@@ -54,7 +54,7 @@ func lockDir(dir string) (*os.File, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := fsutil.TryLockFile(f); err != nil {
+	if err := osfile.TryLockFile(f); err != nil {
 		f.Close()
 		return nil, fmt.Errorf("lock %s: %w", dir, err)
 	}
@@ -108,6 +108,6 @@ func isOwnedByUser(info fs.FileInfo) bool {
 
 // InMemory reports whether path is on a file system that exists only in memory, such as tmpfs.
 func InMemory(path string) bool {
-	inMemory, err := fsutil.IsInMemory(path)
+	inMemory, err := osfile.IsInMemory(path)
 	return err == nil && inMemory
 }

@@ -22,9 +22,9 @@ import (
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/cmdline"
-	"github.com/weirbuild/weir/internal/fsutil"
 	"github.com/weirbuild/weir/internal/owndir"
 	"github.com/weirbuild/weir/internal/retry"
+	"github.com/weirbuild/weir/internal/sys/osfile"
 	"github.com/weirbuild/weir/internal/text/lazyregexp"
 	"github.com/weirbuild/weir/workerd"
 	"github.com/weirbuild/weir/workerd/engines"
@@ -159,7 +159,7 @@ func (s Service) grantFiles(dirs, files []string) error {
 		if err := windows.SetNamedSecurityInfo(path, windows.SE_FILE_OBJECT, windows.OWNER_SECURITY_INFORMATION, administrators, nil, nil, nil); err != nil {
 			return fmt.Errorf("give %s to the administrators: %w", path, err)
 		}
-		if err := fsutil.ReserveFor(path, account); err != nil {
+		if err := osfile.ReserveFor(path, account); err != nil {
 			return err
 		}
 	}

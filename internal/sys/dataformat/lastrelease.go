@@ -11,7 +11,7 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/weirbuild/weir/internal/fsutil"
+	"github.com/weirbuild/weir/internal/sys/osfile"
 	"github.com/weirbuild/weir/internal/text/lazyregexp"
 )
 
@@ -23,7 +23,7 @@ func Note(dir, version string) error {
 	if was, err := os.ReadFile(path); err == nil && string(was) == version+"\n" {
 		return nil
 	}
-	return fsutil.ReplaceFile(path, []byte(version+"\n"))
+	return osfile.ReplaceFile(path, []byte(version+"\n"))
 }
 
 var versionPattern = lazyregexp.New(`^[0-9A-Za-z.+-]{1,64}$`)

@@ -13,7 +13,7 @@ import (
 
 	"go.etcd.io/bbolt"
 
-	"github.com/weirbuild/weir/internal/fsutil"
+	"github.com/weirbuild/weir/internal/sys/osfile"
 )
 
 // A bolt file has the byte order of the CPU that wrote it, and bbolt refuses the other one.
@@ -67,7 +67,7 @@ func convertByteOrder(path string) error {
 	if err := os.Rename(converted, path); err != nil {
 		return err
 	}
-	return fsutil.SyncDir(filepath.Dir(path))
+	return osfile.SyncDir(filepath.Dir(path))
 }
 
 // findForeignOrder returns the byte order of a bolt file, or nil if that is this CPU's or unknown.

@@ -11,7 +11,7 @@ import (
 
 	"github.com/google/uuid"
 
-	"github.com/weirbuild/weir/internal/fsutil"
+	"github.com/weirbuild/weir/internal/sys/osfile"
 	"github.com/weirbuild/weir/raftnode/internal/identity"
 )
 
@@ -54,7 +54,7 @@ func lockDataDir(path string) (*dataDir, error) {
 	if err != nil {
 		return nil, ExplainDisk("lock data directory", path, err)
 	}
-	if err := fsutil.TryLockFile(lock); err != nil {
+	if err := osfile.TryLockFile(lock); err != nil {
 		lock.Close()
 		if errors.Is(err, syscall.EWOULDBLOCK) {
 			return nil, fmt.Errorf("lock data directory %s: another process is using it; stop that one, or give this node its own", path)
@@ -64,7 +64,7 @@ func lockDataDir(path string) (*dataDir, error) {
 	return &dataDir{path: path, lock: lock}, nil
 }
 
-func (d *dataDir) releaseLock() error { return fsutil.UnlockAndClose(d.lock) }
+func (d *dataDir) releaseLock() error { return osfile.UnlockAndClose(d.lock) }
 
 // nodeID returns the node's id, and creates it in a new directory. If the id is missing but the
 // directory has Raft data, it returns an error, because a new id must not inherit the votes of the
@@ -127,7 +127,7 @@ func (d *dataDir) writeLine(name, id string) error {
 }
 
 func writeDurably(path string, content []byte) error {
-	return fsutil.WriteFile(path, content, 0o600, fsutil.Durable|fsutil.SoleWriter)
+	return osfile.WriteFile(path, content, 0o600, osfile.Durable|osfile.SoleWriter)
 }
 
 func (d *dataDir) readUnfit() (string, error) {

@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/weirbuild/weir/internal/waitlock"
+	"github.com/weirbuild/weir/internal/syncs"
 )
 
 // floorKey is the key of minLastIndex in the stable store.
@@ -29,8 +29,8 @@ const floorDelay = time.Second
 type minLastIndex struct {
 	stable *guardedStable
 
-	writing waitlock.Mutex // held while the floor is written; guards index
-	index   uint64         // an upper bound of the floor that is stored on disk
+	writing syncs.WaitMutex // held while the floor is written; guards index
+	index   uint64          // an upper bound of the floor that is stored on disk
 
 	mu       sync.Mutex  // never held during I/O
 	appended uint64      // index of the last entry that is on disk and is not being removed

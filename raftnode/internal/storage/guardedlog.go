@@ -12,7 +12,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/weirbuild/weir/internal/retry"
-	"github.com/weirbuild/weir/internal/waitlock"
+	"github.com/weirbuild/weir/internal/syncs"
 )
 
 // errStalled is the error of a leader's write that takes too long: the leader steps down.
@@ -40,8 +40,8 @@ type guardedLog struct {
 
 	gaveUp atomic.Pointer[time.Time] // when this node last stepped down because of its disk
 
-	writing waitlock.Mutex // held during a write; guards the next four fields
-	failed  int            // consecutive failed writes
+	writing syncs.WaitMutex // held during a write; guards the next four fields
+	failed  int             // consecutive failed writes
 	backoff retry.Backoff
 	broken  uint64 // first index of entries that failed writes may have left behind; 0: none
 	writer  sync.WaitGroup

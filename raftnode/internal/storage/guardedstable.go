@@ -9,7 +9,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
-	"github.com/weirbuild/weir/internal/waitlock"
+	"github.com/weirbuild/weir/internal/syncs"
 )
 
 // guardedStable is the stable store, which holds Raft's term and vote. Raft cannot handle its
@@ -23,7 +23,7 @@ type guardedStable struct {
 	log            hclog.Logger
 	closing        <-chan struct{}
 
-	mu    waitlock.RWMutex // guards store; held for writing only to replace it
+	mu    syncs.WaitRWMutex // guards store; held for writing only to replace it
 	store stableStore
 
 	hasLostTerm atomic.Bool // see shutdownError

@@ -8,8 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/weirbuild/weir/internal/fsutil"
-	"github.com/weirbuild/weir/internal/smallfile"
+	"github.com/weirbuild/weir/internal/sys/osfile"
 	"github.com/weirbuild/weir/raftnode/internal/identity"
 )
 
@@ -37,7 +36,7 @@ func Reset(dir string, now time.Time, others ...string) (kept string, err error)
 		if err != nil && !errors.Is(err, os.ErrNotExist) {
 			return "", ExplainDisk("move away", filepath.Join(dir, name), err)
 		}
-		if err := fsutil.SyncDir(dir); err != nil {
+		if err := osfile.SyncDir(dir); err != nil {
 			return "", ExplainDisk("sync", dir, err)
 		}
 	}
@@ -62,7 +61,7 @@ func HasNodeID(dir string) bool { return fileExists(filepath.Join(dir, nodeIDFil
 
 // StoredAddresses returns what SaveAddresses wrote, or nothing if that cannot be read.
 func StoredAddresses(dir string) []string {
-	text, _ := smallfile.Read(filepath.Join(dir, addressesFile))
+	text, _ := osfile.ReadSmall(filepath.Join(dir, addressesFile))
 	return strings.Fields(string(text))
 }
 

@@ -3,7 +3,7 @@ package transport
 import (
 	"sync"
 
-	"github.com/weirbuild/weir/internal/chans"
+	"github.com/weirbuild/weir/internal/syncs"
 	"github.com/weirbuild/weir/raftnode/internal/identity"
 )
 
@@ -48,6 +48,6 @@ func (c *Callers) recordClose(id identity.NodeID) {
 	count.Closed++
 	c.counts[id] = count
 	if count.Open == 0 {
-		chans.Wake(c.hangUps)
+		syncs.Wake(c.hangUps)
 	}
 }

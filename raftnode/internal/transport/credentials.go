@@ -9,7 +9,7 @@ import (
 
 	"google.golang.org/grpc/credentials"
 
-	"github.com/weirbuild/weir/internal/receipts"
+	"github.com/weirbuild/weir/internal/network/grpcconn"
 )
 
 // ServerCredentials are for a gRPC server behind a Mux, which has already made the handshake.
@@ -26,7 +26,7 @@ func (muxCredentials) ServerHandshake(conn net.Conn) (net.Conn, credentials.Auth
 	if below, ok := c.NetConn().(*untrackingConn); ok {
 		conn = below.Above(c)
 	}
-	return receipts.WrapServer(conn), credentials.TLSInfo{
+	return grpcconn.ServerWithReceipts(conn), credentials.TLSInfo{
 		State:          c.ConnectionState(),
 		CommonAuthInfo: credentials.CommonAuthInfo{SecurityLevel: credentials.PrivacyAndIntegrity},
 	}, nil

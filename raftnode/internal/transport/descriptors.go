@@ -59,7 +59,7 @@ func (g *descriptorGuard) refuseWorkers(config *tls.Config) *tls.Config {
 	guarded := config.Clone()
 	guarded.GetConfigForClient = func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 		if slices.Contains(hello.SupportedProtos, mtls.ProtoWorker) {
-			use := g.measure(hello.Conn.(*untrackingConn).Conn.Conn)
+			use := g.measure(hello.Conn.(*untrackingConn).CoalescingConn.Conn)
 			spares, ceiling, _ := use.ceilings()
 			if slices.Contains(hello.SupportedProtos, mtls.ProtoSpare) {
 				ceiling = spares

@@ -11,7 +11,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
-	"github.com/weirbuild/weir/internal/coalesce"
+	"github.com/weirbuild/weir/internal/network/grpcconn"
 	"github.com/weirbuild/weir/internal/retry"
 	"github.com/weirbuild/weir/proto/mtls"
 )
@@ -105,7 +105,7 @@ func (m *Mux) closeListeners() {
 
 // handshakeAndRoute returns the connection and the listener that gets it, or nil if it was refused.
 func (m *Mux) handshakeAndRoute(ctx context.Context, raw net.Conn) (net.Conn, *muxListener) {
-	noted := &untrackingConn{coalesce.Below(raw), &m.certified}
+	noted := &untrackingConn{grpcconn.CoalesceBelow(raw), &m.certified}
 	conn := tls.Server(noted, m.config)
 	ctx, cancel := context.WithTimeout(ctx, handshakeTimeout)
 	defer cancel()
@@ -153,13 +153,13 @@ func (m *Mux) Recheck(check func(tls.ConnectionState) error) {
 // untrackingConn is a connection that removes itself from the set of open connections when it is
 // closed.
 type untrackingConn struct {
-	*coalesce.Conn
+	*grpcconn.CoalescingConn
 	open *sync.Map
 }
 
 func (c *untrackingConn) Close() error {
 	c.open.Delete(c)
-	return c.Conn.Close()
+	return c.CoalescingConn.Close()
 }
 
 // distrusted is the audit message about a caller that refuses this node's certificate.

@@ -10,9 +10,9 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/weirbuild/weir/fsm"
-	"github.com/weirbuild/weir/internal/chans"
 	"github.com/weirbuild/weir/internal/protocol/gatewayjob"
 	"github.com/weirbuild/weir/internal/retry"
+	"github.com/weirbuild/weir/internal/syncs"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/proto/reason"
 	"github.com/weirbuild/weir/scheduler/internal/auth"
@@ -56,7 +56,7 @@ func (a *absences) markAwayFor(id fsm.JobID, away time.Duration) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.since[id] = a.now().Add(away - defaultDisconnectGrace)
-	chans.Wake(a.some)
+	syncs.Wake(a.some)
 }
 
 // disconnectGraceOf is how long the client of a watch may be away before its job is cancelled.
@@ -81,7 +81,7 @@ func (a *absences) markAllAway(ids []fsm.JobID) {
 	for _, id := range ids {
 		a.since[id] = from
 	}
-	chans.Wake(a.some)
+	syncs.Wake(a.some)
 }
 
 // collectExpired forgets the jobs whose clients are back, as reported by kept. It returns the jobs

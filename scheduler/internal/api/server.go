@@ -10,7 +10,7 @@ import (
 	"google.golang.org/grpc/keepalive"
 
 	"github.com/weirbuild/weir/fsm"
-	"github.com/weirbuild/weir/internal/window"
+	"github.com/weirbuild/weir/internal/network/grpcconn"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/raftnode"
 	"github.com/weirbuild/weir/scheduler/internal/auth"
@@ -130,7 +130,7 @@ func (s *Server) Options() []grpc.ServerOption {
 		grpc.MaxRecvMsgSize(MaxMessage),
 		grpc.MaxConcurrentStreams(maxStreams),
 		grpc.ReadBufferSize(0), // TLS already buffers reads
-		grpc.StaticStreamWindowSize(window.BulkStream), grpc.StaticConnWindowSize(window.BulkConn),
+		grpc.StaticStreamWindowSize(grpcconn.BulkStreamWindow), grpc.StaticConnWindowSize(grpcconn.BulkConnWindow),
 		grpc.KeepaliveParams(keepalive.ServerParameters{Time: pingInterval, Timeout: pingTimeout}),
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: minClientPing, PermitWithoutStream: true}),
 		grpc.ConnectionTimeout(10 * time.Second),

@@ -11,7 +11,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/weirbuild/weir/fsm"
-	"github.com/weirbuild/weir/internal/chans"
+	"github.com/weirbuild/weir/internal/syncs"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/proto/reason"
 	"github.com/weirbuild/weir/raftnode"
@@ -126,7 +126,7 @@ func (q *replyQueue) addReply(r *pb.SubmitReply) {
 	q.ready = append(q.ready, r)
 	q.waiting--
 	q.mu.Unlock()
-	chans.Wake(q.wake)
+	syncs.Wake(q.wake)
 }
 
 // closeInput records that no more jobs will begin.
@@ -134,7 +134,7 @@ func (q *replyQueue) closeInput() {
 	q.mu.Lock()
 	q.ending = true
 	q.mu.Unlock()
-	chans.Wake(q.wake)
+	syncs.Wake(q.wake)
 }
 
 // sendReplies sends replies until the last one is out, or the stream is broken.

@@ -10,7 +10,7 @@ import (
 	"github.com/weirbuild/weir/fsm"
 	"github.com/weirbuild/weir/internal/protocol/statustext"
 	"github.com/weirbuild/weir/internal/protocol/timelimit"
-	"github.com/weirbuild/weir/internal/waitlock"
+	"github.com/weirbuild/weir/internal/syncs"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/proto/reason"
@@ -27,7 +27,7 @@ type Survey struct {
 	Disk  func() string // says what is wrong with this node's disk, or returns ""
 	Peers Peers
 
-	mu   waitlock.Mutex // held during a survey, so that callers share it
+	mu   syncs.WaitMutex // held during a survey, so that callers share it
 	text string
 	at   time.Time
 }

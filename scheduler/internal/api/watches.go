@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/fsm"
-	"github.com/weirbuild/weir/internal/chans"
+	"github.com/weirbuild/weir/internal/syncs"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/scheduler/internal/auth"
 )
@@ -112,7 +112,7 @@ func (w *watches) setWaiting(watch *jobWatch, pool string, waiting bool) {
 	watch.pool = pool
 	if pool != "" {
 		addToSet(w.waiting, pool, watch)
-		chans.Wake(w.some)
+		syncs.Wake(w.some)
 	}
 }
 
@@ -144,7 +144,7 @@ func (w *watches) dispatchEvents(events []fsm.Event) {
 
 func (w *watches) dispatchEvent(e *fsm.Event) {
 	for watch := range w.jobs[e.Job] {
-		chans.Wake(watch.wake)
+		syncs.Wake(watch.wake)
 	}
 	if len(w.waiting[e.Pool]) > 0 {
 		w.dirty[e.Pool] = true
@@ -169,7 +169,7 @@ func (w *watches) handleLostEvents() {
 	defer w.mu.Unlock()
 	for _, watchers := range w.jobs {
 		for watch := range watchers {
-			chans.Wake(watch.wake)
+			syncs.Wake(watch.wake)
 		}
 	}
 	for _, watchers := range w.settled {
@@ -190,7 +190,7 @@ func (w *watches) wakeWaitingWatchers() bool {
 			continue
 		}
 		for watch := range watchers {
-			chans.Wake(watch.wake)
+			syncs.Wake(watch.wake)
 		}
 	}
 	clear(w.dirty)
@@ -220,14 +220,14 @@ func (s *finishedWatch) addEvent(e *fsm.Event) {
 		s.next.Jobs = append(s.next.Jobs, uint64(e.Job))
 		s.next.Outcomes = append(s.next.Outcomes, e.Outcome)
 	}
-	chans.Wake(s.wake)
+	syncs.Wake(s.wake)
 }
 
 func (s *finishedWatch) markMissed() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.lost = true
-	chans.Wake(s.wake)
+	syncs.Wake(s.wake)
 }
 
 // takeFinished returns the jobs that have finished since the last call.

@@ -12,7 +12,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/weirbuild/weir/internal/protocol/timelimit"
-	"github.com/weirbuild/weir/internal/waitlock"
+	"github.com/weirbuild/weir/internal/syncs"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/raftnode"
 	"github.com/weirbuild/weir/scheduler/internal/state"
@@ -40,7 +40,7 @@ type Config struct {
 type Pilot struct {
 	Config
 	node     *raftnode.Node
-	changing waitlock.Mutex // held from a decision until its change is made
+	changing syncs.WaitMutex // held from a decision until its change is made
 
 	mu          sync.Mutex
 	begun       time.Time // when this node became the leader

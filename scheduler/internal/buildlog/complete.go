@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/fsm"
-	"github.com/weirbuild/weir/internal/chans"
 	"github.com/weirbuild/weir/internal/retry"
+	"github.com/weirbuild/weir/internal/syncs"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/raftnode"
 	"github.com/weirbuild/weir/scheduler/internal/buildlog/store"
@@ -27,7 +27,7 @@ func (t *term) markWhole(f *flow, fin *endMarker) {
 	}
 	f.stage, f.final, f.end = whole, fin, fin.bytes
 	t.unsynced = append(t.unsynced, unsynced{f, fin})
-	chans.Wake(t.wakeSync)
+	syncs.Wake(t.wakeSync)
 }
 
 // unsynced is a whole log that waits for a sync, with its end marker at that time. If the log starts

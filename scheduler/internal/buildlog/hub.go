@@ -3,7 +3,7 @@ package buildlog
 import (
 	"sync"
 
-	"github.com/weirbuild/weir/internal/chans"
+	"github.com/weirbuild/weir/internal/syncs"
 )
 
 // hub wakes the readers of a job's logs when the job changes in the state.
@@ -38,7 +38,7 @@ func (h *hub) wakeJobReaders(id uint64) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for c := range h.readers[id] {
-		chans.Wake(c)
+		syncs.Wake(c)
 	}
 }
 
@@ -47,7 +47,7 @@ func (h *hub) wakeAllReaders() {
 	defer h.mu.Unlock()
 	for _, readers := range h.readers {
 		for c := range readers {
-			chans.Wake(c)
+			syncs.Wake(c)
 		}
 	}
 }

@@ -11,8 +11,8 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/weirbuild/weir/fsm"
-	"github.com/weirbuild/weir/internal/chans"
 	"github.com/weirbuild/weir/internal/retry"
+	"github.com/weirbuild/weir/internal/syncs"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/raftnode"
 	"github.com/weirbuild/weir/scheduler/internal/buildlog/store"
@@ -154,6 +154,6 @@ func (t *term) startRecopy(l shortage) (*flow, error) {
 	t.flows[f.key] = f
 	t.unsynced = append(t.unsynced, unsynced{f, f.final})
 	t.queueForPeers(f)
-	chans.Wake(t.wakeSync)
+	syncs.Wake(t.wakeSync)
 	return f, nil
 }

@@ -11,7 +11,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/weirbuild/weir/fsm"
-	"github.com/weirbuild/weir/internal/chans"
+	"github.com/weirbuild/weir/internal/syncs"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/scheduler/internal/buildlog/store"
 )
@@ -48,7 +48,7 @@ func (r *receiver) receivePieces(stream grpc.BidiStreamingServer[pb.LogReplicas,
 		if err := r.storePieces(msg.Logs); err != nil {
 			return err
 		}
-		chans.Wake(r.wake)
+		syncs.Wake(r.wake)
 	}
 }
 

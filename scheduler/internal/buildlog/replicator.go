@@ -9,9 +9,9 @@ import (
 
 	"google.golang.org/grpc"
 
-	"github.com/weirbuild/weir/internal/chans"
 	"github.com/weirbuild/weir/internal/protocol/timelimit"
 	"github.com/weirbuild/weir/internal/retry"
+	"github.com/weirbuild/weir/internal/syncs"
 	"github.com/weirbuild/weir/proto/logpack"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/raftnode"
@@ -64,7 +64,7 @@ func (r *replicator) isFailing() bool {
 // push queues a flow. mu is held.
 func (r *replicator) push(f *flow) {
 	r.queue = append(r.queue, f)
-	chans.Wake(r.wake)
+	syncs.Wake(r.wake)
 }
 
 // start runs the replicator until stop is called. stop waits for it to end.

@@ -11,7 +11,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/weirbuild/weir/fsm"
-	"github.com/weirbuild/weir/internal/chans"
+	"github.com/weirbuild/weir/internal/syncs"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/raftnode"
 	"github.com/weirbuild/weir/scheduler/internal/leader"
@@ -101,7 +101,7 @@ func (t *term) detachShipment(h *shipment) {
 	clear(h.flows)
 	h.isDetached = true
 	for other := range h.displaced {
-		chans.Wake(other.mustEnd)
+		syncs.Wake(other.mustEnd)
 	}
 	clear(h.displaced)
 }
@@ -155,7 +155,7 @@ func (h *shipment) queueAcks(acks ...*pb.LogAck) {
 		}
 	}
 	h.mu.Unlock()
-	chans.Wake(h.wake)
+	syncs.Wake(h.wake)
 }
 
 func (h *shipment) refuseLog(lease uint64, format string, args ...any) {

@@ -9,7 +9,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/weirbuild/weir/fsm"
-	"github.com/weirbuild/weir/internal/chans"
+	"github.com/weirbuild/weir/internal/syncs"
 	"github.com/weirbuild/weir/proto/logtime"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/raftnode"
@@ -168,7 +168,7 @@ func (t *term) openFlow(key store.Key, lease uint64, fresh bool, end int64) *flo
 	if !fresh && len(t.layout.others) > 0 {
 		f.placed = make(chan struct{})
 		t.unplaced = append(t.unplaced, f)
-		chans.Wake(t.wakePlace)
+		syncs.Wake(t.wakePlace)
 	}
 	f.copies = make([]replica, len(t.peers))
 	for i, r := range t.peers {

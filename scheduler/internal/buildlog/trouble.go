@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/weirbuild/weir/internal/chans"
+	"github.com/weirbuild/weir/internal/syncs"
 	"github.com/weirbuild/weir/scheduler/internal/buildlog/store"
 )
 
@@ -39,7 +39,7 @@ func (s *Service) recordWriteResult(err error) {
 	}
 	fresh, after := s.trouble.recordResult(err, time.Now())
 	if err != nil {
-		chans.Wake(s.failed)
+		syncs.Wake(s.failed)
 	}
 	switch {
 	case err == nil && after > 0:

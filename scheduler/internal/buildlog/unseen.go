@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/fsm"
-	"github.com/weirbuild/weir/internal/chans"
 	"github.com/weirbuild/weir/internal/retry"
+	"github.com/weirbuild/weir/internal/syncs"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/scheduler/internal/buildlog/store"
 	"github.com/weirbuild/weir/scheduler/internal/leader"
@@ -37,7 +37,7 @@ func (q *absences) add(a absence) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.waiting = append(q.waiting, a)
-	chans.Wake(q.wake)
+	syncs.Wake(q.wake)
 }
 
 // takeByWorker empties the queue, and returns its entries by the worker's name.

@@ -18,8 +18,8 @@ import (
 
 	"github.com/weirbuild/weir/fsm"
 	"github.com/weirbuild/weir/internal/bytesize"
-	"github.com/weirbuild/weir/internal/fsutil"
 	"github.com/weirbuild/weir/internal/retry"
+	"github.com/weirbuild/weir/internal/sys/osfile"
 	"github.com/weirbuild/weir/internal/text/lazyregexp"
 )
 
@@ -47,7 +47,7 @@ type disk struct {
 	cluster  func() string
 	openedAt time.Time
 	watchdog *watchdog
-	space    atomic.Pointer[fsutil.Disk]  // the file system's last measured size and free space; nil: unknown
+	space    atomic.Pointer[osfile.Disk]  // the file system's last measured size and free space; nil: unknown
 	failure  atomic.Pointer[writeFailure] // the last write's failure; nil if it succeeded
 	onDamage func(pieceID, error)         // called for each damaged piece that was dropped
 
@@ -107,20 +107,20 @@ func (d *disk) writeProbe() {
 
 // lastSpace returns the disk's last measured size and free space, or zeros if it has not been
 // measured yet.
-func (d *disk) lastSpace() fsutil.Disk {
+func (d *disk) lastSpace() osfile.Disk {
 	if space := d.space.Load(); space != nil {
 		return *space
 	}
-	return fsutil.Disk{}
+	return osfile.Disk{}
 }
 
 // reserveOf returns how much of a disk stays free for Raft and the build logs.
-func reserveOf(space fsutil.Disk) int64 { return min(reserveBytes, space.Size/10) }
+func reserveOf(space osfile.Disk) int64 { return min(reserveBytes, space.Size/10) }
 
 // imitateSpace returns, for tests, the space of a simulated disk of imitatedBytes that holds only
 // this cluster's files.
-func (d *disk) imitateSpace() fsutil.Disk {
-	space := fsutil.Disk{Size: d.imitatedBytes, Free: d.imitatedBytes}
+func (d *disk) imitateSpace() osfile.Disk {
+	space := osfile.Disk{Size: d.imitatedBytes, Free: d.imitatedBytes}
 	entries, _ := os.ReadDir(d.dir()) // the directory may not exist
 	for _, e := range entries {
 		if info, err := e.Info(); err == nil {
@@ -132,14 +132,14 @@ func (d *disk) imitateSpace() fsutil.Disk {
 
 // measureSpace returns the size and free space of the file system. It works even before d.root
 // exists.
-func (d *disk) measureSpace() (fsutil.Disk, error) {
+func (d *disk) measureSpace() (osfile.Disk, error) {
 	if d.imitatedBytes > 0 {
 		return d.imitateSpace(), nil
 	}
-	if space, err := fsutil.StatDisk(d.root); err == nil {
+	if space, err := osfile.StatDisk(d.root); err == nil {
 		return space, nil
 	}
-	return fsutil.StatDisk(filepath.Dir(d.root))
+	return osfile.StatDisk(filepath.Dir(d.root))
 }
 
 func (d *disk) makeDir() error {
@@ -149,7 +149,7 @@ func (d *disk) makeDir() error {
 	if err := os.MkdirAll(d.dir(), 0o700); err != nil {
 		return err
 	}
-	return errors.Join(fsutil.SyncDir(d.root), fsutil.SyncDir(filepath.Dir(d.root)))
+	return errors.Join(osfile.SyncDir(d.root), osfile.SyncDir(filepath.Dir(d.root)))
 }
 
 // createFile makes a temporary file for a piece, if the disk has room for it.
@@ -179,7 +179,7 @@ func (d *disk) keepFile(f *watchedFile, p pieceID) error {
 		if err := os.Rename(f.file.Name(), d.path(p)); err != nil {
 			return err
 		}
-		if err := fsutil.SyncDir(d.dir()); err != nil {
+		if err := osfile.SyncDir(d.dir()); err != nil {
 			return errors.Join(err, d.dropPiece(p))
 		}
 		return nil

@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/weirbuild/weir/internal/chans"
+	"github.com/weirbuild/weir/internal/syncs"
 )
 
 const (
@@ -38,7 +38,7 @@ func newWatchdog() *watchdog { return &watchdog{timeout: hangTimeout, hung: make
 // callDisk returns the result of op, or errDiskHangs. After an error, op may still be running.
 func callDisk[T any](ctx context.Context, w *watchdog, timeout time.Duration, op func() (T, error)) (none T, _ error) {
 	hung, _ := w.currentState()
-	if chans.IsClosed(hung) {
+	if syncs.IsClosed(hung) {
 		return none, errDiskHangs
 	}
 	var result T
@@ -81,7 +81,7 @@ func (w *watchdog) setHanging(hangs bool, moreStuck int) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.stuck += moreStuck
-	switch hung := chans.IsClosed(w.hung); {
+	switch hung := syncs.IsClosed(w.hung); {
 	case hangs && !hung:
 		close(w.hung)
 	case hung && !hangs:
@@ -97,7 +97,7 @@ func (w *watchdog) currentState() (hung <-chan struct{}, stuck int) {
 
 func (w *watchdog) isHanging() bool {
 	hung, _ := w.currentState()
-	return chans.IsClosed(hung)
+	return syncs.IsClosed(hung)
 }
 
 // startProbe runs probe in the background, and marks the disk as working if it returns. The stuck

@@ -4,7 +4,7 @@ import (
 	"fmt"
 
 	"github.com/weirbuild/weir/fsm"
-	"github.com/weirbuild/weir/internal/chans"
+	"github.com/weirbuild/weir/internal/syncs"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/scheduler/plan"
 )
@@ -25,7 +25,7 @@ func (l *Leader) ClearFailures(pool string, workers []string) {
 	for _, name := range workers {
 		p.plan.ClearFailures(name)
 	}
-	chans.Wake(t.results.wake)
+	syncs.Wake(t.results.wake)
 }
 
 // mentionBlame appends a note to a failed attempt's message if the worker keeps failing work that

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/fsm"
-	"github.com/weirbuild/weir/internal/chans"
+	"github.com/weirbuild/weir/internal/syncs"
 	"github.com/weirbuild/weir/proto/jobkind"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/scheduler/plan"
@@ -146,7 +146,7 @@ func (t *term) attachSession(stream SessionStream, g registration) (*session, er
 
 		KeepsPatience: g.hello.KeepsPatience,
 	})
-	chans.Wake(t.results.wake)
+	syncs.Wake(t.results.wake)
 	s.start(stream)
 	t.reports.addWorkerEvent(pb.HappeningKind_HAPPENING_WORKER_CONNECTED, s)
 	t.log.Info("worker connected", "pool", p.name, "worker", s.name, "remote", g.caller.Remote, "relayed-by", g.caller.RelayedBy,
@@ -218,7 +218,7 @@ func (t *term) detachSession(s *session, cause error) {
 	s.pool.lastFeatures = s.features
 	s.worker.hasVanished = !s.status.GetDraining()
 	s.pool.plan.Leave(s.name)
-	chans.Wake(t.results.wake)
+	syncs.Wake(t.results.wake)
 	registered := false
 	t.store.View(func(st *fsm.State) { _, registered = st.Worker(s.pool.name, s.name) })
 	if !registered && len(s.worker.leases) == 0 {

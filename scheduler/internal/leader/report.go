@@ -5,7 +5,7 @@ import (
 	"sync"
 
 	"github.com/weirbuild/weir/fsm"
-	"github.com/weirbuild/weir/internal/chans"
+	"github.com/weirbuild/weir/internal/syncs"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
@@ -30,7 +30,7 @@ func (t *reporter) add(h *pb.Happening) {
 		t.waiting = append(t.waiting, h)
 	}
 	t.mu.Unlock()
-	chans.Wake(t.wake)
+	syncs.Wake(t.wake)
 }
 
 func (t *reporter) takeBatch() []*pb.Happening {

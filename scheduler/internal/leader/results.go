@@ -4,7 +4,7 @@ import (
 	"sync"
 
 	"github.com/weirbuild/weir/fsm"
-	"github.com/weirbuild/weir/internal/chans"
+	"github.com/weirbuild/weir/internal/syncs"
 	"github.com/weirbuild/weir/scheduler/plan"
 )
 
@@ -37,7 +37,7 @@ func (n *resultQueue) add(one proposalResult) {
 	n.mu.Lock()
 	n.list = append(n.list, one)
 	n.mu.Unlock()
-	chans.Wake(n.wake)
+	syncs.Wake(n.wake)
 }
 
 // takeAll returns the queued results. It reuses the memory of empty for the next results.

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/fsm"
-	"github.com/weirbuild/weir/internal/chans"
+	"github.com/weirbuild/weir/internal/syncs"
 	"github.com/weirbuild/weir/proto/jobkind"
 	"github.com/weirbuild/weir/proto/pb"
 )
@@ -272,5 +272,5 @@ func (t *term) applyStatus(s *session) {
 	}
 	s.pool.plan.SetMaxJobs(s.name, s.maxJobs())
 	s.pool.plan.SetInactive(s.name, inactive)
-	chans.Wake(t.results.wake) // wake the event loop to propose any new grants
+	syncs.Wake(t.results.wake) // wake the event loop to propose any new grants
 }

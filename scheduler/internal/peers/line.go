@@ -12,7 +12,7 @@ import (
 // Line holds measurements of the network link to a member.
 type Line struct {
 	// Heard is when bytes last arrived from the member. A member that is only receiving still sends
-	// a few bytes; see package receipts.
+	// a few bytes; see the receipts of package grpcconn.
 	Heard     time.Time
 	RoundTrip time.Duration // the shortest TCP connect time so far; 0: never connected
 }

@@ -16,7 +16,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/weirbuild/weir/fsm"
-	"github.com/weirbuild/weir/internal/chans"
+	"github.com/weirbuild/weir/internal/syncs"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
@@ -97,7 +97,7 @@ func (l *Log) Accept(name string, level hclog.Level, msg string, args ...any) {
 			continue
 		}
 		r.lost += uint64(r.pending.push(line, maxPendingBytes))
-		chans.Wake(r.wake)
+		syncs.Wake(r.wake)
 	}
 }
 

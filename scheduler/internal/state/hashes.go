@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/fsm"
-	"github.com/weirbuild/weir/internal/chans"
+	"github.com/weirbuild/weir/internal/syncs"
 	"github.com/weirbuild/weir/raftnode"
 )
 
@@ -88,7 +88,7 @@ func (h *hasher) recordHash(newest Hash) {
 	defer h.mu.Unlock()
 	h.latest = slices.Insert(h.latest, 0, newest)
 	h.latest = h.latest[:min(len(h.latest), maxKeptHashes)]
-	chans.Wake(h.taken)
+	syncs.Wake(h.taken)
 }
 
 // SetHashInterval changes the cluster time between two hashes. It must be the same on all nodes.

@@ -5,7 +5,7 @@ import (
 	"sync"
 
 	"github.com/weirbuild/weir/fsm"
-	"github.com/weirbuild/weir/internal/chans"
+	"github.com/weirbuild/weir/internal/syncs"
 )
 
 // maxPending is how many events may wait for a subscriber. If there are more, all are dropped, and
@@ -94,7 +94,7 @@ func (all *subscriptions) publishEvents(pieces [][]fsm.Event) {
 			s.queueEvents(events)
 		}
 		if s.count > 0 || s.lost {
-			chans.Wake(s.wake)
+			syncs.Wake(s.wake)
 		}
 	}
 }
@@ -105,7 +105,7 @@ func (all *subscriptions) markAllLost() {
 	defer all.mu.Unlock()
 	for _, s := range all.list {
 		s.pending, s.count, s.lost = nil, 0, true
-		chans.Wake(s.wake)
+		syncs.Wake(s.wake)
 	}
 }
 

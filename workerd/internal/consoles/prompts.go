@@ -9,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/weirbuild/weir/internal/chans"
+	"github.com/weirbuild/weir/internal/syncs"
 	"github.com/weirbuild/weir/workerd/executor"
 	"github.com/weirbuild/weir/workerd/internal/process/proclist"
 )
@@ -59,7 +59,7 @@ func newPromptWatcher(c *executor.Console, announce func()) *promptWatcher {
 		defer w.mu.Unlock()
 		w.shell = proclist.Shell{Ancestor: ancestor}
 		w.lastActive = time.Now()
-		chans.Wake(w.woken) // the job's prepare step may have changed files, which are sent back at the first prompt
+		syncs.Wake(w.woken) // the job's prepare step may have changed files, which are sent back at the first prompt
 	}
 	c.Stdin = &watchedInput{from: c.Stdin, watcher: w}
 	c.Stdout = watchedOutput{c.Stdout, w}
@@ -124,7 +124,7 @@ func (w *promptWatcher) isStillAtPrompt() bool {
 		return true
 	}
 	w.stateAtPrompt = proclist.ShellState{}
-	chans.Wake(w.woken)
+	syncs.Wake(w.woken)
 	return false
 }
 
@@ -144,7 +144,7 @@ func (w *promptWatcher) endPassingLine() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.isPassingLine = false
-	chans.Wake(w.woken)
+	syncs.Wake(w.woken)
 }
 
 // isShellAlone reports whether the job is known to have no process but the shell.
@@ -232,7 +232,7 @@ func (out watchedOutput) Write(p []byte) (int, error) {
 	w.mu.Lock()
 	w.lastActive = time.Now()
 	if w.isHidden {
-		chans.Wake(w.woken)
+		syncs.Wake(w.woken)
 	}
 	if !w.hasOutput { // The polls so far may have come before the shell's start.
 		w.hasOutput = true

@@ -5,14 +5,14 @@ import (
 	"fmt"
 	"io/fs"
 
-	"github.com/weirbuild/weir/internal/fsutil"
+	"github.com/weirbuild/weir/internal/sys/osfile"
 	"github.com/weirbuild/weir/internal/sys/syserr"
 )
 
 // The package knows disks only through these two functions, so that its model test can imitate them.
 var (
-	statDisk   = fsutil.StatDisk
-	isSameDisk = fsutil.IsSameDisk
+	statDisk   = osfile.StatDisk
+	isSameDisk = osfile.IsSameDisk
 )
 
 // IsFull reports whether an error means that a disk is full or a quota is exceeded.
@@ -42,7 +42,7 @@ func Shortage(dir string, least int64) string { return takeSample(dir).describeS
 // diskSample is the state of a directory's disk at one moment.
 type diskSample struct {
 	dir  string
-	disk fsutil.Disk
+	disk osfile.Disk
 	err  error
 }
 

@@ -11,7 +11,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
-	"github.com/weirbuild/weir/internal/fsutil"
+	"github.com/weirbuild/weir/internal/sys/osfile"
 )
 
 // diskSize is the size of every imitated disk.
@@ -78,7 +78,7 @@ func (m *machine) countJobs() int {
 	return m.running
 }
 
-func (m *machine) statDisk(dir string) (fsutil.Disk, error) {
+func (m *machine) statDisk(dir string) (osfile.Disk, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	d := m.disks[path.Dir(dir)]
@@ -86,7 +86,7 @@ func (m *machine) statDisk(dir string) (fsutil.Disk, error) {
 	if m.onStat != nil {
 		free = m.onStat(d)
 	}
-	return fsutil.Disk{Size: diskSize.Bytes, Free: free.Bytes, Inodes: uint64(diskSize.Inodes), FreeInodes: uint64(free.Inodes)}, nil
+	return osfile.Disk{Size: diskSize.Bytes, Free: free.Bytes, Inodes: uint64(diskSize.Inodes), FreeInodes: uint64(free.Inodes)}, nil
 }
 
 func (m *machine) addStore(dir string) *fakeStore {

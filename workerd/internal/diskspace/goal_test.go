@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/weirbuild/weir/internal/fsutil"
+	"github.com/weirbuild/weir/internal/sys/osfile"
 )
 
 const day = 24 * time.Hour
@@ -140,7 +140,7 @@ func TestCacheWithAQuotaIsPrunedAlone(t *testing.T) {
 		clones.addItems(1, share(1, 0), 2*day)
 		results.addItems(2, share(46, 0), day)
 		isSameDisk = func(string, string) bool { return true }
-		statDisk = func(dir string) (fsutil.Disk, error) {
+		statDisk = func(dir string) (osfile.Disk, error) {
 			disk, err := m.statDisk(dir)
 			if dir == clones.dir {
 				disk.Size *= 2

@@ -7,7 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/weirbuild/weir/internal/fsutil"
+	"github.com/weirbuild/weir/internal/sys/osfile"
 )
 
 const (
@@ -27,7 +27,7 @@ func measureRoom(dir string) room {
 }
 
 // findRoom counts all of a disk as free if its file system does not tell its size, or its inodes.
-func findRoom(disk fsutil.Disk) room {
+func findRoom(disk osfile.Disk) room {
 	free := room{bytes: 100, inodes: 100}
 	if disk.Size > 0 {
 		free.bytes = 100 * float64(disk.Free) / float64(disk.Size)

@@ -3,7 +3,7 @@ package diskspace
 import (
 	"testing"
 
-	"github.com/weirbuild/weir/internal/fsutil"
+	"github.com/weirbuild/weir/internal/sys/osfile"
 )
 
 func TestWritesFreeOnlyWhatIsShort(t *testing.T) {
@@ -24,7 +24,7 @@ func TestWritesFreeOnlyWhatIsShort(t *testing.T) {
 		want(share(1, 3), share(0, 3))
 		want(share(101, 1), Amount{})
 
-		statDisk = func(string) (fsutil.Disk, error) { return fsutil.Disk{Size: diskSize.Bytes}, nil } // as on btrfs
+		statDisk = func(string) (osfile.Disk, error) { return osfile.Disk{Size: diskSize.Bytes}, nil } // as on btrfs
 		want(share(1, 1), share(1, 0))
 	})
 }

@@ -15,7 +15,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/weirbuild/weir/internal/fsutil"
+	"github.com/weirbuild/weir/internal/sys/osfile"
 	"github.com/weirbuild/weir/internal/text/lazyregexp"
 	"github.com/weirbuild/weir/workerd/internal/attempt/outage"
 )
@@ -81,7 +81,7 @@ func (c *clone) lockUpToDate(ctx context.Context, r Request, rebuild bool) (unlo
 		return nil, err
 	}
 	if !rebuild {
-		unlock, err := c.lock(ctx, fsutil.Shared)
+		unlock, err := c.lock(ctx, osfile.Shared)
 		if err != nil {
 			return nil, err
 		}
@@ -95,7 +95,7 @@ func (c *clone) lockUpToDate(ctx context.Context, r Request, rebuild bool) (unlo
 			return nil, err
 		}
 	}
-	unlock, err = c.lock(ctx, fsutil.Exclusive)
+	unlock, err = c.lock(ctx, osfile.Exclusive)
 	if err != nil {
 		return nil, err
 	}
@@ -121,7 +121,7 @@ func (c *clone) lock(ctx context.Context, how int) (unlock func(), err error) {
 	if err != nil {
 		return nil, err
 	}
-	unlock, err = fsutil.Lock(ctx, path, how, logWait)
+	unlock, err = osfile.Lock(ctx, path, how, logWait)
 	leaveGate()
 	if err != nil {
 		return nil, err
@@ -302,7 +302,7 @@ func (c *clone) missingCommits(ctx context.Context, hashes []string) (missing []
 
 // tempInputFile returns a file from which git can read text.
 func (c *clone) tempInputFile(text string) (*os.File, error) {
-	f, err := fsutil.CreateNameless(c.dir, "input-")
+	f, err := osfile.CreateNameless(c.dir, "input-")
 	if err != nil {
 		return nil, fmt.Errorf("make input for git: %w", err)
 	}

@@ -12,7 +12,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/weirbuild/weir/internal/fsutil"
+	"github.com/weirbuild/weir/internal/sys/osfile"
 	"github.com/weirbuild/weir/internal/text/lazyregexp"
 )
 
@@ -163,7 +163,7 @@ func diskUsage(ctx context.Context, dir string) (bytes int64, err error) {
 		case err != nil:
 			return err
 		}
-		bytes += fsutil.SpaceOf(info)
+		bytes += osfile.SpaceOf(info)
 		return context.Cause(ctx)
 	})
 	return bytes, err
@@ -171,8 +171,8 @@ func diskUsage(ctx context.Context, dir string) (bytes int64, err error) {
 
 // removeIfUnused removes a clone that nobody uses, with its lock file.
 func (s *Source) removeIfUnused(ctx context.Context, bare string) (removed bool, err error) {
-	unlock, err := fsutil.Try(ctx, lockFileOf(bare))
-	if errors.Is(err, fsutil.ErrBusy) {
+	unlock, err := osfile.Try(ctx, lockFileOf(bare))
+	if errors.Is(err, osfile.ErrBusy) {
 		return false, nil
 	}
 	if err != nil {

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
-	"github.com/weirbuild/weir/internal/fsutil"
+	"github.com/weirbuild/weir/internal/sys/osfile"
 	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/workerd/internal/attempt/jobfault"
 	"golang.org/x/sync/errgroup"
@@ -79,7 +79,7 @@ func TestPruneKeepsClonesInUse(t *testing.T) {
 	usedURL, usedCommit := s.incompressibleRepo(t, "used")
 	b.mustCheckout(t, usedURL, usedCommit)
 	used := b.cloneOf(Request{URL: usedURL, Commits: []string{usedCommit}}, nil)
-	unlock, err := used.lock(t.Context(), fsutil.Shared)
+	unlock, err := used.lock(t.Context(), osfile.Shared)
 	testenv.Must(t, err)
 	defer unlock()
 	lastURL, lastCommit := s.incompressibleRepo(t, "last")
@@ -108,7 +108,7 @@ func TestPruneUntil(t *testing.T) {
 		url[name], commit[name] = s.incompressibleRepo(t, name)
 		b.mustCheckout(t, url[name], commit[name])
 	}
-	unlock, err := b.cloneOf(Request{URL: url["used"], Commits: []string{commit["used"]}}, nil).lock(t.Context(), fsutil.Shared)
+	unlock, err := b.cloneOf(Request{URL: url["used"], Commits: []string{commit["used"]}}, nil).lock(t.Context(), osfile.Shared)
 	testenv.Must(t, err)
 	defer unlock()
 	has := func(name string) bool {

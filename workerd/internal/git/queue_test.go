@@ -13,7 +13,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/weirbuild/weir/internal/fsutil"
+	"github.com/weirbuild/weir/internal/sys/osfile"
 	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/workerd/internal/attempt/outage"
 )
@@ -21,7 +21,7 @@ import (
 // Before each try, other jobs hold the clone or the turns to log in for longer than a whole wait.
 func TestQueuingDoesNotBeginWaitAnew(t *testing.T) {
 	for name, queue := range map[string]func(context.Context, *clone) (leave func(), err error){
-		"the lock": func(ctx context.Context, c *clone) (func(), error) { return c.lock(ctx, fsutil.Exclusive) },
+		"the lock": func(ctx context.Context, c *clone) (func(), error) { return c.lock(ctx, osfile.Exclusive) },
 		"a login": func(ctx context.Context, c *clone) (func(), error) {
 			var turns []*loginTurn
 			for range maxLogins {

@@ -17,8 +17,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/weirbuild/weir/internal/git/gitaddress"
+	"github.com/weirbuild/weir/internal/syncs"
 	"github.com/weirbuild/weir/workerd/internal/attempt/outage"
-	"github.com/weirbuild/weir/workerd/internal/keylock"
 	"github.com/weirbuild/weir/workerd/misconfig"
 	"github.com/weirbuild/weir/workerd/supervise"
 )
@@ -103,8 +103,8 @@ type Source struct {
 	pruning      sync.Mutex // held to measure and remove clones
 	knownServers sync.Map   // names of the servers from which some job has fetched its commits successfully
 
-	gates keylock.Locks[string] // by the clone's directory; held while a job waits for the clone's lock
-	sizes map[string]int64      // of the clones, by their directories; guarded by pruning
+	gates syncs.KeyLocks[string] // by the clone's directory; held while a job waits for the clone's lock
+	sizes map[string]int64       // of the clones, by their directories; guarded by pruning
 
 	mu    sync.Mutex
 	memos map[string]memo // by the clone's directory

@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"os"
 
-	"github.com/weirbuild/weir/internal/fsutil"
+	"github.com/weirbuild/weir/internal/sys/osfile"
 	"github.com/weirbuild/weir/internal/tree"
 	"github.com/weirbuild/weir/proto/bundle"
 )
@@ -16,7 +16,7 @@ func reownCheckout(dir string, user *bundle.Owner) error {
 	if err != nil {
 		return err
 	}
-	earlier, _, _ := fsutil.OwnerOf(top)
+	earlier, _, _ := osfile.OwnerOf(top)
 	if user == nil && earlier == os.Getuid() {
 		return nil
 	}

@@ -7,8 +7,8 @@ import (
 	"runtime"
 	"time"
 
-	"github.com/weirbuild/weir/internal/fsutil"
 	"github.com/weirbuild/weir/internal/sys/dataformat"
+	"github.com/weirbuild/weir/internal/sys/osfile"
 	"github.com/weirbuild/weir/workerd/internal/diskspace"
 )
 
@@ -143,7 +143,7 @@ func (j *Journal) stagingPath() string { return j.path() + ".new" }
 
 // stageFile writes the new file beside the old one and reserves its space.
 func (j *Journal) stageFile(image []byte) (f *os.File, reservedTo int64, err error) {
-	f, err = fsutil.OpenFile(j.stagingPath(), os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o600)
+	f, err = osfile.OpenFile(j.stagingPath(), os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o600)
 	if err != nil {
 		return nil, 0, err
 	}
@@ -168,7 +168,7 @@ func (j *Journal) installFile(f *os.File, reservedTo int64, image []byte) error 
 	}
 	err := os.Rename(j.stagingPath(), j.path())
 	if err == nil {
-		err = fsutil.SyncDir(j.dir)
+		err = osfile.SyncDir(j.dir)
 	}
 	if err != nil {
 		return errors.Join(err, f.Close())
@@ -218,7 +218,7 @@ func (j *Journal) loadFile() error {
 }
 
 func (j *Journal) openForAppend(size int64) error {
-	f, err := fsutil.OpenFile(j.path(), os.O_RDWR, 0)
+	f, err := osfile.OpenFile(j.path(), os.O_RDWR, 0)
 	if err != nil {
 		return err
 	}

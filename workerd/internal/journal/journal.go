@@ -13,7 +13,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
-	"github.com/weirbuild/weir/internal/fsutil"
+	"github.com/weirbuild/weir/internal/sys/osfile"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
@@ -90,7 +90,7 @@ func Open(dir string, o Options) (*Journal, error) {
 		j.synced = func(time.Duration) {}
 	}
 	if j.sync == nil {
-		j.sync = fsutil.SyncData
+		j.sync = osfile.SyncData
 	}
 	j.flushed.L = &j.mu
 	if err := j.loadFile(); err != nil {

@@ -14,7 +14,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/weirbuild/weir/internal/fsutil"
+	"github.com/weirbuild/weir/internal/sys/osfile"
 	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/pb"
 )
@@ -132,7 +132,7 @@ func TestConcurrentCallersShareFlushes(t *testing.T) {
 	j.sync = func(f *os.File) error {
 		flushes.Add(1)
 		<-time.After(time.Millisecond) // simulate a slow disk
-		return fsutil.SyncData(f)
+		return osfile.SyncData(f)
 	}
 	const n = 500
 	var all sync.WaitGroup
@@ -171,7 +171,7 @@ func TestFlushRecoversFromDiskFailure(t *testing.T) {
 	if j.Err() == nil || j.Result(1) == nil {
 		t.Fatalf("err %v, result %v: want both", j.Err(), j.Result(1))
 	}
-	j.sync = fsutil.SyncData
+	j.sync = osfile.SyncData
 	if err := j.Sync(); err != nil {
 		t.Fatal(err)
 	}

@@ -4,7 +4,7 @@ import (
 	"net"
 	"sync"
 
-	"github.com/weirbuild/weir/internal/chans"
+	"github.com/weirbuild/weir/internal/syncs"
 )
 
 // firewall holds traffic back while it is blocked.
@@ -84,7 +84,7 @@ func (l *firewallListener) countConns() (accepted, open int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, c := range l.conns {
-		if !chans.IsClosed(c.closed) {
+		if !syncs.IsClosed(c.closed) {
 			open++
 		}
 	}

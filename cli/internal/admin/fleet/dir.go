@@ -13,8 +13,7 @@ import (
 	"github.com/weirbuild/weir/cli/internal/admin/setup"
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/credentials/tlsdir"
-	"github.com/weirbuild/weir/internal/fsutil"
-	"github.com/weirbuild/weir/internal/smallfile"
+	"github.com/weirbuild/weir/internal/sys/osfile"
 	"github.com/weirbuild/weir/proto/capability"
 	"github.com/weirbuild/weir/proto/mtls"
 	"github.com/weirbuild/weir/proto/pb"
@@ -53,7 +52,7 @@ func (d clusterDir) String() string {
 }
 
 func (d clusterDir) readPlan() (setup.Plan, error) {
-	text, err := smallfile.Read(d.planFile())
+	text, err := osfile.ReadSmall(d.planFile())
 	if err != nil {
 		return setup.Plan{}, err
 	}
@@ -69,8 +68,8 @@ const clusterLockFile = ".lock"
 // lockDir locks the directory against other weir setup commands. The lock is held until unlock is
 // called or this process ends.
 func (d clusterDir) lockDir(ctx context.Context) (unlock func(), err error) {
-	unlock, err = fsutil.Try(ctx, d.joinPath(clusterLockFile))
-	if errors.Is(err, fsutil.ErrBusy) {
+	unlock, err = osfile.Try(ctx, d.joinPath(clusterLockFile))
+	if errors.Is(err, osfile.ErrBusy) {
 		err = fmt.Errorf("another weir setup is working with %s: wait until it has ended", d)
 	}
 	return unlock, err
@@ -99,7 +98,7 @@ func (d clusterDir) savePackages(plan *setup.Plan, files []string) error {
 			return err
 		}
 		name := filepath.Base(file)
-		if err := fsutil.WriteFile(d.joinPath("packages", name), content, 0o600, fsutil.SoleWriter|fsutil.Durable); err != nil {
+		if err := osfile.WriteFile(d.joinPath("packages", name), content, 0o600, osfile.SoleWriter|osfile.Durable); err != nil {
 			return err
 		}
 		plan.Packages = append(plan.Packages, name)

@@ -15,7 +15,7 @@ import (
 	"github.com/weirbuild/weir/cli/internal/admin/setup"
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/credentials/tlsdir"
-	"github.com/weirbuild/weir/internal/smallfile"
+	"github.com/weirbuild/weir/internal/sys/osfile"
 	"github.com/weirbuild/weir/proto/capability"
 	"github.com/weirbuild/weir/proto/mtls"
 	"github.com/weirbuild/weir/proto/seal"
@@ -85,7 +85,7 @@ func (d clusterDir) assembleNodeFile(plan setup.Plan, n setup.Node) (setup.NodeF
 	plan.Workers, plan.Packages = nil, nil // Nodes do not need these parts of the plan.
 	f := setup.NodeFile{Plan: plan, Name: n.Name, TLS: map[string]string{}}
 	for _, name := range setup.TLSFiles {
-		text, err := smallfile.Read(filepath.Join(d.tlsDir(n), name))
+		text, err := osfile.ReadSmall(filepath.Join(d.tlsDir(n), name))
 		if err != nil {
 			return f, cmdenv.UsageError("%w; `weir tls cert create --dir %s --name %s --host %s` writes it", err, d.joinPath("tls"), n.Name, n.Host)
 		}

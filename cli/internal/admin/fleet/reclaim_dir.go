@@ -12,7 +12,7 @@ import (
 
 	"github.com/weirbuild/weir/cli/internal/admin/setup"
 	"github.com/weirbuild/weir/cli/internal/credentials/tlsdir"
-	"github.com/weirbuild/weir/internal/smallfile"
+	"github.com/weirbuild/weir/internal/sys/osfile"
 	"github.com/weirbuild/weir/proto/mtls"
 )
 
@@ -40,7 +40,7 @@ const reclaimFormat = 1
 
 // readReclaimState reads reclaimFile. It returns an empty state if the file does not exist.
 func (d clusterDir) readReclaimState() (state reclaimState, err error) {
-	text, err := smallfile.Read(d.joinPath(reclaimFile))
+	text, err := osfile.ReadSmall(d.joinPath(reclaimFile))
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 		return state, nil
@@ -92,7 +92,7 @@ func (r *reclaimer) saveState() error {
 // CAs until they are retired.
 func (r *reclaimer) listTrustedPins() []mtls.Pin {
 	// Ignore the error: the steps that need this file report it.
-	trust, _ := smallfile.Read(r.dir.joinPath("tls", tlsdir.CAFile))
+	trust, _ := osfile.ReadSmall(r.dir.joinPath("tls", tlsdir.CAFile))
 	return setup.PinsOf(trust)
 }
 
@@ -200,7 +200,7 @@ func (r *reclaimer) addToPlan(n *reclaimedNode) error {
 // the copies in the files for weir setup apply.
 func (r *reclaimer) writeNodeFiles() error {
 	for _, name := range []string{tlsdir.CAFile, tlsdir.GossipFile} {
-		text, err := smallfile.Read(r.dir.joinPath("tls", name))
+		text, err := osfile.ReadSmall(r.dir.joinPath("tls", name))
 		if err != nil {
 			return err
 		}

@@ -16,7 +16,7 @@ import (
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/credentials/tlsdir"
 	"github.com/weirbuild/weir/internal/network/dial"
-	"github.com/weirbuild/weir/internal/smallfile"
+	"github.com/weirbuild/weir/internal/sys/osfile"
 	"github.com/weirbuild/weir/proto/mtls"
 )
 
@@ -133,7 +133,7 @@ func (s *maintenance) loadRenewingCA() (*mtls.Authority, error) {
 // the ca.pem of the directory or of any of these nodes revokes it, because it may have been revoked
 // from another copy of the directory.
 func (s *maintenance) readCertificatesOf(machines []*memberMachine) ([]renewal, error) {
-	trust, err := smallfile.Read(s.dir.joinPath("tls", tlsdir.CAFile))
+	trust, err := osfile.ReadSmall(s.dir.joinPath("tls", tlsdir.CAFile))
 	// ca.pem may be missing, because an upgrade works without the CA.
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
@@ -255,7 +255,7 @@ func (s *maintenance) renewNode(ctx context.Context, ca *mtls.Authority, r renew
 	if err := tlsdir.CreateCert(s.dir.joinPath("tls"), out, r.makeRequest()); err != nil {
 		return err
 	}
-	certPEM, err1 := smallfile.Read(filepath.Join(out, tlsdir.NodeFile))
+	certPEM, err1 := osfile.ReadSmall(filepath.Join(out, tlsdir.NodeFile))
 	keyPEM, err2 := mtls.ReadSecret(filepath.Join(out, tlsdir.NodeKeyFile))
 	pair, err3 := tls.X509KeyPair(certPEM, keyPEM)
 	if err := errors.Join(err1, err2, err3); err != nil {

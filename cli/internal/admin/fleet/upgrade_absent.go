@@ -12,8 +12,7 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/cli/internal/ui"
-	"github.com/weirbuild/weir/internal/fsutil"
-	"github.com/weirbuild/weir/internal/smallfile"
+	"github.com/weirbuild/weir/internal/sys/osfile"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
@@ -32,7 +31,7 @@ func workerKey(w *pb.Worker) string { return w.Pool + "/" + w.Name }
 // lists.
 func (u *upgrader) readUnproven() error {
 	var noted map[string]string
-	text, err := smallfile.Read(u.dir.joinPath(unprovenFile))
+	text, err := osfile.ReadSmall(u.dir.joinPath(unprovenFile))
 	if err == nil {
 		err = json.Unmarshal(text, &noted)
 	}
@@ -76,7 +75,7 @@ func (u *upgrader) changeUnproven(change func()) error {
 	if err != nil {
 		return err
 	}
-	return fsutil.ReplaceFile(file, text)
+	return osfile.ReplaceFile(file, text)
 }
 
 // checkNoneVanished returns an error if a worker has not come back from an earlier upgrade to this

@@ -11,7 +11,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
-	"github.com/weirbuild/weir/internal/smallfile"
+	"github.com/weirbuild/weir/internal/sys/osfile"
 	"github.com/weirbuild/weir/proto/mtls"
 )
 
@@ -45,7 +45,7 @@ func (m Machine) underRoot(name string) string { return filepath.Join(m.Root, na
 
 // readIfExists returns nil for a file that does not exist.
 func (m Machine) readIfExists(name string) ([]byte, error) {
-	text, err := smallfile.Read(m.underRoot(name))
+	text, err := osfile.ReadSmall(m.underRoot(name))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	}

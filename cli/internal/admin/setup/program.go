@@ -8,7 +8,7 @@ import (
 	"os"
 	"os/user"
 
-	"github.com/weirbuild/weir/internal/fsutil"
+	"github.com/weirbuild/weir/internal/sys/osfile"
 )
 
 // Where the package and InstallProgram put weir.
@@ -38,7 +38,7 @@ func InstallProgram(ctx context.Context) error {
 	if err := errors.Join(os.MkdirAll("/usr/local/bin", 0o755), os.MkdirAll(configDir, 0o755)); err != nil {
 		return err
 	}
-	if err := fsutil.WriteFile(PlainProgram, program, 0o755, fsutil.SoleWriter|fsutil.Durable); err != nil {
+	if err := osfile.WriteFile(PlainProgram, program, 0o755, osfile.SoleWriter|osfile.Durable); err != nil {
 		return err
 	}
 	for _, s := range []Service{NodeService, WorkerService} {
@@ -69,5 +69,5 @@ func (s Service) installUnit(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return fsutil.WriteFile(file, text, 0o644, fsutil.SoleWriter|fsutil.Durable)
+	return osfile.WriteFile(file, text, 0o644, osfile.SoleWriter|osfile.Durable)
 }

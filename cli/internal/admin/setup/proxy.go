@@ -13,7 +13,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
-	"github.com/weirbuild/weir/internal/fsutil"
+	"github.com/weirbuild/weir/internal/sys/osfile"
 	"github.com/weirbuild/weir/internal/text/lazyregexp"
 )
 
@@ -127,10 +127,10 @@ func (m Machine) InstallProxy(ctx context.Context, p Proxy, isForCluster bool) e
 	}
 	err := errors.Join(os.MkdirAll(m.underRoot(configDir), 0o755), os.MkdirAll(m.underRoot(filepath.Dir(proxyDropIn)), 0o755))
 	if err == nil {
-		err = fsutil.WriteFile(m.underRoot(proxyFile), []byte(text), 0o600, fsutil.SoleWriter|fsutil.Durable)
+		err = osfile.WriteFile(m.underRoot(proxyFile), []byte(text), 0o600, osfile.SoleWriter|osfile.Durable)
 	}
 	if err == nil {
-		err = fsutil.WriteFile(m.underRoot(proxyDropIn), []byte("[Service]\nEnvironmentFile=-"+proxyFile+"\n"), 0o644, fsutil.SoleWriter|fsutil.Durable)
+		err = osfile.WriteFile(m.underRoot(proxyDropIn), []byte("[Service]\nEnvironmentFile=-"+proxyFile+"\n"), 0o644, osfile.SoleWriter|osfile.Durable)
 	}
 	if err == nil {
 		_, err = runTool(ctx, "systemctl", "daemon-reload")

@@ -16,8 +16,8 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/weirbuild/weir/internal/chans"
 	"github.com/weirbuild/weir/internal/protocol/statustext"
+	"github.com/weirbuild/weir/internal/syncs"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
@@ -138,7 +138,7 @@ func (a *Agent) recordResult(err error) {
 		a.lastError = err.Error()
 		a.Metrics.failures.Inc()
 	}
-	chans.Wake(a.hasResult)
+	syncs.Wake(a.hasResult)
 }
 
 // LastError returns the reason why the latest snapshot was not stored, or "".

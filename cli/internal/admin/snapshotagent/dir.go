@@ -9,7 +9,7 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/weirbuild/weir/internal/fsutil"
+	"github.com/weirbuild/weir/internal/sys/osfile"
 )
 
 // Dir is a Store backed by a directory.
@@ -48,7 +48,7 @@ func listDir(dir string, isWanted func(kind fs.FileMode) bool) ([]string, error)
 
 // Put implements Store. The file gets its name when it is complete and on disk.
 func (d Dir) Put(_ context.Context, name string, file io.ReadSeeker, _ int64) error {
-	err := fsutil.WriteWith(d.Location(name), 0o600, fsutil.Durable|fsutil.MustBeNew, func(f *os.File) error {
+	err := osfile.WriteWith(d.Location(name), 0o600, osfile.Durable|osfile.MustBeNew, func(f *os.File) error {
 		_, err := io.Copy(f, file)
 		return err
 	})

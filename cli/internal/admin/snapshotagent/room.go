@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/internal/bytesize"
-	"github.com/weirbuild/weir/internal/fsutil"
+	"github.com/weirbuild/weir/internal/sys/osfile"
 	"github.com/weirbuild/weir/scheduler/backup"
 )
 
@@ -23,13 +23,13 @@ const nodeReserve = 256 << 20
 // ReadNodeSpace returns the free space at dir, and whether dir shares its disk with a node that
 // weir setup has installed.
 func ReadNodeSpace(dir string) (free int64, isNodeDisk bool) {
-	disk, err := fsutil.StatDisk(dir)
+	disk, err := osfile.StatDisk(dir)
 	if err != nil || disk.Size == 0 { // a later write will report the problem
 		return 0, false
 	}
 	// Compare sizes, not devices: subvolumes share their space and report the same size, but have
 	// different device numbers.
-	node, err := fsutil.StatDisk(backup.NodeDir)
+	node, err := osfile.StatDisk(backup.NodeDir)
 	return disk.Free, err == nil && (dir == backup.NodeDir || node.Size == disk.Size)
 }
 

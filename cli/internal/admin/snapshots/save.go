@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
-	"github.com/weirbuild/weir/internal/fsutil"
+	"github.com/weirbuild/weir/internal/sys/osfile"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/scheduler/backup"
 )
@@ -52,7 +52,7 @@ func findNodeWithLeader(ctx context.Context, cl Source) {
 // file cannot be created under that name, it returns a usage error.
 func WriteFile(file string, write func(*os.File) error) (size int64, err error) {
 	isCreated := false
-	err = fsutil.WriteWith(file, 0o600, fsutil.Durable, func(f *os.File) (err error) {
+	err = osfile.WriteWith(file, 0o600, osfile.Durable, func(f *os.File) (err error) {
 		isCreated = true
 		if err = write(f); err == nil {
 			size, err = f.Seek(0, io.SeekEnd)

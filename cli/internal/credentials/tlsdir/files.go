@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
-	"github.com/weirbuild/weir/internal/smallfile"
+	"github.com/weirbuild/weir/internal/sys/osfile"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/gossipkey"
 	"github.com/weirbuild/weir/proto/mtls"
@@ -64,7 +64,7 @@ func CreateCert(caDir, out string, r mtls.Request) error {
 	if err := mtls.CopyTrust(filepath.Join(caDir, CAFile), filepath.Join(out, CAFile)); err != nil {
 		return err
 	}
-	key, err := smallfile.Read(filepath.Join(caDir, GossipFile))
+	key, err := osfile.ReadSmall(filepath.Join(caDir, GossipFile))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	} else if err != nil {

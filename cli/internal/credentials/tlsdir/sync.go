@@ -13,7 +13,7 @@ import (
 	"slices"
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
-	"github.com/weirbuild/weir/internal/smallfile"
+	"github.com/weirbuild/weir/internal/sys/osfile"
 	"github.com/weirbuild/weir/proto/gossipkey"
 	"github.com/weirbuild/weir/proto/mtls"
 )
@@ -68,7 +68,7 @@ func RecordOutDir(caDir, out string) error {
 
 func readOutDirs(caDir string) (list []outDir, err error) {
 	file := filepath.Join(caDir, outFile)
-	text, err := smallfile.Read(file)
+	text, err := osfile.ReadSmall(file)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	}
@@ -133,7 +133,7 @@ func GlobIn(dir, pattern string) []string {
 
 // ReadCertificates returns the certificates that can be read from a file.
 func ReadCertificates(file string) (certs []*x509.Certificate) {
-	text, _ := smallfile.Read(file)
+	text, _ := osfile.ReadSmall(file)
 	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
 		if cert, err := x509.ParseCertificate(block.Bytes); err == nil {
 			certs = append(certs, cert)
@@ -160,7 +160,7 @@ func (h caHistory) hasIssued(cert *x509.Certificate) bool {
 
 // wroteCAFile reports whether a CA file contains only this directory's CAs and no other text.
 func (h caHistory) wroteCAFile(file string) bool {
-	text, _ := smallfile.Read(file)
+	text, _ := osfile.ReadSmall(file)
 	var blocks []byte
 	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
 		blocks = append(blocks, pem.EncodeToMemory(block)...)
@@ -187,7 +187,7 @@ func syncCAFiles(e *cmdenv.Env, caDir string, nodes []nodeDir) error {
 // syncGossipKeys copies the gossip key, if there is one, to the nodes' directories.
 func syncGossipKeys(e *cmdenv.Env, caDir string, nodes []nodeDir) error {
 	from := filepath.Join(caDir, GossipFile)
-	text, err := smallfile.Read(from)
+	text, err := osfile.ReadSmall(from)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	} else if err != nil {
@@ -206,7 +206,7 @@ func syncGossipKeys(e *cmdenv.Env, caDir string, nodes []nodeDir) error {
 // (isOwn is false, or it is not a regular file), syncFile only warns that it is out of date. It
 // overwrites the file in place to keep its owner and mode, because a node may be reading it.
 func syncFile(e *cmdenv.Env, from, to string, text []byte, isOwn bool) error {
-	if old, err := smallfile.Read(to); err == nil && bytes.Equal(old, text) {
+	if old, err := osfile.ReadSmall(to); err == nil && bytes.Equal(old, text) {
 		return nil
 	}
 	if info, err := os.Lstat(to); !isOwn || (err == nil && !info.Mode().IsRegular()) {

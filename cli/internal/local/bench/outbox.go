@@ -6,7 +6,7 @@ import (
 	"context"
 	"sync"
 
-	"github.com/weirbuild/weir/internal/chans"
+	"github.com/weirbuild/weir/internal/syncs"
 )
 
 // outbox is a queue of messages for a stream. Its reader takes all of them at once.
@@ -23,7 +23,7 @@ func (m *outbox[T]) add(item T) {
 	m.mu.Lock()
 	m.items = append(m.items, item)
 	m.mu.Unlock()
-	chans.Wake(m.wake)
+	syncs.Wake(m.wake)
 }
 
 // sendBatches passes all queued messages to send whenever there are any, until send fails or ctx ends.

@@ -17,8 +17,8 @@ import (
 	"github.com/weirbuild/weir/cli/internal/local"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/cli/internal/web"
-	"github.com/weirbuild/weir/internal/fsutil"
 	"github.com/weirbuild/weir/internal/network/noproxy"
+	"github.com/weirbuild/weir/internal/sys/osfile"
 	"github.com/weirbuild/weir/internal/text/shellquote"
 	"github.com/weirbuild/weir/proto/capability"
 	"github.com/weirbuild/weir/proto/client"
@@ -200,7 +200,7 @@ func (d *demo) writeEnvironment() (file string, err error) {
 		lines += "export PATH=\"$PATH\":" + shellquote.Word(filepath.Dir(d.Binary)) + "\n"
 	}
 	file = filepath.Join(d.Dir, "env")
-	if err := fsutil.ReplaceFile(file, []byte(lines)); err != nil {
+	if err := osfile.ReplaceFile(file, []byte(lines)); err != nil {
 		return "", fmt.Errorf("write the environment: %w", err)
 	}
 	if d.Containers {

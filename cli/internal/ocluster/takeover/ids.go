@@ -9,7 +9,7 @@ import (
 	"io/fs"
 	"path/filepath"
 
-	"github.com/weirbuild/weir/internal/fsutil"
+	"github.com/weirbuild/weir/internal/sys/osfile"
 	"github.com/weirbuild/weir/proto/mtls"
 )
 
@@ -48,7 +48,7 @@ func (ids *IDs) Save() error {
 	if err != nil {
 		return err
 	}
-	file, err := fsutil.FindTarget(ids.file)
+	file, err := osfile.FindTarget(ids.file)
 	if err != nil {
 		return err
 	}

@@ -3,7 +3,7 @@ package vat
 import (
 	"sync"
 
-	"github.com/weirbuild/weir/internal/chans"
+	"github.com/weirbuild/weir/internal/syncs"
 )
 
 // mailbox queues functions for the goroutine in Run to call. Adding one never blocks.
@@ -25,7 +25,7 @@ func (b *mailbox) put(f func()) bool {
 		return false
 	}
 	b.todo = append(b.todo, f)
-	chans.Wake(b.wake)
+	syncs.Wake(b.wake)
 	return true
 }
 

@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/weirbuild/weir/internal/chans"
+	"github.com/weirbuild/weir/internal/syncs"
 )
 
 // sender writes messages in its own goroutine, so that a slow peer blocks nothing else.
@@ -31,7 +31,7 @@ func (s *sender) send(message []byte) error {
 	}
 	s.queue = append(s.queue, message)
 	s.unsent += len(message)
-	chans.Wake(s.wake)
+	syncs.Wake(s.wake)
 	return nil
 }
 
@@ -41,7 +41,7 @@ func (s *sender) close(socket net.Conn) {
 	defer s.mu.Unlock()
 	s.closing = true
 	_ = socket.SetWriteDeadline(time.Now().Add(time.Second)) // fails only if the socket is already closed
-	chans.Wake(s.wake)
+	syncs.Wake(s.wake)
 }
 
 func (s *sender) takeBatch() (batch [][]byte, closing bool) {

@@ -11,8 +11,7 @@ import (
 	"runtime"
 	"time"
 
-	"github.com/weirbuild/weir/internal/fsutil"
-	"github.com/weirbuild/weir/internal/smallfile"
+	"github.com/weirbuild/weir/internal/sys/osfile"
 )
 
 const minKeyBytes = 32
@@ -48,14 +47,14 @@ func FromFile(keyFile, spareDir, site string, warn func(error)) (*Keeper, error)
 }
 
 func readOrCreateKey(file string) ([]byte, error) {
-	secret, err := smallfile.Read(file)
+	secret, err := osfile.ReadSmall(file)
 	if errors.Is(err, fs.ErrNotExist) {
 		secret = []byte(rand.Text() + rand.Text() + "\n")
-		if file, err = fsutil.FindTarget(file); err != nil {
+		if file, err = osfile.FindTarget(file); err != nil {
 			return nil, err
 		}
-		if err = writePrivateFile(file, secret, fsutil.MustBeNew); errors.Is(err, fs.ErrExist) { // another process was faster
-			secret, err = smallfile.Read(file)
+		if err = writePrivateFile(file, secret, osfile.MustBeNew); errors.Is(err, fs.ErrExist) { // another process was faster
+			secret, err = osfile.ReadSmall(file)
 		}
 	}
 	secret = bytes.TrimSpace(secret)
@@ -66,9 +65,9 @@ func readOrCreateKey(file string) ([]byte, error) {
 }
 
 // writePrivateFile writes and syncs a file, and makes its directory if necessary.
-func writePrivateFile(file string, data []byte, flags fsutil.WriteFlags) error {
+func writePrivateFile(file string, data []byte, flags osfile.WriteFlags) error {
 	if err := os.MkdirAll(filepath.Dir(file), 0o700); err != nil {
 		return err
 	}
-	return fsutil.WriteFile(file, data, 0o600, flags|fsutil.Durable)
+	return osfile.WriteFile(file, data, 0o600, flags|osfile.Durable)
 }

@@ -12,7 +12,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/weirbuild/weir/internal/smallfile"
+	"github.com/weirbuild/weir/internal/sys/osfile"
 )
 
 const (
@@ -69,7 +69,7 @@ func (l *signOutList) reloadFiles() error {
 // mergeFiles adds the sign-outs in the files.
 func (l *signOutList) mergeFiles() error {
 	for _, file := range l.files {
-		data, err := smallfile.Read(file)
+		data, err := osfile.ReadSmall(file)
 		if errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ENOTDIR) {
 			continue
 		}

@@ -11,7 +11,7 @@ import (
 	"os"
 
 	"github.com/weirbuild/weir/cli/internal/worktree/writeback"
-	"github.com/weirbuild/weir/internal/fsutil"
+	"github.com/weirbuild/weir/internal/sys/osfile"
 	"github.com/weirbuild/weir/internal/tree"
 )
 
@@ -49,7 +49,7 @@ func CreateJournal(path string) *Journal { return openJournal(path, os.O_CREATE|
 func OpenJournal(path string) *Journal { return openJournal(path, 0) }
 
 func openJournal(path string, flag int) *Journal {
-	file, err := fsutil.OpenFile(path, os.O_RDWR|flag, 0o600)
+	file, err := osfile.OpenFile(path, os.O_RDWR|flag, 0o600)
 	if err != nil {
 		return nil
 	}
@@ -70,7 +70,7 @@ func (j *Journal) takeTurn(ctx context.Context) (endTurn func()) {
 		return func() {}
 	}
 	lock := j.path + ".lock"
-	unlock, err := fsutil.Lock(ctx, lock, fsutil.Exclusive, func() error { return nil })
+	unlock, err := osfile.Lock(ctx, lock, osfile.Exclusive, func() error { return nil })
 	if err != nil {
 		return func() {}
 	}
@@ -87,7 +87,7 @@ const hookMark = "hook"
 // holdMark locks a named file, to show the other followers that a command is running. The lock
 // lasts until release is called or the process ends.
 func (j *Journal) holdMark(ctx context.Context, name string) (release func(), err error) {
-	return fsutil.Lock(ctx, j.path+"."+name, fsutil.Shared, func() error { return nil })
+	return osfile.Lock(ctx, j.path+"."+name, osfile.Shared, func() error { return nil })
 }
 
 // isMarkHeld reports whether some process holds the named mark. The caller must hold the turn.
@@ -95,12 +95,12 @@ func (j *Journal) isMarkHeld(ctx context.Context, name string) bool {
 	if j == nil {
 		return false
 	}
-	unlock, err := fsutil.Try(ctx, j.path+"."+name)
+	unlock, err := osfile.Try(ctx, j.path+"."+name)
 	if err == nil {
 		_ = os.Remove(j.path + "." + name)
 		unlock()
 	}
-	return errors.Is(err, fsutil.ErrBusy)
+	return errors.Is(err, osfile.ErrBusy)
 }
 
 // readEntries returns the entries that other followers have added since the last call.

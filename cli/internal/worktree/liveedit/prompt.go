@@ -8,7 +8,7 @@ import (
 	"os"
 	"slices"
 
-	"github.com/weirbuild/weir/internal/fsutil"
+	"github.com/weirbuild/weir/internal/sys/osfile"
 	"github.com/weirbuild/weir/internal/tree"
 	"github.com/weirbuild/weir/proto/bundle"
 	"github.com/weirbuild/weir/proto/console"
@@ -40,7 +40,7 @@ func (f *Follower) takeChanges(ctx context.Context) {
 }
 
 func (f *Follower) fetchAndWriteBack(ctx context.Context) error {
-	scratch, err := fsutil.CreateNameless(os.TempDir(), "changes-")
+	scratch, err := osfile.CreateNameless(os.TempDir(), "changes-")
 	if err != nil {
 		return fmt.Errorf("make a scratch file: %w", err)
 	}

@@ -7,7 +7,7 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/weirbuild/weir/internal/chans"
+	"github.com/weirbuild/weir/internal/syncs"
 	"github.com/weirbuild/weir/proto/layers"
 	"github.com/weirbuild/weir/proto/pb"
 )
@@ -41,7 +41,7 @@ func (f *Follower) Serve(ctx context.Context) {
 		}
 		if receipt.Request != 0 {
 			lastRequest.Store(max(lastRequest.Load(), receipt.Request))
-			chans.Wake(requested)
+			syncs.Wake(requested)
 			continue
 		}
 		if prompt := receipt.Prompt; prompt != nil && f.options.WroteBack != nil {
@@ -49,7 +49,7 @@ func (f *Follower) Serve(ctx context.Context) {
 				f.options.PromptNote(note)
 			}
 			if prompt.HasChanges {
-				chans.Wake(announced)
+				syncs.Wake(announced)
 			}
 			continue
 		}

@@ -12,8 +12,8 @@ import (
 	"github.com/restic/chunker"
 	"golang.org/x/sync/errgroup"
 
-	"github.com/weirbuild/weir/internal/fsutil"
 	"github.com/weirbuild/weir/internal/git/gitcmd"
+	"github.com/weirbuild/weir/internal/sys/osfile"
 	"github.com/weirbuild/weir/internal/tree"
 	"github.com/weirbuild/weir/proto/bundle"
 	"github.com/weirbuild/weir/proto/donor"
@@ -116,7 +116,7 @@ func (s *stack) putBorrowing(ctx context.Context, layer *bundle.Packed) (*pb.Man
 		return nil, err
 	}
 	recipe := &pb.Recipe{Layer: layer.Manifest, Donors: donors}
-	donorFile, err := fsutil.CreateNameless(filepath.Dir(s.file), "layer-")
+	donorFile, err := osfile.CreateNameless(filepath.Dir(s.file), "layer-")
 	if err != nil {
 		return nil, fmt.Errorf("make a scratch file: %w", err)
 	}
@@ -143,7 +143,7 @@ func (s *stack) putBorrowing(ctx context.Context, layer *bundle.Packed) (*pb.Man
 }
 
 func (s *stack) putRecipe(ctx context.Context, recipe *pb.Recipe) error {
-	file, err := fsutil.CreateNameless(filepath.Dir(s.file), "layer-")
+	file, err := osfile.CreateNameless(filepath.Dir(s.file), "layer-")
 	if err != nil {
 		return fmt.Errorf("make a scratch file: %w", err)
 	}

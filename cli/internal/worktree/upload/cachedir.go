@@ -9,9 +9,9 @@ import (
 	"path/filepath"
 	"time"
 
-	"github.com/weirbuild/weir/internal/fsutil"
 	"github.com/weirbuild/weir/internal/git/gitcmd"
 	"github.com/weirbuild/weir/internal/owndir"
+	"github.com/weirbuild/weir/internal/sys/osfile"
 )
 
 // stateTimeout is how long the cached upload state of a directory is kept after its last upload.
@@ -50,7 +50,7 @@ func lockStateDir(ctx context.Context, top, place string) (dir string, unlock fu
 	}
 	// Check that the directory is writable. This also updates its modification time, so that it
 	// does not expire.
-	probe, err := fsutil.CreateNameless(dir, "probe-")
+	probe, err := osfile.CreateNameless(dir, "probe-")
 	if err != nil {
 		return "", nil, err
 	}
@@ -66,7 +66,7 @@ func nameStateDir(top, place string) string {
 func lockState(ctx context.Context, dir string) (unlock func(), err error) {
 	ctx, cancel := context.WithTimeout(ctx, stateLockTimeout)
 	defer cancel()
-	return fsutil.Lock(ctx, filepath.Join(dir, stateLockFile), fsutil.Exclusive, func() error { return nil })
+	return osfile.Lock(ctx, filepath.Join(dir, stateLockFile), osfile.Exclusive, func() error { return nil })
 }
 
 // MakeCacheDir creates a directory in weir's part of the user's cache. It fails if the cache is

@@ -13,7 +13,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/weirbuild/weir/internal/fsutil"
+	"github.com/weirbuild/weir/internal/sys/osfile"
 	"github.com/weirbuild/weir/internal/tree"
 	"github.com/weirbuild/weir/proto/bundle"
 	"github.com/weirbuild/weir/proto/layers"
@@ -48,7 +48,7 @@ func (s *stack) sendLayer(ctx context.Context, entries []bundle.Entry, form laye
 		slices.SortStableFunc(selection.Entries, func(a, b bundle.Entry) int { return bundle.CompareNames(a.Name, b.Name) })
 		selection.Entries = slices.CompactFunc(selection.Entries, func(a, b bundle.Entry) bool { return a.Name == b.Name })
 	}
-	scratch, err := fsutil.CreateNameless(filepath.Dir(s.file), "layer-")
+	scratch, err := osfile.CreateNameless(filepath.Dir(s.file), "layer-")
 	if err != nil {
 		return fmt.Errorf("make a scratch file: %w", err)
 	}
@@ -193,7 +193,7 @@ func (s *stack) digestWhole(ctx context.Context, selection *bundle.Selection) (s
 		return "", err
 	}
 	defer root.Close()
-	scratch, err := fsutil.CreateNameless(filepath.Dir(s.file), "layer-")
+	scratch, err := osfile.CreateNameless(filepath.Dir(s.file), "layer-")
 	if err != nil {
 		return "", fmt.Errorf("make a scratch file: %w", err)
 	}

@@ -17,8 +17,8 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/weirbuild/weir/cli/internal/worktree/gitexport"
-	"github.com/weirbuild/weir/internal/fsutil"
 	"github.com/weirbuild/weir/internal/sys/bootid"
+	"github.com/weirbuild/weir/internal/sys/osfile"
 	"github.com/weirbuild/weir/internal/tree"
 	"github.com/weirbuild/weir/proto/bundle"
 	"github.com/weirbuild/weir/proto/layers"
@@ -182,7 +182,7 @@ func (s *stack) saltStamps() {
 	for i := range s.files {
 		f := &s.files[i]
 		if convertsLineEnds && path.Base(f.Name) == ".gitattributes" {
-			salt = fsutil.Stamp(f.Size, f.Time, 0, salt)
+			salt = osfile.Stamp(f.Size, f.Time, 0, salt)
 		}
 	}
 	for i := range s.files {

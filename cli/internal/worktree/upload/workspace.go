@@ -13,8 +13,8 @@ import (
 	"strings"
 
 	"github.com/weirbuild/weir/cli/internal/worktree/gitexport"
-	"github.com/weirbuild/weir/internal/fsutil"
 	"github.com/weirbuild/weir/internal/git/gitcmd"
+	"github.com/weirbuild/weir/internal/sys/osfile"
 	"github.com/weirbuild/weir/internal/tree"
 	"github.com/weirbuild/weir/proto/layers"
 	"github.com/weirbuild/weir/proto/pb"
@@ -190,7 +190,7 @@ func (w *Workspace) applyModes(ctx context.Context, files []tree.File, repositor
 }
 
 func (w *Workspace) changeState(ctx context.Context, change func(*workspaceState)) error {
-	unlock, err := fsutil.Lock(ctx, w.file+"-lock", fsutil.Exclusive, func() error { return nil })
+	unlock, err := osfile.Lock(ctx, w.file+"-lock", osfile.Exclusive, func() error { return nil })
 	if err != nil {
 		return err
 	}
@@ -205,5 +205,5 @@ func (w *Workspace) changeState(ctx context.Context, change func(*workspaceState
 	if err != nil || string(text) == string(old) {
 		return err
 	}
-	return fsutil.ReplaceFile(w.file, text)
+	return osfile.ReplaceFile(w.file, text)
 }

@@ -10,7 +10,7 @@ import (
 	"strings"
 
 	"github.com/weirbuild/weir/cli/internal/worktree/upload"
-	"github.com/weirbuild/weir/internal/fsutil"
+	"github.com/weirbuild/weir/internal/sys/osfile"
 	"github.com/weirbuild/weir/internal/tree"
 	"github.com/weirbuild/weir/proto/bundle"
 	"github.com/weirbuild/weir/proto/layers"
@@ -43,7 +43,7 @@ type download struct {
 // local files count as the user's own.
 const downloadsFile = "downloads"
 
-func stampArtifact(e *bundle.Entry) uint64 { return fsutil.Stamp(e.Size, e.ModTime.UnixNano(), 0, 0) }
+func stampArtifact(e *bundle.Entry) uint64 { return osfile.Stamp(e.Size, e.ModTime.UnixNano(), 0, 0) }
 
 // stampLocal returns a number that changes whenever a file does, or 0 if there is no such file.
 func stampLocal(file string) uint64 {
@@ -51,7 +51,7 @@ func stampLocal(file string) uint64 {
 	if err != nil {
 		return 0
 	}
-	return fsutil.Stamp(info.Size(), info.ModTime().UnixNano(), readChangeTime(file, info).UnixNano(), 0)
+	return osfile.Stamp(info.Size(), info.ModTime().UnixNano(), readChangeTime(file, info).UnixNano(), 0)
 }
 
 // FindEarlierArtifacts finds the artifacts that a command has not written, for a download into dir.

@@ -13,8 +13,8 @@ import (
 
 	"github.com/weirbuild/weir/cli/internal/worktree/gitexport"
 	"github.com/weirbuild/weir/cli/internal/worktree/upload"
-	"github.com/weirbuild/weir/internal/fsutil"
 	"github.com/weirbuild/weir/internal/git/gitcmd"
+	"github.com/weirbuild/weir/internal/sys/osfile"
 	"github.com/weirbuild/weir/internal/tree"
 	"github.com/weirbuild/weir/proto/bundle"
 )
@@ -31,7 +31,7 @@ func (b *Baseline) lockHolding(ctx context.Context) (unlock func(), err error) {
 	if len(b.Repositories()) == 0 {
 		return func() {}, nil
 	}
-	return fsutil.Lock(ctx, b.holdingLock(), fsutil.Shared, func() error { return nil })
+	return osfile.Lock(ctx, b.holdingLock(), osfile.Shared, func() error { return nil })
 }
 
 func (b *Baseline) holdingLock() string {
@@ -44,9 +44,9 @@ func (b *Baseline) tryHoldingLock(ctx context.Context) (isInUse bool, release fu
 	if len(b.Repositories()) == 0 {
 		return false, func() {}
 	}
-	unlock, err := fsutil.Try(context.WithoutCancel(ctx), b.holdingLock())
+	unlock, err := osfile.Try(context.WithoutCancel(ctx), b.holdingLock())
 	if err != nil {
-		return errors.Is(err, fsutil.ErrBusy), func() {}
+		return errors.Is(err, osfile.ErrBusy), func() {}
 	}
 	return false, func() {
 		_ = os.Remove(b.holdingLock()) // the lock file holds no data

@@ -14,7 +14,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/weirbuild/weir/internal/fsutil"
+	"github.com/weirbuild/weir/internal/sys/osfile"
 	"github.com/weirbuild/weir/workerd/internal/container"
 	"github.com/weirbuild/weir/workerd/internal/diskspace"
 )
@@ -86,7 +86,7 @@ func readKey(file string) ([]byte, error) {
 	if _, err := rand.Read(key); err != nil {
 		return nil, err
 	}
-	return key, fsutil.WriteFile(file, key, 0o600, fsutil.SoleWriter|fsutil.Durable)
+	return key, osfile.WriteFile(file, key, 0o600, osfile.SoleWriter|osfile.Durable)
 }
 
 // Sync writes all results to the disk, so that they survive a crash of the machine. It may take

@@ -13,7 +13,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/weirbuild/weir/internal/fsutil"
+	"github.com/weirbuild/weir/internal/sys/osfile"
 	"github.com/weirbuild/weir/workerd/internal/container"
 )
 
@@ -169,11 +169,11 @@ func (x *index) writeResult(id string, r result) error {
 		return err
 	}
 	if r.log != "" { // Replace the step's log. Its current readers still have the old file open.
-		if err := fsutil.ReplaceFile(x.logPath(id), []byte(r.log)); err != nil {
+		if err := osfile.ReplaceFile(x.logPath(id), []byte(r.log)); err != nil {
 			return err
 		}
 	}
-	return fsutil.ReplaceFile(x.resultPath(id), text)
+	return osfile.ReplaceFile(x.resultPath(id), text)
 }
 
 // rewriteResult stores the changes to a result.

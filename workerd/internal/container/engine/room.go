@@ -7,7 +7,7 @@ import (
 	"os"
 	"time"
 
-	"github.com/weirbuild/weir/internal/fsutil"
+	"github.com/weirbuild/weir/internal/sys/osfile"
 	"github.com/weirbuild/weir/workerd/internal/diskspace"
 )
 
@@ -39,5 +39,5 @@ func (e *Engine) measureLog(id string) diskspace.Amount {
 	if err != nil {
 		return diskspace.Amount{}
 	}
-	return diskspace.Amount{Bytes: fsutil.SpaceOf(info), Inodes: 1}
+	return diskspace.Amount{Bytes: osfile.SpaceOf(info), Inodes: 1}
 }

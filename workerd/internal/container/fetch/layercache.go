@@ -17,7 +17,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/weirbuild/weir/internal/fsutil"
+	"github.com/weirbuild/weir/internal/sys/osfile"
 )
 
 // partialSuffix ends the name of a layer that is being downloaded.
@@ -85,7 +85,7 @@ func (c *LayerCache) openLayer(d *download) io.ReadCloser {
 		_ = os.Chtimes(file, time.Time{}, time.Now()) // if this fails, the layer is only pruned early
 		return kept
 	}
-	if disk, err := fsutil.StatDisk(c.dir); err == nil && d.size > disk.Free/freeSpacePerLayer {
+	if disk, err := osfile.StatDisk(c.dir); err == nil && d.size > disk.Free/freeSpacePerLayer {
 		release()
 		return d
 	}

@@ -15,7 +15,7 @@ import (
 	"github.com/google/go-containerregistry/pkg/v1/remote"
 	"github.com/google/go-containerregistry/pkg/v1/remote/transport"
 
-	"github.com/weirbuild/weir/internal/deadline"
+	"github.com/weirbuild/weir/internal/syncs"
 	"github.com/weirbuild/weir/workerd/internal/attempt/outage"
 	"github.com/weirbuild/weir/workerd/internal/container/logins"
 )
@@ -64,7 +64,7 @@ func (f *Fetcher) findLogin(ctx context.Context, repo name.Repository, l *logins
 		return l.Resolve(repo)
 	}
 	err = outage.CallWithin(ctx, "the credential helper in the worker's Docker configuration", outage.AnswerTimeout, func(ctx context.Context) (err error) {
-		keys, err = deadline.Await(ctx, func() (authn.Authenticator, error) {
+		keys, err = syncs.Await(ctx, func() (authn.Authenticator, error) {
 			keys, err := authn.Resolve(ctx, authn.NewMultiKeychain(l, f.cfg.Keychain), repo)
 			if err != nil {
 				err = fmt.Errorf("look for a login in the worker's ~/.docker/config.json: %w", err)

@@ -17,8 +17,8 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/weirbuild/weir/internal/fsutil"
 	"github.com/weirbuild/weir/internal/owndir"
+	"github.com/weirbuild/weir/internal/sys/osfile"
 	"github.com/weirbuild/weir/proto/platform"
 	"github.com/weirbuild/weir/workerd/internal/attempt/outage"
 	"github.com/weirbuild/weir/workerd/internal/container"
@@ -96,10 +96,10 @@ func Open(ctx context.Context, c Config) (e *Engine, err error) {
 	// to trees that the store is about to remove.
 	if e.sandbox, err = runc.Open(ctx, runc.Config{Dir: filepath.Join(c.Dir, "sandbox"), FastSync: c.FastSync, Limits: c.Limits,
 		Program: c.Runtime, Protections: c.Protections}); err != nil {
-		return nil, errors.Join(err, fsutil.UnlockAndClose(e.lock))
+		return nil, errors.Join(err, osfile.UnlockAndClose(e.lock))
 	}
 	if e.store, e.FallbackReason, err = openStore(c.Store, filepath.Join(c.Dir, "store"), c.Trash); err != nil {
-		return nil, errors.Join(err, e.sandbox.Close(), fsutil.UnlockAndClose(e.lock))
+		return nil, errors.Join(err, e.sandbox.Close(), osfile.UnlockAndClose(e.lock))
 	}
 	if layers, ok := e.store.(*overlay.Store); ok {
 		e.sandbox.UseRemapper(layers)
@@ -136,7 +136,7 @@ func Open(ctx context.Context, c Config) (e *Engine, err error) {
 		})
 	}
 	if err != nil {
-		return nil, errors.Join(err, e.sandbox.Close(), e.store.Close(), fsutil.UnlockAndClose(e.lock))
+		return nil, errors.Join(err, e.sandbox.Close(), e.store.Close(), osfile.UnlockAndClose(e.lock))
 	}
 	return e, nil
 }
@@ -216,10 +216,10 @@ func recordStoreKind(dir, kind string) error {
 	if _, err := os.Stat(file); err == nil {
 		return nil
 	}
-	return fsutil.WriteFile(file, []byte(kind), 0o600, fsutil.SoleWriter|fsutil.Durable)
+	return osfile.WriteFile(file, []byte(kind), 0o600, osfile.SoleWriter|osfile.Durable)
 }
 
 // Close closes the engine, then its parts.
 func (e *Engine) Close() error {
-	return errors.Join(e.Engine.Close(), e.sandbox.Close(), e.store.Close(), fsutil.UnlockAndClose(e.lock))
+	return errors.Join(e.Engine.Close(), e.sandbox.Close(), e.store.Close(), osfile.UnlockAndClose(e.lock))
 }

@@ -10,7 +10,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/weirbuild/weir/internal/chans"
+	"github.com/weirbuild/weir/internal/syncs"
 	"github.com/weirbuild/weir/workerd/internal/process/proclist"
 	"github.com/weirbuild/weir/workerd/supervise"
 )
@@ -62,7 +62,7 @@ func (k *instance) interruptLeftovers() bool {
 	default:
 		return false
 	}
-	chans.Wake(k.interrupts)
+	syncs.Wake(k.interrupts)
 	return true
 }
 

@@ -15,8 +15,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/weirbuild/weir/internal/chans"
 	"github.com/weirbuild/weir/internal/obuilder/spec"
+	"github.com/weirbuild/weir/internal/syncs"
 	"github.com/weirbuild/weir/workerd/enginetest"
 	"github.com/weirbuild/weir/workerd/internal/attempt/jobfault"
 	"github.com/weirbuild/weir/workerd/internal/container"
@@ -251,7 +251,7 @@ func (s *suite) isRunning(what string) bool {
 type writeNotifier struct{ first chan struct{} }
 
 func (w *writeNotifier) Write(p []byte) (int, error) {
-	chans.Wake(w.first)
+	syncs.Wake(w.first)
 	return len(p), nil
 }
 

@@ -12,7 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/weirbuild/weir/internal/fsutil"
+	"github.com/weirbuild/weir/internal/sys/osfile"
 )
 
 // The machine's ids that containers use. They lie above those that useradd, systemd and sssd give out,
@@ -65,7 +65,7 @@ func tryLock(number int) (*Range, error) {
 	if err != nil {
 		return nil, err
 	}
-	if fsutil.TryLockFile(lock) != nil {
+	if osfile.TryLockFile(lock) != nil {
 		return nil, lock.Close()
 	}
 	return &Range{First: uint32(FirstID + number*Size), lock: lock, dir: dir}, nil
@@ -101,7 +101,7 @@ func (r *Range) removeDir() error {
 }
 
 // Release removes the range's mounts and gives it back. Its processes must have ended.
-func (r *Range) Release() error { return errors.Join(r.removeDir(), fsutil.UnlockAndClose(r.lock)) }
+func (r *Range) Release() error { return errors.Join(r.removeDir(), osfile.UnlockAndClose(r.lock)) }
 
 // RemoveLeftovers removes the mounts of ranges whose processes were killed.
 func RemoveLeftovers() error {

@@ -11,7 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/weirbuild/weir/internal/fsutil"
+	"github.com/weirbuild/weir/internal/sys/osfile"
 )
 
 // A cache has versions, and a worker may have several copies of one cache. A version is named by the lease of the job
@@ -122,7 +122,7 @@ func (c *Copy) writeRecord() error {
 	if err != nil {
 		return err
 	}
-	return fsutil.ReplaceFile(c.recordFile(), text)
+	return osfile.ReplaceFile(c.recordFile(), text)
 }
 
 // State is what is known about a version of a cache. The state is kept with each copy, and saved in the cluster with the files.

@@ -3,7 +3,7 @@ package dirstore
 import (
 	"io/fs"
 
-	"github.com/weirbuild/weir/internal/fsutil"
+	"github.com/weirbuild/weir/internal/sys/osfile"
 )
 
 // flushEntry flushes a file to the drive. It skips directories, which Windows cannot flush.
@@ -11,5 +11,5 @@ func flushEntry(path string, d fs.DirEntry) error {
 	if d.IsDir() {
 		return nil
 	}
-	return fsutil.SyncFile(path)
+	return osfile.SyncFile(path)
 }

@@ -5,7 +5,7 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/weirbuild/weir/internal/fsutil"
+	"github.com/weirbuild/weir/internal/sys/osfile"
 	"github.com/weirbuild/weir/internal/tree"
 	"github.com/weirbuild/weir/proto/bundle"
 )
@@ -70,7 +70,7 @@ func Reown(dir string, to *bundle.Owner) (isReowned bool, err error) {
 	if err != nil {
 		return false, err
 	}
-	earlier, _, hasOwner := fsutil.OwnerOf(top)
+	earlier, _, hasOwner := osfile.OwnerOf(top)
 	if to == nil || !hasOwner || earlier == to.UID {
 		return false, nil
 	}

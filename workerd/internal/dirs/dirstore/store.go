@@ -16,8 +16,8 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
-	"github.com/weirbuild/weir/internal/fsutil"
 	"github.com/weirbuild/weir/internal/owndir"
+	"github.com/weirbuild/weir/internal/sys/osfile"
 	"github.com/weirbuild/weir/workerd/internal/trash"
 )
 
@@ -139,7 +139,7 @@ func (s *Store) MakeScratchFile() (*os.File, error) {
 	if err != nil {
 		return nil, err
 	}
-	file, err := fsutil.OpenFile(name, os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o600)
+	file, err := osfile.OpenFile(name, os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o600)
 	if err == nil {
 		_ = os.Remove(name) // if this fails, the next start removes the file
 	}
@@ -230,7 +230,7 @@ func (s *Store) MarkInUse(c *Copy) error {
 	if err := os.Remove(c.recordFile()); err != nil || c.Unsynced != "" {
 		return err
 	}
-	return fsutil.SyncDir(c.Dir)
+	return osfile.SyncDir(c.Dir)
 }
 
 // ChangeKey reassigns a copy that is in use to the cache with the given key.
@@ -277,7 +277,7 @@ func moveTree(from, to *Copy) error {
 	}
 	// Make the move durable. Otherwise, after a power cut, the old record could declare the tree
 	// intact although a job had written to it.
-	return fsutil.SyncDir(from.Dir)
+	return osfile.SyncDir(from.Dir)
 }
 
 // PutCopy makes a copy idle.

@@ -7,7 +7,7 @@ import (
 	"io/fs"
 	"path/filepath"
 
-	"github.com/weirbuild/weir/internal/fsutil"
+	"github.com/weirbuild/weir/internal/sys/osfile"
 )
 
 // syncFiles returns once the files of the copies are on disk. It flushes them one by one, because
@@ -28,5 +28,5 @@ func (s *Store) syncFiles(copies []*Copy) error {
 			return err
 		}
 	}
-	return fsutil.SyncDir(s.dir) // on macOS, this empties the drive's own cache
+	return osfile.SyncDir(s.dir) // on macOS, this empties the drive's own cache
 }

@@ -13,7 +13,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/weirbuild/weir/internal/fsutil"
+	"github.com/weirbuild/weir/internal/sys/osfile"
 	"github.com/weirbuild/weir/workerd/supervise"
 )
 
@@ -41,7 +41,7 @@ func Open(workDir string) (*Area, error) {
 }
 
 func openArea(base, workDir string) (*Area, error) {
-	inMemory, err := fsutil.IsInMemory(base)
+	inMemory, err := osfile.IsInMemory(base)
 	if err != nil {
 		return nil, &os.PathError{Op: "look at", Path: base, Err: err}
 	}
@@ -54,7 +54,7 @@ func openArea(base, workDir string) (*Area, error) {
 	a := &Area{dir: prefix + fmt.Sprintf("%016x", h.Sum64())}
 	ctx, cancel := context.WithTimeout(context.Background(), lockTimeout)
 	defer cancel()
-	if a.unlock, err = fsutil.Lock(ctx, a.dir+lockSuffix, fsutil.Exclusive, nil); err != nil {
+	if a.unlock, err = osfile.Lock(ctx, a.dir+lockSuffix, osfile.Exclusive, nil); err != nil {
 		return nil, fmt.Errorf("%w; is another worker using %s?", err, workDir)
 	}
 	if err := a.makeEmptyDir(); err != nil {
@@ -75,7 +75,7 @@ const (
 func removeDeadAreas(ctx context.Context, prefix string) {
 	locks, _ := filepath.Glob(prefix + "*" + lockSuffix) // the pattern is valid
 	for _, file := range locks {
-		unlock, err := fsutil.Try(ctx, file)
+		unlock, err := osfile.Try(ctx, file)
 		if err != nil {
 			continue
 		}
@@ -114,7 +114,7 @@ func (a *Area) checkOwner() error {
 	if err != nil {
 		return err
 	}
-	if uid, _, ok := fsutil.OwnerOf(info); !info.IsDir() || !ok || uid != os.Geteuid() || info.Mode().Perm()&0o022 != 0 {
+	if uid, _, ok := osfile.OwnerOf(info); !info.IsDir() || !ok || uid != os.Geteuid() || info.Mode().Perm()&0o022 != 0 {
 		return fmt.Errorf("%s is not a directory that only this user can write to (%s): remove it", a.dir, info.Mode())
 	}
 	return nil

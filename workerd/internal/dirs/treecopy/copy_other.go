@@ -10,7 +10,7 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/weirbuild/weir/internal/fsutil"
+	"github.com/weirbuild/weir/internal/sys/osfile"
 )
 
 // Copy copies the directories, regular files and symbolic links in the directory from to the directory
@@ -92,7 +92,7 @@ func copyAttributes(from, to string) error {
 	if err != nil {
 		return err
 	}
-	if uid, gid, ok := fsutil.OwnerOf(info); ok && os.Geteuid() == 0 {
+	if uid, gid, ok := osfile.OwnerOf(info); ok && os.Geteuid() == 0 {
 		err = os.Lchown(to, uid, gid)
 	}
 	if err != nil || info.Mode().Type() == fs.ModeSymlink {

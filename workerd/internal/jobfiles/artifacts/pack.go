@@ -12,7 +12,7 @@ import (
 	"runtime"
 	"slices"
 
-	"github.com/weirbuild/weir/internal/fsutil"
+	"github.com/weirbuild/weir/internal/sys/osfile"
 	"github.com/weirbuild/weir/proto/bundle"
 	"github.com/weirbuild/weir/workerd/internal/dirs/dirstore"
 	"github.com/weirbuild/weir/workerd/internal/dirs/nofollow"
@@ -240,8 +240,8 @@ func refuseOtherOwners(root *os.Root) func(fs.FileInfo) error {
 		if err != nil {
 			return err
 		}
-		want, _, _ := fsutil.OwnerOf(dir)
-		if got, _, _ := fsutil.OwnerOf(file); got != want || got == 0 {
+		want, _, _ := osfile.OwnerOf(dir)
+		if got, _, _ := osfile.OwnerOf(file); got != want || got == 0 {
 			return errors.New("it belongs to another user than the job's: copy it, instead of linking it")
 		}
 		return nil

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/weirbuild/weir/internal/fsutil"
+	"github.com/weirbuild/weir/internal/sys/osfile"
 	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/bundle"
 )
@@ -22,7 +22,7 @@ func TestPackRefusesLinkToFileOfAnotherUser(t *testing.T) {
 	err := errors.Join(os.WriteFile(secret, []byte("x"), 0o600), os.Link(secret, filepath.Join(dir, "linked")),
 		os.WriteFile(own, []byte("y"), 0o600), os.Chown(own, nobody, nobody), os.Chown(dir, nobody, nobody))
 	root, openErr := os.OpenRoot(dir)
-	scratch, makeErr := fsutil.CreateNameless(t.TempDir(), "scratch-")
+	scratch, makeErr := osfile.CreateNameless(t.TempDir(), "scratch-")
 	if err := errors.Join(err, openErr, makeErr); err != nil {
 		t.Fatal(err)
 	}

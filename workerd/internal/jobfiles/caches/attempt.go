@@ -7,9 +7,9 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/weirbuild/weir/internal/syncs"
 	"github.com/weirbuild/weir/workerd/internal/dirs/dirstore"
 	"github.com/weirbuild/weir/workerd/internal/jobfiles/transfer"
-	"github.com/weirbuild/weir/workerd/internal/keylock"
 )
 
 // Manager handles the caches of a worker.
@@ -21,7 +21,7 @@ type Manager struct {
 
 	makeBranchRoom func() string // see jobfiles.Config
 
-	downloads keylock.Locks[dirstore.Key] // held while a job downloads a cache that other jobs will share
+	downloads syncs.KeyLocks[dirstore.Key] // held while a job downloads a cache that other jobs will share
 }
 
 // NewManager returns a Manager that keeps idle caches in store. reg may be nil.

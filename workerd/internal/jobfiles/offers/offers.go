@@ -15,8 +15,8 @@ import (
 	"path/filepath"
 	"strconv"
 
-	"github.com/weirbuild/weir/internal/fsutil"
 	"github.com/weirbuild/weir/internal/owndir"
+	"github.com/weirbuild/weir/internal/sys/osfile"
 	"github.com/weirbuild/weir/proto/bundle"
 	"github.com/weirbuild/weir/proto/pb"
 )
@@ -51,7 +51,7 @@ func (d *Dir) openForWriting(lease uint64, flags int) (*os.File, error) {
 			return nil, err
 		}
 	}
-	return fsutil.OpenFile(d.pathOf(lease), os.O_RDWR|os.O_CREATE|flags, 0o600)
+	return osfile.OpenFile(d.pathOf(lease), os.O_RDWR|os.O_CREATE|flags, 0o600)
 }
 
 // WriteOffer stores an offer after its pieces, in place of any earlier one.
@@ -87,7 +87,7 @@ func (d *Dir) ListLeases() (leases []uint64, err error) {
 
 // ReadOffer returns the offer in a lease's file. There is none if the packing was interrupted.
 func (d *Dir) ReadOffer(lease uint64) (*Offer, error) {
-	file, err := fsutil.OpenFile(d.pathOf(lease), os.O_RDONLY, 0)
+	file, err := osfile.OpenFile(d.pathOf(lease), os.O_RDONLY, 0)
 	if err != nil {
 		return nil, err
 	}
@@ -101,7 +101,7 @@ func (d *Dir) ReadOffer(lease uint64) (*Offer, error) {
 
 // UsePieces checks an offer's pieces against its manifest, and then calls use.
 func (d *Dir) UsePieces(ctx context.Context, o *Offer, use func(*bundle.Packed) error) error {
-	file, err := fsutil.OpenFile(d.pathOf(o.Lease), os.O_RDONLY, 0)
+	file, err := osfile.OpenFile(d.pathOf(o.Lease), os.O_RDONLY, 0)
 	if err != nil {
 		return err
 	}

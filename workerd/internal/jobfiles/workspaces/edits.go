@@ -9,7 +9,7 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/weirbuild/weir/internal/fsutil"
+	"github.com/weirbuild/weir/internal/sys/osfile"
 	"github.com/weirbuild/weir/proto/bundle"
 	"github.com/weirbuild/weir/proto/layers"
 	"github.com/weirbuild/weir/proto/pb"
@@ -147,7 +147,7 @@ func (a *Attempt) takeEdit(ctx context.Context, header *pb.TreeEdit, pieces io.R
 	if err := limits.Check(header.Layer.Files, max(header.Layer.Bytes, bundle.StoredBytes(header.Layer))); err != nil {
 		return nil, err
 	}
-	scratch, err := fsutil.CreateNameless(a.manager.store.Dir(), "edit-")
+	scratch, err := osfile.CreateNameless(a.manager.store.Dir(), "edit-")
 	if err != nil {
 		return nil, err
 	}

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/weirbuild/weir/internal/chans"
+	"github.com/weirbuild/weir/internal/syncs"
 	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/executor"
@@ -130,7 +130,7 @@ func (u *User) Await(text string) {
 	u.seen += at + len(text)
 }
 
-func (u *User) hasEnded() bool { return chans.IsClosed(u.ended) }
+func (u *User) hasEnded() bool { return syncs.IsClosed(u.ended) }
 
 // Wait returns the outcome of the user's process.
 func (u *User) Wait() *pb.Outcome {

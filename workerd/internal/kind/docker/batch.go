@@ -12,7 +12,7 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/weirbuild/weir/internal/chans"
+	"github.com/weirbuild/weir/internal/syncs"
 	"github.com/weirbuild/weir/workerd/internal/attempt/phase"
 	"github.com/weirbuild/weir/workerd/internal/git"
 	"github.com/weirbuild/weir/workerd/internal/jobdir"
@@ -165,7 +165,7 @@ func (c *jobContext) leaveBatch() {
 	c.batches.mu.Unlock()
 	if isLast && b.checkout != "" {
 		c.batches.area.DiscardDetached(b.checkout)
-		chans.Wake(c.batches.ended)
+		syncs.Wake(c.batches.ended)
 	}
 }
 

@@ -19,7 +19,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/weirbuild/weir/internal/fsutil"
+	"github.com/weirbuild/weir/internal/sys/osfile"
 	"github.com/weirbuild/weir/internal/text/lazyregexp"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/executor"
@@ -143,7 +143,7 @@ func (c *classicScope) claimCache(scope string) (bool, error) {
 		return false, nil
 	}
 	// Docker's results survive a power cut, so the record of whose they are must too.
-	if err := fsutil.WriteFile(c.file, []byte(scope+"\n"), 0o600, fsutil.SoleWriter|fsutil.Durable); err != nil {
+	if err := osfile.WriteFile(c.file, []byte(scope+"\n"), 0o600, osfile.SoleWriter|osfile.Durable); err != nil {
 		return false, fmt.Errorf("record the cache scope of Docker's classic builder: %w", err)
 	}
 	return first, nil

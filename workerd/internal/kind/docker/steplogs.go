@@ -16,7 +16,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/weirbuild/weir/internal/fsutil"
+	"github.com/weirbuild/weir/internal/sys/osfile"
 	"github.com/weirbuild/weir/internal/text/lazyregexp"
 )
 
@@ -51,7 +51,7 @@ func (l *stepLogs) saveLog(key, sources string, log []byte) error {
 	defer l.mu.Unlock()
 	file := l.logPath(key)
 	content := append([]byte(digestOf(sources)+"\n"), log...)
-	if err := fsutil.ReplaceFile(file, content); err != nil {
+	if err := osfile.ReplaceFile(file, content); err != nil {
 		return fmt.Errorf("keep a step's log: %w", err)
 	}
 	l.size += int64(len(content)) + stepLogOverhead

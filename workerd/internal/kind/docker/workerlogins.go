@@ -9,7 +9,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/weirbuild/weir/internal/deadline"
+	"github.com/weirbuild/weir/internal/syncs"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/internal/attempt/outage"
 )
@@ -55,7 +55,7 @@ func (e *Executor) buildWithWorkerLogins(ctx context.Context, r Request, out io.
 // readWorkerLogins returns a config.json with the job's and the worker's logins; nil if a credential helper hangs.
 func (e *Executor) readWorkerLogins(ctx context.Context, r Request) (config []byte, err error) {
 	err = outage.CallWithin(ctx, "the credential helper in the worker's Docker configuration", outage.AnswerTimeout, func(ctx context.Context) (err error) {
-		config, err = deadline.Await(ctx, func() ([]byte, error) {
+		config, err = syncs.Await(ctx, func() ([]byte, error) {
 			return r.Logins.ConfigWithWorkerLogins(e.cfg.WorkerLoginDir, r.namesRegistry)
 		})
 		return err

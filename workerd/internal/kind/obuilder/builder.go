@@ -7,8 +7,8 @@ import (
 	"io"
 	"time"
 
-	"github.com/weirbuild/weir/internal/fsutil"
 	"github.com/weirbuild/weir/internal/obuilder/spec"
+	"github.com/weirbuild/weir/internal/sys/osfile"
 	"github.com/weirbuild/weir/workerd/internal/container"
 	"github.com/weirbuild/weir/workerd/internal/container/engine"
 	"github.com/weirbuild/weir/workerd/internal/container/logins"
@@ -66,7 +66,7 @@ func (e Builder) Build(ctx context.Context, r Request, out io.Writer) (string, e
 	b := &build{Session: e.Begin(out), Request: r}
 	defer b.Close()
 	r.Disks.SetLastResort(func(dir string, began time.Time) (bool, error) {
-		if !fsutil.IsSameDisk(dir, e.Dir()) {
+		if !osfile.IsSameDisk(dir, e.Dir()) {
 			return false, nil
 		}
 		return b.dropLargeCaches(began)

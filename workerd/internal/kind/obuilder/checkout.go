@@ -7,7 +7,7 @@ import (
 	"sync"
 
 	"github.com/weirbuild/weir/internal/obuilder/spec"
-	"github.com/weirbuild/weir/workerd/internal/keylock"
+	"github.com/weirbuild/weir/internal/syncs"
 )
 
 // Checkout is a directory that weir has checked out, and that never changes. Several builds can copy from it,
@@ -15,7 +15,7 @@ import (
 type Checkout struct {
 	Dir string
 
-	scanning keylock.Locks[string] // by selectionID
+	scanning syncs.KeyLocks[string] // by selectionID
 
 	mu        sync.Mutex
 	manifests map[string]*manifest // by selectionID

@@ -14,8 +14,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/weirbuild/weir/internal/chans"
 	"github.com/weirbuild/weir/internal/obuilder/spec"
+	"github.com/weirbuild/weir/internal/syncs"
 	"github.com/weirbuild/weir/proto/jobkind"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/executor"
@@ -284,7 +284,7 @@ func (s *serviceNetwork) hasShownOutput() bool {
 // all services are running or have finished their work.
 func (s *serviceNetwork) findEnded() error {
 	for _, v := range s.services {
-		if chans.IsClosed(v.ended) && !v.isDone {
+		if syncs.IsClosed(v.ended) && !v.isDone {
 			return v.err
 		}
 	}

@@ -3,7 +3,7 @@ package disk
 import (
 	"fmt"
 
-	"github.com/weirbuild/weir/internal/chans"
+	"github.com/weirbuild/weir/internal/syncs"
 	"github.com/weirbuild/weir/scheduler/internal/buildlog/store"
 )
 
@@ -12,7 +12,7 @@ func (s *Store) Drop(keys ...store.Key) error {
 	if err := s.repairIfFailed(); err != nil {
 		return fmt.Errorf("drop logs: %w", err)
 	}
-	defer chans.Wake(s.work)
+	defer syncs.Wake(s.work)
 	for _, k := range keys {
 		if err := s.dropLog(k); err != nil {
 			return fmt.Errorf("drop log %v: %w", k, err)

@@ -12,7 +12,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
-	"github.com/weirbuild/weir/internal/fsutil"
+	"github.com/weirbuild/weir/internal/sys/osfile"
 	"github.com/weirbuild/weir/scheduler/internal/buildlog/store"
 )
 
@@ -86,7 +86,7 @@ func listSegments(dir string) ([]segmentID, error) {
 	}
 	var ids []segmentID
 	for _, n := range names {
-		if _, suffix, _ := strings.Cut(n.Name(), sidecarSuffix); suffix == fsutil.TempSuffix || suffix == ".tmp" {
+		if _, suffix, _ := strings.Cut(n.Name(), sidecarSuffix); suffix == osfile.TempSuffix || suffix == ".tmp" {
 			// Releases up to 0.3.0 used the suffix ".tmp".
 			if err := os.Remove(filepath.Join(dir, n.Name())); err != nil {
 				return nil, fmt.Errorf("remove unfinished segment index: %w", err)

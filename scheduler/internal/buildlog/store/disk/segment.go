@@ -11,7 +11,7 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/weirbuild/weir/internal/fsutil"
+	"github.com/weirbuild/weir/internal/sys/osfile"
 )
 
 const (
@@ -39,9 +39,9 @@ type file interface {
 
 type osFile struct{ *os.File }
 
-func (f osFile) Datasync() error { return fsutil.SyncData(f.File) }
+func (f osFile) Datasync() error { return osfile.SyncData(f.File) }
 
-func (f osFile) StartWriteback(off, n int64) { fsutil.StartWriteback(f.File, off, n) }
+func (f osFile) StartWriteback(off, n int64) { osfile.StartWriteback(f.File, off, n) }
 
 func openFile(path string, flag int) (file, error) {
 	f, err := os.OpenFile(path, flag, fileMode)
@@ -189,5 +189,5 @@ func (g *segment) removeFiles() error {
 	if err := os.Remove(sidecarPath(g.path)); err != nil && !errors.Is(err, os.ErrNotExist) {
 		return fmt.Errorf("remove segment index: %w", err)
 	}
-	return fsutil.SyncDir(filepath.Dir(g.path))
+	return osfile.SyncDir(filepath.Dir(g.path))
 }

@@ -9,7 +9,7 @@ import (
 	"os"
 	"slices"
 
-	"github.com/weirbuild/weir/internal/fsutil"
+	"github.com/weirbuild/weir/internal/sys/osfile"
 	"github.com/weirbuild/weir/scheduler/internal/buildlog/store"
 )
 
@@ -65,7 +65,7 @@ func writeSidecar(g *segment, size int64, l *listing) (n int64, err error) {
 			l.add(r)
 		}
 	}
-	err = fsutil.WriteWith(sidecarPath(g.path), fileMode, fsutil.SoleWriter, func(f *os.File) (err error) {
+	err = osfile.WriteWith(sidecarPath(g.path), fileMode, osfile.SoleWriter, func(f *os.File) (err error) {
 		if n, err = l.writeTo(f, g.salt, size); err != nil {
 			return err
 		}

@@ -15,7 +15,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/weirbuild/weir/internal/fsutil"
+	"github.com/weirbuild/weir/internal/sys/osfile"
 	"github.com/weirbuild/weir/scheduler/internal/buildlog/store"
 )
 
@@ -100,7 +100,7 @@ func Open(o Options) (*Store, error) {
 	s := &Store{opts: o, lock: lock, work: make(chan struct{}, 1)}
 	s.writer = &writer{store: s}
 	if s.ix, s.writer.active, err = loadIndex(o.open, o.Dir, o.Logger); err != nil {
-		return nil, fmt.Errorf("open log store %s: %w", o.Dir, errors.Join(err, fsutil.UnlockAndClose(lock)))
+		return nil, fmt.Errorf("open log store %s: %w", o.Dir, errors.Join(err, osfile.UnlockAndClose(lock)))
 	}
 	s.metrics = newMetrics(o.Registerer, s)
 	return s, nil
@@ -112,7 +112,7 @@ func lockDir(dir string) (*os.File, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := fsutil.TryLockFile(f); err != nil {
+	if err := osfile.TryLockFile(f); err != nil {
 		return nil, fmt.Errorf("lock %s: another process uses it: %w", dir, errors.Join(err, f.Close()))
 	}
 	return f, nil
@@ -224,5 +224,5 @@ func (s *Store) Close() error {
 	s.ix.closed = true
 	s.mu.Unlock()
 	s.watchers.wakeAll()
-	return errors.Join(err, fsutil.UnlockAndClose(s.lock))
+	return errors.Join(err, osfile.UnlockAndClose(s.lock))
 }

@@ -3,7 +3,7 @@ package disk
 import (
 	"sync"
 
-	"github.com/weirbuild/weir/internal/chans"
+	"github.com/weirbuild/weir/internal/syncs"
 	"github.com/weirbuild/weir/scheduler/internal/buildlog/store"
 )
 
@@ -45,7 +45,7 @@ func (w *watchers) wakeKey(k store.Key) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for c := range w.keys[k] {
-		chans.Wake(c)
+		syncs.Wake(c)
 	}
 }
 
@@ -54,7 +54,7 @@ func (w *watchers) wakeAll() {
 	defer w.mu.Unlock()
 	for _, cs := range w.keys {
 		for c := range cs {
-			chans.Wake(c)
+			syncs.Wake(c)
 		}
 	}
 }

@@ -7,8 +7,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/weirbuild/weir/internal/chans"
-	"github.com/weirbuild/weir/internal/fsutil"
+	"github.com/weirbuild/weir/internal/syncs"
+	"github.com/weirbuild/weir/internal/sys/osfile"
 	"github.com/weirbuild/weir/internal/sys/syserr"
 	"github.com/weirbuild/weir/scheduler/internal/buildlog/store"
 )
@@ -146,7 +146,7 @@ func (w *writer) makeRoom(size int64) error {
 	}
 	s.mu.Unlock()
 	w.active, w.newDir = g, true
-	chans.Wake(s.work)
+	syncs.Wake(s.work)
 	return nil
 }
 
@@ -216,7 +216,7 @@ func (w *writer) syncTargets(targets []flushTarget, newDir bool) error {
 		}
 	}
 	if newDir {
-		if err := fsutil.SyncDir(w.store.opts.Dir); err != nil {
+		if err := osfile.SyncDir(w.store.opts.Dir); err != nil {
 			return diskError("sync directory "+w.store.opts.Dir, err)
 		}
 	}

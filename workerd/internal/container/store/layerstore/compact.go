@@ -9,7 +9,7 @@ import (
 	"path/filepath"
 	"slices"
 
-	"github.com/weirbuild/weir/internal/fsutil"
+	"github.com/weirbuild/weir/internal/sys/osfile"
 	"github.com/weirbuild/weir/workerd/internal/container/store/layerdiff"
 )
 
@@ -110,7 +110,7 @@ func (c *cache) copySmallLayers(isUrgent bool) (err error) {
 
 // hasRoomFor reports whether a copy would leave at least half of the disk's free space to the builds.
 func (c *cache) hasRoomFor(bytes, inodes int64) bool {
-	disk, err := fsutil.StatDisk(c.store.root)
+	disk, err := osfile.StatDisk(c.store.root)
 	return err == nil && bytes <= disk.Free/2 && (disk.Inodes == 0 || uint64(inodes) <= disk.FreeInodes/2)
 }
 

@@ -13,7 +13,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/weirbuild/weir/internal/fsutil"
+	"github.com/weirbuild/weir/internal/sys/osfile"
 	"github.com/weirbuild/weir/workerd/internal/trash"
 )
 
@@ -75,7 +75,7 @@ func Lock(path string) (*os.File, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := fsutil.TryLockFile(f); err != nil {
+	if err := osfile.TryLockFile(f); err != nil {
 		_ = f.Close()
 		return nil, errors.New("another process is using it: wait for it to end, or choose another directory")
 	}
@@ -83,7 +83,7 @@ func Lock(path string) (*os.File, error) {
 }
 
 // Close unlocks the directory.
-func (s *Store) Close() error { return fsutil.UnlockAndClose(s.lock) }
+func (s *Store) Close() error { return osfile.UnlockAndClose(s.lock) }
 
 // Root returns the directory.
 func (s *Store) Root() string { return s.root }

@@ -11,7 +11,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/weirbuild/weir/internal/fsutil"
+	"github.com/weirbuild/weir/internal/sys/osfile"
 	"github.com/weirbuild/weir/workerd/internal/container/store/layerdiff"
 )
 
@@ -58,7 +58,7 @@ func (c *cache) recordUsage(newest *CacheVersion) {
 
 // DropLargeCache implements container.Store.
 func (s *Store) DropLargeCache(scope, name string, at time.Time) (isDropped bool, err error) {
-	disk, err := fsutil.StatDisk(s.root)
+	disk, err := osfile.StatDisk(s.root)
 	if err != nil {
 		return false, fmt.Errorf("remove cache %s: %w", name, err)
 	}

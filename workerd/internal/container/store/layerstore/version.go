@@ -11,7 +11,7 @@ import (
 	"slices"
 	"strconv"
 
-	"github.com/weirbuild/weir/internal/fsutil"
+	"github.com/weirbuild/weir/internal/sys/osfile"
 	"github.com/weirbuild/weir/workerd/internal/container/store/layerdiff"
 )
 
@@ -130,7 +130,7 @@ func (c *cache) publishLayer(above []string, dir string, below []string, change 
 	if err := os.Rename(dir, layer); err != nil {
 		return err
 	}
-	if err := fsutil.ReplaceFile(c.currentFile(), text); err != nil {
+	if err := osfile.ReplaceFile(c.currentFile(), text); err != nil {
 		return errors.Join(err, os.RemoveAll(layer))
 	}
 	c.setNewest(layers, change)

@@ -15,11 +15,11 @@ import (
 
 	"github.com/weirbuild/weir/internal/owndir"
 	"github.com/weirbuild/weir/internal/retry"
+	"github.com/weirbuild/weir/internal/syncs"
 	"github.com/weirbuild/weir/internal/text/lazyregexp"
 	"github.com/weirbuild/weir/proto/bundle"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/internal/diskspace"
-	"github.com/weirbuild/weir/workerd/internal/keylock"
 )
 
 const (
@@ -39,7 +39,7 @@ var pieceName = lazyregexp.New(`^[0-9a-f]{64}$`)
 type Store struct {
 	dir            string
 	limit, minFree int64
-	locks          keylock.Locks[string] // by file
+	locks          syncs.KeyLocks[string] // by file
 
 	mu    sync.Mutex
 	bytes int64 // as of the last removal, plus what was written since

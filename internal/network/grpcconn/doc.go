@@ -1,0 +1,3 @@
+// Package grpcconn tunes the connections that carry gRPC: it sends TLS records together, keeps slow
+// links alive with receipts, and has the sizes of flow-control windows.
+package grpcconn
