@@ -7,6 +7,7 @@ import (
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/jobs/jobview"
+	"github.com/weirbuild/weir/cli/internal/submit"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/jobkind"
@@ -79,7 +80,7 @@ func newCacheClear(e *cmdenv.Env) *cobra.Command {
 			"It may also be a name from `weir cache list`, or its beginning, such as './build of example.org/app'.",
 		Example: "  weir cache clear --pool linux\n  weir cache clear --pool linux node_modules\n  weir cache clear --pool linux --client ci",
 		RunE: func(c *cobra.Command, args []string) (err error) {
-			if req.Pool, err = choosePool(req.Pool); err != nil {
+			if req.Pool, err = submit.ChoosePool(req.Pool); err != nil {
 				return err
 			}
 			feature, what, effect := jobkind.Caches, "clearing caches", "later builds start with empty caches"
@@ -105,7 +106,7 @@ func newCacheClear(e *cmdenv.Env) *cobra.Command {
 			})
 		},
 	}
-	c.Flags().StringVar(&req.Pool, "pool", "", "`pool` whose caches to clear (default: $"+poolEnv+")")
+	c.Flags().StringVar(&req.Pool, "pool", "", "`pool` whose caches to clear (default: $"+submit.PoolEnv+")")
 	c.Flags().StringVar(&req.Client, "client", "", "`client` whose caches to clear (default: that of the submit capability)")
 	_ = c.RegisterFlagCompletionFunc("pool", completePools(e))
 	return c

@@ -251,3 +251,15 @@ func showSpec(t *ui.Table, s *pb.JobSpec) {
 		}
 	}
 }
+
+// showShellOffer prints the weir command that opens a shell in the job, if a shell is possible.
+func showShellOffer(ctx context.Context, e *cmdenv.Env, cl *client.Client, t *ui.Table, j *pb.Job) {
+	offer := jobspec.OfferShell(j, e.Now(), func() (*pb.Pool, error) {
+		return cl.Admin().GetPool(ctx, &pb.GetPoolRequest{Name: j.Pool, Stale: true})
+	})
+	if offer != nil && jobspec.IsShared(j) {
+		t.Line("\n%s: %s", offer.What, offer.Command)
+	} else if offer != nil {
+		t.Line("\n%s, as client %s: %s", offer.What, j.Client, offer.Command)
+	}
+}

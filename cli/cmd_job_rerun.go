@@ -13,6 +13,7 @@ import (
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/jobs/jobview"
 	"github.com/weirbuild/weir/cli/internal/jobs/rerun"
+	"github.com/weirbuild/weir/cli/internal/submit"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
@@ -26,7 +27,7 @@ type rerunOptions struct {
 	since          time.Duration
 	name           string // --run; part of each request key
 	filter         jobsOptions
-	about          aboutOptions
+	about          submit.AboutOptions
 	changes        *pb.JobAbout      // the name, ref and link to set on the new jobs
 	needsName      map[uint64]string // why a job that --failed has found runs again only if it is named
 }
@@ -57,7 +58,7 @@ func newJobRerun(e *cmdenv.Env) *cobra.Command {
 	f.StringVar(&o.filter.pool, "pool", "", "with --failed: only jobs of this `pool`")
 	f.StringVar(&o.filter.client, "client", "", "with --failed: only jobs of this `client`")
 	f.StringVar(&o.name, "run", "", "`name` of this run: repeating it within an hour submits no job twice")
-	o.about.addFlags(f, "that of the old job")
+	o.about.AddFlags(f, "that of the old job")
 	setFlagSections(c, "Which jobs", "failed since infrastructure exit-code pool client", "The new jobs", "run name ref link")
 	_ = c.RegisterFlagCompletionFunc("pool", completePools(e))
 	return c
@@ -74,7 +75,7 @@ func (o *rerunOptions) run(ctx context.Context, e *cmdenv.Env, args []string) er
 	if err != nil {
 		return err
 	}
-	if o.changes, err = o.about.explicitAbout(); err != nil {
+	if o.changes, err = o.about.ExplicitAbout(); err != nil {
 		return err
 	}
 	return e.WithClient(func(cl *client.Client) error {

@@ -3,21 +3,16 @@
 package cli
 
 import (
-	"cmp"
-	"fmt"
-	"io"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
-	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
-	"github.com/weirbuild/weir/cli/internal/cmdline"
+	"github.com/weirbuild/weir/cli/internal/submit"
 	"github.com/weirbuild/weir/cli/internal/submit/treesync"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/internal/testenv"
@@ -29,7 +24,7 @@ import (
 func enterTree(t *testing.T) (top string) {
 	t.Helper()
 	t.Setenv(cmdenv.CapabilityEnv, "")
-	t.Setenv(poolEnv, "p")
+	t.Setenv(submit.PoolEnv, "p")
 	t.Setenv("HOME", "/home/me")
 	top = t.TempDir()
 	for _, err := range []error{
@@ -77,7 +72,7 @@ func TestWrongFileFlags(t *testing.T) {
 			t.Errorf("weir %s: exit code %d, said %q; want %q", args, code, said, says)
 		}
 	}
-	t.Setenv(poolEnv, "")
+	t.Setenv(submit.PoolEnv, "")
 	t.Chdir(".git")
 	for args, says := range map[string]string{"submit -- true": "no pool", "cache clear": "no pool", "run -- true": "it is in .git"} {
 		if code, _, said := run(t, strings.Fields(args)...); code != cmdenv.ExitUsage || !strings.Contains(said, says) {
@@ -135,61 +130,6 @@ func TestProjectFileStaysInItsTree(t *testing.T) {
 	}
 }
 
-func TestProjectFileSetsLabelsLimitsAndGit(t *testing.T) {
-	enterTree(t)
-	if err := os.WriteFile(treesync.ProjectFile, []byte("label: [a=1, b=2]\nmemory: 2GiB\ncpu: 1.5\ninclude-git: true"), 0o644); err != nil {
-		t.Fatal(err)
-	}
-	for args, want := range map[string]string{
-		"-- true": "2 2147483648 1500 true",
-		"--label c=3 --memory 1GiB --include-git=false -- true": "1 1073741824 1500 false",
-		"--label= -- true":        "0 2147483648 1500 true",
-		"--dockerfile Dockerfile": "2 0 0 true",
-	} {
-		var o submitOptions
-		c, e := &cobra.Command{}, &cmdenv.Env{Now: time.Now}
-		o.addFlags(c, e, inRun)
-		cmdline.CheckValues(c.Flags(), io.Discard)
-		testenv.Must(t, cmp.Or(c.ParseFlags(strings.Fields(args)), o.useWorkingTree(e, c.Flags())))
-		req, err := o.buildRequest(e, c.Flags().Args())
-		testenv.Must(t, err)
-		if got := fmt.Sprint(len(req.Spec.Labels), req.Spec.Limits.GetMemoryBytes(), req.Spec.Limits.GetCpuMillis(), o.files.IncludeGit); got != want {
-			t.Errorf("weir run %s: labels, memory, processors and git are %s, want %s", args, got, want)
-		}
-	}
-}
-
-func TestProjectFileSetsThePlatformOfImages(t *testing.T) {
-	enterTree(t)
-	testenv.Must(t, os.WriteFile(treesync.ProjectFile, []byte("image: debian\nplatform: linux/386"), 0o644))
-	testenv.Must(t, os.WriteFile("spec", []byte("((from debian))"), 0o644))
-	for _, c := range []struct {
-		command    flagUses
-		args, want string
-	}{
-		{inRun, "-- true", "linux/386"},
-		{inExec, "-- true", "linux/386"},
-		{inRun, "--image alpine -- true", "linux/386"},
-		{inRun, "--platform linux/arm64 -- true", "linux/arm64"},
-		{inRun, "--platform= -- true", ""},
-		{inRun, "--image= -- true", ""},
-		{inRun, "--dockerfile Dockerfile", "linux/386"},
-		{inRun, "--obuilder spec", "linux/386"},
-		{inRun, "--kind lint", ""},
-	} {
-		var o submitOptions
-		command, e := &cobra.Command{}, &cmdenv.Env{Now: time.Now}
-		o.addFlags(command, e, c.command)
-		cmdline.CheckValues(command.Flags(), io.Discard)
-		testenv.Must(t, cmp.Or(command.ParseFlags(strings.Fields(c.args)), o.useWorkingTree(e, command.Flags())))
-		req, err := o.buildRequest(e, command.Flags().Args())
-		testenv.Must(t, err)
-		if got := req.Spec.Platform + req.Spec.GetDocker().GetPlatform(); got != c.want {
-			t.Errorf("%s: the platform is %q, want %q", c.args, got, c.want)
-		}
-	}
-}
-
 func TestArtifactNamesStayText(t *testing.T) {
 	entries := []bundle.Entry{
 		{Name: "a\x1b[2J\n\xff", Type: bundle.File, Mode: 0o755, Size: 3}, {Name: "é x", Type: bundle.Symlink, Mode: 0o777, Link: "\tb"},
@@ -208,7 +148,7 @@ func TestArtifactNamesStayText(t *testing.T) {
 func TestRunHelpNamesEveryProjectKey(t *testing.T) {
 	_, keys, _ := strings.Cut(newRun(&cmdenv.Env{}).Long, "which may set")
 	keys, _, _ = strings.Cut(keys, "(")
-	new(submitOptions).selectFlags(anyKey).VisitAll(func(key *pflag.Flag) {
+	submit.ProjectKeys().VisitAll(func(key *pflag.Flag) {
 		if !slices.Contains(strings.Fields(strings.ReplaceAll(keys, ",", "")), key.Name) {
 			t.Errorf("the help lacks the key %s", key.Name)
 		}

@@ -4,11 +4,11 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
-	"github.com/weirbuild/weir/internal/protocol/shellcmd"
+	"github.com/weirbuild/weir/cli/internal/submit"
 )
 
 func newShell(e *cmdenv.Env) *cobra.Command {
-	var o execOptions
+	var o submit.ExecOptions
 	c := &cobra.Command{
 		Use:   "shell [flags] [JOB]",
 		Short: "Open a shell in your workspace, or where a job ran",
@@ -22,20 +22,8 @@ func newShell(e *cmdenv.Env) *cobra.Command {
 		Example:           "  weir shell\n  weir shell 42",
 		Args:              cobra.MaximumNArgs(1),
 		ValidArgsFunction: completeJobs(e),
-		RunE: func(c *cobra.Command, args []string) error {
-			// Insist on a terminal if the user has one: a shell that fell back to pipes would show
-			// no prompt.
-			o.console.ForceTerminal = o.console.ChooseTerminal(e) != nil
-			if len(o.secrets.Files) > 0 && !o.allowShell {
-				return cmdenv.UsageError("a shell with secrets needs --allow-shell, which trusts the nodes with them")
-			}
-			if len(args) == 0 {
-				o.live.IsShell = true
-				return runExec(c, e, &o, shellcmd.Unix())
-			}
-			return o.runInJob(c, e, args[0], nil)
-		},
+		RunE:              func(c *cobra.Command, args []string) error { return submit.Shell(c, e, &o, args) },
 	}
-	o.addExecFlags(c, e, inShell, "pool image env include artifact fresh")
+	addExecFlags(c, e, &o, submit.InShell, "pool image env include artifact fresh")
 	return c
 }

@@ -48,7 +48,7 @@ func FlagSections(c *cobra.Command) (sections []FlagSection) {
 	placed := map[string]bool{"help": true}
 	if text := c.Annotations[sectionsKey]; text != "" {
 		for pair := range slices.Chunk(strings.Split(text, "\n"), 2) {
-			s := FlagSection{pair[0], newFlagSet()}
+			s := FlagSection{pair[0], cmdline.NewFlagSet()}
 			for _, name := range strings.Fields(pair[1]) {
 				if !placed[name] {
 					s.Flags.AddFlag(c.Flag(name))
@@ -58,7 +58,7 @@ func FlagSections(c *cobra.Command) (sections []FlagSection) {
 			sections = append(sections, s)
 		}
 	}
-	rest := FlagSection{"Flags", newFlagSet()}
+	rest := FlagSection{"Flags", cmdline.NewFlagSet()}
 	if len(sections) > 0 {
 		rest.Title = "Other flags"
 	}
@@ -75,12 +75,6 @@ func FlagSections(c *cobra.Command) (sections []FlagSection) {
 	}
 	rest.Flags.AddFlag(c.Flag("help"))
 	return append(sections, rest)
-}
-
-func newFlagSet() *pflag.FlagSet {
-	fs := pflag.NewFlagSet("", pflag.ContinueOnError)
-	fs.SortFlags = false
-	return fs
 }
 
 // helpWidth returns the terminal's width, clamped to a readable range, or 80 for a pipe.

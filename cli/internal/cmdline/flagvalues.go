@@ -155,3 +155,10 @@ func checkMemory(text string) error {
 	}
 	return nil
 }
+
+// NewFlagSet returns a set that keeps its flags in the order of their declaration.
+func NewFlagSet() *pflag.FlagSet {
+	flags := pflag.NewFlagSet("", pflag.ContinueOnError)
+	flags.SortFlags = false
+	return flags
+}

@@ -1,4 +1,4 @@
-package cli
+package submit
 
 import (
 	"cmp"
@@ -19,21 +19,22 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// aboutOptions holds --name, --ref and --link, which describe a job to people.
-type aboutOptions struct {
+// AboutOptions holds --name, --ref and --link, which describe a job to people.
+type AboutOptions struct {
 	name, ref, link string
 	// automatic holds detected values for the flags that were not given.
 	automatic *pb.JobAbout
 }
 
-func (o *aboutOptions) addFlags(f *pflag.FlagSet, defaults string) {
+// AddFlags adds --name, --ref and --link. defaults says in the help where their values come from otherwise.
+func (o *AboutOptions) AddFlags(f *pflag.FlagSet, defaults string) {
 	f.StringVar(&o.name, "name", "", "`name` that lists show in place of the command (default: "+defaults+")")
 	f.StringVar(&o.ref, "ref", "", "`branch` or tag that lists show; it does not choose the commit (default: "+defaults+")")
 	f.StringVar(&o.link, "link", "", "`URL` of the CI run or pull request behind the build (default: "+defaults+")")
 }
 
-// explicitAbout returns the values of --name, --ref and --link, or nil if all are empty.
-func (o *aboutOptions) explicitAbout() (*pb.JobAbout, error) {
+// ExplicitAbout returns the values of --name, --ref and --link, or nil if all are empty.
+func (o *AboutOptions) ExplicitAbout() (*pb.JobAbout, error) {
 	about := fsm.KnownAbout(&pb.JobAbout{Name: o.name, Ref: o.ref, Link: o.link})
 	if err := fsm.ValidateAbout(about); err != nil {
 		return nil, cmdenv.UsageError("%w", err)
@@ -44,7 +45,7 @@ func (o *aboutOptions) explicitAbout() (*pb.JobAbout, error) {
 // findAutomatic detects values for --name, --ref and --link, where not given, from the CI system's
 // variables and the working tree. It shortens or drops invalid values, because they must never keep
 // a build from running.
-func (o *aboutOptions) findAutomatic(ctx context.Context, f *pflag.FlagSet, ci string, tree *treesync.WorkingTree) {
+func (o *AboutOptions) findAutomatic(ctx context.Context, f *pflag.FlagSet, ci string, tree *treesync.WorkingTree) {
 	found := aboutFromCI(ci, os.Getenv)
 	if found.Ref == "" && tree != nil && !f.Changed("ref") {
 		found.Ref = strings.TrimPrefix(gitexport.ReadBranch(ctx, tree.Top), "refs/heads/")
@@ -65,7 +66,7 @@ func (o *aboutOptions) findAutomatic(ctx context.Context, f *pflag.FlagSet, ci s
 
 // addAutomatic adds the detected values and the uploaded checkout to a request, unless the cluster
 // is too old to support them.
-func (o *aboutOptions) addAutomatic(ctx context.Context, cl *client.Client, req *pb.SubmitRequest, checkout *pb.Checkout) error {
+func (o *AboutOptions) addAutomatic(ctx context.Context, cl *client.Client, req *pb.SubmitRequest, checkout *pb.Checkout) error {
 	if checkout != nil {
 		checkout.Repository = fitAboutText(checkout.Repository, fsm.MaxLinkLen)
 	}

@@ -1,4 +1,4 @@
-package cli
+package submit
 
 import (
 	"cmp"
@@ -20,8 +20,8 @@ import (
 	"github.com/weirbuild/weir/scheduler/kinds"
 )
 
-// submitOptions are the flags of the commands that submit a job: submit, run, exec and shell.
-type submitOptions struct {
+// Options are the flags of the commands that submit a job: submit, run, exec and shell.
+type Options struct {
 	pool         string
 	hint         string
 	urgent       bool
@@ -50,7 +50,7 @@ type submitOptions struct {
 	cacheBranch  string
 	onBehalf     string
 	ci           string
-	about        aboutOptions
+	about        AboutOptions
 	secrets      sealing.Secrets
 	gitLogin     gitCredentialOptions
 	files        treesync.FileOptions
@@ -68,14 +68,15 @@ type submitOptions struct {
 	replacesJob bool // see errDamagedDonor
 }
 
-// flagUses is the set of places where a job flag may be given.
-type flagUses uint
+// FlagUses is the set of places where a job flag may be given.
+type FlagUses uint
 
+// The commands that submit a job, and the other uses of their flags.
 const (
-	inSubmit flagUses = 1 << iota
-	inRun
-	inExec
-	inShell
+	InSubmit FlagUses = 1 << iota
+	InRun
+	InExec
+	InShell
 	// withRunningJob allows the flag with weir exec --job or weir shell JOB for a running job.
 	// Those commands refuse flags that would change the job's settings.
 	withRunningJob
@@ -83,44 +84,45 @@ const (
 	jobKey          // jobKey allows the flag as a key of .weir.yaml. If it is the only use, the key has no command-line flag.
 	commandKey      // like jobKey, but the key is ignored unless the job runs a command
 
-	inBuilds   = inSubmit | inRun
-	inAttached = inExec | inShell
+	inBuilds   = InSubmit | InRun
+	inAttached = InExec | InShell
 	inAll      = inBuilds | inAttached
 	withAnyJob = withRunningJob | withFinishedJob
 	anyKey     = jobKey | commandKey
 )
 
-const serviceFlags = "service service-env service-port service-arg service-after service-file"
+// ServiceFlags has the space-separated names of the flags that describe services.
+const ServiceFlags = "service service-env service-port service-arg service-after service-file"
 
 // declareFlags is the table of all job flags, in the order of the help. It returns those that have one of the wanted uses.
-func (o *submitOptions) declareFlags(c *cobra.Command, e *cmdenv.Env, wanted flagUses) []FlagSection {
-	t, ofKinds := &flagTable{wanted: wanted}, newFlagSet()
+func (o *Options) declareFlags(c *cobra.Command, e *cmdenv.Env, wanted FlagUses) []flagSection {
+	t, ofKinds := &flagTable{wanted: wanted}, cmdline.NewFlagSet()
 	o.kindOptions = kinds.AddFlags(ofKinds)
 	commonOfKinds, kindSections := o.kindOptions.Sections()
 
 	t.beginSection("Source")
-	t.declare(inSubmit).StringVar(&o.repo, "repo", "", "`URL` of the git repository to check out (http, https, git, ssh or USER@HOST:PATH)")
-	t.declare(inSubmit).StringArrayVar(&o.commits, "commit", nil, "full `hash` of the commit to check out; repeat it to merge more commits into the first")
-	t.declare(inSubmit).BoolVar(&o.noHistory, "no-history", false,
+	t.declare(InSubmit).StringVar(&o.repo, "repo", "", "`URL` of the git repository to check out (http, https, git, ssh or USER@HOST:PATH)")
+	t.declare(InSubmit).StringArrayVar(&o.commits, "commit", nil, "full `hash` of the commit to check out; repeat it to merge more commits into the first")
+	t.declare(InSubmit).BoolVar(&o.noHistory, "no-history", false,
 		"fetch only the commit, not its history: faster, but git describe, log and merge-base do not work")
-	t.declare(inSubmit).BoolVar(&o.noSubmodules, "no-submodules", false, "fetch no submodules, and leave their directories empty")
-	o.gitLogin.addFlags(t.declare(inSubmit))
-	t.declare(inSubmit).StringVar(&o.files.Upload, "upload", "", "instead of --repo: send this `directory` as the checkout, without .git and what git ignores")
+	t.declare(InSubmit).BoolVar(&o.noSubmodules, "no-submodules", false, "fetch no submodules, and leave their directories empty")
+	o.gitLogin.addFlags(t.declare(InSubmit))
+	t.declare(InSubmit).StringVar(&o.files.Upload, "upload", "", "instead of --repo: send this `directory` as the checkout, without .git and what git ignores")
 
 	t.beginSection("What to build")
 	t.adopt(inBuilds, ofKinds, commonOfKinds)
 	t.adopt(inAttached, ofKinds, "dir env image user platform pull shm-size")
 	t.adopt(commandKey, ofKinds, "env image user")
 	t.adopt(jobKey, ofKinds, "platform")
-	t.declare(inRun|inAttached|commandKey).StringVar(&o.prepare.Script, "prepare", "",
+	t.declare(InRun|inAttached|commandKey).StringVar(&o.prepare.Script, "prepare", "",
 		"shell `command` that runs first in each new workspace or checkout, such as 'npm ci'")
-	t.declare(inExec|withAnyJob).StringVar(&o.job, "job", "", "run the command in the job with this `id` instead, or where it ran (see weir shell)")
+	t.declare(InExec|withAnyJob).StringVar(&o.job, "job", "", "run the command in the job with this `id` instead, or where it ran (see weir shell)")
 
 	if wanted&inAttached == 0 {
 		o.declareFileFlags(t, ofKinds)
 	}
 	t.beginSection("Network and services")
-	t.adopt(inAll|commandKey, ofKinds, "network "+serviceFlags)
+	t.adopt(inAll|commandKey, ofKinds, "network "+ServiceFlags)
 	// Add the job kinds' remaining sections, such as the one for Dockerfiles. The first pair is the
 	// network section, which was added above.
 	for titleAndFlags := range slices.Chunk(kindSections[2:], 2) {
@@ -142,10 +144,10 @@ func (o *submitOptions) declareFlags(c *cobra.Command, e *cmdenv.Env, wanted fla
 		o.declareFileFlags(t, ofKinds)
 	}
 	t.beginSection("What people see")
-	o.about.addFlags(t.declare(inAll), "from --ci")
+	o.about.AddFlags(t.declare(inAll), "from --ci")
 
 	t.beginSection("Where and when")
-	t.declare(inAll|jobKey).StringVar(&o.pool, "pool", "", "`pool` whose workers may run the build (default: $"+poolEnv+")")
+	t.declare(inAll|jobKey).StringVar(&o.pool, "pool", "", "`pool` whose workers may run the build (default: $"+PoolEnv+")")
 	t.declare(inAll|jobKey).StringArrayVar(&o.labels, "label", nil, "label that the worker must have, as `NAME=VALUE`; may be repeated")
 	t.declare(inAll).Uint32Var(&o.slots, "slots", 1, "`number` of slots the build takes on its worker")
 	t.declare(inAll).StringVar(&o.hint, "cache-hint", "", "prefer workers that have run builds with this `hint` (default with --cache: the repository)")
@@ -186,7 +188,7 @@ func (o *submitOptions) declareFlags(c *cobra.Command, e *cmdenv.Env, wanted fla
 			"auto, github, gitlab, buildkite or none (see docs/ci.md)")
 	if wanted&inBuilds != 0 {
 		answers := []proto.Message{&pb.SubmitReply{}}
-		if wanted&inRun != 0 {
+		if wanted&InRun != 0 {
 			answers = append(answers, &pb.UploadPlan{})
 		}
 		e.AddOutputFlag(c, answers...)
@@ -201,12 +203,12 @@ func (o *submitOptions) declareFlags(c *cobra.Command, e *cmdenv.Env, wanted fla
 	return t.sections
 }
 
-func (o *submitOptions) declareFileFlags(t *flagTable, ofKinds *pflag.FlagSet) {
+func (o *Options) declareFileFlags(t *flagTable, ofKinds *pflag.FlagSet) {
 	t.beginSection("Files")
-	t.declare(inExec).BoolVar(&o.live.IsAsked, "live", false, "send your edits to the command while it runs, as weir shell does")
+	t.declare(InExec).BoolVar(&o.live.IsAsked, "live", false, "send your edits to the command while it runs, as weir shell does")
 	t.declare(inAttached).BoolVar(&o.workspace.Fresh, "fresh", false, "start again with an empty workspace")
 	t.declare(inAttached).BoolVar(&o.workspace.NoWriteBack, "no-write-back", false, "leave your working tree as it is, whatever the command changes")
-	t.declare(inRun).BoolVar(&o.dryRun, "dry-run", false, "only show what the upload would send and withhold; -o json=v2 lists every file")
+	t.declare(InRun).BoolVar(&o.dryRun, "dry-run", false, "only show what the upload would send and withhold; -o json=v2 lists every file")
 	t.declare(inAll).StringArrayVar(&o.files.Includes, "include", nil,
 		"also upload the files that match this `pattern`, although git ignores them, such as .env; may be repeated")
 	t.adopt(inBuilds|jobKey, ofKinds, "include-git") // weir exec always sends .git
@@ -226,9 +228,9 @@ func (o *submitOptions) declareFileFlags(t *flagTable, ofKinds *pflag.FlagSet) {
 		"if the build fails, keep its directory on the worker for this `time`, for weir shell; at most 24h")
 }
 
-// addFlags adds the job flags to c, which is weir submit, run, exec or shell, and groups them in
-// its help. The help lists the given sections first.
-func (o *submitOptions) addFlags(c *cobra.Command, e *cmdenv.Env, command flagUses, sections ...string) {
+// AddFlags adds the job flags to c, which is weir submit, run, exec or shell. It returns the sections
+// of the help as pairs: a title, and the space-separated names of the flags below it.
+func (o *Options) AddFlags(c *cobra.Command, e *cmdenv.Env, command FlagUses) (sections []string) {
 	for _, section := range o.declareFlags(c, e, command) {
 		var names []string
 		section.Flags.VisitAll(func(f *pflag.Flag) { names = append(names, f.Name) })
@@ -237,30 +239,38 @@ func (o *submitOptions) addFlags(c *cobra.Command, e *cmdenv.Env, command flagUs
 			sections = append(sections, section.Title, strings.Join(names, " "))
 		}
 	}
-	setFlagSections(c, sections...)
 	_ = c.Flags().SetAnnotation("memory", cmdline.CheckedByCluster, []string{"yes"})
-	_ = c.RegisterFlagCompletionFunc("pool", completePools(e))
 	_ = c.RegisterFlagCompletionFunc("ci", cobra.FixedCompletions(cmdenv.CINames, cobra.ShellCompDirectiveNoFileComp))
 	// Only weir shell accepts flags after its arguments. For the other commands, the arguments are
 	// the job's command line.
-	c.Flags().SetInterspersed(command == inShell)
+	c.Flags().SetInterspersed(command == InShell)
+	return sections
 }
+
+// ProjectKeys returns the flags that are also keys of the project file.
+func ProjectKeys() *pflag.FlagSet { return new(Options).selectFlags(anyKey) }
 
 // selectFlags returns the flags that have at least one of the given uses. It resets o to the flags'
 // defaults.
-func (o *submitOptions) selectFlags(uses flagUses) *pflag.FlagSet {
-	flags := newFlagSet()
+func (o *Options) selectFlags(uses FlagUses) *pflag.FlagSet {
+	flags := cmdline.NewFlagSet()
 	for _, section := range o.declareFlags(&cobra.Command{}, &cmdenv.Env{}, uses) {
 		flags.AddFlagSet(section.Flags)
 	}
 	return flags
 }
 
+// flagSection is a heading of a command's help with the flags below it.
+type flagSection struct {
+	Title string
+	Flags *pflag.FlagSet
+}
+
 // flagTable collects, in help sections, the flags that have one of the wanted uses. Declaring any
 // other flag only sets its variable to the default.
 type flagTable struct {
-	wanted   flagUses
-	sections []FlagSection
+	wanted   FlagUses
+	sections []flagSection
 }
 
 // attachedTitles maps help headings to the wording that weir exec and weir shell use instead.
@@ -270,20 +280,20 @@ func (t *flagTable) beginSection(title string) {
 	if t.wanted&inAttached != 0 {
 		title = cmp.Or(attachedTitles[title], title)
 	}
-	t.sections = append(t.sections, FlagSection{title, newFlagSet()})
+	t.sections = append(t.sections, flagSection{title, cmdline.NewFlagSet()})
 }
 
 // declare returns the flag set in which to declare a flag with these uses. That is the current
 // section's set, or a throwaway set if none of the uses is wanted.
-func (t *flagTable) declare(uses flagUses) *pflag.FlagSet {
+func (t *flagTable) declare(uses FlagUses) *pflag.FlagSet {
 	if uses&t.wanted == 0 {
-		return newFlagSet()
+		return cmdline.NewFlagSet()
 	}
 	return t.sections[len(t.sections)-1].Flags
 }
 
 // adopt adds flags that another package has declared, by their space-separated names.
-func (t *flagTable) adopt(uses flagUses, from *pflag.FlagSet, names string) {
+func (t *flagTable) adopt(uses FlagUses, from *pflag.FlagSet, names string) {
 	for name := range strings.FieldsSeq(names) {
 		t.declare(uses).AddFlag(from.Lookup(name))
 	}

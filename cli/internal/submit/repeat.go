@@ -1,4 +1,4 @@
-package cli
+package submit
 
 import (
 	"context"
@@ -16,7 +16,7 @@ import (
 type submitFunc func(context.Context) (*pb.SubmitReply, error)
 
 // prepareSubmit returns a submitFunc that also finds a job that an earlier release has submitted with another spec.
-func (o *submitOptions) prepareSubmit(
+func (o *Options) prepareSubmit(
 	ctx context.Context, e *cmdenv.Env, cl *client.Client, req *pb.SubmitRequest, secrets map[string][]byte,
 ) (submitFunc, error) {
 	spec070, spec080 := o.files.MakeEarlierSpecs(req.Spec)

@@ -1,9 +1,10 @@
-package cli
+package submit
 
 import (
 	"strings"
 	"testing"
 
+	"github.com/weirbuild/weir/cli/internal/cmdline"
 	"github.com/weirbuild/weir/fsm"
 	"github.com/weirbuild/weir/internal/testenv"
 )
@@ -45,9 +46,9 @@ func TestAutomaticAboutIsAlwaysValid(t *testing.T) {
 	t.Setenv("CI_JOB_NAME", "a\n\xff"+strings.Repeat("ü", 500))
 	t.Setenv("CI_COMMIT_REF_NAME", "main")
 	t.Setenv("CI_JOB_URL", "https://me:hush@g.example/1")
-	var o aboutOptions
-	f := newFlagSet()
-	o.addFlags(f, "")
+	var o AboutOptions
+	f := cmdline.NewFlagSet()
+	o.AddFlags(f, "")
 	testenv.Must(t, f.Parse([]string{"--ref="}))
 	o.findAutomatic(t.Context(), f, "gitlab", nil)
 	if a := o.automatic; fsm.ValidateAbout(a) != nil || !strings.HasSuffix(a.GetName(), "ü…") || a.Ref != "" || a.Link != "" {

@@ -1,4 +1,4 @@
-package cli
+package submit
 
 import (
 	"context"
@@ -18,7 +18,7 @@ import (
 )
 
 // checkCacheBranch refuses a --cache-branch that could not protect the caches.
-func (o *submitOptions) checkCacheBranch(f *pflag.FlagSet, spec *pb.JobSpec) error {
+func (o *Options) checkCacheBranch(f *pflag.FlagSet, spec *pb.JobSpec) error {
 	switch ownCaches := kinds.Of(spec).OwnCaches; {
 	case !f.Changed("cache-branch"):
 		return nil
@@ -33,7 +33,7 @@ func (o *submitOptions) checkCacheBranch(f *pflag.FlagSet, spec *pb.JobSpec) err
 
 // applyCacheBranch lets the job only read its caches, unless it builds the branch of --cache-branch.
 // If the pool cannot do that, the job gets no caches.
-func (o *submitOptions) applyCacheBranch(ctx context.Context, e *cmdenv.Env, cl *client.Client, req *pb.SubmitRequest) error {
+func (o *Options) applyCacheBranch(ctx context.Context, e *cmdenv.Env, cl *client.Client, req *pb.SubmitRequest) error {
 	spec := req.Spec
 	if o.cacheBranch == "" || len(spec.Caches) == 0 {
 		return nil
@@ -69,7 +69,7 @@ func (o *submitOptions) applyCacheBranch(ctx context.Context, e *cmdenv.Env, cl 
 }
 
 // explainOtherCommit returns why the job is not a build of the CI run's commit, or "" if it is one.
-func (o *submitOptions) explainOtherCommit(ctx context.Context, spec *pb.JobSpec, branch cistep.Branch) string {
+func (o *Options) explainOtherCommit(ctx context.Context, spec *pb.JobSpec, branch cistep.Branch) string {
 	commits := spec.GetGit().GetCommits()
 	if o.files.Upload != "" {
 		commits = strings.Fields(gitexport.ReadHead(ctx, o.files.Upload))

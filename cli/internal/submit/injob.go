@@ -1,8 +1,7 @@
-package cli
+package submit
 
 import (
 	"cmp"
-	"context"
 	"fmt"
 	"slices"
 	"strings"
@@ -26,7 +25,7 @@ import (
 
 // runInJob runs argv as a second process in a running job. If the job has finished or belongs to
 // another client, it runs argv in a new job with the same settings. An empty argv starts a shell.
-func (o *execOptions) runInJob(c *cobra.Command, e *cmdenv.Env, idText string, argv []string) error {
+func (o *ExecOptions) runInJob(c *cobra.Command, e *cmdenv.Env, idText string, argv []string) error {
 	id, err := jobview.ParseID(idText)
 	if err != nil {
 		return err
@@ -67,8 +66,8 @@ func (o *execOptions) runInJob(c *cobra.Command, e *cmdenv.Env, idText string, a
 
 // findGivenFlagExcept returns the name of a flag that the user gave but that is not allowed for
 // use. It returns "" if all given flags are allowed.
-func findGivenFlagExcept(flags *pflag.FlagSet, use flagUses) (found string) {
-	allowed := new(submitOptions).selectFlags(use)
+func findGivenFlagExcept(flags *pflag.FlagSet, use FlagUses) (found string) {
+	allowed := new(Options).selectFlags(use)
 	flags.Visit(func(f *pflag.Flag) {
 		if allowed.Lookup(f.Name) == nil {
 			found = cmp.Or(found, f.Name)
@@ -92,7 +91,7 @@ func findLocalTop(o *attach.Options) string {
 
 // reopenJob runs a command in a new job with the settings of old, which has finished or belongs to
 // another client.
-func (o *execOptions) reopenJob(c *cobra.Command, e *cmdenv.Env, cl *client.Client, old *pb.Job, argv []string) error {
+func (o *ExecOptions) reopenJob(c *cobra.Command, e *cmdenv.Env, cl *client.Client, old *pb.Job, argv []string) error {
 	isShell := len(argv) == 0
 	if isShell {
 		argv = shellcmd.Unix()
@@ -213,16 +212,4 @@ func explainFreshStart(old *pb.Job) string {
 		return fmt.Sprintf("starting from the source of job %d; what it built is in your workspace (`weir shell`)", old.Id)
 	}
 	return fmt.Sprintf("starting from the source of job %d; --keep-failed keeps a failed job's files", old.Id)
-}
-
-// showShellOffer prints the weir command that opens a shell in the job, if a shell is possible.
-func showShellOffer(ctx context.Context, e *cmdenv.Env, cl *client.Client, t *ui.Table, j *pb.Job) {
-	offer := jobspec.OfferShell(j, e.Now(), func() (*pb.Pool, error) {
-		return cl.Admin().GetPool(ctx, &pb.GetPoolRequest{Name: j.Pool, Stale: true})
-	})
-	if offer != nil && jobspec.IsShared(j) {
-		t.Line("\n%s: %s", offer.What, offer.Command)
-	} else if offer != nil {
-		t.Line("\n%s, as client %s: %s", offer.What, j.Client, offer.Command)
-	}
 }

@@ -1,4 +1,4 @@
-package cli
+package submit
 
 import (
 	"cmp"
@@ -11,7 +11,7 @@ import (
 )
 
 // listSecretFiles returns the files of --secret, and that of the capability.
-func (o *submitOptions) listSecretFiles(e *cmdenv.Env) (files []treesync.SecretFile) {
+func (o *Options) listSecretFiles(e *cmdenv.Env) (files []treesync.SecretFile) {
 	for _, text := range o.secrets.Files {
 		if id, file, ok := strings.Cut(text, ":"); ok && file != "-" {
 			files = append(files, treesync.SecretFile{Path: file, Holds: "the secret " + id})

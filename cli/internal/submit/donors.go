@@ -1,4 +1,4 @@
-package cli
+package submit
 
 import (
 	"context"
@@ -21,7 +21,7 @@ var (
 )
 
 // uploadAndSubmit runs a job. If the cluster loses one of its donors, it starts again without donors.
-func (o *submitOptions) uploadAndSubmit(ctx context.Context, e *cmdenv.Env, cl *client.Client, req *pb.SubmitRequest, secrets map[string][]byte) error {
+func (o *Options) uploadAndSubmit(ctx context.Context, e *cmdenv.Env, cl *client.Client, req *pb.SubmitRequest, secrets map[string][]byte) error {
 	first := proto.CloneOf(req)
 	if err := o.completeRequest(ctx, e, cl, first); err != nil {
 		return err
@@ -49,7 +49,7 @@ func (o *submitOptions) uploadAndSubmit(ctx context.Context, e *cmdenv.Env, cl *
 // mayReplaceJob reports whether a job has ended before its command started, and a new job may take its place.
 // A request key and --at-most-once promise one job.
 // With a concurrency key, the new job could run after that of a newer commit.
-func (o *submitOptions) mayReplaceJob(spec *pb.JobSpec, job *pb.Job) bool {
+func (o *Options) mayReplaceJob(spec *pb.JobSpec, job *pb.Job) bool {
 	kind := job.GetOutcome().GetKind()
 	// Workers of 0.9.0 report a damaged donor as the job's failure.
 	hasFailed := kind == pb.OutcomeKind_OUTCOME_WORKER_ERROR || kind == pb.OutcomeKind_OUTCOME_FAILED

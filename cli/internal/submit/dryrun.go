@@ -1,4 +1,4 @@
-package cli
+package submit
 
 import (
 	"slices"
@@ -15,7 +15,7 @@ import (
 )
 
 // showUploadPlan is the end of weir run --dry-run. The flags of req have been checked as for a real run.
-func (o *submitOptions) showUploadPlan(c *cobra.Command, e *cmdenv.Env, req *pb.SubmitRequest) error {
+func (o *Options) showUploadPlan(c *cobra.Command, e *cmdenv.Env, req *pb.SubmitRequest) error {
 	if err := o.checkDryRun(e); err != nil {
 		return err
 	}
@@ -49,7 +49,7 @@ func (o *submitOptions) showUploadPlan(c *cobra.Command, e *cmdenv.Env, req *pb.
 	return nil
 }
 
-func (o *submitOptions) checkDryRun(e *cmdenv.Env) error {
+func (o *Options) checkDryRun(e *cmdenv.Env) error {
 	if o.detach {
 		return cmdenv.UsageError("--detach prints a job's id, but --dry-run submits no job: leave one out")
 	}

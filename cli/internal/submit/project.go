@@ -1,4 +1,4 @@
-package cli
+package submit
 
 import (
 	"cmp"
@@ -31,7 +31,7 @@ type project struct {
 	keys *pflag.FlagSet
 	// options holds the values that the file's keys set. The download directory is relative to the
 	// root of the working tree.
-	options submitOptions
+	options Options
 }
 
 // readProject reads the nearest project file, searching from the current directory up to the root
@@ -45,7 +45,7 @@ func readProject(t *treesync.WorkingTree, e *cmdenv.Env) (*project, error) {
 		case errors.Is(err, fs.ErrNotExist) && misnamedErr == nil:
 			return nil, cmdenv.UsageError("weir does not read %s: rename it to %s", ui.DisplayName(misnamed), treesync.ProjectFile)
 		case errors.Is(err, fs.ErrNotExist) && dir == ".":
-			return &project{keys: newFlagSet()}, nil
+			return &project{keys: cmdline.NewFlagSet()}, nil
 		case errors.Is(err, fs.ErrNotExist):
 			continue
 		case err == nil && !info.Mode().IsRegular():
@@ -180,7 +180,7 @@ func (p *project) applyKeys(f *pflag.FlagSet, kind *kinds.Options) (err error) {
 	if kind.RunsCommand() {
 		err = p.addVariables(f)
 	} else {
-		keys = new(submitOptions).selectFlags(jobKey)
+		keys = new(Options).selectFlags(jobKey)
 	}
 	keys.VisitAll(func(key *pflag.Flag) {
 		if isIgnored[key.Name] || f.Lookup(key.Name) == nil || f.Changed(key.Name) {
@@ -219,7 +219,7 @@ func (p *project) findIgnoredKeys(f *pflag.FlagSet, kind *kinds.Options) map[str
 		"network":   inFile("network") != "private" && (isOnHost || hasOwnServices),
 		"cache-key": inEffect("cache") == "",
 	}
-	for name := range strings.FieldsSeq(serviceFlags) {
+	for name := range strings.FieldsSeq(ServiceFlags) {
 		// An empty --image= switches off the project file's services as well as its image.
 		isIgnored[name] = hasOwnServices || (isOnHost && hasOtherImage)
 	}

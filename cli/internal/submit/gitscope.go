@@ -1,4 +1,4 @@
-package cli
+package submit
 
 import (
 	"os"
@@ -10,7 +10,7 @@ import (
 )
 
 // chooseGitScope applies --ci and --git-history to the upload's .git.
-func (o *submitOptions) chooseGitScope(f *pflag.FlagSet) error {
+func (o *Options) chooseGitScope(f *pflag.FlagSet) error {
 	scope := &o.files.GitScope
 	scope.AllRefs = o.ci != "none"
 	scope.OnlyPushed = o.ci == "auto" && !isInCI(os.Getenv)
