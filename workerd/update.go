@@ -1,7 +1,6 @@
 package workerd
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -13,6 +12,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/weirbuild/weir/internal/text/tail"
 	"github.com/weirbuild/weir/proto/mtls"
 	"github.com/weirbuild/weir/workerd/internal/process/oomscore"
 )
@@ -76,7 +76,7 @@ func (w *Worker) runUpdate(ctx context.Context) {
 func runUpdateCommand(ctx context.Context, program string) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, updateTimeout, fmt.Errorf("it took longer than %v", updateTimeout))
 	defer cancel()
-	var out tail
+	out := tail.Writer{Limit: updateTail}
 	cmd := exec.CommandContext(ctx, program)
 	cmd.Stdout, cmd.Stderr = &out, &out
 	cmd.WaitDelay = time.Second // do not wait long for children that hold the command's output open
@@ -92,20 +92,10 @@ func runUpdateCommand(ctx context.Context, program string) error {
 		return nil
 	}
 	text := fmt.Sprintf("run %s: %v", program, err)
-	lines := bytes.Split(bytes.TrimSpace(out.bytes), []byte("\n"))
-	if last := oneLine(string(lines[len(lines)-1])); last != "" {
+	if last := oneLine(out.LastLine()); last != "" {
 		text += ": " + last
 	}
 	return errors.New(text)
-}
-
-// tail keeps the last updateTail bytes that were written to it.
-type tail struct{ bytes []byte }
-
-func (t *tail) Write(p []byte) (int, error) {
-	t.bytes = append(t.bytes, p...)
-	t.bytes = t.bytes[max(len(t.bytes)-updateTail, 0):]
-	return len(p), nil
 }
 
 // updateError returns the error of the latest update, or "" if there was none.

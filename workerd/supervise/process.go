@@ -19,6 +19,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/weirbuild/weir/internal/text/tail"
 	"github.com/weirbuild/weir/workerd/internal/process/oomscore"
 	"github.com/weirbuild/weir/workerd/internal/process/proclist"
 )
@@ -40,7 +41,7 @@ type process struct {
 
 	dead   chan struct{} // closed when the supervisor has ended; err and stderr are complete then
 	err    error
-	stderr tail
+	stderr tail.Writer
 }
 
 // spawnSupervisor starts a supervisor, and calls gone once when it has ended or did not start.
@@ -52,6 +53,7 @@ func spawnSupervisor(m Mode, gone func()) (*process, error) {
 	}
 	defer theirs.Close()
 	p := &process{mode: m, conn: conn, orders: newOrderSender(conn), reports: gob.NewDecoder(conn), dead: make(chan struct{})}
+	p.stderr.Limit = 4096
 	cmd := &exec.Cmd{
 		Path:        executable,
 		Args:        []string{processTitle, strconv.Itoa(int(m))},
@@ -225,17 +227,8 @@ func (p *process) reapAfterFailure(err error) error {
 	if p.err != nil {
 		err = p.err
 	}
-	if said := strings.TrimSpace(string(p.stderr)); said != "" {
+	if said := strings.TrimSpace(p.stderr.String()); said != "" {
 		return fmt.Errorf("supervisor ended early: %w: %s", err, said)
 	}
 	return fmt.Errorf("supervisor ended early: %w", err)
-}
-
-// tail keeps the end of a supervisor's error output.
-type tail []byte
-
-func (t *tail) Write(p []byte) (int, error) {
-	*t = append(*t, p...)
-	*t = (*t)[max(0, len(*t)-4096):]
-	return len(p), nil
 }

@@ -61,9 +61,9 @@ func TestShortageIsTheirsWhoReportIt(t *testing.T) {
 		ofServer + "fatal: write error: No space left on device\n":   faultMachine,
 		"error: unable to write file remote: notes\n":                faultMachine,
 	} {
-		var kept tail
+		kept := newOutputTail()
 		_, _ = kept.Write([]byte(said)) // it cannot fail
-		if got := classifyFault(string(kept)); got != want {
+		if got := classifyFault(kept.String()); got != want {
 			t.Errorf("%.100q is fault %d, want %d", said, got, want)
 		}
 	}

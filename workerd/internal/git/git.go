@@ -1,7 +1,6 @@
 package git
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"fmt"
@@ -15,6 +14,7 @@ import (
 
 	"github.com/weirbuild/weir/internal/git/gitaddress"
 	"github.com/weirbuild/weir/internal/text/shellquote"
+	"github.com/weirbuild/weir/internal/text/tail"
 	"github.com/weirbuild/weir/workerd/internal/attempt/outage"
 	"github.com/weirbuild/weir/workerd/supervise"
 )
@@ -58,10 +58,10 @@ var settings = []string{
 // runGit runs git. said is the end of its output, which explains a failure. ok reports whether it
 // exited with 0. An error means that this machine failed, ctx ended, or git crashed (a *jobfault.Failure).
 func (s *Source) runGit(ctx context.Context, c command) (said string, ok bool, err error) {
-	var kept tail
-	out := io.Writer(&kept)
+	kept := newOutputTail()
+	out := io.Writer(kept)
 	if c.log != nil {
-		out = io.MultiWriter(&kept, c.log)
+		out = io.MultiWriter(kept, c.log)
 	}
 	run := s.runner
 	if c.ssh {
@@ -89,9 +89,9 @@ func (s *Source) runGit(ctx context.Context, c command) (said string, ok bool, e
 	case exit.Signal != 0:
 		return "", false, fmt.Errorf("git %s: %s", c.args[0], exit)
 	case c.program == "" && (exit.Code == 126 || exit.Code == 127): // the codes of a shell or a loader, not of git
-		return "", false, fmt.Errorf("this worker's git cannot run: %s", errorLine(string(kept)))
+		return "", false, fmt.Errorf("this worker's git cannot run: %s", errorLine(kept.String()))
 	}
-	return string(kept), exit.Ok(), nil
+	return kept.String(), exit.Ok(), nil
 }
 
 // runGitWithin is like runGit, and returns an *outage.Error for the named program after limit.
@@ -152,17 +152,6 @@ func formatConfigParameters(settings []string) string {
 	return "GIT_CONFIG_PARAMETERS=" + strings.Join(quoted, " ")
 }
 
-// tail keeps the last 16 KiB written. It drops whole lines if it can, since only the start of a line
-// shows that the server has sent it.
-type tail []byte
-
-func (t *tail) Write(p []byte) (int, error) {
-	*t = append(*t, p...)
-	if extra := len(*t) - 16<<10; extra > 0 {
-		if rest := bytes.IndexByte((*t)[extra-1:len(*t)-1], '\n'); rest > 0 {
-			extra += rest
-		}
-		*t = slices.Delete(*t, 0, extra)
-	}
-	return len(p), nil
-}
+// newOutputTail returns a writer for the end of git's output. It drops whole lines if it can, since
+// only the start of a line shows that the server has sent it.
+func newOutputTail() *tail.Writer { return &tail.Writer{Limit: 16 << 10, WholeLines: true} }

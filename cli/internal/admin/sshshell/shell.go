@@ -21,6 +21,7 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/internal/text/shellquote"
+	"github.com/weirbuild/weir/internal/text/tail"
 )
 
 const (
@@ -41,8 +42,8 @@ type Shell struct {
 	ssh       *exec.Cmd
 	in        io.WriteCloser
 	out       *bufio.Reader
-	complaint tail   // ssh's standard error; read it only after endSSH
-	marker    string // marks our replies among the output of login scripts and programs
+	complaint tail.Writer // ssh's standard error; read it only after endSSH
+	marker    string      // marks our replies among the output of login scripts and programs
 	kill      context.CancelCauseFunc
 	ctx       context.Context
 	hasEnded  bool
@@ -58,7 +59,7 @@ func Open(ctx context.Context, d Destination, ask AskPassword) (*Shell, error) {
 }
 
 func openShell(ctx context.Context, d Destination, ask AskPassword, hasTerminal bool) (_ *Shell, err error) {
-	s := &Shell{marker: "weir-" + rand.Text()}
+	s := &Shell{marker: "weir-" + rand.Text(), complaint: tail.Writer{Limit: maxOutput}}
 	s.ctx, s.kill = context.WithCancelCause(ctx)
 	// These commands mean the same in every login shell, including fish and csh.
 	terminal, command := "-T", "sh -c 'echo "+s.marker+" login; exec sh'"
@@ -243,19 +244,19 @@ func (s *Shell) sendLine(line string) (reply, said string, err error) {
 // readReply reads up to the next marker. It returns the rest of the marker's line (reply), and the
 // output before the marker (said).
 func (s *Shell) readReply() (reply, said string, err error) {
-	var read tail
+	read := tail.Writer{Limit: maxOutput}
 	for {
 		piece, err := s.out.ReadSlice('\n')
-		read.appendText(string(piece))
+		_, _ = read.Write(piece) // never fails
 		if errors.Is(err, bufio.ErrBufferFull) {
 			continue
 		}
 		if err != nil {
 			s.endSSH()
-			return "", "", s.explainEnd(read.String())
+			return "", "", s.explainEnd(cleanOutput(read.String()))
 		}
-		if before, reply, isOurs := strings.Cut(read.text, s.marker+" "); isOurs {
-			return strings.TrimSpace(reply), (&tail{before}).String(), nil
+		if before, reply, isOurs := strings.Cut(read.String(), s.marker+" "); isOurs {
+			return strings.TrimSpace(reply), cleanOutput(before), nil
 		}
 	}
 }
@@ -266,24 +267,12 @@ func (s *Shell) explainEnd(said string) error {
 	if cause := context.Cause(s.ctx); !errors.Is(cause, context.Canceled) {
 		return cause
 	}
-	lines := strings.Split(strings.TrimSpace(said+"\n"+s.complaint.String()), "\n")
+	lines := strings.Split(strings.TrimSpace(said+"\n"+cleanOutput(s.complaint.String())), "\n")
 	if text := strings.Join(lines[max(0, len(lines)-5):], "\n"); text != "" {
 		return errors.New(text)
 	}
 	return fmt.Errorf("ssh has ended (%v)", s.ssh.ProcessState)
 }
 
-// tail keeps the last maxOutput bytes of a text.
-type tail struct{ text string }
-
-func (t *tail) appendText(text string) {
-	t.text += text
-	t.text = t.text[max(0, len(t.text)-maxOutput):]
-}
-
-func (t *tail) Write(p []byte) (int, error) {
-	t.appendText(string(p))
-	return len(p), nil
-}
-
-func (t *tail) String() string { return strings.TrimSpace(strings.ReplaceAll(t.text, "\r", "")) }
+// cleanOutput removes a terminal's carriage returns from a text, and the white space around it.
+func cleanOutput(text string) string { return strings.TrimSpace(strings.ReplaceAll(text, "\r", "")) }

@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 
+	"github.com/weirbuild/weir/internal/text/tail"
 	"github.com/weirbuild/weir/workerd/internal/container"
 	"github.com/weirbuild/weir/workerd/internal/health"
 )
@@ -47,22 +48,13 @@ func (e *Engine) Healthcheck(ctx context.Context) (err error) {
 		return fmt.Errorf("copy a tree: %w", err)
 	}
 	defer func() { err = errors.Join(err, tree.Discard()) }()
-	var said tailBuffer
+	said := tail.Writer{Limit: 1000}
 	exit, err := e.sandbox.Run(ctx, tree.Dir(), container.Command{Argv: []string{"/true"}, Env: []string{defaultPath}, Dir: "/"}, &said)
 	if err != nil {
 		return fmt.Errorf("run a program in a container: %w", err)
 	}
 	if exit.Code != 0 {
-		return fmt.Errorf("run a program in a container: it exited with code %d and printed %q", exit.Code, said)
+		return fmt.Errorf("run a program in a container: it exited with code %d and printed %q", exit.Code, said.String())
 	}
 	return nil
-}
-
-// tailBuffer keeps the last bytes written.
-type tailBuffer []byte
-
-func (t *tailBuffer) Write(p []byte) (int, error) {
-	*t = append(*t, p...)
-	*t = (*t)[max(0, len(*t)-1000):]
-	return len(p), nil
 }

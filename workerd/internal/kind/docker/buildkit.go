@@ -18,6 +18,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/weirbuild/weir/internal/text/tail"
 	"github.com/weirbuild/weir/proto/jobkind"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/internal/attempt/outage"
@@ -313,17 +314,5 @@ func (n *outputParser) buildError() error {
 	return n.classifyBuildError(reason)
 }
 
-// tailBuffer keeps the end of a program's output.
-type tailBuffer []byte
-
-func (t *tailBuffer) Write(p []byte) (int, error) {
-	*t = append(*t, p...)
-	*t = (*t)[max(0, len(*t)-4096):]
-	return len(p), nil
-}
-
-// lastLine returns the last line.
-func (t *tailBuffer) lastLine() string {
-	lines := strings.Split(strings.TrimSpace(string(*t)), "\n")
-	return lines[len(lines)-1]
-}
+// newOutputTail returns a writer that keeps the end of a program's output.
+func newOutputTail() *tail.Writer { return &tail.Writer{Limit: 4096} }

@@ -108,8 +108,9 @@ func TestClassifyPushError(t *testing.T) {
 		{"unknown: " + page("404 Not Found"), "stumble r/app:413", "unknown: 404 Not Found"},
 		{"write tcp 10.0.0.1:413->10.0.0.2:443: write: broken pipe", "stumble r/app:413", "broken pipe"},
 	} {
-		said := tailBuffer(progress + c.said + "\n")
-		if err := classifyPushError(&said, "r/app:413"); kindOf(err) != c.want || !strings.Contains(err.Error(), c.says) {
+		said := newOutputTail()
+		_, _ = said.Write([]byte(progress + c.said + "\n")) // never fails
+		if err := classifyPushError(said, "r/app:413"); kindOf(err) != c.want || !strings.Contains(err.Error(), c.says) {
 			t.Errorf("%s\nis %s: %v", c.said, kindOf(err), err)
 		}
 	}

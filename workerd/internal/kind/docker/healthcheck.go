@@ -57,7 +57,6 @@ func (e *Executor) buildTrivialImage(ctx context.Context, a *jobdir.Attempt) (er
 	if err := writeDockerConfig(r.ConfigDir(), []byte(`{"auths":{}}`)); err != nil {
 		return err
 	}
-	var log tailBuffer
-	err = e.cfg.Engine.Build(ctx, r, &log)
+	err = e.cfg.Engine.Build(ctx, r, io.Discard)
 	return errors.Join(err, e.cfg.Engine.PlanRemoval(r)(ctx), ctx.Err())
 }

@@ -19,6 +19,7 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"github.com/weirbuild/weir/internal/text/lazyregexp"
+	"github.com/weirbuild/weir/internal/text/tail"
 	"github.com/weirbuild/weir/workerd/internal/attempt/jobfault"
 	"github.com/weirbuild/weir/workerd/internal/attempt/mask"
 	"github.com/weirbuild/weir/workerd/internal/attempt/outage"
@@ -178,9 +179,9 @@ func (p *Program) queryDocker(ctx context.Context, args ...string) (said string,
 }
 
 func (p *Program) queryDockerWithin(ctx context.Context, limit time.Duration, args ...string) (said string, ok bool, err error) {
-	var out tailBuffer
-	ok, err = p.runDocker(ctx, limit, &out, args...)
-	return out.lastLine(), ok, err
+	out := newOutputTail()
+	ok, err = p.runDocker(ctx, limit, out, args...)
+	return out.LastLine(), ok, err
 }
 
 // runDocker runs docker with its output going to out. It returns an *outage.Error after limit.
@@ -221,19 +222,19 @@ func (p *Program) Ping(ctx context.Context) error {
 
 // runOrFail runs docker with the build's own configuration, and returns a *jobfault.Failure if docker fails. It
 // writes the output to out, and returns its tail.
-func (p *Program) runOrFail(ctx context.Context, r Request, modern bool, out io.Writer, args ...string) (said *tailBuffer, err error) {
-	said = &tailBuffer{}
+func (p *Program) runOrFail(ctx context.Context, r Request, modern bool, out io.Writer, args ...string) (said *tail.Writer, err error) {
+	said = newOutputTail()
 	heard := mask.New(said, r.MaskedValues...) // masked first, because a truncated value would not be recognised later
 	ok, err := p.runWithBuildConfig(ctx, r, modern, io.MultiWriter(out, heard), args...)
-	_ = heard.Flush() // writes to a tailBuffer never fail
+	_ = heard.Flush() // writes to a tail.Writer never fail
 	if err != nil || ok {
 		return said, err
 	}
-	return said, &jobfault.Failure{Text: oneLine(said.lastLine())}
+	return said, &jobfault.Failure{Text: oneLine(said.LastLine())}
 }
 
 // runShortOrFail is runOrFail for a command that neither builds nor transfers an image.
-func (p *Program) runShortOrFail(ctx context.Context, r Request, out io.Writer, args ...string) (said *tailBuffer, err error) {
+func (p *Program) runShortOrFail(ctx context.Context, r Request, out io.Writer, args ...string) (said *tail.Writer, err error) {
 	err = outage.CallWithin(ctx, dockerService, p.answerTimeout, func(ctx context.Context) (err error) {
 		said, err = p.runOrFail(ctx, r, false, out, args...)
 		return err
@@ -299,9 +300,9 @@ func (p *Program) pushName(ctx context.Context, r Request, to string, out io.Wri
 	if err != nil {
 		return "", err
 	}
-	m := pushedDigest.FindSubmatch(*said)
+	m := pushedDigest.FindStringSubmatch(said.String())
 	if m == nil {
-		return "", fmt.Errorf("read docker's output of the push: it has no digest: %s", said.lastLine())
+		return "", fmt.Errorf("read docker's output of the push: it has no digest: %s", said.LastLine())
 	}
-	return string(m[1]), nil
+	return m[1], nil
 }

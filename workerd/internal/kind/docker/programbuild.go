@@ -205,10 +205,10 @@ func (p *Program) buildClassic(ctx context.Context, r Request, found *baseImageS
 	if _, ok := errors.AsType[*jobfault.Failure](err); !ok {
 		return err
 	}
-	if reason := said.lastLine(); found.from != "" || !disconnectPattern.MatchString(reason) {
+	if reason := said.LastLine(); found.from != "" || !disconnectPattern.MatchString(reason) {
 		return classifyError(reason, found.from)
 	}
-	return &TransientError{Text: "docker ended early: " + said.lastLine()}
+	return &TransientError{Text: "docker ended early: " + said.LastLine()}
 }
 
 // errBaseNeedsBuildKit means that the classic builder may have built the image wrongly, so the
@@ -309,7 +309,7 @@ func (p *Program) checkPlatform(ctx context.Context, r Request) error {
 		return err
 	}
 	arch, _, _ := strings.Cut(rest, "/")
-	if built := said.lastLine(); built != system+"/"+cmp.Or(architectures[arch], arch) {
+	if built := said.LastLine(); built != system+"/"+cmp.Or(architectures[arch], arch) {
 		return jobfault.Failed("Docker's classic builder has built an image for %s instead of %s: "+
 			"base the last stage on an image for that platform, or build with BuildKit", built, r.Job.GetPlatform())
 	}

@@ -162,7 +162,7 @@ func (p *Program) lendName(ctx context.Context, r Request, full string) error {
 	if _, err := p.runShortOrFail(ctx, r, io.Discard, "tag", p.imageName(r), p.receiptFor(full)); err != nil {
 		return err
 	}
-	id := strings.TrimPrefix(said.lastLine(), "sha256:")
+	id := strings.TrimPrefix(said.LastLine(), "sha256:")
 	p.lent.addName(full, id[:min(len(id), shortIDLength)])
 	_, err = p.runShortOrFail(ctx, r, io.Discard, "tag", p.imageName(r), full)
 	return err

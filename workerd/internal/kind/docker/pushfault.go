@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/weirbuild/weir/internal/text/lazyregexp"
+	"github.com/weirbuild/weir/internal/text/tail"
 	"github.com/weirbuild/weir/workerd/internal/attempt/jobfault"
 )
 
@@ -19,9 +20,9 @@ var (
 )
 
 // classifyPushError decides from the end of docker's output whether the job is to blame for a failed push.
-func classifyPushError(said *tailBuffer, to string) error {
+func classifyPushError(said *tail.Writer, to string) error {
 	var lines []string
-	for line := range strings.Lines(string(*said)) {
+	for line := range strings.Lines(said.String()) {
 		if lines = append(lines, line); pushProgressPattern.MatchString(line) {
 			lines = nil
 		}
@@ -35,5 +36,5 @@ func classifyPushError(said *tailBuffer, to string) error {
 		// Even a 404 is not final, since it may only mean that the registry is restarting.
 		return &TransientError{Text: "push " + to + ": " + page[1] + page[2], Remote: to}
 	}
-	return classifyError("push "+to+": "+said.lastLine(), to)
+	return classifyError("push "+to+": "+said.LastLine(), to)
 }

@@ -99,7 +99,7 @@ func (p *Program) removeRecord(ctx context.Context, r Request, ref string, stopp
 		switch {
 		case err == nil:
 			return false, nil
-		case strings.Contains(said.lastLine(), "not found"):
+		case strings.Contains(said.LastLine(), "not found"):
 			return stopped, nil
 		}
 		return false, fmt.Errorf("remove Docker's record of a build: %w", err)

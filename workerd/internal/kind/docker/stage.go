@@ -70,7 +70,7 @@ func (p *Program) exportWithBuildKit(ctx context.Context, r Request) error {
 	if err != nil {
 		return err
 	}
-	platform, triggers, _ := strings.Cut(said.lastLine(), " ")
+	platform, triggers, _ := strings.Cut(said.LastLine(), " ")
 	if triggers != "null" && triggers != "[]" {
 		return errors.New("it would run the image's ONBUILD instructions")
 	}
