@@ -147,7 +147,7 @@ func (b *builder) addHint(h *Hint) error {
 	if err := ValidateHint(h.Hint); err != nil || h.Hint == "" {
 		return fmt.Errorf("%s: not a hint", what)
 	}
-	if last, ok := b.s.hints.max(); ok {
+	if last, ok := b.s.hints.records.max(); ok {
 		if !hintLess(last, h) {
 			return misplacedError(what)
 		}
@@ -160,9 +160,6 @@ func (b *builder) addHint(h *Hint) error {
 		h.Worker = w.Name
 	}
 	b.s.hints.load(h)
-	b.s.hintsByUse.set(h)
-	b.s.hintsByWorker.set(h)
-	b.s.hintsLatest.set(h)
 	for _, lease := range []LeaseID{h.Lease, h.Earlier.Lease} {
 		if !b.s.wasGranted(lease) {
 			return fmt.Errorf("%s: lease %d was never given", what, lease)

@@ -41,7 +41,7 @@ func (b *builder) addJob(j *Job) error {
 	}
 	h.adjustCounts(j.State, +1)
 	if j.Waiting() {
-		b.s.countPending(j.Pool, j.Hint, +1)
+		b.s.hints.countPending(j.Pool, j.Hint, +1)
 		return nil
 	}
 	return b.countAtWorker(j)
@@ -74,7 +74,7 @@ func (b *builder) internStrings(j *Job) {
 			}
 		}
 	}
-	j.Hint = b.s.internHint(j.Pool, j.Hint)
+	j.Hint = b.s.hints.intern(j.Pool, j.Hint)
 }
 
 // validateRecord checks a job, alone and against the counters of the state.

@@ -14,20 +14,17 @@ func (s *State) recordHint(pool, hint, worker string, lease LeaseID) (had bool) 
 	if s.level >= HintLevel {
 		h.Lease = lease
 	}
-	old, had := s.hints.get(h)
+	old, had := s.hints.records.get(h)
 	if had {
 		h.Built = old.Built
 		h.Earlier = s.findEarlierUse(old)
-		s.hintsByUse.del(old)
-		s.hintsLatest.del(old)
+		s.hints.replace(old, h)
+	} else {
+		s.hints.set(h)
 	}
-	s.setHint(h)
 	if !had && s.countHints(pool, +1) > MaxHints {
-		for oldest := range s.hintsByUse.ascendFrom(&Hint{Pool: pool}) {
-			s.dropHint(oldest)
-			s.countHints(pool, -1)
-			break
-		}
+		s.hints.removeOldest(pool)
+		s.countHints(pool, -1)
 	}
 	return had
 }
@@ -52,7 +49,7 @@ func (s *State) correctHint(j *Job, a *Attempt) {
 	if j.Hint == "" || !s.measuresCacheWorth(j.Pool) {
 		return
 	}
-	h, known := s.hints.get(&Hint{Pool: j.Pool, Hint: j.Hint, Worker: a.Worker})
+	h, known := s.hints.get(j.Pool, j.Hint, a.Worker)
 	switch {
 	case a.MadeCache() || s.keptWorkspace(j, a):
 		if !known {
@@ -61,20 +58,20 @@ func (s *State) correctHint(j *Job, a *Attempt) {
 		s.markHintBuilt(j.Pool, j.Hint, a.Worker)
 	case known && !a.Cached && !h.Built:
 		if _, latest, ok := s.Attempt(h.Lease); !ok || !latest.MadeCache() {
-			s.dropHint(h)
+			s.hints.remove(h)
 			s.countHints(j.Pool, -1)
 		}
 	}
 }
 
 func (s *State) markHintBuilt(pool, hint, worker string) {
-	old, known := s.hints.get(&Hint{Pool: pool, Hint: hint, Worker: worker})
+	old, known := s.hints.get(pool, hint, worker)
 	if !known || old.Built || s.level < BuiltHintLevel {
 		return
 	}
 	built := *old
 	built.Built = true
-	s.setHint(&built)
+	s.hints.set(&built)
 }
 
 // keptWorkspace reports whether an attempt that was cut short after its start has left a workspace on its worker.
@@ -102,9 +99,9 @@ func (s *State) forgetHints(c *pb.ForgetHints) Result {
 	}
 	gone := 0
 	for _, p := range c.GetHints() {
-		h, ok := s.hints.get(&Hint{Pool: w.Pool, Hint: p.GetHint(), Worker: w.Name})
+		h, ok := s.hints.get(w.Pool, p.GetHint(), w.Name)
 		if ok && h.Lease <= LeaseID(p.GetLease()) {
-			s.dropHint(h)
+			s.hints.remove(h)
 			gone++
 		}
 	}
@@ -116,83 +113,14 @@ func (s *State) forgetHints(c *pb.ForgetHints) Result {
 	return Result{Worker: w.Name}
 }
 
-func (s *State) setHint(h *Hint) {
-	s.hints.set(h)
-	s.hintsByUse.set(h)
-	s.hintsLatest.set(h)
-	s.hintsByWorker.set(h)
-}
-
-func (s *State) dropHint(h *Hint) {
-	s.hints.del(h)
-	s.hintsByUse.del(h)
-	s.hintsLatest.del(h)
-	s.hintsByWorker.del(h)
-}
-
 // dropHints removes all hints of a worker.
 func (s *State) dropHints(pool, worker string) {
-	var gone []*Hint
-	for h := range s.hintsByWorker.ascendFrom(&Hint{Pool: pool, Worker: worker}) {
-		if h.Pool != pool || h.Worker != worker {
-			break
-		}
-		gone = append(gone, h)
-	}
-	for _, h := range gone {
-		s.dropHint(h)
-	}
-	s.countHints(pool, -len(gone))
+	gone := s.hints.removeWorker(pool, worker)
+	s.countHints(pool, -gone)
 }
 
 func (s *State) countHints(pool string, delta int) int {
 	p := s.changePool(pool)
 	p.Hints += delta
 	return p.Hints
-}
-
-func (s *State) isHintKnown(pool, hint string) bool {
-	for h := range s.hints.ascendFrom(&Hint{Pool: pool, Hint: hint}) {
-		return h.Pool == pool && h.Hint == hint
-	}
-	return false
-}
-
-func (s *State) isHintPending(pool, hint string) bool {
-	_, ok := s.pending.get(&pendingHint{pool: pool, hint: hint})
-	return ok
-}
-
-func (s *State) countPending(pool, hint string, delta int) {
-	if hint == "" {
-		return
-	}
-	n := &pendingHint{pool: pool, hint: hint, jobs: delta}
-	if old, ok := s.pending.get(n); ok {
-		n.hint = old.hint
-		n.jobs += old.jobs
-	}
-	if n.jobs == 0 {
-		s.pending.del(n)
-		return
-	}
-	s.pending.set(n)
-}
-
-// internHint returns the state's own string for a known hint, so that a million jobs with one
-// hint share it.
-func (s *State) internHint(pool, hint string) string {
-	if hint == "" {
-		return ""
-	}
-	if n, ok := s.pending.get(&pendingHint{pool: pool, hint: hint}); ok {
-		return n.hint
-	}
-	for h := range s.hints.ascendFrom(&Hint{Pool: pool, Hint: hint}) {
-		if h.Pool == pool && h.Hint == hint {
-			return h.Hint
-		}
-		break
-	}
-	return hint
 }

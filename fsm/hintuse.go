@@ -32,18 +32,18 @@ func (s *State) rememberHintUse(j *Job, a *Attempt) {
 	if s.level < NeverStartedLevel {
 		return
 	}
-	old, known := s.hints.get(&Hint{Pool: j.Pool, Hint: j.Hint, Worker: a.Worker})
+	old, known := s.hints.get(j.Pool, j.Hint, a.Worker)
 	if !known || a.Lease >= old.Lease || a.Lease <= old.Earlier.Lease {
 		return
 	}
 	next := *old
 	next.Earlier = a.hintUse()
-	s.setHint(&next)
+	s.hints.set(&next)
 }
 
 // undoHintUse takes back the use of a hint by an attempt that has never started.
 func (s *State) undoHintUse(j *Job, a *Attempt) {
-	old, known := s.hints.get(&Hint{Pool: j.Pool, Hint: j.Hint, Worker: a.Worker})
+	old, known := s.hints.get(j.Pool, j.Hint, a.Worker)
 	if !known || old.Lease != a.Lease {
 		return
 	}
@@ -58,12 +58,11 @@ func (s *State) undoHintUse(j *Job, a *Attempt) {
 		next := *old
 		next.Used = use.Used
 		next.Lease = use.Lease
-		s.dropHint(old)
-		s.setHint(&next)
+		s.hints.replace(old, &next)
 	case old.Built:
 		// The worker has a cache, but the grant is from before NeverStartedLevel. So the earlier use is unknown.
 	default:
-		s.dropHint(old)
+		s.hints.remove(old)
 		s.countHints(j.Pool, -1)
 	}
 }

@@ -97,7 +97,7 @@ func (s *State) countTransition(j *Job, from, to pb.JobState) {
 		m.adjustCounts(to, +1)
 	})
 	if delta := waitingCount(to) - waitingCount(from); delta != 0 {
-		s.countPending(j.Pool, j.Hint, delta)
+		s.hints.countPending(j.Pool, j.Hint, delta)
 	}
 }
 

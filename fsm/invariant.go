@@ -33,7 +33,7 @@ func (s *State) rebuildFromRecords() (*State, error) {
 		func() error { return addAll(s.shares.all(), withCopy(b.addShare)) },
 		func() error { return addAll(s.caps.values(), b.addCapability) },
 		func() error { return addAll(s.workers.all(), withCopy(b.addWorker)) },
-		func() error { return addAll(s.hints.all(), withCopy(b.addHint)) },
+		func() error { return addAll(s.hints.records.all(), withCopy(b.addHint)) },
 		func() error { return addAll(s.jobs.values(), b.addJob) },
 		func() error { return addAll(s.keys.all(), withCopy(b.addRequestKey)) },
 		func() error { return addAll(s.costs.all(), withCopy(b.addCost)) },
@@ -69,11 +69,14 @@ func withCopy[T any](enter func(*T) error) func(*T) error {
 	}
 }
 
+// indexCheck says whether an index equals the one that was rebuilt from the records.
+type indexCheck struct {
+	what string
+	same bool
+}
+
 func (s *State) compareIndexes(f *State) error {
-	for _, c := range []struct {
-		what string
-		same bool
-	}{
+	checks := []indexCheck{
 		{"count of valid admin capabilities", s.admins == f.admins},
 		{"counts of pools", sameItems(s.pools.values(), f.pools.values(), equalTo[Pool])},
 		{"counts of shares", sameItems(s.shares.all(), f.shares.all(), equalTo[Share])},
@@ -88,10 +91,6 @@ func (s *State) compareIndexes(f *State) error {
 		{"finished jobs", sameItems(s.finished.all(), f.finished.all(), isIdentical)},
 		{"jobs by client", sameItems(s.byClient.all(), f.byClient.all(), isIdentical)},
 		{"leases", samePairs(s.leases.all(), f.leases.all())},
-		{"pending hints", sameItems(s.pending.all(), f.pending.all(), equalTo[pendingHint])},
-		{"hints by use", sameItems(s.hintsByUse.all(), f.hintsByUse.all(), equalTo[Hint])},
-		{"hints by worker", sameItems(s.hintsByWorker.all(), f.hintsByWorker.all(), equalTo[Hint])},
-		{"latest workers of hints", sameItems(s.hintsLatest.all(), f.hintsLatest.all(), equalTo[Hint])},
 		{"costs by use", sameItems(s.costsByUse.all(), f.costsByUse.all(), equalTo[Cost])},
 		{"capabilities by secret", samePairs(s.capsByToken.all(), f.capsByToken.all())},
 		{"revoked capabilities", sameItems(s.revoked.all(), f.revoked.all(), isIdentical)},
@@ -105,7 +104,9 @@ func (s *State) compareIndexes(f *State) error {
 		{"bundles by expiry", sameItems(s.bundlesByExpiry.all(), f.bundlesByExpiry.all(), equalTo[Bundle])},
 		{"pins of bundles", samePairs(s.pins.all(), f.pins.all())},
 		{"use of storage", samePairs(s.storageUse.all(), f.storageUse.all()) && s.nodeStorage == f.nodeStorage},
-	} {
+	}
+	checks = append(checks, s.hints.compare(&f.hints)...)
+	for _, c := range checks {
 		if !c.same {
 			return fmt.Errorf("an index does not match the records: %s", c.what)
 		}

@@ -129,11 +129,7 @@ func (s *State) rewindJobs(t timeChange) {
 			s.jobs.set(old.ID, t.rewindJob(old))
 		}
 	}
-	for _, old := range slices.Collect(s.hints.all()) {
-		h := *old
-		t.clampToNow(&h.Used, &h.Earlier.Used)
-		s.hints.set(&h)
-	}
+	s.hints.rewind(t)
 	for _, old := range slices.Collect(s.costs.all()) {
 		c := *old
 		t.clampToNow(&c.Used)

@@ -75,7 +75,7 @@ func (s *State) correctCharge(j *Job, a *Attempt) {
 // one, or another waiting job will create it.
 func (s *State) estimateCost(j *Job, p *Pool) int64 {
 	cached, uncached := s.estimateWithKey(p, j.Client, j.Hint, &s.probe.cost)
-	if j.Hint != "" && (s.isHintKnown(p.Name, j.Hint) || s.isHintPending(p.Name, j.Hint)) {
+	if j.Hint != "" && (s.hints.isKnown(p.Name, j.Hint) || s.hints.isPending(p.Name, j.Hint)) {
 		return cached
 	}
 	return uncached

@@ -48,7 +48,7 @@ func (s *State) WriteTo(w io.Writer) (int64, error) {
 
 func (s *State) snapshotHeader() *pb.SnapshotHeader {
 	records := s.pools.len() + s.clients.len() + s.shares.len() + s.caps.len() + s.workers.len() +
-		s.hints.len() + s.jobs.len() + s.keys.len() + s.costs.len() + s.changes.len() + len(s.stagedUpload().parts) +
+		s.hints.records.len() + s.jobs.len() + s.keys.len() + s.costs.len() + s.changes.len() + len(s.stagedUpload().parts) +
 		s.bundles.len() + s.cleared.len() + len(s.undo)
 	return &pb.SnapshotHeader{
 		Version: snapshotVersion, FeatureLevel: s.level, NowMs: s.now, LastJob: uint64(s.lastJob), SkippedJobs: s.skipped,
@@ -93,7 +93,7 @@ func (s *State) writeWorkers(e *encoder) {
 	}
 	m := new(pb.HintRecord)
 	record := &pb.SnapshotRecord{Record: &pb.SnapshotRecord_Hint{Hint: m}}
-	for h := range s.hints.all() {
+	for h := range s.hints.records.all() {
 		m.Pool, m.Hint, m.Worker, m.UsedMs, m.Lease = h.Pool, h.Hint, h.Worker, h.Used, uint64(h.Lease)
 		m.Built = h.Built
 		m.EarlierUsedMs = h.Earlier.Used

@@ -33,34 +33,33 @@ type State struct {
 	shares  table[*Share]
 	workers table[*Worker]
 	caps    dict[uint64, *Capability]
-	hints   table[*Hint]
 	keys    table[*requestKey]
 	costs   table[*Cost]
 	changes dict[uint64, *pb.Change] // the audit log, by entry number
 	bundles dict[string, *Bundle]
 	cleared table[clearedCaches]
 
+	// Each of these owns its records and their indexes. Only its methods write them.
+
+	hints hintTable
+
 	// The fields below are derived from those above. Restore builds them again.
 
-	backlog       table[*Job]              // queued jobs, in queue order
-	backoff       table[*Job]              // jobs in back-off, by the time at which they return to the queue
-	awaiting      table[*Job]              // jobs that wait for a late result, by id
-	waitLimits    table[*Job]              // waiting jobs with a wait limit, by the time at which it ends
-	running       table[runningJob]        // running jobs, by pool, worker and lease
-	leases        dict[LeaseID, JobID]     // the job of every attempt's lease
-	finished      table[finishedJob]       // finished jobs, by pool and age
-	byClient      table[clientJobs]        // job ids, by client
-	pending       table[*pendingHint]      // counts of waiting jobs, by pool and hint
-	hintsByUse    table[*Hint]             // by pool, least recently used first
-	hintsByWorker table[*Hint]             // by pool and worker
-	hintsLatest   table[*Hint]             // by pool and hint, the most recently used first
-	costsByUse    table[*Cost]             // by pool, least recently measured first
-	capsByToken   dict[string, uint64]     // capability numbers, by the hash of the secret
-	revoked       table[revokedCapability] // by the time of revocation
-	keysByAge     table[*requestKey]       // request keys, oldest first
-	keyCounts     dict[string, int]        // number of request keys, by client
-	concurrency   table[*ConcurrencyLimit] // by pool and concurrency key
-	holds         dict[LeaseID, JobID]     // attempts that keep their concurrency key after their lease has ended
+	backlog     table[*Job]              // queued jobs, in queue order
+	backoff     table[*Job]              // jobs in back-off, by the time at which they return to the queue
+	awaiting    table[*Job]              // jobs that wait for a late result, by id
+	waitLimits  table[*Job]              // waiting jobs with a wait limit, by the time at which it ends
+	running     table[runningJob]        // running jobs, by pool, worker and lease
+	leases      dict[LeaseID, JobID]     // the job of every attempt's lease
+	finished    table[finishedJob]       // finished jobs, by pool and age
+	byClient    table[clientJobs]        // job ids, by client
+	costsByUse  table[*Cost]             // by pool, least recently measured first
+	capsByToken dict[string, uint64]     // capability numbers, by the hash of the secret
+	revoked     table[revokedCapability] // by the time of revocation
+	keysByAge   table[*requestKey]       // request keys, oldest first
+	keyCounts   dict[string, int]        // number of request keys, by client
+	concurrency table[*ConcurrencyLimit] // by pool and concurrency key
+	holds       dict[LeaseID, JobID]     // attempts that keep their concurrency key after their lease has ended
 
 	bundlesByKey    table[*Bundle]
 	bundlesByExpiry table[*Bundle]           // bundles that no job needs, by expiry time
@@ -89,12 +88,6 @@ type finishedJob struct {
 	id   JobID
 }
 
-// pendingHint counts the waiting jobs of a pool that have a hint.
-type pendingHint struct {
-	pool, hint string
-	jobs       int
-}
-
 type revokedCapability struct {
 	at     int64
 	number uint64
@@ -111,36 +104,31 @@ type lookupKeys struct {
 // New returns the empty state that every cluster begins with.
 func New() *State {
 	return &State{
-		level:         InitialLevel,
-		jobs:          newDict[JobID, *Job](),
-		pools:         newDict[string, *Pool](),
-		clients:       newDict[string, *Client](),
-		shares:        newTable(shareLess),
-		workers:       newTable(workerLess),
-		caps:          newDict[uint64, *Capability](),
-		hints:         newTable(hintLess),
-		keys:          newTable(keyLess),
-		costs:         newTable(costLess),
-		changes:       newDict[uint64, *pb.Change](),
-		backlog:       newTable(queueLess),
-		backoff:       newTable(backoffLess),
-		awaiting:      newTable(backoffLess),
-		waitLimits:    newTable(waitLimitLess),
-		running:       newTable(runningLess),
-		leases:        newDict[LeaseID, JobID](),
-		finished:      newTable(finishedLess),
-		byClient:      newTable(clientJobsLess),
-		pending:       newTable(pendingLess),
-		hintsByUse:    newTable(hintUseLess),
-		hintsByWorker: newTable(hintWorkerLess),
-		hintsLatest:   newTable(hintLatestLess),
-		costsByUse:    newTable(costUseLess),
-		capsByToken:   newDict[string, uint64](),
-		revoked:       newTable(revokedLess),
-		keysByAge:     newTable(keyAgeLess),
-		keyCounts:     newDict[string, int](),
-		concurrency:   newTable(concurrencyLess),
-		holds:         newDict[LeaseID, JobID](),
+		level:       InitialLevel,
+		jobs:        newDict[JobID, *Job](),
+		pools:       newDict[string, *Pool](),
+		clients:     newDict[string, *Client](),
+		shares:      newTable(shareLess),
+		workers:     newTable(workerLess),
+		caps:        newDict[uint64, *Capability](),
+		keys:        newTable(keyLess),
+		costs:       newTable(costLess),
+		changes:     newDict[uint64, *pb.Change](),
+		backlog:     newTable(queueLess),
+		backoff:     newTable(backoffLess),
+		awaiting:    newTable(backoffLess),
+		waitLimits:  newTable(waitLimitLess),
+		running:     newTable(runningLess),
+		leases:      newDict[LeaseID, JobID](),
+		finished:    newTable(finishedLess),
+		byClient:    newTable(clientJobsLess),
+		costsByUse:  newTable(costUseLess),
+		capsByToken: newDict[string, uint64](),
+		revoked:     newTable(revokedLess),
+		keysByAge:   newTable(keyAgeLess),
+		keyCounts:   newDict[string, int](),
+		concurrency: newTable(concurrencyLess),
+		holds:       newDict[LeaseID, JobID](),
 
 		bundles:         newDict[string, *Bundle](),
 		cleared:         newTable(clearedLess),
@@ -148,6 +136,8 @@ func New() *State {
 		bundlesByExpiry: newTable(bundleExpiryLess),
 		pins:            newDict[string, int](),
 		storageUse:      newDict[string, StorageUse](),
+
+		hints: newHintTable(),
 	}
 }
 
@@ -162,7 +152,6 @@ func (s *State) Clone() *State {
 	c.shares = s.shares.clone()
 	c.workers = s.workers.clone()
 	c.caps = s.caps.clone()
-	c.hints = s.hints.clone()
 	c.keys = s.keys.clone()
 	c.costs = s.costs.clone()
 	c.changes = s.changes.clone()
@@ -174,10 +163,6 @@ func (s *State) Clone() *State {
 	c.leases = s.leases.clone()
 	c.finished = s.finished.clone()
 	c.byClient = s.byClient.clone()
-	c.pending = s.pending.clone()
-	c.hintsByUse = s.hintsByUse.clone()
-	c.hintsByWorker = s.hintsByWorker.clone()
-	c.hintsLatest = s.hintsLatest.clone()
 	c.costsByUse = s.costsByUse.clone()
 	c.capsByToken = s.capsByToken.clone()
 	c.revoked = s.revoked.clone()
@@ -191,6 +176,7 @@ func (s *State) Clone() *State {
 	c.bundlesByExpiry = s.bundlesByExpiry.clone()
 	c.pins = s.pins.clone()
 	c.storageUse = s.storageUse.clone()
+	c.hints = s.hints.clone()
 	return &c
 }
 

@@ -241,13 +241,12 @@ func (s *State) Workers(pool string) iter.Seq[*Worker] {
 // HintWorkers returns the workers of a pool that have built with a cache hint, the most recent
 // first. It iterates lazily, so the first ones are cheap.
 func (s *State) HintWorkers(pool, hint string) iter.Seq[*Hint] {
-	latest := s.hintsLatest.ascendFrom(&Hint{Pool: pool, Hint: hint, Used: math.MaxInt64})
-	return takeWhile(latest, func(h *Hint) bool { return h.Pool == pool && h.Hint == hint })
+	return s.hints.latestUses(pool, hint)
 }
 
 // HasHint reports whether a worker of a pool has built with a cache hint.
 func (s *State) HasHint(pool, hint, worker string) bool {
-	_, ok := s.hints.get(&Hint{Pool: pool, Hint: hint, Worker: worker})
+	_, ok := s.hints.get(pool, hint, worker)
 	return ok
 }
 
