@@ -187,7 +187,7 @@ func (b *builder) addRequestKey(k *requestKey) error {
 	if j, ok := b.s.jobs.get(k.job); ok && j.Client == k.client && j.RequestKey == k.id {
 		k.client, k.id = j.Client, j.RequestKey // share the strings with the job
 	}
-	b.s.linkKey(k)
+	b.s.keys.add(k)
 	return nil
 }
 

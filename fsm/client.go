@@ -47,7 +47,7 @@ func (s *State) removeClient(c *pb.RemoveClient) Result {
 	s.clients.del(client.Name)
 	s.dropClientCaches(client)
 	if s.level >= OwnerLevel {
-		s.dropKeys(client.Name)
+		s.keys.removeClient(client.Name)
 	}
 	for _, p := range slices.Collect(s.pools.values()) {
 		if h, ok := s.Share(p.Name, client.Name); ok {

@@ -35,7 +35,7 @@ func (s *State) rebuildFromRecords() (*State, error) {
 		func() error { return addAll(s.workers.all(), withCopy(b.addWorker)) },
 		func() error { return addAll(s.hints.records.all(), withCopy(b.addHint)) },
 		func() error { return addAll(s.jobs.values(), b.addJob) },
-		func() error { return addAll(s.keys.all(), withCopy(b.addRequestKey)) },
+		func() error { return addAll(s.keys.records.all(), withCopy(b.addRequestKey)) },
 		func() error { return addAll(s.costs.all(), withCopy(b.addCost)) },
 		func() error { return addAll(s.changes.values(), b.addAuditEntry) },
 		func() error {
@@ -94,18 +94,17 @@ func (s *State) compareIndexes(f *State) error {
 		{"costs by use", sameItems(s.costsByUse.all(), f.costsByUse.all(), equalTo[Cost])},
 		{"capabilities by secret", samePairs(s.capsByToken.all(), f.capsByToken.all())},
 		{"revoked capabilities", sameItems(s.revoked.all(), f.revoked.all(), isIdentical)},
-		{"request keys by age", sameItems(s.keysByAge.all(), f.keysByAge.all(), equalTo[requestKey])},
 		{"concurrency keys", sameItems(s.concurrency.all(), f.concurrency.all(), func(a, b *ConcurrencyLimit) bool {
 			return a.Key == b.Key && a.Most == b.Most && a.Waiting == b.Waiting && a.Running == b.Running && a.Held == b.Held
 		})},
 		{"leases that hold keys", samePairs(s.holds.all(), f.holds.all())},
-		{"request keys by client", samePairs(s.keyCounts.all(), f.keyCounts.all())},
 		{"bundles by key", sameItems(s.bundlesByKey.all(), f.bundlesByKey.all(), equalTo[Bundle])},
 		{"bundles by expiry", sameItems(s.bundlesByExpiry.all(), f.bundlesByExpiry.all(), equalTo[Bundle])},
 		{"pins of bundles", samePairs(s.pins.all(), f.pins.all())},
 		{"use of storage", samePairs(s.storageUse.all(), f.storageUse.all()) && s.nodeStorage == f.nodeStorage},
 	}
 	checks = append(checks, s.hints.compare(&f.hints)...)
+	checks = append(checks, s.keys.compare(&f.keys)...)
 	for _, c := range checks {
 		if !c.same {
 			return fmt.Errorf("an index does not match the records: %s", c.what)

@@ -1,7 +1,6 @@
 package fsm
 
 import (
-	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -48,9 +47,9 @@ func (s *State) checkKey(j *Job, key *pb.RequestKey) (r Result, answered bool) {
 		return refuse(Invalid, "request key %s is dated %v ahead of the cluster's time; correct the client's clock",
 			quote(key.GetId()), millis(made-s.now)), true
 	}
-	k, ok := s.keys.get(&requestKey{client: j.Client, id: key.GetId()})
+	k, ok := s.keys.get(j.Client, key.GetId())
 	switch {
-	case !ok && made < s.keysFrom:
+	case !ok && made < s.keys.completeFrom:
 		return refuse(TooOld,
 			"request key %s is from before the cluster's time was set back, when some keys were dropped, "+
 				"so its job may already exist; look for the job, or submit with a new key", quote(key.GetId())), true
@@ -75,7 +74,7 @@ func (s *State) rememberKey(j *Job, key *pb.RequestKey) {
 		client: j.Client, id: j.RequestKey, pool: j.Pool, job: j.ID, spec: j.SpecSHA256,
 		made: max(s.now, key.GetCreatedMs()),
 	}
-	s.linkKey(k)
+	s.keys.add(k)
 	if s.level >= LastingKeyLevel {
 		s.passKeyOn(k)
 	}
@@ -88,19 +87,11 @@ func (s *State) passKeyOn(successor *requestKey) {
 	if cut < 0 {
 		return
 	}
-	old, ok := s.keys.get(&requestKey{client: successor.client, id: successor.id[:cut]})
+	old, ok := s.keys.get(successor.client, successor.id[:cut])
 	if !ok || SuccessorKey(old.id, old.job) != successor.id || old.pool != successor.pool || old.spec != successor.spec || s.isUnfinished(old.job) {
 		return
 	}
-	s.renewKey(old, successor.job, max(old.made, successor.made))
-}
-
-// renewKey replaces a key with a copy, because snapshots may share the original.
-func (s *State) renewKey(old *requestKey, job JobID, made int64) {
-	next := *old
-	next.job, next.made = job, made
-	s.forgetKey(old)
-	s.linkKey(&next)
+	s.keys.renew(old, successor.job, max(old.made, successor.made))
 }
 
 func (s *State) isUnfinished(id JobID) bool {
@@ -108,49 +99,19 @@ func (s *State) isUnfinished(id JobID) bool {
 	return ok && j.State != pb.JobState_JOB_STATE_SETTLED
 }
 
-func (s *State) linkKey(k *requestKey) {
-	s.keys.set(k)
-	s.keysByAge.load(k)
-	n, _ := s.keyCounts.get(k.client)
-	s.keyCounts.set(k.client, n+1)
-}
-
 // forgetKeys removes request keys that are too old to be used. It renews the keys of unfinished
 // jobs instead.
 func (s *State) forgetKeys() {
 	for range dueBatch {
-		k, ok := s.keysByAge.min()
+		k, ok := s.keys.oldest()
 		if !ok || s.now-k.made <= KeyWindow {
 			return
 		}
 		if s.level >= LastingKeyLevel && s.isUnfinished(k.job) {
-			s.renewKey(k, k.job, s.now)
+			s.keys.renew(k, k.job, s.now)
 		} else {
-			s.forgetKey(k)
+			s.keys.remove(k)
 		}
-	}
-}
-
-// dropKeys removes the request keys of a removed client, so that a later client with its name
-// does not get its jobs. It scans all clients' keys, because clients are rarely removed.
-func (s *State) dropKeys(client string) {
-	if n, _ := s.keyCounts.get(client); n == 0 {
-		return
-	}
-	for _, k := range slices.Collect(s.keysByAge.all()) {
-		if k.client == client {
-			s.forgetKey(k)
-		}
-	}
-}
-
-func (s *State) forgetKey(k *requestKey) {
-	s.keysByAge.del(k)
-	s.keys.del(k)
-	if n, _ := s.keyCounts.get(k.client); n > 1 {
-		s.keyCounts.set(k.client, n-1)
-	} else {
-		s.keyCounts.del(k.client)
 	}
 }
 

@@ -30,7 +30,7 @@ func (s *State) setTime(c *pb.SetTime) Result {
 		return refuse(Refused, "set the time back: %v", err)
 	}
 	next.now, next.timeEpoch = to, s.timeEpoch+1
-	next.keysFrom = min(max(s.keysFrom, s.now-KeyWindow), to)
+	next.keys.completeFrom = min(max(s.keys.completeFrom, s.now-KeyWindow), to)
 	next.batch, next.events, next.batchEvents, next.firstUnbatchedEvent, next.holders = s.batch, s.events, s.batchEvents, s.firstUnbatchedEvent, s.holders
 	*s = *next
 	s.emitEvent(Event{Kind: TimeSet, Message: fmt.Sprintf("back by %v", millis(t.by))})
@@ -120,9 +120,7 @@ func (s *State) rewindAdminRecords(t timeChange) {
 	}
 }
 
-// rewindJobs adjusts the times in the records of jobs, hints, measurements and request keys. A
-// request key must stay until a repeated submit would be refused as too old, even if the client's
-// clock is ahead.
+// rewindJobs adjusts the times in the records of jobs, hints, measurements and request keys.
 func (s *State) rewindJobs(t timeChange) {
 	for _, old := range slices.Collect(s.jobs.values()) {
 		if old.Settled == 0 || old.Settled > t.to {
@@ -135,11 +133,7 @@ func (s *State) rewindJobs(t timeChange) {
 		t.clampToNow(&c.Used)
 		s.costs.set(&c)
 	}
-	for _, old := range slices.Collect(s.keys.all()) {
-		k := *old
-		k.made = min(k.made, t.to+MaxKeySkew)
-		s.keys.set(&k)
-	}
+	s.keys.rewind(t)
 }
 
 func (t timeChange) rewindJob(old *Job) *Job {

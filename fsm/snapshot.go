@@ -48,12 +48,12 @@ func (s *State) WriteTo(w io.Writer) (int64, error) {
 
 func (s *State) snapshotHeader() *pb.SnapshotHeader {
 	records := s.pools.len() + s.clients.len() + s.shares.len() + s.caps.len() + s.workers.len() +
-		s.hints.records.len() + s.jobs.len() + s.keys.len() + s.costs.len() + s.changes.len() + len(s.stagedUpload().parts) +
+		s.hints.records.len() + s.jobs.len() + s.keys.records.len() + s.costs.len() + s.changes.len() + len(s.stagedUpload().parts) +
 		s.bundles.len() + s.cleared.len() + len(s.undo)
 	return &pb.SnapshotHeader{
 		Version: snapshotVersion, FeatureLevel: s.level, NowMs: s.now, LastJob: uint64(s.lastJob), SkippedJobs: s.skipped,
 		Epoch: s.epoch, LastLease: s.lastLease, LastCapability: s.lastCap, AdminMade: s.adminMade,
-		Records: uint64(records), LastChange: s.lastChange, TimeEpoch: s.timeEpoch, KeysFromMs: s.keysFrom, WebUrl: s.webURL,
+		Records: uint64(records), LastChange: s.lastChange, TimeEpoch: s.timeEpoch, KeysFromMs: s.keys.completeFrom, WebUrl: s.webURL,
 		FormerClusters: s.formerClusters, Upload: s.stagedUpload().id, StagedMs: s.stagedUpload().at, LastBackup: s.lastBackup, Autopilot: s.autopilot,
 		KeepLogsUntilMs: s.keepLogsUntil, FilesBudget: s.filesBudget,
 	}
@@ -131,7 +131,7 @@ func (s *State) writeJobs(e *encoder) {
 func (s *State) writeKeys(e *encoder) {
 	m := new(pb.KeyRecord)
 	record := &pb.SnapshotRecord{Record: &pb.SnapshotRecord_Key{Key: m}}
-	for k := range s.keys.all() {
+	for k := range s.keys.records.all() {
 		m.Client, m.Id, m.Pool = k.client, k.id, k.pool
 		m.Job, m.SpecSha256, m.MadeMs = uint64(k.job), k.spec[:], k.made
 		e.writeRecord(record)

@@ -6,7 +6,6 @@ import "github.com/weirbuild/weir/proto/pb"
 type State struct {
 	now        int64  // ms; only moves forward, except in setTime
 	timeEpoch  uint64 // how often time was set back
-	keysFrom   int64  // request keys from before this time may be missing, because time was set back
 	level      uint32
 	lastJob    JobID
 	skipped    uint64 // number of job ids that were skipped
@@ -33,7 +32,6 @@ type State struct {
 	shares  table[*Share]
 	workers table[*Worker]
 	caps    dict[uint64, *Capability]
-	keys    table[*requestKey]
 	costs   table[*Cost]
 	changes dict[uint64, *pb.Change] // the audit log, by entry number
 	bundles dict[string, *Bundle]
@@ -42,6 +40,7 @@ type State struct {
 	// Each of these owns its records and their indexes. Only its methods write them.
 
 	hints hintTable
+	keys  keyTable
 
 	// The fields below are derived from those above. Restore builds them again.
 
@@ -56,8 +55,6 @@ type State struct {
 	costsByUse  table[*Cost]             // by pool, least recently measured first
 	capsByToken dict[string, uint64]     // capability numbers, by the hash of the secret
 	revoked     table[revokedCapability] // by the time of revocation
-	keysByAge   table[*requestKey]       // request keys, oldest first
-	keyCounts   dict[string, int]        // number of request keys, by client
 	concurrency table[*ConcurrencyLimit] // by pool and concurrency key
 	holds       dict[LeaseID, JobID]     // attempts that keep their concurrency key after their lease has ended
 
@@ -111,7 +108,6 @@ func New() *State {
 		shares:      newTable(shareLess),
 		workers:     newTable(workerLess),
 		caps:        newDict[uint64, *Capability](),
-		keys:        newTable(keyLess),
 		costs:       newTable(costLess),
 		changes:     newDict[uint64, *pb.Change](),
 		backlog:     newTable(queueLess),
@@ -125,8 +121,6 @@ func New() *State {
 		costsByUse:  newTable(costUseLess),
 		capsByToken: newDict[string, uint64](),
 		revoked:     newTable(revokedLess),
-		keysByAge:   newTable(keyAgeLess),
-		keyCounts:   newDict[string, int](),
 		concurrency: newTable(concurrencyLess),
 		holds:       newDict[LeaseID, JobID](),
 
@@ -138,6 +132,7 @@ func New() *State {
 		storageUse:      newDict[string, StorageUse](),
 
 		hints: newHintTable(),
+		keys:  newKeyTable(),
 	}
 }
 
@@ -152,7 +147,6 @@ func (s *State) Clone() *State {
 	c.shares = s.shares.clone()
 	c.workers = s.workers.clone()
 	c.caps = s.caps.clone()
-	c.keys = s.keys.clone()
 	c.costs = s.costs.clone()
 	c.changes = s.changes.clone()
 	c.backlog = s.backlog.clone()
@@ -166,8 +160,6 @@ func (s *State) Clone() *State {
 	c.costsByUse = s.costsByUse.clone()
 	c.capsByToken = s.capsByToken.clone()
 	c.revoked = s.revoked.clone()
-	c.keysByAge = s.keysByAge.clone()
-	c.keyCounts = s.keyCounts.clone()
 	c.concurrency = s.concurrency.clone()
 	c.holds = s.holds.clone()
 	c.bundles = s.bundles.clone()
@@ -177,6 +169,7 @@ func (s *State) Clone() *State {
 	c.pins = s.pins.clone()
 	c.storageUse = s.storageUse.clone()
 	c.hints = s.hints.clone()
+	c.keys = s.keys.clone()
 	return &c
 }
 

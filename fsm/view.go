@@ -257,7 +257,7 @@ func (s *State) Costs(pool string) iter.Seq[*Cost] {
 
 // KnowsKey reports whether a client's request key is remembered.
 func (s *State) KnowsKey(client, key string) bool {
-	_, ok := s.keys.get(&requestKey{client: client, id: key})
+	_, ok := s.keys.get(client, key)
 	return ok
 }
 
