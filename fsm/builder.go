@@ -219,12 +219,11 @@ func (b *builder) addCost(c *Cost) error {
 	case c.Cached == 0 && c.Uncached == 0, c.Plain && c.Cached != 0:
 		return fmt.Errorf("%s: not measured", what)
 	}
-	if last, ok := b.s.costs.max(); ok && !costLess(last, c) {
+	if last, ok := b.s.costs.records.max(); ok && !costLess(last, c) {
 		return misplacedError(what)
 	}
 	c.Pool = p.Name
 	b.s.costs.load(c)
-	b.s.costsByUse.set(c)
 	p.Costs++
 	if p.Costs > MaxCosts {
 		return fmt.Errorf("pool %s has more than %d costs", p.Name, MaxCosts)

@@ -55,11 +55,9 @@ func (s *State) changeCost(key Cost) (c *Cost, known bool) {
 	next := key
 	if known {
 		next = *c
-		s.costsByUse.del(c)
 	}
 	next.Used, next.batch = s.now, s.batch
-	s.costs.set(&next)
-	s.costsByUse.set(&next)
+	s.costs.replace(c, &next)
 	return &next, known
 }
 

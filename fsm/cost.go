@@ -71,12 +71,8 @@ func (s *State) recordMeasurement(key Cost, took int64, cached bool) {
 		c.Uncached = movingAverage(c.Uncached, took, averageDivisor)
 	}
 	if !known && s.countCosts(c.Pool, +1) > MaxCosts {
-		for oldest := range s.costsByUse.ascendFrom(&Cost{Pool: c.Pool}) {
-			s.costs.del(oldest)
-			s.costsByUse.del(oldest)
-			s.countCosts(c.Pool, -1)
-			break
-		}
+		s.costs.removeOldest(c.Pool)
+		s.countCosts(c.Pool, -1)
 	}
 }
 
@@ -99,15 +95,8 @@ func (s *State) countCosts(pool string, delta int) int {
 
 // dropCosts removes all measurements of a pool.
 func (s *State) dropCosts(pool string) {
-	var gone []*Cost
-	for c := range s.Costs(pool) {
-		gone = append(gone, c)
-	}
-	for _, c := range gone {
-		s.costs.del(c)
-		s.costsByUse.del(c)
-	}
-	s.countCosts(pool, -len(gone))
+	gone := s.costs.removePool(pool)
+	s.countCosts(pool, -gone)
 }
 
 // Estimate returns how long a job should take with and without its cache, in ms. It uses

@@ -36,7 +36,7 @@ func (s *State) rebuildFromRecords() (*State, error) {
 		func() error { return addAll(s.hints.records.all(), withCopy(b.addHint)) },
 		func() error { return addAll(s.jobs.values(), b.addJob) },
 		func() error { return addAll(s.keys.records.all(), withCopy(b.addRequestKey)) },
-		func() error { return addAll(s.costs.all(), withCopy(b.addCost)) },
+		func() error { return addAll(s.costs.records.all(), withCopy(b.addCost)) },
 		func() error { return addAll(s.changes.values(), b.addAuditEntry) },
 		func() error {
 			return addAll(s.bundles.values(), func(r *Bundle) error { return b.addBundle(r.Bundle) })
@@ -91,7 +91,6 @@ func (s *State) compareIndexes(f *State) error {
 		{"finished jobs", sameItems(s.finished.all(), f.finished.all(), isIdentical)},
 		{"jobs by client", sameItems(s.byClient.all(), f.byClient.all(), isIdentical)},
 		{"leases", samePairs(s.leases.all(), f.leases.all())},
-		{"costs by use", sameItems(s.costsByUse.all(), f.costsByUse.all(), equalTo[Cost])},
 		{"capabilities by secret", samePairs(s.capsByToken.all(), f.capsByToken.all())},
 		{"revoked capabilities", sameItems(s.revoked.all(), f.revoked.all(), isIdentical)},
 		{"concurrency keys", sameItems(s.concurrency.all(), f.concurrency.all(), func(a, b *ConcurrencyLimit) bool {
@@ -105,6 +104,7 @@ func (s *State) compareIndexes(f *State) error {
 	}
 	checks = append(checks, s.hints.compare(&f.hints)...)
 	checks = append(checks, s.keys.compare(&f.keys)...)
+	checks = append(checks, s.costs.compare(&f.costs)...)
 	for _, c := range checks {
 		if !c.same {
 			return fmt.Errorf("an index does not match the records: %s", c.what)

@@ -128,11 +128,7 @@ func (s *State) rewindJobs(t timeChange) {
 		}
 	}
 	s.hints.rewind(t)
-	for _, old := range slices.Collect(s.costs.all()) {
-		c := *old
-		t.clampToNow(&c.Used)
-		s.costs.set(&c)
-	}
+	s.costs.rewind(t)
 	s.keys.rewind(t)
 }
 

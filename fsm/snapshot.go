@@ -48,7 +48,7 @@ func (s *State) WriteTo(w io.Writer) (int64, error) {
 
 func (s *State) snapshotHeader() *pb.SnapshotHeader {
 	records := s.pools.len() + s.clients.len() + s.shares.len() + s.caps.len() + s.workers.len() +
-		s.hints.records.len() + s.jobs.len() + s.keys.records.len() + s.costs.len() + s.changes.len() + len(s.stagedUpload().parts) +
+		s.hints.records.len() + s.jobs.len() + s.keys.records.len() + s.costs.records.len() + s.changes.len() + len(s.stagedUpload().parts) +
 		s.bundles.len() + s.cleared.len() + len(s.undo)
 	return &pb.SnapshotHeader{
 		Version: snapshotVersion, FeatureLevel: s.level, NowMs: s.now, LastJob: uint64(s.lastJob), SkippedJobs: s.skipped,
@@ -141,7 +141,7 @@ func (s *State) writeKeys(e *encoder) {
 func (s *State) writeCosts(e *encoder) {
 	m := new(pb.CostRecord)
 	record := &pb.SnapshotRecord{Record: &pb.SnapshotRecord_Cost{Cost: m}}
-	for c := range s.costs.all() {
+	for c := range s.costs.records.all() {
 		m.Pool, m.Client, m.Hint, m.Plain = c.Pool, c.Client, c.Hint, c.Plain
 		m.CachedMs, m.UncachedMs, m.UsedMs = c.Cached, c.Uncached, c.Used
 		e.writeRecord(record)

@@ -32,7 +32,6 @@ type State struct {
 	shares  table[*Share]
 	workers table[*Worker]
 	caps    dict[uint64, *Capability]
-	costs   table[*Cost]
 	changes dict[uint64, *pb.Change] // the audit log, by entry number
 	bundles dict[string, *Bundle]
 	cleared table[clearedCaches]
@@ -41,6 +40,7 @@ type State struct {
 
 	hints hintTable
 	keys  keyTable
+	costs costTable
 
 	// The fields below are derived from those above. Restore builds them again.
 
@@ -52,7 +52,6 @@ type State struct {
 	leases      dict[LeaseID, JobID]     // the job of every attempt's lease
 	finished    table[finishedJob]       // finished jobs, by pool and age
 	byClient    table[clientJobs]        // job ids, by client
-	costsByUse  table[*Cost]             // by pool, least recently measured first
 	capsByToken dict[string, uint64]     // capability numbers, by the hash of the secret
 	revoked     table[revokedCapability] // by the time of revocation
 	concurrency table[*ConcurrencyLimit] // by pool and concurrency key
@@ -108,7 +107,6 @@ func New() *State {
 		shares:      newTable(shareLess),
 		workers:     newTable(workerLess),
 		caps:        newDict[uint64, *Capability](),
-		costs:       newTable(costLess),
 		changes:     newDict[uint64, *pb.Change](),
 		backlog:     newTable(queueLess),
 		backoff:     newTable(backoffLess),
@@ -118,7 +116,6 @@ func New() *State {
 		leases:      newDict[LeaseID, JobID](),
 		finished:    newTable(finishedLess),
 		byClient:    newTable(clientJobsLess),
-		costsByUse:  newTable(costUseLess),
 		capsByToken: newDict[string, uint64](),
 		revoked:     newTable(revokedLess),
 		concurrency: newTable(concurrencyLess),
@@ -133,6 +130,7 @@ func New() *State {
 
 		hints: newHintTable(),
 		keys:  newKeyTable(),
+		costs: newCostTable(),
 	}
 }
 
@@ -147,7 +145,6 @@ func (s *State) Clone() *State {
 	c.shares = s.shares.clone()
 	c.workers = s.workers.clone()
 	c.caps = s.caps.clone()
-	c.costs = s.costs.clone()
 	c.changes = s.changes.clone()
 	c.backlog = s.backlog.clone()
 	c.backoff = s.backoff.clone()
@@ -157,7 +154,6 @@ func (s *State) Clone() *State {
 	c.leases = s.leases.clone()
 	c.finished = s.finished.clone()
 	c.byClient = s.byClient.clone()
-	c.costsByUse = s.costsByUse.clone()
 	c.capsByToken = s.capsByToken.clone()
 	c.revoked = s.revoked.clone()
 	c.concurrency = s.concurrency.clone()
@@ -170,6 +166,7 @@ func (s *State) Clone() *State {
 	c.storageUse = s.storageUse.clone()
 	c.hints = s.hints.clone()
 	c.keys = s.keys.clone()
+	c.costs = s.costs.clone()
 	return &c
 }
 

@@ -252,7 +252,7 @@ func (s *State) HasHint(pool, hint, worker string) bool {
 
 // Costs returns the measurements of a pool, by client and hint. An empty name means all pools.
 func (s *State) Costs(pool string) iter.Seq[*Cost] {
-	return takeWhile(s.costs.ascendFrom(&Cost{Pool: pool}), func(c *Cost) bool { return pool == "" || c.Pool == pool })
+	return s.costs.ofPool(pool)
 }
 
 // KnowsKey reports whether a client's request key is remembered.
