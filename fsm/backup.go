@@ -170,7 +170,7 @@ func (s *State) checkConcurrencyOverlap(next *State) *Refusal {
 func (s *State) inheritFrom(old *State, isOwnSnapshot bool) {
 	s.now, s.timeEpoch = max(s.now, old.now), max(s.timeEpoch, old.timeEpoch)
 	s.epoch, s.lastLease = max(s.epoch, old.epoch)+1, 0
-	s.lastCap = max(s.lastCap, old.lastCap)
+	s.caps.last = max(s.caps.last, old.caps.last)
 	if old.lastJob > s.lastJob {
 		s.lastJob, s.skipped = old.lastJob, old.skipped
 	}
@@ -215,12 +215,12 @@ func (s *State) keepAudit(old *State) {
 // from that cluster.
 func (s *State) keepCapabilities(old *State, isOwnSnapshot bool) {
 	related := []string{""}
-	for c := range s.caps.values() {
+	for c := range s.caps.all() {
 		if !slices.Contains(related, c.fromCluster) {
 			related = append(related, c.fromCluster)
 		}
 	}
-	for c := range old.caps.values() {
+	for c := range old.caps.all() {
 		own, known := s.CapabilityByHash(c.Token[:])
 		switch {
 		case known && own.Revoked == 0 && c.Revoked != 0 && old.checkReferences(c) == nil:
@@ -228,10 +228,9 @@ func (s *State) keepCapabilities(old *State, isOwnSnapshot bool) {
 		case !known && c.survivesRestore() && (!isOwnSnapshot || slices.Contains(related, c.fromCluster)):
 			kept := *c
 			if _, taken := s.caps.get(kept.number); taken {
-				s.lastCap++
-				kept.number, kept.ID = s.lastCap, capabilityID(s.lastCap)
+				s.caps.assignNumber(&kept)
 			}
-			s.linkCapability(&kept)
+			s.caps.add(&kept)
 		}
 	}
 }

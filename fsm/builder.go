@@ -91,10 +91,10 @@ func (b *builder) addShare(h *Share) error {
 
 func (b *builder) addCapability(c *Capability) error {
 	what := "capability " + c.ID
-	if c.number == 0 || c.number > b.s.lastCap {
-		return fmt.Errorf("%s: the newest is %d", what, b.s.lastCap)
+	if c.number == 0 || c.number > b.s.caps.last {
+		return fmt.Errorf("%s: the newest is %d", what, b.s.caps.last)
 	}
-	if _, last, ok := b.s.caps.max(); ok && last.number >= c.number {
+	if _, last, ok := b.s.caps.records.max(); ok && last.number >= c.number {
 		return misplacedError(what)
 	}
 	if err := c.validateKind(); err != nil {
@@ -107,11 +107,11 @@ func (b *builder) addCapability(c *Capability) error {
 		if _, ok := b.s.Client(c.Client); c.Client != "" && !ok {
 			return fmt.Errorf("%s: there is no client %s", what, quote(c.Client))
 		}
-		if !b.s.adminMade && c.isValidAdmin() {
+		if !b.s.caps.adminMade && c.isValidAdmin() {
 			return fmt.Errorf("%s is an admin capability, but the header says none was made", what)
 		}
 	}
-	b.s.linkCapability(c)
+	b.s.caps.add(c)
 	return validateTimes(what, c.Created, c.Revoked)
 }
 

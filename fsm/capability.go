@@ -27,21 +27,21 @@ func (s *State) createCapability(c *pb.CreateCapability, by *pb.Actor, level uin
 		}
 		return refuse(Conflict, "this secret already belongs to capability %s; make a new one", old.ID)
 	}
-	if c.GetFirstAdmin() && s.adminMade {
+	if c.GetFirstAdmin() && s.caps.adminMade {
 		return refuse(Refused, "the first admin capability already exists; an admin can make more with weir cap create")
 	}
 	if r := s.checkReferences(cp); r != nil {
 		return Result{Refusal: r}
 	}
-	if r := s.makeRoomForCapability(); r != nil {
+	if r := s.caps.makeRoom(); r != nil {
 		return Result{Refusal: r}
 	}
 	if maker, ok := s.Capability(by.GetCapability()); ok {
 		cp.fromCluster = maker.fromCluster
 	}
-	s.lastCap++
-	cp.number, cp.ID, cp.Created = s.lastCap, capabilityID(s.lastCap), s.now
-	s.linkCapability(cp)
+	s.caps.assignNumber(cp)
+	cp.Created = s.now
+	s.caps.add(cp)
 	s.emitEvent(Event{Kind: CapabilityCreated, Capability: cp.ID, Client: cp.Client})
 	return Result{ID: cp.ID}
 }
@@ -100,22 +100,6 @@ func (s *State) checkReferences(c *Capability) *Refusal {
 	return nil
 }
 
-// makeRoomForCapability removes the oldest revoked capability if there are too many.
-func (s *State) makeRoomForCapability() *Refusal {
-	if s.caps.len() < MaxCapability {
-		return nil
-	}
-	oldest, ok := s.revoked.min()
-	if !ok {
-		return refusal(Full, "the cluster has reached its limit of %d capabilities; revoke unused ones with weir cap revoke", s.caps.len())
-	}
-	cp, _ := s.caps.get(oldest.number)
-	s.revoked.del(oldest)
-	s.capsByToken.del(string(cp.Token[:]))
-	s.caps.del(cp.number)
-	return nil
-}
-
 // revokeCapability revokes a capability. The record is kept for a while, so that the holder can be
 // told that the capability was revoked. The last admin capability cannot be revoked, because nobody
 // could create another.
@@ -126,7 +110,7 @@ func (s *State) revokeCapability(c *pb.RevokeCapability) Result {
 		return refuse(NotFound, "there is no capability %s; list them with weir cap list", quote(c.GetId()))
 	case cp.Revoked != 0:
 		return Result{ID: cp.ID, Repeat: true}
-	case cp.isValidAdmin() && s.admins == 1:
+	case cp.isValidAdmin() && s.caps.admins == 1:
 		return refuse(Refused,
 			"capability %s is the last admin capability; "+
 				"make another first (weir cap create admin), then use that one to revoke this one", cp.ID)
@@ -136,12 +120,7 @@ func (s *State) revokeCapability(c *pb.RevokeCapability) Result {
 }
 
 func (s *State) markRevoked(cp *Capability) {
-	if cp.isValidAdmin() {
-		s.admins--
-	}
-	next := *cp
-	next.Revoked = max(s.now, 1)
-	s.linkCapability(&next)
+	s.caps.revoke(cp, s.now)
 	s.emitEvent(Event{Kind: CapabilityRevoked, Capability: cp.ID, Client: cp.Client})
 }
 
@@ -160,18 +139,6 @@ func (c *Capability) survivesRestore() bool {
 	return c.isValidAdmin() || (c.Kind == pb.CapabilityKind_CAPABILITY_BACKUP && c.Revoked == 0)
 }
 
-func (s *State) linkCapability(cp *Capability) {
-	s.caps.set(cp.number, cp)
-	s.capsByToken.set(string(cp.Token[:]), cp.number)
-	if cp.Revoked != 0 {
-		s.revoked.set(revokedCapability{cp.Revoked, cp.number})
-	}
-	if cp.isValidAdmin() {
-		s.admins++
-		s.adminMade = true
-	}
-}
-
 func (c *Capability) sameAs(other *Capability) bool {
 	return c.Kind == other.Kind && c.Client == other.Client && slices.Equal(c.Pools, other.Pools)
 }
@@ -179,11 +146,7 @@ func (c *Capability) sameAs(other *Capability) bool {
 // CapabilityByHash returns the capability with this SHA-256 of its secret. It may be revoked:
 // see Revoked.
 func (s *State) CapabilityByHash(sha256 []byte) (*Capability, bool) {
-	number, ok := s.capsByToken.get(string(sha256))
-	if !ok {
-		return nil, false
-	}
-	return s.caps.get(number)
+	return s.caps.getByToken(sha256)
 }
 
 // Capability returns a capability by id. It may be revoked.

@@ -38,7 +38,7 @@ func (s *State) removeClient(c *pb.RemoveClient) Result {
 	if !ok {
 		return Result{Refusal: noClient(c.GetName())}
 	}
-	for _, cp := range slices.Collect(s.caps.values()) {
+	for _, cp := range slices.Collect(s.caps.all()) {
 		if cp.Client == client.Name && cp.Revoked == 0 {
 			s.markRevoked(cp)
 		}

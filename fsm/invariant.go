@@ -23,7 +23,10 @@ func (s *State) Check() error {
 func (s *State) rebuildFromRecords() (*State, error) {
 	b := builder{s: New()}
 	b.s.now, b.s.level, b.s.lastJob, b.s.epoch = s.now, s.level, s.lastJob, s.epoch
-	b.s.lastLease, b.s.lastCap, b.s.adminMade, b.s.lastChange = s.lastLease, s.lastCap, s.adminMade, s.lastChange
+	b.s.lastLease = s.lastLease
+	b.s.caps.last = s.caps.last
+	b.s.caps.adminMade = s.caps.adminMade
+	b.s.lastChange = s.lastChange
 	b.s.keepLogsUntil = s.keepLogsUntil
 	b.s.webURL, b.s.formerClusters, b.s.lastBackup, b.s.upload = s.webURL, s.formerClusters, s.lastBackup, s.upload
 	b.s.autopilot, b.s.skipped, b.s.filesBudget = s.autopilot, s.skipped, s.filesBudget
@@ -31,7 +34,7 @@ func (s *State) rebuildFromRecords() (*State, error) {
 		func() error { return addAll(s.pools.values(), withCopy(b.addPool)) },
 		func() error { return addAll(s.clients.values(), b.addClient) },
 		func() error { return addAll(s.shares.all(), withCopy(b.addShare)) },
-		func() error { return addAll(s.caps.values(), b.addCapability) },
+		func() error { return addAll(s.caps.all(), b.addCapability) },
 		func() error { return addAll(s.workers.all(), withCopy(b.addWorker)) },
 		func() error { return addAll(s.hints.records.all(), withCopy(b.addHint)) },
 		func() error { return addAll(s.jobs.values(), b.addJob) },
@@ -77,7 +80,6 @@ type indexCheck struct {
 
 func (s *State) compareIndexes(f *State) error {
 	checks := []indexCheck{
-		{"count of valid admin capabilities", s.admins == f.admins},
 		{"counts of pools", sameItems(s.pools.values(), f.pools.values(), equalTo[Pool])},
 		{"counts of shares", sameItems(s.shares.all(), f.shares.all(), equalTo[Share])},
 		{"counts of workers", sameItems(s.workers.all(), f.workers.all(), func(a, b *Worker) bool {
@@ -91,8 +93,6 @@ func (s *State) compareIndexes(f *State) error {
 		{"finished jobs", sameItems(s.finished.all(), f.finished.all(), isIdentical)},
 		{"jobs by client", sameItems(s.byClient.all(), f.byClient.all(), isIdentical)},
 		{"leases", samePairs(s.leases.all(), f.leases.all())},
-		{"capabilities by secret", samePairs(s.capsByToken.all(), f.capsByToken.all())},
-		{"revoked capabilities", sameItems(s.revoked.all(), f.revoked.all(), isIdentical)},
 		{"concurrency keys", sameItems(s.concurrency.all(), f.concurrency.all(), func(a, b *ConcurrencyLimit) bool {
 			return a.Key == b.Key && a.Most == b.Most && a.Waiting == b.Waiting && a.Running == b.Running && a.Held == b.Held
 		})},
@@ -105,6 +105,7 @@ func (s *State) compareIndexes(f *State) error {
 	checks = append(checks, s.hints.compare(&f.hints)...)
 	checks = append(checks, s.keys.compare(&f.keys)...)
 	checks = append(checks, s.costs.compare(&f.costs)...)
+	checks = append(checks, s.caps.compare(&f.caps)...)
 	for _, c := range checks {
 		if !c.same {
 			return fmt.Errorf("an index does not match the records: %s", c.what)

@@ -97,7 +97,7 @@ func (s *State) deletePool(c *pb.DeletePool) Result {
 	for _, h := range slices.Collect(s.Shares(p.Name)) {
 		s.shares.del(h)
 	}
-	for _, cp := range slices.Collect(s.caps.values()) {
+	for _, cp := range slices.Collect(s.caps.all()) {
 		if cp.Kind == pb.CapabilityKind_CAPABILITY_WORKER && cp.Revoked == 0 && cp.Pools[0] == p.Name {
 			s.markRevoked(cp)
 		}

@@ -103,7 +103,9 @@ func (d *decoder) readHeader() (records uint64, err error) {
 	}
 	s := d.b.s
 	s.level, s.now, s.lastJob, s.epoch = h.GetFeatureLevel(), h.GetNowMs(), JobID(h.GetLastJob()), h.GetEpoch()
-	s.lastLease, s.lastCap, s.adminMade = h.GetLastLease(), h.GetLastCapability(), h.GetAdminMade()
+	s.lastLease = h.GetLastLease()
+	s.caps.last = h.GetLastCapability()
+	s.caps.adminMade = h.GetAdminMade()
 	s.lastChange, s.timeEpoch, s.keys.completeFrom = h.GetLastChange(), h.GetTimeEpoch(), h.GetKeysFromMs()
 	s.webURL, s.autopilot, s.skipped = h.GetWebUrl(), h.GetAutopilot(), h.GetSkippedJobs()
 	s.formerClusters, s.lastBackup, s.keepLogsUntil = h.GetFormerClusters(), h.GetLastBackup(), h.GetKeepLogsUntilMs()

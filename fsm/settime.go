@@ -100,11 +100,7 @@ func (s *State) rewindAdminRecords(t timeChange) {
 		h.Hour = t.rewindUrgentHour(h.Hour)
 		s.shares.set(&h)
 	}
-	for _, old := range slices.Collect(s.caps.values()) {
-		c := *old
-		t.clampToNow(&c.Created, &c.Revoked)
-		s.caps.set(c.number, &c)
-	}
+	s.caps.rewind(t)
 	for _, old := range slices.Collect(s.workers.all()) {
 		w := *old
 		t.clampToNow(&w.FirstSeen)

@@ -47,12 +47,12 @@ func (s *State) WriteTo(w io.Writer) (int64, error) {
 }
 
 func (s *State) snapshotHeader() *pb.SnapshotHeader {
-	records := s.pools.len() + s.clients.len() + s.shares.len() + s.caps.len() + s.workers.len() +
+	records := s.pools.len() + s.clients.len() + s.shares.len() + s.caps.records.len() + s.workers.len() +
 		s.hints.records.len() + s.jobs.len() + s.keys.records.len() + s.costs.records.len() + s.changes.len() + len(s.stagedUpload().parts) +
 		s.bundles.len() + s.cleared.len() + len(s.undo)
 	return &pb.SnapshotHeader{
 		Version: snapshotVersion, FeatureLevel: s.level, NowMs: s.now, LastJob: uint64(s.lastJob), SkippedJobs: s.skipped,
-		Epoch: s.epoch, LastLease: s.lastLease, LastCapability: s.lastCap, AdminMade: s.adminMade,
+		Epoch: s.epoch, LastLease: s.lastLease, LastCapability: s.caps.last, AdminMade: s.caps.adminMade,
 		Records: uint64(records), LastChange: s.lastChange, TimeEpoch: s.timeEpoch, KeysFromMs: s.keys.completeFrom, WebUrl: s.webURL,
 		FormerClusters: s.formerClusters, Upload: s.stagedUpload().id, StagedMs: s.stagedUpload().at, LastBackup: s.lastBackup, Autopilot: s.autopilot,
 		KeepLogsUntilMs: s.keepLogsUntil, FilesBudget: s.filesBudget,
@@ -76,7 +76,7 @@ func (s *State) writeAdminRecords(e *encoder) {
 			ReturnedMs: h.Returned, UsedMs: h.Used,
 		}}})
 	}
-	for c := range s.caps.values() {
+	for c := range s.caps.all() {
 		e.writeRecord(&pb.SnapshotRecord{Record: &pb.SnapshotRecord_Capability{Capability: &pb.CapabilityRecord{
 			Capability: CapabilityPB(c), TokenSha256: c.Token[:], FromCluster: c.fromCluster,
 		}}})

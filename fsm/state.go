@@ -11,10 +11,7 @@ type State struct {
 	skipped    uint64 // number of job ids that were skipped
 	epoch      uint64
 	lastLease  uint64 // the counter within the epoch
-	lastCap    uint64
 	lastChange uint64
-	adminMade  bool // an admin capability exists or existed
-	admins     int  // valid admin capabilities
 	webURL     string
 
 	formerClusters []string // ids of clusters whose state was restored here
@@ -31,7 +28,6 @@ type State struct {
 	clients dict[string, *Client]
 	shares  table[*Share]
 	workers table[*Worker]
-	caps    dict[uint64, *Capability]
 	changes dict[uint64, *pb.Change] // the audit log, by entry number
 	bundles dict[string, *Bundle]
 	cleared table[clearedCaches]
@@ -41,6 +37,7 @@ type State struct {
 	hints hintTable
 	keys  keyTable
 	costs costTable
+	caps  capabilityTable
 
 	// The fields below are derived from those above. Restore builds them again.
 
@@ -52,8 +49,6 @@ type State struct {
 	leases      dict[LeaseID, JobID]     // the job of every attempt's lease
 	finished    table[finishedJob]       // finished jobs, by pool and age
 	byClient    table[clientJobs]        // job ids, by client
-	capsByToken dict[string, uint64]     // capability numbers, by the hash of the secret
-	revoked     table[revokedCapability] // by the time of revocation
 	concurrency table[*ConcurrencyLimit] // by pool and concurrency key
 	holds       dict[LeaseID, JobID]     // attempts that keep their concurrency key after their lease has ended
 
@@ -84,11 +79,6 @@ type finishedJob struct {
 	id   JobID
 }
 
-type revokedCapability struct {
-	at     int64
-	number uint64
-}
-
 // lookupKeys are the keys of Apply's lookups. They are kept here so that a lookup allocates nothing:
 // trees compare keys through a function, so a key on the stack would escape to the heap.
 type lookupKeys struct {
@@ -106,7 +96,6 @@ func New() *State {
 		clients:     newDict[string, *Client](),
 		shares:      newTable(shareLess),
 		workers:     newTable(workerLess),
-		caps:        newDict[uint64, *Capability](),
 		changes:     newDict[uint64, *pb.Change](),
 		backlog:     newTable(queueLess),
 		backoff:     newTable(backoffLess),
@@ -116,8 +105,6 @@ func New() *State {
 		leases:      newDict[LeaseID, JobID](),
 		finished:    newTable(finishedLess),
 		byClient:    newTable(clientJobsLess),
-		capsByToken: newDict[string, uint64](),
-		revoked:     newTable(revokedLess),
 		concurrency: newTable(concurrencyLess),
 		holds:       newDict[LeaseID, JobID](),
 
@@ -131,6 +118,7 @@ func New() *State {
 		hints: newHintTable(),
 		keys:  newKeyTable(),
 		costs: newCostTable(),
+		caps:  newCapabilityTable(),
 	}
 }
 
@@ -144,7 +132,6 @@ func (s *State) Clone() *State {
 	c.clients = s.clients.clone()
 	c.shares = s.shares.clone()
 	c.workers = s.workers.clone()
-	c.caps = s.caps.clone()
 	c.changes = s.changes.clone()
 	c.backlog = s.backlog.clone()
 	c.backoff = s.backoff.clone()
@@ -154,8 +141,6 @@ func (s *State) Clone() *State {
 	c.leases = s.leases.clone()
 	c.finished = s.finished.clone()
 	c.byClient = s.byClient.clone()
-	c.capsByToken = s.capsByToken.clone()
-	c.revoked = s.revoked.clone()
 	c.concurrency = s.concurrency.clone()
 	c.holds = s.holds.clone()
 	c.bundles = s.bundles.clone()
@@ -167,6 +152,7 @@ func (s *State) Clone() *State {
 	c.hints = s.hints.clone()
 	c.keys = s.keys.clone()
 	c.costs = s.costs.clone()
+	c.caps = s.caps.clone()
 	return &c
 }
 
@@ -189,4 +175,4 @@ func (s *State) Submitted() uint64 { return uint64(s.lastJob) - s.skipped }
 func (s *State) LastJob() JobID { return s.lastJob }
 
 // AdminMade reports whether the cluster has, or had, an admin capability.
-func (s *State) AdminMade() bool { return s.adminMade }
+func (s *State) AdminMade() bool { return s.caps.adminMade }

@@ -25,16 +25,15 @@ func (s *State) MayBeBroughtBack(b *Bundle) bool {
 // another cluster. A capability stays unmarked if the replaced state, old, has it as one of this
 // cluster's own.
 func (s *State) markForeignAdmins(old *State, cluster string) {
-	for _, c := range slices.Collect(s.caps.values()) {
+	for _, c := range slices.Collect(s.caps.all()) {
 		if !c.survivesRestore() {
 			continue
 		}
-		marked := *c
-		marked.fromCluster = cmp.Or(c.fromCluster, cluster)
+		origin := cmp.Or(c.fromCluster, cluster)
 		if own, known := old.CapabilityByHash(c.Token[:]); known && own.fromCluster == "" {
-			marked.fromCluster = ""
+			origin = ""
 		}
-		s.caps.set(c.number, &marked)
+		s.caps.setOrigin(c, origin)
 	}
 }
 

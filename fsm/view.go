@@ -293,4 +293,4 @@ func (s *State) Due() (due int64) {
 }
 
 // Capabilities returns all capabilities, the oldest first. Some may be revoked.
-func (s *State) Capabilities() iter.Seq[*Capability] { return s.caps.values() }
+func (s *State) Capabilities() iter.Seq[*Capability] { return s.caps.all() }
