@@ -51,13 +51,9 @@ func (s *State) recordAuditEntry(d *pb.Change, r Result) {
 	case r.Job != 0 && d.Target == "":
 		d.Target = r.Job.String()
 	}
-	s.lastChange++
-	d.Number, d.AtMs = s.lastChange, s.now
+	d.AtMs = s.now
 	d.Target, d.Detail = clipText(d.Target, MaxChangeText), clipText(d.Detail, MaxChangeText)
-	s.changes.set(d.Number, d)
-	if d.Number > MaxChanges {
-		s.changes.del(d.Number - MaxChanges)
-	}
+	s.audit.add(d)
 }
 
 // describeChange returns what a command is about to change, or nil if that is not audited.
@@ -283,32 +279,32 @@ func happeningKind(k pb.HappeningKind) EventKind {
 
 // Changes returns the audit log's entries whose numbers are greater than after, oldest first.
 func (s *State) Changes(after uint64) iter.Seq[*pb.Change] {
-	return s.changes.ascendFrom(after + 1)
+	return s.audit.records.ascendFrom(after + 1)
 }
 
 // LastChanges returns the audit log's entries, newest first.
 func (s *State) LastChanges() iter.Seq[*pb.Change] {
-	return s.changes.descendFrom(math.MaxUint64)
+	return s.audit.records.descendFrom(math.MaxUint64)
 }
 
 // ForgottenChanges returns the number of the newest entry that has been dropped from the audit log.
 func (s *State) ForgottenChanges() uint64 {
-	if first, _, ok := s.changes.min(); ok {
+	if first, _, ok := s.audit.records.min(); ok {
 		return first - 1
 	}
-	return s.lastChange
+	return s.audit.last
 }
 
 // addAuditEntry checks an entry of the audit log and adds it to the state being built.
 func (b *builder) addAuditEntry(c *pb.Change) error {
 	what := fmt.Sprintf("change %d", c.GetNumber())
-	last, _, some := b.s.changes.max()
+	last, _, some := b.s.audit.records.max()
 	switch {
-	case c.GetNumber() == 0, c.GetNumber() > b.s.lastChange:
-		return fmt.Errorf("%s: the newest is %d", what, b.s.lastChange)
+	case c.GetNumber() == 0, c.GetNumber() > b.s.audit.last:
+		return fmt.Errorf("%s: the newest is %d", what, b.s.audit.last)
 	case some && c.GetNumber() != last+1:
 		return misplacedError(what)
-	case c.GetNumber()+MaxChanges <= b.s.lastChange:
+	case c.GetNumber()+MaxChanges <= b.s.audit.last:
 		return fmt.Errorf("%s: more than %d are kept", what, MaxChanges)
 	}
 	for _, text := range []string{c.GetAction(), c.GetPool(), c.GetTarget(), c.GetDetail(), c.GetWho(), c.GetFrom()} {
@@ -316,6 +312,6 @@ func (b *builder) addAuditEntry(c *pb.Change) error {
 			return err
 		}
 	}
-	b.s.changes.load(c.GetNumber(), c)
+	b.s.audit.load(c)
 	return validateTimes(what, c.GetAtMs())
 }

@@ -187,23 +187,13 @@ func (s *State) inheritFrom(old *State, isOwnSnapshot bool) {
 	}
 	s.filesBudget = old.filesBudget // it describes the members, which a restore does not change
 	s.keepAutopilot(old)
-	s.keepAudit(old)
+	s.audit.keepContinuation(&old.audit)
 	s.keepCapabilities(old, isOwnSnapshot)
 	for _, r := range slices.Collect(s.running.all()) {
 		j, _ := s.jobs.get(r.id)
 		s.endAttempt(j, &pb.Outcome{Kind: pb.OutcomeKind_OUTCOME_WORKER_LOST, Message: restoredMessage})
 	}
 	s.endWaitingAtMostOnce()
-}
-
-// keepAudit keeps the old state's audit log after a restore, if that log continues the one in the
-// snapshot.
-func (s *State) keepAudit(old *State) {
-	last, _ := s.changes.get(s.lastChange)
-	same, known := old.changes.get(s.lastChange)
-	if s.lastChange == 0 || (known && proto.Equal(last, same)) {
-		s.changes, s.lastChange = old.changes, old.lastChange
-	}
 }
 
 // keepCapabilities carries capabilities from the old state into a restored state. Admin and backup

@@ -26,7 +26,7 @@ func (s *State) rebuildFromRecords() (*State, error) {
 	b.s.lastLease = s.lastLease
 	b.s.caps.last = s.caps.last
 	b.s.caps.adminMade = s.caps.adminMade
-	b.s.lastChange = s.lastChange
+	b.s.audit.last = s.audit.last
 	b.s.keepLogsUntil = s.keepLogsUntil
 	b.s.webURL, b.s.formerClusters, b.s.lastBackup, b.s.upload = s.webURL, s.formerClusters, s.lastBackup, s.upload
 	b.s.autopilot, b.s.skipped, b.s.filesBudget = s.autopilot, s.skipped, s.filesBudget
@@ -40,7 +40,7 @@ func (s *State) rebuildFromRecords() (*State, error) {
 		func() error { return addAll(s.jobs.values(), b.addJob) },
 		func() error { return addAll(s.keys.records.all(), withCopy(b.addRequestKey)) },
 		func() error { return addAll(s.costs.records.all(), withCopy(b.addCost)) },
-		func() error { return addAll(s.changes.values(), b.addAuditEntry) },
+		func() error { return addAll(s.audit.records.values(), b.addAuditEntry) },
 		func() error {
 			return addAll(s.bundles.values(), func(r *Bundle) error { return b.addBundle(r.Bundle) })
 		},

@@ -4,8 +4,6 @@ import (
 	"fmt"
 	"slices"
 
-	"google.golang.org/protobuf/proto"
-
 	"github.com/weirbuild/weir/proto/pb"
 )
 
@@ -107,13 +105,7 @@ func (s *State) rewindAdminRecords(t timeChange) {
 		w.Pause = t.rewindPause(w.Pause)
 		s.workers.set(&w)
 	}
-	for _, old := range slices.Collect(s.changes.values()) {
-		if old.GetAtMs() > t.to {
-			c := proto.CloneOf(old)
-			c.AtMs = t.to
-			s.changes.set(c.Number, c)
-		}
-	}
+	s.audit.rewind(t)
 }
 
 // rewindJobs adjusts the times in the records of jobs, hints, measurements and request keys.

@@ -4,15 +4,14 @@ import "github.com/weirbuild/weir/proto/pb"
 
 // State is the whole replicated state. Make one with New.
 type State struct {
-	now        int64  // ms; only moves forward, except in setTime
-	timeEpoch  uint64 // how often time was set back
-	level      uint32
-	lastJob    JobID
-	skipped    uint64 // number of job ids that were skipped
-	epoch      uint64
-	lastLease  uint64 // the counter within the epoch
-	lastChange uint64
-	webURL     string
+	now       int64  // ms; only moves forward, except in setTime
+	timeEpoch uint64 // how often time was set back
+	level     uint32
+	lastJob   JobID
+	skipped   uint64 // number of job ids that were skipped
+	epoch     uint64
+	lastLease uint64 // the counter within the epoch
+	webURL    string
 
 	formerClusters []string // ids of clusters whose state was restored here
 	lastBackup     *pb.Backup
@@ -28,7 +27,6 @@ type State struct {
 	clients dict[string, *Client]
 	shares  table[*Share]
 	workers table[*Worker]
-	changes dict[uint64, *pb.Change] // the audit log, by entry number
 	bundles dict[string, *Bundle]
 	cleared table[clearedCaches]
 
@@ -38,6 +36,7 @@ type State struct {
 	keys  keyTable
 	costs costTable
 	caps  capabilityTable
+	audit auditLog
 
 	// The fields below are derived from those above. Restore builds them again.
 
@@ -96,7 +95,6 @@ func New() *State {
 		clients:     newDict[string, *Client](),
 		shares:      newTable(shareLess),
 		workers:     newTable(workerLess),
-		changes:     newDict[uint64, *pb.Change](),
 		backlog:     newTable(queueLess),
 		backoff:     newTable(backoffLess),
 		awaiting:    newTable(backoffLess),
@@ -119,6 +117,7 @@ func New() *State {
 		keys:  newKeyTable(),
 		costs: newCostTable(),
 		caps:  newCapabilityTable(),
+		audit: newAuditLog(),
 	}
 }
 
@@ -132,7 +131,6 @@ func (s *State) Clone() *State {
 	c.clients = s.clients.clone()
 	c.shares = s.shares.clone()
 	c.workers = s.workers.clone()
-	c.changes = s.changes.clone()
 	c.backlog = s.backlog.clone()
 	c.backoff = s.backoff.clone()
 	c.awaiting = s.awaiting.clone()
@@ -153,6 +151,7 @@ func (s *State) Clone() *State {
 	c.keys = s.keys.clone()
 	c.costs = s.costs.clone()
 	c.caps = s.caps.clone()
+	c.audit = s.audit.clone()
 	return &c
 }
 
