@@ -91,7 +91,7 @@ func (s *State) beginBundle(c *pb.BeginBundle) Result {
 	if r != nil {
 		return Result{Refusal: r}
 	}
-	old, exists := s.bundlesByKey.get(b)
+	old, exists := s.bundles.byKey.get(b)
 	switch {
 	case exists && old.Digest == b.Digest && old.InBucket && !b.InBucket && s.level >= LeaveBucketLevel:
 		return s.moveToNodes(old, b, c.GetBudgetBytes())
@@ -254,32 +254,20 @@ func (s *State) renewBundle(b *Bundle) {
 
 // replaceBundle changes a record, and works out again when it expires.
 func (s *State) replaceBundle(b *Bundle, change func(*pb.Bundle)) {
-	s.unlinkBundle(b)
+	s.bundles.remove(b)
 	s.linkBundle(b.withChange(change))
 }
 
-// linkBundle adds a new record to all tables and counts.
+// linkBundle works out when a new record expires, and adds it.
 func (s *State) linkBundle(b *Bundle) {
 	b.expires = s.expiryOf(b)
-	s.bundles.set(b.Id, b)
-	s.bundlesByKey.set(b)
-	if b.expires != 0 {
-		s.bundlesByExpiry.set(b)
-	}
-	s.countBundle(b, +1)
-}
-
-func (s *State) unlinkBundle(b *Bundle) {
-	s.bundles.del(b.Id)
-	s.bundlesByKey.del(b)
-	s.bundlesByExpiry.del(b)
-	s.countBundle(b, -1)
+	s.bundles.add(b)
 }
 
 // removeBundle removes a bundle that no job needs. If the bundle holds a job's artifacts, the job's
 // record keeps their file count and size.
 func (s *State) removeBundle(b *Bundle) {
-	s.unlinkBundle(b)
+	s.bundles.remove(b)
 	if j, ok := s.jobs.get(JobID(b.Job)); ok && j.Artifacts().GetBundle() == b.Id {
 		next := cloneJob(j)
 		next.Files = &JobFiles{Artifacts: &pb.Artifacts{Files: j.Artifacts().Files, Bytes: j.Artifacts().Bytes}}
@@ -293,7 +281,7 @@ func (s *State) Bundle(id string) (*Bundle, bool) { return s.bundles.get(id) }
 // Bundles returns the bundles whose ids come after the given one, sorted by id.
 func (s *State) Bundles(after string) iter.Seq[*Bundle] {
 	return func(yield func(*Bundle) bool) {
-		for b := range s.bundles.ascendFrom(after) {
+		for b := range s.bundles.records.ascendFrom(after) {
 			if b.Id != after && !yield(b) {
 				return
 			}
@@ -301,24 +289,10 @@ func (s *State) Bundles(after string) iter.Seq[*Bundle] {
 	}
 }
 
-// bundlesFrom returns the bundles in key order, starting at first and stopping at the first key for
-// which matches returns false.
-func (s *State) bundlesFrom(first bundleKey, matches func(bundleKey) bool) iter.Seq[*Bundle] {
-	return takeWhile(s.bundlesByKey.ascendFrom(&Bundle{key: first}), func(b *Bundle) bool { return matches(b.key) })
-}
-
 // Sources returns what a client has uploaded to a pool.
 func (s *State) Sources(pool, client string) iter.Seq[*Bundle] {
 	isOwn := func(k bundleKey) bool { return k.kind == sourceKind && k.pool == pool && k.owner == client }
-	return s.bundlesFrom(bundleKey{kind: sourceKind, pool: pool, owner: client}, isOwn)
-}
-
-// poolBundles returns a pool's bundles of the given kinds.
-func (s *State) poolBundles(pool string, kinds ...pb.BundleKind) (all []*Bundle) {
-	for _, kind := range kinds {
-		all = slices.AppendSeq(all, s.bundlesFrom(bundleKey{kind: kind, pool: pool}, func(k bundleKey) bool { return k.kind == kind && k.pool == pool }))
-	}
-	return all
+	return s.bundles.inKeyOrder(bundleKey{kind: sourceKind, pool: pool, owner: client}, isOwn)
 }
 
 // ValidateBundleID checks the id of a bundle. Stores use it in the names of files.
@@ -374,8 +348,8 @@ func (b *builder) addBundle(m *pb.Bundle) error {
 		return fmt.Errorf("bundle %s: %w", quote(m.GetId()), err)
 	}
 	record := newBundle(m)
-	_, sameKey := b.s.bundlesByKey.get(record)
-	if last, _, ok := b.s.bundles.max(); sameKey || (ok && last >= m.Id) {
+	_, sameKey := b.s.bundles.byKey.get(record)
+	if last, _, ok := b.s.bundles.records.max(); sameKey || (ok && last >= m.Id) {
 		return misplacedError("bundle " + m.Id)
 	}
 	b.s.linkBundle(record)

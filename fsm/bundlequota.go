@@ -33,24 +33,11 @@ func (u StorageUse) plus(b *Bundle, times int) StorageUse {
 
 // StorageOf returns what a client stores in a pool.
 func (s *State) StorageOf(pool, client string) StorageUse {
-	use, _ := s.storageUse.get(pool + "/" + client)
-	return use
+	return s.bundles.storageOf(pool, client)
 }
 
 // NodeStorage returns what each node has to store: all bundles that are not in the storage bucket.
-func (s *State) NodeStorage() StorageUse { return s.nodeStorage }
-
-func (s *State) countBundle(b *Bundle, delta int) {
-	key := b.Pool + "/" + b.Client
-	if use := s.StorageOf(b.Pool, b.Client).plus(b, delta); use.Bundles > 0 {
-		s.storageUse.set(key, use)
-	} else {
-		s.storageUse.del(key)
-	}
-	if !b.InBucket {
-		s.nodeStorage = s.nodeStorage.plus(b, delta)
-	}
-}
+func (s *State) NodeStorage() StorageUse { return s.bundles.nodeStorage }
 
 func (s *State) checkBundleSize(b *Bundle) *Refusal {
 	p, _ := s.Pool(b.Pool)
@@ -70,7 +57,7 @@ func (s *State) checkBundleSize(b *Bundle) *Refusal {
 func (s *State) findRoom(b, unfinished *Bundle, budget int64) (evicted []*Bundle, r *Refusal) {
 	p, _ := s.Pool(b.Pool)
 	quota := p.Limits().MaxStoredPerClientBytes
-	own, all := s.StorageOf(b.Pool, b.Client).plus(b, +1), s.nodeStorage.plus(b, +1)
+	own, all := s.StorageOf(b.Pool, b.Client).plus(b, +1), s.bundles.nodeStorage.plus(b, +1)
 	isOverQuota := func() bool { return own.Bytes > quota || own.Pieces > MaxStoredPieces }
 	isOverBudget := func() bool { return budget > 0 && !b.InBucket && all.Bytes > budget }
 	isOwn := func(e *Bundle) bool { return e.Pool == b.Pool && e.Client == b.Client }
@@ -155,7 +142,7 @@ func (s *State) orderEvictions(evictable []*Bundle, isCounted func(*Bundle) bool
 // evictableBundles returns the bundles that can be recreated: replaced caches
 // first, then the least recently used.
 func (s *State) evictableBundles() (evictable []*Bundle) {
-	for b := range s.bundlesByExpiry.all() {
+	for b := range s.bundles.byExpiry.all() {
 		if (b.Kind == cacheKind && b.Committed) || b.Submitted || (b.Kind != artifactsKind && s.now-b.UsedMs >= transferGrace) {
 			evictable = append(evictable, b)
 		}
@@ -177,7 +164,7 @@ func (s *State) listSpareDonors(b *Bundle) (donors []*Bundle) {
 	if s.level < SpareDonorLevel || b.Kind == cacheKind {
 		return nil
 	}
-	for e := range s.bundlesByExpiry.all() {
+	for e := range s.bundles.byExpiry.all() {
 		if e.IsDonor() && s.IsBeingUploaded(e, s.now) && e.key != b.key {
 			donors = append(donors, e)
 		}
@@ -197,7 +184,7 @@ func bundleExpiryLess(a, b *Bundle) bool {
 
 // expiryOf returns when a bundle is removed, or 0 while a job needs it.
 func (s *State) expiryOf(b *Bundle) int64 {
-	if _, isPinned := s.pins.get(b.Id); isPinned {
+	if s.bundles.isPinned(b.Id) {
 		return 0
 	}
 	j, hasJob := s.jobs.get(JobID(b.Job))
@@ -226,7 +213,7 @@ func (s *State) updateExpiry(b *Bundle) {
 // expireBundles removes up to dueBatch bundles that have expired.
 func (s *State) expireBundles() {
 	for range dueBatch {
-		b, ok := s.bundlesByExpiry.min()
+		b, ok := s.bundles.byExpiry.min()
 		if !ok || b.expires > s.now {
 			return
 		}
@@ -237,17 +224,7 @@ func (s *State) expireBundles() {
 // updatePoolBundles recomputes when a pool's artifacts and caches expire, after its settings have
 // changed.
 func (s *State) updatePoolBundles(pool string) {
-	for _, b := range s.poolBundles(pool, artifactsKind, cacheKind) {
+	for _, b := range s.bundles.ofPool(pool, artifactsKind, cacheKind) {
 		s.updateExpiry(b)
-	}
-}
-
-// rewindBundles adjusts the times of bundles when the cluster's time is set back. It does not
-// update the indexes.
-func (s *State) rewindBundles(t timeChange) {
-	for _, b := range slices.Collect(s.bundles.values()) {
-		if b.UsedMs > t.to {
-			s.bundles.set(b.Id, b.withChange(func(m *pb.Bundle) { t.clampToNow(&m.CreatedMs, &m.UsedMs) }))
-		}
 	}
 }

@@ -42,9 +42,9 @@ func (s *State) rebuildFromRecords() (*State, error) {
 		func() error { return addAll(s.costs.records.all(), withCopy(b.addCost)) },
 		func() error { return addAll(s.audit.records.values(), b.addAuditEntry) },
 		func() error {
-			return addAll(s.bundles.values(), func(r *Bundle) error { return b.addBundle(r.Bundle) })
+			return addAll(s.bundles.records.values(), func(r *Bundle) error { return b.addBundle(r.Bundle) })
 		},
-		func() error { return addAll(s.cleared.all(), b.addCleared) },
+		func() error { return addAll(s.bundles.cleared.all(), b.addCleared) },
 		func() error { return addAll(slices.Values(s.undo), b.addUndoRecord) },
 	} {
 		if err := feed(); err != nil {
@@ -97,15 +97,12 @@ func (s *State) compareIndexes(f *State) error {
 			return a.Key == b.Key && a.Most == b.Most && a.Waiting == b.Waiting && a.Running == b.Running && a.Held == b.Held
 		})},
 		{"leases that hold keys", samePairs(s.holds.all(), f.holds.all())},
-		{"bundles by key", sameItems(s.bundlesByKey.all(), f.bundlesByKey.all(), equalTo[Bundle])},
-		{"bundles by expiry", sameItems(s.bundlesByExpiry.all(), f.bundlesByExpiry.all(), equalTo[Bundle])},
-		{"pins of bundles", samePairs(s.pins.all(), f.pins.all())},
-		{"use of storage", samePairs(s.storageUse.all(), f.storageUse.all()) && s.nodeStorage == f.nodeStorage},
 	}
 	checks = append(checks, s.hints.compare(&f.hints)...)
 	checks = append(checks, s.keys.compare(&f.keys)...)
 	checks = append(checks, s.costs.compare(&f.costs)...)
 	checks = append(checks, s.caps.compare(&f.caps)...)
+	checks = append(checks, s.bundles.compare(&f.bundles)...)
 	for _, c := range checks {
 		if !c.same {
 			return fmt.Errorf("an index does not match the records: %s", c.what)

@@ -103,7 +103,7 @@ func (s *State) findUpload(c *pb.SubmitJob, digest string) (string, *Refusal) {
 		return "", nil
 	}
 	owner := cmp.Or(c.GetSharedUse().GetSourceOf(), c.GetClient())
-	b, ok := s.bundlesByKey.get(&Bundle{key: bundleKey{kind: sourceKind, pool: c.GetPool(), owner: owner, name: digest}})
+	b, ok := s.bundles.byKey.get(&Bundle{key: bundleKey{kind: sourceKind, pool: c.GetPool(), owner: owner, name: digest}})
 	switch {
 	case ok && b.Committed:
 		return b.Id, nil
@@ -172,7 +172,7 @@ func (s *State) deleteArtifacts(c *pb.DeleteArtifacts) Result {
 // findUser returns an unfinished job that needs a bundle. If the bundle is pinned, this takes a
 // scan of all jobs.
 func (s *State) findUser(b *Bundle) (JobID, bool) {
-	if _, isPinned := s.pins.get(b.Id); isPinned {
+	if s.bundles.isPinned(b.Id) {
 		for j := range s.jobs.values() {
 			if slices.Contains(j.Needs(), b.Id) {
 				return j.ID, true
@@ -187,13 +187,7 @@ func (s *State) findUser(b *Bundle) (JobID, bool) {
 // them.
 func (s *State) countPins(j *Job, delta int) {
 	for _, id := range j.Needs() {
-		n, _ := s.pins.get(id)
-		n += delta
-		if n > 0 {
-			s.pins.set(id, n)
-		} else {
-			s.pins.del(id)
-		}
+		s.bundles.countPins(id, delta)
 		switch b, ok := s.bundles.get(id); {
 		case !ok: // the builder adds bundles after jobs
 		case b.Kind == sourceKind:
@@ -209,10 +203,10 @@ func (s *State) countPins(j *Job, delta int) {
 // settleArtifacts is called when an attempt has ended. The attempt's artifacts become the job's if
 // the attempt gave the job its result, and are removed otherwise, unless the job waits for them.
 func (s *State) settleArtifacts(j *Job, a *Attempt) {
-	if s.bundles.len() == 0 || j.AwaitsArtifacts() {
+	if s.bundles.records.len() == 0 || j.AwaitsArtifacts() {
 		return
 	}
-	b, ok := s.bundlesByKey.get(&Bundle{key: bundleKey{kind: artifactsKind, pool: j.Pool, lease: a.Lease}})
+	b, ok := s.bundles.byKey.get(&Bundle{key: bundleKey{kind: artifactsKind, pool: j.Pool, lease: a.Lease}})
 	if !ok {
 		return
 	}
@@ -246,11 +240,11 @@ func (s *State) GrantFiles(j *Job) *pb.GrantFiles {
 	}
 	m.ReadScope = s.ReadScope(j)
 	if m.ReadScope != "" {
-		m.ReadClearedAtLease = uint64(s.clearedAt(j.Pool, m.ReadScope))
+		m.ReadClearedAtLease = uint64(s.bundles.clearedAt(j.Pool, m.ReadScope))
 	}
-	if s.cleared.len() > 0 {
-		m.ClearedAtLease = uint64(s.clearedAt(j.Pool, s.CacheScope(j)))
-		m.Cleared = clearedPB(slices.Concat(s.clearedByName(j.Pool, s.CacheScope(j)), s.clearedByName(j.Pool, m.ReadScope)))
+	if s.bundles.cleared.len() > 0 {
+		m.ClearedAtLease = uint64(s.bundles.clearedAt(j.Pool, s.CacheScope(j)))
+		m.Cleared = clearedPB(slices.Concat(s.bundles.clearedByName(j.Pool, s.CacheScope(j)), s.bundles.clearedByName(j.Pool, m.ReadScope)))
 	}
 	m.CacheBranch = j.CacheBranch()
 	m.KeptOwner = s.keptOwner(j)
@@ -297,7 +291,7 @@ func (s *State) checkJobFiles() error {
 			}
 		}
 	}
-	for b := range s.bundles.values() {
+	for b := range s.bundles.records.values() {
 		if j, ok := s.jobs.get(JobID(b.Job)); ok && b.Kind == artifactsKind && !j.takesArtifactsOf(LeaseID(b.Lease)) && j.Artifacts().GetBundle() != b.Id {
 			return fmt.Errorf("bundle %s: it is not the artifacts of job %d", b.Id, j.ID)
 		}

@@ -24,35 +24,19 @@ func clearedLess(a, b clearedCaches) bool {
 	return cmp.Or(cmp.Compare(a.pool, b.pool), cmp.Compare(a.scope, b.scope), cmp.Compare(a.name, b.name)) < 0
 }
 
-func (s *State) clearedAt(pool, scope string) LeaseID {
-	c, _ := s.cleared.get(clearedCaches{pool: pool, scope: scope})
-	return c.lease
-}
-
 // maxClearedNames limits how many caches of a scope may be cleared by name, because each grant
 // lists them all.
 const maxClearedNames = 64
 
-// clearedByName returns the caches of a scope that were cleared by name since the whole scope was
-// last cleared.
-func (s *State) clearedByName(pool, scope string) []clearedCaches {
-	first := clearedCaches{pool: pool, scope: scope, name: "\x00"}
-	return slices.Collect(takeWhile(s.cleared.ascendFrom(first), func(c clearedCaches) bool { return c.pool == pool && c.scope == scope }))
-}
-
-func (s *State) clearedInPool(pool string) iter.Seq[clearedCaches] {
-	return takeWhile(s.cleared.ascendFrom(clearedCaches{pool: pool}), func(c clearedCaches) bool { return c.pool == pool })
-}
-
 // ListClearedCaches returns the caches that were cleared in a pool, in all scopes.
 func (s *State) ListClearedCaches(pool string) []*pb.ClearedCache {
-	return clearedPB(slices.Collect(s.clearedInPool(pool)))
+	return clearedPB(slices.Collect(s.bundles.clearedInPool(pool)))
 }
 
 // DigestClearedCaches returns a cheap checksum of ListClearedCaches, or 0 if that list is empty.
 func (s *State) DigestClearedCaches(pool string) (digest uint64) {
 	const prime = 1099511628211
-	for c := range s.clearedInPool(pool) {
+	for c := range s.bundles.clearedInPool(pool) {
 		digest = (digest*prime+uint64(c.lease))*prime + uint64(len(c.name)) + 1
 	}
 	return digest
@@ -60,7 +44,7 @@ func (s *State) DigestClearedCaches(pool string) (digest uint64) {
 
 // wasCleared reports whether a cache was cleared after its lease had begun.
 func (s *State) wasCleared(b *Bundle) bool {
-	return LeaseID(b.Lease) <= s.clearedAt(b.Pool, b.CacheScope) || slices.ContainsFunc(s.clearedByName(b.Pool, b.CacheScope), func(c clearedCaches) bool {
+	return LeaseID(b.Lease) <= s.bundles.clearedAt(b.Pool, b.CacheScope) || slices.ContainsFunc(s.bundles.clearedByName(b.Pool, b.CacheScope), func(c clearedCaches) bool {
 		return LeaseID(b.Lease) <= c.lease && cachename.Matches(b.CacheName, c.name)
 	})
 }
@@ -93,7 +77,7 @@ func (s *State) SavedCache(pool, scope, name string) (*Bundle, bool) {
 func (s *State) SavedCaches(pool, scope, name string) iter.Seq[*Bundle] {
 	after := bundleKey{kind: cacheKind, pool: pool, owner: scope, name: name, lease: ^LeaseID(0)}
 	return func(yield func(*Bundle) bool) {
-		for b := range s.bundlesFrom(after, func(k bundleKey) bool { return k.kind == cacheKind }) {
+		for b := range s.bundles.inKeyOrder(after, func(k bundleKey) bool { return k.kind == cacheKind }) {
 			if b.Committed && !b.Replaced && !yield(b) {
 				return
 			}
@@ -103,7 +87,7 @@ func (s *State) SavedCaches(pool, scope, name string) iter.Seq[*Bundle] {
 
 func (s *State) cacheVersions(pool, scope, name string) iter.Seq[*Bundle] {
 	first := bundleKey{kind: cacheKind, pool: pool, owner: scope, name: name}
-	return s.bundlesFrom(first, func(k bundleKey) bool {
+	return s.bundles.inKeyOrder(first, func(k bundleKey) bool {
 		k.lease = 0
 		return k == first
 	})
@@ -152,41 +136,35 @@ func (s *State) clearCaches(c *pb.ClearCaches) Result {
 	if len(cleared.name) > MaxCacheNameLen || strings.ContainsFunc(cleared.name, unicode.IsControl) {
 		return refuse(Invalid, "the name of a cache may have at most %d bytes, and no control character", MaxCacheNameLen)
 	}
-	if _, isListed := s.cleared.get(cleared); !isListed && cleared.name != "" && len(s.clearedByName(p.Name, cleared.scope)) >= maxClearedNames {
+	if _, isListed := s.bundles.cleared.get(cleared); !isListed && cleared.name != "" && len(s.bundles.clearedByName(p.Name, cleared.scope)) >= maxClearedNames {
 		return refuse(Full,
 			"%d single caches of client %s were cleared in pool %s, which is the limit: clear all of them once",
 			maxClearedNames, client.Name, p.Name)
 	}
 	s.dropCaches(p.Name, cleared.scope, cleared.name)
-	s.cleared.set(cleared)
+	s.bundles.markCleared(cleared)
 	return Result{}
 }
 
 // dropCaches removes the saved caches of a scope that match a name, and forgets that they were cleared.
 func (s *State) dropCaches(pool, scope, name string) {
-	for _, b := range s.poolBundles(pool, cacheKind) {
+	for _, b := range s.bundles.ofPool(pool, cacheKind) {
 		if b.CacheScope == scope && cachename.Matches(b.CacheName, name) {
 			s.removeBundle(b)
 		}
 	}
 	if name == "" {
-		for _, c := range append(s.clearedByName(pool, scope), clearedCaches{pool: pool, scope: scope}) {
-			s.cleared.del(c)
-		}
+		s.bundles.forgetClearedInScope(pool, scope)
 	}
 }
 
 // dropPoolFiles removes the uploaded sources and caches of a deleted pool. Artifacts stay until
 // their jobs are removed.
 func (s *State) dropPoolFiles(pool string) {
-	for _, b := range s.poolBundles(pool, sourceKind, cacheKind) {
+	for _, b := range s.bundles.ofPool(pool, sourceKind, cacheKind) {
 		s.removeBundle(b)
 	}
-	for _, c := range slices.Collect(s.cleared.all()) {
-		if c.pool == pool {
-			s.cleared.del(c)
-		}
-	}
+	s.bundles.forgetClearedInPool(pool)
 }
 
 // dropClientCaches removes a client's own caches, and others' permission to read them.
@@ -228,9 +206,9 @@ func (b *builder) addCleared(c clearedCaches) error {
 	if _, ok := b.s.Pool(c.pool); !ok || !b.s.wasGranted(c.lease) {
 		return fmt.Errorf("%s: no such pool or lease", what)
 	}
-	if last, ok := b.s.cleared.max(); ok && !clearedLess(last, c) {
+	if last, ok := b.s.bundles.cleared.max(); ok && !clearedLess(last, c) {
 		return misplacedError(what)
 	}
-	b.s.cleared.load(c)
+	b.s.bundles.markCleared(c)
 	return nil
 }

@@ -22,7 +22,7 @@ func (s *State) setTime(c *pb.SetTime) Result {
 	next.rewindAdminRecords(t)
 	next.rewindJobs(t)
 	next.rewindBackups(t)
-	next.rewindBundles(t)
+	next.bundles.rewind(t)
 	next, err := next.rebuildFromRecords()
 	if err != nil {
 		return refuse(Refused, "set the time back: %v", err)

@@ -168,8 +168,8 @@ func (s *State) keptOwner(j *Job) *pb.KeptOwner {
 	return &pb.KeptOwner{
 		Client:         owner.Name,
 		CacheScope:     scope,
-		ClearedAtLease: uint64(s.clearedAt(j.Pool, scope)),
-		Cleared:        clearedPB(s.clearedByName(j.Pool, scope)),
+		ClearedAtLease: uint64(s.bundles.clearedAt(j.Pool, scope)),
+		Cleared:        clearedPB(s.bundles.clearedByName(j.Pool, scope)),
 	}
 }
 

@@ -49,7 +49,7 @@ func (s *State) WriteTo(w io.Writer) (int64, error) {
 func (s *State) snapshotHeader() *pb.SnapshotHeader {
 	records := s.pools.len() + s.clients.len() + s.shares.len() + s.caps.records.len() + s.workers.len() +
 		s.hints.records.len() + s.jobs.len() + s.keys.records.len() + s.costs.records.len() + s.audit.records.len() + len(s.stagedUpload().parts) +
-		s.bundles.len() + s.cleared.len() + len(s.undo)
+		s.bundles.records.len() + s.bundles.cleared.len() + len(s.undo)
 	return &pb.SnapshotHeader{
 		Version: snapshotVersion, FeatureLevel: s.level, NowMs: s.now, LastJob: uint64(s.lastJob), SkippedJobs: s.skipped,
 		Epoch: s.epoch, LastLease: s.lastLease, LastCapability: s.caps.last, AdminMade: s.caps.adminMade,
@@ -149,10 +149,10 @@ func (s *State) writeCosts(e *encoder) {
 }
 
 func (s *State) writeBundles(e *encoder) {
-	for b := range s.bundles.values() {
+	for b := range s.bundles.records.values() {
 		e.writeRecord(&pb.SnapshotRecord{Record: &pb.SnapshotRecord_Bundle{Bundle: b.Bundle}})
 	}
-	for c := range s.cleared.all() {
+	for c := range s.bundles.cleared.all() {
 		e.writeRecord(&pb.SnapshotRecord{Record: &pb.SnapshotRecord_Cleared{Cleared: &pb.ClearedRecord{
 			Pool: c.pool, CacheScope: c.scope, Name: c.name, Lease: uint64(c.lease),
 		}}})

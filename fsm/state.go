@@ -27,16 +27,15 @@ type State struct {
 	clients dict[string, *Client]
 	shares  table[*Share]
 	workers table[*Worker]
-	bundles dict[string, *Bundle]
-	cleared table[clearedCaches]
 
 	// Each of these owns its records and their indexes. Only its methods write them.
 
-	hints hintTable
-	keys  keyTable
-	costs costTable
-	caps  capabilityTable
-	audit auditLog
+	hints   hintTable
+	keys    keyTable
+	costs   costTable
+	caps    capabilityTable
+	audit   auditLog
+	bundles bundleTable
 
 	// The fields below are derived from those above. Restore builds them again.
 
@@ -50,12 +49,6 @@ type State struct {
 	byClient    table[clientJobs]        // job ids, by client
 	concurrency table[*ConcurrencyLimit] // by pool and concurrency key
 	holds       dict[LeaseID, JobID]     // attempts that keep their concurrency key after their lease has ended
-
-	bundlesByKey    table[*Bundle]
-	bundlesByExpiry table[*Bundle]           // bundles that no job needs, by expiry time
-	pins            dict[string, int]        // by bundle id: the number of references from unfinished jobs
-	storageUse      dict[string, StorageUse] // by pool and client
-	nodeStorage     StorageUse
 
 	batch   uint64     // number of the current batch; see Begin
 	probe   lookupKeys // reusable keys for Apply's lookups
@@ -106,18 +99,12 @@ func New() *State {
 		concurrency: newTable(concurrencyLess),
 		holds:       newDict[LeaseID, JobID](),
 
-		bundles:         newDict[string, *Bundle](),
-		cleared:         newTable(clearedLess),
-		bundlesByKey:    newTable(bundleKeyLess),
-		bundlesByExpiry: newTable(bundleExpiryLess),
-		pins:            newDict[string, int](),
-		storageUse:      newDict[string, StorageUse](),
-
-		hints: newHintTable(),
-		keys:  newKeyTable(),
-		costs: newCostTable(),
-		caps:  newCapabilityTable(),
-		audit: newAuditLog(),
+		hints:   newHintTable(),
+		keys:    newKeyTable(),
+		costs:   newCostTable(),
+		caps:    newCapabilityTable(),
+		audit:   newAuditLog(),
+		bundles: newBundleTable(),
 	}
 }
 
@@ -141,17 +128,12 @@ func (s *State) Clone() *State {
 	c.byClient = s.byClient.clone()
 	c.concurrency = s.concurrency.clone()
 	c.holds = s.holds.clone()
-	c.bundles = s.bundles.clone()
-	c.cleared = s.cleared.clone()
-	c.bundlesByKey = s.bundlesByKey.clone()
-	c.bundlesByExpiry = s.bundlesByExpiry.clone()
-	c.pins = s.pins.clone()
-	c.storageUse = s.storageUse.clone()
 	c.hints = s.hints.clone()
 	c.keys = s.keys.clone()
 	c.costs = s.costs.clone()
 	c.caps = s.caps.clone()
 	c.audit = s.audit.clone()
+	c.bundles = s.bundles.clone()
 	return &c
 }
 

@@ -59,7 +59,7 @@ func (s *State) recordUndoBundles(old *State) {
 		return
 	}
 	record := &pb.UndoRecord{UntilMs: s.keepLogsUntil}
-	for b := range old.bundles.values() {
+	for b := range old.bundles.records.values() {
 		if len(record.Bundles) == maxUndoRecordBundles {
 			s.undo, record = append(s.undo, record), &pb.UndoRecord{UntilMs: s.keepLogsUntil}
 		}

@@ -286,7 +286,7 @@ func (s *State) Due() (due int64) {
 	if j, ok := s.waitLimits.min(); ok && (due == 0 || j.WaitsUntil() < due) {
 		due = j.WaitsUntil()
 	}
-	if b, ok := s.bundlesByExpiry.min(); ok && (due == 0 || b.expires < due) {
+	if b, ok := s.bundles.byExpiry.min(); ok && (due == 0 || b.expires < due) {
 		due = b.expires
 	}
 	return due
