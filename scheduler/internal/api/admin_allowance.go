@@ -9,7 +9,7 @@ import (
 )
 
 // SetAllowance changes a client's limits, in one pool or in all.
-func (s *Server) SetAllowance(ctx context.Context, req *pb.SetAllowanceRequest) (*pb.Client, error) {
+func (s *adminService) SetAllowance(ctx context.Context, req *pb.SetAllowanceRequest) (*pb.Client, error) {
 	if err := auth.From(ctx).MayRunCluster(); err != nil {
 		return nil, err
 	}
@@ -24,7 +24,7 @@ func (s *Server) SetAllowance(ctx context.Context, req *pb.SetAllowanceRequest) 
 }
 
 // SetCacheGroup sets the group of clients that a client shares build caches with.
-func (s *Server) SetCacheGroup(ctx context.Context, req *pb.SetCacheGroupRequest) (*pb.Client, error) {
+func (s *adminService) SetCacheGroup(ctx context.Context, req *pb.SetCacheGroupRequest) (*pb.Client, error) {
 	if err := auth.From(ctx).MayRunCluster(); err != nil {
 		return nil, err
 	}
@@ -36,7 +36,7 @@ func (s *Server) SetCacheGroup(ctx context.Context, req *pb.SetCacheGroupRequest
 }
 
 // SetCacheReader lets a client's builds read the caches of another.
-func (s *Server) SetCacheReader(ctx context.Context, req *pb.SetCacheReaderRequest) (*pb.Client, error) {
+func (s *adminService) SetCacheReader(ctx context.Context, req *pb.SetCacheReaderRequest) (*pb.Client, error) {
 	if err := auth.From(ctx).MayRunCluster(); err != nil {
 		return nil, err
 	}
@@ -48,7 +48,7 @@ func (s *Server) SetCacheReader(ctx context.Context, req *pb.SetCacheReaderReque
 }
 
 // clientNow returns a client as this node knows it.
-func (s *Server) clientNow(name string) *pb.Client {
+func (s *adminService) clientNow(name string) *pb.Client {
 	now := &pb.Client{Name: name}
 	s.Store.View(func(st *fsm.State) {
 		if c, ok := st.Client(name); ok {

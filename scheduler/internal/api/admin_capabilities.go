@@ -12,7 +12,7 @@ import (
 
 // AdminInit creates the cluster's first admin capability, or another one for an operator
 // who lost it but has a node's key, which already allows reading and changing the state.
-func (s *Server) AdminInit(ctx context.Context, req *pb.AdminInitRequest) (*pb.NewCapability, error) {
+func (s *adminService) AdminInit(ctx context.Context, req *pb.AdminInitRequest) (*pb.NewCapability, error) {
 	if err := checkToken(req.TokenSha256); err != nil {
 		return nil, err
 	}
@@ -28,7 +28,7 @@ func (s *Server) AdminInit(ctx context.Context, req *pb.AdminInitRequest) (*pb.N
 
 // AddClient creates a client. If the request has the hash of a token, it also creates the
 // client's first submit capability, and the call may be repeated.
-func (s *Server) AddClient(ctx context.Context, req *pb.AddClientRequest) (*pb.NewCapability, error) {
+func (s *adminService) AddClient(ctx context.Context, req *pb.AddClientRequest) (*pb.NewCapability, error) {
 	if err := auth.From(ctx).MayRunCluster(); err != nil {
 		return nil, err
 	}
@@ -68,7 +68,7 @@ func (s *Server) AddClient(ctx context.Context, req *pb.AddClientRequest) (*pb.N
 }
 
 // RemoveClient forgets a client and revokes its capabilities.
-func (s *Server) RemoveClient(ctx context.Context, req *pb.RemoveClientRequest) (*pb.RemoveClientReply, error) {
+func (s *adminService) RemoveClient(ctx context.Context, req *pb.RemoveClientRequest) (*pb.RemoveClientReply, error) {
 	remove := &pb.Command_RemoveClient{RemoveClient: &pb.RemoveClient{Name: req.Name}}
 	result, err := s.proposeAsCaller(ctx, &pb.Command{Op: remove})
 	if err != nil {
@@ -84,7 +84,7 @@ func (s *Server) RemoveClient(ctx context.Context, req *pb.RemoveClientRequest) 
 }
 
 // SetClientRate changes how much future jobs count against a client's fair share.
-func (s *Server) SetClientRate(ctx context.Context, req *pb.SetClientRateRequest) (*pb.Client, error) {
+func (s *adminService) SetClientRate(ctx context.Context, req *pb.SetClientRateRequest) (*pb.Client, error) {
 	if err := auth.From(ctx).MayRunCluster(); err != nil {
 		return nil, err
 	}
@@ -96,7 +96,7 @@ func (s *Server) SetClientRate(ctx context.Context, req *pb.SetClientRateRequest
 }
 
 // SetClientLimit changes how many of a client's jobs may run at once in each pool.
-func (s *Server) SetClientLimit(ctx context.Context, req *pb.SetClientLimitRequest) (*pb.Client, error) {
+func (s *adminService) SetClientLimit(ctx context.Context, req *pb.SetClientLimitRequest) (*pb.Client, error) {
 	if err := auth.From(ctx).MayRunCluster(); err != nil {
 		return nil, err
 	}
@@ -108,7 +108,7 @@ func (s *Server) SetClientLimit(ctx context.Context, req *pb.SetClientLimitReque
 }
 
 // ListClients returns every client.
-func (s *Server) ListClients(ctx context.Context, req *pb.ListClientsRequest) (*pb.ListClientsReply, error) {
+func (s *adminService) ListClients(ctx context.Context, req *pb.ListClientsRequest) (*pb.ListClientsReply, error) {
 	reply := &pb.ListClientsReply{}
 	err := s.readState(ctx, req.Stale, func(st *fsm.State) {
 		for c := range st.Clients() {
@@ -119,7 +119,7 @@ func (s *Server) ListClients(ctx context.Context, req *pb.ListClientsRequest) (*
 }
 
 // CreateCapability creates a capability of any kind.
-func (s *Server) CreateCapability(ctx context.Context, req *pb.CreateCapabilityRequest) (*pb.NewCapability, error) {
+func (s *adminService) CreateCapability(ctx context.Context, req *pb.CreateCapabilityRequest) (*pb.NewCapability, error) {
 	if err := checkToken(req.TokenSha256); err != nil {
 		return nil, err
 	}
@@ -129,7 +129,7 @@ func (s *Server) CreateCapability(ctx context.Context, req *pb.CreateCapabilityR
 }
 
 // ListCapabilities returns the capabilities, including revoked ones on request.
-func (s *Server) ListCapabilities(ctx context.Context, req *pb.ListCapabilitiesRequest) (*pb.ListCapabilitiesReply, error) {
+func (s *adminService) ListCapabilities(ctx context.Context, req *pb.ListCapabilitiesRequest) (*pb.ListCapabilitiesReply, error) {
 	reply := &pb.ListCapabilitiesReply{}
 	err := s.readState(ctx, req.Stale, func(st *fsm.State) {
 		for c := range st.Capabilities() {
@@ -142,7 +142,7 @@ func (s *Server) ListCapabilities(ctx context.Context, req *pb.ListCapabilitiesR
 }
 
 // RevokeCapability revokes a capability. Streams opened with it end within a second.
-func (s *Server) RevokeCapability(ctx context.Context, req *pb.RevokeCapabilityRequest) (*pb.RevokeCapabilityReply, error) {
+func (s *adminService) RevokeCapability(ctx context.Context, req *pb.RevokeCapabilityRequest) (*pb.RevokeCapabilityReply, error) {
 	revoke := &pb.Command_RevokeCapability{RevokeCapability: &pb.RevokeCapability{Id: req.Id}}
 	if _, err := s.proposeAsCaller(ctx, &pb.Command{Op: revoke}); err != nil {
 		return nil, err
@@ -152,7 +152,7 @@ func (s *Server) RevokeCapability(ctx context.Context, req *pb.RevokeCapabilityR
 }
 
 // newCapability makes a capability and returns all of it but the secret.
-func (s *Server) newCapability(ctx context.Context, token []byte, c *pb.Capability, firstAdmin bool) (*pb.NewCapability, error) {
+func (s *adminService) newCapability(ctx context.Context, token []byte, c *pb.Capability, firstAdmin bool) (*pb.NewCapability, error) {
 	create := &pb.Command_CreateCapability{CreateCapability: &pb.CreateCapability{
 		Capability: c, TokenSha256: token, FirstAdmin: firstAdmin,
 	}}
@@ -171,7 +171,7 @@ func (s *Server) newCapability(ctx context.Context, token []byte, c *pb.Capabili
 	return &pb.NewCapability{Capability: made, Addresses: s.memberAddresses(), CaPins: s.Pins()}, nil
 }
 
-func (s *Server) localCapability(id string) (*pb.Capability, error) {
+func (s *adminService) localCapability(id string) (*pb.Capability, error) {
 	var found *pb.Capability
 	s.Store.View(func(st *fsm.State) {
 		if c, ok := st.Capability(id); ok {
@@ -186,7 +186,7 @@ func (s *Server) localCapability(id string) (*pb.Capability, error) {
 
 // checkOptionalToken checks the optional token hash in a request that creates a capability along with a
 // client or a pool. The caller must be allowed to create capabilities.
-func (s *Server) checkOptionalToken(id auth.Identity, token []byte) error {
+func (s *adminService) checkOptionalToken(id auth.Identity, token []byte) error {
 	if len(token) == 0 {
 		return nil
 	}
@@ -197,7 +197,7 @@ func (s *Server) checkOptionalToken(id auth.Identity, token []byte) error {
 }
 
 // checkPools refuses pools that do not exist, before anything is made for them.
-func (s *Server) checkPools(names []string) error {
+func (s *adminService) checkPools(names []string) error {
 	for _, name := range names {
 		if _, err := s.localPool(name); err != nil {
 			return err

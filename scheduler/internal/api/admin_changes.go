@@ -16,7 +16,7 @@ const defaultChanges = 100
 
 // ListChanges lists who changed what, oldest first. A capability that is limited to some pools
 // sees only their changes.
-func (s *Server) ListChanges(ctx context.Context, req *pb.ListChangesRequest) (*pb.ListChangesReply, error) {
+func (s *adminService) ListChanges(ctx context.Context, req *pb.ListChangesRequest) (*pb.ListChangesReply, error) {
 	id := auth.From(ctx)
 	limit := cmp.Or(int(min(req.Limit, maxPage)), defaultChanges)
 	reply := &pb.ListChangesReply{}
@@ -48,17 +48,4 @@ func (s *Server) ListChanges(ctx context.Context, req *pb.ListChangesRequest) (*
 		slices.Reverse(reply.Changes)
 	}
 	return reply, err
-}
-
-// recordChange adds an audit record for a change that is not made by a state command, such as a
-// change of membership. If recording fails, the change still stands, so the caller has to report
-// the failure.
-func (s *Server) recordChange(ctx context.Context, c *pb.RecordChange) error {
-	level := uint32(0)
-	s.Store.View(func(st *fsm.State) { level = st.FeatureLevel() })
-	if level < fsm.AuditLevel {
-		return nil
-	}
-	_, err := s.proposeAsCaller(ctx, &pb.Command{MinLevel: fsm.AuditLevel, Op: &pb.Command_RecordChange{RecordChange: c}})
-	return err
 }

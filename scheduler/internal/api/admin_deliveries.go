@@ -6,7 +6,7 @@ import (
 
 // countDeliveries sets Worker.deliveries. It reads a state that is no older than the workers' counts of running
 // jobs, so an attempt that ends meanwhile is counted at least once.
-func (s *Server) countDeliveries(workers []*pb.Worker) {
+func (s *adminService) countDeliveries(workers []*pb.Worker) {
 	type workerName struct{ pool, name string }
 	byName := make(map[workerName]*pb.WorkerDeliveries, len(workers))
 	for _, w := range workers {

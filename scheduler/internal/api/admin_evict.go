@@ -26,7 +26,7 @@ type eviction struct {
 
 // EvictJobs evicts jobs from a worker: the named ones, or all. That includes the jobs that wait for
 // artifacts from the worker. They are queued again, unless they must not be repeated.
-func (s *Server) EvictJobs(ctx context.Context, req *pb.EvictJobsRequest) (*pb.EvictJobsReply, error) {
+func (s *adminService) EvictJobs(ctx context.Context, req *pb.EvictJobsRequest) (*pb.EvictJobsReply, error) {
 	if err := auth.From(ctx).MayUsePool(req.Pool); err != nil {
 		return nil, err
 	}
@@ -55,7 +55,7 @@ func (s *Server) EvictJobs(ctx context.Context, req *pb.EvictJobsRequest) (*pb.E
 // mayRunAgain reports whether a job whose command has succeeded may run again, to replace its artifacts.
 func mayRunAgain(j *fsm.Job) bool { return j.Concurrency == "" && !j.AtMostOnce }
 
-func (s *Server) proposeEviction(ctx context.Context, e *eviction, reason string) error {
+func (s *adminService) proposeEviction(ctx context.Context, e *eviction, reason string) error {
 	expire := &pb.ExpireLease{
 		Lease: uint64(e.job.Last().Lease), Why: pb.OutcomeKind_OUTCOME_EVICTED, Message: reason, ForfeitsArtifacts: e.forfeitsArtifacts,
 	}
@@ -71,7 +71,7 @@ func (s *Server) proposeEviction(ctx context.Context, e *eviction, reason string
 	return err
 }
 
-func (s *Server) describeEvictions(all []eviction) *pb.EvictJobsReply {
+func (s *adminService) describeEvictions(all []eviction) *pb.EvictJobsReply {
 	reply := &pb.EvictJobsReply{}
 	for _, e := range all {
 		id := uint64(e.job.ID)
@@ -109,7 +109,7 @@ func (e eviction) keepsArtifacts() bool {
 }
 
 // hasFinishedAfter reports whether a job has finished without another attempt than those in its older record.
-func (s *Server) hasFinishedAfter(older *fsm.Job) (hasFinished bool) {
+func (s *adminService) hasFinishedAfter(older *fsm.Job) (hasFinished bool) {
 	s.Store.View(func(st *fsm.State) {
 		j, err := st.Job(older.ID)
 		hasFinished = err != nil || (j.Outcome != nil && j.Last().No == older.Last().No)
@@ -119,7 +119,7 @@ func (s *Server) hasFinishedAfter(older *fsm.Job) (hasFinished bool) {
 
 // findJobsToEvict finds the requested jobs. If one of them neither runs on the worker nor waits for
 // artifacts from it, findJobsToEvict returns an error, and nothing is evicted.
-func (s *Server) findJobsToEvict(ctx context.Context, req *pb.EvictJobsRequest) (jobs []*fsm.Job, err error) {
+func (s *adminService) findJobsToEvict(ctx context.Context, req *pb.EvictJobsRequest) (jobs []*fsm.Job, err error) {
 	var all []*fsm.Job
 	known := false
 	err = s.readState(ctx, false, func(st *fsm.State) {

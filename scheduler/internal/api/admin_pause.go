@@ -11,7 +11,7 @@ import (
 
 // PauseWorkers pauses or resumes the named workers, or all registered workers of the
 // pool. Paused workers get no new jobs.
-func (s *Server) PauseWorkers(ctx context.Context, req *pb.PauseWorkersRequest) (*pb.PauseWorkersReply, error) {
+func (s *adminService) PauseWorkers(ctx context.Context, req *pb.PauseWorkersRequest) (*pb.PauseWorkersReply, error) {
 	if err := auth.From(ctx).MayUsePool(req.Pool); err != nil {
 		return nil, err
 	}
@@ -50,7 +50,7 @@ func (s *Server) PauseWorkers(ctx context.Context, req *pb.PauseWorkersRequest) 
 
 // notPaused returns the names of the workers that are not paused yet. A pause without a reason
 // applies only to these, so that it does not erase the reasons of workers that are already paused.
-func (s *Server) notPaused(ctx context.Context, pool string, names []string) (left []string, err error) {
+func (s *adminService) notPaused(ctx context.Context, pool string, names []string) (left []string, err error) {
 	err = s.readState(ctx, false, func(st *fsm.State) {
 		for _, name := range names {
 			if w, ok := st.Worker(pool, name); !ok || w.Pause == nil {
@@ -62,7 +62,7 @@ func (s *Server) notPaused(ctx context.Context, pool string, names []string) (le
 }
 
 // workersOf returns the names of the registered workers of a pool.
-func (s *Server) workersOf(ctx context.Context, pool string) (names []string, err error) {
+func (s *adminService) workersOf(ctx context.Context, pool string) (names []string, err error) {
 	if _, err := s.localPool(pool); err != nil {
 		return nil, err
 	}
@@ -75,7 +75,7 @@ func (s *Server) workersOf(ctx context.Context, pool string) (names []string, er
 }
 
 // PausePool pauses or resumes a pool. No job of a paused pool starts.
-func (s *Server) PausePool(ctx context.Context, req *pb.PausePoolRequest) (*pb.Pool, error) {
+func (s *adminService) PausePool(ctx context.Context, req *pb.PausePoolRequest) (*pb.Pool, error) {
 	if err := auth.From(ctx).MayUsePool(req.Name); err != nil {
 		return nil, err
 	}

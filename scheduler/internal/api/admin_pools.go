@@ -19,7 +19,7 @@ import (
 
 // CreatePool creates a pool. If the request has the hash of a token, it also creates the
 // pool's first worker capability, and the call may be repeated.
-func (s *Server) CreatePool(ctx context.Context, req *pb.CreatePoolRequest) (*pb.CreatePoolReply, error) {
+func (s *adminService) CreatePool(ctx context.Context, req *pb.CreatePoolRequest) (*pb.CreatePoolReply, error) {
 	id := auth.From(ctx)
 	if err := id.MayUsePool(req.Name); err != nil {
 		return nil, err
@@ -53,7 +53,7 @@ const updateTries = 10
 
 // UpdatePool changes the settings that the request sets or resets. Concurrent changes are not
 // lost.
-func (s *Server) UpdatePool(ctx context.Context, req *pb.UpdatePoolRequest) (*pb.Pool, error) {
+func (s *adminService) UpdatePool(ctx context.Context, req *pb.UpdatePoolRequest) (*pb.Pool, error) {
 	if err := auth.From(ctx).MayUsePool(req.Name); err != nil {
 		return nil, err
 	}
@@ -186,7 +186,7 @@ func resetFields(config *pb.PoolConfig, req *pb.UpdatePoolRequest) error {
 }
 
 // DeletePool deletes a pool that has no waiting or running jobs.
-func (s *Server) DeletePool(ctx context.Context, req *pb.DeletePoolRequest) (*pb.DeletePoolReply, error) {
+func (s *adminService) DeletePool(ctx context.Context, req *pb.DeletePoolRequest) (*pb.DeletePoolReply, error) {
 	if err := auth.From(ctx).MayUsePool(req.Name); err != nil {
 		return nil, err
 	}
@@ -198,7 +198,7 @@ func (s *Server) DeletePool(ctx context.Context, req *pb.DeletePoolRequest) (*pb
 }
 
 // ListPools returns the pools that the caller may use.
-func (s *Server) ListPools(ctx context.Context, req *pb.ListPoolsRequest) (*pb.ListPoolsReply, error) {
+func (s *adminService) ListPools(ctx context.Context, req *pb.ListPoolsRequest) (*pb.ListPoolsReply, error) {
 	id := auth.From(ctx)
 	reply := &pb.ListPoolsReply{}
 	err := s.readState(ctx, req.Stale, func(st *fsm.State) {
@@ -219,69 +219,12 @@ func (s *Server) ListPools(ctx context.Context, req *pb.ListPoolsRequest) (*pb.L
 }
 
 // GetPool returns one pool.
-func (s *Server) GetPool(ctx context.Context, req *pb.GetPoolRequest) (*pb.Pool, error) {
-	if err := auth.From(ctx).MayUsePool(req.Name); err != nil {
-		return nil, err
-	}
-	if !req.Stale {
-		if err := s.Store.Read(ctx, func(*fsm.State) {}); err != nil {
-			return nil, err
-		}
-	}
-	pool, err := s.localPool(req.Name)
-	if err == nil {
-		s.addUnrunnable(auth.From(ctx), pool)
-	}
-	return pool, err
-}
-
-func (s *Server) localPool(name string) (*pb.Pool, error) {
-	var pool *pb.Pool
-	s.Store.View(func(st *fsm.State) {
-		if p, ok := st.Pool(name); ok {
-			pool = s.showPool(p)
-		}
-	})
-	if pool == nil {
-		return nil, noPool(name)
-	}
-	s.addLive(pool)
-	return pool, nil
-}
-
-func noPool(name string) error {
-	return &fsm.Refusal{Kind: fsm.NotFound, Message: fmt.Sprintf("there is no pool %s: 'weir pool list' shows the pools", quote(name))}
-}
-
-// showPool shows a pool with the settings that apply.
-func (s *Server) showPool(p *fsm.Pool) *pb.Pool {
-	shown := fsm.PoolPB(p)
-	shown.Effective = proto.CloneOf(p.Limits())
-	shown.Effective.LeaseTtlMs = s.LeaseTTL(p.Limits()).Milliseconds()
-	return shown
-}
-
-// addLive fills in what only the leader knows of a pool's workers.
-func (s *Server) addLive(p *pb.Pool) {
-	if !s.Forwarder.Leads() {
-		return
-	}
-	sessions := s.Leader.Sessions(p.Name)
-	p.WorkersConnected, p.Slots = sessions.Count, sessions.Slots
-	var listed []*fsm.Worker
-	s.Store.View(func(st *fsm.State) {
-		for w := range st.Workers(p.Name) {
-			listed = append(listed, w)
-			if sessions.Ready[w.Name] {
-				p.FreeSlots += int64(w.Free())
-			}
-		}
-	})
-	s.addSupport(p, sessions, listed)
+func (s *adminService) GetPool(ctx context.Context, req *pb.GetPoolRequest) (*pb.Pool, error) {
+	return s.readPool(ctx, req)
 }
 
 // ListWorkers returns the workers of one pool, or of all.
-func (s *Server) ListWorkers(ctx context.Context, req *pb.ListWorkersRequest) (*pb.ListWorkersReply, error) {
+func (s *adminService) ListWorkers(ctx context.Context, req *pb.ListWorkersRequest) (*pb.ListWorkersReply, error) {
 	id := auth.From(ctx)
 	if req.Pool != "" {
 		if err := id.MayUsePool(req.Pool); err != nil {
@@ -323,7 +266,7 @@ func (s *Server) ListWorkers(ctx context.Context, req *pb.ListWorkersRequest) (*
 // ForgetWorker frees a worker's name for another instance key. It refuses to forget a
 // connected worker, or one that may still reconnect after an election: that worker would
 // register again and lose its cache hints and its pause.
-func (s *Server) ForgetWorker(ctx context.Context, req *pb.ForgetWorkerRequest) (*pb.ForgetWorkerReply, error) {
+func (s *adminService) ForgetWorker(ctx context.Context, req *pb.ForgetWorkerRequest) (*pb.ForgetWorkerReply, error) {
 	if err := auth.From(ctx).MayUsePool(req.Pool); err != nil {
 		return nil, err
 	}
@@ -343,15 +286,4 @@ func (s *Server) ForgetWorker(ctx context.Context, req *pb.ForgetWorkerRequest) 
 		return nil, err
 	}
 	return &pb.ForgetWorkerReply{}, nil
-}
-
-// proposeAsCaller commits a command on behalf of the caller.
-func (s *Server) proposeAsCaller(ctx context.Context, c *pb.Command) (fsm.Result, error) {
-	if c.MinLevel >= fsm.FirstGatedLevel {
-		if err := s.Store.AwaitLevel(ctx, c.MinLevel); err != nil {
-			return fsm.Result{}, err
-		}
-	}
-	c.Actor = auth.From(ctx).Actor()
-	return s.Store.Propose(ctx, c)
 }

@@ -16,7 +16,7 @@ import (
 // with the same token. The repeated call finds the first half done, and continues.
 
 // addClient adds a client, or finds the one that an earlier try added.
-func (s *Server) addClient(ctx context.Context, req *pb.AddClientRequest, rate float64) error {
+func (s *adminService) addClient(ctx context.Context, req *pb.AddClientRequest, rate float64) error {
 	add := &pb.Command_AddClient{AddClient: &pb.AddClient{Name: req.Name, Rate: rate}}
 	_, err := s.proposeAsCaller(ctx, &pb.Command{Op: add})
 	if s.isFromEarlierTry(err, req.TokenSha256, func(st *fsm.State) (created int64, asAsked bool) {
@@ -58,7 +58,7 @@ func isPoolAsAsked(p *fsm.Pool, req *pb.CreatePoolRequest, newestLevel uint32) b
 }
 
 // createPool creates a pool, or finds the one that an earlier try created.
-func (s *Server) createPool(ctx context.Context, req *pb.CreatePoolRequest) error {
+func (s *adminService) createPool(ctx context.Context, req *pb.CreatePoolRequest) error {
 	level, err := s.Store.SettledLevel(ctx)
 	if err != nil {
 		return err
@@ -82,7 +82,7 @@ func (s *Server) createPool(ctx context.Context, req *pb.CreatePoolRequest) erro
 // isFromEarlierTry reports whether err, a conflict, concerns an object that an earlier try of the same
 // call created: the object matches the request, and since then only the owner of the token has been
 // given a capability for it.
-func (s *Server) isFromEarlierTry(err error, token []byte, find func(*fsm.State) (created int64, asAsked bool), of func(*fsm.Capability) bool) bool {
+func (s *adminService) isFromEarlierTry(err error, token []byte, find func(*fsm.State) (created int64, asAsked bool), of func(*fsm.Capability) bool) bool {
 	refusal, refused := errors.AsType[*fsm.Refusal](err)
 	if !refused || refusal.Kind != fsm.Conflict || len(token) == 0 {
 		return false

@@ -13,7 +13,7 @@ import (
 
 // SetTime sets the cluster's time back to the clocks of most nodes, if it is ahead of
 // them.
-func (s *Server) SetTime(ctx context.Context, _ *pb.SetTimeRequest) (*pb.SetTimeReply, error) {
+func (s *adminService) SetTime(ctx context.Context, _ *pb.SetTimeRequest) (*pb.SetTimeReply, error) {
 	if err := auth.From(ctx).MayRunCluster(); err != nil {
 		return nil, err
 	}

@@ -9,14 +9,14 @@ import (
 )
 
 // GetSettings returns the settings of the whole cluster. They are not secret, and rarely change.
-func (s *Server) GetSettings(context.Context, *pb.GetSettingsRequest) (*pb.ClusterSettings, error) {
+func (s *adminService) GetSettings(context.Context, *pb.GetSettingsRequest) (*pb.ClusterSettings, error) {
 	reply := &pb.ClusterSettings{}
 	s.Store.View(func(st *fsm.State) { reply.WebUrl = st.WebURL() })
 	return reply, nil
 }
 
 // ChangeSettings changes the settings that the request has.
-func (s *Server) ChangeSettings(ctx context.Context, req *pb.ChangeSettingsRequest) (*pb.ClusterSettings, error) {
+func (s *adminService) ChangeSettings(ctx context.Context, req *pb.ChangeSettingsRequest) (*pb.ClusterSettings, error) {
 	if err := auth.From(ctx).MayRunCluster(); err != nil {
 		return nil, err
 	}

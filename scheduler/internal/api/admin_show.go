@@ -17,7 +17,7 @@ const (
 
 // ShowPool returns a pool's waiting jobs and why they wait, what its workers do, and how
 // far its clients are ahead of their fair shares.
-func (s *Server) ShowPool(ctx context.Context, req *pb.ShowPoolRequest) (*pb.PoolView, error) {
+func (s *adminService) ShowPool(ctx context.Context, req *pb.ShowPoolRequest) (*pb.PoolView, error) {
 	pool, err := s.GetPool(ctx, &pb.GetPoolRequest{Name: req.Name})
 	if err != nil {
 		return nil, err
@@ -35,7 +35,7 @@ func (s *Server) ShowPool(ctx context.Context, req *pb.ShowPoolRequest) (*pb.Poo
 }
 
 // ShowWorker returns the jobs that a worker runs and those that wait for it.
-func (s *Server) ShowWorker(ctx context.Context, req *pb.ShowWorkerRequest) (*pb.WorkerView, error) {
+func (s *adminService) ShowWorker(ctx context.Context, req *pb.ShowWorkerRequest) (*pb.WorkerView, error) {
 	if _, err := s.GetPool(ctx, &pb.GetPoolRequest{Name: req.Pool}); err != nil {
 		return nil, err
 	}

@@ -8,7 +8,7 @@ import (
 )
 
 // UpdateWorker tells a worker to update itself.
-func (s *Server) UpdateWorker(ctx context.Context, req *pb.UpdateWorkerRequest) (*pb.UpdateWorkerReply, error) {
+func (s *adminService) UpdateWorker(ctx context.Context, req *pb.UpdateWorkerRequest) (*pb.UpdateWorkerReply, error) {
 	if err := auth.From(ctx).MayUsePool(req.Pool); err != nil {
 		return nil, err
 	}

@@ -30,15 +30,15 @@ type failingAgents struct {
 }
 
 // ReportAgent records whether a snapshot agent fails.
-func (b backups) ReportAgent(_ context.Context, req *pb.ReportAgentRequest) (*pb.ReportAgentReply, error) {
-	b.server.failingAgents.recordReport(req, time.Now())
+func (s *backupService) ReportAgent(_ context.Context, req *pb.ReportAgentRequest) (*pb.ReportAgentReply, error) {
+	s.failingAgents.recordReport(req, time.Now())
 	return &pb.ReportAgentReply{}, nil
 }
 
 // FailingAgentsWarning names the machines whose snapshot agents have told this node that they fail,
 // or returns "". Anyone may read a node's warnings, so the reason stays in the agent's log.
 func (s *Server) FailingAgentsWarning() string {
-	hosts := s.failingAgents.listHosts(time.Now())
+	hosts := s.backups.failingAgents.listHosts(time.Now())
 	if len(hosts) == 0 {
 		return ""
 	}

@@ -22,7 +22,7 @@ const restoreWait = 2 * time.Minute
 
 // Restore replaces the cluster's state with that of a snapshot file. The leader writes the file to
 // the log in parts. One more command then makes all nodes read it.
-func (b backups) Restore(stream grpc.ClientStreamingServer[pb.RestoreSnapshotRequest, pb.RestoreSnapshotReply]) error {
+func (s *backupService) Restore(stream grpc.ClientStreamingServer[pb.RestoreSnapshotRequest, pb.RestoreSnapshotReply]) error {
 	first, err := stream.Recv()
 	if err != nil {
 		return err
@@ -32,8 +32,8 @@ func (b backups) Restore(stream grpc.ClientStreamingServer[pb.RestoreSnapshotReq
 		return refusedFile(err)
 	}
 	defer file.Close()
-	ctx, own := stream.Context(), b.server.Store.Node().ClusterID().Origin()
-	r := restore{Server: b.server, id: 1 + rand.Uint64N(1<<62)}
+	ctx, own := stream.Context(), s.Store.Node().ClusterID().Origin()
+	r := restore{common: s.common, id: 1 + rand.Uint64N(1<<62)}
 	if h := file.Header; h.ClusterId != own {
 		if !first.OtherCluster {
 			return &fsm.Refusal{
@@ -49,13 +49,13 @@ func (b backups) Restore(stream grpc.ClientStreamingServer[pb.RestoreSnapshotReq
 			Kind: fsm.Refused,
 			Message: fmt.Sprintf(
 				"the snapshot needs feature level %d, and node %s has %d: upgrade all nodes to weir %s or later, then try again",
-				h.FeatureLevel, b.server.Name, fsm.FeatureLevel, h.Version),
+				h.FeatureLevel, s.Name, fsm.FeatureLevel, h.Version),
 		}
 	}
 	if err := r.run(ctx, file); err != nil {
 		return err
 	}
-	file.Header.Content = backup.Content(b.server.Store.Copy(nil))
+	file.Header.Content = backup.Content(s.Store.Copy(nil))
 	return stream.SendAndClose(&pb.RestoreSnapshotReply{Snapshot: file.Header})
 }
 
@@ -70,7 +70,7 @@ func refusedFile(err error) error {
 
 // restore is a restore in progress.
 type restore struct {
-	*Server
+	*common
 	id    uint64
 	parts uint64
 	from  string // the snapshot's cluster id, if it differs from this cluster's

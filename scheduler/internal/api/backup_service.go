@@ -17,16 +17,18 @@ import (
 
 const backupPiece = 256 << 10
 
-// backups is the service for snapshot files.
-type backups struct {
+// backupService is the service for snapshot files.
+type backupService struct {
 	pb.UnimplementedBackupServiceServer
-	server *Server
+	*common
+
+	failingAgents failingAgents
 }
 
 // Save sends the state of this node, once it contains every change that was acknowledged before
 // the call.
-func (b backups) Save(req *pb.SaveSnapshotRequest, stream grpc.ServerStreamingServer[pb.SnapshotPiece]) error {
-	s, ctx := b.server, stream.Context()
+func (s *backupService) Save(req *pb.SaveSnapshotRequest, stream grpc.ServerStreamingServer[pb.SnapshotPiece]) error {
+	ctx := stream.Context()
 	if auth.From(ctx).Kind == auth.Unverified { // a capability that this node does not know yet
 		var err error
 		if ctx, err = s.Guard.Confirm(ctx, pb.BackupService_Save_FullMethodName); err != nil {
@@ -60,9 +62,9 @@ func (b backups) Save(req *pb.SaveSnapshotRequest, stream grpc.ServerStreamingSe
 // replace the record of a snapshot stored elsewhere, until that one is overdue by
 // backup.AgentLifetime. Otherwise nobody would notice that the backups which survive the nodes have
 // stopped.
-func (b backups) Note(ctx context.Context, req *pb.Backup) (*pb.NoteBackupReply, error) {
+func (s *backupService) Note(ctx context.Context, req *pb.Backup) (*pb.NoteBackupReply, error) {
 	var last *pb.Backup
-	b.server.Store.View(func(state *fsm.State) { last = state.LastBackup() })
+	s.Store.View(func(state *fsm.State) { last = state.LastBackup() })
 	missedMs := req.GetSavedMs() - last.GetSavedMs() - last.GetEveryMs()
 	switch {
 	case last != nil && !backup.IsOnNode(last) && backup.IsOnNode(req) && missedMs < backup.AgentLifetime.Milliseconds():
@@ -72,7 +74,7 @@ func (b backups) Note(ctx context.Context, req *pb.Backup) (*pb.NoteBackupReply,
 		// the last. Make sure that the off-node backup wins.
 		req.SavedMs = max(req.SavedMs, last.SavedMs+1)
 	}
-	_, err := b.server.proposeAsCaller(ctx, &pb.Command{MinLevel: fsm.BackupLevel, Op: &pb.Command_NoteBackup{NoteBackup: req}})
+	_, err := s.proposeAsCaller(ctx, &pb.Command{MinLevel: fsm.BackupLevel, Op: &pb.Command_NoteBackup{NoteBackup: req}})
 	return &pb.NoteBackupReply{}, err
 }
 

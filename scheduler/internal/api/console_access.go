@@ -29,20 +29,9 @@ func checkMayAttach(id auth.Identity, req *pb.SubmitRequest) error {
 	return nil
 }
 
-func (s *Server) checkTerminalsAllowed(pool string) (err error) {
-	s.Store.View(func(st *fsm.State) {
-		if p, ok := st.Pool(pool); ok && p.Limits().Terminals == pb.Switch_SWITCH_OFF {
-			err = &fsm.Refusal{Kind: reason.Denied, Message: fmt.Sprintf(
-				"pool %s forbids terminals, second processes and forwarded ports in jobs: "+
-					"its operator can allow them (weir pool set %[1]s --terminals on)", pool)}
-		}
-	})
-	return err
-}
-
 // admitAttach returns the running job that the caller may attach to. It records a new terminal, second
 // process or forward in the audit.
-func (s *Server) admitAttach(ctx context.Context, r *pb.AttachRequest) (*fsm.Job, error) {
+func (s *consoleService) admitAttach(ctx context.Context, r *pb.AttachRequest) (*fsm.Job, error) {
 	if r == nil {
 		return nil, invalidError("a console's first message must say what to attach to")
 	}
@@ -73,7 +62,7 @@ func (s *Server) admitAttach(ctx context.Context, r *pb.AttachRequest) (*fsm.Job
 
 // auditAttach records a new terminal, second process or port forward in the audit. It leaves out
 // the command, whose arguments may be confidential.
-func (s *Server) auditAttach(ctx context.Context, job *fsm.Job, guest *pb.GuestProcess) error {
+func (s *consoleService) auditAttach(ctx context.Context, job *fsm.Job, guest *pb.GuestProcess) error {
 	change := &pb.RecordChange{Action: "job.terminal", Pool: job.Pool, Target: job.ID.String(), Detail: "worker=" + job.Last().Worker}
 	if ports := guest.GetForwardedPorts(); len(ports) > 0 {
 		change.Action = "job.forward"

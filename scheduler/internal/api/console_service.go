@@ -15,6 +15,14 @@ import (
 	"github.com/weirbuild/weir/scheduler/internal/leader"
 )
 
+// consoleService joins a client's stream to that of the worker which runs the client's job.
+type consoleService struct {
+	pb.UnimplementedConsoleServiceServer
+	*common
+
+	tickets consoleTickets
+}
+
 // answerTimeout is how long a client's console stream waits for the worker to open its side.
 const answerTimeout = 4 * time.Second
 
@@ -78,7 +86,7 @@ func (t *consoleTickets) redeemTicket(hello *pb.ConsoleHello, worker consoleStre
 }
 
 // Attach passes a client's messages to the worker of its job. Answer passes the worker's back.
-func (s *Server) Attach(stream pb.ConsoleService_AttachServer) error {
+func (s *consoleService) Attach(stream pb.ConsoleService_AttachServer) error {
 	ctx := stream.Context()
 	first, err := awaitHello(ctx, stream.Recv)
 	if err != nil {
@@ -104,7 +112,7 @@ func (s *Server) Attach(stream pb.ConsoleService_AttachServer) error {
 }
 
 // awaitWorker returns the worker's stream for a client, and a context that ends with the worker's session.
-func (s *Server) awaitWorker(ctx context.Context, c *waitingClient) (worker consoleStream, session context.Context, err error) {
+func (s *consoleService) awaitWorker(ctx context.Context, c *waitingClient) (worker consoleStream, session context.Context, err error) {
 	ctx, cancel := context.WithTimeout(ctx, answerTimeout)
 	defer cancel()
 	ticket := s.tickets.addClient(c)
@@ -123,7 +131,7 @@ func (s *Server) awaitWorker(ctx context.Context, c *waitingClient) (worker cons
 
 // Answer is the worker's side of a console. It is routed like the worker's logs, but never redirected: the
 // ticket is of no use to another leader.
-func (s *Server) Answer(stream pb.ConsoleService_AnswerServer) error {
+func (s *consoleService) Answer(stream pb.ConsoleService_AnswerServer) error {
 	ctx := stream.Context()
 	first, err := awaitHello(ctx, stream.Recv)
 	if err != nil {

@@ -10,5 +10,8 @@
 // leader which worker runs a job, and auth who may call a method. It keeps nothing that a
 // restart would lose.
 //
+// Each gRPC service has a type, such as jobService, and its files begin with its name. What several
+// services need is in the type common. The files without such a prefix handle every call.
+//
 // The design is described in docs/design/scheduler.md.
 package api

@@ -106,10 +106,10 @@ func (a *absences) forgetJob(id fsm.JobID) {
 	delete(a.since, id)
 }
 
-// Lead cancels jobs whose clients have disconnected and not returned, for as long as this node
-// leads. A new leader does not know which clients were connected, so it first gives them
+// cancelAbandonedJobs cancels jobs whose clients have disconnected and not returned, for as long
+// as this node leads. A new leader does not know which clients were connected, so it first gives them
 // time to reconnect. The state records which jobs need a connected client.
-func (s *Server) Lead(leadership context.Context) error {
+func (s *jobService) cancelAbandonedJobs(leadership context.Context) error {
 	s.claims.forgetAll()
 	defer s.claims.forgetAll()
 	if retry.Sleep(leadership, absenceCheckInterval) != nil { // let the workers reconnect first
@@ -140,7 +140,7 @@ func (s *Server) Lead(leadership context.Context) error {
 }
 
 // cancelAbandonedJob cancels a job whose client is gone. If that fails, it is tried again.
-func (s *Server) cancelAbandonedJob(leadership context.Context, id fsm.JobID) {
+func (s *jobService) cancelAbandonedJob(leadership context.Context, id fsm.JobID) {
 	if s.watches.isKeptAlive(id) { // the client came back meanwhile
 		return
 	}

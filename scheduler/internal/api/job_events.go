@@ -53,7 +53,7 @@ var eventNames = map[fsm.EventKind]string{
 // WatchEvents sends what this node applies, in the order of the log. Events
 // have the same positions on every node, so a reader can continue at another node. A
 // reader that falls behind gets an error and delays nobody.
-func (s *Server) WatchEvents(req *pb.WatchEventsRequest, stream grpc.ServerStreamingServer[pb.Events]) error {
+func (s *jobService) WatchEvents(req *pb.WatchEventsRequest, stream grpc.ServerStreamingServer[pb.Events]) error {
 	r, err := s.eventReader(stream.Context(), req)
 	if err != nil {
 		return err
@@ -111,7 +111,7 @@ type eventReader struct {
 	kinds []string
 }
 
-func (s *Server) eventReader(ctx context.Context, req *pb.WatchEventsRequest) (*eventReader, error) {
+func (s *jobService) eventReader(ctx context.Context, req *pb.WatchEventsRequest) (*eventReader, error) {
 	if auth.From(ctx).Kind == auth.Unverified {
 		var err error
 		if ctx, err = s.Guard.Confirm(ctx, pb.JobService_WatchEvents_FullMethodName); err != nil {

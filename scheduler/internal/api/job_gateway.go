@@ -17,13 +17,13 @@ func isGatewayJob(j *fsm.Job) bool {
 	return strings.HasPrefix(j.RequestKey, gatewayjob.KeyPrefix) && endsWithClient(j.Spec)
 }
 
-// AwaitsGateway reports whether a job must not start, because its gateway or its client is away.
-func (s *Server) AwaitsGateway(j *fsm.Job) bool {
+// awaitsGateway reports whether a job must not start, because its gateway or its client is away.
+func (s *jobService) awaitsGateway(j *fsm.Job) bool {
 	return isGatewayJob(j) && !s.claims.isWanted(j, time.Duration(s.Store.Now()-j.Submitted)*time.Millisecond)
 }
 
 // gatewayGrace returns how long the jobs of a pool wait for their gateway.
-func (s *Server) gatewayGrace(pool string) time.Duration {
+func (s *jobService) gatewayGrace(pool string) time.Duration {
 	var leaseTTL time.Duration
 	s.Store.View(func(st *fsm.State) {
 		if p, ok := st.Pool(pool); ok {
@@ -34,7 +34,7 @@ func (s *Server) gatewayGrace(pool string) time.Duration {
 }
 
 // markGatewayAway starts the grace period of a gateway's job. It returns false for other jobs.
-func (s *Server) markGatewayAway(id fsm.JobID) bool {
+func (s *jobService) markGatewayAway(id fsm.JobID) bool {
 	j, refusal := s.localJob(uint64(id))
 	if refusal != nil || !isGatewayJob(j) {
 		return false
@@ -44,7 +44,7 @@ func (s *Server) markGatewayAway(id fsm.JobID) bool {
 }
 
 // submitWithClaim adopts an equal job that has lost its gateway, or else submits and claims a job.
-func (s *Server) submitWithClaim(ctx context.Context, req *pb.SubmitRequest) (*pb.SubmitReply, error) {
+func (s *jobService) submitWithClaim(ctx context.Context, req *pb.SubmitRequest) (*pb.SubmitReply, error) {
 	caller := auth.From(ctx)
 	adopted := s.claims.adoptJob(req.Claim, s.gatewayGrace(req.Pool), func(id fsm.JobID) *fsm.Job {
 		j, err := s.findJobFor(uint64(id), caller.MayCancel)
@@ -69,7 +69,7 @@ func (s *Server) submitWithClaim(ctx context.Context, req *pb.SubmitRequest) (*p
 }
 
 // renewClaims renews a gateway's claims, and lists the jobs that have other holders.
-func (s *Server) renewClaims(caller auth.Identity, claims []*pb.JobClaim) (*pb.ListJobsReply, error) {
+func (s *jobService) renewClaims(caller auth.Identity, claims []*pb.JobClaim) (*pb.ListJobsReply, error) {
 	if err := checkMayCancelOnDisconnect(caller); err != nil {
 		return nil, err
 	}
@@ -85,7 +85,7 @@ func (s *Server) renewClaims(caller auth.Identity, claims []*pb.JobClaim) (*pb.L
 
 // checkHolder refuses a cancellation by a holder that has lost the job. Otherwise nobody can adopt the
 // job from now on, even if it has finished.
-func (s *Server) checkHolder(j *fsm.Job, holder uint64) error {
+func (s *jobService) checkHolder(j *fsm.Job, holder uint64) error {
 	if holder == 0 || s.claims.renewClaim(j, &pb.JobClaim{Holder: holder}) {
 		return nil
 	}

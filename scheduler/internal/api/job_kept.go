@@ -42,7 +42,7 @@ func checkKept(s *pb.JobSpec) error {
 // refuses a job whose kept directory is on a worker that takes no jobs now. The worker checks the
 // rest: it gives a directory only to the client whose job left it, and gives out a copy only if the
 // grant allows that.
-func (s *Server) checkKeptRights(id auth.Identity, req *pb.SubmitRequest) error {
+func (s *jobService) checkKeptRights(id auth.Identity, req *pb.SubmitRequest) error {
 	switch name := req.Spec.KeptOn; {
 	case id.Kind != auth.Submit && (req.Spec.KeepFailedMs != 0 || name != ""):
 		return &fsm.Refusal{

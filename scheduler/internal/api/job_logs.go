@@ -10,7 +10,7 @@ import (
 
 // ReadLog sends a log from any node that stores it. A node whose state may be too old,
 // or that does not know the caller's capability or right yet, asks the leader.
-func (s *Server) ReadLog(req *pb.ReadLogRequest, stream grpc.ServerStreamingServer[pb.LogData]) error {
+func (s *jobService) ReadLog(req *pb.ReadLogRequest, stream grpc.ServerStreamingServer[pb.LogData]) error {
 	ctx := stream.Context()
 	id := auth.From(ctx)
 	job, refusal := s.localJob(req.Job)
@@ -53,7 +53,7 @@ func (s *Server) ReadLog(req *pb.ReadLogRequest, stream grpc.ServerStreamingServ
 
 // needsLeaderToRead reports whether this node's state, which may lag behind, is not enough to answer
 // a request for a log. job is nil if this node does not know the job.
-func (s *Server) needsLeaderToRead(id auth.Identity, job *fsm.Job, req *pb.ReadLogRequest) bool {
+func (s *jobService) needsLeaderToRead(id auth.Identity, job *fsm.Job, req *pb.ReadLogRequest) bool {
 	switch {
 	case id.Kind == auth.Node:
 		return false

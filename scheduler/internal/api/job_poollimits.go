@@ -12,7 +12,7 @@ import (
 
 // checkPoolLimits refuses a job that asks for more than its pool allows. It accepts a repeated
 // submit, which only finds the existing job. The pool's current limits still apply to that job.
-func (s *Server) checkPoolLimits(client string, req *pb.SubmitRequest) (err error) {
+func (s *jobService) checkPoolLimits(client string, req *pb.SubmitRequest) (err error) {
 	spec := req.Spec
 	if spec.TimeLimitMs == 0 && spec.WaitLimitMs == 0 && spec.LogLimitBytes == 0 {
 		return nil

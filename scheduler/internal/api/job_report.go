@@ -28,14 +28,14 @@ const (
 
 // ReportPool summarizes the jobs of a pool that the caller may list. It reads a copy of the state, so
 // commands do not wait for it.
-func (s *Server) ReportPool(ctx context.Context, req *pb.ReportPoolRequest) (*pb.PoolReport, error) {
+func (s *jobService) ReportPool(ctx context.Context, req *pb.ReportPoolRequest) (*pb.PoolReport, error) {
 	if req.MaxAgeMs < 0 || req.MaxAgeMs > maxReportAge.Milliseconds() {
 		return nil, invalidError("the period of a report is out of range: choose one of at most 366 days")
 	}
 	if req.UtcOffsetMinutes < -maxUTCOffsetMinutes || req.UtcOffsetMinutes > maxUTCOffsetMinutes {
 		return nil, invalidError("no time zone is %d minutes from UTC: the limit is %d", req.UtcOffsetMinutes, maxUTCOffsetMinutes)
 	}
-	pool, err := s.GetPool(ctx, &pb.GetPoolRequest{Name: req.Pool, Stale: req.Stale})
+	pool, err := s.readPool(ctx, &pb.GetPoolRequest{Name: req.Pool, Stale: req.Stale})
 	if err != nil {
 		return nil, err
 	}
@@ -51,7 +51,7 @@ func (s *Server) ReportPool(ctx context.Context, req *pb.ReportPoolRequest) (*pb
 	return s.computeReport(ctx, req, pool.Slots)
 }
 
-func (s *Server) computeReport(ctx context.Context, req *pb.ReportPoolRequest, slots int64) (*pb.PoolReport, error) {
+func (s *jobService) computeReport(ctx context.Context, req *pb.ReportPoolRequest, slots int64) (*pb.PoolReport, error) {
 	id, st := auth.From(ctx), s.Store.Copy(nil)
 	pool, ok := st.Pool(req.Pool)
 	if !ok {

@@ -12,8 +12,8 @@ import (
 // refreshInterval is how often the watcher of a waiting job is told its place in the queue.
 const refreshInterval = time.Second
 
-// Run passes events on to the watchers until ctx ends.
-func (s *Server) Run(ctx context.Context) error {
+// runWatches passes events on to the watchers until ctx ends.
+func (s *jobService) runWatches(ctx context.Context) error {
 	sub := s.Store.Subscribe()
 	defer sub.Close()
 	var parts sync.WaitGroup

@@ -14,6 +14,28 @@ import (
 	"github.com/weirbuild/weir/scheduler/kinds"
 )
 
+// jobService is the service for clients: it submits, shows, watches and cancels jobs.
+type jobService struct {
+	pb.UnimplementedJobServiceServer
+	*common
+
+	watches   *watches
+	absences  *absences
+	claims    *claimTable
+	reporting chan struct{} // semaphore: one report at a time, so that reports use at most one CPU
+}
+
+func newJobService(c *common) *jobService {
+	watches := newWatches()
+	return &jobService{
+		common:    c,
+		watches:   watches,
+		absences:  newAbsences(c.Now),
+		claims:    newClaimTable(watches.isKeptAlive),
+		reporting: make(chan struct{}, 1),
+	}
+}
+
 // Limits on one answer of ListJobs. The limit in bytes leaves room for one more job
 // below the largest message that a client accepts.
 const (
@@ -21,18 +43,8 @@ const (
 	maxPageBytes = MaxMessage / 2
 )
 
-// readState calls f with the state. If stale is set, that is this node's state as it is. Otherwise
-// it is the leader's, which includes every acknowledged write.
-func (s *Server) readState(ctx context.Context, stale bool, f func(*fsm.State)) error {
-	if stale {
-		s.Store.View(f)
-		return nil
-	}
-	return s.Store.Read(ctx, f)
-}
-
 // GetJob returns one job.
-func (s *Server) GetJob(ctx context.Context, req *pb.GetJobRequest) (*pb.Job, error) {
+func (s *jobService) GetJob(ctx context.Context, req *pb.GetJobRequest) (*pb.Job, error) {
 	if err := s.readState(ctx, req.Stale, func(*fsm.State) {}); err != nil {
 		return nil, err
 	}
@@ -43,20 +55,9 @@ func (s *Server) GetJob(ctx context.Context, req *pb.GetJobRequest) (*pb.Job, er
 	return s.showJob(auth.From(ctx), job, true), nil
 }
 
-// findJobFor finds a job in this node's own state, and calls check, such as Identity.MaySee, to
-// test the caller's access to it.
-func (s *Server) findJobFor(id uint64, check func(*fsm.State, *fsm.Job) error) (job *fsm.Job, err error) {
-	s.Store.View(func(st *fsm.State) {
-		if job, err = st.Job(fsm.JobID(id)); err == nil {
-			err = check(st, job)
-		}
-	})
-	return job, err
-}
-
 // ListJobs returns a page of jobs, newest first. A page may be short or empty although more
 // follow.
-func (s *Server) ListJobs(ctx context.Context, req *pb.ListJobsRequest) (*pb.ListJobsReply, error) {
+func (s *jobService) ListJobs(ctx context.Context, req *pb.ListJobsRequest) (*pb.ListJobsReply, error) {
 	id := auth.From(ctx)
 	if len(req.Claims) > 0 {
 		return s.renewClaims(id, req.Claims)
@@ -118,7 +119,7 @@ func (s *Server) ListJobs(ctx context.Context, req *pb.ListJobsRequest) (*pb.Lis
 
 // jobSelector returns a predicate for the jobs that match req's extra filters and that the caller
 // may see.
-func (s *Server) jobSelector(ctx context.Context, req *pb.ListJobsRequest) (_ func(*fsm.Job) bool, err error) {
+func (s *jobService) jobSelector(ctx context.Context, req *pb.ListJobsRequest) (_ func(*fsm.Job) bool, err error) {
 	var unrunnable map[fsm.JobID]string
 	if req.Unrunnable {
 		if unrunnable, err = s.findUnrunnable(ctx, req.Pool); err != nil {
@@ -132,11 +133,11 @@ func (s *Server) jobSelector(ctx context.Context, req *pb.ListJobsRequest) (_ fu
 }
 
 // isVisible reports whether the caller may see a job. It reads the state only for the jobs of others.
-func (s *Server) isVisible(id auth.Identity, j *fsm.Job) bool {
+func (s *jobService) isVisible(id auth.Identity, j *fsm.Job) bool {
 	return id.CoversJob(j.ID, j.Client, j.Pool) || s.sharedAccess(id, j) != pb.JobAccess_JOB_ACCESS_UNSPECIFIED
 }
 
-func (s *Server) sharedAccess(id auth.Identity, j *fsm.Job) (access pb.JobAccess) {
+func (s *jobService) sharedAccess(id auth.Identity, j *fsm.Job) (access pb.JobAccess) {
 	if id.Kind == auth.Submit && id.Client != j.Client {
 		s.Store.View(func(st *fsm.State) { access = id.SharedAccess(st, j) })
 	}
@@ -144,7 +145,7 @@ func (s *Server) sharedAccess(id auth.Identity, j *fsm.Job) (access pb.JobAccess
 }
 
 // showJob returns a job as the caller sees it, with the summary of its spec.
-func (s *Server) showJob(id auth.Identity, j *fsm.Job, withSpec bool) *pb.Job {
+func (s *jobService) showJob(id auth.Identity, j *fsm.Job, withSpec bool) *pb.Job {
 	shown := fsm.JobPB(j, true)
 	shown.Shared = s.sharedAccess(id, j)
 	if shown.Spec != nil {
@@ -181,7 +182,7 @@ func listFilter(id auth.Identity, req *pb.ListJobsRequest) (fsm.Filter, error) {
 }
 
 // Explain says why a job waits, or where it runs.
-func (s *Server) Explain(ctx context.Context, req *pb.ExplainRequest) (*pb.ExplainReply, error) {
+func (s *jobService) Explain(ctx context.Context, req *pb.ExplainRequest) (*pb.ExplainReply, error) {
 	job, err := s.GetJob(ctx, &pb.GetJobRequest{Id: req.Id})
 	if err != nil {
 		return nil, err
@@ -197,7 +198,7 @@ func (s *Server) Explain(ctx context.Context, req *pb.ExplainRequest) (*pb.Expla
 }
 
 // Cancel ends a waiting job, and asks the worker to stop a running one.
-func (s *Server) Cancel(ctx context.Context, req *pb.CancelRequest) (*pb.Job, error) {
+func (s *jobService) Cancel(ctx context.Context, req *pb.CancelRequest) (*pb.Job, error) {
 	id := auth.From(ctx)
 	job, err := s.findJobFor(req.Id, id.MayCancel)
 	if err != nil {
@@ -221,7 +222,7 @@ func (s *Server) Cancel(ctx context.Context, req *pb.CancelRequest) (*pb.Job, er
 }
 
 // localJob finds a job in this node's own state.
-func (s *Server) localJob(id uint64) (job *fsm.Job, refusal *fsm.Refusal) {
+func (s *jobService) localJob(id uint64) (job *fsm.Job, refusal *fsm.Refusal) {
 	var err error
 	s.Store.View(func(st *fsm.State) { job, err = st.Job(fsm.JobID(id)) })
 	if err != nil {

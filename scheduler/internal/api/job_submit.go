@@ -26,14 +26,14 @@ type submission struct {
 }
 
 // Submit makes one job.
-func (s *Server) Submit(ctx context.Context, req *pb.SubmitRequest) (*pb.SubmitReply, error) {
+func (s *jobService) Submit(ctx context.Context, req *pb.SubmitRequest) (*pb.SubmitReply, error) {
 	if req.Claim != nil {
 		return s.submitWithClaim(ctx, req)
 	}
 	return s.proposeSubmit(ctx, req)
 }
 
-func (s *Server) proposeSubmit(ctx context.Context, req *pb.SubmitRequest) (*pb.SubmitReply, error) {
+func (s *jobService) proposeSubmit(ctx context.Context, req *pb.SubmitRequest) (*pb.SubmitReply, error) {
 	sub, err := s.prepareSubmission(auth.From(ctx), req)
 	if err != nil {
 		return nil, err
@@ -47,7 +47,7 @@ func (s *Server) proposeSubmit(ctx context.Context, req *pb.SubmitRequest) (*pb.
 }
 
 // prepareSubmission checks a request and turns it into a command.
-func (s *Server) prepareSubmission(id auth.Identity, req *pb.SubmitRequest) (submission, error) {
+func (s *jobService) prepareSubmission(id auth.Identity, req *pb.SubmitRequest) (submission, error) {
 	if err := checkMayAttach(id, req); err != nil {
 		// Check this before the client's name. Otherwise the error would suggest --client, which
 		// does not help here.
@@ -148,7 +148,7 @@ func (s *Server) prepareSubmission(id auth.Identity, req *pb.SubmitRequest) (sub
 
 // selectAbout returns what the cluster stores of a job's description. It drops the parts that clients
 // add by themselves, if an older member would not store them.
-func (s *Server) selectAbout(about *pb.JobAbout) *pb.JobAbout {
+func (s *jobService) selectAbout(about *pb.JobAbout) *pb.JobAbout {
 	if needsCheckoutLevel(about) && !s.hasLevel(fsm.CheckoutLevel) {
 		about = proto.CloneOf(about)
 		about.Checkout = nil
@@ -159,12 +159,6 @@ func (s *Server) selectAbout(about *pb.JobAbout) *pb.JobAbout {
 
 func needsCheckoutLevel(about *pb.JobAbout) bool {
 	return about.GetCheckout() != nil || about.GetCacheBranch() != ""
-}
-
-// hasLevel reports whether the cluster uses a feature level.
-func (s *Server) hasLevel(level uint32) (has bool) {
-	s.Store.View(func(st *fsm.State) { has = st.FeatureLevel() >= level })
-	return has
 }
 
 // commandLevel returns the feature level that the cluster needs to apply a submit command.

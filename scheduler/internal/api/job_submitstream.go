@@ -25,7 +25,7 @@ const maxInFlight = 4096
 // SubmitStream makes many jobs. It reads requests while earlier ones are being committed, and
 // sends replies in the order of the commits. The stream ends with this node's leadership; jobs
 // that have no answer by then have an unknown outcome.
-func (s *Server) SubmitStream(stream grpc.BidiStreamingServer[pb.SubmitRequest, pb.SubmitReply]) error {
+func (s *jobService) SubmitStream(stream grpc.BidiStreamingServer[pb.SubmitRequest, pb.SubmitReply]) error {
 	term, ok := s.Store.Leading()
 	if !ok {
 		return raftnode.ErrNotLeader
@@ -51,7 +51,7 @@ func (s *Server) SubmitStream(stream grpc.BidiStreamingServer[pb.SubmitRequest, 
 }
 
 // receiveSubmissions proposes the jobs that arrive, until the client has no more.
-func (s *Server) receiveSubmissions(stream grpc.BidiStreamingServer[pb.SubmitRequest, pb.SubmitReply], id auth.Identity, replies *replyQueue) error {
+func (s *jobService) receiveSubmissions(stream grpc.BidiStreamingServer[pb.SubmitRequest, pb.SubmitReply], id auth.Identity, replies *replyQueue) error {
 	for {
 		req, err := stream.Recv()
 		if err == io.EOF {

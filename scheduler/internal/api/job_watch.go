@@ -20,7 +20,7 @@ import (
 // waits, changes of its place and of the reason are sent at most once a second, or with StateOnly
 // never. The stream ends with no_leader when this node stops leading. With CancelOnDisconnect, the
 // job is cancelled if the client disconnects and does not come back.
-func (s *Server) Watch(req *pb.WatchRequest, stream grpc.ServerStreamingServer[pb.JobEvent]) error {
+func (s *jobService) Watch(req *pb.WatchRequest, stream grpc.ServerStreamingServer[pb.JobEvent]) error {
 	ctx, cancel, err := s.whileLeading(stream.Context())
 	if err != nil {
 		return err
@@ -47,7 +47,7 @@ func (s *Server) Watch(req *pb.WatchRequest, stream grpc.ServerStreamingServer[p
 	return err
 }
 
-func (s *Server) streamJobEvents(ctx context.Context, w *jobWatch, req *pb.WatchRequest, stream grpc.ServerStreamingServer[pb.JobEvent]) error {
+func (s *jobService) streamJobEvents(ctx context.Context, w *jobWatch, req *pb.WatchRequest, stream grpc.ServerStreamingServer[pb.JobEvent]) error {
 	if err := s.Store.Read(ctx, func(*fsm.State) {}); err != nil {
 		return err
 	}
@@ -103,7 +103,7 @@ type jobView struct {
 	why   string
 }
 
-func (s *Server) seeJob(job *fsm.Job, since time.Time) jobView {
+func (s *jobService) seeJob(job *fsm.Job, since time.Time) jobView {
 	now := jobView{job: job}
 	if job.Waiting() {
 		if ahead, why, err := s.Leader.Why(job.ID, since); err == nil {
@@ -115,7 +115,7 @@ func (s *Server) seeJob(job *fsm.Job, since time.Time) jobView {
 
 // WatchSettled sends the jobs that finish from now on: those of the caller's client, or all if
 // the caller belongs to no client. The stream's headers mark its beginning.
-func (s *Server) WatchSettled(_ *pb.WatchSettledRequest, stream grpc.ServerStreamingServer[pb.SettledJobs]) error {
+func (s *jobService) WatchSettled(_ *pb.WatchSettledRequest, stream grpc.ServerStreamingServer[pb.SettledJobs]) error {
 	ctx, cancel, err := s.whileLeading(stream.Context())
 	if err != nil {
 		return err
@@ -144,7 +144,7 @@ func (s *Server) WatchSettled(_ *pb.WatchSettledRequest, stream grpc.ServerStrea
 
 // whileLeading returns a context that also ends, with no_leader, when this node's leadership
 // does.
-func (s *Server) whileLeading(ctx context.Context) (context.Context, context.CancelFunc, error) {
+func (s *jobService) whileLeading(ctx context.Context) (context.Context, context.CancelFunc, error) {
 	term, ok := s.Store.Leading()
 	if !ok {
 		return nil, nil, raftnode.ErrNotLeader

@@ -12,17 +12,17 @@ import (
 // nodeService is the service that nodes offer each other, apart from membership.
 type nodeService struct {
 	Logs
-	server *Server
+	*common
 }
 
 // MissingPieces implements pb.NodeServiceServer.
 func (n nodeService) MissingPieces(ctx context.Context, req *pb.MissingPiecesRequest) (*pb.MissingPiecesReply, error) {
-	return n.server.Files.MissingPieces(ctx, req)
+	return n.Files.MissingPieces(ctx, req)
 }
 
 // WorkerPage implements pb.NodeServiceServer.
 func (n nodeService) WorkerPage(ctx context.Context, req *pb.WorkerPageRequest) (*pb.WorkerPageReply, error) {
-	text, err := n.server.Leader.Page(ctx, req.Pool, req.Worker, req.Page)
+	text, err := n.Leader.Page(ctx, req.Pool, req.Worker, req.Page)
 	return &pb.WorkerPageReply{Gzip: text}, err
 }
 

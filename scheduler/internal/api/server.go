@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
-	"golang.org/x/time/rate"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/keepalive"
 
@@ -78,34 +77,46 @@ type Config struct {
 	CompareClocks func(context.Context) bool
 }
 
-// Server implements the services of one node.
+// Server holds the services of one node, and connects them to the node and to its gRPC server.
 type Server struct {
-	pb.UnimplementedJobServiceServer
-	pb.UnimplementedAdminServiceServer
-	pb.UnimplementedWorkerServiceServer
-	pb.UnimplementedConsoleServiceServer
+	*common
 
-	Config
-	watches  *watches
-	absences *absences
-	claims   *claimTable
-	tickets  consoleTickets
-	hellos   *rate.Limiter // limits the rate at which workers open sessions
-
-	failingAgents failingAgents
-
-	reporting chan struct{} // semaphore: one report at a time, so that reports use at most one CPU
+	jobs     *jobService
+	admin    *adminService
+	workers  *workerService
+	consoles *consoleService
+	backups  *backupService
 }
 
 // New returns the services. Watch and WatchSettled send nothing unless Run is running.
-func New(c Config) *Server {
-	s := &Server{Config: c, watches: newWatches(), absences: newAbsences(c.Now), hellos: newHelloLimit(), reporting: make(chan struct{}, 1)}
-	s.claims = newClaimTable(s.watches.isKeptAlive)
+func New(config Config) *Server {
+	c := &common{Config: config}
 	if m, ok := c.Membership.(*membership); ok {
-		m.record, m.logs, m.files, m.pins = s.recordChange, c.Logs, c.Files, c.Pins
+		m.record = c.recordChange
+		m.logs = c.Logs
+		m.files = c.Files
+		m.pins = c.Pins
 	}
-	return s
+	return &Server{
+		common:   c,
+		jobs:     newJobService(c),
+		admin:    &adminService{common: c},
+		workers:  &workerService{common: c, hellos: newHelloLimit()},
+		consoles: &consoleService{common: c},
+		backups:  &backupService{common: c},
+	}
 }
+
+// Run passes events on to the watchers until ctx ends.
+func (s *Server) Run(ctx context.Context) error { return s.jobs.runWatches(ctx) }
+
+// Lead cancels jobs whose clients have disconnected and not returned, for as long as this node leads.
+func (s *Server) Lead(leadership context.Context) error {
+	return s.jobs.cancelAbandonedJobs(leadership)
+}
+
+// AwaitsGateway reports whether a job must not start, because its gateway or its client is away.
+func (s *Server) AwaitsGateway(j *fsm.Job) bool { return s.jobs.awaitsGateway(j) }
 
 // Limits of the connections that clients and workers make.
 const (
@@ -139,12 +150,12 @@ func (s *Server) Options() []grpc.ServerOption {
 
 // Register adds every service to the gRPC server.
 func (s *Server) Register(g *grpc.Server) {
-	pb.RegisterJobServiceServer(g, s)
-	pb.RegisterAdminServiceServer(g, s)
-	pb.RegisterWorkerServiceServer(g, s)
-	pb.RegisterConsoleServiceServer(g, s)
+	pb.RegisterJobServiceServer(g, s.jobs)
+	pb.RegisterAdminServiceServer(g, s.admin)
+	pb.RegisterWorkerServiceServer(g, s.workers)
+	pb.RegisterConsoleServiceServer(g, s.consoles)
 	pb.RegisterMembershipServer(g, s.Membership)
-	pb.RegisterBackupServiceServer(g, backups{server: s})
+	pb.RegisterBackupServiceServer(g, s.backups)
 	pb.RegisterFileServiceServer(g, s.Files)
-	pb.RegisterNodeServiceServer(g, nodeService{server: s, Logs: s.Logs})
+	pb.RegisterNodeServiceServer(g, nodeService{common: s.common, Logs: s.Logs})
 }

@@ -9,9 +9,6 @@ import (
 	"time"
 
 	"golang.org/x/time/rate"
-	"google.golang.org/grpc"
-	"google.golang.org/grpc/metadata"
-	"google.golang.org/protobuf/proto"
 
 	"github.com/weirbuild/weir/fsm"
 	"github.com/weirbuild/weir/internal/protocol/timelimit"
@@ -19,8 +16,15 @@ import (
 	"github.com/weirbuild/weir/proto/reason"
 	"github.com/weirbuild/weir/raftnode"
 	"github.com/weirbuild/weir/scheduler/internal/auth"
-	"github.com/weirbuild/weir/scheduler/internal/leader"
 )
+
+// workerService serves the streams that workers open.
+type workerService struct {
+	pb.UnimplementedWorkerServiceServer
+	*common
+
+	hellos *rate.Limiter // limits the rate at which workers open sessions
+}
 
 // helloTimeout is how long a worker's stream may take to say who the worker is.
 const helloTimeout = 10 * time.Second
@@ -36,7 +40,7 @@ func newHelloLimit() *rate.Limiter {
 
 // Session is a worker's control stream. The leader serves it; other nodes redirect or relay it
 // to the leader.
-func (s *Server) Session(stream pb.WorkerService_SessionServer) error {
+func (s *workerService) Session(stream pb.WorkerService_SessionServer) error {
 	first, err := awaitHello(stream.Context(), stream.Recv)
 	if err != nil {
 		return err
@@ -68,7 +72,7 @@ func (s *Server) Session(stream pb.WorkerService_SessionServer) error {
 
 // ShipLogs receives a worker's build logs. A follower relays them even if the worker has not asked for
 // that, because a load balancer may have given the session to the leader and this stream to a follower.
-func (s *Server) ShipLogs(stream pb.WorkerService_ShipLogsServer) error {
+func (s *workerService) ShipLogs(stream pb.WorkerService_ShipLogsServer) error {
 	first, err := awaitHello(stream.Context(), stream.Recv)
 	if err != nil {
 		return err
@@ -95,7 +99,7 @@ func (s *Server) ShipLogs(stream pb.WorkerService_ShipLogsServer) error {
 }
 
 // AwaitTakeover tells a worker when this node has replaced the leader of the worker's session.
-func (s *Server) AwaitTakeover(req *pb.AwaitTakeoverRequest, stream pb.WorkerService_AwaitTakeoverServer) error {
+func (s *workerService) AwaitTakeover(req *pb.AwaitTakeoverRequest, stream pb.WorkerService_AwaitTakeoverServer) error {
 	if err := s.Leader.AwaitTermAfter(stream.Context(), req.Term); err != nil {
 		return err
 	}
@@ -129,31 +133,8 @@ func checkWorkerPool(ctx context.Context, pool, name string) error {
 		name, strings.Join(id.Pools, ", "), pool)}
 }
 
-// confirmWorker returns who opened a worker's stream that this node serves. If the node did not
-// know the token when the stream was opened, it checks the token now: the node may have become
-// the leader in between.
-func (s *Server) confirmWorker(ctx context.Context, method, pool, name string) (leader.Caller, error) {
-	if auth.From(ctx).Kind == auth.Unverified {
-		var err error
-		if ctx, err = s.Guard.Confirm(ctx, method); err != nil {
-			return leader.Caller{}, err
-		}
-		if err := checkWorkerPool(ctx, pool, name); err != nil {
-			return leader.Caller{}, err
-		}
-	}
-	return callerOf(ctx), nil
-}
-
-// route says what happens to a worker's stream on this node.
-type route struct {
-	here     bool
-	relay    *raftnode.Peer // if set, relay the stream to this leader
-	redirect *pb.Redirect   // if set, send this redirect to the worker
-}
-
 // awaitLeadership returns once this node leads, if it has been elected.
-func (s *Server) awaitLeadership(ctx context.Context) {
+func (s *workerService) awaitLeadership(ctx context.Context) {
 	tick := time.Tick(2 * time.Millisecond)
 	for until := time.Now().Add(timelimit.FirstCommit.At(s.Store.RoundTrip())); time.Now().Before(until); {
 		leader, ok := s.Forwarder.Leader()
@@ -166,46 +147,4 @@ func (s *Server) awaitLeadership(ctx context.Context) {
 			return
 		}
 	}
-}
-
-func (s *Server) routeWorker(ctx context.Context, wantsRelay bool) route {
-	if s.Forwarder.Leads() {
-		return route{here: true}
-	}
-	leader, ok := s.Forwarder.Leader()
-	if ok && leader.Name == s.Name { // elected, but not leading yet
-		ok = false
-	}
-	redirect := &pb.Redirect{Addresses: s.memberAddresses(), Why: fmt.Sprintf("node %s is not the leader and knows none", s.Name)}
-	if ok {
-		redirect.Leader, redirect.Why = leader.Address, fmt.Sprintf("node %s is the leader, not %s", leader.Name, s.Name)
-	}
-	if ok && wantsRelay && auth.From(ctx).RelayedBy == "" { // never relay a stream twice
-		return route{relay: &leader}
-	}
-	return route{redirect: redirect}
-}
-
-// relayToLeader passes a worker's stream on to the leader.
-func (s *Server) relayToLeader(stream grpc.ServerStream, leader raftnode.Peer, name string, first proto.Message) error {
-	to, err := s.Forwarder.routeTo(leader)
-	if err != nil {
-		return err
-	}
-	out := metadata.AppendToOutgoingContext(s.Forwarder.outgoingContext(stream.Context()), reason.MetaRelayedBy, s.Name)
-	return s.Forwarder.proxyStream(stream, to, out, name, methods()[name], first)
-}
-
-// memberAddresses returns the advertised addresses of the members.
-func (s *Server) memberAddresses() []string {
-	var all []string
-	for _, m := range s.Forwarder.Peers.Members() {
-		all = append(all, m.Address)
-	}
-	return all
-}
-
-func callerOf(ctx context.Context) leader.Caller {
-	id := auth.From(ctx)
-	return leader.Caller{CapabilityID: id.Capability, Remote: id.Remote, RelayedBy: id.RelayedBy, Cluster: id.Cluster}
 }

@@ -32,12 +32,12 @@ const releaseWithoutLayers = "0.3.0"
 type releaseSet map[string]bool
 
 // addSupport says which optional features a pool supports. Nothing else decides that.
-func (s *Server) addSupport(p *pb.Pool, sessions leader.Sessions, listed []*fsm.Worker) {
+func (c *common) addSupport(p *pb.Pool, sessions leader.Sessions, listed []*fsm.Worker) {
 	releases := releaseSet{}
 	for _, w := range listed {
 		releases[w.Version] = true
 	}
-	takes := func(f optionalFeature) bool { return s.takesFeature(sessions, releases, f) }
+	takes := func(f optionalFeature) bool { return c.takesFeature(sessions, releases, f) }
 	// Layers carry .git. Here even a disconnected worker counts: it may return as the only one that can take a job.
 	p.TakesLayers = takes(optionalFeature{feature: jobkind.Layers, isWorthWaiting: true}) && !releases[releaseWithoutLayers]
 	p.TakesPrepare = takes(optionalFeature{feature: jobkind.Prepare, isWorthWaiting: true, releasesWithout: []string{"0.3.0", "0.4.0", "0.5.0"}})
@@ -67,9 +67,9 @@ func mayReturnWithoutDonors(w *fsm.Worker, sessions leader.Sessions) bool {
 
 // takesFeature reports whether the cluster and all workers that may get a job of the pool support a
 // feature. If no worker is connected, as just after an election, it goes by their versions.
-func (s *Server) takesFeature(sessions leader.Sessions, releases releaseSet, f optionalFeature) bool {
+func (c *common) takesFeature(sessions leader.Sessions, releases releaseSet, f optionalFeature) bool {
 	switch {
-	case !s.hasLevel(f.feature.Level()):
+	case !c.hasLevel(f.feature.Level()):
 		return false
 	case sessions.Count > 0:
 		return sessions.Features.Has(f.feature)
