@@ -10,6 +10,7 @@ import (
 	"github.com/weirbuild/weir/cli/internal/admin/health"
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/ui"
+	"github.com/weirbuild/weir/internal/protocol/statename"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
 )
@@ -73,12 +74,12 @@ func listMembers(t *ui.Table, list *pb.ListMembersReply) {
 			heard = ui.Short(time.Duration(m.LastContactMs)*time.Millisecond) + " ago"
 		}
 		vote := "yes"
-		if m.Suffrage != "voter" {
+		if m.Suffrage != statename.Voter {
 			vote = "no"
 		}
 		health := m.Health
 		// Without a leader, "ok" may be out of date: gossip takes a while to declare a node dead.
-		if !led && health == "ok" {
+		if !led && health == statename.MemberHealthy {
 			health = ""
 		}
 		row := []any{m.Name, m.Address, role, ui.OrDash(health), heard, t.Clip(m.NodeId, 13), vote}

@@ -14,6 +14,7 @@ import (
 	"github.com/weirbuild/weir/cli/internal/admin/health"
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/ui"
+	"github.com/weirbuild/weir/internal/protocol/statename"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
 )
@@ -156,7 +157,7 @@ func hasSpareVote(members []*pb.MemberHealth) bool {
 		if m.Voter {
 			voters++
 		}
-		if m.Voter && m.Health == "ok" {
+		if m.Voter && m.Health == statename.MemberHealthy {
 			healthy++
 		}
 	}

@@ -16,6 +16,7 @@ import (
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/ui"
+	"github.com/weirbuild/weir/internal/protocol/statename"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/scheduler"
 )
@@ -219,7 +220,7 @@ func listSurvivor(t *ui.Table, s *scheduler.Survivor) {
 	t.Row("MEMBER", "ADDRESS", "VOTE", "LAST ENTRY", "STATE")
 	for _, m := range s.Members {
 		vote, last := "yes", "-"
-		if m.Suffrage != "voter" {
+		if m.Suffrage != statename.Voter {
 			vote = "no"
 		}
 		if m.LastIndex > 0 {

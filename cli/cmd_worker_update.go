@@ -15,6 +15,7 @@ import (
 	"github.com/weirbuild/weir/cli/internal/admin/health"
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/ui"
+	"github.com/weirbuild/weir/internal/protocol/statename"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
 )
@@ -191,7 +192,8 @@ func (u *rollout) updateWorker(ctx context.Context, w *pb.Worker) error {
 		if err != nil {
 			return false, err
 		}
-		if now.Connected && now.BootId == w.BootId && now.State != "draining" && time.Since(told) > updateResendInterval {
+		if now.Connected && now.BootId == w.BootId && now.State != statename.WorkerDraining &&
+			time.Since(told) > updateResendInterval {
 			told = time.Now()
 			// Ignore not_found: the worker may just have disconnected.
 			if err := u.requestUpdate(ctx, w); err != nil && client.Reason(err) != "not_found" {
@@ -226,7 +228,7 @@ func (u *rollout) findWorker(ctx context.Context, name string) (*pb.Worker, erro
 // isDrainingJobs reports whether the worker has not restarted yet and is waiting for its running
 // jobs to finish.
 func isDrainingJobs(was, now *pb.Worker) bool {
-	return now.BootId == was.BootId && now.State == "draining" && now.Running > 0
+	return now.BootId == was.BootId && now.State == statename.WorkerDraining && now.Running > 0
 }
 
 // describeProgress compares a worker before its update (was) with its current state (now). It
@@ -239,7 +241,7 @@ func (u *rollout) describeProgress(was, now *pb.Worker) (text string, done bool)
 		return "is waiting for " + ui.Count(int(now.Running), "job", "jobs"), false
 	case now.BootId == was.BootId:
 		return "", false
-	case now.State != "ready" && now.State != "paused" && !now.Impaired:
+	case now.State != statename.WorkerReady && now.State != statename.WorkerPaused && !now.Impaired:
 		return "is back, and is " + now.State, false
 	case now.UpdateError != "":
 		return "is back as it was: the update failed", true

@@ -9,6 +9,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/weirbuild/weir/internal/protocol/statename"
 	"github.com/weirbuild/weir/internal/protocol/statustext"
 	"github.com/weirbuild/weir/internal/syncs"
 	"github.com/weirbuild/weir/proto/pb"
@@ -156,7 +157,7 @@ func (n *Node) leaderLastIndex(ctx context.Context) (index uint64) {
 	}
 	err := n.callMembership(ctx, leader.Address, func(ctx context.Context, c pb.MembershipClient) error {
 		s, err := c.Status(ctx, &pb.StatusRequest{})
-		if err == nil && s.State == "leader" {
+		if err == nil && s.State == statename.NodeLeader {
 			index = s.LastIndex
 		}
 		return err

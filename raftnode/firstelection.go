@@ -7,6 +7,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/weirbuild/weir/internal/protocol/statename"
 	"github.com/weirbuild/weir/internal/retry"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/raftnode/internal/identity"
@@ -39,7 +40,7 @@ func (n *Node) hastenFirstElection(ctx context.Context, r *raft.Raft) {
 func awaitRunningRaft(ctx context.Context, c pb.MembershipClient) error {
 	for {
 		s, err := c.Status(ctx, &pb.StatusRequest{})
-		if err != nil || s.State != "waiting" {
+		if err != nil || s.State != statename.NodeWaiting {
 			return err
 		}
 		if err := retry.Sleep(ctx, startPollInterval); err != nil {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/weirbuild/weir/internal/protocol/statename"
 	"github.com/weirbuild/weir/internal/protocol/timelimit"
 	"github.com/weirbuild/weir/raftnode/internal/identity"
 )
@@ -27,9 +28,9 @@ type Health string
 
 // The states of health.
 const (
-	Healthy    Health = "ok"
-	CatchingUp Health = "catching up"
-	Silent     Health = "silent"
+	Healthy    Health = statename.MemberHealthy
+	CatchingUp Health = statename.MemberCatchingUp
+	Silent     Health = statename.MemberSilent
 
 	// Suspect meant that gossip suspected the member of being dead.
 	//

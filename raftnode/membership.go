@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
 
+	"github.com/weirbuild/weir/internal/protocol/statename"
 	"github.com/weirbuild/weir/proto/mtls"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/proto/reason"
@@ -63,7 +64,7 @@ func statusLine(s Status) string {
 		return "empty, waiting for a cluster"
 	case s.Ready:
 		return fmt.Sprintf("%s of cluster %s, led by %s", s.State, s.ClusterID, s.Leader.Name)
-	case s.State == "joining" || s.State == "waiting":
+	case s.State == statename.NodeJoining || s.State == statename.NodeWaiting:
 		return fmt.Sprintf("empty, joining cluster %s", s.ClusterID)
 	default:
 		why, _, _ := strings.Cut(s.Why, answerSeparator)

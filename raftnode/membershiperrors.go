@@ -8,6 +8,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/weirbuild/weir/internal/protocol/statename"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/proto/reason"
 )
@@ -48,11 +49,11 @@ func withReason(s *status.Status, why string, more map[string]string) error {
 
 func (m Member) toProto() *pb.Member {
 	p := &pb.Member{
-		NodeId: string(m.ID), Name: m.Name, Address: m.Address, Suffrage: "nonvoter", Leader: m.Leader,
+		NodeId: string(m.ID), Name: m.Name, Address: m.Address, Suffrage: statename.Nonvoter, Leader: m.Leader,
 		Health: string(m.Health), LastContactMs: toMilliseconds(m.Contact), MatchIndex: m.Match,
 	}
 	if m.Voter {
-		p.Suffrage = "voter"
+		p.Suffrage = statename.Voter
 	}
 	return p
 }

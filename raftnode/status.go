@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/weirbuild/weir/internal/protocol/statename"
 )
 
 // Status is a node's current state.
@@ -43,7 +45,7 @@ func (n *Node) Status() Status {
 	r := n.raft.Load()
 	if r == nil {
 		n.mu.Lock()
-		s.State, s.Why = "waiting", n.boot
+		s.State, s.Why = statename.NodeWaiting, n.boot
 		n.mu.Unlock()
 		return s
 	}
@@ -70,7 +72,7 @@ func (n *Node) Status() Status {
 		s.LastContact = time.Since(last)
 	}
 	if r.State() == raft.Follower && !member {
-		s.State = "joining"
+		s.State = statename.NodeJoining
 	}
 	s.Disk, s.Snapshot = n.store.DiskProblems(), n.replica.newest.currentInfo()
 	s.Why, s.Warning = n.notReadyReason(s, member), n.profiles.mismatchWarning(s)
@@ -118,11 +120,11 @@ func (n *Node) notReadyReason(s Status, member bool) string {
 		return notMember
 	case s.Leader.ID == "":
 		return fmt.Sprintf("no leader is known: a majority of the %d voters must be reachable", s.Voters)
-	case s.State == "leader" && !s.Leads:
+	case s.State == statename.NodeLeader && !s.Leads:
 		return "just elected: applying earlier entries"
 	case s.Commit > s.Applied+maxLag:
 		return fmt.Sprintf("catching up: %d committed entries still to apply", s.Commit-s.Applied)
-	case s.State != "leader":
+	case s.State != statename.NodeLeader:
 		trouble, _ := n.verdictOn(s.Term)
 		return cmp.Or(trouble, n.catchUpReason(s.Applied))
 	}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/internal/protocol/statename"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/raftnode"
 	"github.com/weirbuild/weir/scheduler/backup"
@@ -44,7 +45,7 @@ func (s self) Describe(st *pb.NodeStatus) {
 	all = append(all, st.Shortage, s.leader.LostArtifactsWarning())
 	keys, unused := describeKeys(s.tls.State(), s.store.Node().GossipKeyState())
 	st.Keys, all = keys, slices.Concat(all, s.files.Warnings(), unused)
-	if st.State == "leader" { // only the leader gives these cluster-wide warnings
+	if st.State == statename.NodeLeader { // only the leader gives these cluster-wide warnings
 		all = append(all, staleBackupWarning(last, s.store.Now()), s.api.FailingAgentsWarning(), twinZonesWarning(s.recordedRoles()))
 	}
 	st.Warnings = slices.DeleteFunc(all, func(w string) bool { return w == "" })

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/weirbuild/weir/internal/protocol/statename"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/raftnode"
@@ -86,7 +87,7 @@ func mayReset(self raftnode.NodeID, own raftnode.ClusterID, reports []client.Nod
 				"the recovered cluster waits for this node's build logs: " +
 					"run the same 'weir server recover --member' command here as on the first survivor, " +
 					"unless that says that this node is damaged")
-		case s.State == "leader":
+		case s.State == statename.NodeLeader:
 			return nil
 		}
 	}

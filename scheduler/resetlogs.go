@@ -14,6 +14,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/internal/protocol/statename"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/raftnode"
@@ -102,7 +103,7 @@ func forgetCopied(ctx context.Context, cfg Config, r client.NodeReport, sizes ma
 			}
 		}
 	}
-	if len(sizes) == 0 || r.Status.State != "leader" {
+	if len(sizes) == 0 || r.Status.State != statename.NodeLeader {
 		return
 	}
 	if state, err := fetchState(ctx, cl); err == nil {

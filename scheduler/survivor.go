@@ -12,6 +12,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/internal/protocol/statename"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/raftnode"
@@ -49,9 +50,9 @@ func OpenSurvivor(ctx context.Context, cfg Config, log hclog.Logger) (*Survivor,
 		return nil, errors.Join(err, data.Close())
 	}
 	for _, m := range data.Members {
-		member := &pb.SurvivorMember{NodeId: string(m.ID), Name: m.Name, Address: m.Address, Suffrage: "nonvoter"}
+		member := &pb.SurvivorMember{NodeId: string(m.ID), Name: m.Name, Address: m.Address, Suffrage: statename.Nonvoter}
 		if m.Voter {
-			member.Suffrage = "voter"
+			member.Suffrage = statename.Voter
 		}
 		s.Members = append(s.Members, member)
 	}
@@ -171,7 +172,7 @@ func (s *Survivor) Alternative() error {
 	voters, alive := 0, 0
 	newer, newest := "", s.logEnd()
 	for _, m := range s.Members {
-		if m.Suffrage == "voter" {
+		if m.Suffrage == statename.Voter {
 			voters++
 			if m.State != "" {
 				alive++
@@ -180,7 +181,7 @@ func (s *Survivor) Alternative() error {
 		if _, ok := s.recoveredOn(m); ok {
 			return cmp.Or(s.MayFollow(m), fmt.Errorf("the cluster is already recovered on %s: add this node with --member %[1]s,%s", m.Name, s.Name))
 		}
-		if m.State == "leader" {
+		if m.State == statename.NodeLeader {
 			return fmt.Errorf("the cluster has a leader, %s: start this node, or if its data is damaged, run 'weir server reset' first", m.Name)
 		}
 		// Release 0.1.0 does not report the term.

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/weirbuild/weir/internal/network/grpcconn"
+	"github.com/weirbuild/weir/internal/protocol/statename"
 	"github.com/weirbuild/weir/internal/syncs"
 )
 
@@ -57,7 +58,7 @@ func (p *pool) chooseBulkNode(ctx context.Context) (*node, error) {
 	}
 	var best *node
 	if len(p.nodes) > 1 {
-		best, _ = p.findNearest(ctx, failed, func(r timedReport) bool { return r.Status.State != "leader" })
+		best, _ = p.findNearest(ctx, failed, func(r timedReport) bool { return r.Status.State != statename.NodeLeader })
 	}
 	if best == nil {
 		var err error

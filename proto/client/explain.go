@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/weirbuild/weir/internal/protocol/statename"
 	"github.com/weirbuild/weir/internal/protocol/statustext"
 	"github.com/weirbuild/weir/proto/mtls"
 	"github.com/weirbuild/weir/proto/pb"
@@ -201,7 +202,7 @@ func (e *UnavailableError) leaderName() string {
 	name := ""
 	for _, r := range e.Nodes {
 		switch s := r.Status; {
-		case s.GetState() == "leader":
+		case s.GetState() == statename.NodeLeader:
 			return s.Name
 		case s != nil && hasRecentLeader(s):
 			name = s.LeaderName
@@ -235,7 +236,7 @@ func (e *UnavailableError) countVoters() voterCount {
 	}
 	var v voterCount
 	for _, m := range newest.Members {
-		if m.Suffrage != "voter" {
+		if m.Suffrage != statename.Voter {
 			continue
 		}
 		v.all++
@@ -252,7 +253,7 @@ func (e *UnavailableError) countVoters() voterCount {
 // cannot check capabilities, so it may answer with reason.Empty.
 func (n NodeReport) isEmptyNode() bool {
 	if s := n.Status; s != nil {
-		return s.State == "joining" || s.State == "waiting"
+		return s.State == statename.NodeJoining || s.State == statename.NodeWaiting
 	}
 	return Reason(n.Err) == reason.Empty
 }

@@ -5,6 +5,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/weirbuild/weir/internal/protocol/statename"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
@@ -149,5 +150,6 @@ func (c *Client) noteRecovery() {
 
 // hasRecentLeader reports whether a node has heard from its leader recently.
 func hasRecentLeader(s *pb.NodeStatus) bool {
-	return s.State == "leader" || (s.LeaderName != "" && s.LastContactMs >= 0 && s.LastContactMs < leaderChangeTimeout.Milliseconds())
+	return s.State == statename.NodeLeader ||
+		(s.LeaderName != "" && s.LastContactMs >= 0 && s.LastContactMs < leaderChangeTimeout.Milliseconds())
 }

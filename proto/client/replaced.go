@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/internal/network/dial"
+	"github.com/weirbuild/weir/internal/protocol/statename"
 	"github.com/weirbuild/weir/internal/retry"
 	"github.com/weirbuild/weir/proto/pb"
 )
@@ -72,7 +73,7 @@ func (p *pool) findLeaderWithout(ctx context.Context, silent *node) error {
 	_, err := dial.First(ctx, len(others), 0, func(ctx context.Context, i int) (*node, error) {
 		for {
 			s, err := pb.NewMembershipClient(others[i].conn).Status(p.outgoingContext(ctx), &pb.StatusRequest{})
-			if err != nil || (s.State == "leader" && slices.ContainsFunc(s.Members, isUnheard)) {
+			if err != nil || (s.State == statename.NodeLeader && slices.ContainsFunc(s.Members, isUnheard)) {
 				return others[i], err
 			}
 			if err := retry.Sleep(ctx, replacedPollInterval); err != nil {

@@ -5,6 +5,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/weirbuild/weir/internal/protocol/statename"
 	"github.com/weirbuild/weir/internal/retry"
 	"github.com/weirbuild/weir/proto/pb"
 )
@@ -27,7 +28,7 @@ func (p *pool) extendIfServing(ctx context.Context, n *node, req *pb.ReportPoolR
 			return // the usual timeout holds
 		}
 		hasHeardLeader := hasRecentLeader(s) && s.LastContactMs < delay.Milliseconds()
-		if req.GetStale() || s.State == "leader" || hasHeardLeader {
+		if req.GetStale() || s.State == statename.NodeLeader || hasHeardLeader {
 			extend()
 		}
 	})

@@ -7,11 +7,11 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/weirbuild/weir/internal/protocol/statename"
 	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/proto/reason"
-	"github.com/weirbuild/weir/scheduler/internal/leader"
 )
 
 // A running worker cannot be forgotten, but a stopped one can.
@@ -62,7 +62,7 @@ func TestAWorkerIsNotForgottenRightAfterAnElection(t *testing.T) {
 	c.Wait("the worker to be ready", func() bool { return state() == "ready" })
 	c.must(w.Stop()) // as if the worker had not found the new leader yet
 	c.Transfer(cl, c.Followers()[0])
-	c.Wait("the new leader to know of it", func() bool { return state() == leader.Awaited })
+	c.Wait("the new leader to know of it", func() bool { return state() == statename.WorkerAwaited })
 	_, err := cl.Admin().ForgetWorker(c.Context(), &pb.ForgetWorkerRequest{Pool: "p", Name: "w1"})
 	if client.Reason(err) != reason.Refused || !strings.Contains(err.Error(), "may still be looking for the new leader") {
 		t.Errorf("a worker that is awaited: %v", err)
@@ -79,7 +79,10 @@ func TestASilentWorkerCanBeForgotten(t *testing.T) {
 	c.must(err)
 	c.must(session.Send(&pb.WorkerMessage{Hello: &pb.WorkerHello{Pool: "p", Name: "w1", InstanceKey: bytes.Repeat([]byte("k"), 32), Slots: 1, BootId: "b"}}))
 	admin := c.Client(c.Admin).Admin()
-	c.Wait("its silence", func() bool { all := c.listWorkers(admin, "p"); return len(all) == 1 && all[0].State == leader.Silent })
+	c.Wait("its silence", func() bool {
+		all := c.listWorkers(admin, "p")
+		return len(all) == 1 && all[0].State == statename.WorkerSilent
+	})
 	_, err = admin.ForgetWorker(c.Context(), &pb.ForgetWorkerRequest{Pool: "p", Name: "w1"})
 	c.must(err)
 	for err = nil; err == nil; {

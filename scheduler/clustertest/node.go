@@ -16,6 +16,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/weirbuild/weir/internal/network/freeport"
+	"github.com/weirbuild/weir/internal/protocol/statename"
 	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/mtls"
 	"github.com/weirbuild/weir/raftnode"
@@ -171,7 +172,7 @@ func (n *Node) Crash() {
 	n.cluster.Net.Split([]string{n.Name}, n.otherParties())
 	n.proxy.breakAll()
 	n.cancel()
-	n.cluster.Wait("the Raft of "+n.Name+" to end", func() bool { return n.Server.Store().Node().Status().State == "shutdown" })
+	n.cluster.Wait("the Raft of "+n.Name+" to end", func() bool { return n.Server.Store().Node().Status().State == statename.NodeShutdown })
 	n.cluster.Net.Join([]string{n.Name}, n.otherParties())
 	n.Stop()
 }

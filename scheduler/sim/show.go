@@ -4,6 +4,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/internal/protocol/statename"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
@@ -20,16 +21,16 @@ func (c *Cluster) Show() *pb.PoolView {
 	c.plan.AnnotateQueue(view.Queue)
 	for registered := range c.state.Workers(Pool) {
 		shown := fsm.WorkerPB(registered)
-		shown.State = "disconnected"
+		shown.State = statename.WorkerDisconnected
 		w := c.findWorker(registered.Name)
 		if w != nil && w.connected {
-			shown.Connected, shown.State = true, "ready"
+			shown.Connected, shown.State = true, statename.WorkerReady
 			pool.WorkersConnected++
 			pool.Slots += int64(registered.Slots)
 		}
 		switch {
 		case registered.Pause != nil:
-			shown.State = "paused"
+			shown.State = statename.WorkerPaused
 		case shown.Connected:
 			pool.FreeSlots += int64(registered.Free())
 		}

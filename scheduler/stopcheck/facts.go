@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/weirbuild/weir/internal/protocol/statename"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
@@ -80,7 +81,7 @@ func (f StopFacts) TroubleOf(m *pb.Member) string {
 		return "is not ready"
 	case status.Disk != "":
 		return "has a failing disk"
-	case m.Health != "ok":
+	case m.Health != statename.MemberHealthy:
 		return "does not keep up with the leader"
 	}
 	return ""
@@ -88,7 +89,7 @@ func (f StopFacts) TroubleOf(m *pb.Member) string {
 
 func (f StopFacts) isWorking(m *pb.Member) bool { return f.TroubleOf(m) == "" }
 
-func isVoter(m *pb.Member) bool { return m.Suffrage == "voter" }
+func isVoter(m *pb.Member) bool { return m.Suffrage == statename.Voter }
 
 // roleOf returns nil for a member without a recorded role.
 func (f StopFacts) roleOf(m *pb.Member) *pb.MemberRole {

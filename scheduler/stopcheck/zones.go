@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/weirbuild/weir/internal/protocol/statename"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
@@ -113,7 +114,7 @@ func (f StopFacts) describeFailures() string {
 	var texts []string
 	for _, m := range f.selectMembers(func(m *pb.Member) bool { return !f.isWorking(m) && f.zoneOf(m) != "" }) {
 		state := m.Health
-		if state == "ok" {
+		if state == statename.MemberHealthy {
 			state = f.TroubleOf(m)
 		}
 		if isVoter(m) || !slices.Contains(workingZones, f.zoneOf(m)) {

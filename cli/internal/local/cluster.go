@@ -16,6 +16,7 @@ import (
 
 	"github.com/weirbuild/weir/internal/network/freeport"
 	"github.com/weirbuild/weir/internal/owndir"
+	"github.com/weirbuild/weir/internal/protocol/statename"
 	"github.com/weirbuild/weir/internal/retry"
 	"github.com/weirbuild/weir/proto/capability"
 	"github.com/weirbuild/weir/proto/client"
@@ -259,7 +260,7 @@ func (c *Cluster) WorkerDir(name string) string { return filepath.Join(c.Dir, na
 func (c *Cluster) Leader(ctx context.Context, cl *client.Client) (*Node, error) {
 	for {
 		for _, r := range cl.Survey(ctx) {
-			if r.Status.GetState() != "leader" {
+			if r.Status.GetState() != statename.NodeLeader {
 				continue
 			}
 			i := slices.IndexFunc(c.Nodes, func(n *Node) bool { return n.Address == r.Address })

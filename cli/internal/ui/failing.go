@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/weirbuild/weir/internal/protocol/statename"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
@@ -24,7 +25,7 @@ func BlameOf(w *pb.Worker) *pb.WorkerBlame {
 func WorkerState(w *pb.Worker) string {
 	blame := BlameOf(w)
 	switch {
-	case w.State != "ready" || blame == nil:
+	case w.State != statename.WorkerReady || blame == nil:
 		return w.State
 	case blame.HeldBack:
 		return "held back"
@@ -69,7 +70,7 @@ func FindFailingWorkers(workers []*pb.Worker) (found []FailingWorkers) {
 	var pools []string
 	readyByPool := map[string][]*pb.Worker{}
 	for _, w := range workers {
-		if w.State != "ready" {
+		if w.State != statename.WorkerReady {
 			continue
 		}
 		if len(readyByPool[w.Pool]) == 0 {

@@ -9,6 +9,7 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"github.com/weirbuild/weir/internal/protocol/statename"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
 )
@@ -48,7 +49,7 @@ func FormatWorkerCount(p *pb.Pool) string {
 // DescribeWorkerState is a worker's state in a few words.
 func DescribeWorkerState(w *pb.Worker) string {
 	state := WorkerState(w)
-	if w.Pause != nil && state != "paused" {
+	if w.Pause != nil && state != statename.WorkerPaused {
 		state += ", paused"
 	}
 	if w.RelayedBy != "" {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/cli/internal/ui"
+	"github.com/weirbuild/weir/internal/protocol/statename"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/proto/reason"
@@ -30,11 +31,11 @@ func (n nodeRow) Label() stateLabel {
 	switch {
 	case n.Err != "":
 		return stateLabel{"bad", "no answer"}
-	case n.Leader || n.Status.GetState() == "leader":
+	case n.Leader || n.Status.GetState() == statename.NodeLeader:
 		return stateLabel{"run", "leader"}
 	case n.Status != nil && !n.Status.Ready:
 		return stateLabel{"bad", "not ready"}
-	case n.Health != "" && n.Health != "ok":
+	case n.Health != "" && n.Health != statename.MemberHealthy:
 		return stateLabel{"bad", n.Health}
 	}
 	return stateLabel{"good", "follower"}
@@ -70,7 +71,8 @@ func surveyNodes(ctx context.Context, cl *client.Client) ([]nodeRow, error) {
 func hasLeader(rows []nodeRow) bool {
 	return slices.ContainsFunc(rows, func(n nodeRow) bool {
 		s := n.Status
-		return s.GetState() == "leader" || (s.GetLeaderName() != "" && s.LastContactMs >= 0 && s.LastContactMs < maxLeaderSilence.Milliseconds())
+		return s.GetState() == statename.NodeLeader ||
+			(s.GetLeaderName() != "" && s.LastContactMs >= 0 && s.LastContactMs < maxLeaderSilence.Milliseconds())
 	})
 }
 
@@ -80,7 +82,7 @@ func (n nodeRow) listProblems() (all []string) {
 	switch {
 	case n.Err != "":
 		return []string{"no answer: " + n.Err}
-	case s == nil && n.Health != "" && n.Health != "ok":
+	case s == nil && n.Health != "" && n.Health != statename.MemberHealthy:
 		return []string{n.Health}
 	case s.GetWhy() != "":
 		all = append(all, s.Why)
@@ -117,7 +119,8 @@ func nodeProblems(rows []nodeRow) (all []string) {
 func nodeRows(reports []client.NodeReport) (rows []nodeRow) {
 	var best *pb.NodeStatus // the leader, or else the node with the longest log
 	for _, r := range reports {
-		if s := r.Status; s != nil && (best == nil || (best.State != "leader" && (s.State == "leader" || s.LastIndex > best.LastIndex))) {
+		if s := r.Status; s != nil && (best == nil ||
+			(best.State != statename.NodeLeader && (s.State == statename.NodeLeader || s.LastIndex > best.LastIndex))) {
 			best = s
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/weirbuild/weir/cli/internal/ui"
+	"github.com/weirbuild/weir/internal/protocol/statename"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
 )
@@ -28,7 +29,7 @@ func (d *overviewData) addNodes(rows []nodeRow) {
 		if n.Label().Text == "leader" {
 			d.Leader = n.Name
 		}
-		if n.Suffrage == "voter" {
+		if n.Suffrage == statename.Voter {
 			voters++
 		}
 	}

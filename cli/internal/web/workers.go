@@ -10,6 +10,7 @@ import (
 	"github.com/weirbuild/weir/cli/internal/jobs/joblookup"
 	"github.com/weirbuild/weir/cli/internal/jobs/jobview"
 	"github.com/weirbuild/weir/cli/internal/ui"
+	"github.com/weirbuild/weir/internal/protocol/statename"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/proto/reason"
@@ -24,7 +25,7 @@ const (
 // workerLabel returns a worker's state with its icon.
 func workerLabel(w *pb.Worker) stateLabel {
 	word := w.State
-	if w.Pause != nil && word != "paused" {
+	if w.Pause != nil && word != statename.WorkerPaused {
 		word += ", paused"
 	}
 	switch {
@@ -32,13 +33,13 @@ func workerLabel(w *pb.Worker) stateLabel {
 		return stateLabel{"off", "unknown"}
 	case w.Pause != nil:
 		return stateLabel{"off", strings.TrimPrefix(word, ", ")}
-	case w.State == "ready" && ui.BlameOf(w) != nil:
+	case w.State == statename.WorkerReady && ui.BlameOf(w) != nil:
 		return stateLabel{"bad", ui.WorkerState(w)}
-	case w.State == "ready" && w.Running > 0 && ui.UsedSlots(w) >= w.Slots:
+	case w.State == statename.WorkerReady && w.Running > 0 && ui.UsedSlots(w) >= w.Slots:
 		return stateLabel{"run", "full"}
-	case w.State == "ready" && w.Running > 0:
+	case w.State == statename.WorkerReady && w.Running > 0:
 		return stateLabel{"run", "busy"}
-	case w.State == "ready":
+	case w.State == statename.WorkerReady:
 		return stateLabel{"good", word}
 	case w.Connected:
 		return stateLabel{"wait", word}

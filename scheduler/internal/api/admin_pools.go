@@ -10,11 +10,11 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 
 	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/internal/protocol/statename"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/proto/reason"
 	"github.com/weirbuild/weir/proto/seal"
 	"github.com/weirbuild/weir/scheduler/internal/auth"
-	"github.com/weirbuild/weir/scheduler/internal/leader"
 )
 
 // CreatePool creates a pool. If the request has the hash of a token, it also creates the
@@ -273,10 +273,10 @@ func (s *adminService) ForgetWorker(ctx context.Context, req *pb.ForgetWorkerReq
 	for _, w := range s.Leader.Workers(req.Pool) {
 		switch {
 		case w.Name != req.Name:
-		case w.Connected && w.State != leader.Silent:
+		case w.Connected && w.State != statename.WorkerSilent:
 			return nil, &fsm.Refusal{Kind: fsm.Refused, Message: fmt.Sprintf(
 				"worker %s of pool %s is connected and would register again: stop it first (on SIGTERM it finishes its jobs), then forget it", w.Name, w.Pool)}
-		case w.State == leader.Awaited:
+		case w.State == statename.WorkerAwaited:
 			return nil, &fsm.Refusal{Kind: fsm.Refused, Message: fmt.Sprintf(
 				"worker %s of pool %s may still be looking for the new leader: forget it once 'weir worker list' shows it as disconnected", w.Name, w.Pool)}
 		}

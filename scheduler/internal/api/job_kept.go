@@ -6,10 +6,10 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/internal/protocol/statename"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/proto/reason"
 	"github.com/weirbuild/weir/scheduler/internal/auth"
-	"github.com/weirbuild/weir/scheduler/internal/leader"
 	"github.com/weirbuild/weir/scheduler/kinds"
 )
 
@@ -51,7 +51,7 @@ func (s *jobService) checkKeptRights(id auth.Identity, req *pb.SubmitRequest) er
 				"leave out --keep-failed, or use the client's own capability instead of --client",
 		}
 	case name == "" || slices.ContainsFunc(s.Leader.Workers(req.Pool), func(w *pb.Worker) bool {
-		return w.Name == name && (w.State == "ready" || w.State == leader.Awaited || w.Impaired)
+		return w.Name == name && (w.State == statename.WorkerReady || w.State == statename.WorkerAwaited || w.Impaired)
 	}):
 		return nil
 	default:

@@ -5,12 +5,13 @@ import (
 	"slices"
 	"time"
 
+	"github.com/weirbuild/weir/internal/protocol/statename"
 	"github.com/weirbuild/weir/raftnode"
 )
 
 // unfit is the health of a member that keeps up with the Raft log, but reports a failing disk or
 // does not answer status calls.
-const unfit raftnode.Health = "unfit"
+const unfit raftnode.Health = statename.MemberUnfit
 
 // member is the leader's view of a member.
 type member struct {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/weirbuild/weir/fsm"
 	"github.com/weirbuild/weir/internal/bytesize"
+	"github.com/weirbuild/weir/internal/protocol/statename"
 	"github.com/weirbuild/weir/internal/retry"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/proto/reason"
@@ -206,7 +207,7 @@ func (s *Service) describeAdoption() string {
 	s.Store.View(func(st *fsm.State) { hasFormer, isRecent = st.HasFormerCluster(), st.KeepsDisplacedLogs() })
 	a := s.health.currentBucket().adoption
 	switch prefixes := strings.Join(a.prefixes, " and "); {
-	case !hasFormer || s.node.Status().State != "leader":
+	case !hasFormer || s.node.Status().State != statename.NodeLeader:
 	case !a.isKnown:
 		return "finding out which stored files are left to copy from the old cluster's prefix in the bucket: do not delete that prefix yet"
 	case a.leftPieces > 0:

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/internal/protocol/statename"
 	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/raftnode"
@@ -58,7 +59,7 @@ func TestWorkersAreAwaitedAfterAnElection(t *testing.T) {
 	c.stepDown()
 	testenv.Receive(t, c.over)
 	c.becomeLeader()
-	if got := state(); got != Awaited {
+	if got := state(); got != statename.WorkerAwaited {
 		t.Errorf("right after the election it is %s", got)
 	}
 	c.eventually("the worker is given up", func() bool { return state() == "disconnected" })

@@ -1,16 +1,10 @@
 package leader
 
 import (
+	"github.com/weirbuild/weir/internal/protocol/statename"
 	"github.com/weirbuild/weir/proto/jobkind"
 	"github.com/weirbuild/weir/proto/pb"
 )
-
-// Silent is the state of a worker that is connected and has missed heartbeats.
-const Silent = "silent"
-
-// Awaited is the state of a worker that an earlier leader knew and that may still be looking for
-// the new leader.
-const Awaited = "awaited"
 
 // addLiveStatus adds the details that only the leader knows to a list of workers.
 func (t *term) addLiveStatus(list []*pb.Worker) {
@@ -18,7 +12,7 @@ func (t *term) addLiveStatus(list []*pb.Worker) {
 	defer t.mu.Unlock()
 	now := t.elapsed()
 	for _, w := range list {
-		w.State = "disconnected"
+		w.State = statename.WorkerDisconnected
 		p, ok := t.pools[w.Pool]
 		if !ok {
 			continue
@@ -29,7 +23,7 @@ func (t *term) addLiveStatus(list []*pb.Worker) {
 		}
 		w.Failing, w.Blame = p.plan.ShowStreak(w.Name), p.plan.ShowBlame(w.Name)
 		if m.isAwaited(now) {
-			w.State = Awaited
+			w.State = statename.WorkerAwaited
 		}
 		if m.heardThisTerm {
 			w.LastHeardMsAgo = max((now - m.lastHeard()).Milliseconds(), 1)
@@ -44,7 +38,7 @@ func (t *term) addLiveStatus(list []*pb.Worker) {
 			if status := m.session.status; !status.GetReady() {
 				w.Why = status.GetWhy()
 			} else if why := m.session.impairment(); why != "" {
-				w.Why, w.Impaired = why, w.State == "not ready"
+				w.Why, w.Impaired = why, w.State == statename.WorkerNotReady
 			}
 			w.BootId, w.Updates, w.UpdateError = m.session.bootID, m.session.update.enabled, m.session.update.err
 		}
@@ -97,7 +91,7 @@ func (l *Leader) Sessions(pool string) (sum Sessions) {
 // takesSomeJobs reports whether the worker is ready, or only impaired.
 func (s *session) takesSomeJobs() bool {
 	state := s.stateName()
-	return state == "ready" || (state == "not ready" && s.status.GetReady())
+	return state == statename.WorkerReady || (state == statename.WorkerNotReady && s.status.GetReady())
 }
 
 // stateName is the worker's state in a word: ready, paused, draining, silent, or
@@ -105,15 +99,15 @@ func (s *session) takesSomeJobs() bool {
 func (s *session) stateName() string {
 	switch {
 	case s.silent.Load():
-		return Silent
+		return statename.WorkerSilent
 	case s.worker.pause != nil:
-		return "paused"
+		return statename.WorkerPaused
 	case s.status.GetDraining():
-		return "draining"
+		return statename.WorkerDraining
 	case !s.status.GetReady(), s.impairment() != "":
-		return "not ready"
+		return statename.WorkerNotReady
 	}
-	return "ready"
+	return statename.WorkerReady
 }
 
 // impairment returns why some jobs cannot work on a worker that accepts jobs, or "".
@@ -138,7 +132,14 @@ type workerCounts struct {
 func (t *term) countWorkers(pool string, registered int) workerCounts {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	c := workerCounts{states: map[string]int{"ready": 0, "paused": 0, "draining": 0, "not ready": 0, Silent: 0, "disconnected": 0}}
+	c := workerCounts{states: map[string]int{
+		statename.WorkerReady:        0,
+		statename.WorkerPaused:       0,
+		statename.WorkerDraining:     0,
+		statename.WorkerNotReady:     0,
+		statename.WorkerSilent:       0,
+		statename.WorkerDisconnected: 0,
+	}}
 	c.streaks, c.blames = map[string]int{}, map[string]int{}
 	if p, ok := t.pools[pool]; ok {
 		now := t.elapsed()
@@ -155,7 +156,7 @@ func (t *term) countWorkers(pool string, registered int) workerCounts {
 		}
 		c.free = p.plan.FreeSlots()
 	}
-	c.states["disconnected"] = max(registered-c.connected, 0)
+	c.states[statename.WorkerDisconnected] = max(registered-c.connected, 0)
 	return c
 }
 
@@ -163,7 +164,7 @@ func (t *term) countWorkers(pool string, registered int) workerCounts {
 // operator has already dealt with a paused worker, and a worker that is not ready has an alert of
 // its own.
 func (c *workerCounts) addFailures(m *workerState, streak *pb.FailureStreak, blame *pb.WorkerBlame) {
-	if m.session.stateName() != "ready" {
+	if m.session.stateName() != statename.WorkerReady {
 		return
 	}
 	if streak != nil {

@@ -18,6 +18,7 @@ import (
 	"github.com/weirbuild/weir/cli/internal/credentials/tlsdir"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/internal/protocol/statename"
 	"github.com/weirbuild/weir/internal/protocol/statustext"
 	"github.com/weirbuild/weir/internal/retry"
 	"github.com/weirbuild/weir/proto/capability"
@@ -264,9 +265,11 @@ func listBlockedNodes(reports []client.NodeReport) (problems []string) {
 // answer.
 func isBlocked(from *pb.NodeStatus, to client.NodeReport) bool {
 	switch {
-	case from.State == "leader":
+	case from.State == statename.NodeLeader:
 		return !to.Status.Ready && to.Status.LeaderName == "" &&
-			slices.ContainsFunc(from.Members, func(m *pb.Member) bool { return m.Name == to.Status.Name && m.Health == "silent" })
+			slices.ContainsFunc(from.Members, func(m *pb.Member) bool {
+				return m.Name == to.Status.Name && m.Health == statename.MemberSilent
+			})
 	case from.LeaderName == to.Status.Name:
 		return strings.Contains(from.Why, statustext.AwaitsLeadersReport)
 	}
@@ -342,7 +345,7 @@ func (f finisher) awaitWorker(ctx context.Context, admin *client.Client) error {
 			return []string{client.Message(err)}
 		case len(list.Workers) == 0:
 			return []string{"none has connected: run `weir setup apply worker.cap` on one, or read `journalctl -u weir-worker` there"}
-		case slices.ContainsFunc(list.Workers, func(w *pb.Worker) bool { return w.State == "ready" || w.Impaired }):
+		case slices.ContainsFunc(list.Workers, func(w *pb.Worker) bool { return w.State == statename.WorkerReady || w.Impaired }):
 			return nil
 		}
 		for _, w := range list.Workers {

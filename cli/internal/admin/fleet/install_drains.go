@@ -8,6 +8,7 @@ import (
 	"github.com/weirbuild/weir/cli/internal/admin/health"
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/ui"
+	"github.com/weirbuild/weir/internal/protocol/statename"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
@@ -38,7 +39,7 @@ func (s *installer) listDrainingWorkers(ctx context.Context, admin health.JobClu
 	list, _ := admin.Admin().ListWorkers(ctx, &pb.ListWorkersRequest{Pool: s.Pool})
 	for _, w := range list.GetWorkers() {
 		isNamed := slices.ContainsFunc(workers, func(m *sshMachine) bool { return m.identity.Worker == w.Name })
-		if isNamed && w.State == "draining" && w.Running > 0 {
+		if isNamed && w.State == statename.WorkerDraining && w.Running > 0 {
 			names = append(names, w.Name)
 		}
 	}

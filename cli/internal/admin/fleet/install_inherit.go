@@ -11,6 +11,7 @@ import (
 	"github.com/weirbuild/weir/cli/internal/admin/setup"
 	"github.com/weirbuild/weir/cli/internal/admin/sshshell"
 	"github.com/weirbuild/weir/cli/internal/ui"
+	"github.com/weirbuild/weir/internal/protocol/statename"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
@@ -47,7 +48,9 @@ func (s *installer) learnFromOthers(ctx context.Context, machines []*sshMachine)
 	}
 }
 
-func isRunningNode(h setup.Host) bool { return h.Member != nil && h.Member.Health != "silent" }
+func isRunningNode(h setup.Host) bool {
+	return h.Member != nil && h.Member.Health != statename.MemberSilent
+}
 
 // hasPeerWithBucket reports whether files-bucket is in the node.yaml of the first running node that accepts the login.
 func (s *installer) hasPeerWithBucket(ctx context.Context) bool {

@@ -13,6 +13,7 @@ import (
 	"github.com/weirbuild/weir/cli/internal/admin/setup"
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/ui"
+	"github.com/weirbuild/weir/internal/protocol/statename"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/proto/reason"
@@ -131,14 +132,14 @@ func (r *hostRemoval) removeMember(ctx context.Context, m *pb.Member) error {
 	}
 	voters, working := 0, 0 // Both counts exclude the node that is being removed.
 	for _, other := range list.Members {
-		if other.Suffrage == "voter" && other.NodeId != m.NodeId {
+		if other.Suffrage == statename.Voter && other.NodeId != m.NodeId {
 			voters++
-			if other.Health != "silent" {
+			if other.Health != statename.MemberSilent {
 				working++
 			}
 		}
 	}
-	majority, isVoter := voters/2+1, m.Suffrage == "voter"
+	majority, isVoter := voters/2+1, m.Suffrage == statename.Voter
 	if isVoter && working < majority {
 		return cmdenv.WithExitCode(cmdenv.ExitRefused, fmt.Errorf("without node %s, the cluster would lose its majority: it would need %s, and have %d. "+
 			"Add a node, or start those that are down. Nothing has been changed", m.Name, ui.Count(majority, "vote", "votes"), working))
@@ -150,8 +151,8 @@ func (r *hostRemoval) removeMember(ctx context.Context, m *pb.Member) error {
 	// losesSpare means that the cluster could not survive another failure afterwards. The cluster
 	// refuses such a removal unless it is forced, and forcing skips its checks of logs and files.
 	// The may-stop query below makes those checks instead.
-	losesSpare := isVoter && m.Health != "silent" && voters > 1 && working == majority
-	hasNonvoter := slices.ContainsFunc(list.Members, func(other *pb.Member) bool { return other.Suffrage != "voter" })
+	losesSpare := isVoter && m.Health != statename.MemberSilent && voters > 1 && working == majority
+	hasNonvoter := slices.ContainsFunc(list.Members, func(other *pb.Member) bool { return other.Suffrage != statename.Voter })
 	if losesSpare && hasNonvoter && zoneWarning == "" {
 		isRemoved, err := r.tryRemovalWithStandby(ctx, m)
 		if isRemoved || err != nil {
@@ -212,7 +213,8 @@ func (r *hostRemoval) awaitStableStandbys(ctx context.Context) error {
 	return cmdenv.PollUntil(ctx, cmdenv.WorkerPollInterval, func() (bool, error) {
 		report, err := r.admin.Members().GetAutopilot(ctx, &pb.GetAutopilotRequest{})
 		isWaiting := func(m *pb.MemberHealth) bool {
-			return !m.Voter && m.Health == "ok" && m.ForMs < report.Settings.GetStableAfterMs()+health.StandbyReadyDelay.Milliseconds()
+			return !m.Voter && m.Health == statename.MemberHealthy &&
+				m.ForMs < report.Settings.GetStableAfterMs()+health.StandbyReadyDelay.Milliseconds()
 		}
 		// If the leader cannot say, the removal itself says why.
 		return err != nil || !slices.ContainsFunc(report.Members, isWaiting) || !r.Now().Before(deadline), nil

@@ -12,6 +12,7 @@ import (
 	"github.com/weirbuild/weir/cli/internal/admin/setup"
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/ui"
+	"github.com/weirbuild/weir/internal/protocol/statename"
 )
 
 // findMachine determines which node and workers are to be removed, and logs in to their machine
@@ -154,7 +155,7 @@ func selectRoles(hosts []setup.Host, id setup.Identity) (found setup.Host) {
 // runs on another machine. That happens when the machine has been replaced.
 func checkNotReplaced(m *memberMachine, found setup.Host) error {
 	const advice = "if this machine was replaced, stop its service and delete its data by hand"
-	if found.Member != nil && found.Member.Health != "silent" {
+	if found.Member != nil && found.Member.Health != statename.MemberSilent {
 		id, err := m.remote.ReadNodeID()
 		if err != nil {
 			return err
@@ -186,7 +187,7 @@ func sharesRole(a, b setup.Host) bool {
 // addDeadRoles adds to found the dead node and workers that the plan or the cluster still lists for
 // the machine (named), but that its files no longer show. An example is a worker's previous name.
 func addDeadRoles(found, named setup.Host) setup.Host {
-	if found.Node == nil && (named.Member == nil || named.Member.Health == "silent") {
+	if found.Node == nil && (named.Member == nil || named.Member.Health == statename.MemberSilent) {
 		found.Node, found.Member = named.Node, named.Member
 	}
 	for _, w := range named.Workers {
@@ -221,11 +222,11 @@ func describeRoles(h setup.Host) string {
 }
 
 func isWorkerAlive(w setup.HostWorker) bool {
-	return (w.Status.GetConnected() && w.Status.State != "silent") || w.Status.GetState() == "awaited"
+	return (w.Status.GetConnected() && w.Status.State != statename.WorkerSilent) || w.Status.GetState() == statename.WorkerAwaited
 }
 
 func isHostAlive(h setup.Host) bool {
-	return (h.Member != nil && h.Member.Health != "silent") || slices.ContainsFunc(h.Workers, isWorkerAlive)
+	return (h.Member != nil && h.Member.Health != statename.MemberSilent) || slices.ContainsFunc(h.Workers, isWorkerAlive)
 }
 
 // silenceTimeout is how long the cluster may take to notice that a machine has died.

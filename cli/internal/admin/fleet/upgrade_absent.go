@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/cli/internal/ui"
+	"github.com/weirbuild/weir/internal/protocol/statename"
 	"github.com/weirbuild/weir/internal/sys/osfile"
 	"github.com/weirbuild/weir/proto/pb"
 )
@@ -83,7 +84,7 @@ func (u *upgrader) changeUnproven(change func()) error {
 func (u *upgrader) checkNoneVanished() error {
 	var errs []error
 	for _, w := range u.before.Workers {
-		isWorking := w.Connected && w.State != "silent" && w.Why == ""
+		isWorking := w.Connected && w.State != statename.WorkerSilent && w.Why == ""
 		if u.unproven[workerKey(w)] == u.target.Version && !isWorking && !u.hasFoundWorker(w) {
 			errs = append(errs, fmt.Errorf("%s has not come back from its upgrade to %s, and ssh does not reach it\n"+
 				"Repair it, or give its destination with --login. If it is gone for good, run `weir setup remove %s`",
@@ -101,7 +102,7 @@ func (u *upgrader) findGoneWorkers() map[*pb.Worker]bool {
 	for _, w := range u.before.Workers {
 		_, isUnproven := u.unproven[workerKey(w)]
 		wasJustHeard := w.LastHeardMsAgo > 0 && w.LastHeardMsAgo < goneAfter.Milliseconds()
-		if w.State == "disconnected" && !wasJustHeard && !isUnproven {
+		if w.State == statename.WorkerDisconnected && !wasJustHeard && !isUnproven {
 			gone[w] = true
 		}
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/credentials/tlsdir"
 	"github.com/weirbuild/weir/cli/internal/ui"
+	"github.com/weirbuild/weir/internal/protocol/statename"
 	"github.com/weirbuild/weir/internal/text/lazyregexp"
 	"github.com/weirbuild/weir/proto/pb"
 )
@@ -95,7 +96,7 @@ func (u *upgrader) listNodesToRestart() []*memberService {
 func sortNodes(nodes []*memberService, all *pb.StatusOfNodes) {
 	rank := func(v *memberService) int {
 		switch status := findNodeStatus(all, v); {
-		case status.GetState() == "leader":
+		case status.GetState() == statename.NodeLeader:
 			return 2
 		case status.GetReady():
 			return 1
@@ -107,7 +108,7 @@ func sortNodes(nodes []*memberService, all *pb.StatusOfNodes) {
 
 func (u *upgrader) countVoters() (voters int) {
 	for _, m := range health.MembersOf(u.before.Nodes) {
-		if m.Suffrage == "voter" {
+		if m.Suffrage == statename.Voter {
 			voters++
 		}
 	}
@@ -116,7 +117,7 @@ func (u *upgrader) countVoters() (voters int) {
 
 // needsOutage reports whether the cluster cannot work while this node restarts, however healthy the others are.
 func (u *upgrader) needsOutage(v *memberService) bool {
-	isThisVoter := func(m *pb.Member) bool { return m.Name == v.node.Name && m.Suffrage == "voter" }
+	isThisVoter := func(m *pb.Member) bool { return m.Name == v.node.Name && m.Suffrage == statename.Voter }
 	return u.countVoters() <= 2 && slices.ContainsFunc(health.MembersOf(u.before.Nodes), isThisVoter)
 }
 

@@ -10,6 +10,7 @@ import (
 
 	"github.com/weirbuild/weir/cli/internal/admin/health"
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
+	"github.com/weirbuild/weir/internal/protocol/statename"
 )
 
 const (
@@ -159,7 +160,7 @@ func (q *workerQueue) hasRoomFor(v *memberService) bool {
 // Workers that are already draining will also restart into the untried release, so v overtakes them
 // only if it should finish sooner. The caller holds q.mu.
 func (q *workerQueue) mayGoFirst(v *memberService) bool {
-	if v.load.jobs == 0 || v.worker.State == "draining" || !slices.ContainsFunc(q.working, isUnderWay) {
+	if v.load.jobs == 0 || v.worker.State == statename.WorkerDraining || !slices.ContainsFunc(q.working, isUnderWay) {
 		return true
 	}
 	waitsOnlyForBuilds := func(other *memberService) bool { return isUnderWay(other) && !other.load.hasInteractive }
@@ -208,7 +209,7 @@ func sortWorkers(workers []*memberService) {
 		switch {
 		case v.hasOldTrouble():
 			return 3
-		case v.worker.State == "draining", v.found.PID == 0:
+		case v.worker.State == statename.WorkerDraining, v.found.PID == 0:
 			return -1
 		case v.load.hasInteractive:
 			return 2

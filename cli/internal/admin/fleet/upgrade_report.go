@@ -12,6 +12,7 @@ import (
 	"github.com/weirbuild/weir/cli/internal/admin/setup"
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/ui"
+	"github.com/weirbuild/weir/internal/protocol/statename"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/scheduler/backup"
 )
@@ -43,7 +44,7 @@ func (u *upgrader) listSteps() (steps []string) {
 	nodes := u.listNodesToRestart()
 	for i, v := range nodes {
 		title := v.title
-		if findNodeStatus(u.before, v).GetState() == "leader" {
+		if findNodeStatus(u.before, v).GetState() == statename.NodeLeader {
 			title += " (the leader)"
 		}
 		step := v.describeStep(title, !v.isInstalled, u.describeNodeRestart(v))

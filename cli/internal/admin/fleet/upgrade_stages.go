@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/weirbuild/weir/cli/internal/ui"
+	"github.com/weirbuild/weir/internal/protocol/statename"
 )
 
 // upgradeStage is the progress of one service's upgrade, as far as this run knows without asking
@@ -25,7 +26,7 @@ func (u *upgrader) noteFoundStages() {
 		switch {
 		case !v.needsRestart():
 			u.noteStage(v, stageDone)
-		case v.wasInstalled && slices.Contains(u.workers, v) && v.worker.State == "draining":
+		case v.wasInstalled && slices.Contains(u.workers, v) && v.worker.State == statename.WorkerDraining:
 			u.noteStage(v, stageDraining)
 		default:
 			u.noteStage(v, stageWaiting)

@@ -11,6 +11,7 @@ import (
 	"github.com/weirbuild/weir/cli/internal/admin/health"
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/ui"
+	"github.com/weirbuild/weir/internal/protocol/statename"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
@@ -71,7 +72,7 @@ func (v *memberService) isListedAs(w *pb.Worker) bool {
 // new weir, so that the upgrade cannot be the cause.
 func (v *memberService) hasOldTrouble() bool {
 	hasNeverRunNew := !v.wasInstalled || v.runsOld(v.found)
-	return hasNeverRunNew && (v.worker.State == "disconnected" || v.worker.Why != "")
+	return hasNeverRunNew && (v.worker.State == statename.WorkerDisconnected || v.worker.Why != "")
 }
 
 // findObstacle returns an error if the upgrade can install the new weir for this worker but cannot
@@ -171,7 +172,7 @@ func (u *upgrader) findWorkerProblem(ctx context.Context, v *memberService) erro
 	case w.Version != u.target.Release():
 		return fmt.Errorf("the cluster's worker of that name runs %s", w.Version)
 	case w.Impaired: // the earlier release may just not have said so
-	case w.Why != "" || (w.State != "ready" && w.State != "paused"):
+	case w.Why != "" || (w.State != statename.WorkerReady && w.State != statename.WorkerPaused):
 		return errors.New(strings.TrimSuffix("it is "+w.State+": "+w.Why, ": "))
 	}
 	return nil

@@ -9,6 +9,7 @@ import (
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/ui"
+	"github.com/weirbuild/weir/internal/protocol/statename"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
@@ -104,7 +105,7 @@ func (d *drainWait) listWorkers(ctx context.Context, withDeliveries bool) ([]*pb
 func (d *drainWait) warnOfLostArtifacts(workers []*pb.Worker) {
 	for _, w := range workers {
 		before, now := d.artifacts[w.Name], w.Deliveries.GetArtifacts()
-		if now < before && (!w.Connected || w.State == "silent") {
+		if now < before && (!w.Connected || w.State == statename.WorkerSilent) {
 			d.Env.PrintStatus("warning: worker %s is out of contact, so the artifacts of %s may be lost; see weir worker show %s %[1]s",
 				ui.Clean(w.Name), ui.Count(int(before-now), "job", "jobs"), d.Pool)
 		}

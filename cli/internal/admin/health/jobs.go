@@ -9,6 +9,7 @@ import (
 
 	"github.com/weirbuild/weir/cli/internal/jobs/jobview"
 	"github.com/weirbuild/weir/cli/internal/ui"
+	"github.com/weirbuild/weir/internal/protocol/statename"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
 )
@@ -47,7 +48,9 @@ func DescribeFailingWorkers(workers []*pb.Worker) (remarks []string) {
 		w := found.Workers[0]
 		remarks = append(remarks, fmt.Sprintf("Problem: %s. 'weir worker show %s %s' lists its jobs.", found.Text, w.Pool, w.Name))
 	}
-	unready := slices.DeleteFunc(slices.Clone(workers), func(w *pb.Worker) bool { return w.State != "not ready" || w.Pause != nil })
+	unready := slices.DeleteFunc(slices.Clone(workers), func(w *pb.Worker) bool {
+		return w.State != statename.WorkerNotReady || w.Pause != nil
+	})
 	for _, w := range unready[:min(len(unready), maxUnreadyNamed)] {
 		problem := "takes no jobs"
 		if w.Impaired {

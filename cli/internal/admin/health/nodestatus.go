@@ -8,6 +8,7 @@ import (
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/ui"
+	"github.com/weirbuild/weir/internal/protocol/statename"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
 )
@@ -121,7 +122,7 @@ func listPossiblyBusy(reports []client.NodeReport) (addresses []string) {
 	for _, r := range reports {
 		isLongSilent := func(m *pb.Member) bool {
 			wasHeardLately := m.LastContactMs > 0 && m.LastContactMs < busyNodeTimeout.Milliseconds()
-			return isReportAbout(r, m) && m.Health == "silent" && !wasHeardLately
+			return isReportAbout(r, m) && m.Health == statename.MemberSilent && !wasHeardLately
 		}
 		if r.Status == nil && !slices.ContainsFunc(members, isLongSilent) {
 			addresses = append(addresses, r.Address)
@@ -181,7 +182,7 @@ func MembersOf(nodes []*pb.StatusOfNode) []*pb.Member {
 }
 
 func leaderRank(r client.NodeReport) int {
-	if r.Status.GetState() == "leader" {
+	if r.Status.GetState() == statename.NodeLeader {
 		return 1
 	}
 	return 0
@@ -197,14 +198,14 @@ func isReportAbout(r client.NodeReport, m *pb.Member) bool {
 // describeSilentMember describes a member that does not answer, as the other nodes know it.
 func describeSilentMember(m *pb.Member) string {
 	text := "node " + m.Name
-	if m.Suffrage != "voter" {
+	if m.Suffrage != statename.Voter {
 		text += " (no vote)"
 	}
 	switch {
 	case m.LastContactMs > 0:
 		text += ", last heard by the leader " + ui.Short(time.Duration(m.LastContactMs)*time.Millisecond) + " ago"
 	// Any other health value dates from before the node stopped answering.
-	case m.Health == "silent":
+	case m.Health == statename.MemberSilent:
 		text += ", unreachable for the other nodes too"
 	}
 	return text

@@ -14,6 +14,7 @@ import (
 	"github.com/weirbuild/weir/cli/internal/credentials/capfile"
 	"github.com/weirbuild/weir/cli/internal/credentials/tlsdir"
 	"github.com/weirbuild/weir/cli/internal/ui"
+	"github.com/weirbuild/weir/internal/protocol/statename"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
@@ -58,14 +59,15 @@ type nodeCells struct {
 }
 
 func (n nodeCells) roleCell() string {
-	if i := slices.IndexFunc(n.Members, func(m *pb.Member) bool { return m.NodeId == n.NodeId }); i >= 0 && n.Members[i].Suffrage == "nonvoter" {
+	i := slices.IndexFunc(n.Members, func(m *pb.Member) bool { return m.NodeId == n.NodeId })
+	if i >= 0 && n.Members[i].Suffrage == statename.Nonvoter {
 		return "no vote"
 	}
 	return ui.Clean(n.State)
 }
 
 func (n nodeCells) lastContactCell() string {
-	return ui.DashUnless(n.LastContactMs >= 0 && n.State != "leader", ui.Short(time.Duration(n.LastContactMs)*time.Millisecond)+" ago")
+	return ui.DashUnless(n.LastContactMs >= 0 && n.State != statename.NodeLeader, ui.Short(time.Duration(n.LastContactMs)*time.Millisecond)+" ago")
 }
 
 // PrintNodes prints a table of the nodes, then what is wrong with each and what to do, in lines
@@ -130,7 +132,7 @@ func PrintNodes(t *ui.Table, all *pb.StatusOfNodes, leadersView []*pb.Member, wi
 func FindMissingVoters(all *pb.StatusOfNodes) (voters int, missing []string) {
 	facts := StopFactsOf(all, false)
 	for _, m := range facts.Members {
-		if m.Suffrage != "voter" {
+		if m.Suffrage != statename.Voter {
 			continue
 		}
 		voters++
@@ -146,7 +148,7 @@ func FindMissingVoters(all *pb.StatusOfNodes) (voters int, missing []string) {
 func adviseWithoutQuorum(all *pb.StatusOfNodes) []string {
 	voters, missing := FindMissingVoters(all)
 	needed, up := voters/2+1, voters-len(missing)
-	leader := slices.IndexFunc(all.Nodes, func(n *pb.StatusOfNode) bool { return n.Status.GetState() == "leader" })
+	leader := slices.IndexFunc(all.Nodes, func(n *pb.StatusOfNode) bool { return n.Status.GetState() == statename.NodeLeader })
 	unreachable := findUnreachableLeader(all.Nodes)
 	switch {
 	case voters == 0: // no node knows any members
@@ -225,13 +227,13 @@ func findMember(name string, members []*pb.Member) *pb.Member {
 // isHeardByLeader reports whether the named node has answered the leader recently.
 func isHeardByLeader(name string, leadersView []*pb.Member) bool {
 	health := findMember(name, leadersView).GetHealth()
-	return health != "" && health != "silent"
+	return health != "" && health != statename.MemberSilent
 }
 
 // findDownNodes names the nodes that answer neither this caller nor the leader.
 func findDownNodes(nodes []*pb.StatusOfNode, leadersView []*pb.Member) (names []string) {
 	for _, n := range nodes {
-		if n.Status == nil && findMember(n.Name, leadersView).GetHealth() == "silent" {
+		if n.Status == nil && findMember(n.Name, leadersView).GetHealth() == statename.MemberSilent {
 			names = append(names, n.Name)
 		}
 	}

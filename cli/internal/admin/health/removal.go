@@ -7,6 +7,7 @@ import (
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/ui"
+	"github.com/weirbuild/weir/internal/protocol/statename"
 	"github.com/weirbuild/weir/internal/retry"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
@@ -25,7 +26,9 @@ func RemoveMember(ctx context.Context, e *cmdenv.Env, members pb.MembershipClien
 		return err
 	}
 	after, _ := members.GetAutopilot(ctx, &pb.GetAutopilotRequest{}) // without a report, the refusal stands
-	hasStandby := slices.ContainsFunc(after.GetMembers(), func(m *pb.MemberHealth) bool { return !m.Voter && m.Health != "silent" })
+	hasStandby := slices.ContainsFunc(after.GetMembers(), func(m *pb.MemberHealth) bool {
+		return !m.Voter && m.Health != statename.MemberSilent
+	})
 	if !hasStandby || isLeader(after, req.Member) {
 		return err
 	}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/ui"
+	"github.com/weirbuild/weir/internal/protocol/statename"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/scheduler/stopcheck"
@@ -71,7 +72,9 @@ func FetchAutopilotStatus(ctx context.Context, e *cmdenv.Env, cl Cluster) (*pb.A
 // discountOlderLeader counts no zone as survived if the leader runs release 0.6.0 or older. Such a leader
 // does not check the nodes' room and copies.
 func discountOlderLeader(z *pb.ZoneTolerance, nodes []*pb.StatusOfNode) {
-	i := slices.IndexFunc(nodes, func(n *pb.StatusOfNode) bool { return n.Status.GetState() == "leader" && n.Status.Storage == nil })
+	i := slices.IndexFunc(nodes, func(n *pb.StatusOfNode) bool {
+		return n.Status.GetState() == statename.NodeLeader && n.Status.Storage == nil
+	})
 	if i < 0 || len(z.GetSurvived()) == 0 {
 		return
 	}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/cli/internal/ui"
+	"github.com/weirbuild/weir/internal/protocol/statename"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
 )
@@ -100,7 +101,7 @@ func headingLines(s Sample) []string {
 		if m.Leader {
 			leader = m.Name
 		}
-		if m.Health == "" || m.Health == "ok" {
+		if m.Health == "" || m.Health == statename.MemberHealthy {
 			well++
 		}
 	}
@@ -168,7 +169,7 @@ func usedSlots(s Sample, p *pb.Pool) int {
 	}
 	if !s.OwnJobsOnly && p.Pause == nil &&
 		!slices.ContainsFunc(s.Workers, func(w *pb.Worker) bool {
-			return w.Pool == p.Name && w.Connected && ui.WorkerState(w) != "ready"
+			return w.Pool == p.Name && w.Connected && ui.WorkerState(w) != statename.WorkerReady
 		}) {
 		used = p.Slots - p.FreeSlots
 	}
@@ -213,7 +214,7 @@ func workerLines(s Sample, width int) []string {
 }
 
 func workerState(w *pb.Worker) string {
-	if w.Pause != nil && w.State != "paused" {
+	if w.Pause != nil && w.State != statename.WorkerPaused {
 		return w.State + ", paused"
 	}
 	return ui.WorkerState(w)

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/cli/internal/local"
+	"github.com/weirbuild/weir/internal/protocol/statename"
 	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/capability"
 	"github.com/weirbuild/weir/proto/client"
@@ -199,6 +200,6 @@ func (f *Fixture) WaitForWorker(pool, name string) {
 	f.Helper()
 	f.WaitUntil("worker "+name+" to be ready", func() bool {
 		w, _ := f.FindWorker(pool, name)
-		return w.GetState() == "ready"
+		return w.GetState() == statename.WorkerReady
 	})
 }

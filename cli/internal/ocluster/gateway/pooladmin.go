@@ -11,6 +11,7 @@ import (
 	"github.com/weirbuild/weir/cli/internal/ocluster/capnp"
 	"github.com/weirbuild/weir/cli/internal/ocluster/schema"
 	"github.com/weirbuild/weir/cli/internal/ocluster/vat"
+	"github.com/weirbuild/weir/internal/protocol/statename"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/proto/reason"
@@ -142,7 +143,7 @@ func (o *poolAdmin) updateWorker(ctx context.Context, name string, p *progress) 
 	api, told, restarting := o.account.client.Admin(), time.Time{}, time.Time{}
 	return o.pollWorker(ctx, name, func(w *pb.Worker) (bool, error) {
 		same := w.Connected && w.BootId == old.BootId
-		if same && w.State != "draining" && time.Since(told) > 2*time.Second {
+		if same && w.State != statename.WorkerDraining && time.Since(told) > 2*time.Second {
 			// repeat the request, because a new leader does not know about it
 			told = time.Now()
 			_, err := api.UpdateWorker(ctx, &pb.UpdateWorkerRequest{Pool: o.pool, Name: name, BootId: old.BootId})
