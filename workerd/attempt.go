@@ -13,6 +13,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/weirbuild/weir/internal/protocol/logtext"
 	"github.com/weirbuild/weir/proto/jobkind"
 	"github.com/weirbuild/weir/proto/longoutput"
 	"github.com/weirbuild/weir/proto/pb"
@@ -132,7 +133,7 @@ func keepLongOutput(o *pb.Outcome, log *spool.Log, limit int64) *pb.Outcome {
 	if log.Size()+int64(len(output)) > limit {
 		return executor.Failed("the job's output of %d bytes is kept with its log, which has no room for it below its limit of %d bytes", len(output), limit)
 	}
-	_, err := fmt.Fprintf(log, "Output of the job, %d bytes:\n", len(output))
+	_, err := fmt.Fprintf(log, logtext.JobOutput+"%d bytes:\n", len(output))
 	ref := longoutput.New(log.Size(), output)
 	if err == nil {
 		_, err = log.Write([]byte(output + "\n"))
@@ -197,7 +198,7 @@ func (w *Worker) explainInLog(id spool.ID, why error) {
 		}
 	}
 	if err == nil {
-		line := "\nJob stopped by its worker: " + oneLine(why.Error()) + "\n"
+		line := "\n" + logtext.JobStopped + " by its worker: " + oneLine(why.Error()) + "\n"
 		if errors.Is(why, executor.ErrCancelled) {
 			line = "\n" + executor.LastLine(&pb.Outcome{Kind: pb.OutcomeKind_OUTCOME_CANCELLED}) + "\n"
 		}

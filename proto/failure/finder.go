@@ -11,6 +11,7 @@ import (
 	"cmp"
 	"strings"
 
+	"github.com/weirbuild/weir/internal/protocol/logtext"
 	"github.com/weirbuild/weir/internal/text/term"
 )
 
@@ -140,7 +141,7 @@ func (f *Finder) addLine(text []byte) {
 // isAboutProcesses reports whether a line belongs to the worker's list of processes that were still
 // running. The list is skipped, because the processes' arguments may look like errors.
 func (f *Finder) isAboutProcesses(text []byte) bool {
-	f.inProcesses = string(text) == "Processes that were still running:" || (f.inProcesses && listedProcess.Match(text))
+	f.inProcesses = string(text) == logtext.RunningProcesses || (f.inProcesses && listedProcess.Match(text))
 	return f.inProcesses
 }
 
@@ -231,25 +232,25 @@ func (e Excerpt) Texts() []string {
 
 // IsOpeningLine reports whether a line looks like those that a worker writes before the build's output.
 func IsOpeningLine(text []byte) bool {
-	return hasAnyPrefix(text, "Building on ", "Fetching ", "Unpacked ", "Checking out ", "Merging ", "Updating submodules", "Based on ",
-		"[this worker gives jobs a private network ")
+	return hasAnyPrefix(text, logtext.BuildingOn, logtext.Fetching, logtext.Unpacked, logtext.CheckingOut, logtext.Merging,
+		logtext.UpdatingSubmodules, logtext.BasedOn, logtext.PrivateNetwork)
 }
 
 // IsWorkersLine reports whether a line looks like those that a worker writes during or after the build.
 func IsWorkersLine(text []byte) bool {
-	return isClosingLine(text) || hasAnyPrefix(text, "weir: ", "[weir: ", "Time limit of ", "Output of the job, ")
+	return isClosingLine(text) || hasAnyPrefix(text, "weir: ", logtext.Notice, logtext.TimeLimit, logtext.JobOutput)
 }
 
 // isClosingLine reports whether a line is one of the worker's final messages about the attempt's
 // files, times or outcome.
 func isClosingLine(text []byte) bool {
-	return hasAnyPrefix(text, "Job succeeded", "Job failed", "Job cancelled", "Job stopped", "Time: waiting ", "Artifacts: ", "Caches: ",
-		"Stored the artifacts: ", "No artifacts were stored", "Waiting for the cluster to store ", "The job's directory ",
-		"The artifacts are not stored yet: ") ||
-		(hasAnyPrefix(text, "Cache ") && cacheLine.Match(text))
+	return hasAnyPrefix(text, logtext.JobSucceeded, logtext.JobFailed, logtext.JobCancelled, logtext.JobStopped,
+		logtext.Time+"waiting ", logtext.Artifacts, logtext.Caches, logtext.StoredArtifacts, logtext.NoArtifacts,
+		logtext.WaitingToStore, logtext.JobDirectory, logtext.ArtifactsNotStoredYet) ||
+		(hasAnyPrefix(text, logtext.Cache) && cacheLine.Match(text))
 }
 
-var cacheLine = re(`^Cache \S+: \S`)
+var cacheLine = re(`^` + logtext.Cache + `\S+: \S`)
 
 func hasAnyPrefix(text []byte, prefixes ...string) bool {
 	for _, p := range prefixes {

@@ -12,6 +12,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/weirbuild/weir/internal/owndir"
+	"github.com/weirbuild/weir/internal/protocol/logtext"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/proto/repeat"
 	"github.com/weirbuild/weir/workerd/internal/attempt/jobfault"
@@ -132,10 +133,10 @@ func (c *collection) storeArtifacts(ctx context.Context, o *pb.Outcome) (*pb.Out
 	switch {
 	case c.artifacts != nil:
 		for _, note := range shortenNotes(c.artifacts.Notes, maxLoggedNotes) {
-			c.writeLine("Artifacts: " + note)
+			c.writeLine(logtext.Artifacts + note)
 		}
 		if c.artifacts.SecretNote != "" {
-			c.writeLine("Artifacts: " + c.artifacts.SecretNote)
+			c.writeLine(logtext.Artifacts + c.artifacts.SecretNote)
 		}
 		c.err = c.artifacts.Upload(ctx, c)
 		c.isStored = c.err == nil
@@ -144,7 +145,7 @@ func (c *collection) storeArtifacts(ctx context.Context, o *pb.Outcome) (*pb.Out
 		}
 		c.err = cmp.Or(c.err, c.artifacts.Refusal)
 	case c.err == nil && ctx.Err() == nil:
-		c.writeLine("No artifacts were stored: the build has left no files to take them from")
+		c.writeLine(logtext.NoArtifacts + ": the build has left no files to take them from")
 	}
 	return c.judgeStoring(o)
 }

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/weirbuild/weir/internal/protocol/logtext"
 	"github.com/weirbuild/weir/internal/protocol/phasetext"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/internal/attempt/outage"
@@ -39,7 +40,7 @@ func (e logged) Run(ctx context.Context, t Task, out io.Writer) (*pb.Outcome, er
 	phases, used := phase.Spent(ctx), usage.MeterOf(ctx).Total()
 	if slices.ContainsFunc(phases, isWorkersPhase) || isWorthShowing(used, t.Spec) {
 		// a broken log is reported when its last line is written
-		_ = log.writeLine("Time: " + phasetext.FormatWithUsage(phases, used))
+		_ = log.writeLine(logtext.Time + phasetext.FormatWithUsage(phases, used))
 	}
 	last := lastLine(outcome, err, t.EarlierFailure)
 	if offer, isLate := t.Files.Offer(); isLate {
@@ -67,7 +68,7 @@ func isWorkersPhase(p *pb.Phase) bool {
 }
 
 // FirstLine returns the first line of every log.
-func FirstLine(worker string) string { return "Building on " + worker }
+func FirstLine(worker string) string { return logtext.BuildingOn + worker }
 
 // LastLine returns the last line of the log of a build that has a result.
 func LastLine(o *pb.Outcome) string { return lastLine(o, nil, "") }
@@ -76,17 +77,17 @@ func lastLine(o *pb.Outcome, err error, earlierFailure string) string {
 	_, away := errors.AsType[*outage.Error](err)
 	switch {
 	case away:
-		return "Job stopped: " + oneLine(err.Error())
+		return logtext.JobStopped + ": " + oneLine(err.Error())
 	case err != nil:
-		return "Job stopped by its worker: " + oneLine(err.Error())
+		return logtext.JobStopped + " by its worker: " + oneLine(err.Error())
 	case o.GetKind() == pb.OutcomeKind_OUTCOME_SUCCEEDED && earlierFailure != "":
-		return "Job succeeded, but " + oneLine(earlierFailure)
+		return logtext.JobSucceeded + ", but " + oneLine(earlierFailure)
 	case o.GetKind() == pb.OutcomeKind_OUTCOME_SUCCEEDED:
-		return "Job succeeded"
+		return logtext.JobSucceeded
 	case o.GetKind() == pb.OutcomeKind_OUTCOME_CANCELLED:
-		return "Job cancelled"
+		return logtext.JobCancelled
 	default:
-		return strings.TrimSuffix("Job failed: "+oneLine(o.GetMessage()), ": ")
+		return strings.TrimSuffix(logtext.JobFailed+": "+oneLine(o.GetMessage()), ": ")
 	}
 }
 

@@ -6,6 +6,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/weirbuild/weir/internal/protocol/logtext"
 	"github.com/weirbuild/weir/proto/longoutput"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/internal/jobfiles"
@@ -17,7 +18,7 @@ import (
 // worker offers them to the cluster if it loses the lease or restarts before the cluster has the result.
 
 // LateArtifactsLine tells the reader of a log why the job's result may differ from the log's last line.
-const LateArtifactsLine = "The artifacts are not stored yet: the worker stores them if this attempt's result still counts"
+const LateArtifactsLine = logtext.ArtifactsNotStoredYet + "the worker stores them if this attempt's result still counts"
 
 // keepOffer keeps the packed artifacts for a build that has ended with exit, which may be nil. A later call
 // replaces the outcome.

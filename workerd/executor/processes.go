@@ -9,6 +9,7 @@ import (
 	"time"
 	"unicode"
 
+	"github.com/weirbuild/weir/internal/protocol/logtext"
 	"github.com/weirbuild/weir/workerd/internal/attempt/mask"
 	"github.com/weirbuild/weir/workerd/internal/process/proclist"
 )
@@ -72,7 +73,7 @@ func formatProcesses(processes []proclist.Process, secrets [][]byte) string {
 		return ""
 	}
 	var text strings.Builder
-	text.WriteString("Processes that were still running:\n")
+	text.WriteString(logtext.RunningProcesses + "\n")
 	for _, p := range processes[:min(len(processes), maxListedProcesses)] {
 		command := printableLine(mask.String(cmp.Or(p.Command, p.Name), secrets...))
 		fmt.Fprintf(&text, "%7d  %s%s", p.PID, strings.Repeat("  ", min(p.Depth, maxListedDepth)), command)

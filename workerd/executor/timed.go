@@ -6,6 +6,7 @@ import (
 	"io"
 	"sync"
 
+	"github.com/weirbuild/weir/internal/protocol/logtext"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/internal/jobfiles/jobtree"
 	"github.com/weirbuild/weir/workerd/internal/process/proclist"
@@ -28,7 +29,7 @@ func (e timed) Run(ctx context.Context, t Task, out io.Writer) (*pb.Outcome, err
 
 	log := &sharedWriter{to: out}
 	// Ignore the error. If the log cannot be written, the attempt fails at its next write.
-	announce := sync.OnceFunc(func() { _, _ = fmt.Fprintf(log, "\nTime limit of %s reached: stopping the job\n", t.TimeLimit) })
+	announce := sync.OnceFunc(func() { _, _ = fmt.Fprintf(log, "\n"+logtext.TimeLimit+"%s reached: stopping the job\n", t.TimeLimit) })
 	said := make(chan struct{})
 	stop := context.AfterFunc(ctx, func() {
 		defer close(said)

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"fmt"
 
+	"github.com/weirbuild/weir/internal/protocol/logtext"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
@@ -11,7 +12,7 @@ import (
 // log's end tells people, and programs that do not get that record.
 
 const (
-	noticePrefix = "\n[weir: "
+	noticePrefix = "\n" + logtext.Notice
 	noticeSuffix = "]\n"
 	// droppedOutput begins the notice of a truncated log.
 	droppedOutput = "the rest of this job's output was dropped: "

@@ -11,6 +11,7 @@ import (
 	"runtime"
 	"strings"
 
+	"github.com/weirbuild/weir/internal/protocol/logtext"
 	"github.com/weirbuild/weir/workerd/internal/attempt/outage"
 	"github.com/weirbuild/weir/workerd/supervise"
 )
@@ -78,7 +79,7 @@ func (w *worktree) resolveCommits(ctx context.Context, hashes []string) ([]strin
 }
 
 func (w *worktree) checkOutCommit(ctx context.Context, commit string) error {
-	if _, err := fmt.Fprintf(w.log, "Checking out %s\n", commit); err != nil {
+	if _, err := fmt.Fprintf(w.log, logtext.CheckingOut+"%s\n", commit); err != nil {
 		return err
 	}
 	said, ok, err := w.runInCheckout(ctx, w.log, "checkout", "--quiet", "--force", "--detach", commit, "--")
@@ -92,7 +93,7 @@ func (w *worktree) updateSubmodules(ctx context.Context) error {
 	if _, err := os.Lstat(filepath.Join(w.Dir, ".gitmodules")); errors.Is(err, os.ErrNotExist) {
 		return nil
 	}
-	if _, err := fmt.Fprintln(w.log, "Updating submodules"); err != nil {
+	if _, err := fmt.Fprintln(w.log, logtext.UpdatingSubmodules); err != nil {
 		return err
 	}
 	said, ok, err := w.runInCheckout(ctx, w.log, "submodule", "--quiet", "update", "--init", "--recursive", "--force", "--no-fetch")

@@ -15,6 +15,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/weirbuild/weir/internal/protocol/logtext"
 	"github.com/weirbuild/weir/internal/sys/osfile"
 	"github.com/weirbuild/weir/internal/text/lazyregexp"
 	"github.com/weirbuild/weir/workerd/internal/attempt/outage"
@@ -175,7 +176,7 @@ func (c *clone) repairAndFetch(ctx context.Context, r Request, rebuild bool) err
 	if !c.queuedAt.IsZero() && c.recall().unavailableAt.After(c.queuedAt) {
 		return errOtherFetchFailed
 	}
-	if _, err := fmt.Fprintf(c.out, "Fetching %s\n", c.url); err != nil {
+	if _, err := fmt.Fprintf(c.out, logtext.Fetching+"%s\n", c.url); err != nil {
 		return err
 	}
 	c.fetched = true

@@ -14,6 +14,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/weirbuild/weir/internal/protocol/logtext"
 	"github.com/weirbuild/weir/internal/text/lazyregexp"
 	"github.com/weirbuild/weir/workerd/internal/attempt/jobfault"
 )
@@ -100,7 +101,7 @@ func (c *clone) fetchLFSOf(ctx context.Context, commit string) error {
 		}
 		cmd.ssh, cmd.settings = cmd.ssh || usesSSH(server), append(cmd.settings, "lfs.url="+server)
 	}
-	if _, err := fmt.Fprintf(c.out, "Fetching Git LFS files of %s: %d\n", c.url, lacking); err != nil {
+	if _, err := fmt.Fprintf(c.out, logtext.Fetching+"Git LFS files of %s: %d\n", c.url, lacking); err != nil {
 		return err
 	}
 	if err := c.forgetLFSLogins(ctx); err != nil {

@@ -7,11 +7,13 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+
+	"github.com/weirbuild/weir/internal/protocol/logtext"
 )
 
 // mergeCommit merges a commit into the checkout, which is the merge of the earlier commits.
 func (w *worktree) mergeCommit(ctx context.Context, earlier []string, commit string) error {
-	if _, err := fmt.Fprintf(w.log, "Merging %s\n", commit); err != nil {
+	if _, err := fmt.Fprintf(w.log, logtext.Merging+"%s\n", commit); err != nil {
 		return err
 	}
 	said, ok, err := w.runMerge(ctx, commit)

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/internal/owndir"
+	"github.com/weirbuild/weir/internal/protocol/logtext"
 	"github.com/weirbuild/weir/proto/bundle"
 	"github.com/weirbuild/weir/proto/jobkind"
 	"github.com/weirbuild/weir/proto/pb"
@@ -124,7 +125,7 @@ func (a *Area) Run(ctx context.Context, t executor.Task, out io.Writer, run func
 	if wantsKeeping && !isOutOfSpace {
 		t.Files.KeepDirectory(attempt.keptPlace(), out)
 	} else if wantsKeeping {
-		writeLine(out, "The job's directory is not kept, since the disk is full")
+		writeLine(out, logtext.JobDirectory+"is not kept, since the disk is full")
 	}
 	if hasMadeRoom {
 		writeLine(out, madeRoomLine)

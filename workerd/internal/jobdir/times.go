@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/weirbuild/weir/internal/protocol/logtext"
 	"github.com/weirbuild/weir/workerd/internal/jobfiles/filetimes"
 	"github.com/weirbuild/weir/workerd/internal/jobfiles/jobtree"
 )
@@ -65,9 +66,9 @@ func (a *Attempt) dateSources(ctx context.Context, out io.Writer) error {
 		return fmt.Errorf("set the times of the job's files: %w", err)
 	}
 	if changes.Why != "" {
-		_, err = fmt.Fprintf(out, "Caches: all source files count as changed, since %s\n", changes.Why)
+		_, err = fmt.Fprintf(out, logtext.Caches+"all source files count as changed, since %s\n", changes.Why)
 	} else if slices.ContainsFunc(caches, func(c filetimes.Cache) bool { return c.NewestOutput != 0 && len(c.Record) > 0 }) {
-		_, err = fmt.Fprintf(out, "Caches: %d of %d source files count as changed\n", changes.New, changes.All)
+		_, err = fmt.Fprintf(out, logtext.Caches+"%d of %d source files count as changed\n", changes.New, changes.All)
 	}
 	return err
 }

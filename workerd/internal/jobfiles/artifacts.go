@@ -7,6 +7,7 @@ import (
 	"io"
 	"os"
 
+	"github.com/weirbuild/weir/internal/protocol/logtext"
 	"github.com/weirbuild/weir/internal/sys/syserr"
 	"github.com/weirbuild/weir/proto/bundle"
 	"github.com/weirbuild/weir/workerd/internal/attempt/jobfault"
@@ -100,7 +101,7 @@ func (e *NoRoomError) Unwrap() error { return e.failure }
 func (x *Artifacts) Upload(ctx context.Context, log io.Writer) error {
 	if x.Content == nil {
 		if len(x.attempt.grant.Spec.GetArtifacts()) > 0 && len(x.Notes) == 0 { // a note has said why
-			logline.Write(log, "No artifacts were stored")
+			logline.Write(log, logtext.NoArtifacts)
 		}
 		return nil
 	}
@@ -109,6 +110,6 @@ func (x *Artifacts) Upload(ctx context.Context, log io.Writer) error {
 		return err
 	}
 	x.Bundle = record.GetId()
-	logline.Write(log, "Stored the artifacts: %s", logline.DescribeSize(x.Files, x.Content.Manifest.GetBytes()))
+	logline.Write(log, logtext.StoredArtifacts+"%s", logline.DescribeSize(x.Files, x.Content.Manifest.GetBytes()))
 	return nil
 }

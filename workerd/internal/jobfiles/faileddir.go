@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/weirbuild/weir/internal/protocol/logtext"
 	"github.com/weirbuild/weir/proto/bundle"
 	"github.com/weirbuild/weir/proto/jobkind"
 	"github.com/weirbuild/weir/workerd/internal/dirs/dirstore"
@@ -94,10 +95,10 @@ func (a *Attempt) KeepDirectory(p KeptPlace, log io.Writer) {
 		err = a.putKept(kept, p)
 	}
 	if err != nil {
-		logline.Write(log, "The job's directory could not be kept: %v", err)
+		logline.Write(log, logtext.JobDirectory+"could not be kept: %v", err)
 		return
 	}
-	logline.Write(log, "The job's directory is kept for %v: open it with weir shell %d", keepFor, job)
+	logline.Write(log, logtext.JobDirectory+"is kept for %v: open it with weir shell %d", keepFor, job)
 }
 
 // putKept moves an attempt's files into the copy kept, and returns the copy to the store. If that

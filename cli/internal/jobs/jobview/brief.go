@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"strings"
 
+	"github.com/weirbuild/weir/internal/protocol/logtext"
 	"github.com/weirbuild/weir/internal/text/lazyregexp"
 )
 
@@ -25,21 +26,22 @@ type Brief struct {
 }
 
 var (
-	openingLine = lazyregexp.New(`^(Building on \S+|Unpacked (the uploaded directory|the artifacts of job \d+): \d+ files?, .*|` +
-		`Cache \S+: (kept on this worker|copied on this worker|restored as job|starts empty|part of the cache).*|` +
-		`Caches: .* source files count as changed.*|Running prepare(:| in ").*|` +
+	openingLine = lazyregexp.New(`^(` + logtext.BuildingOn + `\S+|` +
+		logtext.Unpacked + `(the uploaded directory|the artifacts of job \d+): \d+ files?, .*|` +
+		logtext.Cache + `\S+: (kept on this worker|copied on this worker|restored as job|starts empty|part of the cache).*|` +
+		logtext.Caches + `.* source files count as changed.*|Running prepare(:| in ").*|` +
 		`\[starting service \S+\]|\[service \S+ answers on port [\d ]+\])$`)
 	imageLine = lazyregexp.New(`^(\(from \S+\)|\S+ is sha256:\w+( \(resolved .*\))?|---> (saved as "\w+"|using "\w+" from cache))$`)
 	// openingWarning matches the worker's other lines before the build's output.
-	openingWarning = lazyregexp.New(`^(Warning: |Cache \S+: |\[.*\]$)`)
+	openingWarning = lazyregexp.New(`^(Warning: |` + logtext.Cache + `\S+: |\[.*\]$)`)
 	// slowStepLine matches the opening lines after which the worker may be silent for long.
 	slowStepLine = lazyregexp.New(`^(\(from |\[starting service |Running prepare)`)
 
 	// closingLines are in the order in which a worker writes them.
 	closingLines = []*lazyregexp.Regexp{
-		lazyregexp.New(`^(Stored the artifacts: \d+ files?, .*|No artifacts were stored)$`),
-		lazyregexp.New(`^Time: waiting \d.*$`),
-		lazyregexp.New(`^Job succeeded$`),
+		lazyregexp.New(`^(` + logtext.StoredArtifacts + `\d+ files?, .*|` + logtext.NoArtifacts + `)$`),
+		lazyregexp.New(`^` + logtext.Time + `waiting \d.*$`),
+		lazyregexp.New(`^` + logtext.JobSucceeded + `$`),
 	}
 )
 

@@ -6,6 +6,7 @@ import (
 	"net/netip"
 
 	"github.com/weirbuild/weir/internal/obuilder/spec"
+	"github.com/weirbuild/weir/internal/protocol/logtext"
 )
 
 // Policy holds a worker's settings for private networks. The zero value is the default.
@@ -21,7 +22,7 @@ func (p Policy) IsPrivate(asked string) bool {
 }
 
 // ReplacedNote is the line in the log of a job that does not get the host's network.
-const ReplacedNote = "[this worker gives jobs a private network in place of the host's]"
+const ReplacedNote = logtext.PrivateNetwork + "in place of the host's]"
 
 // ParseRange reads an IPv4 range in CIDR notation, or a single address.
 func ParseRange(text string) (netip.Prefix, error) {

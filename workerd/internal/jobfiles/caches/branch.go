@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/weirbuild/weir/internal/protocol/logtext"
 	"github.com/weirbuild/weir/workerd/internal/dirs/dirstore"
 	"github.com/weirbuild/weir/workerd/internal/jobfiles/logline"
 )
@@ -94,7 +95,7 @@ func (c *Caches) keepForBranch(succeeded bool, log io.Writer) {
 		if newer != nil || !isNeeded {
 			store.DiscardCopies(own)
 		} else if err := a.manager.replaceBranchCopy(own); err != nil {
-			logline.Write(log, "Cache %s: not kept for this branch: %v", o.text, err)
+			logline.Write(log, logtext.Cache+"%s: not kept for this branch: %v", o.text, err)
 			store.DiscardCopies(own)
 		} else {
 			a.noteLeftCache(own.Key)

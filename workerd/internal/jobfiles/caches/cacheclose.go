@@ -10,6 +10,7 @@ import (
 	"path"
 	"slices"
 
+	"github.com/weirbuild/weir/internal/protocol/logtext"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/internal/dirs/dirstore"
 	"github.com/weirbuild/weir/workerd/internal/dirs/nofollow"
@@ -59,7 +60,7 @@ func (c *Caches) Close(outcome *pb.Outcome, log io.Writer) {
 		c.open = slices.DeleteFunc(slices.Clone(c.open), func(o *openCache) bool {
 			err := fails(o)
 			if err != nil {
-				logline.Write(log, "Cache %s: not kept: %v", o.text, err)
+				logline.Write(log, logtext.Cache+"%s: not kept: %v", o.text, err)
 				store.AddNote(o.copy.Key, "the copy that job %d used was not kept: %v", a.grant.Proof.GetJob(), err)
 				c.dropCopy(o)
 			}
@@ -93,7 +94,7 @@ func (c *Caches) keepForAll(succeeded bool, log io.Writer) {
 	for _, o := range c.open {
 		key := o.copy.Key
 		if err := store.PutCopy(o.copy); err != nil {
-			logline.Write(log, "Cache %s: not kept: %v", o.text, err)
+			logline.Write(log, logtext.Cache+"%s: not kept: %v", o.text, err)
 			store.DiscardCopies(o.copy)
 			continue
 		}

@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/weirbuild/weir/internal/protocol/logtext"
 	"github.com/weirbuild/weir/proto/bundle"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/internal/dirs/dirstore"
@@ -105,9 +106,9 @@ func (c *Caches) Open(ctx context.Context, log io.Writer) error {
 	for i, p := range paths {
 		o := &openCache{cachePath: p, owner: place.Owner}
 		if outer := findOuterPath(paths, i, place.ignoresCase()); outer != "" {
-			logline.Write(log, "Cache %s: part of the cache %s", p.text, outer)
+			logline.Write(log, logtext.Cache+"%s: part of the cache %s", p.text, outer)
 		} else if err := c.checkPath(o); err != nil {
-			logline.Write(log, "Cache %s: not used: %v", p.text, err)
+			logline.Write(log, logtext.Cache+"%s: not used: %v", p.text, err)
 		} else {
 			usable = append(usable, o)
 		}
@@ -117,7 +118,7 @@ func (c *Caches) Open(ctx context.Context, log io.Writer) error {
 	}
 	for _, o := range usable {
 		if err := c.obtainCopy(ctx, o); err != nil {
-			logline.Write(log, "Cache %s: not used: %v", o.text, err)
+			logline.Write(log, logtext.Cache+"%s: not used: %v", o.text, err)
 		} else {
 			c.open = append(c.open, o)
 		}
@@ -196,7 +197,7 @@ func (c *Caches) placeAll(ctx context.Context, log io.Writer) error {
 		}
 		err := place(o)
 		if unusable, ok := errors.AsType[unusableError](err); ok {
-			logline.Write(log, "Cache %s: not used: %v", o.text, unusable)
+			logline.Write(log, logtext.Cache+"%s: not used: %v", o.text, unusable)
 			m.store.DiscardCopies(o.copy)
 			c.open = slices.DeleteFunc(c.open, func(other *openCache) bool { return other == o })
 			continue
@@ -210,7 +211,7 @@ func (c *Caches) placeAll(ctx context.Context, log io.Writer) error {
 		if c.attempt.isOnBranch() {
 			o.origin += m.store.TakeNote(o.copy.Key)
 		}
-		logline.Write(log, "Cache %s: %s%s", o.text, o.origin, c.explainMissingRecord(o))
+		logline.Write(log, logtext.Cache+"%s: %s%s", o.text, o.origin, c.explainMissingRecord(o))
 	}
 	return nil
 }

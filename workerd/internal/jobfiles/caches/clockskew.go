@@ -13,6 +13,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/weirbuild/weir/internal/protocol/logtext"
 	"github.com/weirbuild/weir/internal/tree"
 	"github.com/weirbuild/weir/workerd/internal/jobfiles/filetimes"
 	"github.com/weirbuild/weir/workerd/internal/jobfiles/logline"
@@ -43,7 +44,7 @@ func (c *Caches) moveTimesBack(log io.Writer) error {
 	moveBack := filetimes.MoveBack(times, now)
 	for _, o := range c.open {
 		if isAhead(o) {
-			logline.Write(log, "Cache %s: it was dated in the future, as by a clock that is ahead; its times were moved back", o.text)
+			logline.Write(log, logtext.Cache+"%s: it was dated in the future, as by a clock that is ahead; its times were moved back", o.text)
 		}
 		o.sources = o.sources.WithTimes(moveBack)
 		err = errors.Join(err, moveOutputsBack(o, moveBack, now))

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/internal/bytesize"
+	"github.com/weirbuild/weir/internal/protocol/logtext"
 	"github.com/weirbuild/weir/internal/text/lazyregexp"
 	"github.com/weirbuild/weir/proto/bundle"
 	"github.com/weirbuild/weir/proto/pb"
@@ -39,7 +40,7 @@ func (o *openCache) hasRival() bool {
 func (c *Caches) planSaving(set []*openCache, log io.Writer) {
 	a, lease := c.attempt, c.attempt.grant.Proof.GetLease()
 	explain := func(o *openCache, format string, args ...any) {
-		logline.Write(log, "Cache %s: kept on this worker, but not saved for others: %s", o.text, fmt.Sprintf(format, args...))
+		logline.Write(log, logtext.Cache+"%s: kept on this worker, but not saved for others: %s", o.text, fmt.Sprintf(format, args...))
 	}
 	if !a.sharesCaches() || !slices.ContainsFunc(set, (*openCache).isUnsaved) {
 		return
@@ -145,7 +146,7 @@ func (c *Caches) adviseCacheKey(set []*openCache, log io.Writer) {
 	argv := cmp.Or(spec.GetCommand(), spec.GetSandbox().GetCommand()).GetArgv()
 	i := slices.IndexFunc(set, func(o *openCache) bool { return o.copy.Key.Name == o.names[0] })
 	if i >= 0 && slices.ContainsFunc(argv, commitPattern.MatchString) {
-		logline.Write(log, "Cache %s: kept only for this exact command, since another job writes it too. "+
+		logline.Write(log, logtext.Cache+"%s: kept only for this exact command, since another job writes it too. "+
 			"The command seems to name a commit, so the next one starts cold: give this job its own --cache-key", set[i].text)
 	}
 }

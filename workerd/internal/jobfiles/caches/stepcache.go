@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 
 	"github.com/weirbuild/weir/internal/owndir"
+	"github.com/weirbuild/weir/internal/protocol/logtext"
 	"github.com/weirbuild/weir/proto/bundle"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
@@ -78,7 +79,7 @@ func (a *Attempt) PrepareStepCache(ctx context.Context, c StepCache, log io.Writ
 			// the lookup postpones the saved version's expiry
 			_, _ = a.findFirstSaved(ctx, a.grant.CacheScope, []string{name}, true)
 		}
-		logline.Write(log, "Cache %s: kept on this worker%s", c.Name, a.manager.store.TakeNote(a.ownKey(name)))
+		logline.Write(log, logtext.Cache+"%s: kept on this worker%s", c.Name, a.manager.store.TakeNote(a.ownKey(name)))
 		return nil
 	}
 	origin, err := a.fillStepCache(ctx, name, c, isShared)
@@ -88,7 +89,7 @@ func (a *Attempt) PrepareStepCache(ctx context.Context, c StepCache, log io.Writ
 	if err != nil {
 		return fmt.Errorf("prepare the cache %s: %w", c.Name, err)
 	}
-	logline.Write(log, "Cache %s: %s", c.Name, origin)
+	logline.Write(log, logtext.Cache+"%s: %s", c.Name, origin)
 	return nil
 }
 

@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/weirbuild/weir/internal/protocol/logtext"
 	"github.com/weirbuild/weir/proto/bundle"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
@@ -126,7 +127,7 @@ func (a *Attempt) unpackNeeded(
 		if err != nil {
 			return err
 		}
-		logline.Write(log, "Unpacked %s: %s", what, logline.DescribeSize(unpacked.Files, unpacked.Bytes))
+		logline.Write(log, logtext.Unpacked+"%s: %s", what, logline.DescribeSize(unpacked.Files, unpacked.Bytes))
 		isMarked = reader.HasSecretInReports()
 		entries, err = reader.Entries(ctx)
 		return err

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/weirbuild/weir/internal/protocol/logtext"
 	"github.com/weirbuild/weir/internal/retry"
 	"github.com/weirbuild/weir/proto/bundle"
 	"github.com/weirbuild/weir/proto/client"
@@ -70,7 +71,7 @@ func (a *Attempt) uploadPatiently(ctx context.Context, content *bundle.Packed, l
 			}
 		case !hasTold:
 			hasTold = true
-			logline.Write(log, "Waiting for the cluster to store the artifacts: %s", client.Message(err))
+			logline.Write(log, logtext.WaitingToStore+"the artifacts: %s", client.Message(err))
 		}
 		if err := retry.Sleep(ctx, backoff.Next()); err != nil {
 			return nil, err

@@ -8,6 +8,7 @@ import (
 	"path"
 	"strings"
 
+	"github.com/weirbuild/weir/internal/protocol/logtext"
 	"github.com/weirbuild/weir/internal/tree"
 	"github.com/weirbuild/weir/proto/bundle"
 	"github.com/weirbuild/weir/proto/layers"
@@ -31,7 +32,7 @@ func (a *Attempt) UnpackLayers(ctx context.Context, dir string, sources *filetim
 		return true, err
 	})
 	if err == nil {
-		logline.Write(log, "Unpacked the uploaded directory: %s", logline.DescribeSize(a.update.Written, a.update.Bytes))
+		logline.Write(log, logtext.Unpacked+"the uploaded directory: %s", logline.DescribeSize(a.update.Written, a.update.Bytes))
 		a.update.AddSources(sources)
 	}
 	return err

@@ -13,6 +13,7 @@ import (
 
 	"github.com/google/go-containerregistry/pkg/name"
 
+	"github.com/weirbuild/weir/internal/protocol/logtext"
 	"github.com/weirbuild/weir/internal/text/lazyregexp"
 )
 
@@ -130,7 +131,7 @@ func (p *Program) reportBaseImages(ctx context.Context, r Request, b *baseImageS
 		}
 		pinned := pinToDigest(image.name, digests)
 		r.OnBaseImage(pinned)
-		if _, err := fmt.Fprintf(out, "Based on %s\n", pinned); err != nil {
+		if _, err := fmt.Fprintf(out, logtext.BasedOn+"%s\n", pinned); err != nil {
 			return err
 		}
 	}

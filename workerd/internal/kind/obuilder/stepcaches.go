@@ -9,6 +9,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/weirbuild/weir/internal/protocol/logtext"
 	"github.com/weirbuild/weir/workerd/internal/attempt/jobfault"
 	"github.com/weirbuild/weir/workerd/internal/attempt/mask"
 	"github.com/weirbuild/weir/workerd/internal/container"
@@ -29,13 +30,14 @@ func (s *stepCaches) finish(stepErr error) (notes []string, err error) {
 	why := s.explainDiscard(stepErr)
 	for i, draft := range s.drafts {
 		if why != "" {
-			notes = append(notes, fmt.Sprintf("Cache %s: left as it was, since %s", s.names[i], why))
+			notes = append(notes, fmt.Sprintf(logtext.Cache+"%s: left as it was, since %s", s.names[i], why))
 			err = errors.Join(err, draft.Discard())
 			continue
 		}
 		err = errors.Join(err, draft.Commit())
 		if path := draft.Conflict(); path != "" {
-			notes = append(notes, fmt.Sprintf("Cache %s: this step's changes are dropped, since the cache has changed meanwhile: conflict in %.200q",
+			notes = append(notes, fmt.Sprintf(logtext.Cache+"%s: this step's changes are dropped, "+
+				"since the cache has changed meanwhile: conflict in %.200q",
 				s.names[i], mask.String(path, s.secrets...)))
 		}
 	}
@@ -78,7 +80,7 @@ func (b *build) dropLargeCaches(began time.Time) (hasDropped bool, err error) {
 			err = errors.Join(err, fault)
 			if isDropped {
 				dropped = append(dropped, use)
-				err = errors.Join(err, b.Log.WriteNote("Cache %s: emptied, since it took over a tenth of the full disk", use.name))
+				err = errors.Join(err, b.Log.WriteNote(logtext.Cache+"%s: emptied, since it took over a tenth of the full disk", use.name))
 			}
 		}
 		if isDropped {
