@@ -15,7 +15,8 @@
 //
 // To read the code, begin with Pool, whose fields are grouped by topic, and then match.go. The methods
 // of Pool move jobs between queues and workers. The types of its fields, such as limitTable and
-// usageTable, keep the records for one topic each, and move no job.
+// usageTable, keep the records for one topic each, and move no job. Explainer only describes the pool:
+// skip it to learn how jobs are scheduled.
 //
 // The package is pure: it is told the time, and has no lock, goroutine or I/O. The same calls always
 // give the same decisions. Each decision is a proposal that the state checks again.

@@ -2,7 +2,6 @@ package plan
 
 import (
 	"cmp"
-	"fmt"
 	"maps"
 	"slices"
 
@@ -128,9 +127,4 @@ func (p *Pool) endElectionGrace() {
 	if len(p.expected.byName) > 0 && p.expected.until <= p.now {
 		p.stopExpecting(slices.Collect(maps.Keys(p.expected.byName))...)
 	}
-}
-
-func (p *Pool) explainExpectedWorker(j *job) string {
-	return fmt.Sprintf("waiting up to %v for worker %q, which it prefers, to find the new leader",
-		formatMillis(max(p.expected.until-p.now, 0)), j.awaited.record.Name)
 }

@@ -39,7 +39,7 @@ func TestElectionKeepsJobsForWorkersWithTheirCaches(t *testing.T) {
 		}
 		p.Join(Worker{Name: "w1", Slots: 8})
 		checkNewGrants(t, p, "1:w1 4:w1 5:w1")
-		if why := p.Why(2, 0); !strings.Contains(why, `waiting up to 10s for worker "w2"`) {
+		if why := p.Explainer().Why(2, 0); !strings.Contains(why, `waiting up to 10s for worker "w2"`) {
 			t.Errorf("job 2 is %s", why)
 		}
 		s := p.Suggest(Job{Hint: "b"})

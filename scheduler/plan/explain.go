@@ -22,19 +22,19 @@ type Reason struct {
 }
 
 // Explain says why a queued job waits. ahead is the number of jobs ahead of this one in the backlog.
-func (p *Pool) Explain(id fsm.JobID, ahead int) Reason {
-	p.InvalidateCapacity()
-	r := Reason{Why: p.Why(id, ahead)}
-	if j, ok := p.jobs[id]; ok {
-		r.Details = append(p.explainRequest(j), p.explainDetails(j)...)
+func (e *Explainer) Explain(id fsm.JobID, ahead int) Reason {
+	e.InvalidateCapacity()
+	r := Reason{Why: e.Why(id, ahead)}
+	if j, ok := e.pool.jobs[id]; ok {
+		r.Details = append(e.explainRequest(j), e.explainDetails(j)...)
 	}
 	return r
 }
 
 // Why returns only the first line of Explain. Calling Why for many jobs is cheap: the workers are scanned
 // once per class, and the result is cached until InvalidateCapacity.
-func (p *Pool) Why(id fsm.JobID, ahead int) string {
-	j, ok := p.jobs[id]
+func (e *Explainer) Why(id fsm.JobID, ahead int) string {
+	j, ok := e.pool.jobs[id]
 	switch {
 	case !ok:
 		return "about to be scheduled"
@@ -47,11 +47,11 @@ func (p *Pool) Why(id fsm.JobID, ahead int) string {
 	case j.place == reserved:
 		return fmt.Sprintf("reserved for worker %q, which has the cache for hint %q", j.worker.name, j.hint)
 	case j.place == awaiting:
-		return p.explainExpectedWorker(j)
+		return e.explainExpectedWorker(j)
 	case j.place == limited:
-		return p.explainLimit(j)
+		return e.explainLimit(j)
 	}
-	c := p.classCapacity(j.class)
+	c := e.classCapacity(j.class)
 	switch {
 	case c.unavailable != "":
 		return c.unavailable
@@ -60,9 +60,9 @@ func (p *Pool) Why(id fsm.JobID, ahead int) string {
 	case j.passedOverAt != 0:
 		return fmt.Sprintf("waiting for a worker with %s free", slotCount(j.class.slots))
 	}
-	why := fmt.Sprintf("%s; %d of %s in use on the %s that can run it", p.describeTurn(j, ahead), c.busy, slotCount(c.slots), workerCount(c.workers))
-	for _, name := range p.suspects[j.class.client].avoided {
-		if w, ok := p.workers[name]; ok && w.isActive() && j.class.couldRun(w) && j.class.avoidsByName(w) {
+	why := fmt.Sprintf("%s; %d of %s in use on the %s that can run it", e.describeTurn(j, ahead), c.busy, slotCount(c.slots), workerCount(c.workers))
+	for _, name := range e.pool.suspects[j.class.client].avoided {
+		if w, ok := e.pool.workers[name]; ok && w.isActive() && j.class.couldRun(w) && j.class.avoidsByName(w) {
 			return why + fmt.Sprintf("; it avoids worker %q, where its client's jobs keep failing", name)
 		}
 	}
@@ -70,46 +70,46 @@ func (p *Pool) Why(id fsm.JobID, ahead int) string {
 }
 
 // InvalidateCapacity makes the next calls of Why scan the workers again.
-func (p *Pool) InvalidateCapacity() { p.capacityGeneration++ }
+func (e *Explainer) InvalidateCapacity() { e.capacityGeneration++ }
 
 // isClaimed reports whether a worker is keeping slots free until this job fits.
 func (j *job) isClaimed() bool { return j.worker != nil && j.worker.claim == j }
 
 // explainDetails returns further facts about a waiting job.
-func (p *Pool) explainDetails(j *job) []string {
+func (e *Explainer) explainDetails(j *job) []string {
 	switch {
 	case j.isClaimed():
 		return []string{"until then the worker only starts jobs expected to finish in time"}
 	case j.place == granted, j.place == limited, j.place == awaiting:
 		return nil
 	case j.place == reserved:
-		return p.explainReserved(j)
-	case p.classCapacity(j.class).unavailable != "":
-		return p.explainInactiveWorkers()
+		return e.explainReserved(j)
+	case e.classCapacity(j.class).unavailable != "":
+		return e.explainInactiveWorkers()
 	case j.passedOverAt != 0:
-		left := max(p.policy.WideAfter-(p.now-j.passedOverAt), 0)
+		left := max(e.pool.policy.WideAfter-(e.pool.now-j.passedOverAt), 0)
 		overtaking := fmt.Sprintf("smaller jobs may go first for another %v; "+
 			"then a worker keeps slots free for this one (--wide-after)",
 			(time.Duration(left)*time.Millisecond + time.Second - 1).Truncate(time.Second))
-		return slices.Concat([]string{overtaking}, p.explainUnusedWorkers(j))
+		return slices.Concat([]string{overtaking}, e.explainUnusedWorkers(j))
 	}
-	return slices.Concat(p.explainTurn(j), p.explainExtraSlots(j.class), p.explainUnusedWorkers(j))
+	return slices.Concat(e.explainTurn(j), e.explainExtraSlots(j.class), e.explainUnusedWorkers(j))
 }
 
 // capacity describes the workers that can run a class's jobs, and how busy those workers are.
 type capacity struct {
-	generation           uint64 // the Pool.capacityGeneration at the time of the scan
+	generation           uint64 // the Explainer.capacityGeneration at the time of the scan
 	unavailable          string // why no worker can run the jobs; empty if some worker can
 	workers, slots, busy int
 }
 
 // classCapacity returns the capacity for a class, and scans the workers if the cached one is out of date.
-func (p *Pool) classCapacity(c *class) *capacity {
-	if c.capacity.generation == p.capacityGeneration {
+func (e *Explainer) classCapacity(c *class) *capacity {
+	if c.capacity.generation == e.capacityGeneration {
 		return &c.capacity
 	}
-	suitable, whyNone := p.suitableWorkers(c)
-	c.capacity = capacity{generation: p.capacityGeneration, unavailable: whyNone, workers: len(suitable)}
+	suitable, whyNone := e.suitableWorkers(c)
+	c.capacity = capacity{generation: e.capacityGeneration, unavailable: whyNone, workers: len(suitable)}
 	for _, w := range suitable {
 		c.capacity.slots += w.slots
 		c.capacity.busy += min(w.slots-w.freeSlots(), w.slots)
@@ -117,26 +117,9 @@ func (p *Pool) classCapacity(c *class) *capacity {
 	return &c.capacity
 }
 
-// explainReserved describes the wait of a job that is reserved for the worker with its cache.
-func (p *Pool) explainReserved(j *job) []string {
-	before := 0
-	j.worker.reserved.Scan(func(o *job) bool {
-		before++
-		return o != j
-	})
-	details := []string{
-		fmt.Sprintf("%s ahead in that worker's own queue", jobCount(before-1)),
-		fmt.Sprintf("that worker has %s, %d free", slotCount(j.worker.slots), max(j.worker.freeSlots(), 0)),
-	}
-	if p.isParked(j.worker, j) {
-		details = append(details, "the first build with that hint is still running there; other jobs go first until it ends")
-	}
-	return slices.Concat(details, p.explainPatience(j), p.explainFullPoolWait(j))
-}
-
 // explainLimit says which limit on running jobs holds a job back: that of its concurrency key, its
 // client or the pool. The job waits at the last limit stage that it has reached.
-func (p *Pool) explainLimit(j *job) string {
+func (e *Explainer) explainLimit(j *job) string {
 	for s := stages - 1; s >= 0; s-- {
 		l := j.lanes[s]
 		if l == nil {
@@ -144,11 +127,11 @@ func (p *Pool) explainLimit(j *job) string {
 		}
 		for _, lim := range l.limits {
 			if lim.free() == 0 {
-				return p.explainLimitReached(j, s, lim)
+				return e.explainLimitReached(j, s, lim)
 			}
 		}
 		if s == keyStage {
-			if next := p.limits.nextKeyLane(l.limits[0]); next != nil && next.client != j.client {
+			if next := e.pool.limits.nextKeyLane(l.limits[0]); next != nil && next.client != j.client {
 				return fmt.Sprintf("other jobs with concurrency key %q go first; the next is job %d of client %s", j.key, next.firstJob().id, next.client)
 			}
 			return fmt.Sprintf("other jobs with concurrency key %q go first", j.key)
@@ -158,15 +141,15 @@ func (p *Pool) explainLimit(j *job) string {
 	return "about to be scheduled"
 }
 
-func (p *Pool) explainLimitReached(j *job, stage int, lim *limit) string {
+func (e *Explainer) explainLimitReached(j *job, stage int, lim *limit) string {
 	switch {
 	case stage == keyStage:
 		why := fmt.Sprintf("concurrency key %q has reached its limit of %s", j.key, runningCount(lim.max))
-		if p.isKeyHeldByOthers(j, lim) {
+		if e.isKeyHeldByOthers(j, lim) {
 			why += "; another client holds it, and all clients of a pool share its keys"
 		}
 		return why
-	case lim == p.limits.pool:
+	case lim == e.pool.limits.pool:
 		return fmt.Sprintf("the pool has reached its limit of %s (--max-running)", runningCount(lim.max))
 	}
 	return fmt.Sprintf("client %s has reached its limit of %s in this pool", j.client, runningCount(lim.max))
@@ -174,16 +157,16 @@ func (p *Pool) explainLimitReached(j *job, stage int, lim *limit) string {
 
 // keyHolders lists up to two of the clients whose jobs run with a concurrency key.
 type keyHolders struct {
-	generation uint64 // the Pool.capacityGeneration at the time of the scan
+	generation uint64 // the Explainer.capacityGeneration at the time of the scan
 	clients    []string
 }
 
 // isKeyHeldByOthers reports whether a job of another client runs with a job's concurrency key.
-func (p *Pool) isKeyHeldByOthers(j *job, lim *limit) bool {
+func (e *Explainer) isKeyHeldByOthers(j *job, lim *limit) bool {
 	h := &lim.holders
-	if h.generation != p.capacityGeneration {
-		*h = keyHolders{generation: p.capacityGeneration}
-		for _, l := range p.leases {
+	if h.generation != e.capacityGeneration {
+		*h = keyHolders{generation: e.capacityGeneration}
+		for _, l := range e.pool.leases {
 			if l.key == j.key && len(h.clients) < 2 && !slices.Contains(h.clients, l.client) {
 				h.clients = append(h.clients, l.client)
 			}
@@ -195,10 +178,10 @@ func (p *Pool) isKeyHeldByOthers(j *job, lim *limit) bool {
 // suitableWorkers returns the active workers that can run the class's jobs, or why there are none. The workers pass
 // one filter after another: connection, kind of job, key for secrets, labels, features, size and activity. The first
 // filter that leaves no worker gives the reason.
-func (p *Pool) suitableWorkers(c *class) (suitable []*worker, why string) {
+func (e *Explainer) suitableWorkers(c *class) (suitable []*worker, why string) {
 	connected, acceptingKind := 0, 0
 	var withKey, candidates []*worker
-	for _, w := range p.workers {
+	for _, w := range e.pool.workers {
 		if !w.connected || !c.allowsWorker(w.name) {
 			continue
 		}
@@ -221,11 +204,11 @@ func (p *Pool) suitableWorkers(c *class) (suitable []*worker, why string) {
 	case connected == 0:
 		return nil, "no worker of the pool is connected"
 	case acceptingKind == 0:
-		return nil, fmt.Sprintf("no connected worker of the pool takes %s jobs%s", kindname.Format(c.kind), p.adviseWorkerKinds(c))
+		return nil, fmt.Sprintf("no connected worker of the pool takes %s jobs%s", kindname.Format(c.kind), e.adviseWorkerKinds(c))
 	case len(withKey) == 0:
 		return nil, fmt.Sprintf("no connected worker of the pool has key %s, which the job's secrets are encrypted to", c.secretsKey)
 	case len(candidates) == 0:
-		return nil, p.explainLabels(c, withKey)
+		return nil, e.explainLabels(c, withKey)
 	case !slices.ContainsFunc(candidates, c.hasFeatures):
 		return nil, explainFeatures(c, candidates, len(candidates) == connected)
 	}
@@ -236,7 +219,7 @@ func (p *Pool) suitableWorkers(c *class) (suitable []*worker, why string) {
 	}
 	candidates = slices.DeleteFunc(candidates, func(w *worker) bool { return w.slots < c.slots || !c.isLargeEnough(w.resources) })
 	if len(candidates) == 0 {
-		return nil, p.explainReturnWait(c)
+		return nil, e.explainReturnWait(c)
 	}
 	for _, w := range candidates {
 		if w.isActive() && !c.avoidsWorker(w) {
@@ -262,9 +245,9 @@ var kindSettings = map[string]string{
 }
 
 // adviseWorkerKinds returns a clause that names the setting with which a worker would accept the class's kind of job.
-func (p *Pool) adviseWorkerKinds(c *class) string {
+func (e *Explainer) adviseWorkerKinds(c *class) string {
 	name, isCustom := strings.CutPrefix(c.kind, jobkind.Custom(""))
-	for _, w := range p.workers {
+	for _, w := range e.pool.workers {
 		if w.connected && w.isOClusterWorker() && (c.kind == "docker" || c.kind == "obuilder" || isCustom) {
 			return fmt.Sprintf(": if OCluster's workers build them, add %s to the gateway's --worker-kinds", c.kind)
 		}
@@ -305,10 +288,10 @@ func explainFeatures(c *class, candidates []*worker, areAllConnected bool) strin
 }
 
 // explainLabels names a required label that none of the given workers has, or else all the required labels.
-func (p *Pool) explainLabels(c *class, withKey []*worker) string {
+func (e *Explainer) explainLabels(c *class, withKey []*worker) string {
 	for _, l := range c.labels {
 		if !slices.ContainsFunc(withKey, func(w *worker) bool { return slices.Contains(w.labels, l) }) {
-			return fmt.Sprintf("no connected worker of the pool %shas label %s=%s", p.labelQualifier(c, l), l.Name, l.Value)
+			return fmt.Sprintf("no connected worker of the pool %shas label %s=%s", e.labelQualifier(c, l), l.Name, l.Value)
 		}
 	}
 	names := make([]string, len(c.labels))
@@ -320,9 +303,9 @@ func (p *Pool) explainLabels(c *class, withKey []*worker) string {
 
 // labelQualifier returns a clause that excludes workers that have the label but cannot run the job.
 // Without the clause, the message would contradict 'weir worker list', which shows the label.
-func (p *Pool) labelQualifier(c *class, l fsm.Label) string {
+func (e *Explainer) labelQualifier(c *class, l fsm.Label) string {
 	what := ""
-	for _, w := range p.workers {
+	for _, w := range e.pool.workers {
 		switch {
 		case !w.connected || !slices.Contains(w.labels, l):
 		case c.isKindAccepted(w):
@@ -335,13 +318,13 @@ func (p *Pool) labelQualifier(c *class, l fsm.Label) string {
 }
 
 // explainInactiveWorkers lists the connected workers that take no jobs or are blamed, by name.
-func (p *Pool) explainInactiveWorkers() []string {
+func (e *Explainer) explainInactiveWorkers() []string {
 	var lines []string
-	for _, w := range p.workers {
+	for _, w := range e.pool.workers {
 		if w.connected && w.inactive != "" {
 			lines = append(lines, fmt.Sprintf("worker %q %s", w.name, w.inactive))
 		} else if w.connected {
-			lines = append(lines, p.ExplainBlame(w.name)...)
+			lines = append(lines, e.ExplainBlame(w.name)...)
 		}
 	}
 	slices.Sort(lines)
@@ -361,4 +344,22 @@ func formatCount(n int, one, many string) string {
 		return "no " + many
 	}
 	return plural.Count(n, one, many)
+}
+
+// ExplainBlame returns one line that describes a worker that is blamed for failures. It returns nil
+// for any other worker.
+func (e *Explainer) ExplainBlame(worker string) []string {
+	b := e.pool.ShowBlame(worker)
+	if b == nil {
+		return nil
+	}
+	line := fmt.Sprintf("worker %q has failed %d attempts at work that succeeds elsewhere", worker, b.Failures)
+	switch {
+	case b.NextTryMsFromNow > 0:
+		left := time.Duration(b.NextTryMsFromNow) * time.Millisecond
+		line += fmt.Sprintf(", and is held back for another %v", max(left.Round(time.Second), time.Second))
+	case b.HeldBack:
+		line += ", and gets one job at a time"
+	}
+	return []string{line}
 }

@@ -29,10 +29,10 @@ func (a allotment) String() string {
 
 // explainReturnWait names the larger, disconnected worker that a class's jobs wait for, when all
 // connected workers are too small.
-func (p *Pool) explainReturnWait(c *class) string {
+func (e *Explainer) explainReturnWait(c *class) string {
 	why := fmt.Sprintf("no connected worker can give the job %v", c.request.inFull())
-	for _, name := range slices.Sorted(maps.Keys(p.returning)) {
-		if a := p.returning[name]; c.mightRunOn(a.record) && c.isLargeEnough(a.record.Resources) {
+	for _, name := range slices.Sorted(maps.Keys(e.pool.returning)) {
+		if a := e.pool.returning[name]; c.mightRunOn(a.record) && c.isLargeEnough(a.record.Resources) {
 			return fmt.Sprintf("%s; it waits for the larger worker %q to reconnect", why, name)
 		}
 	}
@@ -41,7 +41,7 @@ func (p *Pool) explainReturnWait(c *class) string {
 
 // explainRequest returns lines that explain how a waiting job's requested limits affect where it
 // runs.
-func (p *Pool) explainRequest(j *job) (lines []string) {
+func (e *Explainer) explainRequest(j *job) (lines []string) {
 	c := j.class
 	if c.request == nil || j.place == granted {
 		return nil
@@ -53,7 +53,7 @@ func (p *Pool) explainRequest(j *job) (lines []string) {
 				allotment{memory: full.memory}))
 	}
 	example, tooSmall := j.worker, 0
-	for _, w := range p.workers {
+	for _, w := range e.pool.workers {
 		switch {
 		case !w.connected || !c.couldRunIfLargeEnough(w):
 		case !c.isLargeEnough(w.resources):

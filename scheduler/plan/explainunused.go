@@ -9,9 +9,9 @@ import (
 // docs/reference/waits.md lists all such waits.
 
 // explainUnusedWorkers returns a line for each reason that keeps a job from a connected worker.
-func (p *Pool) explainUnusedWorkers(j *job) []string {
-	return slices.Concat(explainBinding(j.class), p.explainGathering(j), p.explainAvoided(j),
-		p.explainHandBackAvoidance(j), p.explainInactiveWorkers())
+func (e *Explainer) explainUnusedWorkers(j *job) []string {
+	return slices.Concat(explainBinding(j.class), e.explainGathering(j), e.explainAvoided(j),
+		e.explainHandBackAvoidance(j), e.explainInactiveWorkers())
 }
 
 func explainBinding(c *class) []string {
@@ -25,8 +25,8 @@ func explainBinding(c *class) []string {
 const maxShownGatherers = 5
 
 // explainGathering names the workers that have room for the job, but keep it for a wide one.
-func (p *Pool) explainGathering(j *job) (lines []string) {
-	p.gathering.workers.Scan(func(w *worker) bool {
+func (e *Explainer) explainGathering(j *job) (lines []string) {
+	e.pool.gathering.workers.Scan(func(w *worker) bool {
 		if j.class.fitsWorker(w) && w.freeSlots() >= j.slotsOn(w) {
 			lines = append(lines, fmt.Sprintf("worker %q keeps its free slots for job %d, which needs %s",
 				w.name, w.claim.id, slotCount(w.claim.slotsOn(w))))
@@ -37,20 +37,49 @@ func (p *Pool) explainGathering(j *job) (lines []string) {
 }
 
 // explainAvoided names the workers that could run the job, but are avoided.
-func (p *Pool) explainAvoided(j *job) (lines []string) {
+func (e *Explainer) explainAvoided(j *job) (lines []string) {
 	c := j.class
 	for _, name := range c.avoid {
-		if w, ok := p.workers[name]; !ok || !w.isActive() || !c.couldRun(w) || !c.avoidsWorker(w) {
+		if w, ok := e.pool.workers[name]; !ok || !w.isActive() || !c.couldRun(w) || !c.avoidsWorker(w) {
 			continue
 		}
 		why := "where an earlier attempt ended"
 		switch {
 		case !slices.Contains(c.ownAvoid, name):
 			why = "where several jobs of its client have just failed"
-		case j.movedFrom != "" && p.impatient[name]:
+		case j.movedFrom != "" && e.pool.impatient[name]:
 			why = "which would give up sooner on the job's server"
 		}
 		lines = append(lines, fmt.Sprintf("avoids worker %q, %s, while other workers can run it", name, why))
 	}
 	return lines
+}
+
+// explainHandBackAvoidance says for how long a job still avoids workers with --hand-back, if it does.
+func (e *Explainer) explainHandBackAvoidance(j *job) []string {
+	if !j.class.avoidsHandBack || len(j.class.alternatives) == 0 || !e.pool.hasHandBackWorker() {
+		return nil
+	}
+	return []string{fmt.Sprintf("runs at most once, so it avoids workers with --hand-back for another %v",
+		formatMillis(max(j.handBackAvoidanceEnd()-e.pool.now, 0)))}
+}
+
+// explainExtraSlots says why an interactive job has no extra slot.
+func (e *Explainer) explainExtraSlots(c *class) []string {
+	if !c.interactive {
+		return nil
+	}
+	workers, _ := e.suitableWorkers(c)
+	if slices.ContainsFunc(workers, c.reservesMemoryOn) {
+		return []string{"a command with --memory cannot use extra slots, which have no memory of their own"}
+	}
+	all, free := 0, 0
+	for _, w := range workers {
+		all += w.extraSlots
+		free += w.freeExtraSlots()
+	}
+	if all == 0 {
+		return []string{"those workers have no extra slots for commands (weir worker --extra-slots)"}
+	}
+	return []string{fmt.Sprintf("%d of their %s in use", all-free, formatCount(all, "extra slot", "extra slots"))}
 }

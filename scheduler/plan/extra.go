@@ -2,7 +2,6 @@ package plan
 
 import (
 	"cmp"
-	"fmt"
 	"slices"
 	"strings"
 )
@@ -148,24 +147,4 @@ func (p *Pool) preferInteractive(w *worker, own *job) *job {
 	}
 	tradePlaces(best, own)
 	return best
-}
-
-// explainExtraSlots says why an interactive job has no extra slot.
-func (p *Pool) explainExtraSlots(c *class) []string {
-	if !c.interactive {
-		return nil
-	}
-	workers, _ := p.suitableWorkers(c)
-	if slices.ContainsFunc(workers, c.reservesMemoryOn) {
-		return []string{"a command with --memory cannot use extra slots, which have no memory of their own"}
-	}
-	all, free := 0, 0
-	for _, w := range workers {
-		all += w.extraSlots
-		free += w.freeExtraSlots()
-	}
-	if all == 0 {
-		return []string{"those workers have no extra slots for commands (weir worker --extra-slots)"}
-	}
-	return []string{fmt.Sprintf("%d of their %s in use", all-free, formatCount(all, "extra slot", "extra slots"))}
 }

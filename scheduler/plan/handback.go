@@ -2,7 +2,6 @@ package plan
 
 import (
 	"cmp"
-	"fmt"
 	"slices"
 
 	"github.com/tidwall/btree"
@@ -79,13 +78,4 @@ func (p *Pool) hasHandBackWorker() bool {
 		}
 	}
 	return false
-}
-
-// explainHandBackAvoidance says for how long a job still avoids workers with --hand-back, if it does.
-func (p *Pool) explainHandBackAvoidance(j *job) []string {
-	if !j.class.avoidsHandBack || len(j.class.alternatives) == 0 || !p.hasHandBackWorker() {
-		return nil
-	}
-	return []string{fmt.Sprintf("runs at most once, so it avoids workers with --hand-back for another %v",
-		formatMillis(max(j.handBackAvoidanceEnd()-p.now, 0)))}
 }

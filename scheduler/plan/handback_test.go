@@ -40,7 +40,7 @@ func TestHandBackAvoidanceEnds(t *testing.T) {
 		p.Queue(Job{ID: 2, QueuedAt: 1000, WaitLimit: waitLimit, Need: deploymentNeed})
 		p.Advance(avoidance)
 		checkNewGrants(t, p, "")
-		if details := strings.Join(p.Explain(2, 0).Details, "; "); !strings.Contains(details, "--hand-back for another 1s") || !p.NeedsTick() {
+		if details := strings.Join(p.Explainer().Explain(2, 0).Details, "; "); !strings.Contains(details, "--hand-back for another 1s") || !p.NeedsTick() {
 			t.Errorf("the explanation is %q; needs a tick: %v", details, p.NeedsTick())
 		}
 		p.Advance(avoidance + 1000)

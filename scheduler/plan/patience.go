@@ -2,8 +2,6 @@ package plan
 
 import (
 	"cmp"
-	"fmt"
-	"time"
 )
 
 // In a pool with both Learn and Steal, a job waits for the busy worker with its cache, while
@@ -190,39 +188,4 @@ func (c *class) firstOverdue(now int64) *job {
 		return j
 	}
 	return nil
-}
-
-// explainPatience says how long a reserved job waits at most, and why that is worth it.
-func (p *Pool) explainPatience(j *job) []string {
-	if j.deadline == 0 {
-		return nil
-	}
-	limit := "it waits for that worker only until another one has room for it"
-	if !j.isOverdue(p.now) {
-		limit = fmt.Sprintf("it waits at most %v more for that worker; then any worker with room takes it",
-			formatMillis(min(j.deadline, j.waitEnd)+deadlineMargin-p.now))
-	}
-	costs := p.history.Costs(j.client, j.hint)
-	if costs.IsWorkspace {
-		return []string{limit, "that worker has the job's workspace"}
-	}
-	if !costs.Measured {
-		return []string{limit,
-			fmt.Sprintf("what the cache saves has not been measured yet, so it is worth a wait of %v at most",
-				formatMillis(unmeasuredWaitLimit))}
-	}
-	return []string{limit, fmt.Sprintf("the cache saves %v: builds with this hint took %v with it and %v without",
-		formatMillis(costs.Uncached-costs.Cached), formatMillis(costs.Cached), formatMillis(costs.Uncached))}
-}
-
-// explainFullPoolWait says when a reserved job's wait ends if no worker becomes idle.
-func (p *Pool) explainFullPoolWait(j *job) []string {
-	if j.deadline == 0 || j.waitEnd <= j.deadline || j.class.idleReady.Len() > 0 || j.class.waiting.Len() == 0 {
-		return nil
-	}
-	return []string{fmt.Sprintf("while other jobs keep the workers busy, it waits up to %v more, and then returns to the queue", formatMillis(j.waitEnd-p.now))}
-}
-
-func formatMillis(ms int64) string {
-	return (time.Duration(ms) * time.Millisecond).Round(100 * time.Millisecond).String()
 }

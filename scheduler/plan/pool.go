@@ -124,15 +124,13 @@ type Pool struct {
 	heldBack     []*worker           // workers that get hardly any jobs, because they are blamed
 	avoiding     []*class            // classes that avoid workers
 
-	// Explanations.
-	capacityGeneration uint64   // counts calls of InvalidateCapacity, from 1
-	division           division // cached for Why
+	explainer Explainer // no decision reads it
 }
 
 // New returns a pool without jobs or workers.
 func New(policy Policy, history History) *Pool {
 	p := &Pool{
-		policy: policy, history: history, paused: true, sweepAt: minSweepClasses, capacityGeneration: 1,
+		policy: policy, history: history, paused: true, sweepAt: minSweepClasses,
 		jobs:             map[fsm.JobID]*job{},
 		lost:             map[fsm.JobID][]string{},
 		avoidingHandBack: newTree(handBackAvoidanceLess),
@@ -152,6 +150,7 @@ func New(policy Policy, history History) *Pool {
 		failedCaches:     failures.Caches{},
 		suspects:         map[string]suspects{},
 	}
+	p.explainer = Explainer{pool: p, capacityGeneration: 1}
 	p.rule = p.newRule()
 	p.failures = failures.NewTracker(trackerView{p})
 	return p

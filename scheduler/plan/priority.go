@@ -1,7 +1,6 @@
 package plan
 
 import (
-	"fmt"
 	"math"
 
 	"github.com/tidwall/btree"
@@ -44,40 +43,6 @@ func higherPriorityMatching(raised *btree.BTreeG[*job], j *job, wanted func(*job
 		scanned++
 		return best == nil && scanned < maxScanDepth
 	})
-	return best
-}
-
-// describeAhead describes the jobs ahead of a waiting job. ahead is their number in the backlog.
-// With priorities that number is only approximate, since priorities reorder a client's jobs.
-func (p *Pool) describeAhead(j *job, ahead int) string {
-	switch p.topPriorityJob(j) {
-	case nil:
-		return jobCount(ahead) + " ahead"
-	case j:
-		if ahead > 0 && j.class.interactive {
-			return "it starts at the next turn of client " + j.client
-		}
-		if ahead > 0 {
-			return "at most " + jobCount(ahead) + " ahead"
-		}
-		return "no jobs ahead"
-	}
-	return fmt.Sprintf("other jobs of client %s go first because of their priority", j.client)
-}
-
-// topPriorityJob returns the runnable job with the highest priority among those with j's client and
-// urgency, or nil if none of them has a priority.
-func (p *Pool) topPriorityJob(j *job) (best *job) {
-	if p.prioritized == 0 {
-		return nil
-	}
-	ordinary := &job{client: j.client, urgent: j.urgent}
-	for _, c := range p.classes { // the order does not matter
-		o := higherPriorityJob(c.prioritized, ordinary)
-		if o != nil && (best == nil || priorityLess(o, best)) && p.classCapacity(c).unavailable == "" {
-			best = o
-		}
-	}
 	return best
 }
 

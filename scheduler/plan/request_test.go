@@ -145,7 +145,7 @@ func checkLargestWorkers(t *testing.T, p *Pool) {
 		if (j.class.request != nil) != (j.request != nil && p.policy.ReserveMemory) {
 			t.Errorf("job %d asks for %v, and its class for %v, under %+v", j.id, j.request, j.class.request, p.policy)
 		}
-		p.Explain(j.id, 0) // Explain must not panic in any state
+		p.Explainer().Explain(j.id, 0) // Explain must not panic in any state
 	}
 }
 

@@ -164,7 +164,7 @@ func (s *script) command(a args) string {
 	case "withdraw":
 		s.pool.Withdraw(s.suggestions[a.subject()])
 	case "explain":
-		r := s.pool.Explain(id, a.num("ahead", 0))
+		r := s.pool.Explainer().Explain(id, a.num("ahead", 0))
 		return strings.Join(append([]string{r.Why}, r.Details...), "\n  ")
 	case "reset":
 		s.pool.Reset()

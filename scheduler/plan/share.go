@@ -15,25 +15,25 @@ import (
 
 // division caches how the pool's slots are divided among the clients.
 type division struct {
-	generation   uint64 // the Pool.capacityGeneration for which this is valid
+	generation   uint64 // the Explainer.capacityGeneration for which this is valid
 	slotsPerRate float64
 }
 
 // shareOf returns the slots that a client would get if all clients with jobs wanted more.
-func (p *Pool) shareOf(u *usage) float64 {
-	if p.division.generation != p.capacityGeneration {
-		p.division = division{p.capacityGeneration, p.divideSlots()}
+func (e *Explainer) shareOf(u *usage) float64 {
+	if e.division.generation != e.capacityGeneration {
+		e.division = division{e.capacityGeneration, e.divideSlots()}
 	}
-	return roundToTenth(min(p.division.slotsPerRate*u.rate, p.mostSlotsFor(u)))
+	return roundToTenth(min(e.division.slotsPerRate*u.rate, e.mostSlotsFor(u)))
 }
 
 // mostSlotsFor returns the largest share that a client could use. A limit of n running jobs counts
 // as n slots.
-func (p *Pool) mostSlotsFor(u *usage) float64 {
-	if u.held == 0 && firstMatching(u.jobs, func(j *job) bool { return p.classCapacity(j.class).unavailable == "" }) == nil {
+func (e *Explainer) mostSlotsFor(u *usage) float64 {
+	if u.held == 0 && firstMatching(u.jobs, func(j *job) bool { return e.classCapacity(j.class).unavailable == "" }) == nil {
 		return 0
 	}
-	if limit := p.limits.maxRunningFor(u.client); limit > 0 {
+	if limit := e.pool.limits.maxRunningFor(u.client); limit > 0 {
 		return float64(max(limit, u.held))
 	}
 	return math.Inf(1)
@@ -41,20 +41,20 @@ func (p *Pool) mostSlotsFor(u *usage) float64 {
 
 // divideSlots returns the share of slots for a client with rate 1. Slots that a client cannot use
 // are divided among the other clients.
-func (p *Pool) divideSlots() (slotsPerRate float64) {
+func (e *Explainer) divideSlots() (slotsPerRate float64) {
 	slots := 0
-	for _, w := range p.workers {
+	for _, w := range e.pool.workers {
 		if w.isActive() && !w.isHeldBack {
 			slots += w.slots
 		}
 	}
-	if p.policy.MaxRunning > 0 {
-		slots = min(slots, max(p.policy.MaxRunning, p.LeasedSlots()))
+	if e.pool.policy.MaxRunning > 0 {
+		slots = min(slots, max(e.pool.policy.MaxRunning, e.pool.LeasedSlots()))
 	}
 	type demand struct{ most, rate float64 }
 	var demands []demand
-	for _, u := range p.usages.byClient {
-		demands = append(demands, demand{p.mostSlotsFor(u), u.rate})
+	for _, u := range e.pool.usages.byClient {
+		demands = append(demands, demand{e.mostSlotsFor(u), u.rate})
 	}
 	slices.SortFunc(demands, func(a, b demand) int {
 		return cmp.Or(cmp.Compare(a.most/a.rate, b.most/b.rate), cmp.Compare(a.rate, b.rate))
@@ -87,17 +87,17 @@ func (t *usageTable) averageHeld(u *usage, now int64) float64 {
 func roundToTenth(n float64) float64 { return math.Round(10*n) / 10 }
 
 // ShowShares lists the jobs, shares and slots of all clients in a pool.
-func (p *Pool) ShowShares(s *fsm.State, pool string) (shares []*pb.ShareView) {
-	p.InvalidateCapacity()
+func (e *Explainer) ShowShares(s *fsm.State, pool string) (shares []*pb.ShareView) {
+	e.InvalidateCapacity()
 	for h := range s.Shares(pool) {
 		v := &pb.ShareView{Client: h.Client, Waiting: int64(h.Waiting), Running: int64(h.Running)}
 		if c, ok := s.Client(h.Client); ok {
 			v.Rate = c.In(pool).Rate
 		}
-		if u, ok := p.usages.byClient[h.Client]; ok {
-			v.ShareSlots, v.HeldSlots, v.RecentSlots = p.shareOf(u), int64(u.held), p.usages.averageHeld(u, p.now)
+		if u, ok := e.pool.usages.byClient[h.Client]; ok {
+			v.ShareSlots, v.HeldSlots, v.RecentSlots = e.shareOf(u), int64(u.held), e.pool.usages.averageHeld(u, e.pool.now)
 		}
-		if !p.policy.ByLoad {
+		if !e.pool.policy.ByLoad {
 			v.AheadMs = max(h.Next-s.Now(), 0)
 		}
 		shares = append(shares, v)
@@ -108,11 +108,11 @@ func (p *Pool) ShowShares(s *fsm.State, pool string) (shares []*pb.ShareView) {
 // CountAhead returns the number of jobs that go before a queued job. inState is the job's position
 // in the state's queue. Under the load rule that position means nothing, so CountAhead counts only
 // the jobs of the same client, which are certain to go first.
-func (p *Pool) CountAhead(id fsm.JobID, inState int) int {
-	if !p.policy.ByLoad {
+func (e *Explainer) CountAhead(id fsm.JobID, inState int) int {
+	if !e.pool.policy.ByLoad {
 		return inState
 	}
-	j, ok := p.jobs[id]
+	j, ok := e.pool.jobs[id]
 	if !ok {
 		return 0
 	}
@@ -123,36 +123,37 @@ func (p *Pool) CountAhead(id fsm.JobID, inState int) int {
 }
 
 // describeTurn says why a job in the backlog has not had its turn yet.
-func (p *Pool) describeTurn(j *job, ahead int) string {
-	if !p.policy.ByLoad {
-		return p.describeAhead(j, ahead)
+func (e *Explainer) describeTurn(j *job, ahead int) string {
+	if !e.pool.policy.ByLoad {
+		return e.describeAhead(j, ahead)
 	}
 	if j.urgent {
 		return "it is urgent, and goes before all jobs that are not"
 	}
-	return fmt.Sprintf("client %s holds %s; its share is %v", j.client, slotCount(j.usage.held), p.shareOf(j.usage))
+	return fmt.Sprintf("client %s holds %s; its share is %v", j.client, slotCount(j.usage.held), e.shareOf(j.usage))
 }
 
 // explainTurn returns the details for describeTurn.
-func (p *Pool) explainTurn(j *job) (lines []string) {
-	if !p.policy.ByLoad {
+func (e *Explainer) explainTurn(j *job) (lines []string) {
+	if !e.pool.policy.ByLoad {
 		return nil
 	}
-	if ahead := p.CountAhead(j.id, 0); ahead > 0 {
+	if ahead := e.CountAhead(j.id, 0); ahead > 0 {
 		lines = append(lines, fmt.Sprintf("client %s has %s ahead of this one", j.client, jobCount(ahead)))
 	}
 	if j.urgent {
 		return lines
 	}
-	if p.hasUrgentBacklog() {
+	if e.hasUrgentBacklog() {
 		lines = append(lines, "urgent jobs are waiting, and go first")
 	}
-	return append(lines, fmt.Sprintf("it has recently held %v on average; a free slot goes to the client that uses least of its share", p.usages.averageHeld(j.usage, p.now)))
+	return append(lines, fmt.Sprintf("it has recently held %v on average; a free slot goes to the client that uses least of its share",
+		e.pool.usages.averageHeld(j.usage, e.pool.now)))
 }
 
-func (p *Pool) hasUrgentBacklog() bool {
-	for _, c := range p.classes {
-		if j := c.waiting.first(); j != nil && j.urgent && p.classCapacity(c).unavailable == "" {
+func (e *Explainer) hasUrgentBacklog() bool {
+	for _, c := range e.pool.classes {
+		if j := c.waiting.first(); j != nil && j.urgent && e.classCapacity(c).unavailable == "" {
 			return true
 		}
 	}
@@ -160,9 +161,9 @@ func (p *Pool) hasUrgentBacklog() bool {
 }
 
 // expectedOrder returns the jobs that the load rule would start next, if no running job ended.
-func (p *Pool) expectedOrder(most int) (order []fsm.JobID) {
+func (e *Explainer) expectedOrder(most int) (order []fsm.JobID) {
 	var heads []*job // copies of each client's first job and usage, which may be changed
-	for _, u := range p.usages.byClient {
+	for _, u := range e.pool.usages.byClient {
 		if first := minItem(u.jobs); first != nil {
 			head, imagined := *first, *u
 			head.usage = &imagined
@@ -176,8 +177,8 @@ func (p *Pool) expectedOrder(most int) (order []fsm.JobID) {
 		slices.SortFunc(heads, compareBy(turnLess))
 		j, u := heads[0], heads[0].usage
 		order = append(order, j.id)
-		u.held += p.typicalSlots(j.class)
-		u.load, u.lastStart = u.loadWith(u.held), p.usages.starts+uint64(len(order))
+		u.held += e.pool.typicalSlots(j.class)
+		u.load, u.lastStart = u.loadWith(u.held), e.pool.usages.starts+uint64(len(order))
 		taken[u]++
 		if next, ok := u.jobs.GetAt(taken[u]); ok {
 			*j = *next
@@ -187,4 +188,38 @@ func (p *Pool) expectedOrder(most int) (order []fsm.JobID) {
 		}
 	}
 	return order
+}
+
+// describeAhead describes the jobs ahead of a waiting job. ahead is their number in the backlog.
+// With priorities that number is only approximate, since priorities reorder a client's jobs.
+func (e *Explainer) describeAhead(j *job, ahead int) string {
+	switch e.topPriorityJob(j) {
+	case nil:
+		return jobCount(ahead) + " ahead"
+	case j:
+		if ahead > 0 && j.class.interactive {
+			return "it starts at the next turn of client " + j.client
+		}
+		if ahead > 0 {
+			return "at most " + jobCount(ahead) + " ahead"
+		}
+		return "no jobs ahead"
+	}
+	return fmt.Sprintf("other jobs of client %s go first because of their priority", j.client)
+}
+
+// topPriorityJob returns the runnable job with the highest priority among those with j's client and
+// urgency, or nil if none of them has a priority.
+func (e *Explainer) topPriorityJob(j *job) (best *job) {
+	if e.pool.prioritized == 0 {
+		return nil
+	}
+	ordinary := &job{client: j.client, urgent: j.urgent}
+	for _, c := range e.pool.classes { // the order does not matter
+		o := higherPriorityJob(c.prioritized, ordinary)
+		if o != nil && (best == nil || priorityLess(o, best)) && e.classCapacity(c).unavailable == "" {
+			best = o
+		}
+	}
+	return best
 }

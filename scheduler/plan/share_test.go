@@ -21,7 +21,7 @@ func newFullPool() *Pool {
 
 func checkExplanation(t *testing.T, p *Pool, id fsm.JobID, want string) {
 	t.Helper()
-	if got := fmt.Sprint(p.Explain(id, 0)); !strings.Contains(got, want) {
+	if got := fmt.Sprint(p.Explainer().Explain(id, 0)); !strings.Contains(got, want) {
 		t.Errorf("job %d: got %s, want %q in it", id, got, want)
 	}
 }

@@ -13,15 +13,15 @@ import (
 
 // ShowQueue lists up to most waiting jobs: the backlog, then jobs in back-off with the reason.
 // AnnotateQueue adds the reasons for the backlog.
-func (p *Pool) ShowQueue(s *fsm.State, pool string, now int64, most int) (queue []*pb.JobView) {
-	for _, j := range p.listBacklog(s, pool, most) {
-		queue = append(queue, p.jobView(j))
+func (e *Explainer) ShowQueue(s *fsm.State, pool string, now int64, most int) (queue []*pb.JobView) {
+	for _, j := range e.listBacklog(s, pool, most) {
+		queue = append(queue, e.jobView(j))
 	}
 	for j := range s.InBackoff(pool) {
 		if len(queue) == most {
 			return queue
 		}
-		v := p.jobView(j)
+		v := e.jobView(j)
 		v.NotBeforeMs, v.Why = max(j.NotBefore, now), WhyBackoff(s, j, now)
 		queue = append(queue, v)
 	}
@@ -29,9 +29,9 @@ func (p *Pool) ShowQueue(s *fsm.State, pool string, now int64, most int) (queue 
 }
 
 // listBacklog returns up to most queued jobs, in the order in which they should start.
-func (p *Pool) listBacklog(s *fsm.State, pool string, most int) (jobs []*fsm.Job) {
-	if p.policy.ByLoad {
-		for _, id := range p.expectedOrder(most) {
+func (e *Explainer) listBacklog(s *fsm.State, pool string, most int) (jobs []*fsm.Job) {
+	if e.pool.policy.ByLoad {
+		for _, id := range e.expectedOrder(most) {
 			if j, err := s.Job(id); err == nil && j.State == pb.JobState_JOB_STATE_QUEUED {
 				jobs = append(jobs, j)
 			}
@@ -66,59 +66,59 @@ func WhyBackoff(s *fsm.State, j *fsm.Job, now int64) string {
 
 // AnnotateQueue adds to each listed job of the backlog why it waits, and the worker that it is
 // reserved for.
-func (p *Pool) AnnotateQueue(queue []*pb.JobView) {
-	p.InvalidateCapacity()
+func (e *Explainer) AnnotateQueue(queue []*pb.JobView) {
+	e.InvalidateCapacity()
 	for ahead, q := range queue {
 		if q.NotBeforeMs != 0 {
 			return // jobs in back-off are not planned
 		}
 		id := fsm.JobID(q.Job)
-		q.Why = p.Why(id, ahead)
-		if j, ok := p.jobs[id]; ok && j.worker != nil {
+		q.Why = e.Why(id, ahead)
+		if j, ok := e.pool.jobs[id]; ok && j.worker != nil {
 			q.Worker = j.worker.name
 		}
 	}
 }
 
 // ShowWorker lists what a worker runs, and what waits for it, up to most jobs of each.
-func (p *Pool) ShowWorker(s *fsm.State, w *pb.Worker, most int) *pb.WorkerView {
+func (e *Explainer) ShowWorker(s *fsm.State, w *pb.Worker, most int) *pb.WorkerView {
 	v := &pb.WorkerView{Worker: w}
 	for j := range s.WorkerLeases(w.Pool, w.Name) {
 		if len(v.Running) == most {
 			break
 		}
-		v.Running = append(v.Running, p.jobView(j))
+		v.Running = append(v.Running, e.jobView(j))
 	}
 	for j := range s.AwaitingArtifactsFrom(w.Pool, w.Name) {
 		if len(v.AwaitingArtifacts) == most {
 			break
 		}
-		v.AwaitingArtifacts = append(v.AwaitingArtifacts, p.jobView(j))
+		v.AwaitingArtifacts = append(v.AwaitingArtifacts, e.jobView(j))
 	}
-	known, ok := p.workers[w.Name]
+	known, ok := e.pool.workers[w.Name]
 	if !ok {
 		return v
 	}
 	v.WorkloadMs, v.ReservedJobs = known.workload, uint32(known.reserved.Len())
 	known.reserved.Scan(func(r *job) bool {
 		if j, err := s.Job(r.id); err == nil {
-			v.Reserved = append(v.Reserved, p.jobView(j))
+			v.Reserved = append(v.Reserved, e.jobView(j))
 		}
 		return len(v.Reserved) < most
 	})
 	return v
 }
 
-func (p *Pool) jobView(j *fsm.Job) *pb.JobView {
+func (e *Explainer) jobView(j *fsm.Job) *pb.JobView {
 	v := &pb.JobView{
 		Job: uint64(j.ID), Client: j.Client, CacheHint: j.Hint, Urgent: j.Urgent, Slots: j.Slots,
 		SubmittedMs: j.Submitted, FairStartMs: j.FairStart, CostMs: j.Charge, AtMostOnce: j.AtMostOnce,
 	}
-	if p.policy.ByLoad { // older clients would wrongly show the fair start time as the time of the job's turn
+	if e.pool.policy.ByLoad { // older clients would wrongly show the fair start time as the time of the job's turn
 		v.FairStartMs = j.Submitted
 	}
-	if known, ok := p.jobs[j.ID]; ok {
-		v.Slots = uint32(p.typicalSlots(known.class))
+	if known, ok := e.pool.jobs[j.ID]; ok {
+		v.Slots = uint32(e.pool.typicalSlots(known.class))
 	}
 	if j.Running() {
 		v.Slots = j.SlotsOf(j.Last())

@@ -1,9 +1,6 @@
 package plan
 
 import (
-	"fmt"
-	"time"
-
 	"github.com/weirbuild/weir/proto/pb"
 )
 
@@ -32,22 +29,4 @@ func (p *Pool) ShowBlame(worker string) *pb.WorkerBlame {
 		shown.HeldBack, shown.NextTryMsFromNow = true, max(b.PauseEnd()-p.now, 0)
 	}
 	return shown
-}
-
-// ExplainBlame returns one line that describes a worker that is blamed for failures. It returns nil
-// for any other worker.
-func (p *Pool) ExplainBlame(worker string) []string {
-	b := p.ShowBlame(worker)
-	if b == nil {
-		return nil
-	}
-	line := fmt.Sprintf("worker %q has failed %d attempts at work that succeeds elsewhere", worker, b.Failures)
-	switch {
-	case b.NextTryMsFromNow > 0:
-		left := time.Duration(b.NextTryMsFromNow) * time.Millisecond
-		line += fmt.Sprintf(", and is held back for another %v", max(left.Round(time.Second), time.Second))
-	case b.HeldBack:
-		line += ", and gets one job at a time"
-	}
-	return []string{line}
 }

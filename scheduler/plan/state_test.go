@@ -361,7 +361,7 @@ func (o *simLeader) drain() {
 	for j := range o.state.Queue(simPool) {
 		for w := range o.state.Workers(simPool) {
 			if w.Name != o.awayForGood && w.Slots >= j.Slots && (len(j.Labels) == 0 || len(w.Labels) > 0) {
-				o.t.Errorf("job %d is left: %v", j.ID, o.pool.Explain(j.ID, 0))
+				o.t.Errorf("job %d is left: %v", j.ID, o.pool.Explainer().Explain(j.ID, 0))
 			}
 		}
 	}

@@ -325,7 +325,7 @@ func TestSuspectIsAvoidedWhileTheSameBatchRunsElsewhere(t *testing.T) {
 		f.must(f.Advance(3 * time.Second))
 	}
 	f.expectSoundFailures(6)
-	if why := f.plan.Explain(f.state.LastJob(), 0).Why; !strings.Contains(why, `avoids worker "w2"`) {
+	if why := f.plan.Explainer().Explain(f.state.LastJob(), 0).Why; !strings.Contains(why, `avoids worker "w2"`) {
 		t.Errorf("a job that waits beside the free worker is explained with %q", why)
 	}
 }

@@ -267,7 +267,7 @@ func TestBrokenWorkerIsHeldBackAgainAfterFailover(t *testing.T) {
 	f.expectHeldBack("w5")
 	f.expectSoundFailures(7)
 	const explanation = `"w5" has failed 7 attempts at work that succeeds elsewhere, and is held back for another`
-	if details := f.plan.Explain(f.state.LastJob(), 0).Details; !strings.Contains(fmt.Sprint(details), explanation) {
+	if details := f.plan.Explainer().Explain(f.state.LastJob(), 0).Details; !strings.Contains(fmt.Sprint(details), explanation) {
 		t.Errorf("a waiting job is explained with %q", details)
 	}
 	if wanted, jobs := f.plan.WantedSlots(), 300-len(f.finished); wanted != jobs+2 || f.plan.FreeSlots() != 0 {

@@ -110,7 +110,7 @@ func TestExplainSaysHowLongAndWhyAJobWaitsForItsCache(t *testing.T) {
 	} {
 		s := newScript(t, new([]string))
 		runLines(t, s, history+besideIdleWorker+"advance 3s")
-		if got := s.cluster.plan.Explain(s.ids["b"], 0).Details; len(got) < 2 || !slices.Equal(got[2:], want) {
+		if got := s.cluster.plan.Explainer().Explain(s.ids["b"], 0).Details; len(got) < 2 || !slices.Equal(got[2:], want) {
 			t.Errorf("the details are %q, want them to end with %q", got, want)
 		}
 	}

@@ -17,8 +17,13 @@ func (c *Cluster) Show() *pb.PoolView {
 	pool := fsm.PoolPB(p)
 	pool.Effective = proto.CloneOf(p.Limits())
 	pool.Effective.LeaseTtlMs = c.leaseTTL().Milliseconds()
-	view := &pb.PoolView{Pool: pool, Queue: c.plan.ShowQueue(c.state, Pool, c.state.Now(), maxShownJobs), Shares: c.plan.ShowShares(c.state, Pool)}
-	c.plan.AnnotateQueue(view.Queue)
+	explainer := c.plan.Explainer()
+	view := &pb.PoolView{
+		Pool:   pool,
+		Queue:  explainer.ShowQueue(c.state, Pool, c.state.Now(), maxShownJobs),
+		Shares: explainer.ShowShares(c.state, Pool),
+	}
+	explainer.AnnotateQueue(view.Queue)
 	for registered := range c.state.Workers(Pool) {
 		shown := fsm.WorkerPB(registered)
 		shown.State = statename.WorkerDisconnected
@@ -34,7 +39,7 @@ func (c *Cluster) Show() *pb.PoolView {
 		case shown.Connected:
 			pool.FreeSlots += int64(registered.Free())
 		}
-		view.Workers = append(view.Workers, c.plan.ShowWorker(c.state, shown, maxShownJobs))
+		view.Workers = append(view.Workers, explainer.ShowWorker(c.state, shown, maxShownJobs))
 	}
 	return view
 }

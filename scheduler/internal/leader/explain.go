@@ -68,9 +68,9 @@ func (t *term) waitReason(id fsm.JobID, since time.Time) (ahead int, why string,
 	}
 	if p.capacityCheckedAt.Before(since) {
 		p.capacityCheckedAt = time.Now()
-		p.plan.InvalidateCapacity()
+		p.plan.Explainer().InvalidateCapacity()
 	}
-	return p.countAhead(j.ID, ahead), p.plan.Why(j.ID, ahead), nil
+	return p.countAhead(j.ID, ahead), p.plan.Explainer().Why(j.ID, ahead), nil
 }
 
 func (t *term) backoffReason(j *fsm.Job) (why string) {
@@ -97,7 +97,7 @@ func (p *pool) countAhead(id fsm.JobID, inState int) int {
 	if p == nil {
 		return inState
 	}
-	return p.plan.CountAhead(id, inState)
+	return p.plan.Explainer().CountAhead(id, inState)
 }
 
 func (t *term) explainQueued(j *fsm.Job, inState int) (ahead int, why string, details []string) {
@@ -108,7 +108,7 @@ func (t *term) explainQueued(j *fsm.Job, inState int) (ahead int, why string, de
 	if held != "" {
 		return ahead, held, nil
 	}
-	r := p.plan.Explain(j.ID, ahead)
+	r := p.plan.Explainer().Explain(j.ID, ahead)
 	return ahead, r.Why, slices.Concat(r.Details, t.describeKeyHolders(j), t.explainMissingCache(j))
 }
 

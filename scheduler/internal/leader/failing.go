@@ -57,7 +57,7 @@ func (t *term) explainBlame(j *fsm.Job) []string {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if p, ok := t.pools[j.Pool]; ok {
-		return p.plan.ExplainBlame(j.Worker())
+		return p.plan.Explainer().ExplainBlame(j.Worker())
 	}
 	return nil
 }

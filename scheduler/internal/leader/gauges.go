@@ -147,7 +147,7 @@ func (t *term) listShares(pool string) (shares []*pb.ShareView) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if p, ok := t.pools[pool]; ok {
-		t.store.View(func(s *fsm.State) { shares = p.plan.ShowShares(s, pool) })
+		t.store.View(func(s *fsm.State) { shares = p.plan.Explainer().ShowShares(s, pool) })
 	}
 	return slices.DeleteFunc(shares, func(v *pb.ShareView) bool { return v.Waiting+v.Running == 0 && v.RecentSlots == 0 })
 }

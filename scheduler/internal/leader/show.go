@@ -24,12 +24,13 @@ func (l *Leader) ShowPool(name string, limit int) (*pb.PoolView, error) {
 		return nil, poolNotFound(name)
 	}
 	t.store.View(func(s *fsm.State) {
-		view.Queue, view.Shares = p.plan.ShowQueue(s, name, t.store.Now(), limit), p.plan.ShowShares(s, name)
+		view.Queue = p.plan.Explainer().ShowQueue(s, name, t.store.Now(), limit)
+		view.Shares = p.plan.Explainer().ShowShares(s, name)
 		for _, w := range workers {
-			view.Workers = append(view.Workers, p.plan.ShowWorker(s, w, limit))
+			view.Workers = append(view.Workers, p.plan.Explainer().ShowWorker(s, w, limit))
 		}
 	})
-	p.plan.AnnotateQueue(view.Queue)
+	p.plan.Explainer().AnnotateQueue(view.Queue)
 	if p.pause != nil {
 		for _, q := range view.Queue {
 			if q.NotBeforeMs == 0 {
@@ -63,6 +64,6 @@ func (l *Leader) ShowWorker(pool, name string, limit int) (view *pb.WorkerView, 
 	if !ok {
 		return nil, poolNotFound(pool)
 	}
-	t.store.View(func(s *fsm.State) { view = p.plan.ShowWorker(s, found, limit) })
+	t.store.View(func(s *fsm.State) { view = p.plan.Explainer().ShowWorker(s, found, limit) })
 	return view, nil
 }
