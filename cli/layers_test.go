@@ -104,7 +104,7 @@ func TestInternalFoldersImportOnlyLowerLayers(t *testing.T) {
 }
 
 func TestDesignShowsTheInternalLayers(t *testing.T) {
-	_, design, _ := strings.Cut(document(t, "../DESIGN.md"), "\n## The tree\n")
+	_, design, _ := strings.Cut(readDesign(t), "\n## The tree\n")
 	for dir, layers := range internalLayers {
 		_, rest, _ := strings.Cut(design, "\n"+dir+"\n")
 		lines := strings.Split(rest, "\n")
@@ -119,11 +119,19 @@ func TestDesignShowsTheInternalLayers(t *testing.T) {
 // The link test does not see the paths in DESIGN.md's drawings, since they are no links.
 func TestDesignNamesOnlyPathsThatExist(t *testing.T) {
 	paths := regexp.MustCompile(`\b(cli|fsm|internal|proto|raftnode|scheduler|workerd)(/[a-z0-9_]+)+(\.go)?`)
-	for _, path := range paths.FindAllString(document(t, "../DESIGN.md"), -1) {
+	for _, path := range paths.FindAllString(readDesign(t), -1) {
 		if _, err := os.Stat("../" + path); err != nil {
 			t.Errorf("DESIGN.md names %s: %v", path, err)
 		}
 	}
+}
+
+func readDesign(t *testing.T) string {
+	text, err := os.ReadFile("../DESIGN.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	return strings.ReplaceAll(string(text), "\r\n", "\n")
 }
 
 // findLayer returns the folder of dir that has a package, or "", and the index of that folder's layer, or -1.
