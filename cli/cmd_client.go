@@ -77,7 +77,8 @@ func newClientRate(e *cmdenv.Env) *cobra.Command {
 		Args: cobra.ExactArgs(2),
 		RunE: func(c *cobra.Command, args []string) error {
 			rate, err := strconv.ParseFloat(args[1], 64)
-			if err != nil || rate < 0 || (rate == 0 && pool == "") {
+			isZeroWithoutPool := rate == 0 && pool == ""
+			if err != nil || rate < 0 || isZeroWithoutPool {
 				return cmdenv.UsageError("rate %q is not a number above 0", args[1])
 			}
 			return e.WithClient(func(cl *client.Client) error {

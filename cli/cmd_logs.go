@@ -78,14 +78,16 @@ func runLogs(c *cobra.Command, e *cmdenv.Env, o logsOptions, arg string) error {
 	if hasTail {
 		// With --follow, a missing log is not an error: the attempt may not have started yet.
 		err := jobview.SeekLastLines(ctx, cl.Tail, req, o.tail)
-		if err != nil && ctx.Err() == nil && (!o.follow || client.Reason(err) != reason.NotFound) {
+		isLogAwaited := o.follow && client.Reason(err) == reason.NotFound
+		if err != nil && ctx.Err() == nil && !isLogAwaited {
 			return err
 		}
 	}
 	write := logWriter(e, o.times)
 	for {
 		attempt, why, err := printLog(ctx, e, cl, req, write)
-		if err == nil && o.follow && o.attempt == 0 && attempt > 0 {
+		followsRetries := o.follow && o.attempt == 0
+		if err == nil && followsRetries && attempt > 0 {
 			req.Attempt, err = nextAttempt(ctx, e, cl, id, attempt)
 		}
 		switch {

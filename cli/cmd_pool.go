@@ -162,7 +162,8 @@ func isShareRuleIgnored(asked *pb.PoolConfig, got *pb.Pool) bool {
 // leader ignored because it runs an older release. It returns "" if there is no such setting.
 func findIgnoredSwitch(asked *pb.PoolConfig, got *pb.Pool) string {
 	for _, s := range poolSettings() {
-		if s.Level > fsm.ShareRuleLevel && s.IsSwitch() && s.Of(asked) == int64(pb.Switch_SWITCH_ON) && s.Of(got.GetEffective()) == 0 {
+		isNewerSwitch := s.Level > fsm.ShareRuleLevel && s.IsSwitch()
+		if isNewerSwitch && s.Of(asked) == int64(pb.Switch_SWITCH_ON) && s.Of(got.GetEffective()) == 0 {
 			return s.flagName()
 		}
 	}

@@ -91,7 +91,9 @@ func rotateKey(e *cmdenv.Env, c *cobra.Command, cl *client.Client, pool, file st
 // telling the cluster. In that case it returns the saved key. now is the pool's current public key.
 func pendingOrNewKey(keys []seal.Key, now string) (seal.Key, error) {
 	used := func(k seal.Key) bool { return k.Recipient() == now }
-	if at := slices.IndexFunc(keys, used); at > 0 || (at < 0 && len(keys) == 1 && now == "") {
+	at := slices.IndexFunc(keys, used)
+	isFirstKeyPending := at < 0 && len(keys) == 1 && now == ""
+	if at > 0 || isFirstKeyPending {
 		return keys[0], nil
 	}
 	return seal.NewKey()

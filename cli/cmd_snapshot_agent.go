@@ -139,7 +139,8 @@ func (o *agentOptions) serveMetrics(agent *snapshotagent.Agent, registry *promet
 		return func() {}, nil
 	}
 	host, _, err := net.SplitHostPort(o.listen)
-	if ip := net.ParseIP(host); err != nil || (host != "localhost" && (ip == nil || !ip.IsLoopback())) {
+	isLoopback := host == "localhost" || net.ParseIP(host).IsLoopback()
+	if err != nil || !isLoopback {
 		return nil, cmdenv.UsageError("--metrics-listen %q is plain HTTP: give a loopback host:port, such as 127.0.0.1:7003", o.listen)
 	}
 	port, err := net.Listen("tcp", o.listen)

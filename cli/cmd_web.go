@@ -80,6 +80,7 @@ func (o *webOptions) run(c *cobra.Command, e *cmdenv.Env) error {
 	host, _, err := net.SplitHostPort(o.listen)
 	ip, _ := netip.ParseAddr(host)
 	local := host == "localhost" || ip.IsLoopback()
+	servesOthers := !local || o.admitsOthers() || o.cert != ""
 	switch {
 	case err != nil:
 		return cmdenv.UsageError("--listen %q: want host:port", o.listen)
@@ -87,7 +88,7 @@ func (o *webOptions) run(c *cobra.Command, e *cmdenv.Env) error {
 		return cmdenv.UsageError("--tls-cert and --tls-key must be given together")
 	case o.Public && o.PublicJobs:
 		return cmdenv.UsageError("--public publishes everything, and --public-jobs only jobs: give one of them")
-	case o.BaseURL == "" && (!local || o.Public || o.PublicJobs || o.UserHeader != "" || o.cert != ""):
+	case o.BaseURL == "" && servesOthers:
 		return cmdenv.UsageError("to serve others, also give --base-url: the address at which they find the pages")
 	case !local && o.cert == "":
 		return cmdenv.UsageError("--listen %s can be reached from other machines: "+

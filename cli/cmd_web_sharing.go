@@ -23,7 +23,8 @@ const sessionKeyName = "web-session.key"
 func webEnvironment(environ []string, hasConfig bool) []string {
 	return slices.DeleteFunc(environ, func(line string) bool {
 		name, _, _ := strings.Cut(line, "=")
-		return name == "WEIR_CONFIG" || (!hasConfig && (name == "WEIR_LISTEN" || name == "WEIR_CONNECT"))
+		isAddress := name == "WEIR_LISTEN" || name == "WEIR_CONNECT"
+		return name == "WEIR_CONFIG" || (isAddress && !hasConfig)
 	})
 }
 
@@ -80,8 +81,13 @@ func (o *webOptions) listPublicWarnings() (warnings []error) {
 		warnings = append(warnings, fmt.Errorf("--public shows everyone jobs, logs and artifacts, and also %s and the nodes' "+
 			"addresses and versions; --public-jobs shows only jobs, logs and artifacts", shown))
 	}
-	if (o.Public || o.PublicJobs || o.UserHeader != "") && (kind == "admin" || kind == "operator") {
+	if o.admitsOthers() && (kind == "admin" || kind == "operator") {
 		warnings = append(warnings, fmt.Errorf("weir web holds an %s capability, but only needs to read: make one with `weir cap create read`", kind))
 	}
 	return warnings
+}
+
+// admitsOthers reports whether people who have no capability of their own may see pages.
+func (o *webOptions) admitsOthers() bool {
+	return o.Public || o.PublicJobs || o.UserHeader != ""
 }

@@ -192,8 +192,8 @@ func (u *rollout) updateWorker(ctx context.Context, w *pb.Worker) error {
 		if err != nil {
 			return false, err
 		}
-		if now.Connected && now.BootId == w.BootId && now.State != statename.WorkerDraining &&
-			time.Since(told) > updateResendInterval {
+		isSameProcess := now.Connected && now.BootId == w.BootId
+		if isSameProcess && now.State != statename.WorkerDraining && time.Since(told) > updateResendInterval {
 			told = time.Now()
 			// Ignore not_found: the worker may just have disconnected.
 			if err := u.requestUpdate(ctx, w); err != nil && client.Reason(err) != "not_found" {

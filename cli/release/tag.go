@@ -21,7 +21,8 @@ const tagFile = "cli/tag.txt"
 func (r *release) readTag(ctx context.Context) error {
 	text, err := os.ReadFile(filepath.Join(r.source, tagFile))
 	fields := strings.Fields(string(text))
-	if err != nil || r.trial || len(fields) != 3 || fields[0] != "v"+r.version {
+	namesThisVersion := len(fields) == 3 && fields[0] == "v"+r.version
+	if err != nil || r.trial || !namesThisVersion {
 		return nil // this version is not tagged
 	}
 	changed, err := runGit(ctx, r.source, "diff", "--name-only", fields[1], "HEAD", "--", ".", ":!"+tagFile)

@@ -36,7 +36,8 @@ type Options struct {
 // process should get pipes.
 func (o *Options) ChooseTerminal(e *cmdenv.Env) *pb.Terminal {
 	keys := tty.File(e.Stdin)
-	isInteractive := keys != nil && !tty.IsBackground(keys) && tty.File(e.Stdout) != nil && tty.File(e.Stderr) != nil
+	isInForeground := keys != nil && !tty.IsBackground(keys)
+	isInteractive := isInForeground && tty.File(e.Stdout) != nil && tty.File(e.Stderr) != nil
 	if o.ForceTerminal || (isInteractive && !o.NoTerminal) {
 		return tty.New(e.Stdin, e.Stdout).Describe()
 	}
@@ -101,8 +102,11 @@ func isSameOutput(a, b io.Writer) bool {
 			}
 		}
 	}
+	if len(infos) != 2 || !os.SameFile(infos[0], infos[1]) {
+		return false
+	}
 	// On Windows os.SameFile cannot tell pipes apart, so trust it only for regular files.
-	return len(infos) == 2 && os.SameFile(infos[0], infos[1]) && (runtime.GOOS != "windows" || infos[0].Mode().IsRegular())
+	return runtime.GOOS != "windows" || infos[0].Mode().IsRegular()
 }
 
 // hasPipedInput reports whether standard input is a pipe or a file, and not a terminal or the null device.

@@ -128,7 +128,8 @@ func (j *Job) askToShare(ctx context.Context, e *cmdenv.Env, cl *client.Client, 
 // workspace. It returns the marks of the workspace that the job now uses.
 func (j *Job) moveAside(e *cmdenv.Env, marks jobMarks) jobMarks {
 	request := j.Request.Spec.Workspace
-	if j.IsLive || request.Fresh || j.MoveAside == nil || j.MoveAside() != nil {
+	mayMove := !j.IsLive && !request.Fresh && j.MoveAside != nil
+	if !mayMove || j.MoveAside() != nil {
 		return marks
 	}
 	j.HasNewWorkspace.Store(request.Command == 1)

@@ -53,7 +53,8 @@ func stopForSignal(s os.Signal) *stopRequest {
 func stopForOutput(err error) *stopRequest {
 	const windowsBrokenPipe, windowsNoData = syscall.Errno(109), syscall.Errno(232)
 	r := &stopRequest{why: "its client's output was closed", exit: fmt.Errorf("write the command's output: %w", err), isUrgent: true}
-	if errors.Is(err, syscall.EPIPE) || (runtime.GOOS == "windows" && (errors.Is(err, windowsBrokenPipe) || errors.Is(err, windowsNoData))) {
+	isClosedOnWindows := runtime.GOOS == "windows" && (errors.Is(err, windowsBrokenPipe) || errors.Is(err, windowsNoData))
+	if errors.Is(err, syscall.EPIPE) || isClosedOnWindows {
 		r.exit = cmdenv.QuietExit(128 + int(syscall.SIGPIPE))
 	}
 	return r

@@ -47,7 +47,8 @@ func (e *Env) ConfirmAtTerminal(doubt string) error {
 	}
 	e.AnnounceRisk(doubt)
 	in, isFile := e.Stdin.(*os.File)
-	if isFile && term.IsTerminal(in.Fd()) && TerminalWidth(e.Stderr) > 0 && !e.AskToGoOn() {
+	canAsk := isFile && term.IsTerminal(in.Fd()) && TerminalWidth(e.Stderr) > 0
+	if canAsk && !e.AskToGoOn() {
 		return UsageError("nothing has been changed: the answer was not yes")
 	}
 	return nil

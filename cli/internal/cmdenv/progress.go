@@ -30,7 +30,8 @@ type progressLine struct {
 // WantsProgress reports whether standard error is a terminal that a person watches. It is false in
 // CI, because some CI systems give their steps a terminal and keep every redrawn line in the log.
 func (e *Env) WantsProgress() bool {
-	return TerminalWidth(e.Stderr) > 0 && e.CI == nil && os.Getenv("CI") == "" && os.Getenv("TERM") != "dumb"
+	isCI := e.CI != nil || os.Getenv("CI") != ""
+	return TerminalWidth(e.Stderr) > 0 && !isCI && os.Getenv("TERM") != "dumb"
 }
 
 // ShowProgress begins a progress line, or changes its text. It does nothing unless

@@ -177,7 +177,7 @@ func setFromFile(fs *pflag.FlagSet, name string, value *yaml.Node) error {
 		return fmt.Errorf("unknown key %q: write %s", name, strings.ReplaceAll(name, "_", "-"))
 	case f == nil:
 		return fmt.Errorf("unknown key %q: use the name of a flag (%s)", name, flagNames(fs))
-	case name == ConfigFlag && !IsNull(value) && value.Value != "" && value.Value != f.Value.String():
+	case name == ConfigFlag && namesOtherFile(value, f.Value.String()):
 		return fmt.Errorf("key %q: a configuration file cannot include another: join the two files", name)
 	case f.Changed:
 		return nil
@@ -194,7 +194,9 @@ func setFromFile(fs *pflag.FlagSet, name string, value *yaml.Node) error {
 		if item.Kind != yaml.ScalarNode {
 			return fmt.Errorf("key %q needs a value or a list of values; put a value in quotes if it contains \": \"", name)
 		}
-		if (IsNull(item) && (item.Value != "" || !slices.Contains(offWhenEmpty, name))) || (item.Value == "" && len(items) > 1 && IsRepeatable(f.Value)) {
+		turnsOff := item.Value == "" && slices.Contains(offWhenEmpty, name)
+		isEmptyInList := item.Value == "" && len(items) > 1 && IsRepeatable(f.Value)
+		if (IsNull(item) && !turnsOff) || isEmptyInList {
 			continue
 		}
 		if err := checkQuotedPath(name, item); err != nil {
@@ -205,4 +207,8 @@ func setFromFile(fs *pflag.FlagSet, name string, value *yaml.Node) error {
 		}
 	}
 	return nil
+}
+
+func namesOtherFile(value *yaml.Node, file string) bool {
+	return !IsNull(value) && value.Value != "" && value.Value != file
 }

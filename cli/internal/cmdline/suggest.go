@@ -129,8 +129,10 @@ func FindSimilar(word string, names []string) (similar []string) {
 		return similar
 	}
 	return slices.DeleteFunc(slices.Clone(names), func(name string) bool {
-		return (!strings.HasPrefix(name, word) && (len(word) < 3 || !strings.Contains(name, word)) &&
-			(len(name) < 3 || !strings.HasPrefix(word, name))) || word == ""
+		isPartOfName := strings.HasPrefix(name, word) || (len(word) >= 3 && strings.Contains(name, word))
+		beginsWithName := len(name) >= 3 && strings.HasPrefix(word, name)
+		isSimilar := isPartOfName || beginsWithName
+		return word == "" || !isSimilar
 	})
 }
 
@@ -145,7 +147,7 @@ func countEdits(a, b string) int {
 				d[i][j] = i + j
 			case a[i-1] == b[j-1]:
 				d[i][j] = d[i-1][j-1]
-			case i > 1 && j > 1 && a[i-1] == b[j-2] && a[i-2] == b[j-1]:
+			case endsSwapped(a[:i], b[:j]):
 				d[i][j] = 1 + min(d[i-1][j], d[i][j-1], d[i-2][j-2])
 			default:
 				d[i][j] = 1 + min(d[i-1][j], d[i][j-1], d[i-1][j-1])
@@ -153,4 +155,13 @@ func countEdits(a, b string) int {
 		}
 	}
 	return d[len(a)][len(b)]
+}
+
+// endsSwapped reports whether a and b end with the same two bytes in opposite order.
+func endsSwapped(a, b string) bool {
+	i, j := len(a), len(b)
+	if i < 2 || j < 2 {
+		return false
+	}
+	return a[i-1] == b[j-2] && a[i-2] == b[j-1]
 }

@@ -54,5 +54,9 @@ func (o *Options) mayReplaceJob(spec *pb.JobSpec, job *pb.Job) bool {
 	// Workers of 0.9.0 report a damaged donor as the job's failure.
 	hasFailed := kind == pb.OutcomeKind_OUTCOME_WORKER_ERROR || kind == pb.OutcomeKind_OUTCOME_FAILED
 	mayHaveStarted := func(a *pb.Attempt) bool { return a.Outcome.GetCommand() != pb.CommandState_COMMAND_STATE_NOT_STARTED }
-	return hasFailed && !slices.ContainsFunc(job.Attempts, mayHaveStarted) && o.requestKey == "" && spec.Concurrency == nil && !spec.AtMostOnce
+	if !hasFailed || slices.ContainsFunc(job.Attempts, mayHaveStarted) {
+		return false
+	}
+	promisesOneJob := o.requestKey != "" || spec.AtMostOnce
+	return !promisesOneJob && spec.Concurrency == nil
 }

@@ -97,7 +97,8 @@ func narrowColumns(columns []Column, widths []int, width int) {
 	for excess := total(false) - width; excess > 0; excess-- {
 		widest := -1 // the column that is widest relative to its Room
 		for i, c := range columns {
-			if c.Room > 0 && widths[i] > minColumnWidth && (widest < 0 || widths[i]*columns[widest].Room > widths[widest]*c.Room) {
+			canShrink := c.Room > 0 && widths[i] > minColumnWidth
+			if canShrink && (widest < 0 || widths[i]*columns[widest].Room > widths[widest]*c.Room) {
 				widest = i
 			}
 		}

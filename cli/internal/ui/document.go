@@ -98,7 +98,8 @@ func isAlwaysPresent(f protoreflect.FieldDescriptor) bool {
 		return f.ContainingOneof() == nil
 	}
 	_, isMoment := timestampFields[f.Name()]
-	return f.IsList() || (!isMoment && !optionalNumberMessages[f.ContainingMessage().Name()] && !omittedAtZero[f.Name()])
+	isOptional := isMoment || optionalNumberMessages[f.ContainingMessage().Name()] || omittedAtZero[f.Name()]
+	return f.IsList() || !isOptional
 }
 
 // isSuccessOutcome reports whether a message is the outcome of a successful build. An exit code of
@@ -135,7 +136,8 @@ func (w *documentWriter) writeMessage(m protoreflect.Message) {
 	separator := ""
 	for i := range m.Descriptor().Fields().Len() {
 		f := m.Descriptor().Fields().Get(i)
-		if !m.Has(f) && !isAlwaysPresent(f) && (f.Name() != "exit_code" || !isSuccessOutcome(m)) {
+		isExitCodeOfSuccess := f.Name() == "exit_code" && isSuccessOutcome(m)
+		if !m.Has(f) && !isAlwaysPresent(f) && !isExitCodeOfSuccess {
 			continue
 		}
 		if f.Name() == "last_contact_ms" && m.Get(f).Int() < 0 {

@@ -99,7 +99,9 @@ func queryOrStale[T any](ctx context.Context, a *connection, name string, from f
 	if !a.leaderless.Load() || hasLeader(a.nodeStatuses(ctx)) {
 		a.leaderless.Store(false)
 		value, err := cachedQuery(ctx, a, name, func(ctx context.Context, cl *client.Client) (T, error) { return from(ctx, cl, false) })
-		if code, _ := classifyError(err); err == nil || code != http.StatusServiceUnavailable || client.Reason(err) == reason.Busy || ctx.Err() != nil {
+		code, _ := classifyError(err)
+		lacksLeader := err != nil && code == http.StatusServiceUnavailable && client.Reason(err) != reason.Busy
+		if !lacksLeader || ctx.Err() != nil {
 			return value, err
 		}
 		a.leaderless.Store(true)

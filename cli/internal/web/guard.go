@@ -78,8 +78,10 @@ func (s *Server) isValidHost(r *http.Request) bool {
 	}
 	host := hostName(r.Host)
 	byAddress := isLoopback(r.Host) || net.ParseIP(host) != nil
-	return strings.EqualFold(host, s.origin.Hostname()) || (byAddress && s.sessions.isProxy(remoteAddr(r))) ||
-		r.URL.Path == "/healthz" || r.URL.Path == "//healthz" || r.URL.Path == s.root+"/healthz"
+	if strings.EqualFold(host, s.origin.Hostname()) || (byAddress && s.sessions.isProxy(remoteAddr(r))) {
+		return true
+	}
+	return r.URL.Path == "/healthz" || r.URL.Path == "//healthz" || r.URL.Path == s.root+"/healthz"
 }
 
 // stripRoot removes the path of the base URL from requests, unless the proxy has done so already.

@@ -69,7 +69,9 @@ func (s *Server) readReports(ctx context.Context, v *viewer, j *pb.Job) *failure
 		return &failure.Report{Problem: fmt.Sprintf("reading them takes too long for this page; weir job show %d waits longer", j.Id)}
 	case err != nil && code != http.StatusGone:
 		return &failure.Report{Problem: "the artifacts cannot be read now"}
-	case err != nil || (report.Failed == 0 && report.Problem == "" && !report.HasSecret):
+	case err != nil:
+		return nil
+	case report.Failed == 0 && report.Problem == "" && !report.HasSecret: // there is nothing to show
 		return nil
 	}
 	return report

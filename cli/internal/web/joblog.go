@@ -326,10 +326,11 @@ func (s *Server) sendLines(ctx context.Context, v *viewer, log *logview.Log, nex
 	alive := time.Tick(keepaliveInterval)
 	for sent, why, behind := int64(-1), "", false; ; {
 		state := v.redactState(log.State())
+		hasNews := state.Bytes != sent || state.Why != why || state.Complete
 		switch {
 		case state.Err != nil:
 			return send("event: trouble\ndata: %s\n\n", oneLine(v.describeError(state.Err)))
-		case state.Indexed && (state.Bytes != sent || state.Why != why || state.Complete):
+		case state.Indexed && hasNews:
 			if line, ok := log.FirstRedrawn(sent); ok && !behind {
 				next = min(next, max(line, next-pageLines))
 			}

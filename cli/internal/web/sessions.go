@@ -184,7 +184,11 @@ func (p *sessionStore) startSession(w http.ResponseWriter, a *connection) {
 // renewCookie extends a sign-in that is in use. It does not set the cookie on responses that a
 // shared cache might keep, such as badges.
 func (p *sessionStore) renewCookie(w http.ResponseWriter, r *http.Request, v *viewer) {
-	if v.HasSession && wantsPage(r) && !strings.HasSuffix(r.URL.Path, ".svg") && time.Since(time.UnixMilli(v.signIn.SealedMs)) > cookieRenewInterval {
+	if !v.HasSession {
+		return
+	}
+	isPage := wantsPage(r) && !strings.HasSuffix(r.URL.Path, ".svg")
+	if isPage && time.Since(time.UnixMilli(v.signIn.SealedMs)) > cookieRenewInterval {
 		p.setCookie(w, p.options.SignIns.Seal(v.signIn, time.Now()), int(signins.IdleTimeout.Seconds()))
 	}
 }

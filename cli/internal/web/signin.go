@@ -100,7 +100,11 @@ func (s *Server) signIn(w http.ResponseWriter, r *http.Request) {
 // localPath returns next if it is a path on this site, and "/" otherwise. This prevents open redirects.
 func localPath(next string) string {
 	u, err := url.Parse(next)
-	if err != nil || u.Host != "" || u.Scheme != "" || !strings.HasPrefix(next, "/") || strings.HasPrefix(next, "//") || strings.ContainsAny(next, "\\\r\n\t") {
+	if err != nil || u.Host != "" || u.Scheme != "" {
+		return "/"
+	}
+	mayNameHost := strings.HasPrefix(next, "//") || strings.ContainsAny(next, "\\\r\n\t") // as browsers read it
+	if !strings.HasPrefix(next, "/") || mayNameHost {
 		return "/"
 	}
 	return next

@@ -41,7 +41,10 @@ func (v *viewer) CanOperate() bool {
 
 // CanSubmit reports whether to offer cancelling and rerunning jobs. The cluster makes the real check.
 func (v *viewer) CanSubmit() bool {
-	return v != nil && v.CanChange && (v.CanOperate() || v.OwnJobsOnly())
+	if v == nil || !v.CanChange {
+		return false
+	}
+	return v.CanOperate() || v.OwnJobsOnly()
 }
 
 // describeError returns the text of an error for this viewer. Errors from the cluster or the
@@ -50,7 +53,9 @@ func (v *viewer) CanSubmit() bool {
 func (v *viewer) describeError(err error) string {
 	code, title := classifyError(err)
 	why := client.Reason(err)
-	if (v != nil && !v.JobsOnly) || (code < http.StatusInternalServerError && (why == "" || why == reason.NotFound)) {
+	seesEverything := v != nil && !v.JobsOnly
+	isAboutRequest := code < http.StatusInternalServerError && (why == "" || why == reason.NotFound)
+	if seesEverything || isAboutRequest {
 		return strings.TrimPrefix(client.Message(err), errBadRequest.Error()+"\n")
 	}
 	return title + "."

@@ -83,7 +83,7 @@ func New(o Options) (*Server, error) {
 	s := &Server{options: o, logs: logview.New(logMemory), listBudget: newMemoryBudget(listMemory), downloadBudget: newMemoryBudget(downloadMemory)}
 	if o.BaseURL != "" {
 		u, err := url.Parse(o.BaseURL)
-		if err != nil || (u.Scheme != "https" && u.Scheme != "http") || u.Host == "" || u.User != nil || u.RawQuery != "" || u.Fragment != "" {
+		if err != nil || !isPlainWebURL(u) {
 			return nil, fmt.Errorf("base URL %q: want one like https://ci.example.org/weir", o.BaseURL)
 		}
 		s.origin, s.root = u, strings.TrimRight(u.Path, "/")
@@ -97,6 +97,13 @@ func New(o Options) (*Server, error) {
 	}
 	s.sessions, err = newSessionStore(o, s.root+"/", s.logs)
 	return s, err
+}
+
+// isPlainWebURL reports whether u is an HTTP or HTTPS address with only a host and a path.
+func isPlainWebURL(u *url.URL) bool {
+	isWeb := u.Scheme == "https" || u.Scheme == "http"
+	hasExtras := u.User != nil || u.RawQuery != "" || u.Fragment != ""
+	return isWeb && u.Host != "" && !hasExtras
 }
 
 // Close ends all streams to the cluster.
@@ -196,7 +203,8 @@ func isJobRoute(pattern string) bool {
 func (s *Server) viewerHandler(serve serveFunc) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		v, err := s.sessions.identifyViewer(r)
-		if err == nil && (v == nil || (v.JobsOnly && !isJobRoute(r.Pattern))) {
+		needsSignIn := v == nil || (v.JobsOnly && !isJobRoute(r.Pattern))
+		if err == nil && needsSignIn {
 			s.askToSignIn(w, r)
 			return
 		}
@@ -215,7 +223,8 @@ func (s *Server) viewerHandler(serve serveFunc) http.Handler {
 // renderError shows an error and what to do about it.
 func (s *Server) renderError(w http.ResponseWriter, r *http.Request, v *viewer, err error) {
 	code, title := classifyError(err)
-	if code == http.StatusUnauthorized && v != nil && v.HasSession && v.connection != s.sessions.base && !v.leaderless.Load() {
+	usesOwnCapability := v != nil && v.HasSession && v.connection != s.sessions.base
+	if code == http.StatusUnauthorized && usesOwnCapability && !v.leaderless.Load() {
 		// the viewer's capability was revoked
 		s.sessions.endSession(w, v)
 		if wantsPage(r) {
@@ -289,7 +298,9 @@ func classifyError(err error) (code int, title string) {
 // renderPage writes a page. It replaces bidirectional control characters, so no text can reorder other text.
 func (s *Server) renderPage(w http.ResponseWriter, r *http.Request, v *viewer, code int, p *page) error {
 	p.Root, p.Assets, p.Viewer = s.root, s.assetsHash, v
-	p.Stale = v != nil && code == http.StatusOK && p.view != "cluster" && p.view != "events" && v.leaderless.Load() // these two pages query the nodes directly
+	queriesNodesDirectly := p.view == "cluster" || p.view == "events"
+	showsLeadersState := code == http.StatusOK && !queriesNodesDirectly
+	p.Stale = v != nil && showsLeadersState && v.leaderless.Load()
 	p.Path = s.root + r.URL.RequestURI()
 	if r.Header.Get(liveHeader) == "" {
 		p.Notice = cmp.Or(p.Notice, s.sessions.popFlash(v))

@@ -95,7 +95,10 @@ func checkJobPrograms(ctx context.Context, m setup.Machine) error {
 // the user how to do so. It returns w.Settings with any additions for the proxy.
 func installProxy(ctx context.Context, e *cmdenv.Env, m setup.Machine, w setup.Worker) (settings string, err error) {
 	proxy := m.FindProxy()
-	if proxy.URL == "" || (setup.WorkerService.HasOwnVariables(ctx) && (m.IsWorker() || !m.HasProxyFile())) {
+	if proxy.URL == "" {
+		return w.Settings, nil
+	}
+	if setup.WorkerService.HasOwnVariables(ctx) && (m.IsWorker() || !m.HasProxyFile()) {
 		return w.Settings, nil
 	}
 	if m.IsWorker() || len(proxy.Variables) == 0 {

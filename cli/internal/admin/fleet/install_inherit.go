@@ -119,7 +119,11 @@ func (s *installer) readSettingsOf(ctx context.Context, m *sshMachine, config st
 	if err != nil {
 		return found, err
 	}
-	if (config == setup.WorkerConfig && id.Pool != s.Pool) || (config != setup.WorkerConfig && id.Node == "") {
+	isExpectedMachine := id.Node != ""
+	if config == setup.WorkerConfig {
+		isExpectedMachine = id.Pool == s.Pool
+	}
+	if !isExpectedMachine {
 		return found, fmt.Errorf("it is another machine than the cluster's %s", ui.Clean(m.Text))
 	}
 	s.inherited.hasPackage = m.remote.HasPackage()
@@ -191,7 +195,8 @@ func (s *installer) checkNewNodeLevel(m *sshMachine, readLevel func() (uint32, e
 func (s *installer) describeOlderPackage() string {
 	for _, m := range s.machines {
 		isNotNewer := func(running string) bool { return !setup.IsOlderRelease(m.version, running) }
-		if len(s.Packages) > 0 && m.hasOtherVersion && m.remote.WillInstall() && !slices.ContainsFunc(s.nodeVersions, isNotNewer) {
+		getsOtherVersion := len(s.Packages) > 0 && m.hasOtherVersion && m.remote.WillInstall()
+		if getsOtherVersion && !slices.ContainsFunc(s.nodeVersions, isNotNewer) {
 			return ui.Clean(fmt.Sprintf("The package has weir %s, which is older than the nodes' %s.", m.version, strings.Join(s.nodeVersions, " and ")))
 		}
 	}
@@ -244,7 +249,10 @@ func (s *installer) prepareRememberedPackage(m *sshMachine, packages []string) e
 // that are added later. It does so only if a machine uses them and the nodes run the same version.
 func (s *installer) rememberPackages() error {
 	isUsed := func(m *sshMachine) bool {
-		return !m.hasOtherVersion && (m.remote.WillInstall() || (m.remote.HasPackage() && len(s.plan.Packages) == 0))
+		if m.hasOtherVersion {
+			return false
+		}
+		return m.remote.WillInstall() || (m.remote.HasPackage() && len(s.plan.Packages) == 0)
 	}
 	if len(s.Packages) == 0 || !slices.ContainsFunc(s.machines, isUsed) {
 		return nil

@@ -94,7 +94,10 @@ func (s *installer) recognizeMachine(m *sshMachine) (err error) {
 			"to move it, first run `weir setup remove %s --delete-data`", m.identity.Pool, m.Text)
 	}
 	isMember := slices.ContainsFunc(s.members, func(member *pb.Member) bool { return member.Name == m.identity.Node })
-	if m.node != nil && slices.Contains(s.added, *m.node) && m.identity.Node != "" && m.remote.HasNodeData && len(s.members) > 0 && !isMember {
+	isAdded := m.node != nil && slices.Contains(s.added, *m.node)
+	hasNodeData := m.identity.Node != "" && m.remote.HasNodeData
+	wasRemoved := len(s.members) > 0 && !isMember
+	if isAdded && hasNodeData && wasRemoved {
 		return fmt.Errorf("it has the data of node %s, which was removed: "+
 			"to add it again, first run `weir setup remove %s --delete-data`", m.identity.Node, m.Text)
 	}

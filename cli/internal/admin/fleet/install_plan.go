@@ -170,7 +170,8 @@ func (s *installer) planWorkers(ctx context.Context) error {
 // could not reach. That happens when ssh connects through a forwarded port.
 func (s *installer) refuseLoopbackNodes() error {
 	for _, m := range s.machines {
-		if m.node != nil && len(s.machines) > 1 && (m.node.Host == "localhost" || net.ParseIP(m.node.Host).IsLoopback()) {
+		isLoopbackNode := m.node != nil && (m.node.Host == "localhost" || net.ParseIP(m.node.Host).IsLoopback())
+		if isLoopbackNode && len(s.machines) > 1 {
 			return fmt.Errorf("other machines cannot reach node %s at %s: write it as %s=ADDRESS", m.node.Name, m.node.Host, m.Text)
 		}
 	}

@@ -131,7 +131,8 @@ func (s *installer) describeWorker(w *pb.Worker) {
 func (s *installer) checkTeams(workers []*pb.Worker) error {
 	var errs []error
 	for _, w := range workers {
-		if !s.plan.Teams || !w.Connected || (w.ClientIsolation != nil && len(w.ClientIsolation.Gaps) == 0) {
+		keepsClientsApart := w.ClientIsolation != nil && len(w.ClientIsolation.Gaps) == 0
+		if !s.plan.Teams || !w.Connected || keepsClientsApart {
 			continue
 		}
 		err := cmdenv.UsageError("worker %s does not keep clients apart, and `weir worker show %s %[1]s` says why: "+

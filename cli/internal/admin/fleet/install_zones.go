@@ -41,7 +41,8 @@ func (s *installer) planZones() error {
 		}
 	}
 	for _, m := range s.machines {
-		if s.isNewPlan && len(s.Zones) > 0 && m.node != nil && m.zone == "" {
+		needsZone := s.isNewPlan && len(s.Zones) > 0 && m.node != nil
+		if needsZone && m.zone == "" {
 			return fmt.Errorf("%s has no zone: name every node in a --zone", m.Text)
 		}
 	}

@@ -89,7 +89,8 @@ func (r *reclaimer) readWorkers(ctx context.Context) {
 			continue
 		}
 		settings, err := m.remote.ReadWorkerSettings()
-		if err == nil && !r.isStolen && !m.worker.Connected && r.isRevoked(ctx, settings.Capability) {
+		mayBeLockedOut := !r.isStolen && !m.worker.Connected
+		if err == nil && mayBeLockedOut && r.isRevoked(ctx, settings.Capability) {
 			err = errors.New("its capability is revoked, and only --stolen hands out new ones")
 		}
 		if err != nil {

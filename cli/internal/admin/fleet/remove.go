@@ -151,7 +151,8 @@ func (r *hostRemoval) removeMember(ctx context.Context, m *pb.Member) error {
 	// losesSpare means that the cluster could not survive another failure afterwards. The cluster
 	// refuses such a removal unless it is forced, and forcing skips its checks of logs and files.
 	// The may-stop query below makes those checks instead.
-	losesSpare := isVoter && m.Health != statename.MemberSilent && voters > 1 && working == majority
+	isWorkingVoter := isVoter && m.Health != statename.MemberSilent
+	losesSpare := isWorkingVoter && voters > 1 && working == majority
 	hasNonvoter := slices.ContainsFunc(list.Members, func(other *pb.Member) bool { return other.Suffrage != statename.Voter })
 	if losesSpare && hasNonvoter && zoneWarning == "" {
 		isRemoved, err := r.tryRemovalWithStandby(ctx, m)

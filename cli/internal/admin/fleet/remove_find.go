@@ -56,8 +56,8 @@ func findNamedHost(hosts []setup.Host, name string) (*setup.Host, error) {
 	hasExactLogin := func(h setup.Host) bool { return !h.IsGuess && h.Login == name }
 	hasLogin := func(h setup.Host) bool { return !h.IsGuess && setup.WorkerNameFor(h.Login) == bare }
 	hasName := func(h setup.Host) bool {
-		return (h.Node != nil && (h.Node.Name == bare || setup.WorkerNameFor(h.Node.Host) == bare)) ||
-			slices.ContainsFunc(h.Workers, func(w setup.HostWorker) bool { return w.Name == bare })
+		hasNamedNode := h.Node != nil && (h.Node.Name == bare || setup.WorkerNameFor(h.Node.Host) == bare)
+		return hasNamedNode || slices.ContainsFunc(h.Workers, func(w setup.HostWorker) bool { return w.Name == bare })
 	}
 	for _, isNamed := range []func(setup.Host) bool{hasExactLogin, hasLogin, hasName} {
 		switch found := slices.DeleteFunc(slices.Clone(hosts), func(h setup.Host) bool { return !isNamed(h) }); len(found) {
@@ -77,8 +77,11 @@ func (r *hostRemoval) listGivenLogins(named *setup.Host, hosts []setup.Host) (lo
 	for _, login := range r.Logins {
 		// machine is not nil, because a failed --login has already ended the command.
 		id := r.loginResults[login].machine.identity
-		hasName := id.Node == r.name || id.Worker == r.name
-		if (named == nil && hasName) || (named != nil && sharesRole(*named, selectRoles(hosts, id))) {
+		isMeant := id.Node == r.name || id.Worker == r.name
+		if named != nil {
+			isMeant = sharesRole(*named, selectRoles(hosts, id))
+		}
+		if isMeant {
 			logins = append(logins, login)
 		}
 	}
@@ -115,8 +118,10 @@ func (r *hostRemoval) recognizeMachine(ctx context.Context, m *memberMachine, na
 			return err
 		}
 	}
-	switch isEmpty := m.identity == (setup.Identity{}); {
-	case isEmpty && (named == nil || named.IsGuess || isHostAlive(*named)):
+	isEmpty := m.identity == (setup.Identity{})
+	mayBeEmpty := named != nil && !named.IsGuess && !isHostAlive(*named)
+	switch {
+	case isEmpty && !mayBeEmpty:
 		return errors.New("it has no node or worker of this cluster in /etc/weir")
 	case named == nil:
 	case !isEmpty && !sharesRole(*named, found):
@@ -180,8 +185,8 @@ func hasWorker(h setup.Host, w setup.HostWorker) bool {
 }
 
 func sharesRole(a, b setup.Host) bool {
-	return (a.Node != nil && b.Node != nil && a.Node.Name == b.Node.Name) ||
-		slices.ContainsFunc(a.Workers, func(w setup.HostWorker) bool { return hasWorker(b, w) })
+	sharesNode := a.Node != nil && b.Node != nil && a.Node.Name == b.Node.Name
+	return sharesNode || slices.ContainsFunc(a.Workers, func(w setup.HostWorker) bool { return hasWorker(b, w) })
 }
 
 // addDeadRoles adds to found the dead node and workers that the plan or the cluster still lists for

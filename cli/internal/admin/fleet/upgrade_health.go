@@ -53,7 +53,8 @@ func (u *upgrader) awaitHealthy(ctx context.Context, v *memberService, findProbl
 			return false, v.describeError(err)
 		}
 		hasExitedUnseen := p.PID == 0 && p.ExitStatus != 0 && p.Restarts > first.Restarts
-		if p.HasFailed || hasExitedUnseen || (pid != 0 && p.PID != pid) {
+		isOtherProcess := pid != 0 && p.PID != pid
+		if p.HasFailed || hasExitedUnseen || isOtherProcess {
 			return false, v.explainFailure("has stopped soon after its start")
 		}
 		problem := errors.New("it does not run the new weir")

@@ -43,7 +43,8 @@ func (u *upgrader) findSnapshot() (newest string, isDue bool) {
 	}
 	hasOldNode := slices.ContainsFunc(u.nodes, func(v *memberService) bool { return v.runsOld(v.found) })
 	hasBegun := slices.ContainsFunc(u.nodes, func(v *memberService) bool { return v.wasInstalled })
-	return newest, u.before.Quorum && hasOldNode && !(hasBegun && isRecent)
+	isAlreadySaved := hasBegun && isRecent
+	return newest, u.before.Quorum && hasOldNode && !isAlreadySaved
 }
 
 // saveSnapshotBefore saves a snapshot if one is due, and sets u.snapshot. Each snapshot gets its
@@ -81,7 +82,8 @@ func findNodeStatus(all *pb.StatusOfNodes, v *memberService) *pb.NodeStatus {
 
 // isNodeDown reports whether the checks have found a node stopped, or crashing over and over.
 func (u *upgrader) isNodeDown(v *memberService) bool {
-	return v.found.PID == 0 || (v.found.Restarts > 0 && v.found.Age < time.Minute && findNodeStatus(u.before, v) == nil)
+	hasJustCrashed := v.found.Restarts > 0 && v.found.Age < time.Minute
+	return v.found.PID == 0 || (hasJustCrashed && findNodeStatus(u.before, v) == nil)
 }
 
 // listNodesToRestart returns the nodes that do not run the new weir yet, in the order of sortNodes.

@@ -128,8 +128,9 @@ func (d *drainWait) describeDelivery(workers []*pb.Worker) string {
 func (d *drainWait) countAwaitedLogs(w *pb.Worker) uint32 {
 	logs, bytes, now := w.Deliveries.GetLogs(), w.Deliveries.GetStoredLogBytes(), d.Env.Now()
 	s := d.silences[w.Name]
+	isUnchanged := s != nil && s.logs == logs && s.bytes == bytes
 	switch {
-	case logs == 0 || s == nil || s.logs != logs || s.bytes != bytes:
+	case logs == 0 || !isUnchanged:
 		d.silences[w.Name] = &logSilence{logs: logs, bytes: bytes, polledAt: now}
 		return logs
 	case s.length >= logSilenceTimeout:

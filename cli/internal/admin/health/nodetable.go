@@ -246,7 +246,8 @@ func findUnreachableLeader(nodes []*pb.StatusOfNode) string {
 	for _, n := range nodes {
 		contact, leader := time.Duration(n.Status.GetLastContactMs())*time.Millisecond, n.Status.GetLeaderName()
 		isSilentLeader := func(other *pb.StatusOfNode) bool { return other.Name == leader && other.Status == nil }
-		if leader != "" && contact >= 0 && contact < justNow && slices.ContainsFunc(nodes, isSilentLeader) {
+		hasJustHeardLeader := leader != "" && contact >= 0 && contact < justNow
+		if hasJustHeardLeader && slices.ContainsFunc(nodes, isSilentLeader) {
 			return leader
 		}
 	}

@@ -44,7 +44,8 @@ func PrintVersions(t *ui.Table, all *pb.StatusOfNodes) {
 		for _, v := range versions {
 			// Without a quorum, match on the version alone: only a leader knows the workers'
 			// commits.
-			if v.version == this.version && (v.commit == this.commit || (r == nil && !all.Quorum)) {
+			ignoresCommit := r == nil && !all.Quorum
+			if v.version == this.version && (v.commit == this.commit || ignoresCommit) {
 				return v
 			}
 		}

@@ -101,7 +101,8 @@ func (p Plan) listNodeHosts(members []*pb.Member) (hosts []Host) {
 func addWorkerHost(hosts []Host, added Host) []Host {
 	i := slices.IndexFunc(hosts, func(h Host) bool {
 		isNamedAlike := WorkerNameFor(h.Login) == WorkerNameFor(added.Login)
-		return isNamedAlike || (added.IsGuess && h.Node != nil && h.Node.Name == added.Login)
+		isGuessedNode := added.IsGuess && h.Node != nil && h.Node.Name == added.Login
+		return isNamedAlike || isGuessedNode
 	})
 	if i < 0 {
 		return append(hosts, added)

@@ -62,7 +62,8 @@ func removeFromJoin(text, address string, peers []string) (string, error) {
 	addresses = slices.DeleteFunc(addresses, func(a string) bool { return a == address })
 	lines := strings.SplitAfter(text, "\n")
 	own := slices.IndexFunc(items, func(item *yaml.Node) bool { return item.Value == address })
-	if own >= 0 && join.Style != yaml.FlowStyle && len(items) > 1 && len(addresses) == len(items)-1 && items[own].Line <= len(lines) {
+	hasOneAddressPerLine := join.Style != yaml.FlowStyle && len(items) > 1 && len(addresses) == len(items)-1
+	if own >= 0 && hasOneAddressPerLine && items[own].Line <= len(lines) {
 		return checkJoinEdit(text, slices.Delete(lines, items[own].Line-1, items[own].Line))
 	}
 	if len(addresses) == 0 {

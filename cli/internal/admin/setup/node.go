@@ -100,7 +100,9 @@ func (m Machine) planNodeConfig(f NodeFile) (c config, isEdited bool, err error)
 		return formatNodeConfig(f, append(join, missing...), ""), false, nil
 	}
 	c = nodeConfig(f)
-	if isEdited, err = m.checkConfig(c); err == nil && isEdited && f.hasGrown() && !joins {
+	isEdited, err = m.checkConfig(c)
+	lacksNeededJoin := f.hasGrown() && !joins
+	if err == nil && isEdited && lacksNeededJoin {
 		err = fmt.Errorf("%s/%s has settings of its own, with which this node would not rejoin after losing its data: %s",
 			configDir, NodeConfig, f.adviseOnJoin())
 	}
@@ -312,7 +314,9 @@ const gossipPort = "7946"
 // not fatal, because a node works without gossip.
 func (m Machine) CheckGossip(ctx context.Context, n Node, isRunning bool) error {
 	listen, _ := m.Setting(NodeConfig, "gossip-listen")
-	if isOn, _ := m.Setting(NodeConfig, "gossip"); isOn == "false" || listen != "" || n.Host == "localhost" || net.ParseIP(n.Host).IsLoopback() {
+	isOn, _ := m.Setting(NodeConfig, "gossip")
+	isLoopback := n.Host == "localhost" || net.ParseIP(n.Host).IsLoopback()
+	if isOn == "false" || listen != "" || isLoopback {
 		return nil
 	}
 	ips, err := n.LookUp(ctx)

@@ -15,8 +15,11 @@ func (s Service) PredatesFile(ctx context.Context, path string) bool {
 	startedAt, err1 := strconv.ParseInt(text, 10, 64)
 	var file unix.Stat_t
 	err2 := unix.Stat(path, &file)
+	if err1 != nil || err2 != nil || !s.IsRunning(ctx) {
+		return false
+	}
 	var now unix.Timespec
-	if err1 != nil || err2 != nil || !s.IsRunning(ctx) || unix.ClockGettime(unix.CLOCK_MONOTONIC, &now) != nil {
+	if unix.ClockGettime(unix.CLOCK_MONOTONIC, &now) != nil {
 		return false
 	}
 	return time.Since(time.Unix(file.Ctim.Unix())) < time.Duration(now.Nano())-time.Duration(startedAt)*time.Microsecond

@@ -324,7 +324,8 @@ func (s series) listUnfinished(files []string, name string) (unfinished []string
 	for _, file := range files {
 		rest, isHidden := strings.CutPrefix(file, ".")
 		snapshot, hasNumber := strings.CutSuffix(strings.TrimRight(rest, "0123456789"), ".")
-		if isHidden && hasNumber && s.includesFile(snapshot) && snapshot < name {
+		isTemporary := isHidden && hasNumber
+		if isTemporary && s.includesFile(snapshot) && snapshot < name {
 			unfinished = append(unfinished, file)
 		}
 	}

@@ -168,7 +168,10 @@ func describeWorkerRestarts(now, snapshot *fsm.State) (text string) {
 	// A capability that has been revoked stays revoked after a restore, unless the restore also
 	// brings back its deleted pool.
 	for c := range snapshot.Capabilities() {
-		if own, known := now.CapabilityByHash(c.Token[:]); isValidForWorkers(c) && (!known || (own.Revoked != 0 && len(c.Pools) > 0 && !pools[c.Pools[0]])) {
+		own, known := now.CapabilityByHash(c.Token[:])
+		regainsPool := known && len(c.Pools) > 0 && !pools[c.Pools[0]]
+		becomesValid := !known || (regainsPool && own.Revoked != 0)
+		if isValidForWorkers(c) && becomesValid {
 			returned++
 		}
 	}

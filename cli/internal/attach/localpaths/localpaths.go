@@ -121,7 +121,8 @@ func (w *Writer) findPath(isEnd bool) (at int, isPath bool) {
 		}
 		at += next
 		after, isWhole := bytes.CutPrefix(w.text[at:], remote)
-		isUndecided := !isEnd && ((isWhole && !utf8.FullRune(after)) || bytes.HasPrefix(remote, w.text[at:]))
+		needsMoreText := (isWhole && !utf8.FullRune(after)) || bytes.HasPrefix(remote, w.text[at:])
+		isUndecided := !isEnd && needsMoreText
 		if isWhole && w.options.SkipsPrompts && bytes.IndexByte(after, '\n') < 0 {
 			if isEnd || len(after) > maxLineBytes {
 				continue
@@ -129,7 +130,8 @@ func (w *Writer) findPath(isEnd bool) (at int, isPath bool) {
 			isUndecided = true
 		}
 		first, _ := utf8.DecodeRune(after)
-		if (isUndecided || (isWhole && !isInName(first))) && canPrecedePath(w.text[max(at-contextBytes, 0):at]) {
+		endsName := isWhole && !isInName(first)
+		if (isUndecided || endsName) && canPrecedePath(w.text[max(at-contextBytes, 0):at]) {
 			return at, !isUndecided
 		}
 	}

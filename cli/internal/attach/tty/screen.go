@@ -49,7 +49,7 @@ func (s *Screen) noteModes(p []byte) {
 		switch n := len(s.sequence); {
 		case b == '\x1b':
 			s.sequence = append(s.sequence[:0], b)
-		case n < len(modePrefix) && b == modePrefix[n], n >= len(modePrefix) && n < maxSequenceBytes && (b == ';' || ('0' <= b && b <= '9')):
+		case continuesModeSequence(n, b):
 			s.sequence = append(s.sequence, b)
 		case n >= len(modePrefix) && (b == 'h' || b == 'l'):
 			for mode := range strings.SplitSeq(string(s.sequence[len(modePrefix):]), ";") {
@@ -62,6 +62,15 @@ func (s *Screen) noteModes(p []byte) {
 			s.sequence = s.sequence[:0]
 		}
 	}
+}
+
+// continuesModeSequence reports whether b may follow the first n bytes of a sequence that sets modes, without ending it.
+func continuesModeSequence(n int, b byte) bool {
+	if n < len(modePrefix) {
+		return b == modePrefix[n]
+	}
+	isDigit := '0' <= b && b <= '9'
+	return n < maxSequenceBytes && (isDigit || b == ';')
 }
 
 // IsEditing reports whether a full-screen program or a line editor is active. Both count columns,

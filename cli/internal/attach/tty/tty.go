@@ -65,7 +65,8 @@ func (t *Terminal) MakeRaw() error {
 
 func (t *Terminal) applyRawMode() error {
 	ownsRawMode := t.restore != nil && !t.isBorrowed
-	if t.in == nil || ownsRawMode || !t.wantsRaw || IsBackground(t.in) {
+	needsRawMode := t.wantsRaw && !ownsRawMode
+	if t.in == nil || !needsRawMode || IsBackground(t.in) {
 		return nil
 	}
 	before, err := term.GetState(t.in.Fd())

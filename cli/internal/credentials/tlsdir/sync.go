@@ -113,8 +113,8 @@ func findNodeDirs(caDir string) (nodes []nodeDir, err error) {
 			continue
 		}
 		n := nodeDir{path: path, cert: chain[0], isInside: i < inside, hasOwnCAs: history.wroteCAFile(filepath.Join(path, CAFile))}
-		n.isWritten = history.hasIssued(n.cert) && ((n.isInside && filepath.Base(path) == mtls.NodeName(n.cert)) ||
-			slices.Contains(outs, outDir{realPath(caDir), realPath(path)}))
+		isInDefaultPlace := n.isInside && filepath.Base(path) == mtls.NodeName(n.cert)
+		n.isWritten = history.hasIssued(n.cert) && (isInDefaultPlace || slices.Contains(outs, outDir{realPath(caDir), realPath(path)}))
 		if n.isInside || history.hasIssued(n.cert) { // otherwise the directory now belongs to another cluster
 			nodes = append(nodes, n)
 		}

@@ -30,7 +30,11 @@ func hasFailedBeforeCommand(j *pb.Job) bool {
 	if jobkind.HasPrepareFailed(j.Outcome) { // a shell skips the failed prepare step
 		return false
 	}
-	return j.Outcome.GetKind() == pb.OutcomeKind_OUTCOME_FAILED && j.Outcome.ExitCode == 0 && j.Outcome.Signal == "" && !j.Spec.RequireArtifacts
+	if j.Outcome.GetKind() != pb.OutcomeKind_OUTCOME_FAILED {
+		return false
+	}
+	hasCommandFailed := j.Outcome.ExitCode != 0 || j.Outcome.Signal != ""
+	return !hasCommandFailed && !j.Spec.RequireArtifacts
 }
 
 // KeptUntil returns when the directory of a job that failed with --keep-failed expires; zero if it has none.

@@ -89,7 +89,10 @@ func (b *Brief) filterLog(data []byte) (shown []byte, slowStep string) {
 }
 
 func (b *Brief) isOpeningLine(text string) bool {
-	return !b.hasOutput && (openingLine.MatchString(text) || (b.HasImage && imageLine.MatchString(text)))
+	if b.hasOutput {
+		return false
+	}
+	return openingLine.MatchString(text) || (b.HasImage && imageLine.MatchString(text))
 }
 
 func (b *Brief) releaseHeld() []byte {

@@ -153,11 +153,19 @@ func (m *Message) followPointer(segment, at, depth int) Pointer {
 }
 
 func (m *Message) readWord(segment, at int) (uint64, bool) {
-	if segment < 0 || segment >= len(m.segments) || at < 0 || at+wordSize > len(m.segments[segment]) {
+	if !m.isInSegment(segment, at, wordSize) {
 		m.setError(errBounds)
 		return 0, false
 	}
 	return binary.LittleEndian.Uint64(m.segments[segment][at:]), true
+}
+
+// isInSegment reports whether the segment exists, and has size bytes at the offset.
+func (m *Message) isInSegment(segment, at, size int) bool {
+	if segment < 0 || segment >= len(m.segments) {
+		return false
+	}
+	return at >= 0 && at+size <= len(m.segments[segment])
 }
 
 // followFarPointer follows a pointer into another segment, by way of a landing pad there.
@@ -205,7 +213,7 @@ func (m *Message) followNearPointer(value uint64, segment, base, depth int) Poin
 		}
 		return Pointer{m: m, kind: kindCapability, count: int(min(value>>32, math.MaxInt32))}
 	}
-	if segment < 0 || segment >= len(m.segments) || p.at < 0 || p.at+wordsToBytes(words) > len(m.segments[segment]) {
+	if !m.isInSegment(segment, p.at, wordsToBytes(words)) {
 		m.setError(errBounds)
 		return Pointer{}
 	}
@@ -238,7 +246,8 @@ func (m *Message) readListShape(p *Pointer, size, count int) int {
 		p.at += wordSize
 		p.count, p.data, p.pointers = int(uint32(tag)>>2), int(uint16(tag>>32))*wordSize, int(uint16(tag>>48))
 		each := p.data/wordSize + p.pointers
-		if tag&3 != 0 || int64(p.count)*int64(each) > int64(count) || (each == 0 && !m.chargeBudget(wordsToBytes(p.count))) {
+		isMalformed := tag&3 != 0 || int64(p.count)*int64(each) > int64(count)
+		if isMalformed || (each == 0 && !m.chargeBudget(wordsToBytes(p.count))) {
 			m.setError(errors.New("invalid list of structs"))
 			return -1
 		}

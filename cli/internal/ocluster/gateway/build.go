@@ -234,7 +234,7 @@ func (g *Gateway) adoptOrphan(of digest) *build {
 		}
 		b.mu.Lock()
 		close(b.adopted)
-		isUsable := b.err == nil && (!isFinished(b.job) || (len(b.job.Attempts) > 0 && mayHaveResult(b.job, latestAttempt(b.job))))
+		isUsable := b.err == nil && mayStillGiveResult(b.job)
 		b.holders = 1
 		b.mu.Unlock()
 		if isUsable {
@@ -242,4 +242,12 @@ func (g *Gateway) adoptOrphan(of digest) *build {
 		}
 		b.release(nil)
 	}
+}
+
+// mayStillGiveResult reports whether a job has not finished, or its last attempt may have left a result.
+func mayStillGiveResult(j *pb.Job) bool {
+	if !isFinished(j) {
+		return true
+	}
+	return len(j.Attempts) > 0 && mayHaveResult(j, latestAttempt(j))
 }

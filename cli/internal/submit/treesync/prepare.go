@@ -42,7 +42,8 @@ func (o *PrepareOptions) AddToSpec(e *cmdenv.Env, spec *pb.JobSpec, files *FileO
 // returns the error that weir exits with.
 func (o *PrepareOptions) AdviseAfterFailure(e *cmdenv.Env, run *attach.Job, result error) error {
 	exit, isCommands := errors.AsType[*cmdenv.CommandExit](result)
-	if o.Script != "" || !run.HasNewWorkspace.Load() || !run.HasFailed || !isCommands {
+	hasFailedInNewWorkspace := run.HasNewWorkspace.Load() && run.HasFailed
+	if o.Script != "" || !hasFailedInNewWorkspace || !isCommands {
 		return result
 	}
 	if exit.Code == 128+int(syscall.SIGINT) || exit.Code == 128+int(syscall.SIGPIPE) {

@@ -273,9 +273,12 @@ func (o *FileOptions) announceUpload(e *cmdenv.Env, s *bundle.Selection) error {
 	if len(s.Unmatched) > 0 {
 		return cmdenv.UsageError("--include %q matches no file in %s", s.Unmatched[0], ui.DisplayName(o.Upload))
 	}
-	if t := o.Tree; t != nil && !o.ForWorkspace && t.jobDir != "." && !slices.ContainsFunc(s.Entries, func(entry bundle.Entry) bool {
+	t := o.Tree
+	runsInSubdirectory := t != nil && !o.ForWorkspace && t.jobDir != "."
+	providesJobDir := func(entry bundle.Entry) bool {
 		return entry.Name == t.jobDir || (entry.Type == bundle.Symlink && strings.HasPrefix(t.jobDir, entry.Name+"/"))
-	}) {
+	}
+	if runsInSubdirectory && !slices.ContainsFunc(s.Entries, providesJobDir) {
 		return cmdenv.UsageError("the build cannot run in %q, because that directory is missing, "+
 			"empty or ignored by git: run it from %q", t.jobDir, filepath.Join(t.Top, path.Dir(t.jobDir)))
 	}

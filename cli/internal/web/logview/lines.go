@@ -54,7 +54,8 @@ func (g *Log) Lines(ctx context.Context, from, count int) (lines []Line, err err
 			}
 		}
 		style = term.StyleAfter(line, style)
-		return len(lines) < count && spans < maxSpans && text < maxText && number < known.lineCount()
+		hasRoom := len(lines) < count && spans < maxSpans && text < maxText
+		return hasRoom && number < known.lineCount()
 	})
 	return lines, err
 }

@@ -241,7 +241,9 @@ func (g *Log) fetchBlocks(first, count int64) ([]byte, error) {
 func (g *Log) RenderShared(from int, now State, render func() ([]byte, int, error)) (data []byte, next int, err error) {
 	g.sharedMu.Lock()
 	defer g.sharedMu.Unlock()
-	if s := g.shared; s.data != nil && s.from == from && s.size == now.Bytes && s.complete == now.Complete && s.why == now.Why {
+	s := g.shared
+	isSameState := s.size == now.Bytes && s.complete == now.Complete && s.why == now.Why
+	if s.data != nil && s.from == from && isSameState {
 		return s.data, s.next, nil
 	}
 	if data, next, err = render(); err == nil {

@@ -64,7 +64,8 @@ type sections struct {
 
 // addLine checks whether a complete line begins or ends a step. head is the beginning of the line.
 func (s *sections) addLine(head []byte, number int, offset int64) {
-	if (head[0] == 0x1b || head[0] == 's') && len(s.steps) < maxSteps && s.addGitLabStep(head, Step{Line: number, offset: offset}) {
+	mayBeGitLabMarker := head[0] == 0x1b || head[0] == 's'
+	if mayBeGitLabMarker && len(s.steps) < maxSteps && s.addGitLabStep(head, Step{Line: number, offset: offset}) {
 		return
 	}
 	if head[0] == 0x1b || head[0] == '\r' {

@@ -58,7 +58,11 @@ func (k *Keeper) Open(cookie string, now time.Time) (s SignIn, ok bool) {
 		return s, false
 	}
 	plain, err := k.aead.Open(nil, nil, sealed, k.site)
-	if err != nil || json.Unmarshal(plain, &s) != nil || now.Sub(time.UnixMilli(s.SealedMs)) > IdleTimeout || k.signOuts.isSignedOut(s) {
+	if err != nil || json.Unmarshal(plain, &s) != nil {
+		return SignIn{}, false
+	}
+	hasExpired := now.Sub(time.UnixMilli(s.SealedMs)) > IdleTimeout
+	if hasExpired || k.signOuts.isSignedOut(s) {
 		return SignIn{}, false
 	}
 	return s, true

@@ -185,7 +185,9 @@ func (x *export) updateExport(ctx context.Context) (note exportNote, err error) 
 	note.Version = digestValues(note.History, excludes, string(attributes), indexVersion)
 	var last exportNote
 	text, _ := os.ReadFile(x.noteFile)
-	if json.Unmarshal(text, &last) != nil || last.Boot != note.Boot || last.Files != x.countFiles() || len(last.Pins) != len(x.nested) {
+	isFromThisBoot := json.Unmarshal(text, &last) == nil && last.Boot == note.Boot
+	isComplete := isFromThisBoot && last.Files == x.countFiles() && len(last.Pins) == len(x.nested)
+	if !isComplete {
 		// Start again: a power cut, an interrupted weir or a cache cleaner may have left the copy
 		// incomplete.
 		if err := os.RemoveAll(x.to); err != nil {

@@ -39,7 +39,8 @@ func (x *export) identifyRepository(ctx context.Context, shallow, excludes, attr
 // dropAddedRoots returns the lines of .git/shallow without the commits that only the added refs of
 // Scope.AllRefs reach. A base that is fetched with --depth then stays out of the identity.
 func (x *export) dropAddedRoots(ctx context.Context, shallow string) string {
-	if !x.scope.AllRefs || x.refs.head == "" || shallow == "" || shallow == x.refs.head+"\n" {
+	hasOtherRoots := shallow != "" && shallow != x.refs.head+"\n"
+	if !x.scope.AllRefs || x.refs.head == "" || !hasOtherRoots {
 		return shallow
 	}
 	tips := append(slices.Collect(maps.Values(x.refs.branches)), x.refs.head, cmp.Or(x.findPinned(ctx), x.refs.head))

@@ -58,7 +58,8 @@ var escapeConfigValue = strings.NewReplacer(`"`, `\"`, `\`, `\\`, "\n", `\n`).Re
 // isLocalAddress reports whether git treats an address as a local path.
 func isLocalAddress(address string) bool {
 	host, _, hasColon := strings.Cut(address, ":")
-	return !hasColon || strings.Contains(host, "/") || filepath.VolumeName(address) != "" || strings.HasPrefix(address, "file:///")
+	namesHost := hasColon && !strings.Contains(host, "/") && filepath.VolumeName(address) == ""
+	return !namesHost || strings.HasPrefix(address, "file:///")
 }
 
 // removeLogin returns an address without its user, password, query and fragment. It keeps only the

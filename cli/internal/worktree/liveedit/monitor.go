@@ -138,7 +138,9 @@ func (m *monitor) collectHints(ctx context.Context, isThorough bool) (*changeHin
 	}
 	// A change in git needs a full listing, because git's index and ignore rules decide which files
 	// are uploaded.
-	hints.needsListing = hints.needsListing || hints.hasGitChanged || (isThorough && m.mayIncludeUnwatched())
+	if !hints.needsListing {
+		hints.needsListing = hints.hasGitChanged || (isThorough && m.mayIncludeUnwatched())
+	}
 	return &hints, err
 }
 
@@ -151,7 +153,11 @@ func (m *monitor) restoreHints(hints *changeHints) {
 func (m *monitor) mayIncludeUnwatched() bool {
 	return slices.ContainsFunc(m.view.Options.Include, func(pattern string) bool {
 		dir := path.Dir(pattern)
-		return pattern[0] != '!' && (strings.Contains(pattern, "**") || (dir != "." && tree.Find(m.view.Files, dir) == nil))
+		if pattern[0] == '!' {
+			return false
+		}
+		isInUnsentDir := dir != "." && tree.Find(m.view.Files, dir) == nil
+		return strings.Contains(pattern, "**") || isInUnsentDir
 	})
 }
 

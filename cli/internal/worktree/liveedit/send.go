@@ -174,7 +174,11 @@ func (l *listing) selectDeleted(root *os.Root, left []string, isWithdrawn func(n
 	var isListed map[string]bool
 	return slices.DeleteFunc(left, func(name string) bool {
 		stat, err := disk.Stat(name)
-		if err != nil || tree.TypeOf(stat.Mode) == tree.Absent || (!l.IsGit && !stat.Mode.IsDir() && isWithdrawn(name)) {
+		isGone := err != nil || tree.TypeOf(stat.Mode) == tree.Absent
+		if isGone {
+			return false
+		}
+		if !l.IsGit && !stat.Mode.IsDir() && isWithdrawn(name) {
 			return false
 		}
 		if isListed == nil {

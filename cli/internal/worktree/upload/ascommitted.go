@@ -92,7 +92,9 @@ func isCommittedWithLF(about []string) bool {
 	has := func(words ...string) bool {
 		return slices.ContainsFunc(words, func(word string) bool { return slices.Contains(about, word) })
 	}
-	return has("w/crlf", "w/mixed") && !has("attr/-text", "eol=crlf") && (has("attr/text") || !has("i/crlf", "i/mixed"))
+	hasCRLF := has("w/crlf", "w/mixed")
+	keepsCRLF := has("attr/-text", "eol=crlf") || (has("i/crlf", "i/mixed") && !has("attr/text"))
+	return hasCRLF && !keepsCRLF
 }
 
 func markConverted(root *os.Root, f *tree.File) error {

@@ -42,7 +42,10 @@ func (o Options) prepareDryRun() (Store, Options) {
 // spoilsDryRun reports whether an error in exporting .git may be the dry run's own, as when its temporary
 // directory is full. Going on with less would then show less than a real run sends.
 func (o *Options) spoilsDryRun(err error) bool {
-	return o.IsDryRun && err != nil && !isTooLarge(err) && !errors.Is(err, gitexport.ErrNoRepository)
+	if !o.IsDryRun || err == nil {
+		return false
+	}
+	return !isTooLarge(err) && !errors.Is(err, gitexport.ErrNoRepository)
 }
 
 // copyStateDir is like ClaimStateDir, but returns a temporary copy, and leaves the cache as it is.

@@ -90,7 +90,8 @@ func (l *Listing) EarliestChangeTime(since time.Time) time.Time {
 		if isWritten && (old != nil || !isTimeOfDeleted[f.Time]) {
 			noteTime(time.Unix(0, f.Time))
 		}
-		if old == nil || f == nil || (f.Type != tree.Regular && !IsUnchanged(old, f)) {
+		isNewOrDeleted := old == nil || f == nil
+		if isNewOrDeleted || (f.Type != tree.Regular && !IsUnchanged(old, f)) {
 			dirs[path.Dir(cmp.Or(old, f).Name)] = true
 		}
 	}
@@ -107,5 +108,8 @@ func IsFileOrLink(f *tree.File) bool { return f != nil && f.Type != tree.Directo
 
 // IsUnchanged reports whether both versions exist, with the same content and, for a regular file, the same time.
 func IsUnchanged(old, f *tree.File) bool {
-	return old != nil && f != nil && old.HasSameContent(f) && (f.Type != tree.Regular || f.Time == old.Time)
+	if old == nil || f == nil {
+		return false
+	}
+	return old.HasSameContent(f) && (f.Type != tree.Regular || f.Time == old.Time)
 }

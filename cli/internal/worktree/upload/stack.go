@@ -312,7 +312,8 @@ func (s *stack) dropLayers(isDropped []bool) {
 	}
 	// If the first layer is dropped and is the largest, keeping the rest saves little, so start a
 	// new stack. But the layers of a first try keep their room in the cluster, so a second try uses them.
-	beginsAgain := len(s.layers) > 0 && isDropped[0] && live[0] == slices.Max(live) && !s.replacesDonors
+	dropsLargestFirst := len(s.layers) > 0 && isDropped[0] && live[0] == slices.Max(live)
+	beginsAgain := dropsLargestFirst && !s.replacesDonors
 	newPositions := slices.Repeat([]uint8{Pending}, Pending+1)
 	var kept []*pb.Manifest
 	for i, m := range s.layers {

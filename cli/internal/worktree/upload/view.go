@@ -86,7 +86,8 @@ func (v *View) ListNames(ctx context.Context, names []string, listWhole func(con
 	entries := map[string]bundle.Entry{}
 	for _, name := range names {
 		info, err := v.Options.StatName(name)
-		if !v.hasPlaceForFile(name) || IsRulesFile(name) || err != nil || !info.Mode().IsRegular() {
+		isRegular := err == nil && info.Mode().IsRegular()
+		if !v.hasPlaceForFile(name) || IsRulesFile(name) || !isRegular {
 			return listWhole(ctx)
 		}
 		entries[name] = bundle.Entry{Name: name, Type: bundle.File, Mode: info.Mode(), Size: info.Size(), ModTime: info.ModTime()}
@@ -133,7 +134,8 @@ func (v *View) hasPlaceForFile(name string) bool {
 		return f.Type == tree.Regular
 	}
 	parent := tree.Find(v.Files, path.Dir(name))
-	return bundle.IsSafeName(name) && (path.Dir(name) == "." || (parent != nil && parent.Type == tree.Directory))
+	hasParent := path.Dir(name) == "." || (parent != nil && parent.Type == tree.Directory)
+	return bundle.IsSafeName(name) && hasParent
 }
 
 // ListAll lists the whole working tree, and selects the same files as an upload.

@@ -180,7 +180,9 @@ func (w *Workspace) applyModes(ctx context.Context, files []tree.File, repositor
 	// Ignore the error: if the state cannot be written, no mode was saved in it.
 	_ = w.changeState(ctx, func(s *workspaceState) {
 		for name, isExecutable := range s.IsExecutable {
-			if f := tree.Find(files, name); f != nil && f.Type == tree.Regular && f.IsExecutable != isExecutable && gitexport.IgnoresModes(repositories, name) {
+			f := tree.Find(files, name)
+			hasOtherMode := f != nil && f.Type == tree.Regular && f.IsExecutable != isExecutable
+			if hasOtherMode && gitexport.IgnoresModes(repositories, name) {
 				f.IsExecutable = isExecutable
 			} else {
 				delete(s.IsExecutable, name)

@@ -96,7 +96,8 @@ func (a *EarlierArtifacts) Unpack(ctx context.Context, artifacts *bundle.Reader,
 		differs := wasAsked[name] // see downloadGuard.wasAsked
 		wasAsked[name] = true
 		reason := findOtherReason(name)
-		if reason == "" && (inTheWay[name] || (isOwn[name] && differs)) {
+		isKept := inTheWay[name] || (isOwn[name] && differs)
+		if reason == "" && isKept {
 			return keptReason
 		}
 		return reason

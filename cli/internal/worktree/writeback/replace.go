@@ -284,5 +284,6 @@ func leadsIntoTree(name, target string) bool {
 	// symlink.
 	climbsLate := strings.Count(path.Clean(target), "..") != strings.Count(target, "..")
 	inTree := path.Join(path.Dir(name), target)
-	return !path.IsAbs(target) && !climbsLate && (inTree == "." || bundle.IsSafeName(inTree))
+	staysInside := inTree == "." || bundle.IsSafeName(inTree)
+	return !path.IsAbs(target) && !climbsLate && staysInside
 }

@@ -96,7 +96,8 @@ func (b *Baseline) updateHeld(ctx context.Context, holdsIgnored bool, wasIgnored
 			maps.Copy(next, ignored)
 		}
 		for _, name := range untracked {
-			if (!held.Covers(name) && !wasIgnored(repo, name)) || isFromJob[repo.Prefix+name] || b.isKnownToJob(repo.Prefix+name) {
+			wasLeftOut := held.Covers(name) || wasIgnored(repo, name)
+			if !wasLeftOut || isFromJob[repo.Prefix+name] || b.isKnownToJob(repo.Prefix+name) {
 				continue
 			}
 			next[name] = true
@@ -145,7 +146,10 @@ func (b *Baseline) selectStillHeld(ctx context.Context, repo *gitexport.Reposito
 // isKnownToJob reports whether the job already has the current version of a file, other than
 // through --include.
 func (b *Baseline) isKnownToJob(name string) bool {
-	return upload.IsFileOrLink(b.FindSent(name)) && !b.IsIncluded(name) && !b.Options.MayInclude(name) && !b.IsOutdated(name)
+	if b.IsIncluded(name) || b.Options.MayInclude(name) {
+		return false
+	}
+	return upload.IsFileOrLink(b.FindSent(name)) && !b.IsOutdated(name)
 }
 
 // HoldIgnored holds all ignored names for a live session, so that a change of rules cannot cause
