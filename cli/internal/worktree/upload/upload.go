@@ -24,6 +24,10 @@ import (
 	"github.com/weirbuild/weir/proto/reason"
 )
 
+// An upload is two stacks of layers, one for the files and one for .git, which are sent at the same
+// time. If a file changes while it is read, the upload starts again, up to maxTries times. If .git is
+// optional and cannot be sent, the upload succeeds without it.
+
 const (
 	// maxTries is how many times a directory is read if its files keep changing during the upload.
 	maxTries = 3
@@ -104,13 +108,13 @@ func sendWithRetries(ctx context.Context, store Store, o Options) (*Result, erro
 		return nil, err
 	}
 	if o.FindChunks != nil {
-		o.Place += " with donors" // see stack.savedHeader
+		o.Place += " with donors" // a stack that borrows is saved apart from one that does not
 	}
-	claim := ClaimStateDir
+	openStateDir := ClaimStateDir
 	if o.IsDryRun {
-		claim = copyStateDir
+		openStateDir = copyStateDir
 	}
-	stateDir, release, err := claim(ctx, o.Dir, o.Place)
+	stateDir, release, err := openStateDir(ctx, o.Dir, o.Place)
 	if err != nil {
 		return nil, fmt.Errorf("make a scratch directory: %w", err)
 	}
@@ -118,7 +122,7 @@ func sendWithRetries(ctx context.Context, store Store, o Options) (*Result, erro
 	startedAt := time.Now()
 	for try := 1; ; try++ {
 		r := &Result{Dir: o.Dir, StartedAt: startedAt, Options: o, Layers: &pb.UploadLayers{}}
-		err := r.sendOnce(ctx, store, o, stateDir)
+		err := r.sendOnce(ctx, store, stateDir)
 		if err == nil {
 			return r, nil
 		}
@@ -128,9 +132,42 @@ func sendWithRetries(ctx context.Context, store Store, o Options) (*Result, erro
 	}
 }
 
-func (r *Result) sendOnce(ctx context.Context, store Store, o Options, stateDir string) error {
-	if top, err := os.Lstat(o.Dir); err == nil { // after an error, the listing below fails too
-		r.topTime = top.ModTime().UnixNano()
+// sentStacks is what one try has stored.
+type sentStacks struct {
+	files    *stack
+	git      *stack            // empty unless hasGit
+	exported gitexport.Summary // likewise
+	hasGit   bool
+}
+
+// sendOnce makes one try at an upload, and fills in r.
+func (r *Result) sendOnce(ctx context.Context, store Store, stateDir string) error {
+	selection, err := r.selectFiles(ctx)
+	if err != nil {
+		return err
+	}
+	if r.Options.IsCheckout {
+		defer r.restoreTimes(slices.Clone(selection.Entries))
+		levelCheckoutTimes(ctx, r.Options.Dir, selection)
+	}
+	files := r.newFileStack(store, stateDir, selection)
+	sent, err := r.sendFilesAndGit(ctx, files, stateDir, selection)
+	if err != nil {
+		return err
+	}
+	if r.Options.IsDryRun {
+		r.Preview = &Preview{Selection: selection, IsTracked: files.listTracked(ctx), Git: sent.exported.Previews}
+	}
+	r.LeftOut = selection.Skipped
+	r.recordLayers(sent)
+	return r.chooseID(ctx, sent, selection)
+}
+
+// selectFiles lists the files to send. It also reads their repositories, if the upload needs them.
+func (r *Result) selectFiles(ctx context.Context) (*bundle.Selection, error) {
+	o := &r.Options
+	if info, err := os.Lstat(o.Dir); err == nil { // after an error, the listing below fails too
+		r.topTime = info.ModTime().UnixNano()
 	}
 	listing := bundle.TreeOptions{Include: o.Include, ListIgnored: o.ListsIgnored, EmptyDirs: o.EmptyDirs, Stamps: true}
 	selection, err := bundle.WorkingTreeWith(ctx, o.Dir, bundle.Limits{}, listing)
@@ -140,29 +177,42 @@ func (r *Result) sendOnce(ctx context.Context, store Store, o Options, stateDir 
 	if err == nil && (o.AsCommitted || o.WithGit) {
 		r.repositories, err = gitexport.ReadRepositories(ctx, o.Dir, selection.Repositories)
 	}
-	if err != nil {
-		return err
-	}
-	if o.IsCheckout {
-		defer r.restoreTimes(slices.Clone(selection.Entries))
-		levelCheckoutTimes(ctx, o.Dir, selection)
-	}
-	checkLimits := func() error { return o.checkLimits(selection.Files(), selection.Bytes) }
+	return selection, err
+}
+
+// newFileStack returns the stack for the files outside .git.
+func (r *Result) newFileStack(store Store, stateDir string, selection *bundle.Selection) *stack {
+	o := r.Options
 	files := &stack{
-		store: store, dir: o.Dir, file: filepath.Join(stateDir, "files"), most: maxFileLayers, replacesDonors: o.ReplacesDonors,
-		checkLimits: checkLimits, packing: o.Packing, sending: o.Sending, findChunks: o.FindChunks, repositoryNames: selection.Repositories,
+		store:           store,
+		dir:             o.Dir,
+		file:            filepath.Join(stateDir, "files"),
+		most:            maxFileLayers,
+		replacesDonors:  o.ReplacesDonors,
+		checkLimits:     func() error { return o.checkLimits(selection.Files(), selection.Bytes) },
+		packing:         o.Packing,
+		sending:         o.Sending,
+		findChunks:      o.FindChunks,
+		repositoryNames: selection.Repositories,
 	}
 	if o.AsCommitted {
 		files.sendAsCommitted(r.repositories)
 	}
-	git := &stack{}
+	return files
+}
+
+// sendFilesAndGit sends the files and, if the options ask for it, .git at the same time. If it leaves
+// out an optional .git, it sets r.GitError.
+func (r *Result) sendFilesAndGit(ctx context.Context, files *stack, stateDir string, selection *bundle.Selection) (*sentStacks, error) {
+	o := &r.Options
 	var report []byte
 	if o.WithReport {
+		var err error
 		if report, err = r.makeReport(selection.Entries); err != nil {
-			return err
+			return nil, err
 		}
 	}
-	var exported gitexport.Summary
+	sent := &sentStacks{files: files, git: &stack{}, hasGit: o.WithGit}
 	sends, sendCtx := errgroup.WithContext(ctx)
 	filesSent := make(chan struct{})
 	sends.Go(func() error {
@@ -171,43 +221,63 @@ func (r *Result) sendOnce(ctx context.Context, store Store, o Options, stateDir 
 	})
 	if o.WithGit {
 		sends.Go(func() (err error) {
-			git, exported, err = r.sendGit(sendCtx, store, stateDir, selection, filesSent, report)
-			if o.spoilsDryRun(err) {
-				return fmt.Errorf("plan the job's .git in %s: %w; if that disk is full, set TMPDIR; or give --include-git=false", os.TempDir(), err)
-			}
-			hasLostDonor := o.mayBorrow() && isEvicted(err)
-			if o.GitIsOptional && sendCtx.Err() == nil && !hasLostDonor {
-				r.GitError = err
-				return nil
-			}
-			return err
+			sent.git, sent.exported, err = r.sendGit(sendCtx, files.store, stateDir, selection, filesSent, report)
+			return r.handleGitError(sendCtx, err)
 		})
 	}
 	sendErr := sends.Wait()
-	if err := cmp.Or(checkLimits(), sendErr); err != nil {
-		return err
+	if err := cmp.Or(o.checkLimits(selection.Files(), selection.Bytes), sendErr); err != nil {
+		return nil, err
 	}
 	if r.GitError != nil {
-		o.WithGit, git, exported, r.SecretsInGit = false, &stack{}, gitexport.Summary{}, nil
+		r.SecretsInGit = nil
+		return &sentStacks{files: files, git: &stack{}}, nil
 	}
-	if o.IsDryRun {
-		r.Preview = &Preview{Selection: selection, IsTracked: files.listTracked(ctx), Git: exported.Previews}
+	return sent, nil
+}
+
+// handleGitError takes the result of sendGit, and returns the error that ends the try. If the upload can
+// go on without .git, it keeps err in r.GitError instead.
+func (r *Result) handleGitError(ctx context.Context, err error) error {
+	o := &r.Options
+	if o.spoilsDryRun(err) {
+		return fmt.Errorf("plan the job's .git in %s: %w; if that disk is full, set TMPDIR; or give --include-git=false", os.TempDir(), err)
 	}
-	r.files, r.Grown = files.files, files.grown
-	r.gitFiles, r.LeftOut, r.RefFilesWarning = git.files, selection.Skipped, exported.RefFilesWarning
-	r.Layers.Files, r.Layers.Git = files.listDigests(), git.listDigests()
-	r.Layers.Donors = slices.Compact(slices.Sorted(slices.Values(append(files.listDonors(), git.listDonors()...))))
+	hasLostDonor := o.mayBorrow() && isEvicted(err) // Send then tries again without donors
+	if o.GitIsOptional && ctx.Err() == nil && !hasLostDonor {
+		r.GitError = err
+		return nil
+	}
+	return err
+}
+
+// recordLayers notes in r which files were sent, and which layers hold them.
+func (r *Result) recordLayers(sent *sentStacks) {
+	files, git := sent.files, sent.git
+	r.files = files.files
+	r.Grown = files.grown
+	r.gitFiles = git.files
+	r.RefFilesWarning = sent.exported.RefFilesWarning
 	r.borrowed = slices.Concat(files.borrowed, git.borrowed)
+
+	donors := append(files.listDonors(), git.listDonors()...)
+	r.Layers.Files = files.listDigests()
+	r.Layers.Git = git.listDigests()
+	r.Layers.Donors = slices.Compact(slices.Sorted(slices.Values(donors)))
 	r.Layers.Tree = layers.Digest(files.files, git.files)
+}
+
+// chooseID sets r.ID, after recordLayers.
+func (r *Result) chooseID(ctx context.Context, sent *sentStacks, selection *bundle.Selection) (err error) {
 	switch {
-	case files.isWhole() && !o.WithGit:
+	case sent.files.isWhole() && !sent.hasGit:
 		r.ID = r.Layers.Files[0]
-	// Use git's logical state for the id, because the same objects can be split into packs in
-	// different ways.
-	case o.NeedsStableID && o.WithGit:
-		r.identifyUpload(exported.Identity, layers.Digest(files.files))
-	case o.NeedsStableID:
-		r.ID, err = files.digestWhole(ctx, selection)
+	case r.Options.NeedsStableID && sent.hasGit:
+		// Use git's logical state for the id, because the same objects can be split into packs in
+		// different ways.
+		r.identifyUpload(sent.exported.Identity, layers.Digest(sent.files.files))
+	case r.Options.NeedsStableID:
+		r.ID, err = sent.files.digestWhole(ctx, selection)
 	default:
 		r.ID = r.Layers.Tree
 	}
