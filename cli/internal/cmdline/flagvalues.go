@@ -77,8 +77,8 @@ func (v *checkedValue) Set(text string) error {
 	if err := v.setNormalized(text); err != nil {
 		return err
 	}
-	replacesValue := v.isSet && !IsRepeatable(v.Value) && v.String() != before
-	if replacesValue && !v.warned {
+	mayWarn := v.isSet && !v.warned && !IsRepeatable(v.Value)
+	if mayWarn && v.String() != before {
 		v.warned = true
 		fmt.Fprintf(v.warnings, "weir: warning: --%s takes one value, but was given more than once with different values: only the last is used\n", v.name)
 	}

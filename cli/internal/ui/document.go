@@ -102,6 +102,14 @@ func isAlwaysPresent(f protoreflect.FieldDescriptor) bool {
 	return f.IsList() || !isOptional
 }
 
+// isPrinted reports whether a Document shows the field f of m.
+func isPrinted(m protoreflect.Message, f protoreflect.FieldDescriptor) bool {
+	if m.Has(f) || isAlwaysPresent(f) {
+		return true
+	}
+	return f.Name() == "exit_code" && isSuccessOutcome(m)
+}
+
 // isSuccessOutcome reports whether a message is the outcome of a successful build. An exit code of
 // 0 is real there, while in other outcomes it means that there is none.
 func isSuccessOutcome(m protoreflect.Message) bool {
@@ -136,8 +144,7 @@ func (w *documentWriter) writeMessage(m protoreflect.Message) {
 	separator := ""
 	for i := range m.Descriptor().Fields().Len() {
 		f := m.Descriptor().Fields().Get(i)
-		isExitCodeOfSuccess := f.Name() == "exit_code" && isSuccessOutcome(m)
-		if !m.Has(f) && !isAlwaysPresent(f) && !isExitCodeOfSuccess {
+		if !isPrinted(m, f) {
 			continue
 		}
 		if f.Name() == "last_contact_ms" && m.Get(f).Int() < 0 {

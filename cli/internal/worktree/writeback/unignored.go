@@ -146,10 +146,11 @@ func (b *Baseline) selectStillHeld(ctx context.Context, repo *gitexport.Reposito
 // isKnownToJob reports whether the job already has the current version of a file, other than
 // through --include.
 func (b *Baseline) isKnownToJob(name string) bool {
-	if b.IsIncluded(name) || b.Options.MayInclude(name) {
+	if !upload.IsFileOrLink(b.FindSent(name)) {
 		return false
 	}
-	return upload.IsFileOrLink(b.FindSent(name)) && !b.IsOutdated(name)
+	isIncluded := b.IsIncluded(name) || b.Options.MayInclude(name)
+	return !isIncluded && !b.IsOutdated(name)
 }
 
 // HoldIgnored holds all ignored names for a live session, so that a change of rules cannot cause
