@@ -36,7 +36,10 @@ func newBench(e *cmdenv.Env) *cobra.Command {
 			if _, err := e.OutputPrinter(); err != nil {
 				return err
 			}
-			o.Binary, o.Out, o.Err, o.JSON = self, e.Stdout, e.Stderr, strings.HasPrefix(e.Output, "json")
+			o.Binary = self
+			o.Out = e.Stdout
+			o.Err = e.Stderr
+			o.JSON = strings.HasPrefix(e.Output, "json")
 			return bench.Run(ctx, o)
 		}),
 	}
@@ -55,7 +58,8 @@ func newBench(e *cmdenv.Env) *cobra.Command {
 	e.AddOutputFlag(c)
 	_ = c.RegisterFlagCompletionFunc("only", cobra.FixedCompletions(names, cobra.ShellCompDirectiveNoFileComp))
 	for _, part := range []*cobra.Command{newBenchWorkers(), newBenchClients(), newBenchNode(e)} {
-		part.Hidden, part.Args = true, cobra.NoArgs
+		part.Hidden = true
+		part.Args = cobra.NoArgs
 		c.AddCommand(part)
 	}
 	return c

@@ -83,7 +83,9 @@ func newCacheClear(e *cmdenv.Env) *cobra.Command {
 			if req.Pool, err = submit.ChoosePool(req.Pool); err != nil {
 				return err
 			}
-			feature, what, effect := jobkind.Caches, "clearing caches", "later builds start with empty caches"
+			feature := jobkind.Caches
+			what := "clearing caches"
+			effect := "later builds start with empty caches"
 			if len(args) > 0 {
 				req.Name = args[0]
 				if req.Name == "" {
@@ -91,7 +93,9 @@ func newCacheClear(e *cmdenv.Env) *cobra.Command {
 				}
 				// Clearing one cache has no feature of its own. It needs the same feature level as
 				// CacheKey.
-				feature, what, effect = jobkind.CacheKey, "clearing one cache", "later builds start without "+ui.DisplayName(req.Name)
+				feature = jobkind.CacheKey
+				what = "clearing one cache"
+				effect = "later builds start without " + ui.DisplayName(req.Name)
 			}
 			return e.WithClient(func(cl *client.Client) error {
 				if err := checkSupported(c.Context(), cl, feature, what); err != nil {

@@ -42,7 +42,9 @@ func newClientAdd(e *cmdenv.Env) *cobra.Command {
 					}
 				}()
 				add := func(hash []byte) (*pb.NewCapability, error) {
-					req.Name, req.TokenSha256, req.Rate = args[0], hash, &rate
+					req.Name = args[0]
+					req.TokenSha256 = hash
+					req.Rate = &rate
 					return cl.Admin().AddClient(c.Context(), &req)
 				}
 				if noCap {

@@ -38,7 +38,8 @@ func newClientShare(e *cmdenv.Env) *cobra.Command {
 			case len(without) > 0 && sharesKept:
 				return cmdenv.UsageError("--without takes both rights away: to take only kept directories, use --with and leave out --kept-directories")
 			case len(without) > 0:
-				req.Viewers, req.Access = without, pb.JobAccess_JOB_ACCESS_UNSPECIFIED
+				req.Viewers = without
+				req.Access = pb.JobAccess_JOB_ACCESS_UNSPECIFIED
 			case sharesKept:
 				req.Access = pb.JobAccess_JOB_ACCESS_KEPT_DIRECTORIES
 			}

@@ -37,7 +37,9 @@ func newDev(e *cmdenv.Env) *cobra.Command {
 			if err != nil {
 				return fmt.Errorf("find this program: %w: is /proc mounted?", err)
 			}
-			o.Binary, o.Out, o.Err = self, e.Stdout, e.Stderr
+			o.Binary = self
+			o.Out = e.Stdout
+			o.Err = e.Stderr
 			return dev.Run(ctx, o)
 		},
 	}

@@ -153,7 +153,10 @@ func (o *rerunOptions) requestKey(e *cmdenv.Env, j *pb.Job) *pb.RequestKey {
 // rerunJobs submits each job again and reports the result. If the cluster refuses a job, it
 // continues with the remaining jobs.
 func (o *rerunOptions) rerunJobs(ctx context.Context, e *cmdenv.Env, cl *client.Client, ids []uint64) error {
-	again, before, skipped, refused := 0, 0, 0, 0
+	again := 0
+	before := 0
+	skipped := 0
+	refused := 0
 	for _, id := range ids {
 		r, whySkipped, err := o.resubmitJob(ctx, e, cl, id)
 		switch {

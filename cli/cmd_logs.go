@@ -130,7 +130,8 @@ func printLog(
 	ctx context.Context, e *cmdenv.Env, cl *client.Client, req *pb.ReadLogRequest, write func(*pb.LogData) error,
 ) (attempt uint32, why string, err error) {
 	err = cl.Tail(ctx, req, func(d *pb.LogData) error {
-		attempt, why = d.Attempt, d.IncompleteWhy
+		attempt = d.Attempt
+		why = d.IncompleteWhy
 		if d.Note != "" {
 			e.PrintStatus("%s", d.Note)
 		}

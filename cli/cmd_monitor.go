@@ -102,7 +102,8 @@ type nodeLogEvent struct {
 // printLogs prints the recent lines of all nodes sorted by time, and then new lines as they arrive.
 func (o *monitorOptions) printLogs(ctx context.Context, e *cmdenv.Env, nodes []*pb.StatusOfNode, print func(*pb.NodeLogLine) error) (err error) {
 	ctx, stop := context.WithCancel(ctx)
-	all, reading := make(chan nodeLogEvent), sync.WaitGroup{}
+	all := make(chan nodeLogEvent)
+	reading := sync.WaitGroup{}
 	for _, n := range nodes {
 		reading.Go(func() { o.tailNode(ctx, e, n, all) })
 	}
@@ -159,9 +160,11 @@ func (o *monitorOptions) tailNode(ctx context.Context, e *cmdenv.Env, n *pb.Stat
 		to <- nodeLogEvent{err: cmdenv.WithExitCode(cmdenv.ExitUnreachable, errors.New(n.Error))}
 		return
 	}
-	last, told := int64(0), false
+	last := int64(0)
+	told := false
 	for {
-		recent, lastBeforeBreak := true, last
+		recent := true
+		lastBeforeBreak := last
 		err := o.readNodeLog(ctx, e, n.Address, func(l *pb.NodeLog) {
 			told = false
 			if l.Lost > 0 {
@@ -169,7 +172,8 @@ func (o *monitorOptions) tailNode(ctx context.Context, e *cmdenv.Env, n *pb.Stat
 			}
 			for _, line := range l.Lines {
 				if !recent || line.AtMs > lastBeforeBreak { // else it came before the connection broke
-					line.Node, last = health.NodeName(n), line.AtMs
+					line.Node = health.NodeName(n)
+					last = line.AtMs
 					to <- nodeLogEvent{line: line}
 				}
 			}

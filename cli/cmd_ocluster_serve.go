@@ -114,12 +114,14 @@ func (o *oclusterOptions) gatewayConfig(e *cmdenv.Env) (c gateway.Config, err er
 	if host, _, err := net.SplitHostPort(c.Advertise); err != nil || host == "" || net.ParseIP(host).IsUnspecified() {
 		return c, cmdenv.UsageError("--advertise is missing: clients need a host to dial, not %q", c.Advertise)
 	}
-	c.TimeLimit, c.Agent = o.timeLimit, "weir-ocluster/"+Version
+	c.TimeLimit = o.timeLimit
+	c.Agent = "weir-ocluster/" + Version
 	host, err := os.Hostname()
 	if err != nil {
 		return c, fmt.Errorf("read the machine's name: %w", err)
 	}
-	c.Instance, c.FailLostBuilds = host+" "+o.listen, o.failLost
+	c.Instance = host + " " + o.listen
+	c.FailLostBuilds = o.failLost
 	c.Show = func(w io.Writer, v *pb.PoolView) error {
 		return ui.Text{W: w, Now: e.Now(), Whole: true}.Print(v, func(t *ui.Table) { showPoolView(t, v, jobview.FormatID) })
 	}
@@ -183,8 +185,10 @@ func (o *oclusterOptions) serve(c *cobra.Command, e *cmdenv.Env) error {
 			Logger:    config.Logger.Named("workers"),
 		})
 		defer workers.Wait()
-		config.Workers, config.OnLongOutage = workers.Serve, workers.DisconnectIdle
-		config.CheckDisk, config.OnFullDisk = workers.CheckDisk, workers.DisconnectDelivered
+		config.Workers = workers.Serve
+		config.OnLongOutage = workers.DisconnectIdle
+		config.CheckDisk = workers.CheckDisk
+		config.OnFullDisk = workers.DisconnectDelivered
 	}
 	l, err := vat.Listen(o.listen)
 	if err != nil {

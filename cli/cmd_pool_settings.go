@@ -206,7 +206,8 @@ func poolFlagNames() (names []string) {
 
 // poolFields translates flag names to the protocol's field names, which include the unit.
 func poolFields(flags []string) (fields []string, err error) {
-	all, names := poolSettings(), poolFlagNames()
+	all := poolSettings()
+	names := poolFlagNames()
 	for _, flag := range flags {
 		i := slices.Index(names, flag)
 		if i < 0 {

@@ -103,7 +103,8 @@ func showShares(t *ui.Table, shares []*pb.ShareView) {
 	titles := []any{"CLIENT", "RATE", "WAITING", "RUNNING", "SHARE", "HOLDS", "RECENTLY"}
 	isAnyAhead := slices.ContainsFunc(shares, func(h *pb.ShareView) bool { return h.AheadMs > 0 })
 	if isAnyAhead {
-		clientWidth, titles = 16, append(titles, "AHEAD")
+		clientWidth = 16
+		titles = append(titles, "AHEAD")
 	}
 	t.Row(titles...)
 	for _, h := range shares {

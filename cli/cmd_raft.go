@@ -41,7 +41,8 @@ func newRaftList(e *cmdenv.Env) *cobra.Command {
 						return err
 					}
 					facts := health.StopFactsOf(all, false)
-					facts.Members, facts.Quorum = list.Members, true
+					facts.Members = list.Members
+					facts.Quorum = true
 					list.StopChecks = facts.CheckStops()
 				}
 				for _, check := range list.StopChecks {
@@ -67,7 +68,8 @@ func listMembers(t *ui.Table, list *pb.ListMembersReply) {
 	t.Row(titles...)
 	led := slices.ContainsFunc(list.Members, func(m *pb.Member) bool { return m.Leader })
 	for _, m := range list.Members {
-		role, heard := m.Suffrage, "-"
+		role := m.Suffrage
+		heard := "-"
 		if m.Leader {
 			role = "leader"
 		} else if m.LastContactMs >= 0 {

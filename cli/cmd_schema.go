@@ -61,7 +61,9 @@ func buildSchema(e *cmdenv.Env, name string) (*jsonschema.Schema, error) {
 			if err != nil {
 				return nil, err
 			}
-			figures.Title, figures.Types, figures.Type = "weir "+path, nil, "array"
+			figures.Title = "weir " + path
+			figures.Types = nil
+			figures.Type = "array"
 			s.AnyOf = append(s.AnyOf, figures)
 		}
 		for _, m := range a.Messages {

@@ -188,9 +188,11 @@ func describeRecoveryLoss(s *scheduler.Survivor, members []string) string {
 // describeLogLoss says how many build logs a recovery may lose, in a sentence that begins with a
 // space. It returns "" if no log is at risk.
 func describeLogLoss(s *scheduler.Survivor, members []string) string {
-	survivors, format := members, " Up to %d of the %d build logs will be lost: the nodes in --member are not known to have them."
+	survivors := members
+	format := " Up to %d of the %d build logs will be lost: the nodes in --member are not known to have them."
 	if len(members) == 0 {
-		survivors, format = []string{s.Name}, " This node lacks up to %d of the %d build logs: they are lost unless another survivor has them."
+		survivors = []string{s.Name}
+		format = " This node lacks up to %d of the %d build logs: they are lost unless another survivor has them."
 	}
 	stored, missing := s.CountLogs(survivors...)
 	if missing == 0 {
@@ -219,7 +221,8 @@ func listSurvivor(t *ui.Table, s *scheduler.Survivor) {
 	t.Line("")
 	t.Row("MEMBER", "ADDRESS", "VOTE", "LAST ENTRY", "STATE")
 	for _, m := range s.Members {
-		vote, last := "yes", "-"
+		vote := "yes"
+		last := "-"
 		if m.Suffrage != statename.Voter {
 			vote = "no"
 		}

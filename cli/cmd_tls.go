@@ -24,7 +24,9 @@ func newTLS(e *cmdenv.Env) *cobra.Command {
 }
 
 func newCACreate(e *cmdenv.Env) *cobra.Command {
-	dir, name, valid := "", "weir", 10*365*tlsdir.Day
+	dir := ""
+	name := "weir"
+	valid := 10 * 365 * tlsdir.Day
 	c := &cobra.Command{
 		Use: "create", Short: "Create the cluster's CA and gossip key",
 		Long: "Create the cluster's CA and gossip key. Do this once, on a machine that you trust. It writes " + tlsdir.CAFile + ", " +
@@ -50,7 +52,8 @@ func newCACreate(e *cmdenv.Env) *cobra.Command {
 }
 
 func newCertCreate(e *cmdenv.Env) *cobra.Command {
-	dir, out := "", ""
+	dir := ""
+	out := ""
 	r := mtls.Request{Role: mtls.RoleNode, Valid: 365 * tlsdir.Day}
 	c := &cobra.Command{
 		Use: "create", Short: "Create a node's certificate and key",
@@ -88,7 +91,8 @@ func addCADirFlag(c *cobra.Command, dir *string) {
 }
 
 func newCARotate(e *cmdenv.Env) *cobra.Command {
-	dir, valid := "", 10*365*tlsdir.Day
+	dir := ""
+	valid := 10 * 365 * tlsdir.Day
 	c := &cobra.Command{
 		Use: "rotate", Short: "Create a new CA, and keep trusting the old one",
 		Long: "Create a new CA, which signs all new certificates. The old one stays trusted until weir tls ca retire. " +

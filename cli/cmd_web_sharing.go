@@ -57,7 +57,8 @@ func (o *webOptions) openSignIns() (warnings []error, err error) {
 	if o.keyFile == "" && dir == "" {
 		err = errors.New("there is no home directory for the session key")
 	} else {
-		file, site := cmp.Or(o.keyFile, filepath.Join(dir, sessionKeyName)), strings.TrimRight(o.BaseURL, "/")
+		file := cmp.Or(o.keyFile, filepath.Join(dir, sessionKeyName))
+		site := strings.TrimRight(o.BaseURL, "/")
 		o.SignIns, err = signins.FromFile(file, dir, site, func(w error) { warnings = append(warnings, w) })
 	}
 	switch {

@@ -79,7 +79,9 @@ func (o *pauseOptions) addFlags(e *cmdenv.Env, c *cobra.Command) {
 }
 
 func (o *pauseOptions) run(c *cobra.Command, e *cmdenv.Env, args []string, resume bool) error {
-	ctx, pool, names := c.Context(), args[0], args[1:]
+	ctx := c.Context()
+	pool := args[0]
+	names := args[1:]
 	if o.all == (len(names) > 0) {
 		return cmdline.WorkerChoiceError(c.Name(), args)
 	}

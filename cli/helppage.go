@@ -41,7 +41,8 @@ func setFlagSections(c *cobra.Command, titlesAndFlags ...string) {
 func FlagSections(c *cobra.Command) (sections []FlagSection) {
 	c.InitDefaultHelpFlag()
 	c.InitDefaultVersionFlag()
-	own, inherited := c.LocalFlags(), c.InheritedFlags()
+	own := c.LocalFlags()
+	inherited := c.InheritedFlags()
 	cmdline.UncheckValues(own)
 	cmdline.UncheckValues(inherited)
 	own.SortFlags, inherited.SortFlags = false, false

@@ -61,7 +61,8 @@ func versionFromArchive(archived, tagged string) (version, commit, date string) 
 // a checkout records the commit. go install records only the version, so the commit of a tagged
 // version comes from tagged.
 func versionFromBuildInfo(info *debug.BuildInfo, tagged string) (version, commit, date string) {
-	main, dirty := info.Main.Version, false
+	main := info.Main.Version
+	dirty := false
 	if tag := strings.Fields(tagged); len(tag) == 3 && tag[0] == main {
 		commit, date = tag[1], tag[2]
 	}

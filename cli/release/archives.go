@@ -28,9 +28,11 @@ func writeArchives(_ context.Context, r *release) error {
 			files = append(files, packedFile{name, file, packages.Mode(file)})
 		}
 		name := fmt.Sprintf("weir_%s_%s_%s", r.version, t.os, t.arch)
-		pack, ending := r.writeTarball, ".tar.gz"
+		pack := r.writeTarball
+		ending := ".tar.gz"
 		if t.os == "windows" {
-			pack, ending = r.writeZip, ".zip"
+			pack = r.writeZip
+			ending = ".zip"
 		}
 		if err := createFile(filepath.Join(r.out, name+ending), func(w io.Writer) error { return pack(w, name, files) }); err != nil {
 			return err

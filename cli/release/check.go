@@ -53,7 +53,8 @@ func (r *release) checkReproducible(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("the date of commit %s: %w", hash, err)
 	}
-	r.commit, r.date = hash, time.Unix(at, 0).UTC()
+	r.commit = hash
+	r.date = time.Unix(at, 0).UTC()
 	if r.documents, err = packages.Documents(ctx, root); err != nil {
 		return err
 	}
@@ -80,7 +81,8 @@ func hasVersionHeading(changelog []byte, version string) bool {
 
 func runGit(ctx context.Context, dir string, args ...string) (string, error) {
 	cmd := exec.CommandContext(ctx, "git", args...)
-	cmd.Dir, cmd.Stderr = dir, os.Stderr
+	cmd.Dir = dir
+	cmd.Stderr = os.Stderr
 	out, err := cmd.Output()
 	if err != nil {
 		return "", fmt.Errorf("git %s: %w", strings.Join(args, " "), err)

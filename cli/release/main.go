@@ -99,7 +99,8 @@ func (r *release) makeArtifacts(ctx context.Context) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(stage)) }()
-	r.out, r.bin = filepath.Join(stage, "out"), filepath.Join(stage, "bin")
+	r.out = filepath.Join(stage, "out")
+	r.bin = filepath.Join(stage, "bin")
 	if err := errors.Join(os.Mkdir(r.out, 0o755), os.Mkdir(r.bin, 0o700)); err != nil {
 		return err
 	}

@@ -57,7 +57,8 @@ func buildPrograms(ctx context.Context, r *release) error {
 		modulePath, r.version, r.commit, r.date.Format(time.RFC3339))
 	for _, t := range r.targets {
 		cmd := exec.CommandContext(ctx, "go", "build", "-trimpath", "-buildvcs=false", "-ldflags", flags, "-o", r.programPath(t.os, t.arch), "./cli/weir")
-		cmd.Dir, cmd.Stderr = r.source, os.Stderr
+		cmd.Dir = r.source
+		cmd.Stderr = os.Stderr
 		cmd.Env = append(os.Environ(), "CGO_ENABLED=0", "GOOS="+t.os, "GOARCH="+t.arch, "GOFLAGS=-mod=readonly",
 			"GOAMD64=v1", "GOARM=7", "GOARM64=v8.0", "GOPPC64=power8", "GORISCV64=rva20u64", "GOEXPERIMENT=", "GOFIPS140=off", "GOWORK=off")
 		if err := cmd.Run(); err != nil {

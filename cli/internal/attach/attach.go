@@ -74,7 +74,9 @@ type Job struct {
 // job's spec.
 func (j *Job) ChooseStreams(e *cmdenv.Env) error {
 	spec := j.Request.Spec
-	spec.Streams, spec.Terminal, spec.JoinsErrors = true, nil, isSameOutput(e.Stdout, e.Stderr)
+	spec.Streams = true
+	spec.Terminal = nil
+	spec.JoinsErrors = isSameOutput(e.Stdout, e.Stderr)
 	spec.ForwardsPorts = len(j.Console.Forwards) > 0
 	const remedy = "add --allow-shell, which trusts the nodes with the secrets"
 	switch {

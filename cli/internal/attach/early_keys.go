@@ -31,7 +31,8 @@ func (a *attachment) readKeysBeforeStart(local *client.Console) {
 	}
 	a.env.IsAttached.Store(true)
 	var hasStarted atomic.Bool
-	keys, starting := local.Stdin, local.Starting
+	keys := local.Stdin
+	starting := local.Starting
 	queue := &keyQueue{reads: make(chan []byte, maxEarlyReads)}
 	local.Stdin = queue
 	local.Starting = func(checkout string) {
@@ -46,7 +47,9 @@ func (a *attachment) readKeysBeforeStart(local *client.Console) {
 		for queue.err == nil {
 			var n int
 			n, queue.err = keys.Read(buffer)
-			switch typed, isEarly := buffer[:n], !hasStarted.Load(); {
+			typed := buffer[:n]
+			isEarly := !hasStarted.Load()
+			switch {
 			case isEarly && bytes.ContainsRune(typed, ctrlC):
 				exit := cmdenv.QuietExit(128 + int(syscall.SIGINT))
 				// Send SIGINT to the whole process group, as the terminal would if it were not in

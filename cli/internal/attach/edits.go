@@ -96,7 +96,8 @@ func (f *editFollowing) startFollowing(ctx context.Context, stream io.ReadWriter
 		WroteBack:  func(applied *writeback.Applied) { f.notes.addLines(DescribeWriteBack(applied)...) },
 		PromptNote: func(line string) { f.notes.addLines(line) },
 	})
-	f.follower, f.hasJoined = follower, f.shared.isGranted
+	f.follower = follower
+	f.hasJoined = f.shared.isGranted
 	streaming, endStreaming := context.WithCancel(ctx)
 	f.running.Go(func() {
 		defer endStreaming()

@@ -94,7 +94,8 @@ func (f *portForwarder) startWithCommand(ctx context.Context, cl *client.Client,
 	// Do not warn about a shared network here. The worker does so before the command starts, when
 	// the warning cannot disturb a prompt.
 	f.hasWarned = true
-	starting, notice := local.Starting, local.Notice
+	starting := local.Starting
+	notice := local.Notice
 	local.Starting = func(checkout string) {
 		starting(checkout)
 		f.advanceTo(forwardConnecting)
@@ -237,7 +238,8 @@ func (f *portForwarder) keepRelayRunning(ctx context.Context, cl *client.Client,
 func (f *portForwarder) runRelay(ctx context.Context, cl *client.Client, job *pb.Job, notice func(string)) error {
 	input, toRelay := io.Pipe()
 	fromRelay, output := io.Pipe()
-	hangup, tunnelEnded := make(chan struct{}), make(chan struct{})
+	hangup := make(chan struct{})
+	tunnelEnded := make(chan struct{})
 	tunnel := forward.Tunnel{Listeners: f.listeners, Notice: notice, Ready: func() { f.advanceTo(forwardRelaying) }}
 	var tunnelErr error
 	var helpers sync.WaitGroup

@@ -115,7 +115,9 @@ func (j *Job) askToShare(ctx context.Context, e *cmdenv.Env, cl *client.Client, 
 		if journal == nil {
 			continue
 		}
-		spec.Workspace.Shares, spec.Workspace.FollowsEdits, spec.Workspace.IsLive = mark.job, true, j.IsLive
+		spec.Workspace.Shares = mark.job
+		spec.Workspace.FollowsEdits = true
+		spec.Workspace.IsLive = j.IsLive
 		return &sharing{liveMark: mark, journal: journal}
 	}
 	if refusal != "" {
@@ -163,7 +165,8 @@ func (s *sharing) readNotice(line string) (isWanted bool) {
 		return false
 	case strings.HasPrefix(line, jobkind.NotSharedNotice):
 		isNew := !s.hasToldWhyNot // the worker repeats this notice in each attempt
-		s.isGranted, s.hasToldWhyNot = false, true
+		s.isGranted = false
+		s.hasToldWhyNot = true
 		return isNew
 	}
 	namesOtherJob := strings.Contains(line, jobkind.EmptyWorkspaceNotice) || strings.HasPrefix(line, jobkind.SecondWorkspaceNotice)

@@ -90,7 +90,8 @@ func beginAttachment(ctx context.Context, e *cmdenv.Env, stop stopProcess) (cont
 	a := &attachment{env: e, terminal: tty.New(e.Stdin, e.Stdout), stops: make(chan *stopRequest, 1),
 		seenSignals: make(chan os.Signal, 1), signalled: make(chan struct{}), hurry: make(chan struct{})}
 	a.ctx, a.leave = context.WithCancelCause(ctx)
-	signals, brokenPipes := make(chan os.Signal, 2), make(chan os.Signal, 1)
+	signals := make(chan os.Signal, 2)
+	brokenPipes := make(chan os.Signal, 1)
 	notifyStopSignals(signals)
 	notifyStopSignals(a.seenSignals)
 	// Catch SIGPIPE, so that a write to a closed pipe returns an error instead of killing weir.

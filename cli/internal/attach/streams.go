@@ -69,7 +69,8 @@ func (a *attachment) newConsole(hasTerminal bool, localTop string, alwaysRewrite
 	a.hasTerminal.Store(hasTerminal)
 	if hasTerminal {
 		sizes := make(chan *pb.WindowSize)
-		local.Resized, local.Suspended = sizes, a.suspendWithCommand
+		local.Resized = sizes
+		local.Suspended = a.suspendWithCommand
 		a.helpers.Go(func() { a.terminal.WatchSize(a.ctx, sizes) })
 	}
 	local.Starting = func(checkout string) {
@@ -85,7 +86,8 @@ func (a *attachment) newConsole(hasTerminal bool, localTop string, alwaysRewrite
 		paths := localpaths.Options{Remote: checkout, Local: filepath.ToSlash(localTop)}
 		if hasTerminal && tty.File(e.Stdout) != nil {
 			a.screen = tty.NewScreen(e.Stdout)
-			stdout.to, paths.IsPaused = a.screen, a.screen.IsEditing
+			stdout.to = a.screen
+			paths.IsPaused = a.screen.IsEditing
 			paths.SkipsPrompts = true
 		}
 		for stream, own := range map[*outputStream]io.Writer{stdout: e.Stdout, stderr: e.Stderr} {
@@ -93,7 +95,8 @@ func (a *attachment) newConsole(hasTerminal bool, localTop string, alwaysRewrite
 			knowsPaths := localTop != "" && checkout != ""
 			if knowsPaths && (paths.IsWatched || alwaysRewrites) {
 				rewriter := localpaths.NewWriter(stream.to, paths)
-				stream.to, a.rewriters = rewriter, append(a.rewriters, rewriter)
+				stream.to = rewriter
+				a.rewriters = append(a.rewriters, rewriter)
 			}
 		}
 	}

@@ -143,13 +143,18 @@ func (c *ciLog) BeginJob(job uint64, spec *pb.JobSpec, upload string) {
 	if c == nil {
 		return
 	}
-	c.job, c.spec, c.upload = fmt.Sprintf("weir job %d", job), spec, upload
-	c.logStarted, c.attempt = false, 0 // an earlier job may have been replaced
+	c.job = fmt.Sprintf("weir job %d", job)
+	c.spec = spec
+	c.upload = upload
+	// An earlier job may have been replaced.
+	c.logStarted = false
+	c.attempt = 0
 	c.beginSection(c.job, false)
 }
 
 func (c *ciLog) beginSection(title string, isOpen bool) {
-	c.mark, c.isOpen = strings.ToLower(rand.Text()), isOpen
+	c.mark = strings.ToLower(rand.Text())
+	c.isOpen = isOpen
 	c.system.begin(c, title, c.mark, isOpen)
 }
 
@@ -171,7 +176,8 @@ func (c *ciLog) RecordLog(d *pb.LogData) {
 		c.beginSection(c.job+": log", true)
 	}
 	if d.Attempt != c.attempt {
-		c.attempt, c.finder = d.Attempt, failure.Finder{}
+		c.attempt = d.Attempt
+		c.finder = failure.Finder{}
 	}
 	_, _ = c.finder.Write(d.Data)
 }

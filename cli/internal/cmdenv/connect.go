@@ -32,9 +32,11 @@ func (e *Env) AddClientFlags(c *cobra.Command) {
 
 // LoadCapability reads the user's capability.
 func (e *Env) LoadCapability() (capability.Capability, error) {
-	text, from := e.Connect, "--connect"
+	text := e.Connect
+	from := "--connect"
 	if text == "" {
-		text, from = os.Getenv(CapabilityEnv), CapabilityEnv
+		text = os.Getenv(CapabilityEnv)
+		from = CapabilityEnv
 	}
 	if text == "" {
 		return capability.Capability{}, UsageError("no capability: give --connect FILE or set %s (an admin makes one with `weir cap create`)", CapabilityEnv)
@@ -49,7 +51,8 @@ func (e *Env) LoadCapability() (capability.Capability, error) {
 	if err != nil {
 		return c, UsageError("%s: %w", from, err)
 	}
-	e.capabilitySource, e.cachedCapability = text, c
+	e.capabilitySource = text
+	e.cachedCapability = c
 	return c, nil
 }
 

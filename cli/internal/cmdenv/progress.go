@@ -59,7 +59,9 @@ func (p *progressLine) setText(to io.Writer, text string) {
 	defer p.mu.Unlock()
 	p.text = text
 	if p.timer == nil {
-		p.to, p.begun, p.timer = to, time.Now(), time.AfterFunc(progressInterval, p.drawText)
+		p.to = to
+		p.begun = time.Now()
+		p.timer = time.AfterFunc(progressInterval, p.drawText)
 	}
 }
 

@@ -20,7 +20,8 @@ func (e *Env) AddProxyFlag(fs *pflag.FlagSet) {
 
 // ProxyURL returns the proxy that the user named, or "".
 func (e *Env) ProxyURL() (string, error) {
-	text, from := cmp.Or(e.HTTPProxy, os.Getenv(ProxyEnv)), "--http-proxy"
+	text := cmp.Or(e.HTTPProxy, os.Getenv(ProxyEnv))
+	from := "--http-proxy"
 	if e.HTTPProxy == "" {
 		from = "$" + ProxyEnv
 	}

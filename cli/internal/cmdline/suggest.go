@@ -120,7 +120,8 @@ func FindSimilar(word string, names []string) (similar []string) {
 	for _, name := range names {
 		switch n := countEdits(word, name); {
 		case n < fewest:
-			fewest, similar = n, []string{name}
+			fewest = n
+			similar = []string{name}
 		case n == fewest:
 			similar = append(similar, name)
 		}

@@ -27,7 +27,8 @@ func MakeDir(prefix string) (dir string, remove func() error, err error) {
 // MakeLargeDir is like MakeDir, for a directory whose removal may take minutes. If ctx has ended,
 // the removal stops after removalGrace, and the next call with the same prefix removes the rest.
 func MakeLargeDir(ctx context.Context, prefix string) (dir string, remove func() error, err error) {
-	parent, lasting := os.TempDir(), "/var/tmp"
+	parent := os.TempDir()
+	lasting := "/var/tmp"
 	if _, err := os.Stat(lasting); err == nil && InMemory(parent) && !InMemory(lasting) {
 		parent = lasting
 	}

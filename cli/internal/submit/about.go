@@ -50,7 +50,8 @@ func (o *AboutOptions) findAutomatic(ctx context.Context, f *pflag.FlagSet, ci s
 	if found.Ref == "" && tree != nil && !f.Changed("ref") {
 		found.Ref = strings.TrimPrefix(gitexport.ReadBranch(ctx, tree.Top), "refs/heads/")
 	}
-	found.Name, found.Ref = fitAboutText(found.Name, fsm.MaxJobNameLen), fitAboutText(found.Ref, fsm.MaxRefLen)
+	found.Name = fitAboutText(found.Name, fsm.MaxJobNameLen)
+	found.Ref = fitAboutText(found.Ref, fsm.MaxRefLen)
 	found.Link = strings.ReplaceAll(found.Link, " ", "%20")
 	if fsm.ValidateAbout(&pb.JobAbout{Link: found.Link}) != nil {
 		// Drop an invalid link. A shortened link would not work.

@@ -52,7 +52,8 @@ func (o *Options) applyCacheBranch(ctx context.Context, e *cmdenv.Env, cl *clien
 		return err
 	}
 	if !pool.TakesReaders {
-		spec.Caches, spec.CacheKey = nil, ""
+		spec.Caches = nil
+		spec.CacheKey = ""
 		e.WarnOnRunPage(fmt.Sprintf("the build gets no caches: it must not change them (%s), "+
 			"and pool %s has a node or worker that is too old for --cache-branch", why, req.Pool))
 		return nil

@@ -83,7 +83,8 @@ func (o *ExecOptions) describeJob(c *cobra.Command, e *cmdenv.Env, argv []string
 	if err := o.useWorkingTree(e, c.Flags()); err != nil {
 		return nil, err
 	}
-	o.files.Quiet, o.files.ForWorkspace = true, true
+	o.files.Quiet = true
+	o.files.ForWorkspace = true
 	if err := o.files.CheckFlags(c.Flags(), false); err != nil {
 		return nil, err
 	}
@@ -115,7 +116,8 @@ func (o *ExecOptions) describeJob(c *cobra.Command, e *cmdenv.Env, argv []string
 // they work on the worker. It does so only if paths in the command's output are translated too.
 // Otherwise it warns that the paths are local.
 func (o *ExecOptions) translatePaths(e *cmdenv.Env, spec *pb.JobSpec) {
-	command, top := jobspec.CommandOf(spec), o.files.Tree.Top
+	command := jobspec.CommandOf(spec)
+	top := o.files.Tree.Top
 	var firstPath string
 	hasOtherMention := false
 	for _, argument := range command.GetArgv() {

@@ -96,7 +96,8 @@ const ServiceFlags = "service service-env service-port service-arg service-after
 
 // declareFlags is the table of all job flags, in the order of the help. It returns those that have one of the wanted uses.
 func (o *Options) declareFlags(c *cobra.Command, e *cmdenv.Env, wanted FlagUses) []flagSection {
-	t, ofKinds := &flagTable{wanted: wanted}, cmdline.NewFlagSet()
+	t := &flagTable{wanted: wanted}
+	ofKinds := cmdline.NewFlagSet()
 	o.kindOptions = kinds.AddFlags(ofKinds)
 	commonOfKinds, kindSections := o.kindOptions.Sections()
 

@@ -33,7 +33,8 @@ func (o *gitCredentialOptions) addFlags(f *pflag.FlagSet) {
 
 // addToJob reads the credentials, if a flag names them, and adds them to the job and its secrets.
 func (o *gitCredentialOptions) addToJob(e *cmdenv.Env, f *pflag.FlagSet, spec *pb.JobSpec, secrets map[string][]byte) error {
-	fromFile, fromVariable := f.Changed("git-credentials"), f.Changed("git-credentials-env")
+	fromFile := f.Changed("git-credentials")
+	fromVariable := f.Changed("git-credentials-env")
 	value := []byte(os.Getenv(o.variable))
 	switch {
 	case !fromFile && !fromVariable:
@@ -61,7 +62,8 @@ func (o *gitCredentialOptions) addToJob(e *cmdenv.Env, f *pflag.FlagSet, spec *p
 	if strings.HasPrefix(spec.Git.Url, "http://") {
 		e.PrintStatus("warning: --repo is http://, so the worker sends the git credentials unencrypted")
 	}
-	spec.Git.CredentialsSecret, secrets[gitCredentialsID] = gitCredentialsID, value
+	spec.Git.CredentialsSecret = gitCredentialsID
+	secrets[gitCredentialsID] = value
 	if err := seal.Check(secrets); err != nil {
 		return cmdenv.UsageError("%w", err)
 	}

@@ -98,7 +98,8 @@ func (o *ExecOptions) reopenJob(c *cobra.Command, e *cmdenv.Env, cl *client.Clie
 	}
 	spec := describeReopening(old, argv, e.Now())
 	unpinned := jobview.PinImages(spec, func() []byte { return jobview.ReadLogStart(c.Context(), cl, old) })
-	spec.AllowShell, spec.TimeLimitMs = o.allowShell, cmp.Or(o.timeout.Milliseconds(), spec.TimeLimitMs)
+	spec.AllowShell = o.allowShell
+	spec.TimeLimitMs = cmp.Or(o.timeout.Milliseconds(), spec.TimeLimitMs)
 	secrets, err := o.secrets.Read(e)
 	if err == nil {
 		err = o.gitLogin.addToJob(e, c.Flags(), spec, secrets)
@@ -146,7 +147,9 @@ func describeReopening(old *pb.Job, argv []string, now time.Time) *pb.JobSpec {
 		// The old job got CI=true by default. The new job has attached streams, so it does not.
 		command.Env = append(command.Env, &pb.EnvVar{Name: "CI", Value: "true"})
 	}
-	spec.Reopens, spec.KeptOn, spec.KeepFailedMs = old.Id, "", 0
+	spec.Reopens = old.Id
+	spec.KeptOn = ""
+	spec.KeepFailedMs = 0
 	if jobspec.KeptUntil(old).After(now) {
 		spec.KeptOn = jobview.LastAttempt(old).GetWorker()
 	}
@@ -158,11 +161,17 @@ func describeReopening(old *pb.Job, argv []string, now time.Time) *pb.JobSpec {
 	if spec.Git != nil {
 		spec.Git.CredentialsSecret = ""
 	}
-	spec.Artifacts, spec.RequireArtifacts, spec.RetryExitCodes, spec.AtMostOnce = nil, false, nil, false
-	spec.Workspace, spec.Urgent, spec.CancelOnDisconnect = nil, false, false
+	spec.Artifacts = nil
+	spec.RequireArtifacts = false
+	spec.RetryExitCodes = nil
+	spec.AtMostOnce = false
+	spec.Workspace = nil
+	spec.Urgent = false
+	spec.CancelOnDisconnect = false
 	// Inspecting another client's job must not hold up that client's jobs or use their priority.
 	if jobspec.IsShared(old) {
-		spec.Concurrency, spec.Priority = nil, 0
+		spec.Concurrency = nil
+		spec.Priority = 0
 	}
 	return spec
 }

@@ -176,7 +176,8 @@ func listValues(f *pflag.FlagSet, name string) []string {
 // applyKeys copies the project file's values to the flags that the user did not give. Environment
 // variables from both are merged by name.
 func (p *project) applyKeys(f *pflag.FlagSet, kind *kinds.Options) (err error) {
-	keys, isIgnored := p.keys, p.findIgnoredKeys(f, kind)
+	keys := p.keys
+	isIgnored := p.findIgnoredKeys(f, kind)
 	if kind.RunsCommand() {
 		err = p.addVariables(f)
 	} else {
@@ -207,7 +208,8 @@ func (p *project) findIgnoredKeys(f *pflag.FlagSet, kind *kinds.Options) map[str
 		}
 		return inFile(name)
 	}
-	isOnHost, hasOwnServices := inEffect("image") == "", f.Changed("service")
+	isOnHost := inEffect("image") == ""
+	hasOwnServices := f.Changed("service")
 	hasOtherImage := inFile("image") != "" && inEffect("image") != inFile("image")
 	isIgnored := map[string]bool{
 		"pool":      true, // useWorkingTree sets the pool

@@ -33,7 +33,8 @@ func (o *Options) useWorkingTree(e *cmdenv.Env, f *pflag.FlagSet) error {
 	if err != nil {
 		return err
 	}
-	o.files.Tree, o.files.Upload = tree, tree.Top
+	o.files.Tree = tree
+	o.files.Upload = tree.Top
 	project, err := readProject(tree, e)
 	if err != nil {
 		return err
@@ -50,7 +51,8 @@ func (o *Options) useWorkingTree(e *cmdenv.Env, f *pflag.FlagSet) error {
 		return err
 	}
 	isEmpty := func(text string) bool { return text == "" }
-	o.files.Artifacts, o.files.Caches = slices.DeleteFunc(o.files.Artifacts, isEmpty), slices.DeleteFunc(o.files.Caches, isEmpty)
+	o.files.Artifacts = slices.DeleteFunc(o.files.Artifacts, isEmpty)
+	o.files.Caches = slices.DeleteFunc(o.files.Caches, isEmpty)
 	if o.cacheBranch != "" && len(o.files.Caches) == 0 {
 		o.files.CacheKey = "" // A CI step gives both flags, whether or not the project file has caches.
 	}

@@ -113,7 +113,8 @@ func describeBlamed(failing []*pb.Worker, ready int) string {
 	}
 	var names []string
 	for _, w := range failing[:min(len(failing), maxFailingNamed)] {
-		blame, heldBack := BlameOf(w), ""
+		blame := BlameOf(w)
+		heldBack := ""
 		if blame.HeldBack {
 			heldBack = ", held back"
 		}

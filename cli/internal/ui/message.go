@@ -35,7 +35,8 @@ func wrapLine(text string, width int) (lines []string) {
 
 // splitOutsideBackquotes splits text at spaces. A backquote without a partner is an ordinary character.
 func splitOutsideBackquotes(text string) (words []string) {
-	word, isQuoted := "", false
+	word := ""
+	isQuoted := false
 	for i, r := range text {
 		if r == '`' {
 			isQuoted = !isQuoted && strings.Contains(text[i+1:], "`")

@@ -100,7 +100,8 @@ func Wrap(text string, n int) (lines []string) {
 			case utf8.RuneCountInString(line)+1+utf8.RuneCountInString(part) <= n:
 				line += " " + part
 			default:
-				lines, line = append(lines, line), part
+				lines = append(lines, line)
+				line = part
 			}
 		}
 	}
@@ -111,7 +112,8 @@ func Wrap(text string, n int) (lines []string) {
 func cutWord(word string, n int) (parts []string) {
 	for r := []rune(word); len(r) > 0; {
 		k := min(len(r), n)
-		parts, r = append(parts, string(r[:k])), r[k:]
+		parts = append(parts, string(r[:k]))
+		r = r[k:]
 	}
 	return parts
 }

@@ -33,7 +33,8 @@ type jobSummary struct {
 
 // jobHandler serves /job/ID and /job/ID.json.
 func (s *Server) jobHandler() http.Handler {
-	page, summary := s.pageHandler(s.jobPage), s.viewerHandler(s.serveJobSummary)
+	page := s.pageHandler(s.jobPage)
+	summary := s.viewerHandler(s.serveJobSummary)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if id, ok := strings.CutSuffix(r.PathValue("id"), ".json"); ok {
 			r.SetPathValue("id", id)

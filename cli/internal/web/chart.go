@@ -23,7 +23,9 @@ func drawWaitChart(waits []feed.Wait, since int64, now time.Time) template.HTML 
 	var longest, jobs, sum int64
 	for _, w := range waits {
 		if w.At >= begin {
-			longest, jobs, sum = max(longest, w.Longest), jobs+w.Jobs, sum+w.Sum
+			longest = max(longest, w.Longest)
+			jobs += w.Jobs
+			sum += w.Sum
 		}
 	}
 	if jobs == 0 {

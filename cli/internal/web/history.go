@@ -57,12 +57,15 @@ func (s *Server) readHistory(ctx context.Context, v *viewer, q jobsQuery, curren
 	if q.Name == "" && q.Repo == "" && q.Hint == "" {
 		return nil
 	}
-	q.State, q.Before, q.Unrunnable = "", 0, false
+	q.State = ""
+	q.Before = 0
+	q.Unrunnable = false
 	req, err := q.listRequest()
 	if err != nil {
 		return nil
 	}
-	req.Outcomes, req.Limit = resultOutcomes, historyLength
+	req.Outcomes = resultOutcomes
+	req.Limit = historyLength
 	ctx, cancel := context.WithTimeout(ctx, historyTimeout)
 	defer cancel()
 	list, err := queryOrStale(ctx, v.connection, "history "+q.path(), func(ctx context.Context, cl *client.Client, stale bool) (*pb.ListJobsReply, error) {
@@ -95,7 +98,9 @@ func newHistory(root string, jobs []*pb.Job, current uint64) *history {
 		}
 	}
 	top := roundUpScale(longest)
-	h.Top, h.Half, h.Succeeded = formatTick(top), formatTick(top/2), len(successes)
+	h.Top = formatTick(top)
+	h.Half = formatTick(top / 2)
+	h.Succeeded = len(successes)
 	slices.Sort(successes)
 	if len(successes) > 0 {
 		h.Median = ui.Short(successes[len(successes)/2])

@@ -131,9 +131,11 @@ func (s *Server) jobPage(r *http.Request, v *viewer) (*page, error) {
 		d.Report = s.readReports(r.Context(), v, j)
 		d.Deletions = listDeletions(r.Context(), v, j, d.Report)
 	}
-	command, live := fmt.Sprintf("weir logs -f %d", j.Id), 2000
+	command := fmt.Sprintf("weir logs -f %d", j.Id)
+	live := 2000
 	if j.State == pb.JobState_JOB_STATE_SETTLED {
-		command, live = fmt.Sprintf("weir logs %d", j.Id), 0
+		command = fmt.Sprintf("weir logs %d", j.Id)
+		live = 0
 	}
 	if d.Chosen != nil {
 		if !d.Latest {
@@ -158,7 +160,9 @@ func (d *jobData) explainWait(ctx context.Context, a *connection) error {
 	r, err := cachedQuery(ctx, a, fmt.Sprint("explain ", d.Id), func(ctx context.Context, cl *client.Client) (*pb.ExplainReply, error) {
 		return cl.Jobs().Explain(ctx, &pb.ExplainRequest{Id: d.Id})
 	})
-	d.Why, d.Ahead, d.Details = r.GetWhy(), r.GetAhead(), r.GetDetails()
+	d.Why = r.GetWhy()
+	d.Ahead = r.GetAhead()
+	d.Details = r.GetDetails()
 	return err
 }
 

@@ -59,7 +59,8 @@ type jobRow struct {
 func newJobRow(j *pb.Job) jobRow {
 	view := &pb.JobView{Job: j.Id, Client: j.Client, Urgent: j.Urgent, Slots: ui.SlotsOf(j), SubmittedMs: j.SubmittedMs}
 	if last := lastAttempt(j); j.State == pb.JobState_JOB_STATE_RUNNING {
-		view.Worker, view.StartedMs = last.GetWorker(), last.GetStartedMs()
+		view.Worker = last.GetWorker()
+		view.StartedMs = last.GetStartedMs()
 	}
 	return jobRow{view, j.Pool, j}
 }

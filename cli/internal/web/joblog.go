@@ -99,7 +99,8 @@ func (s *Server) initialLines(r *http.Request, v *viewer, j *pb.Job, a *pb.Attem
 		Query:    r.FormValue("q"),
 	}
 	if state.Err != nil {
-		d.Why, d.Indexed = v.describeError(state.Err), true
+		d.Why = v.describeError(state.Err)
+		d.Indexed = true
 		if code, _ := classifyError(state.Err); code == http.StatusGone {
 			d.Why = "the log is no longer kept"
 		}
@@ -324,7 +325,10 @@ func (s *Server) followLog(w http.ResponseWriter, r *http.Request, v *viewer) er
 
 func (s *Server) sendLines(ctx context.Context, v *viewer, log *logview.Log, next int, send func(string, ...any) error) error {
 	alive := time.Tick(keepaliveInterval)
-	for sent, why, behind := int64(-1), "", false; ; {
+	sent := int64(-1)
+	why := ""
+	behind := false
+	for {
 		state := v.redactState(log.State())
 		hasNews := state.Bytes != sent || state.Why != why || state.Complete
 		switch {
@@ -352,7 +356,8 @@ func (s *Server) sendLines(ctx context.Context, v *viewer, log *logview.Log, nex
 			if behind { // the lines did not fit in one event
 				continue
 			}
-			sent, why = state.Bytes, state.Why
+			sent = state.Bytes
+			why = state.Why
 			if state.Complete {
 				return send("event: end\ndata: \n\n")
 			}

@@ -88,15 +88,18 @@ func (s *Server) jobsPage(r *http.Request, v *viewer) (*page, error) {
 		})
 	}
 	if code, _ := classifyError(err); code == http.StatusBadRequest && wantsPage(r) { // keep the form, so that it can be corrected
-		data.Err, p.status = v.describeError(err), code
+		data.Err = v.describeError(err)
+		p.status = code
 		return p, nil
 	}
 	if err != nil {
 		return nil, err
 	}
-	data.Jobs, data.Sharing = list.Jobs, list.SharedClients
+	data.Jobs = list.Jobs
+	data.Sharing = list.SharedClients
 	if q.Before == 0 {
-		p.RefreshMs, data.History = 3000, s.readHistory(r.Context(), v, q.withCommonName(list.Jobs), 0)
+		p.RefreshMs = 3000
+		data.History = s.readHistory(r.Context(), v, q.withCommonName(list.Jobs), 0)
 	}
 	q.Before = list.NextBefore
 	if q.Before != 0 {
@@ -135,7 +138,10 @@ func parseJobsQuery(in url.Values) jobsQuery {
 
 // Details describes the fields under "More filters" that are set.
 func (q jobsQuery) Details() (set []string) {
-	q.Search, q.Pool, q.State, q.Before = "", "", "", 0
+	q.Search = ""
+	q.Pool = ""
+	q.State = ""
+	q.Before = 0
 	if q.Repo != "" && !q.hasPartialRepo() {
 		q.Repo = ui.ShortRepository(q.Repo)
 	}
@@ -171,7 +177,8 @@ func (q jobsQuery) findJobs(ctx context.Context, cl *client.Client, req *pb.List
 	if !q.hasPartialRepo() {
 		return findJobs(ctx, cl, req)
 	}
-	req.Search, req.Repository = req.Search+" "+q.Repo, ""
+	req.Search = req.Search + " " + q.Repo
+	req.Repository = ""
 	list, err := findJobs(ctx, cl, req)
 	if err == nil { // the search also matches names and commands, so keep only matching repositories
 		list.Jobs = slices.DeleteFunc(list.Jobs, func(j *pb.Job) bool {
@@ -196,7 +203,8 @@ func (q jobsQuery) listRequest() (*pb.ListJobsRequest, error) {
 	if !ok {
 		return nil, fmt.Errorf("%w: state %q; use queued, running, settled, succeeded, failed or cancelled", errBadRequest, q.State)
 	}
-	req.States, req.Outcomes = states, outcomeFilters[q.State]
+	req.States = states
+	req.Outcomes = outcomeFilters[q.State]
 	if q.Since != "" {
 		d, err := duration.Parse(q.Since)
 		if err != nil || d <= 0 {
@@ -209,7 +217,8 @@ func (q jobsQuery) listRequest() (*pb.ListJobsRequest, error) {
 
 // flagPairs returns the query as pairs of flag name and value.
 func (q jobsQuery) flagPairs() [][2]string {
-	before, unrunnable := "", ""
+	before := ""
+	unrunnable := ""
 	if q.Unrunnable {
 		unrunnable = "true"
 	}
@@ -236,10 +245,12 @@ func (q jobsQuery) path() string {
 func (q jobsQuery) commandLine() string {
 	argv := []string{"weir", "jobs"}
 	if q.hasPartialRepo() { // --repo takes a whole address
-		q.Search, q.Repo = strings.TrimSpace(q.Search+" "+q.Repo), ""
+		q.Search = strings.TrimSpace(q.Search + " " + q.Repo)
+		q.Repo = ""
 	}
 	if q.Unrunnable {
-		q.State, q.Unrunnable = "unrunnable", false
+		q.State = "unrunnable"
+		q.Unrunnable = false
 	}
 	for _, f := range q.flagPairs() {
 		if f[1] != "" {
@@ -259,12 +270,15 @@ func findJobs(ctx context.Context, cl *client.Client, req *pb.ListJobsRequest) (
 		if err != nil {
 			return nil, err
 		}
-		found.Jobs, found.NextBefore = append(found.Jobs, page.Jobs...), page.NextBefore
-		found.SharedClients, found.WithShared = page.SharedClients, page.WithShared
+		found.Jobs = append(found.Jobs, page.Jobs...)
+		found.NextBefore = page.NextBefore
+		found.SharedClients = page.SharedClients
+		found.WithShared = page.WithShared
 		if page.NextBefore == 0 || len(found.Jobs) >= want {
 			break
 		}
-		req.Before, req.Limit = page.NextBefore, uint32(want-len(found.Jobs))
+		req.Before = page.NextBefore
+		req.Limit = uint32(want - len(found.Jobs))
 	}
 	return found, nil
 }

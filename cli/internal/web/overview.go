@@ -89,7 +89,8 @@ func readOverview(ctx context.Context, cl *client.Client, stale bool) (*overview
 		r, err := cl.Admin().ListWorkers(asking, &pb.ListWorkersRequest{Stale: stale})
 		workers = r.GetWorkers()
 		if client.Reason(err) == reason.Denied {
-			d.OwnOnly, err = true, nil
+			d.OwnOnly = true
+			err = nil
 		}
 		return err
 	})
@@ -158,7 +159,8 @@ func (d *overviewData) readJobs(ctx context.Context, cl *client.Client, pools []
 	running, waiting := d.Running.Rows, d.Waiting.Rows
 	slices.SortStableFunc(running, func(a, b jobRow) int { return cmp.Compare(b.StartedMs, a.StartedMs) })
 	slices.SortStableFunc(waiting, func(a, b jobRow) int { return cmp.Compare(a.SubmittedMs, b.SubmittedMs) })
-	d.Running.Rows, d.Waiting.Rows = running[:min(len(running), jobsShown)], waiting[:min(len(waiting), jobsShown)]
+	d.Running.Rows = running[:min(len(running), jobsShown)]
+	d.Waiting.Rows = waiting[:min(len(waiting), jobsShown)]
 	describeRows(ctx, cl, d.Running.Rows, d.Waiting.Rows)
 	return nil
 }

@@ -74,7 +74,8 @@ func readPoolJobs(ctx context.Context, cl *client.Client, name string, stale boo
 
 // changePool does what `weir pool pause` and `weir pool unpause` do.
 func changePool(ctx context.Context, v *viewer, r *http.Request) (to, notice string, err error) {
-	name, resume := r.PathValue("pool"), r.PostFormValue("do") == "unpause"
+	name := r.PathValue("pool")
+	resume := r.PostFormValue("do") == "unpause"
 	_, err = v.client.Admin().PausePool(ctx, &pb.PausePoolRequest{Name: name, Resume: resume, Reason: r.PostFormValue("reason")})
 	notice = "Pool " + name + " is paused: it accepts jobs, but starts none."
 	if resume {

@@ -94,7 +94,8 @@ func (d *overviewData) addStuckJobs(p *pb.Pool, rows []jobRow) {
 	if rest <= 0 {
 		return
 	}
-	path, jobs := jobsQuery{Pool: p.Name, Unrunnable: true}.path(), ui.Count(rest, "waiting job", "waiting jobs")
+	path := jobsQuery{Pool: p.Name, Unrunnable: true}.path()
+	jobs := ui.Count(rest, "waiting job", "waiting jobs")
 	if len(rows) > 0 {
 		jobs = ui.Count(rest, "more job", "more jobs")
 	}

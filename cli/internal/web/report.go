@@ -47,7 +47,8 @@ type reportCell struct {
 }
 
 func (s *Server) reportPage(r *http.Request, v *viewer) (*page, error) {
-	pool, since := r.PathValue("pool"), cmp.Or(r.FormValue("since"), defaultReportPeriod)
+	pool := r.PathValue("pool")
+	since := cmp.Or(r.FormValue("since"), defaultReportPeriod)
 	age, offset, err := parseReportQuery(since, r.FormValue("utc-offset"))
 	if err != nil {
 		return nil, err
@@ -88,8 +89,12 @@ func parseReportQuery(since, utcOffset string) (age time.Duration, offsetMinutes
 
 // addTables makes the tables, with links to jobs and workers.
 func (d *reportData) addTables(root string) {
-	d.ByClient, d.ByHour, d.ByWorker = newReportTable(d.ClientTable()), newReportTable(d.HourTable()), newReportTable(d.WorkerTable())
-	d.ByTime, d.ByMemory, d.Flaky = newReportTable(d.TimeTable()), newReportTable(d.MemoryTable()), newReportTable(d.FlakyTable())
+	d.ByClient = newReportTable(d.ClientTable())
+	d.ByHour = newReportTable(d.HourTable())
+	d.ByWorker = newReportTable(d.WorkerTable())
+	d.ByTime = newReportTable(d.TimeTable())
+	d.ByMemory = newReportTable(d.MemoryTable())
+	d.Flaky = newReportTable(d.FlakyTable())
 	d.ByTime.linkNames(root, d.Pool, d.NamesByTime)
 	d.ByMemory.linkNames(root, d.Pool, d.NamesByMemory)
 	d.Flaky.linkNames(root, d.Pool, d.FlakyNames)

@@ -40,13 +40,16 @@ type axisTick struct{ X, Text string }
 
 // drawLoadCharts draws the slots in use and the waits by hour, and in a long period also by hour of the day.
 func drawLoadCharts(r poolreport.Report) []barChart {
-	hours, by := r.ListHours(), "by hour"
+	hours := r.ListHours()
+	by := "by hour"
 	if len(hours) > maxHoursCharted {
-		hours, by = hours[len(hours)-maxHoursCharted:], "by hour in the last 31 days"
+		hours = hours[len(hours)-maxHoursCharted:]
+		by = "by hour in the last 31 days"
 	}
 	charts := []barChart{drawSlotChart(hours, by, r.Slots), drawWaitsChart(hours, by)}
 	if r.IsLong() {
-		hours, by = r.ListHoursOfDay(), "by hour of the day"
+		hours = r.ListHoursOfDay()
+		by = "by hour of the day"
 		charts = append(charts, drawSlotChart(hours, by, r.Slots), drawWaitsChart(hours, by))
 	}
 	return charts
@@ -60,7 +63,8 @@ func drawSlotChart(hours []poolreport.Hour, by string, slots int64) barChart {
 	top += top % 2
 	c := barChart{Title: "Slots in use, " + by, Front: "mean", Back: "peak", Top: strconv.FormatInt(top, 10), Half: strconv.FormatInt(top/2, 10)}
 	if slots > 0 {
-		c.Line, c.LineY = "the pool's slots now", percent(1-float64(slots)/float64(top))
+		c.Line = "the pool's slots now"
+		c.LineY = percent(1 - float64(slots)/float64(top))
 	}
 	c.addBars(hours, func(h poolreport.Hour) (front, back float64, text string) {
 		text = fmt.Sprintf("%s: %.1f slots on average, %d at most, by %s", h.Label, h.GetMeanSlots(),
@@ -78,7 +82,8 @@ func drawWaitsChart(hours []poolreport.Hour, by string) barChart {
 	top := roundUpScale(time.Duration(longest) * time.Millisecond)
 	c := barChart{Title: "Waits, " + by, Front: "median", Back: "95th percentile", Top: formatTick(top), Half: formatTick(top / 2)}
 	c.addBars(hours, func(h poolreport.Hour) (front, back float64, text string) {
-		w, topMs := h.GetWaits(), float64(top.Milliseconds())
+		w := h.GetWaits()
+		topMs := float64(top.Milliseconds())
 		text = fmt.Sprintf("%s: median %s, 95th percentile %s, of %s", h.Label,
 			shortDuration(w.GetMedianMs()), shortDuration(w.GetP95Ms()), formatCount(w.GetJobs(), "job", "jobs"))
 		return float64(w.GetMedianMs()) / topMs, float64(w.GetP95Ms()) / topMs, text
@@ -104,10 +109,13 @@ func (c *barChart) addBars(hours []poolreport.Hour, measure func(poolreport.Hour
 // chooseTicks labels a few hours, as many as fit on a phone. If there are several days, it labels midnights.
 func chooseTicks(hours []poolreport.Hour, columns int) (ticks []axisTick) {
 	const day, midnight = 24, " 00:00"
-	first, step, suffix := 0, (columns+2)/3, ""
+	first := 0
+	step := (columns + 2) / 3
+	suffix := ""
 	if columns > 3*day {
 		first = slices.IndexFunc(hours, func(h poolreport.Hour) bool { return strings.HasSuffix(h.Label, midnight) })
-		step, suffix = (columns/(4*day)+1)*day, midnight
+		step = (columns/(4*day) + 1) * day
+		suffix = midnight
 	}
 	for i := max(first, 0); i < min(len(hours), columns*5/6); i += step { // a label needs room to its right
 		ticks = append(ticks, axisTick{percent(float64(i) / float64(columns)), strings.TrimSuffix(hours[i].Label, suffix)})

@@ -86,7 +86,8 @@ func New(o Options) (*Server, error) {
 		if err != nil || !isPlainWebURL(u) {
 			return nil, fmt.Errorf("base URL %q: want one like https://ci.example.org/weir", o.BaseURL)
 		}
-		s.origin, s.root = u, strings.TrimRight(u.Path, "/")
+		s.origin = u
+		s.root = strings.TrimRight(u.Path, "/")
 	}
 	var err error
 	if s.views, err = parseViews(); err != nil {
@@ -241,7 +242,8 @@ func (s *Server) renderError(w http.ResponseWriter, r *http.Request, v *viewer, 
 		Denied      bool // another capability may help
 	}{title, strings.TrimPrefix(v.describeError(err), title+"."), code == http.StatusUnauthorized || code == http.StatusForbidden}}
 	if code == http.StatusServiceUnavailable && r.Method == http.MethodGet {
-		p.Retry, p.RefreshMs = true, 2000
+		p.Retry = true
+		p.RefreshMs = 2000
 	}
 	if err := s.renderPage(w, r, v, code, p); err != nil {
 		http.Error(w, title, code)
@@ -297,7 +299,9 @@ func classifyError(err error) (code int, title string) {
 
 // renderPage writes a page. It replaces bidirectional control characters, so no text can reorder other text.
 func (s *Server) renderPage(w http.ResponseWriter, r *http.Request, v *viewer, code int, p *page) error {
-	p.Root, p.Assets, p.Viewer = s.root, s.assetsHash, v
+	p.Root = s.root
+	p.Assets = s.assetsHash
+	p.Viewer = v
 	queriesNodesDirectly := p.view == "cluster" || p.view == "events"
 	showsLeadersState := code == http.StatusOK && !queriesNodesDirectly
 	p.Stale = v != nil && showsLeadersState && v.leaderless.Load()

@@ -125,7 +125,8 @@ func readWorker(ctx context.Context, cl *client.Client, pool, name string) (*wor
 	for _, j := range d.Running {
 		d.Used += j.Slots
 	}
-	d.Jobs, d.Waiting = rowsOfViews(pool, d.Running), rowsOfViews(pool, d.Reserved)
+	d.Jobs = rowsOfViews(pool, d.Running)
+	d.Waiting = rowsOfViews(pool, d.Reserved)
 	d.Delivering = rowsOfViews(pool, d.AwaitingArtifacts)
 	describeRows(ctx, cl, d.Jobs, d.Waiting, d.Delivering)
 	return d, nil
@@ -134,7 +135,9 @@ func readWorker(ctx context.Context, cl *client.Client, pool, name string) (*wor
 // changeWorker pauses or unpauses a worker, or evicts its jobs, like the subcommands of `weir
 // worker`.
 func changeWorker(ctx context.Context, v *viewer, r *http.Request) (to, notice string, err error) {
-	pool, name, why := r.PathValue("pool"), r.PathValue("name"), r.PostFormValue("reason")
+	pool := r.PathValue("pool")
+	name := r.PathValue("name")
+	why := r.PostFormValue("reason")
 	to = pathTo("worker", pool, name)
 	switch r.PostFormValue("do") {
 	case "pause", "unpause":

@@ -84,7 +84,10 @@ func (p program) ExecSelf() error {
 // runChild runs the program as a worker that obeys this process, and returns its exit code.
 func (p program) runChild(orders <-chan byte, log io.Writer) (int, error) {
 	child := exec.Command(p.path, p.args[1:]...)
-	child.Env, child.Stdout, child.Stderr, child.WaitDelay = append(slices.Clone(p.env), childVariable+"=1"), log, log, time.Second
+	child.Env = append(slices.Clone(p.env), childVariable+"=1")
+	child.Stdout = log
+	child.Stderr = log
+	child.WaitDelay = time.Second
 	input, err := child.StdinPipe()
 	if err == nil {
 		err = child.Start()

@@ -54,7 +54,8 @@ func (s Service) Install(out io.Writer) error {
 		return err
 	}
 	defer func() { _ = manager.Disconnect() }()
-	log, account := filepath.Join(dirs[0], "worker.log"), `NT SERVICE\`+s.Name
+	log := filepath.Join(dirs[0], "worker.log")
+	account := `NT SERVICE\` + s.Name
 	service, err := manager.CreateService(s.Name, program, mgr.Config{
 		DisplayName: s.Name, Description: "weir build worker", StartType: mgr.StartAutomatic, ServiceStartName: account,
 	}, "worker", "service", "run", "--name", s.Name, "--config", files[0], "--log", log)
@@ -103,7 +104,8 @@ func (s Service) readConfig() (dirs, files []string, err error) {
 	if err != nil {
 		return nil, nil, err
 	}
-	cfg, flags := workerd.Default(), pflag.NewFlagSet("", pflag.ContinueOnError)
+	cfg := workerd.Default()
+	flags := pflag.NewFlagSet("", pflag.ContinueOnError)
 	cfg.AddFlags(flags)
 	x := engines.New(flags)
 	cmdline.AddConfigFlag(flags)
@@ -172,7 +174,8 @@ func serviceAccount(name string) (*windows.SID, error) {
 	for _, unit := range utf16.Encode([]rune(strings.ToUpper(name))) {
 		text = binary.LittleEndian.AppendUint16(text, unit)
 	}
-	sum, sid := sha1.Sum(text), "S-1-5-80"
+	sum := sha1.Sum(text)
+	sid := "S-1-5-80"
 	for part := range slices.Chunk(sum[:], 4) {
 		sid += fmt.Sprint("-", binary.LittleEndian.Uint32(part))
 	}

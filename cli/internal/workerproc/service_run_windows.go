@@ -31,7 +31,8 @@ func (s Service) Execute(_ []string, requests <-chan svc.ChangeRequest, statuses
 	worker.args = []string{worker.path, "worker", "--config", s.Config}
 	stopping, stop := context.WithCancel(context.Background())
 	defer stop()
-	orders, ended := make(chan byte, 2), make(chan int)
+	orders := make(chan byte, 2)
+	ended := make(chan int)
 	go func() { ended <- worker.keepRunning(stopping, orders, &serviceLog{path: s.Log}) }()
 	status := svc.Status{State: svc.Running, Accepts: svc.AcceptStop | svc.AcceptShutdown}
 	statuses <- status
@@ -44,7 +45,9 @@ func (s Service) Execute(_ []string, requests <-chan svc.ChangeRequest, statuses
 		case r := <-requests:
 			if order, ok := map[svc.Cmd]byte{svc.Stop: orderDrain, svc.Shutdown: orderStop}[r.Cmd]; ok {
 				stop()
-				status.State, status.Accepts, status.WaitHint = svc.StopPending, svc.AcceptShutdown, uint32(4*progressInterval.Milliseconds())
+				status.State = svc.StopPending
+				status.Accepts = svc.AcceptShutdown
+				status.WaitHint = uint32(4 * progressInterval.Milliseconds())
 				select {
 				case orders <- order:
 				default: // two orders are already queued

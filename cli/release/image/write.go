@@ -108,7 +108,10 @@ func tarDirectory(file, dir string) (err error) {
 		}
 		header := &tar.Header{Typeflag: tar.TypeReg, Name: strings.TrimPrefix(path, dir+"/"), Mode: 0o644, Size: info.Size(), Format: tar.FormatUSTAR}
 		if e.IsDir() {
-			header.Typeflag, header.Name, header.Mode, header.Size = tar.TypeDir, header.Name+"/", 0o755, 0
+			header.Typeflag = tar.TypeDir
+			header.Name += "/"
+			header.Mode = 0o755
+			header.Size = 0
 			return w.WriteHeader(header)
 		}
 		if err := w.WriteHeader(header); err != nil {

@@ -176,7 +176,8 @@ func applyBackups(ctx context.Context, e *cmdenv.Env, c capability.Capability) e
 }
 
 func applyWorker(ctx context.Context, e *cmdenv.Env, o ApplyOptions) error {
-	service, w := setup.WorkerService, o.Worker
+	service := setup.WorkerService
+	w := o.Worker
 	m, err := service.OpenMachine(ctx)
 	m.Notify = e.PrintStatus
 	if err == nil {
@@ -194,7 +195,8 @@ func applyWorker(ctx context.Context, e *cmdenv.Env, o ApplyOptions) error {
 	if err := startService(ctx, service, address, o.Wait); err != nil {
 		return err
 	}
-	pool, unreached := w.Capability.Param(capability.ParamPool), reachAnyNode(ctx, e, w.Capability, cmp.Or(m.ReadClusterProxy(), os.Getenv(cmdenv.ProxyEnv)))
+	pool := w.Capability.Param(capability.ParamPool)
+	unreached := reachAnyNode(ctx, e, w.Capability, cmp.Or(m.ReadClusterProxy(), os.Getenv(cmdenv.ProxyEnv)))
 	switch isPending := w.Capability.Param(capability.ParamPending) != ""; {
 	case isPending:
 		if unreached != nil {

@@ -61,8 +61,10 @@ func FinishCluster(ctx context.Context, e *cmdenv.Env, o FinishOptions) (err err
 	if name := strings.ToLower(o.Client); name == "admin" || name == "worker" {
 		return cmdenv.UsageError("--client %s: %s.cap is another capability's file; choose another name", o.Client, name)
 	}
-	f.nodes, f.again = f.plan.AllNodes(), "`"+f.dir.finishCommand()+"`"
-	f.pool, f.isRepeat = f.plan.Pool, hasFile(f.adminFile())
+	f.nodes = f.plan.AllNodes()
+	f.again = "`" + f.dir.finishCommand() + "`"
+	f.pool = f.plan.Pool
+	f.isRepeat = hasFile(f.adminFile())
 	if err := f.createAdmin(ctx); err != nil {
 		return err
 	}
@@ -174,7 +176,8 @@ func (f finisher) createAdmin(ctx context.Context) error {
 func (f finisher) awaitStep(ctx context.Context, what string, problems func() []string) error {
 	began := f.Now()
 	// Print nothing in the first three seconds, when the cluster may just be starting.
-	told, toldAt := "", began.Add(-7*time.Second)
+	told := ""
+	toldAt := began.Add(-7 * time.Second)
 	for {
 		list := problems()
 		if len(list) == 0 {
@@ -187,7 +190,8 @@ func (f finisher) awaitStep(ctx context.Context, what string, problems func() []
 		}
 		if text != told && f.Now().Sub(toldAt) > 10*time.Second {
 			f.PrintWrapped("waiting for %s:%s", what, text)
-			told, toldAt = text, f.Now()
+			told = text
+			toldAt = f.Now()
 		}
 		if err := retry.Sleep(ctx, 250*time.Millisecond); err != nil {
 			return err

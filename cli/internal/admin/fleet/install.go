@@ -40,7 +40,8 @@ func InstallOverSSH(ctx context.Context, e *cmdenv.Env, nodes []string, o Instal
 	if err := o.SSHUser.check(); err != nil {
 		return err
 	}
-	nodes, o.Workers = o.SSHUser.addToAll(nodes), o.SSHUser.addToAll(o.Workers)
+	nodes = o.SSHUser.addToAll(nodes)
+	o.Workers = o.SSHUser.addToAll(o.Workers)
 	s := &installer{Env: e, InstallOptions: o, dir: findClusterDir(o.Dir)}
 	defer s.logOut()
 	defer explainInterrupts(e, &s.interruptNote)()
@@ -183,7 +184,8 @@ func (s *installer) checkMachines(ctx context.Context) error {
 		}
 		errs = append(errs, m.describeError(err))
 		if err == nil {
-			open, remotes = append(open, m), append(remotes, m.remote)
+			open = append(open, m)
+			remotes = append(remotes, m.remote)
 		}
 	}
 	files, err := s.draftFiles()
@@ -247,7 +249,8 @@ func (s *installer) nodeRequest(m *sshMachine, step setup.Step, files machineFil
 func (s *installer) workerRequest(m *sshMachine, step setup.Step, files machineFiles) setup.Request {
 	req := setup.Request{Step: step, Capability: files.worker.Reveal(), WorkerName: m.workerName, Teams: s.plan.Teams, Wait: s.Wait}
 	if m.becomesWorker() {
-		req.Settings, req.Teams = s.inherited.worker.Settings, req.Teams || (s.inherited.worker.Teams && !s.declinesTeams)
+		req.Settings = s.inherited.worker.Settings
+		req.Teams = req.Teams || (s.inherited.worker.Teams && !s.declinesTeams)
 	}
 	return req
 }
@@ -378,7 +381,8 @@ const maxParallelMachines = 8
 // runOnMachines calls do for the machines concurrently. It then prints each machine's output, and
 // returns all their errors.
 func (s *installer) runOnMachines(machines []*sshMachine, do func(*sshMachine) (said string, err error)) error {
-	said, errs := make([]string, len(machines)), make([]error, len(machines))
+	said := make([]string, len(machines))
+	errs := make([]error, len(machines))
 	turns := make(chan struct{}, maxParallelMachines)
 	var running sync.WaitGroup
 	for i, m := range machines {

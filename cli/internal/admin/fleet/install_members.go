@@ -75,7 +75,8 @@ func (s *installer) learnPools(ctx context.Context, cl *client.Client) {
 	if err := cmp.Or(err1, err2); err != nil {
 		s.PrintStatus("warning: new workers get weir's usual settings, because the cluster does not list its workers: %s", ui.Clean(client.Message(err)))
 	}
-	s.listedPools, s.listedWorkers = pools.GetPools(), workers.GetWorkers()
+	s.listedPools = pools.GetPools()
+	s.listedWorkers = workers.GetWorkers()
 }
 
 // recognizeMachine reads which roles the machine already has in the cluster. An existing worker

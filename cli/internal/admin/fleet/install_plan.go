@@ -152,7 +152,8 @@ func (s *installer) planWorkers(ctx context.Context) error {
 		}
 		i := slices.IndexFunc(s.machines, func(m *sshMachine) bool { return m.Text == text })
 		if i < 0 {
-			i, s.machines = len(s.machines), append(s.machines, &sshMachine{Destination: d})
+			i = len(s.machines)
+			s.machines = append(s.machines, &sshMachine{Destination: d})
 		}
 		name := setup.WorkerNameFor(text)
 		if taken[name] {
@@ -161,7 +162,8 @@ func (s *installer) planWorkers(ctx context.Context) error {
 		if err := fsm.ValidateName("worker", name); err != nil {
 			return fmt.Errorf("%w: give the machine an alias in ssh's configuration", err)
 		}
-		s.machines[i].workerName, taken[name] = name, true
+		s.machines[i].workerName = name
+		taken[name] = true
 	}
 	return nil
 }
@@ -254,7 +256,8 @@ func (s *installer) saveFiles(ctx context.Context) (machineFiles, error) {
 	if s.isNewPlan {
 		s.PrintStatus("wrote %s; keep it, and keep it private: it has the cluster's keys", s.dir)
 	}
-	s.isNewPlan, s.added = false, nil
+	s.isNewPlan = false
+	s.added = nil
 	return s.draftFiles()
 }
 

@@ -60,7 +60,8 @@ func (s *installer) openSnapshot(ctx context.Context, nodes []string) error {
 	}
 	s.restoration = &restoration{File: file, oldAddresses: admin.Addrs()}
 	s.pins = admin.Pins()
-	s.lastSettings, s.lastZones = file.State.Autopilot().GetLastSettings(), map[string]string{}
+	s.lastSettings = file.State.Autopilot().GetLastSettings()
+	s.lastZones = map[string]string{}
 	for _, z := range file.State.Autopilot().GetLastZones() {
 		s.lastZones[z.Name] = z.Zone
 	}

@@ -48,7 +48,8 @@ func (s *installer) planSettings(ctx context.Context, machines []*sshMachine) er
 		case m.node != nil && s.restoration != nil:
 			nodes = append(nodes, m)
 		case m.becomesNode():
-			nodes, replaced = append(nodes, m), append(replaced, m.node.Name)
+			nodes = append(nodes, m)
+			replaced = append(replaced, m.node.Name)
 		}
 	}
 	headings := make([]string, len(nodes))

@@ -27,7 +27,8 @@ func (s *maintenance) lockNodes(ctx context.Context) error {
 // awaitLock takes a machine's upgrade lock, waiting up to s.Wait for it. The holder may be the
 // remote shell of an interrupted run, which finishes its current step before it exits.
 func (s *maintenance) awaitLock(ctx context.Context, m *memberMachine) error {
-	deadline, hasTold := time.Now().Add(s.Wait), false
+	deadline := time.Now().Add(s.Wait)
+	hasTold := false
 	return cmdenv.PollUntil(ctx, machinePollInterval, func() (bool, error) {
 		holder, err := m.remote.TryUpgradeLock()
 		switch {

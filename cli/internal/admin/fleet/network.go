@@ -80,7 +80,8 @@ func openNetwork(e *cmdenv.Env, adminFile string, retryFor time.Duration) (netwo
 		return network{}, err
 	}
 	n := openSSH(e)
-	n.admin, n.patientAdmin = admin, admin.RetryFor(cmdenv.OutageTimeout)
+	n.admin = admin
+	n.patientAdmin = admin.RetryFor(cmdenv.OutageTimeout)
 	n.reconnect = func() (clusterClient, error) { return connectWith(e, adminFile, retryFor) }
 	return n, nil
 }

@@ -244,7 +244,8 @@ func (r *reclaimer) listUnnamedMembers(members []*pb.Member) (errs []error) {
 
 // awaitTrust waits until the nodes that run have read the directory's ca.pem, and returns the cluster's members.
 func (r *reclaimer) awaitTrust(ctx context.Context, cl *client.Client) (members []*pb.Member, err error) {
-	deadline, want := time.Now().Add(r.Wait), len(r.listTrustedPins())
+	deadline := time.Now().Add(r.Wait)
+	want := len(r.listTrustedPins())
 	err = cmdenv.PollUntil(ctx, machinePollInterval, func() (bool, error) {
 		reports := cl.Survey(ctx)
 		members = health.KnownMembers(reports)

@@ -48,7 +48,8 @@ func (r *reclaimer) becomeAdmin(ctx context.Context) error {
 	}
 	r.client, err = connectWith(r.Env, r.dir.adminFile(), r.Wait)
 	if err == nil {
-		r.admin, r.Connect = r.client, r.dir.adminFile()
+		r.admin = r.client
+		r.Connect = r.dir.adminFile()
 	}
 	return err
 }

@@ -79,7 +79,8 @@ func (s *maintenance) recognizeOutdatedWorker(m *memberMachine) {
 		return // The caller reports that the machine is not a worker of this cluster.
 	}
 	if id, err := m.remote.ReadIdentity(settings.Capability.Pins()); err == nil {
-		m.identity.Worker, m.identity.Pool = id.Worker, id.Pool
+		m.identity.Worker = id.Worker
+		m.identity.Pool = id.Pool
 	}
 }
 
@@ -197,9 +198,11 @@ func (r *reclaimer) reportLeftOut() error {
 	if len(r.leftOut) == 0 {
 		return nil
 	}
-	heading, advice := "these workers have not got the new CA:", r.dir.adviseOnLeftOutWorkers()
+	heading := "these workers have not got the new CA:"
+	advice := r.dir.adviseOnLeftOutWorkers()
 	if r.isStolen { // Do not advise a rerun, because it would revoke the clients' capabilities again.
-		heading, advice = "the thief is shut out, but so are these workers:", r.dir.adviseOnCopyingPoolFile()
+		heading = "the thief is shut out, but so are these workers:"
+		advice = r.dir.adviseOnCopyingPoolFile()
 	}
 	return cmdenv.WithExitCode(cmdenv.ExitInternal, fmt.Errorf("%s\n%s", listErrors(heading, r.leftOut), advice))
 }

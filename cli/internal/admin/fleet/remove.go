@@ -139,7 +139,8 @@ func (r *hostRemoval) removeMember(ctx context.Context, m *pb.Member) error {
 			}
 		}
 	}
-	majority, isVoter := voters/2+1, m.Suffrage == statename.Voter
+	majority := voters/2 + 1
+	isVoter := m.Suffrage == statename.Voter
 	if isVoter && working < majority {
 		return cmdenv.WithExitCode(cmdenv.ExitRefused, fmt.Errorf("without node %s, the cluster would lose its majority: it would need %s, and have %d. "+
 			"Add a node, or start those that are down. Nothing has been changed", m.Name, ui.Count(majority, "vote", "votes"), working))
@@ -408,7 +409,8 @@ func (r *hostRemoval) removeFromJoin(ctx context.Context, h setup.Host, peers []
 // updateDirectory removes the machine from the capability files and the plan. A node's certificate
 // stays in the directory, because the file is needed to revoke it.
 func (r *hostRemoval) updateDirectory(ctx context.Context) error {
-	dir, plan := r.dir, &r.plan
+	dir := r.dir
+	plan := &r.plan
 	for _, w := range r.host.Workers {
 		plan.RemoveWorker(w.Pool, w.Name)
 	}

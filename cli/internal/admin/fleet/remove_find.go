@@ -145,7 +145,8 @@ func selectRoles(hosts []setup.Host, id setup.Identity) (found setup.Host) {
 	}
 	for _, h := range hosts {
 		if h.Node != nil && h.Node.Name == id.Node {
-			found.Node, found.Member = h.Node, h.Member
+			found.Node = h.Node
+			found.Member = h.Member
 		}
 		for _, w := range h.Workers {
 			if w.Name == id.Worker && w.Pool == id.Pool {
@@ -193,7 +194,8 @@ func sharesRole(a, b setup.Host) bool {
 // the machine (named), but that its files no longer show. An example is a worker's previous name.
 func addDeadRoles(found, named setup.Host) setup.Host {
 	if found.Node == nil && (named.Member == nil || named.Member.Health == statename.MemberSilent) {
-		found.Node, found.Member = named.Node, named.Member
+		found.Node = named.Node
+		found.Member = named.Member
 	}
 	for _, w := range named.Workers {
 		if !hasWorker(found, w) && !isWorkerAlive(w) {
@@ -240,7 +242,8 @@ const silenceTimeout = 30 * time.Second
 // awaitSilence waits for the cluster to confirm that a machine which ssh cannot reach is dead. It
 // returns an error if the machine is still alive, because its services could not be stopped.
 func (r *hostRemoval) awaitSilence(ctx context.Context) error {
-	deadline, hasTold := r.Now().Add(min(r.Wait, silenceTimeout)), false
+	deadline := r.Now().Add(min(r.Wait, silenceTimeout))
+	hasTold := false
 	return cmdenv.PollUntil(ctx, cmdenv.WorkerPollInterval, func() (bool, error) {
 		hosts, err := r.listHosts(ctx)
 		if err != nil {

@@ -138,10 +138,12 @@ func (s *maintenance) readCertificatesOf(machines []*memberMachine) ([]renewal, 
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
 	}
-	renewals, errs := make([]renewal, len(machines)), make([]error, len(machines))
+	renewals := make([]renewal, len(machines))
+	errs := make([]error, len(machines))
 	for i, m := range machines {
 		old, err := m.remote.ReadNodeTLS()
-		renewals[i], errs[i] = renewal{memberMachine: m, old: old}, m.describeError(err)
+		renewals[i] = renewal{memberMachine: m, old: old}
+		errs[i] = m.describeError(err)
 		trust = slices.Concat(trust, []byte("\n"), old.Trust)
 	}
 	if err := errors.Join(errs...); err != nil {
@@ -228,7 +230,8 @@ func (r renewal) listPinsWith(ca *mtls.Authority) []mtls.Pin {
 // hosts, such as a load balancer's name, and its validity period if that is longer than the
 // default.
 func (r renewal) makeRequest() mtls.Request {
-	request, old := certificateRequest(*r.node), r.old.Certificate
+	request := certificateRequest(*r.node)
+	old := r.old.Certificate
 	request.Hosts = listHostsToRenew(*r.node, old)
 	request.Valid = max(request.Valid, old.NotAfter.Sub(old.NotBefore).Truncate(tlsdir.Day))
 	return request

@@ -72,7 +72,8 @@ func (u *upgrader) surveyCluster(ctx context.Context) (hosts []setup.Host, err e
 	if u.before, err = health.StatusOfNodes(ctx, u.Env, u.admin); err != nil {
 		return nil, err
 	}
-	u.before.Quorum, u.before.Workers = listErr == nil, list.GetWorkers()
+	u.before.Quorum = listErr == nil
+	u.before.Workers = list.GetWorkers()
 	if !u.before.Quorum {
 		u.leaveOut(errors.New("all workers, because no leader could list them"))
 	}
@@ -102,7 +103,8 @@ func (u *upgrader) lockUnlessDryRun(ctx context.Context) error {
 
 // stageOnMachines copies the new weir to all machines, and fills u.nodes and u.workers.
 func (u *upgrader) stageOnMachines() error {
-	machines, errs := make([]*upgradeMachine, len(u.machines)), make([]error, len(u.machines))
+	machines := make([]*upgradeMachine, len(u.machines))
+	errs := make([]error, len(u.machines))
 	var staging errgroup.Group
 	staging.SetLimit(maxParallelMachines)
 	for i, m := range u.machines {
@@ -168,7 +170,8 @@ func (u *upgrader) checkConfig(v *memberService) error {
 	defer v.mu.Unlock()
 	warning, err := v.remote.CheckStagedConfig(v.unit, v.found)
 	if err != nil && v.unit == setup.WorkerService && v.found.PID == 0 {
-		warning, err = err.Error(), nil
+		warning = err.Error()
+		err = nil
 	}
 	if warning != "" {
 		u.PrintStatus("warning: %v", v.describeError(errors.New(warning)))

@@ -46,7 +46,8 @@ func (u *upgrader) awaitHealthy(ctx context.Context, v *memberService, findProbl
 	if v.runsNew(first) && first.PID == v.found.PID && first.Age < settle {
 		u.PrintStatus("watching %s, which has just started", v.title)
 	}
-	deadline, pid := time.Now().Add(u.Wait+settle), 0
+	deadline := time.Now().Add(u.Wait + settle)
+	pid := 0
 	err = cmdenv.PollUntil(ctx, machinePollInterval, func() (bool, error) {
 		p, err := v.readProcess()
 		if err != nil {

@@ -217,7 +217,8 @@ func (u *upgrader) nameSnapshot() string {
 // crashed in the meantime. A cluster with one or two voters can never spare a voter. The user has
 // then accepted an outage, and awaitMayStop only waits until the other voters are ready.
 func (u *upgrader) awaitMayStop(ctx context.Context, v *memberService) error {
-	deadline, said := time.Now().Add(u.Wait), ""
+	deadline := time.Now().Add(u.Wait)
+	said := ""
 	return cmdenv.PollUntil(ctx, health.StopCheckInterval, func() (bool, error) {
 		if err := u.recheckUpgraded(); err != nil {
 			return false, err

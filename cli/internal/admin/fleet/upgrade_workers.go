@@ -116,7 +116,8 @@ func (u *upgrader) upgradeWorker(ctx context.Context, v *memberService) error {
 // repeatedly, because a worker that is still starting misses it.
 func (u *upgrader) drainWorker(ctx context.Context, v *memberService, pid int) error {
 	began := time.Now()
-	deadline, hasTold := began.Add(u.Wait), false
+	deadline := began.Add(u.Wait)
+	hasTold := false
 	drain := &health.DrainReporter{Env: u.Env, Cluster: u.admin, Pool: v.worker.Pool, ConnectFile: u.dir.adminFile()}
 	defer u.changeTurn(v, func(t *workerTurn) { t.isDrainingSlowly = false })
 	return cmdenv.PollUntil(ctx, cmdenv.WorkerPollInterval, func() (bool, error) {

@@ -79,7 +79,8 @@ func (r *DrainReporter) ReportProgress(ctx context.Context, headline string, bus
 	}
 	r.headline = headline
 	if isReminderDue {
-		r.named, r.namedAt = map[uint64]bool{}, now
+		r.named = map[uint64]bool{}
+		r.namedAt = now
 	}
 	if len(busy) == 0 {
 		r.Env.PrintWrapped("%s", headline)

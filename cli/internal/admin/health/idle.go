@@ -104,7 +104,8 @@ func (d *drainWait) listWorkers(ctx context.Context, withDeliveries bool) ([]*pb
 // warnOfLostArtifacts warns if jobs have stopped waiting for the artifacts of a worker that is out of contact.
 func (d *drainWait) warnOfLostArtifacts(workers []*pb.Worker) {
 	for _, w := range workers {
-		before, now := d.artifacts[w.Name], w.Deliveries.GetArtifacts()
+		before := d.artifacts[w.Name]
+		now := w.Deliveries.GetArtifacts()
 		if now < before && (!w.Connected || w.State == statename.WorkerSilent) {
 			d.Env.PrintStatus("warning: worker %s is out of contact, so the artifacts of %s may be lost; see weir worker show %s %[1]s",
 				ui.Clean(w.Name), ui.Count(int(before-now), "job", "jobs"), d.Pool)
@@ -126,7 +127,9 @@ func (d *drainWait) describeDelivery(workers []*pb.Worker) string {
 
 // countAwaitedLogs returns for how many of a worker's logs the drain waits. It warns when it gives up on them.
 func (d *drainWait) countAwaitedLogs(w *pb.Worker) uint32 {
-	logs, bytes, now := w.Deliveries.GetLogs(), w.Deliveries.GetStoredLogBytes(), d.Env.Now()
+	logs := w.Deliveries.GetLogs()
+	bytes := w.Deliveries.GetStoredLogBytes()
+	now := d.Env.Now()
 	s := d.silences[w.Name]
 	isUnchanged := s != nil && s.logs == logs && s.bytes == bytes
 	switch {
@@ -150,7 +153,8 @@ func (d *drainWait) countAwaitedLogs(w *pb.Worker) uint32 {
 func sumOver(workers []*pb.Worker, count func(*pb.Worker) uint32) (names []string, sum int) {
 	for _, w := range workers {
 		if n := count(w); n > 0 {
-			names, sum = append(names, w.Name), sum+int(n)
+			names = append(names, w.Name)
+			sum += int(n)
 		}
 	}
 	return names, sum

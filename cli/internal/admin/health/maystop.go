@@ -30,7 +30,8 @@ type MayStopOptions struct {
 
 // AwaitYes repeats CheckStop while the answer may still become yes.
 func (o *MayStopOptions) AwaitYes(ctx context.Context, e *cmdenv.Env, cl Cluster, node string) (*pb.StopCheck, error) {
-	deadline, said := time.Now().Add(o.Wait), ""
+	deadline := time.Now().Add(o.Wait)
+	said := ""
 	for {
 		check, err := o.CheckStop(ctx, e, cl, node)
 		mayChange := check.GetAnswer() == stopcheck.StopNo || cmdenv.ExitCode(err) == cmdenv.ExitUnreachable
@@ -62,7 +63,8 @@ func (o *MayStopOptions) CheckStop(ctx context.Context, e *cmdenv.Env, cl Cluste
 	case i < 0:
 		return nil, err
 	}
-	check, code := all.StopChecks[i], cmdenv.ExitRefused
+	check := all.StopChecks[i]
+	code := cmdenv.ExitRefused
 	switch {
 	case check.Answer == stopcheck.StopYes:
 		return check, nil
@@ -85,7 +87,8 @@ func AddStopChecks(ctx context.Context, cl Cluster, all *pb.StatusOfNodes, votes
 	list, err := askForStopChecks(ctx, cl, votesOnly)
 	all.Quorum = err == nil
 	if all.Quorum {
-		facts.Members, facts.Quorum = list.Members, true
+		facts.Members = list.Members
+		facts.Quorum = true
 	}
 	all.StopChecks = list.GetStopChecks()
 	// There is no leader, or it is too old to answer this, so work out the answers here.

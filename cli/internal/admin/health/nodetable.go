@@ -74,9 +74,11 @@ func (n nodeCells) lastContactCell() string {
 // of at most width characters. leadersView is the result of AddStopChecks.
 func PrintNodes(t *ui.Table, all *pb.StatusOfNodes, leadersView []*pb.Member, width int) {
 	nodes := slices.SortedStableFunc(slices.Values(all.Nodes), func(a, b *pb.StatusOfNode) int { return cmp.Compare(NodeName(a), NodeName(b)) })
-	committed, newest := uint64(0), uint32(0)
+	committed := uint64(0)
+	newest := uint32(0)
 	for _, n := range nodes {
-		committed, newest = max(committed, n.Status.GetCommitIndex()), max(newest, n.Status.GetFeatureLevel())
+		committed = max(committed, n.Status.GetCommitIndex())
+		newest = max(newest, n.Status.GetFeatureLevel())
 	}
 	titles := []string{"NODE"}
 	for _, c := range nodeColumns {
@@ -147,7 +149,8 @@ func FindMissingVoters(all *pb.StatusOfNodes) (voters int, missing []string) {
 // adviseWithoutQuorum returns advice for a cluster without a leader. It suggests only commands that work then.
 func adviseWithoutQuorum(all *pb.StatusOfNodes) []string {
 	voters, missing := FindMissingVoters(all)
-	needed, up := voters/2+1, voters-len(missing)
+	needed := voters/2 + 1
+	up := voters - len(missing)
 	leader := slices.IndexFunc(all.Nodes, func(n *pb.StatusOfNode) bool { return n.Status.GetState() == statename.NodeLeader })
 	unreachable := findUnreachableLeader(all.Nodes)
 	switch {
@@ -244,7 +247,8 @@ func findDownNodes(nodes []*pb.StatusOfNode, leadersView []*pb.Member) (names []
 func findUnreachableLeader(nodes []*pb.StatusOfNode) string {
 	const justNow = time.Second
 	for _, n := range nodes {
-		contact, leader := time.Duration(n.Status.GetLastContactMs())*time.Millisecond, n.Status.GetLeaderName()
+		contact := time.Duration(n.Status.GetLastContactMs()) * time.Millisecond
+		leader := n.Status.GetLeaderName()
 		isSilentLeader := func(other *pb.StatusOfNode) bool { return other.Name == leader && other.Status == nil }
 		hasJustHeardLeader := leader != "" && contact >= 0 && contact < justNow
 		if hasJustHeardLeader && slices.ContainsFunc(nodes, isSilentLeader) {

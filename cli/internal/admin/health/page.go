@@ -51,7 +51,8 @@ func CheckPage(ctx context.Context, targets []Page, live bool) (says string, err
 	defer cancel()
 	var addresses []string
 	for _, t := range targets {
-		address, page := t.Address, "readyz"
+		address := t.Address
+		page := "readyz"
 		if live || t.LiveOnly {
 			page = "healthz"
 		}

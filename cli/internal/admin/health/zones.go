@@ -78,7 +78,8 @@ func discountOlderLeader(z *pb.ZoneTolerance, nodes []*pb.StatusOfNode) {
 	if i < 0 || len(z.GetSurvived()) == 0 {
 		return
 	}
-	z.NotSurvived, z.Survived = slices.Sorted(slices.Values(slices.Concat(z.NotSurvived, z.Survived))), nil
+	z.NotSurvived = slices.Sorted(slices.Values(slices.Concat(z.NotSurvived, z.Survived)))
+	z.Survived = nil
 	advice := fmt.Sprintf("Upgrade %s: it leads with an older release, which does not check the nodes' room and copies.", NodeName(nodes[i]))
 	z.Advice = strings.TrimSpace(z.Advice + " " + advice)
 }

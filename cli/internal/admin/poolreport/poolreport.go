@@ -68,7 +68,8 @@ func (r Report) ListCaveats() (caveats []string) {
 
 // DescribeLoad says how busy the pool was in the whole period.
 func (r Report) DescribeLoad() string {
-	load, waits := r.GetLoad(), r.GetLoad().GetWaits()
+	load := r.GetLoad()
+	waits := r.GetLoad().GetWaits()
 	text := fmt.Sprintf("These jobs used %.1f slots on average, and %d at most.", load.GetMeanSlots(), load.GetPeakSlots())
 	if r.Slots > 0 {
 		text += fmt.Sprintf(" The pool has %d now.", r.Slots)

@@ -70,7 +70,8 @@ func (r Report) HourTable() Table {
 	}
 	hours := r.ListHours()
 	if r.IsLong() {
-		t.Title, hours = "By hour of the day", r.ListHoursOfDay()
+		t.Title = "By hour of the day"
+		hours = r.ListHoursOfDay()
 	}
 	for _, h := range slices.DeleteFunc(hours, Hour.IsIdle) {
 		t.Rows = append(t.Rows, slices.Concat([]string{
@@ -88,7 +89,9 @@ func (r Report) TimeTable() Table {
 			emptyUnless(n.Runs > 0, formatPart(n.FailedRuns, n.Runs)),
 		}
 	})
-	t.Title, t.Total, t.Empty = "Most time", r.NameCount, "No job has run."
+	t.Title = "Most time"
+	t.Total = r.NameCount
+	t.Empty = "No job has run."
 	return t
 }
 
@@ -97,7 +100,8 @@ func (r Report) MemoryTable() Table {
 	t := nameTable(r.NamesByMemory, []string{"MEASURED", "USUALLY", "AT MOST"}, func(n *pb.NameReport) []string {
 		return []string{formatPart(n.MeasuredJobs, n.Jobs), ui.Size(n.MedianMemoryBytes), ui.Size(n.PeakMemoryBytes)}
 	})
-	t.Title, t.Empty = "Most memory", "None of these jobs has a measured peak, which needs about 64 MiB."
+	t.Title = "Most memory"
+	t.Empty = "None of these jobs has a measured peak, which needs about 64 MiB."
 	return t
 }
 
@@ -109,7 +113,8 @@ func (r Report) FlakyTable() Table {
 		return []string{formatPart(n.FlakyBuilds, n.RepeatedBuilds), fmt.Sprint(example.GetFailedJob()), fmt.Sprint(example.GetSucceededJob())}
 	})
 	const same = "with the same source, command, image, variables and labels"
-	t.Title, t.Total = "Flaky", r.FlakyNameCount
+	t.Title = "Flaky"
+	t.Total = r.FlakyNameCount
 	t.Note = "A build is flaky if it both failed and succeeded " + same + ", unless a broken worker failed it. " +
 		"The number after the slash counts the builds that ran more than once. The two jobs are an example."
 	t.Empty = "No build both failed and succeeded " + same + ", except on a broken worker."

@@ -108,7 +108,8 @@ func addWorkerHost(hosts []Host, added Host) []Host {
 		return append(hosts, added)
 	}
 	if hosts[i].IsGuess && !added.IsGuess {
-		hosts[i].Login, hosts[i].IsGuess = added.Login, false
+		hosts[i].Login = added.Login
+		hosts[i].IsGuess = false
 	}
 	hosts[i].Workers = append(hosts[i].Workers, added.Workers...)
 	return hosts
@@ -129,11 +130,13 @@ func (r *Remote) ReadIdentity(ours []mtls.Pin) (id Identity, err error) {
 		err = cmp.Or(err, failure)
 		return []byte(text)
 	}
-	node, worker := parseSettings(read(configDir+"/"+NodeConfig)), parseSettings(read(WorkerConfigPath))
+	node := parseSettings(read(configDir + "/" + NodeConfig))
+	worker := parseSettings(read(WorkerConfigPath))
 	keys := cmp.Or(node["tls-dir"].Value, tlsDir)
 	certs := parseCertificates(read(keys + "/" + certFile))
 	if len(certs) > 0 && sharePin(PinsOf(read(keys+"/"+caFile)), ours) {
-		id.Node, id.Zone = mtls.NodeName(certs[0]), node["zone"].Value
+		id.Node = mtls.NodeName(certs[0])
+		id.Zone = node["zone"].Value
 	}
 	text := strings.TrimPrefix(cmp.Or(worker["connect"].Value, workerCap), "@")
 	if !strings.Contains(text, "://") {

@@ -14,7 +14,8 @@ import (
 func (p *Plan) RemoveNode(name string) {
 	hasName := func(n Node) bool { return n.Name == name }
 	delete(p.Logins, name)
-	p.Added, p.Others = slices.DeleteFunc(p.Added, hasName), slices.DeleteFunc(p.Others, hasName)
+	p.Added = slices.DeleteFunc(p.Added, hasName)
+	p.Others = slices.DeleteFunc(p.Others, hasName)
 	if !slices.ContainsFunc(p.Nodes, hasName) {
 		return
 	}

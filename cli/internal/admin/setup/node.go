@@ -179,7 +179,8 @@ func (m Machine) InstallNode(f NodeFile) error {
 // hasOwnKeys reports that it is the same node, but that its TLS files differ from those in f, as
 // after a renewal.
 func (m Machine) checkNodeKeys(f NodeFile) (hasOwnKeys bool, err error) {
-	have, differs := map[string][]byte{}, false
+	have := map[string][]byte{}
+	differs := false
 	for _, name := range TLSFiles {
 		if have[name], err = m.readIfExists(tlsDir + "/" + name); err != nil {
 			return false, err

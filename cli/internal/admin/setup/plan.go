@@ -95,7 +95,8 @@ func NewPlan(nodes []string, pool, profile string) (Plan, error) {
 
 func parseNode(text string) (n Node) {
 	if name, rest, ok := strings.Cut(text, "="); ok {
-		n.Name, text = name, rest
+		n.Name = name
+		text = rest
 	}
 	var err error
 	if n.Host, n.Port, err = net.SplitHostPort(text); err != nil || strings.Contains(text, "/") {
@@ -169,7 +170,8 @@ func (p *Plan) SetMembers(members []*pb.Member) {
 // there is none, it appends a new node to p.Added. A node found in p.Others keeps its name, moves
 // to p.Added, and counts as new.
 func (p *Plan) FindOrAddNode(text string) (n Node, isNew bool, err error) {
-	n, nodes := parseNode(text), p.knownNodes()
+	n = parseNode(text)
+	nodes := p.knownNodes()
 	hasAddress := func(old Node) bool { return old.Address() == n.Address() }
 	isTaken := func(name string) bool {
 		return slices.ContainsFunc(nodes, func(old Node) bool { return strings.EqualFold(old.Name, name) })

@@ -118,7 +118,8 @@ func OpenRemote(ctx context.Context, d sshshell.Destination, ask sshshell.AskPas
 // listPackageArchs returns the architectures of the packages that fit a machine, the best first. The
 // kernel's need not be among them: 32-bit Raspberry Pi OS has a 64-bit kernel.
 func listPackageArchs(facts map[string]string) []string {
-	kernel, native := facts["arch"], facts["deb-native"]
+	kernel := facts["arch"]
+	native := facts["deb-native"]
 	isKernels := func(arch string) bool { return isSameProcessor(arch, kernel) }
 	switch {
 	case facts["manager"] != "apt-get", native == "":
@@ -180,7 +181,8 @@ func (r *Remote) Prepare(packages []string) (err error) {
 		return errors.New("the package is of another release than this program: use both from one release")
 	}
 	if _, differs := r.shell.Run("cmp weir " + PackagedProgram); r.hasPackage && differs == nil {
-		r.program, r.packageFile = r.installed, ""
+		r.program = r.installed
+		r.packageFile = ""
 	}
 	return nil
 }
@@ -289,7 +291,8 @@ func (r *Remote) unpackPackage(packages []string) error {
 	if err != nil {
 		return err
 	}
-	r.packageFile, r.program = "weir"+filepath.Ext(file), "./weir"
+	r.packageFile = "weir" + filepath.Ext(file)
+	r.program = "./weir"
 	if err := r.uploadFile(file, r.packageFile); err != nil {
 		return err
 	}
@@ -358,9 +361,15 @@ const finishDpkg = `[ -z "$(ls /var/lib/dpkg/updates)" ] || DEBIAN_FRONTEND=noni
 // slirp4netns if they are missing. The returned text says which of these were installed and which
 // failed.
 func (r *Remote) Install(isWorker bool) (said string, err error) {
-	install, onlyNeeded, repair, refresh := "dnf -q -y install", "--setopt=install_weak_deps=False", ":", ":"
+	install := "dnf -q -y install"
+	onlyNeeded := "--setopt=install_weak_deps=False"
+	repair := ":"
+	refresh := ":"
 	if r.manager == "apt-get" {
-		install, onlyNeeded, repair, refresh = aptGet+" install --no-remove --allow-downgrades", "--no-install-recommends", finishDpkg, aptUpdate
+		install = aptGet + " install --no-remove --allow-downgrades"
+		onlyNeeded = "--no-install-recommends"
+		repair = finishDpkg
+		refresh = aptUpdate
 	}
 	switch {
 	case r.packageFile != "":

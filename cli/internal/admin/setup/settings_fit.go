@@ -88,7 +88,8 @@ func (c *Carried) LeaveOutFilesBucket(why string) {
 		switch {
 		case !s.IsGiven():
 		case s.SettingID == filesBucketID:
-			c.Settings[i].LeftOut, c.UsesBucket = why, false
+			c.Settings[i].LeftOut = why
+			c.UsesBucket = false
 		case s.File == NodeConfig && s.describesBucket():
 			c.Settings[i].LeftOut = needsBucket
 		}
@@ -101,7 +102,8 @@ func (c *Carried) TrustDropIns() {
 	if !c.hasDropIns {
 		return
 	}
-	c.LacksBucketKeys, c.UsesBucket = false, true
+	c.LacksBucketKeys = false
+	c.UsesBucket = true
 	for i, s := range c.Settings {
 		switch {
 		case s.SettingID == filesBucketID:

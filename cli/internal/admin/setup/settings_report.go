@@ -64,7 +64,8 @@ func (m Machine) readAgentSettings(newAgentFlags func() *pflag.FlagSet) ([]*pb.N
 	if err != nil || text == nil {
 		return nil, err
 	}
-	have, usual := newAgentFlags(), newAgentFlags()
+	have := newAgentFlags()
+	usual := newAgentFlags()
 	if err := cmp.Or(loadAgentFlags(have, textfile.String(text)), loadAgentFlags(usual, backupSettings)); err != nil {
 		return nil, err
 	}

@@ -22,9 +22,11 @@ func (r *Remote) CheckStagedConfig(s Service, p Process) (warning string, err er
 	if unit.needsReload {
 		warning = fmt.Sprintf("the check of %s has missed the latest changes to its unit: run `systemctl daemon-reload` there", s.Unit)
 	}
-	check, config := r.checkNodeConfig, configDir+"/"+NodeConfig
+	check := r.checkNodeConfig
+	config := configDir + "/" + NodeConfig
 	if s == WorkerService {
-		check, config = r.checkWorkerConfig, WorkerConfigPath
+		check = r.checkWorkerConfig
+		config = WorkerConfigPath
 	}
 	refusal := check(unit, stagedForService)
 	if refusal == nil {

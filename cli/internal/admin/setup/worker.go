@@ -31,12 +31,15 @@ type Worker struct {
 
 func workerConfig(w Worker) config {
 	required := map[string]string{"connect": workerCap}
-	name, slots := "# name: w1  # default: the host's name", "# slots: 8  # default: the number of processors"
+	name := "# name: w1  # default: the host's name"
+	slots := "# slots: 8  # default: the number of processors"
 	if w.Name != "" {
-		required["name"], name = w.Name, fmt.Sprintf("name: %q", w.Name)
+		required["name"] = w.Name
+		name = fmt.Sprintf("name: %q", w.Name)
 	}
 	if w.Slots != 0 {
-		required["slots"], slots = strconv.Itoa(w.Slots), fmt.Sprintf("slots: %d", w.Slots)
+		required["slots"] = strconv.Itoa(w.Slots)
+		slots = fmt.Sprintf("slots: %d", w.Slots)
 	}
 	if w.ExtraSlots != 0 {
 		slots += fmt.Sprintf("\nextra-slots: %d  # only for weir exec and weir shell", w.ExtraSlots)
@@ -117,7 +120,8 @@ func (m Machine) planWorker(w Worker) (c workerChange, err error) {
 	}
 	if old, ok := m.readUneditedWorker(); ok && cmp.Or(w.Name, old.Name) == old.Name && cmp.Or(w.Slots, old.Slots) == old.Slots {
 		now := old
-		now.Teams, now.Containers = old.Teams || w.Teams, old.Containers || w.Containers
+		now.Teams = old.Teams || w.Teams
+		now.Containers = old.Containers || w.Containers
 		c.config = workerConfig(now)
 		c.isExtended = c.config.text != workerConfig(old).text
 		return c, nil

@@ -212,7 +212,8 @@ func (a *Agent) ensureSnapshot(ctx context.Context, slot time.Time) error {
 // announceStored reports a successful upload to the log, the metrics and the cluster.
 func (a *Agent) announceStored(ctx context.Context, slot time.Time) {
 	b := a.sent
-	a.active, a.sent = true, nil
+	a.active = true
+	a.sent = nil
 	a.Metrics.recordStored(slot)
 	a.Metrics.bytes.Set(float64(b.Bytes))
 	a.Log.Info("stored a snapshot", "snapshot", b.To, "index", b.Index, "bytes", b.Bytes)

@@ -20,7 +20,8 @@ func callWithDeadline(ctx context.Context, timeout time.Duration, report func(er
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	stall := fmt.Errorf("%w for %v", errStalled, timeout)
-	timer, ended := time.NewTimer(timeout), make(chan struct{})
+	timer := time.NewTimer(timeout)
+	ended := make(chan struct{})
 	defer timer.Stop()
 	go func() {
 		defer close(ended)

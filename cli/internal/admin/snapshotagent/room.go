@@ -54,7 +54,8 @@ func (a *Agent) makeRoom(ctx context.Context, older []string, size int64) error 
 			return err
 		}
 		a.Log.Warn("removed a snapshot early, to leave the node room on its disk", "snapshot", dir.Location(files[0].Name()))
-		free, used = free+files[0].Size(), used-files[0].Size()
+		free += files[0].Size()
+		used -= files[0].Size()
 	}
 	if free-size < max(used+size, nodeReserve) {
 		return explainLackOfRoom(string(dir), free)
@@ -82,7 +83,8 @@ func findNewestSeries(files []string) (newest series) {
 		prefix := file[:strings.LastIndex(file, "-")+1]
 		slot := file[len(prefix):]
 		if strings.HasPrefix(prefix, "weir-") && series(prefix).includesFile(file) && slot > latest {
-			newest, latest = series(prefix), slot
+			newest = series(prefix)
+			latest = slot
 		}
 	}
 	return cmp.Or(newest, seriesOf(""))
@@ -92,7 +94,8 @@ func findNewestSeries(files []string) (newest series) {
 func (d Dir) statFiles(names []string) (files []os.FileInfo, bytes int64) {
 	for _, name := range names {
 		if file, err := os.Stat(d.Location(name)); err == nil {
-			files, bytes = append(files, file), bytes+file.Size()
+			files = append(files, file)
+			bytes += file.Size()
 		}
 	}
 	return files, bytes

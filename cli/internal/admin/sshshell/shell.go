@@ -62,13 +62,16 @@ func openShell(ctx context.Context, d Destination, ask AskPassword, hasTerminal 
 	s := &Shell{marker: "weir-" + rand.Text(), complaint: tail.Writer{Limit: maxOutput}}
 	s.ctx, s.kill = context.WithCancelCause(ctx)
 	// These commands mean the same in every login shell, including fish and csh.
-	terminal, command := "-T", "sh -c 'echo "+s.marker+" login; exec sh'"
+	terminal := "-T"
+	command := "sh -c 'echo " + s.marker + " login; exec sh'"
 	if hasTerminal {
-		terminal, command = "-tt", "sh -c 'stty raw -echo; echo "+s.marker+" login; cat | sh 2>&1 | cat'"
+		terminal = "-tt"
+		command = "sh -c 'stty raw -echo; echo " + s.marker + " login; cat | sh 2>&1 | cat'"
 	}
 	s.ssh = exec.CommandContext(s.ctx, "ssh", slices.Concat(d.options,
 		[]string{terminal, "-e", "none", "-o", "RemoteCommand=none", "-o", "ClearAllForwardings=yes", "--", d.Text, command})...)
-	s.ssh.Stderr, s.ssh.WaitDelay = &s.complaint, time.Second // a ControlMaster or ProxyCommand may keep the pipe open
+	s.ssh.Stderr = &s.complaint
+	s.ssh.WaitDelay = time.Second // a ControlMaster or ProxyCommand may keep the pipe open
 	if hasTerminal {
 		endWithCaller(s.ssh)
 	}

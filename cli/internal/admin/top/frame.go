@@ -54,7 +54,9 @@ func countLines(list []string) int { return strings.Count(strings.Join(list, "\n
 // divideLines divides the available lines among the lists. Each list first gets enough lines to
 // show one item, and no list gets more than it needs.
 func divideLines(left int, lists [][]string) []int {
-	share, least, most := make([]int, len(lists)), make([]int, len(lists)), make([]int, len(lists))
+	share := make([]int, len(lists))
+	least := make([]int, len(lists))
+	most := make([]int, len(lists))
 	for i, list := range lists {
 		most[i] = countLines(list)
 		// the column titles, one item and the "and N more" line
@@ -85,7 +87,8 @@ func truncateList(list []string, n int) []string {
 	for countLines(list[:kept+1]) < n {
 		kept++
 	}
-	missing, unlisted := len(list)-kept, 0
+	missing := len(list) - kept
+	unlisted := 0
 	if _, err := fmt.Sscanf(list[len(list)-1], moreFormat, &unlisted); err == nil {
 		missing += unlisted - 1
 	}
@@ -96,7 +99,8 @@ func truncateList(list []string, n int) []string {
 const moreFormat = "  and %d more"
 
 func headingLines(s Sample) []string {
-	leader, well := "none", 0
+	leader := "none"
+	well := 0
 	for _, m := range s.Members {
 		if m.Leader {
 			leader = m.Name
@@ -108,8 +112,11 @@ func headingLines(s Sample) []string {
 	var waiting, running, slots int64
 	var connected, known int32
 	for _, p := range s.Pools {
-		waiting, running, slots = waiting+p.Queued, running+p.Running, slots+p.Slots
-		connected, known = connected+p.WorkersConnected, known+p.WorkersKnown
+		waiting += p.Queued
+		running += p.Running
+		slots += p.Slots
+		connected += p.WorkersConnected
+		known += p.WorkersKnown
 	}
 	lines := []string{
 		fmt.Sprintf("weir top  %s   leader %s, %d of %s healthy", s.At.Format("15:04:05"), leader, well, ui.Count(len(s.Members), "node", "nodes")),
@@ -129,7 +136,8 @@ func headingLines(s Sample) []string {
 func poolLines(s Sample) []string {
 	lines := []string{fmt.Sprintf("%-16s %8s %8s %-21s %7s %7s %6s", "POOL", "WAITING", "RUNNING", "SLOTS", "START/m", "END/m", "FAIL/m")}
 	for _, p := range s.Pools {
-		r, known := s.Rates[p.Name], s.Rates != nil
+		r := s.Rates[p.Name]
+		known := s.Rates != nil
 		name := p.Name
 		if p.Pause != nil {
 			name += " (paused)"

@@ -88,7 +88,8 @@ func (s *sampler) sampleWorkers(ctx context.Context, next *Sample) (err error) {
 	if !s.ownJobsOnly {
 		var r *pb.ListWorkersReply
 		r, err = s.cluster.Admin().ListWorkers(ctx, &pb.ListWorkersRequest{Pool: s.pool})
-		next.Workers, s.ownJobsOnly = r.GetWorkers(), client.Reason(err) == reason.Denied
+		next.Workers = r.GetWorkers()
+		s.ownJobsOnly = client.Reason(err) == reason.Denied
 	}
 	next.OwnJobsOnly = s.ownJobsOnly
 	if !s.ownJobsOnly {

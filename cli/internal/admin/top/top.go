@@ -50,7 +50,8 @@ func Text(ctx context.Context, cluster Cluster, o Options, out io.Writer) error 
 	if o.Interval > 0 {
 		parts.Go(func() { s.watchEvents(ctx) })
 	}
-	first, err := true, error(nil)
+	first := true
+	err := error(nil)
 	repeatEvery(ctx, max(o.Interval, time.Millisecond), func() bool {
 		sample := s.takeSample(ctx)
 		if sample.Err != nil && (first || ctx.Err() != nil) {

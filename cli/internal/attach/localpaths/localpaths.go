@@ -105,7 +105,8 @@ func (w *Writer) passText(isEnd bool) error {
 		w.passed += len(w.options.Remote)
 	}
 	forgotten := max(w.passed-contextBytes, 0)
-	w.text, w.passed = w.text[:copy(w.text, w.text[forgotten:])], w.passed-forgotten
+	w.text = w.text[:copy(w.text, w.text[forgotten:])]
+	w.passed -= forgotten
 	return w.err
 }
 

@@ -108,7 +108,8 @@ func (t *Terminal) Release() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.restoreSettings()
-	t.wantsRaw, t.isReleased = false, true
+	t.wantsRaw = false
+	t.isReleased = true
 }
 
 func (t *Terminal) restoreSettings() {

@@ -171,7 +171,8 @@ func rewriteCapability(file string, c capability.Capability) error {
 		return err
 	}
 	defer f.Close()
-	spare, line := file+".refreshed", c.Reveal()+"\n"
+	spare := file + ".refreshed"
+	line := c.Reveal() + "\n"
 	if err := c.Save(spare); err != nil {
 		return err
 	}

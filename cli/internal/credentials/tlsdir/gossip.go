@@ -111,7 +111,8 @@ func (g *GossipFiles) AddFirstKey(file string) error {
 	const next = "no node gossips yet; next: copy %s to %s in each node's --tls-dir, and restart the nodes one by one"
 	own := filepath.Join(g.Dir, GossipFile)
 	_, err := os.Lstat(own)
-	isMissing, isOfCluster := errors.Is(err, fs.ErrNotExist), g.isOfCluster()
+	isMissing := errors.Is(err, fs.ErrNotExist)
+	isOfCluster := g.isOfCluster()
 	if isOfCluster && !isMissing && realPath(file) != realPath(own) {
 		return cmdenv.WithExitCode(cmdenv.ExitRefused, fmt.Errorf("a key already exists, but "+next, own, GossipFile))
 	}

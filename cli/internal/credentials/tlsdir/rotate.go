@@ -49,7 +49,8 @@ func RotateCA(e *cmdenv.Env, dir string, valid time.Duration) error {
 	if err != nil {
 		return err
 	}
-	trusted, key := filepath.Join(dir, CAFile), filepath.Join(dir, CAKeyFile)
+	trusted := filepath.Join(dir, CAFile)
+	key := filepath.Join(dir, CAKeyFile)
 	if err := os.Link(key, filepath.Join(dir, oldKeyFile)); errors.Is(err, fs.ErrExist) {
 		return cmdenv.UsageError("a rotation has begun in %s already. Finish it:\n%s", dir, fmt.Sprintf(rotationSteps, trusted))
 	} else if err != nil {

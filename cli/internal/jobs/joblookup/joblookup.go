@@ -48,7 +48,8 @@ func fetchJobs(ctx context.Context, service pb.JobServiceClient, ids []uint64, m
 			if j, err := service.GetJob(ctx, &pb.GetJobRequest{Id: id, Stale: mayBeStale}); err == nil {
 				mu.Lock()
 				defer mu.Unlock()
-				j.Spec, jobs[id] = keepProject(j.Spec), j
+				j.Spec = keepProject(j.Spec)
+				jobs[id] = j
 			}
 			return nil
 		})

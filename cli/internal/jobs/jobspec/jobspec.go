@@ -40,7 +40,8 @@ type description struct{ rows []kinds.Row }
 func (d *description) addLines(title string, texts ...string) {
 	for _, text := range texts {
 		if text != "" {
-			d.rows, title = append(d.rows, kinds.Row{Title: title, Text: text}), ""
+			d.rows = append(d.rows, kinds.Row{Title: title, Text: text})
+			title = ""
 		}
 	}
 }

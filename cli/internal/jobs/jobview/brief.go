@@ -62,7 +62,8 @@ func (b *Brief) filterLog(data []byte) (shown []byte, slowStep string) {
 	for line := range bytes.Lines(data) {
 		text, isEnded := strings.CutSuffix(string(line), "\n")
 		isWhole := isEnded && !b.isInLine
-		b.isInLine, slowStep = !isEnded, ""
+		b.isInLine = !isEnded
+		slowStep = ""
 		switch {
 		case isWhole && b.isOpeningLine(text):
 			b.isPreparing = b.isPreparing || strings.HasPrefix(text, "Running prepare")
@@ -78,7 +79,9 @@ func (b *Brief) filterLog(data []byte) (shown []byte, slowStep string) {
 			if rankClosingLine(text) <= b.heldRank { // the held lines were the build's own
 				shown = append(shown, b.releaseHeld()...)
 			}
-			b.held, b.heldRank, b.hasOutput = append(b.held, line...), rankClosingLine(text), true
+			b.held = append(b.held, line...)
+			b.heldRank = rankClosingLine(text)
+			b.hasOutput = true
 		default:
 			shown = append(append(shown, b.releaseHeld()...), line...)
 			b.hasOutput = b.hasOutput || !openingWarning.MatchString(text)
@@ -97,7 +100,8 @@ func (b *Brief) isOpeningLine(text string) bool {
 
 func (b *Brief) releaseHeld() []byte {
 	held := b.held
-	b.held, b.heldRank = nil, 0
+	b.held = nil
+	b.heldRank = 0
 	return held
 }
 

@@ -182,7 +182,8 @@ func (p *ProgressPrinter) Log(d *pb.LogData) error {
 		p.printStatus("%s", d.Note)
 	}
 	p.Env.CI.RecordLog(d)
-	shown, slowStep := d.Data, ""
+	shown := d.Data
+	slowStep := ""
 	if p.brief != nil {
 		shown, slowStep = p.brief.filterLog(d.Data)
 	}

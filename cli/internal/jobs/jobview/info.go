@@ -118,7 +118,8 @@ func FindJobsWhere(ctx context.Context, cl *client.Client, req *pb.ListJobsReque
 		if err != nil {
 			return nil, err
 		}
-		found.NextBefore, found.SharedClients = page.NextBefore, page.SharedClients
+		found.NextBefore = page.NextBefore
+		found.SharedClients = page.SharedClients
 		for _, j := range page.Jobs {
 			if isWanted(j) {
 				found.Jobs = append(found.Jobs, j)
@@ -127,7 +128,8 @@ func FindJobsWhere(ctx context.Context, cl *client.Client, req *pb.ListJobsReque
 		if page.NextBefore == 0 || uint32(len(found.Jobs)) >= want {
 			return found, nil
 		}
-		req.Before, req.Limit = page.NextBefore, want-uint32(len(found.Jobs))
+		req.Before = page.NextBefore
+		req.Limit = want - uint32(len(found.Jobs))
 	}
 }
 

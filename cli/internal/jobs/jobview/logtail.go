@@ -88,7 +88,8 @@ func (s *Timestamper) WriteData(d *pb.LogData) error {
 	writtenAt := client.LogTimes(d)
 	s.out = s.out[:0]
 	if d.Attempt != s.attempt && s.midLine {
-		s.out, s.midLine = append(s.out, '\n'), false
+		s.out = append(s.out, '\n')
+		s.midLine = false
 	}
 	s.attempt = d.Attempt
 	offset := d.Offset
@@ -100,7 +101,8 @@ func (s *Timestamper) WriteData(d *pb.LogData) error {
 			if len(line) == 0 { // carriage returns at the start of a line do not move the cursor
 				continue
 			}
-			s.stamp, s.erased = s.stamp[:0], false
+			s.stamp = s.stamp[:0]
+			s.erased = false
 			if hasTime {
 				s.stamp = at.UTC().AppendFormat(s.stamp, logTimeLayout)
 			} else if !s.warned {
@@ -124,14 +126,17 @@ var lineRestart = lazyregexp.New(`(\r|\x1b\[[01]?G|\x1b\[[12]K)+`)
 // progress display restarts the line.
 func (s *Timestamper) appendLine(line []byte) {
 	for len(line) > 0 {
-		text, restart := line, []byte(nil)
+		text := line
+		restart := []byte(nil)
 		if bytes.ContainsAny(line, "\r\x1b") {
 			if at := lineRestart.FindIndex(line); at != nil {
-				text, restart = line[:at[0]], line[at[0]:at[1]]
+				text = line[:at[0]]
+				restart = line[at[0]:at[1]]
 			}
 		}
 		if s.erased && len(text) > 0 && text[0] != '\n' {
-			s.out, s.erased = append(s.out, s.stamp...), false
+			s.out = append(s.out, s.stamp...)
+			s.erased = false
 		}
 		s.out = append(append(s.out, text...), restart...)
 		s.erased = s.erased || len(restart) > 0

@@ -137,7 +137,8 @@ func (b *bareService) WatchSettled(_ *pb.WatchSettledRequest, stream pb.JobServi
 	return w.sendBatches(stream.Context(), func(ended []*pb.FinishedAttempt) error {
 		settled := &pb.SettledJobs{Jobs: make([]uint64, len(ended)), Outcomes: make([]pb.OutcomeKind, len(ended))}
 		for i, f := range ended {
-			settled.Jobs[i], settled.Outcomes[i] = f.Lease, f.Outcome.GetKind()
+			settled.Jobs[i] = f.Lease
+			settled.Outcomes[i] = f.Outcome.GetKind()
 		}
 		return stream.Send(settled)
 	})

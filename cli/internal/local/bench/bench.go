@@ -135,7 +135,9 @@ func (b *bench) printFigure(f Figure) {
 func (b *bench) printFullSizeFigure(f Figure) {
 	if b.Quick || b.Smoke {
 		before, _, _ := strings.Cut(f.comparison, "want ")
-		f.Want, f.Met, f.comparison = "", true, before+"not judged"
+		f.Want = ""
+		f.Met = true
+		f.comparison = before + "not judged"
 	}
 	b.printFigure(f)
 }

@@ -32,7 +32,8 @@ func (l *buildLog) Read(p []byte) (int, error) {
 
 func (l *buildLog) appendLine() {
 	l.lines++
-	n, r := l.lines, l.random
+	n := l.lines
+	r := l.random
 	switch r.IntN(40) {
 	default:
 		fmt.Fprintf(&l.rest, "=== RUN   TestReader/case_%d\n--- PASS: TestReader/case_%d (%d.%02ds)\n", n, n, r.IntN(3), r.IntN(100))

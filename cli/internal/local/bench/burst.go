@@ -24,7 +24,8 @@ func (b *bench) measureBursts() error {
 		}
 		took = max(took-sim.BurstAllowance, 0)
 		if limit := burst.FirstFreeSlot(); seed == 0 || took.Seconds()/limit.Seconds() > worst.Seconds()/worstLimit.Seconds() {
-			worst, worstLimit = took, limit
+			worst = took
+			worstLimit = limit
 		}
 	}
 	detail := fmt.Sprintf("the worst of %d simulated bursts, less %v; in the limit every job takes the first free slot", bursts, sim.BurstAllowance)

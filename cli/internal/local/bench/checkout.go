@@ -26,7 +26,8 @@ func (b *bench) measureCheckouts(ctx context.Context) (err error) {
 	if err := b.measureWarmJobs(ctx, c); err != nil {
 		return err
 	}
-	commits, files := b.largeRepository().commits, b.fullOrQuick(100_000, 1000)
+	commits := b.largeRepository().commits
+	files := b.fullOrQuick(100_000, 1000)
 	if _, err := b.measureGrowth(ctx, c, "history", repositorySize{100, commits / 10}, repositorySize{100, commits}); err != nil {
 		return err
 	}
@@ -97,7 +98,8 @@ func (c *gitCluster) timeLocalClone(ctx context.Context, r *repository) (time.Du
 	if err := c.waitWorkerIdle(ctx); err != nil {
 		return 0, err
 	}
-	dir, began := filepath.Join(c.Dir, "clone"), time.Now()
+	dir := filepath.Join(c.Dir, "clone")
+	began := time.Now()
 	_, err := runGit(ctx, c.Dir, "clone", "--quiet", "--no-checkout", r.dir, "clone")
 	if err == nil {
 		_, err = runGit(ctx, dir, "checkout", "--quiet", "--detach", r.main)

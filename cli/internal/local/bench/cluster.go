@@ -35,7 +35,8 @@ func (b *bench) startCluster(ctx context.Context, name string, c local.Config, p
 	if err != nil {
 		return nil, err
 	}
-	c.Dir, c.Binary = dir, b.Binary
+	c.Dir = dir
+	c.Binary = b.Binary
 	c.Flags = append(c.Flags, "--log-level", "warn")
 	cluster, err := local.Start(ctx, c)
 	if err != nil {

@@ -150,7 +150,8 @@ func (b *bench) measureFullLoad(ctx context.Context, r *benchCluster, name strin
 	length := cmp.Or(b.LoadDuration, time.Duration(b.fullOrQuick(10, 3))*time.Second)
 	load, stop := context.WithTimeout(ctx, length)
 	defer stop()
-	term, jobs := r.highestTerm(ctx), 0
+	term := r.highestTerm(ctx)
+	jobs := 0
 	for i := 0; load.Err() == nil; i++ {
 		cl, err := r.newClient(ctx, fmt.Sprint("load", i)) // a single client would reach its limit of request keys
 		if err != nil {

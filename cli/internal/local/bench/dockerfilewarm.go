@@ -96,7 +96,8 @@ func (w *warmComparison) measureKeptCheckout(ctx context.Context, title string) 
 		if err != nil {
 			return err
 		}
-		kept, detail := medians[0], w.daemon.builder+" in a kept checkout, without weir"
+		kept := medians[0]
+		detail := w.daemon.builder + " in a kept checkout, without weir"
 		w.printFigure(plainFigure(title+", "+c.name+", kept", kept.Seconds(), "s", formatDuration(kept), detail))
 	}
 	return nil

@@ -43,7 +43,8 @@ func (b *bench) startBuildKit(ctx context.Context) (*engineDaemon, error) {
 	if err != nil {
 		return nil, err
 	}
-	address, root := "unix://"+filepath.Join(dir, "bk.sock"), filepath.Join(dir, "root")
+	address := "unix://" + filepath.Join(dir, "bk.sock")
+	root := filepath.Join(dir, "root")
 	d := &engineDaemon{name: "buildkit", builder: "buildctl", client: []string{"buildctl", "--addr", address},
 		workerFlags: []string{"--buildkit-addr", address, "--buildkit-root", root}, sharesContexts: true}
 	d.buildArgs = func(dir string) []string {
@@ -59,7 +60,8 @@ func (b *bench) startDocker(ctx context.Context) (*engineDaemon, error) {
 	if err != nil {
 		return nil, err
 	}
-	address, config := "unix://"+filepath.Join(dir, "d.sock"), filepath.Join(dir, "daemon.json")
+	address := "unix://" + filepath.Join(dir, "d.sock")
+	config := filepath.Join(dir, "daemon.json")
 	if err := os.WriteFile(config, []byte("{}\n"), 0o600); err != nil {
 		return nil, err
 	}
@@ -84,7 +86,9 @@ func (d *engineDaemon) start(ctx context.Context, dir string, ping []string, arg
 	// The daemon must outlive ctx, because the worker needs it until the worker has stopped.
 	running, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	cmd := exec.CommandContext(running, argv[0], argv[1:]...)
-	cmd.Stdout, cmd.Stderr, cmd.WaitDelay = log, log, 20*time.Second
+	cmd.Stdout = log
+	cmd.Stderr = log
+	cmd.WaitDelay = 20 * time.Second
 	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) }
 	if err := cmd.Start(); err != nil {
 		cancel()

@@ -80,7 +80,8 @@ func (c *filesCluster) replaceWorker(ctx context.Context) (err error) {
 		}
 	}
 	c.workers++
-	name, flags := fmt.Sprint("w", c.workers), []string{"--pool", poolName, "--slots", "1", "--log-level", "warn", "--allow-command"}
+	name := fmt.Sprint("w", c.workers)
+	flags := []string{"--pool", poolName, "--slots", "1", "--log-level", "warn", "--allow-command"}
 	if os.Geteuid() == 0 {
 		flags = append(flags, "--job-user", "nobody")
 	}
@@ -143,10 +144,12 @@ func (b *bench) measureCaches(ctx context.Context, goProgram string) (err error)
 		if err := errors.Join(jobErr, handErr); err != nil {
 			return err
 		}
-		warm, byHand = append(warm, job), append(byHand, hand)
+		warm = append(warm, job)
+		byHand = append(byHand, hand)
 	}
 	second := atMostOf("second Go build with a cache", warm.quantile(0.5), byHand.quantile(0.5), 1.2, "the limit is the same build by hand, with a warm cache")
-	second.Want, second.comparison = second.Want+", plus 1 s", second.comparison+" +1s"
+	second.Want += ", plus 1 s"
+	second.comparison += " +1s"
 	second.Met = second.Value <= 1.2*second.Limit+1
 	b.printFigure(second)
 	for range b.fullOrQuick(3, 1) {
@@ -181,7 +184,8 @@ func (c *filesCluster) timeBuildByHand(ctx context.Context, argv []string) (time
 		return 0, err
 	}
 	cmd := exec.CommandContext(ctx, argv[0], argv[1:]...)
-	cmd.Dir, cmd.Env = home, []string{"HOME=" + home, "TMPDIR=" + home}
+	cmd.Dir = home
+	cmd.Env = []string{"HOME=" + home, "TMPDIR=" + home}
 	began := time.Now()
 	if said, err := cmd.CombinedOutput(); err != nil {
 		return 0, fmt.Errorf("build by hand: %w: %s", err, said)

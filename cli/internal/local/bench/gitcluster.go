@@ -135,11 +135,13 @@ func (c *gitCluster) timeJob(ctx context.Context, spec *pb.JobSpec) (time.Durati
 // waitWorkerIdle waits until the worker has used no CPU time for a moment. Call it before
 // measuring anything else on this machine.
 func (c *gitCluster) waitWorkerIdle(ctx context.Context) error {
-	used, since := time.Duration(-1), time.Now()
+	used := time.Duration(-1)
+	since := time.Now()
 	return pollUntil(ctx, "the worker to be idle", func() (bool, error) {
 		now, err := cpuTime(c.worker.Pid())
 		if now != used {
-			used, since = now, time.Now()
+			used = now
+			since = time.Now()
 		}
 		return time.Since(since) > 200*time.Millisecond, err
 	})

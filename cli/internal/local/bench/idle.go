@@ -81,11 +81,14 @@ func (b *bench) measureIdleNodes(ctx context.Context, r *benchCluster, what stri
 		if err != nil {
 			return err
 		}
-		worstMB, worstOwnMB = max(worstMB, mb), max(worstOwnMB, ownMB)
+		worstMB = max(worstMB, mb)
+		worstOwnMB = max(worstOwnMB, ownMB)
 	}
 	b.printFigure(atMostNumber(what+", resident", worstMB, wantMB, " MB",
 		fmt.Sprintf("%.0f MB of its own; the rest is mapped files, such as the program", worstOwnMB)))
-	name, cpu, detail := what+", processor", busiest[1], fmt.Sprintf("of a core; the busiest of three nodes, three times: %.2f to %.2f", busiest[0], busiest[2])
+	name := what + ", processor"
+	cpu := busiest[1]
+	detail := fmt.Sprintf("of a core; the busiest of three nodes, three times: %.2f to %.2f", busiest[0], busiest[2])
 	if wantCPU == 0 {
 		b.printFigure(plainFigure(name, cpu, " %", formatNumber(cpu)+" %", detail))
 	} else {

@@ -40,9 +40,11 @@ func (b *bench) measureIsolation(ctx context.Context) (err error) {
 	if err := checkPrerequisites("git", "runc", "go", "slirp4netns"); err != nil {
 		return err
 	}
-	target, sources := "net/http", "src"
+	target := "net/http"
+	sources := "src"
 	if b.Smoke {
-		target, sources = "unicode/utf8", "src/unicode"
+		target = "unicode/utf8"
+		sources = "src/unicode"
 	} else if b.Quick {
 		target = "fmt"
 	}
@@ -113,7 +115,8 @@ func compareSides(ctx context.Context, sides [2]isolationSide, runs int, image s
 				return plain, isolated, err
 			}
 			if run > 0 {
-				elapsed[i], processor[i] = append(elapsed[i], cost.elapsed), processor[i]+cost.processor
+				elapsed[i] = append(elapsed[i], cost.elapsed)
+				processor[i] += cost.processor
 			}
 		}
 	}
@@ -135,14 +138,16 @@ func (s isolationSide) runJob(ctx context.Context, image string, argv []string) 
 // treeCPUTime returns the CPU time of a process and all its descendants, running or ended.
 func treeCPUTime(pid int) time.Duration {
 	files, _ := filepath.Glob("/proc/[0-9]*/stat") // the pattern is valid
-	children, ticks := map[string][]string{}, map[string]int64{}
+	children := map[string][]string{}
+	ticks := map[string]int64{}
 	for _, file := range files {
 		raw, _ := os.ReadFile(file) // the process may have ended
 		fields := strings.Fields(string(raw)[strings.LastIndex(string(raw), ")")+1:])
 		if len(fields) < 15 {
 			continue
 		}
-		id, parent := filepath.Base(filepath.Dir(file)), fields[1]
+		id := filepath.Base(filepath.Dir(file))
+		parent := fields[1]
 		children[parent] = append(children[parent], id)
 		for _, f := range fields[11:15] {
 			n, _ := strconv.ParseInt(f, 10, 64)

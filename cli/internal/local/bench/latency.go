@@ -55,7 +55,8 @@ func (r *benchCluster) startLocalWorkers(ctx context.Context, n int, hold func(*
 	var all []*simWorker
 	for i := range n {
 		w := newSimWorker(c, poolName, fmt.Sprintf("here%d", i+1), 64, 64)
-		w.started, w.hold = s.recordStart, hold
+		w.started = s.recordStart
+		w.hold = hold
 		close(w.mayShip)
 		all = append(all, w)
 		g.Go(func() error { return w.run(gctx) })
@@ -114,7 +115,8 @@ func (b *bench) measureStoreLatency(ctx context.Context, store string) (err erro
 		if err != nil {
 			return fmt.Errorf("one raw apply: %w", err)
 		}
-		got, limit = append(got, g), append(limit, l)
+		got = append(got, g)
+		limit = append(limit, l)
 	}
 	b.printFigure(atMostOf("submit to start, "+store+", p50", got.quantile(0.5), limit.quantile(0.5), 1.5,
 		fmt.Sprintf("p99 %s; one raw apply: %s", formatDuration(got.quantile(0.99)), formatDuration(limit.quantile(0.99)))))

@@ -84,7 +84,8 @@ func (r *benchCluster) compareLogThroughput(
 			return 0, 0, fmt.Errorf("a plain stream: %w", err)
 		}
 		if i >= warm {
-			all, limits = append(all, g), append(limits, l)
+			all = append(all, g)
+			limits = append(limits, l)
 		}
 	}
 	slices.Sort(all)
@@ -99,8 +100,10 @@ func (r *benchCluster) logThroughput(ctx context.Context, cl *client.Client, nam
 	if err != nil {
 		return 0, err
 	}
-	s, w := startedJobs{make(chan uint64, 1)}, newSimWorker(c, poolName, name, 1, 0)
-	w.started, w.hold = s.recordStart, isHeldJob
+	s := startedJobs{make(chan uint64, 1)}
+	w := newSimWorker(c, poolName, name, 1, 0)
+	w.started = s.recordStart
+	w.hold = isHeldJob
 	if w.spool, err = spool.Open(filepath.Join(r.Dir, name), 2*size); err != nil {
 		return 0, err
 	}

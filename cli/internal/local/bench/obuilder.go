@@ -97,7 +97,8 @@ func (b *bench) compareJobs(ctx context.Context, c *gitCluster, spec *pb.JobSpec
 		if err := byHand(); err != nil {
 			return 0, 0, fmt.Errorf("the limit: %w", err)
 		}
-		jobs, limits = append(jobs, took), append(limits, time.Since(began))
+		jobs = append(jobs, took)
+		limits = append(limits, time.Since(began))
 	}
 	return jobs[1:].quantile(0.5), limits[1:].quantile(0.5), nil
 }

@@ -63,7 +63,9 @@ func (c *filesCluster) timePlainTransfer(ctx context.Context, source string, flu
 func runTar(ctx context.Context, in io.Reader, out io.Writer, args ...string) error {
 	cmd := exec.CommandContext(ctx, "tar", append([]string{"--use-compress-program", "zstd -T0", "-f", "-"}, args...)...)
 	var said strings.Builder
-	cmd.Stdin, cmd.Stdout, cmd.Stderr = in, out, &said
+	cmd.Stdin = in
+	cmd.Stdout = out
+	cmd.Stderr = &said
 	if err := cmd.Run(); err != nil {
 		return fmt.Errorf("tar: %w: %s", err, &said)
 	}
@@ -93,7 +95,8 @@ func (c *filesCluster) timeTLSStream(
 		// an error anywhere closes every connection
 		defer context.AfterFunc(ctx, func() { _, _ = near.Close(), far.Close() })()
 		conn := tls.Client(near, config)
-		senders, writers = append(senders, conn), append(writers, conn)
+		senders = append(senders, conn)
+		writers = append(writers, conn)
 		readers = append(readers, io.TeeReader(tls.Server(far, config), sha256.New()))
 	}
 	began := time.Now()

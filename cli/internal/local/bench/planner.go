@@ -34,7 +34,8 @@ func (b *bench) measurePlanner(ctx context.Context) error {
 	} {
 		var full, bare sample
 		for range b.fullOrQuick(5, 3) {
-			full, bare = append(full, c.full.timeGrants(grants)), append(bare, c.bare.timeGrants(grants))
+			full = append(full, c.full.timeGrants(grants))
+			bare = append(bare, c.bare.timeGrants(grants))
 		}
 		b.printFigure(atMostOf(c.name, full.quantile(0.5), bare.quantile(0.5), c.times, fmt.Sprintf(c.limit, grants)))
 	}
@@ -56,7 +57,8 @@ type plannerScenario struct{ workers, withHint, unfit int }
 
 // timeGrants measures how long the planner takes to queue, grant and finish a number of jobs.
 func (d plannerScenario) timeGrants(jobs int) time.Duration {
-	p, job := d.newPlanner(), plan.Job{Client: "c", Need: plan.Need{Slots: 1}}
+	p := d.newPlanner()
+	job := plan.Job{Client: "c", Need: plan.Need{Slots: 1}}
 	if d.withHint > 0 {
 		job.Hint = "h"
 	}
@@ -126,7 +128,8 @@ func (b stateHistory) Costs(client, hint string) plan.Costs {
 // simulateJobs runs slightly more load than 100 workers with 8 slots can handle, so that the queue
 // grows, until all jobs have finished.
 func simulateJobs(ctx context.Context, jobs int) (time.Duration, error) {
-	begun, ended := ownCPUTime(), 0
+	begun := ownCPUTime()
+	ended := 0
 	config := &pb.PoolConfig{MaxQueued: fsm.MaxQueued, MaxQueuedPerClient: fsm.MaxQueued, Learn: pb.Switch_SWITCH_ON, Steal: pb.Switch_SWITCH_ON}
 	c, err := sim.New(config, sim.Observer{Ended: func(*fsm.Job) { ended++ }})
 	if err != nil {

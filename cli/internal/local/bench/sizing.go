@@ -49,7 +49,9 @@ func (b *bench) measureWorkerCount(ctx context.Context, n int) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, r.close()) }()
-	name, term, began := fmt.Sprintf("%d workers", n), r.highestTerm(ctx), time.Now()
+	name := fmt.Sprintf("%d workers", n)
+	term := r.highestTerm(ctx)
+	began := time.Now()
 	var processes []*child
 	for left := n; left > 0; left -= workersPerProcess {
 		count := fmt.Sprint(min(left, workersPerProcess))
@@ -172,7 +174,8 @@ func (b *bench) measureReconnect(ctx context.Context, r *benchCluster, workers i
 func (b *bench) measureConnectTime(ctx context.Context, r *benchCluster, n int, nameOfAll, nameOfMost string, began time.Time) error {
 	for hasMost := false; ; {
 		p, err := r.admin.Admin().GetPool(ctx, &pb.GetPoolRequest{Name: poolName})
-		connected, took := int(p.GetWorkersConnected()), time.Since(began)
+		connected := int(p.GetWorkersConnected())
+		took := time.Since(began)
 		if !hasMost && 100*connected >= 99*n {
 			hasMost = true
 			b.printFigure(plainFigure(nameOfMost, took.Seconds(), "s", formatDuration(took), ""))

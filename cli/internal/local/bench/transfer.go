@@ -69,7 +69,8 @@ func (b *bench) measureTransfers(ctx context.Context) error {
 		}
 		b.printFigure(atMostNumber(fmt.Sprint(t, ", more memory"), max(r.clientMB, r.workerMB, r.nodeMB), 200, " MB",
 			fmt.Sprintf("above idle: client %.0f MB, worker %.0f MB, node %.0f MB", r.clientMB, r.workerMB, r.nodeMB)))
-		submits, elections = append(submits, r.submits...), elections+r.elections
+		submits = append(submits, r.submits...)
+		elections += r.elections
 	}
 	b.printFigure(atMostNumber("elections during the transfers", float64(elections), 0, "", ""))
 	b.printFigure(medianFigure("a submit meanwhile", submits))
@@ -85,7 +86,8 @@ func (b *bench) measureTransferCase(ctx context.Context, t transferCase) (_ *tra
 	if err := t.generateFiles(source); err != nil {
 		return nil, err
 	}
-	r, rounds := &transferResults{}, 1
+	r := &transferResults{}
+	rounds := 1
 	if t.isTimed {
 		rounds = b.fullOrQuick(3, 1)
 	}
@@ -148,7 +150,8 @@ func (b *bench) measureTransferRound(ctx context.Context, t transferCase, source
 		if err != nil {
 			return err
 		}
-		r.plainUp, r.plainDown = append(r.plainUp, up), append(r.plainDown, down)
+		r.plainUp = append(r.plainUp, up)
+		r.plainDown = append(r.plainDown, down)
 	}
 	idleClient, err := c.runClient(ctx, "submit", "--pool", poolName, "--", "sleep", "0.2")
 	if err != nil {
@@ -171,7 +174,9 @@ func (b *bench) measureTransferRound(ctx context.Context, t transferCase, source
 	if err != nil {
 		return err
 	}
-	r.up, r.down, r.elections = append(r.up, up.took), append(r.down, down.took), r.elections+c.highestTerm(ctx)-term
+	r.up = append(r.up, up.took)
+	r.down = append(r.down, down.took)
+	r.elections = r.elections + c.highestTerm(ctx) - term
 	r.clientMB = max(r.clientMB, up.peakMB-idleClient.peakMB, down.peakMB-idleClient.peakMB)
 	r.workerMB = max(r.workerMB, peak[0]-idle[0])
 	for i := 1; i < len(peak); i++ {
@@ -252,7 +257,8 @@ func (c *filesCluster) runClient(ctx context.Context, args ...string) (run clien
 	took := time.Since(began)
 	stop()
 	sampler.Wait()
-	run.output, run.took = out.String(), took
+	run.output = out.String()
+	run.took = took
 	if err != nil {
 		err = fmt.Errorf("weir %s: %w: %s", strings.Join(args, " "), err, &said)
 	}
@@ -265,7 +271,8 @@ func (c *filesCluster) readMemory(read func(pid int) (float64, error)) ([]float6
 	all := []float64{mb}
 	for _, n := range c.Nodes {
 		mb, nodeErr := read(n.Process.Pid())
-		all, err = append(all, mb), errors.Join(err, nodeErr)
+		all = append(all, mb)
+		err = errors.Join(err, nodeErr)
 	}
 	return all, err
 }

@@ -46,9 +46,11 @@ func findContainerSupport(ctx context.Context, o Options) (s containerSupport, e
 
 	switch {
 	case parts["buildkit"].OK:
-		s.engine, s.lines = "buildkit", []string{"Dockerfiles: yes, with buildkitd"}
+		s.engine = "buildkit"
+		s.lines = []string{"Dockerfiles: yes, with buildkitd"}
 	case parts["docker"].OK:
-		s.engine, s.lines = "docker", []string{"Dockerfiles: yes, with Docker"}
+		s.engine = "docker"
+		s.lines = []string{"Dockerfiles: yes, with Docker"}
 	default:
 		fix := "Install and start Docker, or buildkitd with buildctl."
 		if !parts["root"].OK {

@@ -137,7 +137,8 @@ func (d *demo) measureOutage(ctx context.Context, a *measurements) error {
 	if err != nil {
 		return fmt.Errorf("submit a job after killing the leader: %w", err)
 	}
-	a.nextJob, a.outage = r.Job, time.Since(a.killed)
+	a.nextJob = r.Job
+	a.outage = time.Since(a.killed)
 	return nil
 }
 

@@ -73,7 +73,8 @@ var GitEnv = []string{
 func RunGit(t testing.TB, dir string, args ...string) string {
 	t.Helper()
 	cmd := exec.Command("git", append([]string{"-c", "gc.auto=0"}, args...)...)
-	cmd.Dir, cmd.Env = dir, append(os.Environ(), GitEnv...)
+	cmd.Dir = dir
+	cmd.Env = append(os.Environ(), GitEnv...)
 	return strings.TrimSpace(MustRun(t, cmd))
 }
 

@@ -102,7 +102,8 @@ func (f *Fixture) WeirCommand(capFile string, args ...string) *exec.Cmd {
 	ctx, cancel := context.WithTimeout(f.Context(), hangTimeout)
 	f.Cleanup(cancel)
 	cmd := exec.CommandContext(ctx, f.Binary, args...)
-	cmd.Dir, cmd.Env = f.Dir, append(os.Environ(), "WEIR_CAPABILITY="+capFile, "XDG_CACHE_HOME="+f.Path("user-cache"))
+	cmd.Dir = f.Dir
+	cmd.Env = append(os.Environ(), "WEIR_CAPABILITY="+capFile, "XDG_CACHE_HOME="+f.Path("user-cache"))
 	return cmd
 }
 

@@ -159,15 +159,21 @@ func (q *queue) handleClusterError(err error) error {
 // startWorker starts the weir worker.
 func (q *queue) startWorker(ctx context.Context, card capability.Capability) error {
 	cfg := workerd.Default()
-	cfg.Connect, cfg.HTTPProxy, cfg.Name, cfg.Slots = card.Reveal(), q.bridge.HTTPProxy, q.name, q.slots
+	cfg.Connect = card.Reveal()
+	cfg.HTTPProxy = q.bridge.HTTPProxy
+	cfg.Name = q.name
+	cfg.Slots = q.slots
 	cfg.JobUser = "nobody" // no job runs on this machine
-	cfg.HealthCheck, cfg.MetricsListen, cfg.Version = 0, "", q.bridge.Version
+	cfg.HealthCheck = 0
+	cfg.MetricsListen = ""
+	cfg.Version = q.bridge.Version
 	// replace the labels of the bridge's own machine
 	cfg.Labels = []string{jobkind.OClusterLabel + "=yes", "os=unknown", "arch=unknown"}
 	if slices.Contains(q.bridge.Kinds, "obuilder") {
 		cfg.Labels = append(cfg.Labels, jobkind.OBuilderLabel+"=yes")
 	}
-	cfg.Update, cfg.Page = q.selfUpdate, q.fetchMetricsPage
+	cfg.Update = q.selfUpdate
+	cfg.Page = q.fetchMetricsPage
 	// A worker that has hung up is not silent. It keeps its name while its last results are delivered.
 	cfg.IsAlive = func(ctx context.Context) bool { return !q.dropIfSilent(ctx) }
 	if err := q.checkAdmission(ctx, card); err != nil {

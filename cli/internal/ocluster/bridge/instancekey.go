@@ -47,7 +47,8 @@ func (q *queue) chooseInstanceKey(ctx context.Context, cfg *workerd.Config) erro
 	label := derivedLabel
 	cfg.InstanceKey = q.deriveInstanceKey()
 	if key != nil && !bytes.Equal(key, cfg.InstanceKey) {
-		cfg.InstanceKey, label = key, q.encryptKey(key)
+		cfg.InstanceKey = key
+		label = q.encryptKey(key)
 	}
 	cfg.Labels = append(cfg.Labels, keyLabel+"="+label)
 	return nil

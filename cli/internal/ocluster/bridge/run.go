@@ -120,7 +120,8 @@ func copyLog(ctx context.Context, job *vat.Ref, out io.Writer) error {
 		var data []byte
 		err := job.Call(ctx, schema.Job, schema.JobLog, vat.Payload{Data: 1, Fill: func(b capnp.Builder) { b.SetUint64(0, at) }}, func(r *vat.Results) {
 			s := r.Content.Struct()
-			data, at = s.Pointer(0).Bytes(), s.Uint64(0)
+			data = s.Pointer(0).Bytes()
+			at = s.Uint64(0)
 		})
 		if err != nil {
 			return fmt.Errorf("read the log of the OCluster worker: %w", err)

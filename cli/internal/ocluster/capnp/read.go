@@ -170,7 +170,8 @@ func (m *Message) isInSegment(segment, at, size int) bool {
 
 // followFarPointer follows a pointer into another segment, by way of a landing pad there.
 func (m *Message) followFarPointer(value uint64, depth int) Pointer {
-	segment, pad := int(value>>32), wordsToBytes(int(uint32(value)>>3))
+	segment := int(value >> 32)
+	pad := wordsToBytes(int(uint32(value) >> 3))
 	target, ok := m.readWord(segment, pad)
 	if !ok || !m.chargeBudget(1) {
 		return Pointer{}
@@ -199,7 +200,9 @@ func (m *Message) followNearPointer(value uint64, segment, base, depth int) Poin
 	words := 0
 	switch value & 3 {
 	case 0:
-		p.kind, p.data, p.pointers = kindStruct, int(uint16(value>>32))*wordSize, int(uint16(value>>48))
+		p.kind = kindStruct
+		p.data = int(uint16(value>>32)) * wordSize
+		p.pointers = int(uint16(value >> 48))
 		words = p.data/wordSize + p.pointers
 	case 1:
 		words = m.readListShape(&p, int(value>>32)&7, int(value>>35))
@@ -225,7 +228,9 @@ func (m *Message) followNearPointer(value uint64, segment, base, depth int) Poin
 
 // readListShape reads a list's shape and returns its size in words, or -1.
 func (m *Message) readListShape(p *Pointer, size, count int) int {
-	p.kind, p.count, p.size = kindList, count, size
+	p.kind = kindList
+	p.count = count
+	p.size = size
 	switch size {
 	case 0: // void elements take no space in the message, but take time to read
 		if !m.chargeBudget(wordsToBytes(count)) {
@@ -244,7 +249,9 @@ func (m *Message) readListShape(p *Pointer, size, count int) int {
 			return -1
 		}
 		p.at += wordSize
-		p.count, p.data, p.pointers = int(uint32(tag)>>2), int(uint16(tag>>32))*wordSize, int(uint16(tag>>48))
+		p.count = int(uint32(tag) >> 2)
+		p.data = int(uint16(tag>>32)) * wordSize
+		p.pointers = int(uint16(tag >> 48))
 		each := p.data/wordSize + p.pointers
 		isMalformed := tag&3 != 0 || int64(p.count)*int64(each) > int64(count)
 		if isMalformed || (each == 0 && !m.chargeBudget(wordsToBytes(p.count))) {

@@ -35,7 +35,8 @@ func decodeJobRequest(params capnp.Struct) (*jobRequest, error) {
 	d := &jobRequest{pool: params.Pointer(0).Text(), secrets: map[string][]byte{}, spec: &pb.JobSpec{
 		Urgent: params.Bit(0), CacheHint: validCacheHint(job.Pointer(1).Text()), CancelOnDisconnect: true,
 	}}
-	repository, commits := job.Pointer(2).Text(), job.Pointer(3).Texts()
+	repository := job.Pointer(2).Text()
+	commits := job.Pointer(3).Texts()
 	for i, hash := range commits {
 		commits[i] = strings.ToLower(hash) // older clusters accept only lower case
 	}
@@ -73,7 +74,8 @@ func (d *jobRequest) decodeDockerAction(s capnp.Struct) error {
 	// OCluster fills in a build argument that has no value from its worker's environment. That may
 	// hold secrets, so no value is looked up here.
 	job.BuildArgs = kinds.BuildArgs(s.Pointer(4).Texts(), func(string) (string, bool) { return "", false })
-	d.spec.Kind, d.spec.Pull = &pb.JobSpec_Docker{Docker: job}, true // OCluster's worker always pulls
+	d.spec.Kind = &pb.JobSpec_Docker{Docker: job}
+	d.spec.Pull = true // OCluster's worker always pulls
 	if user := s.Pointer(2).Text(); job.Push != "" && user != "" {
 		login, err := dockerConfigFor(job.Push, user, s.Pointer(3).Text())
 		d.secrets[seal.DockerConfig] = login

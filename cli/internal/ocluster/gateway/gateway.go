@@ -96,7 +96,8 @@ func (g *Gateway) Run(ctx context.Context, l net.Listener) error {
 	defer g.work.Wait()
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
-	g.ctx, g.startedAt = ctx, time.Now()
+	g.ctx = ctx
+	g.startedAt = time.Now()
 	g.work.Go(func() { g.pollCluster(ctx, home) })
 	if g.CheckDisk != nil {
 		g.work.Go(func() { g.pollDisk(ctx) })

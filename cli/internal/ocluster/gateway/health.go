@@ -34,7 +34,8 @@ const (
 // pollCluster keeps asking the leader for the pools, until ctx ends. The answers have the lease times,
 // and show that the cluster can be reached.
 func (g *Gateway) pollCluster(ctx context.Context, home *client.Client) {
-	wasRefused, wasCutOff := false, false
+	wasRefused := false
+	wasCutOff := false
 	for {
 		asking, cancel := context.WithTimeout(ctx, pollTimeout)
 		reply, err := home.Admin().ListPools(asking, &pb.ListPoolsRequest{})
@@ -56,7 +57,8 @@ func (g *Gateway) pollCluster(ctx context.Context, home *client.Client) {
 		case wasCutOff && !isCutOff:
 			g.log.Info("the cluster answers again")
 		}
-		wasRefused, wasCutOff = isRefused, isCutOff
+		wasRefused = isRefused
+		wasCutOff = isCutOff
 		if !isCutOff {
 			g.answeredAt.Store(new(time.Now()))
 		}

@@ -94,7 +94,8 @@ func (b *build) failAfter(ctx context.Context, j *pb.Job, index int) error {
 		return err
 	}
 	j = proto.CloneOf(j)
-	j.Attempts, j.State = j.Attempts[:index+1], pb.JobState_JOB_STATE_SETTLED
+	j.Attempts = j.Attempts[:index+1]
+	j.State = pb.JobState_JOB_STATE_SETTLED
 	j.Outcome = &pb.Outcome{Kind: pb.OutcomeKind_OUTCOME_FAILED, Message: why}
 	b.setState(j, nil)
 	return errBuildLost

@@ -43,7 +43,8 @@ func (o *poolAdmin) Call(c *vat.Call) vat.Work {
 	case schema.PoolWorkers:
 		return o.session.withClusterErrors(o.listWorkers)
 	case schema.PoolSetActive:
-		active, create := c.Params.Bit(0), c.Params.Bit(1)
+		active := c.Params.Bit(0)
+		create := c.Params.Bit(1)
 		return work(func(ctx context.Context) error { return o.setActive(ctx, name, active, create) })
 	case schema.PoolSetRate:
 		rate := math.Float64frombits(c.Params.Uint64(0))
@@ -60,7 +61,8 @@ func (o *poolAdmin) Call(c *vat.Call) vat.Work {
 			return err
 		})
 	case schema.PoolUpdate, schema.PoolDrain:
-		do, p := o.drainWorker, &progress{to: c.Capability(c.Params.Pointer(1))}
+		do := o.drainWorker
+		p := &progress{to: c.Capability(c.Params.Pointer(1))}
 		if c.Method == schema.PoolUpdate {
 			do = o.updateWorker
 		}
@@ -140,7 +142,9 @@ func (o *poolAdmin) updateWorker(ctx context.Context, name string, p *progress) 
 	if !old.Connected {
 		return fmt.Errorf("worker %s is not connected", name)
 	}
-	api, told, restarting := o.account.client.Admin(), time.Time{}, time.Time{}
+	api := o.account.client.Admin()
+	told := time.Time{}
+	restarting := time.Time{}
 	return o.pollWorker(ctx, name, func(w *pb.Worker) (bool, error) {
 		same := w.Connected && w.BootId == old.BootId
 		if same && w.State != statename.WorkerDraining && time.Since(told) > 2*time.Second {

@@ -154,7 +154,9 @@ func (c *duplicateCounter) next(of digest) int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.current == nil || time.Since(c.since) > time.Hour {
-		c.since, c.current, c.previous = time.Now(), map[digest]int{}, c.current
+		c.since = time.Now()
+		c.previous = c.current
+		c.current = map[digest]int{}
 	}
 	n := max(c.current[of], c.previous[of])
 	c.current[of] = n + 1

@@ -62,7 +62,8 @@ func (p *Peer) connect() (*vat.Conn, *vat.Ref, error) {
 		}
 		conn := vat.New(socket, nil)
 		p.running.Go(func() { _ = conn.Run(p.ctx) }) // the calls get the error
-		p.conn, p.service = conn, conn.Bootstrap(p.id).Ref()
+		p.conn = conn
+		p.service = conn.Bootstrap(p.id).Ref()
 	}
 	return p.conn, p.service, p.ctx.Err()
 }

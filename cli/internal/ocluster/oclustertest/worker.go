@@ -99,7 +99,8 @@ func (j *workerJob) Released() { j.cancel() }
 
 // Call implements vat.Object.
 func (j *workerJob) Call(c *vat.Call) vat.Work {
-	method, offset := c.Method, c.Params.Uint64(0)
+	method := c.Method
+	offset := c.Params.Uint64(0)
 	switch {
 	case method == schema.JobCancel:
 		j.cancel()

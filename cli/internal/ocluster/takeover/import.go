@@ -101,7 +101,8 @@ func (m *Import) importPool(ctx context.Context, name string) error {
 // workerCapability returns the capability for a pool's workers. It holds a new key for secrets or, if
 // the pool exists, the pool's key.
 func (m *Import) workerCapability(pool string, exists bool, recipient string) (card capability.Capability, err error) {
-	what, file := "workers of pool "+pool, m.IDs.WorkerFile(pool)
+	what := "workers of pool " + pool
+	file := m.IDs.WorkerFile(pool)
 	params := map[string][]string{capability.ParamPool: {pool}}
 	switch {
 	case m.IDs.findEntry(what) != nil: // an earlier run has created the capability
@@ -186,7 +187,8 @@ func (m *Import) importClient(ctx context.Context, c Client, there bool) error {
 
 // registerCapability registers a capability with the cluster. Registering it twice is harmless.
 func (m *Import) registerCapability(ctx context.Context, card capability.Capability, req *pb.CreateCapabilityRequest) error {
-	req.Note, req.TokenSha256 = "imported from OCluster", client.TokenHash(card.Token())
+	req.Note = "imported from OCluster"
+	req.TokenSha256 = client.TokenHash(card.Token())
 	_, err := m.Cluster.Admin().CreateCapability(ctx, req)
 	return err
 }

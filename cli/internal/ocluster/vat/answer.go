@@ -56,7 +56,8 @@ func (c *Conn) handleBootstrap(s capnp.Struct) error {
 		return nil
 	}
 	h := c.pinObject(o)
-	a.objects, a.returned = []*exportEntry{h}, true
+	a.objects = []*exportEntry{h}
+	a.returned = true
 	w, r := newReturnMessage(a)
 	payload := r.Struct(0, 0, 2)
 	payload.SetCapability(0, 0)
@@ -152,7 +153,8 @@ func (c *Conn) deliverCall(h *exportEntry, a *answer, call *Call) {
 	if err := call.message.Err(); err != nil && c.broken == nil {
 		c.broken = err
 	}
-	call.message, call.Params = nil, capnp.Struct{}
+	call.message = nil
+	call.Params = capnp.Struct{}
 	ctx, cancel := context.WithCancel(c.ctx)
 	a.cancel = cancel
 	c.activeCalls++
@@ -182,7 +184,8 @@ func (c *Conn) sendReturn(a *answer, p Payload, err error) {
 			ids[i] = c.exportObject(h)
 		}
 	}
-	a.returned, a.err = true, err
+	a.returned = true
+	a.err = err
 	w, r := newReturnMessage(a)
 	switch {
 	case a.finished:

@@ -43,16 +43,19 @@ func FindBranch(get func(variable string) string) (b Branch) {
 	case get("GITHUB_ACTIONS") == "true":
 		b = findGitHubBranch(get)
 	case get("GITLAB_CI") == "true":
-		b, tag = findGitLabBranch(get), get("CI_COMMIT_TAG")
+		b = findGitLabBranch(get)
+		tag = get("CI_COMMIT_TAG")
 	case get("BUILDKITE") == "true":
-		b, tag = Branch{Name: get("BUILDKITE_BRANCH"), Commit: get("BUILDKITE_COMMIT")}, get("BUILDKITE_TAG")
+		b = Branch{Name: get("BUILDKITE_BRANCH"), Commit: get("BUILDKITE_COMMIT")}
+		tag = get("BUILDKITE_TAG")
 		if number := get("BUILDKITE_PULL_REQUEST"); number != "false" {
 			b.PullRequest = number
 		}
 	case cmp.Or(get("JENKINS_URL"), get("JENKINS_HOME")) != "":
 		// Only a multibranch pipeline sets BRANCH_NAME. GIT_BRANCH does not tell a branch from a
 		// pull request.
-		b, tag = Branch{Name: get("BRANCH_NAME"), PullRequest: get("CHANGE_ID"), Commit: get("GIT_COMMIT")}, get("TAG_NAME")
+		b = Branch{Name: get("BRANCH_NAME"), PullRequest: get("CHANGE_ID"), Commit: get("GIT_COMMIT")}
+		tag = get("TAG_NAME")
 	}
 	if tag != "" || strings.HasPrefix(b.Name, mergeQueuePrefix) {
 		return Branch{}

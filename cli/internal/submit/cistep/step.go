@@ -108,7 +108,8 @@ func (s Step) adoptEarlierKey(ctx context.Context, e *cmdenv.Env, cl *client.Cli
 
 // listEarlierKeys returns the step's keys in earlier releases, each with its spec.
 func (s Step) listEarlierKeys(req *pb.SubmitRequest) (map[string]*pb.JobSpec, error) {
-	spec070, spec080 := cmp.Or(s.Spec070, req.Spec), cmp.Or(s.Spec080, req.Spec)
+	spec070 := cmp.Or(s.Spec070, req.Spec)
+	spec080 := cmp.Or(s.Spec080, req.Spec)
 	key070, err := s.makeKeyOf070(req.Pool, spec070)
 	if err != nil {
 		return nil, err

@@ -36,7 +36,9 @@ func DownloadArtifacts(ctx context.Context, e *cmdenv.Env, cl *client.Client, jo
 		if err == nil {
 			defer root.Close()
 			options := to.options
-			options.Patterns, options.RefuseGit, options.Progress = patterns, true, e.TransferReporter("downloading")
+			options.Patterns = patterns
+			options.RefuseGit = true
+			options.Progress = e.TransferReporter("downloading")
 			options.MakeBackupDir = func() (dir string, err error) {
 				backupDir, err = writeback.MakeBackupDir(ctx, job, to.uploaded)
 				return backupDir, err

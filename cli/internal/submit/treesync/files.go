@@ -89,7 +89,9 @@ func (o *FileOptions) CheckFlags(f *pflag.FlagSet, detach bool) error {
 // AddToSpec adds the file options to a spec that already has its kind and repository. It validates
 // the spec, so that mistakes show before a long upload.
 func (o *FileOptions) AddToSpec(e *cmdenv.Env, spec *pb.JobSpec) (err error) {
-	spec.Artifacts, spec.RequireArtifacts, spec.Caches = o.Artifacts, o.RequireArtifacts, o.Caches
+	spec.Artifacts = o.Artifacts
+	spec.RequireArtifacts = o.RequireArtifacts
+	spec.Caches = o.Caches
 	spec.CacheKey = o.CacheKey
 	if spec.Inputs, err = jobview.ParseIDs(o.Inputs); err != nil {
 		return cmdenv.UsageError("--input: %w", err)
@@ -113,7 +115,8 @@ func (o *FileOptions) AddToSpec(e *cmdenv.Env, spec *pb.JobSpec) (err error) {
 	check := kinds.CheckFiles
 	if o.Upload != "" {
 		// Use a placeholder digest for the check. UploadSource sets the real one.
-		spec.Upload, check = bundle.Digest(&pb.Manifest{}), kinds.Check
+		spec.Upload = bundle.Digest(&pb.Manifest{})
+		check = kinds.Check
 	}
 	if err := check(spec); err != nil {
 		return cmdenv.UsageError("%w", err)

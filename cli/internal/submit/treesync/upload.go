@@ -91,7 +91,8 @@ func isRegularFile(name string) bool {
 }
 
 func (o *FileOptions) sendSource(ctx context.Context, e *cmdenv.Env, store *layerStore, options client.UploadOptions, isKeyed bool) error {
-	cl, req := store.cl, store.req
+	cl := store.cl
+	req := store.req
 	// Do not fail here: a Dockerfile job with --include-git has always run, even if its upload had
 	// no .git.
 	if o.IncludeGit && req.Spec.GetDocker() != nil && !gitexport.IsRepositoryTop(ctx, o.Upload) {
@@ -127,7 +128,8 @@ func (o *FileOptions) sendSource(ctx context.Context, e *cmdenv.Env, store *laye
 		warnOfMissingGit(e, why+"; --include-git waits for one that can take it")
 	}
 	if o.isDryRun { // one bundle has the same files as layers without .git
-		o.IncludeGit, o.PrefersGit = false, false
+		o.IncludeGit = false
+		o.PrefersGit = false
 		return o.uploadLayers(ctx, e, store, asks.Wait, options, isKeyed)
 	}
 	sent, err := upload.SendWhole(ctx, cl, req, o.Upload, o.IsCheckout, options)
@@ -238,7 +240,8 @@ func (o *FileOptions) uploadLayers(
 	o.warnOfIncompleteGit(e, req.Pool)
 	o.warnOfSecretsInGit(e)
 	spec := req.Spec
-	spec.Upload, spec.Layers = o.sent.ID, o.sent.Layers
+	spec.Upload = o.sent.ID
+	spec.Layers = o.sent.Layers
 	if spec.CacheHint == "" && len(spec.Caches) > 0 {
 		spec.CacheHint, spec.Layers.Project = client.IdentifyProject(ctx, o.Upload)
 	} else if spec.CacheHint == "" {
@@ -302,7 +305,8 @@ func (o *FileOptions) printSelection(e *cmdenv.Env, s *bundle.Selection) {
 }
 
 func (o *FileOptions) printUploadSize(e *cmdenv.Env, s *bundle.Selection) {
-	files, largest := 0, bundle.Entry{}
+	files := 0
+	largest := bundle.Entry{}
 	for _, entry := range s.Entries {
 		if entry.Type != bundle.Dir {
 			files++

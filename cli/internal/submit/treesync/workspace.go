@@ -37,13 +37,17 @@ func (o *WorkspaceOptions) AddToSpec(ctx context.Context, e *cmdenv.Env, run *at
 	request, isAnother, err := o.state.BeginCommand(ctx, pool, spec)
 	if err != nil {
 		e.PrintStatus("warning: each command starts with an empty workspace, since weir cannot remember it: %v", err)
-		o.state, request = nil, &pb.Workspace{Id: upload.NewWorkspaceID(), Command: 1}
+		o.state = nil
+		request = &pb.Workspace{Id: upload.NewWorkspaceID(), Command: 1}
 	} else if isAnother && !o.Fresh {
 		e.PrintStatus("this starts an empty workspace, since each pool, --image, --user and --platform has its own")
 		run.HasNewWorkspace.Store(true)
 	}
-	request.Fresh, request.WriteBack, spec.Workspace = o.Fresh, !o.NoWriteBack, request
-	run.Sent, run.PoolTakesSharing = files.sent, files.pool.GetTakesSharing()
+	request.Fresh = o.Fresh
+	request.WriteBack = !o.NoWriteBack
+	spec.Workspace = request
+	run.Sent = files.sent
+	run.PoolTakesSharing = files.pool.GetTakesSharing()
 	if o.state != nil {
 		run.MoveAside = func() error { return o.state.MoveAside(ctx, request) }
 	}
@@ -75,7 +79,8 @@ func (o *WorkspaceOptions) CollectResults(
 		isSettled = hasExited(job) && err == nil
 	}
 	if err != nil {
-		applied, result = nil, fmt.Errorf("bring back the changes of job %d: %w; weir job download %[1]d has them in %[3]s", job.Id, err, layers.ChangedFiles)
+		applied = nil
+		result = fmt.Errorf("bring back the changes of job %d: %w; weir job download %[1]d has them in %[3]s", job.Id, err, layers.ChangedFiles)
 	}
 	if attempts := job.Attempts; o.state != nil && len(attempts) > 0 {
 		o.state.HasShared = run.HasShared

@@ -94,7 +94,11 @@ func (f *Feed) watchEvents(ctx context.Context, cluster Cluster) error {
 func (f *Feed) reset() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.events, f.waits, f.queued, f.since, f.err = nil, map[string][]Wait{}, map[uint64]int64{}, 0, nil
+	f.events = nil
+	f.waits = map[string][]Wait{}
+	f.queued = map[uint64]int64{}
+	f.since = 0
+	f.err = nil
 }
 
 func (f *Feed) addEvents(events []*pb.Event) {

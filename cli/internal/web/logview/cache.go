@@ -38,7 +38,8 @@ func newCache(budget int) *cache {
 func (c *cache) put(at blockKey, data []byte) {
 	b := &block{key: at, data: data}
 	if packed := logpack.Pack(data); packed != nil {
-		b.data, b.packed = packed, true
+		b.data = packed
+		b.packed = true
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -59,7 +59,8 @@ func (x *index) addBytes(data []byte) {
 			return
 		}
 		x.lines++
-		x.head, x.start = x.head[:0], x.size
+		x.head = x.head[:0]
+		x.start = x.size
 		if x.size-x.checkpoints[len(x.checkpoints)-1].offset >= checkpointBytes {
 			x.checkpoints = append(x.checkpoints, checkpoint{x.size, x.lines, x.style})
 		}

@@ -38,15 +38,20 @@ type Line struct {
 // Lines returns up to count lines, starting at line from.
 func (g *Log) Lines(ctx context.Context, from, count int) (lines []Line, err error) {
 	g.mu.Lock()
-	start, known := g.index.checkpointBefore(max(from, 1)), g.index
+	start := g.index.checkpointBefore(max(from, 1))
+	known := g.index
 	g.mu.Unlock()
 	count = min(count, MaxLines)
-	style, number, spans, text := start.style, start.lines, 0, 0
+	style := start.style
+	number := start.lines
+	spans := 0
+	text := 0
 	err = g.forEachLine(ctx, start.offset, readAhead, func(line []byte, offset int64, cut bool) bool {
 		number++
 		if number >= from && number <= known.lineCount() {
 			shown := g.renderLine(&known, number, line, style)
-			shown.Cut, shown.At = shown.Cut || (cut && !shown.Hidden), known.timeAt(offset)/1000
+			shown.Cut = shown.Cut || (cut && !shown.Hidden)
+			shown.At = known.timeAt(offset) / 1000
 			lines = append(lines, shown)
 			spans += len(shown.Spans)
 			for _, s := range shown.Spans {
@@ -145,7 +150,9 @@ func (g *Log) forEachLine(ctx context.Context, offset int64, ahead int, f func(l
 			if !f(line, start, cut) {
 				return nil
 			}
-			data, begun, cut = data[i+1:], begun[:0], false
+			data = data[i+1:]
+			begun = begun[:0]
+			cut = false
 			start = offset - int64(len(data))
 		}
 	}

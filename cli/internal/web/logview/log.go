@@ -104,11 +104,13 @@ func (g *Log) followSource(ctx context.Context) {
 		return nil
 	})
 	g.updateAndNotify(func() {
-		g.indexed, g.why = err == nil, "" // a running job's log is expected to be incomplete
+		g.indexed = err == nil
+		g.why = "" // a running job's log is expected to be incomplete
 		g.setComplete(complete)
 	})
 	if err == nil && !complete {
-		req.Offset, req.Follow = g.State().Bytes, true
+		req.Offset = g.State().Bytes
+		req.Follow = true
 		err = g.key.source.Tail(ctx, req, func(d *pb.LogData) error {
 			g.appendData(d)
 			return nil
@@ -171,7 +173,8 @@ var errStop = errors.New("stop reading")
 func (g *Log) readBlock(ctx context.Context, offset int64, ahead int) ([]byte, error) {
 	at := blockKey{g, offset / blockSize}
 	g.mu.Lock()
-	last, size := g.last, g.index.size
+	last := g.last
+	size := g.index.size
 	g.mu.Unlock()
 	if offset >= size {
 		return nil, nil
@@ -210,7 +213,8 @@ func (g *Log) fetchBlocks(first, count int64) ([]byte, error) {
 			found = last
 		}
 		g.owner.cache.put(blockKey{g, n}, last)
-		n, last = n+1, nil
+		n++
+		last = nil
 	}
 	err := g.key.source.Tail(ctx, &pb.ReadLogRequest{Job: g.key.job, Attempt: g.key.attempt, Offset: first * blockSize}, func(d *pb.LogData) error {
 		for data := d.Data; len(data) > 0; {

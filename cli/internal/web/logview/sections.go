@@ -89,7 +89,9 @@ func (s *sections) addLine(head []byte, number int, offset int64) {
 		step.Title = strings.TrimSpace(strings.TrimPrefix(string(term.Text(head)), step.marker))
 	}
 	if step.Title == "" && step.Kind != End {
-		step.Title, step.marker, step.untitled = "Group", "", true
+		step.Title = "Group"
+		step.marker = ""
+		step.untitled = true
 	}
 	s.steps = append(s.steps, step)
 }
@@ -106,7 +108,8 @@ func (s *sections) addGitLabStep(head []byte, step Step) bool {
 	}
 	m := all[len(all)-1] // a line may end one section and begin the next
 	title := head[bytes.LastIndex(head, m[0])+len(m[0]):]
-	step.Title, step.Kind = strings.TrimSpace(string(term.Text(title))), Open
+	step.Title = strings.TrimSpace(string(term.Text(title)))
+	step.Kind = Open
 	switch {
 	case string(m[1]) == "end" && step.Title != "":
 		return false // an end marker's line is hidden, but this line also has output to show
@@ -116,7 +119,8 @@ func (s *sections) addGitLabStep(head []byte, step Step) bool {
 		step.Kind = Folded
 	}
 	if step.Title == "" && step.Kind != End {
-		step.Title, step.untitled = string(m[2]), true
+		step.Title = string(m[2])
+		step.untitled = true
 	}
 	s.steps = append(s.steps, step)
 	return true
@@ -134,7 +138,8 @@ func (s *sections) parseMarker(head []byte, step *Step) bool {
 		if !ok {
 			continue
 		}
-		step.Kind, step.marker = m.kind, m.text
+		step.Kind = m.kind
+		step.marker = m.text
 		if m.text == "+++ " && s.traced == step.Line-1 && s.traced > 0 {
 			s.traced++
 			return false

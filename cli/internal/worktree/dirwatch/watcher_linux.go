@@ -120,7 +120,8 @@ func (w *Watcher) addEvents(events []byte, changed map[string]bool) (isComplete 
 	isComplete = true
 	for len(events) > 0 {
 		order := binary.NativeEndian
-		watch, mask := int(int32(order.Uint32(events))), order.Uint32(events[4:])
+		watch := int(int32(order.Uint32(events)))
+		mask := order.Uint32(events[4:])
 		end := unix.SizeofInotifyEvent + order.Uint32(events[12:])
 		base := string(bytes.TrimRight(events[unix.SizeofInotifyEvent:end], "\x00"))
 		events = events[end:]

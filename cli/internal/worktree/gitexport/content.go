@@ -99,9 +99,13 @@ func searchPackIndex(file, id string) (has bool, err error) {
 	if _, err := io.ReadFull(f, start); err != nil {
 		return false, err
 	}
-	fanOut, first, gap := start[headerBytes:], len(start), 0
+	fanOut := start[headerBytes:]
+	first := len(start)
+	gap := 0
 	if !bytes.HasPrefix(start, []byte("\xfftOc")) { // version 1 has no header, and an offset before each id
-		fanOut, first, gap = start, fanOutBytes+offsetBytes, offsetBytes
+		fanOut = start
+		first = fanOutBytes + offsetBytes
+		gap = offsetBytes
 	}
 	count := int(binary.BigEndian.Uint32(fanOut[fanOutBytes-4:]))
 	raw := make([]byte, len(id)/2)

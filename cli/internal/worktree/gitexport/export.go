@@ -212,7 +212,8 @@ func (x *export) updateExport(ctx context.Context) (note exportNote, err error) 
 	note.State = digestValues(note.History, excludes, string(attributes), index)
 	if note.State != last.State {
 		indexFiles := x.formatIndex(index)
-		indexFiles["info/exclude"], indexFiles["info/attributes"] = []byte(excludes), attributes
+		indexFiles["info/exclude"] = []byte(excludes)
+		indexFiles["info/attributes"] = attributes
 		if err := removeIfThere(x.noteFile); err != nil {
 			return note, err
 		}
@@ -229,7 +230,8 @@ func (x *export) updateExport(ctx context.Context) (note exportNote, err error) 
 		}
 	}
 	note.AddedFiles = x.addedFiles
-	note.Pushed, note.Files = x.digestPushed(ctx), x.countFiles()
+	note.Pushed = x.digestPushed(ctx)
+	note.Files = x.countFiles()
 	if text, err = json.Marshal(note); err != nil {
 		return note, err
 	}

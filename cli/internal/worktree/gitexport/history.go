@@ -55,7 +55,8 @@ func (h *history) listTagObjects() (ids []string) {
 
 // selectHistory chooses the commits and tags to export.
 func (x *export) selectHistory(ctx context.Context) (*history, error) {
-	h, head := &history{pinned: x.findPinned(ctx), shallowRoots: x.memory.Roots}, x.refs.head
+	h := &history{pinned: x.findPinned(ctx), shallowRoots: x.memory.Roots}
+	head := x.refs.head
 	tips := append(slices.Collect(maps.Values(x.refs.branches)), head, h.pinned)
 	slices.Sort(tips)
 	tips = slices.DeleteFunc(slices.Compact(tips), func(commit string) bool { return commit == "" })
@@ -76,7 +77,8 @@ func (x *export) selectCommits(ctx context.Context, h *history, tips, bases []st
 		return err
 	}
 	h.snapshots = slices.Concat(tips, parents[x.refs.head], x.listForks(ctx, tips))
-	isSent, isShallow := map[string]bool{}, map[string]bool{}
+	isSent := map[string]bool{}
+	isShallow := map[string]bool{}
 	for commit, itsParents := range parents {
 		isSent[commit] = true
 		for _, parent := range itsParents {
@@ -91,7 +93,8 @@ func (x *export) selectCommits(ctx context.Context, h *history, tips, bases []st
 			isShallow[commit] = true
 		}
 	}
-	h.commits, h.shallow = slices.Sorted(maps.Keys(isSent)), slices.Sorted(maps.Keys(isShallow))
+	h.commits = slices.Sorted(maps.Keys(isSent))
+	h.shallow = slices.Sorted(maps.Keys(isShallow))
 	h.tags, err = x.peelTags(ctx)
 	h.tags = slices.DeleteFunc(h.tags, func(t tag) bool { return !isSent[t.commit] })
 	return err

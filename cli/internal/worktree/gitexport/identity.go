@@ -26,7 +26,8 @@ func (x *export) identifyRepository(ctx context.Context, shallow, excludes, attr
 	history070 := digestValues(exportVersionOf070, x.refs.listing, x.settings, x.filters, x.origins, x.pinned, shallow)
 	if x.scope.AllFiles { // A retry with this scope must not find a job that lacked the files.
 		history += " with all files"
-		history080, history070 = history, history
+		history080 = history
+		history070 = history
 	}
 	listed := fmt.Sprint(index)
 	return Identity{

@@ -39,7 +39,8 @@ func (x *export) listHistoryObjects(ctx context.Context, l *objectList, h *histo
 			return nil, err
 		}
 	}
-	l.ids, l.isPartial = slices.Concat(ids, h.added.commits, current, tags, names, branchNames), !isWhole
+	l.ids = slices.Concat(ids, h.added.commits, current, tags, names, branchNames)
+	l.isPartial = !isWhole
 	if err := x.addFilesOfAdditions(ctx, l, h); err != nil {
 		return nil, err
 	}

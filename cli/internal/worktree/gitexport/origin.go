@@ -70,9 +70,12 @@ func removeLogin(address string) string {
 		return address
 	}
 	scheme, rest, isURL := strings.Cut(address, "://")
-	prefix, hostEnd := scheme+"://", "/?#"
+	prefix := scheme + "://"
+	hostEnd := "/?#"
 	if !isURL { // USER@HOST:PATH
-		prefix, rest, hostEnd = "", address, ":"
+		prefix = ""
+		rest = address
+		hostEnd = ":"
 	}
 	authority := rest
 	if end := strings.IndexAny(rest, hostEnd); end >= 0 {

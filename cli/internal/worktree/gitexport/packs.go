@@ -81,7 +81,8 @@ func (x *export) removePacksWith(ctx context.Context, ids []string) (isRemoved m
 	if len(ids) == 0 {
 		return nil, nil
 	}
-	isUnwanted, isRemoved := makeIDSet(ids), map[string]bool{}
+	isUnwanted := makeIDSet(ids)
+	isRemoved = map[string]bool{}
 	entries, err := os.ReadDir(filepath.Join(x.to, packDir))
 	for _, e := range entries {
 		pack, ok := strings.CutSuffix(e.Name(), ".idx")
@@ -151,7 +152,8 @@ func (x *export) removeOldPacks() error {
 		if info, err := e.Info(); err == nil {
 			total += info.Size()
 			if info.Size() > largest {
-				keep, largest = strings.TrimSuffix(e.Name(), path.Ext(e.Name())), info.Size()
+				keep = strings.TrimSuffix(e.Name(), path.Ext(e.Name()))
+				largest = info.Size()
 			}
 		}
 	}

@@ -46,7 +46,9 @@ func (x *export) writePack(ctx context.Context, input []string, maxBytes int64, 
 	var id, message strings.Builder
 	cmd := gitcmd.New(packing, x.from, append(append(args, options...), filepath.Join(objects, "new"))...)
 	cmd.Env = append(cmd.Env, env...)
-	cmd.Stdin, cmd.Stdout, cmd.Stderr = strings.NewReader(strings.Join(input, "\n")+"\n"), &id, &message
+	cmd.Stdin = strings.NewReader(strings.Join(input, "\n") + "\n")
+	cmd.Stdout = &id
+	cmd.Stderr = &message
 	err = cmd.Run()
 	stop(nil)
 	watching.Wait()

@@ -162,7 +162,8 @@ func (x *export) visitExportedObjects(ctx context.Context, ids []string, visit f
 // findNamesByContent returns the files among names whose content the export has. A directory may hold
 // gigabytes, so its files are compared only with the objects in isEarlier, which may have lost their names.
 func (x *export) findNamesByContent(names []string, e *exportedObjects, isEarlier map[string]bool) (found []string) {
-	isSize, isEarlierSize := map[int64]bool{}, map[int64]bool{}
+	isSize := map[int64]bool{}
+	isEarlierSize := map[int64]bool{}
 	for id, size := range e.blobSizes {
 		isSize[size] = true
 		if isEarlier[id] {
@@ -176,9 +177,11 @@ func (x *export) findNamesByContent(names []string, e *exportedObjects, isEarlie
 			if err != nil || (d.IsDir() && len(isEarlierSize) == 0) {
 				return fs.SkipDir
 			}
-			hasSize, hasID := isSize, e.has
+			hasSize := isSize
+			hasID := e.has
 			if file != top {
-				hasSize, hasID = isEarlierSize, isEarlier
+				hasSize = isEarlierSize
+				hasID = isEarlier
 			}
 			if info, err := d.Info(); err == nil && hasSize[info.Size()] {
 				if slices.ContainsFunc(computeBlobIDs(file, x.refs.objectFormat), func(id string) bool { return hasID[id] }) {

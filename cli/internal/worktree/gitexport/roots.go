@@ -44,10 +44,12 @@ func (x *export) recallRoots(ctx context.Context, last refMemory) error {
 	reached, reachedErr := x.listRoots(ctx, tips)
 	dropped, droppedErr := x.listRoots(ctx, removedTips)
 	if reachedErr != nil || droppedErr != nil { // git may have pruned a part of an earlier tip's history
-		m.EarlierTips, last.UntracedRoots = nil, last.Roots
+		m.EarlierTips = nil
+		last.UntracedRoots = last.Roots
 	}
 	if m.Origins != last.Origins {
-		dropped, last.UnnamedRoots = last.Roots, nil
+		dropped = last.Roots
+		last.UnnamedRoots = nil
 	}
 	if m.hasRemovedRef {
 		dropped = append(dropped, last.UntracedRoots...)

@@ -19,9 +19,11 @@ type oversizedRefs struct {
 
 // listTips returns the objects of the refs by their names, and other objects of FETCH_HEAD by their ids.
 func (x *export) listTips() map[string]string {
-	tips, isNamed := map[string]string{}, map[string]bool{}
+	tips := map[string]string{}
+	isNamed := map[string]bool{}
 	for _, r := range x.refs.all {
-		tips[r.name], isNamed[r.object] = r.object, true
+		tips[r.name] = r.object
+		isNamed[r.object] = true
 	}
 	for _, f := range x.refs.fetched {
 		if !isNamed[f.object] {

@@ -168,7 +168,8 @@ func (f *Follower) deliverEdits(ctx context.Context, isThorough bool) {
 	case ctx.Err() != nil, errors.Is(err, console.ErrClosed): // the command has ended
 	case err != nil:
 		if f.failure == nil || err.Error() != f.failure.Error() || time.Since(f.warnedAt) > repeatWarningDelay {
-			f.failure, f.warnedAt = err, time.Now()
+			f.failure = err
+			f.warnedAt = time.Now()
 			f.options.Failed(err)
 		}
 	case f.failure != nil:
@@ -230,7 +231,8 @@ func (f *Follower) deliverFiles(ctx context.Context, hints *changeHints) error {
 		}
 		f.view.Files = tree.Patch(f.view.Files, changes)
 		f.reportSkipped(now.Skipped)
-		hasNewDirs, hasNewUnlisted := false, false
+		hasNewDirs := false
+		hasNewUnlisted := false
 		if now.IsComplete {
 			hasNewUnlisted = round <= maxRounds && !maps.Equal(now.unlisted, f.view.unlisted)
 			f.view.unlisted = now.unlisted

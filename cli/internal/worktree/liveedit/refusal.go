@@ -66,7 +66,9 @@ func (f *Follower) dropRefused(ctx context.Context, before, files []tree.File, r
 	for _, r := range refused {
 		name := string(r.Name)
 		isRefused[name] = true
-		old, file, sent := tree.Find(before, name), tree.Find(files, name), f.sent.FindSent(name)
+		old := tree.Find(before, name)
+		file := tree.Find(files, name)
+		sent := f.sent.FindSent(name)
 		if r.IsConflict && upload.IsFileOrLink(sent) {
 			sent.Digest = unknownContent
 		}

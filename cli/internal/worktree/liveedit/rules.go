@@ -125,7 +125,8 @@ func (f *Follower) listHolding(ctx context.Context) (*upload.Listing, error) {
 		if err := f.sent.HoldUnignored(ctx, v.wasIgnored); err != nil {
 			return nil, err
 		}
-		v.rules, checked = rules, suspects
+		v.rules = rules
+		checked = suspects
 		clear(v.parsedRules)
 	}
 	return nil, ctx.Err()

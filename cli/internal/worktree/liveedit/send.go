@@ -140,7 +140,8 @@ func (l *listing) selectChanges(root *os.Root, sent []tree.File, isWithdrawn fun
 			continue
 		}
 		change := *f
-		change.Layer, change.TimeLayer = upload.Pending, upload.Pending
+		change.Layer = upload.Pending
+		change.TimeLayer = upload.Pending
 		if has := tree.Find(sent, f.Name); has != nil && has.HasSameContent(f) {
 			change.Layer = 0 // the job has the content, so send only the time
 		}

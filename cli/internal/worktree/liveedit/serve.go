@@ -17,7 +17,8 @@ import (
 // line from a second terminal, and it fetches a shell's changes.
 func (f *Follower) Serve(ctx context.Context) {
 	var lastRequest atomic.Uint64
-	requested, announced := make(chan struct{}, 1), make(chan struct{}, 1)
+	requested := make(chan struct{}, 1)
+	announced := make(chan struct{}, 1)
 	var answering sync.WaitGroup
 	defer answering.Wait()
 	defer close(requested)

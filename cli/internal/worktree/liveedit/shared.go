@@ -68,7 +68,8 @@ func (f *Follower) Join(ctx context.Context) error {
 
 // catchUp reads the journal, and records the files that other followers have delivered as sent.
 func (f *Follower) catchUp() {
-	files, gitFiles := map[string]tree.File{}, map[string]tree.File{}
+	files := map[string]tree.File{}
+	gitFiles := map[string]tree.File{}
 	for _, entry := range f.options.Journal.readEntries() {
 		// This entry lists all files in the workspace. Forget this follower's own upload, which the
 		// worker never received.

@@ -188,7 +188,8 @@ func (r *Result) HasLostDonor(ctx context.Context, store Store) bool {
 
 // listMissingChunks returns the first of each set of equal chunks, unless a donor has it.
 func listMissingChunks(recipe *pb.Recipe) (missing []int) {
-	isPlaced, isSeen := map[int]bool{}, map[string]bool{}
+	isPlaced := map[int]bool{}
+	isSeen := map[string]bool{}
 	for _, d := range recipe.Donors {
 		for _, p := range d.Places {
 			isPlaced[int(p.Chunk)] = true
@@ -205,7 +206,8 @@ func listMissingChunks(recipe *pb.Recipe) (missing []int) {
 
 // placeRepeatedChunks gives each chunk the place of the first that equals it.
 func placeRepeatedChunks(recipe *pb.Recipe) {
-	firsts, repeats := map[string]uint32{}, map[uint32][]uint32{}
+	firsts := map[string]uint32{}
+	repeats := map[uint32][]uint32{}
 	for i, chunk := range recipe.Layer.Pieces {
 		if first, ok := firsts[string(chunk.Sha256)]; ok {
 			repeats[first] = append(repeats[first], uint32(i))

@@ -52,7 +52,8 @@ func levelCheckoutTimes(ctx context.Context, top string, s *bundle.Selection) {
 // the index. git may compare only whole seconds, but a file that is newer than the index was touched
 // after the checkout. If git fails, no name is added, and the build is merely slower.
 func listCheckedOut(ctx context.Context, top, repository string, names map[string]time.Time) {
-	dir, prefix := filepath.Join(top, filepath.FromSlash(repository)), strings.TrimPrefix(repository+"/", "/")
+	dir := filepath.Join(top, filepath.FromSlash(repository))
+	prefix := strings.TrimPrefix(repository+"/", "/")
 	index, err := os.Stat(filepath.Join(gitcmd.FindGitDir(dir), "index"))
 	if err != nil {
 		return

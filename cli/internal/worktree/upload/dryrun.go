@@ -80,7 +80,8 @@ func copyState(ctx context.Context, from, to string) error {
 	defer unlock()
 	entries, err := os.ReadDir(from)
 	for _, e := range entries {
-		source, target := filepath.Join(from, e.Name()), filepath.Join(to, e.Name())
+		source := filepath.Join(from, e.Name())
+		target := filepath.Join(to, e.Name())
 		switch {
 		case err != nil, e.Name() == stateLockFile:
 		case e.IsDir():

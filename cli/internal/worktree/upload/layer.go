@@ -140,7 +140,8 @@ func (s *stack) noteGrowth(name string, size int64) {
 func (s *stack) selectPending(entries []bundle.Entry) *bundle.Selection {
 	selection := &bundle.Selection{}
 	// parent is the directory of the last selected entry.
-	parent, files := "", s.files
+	parent := ""
+	files := s.files
 	for _, e := range slices.Backward(entries) {
 		for len(files) > 0 && bundle.CompareNames(files[len(files)-1].Name, e.Name) > 0 {
 			files = files[:len(files)-1]
@@ -169,7 +170,8 @@ func (s *stack) selectPending(entries []bundle.Entry) *bundle.Selection {
 }
 
 func (s *stack) listPending() *pb.LayerListing {
-	listing, last := &pb.LayerListing{}, int64(0)
+	listing := &pb.LayerListing{}
+	last := int64(0)
 	for i := range s.files {
 		f := &s.files[i]
 		switch {

@@ -41,7 +41,8 @@ type Result struct {
 func (r *Result) IsOutdated(name string) bool {
 	sentTime, isKnown := r.keptTimes[name]
 	if sent := r.FindSent(name); sent != nil {
-		sentTime, isKnown = sent.Time, IsFileOrLink(sent)
+		sentTime = sent.Time
+		isKnown = IsFileOrLink(sent)
 	}
 	info, err := r.Options.StatName(name)
 	return isKnown && (err != nil || info.ModTime().UnixNano() != sentTime)

@@ -88,7 +88,8 @@ func isTooLarge(err error) bool {
 // identifyUpload sets the ids of an upload whose files outside .git have the given digest.
 func (r *Result) identifyUpload(g gitexport.Identity, filesDigest string) {
 	identify := func(git string) string { return fmt.Sprintf("%x", sha256.Sum256([]byte(filesDigest+git))) }
-	r.ID, r.ID070 = identify(g.Usual), identify(g.Of070)
+	r.ID = identify(g.Usual)
+	r.ID070 = identify(g.Of070)
 	if g.Of080 != g.Usual {
 		r.ID080 = identify(g.Of080)
 	}

@@ -161,7 +161,9 @@ func (s *stack) listFiles(ctx context.Context, entries []bundle.Entry) error {
 	for i := range entries {
 		e := &entries[i]
 		f := layers.FileOf(e)
-		f.Stamp, f.Layer, f.TimeLayer = e.Stamp(), Pending, Pending
+		f.Stamp = e.Stamp()
+		f.Layer = Pending
+		f.TimeLayer = Pending
 		if !s.isGit {
 			f.Time = e.ModTime.UnixNano()
 		} else if !tree.IsInGit(f.Name) {
@@ -196,7 +198,8 @@ func (s *stack) saltStamps() {
 // of the files whose stamps do not prove them unchanged, and which must be read to compare.
 func (s *stack) recallFiles() (doubtful []tree.File, err error) {
 	var removed []tree.File
-	rest, hasBegun := s.files, false
+	rest := s.files
+	hasBegun := false
 	err = layers.WalkList(s.file, s.savedHeader(), func(old *tree.File, _ int) {
 		hasBegun = true
 		for len(rest) > 0 && rest[0].Name != old.Name && tree.CompareNames(rest[0].Name, old.Name) < 0 {
@@ -294,7 +297,8 @@ func (s *stack) measureLayers() []int64 {
 func (s *stack) dropLayers(isDropped []bool) {
 	const negligibleBytes = 1 << 20
 	live := s.measureLayers()
-	count, smallest := 0, -1
+	count := 0
+	smallest := -1
 	for i, m := range s.layers {
 		isEmpty := live[i] == 0 && len(s.files) > 0
 		isOutOfDate := m.Bytes-live[i] > max(2*live[i], negligibleBytes)
@@ -328,7 +332,8 @@ func (s *stack) dropLayers(isDropped []bool) {
 	}
 	for i := range s.files {
 		f := &s.files[i]
-		f.Layer, f.TimeLayer = newPositions[f.Layer], newPositions[f.TimeLayer]
+		f.Layer = newPositions[f.Layer]
+		f.TimeLayer = newPositions[f.TimeLayer]
 		if f.Layer == Pending {
 			f.TimeLayer = Pending
 		}

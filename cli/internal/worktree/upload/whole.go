@@ -23,7 +23,8 @@ func SendWhole(
 	r := &Result{Dir: resolved, StartedAt: time.Now()}
 	selected := o.Selected
 	o.Selected = func(s *bundle.Selection) error {
-		r.files, r.Grown = make([]tree.File, len(s.Entries)), nil
+		r.files = make([]tree.File, len(s.Entries))
+		r.Grown = nil
 		for i := range s.Entries {
 			r.files[i] = layers.FileOf(&s.Entries[i])
 			r.files[i].Time = s.Entries[i].ModTime.UnixNano()

@@ -87,7 +87,9 @@ func (w *Workspace) BeginCommand(ctx context.Context, pool string, spec *pb.JobS
 	top := fmt.Sprintf("%.8x", sha256.Sum256([]byte(w.top)))
 	err = w.changeState(ctx, func(s *workspaceState) {
 		if s.Top != top {
-			s.ID, s.Top, s.Places = NewWorkspaceID(), top, nil
+			s.ID = NewWorkspaceID()
+			s.Top = top
+			s.Places = nil
 		}
 		s.FirstPool = cmp.Or(s.FirstPool, pool)
 		w.place = strings.TrimSpace(spec.GetSandbox().GetImage() + " " + spec.GetSandbox().GetUser() + " " + spec.GetPlatform())
@@ -119,7 +121,10 @@ func (w *Workspace) MoveAside(ctx context.Context, request *pb.Workspace) error 
 		}
 		p.Commands++
 		request.Id = fmt.Sprintf("%.16x", sha256.Sum256([]byte(s.ID+" aside")))
-		request.Command, request.LastWorker, request.WrittenBack, request.WrittenBackNs = p.Commands, p.Worker, p.WrittenBack, p.WrittenBackNs
+		request.Command = p.Commands
+		request.LastWorker = p.Worker
+		request.WrittenBack = p.WrittenBack
+		request.WrittenBackNs = p.WrittenBackNs
 	})
 }
 

@@ -91,7 +91,8 @@ const keptReason = "the command has not written it"
 // options must come from GuardDownload.
 func (a *EarlierArtifacts) Unpack(ctx context.Context, artifacts *bundle.Reader, root *os.Root, options bundle.UnpackOptions) (*bundle.Unpacked, error) {
 	isOwn, inTheWay := a.findUsersFiles()
-	findOtherReason, wasAsked := options.Skip, map[string]bool{}
+	findOtherReason := options.Skip
+	wasAsked := map[string]bool{}
 	options.Skip = func(name string) string {
 		differs := wasAsked[name] // see downloadGuard.wasAsked
 		wasAsked[name] = true
@@ -106,7 +107,8 @@ func (a *EarlierArtifacts) Unpack(ctx context.Context, artifacts *bundle.Reader,
 	if err != nil {
 		return nil, err
 	}
-	skipped, isSkipped := got.Skipped, map[string]bool{}
+	skipped := got.Skipped
+	isSkipped := map[string]bool{}
 	got.Skipped = nil
 	for _, s := range skipped {
 		isSkipped[s.Name] = true
@@ -123,7 +125,8 @@ func (a *EarlierArtifacts) Unpack(ctx context.Context, artifacts *bundle.Reader,
 // findUsersFiles returns the local files that no earlier artifact may replace. Those in inTheWay have the name
 // of a directory that holds only earlier artifacts.
 func (a *EarlierArtifacts) findUsersFiles() (isOwn, inTheWay map[string]bool) {
-	isOwn, inTheWay = map[string]bool{}, map[string]bool{}
+	isOwn = map[string]bool{}
+	inTheWay = map[string]bool{}
 	for i, e := range a.entries {
 		file := a.locateFile(e.Name)
 		info, err := os.Lstat(file)

@@ -40,7 +40,8 @@ func (w *writeBack) listTaken(isComplete bool) []tree.File {
 	defer root.Close()
 	t := &takenList{disk: tree.NewCursor(root), files: map[string]tree.File{}}
 	defer t.disk.Close()
-	isSkipped, isDeleted := map[string]bool{}, map[string]bool{}
+	isSkipped := map[string]bool{}
+	isDeleted := map[string]bool{}
 	for _, s := range w.Skipped {
 		isSkipped[s.Name] = true
 	}

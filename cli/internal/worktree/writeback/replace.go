@@ -211,7 +211,8 @@ func (w *writeBack) restoreLineEnds(name string) error {
 // planReplacement returns the change that moves a staged file into place. It returns nil if the
 // working tree already has that content, or must keep its own version.
 func (w *writeBack) planReplacement(next *stagedFile) (*tree.Change, error) {
-	name, sent := next.Name, w.FindSent(next.Name)
+	name := next.Name
+	sent := w.FindSent(next.Name)
 	if reason := w.findObstacle(name); reason != "" {
 		w.refuseName(name, reason)
 		return nil, nil

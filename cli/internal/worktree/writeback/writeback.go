@@ -261,7 +261,8 @@ func (w *writeBack) findBareSubmodules(ctx context.Context) error {
 // findIgnored returns the names that git ignores locally. Unless the worker has made a mistake,
 // those are only files that were sent with --include.
 func (w *writeBack) findIgnored(ctx context.Context, names []string) (map[string]bool, error) {
-	asked, isIgnored := map[*gitexport.Repository][]string{}, map[string]bool{}
+	asked := map[*gitexport.Repository][]string{}
+	isIgnored := map[string]bool{}
 	for _, name := range names {
 		// An unlisted file was sent to the job earlier, and is now ignored or held back.
 		isIgnored[name] = w.unlisted[name] && !w.wasDir(name)

@@ -84,7 +84,8 @@ func (s *MemoryStore) UnpackTree(t *testing.T, spec *pb.UploadLayers) string {
 			return f != nil && int(f.Layer) == layer
 		}
 		testenv.Must(t, reader.ReadFiles(t.Context(), isWanted, func(e *bundle.Entry, file io.Reader) error {
-			f, name := tree.Find(upload.Files, e.Name), filepath.Join(dir, e.Name)
+			f := tree.Find(upload.Files, e.Name)
+			name := filepath.Join(dir, e.Name)
 			content, err := io.ReadAll(file)
 			f.Digest = sha256.Sum256(content)
 			return errors.Join(err, os.WriteFile(name, content, 0o644), os.Chtimes(name, time.Time{}, time.Unix(0, f.Time)))
@@ -105,7 +106,8 @@ func ReadTree(t *testing.T, dir string) map[string]string {
 		}
 		content, err := os.ReadFile(filepath.Join(dir, name))
 		if d.Type() == fs.ModeSymlink {
-			content, err = nil, nil
+			content = nil
+			err = nil
 		}
 		info, statErr := d.Info()
 		if err = cmp.Or(err, statErr); err == nil {
