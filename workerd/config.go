@@ -289,8 +289,11 @@ func isWithin(path, dir string) bool {
 
 func isLoopback(addr string) bool {
 	host, _, err := net.SplitHostPort(addr)
+	if err != nil {
+		return false
+	}
 	ip := net.ParseIP(host)
-	return err == nil && (host == "localhost" || (ip != nil && ip.IsLoopback()))
+	return host == "localhost" || (ip != nil && ip.IsLoopback())
 }
 
 // AllSlots returns the number of slots, including the extra ones.

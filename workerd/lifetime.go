@@ -200,7 +200,11 @@ const (
 // the worker is exiting for good.
 func (w *Worker) leaveCluster(refused <-chan struct{}) {
 	isFinal := w.shutdown.isCaused(byMachine | byRetirement)
-	if !w.cfg.ForgetOnExit || !isFinal || syncs.IsClosed(refused) || !w.wasAdmitted.Load() {
+	if !w.cfg.ForgetOnExit || !isFinal {
+		return
+	}
+	isMember := !syncs.IsClosed(refused) && w.wasAdmitted.Load()
+	if !isMember {
 		return
 	}
 	tick := time.Tick(forgetInterval)

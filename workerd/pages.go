@@ -61,9 +61,13 @@ func newPages(own prometheus.Gatherer, pairs []string) (*pages, error) {
 // checkPage accepts only URLs on this machine's loopback, so that the cluster cannot make
 // a worker send requests to other machines.
 func checkPage(name, where string) error {
-	if name == "" || name == MetricsPage || strings.ContainsFunc(name, func(r rune) bool {
-		return r != '-' && r != '_' && (r < 'a' || r > 'z') && (r < '0' || r > '9')
-	}) {
+	isForbidden := func(r rune) bool {
+		isLetter := r >= 'a' && r <= 'z'
+		isDigit := r >= '0' && r <= '9'
+		isSeparator := r == '-' || r == '_'
+		return !isLetter && !isDigit && !isSeparator
+	}
+	if name == "" || name == MetricsPage || strings.ContainsFunc(name, isForbidden) {
 		return fmt.Errorf("bad name %q: use lower-case letters, digits, - and _, but not the name %q", name, MetricsPage)
 	}
 	u, err := url.Parse(where)
@@ -71,7 +75,9 @@ func checkPage(name, where string) error {
 		return err
 	}
 	host := u.Hostname()
-	if ip := net.ParseIP(host); u.Scheme != "http" || u.User != nil || (host != "localhost" && (ip == nil || !ip.IsLoopback())) {
+	ip := net.ParseIP(host)
+	isLocal := host == "localhost" || (ip != nil && ip.IsLoopback())
+	if u.Scheme != "http" || u.User != nil || !isLocal {
 		return errors.New("the URL must be http and on this machine's loopback, such as " + DefaultHostPage)
 	}
 	return nil

@@ -68,7 +68,8 @@ func movedOutcome(why *outage.MovedError) *pb.Outcome {
 func (a *attempt) noteLackOfAccess(report *pb.Outcome) {
 	isOwnExit := report.ExitCode != 0 || report.Signal != ""
 	isUnexplained := report.Kind == pb.OutcomeKind_OUTCOME_FAILED && report.MachineFault == pb.MachineFault_MACHINE_FAULT_UNSPECIFIED
-	if a.grant.MovesJobs && isUnexplained && !isOwnExit && a.waits.LacksAccess() {
+	mayBeMachinesFault := isUnexplained && !isOwnExit
+	if a.grant.MovesJobs && mayBeMachinesFault && a.waits.LacksAccess() {
 		report.MachineFault = pb.MachineFault_MACHINE_FAULT_NO_ACCESS
 	}
 }

@@ -33,10 +33,12 @@ func ServePrivate(t testing.TB) (ref string) {
 	real := registry.New(registry.Logger(log.New(io.Discard, "", 0)))
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		user, password, _ := r.BasicAuth()
+		isAnn := user == Ann && password == AnnPassword
+		isBob := user == Bob && password == BobPassword
 		switch {
-		case user == Ann && password == AnnPassword, user == Bob && password == BobPassword && r.URL.Path == "/v2/":
+		case isAnn, isBob && r.URL.Path == "/v2/":
 			real.ServeHTTP(w, r)
-		case user == Bob && password == BobPassword:
+		case isBob:
 			http.Error(w, `{"errors":[{"code":"DENIED"}]}`, http.StatusForbidden)
 		default:
 			w.Header().Set("WWW-Authenticate", `Basic realm="private"`)

@@ -122,7 +122,10 @@ func (s *shipment) appendOffers(up *pb.LogUp) {
 
 // appendChunks adds a chunk of each ready log in turn, until the message or the window is full.
 func (s *shipment) appendChunks(up *pb.LogUp) (total int64) {
-	for len(s.ready) > 0 && total < messageBytes && len(up.Chunks) < maxMessageParts && s.inFlight < WindowBytes {
+	hasRoom := func() bool {
+		return total < messageBytes && len(up.Chunks) < maxMessageParts && s.inFlight < WindowBytes
+	}
+	for len(s.ready) > 0 && hasRoom() {
 		p := s.ready[0]
 		s.ready[0] = nil
 		s.ready = s.ready[1:]
@@ -214,13 +217,26 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 // enqueueIfReady gives the log a turn if it has something to send and its window is open.
 func (s *shipment) enqueueIfReady(p *logState) {
-	if p.queued || !p.offered || !p.offsetKnown || p.next-p.acked >= logWindow {
+	isWindowOpen := p.offered && p.offsetKnown && p.next-p.acked < logWindow
+	if p.queued || !isWindowOpen {
 		return
 	}
-	if _, ended := p.log.End(); p.log.Size() > p.next || (ended && !p.endSent) || (!p.timesSent && len(p.log.Marks()) > 0) {
+	if p.hasUnsent() {
 		p.queued = true
 		s.ready = append(s.ready, p)
 	}
+}
+
+// hasUnsent reports whether the log has bytes, an end or times that were not sent yet.
+func (p *logState) hasUnsent() bool {
+	_, ended := p.log.End()
+	if p.log.Size() > p.next {
+		return true
+	}
+	if ended && !p.endSent {
+		return true
+	}
+	return !p.timesSent && len(p.log.Marks()) > 0
 }
 
 // applyAcks applies acknowledgements and returns the leases whose logs can be deleted.

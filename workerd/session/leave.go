@@ -30,6 +30,9 @@ func (s *Session) Forgotten() <-chan struct{} { return s.forgotten }
 // worker's capability yet.
 func (s *Session) isAwaitingSetup(err error) bool {
 	why := client.Reason(err)
-	return s.cluster == "" && (why == reason.Unauthenticated || why == reason.Empty) &&
-		s.identity.currentCapability().Param(capability.ParamPending) != ""
+	isUnknown := why == reason.Unauthenticated || why == reason.Empty
+	if s.cluster != "" || !isUnknown {
+		return false
+	}
+	return s.identity.currentCapability().Param(capability.ParamPending) != ""
 }

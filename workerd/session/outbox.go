@@ -83,7 +83,10 @@ func (o *outbox) nextMessage(host Host) *pb.WorkerMessage {
 	if pruned {
 		m.Pruned = host.Pruned(maxPruned)
 	}
-	if n == 0 && m.Started == nil && m.ProbeReply == nil && m.Pages == nil && len(m.Pruned) == 0 && !status && !m.Leave {
+	hasAttemptNews := n > 0 || m.Started != nil
+	hasReplies := m.ProbeReply != nil || m.Pages != nil
+	hasWorkerNews := len(m.Pruned) > 0 || status || m.Leave
+	if !hasAttemptNews && !hasReplies && !hasWorkerNews {
 		return nil
 	}
 	return m

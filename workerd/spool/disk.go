@@ -55,7 +55,11 @@ func parseName(name string) (id ID, end End, finished, ok bool) {
 		}
 	}
 	parts := strings.Split(stem, "-")
-	if (finished && len(parts) != 5) || (!finished && len(parts) != 3) {
+	wantedParts := 3
+	if finished {
+		wantedParts = 5
+	}
+	if len(parts) != wantedParts {
 		return ID{}, End{}, false, false
 	}
 	lease, err1 := strconv.ParseUint(parts[0], 10, 64)

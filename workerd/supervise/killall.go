@@ -68,7 +68,8 @@ func listSession(session int) []int {
 	self := os.Getpid()
 	return slices.DeleteFunc(listProcesses(), func(pid int) bool {
 		its, err := unix.Getsid(pid)
-		return err != nil || its != session || pid == self || unix.Kill(pid, 0) != nil || isZombie(pid)
+		isOtherMember := err == nil && its == session && pid != self
+		return !isOtherMember || unix.Kill(pid, 0) != nil || isZombie(pid)
 	})
 }
 

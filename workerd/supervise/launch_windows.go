@@ -52,7 +52,8 @@ func quoteForCmd(program string, args []string) string {
 	}
 	words := slices.Clone(args[at+1:])
 	for i, word := range words {
-		if len(words) > 1 && (word == "" || (strings.ContainsAny(word, " \t") && !strings.Contains(word, `"`))) {
+		hasBareSpace := strings.ContainsAny(word, " \t") && !strings.Contains(word, `"`)
+		if len(words) > 1 && (word == "" || hasBareSpace) {
 			words[i] = `"` + word + `"`
 		}
 	}
@@ -105,12 +106,17 @@ func (c Command) adviseOnMissingProgram() string {
 		return "; Windows has none, and weir exec needs it for an absolute path into your tree: give a relative one"
 	case slices.Contains(cmdBuiltins, strings.ToLower(name)):
 		return "; it is built into cmd.exe: put cmd /c before it"
-	case strings.ContainsAny(name, "&|<>") || (hasSpace && (!strings.ContainsAny(firstWord, `/\:`) || c.findProgram(firstWord, []string{""}) != "")):
+	case strings.ContainsAny(name, "&|<>") || (hasSpace && c.mayBeProgram(firstWord)):
 		return "; to run a command line, put cmd /c before it"
 	case !isPath && strings.Contains(strings.ToUpper(lookUpEnv(c.Env, "PATH")), "%PATH%"):
 		return "; --env PATH replaces the whole path, and %PATH% in it is not expanded"
 	}
 	return ""
+}
+
+// mayBeProgram reports whether a word is a bare name, or the path of a program that exists.
+func (c Command) mayBeProgram(word string) bool {
+	return !strings.ContainsAny(word, `/\:`) || c.findProgram(word, []string{""}) != ""
 }
 
 // findProgram returns the first file in dirs that has the name, perhaps with an extension, or "".

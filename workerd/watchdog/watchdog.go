@@ -50,7 +50,8 @@ func (w *Watchdog) Release(key uint64) {
 // died.
 func (w *Watchdog) sendEarliest() (err error) {
 	until := slices.Min(slices.Collect(maps.Values(w.deadlines)))
-	if w.process != nil && w.process.isAlive() && (until == w.lastSent || w.process.sendDeadline(until) == nil) {
+	isRunning := w.process != nil && w.process.isAlive()
+	if isRunning && (until == w.lastSent || w.process.sendDeadline(until) == nil) {
 		w.lastSent = until
 		return nil
 	}

@@ -59,7 +59,8 @@ func (j *Job) announceTimeLimit(limit time.Duration) {
 	}
 	j.deadline = time.Now().Add(limit)
 	isToldByClient := j.spec.Reopens != 0 && j.spec.TimeLimitMs > 0
-	if j.command != nil && j.command.hasTerminal && IsShell(j.spec) && !isToldByClient {
+	hasTerminal := j.command != nil && j.command.hasTerminal
+	if hasTerminal && IsShell(j.spec) && !isToldByClient {
 		j.command.showNotice(fmt.Sprintf("the shell ends after %s; --timeout changes that", formatDuration(limit)))
 	}
 	left := min(timeLimitWarning, limit/2)

@@ -108,7 +108,8 @@ func (w *promptWatcher) checkPrompt(isLineDelivered bool) (isAtPrompt, isNew boo
 		w.stateAtPrompt = proclist.ShellState{}
 		return false, false
 	}
-	isTyping := isLineDelivered && w.hasKeys && w.stateAtPrompt.IsAtPrompt && state.Reader == w.stateAtPrompt.Reader
+	isAtSamePrompt := w.stateAtPrompt.IsAtPrompt && state.Reader == w.stateAtPrompt.Reader
+	isTyping := isLineDelivered && w.hasKeys && isAtSamePrompt
 	isNew = w.hasLine || (state != w.stateAtPrompt && !isTyping)
 	w.stateAtPrompt = state
 	w.hasLine = false

@@ -62,10 +62,11 @@ func (s diskSample) describeShortage(least int64) string {
 	if size := float64(disk.Size); size > 0 {
 		inodes = uint64(min(1, float64(least)/size) * float64(disk.Inodes))
 	}
+	hasNoInodeLeft := disk.Inodes > 0 && disk.FreeInodes == 0
 	switch {
 	case free < least:
 		return fmt.Sprintf("the disk of %s is nearly full: %d MiB free, at least %d MiB required", dir, free>>20, least>>20)
-	case disk.FreeInodes < inodes || (least > 0 && disk.Inodes > 0 && disk.FreeInodes == 0):
+	case disk.FreeInodes < inodes || (least > 0 && hasNoInodeLeft):
 		return fmt.Sprintf("the disk of %s is nearly full: %d inodes free, at least %d required: remove files", dir, disk.FreeInodes, max(inodes, 1))
 	}
 	return ""

@@ -134,10 +134,15 @@ func (w *Watch) FindFullDisk(err error) string {
 	sampleDisks(w)
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	hasComplaint := w.hasComplaint || IsFull(err) || (err != nil && isComplaint([]byte(err.Error())))
+	hasComplaint := w.hasComplaint || complainsOfSpace(err)
 	dir := w.chooseFullDisk(err, hasComplaint)
 	w.hasFailedForSpace = dir != "" && hasComplaint
 	return dir
+}
+
+// complainsOfSpace reports whether err, which may be nil, shows a full disk by its type or its text.
+func complainsOfSpace(err error) bool {
+	return IsFull(err) || (err != nil && isComplaint([]byte(err.Error())))
 }
 
 func (w *Watch) chooseFullDisk(err error, hasComplaint bool) string {

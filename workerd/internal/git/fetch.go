@@ -17,7 +17,8 @@ import (
 // branches, tags and proposed changes, and looks for the commits there.
 func (c *clone) fetchCommits(ctx context.Context, r Request, refs []string) error {
 	said, ok, err := c.fetchRefs(ctx, refs)
-	if err == nil && !ok && strings.Contains(said, "does not support shallow") && c.shallow {
+	hasFailed := err == nil && !ok
+	if hasFailed && strings.Contains(said, "does not support shallow") && c.shallow {
 		return errNoShallowFetch
 	}
 	if err == nil && !ok && classifyFault(said) == faultMissing {
@@ -156,7 +157,8 @@ func explainWait(said string) string {
 
 // isRefusal reports whether a fault is the job's own. A refused login is not if the key is the worker's.
 func (c *clone) isRefusal(cause fault) bool {
-	return cause == faultRefused || cause == faultMissing || (cause == faultNoLogin && c.rights != workerRights)
+	isOwnLoginRefused := cause == faultNoLogin && c.rights != workerRights
+	return cause == faultRefused || cause == faultMissing || isOwnLoginRefused
 }
 
 // troubleOf returns the trouble for a fault that is no refusal.

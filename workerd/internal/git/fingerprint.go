@@ -194,7 +194,9 @@ func (l *treeList) Write(p []byte) (int, error) {
 // an entry is hashed into every selection. That includes a submodule's commit, which stands for all
 // the submodule's files.
 func affectsOtherFiles(entry, name string) bool {
-	return strings.HasPrefix(entry, "160000 ") || name == ".gitmodules" || name == ".lfsconfig" || path.Base(name) == ".gitattributes"
+	isSubmodule := strings.HasPrefix(entry, "160000 ")
+	isSettings := name == ".gitmodules" || name == ".lfsconfig" || path.Base(name) == ".gitattributes"
+	return isSubmodule || isSettings
 }
 
 // selectionHash accumulates the fingerprint of one selection while the tree is read.

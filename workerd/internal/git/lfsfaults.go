@@ -58,7 +58,8 @@ func (c *clone) diagnoseLFS(said string, trace *os.File) error {
 		away.Err = errors.New(why + notFoundHint)
 	default:
 		hasRefusingStatus := strings.HasPrefix(status, "4") || status == "501"
-		isRefusal = c.isRefusal(cause) || cause == faultNeedsLogin || lfsRefusalMessage.MatchString(said) || hasRefusingStatus
+		hasRefusingCause := c.isRefusal(cause) || cause == faultNeedsLogin
+		isRefusal = hasRefusingCause || lfsRefusalMessage.MatchString(said) || hasRefusingStatus
 	}
 	if !isRefusal && !c.hasWaitedForLFS {
 		return away

@@ -98,8 +98,8 @@ func (c *clone) listOwnRefs(ctx context.Context, r Request) ([]ref, error) {
 	}
 	var list refList
 	said, ok, err := c.runGit(ctx, command{dir: c.dir, log: &list, env: []string{"GIT_DIR=" + c.bare}, args: args})
-	if err == nil && !ok && said != "" && c.existsOnDisk() {
-		// show-ref also fails, without a message, if there are no refs
+	hasFailed := err == nil && !ok && said != "" // show-ref also fails, without a message, if there are no refs
+	if hasFailed && c.existsOnDisk() {
 		err = fmt.Errorf("%w: %s", errDamaged, errorLine(said))
 	}
 	return sortRefs(slices.DeleteFunc(list.refs, c.isOmitted)), err

@@ -65,8 +65,11 @@ var defaultPorts = map[string]string{"https": "443", "http": "80", "ssh": "22"}
 func isSameServer(first, second string) bool {
 	a, errA := gitaddress.Parse(first)
 	b, errB := gitaddress.Parse(second)
-	return errA == nil && errB == nil && a.Transport == b.Transport && strings.EqualFold(a.Host, b.Host) &&
-		cmp.Or(a.Port, defaultPorts[a.Transport]) == cmp.Or(b.Port, defaultPorts[b.Transport])
+	if errA != nil || errB != nil {
+		return false
+	}
+	hasSamePort := cmp.Or(a.Port, defaultPorts[a.Transport]) == cmp.Or(b.Port, defaultPorts[b.Transport])
+	return a.Transport == b.Transport && strings.EqualFold(a.Host, b.Host) && hasSamePort
 }
 
 // prepareAccess decides how the clone's git commands reach servers.
@@ -134,9 +137,11 @@ func (c *clone) isPublic() bool {
 // because credentials can be revoked, and a job may bring wrong ones. If the server asks for no
 // login, the clone is public from then on. The clone is locked.
 func (c *clone) confirmAccess(ctx context.Context, r Request) error {
-	mayBePublic := c.rights == workerRights && !usesSSH(c.url) && !c.access.certificate && !c.recall().needsLogin
+	mayLackLogin := c.rights == workerRights && !usesSSH(c.url) && !c.access.certificate
+	mayBePublic := mayLackLogin && !c.recall().needsLogin
 	answered := r.Tags || c.admitted // if the job needs tags, listServerRefs has already asked the server
-	if c.isPublic() || (answered && !mayBePublic) || slices.Contains(r.Client.ProvenClones, c.bare) {
+	hasNothingToLearn := answered && !mayBePublic
+	if c.isPublic() || hasNothingToLearn || slices.Contains(r.Client.ProvenClones, c.bare) {
 		return nil
 	}
 	if !mayBePublic {

@@ -96,5 +96,8 @@ func (a *Attempt) checkMayFetch(ctx context.Context, out io.Writer) error {
 // nil.
 func (a *Attempt) wantsKeeping(o *pb.Outcome) bool {
 	hasFailed := o.GetKind() == pb.OutcomeKind_OUTCOME_FAILED || o.GetKind() == pb.OutcomeKind_OUTCOME_TIMED_OUT
-	return hasFailed && a.hasStarted && a.Task.Spec.GetKeepFailedMs() > 0 && a.Task.Files != nil
+	if !hasFailed || !a.hasStarted {
+		return false
+	}
+	return a.Task.Spec.GetKeepFailedMs() > 0 && a.Task.Files != nil
 }

@@ -27,7 +27,8 @@ func (a *Attempt) RunPrepareScript(ctx context.Context, out io.Writer, run RunSc
 		// A custom kind of job must never run a program that the job supplies.
 		return executor.Failed("%s", err), nil
 	}
-	if t.Spec.GetPrepare() == "" || a.isKept || a.IsBorrower() || !t.Files.Workspace().BeginPrepare() {
+	mayPrepare := t.Spec.GetPrepare() != "" && !a.isKept && !a.IsBorrower()
+	if !mayPrepare || !t.Files.Workspace().BeginPrepare() {
 		return nil, nil
 	}
 	line := describePrepare(t.Spec.Prepare)

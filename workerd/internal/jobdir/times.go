@@ -82,7 +82,12 @@ func (a *Attempt) UploadTime(name string) (int64, bool) {
 
 // markStart notes when the program starts, if its artifacts could be mistaken for another job's files.
 func (a *Attempt) markStart(ctx context.Context) error {
-	if len(a.Task.Spec.GetArtifacts()) == 0 || !a.Task.WantsArtifacts() || (a.caches == nil && !a.Task.Files.Transfers().HasInputs()) {
+	collectsArtifacts := len(a.Task.Spec.GetArtifacts()) > 0 && a.Task.WantsArtifacts()
+	if !collectsArtifacts {
+		return nil
+	}
+	hasForeignFiles := a.caches != nil || a.Task.Files.Transfers().HasInputs()
+	if !hasForeignFiles {
 		return nil
 	}
 	now, err := filetimes.Now(a.tree.Root)

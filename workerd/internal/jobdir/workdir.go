@@ -120,7 +120,8 @@ func isAttempt(path string) bool {
 	}
 	foreign, err := attemptLayout.Foreign(path)
 	hasCheckout := isDir(filepath.Join(path, jobtree.CheckoutName)) || isWorkspaceAttempt(path)
-	return (err == nil && len(foreign) == 0) || (hasCheckout && isDir(filepath.Join(path, "home")))
+	hasOnlyKnownNames := err == nil && len(foreign) == 0
+	return hasOnlyKnownNames || (hasCheckout && isDir(filepath.Join(path, "home")))
 }
 
 // isArea reports whether path is an Area with nothing but attempts.
@@ -135,7 +136,10 @@ func isArea(path string) bool {
 // isUsedArea reports whether path is an Area that a worker has certainly made. The mode alone does
 // not prove that: Docker gives it to its own directory.
 func isUsedArea(path string) bool {
-	return (isArea(path) && hasTraverseOnlyMode(path)) || (hasAreaName(path) && isDir(path) && slices.ContainsFunc(listPaths(path), isAttempt))
+	if isArea(path) && hasTraverseOnlyMode(path) {
+		return true
+	}
+	return hasAreaName(path) && isDir(path) && slices.ContainsFunc(listPaths(path), isAttempt)
 }
 
 // wasUsed reports whether dir is certainly a worker's directory. Its mode must show that, or proves

@@ -24,12 +24,16 @@ func (a *Attempt) removeForeign(from jobtree.Tree, root *os.Root, s *bundle.Sele
 	s.Entries = slices.DeleteFunc(s.Entries, func(e bundle.Entry) bool {
 		name := path.Join(from.WorkingDir(), e.Name)
 		isOldReport := func() bool {
-			return e.Type == bundle.File && strings.HasSuffix(e.Name, ".xml") && e.ModTime.UnixNano() < started && isTestReport(root, e.Name)
+			isXML := e.Type == bundle.File && strings.HasSuffix(e.Name, ".xml")
+			return isXML && e.ModTime.UnixNano() < started && isTestReport(root, e.Name)
+		}
+		isMisleading := func() bool {
+			return (hasFailed && isUnchanged(root, e.Name, started)) || isOldReport()
 		}
 		switch {
 		case e.Type == bundle.Dir:
 		case e.Type == bundle.HardLink && !removed[e.Link]:
-		case e.Type == bundle.HardLink || (a.isLeftOver(from, name) && ((hasFailed && isUnchanged(root, e.Name, started)) || isOldReport())):
+		case e.Type == bundle.HardLink || (a.isLeftOver(from, name) && isMisleading()):
 			cached, removed[e.Name] = append(cached, e.Name), true
 		case hasFailed && a.transfers.IsXMLInput(name) && isOldReport():
 			reports, removed[e.Name] = append(reports, e.Name), true

@@ -35,7 +35,9 @@ func newState() *state {
 // ignored if its lease has already reached a later state.
 func (s *state) applyRecord(r record) {
 	s.highest = max(s.highest, r.lease)
-	if (hasLease(s.settled, r.lease) && r.kind != kindFloor) || (hasLease(s.results, r.lease) && r.kind == kindSeen) {
+	isAfterSettling := hasLease(s.settled, r.lease) && r.kind != kindFloor
+	isAfterResult := hasLease(s.results, r.lease) && r.kind == kindSeen
+	if isAfterSettling || isAfterResult {
 		return
 	}
 	switch r.kind {

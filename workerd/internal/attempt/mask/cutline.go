@@ -71,7 +71,9 @@ func (m *logMatcher) readLinePart(found []span, part []byte) []span {
 		part = part[e.end-known:]
 		m.endOutput(e, lineOffset)
 	}
-	if !mayBeEvent || len(m.line) == maxEventBytes || (endsLine && !e.isWellFormed()) {
+	isTooLong := len(m.line) == maxEventBytes
+	mayStillBeEvent := mayBeEvent && !isTooLong
+	if !mayStillBeEvent || (endsLine && !e.isWellFormed()) {
 		m.cut = nil
 	}
 	if endsLine {

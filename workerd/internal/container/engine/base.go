@@ -112,10 +112,14 @@ func (s *Session) obtainBase(ctx context.Context, kind string, r ImageRequest) (
 	}
 	base, err := s.applyBaseStep(ctx, tag, r, step)
 	wantsNative := r.Platform == "" || r.Platform == platform.Native()
-	if err == nil && wantsNative && !isPinned && step.resolved.IsZero() && !step.hasFetched && mayBeFallback(base.Image) {
+	if err != nil || !wantsNative || isPinned {
+		return base, err
+	}
+	usesStoredImage := step.resolved.IsZero() && !step.hasFetched
+	if usesStoredImage && mayBeFallback(base.Image) {
 		return s.renewFallback(ctx, tag, r, base)
 	}
-	return base, err
+	return base, nil
 }
 
 // applyBaseStep finds or fetches an image, and records what the registry has said about its tag.
@@ -222,11 +226,23 @@ func (e *Engine) lastResolved(tag string) (id string, last result) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	for other, x := range e.index.images {
-		if x.hasTag(other, tag) && (id == "" || (last.Outdated && !x.Outdated) || (last.Outdated == x.Outdated && x.resolvedAt().After(last.resolvedAt()))) {
+		if !x.hasTag(other, tag) {
+			continue
+		}
+		if id == "" || x.supersedes(last) {
 			id, last = other, x.result
 		}
 	}
 	return id, last
+}
+
+// supersedes reports whether r is a more recent image of a tag than other. An outdated image ranks
+// below every current one.
+func (r result) supersedes(other result) bool {
+	if r.Outdated != other.Outdated {
+		return other.Outdated
+	}
+	return r.resolvedAt().After(other.resolvedAt())
 }
 
 // findDigest returns the id of the tag's stored image that has the given digest, or "" if there is

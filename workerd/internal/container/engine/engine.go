@@ -79,7 +79,9 @@ func Open(c Config) (*Engine, error) {
 // readKey reads the store's key, and makes one for a new store.
 func readKey(file string) ([]byte, error) {
 	key, err := os.ReadFile(file)
-	if (err == nil && len(key) == 32) || (err != nil && !errors.Is(err, fs.ErrNotExist)) {
+	isWhole := err == nil && len(key) == 32
+	isUnreadable := err != nil && !errors.Is(err, fs.ErrNotExist)
+	if isWhole || isUnreadable {
 		return key, err
 	}
 	key = make([]byte, 32)

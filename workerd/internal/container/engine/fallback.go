@@ -27,7 +27,11 @@ var errRenewal = errors.New("download the tag's new image")
 // mayBeFallback reports whether an image that was stored without a platform is a fallback, or is a
 // 32-bit image of a release that did not record that.
 func mayBeFallback(img container.Image) bool {
-	return img.IsFallback || (img.TagDigest == "" && !isNative(img) && img.Architecture == platform.Native32Bit().Architecture())
+	if img.IsFallback {
+		return true
+	}
+	isFromOldRelease := img.TagDigest == ""
+	return isFromOldRelease && !isNative(img) && img.Architecture == platform.Native32Bit().Architecture()
 }
 
 // isNative reports whether an index or the configuration says that an image is for this machine.

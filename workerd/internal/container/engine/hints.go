@@ -47,7 +47,8 @@ func (e *Engine) ExplainFailure(log *Log, c container.Command, exit container.Ex
 	}
 	// With missing history, git reports a failed fetch, which would look like a missing network.
 	lacksHistory := strings.Contains(output, "weir: git needs older files")
-	if c.Network == "" && c.Join == nil && !lacksHistory && noNetworkSigns.MatchString(output) {
+	hasNoNetwork := c.Network == "" && c.Join == nil
+	if hasNoNetwork && !lacksHistory && noNetworkSigns.MatchString(output) {
 		err = errors.Join(err, log.writeHint("the command ran without a network; if it needs one, "+getNetwork))
 	}
 	return err
@@ -89,10 +90,11 @@ func listIsolationHints(on container.Isolation, c container.Command, output stri
 	if on.UserNamespace && highIDSigns.MatchString(output) {
 		hints = append(hints, "its containers have no user or group ids above 65535; use lower ones, tar --no-same-owner, or "+withoutUserns)
 	}
-	if on.UserNamespace && isRoot && deviceSigns.MatchString(output) {
+	isMappedRoot := on.UserNamespace && isRoot
+	if isMappedRoot && deviceSigns.MatchString(output) {
 		hints = append(hints, "its containers cannot make device files; leave them out, or use "+withoutUserns)
 	}
-	if on.UserNamespace && isRoot && c.Join != nil && rawSigns.MatchString(output) {
+	if isMappedRoot && c.Join != nil && rawSigns.MatchString(output) {
 		hints = append(hints, "its containers cannot open raw sockets on a private network; use ping from iputils, or "+withoutUserns)
 	}
 	if on.Seccomp && filteredSigns.MatchString(output) {

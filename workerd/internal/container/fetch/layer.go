@@ -163,7 +163,8 @@ func (r *registry) grantsBlob(ctx context.Context, digest v1.Hash, kept io.Reade
 	defer answer.Body.Close()
 	got := make([]byte, n)
 	_, err = io.ReadFull(answer.Body, got)
-	return err == nil && (answer.StatusCode == http.StatusOK || answer.StatusCode == http.StatusPartialContent) && bytes.Equal(got, want[:n])
+	isGranted := answer.StatusCode == http.StatusOK || answer.StatusCode == http.StatusPartialContent
+	return err == nil && isGranted && bytes.Equal(got, want[:n])
 }
 
 // openBlob requests a blob from an offset on.

@@ -32,13 +32,21 @@ func ParseMirror(text string) (Mirror, error) {
 	}
 	registry, address, _ := strings.Cut(text, "=")
 	u, err := url.Parse(address)
-	if err != nil || registry == "" || u.Host == "" || u.RawQuery != "" || u.Fragment != "" || (u.Scheme != "http" && u.Scheme != "https") {
+	if err != nil || registry == "" || !isPlainWebAddress(u) {
 		return Mirror{}, fmt.Errorf("registry mirror %q: write REGISTRY=URL, as in docker.io=https://mirror.example.org", text)
 	}
 	if registry == name.DefaultRegistry || registry == "registry-1.docker.io" {
 		registry = "docker.io"
 	}
 	return Mirror{Registry: registry, Host: u.Host, Path: strings.TrimRight(u.Path, "/"), Plain: u.Scheme == "http"}, nil
+}
+
+// isPlainWebAddress reports whether u is an HTTP or HTTPS address with a host, and without a query
+// or a fragment.
+func isPlainWebAddress(u *url.URL) bool {
+	isWeb := u.Scheme == "http" || u.Scheme == "https"
+	hasExtras := u.RawQuery != "" || u.Fragment != ""
+	return isWeb && u.Host != "" && !hasExtras
 }
 
 // route says where a mirror keeps its repositories: at HOST/root/v2/project/REPOSITORY.

@@ -52,7 +52,9 @@ func (t redirectTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	first := r
 	for range maxRedirects {
 		answer, err := t.next.RoundTrip(r)
-		if err != nil || answer.StatusCode/100 != 3 || (r.Method != http.MethodGet && r.Method != http.MethodHead) {
+		isRedirect := err == nil && answer.StatusCode/100 == 3
+		isRead := r.Method == http.MethodGet || r.Method == http.MethodHead
+		if !isRedirect || !isRead {
 			return answer, err
 		}
 		target, err := answer.Location()

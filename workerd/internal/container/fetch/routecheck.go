@@ -35,7 +35,8 @@ func isPing(r *http.Request) bool { return strings.HasSuffix(r.URL.Path, "/v2/")
 
 func (t routeCheckTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	answer, err := t.next.RoundTrip(r)
-	if err != nil || answer.StatusCode != http.StatusNotFound || r.URL.Host != t.host || isPing(r) || r.Body != nil {
+	isNotFoundAtRegistry := err == nil && answer.StatusCode == http.StatusNotFound && r.URL.Host == t.host
+	if !isNotFoundAtRegistry || isPing(r) || r.Body != nil {
 		return answer, err
 	}
 	body, err := io.ReadAll(io.LimitReader(answer.Body, maxErrorBody))

@@ -70,8 +70,9 @@ func (r *registry) classifyLoginError(err error) error {
 	answer, ok := errors.AsType[*transport.Error](err)
 	_, isUntrusted := errors.AsType[*tls.CertificateVerificationError](err)
 	_, isUnrouted := errors.AsType[*noRouteError](err)
+	isNotFound := ok && answer.StatusCode == http.StatusNotFound
 	switch {
-	case !ok || answer.StatusCode != http.StatusNotFound || isUntrusted || isUnrouted:
+	case !isNotFound || isUntrusted || isUnrouted:
 	case answer.Request != nil && isPing(answer.Request):
 		return r.troubleError(outage.NoRoute, err)
 	case len(answer.Errors) == 0 && !isUnavailable(err):
@@ -103,7 +104,8 @@ func isUnavailable(err error) bool {
 func isRefusal(err error) bool {
 	if answer, ok := errors.AsType[*transport.Error](err); ok {
 		code := answer.StatusCode
-		return code == http.StatusUnauthorized || code == http.StatusForbidden || code == http.StatusNotFound || len(answer.Errors) > 0
+		hasRefusingStatus := code == http.StatusUnauthorized || code == http.StatusForbidden || code == http.StatusNotFound
+		return hasRefusingStatus || len(answer.Errors) > 0
 	}
 	_, isFailure := errors.AsType[*jobfault.Failure](err)
 	return isFailure || errors.Is(err, remote.ErrSchema1) || isRefusedAddress(err)

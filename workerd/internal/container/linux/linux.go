@@ -208,7 +208,9 @@ func resolveStoreKind(kind, dir string) (string, error) {
 // isDamagedKind reports whether a power cut has left only a part of a kind's name, or zeros.
 func isDamagedKind(text string) bool {
 	start := strings.TrimRight(text, "\x00")
-	return text != Overlay && text != Copy && (strings.HasPrefix(Overlay, start) || strings.HasPrefix(Copy, start))
+	isWhole := text == Overlay || text == Copy
+	beginsKind := strings.HasPrefix(Overlay, start) || strings.HasPrefix(Copy, start)
+	return !isWhole && beginsKind
 }
 
 func recordStoreKind(dir, kind string) error {

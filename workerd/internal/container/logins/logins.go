@@ -69,7 +69,8 @@ func Of(secrets map[string][]byte) (*Set, error) {
 	if err == nil {
 		_ = json.Unmarshal([]byte(textfile.String(text)), &s.stores) // the store names are only used in error messages
 	}
-	if err == nil && len(c.Auths) == 0 && (s.stores.Default != "" || len(s.stores.ByRegistry) > 0) {
+	namesStore := s.stores.Default != "" || len(s.stores.ByRegistry) > 0
+	if err == nil && len(c.Auths) == 0 && namesStore {
 		return nil, fmt.Errorf(
 			"the secret %s has no credentials, because Docker keeps them in a credential store (credsStore or credHelpers): %s",
 			Secret, loginAdvice)

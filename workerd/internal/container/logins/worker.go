@@ -57,7 +57,11 @@ func (s *Set) ConfigWithWorkerLogins(dir string, isNamed func(registry string) b
 	for _, key := range slices.AppendSeq(slices.Collect(maps.Keys(file.AuthConfigs)), maps.Keys(file.CredentialHelpers)) {
 		registry := canonicalKey(key)
 		hasHelper := cmp.Or(file.CredentialHelpers[registry], file.CredentialsStore) != ""
-		if isSettled[registry] || (hasHelper && registry != authn.DefaultAuthKey && !isNamed(registry)) {
+		if isSettled[registry] {
+			continue
+		}
+		isDockerHub := registry == authn.DefaultAuthKey
+		if hasHelper && !isDockerHub && !isNamed(registry) {
 			continue
 		}
 		isSettled[registry] = true

@@ -65,12 +65,13 @@ func (k *instance) runGuest(ctx context.Context, wanted supervise.Guest) (contai
 	if err == nil {
 		err = startError(g.file("log"))
 	}
+	mayBeCutShort := err != nil || !status.Ok() || status.HadLeftovers
 	if failure, ok := errors.AsType[*jobfault.Failure](err); ok && failure.NotStarted {
 		failure.ExitCode = 127
 		if strings.Contains(failure.Text, "permission denied") {
 			failure.ExitCode = 126
 		}
-	} else if k.isStopping.Load() || ((err != nil || !status.Ok() || status.HadLeftovers) && k.isEnding()) {
+	} else if k.isStopping.Load() || (mayBeCutShort && k.isEnding()) {
 		err = supervise.ErrCommandEnded
 	}
 	return container.Exit{Code: exitCode(status)}, err

@@ -144,7 +144,7 @@ func (k *instance) terminateProcesses(grace time.Duration, ended <-chan struct{}
 					}
 					_ = unix.Kill(pid, unix.SIGCONT) // the process may be suspended
 				}
-			} else if k.Streams != nil && k.Streams.Terminal != nil && signal == unix.SIGTERM && isSuspended(pid) {
+			} else if signal == unix.SIGTERM && k.hasTerminal() && isSuspended(pid) {
 				// Hang up the terminal. An editor whose shell has ended is in the background, and
 				// is suspended when it tries to restore the terminal.
 				k.Streams.Terminal.HangUp()
@@ -168,6 +168,8 @@ func (k *instance) terminateProcesses(grace time.Duration, ended <-chan struct{}
 		}
 	}
 }
+
+func (k *instance) hasTerminal() bool { return k.Streams != nil && k.Streams.Terminal != nil }
 
 func isSuspended(pid int) bool {
 	fields := readStatFields(pid)

@@ -203,7 +203,9 @@ func testFailures(s *suite) {
 	} {
 		var out bytes.Buffer
 		_, err := s.sandbox.Run(s.Context(), s.root, container.Command{Argv: []string{program}, Dir: "/tmp", Env: []string{"PATH=/sbin:/bin"}}, &out)
-		if f, ok := errors.AsType[*jobfault.Failure](err); !ok || !strings.Contains(f.Text, want.says) || f.ExitCode != want.code || !f.NotStarted {
+		f, ok := errors.AsType[*jobfault.Failure](err)
+		isStartFailure := ok && f.NotStarted
+		if !isStartFailure || !strings.Contains(f.Text, want.says) || f.ExitCode != want.code {
 			s.Errorf("%s: %v, output %q", program, err, out.String())
 		}
 	}

@@ -79,7 +79,9 @@ func OpenStore(dir string, limit int64, bin *trash.Bin, log hclog.Logger) (*Stor
 			continue
 		}
 		text, err := os.ReadFile(c.recordFile())
-		if err != nil || json.Unmarshal(text, &c.Record) != nil || (c.Unsynced != "" && c.Unsynced != s.boot) {
+		hasRecord := err == nil && json.Unmarshal(text, &c.Record) == nil
+		wasUnsyncedAtReboot := c.Unsynced != "" && c.Unsynced != s.boot
+		if !hasRecord || wasUnsyncedAtReboot {
 			s.DiscardDir(c.Dir)
 			continue
 		}

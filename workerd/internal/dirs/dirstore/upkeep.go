@@ -19,7 +19,8 @@ func (s *Store) DiscardSurplus() {
 	s.DiscardCopies(s.RemoveIdle(func(c *Copy) bool {
 		rank, age := better[c.Key], time.Since(c.Used)
 		better[c.Key]++
-		return c.HasExpired() || rank >= maxCopies || age > Timeout || (rank > 0 && age > spareTimeout)
+		isTooOld := age > Timeout || (rank > 0 && age > spareTimeout)
+		return c.HasExpired() || rank >= maxCopies || isTooOld
 	})...)
 	s.discardSurplusOfBranches()
 	if s.limit == 0 {

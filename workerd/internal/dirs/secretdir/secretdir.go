@@ -114,7 +114,10 @@ func (a *Area) checkOwner() error {
 	if err != nil {
 		return err
 	}
-	if uid, _, ok := osfile.OwnerOf(info); !info.IsDir() || !ok || uid != os.Geteuid() || info.Mode().Perm()&0o022 != 0 {
+	uid, _, ok := osfile.OwnerOf(info)
+	isOwnDir := info.IsDir() && ok && uid == os.Geteuid()
+	othersMayWrite := info.Mode().Perm()&0o022 != 0
+	if !isOwnDir || othersMayWrite {
 		return fmt.Errorf("%s is not a directory that only this user can write to (%s): remove it", a.dir, info.Mode())
 	}
 	return nil

@@ -21,7 +21,8 @@ import (
 // isOnBranch reports whether the job keeps copies for its branch.
 func (a *Attempt) isOnBranch() bool {
 	spec := a.grant.Spec
-	return a.grant.Files.GetCacheBranch() != "" && spec.GetOnlyReadsCaches() && !a.hasWorkspace() && spec.GetReopens() == 0
+	isBranchBuild := a.grant.Files.GetCacheBranch() != "" && spec.GetOnlyReadsCaches()
+	return isBranchBuild && !a.hasWorkspace() && spec.GetReopens() == 0
 }
 
 func (a *Attempt) branchKey(name string) dirstore.Key {

@@ -164,8 +164,10 @@ func (c *Caches) updateRecord(o *openCache, sources filetimes.Record, rewrites [
 		return nil
 	}
 	lacksRecord := len(o.sources) == 0 && own.Command != ""
-	sharingCostsWork := (isForeign && o.hasBuilt()) || (wasSlowed && (isForeign || lacksRecord))
-	canFork := hasOutputs && sources != nil && len(o.names) > 2 && (own.Key.Name == o.usualName() || a.isOnBranch())
+	mayBeForeign := isForeign || lacksRecord
+	sharingCostsWork := (isForeign && o.hasBuilt()) || (wasSlowed && mayBeForeign)
+	hasNameToForkTo := len(o.names) > 2 && (own.Key.Name == o.usualName() || a.isOnBranch())
+	canFork := hasOutputs && sources != nil && hasNameToForkTo
 	mustFork := sharingCostsWork && canFork
 	if mustFork && !a.isOnBranch() { // a branch's copy belongs to one project already
 		store.ChangeKey(own, a.ownKey(o.names[1]))

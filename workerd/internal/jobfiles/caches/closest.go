@@ -133,7 +133,8 @@ func (c *Caches) listBranchCandidates(o *openCache) (candidates []candidate) {
 	isCandidate := func(idle *dirstore.Copy) bool {
 		name := idle.Key.Name
 		isRelated := idle.Origin == o.sharedName || (idle.Origin == "" && name == o.names[0])
-		return isRelated && idle.Key == a.branchKey(name) && idle.UID == c.uid() && !a.isReadCleared(name, idle.State)
+		isOfBranch := isRelated && idle.Key == a.branchKey(name)
+		return isOfBranch && idle.UID == c.uid() && !a.isReadCleared(name, idle.State)
 	}
 	for _, idle := range a.manager.store.ListBranchCopies(isCandidate) {
 		changes := c.countChangesSince(idle)

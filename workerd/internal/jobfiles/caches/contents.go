@@ -61,7 +61,9 @@ func walkCache(dir string, p cachePath, visit func(dir tree.Dir, name string, st
 		if !isInStore && stat.Mode.IsDir() && isStoreByContent(path.Join(top, name)) {
 			store = name
 		}
-		return visit(dir, name, stat, !isInStore && !stat.Mode.IsDir() && stat.Modified < deliberate && !slices.Contains(cargoBookkeeping, path.Base(name)))
+		isBuiltFile := !isInStore && !stat.Mode.IsDir() && stat.Modified < deliberate
+		isOutput := isBuiltFile && !slices.Contains(cargoBookkeeping, path.Base(name))
+		return visit(dir, name, stat, isOutput)
 	})
 }
 

@@ -22,7 +22,8 @@ func (c *Caches) acceptOffer(ctx context.Context, o *openCache, from offer) erro
 	}
 	local := from
 	local.idle, _ = m.store.FindIdle(func(idle *dirstore.Copy) bool {
-		return idle.Key == from.key && idle.UID == c.uid() && isUnusedDownload(idle) && idle.NewestLease() >= from.lease
+		isSameCache := idle.Key == from.key && idle.UID == c.uid()
+		return isSameCache && isUnusedDownload(idle) && idle.NewestLease() >= from.lease
 	})
 	if local.idle != nil {
 		unlock()

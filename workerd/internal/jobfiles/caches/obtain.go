@@ -134,7 +134,7 @@ func (c *Caches) listOffers(ctx context.Context, o *openCache) (offers []offer) 
 		offers = append(offers, saved)
 	}
 	for _, other := range c.listReadable(ctx, o) {
-		if own == nil || (other.lease > cmp.Or(own.ReadFrom, own.NewestLease()) && (other.bytes <= smallCacheBytes || time.Since(own.Made) > resaveInterval)) {
+		if own == nil || (other.lease > cmp.Or(own.ReadFrom, own.NewestLease()) && isWorthTransfer(other, own.Made)) {
 			offers = append(offers, other)
 		}
 	}
@@ -143,6 +143,12 @@ func (c *Caches) listOffers(ctx context.Context, o *openCache) (offers []offer) 
 		return c.listOldOffers(ctx, o)
 	}
 	return offers
+}
+
+// isWorthTransfer reports whether a newer version is small, or the own copy, which dates from
+// ownTime, is old.
+func isWorthTransfer(newer offer, ownTime time.Time) bool {
+	return newer.bytes <= smallCacheBytes || time.Since(ownTime) > resaveInterval
 }
 
 // prefersSaved reports whether the version in the cluster should replace this worker's own copy.
@@ -154,7 +160,7 @@ func (o *openCache) prefersSaved(saved offer) bool {
 	if own.IsPartial && isMuchSmaller(own.CountBytes(), saved.bytes) {
 		return true
 	}
-	return !o.isChanged && saved.lease > own.NewestLease() && (saved.bytes <= smallCacheBytes || time.Since(own.Used) > resaveInterval)
+	return !o.isChanged && saved.lease > own.NewestLease() && isWorthTransfer(saved, own.Used)
 }
 
 func isMuchSmaller(bytes, than int64) bool { return bytes < than/2 }
@@ -212,8 +218,11 @@ func (c *Caches) newEmptyCopy(o *openCache) (*dirstore.Copy, error) {
 // the old release's name. Otherwise it goes back to the store, since other jobs use its name.
 func (c *Caches) replaceCopy(o *openCache, made *dirstore.Copy) {
 	store := c.attempt.manager.store
-	if old := o.copy; old != nil && (old.Key == made.Key || old.Key.Name == o.oldName || store.PutCopy(old) != nil) {
-		store.DiscardCopies(old)
+	if old := o.copy; old != nil {
+		isSuperseded := old.Key == made.Key || old.Key.Name == o.oldName
+		if isSuperseded || store.PutCopy(old) != nil {
+			store.DiscardCopies(old)
+		}
 	}
 	o.copy, o.isChanged, o.isOld = made, false, false
 }

@@ -63,7 +63,8 @@ type savedVersion struct {
 // differsEnough reports whether a cache with new content is worth saving.
 func (old savedVersion) differsEnough(now savedVersion) bool {
 	growth := max(now.bytes-old.bytes, old.bytes-now.bytes)
-	return now.fingerprint != old.fingerprint && (now.bytes <= smallCacheBytes || growth >= old.bytes/10 || now.at.Sub(old.at) >= resaveInterval)
+	isWorthUpload := now.bytes <= smallCacheBytes || growth >= old.bytes/10 || now.at.Sub(old.at) >= resaveInterval
+	return now.fingerprint != old.fingerprint && isWorthUpload
 }
 
 // saver saves caches in the cluster, one at a time.

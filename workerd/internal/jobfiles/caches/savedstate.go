@@ -113,7 +113,8 @@ func readSavedState(ctx context.Context, reader *bundle.Reader) (*savedState, []
 	defer file.Close()
 	text, err := io.ReadAll(io.LimitReader(file, maxStateBytes))
 	var saved savedState
-	if err != nil || json.Unmarshal(text, &saved) != nil || saved.Format != stateFormat || saved.Entries != hashEntries(entries) {
+	isReadable := err == nil && json.Unmarshal(text, &saved) == nil && saved.Format == stateFormat
+	if !isReadable || saved.Entries != hashEntries(entries) {
 		return nil, entries, err
 	}
 	return &saved, entries, nil
@@ -128,7 +129,9 @@ func (s *savedState) restoreAttributes(root *os.Root, entries []bundle.Entry, ke
 		if len(runs) > 0 && runs[0].First == i-1 {
 			run, runs = runs[0], runs[1:]
 		}
-		if keepsOwners && (run.UID != 0 || run.GID != 0 || i == 0) {
+		isOwnedByRoot := run.UID == 0 && run.GID == 0
+		isTop := i == 0
+		if keepsOwners && (!isOwnedByRoot || isTop) {
 			if err := root.Lchown(e.Name, int(run.UID), int(run.GID)); err != nil {
 				return err
 			}

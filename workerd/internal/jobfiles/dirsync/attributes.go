@@ -44,7 +44,8 @@ func (c *converter) convertFile(name string) (content []byte, ok bool) {
 	if text == "" {
 		text = values["crlf"]
 	}
-	isText := text == "true" || text == "input" || (text == "" && values["eol"] != "")
+	isImpliedText := text == "" && values["eol"] != ""
+	isText := text == "true" || text == "input" || isImpliedText
 	mayBeText := text == "auto" || (text == "" && c.convertsAll)
 	hasID := values["ident"] == "true"
 	if !isText && !mayBeText && !hasID {

@@ -229,7 +229,8 @@ func (u *Update) markMadeDirs(disk *tree.Cursor, files []tree.File) (names [][]b
 	for i := range files {
 		f := &files[i]
 		hasNoOutputs := f.Stamp != 0
-		if hasNoOutputs && isMadeDir(f) && !u.isHeld[f.Name] && len(tree.Below(files, f.Name)) == 0 && u.isJobsWork(disk, f.Name) {
+		isEmptyMadeDir := hasNoOutputs && isMadeDir(f) && len(tree.Below(files, f.Name)) == 0
+		if isEmptyMadeDir && !u.isHeld[f.Name] && u.isJobsWork(disk, f.Name) {
 			f.Flags |= byLastCommand
 			names = append(names, []byte(f.Name))
 		}

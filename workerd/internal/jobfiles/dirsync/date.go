@@ -93,7 +93,9 @@ func (u *Update) placeOldFiles(root *os.Root, movable []*tree.File, isRenewed ma
 	var unchanged []*tree.File
 	newest := int64(math.MinInt64)
 	for i := range u.files {
-		if f := &u.files[i]; isComparedByMake(f) && !isRenewed[f] && f.Flags&hasOldTime == 0 && f.Time <= u.Ended {
+		f := &u.files[i]
+		hasOrdinaryTime := f.Flags&hasOldTime == 0 && f.Time <= u.Ended
+		if isComparedByMake(f) && !isRenewed[f] && hasOrdinaryTime {
 			unchanged = append(unchanged, f)
 			newest = max(newest, f.Time)
 		}

@@ -32,7 +32,8 @@ func hashName(name string) uint64 { return shortenDigest(sha256.Sum256([]byte(na
 // noteDeparture remembers a recorded file if no file has taken its place. old and next may be nil.
 func (d *departures) noteDeparture(old, next *tree.File) {
 	isReplaced := next != nil && next.Type != tree.Directory
-	if old == nil || old.Type == tree.Directory || isReplaced || tree.IsInGit(old.Name) {
+	wasFile := old != nil && old.Type != tree.Directory
+	if !wasFile || isReplaced || tree.IsInGit(old.Name) {
 		return
 	}
 	if len(d.Files) >= maxDepartures {

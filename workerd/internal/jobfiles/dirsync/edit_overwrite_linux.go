@@ -49,7 +49,8 @@ func openForOverwrite(dir tree.Dir, base string, staged *os.File) (*os.File, err
 	if err := errors.Join(unix.Fstat(int(found.Fd()), &has), unix.Fstat(int(staged.Fd()), &wants)); err != nil {
 		return nil, err
 	}
-	if has.Nlink != 1 || has.Uid != wants.Uid || has.Mode != wants.Mode || wants.Size > maxOverwrittenBytes {
+	hasSameAttributes := has.Uid == wants.Uid && has.Mode == wants.Mode
+	if has.Nlink != 1 || !hasSameAttributes || wants.Size > maxOverwrittenBytes {
 		return nil, errors.ErrUnsupported
 	}
 	// O_NONBLOCK: do not wait if the job holds a lease on the file

@@ -165,7 +165,8 @@ func (e *editor) chooseTimes(ctx context.Context) (times map[int64]int64, now in
 func (e *editor) findEarliestTime(f *tree.File, now int64) int64 {
 	const second = int64(time.Second)
 	old := tree.Find(e.files, f.Name)
-	if old == nil || f.Type != tree.Regular || old.Size != f.Size || old.OnDisk.Modified/second != now/second {
+	keepsSize := old != nil && f.Type == tree.Regular && old.Size == f.Size
+	if !keepsSize || old.OnDisk.Modified/second != now/second {
 		return 0
 	}
 	if max(f.Time-old.Time, old.Time-f.Time) < second {

@@ -155,7 +155,10 @@ func (w *indexWriter) encodeIndex(files []tree.File) []byte {
 			continue
 		}
 		stat, err := w.disk.Stat(f.Name)
-		isKnown := err == nil && (w.isAsRecorded == nil || stat.Stamp() == f.Stamp || w.isAsRecorded(f))
+		if err != nil {
+			continue
+		}
+		isKnown := w.isAsRecorded == nil || stat.Stamp() == f.Stamp || w.isAsRecorded(f)
 		if isKnown && w.isClean(f, e) { // otherwise git compares the content
 			e.SetStat(stat)
 		}

@@ -19,7 +19,8 @@ func (u *Update) describeTimes(files []tree.File, list *pb.WorkspaceChanges) {
 			continue
 		}
 		isWritten := f.Flags&byLastCommand != 0
-		isTouched := !isWritten && before != nil && before.OnDisk.Modified != f.OnDisk.Modified && isComparedByMake(f)
+		hasNewTime := before != nil && before.OnDisk.Modified != f.OnDisk.Modified
+		isTouched := !isWritten && hasNewTime && isComparedByMake(f)
 		if isTouched {
 			f.Flags = f.Flags&^hasOldTime | touchedByLastCommand
 			list.Touched = append(list.Touched, &pb.FileTime{Name: []byte(f.Name), TimeNs: f.OnDisk.Modified})
@@ -81,7 +82,8 @@ func (c *Changes) notePermissions(before, after []tree.File) {
 	const watchedBits = 0o644
 	var names []string
 	for old, f := range tree.Pair(before, after) {
-		isComparable := old != nil && f != nil && old.Type == f.Type && f.Type != tree.Symlink
+		keepsType := old != nil && f != nil && old.Type == f.Type
+		isComparable := keepsType && f.Type != tree.Symlink
 		if isComparable && (old.OnDisk.Mode^f.OnDisk.Mode)&watchedBits != 0 && !tree.IsInGit(f.Name) {
 			names = append(names, f.Name)
 		}

@@ -31,7 +31,8 @@ func (u *Update) findIgnoredMoves(root *os.Root, files []tree.File) (moves []*pb
 	err = tree.Walk(root, func(_ tree.Dir, name string, stat tree.Stat) error {
 		source := byStamp[stat.Stamp()] // a file that has moved with its directory keeps its stamp
 		mayBeMovedAlone := stat.Mode.IsRegular() && stat.Changed >= u.startedAt && hasSize[stat.Size]
-		if (source == nil && !mayBeMovedAlone) || tree.IsInGit(name) || tree.Find(files, name) != nil {
+		mayBeMoved := source != nil || mayBeMovedAlone
+		if !mayBeMoved || tree.IsInGit(name) || tree.Find(files, name) != nil {
 			return nil
 		}
 		if source == nil {

@@ -63,7 +63,9 @@ func makePlan(ctx context.Context, root *os.Root, last *Record, upload *layers.T
 	hasLeavers, mayRevealHidden := false, false
 	for _, f := range tree.Diff(last.files, upload.Files) {
 		hasLeavers = hasLeavers || f == nil
-		mayRevealHidden = mayRevealHidden || (len(last.Hidden) > 0 && f != nil && decidesWhatBelongs(f))
+		if len(last.Hidden) > 0 && f != nil && decidesWhatBelongs(f) {
+			mayRevealHidden = true
+		}
 	}
 	if err := p.readReport(ctx, hasLeavers || mayRevealHidden); err != nil {
 		return nil, err
@@ -88,7 +90,10 @@ func makePlan(ctx context.Context, root *os.Root, last *Record, upload *layers.T
 
 // decidesWhatBelongs reports whether a gitView reads a file.
 func decidesWhatBelongs(f *tree.File) bool {
-	return f.Type == tree.Regular && (isIgnoreFile(f.Name) || isGitSetting(f.Name) || isIndexPart(f.Name))
+	if f.Type != tree.Regular {
+		return false
+	}
+	return isIgnoreFile(f.Name) || isGitSetting(f.Name) || isIndexPart(f.Name)
 }
 
 // readReport finds out what has become of the last command's changes. Most commands need not fetch the report.
@@ -180,7 +185,8 @@ func (p *planner) keepUnchanged(old, f *tree.File) {
 	f.GitID = old.GitID
 	f.Flags = old.Flags & (byCommand | hasOldTime)
 	hasTimeOfWriteBack := old.Flags&(byLastCommand|touchedByLastCommand) != 0 && layers.IsTimeOfWriteBack(f.Time, p.request.GetWrittenBackNs())
-	if f.Type == tree.Regular && f.Time != old.Time && !hasTimeOfWriteBack && !tree.IsInGit(f.Name) {
+	isTouchedByUser := f.Time != old.Time && !hasTimeOfWriteBack
+	if f.Type == tree.Regular && isTouchedByUser && !tree.IsInGit(f.Name) {
 		p.touched = append(p.touched, f)
 	}
 }
@@ -214,7 +220,8 @@ func (p *planner) openViews(ctx context.Context, disk readFunc) error {
 		}
 		old, f := tree.Find(p.last.files, name), tree.Find(p.upload.Files, name)
 		isLeaving := old != nil && (f == nil || f.Type != old.Type)
-		if isLeaving && !p.isRefused(old, f) && !p.isIgnored[name] && !p.isKept[name] {
+		staysOnDisk := p.isIgnored[name] || p.isKept[name]
+		if isLeaving && !p.isRefused(old, f) && !staysOnDisk {
 			return nil, fs.ErrNotExist
 		}
 		return disk(name)
@@ -348,7 +355,8 @@ func (p *planner) planRemoval(old *tree.File) {
 		p.clearedDirs = append(p.clearedDirs, old.Name)
 	}
 	sent := tree.Find(p.upload.Files, old.Name)
-	if old.Layer != noLayer || sent == nil || (old.Type != tree.Directory && sent.Type != tree.Directory) {
+	involvesDir := sent != nil && (old.Type == tree.Directory || sent.Type == tree.Directory)
+	if old.Layer != noLayer || !involvesDir {
 		return
 	}
 	// A refused change cannot stay where the upload has a directory, or a file above it. Then it is lost.

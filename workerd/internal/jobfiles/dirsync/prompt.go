@@ -48,7 +48,8 @@ func (u *Update) keepStamps(root *os.Root, scanned []tree.File, scannedAt int64)
 	disk := tree.NewCursor(root)
 	defer disk.Close()
 	for old, f := range tree.Pair(u.files, scanned) {
-		if old == nil || f == nil || f.Type == tree.Directory || f.Stamp == old.Stamp || !f.HasSameContent(old) {
+		isRecordedFile := old != nil && f != nil && f.Type != tree.Directory
+		if !isRecordedFile || f.Stamp == old.Stamp || !f.HasSameContent(old) {
 			continue
 		}
 		if stat, err := disk.Stat(f.Name); err == nil && stat.Stamp() == f.Stamp && stat.Changed < scannedAt {

@@ -105,7 +105,8 @@ func (u *Update) SelectOwn(all *Changes, c *Command) *Changes {
 	own := all.selectNames(func(name string) bool {
 		claim := u.claims[name]
 		isClaimed := len(claim.commands) == 0 || slices.Contains(claim.commands, c)
-		return isClaimed && !claim.isWithheld && (!claim.mayBeByGit || all.HasMovedHead) && !claim.hasLikelierThan(c)
+		mayLeaveWorker := !claim.isWithheld && (!claim.mayBeByGit || all.HasMovedHead)
+		return isClaimed && mayLeaveWorker && !claim.hasLikelierThan(c)
 	})
 	own.HasLackedObject = c.hasLackedObject
 	own.HasMissedHistory = own.HasLackedObject && (len(own.shortened) > 0 || own.HasMovedHead)

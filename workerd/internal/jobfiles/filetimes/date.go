@@ -106,7 +106,8 @@ func (s *Sources) Date(ctx context.Context, root *os.Root, caches []Cache, o Opt
 func (s *Sources) findReasonToRenewAll(all []*source, caches []Cache) string {
 	for _, c := range caches {
 		for _, f := range all {
-			if !f.isNew || c.NewestOutput == 0 || len(c.Record) == 0 || tree.IsInGit(f.Name) {
+			hasRecordedBuild := c.NewestOutput != 0 && len(c.Record) > 0
+			if !f.isNew || !hasRecordedBuild || tree.IsInGit(f.Name) {
 				continue
 			}
 			if e, _ := c.Record.findEntry(f.id); c.MayHaveStamps && e.fate == rewritten {
@@ -305,7 +306,7 @@ func chooseNewTimes(ctx context.Context, fresh []*source, earliest int64, o Opti
 	for i, f := range slices.Backward(fresh) {
 		switch isLast := i == len(fresh)-1; {
 		case !isLast && compareOrder(f, fresh[i+1]) == 0:
-		case room >= second && (isLast || f.Origin != fresh[i+1].Origin || fresh[i+1].Order-f.Order >= second):
+		case room >= second && (isLast || isFarBefore(f, fresh[i+1])):
 			t, room = t-second, room-second
 		case !isLast:
 			t -= minStep
@@ -313,6 +314,12 @@ func chooseNewTimes(ctx context.Context, fresh []*source, earliest int64, o Opti
 		f.time = t
 	}
 	return nil
+}
+
+// isFarBefore reports whether f and the next source have different origins, or were at least a
+// second apart.
+func isFarBefore(f, next *source) bool {
+	return f.Origin != next.Origin || next.Order-f.Order >= second
 }
 
 // MoveBack returns a function that maps times after now, or less than two seconds before it, into

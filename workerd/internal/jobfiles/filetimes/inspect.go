@@ -62,12 +62,14 @@ func (s *Sources) Record(root *os.Root) (_ Record, rewrites []int64) {
 }
 
 func (f *source) findFate(root *os.Root, now tree.Stat) fate {
+	wasDisplaced := f.lastFate == touched || (f.lastFate == displaced && !f.isNew)
+	mayBeRewritten := f.Mode.IsRegular() && !tree.IsWithin(f.Name, ".git")
 	switch isIntact := isUntouched(f.stat, now); {
-	case isIntact && (f.lastFate == touched || (f.lastFate == displaced && !f.isNew)):
+	case isIntact && wasDisplaced:
 		return displaced
 	case isIntact:
 		return untouched
-	case f.Mode.IsRegular() && !tree.IsWithin(f.Name, ".git") && (now.Size != f.stat.Size || !hasDigest(root, f)):
+	case mayBeRewritten && (now.Size != f.stat.Size || !hasDigest(root, f)):
 		return rewritten
 	}
 	return touched
@@ -77,11 +79,13 @@ func (f *source) findFate(root *os.Root, now tree.Stat) fate {
 // alone may mean an edit that was undone, so it is accepted only if a changed owner, mode or link
 // count explains it.
 func isUntouched(before, now tree.Stat) bool {
-	if before == (tree.Stat{}) || now.Modified != before.Modified || now.Inode != before.Inode || now.Mode.Type() != before.Mode.Type() {
+	isSameFile := now.Inode == before.Inode && now.Mode.Type() == before.Mode.Type()
+	if before == (tree.Stat{}) || now.Modified != before.Modified || !isSameFile {
 		return false
 	}
 	isExplained := now.UID != before.UID || now.GID != before.GID || now.Mode != before.Mode || now.Links != before.Links
-	return (now.Mode.IsDir() || now.Size == before.Size) && (now.Changed == before.Changed || isExplained)
+	keepsSize := now.Mode.IsDir() || now.Size == before.Size
+	return keepsSize && (now.Changed == before.Changed || isExplained)
 }
 
 // hasDigest reports whether a file of the right size still has its content.

@@ -119,7 +119,8 @@ func (c *Cluster) OpenBundle(_ context.Context, req *pb.FindBundleRequest) (*bun
 		return nil, nil, err
 	}
 	for _, b := range slices.Backward(c.bundles) {
-		if b.Id == req.GetId() || (b.CacheName != "" && b.CacheName == req.GetCacheName() && b.CacheScope == req.CacheScope) {
+		isWantedCache := b.CacheName != "" && b.CacheName == req.GetCacheName() && b.CacheScope == req.CacheScope
+		if b.Id == req.GetId() || isWantedCache {
 			reader, err := b.newReader()
 			return reader, b.Bundle, err
 		}

@@ -238,7 +238,12 @@ func (a *Attempt) packChanges(ctx context.Context, isStillAtPrompt func() bool) 
 	s := a.edits.Load()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	isResting := func() bool { return s.hasEnded || (isStillAtPrompt != nil && isStillAtPrompt() && s.command.IsIdle) }
+	isResting := func() bool {
+		if s.hasEnded {
+			return true
+		}
+		return isStillAtPrompt != nil && isStillAtPrompt() && s.command.IsIdle
+	}
 	if s.hasLeft || !isResting() {
 		// Check before packing too: a command that ends during the packing would pass the later
 		// check.

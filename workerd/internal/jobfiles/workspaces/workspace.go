@@ -238,10 +238,12 @@ func (a *Attempt) chooseDirName(w *openWorkspace, users string) string {
 	folded := strings.ToLower(users)
 	isTaken := slices.Contains(takenNames, folded) || strings.HasPrefix(folded, "scratch-")
 	isText := utf8.ValidString(users) && !strings.ContainsFunc(users, unicode.IsControl)
-	isValid := isText && len(users) <= maxNameBytes && bundle.IsSafeName(users) && !strings.Contains(users, "/")
+	isOneName := bundle.IsSafeName(users) && !strings.Contains(users, "/")
+	isValid := isText && len(users) <= maxNameBytes && isOneName
 	isInCheckout := func(cache string) bool { return !strings.HasPrefix(cache+"/", "~/") }
 	startsFromCache := !w.request.Fresh && slices.ContainsFunc(a.grant.Spec.GetCaches(), isInCheckout)
-	if w.SeenAs == "" || startsFromCache || isTaken || !isValid {
+	needsUsualName := w.SeenAs == "" || startsFromCache
+	if needsUsualName || isTaken || !isValid {
 		return jobtree.CheckoutName
 	}
 	return users

@@ -163,7 +163,8 @@ func (a *attempt) findProgramFiles(env []string) (files []string) {
 			continue
 		}
 		info, err := os.Stat(target)
-		if err == nil && info.Mode().IsRegular() && info.Mode()&0o111 != 0 && cmp.Or(a.User.CheckAccess(path), a.User.CheckAccess(target)) == nil {
+		isProgram := err == nil && info.Mode().IsRegular() && info.Mode()&0o111 != 0
+		if isProgram && cmp.Or(a.User.CheckAccess(path), a.User.CheckAccess(target)) == nil {
 			files = append(files, path, target)
 		}
 	}

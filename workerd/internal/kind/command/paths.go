@@ -29,7 +29,10 @@ const sameName = "job"
 
 // usesSamePaths reports whether a program gets SamePaths.
 func (e *Executor) usesSamePaths(p executor.Program) bool {
-	return e.paths == SamePaths || (e.paths == AutoPaths && e.runner.Mode.HasNamespaces() && !e.canUseContainerEngine(p))
+	if e.paths == AutoPaths {
+		return e.runner.Mode.HasNamespaces() && !e.canUseContainerEngine(p)
+	}
+	return e.paths == SamePaths
 }
 
 // canUseContainerEngine reports whether a program can ask a daemon to mount its files, as

@@ -272,7 +272,7 @@ func (s *dockerfileScan) checkStep(name string, args []string, rest string) stri
 	switch {
 	case s.hasHeredoc(args):
 		return "a heredoc"
-	case name == "ADD" && (gitAddress.MatchString(rest) || (s.gitVariable && strings.Contains(rest, "$"))):
+	case name == "ADD" && s.mayNameRepository(rest):
 		return "ADD with a git repository"
 	case name == "RUN" && s.mayWriteVolume(rest):
 		return "RUN after VOLUME"
@@ -280,11 +280,21 @@ func (s *dockerfileScan) checkStep(name string, args []string, rest string) stri
 	return ""
 }
 
+// mayNameRepository reports whether an instruction's arguments have a git address, or a variable
+// that may hold one.
+func (s *dockerfileScan) mayNameRepository(args string) bool {
+	return gitAddress.MatchString(args) || (s.gitVariable && strings.Contains(args, "$"))
+}
+
 func (s *dockerfileScan) hasHeredoc(args []string) bool {
 	for i, arg := range args {
 		m := heredocWord.FindStringSubmatch(arg)
+		if m == nil {
+			continue
+		}
 		// Followed by a space, << may also be a shift. It is a heredoc only if the terminating line exists.
-		if m != nil && (m[1] != "" || (i+1 < len(args) && s.lines[strings.Trim(args[i+1], `"'\`)])) {
+		isNextTerminator := i+1 < len(args) && s.lines[strings.Trim(args[i+1], `"'\`)]
+		if m[1] != "" || isNextTerminator {
 			return true
 		}
 	}

@@ -69,8 +69,9 @@ func Open(ctx context.Context, c EngineConfig) (e Engine, what string, err error
 	if err == nil {
 		err = refuseLimits(c.Limits)
 	}
-	if (errors.Is(err, exec.ErrNotFound) && buildkitErr != nil && !misconfig.Is(buildkitErr)) ||
-		(errors.Is(buildkitErr, exec.ErrNotFound) && err != nil && !misconfig.Is(err)) {
+	onlyBuildKitMayStart := errors.Is(err, exec.ErrNotFound) && mayPass(buildkitErr)
+	onlyDockerMayStart := errors.Is(buildkitErr, exec.ErrNotFound) && mayPass(err)
+	if onlyBuildKitMayStart || onlyDockerMayStart {
 		return nil, "", fmt.Errorf("%v\n%v", buildkitErr, err) // a restart can help: the installed engine may still start
 	}
 	if err != nil {
@@ -78,3 +79,6 @@ func Open(ctx context.Context, c EngineConfig) (e Engine, what string, err error
 	}
 	return d, d.String(), nil
 }
+
+// mayPass reports whether err is an error that may go away without a change of the configuration.
+func mayPass(err error) bool { return err != nil && !misconfig.Is(err) }

@@ -138,7 +138,8 @@ func (p *plainParser) parseStepStatus(s *plainStep, text string) error {
 
 // startLine decides whether a step's line repeats its previous line.
 func (p *plainParser) startLine(s *plainStep, ended bool) error {
-	if s.interrupted && !ended && len(p.line) < len(s.linePrefix) && bytes.HasPrefix(s.linePrefix, p.line) {
+	mayContinue := s.interrupted && !ended
+	if mayContinue && len(p.line) < len(s.linePrefix) && bytes.HasPrefix(s.linePrefix, p.line) {
 		return nil // not known yet
 	}
 	same := s.interrupted && s.size > 0 && bytes.HasPrefix(p.line, s.linePrefix)

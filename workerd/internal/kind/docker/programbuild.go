@@ -48,9 +48,10 @@ func (p *Program) buildImage(ctx context.Context, r Request, out io.Writer) (err
 			}
 		}
 		err = p.buildOnce(ctx, r, out)
+		squashesWithBuildKit := r.Job.GetSquash() && p.buildkit
 		if errors.Is(err, errBaseNeedsBuildKit) {
 			need = err.Error()
-		} else if err == nil || !r.Job.GetSquash() || !p.buildkit || !cannotSquash(err) {
+		} else if err == nil || !squashesWithBuildKit || !cannotSquash(err) {
 			return err
 		}
 	case !p.buildkit:
@@ -242,7 +243,8 @@ var disconnectPattern = lazyregexp.New(`EOF$|did not provide an image ID$`)
 func (p *Program) buildArguments(r Request) []string {
 	job := r.Job
 	args := []string{"build", "--iidfile", p.imageFile(r), "--file", r.Dockerfile}
-	if p.usesBuildKit(r) || job.GetPush() != "" || job.GetPlatform() != "" || r.DiscardCache || r.StageFile != "" {
+	isNeededLater := job.GetPush() != "" || r.DiscardCache || r.StageFile != ""
+	if p.usesBuildKit(r) || job.GetPlatform() != "" || isNeededLater {
 		// Tag the image only if it is needed later. An untagged image stays as the classic
 		// builder's cache for later builds.
 		args = append(args, "--tag", p.imageName(r))

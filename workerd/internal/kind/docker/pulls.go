@@ -10,11 +10,14 @@ var pullStep = lazyregexp.New(`^(\[[^\]]*\] )?(FROM |load metadata for |resolve 
 // trackPull tells the request when a step that resolves or pulls an image starts or stops running.
 // BuildKit runs such a step again when it needs the image's layers.
 func (n *outputParser) trackPull(s *stepState, running bool) {
-	switch {
-	case !running && s.endPull != nil:
-		s.endPull()
-		s.endPull = nil
-	case running && s.endPull == nil && n.request.BeginPull != nil && pullStep.MatchString(s.name):
+	if !running {
+		if s.endPull != nil {
+			s.endPull()
+			s.endPull = nil
+		}
+		return
+	}
+	if s.endPull == nil && n.request.BeginPull != nil && pullStep.MatchString(s.name) {
 		s.endPull = n.request.BeginPull()
 	}
 }

@@ -35,7 +35,8 @@ func (n *outputParser) flushSteps() {
 // listUnfinishedSteps returns the steps that have started, and have not succeeded.
 func (n *outputParser) listUnfinishedSteps() (names []string) {
 	for _, s := range n.steps {
-		if s.hasStarted && (!s.completed || (s.errorText != "" && !isCacheImport(s.name))) {
+		hasFailed := s.errorText != "" && !isCacheImport(s.name)
+		if s.hasStarted && (!s.completed || hasFailed) {
 			names = append(names, s.name)
 		}
 	}

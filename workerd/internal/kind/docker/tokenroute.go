@@ -108,7 +108,8 @@ func judgeTry(err error) routedTry {
 // hasWorked reports whether a build has got all tokens that it needed until its end.
 func (t routedTry) hasWorked() bool {
 	_, isFailure := errors.AsType[*jobfault.Failure](t.err)
-	return (t.err == nil || isFailure) && !t.lacksToken && !t.missedCache
+	hasResult := t.err == nil || isFailure
+	return hasResult && !t.lacksToken && !t.missedCache
 }
 
 // chooseTokenError returns the error that says most about the registry, if both ways have failed. One of

@@ -45,7 +45,9 @@ func copyServiceFiles(ctx context.Context, checkout, tree string, files []*pb.Se
 	defer c.to.Close()
 	for _, f := range files {
 		source, target := path.Clean(f.GetSource()), path.Clean(f.GetTarget())
-		if info, err := c.from.Stat(source); err == nil && !info.IsDir() && (strings.HasSuffix(f.GetTarget(), "/") || c.to.IsDir(target)) {
+		info, err := c.from.Stat(source)
+		isFile := err == nil && !info.IsDir()
+		if isFile && (strings.HasSuffix(f.GetTarget(), "/") || c.to.IsDir(target)) {
 			target = path.Join(target, path.Base(source))
 		}
 		if err := c.to.MkdirAll(path.Dir(target), inroot.Attributes{Mode: 0o755}); err != nil {

@@ -166,7 +166,8 @@ func (s *serviceNetwork) startService(ctx context.Context, containers Engine, wa
 	s.running.Go(func() {
 		defer close(v.ended)
 		exit, err := s.runService(containers, r, wanted, v)
-		v.isDone = err == nil && exit.Code == 0 && !exit.HadMemoryKill() && len(v.ports) == 0
+		hasSucceeded := err == nil && exit.Code == 0 && !exit.HadMemoryKill()
+		v.isDone = hasSucceeded && len(v.ports) == 0
 		if v.err = v.explainEnd(exit, err); err == nil {
 			// The service has exited by itself. Log that, even if the job has ended since.
 			s.logOutput(v, v.err)

@@ -111,7 +111,8 @@ const maxGroups = 65536
 func listGroups(root *inroot.Root, user string) (groups []uint32) {
 	for fields := range readAccounts(root, "/etc/group") {
 		gid, err := strconv.ParseUint(fields[2], 10, 31)
-		if err == nil && len(fields) > 3 && slices.Contains(strings.Split(fields[3], ","), user) && len(groups) < maxGroups {
+		isMember := len(fields) > 3 && slices.Contains(strings.Split(fields[3], ","), user)
+		if err == nil && isMember && len(groups) < maxGroups {
 			groups = append(groups, uint32(gid))
 		}
 	}

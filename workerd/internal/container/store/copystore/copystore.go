@@ -140,7 +140,9 @@ func (d *draft) Commit() error {
 func (d *draft) linkIfUnchanged(path string, before stamp) error {
 	file := filepath.Join(d.fs, path)
 	now, err := stampOf(file)
-	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ENOTDIR) || errors.Is(err, syscall.ELOOP) || (err == nil && now != before) {
+	isGone := errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ENOTDIR) || errors.Is(err, syscall.ELOOP)
+	isChanged := err == nil && now != before
+	if isGone || isChanged {
 		return nil
 	}
 	if err != nil {

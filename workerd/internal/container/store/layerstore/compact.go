@@ -111,7 +111,11 @@ func (c *cache) copySmallLayers(isUrgent bool) (err error) {
 // hasRoomFor reports whether a copy would leave at least half of the disk's free space to the builds.
 func (c *cache) hasRoomFor(bytes, inodes int64) bool {
 	disk, err := osfile.StatDisk(c.store.root)
-	return err == nil && bytes <= disk.Free/2 && (disk.Inodes == 0 || uint64(inodes) <= disk.FreeInodes/2)
+	if err != nil {
+		return false
+	}
+	hasInodes := disk.Inodes == 0 || uint64(inodes) <= disk.FreeInodes/2
+	return bytes <= disk.Free/2 && hasInodes
 }
 
 // mergeSpan makes a layer that can replace some of the layers, and calls publish with it. It links the files of

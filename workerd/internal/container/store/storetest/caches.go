@@ -36,7 +36,8 @@ func testCaches(s *suite) {
 		info, err := os.Stat(dir)
 		s.must(err)
 		stat := info.Sys().(*syscall.Stat_t)
-		if len(s.readFiles(dir)) != 0 || stat.Uid != 7 || stat.Gid != 8 || info.Mode().Perm() != 0o755 {
+		hasOwner := stat.Uid == 7 && stat.Gid == 8
+		if len(s.readFiles(dir)) != 0 || !hasOwner || info.Mode().Perm() != 0o755 {
 			s.Errorf("a new cache: %v, %d:%d, %v", info.Mode(), stat.Uid, stat.Gid, s.readFiles(dir))
 		}
 		s.writeFile(filepath.Join(dir, "a"), "1")

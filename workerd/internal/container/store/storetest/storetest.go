@@ -158,7 +158,8 @@ func testAttributesAreKept(s *suite) {
 	info, err := os.Lstat(filepath.Join(v.Dir(), "d/f"))
 	s.must(err)
 	stat := info.Sys().(*syscall.Stat_t)
-	if info.Mode() != 0o755|fs.ModeSetuid || stat.Uid != 5 || stat.Gid != 6 || !info.ModTime().Equal(when) {
+	hasOwner := stat.Uid == 5 && stat.Gid == 6
+	if info.Mode() != 0o755|fs.ModeSetuid || !hasOwner || !info.ModTime().Equal(when) {
 		s.Errorf("d/f: %v, %d:%d, %v", info.Mode(), stat.Uid, stat.Gid, info.ModTime())
 	}
 	if target, err := os.Readlink(filepath.Join(v.Dir(), "soft")); err != nil || target != "/etc/passwd" {
@@ -278,7 +279,9 @@ func testDeleteAndMeasure(s *suite) {
 	})
 	freed, err := s.store.DeleteAndMeasure("x")
 	s.must(err)
-	if freed.Bytes < files*fileBytes || freed.Bytes >= 2*files*fileBytes || freed.Inodes < files || freed.Inodes >= 2*files {
+	areBytesPlausible := freed.Bytes >= files*fileBytes && freed.Bytes < 2*files*fileBytes
+	areInodesPlausible := freed.Inodes >= files && freed.Inodes < 2*files
+	if !areBytesPlausible || !areInodesPlausible {
 		s.Errorf("deleting %d files of %d bytes has freed %+v", files, fileBytes, freed)
 	}
 	if ids, err := s.store.List(); err != nil || !slices.Equal(ids, []string{"base"}) {

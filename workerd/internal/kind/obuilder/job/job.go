@@ -135,7 +135,8 @@ func (e *Executor) Run(ctx context.Context, t executor.Task, out io.Writer) (*pb
 			t.LeaveCache(id)
 		}
 		_, isFailure := errors.AsType[*jobfault.Failure](err)
-		if err != nil && !isFailure && ctx.Err() == nil && hasRunCommand.Load() && !isOutageBetweenSteps(err) {
+		isWorkerError := err != nil && !isFailure && ctx.Err() == nil
+		if isWorkerError && hasRunCommand.Load() && !isOutageBetweenSteps(err) {
 			t.Progress.ReportStopAfterStep()
 		}
 		if err != nil {
