@@ -5,9 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
-	"path/filepath"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -17,7 +14,6 @@ import (
 	"golang.org/x/sync/errgroup"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/weirbuild/weir/internal/network/dial"
 	"github.com/weirbuild/weir/internal/protocol/statustext"
 	"github.com/weirbuild/weir/internal/syncs"
 	"github.com/weirbuild/weir/internal/sys/dataformat"
@@ -122,8 +118,12 @@ type Worker struct {
 // the executors. cfg must be complete; see [Config.Complete].
 func Open(cfg Config, build Build, log hclog.Logger) (*Worker, error) {
 	w := &Worker{
-		cfg: cfg, log: log.Named("worker"), reg: newRegistry(), table: newAttemptTable(cfg.Slots, cfg.ExtraSlots),
-		shutdown: newShutdown(), offers: newOfferTable(),
+		cfg:      cfg,
+		log:      log.Named("worker"),
+		reg:      newRegistry(),
+		table:    newAttemptTable(cfg.Slots, cfg.ExtraSlots),
+		shutdown: newShutdown(),
+		offers:   newOfferTable(),
 	}
 	w.metrics = newMetrics(w.reg)
 	w.consoles = consoles.NewHub((&consoleDialer{worker: w}).answerTicket, w.log.Named("consoles"))
@@ -140,122 +140,6 @@ func Open(cfg Config, build Build, log hclog.Logger) (*Worker, error) {
 	}
 	w.registerGauges(w.reg)
 	return w, nil
-}
-
-func (w *Worker) openResources(build Build) error {
-	var err error
-	if w.state, err = openState(w.cfg.StateDir, w.cfg.InstanceKey, w.log); err != nil {
-		return err
-	}
-	w.journal, err = journal.Open(w.cfg.StateDir, journal.Options{
-		Logger: w.log.Named("journal"), Synced: w.metrics.observeFsync, Sync: w.cfg.syncJournal, MeasureLog: w.measureLog,
-	})
-	if err != nil {
-		return err
-	}
-	if w.spool, err = spool.Open(filepath.Join(w.cfg.StateDir, spoolDir), w.cfg.SpoolLimit); err != nil {
-		return err
-	}
-	w.markShortenedLogs()
-	// Allow two trees per slot, since a job in a container leaves its checkout and its root file
-	// system.
-	w.trash = trash.New(max(4, 2*w.cfg.Slots), 2*w.cfg.MinFree, w.log.Named("trash"))
-	w.pruner = &diskspace.Pruner{AwaitDeletions: w.trash.Wait, MinFree: w.cfg.MinFree, Log: w.log.Named("disk-pruner"), Took: w.metrics.observePrune,
-		Running: func() int { n, _ := w.table.currentLoad(); return n }}
-	found := detectLabels()
-	var isolation *pb.ClientIsolation
-	var healthCommand func(context.Context) error
-	env := Env{StateDir: w.cfg.StateDir, WorkDir: w.cfg.WorkDir, Logger: w.log, Registerer: w.reg, Trash: w.trash,
-		HasServed:        w.state.cluster.ID != "",
-		AddCache:         func(c diskspace.Cache) { w.pruner.Caches = append(w.pruner.Caches, c) },
-		AddSpare:         func(s diskspace.Spare) { w.pruner.Spares = append(w.pruner.Spares, s) },
-		Feature:          func(name string) { found = append(found, &pb.Label{Name: name, Value: "yes"}) },
-		ReportResources:  func(r *pb.WorkerResources) { w.resources = r },
-		AddPlatform:      func(name string) { w.platforms |= jobkind.PlatformFeature(name) },
-		ReportGit:        w.reportGit,
-		SetHealthCommand: func(run func(context.Context) error) { healthCommand = run },
-		ReportIsolation:  func(gaps []string) { isolation = &pb.ClientIsolation{Gaps: gaps} }}
-	executors, err := build(env)
-	if err != nil {
-		return err
-	}
-	if err := w.openFiles(); err != nil {
-		return err
-	}
-	w.executors = map[string]executor.Executor{}
-	for kind, e := range executors {
-		w.executors[kind] = executor.Standard(e, w.cfg.Name)
-	}
-	w.health = w.newHealthChecker(executors, healthCommand)
-	if err := w.openCacheHints(executors); err != nil {
-		return err
-	}
-	if w.http, err = w.listenHTTP(); err != nil {
-		return err
-	}
-	given, err := w.cfg.parseLabels()
-	if err != nil {
-		return err
-	}
-	pages, err := newPages(w.reg, w.cfg.MetricsPages)
-	if err != nil {
-		return err
-	}
-	pages.from = w.cfg.Page
-	w.keys.set(w.cfg.keys)
-	updateError, err := w.state.updateError()
-	if err != nil {
-		return err
-	}
-	var update func()
-	if w.cfg.UpdateCommand != "" || w.cfg.Update != nil {
-		update = w.beginUpdate
-	}
-	proxy, err := dial.ParseProxy(w.cfg.HTTPProxy)
-	if err != nil {
-		return err
-	}
-	missing := w.findMissingFeatures(executors)
-	w.session = session.New(session.Config{
-		Update:      update,
-		UpdateError: updateError,
-		IsAlive:     w.cfg.IsAlive,
-		Page:        pages.gzippedPage,
-		Disk:        w.disk.Load,
-		Exited:      w.listExited,
-		Sending:     w.offers.listDeliveries,
-		HandsBack:   w.cfg.HandBack,
-		LostJournal: func() bool { return env.HasServed && w.journal.MayLackLeases() },
-		Console:     w.consoles.QueueTicket,
-		Capability:  w.cfg.capability,
-		FreeCleared: w.freeClearedCaches,
-		Keys:        keyIDs(w.cfg.keys),
-		Pool:        w.cfg.Pool,
-		Name:        w.cfg.Name,
-		InstanceKey: w.state.key,
-		Slots:       uint32(w.cfg.Slots),
-		ExtraSlots:  uint32(w.cfg.ExtraSlots),
-		Labels:      withFound(given, found),
-		Kinds:       slices.Sorted(maps.Keys(executors)),
-		Version:     w.cfg.Version,
-		Revision:    w.cfg.Revision,
-		Level:       w.cfg.FeatureLevel,
-		Features:    (featuresOf(executors)&^missing.Set() | w.platforms).Names(),
-		Missing:     missing.List(),
-		Isolation:   isolation,
-		Resources:   w.resources,
-		Addresses:   w.state.cluster.Addresses,
-		ClusterID:   w.state.cluster.ID,
-		Proxy:       proxy,
-
-		Move:           w.moveJobs,
-		AwaitedServers: w.awaited.listRecent,
-
-		ShortestRenewalTimeout: w.findShortestRenewalTimeout,
-	}, host{w}, w.log.Named("session"), w.reg)
-	w.loadOffers()
-	w.failInterrupted()
-	return nil
 }
 
 // failInterrupted stores a result for every attempt that a restart interrupted, and

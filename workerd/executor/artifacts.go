@@ -22,6 +22,10 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/jobfiles/jobtree"
 )
 
+// A job's artifacts are packed when its build ends, and are stored in the cluster before its outcome
+// is returned. A build succeeds only if they are stored. A failed build keeps its failure whatever
+// becomes of them, since another attempt could hide that failure.
+
 // Limits on how many notes about artifacts go into a job's log and into its outcome.
 const (
 	maxLoggedNotes  = 100
@@ -59,45 +63,37 @@ func (e withFiles) Run(ctx context.Context, t Task, out io.Writer) (*pb.Outcome,
 	if err := artifacts.CheckPatterns(t.Spec); err != nil {
 		return BlameJob(nil, err)
 	}
-	c := &collection{log: &lineWriter{to: out, atStart: true}, secrets: t.listMaskedValues(), isRequired: t.Spec.RequireArtifacts}
-	c.isDeployment = t.Spec.AtMostOnce || t.Spec.GetConcurrency().GetKey() != ""
-	storing, release, isRescue := ctx, func() {}, false
-	defer func() { release() }()
-	var exit atomic.Pointer[pb.Outcome]
-	if onExit := t.OnExit; onExit != nil {
-		t.OnExit = func(o *pb.Outcome) {
-			onExit(o)
-			exit.CompareAndSwap(nil, proto.CloneOf(o))
-		}
+	c := &collection{
+		log:          &lineWriter{to: out, atStart: true},
+		secrets:      t.listMaskedValues(),
+		isRequired:   t.Spec.RequireArtifacts,
+		isDeployment: t.Spec.AtMostOnce || t.Spec.GetConcurrency().GetKey() != "",
+		storing:      ctx,
 	}
-	t.collect = func(from jobtree.Tree) {
-		if t.Files.Workspace().HasChanges() {
-			storing, release = outlastStop(ctx, t.Kill)
-		}
-		isRescue = t.Files.Workspace().IsRescuingChanges()
-		if storing.Err() == nil {
-			c.artifacts, c.err = t.Files.PackArtifacts(storing, from, t.Disks, c.secrets)
-		} else {
-			c.err = context.Cause(storing)
-		}
-		if !isRescue {
-			c.keepOffer(t.Files, exit.Load()) // now, since saving caches and the health command take their time
-		}
-	}
+	defer c.endStoring()
 	defer c.releaseArtifacts(ctx, t.Files)
-	outcome, err := e.next.Run(ctx, t, c.log)
-	if isRescue {
-		return c.rescueChanges(storing, ctx, t.Console)
+	if t.OnExit != nil {
+		c.onExit = t.OnExit
+		t.OnExit = c.recordExit
 	}
-	if err != nil || outcome.GetKind() == pb.OutcomeKind_OUTCOME_CANCELLED || outcome.GetKind() == pb.OutcomeKind_OUTCOME_EVICTED {
+	t.collect = func(from jobtree.Tree) { c.packArtifacts(ctx, t, from) }
+
+	outcome, err := e.next.Run(ctx, t, c.log)
+	if c.isRescue {
+		return c.rescueChanges(c.storing, ctx, t.Console)
+	}
+	wasStopped := outcome.GetKind() == pb.OutcomeKind_OUTCOME_CANCELLED || outcome.GetKind() == pb.OutcomeKind_OUTCOME_EVICTED
+	if err != nil || wasStopped {
 		c.hasOffer = c.hasOffer && isInterruption(ctx, err)
 		return outcome, err
 	}
+
 	c.keepOffer(t.Files, outcome)
 	hasFailed := outcome.GetKind() == pb.OutcomeKind_OUTCOME_FAILED
-	outcome, err = c.storeArtifacts(storing, proto.CloneOf(outcome))
+	outcome, err = c.storeArtifacts(c.storing, proto.CloneOf(outcome))
+	wasInterrupted := ctx.Err() != nil && !c.isStored
 	// Only a cancellation replaces a failure: after an error, another attempt could hide it.
-	if ctx.Err() != nil && !c.isStored && (!hasFailed || errors.Is(context.Cause(ctx), ErrCancelled)) {
+	if wasInterrupted && (!hasFailed || errors.Is(context.Cause(ctx), ErrCancelled)) {
 		return Ended(ctx)
 	}
 	return outcome, err
@@ -106,15 +102,55 @@ func (e withFiles) Run(ctx context.Context, t Task, out io.Writer) (*pb.Outcome,
 // collection holds the artifacts of one attempt until they are stored in the cluster.
 type collection struct {
 	log        *lineWriter
-	secrets    [][]byte            // values to mask in messages, since a job can put secrets into file names
-	artifacts  *jobfiles.Artifacts // nil: none were packed
-	err        error               // why the artifacts could not be packed or stored
-	isStored   bool
-	hasOffer   bool // see keepOffer
-	isRequired bool // every artifact pattern must match (--require-artifacts)
+	secrets    [][]byte // values to mask in messages, since a job can put secrets into file names
+	isRequired bool     // every artifact pattern must match (--require-artifacts)
 	// isDeployment is set for a job that is not repeated after its command has succeeded. Its user must
 	// learn that, so a refusal of its artifacts must not look like a failure of the command.
 	isDeployment bool
+
+	onExit func(*pb.Outcome)          // the task's own OnExit, which recordExit wraps
+	exit   atomic.Pointer[pb.Outcome] // the first outcome that the executor has reported; nil: none yet
+
+	// storing limits the packing and the upload. It is the attempt's context, but lasts for a grace
+	// period beyond that if the job's workspace has changes.
+	storing        context.Context
+	endGracePeriod func() // nil: storing has no grace period
+
+	artifacts *jobfiles.Artifacts // nil: none were packed
+	err       error               // why the artifacts could not be packed or stored
+	isRescue  bool                // the artifacts are the workspace changes of a command that was stopped
+	isStored  bool
+	hasOffer  bool // the artifacts are kept on disk, to be offered to the cluster if the attempt is interrupted
+}
+
+// recordExit passes on the outcome with which the build has exited, and remembers the first one.
+func (c *collection) recordExit(o *pb.Outcome) {
+	c.onExit(o)
+	c.exit.CompareAndSwap(nil, proto.CloneOf(o))
+}
+
+// packArtifacts implements Task.CollectArtifacts. ctx is the attempt's context.
+func (c *collection) packArtifacts(ctx context.Context, t Task, from jobtree.Tree) {
+	if t.Files.Workspace().HasChanges() {
+		c.storing, c.endGracePeriod = outlastStop(ctx, t.Kill)
+	}
+	c.isRescue = t.Files.Workspace().IsRescuingChanges()
+	if c.storing.Err() == nil {
+		c.artifacts, c.err = t.Files.PackArtifacts(c.storing, from, t.Disks, c.secrets)
+	} else {
+		c.err = context.Cause(c.storing)
+	}
+	if !c.isRescue {
+		// Keep the offer now, since saving caches and the health command take their time.
+		c.keepOffer(t.Files, c.exit.Load())
+	}
+}
+
+// endStoring ends the grace period, if packArtifacts has begun one.
+func (c *collection) endStoring() {
+	if c.endGracePeriod != nil {
+		c.endGracePeriod()
+	}
 }
 
 func (c *collection) writeLine(line string) {
@@ -152,40 +188,49 @@ func (c *collection) storeArtifacts(ctx context.Context, o *pb.Outcome) (*pb.Out
 
 // judgeStoring changes a build's outcome by what has become of its artifacts.
 func (c *collection) judgeStoring(o *pb.Outcome) (*pb.Outcome, error) {
+	hasSucceeded := o.Kind == pb.OutcomeKind_OUTCOME_SUCCEEDED
 	var notes []string
-	if c.artifacts != nil && o.Kind == pb.OutcomeKind_OUTCOME_SUCCEEDED {
+	if c.artifacts != nil && hasSucceeded {
 		// Put the notes only into a successful outcome. In a failed one they would read as the
 		// cause of the failure.
 		notes = shortenNotes(c.artifacts.Notes, maxOutcomeNotes)
 	}
-	_, isRefused := errors.AsType[*jobfault.Failure](c.err)
-	if isRefused && !c.isStored && c.isDeployment && o.Kind == pb.OutcomeKind_OUTCOME_SUCCEEDED {
+	hasDeployed := c.isDeployment && hasSucceeded
+	if hasDeployed && !c.isStored && c.isJobAtFault() {
 		return nil, errors.New(mask.String(c.err.Error(), c.secrets...)) // not wrapped, so it is no failure of the job
 	}
-	if c.err == nil && c.isRequired && o.Kind == pb.OutcomeKind_OUTCOME_SUCCEEDED {
+	if c.err == nil && c.isRequired && hasSucceeded {
 		c.err = c.checkRequired()
 	}
-	_, isRefusal := errors.AsType[*jobfault.Failure](c.err)
 	switch {
 	case c.err == nil:
-	case isRefusal:
+	case c.isJobAtFault():
 		notes = []string{c.err.Error()}
-		if o.Kind == pb.OutcomeKind_OUTCOME_SUCCEEDED {
-			o.Kind, o.Message = pb.OutcomeKind_OUTCOME_FAILED, ""
+		if hasSucceeded {
+			o.Kind = pb.OutcomeKind_OUTCOME_FAILED
+			o.Message = ""
 			if _, ok := errors.AsType[*jobfiles.NoRoomError](c.err); ok {
 				o.MachineFault = pb.MachineFault_MACHINE_FAULT_NO_ROOM
 			}
 		}
-	case o.Kind != pb.OutcomeKind_OUTCOME_SUCCEEDED:
+	case !hasSucceeded:
 		// Keep the failed outcome and return no error: another attempt could hide the failure.
 		notes = []string{"the artifacts were not stored: " + c.err.Error()}
 	default:
 		return nil, &maskedError{mask.String(c.err.Error(), c.secrets...), c.err}
 	}
 	if len(notes) > 0 {
-		o.Message = oneLine(strings.TrimPrefix(o.Message+"; "+mask.String(strings.Join(notes, "; "), c.secrets...), "; "))
+		addition := mask.String(strings.Join(notes, "; "), c.secrets...)
+		o.Message = oneLine(strings.TrimPrefix(o.Message+"; "+addition, "; "))
 	}
 	return o, nil
+}
+
+// isJobAtFault reports whether the artifacts were refused or are missing, so that another attempt would
+// not help.
+func (c *collection) isJobAtFault() bool {
+	_, ok := errors.AsType[*jobfault.Failure](c.err)
+	return ok
 }
 
 // checkRequired returns the failure of a job with --require-artifacts if an artifact is missing,

@@ -30,8 +30,14 @@ func (c *collection) keepOffer(files *jobfiles.Attempt, exit *pb.Outcome) {
 	if old, _ := files.Offer(); !c.hasOffer || (old != nil && proto.Equal(old.Exit, exit)) {
 		return
 	}
-	stored := *c
-	stored.isStored, stored.err = true, c.artifacts.Refusal
+	stored := &collection{ // as c will be after a successful upload
+		secrets:      c.secrets,
+		isRequired:   c.isRequired,
+		isDeployment: c.isDeployment,
+		artifacts:    c.artifacts,
+		err:          c.artifacts.Refusal,
+		isStored:     true,
+	}
 	result, err := stored.judgeStoring(proto.CloneOf(exit))
 	c.hasOffer = err == nil
 	if c.hasOffer {

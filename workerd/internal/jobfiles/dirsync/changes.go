@@ -17,6 +17,10 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/jobfiles/filetimes"
 )
 
+// A job's changes are the differences between the record and a scan of the directory after the job.
+// Only files that git tracks or would add count. Changes inside a .git are never written back as
+// files: they are searched for commits.
+
 // Changes are what a job has done to the files that git tracks or would add.
 type Changes struct {
 	Written []bundle.Entry // files and links, sorted by name
@@ -59,23 +63,11 @@ func (u *Update) EndJob(root *os.Root, clockDir string) (*Changes, error) {
 	disk := tree.NewCursor(root)
 	defer disk.Close()
 	view := u.openView(preferTexts(u.gitSettings, readFromDisk(root)))
-	var unsentGitDirs []string
-	files, err := scanFiles(root, u.files, func(name string, t tree.Type) bool {
-		wasIgnored := u.lastRules != nil && u.lastRules.isIgnored(name, t)
-		// otherwise part of a held node_modules would be written back
-		isInHeldDir := u.isHeld[path.Dir(name)] && !u.Has(path.Dir(name))
-		if (wasIgnored || isInHeldDir) && !tree.IsInGit(name) && !view.isIgnored(name, t) {
-			u.isHeld[name] = true
-		}
-		belongs := view.belongs(name, t)
-		if !belongs && t == tree.Directory && path.Base(name) == ".git" {
-			unsentGitDirs = append(unsentGitDirs, name)
-		}
-		return belongs
-	})
+	files, unsentGitDirs, err := u.scanAfterJob(root, view)
 	if err != nil {
 		return nil, err
 	}
+
 	hasOtherHead := u.isGitBehind || len(u.listMovedHeads(root)) > 0
 	changes := &Changes{HasMovedHead: hasOtherHead, hasOtherHead: hasOtherHead}
 	if u.lastRules != nil {
@@ -90,6 +82,59 @@ func (u *Update) EndJob(root *os.Root, clockDir string) (*Changes, error) {
 		changes.details.MadeDirs = u.markMadeDirs(disk, files)
 	}
 	files = dropOutputDirs(files)
+
+	commits, err := u.compareFiles(disk, files, changes)
+	if err != nil {
+		return nil, err
+	}
+	changes.Commits = u.listCommits(root, disk, commits, unsentGitDirs)
+	changes.HasLackedObject = len(changes.lackedObjectMarks) > 0
+	changes.HasMissedHistory = changes.HasLackedObject && (len(changes.shortened) > 0 || changes.HasMovedHead)
+	if changes.HasFiles() && commits.hasStaged(u.files, readFromDisk(root)) {
+		// warn, since in a pre-commit hook the commit would silently lack the changes
+		const note = "only files come back, so your index lacks what the command has staged: run git add yourself"
+		changes.Notes = append(changes.Notes, note)
+	}
+	changes.notePermissions(u.files, files)
+	changes.headStamps = u.StampHeads(root)
+	if takesDetails {
+		u.describeTimes(files, &changes.details)
+		changes.details.IgnoredMoves, err = u.findIgnoredMoves(root, files)
+		if err != nil {
+			return nil, err
+		}
+	}
+
+	changes.files = files
+	u.files = files
+	u.HasChanges = changes.HasFiles()
+	u.Ended, err = filetimes.Now(clockDir)
+	return changes, err
+}
+
+// scanAfterJob returns the files that now belong to the sources, and the .git directories that do
+// not. It notes the files that must stay ignored although the job has changed the ignore rules.
+func (u *Update) scanAfterJob(root *os.Root, view *gitView) (files []tree.File, unsentGitDirs []string, err error) {
+	files, err = scanFiles(root, u.files, func(name string, t tree.Type) bool {
+		wasIgnored := u.lastRules != nil && u.lastRules.isIgnored(name, t)
+		// Without this, a part of a node_modules that is still ignored would be written back.
+		isInStillIgnoredDir := u.isHeld[path.Dir(name)] && !u.Has(path.Dir(name))
+		countedAsIgnored := wasIgnored || isInStillIgnoredDir
+		if countedAsIgnored && !tree.IsInGit(name) && !view.isIgnored(name, t) {
+			u.isHeld[name] = true
+		}
+		belongs := view.belongs(name, t)
+		if !belongs && t == tree.Directory && path.Base(name) == ".git" {
+			unsentGitDirs = append(unsentGitDirs, name)
+		}
+		return belongs
+	})
+	return files, unsentGitDirs, err
+}
+
+// compareFiles adds the differences between the record and files to changes. It returns those
+// inside a .git separately.
+func (u *Update) compareFiles(disk *tree.Cursor, files []tree.File, changes *Changes) (gitChanges, error) {
 	commits := gitChanges{}
 	u.IsIndexStale = u.hasEdits || hasTouchedIndex(disk, u.files, u.startedAt)
 	for old, f := range tree.Diff(u.files, files) {
@@ -102,17 +147,11 @@ func (u *Update) EndJob(root *os.Root, clockDir string) (*Changes, error) {
 			commits.addChange(old, f)
 			continue
 		}
-		if old != nil && old.Size > 0 && (f == nil || f.Size < old.Size) {
-			changes.shortened = append(changes.shortened, old.Name)
-		}
 		u.Departed.noteDeparture(old, f)
-		if old != nil && (f == nil || f.Type != old.Type) {
-			changes.Removed = append(changes.Removed, old.Name)
+		if old != nil {
+			changes.noteLosses(old, f)
 		}
 		if f == nil || f.Type == tree.Directory {
-			if old != nil && old.Type != tree.Directory {
-				changes.Deleted = append(changes.Deleted, old.Name)
-			}
 			continue
 		}
 		f.Flags |= byCommand | byLastCommand
@@ -125,33 +164,32 @@ func (u *Update) EndJob(root *os.Root, clockDir string) (*Changes, error) {
 		}
 		changes.Written = append(changes.Written, entry)
 	}
+	return commits, nil
+}
+
+// noteLosses lists old as shortened, removed or deleted, if it is. f has taken its place, and may be nil.
+func (c *Changes) noteLosses(old, f *tree.File) {
+	if old.Size > 0 && (f == nil || f.Size < old.Size) {
+		c.shortened = append(c.shortened, old.Name)
+	}
+	if f == nil || f.Type != old.Type {
+		c.Removed = append(c.Removed, old.Name)
+	}
+	isReplaced := f != nil && f.Type != tree.Directory
+	if old.Type != tree.Directory && !isReplaced {
+		c.Deleted = append(c.Deleted, old.Name)
+	}
+}
+
+// listCommits returns the commits that the job has made, also in repositories that were not uploaded.
+func (u *Update) listCommits(root *os.Root, disk *tree.Cursor, commits gitChanges, unsentGitDirs []string) (found []Commits) {
 	for _, gitDir := range unsentGitDirs {
 		if err := commits.addUnsentRepository(root, gitDir, u.startedAt); err != nil {
 			// an entry without files tells the user that the commits are not stored
-			changes.Commits = append(changes.Commits, Commits{GitDir: gitDir})
+			found = append(found, Commits{GitDir: gitDir})
 		}
 	}
-	changes.Commits = append(changes.Commits, commits.findCommits(disk, readFromDisk(root))...)
-	changes.HasLackedObject = len(changes.lackedObjectMarks) > 0
-	changes.HasMissedHistory = changes.HasLackedObject && (len(changes.shortened) > 0 || changes.HasMovedHead)
-	if changes.HasFiles() && commits.hasStaged(u.files, readFromDisk(root)) {
-		// warn, since in a pre-commit hook the commit would silently lack the changes
-		changes.Notes = append(changes.Notes, "only files come back, so your index lacks what the command has staged: run git add yourself")
-	}
-	changes.notePermissions(u.files, files)
-	changes.headStamps = u.StampHeads(root)
-	if takesDetails {
-		u.describeTimes(files, &changes.details)
-		changes.details.IgnoredMoves, err = u.findIgnoredMoves(root, files)
-		if err != nil {
-			return nil, err
-		}
-	}
-	changes.files = files
-	u.files = files
-	u.HasChanges = changes.HasFiles()
-	u.Ended, err = filetimes.Now(clockDir)
-	return changes, err
+	return append(found, commits.findCommits(disk, readFromDisk(root))...)
 }
 
 // isMarkOfLackedObject reports whether a new file in a .git shows that git needed something that

@@ -28,6 +28,10 @@ import (
 	"github.com/weirbuild/weir/workerd/supervise"
 )
 
+// A job's services start first, then its prepare script runs, and then its command. Once the command
+// has run, its own exit decides the outcome: a service that has ended, or a container that cannot be
+// removed, only adds to the message or causes a warning.
+
 // Mount is the checkout's directory in the container.
 const Mount = "/workspace"
 
@@ -95,8 +99,10 @@ func (e *Executor) Run(ctx context.Context, t executor.Task, out io.Writer) (*pb
 // defaultVariables are set unless the job, its image or the worker's --pass-env sets them.
 var defaultVariables = []string{"LANG=C.UTF-8", "HOSTNAME=" + container.Hostname}
 
+// runInContainer runs the job's services, its prepare script and its command.
 func (e *Executor) runInContainer(ctx context.Context, a *jobdir.Attempt, own *logins.Set, out io.Writer) (outcome *pb.Outcome, err error) {
-	t, job := a.Task, a.Task.Spec.GetSandbox()
+	t := a.Task
+	job := t.Spec.GetSandbox()
 	dir := path.Clean(job.GetCommand().GetDir())
 	if err := a.Prepare(ctx, jobdir.Contents{Dir: dir}, out); err != nil {
 		return nil, err
@@ -105,6 +111,7 @@ func (e *Executor) runInContainer(ctx context.Context, a *jobdir.Attempt, own *l
 	if err != nil {
 		return nil, err
 	}
+
 	serviceNet, err := e.openServiceNetwork(ctx, a, network, own, out)
 	defer func() {
 		hasFailed := outcome.GetKind() != pb.OutcomeKind_OUTCOME_SUCCEEDED && !errors.Is(context.Cause(ctx), executor.ErrCancelled)
@@ -121,6 +128,7 @@ func (e *Executor) runInContainer(ctx context.Context, a *jobdir.Attempt, own *l
 		return nil, err
 	}
 	out = serviceNet.log
+
 	options := container.OptionsOf(t.Spec, t.MemoryReserved)
 	options.Platform = platform.Name(t.Platform())
 	c, err := e.cfg.Engine.Prepare(ctx, engine.ImageRequest{Ref: job.GetImage(), Logins: own, Options: options}, out)
@@ -137,28 +145,12 @@ func (e *Executor) runInContainer(ctx context.Context, a *jobdir.Attempt, own *l
 			return nil, err
 		}
 	}
-	secrets, secretDir := secretMounts(t), ""
-	if len(secrets) > 0 {
-		secretDir = SecretMount
-	}
-	defaults := slices.Concat(e.area.Passed, []string{"HOME=" + user.home}, defaultVariables)
-	if t.Console == nil {
-		defaults = append(defaults, "CI=true")
-	}
-	env := c.Environment(append(t.Console.Variables(), a.Variables(job.GetCommand().GetEnv(), Mount, secretDir)...), defaults)
-	env = bypassProxy(env, serviceNet.names)
-	mounts, err := a.Start(ctx, jobdir.View{
-		Checkout: Mount, Root: c.Root(), ImageDigest: c.Digest, Architecture: c.ForeignArchitecture(), Home: findHome(env), User: user.fileOwner(),
-	}, out)
+
+	secrets := secretMounts(t)
+	env := bypassProxy(e.buildEnvironment(a, c, user, len(secrets) > 0), serviceNet.names)
+	binds, err := prepareMounts(ctx, a, c, user, findHome(env), out)
 	if err != nil {
 		return nil, err
-	}
-	if err := user.makeMountParents(c.Root(), mounts); err != nil {
-		return nil, err
-	}
-	binds := []container.Bind{{Source: a.Checkout(), Target: Mount, Setuid: true}}
-	for _, m := range mounts {
-		binds = append(binds, container.Bind{Source: m.Source, Target: m.Target, Setuid: true})
 	}
 	c.ShowHint = t.Console.ShowNotice
 	command := container.Command{
@@ -176,24 +168,79 @@ func (e *Executor) runInContainer(ctx context.Context, a *jobdir.Attempt, own *l
 	if ended, err := runPrepareScript(ctx, a, c, command, out); ended != nil || err != nil {
 		return ended, err
 	}
+
 	e.warnBeforeStart(t, serviceNet)
 	a.ReportStart(Mount)
-	command.Argv, command.Dir, command.Secrets = job.GetCommand().GetArgv(), path.Join(Mount, dir), secrets
-	command.Streams, command.ServeGuests = t.Console.Streams(), serviceNet.serveGuests(t, env)
+	command.Argv = job.GetCommand().GetArgv()
+	command.Dir = path.Join(Mount, dir)
+	command.Secrets = secrets
+	command.Streams = t.Console.Streams()
+	command.ServeGuests = serviceNet.serveGuests(t, env)
 	exit, err := c.Run(ctx, command, out)
 	if err != nil {
 		return nil, err
 	}
 	e.warnOfFailedCleanup(t, exit.CleanupErr)
-	t.Disks.NoteUse(c.Root())
-	outcome = executor.OnDisk(outcomeOf(exit, append(serviceNet.listImages(), c.Name)), cmp.Or(exit.DiskFull, diskspace.Full(a.Dir)))
+	outcome = makeOutcome(ctx, a, c, serviceNet, exit)
+	t.ReportExit(outcome) // before the services and the container are removed
+	return outcome, nil
+}
+
+// buildEnvironment returns the variables of the job's command.
+func (e *Executor) buildEnvironment(a *jobdir.Attempt, c *engine.Container, user account, hasSecrets bool) []string {
+	t := a.Task
+	secretDir := ""
+	if hasSecrets {
+		secretDir = SecretMount
+	}
+	defaults := slices.Concat(e.area.Passed, []string{"HOME=" + user.home}, defaultVariables)
+	if t.Console == nil {
+		defaults = append(defaults, "CI=true")
+	}
+	wanted := t.Spec.GetSandbox().GetCommand().GetEnv()
+	own := append(t.Console.Variables(), a.Variables(wanted, Mount, secretDir)...)
+	return c.Environment(own, defaults)
+}
+
+// prepareMounts starts the attempt, and returns the mounts of its checkout and its caches. home is
+// the command's home directory.
+func prepareMounts(
+	ctx context.Context, a *jobdir.Attempt, c *engine.Container, user account, home string, out io.Writer,
+) ([]container.Bind, error) {
+	view := jobdir.View{
+		Checkout:     Mount,
+		Root:         c.Root(),
+		ImageDigest:  c.Digest,
+		Architecture: c.ForeignArchitecture(),
+		Home:         home,
+		User:         user.fileOwner(),
+	}
+	mounts, err := a.Start(ctx, view, out)
+	if err != nil {
+		return nil, err
+	}
+	if err := user.makeMountParents(c.Root(), mounts); err != nil {
+		return nil, err
+	}
+	binds := []container.Bind{{Source: a.Checkout(), Target: Mount, Setuid: true}}
+	for _, m := range mounts {
+		binds = append(binds, container.Bind{Source: m.Source, Target: m.Target, Setuid: true})
+	}
+	return binds, nil
+}
+
+// makeOutcome returns the outcome of the job's command. It tells the user of a full disk, and of a
+// service that has ended.
+func makeOutcome(ctx context.Context, a *jobdir.Attempt, c *engine.Container, serviceNet *serviceNetwork, exit container.Exit) *pb.Outcome {
+	a.Task.Disks.NoteUse(c.Root())
+	images := append(serviceNet.listImages(), c.Name)
+	outcome := executor.OnDisk(outcomeOf(exit, images), cmp.Or(exit.DiskFull, diskspace.Full(a.Dir)))
 	if exit.Code != 0 {
 		serviceNet.addLostService(ctx, outcome)
 	} else if ended := serviceNet.findEnded(); ended != nil {
 		serviceNet.warnUser(fmt.Sprintf("%v while the job ran; only the job's own command decides its result", ended))
 	}
-	t.ReportExit(outcome) // before the services and the container are removed
-	return outcome, nil
+	return outcome
 }
 
 // warnOfFailedCleanup logs err, which may be nil. The job keeps its result, since a worker error
