@@ -34,7 +34,8 @@ func (w *Worker) runAttempt(a *attempt, ticket journal.Ticket, task executor.Tas
 	start := time.Now()
 	defer a.cancel(nil)
 	w.log.Debug("job granted", "lease", a.lease, "job", task.Job, "attempt", task.Attempt)
-	outcome, err := (*pb.Outcome)(nil), refusal
+	outcome := (*pb.Outcome)(nil)
+	err := refusal
 	left := ""
 	var phases []*pb.Phase
 	meter := new(usage.Meter)
@@ -67,7 +68,8 @@ func (w *Worker) runAttempt(a *attempt, ticket journal.Ticket, task executor.Tas
 	if returned := w.returnedOutcome(a, task.Spec, err); returned != nil {
 		outcome = a.preferExit(task.Spec, returned)
 	} else if err != nil {
-		outcome, label = a.preferExit(task.Spec, workerError(err)), errorLabel(err)
+		outcome = a.preferExit(task.Spec, workerError(err))
+		label = errorLabel(err)
 	}
 	if hint := jobkind.CacheHint(task.Spec); hint != "" {
 		w.cacheHints.Ended(hint, a.lease, jobkind.Of(task.Spec), cmp.Or(task.Files.LeftCache(), left))
@@ -77,7 +79,8 @@ func (w *Worker) runAttempt(a *attempt, ticket journal.Ticket, task executor.Tas
 		outcome.Command = pb.CommandState_COMMAND_STATE_STOPPED
 	}
 	a.noteLackOfAccess(outcome)
-	outcome.Phases, outcome.Usage = phases, meter.Total()
+	outcome.Phases = phases
+	outcome.Usage = meter.Total()
 	// Call Finish before endAttempt, because a draining worker may stop as soon as it sees the
 	// attempt end.
 	task.Files.Caches().Finish(outcome.Kind == pb.OutcomeKind_OUTCOME_SUCCEEDED && !a.isFenced())
@@ -150,7 +153,8 @@ func keepLongOutput(o *pb.Outcome, log *spool.Log, limit int64) *pb.Outcome {
 func runExecutor(ctx context.Context, exec executor.Executor, task executor.Task, log *spool.Log) (o *pb.Outcome, err error) {
 	defer func() {
 		if p := recover(); p != nil {
-			o, err = nil, fmt.Errorf("executor panicked: %v\n%s", p, debug.Stack())
+			o = nil
+			err = fmt.Errorf("executor panicked: %v\n%s", p, debug.Stack())
 		}
 	}()
 	o, err = exec.Run(ctx, task, log)

@@ -40,7 +40,8 @@ func (w *Worker) openCacheHints(executors map[string]executor.Executor) error {
 // watchCacheHints tells the cluster when caches are gone, so that it no longer prefers
 // this worker for their cache hints.
 func (w *Worker) watchCacheHints(ctx context.Context) {
-	look, store := time.NewTicker(healthInterval), time.NewTicker(cacheHintsSaveInterval)
+	look := time.NewTicker(healthInterval)
+	store := time.NewTicker(cacheHintsSaveInterval)
 	defer look.Stop()
 	defer store.Stop()
 	for {

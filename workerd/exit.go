@@ -42,7 +42,8 @@ func (a *attempt) preferExit(spec *pb.JobSpec, interrupted *pb.Outcome) *pb.Outc
 	case exit.Kind == pb.OutcomeKind_OUTCOME_SUCCEEDED:
 		return exit
 	case interrupted.MachineFault != pb.MachineFault_MACHINE_FAULT_UNSPECIFIED:
-		interrupted.ExitCode, interrupted.Signal = exit.ExitCode, exit.Signal
+		interrupted.ExitCode = exit.ExitCode
+		interrupted.Signal = exit.Signal
 		return interrupted
 	}
 	if isOutputTooLong {

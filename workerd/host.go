@@ -133,17 +133,20 @@ func (h host) prepareTask(a *attempt) (executor.Task, executor.Executor, error) 
 		task.CheckWorker = h.health.CheckAfterFailure
 	}
 	task.IsMachineStopping = systemd.IsStopping
-	task.MayRepeat, task.EarlierFailure = g.MayRepeat, g.EarlierFailure
+	task.MayRepeat = g.MayRepeat
+	task.EarlierFailure = g.EarlierFailure
 	task.DefaultPlatform = h.cfg.Platform
 	task.HasWorkerLogins = slices.Contains(h.cfg.RegistryClients, g.Client)
 	if err := proto.Unmarshal(g.Spec, task.Spec); err != nil {
 		return task, nil, errors.New("the worker cannot read the job's specification: upgrade the worker")
 	}
-	a.slots, a.isInteractive = max(1, int(task.Spec.Slots)), task.Spec.Streams
+	a.slots = max(1, int(task.Spec.Slots))
+	a.isInteractive = task.Spec.Streams
 	if r := g.Reservation; r != nil {
 		// A job that reserves memory may not use the extra slots, which have no memory of their
 		// own.
-		a.slots, a.isInteractive = int(r.Slots), false
+		a.slots = int(r.Slots)
+		a.isInteractive = false
 	}
 	if task.Spec.Workspace.GetShares() != 0 && g.Attempt == 1 {
 		// A job that shares a running job's workspace takes no slot: the cluster may have granted

@@ -168,7 +168,8 @@ func (w *Worker) runOffers(ctx context.Context) {
 			}
 		}
 		settled := t.settled
-		t.awaited, t.settled = nil, nil
+		t.awaited = nil
+		t.settled = nil
 		t.mu.Unlock()
 		w.removeOfferFiles(settled...)
 	}
@@ -231,6 +232,7 @@ func judgeDelivery(o *offers.Offer, announced *pb.Outcome, id string, err error)
 	default:
 		result.Command = announced.Command
 	}
-	result.Phases, result.Usage = announced.Phases, announced.Usage
+	result.Phases = announced.Phases
+	result.Usage = announced.Usage
 	return cleanOutcome(result)
 }

@@ -143,7 +143,9 @@ func (w *Worker) retireWhenIdle(ctx context.Context) {
 		return
 	}
 	tick := time.Tick(min(max(limit/10, 10*time.Millisecond), time.Second))
-	idleSince, lastLease, wasBusy := time.Now(), w.journal.Highest(), true
+	idleSince := time.Now()
+	lastLease := w.journal.Highest()
+	wasBusy := true
 	for {
 		select {
 		case <-ctx.Done():
@@ -161,7 +163,8 @@ func (w *Worker) retireWhenIdle(ctx context.Context) {
 			w.retireWorker(fmt.Sprintf("it has had no job for %v", limit))
 			return
 		}
-		lastLease, wasBusy = lease, isBusy
+		lastLease = lease
+		wasBusy = isBusy
 	}
 }
 
@@ -212,7 +215,8 @@ func (w *Worker) leaveCluster(refused <-chan struct{}) {
 	why := "the cluster did not answer in time"
 	switch {
 	case !w.session.LeaderKnowsLeaving():
-		why, over = "the leader is of an older release", time.After(0)
+		why = "the leader is of an older release"
+		over = time.After(0)
 	case !w.isDelivered():
 		why = "the cluster does not have all its results and logs"
 	}

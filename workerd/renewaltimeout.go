@@ -31,7 +31,8 @@ func (w *Worker) enforceRenewalTimeout(a *attempt) (stop func()) {
 		return func() {}
 	}
 	w.checkRenewal(a) // check once before the job begins
-	over, ended := make(chan struct{}), make(chan struct{})
+	over := make(chan struct{})
+	ended := make(chan struct{})
 	go func() {
 		defer close(ended)
 		defer w.watchdog.Release(a.lease)
@@ -55,7 +56,8 @@ func (w *Worker) enforceRenewalTimeout(a *attempt) (stop func()) {
 // watchdog its next deadline.
 func (w *Worker) checkRenewal(a *attempt) {
 	length := durationFromMillis(a.grant.LeashMs)
-	now, renewed := session.Boottime(), w.session.Renewed()
+	now := session.Boottime()
+	renewed := w.session.Renewed()
 	until := renewed + length
 	if now-renewed >= withoutKillMargin(length) {
 		if a.stop(executor.ErrUnrenewed) {

@@ -59,7 +59,8 @@ func (w *Worker) moveJobs(leases []uint64) {
 }
 
 func movedOutcome(why *outage.MovedError) *pb.Outcome {
-	o, p := executor.Returned(why.Error()), why.Patience
+	o := executor.Returned(why.Error())
+	p := why.Patience
 	o.ServerWait = &pb.ServerWait{Subject: p.Subject, LimitMs: p.Limit.Milliseconds(), HasWorked: p.HasWorked, IsPublic: p.IsPublic}
 	return o
 }

@@ -10,7 +10,8 @@ import (
 
 // warnOfShortfalls returns a warning for each resource of which a job gets less than it asks for.
 func warnOfShortfalls(spec *pb.JobSpec, g *pb.Grant, worker *pb.WorkerResources) (warnings []string) {
-	asked, allowed := spec.GetLimits(), worker.GetStepLimits()
+	asked := spec.GetLimits()
+	allowed := worker.GetStepLimits()
 	for _, l := range []struct {
 		flag, workerFlag string
 		asked, allowed   int64
@@ -24,7 +25,8 @@ func warnOfShortfalls(spec *pb.JobSpec, g *pb.Grant, worker *pb.WorkerResources)
 			warnings = append(warnings, fmt.Sprintf("%s %s is lowered to %s, this worker's %s", l.flag, l.format(l.asked), l.format(l.allowed), l.workerFlag))
 		}
 	}
-	total, all := jobkind.TotalMemory(spec), worker.GetMemoryBytes()
+	total := jobkind.TotalMemory(spec)
+	all := worker.GetMemoryBytes()
 	if g.Reservation != nil && g.Reservation.MemoryBytes == all && total > all {
 		who := "the job asks"
 		if len(spec.Services) > 0 {

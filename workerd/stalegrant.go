@@ -41,7 +41,8 @@ func (w *Worker) awaitRenewal(a *attempt) error {
 // mayHaveExpired reports whether the last renewal is older than the lease time, or so old that the attempt
 // would be killed for its renewal timeout.
 func (w *Worker) mayHaveExpired(a *attempt) bool {
-	age, ttl := session.Boottime()-w.session.Renewed(), w.session.LeaseTTL()
+	age := session.Boottime() - w.session.Renewed()
+	ttl := w.session.LeaseTTL()
 	if a.grant.LeashMs > 0 && age >= withoutKillMargin(durationFromMillis(a.grant.LeashMs)) {
 		return true
 	}

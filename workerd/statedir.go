@@ -173,7 +173,8 @@ func ReadInstanceKey(stateDir string) ([]byte, error) {
 func instanceKey(path string, given []byte, log hclog.Logger) ([]byte, error) {
 	key, err := mtls.ReadSecret(path)
 	if given != nil && !bytes.Equal(key, given) {
-		key, err = given, mtls.WriteSecret(path, given)
+		key = given
+		err = mtls.WriteSecret(path, given)
 	}
 	isDamaged := err == nil && (len(key) < keySize || bytes.Equal(key, make([]byte, keySize)))
 	if isDamaged {

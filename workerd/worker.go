@@ -156,9 +156,11 @@ func (w *Worker) failInterrupted() {
 	}
 	for _, l := range w.spool.Pending() {
 		// A log is still open here if the restart came after the command's exit.
-		o, note := w.journal.Result(l.ID().Lease), ""
+		o := w.journal.Result(l.ID().Lease)
+		note := ""
 		if offer := w.offers.findOffer(l.ID().Lease); offer != nil {
-			o, note = offer.Result, executor.LateArtifactsLine+"\n"
+			o = offer.Result
+			note = executor.LateArtifactsLine + "\n"
 		}
 		switch o.GetKind() {
 		case pb.OutcomeKind_OUTCOME_SUCCEEDED, pb.OutcomeKind_OUTCOME_FAILED:

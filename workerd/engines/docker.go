@@ -96,7 +96,8 @@ func (x *Engines) openDocker(env workerd.Env) (Executors, error) {
 	if err != nil {
 		return nil, err
 	}
-	x.docker.executor, x.docker.log = e, log
+	x.docker.executor = e
+	x.docker.log = log
 	switch dir := engine.Dir(); {
 	case x.docker.minFree <= 0:
 	case dir == "":

@@ -32,7 +32,8 @@ const (
 func addSystemFlags(f *pflag.FlagSet) {
 	for _, name := range []string{"allow-sandbox", "allow-obuilder", "docker"} {
 		flag := f.VarPF(linuxOnlyFlag{}, name, "", "")
-		flag.Hidden, flag.NoOptDefVal = true, "true"
+		flag.Hidden = true
+		flag.NoOptDefVal = "true"
 	}
 }
 

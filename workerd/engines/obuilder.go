@@ -125,7 +125,8 @@ func (x *Engines) openContainers(env workerd.Env) error {
 	if o.engine, err = linux.Open(context.Background(), c); err != nil {
 		return err
 	}
-	x.closers, x.maintenanceLoops = append(x.closers, o.close), append(x.maintenanceLoops, o.runMaintenance)
+	x.closers = append(x.closers, o.close)
+	x.maintenanceLoops = append(x.maintenanceLoops, o.runMaintenance)
 	if o.engine.Overlay() {
 		env.Feature("overlayfs")
 	}

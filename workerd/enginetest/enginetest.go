@@ -119,7 +119,9 @@ func BusyboxFor(t testing.TB, platform string) v1.Image {
 	config, err := native.ConfigFile()
 	testenv.Must(t, err)
 	config = config.DeepCopy()
-	config.OS, config.Architecture, config.Variant = claimed.OS, claimed.Architecture, claimed.Variant
+	config.OS = claimed.OS
+	config.Architecture = claimed.Architecture
+	config.Variant = claimed.Variant
 	config.Config.Env = append(config.Config.Env, "PLATFORM="+platform)
 	image, err := mutate.ConfigFile(native, config)
 	testenv.Must(t, err)

@@ -55,5 +55,6 @@ func (w *batchedWriter) writeHeld() {
 	if len(w.held) > 0 && w.err == nil {
 		_, w.err = w.to.Write(w.held)
 	}
-	w.held, w.timer = w.held[:0], nil
+	w.held = w.held[:0]
+	w.timer = nil
 }

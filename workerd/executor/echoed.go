@@ -21,7 +21,9 @@ func (e echoed) Run(ctx context.Context, t Task, out io.Writer) (*pb.Outcome, er
 	if t.Console == nil {
 		return e.next.Run(ctx, t, out)
 	}
-	user, log, secrets := *t.Console, &batchedWriter{to: out}, t.listMaskedValues()
+	user := *t.Console
+	log := &batchedWriter{to: out}
+	secrets := t.listMaskedValues()
 	defer user.reportStopAfter(ctx)()
 	// Mask stdout and stderr separately. Once they are merged in the log, output of one stream
 	// could split a secret in the other, and the secret would go unnoticed.

@@ -115,7 +115,8 @@ func WithOutput(o *pb.Outcome, output string) *pb.Outcome {
 	if o.Kind == pb.OutcomeKind_OUTCOME_SUCCEEDED {
 		return Failed(tooLong, MaxOutput)
 	}
-	o.Output, o.Message = "", strings.TrimPrefix(o.Message+"; "+fmt.Sprintf(tooLong, MaxOutput), "; ")
+	o.Output = ""
+	o.Message = strings.TrimPrefix(o.Message+"; "+fmt.Sprintf(tooLong, MaxOutput), "; ")
 	return o
 }
 
@@ -132,6 +133,7 @@ func BlameJob(o *pb.Outcome, err error) (*pb.Outcome, error) {
 		return o, err
 	}
 	o = Failed("%s", err)
-	o.ExitCode, o.MemoryKill = int32(failure.ExitCode), failure.MemoryKill
+	o.ExitCode = int32(failure.ExitCode)
+	o.MemoryKill = failure.MemoryKill
 	return o, nil
 }

@@ -15,7 +15,8 @@ func (c *Console) killWhenHurried(ctx context.Context, kill <-chan struct{}) (me
 	if c.Hurry == nil {
 		return kill, func() {}
 	}
-	killed, stopped := make(chan struct{}), make(chan struct{})
+	killed := make(chan struct{})
+	stopped := make(chan struct{})
 	var waiting sync.WaitGroup
 	waiting.Go(func() {
 		var hurry <-chan struct{}
@@ -23,10 +24,12 @@ func (c *Console) killWhenHurried(ctx context.Context, kill <-chan struct{}) (me
 		for stopping := ctx.Done(); ; {
 			select {
 			case <-stopping:
-				stopping, hurry = nil, c.Hurry
+				stopping = nil
+				hurry = c.Hurry
 				continue
 			case <-hurry:
-				hurry, timeUp = nil, time.After(supervise.HangupGrace)
+				hurry = nil
+				timeUp = time.After(supervise.HangupGrace)
 				continue
 			case <-stopped:
 				return

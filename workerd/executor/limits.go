@@ -12,7 +12,8 @@ import (
 // its processes at the memory limit.
 func OutOfMemory(exitCode int) *pb.Outcome {
 	o := Failed("the program exceeded its memory limit and was killed: raise the limit with --memory, if the worker allows more")
-	o.ExitCode, o.MemoryKill = int32(exitCode), pb.MemoryKill_MEMORY_KILL_OWN_LIMIT
+	o.ExitCode = int32(exitCode)
+	o.MemoryKill = pb.MemoryKill_MEMORY_KILL_OWN_LIMIT
 	return o
 }
 
@@ -22,7 +23,8 @@ func KilledForMemory(why pb.MemoryKill, exitCode int) *pb.Outcome {
 		return OutOfMemory(exitCode)
 	}
 	o := Failed("%s", jobfault.DescribeMachineKill("the program"))
-	o.ExitCode, o.MemoryKill = int32(exitCode), why
+	o.ExitCode = int32(exitCode)
+	o.MemoryKill = why
 	return o
 }
 

@@ -37,7 +37,8 @@ func (e logged) Run(ctx context.Context, t Task, out io.Writer) (*pb.Outcome, er
 		t.Console.ShowNotice("warning: " + warning)
 	}
 	outcome, err := e.next.Run(ctx, t, log)
-	phases, used := phase.Spent(ctx), usage.MeterOf(ctx).Total()
+	phases := phase.Spent(ctx)
+	used := usage.MeterOf(ctx).Total()
 	if slices.ContainsFunc(phases, isWorkersPhase) || isWorthShowing(used, t.Spec) {
 		// a broken log is reported when its last line is written
 		_ = log.writeLine(logtext.Time + phasetext.FormatWithUsage(phases, used))

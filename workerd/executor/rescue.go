@@ -28,12 +28,14 @@ func outlastStop(ctx context.Context, kill <-chan struct{}) (lasting context.Con
 		for stopping := ctx.Done(); lasting.Err() == nil; {
 			select {
 			case <-stopping:
-				stopping, timeUp = nil, time.After(rescueTimeout)
+				stopping = nil
+				timeUp = time.After(rescueTimeout)
 				if IsFenced(ctx) {
 					cancel(ErrFenced)
 				}
 			case <-kill:
-				kill, urgentTimeUp = nil, time.After(urgentRescueTimeout)
+				kill = nil
+				urgentTimeUp = time.After(urgentRescueTimeout)
 			case <-timeUp:
 				cancel(errors.New("the cluster has not taken them in time"))
 			case <-urgentTimeUp:

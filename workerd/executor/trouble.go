@@ -27,7 +27,8 @@ func (e notesTrouble) Run(ctx context.Context, t Task, out io.Writer) (*pb.Outco
 	if shutdown, ok := errors.AsType[*supervise.ShutdownError](err); ok && t.Progress.MayHaveStarted() {
 		// Return no error: after an error, the cluster would also repeat a job that is not repeatable.
 		o = Failed("%s", shutdown)
-		o.ExitCode, o.Signal = int32(max(0, shutdown.Exit.Code)), shutdown.Exit.SignalName()
+		o.ExitCode = int32(max(0, shutdown.Exit.Code))
+		o.Signal = shutdown.Exit.SignalName()
 		return withFault(o, pb.MachineFault_MACHINE_FAULT_SHUTDOWN), nil
 	}
 	switch {

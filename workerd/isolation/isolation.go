@@ -138,7 +138,8 @@ type Set map[string]bool
 // For each wanted protection that applies but does not work, it logs a warning and puts the reason
 // into whyOff.
 func (c *Config) Choose(ctx context.Context, kinds []string, scratch string, log hclog.Logger) (on Set, whyOff map[string]error) {
-	on, whyOff = Set{}, map[string]error{}
+	on = Set{}
+	whyOff = map[string]error{}
 	if !c.Isolate && runtime.GOOS != "linux" {
 		log.Warn("jobs are not isolated, which needs Linux: all clients of the pool must trust each other")
 		return on, whyOff

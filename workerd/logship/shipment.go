@@ -201,7 +201,8 @@ func (s *shipment) readChunk(p *logState, c *pb.LogChunk) (n int64, err error) {
 	}
 	data = data[:got]
 	if c.Offset == p.crcBytes {
-		p.crc, p.crcBytes = crc32.Update(p.crc, castagnoli, data), p.crcBytes+int64(got)
+		p.crc = crc32.Update(p.crc, castagnoli, data)
+		p.crcBytes += int64(got)
 	}
 	c.Packed = logpack.Pack(data)
 	if c.Packed == nil {
@@ -281,9 +282,13 @@ func (s *shipment) updateOffset(p *logState, a *pb.LogAck) {
 	want := min(a.Want, p.log.Size())
 	if !p.offsetKnown || a.Resend {
 		s.inFlight -= p.next - p.acked
-		p.offsetKnown, p.endSent, p.timesSent = true, false, false
-		p.acked, p.next = want, want
-		p.crc, p.crcBytes = 0, 0
+		p.offsetKnown = true
+		p.endSent = false
+		p.timesSent = false
+		p.acked = want
+		p.next = want
+		p.crc = 0
+		p.crcBytes = 0
 		return
 	}
 	if want <= p.acked {
@@ -292,7 +297,9 @@ func (s *shipment) updateOffset(p *logState, a *pb.LogAck) {
 	s.result = madeProgress
 	s.inFlight -= min(want, p.next) - p.acked
 	if want > p.next { // The leader has these bytes from elsewhere, so this stream cannot vouch for the whole log.
-		p.crc, p.crcBytes = 0, 0
+		p.crc = 0
+		p.crcBytes = 0
 	}
-	p.acked, p.next = want, max(want, p.next)
+	p.acked = want
+	p.next = max(want, p.next)
 }

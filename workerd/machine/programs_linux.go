@@ -55,7 +55,8 @@ func runOwnProgram(ctx context.Context, path, jobUser string) error {
 	}
 	defer dir.Close()
 	c := exec.CommandContext(ctx, "/bin/sh", "-c", ownProgram)
-	c.ExtraFiles, c.Env = []*os.File{dir}, []string{"PATH=/usr/bin:/bin:" + os.Getenv("PATH")}
+	c.ExtraFiles = []*os.File{dir}
+	c.Env = []string{"PATH=/usr/bin:/bin:" + os.Getenv("PATH")}
 	if user, err := supervise.LookupUser(jobUser); err == nil && os.Geteuid() == 0 {
 		c.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: user.UID, Gid: user.GID}}
 		if err := dir.Chown(int(user.UID), int(user.GID)); err != nil {

@@ -12,10 +12,12 @@ import (
 // handleDisconnect updates the route after a session has ended or a hello has failed. It returns the pause
 // before the next attempt, or an error if the worker should give up.
 func (s *Session) handleDisconnect(st dialTarget, err error) (time.Duration, error) {
-	now, wasNamedLeader := time.Now(), st.addr == s.route.leader
+	now := time.Now()
+	wasNamedLeader := st.addr == s.route.leader
 	// Keep the leader's address only if it was merely busy, because it is then worth trying again.
 	if wasNamedLeader && client.Reason(err) != reason.Busy {
-		s.route.leader, s.route.preferred = "", ""
+		s.route.leader = ""
+		s.route.preferred = ""
 	}
 	var elsewhere *redirectError
 	var ended *endedError
@@ -78,7 +80,8 @@ func (s *Session) handleSessionEnd(st dialTarget, e *endedError, now time.Time) 
 	}
 	// All workers may be reconnecting now. To spread the load, this worker uses only its open spare
 	// connections at first, and makes no new handshake before a randomly chosen time.
-	s.spread.end, s.spread.lost = now.Add(s.spread.window), st.addr
+	s.spread.end = now.Add(s.spread.window)
+	s.spread.lost = st.addr
 	s.delayNextDial("", s.spread.window/earlyTurnShare)
 	pause := s.firstPause()
 	if s.route.leader == "" {
@@ -105,7 +108,8 @@ func (s *Session) followRedirect(st dialTarget, to *redirectError, now time.Time
 	if st.relay || to.leader == st.addr || mayBeGone {
 		return false
 	}
-	s.route.leader, s.route.preferred = to.leader, st.addr
+	s.route.leader = to.leader
+	s.route.preferred = st.addr
 	s.spread.recordLeader(to.leader)
 	return true
 }

@@ -66,7 +66,8 @@ func (s *Session) LinkChanged() <-chan struct{} {
 func (s *Session) WaitLink(ctx context.Context) (*Link, error) {
 	for {
 		s.links.mu.Lock()
-		link, changed := s.links.current, s.links.changed
+		link := s.links.current
+		changed := s.links.changed
 		s.links.mu.Unlock()
 		if link != nil {
 			return link, nil

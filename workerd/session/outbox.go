@@ -38,7 +38,13 @@ func newOutbox() *outbox { return &outbox{wake: make(chan struct{}, 1)} }
 func (o *outbox) resetAndOpen() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.finished, o.started, o.probes, o.pages, o.status, o.pruned, o.open = nil, nil, nil, nil, true, true, true
+	o.finished = nil
+	o.started = nil
+	o.probes = nil
+	o.pages = nil
+	o.status = true
+	o.pruned = true
+	o.open = true
 }
 
 func (o *outbox) close() {
@@ -63,7 +69,8 @@ func (o *outbox) nextMessage(host Host) *pb.WorkerMessage {
 	o.mu.Lock()
 	m := &pb.WorkerMessage{Started: o.started, Leave: o.leave}
 	n := min(len(o.finished), maxFinished)
-	m.Finished, o.finished = o.finished[:n:n], o.finished[n:]
+	m.Finished = o.finished[:n:n]
+	o.finished = o.finished[n:]
 	if len(o.finished) == 0 {
 		o.finished = nil
 	}
@@ -72,10 +79,15 @@ func (o *outbox) nextMessage(host Host) *pb.WorkerMessage {
 		o.probes = o.probes[1:]
 	}
 	if len(o.pages) > 0 { // pages are large, so send one per message
-		m.Pages, o.pages = o.pages[:1:1], o.pages[1:]
+		m.Pages = o.pages[:1:1]
+		o.pages = o.pages[1:]
 	}
-	status, pruned := o.status, o.pruned
-	o.started, o.status, o.pruned, o.leave = nil, false, false, false
+	status := o.status
+	pruned := o.pruned
+	o.started = nil
+	o.status = false
+	o.pruned = false
+	o.leave = false
 	o.mu.Unlock()
 	if status {
 		m.Status = host.Status()

@@ -153,11 +153,13 @@ func (s *Session) warnIfAllAreSilent() {
 // startAttempt probes the open connection to addr. If there is no connection, or an earlier probe
 // is still unanswered, it dials instead. It returns nil if no attempt may start now.
 func (s *Session) startAttempt(ctx context.Context, addr string) *attempt {
-	r, earlier := s.race, s.race.pending[addr]
+	r := s.race
+	earlier := s.race.pending[addr]
 	a := &attempt{addr: addr}
 	switch {
 	case earlier == nil && s.conns[addr] != nil:
-		a.isProbe, a.conn = true, s.conns[addr]
+		a.isProbe = true
+		a.conn = s.conns[addr]
 	case earlier != nil && !earlier.isProbe, !s.claimHandshake(ctx, addr):
 		return nil
 	}
@@ -166,7 +168,8 @@ func (s *Session) startAttempt(ctx context.Context, addr string) *attempt {
 		r.silentSince[addr] = a.started
 	}
 	r.pending[addr] = a
-	sendsProbe, redialDelay := a.isProbe && s.needsProbe(a.conn), s.silenceLimit()
+	sendsProbe := a.isProbe && s.needsProbe(a.conn)
+	redialDelay := s.silenceLimit()
 	r.Start(func(ctx context.Context, _ int) (*attempt, error) {
 		switch {
 		case sendsProbe:
@@ -212,7 +215,8 @@ func (s *Session) finishAttempt(a *attempt) bool {
 		s.conns.close(a.addr)
 	case a.err == nil && !a.isProbe:
 		s.conns.close(a.addr)
-		s.conns[a.addr], a.started = a.conn, a.conn.dialed // A frozen node's silence is no slow answer.
+		s.conns[a.addr] = a.conn
+		a.started = a.conn.dialed // A frozen node's silence is no slow answer.
 	}
 	if took := time.Since(a.started); a.err == nil && took > minAttemptDelay {
 		s.recordSlowAnswer(took)

@@ -44,7 +44,8 @@ func (s *Session) Renew(c capability.Capability, keys []string) {
 	p := s.identity
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.capability, p.keys = c, keys
+	p.capability = c
+	p.keys = keys
 	close(p.renewed)
 	p.renewed = make(chan struct{})
 }

@@ -98,7 +98,8 @@ func (r *route) giveUpLeader(isUnreachable bool) {
 // recordLost records that the session with the node at addr has ended. That node is tried last in
 // the next round.
 func (r *route) recordLost(addr string) {
-	r.leader, r.preferred = "", ""
+	r.leader = ""
+	r.preferred = ""
 	next := slices.Index(r.addrs, addr) + 1
 	r.addrs = slices.Concat(r.addrs[next:], r.addrs[:next])
 }

@@ -160,7 +160,8 @@ func (s *Session) serveSession(
 		spares.plan.notBefore = time.Time{}
 		acks <- &pb.HeartbeatAck{Addresses: w.Addresses}
 	}
-	s.route, s.conns = nil, nil
+	s.route = nil
+	s.conns = nil
 
 	var others sync.WaitGroup
 	received := make(chan error, 1)
@@ -181,11 +182,14 @@ func (s *Session) serveSession(
 	cancel(err)
 	others.Wait()
 
-	s.route, s.conns = in.route, spares.conns
-	s.spread.window, s.spread.ttl = in.window, s.LeaseTTL()
+	s.route = in.route
+	s.conns = spares.conns
+	s.spread.window = in.window
+	s.spread.ttl = s.LeaseTTL()
 	s.last.term = w.Term
 	if isAcknowledged {
-		s.last.window, s.last.isSmall = in.window, in.window == 0
+		s.last.window = in.window
+		s.last.isSmall = in.window == 0
 	}
 	s.isForgotten = in.isForgotten
 	if direct != nil {
@@ -215,7 +219,8 @@ func (s *Session) handleWelcome(w *pb.Welcome, st dialTarget) error {
 	s.backoff.limit = time.Duration(w.ReconnectMaxMs) * time.Millisecond
 	s.learnMembers(s.route, w.Addresses)
 	s.stopRace()
-	s.spread.turn, s.spread.busyDelay = time.Time{}, 0
+	s.spread.turn = time.Time{}
+	s.spread.busyDelay = 0
 	s.metrics.sessions.Inc()
 	s.log.Info("connected", "leader", w.Leader, "node", st.addr, "relayed", st.relay, "term", w.Term,
 		"session", w.Session, "cluster", w.ClusterId)

@@ -208,13 +208,15 @@ func (s *Session) Run(ctx context.Context) error {
 // askNode asks one node for a session, and returns when that has ended. If the node names a leader that the
 // worker cannot reach, askNode asks the node to relay.
 func (s *Session) askNode(ctx context.Context, addr string) (dialTarget, error) {
-	st, unreachable := dialTarget{addr: addr, isBalancer: s.isBalancer(addr)}, s.route.unreachable
+	st := dialTarget{addr: addr, isBalancer: s.isBalancer(addr)}
+	unreachable := s.route.unreachable
 	s.route.unreachable = ""
 	err := s.askAndServe(ctx, st)
 	// The type assertion matches only a redirect in answer to the hello. errors.As would also match
 	// a redirect that ended a running session.
 	if to, ok := err.(*redirectError); ok && unreachable != "" && to.leader == unreachable {
-		st.relay, st.leader = true, unreachable
+		st.relay = true
+		st.leader = unreachable
 		err = s.askAndServe(ctx, st)
 	}
 	return st, err

@@ -94,7 +94,8 @@ func (s *Session) limitDelay(delay time.Duration) time.Duration {
 // It returns the delay until then. cause is the address that could not take the worker, or "".
 func (s *Session) delayNextDial(cause string, longest time.Duration) time.Duration {
 	delay := rand.N(s.limitDelay(longest) + 1)
-	s.spread.turn, s.spread.delayedBy = time.Now().Add(delay), cause
+	s.spread.turn = time.Now().Add(delay)
+	s.spread.delayedBy = cause
 	return delay
 }
 

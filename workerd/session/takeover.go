@@ -102,7 +102,8 @@ func (s *Session) awaitNextAttempt(ctx context.Context, pause time.Duration) err
 // effect once between two sessions, so a leader that refuses the worker is not asked in a loop.
 func (s *Session) followTakeover(leader string) time.Duration {
 	s.race.elected = nil
-	s.route.leader, s.route.preferred = leader, ""
+	s.route.leader = leader
+	s.route.preferred = ""
 	s.spread.window = max(s.last.window, s.spread.busyDelay) // the slow answers came from the distance or the election
 	return s.firstPause()
 }

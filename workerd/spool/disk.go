@@ -124,7 +124,9 @@ func (f *file) open() error {
 	if err != nil {
 		return errors.Join(err, opened.Close())
 	}
-	f.f, f.size, f.reservedTo = opened, info.Size(), 0
+	f.f = opened
+	f.size = info.Size()
+	f.reservedTo = 0
 	return nil
 }
 
@@ -165,7 +167,8 @@ func (f *file) finish(end End) error {
 	if err := f.releaseReserved(end); err != nil {
 		return err
 	}
-	from, name := f.path(), finishedName(f.id, end)
+	from := f.path()
+	name := finishedName(f.id, end)
 	if err := os.Rename(from, filepath.Join(f.dir, name)); err != nil {
 		return err
 	}

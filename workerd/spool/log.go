@@ -105,11 +105,13 @@ func (l *Log) restoreHash() error {
 	if l.hash != nil {
 		return nil
 	}
-	h, crc := sha256.New(), crc32.New(castagnoli)
+	h := sha256.New()
+	crc := crc32.New(castagnoli)
 	if _, err := io.Copy(io.MultiWriter(h, crc), io.NewSectionReader(readerAt(l.file.readAt), 0, l.size)); err != nil {
 		return fmt.Errorf("read back log of lease %d: %w", l.id.Lease, err)
 	}
-	l.hash, l.crc = h, crc.Sum32()
+	l.hash = h
+	l.crc = crc.Sum32()
 	return nil
 }
 
@@ -147,7 +149,11 @@ func (l *Log) finish() (End, error) {
 	if err != nil { // The log still counts as finished. After a restart, Finish is called again.
 		err = fmt.Errorf("finish log of lease %d: %w", l.id.Lease, err)
 	}
-	l.end, l.finished, l.dirty, l.hash, l.hasChecksum = end, true, true, nil, true
+	l.end = end
+	l.finished = true
+	l.dirty = true
+	l.hash = nil
+	l.hasChecksum = true
 	l.finishPending = false
 	return end, err
 }
@@ -211,7 +217,10 @@ func (l *Log) deleteFile() (int64, error) {
 		return 0, nil
 	}
 	size := l.size
-	l.dropped, l.size, l.hash, l.dirty = true, 0, nil, false
+	l.dropped = true
+	l.size = 0
+	l.hash = nil
+	l.dirty = false
 	if l.file == nil {
 		return size, nil
 	}
@@ -234,7 +243,8 @@ func (l *Log) retryFinish() error {
 // held meanwhile, so that a slow disk does not block the build.
 func (l *Log) sync() (done bool, err error) {
 	l.mu.Lock()
-	file, dirty := l.file, l.dirty && !l.dropped
+	file := l.file
+	dirty := l.dirty && !l.dropped
 	l.dirty = false
 	l.saveTimes()
 	l.mu.Unlock()

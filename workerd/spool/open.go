@@ -118,11 +118,13 @@ func (l *Log) repairAfterCrash() error {
 			return err
 		}
 		if l.size == l.end.Bytes && bytes.Equal(l.hash.Sum(nil), l.end.SHA256[:]) {
-			l.hash, l.hasChecksum = nil, true
+			l.hash = nil
+			l.hasChecksum = true
 			return nil
 		}
 	}
-	wasFinished, size := l.finished, l.size
+	wasFinished := l.finished
+	size := l.size
 	if err := l.trimZeros(); err != nil {
 		return fmt.Errorf("repair log of lease %d: %w", l.id.Lease, err)
 	}
@@ -140,7 +142,8 @@ func (l *Log) repairAfterCrash() error {
 // trimZeros removes the zeros at the end of a log. They appear after a crash because the file's
 // space is reserved, so its new size may reach the disk before its text does.
 func (l *Log) trimZeros() error {
-	size, buffer := l.size, make([]byte, 64<<10)
+	size := l.size
+	buffer := make([]byte, 64<<10)
 	for size > 0 {
 		block := buffer[:min(size, int64(len(buffer)))]
 		if _, err := l.file.readAt(block, size-int64(len(block))); err != nil {
@@ -156,7 +159,8 @@ func (l *Log) trimZeros() error {
 		return nil
 	}
 	l.spool.used -= l.size - size
-	l.size, l.hash = size, nil
+	l.size = size
+	l.hash = nil
 	l.times.recorder = logtime.Resume(l.times.recorder.Marks().Covering(0, size))
 	return os.Truncate(l.file.(*file).path(), size)
 }

@@ -147,7 +147,8 @@ func (s *Spool) WaitEmpty(ctx context.Context) error {
 		if s.emptied == nil {
 			s.emptied = make(chan struct{})
 		}
-		emptied, left := s.emptied, len(s.logs)
+		emptied := s.emptied
+		left := len(s.logs)
 		s.mu.Unlock()
 		select {
 		case <-emptied:

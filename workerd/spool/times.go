@@ -65,7 +65,8 @@ func (l *Log) saveTimes() {
 	data := binary.LittleEndian.AppendUint32(nil, uint32(len(marks)))
 	data = binary.LittleEndian.AppendUint32(data, crc32.Checksum(marks, castagnoli))
 	_, err = f.Write(append(data, marks...))
-	l.times.hasFile, l.times.unsaved = true, errors.Join(err, f.Close()) != nil
+	l.times.hasFile = true
+	l.times.unsaved = errors.Join(err, f.Close()) != nil
 }
 
 // removeTimes removes the file of the marks; mu is held.
@@ -103,7 +104,8 @@ func readTimes(path string) logtime.Marks {
 	if err != nil || len(data) < timesHeader {
 		return nil
 	}
-	size, sum := binary.LittleEndian.Uint32(data), binary.LittleEndian.Uint32(data[4:])
+	size := binary.LittleEndian.Uint32(data)
+	sum := binary.LittleEndian.Uint32(data[4:])
 	data = data[timesHeader:]
 	if int64(size) > int64(len(data)) || crc32.Checksum(data[:size], castagnoli) != sum {
 		return nil

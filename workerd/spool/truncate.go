@@ -51,7 +51,8 @@ func (l *Log) writeLastLine() error {
 	if l.truncation == nil {
 		return nil
 	}
-	l.truncation.unwritten, l.truncation.last = append(l.truncation.unwritten, l.truncation.last...), nil
+	l.truncation.unwritten = append(l.truncation.unwritten, l.truncation.last...)
+	l.truncation.last = nil
 	return l.writeTail()
 }
 

@@ -74,7 +74,10 @@ func (j *job) startGuest(o order) {
 		return
 	}
 	c := *o.Guest
-	c.Dir, c.User, c.Group, c.OOMScore = j.command.Dir, j.command.User, j.command.Group, j.command.OOMScore
+	c.Dir = j.command.Dir
+	c.User = j.command.User
+	c.Group = j.command.Group
+	c.OOMScore = j.command.OOMScore
 	pid, outputs, exits, err := j.launchGuest(c, o.files[1:])
 	j.guests.Go(func() {
 		defer conn.Close()
@@ -111,7 +114,8 @@ func (j *job) launchGuest(c startOrder, files []int) (pid int, outputs outputFil
 // awaitGuest returns when no process of a guest's session is left.
 func (j *job) awaitGuest(c startOrder, pid int, outputs outputFiles, exits <-chan syscall.WaitStatus, caller net.Conn, reports *gob.Encoder) (report, error) {
 	defer killSession(pid)
-	hangup, signals := make(chan struct{}), make(chan syscall.Signal, 1)
+	hangup := make(chan struct{})
+	signals := make(chan syscall.Signal, 1)
 	j.guests.Go(func() { // This goroutine ends when the connection is closed.
 		defer close(hangup)
 		message := []byte{0}
@@ -165,7 +169,8 @@ func (j *job) awaitGuest(c startOrder, pid int, outputs outputFiles, exits <-cha
 		case <-hangup:
 			_ = unix.Kill(-pid, unix.SIGHUP) // ESRCH: it has just exited
 			_ = unix.Kill(-pid, unix.SIGCONT)
-			hangup, graceOver = nil, time.After(HangupGrace)
+			hangup = nil
+			graceOver = time.After(HangupGrace)
 		case <-graceOver:
 			killSession(pid)
 		}

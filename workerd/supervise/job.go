@@ -71,7 +71,8 @@ func (s *supervisor) superviseCommand(c startOrder, files []int) report {
 	terminalSocket := -1
 	if c.HasTerminal {
 		defer j.serveSuspensions(files[0])()
-		terminalSocket, files[0] = files[0], -1
+		terminalSocket = files[0]
+		files[0] = -1
 	}
 	closeAll(files)     // close our copies, so that the output ends with the command
 	go j.reapChildren() // ends when no process is left
@@ -86,7 +87,8 @@ func (s *supervisor) superviseCommand(c startOrder, files []int) report {
 	}
 	j.killAll()
 	j.guests.Wait()
-	rep.CPU, rep.LargestResident = j.cpu, j.largestResident
+	rep.CPU = j.cpu
+	rep.LargestResident = j.largestResident
 	return rep
 }
 
@@ -113,7 +115,8 @@ func (j *job) waitForExit() (status syscall.WaitStatus, stopped bool) {
 	var stop *stopping
 	var graceOver, ticks <-chan time.Time
 	var none <-chan struct{} // j.allExited, once the first process has ended
-	orders, exits := j.orders, j.exits
+	orders := j.orders
+	exits := j.exits
 	for {
 		select {
 		case status = <-exits:
@@ -124,7 +127,8 @@ func (j *job) waitForExit() (status syscall.WaitStatus, stopped bool) {
 				j.terminateOrphans()
 			}
 			stop.checkProgress()
-			exits, none = nil, j.allExited
+			exits = nil
+			none = j.allExited
 		case <-none:
 			return status, stopped
 		case <-ticks:
@@ -143,7 +147,8 @@ func (j *job) waitForExit() (status syscall.WaitStatus, stopped bool) {
 			}
 			if hasGrace {
 				stop = j.beginStop(o.Stop)
-				graceOver, ticks = time.After(o.Stop.Grace), time.Tick(stopPollInterval)
+				graceOver = time.After(o.Stop.Grace)
+				ticks = time.Tick(stopPollInterval)
 				continue
 			}
 			if !alive {
@@ -151,7 +156,9 @@ func (j *job) waitForExit() (status syscall.WaitStatus, stopped bool) {
 			}
 			graceOver = nil
 		case <-j.term:
-			j.hasGotTerm, stopped, graceOver = true, true, nil
+			j.hasGotTerm = true
+			stopped = true
+			graceOver = nil
 		case <-graceOver:
 			graceOver = nil
 		}
@@ -191,7 +198,8 @@ func (j *job) reapChildren() {
 	if j.mode == ProcessGroup { // In this mode orphans go to init, not to us, so wait for the session too.
 		defer awaitEmptySession(os.Getpid())
 	}
-	first, ended := j.pid, map[int]syscall.WaitStatus{}
+	first := j.pid
+	ended := map[int]syscall.WaitStatus{}
 	for {
 		var status syscall.WaitStatus
 		var used syscall.Rusage // includes the usage of children that this child has waited for
@@ -217,11 +225,13 @@ func (j *job) reapChildren() {
 			ended[pid] = status // remember it: the process in the pid file may end before the one that started it
 		}
 		if pid == first && j.pidFile != "" && status == 0 {
-			first, j.pidFile = readPIDFile(j.pidFile), ""
+			first = readPIDFile(j.pidFile)
+			j.pidFile = ""
 			if _, over := ended[first]; !over {
 				continue
 			}
-			pid, status = first, ended[first]
+			pid = first
+			status = ended[first]
 		}
 		if pid == first {
 			j.reportExit(status)

@@ -30,10 +30,13 @@ func launchCommand(c startOrder, files []int, hasOwnSession bool) (pid int, outp
 			return 0, nil, fmt.Errorf("make a terminal: %w", err)
 		}
 		defer terminal.Close()
-		all[0], all[1], all[2] = terminal.Fd(), terminal.Fd(), terminal.Fd()
+		all[0] = terminal.Fd()
+		all[1] = terminal.Fd()
+		all[2] = terminal.Fd()
 		attr.Setctty = hasOwnSession
 		if !hasOwnSession {
-			attr.Foreground, attr.Ctty = true, int(terminal.Fd())
+			attr.Foreground = true
+			attr.Ctty = int(terminal.Fd())
 			if err := unix.IoctlSetInt(attr.Ctty, unix.TIOCSCTTY, 0); err != nil {
 				return 0, nil, fmt.Errorf("take the terminal: %w", err)
 			}

@@ -81,9 +81,11 @@ func quoteForBatch(words []string) string {
 // lookPath finds a program with the command's own PATH and PATHEXT. As on Unix, a program in the working
 // directory needs a path, so that a repository cannot replace git or cmd.
 func (c Command) lookPath() (string, error) {
-	dirs, why := []string{""}, "no such file"
+	dirs := []string{""}
+	why := "no such file"
 	if !strings.ContainsAny(c.Argv[0], `/\:`) {
-		dirs, why = slices.DeleteFunc(filepath.SplitList(lookUpEnv(c.Env, "PATH")), func(dir string) bool { return dir == "" }), "command not found"
+		dirs = slices.DeleteFunc(filepath.SplitList(lookUpEnv(c.Env, "PATH")), func(dir string) bool { return dir == "" })
+		why = "command not found"
 	}
 	if path := c.findProgram(c.Argv[0], dirs); path != "" {
 		return filepath.Abs(path) // Abs drops trailing dots and spaces, which would hide a batch file's extension.

@@ -103,7 +103,8 @@ func (r *Runner) Run(ctx context.Context, c Command, out io.Writer) (Exit, error
 func (r *Runner) Close() {
 	r.mu.Lock()
 	r.closed = true
-	idle, unmapped := r.idle, r.unmapped
+	idle := r.idle
+	unmapped := r.unmapped
 	r.idle = nil
 	r.mu.Unlock()
 	for _, p := range idle {

@@ -73,7 +73,8 @@ const LeftoverGrace = 2 * time.Second
 // pager, cannot finish. The caller must call stop.
 func StartLeftoverGrace(isReaderBehind func() bool) (over <-chan struct{}, stop func()) {
 	const step = 50 * time.Millisecond
-	ended, stopped := make(chan struct{}), make(chan struct{})
+	ended := make(chan struct{})
+	stopped := make(chan struct{})
 	var counting sync.WaitGroup
 	counting.Go(func() {
 		for left := LeftoverGrace; left > 0; {

@@ -63,11 +63,13 @@ type startOrder struct {
 func (c *startOrder) addStreams(s *Streams, r *relay, stdin *os.File) []*os.File {
 	c.AwaitsLeftovers = s != nil && s.Notice != nil
 	if s.hasTerminal() {
-		c.HasTerminal, c.Size = true, s.Terminal.Size
+		c.HasTerminal = true
+		c.Size = s.Terminal.Size
 		return []*os.File{r.terminalSocket}
 	}
 	stdin = cmp.Or(r.stdin, stdin)
-	c.Stdin, c.Stderr = stdin != nil, r.stderr != nil
+	c.Stdin = stdin != nil
+	c.Stderr = r.stderr != nil
 	return []*os.File{r.stdout, stdin, r.stderr}
 }
 

@@ -59,7 +59,8 @@ func (d *deliveryRequests) requestDelivery(ctx context.Context) []string {
 	}
 	for {
 		d.mu.Lock()
-		answer, answered := d.answer, d.answered
+		answer := d.answer
+		answered := d.answered
 		d.mu.Unlock()
 		if answer.GetRequest() >= request {
 			return answer.Warnings

@@ -128,7 +128,8 @@ func sendRefusal(stream console.Stream, why error) {
 func (h *Hub) awaitJob(ctx context.Context, lease uint64) (*Job, error) {
 	for {
 		h.mu.Lock()
-		job, opened := h.jobs[lease], h.opened
+		job := h.jobs[lease]
+		opened := h.opened
 		h.mu.Unlock()
 		if job != nil {
 			return job, nil

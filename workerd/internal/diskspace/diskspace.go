@@ -52,13 +52,15 @@ func takeSample(dir string) diskSample {
 }
 
 func (s diskSample) describeShortage(least int64) string {
-	dir, disk := s.dir, s.disk
+	dir := s.dir
+	disk := s.disk
 	if errors.Is(s.err, fs.ErrNotExist) {
 		return "" // the code that uses the directory creates it or reports the error
 	} else if s.err != nil {
 		return fmt.Sprintf("cannot read the free space of %s: %v", dir, s.err)
 	}
-	free, inodes := disk.Free, uint64(0)
+	free := disk.Free
+	inodes := uint64(0)
 	if size := float64(disk.Size); size > 0 {
 		inodes = uint64(min(1, float64(least)/size) * float64(disk.Inodes))
 	}

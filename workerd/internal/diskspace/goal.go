@@ -49,9 +49,11 @@ func (g *goal) hasHadRoom() bool {
 }
 
 func (g *goal) measureDisk() (hasRoom, hasMargin bool) {
-	percent, minFree := g.pruner.requiredFreePercent(g.cache), g.pruner.MinFree
+	percent := g.pruner.requiredFreePercent(g.cache)
+	minFree := g.pruner.MinFree
 	sample := takeSample(g.cache.Dir)
-	free, limit := findRoom(sample.disk), percent
+	free := findRoom(sample.disk)
+	limit := percent
 	if sample.disk.Size > 0 {
 		limit = max(percent, 100*float64(minFree)/float64(sample.disk.Size))
 	}

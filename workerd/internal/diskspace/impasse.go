@@ -89,7 +89,8 @@ func (p *Pruner) hasMinFree(d shortDisk) bool { return Shortage(d.short.Dir, p.M
 func (p *Pruner) recordImpasse(d shortDisk, before diskState) {
 	last := p.impasses[d.dir]
 	next := &impasse{at: time.Now(), before: before, hadMinFree: p.hasMinFree(d), wasFutile: last != nil && last.wasFutile}
-	why, names := cmp.Or(p.cacheShortage(d.short), d.why), joinNames(d.caches)
+	why := cmp.Or(p.cacheShortage(d.short), d.why)
+	names := joinNames(d.caches)
 	switch {
 	case next.hadMinFree && (before.running == 0 || next.wasFutile):
 		p.Log.Warn("pruning all caches did not free enough disk space: "+

@@ -179,7 +179,8 @@ func (w *Watch) useLastResort(dir string) bool {
 		p.Log.Warn("could not remove the large caches of a build that has failed on a full disk", "dir", dir, "error", err)
 	}
 	if hasRemoved {
-		p.lastResortAt, p.lastResortDir = time.Now(), dir
+		p.lastResortAt = time.Now()
+		p.lastResortDir = dir
 		p.Log.Warn("removed the large caches of a build that has failed on a full disk", "dir", dir)
 	}
 	return hasRemoved
@@ -189,7 +190,8 @@ func (w *Watch) useLastResort(dir string) bool {
 func (p *Pruner) pruneForBuild(ctx context.Context, d *watchedDisk, began time.Time) (hasGained bool) {
 	// Measure before taking the lock, so that builds that fail together all count what the first of
 	// them frees.
-	before, beforeWithoutSpares := measureRoom(d.dir), p.measureRoomWithoutSpares(d.dir)
+	before := measureRoom(d.dir)
+	beforeWithoutSpares := p.measureRoomWithoutSpares(d.dir)
 	gain := func() room { return measureRoom(d.dir).minus(before) }
 	p.makingRoom.Lock()
 	defer p.makingRoom.Unlock()

@@ -98,7 +98,8 @@ func (p *Pruner) Run(ctx context.Context, changed func()) {
 
 // pruneDisks prunes some disks once, and records an impasse for each on which that has not helped.
 func (p *Pruner) pruneDisks(ctx context.Context, disks []shortDisk) {
-	goals, states := map[string]*goal{}, map[string]diskState{}
+	goals := map[string]*goal{}
+	states := map[string]diskState{}
 	for _, d := range disks {
 		states[d.dir] = p.readState(d)
 		g := p.newGoal(d.short)

@@ -42,7 +42,8 @@ func (s *Sampler) addWatch(w *Watch) {
 func (s *Sampler) removeWatch(w *Watch) {
 	s.mu.Lock()
 	delete(s.watches, w)
-	isLast, stop := len(s.watches) == 0, s.stop
+	isLast := len(s.watches) == 0
+	stop := s.stop
 	s.mu.Unlock()
 	if isLast {
 		stop()

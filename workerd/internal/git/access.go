@@ -121,7 +121,9 @@ func (a *access) chooseSSH(command, program, home string) {
 func (s *Source) listConfiguration(ctx context.Context, environ []string) string {
 	var list, complaint strings.Builder
 	cmd := exec.Command("git", "config", "--null", "--list")
-	cmd.Dir, cmd.Env, cmd.Stderr = supervise.RootDir(), append(slices.Clone(environ), "LC_ALL=C"), &complaint
+	cmd.Dir = supervise.RootDir()
+	cmd.Env = append(slices.Clone(environ), "LC_ALL=C")
+	cmd.Stderr = &complaint
 	cmd.Stdout = &list
 	if err := outage.RunWithin(ctx, outage.AnswerTimeout, cmd); err != nil {
 		s.log.Warn("could not read git's configuration: fetches will not use its proxies and certificates", "error", err, "git", errorLine(complaint.String()))

@@ -42,7 +42,8 @@ func checkCredentials(file string, log hclog.Logger) error {
 	refuse := func(line int) error {
 		return misconfig.Errorf("read git credentials: git cannot use line %d of %s: write %s", line, file, loginForm)
 	}
-	usable, skipped := false, []int(nil)
+	usable := false
+	skipped := []int(nil)
 	for i, line := range strings.Split(string(text), "\n") {
 		switch content := strings.TrimSpace(strings.TrimPrefix(line, "\ufeff")); {
 		case content == "", strings.HasPrefix(content, "#"):

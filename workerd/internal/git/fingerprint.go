@@ -228,6 +228,7 @@ func (h *selectionHash) visitPath(name string) bool {
 		if excluded := slices.Contains(h.Exclude, part); excluded || !isDir {
 			return !excluded
 		}
-		dir, name = part, rest
+		dir = part
+		name = rest
 	}
 }

@@ -104,11 +104,15 @@ func (s *Source) runGitWithin(ctx context.Context, name string, limit time.Durat
 }
 
 func (s *Source) gitEnvironment(c command) []string {
-	settings, path, home := slices.Concat(settings, s.systemSettings(), c.settings), s.path, cmp.Or(c.home, s.missingDir())
-	allowed, servers := "none", []string(nil)
+	settings := slices.Concat(settings, s.systemSettings(), c.settings)
+	path := s.path
+	home := cmp.Or(c.home, s.missingDir())
+	allowed := "none"
+	servers := []string(nil)
 	if !c.local {
 		access := cmp.Or(c.access, &s.access)
-		allowed, settings = gitaddress.Transports, append(settings, access.settings...)
+		allowed = gitaddress.Transports
+		settings = append(settings, access.settings...)
 		servers = append(slices.Clone(access.env), "GIT_SSH_COMMAND="+access.ssh)
 		if s.credentials != "" && c.access == nil {
 			settings = append(settings, credentialHelper(s.credentials))

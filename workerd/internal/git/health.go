@@ -12,7 +12,8 @@ const brokenCheckInterval = 15 * time.Second
 // Watch checks that git still runs, until ctx ends: after each interval unless that is 0, and more
 // often while git is broken.
 func (s *Source) Watch(ctx context.Context, interval time.Duration) {
-	regular, frequent := time.Tick(interval), time.Tick(brokenCheckInterval)
+	regular := time.Tick(interval)
+	frequent := time.Tick(brokenCheckInterval)
 	for {
 		select {
 		case <-ctx.Done():

@@ -99,7 +99,8 @@ func (c *clone) fetchLFSOf(ctx context.Context, commit string) error {
 		if usesSSH(server) && c.rights != workerRights && !isSameServer(c.url, server) {
 			return newFailure("the server in .lfsconfig needs an ssh key, and this job has none for it")
 		}
-		cmd.ssh, cmd.settings = cmd.ssh || usesSSH(server), append(cmd.settings, "lfs.url="+server)
+		cmd.ssh = cmd.ssh || usesSSH(server)
+		cmd.settings = append(cmd.settings, "lfs.url="+server)
 	}
 	if _, err := fmt.Fprintf(c.out, logtext.Fetching+"Git LFS files of %s: %d\n", c.url, lacking); err != nil {
 		return err

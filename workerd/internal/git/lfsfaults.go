@@ -39,7 +39,8 @@ var errLFSWaitOver = errors.New("the wait for the Git LFS server is over")
 // diagnoseLFS returns the error for a failed git lfs fetch. Its files may come from any number of
 // servers that only git-lfs knows, so the worker cannot probe them.
 func (c *clone) diagnoseLFS(said string, trace *os.File) error {
-	why, cause := summarizeLFSErrors(said), classifyFault(said)
+	why := summarizeLFSErrors(said)
+	cause := classifyFault(said)
 	status, wasBusy := readLFSStatuses(trace)
 	away := &outage.Error{Service: c.lfsServerName(), Err: errors.New(why), Trouble: outage.Unclear, Final: errLFSWaitOver}
 	isRefusal := false
@@ -47,14 +48,16 @@ func (c *clone) diagnoseLFS(said string, trace *os.File) error {
 	case cause == faultMachine:
 		return fmt.Errorf("fetch Git LFS files of %s: %s", c.url, why)
 	case strings.Contains(said, "x509: "):
-		away.Trouble, why = outage.NoAccess, why+authorityHint
+		away.Trouble = outage.NoAccess
+		why += authorityHint
 	case cause == faultUntrusted, cause == faultNoLogin && !c.isRefusal(cause):
 		away.Trouble = outage.NoAccess
 	case wasBusy, cause == faultOverloaded, lfsUnavailableMessage.MatchString(said):
 		return &outage.Error{Service: away.Service, Err: away.Err}
 	case status == "404" && strings.Contains(said, "batch response: "):
 		// A git server without LFS answers so too, so only earlier fetches of LFS files count.
-		away.Trouble, away.Subject = outage.NotFound, c.lfsServerName()
+		away.Trouble = outage.NotFound
+		away.Subject = c.lfsServerName()
 		away.Err = errors.New(why + notFoundHint)
 	default:
 		hasRefusingStatus := strings.HasPrefix(status, "4") || status == "501"
@@ -95,7 +98,8 @@ func readLFSStatuses(trace *os.File) (last string, wasBusy bool) {
 		switch {
 		case match == nil:
 		case match[1] >= "400":
-			last, wasBusy = match[1], wasBusy || isTransientStatus(match[1])
+			last = match[1]
+			wasBusy = wasBusy || isTransientStatus(match[1])
 		case last == "401":
 			last = ""
 		}

@@ -52,7 +52,9 @@ func (c *clone) listRefs(ctx context.Context, list *refList, options ...string) 
 		l = ask(nil)
 	}
 	if list != nil {
-		list.refs, list.others, list.head = slices.Clone(l.list.refs), l.list.others, cmp.Or(l.list.head, list.head)
+		list.refs = slices.Clone(l.list.refs)
+		list.others = l.list.others
+		list.head = cmp.Or(l.list.head, list.head)
 	}
 	return l.said, l.ok, l.err
 }

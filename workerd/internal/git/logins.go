@@ -44,7 +44,8 @@ type loginTurn struct{ end func() } // end may be called more than once
 // awaitLoginTurn waits until the worker may log in to the clone's server.
 func (c *clone) awaitLoginTurn(ctx context.Context) (*loginTurn, error) {
 	defer outage.BeginQueuing(ctx)()
-	a, s := c.parsedAddress(), &c.sshServers
+	a := c.parsedAddress()
+	s := &c.sshServers
 	server := net.JoinHostPort(strings.ToLower(a.Host), cmp.Or(a.Port, defaultPorts["ssh"]))
 	q := s.joinQueue(server)
 	select {

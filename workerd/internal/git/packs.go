@@ -101,7 +101,8 @@ func (c *clone) copyPacks(ctx context.Context, gitDir string) error {
 	if err := c.checkPackList(); err != nil {
 		return err
 	}
-	checked, sound := c.recall().soundFiles, map[fileVersion]bool{}
+	checked := c.recall().soundFiles
+	sound := map[fileVersion]bool{}
 	for _, pack := range c.listPacks() {
 		for _, name := range []string{pack + ".pack", pack + ".idx"} {
 			version, err := c.copyPackFile(ctx, name, gitDir, checked)

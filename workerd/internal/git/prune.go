@@ -53,7 +53,8 @@ func (s *Source) pruneToLimit(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	begun, gone := time.Now(), 0
+	begun := time.Now()
+	gone := 0
 	for _, c := range clones[:max(0, len(clones)-1)] {
 		if s.limit == 0 || total <= s.limit {
 			break

@@ -22,7 +22,8 @@ func (c *clone) listServerRefs(ctx context.Context, r Request) (err error) {
 	if !r.Tags {
 		return nil
 	}
-	options, head := []string{"--tags"}, ""
+	options := []string{"--tags"}
+	head := ""
 	if r.needsBranches() {
 		if head, err = c.traceDefaultBranch(ctx); err != nil {
 			return err
@@ -42,7 +43,8 @@ func (c *clone) listServerRefs(ctx context.Context, r Request) (err error) {
 	if list.others > maxOtherRefs {
 		c.remember(func(m *memo) { m.manyOtherRefs = true })
 	}
-	c.serverRefs, c.head = sortRefs(list.refs), list.head
+	c.serverRefs = sortRefs(list.refs)
+	c.head = list.head
 	return err
 }
 

@@ -15,7 +15,8 @@ import (
 // jobs never find a commit without history.
 func (c *clone) withoutHistory() *clone {
 	own := *c
-	own.shallow, own.bare = true, strings.TrimSuffix(c.bare, ".git")+"-shallow.git"
+	own.shallow = true
+	own.bare = strings.TrimSuffix(c.bare, ".git") + "-shallow.git"
 	return &own
 }
 

@@ -144,7 +144,8 @@ func New(ctx context.Context, c Config) (*Source, error) {
 	}
 	dirs := []string{filepath.Dir(git)}
 	if program, err := exec.LookPath("git-lfs"); err == nil {
-		s.lfs, dirs = true, append(dirs, filepath.Dir(program))
+		s.lfs = true
+		dirs = append(dirs, filepath.Dir(program))
 	}
 	s.path = strings.Join(slices.Concat(dirs, listShellDirs(git), []string{supervise.DefaultPath()}), string(filepath.ListSeparator))
 	s.version, err = s.askVersion(ctx)

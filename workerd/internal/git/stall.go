@@ -30,7 +30,8 @@ func (c *clone) contactServer(ctx context.Context, cmd command) (said string, ok
 		}
 		defer closeTraceFile(cmd.trace)
 	}
-	cmd.ssh, cmd.env = usesSSH(c.url), append(cmd.env, "GIT_TRACE_PACKET="+nameTraceFile(cmd.trace))
+	cmd.ssh = usesSSH(c.url)
+	cmd.env = append(cmd.env, "GIT_TRACE_PACKET="+nameTraceFile(cmd.trace))
 	return c.runWatched(ctx, cmd, c.serverName(), "objects")
 }
 
@@ -65,7 +66,8 @@ func (c *clone) runWatched(ctx context.Context, cmd command, server, downloads s
 // packets before the pack, and writes the pack to the clone.
 func (c *clone) watchServer(ctx context.Context, trace *os.File, server, downloads string) error {
 	tick := time.Tick(c.stallTimeout / 20)
-	received, lastSign := int64(0), time.Now()
+	received := int64(0)
+	lastSign := time.Now()
 	for {
 		select {
 		case <-ctx.Done():
@@ -75,7 +77,8 @@ func (c *clone) watchServer(ctx context.Context, trace *os.File, server, downloa
 		stored, _ := diskUsage(ctx, filepath.Join(c.bare, downloads)) // an error counts as no progress
 		traced, end := readEnd(trace)
 		if stored+traced != received || bytes.Contains(end, []byte("sideband< 0000")) { // git may take long to index a complete pack
-			received, lastSign = stored+traced, time.Now()
+			received = stored + traced
+			lastSign = time.Now()
 		}
 		limit := c.stallTimeout << c.stalls
 		if traced == int64(len(end)) && !bytes.Contains(end, []byte("< ")) {

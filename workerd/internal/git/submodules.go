@@ -207,7 +207,8 @@ func relativeTo(parent, url string) string {
 		if slash := strings.LastIndex(parent, "/"); slash >= 0 {
 			parent = parent[:slash]
 		} else if colon := strings.LastIndex(parent, ":"); colon >= 0 { // HOST:repository
-			parent, between = parent[:colon], ":"
+			parent = parent[:colon]
+			between = ":"
 		}
 	}
 }

@@ -100,7 +100,8 @@ const historyDir = "worked"
 // outageWaiter returns the waiter for the clone's repository.
 func (c *clone) outageWaiter() outage.Waiter {
 	w := c.outage
-	w.Subject, w.History = c.url, c.history
+	w.Subject = c.url
+	w.History = c.history
 	_, w.Known = c.knownServers.Load(c.serverName())
 	return w
 }

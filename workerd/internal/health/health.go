@@ -91,7 +91,8 @@ func (h *Checker) Run(ctx context.Context) {
 	}
 	due := time.NewTimer(0)
 	defer due.Stop()
-	kindsWhy, wasHealthy := "", false
+	kindsWhy := ""
+	wasHealthy := false
 	for {
 		isRegular := false
 		select {

@@ -102,7 +102,8 @@ func (a *Area) Run(ctx context.Context, t executor.Task, out io.Writer, run func
 	hasFailed := outcome.GetKind() != pb.OutcomeKind_OUTCOME_SUCCEEDED
 	end := workspaces.WorkspaceEnd{HasStarted: attempt.hasStarted, Outcome: outcome, WasKilled: attempt.wasKilled()}
 	end.IsRescuable = ctx.Err() != nil && !executor.IsFenced(ctx)
-	end.OthersStillRun, end.HasClient = !attempt.isLast, attempt.hasReportedStart
+	end.OthersStillRun = !attempt.isLast
+	end.HasClient = attempt.hasReportedStart
 	end.LastHasEnded = attempt.shared.ended
 	defer t.Files.Workspace().CloseWorkspace(ctx, end)
 	if scanErr := t.Files.Workspace().ScanWorkspace(ctx, end, out); scanErr != nil {

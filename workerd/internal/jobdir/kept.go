@@ -88,7 +88,8 @@ func (a *Attempt) checkMayFetch(ctx context.Context, out io.Writer) error {
 	}
 	defer phase.Begin(ctx, phase.CheckingOut)()
 	r := a.gitRequest(true)
-	r.Client.Credentials, r.NeedsAll = nil, true
+	r.Client.Credentials = nil
+	r.NeedsAll = true
 	return a.area.Source.Prepare(ctx, r, filepath.Join(dir, jobtree.CheckoutName), out)
 }
 

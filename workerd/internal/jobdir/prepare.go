@@ -88,7 +88,9 @@ func chooseErrorStreams(c *executor.Console) *supervise.Streams {
 	if streams.Stderr != nil { // Without Stderr, the user's errors already go to Stdout.
 		streams.Stdout = streams.Stderr
 	}
-	streams.Stdin, streams.Stderr, streams.Terminal = nil, nil, nil
+	streams.Stdin = nil
+	streams.Stderr = nil
+	streams.Terminal = nil
 	streams.Running = nil // the script's shell has no prompts
 	return streams
 }

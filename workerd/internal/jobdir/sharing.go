@@ -110,7 +110,9 @@ func (a *Area) admitCommand(shared *sharedDir) bool {
 func (a *Attempt) borrowDir(shared *sharedDir, out io.Writer) {
 	first := shared.first
 	a.shared = shared
-	a.Dir, a.User, a.checkoutName = first.Dir, first.User, first.checkoutName
+	a.Dir = first.Dir
+	a.User = first.User
+	a.checkoutName = first.checkoutName
 	a.tree = jobtree.Tree{Root: first.tree.Root, Dir: first.checkoutName}
 	a.hasStarted = true // a borrower skips Start's preparation, so it counts as started
 	a.Task.Files.Workspace().JoinWorkspace(first.Task.Files.Workspace(), a.Task.Console.ShowNotice, out)

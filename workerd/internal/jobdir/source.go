@@ -107,7 +107,8 @@ func (a *Attempt) unpackUpload(ctx context.Context, out io.Writer) error {
 // gitRequest returns the request for the job's repository. If the build does not see .git or needs no
 // history, only the commit is fetched, if the server allows that.
 func (a *Attempt) gitRequest(seesGit bool) git.Request {
-	t, repo := a.Task, a.Task.Spec.GetGit()
+	t := a.Task
+	repo := a.Task.Spec.GetGit()
 	client := git.Client{Name: t.Client, Scope: t.CacheScope, Credentials: t.GitCredentials, ProvenClones: a.provenClones}
 	return git.Request{URL: repo.GetUrl(), Commits: repo.GetCommits(), Bare: !seesGit || repo.GetNoHistory(), Tags: seesGit,
 		NoSubmodules: repo.GetNoSubmodules(), Client: client}
@@ -116,7 +117,9 @@ func (a *Attempt) gitRequest(seesGit bool) git.Request {
 // checkOutRepository makes the checkout with the rights of the attempt's user. Except on the host, only
 // the worker can reach it afterwards.
 func (a *Attempt) checkOutRepository(ctx context.Context, seesGit bool, out io.Writer) error {
-	source, use, r := a.area.Source, a.area.use, a.gitRequest(seesGit)
+	source := a.area.Source
+	use := a.area.use
+	r := a.gitRequest(seesGit)
 	if source == nil {
 		return errors.New("this worker cannot check out repositories")
 	}

@@ -75,7 +75,8 @@ func (a *Attempt) describeArtifacts(from jobtree.Tree) artifacts.Request {
 		r.CreateFile = a.createOfferFile
 	}
 	if a.workspace.IsRescuingChanges() {
-		r.Patterns, r.AreRequired = nil, false
+		r.Patterns = nil
+		r.AreRequired = false
 	} else if from.Foreign != nil {
 		r.RemoveForeign = func(root *os.Root, s *bundle.Selection, lacksRequired bool) []string {
 			return a.removeForeign(from, root, s, from.Foreign.HasFailed || lacksRequired)

@@ -78,7 +78,8 @@ func (a *Attempt) IsPathKept(checkout string) bool {
 // ForgetEarlierAttempt removes the directory that an earlier attempt at this job has left.
 func (a *Attempt) ForgetEarlierAttempt() {
 	if a != nil && a.grant.Spec.GetKeepFailedMs() > 0 {
-		store, key := a.manager.store, a.keptKey(a.grant.Proof.GetJob())
+		store := a.manager.store
+		key := a.keptKey(a.grant.Proof.GetJob())
 		store.DiscardCopies(store.RemoveIdle(func(c *dirstore.Copy) bool { return c.Key == key })...)
 	}
 }
@@ -86,11 +87,13 @@ func (a *Attempt) ForgetEarlierAttempt() {
 // KeepDirectory keeps the directory of a job that has failed. All of the job's processes must have
 // ended.
 func (a *Attempt) KeepDirectory(p KeptPlace, log io.Writer) {
-	job, keepFor := a.grant.Proof.GetJob(), time.Duration(a.grant.Spec.KeepFailedMs)*time.Millisecond
+	job := a.grant.Proof.GetJob()
+	keepFor := time.Duration(a.grant.Spec.KeepFailedMs) * time.Millisecond
 	log = logline.AfterOutput(log)
 	kept, err := a.manager.store.NewCopy(a.keptKey(job), 0)
 	if err == nil {
-		kept.Project, kept.Expires = p.SeenAs, time.Now().Add(keepFor)
+		kept.Project = p.SeenAs
+		kept.Expires = time.Now().Add(keepFor)
 		kept.Shareable = &dirstore.Shareable{}
 		err = a.putKept(kept, p)
 	}
@@ -135,7 +138,8 @@ func (a *Attempt) OpenKept(p KeptPlace, notice func(line string), log io.Writer)
 		return false, nil
 	}
 	tellUser := newKeptTeller(notice, log)
-	store, job := a.manager.store, a.grant.Spec.Reopens
+	store := a.manager.store
+	job := a.grant.Spec.Reopens
 	key := a.keptKey(job)
 	caches.DiscardCleared(a.manager.store, a.grant)
 	store.DiscardSurplus()
@@ -154,7 +158,8 @@ func (a *Attempt) OpenKept(p KeptPlace, notice func(line string), log io.Writer)
 	}
 	tellUser("this is the directory of job %d %s", job, state)
 	a.describeDifferences(tellUser, p, kept.Project)
-	a.kept, kept.UsedBy = kept, a.grant.Proof.GetLease()
+	a.kept = kept
+	kept.UsedBy = a.grant.Proof.GetLease()
 	return true, nil
 }
 

@@ -20,7 +20,8 @@ import (
 // reports that came from a cache.
 func (a *Attempt) removeForeign(from jobtree.Tree, root *os.Root, s *bundle.Selection, hasFailed bool) (notes []string) {
 	var cached, reports []string
-	removed, started := map[string]bool{}, from.Foreign.Started
+	removed := map[string]bool{}
+	started := from.Foreign.Started
 	s.Entries = slices.DeleteFunc(s.Entries, func(e bundle.Entry) bool {
 		name := path.Join(from.WorkingDir(), e.Name)
 		isOldReport := func() bool {
@@ -34,9 +35,11 @@ func (a *Attempt) removeForeign(from jobtree.Tree, root *os.Root, s *bundle.Sele
 		case e.Type == bundle.Dir:
 		case e.Type == bundle.HardLink && !removed[e.Link]:
 		case e.Type == bundle.HardLink || (a.isLeftOver(from, name) && isMisleading()):
-			cached, removed[e.Name] = append(cached, e.Name), true
+			cached = append(cached, e.Name)
+			removed[e.Name] = true
 		case hasFailed && a.transfers.IsXMLInput(name) && isOldReport():
-			reports, removed[e.Name] = append(reports, e.Name), true
+			reports = append(reports, e.Name)
+			removed[e.Name] = true
 		}
 		return removed[e.Name]
 	})

@@ -31,7 +31,9 @@ func (a *Attempt) salvageChanges(ctx context.Context, request artifacts.Request,
 	commits := request.Changes.Commits
 	files, bytes := measureCommits(commits)
 	if request.Limits.Check(2*files, 2*bytes) != nil {
-		commits, files, bytes = nil, 0, 0
+		commits = nil
+		files = 0
+		bytes = 0
 		exceptions = append(exceptions, "the commits and stashes")
 	}
 	if len(deleted) > 0 {
@@ -42,8 +44,10 @@ func (a *Attempt) salvageChanges(ctx context.Context, request artifacts.Request,
 	if len(kept)+len(deleted)+len(commits) == 0 {
 		return nil, refusal
 	}
-	request.Patterns, request.AreRequired = nil, false
-	request.Changes.Changes, request.Changes.IsWithheld = &dirsync.Changes{Written: kept, Deleted: deleted, Commits: commits}, true
+	request.Patterns = nil
+	request.AreRequired = false
+	request.Changes.Changes = &dirsync.Changes{Written: kept, Deleted: deleted, Commits: commits}
+	request.Changes.IsWithheld = true
 	packed, err := artifacts.Pack(ctx, request)
 	if err != nil {
 		return nil, refusal

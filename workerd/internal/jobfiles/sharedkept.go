@@ -26,7 +26,8 @@ func (a *Attempt) CopiesKept() bool { return a.isReopening() && a.grant.Files.Ge
 func (a *Attempt) reopenedKey() dirstore.Key {
 	g := a.grant
 	if owner := g.Files.GetKeptOwner(); owner != nil {
-		g.Client, g.CacheScope = owner.Client, owner.CacheScope
+		g.Client = owner.Client
+		g.CacheScope = owner.CacheScope
 		g.Files = &pb.GrantFiles{ClearedAtLease: owner.ClearedAtLease, Cleared: owner.Cleared}
 	}
 	return (&Attempt{grant: g}).keptKey(g.Spec.Reopens)
@@ -47,7 +48,9 @@ func (a *Attempt) updateShareable(before *dirstore.Shareable) *dirstore.Shareabl
 // CloseKept.
 func (a *Attempt) CopyKept(ctx context.Context, p KeptPlace, notice func(line string), log io.Writer) (isCopied bool, err error) {
 	tellUser := newKeptTeller(notice, log)
-	store, job, key := a.manager.store, a.grant.Spec.Reopens, a.reopenedKey()
+	store := a.manager.store
+	job := a.grant.Spec.Reopens
+	key := a.reopenedKey()
 	store.DiscardSurplus()
 	kept, record := store.FindIdle(func(c *dirstore.Copy) bool { return c.Key == key })
 	switch {

@@ -52,10 +52,13 @@ func (j *Journal) waitForFlush(r *flushBatch) error {
 // during the write. After an error the file's content is unknown, so the next flush
 // writes the whole state to a new file.
 func (j *Journal) flush() {
-	r, data := j.batch, j.pending
-	j.batch, j.pending = new(flushBatch), nil
+	r := j.batch
+	data := j.pending
+	j.batch = new(flushBatch)
+	j.pending = nil
 	if j.closed {
-		r.done, r.err = true, ErrClosed
+		r.done = true
+		r.err = ErrClosed
 		return
 	}
 	write := func() error { return j.appendToFile(data) }
@@ -80,7 +83,8 @@ func (j *Journal) flush() {
 		err = fmt.Errorf("write journal %q: %w", j.path(), err)
 	}
 	j.err = err
-	r.done, r.err = true, err
+	r.done = true
+	r.err = err
 	j.flushed.Broadcast()
 }
 
@@ -177,7 +181,9 @@ func (j *Journal) installFile(f *os.File, reservedTo int64, image []byte) error 
 		// The new file has everything that the old one had, so an error of Close loses nothing.
 		_ = j.file.Close()
 	}
-	j.file, j.size, j.reservedTo = f, int64(len(image)), reservedTo
+	j.file = f
+	j.size = int64(len(image))
+	j.reservedTo = reservedTo
 	j.compactSize = max(minCompactSize, 4*j.size)
 	return nil
 }
@@ -200,7 +206,8 @@ func (j *Journal) loadFile() error {
 	for _, r := range found {
 		j.state.applyRecord(r)
 	}
-	j.wasWhole, j.highestAtOpen = sound && damage < 0, j.state.highest
+	j.wasWhole = sound && damage < 0
+	j.highestAtOpen = j.state.highest
 	if damage >= 0 || (!sound && len(b) > len(magic)) {
 		// The lost records may have been leases, so treat every number up to the highest as seen.
 		j.state.floor = j.state.highest
@@ -222,7 +229,9 @@ func (j *Journal) openForAppend(size int64) error {
 	if err != nil {
 		return err
 	}
-	j.file, j.size, j.compactSize = f, size, max(minCompactSize, 4*size)
+	j.file = f
+	j.size = size
+	j.compactSize = max(minCompactSize, 4*size)
 	j.reserveAhead(size)
 	return nil
 }

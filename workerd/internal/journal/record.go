@@ -122,11 +122,13 @@ func (r *record) decodeBody(body []byte) bool {
 		rest = rest[n:]
 		return v
 	}
-	r.kind, r.lease = kind(body[0]), number()
+	r.kind = kind(body[0])
+	r.lease = number()
 	switch r.kind {
 	case kindFloor, kindSettled:
 	case kindSeen:
-		r.job, r.attempt = number(), uint32(number())
+		r.job = number()
+		r.attempt = uint32(number())
 	case kindResult:
 		if field, wireType, n := protowire.ConsumeTag(rest); field == logBytesField && wireType == protowire.VarintType {
 			rest = rest[n:]

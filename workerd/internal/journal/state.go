@@ -47,7 +47,8 @@ func (s *state) applyRecord(r record) {
 		s.open[r.lease] = Lease{r.lease, r.job, r.attempt}
 	case kindResult:
 		delete(s.open, r.lease)
-		s.results[r.lease], s.logBytes[r.lease] = r.outcome, r.logBytes
+		s.results[r.lease] = r.outcome
+		s.logBytes[r.lease] = r.logBytes
 	case kindSettled:
 		delete(s.open, r.lease)
 		delete(s.results, r.lease)

@@ -172,14 +172,17 @@ func (n *Node) Start(t testing.TB) {
 	n.Addr = lis.Addr().String()
 	server := grpc.NewServer(grpc.Creds(credentials.NewTLS(n.tls)))
 	pb.RegisterWorkerServiceServer(server, n)
-	done, behind := make(chan struct{}), &firewallListener{Listener: lis, firewall: &n.firewall}
+	done := make(chan struct{})
+	behind := &firewallListener{Listener: lis, firewall: &n.firewall}
 	go func() {
 		defer close(done)
 		_ = server.Serve(behind) // Serve returns when Kill is called
 	}()
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.server, n.lis, n.done = server, behind, done
+	n.server = server
+	n.lis = behind
+	n.done = done
 }
 
 func (n *Node) listen() (net.Listener, error) {
@@ -192,7 +195,9 @@ func (n *Node) listen() (net.Listener, error) {
 // Kill ends the node at once: its connections break and new ones are refused.
 func (n *Node) Kill() {
 	n.mu.Lock()
-	server, lis, done := n.server, n.lis, n.done
+	server := n.server
+	lis := n.lis
+	done := n.done
 	n.server = nil
 	n.mu.Unlock()
 	if server == nil {

@@ -78,7 +78,8 @@ func (l *Leader) Serve(s Stream) error {
 		if !l.IgnoreHeartbeats {
 			ack := &pb.HeartbeatAck{Seq: m.Heartbeat.Seq}
 			if l.ReconnectWindow > 0 {
-				ack.ReconnectWindowMs, ack.Addresses = l.ReconnectWindow.Milliseconds(), l.Welcome.Addresses
+				ack.ReconnectWindowMs = l.ReconnectWindow.Milliseconds()
+				ack.Addresses = l.Welcome.Addresses
 			}
 			if err := send(&pb.NodeMessage{HeartbeatAck: ack}); err != nil {
 				return err

@@ -33,7 +33,8 @@ func (l *Logs) applyMessage(up *pb.LogUp) (acks []*pb.LogAck) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.bytes == nil {
-		l.bytes, l.complete = map[uint64][]byte{}, map[uint64]bool{}
+		l.bytes = map[uint64][]byte{}
+		l.complete = map[uint64]bool{}
 	}
 	for _, o := range up.Offers {
 		acks = append(acks, &pb.LogAck{Lease: o.Lease, Want: int64(len(l.bytes[o.Lease])), Sealed: l.complete[o.Lease]})

@@ -66,8 +66,10 @@ func (m *matcher) clone() *matcher {
 
 // forgetText makes the next byte the beginning of a text.
 func (m *matcher) forgetText() {
-	m.raw, m.shown = m.root, shownText{state: m.root, length: m.offset}
-	m.gaps, m.escape = nil, nil
+	m.raw = m.root
+	m.shown = shownText{state: m.root, length: m.offset}
+	m.gaps = nil
+	m.escape = nil
 }
 
 // appendMatches reads the next part of the stream, and appends the matches that end in it.
@@ -77,7 +79,8 @@ func (m *matcher) appendMatches(found []span, text []byte) []span {
 			text = text[m.readOrdinaryText(text):]
 		}
 		if len(text) > 0 {
-			found, text = m.readByte(found, text[0]), text[1:]
+			found = m.readByte(found, text[0])
+			text = text[1:]
 		}
 	}
 	m.dropOldGaps()
@@ -87,7 +90,8 @@ func (m *matcher) appendMatches(found []span, text []byte) []span {
 // readOrdinaryText is a faster readByte for as long as both readings agree and nothing matches. It returns
 // how many bytes it has read.
 func (m *matcher) readOrdinaryText(text []byte) (count int) {
-	state, root := m.raw, m.root
+	state := m.raw
+	root := m.root
 	for ; count < len(text); count++ {
 		b := text[count]
 		if m.mayHide[b] {
@@ -102,7 +106,8 @@ func (m *matcher) readOrdinaryText(text []byte) (count int) {
 		}
 		state = next
 	}
-	m.raw, m.shown.state = state, state
+	m.raw = state
+	m.shown.state = state
 	m.offset += int64(count)
 	m.shown.length += int64(count)
 	return count
@@ -143,11 +148,13 @@ func appendSpan(found []span, s span) []span {
 // \u001b. If so, it hides all of that escape.
 func (m *matcher) hideJSONEscape(b byte) bool {
 	m.escape = append(m.escape, b)
-	size, decoded := len(m.escape), b
+	size := len(m.escape)
+	decoded := b
 	switch {
 	case string(m.escape) == `\\` && m.beforeEscape.inJSON: // a link ends with ESC \
 	case b == '\\':
-		m.escape, m.beforeEscape = append(m.escape[:0], b), m.shown
+		m.escape = append(m.escape[:0], b)
+		m.beforeEscape = m.shown
 		return false
 	case size <= len(jsonControl) && b != jsonControl[size-1]:
 		m.escape = m.escape[:0]

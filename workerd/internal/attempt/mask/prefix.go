@@ -41,7 +41,8 @@ func (p *prefix) hasChild(b byte) bool { return p.follows[b/64]&(1<<(b%64)) != 0
 
 func (p *prefix) makeChildren() {
 	for values := p.longer; len(values) > 0; {
-		b, count := values[0][p.length], 1
+		b := values[0][p.length]
+		count := 1
 		for count < len(values) && values[count][p.length] == b {
 			count++
 		}
@@ -58,12 +59,15 @@ func (p *prefix) makeChild(b byte, values [][]byte) prefix {
 	if p.shorter != nil {
 		child.shorter = p.shorter.advance(b)
 	}
-	child.match, child.open = child.shorter.match, child.shorter.open
+	child.match = child.shorter.match
+	child.open = child.shorter.open
 	if len(values[0]) == int(child.length) {
-		child.match, values = child.length, values[1:]
+		child.match = child.length
+		values = values[1:]
 	}
 	if len(values) > 0 {
-		child.open, child.longer = child.length, values
+		child.open = child.length
+		child.longer = values
 	}
 	return child
 }

@@ -39,7 +39,8 @@ func (h *History) RecordSuccess(subject string) error {
 	if h == nil {
 		return nil
 	}
-	file, now := h.fileOf(subject), time.Now()
+	file := h.fileOf(subject)
+	now := time.Now()
 	if os.Chtimes(file, now, now) == nil {
 		return nil
 	}

@@ -92,7 +92,8 @@ func (w Waiter) Do(ctx context.Context, log io.Writer, try func(context.Context)
 			return err
 		}
 		last = away
-		subject, trouble := cmp.Or(away.Subject, w.Subject), w.troubleOf(away)
+		subject := cmp.Or(away.Subject, w.Subject)
+		trouble := w.troubleOf(away)
 		watch := watchOf(ctx, subject)
 		patience := w.choosePatience(trouble, subject, watch)
 		if patience.Limit == 0 {

@@ -87,7 +87,8 @@ func Spent(ctx context.Context) (phases []*pb.Phase) {
 
 // chargeElapsed adds the time since its last call to the current phase.
 func (t *timer) chargeElapsed() {
-	current, now := Running, time.Now()
+	current := Running
+	now := time.Now()
 	if len(t.open) > 0 {
 		current = *t.open[len(t.open)-1]
 	}

@@ -45,7 +45,8 @@ func (l *Log) Flush() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.inLine && len(l.pending) > 0 {
-		l.pending, l.inLine = append([]byte("\n"), l.pending...), false
+		l.pending = append([]byte("\n"), l.pending...)
+		l.inLine = false
 	}
 	l.writePending()
 }

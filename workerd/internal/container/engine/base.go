@@ -173,7 +173,8 @@ func (s *Session) chooseBase(ctx context.Context, tag string, r ImageRequest) (*
 		}
 		s.aimAtImage(step, tag, r, image, asked)
 	case id != "":
-		step.ID, step.image = id, last.Image
+		step.ID = id
+		step.image = last.Image
 		step.cacheHitNote = fmt.Sprintf("%s is %s (resolved %s ago; --pull resolves it again)\n",
 			r.Ref, last.Image.Digest, formatAge(time.Since(last.resolvedAt())))
 	}
@@ -197,7 +198,8 @@ func newBaseStep(fetcher container.Fetcher, tag string, r ImageRequest) *baseSte
 		}
 		step.hasFetched = true
 		if step.image.Digest != "" { // The digest of a manifest says nothing about the index.
-			img.TagDigest, img.IsFallback = step.image.TagDigest, step.image.IsFallback
+			img.TagDigest = step.image.TagDigest
+			img.IsFallback = step.image.IsFallback
 		}
 		known := fmt.Sprintf("%s is %s", r.Ref, img.Digest)
 		_, err = fmt.Fprintf(log, "%s (resolved just now)\n", known)
@@ -210,7 +212,8 @@ func newBaseStep(fetcher container.Fetcher, tag string, r ImageRequest) *baseSte
 
 // aimAtImage makes a step find or fetch the image to which its tag has just resolved.
 func (e *Engine) aimAtImage(step *baseStep, tag string, r ImageRequest, image container.Image, resolved time.Time) {
-	step.image, step.resolved = image, resolved
+	step.image = image
+	step.resolved = resolved
 	step.ID = cmp.Or(e.findDigest(tag, image.Digest), ComputeID("resolved base", []string{tag, image.Digest}))
 	step.cacheHitNote = fmt.Sprintf("%s is %s (resolved just now)\n", r.Ref, image.Digest)
 }
@@ -230,7 +233,8 @@ func (e *Engine) lastResolved(tag string) (id string, last result) {
 			continue
 		}
 		if id == "" || x.supersedes(last) {
-			id, last = other, x.result
+			id = other
+			last = x.result
 		}
 	}
 	return id, last
@@ -282,7 +286,9 @@ func (e *Engine) moveTag(tag, current string, image container.Image, at time.Tim
 		x := e.index.entries[id]
 		x.Outdated = id != current
 		if !x.Outdated {
-			x.Resolved, x.Image.TagDigest, x.Image.IsFallback = at, image.TagDigest, image.IsFallback
+			x.Resolved = at
+			x.Image.TagDigest = image.TagDigest
+			x.Image.IsFallback = image.IsFallback
 		}
 		if err := e.index.rewriteResult(id); err != nil {
 			return err

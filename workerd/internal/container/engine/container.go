@@ -81,7 +81,8 @@ func (c *Container) FindEntry(ctx context.Context) (*container.Entry, error) {
 func (c *Container) Run(ctx context.Context, command container.Command, out io.Writer) (container.Exit, error) {
 	command.Platform = c.Platform
 	log := NewLog(out)
-	log.showHint, command.Streams = c.ShowHint, log.watchStreams(command.Streams)
+	log.showHint = c.ShowHint
+	command.Streams = log.watchStreams(command.Streams)
 	exit, err := c.session.sandbox.Run(ctx, c.Root(), command, log)
 	if _, hasEnded := errors.AsType[*container.CleanupError](err); hasEnded {
 		exit.CleanupErr = err

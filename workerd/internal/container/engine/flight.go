@@ -168,7 +168,8 @@ func (e *Engine) produceResult(ctx context.Context, s Step, f *flight) (result, 
 	}
 	began := time.Now()
 	r, err := s.produceInto(ctx, Work{Dir: draft.Dir(), Log: log, Kill: f.kill})
-	r.Base, r.Created = s.Base, began
+	r.Base = s.Base
+	r.Created = began
 	err = withDiskError(err, log.fileError(), e.dir)
 	if s.Finish != nil {
 		var fault error
@@ -228,7 +229,8 @@ func (e *Engine) finishFlight(id string, f *flight, r result, err error) {
 		err = errors.Join(err, os.Remove(e.index.logPath(id)))
 	}
 	delete(e.flights, id)
-	f.err, f.pending = err, false
+	f.err = err
+	f.pending = false
 	e.mu.Unlock()
 	f.log.markComplete()
 	close(f.done)
@@ -238,7 +240,8 @@ func (e *Engine) finishFlight(id string, f *flight, r result, err error) {
 // for other builds; the last build to leave stops it, and waits for it to end.
 func (e *Engine) followFlight(ctx context.Context, f *flight, s Step, out *Log) error {
 	defer f.log.removeReader()
-	id, reader := s.ID, &logReader{log: f.log}
+	id := s.ID
+	reader := &logReader{log: f.log}
 	err := f.streamAndWait(ctx, reader, out)
 	if err == nil {
 		<-f.done
@@ -348,7 +351,8 @@ func (e *Engine) inspectFailedTree(f *flight, inspect func(dir string)) error {
 	tree = nil
 	f.inspectors--
 	if f.inspectors == 0 {
-		tree, f.failedTree = f.failedTree, nil
+		tree = f.failedTree
+		f.failedTree = nil
 	}
 	e.mu.Unlock()
 	if tree == nil {

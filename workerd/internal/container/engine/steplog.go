@@ -77,7 +77,8 @@ func (l *stepLog) fileError() error {
 // ReadAt reads what has been written.
 func (l *stepLog) ReadAt(p []byte, off int64) (int, error) {
 	l.mu.Lock()
-	stored, rest := l.size-int64(len(l.overflow)), l.overflow
+	stored := l.size - int64(len(l.overflow))
+	rest := l.overflow
 	l.mu.Unlock()
 	if off < stored {
 		return l.file.ReadAt(p[:min(int64(len(p)), stored-off)], off)

@@ -144,7 +144,8 @@ func describeImage(img v1.Image, ref string) (container.Image, error) {
 	}
 	tagDigest := digest
 	if pulled, ok := img.(resumableImage); ok {
-		img, tagDigest = pulled.Image, pulled.tagDigest
+		img = pulled.Image
+		tagDigest = pulled.tagDigest
 	}
 	_, isFallback := img.(fallbackImage)
 	c := config.Config

@@ -217,7 +217,8 @@ func (c *LayerCache) removeOldest(shouldRemove func(oldest fs.FileInfo, total in
 	var total int64
 	for _, e := range entries {
 		if info, err := e.Info(); err == nil && !strings.HasSuffix(e.Name(), partialSuffix) {
-			layers, total = append(layers, info), total+info.Size()
+			layers = append(layers, info)
+			total += info.Size()
 		}
 	}
 	slices.SortFunc(layers, func(a, b fs.FileInfo) int { return a.ModTime().Compare(b.ModTime()) })

@@ -158,7 +158,8 @@ func (t pathPrefixTransport) RoundTrip(r *http.Request) (*http.Response, error) 
 	ours := r.URL.Path == "/v2/" || strings.HasPrefix(r.URL.Path, "/v2/"+t.repo.RepositoryStr()+"/")
 	if t.root != "" && ours && r.URL.Host == t.repo.RegistryStr() {
 		r = r.Clone(r.Context())
-		r.URL.Path, r.URL.RawPath = t.root+r.URL.Path, ""
+		r.URL.Path = t.root + r.URL.Path
+		r.URL.RawPath = ""
 	}
 	return t.next.RoundTrip(r)
 }

@@ -60,7 +60,8 @@ func (h rateLimitTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 // sleepUntil waits in such a way that the jobs which need the image can move to a free worker.
 func (h rateLimitTransport) sleepUntil(ctx context.Context, began, until time.Time) error {
 	p := h.pause
-	p.Began, p.Until = began, until
+	p.Began = began
+	p.Until = until
 	if relay := sharedwait.RelayOf(ctx); relay != nil {
 		relay.Pause(ctx, p)
 	} else {

@@ -69,7 +69,8 @@ func (t redirectTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 		}
 		_ = answer.Body.Close() // a redirect's body is not needed
 		r = r.Clone(r.Context())
-		r.URL, r.Host = target, ""
+		r.URL = target
+		r.Host = ""
 		r.Header.Del("Authorization") // the login is only for the registry
 	}
 	return nil, errTooManyRedirects

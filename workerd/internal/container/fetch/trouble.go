@@ -125,6 +125,7 @@ func (r *registry) outageError(err error) *outage.Error {
 // troubleError describes a failure that is the result itself once the wait is over.
 func (r *registry) troubleError(trouble outage.Trouble, err error) error {
 	away := r.outageError(err)
-	away.Trouble, away.Final = trouble, err
+	away.Trouble = trouble
+	away.Final = err
 	return away
 }

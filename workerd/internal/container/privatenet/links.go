@@ -63,7 +63,10 @@ func toIPNet(p netip.Prefix) *net.IPNet {
 func linkNamespaces(job, router *os.File) error {
 	err := RunIn(router, func() error {
 		pair := netlink.NewVeth(netlink.NewLinkAttrs())
-		pair.Name, pair.MTU, pair.PeerName, pair.PeerNamespace = routerLink, mtu, jobLink, netlink.NsFd(job.Fd())
+		pair.Name = routerLink
+		pair.MTU = mtu
+		pair.PeerName = jobLink
+		pair.PeerNamespace = netlink.NsFd(job.Fd())
 		if err := netlink.LinkAdd(pair); err != nil {
 			return fmt.Errorf("make a pair of interfaces (kernel module veth): %w", err)
 		}

@@ -155,7 +155,8 @@ func askServer(server net.Conn, query []byte) []byte {
 		}
 	}
 	const isAnswer, serverFailure = 0x80, 2
-	query[2], query[3] = query[2]|isAnswer, serverFailure
+	query[2] = query[2] | isAnswer
+	query[3] = serverFailure
 	return query
 }
 

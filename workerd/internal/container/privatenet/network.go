@@ -84,7 +84,8 @@ func (n *Network) connectToOutside(ctx, life context.Context, program string, de
 func (n *Network) Close() {
 	n.stop(errClosed)
 	n.background.Wait()
-	_, _ = n.job.Close(), n.router.Close() // either file may be nil, which Close accepts
+	_ = n.job.Close()
+	_ = n.router.Close() // either file may be nil, which Close accepts
 }
 
 // File returns the network namespace for jobs. The caller must not close it.

@@ -28,7 +28,8 @@ const ReplacedNote = logtext.PrivateNetwork + "in place of the host's]"
 func ParseRange(text string) (netip.Prefix, error) {
 	prefix, err := netip.ParsePrefix(text)
 	if address, notOne := netip.ParseAddr(text); notOne == nil {
-		prefix, err = netip.PrefixFrom(address, address.BitLen()), nil
+		prefix = netip.PrefixFrom(address, address.BitLen())
+		err = nil
 	}
 	switch {
 	case err != nil:

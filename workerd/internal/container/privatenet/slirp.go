@@ -63,7 +63,10 @@ func startSlirp(life context.Context, program string, namespace *os.File) (*slir
 	s.cmd = exec.CommandContext(life, program, "--ready-fd=3", "--exit-fd=4", "--mtu="+strconv.Itoa(mtu), "--cidr="+slirpRange.String(),
 		"--disable-host-loopback", "--enable-sandbox", "--enable-seccomp", "--netns-type=path", "/proc/self/fd/5", slirpLink)
 	s.cmd.ExtraFiles = []*os.File{theirReady, theirExitPipe, namespace}
-	s.cmd.Dir, s.cmd.Env, s.cmd.Stderr, s.cmd.WaitDelay = "/", []string{}, s.output, time.Second
+	s.cmd.Dir = "/"
+	s.cmd.Env = []string{}
+	s.cmd.Stderr = s.output
+	s.cmd.WaitDelay = time.Second
 	// Give slirp4netns a private mount namespace. As root, --enable-sandbox would otherwise unmount
 	// what is below the machine's shared mounts. Unshareflags, unlike Cloneflags, also makes all
 	// mounts private.
@@ -90,7 +93,8 @@ func (s *slirp) wait() error {
 	if said := strings.Fields(s.output.String()); len(said) > 0 && s.cmd.ProcessState.Exited() {
 		s.why = fmt.Errorf("%w: %s", s.why, strings.Join(said, " "))
 	}
-	_, _ = s.ready.Close(), s.exitPipe.Close()
+	_ = s.ready.Close()
+	_ = s.exitPipe.Close()
 	close(s.ended)
 	return s.why
 }

@@ -20,7 +20,8 @@ import (
 // nil.
 func addTerminal(p *specs.Process, s *supervise.Streams) {
 	if s != nil && s.Terminal != nil {
-		p.Terminal, p.ConsoleSize = true, &specs.Box{Height: uint(s.Terminal.Size.Rows), Width: uint(s.Terminal.Size.Columns)}
+		p.Terminal = true
+		p.ConsoleSize = &specs.Box{Height: uint(s.Terminal.Size.Rows), Width: uint(s.Terminal.Size.Columns)}
 	}
 }
 
@@ -100,7 +101,8 @@ func (k *instance) resumeCommand() {
 // That is the leader of the session, or a child of process 1 that leads a process group.
 func (k *instance) leadsTerminalGroup(pid int) bool {
 	const parent, group, session, terminal = 1, 2, 3, 4
-	fields, own := readStatFields(pid), strconv.Itoa(pid)
+	fields := readStatFields(pid)
+	own := strconv.Itoa(pid)
 	return len(fields) > terminal && fields[terminal] != "0" &&
 		(fields[session] == own || (fields[group] == own && fields[parent] == strconv.Itoa(k.firstProcess())))
 }

@@ -92,7 +92,8 @@ func (g guest) prepareCommand(wanted supervise.Guest) (c supervise.Command, err 
 		}
 	}
 	process := g.processConfig()
-	process.Args, process.Env = wanted.Argv, wanted.Env
+	process.Args = wanted.Argv
+	process.Env = wanted.Env
 	addTerminal(process, wanted.Streams)
 	config, err := json.Marshal(process)
 	if err = errors.Join(err, os.Mkdir(g.file(""), 0o700), os.WriteFile(g.file("process.json"), config, 0o600)); err != nil {

@@ -40,7 +40,9 @@ const gvisorState = "gvisor"
 func findGVisorFlags(ctx context.Context, program string) ([]string, error) {
 	var known bytes.Buffer
 	c := exec.Command(program, "flags")
-	c.Env, c.Stdout, c.Stderr = runcEnv, &known, &known
+	c.Env = runcEnv
+	c.Stdout = &known
+	c.Stderr = &known
 	if err := outage.RunWithin(ctx, outage.AnswerTimeout, c); err != nil {
 		return nil, fmt.Errorf("%s flags: %w: %s", program, err, bytes.TrimSpace(known.Bytes()))
 	}
@@ -80,7 +82,8 @@ func (k *instance) runInGVisor(ctx context.Context, out io.Writer) (supervise.Ex
 func (k *instance) listInGVisor() []proclist.Process {
 	var table bytes.Buffer
 	c := exec.Command(k.cfg.Program, k.runcArguments("ps", k.id)...)
-	c.Env, c.Stdout = runcEnv, &table
+	c.Env = runcEnv
+	c.Stdout = &table
 	_ = outage.RunWithin(context.Background(), outage.AnswerTimeout, c) // on failure, the list is empty
 	var entries []proclist.Entry
 	for line := range strings.Lines(table.String()) {
@@ -88,7 +91,8 @@ func (k *instance) listInGVisor() []proclist.Process {
 		if _, err := fmt.Sscan(line, new(int), &e.ID, &e.Parent); err == nil && (e.ID != 1 || !pidone.Available()) {
 			// The columns are UID PID PPID ... CMD.
 			fields := strings.Fields(line)
-			e.PID, e.Name = e.ID, fields[len(fields)-1]
+			e.PID = e.ID
+			e.Name = fields[len(fields)-1]
 			entries = append(entries, e)
 		}
 	}
@@ -125,7 +129,8 @@ func (k *instance) signalGroupInGVisor(leader int, signal syscall.Signal) {
 // removeGVisorState deletes gVisor's remaining containers and state files. They may be from an
 // earlier worker process, even if this one uses runc.
 func (s *Sandbox) removeGVisorState(ctx context.Context, hasRebooted bool) error {
-	dir, program := s.pathTo(gvisorState), "runsc"
+	dir := s.pathTo(gvisorState)
+	program := "runsc"
 	if s.gvisor {
 		program = s.cfg.Program
 	}

@@ -138,7 +138,8 @@ func (k *instance) explainExec(e *execError) *jobfault.Failure {
 	why := fmt.Sprintf("%s: %v", e.file, e.errno)
 	switch e.errno {
 	case syscall.ENOENT:
-		f.ExitCode, why = 127, k.explainMissing()
+		f.ExitCode = 127
+		why = k.explainMissing()
 	case syscall.EACCES:
 		why = e.file + " is not executable: permission denied"
 	case syscall.EPERM:

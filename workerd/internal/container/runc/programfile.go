@@ -17,10 +17,12 @@ func (k *instance) readHead(file string) []byte {
 	if !path.IsAbs(file) {
 		file = path.Join(k.Dir, file)
 	}
-	tree, name := k.root, file
+	tree := k.root
+	name := file
 	for _, b := range k.Binds {
 		if below, ok := strings.CutPrefix(file, strings.TrimSuffix(b.Target, "/")+"/"); ok {
-			tree, name = b.Source, below
+			tree = b.Source
+			name = below
 		}
 	}
 	root, err := inroot.Open(tree)

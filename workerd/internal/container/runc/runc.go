@@ -104,7 +104,8 @@ func Open(ctx context.Context, c Config) (*Sandbox, error) {
 	s := &Sandbox{cfg: c, runner: &supervise.Runner{Mode: supervise.Runtime}, groups: groups, home: home, prefix: "weir-" + hex.EncodeToString(sum[:4]) + "-"}
 	s.gvisor = IsGVisor(c.Program)
 	if s.gvisor {
-		s.cfg.Protections, s.cfg.FastSync = Protections{}, false
+		s.cfg.Protections = Protections{}
+		s.cfg.FastSync = false
 		if s.gvisorFlags, err = findGVisorFlags(ctx, c.Program); err != nil {
 			return nil, fmt.Errorf("set up the container runtime: %w", err)
 		}
@@ -149,7 +150,9 @@ func (s *Sandbox) callRunc(ctx context.Context, args ...string) error {
 func callRuntime(ctx context.Context, program string, args ...string) error {
 	var out bytes.Buffer
 	c := exec.Command(program, args...)
-	c.Env, c.Stdout, c.Stderr = runcEnv, &out, &out
+	c.Env = runcEnv
+	c.Stdout = &out
+	c.Stderr = &out
 	if err := outage.RunWithin(ctx, outage.AnswerTimeout, c); err != nil {
 		return fmt.Errorf("%s %s: %w: %s", program, strings.Join(args, " "), err, bytes.TrimSpace(out.Bytes()))
 	}
@@ -312,8 +315,11 @@ func (k *instance) superviseRunc(ctx context.Context, out io.Writer, c supervise
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	outputs := &outputs{cancel: cancel}
-	c.Env, c.Dir, c.View = runcEnv, "/", k.runtimeView()
-	c.Meter, c.MemoryGroup = usage.MeterOf(ctx), k.group
+	c.Env = runcEnv
+	c.Dir = "/"
+	c.View = k.runtimeView()
+	c.Meter = usage.MeterOf(ctx)
+	c.MemoryGroup = k.group
 	more, err := k.connectCommand(&c, outputs.watch)
 	if err != nil {
 		return supervise.Exit{}, err

@@ -91,7 +91,8 @@ func readStatFields(pid int) []string {
 func (k *instance) hasCommandInGVisor(ctx context.Context) bool {
 	var out bytes.Buffer
 	c := exec.Command(k.cfg.Program, k.runcArguments("ps", "--format=json", k.id)...)
-	c.Env, c.Stdout = runcEnv, &out
+	c.Env = runcEnv
+	c.Stdout = &out
 	var pids []json.RawMessage
 	if outage.RunWithin(ctx, outage.AnswerTimeout, c) != nil || json.Unmarshal(out.Bytes(), &pids) != nil {
 		return false

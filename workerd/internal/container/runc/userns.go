@@ -79,7 +79,8 @@ func (k *instance) addUserNamespace(config *specs.Spec) (err error) {
 			if k.Join != nil {
 				network = k.Join.Path
 			}
-			m.Type, m.Options = "bind", append(m.Options, "bind")
+			m.Type = "bind"
+			m.Options = append(m.Options, "bind")
 			m.Source, err = k.ids.MountSysfs(network)
 		}
 		if err != nil {

@@ -30,7 +30,8 @@ func (r *Relay) swapPause(old, next *pause) {
 	defer r.mu.Unlock()
 	if r.pause == old {
 		close(r.pauseChanged)
-		r.pause, r.pauseChanged = next, make(chan struct{})
+		r.pause = next
+		r.pauseChanged = make(chan struct{})
 	}
 }
 
@@ -38,7 +39,8 @@ func (r *Relay) swapPause(old, next *pause) {
 func (r *Relay) followPauses(ctx context.Context) {
 	for ctx.Err() == nil {
 		r.mu.Lock()
-		p, changed := r.pause, r.pauseChanged
+		p := r.pause
+		changed := r.pauseChanged
 		r.mu.Unlock()
 		if p != nil {
 			p.sleepUntilOver(ctx)

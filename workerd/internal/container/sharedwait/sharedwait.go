@@ -80,7 +80,8 @@ func (r *Relay) Do(ctx context.Context, waiter outage.Waiter, explain func(error
 	defer func() {
 		r.mu.Lock()
 		defer r.mu.Unlock()
-		r.current, r.began = nil, make(chan struct{})
+		r.current = nil
+		r.began = make(chan struct{})
 		end()
 	}()
 	for {
@@ -116,7 +117,8 @@ func (r *Relay) Follow(ctx context.Context, log io.Writer) error {
 	pausing.Go(func() { r.followPauses(following) })
 	for ctx.Err() == nil {
 		r.mu.Lock()
-		w, began := r.current, r.began
+		w := r.current
+		began := r.began
 		r.mu.Unlock()
 		if w == nil {
 			select {

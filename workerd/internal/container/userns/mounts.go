@@ -66,7 +66,8 @@ func bindMount(source, target string, attr unix.MountAttr) error {
 	fd, err := unix.OpenTree(unix.AT_FDCWD, source, unix.OPEN_TREE_CLONE|unix.OPEN_TREE_CLOEXEC)
 	if err == nil {
 		defer unix.Close(fd)
-		attr.Attr_clr, attr.Propagation = unix.MOUNT_ATTR_NOSUID|unix.MOUNT_ATTR_NODEV|unix.MOUNT_ATTR_NOEXEC, unix.MS_PRIVATE
+		attr.Attr_clr = unix.MOUNT_ATTR_NOSUID | unix.MOUNT_ATTR_NODEV | unix.MOUNT_ATTR_NOEXEC
+		attr.Propagation = unix.MS_PRIVATE
 		err = unix.MountSetattr(fd, "", unix.AT_EMPTY_PATH, &attr)
 	}
 	if err == nil {

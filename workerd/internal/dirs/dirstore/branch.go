@@ -62,7 +62,8 @@ func compareWorth(a, b *Copy) int {
 // discardSurplusOfBranches removes the copies of branches that are beyond their limits.
 func (s *Store) discardSurplusOfBranches() {
 	s.DiscardCopies(s.RemoveIdle(func(c *Copy) bool { return c.Key.isOnBranch() && time.Since(c.Used) > branchTimeout })...)
-	count, room := 0, int64(maxBranchBytes)
+	count := 0
+	room := int64(maxBranchBytes)
 	for _, c := range s.listBestFirst() {
 		switch {
 		case !c.Key.isOnBranch():

@@ -284,7 +284,8 @@ func moveTree(from, to *Copy) error {
 
 // PutCopy makes a copy idle.
 func (s *Store) PutCopy(c *Copy) error {
-	c.Used, c.Unsynced = time.Now(), s.boot
+	c.Used = time.Now()
+	c.Unsynced = s.boot
 	c.generation++
 	if err := c.writeRecord(); err != nil {
 		return err

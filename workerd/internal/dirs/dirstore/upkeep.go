@@ -17,7 +17,8 @@ import (
 func (s *Store) DiscardSurplus() {
 	better := map[Key]int{}
 	s.DiscardCopies(s.RemoveIdle(func(c *Copy) bool {
-		rank, age := better[c.Key], time.Since(c.Used)
+		rank := better[c.Key]
+		age := time.Since(c.Used)
 		better[c.Key]++
 		isTooOld := age > Timeout || (rank > 0 && age > spareTimeout)
 		return c.HasExpired() || rank >= maxCopies || isTooOld

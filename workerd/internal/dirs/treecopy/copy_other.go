@@ -36,7 +36,8 @@ func copyDir(from, to, dir string, skip func(path string) bool, note func(path, 
 	}
 	for _, e := range entries {
 		path := filepath.Join(dir, e.Name())
-		source, target := filepath.Join(from, path), filepath.Join(to, path)
+		source := filepath.Join(from, path)
+		target := filepath.Join(to, path)
 		switch e.Type() {
 		case fs.ModeDir:
 			if skip != nil && skip(path) {

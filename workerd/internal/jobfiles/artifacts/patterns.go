@@ -75,9 +75,11 @@ func (g *patternGroup) addExclusion(text, glob string) {
 // An exclusion is added to both groups if it can match files of both.
 func groupPatterns(texts []string, dir string) []*patternGroup {
 	workdir := path.Clean("./" + dir)
-	relative, absolute := newPatternGroup(workdir), newPatternGroup(".")
+	relative := newPatternGroup(workdir)
+	absolute := newPatternGroup(".")
 	for _, text := range texts {
-		p, group := parsePattern(text), relative
+		p := parsePattern(text)
+		group := relative
 		if p.isAbsolute && workdir != "." {
 			group = absolute
 		}

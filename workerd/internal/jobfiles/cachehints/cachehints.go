@@ -114,7 +114,8 @@ func (b *Record) Ended(hint string, lease uint64, kind, name string) {
 		delete(b.hints, hint)
 		return
 	}
-	b.hints[hint], b.changed = r, true
+	b.hints[hint] = r
+	b.changed = true
 	if len(b.hints) > maxHints {
 		b.forgetOldest()
 	}
@@ -161,7 +162,8 @@ func (b *Record) markGone(r entry) bool {
 		return false
 	}
 	r.Gone = true
-	b.hints[r.Hint], b.changed = r, true
+	b.hints[r.Hint] = r
+	b.changed = true
 	return true
 }
 
@@ -196,7 +198,8 @@ func (b *Record) Acknowledged(hints []*pb.PrunedHint) {
 // result is that a build runs without its cache.
 func (b *Record) Store() error {
 	b.mu.Lock()
-	all, changed := slices.Collect(maps.Values(b.hints)), b.changed
+	all := slices.Collect(maps.Values(b.hints))
+	changed := b.changed
 	b.changed = false
 	b.mu.Unlock()
 	if !changed {

@@ -67,8 +67,10 @@ func (c *Caches) cloneBranchCopy(ctx context.Context, o *openCache, idle *dirsto
 		if err == nil {
 			c.attempt.noteLeftCache(idle.Key)
 			made.State = state
-			o.copy, o.sources = made, sources
-			o.origin, o.label = "kept on this worker for this branch", fromWorker
+			o.copy = made
+			o.sources = sources
+			o.origin = "kept on this worker for this branch"
+			o.label = fromWorker
 			return
 		}
 		store.DiscardCopies(made)
@@ -81,14 +83,17 @@ func (c *Caches) cloneBranchCopy(ctx context.Context, o *openCache, idle *dirsto
 // keepForBranch replaces the branch's copies with the job's, if the job has changed any. A push's first job leaves
 // even unchanged copies, or a later step would return to its own copy from an earlier push.
 func (c *Caches) keepForBranch(succeeded bool, log io.Writer) {
-	a, store := c.attempt, c.attempt.manager.store
+	a := c.attempt
+	store := c.attempt.manager.store
 	isNews := func(o *openCache) bool { return o.copy.Changed == o.copy.UsedBy || (succeeded && o.isFirstOfPush) }
 	hasAnyNews := slices.ContainsFunc(c.open, isNews)
 	for _, o := range c.open {
 		own := o.copy
-		own.Origin, own.SourcesHash = o.sharedName, c.sourcesHash
+		own.Origin = o.sharedName
+		own.SourcesHash = c.sourcesHash
 		if o.inCheckout != "" {
-			own.BuiltAt, own.CacheList = c.place.Checkout, a.hashCacheList()
+			own.BuiltAt = c.place.Checkout
+			own.CacheList = a.hashCacheList()
 		}
 		// Unchanged outputs stay with the changed ones, since main's may no longer match those.
 		isNeeded := isNews(o) || (hasAnyNews && own.Contents.NewestOutput != 0)

@@ -34,7 +34,8 @@ func (c *Caches) Close(outcome *pb.Outcome, log io.Writer) {
 	if c == nil || c.attempt.hasWorkspace() { // a workspace keeps its own copies of the caches
 		return
 	}
-	a, store := c.attempt, c.attempt.manager.store
+	a := c.attempt
+	store := c.attempt.manager.store
 	if a.grant.Spec.GetOnlyReadsCaches() && !a.isOnBranch() {
 		for _, o := range c.open {
 			store.DiscardCopies(o.copy)
@@ -85,7 +86,8 @@ func (c *Caches) Close(outcome *pb.Outcome, log io.Writer) {
 
 // keepForAll returns the job's copies to the store, and has them saved after a success.
 func (c *Caches) keepForAll(succeeded bool, log io.Writer) {
-	a, store := c.attempt, c.attempt.manager.store
+	a := c.attempt
+	store := c.attempt.manager.store
 	if succeeded {
 		for _, set := range c.listSets() {
 			c.planSaving(set, log)
@@ -114,7 +116,8 @@ func (c *Caches) dropCopy(o *openCache) {
 // updateCopy takes a cache back from the job, and updates the copy's metadata to match what the job
 // left. An error says why the copy must not be used again.
 func (c *Caches) updateCopy(o *openCache, outcome *pb.Outcome) error {
-	a, own := c.attempt, o.copy
+	a := c.attempt
+	own := o.copy
 	o.before = own.Contents
 	succeeded := outcome.GetKind() == pb.OutcomeKind_OUTCOME_SUCCEEDED
 	if o.isOld && !succeeded {
@@ -138,7 +141,8 @@ func (c *Caches) updateCopy(o *openCache, outcome *pb.Outcome) error {
 		own.Changed = own.UsedBy
 		o.isChanged = true
 		if succeeded {
-			own.Filled, own.Command = own.UsedBy, a.hashCommand()
+			own.Filled = own.UsedBy
+			own.Command = a.hashCommand()
 		}
 		own.AddRun(dirstore.Run{Command: a.hashCommand(), Changed: own.UsedBy})
 	} else if succeeded && len(own.Runs) > 0 { // an earlier release's cache stays as it is until a job changes it
@@ -156,11 +160,15 @@ func (o *openCache) hasBuilt() bool {
 // copy a more specific name if sharing it costs work. wasSlowed means that the job had to build
 // again in a warm cache of its own project.
 func (c *Caches) updateRecord(o *openCache, sources filetimes.Record, rewrites []int64, wasSlowed bool) error {
-	a, own, store := c.attempt, o.copy, c.attempt.manager.store
-	isForeign, hasOutputs := c.isOfOtherProject(o), o.before.NewestOutput != 0
+	a := c.attempt
+	own := o.copy
+	store := c.attempt.manager.store
+	isForeign := c.isOfOtherProject(o)
+	hasOutputs := o.before.NewestOutput != 0
 	if o.isOld && !o.hasBuilt() { // keep the old name until a build shows that the cache works at this path
 		store.ChangeKey(own, a.ownKey(o.oldName))
-		own.Changed, o.isChanged = 0, false
+		own.Changed = 0
+		o.isChanged = false
 		return nil
 	}
 	lacksRecord := len(o.sources) == 0 && own.Command != ""
@@ -178,7 +186,9 @@ func (c *Caches) updateRecord(o *openCache, sources filetimes.Record, rewrites [
 	if o.hasBuilt() || (sources != nil && !hasOthersOutputs) {
 		// save the cache again, since other workers need the record
 		o.isChanged = o.isChanged || (len(o.sources) == 0 && hasOutputs)
-		o.sources, own.Project, own.RewrittenBy = sources, a.describeBuild(c.place), ""
+		o.sources = sources
+		own.Project = a.describeBuild(c.place)
+		own.RewrittenBy = ""
 		for _, at := range rewrites {
 			if first := own.Contents.FirstWrite; first != 0 && first < at && at <= own.Contents.NewestOutput {
 				own.RewrittenBy = anyCommand

@@ -146,7 +146,8 @@ func (a *Attempt) resolveCachePath(text string, p Place) (cachePath, error) {
 	inHome, isInHome := strings.CutPrefix(text+"/", "~/")
 	inHome = path.Clean("./" + inHome)
 	refuse := func(why string) (cachePath, error) { return cachePath{}, jobfault.Failed("--cache %q %s", text, why) }
-	where, inCheckout := "host", path.Join(workdir, text)
+	where := "host"
+	inCheckout := path.Join(workdir, text)
 	if p.Image != "" {
 		where = "container"
 	}

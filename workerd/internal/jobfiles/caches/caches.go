@@ -100,7 +100,9 @@ func (c *Caches) SkipCheckout() {
 // Open puts the caches in their places, and logs where each came from. Files that the checkout
 // or the image has there stay, and replace those of the cache.
 func (c *Caches) Open(ctx context.Context, log io.Writer) error {
-	a, place, paths := c.attempt, c.place, c.paths
+	a := c.attempt
+	place := c.place
+	paths := c.paths
 	DiscardCleared(a.manager.store, a.grant)
 	var usable []*openCache
 	for i, p := range paths {
@@ -135,9 +137,11 @@ func (c *Caches) Open(ctx context.Context, log io.Writer) error {
 // findOuterPath returns another cache that contains paths[i], or "".
 func findOuterPath(paths []cachePath, i int, ignoreCase bool) string {
 	for j, outer := range paths {
-		inside, around := paths[i].path, outer.path
+		inside := paths[i].path
+		around := outer.path
 		if ignoreCase {
-			inside, around = strings.ToUpper(inside), strings.ToUpper(around)
+			inside = strings.ToUpper(inside)
+			around = strings.ToUpper(around)
 		}
 		if jobtree.IsWithin(inside, around) && (around != inside || j < i) {
 			return outer.text

@@ -53,7 +53,8 @@ func (c *Caches) moveTimesBack(log io.Writer) error {
 }
 
 func moveOutputsBack(o *openCache, moveBack func(int64) int64, now int64) error {
-	top, moved := o.copy.TreeDir(), map[uint64]bool{}
+	top := o.copy.TreeDir()
+	moved := map[uint64]bool{}
 	var ninjaLogs []string
 	err := walkCache(top, o.cachePath, func(dir tree.Dir, name string, s tree.Stat, isOutput bool) error {
 		if !isOutput || moveBack(s.Modified) == s.Modified || moved[s.Inode] {

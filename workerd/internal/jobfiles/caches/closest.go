@@ -77,7 +77,8 @@ func (c *Caches) chooseClosest(ctx context.Context, caches []*openCache) {
 		isChosen := map[*openCache]bool{}
 		for _, x := range candidates {
 			if x.keptBy == origin {
-				x.cache.branchCopy, x.cache.isFirstOfPush = x.idle, !x.isExact
+				x.cache.branchCopy = x.idle
+				x.cache.isFirstOfPush = !x.isExact
 				isChosen[x.cache] = true
 			}
 		}

@@ -48,7 +48,8 @@ func walkCache(dir string, p cachePath, visit func(dir tree.Dir, name string, st
 		return err
 	}
 	defer root.Close()
-	top, store := cmp.Or(p.inCheckout, p.path), ""
+	top := cmp.Or(p.inCheckout, p.path)
+	store := ""
 	if isStoreByContent(top) {
 		store = "."
 	}
@@ -69,14 +70,18 @@ func walkCache(dir string, p cachePath, visit func(dir tree.Dir, name string, st
 
 // scanContents reads the names and times of a copy's files, but none of their content. last may be nil.
 func scanContents(dir string, p cachePath, last *dirstore.Contents) (*dirstore.Contents, error) {
-	c, all, outputs := &dirstore.Contents{Files: -1}, sha256.New(), sha256.New()
-	now, linked := time.Now().UnixNano(), map[uint64]bool{}
+	c := &dirstore.Contents{Files: -1}
+	all := sha256.New()
+	outputs := sha256.New()
+	now := time.Now().UnixNano()
+	linked := map[uint64]bool{}
 	var line []byte
 	err := walkCache(dir, p, func(_ tree.Dir, name string, s tree.Stat, isOutput bool) error {
 		if s.Mode.IsDir() {
 			// Ignore a directory's size and ctime, which change when it is moved or the job's own
 			// files are laid into it.
-			s.Size, s.Changed = 0, 0
+			s.Size = 0
+			s.Changed = 0
 		}
 		c.Files++
 		if s.Mode.IsRegular() && !linked[s.Inode] {
@@ -102,6 +107,7 @@ func scanContents(dir string, p cachePath, last *dirstore.Contents) (*dirstore.C
 		}
 		return nil
 	})
-	c.Fingerprint, c.OutputFingerprint = fmt.Sprintf("%.16x", all.Sum(nil)), fmt.Sprintf("%.16x", outputs.Sum(nil))
+	c.Fingerprint = fmt.Sprintf("%.16x", all.Sum(nil))
+	c.OutputFingerprint = fmt.Sprintf("%.16x", outputs.Sum(nil))
 	return c, err
 }

@@ -28,7 +28,8 @@ func keyIn(g transfer.Grant, scope, name string) dirstore.Key {
 // DiscardCleared removes this worker's copies of the caches that were cleared in the job's scope.
 func DiscardCleared(store *dirstore.Store, g transfer.Grant) {
 	store.DiscardCopies(store.RemoveIdle(func(c *dirstore.Copy) bool {
-		key, now := c.Key.WithoutBranch(), OwnKey(g, c.Key.Name)
+		key := c.Key.WithoutBranch()
+		now := OwnKey(g, c.Key.Name)
 		key.Cleared = now.Cleared
 		return key == now && c.Key.Cleared < now.Cleared
 	})...)

@@ -52,7 +52,8 @@ func (l *laidFiles) moveEntries(from, to, dir string) error {
 		entries, err := os.ReadDir(filepath.Join(from, dir))
 		for _, e := range entries {
 			name := path.Join(dir, e.Name())
-			source, target := filepath.Join(from, name), filepath.Join(to, name)
+			source := filepath.Join(from, name)
+			target := filepath.Join(to, name)
 			if e.IsDir() && jobtree.IsDir(target) {
 				err = l.moveEntries(from, to, name)
 			} else if err = errors.Join(l.addTree(from, name), owndir.RemoveAll(target)); err == nil {

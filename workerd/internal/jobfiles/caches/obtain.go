@@ -36,7 +36,8 @@ func (a *Attempt) clonesCaches() bool { return a.hasWorkspace() || a.grant.Spec.
 
 // obtainCopy gives a cache a copy for this attempt alone, as warm as possible.
 func (c *Caches) obtainCopy(ctx context.Context, o *openCache) error {
-	a, store := c.attempt, c.attempt.manager.store
+	a := c.attempt
+	store := c.attempt.manager.store
 	isBusy := slices.ContainsFunc(o.names, func(name string) bool { return store.HasCache(a.ownKey(name).ID()) })
 	isBusy = isBusy && !a.clonesCaches()
 	if !a.clonesCaches() {
@@ -59,7 +60,8 @@ func (c *Caches) obtainCopy(ctx context.Context, o *openCache) error {
 			break
 		}
 		if !errors.Is(err, errNotSaved) && !errors.Is(err, dirstore.ErrTaken) {
-			trouble, isPartial = err, isPartial || errors.Is(err, errUnreachable) || transfer.IsMachineFault(err)
+			trouble = err
+			isPartial = isPartial || errors.Is(err, errUnreachable) || transfer.IsMachineFault(err)
 		}
 	}
 	if o.copy == nil && a.isOnBranch() { // a job of main may just have taken the shared copy
@@ -98,7 +100,8 @@ func (c *Caches) finishOrDiscard(o *openCache) error {
 
 // takeOwnCopy takes the idle copy that suits the job best, if there is one.
 func (c *Caches) takeOwnCopy(ctx context.Context, o *openCache) {
-	a, m := c.attempt, c.attempt.manager
+	a := c.attempt
+	m := c.attempt.manager
 	preferences := []func(*dirstore.Copy) bool{
 		func(idle *dirstore.Copy) bool { // prefer a copy that was last used together with another of this job's caches
 			return slices.ContainsFunc(c.open, func(other *openCache) bool { return other.label == fromWorker && other.copy.UsedBy == idle.UsedBy })
@@ -115,7 +118,10 @@ func (c *Caches) takeOwnCopy(ctx context.Context, o *openCache) {
 		for _, isPreferred := range preferences {
 			o.copy = m.store.TakeCopy(func(idle *dirstore.Copy) bool { return idle.Key == key && !idle.IsRetired && isPreferred(idle) })
 			if o.copy != nil {
-				o.origin, o.label, o.hadCopy, o.isChanged = "kept on this worker", fromWorker, true, isPending
+				o.origin = "kept on this worker"
+				o.label = fromWorker
+				o.hadCopy = true
+				o.isChanged = isPending
 				o.sources, _ = os.ReadFile(o.copy.SourcesFile()) // without the record, all sources count as changed
 				return
 			}
@@ -126,7 +132,8 @@ func (c *Caches) takeOwnCopy(ctx context.Context, o *openCache) {
 // listOffers returns the versions of a cache that are better than the job's own copy, if it has
 // one, newest first. A large version is not worth transferring while the own copy is recent.
 func (c *Caches) listOffers(ctx context.Context, o *openCache) (offers []offer) {
-	a, own := c.attempt, o.copy
+	a := c.attempt
+	own := o.copy
 	if a.clonesCaches() {
 		offers = c.listIdle(o, a.grant.CacheScope)
 	}
@@ -167,7 +174,8 @@ func isMuchSmaller(bytes, than int64) bool { return bytes < than/2 }
 
 // listReadable returns the versions of a cache in the scope that the job may read: this worker's, then the cluster's.
 func (c *Caches) listReadable(ctx context.Context, o *openCache) (offers []offer) {
-	a, scope := c.attempt, c.attempt.grant.Files.GetReadScope()
+	a := c.attempt
+	scope := c.attempt.grant.Files.GetReadScope()
 	if scope == "" {
 		return nil
 	}
@@ -224,17 +232,21 @@ func (c *Caches) replaceCopy(o *openCache, made *dirstore.Copy) {
 			store.DiscardCopies(old)
 		}
 	}
-	o.copy, o.isChanged, o.isOld = made, false, false
+	o.copy = made
+	o.isChanged = false
+	o.isOld = false
 }
 
 // copyOffer is acceptOffer without the second copy.
 func (c *Caches) copyOffer(ctx context.Context, o *openCache, from offer) error {
-	a, store := c.attempt, c.attempt.manager.store
+	a := c.attempt
+	store := c.attempt.manager.store
 	made, err := c.newEmptyCopy(o)
 	if err != nil {
 		return err
 	}
-	origin, label := "copied on this worker", fromCluster
+	origin := "copied on this worker"
+	label := fromCluster
 	var sources filetimes.Record
 	if from.idle != nil {
 		made.State, sources, err = cloneIdle(ctx, store, from.idle, made.TreeDir())
@@ -243,7 +255,8 @@ func (c *Caches) copyOffer(ctx context.Context, o *openCache, from offer) error 
 		origin, state, err = a.restoreSaved(ctx, from.key, cacheFill{dir: made.TreeDir(), owner: o.owner, keepsOwners: c.place.Image != ""})
 		made.Filled = from.lease
 		if state != nil {
-			made.State, sources = state.State, state.Sources
+			made.State = state.State
+			sources = state.Sources
 		}
 	}
 	if err == nil && from.key.Scope == a.grant.CacheScope && a.isReadCleared(from.key.Name, made.State) {
@@ -255,14 +268,19 @@ func (c *Caches) copyOffer(ctx context.Context, o *openCache, from offer) error 
 	}
 	o.offeredState = made.State
 	if from.key.Scope != a.grant.CacheScope {
-		made.ReadFrom, origin, label = from.lease, origin+", from the client whose caches this job may read", fromReadScope
+		made.ReadFrom = from.lease
+		origin += ", from the client whose caches this job may read"
+		label = fromReadScope
 	}
 	if o.copy != nil {
 		origin += ", which is newer than this worker's"
 	}
 	made.AddAncestor(o.saved.GetLease())
 	c.replaceCopy(o, made)
-	o.sources, o.origin, o.label, o.isOld = sources, origin, label, from.key.Name == o.oldName
+	o.sources = sources
+	o.origin = origin
+	o.label = label
+	o.isOld = from.key.Name == o.oldName
 	return nil
 }
 
@@ -289,7 +307,9 @@ func (c *Caches) startEmpty(o *openCache, why string, isPartial bool) error {
 		made.AddAncestor(o.saved.GetLease())
 	}
 	c.replaceCopy(o, made)
-	o.sources, o.origin, o.label = nil, "starts empty, since "+why, fromNowhere
+	o.sources = nil
+	o.origin = "starts empty, since " + why
+	o.label = fromNowhere
 	return nil
 }
 

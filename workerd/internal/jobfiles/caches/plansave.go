@@ -38,7 +38,8 @@ func (o *openCache) hasRival() bool {
 // will not be. It runs before the job's result is reported, since only a running job may look
 // caches up.
 func (c *Caches) planSaving(set []*openCache, log io.Writer) {
-	a, lease := c.attempt, c.attempt.grant.Proof.GetLease()
+	a := c.attempt
+	lease := c.attempt.grant.Proof.GetLease()
 	explain := func(o *openCache, format string, args ...any) {
 		logline.Write(log, logtext.Cache+"%s: kept on this worker, but not saved for others: %s", o.text, fmt.Sprintf(format, args...))
 	}
@@ -79,7 +80,9 @@ func (c *Caches) planSaving(set []*openCache, log io.Writer) {
 	slices.SortFunc(set, func(x, y *openCache) int { return cmp.Compare(y.copy.CountBytes(), x.copy.CountBytes()) })
 	var parts []savePart
 	for _, o := range set {
-		own, state, sources := o.copy, o.copy.State, o.sources
+		own := o.copy
+		state := o.copy.State
+		sources := o.sources
 		own.AddAncestor(lease)
 		own.IsPartial = false
 		parts = append(parts, savePart{key: own.Key, bytes: own.CountBytes(),
@@ -96,7 +99,8 @@ func (c *Caches) planSaving(set []*openCache, log io.Writer) {
 // specific names, so that neither job loses its work. If the set must not be saved, chooseNames
 // returns one of its caches and the reason.
 func (c *Caches) chooseNames(set []*openCache) (*openCache, string) {
-	a, ctx := c.attempt, context.Background() // not the job's context, which ends at the job's time limit
+	a := c.attempt
+	ctx := context.Background() // not the job's context, which ends at the job's time limit
 	mustFork := false
 	for _, o := range set {
 		saved, err := a.findFirstSaved(ctx, a.grant.CacheScope, o.names, true)
@@ -126,7 +130,8 @@ func (c *Caches) chooseNames(set []*openCache) (*openCache, string) {
 		if o.saved.GetCacheName() != name {
 			// Save it under the new name, even if it was only read from another scope: a set is
 			// saved whole.
-			o.saved, o.isChanged = nil, true
+			o.saved = nil
+			o.isChanged = true
 		}
 	}
 	for _, o := range set {
@@ -173,7 +178,8 @@ func (a *Attempt) findSavedCommand(ctx context.Context, saved *pb.Bundle) string
 
 // isWorthSaving reports whether caches differ enough from their saved versions.
 func isWorthSaving(set []*openCache) bool {
-	old, now := savedVersion{at: time.Now()}, savedVersion{fingerprint: "changed", at: time.Now()}
+	old := savedVersion{at: time.Now()}
+	now := savedVersion{fingerprint: "changed", at: time.Now()}
 	for _, o := range set {
 		if o.saved == nil {
 			return true
@@ -181,7 +187,8 @@ func isWorthSaving(set []*openCache) bool {
 		if at := time.UnixMilli(o.saved.CreatedMs); at.Before(old.at) {
 			old.at = at
 		}
-		old.bytes, now.bytes = old.bytes+o.saved.GetManifest().GetBytes(), now.bytes+o.copy.CountBytes()
+		old.bytes += o.saved.GetManifest().GetBytes()
+		now.bytes += o.copy.CountBytes()
 	}
 	return old.differsEnough(now)
 }

@@ -81,7 +81,8 @@ func (a *Attempt) findFirstSaved(ctx context.Context, scope string, names []stri
 	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.isSlow, a.isUnreachable = true, !isWarm
+	a.isSlow = true
+	a.isUnreachable = !isWarm
 	return nil, errUnreachable
 }
 

@@ -132,12 +132,14 @@ func (s *saver) countPending() int {
 // overdueTimeout), or small and in the checkout. It reports whether the job interrupts its saving.
 func (s *saver) awaitPacking(ctx context.Context, key dirstore.Key, isInCheckout bool) (interrupts bool) {
 	s.mu.Lock()
-	i, since := s.findLast(key), s.dueSince[key]
+	i := s.findLast(key)
+	since := s.dueSince[key]
 	if i < 0 {
 		s.mu.Unlock()
 		return false
 	}
-	r, wait := s.queue[i], time.Duration(0)
+	r := s.queue[i]
+	wait := time.Duration(0)
 	if !since.IsZero() && time.Since(since) >= overdueTimeout {
 		wait = packWaitTimeout
 		delete(s.dueSince, key)
@@ -202,7 +204,8 @@ func (s *saver) run(ctx context.Context) {
 			result = saveInterrupted
 		case err != nil:
 			result = saveFailed
-			job, why := r.attempt.grant.Proof.GetJob(), client.Message(r.attempt.transfers.ExplainLimit(err))
+			job := r.attempt.grant.Proof.GetJob()
+			why := client.Message(r.attempt.transfers.ExplainLimit(err))
 			s.manager.log.Warn("could not save a cache for other workers", "cache", r.parts[0].key.Name, "job", job, "error", why)
 			s.manager.store.AddNote(r.parts[0].key, "after job %d it was not saved for other workers: %s", job, why)
 		}

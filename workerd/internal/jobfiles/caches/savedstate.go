@@ -75,7 +75,8 @@ func withoutStateFile(entries []bundle.Entry) []bundle.Entry {
 func addStateFile(root *os.Root, all *bundle.Selection, state dirstore.State, sources filetimes.Record) error {
 	all.Entries = withoutStateFile(all.Entries)
 	saved := savedState{Format: stateFormat, Entries: hashEntries(all.Entries), State: state, Sources: sources}
-	next, last := -1, ownerRun{}
+	next := -1
+	last := ownerRun{}
 	err := tree.Walk(root, func(_ tree.Dir, name string, s tree.Stat) error {
 		if name == "." {
 			saved.Top = topDir{s.Mode &^ fs.ModeDir, s.Modified}
@@ -85,7 +86,8 @@ func addStateFile(root *os.Root, all *bundle.Selection, state dirstore.State, so
 		}
 		if run := (ownerRun{last.First, s.UID, s.GID, s.Mode & setIDBits}); run != last || next < 0 {
 			run.First = next
-			saved.Owners, last = append(saved.Owners, run), run
+			saved.Owners = append(saved.Owners, run)
+			last = run
 		}
 		next++
 		return nil
@@ -124,10 +126,12 @@ func readSavedState(ctx context.Context, reader *bundle.Reader) (*savedState, []
 // mode and time. Owners are restored only for a container. On the host, all files belong to the
 // job's user.
 func (s *savedState) restoreAttributes(root *os.Root, entries []bundle.Entry, keepsOwners bool) error {
-	runs, run := s.Owners, ownerRun{}
+	runs := s.Owners
+	run := ownerRun{}
 	for i, e := range slices.Concat([]bundle.Entry{{Name: ".", Type: bundle.Dir, Mode: s.Top.Mode}}, entries) {
 		if len(runs) > 0 && runs[0].First == i-1 {
-			run, runs = runs[0], runs[1:]
+			run = runs[0]
+			runs = runs[1:]
 		}
 		isOwnedByRoot := run.UID == 0 && run.GID == 0
 		isTop := i == 0

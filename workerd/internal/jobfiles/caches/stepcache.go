@@ -50,7 +50,8 @@ func stepScope(k dirstore.Key, architecture string) string {
 // PrepareStepCache fills an empty step cache from another source, if there is one. If the pool
 // shares step caches, the cache is saved after a successful build.
 func (a *Attempt) PrepareStepCache(ctx context.Context, c StepCache, log io.Writer) error {
-	name, isShared := nameCache(c.Architecture, "obuilder", c.Name), a.grant.Files.GetShareCaches() == pb.CacheSharing_CACHE_SHARING_ALL
+	name := nameCache(c.Architecture, "obuilder", c.Name)
+	isShared := a.grant.Files.GetShareCaches() == pb.CacheSharing_CACHE_SHARING_ALL
 	if !isShared && a.grant.Files.GetReadScope() == "" {
 		return nil
 	}
@@ -96,12 +97,14 @@ func (a *Attempt) PrepareStepCache(ctx context.Context, c StepCache, log io.Writ
 // fillStepCache fills a cache from the first source that works, and says which. Without one, the directory is
 // empty. An error means that it could not be emptied again.
 func (a *Attempt) fillStepCache(ctx context.Context, name string, c StepCache, isShared bool) (origin string, err error) {
-	own, other := a.ownKey(name), a.readKey(name)
+	own := a.ownKey(name)
+	other := a.readKey(name)
 	restore := func(key dirstore.Key) (string, error) {
 		how, _, err := a.restoreSaved(ctx, key, cacheFill{dir: c.Dir, owner: &c.Owner})
 		return how, err
 	}
-	origin, label := "starts empty", fromNowhere
+	origin = "starts empty"
+	label := fromNowhere
 	defer func() { a.manager.metrics.cacheStarts.WithLabelValues(label).Inc() }()
 	for _, source := range []struct {
 		isPossible bool

@@ -45,7 +45,8 @@ func (u *Update) compareGit(root *os.Root) (differences []*gitDifference, err er
 			return nil, err
 		}
 		sent := u.readSentRefs(prefix)
-		d.refs, d.usersRefs = onDisk.selectDiffering(sent), sent.selectDiffering(onDisk)
+		d.refs = onDisk.selectDiffering(sent)
+		d.usersRefs = sent.selectDiffering(onDisk)
 		if d.hasOtherIndex || len(d.refs) > 0 {
 			differences = append(differences, d)
 		}

@@ -76,7 +76,8 @@ func (g gitChanges) addChange(old, f *tree.File) {
 	if parts == nil {
 		return
 	}
-	gitDir, name := parts[1], parts[2]
+	gitDir := parts[1]
+	name := parts[2]
 	if g[gitDir] == nil {
 		g[gitDir] = &commitFiles{gitDir: gitDir}
 	}
@@ -178,7 +179,8 @@ func (g gitChanges) hasStaged(sent []tree.File, read readFunc) bool {
 		if err != nil {
 			return true
 		}
-		isNew, isUsers := map[uint64]bool{}, listSentIndexWords(sent, gitDir, read)
+		isNew := map[uint64]bool{}
+		isUsers := listSentIndexWords(sent, gitDir, read)
 		for _, id := range c.newIDs {
 			if prefix, err := strconv.ParseUint(id[:min(len(id), 2*prefixBytes)], 16, 64); err == nil && !isUsers[id] {
 				isNew[prefix] = true

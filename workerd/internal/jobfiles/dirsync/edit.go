@@ -153,7 +153,8 @@ func (e *editor) noteRefusal(name string, why error) {
 	refusal := &pb.RefusedEdit{Name: []byte(name), Reason: strings.ToValidUTF8(why.Error(), "?")}
 	if why == errChangedByJob && e.edit.SaveWins {
 		e.conflicts[name] = true
-		refusal.IsConflict, refusal.Version = true, e.readVersion(name, maxOfferedBytes-e.offeredBytes)
+		refusal.IsConflict = true
+		refusal.Version = e.readVersion(name, maxOfferedBytes-e.offeredBytes)
 		refusal.Reason = "the command has made a directory of that name, or a file too large to copy; move that away there"
 		e.offeredBytes += int64(len(refusal.Version.GetContent()))
 	}
@@ -167,7 +168,8 @@ func (e *editor) readVersion(name string, maxBytes int64) *pb.FileVersion {
 	v := &pb.FileVersion{Type: uint32(tree.TypeOf(stat.Mode)), IsExecutable: stat.Mode&0o100 != 0}
 	switch {
 	case tree.IsGone(err):
-		v, err = &pb.FileVersion{}, nil
+		v = &pb.FileVersion{}
+		err = nil
 	case err == nil && stat.Mode.Type() == fs.ModeSymlink:
 		var target string
 		target, err = e.disk.Readlink(name)
@@ -221,7 +223,8 @@ func (e *editor) hasOnlyNewMode(old *tree.File) bool {
 		return false
 	}
 	changed := *old
-	changed.IsExecutable, changed.Stamp = !old.IsExecutable, 0
+	changed.IsExecutable = !old.IsExecutable
+	changed.Stamp = 0
 	return e.isOnDisk(old.Name, &changed)
 }
 
@@ -394,7 +397,8 @@ func (u *Update) patchRecord(changed map[string]tree.File) {
 func (e *editor) followHeads() error {
 	moved := e.listMovedHeads(e.root)
 	for _, prefix := range moved {
-		jobs, users := readHead(readFromDisk(e.root), prefix), readHead(preferTexts(e.settings, e.readAsSent), prefix)
+		jobs := readHead(readFromDisk(e.root), prefix)
+		users := readHead(preferTexts(e.settings, e.readAsSent), prefix)
 		if jobs.commit != users.commit || users == readHead(e.readAsSent, prefix) {
 			e.isGitBehind = e.edit.SaveWins // only for newer clients, since an older one does not try again
 			return errMovedHead

@@ -40,7 +40,8 @@ func (s *staging) newPath() string {
 
 // stageFiles prepares all that an edit writes, and gives its files their digests.
 func (s *staging) stageFiles(ctx context.Context, edit *layers.Edit) error {
-	s.paths, s.settings = map[string]string{}, map[string][]byte{}
+	s.paths = map[string]string{}
+	s.settings = map[string][]byte{}
 	entries, err := edit.Reader.Entries(ctx)
 	if err != nil {
 		return err

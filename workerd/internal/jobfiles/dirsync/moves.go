@@ -18,7 +18,9 @@ func (u *Update) findIgnoredMoves(root *os.Root, files []tree.File) (moves []*pb
 	if len(vanished) == 0 {
 		return nil, nil
 	}
-	byStamp, byDigest, hasSize := map[uint64]*tree.File{}, map[tree.Digest]*tree.File{}, map[int64]bool{}
+	byStamp := map[uint64]*tree.File{}
+	byDigest := map[tree.Digest]*tree.File{}
+	hasSize := map[int64]bool{}
 	for _, f := range vanished {
 		byStamp[f.Stamp] = f
 		if f.Size > 0 {

@@ -60,7 +60,8 @@ func makePlan(ctx context.Context, root *os.Root, last *Record, upload *layers.T
 	if err := digestDoubtful(ctx, last, upload); err != nil {
 		return nil, err
 	}
-	hasLeavers, mayRevealHidden := false, false
+	hasLeavers := false
+	mayRevealHidden := false
 	for _, f := range tree.Diff(last.files, upload.Files) {
 		hasLeavers = hasLeavers || f == nil
 		if len(last.Hidden) > 0 && f != nil && decidesWhatBelongs(f) {
@@ -218,7 +219,8 @@ func (p *planner) openViews(ctx context.Context, disk readFunc) error {
 		if text, isNew := texts[name]; isNew {
 			return text, nil
 		}
-		old, f := tree.Find(p.last.files, name), tree.Find(p.upload.Files, name)
+		old := tree.Find(p.last.files, name)
+		f := tree.Find(p.upload.Files, name)
 		isLeaving := old != nil && (f == nil || f.Type != old.Type)
 		staysOnDisk := p.isIgnored[name] || p.isKept[name]
 		if isLeaving && !p.isRefused(old, f) && !staysOnDisk {
@@ -261,7 +263,8 @@ func (p *planner) planLeaving(leaving []*tree.File) error {
 			p.markIncomplete(path.Dir(old.Name))
 		case stayAsSent:
 			f := *old
-			f.Layer, f.Flags = editLayer, 0
+			f.Layer = editLayer
+			f.Flags = 0
 			p.staying = append(p.staying, f)
 		case lookInside:
 			if p.wasDirInUsersTree(old) && !p.after.belongs(old.Name, old.Type) {

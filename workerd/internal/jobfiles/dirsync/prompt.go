@@ -27,7 +27,8 @@ func (u *Update) FindChanges(root *os.Root, clockDir string) (*Changes, error) {
 	if err != nil {
 		return nil, err
 	}
-	record, trial := *u.Record, *u
+	record := *u.Record
+	trial := *u
 	record.Departed = departures{}
 	trial.Record = &record
 	trial.offered = nil
@@ -100,7 +101,8 @@ func (u *Update) withholdDeclinedFiles() {
 		old := tree.Find(u.files, name)
 		isRemovedFile := declined.fileType == tree.Absent && old != nil && old.Type == tree.Regular
 		if claim, ok := u.claims[name]; ok && (declined.fileType == tree.Regular || isRemovedFile) {
-			claim.mayBeByGit, claim.isForOtherBranch = true, true
+			claim.mayBeByGit = true
+			claim.isForOtherBranch = true
 			u.claims[name] = claim
 		}
 	}

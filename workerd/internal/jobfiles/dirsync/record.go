@@ -92,7 +92,8 @@ func ReadRecord(file string, next []tree.File) (*Record, error) {
 
 // Write stores the record.
 func (r *Record) Write(file string) error {
-	r.Version, r.Held = recordVersion, nil
+	r.Version = recordVersion
+	r.Held = nil
 	for name := range r.isHeld {
 		r.Held = append(r.Held, []byte(name))
 	}

@@ -88,7 +88,8 @@ func (u *Update) claimChanges(root *os.Root, all *Changes) {
 		next.mayBeByGit = next.mayBeByGit || mayBeByGit
 		claims[name] = next
 	}
-	u.claims, u.hadOtherHead = claims, all.hasOtherHead
+	u.claims = claims
+	u.hadOtherHead = all.hasOtherHead
 	u.hasOutdatedStash = u.hasOutdatedStash && all.HasMovedHead
 	for _, mark := range all.lackedObjectMarks {
 		_ = root.Remove(mark) // if the mark stays, later commands are warned too
@@ -185,7 +186,9 @@ func (e *editor) hasWithheldVersion(name string) bool {
 // selectNames returns a copy of the changes that has only the wanted names.
 func (c *Changes) selectNames(isWanted func(name string) bool) *Changes {
 	part := &Changes{Commits: c.Commits, Notes: c.Notes, files: c.files}
-	part.HasMovedHead, part.HasLackedObject, part.HasMissedHistory = c.HasMovedHead, c.HasLackedObject, c.HasMissedHistory
+	part.HasMovedHead = c.HasMovedHead
+	part.HasLackedObject = c.HasLackedObject
+	part.HasMissedHistory = c.HasMissedHistory
 	for _, e := range c.Written {
 		if isWanted(e.Name) {
 			part.Written = append(part.Written, e)

@@ -92,7 +92,8 @@ func (t *twinFinder) findTwin(name string) string {
 	if !t.ignoresCase || tree.IsInGit(name) {
 		return ""
 	}
-	parent, base := path.Dir(name), path.Base(name)
+	parent := path.Dir(name)
+	base := path.Base(name)
 	listing := t.listDirectory(parent)
 	if _, isListed := slices.BinarySearch(listing, base); isListed {
 		return ""

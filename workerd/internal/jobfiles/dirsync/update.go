@@ -289,7 +289,8 @@ func (u *Update) recordStart(ctx context.Context, root *os.Root, clockDir string
 	}
 	for _, prefix := range listRepositories(u.files) {
 		// record these files as empty unless they were sent, since the job may create them
-		u.gitSettings[prefix+".git/config"], u.gitSettings[prefix+".git/info/exclude"] = nil, nil
+		u.gitSettings[prefix+".git/config"] = nil
+		u.gitSettings[prefix+".git/info/exclude"] = nil
 	}
 	for i := range u.files {
 		f := &u.files[i]

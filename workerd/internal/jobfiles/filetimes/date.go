@@ -140,8 +140,10 @@ func (s *Sources) joinHardLinks(all []*source) {
 	for range 2 { // The first pass collects the time in the first link, and the second copies it to the others.
 		for _, f := range all {
 			if first := s.byName[f.SameFile]; first != nil {
-				first.isNew, first.time = first.isNew || f.isNew, max(first.time, f.time)
-				f.isNew, f.time = first.isNew, first.time
+				first.isNew = first.isNew || f.isNew
+				first.time = max(first.time, f.time)
+				f.isNew = first.isNew
+				f.time = first.time
 			}
 		}
 	}
@@ -167,7 +169,8 @@ func restoreTimes(all []*source, caches []Cache) (earliest, wholeSecond int64) {
 		earliest = max(earliest, c.Newest+minStep)
 		if c.NewestOutput != 0 {
 			c.NewestOutput = nextSecond(max(c.NewestOutput, c.Record.Newest()))
-			deciding, wholeSecond = append(deciding, c), max(wholeSecond, c.NewestOutput)
+			deciding = append(deciding, c)
+			wholeSecond = max(wholeSecond, c.NewestOutput)
 		}
 	}
 	// If no cache has outputs, use any record, so that sources keep the times that Go's test cache
@@ -180,9 +183,11 @@ func restoreTimes(all []*source, caches []Cache) (earliest, wholeSecond int64) {
 		var needed int64
 		for _, c := range deciding {
 			if e, found := c.Record.findEntry(f.id); found && e.fate < touched {
-				f.time, f.lastFate = max(f.time, e.time), max(f.lastFate, e.fate)
+				f.time = max(f.time, e.time)
+				f.lastFate = max(f.lastFate, e.fate)
 			} else {
-				needed, f.lastFate = max(needed, c.NewestOutput), max(f.lastFate, e.fate)
+				needed = max(needed, c.NewestOutput)
+				f.lastFate = max(f.lastFate, e.fate)
 			}
 		}
 		f.isNew = f.time == 0 || f.time < needed
@@ -220,7 +225,8 @@ func (s *Sources) followNewLinks(root *os.Root, all []*source) {
 // root or form a loop.
 func resolveLinks(root *os.Root, name string) string {
 	const maxLinks = 40
-	resolved, rest := ".", strings.Split(name, "/")
+	resolved := "."
+	rest := strings.Split(name, "/")
 	for links := 0; len(rest) > 0; {
 		next := path.Join(resolved, rest[0])
 		target, err := root.Readlink(next)
@@ -307,7 +313,8 @@ func chooseNewTimes(ctx context.Context, fresh []*source, earliest int64, o Opti
 		switch isLast := i == len(fresh)-1; {
 		case !isLast && compareOrder(f, fresh[i+1]) == 0:
 		case room >= second && (isLast || isFarBefore(f, fresh[i+1])):
-			t, room = t-second, room-second
+			t -= second
+			room -= second
 		case !isLast:
 			t -= minStep
 		}

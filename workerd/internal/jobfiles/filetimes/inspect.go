@@ -95,7 +95,8 @@ func hasDigest(root *os.Root, f *source) bool {
 		return false
 	}
 	defer file.Close()
-	sum, header := sha256.New(), ""
+	sum := sha256.New()
+	header := ""
 	if f.Origin == Checkout {
 		header = fmt.Sprintf("blob %d\x00", f.stat.Size)
 		if len(f.Digest) == sha1.Size {

@@ -60,7 +60,8 @@ func (c *Cluster) FailNext(errs ...error) {
 
 func (c *Cluster) nextFault() (err error) {
 	if len(c.faults) > 0 {
-		err, c.faults = c.faults[0], c.faults[1:]
+		err = c.faults[0]
+		c.faults = c.faults[1:]
 	}
 	return err
 }

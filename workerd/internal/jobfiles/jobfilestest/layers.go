@@ -30,7 +30,8 @@ func (c *Cluster) UploadLayer(t testing.TB, s *Stack, dir string) *pb.UploadLaye
 	defer root.Close()
 	files, err := tree.Scan(root, nil, func(name string, _ tree.Type) bool { return !tree.IsInGit(name) })
 	check(t, err)
-	listing, isChanged := &pb.LayerListing{}, map[string]bool{}
+	listing := &pb.LayerListing{}
+	isChanged := map[string]bool{}
 	for old, f := range tree.Diff(s.files, files) {
 		if f == nil {
 			listing.Removed = append(listing.Removed, []byte(old.Name))

@@ -99,7 +99,9 @@ func (w *Worker) RunUntil(spec *pb.JobSpec, line string, then func(stop context.
 	for tick := time.Tick(time.Millisecond); w.CountSaves() > 0; {
 		<-tick
 	}
-	r.Log, r.LeftCache, r.Artifacts = log.text.String(), files.LeftCache(), w.cluster.describeArtifacts(w.t, r.Job)
+	r.Log = log.text.String()
+	r.LeftCache = files.LeftCache()
+	r.Artifacts = w.cluster.describeArtifacts(w.t, r.Job)
 	return r
 }
 
@@ -108,7 +110,8 @@ func (w *Worker) newGrant(spec *pb.JobSpec) transfer.Grant {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.scopes = append(c.scopes, w.Scope)
-	lease, files := uint64(len(c.scopes)), proto.CloneOf(w.Files)
+	lease := uint64(len(c.scopes))
+	files := proto.CloneOf(w.Files)
 	files.Source = spec.Upload
 	if spec.Layers != nil {
 		files.MoreLayers = spec.Layers.Files[1:]

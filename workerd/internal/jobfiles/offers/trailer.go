@@ -51,7 +51,8 @@ func readTrailer(file *os.File) (*Offer, error) {
 	if err != nil {
 		return nil, err
 	}
-	footer, end := make([]byte, footerBytes), info.Size()-int64(footerBytes)
+	footer := make([]byte, footerBytes)
+	end := info.Size() - int64(footerBytes)
 	if _, err := file.ReadAt(footer, end); err != nil || string(footer[8:]) != magic {
 		return nil, errNoOffer
 	}

@@ -63,9 +63,11 @@ func (d digestList) describeEntry(e bundle.Entry, dir string, origin filetimes.O
 		s.Mode = fs.ModeDir
 	case bundle.Symlink:
 		sum := sha256.Sum256([]byte(e.Link))
-		s.Mode, s.Digest = fs.ModeSymlink, sum[:]
+		s.Mode = fs.ModeSymlink
+		s.Digest = sum[:]
 	case bundle.HardLink:
-		s.Digest, s.SameFile = d[e.Link], path.Join(dir, e.Link)
+		s.Digest = d[e.Link]
+		s.SameFile = path.Join(dir, e.Link)
 	}
 	return s
 }
@@ -83,7 +85,8 @@ func (a *Attempt) UnpackInputs(ctx context.Context, into jobtree.Tree, owner *bu
 	a.inputFiles = map[string]bool{}
 	for i, id := range a.grant.Files.Inputs {
 		what := fmt.Sprintf("the artifacts of job %d", a.grant.Spec.Inputs[i])
-		options, digests := bundle.UnpackOptions{KeepOutsideLinks: true, RefuseGit: true, Owner: owner}, digestList{}
+		options := bundle.UnpackOptions{KeepOutsideLinks: true, RefuseGit: true, Owner: owner}
+		digests := digestList{}
 		if a.hasCaches() {
 			options.Digested = digests.addDigest
 		}

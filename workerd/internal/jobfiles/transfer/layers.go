@@ -29,7 +29,8 @@ func (a *Attempt) ReadLayers(ctx context.Context, log io.Writer, use func(contex
 		defer source.startPrefetching(ctx, borrowed)()
 		limits := a.grant.Limits()
 		// allow twice the limits, since .git comes in addition to the files
-		limits.Files, limits.Bytes = 2*limits.Files, 2*limits.Bytes
+		limits.Files = 2 * limits.Files
+		limits.Bytes = 2 * limits.Bytes
 		upload, err := layers.Open(ctx, a.grant.Spec.GetLayers(), source.layers, limits)
 		if err != nil {
 			return err

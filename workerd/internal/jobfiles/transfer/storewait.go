@@ -34,7 +34,8 @@ func (w *storeWait) noteProgress(sent, _ int64) {
 	defer w.mu.Unlock()
 	w.isSending = true
 	if sent > w.mostSent {
-		w.mostSent, w.since = sent, time.Now()
+		w.mostSent = sent
+		w.since = time.Now()
 		w.stopLocked()
 	}
 }
@@ -56,7 +57,8 @@ func (w *storeWait) noteTry(err error) {
 		w.since = time.Now()
 		w.stopLocked()
 	}
-	w.isSending, w.wasAway = false, isAway
+	w.isSending = false
+	w.wasAway = isAway
 }
 
 func (w *storeWait) stop() {

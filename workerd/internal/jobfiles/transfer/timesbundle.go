@@ -22,7 +22,8 @@ func (a *Attempt) UnpackSingleBundle(ctx context.Context, dir string, sources *f
 	if err != nil {
 		return err
 	}
-	options, digests := bundle.UnpackOptions{KeepOutsideLinks: true}, digestList{}
+	options := bundle.UnpackOptions{KeepOutsideLinks: true}
+	digests := digestList{}
 	if a.hasCaches() {
 		options.Digested = digests.addDigest
 	}

@@ -35,7 +35,8 @@ func (a *Attempt) ScanWorkspace(ctx context.Context, end WorkspaceEnd, log io.Wr
 	if a == nil || a.workspace == nil || !end.HasStarted {
 		return nil
 	}
-	w, log := a.workspace, logline.AfterOutput(log)
+	w := a.workspace
+	log = logline.AfterOutput(log)
 	changes, err := a.findLastChanges(end)
 	if err != nil && end.hasExited() && w.request.WriteBack {
 		return jobfault.Failed("could not find out which files the command has changed: %v", err)
@@ -192,7 +193,9 @@ func (a *Attempt) keepWorkspace(ctx context.Context, w *openWorkspace, hasStarte
 	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.leftCache, a.workspace, a.update = w.key.ID(), nil, nil
+	a.leftCache = w.key.ID()
+	a.workspace = nil
+	a.update = nil
 	return nil
 }
 
@@ -201,7 +204,8 @@ func (a *Attempt) dropWorkspace(w *openWorkspace, why string) {
 	a.manager.workspaceJobs.CompareAndDelete(w.key.ID(), a.grant.Proof.GetJob())
 	a.manager.store.DiscardCopies(w.copy)
 	a.manager.store.AddNote(w.key, "%s", why)
-	a.workspace, a.update = nil, nil
+	a.workspace = nil
+	a.update = nil
 }
 
 // HasChanges reports whether changes of the workspace go back to the client, with the artifacts.

@@ -87,7 +87,8 @@ func (a *Attempt) endEdits() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.putGitBack() // the last scan stores the commits that the shells' refs name
-	s.update, s.dir = nil, ""
+	s.update = nil
+	s.dir = ""
 }
 
 // EditHooks connect a stream of edits to the job's consoles.
@@ -143,7 +144,8 @@ func (a *Attempt) answerEdit(ctx context.Context, to io.Writer, header *pb.TreeE
 func (a *Attempt) takeEdit(ctx context.Context, header *pb.TreeEdit, pieces io.Reader) ([]*pb.RefusedEdit, error) {
 	limits := a.grant.Limits()
 	// allow twice the limits, since .git comes in addition to the files
-	limits.Files, limits.Bytes = 2*limits.Files, 2*limits.Bytes
+	limits.Files = 2 * limits.Files
+	limits.Bytes = 2 * limits.Bytes
 	if err := limits.Check(header.Layer.Files, max(header.Layer.Bytes, bundle.StoredBytes(header.Layer))); err != nil {
 		return nil, err
 	}

@@ -29,7 +29,8 @@ func (a *Attempt) AdoptCaches(ctx context.Context, c *caches.Caches, place cache
 	}
 	if last := a.update.ImageDigest; last != "" && last != place.ImageDigest {
 		w.tellUser(log, "the image has changed: the home starts again, and --fresh also removes what was built with the old one")
-		a.update.Mounts, a.update.Prepared = nil, nil
+		a.update.Mounts = nil
+		a.update.Prepared = nil
 	}
 	a.update.ImageDigest = place.ImageDigest
 	if err := c.HandOverMissingMounts(mountKeeper{a, log}); err != nil {

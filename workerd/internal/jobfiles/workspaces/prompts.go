@@ -46,7 +46,8 @@ func (s *editSession) describePrompt(hasNewLine func() bool, isAlone bool) *pb.P
 		return prompt
 	}
 	s.command.IsIdle = false // the shell may have changed files, even if it has got no line
-	s.isSettled, s.isUnchanged = false, false
+	s.isSettled = false
+	s.isUnchanged = false
 	all, err := s.findChanges()
 	s.command.IsIdle = true // a line that has arrived meanwhile waits in BeginLines
 	if err != nil {         // the check before the next line reports the error
@@ -97,7 +98,8 @@ func (a *Attempt) BeginLines(count int, isAtPrompt bool) {
 		s.headStamps = s.stampHeads()
 	}
 	s.hasUncheckedLines = !followsCheck || count > 1
-	s.isSettled, s.isUnchanged = false, false
+	s.isSettled = false
+	s.isUnchanged = false
 	if isAtPrompt {
 		s.update.MarkBusy(s.command)
 	}
@@ -160,7 +162,8 @@ func (a *Attempt) CompareForGuest() string {
 	if s.dir == "" {
 		return ""
 	}
-	s.hasGuests, s.isUnchanged = true, false
+	s.hasGuests = true
+	s.isUnchanged = false
 	if !s.wantsUsersGit {
 		s.reclaimGit()
 	}

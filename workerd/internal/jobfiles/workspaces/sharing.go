@@ -55,11 +55,13 @@ func (a *Attempt) JoinWorkspace(first *Attempt, notice func(line string), log io
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	w := g.workspace
-	w.request, w.Notice = a.grant.Spec.Workspace, notice
+	w.request = a.grant.Spec.Workspace
+	w.Notice = notice
 	if now, err := filetimes.Now(g.dir); err == nil { // otherwise the first command's start stands in
 		w.startedAt = now
 	}
-	a.workspace, a.update = &w, g.update
+	a.workspace = &w
+	a.update = g.update
 	if len(g.sessions) == 0 { // the other commands have just left
 		a.manager.workspaceJobs.Store(w.key.ID(), a.Job())
 	}
@@ -157,7 +159,8 @@ func (s *editSession) awaitFetch(ctx context.Context, lastHasEnded <-chan struct
 		case err := <-s.fetched:
 			return err
 		case <-lastHasEnded:
-			lastHasEnded, patienceOver = nil, time.After(lastCommandPatience)
+			lastHasEnded = nil
+			patienceOver = time.After(lastCommandPatience)
 		case <-patienceOver:
 			if !s.isFetching() {
 				return errNotFetched

@@ -30,7 +30,8 @@ func (a *Attempt) withholdChanges(changes *dirsync.Changes, end WorkspaceEnd) st
 // withholdCommits stores the git commits and stashes that a user made interactively, for download
 // only. Those made by a script are dropped.
 func (a *Attempt) withholdCommits(changes *dirsync.Changes, end WorkspaceEnd, log io.Writer) {
-	w, spec := a.workspace, a.grant.Spec
+	w := a.workspace
+	spec := a.grant.Spec
 	isByHand := spec.GetTerminal() != nil || w.request.GetFollowsEdits()
 	if len(changes.Commits) == 0 || !isByHand || !w.request.WriteBack {
 		changes.Commits = nil
@@ -59,6 +60,8 @@ func (w *openWorkspace) storeForDownload(changes *dirsync.Changes, end Workspace
 	if !hasResult && !end.IsRescuable {
 		return false
 	}
-	w.changes, w.isWithheld, w.isRescued = changes, true, !hasResult
+	w.changes = changes
+	w.isWithheld = true
+	w.isRescued = !hasResult
 	return true
 }

@@ -138,7 +138,8 @@ func (a *Attempt) takeWorkspace(w *openWorkspace, next *layers.Tree) (_ *dirsync
 	idle := store.RemoveIdle(func(c *dirstore.Copy) bool { return c.Key == w.key && (w.request.Fresh || c.Project == w.SeenAs) })
 	slices.SortFunc(idle, func(x, y *dirstore.Copy) int { return cmp.Or(cmp.Compare(y.Filled, x.Filled), x.Made.Compare(y.Made)) })
 	if len(idle) > 0 && !w.request.Fresh {
-		w.copy, idle = idle[0], idle[1:]
+		w.copy = idle[0]
+		idle = idle[1:]
 	}
 	store.DiscardCopies(idle...)
 	note := store.TakeNote(w.key)
@@ -216,7 +217,8 @@ func (a *Attempt) startEmptyWorkspace(ctx context.Context, w *openWorkspace, upl
 		return err
 	}
 	w.dirName = a.chooseDirName(w, string(report.DirName))
-	checkout, home := filepath.Join(w.Dir, w.dirName), filepath.Join(w.Dir, "home")
+	checkout := filepath.Join(w.Dir, w.dirName)
+	home := filepath.Join(w.Dir, "home")
 	err = errors.Join(os.Mkdir(w.copy.TreeDir(), 0o700), owndir.RemoveAll(home),
 		nofollow.Make(checkout, w.Owner), os.Chmod(checkout, 0o755), nofollow.Make(home, w.Owner), os.Chmod(home, 0o700))
 	if err != nil {
@@ -271,7 +273,8 @@ func (a *Attempt) updateWorkspace(ctx context.Context, w *openWorkspace, last *d
 
 // describeStart tells the user whatever makes this command differ from one in their own directory.
 func (a *Attempt) describeStart(w *openWorkspace, whyCold string, log io.Writer) {
-	u, worker := a.update, a.grant.Proof.GetWorker()
+	u := a.update
+	worker := a.grant.Proof.GetWorker()
 	if u.IsCold() {
 		logline.Write(log, "Workspace: new, with %s", logline.DescribeSize(u.Written, u.Bytes))
 	} else {

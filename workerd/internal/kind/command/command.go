@@ -187,7 +187,8 @@ func (a *attempt) runInDir(ctx context.Context, dir string, out io.Writer) (*pb.
 	}
 	ended, err := a.RunPrepareScript(ctx, out, func(argv []string, streams *supervise.Streams) (*pb.Outcome, error) {
 		script := a.newCommand(ctx, a.Checkout(), nil)
-		script.Argv, script.Streams = argv, streams
+		script.Argv = argv
+		script.Streams = streams
 		return a.runKeepingMounts(ctx, script, out)
 	})
 	if ended != nil || err != nil {
@@ -201,7 +202,9 @@ func (a *attempt) runInDir(ctx context.Context, dir string, out io.Writer) (*pb.
 		}
 	}
 	command := a.newCommand(ctx, dir, a.Task.Console)
-	command.Argv, command.Stdin, command.Result = a.program.Argv, a.program.Stdin, a.program.Result
+	command.Argv = a.program.Argv
+	command.Stdin = a.program.Stdin
+	command.Result = a.program.Result
 	if a.Task.Guests != nil {
 		command.ServeGuests = a.serveGuests
 	}
@@ -317,6 +320,7 @@ func outcomeOf(exit supervise.Exit) *pb.Outcome {
 		failed = executor.Failed("the program was %s", exit)
 	}
 	// a code above 2^31 becomes negative, as in %ERRORLEVEL% on Windows
-	failed.ExitCode, failed.Signal = int32(max(0, exit.Code)), exit.SignalName()
+	failed.ExitCode = int32(max(0, exit.Code))
+	failed.Signal = exit.SignalName()
 	return failed
 }

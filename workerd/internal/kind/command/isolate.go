@@ -123,9 +123,11 @@ func (a *attempt) addTemporaryDirs(view *supervise.View, dir string, env []strin
 		if err != nil {
 			return err
 		}
-		view.Mounts, covered = append(view.Mounts, mount), append(covered, target)
+		view.Mounts = append(view.Mounts, mount)
+		covered = append(covered, target)
 	}
-	view.Imports, view.ImportsFrom = paths.imported, systemd.MachineMounts
+	view.Imports = paths.imported
+	view.ImportsFrom = systemd.MachineMounts
 	view.Shared = slices.Concat(view.Shared, paths.visible, []string{a.area.WorkDir})
 	if len(a.Task.Secrets) > 0 && a.area.Secrets != nil {
 		view.Shared = append(view.Shared, a.area.Secrets.Dir())

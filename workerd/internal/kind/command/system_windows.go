@@ -46,11 +46,13 @@ func (a *attempt) runProgram(ctx context.Context, c supervise.Command, out io.Wr
 			return exit, kill, fmt.Errorf("make the job's home: %w", err)
 		}
 	}
-	result, path := c.Result, filepath.Join(a.Dir, "output")
+	result := c.Result
+	path := filepath.Join(a.Dir, "output")
 	if result == nil {
 		return a.runWithLimits(ctx, c, out)
 	}
-	c.Result, c.Env = nil, append(c.Env, "WEIR_OUTPUT="+path)
+	c.Result = nil
+	c.Env = append(c.Env, "WEIR_OUTPUT="+path)
 	if exit, kill, err = a.runWithLimits(ctx, c, out); err != nil {
 		return exit, kill, err
 	}

@@ -52,8 +52,10 @@ func (k Kind) startScript(u *User, script string) *User {
 func (k Kind) checkExactStreams(t *testing.T) {
 	data := make([]byte, 3<<20)
 	_, _ = rand.Read(data) // rand.Read never fails
-	u, checkout := NewUser(t, false), ""
-	u.Console.Stdin, u.Console.Started = bytes.NewReader(data), func(path string) { checkout = path }
+	u := NewUser(t, false)
+	checkout := ""
+	u.Console.Stdin = bytes.NewReader(data)
+	u.Console.Started = func(path string) { checkout = path }
 	k.startScript(u, `cat /dev/stdin >/dev/stdout; printf '%s\r' "$WEIR_CHECKOUT ${CI-unset}" >/dev/stderr; test -t 1 || exit 3`).WantExit(3)
 	if u.Stdout.String() != string(data) || u.Stderr.String() != checkout+" unset\r" || strings.Contains(u.Log.String(), "unset") {
 		t.Errorf("%d bytes of output, want the %d of the input; errors %q, checkout %q, log %q", len(u.Stdout.String()), len(data), &u.Stderr, checkout, &u.Log)
@@ -105,7 +107,8 @@ func (k Kind) checkBackgroundOutput(t *testing.T) {
 }
 
 func (k Kind) checkSuspension(t *testing.T) {
-	u, resumes := NewUser(t, true), make(chan func(), 1)
+	u := NewUser(t, true)
+	resumes := make(chan func(), 1)
 	var shown string
 	u.Console.Terminal.Suspended = func(resume func()) { shown = u.Stdout.String(); resumes <- resume }
 	awaitSuspension := func() (resume func()) {
@@ -174,7 +177,8 @@ func (k Kind) checkGuests(t *testing.T) {
 	}
 	NewUser(t, false).Join(job, "no-such-program").WantExit(127)
 
-	leaving, staying := NewUser(t, false).Join(job), NewUser(t, false).Join(job)
+	leaving := NewUser(t, false).Join(job)
+	staying := NewUser(t, false).Join(job)
 	leaving.Type("sleep 1000 & echo $! >pid; echo ready\n")
 	leaving.Await("ready")
 	leaving.stop()
@@ -209,7 +213,8 @@ func (k Kind) checkTimeLimit(t *testing.T) {
 	for limit := 500 * time.Millisecond; limit < 20*time.Second && !want.Match(log.Bytes()); limit *= 3 { // a busy machine needs longer
 		log.Reset()
 		task := k.NewTask("/bin/sh", "-c", `/bin/sh -c 'sleep 1000; :' "$(printf '%s-%s \033[2J\nx' top secret)"; :`)
-		task.TimeLimit, task.GitCredentials = limit, []byte("top-secret") // masked like any secret
+		task.TimeLimit = limit
+		task.GitCredentials = []byte("top-secret") // masked like any secret
 		if o, err := executor.Standard(k.Executor, "w").Run(t.Context(), task, &log); o.GetKind() != pb.OutcomeKind_OUTCOME_TIMED_OUT {
 			t.Fatalf("outcome %v, %v; log %q", o, err, &log)
 		}
@@ -222,7 +227,8 @@ func (k Kind) checkTimeLimit(t *testing.T) {
 // runAsJobAndGuest runs a script as a job and as the guest of another, both at once, and checks each user.
 func (k Kind) runAsJobAndGuest(t *testing.T, hasTerminal bool, script string, check func(u *User, notices *screen)) {
 	t.Parallel()
-	job, guest := NewUser(t, hasTerminal), NewUser(t, hasTerminal)
+	job := NewUser(t, hasTerminal)
+	guest := NewUser(t, hasTerminal)
 	notices := map[*User]*screen{job: {}, guest: {}}
 	for u, lines := range notices {
 		u.Console.Notice = func(line string) { _, _ = io.WriteString(lines, line) }
@@ -284,7 +290,9 @@ func (k Kind) checkGuestOfStoppedJob(t *testing.T) {
 // checkGuestLeftoverAtJobEnd checks that the job's end does not silently kill a leftover process
 // that a guest still waits for.
 func (k Kind) checkGuestLeftoverAtJobEnd(t *testing.T) {
-	job, guest, notices := k.startScript(NewUser(t, false), "read line"), NewUser(t, false), &screen{}
+	job := k.startScript(NewUser(t, false), "read line")
+	guest := NewUser(t, false)
+	notices := &screen{}
 	guest.Console.Notice = func(line string) { _, _ = io.WriteString(notices, line) }
 	guest.Join(job, "/bin/sh", "-c", afterExit+`sleep 0.3; echo alone; sleep 1000) &`)
 	testenv.WaitUntil(t, "the guest has exited", func() bool { return guest.hasEnded() || guest.Stdout.String() != "" })

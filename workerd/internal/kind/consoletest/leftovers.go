@@ -48,7 +48,8 @@ func (k Kind) checkStopDuringLeftovers(t *testing.T) {
 // they ignore it, and that the user is told.
 func (k Kind) checkInterruptDuringLeftovers(t *testing.T) {
 	for _, isGuest := range []bool{false, true} {
-		u, notices := newSlowUser(t, true), &screen{}
+		u := newSlowUser(t, true)
+		notices := &screen{}
 		u.Console.Notice = func(line string) { _, _ = io.WriteString(notices, line) }
 		if isGuest {
 			u.Join(k.startScript(NewUser(t, false), "read line"), "/bin/sh", "-c", endlessLeftover)

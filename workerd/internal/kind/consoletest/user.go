@@ -63,7 +63,8 @@ func NewUser(t *testing.T, hasTerminal bool) *User {
 	u := &User{t: t, keys: keys, sizes: make(chan executor.WindowSize), ended: make(chan struct{}), guests: make(chan executor.Guest)}
 	u.Console = &executor.Console{Stdin: input, Stdout: &u.Stdout, Stderr: &u.Stderr}
 	u.hurry = make(chan struct{})
-	u.Console.Hurry, u.Console.Signalled = u.hurry, func() { u.wasSignalled.Store(true) }
+	u.Console.Hurry = u.hurry
+	u.Console.Signalled = func() { u.wasSignalled.Store(true) }
 	if hasTerminal {
 		u.Console.Terminal = &executor.Terminal{Term: "vt100", Size: executor.WindowSize{Rows: 24, Columns: 80}, Resized: u.sizes}
 	}
@@ -72,7 +73,8 @@ func NewUser(t *testing.T, hasTerminal bool) *User {
 }
 
 func (u *User) end(outcome *pb.Outcome, err error) {
-	u.outcome, u.err = outcome, err
+	u.outcome = outcome
+	u.err = err
 	u.CloseInput()
 	close(u.ended)
 }
@@ -80,7 +82,8 @@ func (u *User) end(outcome *pb.Outcome, err error) {
 // Start starts a job with the user's console.
 func (u *User) Start(e executor.Executor, task executor.Task) *User {
 	ctx, cancel := context.WithCancelCause(context.Background())
-	task.Console, task.Guests = u.Console, u.guests
+	task.Console = u.Console
+	task.Guests = u.guests
 	u.stop = func() { cancel(&executor.CancelledError{Reason: "cancelled", Signal: u.getSignal()}) }
 	go func() { u.end(e.Run(ctx, task, &u.Log)) }()
 	u.t.Cleanup(func() { cancel(executor.ErrKilled); testenv.Receive(u.t, u.ended) })

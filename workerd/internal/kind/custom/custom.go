@@ -184,7 +184,8 @@ func (r *outputReader) close() (string, error) {
 // than executor.MaxOutput, but keeps it above that limit, so that it is still refused as too long.
 func lastLine(from io.Reader) (string, error) {
 	in := bufio.NewReader(from)
-	last, line := "", []byte(nil)
+	last := ""
+	line := []byte(nil)
 	for {
 		part, more, err := in.ReadLine()
 		if len(line) <= executor.MaxOutput {

@@ -156,7 +156,8 @@ func (r *availability) markUnreachable(host string) {
 		return
 	}
 	if r.unreachable == "" {
-		r.unreachable, r.unreachableSince = host, time.Now()
+		r.unreachable = host
+		r.unreachableSince = time.Now()
 	}
 	for _, at := range r.registries {
 		if at.After(r.unreachableSince) {
@@ -172,7 +173,8 @@ func (r *availability) recordUsedImages(images []string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if len(r.registries) >= maxRegistries || r.registries == nil {
-		r.registries, r.engineOnly = map[string]time.Time{}, map[string]bool{}
+		r.registries = map[string]time.Time{}
+		r.engineOnly = map[string]bool{}
 	}
 	for _, image := range images {
 		registry, ok := registryOf(image)
@@ -180,9 +182,11 @@ func (r *availability) recordUsedImages(images []string) {
 			continue
 		}
 		host := registry.RegistryStr()
-		r.registries[host], r.pausedUntil = time.Now(), time.Time{}
+		r.registries[host] = time.Now()
+		r.pausedUntil = time.Time{}
 		if host == r.unreachable {
-			r.engineOnly[host], r.unreachable = true, ""
+			r.engineOnly[host] = true
+			r.unreachable = ""
 		}
 	}
 }

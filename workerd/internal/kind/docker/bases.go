@@ -58,7 +58,8 @@ func (b *baseImageScanner) Write(p []byte) (int, error) {
 			return written, nil
 		}
 		b.parseLine(string(b.line))
-		b.line, p = b.line[:0], rest
+		b.line = b.line[:0]
+		p = rest
 	}
 }
 
@@ -77,7 +78,8 @@ func (b *baseImageScanner) parseLine(line string) {
 		b.parseStepName(m[1])
 	}
 	if strings.HasPrefix(line, "Step ") {
-		b.step, b.from = line, ""
+		b.step = line
+		b.from = ""
 	}
 	if m := classicBase.FindStringSubmatch(line); m != nil {
 		b.from = m[1]

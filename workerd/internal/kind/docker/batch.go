@@ -101,7 +101,8 @@ func (c *jobContext) prepareContext(ctx context.Context, out io.Writer) error {
 
 // findBatchKey proves the job's access to its repository. The key has no checkout if the job must not share one.
 func (c *jobContext) findBatchKey(ctx context.Context, out io.Writer) (batchKey, error) {
-	spec, job := c.attempt.Task.Spec, c.attempt.Task.Spec.GetDocker()
+	spec := c.attempt.Task.Spec
+	job := c.attempt.Task.Spec.GetDocker()
 	hasSentFiles := len(spec.GetInputs()) > 0 || spec.GetUpload() != ""
 	hasOtherFiles := hasSentFiles || job.GetIncludeGit() || job.GetPath() == ""
 	if !c.SharesContexts() || spec.GetGit() == nil || hasOtherFiles {

@@ -183,7 +183,8 @@ func (s *dockerfileScan) checkInstruction(words []string) string {
 	if len(words) < 2 {
 		return ""
 	}
-	name, args := strings.ToUpper(words[0]), words[1:]
+	name := strings.ToUpper(words[0])
+	args := words[1:]
 	rest := strings.Join(args, " ")
 	switch name {
 	case "ONBUILD":
@@ -217,7 +218,8 @@ func (s *dockerfileScan) beginStage(args []string) (base string) {
 	if s.globalValues == nil {
 		s.globalValues = s.values
 	}
-	s.stage, s.values = "", maps.Clone(s.globalValues)
+	s.stage = ""
+	s.values = maps.Clone(s.globalValues)
 	if len(args) == 3 {
 		s.stage = strings.ToLower(args[2])
 	}

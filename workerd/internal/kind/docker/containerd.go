@@ -96,9 +96,11 @@ func askSnapshotterRoot(ctx context.Context, socket, snapshotter string) string 
 		return ""
 	}
 	const (
-		replyPlugins                        = 1
-		pluginType, pluginID, pluginExports = 1, 2, 5
-		mapKey, mapValue                    = 1, 2
+		replyPlugins     = 1
+		pluginType       = 1
+		pluginID         = 2
+		pluginExports    = 5
+		mapKey, mapValue = 1, 2
 	)
 	for _, plugin := range readFields(reply.ProtoReflect().GetUnknown(), replyPlugins) {
 		if readString(plugin, pluginType) != "io.containerd.snapshotter.v1" || readString(plugin, pluginID) != snapshotter {

@@ -117,7 +117,8 @@ func chooseTimes(files []contextFile, now time.Time, needsWholeSecond func(fileO
 			room += timeStep
 		}
 	}
-	times, newest = map[fileOrder]time.Time{}, now
+	times = map[fileOrder]time.Time{}
+	newest = now
 	next := now.Add(min(room, maxClockWait))
 	for _, order := range slices.Backward(orders) {
 		if needsWholeSecond(order) {

@@ -100,7 +100,8 @@ func (e *Executor) Run(ctx context.Context, t executor.Task, out io.Writer) (*pb
 // runJob builds the job's image, pushes it if the job asks for that, and returns the names and
 // digests of the pushed image.
 func (e *Executor) runJob(ctx context.Context, a *jobdir.Attempt, based func(string), out io.Writer) (string, error) {
-	t, job := a.Task, withoutRevealingArgs(a.Task.Spec.GetDocker(), out)
+	t := a.Task
+	job := withoutRevealingArgs(a.Task.Spec.GetDocker(), out)
 	if job.GetPlatform() == "" && t.DefaultPlatform != "" {
 		job = proto.CloneOf(job)
 		job.Platform = t.DefaultPlatform
@@ -194,7 +195,8 @@ func (e *Executor) buildAndPush(ctx context.Context, source *jobContext, r Reque
 	r.BeginPull = func() func() { return phase.Begin(ctx, phase.Pulling) }
 	var bases []string
 	based := r.OnBaseImage
-	r.Logged, r.OnBaseImage = map[string]bool{}, func(image string) { bases = append(bases, image) }
+	r.Logged = map[string]bool{}
+	r.OnBaseImage = func(image string) { bases = append(bases, image) }
 	err = e.buildWithWorkerLogins(ctx, r, out, func() error {
 		return e.retryTransient(ctx, out, func(hasWaited bool) error {
 			if hasWaited { // other builds may have left outputs that are newer than the batch's files

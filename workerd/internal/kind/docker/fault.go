@@ -172,7 +172,8 @@ func (n *outputParser) classifyBuildError(reason string) error {
 	}
 	of := ""
 	for _, s := range n.failed {
-		fault, wants := oneLine(s.errorText), n.remoteOfStep(s)
+		fault := oneLine(s.errorText)
+		wants := n.remoteOfStep(s)
 		if !strings.Contains(reason, fault) {
 			of = cmp.Or(of, wants)
 			continue

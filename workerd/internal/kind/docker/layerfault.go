@@ -45,7 +45,8 @@ func (n *outputParser) findLayerSource(reason string) string {
 		}
 	}
 	slices.Sort(images)
-	best, bestScore := "", -1
+	best := ""
+	bestScore := -1
 	for _, image := range images {
 		ref, err := name.ParseReference(image, name.WeakValidation)
 		if err != nil {
@@ -58,7 +59,8 @@ func (n *outputParser) findLayerSource(reason string) string {
 			}
 		}
 		if score > bestScore {
-			best, bestScore = image, score
+			best = image
+			bestScore = score
 		}
 	}
 	return best

@@ -115,7 +115,8 @@ func (n *outputParser) Write(p []byte) (int, error) {
 			return written, nil
 		}
 		err := n.parseLine(n.line)
-		n.line, p = n.line[:0], rest
+		n.line = n.line[:0]
+		p = rest
 		if err != nil {
 			return 0, err
 		}
@@ -190,7 +191,10 @@ func (n *outputParser) updateSteps(r progress) {
 			}
 		}
 		s := n.steps[v.Digest] // a step's last entry has its current state
-		s.hasStarted, s.completed, s.cached, s.errorText = v.Started != nil, v.Completed != nil, v.Cached, v.Error
+		s.hasStarted = v.Started != nil
+		s.completed = v.Completed != nil
+		s.cached = v.Cached
+		s.errorText = v.Error
 		n.trackPull(s, s.hasStarted && !s.completed)
 		if n.onDownload != nil {
 			n.onDownload(downloadSource(s.name))
@@ -412,7 +416,8 @@ func (n *outputParser) switchToStep(s *stepState) error {
 	n.current = s
 	text := ""
 	if n.midLine {
-		text, n.midLine = "\n", false
+		text = "\n"
+		n.midLine = false
 	}
 	if s != nil {
 		text += s.name + "\n"

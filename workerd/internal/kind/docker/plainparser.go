@@ -64,7 +64,10 @@ func (p *plainParser) Write(b []byte) (int, error) {
 		if !ended {
 			return written, nil
 		}
-		p.line, p.lineStep, p.begun, b = p.line[:0], nil, false, rest
+		p.line = p.line[:0]
+		p.lineStep = nil
+		p.begun = false
+		b = rest
 	}
 }
 
@@ -77,7 +80,8 @@ func (p *plainParser) parseLine(ended bool) error {
 		} else if m == nil {
 			return nil
 		}
-		p.lineStep, p.line = p.getOrAddStep(string(m[1])), p.line[len(m[1])+1:]
+		p.lineStep = p.getOrAddStep(string(m[1]))
+		p.line = p.line[len(m[1])+1:]
 	}
 	if !p.begun {
 		if err := p.startLine(p.lineStep, ended); err != nil || !p.begun {
@@ -132,7 +136,8 @@ func (p *plainParser) parseStepStatus(s *plainStep, text string) error {
 	default:
 		return nil // other details about the step
 	}
-	s.newlinePending, s.interrupted = false, true // docker may print the last line of a failed step again
+	s.newlinePending = false
+	s.interrupted = true // docker may print the last line of a failed step again
 	return p.reportProgress(s, now)
 }
 
@@ -149,11 +154,15 @@ func (p *plainParser) startLine(s *plainStep, ended bool) error {
 				return err
 			}
 		}
-		s.linePrefix, s.size = s.linePrefix[:0], 0
+		s.linePrefix = s.linePrefix[:0]
+		s.size = 0
 		s.recordLinePart(p.line[:bytes.IndexByte(p.line, ' ')+1]) // the timestamp
 	}
-	p.begun, p.skip, p.ended = true, s.size, same && !s.newlinePending
-	s.newlinePending, s.interrupted = false, false
+	p.begun = true
+	p.skip = s.size
+	p.ended = same && !s.newlinePending
+	s.newlinePending = false
+	s.interrupted = false
 	return nil
 }
 
@@ -174,7 +183,8 @@ func (p *plainParser) forwardOutput(s *plainStep, ended bool) error {
 			text = text[:at] // the rest may report the end of the step
 		}
 	} else if m := plainJoined.FindSubmatch(text); m != nil && string(m[1]) == s.id {
-		text, joined = text[:len(text)-len(m[0])], string(m[2])
+		text = text[:len(text)-len(m[0])]
+		joined = string(m[2])
 	}
 	p.ended = p.ended && len(text) == 0
 	s.recordLinePart(text)
@@ -202,6 +212,8 @@ func (p *plainParser) writeStepOutput(s *plainStep, text []byte) error {
 }
 
 func (p *plainParser) reportProgress(s *plainStep, now stepProgress) error {
-	now.Digest, now.Name, now.Started = s.id, s.name, &time.Time{}
+	now.Digest = s.id
+	now.Name = s.name
+	now.Started = &time.Time{}
 	return p.to.handleProgress(progress{Vertexes: []stepProgress{now}})
 }

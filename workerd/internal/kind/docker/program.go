@@ -96,7 +96,8 @@ func OpenProgram(ctx context.Context, c EngineConfig) (*Program, error) {
 		return nil, err
 	}
 	root, driver, _ := strings.Cut(storage, "\t")
-	p.root, p.multiPlatform = root, strings.Contains(driver, "io.containerd.snapshotter")
+	p.root = root
+	p.multiPlatform = strings.Contains(driver, "io.containerd.snapshotter")
 	p.hasNativeDiff = strings.Contains(driver, "[Native Overlay Diff true]")
 	if p.multiPlatform {
 		_, snapshotter, _ := strings.Cut(driver, "\t")
@@ -137,7 +138,8 @@ func (p *Program) findBuildKit(ctx context.Context) error {
 	if err != nil || !filepath.IsAbs(said) {
 		return err
 	}
-	p.buildkit, p.buildx = true, said
+	p.buildkit = true
+	p.buildx = said
 	var help strings.Builder
 	_, err = p.runDocker(ctx, p.answerTimeout, &help, "buildx", "build", "--help")
 	p.rawjson = strings.Contains(help.String(), "rawjson")
@@ -278,7 +280,8 @@ func (p *Program) Push(ctx context.Context, r Request, to string, out io.Writer)
 		}
 		r.Logged[to] = true
 	}
-	full, digest := fullName(to), ""
+	full := fullName(to)
+	digest := ""
 	err := p.withNameLocked(ctx, full, func() error {
 		// If this fails, the name counts as lent until a build meets it or the worker restarts.
 		defer func() { _ = p.takeNameBack(context.WithoutCancel(ctx), r, full) }()

@@ -151,9 +151,11 @@ func (p *Program) buildWithBuildKit(ctx context.Context, r Request, found *baseI
 	var progress io.Writer = &plainParser{to: n}
 	switch {
 	case p.rawjson:
-		n.stepLogs, progress = p.stepLogs, n
+		n.stepLogs = p.stepLogs
+		progress = n
 	case p.mixesStepOutput():
-		n.out, progress = io.Discard, io.MultiWriter(out, progress)
+		n.out = io.Discard
+		progress = io.MultiWriter(out, progress)
 	}
 	ok, err := p.runWithBuildConfig(ctx, r, true, progress, p.buildArguments(r)...)
 	n.flushSteps()

@@ -23,7 +23,8 @@ const (
 // retryTransient runs a build or push, and retries while the engine or a registry is down. It decides that
 // by pinging them, not by the text of the error. do learns whether it follows a wait for one of them.
 func (e *Executor) retryTransient(ctx context.Context, out io.Writer, do func(hasWaited bool) error) error {
-	failures, lookupFailures := 0, 0
+	failures := 0
+	lookupFailures := 0
 	var refusal string // of the latest try
 	hasWaited := false
 	return outage.Waiter{Limit: e.cfg.Outage}.Do(ctx, out, func(ctx context.Context) error {

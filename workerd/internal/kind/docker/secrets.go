@@ -34,7 +34,8 @@ func writeSecretFiles(a *jobdir.Attempt, r *Request) (hide [][]byte, err error) 
 	if err := a.WriteSecrets(files); err != nil {
 		return nil, err
 	}
-	r.SecretDir, r.Secrets = a.SecretDir, slices.Sorted(maps.Keys(files))
+	r.SecretDir = a.SecretDir
+	r.Secrets = slices.Sorted(maps.Keys(files))
 	r.MaskedValues = slices.AppendSeq(slices.Clone(own.Values()), maps.Values(files))
 	return own.Values(), writeDockerConfig(r.ConfigDir(), own.Config())
 }

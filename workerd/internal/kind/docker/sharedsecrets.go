@@ -80,7 +80,8 @@ func (o *overlap) endJob() {
 	s.clock++
 	for _, v := range o.own {
 		use := known.values[string(v)]
-		use.jobs, use.end = use.jobs-1, s.clock
+		use.jobs--
+		use.end = s.clock
 	}
 	known.forgetOldest()
 }

@@ -59,7 +59,8 @@ func (t *tokenRouter) buildOnEitherWay(ctx context.Context, engine Engine, r Req
 	second := tryOtherWay(first)
 	isRefusalUnchecked := first.isDirect && !first.isRefused && second.isRefused
 	if second.lacksToken && (first.missedCache || isRefusalUnchecked) {
-		first, second = second, tryOtherWay(second)
+		first = second
+		second = tryOtherWay(second)
 	}
 	if !second.lacksToken {
 		return second.err
@@ -87,7 +88,8 @@ func buildOnWay(ctx context.Context, engine Engine, r Request, out io.Writer, is
 		}
 	}
 	try := judgeTry(engine.Build(ctx, r, out))
-	try.isDirect, try.missedCache = isDirect, missedCache.Load()
+	try.isDirect = isDirect
+	try.missedCache = missedCache.Load()
 	return try
 }
 
@@ -95,9 +97,12 @@ func judgeTry(err error) routedTry {
 	try := routedTry{err: err}
 	var text, remote string
 	if f, ok := errors.AsType[*jobfault.Failure](err); ok {
-		text, remote, try.isRefused = f.Text, f.Remote, true
+		text = f.Text
+		remote = f.Remote
+		try.isRefused = true
 	} else if transient, ok := errors.AsType[*TransientError](err); ok {
-		text, remote = transient.Text, transient.Remote
+		text = transient.Text
+		remote = transient.Remote
 	}
 	try.answer = withoutNames(text, remote)
 	try.lacksToken = remote != "" && tokenErrorPattern.MatchString(text)

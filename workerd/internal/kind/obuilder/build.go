@@ -143,7 +143,8 @@ func (b *build) useBaseImage(ctx context.Context, c *buildState, image string) (
 	if c.image, err = b.UseImage(ctx, engine.ImageRequest{Ref: image, Logins: b.Logins, Options: b.Options}); err != nil {
 		return err
 	}
-	c.base, c.env = c.image.ID, c.env.With(c.image.Env...)
+	c.base = c.image.ID
+	c.env = c.env.With(c.image.Env...)
 	if b.OnBaseImage != nil {
 		b.OnBaseImage(c.image.Name)
 	}
@@ -165,7 +166,8 @@ func (b *build) advanceBy(ctx context.Context, c *buildState, s engine.Step) err
 func (b *build) applyOperation(ctx context.Context, c *buildState, op spec.Op) error {
 	switch op := op.(type) {
 	case spec.Workdir:
-		c.workdir, c.owner = resolvePath(c.workdir, op.Dir), c.user
+		c.workdir = resolvePath(c.workdir, op.Dir)
+		c.owner = c.user
 	case spec.Shell:
 		c.shell = op.Args
 	case spec.Env:

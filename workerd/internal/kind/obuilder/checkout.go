@@ -46,7 +46,8 @@ func (c *Checkout) scanOnce(ctx context.Context, op spec.Copy) (*manifest, error
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.manifests == nil || c.bytes+len(m.encoded) > maxManifestBytes {
-		c.manifests, c.bytes = map[string]*manifest{}, 0
+		c.manifests = map[string]*manifest{}
+		c.bytes = 0
 	}
 	c.manifests[id] = m
 	c.bytes += len(m.encoded)

@@ -42,7 +42,8 @@ func (c *copier) copyInto(dir, dest, source string, m *manifest) error {
 		return err
 	}
 	defer to.Close()
-	parent, isIntoDir := dest, strings.HasSuffix(dest, "/")
+	parent := dest
+	isIntoDir := strings.HasSuffix(dest, "/")
 	if !isIntoDir {
 		parent = path.Dir(dest)
 	}

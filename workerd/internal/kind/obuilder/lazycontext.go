@@ -70,7 +70,8 @@ func (b *build) fingerprintContext(ctx context.Context) error {
 	known := true
 	for _, op := range copies {
 		sum := engine.ComputeID("sources", sums[:len(op.Sources)])
-		b.fingerprints[selectionID(op)], sums = sum, sums[len(op.Sources):]
+		b.fingerprints[selectionID(op)] = sum
+		sums = sums[len(op.Sources):]
 		known = known && b.HasCopyOf(sum)
 	}
 	if !known {

@@ -56,13 +56,15 @@ func scanSources(dir string, op spec.Copy) (*manifest, error) {
 		return nil, fmt.Errorf("open the source of a copy: %w", err)
 	}
 	defer root.Close()
-	m, s := &manifest{}, &scanner{root: root, exclude: op.Exclude, buffer: make([]byte, 128<<10)}
+	m := &manifest{}
+	s := &scanner{root: root, exclude: op.Exclude, buffer: make([]byte, 128<<10)}
 	for _, source := range op.Sources {
 		it, err := s.scanSource(source)
 		if err != nil {
 			return nil, err
 		}
-		m.paths, m.items = append(m.paths, cleanSource(source)), append(m.items, it)
+		m.paths = append(m.paths, cleanSource(source))
+		m.items = append(m.items, it)
 	}
 	m.size = s.size
 	m.encoded, err = json.Marshal(m.items)
@@ -154,7 +156,8 @@ func (s *scanner) scanItem(e sourceEntry, depth int) (item, error) {
 		it.Entries, err = s.scanDir(e, depth)
 		return it, err
 	case stat.Mode.IsRegular():
-		it.Kind, it.Exec = "file", stat.Mode&0o111 != 0
+		it.Kind = "file"
+		it.Exec = stat.Mode&0o111 != 0
 		it.Hash, err = s.hashFile(e)
 	case stat.Mode&fs.ModeSymlink != 0:
 		it.Kind = "link"

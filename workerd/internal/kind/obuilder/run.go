@@ -83,7 +83,8 @@ func (b *build) applyRun(ctx context.Context, c *buildState, op spec.Run) error 
 				if err != nil {
 					return err
 				}
-				caches.names, caches.drafts = append(caches.names, m.ID), append(caches.drafts, draft)
+				caches.names = append(caches.names, m.ID)
+				caches.drafts = append(caches.drafts, draft)
 				command.Binds = append(command.Binds, container.Bind{Source: draft.Dir(), Target: m.Target})
 			}
 			return b.runWithCaches(ctx, w, command, input, caches)

@@ -45,7 +45,8 @@ func makeWorkdir(tree string, c container.Command, owner spec.User) error {
 	dir := c.Dir
 	for _, b := range c.Binds {
 		if below, ok := pathWithin(c.Dir, b.Target); ok {
-			tree, dir = b.Source, below
+			tree = b.Source
+			dir = below
 		}
 	}
 	for _, mounted := range []string{"/dev", "/proc", "/sys"} {

@@ -42,7 +42,8 @@ func applyEntry(tree string, entry *container.Entry, c *container.Command) error
 	if !ok {
 		return jobfault.Failed("its image runs as %q, which is not in the image's /etc/passwd and /etc/group", entry.User)
 	}
-	c.User, c.Groups = user.User, user.groups
+	c.User = user.User
+	c.Groups = user.groups
 	if !slices.ContainsFunc(c.Env, func(v string) bool { return strings.HasPrefix(v, "HOME=") }) {
 		c.Env = append(c.Env, "HOME="+cmp.Or(user.home, "/"))
 	}

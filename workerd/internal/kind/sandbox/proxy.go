@@ -12,7 +12,8 @@ import (
 
 // bypassProxy adds the names of services to no_proxy and NO_PROXY, if env configures a proxy.
 func bypassProxy(env, names []string) []string {
-	values, hasProxy := map[string]string{}, false
+	values := map[string]string{}
+	hasProxy := false
 	for _, v := range env {
 		name, value, _ := strings.Cut(v, "=")
 		values[name] = value

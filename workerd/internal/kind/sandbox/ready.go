@@ -66,7 +66,8 @@ func (s *serviceNetwork) probePort(v *service, port uint32) bool {
 	tick := time.Tick(portPollInterval)
 	var loopback, foreign doubtfulAnswer
 	for ctx, p := s.life, uint16(port); ; {
-		isLate, isOwn := v.hasReached(serviceOverdue), s.mayOwnPort(v, p)
+		isLate := v.hasReached(serviceOverdue)
+		isOwn := s.mayOwnPort(v, p)
 		switch {
 		case isOwn && s.network.IsListeningOnAll(ctx, p):
 			return true

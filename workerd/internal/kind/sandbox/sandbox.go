@@ -254,7 +254,8 @@ func (e *Executor) warnOfFailedCleanup(t executor.Task, err error) {
 // runPrepareScript is Attempt.RunPrepareScript in a container of its own, which has the same files as the command's.
 func runPrepareScript(ctx context.Context, a *jobdir.Attempt, c *engine.Container, script container.Command, out io.Writer) (*pb.Outcome, error) {
 	return a.RunPrepareScript(ctx, out, func(argv []string, streams *supervise.Streams) (*pb.Outcome, error) {
-		script.Argv, script.Streams = argv, streams
+		script.Argv = argv
+		script.Streams = streams
 		script.Env = slices.DeleteFunc(slices.Clone(script.Env), func(v string) bool { return strings.HasPrefix(v, "WEIR_SECRETS=") })
 		exit, err := c.Run(ctx, script, out)
 		if err := cmp.Or(err, exit.CleanupErr); err != nil {

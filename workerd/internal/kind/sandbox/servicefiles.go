@@ -44,7 +44,8 @@ func copyServiceFiles(ctx context.Context, checkout, tree string, files []*pb.Se
 	}
 	defer c.to.Close()
 	for _, f := range files {
-		source, target := path.Clean(f.GetSource()), path.Clean(f.GetTarget())
+		source := path.Clean(f.GetSource())
+		target := path.Clean(f.GetTarget())
 		info, err := c.from.Stat(source)
 		isFile := err == nil && !info.IsDir()
 		if isFile && (strings.HasSuffix(f.GetTarget(), "/") || c.to.IsDir(target)) {

@@ -81,7 +81,10 @@ func (e *Executor) openServiceNetwork(ctx context.Context, a *jobdir.Attempt, ne
 	s = &serviceNetwork{log: sidelog.New(out), console: a.Task.Console, checkout: a.Checkout()}
 	if a.IsBorrower() {
 		lent, _ := a.KindState().(*serviceNetwork) // the assertion holds, since an area has only one kind of job
-		s.network, s.names, s.services, s.life = lent.network, lent.names, lent.services, lent.life
+		s.network = lent.network
+		s.names = lent.names
+		s.services = lent.services
+		s.life = lent.life
 		return s, nil
 	}
 	s.life, s.stop = context.WithCancel(context.WithoutCancel(ctx))
@@ -203,7 +206,8 @@ func (s *serviceNetwork) runService(containers Engine, r engine.ImageRequest, wa
 	command := container.Command{Argv: wanted.GetArgs(), Env: bypassProxy(env, s.names), Options: r.Options, OnStart: func(listProcesses func() []int) {
 		once.Do(func() { v.listProcesses = listProcesses; v.enterState(serviceStarted) })
 	}}
-	v.image, v.ports = c.Name, wanted.GetPorts()
+	v.image = c.Name
+	v.ports = wanted.GetPorts()
 	if len(v.ports) == 0 {
 		v.ports, err = listExposedPorts(entry)
 	}

@@ -87,7 +87,9 @@ func findUser(root *inroot.Root, text string) (found account, ok bool) {
 	user, group, _ := strings.Cut(text, ":")
 	uid, gid := cmp.Or(user, "0"), "0"
 	if fields := findAccount(root, "/etc/passwd", uid); len(fields) > 5 {
-		uid, gid, found.home = fields[2], fields[3], fields[5]
+		uid = fields[2]
+		gid = fields[3]
+		found.home = fields[5]
 		if group == "" {
 			found.groups = listGroups(root, fields[0])
 		}

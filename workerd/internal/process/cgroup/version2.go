@@ -110,7 +110,8 @@ func (v version2) Start(group string, attr *syscall.SysProcAttr, fork func() (in
 		return 0, fmt.Errorf("start a process in a cgroup: %v", err)
 	}
 	defer dir.Close()
-	attr.UseCgroupFD, attr.CgroupFD = true, int(dir.Fd())
+	attr.UseCgroupFD = true
+	attr.CgroupFD = int(dir.Fd())
 	return fork()
 }
 

@@ -58,7 +58,8 @@ func Protect() (restore func()) {
 	return func() {
 		own.mu.Lock()
 		defer own.mu.Unlock()
-		own.score, own.ordinary = before, max(before, 0)
+		own.score = before
+		own.ordinary = max(before, 0)
 		writeScore(before)
 	}
 }

@@ -22,18 +22,21 @@ func ListNames(pids []int) (names []string) {
 // ListBelow returns the descendants of a process, and the other members of the session that it leads.
 func ListBelow(leader int) []Process {
 	all := listEntries()
-	children, isFound := map[int][]Entry{}, map[int]bool{leader: true}
+	children := map[int][]Entry{}
+	isFound := map[int]bool{leader: true}
 	var found []Entry
 	for _, e := range all {
 		children[e.Parent] = append(children[e.Parent], e)
 		if session, _ := unix.Getsid(e.ID); e.ID != leader && (e.Parent == leader || session == leader) {
-			found, isFound[e.ID] = append(found, e), true
+			found = append(found, e)
+			isFound[e.ID] = true
 		}
 	}
 	for i := 0; i < len(found); i++ {
 		for _, child := range children[found[i].ID] {
 			if !isFound[child.ID] {
-				found, isFound[child.ID] = append(found, child), true
+				found = append(found, child)
+				isFound[child.ID] = true
 			}
 		}
 	}

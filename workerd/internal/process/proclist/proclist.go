@@ -46,9 +46,11 @@ type Entry struct {
 // ArrangeAsTree returns the processes as a tree, each before its children.
 func ArrangeAsTree(entries []Entry) (list []Process) {
 	slices.SortFunc(entries, func(a, b Entry) int { return a.ID - b.ID })
-	children, isListed := map[int][]Entry{}, map[int]bool{}
+	children := map[int][]Entry{}
+	isListed := map[int]bool{}
 	for _, e := range entries {
-		children[e.Parent], isListed[e.ID] = append(children[e.Parent], e), true
+		children[e.Parent] = append(children[e.Parent], e)
+		isListed[e.ID] = true
 	}
 	var add func(e Entry, depth int)
 	add = func(e Entry, depth int) {

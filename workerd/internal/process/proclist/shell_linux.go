@@ -48,7 +48,8 @@ func (s *Shell) ReadState() (ShellState, error) {
 // IsAlone reports whether the job's only processes are the shell that ReadState has found and its
 // ancestors.
 func (s *Shell) IsAlone() bool {
-	children, last := listChildren(), s.Ancestor
+	children := listChildren()
+	last := s.Ancestor
 	for len(children[last]) == 1 && last != s.pid {
 		last = children[last][0].ID
 	}
@@ -89,7 +90,8 @@ func readStat(pid int) (processStat, error) {
 		return processStat{}, err
 	}
 	const stateField, foregroundField = 0, 5 // positions after the name, which may contain any character
-	nameStart, nameEnd := bytes.IndexByte(text, '(')+1, bytes.LastIndexByte(text, ')')
+	nameStart := bytes.IndexByte(text, '(') + 1
+	nameEnd := bytes.LastIndexByte(text, ')')
 	fields := strings.Fields(string(text[nameEnd+1:]))
 	if nameEnd < nameStart || len(fields) <= foregroundField {
 		return processStat{}, fmt.Errorf("cannot read the state of process %d", pid)

@@ -63,7 +63,8 @@ func ImageFor(t testing.TB, name platform.Name) v1.Image {
 	img := Image(t, []string{"FOR=" + string(name)}, []Entry{File("platform", string(name), 0o644)})
 	config, err := img.ConfigFile()
 	testenv.Must(t, err)
-	config.Architecture, config.Variant = name.Architecture(), name.Variant()
+	config.Architecture = name.Architecture()
+	config.Variant = name.Variant()
 	img, err = mutate.ConfigFile(img, config)
 	testenv.Must(t, err)
 	return img

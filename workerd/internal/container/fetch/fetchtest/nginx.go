@@ -106,7 +106,8 @@ func (n *Nginx) writeCertificate() {
 	private, err := x509.MarshalPKCS8PrivateKey(key)
 	testenv.Must(n.t, err)
 	public := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: cert})
-	n.CAFile, n.CAs = filepath.Join(n.dir, "cert.pem"), x509.NewCertPool()
+	n.CAFile = filepath.Join(n.dir, "cert.pem")
+	n.CAs = x509.NewCertPool()
 	n.CAs.AppendCertsFromPEM(public)
 	testenv.Must(n.t, errors.Join(os.WriteFile(n.CAFile, public, 0o600),
 		os.WriteFile(filepath.Join(n.dir, "key.pem"), pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: private}), 0o600)))

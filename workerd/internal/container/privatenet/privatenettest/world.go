@@ -77,7 +77,8 @@ func newWorld(t *testing.T) *World {
 	w.must(err)
 	w.must(w.outside.Start())
 	t.Cleanup(func() {
-		_, _ = leash.Close(), w.outside.Wait()
+		_ = leash.Close()
+		_ = w.outside.Wait()
 		w.servers.Wait()
 	})
 	w.AddLink("lan", Worker+"/24")
@@ -176,12 +177,15 @@ func (w *World) serveNames(address string) {
 func answerQuery(query []byte) []byte {
 	const header, typeA = 12, "\x00\x01"
 	name, rest, _ := strings.Cut(string(query[header:]), "\x00")
-	flags, count, record := "\x85\x80", "\x00", ""
+	flags := "\x85\x80"
+	count := "\x00"
+	record := ""
 	switch {
 	case name != "\x06"+OutsideName+"\x07example\x04test":
 		flags = "\x85\x83" // no such name
 	case rest[:2] == typeA:
-		count, record = "\x01", "\xc0\x0c"+typeA+"\x00\x01\x00\x00\x00\x00\x00\x04"+string(net.ParseIP(Outside).To4())
+		count = "\x01"
+		record = "\xc0\x0c" + typeA + "\x00\x01\x00\x00\x00\x00\x00\x04" + string(net.ParseIP(Outside).To4())
 	}
 	return []byte(string(query[:2]) + flags + "\x00\x01\x00" + count + "\x00\x00\x00\x00" + name + "\x00" + rest[:4] + record)
 }

@@ -56,7 +56,8 @@ func Program(paths []string, awaitsLeftovers bool) []byte {
 	if awaitsLeftovers {
 		closed = math.MaxInt32
 	}
-	pointers, names := make([]uint64, len(paths)+1), []byte(nil)
+	pointers := make([]uint64, len(paths)+1)
+	names := []byte(nil)
 	for i, path := range paths {
 		pointers[i] = uint64(pathsAddress + 8*len(pointers) + len(names))
 		names = append(append(names, path...), 0)

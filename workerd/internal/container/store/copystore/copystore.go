@@ -97,7 +97,8 @@ func stampOf(path string) (stamp, error) {
 
 func (d *draft) recordCopy(path, copied string) error {
 	s, err := stampOf(copied)
-	d.copied[path], d.last = s, s
+	d.copied[path] = s
+	d.last = s
 	return err
 }
 

@@ -36,7 +36,8 @@ type measurement struct {
 func (m *measurement) addPair(_ string, p pair) error {
 	m.Paths++
 	m.HiddenBytes += p.before.countFileBytes()
-	bytes, copied := p.after.countFileBytes(), int64(0)
+	bytes := p.after.countFileBytes()
+	copied := int64(0)
 	if !p.after.isDir() {
 		copied = max(bytes, p.after.stat.Size)
 	}

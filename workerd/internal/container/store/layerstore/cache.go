@@ -179,7 +179,8 @@ func (s *Store) DropUnscoped() error {
 // moveToTrash moves a cache to a path that the caller must remove. The caller holds mu.
 func (s *Store) moveToTrash(place string) (trash string, err error) {
 	delete(s.caches, place)
-	dir, trash := filepath.Join(s.root, cachesDir, place), s.newWorkPath()
+	dir := filepath.Join(s.root, cachesDir, place)
+	trash = s.newWorkPath()
 	if err := os.Rename(dir, trash); !diskspace.IsFull(err) {
 		return trash, err
 	}
@@ -202,7 +203,8 @@ func (s *Store) oldestCache(before time.Time) (oldest string, err error) {
 			continue
 		}
 		if info.ModTime().Before(before) {
-			oldest, before = place, info.ModTime()
+			oldest = place
+			before = info.ModTime()
 		}
 	}
 	return oldest, err

@@ -46,7 +46,8 @@ func (v *CacheVersion) Conflict() string { return v.conflict }
 func (v *CacheVersion) commitDraft(d CacheDraft) error {
 	c := v.cache
 	diff, err := v.findChange(d)
-	v.isCommitted, v.hasChanged = true, diff.Change != layerdiff.Unchanged
+	v.isCommitted = true
+	v.hasChanged = diff.Change != layerdiff.Unchanged
 	if err != nil || !v.hasChanged {
 		return err
 	}

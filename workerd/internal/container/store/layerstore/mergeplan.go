@@ -75,7 +75,8 @@ func chooseLayersToCopy(sizes []layerdiff.Size) (best span) {
 			total += estimateCopyCost(sizes[end-1])
 			cost := total / int64(end-first-1)
 			if total <= limit && (best == span{} || cost < bestCost) {
-				best, bestCost = span{first, end}, cost
+				best = span{first, end}
+				bestCost = cost
 			}
 		}
 	}

@@ -30,12 +30,14 @@ func (c *cache) measureLayers(layers []string) (sizes []layerdiff.Size, err erro
 			size, err = layerdiff.MeasureTop(layers[i:])
 		}
 		if errors.Is(err, syscall.ENAMETOOLONG) {
-			size, err = unmergeableSize, nil
+			size = unmergeableSize
+			err = nil
 		}
 		if err != nil {
 			return nil, err
 		}
-		known[layer], sizes = size, append(sizes, size)
+		known[layer] = size
+		sizes = append(sizes, size)
 	}
 	c.sizes = known
 	return sizes, nil
@@ -77,7 +79,8 @@ func (s *Store) DropLargeCache(scope, name string, at time.Time) (isDropped bool
 		if err := os.Remove(c.currentFile()); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
-		isDropped, c.pastUsages = true, nil
+		isDropped = true
+		c.pastUsages = nil
 		c.setNewest(nil, layerdiff.Difference{Change: layerdiff.Rewritten, Path: "."})
 		return nil
 	})

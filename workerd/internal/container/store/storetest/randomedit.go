@@ -96,7 +96,8 @@ func (e randomEditor) createAt(path string) error {
 
 // rewriteEqually makes overlayfs record a change that is none.
 func (e randomEditor) rewriteEqually() error {
-	dir, aside := e.pickDir(), e.root+"/aside"
+	dir := e.pickDir()
+	aside := e.root + "/aside"
 	info, err := os.Lstat(dir)
 	if err != nil || !info.IsDir() || e.random.IntN(3) == 0 {
 		return os.Chtimes(e.pickPath(), time.Time{}, time.Unix(e.random.Int64N(1e9), 0))

@@ -299,7 +299,8 @@ func testDeepStack(s *suite) {
 			s.writeFile(filepath.Join(dir, strconv.Itoa(i)), id)
 			s.writeFile(filepath.Join(dir, "all"), id)
 		})
-		want[strconv.Itoa(i)], want["all"] = id, id
+		want[strconv.Itoa(i)] = id
+		want["all"] = id
 		last = id
 	}
 	s.wantTree(last, want)

@@ -98,7 +98,8 @@ func (p *checkouts) fillCheckout(ctx context.Context, c *sharedCheckout, a *jobd
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	c.Dir, c.err = dir, err
+	c.Dir = dir
+	c.err = err
 	if err != nil {
 		delete(p.byKey, c.key)
 	}
