@@ -38,7 +38,9 @@ func loadAWSConfig() (awsConfig, error) {
 	if err != nil && !errors.Is(err, fs.ErrNotExist) && !hidden {
 		return c, fmt.Errorf("read the AWS settings: %w", err)
 	}
-	section, parent, parentIndent := "", "", 0
+	section := ""
+	parent := ""
+	parentIndent := 0
 	for line := range strings.Lines(string(text)) {
 		indent := len(line) - len(strings.TrimLeft(line, " \t"))
 		line = strings.TrimSpace(line)
@@ -47,7 +49,8 @@ func loadAWSConfig() (awsConfig, error) {
 		switch {
 		case strings.HasPrefix(line, "["):
 			name, _, _ := strings.Cut(line[1:], "]")
-			section, parent = strings.Join(strings.Fields(name), " "), ""
+			section = strings.Join(strings.Fields(name), " ")
+			parent = ""
 			if section == "default" {
 				section = "profile default"
 			}
@@ -55,9 +58,11 @@ func loadAWSConfig() (awsConfig, error) {
 		case parent != "" && indent > parentIndent:
 			c.values[section+"/"+parent+"/"+key] = value
 		case value == "":
-			parent, parentIndent = key, indent
+			parent = key
+			parentIndent = indent
 		default:
-			c.values[section+"/"+key], parent = value, ""
+			c.values[section+"/"+key] = value
+			parent = ""
 		}
 	}
 	return c, nil

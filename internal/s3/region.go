@@ -59,7 +59,8 @@ func (p *Place) followRegion(err error) *minio.Client {
 	options := p.Options
 	options.Region = answer.Region
 	if client, err := minio.New(p.Host, &options); err == nil {
-		p.client, p.region = client, answer.Region
+		p.client = client
+		p.region = answer.Region
 	}
 	return p.client
 }

@@ -67,7 +67,8 @@ func (w *Writer) Close() {
 	for _, temp := range w.temps {
 		_ = w.Root.Remove(temp) // most have been renamed by now
 	}
-	w.temps, w.synced = nil, 0
+	w.temps = nil
+	w.synced = 0
 }
 
 // Stat describes a name for Change.Old.

@@ -302,12 +302,14 @@ func hasEntry(dir, base string) bool {
 // findTwins finds names that differ only in case or in the encoding of accents, which some file
 // systems treat as one file. It maps each such name to a name that it collides with.
 func findTwins(names []string) map[string]string {
-	first, twins := make(map[string]string, len(names)), map[string]string{}
+	first := make(map[string]string, len(names))
+	twins := map[string]string{}
 	for _, name := range names {
 		folded := FoldName(name)
 		other, isSeen := first[folded]
 		if isSeen {
-			twins[name], twins[other] = other, name
+			twins[name] = other
+			twins[other] = name
 		} else {
 			first[folded] = name
 		}

@@ -19,7 +19,8 @@ func (r *Reader) WriteTar(ctx context.Context, w io.Writer, dir string) error {
 		return err
 	}
 	defer pieces.Close()
-	archive, buffer := tar.NewWriter(w), make([]byte, 64<<10)
+	archive := tar.NewWriter(w)
+	buffer := make([]byte, 64<<10)
 	for i := range entries {
 		if err := r.readHeader(pieces, entries, i); err != nil {
 			return err

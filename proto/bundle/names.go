@@ -88,11 +88,13 @@ func (u *unpacker) findBadNames(fold func(string) string) error {
 // probeFolding tests whether root's file system ignores case and Unicode normalization. It returns
 // a function that maps names to the same string if that file system treats them as the same name.
 func probeFolding(root *os.Root, tempName string) func(string) string {
-	ignoresCase, ignoresForm := runtime.GOOS == "windows" || runtime.GOOS == "darwin", runtime.GOOS == "darwin"
+	ignoresCase := runtime.GOOS == "windows" || runtime.GOOS == "darwin"
+	ignoresForm := runtime.GOOS == "darwin"
 	if probe := tempName + "\u00e9"; root.Mkdir(probe, 0o700) == nil {
 		_, caseErr := root.Lstat(strings.ToUpper(tempName) + "\u00e9")
 		_, formErr := root.Lstat(tempName + "e\u0301")
-		ignoresCase, ignoresForm = caseErr == nil, formErr == nil
+		ignoresCase = caseErr == nil
+		ignoresForm = formErr == nil
 		_ = root.Remove(probe) // a leftover probe directory is empty and harmless
 	}
 	return func(name string) string {

@@ -88,7 +88,8 @@ func Pack(ctx context.Context, root *os.Root, selection *Selection, file *os.Fil
 	}
 	p := &packer{cursor: newCursor(root), tar: tar.NewWriter(pieces), copier: newCopier(options.Progress), added: selection.added, options: options}
 	defer p.cursor.close()
-	offsets, sizes := make([]int64, len(selection.Entries)), make([]int64, len(selection.Entries))
+	offsets := make([]int64, len(selection.Entries))
+	sizes := make([]int64, len(selection.Entries))
 	for i, e := range selection.Entries {
 		e = options.adjustEntry(e)
 		offsets[i] = pieces.written
@@ -110,7 +111,8 @@ func Pack(ctx context.Context, root *os.Root, selection *Selection, file *os.Fil
 	}
 	for i, e := range selection.Entries {
 		e = options.adjustEntry(e)
-		e.offset, e.Size = offsets[i], sizes[i]
+		e.offset = offsets[i]
+		e.Size = sizes[i]
 		record = appendIndexEntry(record[:0], &e)
 		if _, err := pieces.Write(record); err != nil {
 			return nil, err
@@ -143,7 +145,8 @@ func (o PackOptions) adjustEntry(e Entry) Entry {
 	}
 	e.ModTime = time.Time{}
 	if e.Type == HardLink {
-		e.Type, e.Link = File, ""
+		e.Type = File
+		e.Link = ""
 	}
 	switch {
 	case e.Type == Symlink:

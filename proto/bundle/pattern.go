@@ -129,7 +129,9 @@ func (s *patternSet) classify(name string) (selected, search bool) {
 		switch {
 		case hidden && !p.namesGit, selected && p.matched:
 		case p.matches(name):
-			p.matched, selected, search = true, true, true
+			p.matched = true
+			selected = true
+			search = true
 		case !search:
 			search = p.canMatchBelow(name)
 		}
@@ -198,7 +200,8 @@ func markWithParents(entries []Entry, isSelected func(name string) bool) []bool 
 	for i := len(entries) - 1; i >= 0; i-- {
 		name := entries[i].Name
 		if isSelected(name) || tree.IsWithin(next, name) {
-			marks[i], next = true, name
+			marks[i] = true
+			next = name
 		}
 	}
 	return marks

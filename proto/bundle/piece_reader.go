@@ -95,12 +95,16 @@ func (p *pieceReader) awaitNextPiece() {
 	for len(p.plan) > 0 && len(p.slots) < p.countSlots() {
 		slot := &readSlot{piece: p.plan[0], plain: buffer}
 		slot.loading.Go(func() { slot.plain, slot.err = p.loadPiece(slot.piece, slot.plain) })
-		p.plan, p.slots, buffer = p.plan[1:], append(p.slots, slot), nil
+		p.plan = p.plan[1:]
+		p.slots = append(p.slots, slot)
+		buffer = nil
 	}
 	next := p.slots[0]
 	next.loading.Wait()
 	p.slots = slices.Delete(p.slots, 0, 1)
-	p.current, p.end, p.err = next.plain, p.reader.starts[next.piece+1], next.err
+	p.current = next.plain
+	p.end = p.reader.starts[next.piece+1]
+	p.err = next.err
 }
 
 // countSlots returns how many pieces may be in memory now.

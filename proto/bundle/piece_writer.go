@@ -76,7 +76,8 @@ func (w *pieceWriter) Write(data []byte) (int, error) {
 		if end >= 0 {
 			n = end
 		}
-		slot.plain, rest = append(slot.plain, rest[:n]...), rest[n:]
+		slot.plain = append(slot.plain, rest[:n]...)
+		rest = rest[n:]
 		if end >= 0 || len(slot.plain) == w.pieceBytes {
 			if err := w.cutPiece(); err != nil {
 				return 0, err

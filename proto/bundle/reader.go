@@ -141,7 +141,8 @@ func (r *Reader) ReadFiles(ctx context.Context, isWanted func(name string) bool,
 	var wanted, plan []int
 	for i := range entries {
 		if entries[i].Type == File && isWanted(entries[i].Name) {
-			wanted, plan = append(wanted, i), r.planRange(plan, entries[i].offset, r.entryEnd(entries, i))
+			wanted = append(wanted, i)
+			plan = r.planRange(plan, entries[i].offset, r.entryEnd(entries, i))
 		}
 	}
 	if len(wanted) == 0 {

@@ -52,7 +52,8 @@ func (s *Selection) AddFile(name string, content []byte) {
 	}
 	i, _ := findEntry(s.Entries, name)
 	s.Entries = slices.Insert(s.Entries, i, Entry{Name: name, Type: File, Mode: 0o644, Size: int64(len(content))})
-	s.added[name], s.Bytes = content, s.Bytes+int64(len(content))
+	s.added[name] = content
+	s.Bytes += int64(len(content))
 }
 
 // Fingerprint is a digest of the names, types, sizes, modes and link targets. It leaves out times,
@@ -255,7 +256,9 @@ func (s *selector) addEntry(name string, info fs.FileInfo) error {
 		if err != nil {
 			return describeError("read link", name, err)
 		}
-		e.Type, e.Mode, e.Link = Symlink, fs.ModePerm, filepath.ToSlash(target)
+		e.Type = Symlink
+		e.Mode = fs.ModePerm
+		e.Link = filepath.ToSlash(target)
 	default:
 		s.skipName(name, "it is "+describeSpecialFile(mode))
 		return nil
@@ -269,7 +272,9 @@ func (s *selector) addEntry(name string, info fs.FileInfo) error {
 	if id, ok := identifyHardLink(info); ok && e.Type == File && s.hardLinks != nil {
 		if i, seen := s.hardLinks[id]; seen {
 			first := s.selection.Entries[i]
-			e.Type, e.Link, e.Size = HardLink, first.Name, first.Size
+			e.Type = HardLink
+			e.Link = first.Name
+			e.Size = first.Size
 		} else {
 			s.hardLinks[id] = len(s.selection.Entries)
 		}

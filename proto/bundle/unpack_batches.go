@@ -82,7 +82,8 @@ func (w *batchWriter) flush(ctx context.Context) error {
 
 func (w *batchWriter) startBatch(ctx context.Context) {
 	files := w.next
-	w.next, w.nextBytes = nil, 0
+	w.next = nil
+	w.nextBytes = 0
 	if len(w.running) >= min(runtime.GOMAXPROCS(0), maxRunningBatches) {
 		w.awaitOldestBatch(ctx)
 	}

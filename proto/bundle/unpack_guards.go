@@ -40,7 +40,8 @@ func staysInside(link *Entry, lookUp func(name string) (kind Type, target string
 				return false
 			}
 			if kind != Symlink {
-				place, isDir = name, kind == Dir
+				place = name
+				isDir = kind == Dir
 				continue
 			}
 			var parts []string

@@ -37,7 +37,8 @@ func (u *unpacker) applySkip() {
 			continue
 		}
 		if reason := u.findReasonToSkip(e); reason != "" {
-			u.selected[i], skipped = false, e.Name
+			u.selected[i] = false
+			skipped = e.Name
 			u.skipName(e.Name, reason)
 		}
 	}

@@ -84,7 +84,8 @@ func (u *unpacker) applyWaiting(ctx context.Context) error {
 			u.skipName(change.Name, "you have changed it during the download")
 		}
 	}
-	u.waiting, u.waitingBytes = nil, 0
+	u.waiting = nil
+	u.waitingBytes = 0
 	return nil
 }
 

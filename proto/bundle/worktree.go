@@ -59,7 +59,8 @@ func (s *selector) addIncluded(root *os.Root, patterns []string) error {
 	}
 	more := newSelector(root, s.limits)
 	defer more.cursor.close()
-	more.hardLinks, more.stampsBefore = nil, s.stampsBefore
+	more.hardLinks = nil
+	more.stampsBefore = s.stampsBefore
 	err = more.walkDir("", true, func(name string) (selected, search bool) {
 		if hasComponent(name, ".git") {
 			return false, false
@@ -69,7 +70,8 @@ func (s *selector) addIncluded(root *os.Root, patterns []string) error {
 	if err != nil {
 		return err
 	}
-	all, listed := s.selection, s.selection.Entries
+	all := s.selection
+	listed := s.selection.Entries
 	for _, e := range more.selection.Entries {
 		if _, found := findEntry(listed, e.Name); !found {
 			all.Entries, all.Bytes = append(all.Entries, e), all.Bytes+e.contentBytes()
@@ -80,7 +82,8 @@ func (s *selector) addIncluded(root *os.Root, patterns []string) error {
 		_, found := findEntry(all.Entries, skipped.Name)
 		return found && skipped.Reason == tree.HeldReason
 	})
-	all.Unmatched, all.Skipped = listUnmatched(set.include), append(all.Skipped, more.selection.Skipped...)
+	all.Unmatched = listUnmatched(set.include)
+	all.Skipped = append(all.Skipped, more.selection.Skipped...)
 	all.Ignored = slices.DeleteFunc(all.Ignored, func(name string) bool {
 		_, found := findEntry(all.Entries, name)
 		return found
@@ -100,7 +103,8 @@ func (s *selector) addWorkingTree(ctx context.Context, root *os.Root, o TreeOpti
 		return err
 	}
 	err := working.List(ctx)
-	s.selection.Repositories, s.selection.Ignored = working.Repositories, working.Ignored
+	s.selection.Repositories = working.Repositories
+	s.selection.Ignored = working.Ignored
 	sortEntries(s.selection.Entries)
 	return err
 }

@@ -69,7 +69,8 @@ func New(token Token, addrs []string, pins []mtls.Pin) (Capability, error) {
 
 // At returns a copy with other addresses and pins.
 func (c Capability) At(addrs []string, pins []mtls.Pin) (Capability, error) {
-	c.addrs, c.pins = slices.Clone(addrs), slices.Clone(pins)
+	c.addrs = slices.Clone(addrs)
+	c.pins = slices.Clone(pins)
 	if err := c.validate(); err != nil {
 		return Capability{}, fmt.Errorf("change capability: %w", err)
 	}

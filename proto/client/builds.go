@@ -89,7 +89,9 @@ func (b *Builds) Run(ctx context.Context, req *pb.SubmitRequest, to Follower) (*
 	if err != nil {
 		return nil, fmt.Errorf("wait for room among the %d jobs in pool %s: %w", b.inPipe, req.Pool, context.Cause(ctx))
 	}
-	inPipe, running, began := b.metrics.inPipe.WithLabelValues(p.metricLabels()...), b.metrics.running.WithLabelValues(p.metricLabels()...), time.Now()
+	inPipe := b.metrics.inPipe.WithLabelValues(p.metricLabels()...)
+	running := b.metrics.running.WithLabelValues(p.metricLabels()...)
+	began := time.Now()
 	inPipe.Inc()
 	leave := sync.OnceFunc(func() {
 		room.Release(1)

@@ -51,7 +51,9 @@ func (p *pool) chooseBulkNode(ctx context.Context) (*node, error) {
 	b.choosing.Lock()
 	defer b.choosing.Unlock()
 	b.mu.Lock()
-	current, isFresh, failed := b.current, time.Since(b.chosen) < bulkChoiceInterval, slices.Clone(b.failed)
+	current := b.current
+	isFresh := time.Since(b.chosen) < bulkChoiceInterval
+	failed := slices.Clone(b.failed)
 	b.mu.Unlock()
 	if current != nil && isFresh {
 		return current, nil
@@ -79,13 +81,15 @@ func (p *pool) chooseBulkNode(ctx context.Context) (*node, error) {
 		if err != nil {
 			return nil, err
 		}
-		n.isBalancer, n.cutWith = best.isBalancer, p.lifetime
+		n.isBalancer = best.isBalancer
+		n.cutWith = p.lifetime
 		b.dialed[best.addr] = n
 	}
 	if current != nil { // The current node worked for a whole interval, so give the failed nodes another chance.
 		b.failed = nil
 	}
-	b.current, b.chosen = b.dialed[best.addr], time.Now()
+	b.current = b.dialed[best.addr]
+	b.chosen = time.Now()
 	return b.current, nil
 }
 
@@ -117,6 +121,8 @@ func (b *bulkNodes) close() (err error) {
 	for _, n := range b.dialed {
 		err = errors.Join(err, n.conn.Close())
 	}
-	b.dialed, b.current, b.closed = nil, nil, true
+	b.dialed = nil
+	b.current = nil
+	b.closed = true
 	return err
 }

@@ -44,7 +44,8 @@ func (c *Client) UploadBundle(ctx context.Context, req *pb.BeginUploadRequest, p
 	if err != nil {
 		return nil, err
 	}
-	record, missing := begun.GetBundle(), begun.GetMissing()
+	record := begun.GetBundle()
+	missing := begun.GetMissing()
 	if record.GetCommitted() && len(missing) == 0 {
 		// Check missing too: a committed source bundle may have lost pieces.
 		return record, nil
@@ -109,7 +110,8 @@ func (c *Client) sendPieces(
 		meter.sent -= pieces[i].StoredBytes
 	}
 	group, ctx := errgroup.WithContext(ctx)
-	running, ended := 0, make(chan struct{}, len(missing))
+	running := 0
+	ended := make(chan struct{}, len(missing))
 	for _, i := range missing {
 		for running >= c.pool.bulk.parallel.countPieces() {
 			<-ended
@@ -157,7 +159,10 @@ func (c *Client) OpenPieces(ctx context.Context, req *pb.FindBundleRequest) (bun
 	}
 	small := record.SmallPieces
 	record.SmallPieces = nil
-	id, proof, inBucket, pieces := record.GetId(), req.GetProof(), record.GetInBucket(), record.GetManifest().GetPieces()
+	id := record.GetId()
+	proof := req.GetProof()
+	inBucket := record.GetInBucket()
+	pieces := record.GetManifest().GetPieces()
 	return func(ctx context.Context, i int) ([]byte, error) {
 		if i < len(small) && len(small[i]) > 0 {
 			return small[i], nil
@@ -203,11 +208,13 @@ func (p *meteredPiece) open() io.Reader { return io.NewSectionReader(p, 0, p.pie
 // ReadAt implements io.ReaderAt.
 func (p *meteredPiece) ReadAt(data []byte, offset int64) (int, error) {
 	n, err := p.piece.ReadAt(data, offset)
-	m, end := p.meter, offset+int64(n)
+	m := p.meter
+	end := offset + int64(n)
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if end > p.counted && m.report != nil {
-		m.sent, p.counted = m.sent+end-p.counted, end
+		m.sent = m.sent + end - p.counted
+		p.counted = end
 		m.report(m.sent, m.total)
 	}
 	return n, err

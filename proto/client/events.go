@@ -50,7 +50,8 @@ func (c *Client) streamEvents(ctx context.Context, req *pb.WatchEventsRequest, e
 			if err := each(batch); err != nil {
 				return &callerError{err}
 			}
-			req.From, req.Skip = batch.From, batch.Skip
+			req.From = batch.From
+			req.Skip = batch.Skip
 		}
 	})
 }

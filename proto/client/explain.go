@@ -115,7 +115,8 @@ func (e *UnavailableError) Reached() int {
 }
 
 func (e *UnavailableError) suggestRemedy() string {
-	empty, answered := 0, 0
+	empty := 0
+	answered := 0
 	for _, r := range e.Nodes {
 		if r.isEmptyNode() {
 			empty++

@@ -110,9 +110,11 @@ func ExplainUploadError(err error, dir, pool string) error {
 	if !ok || over.Limit == bundle.LimitIndex {
 		return fmt.Errorf("upload %s: %w", dir, err)
 	}
-	limit, flag := bytesize.Rounded(over.Max), "--max-upload"
+	limit := bytesize.Rounded(over.Max)
+	flag := "--max-upload"
 	if over.Limit == bundle.LimitFiles {
-		limit, flag = fmt.Sprintf("%d files and directories", over.Max), "--max-upload-files"
+		limit = fmt.Sprintf("%d files and directories", over.Max)
+		flag = "--max-upload-files"
 	}
 	return newRefusal(codes.ResourceExhausted, reason.Full, fmt.Sprintf(
 		"upload %s: it is over pool %s's limit of %s; list in .gitignore what the build does not need, or ask an operator to raise %s", dir, pool, limit, flag))

@@ -240,7 +240,8 @@ func (r *logReader) clusterAnswers() bool {
 }
 
 func (r *logReader) startAttempt(ctx context.Context, attempt uint32, offset int64) {
-	r.f.attempt, r.f.offset = attempt, offset
+	r.f.attempt = attempt
+	r.f.offset = offset
 	r.f.awaitsLateResult = false
 	ctx, r.cancel = context.WithCancelCause(ctx)
 	r.ctx = ctx

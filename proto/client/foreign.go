@@ -46,14 +46,16 @@ func (p *pool) doubtRefusal(ctx context.Context, n *node, err error) error {
 	defer asking.Wait()
 	ctx, cancel := context.WithTimeout(ctx, outcomeTimeout)
 	defer cancel()
-	answers, asked := make(chan error, len(p.nodes)), 0
+	answers := make(chan error, len(p.nodes))
+	asked := 0
 	for _, other := range p.nodes {
 		if other.addr != n.addr {
 			asked++
 			asking.Go(func() { answers <- p.askForAdmission(ctx, other) })
 		}
 	}
-	refusals, isUndecided := 1, false
+	refusals := 1
+	isUndecided := false
 	for range asked {
 		switch answer := <-answers; {
 		case answer == nil:

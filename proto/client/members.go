@@ -84,7 +84,8 @@ func (m *members) selectNode(n *node, unnamed bool) *node {
 	defer m.mu.Unlock()
 	m.inUse = unnamed
 	if n != m.asked && !m.busy && !m.closed {
-		m.asked, m.busy = n, true
+		m.asked = n
+		m.busy = true
 		m.asking.Go(func() { m.fetchMembers(n) })
 	}
 	return n

@@ -68,7 +68,8 @@ func (p *pool) connectNearest(ctx context.Context, nodes []*node, failures *sync
 			case r.Err != nil:
 				failures.Store(r.Value, r.Err)
 			case best == nil:
-				best, giveUp = r.Value, time.After(nearerTimeout)
+				best = r.Value
+				giveUp = time.After(nearerTimeout)
 			case r.Value.isNearerThan(best):
 				best = r.Value
 			}

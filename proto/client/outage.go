@@ -31,7 +31,8 @@ func (o *outage) addWatchers(lookouts int) {
 	defer o.mu.Unlock()
 	o.lookouts += lookouts
 	if o.lookouts == 0 {
-		o.since, o.told = time.Time{}, false
+		o.since = time.Time{}
+		o.told = false
 	}
 }
 
@@ -43,7 +44,8 @@ func (o *outage) suspectNoLeader(wait time.Duration) {
 	switch at := now.Add(wait); {
 	case o.lookouts == 0:
 	case o.since.IsZero():
-		o.since, o.look = now, at
+		o.since = now
+		o.look = at
 	case !o.told && at.Before(o.look):
 		o.look = at
 	}
@@ -86,7 +88,8 @@ func (o *outage) markEnded() (told bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	told = o.told
-	o.since, o.told = time.Time{}, false
+	o.since = time.Time{}
+	o.told = false
 	return told
 }
 

@@ -61,7 +61,8 @@ func (c *Client) putPiece(ctx context.Context, ref *pb.PieceRef, inBucket bool, 
 		if err != nil {
 			return err
 		}
-		content, chunk := piece.open(), make([]byte, min(chunkBytes, piece.piece.Size()))
+		content := piece.open()
+		chunk := make([]byte, min(chunkBytes, piece.piece.Size()))
 		for left, first := piece.piece.Size(), ref; left > 0; first = nil {
 			n, err := io.ReadFull(content, chunk[:min(chunkBytes, left)])
 			if err != nil {

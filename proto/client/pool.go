@@ -94,7 +94,8 @@ type pool struct {
 
 func newPool(addrs []string, creds credentials.TransportCredentials, header metadata.MD, agent string, dialer dial.Dialer) (*pool, error) {
 	p := &pool{header: header, creds: creds, agent: agent, dialer: dialer, addrs: slices.Clone(addrs), releaseLookups: dial.OwnLookups()}
-	p.headStart, p.failedAt = nearRoundTrip, map[*node]time.Time{}
+	p.headStart = nearRoundTrip
+	p.failedAt = map[*node]time.Time{}
 	p.lifetime, p.endLifetime = context.WithCancel(context.Background())
 	p.bucket = newBucket(dialer.Proxy)
 	for _, addr := range addrs {
@@ -186,9 +187,11 @@ func (p *pool) deprioritizeNode(n *node) {
 		p.hasFailedAgain = false
 	}
 	if p.nodes[p.current] == n {
-		p.current, p.hasFailed = (p.current+1)%len(p.nodes), true
+		p.current = (p.current + 1) % len(p.nodes)
+		p.hasFailed = true
 		p.hasFailedAgain = time.Since(p.failedAt[n]) < reviewInterval
-		p.failedAt[n], p.nextReview = time.Now(), time.Time{}
+		p.failedAt[n] = time.Now()
+		p.nextReview = time.Time{}
 	}
 }
 
@@ -213,7 +216,8 @@ func (p *pool) chooseNode(ctx context.Context, unlisted []*node) (*node, error) 
 	areMembersDue := p.hasFailedAgain && len(unlisted) > 0
 	p.mu.Unlock()
 	fresh := slices.DeleteFunc(slices.Clone(listed), func(n *node) bool { return slices.Contains(failed, n) })
-	groups, failures := [][]*node{fresh, failed, unlisted}, new(sync.Map)
+	groups := [][]*node{fresh, failed, unlisted}
+	failures := new(sync.Map)
 	if areMembersDue {
 		groups = [][]*node{fresh, unlisted, failed}
 	}
@@ -238,7 +242,8 @@ func (p *pool) chooseNode(ctx context.Context, unlisted []*node) (*node, error) 
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if i := slices.Index(p.nodes, winner); i >= 0 {
-		p.current, p.hasFailed = i, false
+		p.current = i
+		p.hasFailed = false
 	}
 	if p.nextReview.IsZero() && len(failed) == 0 {
 		// Postpone the search for a nearer node only if no node has failed. After a failure, a far

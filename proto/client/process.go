@@ -85,11 +85,15 @@ func (p *remoteProcess) disconnect(ctx context.Context) {
 // stayAttached opens a stream to the process, and opens a new stream whenever it breaks. It returns
 // nil when ctx or the lease ends, or the worker has nothing more to send.
 func (p *remoteProcess) stayAttached(ctx context.Context) error {
-	detachedAt, delay, isReported := time.Now(), initialBackoff, false
+	detachedAt := time.Now()
+	delay := initialBackoff
+	isReported := false
 	for {
 		wasAnswered, err := p.exchangeFrames(ctx)
 		if wasAnswered {
-			detachedAt, delay, isReported = time.Now(), initialBackoff, false
+			detachedAt = time.Now()
+			delay = initialBackoff
+			isReported = false
 		}
 		_, isDown := errors.AsType[*UnavailableError](err)
 		isTemporary := isDown || errors.Is(err, io.EOF) || isRetryable(true, err)
@@ -128,7 +132,8 @@ func (p *remoteProcess) exchangeFrames(ctx context.Context) (wasAnswered bool, e
 		if m.Refusal != "" {
 			return newRefusal(codes.FailedPrecondition, reason.Refused, fmt.Sprintf("job %d: %s", p.request.Job, m.Refusal))
 		}
-		wasAnswered, p.request.Resume = true, true
+		wasAnswered = true
+		p.request.Resume = true
 		return nil
 	})
 	return wasAnswered, err

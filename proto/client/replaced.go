@@ -27,7 +27,8 @@ var errNodeReplaced = errors.New("the node is silent, and another one leads")
 // The caller must call stop once n has answered.
 func (p *pool) watchForReplacement(ctx context.Context, n *node, giveUp func()) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
-	begun, done := time.Now(), make(chan struct{})
+	begun := time.Now()
+	done := make(chan struct{})
 	timer := time.AfterFunc(suspicionDelay+time.Duration(n.dialTime.Load())+delaysPerStep*p.line.recentDelay(), func() {
 		defer close(done)
 		if p.awaitReplacement(ctx, n, begun) {

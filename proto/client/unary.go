@@ -49,7 +49,8 @@ func newUnaryCall(method string, args, reply any, opts []grpc.CallOption) *unary
 	}
 	for _, option := range opts {
 		if history, ok := option.(*retryHistory); ok {
-			call.history, call.answerTimeout = history, outcomeTimeout
+			call.history = history
+			call.answerTimeout = outcomeTimeout
 			break
 		}
 	}
@@ -99,7 +100,8 @@ func (c *Client) invokeOnce(t *retryState, call *unaryCall) error {
 	timeout := call.answerTimeout + delaysPerStep*t.line.recentDelay()
 	period, isLong := t.ctx, call.mayOutlastPeriod(t)
 	if isLong {
-		period, timeout = t.whole, timeout+timelimit.MemberCall.At(timelimit.WAN)
+		period = t.whole
+		timeout += timelimit.MemberCall.At(timelimit.WAN)
 	}
 	report, isReport := call.args.(*pb.ReportPoolRequest)
 	mayBeSlow := isReport && !call.hasSeenOutage()

@@ -27,7 +27,8 @@ func listTimeSteps(entries []bundle.Entry) (steps []int64) {
 	}
 	last := entries[0].ModTime
 	for _, e := range entries {
-		steps, last = append(steps, int64(e.ModTime.Sub(last))), e.ModTime
+		steps = append(steps, int64(e.ModTime.Sub(last)))
+		last = e.ModTime
 	}
 	return steps
 }
@@ -44,7 +45,8 @@ func IdentifyProject(ctx context.Context, dir string) (hint, project string) {
 	if absolute, err := filepath.Abs(dir); err == nil {
 		dir = absolute
 	}
-	origin, place := askGit("config", "--get", "remote.origin.url"), dir
+	origin := askGit("config", "--get", "remote.origin.url")
+	place := dir
 	if jobkind.ProjectHint(origin, "") != "" {
 		place = askGit("rev-parse", "--show-prefix")
 	} else if origin != "" { // The remote is not a URL, e.g. a local path. All clones of it count as one project.

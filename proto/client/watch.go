@@ -63,7 +63,8 @@ func restoreSpec(e *pb.JobEvent, previous *pb.JobSpec) *pb.JobSpec {
 	if !e.SameSpec || e.Job == nil {
 		return proto.CloneOf(e.Job.GetSpec())
 	}
-	e.Job.Spec, e.SameSpec = proto.CloneOf(previous), false
+	e.Job.Spec = proto.CloneOf(previous)
+	e.SameSpec = false
 	return previous
 }
 

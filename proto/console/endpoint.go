@@ -89,7 +89,9 @@ type Endpoint struct {
 // New returns an endpoint without a stream.
 func New() *Endpoint {
 	e := &Endpoint{delivered: make(chan struct{}), latest: &exchange{over: true}}
-	e.hasRoom.L, e.hasFrame.L, e.hasMessage.L = &e.mu, &e.mu, &e.mu
+	e.hasRoom.L = &e.mu
+	e.hasFrame.L = &e.mu
+	e.hasMessage.L = &e.mu
 	return e
 }
 
@@ -204,7 +206,8 @@ func (e *Endpoint) NextFrame() (*pb.ConsoleFrame, error) {
 	e.consumed++
 	e.unackedBytes += frameCost(f)
 	if e.unackedBytes >= ackBytes {
-		e.unackedBytes, e.acksDue = 0, e.acksDue+1
+		e.unackedBytes = 0
+		e.acksDue++
 		e.hasMessage.Broadcast()
 	}
 	return f, nil
@@ -221,7 +224,13 @@ func (e *Endpoint) HasEnd() bool {
 }
 
 // Close closes the endpoint, drops its unsent frames, and unblocks all calls on it.
-func (e *Endpoint) Close() { e.changeAndWake(func() { e.closed, e.kept, e.keptBytes = true, nil, 0 }) }
+func (e *Endpoint) Close() {
+	e.changeAndWake(func() {
+		e.closed = true
+		e.kept = nil
+		e.keptBytes = 0
+	})
+}
 
 // acceptMessage processes a message from the other side. It skips frames that were already
 // received.

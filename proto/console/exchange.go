@@ -88,8 +88,12 @@ func (e *Endpoint) awaitMessage(x *exchange) *pb.ConsoleMessage {
 	}
 	m := &pb.ConsoleMessage{Offset: max(x.nextFrame, e.firstKept), Consumed: e.consumed, HasEnd: e.hasEnd}
 	if x.control != e.control {
-		m.Start, m.HangUp, m.Size, m.Resumed = e.control.Start, e.control.HangUp, e.control.Size, e.control.Resumed
-		m.Signal, m.Hurry = e.control.Signal, e.control.Hurry
+		m.Start = e.control.Start
+		m.HangUp = e.control.HangUp
+		m.Size = e.control.Size
+		m.Resumed = e.control.Resumed
+		m.Signal = e.control.Signal
+		m.Hurry = e.control.Hurry
 	}
 	if x.nextFrame < e.firstKept {
 		x.nextByte = e.totalBytes - int64(e.keptBytes)
@@ -108,8 +112,11 @@ func (e *Endpoint) awaitMessage(x *exchange) *pb.ConsoleMessage {
 	}
 	x.nextFrame = m.Offset + uint64(len(m.Frames))
 	x.nextByte += int64(size)
-	x.hasSent, x.acksSent, x.toldEnd = true, e.acksDue, e.hasEnd
-	x.control, x.answeredProbe = e.control, x.receivedProbe
+	x.hasSent = true
+	x.acksSent = e.acksDue
+	x.toldEnd = e.hasEnd
+	x.control = e.control
+	x.answeredProbe = x.receivedProbe
 	return m
 }
 

@@ -49,9 +49,11 @@ func (g *LineGate) Read(p []byte) (int, error) {
 		lineEnd := bytes.IndexAny(g.held, lineEnds)
 		switch {
 		case lineEnd < 0 && g.err == nil:
-			g.released, g.held = g.held, nil
+			g.released = g.held
+			g.held = nil
 		case lineEnd > 0: // the line's text goes first, so that the terminal echoes it during the wait
-			g.released, g.held = g.held[:lineEnd], g.held[lineEnd:]
+			g.released = g.held[:lineEnd]
+			g.held = g.held[lineEnd:]
 		case !g.awaitDelivery():
 			return 0, ErrClosed
 		case len(g.released) == 0 && len(g.held) == 0 && g.err != nil:
@@ -107,7 +109,8 @@ func (g *LineGate) awaitDelivery() bool {
 	for mayDrop := false; ; {
 		select {
 		case <-delivered:
-			g.released, g.held = g.held[:covered], g.held[covered:]
+			g.released = g.held[:covered]
+			g.held = g.held[covered:]
 			return g.Context.Err() == nil
 		case <-late:
 			mayDrop = g.HasKeys
@@ -121,7 +124,8 @@ func (g *LineGate) awaitDelivery() bool {
 			continue
 		}
 		if last := bytes.LastIndexByte(g.held, ctrlC); last >= 0 {
-			g.released, g.held = []byte{ctrlC}, g.held[last+1:]
+			g.released = []byte{ctrlC}
+			g.held = g.held[last+1:]
 			return true
 		}
 	}

@@ -64,7 +64,8 @@ func (p *pacer) acceptAnswer(number uint64) {
 	for len(p.unanswered) > 0 && p.unanswered[0].number <= number {
 		answered := p.unanswered[0]
 		p.unanswered = p.unanswered[1:]
-		p.arrived, p.arrivedAt = answered.sent, time.Now()
+		p.arrived = answered.sent
+		p.arrivedAt = time.Now()
 		p.adjustLimit(answered)
 	}
 }

@@ -42,7 +42,8 @@ func (r *rule) startCandidate(f *Finder, line rawLine) *candidate {
 			i--
 		}
 		if i >= 0 {
-			from, c.proven = i, c.proven || r.provenByHeader
+			from = i
+			c.proven = c.proven || r.provenByHeader
 		} else if r.needsHeader {
 			return nil
 		}
@@ -86,12 +87,21 @@ func (c *candidate) addNextLine(f *Finder, line rawLine) {
 	case c.goTest != nil:
 		c.closed = !c.goTest.addLine(line, &f.goTests)
 	case r.stop != nil && r.stop.Match(line.text), IsWorkersLine(line.text):
-		c.closed, c.proven = true, c.proven && (!r.needsBody || len(c.lines) > 1)
+		c.closed = true
+		c.proven = c.proven && (!r.needsBody || len(c.lines) > 1)
 	case r.chain != nil && r.chain.Match(line.text):
-		c.lines, c.anchor, c.seeks, c.file, c.fileLine = append(c.lines[:1], line.copyToLine()), line.number, true, "", 0
+		c.lines = append(c.lines[:1], line.copyToLine())
+		c.anchor = line.number
+		c.seeks = true
+		c.file = ""
+		c.fileLine = 0
 	case c.seeks && r.anchor.Match(line.text): // keep the title, and drop the lines up to just before this anchor
-		title, begun := c.lines[0], c.anchor
-		c.lines, c.anchor, c.seeks, c.file = nil, line.number, false, ""
+		title := c.lines[0]
+		begun := c.anchor
+		c.lines = nil
+		c.anchor = line.number
+		c.seeks = false
+		c.file = ""
 		before := slices.DeleteFunc(f.linesBefore(3), func(l Line) bool { return l.Number <= begun })
 		for _, l := range slices.Concat([]Line{title}, before, []Line{line.copyToLine()}) {
 			c.addLine(l)
@@ -110,7 +120,8 @@ func (c *candidate) excerpt() Excerpt {
 	}
 	e.dir = c.dir
 	if c.rule == nil || c.rule.inGoTest {
-		e.goPackage, e.goDir = c.goPackage, c.goDir
+		e.goPackage = c.goPackage
+		e.goDir = c.goDir
 	}
 	return e
 }

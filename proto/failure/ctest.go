@@ -20,7 +20,8 @@ func (f *Finder) beginCTestFailure(line rawLine) *candidate {
 		return nil
 	}
 	c := sanitizerRule.startCandidate(f, rawLine{line.number, m[2]})
-	c.proven, c.ctestNumber = false, string(m[1])
+	c.proven = false
+	c.ctestNumber = string(m[1])
 	return c
 }
 
@@ -34,7 +35,8 @@ func (f *Finder) followCTest(line rawLine) {
 			c.addNextLine(f, rawLine{line.number, m[2]})
 		}
 	} else if m := ctestResult.FindSubmatch(line.text); m != nil && string(m[1]) == c.ctestNumber {
-		c.proven, c.closed = true, true
+		c.proven = true
+		c.closed = true
 		if len(m[2]) > 0 {
 			f.best = nil
 		}

@@ -110,7 +110,8 @@ func (f *Finder) IsDone() bool {
 
 func (f *Finder) addLine(text []byte) {
 	f.number++
-	event, isEvent := goEvent{}, false
+	event := goEvent{}
+	isEvent := false
 	if !f.isGoPackage && !f.goTests.isRunning() {
 		event, isEvent = parseGoEvent(text)
 	}
@@ -134,7 +135,8 @@ func (f *Finder) addLine(text []byte) {
 		f.searchLine(line)
 	}
 	slot := &f.recent[f.count%recentLines]
-	slot.number, slot.text = line.number, append(slot.text[:0], line.text...)
+	slot.number = line.number
+	slot.text = append(slot.text[:0], line.text...)
 	f.count++
 }
 
@@ -220,7 +222,8 @@ func (f *Finder) Excerpt() Excerpt {
 
 // Texts returns the lines without the indentation that all of them share.
 func (e Excerpt) Texts() []string {
-	texts, indent := make([]string, len(e.Lines)), maxWidth
+	texts := make([]string, len(e.Lines))
+	indent := maxWidth
 	for _, l := range e.Lines {
 		indent = min(indent, len(l.Text)-len(strings.TrimLeft(l.Text, " ")))
 	}

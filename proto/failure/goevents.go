@@ -53,7 +53,8 @@ func (g *goEvents) addEvent(number int, e goEvent) *candidate {
 		g.bytes -= f.goTests.bytes
 		delete(g.packages, key)
 		if c := f.best; c != nil && (e.Action == "fail" || e.Action == "build-fail") {
-			c.proven, c.closed = true, true
+			c.proven = true
+			c.closed = true
 			return c
 		}
 	}

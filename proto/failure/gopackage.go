@@ -67,7 +67,8 @@ func (c *candidate) noteGoPackage(text []byte) {
 // cannot tell. go test prints a file's name without its directory or, with -trimpath, prefixed with
 // the package's import path.
 func (e Excerpt) findGoFile(repository, workDir string, checkout fs.FS) string {
-	name, importPath := path.Base(e.File), e.goPackage
+	name := path.Base(e.File)
+	importPath := e.goPackage
 	if dir := path.Dir(e.File); dir != "." {
 		importPath = dir
 	} else if first, _, _ := strings.Cut(e.goDir, "/"); len(first) > 1 && strings.Contains(first, ".") {

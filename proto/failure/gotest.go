@@ -45,7 +45,9 @@ func (o *testOutput) addLine(line rawLine) {
 	o.bytes += len(kept.Text) + goEntryBytes
 	switch {
 	case o.anchor == 0 && isAssertion(line.text):
-		o.assertion, o.last, o.anchor = append(o.last, kept), nil, line.number
+		o.assertion = append(o.last, kept)
+		o.last = nil
+		o.anchor = line.number
 		for _, l := range o.assertion {
 			if goMessage.MatchString(l.Text) {
 				o.anchor = l.Number
@@ -171,7 +173,9 @@ type goFailure struct {
 func (f *goFailure) addTest(result rawLine, output *testOutput) {
 	f.current = nil
 	if len(f.results) < maxGoFailures {
-		f.results, f.outputs, f.current = append(f.results, result.copyToLine()), append(f.outputs, output), output
+		f.results = append(f.results, result.copyToLine())
+		f.outputs = append(f.outputs, output)
+		f.current = output
 	}
 }
 
@@ -211,7 +215,8 @@ func (f *goFailure) excerpt() Excerpt {
 	lastMessage := 0
 	for _, o := range f.outputs {
 		lines := slices.Concat(o.assertion, o.last)
-		e.Lines, e.Line = append(e.Lines, lines...), cmp.Or(e.Line, o.anchor)
+		e.Lines = append(e.Lines, lines...)
+		e.Line = cmp.Or(e.Line, o.anchor)
 		for _, l := range lines {
 			if goMessage.MatchString(l.Text) {
 				lastMessage = l.Number

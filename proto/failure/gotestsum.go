@@ -62,7 +62,8 @@ func (f *Finder) followSummary(line rawLine) {
 }
 
 func (f *Finder) addSummaryTitle(line rawLine) {
-	s, c := &f.goSummary, beginSummaryFailure(line)
+	s := &f.goSummary
+	c := beginSummaryFailure(line)
 	if c == nil {
 		return
 	}
@@ -71,7 +72,8 @@ func (f *Finder) addSummaryTitle(line rawLine) {
 	}
 	s.hasBest = s.hasBest || (f.best.goTest != nil && f.best.goTest.name == c.goTest.name)
 	if rerun := findNumber(gotestsumRerun.FindSubmatch(line.text)); rerun > s.rerun {
-		s.rerun, s.failedRerun = rerun, c
+		s.rerun = rerun
+		s.failedRerun = c
 	}
 }
 
@@ -83,7 +85,9 @@ func (f *Finder) endSummary(line rawLine) {
 		if s.rerun < runs-1 {
 			s.failedRerun = nil
 		}
-		f.best, f.goTests, f.goEvents = nil, goTests{}, goEvents{}
+		f.best = nil
+		f.goTests = goTests{}
+		f.goEvents = goEvents{}
 		f.considerCandidate(cmp.Or(s.failedRerun, s.failedPackage))
 	}
 	if f.best != nil {

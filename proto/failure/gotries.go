@@ -22,7 +22,8 @@ func (g *goTries) addTry(c testCase) {
 	t := g.inSuite[c.name]
 	if t == nil {
 		t = new(triedTest)
-		g.inSuite[c.name], g.tests = t, append(g.tests, t)
+		g.inSuite[c.name] = t
+		g.tests = append(g.tests, t)
 	}
 	t.runs++
 	t.hasPanicked = t.hasPanicked || bytes.Contains(c.body, []byte("\npanic: "))

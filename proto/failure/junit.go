@@ -57,7 +57,10 @@ func summarizeReports(ctx context.Context, artifacts *bundle.Reader) (*Report, e
 	if err != nil {
 		return nil, err
 	}
-	r, opened, unopened, budget := new(Report), 0, 0, int64(maxTotalBytes)
+	r := new(Report)
+	opened := 0
+	unopened := 0
+	budget := int64(maxTotalBytes)
 	var problems []string
 	for _, e := range entries {
 		if e.Type == bundle.Dir || e.Type == bundle.Symlink || !strings.HasSuffix(strings.ToLower(e.Name), ".xml") {
@@ -148,7 +151,8 @@ func (r *Report) addFile(file io.Reader) error {
 			test.addText(open, t)
 		case xml.EndElement:
 			if isSuite(t.Name.Local) {
-				suites, tries.inSuite = suites[:len(suites)-1], nil
+				suites = suites[:len(suites)-1]
+				tries.inSuite = nil
 			} else if t.Name.Local == "testcase" && tries.inSuite != nil {
 				tries.addTry(test)
 			} else if t.Name.Local == "testcase" || isSuiteError(open) {

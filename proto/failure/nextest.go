@@ -41,6 +41,7 @@ func (n *nextestTries) addLine(f *Finder, line rawLine) *candidate {
 		c = &candidate{rule: nextestTryRule, anchor: line.number}
 	}
 	c.lines = append(c.lines[:min(len(c.lines), maxLines-1)], line.copyToLine())
-	c.proven, c.closed = true, true
+	c.proven = true
+	c.closed = true
 	return c
 }

@@ -38,7 +38,8 @@ const ctestEscape = "[NON-XML-CHAR-0x1B]"
 func (c *testCase) addElement(e xml.StartElement, suites []string) {
 	switch e.Name.Local {
 	case "testcase":
-		name, class := cmp.Or(attribute(e, "name"), "(no name)"), attribute(e, "classname")
+		name := cmp.Or(attribute(e, "name"), "(no name)")
+		class := attribute(e, "classname")
 		if class == "" && name == "TestMain" && len(suites) > 0 { // gotestsum's name for a whole package
 			class = suites[len(suites)-1]
 		}

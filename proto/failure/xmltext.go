@@ -70,9 +70,11 @@ func (t xmlText) ReadByte() (byte, error) {
 	if m == nil {
 		return b, nil
 	}
-	digits, base := m[1], 16
+	digits := m[1]
+	base := 16
 	if len(digits) == 0 {
-		digits, base = m[2], 10
+		digits = m[2]
+		base = 10
 	}
 	n, _ := strconv.ParseInt(string(digits), base, 32) // on overflow n is the largest int32, which is then replaced
 	if r := replaceForbidden(rune(n)); r != rune(n) {

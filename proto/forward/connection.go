@@ -38,7 +38,8 @@ type connection struct {
 
 func newConnection(id uint32, s *sender) *connection {
 	c := &connection{id: id, sender: s, credit: window}
-	c.hasInput.L, c.hasCredit.L = &c.mu, &c.mu
+	c.hasInput.L = &c.mu
+	c.hasCredit.L = &c.mu
 	return c
 }
 
@@ -189,7 +190,8 @@ func (c *connection) hasWriterSeenReset() bool {
 // copyToSocket writes the other side's data to the socket. It reports whether it has passed on all
 // the data and the EOF.
 func (c *connection) copyToSocket() bool {
-	buffer, written := make([]byte, maxDataBytes), 0
+	buffer := make([]byte, maxDataBytes)
+	written := 0
 	for {
 		n, err := c.awaitInput(buffer)
 		if errors.Is(err, io.EOF) {

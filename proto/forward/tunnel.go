@@ -47,8 +47,12 @@ type localConnection struct {
 // Run forwards connections until the stream from the relay ends. It then resets the unfinished
 // connections, and closes from and to. A tunnel runs only once.
 func (t *Tunnel) Run(from io.ReadCloser, to io.WriteCloser) error {
-	t.sender.to, t.notices, t.slots, t.ended = to, make(chan string, 16), make(chan struct{}, MaxConnections), make(chan struct{})
-	t.connections, t.noticeTimes = map[uint32]*localConnection{}, map[uint16]time.Time{}
+	t.sender.to = to
+	t.notices = make(chan string, 16)
+	t.slots = make(chan struct{}, MaxConnections)
+	t.ended = make(chan struct{})
+	t.connections = map[uint32]*localConnection{}
+	t.noticeTimes = map[uint16]time.Time{}
 	t.serving.Go(t.showNotices)
 	err := readMessages(from, t.acceptMessage)
 	_, _ = from.Close(), to.Close() // unblock anything that still uses the pipes

@@ -53,7 +53,8 @@ func (k messageKind) hasData() bool { return k == kindData || k == kindRefused }
 // readMessages passes each message to handle, which must not keep its data. It returns nil at the end of the stream.
 func readMessages(from io.Reader, handle func(message) error) error {
 	from = bufio.NewReaderSize(from, 64<<10)
-	header, data := make([]byte, headerBytes), make([]byte, maxDataBytes)
+	header := make([]byte, headerBytes)
+	data := make([]byte, maxDataBytes)
 	for {
 		if _, err := io.ReadFull(from, header); errors.Is(err, io.EOF) {
 			return nil

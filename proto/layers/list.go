@@ -33,7 +33,8 @@ func WriteList(path string, header any, files []tree.File) error {
 		return err
 	}
 	return osfile.WriteWith(path, 0o600, osfile.SoleWriter, func(file *os.File) error {
-		order, sum := binary.LittleEndian, crc32.NewIEEE()
+		order := binary.LittleEndian
+		sum := crc32.NewIEEE()
 		w := bufio.NewWriterSize(io.MultiWriter(file, sum), 64<<10)
 		_, _ = fmt.Fprintf(w, listStart+"%s\n", len(files), text) // Flush reports errors
 		var b []byte
@@ -83,7 +84,8 @@ func WalkList(path string, header any, visit func(f *tree.File, left int)) error
 }
 
 func hasChecksum(file *os.File) bool {
-	sum, stored := crc32.NewIEEE(), uint32(0)
+	sum := crc32.NewIEEE()
+	stored := uint32(0)
 	info, err := file.Stat()
 	if err == nil {
 		_, err = io.CopyN(sum, file, info.Size()-crc32.Size)

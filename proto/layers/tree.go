@@ -36,7 +36,8 @@ func Open(ctx context.Context, spec *pb.UploadLayers, readers []*bundle.Reader, 
 	if len(readers) != len(t.Layers) || len(readers) > 0xff {
 		return nil, fmt.Errorf("the job names %d layers, and the cluster %d", len(t.Layers), len(readers))
 	}
-	entries, listings := make([][]bundle.Entry, len(readers)), make([][]byte, len(readers))
+	entries := make([][]bundle.Entry, len(readers))
+	listings := make([][]byte, len(readers))
 	reads, readCtx := errgroup.WithContext(ctx)
 	reads.SetLimit(4)
 	for i, reader := range readers {
@@ -62,7 +63,8 @@ func Open(ctx context.Context, spec *pb.UploadLayers, readers []*bundle.Reader, 
 		if err := m.applyLayer(uint8(i), i >= len(spec.Files), entries[i], listings[i]); err != nil {
 			return nil, fmt.Errorf("the listing of a layer is damaged: %w", err)
 		}
-		entries[i], listings[i] = nil, nil
+		entries[i] = nil
+		listings[i] = nil
 	}
 	t.Files = slices.DeleteFunc(m.files, func(f tree.File) bool { return f.Type == 0 })
 	tree.Sort(t.Files)
@@ -94,7 +96,8 @@ func (m *merger) findFile(name string) *tree.File {
 	if i, isAdded := m.added[name]; isAdded {
 		return &m.files[i]
 	}
-	i, found := m.next, m.next < m.sorted && m.files[m.next].Name == name
+	i := m.next
+	found := m.next < m.sorted && m.files[m.next].Name == name
 	if !found {
 		i, found = tree.Search(m.files[:m.sorted], name)
 	}
@@ -127,14 +130,16 @@ func (m *merger) applyLayer(layer uint8, isGit bool, entries []bundle.Entry, enc
 			continue
 		}
 		if layer == 0 {
-			m.files, m.sorted = append(m.files, f), m.sorted+1
+			m.files = append(m.files, f)
+			m.sorted++
 		} else if old := m.findFile(f.Name); old != nil {
 			// Keep the old time: a directory may be in this layer only as the parent of a changed
 			// file.
 			f.Time = old.Time
 			*old = f
 		} else {
-			m.added[f.Name], m.files = len(m.files), append(m.files, f)
+			m.added[f.Name] = len(m.files)
+			m.files = append(m.files, f)
 		}
 	}
 	var t int64

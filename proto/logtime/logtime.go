@@ -85,9 +85,11 @@ func (m Marks) Encode() []byte {
 	if len(m) == 0 {
 		return nil
 	}
-	data, last := append(make([]byte, 0, 16+4*len(m)), format), Mark{}
+	data := append(make([]byte, 0, 16+4*len(m)), format)
+	last := Mark{}
 	for _, mark := range m {
-		data, last = appendMark(data, last, mark), mark
+		data = appendMark(data, last, mark)
+		last = mark
 	}
 	return data
 }
@@ -122,7 +124,8 @@ func Decode(data []byte) (Marks, error) {
 			return nil, errInvalid
 		}
 		last = Mark{last.Offset + int64(distance), last.Ms + int64(elapsed>>1), elapsed&1 == 1}
-		marks, data = append(marks, last), data[n+k:]
+		marks = append(marks, last)
+		data = data[n+k:]
 	}
 	return marks, nil
 }

@@ -22,7 +22,8 @@ func coarserStep(step int64) int64 { return step + step/4 }
 // dropCloseMarks returns the marks that are at least step milliseconds after the last mark kept,
 // and the marks of sections. No smaller set of marks keeps the error below step.
 func (m Marks) dropCloseMarks(step int64) Marks {
-	kept, sections := make(Marks, 0, len(m)), 0
+	kept := make(Marks, 0, len(m))
+	sections := 0
 	for i, mark := range m {
 		mark.section = mark.section && sections < maxSections
 		if mark.section {
@@ -53,9 +54,11 @@ func (r *Recorder) Marks() Marks { return r.marks[:len(r.marks):len(r.marks)] }
 // Record notes that data was written at an offset, and reports whether that changed the marks.
 func (r *Recorder) Record(offset int64, data []byte, now time.Time) bool {
 	if r.began.IsZero() {
-		r.began, r.step = now, finestStep
+		r.began = now
+		r.step = finestStep
 	}
-	mark, last := Mark{Offset: offset, Ms: r.began.Add(now.Sub(r.began)).UnixMilli()}, Mark{}
+	mark := Mark{Offset: offset, Ms: r.began.Add(now.Sub(r.began)).UnixMilli()}
+	last := Mark{}
 	if len(data) == 0 || mark.Ms < 0 || mark.Ms > maxMs {
 		return false
 	}

@@ -104,7 +104,8 @@ func verifyPinned(chain []*x509.Certificate, pins []Pin, host string) error {
 	if !ok {
 		return newCertError(PinMismatch, leaf, nil)
 	}
-	roots, between := x509.NewCertPool(), x509.NewCertPool()
+	roots := x509.NewCertPool()
+	between := x509.NewCertPool()
 	roots.AddCert(ca)
 	for _, c := range chain[1:] {
 		between.AddCert(c)

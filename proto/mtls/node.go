@@ -129,7 +129,8 @@ func (n *Node) reloadIfChanged(now time.Time) *material {
 		n.refused, n.current = err.Error(), n.current.withRevocations(n.files.CA)
 		return n.current
 	}
-	n.stamps, n.refused = stamps, ""
+	n.stamps = stamps
+	n.refused = ""
 	n.log.Info("certificate files reloaded", "name", NodeName(m.cert.Leaf), "valid_until", m.cert.Leaf.NotAfter)
 	n.current = m
 	return m

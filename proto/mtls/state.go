@@ -19,7 +19,8 @@ type State struct {
 func (n *Node) State() State {
 	n.currentMaterial()
 	n.mu.Lock()
-	m, refused := n.current, n.refused
+	m := n.current
+	refused := n.refused
 	n.mu.Unlock()
 	state := State{Revoked: len(m.revoked), Refused: refused}
 	for _, ca := range m.cas {

@@ -127,7 +127,8 @@ func (a *Authority) Revoke(caFile, certFile string) (*x509.Certificate, error) {
 	if err != nil {
 		return nil, err
 	}
-	cert, now := certs[0], time.Now()
+	cert := certs[0]
+	now := time.Now()
 	if cert.IsCA || cert.CheckSignatureFrom(a.Cert) != nil {
 		return nil, fmt.Errorf("revoke %s: %w", certFile, ErrNotIssued)
 	}

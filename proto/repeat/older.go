@@ -60,8 +60,10 @@ func AdaptToOlderNodes(spec *pb.JobSpec, o *pb.Outcome) {
 	case o.Command == pb.CommandState_COMMAND_STATE_FAILED && !IsAllowed(spec):
 		o.Kind = pb.OutcomeKind_OUTCOME_FAILED
 	case o.Command == pb.CommandState_COMMAND_STATE_SUCCEEDED && hasKey:
-		o.Kind, o.Message = pb.OutcomeKind_OUTCOME_FAILED, notRepeated+"its command succeeded, but its artifacts were not stored: "+o.Message
+		o.Kind = pb.OutcomeKind_OUTCOME_FAILED
+		o.Message = notRepeated + "its command succeeded, but its artifacts were not stored: " + o.Message
 	case o.Command == pb.CommandState_COMMAND_STATE_STEP_SUCCEEDED && hasKey:
-		o.Kind, o.Message = pb.OutcomeKind_OUTCOME_FAILED, notRepeated+"a step has run, but the worker could not finish it: "+o.Message
+		o.Kind = pb.OutcomeKind_OUTCOME_FAILED
+		o.Message = notRepeated + "a step has run, but the worker could not finish it: " + o.Message
 	}
 }

@@ -86,7 +86,8 @@ func parseURL(text string) (Address, error) {
 	scheme, _, _ := strings.Cut(text, "://") // u.Scheme is in lower case, but git compares exactly
 	a := Address{Transport: scheme, User: u.User.Username(), Host: u.Hostname(), Port: u.Port(), Path: u.Path}
 	if scheme == "git+ssh" || scheme == "ssh+git" {
-		a.Transport, a.Extended = "ssh", true
+		a.Transport = "ssh"
+		a.Extended = true
 	}
 	_, hasPassword := u.User.Password()
 	switch {

@@ -164,7 +164,9 @@ func (c *Conn) replaceFirst(next *grpc.ClientConn) {
 	for _, l := range c.conns {
 		l.retired = true
 	}
-	c.first, c.opened, c.conns = next, time.Now(), append(c.conns, &countedConn{ClientConn: next})
+	c.first = next
+	c.opened = time.Now()
+	c.conns = append(c.conns, &countedConn{ClientConn: next})
 	c.closeRetired()
 }
 
@@ -191,7 +193,8 @@ func (c *Conn) firstConn() *grpc.ClientConn {
 func (c *Conn) Close() error {
 	c.mu.Lock()
 	conns := c.conns
-	c.closed, c.conns = true, nil
+	c.closed = true
+	c.conns = nil
 	c.mu.Unlock()
 	var errs []error
 	for _, l := range conns {

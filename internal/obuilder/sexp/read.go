@@ -126,7 +126,8 @@ func (r *reader) readList(depth int) (Node, bool, error) {
 
 func (r *reader) skipBlanksAndComments(depth int) error {
 	for r.hasMore() {
-		start, from := r.pos, r.off
+		start := r.pos
+		from := r.off
 		c := r.peek(0)
 		switch {
 		case isBlank(c):
@@ -158,7 +159,8 @@ func (r *reader) skipBlanksAndComments(depth int) error {
 
 // skipBlockComment skips a block comment. Such comments nest, and may contain strings.
 func (r *reader) skipBlockComment() error {
-	start, level := r.pos, 0
+	start := r.pos
+	level := 0
 	for r.hasMore() {
 		switch {
 		case r.peek(0) == '#' && r.peek(1) == '|':
@@ -201,7 +203,8 @@ func (r *reader) skipDatumComment(depth int) error {
 
 // readBareAtom reads an atom without quotes.
 func (r *reader) readBareAtom() (Node, bool, error) {
-	start, from := r.pos, r.off
+	start := r.pos
+	from := r.off
 	for r.hasMore() && !isBlank(r.peek(0)) && !isDelimiter(r.peek(0)) {
 		pair := string([]byte{r.peek(0), r.peek(1)})
 		if pair == "#|" || pair == "|#" {

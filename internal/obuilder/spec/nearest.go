@@ -10,14 +10,16 @@ const maxDistance = 3
 
 // nearestWord returns the known word that is most similar to word, if any is similar.
 func nearestWord(word string, known []string) (string, bool) {
-	best, found := maxDistance+1, ""
+	best := maxDistance + 1
+	found := ""
 	for _, k := range known {
 		longest := max(utf8.RuneCountInString(word), utf8.RuneCountInString(k))
 		if longest > 100 {
 			continue // nobody mistypes such a long word
 		}
 		if d := editDistance([]rune(strings.ToLower(word)), []rune(strings.ToLower(k))); d < best && d < longest {
-			best, found = d, k
+			best = d
+			found = k
 		}
 	}
 	return found, found != ""
@@ -25,7 +27,8 @@ func nearestWord(word string, known []string) (string, bool) {
 
 // editDistance counts the letters to insert, remove, replace or swap to turn a into b.
 func editDistance(a, b []rune) int {
-	before, last := make([]int, len(b)+1), make([]int, len(b)+1)
+	before := make([]int, len(b)+1)
+	last := make([]int, len(b)+1)
 	for j := range last {
 		last[j] = j
 	}
@@ -42,7 +45,8 @@ func editDistance(a, b []rune) int {
 				now[j+1] = min(now[j+1], before[j-1]+1)
 			}
 		}
-		before, last = last, now
+		before = last
+		last = now
 	}
 	return last[len(b)]
 }

@@ -56,15 +56,19 @@ type printer struct {
 func (p *printer) write(text string) {
 	p.out.WriteString(text)
 	if i := strings.LastIndexByte(text, '\n'); i >= 0 {
-		text, p.column = text[i+1:], 0
+		text = text[i+1:]
+		p.column = 0
 	}
 	p.column += utf8.RuneCountInString(text)
-	p.lineEmpty, p.inLineComment = false, false
+	p.lineEmpty = false
+	p.inLineComment = false
 }
 
 func (p *printer) endLine() {
 	p.out.WriteByte('\n')
-	p.column, p.lineEmpty, p.inLineComment = 0, true, false
+	p.column = 0
+	p.lineEmpty = true
+	p.inLineComment = false
 }
 
 // startLine begins a new line, unless the current one is empty.
@@ -77,9 +81,12 @@ func (p *printer) startLine() {
 
 // writeSpec writes a list with its closing parenthesis, and the comments up to limit.
 func (p *printer) writeSpec(s *Spec, limit sexp.Pos) {
-	indent, outer := p.indent, p.limit
+	indent := p.indent
+	outer := p.limit
 	p.write("(")
-	p.indent, p.limit, p.lineEmpty = p.column, limit, true
+	p.indent = p.column
+	p.limit = limit
+	p.lineEmpty = true
 	for _, b := range s.Builds {
 		p.writeCommentsBefore(b.Spec.firstEnd())
 		p.startLine()
@@ -91,7 +98,8 @@ func (p *printer) writeSpec(s *Spec, limit sexp.Pos) {
 		p.writeItem(step.toNode(), step.at)
 	}
 	p.writeCommentsBefore(limit)
-	p.indent, p.limit = indent, outer
+	p.indent = indent
+	p.limit = outer
 }
 
 func (p *printer) writeBuild(b Build) {

@@ -85,7 +85,8 @@ func (f *Fake) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	key, query := objectKey(r.URL.Path), r.URL.Query()
+	key := objectKey(r.URL.Path)
+	query := r.URL.Query()
 	switch data, exists := f.objects[key]; {
 	case f.faults.NoAccess, f.faults.HidesMissing && r.Method == http.MethodGet && key != "" && !exists:
 		writeError(w, http.StatusForbidden, "AccessDenied")

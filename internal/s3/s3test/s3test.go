@@ -55,7 +55,8 @@ func Start(t *testing.T) (endpoint, dir string) {
 	testenv.Must(t, err)
 	server := exec.CommandContext(t.Context(), program, "--quiet", "--port", address, "--cert", cert, "--key", key,
 		"--iam-dir", t.TempDir(), "posix", "--sidecar", t.TempDir(), dir)
-	server.Env, server.Stderr = []string{"ROOT_ACCESS_KEY=weir", "ROOT_SECRET_KEY=right"}, os.Stderr
+	server.Env = []string{"ROOT_ACCESS_KEY=weir", "ROOT_SECRET_KEY=right"}
+	server.Stderr = os.Stderr
 	testenv.Must(t, server.Start())
 	t.Cleanup(func() { _ = server.Wait() })
 	for begun, tick := time.Now(), time.Tick(20*time.Millisecond); ; <-tick {
@@ -76,7 +77,8 @@ func writeCertificate(t *testing.T) (certFile, keyFile string) {
 	defer server.Close()
 	key, err := x509.MarshalPKCS8PrivateKey(server.TLS.Certificates[0].PrivateKey)
 	testenv.Must(t, err)
-	certFile, keyFile = filepath.Join(t.TempDir(), "cert"), filepath.Join(t.TempDir(), "key")
+	certFile = filepath.Join(t.TempDir(), "cert")
+	keyFile = filepath.Join(t.TempDir(), "key")
 	testenv.Must(t, os.WriteFile(certFile, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw}), 0o600))
 	testenv.Must(t, os.WriteFile(keyFile, pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: key}), 0o600))
 	return certFile, keyFile

@@ -102,7 +102,8 @@ func (q *Queue) peekOrBecomeIdle() (text []byte, ok bool) {
 		return q.lines[0].text, true
 	}
 	close(q.drained)
-	q.lines, q.drained = nil, nil
+	q.lines = nil
+	q.drained = nil
 	return nil, false
 }
 

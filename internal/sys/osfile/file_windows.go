@@ -21,7 +21,8 @@ const (
 // allows that only if every open handle permits it. With os.O_APPEND, the file must have no other
 // writer.
 func OpenFile(path string, flag int, _ fs.FileMode) (*os.File, error) {
-	access, create := uint32(windows.GENERIC_READ), uint32(windows.OPEN_EXISTING)
+	access := uint32(windows.GENERIC_READ)
+	create := uint32(windows.OPEN_EXISTING)
 	if flag&(os.O_WRONLY|os.O_RDWR) != 0 {
 		access |= windows.GENERIC_WRITE
 	}

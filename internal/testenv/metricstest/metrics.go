@@ -65,7 +65,8 @@ func metricsTable(registry *prometheus.Registry) string {
 		if m == nil {
 			panic("testenv: cannot parse the description of a metric: " + d.String())
 		}
-		name, help := mustUnquote(m[1]), mustUnquote(m[2])
+		name := mustUnquote(m[1])
+		help := mustUnquote(m[2])
 		if !strings.HasPrefix(name, "weir_") {
 			continue // skip the Go runtime's metrics
 		}

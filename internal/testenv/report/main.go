@@ -34,7 +34,8 @@ func main() {
 	// A signal for the process group also ends go test. The report must outlive that, to name the tests that hung.
 	signal.Notify(make(chan os.Signal, 1), os.Interrupt, syscall.SIGTERM)
 	r := newReport(os.Stdout)
-	r.isQuick, r.total = *isQuick, *total
+	r.isQuick = *isQuick
+	r.total = *total
 	var err error
 	if *release {
 		err = r.runReleaseTests(flag.Args())

@@ -40,7 +40,8 @@ func (f *Filter) removesSpecial(b byte) bool {
 		}
 		return b == 0x7f || (b < ' ' && b != '\n' && b != '\r' && b != '\t' && b != '\b')
 	case awaitsKind:
-		f.awaits, f.length = awaitedAfterKind(b), 2
+		f.awaits = awaitedAfterKind(b)
+		f.length = 2
 	case awaitsFinalByte:
 		f.length++
 		if b >= 0x40 || f.length == maxSequence {

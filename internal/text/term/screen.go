@@ -50,7 +50,8 @@ func (s *Screen) Add(part []byte) {
 	if ended {
 		s.endLine()
 	} else if len(s.piece) > maxPiece { // probably a progress bar; keep only its end
-		s.piece, s.parsed = slices.Delete(s.piece, 0, len(s.piece)-maxPiece/2), 0
+		s.piece = slices.Delete(s.piece, 0, len(s.piece)-maxPiece/2)
+		s.parsed = 0
 	}
 }
 
@@ -68,7 +69,8 @@ func mayMoveVertically(line []byte) bool {
 
 // applyMoves writes the text before each vertical move to its row, and leaves the rest in piece.
 func (s *Screen) applyMoves() {
-	from, end := 0, CompleteLen(s.piece)
+	from := 0
+	end := CompleteLen(s.piece)
 	for s.parsed < end {
 		i := bytes.IndexByte(s.piece[s.parsed:end], escape)
 		if i < 0 {
@@ -96,7 +98,8 @@ func (s *Screen) applyMoves() {
 		}
 		from = s.parsed
 	}
-	s.piece, s.parsed = slices.Delete(s.piece, 0, from), s.parsed-from
+	s.piece = slices.Delete(s.piece, 0, from)
+	s.parsed -= from
 }
 
 // eraseBelow removes the rows below the cursor, and also the cursor's row unless keepOwn is set.
@@ -104,7 +107,8 @@ func (s *Screen) eraseBelow(keepOwn bool) {
 	first := len(s.rows) - s.above
 	s.above = 0
 	if keepOwn {
-		first, s.above = first+1, 1
+		first++
+		s.above = 1
 	}
 	for _, line := range s.rows[first:] {
 		if line > s.number {
@@ -125,7 +129,8 @@ func (s *Screen) drawPiece(piece []byte) {
 	hasText := len(Text(piece)) > 0
 	if hasText && s.above == 0 && !s.placed {
 		s.appendRow(s.number + 1)
-		s.placed, s.above = true, 1
+		s.placed = true
+		s.above = 1
 	}
 	s.split = s.split || hasText
 	if s.above == 0 {
@@ -158,8 +163,12 @@ func (s *Screen) endLine() {
 	if s.split && !s.placed {
 		s.replaceLine(line, s.piece)
 	}
-	s.number, s.above = line, max(s.above-1, 0)
-	s.piece, s.parsed, s.placed, s.split = s.piece[:0], 0, false, false
+	s.number = line
+	s.above = max(s.above-1, 0)
+	s.piece = s.piece[:0]
+	s.parsed = 0
+	s.placed = false
+	s.split = false
 }
 
 // canTakeRow reports whether the current line may replace the line on the cursor's row while

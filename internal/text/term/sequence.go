@@ -28,7 +28,8 @@ func (s *sequence) parseFrom(text []byte) int {
 	case '[':
 		for i := 2; i < min(len(text), maxSequence); i++ {
 			if b := text[i]; b >= 0x40 && b <= 0x7e {
-				s.params, s.final = string(text[2:i]), b
+				s.params = string(text[2:i])
+				s.final = b
 				return i + 1
 			} else if b < ' ' || b > 0x7e {
 				return i // malformed

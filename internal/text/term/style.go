@@ -16,7 +16,8 @@ func (s Style) Classes() string {
 	if s == (Style{}) {
 		return ""
 	}
-	color, back := s.color, s.background
+	color := s.color
+	back := s.background
 	var all []string
 	if s.invert {
 		color, back = back, color
@@ -81,7 +82,8 @@ func (s *Style) applyCode(code int) {
 	case code == 7:
 		s.invert = true
 	case code == 22:
-		s.bold, s.faint = false, false
+		s.bold = false
+		s.faint = false
 	case code == 23:
 		s.italic = false
 	case code == 24:

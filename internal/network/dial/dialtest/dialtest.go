@@ -99,7 +99,8 @@ func (s *NameServer) answerQuery(ctx context.Context, packet []byte, to net.Addr
 	if a.Silent || len(packet) <= header {
 		return
 	}
-	label, ips := string(packet[header+1:][:packet[header]]), a.IPs
+	label := string(packet[header+1:][:packet[header]])
+	ips := a.IPs
 	s.asked.Store(label, true)
 	if ip, ok := a.Hosts[label]; ok {
 		ips = []string{ip}
