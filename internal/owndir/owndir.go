@@ -95,10 +95,10 @@ func (l Layout) Foreign(dir string) (names []string, err error) {
 
 // List formats the first three names, and the number of the rest, for a message.
 func List(names []string) string {
-	const most = 3
-	text := strings.Trim(fmt.Sprintf("%q", names[:min(most, len(names))]), "[]")
-	if len(names) > most {
-		text += fmt.Sprintf(" and %d more", len(names)-most)
+	const maxNames = 3
+	text := strings.Trim(fmt.Sprintf("%q", names[:min(maxNames, len(names))]), "[]")
+	if len(names) > maxNames {
+		text += fmt.Sprintf(" and %d more", len(names)-maxNames)
 	}
 	return text
 }

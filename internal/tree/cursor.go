@@ -40,11 +40,11 @@ func (c *Cursor) leaveDir() {
 // EnterDir opens the named directory. The result is valid until the cursor's next call.
 func (c *Cursor) EnterDir(name string) (Dir, error) {
 	if len(c.open) == 0 {
-		top, err := OpenDir(c.root, ".")
+		rootDir, err := OpenDir(c.root, ".")
 		if err != nil {
 			return Dir{}, err
 		}
-		c.open = append(c.open, openDir{".", top})
+		c.open = append(c.open, openDir{".", rootDir})
 	}
 	for !IsWithin(name, c.open[len(c.open)-1].name) {
 		c.leaveDir()

@@ -22,17 +22,17 @@ import (
 // open it. A caller that removes a file from the list but leaves it on disk must set the stamp of
 // the file's directory to 0.
 func Scan(root *os.Root, previous []File, belongs func(name string, t Type) bool) ([]File, error) {
-	top, err := OpenDir(root, ".")
+	rootDir, err := OpenDir(root, ".")
 	if err != nil {
 		return nil, err
 	}
-	defer top.Close()
-	bases, err := top.ListNames()
+	defer rootDir.Close()
+	bases, err := rootDir.ListNames()
 	if err != nil {
 		return nil, err
 	}
 	s := &scanner{belongs: belongs, ahead: previous, files: make([]File, 0, len(previous)+len(previous)/64)}
-	_, err = s.scanEntries(openDir{"", top}, "", bases)
+	_, err = s.scanEntries(openDir{"", rootDir}, "", bases)
 	return s.files, err
 }
 

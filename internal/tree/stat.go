@@ -41,26 +41,26 @@ func (s Stat) Attributes() Attributes { return Attributes{Modified: s.Modified, 
 // int64, so that they still compare as very early or very late.
 func toNanoseconds(seconds, nanoseconds int64) int64 {
 	const second = int64(time.Second)
-	const most = math.MaxInt64/second - 10
-	return min(max(seconds, -most), most)*second + nanoseconds
+	const maxSeconds = math.MaxInt64/second - 10
+	return min(max(seconds, -maxSeconds), maxSeconds)*second + nanoseconds
 }
 
 // Walk calls visit for root, under the name ".", and for everything below it, in the order of
 // CompareNames. It skips directories that it has no permission to read.
 func Walk(root *os.Root, visit func(dir Dir, name string, stat Stat) error) error {
-	top, err := OpenDir(root, ".")
+	rootDir, err := OpenDir(root, ".")
 	if err != nil {
 		return err
 	}
-	defer top.Close()
-	stat, err := top.Stat(".")
+	defer rootDir.Close()
+	stat, err := rootDir.Stat(".")
 	if err == nil {
-		err = visit(top, ".", stat)
+		err = visit(rootDir, ".", stat)
 	}
 	if err != nil {
 		return err
 	}
-	return walkEntries(top, "", visit)
+	return walkEntries(rootDir, "", visit)
 }
 
 func walkEntries(dir Dir, prefix string, visit func(Dir, string, Stat) error) error {

@@ -64,28 +64,28 @@ func (t *WorkingTree) statName(name string) (fs.FileInfo, error) {
 
 // listRepository visits what git lists in the directory top. The caller has already visited top
 // itself.
-func (t *WorkingTree) listRepository(ctx context.Context, top string) error {
-	git := &gitDir{dir: t.makePath(top)}
+func (t *WorkingTree) listRepository(ctx context.Context, repoRoot string) error {
+	git := &gitDir{dir: t.makePath(repoRoot)}
 	defer git.close()
-	names, isTop, err := git.listFilesAndHeld(ctx)
+	names, isRepoRoot, err := git.listFilesAndStillIgnored(ctx)
 	if err == nil {
-		names, err = git.dropHeld(ctx, names, func(name string) { t.Skip(joinName(top, name), HeldReason) })
+		names, err = git.dropStillIgnored(ctx, names, func(name string) { t.Skip(joinName(repoRoot, name), HeldReason) })
 	}
 	if err != nil {
 		return err
 	}
-	if isTop {
-		t.Repositories = append(t.Repositories, top)
+	if isRepoRoot {
+		t.Repositories = append(t.Repositories, repoRoot)
 	}
 	if t.ListsIgnored {
-		defer t.startListingIgnored(ctx, git, top)()
+		defer t.startListingIgnored(ctx, git, repoRoot)()
 	}
-	info, err := t.statName(top)
+	info, err := t.statName(repoRoot)
 	if err != nil {
 		return err
 	}
-	w := &repositoryWalk{WorkingTree: t, git: git, top: top, twins: findTwins(names)}
-	w.open = []*listedDir{{name: top, info: info, isVisited: true}}
+	w := &repositoryWalk{WorkingTree: t, git: git, repoRoot: repoRoot, caseCollisions: findCaseCollisions(names)}
+	w.open = []*listedDir{{name: repoRoot, info: info, isVisited: true}}
 	if t.IndexModes {
 		if w.isExecutable, err = git.listExecutables(ctx); err != nil {
 			return err
@@ -105,12 +105,12 @@ func (t *WorkingTree) listRepository(ctx context.Context, top string) error {
 // startListingIgnored starts listing the ignored files in the background, since git reads all
 // directories again for that. finish waits for the listing and adds the names to Ignored, before
 // those of nested repositories.
-func (t *WorkingTree) startListingIgnored(ctx context.Context, git *gitDir, top string) (finish func()) {
+func (t *WorkingTree) startListingIgnored(ctx context.Context, git *gitDir, repoRoot string) (finish func()) {
 	var ignored []string
 	var listing sync.WaitGroup
 	listing.Go(func() {
 		for _, name := range git.listIgnored(ctx) {
-			ignored = append(ignored, path.Join(top, name))
+			ignored = append(ignored, path.Join(repoRoot, name))
 		}
 	})
 	position := len(t.Ignored)
@@ -123,10 +123,10 @@ func (t *WorkingTree) startListingIgnored(ctx context.Context, git *gitDir, top 
 // repositoryWalk compares git's list of one repository with the disk.
 type repositoryWalk struct {
 	*WorkingTree
-	git          *gitDir
-	top          string
-	twins        map[string]string
-	isExecutable map[string]bool
+	git            *gitDir
+	repoRoot       string
+	caseCollisions map[string]string
+	isExecutable   map[string]bool
 
 	open       []*listedDir // the directories above the last name, from the top down
 	incomplete []*listedDir // directories that may have unvisited subdirectories
@@ -145,7 +145,7 @@ func (w *repositoryWalk) visitListed(ctx context.Context, listed string) error {
 	if err := ctx.Err(); err != nil {
 		return err
 	}
-	name := joinName(w.top, listed)
+	name := joinName(w.repoRoot, listed)
 	isInNested := w.lastNested != "" && IsWithin(name, w.lastNested)
 	if isInNested || IsInGit(name) || !isPlainName(listed) {
 		return nil
@@ -162,8 +162,8 @@ func (w *repositoryWalk) visitListed(ctx context.Context, listed string) error {
 		}
 		return nil
 	}
-	if twin := w.twins[listed]; twin != "" && w.hasOtherSpelling(name) {
-		w.Skip(name, fmt.Sprintf("git also has %q, and this file system keeps only one file for both names", joinName(w.top, twin)))
+	if otherSpelling := w.caseCollisions[listed]; otherSpelling != "" && w.hasOtherSpelling(name) {
+		w.Skip(name, fmt.Sprintf("git also has %q, and this file system keeps only one file for both names", joinName(w.repoRoot, otherSpelling)))
 		return nil
 	}
 	isRepository := info.IsDir() && hasEntry(w.makePath(name), ".git")
@@ -238,11 +238,11 @@ func (w *repositoryWalk) leaveDir() {
 // .gitignore, since some files should then stay private.
 func (t *WorkingTree) listWithoutGit(ctx context.Context) error {
 	const advice = "found %s, but git is not installed: install it, so that weir can tell which files to ignore"
-	top, err := filepath.Abs(t.Root.Name())
+	repoRoot, err := filepath.Abs(t.Root.Name())
 	if err != nil {
 		return err
 	}
-	for dir := top; dir != filepath.Dir(dir); dir = filepath.Dir(dir) {
+	for dir := repoRoot; dir != filepath.Dir(dir); dir = filepath.Dir(dir) {
 		if hasEntry(dir, ".git") {
 			return fmt.Errorf(advice, filepath.Join(dir, ".git"))
 		}
@@ -299,22 +299,22 @@ func hasEntry(dir, base string) bool {
 	return err == nil
 }
 
-// findTwins finds names that differ only in case or in the encoding of accents, which some file
+// findCaseCollisions finds names that differ only in case or in the encoding of accents, which some file
 // systems treat as one file. It maps each such name to a name that it collides with.
-func findTwins(names []string) map[string]string {
+func findCaseCollisions(names []string) map[string]string {
 	first := make(map[string]string, len(names))
-	twins := map[string]string{}
+	caseCollisions := map[string]string{}
 	for _, name := range names {
 		folded := FoldName(name)
 		other, isSeen := first[folded]
 		if isSeen {
-			twins[name] = other
-			twins[other] = name
+			caseCollisions[name] = other
+			caseCollisions[other] = name
 		} else {
 			first[folded] = name
 		}
 	}
-	return twins
+	return caseCollisions
 }
 
 // hasOtherSpelling reports whether an existing name is spelled differently on disk.

@@ -22,7 +22,7 @@ func (w *repositoryWalk) visitOtherDirs(ctx context.Context) error {
 		var candidates []string // relative to the repository
 		for _, parent := range parents {
 			for _, name := range w.listOtherSubdirs(parent) {
-				candidates = append(candidates, strings.TrimPrefix(name[len(w.top):], "/"))
+				candidates = append(candidates, strings.TrimPrefix(name[len(w.repoRoot):], "/"))
 			}
 		}
 		isIgnored, err := w.git.findIgnored(ctx, candidates, "--no-index")
@@ -31,9 +31,9 @@ func (w *repositoryWalk) visitOtherDirs(ctx context.Context) error {
 		}
 		parents = nil
 		for _, candidate := range candidates {
-			name := joinName(w.top, candidate)
+			name := joinName(w.repoRoot, candidate)
 			info, err := w.statName(name)
-			if isIgnored[candidate] || w.git.isHeld(candidate) || err != nil || !info.IsDir() {
+			if isIgnored[candidate] || w.git.isStillIgnored(candidate) || err != nil || !info.IsDir() {
 				continue
 			}
 			if err := w.Visit(name, info, false); err != nil {
@@ -61,8 +61,8 @@ func (w *repositoryWalk) listOtherSubdirs(parent *listedDir) (names []string) {
 			}
 		}
 		name := joinName(parent.name, entry.Name())
-		twin := visited[FoldName(entry.Name())] // git may have listed the directory in another case or encoding
-		if twin == "" || !w.isSameFile(name, twin) {
+		otherSpelling := visited[FoldName(entry.Name())] // git may have listed the directory in another case or encoding
+		if otherSpelling == "" || !w.isSameFile(name, otherSpelling) {
 			names = append(names, name)
 		}
 	}

@@ -17,8 +17,8 @@ type gitDir struct {
 	dir     string
 	scratch string // a temporary empty repository, used if dir is in none or is ignored by its own
 
-	held   NameSet // names from HeldFile; set by listFilesAndHeld
-	prefix string  // path from the repository's top to dir, which the names in held start with
+	stillIgnored NameSet // names from HeldFile; set by listFilesAndHeld
+	prefix       string  // path from the repository's top to dir, which the names in held start with
 }
 
 func (g *gitDir) close() {
@@ -29,7 +29,7 @@ func (g *gitDir) close() {
 
 // listFiles returns the sorted names of the files, submodules and nested repositories, and whether the directory
 // is the top of a repository.
-func (g *gitDir) listFiles(ctx context.Context) (names []string, isTop bool, err error) {
+func (g *gitDir) listFiles(ctx context.Context) (names []string, isRepoRoot bool, err error) {
 	var listErr error
 	var listing sync.WaitGroup
 	listing.Go(func() { names, listErr = g.runLsFiles(ctx, "--cached") })
@@ -39,15 +39,15 @@ func (g *gitDir) listFiles(ctx context.Context) (names []string, isTop bool, err
 	if err != nil && !isOutsideRepository(err) {
 		return nil, false, err
 	}
-	isTop = place == "true\n\n" // Ask git, which skips a .git directory that is not a repository.
+	isRepoRoot = place == "true\n\n" // Ask git, which skips a .git directory that is not a repository.
 	if strings.HasPrefix(place, "true\n") {
 		isIgnored := slices.Equal(names, []string{"."}) // a submodule that is not checked out
-		if len(names) == 0 && !isTop {
+		if len(names) == 0 && !isRepoRoot {
 			_, err := g.runGit(ctx, "", "check-ignore", "--quiet", ".")
 			isIgnored = err == nil
 		}
 		if listErr != nil || !isIgnored {
-			return names, isTop, listErr
+			return names, isRepoRoot, listErr
 		}
 	}
 	if err := g.makeScratchRepository(ctx); err != nil {

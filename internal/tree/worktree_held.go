@@ -41,49 +41,51 @@ func (s NameSet) Covers(name string) bool {
 	return false
 }
 
-func findHeldFile(top string) string { return filepath.Join(gitcmd.FindGitDir(top), HeldFile) }
+func findStillIgnoredFile(repoRoot string) string {
+	return filepath.Join(gitcmd.FindGitDir(repoRoot), HeldFile)
+}
 
 // ReadHeld returns the held names of the repository at top. Some may be tracked or gone by now.
-func ReadHeld(top string) (NameSet, error) {
-	text, err := os.ReadFile(findHeldFile(top))
+func ReadHeld(repoRoot string) (NameSet, error) {
+	text, err := os.ReadFile(findStillIgnoredFile(repoRoot))
 	if err != nil && !IsGone(err) {
 		return nil, err
 	}
-	held := NameSet{}
+	stillIgnored := NameSet{}
 	for _, name := range strings.FieldsFunc(string(text), func(r rune) bool { return r == 0 }) {
-		held[name] = true
+		stillIgnored[name] = true
 	}
-	return held, nil
+	return stillIgnored, nil
 }
 
 // ChangeHeld adds the names for which changes has true, and removes those for which it has false.
-func ChangeHeld(ctx context.Context, top string, changes NameSet) error {
-	held, err := ReadHeld(top)
-	isChanged := func(name string) bool { return held[name] != changes[name] }
+func ChangeHeld(ctx context.Context, repoRoot string, changes NameSet) error {
+	stillIgnored, err := ReadHeld(repoRoot)
+	isChanged := func(name string) bool { return stillIgnored[name] != changes[name] }
 	if err != nil || !slices.ContainsFunc(slices.Collect(maps.Keys(changes)), isChanged) { // the usual case needs no lock
 		return err
 	}
-	unlock, err := osfile.Lock(ctx, findHeldFile(top)+".lock", osfile.Exclusive, func() error { return nil })
+	unlock, err := osfile.Lock(ctx, findStillIgnoredFile(repoRoot)+".lock", osfile.Exclusive, func() error { return nil })
 	if err != nil {
 		return err
 	}
 	defer unlock()
-	if held, err = ReadHeld(top); err != nil {
+	if stillIgnored, err = ReadHeld(repoRoot); err != nil {
 		return err
 	}
-	maps.Copy(held, changes)
+	maps.Copy(stillIgnored, changes)
 	var text []byte
-	for _, name := range slices.Sorted(maps.Keys(held)) {
-		if held[name] {
+	for _, name := range slices.Sorted(maps.Keys(stillIgnored)) {
+		if stillIgnored[name] {
 			text = append(append(text, name...), 0)
 		}
 	}
-	return osfile.WriteFile(findHeldFile(top), text, 0o600, osfile.SoleWriter|osfile.Durable)
+	return osfile.WriteFile(findStillIgnoredFile(repoRoot), text, 0o600, osfile.SoleWriter|osfile.Durable)
 }
 
 // ListIgnored returns the untracked names that git ignores in the repository at top, in the form /NAME.
-func ListIgnored(ctx context.Context, top string) (NameSet, error) {
-	names, err := (&gitDir{dir: top}).runLsFiles(ctx, "--ignored", "--directory")
+func ListIgnored(ctx context.Context, repoRoot string) (NameSet, error) {
+	names, err := (&gitDir{dir: repoRoot}).runLsFiles(ctx, "--ignored", "--directory")
 	ignored := NameSet{}
 	for _, name := range names {
 		// git lists a directory's entries only if no rule matches the directory itself, so hold the
@@ -95,28 +97,28 @@ func ListIgnored(ctx context.Context, top string) (NameSet, error) {
 }
 
 // ListUntracked returns the untracked files and nested repositories that git does not ignore in the repository at top.
-func ListUntracked(ctx context.Context, top string) ([]string, error) {
-	return (&gitDir{dir: top}).runLsFiles(ctx)
+func ListUntracked(ctx context.Context, repoRoot string) ([]string, error) {
+	return (&gitDir{dir: repoRoot}).runLsFiles(ctx)
 }
 
-// listFilesAndHeld calls listFiles, and then reads the held names into g.held. This order misses
+// listFilesAndStillIgnored calls listFiles, and then reads the held names into g.held. This order misses
 // none, because a name is held before git stops ignoring it.
-func (g *gitDir) listFilesAndHeld(ctx context.Context) (names []string, isTop bool, err error) {
-	names, isTop, err = g.listFiles(ctx)
-	if top, prefix := gitcmd.FindTopAndPrefix(g.dir); err == nil && top != "" && g.scratch == "" {
+func (g *gitDir) listFilesAndStillIgnored(ctx context.Context) (names []string, isRepoRoot bool, err error) {
+	names, isRepoRoot, err = g.listFiles(ctx)
+	if repoRoot, prefix := gitcmd.FindTopAndPrefix(g.dir); err == nil && repoRoot != "" && g.scratch == "" {
 		g.prefix = prefix
-		g.held, err = ReadHeld(top)
+		g.stillIgnored, err = ReadHeld(repoRoot)
 	}
-	return names, isTop, err
+	return names, isRepoRoot, err
 }
 
-func (g *gitDir) isHeld(name string) bool {
-	return len(g.held) > 0 && (g.held.Covers(g.prefix+name) || g.held[g.prefix+name+"/"])
+func (g *gitDir) isStillIgnored(name string) bool {
+	return len(g.stillIgnored) > 0 && (g.stillIgnored.Covers(g.prefix+name) || g.stillIgnored[g.prefix+name+"/"])
 }
 
-// dropHeld takes the held names out of a listing, unless git tracks them, and passes them to skip.
-func (g *gitDir) dropHeld(ctx context.Context, names []string, skip func(name string)) ([]string, error) {
-	if !slices.ContainsFunc(names, g.isHeld) {
+// dropStillIgnored takes the held names out of a listing, unless git tracks them, and passes them to skip.
+func (g *gitDir) dropStillIgnored(ctx context.Context, names []string, skip func(name string)) ([]string, error) {
+	if !slices.ContainsFunc(names, g.isStillIgnored) {
 		return names, nil
 	}
 	out, err := g.runGit(ctx, "", "ls-files", "-z", "--cached")
@@ -129,7 +131,7 @@ func (g *gitDir) dropHeld(ctx context.Context, names []string, skip func(name st
 	}
 	var kept []string
 	for _, name := range names {
-		if g.isHeld(name) && !isTracked[name] {
+		if g.isStillIgnored(name) && !isTracked[name] {
 			skip(name)
 		} else {
 			kept = append(kept, name)

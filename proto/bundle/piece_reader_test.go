@@ -14,7 +14,7 @@ import (
 
 func TestReaderFollowsItsParallelism(t *testing.T) {
 	t.Parallel()
-	const pieces, most = 12, 7
+	const pieces, limit = 12, 7
 	var content []byte
 	for i := range pieces {
 		content = append(content, bytes.Repeat([]byte{byte(i)}, usualPieceBytes)...)
@@ -24,9 +24,9 @@ func TestReaderFollowsItsParallelism(t *testing.T) {
 	packed := packTree(t, source, PackOptions{})
 
 	var arrivals sync.WaitGroup
-	arrivals.Add(most)
+	arrivals.Add(limit)
 	reader, err := NewReader(packed.Manifest, func(ctx context.Context, piece int) ([]byte, error) {
-		if piece < most { // The test hangs unless these pieces are fetched at once.
+		if piece < limit { // The test hangs unless these pieces are fetched at once.
 			arrivals.Done()
 			arrivals.Wait()
 		}
@@ -37,9 +37,9 @@ func TestReaderFollowsItsParallelism(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 1))
 	reader.SetParallelism(func() int {
 		if isReading.Load() {
-			return 1 + random.IntN(most)
+			return 1 + random.IntN(limit)
 		}
-		return most
+		return limit
 	})
 
 	check(t, reader.ReadFiles(t.Context(), func(string) bool { return true }, func(_ *Entry, file io.Reader) error {

@@ -79,11 +79,11 @@ echo same > same; echo old | tee private script was-file > late; chmod 600 priva
 		t.Errorf("the files have %q", got)
 	}
 	wantNames(t, elsewhere, "")
-	said := fmt.Sprint(result.Skipped, result.Notes)
+	output := fmt.Sprint(result.Skipped, result.Notes)
 	for _, want := range []string{`"build": it would replace your link`, `"to-dir": it would`, `"late": edited`,
 		`"was-file": edited`, `replaced "to-file"`, `"script" is executable`} {
-		if !strings.Contains(said, want) {
-			t.Errorf("%s lacks %s", said, want)
+		if !strings.Contains(output, want) {
+			t.Errorf("%s lacks %s", output, want)
 		}
 	}
 	if result.Files != 3 || result.Unchanged != 2 {

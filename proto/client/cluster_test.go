@@ -41,14 +41,14 @@ func TestBuildsThroughAPipe(t *testing.T) {
 	reg := prometheus.NewRegistry()
 	const inPipe, all = 3, 24
 	pipe := client.NewBuilds(cl, client.BuildsOptions{InPipe: inPipe, Registerer: reg})
-	var most atomic.Int64
+	var maxQueued atomic.Int64
 	var kill sync.Once
 	g, ctx := errgroup.WithContext(t.Context())
 	for i := range all {
 		g.Go(func() error {
 			var f silentFollower
 			job, err := pipe.Run(ctx, &pb.SubmitRequest{Pool: "p", Spec: clustertest.Job("ok", fmt.Sprint(i))}, eventually{&f, func() {
-				count(t, cl, &most)
+				count(t, cl, &maxQueued)
 				if i == all/2 {
 					kill.Do(func() { c.Leader().Stop() })
 				}
@@ -60,7 +60,7 @@ func TestBuildsThroughAPipe(t *testing.T) {
 		})
 	}
 	testenv.Must(t, g.Wait())
-	if n := most.Load(); n == 0 || n > inPipe {
+	if n := maxQueued.Load(); n == 0 || n > inPipe {
 		t.Errorf("%d jobs waited in the cluster at a time, want 1 to %d", n, inPipe)
 	}
 	families, err := reg.Gather()
@@ -153,7 +153,7 @@ func TestRunningBuildsLeaveThePipe(t *testing.T) {
 }
 
 // count notes how many jobs wait in the cluster.
-func count(t *testing.T, cl *client.Client, most *atomic.Int64) {
+func count(t *testing.T, cl *client.Client, maxQueued *atomic.Int64) {
 	list, err := cl.Jobs().ListJobs(t.Context(), &pb.ListJobsRequest{Pool: "p"})
 	if err != nil {
 		return // there is no leader just now
@@ -164,7 +164,7 @@ func count(t *testing.T, cl *client.Client, most *atomic.Int64) {
 			n++
 		}
 	}
-	for old := most.Load(); n > old && !most.CompareAndSwap(old, n); old = most.Load() {
+	for old := maxQueued.Load(); n > old && !maxQueued.CompareAndSwap(old, n); old = maxQueued.Load() {
 	}
 }
 

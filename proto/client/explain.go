@@ -88,9 +88,9 @@ func stripNothingChanged(err error) error {
 // knowsMore reports whether the node that answered "no leader" has reached nodes that this client
 // could not reach. If so, that node's message is worth printing in full.
 func (e *UnavailableError) knowsMore() bool {
-	said := Message(e.Cause)
+	message := Message(e.Cause)
 	return slices.ContainsFunc(e.Nodes, func(n NodeReport) bool {
-		return n.Status == nil && strings.Contains(said, "("+n.Address+") answers: ")
+		return n.Status == nil && strings.Contains(message, "("+n.Address+") answers: ")
 	})
 }
 

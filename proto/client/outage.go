@@ -61,9 +61,9 @@ func (o *outage) suspectedDuration() time.Duration {
 	return time.Since(o.since)
 }
 
-// claimSurvey reports whether it is time to query the nodes, and when the suspected outage began.
+// reserveSurvey reports whether it is time to query the nodes, and when the suspected outage began.
 // Only one caller gets true in each interval.
-func (o *outage) claimSurvey() (since time.Time, ok bool) {
+func (o *outage) reserveSurvey() (since time.Time, ok bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if o.since.IsZero() || time.Now().Before(o.look) {
@@ -117,7 +117,7 @@ func (c *Client) watchOutage(ctx context.Context) (stop func()) {
 				return
 			case <-tick:
 			}
-			if since, ok := c.notices.outage.claimSurvey(); ok {
+			if since, ok := c.notices.outage.reserveSurvey(); ok {
 				c.checkForLeader(ctx, since)
 			}
 		}

@@ -82,7 +82,7 @@ func findPlace(place *lazyregexp.Regexp, text string) (file string, line int) {
 
 // addNextLine adds the next line of the log, or closes the candidate.
 func (c *candidate) addNextLine(f *Finder, line rawLine) {
-	const mostAfterAnchor = 200 // how many lines after the anchor may still name the source file
+	const maxLinesAfterAnchor = 200 // how many lines after the anchor may still name the source file
 	switch r := c.rule; {
 	case c.goTest != nil:
 		c.closed = !c.goTest.addLine(line, &f.goTests)
@@ -109,7 +109,7 @@ func (c *candidate) addNextLine(f *Finder, line rawLine) {
 	case c.seeks && len(c.lines) == maxLines:
 	default:
 		c.addLine(line.copyToLine())
-		c.closed = !c.seeks && r.chain == nil && line.number-c.anchor > mostAfterAnchor
+		c.closed = !c.seeks && r.chain == nil && line.number-c.anchor > maxLinesAfterAnchor
 	}
 }
 

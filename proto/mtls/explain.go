@@ -198,15 +198,15 @@ func hostDetail(cert *x509.Certificate, err error) string {
 
 // sanitizeForLog makes untrusted text safe to include in a log line.
 func sanitizeForLog(text string) string {
-	const most = 200
+	const maxLength = 200
 	text = strings.Map(func(r rune) rune {
 		if unicode.IsPrint(r) {
 			return r
 		}
 		return '?'
 	}, text)
-	if len(text) > most {
-		text = strings.ToValidUTF8(text[:most], "") + "..."
+	if len(text) > maxLength {
+		text = strings.ToValidUTF8(text[:maxLength], "") + "..."
 	}
 	return text
 }

@@ -16,13 +16,13 @@ import (
 // data of release 0.1.0, from which some tests start.
 const low, high = 18_000, 32_000
 
-// claimHost is a local address on which a listener marks a port as reserved, so that no other process
+// reservationHost is a local address on which a listener marks a port as reserved, so that no other process
 // gets the port while its server is down.
-const claimHost = "127.255.0.1"
+const reservationHost = "127.255.0.1"
 
 var (
-	mu     sync.Mutex
-	claims []net.Listener // held until the process ends
+	mu           sync.Mutex
+	reservations []net.Listener // held until the process ends
 )
 
 // Find returns an address of the host that no other caller gets until this process ends.
@@ -30,17 +30,17 @@ func Find(host string) (string, error) {
 	var err error
 	for range 1000 {
 		port := strconv.Itoa(low + rand.IntN(high-low))
-		var claim net.Listener
-		if claim, err = net.Listen("tcp", net.JoinHostPort(claimHost, port)); err != nil {
+		var reservation net.Listener
+		if reservation, err = net.Listen("tcp", net.JoinHostPort(reservationHost, port)); err != nil {
 			continue
 		}
 		address := net.JoinHostPort(host, port)
 		if err = checkFree(address); err != nil {
-			_ = claim.Close() // the listener was never used
+			_ = reservation.Close() // the listener was never used
 			continue
 		}
 		mu.Lock()
-		claims = append(claims, claim)
+		reservations = append(reservations, reservation)
 		mu.Unlock()
 		return address, nil
 	}

@@ -13,7 +13,7 @@ func TestPortStaysReservedWhileServerIsDown(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, port, _ := net.SplitHostPort(address)
-	if _, err := net.Listen("tcp", net.JoinHostPort(claimHost, port)); err == nil {
+	if _, err := net.Listen("tcp", net.JoinHostPort(reservationHost, port)); err == nil {
 		t.Error("another process could claim it")
 	}
 	server, err := net.Listen("tcp", address)

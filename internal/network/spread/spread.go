@@ -127,7 +127,7 @@ func (c *Conn) Redial() {
 // DialBeside is like Redial, but keeps the first connection until the new one is ready. It fails
 // if the new connection has not become ready before ctx ended.
 func (c *Conn) DialBeside(ctx context.Context) error {
-	if !c.claimRedial() {
+	if !c.reserveRedial() {
 		return errors.New("another connection has just been opened")
 	}
 	next, err := c.dial()
@@ -148,8 +148,8 @@ func (c *Conn) DialBeside(ctx context.Context) error {
 	return nil
 }
 
-// claimRedial reports whether the last new connection is old enough for another.
-func (c *Conn) claimRedial() bool {
+// reserveRedial reports whether the last new connection is old enough for another.
+func (c *Conn) reserveRedial() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.closed || time.Since(c.opened) < redialInterval {

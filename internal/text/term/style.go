@@ -145,20 +145,20 @@ func paletteColor(n int) uint8 {
 
 // nearestColor returns the basic colour with the same dominant channels, bright if one channel is strong.
 func nearestColor(r, g, b int) uint8 {
-	most := max(r, g, b)
+	strongest := max(r, g, b)
 	switch {
-	case most < 48:
+	case strongest < 48:
 		return 0
-	case most-min(r, g, b) < 32: // grey
-		return map[bool]uint8{true: 7, false: 8}[most > 160]
+	case strongest-min(r, g, b) < 32: // grey
+		return map[bool]uint8{true: 7, false: 8}[strongest > 160]
 	}
 	var color uint8
 	for i, part := range []int{r, g, b} {
-		if 2*part > most {
+		if 2*part > strongest {
 			color |= 1 << i
 		}
 	}
-	if most > 200 {
+	if strongest > 200 {
 		color += 8
 	}
 	return color
