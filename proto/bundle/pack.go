@@ -123,7 +123,9 @@ func Pack(ctx context.Context, root *os.Root, selection *Selection, file *os.Fil
 		return nil, err
 	}
 	m := packed.Manifest
-	m.IndexPieces, m.Files, m.Bytes = uint32(len(m.Pieces)-streamPieces), selection.Files(), p.copier.copied
+	m.IndexPieces = uint32(len(m.Pieces) - streamPieces)
+	m.Files = selection.Files()
+	m.Bytes = p.copier.copied
 	if err := CheckManifest(m); err != nil {
 		return nil, err
 	}

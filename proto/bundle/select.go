@@ -102,7 +102,8 @@ func Match(root *os.Root, patterns []string, limits Limits) (*Selection, error) 
 	if err := s.walkDir("", true, set.classify); err != nil {
 		return nil, err
 	}
-	s.selection.Unmatched, s.selection.UnusedExclusions = listUnmatched(set.include), listUnmatched(set.exclude)
+	s.selection.Unmatched = listUnmatched(set.include)
+	s.selection.UnusedExclusions = listUnmatched(set.exclude)
 	s.selection.Ignored = set.hiddenGits
 	return s.selection, nil
 }
@@ -122,7 +123,8 @@ func All(root *os.Root, limits Limits) (*Selection, error) {
 func AllWithStamps(root *os.Root) (*Selection, error) {
 	s := newSelector(root, Limits{})
 	defer s.cursor.close()
-	s.hardLinks, s.stampsBefore = nil, time.Now().Add(-stampAge)
+	s.hardLinks = nil
+	s.stampsBefore = time.Now().Add(-stampAge)
 	return s.selection, s.walkDir("", true, func(string) (bool, bool) { return true, true })
 }
 
@@ -238,7 +240,9 @@ func (s *selector) addEntry(name string, info fs.FileInfo) error {
 		s.skipName(name, "there is no permission to read it")
 		return nil
 	case mode.IsRegular():
-		e.Type, e.Size, e.stamp = File, info.Size(), s.stampFile(name, info)
+		e.Type = File
+		e.Size = info.Size()
+		e.stamp = s.stampFile(name, info)
 		if s.lacksModes {
 			e.Mode &= 0o644
 		}

@@ -153,7 +153,8 @@ func (u *unpacker) applyPatterns() error {
 	if err != nil {
 		return err
 	}
-	u.selected, u.result.Unmatched = selected, listUnmatched(set.include)
+	u.selected = selected
+	u.result.Unmatched = listUnmatched(set.include)
 	for _, text := range listUnmatched(set.exclude) {
 		u.addNote("%q matched nothing%s", text, AdviseDepth(text))
 	}

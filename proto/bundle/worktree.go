@@ -74,7 +74,8 @@ func (s *selector) addIncluded(root *os.Root, patterns []string) error {
 	listed := s.selection.Entries
 	for _, e := range more.selection.Entries {
 		if _, found := findEntry(listed, e.Name); !found {
-			all.Entries, all.Bytes = append(all.Entries, e), all.Bytes+e.contentBytes()
+			all.Entries = append(all.Entries, e)
+			all.Bytes += e.contentBytes()
 		}
 	}
 	sortEntries(all.Entries)

@@ -212,7 +212,8 @@ func (p *pool) chooseNode(ctx context.Context, unlisted []*node) (*node, error) 
 		return n, nil
 	}
 	p.mu.Lock()
-	listed, failed := slices.Concat(p.nodes[p.current:], p.nodes[:p.current]), p.failedNodesLocked()
+	listed := slices.Concat(p.nodes[p.current:], p.nodes[:p.current])
+	failed := p.failedNodesLocked()
 	areMembersDue := p.hasFailedAgain && len(unlisted) > 0
 	p.mu.Unlock()
 	fresh := slices.DeleteFunc(slices.Clone(listed), func(n *node) bool { return slices.Contains(failed, n) })

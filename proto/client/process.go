@@ -150,7 +150,10 @@ func (p *remoteProcess) passControl(ctx context.Context) {
 			p.endpoint.SetControl(func(c *console.Control) { c.HangUp = true })
 		case signal := <-interrupt:
 			interrupt = nil
-			p.endpoint.SetControl(func(c *console.Control) { c.HangUp, c.Signal = true, console.NameSignal(signal) })
+			p.endpoint.SetControl(func(c *console.Control) {
+				c.HangUp = true
+				c.Signal = console.NameSignal(signal)
+			})
 		case <-hurry:
 			hurry = nil
 			p.endpoint.SetControl(func(c *console.Control) { c.Hurry = true })

@@ -239,7 +239,8 @@ type retryHistory struct {
 }
 
 func (t *retryHistory) recordFailure(err error) {
-	t.failed, t.mayHaveChanged = true, t.mayHaveChanged || !changedNothing(err)
+	t.failed = true
+	t.mayHaveChanged = t.mayHaveChanged || !changedNothing(err)
 }
 
 // annotateError records in an UnavailableError whether earlier tries may have changed something.

@@ -98,7 +98,8 @@ func (c *Client) invokeOnce(t *retryState, call *unaryCall) error {
 	}
 	t.allowForSlowLine()
 	timeout := call.answerTimeout + delaysPerStep*t.line.recentDelay()
-	period, isLong := t.ctx, call.mayOutlastPeriod(t)
+	period := t.ctx
+	isLong := call.mayOutlastPeriod(t)
 	if isLong {
 		period = t.whole
 		timeout += timelimit.MemberCall.At(timelimit.WAN)

@@ -201,7 +201,8 @@ func (e *Endpoint) NextFrame() (*pb.ConsoleFrame, error) {
 		return nil, ErrClosed
 	}
 	f := e.inbox[0]
-	e.inbox[0], e.inbox = nil, e.inbox[1:]
+	e.inbox[0] = nil
+	e.inbox = e.inbox[1:]
 	e.inboxBytes -= frameCost(f)
 	e.consumed++
 	e.unackedBytes += frameCost(f)
@@ -248,7 +249,8 @@ func (e *Endpoint) acceptMessage(m *pb.ConsoleMessage) error {
 	}
 	for ; e.firstKept < m.Consumed; e.firstKept++ {
 		e.keptBytes -= frameCost(e.kept[0])
-		e.kept[0], e.kept = nil, e.kept[1:]
+		e.kept[0] = nil
+		e.kept = e.kept[1:]
 		e.hasRoom.Broadcast()
 	}
 	if m.HasEnd && !e.isDelivered {

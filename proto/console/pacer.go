@@ -77,7 +77,8 @@ func (p *pacer) adjustLimit(answered probe) {
 		p.shortestRoundTrip = roundTrip
 	}
 	allowed := 2*p.shortestRoundTrip + maxQueueDelay
-	bytes, span := p.arrived-answered.arrived, p.arrivedAt.Sub(answered.arrivedAt)
+	bytes := p.arrived - answered.arrived
+	span := p.arrivedAt.Sub(answered.arrivedAt)
 	limit := int64(float64(bytes) * min(allowed.Seconds()/span.Seconds(), maxGrowth))
 	if roundTrip <= allowed { // The answer was in time, so do not lower the limit: the link may have had room for more.
 		limit = max(limit, p.limit)

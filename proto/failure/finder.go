@@ -189,7 +189,8 @@ func (f *Finder) judgeLine(line rawLine) {
 
 func (f *Finder) considerCandidate(c *candidate) {
 	if c != nil && (f.best == nil || c.proven) {
-		f.best, c.dir = c, f.dirs.current()
+		f.best = c
+		c.dir = f.dirs.current()
 	}
 }
 

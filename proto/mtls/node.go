@@ -126,7 +126,8 @@ func (n *Node) reloadIfChanged(now time.Time) *material {
 		if err.Error() != n.refused {
 			n.log.Warn("keep using the previous certificate", "error", err)
 		}
-		n.refused, n.current = err.Error(), n.current.withRevocations(n.files.CA)
+		n.refused = err.Error()
+		n.current = n.current.withRevocations(n.files.CA)
 		return n.current
 	}
 	n.stamps = stamps
