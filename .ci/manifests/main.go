@@ -124,7 +124,8 @@ func fits(set *apps.StatefulSet) error {
 			}
 		}
 		for _, p := range []*core.Probe{c.StartupProbe, c.LivenessProbe, c.ReadinessProbe} {
-			if p != nil && p.HTTPGet != nil && !slices.ContainsFunc(c.Ports, func(have core.ContainerPort) bool { return have.Name == p.HTTPGet.Port.StrVal }) {
+			isProbedPort := func(have core.ContainerPort) bool { return have.Name == p.HTTPGet.Port.StrVal }
+			if p != nil && p.HTTPGet != nil && !slices.ContainsFunc(c.Ports, isProbedPort) {
 				errs = append(errs, fmt.Errorf("container %s is probed at %s, which is not one of its ports", c.Name, &p.HTTPGet.Port))
 			}
 		}

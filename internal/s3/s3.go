@@ -62,7 +62,7 @@ func Open(place string, o Options) (*Place, error) {
 		return nil, err
 	}
 	u, err := url.Parse(cmp.Or(o.Endpoint, config.serviceEndpoint("s3"), "https://s3.amazonaws.com"))
-	if err != nil || u.Scheme != "https" || u.Host == "" || u.User != nil || strings.Trim(u.Path, "/") != "" {
+	if err != nil || !isHTTPSOrigin(u) {
 		return nil, errors.New("--s3-endpoint, or the endpoint in the AWS settings: " +
 			"use https://HOST or https://HOST:PORT; SSL_CERT_FILE names a CA of your own")
 	}
@@ -83,4 +83,12 @@ func Open(place string, o Options) (*Place, error) {
 		return nil, fmt.Errorf("--s3-endpoint: %w", err)
 	}
 	return s, nil
+}
+
+// isHTTPSOrigin reports whether an address has the form https://HOST or https://HOST:PORT, without a user or a path.
+func isHTTPSOrigin(u *url.URL) bool {
+	if u.Scheme != "https" || u.Host == "" {
+		return false
+	}
+	return u.User == nil && strings.Trim(u.Path, "/") == ""
 }

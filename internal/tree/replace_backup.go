@@ -16,7 +16,8 @@ import (
 // possible and otherwise as a copy.
 func (w *Writer) backUpFile(c *Change) (err error) {
 	oldType := TypeOf(c.Old.Mode)
-	if c.NoCopy || c.Old == (Stat{}) || (oldType != Regular && oldType != Symlink) {
+	isFileOrLink := oldType == Regular || oldType == Symlink
+	if c.NoCopy || c.Old == (Stat{}) || !isFileOrLink {
 		return nil
 	}
 	if w.backupDir == "" {

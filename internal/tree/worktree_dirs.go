@@ -33,7 +33,8 @@ func (w *repositoryWalk) visitOtherDirs(ctx context.Context) error {
 		for _, candidate := range candidates {
 			name := joinName(w.repoRoot, candidate)
 			info, err := w.statName(name)
-			if isIgnored[candidate] || w.git.isStillIgnored(candidate) || err != nil || !info.IsDir() {
+			isExcluded := isIgnored[candidate] || w.git.isStillIgnored(candidate)
+			if isExcluded || err != nil || !info.IsDir() {
 				continue
 			}
 			if err := w.Visit(name, info, false); err != nil {
@@ -81,7 +82,10 @@ func (t *WorkingTree) probeLinkCounts() bool {
 	info, statErr := t.statName("")
 	entries, err := os.ReadDir(t.Root.Name())
 	subdirs := slices.DeleteFunc(entries, func(e fs.DirEntry) bool { return !e.IsDir() })
-	return err == nil && statErr == nil && len(subdirs) > 0 && hasSubdirCount(info, len(subdirs))
+	if err != nil || statErr != nil {
+		return false
+	}
+	return len(subdirs) > 0 && hasSubdirCount(info, len(subdirs))
 }
 
 func hasSubdirCount(dir fs.FileInfo, count int) bool {

@@ -108,7 +108,9 @@ func CheckManifest(m *pb.Manifest) error {
 		if len(p.GetSha256()) != sha256.Size {
 			return damagedf("piece %d has no valid SHA-256 digest", i)
 		}
-		if p.StoredBytes <= 0 || p.StoredBytes > MaxStoredPieceBytes || p.PlainBytes <= 0 || p.PlainBytes > MaxPieceBytes {
+		isStoredSizeValid := p.StoredBytes > 0 && p.StoredBytes <= MaxStoredPieceBytes
+		isPlainSizeValid := p.PlainBytes > 0 && p.PlainBytes <= MaxPieceBytes
+		if !isStoredSizeValid || !isPlainSizeValid {
 			return damagedf("piece %d has an impossible size (%d bytes, %d compressed)", i, p.PlainBytes, p.StoredBytes)
 		}
 		if i < firstIndexPiece(m) {

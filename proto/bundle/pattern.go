@@ -136,7 +136,8 @@ func (s *patternSet) classify(name string) (selected, search bool) {
 			search = p.canMatchBelow(name)
 		}
 	}
-	if hidden && !search && path.Base(name) == ".git" && slices.ContainsFunc(s.include, func(p *pattern) bool { return p.matches(name) }) {
+	isSkippedGitDir := hidden && !search && path.Base(name) == ".git"
+	if isSkippedGitDir && slices.ContainsFunc(s.include, func(p *pattern) bool { return p.matches(name) }) {
 		s.hiddenGits = append(s.hiddenGits, name)
 	}
 	return selected, search

@@ -182,7 +182,8 @@ func (r *Reader) readHeader(pieces *pieceReader, entries []Entry, i int) error {
 	if pieces.err != nil {
 		return pieces.err
 	}
-	if (err != nil && !errors.Is(err, tar.ErrInsecurePath)) || !e.matchesHeader(header) || pieces.position != content {
+	hasHeader := err == nil || errors.Is(err, tar.ErrInsecurePath)
+	if !hasHeader || !e.matchesHeader(header) || pieces.position != content {
 		return damagedf("its index and its content disagree about %q", e.Name)
 	}
 	return nil

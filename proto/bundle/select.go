@@ -151,7 +151,8 @@ func newSelector(root *os.Root, limits Limits) *selector {
 
 func (s *selector) walkDir(dir string, dirSelected bool, classify func(name string) (selected, search bool)) error {
 	bases, err := s.listDir(dir)
-	if errors.Is(err, fs.ErrPermission) && (!dirSelected || (s.skipsUnreadable && dir != "")) {
+	maySkip := !dirSelected || (s.skipsUnreadable && dir != "")
+	if errors.Is(err, fs.ErrPermission) && maySkip {
 		s.skipName(dir, "there is no permission to search it")
 		return nil
 	}

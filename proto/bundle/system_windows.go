@@ -20,5 +20,6 @@ func setLinkTime(*os.Root, string, time.Time) error { return nil }
 func isLocalName(name string) bool {
 	_, err := filepath.Localize(name)
 	isForbidden := func(r rune) bool { return r < ' ' || strings.ContainsRune(`<>"|?*`, r) }
-	return err == nil && !strings.ContainsFunc(name, isForbidden) && !strings.HasSuffix(name, ".") && !strings.HasSuffix(name, " ")
+	hasForbiddenEnd := strings.HasSuffix(name, ".") || strings.HasSuffix(name, " ")
+	return err == nil && !strings.ContainsFunc(name, isForbidden) && !hasForbiddenEnd
 }

@@ -232,7 +232,9 @@ func (u *unpacker) planFiles(everything bool) (indexes, plan []int, total int64)
 		}
 	}
 	for i := range u.entries {
-		if e := &u.entries[i]; everything || (u.selected[i] && e.Type == File) || u.standIns[i] != "" {
+		e := &u.entries[i]
+		isSelectedFile := u.selected[i] && e.Type == File
+		if everything || isSelectedFile || u.standIns[i] != "" {
 			indexes = append(indexes, i)
 			plan = u.reader.planRange(plan, e.offset, u.reader.entryEnd(u.entries, i))
 			total += e.contentBytes()

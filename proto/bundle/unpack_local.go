@@ -118,7 +118,10 @@ func (u *unpacker) respectLocal(dir *os.Root, name string) (isKept bool, err err
 func (u *unpacker) hasNarrowerMode(name, other string) bool {
 	local, err := u.root.Lstat(name)
 	next, otherErr := u.root.Lstat(other)
-	return err == nil && otherErr == nil && local.Mode().IsRegular() && next.Mode()&^local.Mode() != 0
+	if err != nil || otherErr != nil {
+		return false
+	}
+	return local.Mode().IsRegular() && next.Mode()&^local.Mode() != 0
 }
 
 // copyFile makes a new file with the content, mode and time of another.
@@ -168,7 +171,11 @@ func digestFile(dir *os.Root, base string) (tree.Digest, error) {
 func (u *unpacker) noteReplacedLink(dir *os.Root, name string, kind Type) {
 	_, base := splitName(name)
 	target, err := dir.Readlink(base)
-	if err == nil && (kind != Symlink || (u.leadsToDir(name) && !hasEqualContent(dir, base, u.tempName))) {
+	if err != nil {
+		return
+	}
+	redirectsDirLink := kind == Symlink && u.leadsToDir(name) && !hasEqualContent(dir, base, u.tempName)
+	if kind != Symlink || redirectsDirLink {
 		u.addNote("replaced %q, which was a link to %q", name, target)
 	}
 }

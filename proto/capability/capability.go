@@ -97,7 +97,8 @@ func (c Capability) With(key, value string) (Capability, error) {
 
 // WithValues returns a copy in which the parameter has these values, in this order.
 func (c Capability) WithValues(key string, values ...string) (Capability, error) {
-	if c.IsZero() || key == paramCA || key == paramEnd || key == "" {
+	isReserved := key == paramCA || key == paramEnd
+	if c.IsZero() || isReserved || key == "" {
 		return Capability{}, fmt.Errorf("set parameter %q of capability: this parameter cannot be set", key)
 	}
 	params := c.extraParams()

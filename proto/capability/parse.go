@@ -121,7 +121,9 @@ func checkAddress(addr string) error {
 	if err != nil {
 		return err
 	}
-	if n, err := strconv.ParseUint(port, 10, 16); err != nil || n == 0 || port[0] == '0' || port[0] == '+' {
+	number, err := strconv.ParseUint(port, 10, 16)
+	hasPadding := strings.HasPrefix(port, "0") || strings.HasPrefix(port, "+")
+	if err != nil || number == 0 || hasPadding {
 		return errors.New("the port is not a number from 1 to 65535")
 	}
 	if len(host) > 253 || !validHost.MatchString(host) {
@@ -136,7 +138,8 @@ func splitAddress(addr string) (host, port string, err error) {
 	if inner, ok := strings.CutPrefix(addr, "["); ok {
 		inner, port, ok = strings.Cut(inner, "]:")
 		ip, err := netip.ParseAddr(inner)
-		if !ok || err != nil || !ip.Is6() || ip.Zone() != "" {
+		isPlainIPv6 := err == nil && ip.Is6() && ip.Zone() == ""
+		if !ok || !isPlainIPv6 {
 			return "", "", errors.New("want [IPv6 address]:port")
 		}
 		return "v6", port, nil

@@ -215,7 +215,8 @@ func (p *pool) failedNodesLocked() []*node {
 // again.
 func (p *pool) reviewChoiceLocked() {
 	current := p.nodes[p.current]
-	if len(p.nodes) < 2 || current.isNear() || time.Now().Before(p.nextReview) || p.lifetime.Err() != nil {
+	mayHaveNearerNode := len(p.nodes) > 1 && !current.isNear()
+	if !mayHaveNearerNode || time.Now().Before(p.nextReview) || p.lifetime.Err() != nil {
 		return
 	}
 	p.nextReview = time.Now().Add(reviewInterval)

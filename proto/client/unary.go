@@ -64,7 +64,8 @@ func (c *Client) invokeWithRetries(ctx context.Context, call *unaryCall) error {
 	defer t.stop()
 	defer c.warnIfSlow(t)()
 	err := c.invokeForOnePeriod(ctx, t, call)
-	if c.outlastsElection && call.mayTryAgain() && (showsWorkingMajority(err) || c.showsDistantNodes(err)) {
+	mayGetSecondPeriod := c.outlastsElection && call.mayTryAgain()
+	if mayGetSecondPeriod && (showsWorkingMajority(err) || c.showsDistantNodes(err)) {
 		t.restartPeriod(c.retryFor)
 		call.prepareNextTry()
 		err = c.invokeForOnePeriod(ctx, t, call)

@@ -158,7 +158,8 @@ func (w dataWriter) Write(p []byte) (n int, err error) {
 func (e *Endpoint) sendData(f *pb.ConsoleFrame) error {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	for (e.keptBytes >= Window || e.isLineFull()) && !e.closed && !e.mayDrop {
+	isFull := func() bool { return e.keptBytes >= Window || e.isLineFull() }
+	for isFull() && !e.closed && !e.mayDrop {
 		e.hasRoom.Wait()
 	}
 	switch {

@@ -122,7 +122,8 @@ func (e *Endpoint) awaitMessage(x *exchange) *pb.ConsoleMessage {
 
 func (e *Endpoint) hasNews(x *exchange) bool {
 	hasFrames := max(x.nextFrame, e.firstKept) < e.firstKept+uint64(len(e.kept))
-	if (hasFrames && x.pacer.hasRoomAfter(0)) || x.pacer.isProbeDue() || x.answeredProbe != x.receivedProbe {
+	canSendFrame := hasFrames && x.pacer.hasRoomAfter(0)
+	if canSendFrame || x.pacer.isProbeDue() || x.answeredProbe != x.receivedProbe {
 		return true
 	}
 	return !x.hasSent || x.acksSent != e.acksDue || x.toldEnd != e.hasEnd || x.control != e.control

@@ -30,10 +30,14 @@ const (
 func IsDonor(m *pb.Manifest) bool {
 	isInvalid := func(p *pb.Piece) bool {
 		size := p.GetStoredBytes()
-		return len(p.GetSha256()) != sha256.Size || size <= 0 || size > bundle.MaxPieceBytes || p.PlainBytes != size
+		isSizeValid := size > 0 && size <= bundle.MaxPieceBytes
+		return len(p.GetSha256()) != sha256.Size || !isSizeValid || p.PlainBytes != size
 	}
 	count := len(m.GetPieces())
-	return count > 0 && count <= bundle.MaxPieces && m.IndexPieces == 0 && !slices.ContainsFunc(m.Pieces, isInvalid)
+	if count == 0 || count > bundle.MaxPieces {
+		return false
+	}
+	return m.IndexPieces == 0 && !slices.ContainsFunc(m.Pieces, isInvalid)
 }
 
 // Pack writes a donor with some chunks of a layer to an empty file. There must be at least one.

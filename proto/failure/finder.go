@@ -92,7 +92,9 @@ func (f *Finder) Write(data []byte) (int, error) {
 			continue
 		}
 		if i := bytes.LastIndexByte(line[:max(len(line)-2, 0)], '\r'); i >= 0 && len(f.partial)+len(line) > maxLineBytes {
-			f.partial, line = f.partial[:0], line[i:] // a long progress bar: keep only the text after the last \r
+			// This is a long progress bar: keep only the text after the last \r.
+			f.partial = f.partial[:0]
+			line = line[i:]
 		}
 		f.partial = append(f.partial, line[:min(len(line), maxLineBytes-len(f.partial))]...)
 		if ended {
@@ -105,7 +107,10 @@ func (f *Finder) Write(data []byte) (int, error) {
 
 // IsDone reports whether the rest of the log cannot change the excerpt's lines.
 func (f *Finder) IsDone() bool {
-	return f.best != nil && f.best.proven && f.best.closed && !f.awaitsSummary()
+	if f.best == nil {
+		return false
+	}
+	return f.best.proven && f.best.closed && !f.awaitsSummary()
 }
 
 func (f *Finder) addLine(text []byte) {
@@ -126,8 +131,11 @@ func (f *Finder) addLine(text []byte) {
 		text = term.Text(text)
 	}
 	line := rawLine{f.number, bytes.TrimRight(text, " \t")}
-	if len(line.text) == 0 || f.isAboutProcesses(line.text) || f.services.isHiding(line.text) ||
-		isClosingLine(line.text) || (!f.started && IsOpeningLine(line.text)) {
+	if len(line.text) == 0 || f.isAboutProcesses(line.text) || f.services.isHiding(line.text) {
+		return
+	}
+	isFromWorker := isClosingLine(line.text) || (!f.started && IsOpeningLine(line.text))
+	if isFromWorker {
 		return
 	}
 	f.started = f.started || !IsWorkersLine(line.text)

@@ -86,7 +86,11 @@ func (g *goEvents) addOutput(f *Finder, number int, e goEvent) {
 // findUnfinished returns the first failure in the packages that have no result, or nil.
 func (g *goEvents) findUnfinished() (first *candidate) {
 	for _, f := range g.packages {
-		if c := f.best; c != nil && c.proven && (first == nil || c.anchor < first.anchor) {
+		c := f.best
+		if c == nil || !c.proven {
+			continue
+		}
+		if first == nil || c.anchor < first.anchor {
 			first = c
 		}
 	}

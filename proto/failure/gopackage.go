@@ -46,7 +46,11 @@ func (f *Finder) beginPackageFailure(line rawLine) *candidate {
 // needsGoPackage reports whether the candidate may come from a Go test whose package the log has
 // not named yet.
 func (c *candidate) needsGoPackage() bool {
-	return c != nil && c.goPackage == "" && c.goDir == "" && (c.rule == nil || c.rule.inGoTest)
+	if c == nil {
+		return false
+	}
+	mayBeFromGoTest := c.rule == nil || c.rule.inGoTest
+	return mayBeFromGoTest && c.goPackage == "" && c.goDir == ""
 }
 
 // noteGoPackage records the candidate's Go package if this line names it. go test names a package

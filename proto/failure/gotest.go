@@ -192,7 +192,7 @@ func (f *goFailure) addLine(line rawLine, tests *goTests) bool {
 			return false
 		}
 		f.panic = append(f.panic, line.copyToLine())
-	case line.text[0] != ' ' && line.text[0] != '\t' && !f.inSummary && !f.isExampleOutput(line.text):
+	case !hasAnyPrefix(line.text, " ", "\t") && !f.inSummary && !f.isExampleOutput(line.text):
 		return false
 	case isResult && failed:
 		f.addTest(line, tests.takeOutput(name))

@@ -37,7 +37,8 @@ type goSummary struct {
 // awaitsSummary reports whether a summary of gotestsum may still replace the candidate.
 func (f *Finder) awaitsSummary() bool {
 	c := f.best
-	return c != nil && c.rule == nil && !c.isFinal && f.number-c.anchor < maxLinesToSummary
+	isGoTestFailure := c != nil && c.rule == nil
+	return isGoTestFailure && !c.isFinal && f.number-c.anchor < maxLinesToSummary
 }
 
 func (f *Finder) followSummary(line rawLine) {

@@ -179,11 +179,16 @@ func (f *Finder) beginCandidate(line rawLine) *candidate {
 	text := bytes.TrimLeft(line.text, " ")
 	hasColon := bytes.IndexByte(text, ':') >= 0 // a quick filter: every rule with a hint needs a colon
 	for _, r := range rules {
-		if (r.prefix != "" && (r.prefix[0] != text[0] || !hasAnyPrefix(text, r.prefix))) ||
-			(r.hint != "" && (!hasColon || !bytes.Contains(text, []byte(r.hint)))) {
+		lacksPrefix := r.prefix != "" && (r.prefix[0] != text[0] || !hasAnyPrefix(text, r.prefix))
+		if lacksPrefix {
 			continue
 		}
-		if (r.pytest && !f.inTests) || !r.start.Match(line.text) || harmless.Match(line.text) {
+		lacksHint := r.hint != "" && (!hasColon || !bytes.Contains(text, []byte(r.hint)))
+		isOutsidePytest := r.pytest && !f.inTests
+		if lacksHint || isOutsidePytest {
+			continue
+		}
+		if !r.start.Match(line.text) || harmless.Match(line.text) {
 			continue
 		}
 		if c := r.startCandidate(f, line); c != nil {

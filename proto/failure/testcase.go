@@ -87,8 +87,10 @@ var (
 
 // explainFailure returns the reason for the failure as one line.
 func (c *testCase) explainFailure() string {
+	hasOnlyOutput := c.body == nil && c.output != nil
+	lacksReason := c.message == "" || c.status == "fail" // CTest's message is at most the kind of failure
 	switch {
-	case c.body == nil && c.output != nil && (c.message == "" || c.status == "fail"): // CTest's message is at most the kind of failure
+	case hasOnlyOutput && lacksReason:
 		return cleanText(strings.TrimPrefix(c.message+": "+findReason(c.output), ": "))
 	case c.message == "" && goExampleOutput.Match(c.body):
 		return cleanText(string(goExampleOutput.FindSubmatch(c.body)[1]))

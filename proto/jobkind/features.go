@@ -143,8 +143,9 @@ func usesLimits(s *pb.JobSpec) bool {
 }
 
 func usesPrivateNetwork(s *pb.JobSpec) bool {
-	return s.GetSandbox().GetNetwork() == spec.PrivateNetwork || s.GetCommand().GetNetwork() != "" || s.GetSandbox().GetCommand().GetNetwork() != "" ||
-		hasPrivateStep(s.GetObuilder().GetSpec())
+	isPrivateSandbox := s.GetSandbox().GetNetwork() == spec.PrivateNetwork
+	commandNamesNetwork := s.GetCommand().GetNetwork() != "" || s.GetSandbox().GetCommand().GetNetwork() != ""
+	return isPrivateSandbox || commandNamesNetwork || hasPrivateStep(s.GetObuilder().GetSpec())
 }
 
 // hasPrivateStep reports whether an OBuilder spec asks for a private network. A substring check

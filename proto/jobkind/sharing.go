@@ -70,5 +70,8 @@ func networkOf(s *pb.JobSpec) string {
 
 func haveSameLimits(a, b *pb.JobSpec) bool {
 	x, y := a.GetLimits(), b.GetLimits()
-	return x.GetCpuMillis() == y.GetCpuMillis() && x.GetMemoryBytes() == y.GetMemoryBytes() && x.GetPids() == y.GetPids() && a.ShmBytes == b.ShmBytes
+	return x.GetCpuMillis() == y.GetCpuMillis() &&
+		x.GetMemoryBytes() == y.GetMemoryBytes() &&
+		x.GetPids() == y.GetPids() &&
+		a.ShmBytes == b.ShmBytes
 }

@@ -116,7 +116,8 @@ func Decode(data []byte) (Marks, error) {
 	var last Mark
 	for data = data[1:]; len(data) > 0; {
 		distance, n := binary.Uvarint(data)
-		if n <= 0 || distance > uint64(maxOffset-last.Offset) || (distance == 0 && len(marks) > 0) {
+		repeatsOffset := distance == 0 && len(marks) > 0
+		if n <= 0 || distance > uint64(maxOffset-last.Offset) || repeatsOffset {
 			return nil, errInvalid
 		}
 		elapsed, k := binary.Uvarint(data[n:])

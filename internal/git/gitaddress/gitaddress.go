@@ -90,10 +90,12 @@ func parseURL(text string) (Address, error) {
 		a.Extended = true
 	}
 	_, hasPassword := u.User.Password()
+	isPlainSSHUser := a.Transport == "ssh" && !strings.Contains(a.User, ":")
+	mayHoldCredentials := hasPassword || (u.User != nil && !isPlainSSHUser)
 	switch {
 	case !isTransport(a.Transport):
 		return a, fmt.Errorf("the repository's address has scheme %.20q: use https, ssh, http or git", scheme)
-	case hasPassword || (u.User != nil && (a.Transport != "ssh" || strings.Contains(a.User, ":"))):
+	case mayHoldCredentials:
 		return a, errCredentials // with ssh, a user names an account; elsewhere it is often a token
 	case u.RawQuery != "" || u.ForceQuery:
 		return a, errors.New(
@@ -133,7 +135,8 @@ func parseShort(text string) (Address, error) {
 		}
 		a := Address{Transport: "ssh", User: part[1], Host: part[2], Port: part[3], Path: part[4], Extended: true}
 		isDrive := len(a.Host) == 1 && strings.HasPrefix(a.Path, "/")
-		isScheme := a.Host == "file" || (strings.HasPrefix(a.Path, "/") && isTransport(a.Host)) || a.Host == "http" || a.Host == "https"
+		isAlwaysScheme := a.Host == "file" || a.Host == "http" || a.Host == "https"
+		isScheme := isAlwaysScheme || (strings.HasPrefix(a.Path, "/") && isTransport(a.Host))
 		switch {
 		case strings.HasPrefix(a.Path, ":"), a.User == "" && (isDrive || isScheme): // HELPER::ADDRESS, C:/DIR, https:/HOST
 			return a, errForm

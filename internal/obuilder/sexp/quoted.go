@@ -137,7 +137,9 @@ func quoteRune(b *strings.Builder, c rune, text string) {
 // isBareAtom reports whether an atom needs no quotes.
 func isBareAtom(atom string) bool {
 	for i := range len(atom) {
-		if c := atom[i]; c <= ' ' || c >= 0x7f || isDelimiter(c) || c == '\\' {
+		c := atom[i]
+		isVisibleASCII := c > ' ' && c < 0x7f
+		if !isVisibleASCII || isDelimiter(c) || c == '\\' {
 			return false
 		}
 	}

@@ -42,7 +42,8 @@ func decodeCopy(n sexp.Node, scope []string) (Op, error) {
 
 // decodeOrigin reads the from field of a copy: the name of a nested build, or "" for the context.
 func decodeOrigin(n sexp.Node, scope []string) (string, error) {
-	if len(n.Items) == 0 || (len(n.Items) == 2 && !n.Items[1].List && n.Items[1].Atom == "context") {
+	namesContext := len(n.Items) == 2 && !n.Items[1].List && n.Items[1].Atom == "context"
+	if len(n.Items) == 0 || namesContext {
 		return "", nil
 	}
 	if len(n.Items) != 2 || headAtom(n.Items[1]) != "build" {

@@ -64,7 +64,9 @@ func (d *dockerfile) writeStage(s *Spec, name string, stages map[string]string) 
 // uniqueStageName returns a unique stage name for a build.
 func (d *dockerfile) uniqueStageName(build string) string {
 	base := strings.Map(func(r rune) rune {
-		if (r >= 'a' && r <= 'z') || (r >= '0' && r <= '9') || r == '-' || r == '_' || r == '.' {
+		isLetter := r >= 'a' && r <= 'z'
+		isDigit := r >= '0' && r <= '9'
+		if isLetter || isDigit || strings.ContainsRune("-_.", r) {
 			return r
 		}
 		return '-'

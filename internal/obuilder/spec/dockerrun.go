@@ -57,6 +57,7 @@ func canJoinLines(lines []string) bool {
 	for i, line := range lines {
 		line = strings.TrimSpace(line)
 		last := i == len(lines)-1
+		hasOpenQuote := strings.Count(line, `"`)%2 != 0 || strings.Count(line, "'")%2 != 0
 		switch {
 		case line == "" || strings.HasPrefix(line, "#") || strings.HasSuffix(line, `\`):
 			return false
@@ -64,7 +65,7 @@ func canJoinLines(lines []string) bool {
 			return false // Docker would read a flag or an array
 		case strings.Contains(line, "<<"):
 			return false // BuildKit would read a here document
-		case !last && (!continuesOnNextLine(line) || strings.Count(line, `"`)%2 != 0 || strings.Count(line, "'")%2 != 0):
+		case !last && (!continuesOnNextLine(line) || hasOpenQuote):
 			return false
 		}
 	}

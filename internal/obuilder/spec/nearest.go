@@ -41,7 +41,9 @@ func editDistance(a, b []rune) int {
 				change = 0
 			}
 			now[j+1] = min(last[j]+change, last[j+1]+1, now[j]+1)
-			if i > 0 && j > 0 && a[i] == b[j-1] && a[i-1] == b[j] {
+			hasPrevious := i > 0 && j > 0
+			isTransposition := hasPrevious && a[i] == b[j-1] && a[i-1] == b[j]
+			if isTransposition {
 				now[j+1] = min(now[j+1], before[j-1]+1)
 			}
 		}

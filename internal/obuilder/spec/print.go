@@ -133,7 +133,9 @@ func (p *printer) writeNode(n sexp.Node, level int) {
 		return
 	}
 	word := headAtom(n)
-	apart := level == 1 && (word == "run" || (word == "copy" && p.column+utf8.RuneCountInString(oneLine(n)) > maxWidth))
+	isOperation := level == 1
+	isWideCopy := isOperation && word == "copy" && p.column+utf8.RuneCountInString(oneLine(n)) > maxWidth
+	apart := (isOperation && word == "run") || isWideCopy
 	p.write("(")
 	start := p.column
 	for i, item := range n.Items {

@@ -22,7 +22,10 @@ func Matches(name, text string) bool {
 	fromPath := fields[len(fields)-1]
 	text = strings.TrimPrefix(strings.TrimSuffix(text, "/"), "./")
 	inHome, isInHome := strings.CutPrefix(text, "~/")
-	return beginsCacheName(fromPath, text) || beginsCacheName(fromPath, "./"+text) || (isInHome && beginsCacheName(fromPath, "/root/"+inHome))
+	if beginsCacheName(fromPath, text) || beginsCacheName(fromPath, "./"+text) {
+		return true
+	}
+	return isInHome && beginsCacheName(fromPath, "/root/"+inHome)
 }
 
 func beginsCacheName(name, beginning string) bool {

@@ -87,8 +87,10 @@ func (f *Fake) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	defer f.mu.Unlock()
 	key := objectKey(r.URL.Path)
 	query := r.URL.Query()
-	switch data, exists := f.objects[key]; {
-	case f.faults.NoAccess, f.faults.HidesMissing && r.Method == http.MethodGet && key != "" && !exists:
+	data, exists := f.objects[key]
+	readsMissingObject := r.Method == http.MethodGet && key != "" && !exists
+	switch {
+	case f.faults.NoAccess, f.faults.HidesMissing && readsMissingObject:
 		writeError(w, http.StatusForbidden, "AccessDenied")
 	case f.faults.Region != "" && query.Has("location"):
 		writeError(w, http.StatusForbidden, "AccessDenied")

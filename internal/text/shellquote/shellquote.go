@@ -20,5 +20,7 @@ func Join(argv []string) string {
 
 // needsQuoting reports whether a character needs quotes in a shell.
 func needsQuoting(r rune) bool {
-	return !((r >= 'a' && r <= 'z') || (r >= 'A' && r <= 'Z') || (r >= '0' && r <= '9') || strings.ContainsRune("_-+=:,./@%^", r))
+	isLetter := (r >= 'a' && r <= 'z') || (r >= 'A' && r <= 'Z')
+	isDigit := r >= '0' && r <= '9'
+	return !isLetter && !isDigit && !strings.ContainsRune("_-+=:,./@%^", r)
 }

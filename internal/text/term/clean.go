@@ -21,7 +21,7 @@ func Clip(text string, n int) string {
 // reorder text.
 func Clean(text string) string {
 	return strings.Map(func(r rune) rune {
-		if r < ' ' || r == 0x7f || (r >= 0x80 && r < 0xa0) {
+		if isControl(r) {
 			return ' '
 		}
 		return r
@@ -39,4 +39,9 @@ func KeepOrder(text string) string {
 		}
 		return r
 	}, text)
+}
+
+// isControl reports whether r is a C0 or C1 control character, or DEL.
+func isControl(r rune) bool {
+	return r < ' ' || (r >= 0x7f && r < 0xa0)
 }

@@ -30,7 +30,8 @@ func (f *Filter) Removes(b byte) bool {
 }
 
 func (f *Filter) removesSpecial(b byte) bool {
-	if b == '\n' || (f.awaits == awaitsFinalByte && (b < ' ' || b > 0x7e)) {
+	breaksSequence := f.awaits == awaitsFinalByte && (b < ' ' || b > 0x7e)
+	if b == '\n' || breaksSequence {
 		f.awaits = awaitsText
 	}
 	switch f.awaits {
@@ -38,7 +39,8 @@ func (f *Filter) removesSpecial(b byte) bool {
 		if b == escape {
 			f.awaits = awaitsKind
 		}
-		return b == 0x7f || (b < ' ' && b != '\n' && b != '\r' && b != '\t' && b != '\b')
+		isLayout := b == '\n' || b == '\r' || b == '\t' || b == '\b'
+		return b == 0x7f || (b < ' ' && !isLayout)
 	case awaitsKind:
 		f.awaits = awaitedAfterKind(b)
 		f.length = 2

@@ -97,7 +97,7 @@ func (w *writer) putRune(r rune) {
 			}
 			w.setCell(' ')
 		}
-	case r < ' ' || r == 0x7f || (r >= 0x80 && r < 0xa0):
+	case isControl(r):
 	case reordersText(r):
 		w.setCell(unicode.ReplacementChar)
 	default:
@@ -108,7 +108,15 @@ func (w *writer) putRune(r rune) {
 // reordersText reports whether r changes the display order of other characters, which can disguise text. Line
 // and paragraph separators count too, because a line must stay one line.
 func reordersText(r rune) bool {
-	return (r >= 0x202a && r <= 0x202e) || (r >= 0x2066 && r <= 0x2069) || r == 0x200e || r == 0x200f || r == 0x061c || r == 0x2028 || r == 0x2029
+	switch r {
+	case 0x202a, 0x202b, 0x202c, 0x202d, 0x202e: // embeddings and overrides
+	case 0x2066, 0x2067, 0x2068, 0x2069: // isolates
+	case 0x200e, 0x200f, 0x061c: // direction marks
+	case 0x2028, 0x2029: // line and paragraph separators
+	default:
+		return false
+	}
+	return true
 }
 
 func (w *writer) setCell(r rune) {

@@ -29,7 +29,9 @@ func WithLinks(spans []Span) []Span {
 	}
 	for _, m := range urlPattern.FindAllStringIndex(text, 32) {
 		link := trimPunctuation(text[m[0]:min(m[1], m[0]+maxURL+1)])
-		if u, err := url.Parse(link); err != nil || u.Hostname() == "" || u.User != nil || m[1]-m[0] > maxURL {
+		u, err := url.Parse(link)
+		isPlainURL := err == nil && u.Hostname() != "" && u.User == nil
+		if !isPlainURL || m[1]-m[0] > maxURL {
 			continue
 		}
 		var from, to int

@@ -40,7 +40,9 @@ type redraw struct {
 func (s *Screen) Add(part []byte) {
 	s.written += int64(len(part))
 	ended := part[len(part)-1] == '\n'
-	if ended && s.above == 0 && len(s.piece) == 0 && !s.placed && !s.split && !mayMoveVertically(part) {
+	isWholeLine := ended && len(s.piece) == 0
+	isOnNewRow := s.above == 0 && !s.placed && !s.split
+	if isWholeLine && isOnNewRow && !mayMoveVertically(part) {
 		s.number++
 		s.appendRow(s.number)
 		return
@@ -61,7 +63,8 @@ func mayMoveVertically(line []byte) bool {
 	for {
 		_, rest, found := bytes.Cut(line, []byte{escape})
 		line = bytes.TrimLeft(rest, "[0123456789;")
-		if !found || len(line) == 0 || (line[0] != 'm' && line[0] != 'K') {
+		isColorOrErase := len(line) > 0 && (line[0] == 'm' || line[0] == 'K')
+		if !found || !isColorOrErase {
 			return found
 		}
 	}
