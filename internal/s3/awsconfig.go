@@ -99,20 +99,24 @@ func (c awsConfig) roleKeys() (*credentials.Credentials, error) {
 	case strings.EqualFold(os.Getenv("AWS_EC2_METADATA_DISABLED"), "true"):
 		return nil, errors.New("--s3-role needs the machine's metadata service, but AWS_EC2_METADATA_DISABLED is true: unset it, or use keys")
 	default:
-		role.Endpoint = strings.TrimRight(cmp.Or(os.Getenv("AWS_EC2_METADATA_SERVICE_ENDPOINT"), c.profileValue("ec2_metadata_service_endpoint")), "/")
+		endpoint := cmp.Or(os.Getenv("AWS_EC2_METADATA_SERVICE_ENDPOINT"), c.profileValue("ec2_metadata_service_endpoint"))
+		role.Endpoint = strings.TrimRight(endpoint, "/")
 	}
 	return credentials.New(role), nil
 }
 
 // storedKeys returns the keys in the environment or in AWS's files.
 func storedKeys() (*credentials.Credentials, error) {
-	keys := credentials.New(timedKeys{credentials.NewChainCredentials([]credentials.Provider{&credentials.EnvAWS{}, &credentials.FileAWSCredentials{}})})
+	keys := credentials.New(timedKeys{
+		credentials.NewChainCredentials([]credentials.Provider{&credentials.EnvAWS{}, &credentials.FileAWSCredentials{}}),
+	})
 	found, err := keys.GetWithContext(nil)
 	if err != nil {
 		return nil, err
 	}
 	if found.AccessKeyID == "" || found.SecretAccessKey == "" {
-		return nil, errors.New("there are no keys for S3: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_SHARED_CREDENTIALS_FILE, or use --s3-role")
+		return nil, errors.New("there are no keys for S3: " +
+			"set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_SHARED_CREDENTIALS_FILE, or use --s3-role")
 	}
 	return keys, nil
 }

@@ -41,11 +41,16 @@ type Options struct {
 // AddFlags adds a flag for each field.
 func (o *Options) AddFlags(fs *pflag.FlagSet) {
 	fs.StringVar(&o.Endpoint, "s3-endpoint", "", "https `URL` of the S3 server (default: that in the AWS settings, or Amazon S3)")
-	fs.StringVar(&o.Addressing, "s3-addressing", "", "`style` of a bucket's URL: auto, path or virtual (default: that in the AWS settings, or auto)")
+	fs.StringVar(&o.Addressing, "s3-addressing", "",
+		"`style` of a bucket's URL: auto, path or virtual (default: that in the AWS settings, or auto)")
 	fs.BoolVar(&o.Role, "s3-role", false, "get the S3 credentials from the IAM role of the machine, container or service account")
 }
 
-var addressingStyles = map[string]minio.BucketLookupType{"auto": minio.BucketLookupAuto, "path": minio.BucketLookupPath, "virtual": minio.BucketLookupDNS}
+var addressingStyles = map[string]minio.BucketLookupType{
+	"auto":    minio.BucketLookupAuto,
+	"path":    minio.BucketLookupPath,
+	"virtual": minio.BucketLookupDNS,
+}
 
 // Open opens s3://BUCKET/PREFIX. It makes no connection to the server.
 func Open(place string, o Options) (*Place, error) {
@@ -74,7 +79,12 @@ func Open(place string, o Options) (*Place, error) {
 	if o.Role {
 		findKeys = config.roleKeys
 	}
-	s := &Place{Host: u.Host, Bucket: bucket, Prefix: prefix, Options: minio.Options{Secure: true, Region: config.region(), BucketLookup: style, MaxRetries: 3}}
+	s := &Place{
+		Host:    u.Host,
+		Bucket:  bucket,
+		Prefix:  prefix,
+		Options: minio.Options{Secure: true, Region: config.region(), BucketLookup: style, MaxRetries: 3},
+	}
 	if s.Options.Creds, err = findKeys(); err != nil {
 		return nil, err
 	}

@@ -18,7 +18,7 @@ import (
 
 // WorkingTree alone decides which of a user's files belong to a job: the files that git tracks or
 // would add, including those in submodules and nested repositories. A directory that is in no
-// repository, or that its repository ignores, is treated like the top of a new repository. Files
+// repository, or that its repository ignores, is treated like the root of a new repository. Files
 // listed in HeldFile do not belong.
 type WorkingTree struct {
 	Root         *os.Root
@@ -34,10 +34,10 @@ type WorkingTree struct {
 	Skip func(name, reason string)
 
 	// Repositories and Ignored are results, which List fills in.
-	Repositories []string // each repository's top directory, outer before nested; "" is the root
+	Repositories []string // each repository's root, outer before nested; "" is the root
 	Ignored      []string // names that git ignores; a directory stands for all of its content
 
-	countsSubdirs bool // see probeLinkCounts
+	countsSubdirs bool // a directory's link count includes its subdirectories, as on ext4
 }
 
 // List visits the files. It removes the temporary files of a Writer whose process has died.
@@ -62,7 +62,7 @@ func (t *WorkingTree) statName(name string) (fs.FileInfo, error) {
 	return os.Lstat(t.Root.Name() + "/" + name)
 }
 
-// listRepository visits what git lists in the directory top. The caller has already visited top
+// listRepository visits what git lists in repoRoot. The caller has already visited repoRoot
 // itself.
 func (t *WorkingTree) listRepository(ctx context.Context, repoRoot string) error {
 	git := &gitDir{dir: t.makePath(repoRoot)}
@@ -140,7 +140,7 @@ type listedDir struct {
 	subdirs   []string // base names of the visited subdirectories
 }
 
-// visitListed visits one name from git's list, which is relative to the repository's top.
+// visitListed visits one name from git's list, which is relative to the repository's root.
 func (w *repositoryWalk) visitListed(ctx context.Context, listed string) error {
 	if err := ctx.Err(); err != nil {
 		return err

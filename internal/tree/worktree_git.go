@@ -17,8 +17,8 @@ type gitDir struct {
 	dir     string
 	scratch string // a temporary empty repository, used if dir is in none or is ignored by its own
 
-	stillIgnored NameSet // names from HeldFile; set by listFilesAndHeld
-	prefix       string  // path from the repository's top to dir, which the names in held start with
+	stillIgnored NameSet // names from HeldFile; set by listFilesAndStillIgnored
+	prefix       string  // path from the repository's root to dir, which the names in stillIgnored start with
 }
 
 func (g *gitDir) close() {
@@ -28,7 +28,7 @@ func (g *gitDir) close() {
 }
 
 // listFiles returns the sorted names of the files, submodules and nested repositories, and whether the directory
-// is the top of a repository.
+// is the root of a repository.
 func (g *gitDir) listFiles(ctx context.Context) (names []string, isRepoRoot bool, err error) {
 	var listErr error
 	var listing sync.WaitGroup

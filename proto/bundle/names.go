@@ -37,7 +37,9 @@ func CheckNames(root *os.Root, entries []Entry) error {
 // IsSafeName reports whether an untrusted relative path is valid on this system, cannot escape its
 // directory, and has no .git component.
 func IsSafeName(name string) bool {
-	return isValidName(name) && !slices.ContainsFunc(strings.Split(name, "/"), func(base string) bool { return !isLocalName(base) || IsGitName(base) })
+	return isValidName(name) && !slices.ContainsFunc(strings.Split(name, "/"), func(base string) bool {
+		return !isLocalName(base) || IsGitName(base)
+	})
 }
 
 // checkNames returns an error if a selected name is dangerous, is not allowed on this system, or

@@ -86,7 +86,13 @@ func Pack(ctx context.Context, root *os.Root, selection *Selection, file *os.Fil
 	if options.Split != nil {
 		pieces.split = options.Split(estimateStreamBytes(selection))
 	}
-	p := &packer{cursor: newCursor(root), tar: tar.NewWriter(pieces), copier: newCopier(options.Progress), added: selection.added, options: options}
+	p := &packer{
+		cursor:  newCursor(root),
+		tar:     tar.NewWriter(pieces),
+		copier:  newCopier(options.Progress),
+		added:   selection.added,
+		options: options,
+	}
 	defer p.cursor.close()
 	offsets := make([]int64, len(selection.Entries))
 	sizes := make([]int64, len(selection.Entries))
@@ -304,7 +310,13 @@ func (c *copier) copyBytes(ctx context.Context, w io.Writer, r io.Reader, size i
 }
 
 // copyAndDigest copies a file's content, and reports its digest if digested is not nil.
-func (c *copier) copyAndDigest(ctx context.Context, to io.Writer, from io.Reader, e *Entry, digested func(string, [sha256.Size]byte)) error {
+func (c *copier) copyAndDigest(
+	ctx context.Context,
+	to io.Writer,
+	from io.Reader,
+	e *Entry,
+	digested func(string, [sha256.Size]byte),
+) error {
 	if digested == nil {
 		return c.copyBytes(ctx, to, from, e.Size)
 	}

@@ -146,7 +146,13 @@ type selector struct {
 }
 
 func newSelector(root *os.Root, limits Limits) *selector {
-	return &selector{selection: &Selection{}, cursor: newCursor(root), limits: limits, hardLinks: map[fileID]int{}, lacksModes: runtime.GOOS == "windows"}
+	return &selector{
+		selection:  &Selection{},
+		cursor:     newCursor(root),
+		limits:     limits,
+		hardLinks:  map[fileID]int{},
+		lacksModes: runtime.GOOS == "windows",
+	}
 }
 
 func (s *selector) walkDir(dir string, dirSelected bool, classify func(name string) (selected, search bool)) error {

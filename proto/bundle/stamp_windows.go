@@ -23,7 +23,8 @@ func readChangeTime(c *cursor, name string, _ fs.FileInfo) (changed int64, inode
 		created, accessed, written, changed uint64
 		attributes, _                       uint32
 	}
-	err = windows.GetFileInformationByHandleEx(windows.Handle(f.Fd()), windows.FileBasicInfo, (*byte)(unsafe.Pointer(&basic)), uint32(unsafe.Sizeof(basic)))
+	err = windows.GetFileInformationByHandleEx(windows.Handle(f.Fd()),
+		windows.FileBasicInfo, (*byte)(unsafe.Pointer(&basic)), uint32(unsafe.Sizeof(basic)))
 	at := windows.Filetime{LowDateTime: uint32(basic.changed), HighDateTime: uint32(basic.changed >> 32)}
 	return at.Nanoseconds(), basic.created, err == nil && basic.changed != 0
 }

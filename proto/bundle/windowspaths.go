@@ -28,7 +28,8 @@ var windowsVariable = lazyregexp.New(`%[A-Za-z_][\w()]*%`)
 func CheckWindowsCache(name string) error {
 	switch {
 	case windowsVariable.MatchString(name):
-		return errors.New("has a variable, which weir does not expand: ~/ stands for the job's %USERPROFILE%, as in ~/.m2 or ~/AppData/Local/NAME")
+		return errors.New("has a variable, which weir does not expand: " +
+			"~/ stands for the job's %USERPROFILE%, as in ~/.m2 or ~/AppData/Local/NAME")
 	case strings.ContainsAny(name, `\:`):
 		return errors.New("has a backslash or a drive: use ~/PATH or a path in the working directory, with / between directories")
 	}

@@ -127,7 +127,8 @@ func checkBucketStatus(code int) error {
 	switch {
 	case code/100 == 2:
 		return nil
-	case code/100 == 5 && code != http.StatusNotImplemented, code == http.StatusConflict, code == http.StatusTooManyRequests, code == http.StatusNotFound:
+	case code/100 == 5 && code != http.StatusNotImplemented,
+		code == http.StatusConflict, code == http.StatusTooManyRequests, code == http.StatusNotFound:
 		return errPieceFailed
 	}
 	return fmt.Errorf("it answers %d %s", code, http.StatusText(code))

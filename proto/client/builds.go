@@ -66,7 +66,12 @@ func NewBuilds(c *Client, o BuildsOptions) *Builds {
 	if retryFor <= 0 {
 		retryFor = math.MaxInt64
 	}
-	return &Builds{client: c.RetryFor(retryFor), inPipe: o.InPipe, metrics: newBuildMetrics(o.Registerer), pipes: map[limitKey]*semaphore.Weighted{}}
+	return &Builds{
+		client:  c.RetryFor(retryFor),
+		inPipe:  o.InPipe,
+		metrics: newBuildMetrics(o.Registerer),
+		pipes:   map[limitKey]*semaphore.Weighted{},
+	}
 }
 
 // Run submits a build, follows it to its end and returns the finished job. It first waits until

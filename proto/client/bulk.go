@@ -77,7 +77,8 @@ func (p *pool) chooseBulkNode(ctx context.Context) (*node, error) {
 		b.dialed = map[string]*node{}
 	}
 	if b.dialed[best.addr] == nil {
-		n, err := p.newNode(best.addr, &b.traffic, grpc.WithStaticStreamWindowSize(grpcconn.BulkStreamWindow), grpc.WithStaticConnWindowSize(grpcconn.BulkConnWindow))
+		n, err := p.newNode(best.addr, &b.traffic, grpc.WithStaticStreamWindowSize(grpcconn.BulkStreamWindow),
+			grpc.WithStaticConnWindowSize(grpcconn.BulkConnWindow))
 		if err != nil {
 			return nil, err
 		}

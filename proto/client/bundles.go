@@ -39,7 +39,12 @@ func (c *Client) Files() pb.FileServiceClient { return pb.NewFileServiceClient(c
 // a repeated call resumes. The client's RetryFor applies to each outage, not to the whole upload.
 //
 // progress may be nil. It gets the compressed bytes that the cluster has so far, one call at a time.
-func (c *Client) UploadBundle(ctx context.Context, req *pb.BeginUploadRequest, packed *bundle.Packed, progress func(sent, total int64)) (*pb.Bundle, error) {
+func (c *Client) UploadBundle(
+	ctx context.Context,
+	req *pb.BeginUploadRequest,
+	packed *bundle.Packed,
+	progress func(sent, total int64),
+) (*pb.Bundle, error) {
 	begun, err := c.beginUpload(ctx, req, packed)
 	if err != nil {
 		return nil, err
@@ -66,7 +71,8 @@ func (c *Client) UploadBundle(ctx context.Context, req *pb.BeginUploadRequest, p
 		}
 		lacksSince = cmp.Or(lacksSince, time.Now())
 		if round >= minUploadRounds && (record.GetInBucket() || time.Since(lacksSince) >= min(c.retryFor, maxUnconfirmedTime)) {
-			return nil, fmt.Errorf("the cluster still lacks %d pieces of the upload after they were sent %d times; check the nodes' logs", len(missing), round)
+			return nil, fmt.Errorf("the cluster still lacks %d pieces of the upload after they were sent %d times; "+
+				"check the nodes' logs", len(missing), round)
 		}
 		if err := retry.Sleep(ctx, backoff.Next()); err != nil {
 			return nil, err
@@ -183,7 +189,8 @@ func (c *Client) checkStoresFiles(ctx context.Context, proof *pb.LeaseProof) err
 		return err
 	}
 	return newRefusal(codes.FailedPrecondition, reason.Refused, fmt.Sprintf(
-		"the cluster does not store files yet: upgrade all of its nodes to a release with feature level %d (weir status shows theirs)", lacking.Level()))
+		"the cluster does not store files yet: "+
+			"upgrade all of its nodes to a release with feature level %d (weir status shows theirs)", lacking.Level()))
 }
 
 // uploadMeter adds up the progress of pieces that are sent at the same time.

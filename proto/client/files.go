@@ -79,7 +79,13 @@ func (c *Client) UploadDir(ctx context.Context, req *pb.SubmitRequest, dir strin
 	return err
 }
 
-func packDir(ctx context.Context, dir string, limits bundle.Limits, scratch *os.File, o UploadOptions) (*bundle.Packed, *bundle.Selection, error) {
+func packDir(
+	ctx context.Context,
+	dir string,
+	limits bundle.Limits,
+	scratch *os.File,
+	o UploadOptions,
+) (*bundle.Packed, *bundle.Selection, error) {
 	root, err := os.OpenRoot(dir)
 	if err != nil {
 		return nil, nil, err
@@ -117,7 +123,8 @@ func ExplainUploadError(err error, dir, pool string) error {
 		flag = "--max-upload-files"
 	}
 	return newRefusal(codes.ResourceExhausted, reason.Full, fmt.Sprintf(
-		"upload %s: it is over pool %s's limit of %s; list in .gitignore what the build does not need, or ask an operator to raise %s", dir, pool, limit, flag))
+		"upload %s: it is over pool %s's limit of %s; "+
+			"list in .gitignore what the build does not need, or ask an operator to raise %s", dir, pool, limit, flag))
 }
 
 // createScratchFile creates a temporary file. It prefers the user's cache directory to the

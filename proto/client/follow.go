@@ -139,7 +139,8 @@ func (f *followState) deliverLog(d *pb.LogData) error {
 
 // hasOwnResult reports whether an attempt's worker has said how its command ended.
 func hasOwnResult(a *pb.Attempt) bool {
-	return a.GetOutcome().GetKind() == pb.OutcomeKind_OUTCOME_SUCCEEDED || a.GetOutcome().GetCommand() != pb.CommandState_COMMAND_STATE_UNSPECIFIED
+	outcome := a.GetOutcome()
+	return outcome.GetKind() == pb.OutcomeKind_OUTCOME_SUCCEEDED || outcome.GetCommand() != pb.CommandState_COMMAND_STATE_UNSPECIFIED
 }
 
 // explainMissingLog returns a message on why the rest of a log is missing, or "" if err has another
@@ -248,7 +249,8 @@ func (r *logReader) startAttempt(ctx context.Context, attempt uint32, offset int
 	done := make(chan error, 1)
 	r.done = done
 	go func() { // The goroutine ends when ctx is cancelled, and logReader.stop waits for it.
-		err := r.f.client.tailLog(ctx, &pb.ReadLogRequest{Job: r.f.id, Attempt: attempt, Follow: true}, cursor{attempt: attempt, offset: offset, silence: &r.silence},
+		request := &pb.ReadLogRequest{Job: r.f.id, Attempt: attempt, Follow: true}
+		err := r.f.client.tailLog(ctx, request, cursor{attempt: attempt, offset: offset, silence: &r.silence},
 			func(d *pb.LogData) error { return sendOrCancel(ctx, r.f.data, d) })
 		switch {
 		case err != nil && errors.Is(context.Cause(ctx), errSilent):

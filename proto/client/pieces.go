@@ -49,7 +49,8 @@ func watchForStall(ctx context.Context, timeout time.Duration, traffic *traffic,
 
 func (c *Client) putPiece(ctx context.Context, ref *pb.PieceRef, inBucket bool, piece *meteredPiece) error {
 	if inBucket {
-		done, err := c.tryBucket(ctx, &pb.SignPieceRequest{Ref: ref, Put: true}, func(ctx context.Context, signed *pb.SignedRequest, advance func()) error {
+		request := &pb.SignPieceRequest{Ref: ref, Put: true}
+		done, err := c.tryBucket(ctx, request, func(ctx context.Context, signed *pb.SignedRequest, advance func()) error {
 			return c.pool.bucket.put(ctx, signed, &advancingReader{piece.open(), advance}, piece.piece.Size())
 		})
 		if done || err != nil {
@@ -119,7 +120,11 @@ func (c *Client) getPiece(ctx context.Context, ref *pb.PieceRef, inBucket bool, 
 
 // transferWithNode transfers a piece to or from any node. The RetryFor period starts at the first
 // failure, not at the start of the transfer.
-func (c *Client) transferWithNode(ctx context.Context, size int64, transfer func(context.Context, pb.FileServiceClient, func()) error) error {
+func (c *Client) transferWithNode(
+	ctx context.Context,
+	size int64,
+	transfer func(context.Context, pb.FileServiceClient, func()) error,
+) error {
 	timeout := stallTimeout
 	try := func() error {
 		n, err := c.pool.readyBulkNode(ctx)

@@ -37,7 +37,12 @@ type stream struct {
 	gone   atomic.Value // a string: why the stream abandoned its node
 }
 
-func (c *Client) openOnce(ctx, tryCtx context.Context, desc *grpc.StreamDesc, method string, opts []grpc.CallOption) (grpc.ClientStream, error) {
+func (c *Client) openOnce(
+	ctx, tryCtx context.Context,
+	desc *grpc.StreamDesc,
+	method string,
+	opts []grpc.CallOption,
+) (grpc.ClientStream, error) {
 	n, err := c.pool.readyNode(tryCtx)
 	if err != nil {
 		return nil, err
@@ -174,7 +179,9 @@ func (s *stream) queryStatus(ctx context.Context) (status *pb.NodeStatus, answer
 	}
 	ctx, end := context.WithCancelCause(ctx)
 	defer end(nil)
-	defer startExtendableTimer(lateThreshold, isBusyWithin(silenceTimeout+lateThreshold), func() { s.client.notices.outage.suspectNoLeader(0) }).cancelTimeout()
+	suspectOutage := func() { s.client.notices.outage.suspectNoLeader(0) }
+	lateTimer := startExtendableTimer(lateThreshold, isBusyWithin(silenceTimeout+lateThreshold), suspectOutage)
+	defer lateTimer.cancelTimeout()
 	defer startExtendableTimer(statusTimeout, isBusyWithin(quietTimeout), func() { end(errLate) }).cancelTimeout()
 	defer pool.watchForReplacement(ctx, s.node, func() { end(errLate) })()
 	reply, err := pb.NewMembershipClient(s.node.conn).Status(pool.outgoingContext(ctx), &pb.StatusRequest{})

@@ -81,7 +81,12 @@ const servedThreshold = 7 * time.Second
 // streamWithRetries reopens a stream until it ends without an error, fails permanently, or makes no
 // progress for the client's retry period. prompt means that data arrives immediately if the node
 // can serve the stream.
-func (c *Client) streamWithRetries(ctx context.Context, method string, prompt bool, serveStream func(ctx context.Context, alive func()) error) error {
+func (c *Client) streamWithRetries(
+	ctx context.Context,
+	method string,
+	prompt bool,
+	serveStream func(ctx context.Context, alive func()) error,
+) error {
 	t := c.newRetryState(ctx)
 	defer func() { t.stop() }()
 	defer c.watchOutage(ctx)()
@@ -112,7 +117,11 @@ func (c *Client) streamWithRetries(ctx context.Context, method string, prompt bo
 }
 
 // runStream runs one stream until it ends.
-func (t *retryState) runStream(ctx context.Context, prompt bool, serveStream func(ctx context.Context, alive func()) error) (progress bool, err error) {
+func (t *retryState) runStream(
+	ctx context.Context,
+	prompt bool,
+	serveStream func(ctx context.Context, alive func()) error,
+) (progress bool, err error) {
 	ctx, leave := context.WithCancelCause(ctx)
 	defer leave(nil)
 	begun := func() bool { return true }

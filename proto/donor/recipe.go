@@ -76,7 +76,11 @@ type heldPiece struct {
 
 // OpenLayer returns the layer that a recipe describes. donors has the manifests of the job's donors by
 // their digests, and fetch is called only for their pieces.
-func OpenLayer(recipe *pb.Recipe, donors map[string]*pb.Manifest, fetch func(context.Context, Piece) ([]byte, error)) (_ *Layer, err error) {
+func OpenLayer(
+	recipe *pb.Recipe,
+	donors map[string]*pb.Manifest,
+	fetch func(context.Context, Piece) ([]byte, error),
+) (_ *Layer, err error) {
 	l := &Layer{chunks: recipe.Layer.GetPieces(), fetch: fetch}
 	if l.Reader, err = bundle.NewReader(recipe.Layer, l.readChunk); err != nil {
 		return nil, err

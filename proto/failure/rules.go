@@ -64,7 +64,8 @@ var (
 
 // sanitizerRule is for AddressSanitizer. With log_exe_name=1, the program's name comes before the process id.
 var sanitizerRule = &rule{
-	prefix: "==", start: re(`^(==\S+)?==\d+==ERROR: (Address|Leak)Sanitizer: `), proven: true, stop: re(`^(SUMMARY: |Shadow bytes |(==\S+)?==\d+==ABORTING)`),
+	prefix: "==", start: re(`^(==\S+)?==\d+==ERROR: (Address|Leak)Sanitizer: `), proven: true,
+	stop:  re(`^(SUMMARY: |Shadow bytes |(==\S+)?==\d+==ABORTING)`),
 	skip:  re(`^ +#\d+ .*( in (_start|__libc_start\w+|__interceptor_\w+) |/libsanitizer/|/compiler-rt/|\.\./sysdeps/| /usr/include/)`),
 	place: re(`^ +#\d+ 0x\w+ in .* ([^\s:]+):(\d+)(:\d+)?$`),
 }
@@ -139,10 +140,12 @@ var rules = []*rule{
 		place:       scriptPlace,
 	},
 	{ // OCaml's compiler, and dune
-		prefix: "Error", start: re(`^Error( \(.*\))?: `), header: ocamlPlace, lookBack: 14, needsHeader: true, proven: true, stop: ocamlStop, place: ocamlPlace,
+		prefix: "Error", start: re(`^Error( \(.*\))?: `), header: ocamlPlace, lookBack: 14, needsHeader: true,
+		proven: true, stop: ocamlStop, place: ocamlPlace,
 	},
 	{ // dune's comparison with an expected output
-		prefix: "diff ", start: re(`^diff --git `), header: ocamlPlace, lookBack: 3, needsHeader: true, proven: true, stop: ocamlStop, place: ocamlPlace,
+		prefix: "diff ", start: re(`^diff --git `), header: ocamlPlace, lookBack: 3, needsHeader: true,
+		proven: true, stop: ocamlStop, place: ocamlPlace,
 	},
 	{prefix: "Fatal error: ", start: re(`^Fatal error: exception `), before: 2, stop: ocamlStop, place: re(`"([^"]+\.ml)", (?:line )?(\d+)`)},
 	{ // GitHub's ::error command, printed by the build

@@ -15,7 +15,11 @@ type quote struct{ file, text string }
 // FindSecretReports makes the summary that ReadReports makes, and returns the files that put a secret
 // into it. A client knows no secrets, so the job's worker calls it. isCutOff tells hasSecret that the summary has
 // only the beginning of a text.
-func FindSecretReports(ctx context.Context, artifacts *bundle.Reader, hasSecret func(text string, isCutOff bool) bool) (files []string, err error) {
+func FindSecretReports(
+	ctx context.Context,
+	artifacts *bundle.Reader,
+	hasSecret func(text string, isCutOff bool) bool,
+) (files []string, err error) {
 	r, err := summarizeReports(ctx, artifacts)
 	if err != nil {
 		return nil, err

@@ -29,7 +29,8 @@ func attribute(e xml.StartElement, name string) string {
 
 // ctestNotRun lists the reasons for which CTest reports a test as skipped, although it fails the run.
 var ctestNotRun = []string{
-	"Unable to find executable", "Required Files Missing", "Fixture dependency failed", "Missing Configuration", "Failed to change working directory",
+	"Unable to find executable", "Required Files Missing", "Fixture dependency failed",
+	"Missing Configuration", "Failed to change working directory",
 }
 
 // ctestEscape is what CTest writes for the escape character of a colour code.
@@ -120,7 +121,8 @@ func findReason(output []byte) string {
 		}
 	}
 	i := slices.IndexFunc(e.Lines, func(l Line) bool { return l.Number == e.Line })
-	if i < 0 || hasAnyPrefix([]byte(e.Lines[i].Text), "=== RUN ", "=== PAUSE ", "=== CONT ") { // a Go test that was still running has only such lines
+	// A Go test that was still running has only lines with these prefixes.
+	if i < 0 || hasAnyPrefix([]byte(e.Lines[i].Text), "=== RUN ", "=== PAUSE ", "=== CONT ") {
 		return ""
 	}
 	if m := sanitizerReport.FindStringSubmatch(e.Lines[i].Text); m != nil && e.File != "" {

@@ -39,7 +39,8 @@ const (
 func CheckConsole(spec *pb.JobSpec) error {
 	switch {
 	case spec.Workspace.GetFollowsEdits() && !TakesEdits(spec):
-		return errors.New("a job follows edits only if it has streams, and with secrets only with --allow-shell, which trusts the nodes with them")
+		return errors.New("a job follows edits only if it has streams, " +
+			"and with secrets only with --allow-shell, which trusts the nodes with them")
 	case spec.Workspace.GetHasPrompts() && (!spec.Workspace.FollowsEdits || !spec.Workspace.WriteBack):
 		return errors.New("changes come back at a shell's prompts only if the job follows edits and writes back")
 	case spec.Workspace.GetShares() != 0 && (!spec.Workspace.FollowsEdits || !spec.Workspace.WriteBack):

@@ -27,7 +27,8 @@ const (
 // Check validates the list of job kinds that a worker announces.
 func Check(kinds []string) error {
 	if len(kinds) > MaxKinds {
-		return fmt.Errorf("%d kinds of job, at most %d are allowed: give some of them one kind, and tell them apart by the payload", len(kinds), MaxKinds)
+		return fmt.Errorf("%d kinds of job, at most %d are allowed: "+
+			"give some of them one kind, and tell them apart by the payload", len(kinds), MaxKinds)
 	}
 	for _, k := range kinds {
 		if k == "" || len(k) > maxName {

@@ -20,12 +20,14 @@ func OrderServices(services []*pb.Service) (ordered []*pb.Service, err error) {
 			return fmt.Errorf("service %s is to start after more services than the job has: name each once", s.GetName())
 		}
 		if i := slices.Index(waiting, s.GetName()); i >= 0 {
-			return fmt.Errorf("services wait for each other in a circle: %s, %s: remove a --service-after", strings.Join(waiting[i:], ", "), s.GetName())
+			return fmt.Errorf("services wait for each other in a circle: %s, %s: remove a --service-after",
+				strings.Join(waiting[i:], ", "), s.GetName())
 		}
 		for _, name := range s.GetAfter() {
 			i := slices.IndexFunc(services, func(other *pb.Service) bool { return other.GetName() == name })
 			if i < 0 {
-				return fmt.Errorf("service %s is to start after %.64q, which the job does not have: add it with --service NAME=IMAGE", s.GetName(), name)
+				return fmt.Errorf("service %s is to start after %.64q, which the job does not have: add it with --service NAME=IMAGE",
+					s.GetName(), name)
 			}
 			if err := add(services[i], append(waiting, s.GetName())); err != nil {
 				return err

@@ -23,13 +23,13 @@ import (
 // Edit describes the changes that one layer makes to the files of a running job.
 type Edit struct {
 	IsGit   bool
-	SavedAt int64       // see pb.TreeEdit.SavedNs
+	SavedAt int64       // when the earliest change was saved, in nanoseconds by the client's clock
 	Written []tree.File // sorted, with their parent directories; regular files have no digest yet
 	Touched []tree.File // files with only a new time; just Name and Time are set
 	Removed []string    // sorted by name
 	Reader  *bundle.Reader
 
-	SaveWins bool            // see pb.TreeEdit.SaveWins
+	SaveWins bool            // on a conflict, the client backs up the command's version and sends the path again
 	IsCopied map[string]bool // the set of ids in pb.TreeEdit.Copied
 }
 

@@ -59,8 +59,9 @@ var remedies = map[Problem]string{
 	RefusedRole:        "the other side requires a node certificate: issue one with 'weir tls cert create' for the node role",
 	RefusedCertificate: "the other side refused our certificate: its log says why",
 	RefusedMissing:     "the other side requires a certificate: give this node one with 'weir tls cert create'",
-	RefusedProtocol:    "the other side does not speak this protocol over TLS 1.3: check that the address is a weir node and that both are current versions",
-	NotTLS:             "the other side does not speak TLS: check that the address is the port of a weir node",
+	RefusedProtocol: "the other side does not speak this protocol over TLS 1.3: " +
+		"check that the address is a weir node and that both are current versions",
+	NotTLS: "the other side does not speak TLS: check that the address is the port of a weir node",
 }
 
 // alerts maps the texts of TLS alerts to problems, the most precise first. crypto/tls does not

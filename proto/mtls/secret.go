@@ -54,7 +54,8 @@ func ReadSecret(path string) ([]byte, error) {
 		return nil, err
 	}
 	if hasModes && info.Mode().Perm()&0o007 != 0 {
-		return nil, fmt.Errorf("read %s: other users of this machine can read this secret (mode %04o): run chmod 600 %s, or mount it with mode 0440",
+		return nil, fmt.Errorf("read %s: other users of this machine can read this secret (mode %04o): "+
+			"run chmod 600 %s, or mount it with mode 0440",
 			path, info.Mode().Perm(), path)
 	}
 	var data bytes.Buffer

@@ -38,7 +38,8 @@ const (
 // Errors of Open.
 var (
 	ErrNoKey    = errors.New("this worker has no key that decrypts them")
-	ErrOtherJob = errors.New("the secrets were encrypted for another job: somebody has changed this job, or copied its secrets from another one")
+	ErrOtherJob = errors.New("the secrets were encrypted for another job: " +
+		"somebody has changed this job, or copied its secrets from another one")
 )
 
 var validID = lazyregexp.New(`^[A-Za-z0-9]([A-Za-z0-9._-]{0,61}[A-Za-z0-9])?$`)

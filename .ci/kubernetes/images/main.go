@@ -35,7 +35,8 @@ func main() {
 		// The worker image matches examples/compose/Dockerfile. The Debian layer comes last, so
 		// that its /etc takes precedence.
 		must(name.NewTag("registry.example.org/weir-worker:dev")): makeImage(append(must(weir.Layers()), debian), image.Program),
-		must(name.NewTag("registry.example.org/pause:dev")):       makeImage([]v1.Layer{debian}, "sh", "-c", "trap exit TERM; sleep infinity & wait"),
+		must(name.NewTag("registry.example.org/pause:dev")): makeImage([]v1.Layer{debian},
+			"sh", "-c", "trap exit TERM; sleep infinity & wait"),
 	})
 	if err != nil {
 		log.Fatal(err)

@@ -41,7 +41,8 @@ func Parse(secret []byte, repository string) (Login, error) {
 	case address.Transport == "ssh":
 		return parseKey(strings.TrimSpace(text) + "\n")
 	case isKey:
-		return Login{}, errors.New("the git credentials are an ssh key, but the repository's address is for HTTP: use its ssh address, or give a token")
+		return Login{}, errors.New("the git credentials are an ssh key, but the repository's address is for HTTP: " +
+			"use its ssh address, or give a token")
 	case strings.ContainsFunc(text, unicode.IsControl), strings.HasPrefix(text, "https://"), strings.HasPrefix(text, "http://"):
 		return Login{}, errors.New("the git credentials are not one line of the form TOKEN or USER:PASSWORD")
 	}
@@ -57,7 +58,8 @@ func parseKey(text string) (Login, error) {
 		return Login{}, errors.New("the ssh key in the git credentials has a passphrase: give one without")
 	}
 	if err != nil {
-		return Login{}, errors.New("the repository's address is for ssh, but the git credentials are not a private ssh key: give one, or use the https address")
+		return Login{}, errors.New("the repository's address is for ssh, " +
+			"but the git credentials are not a private ssh key: give one, or use the https address")
 	}
 	return Login{Key: text}, nil
 }

@@ -77,7 +77,12 @@ func (d Dialer) dialThroughProxy(ctx context.Context, address string) (net.Conn,
 // requestTunnel sends an HTTP CONNECT request and reads the proxy's answer. The buffered read
 // cannot consume bytes of the tunnel, because a node sends nothing until the client has begun.
 func requestTunnel(conn net.Conn, address string, user *url.Userinfo) error {
-	req := &http.Request{Method: http.MethodConnect, URL: &url.URL{Opaque: address}, Host: address, Header: http.Header{"User-Agent": {"weir"}}}
+	req := &http.Request{
+		Method: http.MethodConnect,
+		URL:    &url.URL{Opaque: address},
+		Host:   address,
+		Header: http.Header{"User-Agent": {"weir"}},
+	}
 	if user != nil {
 		password, _ := user.Password()
 		req.Header.Set("Proxy-Authorization", "Basic "+base64.StdEncoding.EncodeToString([]byte(user.Username()+":"+password)))

@@ -62,7 +62,13 @@ func (r *Race[T]) Stop(discard func(T)) {
 
 // First races attempts 0 to count-1. It starts the next attempt when one has failed or delay has
 // passed. It returns the first success, or the error of attempt 0 if all have failed.
-func First[T any](ctx context.Context, count int, delay time.Duration, attempt func(context.Context, int) (T, error), discard func(T)) (none T, err error) {
+func First[T any](
+	ctx context.Context,
+	count int,
+	delay time.Duration,
+	attempt func(context.Context, int) (T, error),
+	discard func(T),
+) (none T, err error) {
 	race := NewRace[T](ctx)
 	defer race.Stop(discard)
 	for failed := 0; failed < count; {

@@ -35,7 +35,8 @@ func decodeCopy(n sexp.Node, scope []string) (Op, error) {
 	case slices.Contains(strings.Split(c.Dest, "/"), ".."):
 		return nil, sexp.Errorf(f["dst"].Items[1].Start, "destination %s: .. is not allowed, write the path without it", sexp.Quote(c.Dest))
 	case len(c.Sources) > 1 && !strings.HasSuffix(c.Dest, "/"):
-		return nil, sexp.Errorf(f["dst"].Items[1].Start, "several sources need a directory as their destination: write (dst %s)", sexp.Quote(c.Dest+"/"))
+		return nil, sexp.Errorf(f["dst"].Items[1].Start,
+			"several sources need a directory as their destination: write (dst %s)", sexp.Quote(c.Dest+"/"))
 	}
 	return c, nil
 }

@@ -16,7 +16,8 @@ func fieldsOf(items []sexp.Node, of string, known ...string) (fields, error) {
 		word := headAtom(item)
 		switch {
 		case word == "":
-			return nil, sexp.Errorf(item.Start, "found %s instead of a field of %s: fields are lists that begin with %s", describeNode(item), of, orList(known))
+			return nil, sexp.Errorf(item.Start, "found %s instead of a field of %s: fields are lists that begin with %s",
+				describeNode(item), of, orList(known))
 		case !slices.Contains(known, word):
 			return nil, sexp.Errorf(item.Start, "%s has no field %s%s", of, sexp.Quote(word), suggestWord(word, known))
 		}

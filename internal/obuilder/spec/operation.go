@@ -91,7 +91,8 @@ func decodeUser(n sexp.Node) (Op, error) {
 		}
 		id, bad := strconv.ParseUint(text, 10, 32)
 		if bad != nil || id > maxID {
-			return nil, sexp.Errorf(f[name].Items[1].Start, "%s is not a valid %s: write a number from 0 to %d", sexp.Quote(text), name, uint32(maxID))
+			return nil, sexp.Errorf(f[name].Items[1].Start, "%s is not a valid %s: write a number from 0 to %d",
+				sexp.Quote(text), name, uint32(maxID))
 		}
 		ids[i] = uint32(id)
 	}

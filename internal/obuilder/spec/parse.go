@@ -138,7 +138,8 @@ func decodeOp(n sexp.Node, scope []string) (Op, error) {
 	case "build":
 		return nil, sexp.Errorf(n.Start, "a nested build must come before (from IMAGE): move it there")
 	case "from":
-		return nil, sexp.Errorf(n.Start, "a spec has one base: this (from ...) is its second; for another image use a nested build, (build NAME SPEC)")
+		return nil, sexp.Errorf(n.Start,
+			"a spec has one base: this (from ...) is its second; for another image use a nested build, (build NAME SPEC)")
 	case "":
 		return nil, sexp.Errorf(n.Start, "found %s instead of an operation: write one like (run (shell COMMAND))", describeNode(n))
 	}

@@ -28,7 +28,10 @@ func StartWithPolicy(t *testing.T, bucket, page string) (endpoint, dir string) {
 	if out, err := admin.CombinedOutput(); err != nil {
 		t.Fatalf("make the user: %v: %s", err, out)
 	}
-	root, err := minio.New(strings.TrimPrefix(endpoint, "https://"), &minio.Options{Creds: credentials.NewStaticV4("weir", "right", ""), Secure: true})
+	root, err := minio.New(strings.TrimPrefix(endpoint, "https://"), &minio.Options{
+		Creds:  credentials.NewStaticV4("weir", "right", ""),
+		Secure: true,
+	})
 	testenv.Must(t, err)
 	testenv.Must(t, root.MakeBucket(t.Context(), bucket, minio.MakeBucketOptions{}))
 	testenv.Must(t, root.SetBucketPolicy(t.Context(), bucket, policy))

@@ -11,5 +11,10 @@ func StatDisk(path string) (Disk, error) {
 		return Disk{}, err
 	}
 	block := int64(st.Bsize)
-	return Disk{Size: int64(st.Blocks) * block, Free: max(0, int64(st.Bavail)) * block, Inodes: st.Files, FreeInodes: uint64(max(0, st.Ffree))}, nil
+	return Disk{
+		Size:       int64(st.Blocks) * block,
+		Free:       max(0, int64(st.Bavail)) * block,
+		Inodes:     st.Files,
+		FreeInodes: uint64(max(0, st.Ffree)),
+	}, nil
 }

@@ -14,18 +14,18 @@ import (
 )
 
 // git may stop ignoring one of the user's files, such as a .env, because a job changed the ignore
-// rules or because they changed while a job follows edits. Such a file is "held": weir does not
-// send it until the user adds it to git's index.
+// rules or because they changed while a job follows edits. weir treats such a file as still
+// ignored: it does not send the file until the user adds it to git's index.
 
-// HeldFile is the file, in a repository's own git directory, that lists the held names: formerly
-// ignored files that must not be sent. Each name ends with a zero byte. Two special forms match no
+// HeldFile is the file, in a repository's own git directory, that lists the names which weir
+// treats as still ignored. Each name ends with a zero byte. Two special forms match no
 // file name, so releases before 0.7.0 skip them:
-//   - /NAME is still ignored, and is held in advance while the rules may change. Thus neither
-//     an upload nor a crash can come between the change of rules and the hold.
+//   - /NAME is ignored by git too, and is listed in advance while the rules may change. Thus
+//     neither an upload nor a crash can come between the change of rules and the listing.
 //   - NAME/ is a directory that was ignored. It is sent only if a file in it is.
 const HeldFile = "weir-unignored"
 
-// HeldReason tells the user why a held file is not sent, and how to allow sending it.
+// HeldReason tells the user why a still ignored file is not sent, and how to allow sending it.
 const HeldReason = "git has stopped ignoring it while weir was running; ignore it again, or git add it to send it"
 
 // NameSet has names in one repository, in the forms of HeldFile. A directory stands for all that is in it.
@@ -45,7 +45,7 @@ func findStillIgnoredFile(repoRoot string) string {
 	return filepath.Join(gitcmd.FindGitDir(repoRoot), HeldFile)
 }
 
-// ReadHeld returns the held names of the repository at top. Some may be tracked or gone by now.
+// ReadHeld returns the still ignored names of a repository. Some may be tracked or gone by now.
 func ReadHeld(repoRoot string) (NameSet, error) {
 	text, err := os.ReadFile(findStillIgnoredFile(repoRoot))
 	if err != nil && !IsGone(err) {
@@ -83,12 +83,12 @@ func ChangeHeld(ctx context.Context, repoRoot string, changes NameSet) error {
 	return osfile.WriteFile(findStillIgnoredFile(repoRoot), text, 0o600, osfile.SoleWriter|osfile.Durable)
 }
 
-// ListIgnored returns the untracked names that git ignores in the repository at top, in the form /NAME.
+// ListIgnored returns the untracked names that git ignores in a repository, in the form /NAME.
 func ListIgnored(ctx context.Context, repoRoot string) (NameSet, error) {
 	names, err := (&gitDir{dir: repoRoot}).runLsFiles(ctx, "--ignored", "--directory")
 	ignored := NameSet{}
 	for _, name := range names {
-		// git lists a directory's entries only if no rule matches the directory itself, so hold the
+		// git lists a directory's entries only if no rule matches the directory itself, so list the
 		// entries instead.
 		delete(ignored, "/"+path.Dir(name))
 		ignored["/"+name] = true
@@ -96,13 +96,13 @@ func ListIgnored(ctx context.Context, repoRoot string) (NameSet, error) {
 	return ignored, err
 }
 
-// ListUntracked returns the untracked files and nested repositories that git does not ignore in the repository at top.
+// ListUntracked returns the untracked files and nested repositories that git does not ignore in a repository.
 func ListUntracked(ctx context.Context, repoRoot string) ([]string, error) {
 	return (&gitDir{dir: repoRoot}).runLsFiles(ctx)
 }
 
-// listFilesAndStillIgnored calls listFiles, and then reads the held names into g.held. This order misses
-// none, because a name is held before git stops ignoring it.
+// listFilesAndStillIgnored calls listFiles, and then reads g.stillIgnored. This order misses no
+// name, because a name is listed before git stops ignoring it.
 func (g *gitDir) listFilesAndStillIgnored(ctx context.Context) (names []string, isRepoRoot bool, err error) {
 	names, isRepoRoot, err = g.listFiles(ctx)
 	if repoRoot, prefix := gitcmd.FindTopAndPrefix(g.dir); err == nil && repoRoot != "" && g.scratch == "" {
@@ -116,7 +116,7 @@ func (g *gitDir) isStillIgnored(name string) bool {
 	return len(g.stillIgnored) > 0 && (g.stillIgnored.Covers(g.prefix+name) || g.stillIgnored[g.prefix+name+"/"])
 }
 
-// dropStillIgnored takes the held names out of a listing, unless git tracks them, and passes them to skip.
+// dropStillIgnored takes the still ignored names out of a listing, unless git tracks them, and passes them to skip.
 func (g *gitDir) dropStillIgnored(ctx context.Context, names []string, skip func(name string)) ([]string, error) {
 	if !slices.ContainsFunc(names, g.isStillIgnored) {
 		return names, nil
