@@ -248,17 +248,17 @@ func newClientList(e *cmdenv.Env) *cobra.Command {
 
 // showClients lists clients, each followed by its per-pool overrides, and then who sees whose jobs.
 func showClients(t *ui.Table, clients []*pb.Client) {
-	most := func(n int64) string { return formatJobLimit(n, "-") }
+	formatLimit := func(n int64) string { return formatJobLimit(n, "-") }
 	t.Row("CLIENT", "RATE", "MOST QUEUED", "RUNNING", "URGENT/H", "AGE", "CACHE GROUP")
 	for _, k := range clients {
 		caches := ui.OrDash(t.Clip(k.CacheGroup, 12))
 		if k.ReadsCachesOf != "" {
 			caches += " (reads " + t.Clip(k.ReadsCachesOf, 12) + ")"
 		}
-		t.Row(t.Clip(k.Name, 20), k.Rate, most(k.MaxQueued), most(k.MaxRunning), most(k.MaxUrgentPerHour), t.Ago(k.CreatedMs), caches)
+		t.Row(t.Clip(k.Name, 20), k.Rate, formatLimit(k.MaxQueued), formatLimit(k.MaxRunning), formatLimit(k.MaxUrgentPerHour), t.Ago(k.CreatedMs), caches)
 		for _, p := range k.Pools {
-			t.Row("  in "+p.Pool, rateOrInherited(ui.FormatRate(p.Rate), p.Rate == 0), most(p.MaxQueued),
-				most(p.MaxRunning), most(p.MaxUrgentPerHour), "-", "-")
+			t.Row("  in "+p.Pool, rateOrInherited(ui.FormatRate(p.Rate), p.Rate == 0), formatLimit(p.MaxQueued),
+				formatLimit(p.MaxRunning), formatLimit(p.MaxUrgentPerHour), "-", "-")
 		}
 	}
 	for _, k := range clients {

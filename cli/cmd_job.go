@@ -200,8 +200,8 @@ func showJob(t *ui.Table, j *pb.Job, areArtifactsLost bool) {
 		t.Row(a.Number, t.Clip(a.Worker, 16), ui.FormatTimeOfDay(a.StartedMs), t.Between(a.StartedMs, a.EndedMs), ui.Outcome(a.Outcome), logState(a))
 	}
 	for _, a := range j.Attempts {
-		said := strings.Contains(j.GetOutcome().GetMessage(), a.GetOutcome().GetMessage())
-		if why := ui.Why(a.Outcome); why != "" && !said && a.Outcome.Kind != pb.OutcomeKind_OUTCOME_SUCCEEDED {
+		isInOutcome := strings.Contains(j.GetOutcome().GetMessage(), a.GetOutcome().GetMessage())
+		if why := ui.Why(a.Outcome); why != "" && !isInOutcome && a.Outcome.Kind != pb.OutcomeKind_OUTCOME_SUCCEEDED {
 			t.Line("attempt %d%s", a.Number, why)
 		}
 		if late := a.LateOutcome; late != nil {

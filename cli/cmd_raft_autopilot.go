@@ -139,10 +139,10 @@ func listHealth(t *ui.Table, s *pb.AutopilotStatus, width int) {
 	for _, m := range s.Members {
 		t.Row(m.Name, ui.OrDash(m.Role.GetZone()), roleOf(m), m.Health, ui.Short(time.Duration(m.ForMs)*time.Millisecond))
 	}
-	switch spare := int(s.GetFailureTolerance()); {
-	case spare > 0:
-		t.Line("\nThe cluster survives the loss of %s.", ui.Count(spare, "voter", "voters"))
-	case hasSpareVote(s.Members):
+	switch tolerance := int(s.GetFailureTolerance()); {
+	case tolerance > 0:
+		t.Line("\nThe cluster survives the loss of %s.", ui.Count(tolerance, "voter", "voters"))
+	case hasMoreThanMajority(s.Members):
 		t.Line("\nThe cluster cannot do without some of its voters now: 'weir status' says why.")
 	default:
 		t.Line("\nThe cluster stops if a working voter fails: start or add nodes.")
@@ -150,8 +150,8 @@ func listHealth(t *ui.Table, s *pb.AutopilotStatus, width int) {
 	health.PrintRemarks(t, health.DescribeZoneTolerance(s.ZoneTolerance), width)
 }
 
-// hasSpareVote reports whether more than a majority of the voters keep up with the leader.
-func hasSpareVote(members []*pb.MemberHealth) bool {
+// hasMoreThanMajority reports whether more than a majority of the voters keep up with the leader.
+func hasMoreThanMajority(members []*pb.MemberHealth) bool {
 	voters, healthy := 0, 0
 	for _, m := range members {
 		if m.Voter {

@@ -169,28 +169,28 @@ func (o *agentOptions) serveMetrics(agent *snapshotagent.Agent, registry *promet
 // agentCluster implements snapshotagent.Cluster with a client.
 type agentCluster struct{ cl *client.Client }
 
-func (b agentCluster) ID(ctx context.Context) (string, error) {
-	members, err := b.cl.Members().ListMembers(ctx, &pb.ListMembersRequest{})
+func (c agentCluster) ID(ctx context.Context) (string, error) {
+	members, err := c.cl.Members().ListMembers(ctx, &pb.ListMembersRequest{})
 	if err == nil && members.ClusterId == "" {
 		err = errors.New("the cluster has no id yet: wait until its nodes have started")
 	}
 	return members.GetClusterId(), err
 }
 
-func (b agentCluster) Save(ctx context.Context, w io.Writer) (*pb.SnapshotFile, error) {
-	return snapshots.Save(ctx, b.cl, false, w)
+func (c agentCluster) Save(ctx context.Context, w io.Writer) (*pb.SnapshotFile, error) {
+	return snapshots.Save(ctx, c.cl, false, w)
 }
 
-func (b agentCluster) RecordBackup(ctx context.Context, note *pb.Backup) error {
-	_, err := b.cl.Backups().Note(ctx, note)
+func (c agentCluster) RecordBackup(ctx context.Context, note *pb.Backup) error {
+	_, err := c.cl.Backups().Note(ctx, note)
 	return err
 }
 
-func (b agentCluster) ReportHealth(ctx context.Context, isFailing bool) error {
+func (c agentCluster) ReportHealth(ctx context.Context, isFailing bool) error {
 	host, err := os.Hostname()
 	if err != nil {
 		return err
 	}
-	_, err = b.cl.Backups().ReportAgent(ctx, &pb.ReportAgentRequest{Host: host, Failing: isFailing})
+	_, err = c.cl.Backups().ReportAgent(ctx, &pb.ReportAgentRequest{Host: host, Failing: isFailing})
 	return err
 }

@@ -83,14 +83,14 @@ func formatKinds(t *ui.Table, w *pb.Worker) string {
 	if all := strings.Join(kinds, ","); t.Clip(all, kindsWidth) == all {
 		return all
 	}
-	said := ui.Clip(kinds[0], kindsWidth)
+	text := ui.Clip(kinds[0], kindsWidth)
 	for i, k := range kinds[1:] {
-		if len(said)+1+len(k) > kindsWidth {
-			return fmt.Sprintf("%s +%d", said, len(kinds)-1-i)
+		if len(text)+1+len(k) > kindsWidth {
+			return fmt.Sprintf("%s +%d", text, len(kinds)-1-i)
 		}
-		said += "," + k
+		text += "," + k
 	}
-	return said
+	return text
 }
 
 func newWorkerForget(e *cmdenv.Env) *cobra.Command {

@@ -85,8 +85,8 @@ type rollout struct {
 
 // selectWorkers lists the workers to update, the one with the fewest jobs first. It fails before
 // any update starts if one of them cannot be updated.
-func (u *rollout) selectWorkers(ctx context.Context, names []string) ([]*pb.Worker, error) {
-	list, err := u.listWorkers(ctx)
+func (r *rollout) selectWorkers(ctx context.Context, names []string) ([]*pb.Worker, error) {
+	list, err := r.listWorkers(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -96,59 +96,59 @@ func (u *rollout) selectWorkers(ctx context.Context, names []string) ([]*pb.Work
 		case len(names) > 0 && !named:
 			continue
 		case named && !w.Connected:
-			return nil, cmdenv.RefusedError("worker %s of pool %s is not connected: start it or leave it out", w.Name, u.pool)
+			return nil, cmdenv.RefusedError("worker %s of pool %s is not connected: start it or leave it out", w.Name, r.pool)
 		case !w.Connected:
-			u.env.PrintStatus("skipping %s: it is not connected", w.Name)
+			r.env.PrintStatus("skipping %s: it is not connected", w.Name)
 			continue
 		case !w.Updates:
 			return nil, cmdenv.RefusedError("worker %s of pool %s has no update command: "+
-				"start it with --update-command, or name only workers that have one", w.Name, u.pool)
+				"start it with --update-command, or name only workers that have one", w.Name, r.pool)
 		}
 		chosen = append(chosen, w)
 	}
 	for _, name := range names {
 		if !slices.ContainsFunc(chosen, func(w *pb.Worker) bool { return w.Name == name }) {
-			return nil, cmdenv.RefusedError("pool %s has no worker %q: see weir worker list", u.pool, name)
+			return nil, cmdenv.RefusedError("pool %s has no worker %q: see weir worker list", r.pool, name)
 		}
 	}
 	slices.SortStableFunc(chosen, func(a, b *pb.Worker) int { return cmp.Compare(a.Running, b.Running) })
 	if len(chosen) == 0 {
-		u.env.PrintStatus("pool %s has no connected workers", u.pool)
+		r.env.PrintStatus("pool %s has no connected workers", r.pool)
 	}
 	return chosen, nil
 }
 
-func (u *rollout) listWorkers(ctx context.Context) ([]*pb.Worker, error) {
-	list, err := u.cl.Admin().ListWorkers(ctx, &pb.ListWorkersRequest{Pool: u.pool})
+func (r *rollout) listWorkers(ctx context.Context) ([]*pb.Worker, error) {
+	list, err := r.cl.Admin().ListWorkers(ctx, &pb.ListWorkersRequest{Pool: r.pool})
 	return list.GetWorkers(), err
 }
 
-func (u *rollout) requestUpdate(ctx context.Context, w *pb.Worker) error {
-	_, err := u.cl.Admin().UpdateWorker(ctx, &pb.UpdateWorkerRequest{Pool: u.pool, Name: w.Name, BootId: w.BootId})
+func (r *rollout) requestUpdate(ctx context.Context, w *pb.Worker) error {
+	_, err := r.cl.Admin().UpdateWorker(ctx, &pb.UpdateWorkerRequest{Pool: r.pool, Name: w.Name, BootId: w.BootId})
 	return err
 }
 
-func (u *rollout) requestAllUpdates(ctx context.Context, workers []*pb.Worker) error {
+func (r *rollout) requestAllUpdates(ctx context.Context, workers []*pb.Worker) error {
 	for _, w := range workers {
-		if err := u.requestUpdate(ctx, w); err != nil {
+		if err := r.requestUpdate(ctx, w); err != nil {
 			return fmt.Errorf("tell worker %s: %w", w.Name, err)
 		}
-		u.env.PrintStatus("told %s to update", w.Name)
+		r.env.PrintStatus("told %s to update", w.Name)
 	}
 	return nil
 }
 
 // updateInStages updates the first worker alone. If that succeeds, it updates the rest, --parallel
 // at a time, and starts no more updates after a failure.
-func (u *rollout) updateInStages(ctx context.Context, workers []*pb.Worker) error {
+func (r *rollout) updateInStages(ctx context.Context, workers []*pb.Worker) error {
 	if len(workers) == 0 {
 		return nil
 	}
 	first, others := workers[0], workers[1:]
 	if len(others) > 0 {
-		u.env.PrintStatus("%s goes first, then %s", first.Name, ui.Count(len(others), "other", "others"))
+		r.env.PrintStatus("%s goes first, then %s", first.Name, ui.Count(len(others), "other", "others"))
 	}
-	if err := u.updateWorker(ctx, first); err != nil {
+	if err := r.updateWorker(ctx, first); err != nil {
 		if len(others) > 0 {
 			err = fmt.Errorf("%w; %s not updated", err, ui.Count(len(others), "other worker was", "other workers were"))
 		}
@@ -158,13 +158,13 @@ func (u *rollout) updateInStages(ctx context.Context, workers []*pb.Worker) erro
 	var done atomic.Int32
 	errs := make([]error, len(others))
 	var g errgroup.Group
-	g.SetLimit(u.parallel)
+	g.SetLimit(r.parallel)
 	for i, w := range others {
 		g.Go(func() error {
 			if failed.Load() {
 				return nil
 			}
-			if err := u.updateWorker(ctx, w); err != nil {
+			if err := r.updateWorker(ctx, w); err != nil {
 				failed.Store(true)
 				errs[i] = fmt.Errorf("update worker %s: %w", w.Name, err)
 				return nil
@@ -174,21 +174,21 @@ func (u *rollout) updateInStages(ctx context.Context, workers []*pb.Worker) erro
 		})
 	}
 	_ = g.Wait() // the errors are collected in errs
-	u.env.PrintStatus("updated %d of %s in pool %s", int(done.Load())+1, ui.Count(len(workers), "worker", "workers"), u.pool)
+	r.env.PrintStatus("updated %d of %s in pool %s", int(done.Load())+1, ui.Count(len(workers), "worker", "workers"), r.pool)
 	return errors.Join(errs...)
 }
 
 // updateWorker updates one worker and waits until it is back.
-func (u *rollout) updateWorker(ctx context.Context, w *pb.Worker) error {
-	ctx, cancel := context.WithTimeoutCause(ctx, u.timeout,
-		fmt.Errorf("the worker is not back after %v; its update continues: see weir worker show %s %s", u.timeout, u.pool, w.Name))
+func (r *rollout) updateWorker(ctx context.Context, w *pb.Worker) error {
+	ctx, cancel := context.WithTimeoutCause(ctx, r.timeout,
+		fmt.Errorf("the worker is not back after %v; its update continues: see weir worker show %s %s", r.timeout, r.pool, w.Name))
 	defer cancel()
 	var told time.Time
-	drain := &health.DrainReporter{Env: u.env, Cluster: u.cl, Pool: u.pool}
-	u.env.ShowProgress("updating the workers of pool %s", u.pool)
-	defer u.env.EndProgress()
+	drain := &health.DrainReporter{Env: r.env, Cluster: r.cl, Pool: r.pool}
+	r.env.ShowProgress("updating the workers of pool %s", r.pool)
+	defer r.env.EndProgress()
 	return cmdenv.PollUntil(ctx, cmdenv.WorkerPollInterval, func() (bool, error) {
-		now, err := u.findWorker(ctx, w.Name)
+		now, err := r.findWorker(ctx, w.Name)
 		if err != nil {
 			return false, err
 		}
@@ -196,11 +196,11 @@ func (u *rollout) updateWorker(ctx context.Context, w *pb.Worker) error {
 		if isSameProcess && now.State != statename.WorkerDraining && time.Since(told) > updateResendInterval {
 			told = time.Now()
 			// Ignore not_found: the worker may just have disconnected.
-			if err := u.requestUpdate(ctx, w); err != nil && client.Reason(err) != "not_found" {
+			if err := r.requestUpdate(ctx, w); err != nil && client.Reason(err) != "not_found" {
 				return false, err
 			}
 		}
-		text, done := u.describeProgress(w, now)
+		text, done := r.describeProgress(w, now)
 		if isDrainingJobs(w, now) {
 			drain.ReportProgress(ctx, w.Name+" "+text, w.Name)
 		} else if text != "" {
@@ -213,8 +213,8 @@ func (u *rollout) updateWorker(ctx context.Context, w *pb.Worker) error {
 	})
 }
 
-func (u *rollout) findWorker(ctx context.Context, name string) (*pb.Worker, error) {
-	list, err := u.listWorkers(ctx)
+func (r *rollout) findWorker(ctx context.Context, name string) (*pb.Worker, error) {
+	list, err := r.listWorkers(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -233,7 +233,7 @@ func isDrainingJobs(was, now *pb.Worker) bool {
 
 // describeProgress compares a worker before its update (was) with its current state (now). It
 // returns a status text, and whether the update has ended.
-func (u *rollout) describeProgress(was, now *pb.Worker) (text string, done bool) {
+func (r *rollout) describeProgress(was, now *pb.Worker) (text string, done bool) {
 	switch {
 	case !now.Connected:
 		return "is updating", false

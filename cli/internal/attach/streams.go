@@ -156,8 +156,8 @@ func isPipe(output io.Writer) bool {
 // optionalInput treats an input that is not open for reading, as under nohup, as empty.
 type optionalInput struct{ io.Reader }
 
-func (r optionalInput) Read(p []byte) (int, error) {
-	n, err := r.Reader.Read(p)
+func (o optionalInput) Read(p []byte) (int, error) {
+	n, err := o.Reader.Read(p)
 	if errors.Is(err, syscall.EBADF) {
 		err = io.EOF
 	}

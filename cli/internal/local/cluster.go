@@ -193,8 +193,8 @@ func (c *Cluster) initAdmin(ctx context.Context) error {
 		return err
 	}
 	if c.Admin, err = capability.Load(file); err != nil {
-		said, _ := os.ReadFile(p.Log)
-		return fmt.Errorf("make the admin capability: %s", said)
+		output, _ := os.ReadFile(p.Log)
+		return fmt.Errorf("make the admin capability: %s", output)
 	}
 	return nil
 }

@@ -74,8 +74,8 @@ func (p *Process) Done() <-chan struct{} { return p.done }
 func (p *Process) CheckStarted() error {
 	select {
 	case <-p.done:
-		said, _ := os.ReadFile(p.Log)
-		return fmt.Errorf("%s exited during startup: %s", p.Name, said)
+		output, _ := os.ReadFile(p.Log)
+		return fmt.Errorf("%s exited during startup: %s", p.Name, output)
 	default:
 		return nil
 	}

@@ -149,11 +149,11 @@ func ChoosePool(flag string) (string, error) {
 func (o *Options) addConcurrencyAndRetries(spec *pb.JobSpec) error {
 	if o.concurrency != "" {
 		cut := strings.LastIndexByte(o.concurrency, '=')
-		most, err := strconv.ParseUint(o.concurrency[cut+1:], 10, 32)
-		if cut < 1 || err != nil || most == 0 {
+		limit, err := strconv.ParseUint(o.concurrency[cut+1:], 10, 32)
+		if cut < 1 || err != nil || limit == 0 {
 			return cmdenv.UsageError("--concurrency %q: want KEY=N, for example deploy=1", o.concurrency)
 		}
-		spec.Concurrency = &pb.Concurrency{Key: o.concurrency[:cut], Most: uint32(most)}
+		spec.Concurrency = &pb.Concurrency{Key: o.concurrency[:cut], Most: uint32(limit)}
 	}
 	if o.atMostOnce && len(o.retryExits) > 0 {
 		return cmdenv.UsageError("a job with --at-most-once is never repeated: leave out --retry-exit-codes")

@@ -17,8 +17,8 @@ type Column struct {
 	// and 0 never.
 	DropOrder int
 	KeepEnd   bool // shorten cells by cutting off their start, not their end
-	// Spare is how much of Room goes to the next column if most of this column's cells are empty.
-	Spare int
+	// SpareRoom is how much of Room goes to the next column if most of this column's cells are empty.
+	SpareRoom int
 }
 
 const (
@@ -67,8 +67,8 @@ func passOnSpareRoom(columns []Column, rows [][]string) []Column {
 			}
 		}
 		if 2*empty > len(rows) {
-			columns[i].Room -= columns[i].Spare
-			columns[i+1].Room += columns[i].Spare
+			columns[i].Room -= columns[i].SpareRoom
+			columns[i+1].Room += columns[i].SpareRoom
 		}
 	}
 	return columns

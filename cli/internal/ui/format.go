@@ -105,19 +105,19 @@ func CommitDay(r *pb.Revision) string {
 
 // ListNames names the first files of a list, quoted where a shell would need that.
 func ListNames(names []string) string {
-	const most = 10
-	text := Clean(CommandLine(names[:min(most, len(names))]))
-	if len(names) > most {
-		text += fmt.Sprintf(" and %d more", len(names)-most)
+	const maxNames = 10
+	text := Clean(CommandLine(names[:min(maxNames, len(names))]))
+	if len(names) > maxNames {
+		text += fmt.Sprintf(" and %d more", len(names)-maxNames)
 	}
 	return text
 }
 
 // AbbreviateNames lists the first few names.
 func AbbreviateNames(names []string) string {
-	const most = 5
-	if len(names) > most {
-		return fmt.Sprintf("%s and %d more", strings.Join(names[:most], ", "), len(names)-most)
+	const maxNames = 5
+	if len(names) > maxNames {
+		return fmt.Sprintf("%s and %d more", strings.Join(names[:maxNames], ", "), len(names)-maxNames)
 	}
 	return strings.Join(names, ", ")
 }

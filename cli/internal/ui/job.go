@@ -83,7 +83,7 @@ func JobSource(j *pb.Job) string {
 }
 
 // JobColumns are the columns with which every list of jobs ends.
-var JobColumns = []Column{{Title: "SOURCE", Room: 18, Spare: 9, KeepEnd: true}, {Title: "REF", Room: 10}, {Title: "JOB", Room: 24}}
+var JobColumns = []Column{{Title: "SOURCE", Room: 18, SpareRoom: 9, KeepEnd: true}, {Title: "REF", Room: 10}, {Title: "JOB", Room: 24}}
 
 // JobCells returns the cells of JobColumns. The job may be nil.
 func JobCells(j *pb.Job) []string { return []string{JobSource(j), j.GetAbout().GetRef(), JobTitle(j)} }

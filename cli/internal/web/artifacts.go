@@ -69,7 +69,7 @@ func openArtifacts(ctx context.Context, cl *client.Client, job uint64, budget *m
 // estimateReaderMemory estimates the bytes that a bundle reader needs for its index and for the
 // pieces that it holds at one time.
 func estimateReaderMemory(m *pb.Manifest) int64 {
-	const fixed, perEntry, mostForPieces = 1 << 20, 160, 48 << 20
+	const fixed, perEntry, maxForPieces = 1 << 20, 160, 48 << 20
 	var pieces, index int64
 	for i, p := range m.Pieces {
 		pieces += p.PlainBytes + p.StoredBytes
@@ -77,7 +77,7 @@ func estimateReaderMemory(m *pb.Manifest) int64 {
 			index += p.PlainBytes
 		}
 	}
-	return fixed + m.Files*perEntry + index + min(pieces, mostForPieces)
+	return fixed + m.Files*perEntry + index + min(pieces, maxForPieces)
 }
 
 // memoryBudget limits the memory of the readers of artifacts.

@@ -54,16 +54,16 @@ func newConnection(cl *client.Client, token capability.Token) *connection {
 	return &connection{client: cl, token: token, ctx: ctx, cancel: cancel, cache: map[string]cacheEntry{}}
 }
 
-func (a *connection) close() {
-	a.cancel()
-	_ = a.client.Close() // nothing is being written, so the error does not matter
-	a.goroutines.Wait()
+func (c *connection) close() {
+	c.cancel()
+	_ = c.client.Close() // nothing is being written, so the error does not matter
+	c.goroutines.Wait()
 }
 
 // eventFeed returns the feed of cluster events. The first call starts watching them.
-func (a *connection) eventFeed() *feed.Feed {
-	a.startFeed.Do(func() { a.goroutines.Go(func() { a.feed.Run(a.ctx, a.client) }) })
-	return &a.feed
+func (c *connection) eventFeed() *feed.Feed {
+	c.startFeed.Do(func() { c.goroutines.Go(func() { c.feed.Run(c.ctx, c.client) }) })
+	return &c.feed
 }
 
 // cachedQuery returns a fresh cached result, or else queries the cluster. name is the cache key, so it must
@@ -111,30 +111,30 @@ func queryOrStale[T any](ctx context.Context, a *connection, name string, from f
 
 // nodeStatuses returns the status that each node reports. If a node is slow, it returns an earlier result, or
 // nil.
-func (a *connection) nodeStatuses(ctx context.Context) []nodeRow {
+func (c *connection) nodeStatuses(ctx context.Context) []nodeRow {
 	ctx, cancel := context.WithTimeout(ctx, nodeSurveyTimeout)
 	defer cancel()
-	rows, err := cachedQuery(ctx, a, "nodes", surveyNodes)
+	rows, err := cachedQuery(ctx, c, "nodes", surveyNodes)
 	if err != nil {
-		a.mu.Lock()
-		defer a.mu.Unlock()
-		rows, _ = a.cache["nodes"].value.([]nodeRow)
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		rows, _ = c.cache["nodes"].value.([]nodeRow)
 	}
 	return rows
 }
 
-func (a *connection) cacheResult(name string, value any) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	if len(a.cache) >= maxCacheEntries {
-		clear(a.cache)
+func (c *connection) cacheResult(name string, value any) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if len(c.cache) >= maxCacheEntries {
+		clear(c.cache)
 	}
-	a.cache[name] = cacheEntry{value, time.Now()}
+	c.cache[name] = cacheEntry{value, time.Now()}
 }
 
 // clearCache sends the next queries to the cluster. It is called after a change.
-func (a *connection) clearCache() {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	clear(a.cache)
+func (c *connection) clearCache() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	clear(c.cache)
 }

@@ -36,37 +36,37 @@ func claimedHolder(c capability.Capability) holder {
 	return h
 }
 
-func (a *connection) holder() holder { return *cmp.Or(a.known.Load(), &holder{}) }
+func (c *connection) holder() holder { return *cmp.Or(c.known.Load(), &holder{}) }
 
 // verifyHolder asks the cluster whether it accepts the capability, and how much it may read.
-func (a *connection) verifyHolder(ctx context.Context, claimed holder) error {
-	_, err := a.client.Admin().ListWorkers(ctx, &pb.ListWorkersRequest{Stale: true})
+func (c *connection) verifyHolder(ctx context.Context, claimed holder) error {
+	_, err := c.client.Admin().ListWorkers(ctx, &pb.ListWorkersRequest{Stale: true})
 	if client.Reason(err) == reason.Unauthenticated { // retry at the leader, since only it knows every capability
-		_, err = a.client.Admin().ListWorkers(ctx, &pb.ListWorkersRequest{})
+		_, err = c.client.Admin().ListWorkers(ctx, &pb.ListWorkersRequest{})
 	}
 	if client.Reason(err) == reason.Denied {
-		if _, err = listPools(ctx, a); client.Reason(err) == reason.Denied {
+		if _, err = listPools(ctx, c); client.Reason(err) == reason.Denied {
 			return errCannotRead
 		}
 		claimed.kind = "submit"
 	}
 	if err == nil {
-		a.known.Store(&claimed)
+		c.known.Store(&claimed)
 	}
 	return err
 }
 
 // holderName returns the name to show in the page header. Older submit capabilities do not name
 // their client, so it takes the name from one of the client's jobs.
-func (a *connection) holderName(ctx context.Context) string {
-	h := a.holder()
+func (c *connection) holderName(ctx context.Context) string {
+	h := c.holder()
 	if h.kind == "submit" && h.name == "" {
-		list, _ := cachedQuery(ctx, a, "own job", func(ctx context.Context, cl *client.Client) (*pb.ListJobsReply, error) {
+		list, _ := cachedQuery(ctx, c, "own job", func(ctx context.Context, cl *client.Client) (*pb.ListJobsReply, error) {
 			return findJobs(ctx, cl, &pb.ListJobsRequest{Limit: 1, Stale: true})
 		})
 		if jobs := list.GetJobs(); len(jobs) > 0 {
 			h.name = jobs[0].Client
-			a.known.Store(&h)
+			c.known.Store(&h)
 		}
 	}
 	return cmp.Or(h.name, h.kind)

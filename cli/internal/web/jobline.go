@@ -19,10 +19,10 @@ type jobLine struct {
 	Named                  bool   // Title is a name, not a command
 	Repo, ShortRepo        string // empty without a repository
 	Ref, ShortCommit, Hint string
-	Project                string // see ui.JobProject
+	Project                string // the name of the uploaded project, such as acme/api
 	ShownHint              string // Hint, unless Project stands for it or it is a workspace's
 	RerunOf                uint64
-	SharedBy               string // see sharingClient
+	SharedBy               string // the owner, if the viewer sees the job only because it is shared
 	Owner                  string // the job's client, unless the viewer is that client
 }
 
@@ -74,12 +74,12 @@ func rowsOfViews(pool string, views []*pb.JobView) (rows []jobRow) {
 
 // describeRows adds names and sources to rows from the queues.
 func describeRows(ctx context.Context, cl *client.Client, lists ...[]jobRow) {
-	const most = 100 // each job costs a call to the cluster
+	const maxJobs = 100 // each job costs a call to the cluster
 	var ids []uint64
 	for _, row := range slices.Concat(lists...) {
 		ids = append(ids, row.Job)
 	}
-	found := joblookup.ByID(ctx, cl.Jobs(), ids[:min(len(ids), most)])
+	found := joblookup.ByID(ctx, cl.Jobs(), ids[:min(len(ids), maxJobs)])
 	for _, rows := range lists {
 		for i, row := range rows {
 			if j := found[row.Job]; j != nil {

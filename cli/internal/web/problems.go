@@ -133,16 +133,16 @@ func (d *overviewData) addWorkerProblems(workers []*pb.Worker) {
 
 // describeWorkers says that workers are in a state, and names the first few.
 func describeWorkers(workers []*pb.Worker, state string) finding {
-	const most = 5
+	const maxNames = 5
 	if w := workers[0]; len(workers) == 1 {
 		return finding{"worker " + w.Name + " is " + state + reasonSuffix(w.Pause.GetReason()), pathTo("worker", w.Pool, w.Name)}
 	}
 	var names []string
-	for _, w := range workers[:min(len(workers), most)] {
+	for _, w := range workers[:min(len(workers), maxNames)] {
 		names = append(names, w.Name)
 	}
 	text := fmt.Sprintf("%d workers are %s: %s", len(workers), state, strings.Join(names, ", "))
-	if len(workers) > most {
+	if len(workers) > maxNames {
 		text += " and others"
 	}
 	return finding{text, "/workers"}

@@ -56,17 +56,17 @@ func newSessionStore(o Options, cookiePath string, logs *logview.Logs) (*session
 	return p, nil
 }
 
-func (p *sessionStore) close() {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	for _, a := range p.conns {
+func (ss *sessionStore) close() {
+	ss.mu.Lock()
+	defer ss.mu.Unlock()
+	for _, a := range ss.conns {
 		a.close()
 	}
-	p.base.close()
+	ss.base.close()
 }
 
-func (p *sessionStore) dialCluster(c capability.Capability) (*connection, error) {
-	cl, err := client.New(c, client.Options{Agent: p.options.Agent, Proxy: p.options.HTTPProxy})
+func (ss *sessionStore) dialCluster(c capability.Capability) (*connection, error) {
+	cl, err := client.New(c, client.Options{Agent: ss.options.Agent, Proxy: ss.options.HTTPProxy})
 	if err != nil {
 		return nil, err
 	}
@@ -74,68 +74,68 @@ func (p *sessionStore) dialCluster(c capability.Capability) (*connection, error)
 }
 
 // sessionViewer returns the viewer whom the request's cookie has signed in, or nil.
-func (p *sessionStore) sessionViewer(r *http.Request) *viewer {
+func (ss *sessionStore) sessionViewer(r *http.Request) *viewer {
 	for _, c := range r.CookiesNamed(cookieName) { // a site at a shorter path may have a cookie of the same name
-		s, ok := p.options.SignIns.Open(c.Value, time.Now())
+		s, ok := ss.options.SignIns.Open(c.Value, time.Now())
 		if !ok {
 			continue
 		}
-		a := p.base
-		if p.options.BaseURL != "" || s.Secret != p.base.token.Hash() {
+		a := ss.base
+		if ss.options.BaseURL != "" || s.Secret != ss.base.token.Hash() {
 			token, err := capability.ParseToken(s.Secret)
 			if err != nil {
 				continue
 			}
-			if a, err = p.acquireConn(token); err != nil {
+			if a, err = ss.acquireConn(token); err != nil {
 				continue
 			}
 			a.known.CompareAndSwap(nil, &holder{s.Kind, s.Name})
 		}
 		return &viewer{
 			connection: a, CanChange: true, CSRF: s.ID, HasSession: true, ownCapability: true, signIn: s,
-			streams: streamQuota{s.ID, maxStreamsPerViewer}, release: func() { p.releaseConn(a) },
+			streams: streamQuota{s.ID, maxStreamsPerViewer}, release: func() { ss.releaseConn(a) },
 		}
 	}
 	return nil
 }
 
 // setFlash stores a notice to show on the viewer's next page.
-func (p *sessionStore) setFlash(v *viewer, notice string) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if len(p.flashes) >= maxFlashes { // scripts never fetch the next page, so their notices pile up
-		clear(p.flashes)
+func (ss *sessionStore) setFlash(v *viewer, notice string) {
+	ss.mu.Lock()
+	defer ss.mu.Unlock()
+	if len(ss.flashes) >= maxFlashes { // scripts never fetch the next page, so their notices pile up
+		clear(ss.flashes)
 	}
-	p.flashes[v.signIn.ID] = notice
+	ss.flashes[v.signIn.ID] = notice
 }
 
 // popFlash returns the stored notice and clears it.
-func (p *sessionStore) popFlash(v *viewer) string {
+func (ss *sessionStore) popFlash(v *viewer) string {
 	if v == nil || !v.HasSession {
 		return ""
 	}
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	defer delete(p.flashes, v.signIn.ID)
-	return p.flashes[v.signIn.ID]
+	ss.mu.Lock()
+	defer ss.mu.Unlock()
+	defer delete(ss.flashes, v.signIn.ID)
+	return ss.flashes[v.signIn.ID]
 }
 
 // acquireVerifiedConn is like acquireConn, for a capability that a visitor sent. It fails unless
 // the cluster has accepted the capability, because even a connection's error pages reveal details
 // of the nodes.
-func (p *sessionStore) acquireVerifiedConn(ctx context.Context, text string) (*connection, error) {
+func (ss *sessionStore) acquireVerifiedConn(ctx context.Context, text string) (*connection, error) {
 	given, err := capability.Parse(strings.TrimSpace(text))
 	if err != nil {
 		return nil, errors.Join(errBadRequest, err)
 	}
-	a, err := p.acquireConn(given.Token())
+	a, err := ss.acquireConn(given.Token())
 	if err != nil || a.known.Load() != nil {
 		return a, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	if err := a.verifyHolder(ctx, claimedHolder(given)); err != nil {
-		p.releaseConn(a)
+		ss.releaseConn(a)
 		return nil, err
 	}
 	return a, nil
@@ -143,97 +143,97 @@ func (p *sessionStore) acquireVerifiedConn(ctx context.Context, text string) (*c
 
 // acquireConn returns the connection for a visitor's token; releaseConn releases it. The addresses are this
 // process's own, so that visitors cannot make it dial other hosts.
-func (p *sessionStore) acquireConn(token capability.Token) (*connection, error) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	a := p.conns[token.Hash()]
+func (ss *sessionStore) acquireConn(token capability.Token) (*connection, error) {
+	ss.mu.Lock()
+	defer ss.mu.Unlock()
+	a := ss.conns[token.Hash()]
 	if a == nil {
-		own := p.options.Capability
+		own := ss.options.Capability
 		c, err := capability.New(token, own.Addrs(), own.Pins())
 		if err != nil {
 			return nil, err
 		}
-		if a, err = p.dialCluster(c); err != nil {
+		if a, err = ss.dialCluster(c); err != nil {
 			return nil, err
 		}
-		p.conns[token.Hash()] = a
+		ss.conns[token.Hash()] = a
 	}
 	a.refs++
 	return a, nil
 }
 
-func (p *sessionStore) releaseConn(a *connection) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if a != p.base {
+func (ss *sessionStore) releaseConn(a *connection) {
+	ss.mu.Lock()
+	defer ss.mu.Unlock()
+	if a != ss.base {
 		a.refs--
 		a.releasedAt = time.Now()
 	}
 }
 
 // startSession sets the cookie of a new sign-in. The capability of weir web itself stays out of cookies.
-func (p *sessionStore) startSession(w http.ResponseWriter, a *connection) {
+func (ss *sessionStore) startSession(w http.ResponseWriter, a *connection) {
 	h := a.holder()
 	s := signins.SignIn{ID: rand.Text(), Secret: a.token.Reveal(), Kind: h.kind, Name: ui.Clip(h.name, 100)}
-	if a == p.base {
+	if a == ss.base {
 		s.Secret = a.token.Hash()
 	}
-	p.setCookie(w, p.options.SignIns.Seal(s, time.Now()), int(signins.IdleTimeout.Seconds()))
+	ss.setCookie(w, ss.options.SignIns.Seal(s, time.Now()), int(signins.IdleTimeout.Seconds()))
 }
 
 // renewCookie extends a sign-in that is in use. It does not set the cookie on responses that a
 // shared cache might keep, such as badges.
-func (p *sessionStore) renewCookie(w http.ResponseWriter, r *http.Request, v *viewer) {
+func (ss *sessionStore) renewCookie(w http.ResponseWriter, r *http.Request, v *viewer) {
 	if !v.HasSession {
 		return
 	}
 	isPage := wantsPage(r) && !strings.HasSuffix(r.URL.Path, ".svg")
 	if isPage && time.Since(time.UnixMilli(v.signIn.SealedMs)) > cookieRenewInterval {
-		p.setCookie(w, p.options.SignIns.Seal(v.signIn, time.Now()), int(signins.IdleTimeout.Seconds()))
+		ss.setCookie(w, ss.options.SignIns.Seal(v.signIn, time.Now()), int(signins.IdleTimeout.Seconds()))
 	}
 }
 
 // endSession deletes the viewer's cookie, and makes any copy of it invalid.
-func (p *sessionStore) endSession(w http.ResponseWriter, v *viewer) {
-	p.reportTrouble(p.options.SignIns.SignOut(v.signIn.ID, time.Now()))
-	p.setCookie(w, "", -1)
+func (ss *sessionStore) endSession(w http.ResponseWriter, v *viewer) {
+	ss.reportTrouble(ss.options.SignIns.SignOut(v.signIn.ID, time.Now()))
+	ss.setCookie(w, "", -1)
 }
 
-func (p *sessionStore) reportTrouble(err error) {
-	if err != nil && p.options.Warn != nil {
-		p.options.Warn(err)
+func (ss *sessionStore) reportTrouble(err error) {
+	if err != nil && ss.options.Warn != nil {
+		ss.options.Warn(err)
 	}
 }
 
-func (p *sessionStore) setCookie(w http.ResponseWriter, value string, age int) {
+func (ss *sessionStore) setCookie(w http.ResponseWriter, value string, age int) {
 	w.Header().Del("Set-Cookie") // replace a cookie that renewCookie has already set
 	http.SetCookie(w, &http.Cookie{
-		Name: cookieName, Value: value, Path: p.cookiePath, MaxAge: age, HttpOnly: true, SameSite: http.SameSiteLaxMode,
-		Secure: strings.HasPrefix(p.options.BaseURL, "https:"),
+		Name: cookieName, Value: value, Path: ss.cookiePath, MaxAge: age, HttpOnly: true, SameSite: http.SameSiteLaxMode,
+		Secure: strings.HasPrefix(ss.options.BaseURL, "https:"),
 	})
 }
 
 // runExpiry closes idle connections and reloads the sign-outs every minute until ctx ends.
-func (p *sessionStore) runExpiry(ctx context.Context) {
+func (ss *sessionStore) runExpiry(ctx context.Context) {
 	tick := time.Tick(time.Minute)
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case now := <-tick:
-			p.expireIdle(now)
-			p.reportTrouble(p.options.SignIns.Reload())
+			ss.expireIdle(now)
+			ss.reportTrouble(ss.options.SignIns.Reload())
 		}
 	}
 }
 
-func (p *sessionStore) expireIdle(now time.Time) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	for name, a := range p.conns {
+func (ss *sessionStore) expireIdle(now time.Time) {
+	ss.mu.Lock()
+	defer ss.mu.Unlock()
+	for name, a := range ss.conns {
 		if a.refs == 0 && now.Sub(a.releasedAt) > connIdleTimeout {
-			delete(p.conns, name)
-			p.logs.Forget(a.client)
+			delete(ss.conns, name)
+			ss.logs.Forget(a.client)
 			a.close()
 		}
 	}

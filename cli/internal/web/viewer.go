@@ -67,12 +67,12 @@ func (v *viewer) hasValidCSRFToken(r *http.Request) bool {
 }
 
 // identifyViewer returns the sender of a request, or nil if they must sign in first.
-func (p *sessionStore) identifyViewer(r *http.Request) (*viewer, error) {
+func (ss *sessionStore) identifyViewer(r *http.Request) (*viewer, error) {
 	text, ok := strings.CutPrefix(r.Header.Get("Authorization"), "Bearer ")
 	// An authenticating proxy may pass on its own token, which is not meant for weir.
-	foreign := p.options.BaseURL != "" && p.isProxy(remoteAddr(r)) && !strings.Contains(text, "weir:")
+	foreign := ss.options.BaseURL != "" && ss.isProxy(remoteAddr(r)) && !strings.Contains(text, "weir:")
 	if ok && !foreign {
-		a, err := p.acquireVerifiedConn(r.Context(), text)
+		a, err := ss.acquireVerifiedConn(r.Context(), text)
 		if err != nil {
 			return nil, err
 		}
@@ -80,12 +80,12 @@ func (p *sessionStore) identifyViewer(r *http.Request) (*viewer, error) {
 			connection:    a,
 			ownCapability: true,
 			streams:       streamQuota{fmt.Sprintf("%p", a), maxStreamsPerViewer},
-			release:       func() { p.releaseConn(a) },
+			release:       func() { ss.releaseConn(a) },
 		}, nil
 	}
-	v := p.sessionViewer(r)
+	v := ss.sessionViewer(r)
 	if v == nil {
-		v = p.admittedViewer(r)
+		v = ss.admittedViewer(r)
 	}
 	return v, nil
 }
@@ -104,32 +104,32 @@ func (v *viewer) learnHolder(ctx context.Context) {
 }
 
 // admittedViewer returns a viewer who may read without a capability, or nil.
-func (p *sessionStore) admittedViewer(r *http.Request) *viewer {
-	o := p.options
+func (ss *sessionStore) admittedViewer(r *http.Request) *viewer {
+	o := ss.options
 	if o.BaseURL == "" {
 		return nil
 	}
-	if name := r.Header.Get(o.UserHeader); o.UserHeader != "" && p.isProxy(remoteAddr(r)) && name != "" {
-		return &viewer{connection: p.base, Name: name, streams: streamQuota{"user " + name, maxStreamsPerViewer}, release: func() {}}
+	if name := r.Header.Get(o.UserHeader); o.UserHeader != "" && ss.isProxy(remoteAddr(r)) && name != "" {
+		return &viewer{connection: ss.base, Name: name, streams: streamQuota{"user " + name, maxStreamsPerViewer}, release: func() {}}
 	}
 	if o.Public || o.PublicJobs {
-		streams := streamQuota{"from " + p.clientIP(r), maxStreamsPerAddress}
-		return &viewer{connection: p.base, JobsOnly: o.PublicJobs, isAnonymous: true, streams: streams, release: func() {}}
+		streams := streamQuota{"from " + ss.clientIP(r), maxStreamsPerAddress}
+		return &viewer{connection: ss.base, JobsOnly: o.PublicJobs, isAnonymous: true, streams: streams, release: func() {}}
 	}
 	return nil
 }
 
-func (p *sessionStore) isProxy(a netip.Addr) bool {
-	return slices.ContainsFunc(p.options.Proxies, func(n netip.Prefix) bool { return n.Contains(a) })
+func (ss *sessionStore) isProxy(a netip.Addr) bool {
+	return slices.ContainsFunc(ss.options.Proxies, func(n netip.Prefix) bool { return n.Contains(a) })
 }
 
 // clientIP returns the visitor's address. Each proxy appends its caller to X-Forwarded-For, so only the
 // entries added by trusted proxies count; the visitor may have forged the earlier ones.
-func (p *sessionStore) clientIP(r *http.Request) string {
+func (ss *sessionStore) clientIP(r *http.Request) string {
 	from := remoteAddr(r)
 	for _, text := range slices.Backward(strings.Split(strings.Join(r.Header.Values("X-Forwarded-For"), ","), ",")) {
 		caller, err := netip.ParseAddr(strings.TrimSpace(text))
-		if err != nil || !p.isProxy(from) {
+		if err != nil || !ss.isProxy(from) {
 			break
 		}
 		from = caller.Unmap()

@@ -163,12 +163,12 @@ func applyBackups(ctx context.Context, e *cmdenv.Env, c capability.Capability) e
 		return err
 	}
 	defer cl.Close()
-	said, err := installBackupAgent(ctx, cl, setup.LocalBackupAgent(ctx), c)
+	output, err := installBackupAgent(ctx, cl, setup.LocalBackupAgent(ctx), c)
 	switch {
 	case err != nil:
 		return err
-	case said != "":
-		e.PrintStatus("%s", said)
+	case output != "":
+		e.PrintStatus("%s", output)
 	case setup.LocalBackupAgent(ctx).StoresOnNode():
 		fmt.Fprint(e.Stdout, adviceOnBackups)
 	}

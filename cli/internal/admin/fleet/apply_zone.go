@@ -52,7 +52,7 @@ func completeNodeFile(ctx context.Context, e *cmdenv.Env, m setup.Machine, f *se
 
 // clusterZones is what a cluster knows about its zones.
 type clusterZones struct {
-	last    map[string]string // see fetchLastZones
+	last    map[string]string // the last zone of each name that a member has or had
 	current []string          // the zones of the nodes that have answered, sorted
 }
 

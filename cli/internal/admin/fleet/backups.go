@@ -118,19 +118,19 @@ func (d clusterDir) adoptBackupCapability(node remoteMachine) error {
 
 // startBackups installs the snapshot agent on the nodes that are being set up, and warns about each
 // agent that does not work.
-func (s *installer) startBackups(ctx context.Context, f finisher, admin *client.Client) error {
-	nodes := slices.DeleteFunc(slices.Clone(s.machines), func(m *sshMachine) bool { return m.node == nil })
+func (in *installer) startBackups(ctx context.Context, f finisher, admin *client.Client) error {
+	nodes := slices.DeleteFunc(slices.Clone(in.machines), func(m *sshMachine) bool { return m.node == nil })
 	if len(nodes) == 0 {
 		return nil
 	}
-	newAgents, err := s.adoptAgents(nodes)
+	newAgents, err := in.adoptAgents(nodes)
 	if err != nil {
 		return err
 	}
-	if err := f.createBackupCapability(ctx, admin); err != nil || !hasFile(s.dir.backupFile()) {
+	if err := f.createBackupCapability(ctx, admin); err != nil || !hasFile(in.dir.backupFile()) {
 		return err
 	}
-	c, err := capability.Load(s.dir.backupFile())
+	c, err := capability.Load(in.dir.backupFile())
 	if err != nil {
 		return err
 	}
@@ -142,25 +142,25 @@ func (s *installer) startBackups(ctx context.Context, f finisher, admin *client.
 		pins = c.Pins()
 	}
 	// Use the plan's addresses, because the operator's machine may know the nodes by other names.
-	c, err = c.At(s.plan.Addresses(), pins)
+	c, err = c.At(in.plan.Addresses(), pins)
 	if err != nil {
 		return err
 	}
 	hadBackup := hasBackup(ctx, admin)
 	for _, m := range nodes {
-		err := s.runOnMachines([]*sshMachine{m}, func(m *sshMachine) (string, error) {
+		err := in.runOnMachines([]*sshMachine{m}, func(m *sshMachine) (string, error) {
 			return installBackupAgent(ctx, admin, m.remote.BackupAgent(), c)
 		})
 		if err != nil {
 			return withRepeatAdvice(err)
 		}
 	}
-	if hadBackup && len(newAgents) > 0 && s.restoration == nil {
-		s.PrintWrapped("the snapshots of %s stay on the node. If the cluster's other backups go elsewhere, such as to S3, "+
+	if hadBackup && len(newAgents) > 0 && in.restoration == nil {
+		in.PrintWrapped("the snapshots of %s stay on the node. If the cluster's other backups go elsewhere, such as to S3, "+
 			"copy agent.yaml and agent.env in /etc/weir/backup from such a node, and restart weir-backup", ui.AbbreviateNames(newAgents))
 	}
 	if len(newAgents) > 0 {
-		fmt.Fprint(s.Stdout, adviceOnBackups)
+		fmt.Fprint(in.Stdout, adviceOnBackups)
 	}
 	return nil
 }
@@ -184,11 +184,11 @@ func listClusterPins(ctx context.Context, admin *client.Client) (pins []mtls.Pin
 
 // adoptAgents copies the capability of the nodes' existing snapshot agents into the cluster
 // directory. It returns the names of the nodes whose new agents will keep their snapshots on the node.
-func (s *installer) adoptAgents(nodes []*sshMachine) (newOnNode []string, err error) {
+func (in *installer) adoptAgents(nodes []*sshMachine) (newOnNode []string, err error) {
 	for _, m := range nodes {
 		_, hasAgent, err := m.remote.ReadBackupCapability()
 		if err == nil {
-			err = s.dir.adoptBackupCapability(m.remote)
+			err = in.dir.adoptBackupCapability(m.remote)
 		}
 		if err != nil {
 			return nil, m.describeError(err)

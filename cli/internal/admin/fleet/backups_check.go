@@ -42,9 +42,9 @@ func installBackupAgent(ctx context.Context, cl *client.Client, agent setup.Back
 	if stateBefore == setup.AgentAbsent {
 		awaitedAfter = lastBackup
 	}
-	said, err := agent.Install(c)
-	if err != nil || said != "" {
-		return said, err
+	output, err := agent.Install(c)
+	if err != nil || output != "" {
+		return output, err
 	}
 	state, hasStored, err := awaitBackup(ctx, cl, agent, awaitedAfter)
 	lastLine := agent.ReadLastLogLine()

@@ -59,52 +59,52 @@ func InstallOverSSH(ctx context.Context, e *cmdenv.Env, nodes []string, o Instal
 	return e.WithClient(func(cl *client.Client) error { return withMajorityAdvice(ctx, e, cl, err) })
 }
 
-func (s *installer) install(ctx context.Context, nodes []string, isGiven func(flag string) bool) error {
-	if err := s.openSnapshot(ctx, nodes); err != nil {
+func (in *installer) install(ctx context.Context, nodes []string, isGiven func(flag string) bool) error {
+	if err := in.openSnapshot(ctx, nodes); err != nil {
 		return err
 	}
-	if err := s.makePlan(ctx, nodes, isGiven); err != nil {
+	if err := in.makePlan(ctx, nodes, isGiven); err != nil {
 		return cmdenv.UsageError("%w", err)
 	}
-	if s.restoration != nil {
-		if err := s.refuseExpiredCertificates(); err != nil {
+	if in.restoration != nil {
+		if err := in.refuseExpiredCertificates(); err != nil {
 			return err
 		}
-		if err := s.refuseAnsweringCluster(ctx); err != nil {
+		if err := in.refuseAnsweringCluster(ctx); err != nil {
 			return err
 		}
 	}
-	if s.isNewPlan {
-		s.PrintWrapped("setting up a NEW cluster, since %s has none. To extend one, name its directory with --dir; "+
-			"if that is lost, see `weir setup reclaim`", s.dir)
+	if in.isNewPlan {
+		in.PrintWrapped("setting up a NEW cluster, since %s has none. To extend one, name its directory with --dir; "+
+			"if that is lost, see `weir setup reclaim`", in.dir)
 	}
-	if err := s.ConfirmAtTerminal(s.describeNewPool()); err != nil {
+	if err := in.ConfirmAtTerminal(in.describeNewPool()); err != nil {
 		return err
 	}
-	if err := s.checkMachines(ctx); err != nil {
+	if err := in.checkMachines(ctx); err != nil {
 		return cmdenv.UsageError("%w\nNothing has been changed. Fix this and run the command again", withUserAdvice(err))
 	}
-	if err := s.ConfirmAtTerminal(s.describeOlderPackage()); err != nil {
+	if err := in.ConfirmAtTerminal(in.describeOlderPackage()); err != nil {
 		return err
 	}
-	if err := s.ConfirmAtTerminal(s.describeZoneDoubts()); err != nil {
+	if err := in.ConfirmAtTerminal(in.describeZoneDoubts()); err != nil {
 		return err
 	}
-	if err := s.ConfirmAtTerminal(s.describeSettingsDoubts()); err != nil {
+	if err := in.ConfirmAtTerminal(in.describeSettingsDoubts()); err != nil {
 		return err
 	}
-	wrongProfile, err := s.measureRoundTrips()
+	wrongProfile, err := in.measureRoundTrips()
 	if err != nil {
 		return cmdenv.UsageError("%w\nNothing has been changed. Fix this and run the command again", err)
 	}
-	if err := s.ConfirmAtTerminal(wrongProfile); err != nil {
+	if err := in.ConfirmAtTerminal(wrongProfile); err != nil {
 		return err
 	}
-	if err := s.confirmRestore(); err != nil {
+	if err := in.confirmRestore(); err != nil {
 		return err
 	}
-	s.noteState("the machines are partly set up\nThe services that have started keep running.")
-	return s.setUpMachines(ctx)
+	in.noteState("the machines are partly set up\nThe services that have started keep running.")
+	return in.setUpMachines(ctx)
 }
 
 // installer is one run of weir setup ssh.
@@ -159,14 +159,14 @@ func (m *sshMachine) becomesWorker() bool { return m.workerName != "" && m.ident
 
 // checkMachines logs in to all machines and collects every problem with them, before any machine is
 // changed.
-func (s *installer) checkMachines(ctx context.Context) error {
+func (in *installer) checkMachines(ctx context.Context) error {
 	var errs []error
 	var open []*sshMachine
 	var remotes []*setup.Remote
-	for _, m := range s.machines { // Log in to one machine at a time, because ssh and sudo may prompt the user.
-		s.PrintStatus("logging in to %s", m.Text)
+	for _, m := range in.machines { // Log in to one machine at a time, because ssh and sudo may prompt the user.
+		in.PrintStatus("logging in to %s", m.Text)
 		var err error
-		if m.remote, err = setup.OpenRemote(ctx, m.Destination, s.password.askFor(s.Env, m.Text)); err == nil {
+		if m.remote, err = setup.OpenRemote(ctx, m.Destination, in.password.askFor(in.Env, m.Text)); err == nil {
 			var same int
 			if same, err = m.remote.FindSameMachine(remotes); same >= 0 {
 				err = fmt.Errorf("it is the same machine as %s: "+
@@ -174,13 +174,13 @@ func (s *installer) checkMachines(ctx context.Context) error {
 			}
 		}
 		if err == nil {
-			err = s.recognizeMachine(m)
+			err = in.recognizeMachine(m)
 		}
 		if err == nil {
-			err = s.chooseZone(m)
+			err = in.chooseZone(m)
 		}
 		if err == nil && m.node != nil {
-			err = warnOfEnvFiles(s.Env, m.Text, m.remote.Shell())
+			err = warnOfEnvFiles(in.Env, m.Text, m.remote.Shell())
 		}
 		errs = append(errs, m.describeError(err))
 		if err == nil {
@@ -188,37 +188,37 @@ func (s *installer) checkMachines(ctx context.Context) error {
 			remotes = append(remotes, m.remote)
 		}
 	}
-	files, err := s.draftFiles()
+	files, err := in.draftFiles()
 	if err != nil {
 		return err
 	}
-	if err := s.refuseRevokedPoolFile(ctx, files.worker, open); err != nil {
+	if err := in.refuseRevokedPoolFile(ctx, files.worker, open); err != nil {
 		return err
 	}
-	s.learnFromOthers(ctx, open)
-	errs = append(errs, s.planSettings(ctx, open))
+	in.learnFromOthers(ctx, open)
+	errs = append(errs, in.planSettings(ctx, open))
 	if len(open) > 0 {
-		s.PrintStatus("checking %s", ui.Count(len(open), "machine", "machines"))
+		in.PrintStatus("checking %s", ui.Count(len(open), "machine", "machines"))
 	}
-	return errors.Join(append(errs, s.checkAddresses(ctx), s.refuseSecondCluster(), s.runOnMachines(open, func(m *sshMachine) (string, error) {
-		warnings, err := s.prepareProgram(m)
+	return errors.Join(append(errs, in.checkAddresses(ctx), in.refuseSecondCluster(), in.runOnMachines(open, func(m *sshMachine) (string, error) {
+		warnings, err := in.prepareProgram(m)
 		if err == nil {
-			err = s.checkRestoreMachine(m)
+			err = in.checkRestoreMachine(m)
 		}
 		if err != nil {
 			return "", err
 		}
-		said, err := s.sendCheck(m, setup.StepCheck, files)
-		return warnings + said, err
+		output, err := in.sendCheck(m, setup.StepCheck, files)
+		return warnings + output, err
 	}))...)
 }
 
 // checkAddresses returns an error if this machine cannot resolve a node's host name, because it
 // could not check later that the node works.
-func (s *installer) checkAddresses(ctx context.Context) error {
-	proxy, err := s.ProxyURL()
+func (in *installer) checkAddresses(ctx context.Context) error {
+	proxy, err := in.ProxyURL()
 	errs := []error{err}
-	for _, m := range s.machines {
+	for _, m := range in.machines {
 		if m.node != nil && proxy == "" {
 			if _, err := m.node.LookUp(ctx); err != nil {
 				errs = append(errs,
@@ -237,83 +237,83 @@ type machineFiles struct {
 	worker capability.Capability
 }
 
-func (s *installer) nodeRequest(m *sshMachine, step setup.Step, files machineFiles) setup.Request {
+func (in *installer) nodeRequest(m *sshMachine, step setup.Step, files machineFiles) setup.Request {
 	f := *files.nodes[m.node.Name]
 	f.SetZone(m.zone)
 	m.carried.AddTo(&f)
 	// If the node's address is the one that ssh connected to, it is known to lead to this machine.
 	// So BehindNAT is set to skip the check that the machine has the address itself.
-	return setup.Request{Step: step, Node: &f, BehindNAT: s.BehindNAT || m.address == "", Wait: s.Wait}
+	return setup.Request{Step: step, Node: &f, BehindNAT: in.BehindNAT || m.address == "", Wait: in.Wait}
 }
 
-func (s *installer) workerRequest(m *sshMachine, step setup.Step, files machineFiles) setup.Request {
-	req := setup.Request{Step: step, Capability: files.worker.Reveal(), WorkerName: m.workerName, Teams: s.plan.Teams, Wait: s.Wait}
+func (in *installer) workerRequest(m *sshMachine, step setup.Step, files machineFiles) setup.Request {
+	req := setup.Request{Step: step, Capability: files.worker.Reveal(), WorkerName: m.workerName, Teams: in.plan.Teams, Wait: in.Wait}
 	if m.becomesWorker() {
-		req.Settings = s.inherited.worker.Settings
-		req.Teams = req.Teams || (s.inherited.worker.Teams && !s.declinesTeams)
+		req.Settings = in.inherited.worker.Settings
+		req.Teams = req.Teams || (in.inherited.worker.Teams && !in.declinesTeams)
 	}
 	return req
 }
 
-func (s *installer) sendCheck(m *sshMachine, step setup.Step, files machineFiles) (warnings string, err error) {
+func (in *installer) sendCheck(m *sshMachine, step setup.Step, files machineFiles) (warnings string, err error) {
 	if m.node != nil {
-		warnings, err = m.remote.Send(s.nodeRequest(m, step, files))
+		warnings, err = m.remote.Send(in.nodeRequest(m, step, files))
 	}
 	if m.workerName != "" && err == nil {
-		_, err = m.remote.Send(s.workerRequest(m, step, files))
+		_, err = m.remote.Send(in.workerRequest(m, step, files))
 	}
 	return keepNotices(warnings), err
 }
 
 // setUpMachines does the work of weir setup plan, apply and finish. It starts the workers only
 // after the pool exists, so that each worker has passed its own test builds by the end of its step.
-func (s *installer) setUpMachines(ctx context.Context) error {
-	if err := s.updateOtherNodes(ctx); err != nil {
+func (in *installer) setUpMachines(ctx context.Context) error {
+	if err := in.updateOtherNodes(ctx); err != nil {
 		return err
 	}
-	s.removeDroppedFromJoin()
-	files, err := s.saveFiles(ctx)
+	in.removeDroppedFromJoin()
+	files, err := in.saveFiles(ctx)
 	if err != nil {
 		return err
 	}
 	var bare []string
-	for _, m := range s.machines {
+	for _, m := range in.machines {
 		if m.remote.WillInstall() {
 			bare = append(bare, m.Text)
 		}
 	}
 	if len(bare) > 0 {
-		s.PrintStatus("installing weir on %s", ui.AbbreviateNames(bare))
+		in.PrintStatus("installing weir on %s", ui.AbbreviateNames(bare))
 	}
-	if err := s.runOnMachines(s.machines, func(m *sshMachine) (string, error) {
-		said, err := m.remote.Install(m.workerName != "")
+	if err := in.runOnMachines(in.machines, func(m *sshMachine) (string, error) {
+		output, err := m.remote.Install(m.workerName != "")
 		if err == nil {
-			_, err = s.sendCheck(m, setup.StepCheckInstalled, files)
+			_, err = in.sendCheck(m, setup.StepCheckInstalled, files)
 		}
-		return said, err
+		return output, err
 	}); err != nil {
 		return withRepeatAdvice(err)
 	}
-	f := finisher{Env: s.Env, dir: s.dir, plan: s.plan, pool: s.Pool, client: DefaultClient, wait: s.Wait, buildWait: s.Wait, again: "the command",
-		isRepeat: hasFile(s.dir.adminFile())}
-	if err := s.startNodes(ctx, f, files); err != nil {
+	f := finisher{Env: in.Env, dir: in.dir, plan: in.plan, pool: in.Pool, client: DefaultClient, wait: in.Wait, buildWait: in.Wait, again: "the command",
+		isRepeat: hasFile(in.dir.adminFile())}
+	if err := in.startNodes(ctx, f, files); err != nil {
 		return err
 	}
-	admin, err := connectWith(s.Env, f.adminFile(), s.Wait)
+	admin, err := connectWith(in.Env, f.adminFile(), in.Wait)
 	if err != nil {
 		return err
 	}
 	defer admin.Close()
-	for _, step := range []func(context.Context, *client.Client) error{f.createPool, s.startWorkers, f.createClient} {
+	for _, step := range []func(context.Context, *client.Client) error{f.createPool, in.startWorkers, f.createClient} {
 		if err := step(ctx, admin); err != nil {
 			return err
 		}
 	}
-	if err := s.startBackups(ctx, f, admin); err != nil {
+	if err := in.startBackups(ctx, f, admin); err != nil {
 		return err
 	}
-	s.reportZones(ctx, admin)
-	return s.testCluster(ctx, f, admin)
+	in.reportZones(ctx, admin)
+	return in.testCluster(ctx, f, admin)
 }
 
 func withRepeatAdvice(err error) error {
@@ -325,23 +325,23 @@ func withRepeatAdvice(err error) error {
 
 // startNodes starts the nodes named on the command line and waits until they are ready. If nodes
 // were added, it then writes their addresses into the capability files.
-func (s *installer) startNodes(ctx context.Context, f finisher, files machineFiles) error {
-	nodes := slices.DeleteFunc(slices.Clone(s.machines), func(m *sshMachine) bool { return m.node == nil })
+func (in *installer) startNodes(ctx context.Context, f finisher, files machineFiles) error {
+	nodes := slices.DeleteFunc(slices.Clone(in.machines), func(m *sshMachine) bool { return m.node == nil })
 	start := func(m *sshMachine) (string, error) {
-		said, err := m.remote.Send(s.nodeRequest(m, setup.StepApply, files))
-		return keepNotices(said), err
+		output, err := m.remote.Send(in.nodeRequest(m, setup.StepApply, files))
+		return keepNotices(output), err
 	}
-	if s.restoration != nil {
-		return s.startRestoredNodes(ctx, f, nodes, start)
+	if in.restoration != nil {
+		return in.startRestoredNodes(ctx, f, nodes, start)
 	}
-	if err := s.runOnMachines(nodes, start); err != nil {
+	if err := in.runOnMachines(nodes, start); err != nil {
 		return withRepeatAdvice(err)
 	}
 	for _, m := range nodes {
 		f.nodes = append(f.nodes, *m.node)
 	}
 	if !hasFile(f.adminFile()) {
-		f.nodes = s.plan.AllNodes()
+		f.nodes = in.plan.AllNodes()
 	}
 	if len(f.nodes) == 0 {
 		return nil
@@ -349,28 +349,28 @@ func (s *installer) startNodes(ctx context.Context, f finisher, files machineFil
 	if err := f.createAdmin(ctx); err != nil {
 		return err
 	}
-	if !slices.ContainsFunc(f.nodes, func(n setup.Node) bool { return slices.Contains(s.plan.Added, n) }) {
+	if !slices.ContainsFunc(f.nodes, func(n setup.Node) bool { return slices.Contains(in.plan.Added, n) }) {
 		return nil
 	}
-	refreshCapabilities(ctx, s.Env, s.dir, s.plan)
+	refreshCapabilities(ctx, in.Env, in.dir, in.plan)
 	return nil
 }
 
-func (s *installer) startWorkers(ctx context.Context, admin *client.Client) (err error) {
-	workers := slices.DeleteFunc(slices.Clone(s.machines), func(m *sshMachine) bool { return m.workerName == "" })
+func (in *installer) startWorkers(ctx context.Context, admin *client.Client) (err error) {
+	workers := slices.DeleteFunc(slices.Clone(in.machines), func(m *sshMachine) bool { return m.workerName == "" })
 	if len(workers) == 0 {
 		return nil
 	}
 	var files machineFiles
 	// Reload the capability: the pool now exists, so it is no longer marked as pending.
-	if files.worker, err = s.loadPoolCapability(); err != nil {
+	if files.worker, err = in.loadPoolCapability(); err != nil {
 		return err
 	}
-	s.PrintStatus("starting %s; each runs a test build of every kind that it takes", ui.Count(len(workers), "worker", "workers"))
-	defer s.reportDrains(ctx, admin, workers)()
-	return withRepeatAdvice(s.runOnMachines(workers, func(m *sshMachine) (string, error) {
-		said, err := m.remote.Send(s.workerRequest(m, setup.StepApply, files))
-		return keepNotices(said), err
+	in.PrintStatus("starting %s; each runs a test build of every kind that it takes", ui.Count(len(workers), "worker", "workers"))
+	defer in.reportDrains(ctx, admin, workers)()
+	return withRepeatAdvice(in.runOnMachines(workers, func(m *sshMachine) (string, error) {
+		output, err := m.remote.Send(in.workerRequest(m, setup.StepApply, files))
+		return keepNotices(output), err
 	}))
 }
 
@@ -380,22 +380,22 @@ const maxParallelMachines = 8
 
 // runOnMachines calls do for the machines concurrently. It then prints each machine's output, and
 // returns all their errors.
-func (s *installer) runOnMachines(machines []*sshMachine, do func(*sshMachine) (said string, err error)) error {
-	said := make([]string, len(machines))
+func (in *installer) runOnMachines(machines []*sshMachine, do func(*sshMachine) (output string, err error)) error {
+	output := make([]string, len(machines))
 	errs := make([]error, len(machines))
 	turns := make(chan struct{}, maxParallelMachines)
 	var running sync.WaitGroup
 	for i, m := range machines {
 		turns <- struct{}{}
 		running.Go(func() {
-			said[i], errs[i] = do(m)
+			output[i], errs[i] = do(m)
 			<-turns
 		})
 	}
 	running.Wait()
 	for i, m := range machines {
-		for line := range strings.Lines(said[i]) {
-			s.PrintStatus("%s: %s", m.Text, ui.Clean(strings.TrimSpace(line)))
+		for line := range strings.Lines(output[i]) {
+			in.PrintStatus("%s: %s", m.Text, ui.Clean(strings.TrimSpace(line)))
 		}
 		errs[i] = m.describeError(errs[i])
 	}
@@ -404,8 +404,8 @@ func (s *installer) runOnMachines(machines []*sshMachine, do func(*sshMachine) (
 
 // keepNotices filters the output of weir setup apply, and returns only the status messages, which
 // start with "weir: ". The other lines are advice for somebody who runs that command by hand.
-func keepNotices(said string) (notices string) {
-	for line := range strings.Lines(said) {
+func keepNotices(output string) (notices string) {
+	for line := range strings.Lines(output) {
 		if rest, ok := strings.CutPrefix(line, "weir: "); ok {
 			notices += rest
 		}
@@ -457,18 +457,18 @@ func (p *sudoPassword) askFor(e *cmdenv.Env, login string) sshshell.AskPassword 
 	}
 }
 
-func (s *installer) logOut() {
+func (in *installer) logOut() {
 	var closing sync.WaitGroup
-	for _, m := range s.machines {
+	for _, m := range in.machines {
 		if m.remote != nil {
 			closing.Go(m.remote.Close)
 		}
 	}
 	closing.Wait()
-	if s.restoration != nil {
-		s.restoration.Close()
+	if in.restoration != nil {
+		in.restoration.Close()
 	}
-	if s.unlock != nil {
-		s.unlock()
+	if in.unlock != nil {
+		in.unlock()
 	}
 }

@@ -12,24 +12,24 @@ import (
 
 // refuseExpiredCertificates returns an error with the commands that renew the named nodes' certificates in the
 // directory, if they have expired. weir setup renew cannot do that, because it needs the lost machines.
-func (s *installer) refuseExpiredCertificates() error {
+func (in *installer) refuseExpiredCertificates() error {
 	var commands string
-	for _, m := range s.machines {
+	for _, m := range in.machines {
 		if m.node == nil {
 			continue
 		}
-		certs := tlsdir.ReadCertificates(filepath.Join(s.dir.tlsDir(*m.node), tlsdir.NodeFile))
-		if len(certs) == 0 || s.Now().Before(certs[0].NotAfter) {
+		certs := tlsdir.ReadCertificates(filepath.Join(in.dir.tlsDir(*m.node), tlsdir.NodeFile))
+		if len(certs) == 0 || in.Now().Before(certs[0].NotAfter) {
 			continue
 		}
 		commands += fmt.Sprintf("\n  `weir tls cert create --dir %s --name %s --host %s`",
-			quoteIfNeeded(s.dir.joinPath("tls")), m.node.Name, strings.Join(listHostsToRenew(*m.node, certs[0]), " --host "))
+			quoteIfNeeded(in.dir.joinPath("tls")), m.node.Name, strings.Join(listHostsToRenew(*m.node, certs[0]), " --host "))
 	}
 	if commands == "" {
 		return nil
 	}
 	return cmdenv.UsageError("nothing has been changed, because node certificates in %s have expired. Make new ones:%s\n"+
-		"If a machine still has its /etc/weir/tls, copy the new files there. Then repeat the restore", s.dir, commands)
+		"If a machine still has its /etc/weir/tls, copy the new files there. Then repeat the restore", in.dir, commands)
 }
 
 // quoteIfNeeded returns a path as one word of a shell.

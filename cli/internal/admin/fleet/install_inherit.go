@@ -29,22 +29,22 @@ const maxSettingsSources = 2
 // own settings the cluster does not know, and from a worker of the pool if workers are added. The plan
 // is not enough. It lacks the settings that were edited after set-up, and plans of release 0.4.0 do not
 // record whether a package was used.
-func (s *installer) learnFromOthers(ctx context.Context, machines []*sshMachine) {
-	if s.isClusterSilent || len(s.members) == 0 {
+func (in *installer) learnFromOthers(ctx context.Context, machines []*sshMachine) {
+	if in.isClusterSilent || len(in.members) == 0 {
 		return
 	}
 	hasLearned := false
 	if slices.ContainsFunc(machines, (*sshMachine).becomesWorker) {
 		isSettingsSource := func(h setup.Host) bool {
-			return slices.ContainsFunc(h.Workers, func(w setup.HostWorker) bool { return w.Pool == s.Pool && w.Status.GetConnected() })
+			return slices.ContainsFunc(h.Workers, func(w setup.HostWorker) bool { return w.Pool == in.Pool && w.Status.GetConnected() })
 		}
-		s.inherited.worker, hasLearned = s.readSettingsFromPeer(ctx, setup.WorkerConfig, isSettingsSource)
+		in.inherited.worker, hasLearned = in.readSettingsFromPeer(ctx, setup.WorkerConfig, isSettingsSource)
 	}
 	switch {
-	case slices.ContainsFunc(machines, s.isNodeWithoutRecord):
-		s.inherited.node, _ = s.readSettingsFromPeer(ctx, setup.NodeConfig, isRunningNode)
-	case !hasLearned && len(s.Packages)+len(s.plan.Packages) == 0 && slices.ContainsFunc(machines, func(m *sshMachine) bool { return m.remote.NeedsProgram() }):
-		s.readSettingsFromPeer(ctx, "", isRunningNode)
+	case slices.ContainsFunc(machines, in.isNodeWithoutRecord):
+		in.inherited.node, _ = in.readSettingsFromPeer(ctx, setup.NodeConfig, isRunningNode)
+	case !hasLearned && len(in.Packages)+len(in.plan.Packages) == 0 && slices.ContainsFunc(machines, func(m *sshMachine) bool { return m.remote.NeedsProgram() }):
+		in.readSettingsFromPeer(ctx, "", isRunningNode)
 	}
 }
 
@@ -53,10 +53,10 @@ func isRunningNode(h setup.Host) bool {
 }
 
 // hasPeerWithBucket reports whether files-bucket is in the node.yaml of the first running node that accepts the login.
-func (s *installer) hasPeerWithBucket(ctx context.Context) bool {
-	for _, login := range s.listSourceLogins(isRunningNode) {
-		s.PrintStatus("reading %s of %s", setup.NodeConfig, ui.Clean(login))
-		if found, err := s.readSettingsOf(ctx, &sshMachine{Destination: sshshell.Destination{Text: login}}, setup.NodeConfig); err == nil {
+func (in *installer) hasPeerWithBucket(ctx context.Context) bool {
+	for _, login := range in.listSourceLogins(isRunningNode) {
+		in.PrintStatus("reading %s of %s", setup.NodeConfig, ui.Clean(login))
+		if found, err := in.readSettingsOf(ctx, &sshMachine{Destination: sshshell.Destination{Text: login}}, setup.NodeConfig); err == nil {
 			return found.NamesFilesBucket()
 		}
 	}
@@ -64,11 +64,11 @@ func (s *installer) hasPeerWithBucket(ctx context.Context) bool {
 }
 
 // listSourceLogins returns the logins to try for the settings of a host that satisfies isSettingsSource.
-func (s *installer) listSourceLogins(isSettingsSource func(setup.Host) bool) (logins []string) {
-	hosts := slices.DeleteFunc(s.plan.ListHosts(s.members, s.listedWorkers), func(h setup.Host) bool { return !isSettingsSource(h) })
+func (in *installer) listSourceLogins(isSettingsSource func(setup.Host) bool) (logins []string) {
+	hosts := slices.DeleteFunc(in.plan.ListHosts(in.members, in.listedWorkers), func(h setup.Host) bool { return !isSettingsSource(h) })
 	slices.SortStableFunc(hosts, func(a, b setup.Host) int { return rankSettingsSource(a) - rankSettingsSource(b) })
 	for _, h := range hosts[:min(len(hosts), maxSettingsSources)] {
-		logins = append(logins, s.SSHUser.listLogins(s.plan, h)...)
+		logins = append(logins, in.SSHUser.listLogins(in.plan, h)...)
 	}
 	return logins
 }
@@ -84,49 +84,49 @@ func rankSettingsSource(h setup.Host) int {
 
 // readSettingsFromPeer reads the configuration file named config from the first host that satisfies isSettingsSource
 // and accepts the login. If config is empty, it only checks whether the host has weir's package.
-func (s *installer) readSettingsFromPeer(ctx context.Context, config string, isSettingsSource func(setup.Host) bool) (_ setup.Inheritance, ok bool) {
+func (in *installer) readSettingsFromPeer(ctx context.Context, config string, isSettingsSource func(setup.Host) bool) (_ setup.Inheritance, ok bool) {
 	var failure error
-	for _, login := range s.listSourceLogins(isSettingsSource) {
+	for _, login := range in.listSourceLogins(isSettingsSource) {
 		m := &sshMachine{Destination: sshshell.Destination{Text: login}}
-		s.PrintStatus("reading %s of %s", cmp.Or(config, "the settings"), ui.Clean(login))
-		found, err := s.readSettingsOf(ctx, m, config)
+		in.PrintStatus("reading %s of %s", cmp.Or(config, "the settings"), ui.Clean(login))
+		found, err := in.readSettingsOf(ctx, m, config)
 		if err != nil {
 			failure = m.describeError(err)
 			continue
 		}
 		if len(found.Skipped) > 0 {
-			s.PrintStatus("warning: the new machines do not get these settings of %s, which may not suit them: %s. If they do, add them to /etc/weir/%s there",
+			in.PrintStatus("warning: the new machines do not get these settings of %s, which may not suit them: %s. If they do, add them to /etc/weir/%s there",
 				ui.Clean(login), ui.Clean(strings.Join(found.Skipped, ", ")), config)
 		}
 		return found, true
 	}
 	if failure != nil {
-		s.PrintStatus("warning: %v\n  So the new machines get weir's usual settings: compare their files in /etc/weir with those of the others", failure)
+		in.PrintStatus("warning: %v\n  So the new machines get weir's usual settings: compare their files in /etc/weir with those of the others", failure)
 	}
 	return setup.Inheritance{}, false
 }
 
-func (s *installer) readSettingsOf(ctx context.Context, m *sshMachine, config string) (found setup.Inheritance, err error) {
-	if i := slices.IndexFunc(s.machines, func(named *sshMachine) bool { return named.Text == m.Text && named.remote != nil }); i >= 0 {
-		m = s.machines[i]
+func (in *installer) readSettingsOf(ctx context.Context, m *sshMachine, config string) (found setup.Inheritance, err error) {
+	if i := slices.IndexFunc(in.machines, func(named *sshMachine) bool { return named.Text == m.Text && named.remote != nil }); i >= 0 {
+		m = in.machines[i]
 	} else {
-		if err := s.logInTo(ctx, m); err != nil {
+		if err := in.logInTo(ctx, m); err != nil {
 			return found, err
 		}
 		defer m.remote.Close()
 	}
-	id, err := m.remote.ReadIdentity(s.pins)
+	id, err := m.remote.ReadIdentity(in.pins)
 	if err != nil {
 		return found, err
 	}
 	isExpectedMachine := id.Node != ""
 	if config == setup.WorkerConfig {
-		isExpectedMachine = id.Pool == s.Pool
+		isExpectedMachine = id.Pool == in.Pool
 	}
 	if !isExpectedMachine {
 		return found, fmt.Errorf("it is another machine than the cluster's %s", ui.Clean(m.Text))
 	}
-	s.inherited.hasPackage = m.remote.HasPackage()
+	in.inherited.hasPackage = m.remote.HasPackage()
 	if config == "" {
 		return found, nil
 	}
@@ -134,19 +134,19 @@ func (s *installer) readSettingsOf(ctx context.Context, m *sshMachine, config st
 }
 
 // logInTo resolves the ssh destination m.Text and logs in to it, setting m.remote.
-func (s *installer) logInTo(ctx context.Context, m *sshMachine) error {
+func (in *installer) logInTo(ctx context.Context, m *sshMachine) error {
 	d, err := sshshell.LookUp(ctx, m.Text)
 	if err != nil {
 		return err
 	}
-	m.remote, err = setup.OpenRemote(ctx, d, s.password.askFor(s.Env, m.Text))
+	m.remote, err = setup.OpenRemote(ctx, d, in.password.askFor(in.Env, m.Text))
 	return err
 }
 
 // prepareProgram copies the weir package or program to the machine, unless the machine keeps the
 // weir that it has. It installs nothing, and returns warnings for the user.
-func (s *installer) prepareProgram(m *sshMachine) (said string, err error) {
-	if said, err = s.preparePackageOrProgram(m); err != nil {
+func (in *installer) prepareProgram(m *sshMachine) (output string, err error) {
+	if output, err = in.preparePackageOrProgram(m); err != nil {
 		return "", err
 	}
 	version, takesSettings, err := m.remote.DescribePrepared()
@@ -154,50 +154,50 @@ func (s *installer) prepareProgram(m *sshMachine) (said string, err error) {
 		return "", err
 	}
 	m.version = version
-	m.hasOtherVersion = len(s.nodeVersions) > 0 && !slices.Contains(s.nodeVersions, version)
-	if err := s.checkNewNodeLevel(m, m.remote.ReadPreparedLevel); err != nil {
+	m.hasOtherVersion = len(in.nodeVersions) > 0 && !slices.Contains(in.nodeVersions, version)
+	if err := in.checkNewNodeLevel(m, m.remote.ReadPreparedLevel); err != nil {
 		return "", err
 	}
-	if err := s.checkTakesZone(m); err != nil {
+	if err := in.checkTakesZone(m); err != nil {
 		return "", err
 	}
-	switch running := strings.Join(s.nodeVersions, " and "); {
+	switch running := strings.Join(in.nodeVersions, " and "); {
 	case !m.remote.WillInstall() && m.hasOtherVersion:
-		said += fmt.Sprintf("warning: it keeps its weir %s, but the nodes run %s: see `weir setup upgrade`\n", version, running)
-	case m.remote.KeepsProgram() && len(s.Packages) > 0:
-		said += fmt.Sprintf("it keeps its weir %s; `weir setup upgrade` installs another\n", version)
+		output += fmt.Sprintf("warning: it keeps its weir %s, but the nodes run %s: see `weir setup upgrade`\n", version, running)
+	case m.remote.KeepsProgram() && len(in.Packages) > 0:
+		output += fmt.Sprintf("it keeps its weir %s; `weir setup upgrade` installs another\n", version)
 	case m.hasOtherVersion:
-		said += fmt.Sprintf("warning: it gets weir %s, but the nodes run %s\n", version, running)
+		output += fmt.Sprintf("warning: it gets weir %s, but the nodes run %s\n", version, running)
 	}
 	if !takesSettings && (m.becomesNode() || m.becomesWorker()) {
-		said += fmt.Sprintf("warning: weir %s is too old to take the others' settings or a proxy, "+
+		output += fmt.Sprintf("warning: weir %s is too old to take the others' settings or a proxy, "+
 			"or to check all ports and the disk: do that by hand, or use a later release\n", version)
 	}
-	return said, nil
+	return output, nil
 }
 
 // checkNewNodeLevel returns an error if a new node's weir is too old for the cluster's feature
 // level, and so could not read its state. Workers are not checked: they may be of any release.
-func (s *installer) checkNewNodeLevel(m *sshMachine, readLevel func() (uint32, error)) error {
+func (in *installer) checkNewNodeLevel(m *sshMachine, readLevel func() (uint32, error)) error {
 	if !m.becomesNode() || !m.hasOtherVersion {
 		return nil
 	}
 	level, err := readLevel()
-	if err != nil || level >= s.agreedLevel {
+	if err != nil || level >= in.agreedLevel {
 		return err
 	}
 	return fmt.Errorf("weir %s cannot be a node here: it knows only feature level %d, and the cluster uses %d\nGive --package with the nodes' release, %s",
-		m.version, level, s.agreedLevel, strings.Join(s.nodeVersions, " or "))
+		m.version, level, in.agreedLevel, strings.Join(in.nodeVersions, " or "))
 }
 
 // describeOlderPackage returns a warning for the user to confirm if --package has an older weir
 // than every node runs. Otherwise it returns "".
-func (s *installer) describeOlderPackage() string {
-	for _, m := range s.machines {
+func (in *installer) describeOlderPackage() string {
+	for _, m := range in.machines {
 		isNotNewer := func(running string) bool { return !setup.IsOlderRelease(m.version, running) }
-		getsOtherVersion := len(s.Packages) > 0 && m.hasOtherVersion && m.remote.WillInstall()
-		if getsOtherVersion && !slices.ContainsFunc(s.nodeVersions, isNotNewer) {
-			return ui.Clean(fmt.Sprintf("The package has weir %s, which is older than the nodes' %s.", m.version, strings.Join(s.nodeVersions, " and ")))
+		getsOtherVersion := len(in.Packages) > 0 && m.hasOtherVersion && m.remote.WillInstall()
+		if getsOtherVersion && !slices.ContainsFunc(in.nodeVersions, isNotNewer) {
+			return ui.Clean(fmt.Sprintf("The package has weir %s, which is older than the nodes' %s.", m.version, strings.Join(in.nodeVersions, " and ")))
 		}
 	}
 	return ""
@@ -206,20 +206,20 @@ func (s *installer) describeOlderPackage() string {
 // preparePackageOrProgram uploads the package given with --package, or else the package that the
 // other machines were set up with. If that package is unavailable, it uploads the running program
 // and returns a warning. That is not an error, because --package has always been optional.
-func (s *installer) preparePackageOrProgram(m *sshMachine) (warning string, err error) {
-	remembered := s.dir.listPackages(s.plan)
+func (in *installer) preparePackageOrProgram(m *sshMachine) (warning string, err error) {
+	remembered := in.dir.listPackages(in.plan)
 	var whyNoPackage error
 	switch {
-	case len(s.Packages) > 0:
-		return "", m.remote.Prepare(setup.MergePackages(s.Packages, remembered))
+	case len(in.Packages) > 0:
+		return "", m.remote.Prepare(setup.MergePackages(in.Packages, remembered))
 	case m.remote.KeepsProgram():
 	case len(remembered) > 0:
-		whyNoPackage = s.prepareRememberedPackage(m, remembered)
+		whyNoPackage = in.prepareRememberedPackage(m, remembered)
 		if whyNoPackage == nil {
 			return "", nil
 		}
-	case s.inherited.hasPackage:
-		whyNoPackage = fmt.Errorf("%s has no copy of it", s.dir)
+	case in.inherited.hasPackage:
+		whyNoPackage = fmt.Errorf("%s has no copy of it", in.dir)
 	}
 	err = m.remote.Prepare(nil)
 	if whyNoPackage == nil || (err == nil && !m.remote.WillInstall()) {
@@ -231,7 +231,7 @@ func (s *installer) preparePackageOrProgram(m *sshMachine) (warning string, err 
 
 // prepareRememberedPackage uploads the package that is saved in the cluster directory. It returns
 // an error if no node runs that version any more, as after a manual upgrade.
-func (s *installer) prepareRememberedPackage(m *sshMachine, packages []string) error {
+func (in *installer) prepareRememberedPackage(m *sshMachine, packages []string) error {
 	if !m.remote.TakesPackages() {
 		return errors.New("it has neither apt-get nor dnf")
 	}
@@ -239,35 +239,35 @@ func (s *installer) prepareRememberedPackage(m *sshMachine, packages []string) e
 		return err
 	}
 	version, _, err := m.remote.DescribePrepared()
-	if err == nil && len(s.nodeVersions) > 0 && !slices.Contains(s.nodeVersions, version) {
-		return fmt.Errorf("the copy in %s has weir %s, but the nodes run %s", s.dir.joinPath("packages"), version, strings.Join(s.nodeVersions, " and "))
+	if err == nil && len(in.nodeVersions) > 0 && !slices.Contains(in.nodeVersions, version) {
+		return fmt.Errorf("the copy in %s has weir %s, but the nodes run %s", in.dir.joinPath("packages"), version, strings.Join(in.nodeVersions, " and "))
 	}
 	return err
 }
 
 // rememberPackages saves the packages given with --package in the cluster directory, for machines
 // that are added later. It does so only if a machine uses them and the nodes run the same version.
-func (s *installer) rememberPackages() error {
+func (in *installer) rememberPackages() error {
 	isUsed := func(m *sshMachine) bool {
 		if m.hasOtherVersion {
 			return false
 		}
-		return m.remote.WillInstall() || (m.remote.HasPackage() && len(s.plan.Packages) == 0)
+		return m.remote.WillInstall() || (m.remote.HasPackage() && len(in.plan.Packages) == 0)
 	}
-	if len(s.Packages) == 0 || !slices.ContainsFunc(s.machines, isUsed) {
+	if len(in.Packages) == 0 || !slices.ContainsFunc(in.machines, isUsed) {
 		return nil
 	}
-	earlier := slices.DeleteFunc(s.dir.listPackages(s.plan), func(file string) bool { return !hasFile(file) })
-	if err := s.dir.savePackages(&s.plan, setup.MergePackages(s.Packages, earlier)); err != nil {
-		return fmt.Errorf("keep a copy of the package in %s: %w", s.dir.joinPath("packages"), err)
+	earlier := slices.DeleteFunc(in.dir.listPackages(in.plan), func(file string) bool { return !hasFile(file) })
+	if err := in.dir.savePackages(&in.plan, setup.MergePackages(in.Packages, earlier)); err != nil {
+		return fmt.Errorf("keep a copy of the package in %s: %w", in.dir.joinPath("packages"), err)
 	}
 	return nil
 }
 
 // noteVersion keeps the version that a node runs, and the cluster's feature level.
-func (s *installer) noteVersion(status *pb.NodeStatus) {
-	s.agreedLevel = max(s.agreedLevel, status.GetAgreedLevel())
-	if v := status.GetVersion(); v != "" && !slices.Contains(s.nodeVersions, v) {
-		s.nodeVersions = append(s.nodeVersions, ui.Clean(v))
+func (in *installer) noteVersion(status *pb.NodeStatus) {
+	in.agreedLevel = max(in.agreedLevel, status.GetAgreedLevel())
+	if v := status.GetVersion(); v != "" && !slices.Contains(in.nodeVersions, v) {
+		in.nodeVersions = append(in.nodeVersions, ui.Clean(v))
 	}
 }

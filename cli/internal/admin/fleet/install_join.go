@@ -11,16 +11,16 @@ import (
 )
 
 // rememberLogins records in the plan the ssh destination of each machine on the command line.
-func (s *installer) rememberLogins() {
-	if s.plan.Logins == nil {
-		s.plan.Logins = map[string]string{}
+func (in *installer) rememberLogins() {
+	if in.plan.Logins == nil {
+		in.plan.Logins = map[string]string{}
 	}
-	for _, m := range s.machines {
+	for _, m := range in.machines {
 		if m.node != nil {
-			s.plan.Logins[m.node.Name] = m.Text
+			in.plan.Logins[m.node.Name] = m.Text
 		}
 		if m.workerName != "" {
-			s.plan.AddWorker(setup.PlannedWorker{Name: m.workerName, Pool: s.Pool, Login: m.Text})
+			in.plan.AddWorker(setup.PlannedWorker{Name: m.workerName, Pool: in.Pool, Login: m.Text})
 		}
 	}
 }
@@ -32,46 +32,46 @@ func (s *installer) rememberLogins() {
 // A failure is usually only a warning, because the node may be gone and the new node may be its
 // replacement. If it is the cluster's only node, the failure is an error: that node must still
 // exist, and after losing its data it would bootstrap a second cluster on its own.
-func (s *installer) updateOtherNodes(ctx context.Context) error {
-	if len(s.added) == 0 {
+func (in *installer) updateOtherNodes(ctx context.Context) error {
+	if len(in.added) == 0 {
 		return nil
 	}
-	nodes := s.plan.AllNodes()
+	nodes := in.plan.AllNodes()
 	for _, n := range nodes {
-		if slices.ContainsFunc(s.machines, func(m *sshMachine) bool { return m.node != nil && *m.node == n }) {
+		if slices.ContainsFunc(in.machines, func(m *sshMachine) bool { return m.node != nil && *m.node == n }) {
 			continue
 		}
-		m := &sshMachine{Destination: sshshell.Destination{Text: s.SSHUser.replaceIn(cmp.Or(s.plan.Logins[n.Name], n.Host))}, node: &n}
-		s.PrintStatus("telling node %s of the new nodes", n.Name)
-		err := s.runOnMachines([]*sshMachine{m}, func(m *sshMachine) (string, error) { return s.updateJoin(ctx, m) })
+		m := &sshMachine{Destination: sshshell.Destination{Text: in.SSHUser.replaceIn(cmp.Or(in.plan.Logins[n.Name], n.Host))}, node: &n}
+		in.PrintStatus("telling node %s of the new nodes", n.Name)
+		err := in.runOnMachines([]*sshMachine{m}, func(m *sshMachine) (string, error) { return in.updateJoin(ctx, m) })
 		switch {
 		case err == nil:
-		case len(s.plan.Addresses())-len(s.added) == 1:
+		case len(in.plan.Addresses())-len(in.added) == 1:
 			return fmt.Errorf("%w\nNo node has been added. Fix this and run the command again; "+
 				"if ssh knows %s by another name, give that as a node too", err, n.Name)
 		default:
-			s.PrintStatus("warning: %v\n  Unless node %s is gone for good, name it in `weir setup ssh` before you replace any node", err, n.Name)
+			in.PrintStatus("warning: %v\n  Unless node %s is gone for good, name it in `weir setup ssh` before you replace any node", err, n.Name)
 		}
 	}
 	return nil
 }
 
-func (s *installer) updateJoin(ctx context.Context, m *sshMachine) (said string, err error) {
-	f, err := s.dir.assembleNodeFile(s.plan, *m.node)
+func (in *installer) updateJoin(ctx context.Context, m *sshMachine) (output string, err error) {
+	f, err := in.dir.assembleNodeFile(in.plan, *m.node)
 	if err != nil {
 		return "", err
 	}
-	if err := s.logInTo(ctx, m); err != nil {
+	if err := in.logInTo(ctx, m); err != nil {
 		return "", err
 	}
 	defer m.remote.Close()
-	identity, err := m.remote.ReadIdentity(s.pins)
+	identity, err := m.remote.ReadIdentity(in.pins)
 	if err != nil {
 		return "", err
 	}
 	// Keep the node's current zone. Release 0.6.0 would treat a configuration with a different zone
 	// as edited by the operator.
 	f.SetZone(identity.Zone)
-	said, err = m.remote.UpdateJoin(&f)
-	return keepNotices(said), err
+	output, err = m.remote.UpdateJoin(&f)
+	return keepNotices(output), err
 }

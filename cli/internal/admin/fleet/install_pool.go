@@ -72,101 +72,101 @@ func refreshCapabilities(ctx context.Context, e *cmdenv.Env, d clusterDir, plan 
 // choosePool sets the pool of the named workers in an existing cluster. It uses --pool if that was
 // given. Otherwise it uses the pool that the plan records for all these workers, or, if they
 // differ, the cluster's first pool.
-func (s *installer) choosePool(isGiven bool) error {
+func (in *installer) choosePool(isGiven bool) error {
 	if !isGiven {
 		var pools []string
-		for _, login := range s.Workers {
-			pool := s.plan.Pool
-			hasLogin := func(w setup.PlannedWorker) bool { return w.Login == login || s.SSHUser.replaceIn(w.Login) == login }
-			if i := slices.IndexFunc(s.plan.Workers, hasLogin); i >= 0 {
-				pool = s.plan.Workers[i].Pool
+		for _, login := range in.Workers {
+			pool := in.plan.Pool
+			hasLogin := func(w setup.PlannedWorker) bool { return w.Login == login || in.SSHUser.replaceIn(w.Login) == login }
+			if i := slices.IndexFunc(in.plan.Workers, hasLogin); i >= 0 {
+				pool = in.plan.Workers[i].Pool
 			}
 			pools = append(pools, pool)
 		}
-		s.Pool = s.plan.Pool
+		in.Pool = in.plan.Pool
 		if len(slices.Compact(pools)) == 1 {
-			s.Pool = pools[0]
+			in.Pool = pools[0]
 		}
 	}
 	switch {
-	case s.Pool == s.plan.Pool:
+	case in.Pool == in.plan.Pool:
 		return nil
-	case len(s.Workers) == 0:
+	case len(in.Workers) == 0:
 		return fmt.Errorf("the cluster of %s began with pool %s: "+
-			"name workers for pool %s with --worker, or a new directory with --dir", s.dir, s.plan.Pool, s.Pool)
-	case !hasFile(s.dir.adminFile()):
-		return fmt.Errorf("the cluster of %s is not finished, so it cannot get pool %s: first run the command with --pool %s", s.dir, s.Pool, s.plan.Pool)
+			"name workers for pool %s with --worker, or a new directory with --dir", in.dir, in.plan.Pool, in.Pool)
+	case !hasFile(in.dir.adminFile()):
+		return fmt.Errorf("the cluster of %s is not finished, so it cannot get pool %s: first run the command with --pool %s", in.dir, in.Pool, in.plan.Pool)
 	}
-	return fsm.ValidateName("pool", s.Pool)
+	return fsm.ValidateName("pool", in.Pool)
 }
 
-func (s *installer) isPoolListed() bool {
-	return slices.ContainsFunc(s.listedPools, func(p *pb.Pool) bool { return p.Name == s.Pool })
+func (in *installer) isPoolListed() bool {
+	return slices.ContainsFunc(in.listedPools, func(p *pb.Pool) bool { return p.Name == in.Pool })
 }
 
 // describeNewPool returns a warning for the user to confirm if this run would create an additional
 // pool, because the name may be a typo. Otherwise it returns "".
-func (s *installer) describeNewPool() string {
-	if len(s.listedPools) == 0 || s.isPoolListed() || hasFile(s.dir.findPoolFile(s.plan, s.Pool)) {
+func (in *installer) describeNewPool() string {
+	if len(in.listedPools) == 0 || in.isPoolListed() || hasFile(in.dir.findPoolFile(in.plan, in.Pool)) {
 		return ""
 	}
 	var names []string
-	for _, p := range s.listedPools {
+	for _, p := range in.listedPools {
 		names = append(names, ui.Clean(p.Name))
 	}
-	return fmt.Sprintf("This creates the new pool %s. So far the cluster has: %s.", s.Pool, ui.AbbreviateNames(names))
+	return fmt.Sprintf("This creates the new pool %s. So far the cluster has: %s.", in.Pool, ui.AbbreviateNames(names))
 }
 
 // refuseRevokedPoolFile returns an error if the cluster no longer accepts the capability that the
 // workers would get, for example because its pool was deleted.
-func (s *installer) refuseRevokedPoolFile(ctx context.Context, c capability.Capability, machines []*sshMachine) error {
-	isNeeded := s.Pool != s.plan.Pool || slices.ContainsFunc(machines, (*sshMachine).becomesWorker)
-	if !isNeeded || len(s.members) == 0 || c.Param(capability.ParamPending) != "" {
+func (in *installer) refuseRevokedPoolFile(ctx context.Context, c capability.Capability, machines []*sshMachine) error {
+	isNeeded := in.Pool != in.plan.Pool || slices.ContainsFunc(machines, (*sshMachine).becomesWorker)
+	if !isNeeded || len(in.members) == 0 || c.Param(capability.ParamPending) != "" {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, health.StopCheckTimeout)
 	defer cancel()
-	_, err := capfile.RefreshOptions{}.ListMembers(ctx, s.Env, c)
-	switch file := s.dir.findPoolFile(s.plan, s.Pool); {
+	_, err := capfile.RefreshOptions{}.ListMembers(ctx, in.Env, c)
+	switch file := in.dir.findPoolFile(in.plan, in.Pool); {
 	case client.Reason(err) != reason.Unauthenticated:
 		return nil
-	case s.isPoolListed():
-		return fmt.Errorf("%s was revoked: replace it with a capability that the workers of pool %s use now", file, s.Pool)
-	case s.Pool == s.plan.Pool:
+	case in.isPoolListed():
+		return fmt.Errorf("%s was revoked: replace it with a capability that the workers of pool %s use now", file, in.Pool)
+	case in.Pool == in.plan.Pool:
 		return fmt.Errorf("pool %s was deleted, so %s no longer works: "+
-			"name another pool with --pool, or delete that file and run `weir pool create %[1]s --worker-cap %[2]s`", s.Pool, file)
+			"name another pool with --pool, or delete that file and run `weir pool create %[1]s --worker-cap %[2]s`", in.Pool, file)
 	default:
-		return fmt.Errorf("pool %s was deleted, so %s no longer works: to create the pool again, delete that file first", s.Pool, file)
+		return fmt.Errorf("pool %s was deleted, so %s no longer works: to create the pool again, delete that file first", in.Pool, file)
 	}
 }
 
 // loadPoolCapability returns the capability for the named workers. For a new pool it creates a
 // capability, but does not save it.
-func (s *installer) loadPoolCapability() (capability.Capability, error) {
-	file := s.dir.findPoolFile(s.plan, s.Pool)
-	if hasFile(file) || s.Pool == s.plan.Pool {
+func (in *installer) loadPoolCapability() (capability.Capability, error) {
+	file := in.dir.findPoolFile(in.plan, in.Pool)
+	if hasFile(file) || in.Pool == in.plan.Pool {
 		return capability.Load(file)
 	}
-	if s.isPoolListed() {
+	if in.isPoolListed() {
 		return capability.Capability{}, fmt.Errorf("pool %s exists, but %s has no capability for its workers: "+
-			"copy /etc/weir/worker.cap from one of them to %s", s.Pool, s.dir, file)
+			"copy /etc/weir/worker.cap from one of them to %s", in.Pool, in.dir, file)
 	}
-	if len(s.listedPools) == 0 {
-		return capability.Capability{}, fmt.Errorf("the cluster does not list its pools, so it cannot get pool %s: see `weir status`", s.Pool)
+	if len(in.listedPools) == 0 {
+		return capability.Capability{}, fmt.Errorf("the cluster does not list its pools, so it cannot get pool %s: see `weir status`", in.Pool)
 	}
-	plan := s.plan
-	plan.Pool = s.Pool
-	return newPendingCapability(plan, s.pins...)
+	plan := in.plan
+	plan.Pool = in.Pool
+	return newPendingCapability(plan, in.pins...)
 }
 
 // savePoolCapability saves a new pool's capability before the pool is created in the cluster, so
 // that a rerun after a failure uses the same capability.
-func (s *installer) savePoolCapability() error {
-	file := s.dir.findPoolFile(s.plan, s.Pool)
+func (in *installer) savePoolCapability() error {
+	file := in.dir.findPoolFile(in.plan, in.Pool)
 	if hasFile(file) {
 		return nil
 	}
-	c, err := s.loadPoolCapability()
+	c, err := in.loadPoolCapability()
 	if err != nil {
 		return err
 	}

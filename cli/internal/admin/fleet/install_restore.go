@@ -36,105 +36,105 @@ const adviceOnOtherSnapshot = `see "With nothing but a snapshot" in docs/operate
 
 // openSnapshot opens the snapshot given with --restore. It returns an error if the directory's
 // admin capability would not be valid after the restore.
-func (s *installer) openSnapshot(ctx context.Context, nodes []string) error {
+func (in *installer) openSnapshot(ctx context.Context, nodes []string) error {
 	switch {
-	case s.Restore == "" && s.Yes:
+	case in.Restore == "" && in.Yes:
 		return cmdenv.UsageError("--yes is only for --restore")
-	case s.Restore == "":
+	case in.Restore == "":
 		return nil
 	case len(nodes) == 0:
 		return cmdenv.UsageError("--restore: name the nodes of the restored cluster")
-	case s.Restore == "-" && !s.Yes:
+	case in.Restore == "-" && !in.Yes:
 		return cmdenv.UsageError("the snapshot is on standard input, so weir cannot ask: use --yes")
-	case !hasFile(s.dir.planFile()):
+	case !hasFile(in.dir.planFile()):
 		return cmdenv.UsageError("there is no cluster in %s: name the lost cluster's directory with --dir. If that is lost too, %s",
-			s.dir, adviceOnOtherSnapshot)
+			in.dir, adviceOnOtherSnapshot)
 	}
-	admin, err := capability.Load(s.dir.adminFile())
+	admin, err := capability.Load(in.dir.adminFile())
 	if err != nil {
 		return cmdenv.UsageError("%w; copy the admin capability there", err)
 	}
-	file, err := snapshots.Open(ctx, s.Env, s.Restore, s3.Options{})
+	file, err := snapshots.Open(ctx, in.Env, in.Restore, s3.Options{})
 	if err != nil {
 		return err
 	}
-	s.restoration = &restoration{File: file, oldAddresses: admin.Addrs()}
-	s.pins = admin.Pins()
-	s.lastSettings = file.State.Autopilot().GetLastSettings()
-	s.lastZones = map[string]string{}
+	in.restoration = &restoration{File: file, oldAddresses: admin.Addrs()}
+	in.pins = admin.Pins()
+	in.lastSettings = file.State.Autopilot().GetLastSettings()
+	in.lastZones = map[string]string{}
 	for _, z := range file.State.Autopilot().GetLastZones() {
-		s.lastZones[z.Name] = z.Zone
+		in.lastZones[z.Name] = z.Zone
 	}
 	if known, ok := file.State.CapabilityByHash(client.TokenHash(admin.Token())); !ok || known.Revoked != 0 {
 		return cmdenv.UsageError("%s does not work with this snapshot, which is of another cluster or older than that capability: "+
-			"check the snapshot and --dir. To restore it anyway, %s", s.dir.adminFile(), adviceOnOtherSnapshot)
+			"check the snapshot and --dir. To restore it anyway, %s", in.dir.adminFile(), adviceOnOtherSnapshot)
 	}
 	return nil
 }
 
 // dropUnnamedNodes leaves only the named nodes in the plan.
-func (s *installer) dropUnnamedNodes() error {
-	r := s.restoration
-	r.oldAddresses = append(r.oldAddresses, s.plan.Addresses()...)
-	for _, n := range slices.Concat(s.plan.AllNodes(), s.plan.Others) {
-		if !slices.ContainsFunc(s.machines, func(m *sshMachine) bool { return *m.node == n }) {
+func (in *installer) dropUnnamedNodes() error {
+	r := in.restoration
+	r.oldAddresses = append(r.oldAddresses, in.plan.Addresses()...)
+	for _, n := range slices.Concat(in.plan.AllNodes(), in.plan.Others) {
+		if !slices.ContainsFunc(in.machines, func(m *sshMachine) bool { return *m.node == n }) {
 			r.dropped = append(r.dropped, n)
 		}
 	}
-	if len(s.added) == len(s.machines) {
+	if len(in.added) == len(in.machines) {
 		return fmt.Errorf("workers and clients would not find these nodes: give at least one an old address (%s). If you cannot, %s",
 			strings.Join(setup.Plan{Nodes: r.dropped}.Addresses(), ", "), adviceOnOtherSnapshot)
 	}
 	for _, n := range r.dropped {
-		s.plan.RemoveNode(n.Name)
+		in.plan.RemoveNode(n.Name)
 	}
 	return nil
 }
 
 // removeDroppedFromJoin takes the dropped nodes out of the configurations that the named machines still have, since
 // other machines may get their addresses. It comes before the plan is saved, so that a repeat does it again.
-func (s *installer) removeDroppedFromJoin() {
-	if s.restoration == nil {
+func (in *installer) removeDroppedFromJoin() {
+	if in.restoration == nil {
 		return
 	}
-	for _, m := range s.machines {
+	for _, m := range in.machines {
 		if m.node == nil || m.becomesNode() {
 			continue
 		}
-		peers := slices.DeleteFunc(s.plan.Addresses(), func(address string) bool { return address == m.node.Address() })
-		for _, dropped := range s.restoration.dropped {
-			if err := m.remote.RemoveFromJoin(s.pins, m.node.Name, dropped.Address(), peers); err != nil {
-				s.PrintStatus("warning: %v\n  Take %s out of join in its /etc/weir/node.yaml yourself", m.describeError(err), dropped.Address())
+		peers := slices.DeleteFunc(in.plan.Addresses(), func(address string) bool { return address == m.node.Address() })
+		for _, dropped := range in.restoration.dropped {
+			if err := m.remote.RemoveFromJoin(in.pins, m.node.Name, dropped.Address(), peers); err != nil {
+				in.PrintStatus("warning: %v\n  Take %s out of join in its /etc/weir/node.yaml yourself", m.describeError(err), dropped.Address())
 			}
 		}
 	}
 }
 
 // rewriteNodeFiles brings the files for weir setup apply up to date with the nodes that were dropped.
-func (s *installer) rewriteNodeFiles() error {
-	for _, n := range s.restoration.dropped {
-		if err := removeIfExists(s.dir.nodeFile(n)); err != nil {
+func (in *installer) rewriteNodeFiles() error {
+	for _, n := range in.restoration.dropped {
+		if err := removeIfExists(in.dir.nodeFile(n)); err != nil {
 			return err
 		}
 	}
-	return s.dir.writePlan(s.plan)
+	return in.dir.writePlan(in.plan)
 }
 
 // connectAsNode returns a client that authenticates with a node's certificate, because empty nodes
 // do not know any capability.
-func (s *installer) connectAsNode(addresses []string, retryFor time.Duration) (*client.Client, error) {
-	hasKeys := func(m *sshMachine) bool { return m.node != nil && !slices.Contains(s.added, *m.node) }
+func (in *installer) connectAsNode(addresses []string, retryFor time.Duration) (*client.Client, error) {
+	hasKeys := func(m *sshMachine) bool { return m.node != nil && !slices.Contains(in.added, *m.node) }
 	// dropUnnamedNodes has checked that at least one named node is not new, and so has keys.
-	node := s.machines[slices.IndexFunc(s.machines, hasKeys)].node
-	return tlsdir.ClientAsNode(s.Env, s.dir.tlsDir(*node), addresses, retryFor)
+	node := in.machines[slices.IndexFunc(in.machines, hasKeys)].node
+	return tlsdir.ClientAsNode(in.Env, in.dir.tlsDir(*node), addresses, retryFor)
 }
 
 // refuseAnsweringCluster returns an error if any node that may have data still answers. Empty nodes
 // may answer, and may even have formed a cluster, as they do after an interrupted run.
-func (s *installer) refuseAnsweringCluster(ctx context.Context) error {
-	r := s.restoration
+func (in *installer) refuseAnsweringCluster(ctx context.Context) error {
+	r := in.restoration
 	slices.Sort(r.oldAddresses)
-	cl, err := s.connectAsNode(slices.Compact(r.oldAddresses), s.Wait)
+	cl, err := in.connectAsNode(slices.Compact(r.oldAddresses), in.Wait)
 	if err != nil {
 		return err
 	}
@@ -150,7 +150,7 @@ func (s *installer) refuseAnsweringCluster(ctx context.Context) error {
 			continue
 		}
 		id := report.Status.ClusterId
-		if !isEmpty[id] && (id == r.Header.ClusterId || !s.isClusterEmpty(ctx, report.Address)) {
+		if !isEmpty[id] && (id == r.Header.ClusterId || !in.isClusterEmpty(ctx, report.Address)) {
 			return cmdenv.UsageError("nothing has been changed, because a cluster still answers: node %s at %s\n"+
 				"  To take a running cluster back to a snapshot, use `weir snapshot restore`.\n"+
 				"  If some nodes still have their data, recover them: see docs/operate/recover.md.\n"+
@@ -167,8 +167,8 @@ func (s *installer) refuseAnsweringCluster(ctx context.Context) error {
 const emptyClusterTimeout = 30 * time.Second
 
 // isClusterEmpty reports whether the cluster of the node at an address is known to be empty.
-func (s *installer) isClusterEmpty(ctx context.Context, address string) bool {
-	cl, err := s.connectAsNode([]string{address}, min(s.Wait, emptyClusterTimeout))
+func (in *installer) isClusterEmpty(ctx context.Context, address string) bool {
+	cl, err := in.connectAsNode([]string{address}, min(in.Wait, emptyClusterTimeout))
 	if err != nil {
 		return false
 	}
@@ -178,8 +178,8 @@ func (s *installer) isClusterEmpty(ctx context.Context, address string) bool {
 }
 
 // checkRestoreMachine refuses a node that may have data, or whose weir could not read the snapshot.
-func (s *installer) checkRestoreMachine(m *sshMachine) error {
-	r := s.restoration
+func (in *installer) checkRestoreMachine(m *sshMachine) error {
+	r := in.restoration
 	if r == nil || m.node == nil {
 		return nil
 	}
@@ -187,9 +187,9 @@ func (s *installer) checkRestoreMachine(m *sshMachine) error {
 		return errors.New("it has a node's data, which may be newer than the snapshot: start weir-server there, and see docs/operate/recover.md. " +
 			"To give that data up, move the content of its data directory away")
 	}
-	if m.becomesNode() && m.zone == "" && len(s.listSnapshotZones()) > 0 {
+	if m.becomesNode() && m.zone == "" && len(in.listSnapshotZones()) > 0 {
 		return fmt.Errorf("it needs a zone, since the lost cluster had zones (%s): add --zone ZONE=%s",
-			ui.Clean(strings.Join(s.listSnapshotZones(), ", ")), m.Text)
+			ui.Clean(strings.Join(in.listSnapshotZones(), ", ")), m.Text)
 	}
 	level, err := m.remote.ReadPreparedLevel()
 	if err == nil && level < r.Header.FeatureLevel {
@@ -199,11 +199,11 @@ func (s *installer) checkRestoreMachine(m *sshMachine) error {
 }
 
 // listSnapshotZones returns the sorted zones of the lost cluster.
-func (s *installer) listSnapshotZones() (zones []string) {
-	if s.restoration == nil {
+func (in *installer) listSnapshotZones() (zones []string) {
+	if in.restoration == nil {
 		return nil
 	}
-	for _, role := range s.restoration.State.Autopilot().GetRoles() {
+	for _, role := range in.restoration.State.Autopilot().GetRoles() {
 		if role.Zone != "" {
 			zones = append(zones, role.Zone)
 		}
@@ -213,38 +213,38 @@ func (s *installer) listSnapshotZones() (zones []string) {
 }
 
 // startRestoredNodes starts the nodes as a new cluster, and restores the snapshot.
-func (s *installer) startRestoredNodes(ctx context.Context, f finisher, nodes []*sshMachine, start func(*sshMachine) (string, error)) error {
-	err := s.runOnMachines(nodes, func(m *sshMachine) (said string, err error) {
-		err = m.remote.AllowBootstrap(s.plan.Addresses())
+func (in *installer) startRestoredNodes(ctx context.Context, f finisher, nodes []*sshMachine, start func(*sshMachine) (string, error)) error {
+	err := in.runOnMachines(nodes, func(m *sshMachine) (output string, err error) {
+		err = m.remote.AllowBootstrap(in.plan.Addresses())
 		if err == nil {
-			said, err = start(m)
+			output, err = start(m)
 		}
-		return said, errors.Join(err, m.remote.EndBootstrap())
+		return output, errors.Join(err, m.remote.EndBootstrap())
 	})
 	if err != nil {
 		return withRepeatAdvice(err)
 	}
-	f.nodes = s.plan.AllNodes()
+	f.nodes = in.plan.AllNodes()
 	if err := f.awaitNodes(ctx); err != nil {
 		return err
 	}
-	if err := s.restoreSnapshot(ctx, f); err != nil {
+	if err := in.restoreSnapshot(ctx, f); err != nil {
 		return err
 	}
-	admin, err := capability.Load(s.dir.adminFile())
+	admin, err := capability.Load(in.dir.adminFile())
 	if err != nil {
 		return err
 	}
-	if !slices.Equal(slices.Sorted(slices.Values(admin.Addrs())), slices.Sorted(slices.Values(s.plan.Addresses()))) {
-		refreshCapabilities(ctx, s.Env, s.dir, s.plan)
+	if !slices.Equal(slices.Sorted(slices.Values(admin.Addrs())), slices.Sorted(slices.Values(in.plan.Addresses()))) {
+		refreshCapabilities(ctx, in.Env, in.dir, in.plan)
 	}
 	return nil
 }
 
 // restoreSnapshot gives the new cluster its state, once the nodes have agreed on their feature level.
-func (s *installer) restoreSnapshot(ctx context.Context, f finisher) error {
-	r := s.restoration
-	cl, err := s.connectAsNode(s.plan.Addresses(), s.Wait)
+func (in *installer) restoreSnapshot(ctx context.Context, f finisher) error {
+	r := in.restoration
+	cl, err := in.connectAsNode(in.plan.Addresses(), in.Wait)
 	if err != nil {
 		return err
 	}
@@ -260,12 +260,12 @@ func (s *installer) restoreSnapshot(ctx context.Context, f finisher) error {
 	if err != nil {
 		return err
 	}
-	if err := r.RestoreIntoEmpty(ctx, s.Env, cl); err != nil {
+	if err := r.RestoreIntoEmpty(ctx, in.Env, cl); err != nil {
 		return withRepeatAdvice(fmt.Errorf("restore the snapshot: %w", err))
 	}
 	r.isDone = true
-	s.noteStateWithAdvice("the snapshot is restored", "leave out --restore and --yes from now on")
-	s.PrintStatus("restored the snapshot of %s", formatSnapshotTime(r.Header))
+	in.noteStateWithAdvice("the snapshot is restored", "leave out --restore and --yes from now on")
+	in.PrintStatus("restored the snapshot of %s", formatSnapshotTime(r.Header))
 	return nil
 }
 
@@ -273,11 +273,11 @@ func (s *installer) restoreSnapshot(ctx context.Context, f finisher) error {
 const returningWorkersTimeout = 45 * time.Second
 
 // awaitReturningWorker waits a while for any worker of the pool, so that the test build can run.
-func (s *installer) awaitReturningWorker(ctx context.Context, f finisher, admin *client.Client) {
+func (in *installer) awaitReturningWorker(ctx context.Context, f finisher, admin *client.Client) {
 	f.wait = min(f.wait, returningWorkersTimeout)
 	// Ignore a timeout: testCluster reports it if no worker has reconnected.
 	_ = f.awaitStep(ctx, "a worker", func() []string {
-		list, err := admin.Admin().ListWorkers(ctx, &pb.ListWorkersRequest{Pool: s.Pool})
+		list, err := admin.Admin().ListWorkers(ctx, &pb.ListWorkersRequest{Pool: in.Pool})
 		isConnected := func(w *pb.Worker) bool { return w.Connected }
 		if err == nil && (len(list.Workers) == 0 || slices.ContainsFunc(list.Workers, isConnected)) {
 			return nil

@@ -15,30 +15,30 @@ import (
 
 // confirmRestore describes the effects of the restore, and asks the user to confirm that the old
 // nodes are switched off. weir cannot check that itself.
-func (s *installer) confirmRestore() error {
-	r := s.restoration
+func (in *installer) confirmRestore() error {
+	r := in.restoration
 	if r == nil {
 		return nil
 	}
-	age := s.Now().Sub(time.UnixMilli(r.Header.SavedMs)).Round(time.Second)
-	s.AnnounceRisk(fmt.Sprintf("This restores the snapshot of %s (%v old) onto %s. All that has happened since is lost.",
-		formatSnapshotTime(r.Header), age, joinNodeNames(s.plan.AllNodes())))
-	for _, effect := range s.listRestoreEffects() {
-		fmt.Fprintf(s.Stderr, "  - %s\n", strings.Join(ui.Wrap(ui.Clean(effect), 74), "\n    "))
+	age := in.Now().Sub(time.UnixMilli(r.Header.SavedMs)).Round(time.Second)
+	in.AnnounceRisk(fmt.Sprintf("This restores the snapshot of %s (%v old) onto %s. All that has happened since is lost.",
+		formatSnapshotTime(r.Header), age, joinNodeNames(in.plan.AllNodes())))
+	for _, effect := range in.listRestoreEffects() {
+		fmt.Fprintf(in.Stderr, "  - %s\n", strings.Join(ui.Wrap(ui.Clean(effect), 74), "\n    "))
 	}
-	s.AnnounceRisk("No old node answers here, but the old nodes may only be cut off. Then two clusters would run the same jobs. " +
+	in.AnnounceRisk("No old node answers here, but the old nodes may only be cut off. Then two clusters would run the same jobs. " +
 		"Go on only if all old nodes are off, and will not start again with their data.")
-	if !s.Yes && !s.AskToGoOn() {
+	if !in.Yes && !in.AskToGoOn() {
 		return cmdenv.UsageError("nothing has been changed: the answer was not yes; --yes confirms that the old nodes are off")
 	}
 	return nil
 }
 
 // listRestoreEffects returns what the operator must know before the restore.
-func (s *installer) listRestoreEffects() []string {
-	r := s.restoration
+func (in *installer) listRestoreEffects() []string {
+	r := in.restoration
 	settings := "The nodes get the settings above, which are as old as the snapshot: repeat later changes in /etc/weir."
-	if len(s.lastSettings) == 0 {
+	if len(in.lastSettings) == 0 {
 		settings = "The snapshot lacks the nodes' settings. A new machine gets the usual node.yaml, " +
 			"and keeps its backups on its own disk: repeat your changes in /etc/weir."
 	}
@@ -49,7 +49,7 @@ func (s *installer) listRestoreEffects() []string {
 		settings,
 	}
 	for b := range r.State.Bundles("") {
-		if (b.InBucket || b.LeavesBucket) && slices.ContainsFunc(s.machines, (*sshMachine).isNodeWithoutBucket) {
+		if (b.InBucket || b.LeavesBucket) && slices.ContainsFunc(in.machines, (*sshMachine).isNodeWithoutBucket) {
 			effects = append(effects, "The cluster has files in a bucket. They come back when you set files-bucket on all nodes, and restart them.")
 			break
 		}

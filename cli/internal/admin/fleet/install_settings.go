@@ -27,8 +27,8 @@ func fetchLastSettings(ctx context.Context, cl health.Cluster) []*pb.NodeSetting
 	return recorded.GetLastSettings()
 }
 
-func (s *installer) isNodeWithoutRecord(m *sshMachine) bool {
-	return m.becomesNode() && setup.FindRecord(s.lastSettings, m.node.Name) == nil
+func (in *installer) isNodeWithoutRecord(m *sshMachine) bool {
+	return m.becomesNode() && setup.FindRecord(in.lastSettings, m.node.Name) == nil
 }
 
 func (m *sshMachine) isNodeWithoutBucket() bool { return m.node != nil && !m.carried.UsesBucket }
@@ -37,15 +37,15 @@ func (m *sshMachine) lacksBucketKeys() bool { return m.carried.LacksBucketKeys }
 
 // planSettings chooses the settings of the machines that become nodes, and shows them. In a restore it also checks
 // those of the other named nodes.
-func (s *installer) planSettings(ctx context.Context, machines []*sshMachine) error {
-	if len(s.members)+len(s.lastSettings) == 0 { // a new cluster, or a snapshot without settings
+func (in *installer) planSettings(ctx context.Context, machines []*sshMachine) error {
+	if len(in.members)+len(in.lastSettings) == 0 { // a new cluster, or a snapshot without settings
 		return nil
 	}
 	var nodes []*sshMachine
 	var replaced []string
 	for _, m := range machines {
 		switch {
-		case m.node != nil && s.restoration != nil:
+		case m.node != nil && in.restoration != nil:
 			nodes = append(nodes, m)
 		case m.becomesNode():
 			nodes = append(nodes, m)
@@ -54,25 +54,25 @@ func (s *installer) planSettings(ctx context.Context, machines []*sshMachine) er
 	}
 	headings := make([]string, len(nodes))
 	for i, m := range nodes {
-		m.carried, headings[i] = s.chooseSettings(*m.node, replaced)
+		m.carried, headings[i] = in.chooseSettings(*m.node, replaced)
 		if err := m.carried.FitMachine(m.remote.Shell(), m.zone); err != nil {
 			return m.describeError(err)
 		}
 	}
 	// A restore must work even if the bucket is lost too. But transfers fail if only some nodes have the bucket.
-	if i := slices.IndexFunc(nodes, (*sshMachine).lacksBucketKeys); i >= 0 && s.restoration != nil {
+	if i := slices.IndexFunc(nodes, (*sshMachine).lacksBucketKeys); i >= 0 && in.restoration != nil {
 		for _, m := range nodes {
 			m.carried.LeaveOutFilesBucket(fmt.Sprintf("all nodes need keys for it, and %s has none", nodes[i].node.Name))
 		}
 	}
 	// Release 0.7.0 copied the bucket from the node.yaml of a running node, and the new node failed to start unless it
 	// found keys. In all other cases its node started without the bucket, so set-up only warns.
-	needsBucket := s.restoration == nil && slices.ContainsFunc(nodes, (*sshMachine).lacksBucketKeys) && s.hasPeerWithBucket(ctx)
+	needsBucket := in.restoration == nil && slices.ContainsFunc(nodes, (*sshMachine).lacksBucketKeys) && in.hasPeerWithBucket(ctx)
 	for i, m := range nodes {
 		if needsBucket {
 			m.carried.TrustDropIns()
 		}
-		showSettings(s.Env, headings[i], m.carried, s.plan.Profile)
+		showSettings(in.Env, headings[i], m.carried, in.plan.Profile)
 	}
 	if needsBucket {
 		return refuseMissingBucketKeys(nodes)
@@ -101,18 +101,18 @@ func refuseMissingBucketKeys(nodes []*sshMachine) error {
 }
 
 // chooseSettings returns a new node's settings, and a heading that says where they come from.
-func (s *installer) chooseSettings(n setup.Node, replaced []string) (_ setup.Carried, heading string) {
-	isRecorded := setup.FindRecord(s.lastSettings, n.Name) != nil
+func (in *installer) chooseSettings(n setup.Node, replaced []string) (_ setup.Carried, heading string) {
+	isRecorded := setup.FindRecord(in.lastSettings, n.Name) != nil
 	ofOthers := fmt.Sprintf("node %s gets the settings that hold for all nodes", n.Name)
 	switch {
 	case isRecorded:
-		return setup.ChooseSettings(n.Name, s.lastSettings, replaced), describeRecord(n.Name, s.lastSettings)
-	case s.restoration != nil:
-		return setup.ChooseSettings(n.Name, s.lastSettings, replaced), ofOthers
-	case slices.Contains(s.added, n):
-		return s.inherited.node.CarryToNode(), ofOthers
+		return setup.ChooseSettings(n.Name, in.lastSettings, replaced), describeRecord(n.Name, in.lastSettings)
+	case in.restoration != nil:
+		return setup.ChooseSettings(n.Name, in.lastSettings, replaced), ofOthers
+	case slices.Contains(in.added, n):
+		return in.inherited.node.CarryToNode(), ofOthers
 	}
-	return s.inherited.node.CarryToNode(),
+	return in.inherited.node.CarryToNode(),
 		fmt.Sprintf("the cluster has not told what settings node %s had, so it gets only those that hold for all nodes", n.Name)
 }
 
@@ -167,15 +167,15 @@ func formatList(items []string) (text string) {
 
 // describeSettingsDoubts returns a warning if a new node's settings may not be what the operator wants, or else "".
 // A restore has a question of its own.
-func (s *installer) describeSettingsDoubts() string {
+func (in *installer) describeSettingsDoubts() string {
 	var names []string
-	for _, m := range s.machines {
+	for _, m := range in.machines {
 		isDoubtful := func(c setup.CarriedSetting) bool { return c.LeftOut != "" || c.Remark != "" }
 		if len(m.carried.Files) > 0 || slices.ContainsFunc(m.carried.Settings, isDoubtful) {
 			names = append(names, m.node.Name)
 		}
 	}
-	if len(names) == 0 || s.restoration != nil {
+	if len(names) == 0 || in.restoration != nil {
 		return ""
 	}
 	return fmt.Sprintf("Check the settings above: for %s, some are left out, or differ between the nodes.", strings.Join(names, ", "))

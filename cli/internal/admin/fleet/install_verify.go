@@ -18,55 +18,55 @@ import (
 
 // testCluster checks that the named workers have connected to the cluster. They have already passed
 // their self-tests. It then runs a test build as a client, unless the build would have to wait.
-func (s *installer) testCluster(ctx context.Context, f finisher, admin *client.Client) error {
-	if s.restoration != nil {
-		s.awaitReturningWorker(ctx, f, admin)
+func (in *installer) testCluster(ctx context.Context, f finisher, admin *client.Client) error {
+	if in.restoration != nil {
+		in.awaitReturningWorker(ctx, f, admin)
 	}
-	workers, err := s.awaitNamedWorkers(ctx, f, admin)
+	workers, err := in.awaitNamedWorkers(ctx, f, admin)
 	if err != nil {
 		return err
 	}
-	if len(s.Workers) == 0 && !slices.ContainsFunc(workers, func(w *pb.Worker) bool { return w.Connected }) {
+	if len(in.Workers) == 0 && !slices.ContainsFunc(workers, func(w *pb.Worker) bool { return w.Connected }) {
 		advice := " Add one with --worker."
-		if s.restoration != nil && len(workers) > 0 {
+		if in.restoration != nil && len(workers) > 0 {
 			advice = "\nWorkers that run reconnect by themselves; `weir worker list` shows them."
 		}
-		fmt.Fprintf(s.Stdout, "The nodes work, but no worker is ready for a test build.%s\n", advice)
+		fmt.Fprintf(in.Stdout, "The nodes work, but no worker is ready for a test build.%s\n", advice)
 		return nil
 	}
-	if err := s.checkTeams(workers); err != nil {
+	if err := in.checkTeams(workers); err != nil {
 		return err
 	}
-	whyUntested, err := s.testAsClient(ctx, f, admin)
+	whyUntested, err := in.testAsClient(ctx, f, admin)
 	if err != nil {
 		return err
 	}
 	for _, w := range workers {
-		if s.isNamedWorker(w.Name) {
-			s.describeWorker(w)
+		if in.isNamedWorker(w.Name) {
+			in.describeWorker(w)
 		}
 	}
 	if whyUntested != "" {
-		fmt.Fprintf(s.Stdout, "The machines are set up, and have passed their tests. No test build has\npassed as a client, because %s.\n", whyUntested)
+		fmt.Fprintf(in.Stdout, "The machines are set up, and have passed their tests. No test build has\npassed as a client, because %s.\n", whyUntested)
 		return nil
 	}
 	f.printFirstCommands()
 	return nil
 }
 
-func (s *installer) isNamedWorker(name string) bool {
-	return slices.ContainsFunc(s.machines, func(m *sshMachine) bool { return m.workerName == name })
+func (in *installer) isNamedWorker(name string) bool {
+	return slices.ContainsFunc(in.machines, func(m *sshMachine) bool { return m.workerName == name })
 }
 
 // awaitNamedWorkers returns all workers of the pool once the named ones are connected.
-func (s *installer) awaitNamedWorkers(ctx context.Context, f finisher, admin *client.Client) (workers []*pb.Worker, err error) {
+func (in *installer) awaitNamedWorkers(ctx context.Context, f finisher, admin *client.Client) (workers []*pb.Worker, err error) {
 	err = f.awaitStep(ctx, "the workers", func() (problems []string) {
-		list, err := admin.Admin().ListWorkers(ctx, &pb.ListWorkersRequest{Pool: s.Pool})
+		list, err := admin.Admin().ListWorkers(ctx, &pb.ListWorkersRequest{Pool: in.Pool})
 		if err != nil {
 			return []string{client.Message(err)}
 		}
 		workers = list.Workers
-		for _, m := range s.machines {
+		for _, m := range in.machines {
 			if m.workerName != "" && !slices.ContainsFunc(workers, func(w *pb.Worker) bool { return w.Name == m.workerName && w.Connected }) {
 				problems = append(problems, ui.Clean(fmt.Sprintf("%s is not connected: read `journalctl -u weir-worker` on %s", m.workerName, m.Text)))
 			}
@@ -81,15 +81,15 @@ const testBuildWaitLimit = 5 * time.Second
 
 // testAsClient runs the test build. If the build is skipped, or fails for a reason unrelated to the
 // named machines, it returns the reason as whyUntested instead of an error.
-func (s *installer) testAsClient(ctx context.Context, f finisher, admin *client.Client) (whyUntested string, err error) {
-	pool, err := admin.Admin().GetPool(ctx, &pb.GetPoolRequest{Name: s.Pool})
+func (in *installer) testAsClient(ctx context.Context, f finisher, admin *client.Client) (whyUntested string, err error) {
+	pool, err := admin.Admin().GetPool(ctx, &pb.GetPoolRequest{Name: in.Pool})
 	switch {
 	case err != nil:
 		return "", err
 	case pool.Pause != nil:
-		return "pool " + s.Pool + " is paused", nil
+		return "pool " + in.Pool + " is paused", nil
 	case f.isRepeat && pool.FreeSlots == 0:
-		return "pool " + s.Pool + " has no free slot", nil
+		return "pool " + in.Pool + " has no free slot", nil
 	}
 	var waitLimit time.Duration
 	if f.isRepeat {
@@ -107,40 +107,40 @@ func (s *installer) testAsClient(ctx context.Context, f finisher, admin *client.
 		return "the cluster has refused it: " + ui.Clean(client.Message(err)), nil
 	case f.isRepeat && job != nil && len(attempts) == 0:
 		return fmt.Sprintf("it got no slot within %v", waitLimit), nil
-	case len(attempts) > 0 && !s.isNamedWorker(attempts[len(attempts)-1].Worker):
-		s.PrintStatus("warning: %v", err)
+	case len(attempts) > 0 && !in.isNamedWorker(attempts[len(attempts)-1].Worker):
+		in.PrintStatus("warning: %v", err)
 		return "it has failed on another worker", nil
 	}
 	return "", err
 }
 
-func (s *installer) describeWorker(w *pb.Worker) {
+func (in *installer) describeWorker(w *pb.Worker) {
 	apart := "does not keep clients apart (see --teams)"
 	if w.ClientIsolation != nil && len(w.ClientIsolation.Gaps) == 0 {
 		apart = "keeps clients apart"
 	}
-	s.PrintStatus("worker %s takes %s jobs, and %s", w.Name, ui.Clean(strings.Join(kindname.FormatAll(w.Kinds), ", ")), apart)
+	in.PrintStatus("worker %s takes %s jobs, and %s", w.Name, ui.Clean(strings.Join(kindname.FormatAll(w.Kinds), ", ")), apart)
 	if w.Pause != nil {
-		s.PrintStatus("warning: worker %s is paused: `weir worker unpause %s %[1]s` lets it take jobs", w.Name, w.Pool)
+		in.PrintStatus("warning: worker %s is paused: `weir worker unpause %s %[1]s` lets it take jobs", w.Name, w.Pool)
 	}
 }
 
 // checkTeams checks that all workers isolate clients from each other, if the plan has --teams. A
 // worker that does not is an error if the command line names it or has --teams. Otherwise it causes
 // only a warning.
-func (s *installer) checkTeams(workers []*pb.Worker) error {
+func (in *installer) checkTeams(workers []*pb.Worker) error {
 	var errs []error
 	for _, w := range workers {
 		keepsClientsApart := w.ClientIsolation != nil && len(w.ClientIsolation.Gaps) == 0
-		if !s.plan.Teams || !w.Connected || keepsClientsApart {
+		if !in.plan.Teams || !w.Connected || keepsClientsApart {
 			continue
 		}
 		err := cmdenv.UsageError("worker %s does not keep clients apart, and `weir worker show %s %[1]s` says why: "+
-			"name it with --worker, or set `teams: true` and restart weir-worker there", w.Name, s.Pool)
-		if s.Teams || s.isNamedWorker(w.Name) {
+			"name it with --worker, or set `teams: true` and restart weir-worker there", w.Name, in.Pool)
+		if in.Teams || in.isNamedWorker(w.Name) {
 			errs = append(errs, err)
 		} else {
-			s.PrintStatus("warning: %v", err)
+			in.PrintStatus("warning: %v", err)
 		}
 	}
 	return errors.Join(errs...)

@@ -18,8 +18,8 @@ import (
 )
 
 // planZones assigns the zones given with --zone to the nodes on the command line.
-func (s *installer) planZones() error {
-	for _, text := range s.Zones {
+func (in *installer) planZones() error {
+	for _, text := range in.Zones {
 		zone, names, _ := strings.Cut(text, "=")
 		if names == "" {
 			return fmt.Errorf("--zone %s: name the zone and its nodes, as in --zone fra=n1,n2", text)
@@ -28,20 +28,20 @@ func (s *installer) planZones() error {
 			return fmt.Errorf("--zone %s: %w", text, err)
 		}
 		for name := range strings.SplitSeq(names, ",") {
-			i := slices.IndexFunc(s.machines, func(m *sshMachine) bool {
-				return m.node != nil && (m.Text == s.SSHUser.addTo(name) || m.node.Name == name)
+			i := slices.IndexFunc(in.machines, func(m *sshMachine) bool {
+				return m.node != nil && (m.Text == in.SSHUser.addTo(name) || m.node.Name == name)
 			})
 			switch {
 			case i < 0:
 				return fmt.Errorf("--zone %s: %q is not a node on this command line; workers need no zone", text, name)
-			case s.machines[i].zone != "":
+			case in.machines[i].zone != "":
 				return fmt.Errorf("--zone names %s twice: a node is in one zone", name)
 			}
-			s.machines[i].zone = zone
+			in.machines[i].zone = zone
 		}
 	}
-	for _, m := range s.machines {
-		needsZone := s.isNewPlan && len(s.Zones) > 0 && m.node != nil
+	for _, m := range in.machines {
+		needsZone := in.isNewPlan && len(in.Zones) > 0 && m.node != nil
 		if needsZone && m.zone == "" {
 			return fmt.Errorf("%s has no zone: name every node in a --zone", m.Text)
 		}
@@ -70,33 +70,33 @@ func fetchLastZones(ctx context.Context, cl health.Cluster) map[string]string {
 // learnZones asks the leader for the nodes' zones, since it also knows those of nodes that are down or were removed.
 // Without a leader, only the zones of the nodes that answer are known. describeZoneDoubts warns about any node that
 // ends up without a zone.
-func (s *installer) learnZones(ctx context.Context, cl health.Cluster, reports []client.NodeReport) {
-	s.lastZones = map[string]string{}
-	if !s.hadNoMajority {
-		s.lastZones = fetchLastZones(ctx, cl)
+func (in *installer) learnZones(ctx context.Context, cl health.Cluster, reports []client.NodeReport) {
+	in.lastZones = map[string]string{}
+	if !in.hadNoMajority {
+		in.lastZones = fetchLastZones(ctx, cl)
 	}
 	for _, r := range reports {
 		if r.Status.GetZone() != "" {
 			// Prefer the node's own report, because the leader may not have recorded a change of
 			// zone yet.
-			s.lastZones[r.Status.Name] = r.Status.Zone
+			in.lastZones[r.Status.Name] = r.Status.Zone
 		}
 	}
 }
 
 // chooseZone decides a node's zone. A new machine gets the zone given with --zone, or else the last zone
 // of its name. An existing node keeps its zone.
-func (s *installer) chooseZone(m *sshMachine) error {
+func (in *installer) chooseZone(m *sshMachine) error {
 	if m.node == nil {
 		return nil
 	}
 	name := m.node.Name
 	switch {
-	case m.becomesNode() && m.zone == "" && s.lastZones[name] != "":
-		m.zone = s.lastZones[name]
-		s.PrintStatus(lastZoneNotice, name, ui.Clean(m.zone))
+	case m.becomesNode() && m.zone == "" && in.lastZones[name] != "":
+		m.zone = in.lastZones[name]
+		in.PrintStatus(lastZoneNotice, name, ui.Clean(m.zone))
 	case m.becomesNode():
-	case m.zone == "" || m.zone == m.identity.Zone || m.zone == s.lastZones[name]:
+	case m.zone == "" || m.zone == m.identity.Zone || m.zone == in.lastZones[name]:
 		m.zone = m.identity.Zone
 	default:
 		return fmt.Errorf("it is a node already, and not in zone %s: set `zone: "+
@@ -107,12 +107,12 @@ func (s *installer) chooseZone(m *sshMachine) error {
 }
 
 // listZones returns the zones that the cluster has before this run, sorted.
-func (s *installer) listZones() []string {
-	zones := s.listSnapshotZones()
-	for _, m := range s.members {
-		zones = append(zones, s.lastZones[m.Name])
+func (in *installer) listZones() []string {
+	zones := in.listSnapshotZones()
+	for _, m := range in.members {
+		zones = append(zones, in.lastZones[m.Name])
 	}
-	for _, m := range s.machines {
+	for _, m := range in.machines {
 		zones = append(zones, m.identity.Zone)
 	}
 	slices.Sort(zones)
@@ -122,18 +122,18 @@ func (s *installer) listZones() []string {
 // describeZoneDoubts returns a warning about new nodes that are put in a new zone, whose name may
 // be a typo, or that get no zone although other nodes have one. It returns "" if there are no such
 // nodes.
-func (s *installer) describeZoneDoubts() string {
-	zones := s.listZones()
+func (in *installer) describeZoneDoubts() string {
+	zones := in.listZones()
 	if len(zones) == 0 {
 		return ""
 	}
 	var doubts []string
-	for _, m := range s.machines {
+	for _, m := range in.machines {
 		switch {
 		case !m.becomesNode() || slices.Contains(zones, m.zone):
 		case m.zone == "":
 			doubts = append(doubts, fmt.Sprintf("Node %s gets no zone, although others have one: add --zone ZONE=%s.", m.node.Name, m.Text))
-		case m.zone != s.lastZones[m.node.Name]:
+		case m.zone != in.lastZones[m.node.Name]:
 			doubts = append(doubts, fmt.Sprintf("Node %s begins the new zone %s.", m.node.Name, m.zone))
 		}
 	}
@@ -145,7 +145,7 @@ func (s *installer) describeZoneDoubts() string {
 
 // checkTakesZone returns an error if a new node should get a zone, but the weir on its machine is
 // too old to configure one.
-func (s *installer) checkTakesZone(m *sshMachine) error {
+func (in *installer) checkTakesZone(m *sshMachine) error {
 	if !m.becomesNode() || m.zone == "" || m.remote.TakesZones() {
 		return nil
 	}
@@ -155,15 +155,15 @@ func (s *installer) checkTakesZone(m *sshMachine) error {
 
 // measureRoundTrips has each new node measure the round-trip times to the other nodes. It prints
 // the longest time, and returns a warning if that is too long for the cluster's timing profile.
-func (s *installer) measureRoundTrips() (warning string, err error) {
-	files, err := s.draftFiles()
+func (in *installer) measureRoundTrips() (warning string, err error) {
+	files, err := in.draftFiles()
 	if err != nil {
 		return "", err
 	}
 	var mu sync.Mutex
 	var longest setup.RoundTrip
-	nodes := slices.DeleteFunc(slices.Clone(s.machines), func(m *sshMachine) bool { return !m.becomesNode() })
-	err = s.runOnMachines(nodes, func(m *sshMachine) (string, error) {
+	nodes := slices.DeleteFunc(slices.Clone(in.machines), func(m *sshMachine) bool { return !m.becomesNode() })
+	err = in.runOnMachines(nodes, func(m *sshMachine) (string, error) {
 		trips, err := m.remote.MeasureRoundTrips(files.nodes[m.node.Name])
 		mu.Lock()
 		defer mu.Unlock()
@@ -177,15 +177,15 @@ func (s *installer) measureRoundTrips() (warning string, err error) {
 	if err != nil || longest.Time == 0 {
 		return "", err
 	}
-	s.PrintStatus("the longest round trip between nodes takes %s", ui.Clean(longest.String()))
-	return s.adviseOnProfile(longest.Time), nil
+	in.PrintStatus("the longest round trip between nodes takes %s", ui.Clean(longest.String()))
+	return in.adviseOnProfile(longest.Time), nil
 }
 
 // adviseOnProfile returns a warning if roundTrip is too long for the cluster's timing profile, or
 // else "".
-func (s *installer) adviseOnProfile(roundTrip time.Duration) string {
-	profile := s.plan.Profile
-	for _, m := range s.machines {
+func (in *installer) adviseOnProfile(roundTrip time.Duration) string {
+	profile := in.plan.Profile
+	for _, m := range in.machines {
 		profile = cmp.Or(m.carried.Profile(), profile)
 	}
 	better, ok := setup.ChooseProfile(roundTrip)
@@ -194,7 +194,7 @@ func (s *installer) adviseOnProfile(roundTrip time.Duration) string {
 		return "No profile is made for such round trips: expect needless elections, and slow commands."
 	case setup.ProfileSuits(profile, roundTrip):
 		return ""
-	case s.isNewPlan:
+	case in.isNewPlan:
 		return fmt.Sprintf("That is too long for profile %s, and would cause needless elections: use --profile %s.", profile, better)
 	}
 	return fmt.Sprintf("That is too long for profile %s, and would cause needless elections: "+
@@ -203,33 +203,33 @@ func (s *installer) adviseOnProfile(roundTrip time.Duration) string {
 }
 
 // reportZones says which zones the cluster could lose, once the leader has had time to spread the votes.
-func (s *installer) reportZones(ctx context.Context, admin health.Cluster) {
-	if !slices.ContainsFunc(s.machines, func(m *sshMachine) bool { return m.zone != "" }) {
+func (in *installer) reportZones(ctx context.Context, admin health.Cluster) {
+	if !slices.ContainsFunc(in.machines, func(m *sshMachine) bool { return m.zone != "" }) {
 		return
 	}
-	f := finisher{Env: s.Env, wait: min(s.Wait, time.Minute)}
+	f := finisher{Env: in.Env, wait: min(in.Wait, time.Minute)}
 	// Ignore a timeout: the report printed below shows what is still wrong.
 	_ = f.awaitStep(ctx, "autopilot", func() (problems []string) {
 		report, _ := admin.Members().GetAutopilot(ctx, &pb.GetAutopilotRequest{})
 		for _, m := range report.GetMembers() {
 			isKnown := m.Role.GetZone() != "" && (m.Stable || len(report.ZoneTolerance.GetNotSurvived()) == 0)
-			if s.isNamedNodeWithZone(m.Name) && !isKnown {
+			if in.isNamedNodeWithZone(m.Name) && !isKnown {
 				problems = append(problems, ui.Clean(m.Name)+" is not stable yet")
 			}
 		}
 		return problems
 	})
-	s.Connect = s.dir.adminFile() // for members whose addresses are not in admin's capability
-	report, err := health.FetchAutopilotStatus(ctx, s.Env, admin)
+	in.Connect = in.dir.adminFile() // for members whose addresses are not in admin's capability
+	report, err := health.FetchAutopilotStatus(ctx, in.Env, admin)
 	if err != nil {
-		s.PrintStatus("warning: cannot tell which zones the cluster could lose: %v", err)
+		in.PrintStatus("warning: cannot tell which zones the cluster could lose: %v", err)
 		return
 	}
 	for _, text := range health.DescribeZoneTolerance(report.GetZoneTolerance()) {
-		fmt.Fprintln(s.Stdout, strings.Join(ui.Wrap(text, 80), "\n"))
+		fmt.Fprintln(in.Stdout, strings.Join(ui.Wrap(text, 80), "\n"))
 	}
 }
 
-func (s *installer) isNamedNodeWithZone(name string) bool {
-	return slices.ContainsFunc(s.machines, func(m *sshMachine) bool { return m.zone != "" && m.node.Name == name })
+func (in *installer) isNamedNodeWithZone(name string) bool {
+	return slices.ContainsFunc(in.machines, func(m *sshMachine) bool { return m.zone != "" && m.node.Name == name })
 }

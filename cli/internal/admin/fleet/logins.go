@@ -73,31 +73,31 @@ type loginResult struct {
 // openMachine logs in to a machine, and reads its roles in the cluster. The result is cached for
 // each destination, because a login may need a password or take a long time. endMaintenance logs
 // out.
-func (s *maintenance) openMachine(ctx context.Context, login string) (*memberMachine, error) {
-	result, ok := s.loginResults[login]
+func (mt *maintenance) openMachine(ctx context.Context, login string) (*memberMachine, error) {
+	result, ok := mt.loginResults[login]
 	if !ok {
-		result.machine, result.err = s.tryLogin(ctx, login)
-		s.loginResults[login] = result
+		result.machine, result.err = mt.tryLogin(ctx, login)
+		mt.loginResults[login] = result
 	}
 	return result.machine, result.err
 }
 
-func (s *maintenance) tryLogin(ctx context.Context, login string) (*memberMachine, error) {
-	d, err := s.lookUp(ctx, login)
+func (mt *maintenance) tryLogin(ctx context.Context, login string) (*memberMachine, error) {
+	d, err := mt.lookUp(ctx, login)
 	if err != nil {
 		return nil, err
 	}
-	s.PrintStatus("logging in to %s", ui.Clean(login))
+	mt.PrintStatus("logging in to %s", ui.Clean(login))
 	m := &memberMachine{login: login, sshHost: d.HostName}
-	if m.remote, err = s.logIn(ctx, d); err != nil {
+	if m.remote, err = mt.logIn(ctx, d); err != nil {
 		return nil, m.describeError(err)
 	}
-	if m.identity, err = m.remote.ReadIdentity(s.pins); err != nil {
+	if m.identity, err = m.remote.ReadIdentity(mt.pins); err != nil {
 		m.remote.Close()
 		return nil, m.describeError(err)
 	}
-	if s.findsOutdatedWorkers && m.identity.Worker == "" {
-		s.recognizeOutdatedWorker(m)
+	if mt.findsOutdatedWorkers && m.identity.Worker == "" {
+		mt.recognizeOutdatedWorker(m)
 	}
 	return m, nil
 }

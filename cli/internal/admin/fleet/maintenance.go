@@ -73,30 +73,30 @@ func beginMaintenance(ctx context.Context, e *cmdenv.Env, o MaintenanceOptions) 
 	return &maintenance{Env: e, openedCluster: c, MaintenanceOptions: o, loginResults: map[string]loginResult{}}, nil
 }
 
-func (s *maintenance) endMaintenance() {
+func (mt *maintenance) endMaintenance() {
 	var closing sync.WaitGroup
-	for _, result := range s.loginResults {
+	for _, result := range mt.loginResults {
 		if result.err == nil {
 			closing.Go(result.machine.remote.Close)
 		}
 	}
 	closing.Wait()
-	s.openedCluster.Close()
+	mt.openedCluster.Close()
 }
 
 // listClusterHosts returns the machines of these members and workers. Without members, as when no node
 // answers, it takes the plan's nodes.
-func (s *maintenance) listClusterHosts(members []*pb.Member, workers []*pb.Worker) []setup.Host {
+func (mt *maintenance) listClusterHosts(members []*pb.Member, workers []*pb.Worker) []setup.Host {
 	if len(members) == 0 {
-		for _, n := range slices.Concat(s.plan.AllNodes(), s.plan.Others) {
+		for _, n := range slices.Concat(mt.plan.AllNodes(), mt.plan.Others) {
 			members = append(members, &pb.Member{Name: n.Name, Address: n.Address()})
 		}
 	}
-	hosts := s.plan.ListHosts(members, workers)
+	hosts := mt.plan.ListHosts(members, workers)
 	for i := range hosts {
 		h := &hosts[i]
 		if h.Node != nil && h.Member == nil {
-			s.PrintStatus("leaving out node %s, which is in the plan but not in the cluster", h.Node.Name)
+			mt.PrintStatus("leaving out node %s, which is in the plan but not in the cluster", h.Node.Name)
 			h.Node = nil
 		}
 		h.Workers = slices.DeleteFunc(h.Workers, func(w setup.HostWorker) bool { return w.Status == nil })
@@ -104,22 +104,22 @@ func (s *maintenance) listClusterHosts(members []*pb.Member, workers []*pb.Worke
 	return hosts
 }
 
-// logInToHosts logs in to the hosts and adds them to s.machines. It returns an error for each node
+// logInToHosts logs in to the hosts and adds them to mt.machines. It returns an error for each node
 // and worker that it did not reach. It logs in to one machine at a time, because ssh and sudo may
 // prompt the user.
-func (s *maintenance) logInToHosts(ctx context.Context, hosts []setup.Host) (missingNodes, missingWorkers []error, err error) {
-	for _, login := range s.Logins {
-		if err := s.logInToMachine(ctx, login, hosts); err != nil {
+func (mt *maintenance) logInToHosts(ctx context.Context, hosts []setup.Host) (missingNodes, missingWorkers []error, err error) {
+	for _, login := range mt.Logins {
+		if err := mt.logInToMachine(ctx, login, hosts); err != nil {
 			return nil, nil, cmdenv.UsageError("--login %w", err)
 		}
 	}
 	failures := make([]error, len(hosts))
 	for i, h := range hosts {
-		for _, login := range s.SSHUser.listLogins(s.plan, h) {
-			if s.hasFoundAll(h) {
+		for _, login := range mt.SSHUser.listLogins(mt.plan, h) {
+			if mt.hasFoundAll(h) {
 				break
 			}
-			failures[i] = errors.Join(failures[i], s.logInToMachine(ctx, login, hosts))
+			failures[i] = errors.Join(failures[i], mt.logInToMachine(ctx, login, hosts))
 		}
 	}
 	for i, h := range hosts {
@@ -127,33 +127,33 @@ func (s *maintenance) logInToHosts(ctx context.Context, hosts []setup.Host) (mis
 		if why == nil {
 			why = fmt.Errorf("%s is another machine of the cluster", h.Login)
 		}
-		if h.Node != nil && !s.hasFoundNode(h.Node.Name) {
+		if h.Node != nil && !mt.hasFoundNode(h.Node.Name) {
 			missingNodes = append(missingNodes, fmt.Errorf("node %s was not reached: %w", ui.Clean(h.Node.Name), why))
 		}
 		for _, w := range h.Workers {
-			if s.isMissing(w) {
+			if mt.isMissing(w) {
 				missingWorkers = append(missingWorkers, fmt.Errorf("%s (%s) was not reached: %w", nameWorker(w.Status), ui.Clean(w.Status.State), why))
 			}
 		}
 	}
-	s.hasMissing = s.hasMissing || len(missingNodes)+len(missingWorkers) > 0
+	mt.hasMissing = mt.hasMissing || len(missingNodes)+len(missingWorkers) > 0
 	return missingNodes, missingWorkers, nil
 }
 
 // adviseOnRepeat returns the advice to append to an error that lists problems with machines.
-func (s *maintenance) adviseOnRepeat() string {
+func (mt *maintenance) adviseOnRepeat() string {
 	const advice = "Fix this and run the command again"
-	if !s.hasMissing {
+	if !mt.hasMissing {
 		return advice
 	}
 	return advice + ". If ssh knows a machine by another name, give\n" +
 		"that with --login; another user, with --ssh-user. If it is gone for good,\nuse `weir setup remove`"
 }
 
-// logInToMachine logs in to a machine and adds it to s.machines, as the node or worker that its
+// logInToMachine logs in to a machine and adds it to mt.machines, as the node or worker that its
 // files show it to be. A role for which another machine was already found is skipped.
-func (s *maintenance) logInToMachine(ctx context.Context, login string, hosts []setup.Host) error {
-	m, err := s.openMachine(ctx, login)
+func (mt *maintenance) logInToMachine(ctx context.Context, login string, hosts []setup.Host) error {
+	m, err := mt.openMachine(ctx, login)
 	if err != nil {
 		return err
 	}
@@ -164,28 +164,28 @@ func (s *maintenance) logInToMachine(ctx context.Context, login string, hosts []
 	var notTheNode error
 	for _, h := range hosts {
 		if h.Node != nil && h.Node.Name == id.Node {
-			notTheNode = s.recognizeNode(ctx, m, h)
+			notTheNode = mt.recognizeNode(ctx, m, h)
 		}
 		for _, w := range h.Workers {
-			if w.Name == id.Worker && w.Pool == id.Pool && !s.hasFoundWorker(w.Status) {
+			if w.Name == id.Worker && w.Pool == id.Pool && !mt.hasFoundWorker(w.Status) {
 				m.worker = w.Status
 			}
 		}
 	}
-	if (m.node != nil || m.worker != nil) && !slices.Contains(s.machines, m) {
-		s.machines = append(s.machines, m)
+	if (m.node != nil || m.worker != nil) && !slices.Contains(mt.machines, m) {
+		mt.machines = append(mt.machines, m)
 	}
 	return m.describeError(notTheNode)
 }
 
 // recognizeNode records m, which has the keys of h's node, as the machine of that node. It does not
 // if m is only a copy of the node, or if the node's machine was already found.
-func (s *maintenance) recognizeNode(ctx context.Context, m *memberMachine, h setup.Host) error {
-	err := checkRunsMember(ctx, s.Env, s.admin, m.remote, h.Member)
+func (mt *maintenance) recognizeNode(ctx context.Context, m *memberMachine, h setup.Host) error {
+	err := checkRunsMember(ctx, mt.Env, mt.admin, m.remote, h.Member)
 	if errors.Is(err, errRunningCopy) {
-		s.copies = append(s.copies, m.describeError(err))
+		mt.copies = append(mt.copies, m.describeError(err))
 	}
-	if s.hasFoundNode(h.Node.Name) {
+	if mt.hasFoundNode(h.Node.Name) {
 		return nil
 	}
 	if err == nil {
@@ -194,56 +194,56 @@ func (s *maintenance) recognizeNode(ctx context.Context, m *memberMachine, h set
 	return err
 }
 
-func (s *maintenance) hasFoundNode(name string) bool {
-	return slices.ContainsFunc(s.machines, func(m *memberMachine) bool { return m.node != nil && m.node.Name == name })
+func (mt *maintenance) hasFoundNode(name string) bool {
+	return slices.ContainsFunc(mt.machines, func(m *memberMachine) bool { return m.node != nil && m.node.Name == name })
 }
 
-func (s *maintenance) hasFoundWorker(w *pb.Worker) bool {
-	return slices.ContainsFunc(s.machines, func(m *memberMachine) bool { return m.worker == w })
+func (mt *maintenance) hasFoundWorker(w *pb.Worker) bool {
+	return slices.ContainsFunc(mt.machines, func(m *memberMachine) bool { return m.worker == w })
 }
 
-func (s *maintenance) isMissing(w setup.HostWorker) bool {
-	return !s.unwanted[w.Status] && !s.hasFoundWorker(w.Status)
+func (mt *maintenance) isMissing(w setup.HostWorker) bool {
+	return !mt.unwanted[w.Status] && !mt.hasFoundWorker(w.Status)
 }
 
-func (s *maintenance) hasFoundAll(h setup.Host) bool {
-	return (h.Node == nil || s.hasFoundNode(h.Node.Name)) && !slices.ContainsFunc(h.Workers, s.isMissing)
+func (mt *maintenance) hasFoundAll(h setup.Host) bool {
+	return (h.Node == nil || mt.hasFoundNode(h.Node.Name)) && !slices.ContainsFunc(h.Workers, mt.isMissing)
 }
 
 // saveLogins records the ssh destinations given with --login in the plan.
-func (s *maintenance) saveLogins() error {
-	if len(s.Logins) == 0 {
+func (mt *maintenance) saveLogins() error {
+	if len(mt.Logins) == 0 {
 		return nil
 	}
-	if s.plan.Logins == nil {
-		s.plan.Logins = map[string]string{}
+	if mt.plan.Logins == nil {
+		mt.plan.Logins = map[string]string{}
 	}
-	for _, m := range s.machines {
-		if !slices.Contains(s.Logins, m.login) {
+	for _, m := range mt.machines {
+		if !slices.Contains(mt.Logins, m.login) {
 			continue
 		}
 		if m.node != nil {
-			s.plan.Logins[m.node.Name] = m.login
+			mt.plan.Logins[m.node.Name] = m.login
 		}
 		if m.worker != nil {
-			s.notePlannedWorker(m)
+			mt.notePlannedWorker(m)
 		}
 	}
-	return s.dir.savePlan(s.plan)
+	return mt.dir.savePlan(mt.plan)
 }
 
-func (s *maintenance) notePlannedWorker(m *memberMachine) {
+func (mt *maintenance) notePlannedWorker(m *memberMachine) {
 	w := m.worker
-	others := slices.DeleteFunc(s.plan.Workers, func(p setup.PlannedWorker) bool { return p.Name == w.Name && p.Pool == w.Pool })
-	s.plan.Workers = append(others, setup.PlannedWorker{Name: w.Name, Pool: w.Pool, Login: m.login})
+	others := slices.DeleteFunc(mt.plan.Workers, func(p setup.PlannedWorker) bool { return p.Name == w.Name && p.Pool == w.Pool })
+	mt.plan.Workers = append(others, setup.PlannedWorker{Name: w.Name, Pool: w.Pool, Login: m.login})
 }
 
 func nameWorker(w *pb.Worker) string { return ui.Clean("worker " + w.Pool + "/" + w.Name) }
 
 // confirmRisk announces a risk, and asks unless --yes was given.
-func (s *maintenance) confirmRisk(risk string) error {
-	s.AnnounceRisk(risk)
-	if !s.Yes && !s.AskToGoOn() {
+func (mt *maintenance) confirmRisk(risk string) error {
+	mt.AnnounceRisk(risk)
+	if !mt.Yes && !mt.AskToGoOn() {
 		return cmdenv.UsageError("nothing has been changed: the answer was not yes; --yes goes on without asking")
 	}
 	return nil

@@ -53,11 +53,11 @@ type remoteMachine interface {
 	ReadNodeTLS() (setup.NodeTLS, error)
 	ReplaceCertificate(setup.NodeTLS, mtls.Pair) error
 	ReadBackupCapability() (c capability.Capability, hasAgent bool, err error)
-	InstallBackupAgent(capability.Capability) (said string, err error)
+	InstallBackupAgent(capability.Capability) (output string, err error)
 	ReadNodeID() (string, error)
 	DisableService(setup.Service) error
-	DeleteNodeData() (said string, err error)
-	DeleteWorkerData() (said string, err error)
+	DeleteNodeData() (output string, err error)
+	DeleteWorkerData() (output string, err error)
 	RemoveFromJoin(pins []mtls.Pin, node, address string, peers []string) error
 	keyKeeper
 }

@@ -73,9 +73,9 @@ func (c *openedCluster) namesPlannedNode(held capability.Capability) bool {
 
 // recognizeOutdatedWorker identifies m as a worker of this cluster by the node addresses in its
 // capability. Its CA pins may not match, because it may have missed an earlier change of the CA.
-func (s *maintenance) recognizeOutdatedWorker(m *memberMachine) {
+func (mt *maintenance) recognizeOutdatedWorker(m *memberMachine) {
 	settings, err := m.remote.ReadWorkerSettings()
-	if err != nil || !s.namesPlannedNode(settings.Capability) {
+	if err != nil || !mt.namesPlannedNode(settings.Capability) {
 		return // The caller reports that the machine is not a worker of this cluster.
 	}
 	if id, err := m.remote.ReadIdentity(settings.Capability.Pins()); err == nil {

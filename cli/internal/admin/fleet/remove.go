@@ -149,30 +149,30 @@ func (r *hostRemoval) removeMember(ctx context.Context, m *pb.Member) error {
 	if zoneWarning != "" {
 		r.PrintWrapped("warning: %s", zoneWarning)
 	}
-	// losesSpare means that the cluster could not survive another failure afterwards. The cluster
+	// losesTolerance means that the cluster could not survive another failure afterwards. The cluster
 	// refuses such a removal unless it is forced, and forcing skips its checks of logs and files.
 	// The may-stop query below makes those checks instead.
 	isWorkingVoter := isVoter && m.Health != statename.MemberSilent
-	losesSpare := isWorkingVoter && voters > 1 && working == majority
+	losesTolerance := isWorkingVoter && voters > 1 && working == majority
 	hasNonvoter := slices.ContainsFunc(list.Members, func(other *pb.Member) bool { return other.Suffrage != statename.Voter })
-	if losesSpare && hasNonvoter && zoneWarning == "" {
+	if losesTolerance && hasNonvoter && zoneWarning == "" {
 		isRemoved, err := r.tryRemovalWithStandby(ctx, m)
 		if isRemoved || err != nil {
 			return err
 		}
 	}
-	if losesSpare {
+	if losesTolerance {
 		question := fmt.Sprintf("Without node %s, the cluster stops if any other voter fails.\nTo avoid that, add a node first.", m.Name)
 		if err := r.AskConfirmation(r.Yes, question); err != nil {
 			return err
 		}
 	}
 	if voters > 1 { // may-stop says no to each of two voters, although one may leave
-		if err := r.awaitLeaveCheck(ctx, m, losesSpare); err != nil {
+		if err := r.awaitLeaveCheck(ctx, m, losesTolerance); err != nil {
 			return err
 		}
 	}
-	err = r.repeatWhileRefused(ctx, func() error { return r.requestRemoval(ctx, m, losesSpare) })
+	err = r.repeatWhileRefused(ctx, func() error { return r.requestRemoval(ctx, m, losesTolerance) })
 	if err != nil {
 		return withRepeatAdvice(fmt.Errorf("remove node %s: %w", m.Name, err))
 	}

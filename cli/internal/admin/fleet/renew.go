@@ -53,32 +53,32 @@ type renewal struct {
 	isRevoked bool
 }
 
-func (s *maintenance) renewAllNodes(ctx context.Context) error {
-	ca, err := s.loadRenewingCA()
+func (mt *maintenance) renewAllNodes(ctx context.Context) error {
+	ca, err := mt.loadRenewingCA()
 	if err != nil {
 		return cmdenv.UsageError("%w", err)
 	}
-	all, err := health.StatusOfNodes(ctx, s.Env, s.admin)
+	all, err := health.StatusOfNodes(ctx, mt.Env, mt.admin)
 	if err != nil {
 		return err
 	}
-	hosts := s.listClusterHosts(health.MembersOf(all.Nodes), nil)
-	leftOut, _, err := s.logInToHosts(ctx, hosts)
+	hosts := mt.listClusterHosts(health.MembersOf(all.Nodes), nil)
+	leftOut, _, err := mt.logInToHosts(ctx, hosts)
 	if err != nil {
 		return err
 	}
-	if err := s.lockNodes(ctx); err != nil {
+	if err := mt.lockNodes(ctx); err != nil {
 		return err
 	}
-	renewals, err := s.checkAllRenewals(ca)
+	renewals, err := mt.checkAllRenewals(ca)
 	if err != nil {
 		return err
 	}
-	lockedOut, err := s.confirmChangeOfCA(ca, renewals)
+	lockedOut, err := mt.confirmChangeOfCA(ca, renewals)
 	if err != nil {
 		return err
 	}
-	if err := s.saveLogins(); err != nil {
+	if err := mt.saveLogins(); err != nil {
 		return err
 	}
 	for i, r := range renewals {
@@ -86,8 +86,8 @@ func (s *maintenance) renewAllNodes(ctx context.Context) error {
 			leftOut = append(leftOut, r.describeError(r.explainRevocation()))
 			continue
 		}
-		s.noteState("node %s, number %d of %d, was being renewed\nThose after it have their old certificates.", r.node.Name, i+1, len(renewals))
-		err := s.renewNode(ctx, ca, r)
+		mt.noteState("node %s, number %d of %d, was being renewed\nThose after it have their old certificates.", r.node.Name, i+1, len(renewals))
+		err := mt.renewNode(ctx, ca, r)
 		if errors.Is(err, errNodeIsDown) {
 			leftOut = append(leftOut, r.describeError(err))
 		} else if err != nil {
@@ -96,35 +96,35 @@ func (s *maintenance) renewAllNodes(ctx context.Context) error {
 	}
 	if len(leftOut) > 0 {
 		return cmdenv.WithExitCode(cmdenv.ExitInternal,
-			fmt.Errorf("%s\n%s", listErrors("not all nodes are known to use a new certificate:", leftOut), s.adviseOnRepeat()))
+			fmt.Errorf("%s\n%s", listErrors("not all nodes are known to use a new certificate:", leftOut), mt.adviseOnRepeat()))
 	}
-	if err := s.checkNoOtherMembers(ctx); err != nil {
+	if err := mt.checkNoOtherMembers(ctx); err != nil {
 		return err
 	}
-	_, err = fmt.Fprintln(s.Stdout, "All nodes use their new certificates.")
+	_, err = fmt.Fprintln(mt.Stdout, "All nodes use their new certificates.")
 	if err == nil && lockedOut != "" {
 		return cmdenv.WithExitCode(cmdenv.ExitInternal,
 			fmt.Errorf("%s\nUnless you have done that yourself, they are now locked out.\n%s",
-				lockedOut, s.dir.adviseOnLeftOutWorkers()))
+				lockedOut, mt.dir.adviseOnLeftOutWorkers()))
 	}
 	return err
 }
 
 // loadRenewingCA loads the CA that signs the new certificates. It returns an error if that CA has
 // expired, or if the admin capability does not trust it yet.
-func (s *maintenance) loadRenewingCA() (*mtls.Authority, error) {
-	ca, err := tlsdir.LoadCA(s.dir.joinPath("tls"))
+func (mt *maintenance) loadRenewingCA() (*mtls.Authority, error) {
+	ca, err := tlsdir.LoadCA(mt.dir.joinPath("tls"))
 	if err != nil {
 		return nil, err
 	}
 	const advice = "rotate it, as docs/operate/keys.md says"
-	switch left := ca.Cert.NotAfter.Sub(s.Now()); {
+	switch left := ca.Cert.NotAfter.Sub(mt.Now()); {
 	case left <= 0:
 		return nil, fmt.Errorf("the cluster's CA expired on %s: %s", formatEnd(ca.Cert), advice)
-	case !slices.Contains(s.pins, mtls.Fingerprint(ca.Cert)):
-		return nil, fmt.Errorf("%s does not trust the new CA yet: run `weir cap refresh` on every capability file first", s.dir.adminFile())
+	case !slices.Contains(mt.pins, mtls.Fingerprint(ca.Cert)):
+		return nil, fmt.Errorf("%s does not trust the new CA yet: run `weir cap refresh` on every capability file first", mt.dir.adminFile())
 	case left < 365*tlsdir.Day:
-		s.PrintStatus("warning: the cluster's CA ends on %s, and so will the new certificates: %s", formatEnd(ca.Cert), advice)
+		mt.PrintStatus("warning: the cluster's CA ends on %s, and so will the new certificates: %s", formatEnd(ca.Cert), advice)
 	}
 	return ca, nil
 }
@@ -132,8 +132,8 @@ func (s *maintenance) loadRenewingCA() (*mtls.Authority, error) {
 // readCertificatesOf reads the certificates of the given nodes. A certificate counts as revoked if
 // the ca.pem of the directory or of any of these nodes revokes it, because it may have been revoked
 // from another copy of the directory.
-func (s *maintenance) readCertificatesOf(machines []*memberMachine) ([]renewal, error) {
-	trust, err := osfile.ReadSmall(s.dir.joinPath("tls", tlsdir.CAFile))
+func (mt *maintenance) readCertificatesOf(machines []*memberMachine) ([]renewal, error) {
+	trust, err := osfile.ReadSmall(mt.dir.joinPath("tls", tlsdir.CAFile))
 	// ca.pem may be missing, because an upgrade works without the CA.
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
@@ -163,8 +163,8 @@ func (r renewal) explainRevocation() error {
 }
 
 // checkAllRenewals collects every problem that would prevent a renewal, before any node is changed.
-func (s *maintenance) checkAllRenewals(ca *mtls.Authority) ([]renewal, error) {
-	renewals, err := s.readCertificatesOf(s.machines)
+func (mt *maintenance) checkAllRenewals(ca *mtls.Authority) ([]renewal, error) {
+	renewals, err := mt.readCertificatesOf(mt.machines)
 	errs := []error{err}
 	for _, r := range renewals {
 		if !r.isRevoked {
@@ -179,18 +179,18 @@ func (s *maintenance) checkAllRenewals(ca *mtls.Authority) ([]renewal, error) {
 
 // confirmChangeOfCA asks for confirmation if the new certificates come from a different CA than the
 // old ones. lockedOut describes the workers that are known not to trust the new CA.
-func (s *maintenance) confirmChangeOfCA(ca *mtls.Authority, renewals []renewal) (lockedOut string, err error) {
+func (mt *maintenance) confirmChangeOfCA(ca *mtls.Authority, renewals []renewal) (lockedOut string, err error) {
 	if !slices.ContainsFunc(renewals, func(r renewal) bool { return !r.isRevoked && r.changesCA(ca) }) {
 		return "", nil
 	}
-	lockedOut, err = s.dir.describeLeftOutWorkers()
+	lockedOut, err = mt.dir.describeLeftOutWorkers()
 	if err != nil {
 		return "", cmdenv.UsageError("%w", err)
 	}
 	if lockedOut != "" {
-		s.AnnounceRisk(lockedOut + ". Unless you have done that yourself, this locks them out: first run that command again until it reaches them.")
+		mt.AnnounceRisk(lockedOut + ". Unless you have done that yourself, this locks them out: first run that command again until it reaches them.")
 	}
-	return lockedOut, s.confirmRisk("The new certificates come from the new CA. Workers and clients whose capabilities " +
+	return lockedOut, mt.confirmRisk("The new certificates come from the new CA. Workers and clients whose capabilities " +
 		"have not had `weir cap refresh` since the rotation began will no longer reach the cluster.")
 }
 
@@ -253,9 +253,9 @@ var errNodeIsDown = errors.New("it has its new certificate, but does not answer"
 
 // renewNode gives a node a new key and certificate, and waits until the node uses them. It saves
 // them in the cluster directory first, so that any certificate on a node can later be revoked.
-func (s *maintenance) renewNode(ctx context.Context, ca *mtls.Authority, r renewal) error {
-	out := s.dir.tlsDir(*r.node)
-	if err := tlsdir.CreateCert(s.dir.joinPath("tls"), out, r.makeRequest()); err != nil {
+func (mt *maintenance) renewNode(ctx context.Context, ca *mtls.Authority, r renewal) error {
+	out := mt.dir.tlsDir(*r.node)
+	if err := tlsdir.CreateCert(mt.dir.joinPath("tls"), out, r.makeRequest()); err != nil {
 		return err
 	}
 	certPEM, err1 := osfile.ReadSmall(filepath.Join(out, tlsdir.NodeFile))
@@ -264,7 +264,7 @@ func (s *maintenance) renewNode(ctx context.Context, ca *mtls.Authority, r renew
 	if err := errors.Join(err1, err2, err3); err != nil {
 		return err
 	}
-	if err := s.rewriteNodeFile(*r.node); err != nil {
+	if err := mt.rewriteNodeFile(*r.node); err != nil {
 		return err
 	}
 	if r.changesCA(ca) {
@@ -285,30 +285,30 @@ func (s *maintenance) renewNode(ctx context.Context, ca *mtls.Authority, r renew
 	if p.IsStopped {
 		return fmt.Errorf("%w, because %s is stopped", errNodeIsDown, setup.NodeService.Unit)
 	}
-	if err := s.awaitCertificate(ctx, ca, r, pair.Leaf); err != nil {
+	if err := mt.awaitCertificate(ctx, ca, r, pair.Leaf); err != nil {
 		return err
 	}
-	s.PrintStatus("node %s uses a new certificate, which ends on %s", r.node.Name, formatEnd(pair.Leaf))
+	mt.PrintStatus("node %s uses a new certificate, which ends on %s", r.node.Name, formatEnd(pair.Leaf))
 	return nil
 }
 
 // rewriteNodeFile keeps the node's file for weir setup apply up to date, if it has one.
-func (s *maintenance) rewriteNodeFile(n setup.Node) error {
-	if !hasFile(s.dir.nodeFile(n)) || !slices.ContainsFunc(s.plan.AllNodes(), func(planned setup.Node) bool { return planned.Name == n.Name }) {
+func (mt *maintenance) rewriteNodeFile(n setup.Node) error {
+	if !hasFile(mt.dir.nodeFile(n)) || !slices.ContainsFunc(mt.plan.AllNodes(), func(planned setup.Node) bool { return planned.Name == n.Name }) {
 		return nil
 	}
-	f, err := s.dir.assembleNodeFile(s.plan, n)
+	f, err := mt.dir.assembleNodeFile(mt.plan, n)
 	if err != nil {
 		return err
 	}
-	return mtls.WriteSecret(s.dir.nodeFile(n), setup.Encode(f))
+	return mtls.WriteSecret(mt.dir.nodeFile(n), setup.Encode(f))
 }
 
 // awaitCertificate waits until the node presents the certificate want in a TLS handshake.
-func (s *maintenance) awaitCertificate(ctx context.Context, ca *mtls.Authority, r renewal, want *x509.Certificate) error {
-	deadline := time.Now().Add(s.Wait)
+func (mt *maintenance) awaitCertificate(ctx context.Context, ca *mtls.Authority, r renewal, want *x509.Certificate) error {
+	deadline := time.Now().Add(mt.Wait)
 	return cmdenv.PollUntil(ctx, machinePollInterval, func() (bool, error) {
-		served, err := s.fetchCertificate(ctx, s.Env, r.node.Address(), r.listPinsWith(ca))
+		served, err := mt.fetchCertificate(ctx, mt.Env, r.node.Address(), r.listPinsWith(ca))
 		switch {
 		case err == nil && served.Equal(want):
 			return true, nil
@@ -348,14 +348,14 @@ func fetchCertificate(ctx context.Context, e *cmdenv.Env, address string, pins [
 
 // checkNoOtherMembers returns an error if the cluster has members that were not renewed because the
 // plan lacks them. While their certificates were expired, the nodes could not report these members.
-func (s *maintenance) checkNoOtherMembers(ctx context.Context) error {
-	cl, err := s.reconnect() // Use a new client, because the old one may still be backing off after failed connections.
+func (mt *maintenance) checkNoOtherMembers(ctx context.Context) error {
+	cl, err := mt.reconnect() // Use a new client, because the old one may still be backing off after failed connections.
 	if err != nil {
 		return err
 	}
 	defer cl.Close()
 	for _, m := range health.KnownMembers(cl.Survey(ctx)) {
-		if !s.hasFoundNode(m.Name) {
+		if !mt.hasFoundNode(m.Name) {
 			return cmdenv.WithExitCode(cmdenv.ExitInternal,
 				fmt.Errorf("the cluster also has node %q, which the plan lacks: run the command again to renew it", m.Name))
 		}

@@ -56,7 +56,7 @@ func (o UpgradeOptions) checkFlags() error {
 
 // upgrader is one run of weir setup upgrade. Each run works out what is left to do from what each
 // machine has installed and is running. The only state that it reads from earlier runs is
-// unprovenFile. It never pauses a worker, so an interruption leaves nothing to undo.
+// unverifiedFile. It never pauses a worker, so an interruption leaves nothing to undo.
 type upgrader struct {
 	*maintenance
 	UpgradeOptions
@@ -73,9 +73,9 @@ type upgrader struct {
 
 	snapshot string // path of the snapshot saved before the upgrade, or ""
 
-	mu       sync.Mutex
-	leftOut  []error           // one error for each thing that the upgrade has skipped
-	unproven map[string]string // the content of unprovenFile
+	mu         sync.Mutex
+	leftOut    []error           // one error for each thing that the upgrade has skipped
+	unverified map[string]string // the content of unverifiedFile
 }
 
 // upgradeMachine is a machine that has a copy of the new weir.
@@ -106,18 +106,18 @@ type memberService struct {
 	healthyPID int
 }
 
-func (v *memberService) readProcess() (setup.Process, error) {
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	return v.remote.ReadProcess(v.unit)
+func (s *memberService) readProcess() (setup.Process, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.remote.ReadProcess(s.unit)
 }
 
-func (v *memberService) runsNew(p setup.Process) bool { return p.Sum == v.staged.New.Sum }
+func (s *memberService) runsNew(p setup.Process) bool { return p.Sum == s.staged.New.Sum }
 
-func (v *memberService) runsOld(p setup.Process) bool { return p.Sum != "" && !v.runsNew(p) }
+func (s *memberService) runsOld(p setup.Process) bool { return p.Sum != "" && !s.runsNew(p) }
 
 // needsRestart reports whether the service was not running the new weir when this run checked it.
-func (v *memberService) needsRestart() bool { return !v.runsNew(v.found) }
+func (s *memberService) needsRestart() bool { return !s.runsNew(s.found) }
 
 func (u *upgrader) upgradeCluster(ctx context.Context) error {
 	if err := u.checkCluster(ctx); err != nil {

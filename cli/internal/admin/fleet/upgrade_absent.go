@@ -21,58 +21,58 @@ import (
 // ssh. Each failed attempt with ssh may take a minute.
 const goneAfter = 10 * time.Minute
 
-// unprovenFile lists the workers whose upgrade has begun but which have not been seen healthy
+// unverifiedFile lists the workers whose upgrade has begun but which have not been seen healthy
 // since, each with its new version. The list is kept in the cluster directory, because a machine
 // that the upgrade has made unreachable cannot be asked.
-const unprovenFile = "unproven-workers.json"
+const unverifiedFile = "unproven-workers.json"
 
 func workerKey(w *pb.Worker) string { return w.Pool + "/" + w.Name }
 
-// readUnproven loads unprovenFile into u.unproven. It skips workers that the cluster no longer
+// readUnverified loads unverifiedFile into u.unverified. It skips workers that the cluster no longer
 // lists.
-func (u *upgrader) readUnproven() error {
+func (u *upgrader) readUnverified() error {
 	var noted map[string]string
-	text, err := osfile.ReadSmall(u.dir.joinPath(unprovenFile))
+	text, err := osfile.ReadSmall(u.dir.joinPath(unverifiedFile))
 	if err == nil {
 		err = json.Unmarshal(text, &noted)
 	}
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("read %s: %w\nIf all workers are healthy, delete that file", u.dir.joinPath(unprovenFile), err)
+		return fmt.Errorf("read %s: %w\nIf all workers are healthy, delete that file", u.dir.joinPath(unverifiedFile), err)
 	}
-	u.unproven = map[string]string{}
+	u.unverified = map[string]string{}
 	for _, w := range u.before.Workers {
 		if version, ok := noted[workerKey(w)]; ok {
-			u.unproven[workerKey(w)] = version
+			u.unverified[workerKey(w)] = version
 		}
 	}
 	return nil
 }
 
-// upgradeWorkingWorker upgrades a worker, and keeps it listed in unprovenFile until it is healthy.
+// upgradeWorkingWorker upgrades a worker, and keeps it listed in unverifiedFile until it is healthy.
 func (u *upgrader) upgradeWorkingWorker(ctx context.Context, v *memberService) error {
 	if v.needsRestart() {
-		if err := u.changeUnproven(func() { u.unproven[workerKey(v.worker)] = u.target.Version }); err != nil {
+		if err := u.changeUnverified(func() { u.unverified[workerKey(v.worker)] = u.target.Version }); err != nil {
 			return err
 		}
 	}
 	if err := u.upgradeWorker(ctx, v); err != nil {
 		return err
 	}
-	return u.changeUnproven(func() { delete(u.unproven, workerKey(v.worker)) })
+	return u.changeUnverified(func() { delete(u.unverified, workerKey(v.worker)) })
 }
 
-func (u *upgrader) changeUnproven(change func()) error {
+func (u *upgrader) changeUnverified(change func()) error {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	change()
-	file := u.dir.joinPath(unprovenFile)
-	if len(u.unproven) == 0 {
+	file := u.dir.joinPath(unverifiedFile)
+	if len(u.unverified) == 0 {
 		if err := os.Remove(file); !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
 		return nil
 	}
-	text, err := json.Marshal(u.unproven)
+	text, err := json.Marshal(u.unverified)
 	if err != nil {
 		return err
 	}
@@ -85,7 +85,7 @@ func (u *upgrader) checkNoneVanished() error {
 	var errs []error
 	for _, w := range u.before.Workers {
 		isWorking := w.Connected && w.State != statename.WorkerSilent && w.Why == ""
-		if u.unproven[workerKey(w)] == u.target.Version && !isWorking && !u.hasFoundWorker(w) {
+		if u.unverified[workerKey(w)] == u.target.Version && !isWorking && !u.hasFoundWorker(w) {
 			errs = append(errs, fmt.Errorf("%s has not come back from its upgrade to %s, and ssh does not reach it\n"+
 				"Repair it, or give its destination with --login. If it is gone for good, run `weir setup remove %s`",
 				nameWorker(w), ui.Clean(u.target.Release()), ui.Clean(w.Name)))
@@ -95,14 +95,14 @@ func (u *upgrader) checkNoneVanished() error {
 }
 
 // findGoneWorkers returns the disconnected workers that the leader has not heard from for
-// goneAfter, or ever. It excludes workers in unprovenFile, because an upgrade may be why they are
+// goneAfter, or ever. It excludes workers in unverifiedFile, because an upgrade may be why they are
 // gone.
 func (u *upgrader) findGoneWorkers() map[*pb.Worker]bool {
 	gone := map[*pb.Worker]bool{}
 	for _, w := range u.before.Workers {
-		_, isUnproven := u.unproven[workerKey(w)]
+		_, isUnverified := u.unverified[workerKey(w)]
 		wasJustHeard := w.LastHeardMsAgo > 0 && w.LastHeardMsAgo < goneAfter.Milliseconds()
-		if w.State == statename.WorkerDisconnected && !wasJustHeard && !isUnproven {
+		if w.State == statename.WorkerDisconnected && !wasJustHeard && !isUnverified {
 			gone[w] = true
 		}
 	}

@@ -27,7 +27,7 @@ func (u *upgrader) checkCluster(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := u.readUnproven(); err != nil {
+	if err := u.readUnverified(); err != nil {
 		return cmdenv.UsageError("%w", err)
 	}
 	u.unwanted = u.findGoneWorkers()

@@ -140,16 +140,16 @@ func (u *upgrader) checkResult(ctx context.Context) error {
 	return err
 }
 
-func (v *memberService) getHealthyPID() int {
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	return v.healthyPID
+func (s *memberService) getHealthyPID() int {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.healthyPID
 }
 
 // explainFailure returns an error with the end of the service's log.
-func (v *memberService) explainFailure(what string) error {
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	v.healthyPID = 0
-	return v.describeError(fmt.Errorf("%s %s. Its log says:\n%s", v.title, what, v.remote.ReadLogTail(v.unit)))
+func (s *memberService) explainFailure(what string) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.healthyPID = 0
+	return s.describeError(fmt.Errorf("%s %s. Its log says:\n%s", s.title, what, s.remote.ReadLogTail(s.unit)))
 }

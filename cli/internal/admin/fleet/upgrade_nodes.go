@@ -218,7 +218,7 @@ func (u *upgrader) nameSnapshot() string {
 // then accepted an outage, and awaitMayStop only waits until the other voters are ready.
 func (u *upgrader) awaitMayStop(ctx context.Context, v *memberService) error {
 	deadline := time.Now().Add(u.Wait)
-	said := ""
+	lastReason := ""
 	return cmdenv.PollUntil(ctx, health.StopCheckInterval, func() (bool, error) {
 		if err := u.recheckUpgraded(); err != nil {
 			return false, err
@@ -235,9 +235,9 @@ func (u *upgrader) awaitMayStop(ctx context.Context, v *memberService) error {
 		if time.Now().After(deadline) {
 			return false, fmt.Errorf("%s may not be stopped after %v: %s", v.title, u.Wait, why)
 		}
-		if why != said {
+		if why != lastReason {
 			u.PrintWrapped("waiting until %s may be stopped: %s", v.title, why)
-			said = why
+			lastReason = why
 		}
 		return false, nil
 	})

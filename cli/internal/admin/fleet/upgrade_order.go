@@ -124,20 +124,20 @@ func (q *workerQueue) chooseNext() *memberService {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	for _, v := range q.working {
-		if q.hasRoomFor(v) && (q.isProven() || q.mayGoFirst(v)) {
+		if q.hasRoomFor(v) && (q.isReleaseVerified() || q.mayGoFirst(v)) {
 			return v
 		}
 	}
 	i := slices.IndexFunc(q.alreadyBroken, isWaiting)
-	if i < 0 || !q.isProven() || countWorkers(q.workers, isActive) >= q.Parallel {
+	if i < 0 || !q.isReleaseVerified() || countWorkers(q.workers, isActive) >= q.Parallel {
 		return nil
 	}
 	return q.alreadyBroken[i]
 }
 
-// isProven reports whether some worker has become healthy with the new weir in this run, or there
+// isReleaseVerified reports whether some worker has become healthy with the new weir in this run, or there
 // is no working worker to try it on. The caller holds q.mu.
-func (q *workerQueue) isProven() bool {
+func (q *workerQueue) isReleaseVerified() bool {
 	return len(q.working) == 0 || slices.ContainsFunc(q.working, func(v *memberService) bool { return v.turn.hasEnded })
 }
 
@@ -146,7 +146,7 @@ func (q *workerQueue) isProven() bool {
 // q.mu.
 func (q *workerQueue) hasRoomFor(v *memberService) bool {
 	limit := 1
-	if q.isProven() {
+	if q.isReleaseVerified() {
 		limit = q.Parallel
 	}
 	if !isWaiting(v) || countWorkers(q.workers, isActive) >= limit {

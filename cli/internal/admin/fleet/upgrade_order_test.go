@@ -100,6 +100,6 @@ func TestRepeatedUpgradeStopsAtAVanishedWorkerUntilItIsRemoved(t *testing.T) {
 		w.workers = append(w.workers[:2], w.workers[3:]...)
 		testenv.Must(w.t, w.upgrade())
 		w.expectUpgraded()
-		w.expect(!hasFile(w.dir.joinPath(unprovenFile)), "%s is left", unprovenFile)
+		w.expect(!hasFile(w.dir.joinPath(unverifiedFile)), "%s is left", unverifiedFile)
 	})
 }

@@ -77,10 +77,10 @@ func (u *upgrader) describeNodeRestart(v *memberService) string {
 	return "restart after may-stop"
 }
 
-func (v *memberService) describeStep(title string, needsInstall bool, restart string) string {
+func (s *memberService) describeStep(title string, needsInstall bool, restart string) string {
 	now := "is down"
-	if v.found.Sum != "" {
-		now = "runs " + v.nameOldBuild(v.found.Build)
+	if s.found.Sum != "" {
+		now = "runs " + s.nameOldBuild(s.found.Build)
 	}
 	if needsInstall {
 		restart = "install, and " + restart
@@ -88,8 +88,8 @@ func (v *memberService) describeStep(title string, needsInstall bool, restart st
 	return fmt.Sprintf("%s %s: %s", title, now, restart)
 }
 
-func (v *memberService) nameOldBuild(b setup.Build) string {
-	if b.Release() == v.staged.New.Release() {
+func (s *memberService) nameOldBuild(b setup.Build) string {
+	if b.Release() == s.staged.New.Release() {
 		return "another build of " + b.Release()
 	}
 	return b.Release()
@@ -198,25 +198,25 @@ func (u *upgrader) reportStop(ctx context.Context, cause error) error {
 	return cmdenv.WithExitCode(cmdenv.ExitInternal, errors.New(text.String()))
 }
 
-func (v *memberService) describeState() string {
-	p, err := v.readProcess()
+func (s *memberService) describeState() string {
+	p, err := s.readProcess()
 	if err != nil {
 		return "unknown: it cannot be asked"
 	}
 	var state string
 	switch {
-	case v.runsNew(p) && p.PID == v.getHealthyPID():
+	case s.runsNew(p) && p.PID == s.getHealthyPID():
 		return "upgraded"
-	case v.runsNew(p):
+	case s.runsNew(p):
 		return "runs " + p.Release() + ", but has not proved healthy"
-	case v.runsOld(p):
-		state = "runs " + v.nameOldBuild(p.Build)
+	case s.runsOld(p):
+		state = "runs " + s.nameOldBuild(p.Build)
 	default:
 		state = "is down"
 	}
 	// On an error isInstalled is false, so the state makes no claim about the installation.
-	if isInstalled, _ := v.remote.IsUpgradeInstalled(v.staged); isInstalled {
-		state += "; starts " + v.staged.New.Release() + " next"
+	if isInstalled, _ := s.remote.IsUpgradeInstalled(s.staged); isInstalled {
+		state += "; starts " + s.staged.New.Release() + " next"
 	}
 	return state
 }

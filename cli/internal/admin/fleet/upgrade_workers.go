@@ -64,25 +64,25 @@ func (u *upgrader) refreshWorkers(ctx context.Context) error {
 	return nil
 }
 
-func (v *memberService) isListedAs(w *pb.Worker) bool {
-	return w.Pool == v.worker.Pool && w.Name == v.worker.Name
+func (s *memberService) isListedAs(w *pb.Worker) bool {
+	return w.Pool == s.worker.Pool && w.Name == s.worker.Name
 }
 
 // hasOldTrouble reports whether a worker is disconnected or not ready although it has never run the
 // new weir, so that the upgrade cannot be the cause.
-func (v *memberService) hasOldTrouble() bool {
-	hasNeverRunNew := !v.wasInstalled || v.runsOld(v.found)
-	return hasNeverRunNew && (v.worker.State == statename.WorkerDisconnected || v.worker.Why != "")
+func (s *memberService) hasOldTrouble() bool {
+	hasNeverRunNew := !s.wasInstalled || s.runsOld(s.found)
+	return hasNeverRunNew && (s.worker.State == statename.WorkerDisconnected || s.worker.Why != "")
 }
 
 // findObstacle returns an error if the upgrade can install the new weir for this worker but cannot
 // restart it.
-func (v *memberService) findObstacle() error {
+func (s *memberService) findObstacle() error {
 	switch {
-	case v.found.IsStopped:
-		return fmt.Errorf("%s is stopped: it will run the new weir when you start %s", v.title, v.unit.Unit)
-	case v.runsOld(v.found) && !v.found.RestartsItself:
-		return fmt.Errorf("%s would stay down, or power its machine off, if it exited: drain it and restart %s yourself", v.title, v.unit.Unit)
+	case s.found.IsStopped:
+		return fmt.Errorf("%s is stopped: it will run the new weir when you start %s", s.title, s.unit.Unit)
+	case s.runsOld(s.found) && !s.found.RestartsItself:
+		return fmt.Errorf("%s would stay down, or power its machine off, if it exited: drain it and restart %s yourself", s.title, s.unit.Unit)
 	}
 	return nil
 }

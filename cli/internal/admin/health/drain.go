@@ -149,8 +149,8 @@ func (r *DrainReporter) describeJob(job RunningJob, spec *pb.JobSpec, pool *pb.P
 // settings.
 func findTimeLimit(spec *pb.JobSpec, pool *pb.Pool) time.Duration {
 	limit := cmp.Or(spec.GetTimeLimitMs(), pool.GetEffective().GetTimeLimitMs())
-	if most := pool.GetConfig().GetTimeLimitMs(); most > 0 {
-		limit = min(limit, most)
+	if limitMs := pool.GetConfig().GetTimeLimitMs(); limitMs > 0 {
+		limit = min(limit, limitMs)
 	}
 	return time.Duration(limit) * time.Millisecond
 }

@@ -41,13 +41,13 @@ func keyRemarks(n *pb.StatusOfNode, nodes []*pb.StatusOfNode) (all []string) {
 		return nil
 	}
 	for _, aspect := range keyAspects {
-		most := findLargestGroup(nodes, aspect.identify)
-		usual := most[0].Status.Keys
+		largest := findLargestGroup(nodes, aspect.identify)
+		usual := largest[0].Status.Keys
 		if aspect.identify(own) == aspect.identify(usual) {
 			continue
 		}
 		var names []string
-		for _, other := range most {
+		for _, other := range largest {
 			names = append(names, NodeName(other))
 		}
 		all = append(all, fmt.Sprintf(aspect.remark, strings.Join(slices.Compact(names), ", "), aspect.describe(own), aspect.describe(usual)))
@@ -56,18 +56,18 @@ func keyRemarks(n *pb.StatusOfNode, nodes []*pb.StatusOfNode) (all []string) {
 }
 
 // findLargestGroup returns the largest group of nodes that agree. In a tie, the first to reach that size wins.
-func findLargestGroup(nodes []*pb.StatusOfNode, identify func(*pb.NodeKeys) string) (most []*pb.StatusOfNode) {
+func findLargestGroup(nodes []*pb.StatusOfNode, identify func(*pb.NodeKeys) string) (largest []*pb.StatusOfNode) {
 	groups := map[string][]*pb.StatusOfNode{}
 	for _, n := range nodes {
 		if keys := n.Status.GetKeys(); keys != nil {
 			id := identify(keys)
 			groups[id] = append(groups[id], n)
-			if len(groups[id]) > len(most) {
-				most = groups[id]
+			if len(groups[id]) > len(largest) {
+				largest = groups[id]
 			}
 		}
 	}
-	return most
+	return largest
 }
 
 func sortedText(words []string) string {

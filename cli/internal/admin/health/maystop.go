@@ -31,16 +31,16 @@ type MayStopOptions struct {
 // AwaitYes repeats CheckStop while the answer may still become yes.
 func (o *MayStopOptions) AwaitYes(ctx context.Context, e *cmdenv.Env, cl Cluster, node string) (*pb.StopCheck, error) {
 	deadline := time.Now().Add(o.Wait)
-	said := ""
+	lastReason := ""
 	for {
 		check, err := o.CheckStop(ctx, e, cl, node)
 		mayChange := check.GetAnswer() == stopcheck.StopNo || cmdenv.ExitCode(err) == cmdenv.ExitUnreachable
 		if !mayChange || !time.Now().Before(deadline) {
 			return check, err
 		}
-		if why := cmdenv.ErrorMessage(err); why != said {
+		if why := cmdenv.ErrorMessage(err); why != lastReason {
 			e.PrintWrapped("waiting: %s", ui.Clean(why))
-			said = why
+			lastReason = why
 		}
 		if err := retry.Sleep(ctx, StopCheckInterval); err != nil {
 			return nil, err

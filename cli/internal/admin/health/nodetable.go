@@ -307,11 +307,11 @@ func nodeRemarks(n *pb.StatusOfNode, cluster *pb.StatusOfNodes, newest uint32, l
 // first column.
 func splitWideTable(rows [][]string, width int) (tables [][][]any) {
 	const gap = 2
-	widest := func(column int) (most int) {
+	widest := func(column int) (width int) {
 		for _, r := range rows {
-			most = max(most, utf8.RuneCountInString(r[column]))
+			width = max(width, utf8.RuneCountInString(r[column]))
 		}
-		return most
+		return width
 	}
 	// Clip the first and last columns, because names and addresses can be long.
 	for _, c := range []int{0, len(rows[0]) - 1} {

@@ -140,8 +140,8 @@ done`
 
 // RequestSnapshot has the machine's agent store a snapshot now, if it can.
 func (r *Remote) RequestSnapshot() (isStored bool, err error) {
-	said, err := r.shell.Run(requestSnapshot)
-	return said == "stored", err
+	output, err := r.shell.Run(requestSnapshot)
+	return output == "stored", err
 }
 
 // BackupAgent is the snapshot agent of one machine, whether or not it is installed.
@@ -156,7 +156,7 @@ func (r *Remote) BackupAgent() BackupAgent { return BackupAgent{r.shell.Run} }
 func LocalBackupAgent(ctx context.Context) BackupAgent { return BackupAgent{LocalShell(ctx)} }
 
 // Shell runs a script on one machine with sh -e, and returns its output.
-type Shell func(script string) (said string, err error)
+type Shell func(script string) (output string, err error)
 
 // Shell returns the shell of the remote machine.
 func (r *Remote) Shell() Shell { return r.shell.Run }
@@ -167,34 +167,34 @@ func LocalShell(ctx context.Context) Shell {
 		shell := exec.CommandContext(ctx, "sh", "-e")
 		shell.Stdin = strings.NewReader("{\n" + script + "\n} </dev/null\n")
 		out, err := shell.CombinedOutput()
-		said := string(bytes.TrimSpace(out))
+		output := string(bytes.TrimSpace(out))
 		if err != nil {
-			return "", fmt.Errorf("%w: %s", err, said)
+			return "", fmt.Errorf("%w: %s", err, output)
 		}
-		return said, nil
+		return output, nil
 	}
 }
 
 // Install installs and starts the snapshot agent on a node's machine. If the agent is already
 // installed, Install only updates its capability.
-func (a BackupAgent) Install(c capability.Capability) (said string, err error) {
+func (a BackupAgent) Install(c capability.Capability) (output string, err error) {
 	unit, err := units.ReadFile("units/" + BackupService.Unit + ".service")
 	if err != nil {
 		return "", err
 	}
-	said, err = a.runScript(fmt.Sprintf("capability=%s settings=%s unit=%s\n%s\n",
+	output, err = a.runScript(fmt.Sprintf("capability=%s settings=%s unit=%s\n%s\n",
 		shellquote.Word(c.Reveal()+"\n"), shellquote.Word(backupSettings), shellquote.Word(string(unit)), installBackupAgent))
 	if err != nil {
 		return "", fmt.Errorf("install %s: %w", BackupService.Unit, err)
 	}
-	return said, nil
+	return output, nil
 }
 
 // ReadState asks systemd about the agent.
 func (a BackupAgent) ReadState() (AgentState, error) {
-	said, err := a.runScript(readAgentState)
+	output, err := a.runScript(readAgentState)
 	// Use only the last line, because systemctl may print warnings before it.
-	return AgentState(said[strings.LastIndex(said, "\n")+1:]), err
+	return AgentState(output[strings.LastIndex(output, "\n")+1:]), err
 }
 
 // StoresOnNode reports whether the agent's configuration names no other place than BackupDir.
@@ -211,7 +211,7 @@ func (a BackupAgent) ReadLastLogLine() string {
 }
 
 // InstallBackupAgent calls BackupAgent.Install for the remote machine.
-func (r *Remote) InstallBackupAgent(c capability.Capability) (said string, err error) {
+func (r *Remote) InstallBackupAgent(c capability.Capability) (output string, err error) {
 	return r.BackupAgent().Install(c)
 }
 

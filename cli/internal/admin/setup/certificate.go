@@ -45,11 +45,11 @@ func (r *Remote) ReadNodeTLS() (t NodeTLS, err error) {
 		return t, fmt.Errorf("%s/%s has no certificate", t.dir, certFile)
 	}
 	t.Certificate = certs[0]
-	said, err := r.shell.Run("date +%s")
+	output, err := r.shell.Run("date +%s")
 	if err != nil {
 		return t, err
 	}
-	seconds, err := strconv.ParseInt(said, 10, 64)
+	seconds, err := strconv.ParseInt(output, 10, 64)
 	t.ClockSkew = time.Until(time.Unix(seconds, 0))
 	return t, err
 }

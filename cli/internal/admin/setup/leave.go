@@ -103,7 +103,7 @@ move_aside ` + configDir + "/" + NodeConfig
 // DeleteNodeData deletes the data, snapshots and keys of a stopped node, and returns a list of the
 // files that it has kept. The keys are deleted last, so that a rerun after an interruption still
 // recognises the machine.
-func (r *Remote) DeleteNodeData() (said string, err error) {
+func (r *Remote) DeleteNodeData() (output string, err error) {
 	text, err := r.readFile(configDir + "/" + NodeConfig)
 	if err != nil {
 		return "", err
@@ -136,7 +136,7 @@ systemctl daemon-reload
 move_aside ` + WorkerConfigPath
 
 // DeleteWorkerData deletes the data and the capability of a stopped worker, and lists what it has kept.
-func (r *Remote) DeleteWorkerData() (said string, err error) {
+func (r *Remote) DeleteWorkerData() (output string, err error) {
 	text, err := r.readFile(WorkerConfigPath)
 	if err != nil {
 		return "", err

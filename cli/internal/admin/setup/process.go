@@ -77,8 +77,8 @@ const describeBuild = `describe_build() (
 // readBuild returns the checksum and version of a remote executable, or the zero Build if the file
 // does not exist.
 func (r *Remote) readBuild(file string) (Build, error) {
-	said, err := r.shell.Run(describeBuild + "describe_build " + shellquote.Word(file) + " 2>/dev/null || :")
-	sum, version, _ := strings.Cut(said, " ")
+	output, err := r.shell.Run(describeBuild + "describe_build " + shellquote.Word(file) + " 2>/dev/null || :")
+	sum, version, _ := strings.Cut(output, " ")
 	return Build{Sum: sum, Version: strings.TrimPrefix(version, "weir ")}, err
 }
 
@@ -93,11 +93,11 @@ fi`
 
 // ReadProcess returns the state of a service.
 func (r *Remote) ReadProcess(s Service) (Process, error) {
-	said, err := r.shell.Run("unit=" + s.Unit + "\n" + describeProcess)
+	output, err := r.shell.Run("unit=" + s.Unit + "\n" + describeProcess)
 	if err != nil {
 		return Process{}, fmt.Errorf("read the state of %s: %w", s.Unit, err)
 	}
-	p := parseProcess(said)
+	p := parseProcess(output)
 	if p.PID != 0 && p.HasKnownProgram() {
 		p.Build, err = r.readBuild(fmt.Sprintf("/proc/%d/exe", p.PID))
 	}
@@ -136,8 +136,8 @@ func (r *Remote) IsNodeUnready() (bool, error) {
 		return false, err
 	}
 	_, port, _ := net.SplitHostPort(parseSettings([]byte(text))["http-listen"].Value)
-	said, err := r.shell.Run(fmt.Sprintf("%s health %s || :", r.installed, shellquote.Word(":"+cmp.Or(port, healthPort))))
-	return hasUnreadyStatus(said), err
+	output, err := r.shell.Run(fmt.Sprintf("%s health %s || :", r.installed, shellquote.Word(":"+cmp.Or(port, healthPort))))
+	return hasUnreadyStatus(output), err
 }
 
 // hasUnreadyStatus reports whether the output of weir health says that the node is not ready for a

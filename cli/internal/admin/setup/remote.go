@@ -97,9 +97,9 @@ func OpenRemote(ctx context.Context, d sshshell.Destination, ask sshshell.AskPas
 	if err != nil {
 		return nil, err
 	}
-	said, err := shell.Run(describeMachine)
+	output, err := shell.Run(describeMachine)
 	facts := map[string]string{}
-	for line := range strings.Lines(said) {
+	for line := range strings.Lines(output) {
 		key, value, _ := strings.Cut(strings.TrimSpace(line), "=")
 		facts[key] = value
 	}
@@ -143,10 +143,10 @@ func (r *Remote) FindSameMachine(others []*Remote) (int, error) {
 	for i, other := range others {
 		script += fmt.Sprintf("\n[ ! -d %s ] || { echo %d; exit; }", shellquote.Word(other.shell.Dir), i)
 	}
-	said, err := r.shell.Run(script)
+	output, err := r.shell.Run(script)
 	index := -1
-	if err == nil && said != "" {
-		_, err = fmt.Sscan(said, &index)
+	if err == nil && output != "" {
+		_, err = fmt.Sscan(output, &index)
 	}
 	return min(index, len(others)-1), err
 }
@@ -160,7 +160,7 @@ func (r *Remote) Prepare(packages []string) (err error) {
 	switch {
 	case r.KeepsProgram(), r.installed == PackagedProgram && len(packages) == 0:
 		r.program = r.installed
-		if said, _ := r.shell.Run(r.program + " setup remote --protocol"); said != RemoteProtocol {
+		if output, _ := r.shell.Run(r.program + " setup remote --protocol"); output != RemoteProtocol {
 			return fmt.Errorf("its %s is of another release, and may serve another cluster: upgrade it first, or leave the machine out", r.installed)
 		}
 		return nil
@@ -177,7 +177,7 @@ func (r *Remote) Prepare(packages []string) (err error) {
 	if _, err := r.shell.Run(r.program + " --version"); err != nil {
 		return fmt.Errorf("this weir does not run on its processor (%s) or system: give the right --package: %w", r.arch, err)
 	}
-	if said, _ := r.shell.Run(r.program + " setup remote --protocol"); said != RemoteProtocol {
+	if output, _ := r.shell.Run(r.program + " setup remote --protocol"); output != RemoteProtocol {
 		return errors.New("the package is of another release than this program: use both from one release")
 	}
 	if _, differs := r.shell.Run("cmp weir " + PackagedProgram); r.hasPackage && differs == nil {
@@ -206,8 +206,8 @@ func (r *Remote) WillInstall() bool { return r.program != r.installed }
 
 // DescribePrepared returns the version of the weir that Prepare has chosen, and whether that has RemoteSettingsFlag.
 func (r *Remote) DescribePrepared() (version string, takesSettings bool, err error) {
-	said, err := r.shell.Run(r.program + " --version")
-	if words := strings.Fields(said); len(words) > 1 {
+	output, err := r.shell.Run(r.program + " --version")
+	if words := strings.Fields(output); len(words) > 1 {
 		version = words[1]
 	}
 	_, unknownFlag := r.shell.Run(r.program + " setup remote --protocol --" + RemoteSettingsFlag)
@@ -324,7 +324,7 @@ func (r *Remote) uploadFile(path, name string) error {
 
 // UpdateJoin runs Machine.UpdateJoin on a remote node, using the weir that is installed there. It
 // uploads nothing.
-func (r *Remote) UpdateJoin(f *NodeFile) (said string, err error) {
+func (r *Remote) UpdateJoin(f *NodeFile) (output string, err error) {
 	if r.installed == "" || !r.isMember {
 		return "", fmt.Errorf("it is not node %s", f.Name)
 	}
@@ -360,7 +360,7 @@ const finishDpkg = `[ -z "$(ls /var/lib/dpkg/updates)" ] || DEBIAN_FRONTEND=noni
 // Install installs the weir that Prepare has uploaded. On a worker it also installs git, runc and
 // slirp4netns if they are missing. The returned text says which of these were installed and which
 // failed.
-func (r *Remote) Install(isWorker bool) (said string, err error) {
+func (r *Remote) Install(isWorker bool) (output string, err error) {
 	install := "dnf -q -y install"
 	onlyNeeded := "--setopt=install_weak_deps=False"
 	repair := ":"

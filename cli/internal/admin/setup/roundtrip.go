@@ -94,9 +94,9 @@ func (r *Remote) MeasureRoundTrips(f *NodeFile) (trips []RoundTrip, err error) {
 	if !r.TakesZones() {
 		return nil, nil
 	}
-	said, err := r.Send(Request{Step: StepMeasure, Node: f})
+	output, err := r.Send(Request{Step: StepMeasure, Node: f})
 	if err == nil {
-		err = json.Unmarshal([]byte(said), &trips)
+		err = json.Unmarshal([]byte(output), &trips)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("measure the round trips to the other nodes: %w", err)

@@ -151,9 +151,9 @@ func (p *machineProbe) explainMisfit(s CarriedSetting) string {
 }
 
 func (p *machineProbe) runScript(script string) string {
-	said, err := p.shell(script)
+	output, err := p.shell(script)
 	p.err = cmp.Or(p.err, err)
-	return said
+	return output
 }
 
 func (p *machineProbe) isTrue(condition string) bool {

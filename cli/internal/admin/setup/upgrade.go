@@ -130,8 +130,8 @@ func (r *Remote) runCondition(command string) (bool, error) {
 	if command == "" {
 		return false, nil
 	}
-	said, err := r.shell.Run("if { " + command + "; } >/dev/null 2>&1; then echo yes; fi")
-	return said == "yes", err
+	output, err := r.shell.Run("if { " + command + "; } >/dev/null 2>&1; then echo yes; fi")
+	return output == "yes", err
 }
 
 // IsUpgradeInstalled reports whether the machine's services would start with the new weir.
@@ -207,11 +207,11 @@ func (r *Remote) readFeatureLevel(program string) (uint32, error) {
 	if err := r.shell.Upload("probe.snap", &probe, int64(probe.Len())); err != nil {
 		return 0, err
 	}
-	said, err := r.shell.Run(program + " snapshot inspect probe.snap || :")
+	output, err := r.shell.Run(program + " snapshot inspect probe.snap || :")
 	if err != nil {
 		return 0, err
 	}
-	found := supportedLevel.FindStringSubmatch(said)
+	found := supportedLevel.FindStringSubmatch(output)
 	if found == nil {
 		return 0, errors.New("the new weir does not tell its feature level: install it by hand, as docs/operate/upgrade.md says")
 	}

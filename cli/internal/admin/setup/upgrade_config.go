@@ -58,9 +58,9 @@ const unchangedScript = `now=$(date +%%s%%3N) && began=$(cut -d ' ' -f 22 /proc/
 stat -L %[2]s %[3]s && changed=$(stat -L -c %%.3Y %[2]s %[4]s | tr -d . | sort -n | tail -n 1) && [ "$changed" -lt $((now - age * 10)) ]`
 
 func (r *Remote) checkNodeConfig(unit unitSettings, program string) error {
-	said, hasSucceeded, err := r.runAsService(unit, program, "--check")
+	output, hasSucceeded, err := r.runAsService(unit, program, "--check")
 	if err == nil && !hasSucceeded {
-		err = errors.New(said)
+		err = errors.New(output)
 	}
 	return err
 }
@@ -71,14 +71,14 @@ func (r *Remote) checkNodeConfig(unit unitSettings, program string) error {
 // same key in the file, so the check runs twice with different flags.
 func (r *Remote) checkWorkerConfig(unit unitSettings, program string) error {
 	for _, flag := range []string{"--grace", "--drain-wait"} {
-		said, _, err := r.runAsService(unit, program, flag+"=-1s")
+		output, _, err := r.runAsService(unit, program, flag+"=-1s")
 		if err != nil {
 			return err
 		}
 		isExpected := func(line string) bool {
 			return strings.HasSuffix(line, flag+" -1s is negative") || strings.HasPrefix(line, "weir: warning: ")
 		}
-		if others := slices.DeleteFunc(strings.Split(said, "\n"), isExpected); len(others) > 0 {
+		if others := slices.DeleteFunc(strings.Split(output, "\n"), isExpected); len(others) > 0 {
 			return errors.New(cmp.Or(strings.TrimPrefix(strings.Join(others, "\n"), "weir: "), "it ends without a word"))
 		}
 	}
@@ -104,14 +104,14 @@ const successMark = "weir-has-succeeded"
 
 // runAsService runs program with the unit's user, variables and arguments, plus one more argument.
 // program is inserted into the script as it is, so it must already be quoted for sh.
-func (r *Remote) runAsService(unit unitSettings, program, argument string) (said string, hasSucceeded bool, err error) {
+func (r *Remote) runAsService(unit unitSettings, program, argument string) (output string, hasSucceeded bool, err error) {
 	arguments := slices.Concat(unit.arguments, []string{argument})
-	said, err = r.shell.Run(fmt.Sprintf(serviceScript, shellquote.Word(cmp.Or(unit.user, "root")), quoteWords(unit.runFlags), program, quoteWords(arguments)))
+	output, err = r.shell.Run(fmt.Sprintf(serviceScript, shellquote.Word(cmp.Or(unit.user, "root")), quoteWords(unit.runFlags), program, quoteWords(arguments)))
 	if err != nil {
 		return "", false, fmt.Errorf("systemd cannot run a program with the unit's user and variables: %w", err)
 	}
-	said, hasSucceeded = strings.CutSuffix(said, successMark)
-	return said, hasSucceeded, nil
+	output, hasSucceeded = strings.CutSuffix(output, successMark)
+	return output, hasSucceeded, nil
 }
 
 func quoteWords(words []string) string {

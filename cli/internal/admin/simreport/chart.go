@@ -49,7 +49,7 @@ func writeChart(file string, seed uint64, policies []sim.Policy, runs []*sim.Mea
 	p.FilledRect(0, 0, ChartWidth, ChartHeight, charts.ColorWhite, charts.ColorWhite, 0)
 	for i, part := range []struct {
 		title string
-		most  *float64 // the axis maximum; nil means the largest value
+		limit *float64 // the axis maximum; nil means the largest value
 		value func(sim.Sample) float64
 	}{
 		{fmt.Sprintf("Waiting jobs (seed %d)", seed), nil, func(s sim.Sample) float64 { return float64(s.Queued) }},
@@ -63,7 +63,7 @@ func writeChart(file string, seed uint64, policies []sim.Policy, runs []*sim.Mea
 			Symbol:     charts.Symbol{Shape: charts.SymbolNone},
 			SeriesList: charts.NewSeriesListLine(chartSeries(runs, longest, every, part.value)),
 			XAxis:      charts.XAxisOption{Labels: chartTimeLabels(runs, longest, every), LabelCount: chartLabels, BoundaryGap: charts.Ptr(false)},
-			YAxis:      []charts.YAxisOption{{Min: charts.Ptr(0.0), Max: part.most, LabelCount: 6}},
+			YAxis:      []charts.YAxisOption{{Min: charts.Ptr(0.0), Max: part.limit, LabelCount: 6}},
 		}); err != nil {
 			return fmt.Errorf("draw the chart: %w", err)
 		}

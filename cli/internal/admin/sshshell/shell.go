@@ -132,7 +132,7 @@ func (s *Shell) becomeRoot(ask AskPassword) error {
 // by earlier shells that were killed, for example by a power cut or by sudo when its terminal
 // closed.
 func (s *Shell) makeDir() error {
-	reply, said, err := s.sendLine(`{ export LC_ALL=C PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin; umask 022; dir=
+	reply, output, err := s.sendLine(`{ export LC_ALL=C PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin; umask 022; dir=
 trap '' HUP PIPE; trap 'rm -rf "$dir"' EXIT
 for parent in /var/tmp /tmp /usr/local /var/lib; do
 	for old in "$parent"/weir-setup.??????????; do
@@ -143,7 +143,7 @@ for parent in /var/tmp /tmp /usr/local /var/lib; do
 done; echo "` + s.marker + ` $dir"; }`)
 	s.Dir = reply
 	if err == nil && reply == "" {
-		err = fmt.Errorf("found no directory in which root can write and run a program:\n%s", said)
+		err = fmt.Errorf("found no directory in which root can write and run a program:\n%s", output)
 	}
 	return err
 }
@@ -155,18 +155,18 @@ const explainUnwritableDir = `[ $code = 0 ] || (echo >room && rm room) 2>/dev/nu
 // Run runs a script with sh -e and returns its output. If the script fails, the output becomes the
 // error's text.
 func (s *Shell) Run(script string) (string, error) {
-	code, said, err := s.sendLine(
+	code, output, err := s.sendLine(
 		fmt.Sprintf("{ (set -e\n%s\n) </dev/null >output 2>&1; code=$?; cat output; %s; echo \"%s $code\"; }",
 			script, explainUnwritableDir, s.marker))
 	switch {
 	case err != nil:
 		return "", fmt.Errorf("lost the connection: %w", err)
-	case code != "0" && said == "":
+	case code != "0" && output == "":
 		return "", fmt.Errorf("a command has failed with exit code %s", code)
 	case code != "0":
-		return "", errors.New(said)
+		return "", errors.New(output)
 	}
-	return said, nil
+	return output, nil
 }
 
 // TryLock locks a file on the machine until this shell ends. It returns "" on success, or the pid
@@ -174,7 +174,7 @@ func (s *Shell) Run(script string) (string, error) {
 func (s *Shell) TryLock(file string) (holder string, err error) {
 	// Open the file in the long-lived shell itself, not in a subshell as Run would. The "command"
 	// prefix keeps sh from exiting if the open fails.
-	reply, said, err := s.sendLine(
+	reply, output, err := s.sendLine(
 		fmt.Sprintf(`{ (umask 077; : >>%[1]s) && command exec 9>>%[1]s && flock -n -E 75 9 && echo $$ >%[1]s; echo "%[2]s $? $(cat %[1]s)"; }`,
 			shellquote.Word(file), s.marker))
 	code, holder, _ := strings.Cut(reply, " ")
@@ -186,7 +186,7 @@ func (s *Shell) TryLock(file string) (holder string, err error) {
 	case code == "75":
 		return cmp.Or(holder, "unknown"), nil
 	}
-	return "", fmt.Errorf("lock %s: %s", file, said)
+	return "", fmt.Errorf("lock %s: %s", file, output)
 }
 
 // Upload writes size bytes to an executable file in Dir.
@@ -202,12 +202,12 @@ func (s *Shell) Upload(name string, data io.Reader, size int64) error {
 			err = errors.Join(err, s.explainEnd(""))
 		}
 	}
-	var code, said string
+	var code, output string
 	if err == nil {
-		code, said, err = s.readReply()
+		code, output, err = s.readReply()
 	}
 	if err == nil && code != "0" {
-		err = errors.New(said)
+		err = errors.New(output)
 	}
 	if err != nil {
 		return fmt.Errorf("copy %s to %s: %w", name, s.Dir, err)
@@ -239,14 +239,14 @@ func (s *Shell) endSSH() {
 
 // sendLine sends a line to the shell and reads the reply. Callers put commands in braces, so that
 // sh does not run a command that has arrived only in part.
-func (s *Shell) sendLine(line string) (reply, said string, err error) {
+func (s *Shell) sendLine(line string) (reply, output string, err error) {
 	_, _ = io.WriteString(s.in, line+"\n") // if ssh has exited, readReply reports why
 	return s.readReply()
 }
 
 // readReply reads up to the next marker. It returns the rest of the marker's line (reply), and the
-// output before the marker (said).
-func (s *Shell) readReply() (reply, said string, err error) {
+// output before the marker (output).
+func (s *Shell) readReply() (reply, output string, err error) {
 	read := tail.Writer{Limit: maxOutput}
 	for {
 		piece, err := s.out.ReadSlice('\n')
@@ -266,11 +266,11 @@ func (s *Shell) readReply() (reply, said string, err error) {
 
 // explainEnd returns an error that says why ssh has ended. Its text is the last lines of output
 // from the remote side and from ssh.
-func (s *Shell) explainEnd(said string) error {
+func (s *Shell) explainEnd(output string) error {
 	if cause := context.Cause(s.ctx); !errors.Is(cause, context.Canceled) {
 		return cause
 	}
-	lines := strings.Split(strings.TrimSpace(said+"\n"+cleanOutput(s.complaint.String())), "\n")
+	lines := strings.Split(strings.TrimSpace(output+"\n"+cleanOutput(s.complaint.String())), "\n")
 	if text := strings.Join(lines[max(0, len(lines)-5):], "\n"); text != "" {
 		return errors.New(text)
 	}

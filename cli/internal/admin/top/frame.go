@@ -55,14 +55,14 @@ func countLines(list []string) int { return strings.Count(strings.Join(list, "\n
 // show one item, and no list gets more than it needs.
 func divideLines(left int, lists [][]string) []int {
 	share := make([]int, len(lists))
-	least := make([]int, len(lists))
-	most := make([]int, len(lists))
+	minLines := make([]int, len(lists))
+	maxLines := make([]int, len(lists))
 	for i, list := range lists {
-		most[i] = countLines(list)
+		maxLines[i] = countLines(list)
 		// the column titles, one item and the "and N more" line
-		least[i] = min(countLines(list[:min(len(list), 2)])+1, most[i])
+		minLines[i] = min(countLines(list[:min(len(list), 2)])+1, maxLines[i])
 	}
-	for _, needs := range [][]int{least, most} {
+	for _, needs := range [][]int{minLines, maxLines} {
 		for left > 0 && !slices.Equal(share, needs) {
 			for i := range needs {
 				if share[i] < needs[i] && left > 0 {

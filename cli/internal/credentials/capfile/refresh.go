@@ -171,16 +171,16 @@ func rewriteCapability(file string, c capability.Capability) error {
 		return err
 	}
 	defer f.Close()
-	spare := file + ".refreshed"
+	backupFile := file + ".refreshed"
 	line := c.Reveal() + "\n"
-	if err := c.Save(spare); err != nil {
+	if err := c.Save(backupFile); err != nil {
 		return err
 	}
 	_, err = f.WriteString(line)
 	if err = errors.Join(err, f.Truncate(int64(len(line))), f.Sync()); err != nil {
-		return fmt.Errorf("%w: the capability is in %s", err, spare)
+		return fmt.Errorf("%w: the capability is in %s", err, backupFile)
 	}
-	return os.Remove(spare)
+	return os.Remove(backupFile)
 }
 
 // Balancers holds the addresses given with --balancer.

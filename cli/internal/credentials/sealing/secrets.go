@@ -23,8 +23,8 @@ type Secrets struct {
 }
 
 // SortedIDs returns the ids of the secrets, without reading them.
-func (o *Secrets) SortedIDs() (ids []string) {
-	for _, text := range o.Files {
+func (s *Secrets) SortedIDs() (ids []string) {
+	for _, text := range s.Files {
 		id, _, _ := strings.Cut(text, ":")
 		ids = append(ids, id)
 	}
@@ -33,19 +33,19 @@ func (o *Secrets) SortedIDs() (ids []string) {
 }
 
 // ReadsStdin reports whether standard input holds a secret.
-func (o *Secrets) ReadsStdin() bool {
-	return slices.ContainsFunc(o.Files, func(text string) bool { return strings.HasSuffix(text, ":-") })
+func (s *Secrets) ReadsStdin() bool {
+	return slices.ContainsFunc(s.Files, func(text string) bool { return strings.HasSuffix(text, ":-") })
 }
 
 // Read reads the secrets' values.
-func (o *Secrets) Read(e *cmdenv.Env) (map[string][]byte, error) {
-	if o.Key != "" {
-		if err := seal.CheckKeyID(o.Key); err != nil {
+func (s *Secrets) Read(e *cmdenv.Env) (map[string][]byte, error) {
+	if s.Key != "" {
+		if err := seal.CheckKeyID(s.Key); err != nil {
 			return nil, cmdenv.UsageError("--pool-key: %w", err)
 		}
 	}
 	secrets := map[string][]byte{}
-	for i, text := range o.Files {
+	for i, text := range s.Files {
 		id, value, err := readSecret(e, text, i)
 		if err != nil {
 			return nil, err
@@ -130,7 +130,7 @@ func CheckUsed(uses []string, secrets map[string][]byte) error {
 
 // Seal encrypts the secrets to the pool's key and adds them to the request. It gets the key from
 // the cluster, but fails unless the key's id matches the capability or --pool-key.
-func (o *Secrets) Seal(ctx context.Context, e *cmdenv.Env, cl *client.Client, req *pb.SubmitRequest, secrets map[string][]byte) error {
+func (s *Secrets) Seal(ctx context.Context, e *cmdenv.Env, cl *client.Client, req *pb.SubmitRequest, secrets map[string][]byte) error {
 	if len(secrets) == 0 {
 		return nil
 	}
@@ -146,7 +146,7 @@ func (o *Secrets) Seal(ctx context.Context, e *cmdenv.Env, cl *client.Client, re
 	if recipient == "" {
 		return cmdenv.UsageError("pool %s has no key to encrypt secrets to: ask its operator to make one with `weir pool rotate-key`", req.Pool)
 	}
-	if err := o.checkKeyTrusted(card, req.Pool, seal.KeyID(recipient)); err != nil {
+	if err := s.checkKeyTrusted(card, req.Pool, seal.KeyID(recipient)); err != nil {
 		return err
 	}
 	return seal.Seal(recipient, req.Pool, req.Spec, secrets)
@@ -154,10 +154,10 @@ func (o *Secrets) Seal(ctx context.Context, e *cmdenv.Env, cl *client.Client, re
 
 // checkKeyTrusted compares the key that the cluster names with the one in the capability or in
 // --pool-key. A compromised node could name its own key.
-func (o *Secrets) checkKeyTrusted(card capability.Capability, pool, key string) error {
+func (s *Secrets) checkKeyTrusted(card capability.Capability, pool, key string) error {
 	var known []string
-	if o.Key != "" {
-		known = []string{o.Key}
+	if s.Key != "" {
+		known = []string{s.Key}
 	} else {
 		for _, p := range capfile.PinsIn(card) {
 			if p.Pool == pool {

@@ -70,8 +70,8 @@ func (g *GossipFiles) KeepSpareKey(text []byte, id string) error {
 func (g *GossipFiles) InstallKey(id string) error {
 	file := filepath.Join(g.Dir, GossipFile)
 	previous, present := g.readKey(GossipFile)
-	text, spare := g.readKey(spareGossipFile)
-	if !g.isOfCluster() || (present != id && spare != id) {
+	text, spareKeyID := g.readKey(spareGossipFile)
+	if !g.isOfCluster() || (present != id && spareKeyID != id) {
 		g.PrintStatus("warning: no file was changed, because %s is not this cluster's CA directory or lacks key %s. "+
 			"Copy that key's file to %s in the CA's directory, and run `weir tls sync` there", g.Dir, id, GossipFile)
 		return nil
@@ -99,7 +99,7 @@ func (g *GossipFiles) InstallKey(id string) error {
 
 // RemoveSpareKey removes the spare key once the nodes no longer accept it.
 func (g *GossipFiles) RemoveSpareKey(id string) error {
-	if _, spare := g.readKey(spareGossipFile); spare != id || !g.isOfCluster() {
+	if _, spareKeyID := g.readKey(spareGossipFile); spareKeyID != id || !g.isOfCluster() {
 		return nil
 	}
 	return os.Remove(filepath.Join(g.Dir, spareGossipFile))

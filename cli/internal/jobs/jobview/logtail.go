@@ -81,40 +81,40 @@ type Timestamper struct {
 	out     []byte
 }
 
-func (s *Timestamper) WriteData(d *pb.LogData) error {
+func (t *Timestamper) WriteData(d *pb.LogData) error {
 	if len(d.Data) == 0 {
 		return nil
 	}
 	writtenAt := client.LogTimes(d)
-	s.out = s.out[:0]
-	if d.Attempt != s.attempt && s.midLine {
-		s.out = append(s.out, '\n')
-		s.midLine = false
+	t.out = t.out[:0]
+	if d.Attempt != t.attempt && t.midLine {
+		t.out = append(t.out, '\n')
+		t.midLine = false
 	}
-	s.attempt = d.Attempt
+	t.attempt = d.Attempt
 	offset := d.Offset
 	for line := range bytes.Lines(d.Data) {
 		at, hasTime := writtenAt(offset)
 		offset += int64(len(line))
-		if !s.midLine {
+		if !t.midLine {
 			line = bytes.TrimLeft(line, "\r")
 			if len(line) == 0 { // carriage returns at the start of a line do not move the cursor
 				continue
 			}
-			s.stamp = s.stamp[:0]
-			s.erased = false
+			t.stamp = t.stamp[:0]
+			t.erased = false
 			if hasTime {
-				s.stamp = at.UTC().AppendFormat(s.stamp, logTimeLayout)
-			} else if !s.warned {
-				s.warned = true
-				s.Warn()
+				t.stamp = at.UTC().AppendFormat(t.stamp, logTimeLayout)
+			} else if !t.warned {
+				t.warned = true
+				t.Warn()
 			}
-			s.out = append(s.out, s.stamp...)
+			t.out = append(t.out, t.stamp...)
 		}
-		s.appendLine(line)
-		s.midLine = line[len(line)-1] != '\n'
+		t.appendLine(line)
+		t.midLine = line[len(line)-1] != '\n'
 	}
-	_, err := s.To.Write(s.out)
+	_, err := t.To.Write(t.out)
 	return err
 }
 
@@ -124,7 +124,7 @@ var lineRestart = lazyregexp.New(`(\r|\x1b\[[01]?G|\x1b\[[12]K)+`)
 
 // appendLine adds a line, or part of a line, to the output. It repeats the timestamp wherever a
 // progress display restarts the line.
-func (s *Timestamper) appendLine(line []byte) {
+func (t *Timestamper) appendLine(line []byte) {
 	for len(line) > 0 {
 		text := line
 		restart := []byte(nil)
@@ -134,12 +134,12 @@ func (s *Timestamper) appendLine(line []byte) {
 				restart = line[at[0]:at[1]]
 			}
 		}
-		if s.erased && len(text) > 0 && text[0] != '\n' {
-			s.out = append(s.out, s.stamp...)
-			s.erased = false
+		if t.erased && len(text) > 0 && text[0] != '\n' {
+			t.out = append(t.out, t.stamp...)
+			t.erased = false
 		}
-		s.out = append(append(s.out, text...), restart...)
-		s.erased = s.erased || len(restart) > 0
+		t.out = append(append(t.out, text...), restart...)
+		t.erased = t.erased || len(restart) > 0
 		line = line[len(text)+len(restart):]
 	}
 }

@@ -49,35 +49,35 @@ func (b *bench) startCluster(ctx context.Context, name string, c local.Config, p
 	return r, nil
 }
 
-func (r *benchCluster) close() error {
-	if r.admin != nil {
-		r.admin.Close()
+func (bc *benchCluster) close() error {
+	if bc.admin != nil {
+		bc.admin.Close()
 	}
-	return r.Cluster.Close()
+	return bc.Cluster.Close()
 }
 
-func (r *benchCluster) setUp(ctx context.Context, pool *pb.PoolConfig) (err error) {
-	if r.admin, err = r.Client(r.Admin, client.Options{RetryFor: 30 * time.Second}); err != nil {
+func (bc *benchCluster) setUp(ctx context.Context, pool *pb.PoolConfig) (err error) {
+	if bc.admin, err = bc.Client(bc.Admin, client.Options{RetryFor: 30 * time.Second}); err != nil {
 		return err
 	}
 	workerToken := capability.NewToken()
-	made, err := r.admin.Admin().CreatePool(ctx, &pb.CreatePoolRequest{Name: poolName, Config: pool, WorkerTokenSha256: client.TokenHash(workerToken)})
+	made, err := bc.admin.Admin().CreatePool(ctx, &pb.CreatePoolRequest{Name: poolName, Config: pool, WorkerTokenSha256: client.TokenHash(workerToken)})
 	if err != nil {
 		return err
 	}
-	if r.submit, err = r.addClient(ctx, "load"); err != nil {
+	if bc.submit, err = bc.addClient(ctx, "load"); err != nil {
 		return err
 	}
 	worker, err := client.Assemble(made.Worker, workerToken)
 	if err != nil {
 		return err
 	}
-	return errors.Join(worker.Save(r.workerCap), r.submit.Save(r.submitCap))
+	return errors.Join(worker.Save(bc.workerCap), bc.submit.Save(bc.submitCap))
 }
 
-func (r *benchCluster) addClient(ctx context.Context, name string) (capability.Capability, error) {
+func (bc *benchCluster) addClient(ctx context.Context, name string) (capability.Capability, error) {
 	token := capability.NewToken()
-	added, err := r.admin.Admin().AddClient(ctx, &pb.AddClientRequest{Name: name, Rate: proto.Float64(100), TokenSha256: client.TokenHash(token)})
+	added, err := bc.admin.Admin().AddClient(ctx, &pb.AddClientRequest{Name: name, Rate: proto.Float64(100), TokenSha256: client.TokenHash(token)})
 	if err != nil {
 		return capability.Capability{}, err
 	}
@@ -85,26 +85,26 @@ func (r *benchCluster) addClient(ctx context.Context, name string) (capability.C
 }
 
 // newClient adds a client to the cluster, and connects as that client.
-func (r *benchCluster) newClient(ctx context.Context, name string) (*client.Client, error) {
-	c, err := r.addClient(ctx, name)
+func (bc *benchCluster) newClient(ctx context.Context, name string) (*client.Client, error) {
+	c, err := bc.addClient(ctx, name)
 	if err != nil {
 		return nil, err
 	}
-	return r.Client(c, client.Options{RetryFor: time.Minute})
+	return bc.Client(c, client.Options{RetryFor: time.Minute})
 }
 
 // waitWorkers waits until n workers are connected.
-func (r *benchCluster) waitWorkers(ctx context.Context, n int32) error {
+func (bc *benchCluster) waitWorkers(ctx context.Context, n int32) error {
 	return pollUntil(ctx, fmt.Sprintf("%d workers to connect", n), func() (bool, error) {
-		p, err := r.admin.Admin().GetPool(ctx, &pb.GetPoolRequest{Name: poolName})
+		p, err := bc.admin.Admin().GetPool(ctx, &pb.GetPoolRequest{Name: poolName})
 		return p.GetWorkersConnected() >= n, err
 	})
 }
 
 // waitReady waits until all nodes are up to date.
-func (r *benchCluster) waitReady(ctx context.Context) error {
+func (bc *benchCluster) waitReady(ctx context.Context) error {
 	return pollUntil(ctx, "all nodes to be ready", func() (bool, error) {
-		for _, n := range r.admin.Survey(ctx) {
+		for _, n := range bc.admin.Survey(ctx) {
 			if !n.Status.GetReady() {
 				return false, n.Err
 			}
@@ -114,8 +114,8 @@ func (r *benchCluster) waitReady(ctx context.Context) error {
 }
 
 // highestTerm returns the highest Raft term of the nodes. Each election raises it.
-func (r *benchCluster) highestTerm(ctx context.Context) (highest int) {
-	for _, n := range r.admin.Survey(ctx) {
+func (bc *benchCluster) highestTerm(ctx context.Context) (highest int) {
+	for _, n := range bc.admin.Survey(ctx) {
 		highest = max(highest, int(n.Status.GetTerm()))
 	}
 	return highest

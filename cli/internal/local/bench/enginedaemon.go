@@ -101,8 +101,8 @@ func (d *engineDaemon) start(ctx context.Context, dir string, ping []string, arg
 	}
 	if err := pollUntil(ctx, "the daemon of "+d.name+" to answer", func() (bool, error) { return true, d.runClient(ctx, ping...) }); err != nil {
 		d.stop()
-		said, _ := os.ReadFile(log.Name()) // the log only adds detail to the error
-		return fmt.Errorf("%w; its log:\n%s", err, said)
+		output, _ := os.ReadFile(log.Name()) // the log only adds detail to the error
+		return fmt.Errorf("%w; its log:\n%s", err, output)
 	}
 	return nil
 }

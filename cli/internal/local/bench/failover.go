@@ -89,8 +89,8 @@ func submitHeld(ctx context.Context, cl *client.Client) (uint64, error) {
 
 // killLeader kills the leader, submits a job, and returns the time from the kill to the job's
 // start. It then restarts the killed node.
-func (r *benchCluster) killLeader(ctx context.Context, cl *client.Client, started startedJobs) (time.Duration, error) {
-	leader, err := r.Leader(ctx, r.admin)
+func (bc *benchCluster) killLeader(ctx context.Context, cl *client.Client, started startedJobs) (time.Duration, error) {
+	leader, err := bc.Leader(ctx, bc.admin)
 	if err != nil {
 		return 0, err
 	}
@@ -100,17 +100,17 @@ func (r *benchCluster) killLeader(ctx context.Context, cl *client.Client, starte
 	if err != nil {
 		return 0, err
 	}
-	for i, n := range r.Nodes {
+	for i, n := range bc.Nodes {
 		if n == leader {
-			return took, r.StartNode(i)
+			return took, bc.StartNode(i)
 		}
 	}
 	return took, nil
 }
 
 // freezeLeader is like killLeader, but the leader's connections stay open.
-func (r *benchCluster) freezeLeader(ctx context.Context, cl *client.Client, started startedJobs) (time.Duration, error) {
-	leader, err := r.Leader(ctx, r.admin)
+func (bc *benchCluster) freezeLeader(ctx context.Context, cl *client.Client, started startedJobs) (time.Duration, error) {
+	leader, err := bc.Leader(ctx, bc.admin)
 	if err != nil {
 		return 0, err
 	}
@@ -122,9 +122,9 @@ func (r *benchCluster) freezeLeader(ctx context.Context, cl *client.Client, star
 	return took, errors.Join(err, leader.Process.Signal(syscall.SIGCONT))
 }
 
-func (r *benchCluster) transferLeadership(ctx context.Context, cl *client.Client, started startedJobs) (time.Duration, error) {
+func (bc *benchCluster) transferLeadership(ctx context.Context, cl *client.Client, started startedJobs) (time.Duration, error) {
 	began := time.Now()
-	if _, err := r.admin.Members().TransferLeadership(ctx, &pb.TransferLeadershipRequest{}); err != nil {
+	if _, err := bc.admin.Members().TransferLeadership(ctx, &pb.TransferLeadershipRequest{}); err != nil {
 		return 0, err
 	}
 	return submitAndAwait(ctx, cl, started, began)

@@ -187,8 +187,8 @@ func (c *filesCluster) timeBuildByHand(ctx context.Context, argv []string) (time
 	cmd.Dir = home
 	cmd.Env = []string{"HOME=" + home, "TMPDIR=" + home}
 	began := time.Now()
-	if said, err := cmd.CombinedOutput(); err != nil {
-		return 0, fmt.Errorf("build by hand: %w: %s", err, said)
+	if output, err := cmd.CombinedOutput(); err != nil {
+		return 0, fmt.Errorf("build by hand: %w: %s", err, output)
 	}
 	return time.Since(began), nil
 }

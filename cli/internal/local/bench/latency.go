@@ -44,8 +44,8 @@ func (s startedJobs) awaitStart(ctx context.Context, job uint64) error {
 }
 
 // startLocalWorkers runs simulated workers in this process, so that submit and start use one clock.
-func (r *benchCluster) startLocalWorkers(ctx context.Context, n int, hold func(*pb.Grant) bool) (startedJobs, []*simWorker, func() error, error) {
-	c, err := capability.Load(r.workerCap)
+func (bc *benchCluster) startLocalWorkers(ctx context.Context, n int, hold func(*pb.Grant) bool) (startedJobs, []*simWorker, func() error, error) {
+	c, err := capability.Load(bc.workerCap)
 	if err != nil {
 		return startedJobs{}, nil, nil, err
 	}
@@ -62,7 +62,7 @@ func (r *benchCluster) startLocalWorkers(ctx context.Context, n int, hold func(*
 		g.Go(func() error { return w.run(gctx) })
 	}
 	stop := func() error { cancel(); return g.Wait() }
-	if err := r.waitWorkers(ctx, int32(n)); err != nil {
+	if err := bc.waitWorkers(ctx, int32(n)); err != nil {
 		return s, all, stop, errors.Join(err, stop())
 	}
 	return s, all, stop, nil
@@ -125,12 +125,12 @@ func (b *bench) measureStoreLatency(ctx context.Context, store string) (err erro
 
 // newStartTimer returns a function that times one job from submit to start, then waits until the
 // cluster is idle again.
-func (r *benchCluster) newStartTimer(ctx context.Context) (start func() (time.Duration, error), stop func() error, err error) {
-	started, workers, end, err := r.startLocalWorkers(ctx, 2, func(*pb.Grant) bool { return false })
+func (bc *benchCluster) newStartTimer(ctx context.Context) (start func() (time.Duration, error), stop func() error, err error) {
+	started, workers, end, err := bc.startLocalWorkers(ctx, 2, func(*pb.Grant) bool { return false })
 	if err != nil {
 		return nil, nil, err
 	}
-	cl, err := r.leaderClient(ctx)
+	cl, err := bc.leaderClient(ctx)
 	if err != nil {
 		return nil, nil, errors.Join(err, end())
 	}
@@ -163,18 +163,18 @@ func waitIdle(ctx context.Context, workers []*simWorker) error {
 }
 
 // leaderClient returns a client that dials the leader first.
-func (r *benchCluster) leaderClient(ctx context.Context) (*client.Client, error) {
-	leader, err := r.Leader(ctx, r.admin)
+func (bc *benchCluster) leaderClient(ctx context.Context) (*client.Client, error) {
+	leader, err := bc.Leader(ctx, bc.admin)
 	if err != nil {
 		return nil, err
 	}
 	addrs := []string{leader.Address}
-	for _, a := range r.Addresses() {
+	for _, a := range bc.Addresses() {
 		if a != leader.Address {
 			addrs = append(addrs, a)
 		}
 	}
-	c, err := capability.New(r.submit.Token(), addrs, r.submit.Pins())
+	c, err := capability.New(bc.submit.Token(), addrs, bc.submit.Pins())
 	if err != nil {
 		return nil, err
 	}

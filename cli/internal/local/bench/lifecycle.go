@@ -74,14 +74,14 @@ func (b *bench) measureLifecycleLoad(ctx context.Context, store string, inFlight
 	}
 	var turns []runPair
 	for range b.fullOrQuick(7, 1) {
-		got, most, err := runOnBoth(ctx, real, limit, inFlight, b.fullOrQuick(4000+10*inFlight, 1000+4*inFlight))
+		got, ceiling, err := runOnBoth(ctx, real, limit, inFlight, b.fullOrQuick(4000+10*inFlight, 1000+4*inFlight))
 		if err != nil {
 			return err
 		}
-		if !got.perJob.isCloseTo(most.perJob) {
-			return fmt.Errorf("a job took %v, but %v for the limit: the two cannot be compared", got.perJob, most.perJob)
+		if !got.perJob.isCloseTo(ceiling.perJob) {
+			return fmt.Errorf("a job took %v, but %v for the limit: the two cannot be compared", got.perJob, ceiling.perJob)
 		}
-		turns = append(turns, runPair{got, most})
+		turns = append(turns, runPair{got, ceiling})
 	}
 	slices.SortFunc(turns, func(a, b runPair) int { return cmp.Compare(a.ratioToLimit(), b.ratioToLimit()) })
 	g, m := turns[len(turns)/2].got, turns[len(turns)/2].limit
@@ -95,15 +95,15 @@ func (b *bench) measureLifecycleLoad(ctx context.Context, store string, inFlight
 // runPair is a run on the real cluster and the run on the baseline cluster right after it.
 type runPair struct{ got, limit throughput }
 
-func (t runPair) ratioToLimit() float64 { return t.got.rate / t.limit.rate }
+func (p runPair) ratioToLimit() float64 { return p.got.rate / p.limit.rate }
 
 // runOnBoth runs jobs on the real cluster, and then on the baseline cluster (limit).
-func runOnBoth(ctx context.Context, real, limit *target, inFlight, jobs int) (got, most throughput, err error) {
+func runOnBoth(ctx context.Context, real, limit *target, inFlight, jobs int) (got, ceiling throughput, err error) {
 	if got, err = real.run(ctx, inFlight, jobs); err != nil {
-		return got, most, err
+		return got, ceiling, err
 	}
-	if most, err = limit.run(ctx, inFlight, jobs); err != nil {
-		return got, most, fmt.Errorf("the limit: %w", err)
+	if ceiling, err = limit.run(ctx, inFlight, jobs); err != nil {
+		return got, ceiling, fmt.Errorf("the limit: %w", err)
 	}
-	return got, most, nil
+	return got, ceiling, nil
 }

@@ -70,12 +70,12 @@ const warmUpLogs = 6
 
 // compareLogThroughput alternately sends a build log filled from text and a plain gRPC stream, and
 // returns the median rate of each in MB/s. The first warm rounds are not counted.
-func (r *benchCluster) compareLogThroughput(
+func (bc *benchCluster) compareLogThroughput(
 	ctx context.Context, cl *client.Client, limiter *rawLeader, kind string, text io.Reader, size int64, warm, turns int,
 ) (got, limit float64, err error) {
 	var all, limits []float64
 	for i := range warm + turns {
-		g, err := r.logThroughput(ctx, cl, fmt.Sprintf("%s-%d", kind, i+1), text, size)
+		g, err := bc.logThroughput(ctx, cl, fmt.Sprintf("%s-%d", kind, i+1), text, size)
 		if err != nil {
 			return 0, 0, err
 		}
@@ -95,8 +95,8 @@ func (r *benchCluster) compareLogThroughput(
 
 // logThroughput returns the rate in MB/s at which one job's log reaches a client. It starts a
 // simulated worker with the given name to send the log.
-func (r *benchCluster) logThroughput(ctx context.Context, cl *client.Client, name string, text io.Reader, size int64) (rate float64, err error) {
-	c, err := capability.Load(r.workerCap)
+func (bc *benchCluster) logThroughput(ctx context.Context, cl *client.Client, name string, text io.Reader, size int64) (rate float64, err error) {
+	c, err := capability.Load(bc.workerCap)
 	if err != nil {
 		return 0, err
 	}
@@ -104,7 +104,7 @@ func (r *benchCluster) logThroughput(ctx context.Context, cl *client.Client, nam
 	w := newSimWorker(c, poolName, name, 1, 0)
 	w.started = s.recordStart
 	w.hold = isHeldJob
-	if w.spool, err = spool.Open(filepath.Join(r.Dir, name), 2*size); err != nil {
+	if w.spool, err = spool.Open(filepath.Join(bc.Dir, name), 2*size); err != nil {
 		return 0, err
 	}
 	ctx, cancel := context.WithCancel(ctx)

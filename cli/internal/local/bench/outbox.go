@@ -19,25 +19,25 @@ type outbox[T any] struct {
 
 func newOutbox[T any]() *outbox[T] { return &outbox[T]{wake: make(chan struct{}, 1)} }
 
-func (m *outbox[T]) add(item T) {
-	m.mu.Lock()
-	m.items = append(m.items, item)
-	m.mu.Unlock()
-	syncs.Wake(m.wake)
+func (o *outbox[T]) add(item T) {
+	o.mu.Lock()
+	o.items = append(o.items, item)
+	o.mu.Unlock()
+	syncs.Wake(o.wake)
 }
 
 // sendBatches passes all queued messages to send whenever there are any, until send fails or ctx ends.
-func (m *outbox[T]) sendBatches(ctx context.Context, send func([]T) error) error {
+func (o *outbox[T]) sendBatches(ctx context.Context, send func([]T) error) error {
 	for {
 		select {
 		case <-ctx.Done():
 			return context.Cause(ctx)
-		case <-m.wake:
+		case <-o.wake:
 		}
-		m.mu.Lock()
-		all := m.items
-		m.items = nil
-		m.mu.Unlock()
+		o.mu.Lock()
+		all := o.items
+		o.items = nil
+		o.mu.Unlock()
 		if len(all) == 0 {
 			continue
 		}

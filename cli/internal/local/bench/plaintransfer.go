@@ -62,12 +62,12 @@ func (c *filesCluster) timePlainTransfer(ctx context.Context, source string, flu
 // runTar runs tar on a stream that zstd compresses with all cores.
 func runTar(ctx context.Context, in io.Reader, out io.Writer, args ...string) error {
 	cmd := exec.CommandContext(ctx, "tar", append([]string{"--use-compress-program", "zstd -T0", "-f", "-"}, args...)...)
-	var said strings.Builder
+	var stderr strings.Builder
 	cmd.Stdin = in
 	cmd.Stdout = out
-	cmd.Stderr = &said
+	cmd.Stderr = &stderr
 	if err := cmd.Run(); err != nil {
-		return fmt.Errorf("tar: %w: %s", err, &said)
+		return fmt.Errorf("tar: %w: %s", err, &stderr)
 	}
 	return nil
 }

@@ -56,10 +56,10 @@ func (b *bench) measurePlanner(ctx context.Context) error {
 type plannerScenario struct{ workers, withHint, unfit int }
 
 // timeGrants measures how long the planner takes to queue, grant and finish a number of jobs.
-func (d plannerScenario) timeGrants(jobs int) time.Duration {
-	p := d.newPlanner()
+func (s plannerScenario) timeGrants(jobs int) time.Duration {
+	p := s.newPlanner()
 	job := plan.Job{Client: "c", Need: plan.Need{Slots: 1}}
-	if d.withHint > 0 {
+	if s.withHint > 0 {
 		job.Hint = "h"
 	}
 	runtime.GC()
@@ -85,22 +85,22 @@ func ownCPUTime() time.Duration {
 	return time.Duration(u.Utime.Nano() + u.Stime.Nano())
 }
 
-func (d plannerScenario) newPlanner() *plan.Pool {
+func (s plannerScenario) newPlanner() *plan.Pool {
 	state := fsm.New()
 	state.Apply(&pb.Command{Op: &pb.Command_CreatePool{CreatePool: &pb.CreatePool{Name: poolName}}})
 	state.Apply(&pb.Command{Op: &pb.Command_AddClient{AddClient: &pb.AddClient{Name: "c"}}})
 	p := plan.New(plan.Policy{Steal: true, WideAfter: 60_000}, stateHistory{state})
 	p.Resume()
-	for id := range fsm.JobID(d.unfit) {
+	for id := range fsm.JobID(s.unfit) {
 		labels := []fsm.Label{{Name: "os", Value: fmt.Sprint(id % 20)}}
 		p.Queue(plan.Job{ID: 1<<40 + id, Client: "c", Need: plan.Need{Slots: uint32(9 + id%50), Labels: labels}})
 	}
 	spec := sha256.Sum256(nil)
-	for i := range d.workers {
+	for i := range s.workers {
 		name := fmt.Sprint("w", i)
 		p.Join(plan.Worker{Name: name, Slots: 8})
 		state.Apply(&pb.Command{Op: &pb.Command_RegisterWorker{RegisterWorker: &pb.RegisterWorker{Pool: poolName, Name: name, KeySha256: spec[:], Slots: 8}}})
-		if i < d.withHint {
+		if i < s.withHint {
 			state.Apply(&pb.Command{Op: &pb.Command_SubmitJob{SubmitJob: &pb.SubmitJob{
 				Client: "c", Pool: poolName, SpecSha256: spec[:], CacheHint: "h", Slots: 1, GrantTo: name,
 			}}})
@@ -113,16 +113,16 @@ func (d plannerScenario) newPlanner() *plan.Pool {
 type stateHistory struct{ state *fsm.State }
 
 // Has implements plan.Book.
-func (b stateHistory) Has(hint, worker string) bool { return b.state.HasHint(poolName, hint, worker) }
+func (h stateHistory) Has(hint, worker string) bool { return h.state.HasHint(poolName, hint, worker) }
 
 // Workers implements plan.Book.
-func (b stateHistory) Workers(hint string, most int) []string {
-	return plan.WorkersOf(b.state, poolName, hint, most)
+func (h stateHistory) Workers(hint string, limit int) []string {
+	return plan.WorkersOf(h.state, poolName, hint, limit)
 }
 
 // Costs implements plan.Book.
-func (b stateHistory) Costs(client, hint string) plan.Costs {
-	return plan.CostsOf(b.state, poolName, client, hint)
+func (h stateHistory) Costs(client, hint string) plan.Costs {
+	return plan.CostsOf(h.state, poolName, client, hint)
 }
 
 // simulateJobs runs slightly more load than 100 workers with 8 slots can handle, so that the queue

@@ -39,9 +39,9 @@ func (s *gitServer) generateRepository(ctx context.Context, name string, size re
 	if _, err := runGit(ctx, s.dir, "init", "--quiet", "--bare", "--initial-branch=main", r.dir); err != nil {
 		return nil, err
 	}
-	var said bytes.Buffer
+	var stderr bytes.Buffer
 	cmd := gitCommand(ctx, r.dir, "fast-import", "--quiet")
-	cmd.Stderr = &said
+	cmd.Stderr = &stderr
 	// Without this setting, glibc returns memory to the kernel after each object, which takes most
 	// of the import's time.
 	cmd.Env = append(cmd.Env, "MALLOC_TRIM_THRESHOLD_=1000000000")
@@ -53,7 +53,7 @@ func (s *gitServer) generateRepository(ctx context.Context, name string, size re
 		err = errors.Join(writeHistory(in, size, more), in.Close(), cmd.Wait())
 	}
 	if err != nil {
-		return nil, fmt.Errorf("generate repository %s: %w: %s", name, err, &said)
+		return nil, fmt.Errorf("generate repository %s: %w: %s", name, err, &stderr)
 	}
 	tips, err := runGit(ctx, r.dir, "rev-parse", "main", "topic")
 	r.main, r.topic, _ = strings.Cut(tips, "\n")

@@ -171,14 +171,14 @@ func (b *bench) measureReconnect(ctx context.Context, r *benchCluster, workers i
 
 // measureConnectTime waits for n workers to connect. It prints the time until 99 % were connected,
 // and the time until all were.
-func (b *bench) measureConnectTime(ctx context.Context, r *benchCluster, n int, nameOfAll, nameOfMost string, began time.Time) error {
-	for hasMost := false; ; {
+func (b *bench) measureConnectTime(ctx context.Context, r *benchCluster, n int, nameOfAll, nameOfNearlyAll string, began time.Time) error {
+	for hasNearlyAll := false; ; {
 		p, err := r.admin.Admin().GetPool(ctx, &pb.GetPoolRequest{Name: poolName})
 		connected := int(p.GetWorkersConnected())
 		took := time.Since(began)
-		if !hasMost && 100*connected >= 99*n {
-			hasMost = true
-			b.printFigure(plainFigure(nameOfMost, took.Seconds(), "s", formatDuration(took), ""))
+		if !hasNearlyAll && 100*connected >= 99*n {
+			hasNearlyAll = true
+			b.printFigure(plainFigure(nameOfNearlyAll, took.Seconds(), "s", formatDuration(took), ""))
 		}
 		if connected == n {
 			b.printFigure(plainFigure(nameOfAll, took.Seconds(), "s", formatDuration(took), ""))
@@ -257,11 +257,11 @@ func (b *bench) printUsage(name string, pid int, cpu float64) error {
 }
 
 // enqueueJobs submits jobs through the API.
-func (r *benchCluster) enqueueJobs(ctx context.Context, pool string, jobs int) error {
+func (bc *benchCluster) enqueueJobs(ctx context.Context, pool string, jobs int) error {
 	if jobs == 0 {
 		return nil
 	}
-	cl, err := r.Client(r.submit, client.Options{RetryFor: time.Minute})
+	cl, err := bc.Client(bc.submit, client.Options{RetryFor: time.Minute})
 	if err != nil {
 		return err
 	}

@@ -26,11 +26,11 @@ type Figure struct {
 	comparison string
 }
 
-// atMost returns a figure whose target is that the duration got does not exceed most.
-func atMost(name string, got, most time.Duration, detail string) Figure {
+// atMost returns a figure whose target is that the duration got does not exceed limit.
+func atMost(name string, got, limit time.Duration, detail string) Figure {
 	return Figure{
-		Name: name, Value: got.Seconds(), Unit: "s", Want: "<= " + formatDuration(most), Met: got <= most, Detail: detail,
-		measured: formatDuration(got), comparison: "want <= " + formatDuration(most),
+		Name: name, Value: got.Seconds(), Unit: "s", Want: "<= " + formatDuration(limit), Met: got <= limit, Detail: detail,
+		measured: formatDuration(got), comparison: "want <= " + formatDuration(limit),
 	}
 }
 
@@ -64,11 +64,11 @@ func atLeast(name string, got, least, limit float64, unit, detail string) Figure
 	}
 }
 
-// atMostNumber returns a figure whose target is that the number got does not exceed most.
-func atMostNumber(name string, got, most float64, unit, detail string) Figure {
+// atMostNumber returns a figure whose target is that the number got does not exceed limit.
+func atMostNumber(name string, got, limit float64, unit, detail string) Figure {
 	return Figure{
-		Name: name, Value: got, Unit: unit, Want: fmt.Sprintf("<= %g%s", most, unit), Met: got <= most, Detail: detail,
-		measured: formatNumber(got) + unit, comparison: fmt.Sprintf("want <= %g%s", most, unit),
+		Name: name, Value: got, Unit: unit, Want: fmt.Sprintf("<= %g%s", limit, unit), Met: got <= limit, Detail: detail,
+		measured: formatNumber(got) + unit, comparison: fmt.Sprintf("want <= %g%s", limit, unit),
 	}
 }
 
@@ -146,12 +146,12 @@ type jsonPrinter struct {
 	all []Figure
 }
 
-func (d *jsonPrinter) printSection(string, string) {}
-func (d *jsonPrinter) printFigure(f Figure)        { d.all = append(d.all, f) }
+func (p *jsonPrinter) printSection(string, string) {}
+func (p *jsonPrinter) printFigure(f Figure)        { p.all = append(p.all, f) }
 
-func (d *jsonPrinter) printSummary([]string) error {
-	enc := json.NewEncoder(d.w)
+func (p *jsonPrinter) printSummary([]string) error {
+	enc := json.NewEncoder(p.w)
 	enc.SetIndent("", "  ")
 	enc.SetEscapeHTML(false)
-	return enc.Encode(d.all)
+	return enc.Encode(p.all)
 }

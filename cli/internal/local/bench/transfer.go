@@ -238,8 +238,8 @@ type clientRun struct {
 // peak that the kernel reports at exit includes the memory of this parent process.
 func (c *filesCluster) runClient(ctx context.Context, args ...string) (run clientRun, err error) {
 	cmd := exec.CommandContext(ctx, c.Binary, args...)
-	var out, said strings.Builder
-	cmd.Stdout, cmd.Stderr = &out, &said
+	var out, stderr strings.Builder
+	cmd.Stdout, cmd.Stderr = &out, &stderr
 	cmd.Env = []string{"PATH=" + os.Getenv("PATH"), "HOME=" + c.Dir, "WEIR_CAPABILITY=" + c.submitCap}
 	began := time.Now()
 	if err := cmd.Start(); err != nil {
@@ -260,7 +260,7 @@ func (c *filesCluster) runClient(ctx context.Context, args ...string) (run clien
 	run.output = out.String()
 	run.took = took
 	if err != nil {
-		err = fmt.Errorf("weir %s: %w: %s", strings.Join(args, " "), err, &said)
+		err = fmt.Errorf("weir %s: %w: %s", strings.Join(args, " "), err, &stderr)
 	}
 	return run, err
 }

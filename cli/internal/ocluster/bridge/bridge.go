@@ -98,27 +98,27 @@ type registration struct {
 }
 
 // Released implements vat.Object.
-func (o *registration) Released() {}
+func (r *registration) Released() {}
 
 // Call implements vat.Object.
-func (o *registration) Call(c *vat.Call) vat.Work {
+func (r *registration) Call(c *vat.Call) vat.Work {
 	if c.Interface != schema.Registration || c.Method != schema.Register {
 		return vat.NoMethod(c)
 	}
 	q := &queue{
-		bridge: o.bridge, conn: o.conn, worker: c.Capability(c.Params.Pointer(1)), name: c.Params.Pointer(0).Text(),
-		pool: o.workerCap.Param(capability.ParamPool), active: true, requests: make(chan *jobRequest), ended: make(chan struct{}),
+		bridge: r.bridge, conn: r.conn, worker: c.Capability(c.Params.Pointer(1)), name: c.Params.Pointer(0).Text(),
+		pool: r.workerCap.Param(capability.ParamPool), active: true, requests: make(chan *jobRequest), ended: make(chan struct{}),
 		slots: int(int32(c.Params.Uint32(0))), countsChangedAt: time.Now(),
 	}
 	if q.worker == nil {
 		return vat.Done(vat.Payload{}, errors.New("the registration has no worker object"))
 	}
 	return func(ctx context.Context) (vat.Payload, error) {
-		if err := q.startWorker(ctx, o.workerCap); err != nil {
+		if err := q.startWorker(ctx, r.workerCap); err != nil {
 			q.worker.Release()
-			o.bridge.Logger.Warn("worker refused", "pool", q.pool, "name", q.name, "why", err)
-			if full := o.bridge.CheckDisk(); full != nil { // the worker would try again on this connection
-				o.conn.Break(full)
+			r.bridge.Logger.Warn("worker refused", "pool", q.pool, "name", q.name, "why", err)
+			if full := r.bridge.CheckDisk(); full != nil { // the worker would try again on this connection
+				r.conn.Break(full)
 			}
 			return vat.Payload{}, fmt.Errorf("register worker %s: %w", q.name, err)
 		}
@@ -186,7 +186,7 @@ func (q *queue) startWorker(ctx context.Context, card capability.Capability) err
 	if err := cfg.Complete(); err != nil {
 		return err
 	}
-	if err := q.claimName(ctx); err != nil {
+	if err := q.reserveName(ctx); err != nil {
 		return err
 	}
 	start := func() (*workerd.Worker, error) {

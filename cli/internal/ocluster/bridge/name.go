@@ -18,8 +18,8 @@ var errReplaced = errors.New("the worker did not answer on this connection, and 
 
 func (q *queue) workerKey() string { return q.pool + "/" + q.name }
 
-// claimName reserves the worker's name. A connection that holds the name loses it if it fails a probe.
-func (q *queue) claimName(ctx context.Context) error {
+// reserveName reserves the worker's name. A connection that holds the name loses it if it fails a probe.
+func (q *queue) reserveName(ctx context.Context) error {
 	for {
 		b := q.bridge
 		b.mu.Lock()

@@ -266,8 +266,8 @@ func (m *Message) readListShape(p *Pointer, size, count int) int {
 // wordsToBytes converts a number from a message. It caps the result far beyond the size of any
 // message, so that sums do not overflow a 32-bit int.
 func wordsToBytes(words int) int {
-	const most = 1 << 26
-	return min(max(words, -most), most) * wordSize
+	const maxWords = 1 << 26
+	return min(max(words, -maxWords), maxWords) * wordSize
 }
 
 // Struct returns the struct that p points to, or an empty struct if there is none.

@@ -20,35 +20,35 @@ type admin struct {
 }
 
 // Released implements vat.Object.
-func (o *admin) Released() { o.account.release() }
+func (ad *admin) Released() { ad.account.release() }
 
 // Call implements vat.Object.
-func (o *admin) Call(c *vat.Call) vat.Work {
+func (ad *admin) Call(c *vat.Call) vat.Work {
 	if c.Interface != schema.Admin {
 		return vat.NoMethod(c)
 	}
 	name := c.Params.Pointer(0).Text()
-	api := o.account.client.Admin()
+	api := ad.account.client.Admin()
 	switch c.Method {
 	case schema.AdminPools:
-		return o.session.withClusterErrors(func(ctx context.Context) (vat.Payload, error) {
+		return ad.session.withClusterErrors(func(ctx context.Context) (vat.Payload, error) {
 			list, err := api.ListPools(ctx, &pb.ListPoolsRequest{})
 			return namesPayload(list.GetPools(), (*pb.Pool).GetName), err
 		})
 	case schema.AdminPool:
-		return o.session.withClusterErrors(func(ctx context.Context) (vat.Payload, error) {
+		return ad.session.withClusterErrors(func(ctx context.Context) (vat.Payload, error) {
 			_, err := api.GetPool(ctx, &pb.GetPoolRequest{Name: name})
-			return objectPayload(&poolAdmin{session: o.session, account: o.account.retain(), pool: name}), err
+			return objectPayload(&poolAdmin{session: ad.session, account: ad.account.retain(), pool: name}), err
 		})
 	case schema.AdminAddClient:
-		return o.session.withClusterErrors(func(ctx context.Context) (vat.Payload, error) { return o.addClient(ctx, name) })
+		return ad.session.withClusterErrors(func(ctx context.Context) (vat.Payload, error) { return ad.addClient(ctx, name) })
 	case schema.AdminRemoveClient:
-		return o.session.withClusterErrors(func(ctx context.Context) (vat.Payload, error) {
+		return ad.session.withClusterErrors(func(ctx context.Context) (vat.Payload, error) {
 			_, err := api.RemoveClient(ctx, &pb.RemoveClientRequest{Name: name})
 			return vat.Payload{}, err
 		})
 	case schema.AdminListClients:
-		return o.session.withClusterErrors(func(ctx context.Context) (vat.Payload, error) {
+		return ad.session.withClusterErrors(func(ctx context.Context) (vat.Payload, error) {
 			list, err := api.ListClients(ctx, &pb.ListClientsRequest{})
 			return namesPayload(list.GetClients(), (*pb.Client).GetName), err
 		})
@@ -75,9 +75,9 @@ func namesPayload[T any](list []T, name func(T) string) vat.Payload {
 }
 
 // addClient creates a client. Its capability pins the pools' current keys for secrets.
-func (o *admin) addClient(ctx context.Context, name string) (vat.Payload, error) {
+func (ad *admin) addClient(ctx context.Context, name string) (vat.Payload, error) {
 	token := capability.NewToken()
-	made, err := o.account.client.Admin().AddClient(ctx, &pb.AddClientRequest{Name: name, TokenSha256: client.TokenHash(token)})
+	made, err := ad.account.client.Admin().AddClient(ctx, &pb.AddClientRequest{Name: name, TokenSha256: client.TokenHash(token)})
 	if err != nil {
 		return vat.Payload{}, err
 	}
@@ -85,7 +85,7 @@ func (o *admin) addClient(ctx context.Context, name string) (vat.Payload, error)
 	if err != nil {
 		return vat.Payload{}, err
 	}
-	list, err := o.account.client.Admin().ListPools(ctx, &pb.ListPoolsRequest{})
+	list, err := ad.account.client.Admin().ListPools(ctx, &pb.ListPoolsRequest{})
 	if err != nil {
 		return vat.Payload{}, err
 	}
@@ -100,9 +100,9 @@ func (o *admin) addClient(ctx context.Context, name string) (vat.Payload, error)
 			return vat.Payload{}, err
 		}
 	}
-	a, err := o.session.gateway.acquireAccount(card)
+	a, err := ad.session.gateway.acquireAccount(card)
 	if err != nil {
 		return vat.Payload{}, err
 	}
-	return objectPayload(&submission{session: o.session, account: a}), nil
+	return objectPayload(&submission{session: ad.session, account: a}), nil
 }

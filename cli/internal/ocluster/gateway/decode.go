@@ -61,7 +61,7 @@ func decodeJobRequest(params capnp.Struct) (*jobRequest, error) {
 	return d, nil
 }
 
-func (d *jobRequest) decodeDockerAction(s capnp.Struct) error {
+func (r *jobRequest) decodeDockerAction(s capnp.Struct) error {
 	job := &pb.DockerJob{Squash: s.Bit(16), Buildkit: s.Bit(17), IncludeGit: s.Bit(18), Push: s.Pointer(1).Text()}
 	switch text := s.Pointer(0).Text(); s.Uint16(0) {
 	case 0:
@@ -74,11 +74,11 @@ func (d *jobRequest) decodeDockerAction(s capnp.Struct) error {
 	// OCluster fills in a build argument that has no value from its worker's environment. That may
 	// hold secrets, so no value is looked up here.
 	job.BuildArgs = kinds.BuildArgs(s.Pointer(4).Texts(), func(string) (string, bool) { return "", false })
-	d.spec.Kind = &pb.JobSpec_Docker{Docker: job}
-	d.spec.Pull = true // OCluster's worker always pulls
+	r.spec.Kind = &pb.JobSpec_Docker{Docker: job}
+	r.spec.Pull = true // OCluster's worker always pulls
 	if user := s.Pointer(2).Text(); job.Push != "" && user != "" {
 		login, err := dockerConfigFor(job.Push, user, s.Pointer(3).Text())
-		d.secrets[seal.DockerConfig] = login
+		r.secrets[seal.DockerConfig] = login
 		return err
 	}
 	return nil

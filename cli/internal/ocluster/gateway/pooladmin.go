@@ -25,46 +25,46 @@ type poolAdmin struct {
 }
 
 // Released implements vat.Object.
-func (o *poolAdmin) Released() { o.account.release() }
+func (a *poolAdmin) Released() { a.account.release() }
 
 // Call implements vat.Object.
-func (o *poolAdmin) Call(c *vat.Call) vat.Work {
+func (a *poolAdmin) Call(c *vat.Call) vat.Work {
 	if c.Interface != schema.PoolAdmin {
 		return vat.NoMethod(c)
 	}
 	name := c.Params.Pointer(0).Text() // the name of a worker or a client, depending on the method
-	api := o.account.client.Admin()
+	api := a.account.client.Admin()
 	work := func(do func(ctx context.Context) error) vat.Work {
-		return o.session.withClusterErrors(func(ctx context.Context) (vat.Payload, error) { return vat.Payload{}, do(ctx) })
+		return a.session.withClusterErrors(func(ctx context.Context) (vat.Payload, error) { return vat.Payload{}, do(ctx) })
 	}
 	switch c.Method {
 	case schema.PoolShow:
-		return o.session.withClusterErrors(o.showPool)
+		return a.session.withClusterErrors(a.showPool)
 	case schema.PoolWorkers:
-		return o.session.withClusterErrors(o.listWorkers)
+		return a.session.withClusterErrors(a.listWorkers)
 	case schema.PoolSetActive:
 		active := c.Params.Bit(0)
 		create := c.Params.Bit(1)
-		return work(func(ctx context.Context) error { return o.setActive(ctx, name, active, create) })
+		return work(func(ctx context.Context) error { return a.setActive(ctx, name, active, create) })
 	case schema.PoolSetRate:
 		rate := math.Float64frombits(c.Params.Uint64(0))
 		if !(rate > 0) { // the cluster would take 0 to mean the default rate
 			return vat.Done(vat.Payload{}, fmt.Errorf("rate %v: want a number above 0", rate))
 		}
 		return work(func(ctx context.Context) error {
-			_, err := api.SetAllowance(ctx, &pb.SetAllowanceRequest{Client: name, Pool: o.pool, Rate: &rate})
+			_, err := api.SetAllowance(ctx, &pb.SetAllowanceRequest{Client: name, Pool: a.pool, Rate: &rate})
 			return err
 		})
 	case schema.PoolForget:
 		return work(func(ctx context.Context) error {
-			_, err := api.ForgetWorker(ctx, &pb.ForgetWorkerRequest{Pool: o.pool, Name: name})
+			_, err := api.ForgetWorker(ctx, &pb.ForgetWorkerRequest{Pool: a.pool, Name: name})
 			return err
 		})
 	case schema.PoolUpdate, schema.PoolDrain:
-		do := o.drainWorker
+		do := a.drainWorker
 		p := &progress{to: c.Capability(c.Params.Pointer(1))}
 		if c.Method == schema.PoolUpdate {
-			do = o.updateWorker
+			do = a.updateWorker
 		}
 		return work(func(ctx context.Context) error {
 			defer p.to.Release()
@@ -74,18 +74,18 @@ func (o *poolAdmin) Call(c *vat.Call) vat.Work {
 	return vat.NoMethod(c)
 }
 
-func (o *poolAdmin) showPool(ctx context.Context) (vat.Payload, error) {
-	view, err := o.account.client.Admin().ShowPool(ctx, &pb.ShowPoolRequest{Name: o.pool})
+func (a *poolAdmin) showPool(ctx context.Context) (vat.Payload, error) {
+	view, err := a.account.client.Admin().ShowPool(ctx, &pb.ShowPoolRequest{Name: a.pool})
 	if err != nil {
 		return vat.Payload{}, err
 	}
 	var text strings.Builder
-	err = o.session.gateway.Show(&text, view)
+	err = a.session.gateway.Show(&text, view)
 	return vat.Payload{Pointers: 1, Fill: func(b capnp.Builder) { b.SetText(0, text.String()) }}, err
 }
 
-func (o *poolAdmin) listWorkers(ctx context.Context) (vat.Payload, error) {
-	list, err := o.account.client.Admin().ListWorkers(ctx, &pb.ListWorkersRequest{Pool: o.pool})
+func (a *poolAdmin) listWorkers(ctx context.Context) (vat.Payload, error) {
+	list, err := a.account.client.Admin().ListWorkers(ctx, &pb.ListWorkersRequest{Pool: a.pool})
 	return vat.Payload{Pointers: 1, Fill: func(b capnp.Builder) {
 		for i, w := range b.Structs(0, len(list.Workers), 1, 1) {
 			w.SetText(0, list.Workers[i].Name)
@@ -95,9 +95,9 @@ func (o *poolAdmin) listWorkers(ctx context.Context) (vat.Payload, error) {
 	}}, err
 }
 
-func (o *poolAdmin) setActive(ctx context.Context, name string, active, create bool) error {
-	_, err := o.account.client.Admin().PauseWorkers(ctx, &pb.PauseWorkersRequest{
-		Pool:   o.pool,
+func (a *poolAdmin) setActive(ctx context.Context, name string, active, create bool) error {
+	_, err := a.account.client.Admin().PauseWorkers(ctx, &pb.PauseWorkersRequest{
+		Pool:   a.pool,
 		Names:  []string{name},
 		Resume: active,
 		Create: create,
@@ -106,25 +106,25 @@ func (o *poolAdmin) setActive(ctx context.Context, name string, active, create b
 	return err
 }
 
-func (o *poolAdmin) findWorker(ctx context.Context, name string) (*pb.Worker, error) {
-	list, err := o.account.client.Admin().ListWorkers(ctx, &pb.ListWorkersRequest{Pool: o.pool})
+func (a *poolAdmin) findWorker(ctx context.Context, name string) (*pb.Worker, error) {
+	list, err := a.account.client.Admin().ListWorkers(ctx, &pb.ListWorkersRequest{Pool: a.pool})
 	for _, w := range list.GetWorkers() {
 		if w.Name == name {
 			return w, nil
 		}
 	}
 	if err == nil {
-		err = fmt.Errorf("pool %s has no worker %q", o.pool, name)
+		err = fmt.Errorf("pool %s has no worker %q", a.pool, name)
 	}
 	return nil, err
 }
 
 // drainWorker pauses a worker and waits for its jobs to finish.
-func (o *poolAdmin) drainWorker(ctx context.Context, name string, p *progress) error {
-	if err := o.setActive(ctx, name, false, false); err != nil {
+func (a *poolAdmin) drainWorker(ctx context.Context, name string, p *progress) error {
+	if err := a.setActive(ctx, name, false, false); err != nil {
 		return err
 	}
-	return o.pollWorker(ctx, name, func(w *pb.Worker) (bool, error) {
+	return a.pollWorker(ctx, name, func(w *pb.Worker) (bool, error) {
 		p.reportLine(ctx, fmt.Sprintf("Running jobs: %d", w.Running))
 		return w.Running == 0, nil
 	})
@@ -134,23 +134,23 @@ func (o *poolAdmin) drainWorker(ctx context.Context, name string, p *progress) e
 const restartTimeout = 10 * time.Minute
 
 // updateWorker tells a worker to drain, install its next release and restart.
-func (o *poolAdmin) updateWorker(ctx context.Context, name string, p *progress) error {
-	old, err := o.findWorker(ctx, name)
+func (a *poolAdmin) updateWorker(ctx context.Context, name string, p *progress) error {
+	old, err := a.findWorker(ctx, name)
 	if err != nil {
 		return err
 	}
 	if !old.Connected {
 		return fmt.Errorf("worker %s is not connected", name)
 	}
-	api := o.account.client.Admin()
+	api := a.account.client.Admin()
 	told := time.Time{}
 	restarting := time.Time{}
-	return o.pollWorker(ctx, name, func(w *pb.Worker) (bool, error) {
+	return a.pollWorker(ctx, name, func(w *pb.Worker) (bool, error) {
 		same := w.Connected && w.BootId == old.BootId
 		if same && w.State != statename.WorkerDraining && time.Since(told) > 2*time.Second {
 			// repeat the request, because a new leader does not know about it
 			told = time.Now()
-			_, err := api.UpdateWorker(ctx, &pb.UpdateWorkerRequest{Pool: o.pool, Name: name, BootId: old.BootId})
+			_, err := api.UpdateWorker(ctx, &pb.UpdateWorkerRequest{Pool: a.pool, Name: name, BootId: old.BootId})
 			if err != nil && client.Reason(err) != reason.NotFound { // the worker may just have disconnected
 				return false, err
 			}
@@ -174,10 +174,10 @@ func (o *poolAdmin) updateWorker(ctx context.Context, name string, p *progress) 
 }
 
 // pollWorker fetches a worker's state until over returns true or an error.
-func (o *poolAdmin) pollWorker(ctx context.Context, name string, over func(*pb.Worker) (bool, error)) error {
+func (a *poolAdmin) pollWorker(ctx context.Context, name string, over func(*pb.Worker) (bool, error)) error {
 	tick := time.Tick(500 * time.Millisecond)
 	for {
-		w, err := o.findWorker(ctx, name)
+		w, err := a.findWorker(ctx, name)
 		if err != nil {
 			return err
 		}

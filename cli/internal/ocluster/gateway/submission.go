@@ -20,31 +20,31 @@ type submission struct {
 }
 
 // Released implements vat.Object.
-func (o *submission) Released() { o.account.release() }
+func (s *submission) Released() { s.account.release() }
 
 // Call implements vat.Object.
-func (o *submission) Call(c *vat.Call) vat.Work {
+func (s *submission) Call(c *vat.Call) vat.Work {
 	switch {
 	case c.Interface == schema.Submission && c.Method == schema.Submit:
 		d, err := decodeJobRequest(c.Params)
 		if err != nil {
 			return vat.Done(vat.Payload{}, err)
 		}
-		return func(ctx context.Context) (vat.Payload, error) { return o.submitForTicket(ctx, d) }
+		return func(ctx context.Context) (vat.Payload, error) { return s.submitForTicket(ctx, d) }
 	case c.Interface == schema.Persistent && c.Method == schema.Save:
-		return vat.Done(uriPayload(o.session.gateway.accountURI(o.account)), nil)
+		return vat.Done(uriPayload(s.session.gateway.accountURI(s.account)), nil)
 	}
 	return vat.NoMethod(c)
 }
 
-func (o *submission) submitForTicket(ctx context.Context, d *jobRequest) (vat.Payload, error) {
-	o.session.gateway.leaseTimes.addConn(o.session.conn, d.pool)
-	b, err := o.account.submitOrResume(ctx, d)
+func (s *submission) submitForTicket(ctx context.Context, d *jobRequest) (vat.Payload, error) {
+	s.session.gateway.leaseTimes.addConn(s.session.conn, d.pool)
+	b, err := s.account.submitOrResume(ctx, d)
 	if err != nil {
-		return vat.Payload{}, o.session.handleClusterError(err)
+		return vat.Payload{}, s.session.handleClusterError(err)
 	}
-	o.session.log.Debug("job submitted", "job", b.id, "pool", d.pool)
-	return objectPayload(&ticket{session: o.session, account: o.account.retain(), request: d, build: b}), nil
+	s.session.log.Debug("job submitted", "job", b.id, "pool", d.pool)
+	return objectPayload(&ticket{session: s.session, account: s.account.retain(), request: d, build: b}), nil
 }
 
 // accountURI returns the capability for an account.
@@ -91,32 +91,32 @@ type job struct {
 }
 
 // Released implements vat.Object.
-func (o *job) Released() {
-	o.session.gateway.startedBuilds.Add(-1)
-	o.log.close()
-	o.build.release(context.Cause(o.session.conn.Context()))
+func (jb *job) Released() {
+	jb.session.gateway.startedBuilds.Add(-1)
+	jb.log.close()
+	jb.build.release(context.Cause(jb.session.conn.Context()))
 }
 
 // Call implements vat.Object.
-func (o *job) Call(c *vat.Call) vat.Work {
+func (jb *job) Call(c *vat.Call) vat.Work {
 	switch {
 	case c.Interface != schema.Job:
 	case c.Method == schema.JobLog:
-		o.build.hasLogReader.Store(true)
+		jb.build.hasLogReader.Store(true)
 		start := int64(c.Params.Uint64(0))
-		return func(ctx context.Context) (vat.Payload, error) { return o.readLog(ctx, start) }
+		return func(ctx context.Context) (vat.Payload, error) { return jb.readLog(ctx, start) }
 	case c.Method == schema.JobResult:
-		return o.waitForResult
+		return jb.waitForResult
 	case c.Method == schema.JobCancel:
-		return cancelWork(o.session, o.build)
+		return cancelWork(jb.session, jb.build)
 	}
 	return vat.NoMethod(c)
 }
 
-func (o *job) readLog(ctx context.Context, start int64) (vat.Payload, error) {
-	data, next, err := o.log.read(ctx, start)
+func (jb *job) readLog(ctx context.Context, start int64) (vat.Payload, error) {
+	data, next, err := jb.log.read(ctx, start)
 	if err != nil {
-		return vat.Payload{}, o.session.handleClusterError(err)
+		return vat.Payload{}, jb.session.handleClusterError(err)
 	}
 	return vat.Payload{Data: 1, Pointers: 1, Fill: func(b capnp.Builder) {
 		b.SetUint64(0, uint64(next))
@@ -124,21 +124,21 @@ func (o *job) readLog(ctx context.Context, start int64) (vat.Payload, error) {
 	}}, nil
 }
 
-func (o *job) waitForResult(ctx context.Context) (vat.Payload, error) {
-	j, err := o.build.waitUntil(ctx, func(*pb.Job) bool { return false })
+func (jb *job) waitForResult(ctx context.Context) (vat.Payload, error) {
+	j, err := jb.build.waitUntil(ctx, func(*pb.Job) bool { return false })
 	if err != nil {
-		return vat.Payload{}, o.session.handleClusterError(err)
+		return vat.Payload{}, jb.session.handleClusterError(err)
 	}
 	if j.Outcome.GetKind() != pb.OutcomeKind_OUTCOME_SUCCEEDED {
 		return vat.Payload{}, failureError(j)
 	}
-	if err := o.build.awaitWholeLog(ctx, latestAttempt(j)); err != nil {
-		return vat.Payload{}, o.session.handleClusterError(err)
+	if err := jb.build.awaitWholeLog(ctx, latestAttempt(j)); err != nil {
+		return vat.Payload{}, jb.session.handleClusterError(err)
 	}
 	output := ""
-	if !o.build.hideOutput {
-		if output, err = o.build.account.client.Output(ctx, j); err != nil {
-			return vat.Payload{}, o.session.handleClusterError(err)
+	if !jb.build.hideOutput {
+		if output, err = jb.build.account.client.Output(ctx, j); err != nil {
+			return vat.Payload{}, jb.session.handleClusterError(err)
 		}
 	}
 	return vat.Payload{Pointers: 1, Fill: func(b capnp.Builder) { b.SetText(0, output) }}, nil

@@ -21,72 +21,72 @@ type ticket struct {
 }
 
 // Released implements vat.Object.
-func (o *ticket) Released() {
-	o.currentBuild().release(context.Cause(o.session.conn.Context()))
-	o.account.release()
+func (t *ticket) Released() {
+	t.currentBuild().release(context.Cause(t.session.conn.Context()))
+	t.account.release()
 }
 
 // Call implements vat.Object.
-func (o *ticket) Call(c *vat.Call) vat.Work {
+func (t *ticket) Call(c *vat.Call) vat.Work {
 	switch {
 	case c.Interface != schema.Ticket:
 	case c.Method == schema.TicketJob:
-		return o.waitForAssignment
+		return t.waitForAssignment
 	case c.Method == schema.TicketCancel:
-		return o.cancelBuild
+		return t.cancelBuild
 	}
 	return vat.NoMethod(c)
 }
 
-func (o *ticket) currentBuild() *build {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	return o.build
+func (t *ticket) currentBuild() *build {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.build
 }
 
 // waitForAssignment waits until a worker has the job.
-func (o *ticket) waitForAssignment(ctx context.Context) (vat.Payload, error) {
+func (t *ticket) waitForAssignment(ctx context.Context) (vat.Payload, error) {
 	for {
-		b := o.currentBuild()
+		b := t.currentBuild()
 		err := b.awaitStart(ctx)
 		if err == nil {
 			b.retain()
-			o.session.gateway.startedBuilds.Add(1)
-			return objectPayload(&job{session: o.session, build: b, log: newLog(b)}), nil
+			t.session.gateway.startedBuilds.Add(1)
+			return objectPayload(&job{session: t.session, build: b, log: newLog(b)}), nil
 		}
 		if errors.Is(err, errJobGone) {
-			err = o.replaceBuild(ctx, b)
+			err = t.replaceBuild(ctx, b)
 		}
 		if err != nil {
-			return vat.Payload{}, o.session.handleClusterError(err)
+			return vat.Payload{}, t.session.handleClusterError(err)
 		}
 	}
 }
 
 // replaceBuild submits the ticket's job again, unless another call has already done so.
-func (o *ticket) replaceBuild(ctx context.Context, gone *build) error {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	if o.isCancelled {
+func (t *ticket) replaceBuild(ctx context.Context, gone *build) error {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.isCancelled {
 		return errors.New(cancelledByClient)
 	}
-	if o.build != gone {
+	if t.build != gone {
 		return nil
 	}
-	b, err := o.account.submitOrResume(ctx, o.request)
+	b, err := t.account.submitOrResume(ctx, t.request)
 	if err != nil {
 		return err
 	}
-	o.session.log.Info("submitted a waiting job again after an outage", "job", b.id, "earlier", gone.id)
-	o.build = b
+	t.session.log.Info("submitted a waiting job again after an outage", "job", b.id, "earlier", gone.id)
+	t.build = b
 	gone.markGone()
 	gone.release(nil)
 	return nil
 }
 
-func (o *ticket) cancelBuild(ctx context.Context) (vat.Payload, error) {
-	o.mu.Lock()
-	o.isCancelled = true
-	o.mu.Unlock()
-	return cancelWork(o.session, o.currentBuild())(ctx)
+func (t *ticket) cancelBuild(ctx context.Context) (vat.Payload, error) {
+	t.mu.Lock()
+	t.isCancelled = true
+	t.mu.Unlock()
+	return cancelWork(t.session, t.currentBuild())(ctx)
 }

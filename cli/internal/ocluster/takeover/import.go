@@ -31,26 +31,26 @@ type Import struct {
 }
 
 // Run imports everything.
-func (m *Import) Run(ctx context.Context) error {
-	m.keys = map[string]string{}
-	for _, pool := range m.Setup.Pools {
-		if err := m.importPool(ctx, pool); err != nil {
+func (im *Import) Run(ctx context.Context) error {
+	im.keys = map[string]string{}
+	for _, pool := range im.Setup.Pools {
+		if err := im.importPool(ctx, pool); err != nil {
 			return fmt.Errorf("import pool %s: %w", pool, err)
 		}
 	}
-	list, err := m.Cluster.Admin().ListClients(ctx, &pb.ListClientsRequest{})
+	list, err := im.Cluster.Admin().ListClients(ctx, &pb.ListClientsRequest{})
 	if err != nil {
 		return err
 	}
-	for _, c := range m.Setup.Clients {
+	for _, c := range im.Setup.Clients {
 		there := slices.ContainsFunc(list.Clients, func(old *pb.Client) bool { return old.Name == c.Name })
-		if err := m.importClient(ctx, c, there); err != nil {
+		if err := im.importClient(ctx, c, there); err != nil {
 			return fmt.Errorf("import client %s: %w", c.Name, err)
 		}
 	}
-	card, err := m.ensureCapability("the admin", sha256.Sum256([]byte(m.Key.ServiceID("admin"))), "admin", nil)
+	card, err := im.ensureCapability("the admin", sha256.Sum256([]byte(im.Key.ServiceID("admin"))), "admin", nil)
 	if err == nil {
-		err = m.registerCapability(ctx, card, &pb.CreateCapabilityRequest{Kind: pb.CapabilityKind_CAPABILITY_ADMIN})
+		err = im.registerCapability(ctx, card, &pb.CreateCapabilityRequest{Kind: pb.CapabilityKind_CAPABILITY_ADMIN})
 	}
 	if err != nil {
 		return fmt.Errorf("import the admin's capability: %w", err)
@@ -59,8 +59,8 @@ func (m *Import) Run(ctx context.Context) error {
 }
 
 // importPool creates a pool with a key for secrets, and a capability for its workers.
-func (m *Import) importPool(ctx context.Context, name string) error {
-	list, err := m.Cluster.Admin().ListPools(ctx, &pb.ListPoolsRequest{})
+func (im *Import) importPool(ctx context.Context, name string) error {
+	list, err := im.Cluster.Admin().ListPools(ctx, &pb.ListPoolsRequest{})
 	if err != nil {
 		return err
 	}
@@ -69,7 +69,7 @@ func (m *Import) importPool(ctx context.Context, name string) error {
 	if i >= 0 {
 		recipient = list.Pools[i].Config.GetRecipient()
 	}
-	card, err := m.workerCapability(name, i >= 0, recipient)
+	card, err := im.workerCapability(name, i >= 0, recipient)
 	if err != nil {
 		return err
 	}
@@ -80,32 +80,32 @@ func (m *Import) importPool(ctx context.Context, name string) error {
 		}
 		recipient = key.Recipient()
 		config := &pb.PoolConfig{Recipient: recipient, Shares: pb.ShareRule_SHARE_RULE_OCLUSTER}
-		if _, err := m.Cluster.Admin().CreatePool(ctx, &pb.CreatePoolRequest{Name: name, Config: config}); err != nil {
+		if _, err := im.Cluster.Admin().CreatePool(ctx, &pb.CreatePoolRequest{Name: name, Config: config}); err != nil {
 			return err
 		}
 	}
 	if recipient != "" {
-		m.keys[name] = seal.KeyID(recipient)
+		im.keys[name] = seal.KeyID(recipient)
 	} else {
-		m.Logf("pool %s exists and has no key for secrets: jobs with secrets or a registry password will be refused", name)
+		im.Logf("pool %s exists and has no key for secrets: jobs with secrets or a registry password will be refused", name)
 	}
-	if err := m.registerCapability(ctx, card, &pb.CreateCapabilityRequest{Kind: pb.CapabilityKind_CAPABILITY_WORKER, Pools: []string{name}}); err != nil {
+	if err := im.registerCapability(ctx, card, &pb.CreateCapabilityRequest{Kind: pb.CapabilityKind_CAPABILITY_WORKER, Pools: []string{name}}); err != nil {
 		return err
 	}
-	if err := m.saveWorkerCapability(name, card); err != nil {
+	if err := im.saveWorkerCapability(name, card); err != nil {
 		return err
 	}
-	return m.pauseWorkers(ctx, name)
+	return im.pauseWorkers(ctx, name)
 }
 
 // workerCapability returns the capability for a pool's workers. It holds a new key for secrets or, if
 // the pool exists, the pool's key.
-func (m *Import) workerCapability(pool string, exists bool, recipient string) (card capability.Capability, err error) {
+func (im *Import) workerCapability(pool string, exists bool, recipient string) (card capability.Capability, err error) {
 	what := "workers of pool " + pool
-	file := m.IDs.WorkerFile(pool)
+	file := im.IDs.WorkerFile(pool)
 	params := map[string][]string{capability.ParamPool: {pool}}
 	switch {
-	case m.IDs.findEntry(what) != nil: // an earlier run has created the capability
+	case im.IDs.findEntry(what) != nil: // an earlier run has created the capability
 	case !exists:
 		if _, err := os.Stat(file); err == nil {
 			return card, fmt.Errorf("%s exists, but the pool does not: move the file away", file)
@@ -120,7 +120,7 @@ func (m *Import) workerCapability(pool string, exists bool, recipient string) (c
 			return card, fmt.Errorf("the pool exists, and OCluster's workers need its key for secrets: copy its worker capability to %s (%w)", file, err)
 		}
 	}
-	return m.ensureCapability(what, sha256.Sum256([]byte(m.Key.ServiceID("pool-"+pool))), "worker", params)
+	return im.ensureCapability(what, sha256.Sum256([]byte(im.Key.ServiceID("pool-"+pool))), "worker", params)
 }
 
 // loadSealKeys reads the keys in a worker capability file, which must include the recipient's key.
@@ -139,46 +139,46 @@ func loadSealKeys(file, recipient string) ([]string, error) {
 }
 
 // saveWorkerCapability writes the capability for weir's own workers, unless the file exists.
-func (m *Import) saveWorkerCapability(pool string, card capability.Capability) error {
-	file := m.IDs.WorkerFile(pool)
+func (im *Import) saveWorkerCapability(pool string, card capability.Capability) error {
+	file := im.IDs.WorkerFile(pool)
 	if _, err := os.Stat(file); !errors.Is(err, os.ErrNotExist) {
 		return err
 	}
 	if err := card.Save(file); err != nil {
 		return err
 	}
-	m.Logf("wrote %s (mode 0600) for weir's workers of pool %s", file, pool)
+	im.Logf("wrote %s (mode 0600) for weir's workers of pool %s", file, pool)
 	return nil
 }
 
-func (m *Import) pauseWorkers(ctx context.Context, pool string) error {
-	names := m.Setup.Paused[pool]
+func (im *Import) pauseWorkers(ctx context.Context, pool string) error {
+	names := im.Setup.Paused[pool]
 	if len(names) == 0 {
 		return nil
 	}
-	_, err := m.Cluster.Admin().PauseWorkers(ctx, &pb.PauseWorkersRequest{Pool: pool, Names: names, Create: true, Reason: "paused in OCluster"})
+	_, err := im.Cluster.Admin().PauseWorkers(ctx, &pb.PauseWorkersRequest{Pool: pool, Names: names, Create: true, Reason: "paused in OCluster"})
 	return err
 }
 
-func (m *Import) importClient(ctx context.Context, c Client, there bool) error {
+func (im *Import) importClient(ctx context.Context, c Client, there bool) error {
 	var pins []string
-	for _, pool := range slices.Sorted(maps.Keys(m.keys)) {
-		pins = append(pins, pool+":"+m.keys[pool])
+	for _, pool := range slices.Sorted(maps.Keys(im.keys)) {
+		pins = append(pins, pool+":"+im.keys[pool])
 	}
-	card, err := m.ensureCapability("client "+c.Name, c.Hash, "submit", map[string][]string{capability.ParamSeal: pins})
+	card, err := im.ensureCapability("client "+c.Name, c.Hash, "submit", map[string][]string{capability.ParamSeal: pins})
 	if err != nil {
 		return err
 	}
 	if !there {
-		if _, err := m.Cluster.Admin().AddClient(ctx, &pb.AddClientRequest{Name: c.Name}); err != nil {
+		if _, err := im.Cluster.Admin().AddClient(ctx, &pb.AddClientRequest{Name: c.Name}); err != nil {
 			return err
 		}
 	}
-	if err := m.registerCapability(ctx, card, &pb.CreateCapabilityRequest{Kind: pb.CapabilityKind_CAPABILITY_SUBMIT, Client: c.Name}); err != nil {
+	if err := im.registerCapability(ctx, card, &pb.CreateCapabilityRequest{Kind: pb.CapabilityKind_CAPABILITY_SUBMIT, Client: c.Name}); err != nil {
 		return err
 	}
 	for _, pool := range slices.Sorted(maps.Keys(c.Rates)) {
-		if _, err := m.Cluster.Admin().SetAllowance(ctx, &pb.SetAllowanceRequest{Client: c.Name, Pool: pool, Rate: new(c.Rates[pool])}); err != nil {
+		if _, err := im.Cluster.Admin().SetAllowance(ctx, &pb.SetAllowanceRequest{Client: c.Name, Pool: pool, Rate: new(c.Rates[pool])}); err != nil {
 			return fmt.Errorf("set its rate in pool %s: %w", pool, err)
 		}
 	}
@@ -186,23 +186,23 @@ func (m *Import) importClient(ctx context.Context, c Client, there bool) error {
 }
 
 // registerCapability registers a capability with the cluster. Registering it twice is harmless.
-func (m *Import) registerCapability(ctx context.Context, card capability.Capability, req *pb.CreateCapabilityRequest) error {
+func (im *Import) registerCapability(ctx context.Context, card capability.Capability, req *pb.CreateCapabilityRequest) error {
 	req.Note = "imported from OCluster"
 	req.TokenSha256 = client.TokenHash(card.Token())
-	_, err := m.Cluster.Admin().CreateCapability(ctx, req)
+	_, err := im.Cluster.Admin().CreateCapability(ctx, req)
 	return err
 }
 
 // ensureCapability creates and saves the weir capability that replaces one of OCluster's, or returns
 // the one from an earlier run.
-func (m *Import) ensureCapability(what string, hash [sha256.Size]byte, kind string, params map[string][]string) (card capability.Capability, err error) {
-	if e := m.IDs.findEntry(what); e != nil {
+func (im *Import) ensureCapability(what string, hash [sha256.Size]byte, kind string, params map[string][]string) (card capability.Capability, err error) {
+	if e := im.IDs.findEntry(what); e != nil {
 		if e.Hash != hex.EncodeToString(hash[:]) {
 			return card, errors.New("the --ids file belongs to another scheduler: name a new file")
 		}
-		return gateway.ParseObjectID(e.ID, m.Home)
+		return gateway.ParseObjectID(e.ID, im.Home)
 	}
-	card, err = capability.New(capability.NewToken(), m.Home.Addrs(), m.Home.Pins())
+	card, err = capability.New(capability.NewToken(), im.Home.Addrs(), im.Home.Pins())
 	if err != nil {
 		return card, err
 	}
@@ -217,6 +217,6 @@ func (m *Import) ensureCapability(what string, hash [sha256.Size]byte, kind stri
 	if err != nil {
 		return card, err
 	}
-	m.IDs.Entries = append(m.IDs.Entries, Entry{For: what, Hash: hex.EncodeToString(hash[:]), ID: gateway.ObjectID(card)})
-	return card, m.IDs.Save()
+	im.IDs.Entries = append(im.IDs.Entries, Entry{For: what, Hash: hex.EncodeToString(hash[:]), ID: gateway.ObjectID(card)})
+	return card, im.IDs.Save()
 }

@@ -18,23 +18,23 @@ type mailbox struct {
 func newMailbox() *mailbox { return &mailbox{wake: make(chan struct{}, 1)} }
 
 // put queues f. It returns false if the mailbox is closed.
-func (b *mailbox) put(f func()) bool {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	if b.closed {
+func (m *mailbox) put(f func()) bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.closed {
 		return false
 	}
-	b.todo = append(b.todo, f)
-	syncs.Wake(b.wake)
+	m.todo = append(m.todo, f)
+	syncs.Wake(m.wake)
 	return true
 }
 
 // runPending calls all queued functions and reports whether there were any.
-func (b *mailbox) runPending() bool {
-	b.mu.Lock()
-	todo := b.todo
-	b.todo = nil
-	b.mu.Unlock()
+func (m *mailbox) runPending() bool {
+	m.mu.Lock()
+	todo := m.todo
+	m.todo = nil
+	m.mu.Unlock()
 	for _, f := range todo {
 		f()
 	}
@@ -42,15 +42,15 @@ func (b *mailbox) runPending() bool {
 }
 
 // close calls the remaining functions and rejects new ones.
-func (b *mailbox) close() {
-	for !b.closeIfEmpty() {
-		b.runPending()
+func (m *mailbox) close() {
+	for !m.closeIfEmpty() {
+		m.runPending()
 	}
 }
 
-func (b *mailbox) closeIfEmpty() bool {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	b.closed = len(b.todo) == 0
-	return b.closed
+func (m *mailbox) closeIfEmpty() bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.closed = len(m.todo) == 0
+	return m.closed
 }

@@ -18,7 +18,7 @@ type sender struct {
 	queue   [][]byte
 	unsent  int // bytes
 	closing bool
-	silence time.Duration // see Conn.TolerateSilence
+	silence time.Duration // how long the peer may be silent
 }
 
 func newSender() *sender { return &sender{wake: make(chan struct{}, 1)} }

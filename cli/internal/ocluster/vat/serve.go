@@ -13,7 +13,7 @@ import (
 
 const (
 	handshakeTimeout = 10 * time.Second
-	stopDelay        = 2 * time.Second // see OutlastStop
+	stopDelay        = 2 * time.Second // how long a connection's setup may go on after a stop
 	maxConns         = 4096
 )
 

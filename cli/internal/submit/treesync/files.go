@@ -42,10 +42,10 @@ type FileOptions struct {
 	PrefersGit         bool // send .git if possible, but do not fail without it
 	GitScope           gitexport.Scope
 	MayBorrow          bool // from the uploads of other machines; never with ForWorkspace
-	ReplacesDonors     bool // see upload.Options
+	ReplacesDonors     bool // send in ordinary layers what an earlier try has borrowed
 	SecretFiles        []SecretFile
 	ForWorkspace       bool
-	IsCheckout         bool                // see upload.Options
+	IsCheckout         bool                // a CI runner has checked the tree out
 	Checkout           *pb.Checkout        // set by UploadSource; nil outside a repository
 	sent               *writeback.Baseline // the result of the upload; nil if nothing was uploaded
 	pool               *pb.Pool            // the pool that the upload is for

@@ -152,11 +152,11 @@ func (f *Feed) Waits(pool string) (waits []Wait, since int64) {
 }
 
 // Events returns the newest events that match wants, newest first.
-func (f *Feed) Events(most int, wants func(*pb.Event) bool) ([]*pb.Event, error) {
+func (f *Feed) Events(limit int, wants func(*pb.Event) bool) ([]*pb.Event, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	var found []*pb.Event
-	for i := len(f.events) - 1; i >= max(len(f.events)-maxEvents, 0) && len(found) < most; i-- {
+	for i := len(f.events) - 1; i >= max(len(f.events)-maxEvents, 0) && len(found) < limit; i-- {
 		if wants(f.events[i]) {
 			found = append(found, f.events[i])
 		}

@@ -15,21 +15,21 @@ type failureSearch struct {
 
 // Failure returns the first error in the log of an attempt that has ended. If ctx ends first, the
 // search continues in the background, and a later call gets its result.
-func (g *Log) Failure(ctx context.Context) (failure.Excerpt, error) {
-	l := g.owner
+func (lg *Log) Failure(ctx context.Context) (failure.Excerpt, error) {
+	l := lg.owner
 	l.mu.Lock()
-	if g.search == nil && g.ctx.Err() == nil {
+	if lg.search == nil && lg.ctx.Err() == nil {
 		s := &failureSearch{done: make(chan struct{})}
-		g.search = s
+		lg.search = s
 		l.following.Go(func() {
 			defer close(s.done)
-			s.excerpt, s.err = g.searchFailure(g.ctx)
+			s.excerpt, s.err = lg.searchFailure(lg.ctx)
 		})
 	}
-	s := g.search
+	s := lg.search
 	l.mu.Unlock()
 	if s == nil {
-		return failure.Excerpt{}, context.Cause(g.ctx)
+		return failure.Excerpt{}, context.Cause(lg.ctx)
 	}
 	select {
 	case <-ctx.Done():
@@ -38,14 +38,14 @@ func (g *Log) Failure(ctx context.Context) (failure.Excerpt, error) {
 	}
 	if s.err != nil { // the next call tries again
 		l.mu.Lock()
-		g.search = nil
+		lg.search = nil
 		l.mu.Unlock()
 	}
 	return s.excerpt, s.err
 }
 
-func (g *Log) searchFailure(ctx context.Context) (failure.Excerpt, error) {
-	for s := g.State(); !s.Complete; s = g.State() {
+func (lg *Log) searchFailure(ctx context.Context) (failure.Excerpt, error) {
+	for s := lg.State(); !s.Complete; s = lg.State() {
 		if s.Err != nil {
 			return failure.Excerpt{}, s.Err
 		}
@@ -55,13 +55,13 @@ func (g *Log) searchFailure(ctx context.Context) (failure.Excerpt, error) {
 			return failure.Excerpt{}, context.Cause(ctx)
 		}
 	}
-	if err := g.owner.searching.Acquire(ctx, 1); err != nil {
+	if err := lg.owner.searching.Acquire(ctx, 1); err != nil {
 		return failure.Excerpt{}, err
 	}
-	defer g.owner.searching.Release(1)
+	defer lg.owner.searching.Release(1)
 	var finder failure.Finder
 	for offset := int64(0); !finder.IsDone() && ctx.Err() == nil; {
-		data, err := g.readBlock(ctx, offset, searchAhead)
+		data, err := lg.readBlock(ctx, offset, searchAhead)
 		if err != nil {
 			return failure.Excerpt{}, err
 		}

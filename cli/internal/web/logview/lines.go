@@ -36,20 +36,20 @@ type Line struct {
 }
 
 // Lines returns up to count lines, starting at line from.
-func (g *Log) Lines(ctx context.Context, from, count int) (lines []Line, err error) {
-	g.mu.Lock()
-	start := g.index.checkpointBefore(max(from, 1))
-	known := g.index
-	g.mu.Unlock()
+func (lg *Log) Lines(ctx context.Context, from, count int) (lines []Line, err error) {
+	lg.mu.Lock()
+	start := lg.index.checkpointBefore(max(from, 1))
+	known := lg.index
+	lg.mu.Unlock()
 	count = min(count, MaxLines)
 	style := start.style
 	number := start.lines
 	spans := 0
 	text := 0
-	err = g.forEachLine(ctx, start.offset, readAhead, func(line []byte, offset int64, cut bool) bool {
+	err = lg.forEachLine(ctx, start.offset, readAhead, func(line []byte, offset int64, cut bool) bool {
 		number++
 		if number >= from && number <= known.lineCount() {
-			shown := g.renderLine(&known, number, line, style)
+			shown := lg.renderLine(&known, number, line, style)
 			shown.Cut = shown.Cut || (cut && !shown.Hidden)
 			shown.At = known.timeAt(offset) / 1000
 			lines = append(lines, shown)
@@ -65,9 +65,9 @@ func (g *Log) Lines(ctx context.Context, from, count int) (lines []Line, err err
 	return lines, err
 }
 
-func (g *Log) renderLine(known *index, number int, text []byte, style term.Style) Line {
+func (lg *Log) renderLine(known *index, number int, text []byte, style term.Style) Line {
 	step := known.stepAt(number)
-	text, hidden := g.shownText(number, text)
+	text, hidden := lg.shownText(number, text)
 	if (hidden && step.Kind == "") || step.Kind == End {
 		return Line{Number: number, Hidden: true}
 	}
@@ -83,18 +83,18 @@ func (g *Log) renderLine(known *index, number int, text []byte, style term.Style
 
 // shownText returns the text that a line shows after later output has overwritten it. hidden is
 // true if the line is no longer visible.
-func (g *Log) shownText(number int, text []byte) (_ []byte, hidden bool) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	return g.index.screen.Shown(number, text)
+func (lg *Log) shownText(number int, text []byte) (_ []byte, hidden bool) {
+	lg.mu.Lock()
+	defer lg.mu.Unlock()
+	return lg.index.screen.Shown(number, text)
 }
 
 // LastLines returns up to count lines from the end of the log, without their numbers. It reads them by
 // offset, so it need not wait for a large log to be indexed.
-func (g *Log) LastLines(ctx context.Context, count int) (lines []Line, err error) {
+func (lg *Log) LastLines(ctx context.Context, count int) (lines []Line, err error) {
 	var text []byte
 	whole := false
-	err = g.key.source.Tail(ctx, &pb.ReadLogRequest{Job: g.key.job, Attempt: g.key.attempt, Offset: -endBytes}, func(d *pb.LogData) error {
+	err = lg.key.source.Tail(ctx, &pb.ReadLogRequest{Job: lg.key.job, Attempt: lg.key.attempt, Offset: -endBytes}, func(d *pb.LogData) error {
 		if len(text) == 0 {
 			whole = d.Offset == 0
 		}
@@ -121,12 +121,12 @@ func (g *Log) LastLines(ctx context.Context, count int) (lines []Line, err error
 
 // forEachLine calls f for each line from offset, which must be the start of a line, until f returns false. An
 // overlong line is shortened as by appendToLine, and cut tells f whether visible text was lost.
-func (g *Log) forEachLine(ctx context.Context, offset int64, ahead int, f func(line []byte, offset int64, cut bool) bool) error {
+func (lg *Log) forEachLine(ctx context.Context, offset int64, ahead int, f func(line []byte, offset int64, cut bool) bool) error {
 	start := offset // offset of the current line
 	var begun []byte
 	cut := false
 	for {
-		data, err := g.readBlock(ctx, offset, ahead)
+		data, err := lg.readBlock(ctx, offset, ahead)
 		if err != nil {
 			return err
 		}
@@ -173,20 +173,20 @@ func appendToLine(line, more []byte, cut bool) ([]byte, bool) {
 
 // Find returns the numbers of the lines that contain text, ignoring case. more reports whether it stopped at
 // maxFound matches. An empty text matches nothing.
-func (g *Log) Find(ctx context.Context, text string) (found []int, more bool, err error) {
+func (lg *Log) Find(ctx context.Context, text string) (found []int, more bool, err error) {
 	wanted := bytes.ToLower([]byte(text))
 	if len(wanted) == 0 {
 		return nil, false, nil
 	}
-	if err := g.owner.searching.Acquire(ctx, 1); err != nil {
+	if err := lg.owner.searching.Acquire(ctx, 1); err != nil {
 		return nil, false, context.Cause(ctx)
 	}
-	defer g.owner.searching.Release(1)
+	defer lg.owner.searching.Release(1)
 	number := 0
 	var low []byte
-	err = g.forEachLine(ctx, 0, searchAhead, func(line []byte, _ int64, _ bool) bool {
+	err = lg.forEachLine(ctx, 0, searchAhead, func(line []byte, _ int64, _ bool) bool {
 		number++
-		line, _ = g.shownText(number, line)
+		line, _ = lg.shownText(number, line)
 		if bytes.IndexByte(line, 0x1b) >= 0 || bytes.IndexByte(line, '\r') >= 0 {
 			line = term.Text(line)
 		}

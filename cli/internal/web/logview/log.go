@@ -49,22 +49,22 @@ type State struct {
 }
 
 // State returns the log's current state.
-func (g *Log) State() State {
-	g.mu.Lock()
-	defer g.mu.Unlock()
+func (lg *Log) State() State {
+	lg.mu.Lock()
+	defer lg.mu.Unlock()
 	return State{
-		Lines: g.index.lineCount(), Open: g.index.open, Bytes: g.index.size, Indexed: g.indexed, Complete: g.complete, Why: g.why, Err: g.err,
-		LastAt: g.index.timeAt(g.index.size), Changed: g.changed,
+		Lines: lg.index.lineCount(), Open: lg.index.open, Bytes: lg.index.size, Indexed: lg.indexed, Complete: lg.complete, Why: lg.why, Err: lg.err,
+		LastAt: lg.index.timeAt(lg.index.size), Changed: lg.changed,
 	}
 }
 
 // Steps returns the steps that begin at or after a line.
-func (g *Log) Steps(from int) (steps []Step) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	for _, s := range g.index.sections.steps {
+func (lg *Log) Steps(from int) (steps []Step) {
+	lg.mu.Lock()
+	defer lg.mu.Unlock()
+	for _, s := range lg.index.sections.steps {
 		if s.Line >= from {
-			s.At = g.index.timeAt(s.offset)
+			s.At = lg.index.timeAt(s.offset)
 			steps = append(steps, s)
 		}
 	}
@@ -73,16 +73,16 @@ func (g *Log) Steps(from int) (steps []Step) {
 
 // FirstRedrawn returns a line number such that no earlier line has been overwritten since the log
 // had the given size. ok is false if no line has been overwritten since then.
-func (g *Log) FirstRedrawn(size int64) (line int, ok bool) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	return g.index.screen.FirstRedrawn(size)
+func (lg *Log) FirstRedrawn(size int64) (line int, ok bool) {
+	lg.mu.Lock()
+	defer lg.mu.Unlock()
+	return lg.index.screen.FirstRedrawn(size)
 }
 
 // WaitIndexed waits until everything the cluster had when the log was opened is indexed, or ctx ends.
-func (g *Log) WaitIndexed(ctx context.Context) State {
+func (lg *Log) WaitIndexed(ctx context.Context) State {
 	for {
-		s := g.State()
+		s := lg.State()
 		if s.Indexed || s.Err != nil {
 			return s
 		}
@@ -95,71 +95,71 @@ func (g *Log) WaitIndexed(ctx context.Context) State {
 }
 
 // followSource reads the existing log, then follows it as it grows.
-func (g *Log) followSource(ctx context.Context) {
-	req := &pb.ReadLogRequest{Job: g.key.job, Attempt: g.key.attempt, Times: true}
+func (lg *Log) followSource(ctx context.Context) {
+	req := &pb.ReadLogRequest{Job: lg.key.job, Attempt: lg.key.attempt, Times: true}
 	complete := false
-	err := g.key.source.Tail(ctx, req, func(d *pb.LogData) error {
+	err := lg.key.source.Tail(ctx, req, func(d *pb.LogData) error {
 		complete = d.Complete
-		g.appendData(d)
+		lg.appendData(d)
 		return nil
 	})
-	g.updateAndNotify(func() {
-		g.indexed = err == nil
-		g.why = "" // a running job's log is expected to be incomplete
-		g.setComplete(complete)
+	lg.updateAndNotify(func() {
+		lg.indexed = err == nil
+		lg.why = "" // a running job's log is expected to be incomplete
+		lg.setComplete(complete)
 	})
 	if err == nil && !complete {
-		req.Offset = g.State().Bytes
+		req.Offset = lg.State().Bytes
 		req.Follow = true
-		err = g.key.source.Tail(ctx, req, func(d *pb.LogData) error {
-			g.appendData(d)
+		err = lg.key.source.Tail(ctx, req, func(d *pb.LogData) error {
+			lg.appendData(d)
 			return nil
 		})
-		g.updateAndNotify(func() { g.setComplete(err == nil) })
+		lg.updateAndNotify(func() { lg.setComplete(err == nil) })
 	}
 	if err != nil {
-		g.updateAndNotify(func() { g.err = fmt.Errorf("read the log: %w", err) })
+		lg.updateAndNotify(func() { lg.err = fmt.Errorf("read the log: %w", err) })
 	}
 }
 
 // setComplete records whether the log is complete. If so, its last block moves to the cache.
-func (g *Log) setComplete(complete bool) {
-	g.complete = complete
-	if complete && len(g.last) > 0 {
-		g.owner.cache.put(blockKey{g, g.index.size / blockSize}, g.last)
-		g.last = nil
+func (lg *Log) setComplete(complete bool) {
+	lg.complete = complete
+	if complete && len(lg.last) > 0 {
+		lg.owner.cache.put(blockKey{lg, lg.index.size / blockSize}, lg.last)
+		lg.last = nil
 	}
 }
 
-func (g *Log) updateAndNotify(f func()) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
+func (lg *Log) updateAndNotify(f func()) {
+	lg.mu.Lock()
+	defer lg.mu.Unlock()
 	f()
-	close(g.changed)
-	g.changed = make(chan struct{})
+	close(lg.changed)
+	lg.changed = make(chan struct{})
 }
 
 // appendData indexes and caches newly received data.
-func (g *Log) appendData(d *pb.LogData) {
-	g.updateAndNotify(func() {
-		g.why = d.Note
+func (lg *Log) appendData(d *pb.LogData) {
+	lg.updateAndNotify(func() {
+		lg.why = d.Note
 		if d.IncompleteWhy != "" {
-			g.why = d.IncompleteWhy
+			lg.why = d.IncompleteWhy
 		}
 		if marks, err := logtime.Decode(d.Times); err == nil {
-			g.index.marks = g.index.marks.Merge(marks)
+			lg.index.marks = lg.index.marks.Merge(marks)
 		}
 		if len(d.Data) == 0 {
 			return
 		}
-		g.index.addBytes(d.Data)
+		lg.index.addBytes(d.Data)
 		for data := d.Data; len(data) > 0; {
-			n := min(len(data), blockSize-len(g.last))
-			g.last = append(g.last, data[:n]...)
+			n := min(len(data), blockSize-len(lg.last))
+			lg.last = append(lg.last, data[:n]...)
 			data = data[n:]
-			if len(g.last) == blockSize {
-				g.owner.cache.put(blockKey{g, (g.index.size-int64(len(data)))/blockSize - 1}, g.last)
-				g.last = nil
+			if len(lg.last) == blockSize {
+				lg.owner.cache.put(blockKey{lg, (lg.index.size-int64(len(data)))/blockSize - 1}, lg.last)
+				lg.last = nil
 			}
 		}
 	})
@@ -170,22 +170,22 @@ var errStop = errors.New("stop reading")
 
 // readBlock returns the bytes from offset to the end of its block. On a cache miss it fetches up to ahead
 // blocks from the cluster.
-func (g *Log) readBlock(ctx context.Context, offset int64, ahead int) ([]byte, error) {
-	at := blockKey{g, offset / blockSize}
-	g.mu.Lock()
-	last := g.last
-	size := g.index.size
-	g.mu.Unlock()
+func (lg *Log) readBlock(ctx context.Context, offset int64, ahead int) ([]byte, error) {
+	at := blockKey{lg, offset / blockSize}
+	lg.mu.Lock()
+	last := lg.last
+	size := lg.index.size
+	lg.mu.Unlock()
 	if offset >= size {
 		return nil, nil
 	}
 	if at.block == size/blockSize && last != nil {
 		return last[offset%blockSize:], nil
 	}
-	data := g.owner.cache.get(at)
+	data := lg.owner.cache.get(at)
 	if data == nil {
-		name := fmt.Sprintf("%p %d", g, at.block)
-		got := g.owner.fetching.DoChan(name, func() (any, error) { return g.fetchBlocks(at.block, min(int64(ahead), (size-1)/blockSize-at.block+1)) })
+		name := fmt.Sprintf("%p %d", lg, at.block)
+		got := lg.owner.fetching.DoChan(name, func() (any, error) { return lg.fetchBlocks(at.block, min(int64(ahead), (size-1)/blockSize-at.block+1)) })
 		select {
 		case r := <-got:
 			if r.Err != nil {
@@ -203,8 +203,8 @@ func (g *Log) readBlock(ctx context.Context, offset int64, ahead int) ([]byte, e
 }
 
 // fetchBlocks reads blocks from the cluster, caches them and returns the first.
-func (g *Log) fetchBlocks(first, count int64) ([]byte, error) {
-	ctx, cancel := context.WithTimeout(g.owner.ctx, fetchTimeout)
+func (lg *Log) fetchBlocks(first, count int64) ([]byte, error) {
+	ctx, cancel := context.WithTimeout(lg.owner.ctx, fetchTimeout)
 	defer cancel()
 	var found, last []byte
 	n := first
@@ -212,11 +212,11 @@ func (g *Log) fetchBlocks(first, count int64) ([]byte, error) {
 		if n == first {
 			found = last
 		}
-		g.owner.cache.put(blockKey{g, n}, last)
+		lg.owner.cache.put(blockKey{lg, n}, last)
 		n++
 		last = nil
 	}
-	err := g.key.source.Tail(ctx, &pb.ReadLogRequest{Job: g.key.job, Attempt: g.key.attempt, Offset: first * blockSize}, func(d *pb.LogData) error {
+	err := lg.key.source.Tail(ctx, &pb.ReadLogRequest{Job: lg.key.job, Attempt: lg.key.attempt, Offset: first * blockSize}, func(d *pb.LogData) error {
 		for data := d.Data; len(data) > 0; {
 			part := min(len(data), blockSize-len(last))
 			last = append(last, data[:part]...)
@@ -235,23 +235,23 @@ func (g *Log) fetchBlocks(first, count int64) ([]byte, error) {
 	}
 	if len(last) > 0 && n == first { // the end of a complete log
 		found = last
-		g.owner.cache.put(blockKey{g, n}, last)
+		lg.owner.cache.put(blockKey{lg, n}, last)
 	}
 	return found, nil
 }
 
 // RenderShared calls render to encode the lines starting at from, and returns the data and the next line to
 // send. It caches the last result, so viewers at the same position share one rendering.
-func (g *Log) RenderShared(from int, now State, render func() ([]byte, int, error)) (data []byte, next int, err error) {
-	g.sharedMu.Lock()
-	defer g.sharedMu.Unlock()
-	s := g.shared
+func (lg *Log) RenderShared(from int, now State, render func() ([]byte, int, error)) (data []byte, next int, err error) {
+	lg.sharedMu.Lock()
+	defer lg.sharedMu.Unlock()
+	s := lg.shared
 	isSameState := s.size == now.Bytes && s.complete == now.Complete && s.why == now.Why
 	if s.data != nil && s.from == from && isSameState {
 		return s.data, s.next, nil
 	}
 	if data, next, err = render(); err == nil {
-		g.shared = sharedRender{from, next, now.Bytes, now.Complete, now.Why, data}
+		lg.shared = sharedRender{from, next, now.Bytes, now.Complete, now.Why, data}
 	}
 	return data, next, err
 }

@@ -86,30 +86,30 @@ func (l *Logs) Open(source Source, job uint64, attempt *pb.Attempt, isStep func(
 }
 
 // Release tells the log that a viewer no longer needs it.
-func (g *Log) Release() {
-	l := g.owner
+func (lg *Log) Release() {
+	l := lg.owner
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	g.viewers--
-	if g.viewers == 0 {
-		g.idleTimer = time.AfterFunc(idleTimeout, g.retireIfIdle)
+	lg.viewers--
+	if lg.viewers == 0 {
+		lg.idleTimer = time.AfterFunc(idleTimeout, lg.retireIfIdle)
 	}
 }
 
 // retireIfIdle runs when a log has had no viewers for a while. It keeps the index of a complete log, and
 // drops any other log.
-func (g *Log) retireIfIdle() {
-	l := g.owner
+func (lg *Log) retireIfIdle() {
+	l := lg.owner
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if g.viewers > 0 || l.logs[g.key] != g {
+	if lg.viewers > 0 || l.logs[lg.key] != lg {
 		return
 	}
-	if s := g.State(); !s.Complete || s.Why != "" { // a lost worker may still deliver the rest
-		l.dropLog(g)
+	if s := lg.State(); !s.Complete || s.Why != "" { // a lost worker may still deliver the rest
+		l.dropLog(lg)
 		return
 	}
-	l.idle = append(l.idle, g)
+	l.idle = append(l.idle, lg)
 	for len(l.idle) > maxIdleLogs {
 		if old := l.idle[0]; old.viewers == 0 && l.logs[old.key] == old {
 			l.dropLog(old)

@@ -20,9 +20,9 @@ const minKeyBytes = 32
 var ErrShortKey = fmt.Errorf("it has fewer than %d bytes: delete it to get a new key", minKeyBytes)
 
 // FromFile returns a keeper whose key is in a file, which it creates if necessary. Sign-outs are recorded
-// beside it or, if that place is read-only, in spareDir. If neither can be written, FromFile fails, because
+// beside it or, if that place is read-only, in fallbackDir. If neither can be written, FromFile fails, because
 // a restart would undo sign-outs.
-func FromFile(keyFile, spareDir, site string, warn func(error)) (*Keeper, error) {
+func FromFile(keyFile, fallbackDir, site string, warn func(error)) (*Keeper, error) {
 	secret, err := readOrCreateKey(keyFile)
 	if err != nil {
 		return nil, fmt.Errorf("session key %s: %w", keyFile, err)
@@ -33,8 +33,8 @@ func FromFile(keyFile, spareDir, site string, warn func(error)) (*Keeper, error)
 	k := newKeeper(secret, site)
 	list := &k.signOuts
 	list.files = []string{keyFile + signOutSuffix}
-	if spare := filepath.Join(spareDir, filepath.Base(list.files[0])); spareDir != "" && spare != list.files[0] {
-		list.files = append(list.files, spare)
+	if fallback := filepath.Join(fallbackDir, filepath.Base(list.files[0])); fallbackDir != "" && fallback != list.files[0] {
+		list.files = append(list.files, fallback)
 	}
 	if err := list.mergeFiles(); err != nil {
 		warn(fmt.Errorf("everybody must sign in again: %w", err))

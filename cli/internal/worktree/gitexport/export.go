@@ -107,13 +107,13 @@ func updateAll(
 // export builds the reduced copy of one git repository that a job gets.
 type export struct {
 	from, to string   // the working tree, and the copy's .git
-	prefix   string   // see Repository.Prefix
+	prefix   string   // the repository's path in the tree, with a trailing slash; empty for the root
 	noteFile string   // the file that holds the copy's exportNote
 	nested   []string // relative paths of the repositories inside this one
-	settings string   // see Repository.formatSettings
-	filters  []string // see Repository.filters
-	origins  []string // see Repository.origins
-	promisor string   // see Repository.promisor
+	settings string   // lines for the section [core]
+	filters  []string // names of the filters that git runs when it checks a file out
+	origins  []string // the URLs of origin, without logins
+	promisor string   // in a partial clone, the remote that has the missing objects
 	scope    Scope
 	// pinned is the commit that the outer repository's index records for this submodule, or "".
 	pinned string
@@ -137,7 +137,7 @@ type exportNote struct {
 	State   string   `json:"state"`   // a digest of the repository's state
 	History string   `json:"history"` // a digest of the part of the state that determines commits and refs
 	Pins    []string `json:"pins"`    // export.pinned for each of export.nested
-	Pushed  string   `json:"pushed"`  // see digestPushed
+	Pushed  string   `json:"pushed"`  // changes when other commits count as pushed
 	Files   int      `json:"files"`
 	Boot    string   `json:"boot"`
 

@@ -61,8 +61,8 @@ func (x *export) dropAddedRoots(ctx context.Context, shallow string) string {
 	return own.String()
 }
 
-func (g *Identity) addRepository(other Identity) {
-	g.Usual += other.Usual
-	g.Of080 += other.Of080
-	g.Of070 += other.Of070
+func (id *Identity) addRepository(other Identity) {
+	id.Usual += other.Usual
+	id.Of080 += other.Of080
+	id.Of070 += other.Of070
 }

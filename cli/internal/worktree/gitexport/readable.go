@@ -171,21 +171,21 @@ func (x *export) findNamesByContent(names []string, e *exportedObjects, isEarlie
 		}
 	}
 	for _, name := range names {
-		top := filepath.Join(x.from, filepath.FromSlash(name))
+		dir := filepath.Join(x.from, filepath.FromSlash(name))
 		// Ignore errors: a removed or unreadable file has no content to compare.
-		_ = filepath.WalkDir(top, func(file string, d fs.DirEntry, err error) error {
+		_ = filepath.WalkDir(dir, func(file string, d fs.DirEntry, err error) error {
 			if err != nil || (d.IsDir() && len(isEarlierSize) == 0) {
 				return fs.SkipDir
 			}
 			hasSize := isSize
 			hasID := e.has
-			if file != top {
+			if file != dir {
 				hasSize = isEarlierSize
 				hasID = isEarlier
 			}
 			if info, err := d.Info(); err == nil && hasSize[info.Size()] {
 				if slices.ContainsFunc(computeBlobIDs(file, x.refs.objectFormat), func(id string) bool { return hasID[id] }) {
-					found = append(found, name+filepath.ToSlash(file[len(top):]))
+					found = append(found, name+filepath.ToSlash(file[len(dir):]))
 				}
 			}
 			return nil

@@ -109,9 +109,9 @@ func ReadHead(ctx context.Context, dir string) string {
 	return strings.TrimSpace(out)
 }
 
-// ReadBranch returns the full name of the branch that the working tree at top has checked out, or "".
-func ReadBranch(ctx context.Context, top string) string {
-	gitDir := gitcmd.FindGitDir(top)
+// ReadBranch returns the full name of the branch that the working tree at repoRoot has checked out, or "".
+func ReadBranch(ctx context.Context, repoRoot string) string {
+	gitDir := gitcmd.FindGitDir(repoRoot)
 	head, _ := os.ReadFile(filepath.Join(gitDir, "HEAD"))
 	branch, isBranch := strings.CutPrefix(strings.TrimSpace(string(head)), "ref: ")
 	if isBranch {
@@ -122,7 +122,7 @@ func ReadBranch(ctx context.Context, top string) string {
 			return branch
 		}
 	}
-	out, _ := gitcmd.Run(ctx, top, nil, "symbolic-ref", "--quiet", "HEAD") // fails if HEAD is detached
+	out, _ := gitcmd.Run(ctx, repoRoot, nil, "symbolic-ref", "--quiet", "HEAD") // fails if HEAD is detached
 	return strings.TrimSpace(out)
 }
 

@@ -28,10 +28,10 @@ type Repository struct {
 
 const settingsPattern = `^core\.(autocrlf|filemode|ignorecase|excludesfile)$|^filter\..+\.(smudge|process)$|^remote\.(origin\.url|.+\.promisor)$`
 
-// ReadRepositories reads the settings of the repositories with the given names below top.
-func ReadRepositories(ctx context.Context, top string, names []string) (all []Repository, err error) {
+// ReadRepositories reads the settings of the repositories with the given names below repoRoot.
+func ReadRepositories(ctx context.Context, repoRoot string, names []string) (all []Repository, err error) {
 	for _, name := range names {
-		r := Repository{Dir: filepath.Join(top, filepath.FromSlash(name)), Prefix: strings.TrimPrefix(name+"/", "/")}
+		r := Repository{Dir: filepath.Join(repoRoot, filepath.FromSlash(name)), Prefix: strings.TrimPrefix(name+"/", "/")}
 		// Ignore the error: git config fails if none of the settings is set.
 		// Older versions of git have no --type=bool-or-str.
 		out, _ := gitcmd.Run(ctx, r.Dir, nil, "config", "--null", "--get-regexp", settingsPattern)

@@ -204,9 +204,9 @@ func unquoteName(quoted string) string {
 	return name
 }
 
-func isBelowLink(top, name string) bool {
+func isBelowLink(repoRoot, name string) bool {
 	for dir := path.Dir(name); dir != "."; dir = path.Dir(dir) {
-		if _, err := os.Readlink(filepath.Join(top, dir)); err == nil {
+		if _, err := os.Readlink(filepath.Join(repoRoot, dir)); err == nil {
 			return true
 		}
 	}

@@ -86,14 +86,14 @@ func writeIfChanged(file string, content []byte) error {
 
 // removeOthers removes the files under top that are left from earlier exports, such as the ref of
 // another branch.
-func (x *export) removeOthers(files exportFiles, top string) error {
+func (x *export) removeOthers(files exportFiles, dir string) error {
 	isWanted := map[string]bool{".": true, "hooks": true, "objects": true, "refs": true, "refs/heads": true, "refs/tags": true}
 	for name := range files {
 		for dir := path.Dir(name); dir != "."; dir = path.Dir(dir) {
 			isWanted[dir] = true
 		}
 	}
-	return fs.WalkDir(os.DirFS(x.to), top, func(name string, d fs.DirEntry, err error) error {
+	return fs.WalkDir(os.DirFS(x.to), dir, func(name string, d fs.DirEntry, err error) error {
 		_, isFile := files[name]
 		switch {
 		case err != nil, d.IsDir() && isWanted[name], !d.IsDir() && isFile, name == reportName:

@@ -49,9 +49,9 @@ type monitor struct {
 
 	pending      changeHints // the next collectHints starts from these hints
 	needsWatcher bool        // the watcher is yet to be opened
-	nextCheck    time.Time   // see findSilentWrites
+	nextCheck    time.Time   // when to look for writes that cause no event
 	gitDirs      []string
-	gitTimes     string          // see describeGitDirs
+	gitTimes     string          // a digest of the sizes and times of git's files
 	isIgnored    map[string]bool // git's answers since the last listing, so that git is asked once for each file
 }
 
@@ -95,11 +95,11 @@ func (m *monitor) watchDirs() (hasNewDirs bool) {
 	if watcher == nil {
 		return false
 	}
-	top := m.view.Options.Dir
-	dirs := append([]string{top}, m.gitDirs...)
+	treeRoot := m.view.Options.Dir
+	dirs := append([]string{treeRoot}, m.gitDirs...)
 	for i := range m.view.Files {
 		if f := &m.view.Files[i]; f.Type == tree.Directory {
-			dirs = append(dirs, filepath.Join(top, f.Name))
+			dirs = append(dirs, filepath.Join(treeRoot, f.Name))
 		}
 	}
 	hasNewDirs, err := watcher.SetDirs(dirs)

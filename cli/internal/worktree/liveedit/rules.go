@@ -33,7 +33,7 @@ type view struct {
 	unlisted map[string]bool
 }
 
-func readRules(top string, files []tree.File, repositories []gitexport.Repository) ruleTexts {
+func readRules(treeRoot string, files []tree.File, repositories []gitexport.Repository) ruleTexts {
 	texts := ruleTexts{}
 	addFile := func(prefix, file string) {
 		if text, err := os.ReadFile(file); err == nil {
@@ -43,11 +43,11 @@ func readRules(top string, files []tree.File, repositories []gitexport.Repositor
 	for _, r := range repositories {
 		addFile(r.Prefix, filepath.Join(gitcmd.FindGitDir(r.Dir), "info", "exclude"))
 	}
-	addFile("", filepath.Join(top, ".gitignore"))
+	addFile("", filepath.Join(treeRoot, ".gitignore"))
 	for i := range files {
 		// Look in every directory, because a .gitignore that ignores itself is not in files.
 		if f := &files[i]; f.Type == tree.Directory {
-			addFile(f.Name+"/", filepath.Join(top, f.Name, ".gitignore"))
+			addFile(f.Name+"/", filepath.Join(treeRoot, f.Name, ".gitignore"))
 		}
 	}
 	return texts

@@ -63,7 +63,7 @@ func (f *Follower) awaitReceipt() (*pb.EditReceipt, error) {
 // listing is a Listing that is about to be delivered.
 type listing struct {
 	*upload.Listing
-	retried  []string        // see changeHints.retried
+	retried  []string        // the names to send even if the files are unchanged
 	unlisted map[string]bool // see view.unlisted; selectChanges updates it
 }
 

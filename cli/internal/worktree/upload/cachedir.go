@@ -28,23 +28,23 @@ const (
 
 var isStateDir = owndir.Named(`[0-9a-f]{32}`)
 
-// ClaimStateDir locks and returns the cache directory that records which layers of the tree at top
+// OpenStateDir locks and returns the cache directory that records which layers of the tree at treeRoot
 // were uploaded to place. If that fails, it returns an empty temporary directory, so that
 // everything is sent again.
-func ClaimStateDir(ctx context.Context, top, place string) (dir string, release func(), err error) {
-	if dir, release, err = lockStateDir(ctx, top, place); err == nil || ctx.Err() != nil {
+func OpenStateDir(ctx context.Context, treeRoot, place string) (dir string, release func(), err error) {
+	if dir, release, err = lockStateDir(ctx, treeRoot, place); err == nil || ctx.Err() != nil {
 		return dir, release, err
 	}
 	dir, err = os.MkdirTemp("", "weir-upload-")
 	return dir, func() { _ = owndir.RemoveAll(dir) }, err // the system cleans up any leftovers
 }
 
-func lockStateDir(ctx context.Context, top, place string) (dir string, unlock func(), err error) {
-	all, err := MakeCacheDir(ctx, uploadsDir, top)
+func lockStateDir(ctx context.Context, treeRoot, place string) (dir string, unlock func(), err error) {
+	all, err := MakeCacheDir(ctx, uploadsDir, treeRoot)
 	if err != nil {
 		return "", nil, err
 	}
-	dir = filepath.Join(all, nameStateDir(top, place))
+	dir = filepath.Join(all, nameStateDir(treeRoot, place))
 	if os.Mkdir(dir, 0o700) == nil {
 		RemoveExpired(all, isStateDir, stateTimeout)
 	}
@@ -59,8 +59,8 @@ func lockStateDir(ctx context.Context, top, place string) (dir string, unlock fu
 	return dir, unlock, err
 }
 
-func nameStateDir(top, place string) string {
-	return fmt.Sprintf("%.16x", sha256.Sum256([]byte(top+"\x00"+place)))
+func nameStateDir(treeRoot, place string) string {
+	return fmt.Sprintf("%.16x", sha256.Sum256([]byte(treeRoot+"\x00"+place)))
 }
 
 func lockState(ctx context.Context, dir string) (unlock func(), err error) {
@@ -70,8 +70,8 @@ func lockState(ctx context.Context, dir string) (unlock func(), err error) {
 }
 
 // MakeCacheDir creates a directory in weir's part of the user's cache. It fails if the cache is
-// inside the tree at top and git does not ignore it, because the cache would then be uploaded.
-func MakeCacheDir(ctx context.Context, name, top string) (string, error) {
+// inside the tree at treeRoot and git does not ignore it, because the cache would then be uploaded.
+func MakeCacheDir(ctx context.Context, name, treeRoot string) (string, error) {
 	cache, err := os.UserCacheDir()
 	if err == nil {
 		err = os.MkdirAll(filepath.Join(cache, "weir"), 0o700)
@@ -82,8 +82,8 @@ func MakeCacheDir(ctx context.Context, name, top string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	if inTree, err := filepath.Rel(top, cache); err == nil && filepath.IsLocal(inTree) {
-		if _, err := gitcmd.Run(ctx, top, nil, "check-ignore", "--quiet", cache); err != nil {
+	if inTree, err := filepath.Rel(treeRoot, cache); err == nil && filepath.IsLocal(inTree) {
+		if _, err := gitcmd.Run(ctx, treeRoot, nil, "check-ignore", "--quiet", cache); err != nil {
 			return "", errors.New("the cache directory is among the uploaded files")
 		}
 	}

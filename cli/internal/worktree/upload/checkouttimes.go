@@ -15,10 +15,10 @@ import (
 // levelCheckoutTimes gives equal times to the files that git has checked out. Their own times only
 // say in which order git wrote them, and a worker that kept this order would rebuild every file that
 // came after a changed one. Any other file stays newer and older than the same files as before.
-func levelCheckoutTimes(ctx context.Context, top string, s *bundle.Selection) {
+func levelCheckoutTimes(ctx context.Context, repoRoot string, s *bundle.Selection) {
 	checkedOutBy := map[string]time.Time{}
 	for _, name := range s.Repositories {
-		listCheckedOut(ctx, top, name, checkedOutBy)
+		listCheckedOut(ctx, repoRoot, name, checkedOutBy)
 	}
 	var checkedOut []*bundle.Entry
 	var otherTimes []time.Time
@@ -51,8 +51,8 @@ func levelCheckoutTimes(ctx context.Context, top string, s *bundle.Selection) {
 // listCheckedOut adds the names of the files that match a repository's index, each with the time of
 // the index. git may compare only whole seconds, but a file that is newer than the index was touched
 // after the checkout. If git fails, no name is added, and the build is merely slower.
-func listCheckedOut(ctx context.Context, top, repository string, names map[string]time.Time) {
-	dir := filepath.Join(top, filepath.FromSlash(repository))
+func listCheckedOut(ctx context.Context, repoRoot, repository string, names map[string]time.Time) {
+	dir := filepath.Join(repoRoot, filepath.FromSlash(repository))
 	prefix := strings.TrimPrefix(repository+"/", "/")
 	index, err := os.Stat(filepath.Join(gitcmd.FindGitDir(dir), "index"))
 	if err != nil {

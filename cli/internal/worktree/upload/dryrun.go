@@ -48,8 +48,8 @@ func (o *Options) spoilsDryRun(err error) bool {
 	return !isTooLarge(err) && !errors.Is(err, gitexport.ErrNoRepository)
 }
 
-// copyStateDir is like ClaimStateDir, but returns a temporary copy, and leaves the cache as it is.
-func copyStateDir(ctx context.Context, top, place string) (dir string, remove func(), err error) {
+// copyStateDir is like OpenStateDir, but returns a temporary copy, and leaves the cache as it is.
+func copyStateDir(ctx context.Context, treeRoot, place string) (dir string, remove func(), err error) {
 	temp, err := filepath.Abs(os.TempDir()) // git runs in other directories
 	if err == nil {
 		dir, err = os.MkdirTemp(temp, "weir-dry-run-")
@@ -62,7 +62,7 @@ func copyStateDir(ctx context.Context, top, place string) (dir string, remove fu
 	if err != nil {
 		return dir, remove, nil
 	}
-	if err := copyState(ctx, filepath.Join(cache, "weir", uploadsDir, nameStateDir(top, place)), dir); err != nil {
+	if err := copyState(ctx, filepath.Join(cache, "weir", uploadsDir, nameStateDir(treeRoot, place)), dir); err != nil {
 		remove()
 		return "", nil, fmt.Errorf("copy the record of earlier uploads: %w", err)
 	}

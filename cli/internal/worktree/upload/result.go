@@ -33,8 +33,8 @@ type Result struct {
 	LeftOut   []bundle.Skipped // the files that could not be sent
 	Record
 
-	topTime  int64          // modification time of Dir, before the files were listed
-	borrowed []*pb.Manifest // see stack.borrowed
+	rootTime int64          // modification time of Dir, before the files were listed
+	borrowed []*pb.Manifest // the recipes and donors of the layers that borrow
 }
 
 // IsOutdated reports whether the user has saved or deleted a file since the workspace got it.

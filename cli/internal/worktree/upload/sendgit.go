@@ -25,7 +25,7 @@ func (r *Result) sendGit(
 	for scope := o.GitScope; ; {
 		dir := scope.FindDir(stateDir)
 		git := &stack{
-			store: store, dir: filepath.Join(dir, "export"), file: filepath.Join(dir, "git"), most: maxGitLayers, isGit: true, findChunks: o.FindChunks,
+			store: store, dir: filepath.Join(dir, "export"), file: filepath.Join(dir, "git"), maxLayers: maxGitLayers, isGit: true, findChunks: o.FindChunks,
 			checkLimits: func() error { return o.checkLimits(files.Files(), files.Bytes) }, replacesDonors: o.ReplacesDonors,
 		}
 		exported, summary, err := r.exportGit(ctx, git.dir, scope, files, report)

@@ -32,19 +32,19 @@ type stack struct {
 	store            Store
 	dir              string
 	file             string // the local file that saves the stack between uploads
-	most             int    // the maximum number of layers
+	maxLayers        int    // the maximum number of layers
 	isGit            bool   // the stack holds only names in .git, without modification times
 	repositories     []gitexport.Repository
 	findChunks       FindChunksFunc // nil: the stack borrows nothing
-	replacesDonors   bool           // see Options.ReplacesDonors
-	repositoryNames  []string       // see bundle.Selection.Repositories
+	replacesDonors   bool           // send in ordinary layers what an earlier try has borrowed
+	repositoryNames  []string       // the top directories of the tree's repositories
 	checkLimits      func() error   // called before packing a large layer
 	packing, sending func(bytes, total int64)
 
 	root   *os.Root
 	layers []*pb.Manifest
 	files  []tree.File // includes removed files for as long as a layer still has them
-	grown  []string    // see Result.Grown
+	grown  []string    // the files that have grown while they were sent
 	// borrowed holds the bundles that store the first layer, if that borrows: its recipe, and then its donors.
 	borrowed []*pb.Manifest
 }
@@ -311,7 +311,7 @@ func (s *stack) dropLayers(isDropped []bool) {
 			smallest = i
 		}
 	}
-	if count >= s.most && slices.ContainsFunc(s.files, isPending) {
+	if count >= s.maxLayers && slices.ContainsFunc(s.files, isPending) {
 		isDropped[smallest] = true
 	}
 	// If the first layer is dropped and is the largest, keeping the rest saves little, so start a

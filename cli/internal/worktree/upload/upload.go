@@ -110,7 +110,7 @@ func sendWithRetries(ctx context.Context, store Store, o Options) (*Result, erro
 	if o.FindChunks != nil {
 		o.Place += " with donors" // a stack that borrows is saved apart from one that does not
 	}
-	openStateDir := ClaimStateDir
+	openStateDir := OpenStateDir
 	if o.IsDryRun {
 		openStateDir = copyStateDir
 	}
@@ -167,7 +167,7 @@ func (r *Result) sendOnce(ctx context.Context, store Store, stateDir string) err
 func (r *Result) selectFiles(ctx context.Context) (*bundle.Selection, error) {
 	o := &r.Options
 	if info, err := os.Lstat(o.Dir); err == nil { // after an error, the listing below fails too
-		r.topTime = info.ModTime().UnixNano()
+		r.rootTime = info.ModTime().UnixNano()
 	}
 	listing := bundle.TreeOptions{Include: o.Include, ListIgnored: o.ListsIgnored, EmptyDirs: o.EmptyDirs, Stamps: true}
 	selection, err := bundle.WorkingTreeWith(ctx, o.Dir, bundle.Limits{}, listing)
@@ -187,7 +187,7 @@ func (r *Result) newFileStack(store Store, stateDir string, selection *bundle.Se
 		store:           store,
 		dir:             o.Dir,
 		file:            filepath.Join(stateDir, "files"),
-		most:            maxFileLayers,
+		maxLayers:       maxFileLayers,
 		replacesDonors:  o.ReplacesDonors,
 		checkLimits:     func() error { return o.checkLimits(selection.Files(), selection.Bytes) },
 		packing:         o.Packing,

@@ -25,12 +25,12 @@ type View struct {
 	Files        []tree.File // a regular file has no digest if it was never needed
 	SeenAt       time.Time   // the time just before the last scan of the whole tree
 
-	topTime int64
+	rootTime int64
 }
 
 // NewView returns the tree as it was sent.
 func (r *Result) NewView() *View {
-	return &View{Options: &r.Options, Repositories: r.repositories, Files: tree.Patch(r.files, nil), SeenAt: r.StartedAt, topTime: r.topTime}
+	return &View{Options: &r.Options, Repositories: r.repositories, Files: tree.Patch(r.files, nil), SeenAt: r.StartedAt, rootTime: r.rootTime}
 }
 
 // FindSuspects returns the sorted names whose metadata shows that they may have changed. For a new
@@ -41,15 +41,15 @@ func (v *View) FindSuspects() ([]string, error) {
 		return nil, err
 	}
 	defer root.Close()
-	top, err := tree.OpenDir(root, ".")
+	rootDir, err := tree.OpenDir(root, ".")
 	if err != nil {
 		return nil, err
 	}
-	defer top.Close()
+	defer rootDir.Close()
 	const minPart, maxParts = 1000, 8
 	partSize := max(minPart, len(v.Files)/min(maxParts, runtime.GOMAXPROCS(0))+1)
 	parts := slices.Collect(slices.Chunk(v.Files, partSize))
-	parts = slices.Insert(parts, 0, []tree.File{{Name: ".", Type: tree.Directory, Time: v.topTime}})
+	parts = slices.Insert(parts, 0, []tree.File{{Name: ".", Type: tree.Directory, Time: v.rootTime}})
 	suspects := make([][]string, len(parts))
 	var checks sync.WaitGroup
 	for i, part := range parts {
@@ -57,7 +57,7 @@ func (v *View) FindSuspects() ([]string, error) {
 			// Stat each whole path, which is cheaper than opening every directory. If a symlink has
 			// replaced a directory, that directory is itself a suspect.
 			for j := range part {
-				if stat, err := top.Stat(part[j].Name); err != nil || v.isSuspect(&part[j], stat) {
+				if stat, err := rootDir.Stat(part[j].Name); err != nil || v.isSuspect(&part[j], stat) {
 					suspects[i] = append(suspects[i], part[j].Name)
 				}
 			}
@@ -141,7 +141,7 @@ func (v *View) hasPlaceForFile(name string) bool {
 // ListAll lists the whole working tree, and selects the same files as an upload.
 func (v *View) ListAll(ctx context.Context) (*Listing, error) {
 	o := v.Options
-	top, err := v.Options.StatName(".")
+	info, err := v.Options.StatName(".")
 	if err != nil {
 		return nil, err
 	}
@@ -157,7 +157,7 @@ func (v *View) ListAll(ctx context.Context) (*Listing, error) {
 		return nil, err
 	}
 	v.Repositories = repositories
-	v.topTime = top.ModTime().UnixNano()
+	v.rootTime = info.ModTime().UnixNano()
 	l := &Listing{Dir: o.Dir, entries: selection.Entries, Before: v.Files, IsComplete: true, Skipped: selection.Skipped}
 	return l, l.describeEntries(ctx, repositories)
 }
@@ -169,7 +169,7 @@ func IsRulesFile(name string) bool { return path.Base(name) == ".gitignore" }
 // until release is called.
 func (v *View) ListExport(ctx context.Context, before []tree.File) (_ *Listing, release func(), err error) {
 	o := v.Options
-	stateDir, release, err := ClaimStateDir(ctx, o.Dir, o.Place)
+	stateDir, release, err := OpenStateDir(ctx, o.Dir, o.Place)
 	if err != nil {
 		return nil, nil, err
 	}

@@ -25,8 +25,8 @@ import (
 type Workspace struct {
 	HasShared bool // the current command ran in another job's workspace
 
-	file, top string
-	place     string // the current command's pool, image and user
+	file, treeRoot string
+	place          string // the current command's pool, image and user
 }
 
 type workspaceState struct {
@@ -68,9 +68,9 @@ func (s *workspaceState) findPlace(name string) *placeState {
 	return s.Places[name]
 }
 
-// FindWorkspace returns the workspace of the working tree at top.
-func FindWorkspace(top string) *Workspace {
-	return &Workspace{file: filepath.Join(gitcmd.FindGitDir(top), "weir-workspace"), top: top}
+// FindWorkspace returns the workspace of the working tree at treeRoot.
+func FindWorkspace(treeRoot string) *Workspace {
+	return &Workspace{file: filepath.Join(gitcmd.FindGitDir(treeRoot), "weir-workspace"), treeRoot: treeRoot}
 }
 
 // NewWorkspaceID returns a random pb.Workspace.Id.
@@ -84,11 +84,11 @@ func NewWorkspaceID() string {
 // workspace. pool must identify the pool across clusters. spec gives the image, user and
 // platform. isAnother means that all earlier commands of the tree used other workspaces.
 func (w *Workspace) BeginCommand(ctx context.Context, pool string, spec *pb.JobSpec) (request *pb.Workspace, isAnother bool, err error) {
-	top := fmt.Sprintf("%.8x", sha256.Sum256([]byte(w.top)))
+	rootHash := fmt.Sprintf("%.8x", sha256.Sum256([]byte(w.treeRoot)))
 	err = w.changeState(ctx, func(s *workspaceState) {
-		if s.Top != top {
+		if s.Top != rootHash {
 			s.ID = NewWorkspaceID()
-			s.Top = top
+			s.Top = rootHash
 			s.Places = nil
 		}
 		s.FirstPool = cmp.Or(s.FirstPool, pool)

@@ -17,10 +17,10 @@ const backupTimeout = 24 * time.Hour
 // MakeBackupDir creates a directory for backups of the local files that a job's files replace. It
 // prefers the user's cache directory, because the temporary directory may be cleaned within a day.
 // top is the root of the working tree, or "".
-func MakeBackupDir(ctx context.Context, job uint64, top string) (string, error) {
+func MakeBackupDir(ctx context.Context, job uint64, treeRoot string) (string, error) {
 	RemoveOldBackups()
 	prefix := fmt.Sprintf("job-%d-", job)
-	if all, err := upload.MakeCacheDir(ctx, "replaced", top); err == nil {
+	if all, err := upload.MakeCacheDir(ctx, "replaced", treeRoot); err == nil {
 		if dir, err := os.MkdirTemp(all, prefix); err == nil {
 			return dir, nil
 		}

@@ -114,8 +114,8 @@ func (b *Baseline) chooseNewestTime() time.Time {
 		newest = slices.MinFunc([]time.Time{newest, b.StartedAt, edit.Add(-time.Millisecond)}, time.Time.Compare)
 	}
 	// A newer root directory means that a file was created or deleted in it.
-	if top, err := os.Stat(b.Dir); err == nil && top.ModTime().After(b.StartedAt) {
-		keepBefore(top.ModTime())
+	if info, err := os.Stat(b.Dir); err == nil && info.ModTime().After(b.StartedAt) {
+		keepBefore(info.ModTime())
 	}
 	for i := range b.Files() {
 		sent := &b.Files()[i]

@@ -94,7 +94,7 @@ func (a *EarlierArtifacts) Unpack(ctx context.Context, artifacts *bundle.Reader,
 	findOtherReason := options.Skip
 	wasAsked := map[string]bool{}
 	options.Skip = func(name string) string {
-		differs := wasAsked[name] // see downloadGuard.wasAsked
+		differs := wasAsked[name] // the unpacker asks again only if the local file differs
 		wasAsked[name] = true
 		reason := findOtherReason(name)
 		isKept := inTheWay[name] || (isOwn[name] && differs)
@@ -174,14 +174,14 @@ func (a *EarlierArtifacts) rememberDownloads(ctx context.Context, isSkipped map[
 			downloads[file] = d
 		}
 		if text, err := json.Marshal(downloads); err == nil {
-			_ = os.WriteFile(stateFile, text, 0o600) // see downloadsFile
+			_ = os.WriteFile(stateFile, text, 0o600) // without it, all local files count as the user's own
 		}
 	})
 }
 
 // withDownloads calls use with the remembered downloads and their file, which is locked meanwhile.
 func (b *Baseline) withDownloads(ctx context.Context, use func(stateFile string, downloads map[string]download)) {
-	stateDir, release, err := upload.ClaimStateDir(ctx, b.Dir, b.Options.Place)
+	stateDir, release, err := upload.OpenStateDir(ctx, b.Dir, b.Options.Place)
 	if err != nil {
 		return
 	}
