@@ -64,15 +64,15 @@ func TestAttemptWithoutRoomForALogHasOne(t *testing.T) {
 }
 
 func TestChangeOfNumbersIsNotLogged(t *testing.T) {
-	var said strings.Builder
-	w := &Worker{log: hclog.New(&hclog.LoggerOptions{Output: &said}), shutdown: newShutdown()}
+	var output strings.Builder
+	w := &Worker{log: hclog.New(&hclog.LoggerOptions{Output: &output}), shutdown: newShutdown()}
 	for _, c := range []struct {
 		told, why string
 		lines     int
 	}{{"", "9 MiB free", 1}, {"9 MiB free", "8 MiB free", 1}, {"8 MiB free", "9 inodes free", 2}, {"9 inodes free", "", 3}} {
 		w.logReady(c.told, c.why)
-		if strings.Count(said.String(), "\n") != c.lines {
-			t.Errorf("after %q: want %d lines, have\n%s", c.why, c.lines, said.String())
+		if strings.Count(output.String(), "\n") != c.lines {
+			t.Errorf("after %q: want %d lines, have\n%s", c.why, c.lines, output.String())
 		}
 	}
 }

@@ -210,7 +210,7 @@ func (h host) Stops(stops []*pb.Stop) {
 }
 
 // Pruned implements session.Host.
-func (h host) Pruned(most int) []*pb.PrunedHint { return h.cacheHints.Pruned(most) }
+func (h host) Pruned(limit int) []*pb.PrunedHint { return h.cacheHints.Pruned(limit) }
 
 // PrunedAcks implements session.Host.
 func (h host) PrunedAcks(hints []*pb.PrunedHint) { h.cacheHints.Acknowledged(hints) }

@@ -53,8 +53,8 @@ func (b *fixture) mustStop() {
 
 func TestOneJobWorkerReturnsASecondJobAndAwaitsDelivery(t *testing.T) {
 	b := startWithLifetime(t, 12, Lifetime{OneJob: true, ForgetOnExit: true}, func(c *Config) { c.DrainWait = 0 })
-	if most := (host{b.worker}).Status().GetMaxJobs(); most != 1 {
-		t.Errorf("it asks for %d jobs", most)
+	if limit := (host{b.worker}).Status().GetMaxJobs(); limit != 1 {
+		t.Errorf("it asks for %d jobs", limit)
 	}
 	b.grant(1, "wait")
 	b.grant(2, "ok")

@@ -25,7 +25,7 @@ func (w *Worker) newWaitWatch(g *pb.Grant) *outage.Watch {
 		}
 	}
 	for _, earlier := range g.ServerWaits {
-		watch.Earlier = append(watch.Earlier, outage.Patience{
+		watch.Earlier = append(watch.Earlier, outage.WaitPolicy{
 			Subject: earlier.Subject, Limit: durationFromMillis(earlier.LimitMs), HasWorked: earlier.HasWorked, IsPublic: earlier.IsPublic,
 		})
 	}
@@ -60,7 +60,7 @@ func (w *Worker) moveJobs(leases []uint64) {
 
 func movedOutcome(why *outage.MovedError) *pb.Outcome {
 	o := executor.Returned(why.Error())
-	p := why.Patience
+	p := why.Policy
 	o.ServerWait = &pb.ServerWait{Subject: p.Subject, LimitMs: p.Limit.Milliseconds(), HasWorked: p.HasWorked, IsPublic: p.IsPublic}
 	return o
 }

@@ -89,10 +89,10 @@ func TestAwaitedServersAreForgotten(t *testing.T) {
 }
 
 func TestPatienceReachesNextWorker(t *testing.T) {
-	want := outage.Patience{Subject: 7, Limit: time.Minute, HasWorked: true, IsPublic: true}
-	left := movedOutcome(&outage.MovedError{Patience: want})
+	want := outage.WaitPolicy{Subject: 7, Limit: time.Minute, HasWorked: true, IsPublic: true}
+	left := movedOutcome(&outage.MovedError{Policy: want})
 	watch := new(Worker).newWaitWatch(&pb.Grant{ServerWaits: []*pb.ServerWait{left.ServerWait}})
-	if !slices.Equal(watch.Earlier, []outage.Patience{want}) {
+	if !slices.Equal(watch.Earlier, []outage.WaitPolicy{want}) {
 		t.Errorf("the next worker has %+v, want %+v", watch.Earlier, want)
 	}
 }

@@ -136,8 +136,8 @@ func (x *Engines) Check(cfg workerd.Config) error {
 	if cfg.Platform != "" && !slices.ContainsFunc(x.allowedKinds(), func(k *Kind) bool { return slices.Contains(containerKinds, k) }) {
 		errs = append(errs, errors.New("--platform has no effect on jobs on the host: leave it out, or give --allow-sandbox, --allow-obuilder or --docker"))
 	}
-	if most := jobkind.MaxKinds - len(Kinds) + 1; len(x.custom) > most {
-		errs = append(errs, fmt.Errorf("--custom is given %d times: give it at most %d times", len(x.custom), most))
+	if maxCustom := jobkind.MaxKinds - len(Kinds) + 1; len(x.custom) > maxCustom {
+		errs = append(errs, fmt.Errorf("--custom is given %d times: give it at most %d times", len(x.custom), maxCustom))
 	}
 	errs = append(errs, x.isolation.Check(cfg.AllSlots(), cfg.Labels), x.networks.checkFlags())
 	if cfg.JobUser != "" {

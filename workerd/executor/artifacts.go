@@ -132,7 +132,7 @@ func (c *collection) recordExit(o *pb.Outcome) {
 // packArtifacts implements Task.CollectArtifacts. ctx is the attempt's context.
 func (c *collection) packArtifacts(ctx context.Context, t Task, from jobtree.Tree) {
 	if t.Files.Workspace().HasChanges() {
-		c.storing, c.endGracePeriod = outlastStop(ctx, t.Kill)
+		c.storing, c.endGracePeriod = withGracePeriod(ctx, t.Kill)
 	}
 	c.isRescue = t.Files.Workspace().IsRescuingChanges()
 	if c.storing.Err() == nil {
@@ -183,11 +183,11 @@ func (c *collection) storeArtifacts(ctx context.Context, o *pb.Outcome) (*pb.Out
 	case c.err == nil && ctx.Err() == nil:
 		c.writeLine(logtext.NoArtifacts + ": the build has left no files to take them from")
 	}
-	return c.judgeStoring(o)
+	return c.applyArtifactResult(o)
 }
 
-// judgeStoring changes a build's outcome by what has become of its artifacts.
-func (c *collection) judgeStoring(o *pb.Outcome) (*pb.Outcome, error) {
+// applyArtifactResult changes a build's outcome by what has become of its artifacts.
+func (c *collection) applyArtifactResult(o *pb.Outcome) (*pb.Outcome, error) {
 	hasSucceeded := o.Kind == pb.OutcomeKind_OUTCOME_SUCCEEDED
 	var notes []string
 	if c.artifacts != nil && hasSucceeded {
@@ -245,9 +245,9 @@ func (c *collection) checkRequired() error {
 	return nil
 }
 
-func shortenNotes(notes []string, most int) []string {
-	if len(notes) <= most {
+func shortenNotes(notes []string, limit int) []string {
+	if len(notes) <= limit {
 		return notes
 	}
-	return append(notes[:most:most], fmt.Sprintf("and %d more", len(notes)-most))
+	return append(notes[:limit:limit], fmt.Sprintf("and %d more", len(notes)-limit))
 }

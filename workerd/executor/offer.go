@@ -38,7 +38,7 @@ func (c *collection) keepOffer(files *jobfiles.Attempt, exit *pb.Outcome) {
 		err:          c.artifacts.Refusal,
 		isStored:     true,
 	}
-	result, err := stored.judgeStoring(proto.CloneOf(exit))
+	result, err := stored.applyArtifactResult(proto.CloneOf(exit))
 	c.hasOffer = err == nil
 	if c.hasOffer {
 		// After an error, only a restart loses the artifacts.
@@ -74,5 +74,5 @@ func isInterruption(ctx context.Context, err error) bool {
 // *jobfault.Failure. As with Executor.Run, an error means that the job is not at fault.
 func JudgeRefusedOffer(o *offers.Offer, refusal error) (*pb.Outcome, error) {
 	c := &collection{err: refusal, isDeployment: o.IsDeployment}
-	return c.judgeStoring(proto.CloneOf(o.Exit))
+	return c.applyArtifactResult(proto.CloneOf(o.Exit))
 }

@@ -18,9 +18,9 @@ const (
 	urgentRescueTimeout = 10 * time.Second // applies once the worker is told to stop at once
 )
 
-// outlastStop returns a context that ends rescueTimeout after ctx ends, or urgentRescueTimeout
+// withGracePeriod returns a context that ends rescueTimeout after ctx ends, or urgentRescueTimeout
 // after kill is closed. It ends at once if the attempt was fenced. The caller must call release.
-func outlastStop(ctx context.Context, kill <-chan struct{}) (lasting context.Context, release func()) {
+func withGracePeriod(ctx context.Context, kill <-chan struct{}) (lasting context.Context, release func()) {
 	lasting, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
 	var waiting sync.WaitGroup
 	waiting.Go(func() {

@@ -70,19 +70,19 @@ func Run(ctx context.Context, cfg Config) error {
 		if ctx.Err() != nil {
 			break
 		}
-		most := maxBackoff
+		maxDelay := maxBackoff
 		switch how {
 		case madeProgress:
 			pause = minBackoff
 		case nothingStored:
-			most = maxStalledBackoff
+			maxDelay = maxStalledBackoff
 		}
-		pause = min(pause, most)
+		pause = min(pause, maxDelay)
 		m.reconnects.Inc()
 		logs, bytes, _ := cfg.Spool.Usage()
 		cfg.Logger.Debug("log stream ended", "error", err, "logs", logs, "bytes", bytes, "retry_in", pause)
 		sleepUnlessMoved(ctx, pause/2+rand.N(pause/2), moved)
-		pause = min(2*pause, most)
+		pause = min(2*pause, maxDelay)
 	}
 	return context.Cause(ctx)
 }

@@ -63,9 +63,9 @@ func runOwnProgram(ctx context.Context, path, jobUser string) error {
 			return err
 		}
 	}
-	said, err := c.CombinedOutput()
-	if err != nil && len(said) > 0 {
-		return errors.New(string(bytes.TrimSpace(said)))
+	output, err := c.CombinedOutput()
+	if err != nil && len(output) > 0 {
+		return errors.New(string(bytes.TrimSpace(output)))
 	}
 	return err
 }

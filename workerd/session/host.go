@@ -16,7 +16,7 @@ type Host interface {
 	Results() []*pb.FinishedAttempt
 	// Pruned returns the cache hints whose caches have been deleted and that the cluster has not
 	// acknowledged yet. The parameter most limits their number.
-	Pruned(most int) []*pb.PrunedHint
+	Pruned(limit int) []*pb.PrunedHint
 
 	// Welcome is called when the cluster accepts the worker. An error means that this is
 	// the wrong cluster, and ends the session permanently.

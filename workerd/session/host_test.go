@@ -49,10 +49,10 @@ func (h *fakeHost) Results() (all []*pb.FinishedAttempt) {
 	return all
 }
 
-func (h *fakeHost) Pruned(most int) []*pb.PrunedHint {
+func (h *fakeHost) Pruned(limit int) []*pb.PrunedHint {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	return slices.Clone(h.pruned[:min(len(h.pruned), most)])
+	return slices.Clone(h.pruned[:min(len(h.pruned), limit)])
 }
 
 func (h *fakeHost) PrunedAcks(hints []*pb.PrunedHint) {

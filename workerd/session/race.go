@@ -160,7 +160,7 @@ func (s *Session) startAttempt(ctx context.Context, addr string) *attempt {
 	case earlier == nil && s.conns[addr] != nil:
 		a.isProbe = true
 		a.conn = s.conns[addr]
-	case earlier != nil && !earlier.isProbe, !s.claimHandshake(ctx, addr):
+	case earlier != nil && !earlier.isProbe, !s.acquireHandshake(ctx, addr):
 		return nil
 	}
 	a.started = time.Now() // The time spent in claimHandshake does not count as silence.

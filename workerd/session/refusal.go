@@ -57,14 +57,14 @@ func classifyError(err error) errorClass {
 
 // errorText returns an error as one line for the operator.
 func errorText(err error) string {
-	said := err.Error()
+	message := err.Error()
 	var d *dialError
 	if s := mtls.Explain(err); s != "" && errors.As(err, &d) {
-		said = d.addr + ": " + s
+		message = d.addr + ": " + s
 	} else if s, ok := status.FromError(err); ok {
-		said = s.Message()
+		message = s.Message()
 	}
-	return strings.ReplaceAll(strings.TrimSpace(said), "\n", "; ")
+	return strings.ReplaceAll(strings.TrimSpace(message), "\n", "; ")
 }
 
 // fatalRefusals counts consecutive refusals of class classFatal. The worker does not give up at the

@@ -180,8 +180,8 @@ func TestResultsAreBatched(t *testing.T) {
 		got += len(m.Finished)
 		messages++
 	}
-	if most := n/maxFinished + 1; messages > most {
-		t.Errorf("%d messages, want at most %d", messages, most)
+	if limit := n/maxFinished + 1; messages > limit {
+		t.Errorf("%d messages, want at most %d", messages, limit)
 	}
 }
 

@@ -99,8 +99,8 @@ func (s *Session) delayNextDial(cause string, longest time.Duration) time.Durati
 	return delay
 }
 
-// claimHandshake reports whether the worker may dial addr now. If so, the caller must release its place in Config.Dials.
-func (s *Session) claimHandshake(ctx context.Context, addr string) bool {
+// acquireHandshake reports whether the worker may dial addr now. If so, the caller must release its place in Config.Dials.
+func (s *Session) acquireHandshake(ctx context.Context, addr string) bool {
 	if time.Now().Before(s.spread.turn) {
 		return false
 	}

@@ -25,9 +25,9 @@ type onOutput struct {
 
 func (w *onOutput) Write(p []byte) (int, error) {
 	n, err := w.Buffer.Write(p)
-	for said, do := range w.do {
-		if strings.Contains(w.String(), said) {
-			delete(w.do, said)
+	for output, do := range w.do {
+		if strings.Contains(w.String(), output) {
+			delete(w.do, output)
 			do()
 		}
 	}
@@ -57,8 +57,8 @@ func TestGraceCoversAllProcesses(t *testing.T) {
 				if want := (Exit{Code: -1, Signal: syscall.SIGTERM, Stopped: true}); err != nil || got != want {
 					t.Errorf("got %v, %v; want %v", got, err, want)
 				}
-				if said := out.String(); !strings.HasSuffix(said, "unlocked\n") || strings.Contains(said, "next") {
-					t.Errorf("output %q", said)
+				if output := out.String(); !strings.HasSuffix(output, "unlocked\n") || strings.Contains(output, "next") {
+					t.Errorf("output %q", output)
 				}
 				if left := markedProcesses(mark); len(left) > 0 {
 					t.Errorf("still alive: %v", left)

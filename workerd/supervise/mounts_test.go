@@ -77,8 +77,8 @@ func TestHiddenDirectoryRenamed(t *testing.T) {
 		}
 		move(root+".moved", root)
 		next := shellCommand("m", "ls "+root)
-		if _, said := run(t, r, next); said != "mine\nnext\n" {
-			t.Errorf("the next command finds %q", said)
+		if _, output := run(t, r, next); output != "mine\nnext\n" {
+			t.Errorf("the next command finds %q", output)
 		}
 	})
 }

@@ -227,8 +227,8 @@ func (p *process) reapAfterFailure(err error) error {
 	if p.err != nil {
 		err = p.err
 	}
-	if said := strings.TrimSpace(p.stderr.String()); said != "" {
-		return fmt.Errorf("supervisor ended early: %w: %s", err, said)
+	if stderr := strings.TrimSpace(p.stderr.String()); stderr != "" {
+		return fmt.Errorf("supervisor ended early: %w: %s", err, stderr)
 	}
 	return fmt.Errorf("supervisor ended early: %w", err)
 }

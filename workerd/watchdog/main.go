@@ -73,10 +73,10 @@ const noTimer, noTimeout = -1, -1
 
 // pollPipeAndTimer waits up to most milliseconds until the pipe is readable or closed (told), or the
 // timer has expired (over).
-func pollPipeAndTimer(timer, most int) (told, over bool, err error) {
+func pollPipeAndTimer(timer, timeoutMs int) (told, over bool, err error) {
 	files := []unix.PollFd{{Fd: 0, Events: unix.POLLIN}, {Fd: int32(timer), Events: unix.POLLIN}}
 	for {
-		_, err := unix.Poll(files, most)
+		_, err := unix.Poll(files, timeoutMs)
 		if err == unix.EINTR {
 			continue
 		}

@@ -104,8 +104,8 @@ func newHistory(m *machine, seed uint64, seen map[string]bool) *history {
 func pick[T any](r *rand.Rand, choices ...T) T { return choices[r.IntN(len(choices))] }
 
 // randomShare returns up to some percent of a disk: mostly bytes, or mostly inodes.
-func (h *history) randomShare(most float64) Amount {
-	large := most * h.random.Float64()
+func (h *history) randomShare(limit float64) Amount {
+	large := limit * h.random.Float64()
 	small := large * h.random.Float64()
 	return pick(h.random, share(large, small), share(large, small), share(small, large))
 }

@@ -202,13 +202,13 @@ func (s diskSample) describeCacheShortage(percent float64, minFree int64) string
 // requiredFreePercent returns the largest FreePercent of all caches on c's disk. If each cache used
 // its own, one cache would be emptied while another keeps growing.
 func (p *Pruner) requiredFreePercent(c Cache) float64 {
-	most := c.FreePercent
+	largest := c.FreePercent
 	for _, other := range p.Caches {
-		if other.FreePercent > most && isSameDisk(c.Dir, other.Dir) {
-			most = other.FreePercent
+		if other.FreePercent > largest && isSameDisk(c.Dir, other.Dir) {
+			largest = other.FreePercent
 		}
 	}
-	return most
+	return largest
 }
 
 // FreePercent returns the free share of a directory's disk for users other than root, in

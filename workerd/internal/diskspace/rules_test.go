@@ -25,7 +25,7 @@ type diskRules struct {
 
 	failedBuild *modelBuild // the one for which room is being made
 	emptiedAt   time.Time   // when a failed build began the last hour of protection
-	mostRoom    Amount      // the most free space that this emptying can have given
+	highestRoom Amount      // the most free space that this emptying can have given
 }
 
 func (d *modelDisk) hasFree(free Amount, percent float64) bool {
@@ -87,7 +87,7 @@ func (h *history) maySpare(d *modelDisk) bool {
 
 // mustSpareFor reports whether a build has begun with so much room that no cache may go for it.
 func (d *modelDisk) mustSpareFor(b *modelBuild) bool {
-	half := Amount{d.mostRoom.Bytes / 2, d.mostRoom.Inodes / 2}
+	half := Amount{d.highestRoom.Bytes / 2, d.highestRoom.Inodes / 2}
 	return b.disk == d && d.isInProtectedHour(b) && b.atStart.Covers(half.Plus(share(3, 3)))
 }
 
@@ -97,9 +97,9 @@ func (h *history) noteFailure(b *modelBuild) (isFirst bool) {
 	h.record("disk %s: a build fails", d.name)
 	isFirst = time.Since(d.emptiedAt) > time.Hour
 	if isFirst && len(h.builds) > 1 {
-		d.mostRoom = diskSize
+		d.highestRoom = diskSize
 	} else if isFirst {
-		d.mostRoom = b.atStart
+		d.highestRoom = b.atStart
 	}
 	return isFirst
 }
@@ -112,7 +112,7 @@ func (h *history) noteRoomMade(b *modelBuild, isFirst bool) {
 		d.noteOtherFiles()
 	}
 	if isFirst && len(h.builds) > 1 {
-		d.mostRoom = diskSize
+		d.highestRoom = diskSize
 	}
 	if b.stepsLeft < 0 && d.mustSpareFor(b) && d.canBePruned() {
 		h.seen["caches outlive an oversized build"] = true
@@ -121,7 +121,7 @@ func (h *history) noteRoomMade(b *modelBuild, isFirst bool) {
 
 func (d *modelDisk) noteOtherFiles() {
 	room := diskSize.Minus(d.others)
-	d.mostRoom = Amount{max(d.mostRoom.Bytes, room.Bytes), max(d.mostRoom.Inodes, room.Inodes)}
+	d.highestRoom = Amount{max(d.highestRoom.Bytes, room.Bytes), max(d.highestRoom.Inodes, room.Inodes)}
 }
 
 // checkState checks when the worker takes jobs, and that the pruner is not idle without a reason.

@@ -123,21 +123,21 @@ func (c *clone) createReplacement(ctx context.Context, commit, gitDir string) (h
 		return "", err
 	}
 	defer input.Close()
-	said, ok, err := c.runGit(ctx, command{dir: c.dir, stdin: input, env: []string{"GIT_DIR=" + gitDir},
+	output, ok, err := c.runGit(ctx, command{dir: c.dir, stdin: input, env: []string{"GIT_DIR=" + gitDir},
 		args: []string{"hash-object", "-w", "-t", "commit", "--literally", "--stdin"}})
-	hash = strings.TrimSpace(said)
+	hash = strings.TrimSpace(output)
 	if err == nil && (!ok || !isHash(hash)) {
-		err = fmt.Errorf("replace commit %s: %s", commit, errorLine(said))
+		err = fmt.Errorf("replace commit %s: %s", commit, errorLine(output))
 	}
 	return hash, err
 }
 
 // cutHistory ends the history at the merge and at each replaced commit, also in submodules.
 func (w *worktree) cutHistory(ctx context.Context) error {
-	said, ok, err := w.runProgram(ctx, nil, "sh", "-c", `git rev-parse HEAD >>.git/shallow && find .git -type f -name weir-replaced -exec sh -c "$1" sh {} +`,
+	output, ok, err := w.runProgram(ctx, nil, "sh", "-c", `git rev-parse HEAD >>.git/shallow && find .git -type f -name weir-replaced -exec sh -c "$1" sh {} +`,
 		"sh", `for f; do cat "$f" >>"${f%/*}/shallow" && rm "$f" "${f%/*}"/refs/replace/* || exit; done`)
 	if err == nil && !ok {
-		err = fmt.Errorf("remove the history of the merge: %s", errorLine(said))
+		err = fmt.Errorf("remove the history of the merge: %s", errorLine(output))
 	}
 	return err
 }

@@ -70,10 +70,10 @@ func (w *worktree) resolveCommits(ctx context.Context, hashes []string) ([]strin
 	for _, hash := range hashes {
 		args = append(args, hash+"^{commit}")
 	}
-	said, ok, err := w.runInCheckout(ctx, nil, args...)
-	commits := strings.Fields(said)
+	output, ok, err := w.runInCheckout(ctx, nil, args...)
+	commits := strings.Fields(output)
 	if err == nil && (!ok || len(commits) != len(hashes)) {
-		err = w.failureError(said, "find the commits to merge")
+		err = w.failureError(output, "find the commits to merge")
 	}
 	return commits, err
 }
@@ -82,11 +82,11 @@ func (w *worktree) checkOutCommit(ctx context.Context, commit string) error {
 	if _, err := fmt.Fprintf(w.log, logtext.CheckingOut+"%s\n", commit); err != nil {
 		return err
 	}
-	said, ok, err := w.runInCheckout(ctx, w.log, "checkout", "--quiet", "--force", "--detach", commit, "--")
+	output, ok, err := w.runInCheckout(ctx, w.log, "checkout", "--quiet", "--force", "--detach", commit, "--")
 	if err != nil || ok {
 		return err
 	}
-	return w.failureError(said, fmt.Sprintf("check out %s", commit))
+	return w.failureError(output, fmt.Sprintf("check out %s", commit))
 }
 
 func (w *worktree) updateSubmodules(ctx context.Context) error {
@@ -96,35 +96,35 @@ func (w *worktree) updateSubmodules(ctx context.Context) error {
 	if _, err := fmt.Fprintln(w.log, logtext.UpdatingSubmodules); err != nil {
 		return err
 	}
-	said, ok, err := w.runInCheckout(ctx, w.log, "submodule", "--quiet", "update", "--init", "--recursive", "--force", "--no-fetch")
+	output, ok, err := w.runInCheckout(ctx, w.log, "submodule", "--quiet", "update", "--init", "--recursive", "--force", "--no-fetch")
 	if err != nil || ok {
 		return err
 	}
-	if strings.HasSuffix(errorLine(said), " not allowed") {
+	if strings.HasSuffix(errorLine(output), " not allowed") {
 		// git has tried to fetch a submodule that Prepare left out, but the checkout allows no
 		// network access.
 		return newFailure("cannot update submodules: see above in the log which one could not be fetched; %s", noSubmodulesAdvice)
 	}
-	return w.failureError(said, "update submodules")
+	return w.failureError(output, "update submodules")
 }
 
 // failureError returns a *jobfault.Failure if the source is at fault, and otherwise an ordinary error.
-func (w *worktree) failureError(said, what string) error {
-	if classifyFault(said) == faultMachine {
-		return fmt.Errorf("%s: %s", what, errorLine(said))
+func (w *worktree) failureError(output, what string) error {
+	if classifyFault(output) == faultMachine {
+		return fmt.Errorf("%s: %s", what, errorLine(output))
 	}
-	if file := unsmudgedFile.FindStringSubmatch(said); file != nil {
+	if file := unsmudgedFile.FindStringSubmatch(output); file != nil {
 		return newFailure("cannot %s: %s is in Git LFS and could not be fetched: see above in the log why", what, file[1])
 	}
-	return newFailure("cannot %s: %s", what, errorLine(said))
+	return newFailure("cannot %s: %s", what, errorLine(output))
 }
 
 // runInCheckout runs git in the checkout as the job's user.
-func (w *worktree) runInCheckout(ctx context.Context, log io.Writer, args ...string) (said string, ok bool, err error) {
+func (w *worktree) runInCheckout(ctx context.Context, log io.Writer, args ...string) (output string, ok bool, err error) {
 	return w.runProgram(ctx, log, "git", args...)
 }
 
-func (w *worktree) runProgram(ctx context.Context, log io.Writer, program string, args ...string) (said string, ok bool, err error) {
+func (w *worktree) runProgram(ctx context.Context, log io.Writer, program string, args ...string) (output string, ok bool, err error) {
 	settings := []string{fmt.Sprint("checkout.workers=", min(runtime.GOMAXPROCS(0), maxCheckoutWorkers))}
 	if w.lfs {
 		settings = append(settings, lfsFilters...)

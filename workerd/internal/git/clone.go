@@ -135,11 +135,11 @@ func (c *clone) lock(ctx context.Context, how int) (unlock func(), err error) {
 	return unlock, nil
 }
 
-// gatePatience is how long a job waits at a clone's gate before its log says so.
-const gatePatience = time.Second
+// gateNoticeDelay is how long a job waits at a clone's gate before its log says so.
+const gateNoticeDelay = time.Second
 
 func (c *clone) enterGate(ctx context.Context, logWait func() error) (leave func(), err error) {
-	brief, cancel := context.WithTimeout(ctx, gatePatience)
+	brief, cancel := context.WithTimeout(ctx, gateNoticeDelay)
 	defer cancel()
 	leave, err = c.gates.Lock(brief, c.bare)
 	if err == nil {
@@ -208,9 +208,9 @@ func (c *clone) ensureCreated(ctx context.Context) error {
 	if err := os.RemoveAll(made); err != nil {
 		return fmt.Errorf("remove incomplete clone: %w", err)
 	}
-	said, ok, err := c.runGit(ctx, command{dir: c.dir, args: c.initArgs(c.chooseRefFormat(), "--bare", "--", made)})
+	output, ok, err := c.runGit(ctx, command{dir: c.dir, args: c.initArgs(c.chooseRefFormat(), "--bare", "--", made)})
 	if err == nil && !ok {
-		err = errors.New(errorLine(said))
+		err = errors.New(errorLine(output))
 	}
 	if err == nil && c.rights == workerRights {
 		err = os.WriteFile(filepath.Join(made, publicMark), nil, 0o600)
@@ -283,12 +283,12 @@ func (c *clone) missingCommits(ctx context.Context, hashes []string) (missing []
 		return nil, err
 	}
 	defer input.Close()
-	said, ok, err := c.runGit(ctx, command{dir: c.dir, stdin: input, env: []string{"GIT_DIR=" + c.bare}, args: []string{"cat-file", "--batch-check"}})
+	output, ok, err := c.runGit(ctx, command{dir: c.dir, stdin: input, env: []string{"GIT_DIR=" + c.bare}, args: []string{"cat-file", "--batch-check"}})
 	if err != nil {
 		return nil, err
 	}
 	c.commits = nil
-	for line := range strings.Lines(said) {
+	for line := range strings.Lines(output) {
 		if hash, _, is := strings.Cut(line, " commit "); is && isHash(hash) {
 			c.commits = append(c.commits, hash)
 		} else if hash, is := strings.CutSuffix(strings.TrimSpace(line), "^{commit} missing"); is {
@@ -296,7 +296,7 @@ func (c *clone) missingCommits(ctx context.Context, hashes []string) (missing []
 		}
 	}
 	if !ok || len(missing)+len(c.commits) != len(hashes) {
-		return nil, fmt.Errorf("%w: %s", errDamaged, errorLine(said))
+		return nil, fmt.Errorf("%w: %s", errDamaged, errorLine(output))
 	}
 	return missing, nil
 }
@@ -323,6 +323,6 @@ func isHash(s string) bool {
 }
 
 // runInClone runs git in the clone.
-func (c *clone) runInClone(ctx context.Context, args ...string) (said string, ok bool, err error) {
+func (c *clone) runInClone(ctx context.Context, args ...string) (output string, ok bool, err error) {
 	return c.runGit(ctx, command{dir: c.dir, args: args, env: []string{"GIT_DIR=" + c.bare}})
 }

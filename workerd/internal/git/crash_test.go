@@ -134,8 +134,8 @@ func TestDamagedFilesOfAClone(t *testing.T) {
 			if err != nil {
 				return fmt.Sprint(err, log)
 			}
-			said, err := exec.Command("git", "-c", "safe.directory=*", "-C", dir, "log", "--all", "--format=%H %D", "--patch").CombinedOutput()
-			return fmt.Sprint(string(said), err)
+			output, err := exec.Command("git", "-c", "safe.directory=*", "-C", dir, "log", "--all", "--format=%H %D", "--patch").CombinedOutput()
+			return fmt.Sprint(string(output), err)
 		}
 		want := describeCheckout()
 		clone, sound := b.cloneDir(t), t.TempDir()

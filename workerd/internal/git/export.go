@@ -69,12 +69,12 @@ func (c *clone) initRepository(ctx context.Context, url, gitDir string) error {
 	if err := os.MkdirAll(tree, 0o755); err != nil {
 		return err
 	}
-	said, ok, err := c.runGit(ctx, command{dir: tree, env: []string{"GIT_DIR=" + gitDir, "GIT_WORK_TREE=" + tree}, args: c.initArgs("files")})
+	output, ok, err := c.runGit(ctx, command{dir: tree, env: []string{"GIT_DIR=" + gitDir, "GIT_WORK_TREE=" + tree}, args: c.initArgs("files")})
 	if err != nil {
 		return err
 	}
 	if !ok {
-		return errors.New(errorLine(said))
+		return errors.New(errorLine(output))
 	}
 	// Relative addresses of submodules need the origin, and so does a job's own git fetch.
 	return appendToFile(filepath.Join(gitDir, "config"), "[remote \"origin\"]\n\turl = "+quoteForGit(url)+"\n\tfetch = +refs/heads/*:refs/remotes/origin/*\n")
@@ -99,12 +99,12 @@ func (c *clone) packObjects(ctx context.Context, hashes []string, gitDir string)
 	}
 	defer input.Close()
 	objects := filepath.Join(gitDir, "objects")
-	said, ok, err := c.runGit(ctx, command{dir: c.dir, stdin: input,
+	output, ok, err := c.runGit(ctx, command{dir: c.dir, stdin: input,
 		env: []string{"GIT_DIR=" + c.bare, "GIT_OBJECT_DIRECTORY=" + objects,
 			"GIT_ALTERNATE_OBJECT_DIRECTORIES=" + quoteForGit(filepath.Join(c.bare, "objects"))},
 		args: []string{"pack-objects", "-q", "--revs", "--delta-base-offset", "--window=0", "--compression=0", filepath.Join(objects, "pack", "pack")}})
 	if err == nil && !ok {
-		err = packingError(said, "copy commits to the checkout")
+		err = packingError(output, "copy commits to the checkout")
 	}
 	return err
 }

@@ -92,14 +92,14 @@ var faultPatterns = []struct {
 // quotedWebAddress matches an address in git's messages. Its words say nothing about a failure.
 var quotedWebAddress = lazyregexp.New(`'https?://[^\s']*'`)
 
-func classifyFault(said string) fault {
-	cause, _ := findFault(said)
+func classifyFault(output string) fault {
+	cause, _ := findFault(output)
 	return cause
 }
 
 // findFault returns the cause of a failure, and the first line that shows it.
-func findFault(said string) (cause fault, line string) {
-	lines := splitLines(said)
+func findFault(output string) (cause fault, line string) {
+	lines := splitLines(output)
 	texts := make([]string, len(lines))
 	for i, line := range lines {
 		texts[i] = strings.ToLower(quotedWebAddress.ReplaceAllString(line, "URL"))
@@ -122,28 +122,28 @@ func isServersLine(line string) bool {
 	return strings.HasPrefix(line, "remote: ") || strings.HasPrefix(line, "fatal: remote error: ")
 }
 
-func splitLines(said string) []string {
-	return strings.FieldsFunc(said, func(r rune) bool { return r == '\n' || r == '\r' })
+func splitLines(output string) []string {
+	return strings.FieldsFunc(output, func(r rune) bool { return r == '\n' || r == '\r' })
 }
 
 // explainFault is errorLine for a failed request. It prefers the line with the cause wherever the last
 // lines only give the consequence, such as a missing pack.
-func explainFault(said string) string {
-	cause, line := findFault(said)
+func explainFault(output string) string {
+	cause, line := findFault(output)
 	isFollowedByConsequence := cause == faultOverloaded || cause == faultNeedsLogin || cause == faultDropped
 	if isFollowedByConsequence || strings.HasPrefix(line, "error: RPC failed") {
 		return errorLine(strings.TrimSpace(line))
 	}
-	return errorLine(said)
+	return errorLine(output)
 }
 
 // errorLine returns the line of git's output that best explains a failure. It skips lines that
 // only report the consequence.
-func errorLine(said string) string {
-	if before, _, ssh := strings.Cut(said, "fatal: Could not read from remote repository"); ssh && strings.TrimSpace(before) != "" {
-		said = before
+func errorLine(output string) string {
+	if before, _, ssh := strings.Cut(output, "fatal: Could not read from remote repository"); ssh && strings.TrimSpace(before) != "" {
+		output = before
 	}
-	lines := splitLines(said)
+	lines := splitLines(output)
 	for i, line := range slices.Backward(lines) {
 		for _, prefix := range []string{"fatal: ", "error: ", "remote: "} {
 			if rest, ok := strings.CutPrefix(line, prefix); ok && rest != "" && !strings.HasPrefix(rest, "clone of '") {

@@ -14,7 +14,7 @@ import (
 
 // The error of a failed command gives the cause, wherever git prints it.
 func TestErrorLine(t *testing.T) {
-	for said, want := range map[string]string{
+	for output, want := range map[string]string{
 		"fatal: unable to connect to h:\nh[0: 10.0.0.1]: errno=Connection refused\n\n": "unable to connect to h: h[0: 10.0.0.1]: errno=Connection refused",
 		"fatal: no such ref\nfatal: clone of 'u' into 's' failed\n":                    "no such ref",
 		"sh: git@h: Permission denied (publickey).\r\nfatal: Could not read from remote repository.\n" +
@@ -24,8 +24,8 @@ func TestErrorLine(t *testing.T) {
 		"nothing that is known":                           "nothing that is known",
 		"":                                                "git printed no error",
 	} {
-		if got := errorLine(said); got != want {
-			t.Errorf("%q: %q, want %q", said, got, want)
+		if got := errorLine(output); got != want {
+			t.Errorf("%q: %q, want %q", output, got, want)
 		}
 	}
 }
@@ -44,15 +44,15 @@ func TestUntrustedCertificateInEachCurlsWords(t *testing.T) {
 
 func TestSilenceBehindJumpHostIsExplained(t *testing.T) {
 	const cause = "Connection timed out during banner exchange"
-	said := cause + "\r\nConnection to UNKNOWN port 65535 timed out\r\nfatal: Could not read from remote repository.\n"
-	if got := explainFault(said); got != cause {
+	output := cause + "\r\nConnection to UNKNOWN port 65535 timed out\r\nfatal: Could not read from remote repository.\n"
+	if got := explainFault(output); got != cause {
 		t.Errorf("got %q", got)
 	}
 }
 
 func TestShortageIsTheirsWhoReportIt(t *testing.T) {
 	const ofServer = "remote: fatal: Out of memory, malloc failed        \n"
-	for said, want := range map[string]fault{
+	for output, want := range map[string]fault{
 		ofServer + "fatal: early EOF\n":                              faultOverloaded,
 		"remote: Counting\rremote: error: No space left on device\n": faultOverloaded,
 		"fatal: remote error: disk quota exceeded\n":                 faultOverloaded,
@@ -62,9 +62,9 @@ func TestShortageIsTheirsWhoReportIt(t *testing.T) {
 		"error: unable to write file remote: notes\n":                faultMachine,
 	} {
 		kept := newOutputTail()
-		_, _ = kept.Write([]byte(said)) // it cannot fail
+		_, _ = kept.Write([]byte(output)) // it cannot fail
 		if got := classifyFault(kept.String()); got != want {
-			t.Errorf("%.100q is fault %d, want %d", said, got, want)
+			t.Errorf("%.100q is fault %d, want %d", output, got, want)
 		}
 	}
 }

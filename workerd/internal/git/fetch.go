@@ -16,22 +16,22 @@ import (
 // fetchCommits fetches commits by hash, and tags. If the server does not allow that, it fetches all
 // branches, tags and proposed changes, and looks for the commits there.
 func (c *clone) fetchCommits(ctx context.Context, r Request, refs []string) error {
-	said, ok, err := c.fetchRefs(ctx, refs)
+	output, ok, err := c.fetchRefs(ctx, refs)
 	hasFailed := err == nil && !ok
-	if hasFailed && strings.Contains(said, "does not support shallow") && c.shallow {
+	if hasFailed && strings.Contains(output, "does not support shallow") && c.shallow {
 		return errNoShallowFetch
 	}
-	if err == nil && !ok && classifyFault(said) == faultMissing {
+	if err == nil && !ok && classifyFault(output) == faultMissing {
 		if c.shallow {
 			return errNoShallowFetch
 		}
-		said, ok, err = c.fetchRefs(ctx, allRefs)
+		output, ok, err = c.fetchRefs(ctx, allRefs)
 	}
 	if err != nil {
 		return err
 	}
 	if !ok {
-		return c.diagnoseFetch(ctx, said)
+		return c.diagnoseFetch(ctx, output)
 	}
 	missing, err := c.missingCommits(ctx, r.Commits)
 	if err != nil || len(missing) == 0 {
@@ -55,7 +55,7 @@ func (c *clone) notCommitError(ctx context.Context, hash string) error {
 	return newFailure("commit %s does not exist in %s, or is in none of its branches, tags and proposed changes", hash, c.url)
 }
 
-func (c *clone) fetchRefs(ctx context.Context, refs []string) (said string, ok bool, err error) {
+func (c *clone) fetchRefs(ctx context.Context, refs []string) (output string, ok bool, err error) {
 	args := []string{"fetch", "--quiet", "--force", "--no-tags", "--prune", "--no-write-fetch-head",
 		"--no-recurse-submodules", "--refmap="}
 	args = append(append(args, c.depthArgs()...), "--end-of-options", c.url)
@@ -84,8 +84,8 @@ var allRefs = []string{allTags, allBranches, "+refs/pull/*:refs/all/pull/*", "+r
 
 // diagnoseFetch returns the error for a failed fetch. If the server offers the repository, the clone
 // may be damaged, for example after a crash, and is checked.
-func (c *clone) diagnoseFetch(ctx context.Context, said string) error {
-	if err := c.diagnoseServer(ctx, said); err != nil {
+func (c *clone) diagnoseFetch(ctx context.Context, output string) error {
+	if err := c.diagnoseServer(ctx, output); err != nil {
 		return err
 	}
 	checked, healthy, err := c.runInClone(ctx, "fsck", "--connectivity-only", "--no-dangling", "--no-progress")
@@ -95,24 +95,24 @@ func (c *clone) diagnoseFetch(ctx context.Context, said string) error {
 	case !healthy:
 		return fmt.Errorf("%w: %s", errDamaged, errorLine(checked))
 	}
-	return c.recordBrokenFetch(said)
+	return c.recordBrokenFetch(output)
 }
 
 // diagnoseServer returns the error for a failed request. Unless the server has answered clearly, it
 // probes the server. It returns nil if the server answers and offers the repository.
-func (c *clone) diagnoseServer(ctx context.Context, said string) error {
-	if _, err := io.WriteString(c.out, said); err != nil {
+func (c *clone) diagnoseServer(ctx context.Context, output string) error {
+	if _, err := io.WriteString(c.out, output); err != nil {
 		return err
 	}
-	cause := classifyFault(said)
+	cause := classifyFault(output)
 	if cause == faultMachine || cause == faultOverloaded || cause.isAnswer() {
-		return c.requestError(said)
+		return c.requestError(output)
 	}
 	if err := c.probeServer(ctx); err != nil {
 		return err
 	}
 	if cause == faultDropped && usesSSH(c.url) { // The server is probably busy with other logins.
-		return c.requestError(said)
+		return c.requestError(output)
 	}
 	given, ok, err := c.listRefs(ctx, nil, "--heads")
 	if err != nil || ok {
@@ -122,17 +122,17 @@ func (c *clone) diagnoseServer(ctx context.Context, said string) error {
 }
 
 // requestError returns the error for a request that has failed with these messages.
-func (c *clone) requestError(said string) error {
-	cause := classifyFault(said)
+func (c *clone) requestError(output string) error {
+	cause := classifyFault(output)
 	switch {
 	case cause == faultMachine:
-		return fmt.Errorf("fetch %s: %s", c.url, errorLine(said))
+		return fmt.Errorf("fetch %s: %s", c.url, errorLine(output))
 	case c.isRefusal(cause):
-		return c.refusedError(said)
+		return c.refusedError(output)
 	}
-	away := &outage.Error{Service: c.serverName(), Err: errors.New(explainWait(said)), Trouble: troubleOf(cause)}
+	away := &outage.Error{Service: c.serverName(), Err: errors.New(explainWait(output)), Trouble: troubleOf(cause)}
 	if !cause.isOutage() {
-		away.Final = c.refusedError(said)
+		away.Final = c.refusedError(output)
 	}
 	return away
 }
@@ -145,14 +145,14 @@ const (
 )
 
 // explainWait tells the user of a job why it waits after a failed request.
-func explainWait(said string) string {
-	switch classifyFault(said) {
+func explainWait(output string) string {
+	switch classifyFault(output) {
 	case faultNotFound:
-		return explainFault(said) + notFoundHint
+		return explainFault(output) + notFoundHint
 	case faultNeedsLogin:
-		return explainFault(said) + needsLoginHint
+		return explainFault(output) + needsLoginHint
 	}
-	return explainFault(said)
+	return explainFault(output)
 }
 
 // isRefusal reports whether a fault is the job's own. A refused login is not if the key is the worker's.
@@ -183,9 +183,9 @@ func troubleOf(cause fault) outage.Trouble {
 const authorityHint = " (if the server has a private certificate authority, name it in the worker's SSL_CERT_FILE)"
 
 // refusedError returns the failure for a repository that the server does not offer.
-func (c *clone) refusedError(said string) error {
-	why := explainFault(said)
-	if strings.Contains(said, "could not read Username") {
+func (c *clone) refusedError(output string) error {
+	why := explainFault(output)
+	if strings.Contains(output, "could not read Username") {
 		why = "the server requires a login, and " + c.explainLogin()
 	} else if c.rights == jobRights {
 		why += " (with the job's git credentials)"

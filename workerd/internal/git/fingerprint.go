@@ -147,10 +147,10 @@ func (t *treeReader) readRepository(ctx context.Context, r Request, list *treeLi
 	}
 	// Discard git's standard error. It shares a pipe with standard output, so a warning could end
 	// up inside an entry.
-	said, ok, err := c.runGit(ctx, command{program: "sh", dir: c.dir, env: []string{"GIT_DIR=" + c.bare}, log: list,
+	output, ok, err := c.runGit(ctx, command{program: "sh", dir: c.dir, env: []string{"GIT_DIR=" + c.bare}, log: list,
 		args: []string{"-c", `exec git ls-tree -r -z "$0" 2>/dev/null`, c.commits[0]}})
 	if err == nil && (!ok || len(list.rest) > 0) {
-		err = fmt.Errorf("%w: %q", errDamaged, errorLine(said))
+		err = fmt.Errorf("%w: %q", errDamaged, errorLine(output))
 	}
 	if err != nil || !list.hasSubmodules {
 		return nil, err

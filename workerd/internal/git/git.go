@@ -57,7 +57,7 @@ var settings = []string{
 
 // runGit runs git. said is the end of its output, which explains a failure. ok reports whether it
 // exited with 0. An error means that this machine failed, ctx ended, or git crashed (a *jobfault.Failure).
-func (s *Source) runGit(ctx context.Context, c command) (said string, ok bool, err error) {
+func (s *Source) runGit(ctx context.Context, c command) (output string, ok bool, err error) {
 	kept := newOutputTail()
 	out := io.Writer(kept)
 	if c.log != nil {
@@ -95,12 +95,12 @@ func (s *Source) runGit(ctx context.Context, c command) (said string, ok bool, e
 }
 
 // runGitWithin is like runGit, and returns an *outage.Error for the named program after limit.
-func (s *Source) runGitWithin(ctx context.Context, name string, limit time.Duration, c command) (said string, ok bool, err error) {
+func (s *Source) runGitWithin(ctx context.Context, name string, limit time.Duration, c command) (output string, ok bool, err error) {
 	err = outage.CallWithin(ctx, name, limit, func(ctx context.Context) (err error) {
-		said, ok, err = s.runGit(ctx, c)
+		output, ok, err = s.runGit(ctx, c)
 		return err
 	})
-	return said, ok, err
+	return output, ok, err
 }
 
 func (s *Source) gitEnvironment(c command) []string {

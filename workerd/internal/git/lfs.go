@@ -114,12 +114,12 @@ func (c *clone) fetchLFSOf(ctx context.Context, commit string) error {
 	defer closeTraceFile(cmd.trace)
 	cmd.env = append(cmd.env, "GIT_TRACE="+nameTraceFile(cmd.trace))
 	c.fetched = true
-	said, ok, err := c.runWatched(ctx, cmd, c.lfsServerName(), "lfs")
+	output, ok, err := c.runWatched(ctx, cmd, c.lfsServerName(), "lfs")
 	if err != nil {
 		return err
 	}
 	if !ok {
-		return c.diagnoseLFS(said, cmd.trace)
+		return c.diagnoseLFS(output, cmd.trace)
 	}
 	c.recordSuccess(c.lfsServerName())
 	return nil
@@ -154,11 +154,11 @@ func (c *clone) usesLFS(ctx context.Context) (bool, error) {
 				continue
 			}
 		}
-		said, uses, err := c.runInClone(ctx, "grep", "--quiet", "--fixed-strings", "-e", "filter=lfs", commit, "--", attributes)
+		output, uses, err := c.runInClone(ctx, "grep", "--quiet", "--fixed-strings", "-e", "filter=lfs", commit, "--", attributes)
 		if err != nil || uses {
 			return uses, err
 		}
-		if said == "" { // the search did not fail
+		if output == "" { // the search did not fail
 			c.remember(func(m *memo) { m.withoutLFS = commit })
 		}
 	}
@@ -169,10 +169,10 @@ func (c *clone) usesLFS(ctx context.Context) (bool, error) {
 // not have.
 func (c *clone) listLFSFiles(ctx context.Context, commit string, selection []string) (lacking int, err error) {
 	list := lfsList{hashes: map[string]bool{}}
-	said, ok, err := c.runGit(ctx, command{dir: c.bare, log: &list, env: []string{"GIT_DIR=" + c.bare},
+	output, ok, err := c.runGit(ctx, command{dir: c.bare, log: &list, env: []string{"GIT_DIR=" + c.bare},
 		args: slices.Concat([]string{"lfs", "ls-files", "--long"}, selection, []string{commit})})
 	if err == nil && !ok {
-		err = fmt.Errorf("list the Git LFS files of %s: %s", c.url, errorLine(said))
+		err = fmt.Errorf("list the Git LFS files of %s: %s", c.url, errorLine(output))
 	}
 	for hash := range list.hashes {
 		c.lfsFiles[hash] = true

@@ -38,23 +38,23 @@ var errLFSWaitOver = errors.New("the wait for the Git LFS server is over")
 
 // diagnoseLFS returns the error for a failed git lfs fetch. Its files may come from any number of
 // servers that only git-lfs knows, so the worker cannot probe them.
-func (c *clone) diagnoseLFS(said string, trace *os.File) error {
-	why := summarizeLFSErrors(said)
-	cause := classifyFault(said)
+func (c *clone) diagnoseLFS(output string, trace *os.File) error {
+	why := summarizeLFSErrors(output)
+	cause := classifyFault(output)
 	status, wasBusy := readLFSStatuses(trace)
 	away := &outage.Error{Service: c.lfsServerName(), Err: errors.New(why), Trouble: outage.Unclear, Final: errLFSWaitOver}
 	isRefusal := false
 	switch {
 	case cause == faultMachine:
 		return fmt.Errorf("fetch Git LFS files of %s: %s", c.url, why)
-	case strings.Contains(said, "x509: "):
+	case strings.Contains(output, "x509: "):
 		away.Trouble = outage.NoAccess
 		why += authorityHint
 	case cause == faultUntrusted, cause == faultNoLogin && !c.isRefusal(cause):
 		away.Trouble = outage.NoAccess
-	case wasBusy, cause == faultOverloaded, lfsUnavailableMessage.MatchString(said):
+	case wasBusy, cause == faultOverloaded, lfsUnavailableMessage.MatchString(output):
 		return &outage.Error{Service: away.Service, Err: away.Err}
-	case status == "404" && strings.Contains(said, "batch response: "):
+	case status == "404" && strings.Contains(output, "batch response: "):
 		// A git server without LFS answers so too, so only earlier fetches of LFS files count.
 		away.Trouble = outage.NotFound
 		away.Subject = c.lfsServerName()
@@ -62,21 +62,21 @@ func (c *clone) diagnoseLFS(said string, trace *os.File) error {
 	default:
 		hasRefusingStatus := strings.HasPrefix(status, "4") || status == "501"
 		hasRefusingCause := c.isRefusal(cause) || cause == faultNeedsLogin
-		isRefusal = hasRefusingCause || lfsRefusalMessage.MatchString(said) || hasRefusingStatus
+		isRefusal = hasRefusingCause || lfsRefusalMessage.MatchString(output) || hasRefusingStatus
 	}
 	if !isRefusal && !c.hasWaitedForLFS {
 		return away
 	}
-	if strings.Contains(said, "credentials") {
+	if strings.Contains(output, "credentials") {
 		why += ": " + c.explainLogin()
 	}
 	return newFailure("%s", why)
 }
 
 // summarizeLFSErrors returns the first few messages of git-lfs on one line, without tokens.
-func summarizeLFSErrors(said string) string {
+func summarizeLFSErrors(output string) string {
 	var reasons []string
-	for line := range strings.Lines(signedQuery.ReplaceAllString(said, "$1")) {
+	for line := range strings.Lines(signedQuery.ReplaceAllString(output, "$1")) {
 		line = strings.TrimSpace(line)
 		if line != "" && !strings.HasPrefix(line, "fetch: ") && !slices.Contains(reasons, line) {
 			reasons = append(reasons, line)

@@ -23,15 +23,15 @@ type listingKey struct {
 
 // listing is the result of git ls-remote.
 type listing struct {
-	list refList
-	said string
-	ok   bool
-	err  error
+	list   refList
+	output string
+	ok     bool
+	err    error
 }
 
 // listRefs asks the server for its refs, and adds them to list unless that is nil. Over ssh, jobs with
 // equal credentials that wait for a login share one answer. Its request begins after all their calls.
-func (c *clone) listRefs(ctx context.Context, list *refList, options ...string) (said string, ok bool, err error) {
+func (c *clone) listRefs(ctx context.Context, list *refList, options ...string) (output string, ok bool, err error) {
 	ask := func(turn *loginTurn) (l listing) {
 		out := io.Discard
 		if list != nil {
@@ -39,7 +39,7 @@ func (c *clone) listRefs(ctx context.Context, list *refList, options ...string) 
 		}
 		cmd := c.listCommand(out, options)
 		cmd.turn = turn
-		l.said, l.ok, l.err = c.contactServer(ctx, cmd)
+		l.output, l.ok, l.err = c.contactServer(ctx, cmd)
 		return l
 	}
 	var l listing
@@ -56,7 +56,7 @@ func (c *clone) listRefs(ctx context.Context, list *refList, options ...string) 
 		list.others = l.list.others
 		list.head = cmp.Or(l.list.head, list.head)
 	}
-	return l.said, l.ok, l.err
+	return l.output, l.ok, l.err
 }
 
 // sharedCalls lets callers with equal keys share a call that still waits for its turn.

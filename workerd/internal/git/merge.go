@@ -16,11 +16,11 @@ func (w *worktree) mergeCommit(ctx context.Context, earlier []string, commit str
 	if _, err := fmt.Fprintf(w.log, logtext.Merging+"%s\n", commit); err != nil {
 		return err
 	}
-	said, ok, err := w.runMerge(ctx, commit)
+	output, ok, err := w.runMerge(ctx, commit)
 	if err != nil || ok {
 		return err
 	}
-	if _, err := fmt.Fprint(w.log, said); err != nil {
+	if _, err := fmt.Fprint(w.log, output); err != nil {
 		return err
 	}
 	conflicts, err := w.listConflicts(ctx)
@@ -34,11 +34,11 @@ func (w *worktree) mergeCommit(ctx context.Context, earlier []string, commit str
 		}
 		return newFailure("commit %s does not merge onto %s: conflict in %s; rebase one onto the other", commit, onto, strings.Join(conflicts, ", "))
 	}
-	if _, err := os.Lstat(filepath.Join(w.Dir, ".git", "shallow")); err == nil && strings.Contains(said, "unrelated histories") {
+	if _, err := os.Lstat(filepath.Join(w.Dir, ".git", "shallow")); err == nil && strings.Contains(output, "unrelated histories") {
 		return newFailure("cannot merge %s onto %s: "+
 			"the server's repository is a shallow clone without their common history: run git fetch --unshallow there", commit, onto)
 	}
-	return w.failureError(said, fmt.Sprintf("merge %s onto %s", commit, onto))
+	return w.failureError(output, fmt.Sprintf("merge %s onto %s", commit, onto))
 }
 
 // describeMerge names the result of merging one or more commits.
@@ -78,28 +78,28 @@ func (w *worktree) findConflictingCommits(ctx context.Context, earlier []string,
 // CRLF that is now text, looks changed right after the checkout, and git refuses to overwrite it.
 // Git does overwrite a missing file, so such files are removed for the merge. .gitattributes files
 // are removed only as a last resort, because they say how to merge.
-func (w *worktree) runMerge(ctx context.Context, commit string) (said string, ok bool, err error) {
+func (w *worktree) runMerge(ctx context.Context, commit string) (output string, ok bool, err error) {
 	merge := []string{"merge", "--quiet", "--no-edit", "--no-verify", "--no-gpg-sign", "--end-of-options", commit}
-	said, ok, err = w.runInCheckout(ctx, nil, merge...)
+	output, ok, err = w.runInCheckout(ctx, nil, merge...)
 	for _, files := range []string{":(exclude,glob)**/.gitattributes", "."} {
-		if err != nil || ok || !strings.Contains(said, "Your local changes to the following files would be overwritten") {
+		if err != nil || ok || !strings.Contains(output, "Your local changes to the following files would be overwritten") {
 			break
 		}
-		if said, ok, err = w.runProgram(ctx, nil, "sh", "-c", `git ls-files --modified -z -- "$1" | xargs -0 rm -f --`, "sh", files); ok {
-			said, ok, err = w.runInCheckout(ctx, nil, merge...)
+		if output, ok, err = w.runProgram(ctx, nil, "sh", "-c", `git ls-files --modified -z -- "$1" | xargs -0 rm -f --`, "sh", files); ok {
+			output, ok, err = w.runInCheckout(ctx, nil, merge...)
 		}
 		if ok {
 			// restore the removed files that the merge did not write
 			return w.runInCheckout(ctx, nil, "reset", "--quiet", "--hard")
 		}
 	}
-	return said, ok, err
+	return output, ok, err
 }
 
 // listConflicts returns the files that a merge has left with conflicts.
 func (w *worktree) listConflicts(ctx context.Context) (files []string, err error) {
-	said, _, err := w.runInCheckout(ctx, nil, "ls-files", "--unmerged", "-z")
-	for entry := range strings.SplitSeq(said, "\x00") {
+	output, _, err := w.runInCheckout(ctx, nil, "ls-files", "--unmerged", "-z")
+	for entry := range strings.SplitSeq(output, "\x00") {
 		if _, file, ok := strings.Cut(entry, "\t"); ok {
 			files = append(files, file)
 		}

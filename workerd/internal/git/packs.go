@@ -56,9 +56,9 @@ func (c *clone) tidyPacks(ctx context.Context) error {
 	}
 	if c.needsRepack() {
 		// This combines only the small packs, and drops no object.
-		said, ok, err := c.runInClone(ctx, "repack", "-d", "-n", "--quiet", "--geometric=2")
+		output, ok, err := c.runInClone(ctx, "repack", "-d", "-n", "--quiet", "--geometric=2")
 		if err == nil && !ok {
-			err = packingError(said, "repack the clone of "+c.url)
+			err = packingError(output, "repack the clone of "+c.url)
 		}
 		if err == nil {
 			err = c.packRefs(ctx)
@@ -74,11 +74,11 @@ func (c *clone) tidyPacks(ctx context.Context) error {
 }
 
 // packingError returns the error for a git command that could not pack the clone's objects.
-func packingError(said, what string) error {
-	if classifyFault(said) == faultMachine {
-		return fmt.Errorf("%s: %s", what, errorLine(said))
+func packingError(output, what string) error {
+	if classifyFault(output) == faultMachine {
+		return fmt.Errorf("%s: %s", what, errorLine(output))
 	}
-	return fmt.Errorf("%w: %s", errDamaged, errorLine(said))
+	return fmt.Errorf("%w: %s", errDamaged, errorLine(output))
 }
 
 // checkPackList checks that the clone still has the packs that tidyPacks recorded.

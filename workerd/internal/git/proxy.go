@@ -23,22 +23,22 @@ var (
 
 // explainProxy returns the messages of a failed request without a proxy's login. If a proxy has refused
 // its login, a last line names that proxy, which git does not.
-func (c *clone) explainProxy(ctx context.Context, said string) string {
-	said = webLogin.ReplaceAllString(said, "$1")
-	if !proxyRefusal.MatchString(said) {
-		return said
+func (c *clone) explainProxy(ctx context.Context, output string) string {
+	output = webLogin.ReplaceAllString(output, "$1")
+	if !proxyRefusal.MatchString(output) {
+		return output
 	}
 	address := c.url
-	usesTunnel := strings.Contains(said, "CONNECT") || usesSSH(c.url) // after a redirect, or for Git LFS
+	usesTunnel := strings.Contains(output, "CONNECT") || usesSSH(c.url) // after a redirect, or for Git LFS
 	if usesTunnel && !strings.HasPrefix(c.url, "https://") {
 		address = "https://" + c.parsedAddress().Host + "/"
 	}
 	proxy := describeProxy(c.findProxy(ctx, address))
 	if proxy == "" {
-		return said
+		return output
 	}
 	refusal := &outage.ProxyLoginError{Proxy: proxy}
-	return strings.TrimSuffix(said, "\n") + "\nerror: " + refusal.Error() + "\n"
+	return strings.TrimSuffix(output, "\n") + "\nerror: " + refusal.Error() + "\n"
 }
 
 // findProxy returns the proxy that git uses for a web address, with its login, or "".

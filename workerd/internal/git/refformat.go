@@ -55,9 +55,9 @@ func (c *clone) migrateRefs(ctx context.Context) error {
 	if !c.version.isAtLeast(reftableVersion) || !c.confusesCase() {
 		return nil
 	}
-	said, ok, err := c.runInClone(ctx, "refs", "migrate", "--ref-format=reftable")
+	output, ok, err := c.runInClone(ctx, "refs", "migrate", "--ref-format=reftable")
 	if err == nil && !ok {
-		err = packingError(said, "move the refs of the clone of "+c.url+" to a reftable")
+		err = packingError(output, "move the refs of the clone of "+c.url+" to a reftable")
 	}
 	return err
 }
@@ -86,7 +86,7 @@ func (c *clone) isOmitted(r ref) bool { return slices.Contains(c.omittedRefs, r.
 // when case is ignored. The default branch, head, counts as the first ref.
 func findCaseConflicts(refs []ref, head string) (names []string) {
 	isFile := map[string]bool{} // false for directories
-	claim := func(name string) bool {
+	takeName := func(name string) bool {
 		name = strings.ToLower(name)
 		if _, taken := isFile[name]; taken {
 			return false
@@ -100,9 +100,9 @@ func findCaseConflicts(refs []ref, head string) (names []string) {
 		isFile[name] = true
 		return true
 	}
-	claim(head)
+	takeName(head)
 	for _, r := range refs {
-		if r.name != head && !claim(r.name) {
+		if r.name != head && !takeName(r.name) {
 			names = append(names, r.name)
 		}
 	}

@@ -97,10 +97,10 @@ func (c *clone) listOwnRefs(ctx context.Context, r Request) ([]ref, error) {
 		args = append(args, "--heads")
 	}
 	var list refList
-	said, ok, err := c.runGit(ctx, command{dir: c.dir, log: &list, env: []string{"GIT_DIR=" + c.bare}, args: args})
-	hasFailed := err == nil && !ok && said != "" // show-ref also fails, without a message, if there are no refs
+	output, ok, err := c.runGit(ctx, command{dir: c.dir, log: &list, env: []string{"GIT_DIR=" + c.bare}, args: args})
+	hasFailed := err == nil && !ok && output != "" // show-ref also fails, without a message, if there are no refs
 	if hasFailed && c.existsOnDisk() {
-		err = fmt.Errorf("%w: %s", errDamaged, errorLine(said))
+		err = fmt.Errorf("%w: %s", errDamaged, errorLine(output))
 	}
 	return sortRefs(slices.DeleteFunc(list.refs, c.isOmitted)), err
 }
@@ -196,9 +196,9 @@ func writePackedRefs(gitDir string, refs []ref) error {
 
 // packRefs packs the refs of a fetch into one file.
 func (c *clone) packRefs(ctx context.Context) error {
-	said, ok, err := c.runInClone(ctx, "pack-refs", "--all")
+	output, ok, err := c.runInClone(ctx, "pack-refs", "--all")
 	if err == nil && !ok {
-		err = fmt.Errorf("pack refs of clone: %s", errorLine(said))
+		err = fmt.Errorf("pack refs of clone: %s", errorLine(output))
 	}
 	return err
 }

@@ -87,7 +87,7 @@ func (c *clone) prepareAccess(ctx context.Context, r Request) (err error) {
 }
 
 // runGit runs git with the clone's rights.
-func (c *clone) runGit(ctx context.Context, cmd command) (said string, ok bool, err error) {
+func (c *clone) runGit(ctx context.Context, cmd command) (output string, ok bool, err error) {
 	cmd.access = c.ownAccess
 	return c.Source.runGit(ctx, cmd)
 }
@@ -145,11 +145,11 @@ func (c *clone) confirmAccess(ctx context.Context, r Request) error {
 		return nil
 	}
 	if !mayBePublic {
-		said, ok, err := c.listRefs(ctx, nil, "--heads")
+		output, ok, err := c.listRefs(ctx, nil, "--heads")
 		if err != nil || ok {
 			return err
 		}
-		return c.diagnoseServer(ctx, said)
+		return c.diagnoseServer(ctx, output)
 	}
 	// named *.lock, so that removeStaleFiles removes it after a crash
 	draft, err := os.CreateTemp(c.bare, publicMark+"-*.lock")
@@ -160,12 +160,12 @@ func (c *clone) confirmAccess(ctx context.Context, r Request) error {
 	defer func() { _ = os.Remove(draft.Name()) }()
 	list := c.listCommand(io.Discard, []string{"--heads"})
 	list.publicMark = draft.Name()
-	said, ok, err := c.contactServer(ctx, list)
+	output, ok, err := c.contactServer(ctx, list)
 	switch {
 	case err != nil:
 		return err
 	case !ok:
-		return c.diagnoseServer(ctx, said)
+		return c.diagnoseServer(ctx, output)
 	case os.Rename(list.publicMark, filepath.Join(c.bare, publicMark)) != nil:
 		// the credential helper has removed the draft, so the server needs a login
 		c.remember(func(m *memo) { m.needsLogin = true })

@@ -34,10 +34,10 @@ func (c *clone) listServerRefs(ctx context.Context, r Request) (err error) {
 		}
 	}
 	list := refList{head: head}
-	said, ok, err := c.listRefs(ctx, &list, options...)
+	output, ok, err := c.listRefs(ctx, &list, options...)
 	if err == nil && !ok {
-		if err = c.diagnoseServer(ctx, said); err == nil {
-			err = c.recordBrokenFetch(said)
+		if err = c.diagnoseServer(ctx, output); err == nil {
+			err = c.recordBrokenFetch(output)
 		}
 	}
 	if list.others > maxOtherRefs {

@@ -179,12 +179,12 @@ func (v gitVersion) isAtLeast(minor int) bool {
 
 // askVersion returns git's version, or an error if git does not run or is too old.
 func (s *Source) askVersion(ctx context.Context) (v gitVersion, err error) {
-	said, ok, err := s.runGitWithin(ctx, "git", outage.AnswerTimeout, command{dir: supervise.RootDir(), args: []string{"version"}})
+	output, ok, err := s.runGitWithin(ctx, "git", outage.AnswerTimeout, command{dir: supervise.RootDir(), args: []string{"version"}})
 	if err != nil {
 		return v, fmt.Errorf("ask git for its version: %w", err)
 	}
-	if _, err := fmt.Sscanf(said, "git version %d.%d", &v.major, &v.minor); err != nil || !ok {
-		return v, fmt.Errorf("ask git for its version: it says %q", strings.TrimSpace(said))
+	if _, err := fmt.Sscanf(output, "git version %d.%d", &v.major, &v.minor); err != nil || !ok {
+		return v, fmt.Errorf("ask git for its version: it says %q", strings.TrimSpace(output))
 	}
 	if !v.isAtLeast(32) {
 		return v, misconfig.Errorf("git %d.%d is too old; install %s or later", v.major, v.minor, minGitVersion)

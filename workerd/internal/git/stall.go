@@ -23,7 +23,7 @@ const (
 
 // contactServer runs a git command that talks to the clone's server. It ends the command with an
 // *outage.Error if the server has died.
-func (c *clone) contactServer(ctx context.Context, cmd command) (said string, ok bool, err error) {
+func (c *clone) contactServer(ctx context.Context, cmd command) (output string, ok bool, err error) {
 	if cmd.trace == nil {
 		if cmd.trace, err = c.newTraceFile(); err != nil {
 			return "", false, err
@@ -37,7 +37,7 @@ func (c *clone) contactServer(ctx context.Context, cmd command) (said string, ok
 
 // runWatched runs a command that has a trace and downloads to a directory of the clone, until the server
 // has been silent for too long.
-func (c *clone) runWatched(ctx context.Context, cmd command, server, downloads string) (said string, ok bool, err error) {
+func (c *clone) runWatched(ctx context.Context, cmd command, server, downloads string) (output string, ok bool, err error) {
 	if err := c.guardPublicMark(&cmd); err != nil {
 		return "", false, err
 	}
@@ -53,13 +53,13 @@ func (c *clone) runWatched(ctx context.Context, cmd command, server, downloads s
 		watcher.Go(func() { turn.endAfterLogin(watched, cmd.trace) })
 	}
 	watcher.Go(func() { stop(c.watchServer(watched, cmd.trace, server, downloads)) })
-	said, ok, err = c.runGit(watched, cmd)
+	output, ok, err = c.runGit(watched, cmd)
 	stop(nil)
 	watcher.Wait()
 	if err == nil && !ok {
-		said = c.explainProxy(ctx, said)
+		output = c.explainProxy(ctx, output)
 	}
-	return said, ok, err
+	return output, ok, err
 }
 
 // watchServer returns when ctx ends, or with the reason to give up on the server. Git traces all

@@ -240,8 +240,8 @@ func TestPrivateSubmodules(t *testing.T) {
 	if url := gitOutput(t, filepath.Join(dir, "lib", "deep"), "config", "remote.origin.url"); url != inner.url {
 		t.Errorf("the submodule's origin is %s", url)
 	}
-	if said := gitOutput(t, dir, "submodule", "status", "--recursive") + gitOutput(t, dir, "status", "--porcelain"); strings.ContainsAny(said, "+-U?") {
-		t.Errorf("git finds the checkout changed: %s", said)
+	if output := gitOutput(t, dir, "submodule", "status", "--recursive") + gitOutput(t, dir, "status", "--porcelain"); strings.ContainsAny(output, "+-U?") {
+		t.Errorf("git finds the checkout changed: %s", output)
 	}
 	before := s.fetches.Load()
 	b.mustCheckout(t, r.url, commit)

@@ -87,11 +87,11 @@ func (c *clone) probeBeforeFetch(ctx context.Context, r Request) error {
 	if err := c.probeServer(ctx); err != nil || r.Tags { // with Tags, listServerRefs asks next
 		return err
 	}
-	said, ok, err := c.listRefs(ctx, nil, "--heads")
-	if err != nil || ok || troubleOf(classifyFault(said)) != outage.Unavailable {
+	output, ok, err := c.listRefs(ctx, nil, "--heads")
+	if err != nil || ok || troubleOf(classifyFault(output)) != outage.Unavailable {
 		return err
 	}
-	return c.requestError(said)
+	return c.requestError(output)
 }
 
 // historyDir is the directory of the outage.History, beside the clones.
@@ -135,13 +135,13 @@ func (c *clone) probeServer(ctx context.Context) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
-	said, ok, _ := c.runGit(ctx, c.listCommand(io.Discard, []string{"--heads"}))
-	if ok || classifyFault(said).isAnswer() {
+	output, ok, _ := c.runGit(ctx, c.listCommand(io.Discard, []string{"--heads"}))
+	if ok || classifyFault(output).isAnswer() {
 		return nil
 	}
 	// The direct probe has not used git's proxy, so it cannot know of a refusal.
-	if said = c.explainProxy(ctx, said); proxyRefusal.MatchString(said) {
-		return &outage.Error{Service: c.serverName(), Err: errors.New(errorLine(said))}
+	if output = c.explainProxy(ctx, output); proxyRefusal.MatchString(output) {
+		return &outage.Error{Service: c.serverName(), Err: errors.New(errorLine(output))}
 	}
 	return err
 }
@@ -183,12 +183,12 @@ func (c *clone) readSSHSettings(ctx context.Context, ssh string) (map[string]str
 		args = append([]string{"-p", a.Port}, args...)
 	}
 	args = append([]string{"-c", ssh + ` "$@"`, "ssh"}, args...)
-	said, ok, err := c.runGitWithin(ctx, "ssh -G", outage.AnswerTimeout, command{program: "sh", dir: c.dir, args: args, ssh: true})
+	output, ok, err := c.runGitWithin(ctx, "ssh -G", outage.AnswerTimeout, command{program: "sh", dir: c.dir, args: args, ssh: true})
 	settings := map[string]string{}
 	if err != nil || !ok {
 		return settings, err
 	}
-	for line := range strings.Lines(said) {
+	for line := range strings.Lines(output) {
 		key, value, _ := strings.Cut(strings.TrimSpace(line), " ")
 		settings[key] = value
 	}
@@ -212,14 +212,14 @@ const minBrokenFetches = 6
 
 // recordBrokenFetch counts a failed fetch of a repository that the server offers, and returns its
 // error.
-func (c *clone) recordBrokenFetch(said string) error {
+func (c *clone) recordBrokenFetch(output string) error {
 	c.brokenFetches++
 	if c.shallow && c.brokenFetches > 1 {
 		return errNoShallowFetch
 	}
-	why := explainFault(said)
+	why := explainFault(output)
 	trouble := outage.Unclear
-	if classifyFault(said) == faultServerError {
+	if classifyFault(output) == faultServerError {
 		trouble = outage.Busy
 	}
 	return &outage.Error{Service: c.serverName(), Err: errors.New(why), Trouble: trouble,

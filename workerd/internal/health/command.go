@@ -82,16 +82,16 @@ func (h *Checker) checkCommand(ctx context.Context) error {
 	if h.cfg.Command == nil {
 		return nil
 	}
-	said := make(chan struct{})
+	logged := make(chan struct{})
 	late := time.AfterFunc(buildTimeout, func() {
 		// Report the timeout from a timer. A process that waits for a dead disk cannot be killed,
 		// so checkKind may never return.
-		defer close(said)
+		defer close(logged)
 		h.setReason(errSlowCommand.Error())
 	})
 	err := h.checkKind(ctx, Kind{Name: commandKind, Build: h.cfg.Command})
 	if !late.Stop() {
-		<-said
+		<-logged
 	}
 	if _, hasFailed := errors.AsType[*CommandError](err); hasFailed || err == nil {
 		return err

@@ -89,7 +89,7 @@ func (a *Area) HasClone(name string) bool { return a.Source != nil && a.Source.H
 // lowest free number, so that paths repeat between jobs. Health checks take 0, which leaves the
 // jobs' numbers alone. A workspace's number is derived from its id, since its path must not change.
 // For the same reason, the number of a kept directory is not reused.
-func (a *Area) makeAttemptDir(t executor.Task, isBorrower bool) (string, error) {
+func (a *Area) makeAttemptDir(t executor.Task, sharesDirectory bool) (string, error) {
 	if err := a.restoreWorkDir(); err != nil {
 		return "", err
 	}
@@ -101,7 +101,7 @@ func (a *Area) makeAttemptDir(t executor.Task, isBorrower bool) (string, error) 
 	case a.use != Host:
 	case t.Lease == executor.HealthcheckLease:
 		n = 0
-	case isBorrower: // These numbers are above those of all workspaces.
+	case sharesDirectory: // These numbers are above those of all workspaces.
 		n += 1 << 34
 	case t.Spec.GetWorkspace() != nil:
 		n = 1<<32 + uint64(crc32.ChecksumIEEE([]byte(t.Spec.Workspace.Id)))

@@ -71,7 +71,7 @@ func (a *Area) Run(ctx context.Context, t executor.Task, out io.Writer, run func
 	attempt := a.newAttempt(t, shared, out)
 	defer attempt.removeFiles()
 	runErr := attempt.makeDirs()
-	if runErr != nil && !attempt.IsBorrower() {
+	if runErr != nil && !attempt.SharesDirectory() {
 		return nil, runErr
 	}
 	t.Files.ForgetEarlierAttempt()
@@ -139,7 +139,7 @@ func (a *Area) Run(ctx context.Context, t executor.Task, out io.Writer, run func
 func (a *Area) newAttempt(t executor.Task, shared *sharedDir, out io.Writer) *Attempt {
 	attempt := &Attempt{Task: t, User: a.JobUser, area: a}
 	if shared != nil {
-		attempt.borrowDir(shared, out)
+		attempt.joinSharedDir(shared, out)
 	} else {
 		attempt.shared = &sharedDir{first: attempt, running: 1, ended: make(chan struct{}), closed: make(chan struct{})}
 	}
@@ -147,12 +147,12 @@ func (a *Area) newAttempt(t executor.Task, shared *sharedDir, out io.Writer) *At
 }
 
 func (a *Attempt) makeDirs() error {
-	dir, err := a.area.makeAttemptDir(a.Task, a.IsBorrower())
+	dir, err := a.area.makeAttemptDir(a.Task, a.SharesDirectory())
 	if err != nil {
 		return fmt.Errorf("make work directory: %w", err)
 	}
 	a.OwnDir = dir
-	if a.IsBorrower() {
+	if a.SharesDirectory() {
 		return nil
 	}
 	a.Dir = dir
@@ -229,7 +229,7 @@ type View struct {
 // Start is the last step before a program runs in the directory. It puts the job's caches in their places,
 // dates its sources, and returns the caches that a container has to mount.
 func (a *Attempt) Start(ctx context.Context, view View, out io.Writer) (mounts []caches.Mount, err error) {
-	if a.IsBorrower() {
+	if a.SharesDirectory() {
 		a.Task.Progress.ReportStart()
 		return a.shared.mounts, nil
 	}
@@ -292,7 +292,7 @@ func (a *Attempt) removeFiles() {
 			log.Warn("could not remove a job's work directory", "job", a.Task.Job, "dir", dir, "error", err)
 		}
 	}
-	if a.IsBorrower() {
+	if a.SharesDirectory() {
 		a.discardDir(a.OwnDir)
 	}
 	a.leaveDir()

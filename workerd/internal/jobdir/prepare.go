@@ -27,7 +27,7 @@ func (a *Attempt) RunPrepareScript(ctx context.Context, out io.Writer, run RunSc
 		// A custom kind of job must never run a program that the job supplies.
 		return executor.Failed("%s", err), nil
 	}
-	mayPrepare := t.Spec.GetPrepare() != "" && !a.isKept && !a.IsBorrower()
+	mayPrepare := t.Spec.GetPrepare() != "" && !a.isKept && !a.SharesDirectory()
 	if !mayPrepare || !t.Files.Workspace().BeginPrepare() {
 		return nil, nil
 	}

@@ -106,8 +106,8 @@ func (a *Area) admitCommand(shared *sharedDir) bool {
 	return true
 }
 
-// borrowDir makes an attempt one of the commands in a directory to which it has been admitted.
-func (a *Attempt) borrowDir(shared *sharedDir, out io.Writer) {
+// joinSharedDir makes an attempt one of the commands in a directory to which it has been admitted.
+func (a *Attempt) joinSharedDir(shared *sharedDir, out io.Writer) {
 	first := shared.first
 	a.shared = shared
 	a.Dir = first.Dir
@@ -135,8 +135,8 @@ func (a *Attempt) enterWorkingDir(c Contents) error {
 	return err
 }
 
-// IsBorrower reports whether the attempt runs in the directory of another.
-func (a *Attempt) IsBorrower() bool { return a.shared.first != a }
+// SharesDirectory reports whether the attempt runs in the directory of another.
+func (a *Attempt) SharesDirectory() bool { return a.shared.first != a }
 
 // SetKindState stores a value that attempts which borrow this directory need from their
 // executor, such as the job's network.

@@ -35,7 +35,7 @@ type Contents struct {
 // its inputs.
 func (a *Attempt) Prepare(ctx context.Context, c Contents, out io.Writer) (err error) {
 	a.seenAs = c.SeenAs
-	if a.IsBorrower() {
+	if a.SharesDirectory() {
 		return a.enterWorkingDir(c)
 	}
 	a.isKept, err = a.openKept(ctx, c, out)

@@ -105,8 +105,8 @@ func joinOutputs(t *testing.T, log string) (events []goEvent) {
 // However lines are cut into events and events into writes, each line is masked as if it were whole.
 func TestRandomGoEvents(t *testing.T) {
 	r := rand.New(rand.NewPCG(5, 6))
-	random := func(most int) (text string) {
-		for range 1 + r.IntN(most) {
+	random := func(limit int) (text string) {
+		for range 1 + r.IntN(limit) {
 			text += string("xyz"[r.IntN(3)])
 		}
 		return text

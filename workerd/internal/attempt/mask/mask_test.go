@@ -104,8 +104,8 @@ func TestWriterHoldsBackOnlyValuePrefixes(t *testing.T) {
 // unchanged.
 func TestRandomTexts(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 2))
-	random := func(most int) string {
-		b := make([]byte, 1+r.IntN(most))
+	random := func(limit int) string {
+		b := make([]byte, 1+r.IntN(limit))
 		for i := range b {
 			b[i] = "abc"[r.IntN(3)]
 		}
@@ -203,8 +203,8 @@ func TestMaskWithoutByteOrderMark(t *testing.T) {
 func TestRandomColouredTexts(t *testing.T) {
 	r := rand.New(rand.NewPCG(3, 4))
 	codes := []string{"\x1b[m", "\x1b[01;31m\x1b[K", "\x1b(B", "\x0f", "\x1b]8;;u\x1b\\", "\x1b7", `\u001b[1m`, `\u001b]8;;\u001b\\`}
-	random := func(most int) (text string) {
-		for range 1 + r.IntN(most) {
+	random := func(limit int) (text string) {
+		for range 1 + r.IntN(limit) {
 			text += string("xyz"[r.IntN(3)])
 		}
 		return text

@@ -95,8 +95,8 @@ func (w Waiter) Do(ctx context.Context, log io.Writer, try func(context.Context)
 		subject := cmp.Or(away.Subject, w.Subject)
 		trouble := w.troubleOf(away)
 		watch := watchOf(ctx, subject)
-		patience := w.choosePatience(trouble, subject, watch)
-		if patience.Limit == 0 {
+		policy := w.choosePolicy(trouble, subject, watch)
+		if policy.Limit == 0 {
 			return giveUp(away, trouble, 0, watch)
 		}
 		hasMadeProgress := worked >= DefaultLimit && trouble == Unavailable // so this is a new outage
@@ -104,15 +104,15 @@ func (w Waiter) Do(ctx context.Context, log io.Writer, try func(context.Context)
 			began = time.Now()
 			backoff.Reset()
 		}
-		limit = max(limit, patience.Limit)
-		patience.Limit = limit
+		limit = max(limit, policy.Limit)
+		policy.Limit = limit
 		left := limit - time.Since(began)
 		if left <= 0 && tries >= away.MinTries {
 			return giveUp(away, trouble, time.Since(began), watch)
 		}
 		// Jitter spreads out the retries of attempts that wait for the same service.
 		next := backoff.Next()
-		p := pause{service: away.Service, patience: patience, began: began, length: next/2 + rand.N(next)}
+		p := pause{service: away.Service, policy: policy, began: began, length: next/2 + rand.N(next)}
 		end := ""
 		if left > 0 {
 			p.length = min(p.length, left)

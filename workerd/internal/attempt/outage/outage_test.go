@@ -131,7 +131,7 @@ func TestProbeHTTPClassifiesResponses(t *testing.T) {
 }
 
 func TestProbeWaitsForGreeting(t *testing.T) {
-	for said, answers := range map[string]bool{"SSH-2.0-test\r\n": true, "Welcome\r\nSSH-2.0-test\r\n": true, "": false, "too many connections\r\n": false} {
+	for output, answers := range map[string]bool{"SSH-2.0-test\r\n": true, "Welcome\r\nSSH-2.0-test\r\n": true, "": false, "too many connections\r\n": false} {
 		listener, err := net.Listen("tcp", "127.0.0.1:0")
 		if err != nil {
 			t.Fatal(err)
@@ -144,13 +144,13 @@ func TestProbeWaitsForGreeting(t *testing.T) {
 				if err != nil {
 					return
 				}
-				_, _ = io.WriteString(conn, said)
+				_, _ = io.WriteString(conn, output)
 				conn.Close()
 			}
 		}()
 		address := listener.Addr().String()
 		if err := ProbeTCP(t.Context(), "git server", address, "SSH-"); err == nil != answers {
-			t.Errorf("a server that says %q: %v", said, err)
+			t.Errorf("a server that says %q: %v", output, err)
 		}
 		if err := ProbeTCP(t.Context(), "git server", address, ""); err != nil {
 			t.Errorf("a server that need not say anything: %v", err)

@@ -48,25 +48,25 @@ const (
 	moveDelay = 15 * time.Second
 )
 
-// Patience is how long a job waits for a repository. A job that moves takes it to its next worker.
-type Patience struct {
+// WaitPolicy is how long a job waits for a repository. A job that moves takes it to its next worker.
+type WaitPolicy struct {
 	Subject   uint64 // a hash of Waiter.Subject
 	Limit     time.Duration
 	HasWorked bool
 	IsPublic  bool // it has worked without a login
 }
 
-// choosePatience returns the wait for a trouble. Its Limit is 0 if waiting cannot help.
-func (w Waiter) choosePatience(trouble Trouble, subject string, watch *Watch) Patience {
+// choosePolicy returns the wait for a trouble. Its Limit is 0 if waiting cannot help.
+func (w Waiter) choosePolicy(trouble Trouble, subject string, watch *Watch) WaitPolicy {
 	sum := sha256.Sum256([]byte(subject))
-	p := watch.earlierPatience(binary.BigEndian.Uint64(sum[:]))
+	p := watch.earlierPolicy(binary.BigEndian.Uint64(sum[:]))
 	p.HasWorked = p.HasWorked || w.History.HasWorked(subject)
 	p.IsPublic = p.IsPublic || w.History.HasWorked(PublicSubject(subject))
 	longest := cmp.Or(w.Limit, DefaultLimit)
 	var own time.Duration
 	switch {
 	case trouble == NoAccess, trouble == NotFound && !p.HasWorked, trouble == NeedsLogin && !p.IsPublic:
-		return Patience{}
+		return WaitPolicy{}
 	case trouble == NotFound, trouble == NeedsLogin, trouble == NoRoute:
 		own = noRouteLimit
 	case trouble == Unavailable, trouble == Busy, p.HasWorked:

@@ -14,7 +14,7 @@ import (
 
 var errFinal = errors.New("the job's failure")
 
-func newWatch(earlier ...Patience) *Watch {
+func newWatch(earlier ...WaitPolicy) *Watch {
 	return &Watch{Earlier: earlier, OnWait: func(string, bool) {}, OnMovable: func() {}}
 }
 
@@ -127,7 +127,7 @@ func TestMoveKeepsPatience(t *testing.T) {
 		if !ok || took != moveDelay {
 			t.Fatalf("%v after %v", err, took)
 		}
-		next := WithWatch(t.Context(), newWatch(moved.Patience))
+		next := WithWatch(t.Context(), newWatch(moved.Policy))
 		for subject, want := range map[string]time.Duration{"app": DefaultLimit, "other": 0} {
 			if took, _ := timeWait(next, Waiter{Subject: subject}, NotFound); took != want {
 				t.Errorf("the next worker waited %v for %s, want %v", took, subject, want)
@@ -157,7 +157,7 @@ func TestMoveKeepsPatienceForLogin(t *testing.T) {
 			if !ok {
 				t.Fatalf("%+v: %v", c, err)
 			}
-			if took, _ := timeWait(WithWatch(t.Context(), newWatch(moved.Patience)), Waiter{Subject: c.subject}, NeedsLogin); took != c.want {
+			if took, _ := timeWait(WithWatch(t.Context(), newWatch(moved.Policy)), Waiter{Subject: c.subject}, NeedsLogin); took != c.want {
 				t.Errorf("%+v: the next worker waited %v", c, took)
 			}
 		})

@@ -13,7 +13,7 @@ import (
 // Watch follows the waits of one attempt, so that its worker can report them and move the job.
 type Watch struct {
 	// Earlier is the patience that the job had on the workers that it has left.
-	Earlier []Patience
+	Earlier []WaitPolicy
 	// OnWait is called when a pause begins and when it ends. isFirst is set for the attempt's first call.
 	OnWait func(service string, isFirst bool)
 	// OnMovable is called when the answer of IsMovable may have changed.
@@ -57,10 +57,10 @@ func LastInterruption(ctx context.Context) Interruption {
 // pause is the time between two tries. A job moves only during a pause, because a try may be a long
 // download that succeeds.
 type pause struct {
-	service  string
-	patience Patience
-	began    time.Time // when the first try failed
-	length   time.Duration
+	service string
+	policy  WaitPolicy
+	began   time.Time // when the first try failed
+	length  time.Duration
 }
 
 // Pause is a wait that a busy service has asked for. Unlike those of Waiter.Do, such waits have no limit.
@@ -74,15 +74,15 @@ type Pause struct {
 // Sleep returns when the pause or ctx has ended. The job may move meanwhile.
 func (p Pause) Sleep(ctx context.Context) {
 	watch := watchOf(ctx, p.Waiter.Subject)
-	patience := p.Waiter.choosePatience(Unavailable, p.Waiter.Subject, watch)
-	watch.sleepThrough(ctx, &pause{service: p.Service, patience: patience, began: p.Began, length: time.Until(p.Until)})
+	policy := p.Waiter.choosePolicy(Unavailable, p.Waiter.Subject, watch)
+	watch.sleepThrough(ctx, &pause{service: p.Service, policy: policy, began: p.Began, length: time.Until(p.Until)})
 	recordInterruption(ctx, &Error{Service: p.Service, Err: errors.New("it answered that it gets too many requests (429)")})
 }
 
 // MovedError ends an attempt whose job moves to another worker.
 type MovedError struct {
-	Service  string
-	Patience Patience
+	Service string
+	Policy  WaitPolicy
 }
 
 func (e *MovedError) Error() string {
@@ -117,7 +117,7 @@ func (w *Watch) Move(stop func(*MovedError)) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if len(w.movable) > 0 {
-		stop(&MovedError{w.movable[0].service, w.movable[0].patience})
+		stop(&MovedError{w.movable[0].service, w.movable[0].policy})
 	}
 }
 
@@ -143,8 +143,8 @@ func (w *Watch) setLacksAccess(lacks bool) {
 	w.lacksAccess = lacks
 }
 
-func (w *Watch) earlierPatience(subject uint64) Patience {
-	longest := Patience{Subject: subject}
+func (w *Watch) earlierPolicy(subject uint64) WaitPolicy {
+	longest := WaitPolicy{Subject: subject}
 	if w == nil {
 		return longest
 	}
@@ -165,7 +165,7 @@ func (w *Watch) sleepThrough(ctx context.Context, p *pause) {
 		w.reportWait(p.service)
 		defer w.reportWait(p.service)
 		movableAt := p.began.Add(moveDelay)
-		if p.patience.Limit > moveDelay && movableAt.Before(end) && retry.Sleep(ctx, time.Until(movableAt)) == nil {
+		if p.policy.Limit > moveDelay && movableAt.Before(end) && retry.Sleep(ctx, time.Until(movableAt)) == nil {
 			w.setMovable(p, true)
 			defer w.setMovable(p, false)
 		}

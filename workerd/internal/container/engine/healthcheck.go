@@ -48,13 +48,13 @@ func (e *Engine) Healthcheck(ctx context.Context) (err error) {
 		return fmt.Errorf("copy a tree: %w", err)
 	}
 	defer func() { err = errors.Join(err, tree.Discard()) }()
-	said := tail.Writer{Limit: 1000}
-	exit, err := e.sandbox.Run(ctx, tree.Dir(), container.Command{Argv: []string{"/true"}, Env: []string{defaultPath}, Dir: "/"}, &said)
+	output := tail.Writer{Limit: 1000}
+	exit, err := e.sandbox.Run(ctx, tree.Dir(), container.Command{Argv: []string{"/true"}, Env: []string{defaultPath}, Dir: "/"}, &output)
 	if err != nil {
 		return fmt.Errorf("run a program in a container: %w", err)
 	}
 	if exit.Code != 0 {
-		return fmt.Errorf("run a program in a container: it exited with code %d and printed %q", exit.Code, said.String())
+		return fmt.Errorf("run a program in a container: it exited with code %d and printed %q", exit.Code, output.String())
 	}
 	return nil
 }

@@ -62,7 +62,7 @@ type Fetcher struct {
 	granted *grantSet
 	choice  platformChoice
 
-	isImpatient bool // see WithoutWaiting
+	failsFast bool // see WithoutWaiting
 }
 
 var _ container.Fetcher = (*Fetcher)(nil)
@@ -91,7 +91,7 @@ func (f *Fetcher) ForPlatform(wanted platform.Name) container.Fetcher {
 // WithoutWaiting implements container.Fetcher.
 func (f *Fetcher) WithoutWaiting() container.Fetcher {
 	other := *f
-	other.isImpatient = true
+	other.failsFast = true
 	return &other
 }
 

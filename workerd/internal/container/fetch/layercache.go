@@ -66,7 +66,7 @@ func (c *LayerCache) openLayer(d *download) io.ReadCloser {
 	}
 	host := sha256.Sum256([]byte(d.from.ref.Context().RegistryStr()))
 	file := filepath.Join(c.dir, fmt.Sprintf("%x-%s", host[:16], d.digest.Hex))
-	release := c.claimFile(d.ctx, file, d.from.log)
+	release := c.lockDownload(d.ctx, file, d.from.log)
 	if release == nil {
 		return d
 	}
@@ -97,9 +97,9 @@ func (c *LayerCache) openLayer(d *download) io.ReadCloser {
 	return &keptDownload{download: d, cache: c, file: file, partial: partial, release: release}
 }
 
-// claimFile waits until no other job is downloading to file, and claims the file until release is
+// lockDownload waits until no other job is downloading to file, and claims the file until release is
 // called. It returns nil if the other download stalls or ctx ends.
-func (c *LayerCache) claimFile(ctx context.Context, file string, log io.Writer) (release func()) {
+func (c *LayerCache) lockDownload(ctx context.Context, file string, log io.Writer) (release func()) {
 	tick := time.Tick(maxSharedStall)
 	for seen := int64(0); ; {
 		c.mu.Lock()

@@ -34,7 +34,7 @@ type registry struct {
 
 // connectOrigin logs in to an image's own registry, as opposed to a mirror.
 func (f *Fetcher) connectOrigin(ctx context.Context, ref name.Reference, l *logins.Set, log io.Writer) (*registry, error) {
-	if f.isImpatient {
+	if f.failsFast {
 		return f.connectRegistry(ctx, ref, l, f.network, log)
 	}
 	pause := outage.Pause{Waiter: f.newWait(ref.Name(), ref, l).Waiter, Service: (&registry{ref: ref}).serviceName()}

@@ -183,13 +183,13 @@ func TestTooManyRequests(t *testing.T) {
 	ref = serve(t, "a:v1", img, rateLimit(1, time.Now().Add(time.Hour).UTC().Format(http.TimeFormat))) + "/a:v1"
 	ctx, cancel := context.WithCancelCause(t.Context())
 	limit := errors.New("the job's time limit")
-	said := writerFunc(func(p []byte) (int, error) {
+	output := writerFunc(func(p []byte) (int, error) {
 		if strings.Contains(string(p), "trying again in 5m0s") {
 			cancel(limit)
 		}
 		return len(p), nil
 	})
-	if _, err := fetch.New(fetch.Config{}).Fetch(ctx, ref, nil, t.TempDir(), said); !errors.Is(err, limit) {
+	if _, err := fetch.New(fetch.Config{}).Fetch(ctx, ref, nil, t.TempDir(), output); !errors.Is(err, limit) {
 		t.Errorf("at the end of the job's time: %v", err)
 	}
 }

@@ -23,12 +23,12 @@ import (
 // registryWait repeats the requests for one image by the rule of package outage.
 type registryWait struct {
 	outage.Waiter
-	isImpatient bool
-	explain     func(error) error // see explainFetchError
+	failsFast bool
+	explain   func(error) error // see explainFetchError
 }
 
 func (f *Fetcher) newWait(ref string, parsed name.Reference, l *logins.Set) registryWait {
-	w := registryWait{Waiter: f.cfg.Outages, isImpatient: f.isImpatient}
+	w := registryWait{Waiter: f.cfg.Outages, failsFast: f.failsFast}
 	w.Subject = "image " + parsed.Context().Name()
 	_, w.Known = f.known.Load(parsed.Context().RegistryStr())
 	w.explain = func(err error) error { return f.explainFetchError(context.Background(), ref, l, err) }
@@ -36,7 +36,7 @@ func (f *Fetcher) newWait(ref string, parsed name.Reference, l *logins.Set) regi
 }
 
 func (w registryWait) retryRequest(ctx context.Context, log io.Writer, try func(context.Context) error) error {
-	if w.isImpatient {
+	if w.failsFast {
 		return try(ctx)
 	}
 	if relay := sharedwait.RelayOf(ctx); relay != nil {

@@ -24,8 +24,8 @@ func TestConfigKeepsOnlyCredentials(t *testing.T) {
 	if text := string(s.Config()); strings.Contains(text, "evil") || !strings.Contains(text, `"reg.example.org":{"auth":"dXNlcjpwYXNzd29yZDE="}`) {
 		t.Errorf("the configuration is %s", text)
 	}
-	if said := s.Mask("a dXNlcjpwYXNzd29yZDE= b password1 c password2"); said != "a *** b *** c ***" {
-		t.Errorf("masked: %s", said)
+	if output := s.Mask("a dXNlcjpwYXNzd29yZDE= b password1 c password2"); output != "a *** b *** c ***" {
+		t.Errorf("masked: %s", output)
 	}
 	for _, bad := range []string{"user:secret-password", `{"auths":"secret-password"}`, "{}", "", `{"auths":{"a":{"auth":"secret-password"}}}`} {
 		if _, err := Of(map[string][]byte{Secret: []byte(bad)}); err == nil || strings.Contains(err.Error(), "secret-password") {

@@ -55,8 +55,8 @@ func reaches(n *privatenet.Network, address string) bool {
 		return false
 	}
 	defer conn.Close()
-	said, _ := io.ReadAll(conn)
-	return len(said) > 0
+	output, _ := io.ReadAll(conn)
+	return len(output) > 0
 }
 
 // isRefused reports whether the router refuses an address. Unlike reaches, it does not hang if the
@@ -300,11 +300,11 @@ func TestHelperEndsWithKilledWorker(t *testing.T) {
 		testenv.Must(t, err)
 		out, err := worker.StdoutPipe()
 		testenv.Must(t, errors.Join(err, worker.Start()))
-		said, _ := bufio.NewReader(out).ReadString('\n')
+		output, _ := bufio.NewReader(out).ReadString('\n')
 		helper := findHelper(worker.Process.Pid)
 		_, _ = worker.Process.Kill(), worker.Wait()
 		if helper == 0 {
-			t.Fatalf("the worker has no slirp4netns: %s", said)
+			t.Fatalf("the worker has no slirp4netns: %s", output)
 		}
 		testenv.WaitUntil(t, "slirp4netns has ended", func() bool {
 			stat, _ := os.ReadFile(fmt.Sprintf("/proc/%d/stat", helper))

@@ -90,8 +90,8 @@ const maxConnections = 8192
 func (s *slirp) wait() error {
 	_ = s.cmd.Wait() // ProcessState says more than the error
 	s.why = fmt.Errorf("slirp4netns ended (%v)", s.cmd.ProcessState)
-	if said := strings.Fields(s.output.String()); len(said) > 0 && s.cmd.ProcessState.Exited() {
-		s.why = fmt.Errorf("%w: %s", s.why, strings.Join(said, " "))
+	if words := strings.Fields(s.output.String()); len(words) > 0 && s.cmd.ProcessState.Exited() {
+		s.why = fmt.Errorf("%w: %s", s.why, strings.Join(words, " "))
 	}
 	_ = s.ready.Close()
 	_ = s.exitPipe.Close()

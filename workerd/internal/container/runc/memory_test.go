@@ -21,10 +21,10 @@ func TestMemoryOfContainers(t *testing.T) {
 	s.home = machine
 	root := enginetest.BusyboxTree(t)
 	for _, c := range []struct {
-		text        string
-		limit       int64
-		kill        pb.MemoryKill
-		least, most int64
+		text            string
+		limit           int64
+		kill            pb.MemoryKill
+		lowest, highest int64
 	}{
 		{cgrouptest.Touch(100), 0, pb.MemoryKill_MEMORY_KILL_UNSPECIFIED, cgrouptest.LeastPeak(100), 130},
 		{cgrouptest.FillPageCache(200), 128, pb.MemoryKill_MEMORY_KILL_UNSPECIFIED, 0, 30},
@@ -46,8 +46,8 @@ func TestMemoryOfContainers(t *testing.T) {
 			t.Errorf("the score within %d MiB: %q", c.limit, &out)
 		}
 		used := meter.Total()
-		if peak := used.GetPeakMemoryBytes() >> 20; peak < c.least || peak > c.most || used.GetCpuMs() == 0 {
-			t.Errorf("%s within %d MiB: %d MiB in %d ms, want %d to %d MiB", c.text, c.limit, peak, used.GetCpuMs(), c.least, c.most)
+		if peak := used.GetPeakMemoryBytes() >> 20; peak < c.lowest || peak > c.highest || used.GetCpuMs() == 0 {
+			t.Errorf("%s within %d MiB: %d MiB in %d ms, want %d to %d MiB", c.text, c.limit, peak, used.GetCpuMs(), c.lowest, c.highest)
 		}
 	}
 }

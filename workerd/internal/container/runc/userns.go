@@ -54,7 +54,7 @@ func (k *instance) addUserNamespace(config *specs.Spec) (err error) {
 		return jobfault.Failed("the command cannot run with uid %d and gid %d: this worker's containers have ids up to %d: choose lower ones",
 			k.User.UID, k.User.GID, userns.Size-1)
 	}
-	if k.ids, err = userns.Claim(); err != nil {
+	if k.ids, err = userns.AcquireRange(); err != nil {
 		return err
 	}
 	if err := k.ids.AllowProcAndSys(); err != nil {

@@ -195,7 +195,7 @@ func killAndReap(p *os.Process) {
 
 // Probe returns an error if containers cannot use dir through an idmapped mount.
 func Probe(dir string) error {
-	r, err := Claim()
+	r, err := AcquireRange()
 	if err != nil {
 		return err
 	}

@@ -37,8 +37,8 @@ type Range struct {
 	entries int    // number of entries made in dir
 }
 
-// Claim takes a range that no other container of the machine has.
-func Claim() (*Range, error) {
+// AcquireRange takes a range that no other container of the machine has.
+func AcquireRange() (*Range, error) {
 	if err := errors.Join(os.MkdirAll(runDir, 0o711), os.Chmod(runDir, 0o711)); err != nil {
 		return nil, err
 	}

@@ -84,8 +84,8 @@ func (r *Record) NewestLease() uint64 {
 
 // AddAncestor adds a lease to the Ancestors, and forgets the oldest if there are too many.
 func (r *Record) AddAncestor(lease uint64) {
-	const most = 8
-	r.Ancestors = append(slices.Clone(r.Ancestors[max(0, len(r.Ancestors)+1-most):]), lease)
+	const maxAncestors = 8
+	r.Ancestors = append(slices.Clone(r.Ancestors[max(0, len(r.Ancestors)+1-maxAncestors):]), lease)
 }
 
 // CountBytes returns the size of the copy's files, or 0 if the size is unknown.

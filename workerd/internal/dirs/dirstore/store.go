@@ -27,8 +27,8 @@ const (
 	maxCopies = 8
 	// Timeout is how long an idle copy is kept. The shorter spareTimeout applies if the same cache
 	// has a better copy.
-	Timeout      = 14 * 24 * time.Hour
-	spareTimeout = 24 * time.Hour
+	Timeout          = 14 * 24 * time.Hour
+	extraCopyTimeout = 24 * time.Hour
 
 	copyPrefix    = "cache-"
 	scratchPrefix = "scratch-"

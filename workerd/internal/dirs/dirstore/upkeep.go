@@ -20,7 +20,7 @@ func (s *Store) DiscardSurplus() {
 		rank := better[c.Key]
 		age := time.Since(c.Used)
 		better[c.Key]++
-		isTooOld := age > Timeout || (rank > 0 && age > spareTimeout)
+		isTooOld := age > Timeout || (rank > 0 && age > extraCopyTimeout)
 		return c.HasExpired() || rank >= maxCopies || isTooOld
 	})...)
 	s.discardSurplusOfBranches()

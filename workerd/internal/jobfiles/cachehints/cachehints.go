@@ -168,11 +168,11 @@ func (b *Record) markGone(r entry) bool {
 }
 
 // Pruned returns hints whose caches are gone, no more than most of them.
-func (b *Record) Pruned(most int) (gone []*pb.PrunedHint) {
+func (b *Record) Pruned(limit int) (gone []*pb.PrunedHint) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for _, r := range b.hints {
-		if len(gone) == most {
+		if len(gone) == limit {
 			break
 		}
 		if r.Gone {

@@ -39,14 +39,14 @@ type gitView struct {
 	rules   map[string]*tree.IgnoreRules // by directory
 	tracked []string                     // sorted; nil until it is needed
 
-	isHeld   map[string]bool // see State.Held; may be nil
-	heldBack []string        // files that belongs has rejected only because they are held
+	isStillIgnored map[string]bool // see State.Held; may be nil
+	leftIgnored    []string        // files that belongs has rejected only because they are held
 }
 
 // openView returns a view of the recorded directory.
 func (r *Record) openView(read readFunc) *gitView {
 	v := newGitView(r.files, read)
-	v.isHeld = r.isHeld
+	v.isStillIgnored = r.isStillIgnored
 	return v
 }
 
@@ -65,12 +65,12 @@ func (v *gitView) belongs(name string, t tree.Type) bool {
 	}
 	isDir := t == tree.Directory
 	isIgnored := v.isIgnored(name, t)
-	isHeld := v.isHeld[name] && !isDir // never exclude a directory, since the user may add files to it
-	if (!isIgnored && !isHeld) || v.isTracked(name, isDir) {
+	isStillIgnored := v.isStillIgnored[name] && !isDir // never exclude a directory, since the user may add files to it
+	if (!isIgnored && !isStillIgnored) || v.isTracked(name, isDir) {
 		return true
 	}
 	if !isIgnored {
-		v.heldBack = append(v.heldBack, name)
+		v.leftIgnored = append(v.leftIgnored, name)
 	}
 	return false
 }

@@ -73,9 +73,9 @@ func (u *Update) EndJob(root *os.Root, clockDir string) (*Changes, error) {
 	if u.lastRules != nil {
 		u.lastRules = view.freezeRules(files)
 	}
-	if held := view.heldBack; len(held) > 0 {
+	if names := view.leftIgnored; len(names) > 0 {
 		const note = "git no longer ignores %s in the workspace; such files stay there until git tracks them, and --artifact fetches them"
-		changes.Notes = append(changes.Notes, fmt.Sprintf(note, describeNames(held[0], len(held))))
+		changes.Notes = append(changes.Notes, fmt.Sprintf(note, describeNames(names[0], len(names))))
 	}
 	takesDetails := u.Has(layers.ReportName) // a client of 0.4.0 sends no report, and accepts only files as changes
 	if takesDetails {
@@ -118,10 +118,10 @@ func (u *Update) scanAfterJob(root *os.Root, view *gitView) (files []tree.File, 
 	files, err = scanFiles(root, u.files, func(name string, t tree.Type) bool {
 		wasIgnored := u.lastRules != nil && u.lastRules.isIgnored(name, t)
 		// Without this, a part of a node_modules that is still ignored would be written back.
-		isInStillIgnoredDir := u.isHeld[path.Dir(name)] && !u.Has(path.Dir(name))
+		isInStillIgnoredDir := u.isStillIgnored[path.Dir(name)] && !u.Has(path.Dir(name))
 		countedAsIgnored := wasIgnored || isInStillIgnoredDir
 		if countedAsIgnored && !tree.IsInGit(name) && !view.isIgnored(name, t) {
-			u.isHeld[name] = true
+			u.isStillIgnored[name] = true
 		}
 		belongs := view.belongs(name, t)
 		if !belongs && t == tree.Directory && path.Base(name) == ".git" {
@@ -220,7 +220,7 @@ func (r *Record) Refresh(root *os.Root) error {
 	files = dropOutputDirs(files)
 	disk := tree.NewCursor(root)
 	defer disk.Close()
-	maps.DeleteFunc(r.isHeld, func(name string, _ bool) bool {
+	maps.DeleteFunc(r.isStillIgnored, func(name string, _ bool) bool {
 		_, err := disk.Stat(name)
 		return err != nil || r.Has(name)
 	})
@@ -268,7 +268,7 @@ func (u *Update) markMadeDirs(disk *tree.Cursor, files []tree.File) (names [][]b
 		f := &files[i]
 		hasNoOutputs := f.Stamp != 0
 		isEmptyMadeDir := hasNoOutputs && isMadeDir(f) && len(tree.Below(files, f.Name)) == 0
-		if isEmptyMadeDir && !u.isHeld[f.Name] && u.isJobsWork(disk, f.Name) {
+		if isEmptyMadeDir && !u.isStillIgnored[f.Name] && u.isJobsWork(disk, f.Name) {
 			f.Flags |= byLastCommand
 			names = append(names, []byte(f.Name))
 		}

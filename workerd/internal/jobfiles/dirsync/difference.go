@@ -57,13 +57,13 @@ func formatDifference(what, advice string) string {
 }
 
 func listFirstNames(names []string) string {
-	const mostNames = 3
+	const maxNames = 3
 	shown := fmt.Sprintf("%q", names[0])
-	for _, name := range names[1:min(len(names), mostNames)] {
+	for _, name := range names[1:min(len(names), maxNames)] {
 		shown += fmt.Sprintf(", %q", name)
 	}
-	if len(names) > mostNames {
-		shown += fmt.Sprintf(" and %d more", len(names)-mostNames)
+	if len(names) > maxNames {
+		shown += fmt.Sprintf(" and %d more", len(names)-maxNames)
 	}
 	return shown
 }
@@ -76,7 +76,7 @@ func (u *Update) adviseOnDifference(all *Changes, name string) string {
 		replace = undoThere
 	}
 	_, isDeclined := u.declined[name]
-	claim, isChange := u.claims[name]
+	change, isChange := u.authorsByName[name]
 	switch {
 	case all.hasOtherHead:
 		return "HEAD has moved there, so nothing comes back; undo that there, or check out the same branch or commit here"
@@ -84,13 +84,13 @@ func (u *Update) adviseOnDifference(all *Changes, name string) string {
 		return "the stash has moved there, so nothing comes back; pop or drop it there"
 	case u.conflicts[name]: // another save would be refused too
 		return "your version has not replaced the command's; " + undoThere
-	case claim.isForOtherBranch:
+	case change.isForOtherBranch:
 		return "you have switched branches since that change; " + replace + ", or touch it there to copy it here"
-	case claim.staysOnWorker():
+	case change.staysOnWorker():
 		return "git or a stopped command may have made that change; " + replace + ", or touch it there to copy it here"
 	case !u.request.WriteBack:
 		return "nothing comes back with --no-write-back; " + replace
-	case len(all.shortened) > 0 && slices.ContainsFunc(claim.commands, func(c *Command) bool { return c.hasLackedObject }):
+	case len(all.shortened) > 0 && slices.ContainsFunc(change.commands, func(c *Command) bool { return c.hasLackedObject }):
 		return "git has lacked history or a filter there, so nothing comes back; " + replace
 	case isDeclined: // the client has said why, and the reason may pass, as with a full disk
 		return "your tree has not taken that change, and weir will offer it again; " + replace

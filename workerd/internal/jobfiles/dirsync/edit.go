@@ -371,7 +371,7 @@ func (u *Update) patchRecord(changed map[string]tree.File) {
 	for _, f := range slices.Collect(maps.Values(changed)) {
 		old := tree.Find(u.files, f.Name)
 		if old == nil || !old.HasSameContent(&f) {
-			delete(u.claims, f.Name)
+			delete(u.authorsByName, f.Name)
 		}
 		if f.Type == tree.Absent {
 			u.Departed.noteDeparture(old, nil)
@@ -454,7 +454,7 @@ func (e *editor) refreshRepositories() {
 	maps.Copy(e.gitSettings, e.settings)
 	for _, prefix := range listRepositories(e.files) {
 		e.noteRefusal(prefix+".git/index", e.replaceIndex(prefix))
-		e.noteRefusal(prefix+".git/packed-refs", revealTwinBranch(e.root, prefix))
+		e.noteRefusal(prefix+".git/packed-refs", revealCollidingBranch(e.root, prefix))
 	}
 }
 

@@ -38,7 +38,7 @@ func (p *planner) planHidden(disk *tree.Cursor, hasNewRules bool) error {
 		case f.Type != tree.Directory && (sent != nil || p.last.Has(name)): // it is a source again
 		case !hasNewRules || !p.after.belongs(name, f.Type):
 			p.hidden = append(p.hidden, hidden)
-		case p.isIgnored[name] || p.isIgnored[name+"/"] || p.isEdited[name] || p.last.isHeld[name]: // the user still has it
+		case p.isIgnored[name] || p.isIgnored[name+"/"] || p.isEdited[name] || p.last.isStillIgnored[name]: // the user still has it
 			p.hidden = append(p.hidden, hidden)
 		case p.before.belongs(name, f.Type):
 			// a command has changed the ignore rules, and the file was written back then

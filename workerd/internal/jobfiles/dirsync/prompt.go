@@ -38,7 +38,7 @@ func (u *Update) FindChanges(root *os.Root, clockDir string) (*Changes, error) {
 	}
 	u.lastRules = trial.lastRules
 	u.keepStamps(root, changes.files, scannedAt)
-	u.claimChanges(root, changes)
+	u.attributeChanges(root, changes)
 	return changes, nil
 }
 
@@ -100,10 +100,10 @@ func (u *Update) withholdDeclinedFiles() {
 	for name, declined := range u.declined {
 		old := tree.Find(u.files, name)
 		isRemovedFile := declined.fileType == tree.Absent && old != nil && old.Type == tree.Regular
-		if claim, ok := u.claims[name]; ok && (declined.fileType == tree.Regular || isRemovedFile) {
-			claim.mayBeByGit = true
-			claim.isForOtherBranch = true
-			u.claims[name] = claim
+		if change, ok := u.authorsByName[name]; ok && (declined.fileType == tree.Regular || isRemovedFile) {
+			change.mayBeByGit = true
+			change.isForOtherBranch = true
+			u.authorsByName[name] = change
 		}
 	}
 }
@@ -169,7 +169,7 @@ func (u *Update) doubtOffered() {
 		if file.Type != tree.Directory {
 			file.Digest = tree.Digest{}
 		}
-		if !tree.IsInGit(file.Name) && !u.claims[file.Name].staysOnWorker() {
+		if !tree.IsInGit(file.Name) && !u.authorsByName[file.Name].staysOnWorker() {
 			doubtful[file.Name] = file
 		}
 	}

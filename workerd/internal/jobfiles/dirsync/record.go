@@ -11,8 +11,8 @@ import (
 // there is an output. It must be kept out of the job's reach. The zero value stands for an empty directory.
 type Record struct {
 	State
-	files  []tree.File     // with the times that they have on the user's disk
-	isHeld map[string]bool // State.Held, while the record is in memory
+	files          []tree.File     // with the times that they have on the user's disk
+	isStillIgnored map[string]bool // State.Held, while the record is in memory
 }
 
 // State is what a record says about the directory as a whole.
@@ -38,8 +38,8 @@ type State struct {
 	Departed  departures       `json:"departed"`
 	// Hidden are the outputs that the user's tree has had, before git began to ignore them.
 	Hidden [][]byte `json:"hidden,omitempty"`
-	// Held are the outputs that git has stopped ignoring while a command followed edits. They stay outputs until git tracks them.
-	Held [][]byte `json:"held,omitempty"`
+	// StillIgnored are the outputs that git has stopped ignoring while a command followed edits. They stay outputs until git tracks them.
+	StillIgnored [][]byte `json:"held,omitempty"`
 
 	// Prepared has the digest of the JobSpec.prepare that has succeeded, for each directory.
 	Prepared map[string]string `json:"prepared,omitempty"`
@@ -72,7 +72,7 @@ const noLayer = 0xff
 // ReadRecord reads a record that Write has stored. To save memory, it reuses the name strings of
 // next, the files of the next upload.
 func ReadRecord(file string, next []tree.File) (*Record, error) {
-	r := &Record{isHeld: map[string]bool{}}
+	r := &Record{isStillIgnored: map[string]bool{}}
 	err := layers.WalkList(file, &r.State, func(f *tree.File, left int) {
 		for len(next) > 0 && next[0].Name != f.Name && tree.CompareNames(next[0].Name, f.Name) < 0 {
 			next = next[1:]
@@ -83,8 +83,8 @@ func ReadRecord(file string, next []tree.File) (*Record, error) {
 		}
 		r.files = append(slices.Grow(r.files, left), *f)
 	})
-	for _, name := range r.Held {
-		r.isHeld[string(name)] = true
+	for _, name := range r.StillIgnored {
+		r.isStillIgnored[string(name)] = true
 	}
 	upgradeRecord(r)
 	return r, err
@@ -93,9 +93,9 @@ func ReadRecord(file string, next []tree.File) (*Record, error) {
 // Write stores the record.
 func (r *Record) Write(file string) error {
 	r.Version = recordVersion
-	r.Held = nil
-	for name := range r.isHeld {
-		r.Held = append(r.Held, []byte(name))
+	r.StillIgnored = nil
+	for name := range r.isStillIgnored {
+		r.StillIgnored = append(r.StillIgnored, []byte(name))
 	}
 	return layers.WriteList(file, r.State, r.files)
 }

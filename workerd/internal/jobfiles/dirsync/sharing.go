@@ -23,8 +23,8 @@ type Command struct {
 	hasLackedObject bool // see Changes.HasLackedObject
 }
 
-// claim says which commands may have made the change of one name.
-type claim struct {
+// changeAuthors says which commands may have made the change of one name.
+type changeAuthors struct {
 	version    version
 	commands   []*Command // the likeliest author first; empty: any command may bring the change back
 	isWithheld bool       // one of the commands was stopped, so the file may be half written
@@ -36,7 +36,7 @@ type claim struct {
 }
 
 // staysOnWorker reports whether the change must never reach the user's tree.
-func (claim claim) staysOnWorker() bool { return claim.isWithheld || claim.mayBeByGit }
+func (change changeAuthors) staysOnWorker() bool { return change.isWithheld || change.mayBeByGit }
 
 // AddCommand notes that a command begins. If other commands are running, the caller must scan first, so that the new
 // command does not claim their changes.
@@ -69,26 +69,26 @@ func (u *Update) listPossibleAuthors() []*Command {
 	return authors
 }
 
-// claimChanges gives the changes that are new in a scan to the commands that may have made them. Older changes keep their claims.
-func (u *Update) claimChanges(root *os.Root, all *Changes) {
-	if u.claims == nil {
+// attributeChanges gives the changes that are new in a scan to the commands that may have made them. Older changes keep their claims.
+func (u *Update) attributeChanges(root *os.Root, all *Changes) {
+	if u.authorsByName == nil {
 		return
 	}
 	authors := u.listPossibleAuthors()
 	mayBeByGit := all.HasMovedHead || u.hadOtherHead || u.hasOutdatedStash // the way back also rewrites files
-	claims := map[string]claim{}
+	authorsByName := map[string]changeAuthors{}
 	for name, now := range all.listVersions() {
 		if now.fileType == tree.Regular || now.fileType == tree.Symlink { // the same content with a new time is a new change
 			now.modified = tree.Find(all.files, name).OnDisk.Modified
 		}
-		next, isKnown := u.claims[name]
+		next, isKnown := u.authorsByName[name]
 		if !isKnown || next.version != now {
-			next = claim{version: now, commands: authors}
+			next = changeAuthors{version: now, commands: authors}
 		}
 		next.mayBeByGit = next.mayBeByGit || mayBeByGit
-		claims[name] = next
+		authorsByName[name] = next
 	}
-	u.claims = claims
+	u.authorsByName = authorsByName
 	u.hadOtherHead = all.hasOtherHead
 	u.hasOutdatedStash = u.hasOutdatedStash && all.HasMovedHead
 	for _, mark := range all.lackedObjectMarks {
@@ -104,10 +104,10 @@ func (u *Update) claimChanges(root *os.Root, all *Changes) {
 // stores the changes for download.
 func (u *Update) SelectOwn(all *Changes, c *Command) *Changes {
 	own := all.selectNames(func(name string) bool {
-		claim := u.claims[name]
-		isClaimed := len(claim.commands) == 0 || slices.Contains(claim.commands, c)
-		mayLeaveWorker := !claim.isWithheld && (!claim.mayBeByGit || all.HasMovedHead)
-		return isClaimed && mayLeaveWorker && !claim.hasLikelierThan(c)
+		change := u.authorsByName[name]
+		mayBeAuthor := len(change.commands) == 0 || slices.Contains(change.commands, c)
+		mayLeaveWorker := !change.isWithheld && (!change.mayBeByGit || all.HasMovedHead)
+		return mayBeAuthor && mayLeaveWorker && !change.hasLikelierThan(c)
 	})
 	own.HasLackedObject = c.hasLackedObject
 	own.HasMissedHistory = own.HasLackedObject && (len(own.shortened) > 0 || own.HasMovedHead)
@@ -115,8 +115,8 @@ func (u *Update) SelectOwn(all *Changes, c *Command) *Changes {
 }
 
 // hasLikelierThan reports whether a command that is still busy ranks before c as the author of the change.
-func (claim claim) hasLikelierThan(c *Command) bool {
-	likelier := claim.commands[:max(0, slices.Index(claim.commands, c))]
+func (change changeAuthors) hasLikelierThan(c *Command) bool {
+	likelier := change.commands[:max(0, slices.Index(change.commands, c))]
 	return slices.ContainsFunc(likelier, func(other *Command) bool { return !other.IsIdle })
 }
 
@@ -124,10 +124,12 @@ func (claim claim) hasLikelierThan(c *Command) bool {
 // The changes in waiting are written back with another command. Those in withheld may be from a
 // stopped command, and those in byGit from a checkout or a stash.
 func (u *Update) SelectDoubtful(all *Changes, c *Command) (waiting, withheld, byGit *Changes) {
-	claimed := all.selectNames(func(name string) bool { return slices.Contains(u.claims[name].commands, c) })
-	waiting = claimed.selectNames(func(name string) bool { return !u.claims[name].staysOnWorker() && u.claims[name].hasLikelierThan(c) })
-	withheld = claimed.selectNames(func(name string) bool { return u.claims[name].isWithheld })
-	return waiting, withheld, claimed.selectNames(func(name string) bool { return u.claims[name].mayBeByGit && !u.claims[name].isWithheld })
+	possible := all.selectNames(func(name string) bool { return slices.Contains(u.authorsByName[name].commands, c) })
+	waiting = possible.selectNames(func(name string) bool {
+		return !u.authorsByName[name].staysOnWorker() && u.authorsByName[name].hasLikelierThan(c)
+	})
+	withheld = possible.selectNames(func(name string) bool { return u.authorsByName[name].isWithheld })
+	return waiting, withheld, possible.selectNames(func(name string) bool { return u.authorsByName[name].mayBeByGit && !u.authorsByName[name].isWithheld })
 }
 
 // WithholdChanges marks all changes that a stopped command may have made, so that no other command
@@ -136,11 +138,11 @@ func (u *Update) SelectDoubtful(all *Changes, c *Command) (waiting, withheld, by
 // beside it.
 func (u *Update) WithholdChanges(all *Changes, c *Command) *Changes {
 	isNew := map[string]bool{}
-	for name, claim := range u.claims {
-		hasOtherAuthor := c.IsLive && claim.hasLikelierThan(c)
-		if slices.Contains(claim.commands, c) && !claim.isWithheld && !hasOtherAuthor {
-			claim.isWithheld = true
-			u.claims[name] = claim
+	for name, change := range u.authorsByName {
+		hasOtherAuthor := c.IsLive && change.hasLikelierThan(c)
+		if slices.Contains(change.commands, c) && !change.isWithheld && !hasOtherAuthor {
+			change.isWithheld = true
+			u.authorsByName[name] = change
 			isNew[name] = true
 		}
 	}
@@ -151,9 +153,9 @@ func (u *Update) WithholdChanges(all *Changes, c *Command) *Changes {
 func (u *Update) RemoveCommand(c *Command) {
 	isEnded := func(other *Command) bool { return other == c }
 	u.commands = slices.DeleteFunc(u.commands, isEnded)
-	for name, claim := range u.claims {
-		claim.commands = slices.DeleteFunc(slices.Clone(claim.commands), isEnded)
-		u.claims[name] = claim
+	for name, change := range u.authorsByName {
+		change.commands = slices.DeleteFunc(slices.Clone(change.commands), isEnded)
+		u.authorsByName[name] = change
 	}
 }
 
@@ -163,8 +165,8 @@ func (u *Update) EndLastCommand(root *os.Root, clockDir string) (all *Changes, e
 	if err != nil {
 		return nil, err
 	}
-	u.claimChanges(root, all)
-	u.HasWithheldChanges = all.selectNames(func(name string) bool { return u.claims[name].staysOnWorker() }).HasFiles()
+	u.attributeChanges(root, all)
+	u.HasWithheldChanges = all.selectNames(func(name string) bool { return u.authorsByName[name].staysOnWorker() }).HasFiles()
 	return all, nil
 }
 
@@ -172,15 +174,15 @@ func (u *Update) EndLastCommand(root *os.Root, clockDir string) (all *Changes, e
 // of 0.6.0 need this: their edits normally do not overwrite the job's changes, but may overwrite
 // such a version.
 func (e *editor) hasWithheldVersion(name string) bool {
-	claim := e.claims[name]
+	change := e.authorsByName[name]
 	switch {
-	case e.edit.SaveWins || !claim.isWithheld || claim.version.fileType == tree.Directory:
+	case e.edit.SaveWins || !change.isWithheld || change.version.fileType == tree.Directory:
 		return false
-	case claim.version.fileType == tree.Absent:
+	case change.version.fileType == tree.Absent:
 		return e.isOnDisk(name, nil)
 	}
 	stat, err := e.disk.Stat(name)
-	return err == nil && stat.Modified == claim.version.modified
+	return err == nil && stat.Modified == change.version.modified
 }
 
 // selectNames returns a copy of the changes that has only the wanted names.

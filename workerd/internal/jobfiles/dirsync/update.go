@@ -61,9 +61,9 @@ type Update struct {
 
 	gitAside []*gitDifference // see SetGitAside
 
-	commands  []*Command       // the running commands that follow edits
-	busyCount int              // the highest Command.busyOrder so far
-	claims    map[string]claim // the claim on each changed name; nil: the job follows no edits
+	commands      []*Command               // the running commands that follow edits
+	busyCount     int                      // the highest Command.busyOrder so far
+	authorsByName map[string]changeAuthors // the claim on each changed name; nil: the job follows no edits
 }
 
 // Apply makes the directory at root, which last describes, equal to an upload. Its outputs stay. owner and
@@ -85,8 +85,8 @@ func Apply(ctx context.Context, root *os.Root, last *Record, upload *layers.Tree
 		}
 	}
 	u := &Update{Record: &Record{State: last.State, files: upload.Files}, request: request, isCold: last.Ended == 0, hasLostChanges: p.hasLostChanges}
-	u.isHeld = map[string]bool{}
-	maps.Copy(u.isHeld, last.isHeld)
+	u.isStillIgnored = map[string]bool{}
+	maps.Copy(u.isStillIgnored, last.isStillIgnored)
 	u.Layers = upload.Layers
 	u.Overrides = p.overrides
 	u.Hidden = p.hidden
@@ -266,7 +266,7 @@ func (u *Update) BeginJob(ctx context.Context, root *os.Root, clockDir string, o
 		}
 	}
 	for _, prefix := range listRepositories(u.files) {
-		if err := revealTwinBranch(root, prefix); err != nil {
+		if err := revealCollidingBranch(root, prefix); err != nil {
 			return err
 		}
 	}
@@ -284,7 +284,7 @@ func (u *Update) recordStart(ctx context.Context, root *os.Root, clockDir string
 	disk := tree.NewCursor(root)
 	defer disk.Close()
 	if u.request.FollowsEdits {
-		u.claims = map[string]claim{}
+		u.authorsByName = map[string]changeAuthors{}
 		u.lastRules = u.openView(readFromDisk(root)).freezeRules(u.files)
 	}
 	for _, prefix := range listRepositories(u.files) {

@@ -20,12 +20,12 @@ const brokenStoreTimeout = outage.DefaultLimit - 15*time.Second
 type storeWait struct {
 	giveUp context.CancelCauseFunc
 
-	mu        sync.Mutex
-	since     time.Time // time of the last progress, or of the last outage of the cluster
-	mostSent  int64     // the most bytes that any try has sent
-	isSending bool      // the cluster has accepted the current try
-	wasAway   bool      // the cluster did not accept the previous try
-	timer     *time.Timer
+	mu          sync.Mutex
+	since       time.Time // time of the last progress, or of the last outage of the cluster
+	highestSent int64     // the most bytes that any try has sent
+	isSending   bool      // the cluster has accepted the current try
+	wasAway     bool      // the cluster did not accept the previous try
+	timer       *time.Timer
 }
 
 // noteProgress gets the bytes that the current try has sent.
@@ -33,8 +33,8 @@ func (w *storeWait) noteProgress(sent, _ int64) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.isSending = true
-	if sent > w.mostSent {
-		w.mostSent = sent
+	if sent > w.highestSent {
+		w.highestSent = sent
 		w.since = time.Now()
 		w.stopLocked()
 	}

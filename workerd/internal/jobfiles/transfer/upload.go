@@ -35,15 +35,15 @@ func (e leaseEndedError) Unwrap() error { return ErrLeaseEnded }
 // is a refusal, such as a limit.
 func (a *Attempt) UploadArtifacts(ctx context.Context, content *bundle.Packed, log io.Writer) (*pb.Bundle, error) {
 	defer phase.Begin(ctx, phase.Uploading)()
-	return a.uploadPatiently(ctx, content, log)
+	return a.uploadWithRetries(ctx, content, log)
 }
 
 // UploadLateArtifacts is UploadArtifacts for an attempt that has ended.
 func (a *Attempt) UploadLateArtifacts(ctx context.Context, content *bundle.Packed) (*pb.Bundle, error) {
-	return a.uploadPatiently(ctx, content, io.Discard)
+	return a.uploadWithRetries(ctx, content, io.Discard)
 }
 
-func (a *Attempt) uploadPatiently(ctx context.Context, content *bundle.Packed, log io.Writer) (*pb.Bundle, error) {
+func (a *Attempt) uploadWithRetries(ctx context.Context, content *bundle.Packed, log io.Writer) (*pb.Bundle, error) {
 	ctx, giveUp := context.WithCancelCause(ctx)
 	defer giveUp(nil)
 	wait := &storeWait{giveUp: giveUp, since: time.Now()}

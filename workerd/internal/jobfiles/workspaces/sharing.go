@@ -147,21 +147,21 @@ func (a *Attempt) returnChanges(ctx context.Context, changes *dirsync.Changes, e
 
 var errNotFetched = errors.New("its client has not fetched them")
 
-// lastCommandPatience is how long the workspace's last command, once it has ended, waits for
+// lastCommandTimeout is how long the workspace's last command, once it has ended, waits for
 // another command's client to start fetching its changes.
-const lastCommandPatience = 5 * time.Second
+const lastCommandTimeout = 5 * time.Second
 
 func (s *editSession) awaitFetch(ctx context.Context, lastHasEnded <-chan struct{}) error {
 	timeUp := time.After(console.AwayLimit)
-	var patienceOver <-chan time.Time
+	var timedOut <-chan time.Time
 	for {
 		select {
 		case err := <-s.fetched:
 			return err
 		case <-lastHasEnded:
 			lastHasEnded = nil
-			patienceOver = time.After(lastCommandPatience)
-		case <-patienceOver:
+			timedOut = time.After(lastCommandTimeout)
+		case <-timedOut:
 			if !s.isFetching() {
 				return errNotFetched
 			}

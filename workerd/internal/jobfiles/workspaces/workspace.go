@@ -51,7 +51,7 @@ type openWorkspace struct {
 	dirName    string // the checkout's name in Dir
 	isReowned  bool
 	startedAt  int64            // the file system's time at which the command began
-	isSpare    bool             // another command is using another workspace of the same working tree
+	isExtra    bool             // another command is using another workspace of the same working tree
 	changes    *dirsync.Changes // the changes to store after the job; nil: none
 	isWithheld bool             // the changes are stored only for download, not for write-back
 	isRescued  bool             // the changes are stored without the job's artifacts
@@ -110,7 +110,7 @@ func (a *Attempt) OpenWorkspace(ctx context.Context, p WorkspacePlace, sources *
 	if a.update.IsCold() {
 		a.update.AddSources(sources)
 	}
-	if w.isSpare { // a spare workspace lacks whatever the running command installs, so prepare must run again
+	if w.isExtra { // a spare workspace lacks whatever the running command installs, so prepare must run again
 		a.update.Prepared = nil
 	}
 	a.describeStart(w, why, log)
@@ -146,7 +146,7 @@ func (a *Attempt) takeWorkspace(w *openWorkspace, next *layers.Tree) (_ *dirsync
 	if w.copy == nil {
 		return nil, a.explainMissingWorkspace(w, strings.TrimPrefix(note, "; "))
 	}
-	w.isSpare = store.CountCopies(w.key.ID()) > 1
+	w.isExtra = store.CountCopies(w.key.ID()) > 1
 	last, err := dirsync.ReadRecord(w.copy.SourcesFile(), next.Files)
 	err = cmp.Or(err, store.MarkInUse(w.copy), os.Remove(filepath.Join(w.Dir, "home")))
 	if err == nil {
@@ -286,7 +286,7 @@ func (a *Attempt) describeStart(w *openWorkspace, whyCold string, log io.Writer)
 	if u.IsCold() && w.request.Command > 1 && !w.request.Fresh {
 		w.tellUser(log, "%s%s%s", worker, jobkind.EmptyWorkspaceNotice, whyCold)
 	}
-	if w.isSpare && !u.IsCold() {
+	if w.isExtra && !u.IsCold() {
 		w.tellUser(log, "%s, with its own ignored files, since %s", jobkind.SecondWorkspaceNotice, a.describeOtherUser(w, "the first"))
 	}
 	for _, note := range u.Notes {

@@ -126,7 +126,7 @@ func (e *Executor) HasCache(clone string) bool { return e.area.HasClone(clone) }
 func (e *Executor) RunProgram(ctx context.Context, t executor.Task, p executor.Program, out io.Writer) (*pb.Outcome, error) {
 	return e.area.Run(ctx, t, out, func(dir *jobdir.Attempt) (*pb.Outcome, error) {
 		a := &attempt{Executor: e, Attempt: dir, program: p}
-		if dir.IsBorrower() {
+		if dir.SharesDirectory() {
 			// the assertion holds, since an area has only one kind of job
 			a.sharedView, _ = dir.KindState().(*sharedView)
 			return a.prepareAndRun(ctx, out)

@@ -69,9 +69,9 @@ func TestMemoryOfTheMachineRunsOut(t *testing.T) {
 	}
 	o, _ := run(t, e, withMemory(32, cgrouptest.Touch(64)))
 	wantKill(t, o, pb.MemoryKill_MEMORY_KILL_OWN_LIMIT, "exceeded its memory limit")
-	o, said := run(t, e, withMemory(32, cgrouptest.Touch(64)+"; true"))
-	if o.GetKind() != pb.OutcomeKind_OUTCOME_SUCCEEDED || !strings.Contains(said, "one of its processes was killed at its memory limit") {
-		t.Errorf("a job that outlives a kill: %v, %q", o, said)
+	o, output := run(t, e, withMemory(32, cgrouptest.Touch(64)+"; true"))
+	if o.GetKind() != pb.OutcomeKind_OUTCOME_SUCCEEDED || !strings.Contains(output, "one of its processes was killed at its memory limit") {
+		t.Errorf("a job that outlives a kill: %v, %q", o, output)
 	}
 	o, _ = run(t, e, withMemory(32, "kill -9 $$"))
 	wantKill(t, o, pb.MemoryKill_MEMORY_KILL_UNSPECIFIED, "killed by SIGKILL")
@@ -182,8 +182,8 @@ func TestMemoryAndTimeAreMeasured(t *testing.T) {
 	e := newSubreaperExecutor(t)
 	const samples = "sleep 6" // on a busy machine, samples are more than 2 s apart
 	for name, c := range map[string]struct {
-		spec        *pb.JobSpec
-		least, most int64
+		spec            *pb.JobSpec
+		lowest, highest int64
 	}{
 		"for a moment":    {script(cgrouptest.Touch(200)), cgrouptest.LeastPeak(200), 260},
 		"too small":       {script(cgrouptest.Touch(40) + "; " + cgrouptest.Hold(5, samples)), 0, 0},
@@ -207,8 +207,8 @@ func TestMemoryAndTimeAreMeasured(t *testing.T) {
 				t.Fatalf("%v, %v, %q", o, err, &log)
 			}
 			used := meter.Total()
-			if peak := used.GetPeakMemoryBytes() >> 20; peak < c.least || peak > c.most || used.GetCpuMs() == 0 {
-				t.Errorf("%d MiB in %d ms, want %d to %d MiB", peak, used.GetCpuMs(), c.least, c.most)
+			if peak := used.GetPeakMemoryBytes() >> 20; peak < c.lowest || peak > c.highest || used.GetCpuMs() == 0 {
+				t.Errorf("%d MiB in %d ms, want %d to %d MiB", peak, used.GetCpuMs(), c.lowest, c.highest)
 			}
 		})
 	}

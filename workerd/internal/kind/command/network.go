@@ -34,7 +34,7 @@ func (a *attempt) runInNetwork(ctx context.Context, dir string, out io.Writer) (
 	if asked == spec.HostNetwork {
 		log.Note(privatenet.ReplacedNote)
 	}
-	if !a.IsBorrower() {
+	if !a.SharesDirectory() {
 		opened, err := a.networks.Open(ctx, log.Note)
 		if err != nil {
 			return nil, err

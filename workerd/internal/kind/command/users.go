@@ -105,6 +105,6 @@ func (a *attempt) addAccount(view *supervise.View, dir string) error {
 	if _, err := os.Stat(nscdSocket); err == nil {
 		view.Mounts = append(view.Mounts, supervise.Mount{Source: os.DevNull, Target: nscdSocket})
 	}
-	view.ClearKeys = !a.IsBorrower()
+	view.ClearKeys = !a.SharesDirectory()
 	return nil
 }

@@ -123,12 +123,12 @@ func (p *Program) reportBaseImages(ctx context.Context, r Request, b *baseImageS
 		if b.isPinned(image.name) {
 			continue
 		}
-		said, ok, err := p.queryDocker(ctx, "image", "inspect", "--format", "{{json .RepoDigests}}", "--", image.id)
+		output, ok, err := p.queryDocker(ctx, "image", "inspect", "--format", "{{json .RepoDigests}}", "--", image.id)
 		if err != nil {
 			return err
 		}
 		var digests []string
-		if !ok || json.Unmarshal([]byte(said), &digests) != nil || len(digests) == 0 {
+		if !ok || json.Unmarshal([]byte(output), &digests) != nil || len(digests) == 0 {
 			continue
 		}
 		pinned := pinToDigest(image.name, digests)

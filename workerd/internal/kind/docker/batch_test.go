@@ -116,9 +116,9 @@ func (b *fixture) awaitImage(j *batchJob, want map[string]string) string {
 
 // listCacheRecords returns what buildkitd says about its cache.
 func listCacheRecords(b *fixture, d *dockertest.BuildKit) string {
-	said, err := exec.Command(filepath.Join(d.Bin, "buildctl"), "--addr", d.Addr, "du", "--verbose").Output()
+	output, err := exec.Command(filepath.Join(d.Bin, "buildctl"), "--addr", d.Addr, "du", "--verbose").Output()
 	testenv.Must(b, err)
-	return string(said)
+	return string(output)
 }
 
 const sharedCopy = "local source for weir-"

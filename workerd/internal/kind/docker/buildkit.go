@@ -277,10 +277,10 @@ func (b *BuildKit) runBuildctl(ctx context.Context, args ...string) (string, err
 
 // runBuildctlWithin is like runBuildctl, and returns an *outage.Error after limit.
 func (b *BuildKit) runBuildctlWithin(ctx context.Context, limit time.Duration, args ...string) (string, error) {
-	var said strings.Builder
+	var output strings.Builder
 	var exit supervise.Exit
 	err := outage.CallWithin(ctx, b.serviceName(), limit, func(ctx context.Context) (err error) {
-		exit, err = b.runner.Run(ctx, supervise.Command{Argv: append([]string{b.program, "--addr", b.addr}, args...), Env: basicEnv(), Dir: "/"}, &said)
+		exit, err = b.runner.Run(ctx, supervise.Command{Argv: append([]string{b.program, "--addr", b.addr}, args...), Env: basicEnv(), Dir: "/"}, &output)
 		return err
 	})
 	switch {
@@ -289,9 +289,9 @@ func (b *BuildKit) runBuildctlWithin(ctx context.Context, limit time.Duration, a
 	case ctx.Err() != nil:
 		return "", context.Cause(ctx)
 	case !exit.Ok():
-		return "", fmt.Errorf("buildctl %s: %s", args[0], oneLine(said.String()))
+		return "", fmt.Errorf("buildctl %s: %s", args[0], oneLine(output.String()))
 	}
-	return said.String(), nil
+	return output.String(), nil
 }
 
 func basicEnv() []string {

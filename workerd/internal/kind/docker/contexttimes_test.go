@@ -99,8 +99,8 @@ func mountPrivately(t *testing.T, arguments ...string) string {
 	runtime.LockOSThread() // never unlocked, so the thread ends with the test, and its mounts with it
 	testenv.Must(t, unix.Unshare(unix.CLONE_NEWNS))
 	testenv.Must(t, unix.Mount("", "/", "", unix.MS_REC|unix.MS_PRIVATE, ""))
-	if said, err := exec.Command("mount", append(arguments, dir)...).CombinedOutput(); err != nil {
-		t.Skipf("mount %q: %v: %s", arguments, err, said)
+	if output, err := exec.Command("mount", append(arguments, dir)...).CombinedOutput(); err != nil {
+		t.Skipf("mount %q: %v: %s", arguments, err, output)
 	}
 	t.Cleanup(func() { testenv.Must(t, unix.Unmount(dir, 0)) })
 	return fmt.Sprintf("/proc/self/task/%d/root%s", unix.Gettid(), dir)

@@ -21,7 +21,7 @@ func TestClassifyBuildError(t *testing.T) {
 		from     = "[1/2] FROM r/app:1@sha256:00"
 		run      = "[2/2] RUN x"
 	)
-	for _, c := range []struct{ step, fault, said, want string }{
+	for _, c := range []struct{ step, fault, output, want string }{
 		{run, `process "/bin/sh -c curl x: connection refused" did not complete successfully: exit code: 7`, "", "failure 7"},
 		{run, `process "/bin/sh -c echo exit code: 75; false" did not complete successfully: exit code: 1`, "", "failure 1"},
 		{run, `process "/bin/sh -c echo 'x\" did not complete successfully: exit code: 75'; exit 2" did not complete successfully: exit code: 2`,
@@ -50,16 +50,16 @@ func TestClassifyBuildError(t *testing.T) {
 			s := n.newStep("a", nil, c.step)
 			s.completed, s.errorText = true, c.fault
 			testenv.Must(t, n.finishStep(s))
-			c.said = "failed to load: " + c.fault
+			c.output = "failed to load: " + c.fault
 		}
-		n.errorLine = solveError + c.said
+		n.errorLine = solveError + c.output
 		if got := kindOf(n.buildError()); got != c.want {
-			t.Errorf("%s: %s\nis %s, want %s", c.step, c.said, got, c.want)
+			t.Errorf("%s: %s\nis %s, want %s", c.step, c.output, got, c.want)
 		}
 	}
-	for _, said := range []string{"", "error: listing workers for Build: failed to list workers: Unavailable: connection error"} {
-		if got := kindOf((&outputParser{errorLine: said}).buildError()); got != "stumble " {
-			t.Errorf("%q is %s", said, got)
+	for _, output := range []string{"", "error: listing workers for Build: failed to list workers: Unavailable: connection error"} {
+		if got := kindOf((&outputParser{errorLine: output}).buildError()); got != "stumble " {
+			t.Errorf("%q is %s", output, got)
 		}
 	}
 }
@@ -101,17 +101,17 @@ func TestClassifyPushError(t *testing.T) {
 		return "<html>\r\n<head><title>" + status + "</title></head>\r\n<body>\r\n<center><h1>" + status + "</h1></center>\r\n</body>\r\n</html>\r\n"
 	}
 	const tooLarge = "413 Request Entity Too Large"
-	for _, c := range []struct{ said, want, says string }{
+	for _, c := range []struct{ output, want, says string }{
 		{"unknown: " + page(tooLarge), "failure 0", tooLarge},
 		{fmt.Sprintf("error parsing HTTP 413 response body: invalid character '<' looking for beginning of value: %q", page(tooLarge)), "failure 0", tooLarge},
 		{"unknown: Request Entity Too Large", "failure 0", tooLarge},
 		{"unknown: " + page("404 Not Found"), "stumble r/app:413", "unknown: 404 Not Found"},
 		{"write tcp 10.0.0.1:413->10.0.0.2:443: write: broken pipe", "stumble r/app:413", "broken pipe"},
 	} {
-		said := newOutputTail()
-		_, _ = said.Write([]byte(progress + c.said + "\n")) // never fails
-		if err := classifyPushError(said, "r/app:413"); kindOf(err) != c.want || !strings.Contains(err.Error(), c.says) {
-			t.Errorf("%s\nis %s: %v", c.said, kindOf(err), err)
+		output := newOutputTail()
+		_, _ = output.Write([]byte(progress + c.output + "\n")) // never fails
+		if err := classifyPushError(output, "r/app:413"); kindOf(err) != c.want || !strings.Contains(err.Error(), c.says) {
+			t.Errorf("%s\nis %s: %v", c.output, kindOf(err), err)
 		}
 	}
 }
@@ -147,7 +147,7 @@ func TestClassifyIgnoresCacheImportErrors(t *testing.T) {
 
 // However a registry words its refusal, the error advises on credentials.
 func TestLoginAdvice(t *testing.T) {
-	for said, advice := range map[string]bool{
+	for output, advice := range map[string]bool{
 		"denied: requested access to the resource is denied":                                                true,
 		"pull access denied for x, repository does not exist or may require 'docker login'":                 true,
 		"push r/x:1: failed to authorize: failed to fetch oauth token: unexpected status: 401 Unauthorized": true,
@@ -155,9 +155,9 @@ func TestLoginAdvice(t *testing.T) {
 		`process "/bin/sh -c rm /x: Permission denied" did not complete`:                                    false,
 		`failed to compute cache key: failed to calculate checksum of ref: "/nosuch": not found`:            false,
 	} {
-		f := &jobfault.Failure{Text: said}
+		f := &jobfault.Failure{Text: output}
 		if got := strings.Contains(addLoginAdvice(f, f, nil, ""), "--secret docker-config:FILE"); got != advice {
-			t.Errorf("%s: advice is %v", said, got)
+			t.Errorf("%s: advice is %v", output, got)
 		}
 	}
 }
@@ -168,17 +168,17 @@ func TestProgramDescribesMissingFeatures(t *testing.T) {
 		"Docker 28.2 without BuildKit":  {server: "28.2"},
 		"but not for jobs with secrets": {server: "28.2", buildkit: true, buildx: "/buildx"},
 	} {
-		if said := p.String(); !strings.Contains(said, want) || !strings.HasSuffix(said, ": "+installBuildxAdvice) {
-			t.Errorf("%q does not say %q", said, want)
+		if output := p.String(); !strings.Contains(output, want) || !strings.HasSuffix(output, ": "+installBuildxAdvice) {
+			t.Errorf("%q does not say %q", output, want)
 		}
 	}
 }
 
 // docker and buildx may report a broken connection when the daemon is up again.
 func TestClassifyLostEngine(t *testing.T) {
-	for _, said := range []string{"Unavailable: error reading from server: EOF", "rpc error: code = Unavailable desc = transport is closing"} {
-		if got := kindOf((&outputParser{}).classifyBuildError(said)); got != "stumble " {
-			t.Errorf("%q is %s", said, got)
+	for _, output := range []string{"Unavailable: error reading from server: EOF", "rpc error: code = Unavailable desc = transport is closing"} {
+		if got := kindOf((&outputParser{}).classifyBuildError(output)); got != "stumble " {
+			t.Errorf("%q is %s", output, got)
 		}
 	}
 }

@@ -462,13 +462,13 @@ func (b *fixture) run(git *pb.GitContext, job *pb.DockerJob) (*pb.Outcome, strin
 // mustBuild runs a job that must succeed, and whose log must contain all the given texts.
 func (b *fixture) mustBuild(git *pb.GitContext, job *pb.DockerJob, says ...string) *pb.Outcome {
 	b.Helper()
-	o, said := b.run(git, job)
+	o, output := b.run(git, job)
 	if o.Kind != pb.OutcomeKind_OUTCOME_SUCCEEDED {
 		b.Errorf("%v", o)
 	}
 	for _, part := range says {
-		if !strings.Contains(said, part) {
-			b.Errorf("the log does not say %q:\n%s", part, said)
+		if !strings.Contains(output, part) {
+			b.Errorf("the log does not say %q:\n%s", part, output)
 		}
 	}
 	return o
@@ -477,9 +477,9 @@ func (b *fixture) mustBuild(git *pb.GitContext, job *pb.DockerJob, says ...strin
 // mustFail runs a job that must fail through its own fault.
 func (b *fixture) mustFail(git *pb.GitContext, job *pb.DockerJob, says string) *pb.Outcome {
 	b.Helper()
-	o, said := b.run(git, job)
+	o, output := b.run(git, job)
 	if o.Kind != pb.OutcomeKind_OUTCOME_FAILED || !strings.Contains(o.Message, says) {
-		b.Errorf("%v, want %q\n%s", o, says, said)
+		b.Errorf("%v, want %q\n%s", o, says, output)
 	}
 	return o
 }

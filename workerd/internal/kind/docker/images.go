@@ -22,11 +22,11 @@ func (p *Program) removeLeftoverImages(ctx context.Context, dir string) (err err
 	if p.mark, err = workerMarkPrefix(dir); err != nil {
 		return err
 	}
-	var said strings.Builder
-	if _, err := p.runDocker(ctx, p.answerTimeout, &said, "image", "ls", "--format", "{{.Tag}}", imageRepository); err != nil {
+	var output strings.Builder
+	if _, err := p.runDocker(ctx, p.answerTimeout, &output, "image", "ls", "--format", "{{.Tag}}", imageRepository); err != nil {
 		return err
 	}
-	for tag := range strings.FieldsSeq(said.String()) {
+	for tag := range strings.FieldsSeq(output.String()) {
 		if !strings.HasPrefix(tag, p.mark) {
 			continue
 		}
@@ -44,9 +44,9 @@ func (p *Program) removeLeftoverImage(ctx context.Context, image string) error {
 	if err != nil {
 		return err
 	}
-	said, ok, err := p.queryDocker(ctx, slices.Concat([]string{"rmi", "--force"}, lent, []string{image})...)
+	output, ok, err := p.queryDocker(ctx, slices.Concat([]string{"rmi", "--force"}, lent, []string{image})...)
 	if err == nil && !ok {
-		err = errors.New(said)
+		err = errors.New(output)
 	}
 	return err
 }

@@ -172,15 +172,15 @@ func testNoCacheAndPull(b *fixture) {
 	}
 	b.registry.publishVersion(b, repository, "two")
 	job.NoCache = false
-	if o, said := b.runSpec(job, &pb.JobSpec{Pull: true}); !strings.Contains(said, "on two run") ||
+	if o, output := b.runSpec(job, &pb.JobSpec{Pull: true}); !strings.Contains(output, "on two run") ||
 		!strings.HasSuffix(o.Message, b.registry.digest(b, repository)) {
-		b.Errorf("%v\n%s", o, said)
+		b.Errorf("%v\n%s", o, output)
 	}
 }
 
 func testSharedMemory(b *fixture) {
-	if o, said := b.runSpec(inlineJob("FROM busybox\nRUN df -k /dev/shm\n"), &pb.JobSpec{ShmBytes: 200 << 20}); !strings.Contains(said, " 204800 ") {
-		b.Errorf("%v\n%s", o, said)
+	if o, output := b.runSpec(inlineJob("FROM busybox\nRUN df -k /dev/shm\n"), &pb.JobSpec{ShmBytes: 200 << 20}); !strings.Contains(output, " 204800 ") {
+		b.Errorf("%v\n%s", o, output)
 	}
 }
 
@@ -197,16 +197,16 @@ func testSeveralPushes(b *fixture) {
 	job := inlineJob("FROM scratch\nCOPY Dockerfile /twice\n")
 	host := b.registry.host + "/"
 	job.Push, job.MorePushes = host+"app/twice:1.4", []string{host + "app/twice:latest", host + "other:1"}
-	if o, said := b.run(nil, job); said != "" || !strings.Contains(o.Message, "does not allow pushes to "+host+"other") {
-		b.Errorf("%v\n%s", o, said)
+	if o, output := b.run(nil, job); output != "" || !strings.Contains(o.Message, "does not allow pushes to "+host+"other") {
+		b.Errorf("%v\n%s", o, output)
 	}
 	job.MorePushes[1] = host + "app/thrice:1"
-	o, said := b.run(nil, job)
+	o, output := b.run(nil, job)
 	var want []string
 	for _, name := range []string{"app/twice:1.4", "app/twice:latest", "app/thrice:1"} {
 		want = append(want, host+name+"@"+b.registry.digest(b, name))
-		if !strings.Contains(said, "\nPushed "+want[len(want)-1]+"\n") {
-			b.Errorf("the log does not report %s:\n%s", name, said)
+		if !strings.Contains(output, "\nPushed "+want[len(want)-1]+"\n") {
+			b.Errorf("the log does not report %s:\n%s", name, output)
 		}
 	}
 	if o.Output != strings.Join(want, "\n") {

@@ -74,8 +74,8 @@ func testEngineRestart(b *fixture, d daemon, squash ...bool) {
 		b.Errorf("afterwards not ready because of %q", why)
 	}
 	for _, out := range logs {
-		if said := out.text.String(); !strings.Contains(said, "; trying again in ") || !strings.Contains(said, "\nended\n") {
-			b.Errorf("the log is\n%s", said)
+		if output := out.text.String(); !strings.Contains(output, "; trying again in ") || !strings.Contains(output, "\nended\n") {
+			b.Errorf("the log is\n%s", output)
 		}
 	}
 }
@@ -218,7 +218,7 @@ func testBusyLayers(b *fixture) {
 		}
 	}
 	const words = "x: failed to copy: httpReadSeeker: failed open: 503 Service Unavailable"
-	if o, said := b.run(nil, inlineJob("FROM busybox\nRUN echo "+words+"; exit 3\n")); o.ExitCode != 3 || strings.Contains(said, "trying again") {
-		b.Errorf("%v\n%s", o, said)
+	if o, output := b.run(nil, inlineJob("FROM busybox\nRUN echo "+words+"; exit 3\n")); o.ExitCode != 3 || strings.Contains(output, "trying again") {
+		b.Errorf("%v\n%s", o, output)
 	}
 }

@@ -131,15 +131,15 @@ func (p *Program) findBuildKit(ctx context.Context) error {
 		p.buildkit = m >= 19 // earlier versions do not print which step they switch away from
 		return nil
 	}
-	said, ok, err := p.queryDocker(ctx, "info", "--format", `{{range .ClientInfo.Plugins}}{{if and (eq .Name "buildx") (not .Err)}}{{.Path}}{{end}}{{end}}`)
+	output, ok, err := p.queryDocker(ctx, "info", "--format", `{{range .ClientInfo.Plugins}}{{if and (eq .Name "buildx") (not .Err)}}{{.Path}}{{end}}{{end}}`)
 	if err == nil && !ok { // treating this as "no plugin" would send all builds to the classic builder
-		err = fmt.Errorf("ask docker for its plugins: %s", said)
+		err = fmt.Errorf("ask docker for its plugins: %s", output)
 	}
-	if err != nil || !filepath.IsAbs(said) {
+	if err != nil || !filepath.IsAbs(output) {
 		return err
 	}
 	p.buildkit = true
-	p.buildx = said
+	p.buildx = output
 	var help strings.Builder
 	_, err = p.runDocker(ctx, p.answerTimeout, &help, "buildx", "build", "--help")
 	p.rawjson = strings.Contains(help.String(), "rawjson")
@@ -176,11 +176,11 @@ func majorVersion(version string) int {
 const dockerService = "Docker's daemon"
 
 // queryDocker runs a short docker command and returns the last line of its output.
-func (p *Program) queryDocker(ctx context.Context, args ...string) (said string, ok bool, err error) {
+func (p *Program) queryDocker(ctx context.Context, args ...string) (output string, ok bool, err error) {
 	return p.queryDockerWithin(ctx, p.answerTimeout, args...)
 }
 
-func (p *Program) queryDockerWithin(ctx context.Context, limit time.Duration, args ...string) (said string, ok bool, err error) {
+func (p *Program) queryDockerWithin(ctx context.Context, limit time.Duration, args ...string) (output string, ok bool, err error) {
 	out := newOutputTail()
 	ok, err = p.runDocker(ctx, limit, out, args...)
 	return out.LastLine(), ok, err
@@ -214,9 +214,9 @@ func (p *Program) dockerEnv(more ...string) []string {
 // Ping implements Engine.
 func (p *Program) Ping(ctx context.Context) error {
 	return pingWithTimeout(ctx, dockerService, func(ctx context.Context) error {
-		said, ok, err := p.queryDocker(ctx, "version", "--format", "{{.Server.Version}}")
+		output, ok, err := p.queryDocker(ctx, "version", "--format", "{{.Server.Version}}")
 		if err == nil && !ok {
-			err = errors.New(said)
+			err = errors.New(output)
 		}
 		return err
 	})
@@ -224,24 +224,24 @@ func (p *Program) Ping(ctx context.Context) error {
 
 // runOrFail runs docker with the build's own configuration, and returns a *jobfault.Failure if docker fails. It
 // writes the output to out, and returns its tail.
-func (p *Program) runOrFail(ctx context.Context, r Request, modern bool, out io.Writer, args ...string) (said *tail.Writer, err error) {
-	said = newOutputTail()
-	heard := mask.New(said, r.MaskedValues...) // masked first, because a truncated value would not be recognised later
+func (p *Program) runOrFail(ctx context.Context, r Request, modern bool, out io.Writer, args ...string) (output *tail.Writer, err error) {
+	output = newOutputTail()
+	heard := mask.New(output, r.MaskedValues...) // masked first, because a truncated value would not be recognised later
 	ok, err := p.runWithBuildConfig(ctx, r, modern, io.MultiWriter(out, heard), args...)
 	_ = heard.Flush() // writes to a tail.Writer never fail
 	if err != nil || ok {
-		return said, err
+		return output, err
 	}
-	return said, &jobfault.Failure{Text: oneLine(said.LastLine())}
+	return output, &jobfault.Failure{Text: oneLine(output.LastLine())}
 }
 
 // runShortOrFail is runOrFail for a command that neither builds nor transfers an image.
-func (p *Program) runShortOrFail(ctx context.Context, r Request, out io.Writer, args ...string) (said *tail.Writer, err error) {
+func (p *Program) runShortOrFail(ctx context.Context, r Request, out io.Writer, args ...string) (output *tail.Writer, err error) {
 	err = outage.CallWithin(ctx, dockerService, p.answerTimeout, func(ctx context.Context) (err error) {
-		said, err = p.runOrFail(ctx, r, false, out, args...)
+		output, err = p.runOrFail(ctx, r, false, out, args...)
 		return err
 	})
-	return said, err
+	return output, err
 }
 
 // runWithBuildConfig runs docker with the build's own configuration, and reports whether it has succeeded.
@@ -296,16 +296,16 @@ func (p *Program) Push(ctx context.Context, r Request, to string, out io.Writer)
 
 // pushName pushes the image that has a name in the daemon, and returns its digest.
 func (p *Program) pushName(ctx context.Context, r Request, to string, out io.Writer) (string, error) {
-	said, err := p.runOrFail(ctx, r, false, out, "push", to)
+	output, err := p.runOrFail(ctx, r, false, out, "push", to)
 	if _, ok := errors.AsType[*jobfault.Failure](err); ok {
-		return "", classifyPushError(said, to)
+		return "", classifyPushError(output, to)
 	}
 	if err != nil {
 		return "", err
 	}
-	m := pushedDigest.FindStringSubmatch(said.String())
+	m := pushedDigest.FindStringSubmatch(output.String())
 	if m == nil {
-		return "", fmt.Errorf("read docker's output of the push: it has no digest: %s", said.LastLine())
+		return "", fmt.Errorf("read docker's output of the push: it has no digest: %s", output.LastLine())
 	}
 	return m[1], nil
 }

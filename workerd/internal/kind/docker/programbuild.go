@@ -184,7 +184,7 @@ func (p *Program) buildClassic(ctx context.Context, r Request, found *baseImageS
 	}
 	defer p.classicBuilds.Release(1)
 	args := p.buildArguments(r)
-	if alone, err := p.classic.claimCache(r.CacheScope); err != nil {
+	if alone, err := p.classic.admitToCache(r.CacheScope); err != nil {
 		return err
 	} else if !alone && !r.Job.GetNoCache() {
 		args = slices.Insert(args, 1, "--no-cache")
@@ -200,7 +200,7 @@ func (p *Program) buildClassic(ctx context.Context, r Request, found *baseImageS
 			return err
 		}
 	}
-	said, err := p.runOrFail(ctx, r, false, io.MultiWriter(out, found), args...)
+	output, err := p.runOrFail(ctx, r, false, io.MultiWriter(out, found), args...)
 	logRunningSteps(ctx, out, found.step)
 	if err == nil {
 		return cmp.Or(p.checkClassicBases(ctx, found), p.checkPlatform(ctx, r))
@@ -208,10 +208,10 @@ func (p *Program) buildClassic(ctx context.Context, r Request, found *baseImageS
 	if _, ok := errors.AsType[*jobfault.Failure](err); !ok {
 		return err
 	}
-	if reason := said.LastLine(); found.from != "" || !disconnectPattern.MatchString(reason) {
+	if reason := output.LastLine(); found.from != "" || !disconnectPattern.MatchString(reason) {
 		return classifyError(reason, found.from)
 	}
-	return &TransientError{Text: "docker ended early: " + said.LastLine()}
+	return &TransientError{Text: "docker ended early: " + output.LastLine()}
 }
 
 // errBaseNeedsBuildKit means that the classic builder may have built the image wrongly, so the
@@ -226,11 +226,11 @@ func (p *Program) checkClassicBases(ctx context.Context, found *baseImageScanner
 		return nil
 	}
 	for _, image := range found.local {
-		said, ok, err := p.queryDocker(ctx, "image", "inspect", "--format", "{{len .Config.Volumes}} {{len .Config.OnBuild}}", "--", image.id)
+		output, ok, err := p.queryDocker(ctx, "image", "inspect", "--format", "{{len .Config.Volumes}} {{len .Config.OnBuild}}", "--", image.id)
 		if err != nil {
 			return err
 		}
-		if !ok || said != "0 0" {
+		if !ok || output != "0 0" {
 			return errBaseNeedsBuildKit
 		}
 	}
@@ -308,12 +308,12 @@ func (p *Program) checkPlatform(ctx context.Context, r Request) error {
 	if !ok {
 		return nil
 	}
-	said, err := p.runShortOrFail(ctx, r, io.Discard, "image", "inspect", "--format", "{{.Os}}/{{.Architecture}}", p.imageName(r))
+	output, err := p.runShortOrFail(ctx, r, io.Discard, "image", "inspect", "--format", "{{.Os}}/{{.Architecture}}", p.imageName(r))
 	if err != nil {
 		return err
 	}
 	arch, _, _ := strings.Cut(rest, "/")
-	if built := said.LastLine(); built != system+"/"+cmp.Or(architectures[arch], arch) {
+	if built := output.LastLine(); built != system+"/"+cmp.Or(architectures[arch], arch) {
 		return jobfault.Failed("Docker's classic builder has built an image for %s instead of %s: "+
 			"base the last stage on an image for that platform, or build with BuildKit", built, r.Job.GetPlatform())
 	}

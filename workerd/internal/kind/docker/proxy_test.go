@@ -99,17 +99,17 @@ func (s *tokenService) publishBehind(host string) string {
 // checkWays runs a job, and checks how it ends and in which order it has changed its way. It returns the log.
 func (b *fixture) checkWays(job *pb.DockerJob, want pb.OutcomeKind, changes ...string) string {
 	b.Helper()
-	o, said := b.run(nil, job)
+	o, output := b.run(nil, job)
 	var got []string
-	for line := range strings.Lines(said) {
+	for line := range strings.Lines(output) {
 		if _, way, ok := strings.Cut(line, "; fetching the token "); ok {
 			got = append(got, strings.TrimSuffix(way, " the proxy\n"))
 		}
 	}
-	if o.Kind != want || fmt.Sprint(got) != fmt.Sprint(changes) || strings.Contains(said+o.Message, "hunter2") || strings.Contains(said, "trying again") {
-		b.Errorf("%v after the changes %v, want %v after %v:\n%s", o, got, want, changes, said)
+	if o.Kind != want || fmt.Sprint(got) != fmt.Sprint(changes) || strings.Contains(output+o.Message, "hunter2") || strings.Contains(output, "trying again") {
+		b.Errorf("%v after the changes %v, want %v after %v:\n%s", o, got, want, changes, output)
 	}
-	return said
+	return output
 }
 
 func testTokensBehindProxy(b *fixture) {
@@ -120,8 +120,8 @@ func testTokensBehindProxy(b *fixture) {
 	job := inlineJob("FROM " + tokens.publishBehind(farHost) + "\nARG HTTPS_PROXY\nARG https_proxy\nARG SSL_CERT_FILE\n" +
 		"RUN --mount=type=secret,id=HTTPS_PROXY env; cat /run/secrets/*; echo has-$((1))-run\n")
 	job.BuildArgs = []*pb.EnvVar{{Name: "HTTPS_PROXY"}, {Name: "SSL_CERT_FILE"}}
-	if said := b.checkWays(job, succeeded); !strings.Contains(said, "has-1-run") || strings.Contains(said, proxy.Address) || strings.Contains(said, ".pem") {
-		b.Errorf("the step has seen the worker's variables:\n%s", said)
+	if output := b.checkWays(job, succeeded); !strings.Contains(output, "has-1-run") || strings.Contains(output, proxy.Address) || strings.Contains(output, ".pem") {
+		b.Errorf("the step has seen the worker's variables:\n%s", output)
 	}
 
 	// A refusal through the proxy stands, unless the try without it gets a token.
@@ -195,8 +195,8 @@ func testPushTooLarge(b *fixture) {
 	})()
 	job := inlineJob(fmt.Sprintf("FROM busybox AS noise\nRUN head -c %d /dev/urandom >/noise\nFROM scratch\nCOPY --from=noise /noise /\n", 2*fetchtest.MaxUpload))
 	job.Push = b.registry.host + "/app/large:1"
-	o, said := b.run(nil, job)
-	if o.Kind != pb.OutcomeKind_OUTCOME_FAILED || !strings.Contains(o.Message, "413 Request Entity Too Large") || strings.Contains(said, "trying again") {
-		b.Errorf("%v\n%s", o, said)
+	o, output := b.run(nil, job)
+	if o.Kind != pb.OutcomeKind_OUTCOME_FAILED || !strings.Contains(o.Message, "413 Request Entity Too Large") || strings.Contains(output, "trying again") {
+		b.Errorf("%v\n%s", o, output)
 	}
 }

@@ -73,9 +73,9 @@ func (p *Program) runPrune(ctx context.Context, unused time.Duration, args ...st
 	if unused > 0 {
 		args = append(args, "--filter", "until="+unused.String())
 	}
-	said, ok, err := p.queryDockerWithin(ctx, cacheTimeout, args...)
+	output, ok, err := p.queryDockerWithin(ctx, cacheTimeout, args...)
 	if err == nil && !ok {
-		err = fmt.Errorf("docker %s prune: %s", args[0], said)
+		err = fmt.Errorf("docker %s prune: %s", args[0], output)
 	}
 	if err != nil {
 		return fmt.Errorf("prune Docker's cache: %w", err)

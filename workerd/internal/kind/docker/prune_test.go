@@ -162,8 +162,8 @@ func testPruneDuringClassicBuild(b *fixture) {
 		if err := b.executor.Prune(b.Context(), 0, nil); err != nil {
 			b.Error(err)
 		}
-		if said, err := exec.Command("sh", "-c", "docker kill --signal USR1 $(docker ps --quiet)").CombinedOutput(); err != nil {
-			b.Errorf("end the step: %v: %s", err, said)
+		if output, err := exec.Command("sh", "-c", "docker kill --signal USR1 $(docker ps --quiet)").CombinedOutput(); err != nil {
+			b.Errorf("end the step: %v: %s", err, output)
 		}
 	}}
 	o, err := b.executor.Run(b.Context(), b.task(nil, job), out)

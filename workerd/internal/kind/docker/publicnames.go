@@ -155,14 +155,14 @@ const shortIDLength = 12
 
 // lendName gives a request's image a full name. The caller holds the name's lock.
 func (p *Program) lendName(ctx context.Context, r Request, full string) error {
-	said, err := p.runShortOrFail(ctx, r, io.Discard, "image", "inspect", "--format", "{{.Id}}", p.imageName(r))
+	output, err := p.runShortOrFail(ctx, r, io.Discard, "image", "inspect", "--format", "{{.Id}}", p.imageName(r))
 	if err != nil {
 		return err
 	}
 	if _, err := p.runShortOrFail(ctx, r, io.Discard, "tag", p.imageName(r), p.receiptFor(full)); err != nil {
 		return err
 	}
-	id := strings.TrimPrefix(said.LastLine(), "sha256:")
+	id := strings.TrimPrefix(output.LastLine(), "sha256:")
 	p.lent.addName(full, id[:min(len(id), shortIDLength)])
 	_, err = p.runShortOrFail(ctx, r, io.Discard, "tag", p.imageName(r), full)
 	return err
@@ -183,12 +183,12 @@ func (p *Program) takeNameBack(ctx context.Context, r Request, full string) erro
 
 // findLeftoverName returns the temporary tag for which a leftover image is the receipt, if there is one.
 func (p *Program) findLeftoverName(ctx context.Context, leftover string) ([]string, error) {
-	var said strings.Builder
-	ok, err := p.runDocker(ctx, p.answerTimeout, &said, "image", "inspect", "--format", `{{range .RepoTags}}{{.}} {{end}}`, leftover)
+	var output strings.Builder
+	ok, err := p.runDocker(ctx, p.answerTimeout, &output, "image", "inspect", "--format", `{{range .RepoTags}}{{.}} {{end}}`, leftover)
 	if err == nil && !ok {
-		err = errors.New(oneLine(said.String()))
+		err = errors.New(oneLine(output.String()))
 	}
-	for image := range strings.FieldsSeq(said.String()) {
+	for image := range strings.FieldsSeq(output.String()) {
 		if p.receiptFor(fullName(image)) == leftover {
 			return []string{image}, err
 		}

@@ -20,9 +20,9 @@ var (
 )
 
 // classifyPushError decides from the end of docker's output whether the job is to blame for a failed push.
-func classifyPushError(said *tail.Writer, to string) error {
+func classifyPushError(output *tail.Writer, to string) error {
 	var lines []string
-	for line := range strings.Lines(said.String()) {
+	for line := range strings.Lines(output.String()) {
 		if lines = append(lines, line); pushProgressPattern.MatchString(line) {
 			lines = nil
 		}
@@ -36,5 +36,5 @@ func classifyPushError(said *tail.Writer, to string) error {
 		// Even a 404 is not final, since it may only mean that the registry is restarting.
 		return &TransientError{Text: "push " + to + ": " + page[1] + page[2], Remote: to}
 	}
-	return classifyError("push "+to+": "+said.LastLine(), to)
+	return classifyError("push "+to+": "+output.LastLine(), to)
 }

@@ -79,9 +79,9 @@ func (p *Program) removeListedRecords(ctx context.Context, r Request, noted []st
 // sweepRecords makes Docker 26 delete the files of removed records. Docker does that only when it prunes,
 // so this prunes cache entries that were unused for ten years.
 func (p *Program) sweepRecords(ctx context.Context) error {
-	said, ok, err := p.queryDocker(ctx, "builder", "prune", "--force", "--filter", "until=87600h")
+	output, ok, err := p.queryDocker(ctx, "builder", "prune", "--force", "--filter", "until=87600h")
 	if err == nil && !ok {
-		err = errors.New(said)
+		err = errors.New(output)
 	}
 	if err != nil {
 		return fmt.Errorf("remove the files of Docker's records of a build: %w", err)
@@ -95,11 +95,11 @@ func (p *Program) removeRecord(ctx context.Context, r Request, ref string, stopp
 	ending, cancel := context.WithTimeout(ctx, historyTimeout)
 	defer cancel()
 	return retryWhileBuildEnds(ending, func() (bool, error) {
-		said, err := p.runShortOrFail(ctx, r, io.Discard, "buildx", "history", "rm", ref)
+		output, err := p.runShortOrFail(ctx, r, io.Discard, "buildx", "history", "rm", ref)
 		switch {
 		case err == nil:
 			return false, nil
-		case strings.Contains(said.LastLine(), "not found"):
+		case strings.Contains(output.LastLine(), "not found"):
 			return stopped, nil
 		}
 		return false, fmt.Errorf("remove Docker's record of a build: %w", err)

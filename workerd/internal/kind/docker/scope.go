@@ -120,9 +120,9 @@ type classicScope struct {
 // severalScopes is the file's content after builds of more than one scope.
 const severalScopes = "several"
 
-// claimCache records a build for a scope, and reports whether all results here belong to that scope, so
+// admitToCache records a build for a scope, and reports whether all results here belong to that scope, so
 // that the cache may be used. A build without a scope leaves no results.
-func (c *classicScope) claimCache(scope string) (bool, error) {
+func (c *classicScope) admitToCache(scope string) (bool, error) {
 	if scope == "" {
 		return true, nil
 	}

@@ -64,10 +64,10 @@ func testCacheScopes(b *fixture) {
 func testPushRevealsNothing(b *fixture) {
 	job := inlineJob("FROM busybox\nCOPY Dockerfile /\nRUN --mount=type=cache,target=/c grep -o 'cache-.*' /etc/hosts; echo discreet >/what\n")
 	job.Push, job.NoCache = b.registry.host+"/app/discreet:1", true
-	o, said := b.run(nil, job)
-	scope := regexp.MustCompile(`\ncache-([0-9a-f]{32})\n`).FindStringSubmatch(said)
+	o, output := b.run(nil, job)
+	scope := regexp.MustCompile(`\ncache-([0-9a-f]{32})\n`).FindStringSubmatch(output)
 	if o.Kind != pb.OutcomeKind_OUTCOME_SUCCEEDED || scope == nil {
-		b.Fatalf("%v\n%s", o, said)
+		b.Fatalf("%v\n%s", o, output)
 	}
 	for release, prefix := range map[string]string{"0.5.0": "", "0.6.0": "secret scope\n"} {
 		earlier := hmac.New(sha256.New, b.config.CacheKey)
@@ -132,8 +132,8 @@ func testClassicScopes(b *fixture) {
 	b.mustBuild(nil, job, "\nclassic scopes\n")
 	b.mustBuild(nil, job, cached)
 	for _, client := range []*fixture{b.withScope("client/two"), b} {
-		if _, said := client.run(nil, job); strings.Contains(said, cached) {
-			b.Errorf("with results of two clients:\n%s", said)
+		if _, output := client.run(nil, job); strings.Contains(output, cached) {
+			b.Errorf("with results of two clients:\n%s", output)
 		}
 	}
 }

@@ -38,23 +38,23 @@ func testSecrets(b *fixture) {
 		}
 		return outcome, out.String()
 	}
-	o, said := run(map[string][]byte{"token": []byte(token)})
-	if o.Kind != pb.OutcomeKind_OUTCOME_SUCCEEDED || !strings.Contains(said, "13\n") {
-		b.Errorf("a step with a secret: %v\n%s", o, said)
+	o, output := run(map[string][]byte{"token": []byte(token)})
+	if o.Kind != pb.OutcomeKind_OUTCOME_SUCCEEDED || !strings.Contains(output, "13\n") {
+		b.Errorf("a step with a secret: %v\n%s", o, output)
 	}
 	job.Push = b.registry.host + "/app/private/web:v1" // refuses everybody but the robot
-	o, said = run(map[string][]byte{"token": []byte(token)})
+	o, output = run(map[string][]byte{"token": []byte(token)})
 	if o.Kind != pb.OutcomeKind_OUTCOME_FAILED || !strings.Contains(o.Message, "--secret docker-config:FILE") {
-		b.Errorf("a push without credentials: %v\n%s", o, said)
+		b.Errorf("a push without credentials: %v\n%s", o, output)
 	}
 	stored := `{"credsStore":"desktop","auths":{"other.example.org":{"username":"robot","password":"hunter2-elsewhere"}}}`
-	o, said = run(map[string][]byte{"token": []byte(token), logins.Secret: []byte(stored)})
+	o, output = run(map[string][]byte{"token": []byte(token), logins.Secret: []byte(stored)})
 	if !strings.Contains(o.Message, `credential store "desktop"`) {
-		b.Errorf("a push with credentials in a store: %v\n%s", o, said)
+		b.Errorf("a push with credentials in a store: %v\n%s", o, output)
 	}
-	o, said = run(map[string][]byte{"token": []byte(token), logins.Secret: config})
+	o, output = run(map[string][]byte{"token": []byte(token), logins.Secret: config})
 	if o.Kind != pb.OutcomeKind_OUTCOME_SUCCEEDED || !strings.Contains(o.Output, "/app/private/web@sha256:") {
-		b.Errorf("a push with credentials: %v\n%s", o, said)
+		b.Errorf("a push with credentials: %v\n%s", o, output)
 	}
 	// The worker's passed variables are available without the job naming them.
 	job = inlineJob("FROM busybox\nRUN --mount=type=secret,id=PASSED cat /run/secrets/PASSED\n")
@@ -97,15 +97,15 @@ COPY --from=two /two /
 	if err != nil || o.Kind != pb.OutcomeKind_OUTCOME_SUCCEEDED {
 		b.Fatalf("%v, %v\n%s", o, err, out.String())
 	}
-	said := out.String()
+	output := out.String()
 	for _, piece := range []string{token[:9], token[9:]} {
-		if strings.Contains(said, piece) {
+		if strings.Contains(output, piece) {
 			b.Errorf("%q is shown", piece)
 		}
 	}
-	begun, rest, ok := strings.Cut(said, "first\nit is ")
-	if !ok || strings.Contains(begun, "***") || !strings.Contains(said, "\naside 20\n") || !strings.Contains(rest, "*** or so\n") {
-		b.Errorf("the log is\n%s", said)
+	begun, rest, ok := strings.Cut(output, "first\nit is ")
+	if !ok || strings.Contains(begun, "***") || !strings.Contains(output, "\naside 20\n") || !strings.Contains(rest, "*** or so\n") {
+		b.Errorf("the log is\n%s", output)
 	}
 }
 

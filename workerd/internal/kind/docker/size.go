@@ -14,10 +14,10 @@ import (
 
 // Shrink prunes the engine's cache while it is larger than a limit, least recently used entries first. It
 // keeps the entries that running builds use.
-func (e *Executor) Shrink(ctx context.Context, most int64) error {
+func (e *Executor) Shrink(ctx context.Context, maxBytes int64) error {
 	for unused := 7 * 24 * time.Hour; ; unused /= 4 {
 		size, err := e.cfg.Engine.Size(ctx)
-		if err != nil || size <= most {
+		if err != nil || size <= maxBytes {
 			return err
 		}
 		if unused < time.Minute {
@@ -34,27 +34,27 @@ var totalSize = lazyregexp.New(`Total:\s+(\S+)\s*$`)
 
 // Size implements Engine.
 func (b *BuildKit) Size(ctx context.Context) (int64, error) {
-	said, err := b.runBuildctlWithin(ctx, cacheTimeout, "du")
+	output, err := b.runBuildctlWithin(ctx, cacheTimeout, "du")
 	if err != nil {
 		return 0, fmt.Errorf("ask for the size of BuildKit's cache: %w", err)
 	}
-	m := totalSize.FindStringSubmatch(said)
+	m := totalSize.FindStringSubmatch(output)
 	if m == nil {
-		return 0, fmt.Errorf("ask for the size of BuildKit's cache: buildctl du printed no total: %s", oneLine(said))
+		return 0, fmt.Errorf("ask for the size of BuildKit's cache: buildctl du printed no total: %s", oneLine(output))
 	}
 	return parseHumanSize(m[1])
 }
 
 // Size implements Engine. It does not count images, because others may use them.
 func (p *Program) Size(ctx context.Context) (int64, error) {
-	said, ok, err := p.queryDockerWithin(ctx, cacheTimeout, "system", "df", "--format", `{{if eq .Type "Build Cache"}}{{.Size}}{{end}}`)
+	output, ok, err := p.queryDockerWithin(ctx, cacheTimeout, "system", "df", "--format", `{{if eq .Type "Build Cache"}}{{.Size}}{{end}}`)
 	if err == nil && !ok {
-		err = fmt.Errorf("docker system df: %s", said)
+		err = fmt.Errorf("docker system df: %s", output)
 	}
 	if err != nil {
 		return 0, fmt.Errorf("ask for the size of Docker's cache: %w", err)
 	}
-	return parseHumanSize(said)
+	return parseHumanSize(output)
 }
 
 // parseHumanSize parses a size as engines print it, such as 1.2GB.

@@ -105,8 +105,8 @@ func TestStoredImageNeedsTheJobsOwnAccess(t *testing.T) {
 	b.mustFail(as("all-but-"+manifest.Layers[len(manifest.Layers)-1].Digest.Hex), "denied access")
 	manifestReads.Store(0)
 	for _, user := range []string{"ann", "bob", "bob"} {
-		if _, said := b.build(as(user)); strings.Contains(said, "saved as") {
-			t.Errorf("%s does not share the results:\n%s", user, said)
+		if _, output := b.build(as(user)); strings.Contains(output, "saved as") {
+			t.Errorf("%s does not share the results:\n%s", user, output)
 		}
 	}
 	if n := manifestReads.Load(); n != 1 {
@@ -115,8 +115,8 @@ func TestStoredImageNeedsTheJobsOwnAccess(t *testing.T) {
 
 	push("new secret\n")
 	oldDigest.Store(regexp.MustCompile(`sha256:\w+`).FindString(first))
-	if _, said := b.build(as("carl")); !strings.Contains(said, "new secret") || strings.Contains(said, "old secret") {
-		t.Errorf("after the old image was deleted, the log is\n%s", said)
+	if _, output := b.build(as("carl")); !strings.Contains(output, "new secret") || strings.Contains(output, "old secret") {
+		t.Errorf("after the old image was deleted, the log is\n%s", output)
 	}
 }
 

@@ -20,8 +20,8 @@ import (
 func TestHintsFitTheFailure(t *testing.T) {
 	enginetest.NeedUserNamespaces(t)
 	b := newFixture(t, container.Limits{})
-	if _, said := b.run(shell("echo chown: Invalid argument; false")); strings.Contains(said, "[") {
-		t.Errorf("without isolation, the log is\n%s", said)
+	if _, output := b.run(shell("echo chown: Invalid argument; false")); strings.Contains(output, "[") {
+		t.Errorf("without isolation, the log is\n%s", output)
 	}
 	b.publishService("tools", v1.Config{}, enginetest.HostPrograms(t, testenv.Need(t, "setarch", "util-linux"))...)
 	b.reopenEngine(linux.Config{Protections: runc.Protections{UserNamespace: true, Seccomp: true, ForbidNesting: true}})
@@ -36,9 +36,9 @@ func TestHintsFitTheFailure(t *testing.T) {
 	} {
 		job := shell(script)
 		job.Image = "tools"
-		_, said := b.run(job)
-		if hints := strings.Count("\n"+said, "\n["); hints != min(len(want), 1) || !strings.Contains(said, want) {
-			t.Errorf("%s: the log is\n%s\nwant a hint with %q", script, said, want)
+		_, output := b.run(job)
+		if hints := strings.Count("\n"+output, "\n["); hints != min(len(want), 1) || !strings.Contains(output, want) {
+			t.Errorf("%s: the log is\n%s\nwant a hint with %q", script, output, want)
 		}
 	}
 

@@ -140,7 +140,7 @@ func (e *Executor) runInContainer(ctx context.Context, a *jobdir.Attempt, own *l
 	if err != nil {
 		return nil, err
 	}
-	if !a.IsBorrower() {
+	if !a.SharesDirectory() {
 		if err := serviceNet.awaitServices(ctx, cmp.Or(e.cfg.ServiceTimeout, DefaultServiceTimeout)); err != nil {
 			return nil, err
 		}

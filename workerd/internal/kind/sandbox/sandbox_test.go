@@ -100,9 +100,9 @@ func (b *fixture) run(j *pb.SandboxJob) (*pb.Outcome, string) {
 	if err != nil {
 		b.Fatalf("%v\n%s", err, out.String())
 	}
-	_, said, _ := strings.Cut(out.String(), "\n---> ")
-	_, said, _ = strings.Cut(said, "\n")
-	return o, said
+	_, output, _ := strings.Cut(out.String(), "\n---> ")
+	_, output, _ = strings.Cut(output, "\n")
+	return o, output
 }
 
 func TestCommand(t *testing.T) {
@@ -111,12 +111,12 @@ func TestCommand(t *testing.T) {
 		`pwd; id -u; echo "$A,$ORIGIN,$SANDBOX_TEST_PASSED,$HOME,$WEIR_JOB_ID,$WEIR_ATTEMPT,$WEIR_POOL,$WEIR_CHECKOUT"; ls /sys/class/net; touch here /left`)
 	j.Command.Env = []*pb.EnvVar{{Name: "A", Value: "b c"}}
 	for range 2 { // The second job sees nothing of the first.
-		o, said := b.run(j)
+		o, output := b.run(j)
 		if !strings.HasPrefix(o.Message, "based on busybox@sha256:") {
 			t.Errorf("message %q", o.Message)
 		}
-		if o.Kind != pb.OutcomeKind_OUTCOME_SUCCEEDED || said != "/workspace\n0\nb c,busybox,passed,/root,7,2,p,/workspace\nlo\n" {
-			t.Errorf("%v\n%s", o, said)
+		if o.Kind != pb.OutcomeKind_OUTCOME_SUCCEEDED || output != "/workspace\n0\nb c,busybox,passed,/root,7,2,p,/workspace\nlo\n" {
+			t.Errorf("%v\n%s", o, output)
 		}
 		j.Command.Argv[2] = strings.Replace(j.Command.Argv[2], "touch", "ls -A . | wc -l | grep -q 0 && [ ! -e /left ]; touch", 1)
 	}
@@ -126,8 +126,8 @@ func TestCommand(t *testing.T) {
 	// use this thread: the main thread may still be in the namespace of another test's Docker
 	ours, err := os.Readlink("/proc/thread-self/ns/net")
 	testenv.Must(t, err)
-	if _, said := b.run(j); said != ours+"\n" {
-		t.Errorf("it is on the network %q, want the host's, %s", said, ours)
+	if _, output := b.run(j); output != ours+"\n" {
+		t.Errorf("it is on the network %q, want the host's, %s", output, ours)
 	}
 }
 
@@ -141,8 +141,8 @@ func TestVariablePrecedence(t *testing.T) {
 	b.open()
 	j := shell("echo $CI $ORIGIN $LANG $HOME")
 	j.Command.Env = []*pb.EnvVar{{Name: "CI", Value: "job"}}
-	if _, said := b.run(j); said != "job busybox worker /root\n" {
-		t.Errorf("the variables are %s", said)
+	if _, output := b.run(j); output != "job busybox worker /root\n" {
+		t.Errorf("the variables are %s", output)
 	}
 }
 
@@ -151,8 +151,8 @@ func TestNetworkHint(t *testing.T) {
 	for network, hinted := range map[string]bool{"": true, "none": true, "host": false} {
 		j := shell("echo curl: Could not resolve host; false")
 		j.Network = network
-		if _, said := b.run(j); strings.Contains(said, "--network private") != hinted {
-			t.Errorf("network %q: %s", network, said)
+		if _, output := b.run(j); strings.Contains(output, "--network private") != hinted {
+			t.Errorf("network %q: %s", network, output)
 		}
 	}
 }
@@ -162,12 +162,12 @@ func TestFullDisk(t *testing.T) {
 	disktest.Disk(t, 32<<20, func(t *testing.T, dir string) {
 		b := newFixtureIn(t, dir, container.Limits{})
 		for _, file := range []string{"/big", "/workspace/big"} {
-			if o, said := b.run(shell("head -c 64000000 /dev/zero > " + file)); !strings.Contains(o.Message, "exited with code 1; the disk of "+dir) {
-				t.Errorf("%s: %v\n%s", file, o, said)
+			if o, output := b.run(shell("head -c 64000000 /dev/zero > " + file)); !strings.Contains(o.Message, "exited with code 1; the disk of "+dir) {
+				t.Errorf("%s: %v\n%s", file, o, output)
 			}
 		}
-		if o, said := b.run(shell("exit 3")); o.Message != "the program exited with code 3" {
-			t.Errorf("with room: %v\n%s", o, said)
+		if o, output := b.run(shell("exit 3")); o.Message != "the program exited with code 3" {
+			t.Errorf("with room: %v\n%s", o, output)
 		}
 	})
 }
@@ -196,8 +196,8 @@ func TestFailures(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			b := &fixture{T: t, executor: b.executor, dir: b.dir, lease: b.lease + 100}
-			if o, said := b.run(c.job); o.Kind != pb.OutcomeKind_OUTCOME_FAILED || !strings.Contains(o.Message, c.says) || o.ExitCode != c.code {
-				t.Errorf("%v\n%s", o, said)
+			if o, output := b.run(c.job); o.Kind != pb.OutcomeKind_OUTCOME_FAILED || !strings.Contains(o.Message, c.says) || o.ExitCode != c.code {
+				t.Errorf("%v\n%s", o, output)
 			}
 		})
 	}
@@ -206,10 +206,10 @@ func TestFailures(t *testing.T) {
 // A job that survives the killing of one of its processes succeeds, and its log explains the kill.
 func TestKilledProcessIsReported(t *testing.T) {
 	b := newFixture(t, container.Limits{Memory: 64 << 20})
-	o, said := b.run(shell("sh -c 'x=xxxxxxxxxxxxxxxx; while :; do x=$x$x; done'; printf on"))
+	o, output := b.run(shell("sh -c 'x=xxxxxxxxxxxxxxxx; while :; do x=$x$x; done'; printf on"))
 	if o.Kind != pb.OutcomeKind_OUTCOME_SUCCEEDED ||
-		!strings.HasSuffix(said, "on\n[the command succeeded, but one of its processes was killed at the memory limit of 64MiB]\n") {
-		t.Errorf("%v\n%s", o, said)
+		!strings.HasSuffix(output, "on\n[the command succeeded, but one of its processes was killed at the memory limit of 64MiB]\n") {
+		t.Errorf("%v\n%s", o, output)
 	}
 }
 
@@ -302,8 +302,8 @@ func TestPrivateImage(t *testing.T) {
 	b := newFixture(t, container.Limits{})
 	j := shell(`echo "in:$WEIR_SECRETS"; [ ! -e /run/secrets ]`)
 	j.Image = enginetest.ServePrivate(t)
-	if o, said := b.run(j); o.Kind != pb.OutcomeKind_OUTCOME_FAILED || !strings.Contains(o.Message, "give the job (--secret docker-config:FILE)") {
-		t.Errorf("without a login: %v\n%s", o, said)
+	if o, output := b.run(j); o.Kind != pb.OutcomeKind_OUTCOME_FAILED || !strings.Contains(o.Message, "give the job (--secret docker-config:FILE)") {
+		t.Errorf("without a login: %v\n%s", o, output)
 	}
 	task := func(config []byte) executor.Task {
 		task := b.task(j)

@@ -79,7 +79,7 @@ type service struct {
 // in the attempt's directory has ended. The result is valid even after an error.
 func (e *Executor) openServiceNetwork(ctx context.Context, a *jobdir.Attempt, network string, own *logins.Set, out io.Writer) (s *serviceNetwork, err error) {
 	s = &serviceNetwork{log: sidelog.New(out), console: a.Task.Console, checkout: a.Checkout()}
-	if a.IsBorrower() {
+	if a.SharesDirectory() {
 		lent, _ := a.KindState().(*serviceNetwork) // the assertion holds, since an area has only one kind of job
 		s.network = lent.network
 		s.names = lent.names

@@ -43,15 +43,15 @@ func (v version1) Limit(group string, l Limits) error {
 		}
 	}
 	withSwap := v.filePath("memory", group, "memory.memsw.limit_in_bytes") // some kernels do not have it
-	most := int64(0)
+	maxBytes := int64(0)
 	if l.Memory > 0 {
-		most = l.Memory + swapAllowance
+		maxBytes = l.Memory + swapAllowance
 	}
 	return writeSettings(v, []setting{
 		// Lift the limit for memory plus swap first: it must never be lower than the memory limit.
 		{withSwap, "-1", false},
 		{v.filePath("memory", group, "memory.limit_in_bytes"), formatLimit(l.Memory, "-1"), l.Memory > 0},
-		{withSwap, formatLimit(most, "-1"), false}, // otherwise processes above the limit would use swap
+		{withSwap, formatLimit(maxBytes, "-1"), false}, // otherwise processes above the limit would use swap
 		{v.filePath("pids", group, "pids.max"), formatLimit(l.PIDs, "max"), l.PIDs > 0},
 		{v.filePath("cpu", group, "cpu.cfs_period_us"), strconv.Itoa(period), l.CPUs > 0},
 		{v.filePath("cpu", group, "cpu.cfs_quota_us"), formatLimit(int64(l.CPUs*period), "-1"), l.CPUs > 0},

@@ -14,14 +14,14 @@ import (
 
 func TestChildDoesNotInheritTheWorkersScore(t *testing.T) {
 	ordinary := cgrouptest.ProtectWorker(t)
-	var said strings.Builder
+	var output strings.Builder
 	child := exec.Command("cat", "/proc/self/oom_score_adj")
-	child.Stdout = &said
+	child.Stdout = &output
 	testenv.Must(t, oomscore.Start(child))
 	testenv.Must(t, child.Wait())
 	own, err := os.ReadFile("/proc/self/oom_score_adj")
-	if said.String() != fmt.Sprintln(ordinary) || string(own) != "0\n" {
-		t.Errorf("the child has %q, and the worker %q: %v", &said, own, err)
+	if output.String() != fmt.Sprintln(ordinary) || string(own) != "0\n" {
+		t.Errorf("the child has %q, and the worker %q: %v", &output, own, err)
 	}
 }
 

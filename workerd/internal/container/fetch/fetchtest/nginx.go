@@ -77,8 +77,8 @@ func StartNginx(t testing.TB, upstream string) *Nginx {
 	testenv.WaitForSuccess(t, "nginx to listen", func() error {
 		conn, err := net.Dial("tcp", address)
 		if err != nil {
-			said, _ := os.ReadFile(log)
-			return fmt.Errorf("%w\n%s", err, said)
+			output, _ := os.ReadFile(log)
+			return fmt.Errorf("%w\n%s", err, output)
 		}
 		return conn.Close()
 	})

@@ -49,7 +49,7 @@ func (c *cache) linkFreeLayers() (hasLinked bool, _ error) {
 	if err != nil {
 		return false, errors.Join(err, version.Release())
 	}
-	count, admitSteps := c.claimLayersToLink(version.Layers, sizes)
+	count, admitSteps := c.reserveLayersToLink(version.Layers, sizes)
 	defer admitSteps()
 	// Only the files of a directory that was renamed from a lower layer are copied.
 	if count > 1 && (count == len(sizes) || c.hasRoomFor(sumSizes(sizes[:count]).MovedBytes, 0)) {
@@ -61,9 +61,9 @@ func (c *cache) linkFreeLayers() (hasLinked bool, _ error) {
 	return hasLinked, errors.Join(err, version.Release())
 }
 
-// claimLayersToLink returns how many of the newest version's layers to link, and keeps new steps from
+// reserveLayersToLink returns how many of the newest version's layers to link, and keeps new steps from
 // them until admitSteps is called. The caller has acquired that version.
-func (c *cache) claimLayersToLink(layers []string, sizes []layerdiff.Size) (count int, admitSteps func()) {
+func (c *cache) reserveLayersToLink(layers []string, sizes []layerdiff.Size) (count int, admitSteps func()) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	free := 0

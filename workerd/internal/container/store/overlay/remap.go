@@ -78,7 +78,7 @@ func ProbeRemap(scratch string) (err error) {
 	}
 	defer func() { err = errors.Join(err, s.Close()) }()
 	return s.probeMount(func(merged string) error {
-		ids, err := userns.Claim()
+		ids, err := userns.AcquireRange()
 		if err != nil {
 			return err
 		}

@@ -36,7 +36,7 @@ func TestRemapShiftsOwnersAndRestoresThem(t *testing.T) {
 		check(errors.Join(os.WriteFile(filepath.Join(base.Dir(), "file"), nil, 0o600), base.Commit()))
 		draft, err := s.Create("next", "base")
 		check(err)
-		ids, err := userns.Claim()
+		ids, err := userns.AcquireRange()
 		check(err)
 		mapped, restore, err := s.Remap(draft.Dir(), ids)
 		check(err)

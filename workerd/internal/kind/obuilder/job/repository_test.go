@@ -87,11 +87,11 @@ func (p *project) runShell(dir, script string) string {
 	cmd.Dir = filepath.Join(p.root, dir)
 	cmd.Env = append(os.Environ(), "GIT_CONFIG_NOSYSTEM=1", "GIT_CONFIG_GLOBAL=/dev/null", "GIT_AUTHOR_NAME=a",
 		"GIT_AUTHOR_EMAIL=a@b", "GIT_COMMITTER_NAME=a", "GIT_COMMITTER_EMAIL=a@b")
-	var said strings.Builder
-	cmd.Stderr = &said
+	var output strings.Builder
+	cmd.Stderr = &output
 	out, err := cmd.Output()
 	if err != nil {
-		p.t.Fatalf("%s: %v\n%s", script, err, &said)
+		p.t.Fatalf("%s: %v\n%s", script, err, &output)
 	}
 	return strings.TrimSpace(string(out))
 }

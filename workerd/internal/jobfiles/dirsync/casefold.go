@@ -16,11 +16,11 @@ import (
 
 // checkSpelling returns an error if the disk has put one of the written names under a name in other case.
 func checkSpelling(root *os.Root, written []*tree.File) error {
-	twins := newTwinFinder(root)
-	defer twins.disk.Close()
+	finder := newCollisionFinder(root)
+	defer finder.disk.Close()
 	for _, f := range written {
-		if twin := twins.findTwin(f.Name); twin != "" {
-			collision := &bundle.NameError{Names: []string{f.Name}, Twin: twin}
+		if other := finder.findCollidingName(f.Name); other != "" {
+			collision := &bundle.NameError{Names: []string{f.Name}, Twin: other}
 			return fmt.Errorf("%w; rename one of them with git mv, or use --no-write-back", collision)
 		}
 	}
@@ -29,33 +29,33 @@ func checkSpelling(root *os.Root, written []*tree.File) error {
 
 // checkNewDirectory returns an error if the disk would merge an edit's new directory with another.
 func (e *editor) checkNewDirectory(name string) error {
-	twins := newTwinFinder(e.root)
-	defer twins.disk.Close()
-	if twin := twins.findTwin(name); twin != "" {
-		return fmt.Errorf("the worker's disk takes it and %q for the same name; rename or delete one of them", twin)
+	finder := newCollisionFinder(e.root)
+	defer finder.disk.Close()
+	if other := finder.findCollidingName(name); other != "" {
+		return fmt.Errorf("the worker's disk takes it and %q for the same name; rename or delete one of them", other)
 	}
 	return nil
 }
 
-// revealTwinBranch removes the file of the current branch if the disk takes it for that of another
+// revealCollidingBranch removes the file of the current branch if the disk takes it for that of another
 // branch too, as with Main and main. git then finds both in packed-refs, where the client has put them.
-func revealTwinBranch(root *os.Root, prefix string) error {
+func revealCollidingBranch(root *os.Root, prefix string) error {
 	if !ignoresCase(root) {
 		return nil
 	}
 	read := readFromDisk(root)
 	current := readHead(read, prefix)
 	packed, _ := read(prefix + ".git/packed-refs") // without that file there is no twin
-	var isPacked, hasTwin bool
+	var isPacked, hasCollision bool
 	for line := range strings.Lines(string(packed)) {
 		commit, name, _ := strings.Cut(strings.TrimSuffix(line, "\n"), " ")
 		if name == current.branch {
 			isPacked = commit == current.commit
 		} else if strings.EqualFold(name, current.branch) {
-			hasTwin = true
+			hasCollision = true
 		}
 	}
-	if !isPacked || !hasTwin {
+	if !isPacked || !hasCollision {
 		return nil
 	}
 	disk := tree.NewCursor(root)
@@ -76,19 +76,19 @@ func ignoresCase(root *os.Root) bool {
 	return err == nil
 }
 
-type twinFinder struct {
+type collisionFinder struct {
 	disk        *tree.Cursor
 	ignoresCase bool
 	listings    map[string][]string // the sorted names in each directory that was read
 }
 
-func newTwinFinder(root *os.Root) *twinFinder {
-	return &twinFinder{disk: tree.NewCursor(root), ignoresCase: ignoresCase(root), listings: map[string][]string{}}
+func newCollisionFinder(root *os.Root) *collisionFinder {
+	return &collisionFinder{disk: tree.NewCursor(root), ignoresCase: ignoresCase(root), listings: map[string][]string{}}
 }
 
-// findTwin returns the name in other case that the disk has in place of name, or "". Names in .git
+// findCollidingName returns the name in other case that the disk has in place of name, or "". Names in .git
 // have no twins, since they are never written back.
-func (t *twinFinder) findTwin(name string) string {
+func (t *collisionFinder) findCollidingName(name string) string {
 	if !t.ignoresCase || tree.IsInGit(name) {
 		return ""
 	}
@@ -105,7 +105,7 @@ func (t *twinFinder) findTwin(name string) string {
 	return path.Join(parent, listing[i])
 }
 
-func (t *twinFinder) listDirectory(name string) []string {
+func (t *collisionFinder) listDirectory(name string) []string {
 	if listing, ok := t.listings[name]; ok {
 		return listing
 	}
