@@ -31,16 +31,16 @@ func keysOf(c capability.Capability) (keys []seal.Key, err error) {
 	return keys, nil
 }
 
-func (r *keyring) set(keys []seal.Key) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.keys = keys
+func (k *keyring) set(keys []seal.Key) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	k.keys = keys
 }
 
-func (r *keyring) get() []seal.Key {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return r.keys
+func (k *keyring) get() []seal.Key {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	return k.keys
 }
 
 // CacheKey returns a secret from which names of caches are derived. All workers of the pool share
@@ -64,11 +64,11 @@ func keyIDs(keys []seal.Key) []string {
 
 // unsealSecrets decrypts the secrets of a granted job. If they were encrypted for another job, this
 // job must not run, and refused is its outcome.
-func (r *keyring) unsealSecrets(g *pb.Grant, spec *pb.JobSpec) (secrets map[string][]byte, refused *pb.Outcome, err error) {
+func (k *keyring) unsealSecrets(g *pb.Grant, spec *pb.JobSpec) (secrets map[string][]byte, refused *pb.Outcome, err error) {
 	if spec.Sealed == nil {
 		return nil, nil, nil
 	}
-	secrets, err = seal.Open(r.get(), g.Pool, spec, g.Sealed)
+	secrets, err = seal.Open(k.get(), g.Pool, spec, g.Sealed)
 	switch {
 	case errors.Is(err, seal.ErrOtherJob):
 		return nil, executor.Failed("%s", err), nil

@@ -26,9 +26,9 @@ var (
 
 // claimDirectories marks as weir's own the directories in which the worker deletes files. The
 // container engine claims its directories itself.
-func (x *Engines) claimDirectories(env workerd.Env) error {
+func (es *Engines) claimDirectories(env workerd.Env) error {
 	err := cloneLayout.Claim(filepath.Join(env.StateDir, "git"))
-	if err == nil && x.buildsDockerfiles() {
+	if err == nil && es.buildsDockerfiles() {
 		err = stepLogLayout.Claim(filepath.Join(env.StateDir, "docker"))
 	}
 	if err != nil {
@@ -37,13 +37,13 @@ func (x *Engines) claimDirectories(env workerd.Env) error {
 	if err := jobdir.ClaimWorkDir(env.WorkDir); err != nil {
 		return err
 	}
-	return x.lockWorkDir(env.WorkDir)
+	return es.lockWorkDir(env.WorkDir)
 }
 
 // lockWorkDir locks the work directory against a second worker, which would mistake running
 // attempts for leftovers of a crash and delete them. If the file system cannot lock a directory,
 // the worker runs without the lock.
-func (x *Engines) lockWorkDir(path string) error {
+func (es *Engines) lockWorkDir(path string) error {
 	lockable := path
 	if runtime.GOOS == "windows" { // Windows can lock only files, not directories.
 		lockable = filepath.Join(path, owndir.Mark)
@@ -52,7 +52,7 @@ func (x *Engines) lockWorkDir(path string) error {
 	if err != nil {
 		return fmt.Errorf("lock work directory: %w", err)
 	}
-	x.closers = append(x.closers, func() { _ = osfile.UnlockAndClose(dir) }) // nothing was written, so Close cannot lose data
+	es.closers = append(es.closers, func() { _ = osfile.UnlockAndClose(dir) }) // nothing was written, so Close cannot lose data
 	if errors.Is(osfile.TryLockFile(dir), syscall.EWOULDBLOCK) {
 		return fmt.Errorf("another worker is using the work directory %s: give each worker its own --work-dir", path)
 	}
@@ -60,6 +60,6 @@ func (x *Engines) lockWorkDir(path string) error {
 }
 
 // jobDirs returns the settings of the directories of one kind of job.
-func (x *Engines) jobDirs(env workerd.Env, workDir string, log hclog.Logger) jobdir.Settings {
-	return jobdir.Settings{WorkDir: workDir, Source: x.source, JobUser: x.jobUser, PassEnv: x.cfg.PassEnv, Trash: env.Trash, Log: log}
+func (es *Engines) jobDirs(env workerd.Env, workDir string, log hclog.Logger) jobdir.Settings {
+	return jobdir.Settings{WorkDir: workDir, Source: es.source, JobUser: es.jobUser, PassEnv: es.cfg.PassEnv, Trash: env.Trash, Log: log}
 }

@@ -64,11 +64,11 @@ func (d *dockerEngine) checkFlags() error {
 }
 
 // openDocker makes the executor of Docker jobs.
-func (x *Engines) openDocker(env workerd.Env) (Executors, error) {
+func (es *Engines) openDocker(env workerd.Env) (Executors, error) {
 	log := env.Logger.Named("docker")
 	dir := filepath.Join(env.StateDir, "docker")
-	engine, what, err := docker.Open(context.Background(), docker.EngineConfig{Kind: x.docker.kind, BuildkitAddr: x.docker.addr, BuildkitRoot: x.docker.root,
-		Dir: dir, Runner: x.runner, Limits: x.docker.limits})
+	engine, what, err := docker.Open(context.Background(), docker.EngineConfig{Kind: es.docker.kind, BuildkitAddr: es.docker.addr, BuildkitRoot: es.docker.root,
+		Dir: dir, Runner: es.runner, Limits: es.docker.limits})
 	if err != nil {
 		return nil, err
 	}
@@ -77,38 +77,38 @@ func (x *Engines) openDocker(env workerd.Env) (Executors, error) {
 		log.Warn(docker.OldCacheWarning, "command", engine.PruneCommand())
 	}
 	if docker.SharesHostNetwork(context.Background(), engine) {
-		x.engineGaps = append(x.engineGaps, "the steps of Dockerfiles have the host's network")
+		es.engineGaps = append(es.engineGaps, "the steps of Dockerfiles have the host's network")
 		log.Warn(docker.HostNetworkWarning)
 	}
 	work := filepath.Join(env.WorkDir, "docker")
-	dirs := x.jobDirs(env, work, log)
-	dirs.Secrets = x.openSecrets(work, log)
+	dirs := es.jobDirs(env, work, log)
+	dirs.Secrets = es.openSecrets(work, log)
 	e, err := docker.New(docker.Config{
 		Settings:         dirs,
 		Engine:           engine,
-		AllowPush:        x.docker.allowPush,
-		Grace:            x.cfg.Grace,
+		AllowPush:        es.docker.allowPush,
+		Grace:            es.cfg.Grace,
 		Metrics:          docker.NewMetrics(env.Registerer),
-		CacheKey:         x.cfg.CacheKey(),
+		CacheKey:         es.cfg.CacheKey(),
 		WorkerLoginDir:   logins.WorkerDir(),
-		AreLoginsLimited: x.cfg.RegistryClients != nil,
+		AreLoginsLimited: es.cfg.RegistryClients != nil,
 	})
 	if err != nil {
 		return nil, err
 	}
-	x.docker.executor = e
-	x.docker.log = log
+	es.docker.executor = e
+	es.docker.log = log
 	switch dir := engine.Dir(); {
-	case x.docker.minFree <= 0:
+	case es.docker.minFree <= 0:
 	case dir == "":
 		log.Warn("the engine's cache is not pruned when its disk runs short: it is on another machine, or --buildkit-root is missing")
 	default:
 		if docker.IsDirGuessed(engine) {
 			log.Warn(docker.GuessedDirWarning, "dir", dir)
 		}
-		env.AddCache(diskspace.Cache{Name: "the cache of " + what, Dir: dir, FreePercent: x.docker.minFree, Prune: e.Prune})
+		env.AddCache(diskspace.Cache{Name: "the cache of " + what, Dir: dir, FreePercent: es.docker.minFree, Prune: e.Prune})
 	}
-	x.maintenanceLoops = append(x.maintenanceLoops, x.docker.runMaintenance)
+	es.maintenanceLoops = append(es.maintenanceLoops, es.docker.runMaintenance)
 	return Executors{"docker": e}, nil
 }
 

@@ -82,12 +82,12 @@ func New(f *pflag.FlagSet) *Engines {
 // Sections groups the flags for the help text. allow names the flags that enable a kind of job.
 // titlesAndFlags alternates between a heading and the names of the flags below it. Names are
 // separated by spaces.
-func (x *Engines) Sections() (allow string, titlesAndFlags []string) {
+func (es *Engines) Sections() (allow string, titlesAndFlags []string) {
 	for _, k := range Kinds {
-		allow += " " + x.flags[k][0].Name
+		allow += " " + es.flags[k][0].Name
 		if k.Section != "" {
 			rest := ""
-			for _, f := range x.flags[k][1:] {
+			for _, f := range es.flags[k][1:] {
 				rest += " " + f.Name
 			}
 			titlesAndFlags = append(titlesAndFlags, k.Section, rest)
@@ -97,9 +97,9 @@ func (x *Engines) Sections() (allow string, titlesAndFlags []string) {
 }
 
 // allowedKinds lists the kinds of job that the flags allow.
-func (x *Engines) allowedKinds() (kinds []*Kind) {
+func (es *Engines) allowedKinds() (kinds []*Kind) {
 	for _, k := range Kinds {
-		if f := x.flags[k][0]; f.Value.String() != f.DefValue {
+		if f := es.flags[k][0]; f.Value.String() != f.DefValue {
 			kinds = append(kinds, k)
 		}
 	}
@@ -107,8 +107,8 @@ func (x *Engines) allowedKinds() (kinds []*Kind) {
 }
 
 // Labels lists the labels, as NAME=VALUE, that the worker has for the kinds that it runs.
-func (x *Engines) Labels() (labels []string) {
-	for _, k := range x.allowedKinds() {
+func (es *Engines) Labels() (labels []string) {
+	for _, k := range es.allowedKinds() {
 		if k.Label != "" {
 			labels = append(labels, k.Label+"=yes")
 		}
@@ -117,137 +117,137 @@ func (x *Engines) Labels() (labels []string) {
 }
 
 // Check reports all problems with the flags, before anything is opened.
-func (x *Engines) Check(cfg workerd.Config) error {
-	x.cfg = cfg
-	errs := []error{x.checkSystemFlags(), x.checkMemoryFlag()}
-	if len(x.allowedKinds()) == 0 {
+func (es *Engines) Check(cfg workerd.Config) error {
+	es.cfg = cfg
+	errs := []error{es.checkSystemFlags(), es.checkMemoryFlag()}
+	if len(es.allowedKinds()) == 0 {
 		var flags []string
 		for _, k := range Kinds {
-			flags = append(flags, "--"+x.flags[k][0].Name)
+			flags = append(flags, "--"+es.flags[k][0].Name)
 		}
 		last := len(flags) - 1
 		errs = append(errs, fmt.Errorf("this worker may not run any jobs: give %s or %s", strings.Join(flags[:last], ", "), flags[last]))
 	}
-	for _, k := range x.allowedKinds() {
+	for _, k := range es.allowedKinds() {
 		if slices.Contains(k.Needs, "root") && os.Geteuid() != 0 {
-			errs = append(errs, fmt.Errorf("--%s needs mounts and containers: run the worker as root", x.flags[k][0].Name))
+			errs = append(errs, fmt.Errorf("--%s needs mounts and containers: run the worker as root", es.flags[k][0].Name))
 		}
 	}
-	if cfg.Platform != "" && !slices.ContainsFunc(x.allowedKinds(), func(k *Kind) bool { return slices.Contains(containerKinds, k) }) {
+	if cfg.Platform != "" && !slices.ContainsFunc(es.allowedKinds(), func(k *Kind) bool { return slices.Contains(containerKinds, k) }) {
 		errs = append(errs, errors.New("--platform has no effect on jobs on the host: leave it out, or give --allow-sandbox, --allow-obuilder or --docker"))
 	}
-	if maxCustom := jobkind.MaxKinds - len(Kinds) + 1; len(x.custom) > maxCustom {
-		errs = append(errs, fmt.Errorf("--custom is given %d times: give it at most %d times", len(x.custom), maxCustom))
+	if maxCustom := jobkind.MaxKinds - len(Kinds) + 1; len(es.custom) > maxCustom {
+		errs = append(errs, fmt.Errorf("--custom is given %d times: give it at most %d times", len(es.custom), maxCustom))
 	}
-	errs = append(errs, x.isolation.Check(cfg.AllSlots(), cfg.Labels), x.networks.checkFlags())
+	errs = append(errs, es.isolation.Check(cfg.AllSlots(), cfg.Labels), es.networks.checkFlags())
 	if cfg.JobUser != "" {
 		_, err := supervise.LookupUser(cfg.JobUser)
 		errs = append(errs, err)
 	}
 	for _, k := range Kinds {
 		if k.check != nil {
-			errs = append(errs, k.check(x))
+			errs = append(errs, k.check(es))
 		}
 	}
 	return errors.Join(errs...)
 }
 
 // Build implements workerd.Build.
-func (x *Engines) Build(env workerd.Env) (Executors, error) {
+func (es *Engines) Build(env workerd.Env) (Executors, error) {
 	ctx := context.Background()
-	x.log = env.Logger
-	x.closers = append(x.closers, oomscore.Protect())
+	es.log = env.Logger
+	es.closers = append(es.closers, oomscore.Protect())
 	if env.ReportResources != nil {
-		env.ReportResources(x.findResources())
+		env.ReportResources(es.findResources())
 	}
-	if err := x.claimDirectories(env); err != nil {
+	if err := es.claimDirectories(env); err != nil {
 		return nil, err
 	}
-	if x.cfg.JobUser != "" {
+	if es.cfg.JobUser != "" {
 		var err error
-		if x.jobUser, err = supervise.LookupUser(x.cfg.JobUser); err != nil {
+		if es.jobUser, err = supervise.LookupUser(es.cfg.JobUser); err != nil {
 			return nil, err
 		}
 	}
 	var err error
-	if x.runner, err = supervise.New(ctx); err != nil {
+	if es.runner, err = supervise.New(ctx); err != nil {
 		return nil, err
 	}
-	x.closers = append(x.closers, x.runner.Close)
-	if x.runner.FallbackReason != nil {
-		env.Logger.Warn("jobs run without a PID namespace", "mode", x.runner.Mode, "why", x.runner.FallbackReason)
+	es.closers = append(es.closers, es.runner.Close)
+	if es.runner.FallbackReason != nil {
+		env.Logger.Warn("jobs run without a PID namespace", "mode", es.runner.Mode, "why", es.runner.FallbackReason)
 	}
-	x.chooseProtections(ctx, env)
-	if err := x.probeNetworks(ctx); err != nil {
+	es.chooseProtections(ctx, env)
+	if err := es.probeNetworks(ctx); err != nil {
 		return nil, err
 	}
 	clones := filepath.Join(env.StateDir, "git")
-	x.source, err = git.New(ctx, git.Config{
-		Dir: clones, Runner: x.runner, JobUser: x.jobUser, Env: os.Environ(),
-		Credentials: x.cfg.GitCredentials, Clients: x.cfg.GitClients, Limit: x.cfg.GitCacheLimit, Log: env.Logger.Named("git"), Metrics: env.Registerer,
+	es.source, err = git.New(ctx, git.Config{
+		Dir: clones, Runner: es.runner, JobUser: es.jobUser, Env: os.Environ(),
+		Credentials: es.cfg.GitCredentials, Clients: es.cfg.GitClients, Limit: es.cfg.GitCacheLimit, Log: env.Logger.Named("git"), Metrics: env.Registerer,
 		HealthChanged: env.ReportGit,
 	})
 	if err != nil {
 		return nil, err
 	}
-	env.AddCache(diskspace.Cache{Name: "git clones", Dir: clones, Prune: x.source.PruneUntil})
-	x.maintenanceLoops = append(x.maintenanceLoops, x.maintainClones, func(ctx context.Context) { x.source.Watch(ctx, x.cfg.HealthCheck) })
+	env.AddCache(diskspace.Cache{Name: "git clones", Dir: clones, Prune: es.source.PruneUntil})
+	es.maintenanceLoops = append(es.maintenanceLoops, es.maintainClones, func(ctx context.Context) { es.source.Watch(ctx, es.cfg.HealthCheck) })
 	executors := Executors{}
-	for _, k := range x.allowedKinds() {
-		some, err := k.open(x, env)
+	for _, k := range es.allowedKinds() {
+		some, err := k.open(es, env)
 		if err != nil {
 			return nil, err
 		}
 		maps.Copy(executors, some)
 	}
-	if err := x.openHealthCommand(env); err != nil {
+	if err := es.openHealthCommand(env); err != nil {
 		return nil, err
 	}
-	if err := jobdir.CheckPassEnv(x.cfg.PassEnv); err != nil {
+	if err := jobdir.CheckPassEnv(es.cfg.PassEnv); err != nil {
 		// Only warn here. A wrong value is refused only for jobs on the host.
 		env.Logger.Warn("a value of --pass-env is wrong", "error", err)
 	}
-	return executors, x.reportIsolation(env)
+	return executors, es.reportIsolation(env)
 }
 
 // cloneMaintenanceInterval is how often the clone cache is pruned.
 const cloneMaintenanceInterval = time.Hour
 
 // maintainClones prunes the git clones until ctx ends.
-func (x *Engines) maintainClones(ctx context.Context) {
+func (es *Engines) maintainClones(ctx context.Context) {
 	tick := time.Tick(cloneMaintenanceInterval)
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case <-tick:
-			if err := x.source.Maintain(ctx); err != nil && ctx.Err() == nil {
-				x.log.Warn("could not prune git clones", "error", err)
+			if err := es.source.Maintain(ctx); err != nil && ctx.Err() == nil {
+				es.log.Warn("could not prune git clones", "error", err)
 			}
 		}
 	}
 }
 
 // Maintain prunes caches and watches engines until ctx ends.
-func (x *Engines) Maintain(ctx context.Context) {
+func (es *Engines) Maintain(ctx context.Context) {
 	var background sync.WaitGroup
-	for _, run := range x.maintenanceLoops {
+	for _, run := range es.maintenanceLoops {
 		background.Go(func() { run(ctx) })
 	}
 	background.Wait()
 }
 
-func (x *Engines) tryOpenSecrets(dir string) (*secretdir.Area, error) {
+func (es *Engines) tryOpenSecrets(dir string) (*secretdir.Area, error) {
 	area, err := secretdir.Open(dir)
 	if err == nil {
-		x.closers = append(x.closers, area.Close)
+		es.closers = append(es.closers, area.Close)
 	}
 	return area, err
 }
 
 // Close closes the engines and the supervisors.
-func (x *Engines) Close() {
-	for _, end := range slices.Backward(x.closers) {
+func (es *Engines) Close() {
+	for _, end := range slices.Backward(es.closers) {
 		end()
 	}
 }

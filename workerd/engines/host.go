@@ -17,21 +17,21 @@ import (
 )
 
 // openCommand makes the executor of commands on this host.
-func (x *Engines) openCommand(env workerd.Env) (Executors, error) {
-	err := x.openHost(env)
-	return Executors{"command": x.commands}, err
+func (es *Engines) openCommand(env workerd.Env) (Executors, error) {
+	err := es.openHost(env)
+	return Executors{"command": es.commands}, err
 }
 
 // openCustom makes the executors of the operator's own kinds of job. Their programs run like
 // commands.
-func (x *Engines) openCustom(env workerd.Env) (Executors, error) {
-	if err := x.openHost(env); err != nil {
+func (es *Engines) openCustom(env workerd.Env) (Executors, error) {
+	if err := es.openHost(env); err != nil {
 		return nil, err
 	}
 	executors := Executors{}
-	for _, text := range x.custom {
+	for _, text := range es.custom {
 		kind, err := custom.ParseKind(text)
-		kind.User = x.jobUser
+		kind.User = es.jobUser
 		if err == nil {
 			err = kind.Check()
 		}
@@ -42,14 +42,14 @@ func (x *Engines) openCustom(env workerd.Env) (Executors, error) {
 		if executors[name] != nil {
 			return nil, misconfig.Errorf("custom kind %s has two programs: give --custom only once for it", kind.Name)
 		}
-		executors[name] = custom.New(kind, x.commands)
+		executors[name] = custom.New(kind, es.commands)
 	}
 	return executors, nil
 }
 
-func (x *Engines) checkCustom() error {
+func (es *Engines) checkCustom() error {
 	var errs []error
-	for _, text := range x.custom {
+	for _, text := range es.custom {
 		_, err := custom.ParseKind(text)
 		errs = append(errs, err)
 	}
@@ -58,61 +58,61 @@ func (x *Engines) checkCustom() error {
 
 // openHealthCommand sets up the operator's --health-command. It runs on the host even if no job is
 // allowed to.
-func (x *Engines) openHealthCommand(env workerd.Env) error {
-	if x.cfg.HealthCommand == "" {
+func (es *Engines) openHealthCommand(env workerd.Env) error {
+	if es.cfg.HealthCommand == "" {
 		return nil
 	}
-	if x.commands == nil {
-		if err := x.openHostExecutor(env); err != nil {
+	if es.commands == nil {
+		if err := es.openHostExecutor(env); err != nil {
 			return err
 		}
 	}
 	env.SetHealthCommand(func(ctx context.Context) error {
-		return x.commands.RunHealthCommand(ctx, x.cfg.HealthCommand, x.cfg.Pool)
+		return es.commands.RunHealthCommand(ctx, es.cfg.HealthCommand, es.cfg.Pool)
 	})
 	return nil
 }
 
 // openHost prepares for jobs that run on this host.
-func (x *Engines) openHost(env workerd.Env) error {
-	if x.commands != nil {
+func (es *Engines) openHost(env workerd.Env) error {
+	if es.commands != nil {
 		return nil
 	}
 	if runtime.GOOS == "windows" {
 		env.Logger.Warn("jobs run as the worker's own account and can read its files, including its capability")
-	} else if x.cfg.JobUser == "" {
+	} else if es.cfg.JobUser == "" {
 		env.Logger.Warn("jobs run as the worker's own user and can read its files, including its capability: set --job-user before you use secrets")
 	}
-	if runtime.GOOS == "linux" && x.canCreateUserNamespaces() {
+	if runtime.GOOS == "linux" && es.canCreateUserNamespaces() {
 		env.Feature("userns")
 	}
-	return x.openHostExecutor(env)
+	return es.openHostExecutor(env)
 }
 
-func (x *Engines) openHostExecutor(env workerd.Env) error {
-	paths := command.Paths(cmp.Or(x.cfg.JobPaths, string(command.AutoPaths)))
-	if paths == command.AutoPaths && x.cfg.AllSlots() == 1 {
+func (es *Engines) openHostExecutor(env workerd.Env) error {
+	paths := command.Paths(cmp.Or(es.cfg.JobPaths, string(command.AutoPaths)))
+	if paths == command.AutoPaths && es.cfg.AllSlots() == 1 {
 		paths = command.HostPaths // With one slot, host paths are the same for all jobs anyway.
 	}
-	isolated, err := x.openHostIsolation(env)
+	isolated, err := es.openHostIsolation(env)
 	if err != nil {
 		return err
 	}
-	c := command.Config{Settings: x.jobDirs(env, env.WorkDir, env.Logger.Named("command")), Runner: x.runner, Grace: x.cfg.Grace,
-		Networks: x.networks.policy, Paths: paths, Isolation: isolated, Limits: x.limits}
+	c := command.Config{Settings: es.jobDirs(env, env.WorkDir, env.Logger.Named("command")), Runner: es.runner, Grace: es.cfg.Grace,
+		Networks: es.networks.policy, Paths: paths, Isolation: isolated, Limits: es.limits}
 	c.Hide = []string{env.StateDir}
-	c.Secrets, c.WhyNoSecrets = x.tryOpenSecrets(env.WorkDir)
-	x.commands, err = command.New(c)
+	c.Secrets, c.WhyNoSecrets = es.tryOpenSecrets(env.WorkDir)
+	es.commands, err = command.New(c)
 	return err
 }
 
 // canCreateUserNamespaces reports whether a command job can create a user namespace and become root in it.
 // Rootless builds need that.
-func (x *Engines) canCreateUserNamespaces() bool {
+func (es *Engines) canCreateUserNamespaces() bool {
 	var exit supervise.Exit
 	err := outage.CallWithin(context.Background(), "unshare", outage.AnswerTimeout, func(ctx context.Context) (err error) {
-		exit, err = x.runner.Run(ctx, supervise.Command{
-			Argv: []string{"unshare", "--user", "--map-root-user", "true"}, Dir: "/", User: x.jobUser,
+		exit, err = es.runner.Run(ctx, supervise.Command{
+			Argv: []string{"unshare", "--user", "--map-root-user", "true"}, Dir: "/", User: es.jobUser,
 			Env: []string{"PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"},
 		}, io.Discard)
 		return err

@@ -16,18 +16,18 @@ import (
 
 // chooseProtections decides which protections of --isolate are on, and adds a worker label for each
 // of them.
-func (x *Engines) chooseProtections(ctx context.Context, env workerd.Env) {
-	x.protections, x.whyOff = x.isolation.Choose(ctx, x.allowedKindNames(), env.StateDir, env.Logger)
-	x.adjustContainerProtections(env)
+func (es *Engines) chooseProtections(ctx context.Context, env workerd.Env) {
+	es.protections, es.whyOff = es.isolation.Choose(ctx, es.allowedKindNames(), env.StateDir, env.Logger)
+	es.adjustContainerProtections(env)
 	for _, p := range isolation.Protections {
-		if x.protections[p.Name] {
+		if es.protections[p.Name] {
 			env.Feature(p.Label())
 		}
 	}
 }
 
-func (x *Engines) allowedKindNames() (names []string) {
-	for _, k := range x.allowedKinds() {
+func (es *Engines) allowedKindNames() (names []string) {
+	for _, k := range es.allowedKinds() {
 		names = append(names, k.Name)
 	}
 	return names
@@ -35,18 +35,18 @@ func (x *Engines) allowedKindNames() (names []string) {
 
 // openHostIsolation returns the isolation settings for jobs on the host. If each job gets its own
 // user, it also reserves the range of user ids.
-func (x *Engines) openHostIsolation(env workerd.Env) (command.Isolation, error) {
-	host := command.Isolation{Tmp: x.protections[isolation.Tmp], IPC: x.protections[isolation.IPC], Shared: x.isolation.SharedPaths, HidesDaemons: x.teams}
+func (es *Engines) openHostIsolation(env workerd.Env) (command.Isolation, error) {
+	host := command.Isolation{Tmp: es.protections[isolation.Tmp], IPC: es.protections[isolation.IPC], Shared: es.isolation.SharedPaths, HidesDaemons: es.teams}
 	for _, why := range host.FindSharedPaths().Missing {
 		env.Logger.Warn("jobs see a --shared-path only if it exists when they start", "error", why)
 	}
-	if !x.protections[isolation.User] {
+	if !es.protections[isolation.User] {
 		return host, nil
 	}
-	host.UIDs = x.isolation.JobUIDs
-	user := supervise.User{Name: "of --job-uids", UID: host.UIDs.First, GID: host.UIDs.First, Groups: x.jobUser.Groups}
+	host.UIDs = es.isolation.JobUIDs
+	user := supervise.User{Name: "of --job-uids", UID: host.UIDs.First, GID: host.UIDs.First, Groups: es.jobUser.Groups}
 	places := []string{filepath.Dir(env.WorkDir)}
-	for _, text := range x.custom {
+	for _, text := range es.custom {
 		_, program, _ := strings.Cut(text, "=")
 		places = append(places, program)
 	}
@@ -57,7 +57,7 @@ func (x *Engines) openHostIsolation(env workerd.Env) (command.Isolation, error) 
 	}
 	release, err := host.UIDs.Reserve()
 	if err == nil {
-		x.closers = append(x.closers, release)
+		es.closers = append(es.closers, release)
 	}
 	return host, err
 }

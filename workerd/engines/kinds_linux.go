@@ -56,19 +56,19 @@ func addSystemFlags(*pflag.FlagSet) {}
 
 // checkSystemFlags refuses flags that this system cannot honour; Linux has none. It treats
 // --docker=no, off or false as no engine.
-func (x *Engines) checkSystemFlags() error {
-	if slices.Contains([]string{"no", "off", "false"}, strings.ToLower(x.docker.kind)) {
-		x.docker.kind = ""
+func (es *Engines) checkSystemFlags() error {
+	if slices.Contains([]string{"no", "off", "false"}, strings.ToLower(es.docker.kind)) {
+		es.docker.kind = ""
 	}
 	return nil
 }
 
-func (x *Engines) buildsDockerfiles() bool { return x.docker.kind != "" }
+func (es *Engines) buildsDockerfiles() bool { return es.docker.kind != "" }
 
 // openSecrets opens the directory tree that holds the secrets of jobs. If it cannot, it warns and
 // returns nil, and jobs with secrets will fail.
-func (x *Engines) openSecrets(dir string, log hclog.Logger) *secretdir.Area {
-	area, err := x.tryOpenSecrets(dir)
+func (es *Engines) openSecrets(dir string, log hclog.Logger) *secretdir.Area {
+	area, err := es.tryOpenSecrets(dir)
 	if err != nil {
 		log.Warn("jobs with secrets will fail", "error", err)
 	}

@@ -51,16 +51,16 @@ func (linuxOnlyFlag) Set(value string) error {
 }
 
 // checkSystemFlags refuses flags that this system cannot honour.
-func (x *Engines) checkSystemFlags() error {
-	if x.isolation.Isolate || len(x.isolation.SharedPaths) > 0 {
+func (es *Engines) checkSystemFlags() error {
+	if es.isolation.Isolate || len(es.isolation.SharedPaths) > 0 {
 		return fmt.Errorf("--isolate and --shared-path need the namespaces of Linux: leave them out on %s", runtime.GOOS)
 	}
-	if x.limits != (cgroup.Limits{}) {
+	if es.limits != (cgroup.Limits{}) {
 		return fmt.Errorf("--step-cpus, --step-memory and --step-pids need the cgroups of Linux: leave them out on %s", runtime.GOOS)
 	}
 	return nil
 }
 
-func (x *Engines) buildsDockerfiles() bool { return false }
+func (es *Engines) buildsDockerfiles() bool { return false }
 
-func (x *Engines) adjustContainerProtections(workerd.Env) {}
+func (es *Engines) adjustContainerProtections(workerd.Env) {}

@@ -55,12 +55,12 @@ func (n *networks) checkFlags() error {
 
 // probeNetworks finds out whether jobs can have private networks. If they cannot and --host-network
 // is private, it returns an error, so that the worker does not start.
-func (x *Engines) probeNetworks(ctx context.Context) error {
-	p := &x.networks.policy
+func (es *Engines) probeNetworks(ctx context.Context) error {
+	p := &es.networks.policy
 	p.Unavailable = privatenet.Probe(ctx)
-	runsCommands := slices.ContainsFunc(x.allowedKinds(), func(k *Kind) bool { return k.Name == "command" })
-	if p.Unavailable == nil && runsCommands && !x.runner.Mode.HasNamespaces() {
-		p.Unavailable = fmt.Errorf("private networks need a mount namespace for each command: %w", x.runner.FallbackReason)
+	runsCommands := slices.ContainsFunc(es.allowedKinds(), func(k *Kind) bool { return k.Name == "command" })
+	if p.Unavailable == nil && runsCommands && !es.runner.Mode.HasNamespaces() {
+		p.Unavailable = fmt.Errorf("private networks need a mount namespace for each command: %w", es.runner.FallbackReason)
 	}
 	if p.ReplacesHost && p.Unavailable != nil {
 		return misconfig.Errorf("--host-network private: %w", p.Unavailable)

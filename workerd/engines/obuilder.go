@@ -80,35 +80,35 @@ func (o *obuilderEngine) checkFlags(protections *isolation.Config) error {
 
 // adjustContainerProtections turns off the container protections that do not work with the chosen
 // runtime or the work directory.
-func (x *Engines) adjustContainerProtections(env workerd.Env) {
-	if runc.IsGVisor(x.obuilder.runtime) {
-		delete(x.protections, isolation.UserNamespace)
-		delete(x.protections, isolation.Seccomp)
-		x.hasGVisor = true
+func (es *Engines) adjustContainerProtections(env workerd.Env) {
+	if runc.IsGVisor(es.obuilder.runtime) {
+		delete(es.protections, isolation.UserNamespace)
+		delete(es.protections, isolation.Seccomp)
+		es.hasGVisor = true
 	}
-	if !x.protections[isolation.UserNamespace] {
+	if !es.protections[isolation.UserNamespace] {
 		return
 	}
 	if err := userns.Probe(env.WorkDir); err != nil {
 		env.Logger.Warn("a protection of --isolate is off", "protection", isolation.UserNamespace, "why", err)
-		x.whyOff[isolation.UserNamespace] = err
-		delete(x.protections, isolation.UserNamespace)
+		es.whyOff[isolation.UserNamespace] = err
+		delete(es.protections, isolation.UserNamespace)
 	}
 }
 
 // openContainers opens the engine for OBuilder and sandbox jobs.
-func (x *Engines) openContainers(env workerd.Env) error {
-	o := &x.obuilder
+func (es *Engines) openContainers(env workerd.Env) error {
+	o := &es.obuilder
 	if o.engine != nil {
 		return nil
 	}
 	o.log = env.Logger.Named("obuilder")
 	c := linux.Config{Dir: filepath.Join(env.StateDir, "obuilder"), Store: o.store, FastSync: true, Scoped: true, Metrics: env.Registerer,
-		Limits: x.limits, Trash: env.Trash, Runtime: o.runtime, AreLoginsLimited: x.cfg.RegistryClients != nil,
+		Limits: es.limits, Trash: env.Trash, Runtime: o.runtime, AreLoginsLimited: es.cfg.RegistryClients != nil,
 		MakesRoom: o.minFree > 0, Log: o.log,
 		Protections: runc.Protections{
-			UserNamespace: x.protections[isolation.UserNamespace],
-			Seccomp:       x.protections[isolation.Seccomp],
+			UserNamespace: es.protections[isolation.UserNamespace],
+			Seccomp:       es.protections[isolation.Seccomp],
 			ForbidNesting: !o.nesting,
 		}}
 	for _, text := range o.mirrors {
@@ -125,8 +125,8 @@ func (x *Engines) openContainers(env workerd.Env) error {
 	if o.engine, err = linux.Open(context.Background(), c); err != nil {
 		return err
 	}
-	x.closers = append(x.closers, o.close)
-	x.maintenanceLoops = append(x.maintenanceLoops, o.runMaintenance)
+	es.closers = append(es.closers, o.close)
+	es.maintenanceLoops = append(es.maintenanceLoops, o.runMaintenance)
 	if o.engine.Overlay() {
 		env.Feature("overlayfs")
 	}
@@ -140,7 +140,7 @@ func (x *Engines) openContainers(env workerd.Env) error {
 		o.log.Warn("each step of an OBuilder job copies its base", "why", o.engine.FallbackReason)
 	}
 	o.announcePlatforms(env)
-	return o.engine.CheckPlatform(platform.Name(x.cfg.Platform))
+	return o.engine.CheckPlatform(platform.Name(es.cfg.Platform))
 }
 
 // announcePlatforms tells the worker which platforms its containers can run as.
@@ -157,16 +157,16 @@ func (o *obuilderEngine) announcePlatforms(env workerd.Env) {
 }
 
 // openOBuilder makes the executor of OBuilder jobs.
-func (x *Engines) openOBuilder(env workerd.Env) (Executors, error) {
-	if err := x.openContainers(env); err != nil {
+func (es *Engines) openOBuilder(env workerd.Env) (Executors, error) {
+	if err := es.openContainers(env); err != nil {
 		return nil, err
 	}
-	e, err := job.New(job.Config{Settings: x.jobDirs(env, filepath.Join(env.WorkDir, "obuilder"), x.obuilder.log),
-		Builder: obuilder.Builder{Engine: x.obuilder.engine.Engine}, Networks: x.networks.policy, Grace: x.cfg.Grace, KeepsLargeCaches: x.obuilder.minFree == 0})
+	e, err := job.New(job.Config{Settings: es.jobDirs(env, filepath.Join(env.WorkDir, "obuilder"), es.obuilder.log),
+		Builder: obuilder.Builder{Engine: es.obuilder.engine.Engine}, Networks: es.networks.policy, Grace: es.cfg.Grace, KeepsLargeCaches: es.obuilder.minFree == 0})
 	if err != nil {
 		return nil, err
 	}
-	x.maintenanceLoops = append(x.maintenanceLoops, e.KeepCheckouts)
+	es.maintenanceLoops = append(es.maintenanceLoops, e.KeepCheckouts)
 	if env.AddSpare != nil {
 		env.AddSpare(e.SpareCheckouts())
 	}
@@ -174,16 +174,16 @@ func (x *Engines) openOBuilder(env workerd.Env) (Executors, error) {
 }
 
 // openSandbox makes the executor of commands in base images.
-func (x *Engines) openSandbox(env workerd.Env) (Executors, error) {
-	if err := x.openContainers(env); err != nil {
+func (es *Engines) openSandbox(env workerd.Env) (Executors, error) {
+	if err := es.openContainers(env); err != nil {
 		return nil, err
 	}
 	var whyNoTerminals error
-	if runc.IsGVisor(x.obuilder.runtime) {
+	if runc.IsGVisor(es.obuilder.runtime) {
 		whyNoTerminals = runc.ErrNoTerminals
 	}
-	e, err := sandbox.New(sandbox.Config{Settings: x.jobDirs(env, filepath.Join(env.WorkDir, "sandbox"), env.Logger.Named("sandbox")),
-		Engine: x.obuilder.engine, Grace: x.cfg.Grace, Networks: x.networks.policy, ServiceTimeout: x.networks.serviceTimeout, WhyNoTerminals: whyNoTerminals})
+	e, err := sandbox.New(sandbox.Config{Settings: es.jobDirs(env, filepath.Join(env.WorkDir, "sandbox"), env.Logger.Named("sandbox")),
+		Engine: es.obuilder.engine, Grace: es.cfg.Grace, Networks: es.networks.policy, ServiceTimeout: es.networks.serviceTimeout, WhyNoTerminals: whyNoTerminals})
 	return Executors{"sandbox": e}, err
 }
 

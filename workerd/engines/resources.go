@@ -15,23 +15,23 @@ const (
 	maxMemory = 1 << 50
 )
 
-func (x *Engines) checkMemoryFlag() error {
-	if x.memory != 0 && (x.memory < minMemory || x.memory > maxMemory) {
-		return fmt.Errorf("--memory %v: give a size from %v to %v, such as 16GiB", x.memory, bytesize.Size(minMemory), bytesize.Size(maxMemory))
+func (es *Engines) checkMemoryFlag() error {
+	if es.memory != 0 && (es.memory < minMemory || es.memory > maxMemory) {
+		return fmt.Errorf("--memory %v: give a size from %v to %v, such as 16GiB", es.memory, bytesize.Size(minMemory), bytesize.Size(maxMemory))
 	}
 	return nil
 }
 
 // findResources returns what the worker can give to jobs, or nil if its memory is unknown.
-func (x *Engines) findResources() *pb.WorkerResources {
-	memory := int64(x.memory)
+func (es *Engines) findResources() *pb.WorkerResources {
+	memory := int64(es.memory)
 	if memory == 0 {
-		memory = memoryForJobs(x.findMachineMemory())
+		memory = memoryForJobs(es.findMachineMemory())
 	}
 	if memory == 0 {
 		return nil
 	}
-	step := &pb.Limits{MemoryBytes: x.limits.Memory, CpuMillis: int64(math.Round(max(x.limits.CPUs, 0) * 1000)), Pids: max(x.limits.PIDs, 0)}
+	step := &pb.Limits{MemoryBytes: es.limits.Memory, CpuMillis: int64(math.Round(max(es.limits.CPUs, 0) * 1000)), Pids: max(es.limits.PIDs, 0)}
 	return &pb.WorkerResources{MemoryBytes: memory, StepLimits: step}
 }
 

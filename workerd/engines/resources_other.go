@@ -3,4 +3,4 @@
 package engines
 
 // findMachineMemory returns 0, for unknown. Only workers on Linux get jobs with --memory.
-func (x *Engines) findMachineMemory() int64 { return 0 }
+func (es *Engines) findMachineMemory() int64 { return 0 }

@@ -20,29 +20,29 @@ const teamsHelp = "keep the pool's clients apart, or refuse to start: turns on -
 
 // ApplyTeams applies the settings that --teams implies, wherever the operator has not set a value.
 // Call it before Check.
-func (x *Engines) ApplyTeams(cfg *workerd.Config, f *pflag.FlagSet) error {
-	if !x.teams {
+func (es *Engines) ApplyTeams(cfg *workerd.Config, f *pflag.FlagSet) error {
+	if !es.teams {
 		return nil
 	}
 	if runtime.GOOS != "linux" {
 		return fmt.Errorf("--teams needs the namespaces of Linux: on %s, give each team a pool of its own", runtime.GOOS)
 	}
 	var errs []error
-	if f.Changed("isolate") && !x.isolation.Isolate {
+	if f.Changed("isolate") && !es.isolation.Isolate {
 		errs = append(errs, errors.New("--teams needs --isolate, which is turned off: remove one of the two settings"))
 	}
-	if f.Changed("host-network") && x.networks.host == spec.HostNetwork {
+	if f.Changed("host-network") && es.networks.host == spec.HostNetwork {
 		errs = append(errs, errors.New("--teams needs --host-network private, but it is host: remove one of the two settings"))
 	}
 	if cfg.GitCredentials != "" && cfg.GitClients == nil {
 		errs = append(errs, errors.New("with --teams, no client may use --git-credentials: name those that may with --git-credentials-for"))
 	}
-	x.isolation.Isolate = true
+	es.isolation.Isolate = true
 	if !f.Changed("host-network") {
-		x.networks.host = spec.PrivateNetwork
+		es.networks.host = spec.PrivateNetwork
 	}
-	if x.isolation.JobUIDs.Len() == 0 && x.runsJobsOnHost() {
-		x.isolation.JobUIDs = isolation.DefaultJobUIDs(cfg.AllSlots())
+	if es.isolation.JobUIDs.Len() == 0 && es.runsJobsOnHost() {
+		es.isolation.JobUIDs = isolation.DefaultJobUIDs(cfg.AllSlots())
 	}
 	for _, clients := range []*[]string{&cfg.GitClients, &cfg.RegistryClients} {
 		if *clients == nil {
@@ -52,18 +52,18 @@ func (x *Engines) ApplyTeams(cfg *workerd.Config, f *pflag.FlagSet) error {
 	return errors.Join(errs...)
 }
 
-func (x *Engines) runsJobsOnHost() bool { return x.allowsKind("command", "custom") }
+func (es *Engines) runsJobsOnHost() bool { return es.allowsKind("command", "custom") }
 
 // allowsKind reports whether the flags allow one of these kinds of job.
-func (x *Engines) allowsKind(names ...string) bool {
-	return slices.ContainsFunc(x.allowedKinds(), func(k *Kind) bool { return slices.Contains(names, k.Name) })
+func (es *Engines) allowsKind(names ...string) bool {
+	return slices.ContainsFunc(es.allowedKinds(), func(k *Kind) bool { return slices.Contains(names, k.Name) })
 }
 
 // reportIsolation tells the cluster whether the worker isolates clients from each other. If --teams
 // is set and the isolation has gaps, it returns an error instead.
-func (x *Engines) reportIsolation(env workerd.Env) error {
-	gaps := x.listIsolationGaps()
-	if x.teams && len(gaps) > 0 {
+func (es *Engines) reportIsolation(env workerd.Env) error {
+	gaps := es.listIsolationGaps()
+	if es.teams && len(gaps) > 0 {
 		return misconfig.Errorf("--teams: this worker cannot keep clients apart: %s; "+
 			"change that, or give each team a pool of its own", strings.Join(gaps, "; "))
 	}
@@ -75,7 +75,7 @@ func (x *Engines) reportIsolation(env workerd.Env) error {
 
 // listIsolationGaps describes each way in which this worker falls short of what docs/security.md
 // requires for a pool that teams share.
-func (x *Engines) listIsolationGaps() (gaps []string) {
+func (es *Engines) listIsolationGaps() (gaps []string) {
 	if runtime.GOOS != "linux" {
 		return []string{"that needs Linux"}
 	}
@@ -84,36 +84,36 @@ func (x *Engines) listIsolationGaps() (gaps []string) {
 			gaps = append(gaps, gap)
 		}
 	}
-	hasNamespaces := x.runner.Mode.HasNamespaces()
-	if x.runsJobsOnHost() {
-		gaps = isolation.ListRootAccess(x.jobUser, x.cfg.PassEnv)
-		add(x.jobUser == nil, "jobs run as the worker's own user")
+	hasNamespaces := es.runner.Mode.HasNamespaces()
+	if es.runsJobsOnHost() {
+		gaps = isolation.ListRootAccess(es.jobUser, es.cfg.PassEnv)
+		add(es.jobUser == nil, "jobs run as the worker's own user")
 		add(!hasNamespaces, "jobs have no namespaces here, as in a pod without CAP_SYS_ADMIN")
-		for _, path := range x.isolation.SharedPaths {
+		for _, path := range es.isolation.SharedPaths {
 			// Later jobs reuse the user ids of earlier ones, so file permissions protect nothing in
 			// a shared path.
 			gaps = append(gaps, fmt.Sprintf("all jobs share %s (--shared-path)", path))
 		}
 	}
-	add(!x.isolation.Isolate, "isolate is off")
+	add(!es.isolation.Isolate, "isolate is off")
 	for _, p := range isolation.Protections {
 		isForHost := p.AppliesTo([]string{"command"})
 		switch {
-		case !x.isolation.Isolate, x.protections[p.Name], !p.AppliesTo(x.allowedKindNames()):
-		case isForHost && !hasNamespaces, !isForHost && x.hasGVisor:
-		case x.whyOff[p.Name] != nil:
-			gaps = append(gaps, fmt.Sprintf("%s is off (%v)", p.Label(), x.whyOff[p.Name]))
+		case !es.isolation.Isolate, es.protections[p.Name], !p.AppliesTo(es.allowedKindNames()):
+		case isForHost && !hasNamespaces, !isForHost && es.hasGVisor:
+		case es.whyOff[p.Name] != nil:
+			gaps = append(gaps, fmt.Sprintf("%s is off (%v)", p.Label(), es.whyOff[p.Name]))
 		default:
 			gaps = append(gaps, p.Label()+" is off (--isolate-except)")
 		}
 	}
-	add(!x.networks.policy.ReplacesHost && x.allowsKind("command", "sandbox", "obuilder"), "jobs can use the host's network")
-	add(!x.teams && x.runsJobsOnHost(), "jobs can ask systemd about other jobs, which only --teams prevents")
-	add(x.allowsKind("custom"), "custom jobs always have the host's network")
+	add(!es.networks.policy.ReplacesHost && es.allowsKind("command", "sandbox", "obuilder"), "jobs can use the host's network")
+	add(!es.teams && es.runsJobsOnHost(), "jobs can ask systemd about other jobs, which only --teams prevents")
+	add(es.allowsKind("custom"), "custom jobs always have the host's network")
 	// A FROM line can use an image that another client has pulled, without asking the registry.
 	// Docker and Podman find the stored image by its name, and BuildKit by its digest.
-	add(x.allowsKind("docker"), "all Dockerfiles share their engine's images, even private ones (--docker)")
-	add(x.cfg.GitClients == nil, "git-credentials-for is not set")
-	add(x.cfg.RegistryClients == nil && x.allowsKind("sandbox", "obuilder"), "registry-logins-for is not set")
-	return append(gaps, x.engineGaps...)
+	add(es.allowsKind("docker"), "all Dockerfiles share their engine's images, even private ones (--docker)")
+	add(es.cfg.GitClients == nil, "git-credentials-for is not set")
+	add(es.cfg.RegistryClients == nil && es.allowsKind("sandbox", "obuilder"), "registry-logins-for is not set")
+	return append(gaps, es.engineGaps...)
 }

@@ -30,9 +30,9 @@ func (e timed) Run(ctx context.Context, t Task, out io.Writer) (*pb.Outcome, err
 	log := &sharedWriter{to: out}
 	// Ignore the error. If the log cannot be written, the attempt fails at its next write.
 	announce := sync.OnceFunc(func() { _, _ = fmt.Fprintf(log, "\n"+logtext.TimeLimit+"%s reached: stopping the job\n", t.TimeLimit) })
-	logged := make(chan struct{})
+	announced := make(chan struct{})
 	stop := context.AfterFunc(ctx, func() {
-		defer close(logged)
+		defer close(announced)
 		if context.Cause(ctx) == limit {
 			announce()
 		}
@@ -46,7 +46,7 @@ func (e timed) Run(ctx context.Context, t Task, out io.Writer) (*pb.Outcome, err
 	})
 	stopClock := sync.OnceFunc(func() {
 		if !stop() {
-			<-logged
+			<-announced
 		}
 	})
 	defer stopClock()

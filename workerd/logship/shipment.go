@@ -169,20 +169,20 @@ func (s *shipment) nextChunk(p *logState) (_ *pb.LogChunk, n int64) {
 // timesFor returns the time marks to send with a chunk of n bytes. The first chunk on a stream
 // carries all marks, because a new leader has none. The last chunk does too, because the cluster
 // keeps its marks.
-func (p *logState) timesFor(c *pb.LogChunk, n int64) []byte {
-	marks := p.log.Marks()
-	if p.timesSent && c.End == nil {
+func (l *logState) timesFor(c *pb.LogChunk, n int64) []byte {
+	marks := l.log.Marks()
+	if l.timesSent && c.End == nil {
 		marks = marks.Covering(c.Offset, n)
 	}
-	p.timesSent = true
+	l.timesSent = true
 	return marks.Encode()
 }
 
 // canVouch reports whether this stream sent the whole log, and read from disk exactly what
 // was written.
-func (p *logState) canVouch(end spool.End) bool {
-	crc, ok := p.log.Checksum()
-	return ok && p.crcBytes == end.Bytes && p.crc == crc
+func (l *logState) canVouch(end spool.End) bool {
+	crc, ok := l.log.Checksum()
+	return ok && l.crcBytes == end.Bytes && l.crc == crc
 }
 
 // readChunk fills the chunk with the log's bytes at its offset.
@@ -229,15 +229,15 @@ func (s *shipment) enqueueIfReady(p *logState) {
 }
 
 // hasUnsent reports whether the log has bytes, an end or times that were not sent yet.
-func (p *logState) hasUnsent() bool {
-	_, ended := p.log.End()
-	if p.log.Size() > p.next {
+func (l *logState) hasUnsent() bool {
+	_, ended := l.log.End()
+	if l.log.Size() > l.next {
 		return true
 	}
-	if ended && !p.endSent {
+	if ended && !l.endSent {
 		return true
 	}
-	return !p.timesSent && len(p.log.Marks()) > 0
+	return !l.timesSent && len(l.log.Marks()) > 0
 }
 
 // applyAcks applies acknowledgements and returns the leases whose logs can be deleted.

@@ -34,13 +34,13 @@ func findWorkingNetworks(r *Report) (working jobkind.Features) {
 }
 
 // findMissingFeatures returns the features of jobs that a worker on this machine would not announce.
-func (k *checker) findMissingFeatures(ctx context.Context, parts []Part) executor.Missing {
+func (c *checker) findMissingFeatures(ctx context.Context, parts []Part) executor.Missing {
 	missing := executor.Missing{}
 	missing.Add(jobkind.ConcurrencyKey, watchdog.Check())
-	if k.runner != nil {
-		missing.Add(jobkind.ConcurrencyKey, k.runner.Mode.CheckComplete())
+	if c.runner != nil {
+		missing.Add(jobkind.ConcurrencyKey, c.runner.Mode.CheckComplete())
 	}
-	area, err := secretdir.Open(k.scratch)
+	area, err := secretdir.Open(c.scratch)
 	missing.Add(jobkind.Secrets, err)
 	if err == nil {
 		area.Close()
@@ -48,7 +48,7 @@ func (k *checker) findMissingFeatures(ctx context.Context, parts []Part) executo
 	if runtime.GOOS != "linux" {
 		missing.Add(jobkind.Limits, errors.New("that needs Linux"))
 	}
-	if k.isAsked(networkKinds...) {
+	if c.isAsked(networkKinds...) {
 		missing.Add(jobkind.PrivateNetwork|jobkind.Services, privatenet.Probe(ctx))
 	}
 	var forLimits []string

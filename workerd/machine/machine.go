@@ -160,9 +160,9 @@ type checker struct {
 	runner      *supervise.Runner // nil: supervisors do not work here
 }
 
-func (k *checker) close() {
-	if k.runner != nil {
-		k.runner.Close()
+func (c *checker) close() {
+	if c.runner != nil {
+		c.runner.Close()
 	}
 }
 
@@ -170,24 +170,24 @@ func okPart(name, format string, args ...any) Part {
 	return Part{Name: name, OK: true, Says: fmt.Sprintf(format, args...)}
 }
 
-func (k *checker) checkDisk(context.Context) Part {
-	if k.stateDirErr != nil {
-		return Part{Name: "disk", Says: k.stateDirErr.Error(), Fix: "choose a --state-dir that this user can create, or run the worker as root"}
+func (c *checker) checkDisk(context.Context) Part {
+	if c.stateDirErr != nil {
+		return Part{Name: "disk", Says: c.stateDirErr.Error(), Fix: "choose a --state-dir that this user can create, or run the worker as root"}
 	}
-	if why := diskspace.Shortage(k.scratch, k.MinFree); why != "" {
+	if why := diskspace.Shortage(c.scratch, c.MinFree); why != "" {
 		return Part{Name: "disk", Says: why, Fix: "free disk space, choose another --state-dir, or lower --min-free"}
 	}
-	return okPart("disk", "at least %v free", bytesize.Size(k.MinFree))
+	return okPart("disk", "at least %v free", bytesize.Size(c.MinFree))
 }
 
 // checkProcesses checks that supervisors can run jobs, and reports their mode. The best mode also
 // hides other processes from jobs.
-func (k *checker) checkProcesses(ctx context.Context) Part {
+func (c *checker) checkProcesses(ctx context.Context) Part {
 	r, err := supervise.New(ctx)
 	if err != nil {
 		return Part{Name: "processes", Says: err.Error(), Fix: "allow this user to start processes"}
 	}
-	k.runner = r
+	c.runner = r
 	if r.FallbackReason != nil {
 		return okPart("processes", "each job runs in a %s, since nothing better works here: %v", r.Mode, r.FallbackReason)
 	}
@@ -197,18 +197,18 @@ func (k *checker) checkProcesses(ctx context.Context) Part {
 	return okPart("processes", "each job runs in a %s", r.Mode)
 }
 
-func (k *checker) checkGit(ctx context.Context) Part {
-	if k.runner == nil {
+func (c *checker) checkGit(ctx context.Context) Part {
+	if c.runner == nil {
 		return Part{Name: "git", Says: "not checked, as job processes do not work", Fix: "see processes"}
 	}
-	if _, err := git.New(ctx, git.Config{Dir: filepath.Join(k.scratch, "git"), Runner: k.runner}); err != nil {
+	if _, err := git.New(ctx, git.Config{Dir: filepath.Join(c.scratch, "git"), Runner: c.runner}); err != nil {
 		return Part{Name: "git", Says: err.Error(), Fix: "apt-get install git (or your system's package)"}
 	}
-	return k.checkVersion(ctx, "git", "--version")
+	return c.checkVersion(ctx, "git", "--version")
 }
 
 // checkVersion returns the first line that a program prints about its version.
-func (k *checker) checkVersion(ctx context.Context, program, flag string) Part {
+func (c *checker) checkVersion(ctx context.Context, program, flag string) Part {
 	var out strings.Builder
 	cmd := exec.Command(program, flag)
 	cmd.Stdout = &out

@@ -12,39 +12,39 @@ import (
 )
 
 // listChecks returns the checks of this system, in the order of the report.
-func (k *checker) listChecks() []func(context.Context) Part {
-	checks := []func(context.Context) Part{k.checkRoot, k.checkDisk, k.checkProcesses, k.checkGit, k.checkCgroups} // limits need root and cgroups
-	if k.isAsked("command", "custom") {
-		checks = append(checks, k.checkPrograms)
+func (c *checker) listChecks() []func(context.Context) Part {
+	checks := []func(context.Context) Part{c.checkRoot, c.checkDisk, c.checkProcesses, c.checkGit, c.checkCgroups} // limits need root and cgroups
+	if c.isAsked("command", "custom") {
+		checks = append(checks, c.checkPrograms)
 	}
-	if k.isAsked("sandbox", "obuilder") {
-		checks = append(checks, k.checkRunc, k.checkOverlayfs)
+	if c.isAsked("sandbox", "obuilder") {
+		checks = append(checks, c.checkRunc, c.checkOverlayfs)
 	}
-	if k.isAsked("docker") {
-		checks = append(checks, k.checkBuildKit, k.checkDocker)
+	if c.isAsked("docker") {
+		checks = append(checks, c.checkBuildKit, c.checkDocker)
 	}
 	return checks
 }
 
-func (k *checker) checkRoot(context.Context) Part {
+func (c *checker) checkRoot(context.Context) Part {
 	if os.Geteuid() == 0 {
 		return okPart("root", "yes")
 	}
 	return Part{Name: "root", Says: "this user is not root", Fix: "run the worker as root, with --job-user for its jobs: containers and mounts need root"}
 }
 
-func (k *checker) checkRunc(ctx context.Context) Part {
+func (c *checker) checkRunc(ctx context.Context) Part {
 	if _, err := exec.LookPath("runc"); err != nil {
 		return Part{Name: "runc", Says: err.Error(), Fix: "apt-get install runc (or your system's package)"}
 	}
-	return k.checkVersion(ctx, "runc", "--version")
+	return c.checkVersion(ctx, "runc", "--version")
 }
 
-func (k *checker) checkCgroups(context.Context) Part { return checkControllers(cgroup.Machine) }
+func (c *checker) checkCgroups(context.Context) Part { return checkControllers(cgroup.Machine) }
 
 // checkOverlayfs checks overlayfs, which is optional: without it, directories are copied.
-func (k *checker) checkOverlayfs(context.Context) Part {
-	s, err := overlay.Open(filepath.Join(k.scratch, "overlay"))
+func (c *checker) checkOverlayfs(context.Context) Part {
+	s, err := overlay.Open(filepath.Join(c.scratch, "overlay"))
 	if err == nil {
 		err = s.Close()
 	}
@@ -56,14 +56,14 @@ func (k *checker) checkOverlayfs(context.Context) Part {
 				"It needs Linux 5.11 or later, root, and a local file system such as ext4 or xfs",
 		}
 	}
-	return okPart("overlayfs", "works in %s", filepath.Dir(k.scratch))
+	return okPart("overlayfs", "works in %s", filepath.Dir(c.scratch))
 }
 
-func (k *checker) checkBuildKit(ctx context.Context) Part {
-	if k.runner == nil {
+func (c *checker) checkBuildKit(ctx context.Context) Part {
+	if c.runner == nil {
 		return Part{Name: "buildkit", Says: "not checked, as job processes do not work", Fix: "see processes"}
 	}
-	b, err := docker.OpenBuildKit(ctx, docker.EngineConfig{BuildkitAddr: k.BuildkitAddr, Dir: filepath.Join(k.scratch, "steps"), Runner: k.runner})
+	b, err := docker.OpenBuildKit(ctx, docker.EngineConfig{BuildkitAddr: c.BuildkitAddr, Dir: filepath.Join(c.scratch, "steps"), Runner: c.runner})
 	if err != nil {
 		return Part{
 			Name: "buildkit",
@@ -71,18 +71,18 @@ func (k *checker) checkBuildKit(ctx context.Context) Part {
 			Fix:  "install buildctl and buildkitd, 0.13 or later, and start buildkitd, or give its address with --buildkit-addr",
 		}
 	}
-	part := okPart("buildkit", "answers at %s", k.BuildkitAddr)
+	part := okPart("buildkit", "answers at %s", c.BuildkitAddr)
 	if docker.SharesHostNetwork(ctx, b) {
 		part.Warning = docker.HostNetworkWarning
 	}
 	return part
 }
 
-func (k *checker) checkDocker(ctx context.Context) Part {
-	if k.runner == nil {
+func (c *checker) checkDocker(ctx context.Context) Part {
+	if c.runner == nil {
 		return Part{Name: "docker", Says: "not checked, as job processes do not work", Fix: "see processes"}
 	}
-	d, err := docker.OpenProgram(ctx, docker.EngineConfig{Dir: filepath.Join(k.scratch, "steps"), Runner: k.runner})
+	d, err := docker.OpenProgram(ctx, docker.EngineConfig{Dir: filepath.Join(c.scratch, "steps"), Runner: c.runner})
 	if err != nil {
 		return Part{Name: "docker", Says: err.Error(), Fix: "install docker.io and start its daemon, or set its address in DOCKER_HOST"}
 	}

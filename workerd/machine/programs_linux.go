@@ -21,8 +21,8 @@ import (
 // by its path.
 const ownProgram = `p=/proc/self/fd/3/program; printf '#!/bin/sh\n' >$p && chmod +x $p && $p`
 
-func (k *checker) checkPrograms(ctx context.Context) Part {
-	return CheckPrograms(ctx, cmp.Or(k.WorkDir, filepath.Clean(k.Dir)+"-work"), k.JobUser)
+func (c *checker) checkPrograms(ctx context.Context) Part {
+	return CheckPrograms(ctx, cmp.Or(c.WorkDir, filepath.Clean(c.Dir)+"-work"), c.JobUser)
 }
 
 // CheckPrograms checks that jobs can run their own programs, such as ./configure. It runs a program

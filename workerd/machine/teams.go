@@ -19,7 +19,7 @@ type TeamsGaps struct {
 
 // findTeamsGaps lists what would keep a worker from starting with --teams. It uses the other
 // results in r.
-func (k *checker) findTeamsGaps(r *Report) (gaps TeamsGaps) {
+func (c *checker) findTeamsGaps(r *Report) (gaps TeamsGaps) {
 	switch {
 	case runtime.GOOS != "linux":
 		return TeamsGaps{All: []string{"it needs Linux"}}
@@ -29,11 +29,11 @@ func (k *checker) findTeamsGaps(r *Report) (gaps TeamsGaps) {
 	if why := r.Missing[jobkind.PrivateNetwork]; why != "" {
 		gaps.All = append(gaps.All, why)
 	}
-	u, err := supervise.LookupUser(k.JobUser)
+	u, err := supervise.LookupUser(c.JobUser)
 	if err == nil && u.UID == 0 {
 		gaps.All = append(gaps.All, "jobs may not run as root")
 	}
-	if k.isAsked("command", "custom") {
+	if c.isAsked("command", "custom") {
 		if err == nil && u.UID != 0 {
 			gaps.All = append(gaps.All, isolation.ListRootAccess(u, nil)...)
 		}

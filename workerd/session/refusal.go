@@ -80,15 +80,15 @@ const (
 	fatalBackoff     = 2 * time.Second
 )
 
-func (h *fatalRefusals) reset() { *h = fatalRefusals{} }
+func (f *fatalRefusals) reset() { *f = fatalRefusals{} }
 
 // recordAndCheckLimit counts a fatal refusal and reports whether it is time to give up.
-func (h *fatalRefusals) recordAndCheckLimit(now time.Time) bool {
-	if h.answers == 0 {
-		h.first = now
+func (f *fatalRefusals) recordAndCheckLimit(now time.Time) bool {
+	if f.answers == 0 {
+		f.first = now
 	}
-	h.answers++
-	return h.answers >= minFatalRefusals && now.Sub(h.first) >= minFatalDuration
+	f.answers++
+	return f.answers >= minFatalRefusals && now.Sub(f.first) >= minFatalDuration
 }
 
 // refusalBackoff returns the pause after the nth consecutive refusal. The first pauses are short,
@@ -112,13 +112,13 @@ const (
 	maxLimitedMessages = 256
 )
 
-func (p *logLimiter) allowMessage(news string, now time.Time) bool {
-	if last, ok := p.last[news]; ok && now.Sub(last) < logRepeatInterval {
+func (l *logLimiter) allowMessage(news string, now time.Time) bool {
+	if last, ok := l.last[news]; ok && now.Sub(last) < logRepeatInterval {
 		return false
 	}
-	if p.last == nil || len(p.last) >= maxLimitedMessages {
-		p.last = map[string]time.Time{}
+	if l.last == nil || len(l.last) >= maxLimitedMessages {
+		l.last = map[string]time.Time{}
 	}
-	p.last[news] = now
+	l.last[news] = now
 	return true
 }

@@ -24,14 +24,14 @@ func newIdentity(c capability.Capability, keys []string) *identity {
 	return &identity{capability: c, keys: keys, renewed: make(chan struct{})}
 }
 
-func (p *identity) get() (c capability.Capability, keys []string, renewed <-chan struct{}) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return p.capability, p.keys, p.renewed
+func (id *identity) get() (c capability.Capability, keys []string, renewed <-chan struct{}) {
+	id.mu.Lock()
+	defer id.mu.Unlock()
+	return id.capability, id.keys, id.renewed
 }
 
-func (p *identity) currentCapability() capability.Capability {
-	c, _, _ := p.get()
+func (id *identity) currentCapability() capability.Capability {
+	c, _, _ := id.get()
 	return c
 }
 
@@ -61,8 +61,8 @@ func (s *Session) SetBroken(features []*pb.MissingFeature) {
 	p.renewed = make(chan struct{})
 }
 
-func (p *identity) brokenFeatures() []*pb.MissingFeature {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return p.broken
+func (id *identity) brokenFeatures() []*pb.MissingFeature {
+	id.mu.Lock()
+	defer id.mu.Unlock()
+	return id.broken
 }

@@ -122,17 +122,17 @@ const (
 // nextDelay returns the time to wait before the next attempt. It is at most 100 ms while an
 // election may be in progress. After that it grows until trying all addresses takes a second.
 // Jitter keeps workers from retrying at the same moment.
-func (p *backoff) nextDelay(now time.Time, addresses int) time.Duration {
+func (b *backoff) nextDelay(now time.Time, addresses int) time.Duration {
 	limit := maxBackoff
-	if p.limit > 0 {
-		limit = min(limit, p.limit)
+	if b.limit > 0 {
+		limit = min(limit, b.limit)
 	}
-	if now.Sub(p.started) < minBackoffPeriod {
-		p.next = minBackoff
+	if now.Sub(b.started) < minBackoffPeriod {
+		b.next = minBackoff
 	} else {
-		p.next = max(min(2*p.next, limit/time.Duration(addresses)), minBackoff)
+		b.next = max(min(2*b.next, limit/time.Duration(addresses)), minBackoff)
 	}
-	return jitter(p.next)
+	return jitter(b.next)
 }
 
 // jitter returns a random time between d/2 and d.

@@ -42,21 +42,21 @@ type reconnectSpread struct {
 // recordBusy records that a busy node has refused a handshake or a hello, and returns the upper
 // limit for the random delay before the next try. A repeated refusal of a handshake shows that many
 // workers need one, so the limit then covers the rest of the reconnect window.
-func (c *reconnectSpread) recordBusy(isHandshake bool, now time.Time) time.Duration {
-	isRepeated := c.busyDelay > 0
-	c.busyDelay = min(max(2*c.busyDelay, time.Second), maxBusyDelay)
-	c.window = max(c.window, c.busyDelay)
+func (s *reconnectSpread) recordBusy(isHandshake bool, now time.Time) time.Duration {
+	isRepeated := s.busyDelay > 0
+	s.busyDelay = min(max(2*s.busyDelay, time.Second), maxBusyDelay)
+	s.window = max(s.window, s.busyDelay)
 	if isHandshake && isRepeated {
-		return max(c.busyDelay, c.window/earlyTurnShare, c.end.Sub(now))
+		return max(s.busyDelay, s.window/earlyTurnShare, s.end.Sub(now))
 	}
-	return max(c.busyDelay, c.window/earlyTurnShare)
+	return max(s.busyDelay, s.window/earlyTurnShare)
 }
 
 // recordLeader ends the wait for a turn if a node other than the leader has caused it. Each node
 // limits its own handshakes, so that wait protects nobody, and it can last for the whole window.
-func (c *reconnectSpread) recordLeader(leader string) {
-	if c.delayedBy != "" && c.delayedBy != leader {
-		c.turn = time.Time{}
+func (s *reconnectSpread) recordLeader(leader string) {
+	if s.delayedBy != "" && s.delayedBy != leader {
+		s.turn = time.Time{}
 	}
 }
 
@@ -74,12 +74,12 @@ func (s *Session) recordSlowAnswer(took time.Duration) {
 // limitDelay caps a reconnect delay if the worker has leases. unrenewed is the time since their
 // last renewal. The cap is tighter while that is below the TTL, because reconnecting can then still
 // save the builds.
-func (c *reconnectSpread) limitDelay(delay time.Duration, leases bool, unrenewed time.Duration) time.Duration {
+func (s *reconnectSpread) limitDelay(delay time.Duration, leases bool, unrenewed time.Duration) time.Duration {
 	switch {
 	case !leases:
 		return delay
-	case unrenewed < c.ttl:
-		return min(delay, c.ttl/15, maxExtraTimeout)
+	case unrenewed < s.ttl:
+		return min(delay, s.ttl/15, maxExtraTimeout)
 	}
 	return min(delay, maxExtraTimeout)
 }

@@ -119,7 +119,7 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 type readerAt func(p []byte, off int64) (int, error)
 
-func (f readerAt) ReadAt(p []byte, off int64) (int, error) { return f(p, off) }
+func (r readerAt) ReadAt(p []byte, off int64) (int, error) { return r(p, off) }
 
 // Finish ends the log, and returns its length and digest. If the disk is too full for its
 // last line, a later Sync finishes it. After any other disk error, the log is finished

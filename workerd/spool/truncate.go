@@ -39,10 +39,10 @@ func (l *Log) truncate(why error) {
 }
 
 // saveLastWrite remembers the latest write to a log that was cut off; mu is held.
-func (c *truncation) saveLastWrite(p []byte) {
+func (t *truncation) saveLastWrite(p []byte) {
 	p = bytes.TrimLeft(p, "\n")
 	if len(p) > 0 {
-		c.last = append(c.last[:0], p[:min(len(p), maxLastLine)]...)
+		t.last = append(t.last[:0], p[:min(len(p), maxLastLine)]...)
 	}
 }
 

@@ -75,7 +75,7 @@ func isPlainScript(path string) bool {
 }
 
 // arrangeFiles returns the command's file descriptors, from 0.
-func (c startOrder) arrangeFiles(files []int) []uintptr {
+func (o startOrder) arrangeFiles(files []int) []uintptr {
 	next := func() uintptr {
 		fd := files[0]
 		files = files[1:]
@@ -83,13 +83,13 @@ func (c startOrder) arrangeFiles(files []int) []uintptr {
 	}
 	out := next()
 	all := []uintptr{0, out, out} // our own input is /dev/null
-	if c.Stdin {
+	if o.Stdin {
 		all[0] = next()
 	}
-	if c.Stderr {
+	if o.Stderr {
 		all[2] = next()
 	}
-	if c.Result {
+	if o.Result {
 		all = append(all, next())
 	}
 	return all
@@ -97,14 +97,14 @@ func (c startOrder) arrangeFiles(files []int) []uintptr {
 
 // startFirstRunnable starts the first program in PATH that the command's user can run. A program
 // that only the supervisor's user can reach must not hide a later one.
-func (c startOrder) startFirstRunnable(fork func(path string) (pid int, err error)) (pid int, err error) {
-	paths, fault := c.lookPath()
+func (o startOrder) startFirstRunnable(fork func(path string) (pid int, err error)) (pid int, err error) {
+	paths, fault := o.lookPath()
 	for _, path := range paths {
 		pid, err := fork(path)
 		if err == nil {
 			return pid, nil
 		}
-		fault = c.classifyStartError(err)
+		fault = o.classifyStartError(err)
 		if !errors.Is(err, syscall.EACCES) && !errors.Is(err, syscall.ENOENT) {
 			break
 		}
@@ -112,39 +112,39 @@ func (c startOrder) startFirstRunnable(fork func(path string) (pid int, err erro
 	return 0, fault
 }
 
-func (c startOrder) classifyStartError(err error) error {
+func (o startOrder) classifyStartError(err error) error {
 	var errno syscall.Errno
 	switch {
 	case errors.Is(err, syscall.EAGAIN), errors.Is(err, syscall.ENOMEM):
-		return fmt.Errorf("start %q: %w; the job or this machine is short of processes or memory", c.Argv[0], err)
+		return fmt.Errorf("start %q: %w; the job or this machine is short of processes or memory", o.Argv[0], err)
 	case errors.Is(err, syscall.ENOENT):
-		return c.startError(syscall.ENOENT, "its interpreter is not installed")
+		return o.startError(syscall.ENOENT, "its interpreter is not installed")
 	case errors.Is(err, syscall.E2BIG):
-		return c.startError(syscall.E2BIG, "its arguments and environment are too long")
+		return o.startError(syscall.E2BIG, "its arguments and environment are too long")
 	case errors.As(err, &errno):
-		return c.startError(errno, errno.Error())
+		return o.startError(errno, errno.Error())
 	}
 	return err
 }
 
-func (c startOrder) startError(errno syscall.Errno, why string) error {
-	return &StartError{Argv0: c.Argv[0], Errno: errno, Why: why}
+func (o startOrder) startError(errno syscall.Errno, why string) error {
+	return &StartError{Argv0: o.Argv[0], Errno: errno, Why: why}
 }
 
 // lookPath finds programs as a shell would, but with the command's own PATH and
 // directory. If there is none, fault says why.
-func (c startOrder) lookPath() (paths []string, fault error) {
-	name := c.Argv[0]
+func (o startOrder) lookPath() (paths []string, fault error) {
+	name := o.Argv[0]
 	if strings.Contains(name, "/") {
-		path, err := c.checkExecutable(name)
+		path, err := o.checkExecutable(name)
 		if err != nil {
 			return nil, err
 		}
 		return []string{path}, nil
 	}
-	fault = c.startError(syscall.ENOENT, "command not found")
-	for _, dir := range filepath.SplitList(lookUpEnv(c.Env, "PATH")) {
-		path, err := c.checkExecutable(filepath.Join(dir, name))
+	fault = o.startError(syscall.ENOENT, "command not found")
+	for _, dir := range filepath.SplitList(lookUpEnv(o.Env, "PATH")) {
+		path, err := o.checkExecutable(filepath.Join(dir, name))
 		switch {
 		case err == nil:
 			paths = append(paths, path)
@@ -155,20 +155,20 @@ func (c startOrder) lookPath() (paths []string, fault error) {
 	return paths, fault
 }
 
-func (c startOrder) checkExecutable(path string) (string, error) {
+func (o startOrder) checkExecutable(path string) (string, error) {
 	if !filepath.IsAbs(path) {
-		path = filepath.Join(c.Dir, path)
+		path = filepath.Join(o.Dir, path)
 	}
 	info, err := os.Stat(path)
 	switch {
 	case errors.Is(err, os.ErrNotExist):
-		return "", c.startError(syscall.ENOENT, "no such file")
+		return "", o.startError(syscall.ENOENT, "no such file")
 	case err != nil:
-		return "", c.startError(syscall.EACCES, err.Error())
+		return "", o.startError(syscall.EACCES, err.Error())
 	case info.IsDir():
-		return "", c.startError(syscall.EACCES, "is a directory")
+		return "", o.startError(syscall.EACCES, "is a directory")
 	case info.Mode()&0o111 == 0:
-		return "", c.startError(syscall.EACCES, "permission denied: it is not executable")
+		return "", o.startError(syscall.EACCES, "permission denied: it is not executable")
 	}
 	return path, nil
 }

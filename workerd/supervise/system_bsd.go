@@ -64,8 +64,8 @@ func hideAll(_, _ []string, _ Alias) (show func() error, err error) {
 	return func() error { return nil }, errors.ErrUnsupported
 }
 
-func (c startOrder) forkInCgroup(path string, attr *syscall.ProcAttr) (pid int, err error) {
-	return syscall.ForkExec(path, c.Argv, attr)
+func (o startOrder) forkInCgroup(path string, attr *syscall.ProcAttr) (pid int, err error) {
+	return syscall.ForkExec(path, o.Argv, attr)
 }
 
 // hasACL reports false: only modes are checked.

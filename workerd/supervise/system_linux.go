@@ -63,15 +63,15 @@ func newSocketPair() ([2]int, error) {
 }
 
 // forkInCgroup starts the command, in its cgroup and with its OOM score.
-func (c startOrder) forkInCgroup(path string, attr *syscall.ProcAttr) (pid int, err error) {
-	if c.OOMScore != nil {
-		defer oomscore.Lend(c.OOMScore.Value)()
+func (o startOrder) forkInCgroup(path string, attr *syscall.ProcAttr) (pid int, err error) {
+	if o.OOMScore != nil {
+		defer oomscore.Lend(o.OOMScore.Value)()
 	}
-	fork := func() (int, error) { return syscall.ForkExec(path, c.Argv, attr) }
-	if c.Group == "" {
+	fork := func() (int, error) { return syscall.ForkExec(path, o.Argv, attr) }
+	if o.Group == "" {
 		return fork()
 	}
-	return cgroup.Here().Start(c.Group, attr.Sys, fork)
+	return cgroup.Here().Start(o.Group, attr.Sys, fork)
 }
 
 // hasACL reports whether a file has an access control list, which may allow more than its

@@ -60,21 +60,21 @@ type startOrder struct {
 
 // addStreams notes which standard files a process has, and returns them. stdin is its input unless the
 // relay has one; it may be nil.
-func (c *startOrder) addStreams(s *Streams, r *relay, stdin *os.File) []*os.File {
-	c.AwaitsLeftovers = s != nil && s.Notice != nil
+func (o *startOrder) addStreams(s *Streams, r *relay, stdin *os.File) []*os.File {
+	o.AwaitsLeftovers = s != nil && s.Notice != nil
 	if s.hasTerminal() {
-		c.HasTerminal = true
-		c.Size = s.Terminal.Size
+		o.HasTerminal = true
+		o.Size = s.Terminal.Size
 		return []*os.File{r.terminalSocket}
 	}
 	stdin = cmp.Or(r.stdin, stdin)
-	c.Stdin = stdin != nil
-	c.Stderr = r.stderr != nil
+	o.Stdin = stdin != nil
+	o.Stderr = r.stderr != nil
 	return []*os.File{r.stdout, stdin, r.stderr}
 }
 
 // mayUseTerminals reports whether the command or one of its guests may get a terminal.
-func (c startOrder) mayUseTerminals() bool { return c.HasTerminal || c.TakesGuests }
+func (o startOrder) mayUseTerminals() bool { return o.HasTerminal || o.TakesGuests }
 
 type stopOrder struct {
 	Grace time.Duration // 0: kill now

@@ -71,7 +71,7 @@ func watchDeadlines(pid int) error {
 // noTimer and noTimeout are the values that poll expects for no file descriptor and no time limit.
 const noTimer, noTimeout = -1, -1
 
-// pollPipeAndTimer waits up to most milliseconds until the pipe is readable or closed (told), or the
+// pollPipeAndTimer waits up to timeoutMs until the pipe is readable or closed (told), or the
 // timer has expired (over).
 func pollPipeAndTimer(timer, timeoutMs int) (told, over bool, err error) {
 	files := []unix.PollFd{{Fd: 0, Events: unix.POLLIN}, {Fd: int32(timer), Events: unix.POLLIN}}

@@ -31,23 +31,23 @@ const (
 const noSubmodulesAdvice = "if the build needs no submodules, submit it with --no-submodules"
 
 // buildRepository makes the repository at gitDir, with those of its submodules.
-func (d *checkoutBuilder) buildRepository(ctx context.Context, r Request, gitDir string, depth int) error {
-	modules, err := d.fetchAndExport(ctx, r, gitDir, false)
+func (b *checkoutBuilder) buildRepository(ctx context.Context, r Request, gitDir string, depth int) error {
+	modules, err := b.fetchAndExport(ctx, r, gitDir, false)
 	if errors.Is(err, errDamaged) {
-		d.metrics.rebuilt.Inc()
-		if _, err := fmt.Fprintf(d.log, "The cached clone of %s was damaged: cloning it again\n", r.URL); err != nil {
+		b.metrics.rebuilt.Inc()
+		if _, err := fmt.Fprintf(b.log, "The cached clone of %s was damaged: cloning it again\n", r.URL); err != nil {
 			return err
 		}
 		if err := os.RemoveAll(gitDir); err != nil {
 			return fmt.Errorf("remove incomplete checkout: %w", err)
 		}
-		modules, err = d.fetchAndExport(ctx, r, gitDir, true)
+		modules, err = b.fetchAndExport(ctx, r, gitDir, true)
 	}
 	if err != nil {
 		return err
 	}
 	for _, m := range modules {
-		err := d.buildSubmodule(ctx, r, m, filepath.Join(gitDir, "modules"), depth+1)
+		err := b.buildSubmodule(ctx, r, m, filepath.Join(gitDir, "modules"), depth+1)
 		if fault, ok := errors.AsType[*jobfault.Failure](err); ok && depth == 0 {
 			return newFailure("%s; %s", fault.Text, noSubmodulesAdvice)
 		}
@@ -59,16 +59,16 @@ func (d *checkoutBuilder) buildRepository(ctx context.Context, r Request, gitDir
 }
 
 // fetchAndExport fetches what is missing, copies it to gitDir, and returns the commits' submodules.
-func (d *checkoutBuilder) fetchAndExport(ctx context.Context, r Request, gitDir string, rebuild bool) ([]submodule, error) {
-	c, unlock, err := d.lockClone(ctx, r, rebuild, d.log)
+func (b *checkoutBuilder) fetchAndExport(ctx context.Context, r Request, gitDir string, rebuild bool) ([]submodule, error) {
+	c, unlock, err := b.lockClone(ctx, r, rebuild, b.log)
 	if err != nil {
 		return nil, err
 	}
 	defer unlock()
 	if c.fetched {
-		d.grown = append(d.grown, c.bare)
+		b.grown = append(b.grown, c.bare)
 	}
-	if d.needsAll && c.lfsRefused {
+	if b.needsAll && c.lfsRefused {
 		return nil, newFailure("not all Git LFS files of %s could be fetched", r.URL)
 	}
 	if err := c.exportTo(ctx, r, gitDir); err != nil {
@@ -100,8 +100,8 @@ func (s *Source) lockClone(ctx context.Context, r Request, rebuild bool, log io.
 }
 
 // buildSubmodule makes a submodule's repository below dir, where git expects it.
-func (d *checkoutBuilder) buildSubmodule(ctx context.Context, parent Request, m submodule, dir string, depth int) error {
-	err := d.checkAndBuildSubmodule(ctx, parent, m, dir, depth)
+func (b *checkoutBuilder) buildSubmodule(ctx context.Context, parent Request, m submodule, dir string, depth int) error {
+	err := b.checkAndBuildSubmodule(ctx, parent, m, dir, depth)
 	var fault *jobfault.Failure
 	switch {
 	case err == nil:
@@ -111,21 +111,21 @@ func (d *checkoutBuilder) buildSubmodule(ctx context.Context, parent Request, m 
 	case len(m.commits) > 1: // Try each commit on its own, because the merge may not need the commit that failed.
 		for _, commit := range m.commits {
 			m.commits = []string{commit}
-			if err := d.buildSubmodule(ctx, parent, m, dir, depth); err != nil {
+			if err := b.buildSubmodule(ctx, parent, m, dir, depth); err != nil {
 				return err
 			}
 		}
 		return nil
-	case d.merges && !d.needsAll:
-		_, err := fmt.Fprintf(d.log, "Leaving out submodule %s, which the merge may not need: %s\n", m.path, fault.Text)
+	case b.merges && !b.needsAll:
+		_, err := fmt.Fprintf(b.log, "Leaving out submodule %s, which the merge may not need: %s\n", m.path, fault.Text)
 		return err
 	}
 	return newFailure("submodule %s: %s", m.path, fault.Text)
 }
 
-func (d *checkoutBuilder) checkAndBuildSubmodule(ctx context.Context, parent Request, m submodule, dir string, depth int) error {
-	d.modules++
-	if d.modules > maxModules || depth > maxDepth {
+func (b *checkoutBuilder) checkAndBuildSubmodule(ctx context.Context, parent Request, m submodule, dir string, depth int) error {
+	b.modules++
+	if b.modules > maxModules || depth > maxDepth {
 		return newFailure("at most %d submodules can be checked out, nested at most %d deep", maxModules, maxDepth)
 	}
 	gitDir, err := m.gitDir(dir)
@@ -139,9 +139,9 @@ func (d *checkoutBuilder) checkAndBuildSubmodule(ctx context.Context, parent Req
 	// A submodule that is marked shallow still needs its history if it has several commits, because
 	// merging them compares their ancestry.
 	bare := parent.Bare || (m.shallow && len(m.commits) == 1)
-	if len(m.commits) > 1 && !d.version.isAtLeast(submoduleReplaceVersion) {
+	if len(m.commits) > 1 && !b.version.isAtLeast(submoduleReplaceVersion) {
 		bare = false
 	}
-	return d.buildRepository(ctx, Request{URL: url, Commits: m.commits, Bare: bare, Tags: parent.Tags && !parent.Bare && !m.shallow,
+	return b.buildRepository(ctx, Request{URL: url, Commits: m.commits, Bare: bare, Tags: parent.Tags && !parent.Bare && !m.shallow,
 		Client: parent.Client, login: parent.login}, gitDir, depth)
 }

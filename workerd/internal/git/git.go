@@ -55,7 +55,7 @@ var settings = []string{
 	"maintenance.auto=false",
 }
 
-// runGit runs git. said is the end of its output, which explains a failure. ok reports whether it
+// runGit runs git. output is the end of what it has printed, which explains a failure. ok reports whether it
 // exited with 0. An error means that this machine failed, ctx ended, or git crashed (a *jobfault.Failure).
 func (s *Source) runGit(ctx context.Context, c command) (output string, ok bool, err error) {
 	kept := newOutputTail()

@@ -154,27 +154,27 @@ func (b *boundedBuffer) Write(p []byte) (int, error) {
 
 // gitDir returns the directory where git expects the submodule's repository. Only the worker
 // has written there so far.
-func (m submodule) gitDir(all string) (string, error) {
-	if !filepath.IsLocal(m.name) || filepath.Clean(m.name) == "." || strings.Contains(m.name, `\`) {
-		return "", newFailure("%q is not a valid name for a submodule", m.name)
+func (s submodule) gitDir(all string) (string, error) {
+	if !filepath.IsLocal(s.name) || filepath.Clean(s.name) == "." || strings.Contains(s.name, `\`) {
+		return "", newFailure("%q is not a valid name for a submodule", s.name)
 	}
-	for part := range strings.SplitSeq(m.name, "/") {
-		if len(part) > 200 || len(m.name) > 1000 {
-			return "", newFailure("its name is too long: %d bytes", len(m.name))
+	for part := range strings.SplitSeq(s.name, "/") {
+		if len(part) > 200 || len(s.name) > 1000 {
+			return "", newFailure("its name is too long: %d bytes", len(s.name))
 		}
 	}
-	dir := filepath.Join(all, m.name)
+	dir := filepath.Join(all, s.name)
 	for d := filepath.Dir(dir); d != all; d = filepath.Dir(d) {
 		if _, err := os.Lstat(filepath.Join(d, "HEAD")); err == nil {
-			return "", newFailure("its repository would be inside that of another submodule: rename it from %q", m.name)
+			return "", newFailure("its repository would be inside that of another submodule: rename it from %q", s.name)
 		}
 	}
 	return dir, nil
 }
 
 // resolveURL returns the address of a submodule.
-func (m submodule) resolveURL(parent string) (string, error) {
-	return checkNamedAddress(relativeTo(parent, m.url))
+func (s submodule) resolveURL(parent string) (string, error) {
+	return checkNamedAddress(relativeTo(parent, s.url))
 }
 
 // checkNamedAddress validates an address that comes from a repository's own files. It returns the

@@ -34,15 +34,15 @@ func (r *commandRun) finish(err error) {
 }
 
 // HasCommand reports whether there is a command for CheckAfterFailure to run.
-func (h *Checker) HasCommand() bool { return h.cfg.Command != nil }
+func (c *Checker) HasCommand() bool { return c.cfg.Command != nil }
 
 // CheckAfterFailure requests a run of the health command, and returns its *CommandError if it
 // fails. It returns nil if the command passes, or has no result within the time limit or before ctx
 // ends; the command still runs then.
 //
 // Callers share a run, but never one that has already begun: the worker may have broken since.
-func (h *Checker) CheckAfterFailure(ctx context.Context) error {
-	run := h.requestRun()
+func (c *Checker) CheckAfterFailure(ctx context.Context) error {
+	run := c.requestRun()
 	select {
 	case <-run.done:
 		if failure, ok := errors.AsType[*CommandError](run.err); ok {
@@ -54,32 +54,32 @@ func (h *Checker) CheckAfterFailure(ctx context.Context) error {
 	return nil
 }
 
-func (h *Checker) requestRun() *commandRun {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	if h.requested == nil {
-		h.requested = &commandRun{done: make(chan struct{})}
-		h.wake <- struct{}{} // never blocks: takeRequest has emptied the channel
+func (c *Checker) requestRun() *commandRun {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.requested == nil {
+		c.requested = &commandRun{done: make(chan struct{})}
+		c.wake <- struct{}{} // never blocks: takeRequest has emptied the channel
 	}
-	return h.requested
+	return c.requested
 }
 
 // takeRequest returns the run that is about to begin; nil if nobody has asked for it.
-func (h *Checker) takeRequest() *commandRun {
-	h.mu.Lock()
-	defer h.mu.Unlock()
+func (c *Checker) takeRequest() *commandRun {
+	c.mu.Lock()
+	defer c.mu.Unlock()
 	select {
-	case <-h.wake:
+	case <-c.wake:
 	default:
 	}
-	run := h.requested
-	h.requested = nil
+	run := c.requested
+	c.requested = nil
 	return run
 }
 
 // checkCommand runs the operator's command, if there is one.
-func (h *Checker) checkCommand(ctx context.Context) error {
-	if h.cfg.Command == nil {
+func (c *Checker) checkCommand(ctx context.Context) error {
+	if c.cfg.Command == nil {
 		return nil
 	}
 	logged := make(chan struct{})
@@ -87,9 +87,9 @@ func (h *Checker) checkCommand(ctx context.Context) error {
 		// Report the timeout from a timer. A process that waits for a dead disk cannot be killed,
 		// so checkKind may never return.
 		defer close(logged)
-		h.setReason(errSlowCommand.Error())
+		c.setReason(errSlowCommand.Error())
 	})
-	err := h.checkKind(ctx, Kind{Name: commandKind, Build: h.cfg.Command})
+	err := c.checkKind(ctx, Kind{Name: commandKind, Build: c.cfg.Command})
 	if !late.Stop() {
 		<-logged
 	}

@@ -75,18 +75,18 @@ func New(c Config) *Checker {
 	return h
 }
 
-func (h *Checker) isEnabled() bool { return len(h.cfg.Kinds) > 0 || h.cfg.Command != nil }
+func (c *Checker) isEnabled() bool { return len(c.cfg.Kinds) > 0 || c.cfg.Command != nil }
 
 // Why returns the failure that the latest check found, or "".
-func (h *Checker) Why() string {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	return h.why
+func (c *Checker) Why() string {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.why
 }
 
 // Run checks until ctx ends.
-func (h *Checker) Run(ctx context.Context) {
-	if !h.isEnabled() {
+func (c *Checker) Run(ctx context.Context) {
+	if !c.isEnabled() {
 		return
 	}
 	due := time.NewTimer(0)
@@ -98,13 +98,13 @@ func (h *Checker) Run(ctx context.Context) {
 		select {
 		case <-ctx.Done():
 			return
-		case <-h.wake:
+		case <-c.wake:
 		case <-due.C:
 			isRegular = true
-			kindsWhy = h.checkAllKinds(ctx)
+			kindsWhy = c.checkAllKinds(ctx)
 		}
-		waiting := h.takeRequest()
-		commandErr := h.checkCommand(ctx)
+		waiting := c.takeRequest()
+		commandErr := c.checkCommand(ctx)
 		if ctx.Err() != nil {
 			return // a check that was cut short by the shutdown is not a failure
 		}
@@ -114,22 +114,22 @@ func (h *Checker) Run(ctx context.Context) {
 		}
 		// Do this before releasing the failed builds, so that the worker gets no new job in their
 		// slots.
-		h.setReason(why)
+		c.setReason(why)
 		waiting.finish(commandErr)
 		switch {
 		case why != "" && (isRegular || wasHealthy):
-			due.Reset(min(cmp.Or(h.cfg.Interval, retryInterval), retryInterval))
-		case isRegular && h.cfg.Interval > 0:
-			due.Reset(h.cfg.Interval)
+			due.Reset(min(cmp.Or(c.cfg.Interval, retryInterval), retryInterval))
+		case isRegular && c.cfg.Interval > 0:
+			due.Reset(c.cfg.Interval)
 		}
 		wasHealthy = why == ""
 	}
 }
 
 // checkAllKinds tries every kind and returns the first failure.
-func (h *Checker) checkAllKinds(ctx context.Context) (why string) {
-	for _, k := range h.cfg.Kinds {
-		if err := h.checkKind(ctx, k); err != nil && why == "" {
+func (c *Checker) checkAllKinds(ctx context.Context) (why string) {
+	for _, k := range c.cfg.Kinds {
+		if err := c.checkKind(ctx, k); err != nil && why == "" {
 			why = fmt.Sprintf("the health check for %s jobs fails: %s", kindname.Format(k.Name), err)
 		}
 	}
@@ -137,7 +137,7 @@ func (h *Checker) checkAllKinds(ctx context.Context) (why string) {
 }
 
 // checkKind runs one check, and records its result in the metrics.
-func (h *Checker) checkKind(ctx context.Context, k Kind) error {
+func (c *Checker) checkKind(ctx context.Context, k Kind) error {
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
 	}
@@ -146,13 +146,13 @@ func (h *Checker) checkKind(ctx context.Context, k Kind) error {
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
 	}
-	h.took.WithLabelValues(k.Name).Set(time.Since(begun).Seconds())
+	c.took.WithLabelValues(k.Name).Set(time.Since(begun).Seconds())
 	if err == nil {
-		h.passed.WithLabelValues(k.Name).Set(1)
+		c.passed.WithLabelValues(k.Name).Set(1)
 		return nil
 	}
-	h.passed.WithLabelValues(k.Name).Set(0)
-	h.cfg.Log.Debug("health check failed", "kind", k.Name, "error", err)
+	c.passed.WithLabelValues(k.Name).Set(0)
+	c.cfg.Log.Debug("health check failed", "kind", k.Name, "error", err)
 	return err
 }
 
@@ -169,12 +169,12 @@ func runTestBuild(ctx context.Context, k Kind) error {
 	return err
 }
 
-func (h *Checker) setReason(why string) {
-	h.mu.Lock()
-	changed := why != h.why
-	h.why = why
-	h.mu.Unlock()
-	if changed && h.cfg.Changed != nil {
-		h.cfg.Changed()
+func (c *Checker) setReason(why string) {
+	c.mu.Lock()
+	changed := why != c.why
+	c.why = why
+	c.mu.Unlock()
+	if changed && c.cfg.Changed != nil {
+		c.cfg.Changed()
 	}
 }

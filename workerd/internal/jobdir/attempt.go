@@ -30,8 +30,8 @@ import (
 type Attempt struct {
 	Task executor.Task
 	Dir  string
-	// OwnDir is the same as Dir, unless the attempt borrows another attempt's directory (see
-	// IsBorrower). It is then a separate directory that no job can reach.
+	// OwnDir is the same as Dir, unless the attempt runs in another attempt's directory (see
+	// SharesDirectory). It is then a separate directory that no job can reach.
 	OwnDir string
 	// User makes the checkout, and on the host owns the files. A kind may choose another before Prepare.
 	User      *supervise.User
@@ -134,7 +134,7 @@ func (a *Area) Run(ctx context.Context, t executor.Task, out io.Writer, run func
 	return outcome, err
 }
 
-// newAttempt returns a new attempt. shared is the directory that it borrows, or nil. The caller
+// newAttempt returns a new attempt. shared is the directory that it joins, or nil. The caller
 // must call removeFiles.
 func (a *Area) newAttempt(t executor.Task, shared *sharedDir, out io.Writer) *Attempt {
 	attempt := &Attempt{Task: t, User: a.JobUser, area: a}

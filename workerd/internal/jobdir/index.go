@@ -61,19 +61,19 @@ func readIndexes(root *os.Root, dir string, depth int) ([]gitIndex, error) {
 // addSources adds the tracked files to a job's sources. It uses git's object ids as digests, so no
 // file is read. The .gitattributes files and each file's size go into the salt, since filters such
 // as Git LFS can check out different content for the same blob.
-func (x gitIndex) addSources(sources *filetimes.Sources) {
+func (g gitIndex) addSources(sources *filetimes.Sources) {
 	attributes := sha256.New()
-	for i := range x.Entries {
-		e := &x.Entries[i]
+	for i := range g.Entries {
+		e := &g.Entries[i]
 		isFile := e.Mode() != gitindex.SubmoduleMode && e.Mode() != gitindex.LinkMode
 		if isFile && path.Base(e.Name) == ".gitattributes" {
 			attributes.Write(append(slices.Clip(e.ID), e.Name...))
 		}
 	}
 	salt := attributes.Sum(nil)[:8]
-	for i := range x.Entries {
-		e := &x.Entries[i]
-		s := filetimes.Source{Name: path.Join(x.dir, e.Name), Mode: fs.FileMode(e.Mode()) & fs.ModePerm, Digest: e.ID, Origin: filetimes.Checkout}
+	for i := range g.Entries {
+		e := &g.Entries[i]
+		s := filetimes.Source{Name: path.Join(g.dir, e.Name), Mode: fs.FileMode(e.Mode()) & fs.ModePerm, Digest: e.ID, Origin: filetimes.Checkout}
 		s.Salt = append(binary.BigEndian.AppendUint32(nil, e.Size()), salt...)
 		switch e.Mode() {
 		case gitindex.SubmoduleMode:
@@ -86,9 +86,9 @@ func (x gitIndex) addSources(sources *filetimes.Sources) {
 }
 
 // addRefs adds HEAD and the refs to the sources, since a build's version stamp may depend on them.
-func (x gitIndex) addRefs(root *os.Root, sources *filetimes.Sources) {
+func (g gitIndex) addRefs(root *os.Root, sources *filetimes.Sources) {
 	for _, top := range []string{"HEAD", "packed-refs", "refs"} {
-		_ = fs.WalkDir(root.FS(), path.Join(x.gitDir, top), func(name string, _ fs.DirEntry, _ error) error {
+		_ = fs.WalkDir(root.FS(), path.Join(g.gitDir, top), func(name string, _ fs.DirEntry, _ error) error {
 			// Ignore errors: any of these files may be missing.
 			if content, err := tree.ReadFile(root, name, maxRefBytes); err == nil {
 				sum := sha256.Sum256(content)
@@ -100,21 +100,21 @@ func (x gitIndex) addRefs(root *os.Root, sources *filetimes.Sources) {
 }
 
 // usesLFS reports whether files of the work tree are from Git LFS.
-func (x gitIndex) usesLFS(root *os.Root) bool {
-	_, err := root.Lstat(path.Join(x.gitDir, "lfs"))
+func (g gitIndex) usesLFS(root *os.Root) bool {
+	_, err := root.Lstat(path.Join(g.gitDir, "lfs"))
 	return err == nil
 }
 
 // refreshEntries writes the files' new times and owners to the index.
-func (x gitIndex) refreshEntries(root *os.Root, sources *filetimes.Sources) error {
-	for i := range x.Entries {
-		e := &x.Entries[i]
-		stat, isDated := sources.Dated(path.Join(x.dir, e.Name), filetimes.Checkout)
+func (g gitIndex) refreshEntries(root *os.Root, sources *filetimes.Sources) error {
+	for i := range g.Entries {
+		e := &g.Entries[i]
+		stat, isDated := sources.Dated(path.Join(g.dir, e.Name), filetimes.Checkout)
 		if isDated && !stat.Mode.IsDir() && e.Size() == uint32(stat.Size) {
 			e.SetStat(stat)
 		}
 	}
 	// Touch the reflog, if there is one: some version stamps depend on it.
-	_ = root.Chtimes(path.Join(x.gitDir, "logs", "HEAD"), time.Time{}, time.Now())
-	return root.WriteFile(path.Join(x.gitDir, "index"), x.Encode(), 0o644)
+	_ = root.Chtimes(path.Join(g.gitDir, "logs", "HEAD"), time.Time{}, time.Now())
+	return root.WriteFile(path.Join(g.gitDir, "index"), g.Encode(), 0o644)
 }

@@ -17,9 +17,9 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/jobfiles/jobtree"
 )
 
-// A command can run in the workspace of a job that follows edits. Such a command is a borrower: it
-// uses that job's directory, user, mounts and network. Whichever command ends last cleans up. A
-// borrower also has its own directory for the files that the worker makes for it, because the first
+// A command can run in the workspace of a job that follows edits. Such a command shares that job's
+// directory, user, mounts and network. Whichever command ends last cleans up. The joining command
+// also has its own directory for the files that the worker makes for it, because the first
 // job's user could replace anything in the shared directory with a link.
 
 // sharedDir is the state that the commands in one directory share. Most directories have only one
@@ -114,11 +114,11 @@ func (a *Attempt) joinSharedDir(shared *sharedDir, out io.Writer) {
 	a.User = first.User
 	a.checkoutName = first.checkoutName
 	a.tree = jobtree.Tree{Root: first.tree.Root, Dir: first.checkoutName}
-	a.hasStarted = true // a borrower skips Start's preparation, so it counts as started
+	a.hasStarted = true // a joining attempt skips Start's preparation, so it counts as started
 	a.Task.Files.Workspace().JoinWorkspace(first.Task.Files.Workspace(), a.Task.Console.ShowNotice, out)
 }
 
-// enterWorkingDir is Prepare for an attempt that borrows its directory: it only creates and checks
+// enterWorkingDir is Prepare for an attempt that shares a directory: it only creates and checks
 // the working directory.
 func (a *Attempt) enterWorkingDir(c Contents) error {
 	dir, err := nofollow.Hold(a.Dir, path.Join(a.checkoutName, filepath.ToSlash(c.Dir)), &nofollow.Create{Owner: a.Task.Files.Workspace().WorkspaceOwner()})
@@ -138,7 +138,7 @@ func (a *Attempt) enterWorkingDir(c Contents) error {
 // SharesDirectory reports whether the attempt runs in the directory of another.
 func (a *Attempt) SharesDirectory() bool { return a.shared.first != a }
 
-// SetKindState stores a value that attempts which borrow this directory need from their
+// SetKindState stores a value that attempts which join this directory need from their
 // executor, such as the job's network.
 func (a *Attempt) SetKindState(kindState any) { a.shared.kindState = kindState }
 

@@ -99,18 +99,18 @@ func (e *NoRoomError) Error() string { return e.failure.Error() }
 func (e *NoRoomError) Unwrap() error { return e.failure }
 
 // Upload stores the artifacts, if there are any; see transfer.Attempt.UploadArtifacts.
-func (x *Artifacts) Upload(ctx context.Context, log io.Writer) error {
-	if x.Content == nil {
-		if len(x.attempt.grant.Spec.GetArtifacts()) > 0 && len(x.Notes) == 0 { // a note has said why
+func (art *Artifacts) Upload(ctx context.Context, log io.Writer) error {
+	if art.Content == nil {
+		if len(art.attempt.grant.Spec.GetArtifacts()) > 0 && len(art.Notes) == 0 { // a note has said why
 			logline.Write(log, logtext.NoArtifacts)
 		}
 		return nil
 	}
-	record, err := x.attempt.transfers.UploadArtifacts(ctx, x.Content, log)
+	record, err := art.attempt.transfers.UploadArtifacts(ctx, art.Content, log)
 	if err != nil {
 		return err
 	}
-	x.Bundle = record.GetId()
-	logline.Write(log, logtext.StoredArtifacts+"%s", logline.DescribeSize(x.Files, x.Content.Manifest.GetBytes()))
+	art.Bundle = record.GetId()
+	logline.Write(log, logtext.StoredArtifacts+"%s", logline.DescribeSize(art.Files, art.Content.Manifest.GetBytes()))
 	return nil
 }

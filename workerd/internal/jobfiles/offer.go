@@ -40,21 +40,21 @@ func (a *Attempt) createOfferFile() (*os.File, error) {
 }
 
 // KeepOffer writes down, beside the packed artifacts, what offers.Offer describes.
-func (x *Artifacts) KeepOffer(exit, result *pb.Outcome, isDeployment bool) error {
-	a := x.attempt
+func (art *Artifacts) KeepOffer(exit, result *pb.Outcome, isDeployment bool) error {
+	a := art.attempt
 	o := &offers.Offer{
 		Cluster: a.grant.Cluster, Job: a.grant.Proof.GetJob(), Lease: a.grant.Proof.GetLease(),
 		Exit: exit, Result: result, IsDeployment: isDeployment,
 	}
-	if x.Content != nil {
-		o.Manifest = x.Content.Manifest
+	if art.Content != nil {
+		o.Manifest = art.Content.Manifest
 	}
 	result.LackedGitObject = a.workspace.HasLackedGitObject()
 	a.offer = o // Even if the disk is full, this process can still offer them.
 	return a.manager.offers.WriteOffer(o)
 }
 
-// StoreOffer stores offered artifacts, with the patience and the errors of Artifacts.Upload.
+// StoreOffer stores offered artifacts, with the retries and the errors of Artifacts.Upload.
 // The id is empty if there was nothing to store.
 func (m *Manager) StoreOffer(ctx context.Context, o *offers.Offer, proof *pb.LeaseProof) (id string, err error) {
 	if o.Manifest == nil {

@@ -13,23 +13,23 @@ type firewall struct {
 	unblocked chan struct{} // closed when the block ends; nil while traffic flows
 }
 
-func (w *firewall) setBlocked(up bool) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
+func (f *firewall) setBlocked(up bool) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
 	switch {
-	case up && w.unblocked == nil:
-		w.unblocked = make(chan struct{})
-	case !up && w.unblocked != nil:
-		close(w.unblocked)
-		w.unblocked = nil
+	case up && f.unblocked == nil:
+		f.unblocked = make(chan struct{})
+	case !up && f.unblocked != nil:
+		close(f.unblocked)
+		f.unblocked = nil
 	}
 }
 
 // waitUnblocked waits until traffic may flow or closed is closed.
-func (w *firewall) waitUnblocked(closed <-chan struct{}) {
-	w.mu.Lock()
-	down := w.unblocked
-	w.mu.Unlock()
+func (f *firewall) waitUnblocked(closed <-chan struct{}) {
+	f.mu.Lock()
+	down := f.unblocked
+	f.mu.Unlock()
 	if down == nil {
 		return
 	}

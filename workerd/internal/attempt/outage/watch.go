@@ -12,7 +12,7 @@ import (
 
 // Watch follows the waits of one attempt, so that its worker can report them and move the job.
 type Watch struct {
-	// Earlier is the patience that the job had on the workers that it has left.
+	// Earlier has the wait policies that the job had on the workers that it has left.
 	Earlier []WaitPolicy
 	// OnWait is called when a pause begins and when it ends. isFirst is set for the attempt's first call.
 	OnWait func(service string, isFirst bool)

@@ -59,20 +59,20 @@ func (e *Engine) RememberCopyKey(id string, key CopyKey) error {
 	return nil
 }
 
-func (x *index) addCopyKey(key CopyKey, e *entry) {
-	if x.byCopyKey[key] == nil {
-		x.copySources[key.Sources]++
+func (idx *index) addCopyKey(key CopyKey, e *entry) {
+	if idx.byCopyKey[key] == nil {
+		idx.copySources[key.Sources]++
 	}
-	x.byCopyKey[key] = e
+	idx.byCopyKey[key] = e
 }
 
-func (x *index) removeCopyKey(key CopyKey, e *entry) {
-	if x.byCopyKey[key] != e {
+func (idx *index) removeCopyKey(key CopyKey, e *entry) {
+	if idx.byCopyKey[key] != e {
 		return
 	}
-	delete(x.byCopyKey, key)
-	x.copySources[key.Sources]--
-	if x.copySources[key.Sources] == 0 {
-		delete(x.copySources, key.Sources)
+	delete(idx.byCopyKey, key)
+	idx.copySources[key.Sources]--
+	if idx.copySources[key.Sources] == 0 {
+		delete(idx.copySources, key.Sources)
 	}
 }

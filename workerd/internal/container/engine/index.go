@@ -92,20 +92,20 @@ func openIndex(dir string, store container.Store) (*index, error) {
 	return x, x.dropStrayFiles()
 }
 
-func (x *index) resultPath(id string) string { return filepath.Join(x.dir, id+resultSuffix) }
-func (x *index) logDir() string              { return filepath.Join(x.dir, "logs") }
-func (x *index) logPath(id string) string    { return filepath.Join(x.logDir(), id) }
+func (idx *index) resultPath(id string) string { return filepath.Join(idx.dir, id+resultSuffix) }
+func (idx *index) logDir() string              { return filepath.Join(idx.dir, "logs") }
+func (idx *index) logPath(id string) string    { return filepath.Join(idx.logDir(), id) }
 
 // loadResult reads a result. It returns nil if that is missing or damaged.
-func (x *index) loadResult(id string) (*entry, error) {
-	text, err := os.ReadFile(x.resultPath(id))
+func (idx *index) loadResult(id string) (*entry, error) {
+	text, err := os.ReadFile(idx.resultPath(id))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	}
 	if err != nil {
 		return nil, err
 	}
-	info, err := os.Stat(x.resultPath(id))
+	info, err := os.Stat(idx.resultPath(id))
 	if err != nil {
 		return nil, err
 	}
@@ -117,42 +117,42 @@ func (x *index) loadResult(id string) (*entry, error) {
 }
 
 // addWithBases moves a result and its bases from stored to the index. It reports false if one of them is missing.
-func (x *index) addWithBases(id string, stored map[string]*entry) bool {
+func (idx *index) addWithBases(id string, stored map[string]*entry) bool {
 	e := stored[id]
 	delete(stored, id)
-	if e != nil && (e.Base == "" || x.addWithBases(e.Base, stored)) {
-		x.addEntry(e)
+	if e != nil && (e.Base == "" || idx.addWithBases(e.Base, stored)) {
+		idx.addEntry(e)
 	}
-	return x.entries[id] != nil
+	return idx.entries[id] != nil
 }
 
 // addEntry adds a result whose base is in the index.
-func (x *index) addEntry(e *entry) {
-	x.entries[e.id] = e
-	heap.Push(&x.leaves, e)
+func (idx *index) addEntry(e *entry) {
+	idx.entries[e.id] = e
+	heap.Push(&idx.leaves, e)
 	for _, key := range e.CopyKeys {
-		x.addCopyKey(key, e)
+		idx.addCopyKey(key, e)
 	}
 	if e.Base == "" {
-		x.images[e.id] = e
+		idx.images[e.id] = e
 		return
 	}
-	base := x.entries[e.Base]
+	base := idx.entries[e.Base]
 	if base.children == 0 {
-		heap.Remove(&x.leaves, base.leafIndex)
+		heap.Remove(&idx.leaves, base.leafIndex)
 	}
 	base.children++
 }
 
 // dropStrayFiles removes files that belong to no result.
-func (x *index) dropStrayFiles() error {
-	for _, dir := range []string{x.dir, x.logDir()} {
+func (idx *index) dropStrayFiles() error {
+	for _, dir := range []string{idx.dir, idx.logDir()} {
 		files, err := os.ReadDir(dir)
 		if err != nil {
 			return err
 		}
 		for _, f := range files {
-			if !f.IsDir() && x.entries[strings.TrimSuffix(f.Name(), resultSuffix)] == nil {
+			if !f.IsDir() && idx.entries[strings.TrimSuffix(f.Name(), resultSuffix)] == nil {
 				if err := os.Remove(filepath.Join(dir, f.Name())); err != nil {
 					return err
 				}
@@ -163,55 +163,55 @@ func (x *index) dropStrayFiles() error {
 }
 
 // writeResult records a result. Its tree and log must have been kept before.
-func (x *index) writeResult(id string, r result) error {
+func (idx *index) writeResult(id string, r result) error {
 	text, err := json.Marshal(r)
 	if err != nil {
 		return err
 	}
 	if r.log != "" { // Replace the step's log. Its current readers still have the old file open.
-		if err := osfile.ReplaceFile(x.logPath(id), []byte(r.log)); err != nil {
+		if err := osfile.ReplaceFile(idx.logPath(id), []byte(r.log)); err != nil {
 			return err
 		}
 	}
-	return osfile.ReplaceFile(x.resultPath(id), text)
+	return osfile.ReplaceFile(idx.resultPath(id), text)
 }
 
 // rewriteResult stores the changes to a result.
-func (x *index) rewriteResult(id string) error {
-	e := x.entries[id]
+func (idx *index) rewriteResult(id string) error {
+	e := idx.entries[id]
 	e.log = ""
-	if err := x.writeResult(id, e.result); err != nil {
+	if err := idx.writeResult(id, e.result); err != nil {
 		return err
 	}
-	return x.markUsed(id, e.used)
+	return idx.markUsed(id, e.used)
 }
 
 // markUsed records that a result is used now.
-func (x *index) markUsed(id string, now time.Time) error {
-	e := x.entries[id]
+func (idx *index) markUsed(id string, now time.Time) error {
+	e := idx.entries[id]
 	e.used = now
 	if e.children == 0 {
-		heap.Fix(&x.leaves, e.leafIndex)
+		heap.Fix(&idx.leaves, e.leafIndex)
 	}
-	return os.Chtimes(x.resultPath(id), now, now)
+	return os.Chtimes(idx.resultPath(id), now, now)
 }
 
 // removeResult removes a result without children from the index, before its tree is deleted.
-func (x *index) removeResult(id string) error {
-	if err := os.Remove(x.resultPath(id)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+func (idx *index) removeResult(id string) error {
+	if err := os.Remove(idx.resultPath(id)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("forget result %s: %w", id, err)
 	}
-	e := x.entries[id]
-	delete(x.entries, id)
-	delete(x.images, id)
-	heap.Remove(&x.leaves, e.leafIndex)
+	e := idx.entries[id]
+	delete(idx.entries, id)
+	delete(idx.images, id)
+	heap.Remove(&idx.leaves, e.leafIndex)
 	for _, key := range e.CopyKeys {
-		x.removeCopyKey(key, e)
+		idx.removeCopyKey(key, e)
 	}
-	if base := x.entries[e.Base]; base != nil {
+	if base := idx.entries[e.Base]; base != nil {
 		base.children--
 		if base.children == 0 {
-			heap.Push(&x.leaves, base)
+			heap.Push(&idx.leaves, base)
 		}
 	}
 	return nil

@@ -23,39 +23,39 @@ func addPlatformToKind(kind string, wanted platform.Name) string {
 }
 
 // applyPlatform records the platform that a job has asked for, if it applies to the image.
-func (img *Base) applyPlatform(r ImageRequest) error {
-	isOther := img.Architecture != "" && img.Architecture != r.Platform.Architecture()
+func (b *Base) applyPlatform(r ImageRequest) error {
+	isOther := b.Architecture != "" && b.Architecture != r.Platform.Architecture()
 	switch {
 	case r.Platform == "":
-	case isOther && strings.HasSuffix(r.Ref, "@"+img.Digest): // A manifest's digest leaves nothing to choose.
+	case isOther && strings.HasSuffix(r.Ref, "@"+b.Digest): // A manifest's digest leaves nothing to choose.
 	case isOther && r.Platform == platform.Native(): // A job without a platform has stored the image.
 		return jobfault.Failed("image %s is for %s, not for %s: name another image or --platform, or use --pull if the tag has moved",
-			r.Ref, platform.Of(img.Architecture, img.Variant), r.Platform)
+			r.Ref, platform.Of(b.Architecture, b.Variant), r.Platform)
 	default:
-		img.Platform = r.Platform
+		b.Platform = r.Platform
 	}
 	return nil
 }
 
 // findOwnPlatform returns the platform of the image's programs. An index counts more than the
 // image's configuration, which may lack the variant, or name the machine that built the image.
-func (img Base) findOwnPlatform() platform.Name {
-	isArm := img.Architecture == "arm" // Only ARM's variants differ in their calling conventions.
+func (b Base) findOwnPlatform() platform.Name {
+	isArm := b.Architecture == "arm" // Only ARM's variants differ in their calling conventions.
 	switch {
-	case isArm && (img.Variant != "" || img.Platform == ""):
-		return platform.Of(img.Architecture, img.Variant)
-	case img.Platform != "":
-		return img.Platform
-	case img.Architecture != "":
-		return platform.Of(img.Architecture, "")
+	case isArm && (b.Variant != "" || b.Platform == ""):
+		return platform.Of(b.Architecture, b.Variant)
+	case b.Platform != "":
+		return b.Platform
+	case b.Architecture != "":
+		return platform.Of(b.Architecture, "")
 	}
 	return platform.Native()
 }
 
 // ForeignArchitecture returns what an image runs as in one short word, such as "386" or "arm-v6". It is ""
 // if that is unknown or the worker's own platform. Version 7 is just "arm", as on a 32-bit worker.
-func (img Base) ForeignArchitecture() string {
-	own := img.findOwnPlatform()
+func (b Base) ForeignArchitecture() string {
+	own := b.findOwnPlatform()
 	if own == platform.Native() {
 		return ""
 	}
@@ -68,24 +68,24 @@ func (img Base) ForeignArchitecture() string {
 
 // describeMismatch returns a note if an image is for another platform, and otherwise "". Its programs
 // may still run, as those for 386 do on amd64, or in an emulator.
-func (img Base) describeMismatch() string {
-	if img.ForeignArchitecture() == "" {
+func (b Base) describeMismatch() string {
+	if b.ForeignArchitecture() == "" {
 		return ""
 	}
-	if img.Platform != "" {
-		return fmt.Sprintf("the image runs as %s", img.findOwnPlatform())
+	if b.Platform != "" {
+		return fmt.Sprintf("the image runs as %s", b.findOwnPlatform())
 	}
-	return fmt.Sprintf("the image is for %s, and this worker runs linux/%s", img.findOwnPlatform(), runtime.GOARCH)
+	return fmt.Sprintf("the image is for %s, and this worker runs linux/%s", b.findOwnPlatform(), runtime.GOARCH)
 }
 
 // ExplainMismatch adds a note to a command's start failure if its image is for another
 // architecture.
-func (img Base) ExplainMismatch(err error) error {
+func (b Base) ExplainMismatch(err error) error {
 	f, ok := errors.AsType[*jobfault.Failure](err)
-	if !ok || !f.NotStarted || img.describeMismatch() == "" {
+	if !ok || !f.NotStarted || b.describeMismatch() == "" {
 		return err
 	}
 	explained := *f
-	explained.Text += "; " + img.describeMismatch()
+	explained.Text += "; " + b.describeMismatch()
 	return &explained
 }

@@ -97,7 +97,7 @@ func (c *LayerCache) openLayer(d *download) io.ReadCloser {
 	return &keptDownload{download: d, cache: c, file: file, partial: partial, release: release}
 }
 
-// lockDownload waits until no other job is downloading to file, and claims the file until release is
+// lockDownload waits until no other job is downloading to file, and locks the file until release is
 // called. It returns nil if the other download stalls or ctx ends.
 func (c *LayerCache) lockDownload(ctx context.Context, file string, log io.Writer) (release func()) {
 	tick := time.Tick(maxSharedStall)

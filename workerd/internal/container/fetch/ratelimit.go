@@ -30,11 +30,11 @@ type rateLimitTransport struct {
 	pause outage.Pause // without its times
 }
 
-func (h rateLimitTransport) RoundTrip(r *http.Request) (*http.Response, error) {
+func (t rateLimitTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	backoff := retry.Backoff{Min: initialBackoff, Max: maxBackoff}
 	began := time.Now()
 	for {
-		answer, err := h.next.RoundTrip(r)
+		answer, err := t.next.RoundTrip(r)
 		if err != nil || answer.StatusCode != http.StatusTooManyRequests {
 			return answer, err
 		}
@@ -44,11 +44,11 @@ func (h rateLimitTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 		if wait <= 0 {
 			wait = pause
 		}
-		if _, err := fmt.Fprintf(h.log, "%s answered that it gets too many requests (429); trying again in %v\n",
+		if _, err := fmt.Fprintf(t.log, "%s answered that it gets too many requests (429); trying again in %v\n",
 			r.URL.Host, wait.Round(time.Second)); err != nil {
 			return nil, err
 		}
-		if err := h.sleepUntil(r.Context(), began, time.Now().Add(wait)); err != nil {
+		if err := t.sleepUntil(r.Context(), began, time.Now().Add(wait)); err != nil {
 			return nil, err
 		}
 		if r, err = cloneForRetry(r); err != nil {
@@ -58,8 +58,8 @@ func (h rateLimitTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 }
 
 // sleepUntil waits in such a way that the jobs which need the image can move to a free worker.
-func (h rateLimitTransport) sleepUntil(ctx context.Context, began, until time.Time) error {
-	p := h.pause
+func (t rateLimitTransport) sleepUntil(ctx context.Context, began, until time.Time) error {
+	p := t.pause
 	p.Began = began
 	p.Until = until
 	if relay := sharedwait.RelayOf(ctx); relay != nil {

@@ -90,7 +90,7 @@ func isUnavailable(err error) bool {
 	switch {
 	case errors.As(err, &answer) && (answer.StatusCode >= 500 || answer.StatusCode == http.StatusRequestTimeout):
 	case errors.As(err, &answer) && answer.StatusCode == http.StatusTooManyRequests:
-		// Only a mirror or an impatient fetcher gets here. Otherwise rateLimitTransport retries such requests.
+		// Only a mirror or a fetcher that fails fast gets here. Otherwise rateLimitTransport retries such requests.
 	case errors.As(err, &unreachable), errors.As(err, &unknown), errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF):
 	case errors.Is(err, errStalled):
 	case errors.As(err, &slow) && slow.Timeout(): // A timeout, for example in a TLS handshake.

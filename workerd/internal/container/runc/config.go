@@ -22,12 +22,12 @@ import (
 // allowedCapabilities returns root's capabilities in the container, which are Docker's defaults. On
 // the host's network it leaves out the two that would let a job read the host's traffic or pose as
 // its services.
-func (k *instance) allowedCapabilities() []string {
+func (inst *instance) allowedCapabilities() []string {
 	all := []string{
 		"CAP_CHOWN", "CAP_DAC_OVERRIDE", "CAP_FSETID", "CAP_FOWNER", "CAP_MKNOD", "CAP_SETGID", "CAP_SETUID",
 		"CAP_SETFCAP", "CAP_SETPCAP", "CAP_SYS_CHROOT", "CAP_KILL", "CAP_AUDIT_WRITE",
 	}
-	if !k.usesHostNetwork() {
+	if !inst.usesHostNetwork() {
 		all = append(all, "CAP_NET_BIND_SERVICE", "CAP_NET_RAW")
 	}
 	return all
@@ -61,32 +61,32 @@ var maskedPaths = []string{
 var readonlyPaths = []string{"/proc/bus", "/proc/fs", "/proc/irq", "/proc/sys", "/proc/sysrq-trigger"}
 
 // prepareConfig returns runc's configuration of the container, and makes the mounts that it names.
-func (k *instance) prepareConfig() ([]byte, error) {
+func (inst *instance) prepareConfig() ([]byte, error) {
 	linux := &specs.Linux{
-		Namespaces:    k.namespaceConfig(),
-		CgroupsPath:   k.group,
-		Resources:     k.resourceConfig(),
+		Namespaces:    inst.namespaceConfig(),
+		CgroupsPath:   inst.group,
+		Resources:     inst.resourceConfig(),
 		MaskedPaths:   maskedPaths,
 		ReadonlyPaths: readonlyPaths,
 	}
-	if k.makesNetwork() && !k.gvisor {
+	if inst.makesNetwork() && !inst.gvisor {
 		linux.Sysctl = networkSysctls()
 	}
 	config := &specs.Spec{
 		Version:  "1.0.2",
 		Hostname: container.Hostname,
-		Root:     &specs.Root{Path: k.root},
-		Process:  k.processConfig(),
-		Mounts:   k.mountConfig(),
+		Root:     &specs.Root{Path: inst.root},
+		Process:  inst.processConfig(),
+		Mounts:   inst.mountConfig(),
 		Linux:    linux,
 	}
-	addTerminal(config.Process, k.Streams)
+	addTerminal(config.Process, inst.Streams)
 	var err error
-	if linux.Seccomp, err = k.cfg.seccompConfig(config); err != nil {
+	if linux.Seccomp, err = inst.cfg.seccompConfig(config); err != nil {
 		return nil, err
 	}
-	if k.cfg.UserNamespace {
-		if err := k.addUserNamespace(config); err != nil {
+	if inst.cfg.UserNamespace {
+		if err := inst.addUserNamespace(config); err != nil {
 			return nil, err
 		}
 	}
@@ -94,30 +94,34 @@ func (k *instance) prepareConfig() ([]byte, error) {
 }
 
 // processConfig describes the container's first process. Its guests get the same rights.
-func (k *instance) processConfig() *specs.Process {
-	capabilities := k.allowedCapabilities()
+func (inst *instance) processConfig() *specs.Process {
+	capabilities := inst.allowedCapabilities()
 	return &specs.Process{
-		User:         specs.User{UID: uint32(k.User.UID), GID: uint32(k.User.GID), AdditionalGids: k.listGroups()},
-		Args:         k.processArgs(),
-		Env:          k.Env,
-		Cwd:          k.Dir,
+		User:         specs.User{UID: uint32(inst.User.UID), GID: uint32(inst.User.GID), AdditionalGids: inst.listGroups()},
+		Args:         inst.processArgs(),
+		Env:          inst.Env,
+		Cwd:          inst.Dir,
 		Capabilities: &specs.LinuxCapabilities{Bounding: capabilities, Effective: capabilities, Permitted: capabilities},
-		OOMScoreAdj:  &k.oomScore,
+		OOMScoreAdj:  &inst.oomScore,
 		Rlimits:      []specs.POSIXRlimit{openFilesLimit()}, // package supervise sets the limit on core dumps
 	}
 }
 
 // runtimeView returns what the container inherits from the runtime's process. That includes the
 // personality, which runc before 1.2 ignores in its configuration.
-func (k *instance) runtimeView() supervise.View {
-	return supervise.View{Network: k.inheritedNetwork(), Is32Bit: k.Platform.Is32Bit()}
+func (inst *instance) runtimeView() supervise.View {
+	return supervise.View{Network: inst.inheritedNetwork(), Is32Bit: inst.Platform.Is32Bit()}
 }
 
 // usesHostNetwork reports whether the container is on the machine's network.
-func (k *instance) usesHostNetwork() bool { return k.Join == nil && k.Network == spec.HostNetwork }
+func (inst *instance) usesHostNetwork() bool {
+	return inst.Join == nil && inst.Network == spec.HostNetwork
+}
 
 // makesNetwork reports whether runc makes a network namespace for the container.
-func (k *instance) makesNetwork() bool { return k.Join == nil && k.Network != spec.HostNetwork }
+func (inst *instance) makesNetwork() bool {
+	return inst.Join == nil && inst.Network != spec.HostNetwork
+}
 
 // openFilesLimit limits open files to the number that programs expect, or to this process's own limit if
 // that is lower.
@@ -127,13 +131,13 @@ func openFilesLimit() specs.POSIXRlimit {
 	return specs.POSIXRlimit{Type: "RLIMIT_NOFILE", Hard: min(ours.Max, 65536), Soft: min(ours.Max, 1024)}
 }
 
-func (k *instance) namespaceConfig() []specs.LinuxNamespace {
+func (inst *instance) namespaceConfig() []specs.LinuxNamespace {
 	all := []specs.LinuxNamespace{
 		{Type: specs.PIDNamespace}, {Type: specs.IPCNamespace}, {Type: specs.UTSNamespace}, {Type: specs.MountNamespace}, {Type: specs.CgroupNamespace},
 	}
-	if k.Join != nil && k.inheritedNetwork() == "" {
-		all = append(all, specs.LinuxNamespace{Type: specs.NetworkNamespace, Path: k.Join.Path})
-	} else if k.makesNetwork() {
+	if inst.Join != nil && inst.inheritedNetwork() == "" {
+		all = append(all, specs.LinuxNamespace{Type: specs.NetworkNamespace, Path: inst.Join.Path})
+	} else if inst.makesNetwork() {
 		all = append(all, specs.LinuxNamespace{Type: specs.NetworkNamespace})
 	}
 	return all
@@ -143,41 +147,41 @@ func mountEntry(kind, source, target string, options ...string) specs.Mount {
 	return specs.Mount{Type: kind, Source: source, Destination: target, Options: options}
 }
 
-func (k *instance) mountConfig() []specs.Mount {
+func (inst *instance) mountConfig() []specs.Mount {
 	all := []specs.Mount{
 		mountEntry("proc", "proc", "/proc", "nosuid", "noexec", "nodev"),
 		mountEntry("tmpfs", "tmpfs", "/dev", "nosuid", "strictatime", "mode=755", "size=65536k"),
 		mountEntry("devpts", "devpts", "/dev/pts", "nosuid", "noexec", "newinstance", "ptmxmode=0666", "mode=0620", "gid=5"),
 		mountEntry("sysfs", "sysfs", "/sys", "nosuid", "noexec", "nodev", "ro"),
 		mountEntry("cgroup", "cgroup", "/sys/fs/cgroup", "ro", "nosuid", "noexec", "nodev"),
-		mountEntry("tmpfs", "shm", "/dev/shm", "nosuid", "noexec", "nodev", "mode=1777", "size="+strconv.FormatInt(cmp.Or(k.ShmBytes, defaultShm), 10)),
+		mountEntry("tmpfs", "shm", "/dev/shm", "nosuid", "noexec", "nodev", "mode=1777", "size="+strconv.FormatInt(cmp.Or(inst.ShmBytes, defaultShm), 10)),
 		mountEntry("mqueue", "mqueue", "/dev/mqueue", "nosuid", "noexec", "nodev"),
 	}
-	all = append(all, k.files...)
-	for _, b := range k.Binds {
+	all = append(all, inst.files...)
+	for _, b := range inst.Binds {
 		options := []string{"bind", "rw", "nodev"}
 		if !b.Setuid {
 			options = append(options, "nosuid")
 		}
 		all = append(all, mountEntry("bind", b.Source, b.Target, options...))
 	}
-	for i, s := range k.Secrets {
-		all = append(all, mountEntry("bind", filepath.Join(k.secrets, strconv.Itoa(i)), s.Target, "bind", "ro", "rprivate", "nosuid", "nodev", "noexec"))
+	for i, s := range inst.Secrets {
+		all = append(all, mountEntry("bind", filepath.Join(inst.secrets, strconv.Itoa(i)), s.Target, "bind", "ro", "rprivate", "nosuid", "nodev", "noexec"))
 	}
 	return all
 }
 
-func (k *instance) resourceConfig() *specs.LinuxResources {
-	r := &specs.LinuxResources{Pids: &specs.LinuxPids{Limit: new(int64(k.Limits.PIDs))}}
-	if k.Limits.Memory > 0 {
-		r.Memory = &specs.LinuxMemory{Limit: new(k.Limits.Memory)}
-		if k.limitSwap {
+func (inst *instance) resourceConfig() *specs.LinuxResources {
+	r := &specs.LinuxResources{Pids: &specs.LinuxPids{Limit: new(int64(inst.Limits.PIDs))}}
+	if inst.Limits.Memory > 0 {
+		r.Memory = &specs.LinuxMemory{Limit: new(inst.Limits.Memory)}
+		if inst.limitSwap {
 			r.Memory.Swap = r.Memory.Limit // runc's Swap limits memory plus swap, so this allows no swap
 		}
 	}
-	if k.Limits.CPUs > 0 {
+	if inst.Limits.CPUs > 0 {
 		const period = 100_000 // microseconds
-		r.CPU = &specs.LinuxCPU{Period: new(uint64(period)), Quota: new(int64(k.Limits.CPUs * period))}
+		r.CPU = &specs.LinuxCPU{Period: new(uint64(period)), Quota: new(int64(inst.Limits.CPUs * period))}
 	}
 	return r
 }

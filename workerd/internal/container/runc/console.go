@@ -28,13 +28,13 @@ func addTerminal(p *specs.Process, s *supervise.Streams) {
 // connectStreams attaches a process's streams to the runc call c, and returns the arguments that
 // runc needs for them. If the streams have a terminal, runc creates one inside the container and
 // sends it to a Unix socket. socket is the name of that socket in the bundle.
-func (k *instance) connectStreams(c *supervise.Command, streams supervise.Streams, socket string) (args []string, err error) {
+func (inst *instance) connectStreams(c *supervise.Command, streams supervise.Streams, socket string) (args []string, err error) {
 	c.Streams = &streams
 	if streams.Terminal == nil {
 		return nil, nil
 	}
 	// A socket's path is limited to 107 bytes, so neither we nor runc use the bundle's full path.
-	dir, err := os.Open(k.bundle)
+	dir, err := os.Open(inst.bundle)
 	if err != nil {
 		return nil, err
 	}
@@ -44,7 +44,7 @@ func (k *instance) connectStreams(c *supervise.Command, streams supervise.Stream
 		return nil, fmt.Errorf("make a socket for the terminal: %w", err)
 	}
 	streams.TerminalSocket.SetUnlinkOnClose(false) // the socket is removed with the bundle
-	c.Dir = k.bundle
+	c.Dir = inst.bundle
 	return []string{"--console-socket", socket}, nil
 }
 
@@ -67,31 +67,31 @@ func (in heldInput) Read(p []byte) (int, error) {
 }
 
 // connectCommand is connectStreams for the container's own command. Its output passes through watch.
-func (k *instance) connectCommand(c *supervise.Command, watch func(io.Writer) io.Writer) (args []string, err error) {
-	if k.Streams == nil {
+func (inst *instance) connectCommand(c *supervise.Command, watch func(io.Writer) io.Writer) (args []string, err error) {
+	if inst.Streams == nil {
 		return nil, nil
 	}
-	streams := *k.Streams
-	streams.Stdout = countedWriter{watch(streams.Stdout), &k.writing}
+	streams := *inst.Streams
+	streams.Stdout = countedWriter{watch(streams.Stdout), &inst.writing}
 	if streams.Stderr != nil {
-		streams.Stderr = countedWriter{watch(streams.Stderr), &k.writing}
+		streams.Stderr = countedWriter{watch(streams.Stderr), &inst.writing}
 	}
 	streams.Notice = nil // only process 1 can wait for leftovers: see awaitLeftovers
-	streams.Suspensions = k.suspensions
+	streams.Suspensions = inst.suspensions
 	if streams.Stdin != nil {
-		streams.Stdin = heldInput{Reader: streams.Stdin, started: k.started, hasLeftovers: k.hasLeftovers, ended: k.ended}
+		streams.Stdin = heldInput{Reader: streams.Stdin, started: inst.started, hasLeftovers: inst.hasLeftovers, ended: inst.ended}
 		if streams.Terminal != nil {
-			streams.Stdin = supervise.InterruptibleInput{Reader: streams.Stdin, Interrupt: k.interruptLeftovers}
+			streams.Stdin = supervise.InterruptibleInput{Reader: streams.Stdin, Interrupt: inst.interruptLeftovers}
 		}
 	}
-	return k.connectStreams(c, streams, "terminal")
+	return inst.connectStreams(c, streams, "terminal")
 }
 
 // resumeCommand continues the process group of a command that has stopped.
-func (k *instance) resumeCommand() {
-	pids, _ := k.groups.Processes(k.group) // on error, the container has ended
+func (inst *instance) resumeCommand() {
+	pids, _ := inst.groups.Processes(inst.group) // on error, the container has ended
 	for _, pid := range pids {
-		if k.leadsTerminalGroup(pid) {
+		if inst.leadsTerminalGroup(pid) {
 			_ = syscall.Kill(-pid, syscall.SIGCONT) // the process may just have ended
 		}
 	}
@@ -99,10 +99,10 @@ func (k *instance) resumeCommand() {
 
 // leadsTerminalGroup reports whether a process has a terminal and is one that weir started on it.
 // That is the leader of the session, or a child of process 1 that leads a process group.
-func (k *instance) leadsTerminalGroup(pid int) bool {
+func (inst *instance) leadsTerminalGroup(pid int) bool {
 	const parent, group, session, terminal = 1, 2, 3, 4
 	fields := readStatFields(pid)
 	own := strconv.Itoa(pid)
 	return len(fields) > terminal && fields[terminal] != "0" &&
-		(fields[session] == own || (fields[group] == own && fields[parent] == strconv.Itoa(k.firstProcess())))
+		(fields[session] == own || (fields[group] == own && fields[parent] == strconv.Itoa(inst.firstProcess())))
 }

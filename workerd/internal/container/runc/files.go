@@ -19,37 +19,37 @@ const ownHosts = "127.0.0.1 localhost " + container.Hostname + "\n::1 localhost 
 
 // writeFiles writes the files that replace the image's in the container. They are private copies: the
 // container may change those in /etc, and no result keeps the changes.
-func (k *instance) writeFiles() error {
+func (inst *instance) writeFiles() error {
 	hosts := []byte(ownHosts)
 	var errs []error
-	if k.Join != nil {
-		hosts = append(hosts, k.Join.Hosts...)
-		if k.Join.Resolver != "" {
-			errs = append(errs, k.writeFile("/etc/resolv.conf", []byte(k.Join.Resolver), 0o644))
+	if inst.Join != nil {
+		hosts = append(hosts, inst.Join.Hosts...)
+		if inst.Join.Resolver != "" {
+			errs = append(errs, inst.writeFile("/etc/resolv.conf", []byte(inst.Join.Resolver), 0o644))
 		}
-	} else if k.usesHostNetwork() {
+	} else if inst.usesHostNetwork() {
 		machine, err := os.ReadFile("/etc/hosts")
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
 		hosts = fmt.Appendf(nil, "%s\n%s", machine, ownHosts)
 		if resolver, err := os.ReadFile("/etc/resolv.conf"); !errors.Is(err, fs.ErrNotExist) {
-			errs = append(errs, err, k.writeFile("/etc/resolv.conf", resolver, 0o644))
+			errs = append(errs, err, inst.writeFile("/etc/resolv.conf", resolver, 0o644))
 		}
 	}
-	if k.ServeGuests != nil {
-		errs = append(errs, k.mountOwnProgramDir())
+	if inst.ServeGuests != nil {
+		errs = append(errs, inst.mountOwnProgramDir())
 	}
 	if pidone.Available() {
-		errs = append(errs, k.writeFile(initPath, pidone.Program(k.programPaths(), k.awaitsLeftovers()), 0o755, "ro"))
+		errs = append(errs, inst.writeFile(initPath, pidone.Program(inst.programPaths(), inst.awaitsLeftovers()), 0o755, "ro"))
 	}
-	return errors.Join(append(errs, k.writeFile("/etc/hosts", hosts, 0o644))...)
+	return errors.Join(append(errs, inst.writeFile("/etc/hosts", hosts, 0o644))...)
 }
 
 // writeFile writes a file to the bundle, with this mode whatever the umask, and mounts it.
-func (k *instance) writeFile(target string, content []byte, mode fs.FileMode, options ...string) error {
-	file := filepath.Join(k.bundle, filepath.Base(target))
-	k.files = append(k.files, mountEntry("bind", file, target, append(options, "bind", "rprivate")...))
+func (inst *instance) writeFile(target string, content []byte, mode fs.FileMode, options ...string) error {
+	file := filepath.Join(inst.bundle, filepath.Base(target))
+	inst.files = append(inst.files, mountEntry("bind", file, target, append(options, "bind", "rprivate")...))
 	syscall.ForkLock.RLock() // a concurrent fork would keep the program open for writing, so it could not be run
 	defer syscall.ForkLock.RUnlock()
 	return errors.Join(os.WriteFile(file, content, 0o600), os.Chmod(file, mode))

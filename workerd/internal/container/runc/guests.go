@@ -25,16 +25,16 @@ import (
 
 // serveGuests calls the command's ServeGuests once its program runs, and returns when the container and
 // its guests have ended.
-func (k *instance) serveGuests() {
+func (inst *instance) serveGuests() {
 	select {
-	case <-k.started:
-	case <-k.ended:
+	case <-inst.started:
+	case <-inst.ended:
 		return
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	var serving sync.WaitGroup
-	serving.Go(func() { k.ServeGuests(ctx, k.runGuest) })
-	<-k.ended
+	serving.Go(func() { inst.ServeGuests(ctx, inst.runGuest) })
+	<-inst.ended
 	cancel()
 	serving.Wait()
 }
@@ -49,8 +49,8 @@ type guest struct {
 func (g guest) file(name string) string { return filepath.Join(g.bundle, g.dir, name) }
 
 // runGuest implements container.RunGuest.
-func (k *instance) runGuest(ctx context.Context, wanted supervise.Guest) (container.Exit, error) {
-	g := guest{instance: k, dir: fmt.Sprint("guest-", k.next.Add(1))}
+func (inst *instance) runGuest(ctx context.Context, wanted supervise.Guest) (container.Exit, error) {
+	g := guest{instance: inst, dir: fmt.Sprint("guest-", inst.next.Add(1))}
 	defer func() { _ = os.RemoveAll(g.file("")) }() // if this fails, the files are removed with the bundle
 	c, err := g.prepareCommand(wanted)
 	if err != nil {
@@ -59,7 +59,7 @@ func (k *instance) runGuest(ctx context.Context, wanted supervise.Guest) (contai
 	killCtx, kill := context.WithCancel(context.Background())
 	var hangingUp sync.WaitGroup
 	hangingUp.Go(func() { g.hangUpOnCancel(ctx, wanted.Streams, killCtx.Done()); kill() })
-	status, err := k.runner.Run(killCtx, c, io.Discard) // discard runc's own output: its errors are in its log too
+	status, err := inst.runner.Run(killCtx, c, io.Discard) // discard runc's own output: its errors are in its log too
 	kill()
 	hangingUp.Wait()
 	if err == nil {
@@ -71,7 +71,7 @@ func (k *instance) runGuest(ctx context.Context, wanted supervise.Guest) (contai
 		if strings.Contains(failure.Text, "permission denied") {
 			failure.ExitCode = 126
 		}
-	} else if k.isStopping.Load() || (mayBeCutShort && k.isEnding()) {
+	} else if inst.isStopping.Load() || (mayBeCutShort && inst.isEnding()) {
 		err = supervise.ErrCommandEnded
 	}
 	return container.Exit{Code: exitCode(status)}, err
@@ -153,16 +153,16 @@ func (g guest) signalGuest(signal syscall.Signal) {
 
 // isEnding reports whether the container's command has ended. That kills the guests, and their end
 // may be noticed before the container's.
-func (k *instance) isEnding() bool {
+func (inst *instance) isEnding() bool {
 	select {
-	case <-k.ended:
+	case <-inst.ended:
 		return true
 	default:
 	}
-	if k.gvisor {
-		return !k.hasCommandInGVisor(context.Background())
+	if inst.gvisor {
+		return !inst.hasCommandInGVisor(context.Background())
 	}
 	const exiting = 0x4 // PF_EXITING
-	flags, exists := readProcessFlags(k.firstProcess())
+	flags, exists := readProcessFlags(inst.firstProcess())
 	return !exists || flags&exiting != 0
 }

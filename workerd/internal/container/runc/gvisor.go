@@ -58,20 +58,20 @@ func findGVisorFlags(ctx context.Context, program string) ([]string, error) {
 
 // runInGVisor is startAndWait for gVisor. Processes in gVisor are not processes of the host, so
 // runsc itself waits for the command.
-func (k *instance) runInGVisor(ctx context.Context, out io.Writer) (supervise.Exit, error) {
+func (inst *instance) runInGVisor(ctx context.Context, out io.Writer) (supervise.Exit, error) {
 	// Create the cgroup ourselves. If runsc created it, runsc would also remove it, and we would
 	// lose its count of kills.
-	if err := k.groups.Limit(k.group, k.Limits); err != nil {
+	if err := inst.groups.Limit(inst.group, inst.Limits); err != nil {
 		return supervise.Exit{}, err
 	}
 	network := "--network=host" // "host" means the network namespace that the container's configuration names.
-	if k.makesNetwork() {
+	if inst.makesNetwork() {
 		network = "--network=none"
 	}
-	status, err := k.superviseRunc(ctx, out, supervise.Command{},
-		slices.Concat(k.gvisorFlags, []string{network, "--log", k.logFile(), "--log-format", "json", "run", "--bundle", k.bundle})...)
+	status, err := inst.superviseRunc(ctx, out, supervise.Command{},
+		slices.Concat(inst.gvisorFlags, []string{network, "--log", inst.logFile(), "--log-format", "json", "run", "--bundle", inst.bundle})...)
 	// In gVisor, process 1 cannot report a failed exec, so check whether the program exists.
-	if err == nil && status.Code == 127 && !slices.ContainsFunc(k.programPaths(), func(file string) bool { return k.readHead(file) != nil }) {
+	if err == nil && status.Code == 127 && !slices.ContainsFunc(inst.programPaths(), func(file string) bool { return inst.readHead(file) != nil }) {
 		err = &execError{errno: syscall.ENOENT}
 	}
 	return status, err
@@ -79,9 +79,9 @@ func (k *instance) runInGVisor(ctx context.Context, out io.Writer) (supervise.Ex
 
 // listInGVisor is listProcesses for gVisor, which reports only the names of programs, without
 // arguments.
-func (k *instance) listInGVisor() []proclist.Process {
+func (inst *instance) listInGVisor() []proclist.Process {
 	var table bytes.Buffer
-	c := exec.Command(k.cfg.Program, k.runcArguments("ps", k.id)...)
+	c := exec.Command(inst.cfg.Program, inst.runcArguments("ps", inst.id)...)
 	c.Env = runcEnv
 	c.Stdout = &table
 	_ = outage.RunWithin(context.Background(), outage.AnswerTimeout, c) // on failure, the list is empty
@@ -101,13 +101,13 @@ func (k *instance) listInGVisor() []proclist.Process {
 
 // terminateInGVisor is terminateProcesses for gVisor. It waits only for the command, not for other
 // processes.
-func (k *instance) terminateInGVisor(grace time.Duration, ended <-chan struct{}) {
-	if k.callRunc(context.Background(), "kill", "--all", k.id, "TERM") != nil {
+func (inst *instance) terminateInGVisor(grace time.Duration, ended <-chan struct{}) {
+	if inst.callRunc(context.Background(), "kill", "--all", inst.id, "TERM") != nil {
 		return // not started yet, or already ended
 	}
 	select {
 	case <-ended:
-	case <-k.Kill:
+	case <-inst.Kill:
 	case <-time.After(grace):
 	}
 }
@@ -115,14 +115,14 @@ func (k *instance) terminateInGVisor(grace time.Duration, ended <-chan struct{})
 // signalGroupInGVisor signals a process group. runsc can signal only one process or all of them, so
 // this runs kill in the image's shell. If that fails, as in an image without a shell, only the
 // group's leader gets the signal.
-func (k *instance) signalGroupInGVisor(leader int, signal syscall.Signal) {
-	user := fmt.Sprintf("%d:%d", k.User.UID, k.User.GID)
+func (inst *instance) signalGroupInGVisor(leader int, signal syscall.Signal) {
+	user := fmt.Sprintf("%d:%d", inst.User.UID, inst.User.GID)
 	script := fmt.Sprintf("kill -0 %d && kill -%d -%[1]d", leader, int(signal))
-	err := k.callRunc(context.Background(), "exec", "--user", user, "--cwd", "/", k.id, "/bin/sh", "-c", script)
+	err := inst.callRunc(context.Background(), "exec", "--user", user, "--cwd", "/", inst.id, "/bin/sh", "-c", script)
 	if err != nil || signal == syscall.SIGKILL {
 		// SIGKILL is always sent directly too, since it must not depend on the job's shell.
 		// the process may just have ended
-		_ = k.callRunc(context.Background(), "kill", "--pid", strconv.Itoa(leader), k.id, strconv.Itoa(int(signal)))
+		_ = inst.callRunc(context.Background(), "kill", "--pid", strconv.Itoa(leader), inst.id, strconv.Itoa(int(signal)))
 	}
 }
 

@@ -27,16 +27,16 @@ import (
 const initPath = "/dev/init"
 
 // processArgs returns the arguments of process 1.
-func (k *instance) processArgs() []string {
+func (inst *instance) processArgs() []string {
 	if !pidone.Available() {
-		return k.Argv
+		return inst.Argv
 	}
-	return append([]string{initPath}, k.Argv...)
+	return append([]string{initPath}, inst.Argv...)
 }
 
 // searchPath returns the command's PATH.
-func (k *instance) searchPath() string {
-	for _, v := range slices.Backward(k.Env) {
+func (inst *instance) searchPath() string {
+	for _, v := range slices.Backward(inst.Env) {
 		if value, ok := strings.CutPrefix(v, "PATH="); ok {
 			return value
 		}
@@ -45,26 +45,26 @@ func (k *instance) searchPath() string {
 }
 
 // programPaths returns the files that the command's name may resolve to.
-func (k *instance) programPaths() (paths []string) {
-	if strings.Contains(k.Argv[0], "/") {
-		return k.Argv[:1]
+func (inst *instance) programPaths() (paths []string) {
+	if strings.Contains(inst.Argv[0], "/") {
+		return inst.Argv[:1]
 	}
-	for dir := range strings.SplitSeq(k.searchPath(), ":") {
+	for dir := range strings.SplitSeq(inst.searchPath(), ":") {
 		dir = cmp.Or(dir, ".")
-		paths = append(paths, dir+"/"+k.Argv[0])
+		paths = append(paths, dir+"/"+inst.Argv[0])
 	}
 	return paths
 }
 
 // startAndWait runs the container. If process 1 cannot start the command, it returns an *execError.
-func (k *instance) startAndWait(ctx context.Context, out io.Writer) (supervise.Exit, error) {
-	if k.gvisor {
-		return k.runInGVisor(ctx, out)
+func (inst *instance) startAndWait(ctx context.Context, out io.Writer) (supervise.Exit, error) {
+	if inst.gvisor {
+		return inst.runInGVisor(ctx, out)
 	}
 	// With --detach, runc gives the command its own output, instead of copying from two pipes.
-	args := []string{"--log", k.logFile(), "--log-format", "json", "run", "--bundle", k.bundle, "--detach", "--pid-file", k.pidFile()}
+	args := []string{"--log", inst.logFile(), "--log-format", "json", "run", "--bundle", inst.bundle, "--detach", "--pid-file", inst.pidFile()}
 	if !pidone.Available() {
-		return k.superviseRunc(ctx, out, supervise.Command{PIDFile: k.pidFile()}, args...)
+		return inst.superviseRunc(ctx, out, supervise.Command{PIDFile: inst.pidFile()}, args...)
 	}
 	read, write, err := supervise.OutputPipe()
 	if err != nil {
@@ -78,12 +78,12 @@ func (k *instance) startAndWait(ctx context.Context, out io.Writer) (supervise.E
 	ended := make(chan struct{})
 	reading.Go(func() {
 		var hasLeftovers bool
-		report, hasLeftovers = k.readReport(read)
+		report, hasLeftovers = inst.readReport(read)
 		if hasLeftovers {
-			leftovers, isInterrupted = k.awaitLeftovers(ended)
+			leftovers, isInterrupted = inst.awaitLeftovers(ended)
 		}
 	})
-	status, err := k.superviseRunc(ctx, out, supervise.Command{PIDFile: k.pidFile(), Result: write}, append(args, "--preserve-fds", "1")...)
+	status, err := inst.superviseRunc(ctx, out, supervise.Command{PIDFile: inst.pidFile(), Result: write}, append(args, "--preserve-fds", "1")...)
 	close(ended)
 	err = errors.Join(err, write.Close())
 	// Do not wait long for EOF: the job may have passed the pipe to a process outside the
@@ -91,14 +91,14 @@ func (k *instance) startAndWait(ctx context.Context, out io.Writer) (supervise.E
 	_ = read.SetReadDeadline(time.Now().Add(time.Second))
 	reading.Wait()
 	if isInterrupted {
-		k.Streams.Notice(supervise.InterruptNotice)
+		inst.Streams.Notice(supervise.InterruptNotice)
 		return supervise.Exit{Code: -1, Signal: syscall.SIGINT}, err
 	}
-	k.Streams.ReportLeftovers(leftovers)
+	inst.Streams.ReportLeftovers(leftovers)
 	if err != nil || status.Code != 127 {
 		return status, err
 	}
-	if file, errno := pidone.ReadFailure(k.programPaths(), report); errno != 0 {
+	if file, errno := pidone.ReadFailure(inst.programPaths(), report); errno != 0 {
 		return status, &execError{file, errno}
 	}
 	return status, err
@@ -106,8 +106,8 @@ func (k *instance) startAndWait(ctx context.Context, out io.Writer) (supervise.E
 
 // readReport reads what process 1 reports, until it has ended or waits for leftovers. failures has a byte for each path
 // that it could not run.
-func (k *instance) readReport(pipe io.Reader) (failures []byte, hasLeftovers bool) {
-	for from, paths := bufio.NewReader(pipe), len(k.programPaths()); len(failures) <= paths; {
+func (inst *instance) readReport(pipe io.Reader) (failures []byte, hasLeftovers bool) {
+	for from, paths := bufio.NewReader(pipe), len(inst.programPaths()); len(failures) <= paths; {
 		switch b, err := from.ReadByte(); {
 		case err != nil:
 			return failures, false
@@ -115,14 +115,14 @@ func (k *instance) readReport(pipe io.Reader) (failures []byte, hasLeftovers boo
 			return nil, true
 		case b != pidone.HasStopped:
 			failures = append(failures, b)
-		case len(k.suspensions) == 0:
-			k.suspensions <- k.resumeCommand
+		case len(inst.suspensions) == 0:
+			inst.suspensions <- inst.resumeCommand
 		}
 	}
 	return failures, false
 }
 
-func (k *instance) logFile() string { return filepath.Join(k.bundle, "runc.log") }
+func (inst *instance) logFile() string { return filepath.Join(inst.bundle, "runc.log") }
 
 // execError is the kernel's reason for not running a file.
 type execError struct {
@@ -133,20 +133,20 @@ type execError struct {
 func (e *execError) Error() string { return fmt.Sprintf("exec %s: %v", e.file, e.errno) }
 
 // explainExec names the cause of an execError, with the exit code that a shell would use.
-func (k *instance) explainExec(e *execError) *jobfault.Failure {
+func (inst *instance) explainExec(e *execError) *jobfault.Failure {
 	f := &jobfault.Failure{ExitCode: 126, NotStarted: true}
 	why := fmt.Sprintf("%s: %v", e.file, e.errno)
 	switch e.errno {
 	case syscall.ENOENT:
 		f.ExitCode = 127
-		why = k.explainMissing()
+		why = inst.explainMissing()
 	case syscall.EACCES:
 		why = e.file + " is not executable: permission denied"
 	case syscall.EPERM:
 		why += ": it has a file capability that this container does not have; those for networks require a network of its own"
 	case syscall.ENOEXEC:
 		why = e.file + " is not a program for this machine (exec format error)"
-		if processor := processorOf(k.readHead(e.file)); processor != "" {
+		if processor := processorOf(inst.readHead(e.file)); processor != "" {
 			why += ", but for the processor " + processor
 		}
 	}
@@ -155,9 +155,9 @@ func (k *instance) explainExec(e *execError) *jobfault.Failure {
 }
 
 // explainMissing distinguishes a missing program from a missing interpreter, which give the same error.
-func (k *instance) explainMissing() string {
-	for _, file := range k.programPaths() {
-		head := k.readHead(file)
+func (inst *instance) explainMissing() string {
+	for _, file := range inst.programPaths() {
+		head := inst.readHead(file)
 		if head == nil {
 			continue
 		}
@@ -166,10 +166,10 @@ func (k *instance) explainMissing() string {
 		}
 		return file + " needs a dynamic loader that the image does not have: it was built for another C library or processor"
 	}
-	if name := k.Argv[0]; path.IsAbs(name) {
+	if name := inst.Argv[0]; path.IsAbs(name) {
 		return name + " does not exist in the image"
 	} else if strings.Contains(name, "/") {
-		return fmt.Sprintf("%s does not exist in %s", name, k.Dir)
+		return fmt.Sprintf("%s does not exist in %s", name, inst.Dir)
 	}
-	return fmt.Sprintf("command not found: the image has no %q in its PATH (%s)", k.Argv[0], k.searchPath())
+	return fmt.Sprintf("command not found: the image has no %q in its PATH (%s)", inst.Argv[0], inst.searchPath())
 }

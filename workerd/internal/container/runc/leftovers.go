@@ -17,32 +17,32 @@ import (
 
 // awaitsLeftovers reports whether process 1 waits for processes that outlive the command. In gVisor
 // it does not, because it has no way to report them.
-func (k *instance) awaitsLeftovers() bool {
-	return k.Streams != nil && k.Streams.Notice != nil && !k.gvisor
+func (inst *instance) awaitsLeftovers() bool {
+	return inst.Streams != nil && inst.Streams.Notice != nil && !inst.gvisor
 }
 
 // awaitLeftovers is called when process 1 has begun to wait for leftovers, the processes that
 // outlive the command. After their grace period or Ctrl-C, it kills them and returns their names.
 // Process 1 is spared, because it has the command's exit code.
-func (k *instance) awaitLeftovers(ended <-chan struct{}) (names []string, isInterrupted bool) {
-	close(k.hasLeftovers)
-	graceOver, stop := supervise.StartLeftoverGrace(func() bool { return k.writing.Load() > 0 })
+func (inst *instance) awaitLeftovers(ended <-chan struct{}) (names []string, isInterrupted bool) {
+	close(inst.hasLeftovers)
+	graceOver, stop := supervise.StartLeftoverGrace(func() bool { return inst.writing.Load() > 0 })
 	defer stop()
 	select {
 	case <-ended:
 		return nil, false
-	case <-k.interrupts:
+	case <-inst.interrupts:
 		isInterrupted = true
 	case <-graceOver:
 	}
 	for {
-		first := k.firstProcess()
-		pids, _ := k.groups.Processes(k.group) // on error, the container has ended
+		first := inst.firstProcess()
+		pids, _ := inst.groups.Processes(inst.group) // on error, the container has ended
 		pids = slices.DeleteFunc(pids, func(pid int) bool { return pid == first || first == 0 })
 		if names == nil {
 			names = proclist.ListNames(pids)
 		}
-		k.isStopping.Store(true)
+		inst.isStopping.Store(true)
 		for _, pid := range pids {
 			_ = unix.Kill(pid, unix.SIGKILL) // the process may just have ended
 		}
@@ -56,13 +56,13 @@ func (k *instance) awaitLeftovers(ended <-chan struct{}) (names []string, isInte
 
 // interruptLeftovers ends the wait for processes that outlive the command. It returns false if that
 // wait has not begun.
-func (k *instance) interruptLeftovers() bool {
+func (inst *instance) interruptLeftovers() bool {
 	select {
-	case <-k.hasLeftovers:
+	case <-inst.hasLeftovers:
 	default:
 		return false
 	}
-	syncs.Wake(k.interrupts)
+	syncs.Wake(inst.interrupts)
 	return true
 }
 

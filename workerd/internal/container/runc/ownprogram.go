@@ -28,9 +28,9 @@ func (s *Sandbox) ownProgramDir() string { return filepath.Join(s.pathTo("bundle
 
 // mountOwnProgramDir adds ownProgramDir to the container's mounts. Call it before the container
 // starts, since gVisor cannot add a mount later.
-func (k *instance) mountOwnProgramDir() error {
-	dir := k.ownProgramDir()
-	k.files = append(k.files, mountEntry("bind", dir, path.Dir(container.OwnProgram), "bind", "ro", "rprivate", "nosuid", "nodev"))
+func (inst *instance) mountOwnProgramDir() error {
+	dir := inst.ownProgramDir()
+	inst.files = append(inst.files, mountEntry("bind", dir, path.Dir(container.OwnProgram), "bind", "ro", "rprivate", "nosuid", "nodev"))
 	return errors.Join(os.MkdirAll(dir, 0o700), os.Chmod(dir, 0o755)) // Chmod overrides the umask
 }
 

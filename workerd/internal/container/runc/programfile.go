@@ -13,13 +13,13 @@ import (
 )
 
 // readHead returns the beginning of a regular file of the container; nil: it cannot be read.
-func (k *instance) readHead(file string) []byte {
+func (inst *instance) readHead(file string) []byte {
 	if !path.IsAbs(file) {
-		file = path.Join(k.Dir, file)
+		file = path.Join(inst.Dir, file)
 	}
-	tree := k.root
+	tree := inst.root
 	name := file
-	for _, b := range k.Binds {
+	for _, b := range inst.Binds {
 		if below, ok := strings.CutPrefix(file, strings.TrimSuffix(b.Target, "/")+"/"); ok {
 			tree = b.Source
 			name = below

@@ -176,21 +176,21 @@ func (s *Sandbox) Run(ctx context.Context, root string, c container.Command, out
 	return exit, err
 }
 
-func (k *instance) runAndRemove(ctx context.Context, out io.Writer) (_ container.Exit, err error) {
+func (inst *instance) runAndRemove(ctx context.Context, out io.Writer) (_ container.Exit, err error) {
 	if ctx.Err() != nil {
 		return container.Exit{}, context.Cause(ctx)
 	}
 	defer func() {
-		if removeErr := k.removeContainer(); removeErr != nil && err == nil {
+		if removeErr := inst.removeContainer(); removeErr != nil && err == nil {
 			err = &container.CleanupError{Err: removeErr}
 		} else {
 			err = errors.Join(err, removeErr)
 		}
 	}()
-	if err := k.writeBundle(); err != nil {
+	if err := inst.writeBundle(); err != nil {
 		return container.Exit{}, fmt.Errorf("prepare container: %w", err)
 	}
-	return k.run(ctx, out)
+	return inst.run(ctx, out)
 }
 
 // instance is the container of one command.
@@ -241,36 +241,36 @@ func (s *Sandbox) newContainer(root string, c container.Command) *instance {
 	}
 }
 
-func (k *instance) writeBundle() error {
-	if err := os.Mkdir(k.bundle, 0o700); err != nil {
+func (inst *instance) writeBundle() error {
+	if err := os.Mkdir(inst.bundle, 0o700); err != nil {
 		return err
 	}
-	if len(k.Secrets) > 0 {
-		if err := k.writeSecrets(); err != nil {
+	if len(inst.Secrets) > 0 {
+		if err := inst.writeSecrets(); err != nil {
 			return err
 		}
 	}
-	if err := k.writeFiles(); err != nil {
+	if err := inst.writeFiles(); err != nil {
 		return err
 	}
-	config, err := k.prepareConfig()
+	config, err := inst.prepareConfig()
 	if err != nil {
 		return err
 	}
-	return os.WriteFile(filepath.Join(k.bundle, "config.json"), config, 0o600)
+	return os.WriteFile(filepath.Join(inst.bundle, "config.json"), config, 0o600)
 }
 
-func (k *instance) run(ctx context.Context, out io.Writer) (container.Exit, error) {
-	stopWatching := k.watchStart(ctx)
+func (inst *instance) run(ctx context.Context, out io.Writer) (container.Exit, error) {
+	stopWatching := inst.watchStart(ctx)
 	var guests sync.WaitGroup
-	if k.ServeGuests != nil {
-		guests.Go(k.serveGuests)
+	if inst.ServeGuests != nil {
+		guests.Go(inst.serveGuests)
 	}
-	stopWatchingKills := cgroup.WatchKills(k.groups, k.group, k.Limits.Memory)
-	status, err := k.startAndWait(ctx, out)
+	stopWatchingKills := cgroup.WatchKills(inst.groups, inst.group, inst.Limits.Memory)
+	status, err := inst.startAndWait(ctx, out)
 	kill, _ := stopWatchingKills() // the command keeps its result even if the kills cannot be counted
 	stopWatching()
-	close(k.ended)
+	close(inst.ended)
 	guests.Wait()
 	if ctx.Err() != nil {
 		return container.Exit{}, context.Cause(ctx)
@@ -280,15 +280,15 @@ func (k *instance) run(ctx context.Context, out io.Writer) (container.Exit, erro
 	}
 	exit := container.Exit{Code: exitCode(status), MachineOutOfMemory: kill == pb.MemoryKill_MEMORY_KILL_MACHINE}
 	if kill == pb.MemoryKill_MEMORY_KILL_OWN_LIMIT {
-		exit.OutOfMemory = k.Limits.Memory
+		exit.OutOfMemory = inst.Limits.Memory
 		// Record the limit as the peak memory use, since sampling may have missed the peak.
-		usage.MeterOf(ctx).AddCommand(k.Limits.Memory, 0)
+		usage.MeterOf(ctx).AddCommand(inst.Limits.Memory, 0)
 	}
-	if exit.Code == 0 || k.hasPIDFile() { // The command has run, so an error would make it run again.
+	if exit.Code == 0 || inst.hasPIDFile() { // The command has run, so an error would make it run again.
 		return exit, nil
 	}
-	if err := startError(k.logFile()); err != nil {
-		if k.gvisor && exit.HadMemoryKill() { // The out-of-memory kill hit gVisor's own kernel.
+	if err := startError(inst.logFile()); err != nil {
+		if inst.gvisor && exit.HadMemoryKill() { // The out-of-memory kill hit gVisor's own kernel.
 			exit.Code = 128 + int(syscall.SIGKILL)
 			return exit, nil
 		}
@@ -307,8 +307,8 @@ func exitCode(status supervise.Exit) int {
 
 // superviseRunc runs the container until it ends, and stops it when ctx is done. It completes c,
 // and adds the container's id to args.
-func (k *instance) superviseRunc(ctx context.Context, out io.Writer, c supervise.Command, args ...string) (supervise.Exit, error) {
-	program, err := exec.LookPath(k.cfg.Program)
+func (inst *instance) superviseRunc(ctx context.Context, out io.Writer, c supervise.Command, args ...string) (supervise.Exit, error) {
+	program, err := exec.LookPath(inst.cfg.Program)
 	if err != nil {
 		return supervise.Exit{}, err
 	}
@@ -317,10 +317,10 @@ func (k *instance) superviseRunc(ctx context.Context, out io.Writer, c supervise
 	outputs := &outputs{cancel: cancel}
 	c.Env = runcEnv
 	c.Dir = "/"
-	c.View = k.runtimeView()
+	c.View = inst.runtimeView()
 	c.Meter = usage.MeterOf(ctx)
-	c.MemoryGroup = k.group
-	more, err := k.connectCommand(&c, outputs.watch)
+	c.MemoryGroup = inst.group
+	more, err := inst.connectCommand(&c, outputs.watch)
 	if err != nil {
 		return supervise.Exit{}, err
 	}
@@ -330,15 +330,15 @@ func (k *instance) superviseRunc(ctx context.Context, out io.Writer, c supervise
 		defer close(killed)
 		select {
 		case <-ctx.Done():
-			proclist.ReportProcesses(ctx, k.listProcesses)
-			k.stopContainer(context.Cause(ctx), ended)
+			proclist.ReportProcesses(ctx, inst.listProcesses)
+			inst.stopContainer(context.Cause(ctx), ended)
 		case <-ended:
 		}
 	}()
 	// The supervised process ends when the container does. Cancelling ctx must not kill it: only
 	// stopContainer stops it, or the death of this process.
-	c.Argv = slices.Concat([]string{program}, k.runcArguments(args...), more, []string{k.id})
-	exit, err := k.runner.Run(context.WithoutCancel(ctx), c, outputs.watch(out))
+	c.Argv = slices.Concat([]string{program}, inst.runcArguments(args...), more, []string{inst.id})
+	exit, err := inst.runner.Run(context.WithoutCancel(ctx), c, outputs.watch(out))
 	close(ended)
 	<-killed
 	if err == nil && exit.Ok() {
@@ -347,33 +347,33 @@ func (k *instance) superviseRunc(ctx context.Context, out io.Writer, c supervise
 	return exit, err
 }
 
-func (k *instance) pidFile() string { return filepath.Join(k.bundle, "pid") }
+func (inst *instance) pidFile() string { return filepath.Join(inst.bundle, "pid") }
 
 // hasPIDFile reports whether runc has written the pid file, which it does once the container has
 // started. gVisor writes none.
-func (k *instance) hasPIDFile() bool {
-	_, err := os.Stat(k.pidFile())
+func (inst *instance) hasPIDFile() bool {
+	_, err := os.Stat(inst.pidFile())
 	return err == nil
 }
 
 // removeContainer removes the container and its files.
-func (k *instance) removeContainer() error {
+func (inst *instance) removeContainer() error {
 	var err error
-	if k.gvisor {
-		err = errors.Join(k.callRunc(context.Background(), "delete", "--force", k.id), k.groups.Remove(k.group))
-	} else if !k.tryFastDelete() {
-		err = k.callRunc(context.Background(), "delete", "--force", k.id)
+	if inst.gvisor {
+		err = errors.Join(inst.callRunc(context.Background(), "delete", "--force", inst.id), inst.groups.Remove(inst.group))
+	} else if !inst.tryFastDelete() {
+		err = inst.callRunc(context.Background(), "delete", "--force", inst.id)
 	}
-	if err == nil && k.Limits.Memory > 0 {
-		err = k.groups.Remove(k.group) // WatchKills may have created the group without runc ever using it
+	if err == nil && inst.Limits.Memory > 0 {
+		err = inst.groups.Remove(inst.group) // WatchKills may have created the group without runc ever using it
 	}
-	return errors.Join(err, k.releaseIDs(), os.RemoveAll(k.bundle), os.RemoveAll(k.secrets))
+	return errors.Join(err, inst.releaseIDs(), os.RemoveAll(inst.bundle), os.RemoveAll(inst.secrets))
 }
 
 // tryFastDelete does the same as runc delete for a container that has ended, but much faster. It
 // reports whether nothing of the container is left.
-func (k *instance) tryFastDelete() bool {
-	dir := filepath.Join(k.pathTo("state"), k.id)
+func (inst *instance) tryFastDelete() bool {
+	dir := filepath.Join(inst.pathTo("state"), inst.id)
 	text, err := os.ReadFile(filepath.Join(dir, "state.json"))
 	if errors.Is(err, fs.ErrNotExist) {
 		_, err := os.Stat(dir)

@@ -34,24 +34,24 @@ func mountTmpfs(dir string) (*tmpfsDir, error) {
 	return &tmpfsDir{dir}, nil
 }
 
-func (m *tmpfsDir) close() error {
-	if err := unix.Unmount(m.dir, unix.MNT_DETACH); err != nil {
-		return &fs.PathError{Op: "unmount", Path: m.dir, Err: err}
+func (d *tmpfsDir) close() error {
+	if err := unix.Unmount(d.dir, unix.MNT_DETACH); err != nil {
+		return &fs.PathError{Op: "unmount", Path: d.dir, Err: err}
 	}
-	return os.Remove(m.dir)
+	return os.Remove(d.dir)
 }
 
 // writeSecrets writes each secret to a file that only the command's user can read.
-func (k *instance) writeSecrets() error {
-	if err := os.Mkdir(k.secrets, 0o700); err != nil {
+func (inst *instance) writeSecrets() error {
+	if err := os.Mkdir(inst.secrets, 0o700); err != nil {
 		return err
 	}
-	for i, s := range k.Secrets {
-		file := filepath.Join(k.secrets, strconv.Itoa(i))
+	for i, s := range inst.Secrets {
+		file := filepath.Join(inst.secrets, strconv.Itoa(i))
 		if err := os.WriteFile(file, s.Value, 0o400); err != nil {
 			return fmt.Errorf("write secret for %s: %w", s.Target, err)
 		}
-		if err := os.Chown(file, int(k.User.UID), int(k.User.GID)); err != nil {
+		if err := os.Chown(file, int(inst.User.UID), int(inst.User.GID)); err != nil {
 			return err
 		}
 	}

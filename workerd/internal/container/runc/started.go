@@ -21,8 +21,8 @@ import (
 )
 
 // watchStart closes started and calls OnStart when the command's program runs, unless stop is called first.
-func (k *instance) watchStart(ctx context.Context) (stop func()) {
-	if k.OnStart == nil && k.Streams == nil && k.ServeGuests == nil {
+func (inst *instance) watchStart(ctx context.Context) (stop func()) {
+	if inst.OnStart == nil && inst.Streams == nil && inst.ServeGuests == nil {
 		return func() {}
 	}
 	// Keep watching after ctx ends, because a command that is being stopped still gets input.
@@ -30,17 +30,17 @@ func (k *instance) watchStart(ctx context.Context) (stop func()) {
 	var watching sync.WaitGroup
 	watching.Go(func() {
 		backoff := retry.Backoff{Min: 5 * time.Millisecond, Max: 50 * time.Millisecond}
-		for !k.isProgramRunning(ctx) {
+		for !inst.isProgramRunning(ctx) {
 			if retry.Sleep(ctx, backoff.Next()) != nil {
 				return
 			}
 		}
-		close(k.started)
-		if k.OnStart == nil {
+		close(inst.started)
+		if inst.OnStart == nil {
 			return
 		}
-		k.OnStart(func() []int {
-			pids, _ := k.groups.Processes(k.group) // on error, the container has ended
+		inst.OnStart(func() []int {
+			pids, _ := inst.groups.Processes(inst.group) // on error, the container has ended
 			return pids
 		})
 	})
@@ -48,18 +48,18 @@ func (k *instance) watchStart(ctx context.Context) (stop func()) {
 }
 
 // isProgramRunning reports whether the kernel has accepted the command's program.
-func (k *instance) isProgramRunning(ctx context.Context) bool {
-	if k.gvisor {
+func (inst *instance) isProgramRunning(ctx context.Context) bool {
+	if inst.gvisor {
 		// gVisor can only list processes. Ask twice, because a process whose exec fails does not
 		// last for two calls.
-		wasListed := k.hasCommandInGVisor(ctx)
-		return wasListed && k.hasCommandInGVisor(ctx)
+		wasListed := inst.hasCommandInGVisor(ctx)
+		return wasListed && inst.hasCommandInGVisor(ctx)
 	}
-	first := k.firstProcess()
+	first := inst.firstProcess()
 	if first == 0 {
 		return false
 	}
-	pids, _ := k.groups.Processes(k.group) // on error, the container has ended
+	pids, _ := inst.groups.Processes(inst.group) // on error, the container has ended
 	return slices.ContainsFunc(pids, func(pid int) bool { return (pid != first || !pidone.Available()) && hasExecuted(pid) })
 }
 
@@ -88,9 +88,9 @@ func readStatFields(pid int) []string {
 }
 
 // hasCommandInGVisor reports whether gVisor lists a process for the command.
-func (k *instance) hasCommandInGVisor(ctx context.Context) bool {
+func (inst *instance) hasCommandInGVisor(ctx context.Context) bool {
 	var out bytes.Buffer
-	c := exec.Command(k.cfg.Program, k.runcArguments("ps", "--format=json", k.id)...)
+	c := exec.Command(inst.cfg.Program, inst.runcArguments("ps", "--format=json", inst.id)...)
 	c.Env = runcEnv
 	c.Stdout = &out
 	var pids []json.RawMessage

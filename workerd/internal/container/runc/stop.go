@@ -20,49 +20,49 @@ import (
 )
 
 // stopContainer ends the container, after a grace period if the cause allows one.
-func (k *instance) stopContainer(cause error, ended <-chan struct{}) {
-	k.isStopping.Store(true)
-	if k.Grace != nil {
-		grace := k.passSignal(cause, k.Grace(cause), ended)
-		if grace > 0 && k.gvisor {
-			k.terminateInGVisor(grace, ended)
+func (inst *instance) stopContainer(cause error, ended <-chan struct{}) {
+	inst.isStopping.Store(true)
+	if inst.Grace != nil {
+		grace := inst.passSignal(cause, inst.Grace(cause), ended)
+		if grace > 0 && inst.gvisor {
+			inst.terminateInGVisor(grace, ended)
 		} else if grace > 0 {
-			k.terminateProcesses(grace, ended)
+			inst.terminateProcesses(grace, ended)
 		}
 	}
-	k.killUntilEnded(ended)
+	inst.killUntilEnded(ended)
 }
 
 // passSignal gives the command's process group the signal that its user has sent, and returns the rest of the grace period.
-func (k *instance) passSignal(cause error, grace time.Duration, ended <-chan struct{}) time.Duration {
-	target := supervise.SignalTarget{Ended: ended, Kill: k.Kill}
+func (inst *instance) passSignal(cause error, grace time.Duration, ended <-chan struct{}) time.Duration {
+	target := supervise.SignalTarget{Ended: ended, Kill: inst.Kill}
 	switch {
-	case k.Streams == nil, !pidone.Available():
+	case inst.Streams == nil, !pidone.Available():
 		return grace
-	case k.gvisor:
+	case inst.gvisor:
 		target.Send = func(signal unix.Signal) {
-			if k.callRunc(context.Background(), "kill", "--all", k.id, strconv.Itoa(int(signal))) == nil {
-				k.Streams.ReportSignal()
+			if inst.callRunc(context.Background(), "kill", "--all", inst.id, strconv.Itoa(int(signal))) == nil {
+				inst.Streams.ReportSignal()
 			}
 		}
-		return k.Streams.PassSignal(cause, grace, target)
+		return inst.Streams.PassSignal(cause, grace, target)
 	}
 	group := 0
 	target.Send = func(signal unix.Signal) {
-		group = awaitProcess(k.findCommandGroup, ended)
+		group = awaitProcess(inst.findCommandGroup, ended)
 		if group == 0 {
 			return
 		}
-		_ = unix.Kill(k.firstProcess(), pidone.Linger) // each of these processes may just have ended
+		_ = unix.Kill(inst.firstProcess(), pidone.Linger) // each of these processes may just have ended
 		_ = unix.Kill(-group, signal)
 		_ = unix.Kill(-group, unix.SIGCONT)
-		k.Streams.ReportSignal()
+		inst.Streams.ReportSignal()
 	}
 	target.IsHandling = func(signal unix.Signal) bool {
-		pids, _ := k.groups.Processes(k.group) // on error, the container has ended
+		pids, _ := inst.groups.Processes(inst.group) // on error, the container has ended
 		return group != 0 && supervise.IsHandlingSignal(group, slices.Contains(pids, group), pids, signal)
 	}
-	return k.Streams.PassSignal(cause, grace, target)
+	return inst.Streams.PassSignal(cause, grace, target)
 }
 
 // awaitProcess polls find until it returns a pid. It returns 0 after two seconds, or when ended is
@@ -84,8 +84,8 @@ func awaitProcess(find func() int, ended <-chan struct{}) int {
 }
 
 // findCommandGroup returns the process group of the command that weir's process 1 has started; 0: there is none.
-func (k *instance) findCommandGroup() int {
-	first := k.firstProcess()
+func (inst *instance) findCommandGroup() int {
+	first := inst.firstProcess()
 	children, _ := os.ReadFile(fmt.Sprintf("/proc/%d/task/%[1]d/children", first)) // the oldest child is listed first
 	oldest, _, _ := strings.Cut(string(children), " ")
 	pid, err := strconv.Atoi(oldest)
@@ -99,15 +99,15 @@ func (k *instance) findCommandGroup() int {
 }
 
 // listProcesses returns the container's processes, without weir's own process 1.
-func (k *instance) listProcesses() []proclist.Process {
-	if k.gvisor {
-		return k.listInGVisor()
+func (inst *instance) listProcesses() []proclist.Process {
+	if inst.gvisor {
+		return inst.listInGVisor()
 	}
-	first := k.firstProcess()
+	first := inst.firstProcess()
 	if first == 0 {
 		return nil // runc is still making the container
 	}
-	pids, _ := k.groups.Processes(k.group) // on error, the container has ended
+	pids, _ := inst.groups.Processes(inst.group) // on error, the container has ended
 	return proclist.DescribeProcesses(slices.DeleteFunc(pids, func(pid int) bool { return pid == first && pidone.Available() }))
 }
 
@@ -119,14 +119,14 @@ const exitPollInterval = 50 * time.Millisecond
 //
 // Process 1 is first told to linger. Otherwise, for a command such as "deploy; next", it would exit
 // as soon as the shell does, and the kernel would kill deploy during its cleanup.
-func (k *instance) terminateProcesses(grace time.Duration, ended <-chan struct{}) {
+func (inst *instance) terminateProcesses(grace time.Duration, ended <-chan struct{}) {
 	over := time.After(grace)
 	for told := false; ; told = true {
-		pids, err := k.groups.Processes(k.group)
+		pids, err := inst.groups.Processes(inst.group)
 		if err != nil {
 			return // not started yet, or already ended
 		}
-		if i := slices.Index(pids, k.firstProcess()); i > 0 {
+		if i := slices.Index(pids, inst.firstProcess()); i > 0 {
 			pids[0], pids[i] = pids[i], pids[0]
 		}
 		left := false
@@ -138,21 +138,21 @@ func (k *instance) terminateProcesses(grace time.Duration, ended <-chan struct{}
 			left = left || signal == unix.SIGTERM
 			if !told { // Signal only in the first round: processes that start later may be part of the job's cleanup.
 				_ = unix.Kill(pid, signal) // the process may just have ended
-				if signal == unix.SIGTERM && (k.Streams != nil || k.ServeGuests != nil) {
-					if k.leadsTerminalGroup(pid) {
+				if signal == unix.SIGTERM && (inst.Streams != nil || inst.ServeGuests != nil) {
+					if inst.leadsTerminalGroup(pid) {
 						_ = unix.Kill(pid, unix.SIGHUP) // interactive shells catch SIGTERM, and go on
 					}
 					_ = unix.Kill(pid, unix.SIGCONT) // the process may be suspended
 				}
-			} else if signal == unix.SIGTERM && k.hasTerminal() && isSuspended(pid) {
+			} else if signal == unix.SIGTERM && inst.hasTerminal() && isSuspended(pid) {
 				// Hang up the terminal. An editor whose shell has ended is in the background, and
 				// is suspended when it tries to restore the terminal.
-				k.Streams.Terminal.HangUp()
+				inst.Streams.Terminal.HangUp()
 				_ = unix.Kill(pid, unix.SIGCONT) // if the process resumes before the hangup, it is suspended again
 			}
 		}
 		if !told {
-			k.Streams.ReportSignal()
+			inst.Streams.ReportSignal()
 		}
 		if !left {
 			return
@@ -160,7 +160,7 @@ func (k *instance) terminateProcesses(grace time.Duration, ended <-chan struct{}
 		select {
 		case <-ended:
 			return
-		case <-k.Kill:
+		case <-inst.Kill:
 			return
 		case <-over:
 			return
@@ -169,7 +169,7 @@ func (k *instance) terminateProcesses(grace time.Duration, ended <-chan struct{}
 	}
 }
 
-func (k *instance) hasTerminal() bool { return k.Streams != nil && k.Streams.Terminal != nil }
+func (inst *instance) hasTerminal() bool { return inst.Streams != nil && inst.Streams.Terminal != nil }
 
 func isSuspended(pid int) bool {
 	fields := readStatFields(pid)
@@ -177,8 +177,8 @@ func isSuspended(pid int) bool {
 }
 
 // firstProcess returns the pid of the container's process 1; 0: it has not started yet.
-func (k *instance) firstProcess() int {
-	text, _ := os.ReadFile(k.pidFile())
+func (inst *instance) firstProcess() int {
+	text, _ := os.ReadFile(inst.pidFile())
 	pid, _ := strconv.Atoi(string(text))
 	return pid
 }
@@ -219,10 +219,10 @@ func statusField(status, name string) string {
 }
 
 // killUntilEnded kills the container repeatedly until it has ended, because it may not have started yet.
-func (k *instance) killUntilEnded(ended <-chan struct{}) {
+func (inst *instance) killUntilEnded(ended <-chan struct{}) {
 	backoff := retry.Backoff{Min: 10 * time.Millisecond, Max: time.Second}
 	for {
-		_ = k.callRunc(context.Background(), "kill", k.id, "KILL") // on failure, the loop tries again
+		_ = inst.callRunc(context.Background(), "kill", inst.id, "KILL") // on failure, the loop tries again
 		select {
 		case <-ended:
 			return

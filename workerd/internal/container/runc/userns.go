@@ -33,55 +33,55 @@ func (s *Sandbox) Isolation() container.Isolation {
 
 // listGroups returns the command's supplementary groups. In a user namespace, it drops ids of
 // userns.Size and above. They would give no rights, since their files appear to belong to nobody.
-func (k *instance) listGroups() []uint32 {
-	return slices.DeleteFunc(slices.Clone(k.Groups), func(gid uint32) bool { return k.cfg.UserNamespace && gid >= userns.Size })
+func (inst *instance) listGroups() []uint32 {
+	return slices.DeleteFunc(slices.Clone(inst.Groups), func(gid uint32) bool { return inst.cfg.UserNamespace && gid >= userns.Size })
 }
 
 // inheritedNetwork returns the network namespace in which runc itself is started, or "" if there is
 // no need. This spares runc from joining the namespace. For a guest, runc 1.1 enters the user
 // namespace first, and is then not allowed to join a network that the worker has made.
-func (k *instance) inheritedNetwork() string {
-	if k.Join == nil || !k.cfg.UserNamespace {
+func (inst *instance) inheritedNetwork() string {
+	if inst.Join == nil || !inst.cfg.UserNamespace {
 		return ""
 	}
-	return k.Join.Path
+	return inst.Join.Path
 }
 
 // addUserNamespace gives the container its own range of user ids, and replaces its directories and
 // files by mounts that are mapped to those ids. releaseIDs undoes this, even after a failure.
-func (k *instance) addUserNamespace(config *specs.Spec) (err error) {
-	if k.User.UID >= userns.Size || k.User.GID >= userns.Size {
+func (inst *instance) addUserNamespace(config *specs.Spec) (err error) {
+	if inst.User.UID >= userns.Size || inst.User.GID >= userns.Size {
 		return jobfault.Failed("the command cannot run with uid %d and gid %d: this worker's containers have ids up to %d: choose lower ones",
-			k.User.UID, k.User.GID, userns.Size-1)
+			inst.User.UID, inst.User.GID, userns.Size-1)
 	}
-	if k.ids, err = userns.AcquireRange(); err != nil {
+	if inst.ids, err = userns.AcquireRange(); err != nil {
 		return err
 	}
-	if err := k.ids.AllowProcAndSys(); err != nil {
+	if err := inst.ids.AllowProcAndSys(); err != nil {
 		return err
 	}
 	linux := config.Linux
 	linux.Namespaces = append(linux.Namespaces, specs.LinuxNamespace{Type: specs.UserNamespace})
-	linux.UIDMappings = []specs.LinuxIDMapping{{HostID: k.ids.First, Size: userns.Size}}
+	linux.UIDMappings = []specs.LinuxIDMapping{{HostID: inst.ids.First, Size: userns.Size}}
 	linux.GIDMappings = linux.UIDMappings
 	if _, ok := linux.Sysctl[pingGroups]; ok {
 		linux.Sysctl[pingGroups] = fmt.Sprint("0 ", userns.Size-1)
 	}
-	if config.Root.Path, err = k.mapPath(k.root); err != nil {
+	if config.Root.Path, err = inst.mapPath(inst.root); err != nil {
 		return err
 	}
 	for i := range config.Mounts {
 		switch m := &config.Mounts[i]; {
 		case m.Type == "bind":
-			m.Source, err = k.mapPath(m.Source)
-		case m.Type == "sysfs" && !k.makesNetwork():
+			m.Source, err = inst.mapPath(m.Source)
+		case m.Type == "sysfs" && !inst.makesNetwork():
 			network := ""
-			if k.Join != nil {
-				network = k.Join.Path
+			if inst.Join != nil {
+				network = inst.Join.Path
 			}
 			m.Type = "bind"
 			m.Options = append(m.Options, "bind")
-			m.Source, err = k.ids.MountSysfs(network)
+			m.Source, err = inst.ids.MountSysfs(network)
 		}
 		if err != nil {
 			return err
@@ -91,33 +91,33 @@ func (k *instance) addUserNamespace(config *specs.Spec) (err error) {
 }
 
 // mapPath returns the path at which the container finds a directory, or a file that was written for it.
-func (k *instance) mapPath(path string) (string, error) {
+func (inst *instance) mapPath(path string) (string, error) {
 	info, err := os.Stat(path)
 	if err != nil {
 		return "", err
 	}
 	if !info.IsDir() {
-		return k.ids.GiveFile(path)
+		return inst.ids.GiveFile(path)
 	}
-	if k.remapper != nil {
-		mapped, restore, err := k.remapper.Remap(path, k.ids)
+	if inst.remapper != nil {
+		mapped, restore, err := inst.remapper.Remap(path, inst.ids)
 		if restore != nil {
-			k.restores = append(k.restores, restore)
+			inst.restores = append(inst.restores, restore)
 		}
 		if mapped != "" || err != nil {
 			return mapped, err
 		}
 	}
-	return k.ids.MapDir(path)
+	return inst.ids.MapDir(path)
 }
 
 // releaseIDs gives back the ids and the directories of a container that has ended.
-func (k *instance) releaseIDs() error {
-	if k.ids == nil {
+func (inst *instance) releaseIDs() error {
+	if inst.ids == nil {
 		return nil
 	}
-	err := k.ids.Release()
-	for _, restore := range k.restores {
+	err := inst.ids.Release()
+	for _, restore := range inst.restores {
 		err = errors.Join(err, restore())
 	}
 	return err

@@ -25,7 +25,7 @@ const (
 	maintenanceInterval = time.Minute
 	// maxCopies is how many idle copies of one cache are kept, for jobs that run at the same time.
 	maxCopies = 8
-	// Timeout is how long an idle copy is kept. The shorter spareTimeout applies if the same cache
+	// Timeout is how long an idle copy is kept. The shorter extraCopyTimeout applies if the same cache
 	// has a better copy.
 	Timeout          = 14 * 24 * time.Hour
 	extraCopyTimeout = 24 * time.Hour

@@ -21,24 +21,24 @@ type Changes struct {
 }
 
 // packWithChanges packs the selected artifacts and the job's changes into one bundle. The limits apply to both together.
-func (x *packer) packWithChanges(ctx context.Context, artifacts selected) error {
-	checkout, err := nofollow.OpenRoot(x.Changes.Root, x.Changes.Checkout)
+func (pk *packer) packWithChanges(ctx context.Context, artifacts selected) error {
+	checkout, err := nofollow.OpenRoot(pk.Changes.Root, pk.Changes.Checkout)
 	if err != nil {
 		return err
 	}
 	defer checkout.Close()
 	openChanged := func(name string) (io.ReadCloser, error) { return openChecked(checkout, name) }
-	earlier := x.listEarlier(artifacts)
-	all, open, err := x.Changes.AddToArtifacts(artifacts.Selection, !x.Changes.IsWithheld, openChanged)
+	earlier := pk.listEarlier(artifacts)
+	all, open, err := pk.Changes.AddToArtifacts(artifacts.Selection, !pk.Changes.IsWithheld, openChanged)
 	if err != nil {
 		return err
 	}
-	if err := x.Limits.Check(all.Files(), all.Bytes); err != nil {
+	if err := pk.Limits.Check(all.Files(), all.Bytes); err != nil {
 		return err
 	}
 	addEarlierList(all, earlier)
 	root := cmp.Or(artifacts.root, checkout) // an empty selection has no root
-	return x.packSelection(ctx, selected{root: root, Selection: all, open: open})
+	return pk.packSelection(ctx, selected{root: root, Selection: all, open: open})
 }
 
 // openChecked opens a changed file, and refuses a file that the job itself could not read: see newFileCheck.

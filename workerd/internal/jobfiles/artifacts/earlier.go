@@ -10,8 +10,8 @@ import (
 
 // listEarlier returns the content of layers.EarlierList for the selected artifacts. It is empty if
 // the job has written them all, or has no workspace.
-func (x *packer) listEarlier(s selected) (list []byte) {
-	if x.StartInWorkspace == 0 || s.root == nil {
+func (pk *packer) listEarlier(s selected) (list []byte) {
+	if pk.StartInWorkspace == 0 || s.root == nil {
 		return nil
 	}
 	disk := tree.NewCursor(s.root)
@@ -20,7 +20,7 @@ func (x *packer) listEarlier(s selected) (list []byte) {
 		if e.Type == bundle.Dir { // a directory is often older than the files that the job writes in it
 			continue
 		}
-		if stat, err := disk.Stat(e.Name); err == nil && stat.Changed < x.StartInWorkspace {
+		if stat, err := disk.Stat(e.Name); err == nil && stat.Changed < pk.StartInWorkspace {
 			list = append(append(list, e.Name...), 0)
 		}
 	}

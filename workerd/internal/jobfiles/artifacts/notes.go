@@ -11,23 +11,23 @@ import (
 	"github.com/weirbuild/weir/proto/bundle"
 )
 
-func (x *packer) addNote(format string, args ...any) {
-	x.Notes = append(x.Notes, fmt.Sprintf(format, args...))
+func (pk *packer) addNote(format string, args ...any) {
+	pk.Notes = append(pk.Notes, fmt.Sprintf(format, args...))
 }
 
 // noteLeftOut adds notes about the group's patterns that matched nothing in root, and about files
 // that cannot be stored. root may be nil.
-func (x *packer) noteLeftOut(root *os.Root, group *patternGroup, s *bundle.Selection) {
+func (pk *packer) noteLeftOut(root *os.Root, group *patternGroup, s *bundle.Selection) {
 	for _, p := range s.Unmatched {
-		x.addNote("--artifact %q matched nothing%s", group.asGiven[p], explainLink(root, p))
+		pk.addNote("--artifact %q matched nothing%s", group.asGiven[p], explainLink(root, p))
 	}
 	for _, skipped := range s.Skipped {
-		x.addNote("%v", skipped)
+		pk.addNote("%v", skipped)
 	}
 	for _, name := range s.Ignored {
-		x.addNote("skipped %q: only a pattern that names .git matches it", name)
+		pk.addNote("skipped %q: only a pattern that names .git matches it", name)
 	}
-	if !x.AreRequired {
+	if !pk.AreRequired {
 		return
 	}
 	// A pattern also counts as missing if all its files were skipped. Filter cannot fail, because
@@ -35,14 +35,14 @@ func (x *packer) noteLeftOut(root *os.Root, group *patternGroup, s *bundle.Selec
 	_, notKept, _ := bundle.Filter(s.Entries, group.patterns)
 	for _, p := range group.patterns {
 		if slices.Contains(s.Unmatched, p) || slices.Contains(notKept, p) {
-			x.Missing = append(x.Missing, group.asGiven[p])
+			pk.Missing = append(pk.Missing, group.asGiven[p])
 		}
 	}
 }
 
-func (x *packer) noteDeadLinks(s *bundle.Selection) {
+func (pk *packer) noteDeadLinks(s *bundle.Selection) {
 	for _, link := range s.DeadLinks() {
-		x.addNote("%q is a link to %q, which is not stored: add a pattern for the target, or let the build copy it", link.Name, link.Link)
+		pk.addNote("%q is a link to %q, which is not stored: add a pattern for the target, or let the build copy it", link.Name, link.Link)
 	}
 }
 

@@ -83,95 +83,95 @@ type selected struct {
 	open dirsync.OpenFunc
 }
 
-func (x *packer) selectAndPack(ctx context.Context) error {
+func (pk *packer) selectAndPack(ctx context.Context) error {
 	var parts []selected
-	patterns := x.Patterns
+	patterns := pk.Patterns
 	unusedExclusions := slices.DeleteFunc(slices.Clone(patterns), func(text string) bool { return !parsePattern(text).excludes })
-	for _, group := range groupPatterns(patterns, x.Dir) {
-		root, err := nofollow.OpenRoot(x.Root, group.dir)
+	for _, group := range groupPatterns(patterns, pk.Dir) {
+		root, err := nofollow.OpenRoot(pk.Root, group.dir)
 		if errors.Is(err, fs.ErrNotExist) || errors.Is(err, nofollow.ErrNotDirectory) {
-			x.addNote("the working directory is gone (%v)", err)
-			x.noteLeftOut(nil, group, &bundle.Selection{Unmatched: slices.Sorted(maps.Keys(group.asGiven))})
+			pk.addNote("the working directory is gone (%v)", err)
+			pk.noteLeftOut(nil, group, &bundle.Selection{Unmatched: slices.Sorted(maps.Keys(group.asGiven))})
 			continue
 		}
 		if err != nil {
 			return err
 		}
 		defer root.Close()
-		selection, err := bundle.Match(root, group.patterns, x.Limits)
+		selection, err := bundle.Match(root, group.patterns, pk.Limits)
 		if err != nil {
 			return err
 		}
-		x.noteLeftOut(root, group, selection)
+		pk.noteLeftOut(root, group, selection)
 		unusedExclusions = slices.DeleteFunc(unusedExclusions, func(text string) bool {
 			pattern, applies := group.exclusions[text]
 			return applies && !slices.Contains(selection.UnusedExclusions, pattern)
 		})
-		if x.RemoveForeign != nil {
-			x.Notes = append(x.Notes, x.RemoveForeign(root, selection, len(x.Missing) > 0)...)
+		if pk.RemoveForeign != nil {
+			pk.Notes = append(pk.Notes, pk.RemoveForeign(root, selection, len(pk.Missing) > 0)...)
 		}
 		if selection.Files() > 0 {
 			parts = append(parts, selected{root: root, Selection: selection})
 		}
 	}
 	if len(parts) == 0 {
-		return x.packResult(ctx, selected{Selection: &bundle.Selection{}})
+		return pk.packResult(ctx, selected{Selection: &bundle.Selection{}})
 	}
 	for _, text := range unusedExclusions {
-		x.addNote("--artifact %q matched nothing%s", text, bundle.AdviseDepth(text))
+		pk.addNote("--artifact %q matched nothing%s", text, bundle.AdviseDepth(text))
 	}
 	if len(parts) > 1 {
-		return x.packTogether(ctx, parts)
+		return pk.packTogether(ctx, parts)
 	}
-	x.noteDeadLinks(parts[0].Selection)
-	return x.packResult(ctx, parts[0])
+	pk.noteDeadLinks(parts[0].Selection)
+	return pk.packResult(ctx, parts[0])
 }
 
 // packResult packs the selected artifacts and the job's workspace changes, if there are any of
 // either.
-func (x *packer) packResult(ctx context.Context, s selected) error {
+func (pk *packer) packResult(ctx context.Context, s selected) error {
 	switch {
-	case x.Changes != nil:
-		return x.packWithChanges(ctx, s)
+	case pk.Changes != nil:
+		return pk.packWithChanges(ctx, s)
 	case s.Files() == 0:
 		return nil
 	}
-	addEarlierList(s.Selection, x.listEarlier(s))
-	return x.packSelection(ctx, s)
+	addEarlierList(s.Selection, pk.listEarlier(s))
+	return pk.packSelection(ctx, s)
 }
 
-func (x *packer) packSelection(ctx context.Context, s selected) (err error) {
-	x.Close()
-	x.Files = int64(len(slices.DeleteFunc(slices.Clone(s.Entries), func(e bundle.Entry) bool { return e.Type == bundle.Dir })))
-	create := x.CreateFile
+func (pk *packer) packSelection(ctx context.Context, s selected) (err error) {
+	pk.Close()
+	pk.Files = int64(len(slices.DeleteFunc(slices.Clone(s.Entries), func(e bundle.Entry) bool { return e.Type == bundle.Dir })))
+	create := pk.CreateFile
 	if create == nil {
-		create = x.Store.MakeScratchFile
+		create = pk.Store.MakeScratchFile
 	}
-	x.file, x.Content, err = packToFile(ctx, create, s)
+	pk.file, pk.Content, err = packToFile(ctx, create, s)
 	return err
 }
 
 // packTogether packs files from several directories into one bundle. It first copies them into one
 // scratch directory.
-func (x *packer) packTogether(ctx context.Context, parts []selected) error {
+func (pk *packer) packTogether(ctx context.Context, parts []selected) error {
 	if err := checkNamesDiffer(parts); err != nil {
 		return err
 	}
-	dir, err := x.Store.MakeScratchDir()
+	dir, err := pk.Store.MakeScratchDir()
 	if err != nil {
 		return err
 	}
-	defer x.Store.DiscardDir(dir)
+	defer pk.Store.DiscardDir(dir)
 	root, err := os.OpenRoot(dir)
 	if err != nil {
 		return err
 	}
 	defer root.Close()
 	for _, part := range parts {
-		if err := x.packSelection(ctx, part); err != nil {
+		if err := pk.packSelection(ctx, part); err != nil {
 			return err
 		}
-		reader, err := bundle.NewReader(x.Content.Manifest, x.Content.ReadPiece)
+		reader, err := bundle.NewReader(pk.Content.Manifest, pk.Content.ReadPiece)
 		if err == nil {
 			_, err = reader.Unpack(ctx, root, bundle.UnpackOptions{KeepOutsideLinks: true})
 		}
@@ -180,12 +180,12 @@ func (x *packer) packTogether(ctx context.Context, parts []selected) error {
 		}
 	}
 	// Use Match, not bundle.All, because Match accepts unreadable directories.
-	all, err := bundle.Match(root, []string{".", "**/.git"}, x.Limits)
+	all, err := bundle.Match(root, []string{".", "**/.git"}, pk.Limits)
 	if err != nil {
 		return err
 	}
-	x.noteDeadLinks(all)
-	return x.packResult(ctx, selected{root: root, Selection: all})
+	pk.noteDeadLinks(all)
+	return pk.packResult(ctx, selected{root: root, Selection: all})
 }
 
 // checkNamesDiffer returns an error if files from different parts would be stored under the same

@@ -17,35 +17,35 @@ const onlyNumbers = "summaries show only the numbers of tests"
 
 // markSecretReports notes in the manifest whether the summary of the test reports may show a secret: one of
 // the job's own, or one in the reports of an input, which this worker does not know.
-func (x *packer) markSecretReports(ctx context.Context) {
-	if x.Content == nil {
+func (pk *packer) markSecretReports(ctx context.Context) {
+	if pk.Content == nil {
 		return
 	}
-	x.SecretNote = x.searchReports(ctx)
-	if x.SecretNote == "" && len(x.MarkedInputs) > 0 {
+	pk.SecretNote = pk.searchReports(ctx)
+	if pk.SecretNote == "" && len(pk.MarkedInputs) > 0 {
 		// A log may be public, so the note leaves the reason to the job's owner.
-		x.SecretNote = fmt.Sprintf("%s, as for the input from job %d; `weir job show %d` says why", onlyNumbers, x.MarkedInputs[0], x.Job)
+		pk.SecretNote = fmt.Sprintf("%s, as for the input from job %d; `weir job show %d` says why", onlyNumbers, pk.MarkedInputs[0], pk.Job)
 	}
-	x.Content.Manifest.SecretInReports = x.SecretNote != ""
+	pk.Content.Manifest.SecretInReports = pk.SecretNote != ""
 }
 
 // searchReports returns a note if the summary would show one of the job's secrets. If the reports
 // cannot be searched, it assumes so, and the job does not fail.
-func (x *packer) searchReports(ctx context.Context) (note string) {
-	if len(x.Secrets) == 0 || x.Content.Manifest.Files > failure.MaxArtifacts {
+func (pk *packer) searchReports(ctx context.Context) (note string) {
+	if len(pk.Secrets) == 0 || pk.Content.Manifest.Files > failure.MaxArtifacts {
 		return ""
 	}
 	var files []string
-	reader, err := bundle.NewReader(x.Content.Manifest, x.Content.ReadPiece)
+	reader, err := bundle.NewReader(pk.Content.Manifest, pk.Content.ReadPiece)
 	if err == nil {
-		files, err = failure.FindSecretReports(ctx, reader, mask.Searcher(withFlattenedForms(x.Secrets)...))
+		files, err = failure.FindSecretReports(ctx, reader, mask.Searcher(withFlattenedForms(pk.Secrets)...))
 	}
 	switch {
 	case err != nil:
 		return fmt.Sprintf("the test reports could not be searched for secrets (%v), so %s", err, onlyNumbers)
 	case len(files) > 0:
 		return fmt.Sprintf("a secret is in %s, so %s; the artifacts are not masked, and `weir job delete-artifacts %d` deletes them",
-			owndir.List(files), onlyNumbers, x.Job)
+			owndir.List(files), onlyNumbers, pk.Job)
 	}
 	return ""
 }

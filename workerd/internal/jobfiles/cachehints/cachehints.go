@@ -100,53 +100,53 @@ func decodeFile(path string, text []byte) (all []entry, err error) {
 // Ended records that an attempt with a hint has ended, and the name of the cache that it left. An
 // empty name means that the cache is unknown: an earlier entry is then kept only if its job was of the
 // same kind.
-func (b *Record) Ended(hint string, lease uint64, kind, name string) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	r, known := b.hints[hint]
+func (rec *Record) Ended(hint string, lease uint64, kind, name string) {
+	rec.mu.Lock()
+	defer rec.mu.Unlock()
+	r, known := rec.hints[hint]
 	switch {
 	case name != "":
 		r = entry{Hint: hint, Lease: max(r.Lease, lease), Kind: kind, Name: name}
 	case known && r.Kind == kind:
 		r.Lease = max(r.Lease, lease)
 	default:
-		b.changed = b.changed || known
-		delete(b.hints, hint)
+		rec.changed = rec.changed || known
+		delete(rec.hints, hint)
 		return
 	}
-	b.hints[hint] = r
-	b.changed = true
-	if len(b.hints) > maxHints {
-		b.forgetOldest()
+	rec.hints[hint] = r
+	rec.changed = true
+	if len(rec.hints) > maxHints {
+		rec.forgetOldest()
 	}
 }
 
 // forgetOldest forgets the tenth of the hints that has been unused for longest.
-func (b *Record) forgetOldest() {
-	leases := make([]uint64, 0, len(b.hints))
-	for _, r := range b.hints {
+func (rec *Record) forgetOldest() {
+	leases := make([]uint64, 0, len(rec.hints))
+	for _, r := range rec.hints {
 		leases = append(leases, r.Lease)
 	}
 	slices.Sort(leases)
 	last := leases[len(leases)/10]
-	maps.DeleteFunc(b.hints, func(_ string, r entry) bool { return r.Lease <= last })
+	maps.DeleteFunc(rec.hints, func(_ string, r entry) bool { return r.Lease <= last })
 }
 
 // CheckCaches checks which caches still exist, and reports whether any have disappeared since the last check.
-func (b *Record) CheckCaches() (news bool) {
-	b.mu.Lock()
-	all := slices.Collect(maps.Values(b.hints))
-	b.mu.Unlock()
+func (rec *Record) CheckCaches() (news bool) {
+	rec.mu.Lock()
+	all := slices.Collect(maps.Values(rec.hints))
+	rec.mu.Unlock()
 	type left struct{ kind, name string }
 	there := map[left]bool{}
 	for _, r := range all {
 		if of := (left{r.Kind, r.Name}); !r.Gone {
 			kept, asked := there[of]
 			if !asked {
-				kept = b.isCached(r.Kind, r.Name)
+				kept = rec.isCached(r.Kind, r.Name)
 				there[of] = kept
 			}
-			if !kept && b.markGone(r) {
+			if !kept && rec.markGone(r) {
 				news = true
 			}
 		}
@@ -155,23 +155,23 @@ func (b *Record) CheckCaches() (news bool) {
 }
 
 // markGone marks an entry as gone, unless a newer build has replaced it.
-func (b *Record) markGone(r entry) bool {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	if b.hints[r.Hint] != r {
+func (rec *Record) markGone(r entry) bool {
+	rec.mu.Lock()
+	defer rec.mu.Unlock()
+	if rec.hints[r.Hint] != r {
 		return false
 	}
 	r.Gone = true
-	b.hints[r.Hint] = r
-	b.changed = true
+	rec.hints[r.Hint] = r
+	rec.changed = true
 	return true
 }
 
 // Pruned returns hints whose caches are gone, no more than most of them.
-func (b *Record) Pruned(limit int) (gone []*pb.PrunedHint) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	for _, r := range b.hints {
+func (rec *Record) Pruned(limit int) (gone []*pb.PrunedHint) {
+	rec.mu.Lock()
+	defer rec.mu.Unlock()
+	for _, r := range rec.hints {
 		if len(gone) == limit {
 			break
 		}
@@ -183,37 +183,37 @@ func (b *Record) Pruned(limit int) (gone []*pb.PrunedHint) {
 }
 
 // Acknowledged forgets hints that the cluster has acknowledged as gone.
-func (b *Record) Acknowledged(hints []*pb.PrunedHint) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
+func (rec *Record) Acknowledged(hints []*pb.PrunedHint) {
+	rec.mu.Lock()
+	defer rec.mu.Unlock()
 	for _, h := range hints {
-		if r := b.hints[h.GetHint()]; r.Gone && r.Lease <= h.GetLease() {
-			delete(b.hints, r.Hint)
-			b.changed = true
+		if r := rec.hints[h.GetHint()]; r.Gone && r.Lease <= h.GetLease() {
+			delete(rec.hints, r.Hint)
+			rec.changed = true
 		}
 	}
 }
 
 // Store writes the hints to the file if they have changed. If a crash loses changes, the worst
 // result is that a build runs without its cache.
-func (b *Record) Store() error {
-	b.mu.Lock()
-	all := slices.Collect(maps.Values(b.hints))
-	changed := b.changed
-	b.changed = false
-	b.mu.Unlock()
+func (rec *Record) Store() error {
+	rec.mu.Lock()
+	all := slices.Collect(maps.Values(rec.hints))
+	changed := rec.changed
+	rec.changed = false
+	rec.mu.Unlock()
 	if !changed {
 		return nil
 	}
 	slices.SortFunc(all, func(a, b entry) int { return cmp.Compare(a.Lease, b.Lease) })
 	text, err := json.Marshal(storedFile{version, all})
 	if err == nil {
-		err = mtls.WriteSecret(b.path, text)
+		err = mtls.WriteSecret(rec.path, text)
 	}
 	if err != nil {
-		b.mu.Lock()
-		b.changed = true
-		b.mu.Unlock()
+		rec.mu.Lock()
+		rec.changed = true
+		rec.mu.Unlock()
 		return fmt.Errorf("store cache hints: %w", err)
 	}
 	return nil

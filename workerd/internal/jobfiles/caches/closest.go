@@ -27,22 +27,22 @@ type candidate struct {
 }
 
 // rank is lower for a candidate that goes first, however close the others are.
-func (x candidate) rank() int {
+func (cand candidate) rank() int {
 	switch {
-	case x.isExact:
+	case cand.isExact:
 		return 0
-	case !x.losesWork:
+	case !cand.losesWork:
 		return 1
 	}
 	return 2
 }
 
 // findLastChange returns the lease at which the command that has left a branch's copy last changed the cache, or 0.
-func (x candidate) findLastChange() uint64 {
-	if x.idle == nil || len(x.state.Runs) == 0 {
-		return x.keptBy
+func (cand candidate) findLastChange() uint64 {
+	if cand.idle == nil || len(cand.state.Runs) == 0 {
+		return cand.keptBy
 	}
-	return x.state.Runs[len(x.state.Runs)-1].Changed
+	return cand.state.Runs[len(cand.state.Runs)-1].Changed
 }
 
 // compareCandidates puts the best first. On a tie, a job that has built goes before a later one that has only
@@ -108,12 +108,12 @@ func markLostWork(candidates []candidate, command string) {
 
 // mayHoldWork reports whether a candidate can stand in for a copy that the command last changed at a lease.
 // The shared cache never has a branch's work, so it is enough that the command has run there.
-func (x candidate) mayHoldWork(command string, lease uint64) bool {
-	if lease == 0 || len(x.state.Runs) == 0 {
+func (cand candidate) mayHoldWork(command string, lease uint64) bool {
+	if lease == 0 || len(cand.state.Runs) == 0 {
 		return true
 	}
-	run, hasRun := x.state.FindRun(command)
-	return hasRun && (x.idle == nil || run.Changed >= lease)
+	run, hasRun := cand.state.FindRun(command)
+	return hasRun && (cand.idle == nil || run.Changed >= lease)
 }
 
 // findSharedName returns the name of the shared cache that the job would read on main, or would create there.

@@ -39,8 +39,8 @@ type gitView struct {
 	rules   map[string]*tree.IgnoreRules // by directory
 	tracked []string                     // sorted; nil until it is needed
 
-	isStillIgnored map[string]bool // see State.Held; may be nil
-	leftIgnored    []string        // files that belongs has rejected only because they are held
+	isStillIgnored map[string]bool // outputs that git has stopped ignoring, and that stay outputs; may be nil
+	leftIgnored    []string        // files that belongs has rejected only because they are in isStillIgnored
 }
 
 // openView returns a view of the recorded directory.

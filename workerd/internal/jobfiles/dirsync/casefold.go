@@ -45,7 +45,7 @@ func revealCollidingBranch(root *os.Root, prefix string) error {
 	}
 	read := readFromDisk(root)
 	current := readHead(read, prefix)
-	packed, _ := read(prefix + ".git/packed-refs") // without that file there is no twin
+	packed, _ := read(prefix + ".git/packed-refs") // without that file no names collide
 	var isPacked, hasCollision bool
 	for line := range strings.Lines(string(packed)) {
 		commit, name, _ := strings.Cut(strings.TrimSuffix(line, "\n"), " ")
@@ -87,7 +87,7 @@ func newCollisionFinder(root *os.Root) *collisionFinder {
 }
 
 // findCollidingName returns the name in other case that the disk has in place of name, or "". Names in .git
-// have no twins, since they are never written back.
+// never collide, since they are never written back.
 func (t *collisionFinder) findCollidingName(name string) string {
 	if !t.ignoresCase || tree.IsInGit(name) {
 		return ""

@@ -109,7 +109,7 @@ func (u *Update) ApplyEdit(ctx context.Context, root *os.Root, edit *layers.Edit
 		}
 	}
 	if hasNewRules { // Scan now, so that the new ignore rules apply to what the job writes from here on.
-		_, _ = u.FindChanges(root, scratchDir) // Without this scan, the next one would treat the job's outputs as held.
+		_, _ = u.FindChanges(root, scratchDir) // Without this scan, the next one would treat the job's outputs as still ignored.
 	}
 	return e.refused, nil
 }

@@ -12,7 +12,7 @@ import (
 type Record struct {
 	State
 	files          []tree.File     // with the times that they have on the user's disk
-	isStillIgnored map[string]bool // State.Held, while the record is in memory
+	isStillIgnored map[string]bool // State.StillIgnored, while the record is in memory
 }
 
 // State is what a record says about the directory as a whole.

@@ -9,8 +9,8 @@ import (
 )
 
 // Several commands can run in one directory, and a scan cannot tell which command has written a
-// file. So the worker scans whenever a command becomes busy or idle, and each new change is claimed
-// by all commands that were busy since the previous scan. The change is written back with the
+// file. So the worker scans whenever a command becomes busy or idle, and each new change is attributed
+// to all commands that were busy since the previous scan. The change is written back with the
 // command that became busy last. Commands with --live rank after all others, since they are always
 // busy.
 
@@ -39,7 +39,7 @@ type changeAuthors struct {
 func (change changeAuthors) staysOnWorker() bool { return change.isWithheld || change.mayBeByGit }
 
 // AddCommand notes that a command begins. If other commands are running, the caller must scan first, so that the new
-// command does not claim their changes.
+// command does not count as an author of their changes.
 func (u *Update) AddCommand(c *Command, number uint64) {
 	u.commands = append(u.commands, c)
 	u.LatestCommand = max(u.LatestCommand, number)
@@ -69,7 +69,8 @@ func (u *Update) listPossibleAuthors() []*Command {
 	return authors
 }
 
-// attributeChanges gives the changes that are new in a scan to the commands that may have made them. Older changes keep their claims.
+// attributeChanges gives the changes that are new in a scan to the commands that may have made them.
+// Older changes keep their authors.
 func (u *Update) attributeChanges(root *os.Root, all *Changes) {
 	if u.authorsByName == nil {
 		return

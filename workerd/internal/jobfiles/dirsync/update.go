@@ -63,7 +63,7 @@ type Update struct {
 
 	commands      []*Command               // the running commands that follow edits
 	busyCount     int                      // the highest Command.busyOrder so far
-	authorsByName map[string]changeAuthors // the claim on each changed name; nil: the job follows no edits
+	authorsByName map[string]changeAuthors // who may have changed each name; nil: the job follows no edits
 }
 
 // Apply makes the directory at root, which last describes, equal to an upload. Its outputs stay. owner and

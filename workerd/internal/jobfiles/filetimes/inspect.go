@@ -61,15 +61,15 @@ func (s *Sources) Record(root *os.Root) (_ Record, rewrites []int64) {
 	return encodeRecord(entries), rewrites
 }
 
-func (f *source) findFate(root *os.Root, now tree.Stat) fate {
-	wasDisplaced := f.lastFate == touched || (f.lastFate == displaced && !f.isNew)
-	mayBeRewritten := f.Mode.IsRegular() && !tree.IsWithin(f.Name, ".git")
-	switch isIntact := isUntouched(f.stat, now); {
+func (s *source) findFate(root *os.Root, now tree.Stat) fate {
+	wasDisplaced := s.lastFate == touched || (s.lastFate == displaced && !s.isNew)
+	mayBeRewritten := s.Mode.IsRegular() && !tree.IsWithin(s.Name, ".git")
+	switch isIntact := isUntouched(s.stat, now); {
 	case isIntact && wasDisplaced:
 		return displaced
 	case isIntact:
 		return untouched
-	case mayBeRewritten && (now.Size != f.stat.Size || !hasDigest(root, f)):
+	case mayBeRewritten && (now.Size != s.stat.Size || !hasDigest(root, s)):
 		return rewritten
 	}
 	return touched

@@ -141,7 +141,7 @@ func (s *Sources) LeaveDirs(cache string) {
 	maps.DeleteFunc(s.byName, func(name string, f *source) bool { return f.Mode.IsDir() && tree.IsWithin(name, cache) })
 }
 
-func (f *source) isInputFile() bool { return f.Origin == Input && !f.Mode.IsDir() }
+func (s *source) isInputFile() bool { return s.Origin == Input && !s.Mode.IsDir() }
 
 // visitTree calls visit for a source and, if it is a directory, for all below it.
 func (s *Sources) visitTree(top *source, visit func(*source)) {
@@ -178,8 +178,8 @@ func (s *Sources) computeIDs() {
 
 // pathID returns an id that depends only on the source's path, not on its content. It is used for
 // inputs and directories.
-func (f *source) pathID() sourceID {
-	sum := sha256.Sum256([]byte("\x00" + f.Name))
+func (s *source) pathID() sourceID {
+	sum := sha256.Sum256([]byte("\x00" + s.Name))
 	return sourceID(sum[:])
 }
 

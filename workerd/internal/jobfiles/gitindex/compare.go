@@ -13,10 +13,10 @@ type stagedVersion struct {
 }
 
 // ListDifferences returns the sorted names of the files that two indexes have staged differently.
-func (x *Index) ListDifferences(other *Index) []string {
+func (idx *Index) ListDifferences(other *Index) []string {
 	balance := map[stagedVersion]int{}
-	for i := range x.Entries {
-		balance[x.Entries[i].describeVersion()]++
+	for i := range idx.Entries {
+		balance[idx.Entries[i].describeVersion()]++
 	}
 	for i := range other.Entries {
 		balance[other.Entries[i].describeVersion()]--

@@ -108,15 +108,15 @@ func (e *Entry) setTime(field int, t int64) {
 }
 
 // NewHash returns the hash that makes the repository's ids.
-func (x *Index) NewHash() hash.Hash {
-	if x.IsSHA256 {
+func (idx *Index) NewHash() hash.Hash {
+	if idx.IsSHA256 {
 		return sha256.New()
 	}
 	return sha1.New()
 }
 
-func (x *Index) hasChecksum(data []byte) bool {
-	sum := x.NewHash()
+func (idx *Index) hasChecksum(data []byte) bool {
+	sum := idx.NewHash()
 	end := len(data) - sum.Size()
 	if end < headerBytes {
 		return false
@@ -174,17 +174,17 @@ func parseEntry(data []byte, idBytes int) (e Entry, length int, ok bool) {
 }
 
 // Encode sorts the entries, and returns the content of an index file.
-func (x *Index) Encode() []byte {
-	slices.SortFunc(x.Entries, func(a, b Entry) int {
+func (idx *Index) Encode() []byte {
+	slices.SortFunc(idx.Entries, func(a, b Entry) int {
 		return cmp.Or(strings.Compare(a.Name, b.Name), cmp.Compare(a.stage(), b.stage()))
 	})
-	data := binary.BigEndian.AppendUint32([]byte("DIRC"), max(x.version, 2))
-	data = binary.BigEndian.AppendUint32(data, uint32(len(x.Entries)))
-	for i := range x.Entries {
-		data = appendEntry(data, &x.Entries[i])
+	data := binary.BigEndian.AppendUint32([]byte("DIRC"), max(idx.version, 2))
+	data = binary.BigEndian.AppendUint32(data, uint32(len(idx.Entries)))
+	for i := range idx.Entries {
+		data = appendEntry(data, &idx.Entries[i])
 	}
-	data = append(data, x.extensions...)
-	sum := x.NewHash()
+	data = append(data, idx.extensions...)
+	sum := idx.NewHash()
 	sum.Write(data)
 	return sum.Sum(data)
 }

@@ -7,8 +7,8 @@ import (
 )
 
 // AddListing adds the entries that a client has sent as text, see layers.IndexDir.
-func (x *Index) AddListing(text string) error {
-	idBytes := x.NewHash().Size()
+func (idx *Index) AddListing(text string) error {
+	idBytes := idx.NewHash().Size()
 	for line := range strings.SplitSeq(text, "\x00") {
 		if line == "" {
 			continue
@@ -19,9 +19,9 @@ func (x *Index) AddListing(text string) error {
 		}
 		if e.extended != 0 {
 			e.flags |= hasExtendedFlags
-			x.version = 3
+			idx.version = 3
 		}
-		x.Entries = append(x.Entries, e)
+		idx.Entries = append(idx.Entries, e)
 	}
 	return nil
 }

@@ -40,9 +40,9 @@ type stored struct {
 	pieces [][]byte
 }
 
-func (b *stored) newReader() (*bundle.Reader, error) {
-	pieces := slices.Clone(b.pieces)
-	return bundle.NewReader(b.Manifest, func(_ context.Context, i int) ([]byte, error) { return bytes.Clone(pieces[i]), nil })
+func (s *stored) newReader() (*bundle.Reader, error) {
+	pieces := slices.Clone(s.pieces)
+	return bundle.NewReader(s.Manifest, func(_ context.Context, i int) ([]byte, error) { return bytes.Clone(pieces[i]), nil })
 }
 
 // NewRefusal returns an error as a node would.

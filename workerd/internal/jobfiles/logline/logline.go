@@ -24,12 +24,12 @@ type afterOutput struct {
 	hasBegun bool
 }
 
-func (w *afterOutput) Write(p []byte) (int, error) {
-	if !w.hasBegun {
-		w.hasBegun = true
-		Write(w.to, "")
+func (a *afterOutput) Write(p []byte) (int, error) {
+	if !a.hasBegun {
+		a.hasBegun = true
+		Write(a.to, "")
 	}
-	return w.to.Write(p)
+	return a.to.Write(p)
 }
 
 // DescribeSize says how much a bundle holds.

@@ -110,7 +110,7 @@ func (a *Attempt) OpenWorkspace(ctx context.Context, p WorkspacePlace, sources *
 	if a.update.IsCold() {
 		a.update.AddSources(sources)
 	}
-	if w.isExtra { // a spare workspace lacks whatever the running command installs, so prepare must run again
+	if w.isExtra { // an extra workspace lacks whatever the running command installs, so prepare must run again
 		a.update.Prepared = nil
 	}
 	a.describeStart(w, why, log)

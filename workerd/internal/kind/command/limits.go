@@ -56,15 +56,15 @@ func openLimiter(workDir string, l cgroup.Limits, log hclog.Logger) (*limiter, e
 	return f, nil
 }
 
-func (f *limiter) probeCgroups(workDir string) error {
-	home, err := f.groups.Home()
+func (lim *limiter) probeCgroups(workDir string) error {
+	home, err := lim.groups.Home()
 	if err != nil {
 		return err
 	}
 	sum := sha256.Sum256([]byte(workDir))
-	f.prefix = filepath.Join("/", home, "weir-job-"+hex.EncodeToString(sum[:4])+"-")
-	group := f.prefix + "0" // no lease has this number
-	return errors.Join(f.groups.Sweep(f.prefix), f.groups.Limit(group, f.limits), f.groups.Remove(group))
+	lim.prefix = filepath.Join("/", home, "weir-job-"+hex.EncodeToString(sum[:4])+"-")
+	group := lim.prefix + "0" // no lease has this number
+	return errors.Join(lim.groups.Sweep(lim.prefix), lim.groups.Limit(group, lim.limits), lim.groups.Remove(group))
 }
 
 // runWithLimits runs a command within the attempt's limits.
@@ -110,19 +110,19 @@ func (a *attempt) runWithLimits(ctx context.Context, c supervise.Command, out io
 
 // countSharedKills returns how many processes the kernel has killed in the worker's own cgroup. A
 // program's memory is charged to that cgroup if the program has no memory cgroup of its own.
-func (f *limiter) countSharedKills() int64 {
-	if f.ownGroup == "" {
+func (lim *limiter) countSharedKills() int64 {
+	if lim.ownGroup == "" {
 		return 0
 	}
-	kills, _ := f.groups.Kills(f.ownGroup) // on error the count is 0, so no kill is noticed
+	kills, _ := lim.groups.Kills(lim.ownGroup) // on error the count is 0, so no kill is noticed
 	return kills
 }
 
 // findSharedKill reports whether the kernel killed a process in the worker's own cgroup while a
 // program ran. before is the result of countSharedKills from before the program started.
-func (f *limiter) findSharedKill(exit supervise.Exit, before int64) memoryKill {
+func (lim *limiter) findSharedKill(exit supervise.Exit, before int64) memoryKill {
 	switch {
-	case f.countSharedKills() <= before:
+	case lim.countSharedKills() <= before:
 		return memoryKill{}
 	case exit.Signal == syscall.SIGKILL || exit.Code == 128+int(syscall.SIGKILL):
 		return memoryKill{cause: pb.MemoryKill_MEMORY_KILL_MACHINE}
@@ -131,4 +131,4 @@ func (f *limiter) findSharedKill(exit supervise.Exit, before int64) memoryKill {
 }
 
 // whyUnavailable says why jobs cannot have limits of their own; nil if they can.
-func (f *limiter) whyUnavailable() error { return cmp.Or(f.unavailable, f.partial) }
+func (lim *limiter) whyUnavailable() error { return cmp.Or(lim.unavailable, lim.partial) }

@@ -48,43 +48,43 @@ const (
 	maxRegistries = 100
 )
 
-func (r *availability) isEngineDown() bool {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return r.engineErr != nil
+func (av *availability) isEngineDown() bool {
+	av.mu.Lock()
+	defer av.mu.Unlock()
+	return av.engineErr != nil
 }
 
-func (r *availability) countFailedPings() int {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return r.failedPings
+func (av *availability) countFailedPings() int {
+	av.mu.Lock()
+	defer av.mu.Unlock()
+	return av.failedPings
 }
 
 // pingEngine returns an *outage.Error when the engine does not answer.
-func (r *availability) pingEngine(ctx context.Context) error {
-	err := r.engine.Ping(ctx)
+func (av *availability) pingEngine(ctx context.Context) error {
+	err := av.engine.Ping(ctx)
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
 	}
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if r.engineErr = err; err != nil {
-		r.failedPings++
+	av.mu.Lock()
+	defer av.mu.Unlock()
+	if av.engineErr = err; err != nil {
+		av.failedPings++
 	}
 	return err
 }
 
 // checkRegistryDown pings the registry of an image that the engine has just failed to pull or push, and
 // reports whether the registry is down.
-func (r *availability) checkRegistryDown(ctx context.Context, image string) bool {
+func (av *availability) checkRegistryDown(ctx context.Context, image string) bool {
 	registry, ok := registryOf(image)
 	if !ok {
 		return false
 	}
 	host := registry.RegistryStr()
-	r.mu.Lock()
-	hidden := r.engineOnly[host]
-	r.mu.Unlock()
+	av.mu.Lock()
+	hidden := av.engineOnly[host]
+	av.mu.Unlock()
 	if hidden {
 		return false
 	}
@@ -93,22 +93,22 @@ func (r *availability) checkRegistryDown(ctx context.Context, image string) bool
 	case ctx.Err() != nil:
 		return false
 	case err == nil:
-		r.markReachable(host)
+		av.markReachable(host)
 		return false
 	}
-	r.markUnreachable(host)
-	if r.unreadyReason() != "" {
-		r.probeKnownRegistries(ctx, host)
+	av.markUnreachable(host)
+	if av.unreadyReason() != "" {
+		av.probeKnownRegistries(ctx, host)
 	}
 	return true
 }
 
 // isKnownRegistry reports whether a job has used an image's registry successfully.
-func (r *availability) isKnownRegistry(image string) bool {
+func (av *availability) isKnownRegistry(image string) bool {
 	registry, ok := registryOf(image)
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	_, known := r.registries[registry.RegistryStr()]
+	av.mu.Lock()
+	defer av.mu.Unlock()
+	_, known := av.registries[registry.RegistryStr()]
 	return ok && known
 }
 
@@ -134,47 +134,47 @@ func pingRegistry(ctx context.Context, registry name.Registry) (err error) {
 }
 
 // markReachable records that a registry has answered, so the network works.
-func (r *availability) markReachable(host string) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.pausedUntil = time.Time{}
-	delete(r.engineOnly, host)
-	if _, known := r.registries[host]; known {
-		r.registries[host] = time.Now()
+func (av *availability) markReachable(host string) {
+	av.mu.Lock()
+	defer av.mu.Unlock()
+	av.pausedUntil = time.Time{}
+	delete(av.engineOnly, host)
+	if _, known := av.registries[host]; known {
+		av.registries[host] = time.Now()
 	}
-	if host == r.unreachable {
-		r.unreachable = ""
+	if host == av.unreachable {
+		av.unreachable = ""
 	}
 }
 
 // markUnreachable records that a registry did not answer. It ignores registries that no job has used
 // successfully: a job may name any host, so such a failure says nothing about the network.
-func (r *availability) markUnreachable(host string) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if _, known := r.registries[host]; !known {
+func (av *availability) markUnreachable(host string) {
+	av.mu.Lock()
+	defer av.mu.Unlock()
+	if _, known := av.registries[host]; !known {
 		return
 	}
-	if r.unreachable == "" {
-		r.unreachable = host
-		r.unreachableSince = time.Now()
+	if av.unreachable == "" {
+		av.unreachable = host
+		av.unreachableSince = time.Now()
 	}
-	for _, at := range r.registries {
-		if at.After(r.unreachableSince) {
+	for _, at := range av.registries {
+		if at.After(av.unreachableSince) {
 			return // the network works: another registry has answered since
 		}
 	}
-	r.pausedUntil = time.Now().Add(registryPauseDuration)
+	av.pausedUntil = time.Now().Add(registryPauseDuration)
 }
 
 // recordUsedImages records that the engine has pulled or pushed images. If the worker could not reach one
 // of their registries, it concludes that only the engine can.
-func (r *availability) recordUsedImages(images []string) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if len(r.registries) >= maxRegistries || r.registries == nil {
-		r.registries = map[string]time.Time{}
-		r.engineOnly = map[string]bool{}
+func (av *availability) recordUsedImages(images []string) {
+	av.mu.Lock()
+	defer av.mu.Unlock()
+	if len(av.registries) >= maxRegistries || av.registries == nil {
+		av.registries = map[string]time.Time{}
+		av.engineOnly = map[string]bool{}
 	}
 	for _, image := range images {
 		registry, ok := registryOf(image)
@@ -182,24 +182,24 @@ func (r *availability) recordUsedImages(images []string) {
 			continue
 		}
 		host := registry.RegistryStr()
-		r.registries[host] = time.Now()
-		r.pausedUntil = time.Time{}
-		if host == r.unreachable {
-			r.engineOnly[host] = true
-			r.unreachable = ""
+		av.registries[host] = time.Now()
+		av.pausedUntil = time.Time{}
+		if host == av.unreachable {
+			av.engineOnly[host] = true
+			av.unreachable = ""
 		}
 	}
 }
 
 // unreadyReason returns why no job can be built now, or "" if jobs can be built.
-func (r *availability) unreadyReason() string {
-	r.mu.Lock()
-	defer r.mu.Unlock()
+func (av *availability) unreadyReason() string {
+	av.mu.Lock()
+	defer av.mu.Unlock()
 	switch {
-	case r.engineErr != nil:
-		return r.engineErr.Error()
-	case time.Now().Before(r.pausedUntil):
-		return fmt.Sprintf("no registry answers: %s has been silent since %s", r.unreachable, r.unreachableSince.UTC().Format(time.RFC3339))
+	case av.engineErr != nil:
+		return av.engineErr.Error()
+	case time.Now().Before(av.pausedUntil):
+		return fmt.Sprintf("no registry answers: %s has been silent since %s", av.unreachable, av.unreachableSince.UTC().Format(time.RFC3339))
 	}
 	return ""
 }
@@ -226,40 +226,40 @@ func (e *Executor) Watch(ctx context.Context) {
 	}
 }
 
-func (r *availability) probeOutage(ctx context.Context) {
-	if r.pingEngine(ctx) != nil { // unreadyReason reports the error
+func (av *availability) probeOutage(ctx context.Context) {
+	if av.pingEngine(ctx) != nil { // unreadyReason reports the error
 		return
 	}
-	r.probeKnownRegistries(ctx, "")
+	av.probeKnownRegistries(ctx, "")
 }
 
 // probeKnownRegistries pings all known registries but one. Any answer shows that the network works.
-func (r *availability) probeKnownRegistries(ctx context.Context, except string) {
-	r.mu.Lock()
-	hosts := slices.Collect(maps.Keys(r.registries))
-	r.mu.Unlock()
+func (av *availability) probeKnownRegistries(ctx context.Context, except string) {
+	av.mu.Lock()
+	hosts := slices.Collect(maps.Keys(av.registries))
+	av.mu.Unlock()
 	var probes sync.WaitGroup
 	defer probes.Wait()
 	for _, host := range hosts {
 		if host != except {
-			probes.Go(func() { r.probeRegistry(ctx, host) })
+			probes.Go(func() { av.probeRegistry(ctx, host) })
 		}
 	}
 }
 
 // probeEngineOnlyRegistries pings the registries that only the engine seems to reach. A registry is wrongly
 // counted among them if it recovered and a job succeeded before the next probe.
-func (r *availability) probeEngineOnlyRegistries(ctx context.Context) {
-	r.mu.Lock()
-	hosts := slices.Collect(maps.Keys(r.engineOnly))
-	r.mu.Unlock()
+func (av *availability) probeEngineOnlyRegistries(ctx context.Context) {
+	av.mu.Lock()
+	hosts := slices.Collect(maps.Keys(av.engineOnly))
+	av.mu.Unlock()
 	for _, host := range hosts {
-		r.probeRegistry(ctx, host)
+		av.probeRegistry(ctx, host)
 	}
 }
 
-func (r *availability) probeRegistry(ctx context.Context, host string) {
+func (av *availability) probeRegistry(ctx context.Context, host string) {
 	if registry, err := name.NewRegistry(host); host != "" && err == nil && pingRegistry(ctx, registry) == nil {
-		r.markReachable(host)
+		av.markReachable(host)
 	}
 }

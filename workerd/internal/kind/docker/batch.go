@@ -49,24 +49,24 @@ type batches struct {
 }
 
 // joinBatch adds a job to the open batch with a key, or to a new one.
-func (p *batches) joinBatch(key batchKey) (b *batch, isFirst bool) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	b, ok := p.open[key]
+func (bs *batches) joinBatch(key batchKey) (b *batch, isFirst bool) {
+	bs.mu.Lock()
+	defer bs.mu.Unlock()
+	b, ok := bs.open[key]
 	if !ok {
 		b = &batch{ready: make(chan struct{}), name: sharedContextPrefix + rand.Text()}
-		p.open[key] = b
+		bs.open[key] = b
 	}
 	b.members++
 	return b, !ok
 }
 
 // closeBatch lets no further job join the open batch with a key, and returns how many jobs it has.
-func (p *batches) closeBatch(key batchKey) (members int) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	members = p.open[key].members
-	delete(p.open, key)
+func (bs *batches) closeBatch(key batchKey) (members int) {
+	bs.mu.Lock()
+	defer bs.mu.Unlock()
+	members = bs.open[key].members
+	delete(bs.open, key)
 	return members
 }
 

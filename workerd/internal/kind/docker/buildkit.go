@@ -306,12 +306,12 @@ const (
 )
 
 // buildError returns why a build has failed. The error's type shows whether the build is to blame.
-func (n *outputParser) buildError() error {
-	reason, ok := strings.CutPrefix(n.errorLine, solveError)
+func (op *outputParser) buildError() error {
+	reason, ok := strings.CutPrefix(op.errorLine, solveError)
 	if !ok {
-		return &TransientError{Text: "buildctl ended early: " + n.errorLine}
+		return &TransientError{Text: "buildctl ended early: " + op.errorLine}
 	}
-	return n.classifyBuildError(reason)
+	return op.classifyBuildError(reason)
 }
 
 // newOutputTail returns a writer that keeps the end of a program's output.

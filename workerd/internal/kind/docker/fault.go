@@ -23,7 +23,7 @@ type TransientError struct {
 	Remote string // the image or URL that the engine was transferring; "": unknown
 }
 
-func (s *TransientError) Error() string { return s.Text }
+func (e *TransientError) Error() string { return e.Text }
 
 // classifyError decides whether the build is to blame for a failed build or push. of is the image or URL
 // that the engine was transferring; "" if there was none. Only known build errors become a Failure, because
@@ -165,15 +165,15 @@ func isCacheImport(step string) bool { return strings.HasPrefix(step, cacheImpor
 var lostEnginePattern = lazyregexp.New(`^(Unavailable: |rpc error: code = Unavailable )`)
 
 // classifyBuildError finds the failed step that explains why a build has failed, and classifies its error.
-func (n *outputParser) classifyBuildError(reason string) error {
+func (op *outputParser) classifyBuildError(reason string) error {
 	reason = oneLine(reason)
 	if lostEnginePattern.MatchString(reason) {
 		return &TransientError{Text: "the connection to the engine broke: " + reason}
 	}
 	of := ""
-	for _, s := range n.failed {
+	for _, s := range op.failed {
 		fault := oneLine(s.errorText)
-		wants := n.remoteOfStep(s)
+		wants := op.remoteOfStep(s)
 		if !strings.Contains(reason, fault) {
 			of = cmp.Or(of, wants)
 			continue
@@ -184,23 +184,23 @@ func (n *outputParser) classifyBuildError(reason string) error {
 		if s.push {
 			reason = "push " + wants + ": " + reason
 		}
-		return n.classifyStepError(reason, wants)
+		return op.classifyStepError(reason, wants)
 	}
-	return n.classifyStepError(reason, of)
+	return op.classifyStepError(reason, of)
 }
 
 // remoteOfStep returns the image or URL that a step transfers.
-func (n *outputParser) remoteOfStep(s *stepState) string {
+func (op *outputParser) remoteOfStep(s *stepState) string {
 	switch {
 	case s.push:
-		for _, name := range jobkind.Pushes(n.request.Job) {
+		for _, name := range jobkind.Pushes(op.request.Job) {
 			if strings.Contains(s.errorText, "failed to push "+name+": ") {
 				return name
 			}
 		}
-		return n.request.Job.GetPush()
+		return op.request.Job.GetPush()
 	case s.name == "exporting cache to registry":
-		return n.request.Job.GetCacheTo()
+		return op.request.Job.GetCacheTo()
 	}
 	return downloadSource(s.name)
 }

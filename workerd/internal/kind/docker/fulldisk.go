@@ -16,14 +16,14 @@ import (
 type fullDiskReporter struct{ Engine }
 
 // Build implements Engine.
-func (e fullDiskReporter) Build(ctx context.Context, r Request, out io.Writer) error {
-	dir := e.Dir()
+func (f fullDiskReporter) Build(ctx context.Context, r Request, out io.Writer) error {
+	dir := f.Dir()
 	if dir == "" {
-		return e.Engine.Build(ctx, r, out)
+		return f.Engine.Build(ctx, r, out)
 	}
 	watch := diskspace.StartWatch(dir)
 	defer watch.Stop()
-	err := e.Engine.Build(ctx, r, out)
+	err := f.Engine.Build(ctx, r, out)
 	if failure, ok := errors.AsType[*jobfault.Failure](err); ok && watch.WasNearlyFull() {
 		failure.Text += "; the disk of " + dir + " was nearly full during the build"
 	}

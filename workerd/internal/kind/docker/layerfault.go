@@ -35,9 +35,9 @@ func findLayerError(reason string) string {
 
 // findLayerSource returns the base image or cache whose layer has failed. If the error has no URL that
 // tells, it returns any of them, and "" if the build has none.
-func (n *outputParser) findLayerSource(reason string) string {
+func (op *outputParser) findLayerSource(reason string) string {
 	var images []string
-	for _, s := range n.steps {
+	for _, s := range op.steps {
 		if cache, ok := strings.CutPrefix(s.name, cacheImportPrefix); ok && s.errorText == "" {
 			images = append(images, cache)
 		} else if pullStep.MatchString(s.name) || internalStep.MatchString(s.name) {
@@ -67,9 +67,9 @@ func (n *outputParser) findLayerSource(reason string) string {
 }
 
 // classifyStepError is classifyError for a step that may have needed a layer.
-func (n *outputParser) classifyStepError(reason, of string) error {
+func (op *outputParser) classifyStepError(reason, of string) error {
 	if download := findLayerError(reason); download != "" && of == "" && exitCode(reason) == 0 {
-		if image := n.findLayerSource(download); image != "" {
+		if image := op.findLayerSource(download); image != "" {
 			return classifyError("download a layer: "+download, image)
 		}
 	}

@@ -103,19 +103,19 @@ var internalStep = lazyregexp.New(`^\[(?:\S+ )?internal\] `)
 const maxLine = 64 << 20
 
 // Write implements io.Writer.
-func (n *outputParser) Write(p []byte) (int, error) {
+func (op *outputParser) Write(p []byte) (int, error) {
 	written := len(p)
 	for {
 		line, rest, ended := bytes.Cut(p, []byte("\n"))
-		if len(n.record)+len(n.line)+len(line) > maxLine {
+		if len(op.record)+len(op.line)+len(line) > maxLine {
 			return 0, fmt.Errorf("read progress records: one is over %d bytes", maxLine)
 		}
-		n.line = append(n.line, line...)
+		op.line = append(op.line, line...)
 		if !ended {
 			return written, nil
 		}
-		err := n.parseLine(n.line)
-		n.line = n.line[:0]
+		err := op.parseLine(op.line)
+		op.line = op.line[:0]
 		p = rest
 		if err != nil {
 			return 0, err
@@ -124,57 +124,57 @@ func (n *outputParser) Write(p []byte) (int, error) {
 }
 
 // parseLine reads one line: a record, a part of one, or a message of the program.
-func (n *outputParser) parseLine(line []byte) error {
+func (op *outputParser) parseLine(line []byte) error {
 	// BuildKit 0.13 indents its records. Only their first and last lines begin with a brace.
-	if n.record != nil || string(line) == "{" {
-		n.record = append(n.record, line...)
+	if op.record != nil || string(line) == "{" {
+		op.record = append(op.record, line...)
 		if string(line) != "}" {
 			return nil
 		}
-		line = n.record
-		n.record = nil
+		line = op.record
+		op.record = nil
 	}
 	var r progress
 	if !bytes.HasPrefix(line, []byte("{")) || json.Unmarshal(line, &r) != nil {
-		return n.logMessage(line)
+		return op.logMessage(line)
 	}
-	return n.handleProgress(r)
+	return op.handleProgress(r)
 }
 
 // logMessage logs a message of the program, unless an earlier try has logged the same.
-func (n *outputParser) logMessage(line []byte) error {
+func (op *outputParser) logMessage(line []byte) error {
 	text := strings.TrimSpace(string(line))
-	n.recordErrorLine(text)
-	n.messages = append(n.messages, text)
-	if n.request.Logged[text] {
+	op.recordErrorLine(text)
+	op.messages = append(op.messages, text)
+	if op.request.Logged[text] {
 		return nil
 	}
-	return n.writeUnderHeading(nil, append(slices.Clone(line), '\n'))
+	return op.writeUnderHeading(nil, append(slices.Clone(line), '\n'))
 }
 
 // handleProgress logs the changes and the output in a progress record.
-func (n *outputParser) handleProgress(r progress) error {
-	n.updateSteps(r)
+func (op *outputParser) handleProgress(r progress) error {
+	op.updateSteps(r)
 	for _, v := range r.Vertexes {
-		s := n.steps[v.Digest]
+		s := op.steps[v.Digest]
 		if v.Started != nil {
-			if err := n.startStep(s); err != nil {
+			if err := op.startStep(s); err != nil {
 				return err
 			}
 		}
 		if s.completed {
-			if err := errors.Join(n.flushFinalOutput(&r, v.Digest), n.finishStep(s)); err != nil {
+			if err := errors.Join(op.flushFinalOutput(&r, v.Digest), op.finishStep(s)); err != nil {
 				return err
 			}
 		}
 	}
 	for _, l := range r.Logs {
-		if err := n.writeStepOutput(l); err != nil {
+		if err := op.writeStepOutput(l); err != nil {
 			return err
 		}
 	}
 	for _, w := range r.Warnings { // for example, that a base image is for another platform
-		if err := n.writeUnderHeading(nil, []byte("WARN: "+oneLine(string(w.Short))+"\n")); err != nil {
+		if err := op.writeUnderHeading(nil, []byte("WARN: "+oneLine(string(w.Short))+"\n")); err != nil {
 			return err
 		}
 	}
@@ -182,45 +182,45 @@ func (n *outputParser) handleProgress(r progress) error {
 }
 
 // updateSteps records new steps and the current state of all steps.
-func (n *outputParser) updateSteps(r progress) {
+func (op *outputParser) updateSteps(r progress) {
 	for _, v := range r.Vertexes {
-		if n.steps[v.Digest] == nil {
-			s := n.newStep(v.Digest, v.Inputs, oneLine(v.Name))
-			if n.onStep != nil {
-				n.onStep(s.name)
+		if op.steps[v.Digest] == nil {
+			s := op.newStep(v.Digest, v.Inputs, oneLine(v.Name))
+			if op.onStep != nil {
+				op.onStep(s.name)
 			}
 		}
-		s := n.steps[v.Digest] // a step's last entry has its current state
+		s := op.steps[v.Digest] // a step's last entry has its current state
 		s.hasStarted = v.Started != nil
 		s.completed = v.Completed != nil
 		s.cached = v.Cached
 		s.errorText = v.Error
-		n.trackPull(s, s.hasStarted && !s.completed)
-		if n.onDownload != nil {
-			n.onDownload(downloadSource(s.name))
+		op.trackPull(s, s.hasStarted && !s.completed)
+		if op.onDownload != nil {
+			op.onDownload(downloadSource(s.name))
 		}
 	}
 }
 
 // flushFinalOutput prints the last output of a finished step, and removes it from the record.
-func (n *outputParser) flushFinalOutput(r *progress, digest string) (err error) {
+func (op *outputParser) flushFinalOutput(r *progress, digest string) (err error) {
 	r.Logs = slices.DeleteFunc(r.Logs, func(l stepOutput) bool {
 		if l.Vertex != digest {
 			return false
 		}
-		err = errors.Join(err, n.writeStepOutput(l))
+		err = errors.Join(err, op.writeStepOutput(l))
 		return true
 	})
 	return err
 }
 
 // writeStepOutput prints the output of a step.
-func (n *outputParser) writeStepOutput(l stepOutput) error {
-	s := n.steps[l.Vertex]
+func (op *outputParser) writeStepOutput(l stepOutput) error {
+	s := op.steps[l.Vertex]
 	if s == nil {
-		s = n.newStep(l.Vertex, nil, "[unknown step]")
+		s = op.newStep(l.Vertex, nil, "[unknown step]")
 	}
-	if values, version := n.request.overlap.listForeign(s.foreignVersion); version != s.foreignVersion {
+	if values, version := op.request.overlap.listForeign(s.foreignVersion); version != s.foreignVersion {
 		s.masker.SetForeign(values...)
 		s.foreignVersion = version
 	}
@@ -228,23 +228,23 @@ func (n *outputParser) writeStepOutput(l stepOutput) error {
 	return err
 }
 
-func (n *outputParser) newStep(digest string, inputs []string, name string) *stepState {
-	if n.request.SharedContext != "" && name == "local://"+n.request.SharedContext {
+func (op *outputParser) newStep(digest string, inputs []string, name string) *stepState {
+	if op.request.SharedContext != "" && name == "local://"+op.request.SharedContext {
 		name = contextStep // BuildKit 0.13 forgets the name of a step that a source policy has changed
 	}
 	s := &stepState{digest: digest, inputs: inputs, name: name}
-	s.push = name == exportStep && n.pushes
+	s.push = name == exportStep && op.pushes
 	if s.push {
-		s.name = "Pushing " + strings.Join(jobkind.Pushes(n.request.Job), ", ")
+		s.name = "Pushing " + strings.Join(jobkind.Pushes(op.request.Job), ", ")
 	}
 	if s.push || isCacheImport(name) {
 		s.key = s.name // the digest differs in each build
 	}
-	s.masker = mask.New(stepWriter{n, s}, n.request.MaskedValues...)
-	if n.steps == nil {
-		n.steps = map[string]*stepState{}
+	s.masker = mask.New(stepWriter{op, s}, op.request.MaskedValues...)
+	if op.steps == nil {
+		op.steps = map[string]*stepState{}
 	}
-	n.steps[digest] = s
+	op.steps[digest] = s
 	return s
 }
 
@@ -254,22 +254,22 @@ type stepWriter struct {
 	s *stepState
 }
 
-func (p stepWriter) Write(text []byte) (int, error) {
-	p.s.appendLog(text)
-	return len(text), p.n.writeUnderHeading(p.s, text)
+func (w stepWriter) Write(text []byte) (int, error) {
+	w.s.appendLog(text)
+	return len(text), w.n.writeUnderHeading(w.s, text)
 }
 
 // recordErrorLine keeps the message that best explains a failure: the program's error, even if other lines
 // follow, such as a registry's answer.
-func (n *outputParser) recordErrorLine(line string) {
-	if line != "" && !strings.HasPrefix(strings.ToLower(n.errorLine), programError) { // buildx writes ERROR in capitals
-		n.errorLine = line
+func (op *outputParser) recordErrorLine(line string) {
+	if line != "" && !strings.HasPrefix(strings.ToLower(op.errorLine), programError) { // buildx writes ERROR in capitals
+		op.errorLine = line
 	}
 }
 
 // assignLogKey chooses the key of a step's log: BuildKit's digest, or a hash of step names if the
 // step depends on the context, because its digest is then new in each build.
-func (n *outputParser) assignLogKey(s *stepState) {
+func (op *outputParser) assignLogKey(s *stepState) {
 	if s.key != "" {
 		return
 	}
@@ -277,14 +277,14 @@ func (n *outputParser) assignLogKey(s *stepState) {
 	s.usesContext = s.name == contextStep
 	parts := []string{stepNumberPattern.ReplaceAllString(s.name, "")}
 	for _, digest := range s.inputs {
-		if in := n.steps[digest]; in != nil {
-			n.assignLogKey(in)
+		if in := op.steps[digest]; in != nil {
+			op.assignLogKey(in)
 			s.usesContext = s.usesContext || in.usesContext
 			parts = append(parts, in.key)
 		}
 	}
 	if s.usesContext {
-		s.key = digestOf(n.request.CacheScope + "\n" + strings.Join(parts, "\n"))
+		s.key = digestOf(op.request.CacheScope + "\n" + strings.Join(parts, "\n"))
 	}
 }
 
@@ -292,41 +292,41 @@ func (n *outputParser) assignLogKey(s *stepState) {
 var stepNumberPattern = lazyregexp.New(`^\[([^\]]* )?[0-9]+/[0-9]+\] `)
 
 // startStep logs the name of a step that runs.
-func (n *outputParser) startStep(s *stepState) error {
-	if s.push && n.request.OnPush != nil {
-		n.request.OnPush()
+func (op *outputParser) startStep(s *stepState) error {
+	if s.push && op.request.OnPush != nil {
+		op.request.OnPush()
 	}
-	if s.nameLogged || internalStep.MatchString(s.name) || n.wasLoggedEarlier(s) {
+	if s.nameLogged || internalStep.MatchString(s.name) || op.wasLoggedEarlier(s) {
 		return nil
 	}
-	return n.switchToStep(s)
+	return op.switchToStep(s)
 }
 
 // wasLoggedEarlier reports whether an earlier try of this build has logged a step.
-func (n *outputParser) wasLoggedEarlier(s *stepState) bool {
-	n.assignLogKey(s)
-	return n.request.Logged[s.key]
+func (op *outputParser) wasLoggedEarlier(s *stepState) bool {
+	op.assignLogKey(s)
+	return op.request.Logged[s.key]
 }
 
 // recordLoggedSteps records the steps and messages that the next try need not log again.
-func (n *outputParser) recordLoggedSteps() {
-	if n.request.Logged == nil {
+func (op *outputParser) recordLoggedSteps() {
+	if op.request.Logged == nil {
 		return
 	}
-	for _, text := range n.messages {
-		n.request.Logged[text] = true
+	for _, text := range op.messages {
+		op.request.Logged[text] = true
 	}
-	for _, s := range n.steps {
+	for _, s := range op.steps {
 		if s.nameLogged && (s.errorText == "" || s.key == s.name) {
-			n.assignLogKey(s)
-			n.request.Logged[s.key] = true
+			op.assignLogKey(s)
+			op.request.Logged[s.key] = true
 		}
 	}
 }
 
 // finishStep handles a completed step. BuildKit often completes a step twice, the first time after its
 // cache lookup.
-func (n *outputParser) finishStep(s *stepState) error {
+func (op *outputParser) finishStep(s *stepState) error {
 	if !s.completed {
 		return nil
 	}
@@ -335,56 +335,56 @@ func (n *outputParser) finishStep(s *stepState) error {
 	}
 	switch {
 	case s.errorText != "" && isCacheImport(s.name):
-		if n.request.OnCacheError != nil {
-			n.request.OnCacheError(strings.TrimPrefix(s.name, cacheImportPrefix), s.errorText)
+		if op.request.OnCacheError != nil {
+			op.request.OnCacheError(strings.TrimPrefix(s.name, cacheImportPrefix), s.errorText)
 		}
-		if s.replayed || n.wasLoggedEarlier(s) {
+		if s.replayed || op.wasLoggedEarlier(s) {
 			return nil
 		}
 		s.replayed = true
-		return n.writeUnderHeading(s, []byte("---> continuing without this cache: "+oneLine(s.errorText)+"\n"))
+		return op.writeUnderHeading(s, []byte("---> continuing without this cache: "+oneLine(s.errorText)+"\n"))
 	case s.errorText != "":
 		if !strings.HasSuffix(s.errorText, cancelled) {
-			n.failed = append(n.failed, s)
+			op.failed = append(op.failed, s)
 		}
 	case s.log.Len() > 0:
-		n.saveStepLog(s)
+		op.saveStepLog(s)
 	case s.cached && !s.replayed:
 		s.replayed = true
-		n.assignLogKey(s)
-		return n.replayStepLog(s)
+		op.assignLogKey(s)
+		return op.replayStepLog(s)
 	}
 	return nil
 }
 
 // saveStepLog keeps a step's log for later builds, if it has grown.
-func (n *outputParser) saveStepLog(s *stepState) {
-	if n.stepLogs == nil || s.saved == s.log.Len() {
+func (op *outputParser) saveStepLog(s *stepState) {
+	if op.stepLogs == nil || s.saved == s.log.Len() {
 		return
 	}
-	n.assignLogKey(s)
+	op.assignLogKey(s)
 	s.saved = s.log.Len()
 	// Ignore an error, which would stop this build and repeat it. A later build only lacks the step's output.
-	_ = n.stepLogs.saveLog(s.key, n.sourcesOf(s), s.log.Bytes())
+	_ = op.stepLogs.saveLog(s.key, op.sourcesOf(s), s.log.Bytes())
 }
 
 // sourcesOf returns what a step's log depends on besides its key.
-func (n *outputParser) sourcesOf(s *stepState) string {
+func (op *outputParser) sourcesOf(s *stepState) string {
 	if s.usesContext {
-		return n.request.Sources
+		return op.request.Sources
 	}
 	return ""
 }
 
 // replayStepLog logs that a step was cached, with its last log if that was kept.
-func (n *outputParser) replayStepLog(s *stepState) error {
-	if internalStep.MatchString(s.name) || n.wasLoggedEarlier(s) {
+func (op *outputParser) replayStepLog(s *stepState) error {
+	if internalStep.MatchString(s.name) || op.wasLoggedEarlier(s) {
 		return nil
 	}
 	var log []byte
 	same := false
-	if n.stepLogs != nil {
-		log, same = n.stepLogs.loadLog(s.key, n.sourcesOf(s))
+	if op.stepLogs != nil {
+		log, same = op.stepLogs.loadLog(s.key, op.sourcesOf(s))
 	}
 	note := "---> cached"
 	switch {
@@ -394,43 +394,43 @@ func (n *outputParser) replayStepLog(s *stepState) error {
 	default:
 		note = "---> cached; log of its last run here, with other sources or build arguments:"
 	}
-	return n.writeUnderHeading(s, append([]byte(note+"\n"), log...))
+	return op.writeUnderHeading(s, append([]byte(note+"\n"), log...))
 }
 
 // writeUnderHeading writes to the log, after the step's name if another step wrote last.
-func (n *outputParser) writeUnderHeading(s *stepState, text []byte) error {
+func (op *outputParser) writeUnderHeading(s *stepState, text []byte) error {
 	if len(text) == 0 {
 		return nil
 	}
-	if s != n.current || (s != nil && !s.nameLogged) {
-		if err := n.switchToStep(s); err != nil {
+	if s != op.current || (s != nil && !s.nameLogged) {
+		if err := op.switchToStep(s); err != nil {
 			return err
 		}
 	}
-	n.midLine = text[len(text)-1] != '\n'
-	return n.writeLog(text)
+	op.midLine = text[len(text)-1] != '\n'
+	return op.writeLog(text)
 }
 
 // switchToStep logs the name of the step whose lines follow. A nil step stands for the program itself.
-func (n *outputParser) switchToStep(s *stepState) error {
-	n.current = s
+func (op *outputParser) switchToStep(s *stepState) error {
+	op.current = s
 	text := ""
-	if n.midLine {
+	if op.midLine {
 		text = "\n"
-		n.midLine = false
+		op.midLine = false
 	}
 	if s != nil {
 		text += s.name + "\n"
 		s.nameLogged = true
 	}
-	return n.writeLog([]byte(text))
+	return op.writeLog([]byte(text))
 }
 
-func (n *outputParser) writeLog(text []byte) error {
+func (op *outputParser) writeLog(text []byte) error {
 	if len(text) == 0 {
 		return nil
 	}
-	if _, err := n.out.Write(text); err != nil {
+	if _, err := op.out.Write(text); err != nil {
 		return fmt.Errorf("write log: %w", err)
 	}
 	return nil

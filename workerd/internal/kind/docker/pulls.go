@@ -9,7 +9,7 @@ var pullStep = lazyregexp.New(`^(\[[^\]]*\] )?(FROM |load metadata for |resolve 
 
 // trackPull tells the request when a step that resolves or pulls an image starts or stops running.
 // BuildKit runs such a step again when it needs the image's layers.
-func (n *outputParser) trackPull(s *stepState, running bool) {
+func (op *outputParser) trackPull(s *stepState, running bool) {
 	if !running {
 		if s.endPull != nil {
 			s.endPull()
@@ -17,14 +17,14 @@ func (n *outputParser) trackPull(s *stepState, running bool) {
 		}
 		return
 	}
-	if s.endPull == nil && n.request.BeginPull != nil && pullStep.MatchString(s.name) {
-		s.endPull = n.request.BeginPull()
+	if s.endPull == nil && op.request.BeginPull != nil && pullStep.MatchString(s.name) {
+		s.endPull = op.request.BeginPull()
 	}
 }
 
 // endPulls ends the pulls that a build has left unfinished.
-func (n *outputParser) endPulls() {
-	for _, s := range n.steps {
-		n.trackPull(s, false)
+func (op *outputParser) endPulls() {
+	for _, s := range op.steps {
+		op.trackPull(s, false)
 	}
 }

@@ -76,9 +76,9 @@ func (e *Executor) retryTransient(ctx context.Context, out io.Writer, do func(ha
 }
 
 // serviceName names the service that failed, for the log.
-func (s *TransientError) serviceName() string {
-	if registry, ok := registryOf(s.Remote); ok && s.Remote != "" {
+func (e *TransientError) serviceName() string {
+	if registry, ok := registryOf(e.Remote); ok && e.Remote != "" {
 		return "registry " + registry.RegistryStr()
 	}
-	return cmp.Or(s.Remote, "the engine that builds Dockerfiles")
+	return cmp.Or(e.Remote, "the engine that builds Dockerfiles")
 }

@@ -26,15 +26,15 @@ func logRunningSteps(ctx context.Context, out io.Writer, steps ...string) {
 }
 
 // flushSteps logs the output that is still held back when the build ends, as that of a stopped step is.
-func (n *outputParser) flushSteps() {
-	for _, digest := range slices.Sorted(maps.Keys(n.steps)) {
-		_ = n.steps[digest].masker.Flush() // a broken log is reported when its last line is written
+func (op *outputParser) flushSteps() {
+	for _, digest := range slices.Sorted(maps.Keys(op.steps)) {
+		_ = op.steps[digest].masker.Flush() // a broken log is reported when its last line is written
 	}
 }
 
 // listUnfinishedSteps returns the steps that have started, and have not succeeded.
-func (n *outputParser) listUnfinishedSteps() (names []string) {
-	for _, s := range n.steps {
+func (op *outputParser) listUnfinishedSteps() (names []string) {
+	for _, s := range op.steps {
 		hasFailed := s.errorText != "" && !isCacheImport(s.name)
 		if s.hasStarted && (!s.completed || hasFailed) {
 			names = append(names, s.name)

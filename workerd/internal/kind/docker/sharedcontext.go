@@ -31,12 +31,12 @@ const sharedTransferPolicy = `{"rules": [
 var errSharedTransfer = errors.New("the transfer of the shared build context has not been completed")
 
 // hasMissedSharedContext reports whether a build has ended with err because it may have lacked its shared context.
-func (n *outputParser) hasMissedSharedContext(err error) bool {
+func (op *outputParser) hasMissedSharedContext(err error) bool {
 	failure, isFailure := errors.AsType[*jobfault.Failure](err)
-	if n.request.SharedContext == "" || (isFailure && failure.ExitCode != 0) {
+	if op.request.SharedContext == "" || (isFailure && failure.ExitCode != 0) {
 		return false
 	}
-	for _, s := range n.steps {
+	for _, s := range op.steps {
 		if s.name == contextStep && (!s.completed || s.errorText != "") {
 			return true
 		}

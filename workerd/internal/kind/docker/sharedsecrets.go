@@ -87,15 +87,15 @@ func (o *overlap) endJob() {
 }
 
 // forgetOldest keeps a scope that is never idle within maxEndedSecrets.
-func (k *scopeSecrets) forgetOldest() {
+func (s *scopeSecrets) forgetOldest() {
 	size := 0
-	for _, v := range slices.SortedFunc(maps.Keys(k.values), func(a, b string) int { return cmp.Compare(k.values[b].end, k.values[a].end) }) {
-		if use := k.values[v]; use.jobs > 0 || use.end > k.starts[0] {
+	for _, v := range slices.SortedFunc(maps.Keys(s.values), func(a, b string) int { return cmp.Compare(s.values[b].end, s.values[a].end) }) {
+		if use := s.values[v]; use.jobs > 0 || use.end > s.starts[0] {
 			continue
 		}
 		size += len(v)
 		if size > maxEndedSecrets {
-			delete(k.values, v)
+			delete(s.values, v)
 		}
 	}
 }

@@ -66,11 +66,11 @@ func (p *Program) exportWithBuildKit(ctx context.Context, r Request) error {
 		return errors.New("this worker has only Docker's classic builder")
 	}
 	const format = "{{.Os}}/{{.Architecture}} {{json .Config.OnBuild}}"
-	stderr, err := p.runShortOrFail(ctx, r, io.Discard, "image", "inspect", "--format", format, p.imageName(r))
+	answer, err := p.runShortOrFail(ctx, r, io.Discard, "image", "inspect", "--format", format, p.imageName(r))
 	if err != nil {
 		return err
 	}
-	platform, triggers, _ := strings.Cut(stderr.LastLine(), " ")
+	platform, triggers, _ := strings.Cut(answer.LastLine(), " ")
 	if triggers != "null" && triggers != "[]" {
 		return errors.New("it would run the image's ONBUILD instructions")
 	}

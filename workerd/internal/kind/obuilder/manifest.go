@@ -47,7 +47,7 @@ type item struct {
 // names could become equal. A rawString is marshalled as bytes instead.
 type rawString string
 
-func (e rawString) MarshalJSON() ([]byte, error) { return json.Marshal([]byte(e)) }
+func (s rawString) MarshalJSON() ([]byte, error) { return json.Marshal([]byte(s)) }
 
 // scanSources describes the sources of a copy in a directory, without excluded files.
 func scanSources(dir string, op spec.Copy) (*manifest, error) {

@@ -186,8 +186,8 @@ func (s *serviceNetwork) chooseAddress(ctx context.Context, v *service) bool {
 	return true
 }
 
-// mayOwnPort reports whether the socket that listens on port may be v's. It returns false only if
-// none of v's processes listens there and the job has other services.
+// mayOwnPort reports whether the socket that listens on port may be the service's. It returns false only if
+// none of its processes listens there and the job has other services.
 func (s *serviceNetwork) mayOwnPort(v *service, port uint16) bool {
 	return len(s.names) == 1 || s.network.HasListener(v.listProcesses(), port)
 }
@@ -230,11 +230,11 @@ func (s *serviceNetwork) awaitService(ctx context.Context, v *service, deadline 
 
 // describeAwaited returns what a service has yet to do, for a message: "start" or "answer on port
 // N".
-func (v *service) describeAwaited() string {
-	if len(v.ports) == 0 {
+func (svc *service) describeAwaited() string {
+	if len(svc.ports) == 0 {
 		return "start"
 	}
-	return fmt.Sprintf("answer on port %d", v.awaited.Load())
+	return fmt.Sprintf("answer on port %d", svc.awaited.Load())
 }
 
 // explainLateness logs the output of a service that is not ready in time, and returns the job's failure.

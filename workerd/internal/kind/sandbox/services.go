@@ -245,19 +245,19 @@ func (s *serviceNetwork) checkPortsAreFree(v *service) error {
 }
 
 // explainEnd says why a service has ended by itself. That is the job's fault unless the worker has failed.
-func (v *service) explainEnd(exit container.Exit, err error) error {
+func (svc *service) explainEnd(exit container.Exit, err error) error {
 	if _, isFailure := errors.AsType[*jobfault.Failure](err); isFailure {
-		return jobfault.Failed("service %s cannot start: %s", v.name, err)
+		return jobfault.Failed("service %s cannot start: %s", svc.name, err)
 	}
 	switch {
 	case err != nil:
-		return fmt.Errorf("run service %s: %w", v.name, err)
+		return fmt.Errorf("run service %s: %w", svc.name, err)
 	case exit.HadMemoryKill():
-		return exit.DescribeMemoryKill("service " + v.name)
+		return exit.DescribeMemoryKill("service " + svc.name)
 	case exit.DiskFull != "":
-		return jobfault.Failed("service %s exited with code %d; %s", v.name, exit.Code, exit.DiskFull)
+		return jobfault.Failed("service %s exited with code %d; %s", svc.name, exit.Code, exit.DiskFull)
 	}
-	return jobfault.Failed("service %s exited with code %d", v.name, exit.Code)
+	return jobfault.Failed("service %s exited with code %d", svc.name, exit.Code)
 }
 
 // logOutput writes to the job's log what has happened to a service, and its last output.
@@ -272,12 +272,12 @@ func (s *serviceNetwork) isShown(v *service) bool {
 }
 
 // describeWithOutput returns the lines for logOutput.
-func (v *service) describeWithOutput(what any) string {
-	output := v.output.String()
+func (svc *service) describeWithOutput(what any) string {
+	output := svc.output.String()
 	if output == "" {
 		return fmt.Sprintf("[%v; it has printed nothing]", what)
 	}
-	return fmt.Sprintf("[%v; its last output follows]%s", what, strings.ReplaceAll("\n"+output, "\n", "\n"+v.name+" | "))
+	return fmt.Sprintf("[%v; its last output follows]%s", what, strings.ReplaceAll("\n"+output, "\n", "\n"+svc.name+" | "))
 }
 
 // hasShownOutput reports whether the log has output of a service.

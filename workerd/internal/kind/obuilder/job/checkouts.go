@@ -53,14 +53,14 @@ func (c *sharedCheckout) isGone() bool { return c.Dir != "" && !jobtree.IsDir(c.
 var errUnshared = errors.New("the checkout cannot be shared")
 
 // acquire returns the checkout with a key, which the attempt makes unless another does. The caller must release it.
-func (p *checkouts) acquire(ctx context.Context, key string, a *jobdir.Attempt, out io.Writer) (*sharedCheckout, error) {
+func (cs *checkouts) acquire(ctx context.Context, key string, a *jobdir.Attempt, out io.Writer) (*sharedCheckout, error) {
 	for {
-		c, isNew := p.findOrAdd(key)
+		c, isNew := cs.findOrAdd(key)
 		if isNew {
-			return c, p.fillCheckout(ctx, c, a, out)
+			return c, cs.fillCheckout(ctx, c, a, out)
 		}
 		if err := awaitCheckout(ctx, c, out); err != nil {
-			p.release(c)
+			cs.release(c)
 			return nil, err
 		}
 		if c.err == nil {
@@ -75,33 +75,33 @@ func (p *checkouts) acquire(ctx context.Context, key string, a *jobdir.Attempt, 
 	}
 }
 
-func (p *checkouts) findOrAdd(key string) (c *sharedCheckout, isNew bool) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	c = p.byKey[key]
+func (cs *checkouts) findOrAdd(key string) (c *sharedCheckout, isNew bool) {
+	cs.mu.Lock()
+	defer cs.mu.Unlock()
+	c = cs.byKey[key]
 	isNew = c == nil || c.isGone()
 	if isNew {
 		c = &sharedCheckout{key: key, done: make(chan struct{})}
-		p.byKey[key] = c
+		cs.byKey[key] = c
 	}
 	c.users++
-	p.idle = slices.DeleteFunc(p.idle, func(other *sharedCheckout) bool { return other == c })
+	cs.idle = slices.DeleteFunc(cs.idle, func(other *sharedCheckout) bool { return other == c })
 	return c, isNew
 }
 
-func (p *checkouts) fillCheckout(ctx context.Context, c *sharedCheckout, a *jobdir.Attempt, out io.Writer) error {
+func (cs *checkouts) fillCheckout(ctx context.Context, c *sharedCheckout, a *jobdir.Attempt, out io.Writer) error {
 	defer close(c.done)
 	var dir string
 	err := a.Prepare(ctx, jobdir.Contents{WithoutGit: true}, out)
 	if err == nil {
 		dir, err = a.DetachCheckout()
 	}
-	p.mu.Lock()
-	defer p.mu.Unlock()
+	cs.mu.Lock()
+	defer cs.mu.Unlock()
 	c.Dir = dir
 	c.err = err
 	if err != nil {
-		delete(p.byKey, c.key)
+		delete(cs.byKey, c.key)
 	}
 	return err
 }
@@ -120,72 +120,72 @@ func awaitCheckout(ctx context.Context, c *sharedCheckout, out io.Writer) error 
 }
 
 // release ends a job's use of a checkout.
-func (p *checkouts) release(c *sharedCheckout) {
-	p.mu.Lock()
+func (cs *checkouts) release(c *sharedCheckout) {
+	cs.mu.Lock()
 	c.users--
 	if c.users == 0 && c.err == nil {
 		c.idleSince = time.Now()
-		p.idle = append(p.idle, c)
+		cs.idle = append(cs.idle, c)
 	}
-	p.mu.Unlock()
-	p.discardSurplus()
+	cs.mu.Unlock()
+	cs.discardSurplus()
 }
 
 // discardSurplus removes the idle checkouts that are too old or too many.
-func (p *checkouts) discardSurplus() {
+func (cs *checkouts) discardSurplus() {
 	isSurplus := func(c *sharedCheckout) bool {
-		return !p.keepsIdle || len(p.idle) > maxIdleCheckouts || time.Since(c.idleSince) > idleCheckoutTimeout
+		return !cs.keepsIdle || len(cs.idle) > maxIdleCheckouts || time.Since(c.idleSince) > idleCheckoutTimeout
 	}
-	for c := p.takeOldest(isSurplus); c != nil; c = p.takeOldest(isSurplus) {
-		p.area.DiscardDetached(c.Dir)
+	for c := cs.takeOldest(isSurplus); c != nil; c = cs.takeOldest(isSurplus) {
+		cs.area.DiscardDetached(c.Dir)
 	}
 }
 
 // takeOldest takes the least recently used idle checkout out of the pool, if it matches. It calls matches under the lock.
-func (p *checkouts) takeOldest(matches func(*sharedCheckout) bool) *sharedCheckout {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if len(p.idle) == 0 || !matches(p.idle[0]) {
+func (cs *checkouts) takeOldest(matches func(*sharedCheckout) bool) *sharedCheckout {
+	cs.mu.Lock()
+	defer cs.mu.Unlock()
+	if len(cs.idle) == 0 || !matches(cs.idle[0]) {
 		return nil
 	}
-	c := p.idle[0]
-	p.idle = slices.Delete(p.idle, 0, 1)
-	if p.byKey[c.key] == c {
-		delete(p.byKey, c.key)
+	c := cs.idle[0]
+	cs.idle = slices.Delete(cs.idle, 0, 1)
+	if cs.byKey[c.key] == c {
+		delete(cs.byKey, c.key)
 	}
 	return c
 }
 
 // pruneIdle implements diskspace.Spare.Prune.
-func (p *checkouts) pruneIdle(enough func() bool) (hasRemoved bool) {
+func (cs *checkouts) pruneIdle(enough func() bool) (hasRemoved bool) {
 	for !enough() {
-		c := p.takeOldest(func(*sharedCheckout) bool { return true })
+		c := cs.takeOldest(func(*sharedCheckout) bool { return true })
 		if c == nil {
 			break
 		}
-		p.area.RemoveDetached(c.Dir)
+		cs.area.RemoveDetached(c.Dir)
 		hasRemoved = true
 	}
 	return hasRemoved
 }
 
 // expireIdle keeps idle checkouts for later jobs, and removes them in time, until ctx ends.
-func (p *checkouts) expireIdle(ctx context.Context) {
-	p.setKeepsIdle(true)
+func (cs *checkouts) expireIdle(ctx context.Context) {
+	cs.setKeepsIdle(true)
 	tick := time.Tick(idleCheckoutTimeout / 10)
 	for ctx.Err() == nil {
 		select {
 		case <-tick:
-			p.discardSurplus()
+			cs.discardSurplus()
 		case <-ctx.Done():
 		}
 	}
-	p.setKeepsIdle(false)
-	p.discardSurplus()
+	cs.setKeepsIdle(false)
+	cs.discardSurplus()
 }
 
-func (p *checkouts) setKeepsIdle(keepsIdle bool) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.keepsIdle = keepsIdle
+func (cs *checkouts) setKeepsIdle(keepsIdle bool) {
+	cs.mu.Lock()
+	defer cs.mu.Unlock()
+	cs.keepsIdle = keepsIdle
 }
