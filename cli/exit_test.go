@@ -4,7 +4,6 @@ package cli
 
 import (
 	"errors"
-	"fmt"
 	"os"
 	"strings"
 	"testing"
@@ -12,25 +11,6 @@ import (
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/internal/testenv"
 )
-
-// The manual has every exit code that the help lists, in the same words.
-func TestManualHasTheExitCodes(t *testing.T) {
-	section := pageSection(t, "../docs/reference/ci.md", "Exit codes")
-	codes := 0
-	for line := range strings.Lines(cmdenv.ExitHelp) {
-		code, meaning, ok := strings.Cut(strings.TrimSpace(line), "  ")
-		if !ok {
-			continue
-		}
-		codes++
-		if row := fmt.Sprintf("| %s | %s |\n", code, meaning); !strings.Contains(section, row) {
-			t.Errorf("docs/reference/ci.md lacks %q", row)
-		}
-	}
-	if rows := strings.Count(section, "\n| ") - 1; rows != codes || codes != 10 {
-		t.Errorf("docs/reference/ci.md has %d exit codes, the help %d; want 10", rows, codes)
-	}
-}
 
 // A node exits with 2 if its configuration is invalid. Service managers restart a node after any
 // other exit, but this one needs an operator.

@@ -111,16 +111,6 @@ func document(t *testing.T, path string) string {
 	return string(text)
 }
 
-func pageSection(t *testing.T, path, title string) string {
-	t.Helper()
-	_, section, ok := strings.Cut(document(t, path), "\n## "+title+"\n")
-	if !ok {
-		t.Fatalf("%s has no section %q", path, title)
-	}
-	section, _, _ = strings.Cut(section, "\n## ")
-	return section
-}
-
 // sizeOf formats a size as the manual's table of limits does.
 func sizeOf(n int64) string {
 	for _, unit := range []string{"B", "KiB", "MiB", "GiB"} {

@@ -13,6 +13,8 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
+	"github.com/weirbuild/weir/cli/internal/submit"
 	"github.com/weirbuild/weir/internal/testenv"
 )
 
@@ -20,12 +22,35 @@ const referencePage = "../docs/reference/cli.md"
 
 var updateReference = flag.Bool("update-reference", false, "rewrite "+referencePage)
 
-const referenceIntroduction = `# Commands and configuration keys
+const referenceIntroduction = `# Commands, exit codes and configuration keys
 
-This page is generated from the program. It lists all commands, and the keys of
-[configuration files](../configuration.md). Each command's help and man page have all its flags, with examples and
-exit codes. [A pool's settings](limits.md#settings-of-a-pool) have their own table.
+This page is generated from the program. It lists all [commands](#commands), their [exit codes](#exit-codes),
+the [keys of .weir.yaml](#keys-of-weiryaml), and the [keys of configuration files](#configuration-keys). Each
+command's help and man page have all its flags, with examples. [A pool's settings](limits.md#settings-of-a-pool)
+have their own table.
 `
+
+const exitCodesIntroduction = `
+## Exit codes
+
+All commands use the same codes, except [weir exec and weir shell](../exec.md#pipes-and-terminals):
+
+| exit code | meaning |
+|---|---|
+`
+
+const exitCodesRemarks = "\nAn invalid value gives exit code 4 instead of 2 if the cluster is what rejects it, as with\n" +
+	"`--priority 101`. Only `weir logs` exits with 8. `weir submit` warns of an incomplete log, and exits\n" +
+	"with the build's result.\n"
+
+const projectKeysIntroduction = "\n## Keys of .weir.yaml\n\n" +
+	"[`.weir.yaml`](../files.md#project-settings-weiryaml) holds a project's settings for `weir run`, `weir exec` and\n" +
+	"`weir shell`. A key means the same as the flag of that name. If a flag can be repeated, its key takes a list.\n" +
+	"The keys for commands are ignored by Dockerfile, OBuilder and custom jobs.\n\n" +
+	"| key | value | for | meaning |\n|---|---|---|---|\n"
+
+const projectKeysRemarks = "\nUnlike the flag, the key `env` cannot pass on your own variables. It also takes lines of the form\n" +
+	"`NAME: VALUE`. The key `download` names a directory in the working tree, relative to the file.\n"
 
 var (
 	escapeMarkdown = strings.NewReplacer("|", `\|`, "<", `\<`, "*", `\*`, "[", `\[`, "\n", " ")
@@ -90,12 +115,41 @@ func describeCommands(page *strings.Builder, root *cobra.Command) {
 		fmt.Fprintf(page, "| %s | %s |\n", escapeMarkdown.Replace(c.Parent().CommandPath()+" "+c.Use), escapeMarkdown.Replace(c.Short))
 		flagRows[c.CommandPath()] = listFlagRows(c)
 	}
+	describeExitCodes(page)
+	describeProjectKeys(page)
 	describeConfigurationKeys(page, flagRows)
+}
+
+func describeExitCodes(page *strings.Builder) {
+	page.WriteString(exitCodesIntroduction)
+	for line := range strings.Lines(cmdenv.ExitHelp) {
+		if code, meaning, ok := strings.Cut(strings.TrimSpace(line), "  "); ok {
+			fmt.Fprintf(page, "| %s | %s |\n", code, meaning)
+		}
+	}
+	page.WriteString(exitCodesRemarks)
+}
+
+func describeProjectKeys(page *strings.Builder) {
+	page.WriteString(projectKeysIntroduction)
+	forAnyJob := submit.ProjectKeysForAnyJob()
+	submit.ProjectKeys().VisitAll(func(key *pflag.Flag) {
+		jobs := "commands"
+		if forAnyJob.Lookup(key.Name) != nil {
+			jobs = "all jobs"
+		}
+		value, usage := pflag.UnquoteUsage(key)
+		if key.Value.Type() == "bool" {
+			value = "true or false"
+		}
+		fmt.Fprintf(page, "| `%s` | %s | %s | %s |\n", key.Name, escapeMarkdown.Replace(value), jobs, escapeMarkdown.Replace(usage))
+	})
+	page.WriteString(projectKeysRemarks)
 }
 
 // describeConfigurationKeys writes a table for each daemon. A row that daemons share appears only in the first.
 func describeConfigurationKeys(page *strings.Builder, flagRows map[string][]flagRow) {
-	page.WriteString("\n## Configuration keys\n\nA key is a flag without its dashes.\n")
+	page.WriteString("\n## Configuration keys\n\nA key of a [configuration file](../configuration.md) is a flag without its dashes.\n")
 	firstDaemon := map[flagRow]string{}
 	for _, daemon := range daemons {
 		fmt.Fprintf(page, "\n### %s\n%s", daemon, flagTableHeader)

@@ -251,6 +251,9 @@ func (o *Options) AddFlags(c *cobra.Command, e *cmdenv.Env, command FlagUses) (s
 // ProjectKeys returns the flags that are also keys of the project file.
 func ProjectKeys() *pflag.FlagSet { return new(Options).selectFlags(anyKey) }
 
+// ProjectKeysForAnyJob returns those of the ProjectKeys that also apply to jobs that are not commands.
+func ProjectKeysForAnyJob() *pflag.FlagSet { return new(Options).selectFlags(jobKey) }
+
 // selectFlags returns the flags that have at least one of the given uses. It resets o to the flags'
 // defaults.
 func (o *Options) selectFlags(uses FlagUses) *pflag.FlagSet {
