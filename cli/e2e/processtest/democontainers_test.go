@@ -56,7 +56,7 @@ func startContainerDemo(t *testing.T, page string, engine *dockertest.BuildKit, 
 	d := containerDemo{T: t, dir: filepath.Join(weirtest.PublicDir(t), "demo"), image: image}
 	text, err := os.ReadFile("../../../" + page)
 	testenv.Must(t, err)
-	here := strings.NewReplacer("/tmp/weir-demo", d.dir, "busybox:1.37", image)
+	here := strings.NewReplacer("/tmp/weir-trial", d.dir, "/tmp/weir-containers", d.dir, "busybox:1.37", image)
 	blocks := strings.Split(here.Replace(string(text)), "```sh\n")
 	start, _, _ := strings.Cut(blocks[1], "```")
 	d.commands, _, _ = strings.Cut(blocks[2], "```")
