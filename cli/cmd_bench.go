@@ -47,7 +47,12 @@ func newBench(e *cmdenv.Env) *cobra.Command {
 	c.Flags().StringSliceVar(&o.Stores, "log-store", nil, "Raft log `stores` to measure (default: all)")
 	c.Flags().IntSliceVar(&o.Loads, "in-flight", nil, "`numbers` of concurrent jobs for the lifecycle section (default 64,256,1024)")
 	c.Flags().StringSliceVar(&o.Profiles, "profile", []string{"local", "default", "wan"}, "`profiles` for the distance section")
-	c.Flags().DurationSliceVar(&o.RoundTrips, "round-trip", []time.Duration{0, 10 * time.Millisecond, 50 * time.Millisecond, 100 * time.Millisecond},
+	c.Flags().DurationSliceVar(&o.RoundTrips, "round-trip", []time.Duration{
+		0,
+		10 * time.Millisecond,
+		50 * time.Millisecond,
+		100 * time.Millisecond,
+	},
 		"round-trip `times` between nodes for the distance section")
 	c.Flags().DurationVar(&o.LoadDuration, "load-for", 0, "`time` of full load at each distance (default 10s)")
 	c.Flags().IntSliceVar(&o.Workers, "workers", []int{2000, 10000}, "`numbers` of workers for the sizing section")

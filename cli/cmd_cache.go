@@ -63,10 +63,22 @@ func listCaches(ctx context.Context, cl *client.Client, req *pb.ListCachesReques
 func showCaches(t *ui.Table, caches []*pb.SavedCache) {
 	var rows [][]string
 	for _, k := range caches {
-		rows = append(rows, []string{k.Pool, k.Scope, ui.Size(k.Bytes), jobview.FormatID(k.Job), t.Ago(k.SavedMs) + " ago", ui.DisplayName(k.Name)})
+		rows = append(rows, []string{
+			k.Pool,
+			k.Scope,
+			ui.Size(k.Bytes),
+			jobview.FormatID(k.Job),
+			t.Ago(k.SavedMs) + " ago",
+			ui.DisplayName(k.Name),
+		})
 	}
 	t.Columns([]ui.Column{
-		{Title: "POOL", Room: 12}, {Title: "OWNER", Room: 16}, {Title: "SIZE"}, {Title: "JOB"}, {Title: "SAVED"}, {Title: "NAME", Room: 30, KeepEnd: true},
+		{Title: "POOL", Room: 12},
+		{Title: "OWNER", Room: 16},
+		{Title: "SIZE"},
+		{Title: "JOB"},
+		{Title: "SAVED"},
+		{Title: "NAME", Room: 30, KeepEnd: true},
 	}, rows)
 }
 

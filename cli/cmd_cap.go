@@ -78,7 +78,8 @@ func newCapCreate(e *cmdenv.Env) *cobra.Command {
 	c.Flags().StringVar(&req.Note, "note", "", "`text` shown in weir cap list")
 	c.Flags().StringVar(&file, "file", "", "write it to this new `file`, mode 0600, instead of printing it")
 	c.Flags().StringVar(&keysFrom, "keys-from", "", "`file` with a worker capability of the pool: copy the pool's keys from it (worker only)")
-	c.Flags().StringArrayVar(&poolKeys, "pool-key", nil, "id of the key for a pool's secrets, as `POOL=ID` (submit only; default: what the cluster says)")
+	c.Flags().StringArrayVar(&poolKeys, "pool-key", nil,
+		"id of the key for a pool's secrets, as `POOL=ID` (submit only; default: what the cluster says)")
 	addBalancerFlag(&balancer, c)
 	_ = c.RegisterFlagCompletionFunc("pool", completePools(e))
 	return c

@@ -118,7 +118,8 @@ func newClientLimit(e *cmdenv.Env) *cobra.Command {
 			}
 			return e.WithClient(func(cl *client.Client) error {
 				_, err := cl.Admin().SetClientLimit(c.Context(), &pb.SetClientLimitRequest{Name: args[0], MaxRunning: int64(n)})
-				return e.ReportSuccess(err, "client %s runs at most %s in each pool", args[0], formatJobLimit(int64(n), "as many jobs as the pool allows"))
+				return e.ReportSuccess(err, "client %s runs at most %s in each pool", args[0],
+					formatJobLimit(int64(n), "as many jobs as the pool allows"))
 			})
 		},
 	}
@@ -142,7 +143,11 @@ func newClientLimits(e *cmdenv.Env) *cobra.Command {
 				flag string
 				from *int64
 				to   **int64
-			}{{"max-queued", &queued, &req.MaxQueued}, {"max-running", &running, &req.MaxRunning}, {"max-urgent-per-hour", &urgent, &req.MaxUrgentPerHour}} {
+			}{
+				{"max-queued", &queued, &req.MaxQueued},
+				{"max-running", &running, &req.MaxRunning},
+				{"max-urgent-per-hour", &urgent, &req.MaxUrgentPerHour},
+			} {
 				if c.Flags().Changed(l.flag) {
 					*l.to = l.from
 				}
@@ -255,7 +260,8 @@ func showClients(t *ui.Table, clients []*pb.Client) {
 		if k.ReadsCachesOf != "" {
 			caches += " (reads " + t.Clip(k.ReadsCachesOf, 12) + ")"
 		}
-		t.Row(t.Clip(k.Name, 20), k.Rate, formatLimit(k.MaxQueued), formatLimit(k.MaxRunning), formatLimit(k.MaxUrgentPerHour), t.Ago(k.CreatedMs), caches)
+		t.Row(t.Clip(k.Name, 20), k.Rate, formatLimit(k.MaxQueued), formatLimit(k.MaxRunning),
+			formatLimit(k.MaxUrgentPerHour), t.Ago(k.CreatedMs), caches)
 		for _, p := range k.Pools {
 			t.Row("  in "+p.Pool, rateOrInherited(ui.FormatRate(p.Rate), p.Rate == 0), formatLimit(p.MaxQueued),
 				formatLimit(p.MaxRunning), formatLimit(p.MaxUrgentPerHour), "-", "-")
@@ -283,7 +289,8 @@ func newClientRemove(e *cmdenv.Env) *cobra.Command {
 				if err != nil {
 					return err
 				}
-				defer e.PrintStatus("its unfinished jobs, if it has any, run on; list them with weir jobs --client %s, and end them with weir job cancel", args[0])
+				defer e.PrintStatus("its unfinished jobs, if it has any, run on; "+
+					"list them with weir jobs --client %s, and end them with weir job cancel", args[0])
 				return e.TextPrinter().Print(r, func(t *ui.Table) {
 					t.Line("removed client %s; revoked capabilities: %s", args[0], ui.OrDash(strings.Join(r.Revoked, ", ")))
 				})

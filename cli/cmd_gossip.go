@@ -150,7 +150,8 @@ func addGossipKey(ctx context.Context, g *tlsdir.GossipFiles, nodes gossipNodes,
 func useGossipKey(ctx context.Context, g *tlsdir.GossipFiles, nodes gossipNodes, id string) error {
 	for _, n := range nodes {
 		if !slices.Contains(n.Ids, id) {
-			return cmdenv.WithExitCode(cmdenv.ExitRefused, fmt.Errorf("node %s has no gossip key with that id: first run `weir gossip keys add`", n.Node))
+			return cmdenv.WithExitCode(cmdenv.ExitRefused, fmt.Errorf("node %s has no gossip key with that id: "+
+				"first run `weir gossip keys add`", n.Node))
 		}
 	}
 	err := changeGossipKeys(ctx, g.Env, nodes, &pb.ChangeGossipKeysRequest{Change: &pb.ChangeGossipKeysRequest_Use{Use: id}})
@@ -171,7 +172,8 @@ func removeGossipKey(ctx context.Context, g *tlsdir.GossipFiles, nodes gossipNod
 	}
 	for _, n := range nodes {
 		if n.Ids[0] == id {
-			return cmdenv.WithExitCode(cmdenv.ExitRefused, fmt.Errorf("node %s uses gossip key %s: first run `weir gossip keys use` with another", n.Node, id))
+			return cmdenv.WithExitCode(cmdenv.ExitRefused, fmt.Errorf("node %s uses gossip key %s: "+
+				"first run `weir gossip keys use` with another", n.Node, id))
 		}
 	}
 	err := changeGossipKeys(ctx, g.Env, nodes, &pb.ChangeGossipKeysRequest{Change: &pb.ChangeGossipKeysRequest_Remove{Remove: id}})

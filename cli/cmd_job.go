@@ -197,7 +197,8 @@ func showJob(t *ui.Table, j *pb.Job, areArtifactsLost bool) {
 	t.Line("")
 	t.Row("ATTEMPT", "WORKER", "STARTED", "TOOK", "OUTCOME", "LOG")
 	for _, a := range j.Attempts {
-		t.Row(a.Number, t.Clip(a.Worker, 16), ui.FormatTimeOfDay(a.StartedMs), t.Between(a.StartedMs, a.EndedMs), ui.Outcome(a.Outcome), logState(a))
+		t.Row(a.Number, t.Clip(a.Worker, 16), ui.FormatTimeOfDay(a.StartedMs),
+			t.Between(a.StartedMs, a.EndedMs), ui.Outcome(a.Outcome), logState(a))
 	}
 	for _, a := range j.Attempts {
 		isInOutcome := strings.Contains(j.GetOutcome().GetMessage(), a.GetOutcome().GetMessage())

@@ -53,8 +53,10 @@ func newJobRerun(e *cmdenv.Env) *cobra.Command {
 	f := c.Flags()
 	f.BoolVar(&o.failed, "failed", false, "all jobs that neither succeeded nor were cancelled; needs --since")
 	f.DurationVar(&o.since, "since", 0, "with --failed: only jobs that finished within this `time`, e.g. 1h")
-	f.BoolVar(&o.infrastructure, "infrastructure", false, "with --failed: only jobs that were lost or failed because of a worker, not because of the build")
-	f.IntSliceVar(&o.exitCodes, "exit-code", nil, "with --failed: only builds that failed with one of these `codes`; adds them to --infrastructure")
+	f.BoolVar(&o.infrastructure, "infrastructure", false,
+		"with --failed: only jobs that were lost or failed because of a worker, not because of the build")
+	f.IntSliceVar(&o.exitCodes, "exit-code", nil,
+		"with --failed: only builds that failed with one of these `codes`; adds them to --infrastructure")
 	f.StringVar(&o.filter.pool, "pool", "", "with --failed: only jobs of this `pool`")
 	f.StringVar(&o.filter.client, "client", "", "with --failed: only jobs of this `client`")
 	f.StringVar(&o.name, "run", "", "`name` of this run: repeating it within an hour submits no job twice")
@@ -190,7 +192,12 @@ func (o *rerunOptions) rerunJobs(ctx context.Context, e *cmdenv.Env, cl *client.
 
 // resubmitJob submits a job again. It skips a job that had secrets or attached streams, or must be
 // named and was not, and returns the reason in whySkipped.
-func (o *rerunOptions) resubmitJob(ctx context.Context, e *cmdenv.Env, cl *client.Client, id uint64) (r *pb.SubmitReply, whySkipped, err error) {
+func (o *rerunOptions) resubmitJob(
+	ctx context.Context,
+	e *cmdenv.Env,
+	cl *client.Client,
+	id uint64,
+) (r *pb.SubmitReply, whySkipped, err error) {
 	if why := o.needsName[id]; why != "" {
 		return nil, fmt.Errorf("%s; check what it did, then run: weir job rerun %d", why, id), nil
 	}

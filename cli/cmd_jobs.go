@@ -123,7 +123,13 @@ func listJobs(t *ui.Table, jobs []*pb.Job) {
 	var rows [][]string
 	for _, j := range jobs {
 		rows = append(rows, append([]string{
-			jobview.FormatID(j.Id), j.Pool, j.Client, ui.StateOrWait(j), t.Ago(j.SubmittedMs), formatRunTime(t, j), jobview.LastAttempt(j).GetWorker(),
+			jobview.FormatID(j.Id),
+			j.Pool,
+			j.Client,
+			ui.StateOrWait(j),
+			t.Ago(j.SubmittedMs),
+			formatRunTime(t, j),
+			jobview.LastAttempt(j).GetWorker(),
 		}, ui.JobCells(j)...))
 	}
 	t.Columns(slices.Concat([]ui.Column{

@@ -41,11 +41,13 @@ func newLogs(e *cmdenv.Env) *cobra.Command {
 		RunE: func(c *cobra.Command, args []string) error { return runLogs(c, e, o, args[0]) },
 	}
 	e.AddClientFlags(c)
-	c.Flags().BoolVarP(&o.follow, "follow", "f", false, "wait for more output until the job finishes, or with --attempt until that log is complete")
+	c.Flags().BoolVarP(&o.follow, "follow", "f", false,
+		"wait for more output until the job finishes, or with --attempt until that log is complete")
 	c.Flags().IntVarP(&o.tail, "tail", "n", 0, "start this many `lines` before the end (default: print all)")
 	c.Flags().BoolVarP(&o.times, "timestamps", "t", false, "begin each line with the time at which it was written")
 	c.Flags().Int64Var(&o.from, "from", 0, "start at this `byte`; a negative number counts from the end")
-	c.Flags().DurationVar(&o.retryFor, "retry-for", cmdenv.DefaultRetryFor, "with -f: longest `time` to wait for a cluster that does not answer")
+	c.Flags().DurationVar(&o.retryFor, "retry-for", cmdenv.DefaultRetryFor,
+		"with -f: longest `time` to wait for a cluster that does not answer")
 	c.Flags().Uint32Var(&o.attempt, "attempt", 0, "`number` of the attempt (default: the latest with a log)")
 	e.AddStaleFlag(c)
 	return c

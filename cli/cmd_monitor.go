@@ -100,7 +100,12 @@ type nodeLogEvent struct {
 }
 
 // printLogs prints the recent lines of all nodes sorted by time, and then new lines as they arrive.
-func (o *monitorOptions) printLogs(ctx context.Context, e *cmdenv.Env, nodes []*pb.StatusOfNode, print func(*pb.NodeLogLine) error) (err error) {
+func (o *monitorOptions) printLogs(
+	ctx context.Context,
+	e *cmdenv.Env,
+	nodes []*pb.StatusOfNode,
+	print func(*pb.NodeLogLine) error,
+) (err error) {
 	ctx, stop := context.WithCancel(ctx)
 	all := make(chan nodeLogEvent)
 	reading := sync.WaitGroup{}

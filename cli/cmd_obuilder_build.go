@@ -44,10 +44,14 @@ func newOBuilderBuild(e *cmdenv.Env) *cobra.Command {
 	}
 	f := c.Flags()
 	f.StringVar(&o.engine.Dir, "dir", "", "`directory` for results (default: weir-obuilder in your cache directory)")
-	f.StringVar(&o.engine.Store, "store", engines.AutoStore, "`method` of storing results: overlay, copy (slow), or auto (overlay if it works)")
-	f.StringArrayVar(&o.engine.Mirrors, "registry-mirror", nil, "mirror to try first, as `REGISTRY=URL`, e.g. docker.io=https://m.example.org; may be repeated")
-	f.StringSliceVar(&o.engine.Redirects, "allow-redirect-to", nil, "private IP addresses or `ranges` to which registries may redirect, e.g. 10.0.0.7")
-	f.StringArrayVar(&o.secrets, "secret", nil, "secret for the build, as `ID:FILE`, or ID to take your variable of that name; may be repeated")
+	f.StringVar(&o.engine.Store, "store", engines.AutoStore,
+		"`method` of storing results: overlay, copy (slow), or auto (overlay if it works)")
+	f.StringArrayVar(&o.engine.Mirrors, "registry-mirror", nil,
+		"mirror to try first, as `REGISTRY=URL`, e.g. docker.io=https://m.example.org; may be repeated")
+	f.StringSliceVar(&o.engine.Redirects, "allow-redirect-to", nil,
+		"private IP addresses or `ranges` to which registries may redirect, e.g. 10.0.0.7")
+	f.StringArrayVar(&o.secrets, "secret", nil,
+		"secret for the build, as `ID:FILE`, or ID to take your variable of that name; may be repeated")
 	f.StringSliceVar(&o.passEnv, "pass-env", nil,
 		"pass this `variable` of your environment to the build; its value does not affect which results are reused; may be repeated")
 	f.Float64Var(&o.limits.CPUs, "cpu", 0, "`CPUs` that a step may use (default: all)")
@@ -56,7 +60,8 @@ func newOBuilderBuild(e *cmdenv.Env) *cobra.Command {
 	f.Var((*bytesize.Size)(&o.shmBytes), "shm-size", "`size` of /dev/shm in each step, e.g. 1GiB (default 64MiB)")
 	f.StringVar(&o.platform, "platform", "", "`platform` of the base images, e.g. linux/arm/v7 (default: this machine's)")
 	f.BoolVar(&o.pull, "pull", false, "resolve the tags of base images again, instead of using the images that were kept")
-	f.BoolVar(&o.engine.FastSync, "fast-sync", false, "ignore fsync in builds; this is safe, because a crash of the machine discards unfinished builds")
+	f.BoolVar(&o.engine.FastSync, "fast-sync", false,
+		"ignore fsync in builds; this is safe, because a crash of the machine discards unfinished builds")
 	setFlagSections(c,
 		"The build", "secret pass-env cpu memory pids shm-size",
 		"Base images", "platform pull registry-mirror allow-redirect-to",
@@ -107,7 +112,11 @@ func runOBuilderBuild(ctx context.Context, e *cmdenv.Env, o obuilderBuildOptions
 }
 
 func (o *obuilderBuildOptions) buildRequest(s *spec.Spec, context []string) (engines.BuildRequest, error) {
-	r := engines.BuildRequest{Spec: s, Secrets: map[string][]byte{}, Options: engines.BuildOptions{Limits: o.limits, ShmBytes: o.shmBytes, Pull: o.pull}}
+	r := engines.BuildRequest{
+		Spec:    s,
+		Secrets: map[string][]byte{},
+		Options: engines.BuildOptions{Limits: o.limits, ShmBytes: o.shmBytes, Pull: o.pull},
+	}
 	var err error
 	if r.Platform, err = platform.Parse(o.platform); err != nil {
 		return r, cmdenv.UsageError("%w", err)

@@ -67,12 +67,14 @@ func newOClusterServe(e *cmdenv.Env) *cobra.Command {
 	e.AddClientFlags(c)
 	f := c.Flags()
 	f.StringVar(&o.listen, "listen", "127.0.0.1:9000", "`host:port` to listen on")
-	f.StringVar(&o.advertise, "advertise", "", "`host:port` that clients dial, for the capabilities that ocluster-admin add-client makes (default: --listen)")
+	f.StringVar(&o.advertise, "advertise", "",
+		"`host:port` that clients dial, for the capabilities that ocluster-admin add-client makes (default: --listen)")
 	f.StringVar(&o.key, "key", "",
 		"`file` with the gateway's private key, created if missing unless --ids is given; "+
 			"OCluster's --capnp-secret-key-file can be used (required)")
 	f.StringVar(&o.ids, "ids", "", "`file` from weir ocluster import, which lets OCluster's own capability files work")
-	f.StringVar(&o.stateDir, "state-dir", "", "`directory` for the state of OCluster's workers, created if missing (default: no such worker may connect)")
+	f.StringVar(&o.stateDir, "state-dir", "",
+		"`directory` for the state of OCluster's workers, created if missing (default: no such worker may connect)")
 	f.StringSliceVar(&o.kinds, "worker-kinds", []string{"docker", "obuilder", "custom:solve"},
 		"`kinds` of job that OCluster's workers build; custom:KIND is a custom one")
 	f.DurationVar(&o.timeLimit, "time-limit", 24*time.Hour, "longest `time` that a build may run; a pool's own limit may be lower")

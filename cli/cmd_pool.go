@@ -78,7 +78,8 @@ func newPoolCreate(e *cmdenv.Env) *cobra.Command {
 	addPoolFlags(c.Flags(), &config)
 	setFlagSections(c, append([]string{"Worker capability", "worker-cap balancer no-cap"}, poolSections()...)...)
 	c.Flags().StringVar(&capFile, "worker-cap", "", "write the worker capability to this new `file` instead of printing it")
-	c.Flags().BoolVar(&noCap, "no-cap", false, "make no worker capability: operators may not, and an admin can make one later with weir cap create")
+	c.Flags().BoolVar(&noCap, "no-cap", false,
+		"make no worker capability: operators may not, and an admin can make one later with weir cap create")
 	addBalancerFlag(&balancer, c)
 	c.MarkFlagsMutuallyExclusive("no-cap", "balancer")
 	return c

@@ -19,7 +19,8 @@ func newPoolReport(e *cmdenv.Env) *cobra.Command {
 		Use: "report NAME", Short: "Show who used a pool, how long jobs waited, and what is slow or flaky",
 		Long: "Show who used how much of a pool, the slots in use and the waits by hour, the job names that take most time and memory or " +
 			"are flaky, and whether a worker fails more often or is slower than the others.\n\n" +
-			"The report is computed from the jobs that the pool still keeps, and says which period those cover. With a submit capability, it covers " +
+			"The report is computed from the jobs that the pool still keeps, and says which period those cover. " +
+			"With a submit capability, it covers " +
 			"only that client's jobs and those shared with it. " +
 			"A period of more than two days is shown by hour of the day. JSON has every hour, and more names.",
 		Example: "  weir pool report linux\n  weir pool report linux --since 24h -o json=v2",
@@ -28,7 +29,12 @@ func newPoolReport(e *cmdenv.Env) *cobra.Command {
 			if since < time.Millisecond {
 				return cmdenv.UsageError("--since %v: want a time above 0, e.g. 24h", since)
 			}
-			req := &pb.ReportPoolRequest{Pool: args[0], MaxAgeMs: since.Milliseconds(), UtcOffsetMinutes: poolreport.UTCOffsetMinutes(e.Now()), Stale: e.Stale}
+			req := &pb.ReportPoolRequest{
+				Pool:             args[0],
+				MaxAgeMs:         since.Milliseconds(),
+				UtcOffsetMinutes: poolreport.UTCOffsetMinutes(e.Now()),
+				Stale:            e.Stale,
+			}
 			return e.WithClientAndPrinter(func(cl *client.Client, out ui.Printer) error {
 				r, err := poolreport.Read(c.Context(), cl.Jobs(), req)
 				if errors.Is(err, poolreport.ErrUnsupported) {

@@ -42,7 +42,8 @@ func newPoolRotateKey(e *cmdenv.Env) *cobra.Command {
 			return e.WithClient(func(cl *client.Client) error { return rotateKey(e, c, cl, args[0], file) })
 		},
 	}
-	c.Flags().StringVar(&file, "worker-cap", "", "`file` with a worker capability of the pool, from weir pool create; the new key is added to it")
+	c.Flags().StringVar(&file, "worker-cap", "",
+		"`file` with a worker capability of the pool, from weir pool create; the new key is added to it")
 	_ = c.MarkFlagRequired("worker-cap")
 	return c
 }
@@ -62,7 +63,8 @@ func rotateKey(e *cmdenv.Env, c *cobra.Command, cl *client.Client, pool, file st
 		return err
 	}
 	if now != "" && !slices.ContainsFunc(keys, func(k seal.Key) bool { return k.Recipient() == now }) {
-		e.PrintStatus("%s does not contain the pool's current key %s: jobs with secrets for that key need workers that have it", file, seal.KeyID(now))
+		e.PrintStatus("%s does not contain the pool's current key %s: jobs with secrets for that key need workers that have it",
+			file, seal.KeyID(now))
 	}
 	keys = slices.DeleteFunc(keys, func(k seal.Key) bool { return k.ID() == fresh.ID() })
 	keys = append([]seal.Key{fresh}, keys...)

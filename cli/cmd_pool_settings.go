@@ -190,7 +190,8 @@ func settingsGivenAsZero(fs *pflag.FlagSet) (lifted []string, err error) {
 		case s.defaultsToUnlimited():
 			lifted = append(lifted, f.Name)
 		default:
-			return nil, cmdenv.UsageError("--%s 0: want a value above 0; to restore the default, use `weir pool set POOL --reset %s`", f.Name, f.Name)
+			return nil, cmdenv.UsageError("--%s 0: want a value above 0; to restore the default, use `weir pool set POOL --reset %s`",
+				f.Name, f.Name)
 		}
 	}
 	return lifted, nil

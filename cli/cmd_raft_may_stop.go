@@ -49,7 +49,8 @@ func newRaftMayStop(e *cmdenv.Env) *cobra.Command {
 		},
 	}
 	c.Flags().DurationVar(&o.Wait, "wait", 0, "wait up to this `time` for the answer to become yes")
-	c.Flags().BoolVar(&o.VotesOnly, "votes-only", false, "ignore build logs and stored files: enough for a restart, after which the node has them again")
+	c.Flags().BoolVar(&o.VotesOnly, "votes-only", false,
+		"ignore build logs and stored files: enough for a restart, after which the node has them again")
 	c.Flags().BoolVar(&o.JSON, "json", false, "the same as -o json=v2")
 	e.AddOutputFlag(c, &pb.StopCheck{})
 	c.MarkFlagsMutuallyExclusive("json", "output")
@@ -76,6 +77,7 @@ func showStopCheck(t *ui.Table, c *pb.StopCheck) {
 	case c.Answer == stopcheck.StopYes && c.Logs == nil:
 		t.Line("  build logs were not counted")
 	case n > 0:
-		t.Line("  %s still being written; the workers will send the missing parts to the other nodes", ui.Count(n, "build log is", "build logs are"))
+		t.Line("  %s still being written; the workers will send the missing parts to the other nodes",
+			ui.Count(n, "build log is", "build logs are"))
 	}
 }

@@ -36,7 +36,8 @@ func newServerRecover(e *cmdenv.Env) *cobra.Command {
 			"Without --member, weir shows what this node has on disk and changes nothing. Compare all surviving nodes, and list " +
 			"them in --member, the one with the newest log first. In that order, run the same command on each node and start the node. " +
 			"The cluster continues with the state of the first node and the build logs and stored files of all.\n\n" +
-			"Jobs, pools, clients and capabilities are as the first node knows them, and running builds continue. Data that only the lost nodes had is " +
+			"Jobs, pools, clients and capabilities are as the first node knows them, and running builds continue. " +
+			"Data that only the lost nodes had is " +
 			"gone. A lost node that comes back with its old data stops once it reaches a recovered node: keep it off until one runs.",
 		Example: "  weir server recover --config /etc/weir/node.yaml\n  weir server recover --config /etc/weir/node.yaml --member n1,n2",
 		Args:    cobra.NoArgs,
@@ -157,8 +158,10 @@ func recoverAdvice(s *scheduler.Survivor, members []string, better error) string
 	if len(members) > 0 {
 		return describeRecoveryLoss(s, members)
 	}
-	return fmt.Sprintf("Run this command on all surviving nodes, and recover the one whose last entry has the highest term, then the highest number. "+
-		"If that is this node, add --member %s, followed by the other survivors with commas between them. %s", s.Name, describeRecoveryLoss(s, nil))
+	return fmt.Sprintf("Run this command on all surviving nodes, and recover the one whose last entry has the highest term, "+
+		"then the highest number. "+
+		"If that is this node, add --member %s, "+
+		"followed by the other survivors with commas between them. %s", s.Name, describeRecoveryLoss(s, nil))
 }
 
 // describeRecoveryLoss says what a recovery from this node would lose.

@@ -45,7 +45,8 @@ func newServerReset(e *cmdenv.Env) *cobra.Command {
 		}
 		warning, refusal := scheduler.MayReset(c.Context(), *cfg)
 		if refusal != nil && !force {
-			return cmdenv.WithExitCode(cmdenv.ExitRefused, fmt.Errorf("%w (--force resets the node anyway: data that no other node has is then lost)", refusal))
+			return cmdenv.WithExitCode(cmdenv.ExitRefused, fmt.Errorf("%w (--force resets the node anyway: "+
+				"data that no other node has is then lost)", refusal))
 		} else if refusal != nil {
 			e.PrintStatus("--force overrides this: %v\n%s", refusal, describeOwnState(scheduler.CountJobs(*cfg)))
 		}
@@ -87,7 +88,8 @@ func newServerReset(e *cmdenv.Env) *cobra.Command {
 		}
 		advice := ": delete it once the node is ready."
 		if risk != "" {
-			advice = ". Do not delete it while you need these build logs: docs/operate/recover.md says how to bring them back before you start the node."
+			advice = ". Do not delete it while you need these build logs: " +
+				"docs/operate/recover.md says how to bring them back before you start the node."
 		} else if refusal != nil {
 			advice = ". Do not delete it before you have seen that the cluster has all its jobs."
 		}
@@ -132,7 +134,8 @@ func describeOnlyCopies(only scheduler.OnlyCopies, err error) string {
 	case err != nil:
 		return fmt.Sprintf("this node may have the only copies of some build logs (%v)", err)
 	case only.Logs > 0:
-		return fmt.Sprintf("this node has the only copies of some build logs (%d, with %s), according to the nodes that answer", only.Logs, ui.Size(only.Bytes))
+		return fmt.Sprintf("this node has the only copies of some build logs (%d, with %s), according to the nodes that answer",
+			only.Logs, ui.Size(only.Bytes))
 	}
 	return ""
 }

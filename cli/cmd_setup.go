@@ -117,7 +117,8 @@ func newSetupSSH(e *cmdenv.Env) *cobra.Command {
 	c.Flags().StringVar(&o.Dir, "dir", fleet.DefaultClusterDir, "`directory` for the cluster's keys and files")
 	addPlanFlags(c, &o.Pool, &o.Profile)
 	addSSHUserFlag(&o.SSHUser, c)
-	c.Flags().StringVar(&o.Restore, "restore", "", "restore this `snapshot` onto empty nodes: a file or s3://BUCKET/NAME, or the newest in a directory or prefix")
+	c.Flags().StringVar(&o.Restore, "restore", "",
+		"restore this `snapshot` onto empty nodes: a file or s3://BUCKET/NAME, or the newest in a directory or prefix")
 	c.Flags().BoolVar(&o.Yes, "yes", false, "with --restore: confirm that the old nodes are off")
 	c.Flags().BoolVar(&o.BehindNAT, "behind-nat", false, "the nodes do not have the addresses after = themselves")
 	c.Flags().DurationVar(&o.Wait, "wait", 2*time.Minute, "longest `time` to wait for each service, and for the test build")

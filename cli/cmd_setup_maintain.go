@@ -16,7 +16,8 @@ const setupUpgradeHelp = "Take a package, or else this program, to every machine
 	"it asks first. Then it restarts the workers, each when its builds have ended: one first, then a few at a time. " +
 	"It names the jobs that it waits for, and ends none.\n\n" +
 	"It stops at the first machine that does not come back healthy. After a failure or an interruption, run it again: it skips " +
-	"what is done. Until the last node has been upgraded, the old package takes the cluster back; the command asks before it installs an older release." + `
+	"what is done. Until the last node has been upgraded, the old package takes the cluster back; " +
+	"the command asks before it installs an older release." + `
 
 Exit codes:
   0  all nodes and workers run the new weir
@@ -56,7 +57,8 @@ func newSetupRenew(e *cmdenv.Env) *cobra.Command {
 		Use: "renew", Short: "Give the nodes new certificates over ssh",
 		Long: "Give each node a new key and a certificate for another year, with the host names of its present one, and check " +
 			"that the node uses it. No node restarts, and builds continue. This also works after the certificates have expired.\n\n" +
-			"Run it in or beside the directory that weir setup wrote. If a node cannot be reached or its certificate is revoked, the others are renewed, " +
+			"Run it in or beside the directory that weir setup wrote. " +
+			"If a node cannot be reached or its certificate is revoked, the others are renewed, " +
 			"and the exit code is 7. After a failure, run the command again.",
 		Example: "  weir setup renew",
 		Args:    cobra.NoArgs,
@@ -113,7 +115,8 @@ func newSetupRemove(e *cmdenv.Env) *cobra.Command {
 	c.Flags().BoolVar(&o.DeleteData, "delete-data", false, "also delete the data, caches and keys that weir has put on the machine")
 	c.Flags().BoolVar(&o.Yes, "yes", false, "do not ask if the cluster could then not survive the loss of another node")
 	addLoginFlags(&o.MaintenanceOptions, c)
-	c.Flags().DurationVar(&o.Wait, "wait", time.Minute, "longest `time` to wait for the cluster, and for copies of a node's files; builds may take any time")
+	c.Flags().DurationVar(&o.Wait, "wait", time.Minute,
+		"longest `time` to wait for the cluster, and for copies of a node's files; builds may take any time")
 	e.AddProxyFlag(c.Flags())
 	return c
 }
@@ -127,7 +130,8 @@ func newSetupReclaim(e *cmdenv.Env) *cobra.Command {
 			"Nobody is shut out: the nodes go on trusting the old CA until you have refreshed the other capabilities, renewed " +
 			"the nodes, and run this command again. It prints these steps.\n\n" +
 			"With --stolen, it replaces at once the CA, the keys of the nodes, of gossip and of the pools, and all capabilities. " +
-			"Workers that ssh reaches get new ones. It first names them and who will be cut off, and asks; you can then name workers that are not yours.\n\n" +
+			"Workers that ssh reaches get new ones. " +
+			"It first names them and who will be cut off, and asks; you can then name workers that are not yours.\n\n" +
 			"After a failure or an interruption, keep the new directory and run the command again. " +
 			"If it leaves workers out, it names them and the way back, and the exit code is 7.",
 		Example: "  weir setup reclaim n1 n2 n3\n" +

@@ -18,7 +18,8 @@ func newShell(e *cmdenv.Env) *cobra.Command {
 			"A running job must be from `weir exec`, or have --allow-shell. For a finished job, weir starts a new one with the " +
 			"same source, image, variables, services, inputs and limits, but without its secrets. If the job failed with " +
 			"--keep-failed, you get its directory as the failure left it.\n\n" +
-			"For a job that another client shares with yours, weir always starts a new job of your own.\n\n" + escapeHelp + "\n\n" + attachedExitHelp,
+			"For a job that another client shares with yours, " +
+			"weir always starts a new job of your own.\n\n" + escapeHelp + "\n\n" + attachedExitHelp,
 		Example:           "  weir shell\n  weir shell 42",
 		Args:              cobra.MaximumNArgs(1),
 		ValidArgsFunction: completeJobs(e),

@@ -42,7 +42,8 @@ func newSnapshotSave(e *cmdenv.Env) *cobra.Command {
 		Use: "save FILE|-|s3://BUCKET/NAME", Short: "Save the cluster's state to a file, or to standard output",
 		Long: "Save the cluster's state, as it is at one moment, to a file, to standard output (-) or to a bucket. The cluster keeps working. " +
 			"FILE appears only when it is complete. This needs an admin or backup capability.\n\n" +
-			"If FILE exists, it must be empty or an older snapshot of the same cluster. Any other file needs --force, and is kept as FILE.replaced-TIME. " +
+			"If FILE exists, it must be empty or an older snapshot of the same cluster. " +
+			"Any other file needs --force, and is kept as FILE.replaced-TIME. " +
 			"In a bucket, NAME must be new and end with .snap.",
 		Example: "  weir snapshot save weir.snap\n  weir snapshot save - | ssh backup 'cat > weir.snap'\n" +
 			"  weir snapshot save s3://backups/weir/before-upgrade.snap",
@@ -78,7 +79,13 @@ func newSnapshotSave(e *cmdenv.Env) *cobra.Command {
 	return c
 }
 
-func saveSnapshotFile(ctx context.Context, e *cmdenv.Env, cl *client.Client, name string, force bool) (header *pb.SnapshotFile, size int64, err error) {
+func saveSnapshotFile(
+	ctx context.Context,
+	e *cmdenv.Env,
+	cl *client.Client,
+	name string,
+	force bool,
+) (header *pb.SnapshotFile, size int64, err error) {
 	file, err := osfile.FindTarget(name)
 	if err != nil {
 		return nil, 0, cmdenv.UsageError("nothing was saved: %w; name a regular file, or - for standard output", err)
@@ -97,7 +104,8 @@ func newSnapshotInspect(e *cmdenv.Env) *cobra.Command {
 	var access s3.Options
 	c := &cobra.Command{
 		Use: "inspect FILE|DIR|-|s3://BUCKET/NAME", Short: "Show what is in a snapshot, and whether it is intact",
-		Long: "Read a whole snapshot, from a file, from standard input (-) or from a bucket, and show where and when it was saved and what is in it. " +
+		Long: "Read a whole snapshot, from a file, from standard input (-) or from a bucket, " +
+			"and show where and when it was saved and what is in it. " +
 			"This needs no cluster. The exit code is 2 if the file is damaged, incomplete or not a snapshot.\n\n" +
 			"Given a directory or a prefix in a bucket, list the files there that end with .snap, oldest first. " +
 			"This reads only their beginnings, so it does not show whether they are intact. The exit code is 2 if there is none.",
@@ -150,7 +158,8 @@ func describeSnapshot(t *ui.Table, f *pb.SnapshotFile) {
 	t.Row("clients", c.Clients)
 	t.Row("capabilities", c.Capabilities)
 	t.Row("workers", c.Workers)
-	t.Row("jobs", fmt.Sprintf("%d queued, %d in back-off, %d running, %d finished", c.JobsQueued, c.JobsInBackOff, c.JobsRunning, c.JobsFinished))
+	t.Row("jobs", fmt.Sprintf("%d queued, %d in back-off, %d running, %d finished",
+		c.JobsQueued, c.JobsInBackOff, c.JobsRunning, c.JobsFinished))
 	t.Row("build logs", fmt.Sprintf("%d (%s), not in this file", c.Logs, ui.Size(c.LogBytes)))
 	t.Row("stored files", "not in this file")
 	t.Line("The snapshot is whole.")

@@ -101,8 +101,16 @@ func (o *agentOptions) run(ctx context.Context, e *cmdenv.Env) error {
 	log := e.OpenDaemonLog(func(w io.Writer) hclog.Logger {
 		return hclog.New(&hclog.LoggerOptions{Name: "backup", Output: w, TimeFormat: "2006-01-02T15:04:05.000Z07:00"})
 	})
-	agent := &snapshotagent.Agent{Interval: o.every, Keep: o.keep, Store: store, Cluster: agentCluster{cl}, Log: log, Metrics: snapshotagent.NewMetrics(registry),
-		ReadNodeSpace: snapshotagent.ReadNodeSpace, Requests: requests}
+	agent := &snapshotagent.Agent{
+		Interval:      o.every,
+		Keep:          o.keep,
+		Store:         store,
+		Cluster:       agentCluster{cl},
+		Log:           log,
+		Metrics:       snapshotagent.NewMetrics(registry),
+		ReadNodeSpace: snapshotagent.ReadNodeSpace,
+		Requests:      requests,
+	}
 	stop, err := o.serveMetrics(agent, registry)
 	if err != nil {
 		return err
@@ -128,7 +136,8 @@ func (o *agentOptions) openStore() (snapshotagent.Store, error) {
 	case strings.HasPrefix(o.to, s3.Scheme):
 		return snapshotagent.OpenS3(o.to, o.s3)
 	case strings.Contains(o.to, "://") || o.s3 != s3.Options{}:
-		return nil, errors.New("--to does not name a bucket: use s3://BUCKET/PREFIX, or a directory without --s3-endpoint, --s3-addressing and --s3-role")
+		return nil, errors.New("--to does not name a bucket: " +
+			"use s3://BUCKET/PREFIX, or a directory without --s3-endpoint, --s3-addressing and --s3-role")
 	}
 	return snapshotagent.OpenDir(o.to)
 }

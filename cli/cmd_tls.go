@@ -79,7 +79,8 @@ func newCertCreate(e *cmdenv.Env) *cobra.Command {
 	addCADirFlag(c, &dir)
 	c.Flags().StringVar(&out, "out", "", "`directory` to write to (default: a directory with the node's name in --dir)")
 	c.Flags().StringVar(&r.Name, "name", "", "the node's `name`")
-	c.Flags().StringArrayVar(&r.Hosts, "host", nil, "`host` name or IP address that others dial, also that of a load balancer, without a port; may be repeated")
+	c.Flags().StringArrayVar(&r.Hosts, "host", nil,
+		"`host` name or IP address that others dial, also that of a load balancer, without a port; may be repeated")
 	c.Flags().DurationVar(&r.Valid, "valid", r.Valid, "`time` until the certificate expires")
 	_ = c.MarkFlagRequired("name")
 	_ = c.MarkFlagRequired("host")

@@ -61,8 +61,10 @@ func newWeb(e *cmdenv.Env) *cobra.Command {
 		"(default: "+sessionKeyName+" in $STATE_DIRECTORY or ~/.local/state/weir)")
 	f.BoolVar(&o.PublicJobs, "public-jobs", false, "let everyone read jobs, their logs and their artifacts, and nothing else")
 	f.BoolVar(&o.Public, "public", false, "let everyone read all pages, including the audit and the nodes' addresses")
-	f.StringVar(&o.UserHeader, "user-header", "", "trust this `header` of a proxy for the user's name, and give read access, e.g. X-Forwarded-User")
-	f.StringSliceVar(&o.proxies, "proxy", []string{"127.0.0.0/8", "::1/128"}, "`networks` of the proxies that may send --user-header and X-Forwarded-For")
+	f.StringVar(&o.UserHeader, "user-header", "",
+		"trust this `header` of a proxy for the user's name, and give read access, e.g. X-Forwarded-User")
+	f.StringSliceVar(&o.proxies, "proxy", []string{"127.0.0.0/8", "::1/128"},
+		"`networks` of the proxies that may send --user-header and X-Forwarded-For")
 	f.StringVar(&o.cert, "tls-cert", "", "certificate `file`, to serve TLS; required unless --listen is on this machine only")
 	f.StringVar(&o.key, "tls-key", "", "key `file` of --tls-cert")
 	cmdline.AddConfigFlag(f)

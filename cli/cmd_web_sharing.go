@@ -83,7 +83,8 @@ func (o *webOptions) listPublicWarnings() (warnings []error) {
 			"addresses and versions; --public-jobs shows only jobs, logs and artifacts", shown))
 	}
 	if o.admitsOthers() && (kind == "admin" || kind == "operator") {
-		warnings = append(warnings, fmt.Errorf("weir web holds an %s capability, but only needs to read: make one with `weir cap create read`", kind))
+		warnings = append(warnings, fmt.Errorf("weir web holds an %s capability, but only needs to read: "+
+			"make one with `weir cap create read`", kind))
 	}
 	return warnings
 }

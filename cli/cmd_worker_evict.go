@@ -102,7 +102,12 @@ func describeEvictionRisks(req *pb.EvictJobsRequest, shown *pb.WorkerView, forfe
 }
 
 // findForfeitedArtifacts returns those of the named jobs whose artifacts no other attempt may replace.
-func findForfeitedArtifacts(ctx context.Context, cl *client.Client, req *pb.EvictJobsRequest, shown *pb.WorkerView) (ids []uint64, err error) {
+func findForfeitedArtifacts(
+	ctx context.Context,
+	cl *client.Client,
+	req *pb.EvictJobsRequest,
+	shown *pb.WorkerView,
+) (ids []uint64, err error) {
 	for _, v := range slices.Concat(shown.Running, shown.AwaitingArtifacts) {
 		if !slices.Contains(req.Jobs, v.Job) {
 			continue

@@ -67,7 +67,8 @@ func listWorkers(t *ui.Table, workers []*pb.Worker) {
 		if w.Connected {
 			heard = ui.Short(time.Duration(w.LastHeardMsAgo)*time.Millisecond) + " ago"
 		}
-		t.Row(t.Clip(w.Pool, 14), t.Clip(w.Name, 20), ui.DescribeWorkerState(w), ui.WorkerLoad(w), heard, t.Clip(w.Version, 12), formatKinds(t, w))
+		t.Row(t.Clip(w.Pool, 14), t.Clip(w.Name, 20), ui.DescribeWorkerState(w), ui.WorkerLoad(w), heard,
+			t.Clip(w.Version, 12), formatKinds(t, w))
 	}
 }
 
@@ -139,7 +140,8 @@ func forgetWorkers(ctx context.Context, e *cmdenv.Env, cl *client.Client, pool s
 		}
 	}
 	if len(kept) > 0 {
-		return cmdenv.WithExitCode(cmdenv.ExitRefused, fmt.Errorf("%d of %d workers were not removed: %s", len(kept), len(names), strings.Join(kept, " ")))
+		return cmdenv.WithExitCode(cmdenv.ExitRefused, fmt.Errorf("%d of %d workers were not removed: %s",
+			len(kept), len(names), strings.Join(kept, " ")))
 	}
 	return nil
 }

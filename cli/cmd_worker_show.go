@@ -99,11 +99,21 @@ func showWorkerJobs(t *ui.Table, title, since string, views []*pb.JobView, jobs 
 	}
 	var rows [][]string
 	for _, v := range views {
-		rows = append(rows, append([]string{jobview.FormatID(v.Job), v.Client, fmt.Sprint(v.Slots), time(v), ui.ShownHint(v.CacheHint)}, ui.JobCells(jobs[v.Job])...))
+		rows = append(rows, append([]string{
+			jobview.FormatID(v.Job),
+			v.Client,
+			fmt.Sprint(v.Slots),
+			time(v),
+			ui.ShownHint(v.CacheHint),
+		}, ui.JobCells(jobs[v.Job])...))
 	}
 	t.Line("")
 	t.Columns(slices.Concat([]ui.Column{
-		{Title: title}, {Title: "CLIENT", Room: 12, DropOrder: 2}, {Title: "SLOTS"}, {Title: since}, {Title: "CACHE HINT", Room: 20, DropOrder: 1},
+		{Title: title},
+		{Title: "CLIENT", Room: 12, DropOrder: 2},
+		{Title: "SLOTS"},
+		{Title: since},
+		{Title: "CACHE HINT", Room: 20, DropOrder: 1},
 	}, ui.JobColumns), rows)
 }
 

@@ -16,7 +16,12 @@ const startHere = "This program has the worker, and the commands for users and o
 // needsLinux returns a placeholder for a command that works only on Linux. The help does not list
 // it, and running it says that it needs Linux.
 func needsLinux(use string) *cobra.Command {
-	return &cobra.Command{Use: use, Hidden: true, DisableFlagParsing: true, RunE: func(c *cobra.Command, _ []string) error { return linuxOnly(c) }}
+	return &cobra.Command{
+		Use:                use,
+		Hidden:             true,
+		DisableFlagParsing: true,
+		RunE:               func(c *cobra.Command, _ []string) error { return linuxOnly(c) },
+	}
 }
 
 func linuxOnly(c *cobra.Command) error {

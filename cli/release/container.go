@@ -20,7 +20,12 @@ func buildContainerImage(ctx context.Context, r *release) error {
 	if len(programs) == 0 {
 		return nil
 	}
-	index, err := image.Index(image.Release{Version: r.version, Revision: r.commit, Source: "https://" + modulePath, Created: r.date}, programs)
+	index, err := image.Index(image.Release{
+		Version:  r.version,
+		Revision: r.commit,
+		Source:   "https://" + modulePath,
+		Created:  r.date,
+	}, programs)
 	if err != nil {
 		return err
 	}

@@ -56,7 +56,8 @@ func buildPrograms(ctx context.Context, r *release) error {
 	flags := fmt.Sprintf("-s -w -X %[1]s/cli.Version=%[2]s -X %[1]s/cli.Commit=%[3]s -X %[1]s/cli.Date=%[4]s",
 		modulePath, r.version, r.commit, r.date.Format(time.RFC3339))
 	for _, t := range r.targets {
-		cmd := exec.CommandContext(ctx, "go", "build", "-trimpath", "-buildvcs=false", "-ldflags", flags, "-o", r.programPath(t.os, t.arch), "./cli/weir")
+		cmd := exec.CommandContext(ctx, "go", "build", "-trimpath", "-buildvcs=false", "-ldflags", flags,
+			"-o", r.programPath(t.os, t.arch), "./cli/weir")
 		cmd.Dir = r.source
 		cmd.Stderr = os.Stderr
 		cmd.Env = append(os.Environ(), "CGO_ENABLED=0", "GOOS="+t.os, "GOARCH="+t.arch, "GOFLAGS=-mod=readonly",

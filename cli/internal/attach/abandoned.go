@@ -161,7 +161,8 @@ func offerStoredChanges(ctx context.Context, e *cmdenv.Env, cl *client.Client, j
 			"  weir job download %[1]d DIR lists them in DIR/%[2]s", job.Id, layers.DeletedList)
 	}
 	if slices.ContainsFunc(entries, func(entry bundle.Entry) bool { return entry.Name == layers.ChangedGit }) {
-		e.PrintStatus("the commits and stashes of job %d did not come back;\n  weir job download %[1]d DIR puts them into DIR/%[2]s", job.Id, layers.ChangedGit)
+		e.PrintStatus("the commits and stashes of job %d did not come back;\n  weir job download %[1]d DIR puts them into DIR/%[2]s",
+			job.Id, layers.ChangedGit)
 	}
 	return err
 }

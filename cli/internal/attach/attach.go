@@ -175,7 +175,8 @@ func Run(ctx context.Context, e *cmdenv.Env, cl *client.Client, j *Job) (*pb.Job
 	}
 	close(submitted)
 	if shared.job != 0 && reply.Lease == 0 && !reply.Repeat {
-		e.PrintStatus("the command waits for a slot, since the worker of job %d is paused, lacks a label, or runs too many commands of this tree", shared.job)
+		e.PrintStatus("the command waits for a slot, since the worker of job %d is paused, lacks a label, "+
+			"or runs too many commands of this tree", shared.job)
 	}
 	j.ReleaseMark = marks.markJob(ctx, reply.Job)
 	spec := j.Request.Spec

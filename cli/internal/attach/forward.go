@@ -116,7 +116,13 @@ func (f *portForwarder) startWithCommand(ctx context.Context, cl *client.Client,
 
 // startInRunningJob starts forwarding into a running job, and returns once the ports are forwarded.
 // It returns an error if forwarding fails or the user interrupts.
-func (f *portForwarder) startInRunningJob(ctx context.Context, cl *client.Client, job uint64, notice func(string), interrupt <-chan syscall.Signal) error {
+func (f *portForwarder) startInRunningJob(
+	ctx context.Context,
+	cl *client.Client,
+	job uint64,
+	notice func(string),
+	interrupt <-chan syscall.Signal,
+) error {
 	if f == nil {
 		return nil
 	}

@@ -39,7 +39,8 @@ func (e *Env) LoadCapability() (capability.Capability, error) {
 		from = CapabilityEnv
 	}
 	if text == "" {
-		return capability.Capability{}, UsageError("no capability: give --connect FILE or set %s (an admin makes one with `weir cap create`)", CapabilityEnv)
+		return capability.Capability{}, UsageError("no capability: give --connect FILE or set %s "+
+			"(an admin makes one with `weir cap create`)", CapabilityEnv)
 	}
 	if text == e.capabilitySource { // standard input can be read only once
 		return e.cachedCapability, nil

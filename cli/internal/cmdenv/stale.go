@@ -11,7 +11,8 @@ import (
 
 // AddStaleFlag adds --stale and --node.
 func (e *Env) AddStaleFlag(c *cobra.Command) {
-	c.Flags().BoolVar(&e.Stale, "stale", false, "answer from a single node's state: this spares the leader and works without a quorum, but may be out of date")
+	c.Flags().BoolVar(&e.Stale, "stale", false,
+		"answer from a single node's state: this spares the leader and works without a quorum, but may be out of date")
 	e.AddNodeFlag(c)
 }
 

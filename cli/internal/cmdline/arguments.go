@@ -76,7 +76,8 @@ func WorkerChoiceError(command string, args []string) error {
 	if len(args) > 1 {
 		return cmdenv.UsageError("name the workers, or give --all, but not both")
 	}
-	return cmdenv.UsageError("name the workers, or give --all (%q was taken as the pool)\nUsage: weir worker %s POOL NAME...", args[0], command)
+	return cmdenv.UsageError("name the workers, or give --all (%q was taken as the pool)\nUsage: weir worker %s POOL NAME...",
+		args[0], command)
 }
 
 // WarnOfLongReason warns that the cluster will truncate a long --reason. It is only a warning,

@@ -80,7 +80,8 @@ func (v *checkedValue) Set(text string) error {
 	mayWarn := v.isSet && !v.warned && !IsRepeatable(v.Value)
 	if mayWarn && v.String() != before {
 		v.warned = true
-		fmt.Fprintf(v.warnings, "weir: warning: --%s takes one value, but was given more than once with different values: only the last is used\n", v.name)
+		fmt.Fprintf(v.warnings, "weir: warning: --%s takes one value, but was given more than once with different values: "+
+			"only the last is used\n", v.name)
 	}
 	v.isSet = true
 	return nil
@@ -149,7 +150,8 @@ func checkMemory(text string) error {
 		return err
 	}
 	if _, err := strconv.Atoi(strings.TrimSpace(text)); err == nil && size < minContainer {
-		return fmt.Errorf("a size without a unit is in bytes, and no build can run in %d bytes of memory: add a unit, as in %[1]dMiB", int64(size))
+		return fmt.Errorf("a size without a unit is in bytes, and no build can run in %d bytes of memory: "+
+			"add a unit, as in %[1]dMiB", int64(size))
 	}
 	if size < minProcess {
 		return fmt.Errorf("no build can run in %v of memory: give at least %v", size, bytesize.Size(minContainer))

@@ -21,7 +21,13 @@ var (
 )
 
 // uploadAndSubmit runs a job. If the cluster loses one of its donors, it starts again without donors.
-func (o *Options) uploadAndSubmit(ctx context.Context, e *cmdenv.Env, cl *client.Client, req *pb.SubmitRequest, secrets map[string][]byte) error {
+func (o *Options) uploadAndSubmit(
+	ctx context.Context,
+	e *cmdenv.Env,
+	cl *client.Client,
+	req *pb.SubmitRequest,
+	secrets map[string][]byte,
+) error {
 	first := proto.CloneOf(req)
 	if err := o.completeRequest(ctx, e, cl, first); err != nil {
 		return err

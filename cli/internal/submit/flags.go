@@ -103,12 +103,14 @@ func (o *Options) declareFlags(c *cobra.Command, e *cmdenv.Env, wanted FlagUses)
 
 	t.beginSection("Source")
 	t.declare(InSubmit).StringVar(&o.repo, "repo", "", "`URL` of the git repository to check out (http, https, git, ssh or USER@HOST:PATH)")
-	t.declare(InSubmit).StringArrayVar(&o.commits, "commit", nil, "full `hash` of the commit to check out; repeat it to merge more commits into the first")
+	t.declare(InSubmit).StringArrayVar(&o.commits, "commit", nil,
+		"full `hash` of the commit to check out; repeat it to merge more commits into the first")
 	t.declare(InSubmit).BoolVar(&o.noHistory, "no-history", false,
 		"fetch only the commit, not its history: faster, but git describe, log and merge-base do not work")
 	t.declare(InSubmit).BoolVar(&o.noSubmodules, "no-submodules", false, "fetch no submodules, and leave their directories empty")
 	o.gitLogin.addFlags(t.declare(InSubmit))
-	t.declare(InSubmit).StringVar(&o.files.Upload, "upload", "", "instead of --repo: send this `directory` as the checkout, without .git and what git ignores")
+	t.declare(InSubmit).StringVar(&o.files.Upload, "upload", "",
+		"instead of --repo: send this `directory` as the checkout, without .git and what git ignores")
 
 	t.beginSection("What to build")
 	t.adopt(inBuilds, ofKinds, commonOfKinds)
@@ -117,7 +119,8 @@ func (o *Options) declareFlags(c *cobra.Command, e *cmdenv.Env, wanted FlagUses)
 	t.adopt(jobKey, ofKinds, "platform")
 	t.declare(InRun|inAttached|commandKey).StringVar(&o.prepare.Script, "prepare", "",
 		"shell `command` that runs first in each new workspace or checkout, such as 'npm ci'")
-	t.declare(InExec|withAnyJob).StringVar(&o.job, "job", "", "run the command in the job with this `id` instead, or where it ran (see weir shell)")
+	t.declare(InExec|withAnyJob).StringVar(&o.job, "job", "",
+		"run the command in the job with this `id` instead, or where it ran (see weir shell)")
 
 	if wanted&inAttached == 0 {
 		o.declareFileFlags(t, ofKinds)
@@ -151,18 +154,21 @@ func (o *Options) declareFlags(c *cobra.Command, e *cmdenv.Env, wanted FlagUses)
 	t.declare(inAll|jobKey).StringVar(&o.pool, "pool", "", "`pool` whose workers may run the build (default: $"+PoolEnv+")")
 	t.declare(inAll|jobKey).StringArrayVar(&o.labels, "label", nil, "label that the worker must have, as `NAME=VALUE`; may be repeated")
 	t.declare(inAll).Uint32Var(&o.slots, "slots", 1, "`number` of slots the build takes on its worker")
-	t.declare(inAll).StringVar(&o.hint, "cache-hint", "", "prefer workers that have run builds with this `hint` (default with --cache: the repository)")
+	t.declare(inAll).StringVar(&o.hint, "cache-hint", "",
+		"prefer workers that have run builds with this `hint` (default with --cache: the repository)")
 	t.declare(inAll).BoolVar(&o.urgent, "urgent", false, "run before all builds that are not urgent")
 	t.declare(inAll).Uint32Var(&o.priority, "priority", 0, "order among this client's waiting builds: higher `number`s go first (0 to 100)")
 	t.declare(inAll).StringVar(&o.concurrency, "concurrency", "", "as `KEY=N`: run at most N builds with this key at a time in the pool")
 
 	t.beginSection("Limits and retries")
-	t.declare(inAll|withFinishedJob|jobKey).DurationVar(&o.timeout, "timeout", 0, "longest `time` an attempt may run (default: the pool's limit)")
+	t.declare(inAll|withFinishedJob|jobKey).DurationVar(&o.timeout, "timeout", 0,
+		"longest `time` an attempt may run (default: the pool's limit)")
 	t.declare(inAll).DurationVar(&o.wait, "wait-limit", 0, "longest `time` the build may wait for a worker (default: the pool's limit)")
 	t.declare(inAll).Var((*bytesize.Size)(&o.logLimit), "log-limit", "log `size` to keep, e.g. 1GiB (default: the pool's limit)")
 	t.adopt(inAll|jobKey, ofKinds, "cpu memory")
 	t.adopt(inAll, ofKinds, "pids")
-	t.declare(inBuilds).IntSliceVar(&o.retryExits, "retry-exit-codes", nil, "retry the build if it ends with one of these `codes`, as often as the pool allows")
+	t.declare(inBuilds).IntSliceVar(&o.retryExits, "retry-exit-codes", nil,
+		"retry the build if it ends with one of these `codes`, as often as the pool allows")
 	t.declare(inBuilds).BoolVar(&o.atMostOnce, "at-most-once", false,
 		"never start the build again once it may have started, even if its worker is lost; for deployments")
 
@@ -200,7 +206,8 @@ func (o *Options) declareFlags(c *cobra.Command, e *cmdenv.Env, wanted FlagUses)
 	e.AddClientFlags(c)
 	t.adopt(inAll|withAnyJob, c.PersistentFlags(), "connect http-proxy")
 	t.declare(inBuilds).StringVar(&o.onBehalf, "client", "", "submit as this `client` (needs an admin or operator capability)")
-	t.declare(inAll|withAnyJob).DurationVar(&o.retryFor, "retry-for", cmdenv.DefaultRetryFor, "longest `time` to wait for a cluster that does not answer")
+	t.declare(inAll|withAnyJob).DurationVar(&o.retryFor, "retry-for", cmdenv.DefaultRetryFor,
+		"longest `time` to wait for a cluster that does not answer")
 	return t.sections
 }
 
@@ -208,17 +215,21 @@ func (o *Options) declareFileFlags(t *flagTable, ofKinds *pflag.FlagSet) {
 	t.beginSection("Files")
 	t.declare(InExec).BoolVar(&o.live.IsAsked, "live", false, "send your edits to the command while it runs, as weir shell does")
 	t.declare(inAttached).BoolVar(&o.workspace.Fresh, "fresh", false, "start again with an empty workspace")
-	t.declare(inAttached).BoolVar(&o.workspace.NoWriteBack, "no-write-back", false, "leave your working tree as it is, whatever the command changes")
+	t.declare(inAttached).BoolVar(&o.workspace.NoWriteBack, "no-write-back", false,
+		"leave your working tree as it is, whatever the command changes")
 	t.declare(InRun).BoolVar(&o.dryRun, "dry-run", false, "only show what the upload would send and withhold; -o json=v2 lists every file")
 	t.declare(inAll).StringArrayVar(&o.files.Includes, "include", nil,
 		"also upload the files that match this `pattern`, although git ignores them, such as .env; may be repeated")
 	t.adopt(inBuilds|jobKey, ofKinds, "include-git") // weir exec always sends .git
-	t.declare(inAll).StringVar(&o.gitHistory, "git-history", "", "give `all` to send every older file with .git, as git blame and git log -p need")
+	t.declare(inAll).StringVar(&o.gitHistory, "git-history", "",
+		"give `all` to send every older file with .git, as git blame and git log -p need")
 	t.declare(inAll|commandKey).StringArrayVar(&o.files.Artifacts, "artifact", nil,
 		"keep the files that match this `pattern`, such as bin/app or '**/*.xml', also if the build fails; may be repeated")
 	t.declare(inAll).BoolVar(&o.files.RequireArtifacts, "require-artifacts", false, "fail the job if a pattern of --artifact matches nothing")
-	t.declare(inAll|jobKey).StringVar(&o.files.Download.Dir, "download", "", "download the artifacts into this `directory` when the build has finished")
-	t.declare(inBuilds).StringArrayVar(&o.files.Inputs, "input", nil, "unpack the artifacts of this finished `job` before the build starts; may be repeated")
+	t.declare(inAll|jobKey).StringVar(&o.files.Download.Dir, "download", "",
+		"download the artifacts into this `directory` when the build has finished")
+	t.declare(inBuilds).StringArrayVar(&o.files.Inputs, "input", nil,
+		"unpack the artifacts of this finished `job` before the build starts; may be repeated")
 	t.declare(inAll|commandKey).StringArrayVar(&o.files.Caches, "cache", nil,
 		"keep the directory at this `path` for later builds, such as '~/.cache' or node_modules; may be repeated")
 	t.declare(inAll|commandKey).StringVar(&o.files.CacheKey, "cache-key", "",

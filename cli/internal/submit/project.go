@@ -126,7 +126,8 @@ func flattenVariables(n *yaml.Node) error {
 	for pair := range slices.Chunk(n.Content, 2) {
 		name, value := pair[0], cmp.Or(pair[1].Alias, pair[1])
 		if value.Kind != yaml.ScalarNode || cmdline.IsNull(value) {
-			return fmt.Errorf("%d: variable %q needs one value, which may be \"\"; the file cannot pass on your own variables", name.Line, name.Value)
+			return fmt.Errorf("%d: variable %q needs one value, which may be \"\"; the file cannot pass on your own variables",
+				name.Line, name.Value)
 		}
 		list.Content = append(list.Content, &yaml.Node{Kind: yaml.ScalarNode, Tag: "!!str", Value: name.Value + "=" + value.Value})
 	}

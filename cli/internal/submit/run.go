@@ -41,7 +41,8 @@ func (o *Options) useWorkingTree(e *cmdenv.Env, f *pflag.FlagSet) error {
 	}
 	o.pool = cmp.Or(o.pool, os.Getenv(PoolEnv), project.options.pool)
 	if o.pool == "" && !o.dryRun {
-		return cmdenv.UsageError("no pool: give --pool, set %s, or write \"pool: NAME\" into %s", PoolEnv, filepath.Join(tree.Top, treesync.ProjectFile))
+		return cmdenv.UsageError("no pool: give --pool, set %s, or write \"pool: NAME\" into %s",
+			PoolEnv, filepath.Join(tree.Top, treesync.ProjectFile))
 	}
 	if dir := project.options.files.Download.Dir; dir != "" && !f.Changed("download") {
 		o.files.Download = treesync.Destination{Dir: dir, Within: tree.Top}

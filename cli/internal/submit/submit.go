@@ -84,7 +84,12 @@ func (o *Options) buildRequest(e *cmdenv.Env, argv []string) (*pb.SubmitRequest,
 	case o.repo == "" && o.noSubmodules:
 		return nil, cmdenv.UsageError("--no-submodules needs --repo")
 	case o.repo != "":
-		spec.Git = &pb.GitContext{Url: gitaddress.WithoutWebUser(o.repo), Commits: o.commits, NoHistory: o.noHistory, NoSubmodules: o.noSubmodules}
+		spec.Git = &pb.GitContext{
+			Url:          gitaddress.WithoutWebUser(o.repo),
+			Commits:      o.commits,
+			NoHistory:    o.noHistory,
+			NoSubmodules: o.noSubmodules,
+		}
 		if spec.Git.Url != o.repo { // The user name in the URL was removed, because it may be an access token.
 			e.PrintStatus("warning: the user in --repo is left out: give credentials with --git-credentials, or leave them to the worker")
 		}
@@ -184,7 +189,8 @@ func Submit(c *cobra.Command, e *cmdenv.Env, o Options, argv []string) (err erro
 	// Flags end at the first word that is no flag. A later -- then stays in argv.
 	hasWordBeforeDash := c.ArgsLenAtDash() < 0 && slices.Index(argv, "--") > 0
 	if hasWordBeforeDash && slices.Contains(switchValues, argv[0]) {
-		return cmdenv.UsageError("%q comes before --, and would become the command: a switch such as --pull takes no value, or one after =", argv[0])
+		return cmdenv.UsageError("%q comes before --, and would become the command: "+
+			"a switch such as --pull takes no value, or one after =", argv[0])
 	}
 	if hasWordBeforeDash && c.Flags().Changed("artifact") && isLocalFile(argv[0]) {
 		return cmdenv.UsageError("%q comes before --, and would become the command: "+
@@ -248,7 +254,13 @@ func isLocalFile(word string) bool {
 	return err == nil && !filepath.IsAbs(word) && !strings.HasPrefix(word, "./")
 }
 
-func (o *Options) submitAndFollow(ctx context.Context, e *cmdenv.Env, cl *client.Client, req *pb.SubmitRequest, secrets map[string][]byte) error {
+func (o *Options) submitAndFollow(
+	ctx context.Context,
+	e *cmdenv.Env,
+	cl *client.Client,
+	req *pb.SubmitRequest,
+	secrets map[string][]byte,
+) error {
 	interrupts := cmdenv.NotifyInterrupts()
 	defer interrupts.Stop()
 

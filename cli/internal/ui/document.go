@@ -70,12 +70,28 @@ var timestampFields = map[protoreflect.Name]string{
 const timestampLayout = "2006-01-02T15:04:05.000Z"
 
 // optionalNumberMessages are the messages in which 0 means that a number was not set.
-var optionalNumberMessages = map[protoreflect.Name]bool{"PoolConfig": true, "JobSpec": true, "Limits": true, "ClientInPool": true, "Usage": true}
+var optionalNumberMessages = map[protoreflect.Name]bool{
+	"PoolConfig":   true,
+	"JobSpec":      true,
+	"Limits":       true,
+	"ClientInPool": true,
+	"Usage":        true,
+}
 
 // omittedAtZero are the numeric fields in which 0 means "none", in any message.
 var omittedAtZero = map[protoreflect.Name]bool{
-	"attempt": true, "exit_code": true, "first_job": true, "job": true, "last_contact_ms": true, "lease": true, "leash_ms": true, "max_queued": true,
-	"max_running": true, "max_urgent_per_hour": true, "next_before": true, "seq": true,
+	"attempt":             true,
+	"exit_code":           true,
+	"first_job":           true,
+	"job":                 true,
+	"last_contact_ms":     true,
+	"lease":               true,
+	"leash_ms":            true,
+	"max_queued":          true,
+	"max_running":         true,
+	"max_urgent_per_hour": true,
+	"next_before":         true,
+	"seq":                 true,
 }
 
 // documentName is a field's name in a Document.

@@ -92,7 +92,8 @@ func DescribeCallError(err error) string {
 
 // FormatVersion formats a version with its commit and date.
 func FormatVersion(version string, r *pb.Revision) string {
-	return fmt.Sprintf("%s (commit %s, date %s)", OrUnknown(version), OrUnknown(Clean(r.GetCommit()[:min(len(r.GetCommit()), 12)])), OrUnknown(CommitDay(r)))
+	return fmt.Sprintf("%s (commit %s, date %s)",
+		OrUnknown(version), OrUnknown(Clean(r.GetCommit()[:min(len(r.GetCommit()), 12)])), OrUnknown(CommitDay(r)))
 }
 
 // CommitDay is the date of a commit.
@@ -124,7 +125,8 @@ func AbbreviateNames(names []string) string {
 
 // DisplayName quotes a file's name if it is not plain text.
 func DisplayName(name string) string {
-	if !utf8.ValidString(name) || strings.HasPrefix(name, `"`) || strings.ContainsFunc(name, func(r rune) bool { return !strconv.IsPrint(r) }) {
+	isUnprintable := func(r rune) bool { return !strconv.IsPrint(r) }
+	if !utf8.ValidString(name) || strings.HasPrefix(name, `"`) || strings.ContainsFunc(name, isUnprintable) {
 		return strconv.Quote(name)
 	}
 	return name

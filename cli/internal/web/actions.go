@@ -132,7 +132,10 @@ func changeJobs(ctx context.Context, v *viewer, r *http.Request) (to, notice str
 		query["job"] = r.PostForm["job"]
 		return "/cancel?" + query.Encode(), "", nil
 	}
-	do := map[string]func(context.Context, *viewer, *http.Request, uint64) (uint64, error){"cancel": cancelJob, "rerun": rerunJob}[r.PostFormValue("do")]
+	do := map[string]func(context.Context, *viewer, *http.Request, uint64) (uint64, error){
+		"cancel": cancelJob,
+		"rerun":  rerunJob,
+	}[r.PostFormValue("do")]
 	if do == nil {
 		return "", "", errBadRequest
 	}

@@ -55,7 +55,12 @@ type artifactRow struct {
 // openArtifacts opens a job's artifacts with the viewer's capability, and waits until the memory
 // budget has room for reading them. A reader that needs more than the whole budget takes all of it.
 // The caller must call release.
-func openArtifacts(ctx context.Context, cl *client.Client, job uint64, budget *memoryBudget) (_ *bundle.Reader, _ *pb.Manifest, release func(), err error) {
+func openArtifacts(
+	ctx context.Context,
+	cl *client.Client,
+	job uint64,
+	budget *memoryBudget,
+) (_ *bundle.Reader, _ *pb.Manifest, release func(), err error) {
 	finding, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	reader, record, err := cl.OpenBundle(finding, &pb.FindBundleRequest{By: &pb.FindBundleRequest_ArtifactsOf{ArtifactsOf: job}})
@@ -187,5 +192,10 @@ func (s *Server) artifactsPage(r *http.Request, v *viewer) (*page, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &page{view: "artifacts", Title: fmt.Sprintf("Artifacts of job %d", id), Command: fmt.Sprintf("weir job artifacts %d", id), Data: list}, nil
+	return &page{
+		view:    "artifacts",
+		Title:   fmt.Sprintf("Artifacts of job %d", id),
+		Command: fmt.Sprintf("weir job artifacts %d", id),
+		Data:    list,
+	}, nil
 }

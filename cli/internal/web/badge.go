@@ -86,8 +86,15 @@ func (s *Server) serveHintSummary(w http.ResponseWriter, r *http.Request, v *vie
 
 func (s *Server) writeSummary(w http.ResponseWriter, r *http.Request, j *pb.Job) error {
 	sum := jobSummary{
-		ID: j.Id, State: ui.State(j), ExitCode: j.GetOutcome().GetExitCode(), Message: j.GetOutcome().GetMessage(), Pool: j.Pool, Client: j.Client,
-		CacheHint: j.CacheHint, SubmittedAt: time.UnixMilli(j.SubmittedMs).UTC(), Page: s.publicURL(r) + fmt.Sprint("/job/", j.Id),
+		ID:          j.Id,
+		State:       ui.State(j),
+		ExitCode:    j.GetOutcome().GetExitCode(),
+		Message:     j.GetOutcome().GetMessage(),
+		Pool:        j.Pool,
+		Client:      j.Client,
+		CacheHint:   j.CacheHint,
+		SubmittedAt: time.UnixMilli(j.SubmittedMs).UTC(),
+		Page:        s.publicURL(r) + fmt.Sprint("/job/", j.Id),
 	}
 	if j.SettledMs != 0 {
 		sum.SettledAt = new(time.UnixMilli(j.SettledMs).UTC())

@@ -188,9 +188,10 @@ func (s *Server) eventsPage(r *http.Request, v *viewer) (*page, error) {
 }
 
 func (s *Server) auditPage(r *http.Request, v *viewer) (*page, error) {
-	list, err := queryOrStale(r.Context(), v.connection, "audit", func(ctx context.Context, cl *client.Client, stale bool) (*pb.ListChangesReply, error) {
+	query := func(ctx context.Context, cl *client.Client, stale bool) (*pb.ListChangesReply, error) {
 		return cl.Admin().ListChanges(ctx, &pb.ListChangesRequest{Last: true, Limit: eventsShown, Stale: stale})
-	})
+	}
+	list, err := queryOrStale(r.Context(), v.connection, "audit", query)
 	if err != nil {
 		return nil, err
 	}

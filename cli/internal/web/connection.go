@@ -95,7 +95,12 @@ func cachedQuery[T any](ctx context.Context, a *connection, name string, from fu
 }
 
 // queryOrStale is cachedQuery with a fallback: if there is no leader, any node may answer from its own state.
-func queryOrStale[T any](ctx context.Context, a *connection, name string, from func(ctx context.Context, cl *client.Client, stale bool) (T, error)) (T, error) {
+func queryOrStale[T any](
+	ctx context.Context,
+	a *connection,
+	name string,
+	from func(ctx context.Context, cl *client.Client, stale bool) (T, error),
+) (T, error) {
 	if !a.leaderless.Load() || hasLeader(a.nodeStatuses(ctx)) {
 		a.leaderless.Store(false)
 		value, err := cachedQuery(ctx, a, name, func(ctx context.Context, cl *client.Client) (T, error) { return from(ctx, cl, false) })

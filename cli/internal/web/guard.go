@@ -18,7 +18,8 @@ const (
 
 // contentSecurityPolicy lets a page load only this site's files and submit forms only to this site. It
 // forbids inline scripts, and scripts cannot create elements from HTML strings.
-const contentSecurityPolicy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; form-action 'self'; " +
+const contentSecurityPolicy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; " +
+	"form-action 'self'; " +
 	"base-uri 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'; trusted-types 'none'"
 
 // guardRequests is the outermost handler. It sets the security headers, and rejects cross-origin requests and
@@ -38,7 +39,8 @@ func (s *Server) guardRequests(next http.Handler) http.Handler {
 		h.Set("Cache-Control", "no-store")
 		switch {
 		case !s.isValidHost(r):
-			http.Error(w, "weir: this page is not served under the name "+sanitizeHost(r.Host)+"; use "+s.hostAdvice(), http.StatusMisdirectedRequest)
+			refusal := "weir: this page is not served under the name " + sanitizeHost(r.Host) + "; use " + s.hostAdvice()
+			http.Error(w, refusal, http.StatusMisdirectedRequest)
 		case cross.Check(r) != nil || !s.isSameOrigin(r):
 			http.Error(w, "weir: the request was refused because it came from another site", http.StatusForbidden)
 		case s.root != "" && r.URL.Path == s.root:

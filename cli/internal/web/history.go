@@ -68,9 +68,10 @@ func (s *Server) readHistory(ctx context.Context, v *viewer, q jobsQuery, curren
 	req.Limit = historyLength
 	ctx, cancel := context.WithTimeout(ctx, historyTimeout)
 	defer cancel()
-	list, err := queryOrStale(ctx, v.connection, "history "+q.path(), func(ctx context.Context, cl *client.Client, stale bool) (*pb.ListJobsReply, error) {
+	query := func(ctx context.Context, cl *client.Client, stale bool) (*pb.ListJobsReply, error) {
 		return q.findJobs(ctx, cl, req, stale)
-	})
+	}
+	list, err := queryOrStale(ctx, v.connection, "history "+q.path(), query)
 	if err != nil || len(list.Jobs) == 0 {
 		return nil
 	}

@@ -105,9 +105,10 @@ func (s *Server) jobPage(r *http.Request, v *viewer) (*page, error) {
 	}
 	d.Preview = s.previewArtifacts(r.Context(), v.connection, j)
 	d.Shell = jobspec.OfferShell(j, time.Now(), func() (*pb.Pool, error) {
-		return queryOrStale(r.Context(), v.connection, "settings of pool "+j.Pool, func(ctx context.Context, cl *client.Client, stale bool) (*pb.Pool, error) {
+		query := func(ctx context.Context, cl *client.Client, stale bool) (*pb.Pool, error) {
 			return cl.Admin().GetPool(ctx, &pb.GetPoolRequest{Name: j.Pool, Stale: stale})
-		})
+		}
+		return queryOrStale(r.Context(), v.connection, "settings of pool "+j.Pool, query)
 	})
 	waits := j.State == pb.JobState_JOB_STATE_QUEUED || j.State == pb.JobState_JOB_STATE_BACKOFF
 	if waits && v.leaderless.Load() {
@@ -153,7 +154,14 @@ func (s *Server) jobPage(r *http.Request, v *viewer) (*page, error) {
 			return nil, err
 		}
 	}
-	return &page{view: "job", Title: fmt.Sprintf("Job %d %s", j.Id, ui.State(j)), Command: command, RefreshMs: live, FullWindow: true, Data: d}, nil
+	return &page{
+		view:       "job",
+		Title:      fmt.Sprintf("Job %d %s", j.Id, ui.State(j)),
+		Command:    command,
+		RefreshMs:  live,
+		FullWindow: true,
+		Data:       d,
+	}, nil
 }
 
 func (d *jobData) explainWait(ctx context.Context, a *connection) error {

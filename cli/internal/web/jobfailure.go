@@ -56,14 +56,15 @@ func (s *Server) readReports(ctx context.Context, v *viewer, j *pb.Job) *failure
 	}
 	ctx, cancel := context.WithTimeout(ctx, previewTimeout)
 	defer cancel()
-	report, err := cachedQuery(ctx, v.connection, fmt.Sprint("reports ", j.Id), func(ctx context.Context, cl *client.Client) (*failure.Report, error) {
+	query := func(ctx context.Context, cl *client.Client) (*failure.Report, error) {
 		reader, _, release, err := openArtifacts(ctx, cl, j.Id, s.listBudget)
 		if err != nil {
 			return nil, err
 		}
 		defer release()
 		return failure.ReadReports(ctx, reader)
-	})
+	}
+	report, err := cachedQuery(ctx, v.connection, fmt.Sprint("reports ", j.Id), query)
 	switch code, _ := classifyError(err); {
 	case errors.Is(err, context.DeadlineExceeded):
 		return &failure.Report{Problem: fmt.Sprintf("reading them takes too long for this page; weir job show %d waits longer", j.Id)}

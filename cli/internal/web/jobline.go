@@ -28,8 +28,16 @@ type jobLine struct {
 
 func newJobLine(p *page, j *pb.Job) jobLine {
 	l := jobLine{
-		Root: p.Root, ID: j.Id, Title: ui.JobTitle(j), Named: j.GetAbout().GetName() != "", Repo: j.GetSummary().GetRepository(),
-		Ref: j.GetAbout().GetRef(), ShortCommit: ui.ShortCommit(j), Hint: j.CacheHint, RerunOf: j.GetAbout().GetRerunOf(), SharedBy: sharingClient(j),
+		Root:        p.Root,
+		ID:          j.Id,
+		Title:       ui.JobTitle(j),
+		Named:       j.GetAbout().GetName() != "",
+		Repo:        j.GetSummary().GetRepository(),
+		Ref:         j.GetAbout().GetRef(),
+		ShortCommit: ui.ShortCommit(j),
+		Hint:        j.CacheHint,
+		RerunOf:     j.GetAbout().GetRerunOf(),
+		SharedBy:    sharingClient(j),
 	}
 	if l.SharedBy != "" || !p.Viewer.OwnJobsOnly() {
 		l.Owner = j.Client

@@ -186,7 +186,8 @@ func (s *Server) serveRawLog(w http.ResponseWriter, r *http.Request, v *viewer) 
 	}
 	out := http.NewResponseController(w)
 	begun := false
-	err = v.client.Tail(r.Context(), &pb.ReadLogRequest{Job: j.Id, Attempt: a.Number, Follow: r.FormValue("follow") != ""}, func(d *pb.LogData) error {
+	request := &pb.ReadLogRequest{Job: j.Id, Attempt: a.Number, Follow: r.FormValue("follow") != ""}
+	err = v.client.Tail(r.Context(), request, func(d *pb.LogData) error {
 		begun = begun || len(d.Data) > 0
 		if err := out.SetWriteDeadline(time.Now().Add(writeTimeout)); err != nil {
 			return err

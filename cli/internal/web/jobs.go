@@ -81,11 +81,12 @@ func (s *Server) jobsPage(r *http.Request, v *viewer) (*page, error) {
 	var list *pb.ListJobsReply
 	req, err := q.listRequest()
 	if err == nil {
-		list, err = queryOrStale(r.Context(), v.connection, q.path(), func(ctx context.Context, cl *client.Client, stale bool) (*pb.ListJobsReply, error) {
+		query := func(ctx context.Context, cl *client.Client, stale bool) (*pb.ListJobsReply, error) {
 			list, err := q.findJobs(ctx, cl, req, stale)
 			joblookup.AddProjects(ctx, cl.Jobs(), list.GetJobs())
 			return list, err
-		})
+		}
+		list, err = queryOrStale(r.Context(), v.connection, q.path(), query)
 	}
 	if code, _ := classifyError(err); code == http.StatusBadRequest && wantsPage(r) { // keep the form, so that it can be corrected
 		data.Err = v.describeError(err)
@@ -129,8 +130,18 @@ func jobToOpen(ctx context.Context, v *viewer, in url.Values) uint64 {
 func parseJobsQuery(in url.Values) jobsQuery {
 	get := func(name string) string { return strings.TrimSpace(in.Get(name)) }
 	q := jobsQuery{
-		Search: cmp.Or(get("search"), get("q"), get("id")), Pool: get("pool"), Client: get("client"), State: get("state"), Name: get("name"), Ref: get("ref"),
-		Hint: get("cache-hint"), Repo: get("repo"), Commit: get("commit"), Worker: get("worker"), Since: get("since"), Unrunnable: get("unrunnable") != "",
+		Search:     cmp.Or(get("search"), get("q"), get("id")),
+		Pool:       get("pool"),
+		Client:     get("client"),
+		State:      get("state"),
+		Name:       get("name"),
+		Ref:        get("ref"),
+		Hint:       get("cache-hint"),
+		Repo:       get("repo"),
+		Commit:     get("commit"),
+		Worker:     get("worker"),
+		Since:      get("since"),
+		Unrunnable: get("unrunnable") != "",
 	}
 	q.Before, _ = strconv.ParseUint(get("before"), 10, 64) // 0: the newest
 	return q
@@ -226,8 +237,19 @@ func (q jobsQuery) flagPairs() [][2]string {
 		before = strconv.FormatUint(q.Before, 10)
 	}
 	return [][2]string{
-		{"pool", q.Pool}, {"client", q.Client}, {"state", q.State}, {"cache-hint", q.Hint}, {"repo", q.Repo}, {"commit", q.Commit},
-		{"name", q.Name}, {"ref", q.Ref}, {"worker", q.Worker}, {"since", q.Since}, {"unrunnable", unrunnable}, {"before", before}, {"search", q.Search},
+		{"pool", q.Pool},
+		{"client", q.Client},
+		{"state", q.State},
+		{"cache-hint", q.Hint},
+		{"repo", q.Repo},
+		{"commit", q.Commit},
+		{"name", q.Name},
+		{"ref", q.Ref},
+		{"worker", q.Worker},
+		{"since", q.Since},
+		{"unrunnable", unrunnable},
+		{"before", before},
+		{"search", q.Search},
 	}
 }
 

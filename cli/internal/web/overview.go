@@ -96,7 +96,12 @@ func readOverview(ctx context.Context, cl *client.Client, stale bool) (*overview
 	})
 	g.Go(func() error {
 		r, err := findJobs(asking, cl, &pb.ListJobsRequest{
-			Limit: jobsShown, States: stateFilters["settled"], LastFinished: true, MaxAgeMs: time.Hour.Milliseconds() * 24, WithShared: true, Stale: stale,
+			Limit:        jobsShown,
+			States:       stateFilters["settled"],
+			LastFinished: true,
+			MaxAgeMs:     time.Hour.Milliseconds() * 24,
+			WithShared:   true,
+			Stale:        stale,
 		})
 		d.Recent = r.GetJobs()
 		joblookup.AddProjects(asking, cl.Jobs(), d.Recent)

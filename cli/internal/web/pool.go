@@ -40,7 +40,7 @@ func (s *Server) poolPage(r *http.Request, v *viewer) (*page, error) {
 	if v.JobsOnly {
 		return nil, &redirectError{poolPath(v, name)}
 	}
-	data, err := queryOrStale(r.Context(), v.connection, "pool "+name, func(ctx context.Context, cl *client.Client, stale bool) (*poolData, error) {
+	query := func(ctx context.Context, cl *client.Client, stale bool) (*poolData, error) {
 		if stale || v.OwnJobsOnly() {
 			return readPoolJobs(ctx, cl, name, stale)
 		}
@@ -51,8 +51,15 @@ func (s *Server) poolPage(r *http.Request, v *viewer) (*page, error) {
 		d := &poolData{PoolView: view, Waiting: rowsOfViews(name, view.Queue), More: view.Pool.Queued > int64(len(view.Queue))}
 		describeRows(ctx, cl, d.Waiting)
 		return d, nil
-	})
-	return &page{view: "pool", Title: "Pool " + name, Command: ui.CommandLine([]string{"weir", "pool", "show", name}), RefreshMs: 2000, Data: data}, err
+	}
+	data, err := queryOrStale(r.Context(), v.connection, "pool "+name, query)
+	return &page{
+		view:      "pool",
+		Title:     "Pool " + name,
+		Command:   ui.CommandLine([]string{"weir", "pool", "show", name}),
+		RefreshMs: 2000,
+		Data:      data,
+	}, err
 }
 
 // readPoolJobs reads a pool and its jobs without using the pool's queue. Reading the queue needs a

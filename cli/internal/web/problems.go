@@ -74,7 +74,8 @@ func (d *overviewData) addPoolProblems(ctx context.Context, cl *client.Client, p
 		var rows []jobRow
 		if listed < maxStuckShown {
 			var err error
-			if rows, _, err = listRows(ctx, cl, &pb.ListJobsRequest{Pool: p.Name, Unrunnable: true, Limit: uint32(maxStuckShown - listed)}); err != nil {
+			request := &pb.ListJobsRequest{Pool: p.Name, Unrunnable: true, Limit: uint32(maxStuckShown - listed)}
+			if rows, _, err = listRows(ctx, cl, request); err != nil {
 				return err
 			}
 			listed += len(rows)
@@ -88,7 +89,8 @@ func (d *overviewData) addPoolProblems(ctx context.Context, cl *client.Client, p
 // counts the rest.
 func (d *overviewData) addStuckJobs(p *pb.Pool, rows []jobRow) {
 	for _, row := range rows {
-		d.addProblem(fmt.Sprint("/job/", row.Job), "job %d (%s) cannot start%s", row.Job, ui.Clip(ui.JobTitle(row.Details), 40), reasonSuffix(row.Why))
+		d.addProblem(fmt.Sprint("/job/", row.Job), "job %d (%s) cannot start%s", row.Job,
+			ui.Clip(ui.JobTitle(row.Details), 40), reasonSuffix(row.Why))
 	}
 	rest := int(p.Unrunnable) - len(rows)
 	if rest <= 0 {

@@ -54,9 +54,15 @@ func (s *Server) reportPage(r *http.Request, v *viewer) (*page, error) {
 		return nil, err
 	}
 	key := fmt.Sprintf("report %q %v %d", pool, age, offset)
-	report, err := queryOrStale(r.Context(), v.connection, key, func(ctx context.Context, cl *client.Client, stale bool) (poolreport.Report, error) {
-		return poolreport.Read(ctx, cl.Jobs(), &pb.ReportPoolRequest{Pool: pool, MaxAgeMs: age.Milliseconds(), UtcOffsetMinutes: offset, Stale: stale})
-	})
+	query := func(ctx context.Context, cl *client.Client, stale bool) (poolreport.Report, error) {
+		return poolreport.Read(ctx, cl.Jobs(), &pb.ReportPoolRequest{
+			Pool:             pool,
+			MaxAgeMs:         age.Milliseconds(),
+			UtcOffsetMinutes: offset,
+			Stale:            stale,
+		})
+	}
+	report, err := queryOrStale(r.Context(), v.connection, key, query)
 	if err != nil {
 		return nil, err
 	}

@@ -61,7 +61,13 @@ func drawSlotChart(hours []poolreport.Hour, by string, slots int64) barChart {
 		top = max(top, h.GetPeakSlots())
 	}
 	top += top % 2
-	c := barChart{Title: "Slots in use, " + by, Front: "mean", Back: "peak", Top: strconv.FormatInt(top, 10), Half: strconv.FormatInt(top/2, 10)}
+	c := barChart{
+		Title: "Slots in use, " + by,
+		Front: "mean",
+		Back:  "peak",
+		Top:   strconv.FormatInt(top, 10),
+		Half:  strconv.FormatInt(top/2, 10),
+	}
 	if slots > 0 {
 		c.Line = "the pool's slots now"
 		c.LineY = percent(1 - float64(slots)/float64(top))

@@ -74,7 +74,8 @@ func parseViews() (views, error) {
 		if name == "layout" || name == "parts" {
 			continue
 		}
-		t, err := template.New("layout.html").Funcs(templateFuncs).ParseFS(files, "pages/layout.html", "pages/parts.html", path.Join("pages", f.Name()))
+		t, err := template.New("layout.html").Funcs(templateFuncs).ParseFS(files, "pages/layout.html",
+			"pages/parts.html", path.Join("pages", f.Name()))
 		if err != nil {
 			return nil, fmt.Errorf("page %s: %w", name, err)
 		}

@@ -80,7 +80,12 @@ type Server struct {
 
 // New returns a server. The caller must Close it.
 func New(o Options) (*Server, error) {
-	s := &Server{options: o, logs: logview.New(logMemory), listBudget: newMemoryBudget(listMemory), downloadBudget: newMemoryBudget(downloadMemory)}
+	s := &Server{
+		options:        o,
+		logs:           logview.New(logMemory),
+		listBudget:     newMemoryBudget(listMemory),
+		downloadBudget: newMemoryBudget(downloadMemory),
+	}
 	if o.BaseURL != "" {
 		u, err := url.Parse(o.BaseURL)
 		if err != nil || !isPlainWebURL(u) {
@@ -144,9 +149,15 @@ func (s *Server) Handler() http.Handler {
 		mux.Handle(pattern, s.pageHandler(show))
 	}
 	for pattern, serve := range map[string]serveFunc{
-		"GET /job/{id}/log": s.serveRawLog, "GET /job/{id}/lines": s.serveLogLines, "GET /job/{id}/follow": s.followLog, "GET /job/{id}/find": s.findInLog,
-		"GET /job/{id}/badge.svg": s.serveJobBadge, "GET /hint/{hint...}": s.serveHint,
-		"GET /job/{id}/output": s.serveRawOutput, "GET /job/{id}/artifact": s.serveArtifact, "GET /job/{id}/artifacts.tar": s.serveArtifactArchive,
+		"GET /job/{id}/log":           s.serveRawLog,
+		"GET /job/{id}/lines":         s.serveLogLines,
+		"GET /job/{id}/follow":        s.followLog,
+		"GET /job/{id}/find":          s.findInLog,
+		"GET /job/{id}/badge.svg":     s.serveJobBadge,
+		"GET /hint/{hint...}":         s.serveHint,
+		"GET /job/{id}/output":        s.serveRawOutput,
+		"GET /job/{id}/artifact":      s.serveArtifact,
+		"GET /job/{id}/artifacts.tar": s.serveArtifactArchive,
 	} {
 		mux.Handle(pattern, s.viewerHandler(serve))
 	}
@@ -229,7 +240,10 @@ func (s *Server) renderError(w http.ResponseWriter, r *http.Request, v *viewer, 
 		// the viewer's capability was revoked
 		s.sessions.endSession(w, v)
 		if wantsPage(r) {
-			s.showSignIn(w, r, code, signInData{Next: returnPath(r), Error: "You were signed out, because the cluster no longer accepts your capability."})
+			s.showSignIn(w, r, code, signInData{
+				Next:  returnPath(r),
+				Error: "You were signed out, because the cluster no longer accepts your capability.",
+			})
 			return
 		}
 	}

@@ -56,9 +56,10 @@ func formatLabels(w *pb.Worker) string {
 }
 
 func (s *Server) workersPage(r *http.Request, v *viewer) (*page, error) {
-	list, err := queryOrStale(r.Context(), v.connection, "workers", func(ctx context.Context, cl *client.Client, stale bool) (*pb.ListWorkersReply, error) {
+	query := func(ctx context.Context, cl *client.Client, stale bool) (*pb.ListWorkersReply, error) {
 		return cl.Admin().ListWorkers(ctx, &pb.ListWorkersRequest{Stale: stale})
-	})
+	}
+	list, err := queryOrStale(r.Context(), v.connection, "workers", query)
 	if err != nil {
 		return nil, err
 	}
@@ -91,9 +92,10 @@ func (s *Server) workerPage(r *http.Request, v *viewer) (*page, error) {
 	if v.JobsOnly || v.OwnJobsOnly() {
 		return nil, &redirectError{workerPath(v, pool, name)}
 	}
-	d, err := cachedQuery(r.Context(), v.connection, "worker "+pool+"/"+name, func(ctx context.Context, cl *client.Client) (*workerData, error) {
+	query := func(ctx context.Context, cl *client.Client) (*workerData, error) {
 		return readWorker(ctx, cl, pool, name)
-	})
+	}
+	d, err := cachedQuery(r.Context(), v.connection, "worker "+pool+"/"+name, query)
 	return &page{
 		view:      "worker",
 		Title:     "Worker " + name,

@@ -78,7 +78,8 @@ func (s Service) Install(out io.Writer) error {
 	}
 	time.Sleep(startupTime)
 	if status, err := service.Query(); err == nil && status.State == svc.Stopped {
-		return errors.Join(cmdenv.UsageError("the worker has stopped, so the service %s was removed again: read %s", s.Name, log), service.Delete())
+		return errors.Join(cmdenv.UsageError("the worker has stopped, so the service %s was removed again: read %s",
+			s.Name, log), service.Delete())
 	}
 	fmt.Fprintf(out, "Started the service %s, as %s.\nIts log is %s\n", s.Name, account, log)
 	return nil
@@ -135,7 +136,8 @@ func (s Service) readConfig() (dirs, files []string, err error) {
 	for _, dir := range dirs {
 		entries, _ := os.ReadDir(dir) // the directory may not exist yet
 		if _, err := os.Stat(filepath.Join(dir, owndir.Mark)); err != nil && len(entries) > 0 {
-			return nil, nil, fmt.Errorf("%s contains files that weir did not make, and the service needs it for itself: choose a new or empty directory", dir)
+			return nil, nil, fmt.Errorf("%s contains files that weir did not make, and the service needs it for itself: "+
+				"choose a new or empty directory", dir)
 		}
 	}
 	return dirs, files, nil

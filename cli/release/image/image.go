@@ -66,7 +66,8 @@ func buildImage(r Release, arch, program string) (v1.Image, error) {
 		return nil, err
 	}
 	open := func() (io.ReadCloser, error) { return io.NopCloser(bytes.NewReader(files)), nil }
-	layer, err := tarball.LayerFromOpener(open, tarball.WithMediaType(types.OCILayer), tarball.WithCompressionLevel(9), tarball.WithCompressedCaching)
+	layer, err := tarball.LayerFromOpener(open, tarball.WithMediaType(types.OCILayer),
+		tarball.WithCompressionLevel(9), tarball.WithCompressedCaching)
 	if err != nil {
 		return nil, err
 	}
@@ -78,7 +79,10 @@ func buildImage(r Release, arch, program string) (v1.Image, error) {
 	if err != nil {
 		return nil, err
 	}
-	return mutate.Append(image, mutate.Addendum{Layer: layer, History: v1.History{Created: v1.Time{Time: r.Created.UTC()}, CreatedBy: "make release"}})
+	return mutate.Append(image, mutate.Addendum{
+		Layer:   layer,
+		History: v1.History{Created: v1.Time{Time: r.Created.UTC()}, CreatedBy: "make release"},
+	})
 }
 
 func (r Release) imageConfig() v1.Config {

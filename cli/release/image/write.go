@@ -106,7 +106,13 @@ func tarDirectory(file, dir string) (err error) {
 		if err != nil {
 			return err
 		}
-		header := &tar.Header{Typeflag: tar.TypeReg, Name: strings.TrimPrefix(path, dir+"/"), Mode: 0o644, Size: info.Size(), Format: tar.FormatUSTAR}
+		header := &tar.Header{
+			Typeflag: tar.TypeReg,
+			Name:     strings.TrimPrefix(path, dir+"/"),
+			Mode:     0o644,
+			Size:     info.Size(),
+			Format:   tar.FormatUSTAR,
+		}
 		if e.IsDir() {
 			header.Typeflag = tar.TypeDir
 			header.Name += "/"

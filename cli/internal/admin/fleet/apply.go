@@ -73,7 +73,8 @@ func ApplyFile(ctx context.Context, e *cmdenv.Env, file string, o ApplyOptions) 
 			return applyBackups(ctx, e, o.Worker.Capability)
 		}
 		if kind != "worker" {
-			return cmdenv.UsageError("%s is a capability of kind %q, which does not belong on a worker: delete it here, and use worker.cap", file, kind)
+			return cmdenv.UsageError("%s is a capability of kind %q, which does not belong on a worker: "+
+				"delete it here, and use worker.cap", file, kind)
 		}
 		check := func(m setup.Machine) error { return checkWorkerMachine(ctx, m, o.Worker, true) }
 		if err := installMissingProgram(ctx, e, setup.WorkerService, check); err != nil {
@@ -149,7 +150,8 @@ func applyBackups(ctx context.Context, e *cmdenv.Env, c capability.Capability) e
 		return cmdenv.UsageError("%w", err)
 	}
 	if !setup.NodeService.IsRunning(ctx) {
-		return cmdenv.UsageError("a backup capability is for a node, but %s does not run here: apply the node's file first", setup.NodeService.Unit)
+		return cmdenv.UsageError("a backup capability is for a node, but %s does not run here: apply the node's file first",
+			setup.NodeService.Unit)
 	}
 	if _, err := (capfile.RefreshOptions{}).ListMembers(ctx, e, c); err != nil {
 		return fmt.Errorf("try the backup capability: %w", err)
@@ -202,7 +204,8 @@ func applyWorker(ctx context.Context, e *cmdenv.Env, o ApplyOptions) error {
 		if unreached != nil {
 			e.PrintStatus("warning: %v", unreached)
 		}
-		fmt.Fprintf(e.Stdout, "The worker runs as the service %s. It takes jobs of pool %s once\n`weir setup finish` has run.\n", service.Unit, pool)
+		fmt.Fprintf(e.Stdout, "The worker runs as the service %s. It takes jobs of pool %s once\n`weir setup finish` has run.\n",
+			service.Unit, pool)
 		return nil
 	case unreached != nil && !wasRunning:
 		return cmdenv.WithExitCode(cmdenv.ExitUnreachable, unreached)
@@ -263,7 +266,8 @@ func installWorker(ctx context.Context, e *cmdenv.Env, m setup.Machine, w setup.
 	if why := report.Missing[jobkind.PrivateNetwork]; why != "" {
 		e.PrintStatus("warning: the worker takes no jobs with --network private or --service: %s, and restart weir-worker", why)
 	} else if program, err := exec.LookPath("slirp4netns"); err == nil && setup.WorkerService.PredatesFile(ctx, program) {
-		e.PrintStatus("slirp4netns is newer than the running worker: if it takes no jobs with --network private or --service, restart weir-worker")
+		e.PrintStatus("slirp4netns is newer than the running worker: " +
+			"if it takes no jobs with --network private or --service, restart weir-worker")
 	}
 	if err := setup.WorkerService.CheckStopIsHarmless(ctx); err != nil {
 		e.PrintStatus("warning: weir-worker: %v", err)

@@ -102,7 +102,8 @@ func installProxy(ctx context.Context, e *cmdenv.Env, m setup.Machine, w setup.W
 		return w.Settings, nil
 	}
 	if m.IsWorker() || len(proxy.Variables) == 0 {
-		e.PrintStatus("warning: %s names a proxy, which git, registries and jobs do not use. If they need it, add `Environment=https_proxy=URL` with "+
+		e.PrintStatus("warning: %s names a proxy, which git, registries and jobs do not use. "+
+			"If they need it, add `Environment=https_proxy=URL` with "+
 			"`systemctl edit weir-worker`, set `pass-env: [https_proxy]` in %s, and restart weir-worker", proxy.Source, setup.WorkerConfigPath)
 	}
 	if m.IsWorker() {
@@ -116,7 +117,8 @@ func installProxy(ctx context.Context, e *cmdenv.Env, m setup.Machine, w setup.W
 	case len(proxy.Variables) == 0 && !isForCluster:
 		return w.Settings, nil
 	case proxy.HasPassword():
-		e.PrintStatus("the worker uses the proxy in %s for git and registries. Jobs do not get it, because it has a password: see pass-env", proxy.Source)
+		e.PrintStatus("the worker uses the proxy in %s for git and registries. "+
+			"Jobs do not get it, because it has a password: see pass-env", proxy.Source)
 	case len(proxy.Variables) > 0:
 		e.PrintStatus("the worker and its jobs use the proxy in %s", proxy.Source)
 	}

@@ -279,7 +279,8 @@ func (r *reclaimer) requestSnapshots() error {
 		}
 	}
 	if agents == 0 || stored < agents {
-		r.PrintWrapped("warning: the newest backup may still let the thief in. Save another now: `weir snapshot save new.snap --connect %s`", r.dir.adminFile())
+		r.PrintWrapped("warning: the newest backup may still let the thief in. "+
+			"Save another now: `weir snapshot save new.snap --connect %s`", r.dir.adminFile())
 	}
 	return nil
 }

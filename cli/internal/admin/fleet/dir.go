@@ -128,7 +128,8 @@ type openedCluster struct {
 func openCluster(ctx context.Context, e *cmdenv.Env, dirFlag string, retryFor time.Duration) (_ *openedCluster, err error) {
 	c := &openedCluster{dir: findClusterDir(dirFlag)}
 	if _, err := os.Stat(c.dir.planFile()); errors.Is(err, fs.ErrNotExist) {
-		return nil, cmdenv.UsageError("there is no cluster in %s: run this command in or beside the directory that weir setup wrote, or name it with --dir\n"+
+		return nil, cmdenv.UsageError("there is no cluster in %s: "+
+			"run this command in or beside the directory that weir setup wrote, or name it with --dir\n"+
 			"If that directory is lost, `weir setup reclaim` makes a new one", c.dir)
 	}
 	if c.unlock, err = c.dir.lockDir(ctx); err != nil {

@@ -53,7 +53,8 @@ type finisher struct {
 func FinishCluster(ctx context.Context, e *cmdenv.Env, o FinishOptions) (err error) {
 	f := finisher{Env: e, dir: findClusterDir(o.Dir), client: o.Client, wait: o.Wait, buildWait: max(o.Wait, time.Minute)}
 	if f.plan, err = f.dir.readPlan(); errors.Is(err, fs.ErrNotExist) {
-		return cmdenv.UsageError("there is no plan in %s: run this command where you ran `weir setup plan`, or name the directory with --dir", o.Dir)
+		return cmdenv.UsageError("there is no plan in %s: run this command where you ran `weir setup plan`, "+
+			"or name the directory with --dir", o.Dir)
 	}
 	if err = cmp.Or(err, fsm.ValidateName("client", o.Client)); err != nil {
 		return cmdenv.UsageError("%w", err)
@@ -73,7 +74,13 @@ func FinishCluster(ctx context.Context, e *cmdenv.Env, o FinishOptions) (err err
 		return err
 	}
 	defer admin.Close()
-	for _, step := range []func(context.Context, *client.Client) error{f.createPool, f.createClient, f.createBackupCapability, f.awaitWorker, f.runTestBuild} {
+	for _, step := range []func(context.Context, *client.Client) error{
+		f.createPool,
+		f.createClient,
+		f.createBackupCapability,
+		f.awaitWorker,
+		f.runTestBuild,
+	} {
 		if err := step(ctx, admin); err != nil {
 			return err
 		}
@@ -336,7 +343,8 @@ func (f finisher) createClient(ctx context.Context, admin *client.Client) error 
 		return made, err
 	}, pins)
 	if err == nil && f.isRepeat {
-		f.PrintStatus("created client %s, because %s was missing. If you had removed that client, remove it again and keep the file", f.client, f.clientFile())
+		f.PrintStatus("created client %s, because %s was missing. If you had removed that client, remove it again and keep the file",
+			f.client, f.clientFile())
 	}
 	return err
 }
@@ -379,7 +387,10 @@ func (f finisher) submitTestBuild(ctx context.Context, waitLimit time.Duration) 
 	ctx, cancel := context.WithTimeoutCause(ctx, waitLimit+f.buildWait,
 		fmt.Errorf("it did not end within %v: `weir pool show %s` says why", f.buildWait, f.pool))
 	defer cancel()
-	spec := &pb.JobSpec{Kind: &pb.JobSpec_Command{Command: &pb.CommandJob{Argv: []string{"sh", "-c", testBuildScript}}}, WaitLimitMs: waitLimit.Milliseconds()}
+	spec := &pb.JobSpec{
+		Kind:        &pb.JobSpec_Command{Command: &pb.CommandJob{Argv: []string{"sh", "-c", testBuildScript}}},
+		WaitLimitMs: waitLimit.Milliseconds(),
+	}
 	var log testBuildLog
 	job, err := client.NewBuilds(cl, client.BuildsOptions{RetryFor: f.wait}).Run(ctx, &pb.SubmitRequest{Pool: f.pool, Spec: spec}, &log)
 	if err != nil {

@@ -294,8 +294,17 @@ func (in *installer) setUpMachines(ctx context.Context) error {
 	}); err != nil {
 		return withRepeatAdvice(err)
 	}
-	f := finisher{Env: in.Env, dir: in.dir, plan: in.plan, pool: in.Pool, client: DefaultClient, wait: in.Wait, buildWait: in.Wait, again: "the command",
-		isRepeat: hasFile(in.dir.adminFile())}
+	f := finisher{
+		Env:       in.Env,
+		dir:       in.dir,
+		plan:      in.plan,
+		pool:      in.Pool,
+		client:    DefaultClient,
+		wait:      in.Wait,
+		buildWait: in.Wait,
+		again:     "the command",
+		isRepeat:  hasFile(in.dir.adminFile()),
+	}
 	if err := in.startNodes(ctx, f, files); err != nil {
 		return err
 	}

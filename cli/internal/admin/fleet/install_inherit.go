@@ -43,7 +43,8 @@ func (in *installer) learnFromOthers(ctx context.Context, machines []*sshMachine
 	switch {
 	case slices.ContainsFunc(machines, in.isNodeWithoutRecord):
 		in.inherited.node, _ = in.readSettingsFromPeer(ctx, setup.NodeConfig, isRunningNode)
-	case !hasLearned && len(in.Packages)+len(in.plan.Packages) == 0 && slices.ContainsFunc(machines, func(m *sshMachine) bool { return m.remote.NeedsProgram() }):
+	case !hasLearned && len(in.Packages)+len(in.plan.Packages) == 0 &&
+		slices.ContainsFunc(machines, func(m *sshMachine) bool { return m.remote.NeedsProgram() }):
 		in.readSettingsFromPeer(ctx, "", isRunningNode)
 	}
 }
@@ -84,7 +85,11 @@ func rankSettingsSource(h setup.Host) int {
 
 // readSettingsFromPeer reads the configuration file named config from the first host that satisfies isSettingsSource
 // and accepts the login. If config is empty, it only checks whether the host has weir's package.
-func (in *installer) readSettingsFromPeer(ctx context.Context, config string, isSettingsSource func(setup.Host) bool) (_ setup.Inheritance, ok bool) {
+func (in *installer) readSettingsFromPeer(
+	ctx context.Context,
+	config string,
+	isSettingsSource func(setup.Host) bool,
+) (_ setup.Inheritance, ok bool) {
 	var failure error
 	for _, login := range in.listSourceLogins(isSettingsSource) {
 		m := &sshMachine{Destination: sshshell.Destination{Text: login}}
@@ -95,13 +100,15 @@ func (in *installer) readSettingsFromPeer(ctx context.Context, config string, is
 			continue
 		}
 		if len(found.Skipped) > 0 {
-			in.PrintStatus("warning: the new machines do not get these settings of %s, which may not suit them: %s. If they do, add them to /etc/weir/%s there",
+			in.PrintStatus("warning: the new machines do not get these settings of %s, which may not suit them: %s. "+
+				"If they do, add them to /etc/weir/%s there",
 				ui.Clean(login), ui.Clean(strings.Join(found.Skipped, ", ")), config)
 		}
 		return found, true
 	}
 	if failure != nil {
-		in.PrintStatus("warning: %v\n  So the new machines get weir's usual settings: compare their files in /etc/weir with those of the others", failure)
+		in.PrintStatus("warning: %v\n  So the new machines get weir's usual settings: "+
+			"compare their files in /etc/weir with those of the others", failure)
 	}
 	return setup.Inheritance{}, false
 }
@@ -186,7 +193,8 @@ func (in *installer) checkNewNodeLevel(m *sshMachine, readLevel func() (uint32, 
 	if err != nil || level >= in.agreedLevel {
 		return err
 	}
-	return fmt.Errorf("weir %s cannot be a node here: it knows only feature level %d, and the cluster uses %d\nGive --package with the nodes' release, %s",
+	return fmt.Errorf("weir %s cannot be a node here: it knows only feature level %d, and the cluster uses %d\n"+
+		"Give --package with the nodes' release, %s",
 		m.version, level, in.agreedLevel, strings.Join(in.nodeVersions, " or "))
 }
 
@@ -197,7 +205,8 @@ func (in *installer) describeOlderPackage() string {
 		isNotNewer := func(running string) bool { return !setup.IsOlderRelease(m.version, running) }
 		getsOtherVersion := len(in.Packages) > 0 && m.hasOtherVersion && m.remote.WillInstall()
 		if getsOtherVersion && !slices.ContainsFunc(in.nodeVersions, isNotNewer) {
-			return ui.Clean(fmt.Sprintf("The package has weir %s, which is older than the nodes' %s.", m.version, strings.Join(in.nodeVersions, " and ")))
+			return ui.Clean(fmt.Sprintf("The package has weir %s, which is older than the nodes' %s.",
+				m.version, strings.Join(in.nodeVersions, " and ")))
 		}
 	}
 	return ""
@@ -226,7 +235,8 @@ func (in *installer) preparePackageOrProgram(m *sshMachine) (warning string, err
 		return "", err
 	}
 	return fmt.Sprintf("warning: it gets this program as %s instead of the others' package: %v\n"+
-		"`weir setup upgrade` keeps that up to date. To give later machines the package, add --package once\n", setup.PlainProgram, whyNoPackage), err
+		"`weir setup upgrade` keeps that up to date. "+
+		"To give later machines the package, add --package once\n", setup.PlainProgram, whyNoPackage), err
 }
 
 // prepareRememberedPackage uploads the package that is saved in the cluster directory. It returns
@@ -240,7 +250,8 @@ func (in *installer) prepareRememberedPackage(m *sshMachine, packages []string) 
 	}
 	version, _, err := m.remote.DescribePrepared()
 	if err == nil && len(in.nodeVersions) > 0 && !slices.Contains(in.nodeVersions, version) {
-		return fmt.Errorf("the copy in %s has weir %s, but the nodes run %s", in.dir.joinPath("packages"), version, strings.Join(in.nodeVersions, " and "))
+		return fmt.Errorf("the copy in %s has weir %s, but the nodes run %s",
+			in.dir.joinPath("packages"), version, strings.Join(in.nodeVersions, " and "))
 	}
 	return err
 }

@@ -73,7 +73,8 @@ func (in *installer) learnPools(ctx context.Context, cl *client.Client) {
 	pools, err1 := cl.Admin().ListPools(ctx, &pb.ListPoolsRequest{})
 	workers, err2 := cl.Admin().ListWorkers(ctx, &pb.ListWorkersRequest{})
 	if err := cmp.Or(err1, err2); err != nil {
-		in.PrintStatus("warning: new workers get weir's usual settings, because the cluster does not list its workers: %s", ui.Clean(client.Message(err)))
+		in.PrintStatus("warning: new workers get weir's usual settings, because the cluster does not list its workers: %s",
+			ui.Clean(client.Message(err)))
 	}
 	in.listedPools = pools.GetPools()
 	in.listedWorkers = workers.GetWorkers()

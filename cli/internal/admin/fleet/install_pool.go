@@ -95,7 +95,8 @@ func (in *installer) choosePool(isGiven bool) error {
 		return fmt.Errorf("the cluster of %s began with pool %s: "+
 			"name workers for pool %s with --worker, or a new directory with --dir", in.dir, in.plan.Pool, in.Pool)
 	case !hasFile(in.dir.adminFile()):
-		return fmt.Errorf("the cluster of %s is not finished, so it cannot get pool %s: first run the command with --pool %s", in.dir, in.Pool, in.plan.Pool)
+		return fmt.Errorf("the cluster of %s is not finished, so it cannot get pool %s: first run the command with --pool %s",
+			in.dir, in.Pool, in.plan.Pool)
 	}
 	return fsm.ValidateName("pool", in.Pool)
 }

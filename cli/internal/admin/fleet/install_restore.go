@@ -184,7 +184,8 @@ func (in *installer) checkRestoreMachine(m *sshMachine) error {
 		return nil
 	}
 	if m.remote.HasNodeState && !slices.Contains(r.answering, m.node.Name) {
-		return errors.New("it has a node's data, which may be newer than the snapshot: start weir-server there, and see docs/operate/recover.md. " +
+		return errors.New("it has a node's data, which may be newer than the snapshot: " +
+			"start weir-server there, and see docs/operate/recover.md. " +
 			"To give that data up, move the content of its data directory away")
 	}
 	if m.becomesNode() && m.zone == "" && len(in.listSnapshotZones()) > 0 {
@@ -213,7 +214,12 @@ func (in *installer) listSnapshotZones() (zones []string) {
 }
 
 // startRestoredNodes starts the nodes as a new cluster, and restores the snapshot.
-func (in *installer) startRestoredNodes(ctx context.Context, f finisher, nodes []*sshMachine, start func(*sshMachine) (string, error)) error {
+func (in *installer) startRestoredNodes(
+	ctx context.Context,
+	f finisher,
+	nodes []*sshMachine,
+	start func(*sshMachine) (string, error),
+) error {
 	err := in.runOnMachines(nodes, func(m *sshMachine) (output string, err error) {
 		err = m.remote.AllowBootstrap(in.plan.Addresses())
 		if err == nil {

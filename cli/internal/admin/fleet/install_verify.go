@@ -47,7 +47,8 @@ func (in *installer) testCluster(ctx context.Context, f finisher, admin *client.
 		}
 	}
 	if whyUntested != "" {
-		fmt.Fprintf(in.Stdout, "The machines are set up, and have passed their tests. No test build has\npassed as a client, because %s.\n", whyUntested)
+		fmt.Fprintf(in.Stdout, "The machines are set up, and have passed their tests. No test build has\n"+
+			"passed as a client, because %s.\n", whyUntested)
 		return nil
 	}
 	f.printFirstCommands()

@@ -149,7 +149,8 @@ func (in *installer) checkTakesZone(m *sshMachine) error {
 	if !m.becomesNode() || m.zone == "" || m.remote.TakesZones() {
 		return nil
 	}
-	return fmt.Errorf("weir %s is too old to be set up with a zone: use a later release, or leave out --zone and set `zone` in /etc/weir/%s afterwards",
+	return fmt.Errorf("weir %s is too old to be set up with a zone: "+
+		"use a later release, or leave out --zone and set `zone` in /etc/weir/%s afterwards",
 		m.version, setup.NodeConfig)
 }
 

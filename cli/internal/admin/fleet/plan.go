@@ -127,7 +127,8 @@ func restoreWorkerFile(e *cmdenv.Env, d clusterDir, plan setup.Plan) error {
 		return nil
 	}
 	return e.ReportSuccess(d.createWorkerFile(plan),
-		"warning: %s was missing, and is now a new capability. If a worker has the old one, copy its /etc/weir/worker.cap over the new one", d.workerFile())
+		"warning: %s was missing, and is now a new capability. "+
+			"If a worker has the old one, copy its /etc/weir/worker.cap over the new one", d.workerFile())
 }
 
 const caTerm = 10 * 365 * tlsdir.Day

@@ -58,7 +58,14 @@ func Reclaim(ctx context.Context, e *cmdenv.Env, logins []string, o ReclaimOptio
 	}
 	o.Logins = o.SSHUser.addToAll(o.Logins)
 	cluster := &openedCluster{dir: findClusterDir(o.Dir), network: openSSH(e), unlock: func() {}}
-	r := &reclaimer{maintenance: &maintenance{Env: e, openedCluster: cluster, MaintenanceOptions: o.MaintenanceOptions, loginResults: map[string]loginResult{}}}
+	r := &reclaimer{
+		maintenance: &maintenance{
+			Env:                e,
+			openedCluster:      cluster,
+			MaintenanceOptions: o.MaintenanceOptions,
+			loginResults:       map[string]loginResult{},
+		},
+	}
 	r.isStolen = o.IsStolen
 	defer r.endMaintenance()
 	defer explainInterrupts(e, &r.interruptNote)()
@@ -67,7 +74,13 @@ func Reclaim(ctx context.Context, e *cmdenv.Env, logins []string, o ReclaimOptio
 	}
 	r.isStolen = r.isStolen || r.state.IsStolen
 	r.noteState("the nodes may trust the new CA in %s, so keep that directory", r.dir)
-	for _, step := range []func(context.Context) error{r.writeDirectory, r.trustNewCA, r.replaceExpiredCertificates, r.becomeAdmin, r.findWorkers} {
+	for _, step := range []func(context.Context) error{
+		r.writeDirectory,
+		r.trustNewCA,
+		r.replaceExpiredCertificates,
+		r.becomeAdmin,
+		r.findWorkers,
+	} {
 		if err := step(ctx); err != nil {
 			return r.reportFailure(err)
 		}
@@ -206,7 +219,8 @@ func (r *reclaimer) askToGoOn() error {
 }
 
 func (r *reclaimer) reportRefusal() error {
-	return cmdenv.UsageError("the answer was not yes, so nobody is shut out; --yes goes on without asking\nKeep %s: the nodes now also trust its CA", r.dir)
+	return cmdenv.UsageError("the answer was not yes, so nobody is shut out; --yes goes on without asking\n"+
+		"Keep %s: the nodes now also trust its CA", r.dir)
 }
 
 // replaceCertificates renews the nodes that still have a certificate of an old CA.
@@ -261,7 +275,8 @@ func (r *reclaimer) awaitTrust(ctx context.Context, cl *client.Client) (members 
 			return false, nil
 		}
 		if hasLeader {
-			return false, errors.New(listErrors("the nodes do not use their new ca.pem: see `journalctl -u weir-server` there", describeSilentNodes(reports)))
+			return false, errors.New(listErrors("the nodes do not use their new ca.pem: see `journalctl -u weir-server` there",
+				describeSilentNodes(reports)))
 		}
 		return false, fmt.Errorf("%s\nStart the other nodes, and name all. "+
 			"If most are lost for good, first run `weir server recover` on those that are left, as docs/operate/recover.md says",

@@ -150,7 +150,10 @@ func (r *reclaimer) createClientCapability(ctx context.Context) error {
 	case hasFile(file):
 		return changeCapabilityFile(file, withPoolKeys)
 	}
-	return r.createCapability(ctx, file, &pb.CreateCapabilityRequest{Kind: pb.CapabilityKind_CAPABILITY_SUBMIT, Client: DefaultClient}, withPoolKeys)
+	return r.createCapability(ctx, file, &pb.CreateCapabilityRequest{
+		Kind:   pb.CapabilityKind_CAPABILITY_SUBMIT,
+		Client: DefaultClient,
+	}, withPoolKeys)
 }
 
 func changeCapabilityFile(file string, change capfile.Finisher) error {

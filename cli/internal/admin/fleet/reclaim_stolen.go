@@ -202,7 +202,10 @@ func (r *reclaimer) createWorkerCapability(ctx context.Context, pool, file strin
 	if err != nil {
 		return err
 	}
-	return r.createCapability(ctx, file, &pb.CreateCapabilityRequest{Kind: pb.CapabilityKind_CAPABILITY_WORKER, Pools: []string{pool}}, capfile.WithKeys(key))
+	return r.createCapability(ctx, file, &pb.CreateCapabilityRequest{
+		Kind:  pb.CapabilityKind_CAPABILITY_WORKER,
+		Pools: []string{pool},
+	}, capfile.WithKeys(key))
 }
 
 // giveWithOwnSettings installs the capability fresh on a worker. It carries over the worker's
@@ -264,7 +267,8 @@ func (r *reclaimer) usePoolKeys(ctx context.Context) error {
 		if err != nil || len(keys) == 0 {
 			return errors.Join(err, fmt.Errorf("the capability of pool %s has no key: delete its file", pool))
 		}
-		if _, err := r.client.Admin().UpdatePool(ctx, &pb.UpdatePoolRequest{Name: pool, Config: &pb.PoolConfig{Recipient: keys[0].Recipient()}}); err != nil {
+		update := &pb.UpdatePoolRequest{Name: pool, Config: &pb.PoolConfig{Recipient: keys[0].Recipient()}}
+		if _, err := r.client.Admin().UpdatePool(ctx, update); err != nil {
 			return fmt.Errorf("give pool %s its new key: %w", pool, err)
 		}
 	}

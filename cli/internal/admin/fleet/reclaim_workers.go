@@ -219,7 +219,8 @@ func (d clusterDir) describeLeftOutWorkers() (string, error) {
 }
 
 func (d clusterDir) adviseOnLeftOutWorkers() string {
-	return "Run `weir setup reclaim` again when ssh reaches them; --login gives another name, and --ssh-user another user. Or do it by hand:\n" +
+	return "Run `weir setup reclaim` again when ssh reaches them; --login gives another name, and --ssh-user another user. " +
+		"Or do it by hand:\n" +
 		d.adviseOnCopyingPoolFile()
 }
 

@@ -108,7 +108,8 @@ func (r *hostRemoval) removeMachine(ctx context.Context) error {
 	}
 	switch {
 	case r.machine == nil:
-		r.PrintStatus("warning: %v\n  Its services are still enabled, and a worker would join again. If the machine comes back, run `weir setup remove %s`",
+		r.PrintStatus("warning: %v\n  Its services are still enabled, and a worker would join again. "+
+			"If the machine comes back, run `weir setup remove %s`",
 			r.whyNoLogin, ui.Clean(r.firstLogin))
 		fmt.Fprintf(r.Stdout, "%s has left the cluster. The machine itself was not changed.\n", r.name)
 	case r.machine.identity == setup.Identity{}:
@@ -142,7 +143,8 @@ func (r *hostRemoval) removeMember(ctx context.Context, m *pb.Member) error {
 	majority := voters/2 + 1
 	isVoter := m.Suffrage == statename.Voter
 	if isVoter && working < majority {
-		return cmdenv.WithExitCode(cmdenv.ExitRefused, fmt.Errorf("without node %s, the cluster would lose its majority: it would need %s, and have %d. "+
+		return cmdenv.WithExitCode(cmdenv.ExitRefused, fmt.Errorf("without node %s, the cluster would lose its majority: "+
+			"it would need %s, and have %d. "+
 			"Add a node, or start those that are down. Nothing has been changed", m.Name, ui.Count(majority, "vote", "votes"), working))
 	}
 	zoneWarning := r.describeLastThirdZone(ctx, m)

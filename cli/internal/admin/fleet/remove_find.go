@@ -65,7 +65,8 @@ func findNamedHost(hosts []setup.Host, name string) (*setup.Host, error) {
 		case 1:
 			return &found[0], nil
 		default:
-			return nil, fmt.Errorf("%s is the name of several machines, such as %s and %s: give one as you would for ssh", name, found[0].Login, found[1].Login)
+			return nil, fmt.Errorf("%s is the name of several machines, such as %s and %s: give one as you would for ssh",
+				name, found[0].Login, found[1].Login)
 		}
 	}
 	return nil, nil
@@ -259,7 +260,8 @@ func (r *hostRemoval) awaitSilence(ctx context.Context) error {
 			r.PrintStatus("ssh and the cluster do not reach it, so it counts as dead; its builds, if any, run again elsewhere")
 			return true, nil
 		case r.Now().After(deadline):
-			return false, cmdenv.UsageError("%w\nThe cluster still hears from %s, so nothing has been changed. Give its destination for ssh with --login, "+
+			return false, cmdenv.UsageError("%w\nThe cluster still hears from %s, so nothing has been changed. "+
+				"Give its destination for ssh with --login, "+
 				"or stop weir there yourself and run the command again", withUserAdvice(r.whyNoLogin), describeRoles(r.host))
 		case !hasTold:
 			r.PrintWrapped("ssh does not lead to %s; waiting to see whether it is dead", describeRoles(r.host))

@@ -188,7 +188,8 @@ func (mt *maintenance) confirmChangeOfCA(ca *mtls.Authority, renewals []renewal)
 		return "", cmdenv.UsageError("%w", err)
 	}
 	if lockedOut != "" {
-		mt.AnnounceRisk(lockedOut + ". Unless you have done that yourself, this locks them out: first run that command again until it reaches them.")
+		mt.AnnounceRisk(lockedOut + ". Unless you have done that yourself, this locks them out: " +
+			"first run that command again until it reaches them.")
 	}
 	return lockedOut, mt.confirmRisk("The new certificates come from the new CA. Workers and clients whose capabilities " +
 		"have not had `weir cap refresh` since the rotation began will no longer reach the cluster.")
@@ -294,7 +295,8 @@ func (mt *maintenance) renewNode(ctx context.Context, ca *mtls.Authority, r rene
 
 // rewriteNodeFile keeps the node's file for weir setup apply up to date, if it has one.
 func (mt *maintenance) rewriteNodeFile(n setup.Node) error {
-	if !hasFile(mt.dir.nodeFile(n)) || !slices.ContainsFunc(mt.plan.AllNodes(), func(planned setup.Node) bool { return planned.Name == n.Name }) {
+	hasSameName := func(planned setup.Node) bool { return planned.Name == n.Name }
+	if !hasFile(mt.dir.nodeFile(n)) || !slices.ContainsFunc(mt.plan.AllNodes(), hasSameName) {
 		return nil
 	}
 	f, err := mt.dir.assembleNodeFile(mt.plan, n)

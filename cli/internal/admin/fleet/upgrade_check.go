@@ -48,7 +48,14 @@ func (u *upgrader) checkCluster(ctx context.Context) error {
 		return err
 	}
 	u.PrintStatus("checking %s", ui.Count(len(u.machines), "machine", "machines"))
-	for _, check := range []func() error{u.stageOnMachines, u.checkOneRelease, u.checkNoneVanished, u.checkFeatureLevel, u.checkCertificates, u.checkConfigs} {
+	for _, check := range []func() error{
+		u.stageOnMachines,
+		u.checkOneRelease,
+		u.checkNoneVanished,
+		u.checkFeatureLevel,
+		u.checkCertificates,
+		u.checkConfigs,
+	} {
 		if err := check(); err != nil {
 			return cmdenv.UsageError("%w\nNothing has been changed", err)
 		}

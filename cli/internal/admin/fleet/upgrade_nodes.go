@@ -227,7 +227,8 @@ func (u *upgrader) awaitMayStop(ctx context.Context, v *memberService) error {
 		if err == nil {
 			return true, nil
 		}
-		lacksOnlyOwnVote := cmdenv.ExitCode(err) == cmdenv.ExitRefused && len(check.GetReasons()) == 1 && int(check.VotesLeft) == u.countVoters()-1
+		isRefused := cmdenv.ExitCode(err) == cmdenv.ExitRefused
+		lacksOnlyOwnVote := isRefused && len(check.GetReasons()) == 1 && int(check.VotesLeft) == u.countVoters()-1
 		if lacksOnlyOwnVote && u.needsOutage(v) {
 			return true, nil
 		}

@@ -229,7 +229,8 @@ func (u *upgrader) describeWayBack(all *pb.StatusOfNodes) string {
 	}
 	advice := "To go back, run it with the old package."
 	if slices.ContainsFunc(slices.Concat(u.nodes, u.workers), func(v *memberService) bool { return v.staged.UsesPlain }) {
-		advice = fmt.Sprintf("To go back, run it with the old package; or, on one changed machine at a time, move %s to %s and restart its services.",
+		advice = fmt.Sprintf("To go back, run it with the old package; "+
+			"or, on one changed machine at a time, move %s to %s and restart its services.",
 			setup.PreviousProgram, setup.PlainProgram)
 	}
 	return fmt.Sprintf("%s If a node then says `upgrade this node`, only %s leads back.", advice, u.nameSnapshot())

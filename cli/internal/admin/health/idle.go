@@ -31,7 +31,13 @@ func (r *DrainReporter) AwaitIdle(ctx context.Context, names []string, timeout t
 		defer cancel()
 	}
 	defer r.Env.EndProgress()
-	d := &drainWait{DrainReporter: r, names: names, wanted: map[string]bool{}, silences: map[string]*logSilence{}, artifacts: map[string]uint32{}}
+	d := &drainWait{
+		DrainReporter: r,
+		names:         names,
+		wanted:        map[string]bool{},
+		silences:      map[string]*logSilence{},
+		artifacts:     map[string]uint32{},
+	}
 	for _, name := range names {
 		d.wanted[name] = true
 	}
@@ -144,7 +150,8 @@ func (d *drainWait) countAwaitedLogs(w *pb.Worker) uint32 {
 	if s.length < logSilenceTimeout {
 		return logs
 	}
-	d.Env.PrintStatus("warning: the cluster lacks the rest of %s from worker %s, and has stored none of it for %v; deleting its machine loses that",
+	d.Env.PrintStatus("warning: the cluster lacks the rest of %s from worker %s, and has stored none of it for %v; "+
+		"deleting its machine loses that",
 		ui.Count(int(logs), "log", "logs"), ui.Clean(w.Name), logSilenceTimeout)
 	return 0
 }

@@ -26,11 +26,13 @@ func DescribeUnrunnable(ctx context.Context, cl *client.Client) (remarks []strin
 		}
 		// Do not call this a problem: the pool may be scaled to zero, with a worker about to start.
 		if p.WorkersKnown == 0 {
-			remarks = append(remarks, fmt.Sprintf("Pool %s has no workers, and %s for one.", p.Name, ui.Count(int(p.Unrunnable), "job waits", "jobs wait")))
+			remarks = append(remarks, fmt.Sprintf("Pool %s has no workers, and %s for one.",
+				p.Name, ui.Count(int(p.Unrunnable), "job waits", "jobs wait")))
 			continue
 		}
 		text := fmt.Sprintf("Problem: pool %s has %s that no worker can run", p.Name, ui.Count(int(p.Unrunnable), "job", "jobs"))
-		if found, err := jobview.FindJobs(ctx, cl, &pb.ListJobsRequest{Pool: p.Name, Unrunnable: true, Limit: 1}); err == nil && len(found.Jobs) > 0 {
+		oneUnrunnable := &pb.ListJobsRequest{Pool: p.Name, Unrunnable: true, Limit: 1}
+		if found, err := jobview.FindJobs(ctx, cl, oneUnrunnable); err == nil && len(found.Jobs) > 0 {
 			if r, err := cl.Jobs().Explain(ctx, &pb.ExplainRequest{Id: found.Jobs[0].Id}); err == nil {
 				text += fmt.Sprintf(" (job %d: %s)", r.Job.Id, r.Why)
 			}
@@ -88,6 +90,7 @@ func describeDeaths(pool string, dead []*pb.Worker) string {
 	for _, w := range dead {
 		names = append(names, w.Name)
 	}
-	return fmt.Sprintf("Problem: %d workers of pool %s have died or are cut off: %s. Start them, or run 'weir worker forget' for those that are gone for good.",
+	return fmt.Sprintf("Problem: %d workers of pool %s have died or are cut off: %s. "+
+		"Start them, or run 'weir worker forget' for those that are gone for good.",
 		len(dead), pool, ui.AbbreviateNames(names))
 }

@@ -103,7 +103,8 @@ func askForStopChecks(ctx context.Context, cl Cluster, votesOnly bool) (*pb.List
 	defer cancel()
 	list, err := cl.Members().ListMembers(timed, &pb.ListMembersRequest{CheckStop: true, VotesOnly: votesOnly})
 	if err != nil && timed.Err() != nil && ctx.Err() == nil {
-		err = cmdenv.WithExitCode(cmdenv.ExitUnreachable, fmt.Errorf("no leader has answered within %v: 'weir status' says what to do", StopCheckTimeout))
+		err = cmdenv.WithExitCode(cmdenv.ExitUnreachable, fmt.Errorf("no leader has answered within %v: 'weir status' says what to do",
+			StopCheckTimeout))
 	}
 	return list, err
 }

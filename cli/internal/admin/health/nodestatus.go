@@ -149,7 +149,11 @@ func combineReports(reports []client.NodeReport, members []*pb.Member) *pb.Statu
 		if slices.ContainsFunc(all.Nodes, func(n *pb.StatusOfNode) bool { return n.Name == m.Name }) {
 			continue
 		}
-		all.Nodes = append(all.Nodes, &pb.StatusOfNode{Address: m.Address, Name: m.Name, Error: "another node has its address; " + describeSilentMember(m)})
+		all.Nodes = append(all.Nodes, &pb.StatusOfNode{
+			Address: m.Address,
+			Name:    m.Name,
+			Error:   "another node has its address; " + describeSilentMember(m),
+		})
 	}
 	return all
 }

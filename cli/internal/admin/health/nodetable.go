@@ -67,13 +67,16 @@ func (n nodeCells) roleCell() string {
 }
 
 func (n nodeCells) lastContactCell() string {
-	return ui.DashUnless(n.LastContactMs >= 0 && n.State != statename.NodeLeader, ui.Short(time.Duration(n.LastContactMs)*time.Millisecond)+" ago")
+	sinceContact := time.Duration(n.LastContactMs) * time.Millisecond
+	return ui.DashUnless(n.LastContactMs >= 0 && n.State != statename.NodeLeader, ui.Short(sinceContact)+" ago")
 }
 
 // PrintNodes prints a table of the nodes, then what is wrong with each and what to do, in lines
 // of at most width characters. leadersView is the result of AddStopChecks.
 func PrintNodes(t *ui.Table, all *pb.StatusOfNodes, leadersView []*pb.Member, width int) {
-	nodes := slices.SortedStableFunc(slices.Values(all.Nodes), func(a, b *pb.StatusOfNode) int { return cmp.Compare(NodeName(a), NodeName(b)) })
+	nodes := slices.SortedStableFunc(slices.Values(all.Nodes), func(a, b *pb.StatusOfNode) int {
+		return cmp.Compare(NodeName(a), NodeName(b))
+	})
 	committed := uint64(0)
 	newest := uint32(0)
 	for _, n := range nodes {
@@ -160,15 +163,18 @@ func adviseWithoutQuorum(all *pb.StatusOfNodes) []string {
 		return []string{"Node " + NodeName(all.Nodes[leader]) + " leads, but has not said in time which nodes may be stopped. " +
 			"Do not stop a node now. Try again; if this persists, check the nodes' load, and read their logs with 'weir monitor'."}
 	case up >= needed && unreachable != "":
-		return []string{fmt.Sprintf("The nodes hear their leader, %s, but no call gets through to it. Check its firewall, and that large packets pass. "+
+		return []string{fmt.Sprintf("The nodes hear their leader, %s, but no call gets through to it. "+
+			"Check its firewall, and that large packets pass. "+
 			"It should give way within 15 seconds. If it does not, stop %[1]s, and no other node: the others then elect a leader.", unreachable)}
 	case up >= needed:
 		return []string{"No leader answers, although enough nodes run. Do not stop a node now. " +
 			"They elect a leader once they reach each other and their disks work; if that takes long, read their logs with 'weir monitor'."}
 	}
 	return []string{
-		fmt.Sprintf("The cluster has no quorum: it needs %d of its %d votes, and has %d. Do not stop a node now. Start or reconnect %s, each with its data: "+
-			"then nothing is lost. Until then nodes cannot be added or removed; reads with --stale may work.", needed, voters, up, strings.Join(missing, ", ")),
+		fmt.Sprintf("The cluster has no quorum: it needs %d of its %d votes, and has %d. Do not stop a node now. "+
+			"Start or reconnect %s, each with its data: "+
+			"then nothing is lost. Until then nodes cannot be added or removed; "+
+			"reads with --stale may work.", needed, voters, up, strings.Join(missing, ", ")),
 		"If only this machine or its site cannot reach them, as behind a load balancer, the others may work: ask again from another site.",
 		"The last resort, only if their data is permanently lost, is 'weir server recover' on the nodes that are left. " +
 			"Read docs/operate/recover.md in the manual first.",
@@ -213,7 +219,8 @@ func adviseWithoutAnswer(nodes []*pb.StatusOfNode) []string {
 	case slices.ContainsFunc(nodes, hasCertificateError):
 		return nil
 	}
-	return []string{"No node in the capability answers. If all nodes have moved, run 'weir cap refresh --node HOST:PORT FILE' with a new address. " +
+	return []string{"No node in the capability answers. " +
+		"If all nodes have moved, run 'weir cap refresh --node HOST:PORT FILE' with a new address. " +
 		"If the nodes are lost, see docs/operate/recover.md."}
 }
 
@@ -298,7 +305,8 @@ func nodeRemarks(n *pb.StatusOfNode, cluster *pb.StatusOfNodes, newest uint32, l
 		all = append(all, s.Warning)
 	}
 	if s.FeatureLevel < newest && s.FeatureLevel > 0 {
-		all = append(all, fmt.Sprintf("it runs an older version, %s: the new features of the others wait until it is upgraded", ui.OrUnknown(s.Version)))
+		all = append(all, fmt.Sprintf("it runs an older version, %s: the new features of the others wait until it is upgraded",
+			ui.OrUnknown(s.Version)))
 	}
 	return all
 }

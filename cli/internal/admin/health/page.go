@@ -65,7 +65,8 @@ func CheckPage(ctx context.Context, targets []Page, live bool) (says string, err
 			return says, err
 		}
 	}
-	return "", fmt.Errorf("no node or worker listens on %s: give the address in its --http-listen or --metrics-listen", strings.Join(addresses, " or "))
+	return "", fmt.Errorf("no node or worker listens on %s: give the address in its --http-listen or --metrics-listen",
+		strings.Join(addresses, " or "))
 }
 
 // PageError is the answer of a health page that reports a problem.
@@ -80,7 +81,10 @@ func (e *PageError) Error() string { return fmt.Sprintf("%s answers %s: %s", e.u
 // because a node's certificate names the host that others dial, not loopback.
 func fetchHealthPage(ctx context.Context, url string) (string, error) {
 	client := http.Client{
-		Transport:     &http.Transport{DisableKeepAlives: true, TLSClientConfig: &tls.Config{InsecureSkipVerify: true, MinVersion: tls.VersionTLS13}},
+		Transport: &http.Transport{
+			DisableKeepAlives: true,
+			TLSClientConfig:   &tls.Config{InsecureSkipVerify: true, MinVersion: tls.VersionTLS13},
+		},
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 	}
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)

@@ -20,7 +20,13 @@ const StandbyReadyDelay = 2 * time.Second
 // RemoveMember asks the cluster to remove a node. A leader first transfers the leadership, and the next
 // leader counts stable-after from its election. If that leader refuses, RemoveMember therefore waits
 // for that time and asks once more. before is autopilot's report from before the call, or nil.
-func RemoveMember(ctx context.Context, e *cmdenv.Env, members pb.MembershipClient, req *pb.RemoveMemberRequest, before *pb.AutopilotStatus) error {
+func RemoveMember(
+	ctx context.Context,
+	e *cmdenv.Env,
+	members pb.MembershipClient,
+	req *pb.RemoveMemberRequest,
+	before *pb.AutopilotStatus,
+) error {
 	_, err := members.RemoveMember(ctx, req)
 	if client.Reason(err) != reason.Refused || req.Force || !isLeader(before, req.Member) {
 		return err
@@ -33,7 +39,8 @@ func RemoveMember(ctx context.Context, e *cmdenv.Env, members pb.MembershipClien
 		return err
 	}
 	wait := time.Duration(after.Settings.GetStableAfterMs())*time.Millisecond + StandbyReadyDelay
-	e.PrintStatus("%s no longer leads; waiting %v, until the new leader has seen a standby work for stable-after", ui.Clean(findInReport(before, req.Member).Name), wait)
+	e.PrintStatus("%s no longer leads; waiting %v, until the new leader has seen a standby work for stable-after",
+		ui.Clean(findInReport(before, req.Member).Name), wait)
 	if err := retry.Sleep(ctx, wait); err != nil {
 		return err
 	}

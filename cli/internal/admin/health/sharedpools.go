@@ -73,7 +73,9 @@ func listSubmitRights(ctx context.Context, cl *client.Client) (rights []*pb.Capa
 // WarnOfSharedPools prints the remarks of DescribeSharedPools for the given pools, or for all pools
 // if none are given.
 func WarnOfSharedPools(ctx context.Context, e *cmdenv.Env, cl *client.Client, pools []string) {
-	workers := slices.DeleteFunc(VisibleWorkers(ctx, cl, true), func(w *pb.Worker) bool { return len(pools) > 0 && !slices.Contains(pools, w.Pool) })
+	workers := slices.DeleteFunc(VisibleWorkers(ctx, cl, true), func(w *pb.Worker) bool {
+		return len(pools) > 0 && !slices.Contains(pools, w.Pool)
+	})
 	for _, remark := range DescribeSharedPools(ctx, cl, workers) {
 		e.PrintStatus("warning: %s", remark)
 	}

@@ -40,7 +40,11 @@ type versionGroup struct {
 func PrintVersions(t *ui.Table, all *pb.StatusOfNodes) {
 	var versions []*versionGroup
 	of := func(version string, r *pb.Revision) *versionGroup {
-		this := versionGroup{version: ui.OrUnknown(version), commit: ui.OrDash(r.GetCommit()[:min(len(r.GetCommit()), 7)]), day: ui.OrDash(ui.CommitDay(r))}
+		this := versionGroup{
+			version: ui.OrUnknown(version),
+			commit:  ui.OrDash(r.GetCommit()[:min(len(r.GetCommit()), 7)]),
+			day:     ui.OrDash(ui.CommitDay(r)),
+		}
 		for _, v := range versions {
 			// Without a quorum, match on the version alone: only a leader knows the workers'
 			// commits.

@@ -99,6 +99,7 @@ func WarnOfLastThirdZone(report *pb.AutopilotStatus, nameOrID string) string {
 	if zone == "" || remaining[zone] || len(remaining) != stopcheck.MinSafeZones-1 {
 		return ""
 	}
-	return ui.Clean(fmt.Sprintf("%s is the only node of zone %s. Without it, the loss of one zone can stop the cluster, until you add a node in a third zone.",
+	return ui.Clean(fmt.Sprintf("%s is the only node of zone %s. "+
+		"Without it, the loss of one zone can stop the cluster, until you add a node in a third zone.",
 		leaving.Name, zone))
 }

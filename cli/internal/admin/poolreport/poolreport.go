@@ -18,7 +18,8 @@ import (
 )
 
 // ErrUnsupported says that a node is too old to make a report.
-var ErrUnsupported = errors.New("the cluster cannot make reports: upgrade its nodes to a release after 0.5.0 (weir status shows their versions)")
+var ErrUnsupported = errors.New("the cluster cannot make reports: " +
+	"upgrade its nodes to a release after 0.5.0 (weir status shows their versions)")
 
 // maxHoursListed is the longest period, in hours, for which a report lists each hour separately.
 const maxHoursListed = 49
@@ -50,7 +51,8 @@ func (r Report) FormatTime(ms int64, layout string) string {
 func (r Report) DescribePeriod() string {
 	const layout = "2 Jan 2006 15:04"
 	zone := "UTC" + strings.TrimPrefix(r.FormatTime(r.NowMs, "Z07:00"), "Z")
-	return fmt.Sprintf("%s from %s to %s (%s).", count(r.Jobs, "job", "jobs"), r.FormatTime(r.SinceMs, layout), r.FormatTime(r.NowMs, layout), zone)
+	return fmt.Sprintf("%s from %s to %s (%s).",
+		count(r.Jobs, "job", "jobs"), r.FormatTime(r.SinceMs, layout), r.FormatTime(r.NowMs, layout), zone)
 }
 
 // ListCaveats says what the report leaves out.
@@ -60,7 +62,8 @@ func (r Report) ListCaveats() (caveats []string) {
 			"The pool's settings --keep-jobs and --keep-for decide how many stay.")
 	}
 	if len(r.OnlyClients) > 0 {
-		caveats = append(caveats, fmt.Sprintf("This covers only the jobs of %s: %s. A read capability shows the whole pool, and the clients' shares.",
+		caveats = append(caveats, fmt.Sprintf("This covers only the jobs of %s: %s. "+
+			"A read capability shows the whole pool, and the clients' shares.",
 			ui.Count(len(r.OnlyClients), "client", "clients"), ui.AbbreviateNames(r.OnlyClients)))
 	}
 	return caveats
@@ -103,7 +106,8 @@ func (r Report) DescribeFullPool() string {
 	}
 	part := float64(waits.FullTimeMs) / float64(waits.WaitTimeMs)
 	if part >= 0.5 {
-		return fmt.Sprintf("Jobs waited because the pool was full: for %s of their waiting time, %s had no room for them.", formatPercent(part), size)
+		return fmt.Sprintf("Jobs waited because the pool was full: for %s of their waiting time, %s had no room for them.",
+			formatPercent(part), size)
 	}
 	return fmt.Sprintf("Jobs waited mostly for labels, limits, caches, pauses or absent workers, not for a full pool: "+
 		"for %s of their waiting time, %s had room for them.", formatPercent(1-part), size)

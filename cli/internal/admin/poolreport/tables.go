@@ -45,7 +45,13 @@ func (r Report) ClientTable() Table {
 	t := Table{
 		Title: "Clients", Total: r.ClientCount,
 		Columns: []ui.Column{
-			{Title: "CLIENT", Room: 16}, {Title: "JOBS"}, {Title: "SLOT TIME"}, {Title: "USED"}, {Title: "SHARE"}, {Title: "MEDIAN WAIT"}, {Title: "95% WAIT"},
+			{Title: "CLIENT", Room: 16},
+			{Title: "JOBS"},
+			{Title: "SLOT TIME"},
+			{Title: "USED"},
+			{Title: "SHARE"},
+			{Title: "MEDIAN WAIT"},
+			{Title: "95% WAIT"},
 		},
 	}
 	for _, c := range r.Clients {
@@ -65,7 +71,13 @@ func (r Report) HourTable() Table {
 	t := Table{
 		Title: "By hour", Note: "A wait counts for the hour in which it ended. Hours without jobs are left out.",
 		Columns: []ui.Column{
-			{Title: "HOUR"}, {Title: "JOBS RUN"}, {Title: "MEAN SLOTS"}, {Title: "PEAK"}, {Title: "WAITS"}, {Title: "MEDIAN WAIT"}, {Title: "95% WAIT"},
+			{Title: "HOUR"},
+			{Title: "JOBS RUN"},
+			{Title: "MEAN SLOTS"},
+			{Title: "PEAK"},
+			{Title: "WAITS"},
+			{Title: "MEDIAN WAIT"},
+			{Title: "95% WAIT"},
 		},
 	}
 	hours := r.ListHours()
@@ -75,7 +87,11 @@ func (r Report) HourTable() Table {
 	}
 	for _, h := range slices.DeleteFunc(hours, Hour.IsIdle) {
 		t.Rows = append(t.Rows, slices.Concat([]string{
-			h.Label, formatNumber(h.GetJobsRun()), fmt.Sprintf("%.1f", h.GetMeanSlots()), formatNumber(h.GetPeakSlots()), formatNumber(h.GetWaits().GetJobs()),
+			h.Label,
+			formatNumber(h.GetJobsRun()),
+			fmt.Sprintf("%.1f", h.GetMeanSlots()),
+			formatNumber(h.GetPeakSlots()),
+			formatNumber(h.GetWaits().GetJobs()),
 		}, waitCells(h.GetWaits())))
 	}
 	return t

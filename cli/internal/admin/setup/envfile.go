@@ -39,11 +39,13 @@ func CheckEnvFiles(shell Shell) (warnings []string, err error) {
 			return nil, err
 		}
 		if strings.Contains(numbers, unclosedQuote) {
-			warnings = append(warnings, fmt.Sprintf("%s has an unclosed quote, so systemd takes the following lines for part of a value: close it", file))
+			warnings = append(warnings, fmt.Sprintf("%s has an unclosed quote, "+
+				"so systemd takes the following lines for part of a value: close it", file))
 		}
 		lines := strings.Fields(strings.ReplaceAll(numbers, unclosedQuote, ""))
 		if len(lines) > 0 {
-			warnings = append(warnings, fmt.Sprintf("systemd ignores or misreads line %s of %s: write NAME=VALUE, without export or a comment after it",
+			warnings = append(warnings, fmt.Sprintf("systemd ignores or misreads line %s of %s: "+
+				"write NAME=VALUE, without export or a comment after it",
 				strings.Join(lines, ", "), file))
 		}
 	}

@@ -143,6 +143,7 @@ func (r *Remote) DeleteWorkerData() (output string, err error) {
 	}
 	settings := parseSettings([]byte(text))
 	state := cmp.Or(settings["state-dir"].Value, WorkerState)
-	return r.shell.Run(fmt.Sprintf("state=%s work=%s\n", shellquote.Word(state), shellquote.Word(cmp.Or(settings["work-dir"].Value, state+"-work"))) +
+	return r.shell.Run(fmt.Sprintf("state=%s work=%s\n",
+		shellquote.Word(state), shellquote.Word(cmp.Or(settings["work-dir"].Value, state+"-work"))) +
 		deleteFunctions + deleteWorkerData)
 }

@@ -62,7 +62,8 @@ func (m Machine) checkNoData(dir, of string) error {
 	for _, e := range entries {
 		// .weir-check-* entries are left by an interrupted check of the machine.
 		if e.Name() != "lost+found" && !strings.HasPrefix(e.Name(), ".weir-check-") {
-			return fmt.Errorf("%s has the data of an earlier %s, which may belong to another cluster: move its content away if you no longer need it", dir, of)
+			return fmt.Errorf("%s has the data of an earlier %s, which may belong to another cluster: "+
+				"move its content away if you no longer need it", dir, of)
 		}
 	}
 	return nil

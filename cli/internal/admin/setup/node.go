@@ -129,7 +129,8 @@ func (m Machine) installNodeConfig(f NodeFile) error {
 		return err
 	}
 	if _, mayBegin := m.Setting(NodeConfig, "bootstrap-expect"); isEdited && f.hasGrown() && mayBegin {
-		m.Notify("warning: %s/%s has settings of its own, with which the first nodes could make a second cluster: %s", configDir, NodeConfig, f.adviseOnJoin())
+		m.Notify("warning: %s/%s has settings of its own, with which the first nodes could make a second cluster: %s",
+			configDir, NodeConfig, f.adviseOnJoin())
 		return nil
 	}
 	return m.installConfig(c, isEdited)

@@ -168,7 +168,8 @@ func (r *Remote) DrainProcess(pid int) error {
 
 // ReadLogTail returns the last lines of a service's log, or else the command that shows them.
 func (r *Remote) ReadLogTail(s Service) string {
-	lines, err := r.shell.Run("journalctl --sync 2>/dev/null || :; journalctl --quiet --no-pager --output cat --lines 10 --unit " + s.Unit + " | cut -c 1-400")
+	lines, err := r.shell.Run("journalctl --sync 2>/dev/null || :; " +
+		"journalctl --quiet --no-pager --output cat --lines 10 --unit " + s.Unit + " | cut -c 1-400")
 	if err != nil || lines == "" {
 		return "(see `journalctl -u " + s.Unit + "`)"
 	}

@@ -45,7 +45,13 @@ var (
 // FindProxy looks for a proxy in /etc/environment, the login profiles, and the configuration of apt
 // and dnf.
 func (m Machine) FindProxy() Proxy {
-	for _, pattern := range []string{"/etc/environment", "/etc/profile.d/*.sh", "/etc/apt/apt.conf", "/etc/apt/apt.conf.d/*", "/etc/dnf/dnf.conf"} {
+	for _, pattern := range []string{
+		"/etc/environment",
+		"/etc/profile.d/*.sh",
+		"/etc/apt/apt.conf",
+		"/etc/apt/apt.conf.d/*",
+		"/etc/dnf/dnf.conf",
+	} {
 		files, _ := filepath.Glob(m.underRoot(pattern)) // the pattern is valid
 		for _, file := range files {
 			p := Proxy{Source: filepath.Dir(pattern) + "/" + filepath.Base(file)}
@@ -130,7 +136,8 @@ func (m Machine) InstallProxy(ctx context.Context, p Proxy, isForCluster bool) e
 		err = osfile.WriteFile(m.underRoot(proxyFile), []byte(text), 0o600, osfile.SoleWriter|osfile.Durable)
 	}
 	if err == nil {
-		err = osfile.WriteFile(m.underRoot(proxyDropIn), []byte("[Service]\nEnvironmentFile=-"+proxyFile+"\n"), 0o644, osfile.SoleWriter|osfile.Durable)
+		err = osfile.WriteFile(m.underRoot(proxyDropIn),
+			[]byte("[Service]\nEnvironmentFile=-"+proxyFile+"\n"), 0o644, osfile.SoleWriter|osfile.Durable)
 	}
 	if err == nil {
 		_, err = runTool(ctx, "systemctl", "daemon-reload")

@@ -241,7 +241,9 @@ var processorNames = [][]string{
 
 // isSameProcessor reports whether a and b are names of the same architecture.
 func isSameProcessor(a, b string) bool {
-	return a == b || slices.ContainsFunc(processorNames, func(names []string) bool { return slices.Contains(names, a) && slices.Contains(names, b) })
+	return a == b || slices.ContainsFunc(processorNames, func(names []string) bool {
+		return slices.Contains(names, a) && slices.Contains(names, b)
+	})
 }
 
 func (r *Remote) copyProgram() error {
@@ -251,7 +253,8 @@ func (r *Remote) copyProgram() error {
 	}
 	fits := isSameProcessor(own, r.arch) || isSameProcessor(own, r.packageArchs[0])
 	if runtime.GOOS != "linux" || !fits {
-		return fmt.Errorf("it runs Linux on %s, and this program is for %s on %s: give a package for it with --package", r.arch, runtime.GOOS, runtime.GOARCH)
+		return fmt.Errorf("it runs Linux on %s, and this program is for %s on %s: give a package for it with --package",
+			r.arch, runtime.GOOS, runtime.GOARCH)
 	}
 	self, err := os.Executable()
 	if err != nil {

@@ -122,7 +122,8 @@ func (s Service) Await(ctx context.Context, began time.Time, timeout time.Durati
 		case err == nil:
 			return nil
 		case time.Since(began) > timeout:
-			return fmt.Errorf("%s runs and keeps trying, but is not ready after %v: %w\nIts log says:\n%s", s.Unit, timeout, err, s.lastLines(ctx, began))
+			return fmt.Errorf("%s runs and keeps trying, but is not ready after %v: %w\nIts log says:\n%s",
+				s.Unit, timeout, err, s.lastLines(ctx, began))
 		}
 		if err := retry.Sleep(ctx, 100*time.Millisecond); err != nil {
 			return err

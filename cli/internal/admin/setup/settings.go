@@ -34,15 +34,29 @@ var sharedKeys = map[string][]string{
 	NodeConfig: {"snapshot-entries", "log-store", "log-budget", "files-budget", "files-bucket", "s3-endpoint", "s3-addressing", "s3-role",
 		"gossip", "log-level"},
 	WorkerConfig: {"pass-env", "job-paths", "git-credentials-for", "registry-logins-for", "allow-push", "registry-mirror", "allow-redirect-to",
-		"isolate-except", "nested-namespaces", "host-network", "private-network-deny", "service-timeout", "step-pids", "log-limit", "grace", "platform",
-		"min-free", "spool-limit", "git-cache-limit", "cache-limit", "obuilder-min-free", "obuilder-results", "drain-wait", "health-check", "log-level"},
+		"isolate-except", "nested-namespaces", "host-network", "private-network-deny",
+		"service-timeout", "step-pids", "log-limit", "grace", "platform",
+		"min-free", "spool-limit", "git-cache-limit", "cache-limit",
+		"obuilder-min-free", "obuilder-results", "drain-wait", "health-check", "log-level"},
 }
 
 // ownKeys are the settings that weir setup chooses separately for each machine. They are never
 // copied.
 var ownKeys = map[string][]string{
-	NodeConfig:   {"name", "advertise", "listen", "zone", "bootstrap-expect", "join", "profile", "tls-dir", "data-dir", "log-json"},
-	WorkerConfig: {"connect", "name", "pool", "slots", "extra-slots", "allow-sandbox", "allow-obuilder", "teams", "state-dir", "work-dir", "log-json"},
+	NodeConfig: {"name", "advertise", "listen", "zone", "bootstrap-expect", "join", "profile", "tls-dir", "data-dir", "log-json"},
+	WorkerConfig: {
+		"connect",
+		"name",
+		"pool",
+		"slots",
+		"extra-slots",
+		"allow-sandbox",
+		"allow-obuilder",
+		"teams",
+		"state-dir",
+		"work-dir",
+		"log-json",
+	},
 }
 
 // usualSettings are the settings, with their values, that weir setup gives every worker.

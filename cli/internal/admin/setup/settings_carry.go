@@ -147,7 +147,10 @@ func (i Inheritance) CarryToNode() (c Carried) {
 	}
 	for _, key := range slices.Sorted(maps.Keys(all)) {
 		if value := all[key]; value.ShortTag() != "!!null" {
-			c.Settings = append(c.Settings, CarriedSetting{SettingID: SettingID{NodeConfig, key}, Value: SettingValue{Text: value.Value, IsSet: true}})
+			c.Settings = append(c.Settings, CarriedSetting{
+				SettingID: SettingID{NodeConfig, key},
+				Value:     SettingValue{Text: value.Value, IsSet: true},
+			})
 		}
 	}
 	return c

@@ -106,7 +106,8 @@ const successMark = "weir-has-succeeded"
 // program is inserted into the script as it is, so it must already be quoted for sh.
 func (r *Remote) runAsService(unit unitSettings, program, argument string) (output string, hasSucceeded bool, err error) {
 	arguments := slices.Concat(unit.arguments, []string{argument})
-	output, err = r.shell.Run(fmt.Sprintf(serviceScript, shellquote.Word(cmp.Or(unit.user, "root")), quoteWords(unit.runFlags), program, quoteWords(arguments)))
+	output, err = r.shell.Run(fmt.Sprintf(serviceScript, shellquote.Word(cmp.Or(unit.user, "root")),
+		quoteWords(unit.runFlags), program, quoteWords(arguments)))
 	if err != nil {
 		return "", false, fmt.Errorf("systemd cannot run a program with the unit's user and variables: %w", err)
 	}

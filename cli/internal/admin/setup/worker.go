@@ -106,7 +106,8 @@ func (m Machine) planWorker(w Worker) (c workerChange, err error) {
 		err = m.checkNoData(WorkerState, "worker")
 	case err != nil:
 	case !sharePin(c.have.Pins(), w.Capability.Pins()):
-		err = fmt.Errorf("%s is for another cluster: if this machine has left it, stop weir-worker and move away that file and %s", workerCap, WorkerState)
+		err = fmt.Errorf("%s is for another cluster: if this machine has left it, stop weir-worker and move away that file and %s",
+			workerCap, WorkerState)
 	case c.have.Param(capability.ParamPool) != w.Capability.Param(capability.ParamPool):
 		err = fmt.Errorf("this machine is already a worker of pool %s, and serves one pool: "+
 			"to move it, first run `weir setup remove --delete-data` for it, or replace %s and restart weir-worker",
@@ -138,7 +139,12 @@ func (m Machine) planWorker(w Worker) (c workerChange, err error) {
 // the file is still exactly as weir setup wrote it.
 func (m Machine) readUneditedWorker() (w Worker, ok bool) {
 	setting := func(key string) string { value, _ := m.Setting(WorkerConfig, key); return value }
-	w = Worker{Name: setting("name"), Teams: m.HasTeams(), Containers: setting("allow-sandbox") == "true", Settings: m.readAddedSettings(WorkerConfig)}
+	w = Worker{
+		Name:       setting("name"),
+		Teams:      m.HasTeams(),
+		Containers: setting("allow-sandbox") == "true",
+		Settings:   m.readAddedSettings(WorkerConfig),
+	}
 	// If the value is not a number, the comparison of the texts below fails.
 	w.Slots, _ = strconv.Atoi(setting("slots"))
 	w.ExtraSlots, _ = strconv.Atoi(setting("extra-slots"))

@@ -217,7 +217,8 @@ func (a *Agent) announceStored(ctx context.Context, slot time.Time) {
 	a.Metrics.recordStored(slot)
 	a.Metrics.bytes.Set(float64(b.Bytes))
 	a.Log.Info("stored a snapshot", "snapshot", b.To, "index", b.Index, "bytes", b.Bytes)
-	if err := a.callWithTimeout(ctx, "tell the cluster", func(ctx context.Context, _ func()) error { return a.Cluster.RecordBackup(ctx, b) }); err != nil {
+	recordBackup := func(ctx context.Context, _ func()) error { return a.Cluster.RecordBackup(ctx, b) }
+	if err := a.callWithTimeout(ctx, "tell the cluster", recordBackup); err != nil {
 		a.Log.Warn("the snapshot is stored, but weir status will not show it", "error", err)
 	}
 }
@@ -264,7 +265,13 @@ func (a *Agent) storeSnapshot(ctx context.Context, name string, older []string) 
 	if err := a.makeRoom(ctx, older, size); err != nil {
 		return err
 	}
-	a.sent = &pb.Backup{SavedMs: header.SavedMs, Index: header.Index, Bytes: size, To: a.Store.Location(name), EveryMs: a.Interval.Milliseconds()}
+	a.sent = &pb.Backup{
+		SavedMs: header.SavedMs,
+		Index:   header.Index,
+		Bytes:   size,
+		To:      a.Store.Location(name),
+		EveryMs: a.Interval.Milliseconds(),
+	}
 	return a.callWithTimeout(ctx, "store snapshot "+a.sent.To, func(ctx context.Context, extend func()) error {
 		return a.Store.Put(ctx, name, watchedFile{f, extend}, size)
 	})
@@ -284,7 +291,9 @@ func (a *Agent) removeOldFiles(ctx context.Context, names []string) {
 }
 
 func (a *Agent) removeFile(ctx context.Context, name string) error {
-	return a.callWithTimeout(ctx, "remove old snapshot "+a.Store.Location(name), func(ctx context.Context, _ func()) error { return a.Store.Remove(ctx, name) })
+	return a.callWithTimeout(ctx, "remove old snapshot "+a.Store.Location(name), func(ctx context.Context, _ func()) error {
+		return a.Store.Remove(ctx, name)
+	})
 }
 
 // series is the name prefix shared by all snapshots of a cluster.

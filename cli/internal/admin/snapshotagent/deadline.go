@@ -16,7 +16,12 @@ var errStalled = errors.New("no answer")
 // callWithDeadline runs a call and cancels it after timeout. A transfer calls extend whenever bytes
 // move, which restarts the timer. report is called as soon as the call stalls, even if the call
 // cannot be cancelled, as with a hung file system.
-func callWithDeadline(ctx context.Context, timeout time.Duration, report func(error), call func(ctx context.Context, extend func()) error) error {
+func callWithDeadline(
+	ctx context.Context,
+	timeout time.Duration,
+	report func(error),
+	call func(ctx context.Context, extend func()) error,
+) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	stall := fmt.Errorf("%w for %v", errStalled, timeout)

@@ -22,7 +22,8 @@ func Inspect(ctx context.Context, e *cmdenv.Env, source string, access s3.Option
 	if errors.Is(err, errNotOneFile) {
 		list, err := listSnapshots(ctx, source, access)
 		if err == nil && !slices.ContainsFunc(list, func(s *pb.ListedSnapshot) bool { return s.Error == "" }) {
-			err = cmdenv.UsageError("none of the files in %s is a valid snapshot; %s: %s", source, ui.Clean(list[0].Location), ui.Clean(list[0].Error))
+			err = cmdenv.UsageError("none of the files in %s is a valid snapshot; %s: %s",
+				source, ui.Clean(list[0].Location), ui.Clean(list[0].Error))
 		}
 		return nil, &pb.SnapshotList{Snapshots: list}, err
 	}

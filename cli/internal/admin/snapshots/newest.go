@@ -46,7 +46,8 @@ func findDoubt(list []*pb.ListedSnapshot) (doubt string, candidates []*pb.Listed
 		}
 	}
 	if len(unreadable) > 0 {
-		return "files that cannot be read, and may be the newest", append(newestOfClusters, unreadable[:min(len(unreadable), maxUnreadableNamed)]...)
+		return "files that cannot be read, " +
+			"and may be the newest", append(newestOfClusters, unreadable[:min(len(unreadable), maxUnreadableNamed)]...)
 	}
 	if len(newestOfClusters) > 1 {
 		return "snapshots of several clusters. The newest of each is", newestOfClusters

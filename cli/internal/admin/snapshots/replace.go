@@ -42,7 +42,8 @@ func ProtectFile(e *cmdenv.Env, file string, next *pb.SnapshotFile, content io.R
 			return nil
 		}
 	} else if !force {
-		return cmdenv.UsageError("nothing was saved: %s (%s) %s; name another file, or use --force to replace it", file, ui.Size(info.Size()), why)
+		return cmdenv.UsageError("nothing was saved: %s (%s) %s; name another file, or use --force to replace it",
+			file, ui.Size(info.Size()), why)
 	}
 	kept := file + ".replaced-" + e.Now().UTC().Format(FileTimeLayout)
 	if err := os.Rename(file, kept); err != nil {

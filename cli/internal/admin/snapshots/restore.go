@@ -52,7 +52,8 @@ func (o *RestoreOptions) Run(ctx context.Context, e *cmdenv.Env, source string) 
 		if err != nil {
 			return err
 		}
-		if err := confirmRestore(e, f.Header, header, describeLoss(now, next)+strings.ReplaceAll(describeWorkerRestarts(now, next), "\n", " ")); err != nil {
+		consequences := describeLoss(now, next) + strings.ReplaceAll(describeWorkerRestarts(now, next), "\n", " ")
+		if err := confirmRestore(e, f.Header, header, consequences); err != nil {
 			return err
 		}
 		// The confirmation has named both clusters, so the user has accepted a snapshot of another
@@ -78,7 +79,10 @@ func (o *RestoreOptions) replaceState(ctx context.Context, e *cmdenv.Env, cl *cl
 	} else {
 		_ = os.Remove(undoFile) // nobody wants an empty cluster back, and a leftover file does no harm
 	}
-	reply, err := restoreSnapshot(ctx, cl, io.TeeReader(file, &cmdenv.ProgressCounter{Env: e, Phase: "restoring the snapshot"}), o.OtherCluster)
+	reply, err := restoreSnapshot(ctx, cl, io.TeeReader(file, &cmdenv.ProgressCounter{
+		Env:   e,
+		Phase: "restoring the snapshot",
+	}), o.OtherCluster)
 	if err != nil && hasUndo {
 		if why := client.Reason(err); why != reason.Refused && why != reason.Invalid {
 			e.PrintStatus("if the state was replaced in spite of the error below, this undoes it:")

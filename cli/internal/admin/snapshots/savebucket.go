@@ -14,7 +14,13 @@ import (
 )
 
 // SaveToBucket stores a snapshot of the cluster's state as a new object, s3://BUCKET/PREFIX/NAME.snap.
-func SaveToBucket(ctx context.Context, e *cmdenv.Env, cl Source, address string, access s3.Options) (_ *pb.SnapshotFile, size int64, _ error) {
+func SaveToBucket(
+	ctx context.Context,
+	e *cmdenv.Env,
+	cl Source,
+	address string,
+	access s3.Options,
+) (_ *pb.SnapshotFile, size int64, _ error) {
 	prefix, name := cutObjectName(address)
 	// Without the suffix, the object would not be listed, and could hide a prefix of the same name from a restore.
 	if !strings.HasSuffix(name, snapshotagent.Suffix) {

@@ -118,7 +118,8 @@ func listSnapshots(ctx context.Context, place string, access s3.Options) ([]*pb.
 		return nil, cmdenv.UsageError("list the snapshots in %s: %w", place, err)
 	}
 	if len(list) == 0 {
-		return nil, cmdenv.UsageError("there is no snapshot in %s: weir looks for names that end with %s, and not in subdirectories", place, snapshotagent.Suffix)
+		return nil, cmdenv.UsageError("there is no snapshot in %s: weir looks for names that end with %s, and not in subdirectories",
+			place, snapshotagent.Suffix)
 	}
 	return list, nil
 }

@@ -37,7 +37,8 @@ func loadClusterState(ctx context.Context, cl *client.Client, w io.Writer) (*pb.
 
 // saveUndoFile saves the cluster's state to a new file, and returns the file's name and the state.
 func (o *RestoreOptions) saveUndoFile(ctx context.Context, e *cmdenv.Env, cl *client.Client) (file string, now *fsm.State, err error) {
-	file, err = filepath.Abs(filepath.Join(o.undoDirectory(), fmt.Sprintf("weir-before-restore-%s-%d.snap", e.Now().UTC().Format(FileTimeLayout), os.Getpid())))
+	file, err = filepath.Abs(filepath.Join(o.undoDirectory(), fmt.Sprintf("weir-before-restore-%s-%d.snap",
+		e.Now().UTC().Format(FileTimeLayout), os.Getpid())))
 	if err == nil {
 		_, err = WriteFile(file, func(w *os.File) (err error) {
 			_, now, err = loadClusterState(ctx, cl, w)
@@ -95,7 +96,8 @@ func (o *RestoreOptions) undoCommand(e *cmdenv.Env, file string) string {
 // describeLoss describes the jobs, logs, files and keys that restoring the snapshot would lose.
 func describeLoss(now, snapshot *fsm.State) string {
 	lost := backup.Compare(now, snapshot)
-	text := fmt.Sprintf("The snapshot lacks %d of the cluster's jobs and %d of its build logs (%s).", lost.Jobs, lost.Logs, ui.Size(lost.LogBytes))
+	text := fmt.Sprintf("The snapshot lacks %d of the cluster's jobs and %d of its build logs (%s).",
+		lost.Jobs, lost.Logs, ui.Size(lost.LogBytes))
 	switch {
 	case lost.Jobs == 0 && lost.Logs == 0:
 		text = "The snapshot lacks none of the cluster's jobs."
@@ -181,7 +183,8 @@ func describeWorkerRestarts(now, snapshot *fsm.State) (text string) {
 			ui.Count(dropped, "worker capability", "worker capabilities"))
 	}
 	if returned > 0 {
-		text += fmt.Sprintf("\nThe restore brings back %s. Restart the workers that exited when theirs was refused (systemctl restart weir-worker).",
+		text += fmt.Sprintf("\nThe restore brings back %s. "+
+			"Restart the workers that exited when theirs was refused (systemctl restart weir-worker).",
 			ui.Count(returned, "worker capability", "worker capabilities"))
 	}
 	return text

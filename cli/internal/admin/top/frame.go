@@ -119,7 +119,8 @@ func headingLines(s Sample) []string {
 		known += p.WorkersKnown
 	}
 	lines := []string{
-		fmt.Sprintf("weir top  %s   leader %s, %d of %s healthy", s.At.Format("15:04:05"), leader, well, ui.Count(len(s.Members), "node", "nodes")),
+		fmt.Sprintf("weir top  %s   leader %s, %d of %s healthy",
+			s.At.Format("15:04:05"), leader, well, ui.Count(len(s.Members), "node", "nodes")),
 		fmt.Sprintf("%s waiting, %d running on %d of %s, %s", ui.Count(int(waiting), "job", "jobs"),
 			running, connected, ui.Count(int(known), "worker", "workers"),
 			ui.Count(int(slots), "slot", "slots")),

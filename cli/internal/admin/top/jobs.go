@@ -101,7 +101,11 @@ func runningLines(s Sample, width int) []string {
 		}
 	}
 	return s.listJobs("running", more, ui.FitColumns(slices.Concat([]ui.Column{
-		{Title: "RUNNING"}, {Title: "POOL", Room: 10, DropOrder: 2}, {Title: "CLIENT", Room: 10, DropOrder: 1}, {Title: "WORKER", Room: 12}, {Title: "FOR"},
+		{Title: "RUNNING"},
+		{Title: "POOL", Room: 10, DropOrder: 2},
+		{Title: "CLIENT", Room: 10, DropOrder: 1},
+		{Title: "WORKER", Room: 12},
+		{Title: "FOR"},
 	}, ui.JobColumns), rows, width))
 }
 

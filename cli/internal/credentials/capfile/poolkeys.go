@@ -130,7 +130,8 @@ func PinPools(ctx context.Context, e *cmdenv.Env, cl *client.Client, pools, name
 		}
 		pinned, err := WithPins(pins)(c)
 		if err != nil { // the ids exceed a capability's maximum length
-			e.PrintStatus("the capability has no room for the key ids of %d pools: limit it with --pool, or add ids with weir cap derive --pool-key", len(pins))
+			e.PrintStatus("the capability has no room for the key ids of %d pools: "+
+				"limit it with --pool, or add ids with weir cap derive --pool-key", len(pins))
 			return c, nil
 		}
 		return pinned, nil

@@ -85,7 +85,8 @@ func readSecret(e *cmdenv.Env, text string, index int) (id string, value []byte,
 func ReadVariable(name string, index int) ([]byte, error) {
 	value, isSet := os.LookupEnv(name)
 	if !isSet {
-		return nil, cmdenv.UsageError("--secret number %d names no variable that is set: want ID:FILE, or the name of an exported variable without $", index+1)
+		return nil, cmdenv.UsageError("--secret number %d names no variable that is set: "+
+			"want ID:FILE, or the name of an exported variable without $", index+1)
 	}
 	return []byte(value), nil
 }
@@ -169,7 +170,8 @@ func (s *Secrets) checkKeyTrusted(card capability.Capability, pool, key string) 
 	case slices.Contains(known, key):
 		return nil
 	case len(known) == 0:
-		return cmdenv.UsageError("the capability has no key id for the secrets of pool %s, and weir does not trust the cluster alone. Nothing was sent.\n"+
+		return cmdenv.UsageError("the capability has no key id for the secrets of pool %s, "+
+			"and weir does not trust the cluster alone. Nothing was sent.\n"+
 			"The cluster says %s. Ask the pool's operator whether that is right, then add it: "+
 			"weir cap derive CAPABILITY --pool-key %s=%s --file NEW", pool, key, pool, key)
 	}

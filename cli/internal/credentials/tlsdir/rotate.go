@@ -190,6 +190,7 @@ func recordIssuedCert(caDir, file string) {
 	}
 	cert := chain[0]
 	if dir := filepath.Join(caDir, issuedDir, mtls.NodeName(cert)); os.MkdirAll(dir, 0o700) == nil {
-		_ = mtls.WriteSecret(filepath.Join(dir, cert.SerialNumber.Text(16)+".pem"), pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: cert.Raw}))
+		encoded := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: cert.Raw})
+		_ = mtls.WriteSecret(filepath.Join(dir, cert.SerialNumber.Text(16)+".pem"), encoded)
 	}
 }

@@ -210,7 +210,8 @@ func syncFile(e *cmdenv.Env, from, to string, text []byte, isOwn bool) error {
 		return nil
 	}
 	if info, err := os.Lstat(to); !isOwn || (err == nil && !info.Mode().IsRegular()) {
-		e.PrintStatus("warning: %s differs from %s, and was left alone because weir did not write it: update it before you copy it to a node", to, from)
+		e.PrintStatus("warning: %s differs from %s, and was left alone because weir did not write it: "+
+			"update it before you copy it to a node", to, from)
 		return nil
 	}
 	if err := os.WriteFile(to, text, 0o600); err != nil {

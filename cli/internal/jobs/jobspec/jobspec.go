@@ -107,7 +107,8 @@ func (d *description) addScheduling(s *pb.JobSpec) {
 		labels = append(labels, l.Name+"="+l.Value)
 	}
 	d.addLines("labels", labels...)
-	d.addIf(s.Concurrency != nil, "concurrency", fmt.Sprintf("at most %d at once with key %s", s.Concurrency.GetMost(), s.Concurrency.GetKey()))
+	d.addIf(s.Concurrency != nil, "concurrency",
+		fmt.Sprintf("at most %d at once with key %s", s.Concurrency.GetMost(), s.Concurrency.GetKey()))
 	d.addIf(s.AtMostOnce, "retried", "never: it runs at most once")
 	d.addIf(len(s.RetryExitCodes) > 0, "retried", "after exit codes "+joinNumbers(s.RetryExitCodes, " "))
 }

@@ -42,7 +42,8 @@ func Follow(
 	}
 	switch {
 	case errors.Is(err, cmdenv.ErrInterrupted) && cancelled:
-		return nil, cmdenv.WithExitCode(cmdenv.ExitCancelled, fmt.Errorf("job %d is being cancelled; `weir job show %d` shows when it has finished", id, id))
+		return nil, cmdenv.WithExitCode(cmdenv.ExitCancelled, fmt.Errorf("job %d is being cancelled; "+
+			"`weir job show %d` shows when it has finished", id, id))
 	case errors.Is(err, cmdenv.ErrInterrupted):
 		return nil, cmdenv.WithExitCode(cmdenv.ExitInterrupted,
 			fmt.Errorf("the request to cancel job %d may not have arrived, so the job may still run: "+

@@ -111,7 +111,12 @@ func FindJobs(ctx context.Context, cl *client.Client, req *pb.ListJobsRequest) (
 }
 
 // FindJobsWhere is like FindJobs, but also filters the jobs on the client with isWanted.
-func FindJobsWhere(ctx context.Context, cl *client.Client, req *pb.ListJobsRequest, isWanted func(*pb.Job) bool) (*pb.ListJobsReply, error) {
+func FindJobsWhere(
+	ctx context.Context,
+	cl *client.Client,
+	req *pb.ListJobsRequest,
+	isWanted func(*pb.Job) bool,
+) (*pb.ListJobsReply, error) {
 	found := &pb.ListJobsReply{}
 	for want := req.Limit; ; {
 		page, err := cl.Jobs().ListJobs(ctx, req)

@@ -47,7 +47,13 @@ func Submit(ctx context.Context, cl *client.Client, id uint64, key func(*pb.Job)
 }
 
 // SubmitAs is like Submit, but the fields that are set in changes replace the job's name, ref and link.
-func SubmitAs(ctx context.Context, cl *client.Client, id uint64, key func(*pb.Job) *pb.RequestKey, changes *pb.JobAbout) (*pb.SubmitReply, error) {
+func SubmitAs(
+	ctx context.Context,
+	cl *client.Client,
+	id uint64,
+	key func(*pb.Job) *pb.RequestKey,
+	changes *pb.JobAbout,
+) (*pb.SubmitReply, error) {
 	j, err := cl.Jobs().GetJob(ctx, &pb.GetJobRequest{Id: id})
 	switch {
 	case err != nil:

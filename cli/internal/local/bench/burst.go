@@ -28,7 +28,8 @@ func (b *bench) measureBursts() error {
 			worstLimit = limit
 		}
 	}
-	detail := fmt.Sprintf("the worst of %d simulated bursts, less %v; in the limit every job takes the first free slot", bursts, sim.BurstAllowance)
+	detail := fmt.Sprintf("the worst of %d simulated bursts, less %v; in the limit every job takes the first free slot",
+		bursts, sim.BurstAllowance)
 	b.printFigure(atMostOf("a burst with a new cache hint", worst, worstLimit, times, detail))
 	return nil
 }

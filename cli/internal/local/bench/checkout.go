@@ -170,6 +170,7 @@ func (b *bench) measureResultDelay(ctx context.Context, c *gitCluster, r *reposi
 		}
 		delays = append(delays, settled.Sub(time.Unix(0, ended)))
 	}
-	b.printFigure(atMost("from command's end to result", delays.quantile(0.5), 500*time.Millisecond, fmt.Sprintf("%d files in the tree", files)))
+	b.printFigure(atMost("from command's end to result",
+		delays.quantile(0.5), 500*time.Millisecond, fmt.Sprintf("%d files in the tree", files)))
 	return nil
 }

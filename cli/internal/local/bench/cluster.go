@@ -61,7 +61,11 @@ func (bc *benchCluster) setUp(ctx context.Context, pool *pb.PoolConfig) (err err
 		return err
 	}
 	workerToken := capability.NewToken()
-	made, err := bc.admin.Admin().CreatePool(ctx, &pb.CreatePoolRequest{Name: poolName, Config: pool, WorkerTokenSha256: client.TokenHash(workerToken)})
+	made, err := bc.admin.Admin().CreatePool(ctx, &pb.CreatePoolRequest{
+		Name:              poolName,
+		Config:            pool,
+		WorkerTokenSha256: client.TokenHash(workerToken),
+	})
 	if err != nil {
 		return err
 	}
@@ -77,7 +81,11 @@ func (bc *benchCluster) setUp(ctx context.Context, pool *pb.PoolConfig) (err err
 
 func (bc *benchCluster) addClient(ctx context.Context, name string) (capability.Capability, error) {
 	token := capability.NewToken()
-	added, err := bc.admin.Admin().AddClient(ctx, &pb.AddClientRequest{Name: name, Rate: proto.Float64(100), TokenSha256: client.TokenHash(token)})
+	added, err := bc.admin.Admin().AddClient(ctx, &pb.AddClientRequest{
+		Name:        name,
+		Rate:        proto.Float64(100),
+		TokenSha256: client.TokenHash(token),
+	})
 	if err != nil {
 		return capability.Capability{}, err
 	}

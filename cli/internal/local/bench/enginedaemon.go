@@ -99,7 +99,8 @@ func (d *engineDaemon) start(ctx context.Context, dir string, ping []string, arg
 		cancel()
 		_ = cmd.Wait() // the error only reports the signal
 	}
-	if err := pollUntil(ctx, "the daemon of "+d.name+" to answer", func() (bool, error) { return true, d.runClient(ctx, ping...) }); err != nil {
+	answers := func() (bool, error) { return true, d.runClient(ctx, ping...) }
+	if err := pollUntil(ctx, "the daemon of "+d.name+" to answer", answers); err != nil {
 		d.stop()
 		output, _ := os.ReadFile(log.Name()) // the log only adds detail to the error
 		return fmt.Errorf("%w; its log:\n%s", err, output)

@@ -147,7 +147,8 @@ func (b *bench) measureCaches(ctx context.Context, goProgram string) (err error)
 		warm = append(warm, job)
 		byHand = append(byHand, hand)
 	}
-	second := atMostOf("second Go build with a cache", warm.quantile(0.5), byHand.quantile(0.5), 1.2, "the limit is the same build by hand, with a warm cache")
+	second := atMostOf("second Go build with a cache", warm.quantile(0.5), byHand.quantile(0.5), 1.2,
+		"the limit is the same build by hand, with a warm cache")
 	second.Want += ", plus 1 s"
 	second.comparison += " +1s"
 	second.Met = second.Value <= 1.2*second.Limit+1

@@ -83,7 +83,12 @@ func (b *bench) startGitCluster(ctx context.Context, name string, workerFlags ..
 
 // startGitClusterWithEnv is like startGitCluster, but also adds workerEnv to the worker's
 // environment.
-func (b *bench) startGitClusterWithEnv(ctx context.Context, name string, workerEnv []string, workerFlags ...string) (_ *gitCluster, err error) {
+func (b *bench) startGitClusterWithEnv(
+	ctx context.Context,
+	name string,
+	workerEnv []string,
+	workerFlags ...string,
+) (_ *gitCluster, err error) {
 	cluster, err := b.startCluster(ctx, name, local.Config{Nodes: 1, Profile: "default"}, &pb.PoolConfig{})
 	if err != nil {
 		return nil, err

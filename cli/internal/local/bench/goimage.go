@@ -30,7 +30,8 @@ func serveGoImage(ctx context.Context, sources string) (http.Handler, error) {
 		return nil, err
 	}
 	tools := "pkg/tool/" + runtime.GOOS + "_" + runtime.GOARCH
-	files, err := packGo(os.DirFS(strings.TrimSpace(string(root))), "VERSION", "bin", tools+"/compile", tools+"/asm", "pkg/include", "src/go.mod", sources)
+	files, err := packGo(os.DirFS(strings.TrimSpace(string(root))), "VERSION", "bin", tools+"/compile",
+		tools+"/asm", "pkg/include", "src/go.mod", sources)
 	if err != nil {
 		return nil, err
 	}

@@ -31,7 +31,8 @@ func (b *bench) measureIdle(ctx context.Context) (err error) {
 	if err := b.measureIdleNodes(ctx, r, "idle", 5*time.Second, idleMB, 2); err != nil {
 		return err
 	}
-	workers, err := b.startChild(ctx, "sim-workers", "--connect", r.workerCap, "--pool", poolName, "--workers", "1", "--slots", "256", "--log-bytes", "100")
+	workers, err := b.startChild(ctx, "sim-workers", "--connect", r.workerCap, "--pool", poolName,
+		"--workers", "1", "--slots", "256", "--log-bytes", "100")
 	if err != nil {
 		return err
 	}
@@ -40,7 +41,8 @@ func (b *bench) measureIdle(ctx context.Context) (err error) {
 		return err
 	}
 	jobs := b.fullOrQuick(10_000, 2_000)
-	clients, err := b.startChild(ctx, "sim-clients", "--connect", r.submitCap, "--pool", poolName, "--jobs", strconv.Itoa(jobs), "--in-flight", "128")
+	clients, err := b.startChild(ctx, "sim-clients", "--connect", r.submitCap, "--pool", poolName,
+		"--jobs", strconv.Itoa(jobs), "--in-flight", "128")
 	if err != nil {
 		return err
 	}

@@ -72,14 +72,16 @@ func (b *bench) measureIsolation(ctx context.Context) (err error) {
 		return err
 	}
 	printStart := func(name string, plain, isolated time.Duration) {
-		b.printFigure(atMost(name, isolated-plain, maxStartCost, fmt.Sprintf("%s instead of %s", formatDuration(isolated), formatDuration(plain))))
+		b.printFigure(atMost(name, isolated-plain, maxStartCost,
+			fmt.Sprintf("%s instead of %s", formatDuration(isolated), formatDuration(plain))))
 	}
 	printStart("a start, added time", plain.elapsed, isolated.elapsed)
 	printStart("a start, added processor time", plain.processor, isolated.processor)
 	if plain, isolated, err = compareSides(ctx, sides, b.fullOrQuick(5, 1), image, "/go/bin/go", "build", target); err != nil {
 		return err
 	}
-	b.printFullSizeFigure(atMostOf("a compile, time", isolated.elapsed, plain.elapsed, maxCompileCost, "go build "+target+"; limit: not isolated"))
+	b.printFullSizeFigure(atMostOf("a compile, time", isolated.elapsed, plain.elapsed, maxCompileCost,
+		"go build "+target+"; limit: not isolated"))
 	b.printFullSizeFigure(atMostOf("a compile, processor time", isolated.processor, plain.processor, maxCompileCost, ""))
 	return nil
 }
@@ -100,7 +102,13 @@ func checkProtections(ctx context.Context, c *gitCluster) error {
 
 // compareSides runs a command on the plain and the isolated worker alternately. The first job on
 // each worker fetches the image and is not counted.
-func compareSides(ctx context.Context, sides [2]isolationSide, runs int, image string, argv ...string) (plain, isolated jobCost, err error) {
+func compareSides(
+	ctx context.Context,
+	sides [2]isolationSide,
+	runs int,
+	image string,
+	argv ...string,
+) (plain, isolated jobCost, err error) {
 	var elapsed [2]sample
 	var processor [2]time.Duration
 	for run := range 1 + runs {
@@ -120,7 +128,10 @@ func compareSides(ctx context.Context, sides [2]isolationSide, runs int, image s
 			}
 		}
 	}
-	return jobCost{elapsed[0].quantile(0.5), processor[0] / time.Duration(runs)}, jobCost{elapsed[1].quantile(0.5), processor[1] / time.Duration(runs)}, nil
+	return jobCost{
+		elapsed[0].quantile(0.5),
+		processor[0] / time.Duration(runs),
+	}, jobCost{elapsed[1].quantile(0.5), processor[1] / time.Duration(runs)}, nil
 }
 
 func (s isolationSide) runJob(ctx context.Context, image string, argv []string) (jobCost, error) {

@@ -44,7 +44,11 @@ func (s startedJobs) awaitStart(ctx context.Context, job uint64) error {
 }
 
 // startLocalWorkers runs simulated workers in this process, so that submit and start use one clock.
-func (bc *benchCluster) startLocalWorkers(ctx context.Context, n int, hold func(*pb.Grant) bool) (startedJobs, []*simWorker, func() error, error) {
+func (bc *benchCluster) startLocalWorkers(
+	ctx context.Context,
+	n int,
+	hold func(*pb.Grant) bool,
+) (startedJobs, []*simWorker, func() error, error) {
 	c, err := capability.Load(bc.workerCap)
 	if err != nil {
 		return startedJobs{}, nil, nil, err
@@ -182,5 +186,8 @@ func (bc *benchCluster) leaderClient(ctx context.Context) (*client.Client, error
 }
 
 func trueJob() *pb.SubmitRequest {
-	return &pb.SubmitRequest{Pool: poolName, Spec: &pb.JobSpec{Kind: &pb.JobSpec_Command{Command: &pb.CommandJob{Argv: []string{"/bin/true"}}}}}
+	return &pb.SubmitRequest{
+		Pool: poolName,
+		Spec: &pb.JobSpec{Kind: &pb.JobSpec_Command{Command: &pb.CommandJob{Argv: []string{"/bin/true"}}}},
+	}
 }

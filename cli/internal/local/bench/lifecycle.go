@@ -86,7 +86,8 @@ func (b *bench) measureLifecycleLoad(ctx context.Context, store string, inFlight
 	slices.SortFunc(turns, func(a, b runPair) int { return cmp.Compare(a.ratioToLimit(), b.ratioToLimit()) })
 	g, m := turns[len(turns)/2].got, turns[len(turns)/2].limit
 	b.printFigure(atLeast(fmt.Sprintf("lifecycles, %s, %d in flight", store, inFlight), g.rate, 1000, m.rate, "/s",
-		fmt.Sprintf("p50 %s, p99 %s; limit: %s and %s", formatDuration(g.p50), formatDuration(g.p99), formatDuration(m.p50), formatDuration(m.p99))))
+		fmt.Sprintf("p50 %s, p99 %s; limit: %s and %s",
+			formatDuration(g.p50), formatDuration(g.p99), formatDuration(m.p50), formatDuration(m.p99))))
 	b.printNote("a job took %v; processor time: %v, limit: %v; single runs had ratios from %.2f to %.2f",
 		g.perJob, g.cost, m.cost, turns[0].ratioToLimit(), turns[len(turns)-1].ratioToLimit())
 	return nil

@@ -60,7 +60,8 @@ func (b *bench) measureLogsOnce(ctx context.Context) (err error) {
 	if got, limit, err = r.compareLogThroughput(ctx, cl, leader, "noise", newNoise(), size, 0, b.fullOrQuick(3, 1)); err != nil {
 		return err
 	}
-	b.printFigure(plainFigure("one that hardly packs", got, " MB/s", fmt.Sprintf("%.0f MB/s", got), fmt.Sprintf("limit: %.0f MB/s by a plain stream", limit)))
+	b.printFigure(plainFigure("one that hardly packs",
+		got, " MB/s", fmt.Sprintf("%.0f MB/s", got), fmt.Sprintf("limit: %.0f MB/s by a plain stream", limit)))
 	return nil
 }
 
@@ -95,7 +96,13 @@ func (bc *benchCluster) compareLogThroughput(
 
 // logThroughput returns the rate in MB/s at which one job's log reaches a client. It starts a
 // simulated worker with the given name to send the log.
-func (bc *benchCluster) logThroughput(ctx context.Context, cl *client.Client, name string, text io.Reader, size int64) (rate float64, err error) {
+func (bc *benchCluster) logThroughput(
+	ctx context.Context,
+	cl *client.Client,
+	name string,
+	text io.Reader,
+	size int64,
+) (rate float64, err error) {
 	c, err := capability.Load(bc.workerCap)
 	if err != nil {
 		return 0, err

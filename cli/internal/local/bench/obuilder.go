@@ -59,7 +59,8 @@ func (b *bench) measureOBuilder(ctx context.Context) (err error) {
 		return err
 	}
 	spec := &pb.JobSpec{Git: &pb.GitContext{Url: repo.url, Commits: []string{repo.main}}, Kind: &pb.JobSpec_Obuilder{Obuilder: &pb.ObuilderJob{
-		Spec: fmt.Sprintf("((from %s/empty) (copy (src packages/0) (dst /first)) (copy (src .) (dst /src/) (exclude .git notes)))", registry.Listener.Addr())}}}
+		Spec: fmt.Sprintf("((from %s/empty) (copy (src packages/0) (dst /first)) (copy (src .) (dst /src/) (exclude .git notes)))",
+			registry.Listener.Addr())}}}
 	byHand := func() error { return updateKeptDir(ctx, kept, spec.Git) }
 	got, limit, err := b.compareJobs(ctx, c, spec, func() error { return nil }, byHand)
 	if err != nil {
@@ -80,7 +81,12 @@ func (b *bench) measureOBuilder(ctx context.Context) (err error) {
 // compareJobs alternates between running a job and calling byHand, which does the same work without
 // weir. It returns the median time of each. It calls prepare before each pair. The first pair fills
 // the caches and is not counted.
-func (b *bench) compareJobs(ctx context.Context, c *gitCluster, spec *pb.JobSpec, prepare, byHand func() error) (got, limit time.Duration, err error) {
+func (b *bench) compareJobs(
+	ctx context.Context,
+	c *gitCluster,
+	spec *pb.JobSpec,
+	prepare, byHand func() error,
+) (got, limit time.Duration, err error) {
 	var jobs, limits sample
 	for range 1 + b.fullOrQuick(5, 1) {
 		if err := prepare(); err != nil {
@@ -106,7 +112,11 @@ func (b *bench) compareJobs(ctx context.Context, c *gitCluster, spec *pb.JobSpec
 // updateKeptDir updates an existing clone to a commit, like a CI system that reuses its working
 // directory.
 func updateKeptDir(ctx context.Context, dir string, to *pb.GitContext) error {
-	for _, args := range [][]string{{"fetch", "--quiet", to.Url, "main"}, {"checkout", "--quiet", "--force", to.Commits[0]}, {"clean", "-ffdxq"}} {
+	for _, args := range [][]string{
+		{"fetch", "--quiet", to.Url, "main"},
+		{"checkout", "--quiet", "--force", to.Commits[0]},
+		{"clean", "-ffdxq"},
+	} {
 		if _, err := runGit(ctx, dir, args...); err != nil {
 			return err
 		}

@@ -126,7 +126,12 @@ func (c *filesCluster) loopbackTLSConfig() (*tls.Config, error) {
 	certificate, err := pair.TLS()
 	roots := x509.NewCertPool()
 	roots.AppendCertsFromPEM(c.CA.CertPEM())
-	return &tls.Config{Certificates: []tls.Certificate{certificate}, RootCAs: roots, ServerName: "127.0.0.1", MinVersion: tls.VersionTLS13}, err
+	return &tls.Config{
+		Certificates: []tls.Certificate{certificate},
+		RootCAs:      roots,
+		ServerName:   "127.0.0.1",
+		MinVersion:   tls.VersionTLS13,
+	}, err
 }
 
 func connectOnLoopback() (near, far net.Conn, err error) {

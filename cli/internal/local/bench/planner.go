@@ -47,7 +47,8 @@ func (b *bench) measurePlanner(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	b.printFigure(atMost(fmt.Sprintf("%d jobs simulated", jobs), took, time.Duration(jobs)*time.Minute/1_000_000, "100 workers of 8 slots; processor time"))
+	b.printFigure(atMost(fmt.Sprintf("%d jobs simulated", jobs), took,
+		time.Duration(jobs)*time.Minute/1_000_000, "100 workers of 8 slots; processor time"))
 	return nil
 }
 
@@ -99,7 +100,9 @@ func (s plannerScenario) newPlanner() *plan.Pool {
 	for i := range s.workers {
 		name := fmt.Sprint("w", i)
 		p.Join(plan.Worker{Name: name, Slots: 8})
-		state.Apply(&pb.Command{Op: &pb.Command_RegisterWorker{RegisterWorker: &pb.RegisterWorker{Pool: poolName, Name: name, KeySha256: spec[:], Slots: 8}}})
+		state.Apply(&pb.Command{
+			Op: &pb.Command_RegisterWorker{RegisterWorker: &pb.RegisterWorker{Pool: poolName, Name: name, KeySha256: spec[:], Slots: 8}},
+		})
 		if i < s.withHint {
 			state.Apply(&pb.Command{Op: &pb.Command_SubmitJob{SubmitJob: &pb.SubmitJob{
 				Client: "c", Pool: poolName, SpecSha256: spec[:], CacheHint: "h", Slots: 1, GrantTo: name,
@@ -130,7 +133,12 @@ func (h stateHistory) Costs(client, hint string) plan.Costs {
 func simulateJobs(ctx context.Context, jobs int) (time.Duration, error) {
 	begun := ownCPUTime()
 	ended := 0
-	config := &pb.PoolConfig{MaxQueued: fsm.MaxQueued, MaxQueuedPerClient: fsm.MaxQueued, Learn: pb.Switch_SWITCH_ON, Steal: pb.Switch_SWITCH_ON}
+	config := &pb.PoolConfig{
+		MaxQueued:          fsm.MaxQueued,
+		MaxQueuedPerClient: fsm.MaxQueued,
+		Learn:              pb.Switch_SWITCH_ON,
+		Steal:              pb.Switch_SWITCH_ON,
+	}
 	c, err := sim.New(config, sim.Observer{Ended: func(*fsm.Job) { ended++ }})
 	if err != nil {
 		return 0, err
@@ -142,7 +150,11 @@ func simulateJobs(ctx context.Context, jobs int) (time.Duration, error) {
 	}
 	random := rand.New(rand.NewPCG(1, 1))
 	for i := range jobs {
-		s := sim.Submission{Client: fmt.Sprint("c", i%7), Urgent: i%50 == 0, Takes: sim.Takes{Cached: 20 * time.Second, Uncached: 2 * time.Minute}}
+		s := sim.Submission{
+			Client: fmt.Sprint("c", i%7),
+			Urgent: i%50 == 0,
+			Takes:  sim.Takes{Cached: 20 * time.Second, Uncached: 2 * time.Minute},
+		}
 		if i%3 > 0 {
 			s.Hint = fmt.Sprint("h", random.IntN(5000))
 		}

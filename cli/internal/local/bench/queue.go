@@ -104,7 +104,8 @@ func (b *bench) measureSnapshotPause(ctx context.Context, raw *local.Cluster, p 
 	}
 	b.printFigure(atMostOf("commit p99 during snapshots", during.quantile(0.99), quiet.quantile(0.99), 2,
 		fmt.Sprintf("at 500/s; worst %s, without snapshots %s", formatDuration(during.max()), formatDuration(quiet.max()))))
-	b.printFigure(plainFigure("a snapshot", float64(size), " B", fmt.Sprintf("%.0f MB", float64(size)/1e6), fmt.Sprintf("written, paced, in %v", took)))
+	b.printFigure(plainFigure("a snapshot",
+		float64(size), " B", fmt.Sprintf("%.0f MB", float64(size)/1e6), fmt.Sprintf("written, paced, in %v", took)))
 	return nil
 }
 
@@ -170,7 +171,8 @@ func (b *bench) measureRestart(ctx context.Context, raw *local.Cluster) error {
 		return s.GetReady(), err
 	})
 	took := time.Since(began)
-	b.printFigure(plainFigure("a node's restart from disk", took.Seconds(), "s", formatDuration(took), "until it has the state and follows the leader"))
+	b.printFigure(plainFigure("a node's restart from disk", took.Seconds(), "s", formatDuration(took),
+		"until it has the state and follows the leader"))
 	return err
 }
 

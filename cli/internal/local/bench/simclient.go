@@ -122,7 +122,10 @@ func (s *simClient) run(ctx context.Context, cl *client.Client) error {
 
 // submitJobs sends this stream's share of the jobs.
 func (s *simClient) submitJobs(ctx context.Context, stream pb.JobService_SubmitStreamClient, i int) error {
-	spec := &pb.JobSpec{Kind: &pb.JobSpec_Command{Command: &pb.CommandJob{Argv: []string{"make", "-C", "some/where", "test"}}}, TimeLimitMs: 600_000}
+	spec := &pb.JobSpec{
+		Kind:        &pb.JobSpec_Command{Command: &pb.CommandJob{Argv: []string{"make", "-C", "some/where", "test"}}},
+		TimeLimitMs: 600_000,
+	}
 	for seq := i; seq < s.cfg.Jobs; seq += submitStreams {
 		select {
 		case s.slots <- struct{}{}:

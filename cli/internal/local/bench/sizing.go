@@ -139,7 +139,13 @@ func collectGarbage(processes []*child) error {
 
 // measureReconnect sends the leader a signal and waits until the workers have reconnected. It
 // returns the old leader, whose process has then ended, and the new leader's term.
-func (b *bench) measureReconnect(ctx context.Context, r *benchCluster, workers int, how string, signal syscall.Signal) (*local.Node, int, error) {
+func (b *bench) measureReconnect(
+	ctx context.Context,
+	r *benchCluster,
+	workers int,
+	how string,
+	signal syscall.Signal,
+) (*local.Node, int, error) {
 	old, err := r.Leader(ctx, r.admin)
 	if err != nil {
 		return nil, 0, err

@@ -59,8 +59,16 @@ func shareOf(name string, got, limit float64, unit string, share float64, detail
 // the ratio of got to the baseline limit.
 func atLeast(name string, got, least, limit float64, unit, detail string) Figure {
 	return Figure{
-		Name: name, Value: got, Unit: unit, Limit: limit, Ratio: got / limit, Want: fmt.Sprintf(">= %g%s", least, unit), Met: got >= least, Detail: detail,
-		measured: fmt.Sprintf("%.0f%s", got, unit), comparison: fmt.Sprintf("%.2f of %.0f, want >= %g", got/limit, limit, least),
+		Name:       name,
+		Value:      got,
+		Unit:       unit,
+		Limit:      limit,
+		Ratio:      got / limit,
+		Want:       fmt.Sprintf(">= %g%s", least, unit),
+		Met:        got >= least,
+		Detail:     detail,
+		measured:   fmt.Sprintf("%.0f%s", got, unit),
+		comparison: fmt.Sprintf("%.2f of %.0f, want >= %g", got/limit, limit, least),
 	}
 }
 

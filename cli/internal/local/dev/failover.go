@@ -163,7 +163,8 @@ func (d *demo) reportResults(ctx context.Context, cl *client.Client, job *pb.Job
 	table := func(name, text string) { fmt.Fprintf(d.Err, "  %-16s %s\n", name, text) }
 	table("build", fmt.Sprintf("job %d %s after %d attempt(s)", job.Id, ui.Outcome(job.Outcome), len(job.Attempts)))
 	table("leader", fmt.Sprintf("was %s, and is now %s", a.oldLeader, a.newLeader))
-	table("submits waited", fmt.Sprintf("for %v; the next job is %d, %s", a.outage.Round(time.Millisecond), a.nextJob, ui.Outcome(extra.Outcome)))
+	table("submits waited", fmt.Sprintf("for %v; the next job is %d, %s",
+		a.outage.Round(time.Millisecond), a.nextJob, ui.Outcome(extra.Outcome)))
 	table("log paused", fmt.Sprintf("for at most %v, around the kill", a.logPause.Round(time.Millisecond)))
 	table("log", fmt.Sprintf("%d bytes, %s", bytes, verdict))
 	table("artifact", fmt.Sprintf("%s, stored before the kill and downloaded intact", artifactName))

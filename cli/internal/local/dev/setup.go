@@ -54,7 +54,8 @@ func waitWorkers(ctx context.Context, cl *client.Client, workers []*local.Proces
 			}
 		}
 		if retry.Sleep(ctx, 50*time.Millisecond) != nil {
-			return fmt.Errorf("wait for %d workers, have %d (their logs are in their directories): %w", len(workers), p.GetWorkersConnected(), context.Cause(ctx))
+			return fmt.Errorf("wait for %d workers, have %d (their logs are in their directories): %w",
+				len(workers), p.GetWorkersConnected(), context.Cause(ctx))
 		}
 	}
 }

@@ -81,6 +81,12 @@ func RunGit(t testing.TB, dir string, args ...string) string {
 // GitHandler serves the repositories below a directory, whoever owns them.
 func GitHandler(t testing.TB, dir string) http.Handler {
 	t.Helper()
-	env := []string{"GIT_PROJECT_ROOT=" + dir, "GIT_HTTP_EXPORT_ALL=1", "GIT_CONFIG_COUNT=1", "GIT_CONFIG_KEY_0=safe.directory", "GIT_CONFIG_VALUE_0=*"}
+	env := []string{
+		"GIT_PROJECT_ROOT=" + dir,
+		"GIT_HTTP_EXPORT_ALL=1",
+		"GIT_CONFIG_COUNT=1",
+		"GIT_CONFIG_KEY_0=safe.directory",
+		"GIT_CONFIG_VALUE_0=*",
+	}
 	return &cgi.Handler{Path: testenv.Need(t, "git", "git"), Args: []string{"http-backend"}, Env: append(env, GitEnv...), Stderr: io.Discard}
 }

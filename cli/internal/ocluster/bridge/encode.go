@@ -34,7 +34,8 @@ func encodeJob(t executor.Task) (func(capnp.Builder), error) {
 		action, err = encodeDockerAction(kind.Docker, t.Secrets[seal.DockerConfig])
 	case *pb.JobSpec_Obuilder:
 		if t.Spec.Pull { // only nodes of 0.3.0 or older grant such a job
-			err = errors.New("OCluster's workers do not support --pull for OBuilder specs: upgrade the nodes, which then give such jobs to weir's workers")
+			err = errors.New("OCluster's workers do not support --pull for OBuilder specs: " +
+				"upgrade the nodes, which then give such jobs to weir's workers")
 		}
 		action = func(b capnp.Builder) {
 			b.SetUint16(0, schema.ActionObuilder)
@@ -97,7 +98,8 @@ func registryLogin(image string, config []byte) (user, password string, err erro
 		} `json:"auths"`
 	}
 	if json.Unmarshal(config, &c) != nil || len(c.Auths) != 1 { // the error could quote a secret
-		return "", "", fmt.Errorf("the secret %s must hold the credentials for one registry: OCluster's workers accept only one", seal.DockerConfig)
+		return "", "", fmt.Errorf("the secret %s must hold the credentials for one registry: OCluster's workers accept only one",
+			seal.DockerConfig)
 	}
 	for _, a := range c.Auths {
 		pair, err := base64.StdEncoding.DecodeString(a.Auth)

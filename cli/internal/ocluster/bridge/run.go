@@ -118,7 +118,8 @@ func followJob(ctx context.Context, job *vat.Ref, out io.Writer) (*pb.Outcome, e
 func copyLog(ctx context.Context, job *vat.Ref, out io.Writer) error {
 	for at := uint64(0); ; {
 		var data []byte
-		err := job.Call(ctx, schema.Job, schema.JobLog, vat.Payload{Data: 1, Fill: func(b capnp.Builder) { b.SetUint64(0, at) }}, func(r *vat.Results) {
+		fromOffset := vat.Payload{Data: 1, Fill: func(b capnp.Builder) { b.SetUint64(0, at) }}
+		err := job.Call(ctx, schema.Job, schema.JobLog, fromOffset, func(r *vat.Results) {
 			s := r.Content.Struct()
 			data = s.Pointer(0).Bytes()
 			at = s.Uint64(0)

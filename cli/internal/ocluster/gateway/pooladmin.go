@@ -209,5 +209,8 @@ func (p *progress) reportLine(ctx context.Context, line string) {
 	ctx, cancel := context.WithTimeout(ctx, reportTimeout)
 	defer cancel()
 	// A failed report must not stop the operation.
-	_ = p.to.Call(ctx, schema.Progress, schema.ProgressReport, vat.Payload{Pointers: 1, Fill: func(b capnp.Builder) { b.SetText(0, line) }}, nil)
+	_ = p.to.Call(ctx, schema.Progress, schema.ProgressReport, vat.Payload{
+		Pointers: 1,
+		Fill:     func(b capnp.Builder) { b.SetText(0, line) },
+	}, nil)
 }

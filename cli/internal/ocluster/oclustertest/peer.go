@@ -138,7 +138,9 @@ func (p *Peer) runBuild(ctx context.Context, service *vat.Ref, build Build) (r R
 		size = len(r.Log)
 		offset := uint64(size)
 		from := vat.Payload{Data: 1, Fill: func(b capnp.Builder) { b.SetUint64(0, offset) }}
-		r.Err = job.Ref(0).Call(ctx, schema.Job, schema.JobLog, from, func(got *vat.Results) { r.Log += string(got.Content.Struct().Pointer(0).Bytes()) })
+		r.Err = job.Ref(0).Call(ctx, schema.Job, schema.JobLog, from, func(got *vat.Results) {
+			r.Log += string(got.Content.Struct().Pointer(0).Bytes())
+		})
 		p.withOutput.Store(build.Spec, nil)
 	}
 	if r.Err == nil {

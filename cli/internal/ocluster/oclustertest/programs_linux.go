@@ -34,7 +34,8 @@ func StartHAProxy(f *weirtest.Fixture, by []string, address, g1, g2 string, flag
 	program := testenv.Need(f, "/usr/sbin/haproxy", "haproxy")
 	config, err := os.ReadFile("../../../examples/ocluster/haproxy.cfg")
 	f.Must(err)
-	edits := strings.NewReplacer("bind :9000", "bind "+address, "g1.example.org:9000", g1, "g2.example.org:9000", g2, "maxconn 4000", "maxconn 100")
+	edits := strings.NewReplacer("bind :9000", "bind "+address, "g1.example.org:9000", g1,
+		"g2.example.org:9000", g2, "maxconn 4000", "maxconn 100")
 	f.Must(os.WriteFile(f.Path("haproxy.cfg"), []byte(edits.Replace(string(config))), 0o600))
 	p, err := f.StartProgram("haproxy", slices.Concat(by, []string{program, "-db", "-f", f.Path("haproxy.cfg")}, flags)...)
 	f.Must(err)

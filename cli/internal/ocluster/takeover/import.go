@@ -89,7 +89,8 @@ func (im *Import) importPool(ctx context.Context, name string) error {
 	} else {
 		im.Logf("pool %s exists and has no key for secrets: jobs with secrets or a registry password will be refused", name)
 	}
-	if err := im.registerCapability(ctx, card, &pb.CreateCapabilityRequest{Kind: pb.CapabilityKind_CAPABILITY_WORKER, Pools: []string{name}}); err != nil {
+	request := &pb.CreateCapabilityRequest{Kind: pb.CapabilityKind_CAPABILITY_WORKER, Pools: []string{name}}
+	if err := im.registerCapability(ctx, card, request); err != nil {
 		return err
 	}
 	if err := im.saveWorkerCapability(name, card); err != nil {
@@ -117,7 +118,8 @@ func (im *Import) workerCapability(pool string, exists bool, recipient string) (
 		params[capability.ParamKey] = []string{key.Reveal()}
 	case recipient != "":
 		if params[capability.ParamKey], err = loadSealKeys(file, recipient); err != nil {
-			return card, fmt.Errorf("the pool exists, and OCluster's workers need its key for secrets: copy its worker capability to %s (%w)", file, err)
+			return card, fmt.Errorf("the pool exists, and OCluster's workers need its key for secrets: "+
+				"copy its worker capability to %s (%w)", file, err)
 		}
 	}
 	return im.ensureCapability(what, sha256.Sum256([]byte(im.Key.ServiceID("pool-"+pool))), "worker", params)
@@ -156,7 +158,12 @@ func (im *Import) pauseWorkers(ctx context.Context, pool string) error {
 	if len(names) == 0 {
 		return nil
 	}
-	_, err := im.Cluster.Admin().PauseWorkers(ctx, &pb.PauseWorkersRequest{Pool: pool, Names: names, Create: true, Reason: "paused in OCluster"})
+	_, err := im.Cluster.Admin().PauseWorkers(ctx, &pb.PauseWorkersRequest{
+		Pool:   pool,
+		Names:  names,
+		Create: true,
+		Reason: "paused in OCluster",
+	})
 	return err
 }
 
@@ -174,11 +181,13 @@ func (im *Import) importClient(ctx context.Context, c Client, there bool) error 
 			return err
 		}
 	}
-	if err := im.registerCapability(ctx, card, &pb.CreateCapabilityRequest{Kind: pb.CapabilityKind_CAPABILITY_SUBMIT, Client: c.Name}); err != nil {
+	request := &pb.CreateCapabilityRequest{Kind: pb.CapabilityKind_CAPABILITY_SUBMIT, Client: c.Name}
+	if err := im.registerCapability(ctx, card, request); err != nil {
 		return err
 	}
 	for _, pool := range slices.Sorted(maps.Keys(c.Rates)) {
-		if _, err := im.Cluster.Admin().SetAllowance(ctx, &pb.SetAllowanceRequest{Client: c.Name, Pool: pool, Rate: new(c.Rates[pool])}); err != nil {
+		allowance := &pb.SetAllowanceRequest{Client: c.Name, Pool: pool, Rate: new(c.Rates[pool])}
+		if _, err := im.Cluster.Admin().SetAllowance(ctx, allowance); err != nil {
 			return fmt.Errorf("set its rate in pool %s: %w", pool, err)
 		}
 	}
@@ -195,7 +204,12 @@ func (im *Import) registerCapability(ctx context.Context, card capability.Capabi
 
 // ensureCapability creates and saves the weir capability that replaces one of OCluster's, or returns
 // the one from an earlier run.
-func (im *Import) ensureCapability(what string, hash [sha256.Size]byte, kind string, params map[string][]string) (card capability.Capability, err error) {
+func (im *Import) ensureCapability(
+	what string,
+	hash [sha256.Size]byte,
+	kind string,
+	params map[string][]string,
+) (card capability.Capability, err error) {
 	if e := im.IDs.findEntry(what); e != nil {
 		if e.Hash != hex.EncodeToString(hash[:]) {
 			return card, errors.New("the --ids file belongs to another scheduler: name a new file")

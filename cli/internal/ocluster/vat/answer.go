@@ -89,7 +89,13 @@ func (c *Conn) handleCall(m *capnp.Message, s capnp.Struct) error {
 		return err
 	}
 	params := s.Pointer(1).Struct()
-	call := &Call{Interface: s.Uint64(8), Method: s.Uint16(4), Params: params.Pointer(0).Struct(), message: m, refs: c.importCapTable(params.Pointer(1))}
+	call := &Call{
+		Interface: s.Uint64(8),
+		Method:    s.Uint16(4),
+		Params:    params.Pointer(0).Struct(),
+		message:   m,
+		refs:      c.importCapTable(params.Pointer(1)),
+	}
 	switch {
 	case m.Err() != nil:
 		return m.Err()

@@ -56,7 +56,8 @@ func DownloadArtifacts(ctx context.Context, e *cmdenv.Env, cl *client.Client, jo
 	}
 	if bad != nil {
 		command := slices.Concat([]string{"weir", "job", "download", jobview.FormatID(job), to.String()}, patterns)
-		return cmdenv.WithExitCode(cmdenv.ExitCode(err), fmt.Errorf("%s; %w; %s", cmdenv.ErrorMessage(err), errBadNames, adviseExclusion(command, bad.Names)))
+		return cmdenv.WithExitCode(cmdenv.ExitCode(err), fmt.Errorf("%s; %w; %s", cmdenv.ErrorMessage(err),
+			errBadNames, adviseExclusion(command, bad.Names)))
 	}
 	if err != nil {
 		return err

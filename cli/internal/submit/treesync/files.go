@@ -102,7 +102,8 @@ func (o *FileOptions) AddToSpec(e *cmdenv.Env, spec *pb.JobSpec) (err error) {
 		}
 	}
 	if i := slices.IndexFunc(o.Caches, func(name string) bool { return strings.ContainsAny(name, "$*?,") }); i >= 0 {
-		return cmdenv.UsageError("--cache %q: give one directory for each --cache, without variables or wildcards; ~/ stands for the job's home", o.Caches[i])
+		return cmdenv.UsageError("--cache %q: give one directory for each --cache, without variables or wildcards; "+
+			"~/ stands for the job's home", o.Caches[i])
 	}
 	if err := checkExpandedHome(e, spec); err != nil {
 		return err

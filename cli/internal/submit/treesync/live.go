@@ -23,7 +23,8 @@ type LiveOptions struct {
 // accepts no input from the client.
 func (o *LiveOptions) CheckSecrets(run *attach.Job) error {
 	if o.IsAsked && len(run.Secrets) > 0 && !run.Request.Spec.AllowShell {
-		return cmdenv.UsageError("a job with secrets gets no edits: leave out --live, or add --allow-shell, which trusts the nodes with the secrets")
+		return cmdenv.UsageError("a job with secrets gets no edits: " +
+			"leave out --live, or add --allow-shell, which trusts the nodes with the secrets")
 	}
 	return nil
 }
@@ -40,7 +41,8 @@ func (o *LiveOptions) AddToJob(e *cmdenv.Env, run *attach.Job, files *FileOption
 			askForPrompts(e, run.Request.Spec.Workspace, files.pool)
 		}
 	case o.IsShell:
-		e.PrintStatus("warning: this shell does not follow your edits, since pool %s has an older node or worker, or no worker", files.pool.GetName())
+		e.PrintStatus("warning: this shell does not follow your edits, since pool %s has an older node or worker, or no worker",
+			files.pool.GetName())
 	}
 }
 

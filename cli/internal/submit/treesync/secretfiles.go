@@ -20,7 +20,8 @@ type SecretFile struct {
 
 // warnOfSecretFiles warns of each selected file that is one of o.SecretFiles, under whichever name.
 func (o *FileOptions) warnOfSecretFiles(e *cmdenv.Env, s *bundle.Selection) {
-	const text = "%s holds %s, and is part of the upload, which the nodes and the job can read: move it out of the uploaded directory, and out of git"
+	const text = "%s holds %s, and is part of the upload, which the nodes and the job can read: " +
+		"move it out of the uploaded directory, and out of git"
 	for _, secret := range o.SecretFiles {
 		for _, name := range o.findNamesOf(secret.Path, s) {
 			if !slices.Contains(o.exposed, name) { // an upload may be repeated

@@ -96,7 +96,8 @@ func (o *WorkspaceOptions) CollectResults(
 	files.Download.options.Only = func(name string) bool {
 		return !strings.HasPrefix(name+"/", layers.ChangesDir+"/") && !isChange[path.Join(layers.ChangedFiles, files.Tree.jobDir, name)]
 	}
-	if job.Artifacts != nil && !slices.ContainsFunc(entries, func(entry bundle.Entry) bool { return files.Download.options.Only(entry.Name) }) {
+	isDownloaded := func(entry bundle.Entry) bool { return files.Download.options.Only(entry.Name) }
+	if job.Artifacts != nil && !slices.ContainsFunc(entries, isDownloaded) {
 		return result
 	}
 	files.Download.workspace = jobkind.CacheHint(run.Request.Spec)

@@ -53,8 +53,15 @@ func (lg *Log) State() State {
 	lg.mu.Lock()
 	defer lg.mu.Unlock()
 	return State{
-		Lines: lg.index.lineCount(), Open: lg.index.open, Bytes: lg.index.size, Indexed: lg.indexed, Complete: lg.complete, Why: lg.why, Err: lg.err,
-		LastAt: lg.index.timeAt(lg.index.size), Changed: lg.changed,
+		Lines:    lg.index.lineCount(),
+		Open:     lg.index.open,
+		Bytes:    lg.index.size,
+		Indexed:  lg.indexed,
+		Complete: lg.complete,
+		Why:      lg.why,
+		Err:      lg.err,
+		LastAt:   lg.index.timeAt(lg.index.size),
+		Changed:  lg.changed,
 	}
 }
 
@@ -185,7 +192,9 @@ func (lg *Log) readBlock(ctx context.Context, offset int64, ahead int) ([]byte, 
 	data := lg.owner.cache.get(at)
 	if data == nil {
 		name := fmt.Sprintf("%p %d", lg, at.block)
-		got := lg.owner.fetching.DoChan(name, func() (any, error) { return lg.fetchBlocks(at.block, min(int64(ahead), (size-1)/blockSize-at.block+1)) })
+		got := lg.owner.fetching.DoChan(name, func() (any, error) {
+			return lg.fetchBlocks(at.block, min(int64(ahead), (size-1)/blockSize-at.block+1))
+		})
 		select {
 		case r := <-got:
 			if r.Err != nil {
@@ -216,7 +225,8 @@ func (lg *Log) fetchBlocks(first, count int64) ([]byte, error) {
 		n++
 		last = nil
 	}
-	err := lg.key.source.Tail(ctx, &pb.ReadLogRequest{Job: lg.key.job, Attempt: lg.key.attempt, Offset: first * blockSize}, func(d *pb.LogData) error {
+	request := &pb.ReadLogRequest{Job: lg.key.job, Attempt: lg.key.attempt, Offset: first * blockSize}
+	err := lg.key.source.Tail(ctx, request, func(d *pb.LogData) error {
 		for data := d.Data; len(data) > 0; {
 			part := min(len(data), blockSize-len(last))
 			last = append(last, data[:part]...)

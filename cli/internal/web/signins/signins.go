@@ -40,7 +40,11 @@ func newKeeper(secret []byte, site string) *Keeper {
 	key := sha256.Sum256(append([]byte("weir web sign-ins 1\x00"), secret...))
 	block, _ := aes.NewCipher(key[:])              // cannot fail: the key has a valid size
 	aead, _ := cipher.NewGCMWithRandomNonce(block) // cannot fail for an AES cipher
-	return &Keeper{aead: aead, site: []byte(site), signOuts: signOutList{signOutRecord: signOutRecord{Format: signOutFormat, At: map[string]int64{}}}}
+	return &Keeper{
+		aead:     aead,
+		site:     []byte(site),
+		signOuts: signOutList{signOutRecord: signOutRecord{Format: signOutFormat, At: map[string]int64{}}},
+	}
 }
 
 // Seal returns the value of a cookie that is valid for IdleTimeout from now.

@@ -21,7 +21,14 @@ type Preview struct {
 
 // DryRun is Update for a disposable copy of the export. It changes nothing in the repositories, and
 // sets Summary.Previews. leftOut names the files and directories of the tree that are not sent.
-func DryRun(ctx context.Context, dir string, repositories []Repository, scope Scope, report []byte, leftOut []string) (*bundle.Selection, Summary, error) {
+func DryRun(
+	ctx context.Context,
+	dir string,
+	repositories []Repository,
+	scope Scope,
+	report []byte,
+	leftOut []string,
+) (*bundle.Selection, Summary, error) {
 	var previews []Preview
 	exported, summary, err := updateAll(ctx, dir, repositories, scope, report, func(x *export, ctx context.Context) (exportNote, error) {
 		if err := x.divertFetches(ctx); err != nil {

@@ -174,7 +174,8 @@ func (x *export) addRefs(files exportFiles, h *history) {
 		files["HEAD"] = []byte("ref: " + r.branch + "\n")
 	}
 	if r.head != "" {
-		files["logs/HEAD"] = fmt.Appendf(nil, "%s %s weir <weir@localhost> 1 +0000\tupload: %s\n", strings.Repeat("0", len(r.head)), r.head, r.describeHead())
+		files["logs/HEAD"] = fmt.Appendf(nil, "%s %s weir <weir@localhost> 1 +0000\tupload: %s\n",
+			strings.Repeat("0", len(r.head)), r.head, r.describeHead())
 	}
 	var packed []byte
 	hasTwins := r.hasTwinBranches()
@@ -267,7 +268,8 @@ func (x *export) addConfig(files exportFiles) {
 // missingFilter replaces each of the user's smudge filters, such as LFS or git-crypt, in a job. A
 // file that git checks out without the real filter is a pointer or is encrypted, and must not be
 // written back over the user's file. So the filter creates the same marker files as missingScript.
-const missingFilter = "if test -e .git/index.lock; then : >>.git/" + layers.MissedHistory + "; mkdir -p .git/logs/refs; : >>.git/logs/refs/stash; fi; cat"
+const missingFilter = "if test -e .git/index.lock; then : >>.git/" + layers.MissedHistory + "; mkdir -p .git/logs/refs; " +
+	": >>.git/logs/refs/stash; fi; cat"
 
 // addMissingRemote adds missingRemote to the configuration.
 func addMissingRemote(files exportFiles) {

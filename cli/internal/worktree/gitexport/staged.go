@@ -28,7 +28,8 @@ func (x *export) readStagedNames() map[string][]string {
 // the objects that the export has lost.
 func (x *export) recordStagedNames(ctx context.Context) error {
 	// Ignore the error: only a dry run reads the record, and it reports a git diff that fails.
-	staged, _ := x.runGit(ctx, nil, "diff", "--cached", "--raw", "--no-abbrev", "--no-renames", "--no-color", "--ignore-submodules", "--diff-filter=AMT")
+	staged, _ := x.runGit(ctx, nil, "diff", "--cached", "--raw", "--no-abbrev", "--no-renames",
+		"--no-color", "--ignore-submodules", "--diff-filter=AMT")
 	staged = staged[:strings.LastIndex(staged, "\n")+1]
 	names := x.readStagedNames()
 	for name, ids := range parseFileChanges(staged).versions {

@@ -21,7 +21,12 @@ import (
 //
 // Everyday commands such as git show need the files of h.snapshots, whose ids are in snapshotFiles.
 // So such a file counts only if unpushed commits have added it, and git now ignores its name.
-func (x *export) listWithdrawnFiles(ctx context.Context, l *objectList, h *history, commits, snapshotFiles []string) (map[string]string, error) {
+func (x *export) listWithdrawnFiles(
+	ctx context.Context,
+	l *objectList,
+	h *history,
+	commits, snapshotFiles []string,
+) (map[string]string, error) {
 	if len(commits) == 0 {
 		return nil, nil
 	}
@@ -50,7 +55,11 @@ func (x *export) listWithdrawnFiles(ctx context.Context, l *objectList, h *histo
 
 // listFilesReplacedInHead returns the ids of the files that commits have, and that HEAD lacks or
 // has in another version. It leaves out the names for which isSkipped is true.
-func (x *export) listFilesReplacedInHead(ctx context.Context, commits []string, isSkipped func(name string) bool) (ids []string, err error) {
+func (x *export) listFilesReplacedInHead(
+	ctx context.Context,
+	commits []string,
+	isSkipped func(name string) bool,
+) (ids []string, err error) {
 	var pairs []string
 	for _, commit := range commits {
 		pairs = append(pairs, commit+" "+x.refs.head) // git takes the second commit for the first one's parent
@@ -224,6 +233,7 @@ func explainWithheldFiles(files exportFiles, withheld map[string]string) {
 	if len(names) > maxNames {
 		names = append(names[:maxNames], fmt.Sprint("and ", len(names)-maxNames, " more"))
 	}
-	const text = "weir: held back %s: a file that was committed and deleted again may be confidential, so it is not sent until you have pushed that commit\n"
+	const text = "weir: held back %s: a file that was committed and deleted again may be confidential, " +
+		"so it is not sent until you have pushed that commit\n"
 	files[layers.HeldBack] = fmt.Appendf(nil, text, strings.Join(names, ", "))
 }

@@ -105,7 +105,8 @@ func (s *stack) newSplitFunc(expectedBytes int64) bundle.SplitFunc {
 	for expectedBytes/int64(least) > bundle.MaxPieces*3/4 {
 		least *= 2
 	}
-	return chunker.NewBase(chunkPolynomial, chunker.WithBaseBoundaries(least, 8*least), chunker.WithBaseAverageBits(bits.TrailingZeros(least/2))).NextSplitPoint
+	return chunker.NewBase(chunkPolynomial, chunker.WithBaseBoundaries(least, 8*least),
+		chunker.WithBaseAverageBits(bits.TrailingZeros(least/2))).NextSplitPoint
 }
 
 // putBorrowing stores a layer as a recipe, and a donor with the chunks that the cluster lacks. It returns

@@ -25,8 +25,14 @@ func (r *Result) sendGit(
 	for scope := o.GitScope; ; {
 		dir := scope.FindDir(stateDir)
 		git := &stack{
-			store: store, dir: filepath.Join(dir, "export"), file: filepath.Join(dir, "git"), maxLayers: maxGitLayers, isGit: true, findChunks: o.FindChunks,
-			checkLimits: func() error { return o.checkLimits(files.Files(), files.Bytes) }, replacesDonors: o.ReplacesDonors,
+			store:          store,
+			dir:            filepath.Join(dir, "export"),
+			file:           filepath.Join(dir, "git"),
+			maxLayers:      maxGitLayers,
+			isGit:          true,
+			findChunks:     o.FindChunks,
+			checkLimits:    func() error { return o.checkLimits(files.Files(), files.Bytes) },
+			replacesDonors: o.ReplacesDonors,
 		}
 		exported, summary, err := r.exportGit(ctx, git.dir, scope, files, report)
 		hasRefFiles := summary.HasRefFiles()

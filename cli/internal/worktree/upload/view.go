@@ -145,7 +145,11 @@ func (v *View) ListAll(ctx context.Context) (*Listing, error) {
 	if err != nil {
 		return nil, err
 	}
-	selection, err := bundle.WorkingTreeWith(ctx, o.Dir, bundle.Limits{}, bundle.TreeOptions{Include: o.Include, EmptyDirs: o.EmptyDirs, Stamps: true})
+	selection, err := bundle.WorkingTreeWith(ctx, o.Dir, bundle.Limits{}, bundle.TreeOptions{
+		Include:   o.Include,
+		EmptyDirs: o.EmptyDirs,
+		Stamps:    true,
+	})
 	if err != nil {
 		return nil, err
 	}

@@ -61,7 +61,13 @@ func (b *Baseline) FindEarlierArtifacts(ctx context.Context, artifacts *bundle.R
 	if err != nil {
 		return nil, err
 	}
-	a := &EarlierArtifacts{baseline: b, workspace: workspace, destination: resolveDestination(dir), entries: entries, isEarlier: map[string]bool{}}
+	a := &EarlierArtifacts{
+		baseline:    b,
+		workspace:   workspace,
+		destination: resolveDestination(dir),
+		entries:     entries,
+		isEarlier:   map[string]bool{},
+	}
 	b.withDownloads(ctx, func(_ string, downloads map[string]download) { a.downloads = downloads })
 	if !upload.HasEntry(entries, layers.EarlierList) {
 		// Workers up to 0.7.0 send no list. An artifact is then earlier if it is as at the last download.
@@ -71,7 +77,8 @@ func (b *Baseline) FindEarlierArtifacts(ctx context.Context, artifacts *bundle.R
 		}
 		return a, nil
 	}
-	return a, artifacts.ReadFiles(ctx, func(name string) bool { return name == layers.EarlierList }, func(_ *bundle.Entry, content io.Reader) error {
+	isEarlierList := func(name string) bool { return name == layers.EarlierList }
+	return a, artifacts.ReadFiles(ctx, isEarlierList, func(_ *bundle.Entry, content io.Reader) error {
 		list, err := io.ReadAll(io.LimitReader(content, maxListBytes))
 		for name := range strings.SplitSeq(string(list), "\x00") {
 			a.isEarlier[name] = true
@@ -89,7 +96,12 @@ const keptReason = "the command has not written it"
 
 // Unpack downloads the artifacts, and remembers which local files have come from the workspace.
 // options must come from GuardDownload.
-func (a *EarlierArtifacts) Unpack(ctx context.Context, artifacts *bundle.Reader, root *os.Root, options bundle.UnpackOptions) (*bundle.Unpacked, error) {
+func (a *EarlierArtifacts) Unpack(
+	ctx context.Context,
+	artifacts *bundle.Reader,
+	root *os.Root,
+	options bundle.UnpackOptions,
+) (*bundle.Unpacked, error) {
 	isOwn, inTheWay := a.findUsersFiles()
 	findOtherReason := options.Skip
 	wasAsked := map[string]bool{}

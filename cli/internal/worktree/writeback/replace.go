@@ -115,7 +115,11 @@ func (w *writeBack) planRemoval(name string) (*tree.Change, error) {
 
 // stageFiles writes the job's files under temporary names, except those that must be refused. It
 // creates symlinks last, so that no file can be written through one.
-func (w *writeBack) stageFiles(ctx context.Context, artifacts *bundle.Reader, written map[string]bundle.Entry) (staged []*stagedFile, err error) {
+func (w *writeBack) stageFiles(
+	ctx context.Context,
+	artifacts *bundle.Reader,
+	written map[string]bundle.Entry,
+) (staged []*stagedFile, err error) {
 	stageEntry := func(e *bundle.Entry, content io.Reader) error {
 		name := strings.TrimPrefix(e.Name, layers.ChangedFiles+"/")
 		if reason := w.findReasonToRefuse(name, e); reason != "" {

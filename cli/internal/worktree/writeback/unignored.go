@@ -76,7 +76,12 @@ type NameTest func(r *gitexport.Repository, name string) bool
 // updateHeld holds back from uploads the untracked files that git no longer ignores but that were
 // ignored or held before, and returns their names. With holdsIgnored, it also holds in advance what
 // git ignores now. It never holds the names in isFromJob, whose content came from the job.
-func (b *Baseline) updateHeld(ctx context.Context, holdsIgnored bool, wasIgnored NameTest, isFromJob map[string]bool) (all []string, _ error) {
+func (b *Baseline) updateHeld(
+	ctx context.Context,
+	holdsIgnored bool,
+	wasIgnored NameTest,
+	isFromJob map[string]bool,
+) (all []string, _ error) {
 	for i := range b.Repositories() {
 		repo := &b.Repositories()[i]
 		held, err := tree.ReadHeld(repo.Dir)
@@ -208,7 +213,11 @@ func mayHaveRules(name string) bool { return tree.FoldName(path.Base(name)) == "
 
 // holdIgnoredDuring calls change, and then holds and returns the user's files that git has stopped
 // ignoring. change returns the files that now have the job's content, which need not be held.
-func (b *Baseline) holdIgnoredDuring(ctx context.Context, changesRules bool, change func() (map[string]bool, error)) (_ []string, err error) {
+func (b *Baseline) holdIgnoredDuring(
+	ctx context.Context,
+	changesRules bool,
+	change func() (map[string]bool, error),
+) (_ []string, err error) {
 	if b.isFollowed && !changesRules { // the live session already holds all ignored names
 		_, err := change()
 		return nil, err

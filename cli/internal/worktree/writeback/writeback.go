@@ -158,7 +158,8 @@ func readChanges(ctx context.Context, artifacts *bundle.Reader) (changeList, *pb
 		}
 	}
 	list := &pb.WorkspaceChanges{}
-	err = artifacts.ReadFiles(ctx, func(name string) bool { return name == layers.ChangeList }, func(_ *bundle.Entry, content io.Reader) error {
+	isChangeList := func(name string) bool { return name == layers.ChangeList }
+	err = artifacts.ReadFiles(ctx, isChangeList, func(_ *bundle.Entry, content io.Reader) error {
 		data, err := io.ReadAll(io.LimitReader(content, maxListBytes))
 		return cmp.Or(err, proto.Unmarshal(data, list))
 	})
