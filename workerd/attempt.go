@@ -134,7 +134,8 @@ func keepLongOutput(o *pb.Outcome, log *spool.Log, limit int64) *pb.Outcome {
 	}
 	output := strings.ToValidUTF8(o.Output, "")
 	if log.Size()+int64(len(output)) > limit {
-		return executor.Failed("the job's output of %d bytes is kept with its log, which has no room for it below its limit of %d bytes", len(output), limit)
+		return executor.Failed("the job's output of %d bytes is kept with its log, "+
+			"which has no room for it below its limit of %d bytes", len(output), limit)
 	}
 	_, err := fmt.Fprintf(log, logtext.JobOutput+"%d bytes:\n", len(output))
 	ref := longoutput.New(log.Size(), output)
@@ -175,7 +176,8 @@ func (w *Worker) endAttempt(a *attempt, outcome *pb.Outcome, label string, took 
 	if a.isFenced() && !a.hasLateReport(outcome) {
 		w.journal.Settle(a.lease)
 	} else if err = w.journal.Finish(a.lease, outcome); err != nil && !errors.Is(err, journal.ErrOver) {
-		w.log.Error("could not store job result: the job runs again if this worker dies before it delivers the result", "lease", a.lease, "error", err)
+		w.log.Error("could not store job result: "+
+			"the job runs again if this worker dies before it delivers the result", "lease", a.lease, "error", err)
 	}
 	w.metrics.observeAttempt(label, took)
 	w.log.Debug("job ended", "lease", a.lease, "job", a.grant.Job, "outcome", label, "message", outcome.Message, "took", took)

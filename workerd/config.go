@@ -117,7 +117,8 @@ func (c *Config) AddFlags(fs *pflag.FlagSet) {
 		"worker `capability`: a file, or its text, which other users can then see in ps (default: $"+EnvCapability+")")
 	fs.StringVar(&c.HTTPProxy, "http-proxy", c.HTTPProxy,
 		"reach the cluster through the HTTP proxy at this `URL`; one with a password belongs in the configuration file")
-	fs.StringVar(&c.StateDir, "state-dir", c.StateDir, "`directory` for the worker's state and caches, mode 0700, created if missing (required)")
+	fs.StringVar(&c.StateDir, "state-dir", c.StateDir,
+		"`directory` for the worker's state and caches, mode 0700, created if missing (required)")
 
 	fs.StringVar(&c.Name, "name", c.Name, "the worker's `name` in its pool (default: the host's name)")
 	fs.StringVar(&c.Pool, "pool", c.Pool, "`pool` to work for (default: the pool in the capability)")
@@ -126,12 +127,14 @@ func (c *Config) AddFlags(fs *pflag.FlagSet) {
 			"The labels os, arch, kernel, cgroup, userns and overlayfs are set automatically, unless you set them here")
 
 	fs.IntVar(&c.Slots, "slots", c.Slots, "`number` of slots for jobs; most jobs take one")
-	fs.IntVar(&c.ExtraSlots, "extra-slots", c.ExtraSlots, "`number` of further slots that only weir exec and weir shell use, so that they start on a full pool")
+	fs.IntVar(&c.ExtraSlots, "extra-slots", c.ExtraSlots,
+		"`number` of further slots that only weir exec and weir shell use, so that they start on a full pool")
 	fs.StringVar(&c.JobUser, "job-user", c.JobUser,
 		"`user` that jobs run as; required if the worker is root. Otherwise jobs run as the worker's user and can read its secrets")
 	fs.StringSliceVar(&c.PassEnv, "pass-env", c.PassEnv,
 		"pass these `variables` of the worker's environment to jobs; separate them with commas or repeat the flag")
-	fs.StringVar(&c.WorkDir, "work-dir", c.WorkDir, "`directory` for checkouts, outside the state directory (default: the state directory's name with -work)")
+	fs.StringVar(&c.WorkDir, "work-dir", c.WorkDir,
+		"`directory` for checkouts, outside the state directory (default: the state directory's name with -work)")
 	fs.StringVar(&c.JobPaths, "job-paths", c.JobPaths,
 		"`kind` of paths that jobs on the host get: same (equal for all jobs, so that compilers' caches hit), "+
 			"host (also valid outside the job, as docker run -v needs), or auto (same, unless the job can use Docker or Podman)")
@@ -161,7 +164,8 @@ func (c *Config) AddFlags(fs *pflag.FlagSet) {
 	fs.StringSliceVar(&c.RegistryClients, "registry-logins-for", c.RegistryClients,
 		"only jobs of these `clients` pull images with the worker's registry logins; "+
 			"separate them with commas, or give '' for none (default: all)")
-	fs.Var((*bytesize.Size)(&c.MinFree), "min-free", "start no new jobs with less free disk `space` than this, or too few free inodes; 0: always start them")
+	fs.Var((*bytesize.Size)(&c.MinFree), "min-free",
+		"start no new jobs with less free disk `space` than this, or too few free inodes; 0: always start them")
 	fs.DurationVar(&c.HealthCheck, "health-check", c.HealthCheck,
 		"`time` between test builds of each kind of job; while one fails, no new jobs start; 0: no test builds")
 	fs.StringVar(&c.HealthCommand, "health-command", c.HealthCommand,

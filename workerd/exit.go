@@ -24,7 +24,8 @@ func (w *Worker) recordExit(a *attempt, task executor.Task, exit *pb.Outcome) {
 	}
 	afterRestart := a.completeReport(task, a.preferExit(task.Spec, restartedOutcome()))
 	if err := w.journal.RecordExit(a.lease, afterRestart); err != nil && !errors.Is(err, journal.ErrOver) {
-		w.log.Error("could not store a command's exit status: it is lost if this worker dies before it delivers the result", "lease", a.lease, "error", err)
+		w.log.Error("could not store a command's exit status: "+
+			"it is lost if this worker dies before it delivers the result", "lease", a.lease, "error", err)
 	}
 }
 
@@ -35,7 +36,7 @@ func (a *attempt) preferExit(spec *pb.JobSpec, interrupted *pb.Outcome) *pb.Outc
 	if exit == nil {
 		return interrupted
 	}
-	isOutputTooLong := len(exit.Output) > longoutput.MaxInlineBytes // see keepLongOutput
+	isOutputTooLong := len(exit.Output) > longoutput.MaxInlineBytes // such output moves into the log, which changes the outcome
 	switch {
 	case exit.Kind == pb.OutcomeKind_OUTCOME_SUCCEEDED && (repeat.StoresFiles(spec) || isOutputTooLong):
 		return interrupted

@@ -33,7 +33,8 @@ func (l *Lifetime) addFlags(fs *pflag.FlagSet) {
 	fs.BoolVar(&l.OneJob, "one-job", l.OneJob, "run one job, deliver its result, log and artifacts, and exit")
 	fs.BoolVar(&l.HandBack, "hand-back", l.HandBack,
 		"at SIGTERM, kill running jobs and let them start elsewhere at once, without costing them an attempt; for spot machines")
-	fs.BoolVar(&l.ForgetOnExit, "forget-on-exit", l.ForgetOnExit, "remove this worker from the cluster's list when it exits, except for an update or SIGUSR2")
+	fs.BoolVar(&l.ForgetOnExit, "forget-on-exit", l.ForgetOnExit,
+		"remove this worker from the cluster's list when it exits, except for an update or SIGUSR2")
 }
 
 // maxFreeHandBacks is the highest attempt number at which a job can be handed back without counting
@@ -107,7 +108,8 @@ func (w *Worker) returnedOutcome(a *attempt, spec *pb.JobSpec, err error) *pb.Ou
 	case isMoved && err != nil:
 		return movedOutcome(moved)
 	case isHandedBack && !w.session.LeaderKnowsLeaving():
-		return workerError(errors.New("the worker was shut down; the cluster's nodes are too old to take the job back without counting the attempt"))
+		return workerError(errors.New("the worker was shut down; " +
+			"the cluster's nodes are too old to take the job back without counting the attempt"))
 	case isHandedBack && !isRefused && a.grant.Attempt > maxFreeHandBacks:
 		return workerError(fmt.Errorf("the worker was shut down; after %d attempts, handing a job back counts as a failure", maxFreeHandBacks))
 	case isRefused && w.session.LeaderKnowsLeaving():

@@ -103,8 +103,13 @@ func (w *Worker) registerGauges(reg prometheus.Registerer) {
 		return 0
 	})
 	reg.MustRegister(disks{"state": w.cfg.StateDir, "work": w.cfg.WorkDir})
-	gauge("results_waiting", "Stored results that the cluster has not acknowledged yet.", func() float64 { return float64(w.journal.Waiting()) })
-	gauge("spool_logs", "Logs that the cluster has not recorded as complete yet.", func() float64 { n, _, _ := w.spool.Usage(); return float64(n) })
+	gauge("results_waiting", "Stored results that the cluster has not acknowledged yet.", func() float64 {
+		return float64(w.journal.Waiting())
+	})
+	gauge("spool_logs", "Logs that the cluster has not recorded as complete yet.", func() float64 {
+		n, _, _ := w.spool.Usage()
+		return float64(n)
+	})
 	gauge("spool_bytes", "Size of all logs that the cluster has not recorded as complete yet.",
 		func() float64 { _, n, _ := w.spool.Usage(); return float64(n) })
 }
@@ -113,7 +118,8 @@ func (w *Worker) registerGauges(reg prometheus.Registerer) {
 type disks map[string]string
 
 var (
-	diskFree = prometheus.NewDesc("weir_worker_disk_free_bytes", "Free space on the disk of the state or work directory.", []string{"dir"}, nil)
+	diskFree = prometheus.NewDesc("weir_worker_disk_free_bytes",
+		"Free space on the disk of the state or work directory.", []string{"dir"}, nil)
 	diskSize = prometheus.NewDesc("weir_worker_disk_bytes", "Size of the disk of the state or work directory.", []string{"dir"}, nil)
 )
 

@@ -143,7 +143,8 @@ func (p *pages) relayPage(ctx context.Context, name string, to io.Writer) error 
 	}
 	answer, err := p.client.Do(req)
 	if err != nil {
-		return fmt.Errorf("page %s: %w: start the exporter on the worker's machine, or set its address with --metrics-page %s=URL", name, err, name)
+		return fmt.Errorf("page %s: %w: start the exporter on the worker's machine, "+
+			"or set its address with --metrics-page %s=URL", name, err, name)
 	}
 	defer answer.Body.Close()
 	if answer.StatusCode != http.StatusOK {

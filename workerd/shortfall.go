@@ -17,12 +17,19 @@ func warnOfShortfalls(spec *pb.JobSpec, g *pb.Grant, worker *pb.WorkerResources)
 		asked, allowed   int64
 		format           func(int64) string
 	}{
-		{"--memory", "--step-memory", asked.GetMemoryBytes(), allowed.GetMemoryBytes(), func(n int64) string { return bytesize.Size(n).String() }},
+		{
+			"--memory",
+			"--step-memory",
+			asked.GetMemoryBytes(),
+			allowed.GetMemoryBytes(),
+			func(n int64) string { return bytesize.Size(n).String() },
+		},
 		{"--cpu", "--step-cpus", asked.GetCpuMillis(), allowed.GetCpuMillis(), func(n int64) string { return fmt.Sprint(float64(n) / 1000) }},
 		{"--pids", "--step-pids", asked.GetPids(), allowed.GetPids(), func(n int64) string { return fmt.Sprint(n) }},
 	} {
 		if l.allowed > 0 && l.asked > l.allowed {
-			warnings = append(warnings, fmt.Sprintf("%s %s is lowered to %s, this worker's %s", l.flag, l.format(l.asked), l.format(l.allowed), l.workerFlag))
+			warnings = append(warnings, fmt.Sprintf("%s %s is lowered to %s, this worker's %s",
+				l.flag, l.format(l.asked), l.format(l.allowed), l.workerFlag))
 		}
 	}
 	total := jobkind.TotalMemory(spec)

@@ -178,7 +178,8 @@ func instanceKey(path string, given []byte, log hclog.Logger) ([]byte, error) {
 	}
 	isDamaged := err == nil && (len(key) < keySize || bytes.Equal(key, make([]byte, keySize)))
 	if isDamaged {
-		log.Warn("the instance key is damaged: making a new one, which gets this worker's name once the old one's leases have expired", "file", path)
+		log.Warn("the instance key is damaged: "+
+			"making a new one, which gets this worker's name once the old one's leases have expired", "file", path)
 	}
 	if isDamaged || errors.Is(err, fs.ErrNotExist) {
 		key = make([]byte, keySize)

@@ -98,7 +98,7 @@ type Worker struct {
 	trash      *trash.Bin
 	files      *jobfiles.Manager
 	cluster    atomic.Pointer[cluster] // the cluster's id and addresses, from the latest session
-	disk       atomic.Pointer[pb.Disk] // see measureDisk
+	disk       atomic.Pointer[pb.Disk] // the disk with the least free space, as last measured
 	keys       keyring
 	cacheHints *cachehints.Record
 	table      *attemptTable

@@ -95,7 +95,8 @@ func (b *BuildKit) Start() {
 	defer log.Close()
 	argv := append(slices.Clone(b.By), filepath.Join(b.Bin, "buildkitd"), "--root", filepath.Join(b.root, "root"), "--addr", b.Addr,
 		"--otel-socket-path", filepath.Join(b.root, "ot.sock"), // by default, all daemons of a machine use the same one
-		"--config", filepath.Join(b.root, "buildkitd.toml"), "--oci-worker=true", "--containerd-worker=false", "--oci-worker-snapshotter=overlayfs")
+		"--config", filepath.Join(b.root, "buildkitd.toml"),
+		"--oci-worker=true", "--containerd-worker=false", "--oci-worker-snapshotter=overlayfs")
 	b.cmd = exec.Command(argv[0], argv[1:]...)
 	b.cmd.Env = append(os.Environ(), "BUILDKIT_STEP_LOG_MAX_SIZE=-1", "BUILDKIT_STEP_LOG_MAX_SPEED=-1")
 	b.cmd.Env = append(b.cmd.Env, thriftyGo...)

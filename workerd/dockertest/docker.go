@@ -87,7 +87,13 @@ func StartDocker(t testing.TB, r Release, registry http.Handler, more string) *D
 	t.Helper()
 	testenv.NeedRoot(t)
 	dir := r.installDir(t)
-	d := &Docker{t: t, Bin: filepath.Join(dir, "usr/bin"), dockerd: filepath.Join(dir, "usr/sbin/dockerd"), root: t.TempDir(), extraConfig: more}
+	d := &Docker{
+		t:           t,
+		Bin:         filepath.Join(dir, "usr/bin"),
+		dockerd:     filepath.Join(dir, "usr/sbin/dockerd"),
+		root:        t.TempDir(),
+		extraConfig: more,
+	}
 	d.Host = "unix://" + filepath.Join(d.root, "docker.sock")
 	outside, err := net.Listen("tcp", "127.0.0.1:0")
 	testenv.Must(t, err)

@@ -20,7 +20,10 @@ import (
 // Layouts of the cache directories in the state directory. The name patterns recognize directories
 // of older releases, which wrote no ownership marks.
 var (
-	cloneLayout   = owndir.Layout{Mode: 0o700, Holds: owndir.Named(`.*-[0-9a-f]{24}(-shallow)?\.(git|git\.new|git\.gone|lock)|input-\d+|weir-authorities\.pem`)}
+	cloneLayout = owndir.Layout{
+		Mode:  0o700,
+		Holds: owndir.Named(`.*-[0-9a-f]{24}(-shallow)?\.(git|git\.new|git\.gone|lock)|input-\d+|weir-authorities\.pem`),
+	}
 	stepLogLayout = owndir.Layout{Mode: 0o700, Holds: owndir.Named(`[0-9a-f]{64}(\.new)?`)}
 )
 

@@ -49,7 +49,8 @@ func (d *dockerEngine) addFlags(f *pflag.FlagSet) {
 	f.Float64Var(&d.limits.CPUs, "dockerfile-cpus", 0, "`CPUs` that all Dockerfile builds may use together; 0: all")
 	f.Var((*bytesize.Size)(&d.limits.Memory), "dockerfile-memory", "memory `size` that all Dockerfile builds may use together; 0: all")
 	f.Int64Var(&d.limits.PIDs, "dockerfile-pids", 0, "`number` of processes that all Dockerfile builds may have together; 0: no limit")
-	f.Var(&d.maxCacheSize, "dockerfile-cache-size", "largest `size` of the build cache; beyond it, the least recently used parts are removed; 0: no limit")
+	f.Var(&d.maxCacheSize, "dockerfile-cache-size", "largest `size` of the build cache; "+
+		"beyond it, the least recently used parts are removed; 0: no limit")
 	f.Float64Var(&d.minFree, "dockerfile-min-free", 10,
 		"remove old build cache, and start no new jobs, "+
 			"while the engine's disk has less than this `percentage` of free space or inodes; 0: never")
@@ -58,7 +59,9 @@ func (d *dockerEngine) addFlags(f *pflag.FlagSet) {
 func (d *dockerEngine) checkFlags() error {
 	err := docker.CheckPush(d.allowPush)
 	if d.kind != "" {
-		err = errors.Join(err, docker.EngineConfig{Kind: d.kind}.Validate())
+		err = errors.Join(err, docker.EngineConfig{
+			Kind: d.kind,
+		}.Validate())
 	}
 	return err
 }

@@ -64,7 +64,8 @@ func New(f *pflag.FlagSet) *Engines {
 			"the machine's or the cgroup's, less a reserve)")
 	f.Float64Var(&x.limits.CPUs, "step-cpus", 0, "`CPUs` that a command, or a step of an OBuilder job, may use (root only); 0: all")
 	f.Var((*bytesize.Size)(&x.limits.Memory), "step-memory", "memory `size` that a command or step may use (root only); 0: all")
-	f.Int64Var(&x.limits.PIDs, "step-pids", defaultPIDs, "`number` of processes and threads that a command or step may have at a time (root only)")
+	f.Int64Var(&x.limits.PIDs, "step-pids", defaultPIDs,
+		"`number` of processes and threads that a command or step may have at a time (root only)")
 	f.BoolVar(&x.teams, "teams", false, teamsHelp)
 	x.isolation.AddFlags(f)
 	x.networks.addFlags(f)
@@ -134,7 +135,8 @@ func (es *Engines) Check(cfg workerd.Config) error {
 		}
 	}
 	if cfg.Platform != "" && !slices.ContainsFunc(es.allowedKinds(), func(k *Kind) bool { return slices.Contains(containerKinds, k) }) {
-		errs = append(errs, errors.New("--platform has no effect on jobs on the host: leave it out, or give --allow-sandbox, --allow-obuilder or --docker"))
+		errs = append(errs, errors.New("--platform has no effect on jobs on the host: "+
+			"leave it out, or give --allow-sandbox, --allow-obuilder or --docker"))
 	}
 	if maxCustom := jobkind.MaxKinds - len(Kinds) + 1; len(es.custom) > maxCustom {
 		errs = append(errs, fmt.Errorf("--custom is given %d times: give it at most %d times", len(es.custom), maxCustom))
@@ -183,15 +185,24 @@ func (es *Engines) Build(env workerd.Env) (Executors, error) {
 	}
 	clones := filepath.Join(env.StateDir, "git")
 	es.source, err = git.New(ctx, git.Config{
-		Dir: clones, Runner: es.runner, JobUser: es.jobUser, Env: os.Environ(),
-		Credentials: es.cfg.GitCredentials, Clients: es.cfg.GitClients, Limit: es.cfg.GitCacheLimit, Log: env.Logger.Named("git"), Metrics: env.Registerer,
+		Dir:           clones,
+		Runner:        es.runner,
+		JobUser:       es.jobUser,
+		Env:           os.Environ(),
+		Credentials:   es.cfg.GitCredentials,
+		Clients:       es.cfg.GitClients,
+		Limit:         es.cfg.GitCacheLimit,
+		Log:           env.Logger.Named("git"),
+		Metrics:       env.Registerer,
 		HealthChanged: env.ReportGit,
 	})
 	if err != nil {
 		return nil, err
 	}
 	env.AddCache(diskspace.Cache{Name: "git clones", Dir: clones, Prune: es.source.PruneUntil})
-	es.maintenanceLoops = append(es.maintenanceLoops, es.maintainClones, func(ctx context.Context) { es.source.Watch(ctx, es.cfg.HealthCheck) })
+	es.maintenanceLoops = append(es.maintenanceLoops, es.maintainClones, func(ctx context.Context) {
+		es.source.Watch(ctx, es.cfg.HealthCheck)
+	})
 	executors := Executors{}
 	for _, k := range es.allowedKinds() {
 		some, err := k.open(es, env)

@@ -81,7 +81,8 @@ func (es *Engines) openHost(env workerd.Env) error {
 	if runtime.GOOS == "windows" {
 		env.Logger.Warn("jobs run as the worker's own account and can read its files, including its capability")
 	} else if es.cfg.JobUser == "" {
-		env.Logger.Warn("jobs run as the worker's own user and can read its files, including its capability: set --job-user before you use secrets")
+		env.Logger.Warn("jobs run as the worker's own user and can read its files, including its capability: " +
+			"set --job-user before you use secrets")
 	}
 	if runtime.GOOS == "linux" && es.canCreateUserNamespaces() {
 		env.Feature("userns")

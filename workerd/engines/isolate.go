@@ -36,7 +36,12 @@ func (es *Engines) allowedKindNames() (names []string) {
 // openHostIsolation returns the isolation settings for jobs on the host. If each job gets its own
 // user, it also reserves the range of user ids.
 func (es *Engines) openHostIsolation(env workerd.Env) (command.Isolation, error) {
-	host := command.Isolation{Tmp: es.protections[isolation.Tmp], IPC: es.protections[isolation.IPC], Shared: es.isolation.SharedPaths, HidesDaemons: es.teams}
+	host := command.Isolation{
+		Tmp:          es.protections[isolation.Tmp],
+		IPC:          es.protections[isolation.IPC],
+		Shared:       es.isolation.SharedPaths,
+		HidesDaemons: es.teams,
+	}
 	for _, why := range host.FindSharedPaths().Missing {
 		env.Logger.Warn("jobs see a --shared-path only if it exists when they start", "error", why)
 	}

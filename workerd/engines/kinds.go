@@ -38,7 +38,8 @@ var Kinds = slices.Concat([]*Kind{
 	{
 		Name: "custom", Needs: hostNeeds,
 		flags: func(x *Engines, f *pflag.FlagSet) {
-			f.StringArrayVar(&x.custom, "custom", nil, "run your own kind of job with the program at a path, as --job-user: `KIND=PATH`; may be repeated")
+			f.StringArrayVar(&x.custom, "custom", nil,
+				"run your own kind of job with the program at a path, as --job-user: `KIND=PATH`; may be repeated")
 		},
 		check: (*Engines).checkCustom,
 		open:  (*Engines).openCustom,

@@ -30,7 +30,8 @@ func (n *networks) addFlags(f *pflag.FlagSet) {
 	f.StringVar(&n.host, "host-network", spec.HostNetwork,
 		"`network` for jobs and OBuilder steps that ask for the host's, "+
 			"and for commands on the host that ask for none in particular: host or private")
-	f.StringSliceVar(&n.denied, "private-network-deny", nil, "further IPv4 `ranges` that jobs in a private network cannot reach, e.g. 10.0.0.0/8")
+	f.StringSliceVar(&n.denied, "private-network-deny", nil,
+		"further IPv4 `ranges` that jobs in a private network cannot reach, e.g. 10.0.0.0/8")
 	f.DurationVar(&n.serviceTimeout, "service-timeout", 2*time.Minute, "`time` that a job waits for the ports of its services")
 }
 

@@ -55,17 +55,21 @@ func (o *obuilderEngine) addFlags(f *pflag.FlagSet) {
 		"remove old build results and caches, and start no new jobs, "+
 			"while the disk has less than this `percentage` of free space or inodes; 0: never")
 	f.IntVar(&o.maxResults, "obuilder-results", 0, "largest `number` of build results to keep; 0: no limit")
-	f.StringVar(&o.runtime, "runtime", "runc", "`program` that runs containers: runc, or runsc for gVisor, which is safer and slower; a name or a path")
-	f.BoolVar(&o.nesting, "nested-namespaces", true, "under --isolate, let containers make namespaces of their own, as bubblewrap and opam do; false is safer")
+	f.StringVar(&o.runtime, "runtime", "runc", "`program` that runs containers: "+
+		"runc, or runsc for gVisor, which is safer and slower; a name or a path")
+	f.BoolVar(&o.nesting, "nested-namespaces", true,
+		"under --isolate, let containers make namespaces of their own, as bubblewrap and opam do; false is safer")
 }
 
 func (o *obuilderEngine) checkFlags(protections *isolation.Config) error {
 	var errs []error
 	if _, err := exec.LookPath(o.runtime); err != nil && o.runtime != "runc" {
-		errs = append(errs, fmt.Errorf("--runtime %q is not an installed program: give runc, or runsc for gVisor (apt-get install runsc)", o.runtime))
+		errs = append(errs, fmt.Errorf("--runtime %q is not an installed program: "+
+			"give runc, or runsc for gVisor (apt-get install runsc)", o.runtime))
 	}
 	if !o.nesting && (!protections.Wants(isolation.Seccomp) || runc.IsGVisor(o.runtime)) {
-		errs = append(errs, errors.New("--nested-namespaces=false is part of the protection seccomp: it needs --isolate with that protection, and runc"))
+		errs = append(errs, errors.New("--nested-namespaces=false is part of the protection seccomp: "+
+			"it needs --isolate with that protection, and runc"))
 	}
 	if ids := protections.JobUIDs; ids.First <= userns.LastID && ids.Last >= userns.FirstID {
 		errs = append(errs, fmt.Errorf("--job-uids %s: containers use the ids %d-%d: choose others", &ids, userns.FirstID, userns.LastID))
@@ -161,8 +165,13 @@ func (es *Engines) openOBuilder(env workerd.Env) (Executors, error) {
 	if err := es.openContainers(env); err != nil {
 		return nil, err
 	}
-	e, err := job.New(job.Config{Settings: es.jobDirs(env, filepath.Join(env.WorkDir, "obuilder"), es.obuilder.log),
-		Builder: obuilder.Builder{Engine: es.obuilder.engine.Engine}, Networks: es.networks.policy, Grace: es.cfg.Grace, KeepsLargeCaches: es.obuilder.minFree == 0})
+	e, err := job.New(job.Config{
+		Settings:         es.jobDirs(env, filepath.Join(env.WorkDir, "obuilder"), es.obuilder.log),
+		Builder:          obuilder.Builder{Engine: es.obuilder.engine.Engine},
+		Networks:         es.networks.policy,
+		Grace:            es.cfg.Grace,
+		KeepsLargeCaches: es.obuilder.minFree == 0,
+	})
 	if err != nil {
 		return nil, err
 	}
@@ -182,8 +191,14 @@ func (es *Engines) openSandbox(env workerd.Env) (Executors, error) {
 	if runc.IsGVisor(es.obuilder.runtime) {
 		whyNoTerminals = runc.ErrNoTerminals
 	}
-	e, err := sandbox.New(sandbox.Config{Settings: es.jobDirs(env, filepath.Join(env.WorkDir, "sandbox"), env.Logger.Named("sandbox")),
-		Engine: es.obuilder.engine, Grace: es.cfg.Grace, Networks: es.networks.policy, ServiceTimeout: es.networks.serviceTimeout, WhyNoTerminals: whyNoTerminals})
+	e, err := sandbox.New(sandbox.Config{
+		Settings:       es.jobDirs(env, filepath.Join(env.WorkDir, "sandbox"), env.Logger.Named("sandbox")),
+		Engine:         es.obuilder.engine,
+		Grace:          es.cfg.Grace,
+		Networks:       es.networks.policy,
+		ServiceTimeout: es.networks.serviceTimeout,
+		WhyNoTerminals: whyNoTerminals,
+	})
 	return Executors{"sandbox": e}, err
 }
 

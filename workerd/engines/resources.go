@@ -31,7 +31,11 @@ func (es *Engines) findResources() *pb.WorkerResources {
 	if memory == 0 {
 		return nil
 	}
-	step := &pb.Limits{MemoryBytes: es.limits.Memory, CpuMillis: int64(math.Round(max(es.limits.CPUs, 0) * 1000)), Pids: max(es.limits.PIDs, 0)}
+	step := &pb.Limits{
+		MemoryBytes: es.limits.Memory,
+		CpuMillis:   int64(math.Round(max(es.limits.CPUs, 0) * 1000)),
+		Pids:        max(es.limits.PIDs, 0),
+	}
 	return &pb.WorkerResources{MemoryBytes: memory, StepLimits: step}
 }
 

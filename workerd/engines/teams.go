@@ -16,7 +16,8 @@ import (
 )
 
 const teamsHelp = "keep the pool's clients apart, or refuse to start: turns on --isolate, --job-uids and --host-network private, " +
-	"hides the system bus and systemd from jobs, and lends git credentials and registry logins only to clients that you name (Linux, root only)"
+	"hides the system bus and systemd from jobs, " +
+	"and lends git credentials and registry logins only to clients that you name (Linux, root only)"
 
 // ApplyTeams applies the settings that --teams implies, wherever the operator has not set a value.
 // Call it before Check.

@@ -68,7 +68,10 @@ func (t Task) findWorkersFault(ctx context.Context, o *pb.Outcome) (note string,
 	case t.Disks.HasCausedFailure():
 		return "", &FaultError{pb.MachineFault_MACHINE_FAULT_FULL_DISK, errors.New(repeat.FullDiskPrefix + o.Message)}
 	case t.Disks.HasFoundBrokenDisk():
-		return "the worker cannot write to its disk", &FaultError{pb.MachineFault_MACHINE_FAULT_BROKEN_DISK, errors.New(repeat.BrokenDiskPrefix + o.Message)}
+		return "the worker cannot write to its disk", &FaultError{
+			pb.MachineFault_MACHINE_FAULT_BROKEN_DISK,
+			errors.New(repeat.BrokenDiskPrefix + o.Message),
+		}
 	case o.MemoryKill == pb.MemoryKill_MEMORY_KILL_OWN_LIMIT:
 		return "", nil
 	case o.MemoryKill == pb.MemoryKill_MEMORY_KILL_MACHINE && t.MemoryReserved:

@@ -111,7 +111,8 @@ func WithOutput(o *pb.Outcome, output string) *pb.Outcome {
 		o.Output = output
 		return o
 	}
-	const tooLong = "the job's output is longer than the limit of %d bytes: write long text to the log, or store it elsewhere and output its location"
+	const tooLong = "the job's output is longer than the limit of %d bytes: " +
+		"write long text to the log, or store it elsewhere and output its location"
 	if o.Kind == pb.OutcomeKind_OUTCOME_SUCCEEDED {
 		return Failed(tooLong, MaxOutput)
 	}

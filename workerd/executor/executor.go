@@ -85,7 +85,7 @@ type Task struct {
 	// counts. It may be nil.
 	OnExit func(*pb.Outcome)
 
-	collect func(jobtree.Tree) // see CollectArtifacts
+	collect func(jobtree.Tree) // implements CollectArtifacts; nil: the job has no files to store
 }
 
 // Executor runs attempts. One value serves many attempts at the same time.

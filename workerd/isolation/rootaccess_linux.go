@@ -12,8 +12,13 @@ import (
 // Groups, sockets and variables that give access to a container engine or the raw disks, and thus
 // in effect make a job root.
 var (
-	rootGroups      = []string{"docker", "podman", "lxd", "incus-admin", "disk"}
-	engineSockets   = []string{"/var/run/docker.sock", "/run/podman/podman.sock", "/run/containerd/containerd.sock", "/run/buildkit/buildkitd.sock"}
+	rootGroups    = []string{"docker", "podman", "lxd", "incus-admin", "disk"}
+	engineSockets = []string{
+		"/var/run/docker.sock",
+		"/run/podman/podman.sock",
+		"/run/containerd/containerd.sock",
+		"/run/buildkit/buildkitd.sock",
+	}
 	engineVariables = []string{"DOCKER_HOST", "CONTAINER_HOST"}
 )
 

@@ -28,7 +28,12 @@ func PackedArtifactsDir(workDir string) string {
 }
 
 // Run prepares a task's checkout, calls build, and then keeps the artifacts and caches.
-func (a *Area) Run(ctx context.Context, t executor.Task, out io.Writer, build func(checkout string) (*pb.Outcome, error)) (*pb.Outcome, error) {
+func (a *Area) Run(
+	ctx context.Context,
+	t executor.Task,
+	out io.Writer,
+	build func(checkout string) (*pb.Outcome, error),
+) (*pb.Outcome, error) {
 	return a.area.Run(ctx, t, out, func(dir *jobdir.Attempt) (*pb.Outcome, error) {
 		if err := dir.Prepare(ctx, jobdir.Contents{Dir: "."}, out); err != nil {
 			return nil, err

@@ -22,7 +22,8 @@ func checkControllers(f cgroup.Files) Part {
 		}
 	case len(missing) > 0:
 		return Part{Name: "cgroups", Says: "version " + version + " without " + strings.Join(missing, ", "),
-			Fix: "enable these controllers in cgroup.subtree_control of the container or slice, or on the kernel's command line (cgroup_enable=memory)"}
+			Fix: "enable these controllers in cgroup.subtree_control of the container or slice, " +
+				"or on the kernel's command line (cgroup_enable=memory)"}
 	case cgroup.IsReadOnly(f):
 		return Part{Name: "cgroups", Says: "version " + version + ", but read-only",
 			Fix: "run the worker outside a container, or in a privileged one"}

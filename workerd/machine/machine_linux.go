@@ -30,7 +30,11 @@ func (c *checker) checkRoot(context.Context) Part {
 	if os.Geteuid() == 0 {
 		return okPart("root", "yes")
 	}
-	return Part{Name: "root", Says: "this user is not root", Fix: "run the worker as root, with --job-user for its jobs: containers and mounts need root"}
+	return Part{
+		Name: "root",
+		Says: "this user is not root",
+		Fix:  "run the worker as root, with --job-user for its jobs: containers and mounts need root",
+	}
 }
 
 func (c *checker) checkRunc(ctx context.Context) Part {
@@ -63,7 +67,11 @@ func (c *checker) checkBuildKit(ctx context.Context) Part {
 	if c.runner == nil {
 		return Part{Name: "buildkit", Says: "not checked, as job processes do not work", Fix: "see processes"}
 	}
-	b, err := docker.OpenBuildKit(ctx, docker.EngineConfig{BuildkitAddr: c.BuildkitAddr, Dir: filepath.Join(c.scratch, "steps"), Runner: c.runner})
+	b, err := docker.OpenBuildKit(ctx, docker.EngineConfig{
+		BuildkitAddr: c.BuildkitAddr,
+		Dir:          filepath.Join(c.scratch, "steps"),
+		Runner:       c.runner,
+	})
 	if err != nil {
 		return Part{
 			Name: "buildkit",

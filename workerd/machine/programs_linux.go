@@ -41,7 +41,8 @@ func CheckPrograms(ctx context.Context, workDir, jobUser string) Part {
 	}
 	var disk unix.Statfs_t
 	if unix.Statfs(dir, &disk) == nil && disk.Flags&unix.ST_NOEXEC != 0 {
-		return Part{Name: "programs", Says: fmt.Sprintf("jobs cannot run their own programs, because %s is on a disk that is mounted noexec", workDir),
+		return Part{Name: "programs", Says: fmt.Sprintf("jobs cannot run their own programs, "+
+			"because %s is on a disk that is mounted noexec", workDir),
 			Fix: "mount it with exec, also in /etc/fstab, or mount another disk there"}
 	}
 	return Part{Name: "programs", Says: fmt.Sprintf("jobs cannot run their own programs in %s: %v", workDir, err),

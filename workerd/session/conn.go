@@ -64,7 +64,15 @@ func newDialer(proxy *url.URL) dial.Dialer {
 
 // dialNode connects to addr and verifies that it is a node of the cluster with the given CA pins.
 // protocols are extra ALPN protocols to offer in the TLS handshake.
-func dialNode(ctx context.Context, d dial.Dialer, addr string, pins []mtls.Pin, agent string, timeout time.Duration, protocols ...string) (*conn, error) {
+func dialNode(
+	ctx context.Context,
+	d dial.Dialer,
+	addr string,
+	pins []mtls.Pin,
+	agent string,
+	timeout time.Duration,
+	protocols ...string,
+) (*conn, error) {
 	dialed := time.Now()
 	timeout += d.ExtraTime()
 	raw, err := dialTLS(ctx, d, addr, pins, timeout, protocols)
@@ -105,7 +113,14 @@ func (c *conn) isUsable(pins []mtls.Pin) bool {
 	return isOpen && slices.Equal(c.pins, pins) && time.Now().Before(c.expires)
 }
 
-func dialTLS(ctx context.Context, d dial.Dialer, addr string, pins []mtls.Pin, timeout time.Duration, protocols []string) (*tls.Conn, error) {
+func dialTLS(
+	ctx context.Context,
+	d dial.Dialer,
+	addr string,
+	pins []mtls.Pin,
+	timeout time.Duration,
+	protocols []string,
+) (*tls.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	tcp, err := d.Dial(ctx, addr)

@@ -21,7 +21,8 @@ func newMetrics(reg prometheus.Registerer) *metrics {
 		redirects: prometheus.NewCounter(prometheus.CounterOpts{
 			Name: "weir_worker_redirects_total", Help: "Answers from nodes that are not the leader."}),
 		lost: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Name: "weir_worker_sessions_lost_total", Help: "Sessions that ended, by reason: broken, silent, redirect, direct, renewed."}, []string{"why"}),
+			Name: "weir_worker_sessions_lost_total", Help: "Sessions that ended, by reason: " +
+				"broken, silent, redirect, direct, renewed."}, []string{"why"}),
 	}
 	for _, why := range []string{"broken", "silent", "redirect", "direct", "renewed"} {
 		// Create the series with the value 0, so that the first lost session shows as an increase.

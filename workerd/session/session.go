@@ -29,7 +29,7 @@ type Config struct {
 	InstanceKey []byte // secret that proves the worker's name
 	Slots       uint32
 	ExtraSlots  uint32
-	HandsBack   bool // see WorkerHello
+	HandsBack   bool // the worker kills its jobs when it is told to stop
 	Labels      []*pb.Label
 	Kinds       []string             // job kinds that the worker runs; see package jobkind
 	Features    []string             // job features that it supports; see package jobkind

@@ -75,7 +75,7 @@ func (w *takeoverWatch) endWatches() {
 // lastLeader is what the leader of the last session has said.
 type lastLeader struct {
 	term    uint64        // 0: there was no session
-	window  time.Duration // see reconnectSpread
+	window  time.Duration // the time over which workers spread their return
 	isSmall bool          // it has said that workers need not spread their return
 }
 

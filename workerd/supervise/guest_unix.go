@@ -112,7 +112,14 @@ func (j *job) launchGuest(c startOrder, files []int) (pid int, outputs outputFil
 }
 
 // awaitGuest returns when no process of a guest's session is left.
-func (j *job) awaitGuest(c startOrder, pid int, outputs outputFiles, exits <-chan syscall.WaitStatus, caller net.Conn, reports *gob.Encoder) (report, error) {
+func (j *job) awaitGuest(
+	c startOrder,
+	pid int,
+	outputs outputFiles,
+	exits <-chan syscall.WaitStatus,
+	caller net.Conn,
+	reports *gob.Encoder,
+) (report, error) {
 	defer killSession(pid)
 	hangup := make(chan struct{})
 	signals := make(chan syscall.Signal, 1)

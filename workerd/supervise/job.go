@@ -19,7 +19,7 @@ type job struct {
 	*supervisor
 	command    startOrder
 	pid        int                     // of its first process
-	pidFile    string                  // see Command
+	pidFile    string                  // the file to which a starter, such as runc, writes the real process's pid
 	exits      chan syscall.WaitStatus // gets the first process's status
 	stops      chan struct{}           // buffer 1; gets a value when the first process is suspended
 	allExited  chan struct{}           // closed when no process is left

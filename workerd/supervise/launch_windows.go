@@ -58,7 +58,8 @@ func quoteForCmd(program string, args []string) string {
 		}
 	}
 	// With /s, cmd.exe removes the outer quotes and no others.
-	return windows.ComposeCommandLine(slices.Concat([]string{program}, args[:at], []string{"/s", args[at]})) + ` "` + strings.Join(words, " ") + `"`
+	start := slices.Concat([]string{program}, args[:at], []string{"/s", args[at]})
+	return windows.ComposeCommandLine(start) + ` "` + strings.Join(words, " ") + `"`
 }
 
 var plainWord = lazyregexp.New(`^[\w#$*+./:?@\\-]+$`)

@@ -32,7 +32,7 @@ const residentNoise = 64 << 20
 // that it has mapped.
 type memorySampler struct {
 	supervisor int    // pid of the supervisor, whose descendants are the command's processes
-	group      string // see Command.MemoryGroup
+	group      string // the cgroup of the command's processes; "": it has none of its own
 
 	peak   int64
 	mapped int64 // the most bytes of mapped files that one process has had resident

@@ -132,8 +132,22 @@ func (p *process) runCommand(ctx context.Context, c Command, out io.Writer) (Exi
 	if err != nil {
 		return Exit{}, err
 	}
-	start := &startOrder{Argv: c.Argv, Env: c.Env, Dir: c.Dir, User: c.User.processCredential(), Result: c.Result != nil, Hide: c.Hide, Keep: c.Keep,
-		Alias: c.Alias, View: c.View, Group: c.Group, OOMScore: c.OOMScore, PIDFile: c.PIDFile, Probe: c.probe, TakesGuests: c.ServeGuests != nil}
+	start := &startOrder{
+		Argv:        c.Argv,
+		Env:         c.Env,
+		Dir:         c.Dir,
+		User:        c.User.processCredential(),
+		Result:      c.Result != nil,
+		Hide:        c.Hide,
+		Keep:        c.Keep,
+		Alias:       c.Alias,
+		View:        c.View,
+		Group:       c.Group,
+		OOMScore:    c.OOMScore,
+		PIDFile:     c.PIDFile,
+		Probe:       c.probe,
+		TakesGuests: c.ServeGuests != nil,
+	}
 	err = p.orders.sendOrder(order{Start: start}, append(start.addStreams(c.Streams, streams, c.Stdin), lastFiles...)...)
 	streams.closeFarEnds()
 	if err != nil {

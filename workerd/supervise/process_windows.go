@@ -47,7 +47,8 @@ func spawnSupervisor(_ Mode, gone func()) (*process, error) {
 	var limits windows.JOBOBJECT_EXTENDED_LIMIT_INFORMATION
 	// The second flag keeps a crashed program from waiting for somebody to close a window.
 	limits.BasicLimitInformation.LimitFlags = windows.JOB_OBJECT_LIMIT_KILL_ON_JOB_CLOSE | windows.JOB_OBJECT_LIMIT_DIE_ON_UNHANDLED_EXCEPTION
-	if ok, _, err := limitJob.Call(uintptr(job), windows.JobObjectExtendedLimitInformation, uintptr(unsafe.Pointer(&limits)), unsafe.Sizeof(limits)); ok == 0 {
+	if ok, _, err := limitJob.Call(uintptr(job), windows.JobObjectExtendedLimitInformation,
+		uintptr(unsafe.Pointer(&limits)), unsafe.Sizeof(limits)); ok == 0 {
 		p.shutDown()
 		return nil, fmt.Errorf("make job object: %w", err)
 	}

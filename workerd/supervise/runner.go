@@ -20,7 +20,7 @@ type Runner struct {
 	mu       sync.Mutex
 	idle     []*process
 	closed   bool
-	unmapped *Runner        // see Unmapped
+	unmapped *Runner        // the runner for commands that must see the real owners of files
 	live     sync.WaitGroup // counts the supervisors that have not ended
 }
 

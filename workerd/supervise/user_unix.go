@@ -66,7 +66,8 @@ func (u *User) CheckAccess(path string) error {
 			return err
 		}
 		if !u.hasPermission(info, unix.X_OK) && !hasACL(d) {
-			return fmt.Errorf("job user %q may not pass %s (%s): choose a place that every user can reach, or run chmod o+x %s", u.Name, d, info.Mode(), d)
+			return fmt.Errorf("job user %q may not pass %s (%s): choose a place that every user can reach, or run chmod o+x %s",
+				u.Name, d, info.Mode(), d)
 		}
 		if d == filepath.Dir(d) {
 			return nil

@@ -89,7 +89,7 @@ type report struct {
 	Exit   Exit
 	Unfit  bool // the supervisor must not run another command
 
-	IsShutdown bool // see ShutdownError
+	IsShutdown bool // the supervisor got SIGTERM, as when the machine shuts down
 
 	CPU             time.Duration // of all processes
 	LargestResident int64         // bytes, of one process; only on Linux

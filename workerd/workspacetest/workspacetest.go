@@ -201,7 +201,9 @@ func (w *Workspace) End(ctx context.Context, job uint64, request *pb.Workspace, 
 }
 
 func packChanges(ctx context.Context, root *os.Root, changes *dirsync.Changes, scratch *os.File) (*bundle.Packed, error) {
-	selection, open, err := changes.AddToArtifacts(&bundle.Selection{}, true, func(name string) (io.ReadCloser, error) { return tree.Open(root, name) })
+	selection, open, err := changes.AddToArtifacts(&bundle.Selection{}, true, func(name string) (io.ReadCloser, error) {
+		return tree.Open(root, name)
+	})
 	if err != nil {
 		return nil, err
 	}

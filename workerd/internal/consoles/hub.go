@@ -39,7 +39,7 @@ type Hub struct {
 	jobs   map[uint64]*Job // by lease
 	opened chan struct{}   // closed and replaced when a job is added
 
-	shutdownNotice string // see AnnounceShutdown
+	shutdownNotice string // a line for every terminal that is opened from now on; "": none
 }
 
 // NewHub returns a hub that answers nobody until Run is called.

@@ -69,7 +69,8 @@ func (s diskSample) describeShortage(least int64) string {
 	case free < least:
 		return fmt.Sprintf("the disk of %s is nearly full: %d MiB free, at least %d MiB required", dir, free>>20, least>>20)
 	case disk.FreeInodes < inodes || (least > 0 && hasNoInodeLeft):
-		return fmt.Sprintf("the disk of %s is nearly full: %d inodes free, at least %d required: remove files", dir, disk.FreeInodes, max(inodes, 1))
+		return fmt.Sprintf("the disk of %s is nearly full: %d inodes free, at least %d required: remove files",
+			dir, disk.FreeInodes, max(inodes, 1))
 	}
 	return ""
 }

@@ -68,7 +68,11 @@ func (s *Source) readAccess(ctx context.Context, environ []string) error {
 			a.indirect = a.indirect || slices.Contains(gitOnlyVariables, name)
 		}
 	}
-	authorities := []string{lookUpVariable(environ, "GIT_SSL_CAINFO"), lookUpVariable(environ, "GIT_SSL_CAPATH"), lookUpVariable(environ, "SSL_CERT_FILE")}
+	authorities := []string{
+		lookUpVariable(environ, "GIT_SSL_CAINFO"),
+		lookUpVariable(environ, "GIT_SSL_CAPATH"),
+		lookUpVariable(environ, "SSL_CERT_FILE"),
+	}
 	authorities = append(authorities, filepath.SplitList(lookUpVariable(environ, "SSL_CERT_DIR"))...)
 	configuredSSH := ""
 	for entry := range strings.SplitSeq(s.listConfiguration(ctx, environ), "\x00") {
@@ -126,7 +130,8 @@ func (s *Source) listConfiguration(ctx context.Context, environ []string) string
 	cmd.Stderr = &complaint
 	cmd.Stdout = &list
 	if err := outage.RunWithin(ctx, outage.AnswerTimeout, cmd); err != nil {
-		s.log.Warn("could not read git's configuration: fetches will not use its proxies and certificates", "error", err, "git", errorLine(complaint.String()))
+		s.log.Warn("could not read git's configuration: "+
+			"fetches will not use its proxies and certificates", "error", err, "git", errorLine(complaint.String()))
 	}
 	return list.String()
 }

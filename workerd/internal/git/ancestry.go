@@ -134,7 +134,8 @@ func (c *clone) createReplacement(ctx context.Context, commit, gitDir string) (h
 
 // cutHistory ends the history at the merge and at each replaced commit, also in submodules.
 func (w *worktree) cutHistory(ctx context.Context) error {
-	output, ok, err := w.runProgram(ctx, nil, "sh", "-c", `git rev-parse HEAD >>.git/shallow && find .git -type f -name weir-replaced -exec sh -c "$1" sh {} +`,
+	output, ok, err := w.runProgram(ctx, nil, "sh", "-c",
+		`git rev-parse HEAD >>.git/shallow && find .git -type f -name weir-replaced -exec sh -c "$1" sh {} +`,
 		"sh", `for f; do cat "$f" >>"${f%/*}/shallow" && rm "$f" "${f%/*}"/refs/replace/* || exit; done`)
 	if err == nil && !ok {
 		err = fmt.Errorf("remove the history of the merge: %s", errorLine(output))

@@ -48,7 +48,7 @@ type clone struct {
 	lfsFiles    map[string]bool // hashes of the commits' files in Git LFS
 	lfsRefused  bool            // the server refused some of the LFS files
 
-	hasWaitedForLFS bool      // see errLFSWaitOver
+	hasWaitedForLFS bool      // the wait for the LFS server is over, so an unclear failure counts as a refusal
 	queuedAt        time.Time // see lockUnlessDown; zero: the job fetches whatever has happened to others
 }
 
@@ -283,7 +283,12 @@ func (c *clone) missingCommits(ctx context.Context, hashes []string) (missing []
 		return nil, err
 	}
 	defer input.Close()
-	output, ok, err := c.runGit(ctx, command{dir: c.dir, stdin: input, env: []string{"GIT_DIR=" + c.bare}, args: []string{"cat-file", "--batch-check"}})
+	output, ok, err := c.runGit(ctx, command{
+		dir:   c.dir,
+		stdin: input,
+		env:   []string{"GIT_DIR=" + c.bare},
+		args:  []string{"cat-file", "--batch-check"},
+	})
 	if err != nil {
 		return nil, err
 	}

@@ -23,7 +23,8 @@ var (
 	lineWithPassword = lazyregexp.New(`://.*:.*@`)
 )
 
-const loginForm = "https://USER:PASSWORD@HOST, with %40 for @, %2F for /, %3F for ? and %23 for # in the user and the password, in UTF-8 with Unix line ends"
+const loginForm = "https://USER:PASSWORD@HOST, with %40 for @, %2F for /, " +
+	"%3F for ? and %23 for # in the user and the password, in UTF-8 with Unix line ends"
 
 // checkCredentials checks a file in the format of git-credential-store. Git silently skips lines
 // that it cannot use. Such a line is an error if it has a password or if no line is usable, and

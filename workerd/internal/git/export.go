@@ -69,7 +69,11 @@ func (c *clone) initRepository(ctx context.Context, url, gitDir string) error {
 	if err := os.MkdirAll(tree, 0o755); err != nil {
 		return err
 	}
-	output, ok, err := c.runGit(ctx, command{dir: tree, env: []string{"GIT_DIR=" + gitDir, "GIT_WORK_TREE=" + tree}, args: c.initArgs("files")})
+	output, ok, err := c.runGit(ctx, command{
+		dir:  tree,
+		env:  []string{"GIT_DIR=" + gitDir, "GIT_WORK_TREE=" + tree},
+		args: c.initArgs("files"),
+	})
 	if err != nil {
 		return err
 	}
@@ -77,7 +81,8 @@ func (c *clone) initRepository(ctx context.Context, url, gitDir string) error {
 		return errors.New(errorLine(output))
 	}
 	// Relative addresses of submodules need the origin, and so does a job's own git fetch.
-	return appendToFile(filepath.Join(gitDir, "config"), "[remote \"origin\"]\n\turl = "+quoteForGit(url)+"\n\tfetch = +refs/heads/*:refs/remotes/origin/*\n")
+	return appendToFile(filepath.Join(gitDir, "config"),
+		"[remote \"origin\"]\n\turl = "+quoteForGit(url)+"\n\tfetch = +refs/heads/*:refs/remotes/origin/*\n")
 }
 
 func appendToFile(path, text string) error {
@@ -102,7 +107,8 @@ func (c *clone) packObjects(ctx context.Context, hashes []string, gitDir string)
 	output, ok, err := c.runGit(ctx, command{dir: c.dir, stdin: input,
 		env: []string{"GIT_DIR=" + c.bare, "GIT_OBJECT_DIRECTORY=" + objects,
 			"GIT_ALTERNATE_OBJECT_DIRECTORIES=" + quoteForGit(filepath.Join(c.bare, "objects"))},
-		args: []string{"pack-objects", "-q", "--revs", "--delta-base-offset", "--window=0", "--compression=0", filepath.Join(objects, "pack", "pack")}})
+		args: []string{"pack-objects", "-q", "--revs", "--delta-base-offset", "--window=0", "--compression=0",
+			filepath.Join(objects, "pack", "pack")}})
 	if err == nil && !ok {
 		err = packingError(output, "copy commits to the checkout")
 	}

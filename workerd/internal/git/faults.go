@@ -60,7 +60,10 @@ var faultPatterns = []struct {
 	fault fault
 	words []string
 }{
-	{faultMissing, []string{"not our ref", "unadvertised object", "couldn't find remote ref", "no such remote ref", "cannot obtain needed object"}},
+	{
+		faultMissing,
+		[]string{"not our ref", "unadvertised object", "couldn't find remote ref", "no such remote ref", "cannot obtain needed object"},
+	},
 	{faultUntrusted, []string{
 		"host key verification failed", "ssl certificate problem", "certificate verification failed", "server verification failed",
 		"certificate subject name", "does not match pinned public key", "sec_e_untrusted_root", "x509: ",

@@ -50,7 +50,8 @@ func (c *clone) notCommitError(ctx context.Context, hash string) error {
 	case there && kind == "tag":
 		return newFailure("%s is a tag of something other than a commit in %s: give the hash of a commit", hash, c.url)
 	case there:
-		return newFailure("%s is a %s in %s, not a commit: git rev-parse 'NAME^{commit}' prints the commit of a branch or a tag", hash, kind, c.url)
+		return newFailure("%s is a %s in %s, not a commit: "+
+			"git rev-parse 'NAME^{commit}' prints the commit of a branch or a tag", hash, kind, c.url)
 	}
 	return newFailure("commit %s does not exist in %s, or is in none of its branches, tags and proposed changes", hash, c.url)
 }

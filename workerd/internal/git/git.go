@@ -34,7 +34,7 @@ type command struct {
 	stdin    *os.File
 	trace    *os.File  // from newTraceFile
 	log      io.Writer // gets git's output as it comes; may be nil
-	hide     []string  // see supervise.Command
+	hide     []string  // directories that look empty to the command
 	keep     string
 
 	turn *loginTurn // a turn that the caller has already waited for; may be nil

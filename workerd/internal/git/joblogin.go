@@ -69,7 +69,8 @@ func (c *clone) makeJobAccess(ctx context.Context, login *jobLogin) (*access, er
 	if usesSSH(c.url) {
 		var err error
 		own.ssh, err = c.makeJobSSHCommand(ctx, login.file)
-		own.env = append(slices.DeleteFunc(own.env, func(v string) bool { return strings.HasPrefix(v, "GIT_SSH_VARIANT=") }), "GIT_SSH_VARIANT=ssh")
+		isVariant := func(v string) bool { return strings.HasPrefix(v, "GIT_SSH_VARIANT=") }
+		own.env = append(slices.DeleteFunc(own.env, isVariant), "GIT_SSH_VARIANT=ssh")
 		return own, err
 	}
 	server, err := url.Parse(c.url)

@@ -72,7 +72,12 @@ type sharedCall[R any] struct {
 }
 
 // shareCall returns the result of a call that begins after shareCall: its own, or another with this key.
-func (s *sharedCalls[K, R]) shareCall(ctx context.Context, key K, awaitTurn func(context.Context) (*loginTurn, error), call func(*loginTurn) R) (R, error) {
+func (s *sharedCalls[K, R]) shareCall(
+	ctx context.Context,
+	key K,
+	awaitTurn func(context.Context) (*loginTurn, error),
+	call func(*loginTurn) R,
+) (R, error) {
 	for {
 		shared, isOwn := s.joinCall(key)
 		if isOwn {

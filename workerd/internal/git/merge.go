@@ -32,7 +32,8 @@ func (w *worktree) mergeCommit(ctx context.Context, earlier []string, commit str
 		if rivals := w.findConflictingCommits(ctx, earlier, commit, conflicts); len(rivals) > 0 {
 			onto = strings.Join(rivals, " or ")
 		}
-		return newFailure("commit %s does not merge onto %s: conflict in %s; rebase one onto the other", commit, onto, strings.Join(conflicts, ", "))
+		return newFailure("commit %s does not merge onto %s: conflict in %s; rebase one onto the other",
+			commit, onto, strings.Join(conflicts, ", "))
 	}
 	if _, err := os.Lstat(filepath.Join(w.Dir, ".git", "shallow")); err == nil && strings.Contains(output, "unrelated histories") {
 		return newFailure("cannot merge %s onto %s: "+

@@ -98,7 +98,8 @@ func (c *clone) explainLogin() string {
 	case jobRights:
 		return "the job's git credentials do not open it"
 	case noRights:
-		return "this client may not use the worker's credentials (weir worker --git-credentials-for): give the job its own (weir submit --git-credentials)"
+		return "this client may not use the worker's credentials (weir worker --git-credentials-for): " +
+			"give the job its own (weir submit --git-credentials)"
 	}
 	return "the worker has no credentials for it (weir worker --git-credentials): give the job its own (weir submit --git-credentials)"
 }

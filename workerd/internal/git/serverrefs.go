@@ -65,8 +65,13 @@ func (c *clone) traceDefaultBranch(ctx context.Context) (string, error) {
 		return "", err
 	}
 	defer closeTraceFile(trace)
-	_, ok, err := c.contactServer(ctx, command{dir: c.dir, trace: trace, env: []string{"GIT_DIR=" + c.bare}, args: []string{"fetch", "--quiet", "--dry-run",
-		"--no-tags", "--no-write-fetch-head", "--no-recurse-submodules", "--refmap=", "--end-of-options", c.url, "HEAD*/none:refs/none/*"}})
+	_, ok, err := c.contactServer(ctx, command{
+		dir:   c.dir,
+		trace: trace,
+		env:   []string{"GIT_DIR=" + c.bare},
+		args: []string{"fetch", "--quiet", "--dry-run", "--no-tags", "--no-write-fetch-head", "--no-recurse-submodules",
+			"--refmap=", "--end-of-options", c.url, "HEAD*/none:refs/none/*"},
+	})
 	if err != nil || !ok {
 		return "", err
 	}

@@ -137,7 +137,8 @@ func New(ctx context.Context, c Config) (*Source, error) {
 			return nil, err
 		}
 	}
-	s.log.Info("who may use the worker's git credentials, ssh keys and client certificates (--git-credentials-for)", "clients", describeClients(s.clients))
+	s.log.Info("who may use the worker's git credentials, "+
+		"ssh keys and client certificates (--git-credentials-for)", "clients", describeClients(s.clients))
 	git, err := exec.LookPath("git")
 	if err != nil {
 		return nil, misconfig.Errorf("find git: %w; install git %s or later", err, minGitVersion)

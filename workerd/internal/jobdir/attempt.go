@@ -42,7 +42,7 @@ type Attempt struct {
 	seenAs       string       // see Contents
 	checkoutName string       // the name of the checkout, if it is a workspace
 	scratch      []string
-	provenClones []string // see git.Fingerprints
+	provenClones []string // the clones to which the job has already proved its access
 	caches       *caches.Caches
 	isKept       bool // the attempt has reopened the kept directory of a failed job
 	hasStarted   bool
@@ -50,7 +50,7 @@ type Attempt struct {
 
 	shared           *sharedDir
 	hasReportedStart bool
-	hasEnded         bool // see EndCommand
+	hasEnded         bool // EndCommand has been called
 	isLast           bool // this command was the last in the shared directory to end
 
 	sources     filetimes.Sources // the files whose times weir sets

@@ -121,7 +121,9 @@ func (a *Attempt) joinSharedDir(shared *sharedDir, out io.Writer) {
 // enterWorkingDir is Prepare for an attempt that shares a directory: it only creates and checks
 // the working directory.
 func (a *Attempt) enterWorkingDir(c Contents) error {
-	dir, err := nofollow.Hold(a.Dir, path.Join(a.checkoutName, filepath.ToSlash(c.Dir)), &nofollow.Create{Owner: a.Task.Files.Workspace().WorkspaceOwner()})
+	dir, err := nofollow.Hold(a.Dir, path.Join(a.checkoutName, filepath.ToSlash(c.Dir)), &nofollow.Create{
+		Owner: a.Task.Files.Workspace().WorkspaceOwner(),
+	})
 	if err == nil { // Ignore an error here: checkWorkingDir reports what is wrong with the path.
 		dir.Close()
 	}

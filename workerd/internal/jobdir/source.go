@@ -69,7 +69,13 @@ func (a *Attempt) Prepare(ctx context.Context, c Contents, out io.Writer) (err e
 // openWorkspace makes the checkout and the home of a job whose worker keeps them.
 func (a *Attempt) openWorkspace(ctx context.Context, c Contents, out io.Writer) error {
 	owner := a.owner()
-	place := workspaces.WorkspacePlace{Dir: a.Dir, SeenAs: c.SeenAs, WorkingDir: filepath.ToSlash(c.Dir), Owner: owner, Notice: a.Task.Console.ShowNotice}
+	place := workspaces.WorkspacePlace{
+		Dir:        a.Dir,
+		SeenAs:     c.SeenAs,
+		WorkingDir: filepath.ToSlash(c.Dir),
+		Owner:      owner,
+		Notice:     a.Task.Console.ShowNotice,
+	}
 	name, err := a.Task.Files.Workspace().OpenWorkspace(ctx, place, &a.sources, out)
 	if err != nil {
 		return err
@@ -133,7 +139,13 @@ func (a *Attempt) checkOutRepository(ctx context.Context, seesGit bool, out io.W
 	if err := handOver(a.Dir, a.User); err != nil {
 		return err
 	}
-	if err := source.Checkout(ctx, r, git.Place{Dir: a.Checkout(), Home: a.Home(), Hide: a.area.Hide, Keep: a.Dir, User: a.User}, out); err != nil {
+	if err := source.Checkout(ctx, r, git.Place{
+		Dir:  a.Checkout(),
+		Home: a.Home(),
+		Hide: a.area.Hide,
+		Keep: a.Dir,
+		User: a.User,
+	}, out); err != nil {
 		return err
 	}
 	if use != Host && a.User != nil {

@@ -68,7 +68,8 @@ func FormatVariables(list []*pb.EnvVar) (env []string) {
 // paths at which the program sees its checkout and its secrets; the latter is "" if it has none.
 func (a *Attempt) Variables(own []*pb.EnvVar, checkout, secrets string) []string {
 	t := a.Task
-	env := append(FormatVariables(own), "WEIR_JOB_ID="+t.Job, "WEIR_ATTEMPT="+strconv.Itoa(t.Attempt), "WEIR_POOL="+t.Pool, "WEIR_CHECKOUT="+checkout)
+	env := append(FormatVariables(own), "WEIR_JOB_ID="+t.Job,
+		"WEIR_ATTEMPT="+strconv.Itoa(t.Attempt), "WEIR_POOL="+t.Pool, "WEIR_CHECKOUT="+checkout)
 	if secrets != "" {
 		env = append(env, "WEIR_SECRETS="+secrets)
 	}

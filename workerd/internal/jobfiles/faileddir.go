@@ -48,7 +48,8 @@ func (a *Attempt) keptKey(job uint64) dirstore.Key {
 	spec := a.grant.Spec
 	// drop the digest, which only the reopening job's spec adds
 	image, _, _ := strings.Cut(spec.GetSandbox().GetImage(), "@")
-	return caches.OwnKey(a.grant, fmt.Sprintf("directory of %s job %d of %s in %q as %q", jobkind.Of(spec), job, a.grant.Client, image, spec.GetSandbox().GetUser()))
+	return caches.OwnKey(a.grant, fmt.Sprintf("directory of %s job %d of %s in %q as %q",
+		jobkind.Of(spec), job, a.grant.Client, image, spec.GetSandbox().GetUser()))
 }
 
 // isReopening reports whether this job reopens a finished job, as "weir shell JOB" does. Its
@@ -119,7 +120,7 @@ func (a *Attempt) putKept(kept *dirstore.Copy, p KeptPlace) error {
 	if err == nil {
 		err = kept.MoveIn(p.Dir, dirs)
 	}
-	kept.Contents = nil // see measureKept
+	kept.Contents = nil // measured later in the background, so that no job waits for it
 	kept.Shareable = a.updateShareable(kept.Shareable)
 	if err == nil {
 		err = store.PutCopy(kept)
@@ -181,7 +182,8 @@ func (a *Attempt) explainMissingKept(key dirstore.Key, note string) string {
 	} else if keptOn := a.grant.Spec.KeptOn; keptOn != a.grant.Proof.GetWorker() {
 		why = fmt.Sprintf("; it is on worker %s, which has stopped taking jobs", keptOn)
 	}
-	return fmt.Sprintf("%s does not have the directory of job %d%s: starting from the job's source", a.grant.Proof.GetWorker(), a.grant.Spec.Reopens, why)
+	return fmt.Sprintf("%s does not have the directory of job %d%s: starting from the job's source",
+		a.grant.Proof.GetWorker(), a.grant.Spec.Reopens, why)
 }
 
 // describeDifferences tells the user how the reopened environment differs from that of the failed

@@ -50,7 +50,8 @@ func (a *Attempt) removeForeign(from jobtree.Tree, root *os.Root, s *bundle.Sele
 		notes = append(notes, fmt.Sprintf("left out %s, which came unchanged from %s", logline.DescribeNames(cached), a.describeKeeper()))
 	}
 	if len(reports) > 0 {
-		notes = append(notes, fmt.Sprintf("left out %s: test reports that came unchanged from an input are another job's", logline.DescribeNames(reports)))
+		notes = append(notes, fmt.Sprintf("left out %s: test reports that came unchanged from an input are another job's",
+			logline.DescribeNames(reports)))
 	}
 	return notes
 }

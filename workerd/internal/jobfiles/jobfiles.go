@@ -116,7 +116,7 @@ type Attempt struct {
 	hasKeptCopy bool           // the attempt runs in a copy of another client's kept directory
 	cacheDirs   []string       // the paths of its caches in the attempt's directory
 
-	offer       *offers.Offer // see Offer
+	offer       *offers.Offer // what KeepOffer has kept; nil: nothing
 	isOfferLate bool
 }
 

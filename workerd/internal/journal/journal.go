@@ -85,7 +85,15 @@ type Options struct {
 // Open reads the journal in a locked state directory, or creates it. It repairs what a
 // crash left, and logs any damage.
 func Open(dir string, o Options) (*Journal, error) {
-	j := &Journal{dir: dir, log: o.Logger, synced: o.Synced, sync: o.Sync, measureLog: o.MeasureLog, batch: new(flushBatch), provisional: map[uint64]bool{}}
+	j := &Journal{
+		dir:         dir,
+		log:         o.Logger,
+		synced:      o.Synced,
+		sync:        o.Sync,
+		measureLog:  o.MeasureLog,
+		batch:       new(flushBatch),
+		provisional: map[uint64]bool{},
+	}
 	if j.synced == nil {
 		j.synced = func(time.Duration) {}
 	}

@@ -66,7 +66,12 @@ func startOn(t testing.TB, memory *dialtest.Memory, n int, hosts []string) *Clus
 
 func (c *Cluster) tlsConfig(t testing.TB) *tls.Config {
 	t.Helper()
-	pair, err := c.ca.Issue(mtls.Request{Role: mtls.RoleNode, Name: "node", Hosts: append([]string{"127.0.0.1"}, c.hosts...), Valid: time.Hour})
+	pair, err := c.ca.Issue(mtls.Request{
+		Role:  mtls.RoleNode,
+		Name:  "node",
+		Hosts: append([]string{"127.0.0.1"}, c.hosts...),
+		Valid: time.Hour,
+	})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -57,5 +57,6 @@ func (l *Log) ReportKilledProcess(exit container.Exit) error {
 	if exit.MachineOutOfMemory {
 		return l.WriteNote("[the command succeeded, but one of its processes was killed because the worker ran out of memory]")
 	}
-	return l.WriteNote("[the command succeeded, but one of its processes was killed at the memory limit of %v]", bytesize.Size(exit.OutOfMemory))
+	return l.WriteNote("[the command succeeded, but one of its processes was killed at the memory limit of %v]",
+		bytesize.Size(exit.OutOfMemory))
 }

@@ -95,7 +95,8 @@ func (c *Container) Run(ctx context.Context, command container.Command, out io.W
 	if exit.Code != 0 {
 		exit.DiskFull = diskspace.Full(c.Root())
 	}
-	return exit, errors.Join(log.ReportKilledProcess(exit), c.session.ExplainFailure(log, command, exit, "submit the job with --network private"))
+	return exit, errors.Join(log.ReportKilledProcess(exit),
+		c.session.ExplainFailure(log, command, exit, "submit the job with --network private"))
 }
 
 // Close removes the container's files.

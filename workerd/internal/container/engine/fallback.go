@@ -75,14 +75,16 @@ func (s *Session) followTag(ctx context.Context, tag string, r ImageRequest, sto
 
 // describeIfMoved describes the image that a tag names now. It reads the index only if its digest is new.
 func describeIfMoved(ctx context.Context, fetcher container.Fetcher, r ImageRequest, stored container.Image) (container.Image, error) {
-	checkCtx, cancel := context.WithTimeoutCause(ctx, tagCheckTimeout, errors.New("the registry has not answered within "+tagCheckTimeout.String()))
+	checkCtx, cancel := context.WithTimeoutCause(ctx, tagCheckTimeout,
+		errors.New("the registry has not answered within "+tagCheckTimeout.String()))
 	defer cancel()
 	digest, err := fetcher.FindTagDigest(checkCtx, r.Ref, r.Logins)
 	if err != nil || digest == cmp.Or(stored.TagDigest, stored.Digest) {
 		stored.TagDigest = digest
 		return stored, err
 	}
-	readCtx, cancel := context.WithTimeoutCause(ctx, indexReadTimeout, errors.New("the registry has not sent the index within "+indexReadTimeout.String()))
+	readCtx, cancel := context.WithTimeoutCause(ctx, indexReadTimeout,
+		errors.New("the registry has not sent the index within "+indexReadTimeout.String()))
 	defer cancel()
 	return fetcher.Describe(readCtx, r.Ref, r.Logins, io.Discard)
 }

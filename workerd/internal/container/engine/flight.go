@@ -25,7 +25,7 @@ import (
 type flight struct {
 	users   int // number of builds that wait for the flight; 0: it is being stopped
 	cancel  context.CancelCauseFunc
-	kill    chan struct{} // see Work.Kill
+	kill    chan struct{} // closed to end the grace period at once
 	log     *stepLog
 	notes   []string          // see Step.Finish; set before done is closed
 	waits   *sharedwait.Relay // nil unless the step fetches an image

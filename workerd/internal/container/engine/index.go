@@ -65,7 +65,13 @@ const resultSuffix = ".json"
 
 // openIndex reads the index, and removes trees without a result and results without a tree.
 func openIndex(dir string, store container.Store) (*index, error) {
-	x := &index{dir: dir, entries: map[string]*entry{}, images: map[string]*entry{}, byCopyKey: map[CopyKey]*entry{}, copySources: map[string]int{}}
+	x := &index{
+		dir:         dir,
+		entries:     map[string]*entry{},
+		images:      map[string]*entry{},
+		byCopyKey:   map[CopyKey]*entry{},
+		copySources: map[string]int{},
+	}
 	for _, d := range []string{x.dir, x.logDir()} {
 		if err := os.MkdirAll(d, 0o700); err != nil {
 			return nil, err

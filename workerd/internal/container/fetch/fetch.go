@@ -62,7 +62,7 @@ type Fetcher struct {
 	granted *grantSet
 	choice  platformChoice
 
-	failsFast bool // see WithoutWaiting
+	failsFast bool // do not wait for a registry that is unavailable or busy
 }
 
 var _ container.Fetcher = (*Fetcher)(nil)

@@ -28,7 +28,8 @@ type Mirror struct {
 // ParseMirror parses REGISTRY=URL.
 func ParseMirror(text string) (Mirror, error) {
 	if strings.Contains(text, "@") { // Do not quote text in this error: it may contain a password.
-		return Mirror{}, errors.New("the address of a registry mirror contains a login: remove it, and run docker login for the mirror as the worker's user")
+		return Mirror{}, errors.New("the address of a registry mirror contains a login: " +
+			"remove it, and run docker login for the mirror as the worker's user")
 	}
 	registry, address, _ := strings.Cut(text, "=")
 	u, err := url.Parse(address)

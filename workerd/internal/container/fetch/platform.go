@@ -100,7 +100,8 @@ func (c platformChoice) pickEntry(all []indexEntry) (v1.Image, error) {
 	if best := keepBest(all, c.fallback.Accepts, c.fallback.Prefers); len(best) > 0 {
 		return c.openFallback(best[0])
 	}
-	return nil, jobfault.Failed("it is not available for linux/%s, which this worker runs, only for %s", runtime.GOARCH, describePlatforms(all))
+	return nil, jobfault.Failed("it is not available for linux/%s, which this worker runs, only for %s",
+		runtime.GOARCH, describePlatforms(all))
 }
 
 // openFallback returns a 32-bit image. Its configuration must say so too, or it would get the native caches.
@@ -111,7 +112,8 @@ func (c platformChoice) openFallback(d indexEntry) (v1.Image, error) {
 	}
 	config, err := img.ConfigFile()
 	if err == nil && config.Architecture != c.fallback.Architecture() {
-		err = jobfault.Failed("its index says %s, but its configuration says %q: run it with --platform %[1]s", platformOf(d), config.Architecture)
+		err = jobfault.Failed("its index says %s, but its configuration says %q: run it with --platform %[1]s",
+			platformOf(d), config.Architecture)
 	}
 	return fallbackImage{img}, err
 }

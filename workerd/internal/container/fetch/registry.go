@@ -42,7 +42,13 @@ func (f *Fetcher) connectOrigin(ctx context.Context, ref name.Reference, l *logi
 }
 
 // connectRegistry logs in to a registry. It tries the job's own logins first.
-func (f *Fetcher) connectRegistry(ctx context.Context, ref name.Reference, l *logins.Set, way http.RoundTripper, log io.Writer) (*registry, error) {
+func (f *Fetcher) connectRegistry(
+	ctx context.Context,
+	ref name.Reference,
+	l *logins.Set,
+	way http.RoundTripper,
+	log io.Writer,
+) (*registry, error) {
 	r := &registry{ref: ref, logins: l, log: log, layers: f.cfg.Layers}
 	keys, err := f.findLogin(ctx, ref.Context(), l)
 	if err != nil {
@@ -63,16 +69,17 @@ func (f *Fetcher) findLogin(ctx context.Context, repo name.Repository, l *logins
 	if f.cfg.IsKeychainLimited && !l.HasWorkerLogins() {
 		return l.Resolve(repo)
 	}
-	err = outage.CallWithin(ctx, "the credential helper in the worker's Docker configuration", outage.AnswerTimeout, func(ctx context.Context) (err error) {
-		keys, err = syncs.Await(ctx, func() (authn.Authenticator, error) {
-			keys, err := authn.Resolve(ctx, authn.NewMultiKeychain(l, f.cfg.Keychain), repo)
-			if err != nil {
-				err = fmt.Errorf("look for a login in the worker's ~/.docker/config.json: %w", err)
-			}
-			return keys, err
+	err = outage.CallWithin(ctx, "the credential helper in the worker's Docker configuration",
+		outage.AnswerTimeout, func(ctx context.Context) (err error) {
+			keys, err = syncs.Await(ctx, func() (authn.Authenticator, error) {
+				keys, err := authn.Resolve(ctx, authn.NewMultiKeychain(l, f.cfg.Keychain), repo)
+				if err != nil {
+					err = fmt.Errorf("look for a login in the worker's ~/.docker/config.json: %w", err)
+				}
+				return keys, err
+			})
+			return err
 		})
-		return err
-	})
 	return keys, err
 }
 

@@ -49,7 +49,12 @@ func (t routeCheckTransport) RoundTrip(r *http.Request) (*http.Response, error) 
 	if json.Unmarshal(body, &coded) == nil && len(coded.Errors) > 0 && coded.Errors[0].Code != "" {
 		return answer, nil
 	}
-	ping, err := http.NewRequestWithContext(r.Context(), http.MethodGet, (&url.URL{Scheme: r.URL.Scheme, Host: t.host, Path: "/v2/"}).String(), nil)
+	pingURL := url.URL{
+		Scheme: r.URL.Scheme,
+		Host:   t.host,
+		Path:   "/v2/",
+	}
+	ping, err := http.NewRequestWithContext(r.Context(), http.MethodGet, pingURL.String(), nil)
 	if err != nil {
 		return nil, err
 	}

@@ -24,7 +24,7 @@ import (
 type registryWait struct {
 	outage.Waiter
 	failsFast bool
-	explain   func(error) error // see explainFetchError
+	explain   func(error) error // turns a wrong reference or denied access into the job's failure
 }
 
 func (f *Fetcher) newWait(ref string, parsed name.Reference, l *logins.Set) registryWait {

@@ -57,7 +57,7 @@ type Config struct {
 
 	AreLoginsLimited bool // only some jobs may use the machine's registry logins
 
-	MakesRoom bool         // see engine.Config
+	MakesRoom bool         // a step may remove old results if the disk is short
 	Log       hclog.Logger // needed only with MakesRoom
 
 	Runtime     string // see runc.Config.Program

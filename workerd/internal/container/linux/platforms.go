@@ -73,5 +73,6 @@ func (e *Engine) CheckPlatform(wanted platform.Name) error {
 	if e.PlatformsErr != nil {
 		return e.PlatformsErr
 	}
-	return misconfig.Errorf("--platform %s: this machine's CPU, kernel or container runtime cannot run such programs: use one of %s", wanted, e.Platforms)
+	return misconfig.Errorf("--platform %s: this machine's CPU, "+
+		"kernel or container runtime cannot run such programs: use one of %s", wanted, e.Platforms)
 }

@@ -90,7 +90,10 @@ func linkNamespaces(job, router *os.File) error {
 		}
 		// Refuse link-local addresses here too. TCP takes a second to notice the router's refusal,
 		// and cloud libraries query such an address at every start.
-		return errors.Join(netlink.RouteAdd(&netlink.Route{Dst: toIPNet(linkLocal), Type: unix.RTN_PROHIBIT}), addDefaultRoute(link, routerAddress.Addr()))
+		return errors.Join(netlink.RouteAdd(&netlink.Route{
+			Dst:  toIPNet(linkLocal),
+			Type: unix.RTN_PROHIBIT,
+		}), addDefaultRoute(link, routerAddress.Addr()))
 	})
 }
 

@@ -25,7 +25,8 @@ func (s *Sandbox) removeLeftovers(ctx context.Context) error {
 	}
 	lastBoot, err := os.ReadFile(s.pathTo(bootFile))
 	hasRebooted := err == nil && !bytes.Equal(lastBoot, boot)
-	err = errors.Join(s.removeRuncState(ctx, hasRebooted), s.removeGVisorState(ctx, hasRebooted), userns.RemoveLeftovers(), os.RemoveAll(s.pathTo("bundles")))
+	err = errors.Join(s.removeRuncState(ctx, hasRebooted),
+		s.removeGVisorState(ctx, hasRebooted), userns.RemoveLeftovers(), os.RemoveAll(s.pathTo("bundles")))
 	if err != nil {
 		return err
 	}

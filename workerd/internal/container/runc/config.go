@@ -133,7 +133,11 @@ func openFilesLimit() specs.POSIXRlimit {
 
 func (inst *instance) namespaceConfig() []specs.LinuxNamespace {
 	all := []specs.LinuxNamespace{
-		{Type: specs.PIDNamespace}, {Type: specs.IPCNamespace}, {Type: specs.UTSNamespace}, {Type: specs.MountNamespace}, {Type: specs.CgroupNamespace},
+		{Type: specs.PIDNamespace},
+		{Type: specs.IPCNamespace},
+		{Type: specs.UTSNamespace},
+		{Type: specs.MountNamespace},
+		{Type: specs.CgroupNamespace},
 	}
 	if inst.Join != nil && inst.inheritedNetwork() == "" {
 		all = append(all, specs.LinuxNamespace{Type: specs.NetworkNamespace, Path: inst.Join.Path})
@@ -154,7 +158,8 @@ func (inst *instance) mountConfig() []specs.Mount {
 		mountEntry("devpts", "devpts", "/dev/pts", "nosuid", "noexec", "newinstance", "ptmxmode=0666", "mode=0620", "gid=5"),
 		mountEntry("sysfs", "sysfs", "/sys", "nosuid", "noexec", "nodev", "ro"),
 		mountEntry("cgroup", "cgroup", "/sys/fs/cgroup", "ro", "nosuid", "noexec", "nodev"),
-		mountEntry("tmpfs", "shm", "/dev/shm", "nosuid", "noexec", "nodev", "mode=1777", "size="+strconv.FormatInt(cmp.Or(inst.ShmBytes, defaultShm), 10)),
+		mountEntry("tmpfs", "shm", "/dev/shm", "nosuid", "noexec", "nodev",
+			"mode=1777", "size="+strconv.FormatInt(cmp.Or(inst.ShmBytes, defaultShm), 10)),
 		mountEntry("mqueue", "mqueue", "/dev/mqueue", "nosuid", "noexec", "nodev"),
 	}
 	all = append(all, inst.files...)
@@ -166,7 +171,8 @@ func (inst *instance) mountConfig() []specs.Mount {
 		all = append(all, mountEntry("bind", b.Source, b.Target, options...))
 	}
 	for i, s := range inst.Secrets {
-		all = append(all, mountEntry("bind", filepath.Join(inst.secrets, strconv.Itoa(i)), s.Target, "bind", "ro", "rprivate", "nosuid", "nodev", "noexec"))
+		all = append(all, mountEntry("bind", filepath.Join(inst.secrets, strconv.Itoa(i)),
+			s.Target, "bind", "ro", "rprivate", "nosuid", "nodev", "noexec"))
 	}
 	return all
 }

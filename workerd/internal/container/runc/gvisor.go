@@ -71,7 +71,8 @@ func (inst *instance) runInGVisor(ctx context.Context, out io.Writer) (supervise
 	status, err := inst.superviseRunc(ctx, out, supervise.Command{},
 		slices.Concat(inst.gvisorFlags, []string{network, "--log", inst.logFile(), "--log-format", "json", "run", "--bundle", inst.bundle})...)
 	// In gVisor, process 1 cannot report a failed exec, so check whether the program exists.
-	if err == nil && status.Code == 127 && !slices.ContainsFunc(inst.programPaths(), func(file string) bool { return inst.readHead(file) != nil }) {
+	isReadable := func(file string) bool { return inst.readHead(file) != nil }
+	if err == nil && status.Code == 127 && !slices.ContainsFunc(inst.programPaths(), isReadable) {
 		err = &execError{errno: syscall.ENOENT}
 	}
 	return status, err
@@ -141,7 +142,8 @@ func (s *Sandbox) removeGVisorState(ctx context.Context, hasRebooted bool) error
 	for _, e := range left {
 		if name, ok := strings.CutSuffix(e.Name(), ".state"); ok && mayStillRun(filepath.Join(dir, e.Name()), hasRebooted) {
 			id, _, _ := strings.Cut(name, "_sandbox:")
-			err = errors.Join(err, callRuntime(ctx, program, "--root", dir, "delete", "--force", id), s.groups.Remove(filepath.Join("/", s.home, id)))
+			err = errors.Join(err, callRuntime(ctx, program, "--root", dir, "delete", "--force", id),
+				s.groups.Remove(filepath.Join("/", s.home, id)))
 		}
 	}
 	if err != nil {

@@ -83,7 +83,8 @@ func (inst *instance) startAndWait(ctx context.Context, out io.Writer) (supervis
 			leftovers, isInterrupted = inst.awaitLeftovers(ended)
 		}
 	})
-	status, err := inst.superviseRunc(ctx, out, supervise.Command{PIDFile: inst.pidFile(), Result: write}, append(args, "--preserve-fds", "1")...)
+	status, err := inst.superviseRunc(ctx, out,
+		supervise.Command{PIDFile: inst.pidFile(), Result: write}, append(args, "--preserve-fds", "1")...)
 	close(ended)
 	err = errors.Join(err, write.Close())
 	// Do not wait long for EOF: the job may have passed the pipe to a process outside the

@@ -64,11 +64,11 @@ type Sandbox struct {
 	runner    *supervise.Runner
 	groups    cgroup.Groups
 	home      string // the parent of the containers' cgroups
-	limitSwap bool   // see canLimitSwap
+	limitSwap bool   // the kernel can limit memory and swap together
 	next      atomic.Int64
 	remapper  Remapper // may be nil
 
-	copyingProgram sync.Mutex // see provideOwnProgram
+	copyingProgram sync.Mutex // held while the worker's binary is copied into ownProgramDir
 
 	gvisor      bool
 	gvisorFlags []string
@@ -101,7 +101,13 @@ func Open(ctx context.Context, c Config) (*Sandbox, error) {
 	}
 	c.Dir = dir
 	sum := sha256.Sum256([]byte(dir))
-	s := &Sandbox{cfg: c, runner: &supervise.Runner{Mode: supervise.Runtime}, groups: groups, home: home, prefix: "weir-" + hex.EncodeToString(sum[:4]) + "-"}
+	s := &Sandbox{
+		cfg:    c,
+		runner: &supervise.Runner{Mode: supervise.Runtime},
+		groups: groups,
+		home:   home,
+		prefix: "weir-" + hex.EncodeToString(sum[:4]) + "-",
+	}
 	s.gvisor = IsGVisor(c.Program)
 	if s.gvisor {
 		s.cfg.Protections = Protections{}

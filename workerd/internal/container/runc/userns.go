@@ -28,7 +28,12 @@ func (s *Sandbox) UseRemapper(r Remapper) { s.remapper = r }
 // Isolation implements container.Isolating.
 func (s *Sandbox) Isolation() container.Isolation {
 	p := s.cfg.Protections
-	return container.Isolation{UserNamespace: p.UserNamespace, Seccomp: p.Seccomp, ForbidNesting: p.Seccomp && p.ForbidNesting, GVisor: s.gvisor}
+	return container.Isolation{
+		UserNamespace: p.UserNamespace,
+		Seccomp:       p.Seccomp,
+		ForbidNesting: p.Seccomp && p.ForbidNesting,
+		GVisor:        s.gvisor,
+	}
 }
 
 // listGroups returns the command's supplementary groups. In a user namespace, it drops ids of

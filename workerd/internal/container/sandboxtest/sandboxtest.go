@@ -184,7 +184,12 @@ func testBinds(s *suite) {
 // testFailures checks that mistakes in the spec give a Failure.
 func testFailures(s *suite) {
 	foreign := "\x7fELF\x02\x02\x01" + strings.Repeat("\x00", 9) + "\x00\x02\xff\xfe" + strings.Repeat("\x00", 100)
-	for name, content := range map[string]string{"perl": "#!/usr/bin/perl -w\n", "dos": "#!/bin/sh\r\n", "foreign": foreign, "plain": "echo $0 $1\n"} {
+	for name, content := range map[string]string{
+		"perl":    "#!/usr/bin/perl -w\n",
+		"dos":     "#!/bin/sh\r\n",
+		"foreign": foreign,
+		"plain":   "echo $0 $1\n",
+	} {
 		if err := os.WriteFile(filepath.Join(s.root, "bin", name), []byte(content), 0o755); err != nil {
 			s.Fatal(err)
 		}
@@ -202,7 +207,11 @@ func testFailures(s *suite) {
 		"foreign":     {"/bin/foreign is not a program for this machine (exec format error), but for the processor", 126},
 	} {
 		var out bytes.Buffer
-		_, err := s.sandbox.Run(s.Context(), s.root, container.Command{Argv: []string{program}, Dir: "/tmp", Env: []string{"PATH=/sbin:/bin"}}, &out)
+		_, err := s.sandbox.Run(s.Context(), s.root, container.Command{
+			Argv: []string{program},
+			Dir:  "/tmp",
+			Env:  []string{"PATH=/sbin:/bin"},
+		}, &out)
 		f, ok := errors.AsType[*jobfault.Failure](err)
 		isStartFailure := ok && f.NotStarted
 		if !isStartFailure || !strings.Contains(f.Text, want.says) || f.ExitCode != want.code {

@@ -48,7 +48,7 @@ type Store struct {
 	trash *trash.Bin
 	log   hclog.Logger
 
-	discards chan func(*Copy) bool // see DiscardLater
+	discards chan func(*Copy) bool // each selects idle copies for Maintain to remove
 
 	hasSyncFailed bool // after a failed sync, no more copies are marked as synced; only Maintain uses this
 

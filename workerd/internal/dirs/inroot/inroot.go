@@ -248,7 +248,10 @@ func (r *Root) List(name string) ([]fs.DirEntry, error) {
 // ReadHead returns the first n bytes of a regular file. It follows links, but opens no device or
 // pipe.
 func (r *Root) ReadHead(name string, n int64) ([]byte, error) {
-	fd, err := Openat2(r.fd, relativePath(name), &unix.OpenHow{Flags: unix.O_PATH | unix.O_CLOEXEC, Resolve: unix.RESOLVE_IN_ROOT | unix.RESOLVE_NO_MAGICLINKS})
+	fd, err := Openat2(r.fd, relativePath(name), &unix.OpenHow{
+		Flags:   unix.O_PATH | unix.O_CLOEXEC,
+		Resolve: unix.RESOLVE_IN_ROOT | unix.RESOLVE_NO_MAGICLINKS,
+	})
 	if err != nil {
 		return nil, &fs.PathError{Op: "open", Path: name, Err: err}
 	}

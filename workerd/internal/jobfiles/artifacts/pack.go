@@ -205,7 +205,13 @@ func checkNamesDiffer(parts []selected) error {
 
 // PackToScratch packs a selection of a job's files into an unlinked scratch file, which the caller
 // closes. open may be nil.
-func PackToScratch(ctx context.Context, store *dirstore.Store, root *os.Root, s *bundle.Selection, open dirsync.OpenFunc) (*os.File, *bundle.Packed, error) {
+func PackToScratch(
+	ctx context.Context,
+	store *dirstore.Store,
+	root *os.Root,
+	s *bundle.Selection,
+	open dirsync.OpenFunc,
+) (*os.File, *bundle.Packed, error) {
 	return packToFile(ctx, store.MakeScratchFile, selected{root, s, open})
 }
 

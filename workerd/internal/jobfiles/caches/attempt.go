@@ -19,7 +19,7 @@ type Manager struct {
 	metrics *metrics
 	saver   *saver
 
-	makeBranchRoom func() string // see jobfiles.Config
+	makeBranchRoom func() string // says why there is no room for a branch's copy, or returns ""
 
 	downloads syncs.KeyLocks[dirstore.Key] // held while a job downloads a cache that other jobs will share
 }

@@ -67,7 +67,8 @@ func (c *Caches) reconcileSets(ctx context.Context) error {
 		for _, o := range set {
 			// the saved set may soon be complete, if it is still being saved
 			mayBeComplete := time.Since(time.UnixMilli(o.saved.GetCreatedMs())) < saveTimeout
-			if err := c.startEmpty(o, fmt.Sprintf("the versions of %s and %s are from different builds", x.text, y.text), mayBeComplete); err != nil {
+			why := fmt.Sprintf("the versions of %s and %s are from different builds", x.text, y.text)
+			if err := c.startEmpty(o, why, mayBeComplete); err != nil {
 				return err
 			}
 			if err := c.finishCopy(o); err != nil {

@@ -23,7 +23,7 @@ type candidate struct {
 	keptBy    uint64 // the lease of the job that has left the branch's copy; 0 for the shared cache
 	changes   int    // how many of the job's sources its record lacks
 	isExact   bool   // it is the branch's copy, and has exactly the job's sources
-	losesWork bool   // see markLostWork
+	losesWork bool   // a candidate of its origin lacks the work in the command's own copy
 }
 
 // rank is lower for a candidate that goes first, however close the others are.
@@ -143,7 +143,14 @@ func (c *Caches) listBranchCandidates(o *openCache) (candidates []candidate) {
 		if isExact {
 			changes = 0
 		}
-		candidates = append(candidates, candidate{cache: o, idle: idle, state: idle.State, keptBy: idle.UsedBy, changes: changes, isExact: isExact})
+		candidates = append(candidates, candidate{
+			cache:   o,
+			idle:    idle,
+			state:   idle.State,
+			keptBy:  idle.UsedBy,
+			changes: changes,
+			isExact: isExact,
+		})
 	}
 	return candidates
 }

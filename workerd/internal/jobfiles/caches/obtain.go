@@ -285,7 +285,12 @@ func (c *Caches) copyOffer(ctx context.Context, o *openCache, from offer) error 
 }
 
 // cloneIdle copies an idle copy into an empty directory.
-func cloneIdle(ctx context.Context, s *dirstore.Store, idle *dirstore.Copy, dir string) (state dirstore.State, sources filetimes.Record, err error) {
+func cloneIdle(
+	ctx context.Context,
+	s *dirstore.Store,
+	idle *dirstore.Copy,
+	dir string,
+) (state dirstore.State, sources filetimes.Record, err error) {
 	err = s.ReadCopy(ctx, func(other *dirstore.Copy) bool { return other == idle }, func(ctx context.Context, from string) error {
 		state = idle.State
 		sources, _ = os.ReadFile(idle.SourcesFile()) // without the record, all sources count as changed

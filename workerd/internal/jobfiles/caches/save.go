@@ -253,7 +253,10 @@ func (s *saver) saveCaches(ctx context.Context, r *saveRequest) (result string, 
 		return saveUnchanged, err
 	}
 	for _, p := range ready {
-		if _, err := r.attempt.transfers.UploadBundle(ctx, &pb.BeginUploadRequest{Kind: pb.BundleKind_BUNDLE_CACHE, CacheName: p.key.Name}, p.packed, nil); err != nil {
+		if _, err := r.attempt.transfers.UploadBundle(ctx, &pb.BeginUploadRequest{
+			Kind:      pb.BundleKind_BUNDLE_CACHE,
+			CacheName: p.key.Name,
+		}, p.packed, nil); err != nil {
 			return "", err
 		}
 		if p.addState == nil {

@@ -44,7 +44,7 @@ type Changes struct {
 
 	hasOtherHead      bool     // HEAD itself has moved, and not only the stash
 	shortened         []string // the files that are gone or shorter
-	headStamps        string   // see StampHeads
+	headStamps        string   // changes whenever git moves HEAD or the stash
 	lackedObjectMarks []string
 }
 

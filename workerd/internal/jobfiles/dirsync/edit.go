@@ -64,7 +64,13 @@ func (u *Update) newEditor(root *os.Root, scratchDir string, owner *bundle.Owner
 
 // ApplyEdit changes the directory between BeginJob and EndJob, and returns the names that it has left alone.
 // scratchDir is empty, on the same disk, and out of the job's reach. owner may be nil.
-func (u *Update) ApplyEdit(ctx context.Context, root *os.Root, edit *layers.Edit, scratchDir string, owner *bundle.Owner) ([]*pb.RefusedEdit, error) {
+func (u *Update) ApplyEdit(
+	ctx context.Context,
+	root *os.Root,
+	edit *layers.Edit,
+	scratchDir string,
+	owner *bundle.Owner,
+) ([]*pb.RefusedEdit, error) {
 	e := u.newEditor(root, scratchDir, owner)
 	e.edit = edit
 	defer e.disk.Close()

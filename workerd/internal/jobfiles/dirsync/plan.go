@@ -30,9 +30,9 @@ type plan struct {
 	staying []tree.File  // recorded files that stay, in place of the upload's version or in addition to its files
 
 	overrides      []layers.Refusal
-	hidden         [][]byte // see State.Hidden
+	hidden         [][]byte // outputs that the user's tree had before git began to ignore them
 	clearedDirs    []string // the directories in removed that contain outputs
-	hasLostChanges bool     // see Update.hasLostChanges
+	hasLostChanges bool     // the plan undoes changes of the last command
 }
 
 // planner holds the inputs from which a plan is made.

@@ -20,7 +20,7 @@ type Command struct {
 	IsLive bool // the command has --live, and is not a shell
 
 	busyOrder       int  // higher for a command that has become busy later
-	hasLackedObject bool // see Changes.HasLackedObject
+	hasLackedObject bool // git needed something that was not uploaded
 }
 
 // changeAuthors says which commands may have made the change of one name.
@@ -130,7 +130,10 @@ func (u *Update) SelectDoubtful(all *Changes, c *Command) (waiting, withheld, by
 		return !u.authorsByName[name].staysOnWorker() && u.authorsByName[name].hasLikelierThan(c)
 	})
 	withheld = possible.selectNames(func(name string) bool { return u.authorsByName[name].isWithheld })
-	return waiting, withheld, possible.selectNames(func(name string) bool { return u.authorsByName[name].mayBeByGit && !u.authorsByName[name].isWithheld })
+	byGit = possible.selectNames(func(name string) bool {
+		return u.authorsByName[name].mayBeByGit && !u.authorsByName[name].isWithheld
+	})
+	return waiting, withheld, byGit
 }
 
 // WithholdChanges marks all changes that a stopped command may have made, so that no other command

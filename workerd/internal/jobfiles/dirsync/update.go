@@ -59,7 +59,7 @@ type Update struct {
 	// A pop would then bring back edits that the user has put aside, perhaps on another branch.
 	hasOutdatedStash bool
 
-	gitAside []*gitDifference // see SetGitAside
+	gitAside []*gitDifference // the commands' index and refs, while the directory has the user's
 
 	commands      []*Command               // the running commands that follow edits
 	busyCount     int                      // the highest Command.busyOrder so far
@@ -68,7 +68,14 @@ type Update struct {
 
 // Apply makes the directory at root, which last describes, equal to an upload. Its outputs stay. owner and
 // request may be nil. After an error, which may be an *UnknownStateError, the directory is of no use.
-func Apply(ctx context.Context, root *os.Root, last *Record, upload *layers.Tree, request *pb.Workspace, owner *bundle.Owner) (*Update, error) {
+func Apply(
+	ctx context.Context,
+	root *os.Root,
+	last *Record,
+	upload *layers.Tree,
+	request *pb.Workspace,
+	owner *bundle.Owner,
+) (*Update, error) {
 	for i := range upload.Files { // reset what an earlier try recorded, perhaps about another directory
 		f := &upload.Files[i]
 		f.Stamp = 0
@@ -84,7 +91,12 @@ func Apply(ctx context.Context, root *os.Root, last *Record, upload *layers.Tree
 			return nil, err
 		}
 	}
-	u := &Update{Record: &Record{State: last.State, files: upload.Files}, request: request, isCold: last.Ended == 0, hasLostChanges: p.hasLostChanges}
+	u := &Update{
+		Record:         &Record{State: last.State, files: upload.Files},
+		request:        request,
+		isCold:         last.Ended == 0,
+		hasLostChanges: p.hasLostChanges,
+	}
 	u.isStillIgnored = map[string]bool{}
 	maps.Copy(u.isStillIgnored, last.isStillIgnored)
 	u.Layers = upload.Layers
@@ -130,10 +142,12 @@ func (u *Update) explainPlan(p *plan) {
 		u.addNote("changes of the last command did not reach your tree, so they are undone, and all sources count as changed")
 	}
 	if len(p.clearedDirs) > 0 {
-		u.addNote("the workspace has lost the ignored files in %s, which your tree no longer has", describeNames(p.clearedDirs[0], len(p.clearedDirs)))
+		u.addNote("the workspace has lost the ignored files in %s, which your tree no longer has",
+			describeNames(p.clearedDirs[0], len(p.clearedDirs)))
 	}
 	if len(p.overrides) > 0 {
-		u.addNote("the workspace keeps a command's version of %s, until you change yours", describeNames(string(p.overrides[0].Name), len(p.overrides)))
+		u.addNote("the workspace keeps a command's version of %s, until you change yours",
+			describeNames(string(p.overrides[0].Name), len(p.overrides)))
 	}
 }
 

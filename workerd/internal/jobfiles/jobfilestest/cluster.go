@@ -83,7 +83,12 @@ func (c *Cluster) CountCaches() int {
 }
 
 // UploadBundle implements transfer.Cluster.
-func (c *Cluster) UploadBundle(ctx context.Context, req *pb.BeginUploadRequest, packed *bundle.Packed, _ func(int64, int64)) (*pb.Bundle, error) {
+func (c *Cluster) UploadBundle(
+	ctx context.Context,
+	req *pb.BeginUploadRequest,
+	packed *bundle.Packed,
+	_ func(int64, int64),
+) (*pb.Bundle, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if err := errors.Join(context.Cause(ctx), c.nextFault()); err != nil {
@@ -146,7 +151,11 @@ func (c *Cluster) Upload(t testing.TB, files map[string]string) string {
 // SaveCache stores a cache as release 0.3.0 would have for a lease: with nothing but its files.
 func (c *Cluster) SaveCache(t testing.TB, name string, lease uint64, files map[string]string) {
 	t.Helper()
-	c.storeFiles(t, &pb.BeginUploadRequest{Kind: pb.BundleKind_BUNDLE_CACHE, CacheName: name, Proof: &pb.LeaseProof{Job: lease, Lease: lease}}, files)
+	c.storeFiles(t, &pb.BeginUploadRequest{
+		Kind:      pb.BundleKind_BUNDLE_CACHE,
+		CacheName: name,
+		Proof:     &pb.LeaseProof{Job: lease, Lease: lease},
+	}, files)
 }
 
 func (c *Cluster) storeFiles(t testing.TB, req *pb.BeginUploadRequest, files map[string]string) string {

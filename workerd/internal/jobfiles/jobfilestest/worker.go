@@ -119,7 +119,12 @@ func (w *Worker) newGrant(spec *pb.JobSpec) transfer.Grant {
 	for _, job := range spec.Inputs {
 		files.Inputs = append(files.Inputs, c.findArtifacts(job).Id)
 	}
-	return transfer.Grant{Spec: spec, Files: files, CacheScope: w.Scope, Proof: &pb.LeaseProof{Job: lease, Lease: lease, Pool: "p", Worker: "w"}}
+	return transfer.Grant{
+		Spec:       spec,
+		Files:      files,
+		CacheScope: w.Scope,
+		Proof:      &pb.LeaseProof{Job: lease, Lease: lease, Pool: "p", Worker: "w"},
+	}
 }
 
 // Want checks the kind of the outcome, the artifacts, and that the log has some texts.

@@ -75,7 +75,13 @@ func (d digestList) describeEntry(e bundle.Entry, dir string, origin filetimes.O
 // UnpackInputs unpacks the job's inputs over its working directory. owner may be nil. If the job
 // has caches, it adds the files to sources, to be dated later. Otherwise the files keep their own
 // times, and newest is the latest of these times that is not in the future.
-func (a *Attempt) UnpackInputs(ctx context.Context, into jobtree.Tree, owner *bundle.Owner, sources *filetimes.Sources, log io.Writer) (newest int64, err error) {
+func (a *Attempt) UnpackInputs(
+	ctx context.Context,
+	into jobtree.Tree,
+	owner *bundle.Owner,
+	sources *filetimes.Sources,
+	log io.Writer,
+) (newest int64, err error) {
 	if !a.HasInputs() {
 		return 0, nil
 	}

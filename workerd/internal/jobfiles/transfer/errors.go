@@ -36,7 +36,8 @@ func (a *Attempt) ExplainLimit(err error) error {
 		return jobfault.Failed("they are over pool %s's limit of %s; select fewer files, or ask an operator to raise --max-upload",
 			pool, bytesize.Rounded(limit.Max))
 	case ok && limit.Limit == bundle.LimitFiles:
-		return jobfault.Failed("they are over pool %s's limit of %d files; select fewer files, or ask an operator to raise --max-upload-files", pool, limit.Max)
+		return jobfault.Failed("they are over pool %s's limit of %d files; "+
+			"select fewer files, or ask an operator to raise --max-upload-files", pool, limit.Max)
 	}
 	return err
 }

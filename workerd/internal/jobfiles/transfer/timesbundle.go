@@ -33,7 +33,8 @@ func (a *Attempt) UnpackSingleBundle(ctx context.Context, dir string, sources *f
 	}
 	a.project = details.Project
 	if len(details.TimeSteps) != 0 && len(details.TimeSteps) != len(entries) {
-		return jobfault.Failed("the job has the times of %d files, but its uploaded directory has %d: upload it again", len(details.TimeSteps), len(entries))
+		return jobfault.Failed("the job has the times of %d files, but its uploaded directory has %d: upload it again",
+			len(details.TimeSteps), len(entries))
 	}
 	var order int64
 	for i, e := range entries {
@@ -55,16 +56,17 @@ func (a *Attempt) readDetails(ctx context.Context, log io.Writer) (*pb.UploadDet
 	if a.grant.Files.UploadDetails == "" {
 		return details, nil
 	}
-	return details, a.readNeeded(ctx, a.grant.Files.UploadDetails, "the uploaded directory", log, func(ctx context.Context, reader *bundle.Reader) error {
-		file, _, err := reader.OpenFile(ctx, bundle.DetailsFile)
-		if err != nil {
-			return err
-		}
-		defer file.Close()
-		content, err := io.ReadAll(io.LimitReader(file, maxDetailsBytes))
-		if err != nil {
-			return err
-		}
-		return proto.Unmarshal(content, details)
-	})
+	return details, a.readNeeded(ctx, a.grant.Files.UploadDetails,
+		"the uploaded directory", log, func(ctx context.Context, reader *bundle.Reader) error {
+			file, _, err := reader.OpenFile(ctx, bundle.DetailsFile)
+			if err != nil {
+				return err
+			}
+			defer file.Close()
+			content, err := io.ReadAll(io.LimitReader(file, maxDetailsBytes))
+			if err != nil {
+				return err
+			}
+			return proto.Unmarshal(content, details)
+		})
 }

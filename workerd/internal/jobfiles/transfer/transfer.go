@@ -49,10 +49,10 @@ type Grant struct {
 	CacheScope string
 	Client     string
 
-	TakesLateArtifacts bool // see pb.Grant
+	TakesLateArtifacts bool // the cluster knows FinishedAttempt.offers_artifacts
 
 	DefaultPlatform string // the worker's --platform
-	MarksReports    bool   // see pb.Grant
+	MarksReports    bool   // the cluster keeps Manifest.secret_in_reports
 }
 
 // Limits returns the pool's limits on one bundle.

@@ -76,14 +76,16 @@ func (a *Attempt) JoinWorkspace(first *Attempt, notice func(line string), log io
 func describeDoubts(u *dirsync.Update, all *dirsync.Changes, c *dirsync.Command) (lines []string) {
 	waiting, withheld, byGit := u.SelectDoubtful(all, c)
 	if waiting.HasFiles() {
-		lines = append(lines, fmt.Sprintf("the changes to %s come back with those of another command, which may have made them", describeChanges(waiting)))
+		lines = append(lines, fmt.Sprintf("the changes to %s come back with those of another command, which may have made them",
+			describeChanges(waiting)))
 	}
 	if withheld.HasFiles() {
 		lines = append(lines, fmt.Sprintf("warning: the changes to %s do not come back, since a command that was stopped may have made them; "+
 			"weir job download has them with that job", describeChanges(withheld)))
 	}
 	if byGit.HasFiles() {
-		lines = append(lines, fmt.Sprintf("warning: the changes to %s do not come back, since HEAD or the stash had moved", describeChanges(byGit)))
+		lines = append(lines, fmt.Sprintf("warning: the changes to %s do not come back, since HEAD or the stash had moved",
+			describeChanges(byGit)))
 	}
 	return lines
 }

@@ -69,10 +69,16 @@ func (w *openWorkspace) listDirs() map[string]string {
 // OpenWorkspace sets up the job's checkout and home, from the kept workspace if there is one. For a
 // new checkout, it adds the files to sources. It returns the checkout's name. After a success the
 // caller must call CloseWorkspace.
-func (a *Attempt) OpenWorkspace(ctx context.Context, p WorkspacePlace, sources *filetimes.Sources, log io.Writer) (dirName string, _ error) {
+func (a *Attempt) OpenWorkspace(
+	ctx context.Context,
+	p WorkspacePlace,
+	sources *filetimes.Sources,
+	log io.Writer,
+) (dirName string, _ error) {
 	spec := a.grant.Spec
 	// The name includes the client, because the clients in a cache group share one scope.
-	name := fmt.Sprintf("workspace %s of %s in %q as %q", spec.Workspace.Id, a.grant.Client, spec.GetSandbox().GetImage(), spec.GetSandbox().GetUser())
+	name := fmt.Sprintf("workspace %s of %s in %q as %q",
+		spec.Workspace.Id, a.grant.Client, spec.GetSandbox().GetImage(), spec.GetSandbox().GetUser())
 	name += a.describePlatform()
 	w := &openWorkspace{WorkspacePlace: p, request: spec.Workspace, key: caches.OwnKey(a.grant, name), dirName: jobtree.CheckoutName}
 	var why string // why the job gets a new workspace

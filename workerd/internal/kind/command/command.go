@@ -106,7 +106,9 @@ func (e *Executor) Run(ctx context.Context, t executor.Task, out io.Writer) (*pb
 
 // Healthcheck implements executor.Checked.
 func (e *Executor) Healthcheck(ctx context.Context) error {
-	return executor.Healthcheck(ctx, &pb.JobSpec{Kind: &pb.JobSpec_Command{Command: &pb.CommandJob{Argv: executor.TrivialProgram().Argv}}}, e.Run)
+	return executor.Healthcheck(ctx, &pb.JobSpec{
+		Kind: &pb.JobSpec_Command{Command: &pb.CommandJob{Argv: executor.TrivialProgram().Argv}},
+	}, e.Run)
 }
 
 // Impairment implements executor.Impaired. Scripts that an interpreter reads work despite noexec, so

@@ -19,7 +19,8 @@ func (e *Executor) MissingFeatures() executor.Missing {
 		missing.Add(jobkind.Secrets, cmp.Or(e.whyNoSecrets, errors.New("it has no place in memory for them")))
 	}
 	if e.canLinkForeignFiles {
-		missing.Add(jobkind.Artifacts|jobkind.Caches, errors.New("jobs could read root's files through hard links: set the sysctl fs.protected_hardlinks to 1"))
+		missing.Add(jobkind.Artifacts|jobkind.Caches, errors.New("jobs could read root's files through hard links: "+
+			"set the sysctl fs.protected_hardlinks to 1"))
 	}
 	missing.Add(jobkind.PrivateNetwork|jobkind.Services, e.networks.Unavailable)
 	missing.Add(jobkind.Terminal, e.whyNoTerminals)

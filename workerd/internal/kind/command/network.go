@@ -47,7 +47,8 @@ func (a *attempt) runInNetwork(ctx context.Context, dir string, out io.Writer) (
 	// address.
 	host, _ := os.Hostname()
 	a.view.Network = n.Path()
-	if err := errors.Join(a.replaceFile("/etc/resolv.conf", n.Resolver()), a.replaceFile("/etc/hosts", n.Hosts(cmp.Or(host, "localhost")))); err != nil {
+	if err := errors.Join(a.replaceFile("/etc/resolv.conf", n.Resolver()),
+		a.replaceFile("/etc/hosts", n.Hosts(cmp.Or(host, "localhost")))); err != nil {
 		return nil, fmt.Errorf("give the job its name servers: %w", err)
 	}
 	return a.runInDir(ctx, dir, log)

@@ -58,7 +58,8 @@ func (k Kind) checkExactStreams(t *testing.T) {
 	u.Console.Started = func(path string) { checkout = path }
 	k.startScript(u, `cat /dev/stdin >/dev/stdout; printf '%s\r' "$WEIR_CHECKOUT ${CI-unset}" >/dev/stderr; test -t 1 || exit 3`).WantExit(3)
 	if u.Stdout.String() != string(data) || u.Stderr.String() != checkout+" unset\r" || strings.Contains(u.Log.String(), "unset") {
-		t.Errorf("%d bytes of output, want the %d of the input; errors %q, checkout %q, log %q", len(u.Stdout.String()), len(data), &u.Stderr, checkout, &u.Log)
+		t.Errorf("%d bytes of output, want the %d of the input; errors %q, checkout %q, log %q",
+			len(u.Stdout.String()), len(data), &u.Stderr, checkout, &u.Log)
 	}
 }
 

@@ -38,7 +38,8 @@ func ParseKind(text string) (Kind, error) {
 		return Kind{}, fmt.Errorf("custom kind %q: write KIND=/path/to/program", text)
 	}
 	if !validName.MatchString(name) {
-		return Kind{}, fmt.Errorf("custom kind %q: use a name of 1 to 63 letters, digits and any of ._- that begins and ends with a letter or digit", name)
+		return Kind{}, fmt.Errorf("custom kind %q: use a name of 1 to 63 letters, "+
+			"digits and any of ._- that begins and ends with a letter or digit", name)
 	}
 	return Kind{Name: name, Program: program}, nil
 }

@@ -35,7 +35,7 @@ type batchKey struct {
 type batch struct {
 	ready    chan struct{} // closed once the first job has set the checkout, or has given up
 	checkout string        // from DetachCheckout; "": each job goes on by itself
-	name     string        // see Request.SharedContext
+	name     string        // the name under which builds share the context
 	members  int           // guarded by batches.mu
 }
 

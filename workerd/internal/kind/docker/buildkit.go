@@ -38,7 +38,7 @@ type BuildKit struct {
 	stepLogs *stepLogs
 	history  *history
 
-	answerTimeout time.Duration // see EngineConfig
+	answerTimeout time.Duration // limit for a call that normally returns at once
 }
 
 var _ Engine = (*BuildKit)(nil)
@@ -198,7 +198,9 @@ func (b *BuildKit) Push(_ context.Context, r Request, _ string, _ io.Writer) (st
 
 func (b *BuildKit) buildCommandLine(r Request) []string {
 	args := []string{b.program, "--addr", b.addr, "build", "--progress=rawjson", "--frontend", "dockerfile.v0",
-		"--local", "context=" + r.Context, "--local", "dockerfile=" + filepath.Dir(r.Dockerfile), "--opt", "filename=" + filepath.Base(r.Dockerfile)}
+		"--local", "context=" + r.Context,
+		"--local", "dockerfile=" + filepath.Dir(r.Dockerfile),
+		"--opt", "filename=" + filepath.Base(r.Dockerfile)}
 	if r.SharedContext != "" {
 		args = append(args, "--local", r.SharedContext+"="+r.Context)
 	}
@@ -280,7 +282,11 @@ func (b *BuildKit) runBuildctlWithin(ctx context.Context, limit time.Duration, a
 	var output strings.Builder
 	var exit supervise.Exit
 	err := outage.CallWithin(ctx, b.serviceName(), limit, func(ctx context.Context) (err error) {
-		exit, err = b.runner.Run(ctx, supervise.Command{Argv: append([]string{b.program, "--addr", b.addr}, args...), Env: basicEnv(), Dir: "/"}, &output)
+		exit, err = b.runner.Run(ctx, supervise.Command{
+			Argv: append([]string{b.program, "--addr", b.addr}, args...),
+			Env:  basicEnv(),
+			Dir:  "/",
+		}, &output)
 		return err
 	})
 	switch {

@@ -205,7 +205,9 @@ func (s *dockerfileScan) checkInstruction(words []string) string {
 	case "ENV":
 		s.gitVariable = s.gitVariable || gitAddress.MatchString(rest)
 	case "VOLUME":
-		s.volumes[s.stage] = append(s.volumes[s.stage], strings.FieldsFunc(rest, func(r rune) bool { return strings.ContainsRune(`[]", `, r) })...)
+		s.volumes[s.stage] = append(s.volumes[s.stage], strings.FieldsFunc(rest, func(r rune) bool {
+			return strings.ContainsRune(`[]", `, r)
+		})...)
 	case "RUN", "COPY", "ADD":
 		return s.checkStep(name, args, rest)
 	}

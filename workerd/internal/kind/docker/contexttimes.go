@@ -100,7 +100,11 @@ func roundsTimes(root *os.Root) (bool, error) {
 }
 
 // chooseTimes returns a time for each order of the files, and the newest of those times.
-func chooseTimes(files []contextFile, now time.Time, needsWholeSecond func(fileOrder) bool) (times map[fileOrder]time.Time, newest time.Time) {
+func chooseTimes(
+	files []contextFile,
+	now time.Time,
+	needsWholeSecond func(fileOrder) bool,
+) (times map[fileOrder]time.Time, newest time.Time) {
 	orders := make([]fileOrder, len(files))
 	for i, f := range files {
 		orders[i] = f.order

@@ -82,7 +82,7 @@ type Request struct {
 	CgroupParent string // the cgroup for the steps; "": the engine's own
 	DiscardCache bool   // no later build can use this build's cache
 
-	Grace func(cause error) time.Duration // see supervise.Command
+	Grace func(cause error) time.Duration // the time between SIGTERM and SIGKILL
 	Kill  <-chan struct{}
 
 	contextFiles []contextFile // the context as it was before the first try; nil: listContext reads it

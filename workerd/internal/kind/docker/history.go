@@ -48,7 +48,8 @@ func (h *history) removeRecords(ctx context.Context, mark string) error {
 
 // tryRemoveRecords removes the records that exist now. BuildKit refuses that for a build that still runs.
 func (h *history) tryRemoveRecords(ctx context.Context, mark string) (refused bool, err error) {
-	records, err := h.runBuildctl(ctx, "debug", "histories", "--format", `{{with .Record}}{{.Ref}} {{index .FrontendAttrs "`+markOption+`"}}{{end}}`)
+	records, err := h.runBuildctl(ctx, "debug", "histories", "--format",
+		`{{with .Record}}{{.Ref}} {{index .FrontendAttrs "`+markOption+`"}}{{end}}`)
 	if err != nil {
 		return false, fmt.Errorf("list BuildKit's records of builds: %w", err)
 	}

@@ -33,7 +33,7 @@ type Program struct {
 	version       string // version of the client
 	server        string // version of the daemon
 	root          string // the daemon's directory, or containerd's if that holds the layers
-	isRootGuessed bool   // see IsDirGuessed
+	isRootGuessed bool   // the image layers may be on another disk than root
 	multiPlatform bool   // the daemon uses containerd's image store, where an image can have several platforms
 	hasNativeDiff bool   // the daemon takes a layer from overlayfs as it is, without comparing file times
 	mark          string // prefix of the names of this worker's images
@@ -44,7 +44,7 @@ type Program struct {
 	recordPolicy  recordPolicy
 	runner        *supervise.Runner
 	classic       classicScope
-	answerTimeout time.Duration // see EngineConfig
+	answerTimeout time.Duration // limit for a call that normally returns at once
 
 	// pushLocks guard the names under which images are pushed, because the daemon has only one image for
 	// each name.
@@ -131,7 +131,8 @@ func (p *Program) findBuildKit(ctx context.Context) error {
 		p.buildkit = m >= 19 // earlier versions do not print which step they switch away from
 		return nil
 	}
-	output, ok, err := p.queryDocker(ctx, "info", "--format", `{{range .ClientInfo.Plugins}}{{if and (eq .Name "buildx") (not .Err)}}{{.Path}}{{end}}{{end}}`)
+	output, ok, err := p.queryDocker(ctx, "info", "--format",
+		`{{range .ClientInfo.Plugins}}{{if and (eq .Name "buildx") (not .Err)}}{{.Path}}{{end}}{{end}}`)
 	if err == nil && !ok { // treating this as "no plugin" would send all builds to the classic builder
 		err = fmt.Errorf("ask docker for its plugins: %s", output)
 	}

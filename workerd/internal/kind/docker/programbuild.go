@@ -90,7 +90,8 @@ func (p *Program) checkOptions(r Request) error {
 		return jobfault.Failed("this worker's Docker cannot build one image for several platforms: "+
 			"give it buildx and containerd's image store, or %s", otherWorker)
 	case r.ShmBytes > 0 && p.usesBuildKit(r) && majorVersion(p.server) < 23:
-		return jobfault.Failed("BuildKit in this worker's Docker %s ignores --shm-size: upgrade to Docker 23 or later, or %s", p.server, otherWorker)
+		return jobfault.Failed("BuildKit in this worker's Docker %s ignores --shm-size: upgrade to Docker 23 or later, or %s",
+			p.server, otherWorker)
 	case len(r.Secrets) > 0 && p.mixesStepOutput():
 		return jobfault.Failed(
 			"this worker's docker mixes the output of parallel steps, so that a secret could show in the log: %s on it, or %s",

@@ -102,7 +102,12 @@ func (e *lentNameError) Error() string { return "another job is pushing " + e.na
 const buildStopTime = 5 * time.Second
 
 // buildWithoutLentNames calls build until it has met no temporary tag. build passes each image that it uses to check.
-func (p *Program) buildWithoutLentNames(ctx context.Context, r Request, out io.Writer, build func(_ context.Context, check func(image string)) error) error {
+func (p *Program) buildWithoutLentNames(
+	ctx context.Context,
+	r Request,
+	out io.Writer,
+	build func(_ context.Context, check func(image string)) error,
+) error {
 	for {
 		building, cancel := context.WithCancelCause(ctx)
 		find, stop := p.lent.watchNames()

@@ -53,7 +53,8 @@ func withoutRevealingArgs(job *pb.DockerJob, log io.Writer) *pb.DockerJob {
 	job.BuildArgs = slices.DeleteFunc(job.BuildArgs, func(a *pb.EnvVar) bool {
 		isRevealing := strings.EqualFold(a.GetName(), "BUILDKIT_ATTEST_PROVENANCE") || a.GetName() == "BUILDKIT_INLINE_BUILDINFO_ATTRS"
 		if isRevealing {
-			fmt.Fprintf(log, "Warning: the build argument %s is left out, since it would publish the secret name of this client's caches\n", a.GetName())
+			fmt.Fprintf(log, "Warning: the build argument %s is left out, "+
+				"since it would publish the secret name of this client's caches\n", a.GetName())
 		}
 		return isRevealing
 	})

@@ -76,7 +76,9 @@ func (r Request) buildArgs() (args []string) {
 		}
 	}
 	for _, v := range r.Passed {
-		if name, value, _ := strings.Cut(v, "="); !named[name] && slices.Contains(proxyArgs, strings.ToLower(name)) && !strings.Contains(value, "@") {
+		name, value, _ := strings.Cut(v, "=")
+		isProxy := slices.Contains(proxyArgs, strings.ToLower(name))
+		if !named[name] && isProxy && !strings.Contains(value, "@") {
 			args = append(args, v)
 		}
 	}

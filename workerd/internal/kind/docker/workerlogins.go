@@ -54,12 +54,13 @@ func (e *Executor) buildWithWorkerLogins(ctx context.Context, r Request, out io.
 
 // readWorkerLogins returns a config.json with the job's and the worker's logins; nil if a credential helper hangs.
 func (e *Executor) readWorkerLogins(ctx context.Context, r Request) (config []byte, err error) {
-	err = outage.CallWithin(ctx, "the credential helper in the worker's Docker configuration", outage.AnswerTimeout, func(ctx context.Context) (err error) {
-		config, err = syncs.Await(ctx, func() ([]byte, error) {
-			return r.Logins.ConfigWithWorkerLogins(e.cfg.WorkerLoginDir, r.namesRegistry)
+	err = outage.CallWithin(ctx, "the credential helper in the worker's Docker configuration",
+		outage.AnswerTimeout, func(ctx context.Context) (err error) {
+			config, err = syncs.Await(ctx, func() ([]byte, error) {
+				return r.Logins.ConfigWithWorkerLogins(e.cfg.WorkerLoginDir, r.namesRegistry)
+			})
+			return err
 		})
-		return err
-	})
 	return config, err
 }
 

@@ -85,7 +85,8 @@ func checkSourcePath(root *os.Root, clean, source string) error {
 		last := i == len(parts)-1
 		switch {
 		case errors.Is(err, fs.ErrNotExist):
-			return jobfault.Failed("source %q does not exist: check the path, which starts at the root of the context or of the nested build", source)
+			return jobfault.Failed("source %q does not exist: "+
+				"check the path, which starts at the root of the context or of the nested build", source)
 		case err != nil:
 			return fmt.Errorf("stat source %q: %w", source, err)
 		case !last && info.Mode()&fs.ModeSymlink != 0:

@@ -25,8 +25,8 @@ type runInput struct {
 	Command       string
 	Network       string
 	Secrets       []signedSecret
-	Scope         string     `json:",omitempty"` // see scopeOf
-	Owner         *spec.User `json:",omitempty"` // see workdirOwner
+	Scope         string     `json:",omitempty"` // the cache scope that may use the result; "": every build
+	Owner         *spec.User `json:",omitempty"` // the owner of a working directory that must be created
 	// CacheArchitecture is set for a step with caches in an image that is not native. Its result from a release
 	// that gave all architectures one cache is thus not used again.
 	CacheArchitecture string `json:",omitempty"`

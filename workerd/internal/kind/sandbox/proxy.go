@@ -17,7 +17,8 @@ func bypassProxy(env, names []string) []string {
 	for _, v := range env {
 		name, value, _ := strings.Cut(v, "=")
 		values[name] = value
-		hasProxy = hasProxy || (value != "" && slices.Contains([]string{"http_proxy", "https_proxy", "all_proxy", "grpc_proxy"}, strings.ToLower(name)))
+		isProxy := slices.Contains([]string{"http_proxy", "https_proxy", "all_proxy", "grpc_proxy"}, strings.ToLower(name))
+		hasProxy = hasProxy || (value != "" && isProxy)
 	}
 	if !hasProxy || len(names) == 0 {
 		return env

@@ -132,15 +132,18 @@ var errLate = errors.New("the service is not ready in time")
 
 func (s *serviceNetwork) reportReady(v *service) {
 	for _, port := range v.loopbackPorts {
-		s.log.Note(fmt.Sprintf("[service %s listens only at 127.0.0.1:%d, so the job has waited up to %v for its set-up: let it listen at all addresses]",
+		s.log.Note(fmt.Sprintf("[service %s listens only at 127.0.0.1:%d, so the job has waited up to %v for its set-up: "+
+			"let it listen at all addresses]",
 			v.name, port, setupServerWait))
 	}
 	for _, port := range v.foreignPorts {
-		s.warnUser(fmt.Sprintf("service %s runs, but another service answers on its port %d: if it needs that port, move one of the two", v.name, port))
+		s.warnUser(fmt.Sprintf("service %s runs, but another service answers on its port %d: "+
+			"if it needs that port, move one of the two", v.name, port))
 	}
 	switch {
 	case len(v.ports) == 0:
-		s.log.Note(fmt.Sprintf("[service %s exposes no TCP port, so the job has only waited for its program to start: name one with --service-port]", v.name))
+		s.log.Note(fmt.Sprintf("[service %s exposes no TCP port, so the job has only waited for its program to start: "+
+			"name one with --service-port]", v.name))
 	case len(v.foreignPorts) == 0:
 		s.log.Note(fmt.Sprintf("[service %s answers on port %s]", v.name, strings.Trim(fmt.Sprint(v.ports), "[]")))
 	}
@@ -199,7 +202,8 @@ func (s *serviceNetwork) describeSilence(ctx context.Context, v *service) string
 			return fmt.Sprintf("service %s runs, but has stopped answering on port %d", v.name, port)
 		}
 	}
-	return fmt.Sprintf("service %s has ports only at 127.0.0.1 and others only at %s: its name can lead to only one address, so let it listen at all",
+	return fmt.Sprintf("service %s has ports only at 127.0.0.1 and others only at %s: "+
+		"its name can lead to only one address, so let it listen at all",
 		v.name, privatenet.InterfaceAddress())
 }
 

@@ -252,7 +252,13 @@ func (e *Executor) warnOfFailedCleanup(t executor.Task, err error) {
 }
 
 // runPrepareScript is Attempt.RunPrepareScript in a container of its own, which has the same files as the command's.
-func runPrepareScript(ctx context.Context, a *jobdir.Attempt, c *engine.Container, script container.Command, out io.Writer) (*pb.Outcome, error) {
+func runPrepareScript(
+	ctx context.Context,
+	a *jobdir.Attempt,
+	c *engine.Container,
+	script container.Command,
+	out io.Writer,
+) (*pb.Outcome, error) {
 	return a.RunPrepareScript(ctx, out, func(argv []string, streams *supervise.Streams) (*pb.Outcome, error) {
 		script.Argv = argv
 		script.Streams = streams

@@ -77,7 +77,13 @@ type service struct {
 
 // openServiceNetwork makes the network that an attempt gets, and starts its services. They last until the last command
 // in the attempt's directory has ended. The result is valid even after an error.
-func (e *Executor) openServiceNetwork(ctx context.Context, a *jobdir.Attempt, network string, own *logins.Set, out io.Writer) (s *serviceNetwork, err error) {
+func (e *Executor) openServiceNetwork(
+	ctx context.Context,
+	a *jobdir.Attempt,
+	network string,
+	own *logins.Set,
+	out io.Writer,
+) (s *serviceNetwork, err error) {
 	s = &serviceNetwork{log: sidelog.New(out), console: a.Task.Console, checkout: a.Checkout()}
 	if a.SharesDirectory() {
 		lent, _ := a.KindState().(*serviceNetwork) // the assertion holds, since an area has only one kind of job
@@ -157,7 +163,13 @@ func (s *serviceNetwork) showServiceOutput() {
 
 // startService starts a service in the background. It returns once the service's container is
 // prepared, at which point the service may still be waiting for others.
-func (s *serviceNetwork) startService(ctx context.Context, containers Engine, wanted *pb.Service, options container.Options, own *logins.Set) error {
+func (s *serviceNetwork) startService(
+	ctx context.Context,
+	containers Engine,
+	wanted *pb.Service,
+	options container.Options,
+	own *logins.Set,
+) error {
 	v := &service{name: wanted.GetName(), output: sidelog.NewTail(shownLines), ended: make(chan struct{})}
 	for _, other := range s.services {
 		if slices.Contains(wanted.GetAfter(), other.name) {
@@ -191,7 +203,12 @@ func (s *serviceNetwork) startService(ctx context.Context, containers Engine, wa
 }
 
 // runService runs a service in a new container, until it ends or stopServices is called.
-func (s *serviceNetwork) runService(containers Engine, r engine.ImageRequest, wanted *pb.Service, v *service) (exit container.Exit, err error) {
+func (s *serviceNetwork) runService(
+	containers Engine,
+	r engine.ImageRequest,
+	wanted *pb.Service,
+	v *service,
+) (exit container.Exit, err error) {
 	c, err := containers.Prepare(s.life, r, s.log)
 	if err != nil {
 		return exit, err
@@ -203,9 +220,14 @@ func (s *serviceNetwork) runService(containers Engine, r engine.ImageRequest, wa
 	}
 	env := c.Environment(jobdir.FormatVariables(wanted.GetEnv()), []string{"HOSTNAME=" + container.Hostname})
 	var once sync.Once
-	command := container.Command{Argv: wanted.GetArgs(), Env: bypassProxy(env, s.names), Options: r.Options, OnStart: func(listProcesses func() []int) {
-		once.Do(func() { v.listProcesses = listProcesses; v.enterState(serviceStarted) })
-	}}
+	command := container.Command{
+		Argv:    wanted.GetArgs(),
+		Env:     bypassProxy(env, s.names),
+		Options: r.Options,
+		OnStart: func(listProcesses func() []int) {
+			once.Do(func() { v.listProcesses = listProcesses; v.enterState(serviceStarted) })
+		},
+	}
 	v.image = c.Name
 	v.ports = wanted.GetPorts()
 	if len(v.ports) == 0 {

@@ -21,7 +21,11 @@ func listEntries() (entries []Entry) {
 		}
 		pid, _ := strconv.Atoi(fields[0])
 		parent, _ := strconv.Atoi(fields[1])
-		entries = append(entries, Entry{ID: pid, Parent: parent, Process: Process{PID: pid, State: fields[2][:1], Name: strings.Join(fields[3:], " ")}})
+		entries = append(entries, Entry{
+			ID:      pid,
+			Parent:  parent,
+			Process: Process{PID: pid, State: fields[2][:1], Name: strings.Join(fields[3:], " ")},
+		})
 	}
 	return entries
 }

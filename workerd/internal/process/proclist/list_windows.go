@@ -19,7 +19,11 @@ func ListJobObject(job windows.Handle) []Process {
 	p := windows.ProcessEntry32{Size: uint32(unsafe.Sizeof(windows.ProcessEntry32{}))}
 	for err := windows.Process32First(snapshot, &p); err == nil; err = windows.Process32Next(snapshot, &p) {
 		if pid := int(p.ProcessID); isInJobObject(p.ProcessID, job) {
-			entries = append(entries, Entry{ID: pid, Parent: int(p.ParentProcessID), Process: Process{PID: pid, Name: windows.UTF16ToString(p.ExeFile[:])}})
+			entries = append(entries, Entry{
+				ID:      pid,
+				Parent:  int(p.ParentProcessID),
+				Process: Process{PID: pid, Name: windows.UTF16ToString(p.ExeFile[:])},
+			})
 		}
 	}
 	return ArrangeAsTree(entries)

@@ -102,7 +102,14 @@ func testLinks(t *testing.T, publish Publish) {
 			Link(tar.TypeLink, "hard", "abs/a"), File("real/.wh..wh..other", "", 0)},
 	))
 	all := readTree(t, dir)
-	for name, content := range map[string]string{"real/a": "1", "real/b": "2", "real/c": "3", "hard": "1", "abs": "L---------", "up": "L---------"} {
+	for name, content := range map[string]string{
+		"real/a": "1",
+		"real/b": "2",
+		"real/c": "3",
+		"hard":   "1",
+		"abs":    "L---------",
+		"up":     "L---------",
+	} {
 		if all[name] != content {
 			t.Errorf("%s is %q, want %q; the tree is %v", name, all[name], content, all)
 		}

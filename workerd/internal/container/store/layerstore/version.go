@@ -23,7 +23,7 @@ type CacheVersion struct {
 	cache   *cache
 	history history
 
-	conflict    string // see Conflict
+	conflict    string // a path because of which Commit has dropped the changes, or ""
 	isCommitted bool
 	hasChanged  bool // the committed draft differs from the version
 }

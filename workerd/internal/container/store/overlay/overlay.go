@@ -54,7 +54,8 @@ func openWithMountFuncs(root string, calls ...mountFunc) (*Store, error) {
 			why = err
 		}
 	}
-	return nil, errors.Join(fmt.Errorf("use overlayfs in %s: %w: choose the copy store, or a directory on ext4, xfs or btrfs", root, why), d.Close())
+	return nil, errors.Join(fmt.Errorf("use overlayfs in %s: %w: choose the copy store, "+
+		"or a directory on ext4, xfs or btrfs", root, why), d.Close())
 }
 
 // probeMount makes a test mount, and calls use with its path.

@@ -75,7 +75,13 @@ func testCacheHistories(s *suite) {
 	const events = 300
 	outcomes := map[string]int{}
 	for seed := *firstSeed; seed < *firstSeed+*histories; seed++ {
-		h := randomHistory{suite: s, name: fmt.Sprint("seed ", seed), random: rand.New(rand.NewPCG(seed, 0)), outcomes: outcomes, makesLinks: seed%2 == 1}
+		h := randomHistory{
+			suite:      s,
+			name:       fmt.Sprint("seed ", seed),
+			random:     rand.New(rand.NewPCG(seed, 0)),
+			outcomes:   outcomes,
+			makesLinks: seed%2 == 1,
+		}
 		h.run(events)
 	}
 	s.Log(outcomes)
@@ -113,7 +119,13 @@ func (h *randomHistory) startStep() {
 	draft := h.openAs(h.name, h.random.Uint32N(3))
 	h.wantOwnLinks("a new step", draft.Dir())
 	h.wantListing("a new step", draft.Dir(), h.model.newest())
-	editor := randomEditor{suite: h.suite, random: h.random, root: draft.Dir(), makesLinks: h.makesLinks, paths: slices.Sorted(maps.Keys(h.model.newest()))}
+	editor := randomEditor{
+		suite:      h.suite,
+		random:     h.random,
+		root:       draft.Dir(),
+		makesLinks: h.makesLinks,
+		paths:      slices.Sorted(maps.Keys(h.model.newest())),
+	}
 	editor.editTree()
 	if len(h.model.versions) == 1 { // The model leaves out the mode of a cache that has never had a file.
 		h.writeFile(filepath.Join(draft.Dir(), "first"), "")

@@ -59,7 +59,14 @@ var _ executor.Checked = (*Executor)(nil)
 func New(c Config) (*Executor, error) {
 	area, err := jobdir.Open(c.Settings, jobdir.BuildContext)
 	shared := &checkouts{area: area, byKey: map[string]*sharedCheckout{}}
-	return &Executor{area: area, checkouts: shared, builder: c.Builder, networks: c.Networks, grace: c.Grace, keepsLargeCaches: c.KeepsLargeCaches}, err
+	return &Executor{
+		area:             area,
+		checkouts:        shared,
+		builder:          c.Builder,
+		networks:         c.Networks,
+		grace:            c.Grace,
+		keepsLargeCaches: c.KeepsLargeCaches,
+	}, err
 }
 
 // KeepCheckouts keeps each checkout for a while after its last job, for later jobs of the same commits, until ctx ends.
