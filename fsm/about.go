@@ -55,10 +55,11 @@ func validateLink(link string) error {
 		host = rest[:end]
 	}
 	isWeb := strings.EqualFold(scheme, "http") || strings.EqualFold(scheme, "https")
+	hasHost := host != "" && !strings.Contains(host, `\`)
 	switch {
 	case strings.Contains(host, "@"):
 		return errors.New("the job's link has a user or password, which everyone who sees the job could read: leave it out")
-	case !isWeb || host == "" || strings.Contains(host, `\`) || strings.ContainsFunc(link, unicode.IsSpace):
+	case !isWeb || !hasHost || strings.ContainsFunc(link, unicode.IsSpace):
 		return fmt.Errorf("the job's link %s is not an http or https URL: use one like https://ci.example.org/runs/7", quote(link))
 	}
 	return nil
@@ -66,7 +67,9 @@ func validateLink(link string) error {
 
 // KnownAbout returns the fields of a that this release knows, or nil if all of them are empty.
 func KnownAbout(a *pb.JobAbout) *pb.JobAbout {
-	if a.GetName() == "" && a.GetRef() == "" && a.GetLink() == "" && a.GetRerunOf() == 0 && a.GetCheckout() == nil && a.GetCacheBranch() == "" {
+	hasText := a.GetName() != "" || a.GetRef() != "" || a.GetLink() != ""
+	hasOrigin := a.GetRerunOf() != 0 || a.GetCheckout() != nil || a.GetCacheBranch() != ""
+	if !hasText && !hasOrigin {
 		return nil
 	}
 	known := &pb.JobAbout{Name: a.Name, Ref: a.Ref, Link: a.Link, RerunOf: a.RerunOf, CacheBranch: a.CacheBranch}

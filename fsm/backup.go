@@ -212,10 +212,12 @@ func (s *State) keepCapabilities(old *State, isOwnSnapshot bool) {
 	}
 	for c := range old.caps.all() {
 		own, known := s.CapabilityByHash(c.Token[:])
+		isNewlyRevoked := known && own.Revoked == 0 && c.Revoked != 0
+		isOfRelatedCluster := !isOwnSnapshot || slices.Contains(related, c.fromCluster)
 		switch {
-		case known && own.Revoked == 0 && c.Revoked != 0 && old.checkReferences(c) == nil:
+		case isNewlyRevoked && old.checkReferences(c) == nil:
 			s.markRevoked(own)
-		case !known && c.survivesRestore() && (!isOwnSnapshot || slices.Contains(related, c.fromCluster)):
+		case !known && c.survivesRestore() && isOfRelatedCluster:
 			kept := *c
 			if _, taken := s.caps.get(kept.number); taken {
 				s.caps.assignNumber(&kept)
@@ -245,7 +247,9 @@ func (s *State) HasFormerCluster() bool { return len(s.formerClusters) > 0 }
 
 // noteBackup records when and where the state was last backed up.
 func (s *State) noteBackup(c *pb.Backup) Result {
-	if c.GetSavedMs() <= 0 || c.GetSavedMs() > maxTime || c.GetEveryMs() < 0 || c.GetEveryMs() > MaxDuration || len(c.GetTo()) > MaxReasonLen {
+	isTimeValid := c.GetSavedMs() > 0 && c.GetSavedMs() <= maxTime
+	isIntervalValid := c.GetEveryMs() >= 0 && c.GetEveryMs() <= MaxDuration
+	if !isTimeValid || !isIntervalValid || len(c.GetTo()) > MaxReasonLen {
 		return refuse(Invalid, "note a backup: a number or size is out of range")
 	}
 	if c.GetSavedMs() <= s.lastBackup.GetSavedMs() {

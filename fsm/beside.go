@@ -14,12 +14,14 @@ const MaxJobsBeside = 16
 // findWorkspaceWorker returns the worker that runs the job with the given id, if the new job j shares
 // that job's workspace and may start there at once. Otherwise it returns nil.
 func (s *State) findWorkspaceWorker(j *Job, id JobID) *Worker {
-	if id == 0 || !j.Interactive || j.Hint == "" || j.Concurrency != "" {
+	mayShare := j.Interactive && j.Hint != "" && j.Concurrency == ""
+	if id == 0 || !mayShare {
 		return nil
 	}
 	isOfSameWorkspace := func(other *Job) bool { return other.Pool == j.Pool && other.Client == j.Client && other.Hint == j.Hint }
 	running, ok := s.jobs.get(id)
-	if !ok || !running.Running() || running.Cancel != nil || !isOfSameWorkspace(running) {
+	keepsRunning := ok && running.Running() && running.Cancel == nil
+	if !keepsRunning || !isOfSameWorkspace(running) {
 		return nil
 	}
 	w, ok := s.lookupWorker(j.Pool, running.Worker())

@@ -85,7 +85,9 @@ func (j *Job) validateRecord(s *State) error {
 	if _, ok := s.pools.get(j.Pool); !ok {
 		return fmt.Errorf("there is no pool %s", quote(j.Pool))
 	}
-	if j.Slots < 1 || j.Slots > MaxSlots || len(j.Spec) > MaxSpecBytes || len(j.Sealed) > MaxSealedBytes || len(j.Attempts) > MaxAttempts || j.Charge < 0 {
+	areNumbersValid := j.Slots >= 1 && j.Slots <= MaxSlots && j.Charge >= 0
+	isTooLarge := len(j.Spec) > MaxSpecBytes || len(j.Sealed) > MaxSealedBytes || len(j.Attempts) > MaxAttempts
+	if !areNumbersValid || isTooLarge {
 		return errors.New("a number or size is out of range")
 	}
 	if j.RequestKey != "" {
@@ -123,7 +125,10 @@ func (j *Job) validateAttempts(s *State) error {
 		if i > 0 && (a.No != j.Attempts[i-1].No+1 || a.Lease <= j.Attempts[i-1].Lease) {
 			return fmt.Errorf("attempt %d is out of order", a.No)
 		}
-		if (a.Held && (a.Outcome == nil || j.Concurrency == "")) || (a.RenewalTimeout != 0) != (j.Concurrency != "") {
+		hasKey := j.Concurrency != ""
+		mayHoldKey := hasKey && a.Outcome != nil
+		hasRenewalTimeout := a.RenewalTimeout != 0
+		if (a.Held && !mayHoldKey) || hasRenewalTimeout != hasKey {
 			return fmt.Errorf("attempt %d has a renewal timeout or holds a concurrency key, which does not match the job", a.No)
 		}
 		if a.NeverStarted && (a.Outcome == nil || a.Held) {
@@ -141,18 +146,26 @@ func (j *Job) validateAttempts(s *State) error {
 
 // validateState checks that exactly those fields are set that the job's state requires.
 func (j *Job) validateState() error {
+	isUnsettled := j.Outcome == nil && j.Settled == 0
+	isWaiting := isUnsettled && j.Lease == 0 && j.Cancel == nil
 	var good bool
 	switch j.State {
 	case pb.JobState_JOB_STATE_QUEUED:
-		good = j.Lease == 0 && j.Outcome == nil && j.Settled == 0 && j.NotBefore == 0 && j.Cancel == nil
+		good = isWaiting && j.NotBefore == 0
 	case pb.JobState_JOB_STATE_BACKOFF:
-		good = j.Lease == 0 && j.Outcome == nil && j.Settled == 0 && (j.NotBefore != 0 || j.AtMostOnce || j.AwaitsArtifacts()) && j.Cancel == nil && j.Last() != nil
+		hasReasonToWait := j.NotBefore != 0 || j.AtMostOnce || j.AwaitsArtifacts()
+		good = isWaiting && hasReasonToWait && j.Last() != nil
 	case pb.JobState_JOB_STATE_RUNNING:
-		good = j.Last() != nil && j.Lease == j.Last().Lease && j.Outcome == nil && j.Settled == 0 && j.NotBefore == 0
+		hasLastLease := j.Last() != nil && j.Lease == j.Last().Lease
+		good = hasLastLease && isUnsettled && j.NotBefore == 0
 	case pb.JobState_JOB_STATE_SETTLED:
-		good = j.Lease == 0 && j.Outcome != nil && j.NotBefore == 0 && len(j.Sealed) == 0
+		isCleared := j.Lease == 0 && j.NotBefore == 0 && len(j.Sealed) == 0
+		good = isCleared && j.Outcome != nil
 	}
-	if !good || (j.AwaitsArtifacts() && (!j.AwaitsResult() || !isOwnExit(j.Announced.GetOutcome()))) {
+	if good && j.AwaitsArtifacts() {
+		good = j.AwaitsResult() && isOwnExit(j.Announced.GetOutcome())
+	}
+	if !good {
 		return fmt.Errorf("its fields do not match its state, %s", StateName(j.State))
 	}
 	return nil

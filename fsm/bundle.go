@@ -92,10 +92,12 @@ func (s *State) beginBundle(c *pb.BeginBundle) Result {
 		return Result{Refusal: r}
 	}
 	old, exists := s.bundles.byKey.get(b)
+	hasSameContent := exists && old.Digest == b.Digest
+	isLeavingBucket := hasSameContent && old.InBucket && !b.InBucket
 	switch {
-	case exists && old.Digest == b.Digest && old.InBucket && !b.InBucket && s.level >= LeaveBucketLevel:
+	case isLeavingBucket && s.level >= LeaveBucketLevel:
 		return s.moveToNodes(old, b, c.GetBudgetBytes())
-	case exists && old.Digest == b.Digest && old.LeavesBucket && b.InBucket:
+	case hasSameContent && old.LeavesBucket && b.InBucket:
 		s.replaceBundle(old, func(m *pb.Bundle) {
 			returnToBucket(m)
 			m.UsedMs, m.Submitted = s.now, false
@@ -333,8 +335,9 @@ func validateManifest(m *pb.Manifest) error {
 		return errors.New("a number in the bundle's manifest is out of range")
 	}
 	for i, p := range pieces {
-		if len(p.GetSha256()) != sha256.Size || p.GetStoredBytes() <= 0 || p.GetStoredBytes() > MaxPieceBytes ||
-			p.GetPlainBytes() < 0 || p.GetPlainBytes() > MaxPieceBytes {
+		isStoredSizeValid := p.GetStoredBytes() > 0 && p.GetStoredBytes() <= MaxPieceBytes
+		isPlainSizeValid := p.GetPlainBytes() >= 0 && p.GetPlainBytes() <= MaxPieceBytes
+		if len(p.GetSha256()) != sha256.Size || !isStoredSizeValid || !isPlainSizeValid {
 			return fmt.Errorf("piece %d of the bundle has no SHA-256, or a size that is out of range", i)
 		}
 	}

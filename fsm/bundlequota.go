@@ -143,7 +143,9 @@ func (s *State) orderEvictions(evictable []*Bundle, isCounted func(*Bundle) bool
 // first, then the least recently used.
 func (s *State) evictableBundles() (evictable []*Bundle) {
 	for b := range s.bundles.byExpiry.all() {
-		if (b.Kind == cacheKind && b.Committed) || b.Submitted || (b.Kind != artifactsKind && s.now-b.UsedMs >= transferGrace) {
+		isSavedCache := b.Kind == cacheKind && b.Committed
+		isIdle := b.Kind != artifactsKind && s.now-b.UsedMs >= transferGrace
+		if isSavedCache || b.Submitted || isIdle {
 			evictable = append(evictable, b)
 		}
 	}
@@ -175,7 +177,8 @@ func (s *State) listSpareDonors(b *Bundle) (donors []*Bundle) {
 // IsBeingUploaded reports whether a client has recently begun to upload a source, perhaps again, and has not
 // submitted its job yet.
 func (s *State) IsBeingUploaded(b *Bundle, now int64) bool {
-	return b.Kind == sourceKind && s.level >= SpentUploadLevel && !b.Submitted && now-b.UsedMs < transferGrace
+	awaitsSubmit := b.Kind == sourceKind && !b.Submitted
+	return awaitsSubmit && s.level >= SpentUploadLevel && now-b.UsedMs < transferGrace
 }
 
 func bundleExpiryLess(a, b *Bundle) bool {

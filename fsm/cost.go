@@ -47,7 +47,10 @@ func overstatesSaving(a *Attempt) bool {
 // rules from before CacheWorthLevel.
 func (s *State) measuresCacheWorth(pool string) bool {
 	p, ok := s.pools.get(pool)
-	return ok && s.level >= CacheWorthLevel && p.Limits().Learn == pb.Switch_SWITCH_ON && p.Limits().Steal == pb.Switch_SWITCH_ON
+	if !ok || s.level < CacheWorthLevel {
+		return false
+	}
+	return p.Limits().Learn == pb.Switch_SWITCH_ON && p.Limits().Steal == pb.Switch_SWITCH_ON
 }
 
 // IsSavingMeasured reports whether builds with a hint were measured both with and without their cache.

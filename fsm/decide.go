@@ -69,6 +69,7 @@ func (s *State) decideSequel(j *Job, e ending) verdict {
 			out = withKind(out, pb.OutcomeKind_OUTCOME_FAILED)
 		}
 	}
+	mustNotRepeat := j.AtMostOnce && mayHaveStarted
 	switch kind := out.GetKind(); {
 	case kind == pb.OutcomeKind_OUTCOME_FAILED && j.Cancel == nil && slices.Contains(j.RetryExits, out.GetExitCode()):
 		return verdict{sequel: retryOrGiveUp, attempt: out}
@@ -78,9 +79,9 @@ func (s *State) decideSequel(j *Job, e ending) verdict {
 		return verdict{sequel: finish, attempt: out, result: &pb.Outcome{Kind: pb.OutcomeKind_OUTCOME_CANCELLED, Message: j.Cancel.Reason}}
 	case hasDoneWork(out) && (j.AtMostOnce || j.Concurrency != ""):
 		return verdict{sequel: finish, attempt: withKind(out, pb.OutcomeKind_OUTCOME_WORKER_ERROR), result: undeliveredOutcome(j, out)}
-	case j.AtMostOnce && mayHaveStarted && !e.isReported && s.mayBringLateResult(last.Lease, out):
+	case mustNotRepeat && !e.isReported && s.mayBringLateResult(last.Lease, out):
 		return verdict{sequel: awaitResult, attempt: out}
-	case j.AtMostOnce && mayHaveStarted:
+	case mustNotRepeat:
 		return verdict{sequel: finish, attempt: out, result: unknownOutcome(out)}
 	case kind == pb.OutcomeKind_OUTCOME_WORKER_REVOKED, kind == pb.OutcomeKind_OUTCOME_EVICTED, e.isCancelled:
 		return verdict{sequel: requeue, attempt: out}

@@ -26,8 +26,9 @@ const MaxLayers = 32
 
 func validateLayers(c *pb.SubmitJob) error {
 	layers := c.GetMoreLayers()
-	if (len(layers) > 0 && c.GetUpload() == "") || len(layers) >= MaxLayers ||
-		slices.ContainsFunc(layers, func(digest string) bool { return !isHex(digest, 64) }) {
+	lacksFirstLayer := len(layers) > 0 && c.GetUpload() == ""
+	isMalformed := func(digest string) bool { return !isHex(digest, 64) }
+	if lacksFirstLayer || len(layers) >= MaxLayers || slices.ContainsFunc(layers, isMalformed) {
 		return fmt.Errorf("the layers of an uploaded directory must be the digests of at most %d uploads", MaxLayers)
 	}
 	return nil
@@ -292,7 +293,11 @@ func (s *State) checkJobFiles() error {
 		}
 	}
 	for b := range s.bundles.records.values() {
-		if j, ok := s.jobs.get(JobID(b.Job)); ok && b.Kind == artifactsKind && !j.takesArtifactsOf(LeaseID(b.Lease)) && j.Artifacts().GetBundle() != b.Id {
+		j, ok := s.jobs.get(JobID(b.Job))
+		if !ok || b.Kind != artifactsKind {
+			continue
+		}
+		if !j.takesArtifactsOf(LeaseID(b.Lease)) && j.Artifacts().GetBundle() != b.Id {
 			return fmt.Errorf("bundle %s: it is not the artifacts of job %d", b.Id, j.ID)
 		}
 	}

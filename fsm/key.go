@@ -88,7 +88,11 @@ func (s *State) passKeyOn(successor *requestKey) {
 		return
 	}
 	old, ok := s.keys.get(successor.client, successor.id[:cut])
-	if !ok || SuccessorKey(old.id, old.job) != successor.id || old.pool != successor.pool || old.spec != successor.spec || s.isUnfinished(old.job) {
+	if !ok || SuccessorKey(old.id, old.job) != successor.id {
+		return
+	}
+	isSameRequest := old.pool == successor.pool && old.spec == successor.spec
+	if !isSameRequest || s.isUnfinished(old.job) {
 		return
 	}
 	s.keys.renew(old, successor.job, max(old.made, successor.made))

@@ -15,7 +15,11 @@ import (
 // MayCountLate reports whether a late result for this lease would count now, if its worker is not revoked.
 func (s *State) MayCountLate(id LeaseID) bool {
 	j, a, ok := s.Attempt(id)
-	return ok && j.Waiting() && a.No == j.Last().No && !a.wasReported() && a.Late == nil && s.mayBringLateResult(id, a.Outcome)
+	if !ok || !j.Waiting() || a.No != j.Last().No {
+		return false
+	}
+	isUnanswered := !a.wasReported() && a.Late == nil
+	return isUnanswered && s.mayBringLateResult(id, a.Outcome)
 }
 
 // mayBringLateResult reports whether a lease that the cluster ends with out can still give its job a result.
@@ -98,7 +102,8 @@ func (s *State) replaceEnding(j *Job, e ending, m Phases) *pb.Outcome {
 	if s.level >= LateHintLevel && a.MadeCache() && mayHaveHint {
 		s.correctHint(j, a) // the end of the lease has removed the hint
 	}
-	if j.AwaitsResult() || v.sequel == finish || v.sequel == giveUp || v.sequel == awaitResult {
+	runsNoMore := v.sequel == finish || v.sequel == giveUp || v.sequel == awaitResult
+	if j.AwaitsResult() || runsNoMore {
 		s.followVerdict(j, next, v)
 		s.settleArtifacts(next, a)
 		return v.attempt

@@ -23,7 +23,8 @@ func (j *Job) AwaitsArtifacts() bool { return j.Announced != nil }
 func (s *State) AwaitingArtifactsFrom(pool, worker string) iter.Seq[*Job] {
 	return func(yield func(*Job) bool) {
 		for j := range s.awaiting.all() {
-			if j.AwaitsArtifacts() && j.Pool == pool && j.Worker() == worker && !yield(j) {
+			awaitsWorker := j.AwaitsArtifacts() && j.Pool == pool && j.Worker() == worker
+			if awaitsWorker && !yield(j) {
 				return
 			}
 		}
@@ -37,8 +38,9 @@ func (j *Job) takesArtifactsOf(id LeaseID) bool { return j.Lease == id || j.awai
 
 // shouldAwaitArtifacts reports whether a report would count now, and offers artifacts that the cluster lacks.
 func (s *State) shouldAwaitArtifacts(j *Job, a *Attempt, reported *pb.Outcome, facts *pb.FinishFacts) bool {
+	offersArtifacts := facts.GetOffersArtifacts() && isOwnExit(reported)
 	switch {
-	case !facts.GetOffersArtifacts() || s.level < LateArtifactsLevel || !isOwnExit(reported) || a.ArtifactsForfeited:
+	case !offersArtifacts || s.level < LateArtifactsLevel || a.ArtifactsForfeited:
 		return false
 	case a.Outcome == nil:
 		return !facts.GetNamesArtifacts() && j.Cancel == nil

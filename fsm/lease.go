@@ -241,7 +241,8 @@ func clipAndCopy(s string, limit int) string { return strings.Clone(clipText(s, 
 // outcomeOf copies the parts of a reported outcome that this version knows, within their
 // limits.
 func outcomeOf(c *pb.Outcome) *pb.Outcome {
-	isPlain := c.GetExitCode() == 0 && c.GetSignal() == "" && c.GetMessage() == "" && c.GetOutput() == "" && !c.GetLackedGitObject()
+	hasText := c.GetSignal() != "" || c.GetMessage() != "" || c.GetOutput() != ""
+	isPlain := c.GetExitCode() == 0 && !hasText && !c.GetLackedGitObject()
 	if c.GetKind() == successOutcome.Kind && isPlain {
 		return successOutcome
 	}

@@ -26,7 +26,8 @@ type Phases string
 func ValidPhases(reported []*pb.Phase) (valid []*pb.Phase) {
 	for _, p := range reported[:min(len(reported), maxPhases)] {
 		name, ms := p.GetName(), p.GetDurationMs()
-		if name != "" && len(name) <= maxPhaseNameLen && strings.Trim(name, "abcdefghijklmnopqrstuvwxyz ") == "" && ms >= 0 && ms <= maxPhaseMs {
+		isNameValid := name != "" && len(name) <= maxPhaseNameLen && strings.Trim(name, "abcdefghijklmnopqrstuvwxyz ") == ""
+		if isNameValid && ms >= 0 && ms <= maxPhaseMs {
 			valid = append(valid, &pb.Phase{Name: name, DurationMs: ms})
 		}
 	}

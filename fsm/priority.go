@@ -31,6 +31,9 @@ func (s *State) tradePlaces(j, next *Job, with JobID) {
 }
 
 func canTradePlaces(j, other *Job) bool {
-	return other.State == j.State && other.Pool == j.Pool && other.Client == j.Client && other.Urgent == j.Urgent &&
-		Rank(other.Priority, other.GoesFirst) < Rank(j.Priority, j.GoesFirst) && queueLess(other, j)
+	isInSameQueue := other.Pool == j.Pool && other.Client == j.Client && other.Urgent == j.Urgent
+	if other.State != j.State || !isInSameQueue {
+		return false
+	}
+	return Rank(other.Priority, other.GoesFirst) < Rank(j.Priority, j.GoesFirst) && queueLess(other, j)
 }

@@ -119,11 +119,18 @@ func (d *decoder) readHeader() (records uint64, err error) {
 }
 
 func isPlausibleHeader(h *pb.SnapshotHeader) bool {
-	return ValidateWebURL(h.GetWebUrl()) == nil && validateAutopilot(h.GetAutopilot()) == nil && h.GetFilesBudget().GetBytes() >= 0 &&
-		h.GetFeatureLevel() >= InitialLevel && h.GetNowMs() >= 0 && h.GetNowMs() <= maxTime &&
-		h.GetKeysFromMs() >= 0 && h.GetKeysFromMs() <= h.GetNowMs() &&
-		h.GetEpoch()>>(64-leaseCounterBits) == 0 && h.GetLastLease()>>leaseCounterBits == 0 &&
-		h.GetSkippedJobs() <= h.GetLastJob() && h.GetLastJob() < maxTime && h.GetLastCapability() < maxTime && h.GetLastChange() < maxTime
+	areSettingsValid := ValidateWebURL(h.GetWebUrl()) == nil &&
+		validateAutopilot(h.GetAutopilot()) == nil &&
+		h.GetFilesBudget().GetBytes() >= 0 &&
+		h.GetFeatureLevel() >= InitialLevel
+	areTimesValid := h.GetNowMs() >= 0 && h.GetNowMs() <= maxTime &&
+		h.GetKeysFromMs() >= 0 && h.GetKeysFromMs() <= h.GetNowMs()
+	fitsLeaseID := h.GetEpoch()>>(64-leaseCounterBits) == 0 && h.GetLastLease()>>leaseCounterBits == 0
+	areCountersValid := h.GetSkippedJobs() <= h.GetLastJob() &&
+		h.GetLastJob() < maxTime &&
+		h.GetLastCapability() < maxTime &&
+		h.GetLastChange() < maxTime
+	return areSettingsValid && areTimesValid && fitsLeaseID && areCountersValid
 }
 
 // readRecord reads one record. It returns io.EOF if the input ends, even within a record.

@@ -229,7 +229,9 @@ func (s *State) configAtLevel(c *pb.PoolConfig) *pb.PoolConfig {
 func ValidatePoolConfig(c *pb.PoolConfig) error {
 	for i := range Settings {
 		s := &Settings[i]
-		if n := s.Of(c); n != 0 && (n < s.Min || n < 0 || n > s.Max) {
+		n := s.Of(c)
+		isInRange := n >= 0 && n >= s.Min && n <= s.Max
+		if n != 0 && !isInRange {
 			return fmt.Errorf("%s of %d is out of range: %d to %d, or 0 for the default", s.Field, n, max(s.Min, 1), s.Max)
 		}
 	}

@@ -60,7 +60,11 @@ func (s *State) markChargeUsed(j *Job) {
 // and stealing enabled keep OCluster's rule, which never corrects a charge.
 func (s *State) correctCharge(j *Job, a *Attempt) {
 	client, ok := s.Client(j.Client)
-	if !ok || s.level < CorrectChargeLevel || len(j.Attempts) != 1 || j.ChargedTo == 0 || !s.measuresCacheWorth(j.Pool) {
+	isChargedFirstAttempt := len(j.Attempts) == 1 && j.ChargedTo != 0
+	if !ok || !isChargedFirstAttempt {
+		return
+	}
+	if s.level < CorrectChargeLevel || !s.measuresCacheWorth(j.Pool) {
 		return
 	}
 	h := s.changeShare(j.Pool, j.Client)

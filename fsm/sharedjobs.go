@@ -177,7 +177,8 @@ func (s *State) keptOwner(j *Job) *pb.KeptOwner {
 func (s *State) checkSees(c *Client) error {
 	for i, shared := range c.Sees {
 		_, exists := s.Client(shared.Client)
-		if !exists || shared.Client == c.Name || shared.Access < jobsAccess || shared.Access > keptAccess {
+		isKnownAccess := shared.Access >= jobsAccess && shared.Access <= keptAccess
+		if !exists || shared.Client == c.Name || !isKnownAccess {
 			return fmt.Errorf("client %s has an impossible right to the jobs of %s", c.Name, quote(shared.Client))
 		}
 		if i > 0 && c.Sees[i-1].Client >= shared.Client {

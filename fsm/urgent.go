@@ -151,7 +151,9 @@ func (u *urgentHour) validate(what string) error {
 		return fmt.Errorf("%s: %d minutes of urgent jobs; at most %d", what, len(u.minutes), urgentMinutes)
 	}
 	for i, m := range u.minutes {
-		if m.jobs < 1 || m.minute < 0 || m.minute > maxTime || (i > 0 && u.minutes[i-1].minute >= m.minute) {
+		isInRange := m.jobs >= 1 && m.minute >= 0 && m.minute <= maxTime
+		isOutOfOrder := i > 0 && u.minutes[i-1].minute >= m.minute
+		if !isInRange || isOutOfOrder {
 			return fmt.Errorf("%s: a minute of urgent jobs is wrong or out of order", what)
 		}
 	}

@@ -78,7 +78,8 @@ func (s *State) Jobs(f Filter) (page []*Job, next JobID) {
 func (s *State) LastFinished(f Filter) (jobs []*Job) {
 	scanned := 0
 	for e := range s.finished.descendFrom(finishedJob{pool: f.Pool, at: math.MaxInt64}) {
-		if e.pool != f.Pool || e.at < f.Since || len(jobs) == f.Limit || scanned == maxScan {
+		isWanted := e.pool == f.Pool && e.at >= f.Since
+		if !isWanted || len(jobs) == f.Limit || scanned == maxScan {
 			break
 		}
 		scanned++

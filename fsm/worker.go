@@ -111,10 +111,13 @@ func (s *State) updateWorker(old, w *Worker) Result {
 	return r
 }
 
-// hasSameOffer reports whether registering w would change nothing.
-func (old *Worker) hasSameOffer(w *Worker) bool {
-	return old.Slots == w.Slots && old.ExtraSlots == w.ExtraSlots && old.Resources == w.Resources &&
-		old.Version == w.Version && old.Capability == w.Capability && slices.Equal(old.Labels, w.Labels)
+// hasSameOffer reports whether registering next in place of w would change nothing.
+func (w *Worker) hasSameOffer(next *Worker) bool {
+	hasSameSize := w.Slots == next.Slots && w.ExtraSlots == next.ExtraSlots && w.Resources == next.Resources
+	return hasSameSize &&
+		w.Version == next.Version &&
+		w.Capability == next.Capability &&
+		slices.Equal(w.Labels, next.Labels)
 }
 
 // forgetWorker removes a worker and its cache hints, which frees its name.

@@ -86,7 +86,10 @@ func (n *Node) campaignEarly(ctx context.Context, r *raft.Raft, dead *deadLeader
 	n.delivering.Lock() // so that this node grants no vote between the check and its own candidacy
 	defer n.delivering.Unlock()
 	hasRival := n.rivals.isSeenSince(time.Now().Add(-n.config.Profile.Heartbeat))
-	if hasRival || ctx.Err() != nil || r.State() != raft.Follower || !n.isLeaderDead(r) {
+	if hasRival || ctx.Err() != nil {
+		return
+	}
+	if r.State() != raft.Follower || !n.isLeaderDead(r) {
 		return
 	}
 	n.log.Info("starting an election early: the leader has closed its connections, and refuses new ones")

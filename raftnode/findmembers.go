@@ -65,10 +65,11 @@ func (n *Node) identifyNodeAt(ctx context.Context, address string) {
 		return
 	}
 	stored, isMember := n.storedPeer(NodeID(s.NodeId))
+	isOtherMember := isMember && stored.ID != n.self.ID
 	switch {
 	case s.Address != address:
 		n.noteHint(NodeID(s.NodeId), s.Address)
-	case isMember && stored.ID != n.self.ID && certifiedName(&remote) == stored.Name && n.addresses.withCurrentAddress(stored).Address != address:
+	case isOtherMember && certifiedName(&remote) == stored.Name && n.addresses.withCurrentAddress(stored).Address != address:
 		if err := n.checkHasLeft(ctx, stored, address); err != nil {
 			n.log.Warn("ignoring a member's second address", "address", address, "error", err)
 			return
@@ -105,7 +106,10 @@ func (n *Node) checkHasLeft(ctx context.Context, member Peer, newAddress string)
 // noteHint queues an address for checking, unless the member is already known to be there.
 func (n *Node) noteHint(id NodeID, address string) {
 	stored, isMember := n.storedPeer(id)
-	if isMember && id != n.self.ID && n.addresses.withCurrentAddress(stored).Address != address && checkHostPort(address) == nil {
+	if !isMember || id == n.self.ID {
+		return
+	}
+	if n.addresses.withCurrentAddress(stored).Address != address && checkHostPort(address) == nil {
 		n.addresses.addHint(address)
 	}
 }

@@ -337,6 +337,7 @@ func (n *Node) mayRemove(now []raft.Server, m Member, force bool) error {
 		}
 	}
 	majority := voters/2 + 1
+	leavesBareMajority := live == majority && voters > 1
 	switch {
 	case !m.Voter:
 		return nil
@@ -345,7 +346,7 @@ func (n *Node) mayRemove(now []raft.Server, m Member, force bool) error {
 	case live < majority:
 		return fmt.Errorf("%w: without %s, only %d of the %d remaining voters answer, and a majority needs %d: restart or add nodes first",
 			ErrRefused, m.Peer, live, voters, majority)
-	case !force && n.isAlive(m.ID) && live == majority && voters > 1:
+	case !force && n.isAlive(m.ID) && leavesBareMajority:
 		return fmt.Errorf("%w: %s is healthy, and without it the cluster could not survive the loss of another node: "+
 			"add a node first, or use --force", ErrRefused, m.Peer)
 	}

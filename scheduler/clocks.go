@@ -112,7 +112,8 @@ func (c *clocks) run(ctx context.Context) error {
 // state is empty, and so has no time yet, awaitMajority gives up after two tries.
 func (c *clocks) awaitMajority(term context.Context, empty bool) {
 	begun, timeout := time.Now(), timelimit.FirstClocks.At(c.peers.RoundTrip)
-	for !c.hasMajorityReported() && (empty || time.Since(begun) < 2*timeout) && !c.compareWithVoters(term, timeout) {
+	mayWait := func() bool { return empty || time.Since(begun) < 2*timeout }
+	for !c.hasMajorityReported() && mayWait() && !c.compareWithVoters(term, timeout) {
 		if retry.Sleep(term, clocksRetryDelay/2) != nil {
 			return
 		}

@@ -187,7 +187,8 @@ func (c *Config) gossipKey() string {
 		return ""
 	}
 	file := filepath.Join(c.TLSDir, gossipFile)
-	if _, err := os.Stat(file); err != nil || c.GossipKeyFile != "" || (len(c.Join) == 0 && c.BootstrapExpect == 0) {
+	isAlone := len(c.Join) == 0 && c.BootstrapExpect == 0
+	if _, err := os.Stat(file); err != nil || c.GossipKeyFile != "" || isAlone {
 		return c.GossipKeyFile
 	}
 	return file
@@ -244,7 +245,8 @@ func (c *Config) checkCertificate(cert, inUse *x509.Certificate) error {
 	}
 	// A single node's certificate need not name the advertised host: clients can dial another name
 	// that the certificate has.
-	needsHost := len(c.Join) > 0 || c.BootstrapExpect > 1 || (inUse != nil && c.checkCertifiedHost(inUse) == nil)
+	hasPeers := len(c.Join) > 0 || c.BootstrapExpect > 1
+	needsHost := hasPeers || (inUse != nil && c.checkCertifiedHost(inUse) == nil)
 	if !needsHost {
 		return c.checkName(cert)
 	}
@@ -350,8 +352,13 @@ func (c *Config) advertisedAddress() string {
 
 func isDialable(address string) bool {
 	host, port, err := net.SplitHostPort(address)
-	return err == nil && host != "" && port != "" && port != "0" && !isUnspecifiedHost(host) &&
-		!strings.ContainsAny(address, " \t\n") && zoneHint(address) == ""
+	if err != nil {
+		return false
+	}
+	hasHost := host != "" && !isUnspecifiedHost(host)
+	hasPort := port != "" && port != "0"
+	isWellFormed := !strings.ContainsAny(address, " \t\n") && zoneHint(address) == ""
+	return hasHost && hasPort && isWellFormed
 }
 
 // zoneHint returns an addition to an error message if address has an IPv6 zone, such as

@@ -195,7 +195,8 @@ func (c *Cluster) CheckStates() {
 			if first == 0 {
 				first = before.Applied
 			}
-			same = same && before.Applied == first && after.Applied == first && hashes[len(hashes)-1] == hashes[0]
+			isAtSameIndex := before.Applied == first && after.Applied == first
+			same = same && isAtSameIndex && hashes[len(hashes)-1] == hashes[0]
 		}
 		return same
 	})

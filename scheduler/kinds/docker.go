@@ -233,7 +233,8 @@ func checkImageLabels(labels []*pb.Label) error {
 	}
 	for _, l := range labels {
 		text := l.GetName() + l.GetValue()
-		if l.GetName() == "" || strings.Contains(l.Name, "=") || strings.Contains(text, "\x00") || len(text) > maxBytes {
+		isNameValid := l.GetName() != "" && !strings.Contains(l.Name, "=")
+		if !isNameValid || strings.Contains(text, "\x00") || len(text) > maxBytes {
 			return fmt.Errorf("image label %s: want NAME=VALUE, with at most %d bytes and no zero byte", Quote(l.GetName()), maxBytes)
 		}
 	}

@@ -178,6 +178,7 @@ func (o *Options) chooseKind(argv []string) (*Kind, error) {
 			}
 		}
 	}
+	describesCommand := len(argv) > 0 || o.command.Changed("env") || o.command.Changed("dir")
 	switch {
 	case chosen == nil && len(argv) == 0:
 		return nil, fmt.Errorf("nothing to build: give a command after --, or one of %s", withoutCommand())
@@ -185,7 +186,7 @@ func (o *Options) chooseKind(argv []string) (*Kind, error) {
 		chosen = &command
 	case chosen.Command != nil && len(argv) == 0:
 		return nil, fmt.Errorf("%s needs a command to run in it: give one after --", by)
-	case chosen.NoCommand != "" && (len(argv) > 0 || o.command.Changed("env") || o.command.Changed("dir")):
+	case chosen.NoCommand != "" && describesCommand:
 		return nil, fmt.Errorf("%s: %s: leave out the command, --env and --dir", by, chosen.NoCommand)
 	case chosen.Command == nil && len(argv) > 0:
 		return nil, fmt.Errorf("%s takes no command: leave out %q", by, argv[0])

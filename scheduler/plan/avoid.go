@@ -35,7 +35,8 @@ func earlierWorkers(attempts []fsm.Attempt, lost bool) (names []string) {
 		// An eviction only to give the job a slot of its own says nothing against the worker.
 		onlyNeedsSlot := kind == pb.OutcomeKind_OUTCOME_EVICTED && a.Outcome.Message == jobkind.NeedsOwnSlot
 		hasMadeRoom := repeat.CauseOf(a.Outcome) == repeat.FullDisk
-		if gone == lost && !onlyNeedsSlot && !hasMadeRoom && !slices.Contains(names, a.Worker) {
+		isExcused := onlyNeedsSlot || hasMadeRoom
+		if gone == lost && !isExcused && !slices.Contains(names, a.Worker) {
 			names = append(names, a.Worker)
 		}
 	}
@@ -107,7 +108,8 @@ func (c *class) mayAvoidWorkers() bool {
 // isAlternative reports whether a worker can run the class's jobs instead of the workers that the
 // class avoids. It must be active, suitable and not held back.
 func (c *class) isAlternative(w *worker) bool {
-	return w.isActive() && !w.isHeldBack && !c.wouldAvoid(w) && c.couldRun(w)
+	takesJobs := w.isActive() && !w.isHeldBack
+	return takesJobs && !c.wouldAvoid(w) && c.couldRun(w)
 }
 
 // updateAlternatives is called when a worker starts or stops taking jobs. A class avoids workers

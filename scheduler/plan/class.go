@@ -140,7 +140,12 @@ func (c *class) couldRun(w *worker) bool {
 
 // couldRunIfLargeEnough is like couldRun, but also ignores the jobs' request.
 func (c *class) couldRunIfLargeEnough(w *worker) bool {
-	return c.slots <= w.slots && c.isKindAccepted(w) && c.canDecrypt(w) && c.hasLabels(w) && c.hasFeatures(w) && c.allowsWorker(w.name)
+	return c.slots <= w.slots &&
+		c.isKindAccepted(w) &&
+		c.canDecrypt(w) &&
+		c.hasLabels(w) &&
+		c.hasFeatures(w) &&
+		c.allowsWorker(w.name)
 }
 
 // allowsWorker reports whether the named worker may run the class's jobs, that is, they are not

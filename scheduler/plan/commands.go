@@ -10,7 +10,9 @@ package plan
 // interactive job gets its turn only by trading places with them.
 func (p *Pool) roomIn(l *lane) int {
 	room, client := l.freeCapacity(), p.limits.clients[l.client]
-	if !p.policy.ByLoad || len(p.interactive) == 0 || l.class.interactive || client == nil || client.max == 0 {
+	yieldsToInteractive := p.policy.ByLoad && len(p.interactive) > 0 && !l.class.interactive
+	hasClientLimit := client != nil && client.max != 0
+	if !yieldsToInteractive || !hasClientLimit {
 		return room
 	}
 	left := client.free()

@@ -38,7 +38,8 @@ func (t *limitTable) slotsOverLimits(counted map[*class]int, taken map[*limit]in
 	for _, l := range t.lanesInOrder() {
 		l.admitted.Scan(func(j *job) bool {
 			isLastLane := l.stage == limitStage || j.lanes[limitStage] == nil
-			if counted[j.class] == 0 || !isLastLane || j.place == limited || j.place == granted {
+			isPlaced := j.place != limited && j.place != granted
+			if counted[j.class] == 0 || !isLastLane || !isPlaced {
 				return true
 			}
 			limits := l.limits

@@ -71,7 +71,10 @@ func (p *Pool) findExpectedWorker(client, hint string, c *class, lost []string, 
 			return nil
 		}
 		e, ok := p.expected.byName[name]
-		if !ok || !c.mightRunOn(e.record) || slices.Contains(lost, name) || slices.Contains(c.avoid, name) {
+		if !ok || !c.mightRunOn(e.record) {
+			continue
+		}
+		if slices.Contains(lost, name) || slices.Contains(c.avoid, name) {
 			continue
 		}
 		wait := int64(len(e.jobs)) / int64(e.record.Slots) * costs.Cached

@@ -62,7 +62,9 @@ func (e *Explainer) Why(id fsm.JobID, ahead int) string {
 	}
 	why := fmt.Sprintf("%s; %d of %s in use on the %s that can run it", e.describeTurn(j, ahead), c.busy, slotCount(c.slots), workerCount(c.workers))
 	for _, name := range e.pool.suspects[j.class.client].avoided {
-		if w, ok := e.pool.workers[name]; ok && w.isActive() && j.class.couldRun(w) && j.class.avoidsByName(w) {
+		w, ok := e.pool.workers[name]
+		isSuitable := ok && w.isActive() && j.class.couldRun(w)
+		if isSuitable && j.class.avoidsByName(w) {
 			return why + fmt.Sprintf("; it avoids worker %q, where its client's jobs keep failing", name)
 		}
 	}
@@ -247,8 +249,9 @@ var kindSettings = map[string]string{
 // adviseWorkerKinds returns a clause that names the setting with which a worker would accept the class's kind of job.
 func (e *Explainer) adviseWorkerKinds(c *class) string {
 	name, isCustom := strings.CutPrefix(c.kind, jobkind.Custom(""))
+	isOClusterKind := c.kind == "docker" || c.kind == "obuilder" || isCustom
 	for _, w := range e.pool.workers {
-		if w.connected && w.isOClusterWorker() && (c.kind == "docker" || c.kind == "obuilder" || isCustom) {
+		if w.connected && w.isOClusterWorker() && isOClusterKind {
 			return fmt.Sprintf(": if OCluster's workers build them, add %s to the gateway's --worker-kinds", c.kind)
 		}
 	}

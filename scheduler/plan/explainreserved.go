@@ -50,7 +50,9 @@ func (e *Explainer) explainPatience(j *job) []string {
 
 // explainFullPoolWait says when a reserved job's wait ends if no worker becomes idle.
 func (e *Explainer) explainFullPoolWait(j *job) []string {
-	if j.deadline == 0 || j.waitEnd <= j.deadline || j.class.idleReady.Len() > 0 || j.class.waiting.Len() == 0 {
+	waitsLongerInFullPool := j.deadline != 0 && j.waitEnd > j.deadline
+	isPoolFull := j.class.idleReady.Len() == 0 && j.class.waiting.Len() > 0
+	if !waitsLongerInFullPool || !isPoolFull {
 		return nil
 	}
 	return []string{fmt.Sprintf("while other jobs keep the workers busy, it waits up to %v more, and then returns to the queue",

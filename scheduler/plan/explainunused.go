@@ -40,7 +40,9 @@ func (e *Explainer) explainGathering(j *job) (lines []string) {
 func (e *Explainer) explainAvoided(j *job) (lines []string) {
 	c := j.class
 	for _, name := range c.avoid {
-		if w, ok := e.pool.workers[name]; !ok || !w.isActive() || !c.couldRun(w) || !c.avoidsWorker(w) {
+		w, ok := e.pool.workers[name]
+		isSuitable := ok && w.isActive() && c.couldRun(w)
+		if !isSuitable || !c.avoidsWorker(w) {
 			continue
 		}
 		why := "where an earlier attempt ended"

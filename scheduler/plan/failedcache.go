@@ -54,7 +54,8 @@ func FailedWorker(s *fsm.State, pool, client string, id fsm.JobID) string {
 		return ""
 	}
 	j, err := s.Job(id)
-	if err != nil || j.Pool != pool || j.Client != client || isInteractiveOrWorkspace(j) {
+	isOwnJob := err == nil && j.Pool == pool && j.Client == client
+	if !isOwnJob || isInteractiveOrWorkspace(j) {
 		return ""
 	}
 	switch j.Outcome.GetKind() {

@@ -6,7 +6,8 @@ import "github.com/weirbuild/weir/fsm"
 func (p *Pool) grantJob(w *worker, j *job) {
 	claimant := j.worker
 	j.occupancy = j.class.occupancyOn(w)
-	if w.claim != nil && w.claim != j && !p.rule.passesClaim(j, w.claim) && !w.hasExtraSlotsFor(j.class) {
+	reservesForOther := w.claim != nil && w.claim != j
+	if reservesForOther && !p.rule.passesClaim(j, w.claim) && !w.hasExtraSlotsFor(j.class) {
 		j.fillsFor = w.claim.id
 		w.filling += j.occupancy.slots
 	}
@@ -172,7 +173,10 @@ func (p *Pool) suggestWorker(j Job, c *class) *worker {
 // planner may not have heard yet of an earlier job with that key.
 func (p *Pool) limitsAllow(j Job, c *class) bool {
 	defer p.limits.dropUnused(j.Client, "")
-	if j.Concurrency != "" || p.limits.pool.free() == 0 || p.limits.clientLimit(j.Client).free() == 0 || p.hasInteractiveAtLimit(j.Client) {
+	if j.Concurrency != "" || p.limits.pool.free() == 0 {
+		return false
+	}
+	if p.limits.clientLimit(j.Client).free() == 0 || p.hasInteractiveAtLimit(j.Client) {
 		return false
 	}
 	l := p.limits.lanes[laneKey{limitStage, c, j.Client, ""}]

@@ -22,7 +22,8 @@ const heldBackShare = 5
 // other workers. An interactive job never serves as the worker's trial, since its outcome does not
 // count.
 func (w *worker) isHeldBackFrom(c *class) bool {
-	return w.isHeldBack && c.hasWorkerNotHeldBack && (!w.awaitsTrial || c.interactive)
+	mayServeAsTrial := w.awaitsTrial && !c.interactive
+	return w.isHeldBack && c.hasWorkerNotHeldBack && !mayServeAsTrial
 }
 
 // updateHasWorkerNotHeldBack sets c.hasWorkerNotHeldBack: whether a worker that is not held back can take the
@@ -150,7 +151,10 @@ func (p *Pool) advanceHeldBack() {
 func (p *Pool) lendToOtherClient(w *worker) {
 	canStart := func(j *job) bool {
 		c := j.class
-		return j.place == waiting && !c.interactive && c.couldRun(w) && j.slotsOn(w) <= w.freeSlots() && !slices.Contains(c.avoid, w.name)
+		if j.place != waiting || c.interactive {
+			return false
+		}
+		return c.couldRun(w) && j.slotsOn(w) <= w.freeSlots() && !slices.Contains(c.avoid, w.name)
 	}
 	var best *job
 	for client, u := range p.usages.byClient { // the order does not matter

@@ -179,7 +179,10 @@ func (j *job) slotsOn(w *worker) int { return j.class.slotsOn(w) }
 
 // classKey returns the name of the class for these needs.
 func (n Need) classKey() string {
-	if len(n.Labels) == 0 && n.Key == "" && n.Features == 0 && len(n.Avoid) == 0 && n.Worker == "" && !n.Interactive && n.Request == nil && n.client == "" {
+	needsAbilities := len(n.Labels) > 0 || n.Key != "" || n.Features != 0
+	choosesWorkers := len(n.Avoid) > 0 || n.Worker != "" || n.client != ""
+	isSpecial := n.Interactive || n.Request != nil
+	if !needsAbilities && !choosesWorkers && !isSpecial {
 		return n.Kind + "\x00" + strconv.Itoa(n.slotsNeeded())
 	}
 	key := append([]byte(n.Kind), 0)

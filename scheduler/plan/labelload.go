@@ -62,7 +62,11 @@ func (u *usage) loadFor(c *class) float64 {
 // a lower load than j's client on the workers with j's labels, and no higher load on the workers
 // with its own job's labels.
 func (loadRule) takeTurn(w *worker, j *job) *job {
-	if j == nil || j.urgent || j.place != waiting || len(j.class.labels) == 0 || w.claim != nil {
+	if j == nil || w.claim != nil {
+		return j
+	}
+	mayLoseTurn := !j.urgent && j.place == waiting && len(j.class.labels) > 0
+	if !mayLoseTurn {
 		return j
 	}
 	best, least := j, j.usage.loadFor(j.class)
@@ -75,7 +79,8 @@ func (loadRule) takeTurn(w *worker, j *job) *job {
 				continue
 			}
 			load := q.head.usage.loadFor(j.class)
-			if load < least || (load == least && best != j && turnLess(q.head, best)) {
+			winsTie := load == least && best != j && turnLess(q.head, best)
+			if load < least || winsTie {
 				best, least = q.head, load
 			}
 		}

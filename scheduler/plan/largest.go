@@ -36,7 +36,8 @@ func (c *class) isLargeEnough(worker fsm.Resources) bool {
 // mayWaitFor reports whether the jobs of a class with a request would rather wait for a worker than run on a smaller one.
 func (c *class) mayWaitFor(w *worker) bool {
 	isKnownToSuffice := w.resources.Memory > 0 && c.request.allotmentFrom(w.resources) == c.request.inFull()
-	return w.connected && (w.isActive() || isKnownToSuffice) && c.couldRunIfLargeEnough(w)
+	isWorthWaitingFor := w.connected && (w.isActive() || isKnownToSuffice)
+	return isWorthWaitingFor && c.couldRunIfLargeEnough(w)
 }
 
 // findBestAllotment returns the largest part of a class's request that any worker would give its

@@ -99,13 +99,16 @@ func (t *limitTable) limitsAt(j *job, stage int) (limits []*limit) {
 
 // dropUnused removes limits that no job waits for or counts against.
 func (t *limitTable) dropUnused(client, key string) {
-	if g, ok := t.clients[client]; ok && g.used() == 0 && g.lanes.Len() == 0 {
+	if g, ok := t.clients[client]; ok && g.isUnused() {
 		delete(t.clients, client)
 	}
-	if g, ok := t.keys[key]; ok && g.used() == 0 && g.lanes.Len() == 0 && len(g.retrying) == 0 {
+	if g, ok := t.keys[key]; ok && g.isUnused() && len(g.retrying) == 0 {
 		delete(t.keys, key)
 	}
 }
+
+// isUnused reports whether no job counts against the limit, and none is queued for it.
+func (g *limit) isUnused() bool { return g.used() == 0 && g.lanes.Len() == 0 }
 
 func (t *limitTable) getOrAddLane(j *job, stage int, limits []*limit) *lane {
 	k := laneKey{stage: stage, class: j.class, client: j.client}

@@ -30,7 +30,8 @@ func (r loadRule) passedOverSince(j *job) int64 {
 // passesClaim reports whether j may start before the job that a worker gathers slots for. It
 // ignores loads: they change all the time, so the wide job would never get its slots.
 func (loadRule) passesClaim(j, claim *job) bool {
-	return (j.urgent && !claim.urgent) || (j.class.interactive && j.outranks(claim))
+	isMoreUrgent := j.urgent && !claim.urgent
+	return isMoreUrgent || (j.class.interactive && j.outranks(claim))
 }
 
 func (r loadRule) nextCandidate(w *worker) *job {
@@ -50,7 +51,9 @@ func (r loadRule) bestReserved(w *worker) (best *job) {
 	for _, jobs := range []*btree.BTreeG[*job]{w.prioritized, w.reserved} {
 		scanned := 0
 		jobs.Scan(func(j *job) bool {
-			if (best == nil || turnLess(j, best)) && !r.isParked(w, j) && (j.slotsOn(w) <= w.freeSlots() || r.mayGather(j)) {
+			isEarlier := best == nil || turnLess(j, best)
+			isCandidate := isEarlier && !r.isParked(w, j)
+			if isCandidate && (j.slotsOn(w) <= w.freeSlots() || r.mayGather(j)) {
 				best = j
 			}
 			scanned++

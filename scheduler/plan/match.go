@@ -57,7 +57,8 @@ func (p *Pool) fillWorker(w *worker) {
 func (p *Pool) nextJob(w *worker) *job {
 	for {
 		j := p.nextCandidate(w)
-		if j == nil || j.place != waiting || p.wasLost(w, j) || !p.reserveIfCached(j) {
+		isFromBacklog := j != nil && j.place == waiting
+		if !isFromBacklog || p.wasLost(w, j) || !p.reserveIfCached(j) {
 			return j
 		}
 	}
@@ -79,10 +80,15 @@ func (p *Pool) nextCandidate(w *worker) *job {
 // for which enough slots are free.
 func (p *Pool) backlogHead(w *worker) *job {
 	best := p.firstInBacklog(w, func(*job) bool { return true })
-	if best != nil && best.place == waiting && best.slotsOn(w) > w.freeSlots() && !p.mayGather(best) {
+	if best != nil && best.place == waiting && p.isSkippedAsTooWide(w, best) {
 		best = p.firstInBacklog(w, func(j *job) bool { return j.slotsOn(w) <= w.freeSlots() })
 	}
 	return p.rule.takeTurn(w, best)
+}
+
+// isSkippedAsTooWide reports whether a job needs more slots than the worker has free, and smaller jobs may still overtake it.
+func (p *Pool) isSkippedAsTooWide(w *worker, j *job) bool {
+	return j.slotsOn(w) > w.freeSlots() && !p.mayGather(j)
 }
 
 // firstInBacklog returns the first wanted job among the heads of the worker's classes. A job that
@@ -90,13 +96,17 @@ func (p *Pool) backlogHead(w *worker) *job {
 func (p *Pool) firstInBacklog(w *worker, wanted func(*job) bool) (best *job) {
 	var claim *job
 	for _, c := range w.fits {
-		if j := c.waiting.first(); j != nil && (best == nil || p.rule.goesBefore(j, best)) && wanted(j) {
+		j := c.waiting.first()
+		isEarlier := j != nil && (best == nil || p.rule.goesBefore(j, best))
+		if isEarlier && wanted(j) {
 			best = j
 		}
 		if c.slotsOn(w) > w.freeSlots() {
 			continue
 		}
-		if j := minItem(c.claiming); j != nil && (claim == nil || backlogLess(j, claim)) && wanted(j) {
+		j = minItem(c.claiming)
+		isEarlier = j != nil && (claim == nil || backlogLess(j, claim))
+		if isEarlier && wanted(j) {
 			claim = j
 		}
 	}
@@ -111,7 +121,7 @@ func (p *Pool) firstInBacklog(w *worker, wanted func(*job) bool) (best *job) {
 // free. A job of the same client with a higher priority goes first, if it could start as well.
 func (p *Pool) firstReserved(w *worker) *job {
 	own := minItem(w.reserved)
-	if own != nil && (p.isParked(w, own) || (own.slotsOn(w) > w.freeSlots() && !p.mayGather(own))) {
+	if own != nil && (p.isParked(w, own) || p.isSkippedAsTooWide(w, own)) {
 		own = firstMatching(w.reserved, func(j *job) bool { return j.slotsOn(w) <= w.freeSlots() && !p.isParked(w, j) })
 	}
 	if own == nil || w.prioritized.Len() == 0 {

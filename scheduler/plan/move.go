@@ -45,7 +45,8 @@ func FollowsMove(j *fsm.Job) bool {
 // It returns "" if there is none, or if the job must stay. promised has the free slots of each worker
 // that other moves are about to take.
 func (p *Pool) FindRoomToMove(j *fsm.Job, promised map[string]int) (name string, slots int) {
-	if p.paused || p.idleFree == 0 || j.Cancel != nil || explainStay(j) != "" {
+	hasFreeSlots := !p.paused && p.idleFree != 0
+	if !hasFreeSlots || j.Cancel != nil || explainStay(j) != "" {
 		return "", 0
 	}
 	again := JobOf(j)

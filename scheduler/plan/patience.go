@@ -36,7 +36,8 @@ func (p Policy) limitsCacheWaits() bool { return p.Learn && p.Steal }
 // are configured to decide as OCluster does: without stealing, or with OCluster's rule and fixed
 // estimates. A wait for a workspace always has a limit, since OCluster has no workspaces.
 func (p *Pool) hasCacheWaitLimit(j *job) bool {
-	return (p.policy.Steal && (p.policy.Learn || p.policy.ByLoad)) || p.history.Costs(j.client, j.hint).IsWorkspace
+	hasOwnRules := p.policy.Steal && (p.policy.Learn || p.policy.ByLoad)
+	return hasOwnRules || p.history.Costs(j.client, j.hint).IsWorkspace
 }
 
 // patience returns how long a job waits for a busy worker with its cache while another worker is

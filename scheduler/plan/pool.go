@@ -223,11 +223,17 @@ func (p *Pool) searchIfDue() {
 
 // NeedsTick reports whether the passing of time alone may lead to a decision.
 func (p *Pool) NeedsTick() bool {
-	if (len(p.returning)+len(p.expected.byName) > 0 && p.queued > 0) || p.avoidsSuspects() || p.avoidingHandBack.Len() > 0 {
-		return true
-	}
-	return p.needsSearch() || p.hasPausedHeldBack() || len(p.interactive) > 0 ||
-		(p.idleFree > 0 && p.cacheWaits.Len() > 0) || (len(p.absent) > 0 && len(p.limits.keys) > 0)
+	jobsAwaitWorkers := len(p.returning)+len(p.expected.byName) > 0 && p.queued > 0
+	cacheWaitMayEnd := p.idleFree > 0 && p.cacheWaits.Len() > 0
+	keysMayAwaitAbsent := len(p.absent) > 0 && len(p.limits.keys) > 0
+	return jobsAwaitWorkers ||
+		p.avoidsSuspects() ||
+		p.avoidingHandBack.Len() > 0 ||
+		p.needsSearch() ||
+		p.hasPausedHeldBack() ||
+		len(p.interactive) > 0 ||
+		cacheWaitMayEnd ||
+		keysMayAwaitAbsent
 }
 
 func (p *Pool) needsSearch() bool {
@@ -235,7 +241,8 @@ func (p *Pool) needsSearch() bool {
 }
 
 func (p *Pool) canSteal() bool {
-	return p.policy.Steal && !p.paused && p.idleFree > 0 && p.reserved > 0
+	hasFreeSlots := !p.paused && p.idleFree > 0
+	return p.policy.Steal && hasFreeSlots && p.reserved > 0
 }
 
 // Reset removes all jobs and leases, except grants whose outcome is not known yet. It keeps the

@@ -64,7 +64,8 @@ func (p *Pool) preferredWorker(client, hint string, c *class, lost []string) (be
 func (p *Pool) findWorkspace(hint string, c *class, lost []string) *worker {
 	for _, name := range p.history.Workers(hint, maxRecentWorkers) {
 		w, ok := p.workers[name]
-		if !ok || !w.isActive() || !c.couldRun(w) || c.avoidsByName(w) || slices.Contains(lost, name) {
+		isSuitable := ok && w.isActive() && c.couldRun(w)
+		if !isSuitable || c.avoidsByName(w) || slices.Contains(lost, name) {
 			continue
 		}
 		if w.freeSlots() >= c.slotsOn(w) || w.hasExtraSlotsFor(c) || !slices.ContainsFunc(w.held, func(l *lease) bool { return l.hint == hint }) {
@@ -95,11 +96,13 @@ func (p *Pool) soonestWithCache(hint string, c *class, lost []string, most int64
 	for _, names := range [][]string{warming, having} {
 		for _, name := range names {
 			w, ok := p.workers[name]
-			if !ok || !w.isActive() || !c.fitsWorker(w) || slices.Contains(lost, name) {
+			isSuitable := ok && w.isActive() && c.fitsWorker(w)
+			if !isSuitable || slices.Contains(lost, name) {
 				continue
 			}
-			if wait := w.expectedWait(c.slotsOn(w), w.workload, p.now); wait <= most && (best == nil || wait < least) &&
-				(unfinished || p.hasFinishedCache(w, hint)) {
+			wait := w.expectedWait(c.slotsOn(w), w.workload, p.now)
+			isSoonest := wait <= most && (best == nil || wait < least)
+			if isSoonest && (unfinished || p.hasFinishedCache(w, hint)) {
 				best, least = w, wait
 			}
 		}
@@ -135,7 +138,11 @@ func (p *Pool) idleWithCache(hint string, named []string, c *class, lost []strin
 // have the hint, it also scans all workers in order of load.
 func (p *Pool) leastLoadedWithCache(hint string, c *class, lost []string, most int64) (best *worker) {
 	consider := func(w *worker) {
-		if w != nil && w.isActive() && w.workload <= most && c.fitsWorker(w) && !slices.Contains(lost, w.name) && (best == nil || loadLess(w, best)) {
+		hasRoom := w != nil && w.isActive() && w.workload <= most
+		if !hasRoom || !c.fitsWorker(w) || slices.Contains(lost, w.name) {
+			return
+		}
+		if best == nil || loadLess(w, best) {
 			best = w
 		}
 	}

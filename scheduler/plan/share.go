@@ -217,7 +217,8 @@ func (e *Explainer) topPriorityJob(j *job) (best *job) {
 	ordinary := &job{client: j.client, urgent: j.urgent}
 	for _, c := range e.pool.classes { // the order does not matter
 		o := higherPriorityJob(c.prioritized, ordinary)
-		if o != nil && (best == nil || priorityLess(o, best)) && e.classCapacity(c).unavailable == "" {
+		isHighest := o != nil && (best == nil || priorityLess(o, best))
+		if isHighest && e.classCapacity(c).unavailable == "" {
 			best = o
 		}
 	}

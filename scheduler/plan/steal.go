@@ -141,7 +141,11 @@ func (p *Pool) findStealer(w *worker, j *job) *worker {
 	}
 	names := p.history.Workers(j.hint, maxRecentWorkers)
 	for _, name := range names {
-		if v, ok := p.workers[name]; ok && v.idle && v != w && v.idleFree >= j.slotsOn(v) && j.class.fitsWorker(v) && !slices.Contains(lost, name) {
+		v, ok := p.workers[name]
+		if !ok || !v.idle || v == w {
+			continue
+		}
+		if v.idleFree >= j.slotsOn(v) && j.class.fitsWorker(v) && !slices.Contains(lost, name) {
 			return v
 		}
 	}

@@ -248,8 +248,9 @@ func (p *Pool) offerToGatherer(j *job) {
 	var taker *worker
 	scanned := 0
 	p.gathering.workers.Scan(func(w *worker) bool {
-		if w.freeSlots() >= j.slotsOn(w) && j.class.fitsWorker(w) && (taker == nil || backlogLess(taker.claim, w.claim)) &&
-			(p.rule.passesClaim(j, w.claim) || p.mayBackfill(w, j, p.backfillWindow(w))) {
+		hasRoom := w.freeSlots() >= j.slotsOn(w) && j.class.fitsWorker(w)
+		isBestSoFar := hasRoom && (taker == nil || backlogLess(taker.claim, w.claim))
+		if isBestSoFar && (p.rule.passesClaim(j, w.claim) || p.mayBackfill(w, j, p.backfillWindow(w))) {
 			taker = w
 		}
 		scanned++

@@ -62,7 +62,8 @@ func (s *Script) Run(r io.Reader) error {
 // splitLine is a bufio.SplitFunc for lines that end with LF, CR LF or a bare CR.
 func splitLine(data []byte, atEOF bool) (advance int, line []byte, err error) {
 	end := bytes.IndexAny(data, "\r\n")
-	isBareCR := end >= 0 && end+1 < len(data) && data[end] == '\r' && data[end+1] != '\n'
+	hasNextByte := end >= 0 && end+1 < len(data)
+	isBareCR := hasNextByte && data[end] == '\r' && data[end+1] != '\n'
 	if isBareCR {
 		return end + 1, data[:end], nil
 	}

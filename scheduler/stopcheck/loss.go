@@ -42,7 +42,9 @@ func (l loss) keepsLeader() bool { return l.votesLeft >= l.votesNeeded && l.brok
 
 // keepsStorage reports whether all logs and files could still be read, and new files be stored.
 func (l loss) keepsStorage() bool {
-	return len(l.noRoom) == 0 && l.onlyLogs == 0 && l.unfinishedLogs == 0 && l.onlyFiles == 0 && len(l.lastBucketUsers) == 0
+	keepsLogs := l.onlyLogs == 0 && l.unfinishedLogs == 0
+	keepsFiles := l.onlyFiles == 0 && len(l.lastBucketUsers) == 0
+	return len(l.noRoom) == 0 && keepsLogs && keepsFiles
 }
 
 // memberSet has node ids.
@@ -115,14 +117,18 @@ func (f StopFacts) findLastBucketUsers(lost memberSet) (names []string) {
 // mayReachBucket reports whether a member runs, and neither lacks a bucket nor fails to use it. An older release does not say if it has one.
 func (f StopFacts) mayReachBucket(m *pb.Member) bool {
 	status := f.Statuses[m.NodeId]
-	return status != nil && status.BucketError == "" && (status.Storage == nil || status.Storage.UsesBucket)
+	if status == nil || status.BucketError != "" {
+		return false
+	}
+	return status.Storage == nil || status.Storage.UsesBucket
 }
 
 // mayStoreOnNodes reports whether a remaining voter has no bucket. While that voter leads, new files go to the disks of all nodes.
 func (f StopFacts) mayStoreOnNodes(lost memberSet) bool {
 	return slices.ContainsFunc(f.Members, func(m *pb.Member) bool {
 		storage := f.Statuses[m.NodeId].GetStorage()
-		return isVoter(m) && !lost[m.NodeId] && storage != nil && !storage.UsesBucket
+		lacksBucket := storage != nil && !storage.UsesBucket
+		return isVoter(m) && !lost[m.NodeId] && lacksBucket
 	})
 }
 
@@ -154,7 +160,8 @@ func (f StopFacts) findLackOfRoom(voters []*pb.Member, needed int, lost memberSe
 	full := slices.DeleteFunc(slices.Clone(voters), func(m *pb.Member) bool { return !lacksRoom(m) })
 	withRoom := len(voters) - len(full)
 	fullStandbys := f.selectMembers(func(m *pb.Member) bool {
-		return !isVoter(m) && !lost[m.NodeId] && !f.roleOf(m).GetDemoted() && f.isWorking(m) && lacksRoom(m)
+		isRemainingStandby := !isVoter(m) && !lost[m.NodeId] && !f.roleOf(m).GetDemoted()
+		return isRemainingStandby && f.isWorking(m) && lacksRoom(m)
 	})
 	if len(fullStandbys) >= 2 { // autopilot may give two standbys a vote, and a majority then needs one more node
 		full = append(full, fullStandbys...)
@@ -197,12 +204,13 @@ func (f StopFacts) countLostLogs(l *loss, lost memberSet) {
 		lostHolders := lost.countIn(g.Holders)
 		isGone := lostHolders == len(g.Holders) && lostHolders > 0
 		mayBeGone := len(g.Holders) == 0 && lost.countIn(g.Away) > 0 // a holder that is down may be about to lose its disk
+		losesLastCopy := isGone || mayBeGone
 		switch {
 		case g.Stage == LogOnWorker && lostHolders > 0:
 			l.arrivingLogs += g.Count
 		case g.Stage == LogUnfinished && isGone:
 			l.unfinishedLogs += g.Count
-		case g.Stage == LogComplete && (isGone || mayBeGone) && !slices.ContainsFunc(g.Evictors, f.hasLargestLogBudget):
+		case g.Stage == LogComplete && losesLastCopy && !slices.ContainsFunc(g.Evictors, f.hasLargestLogBudget):
 			l.onlyLogs += g.Count
 			for _, id := range g.Evictors {
 				l.evictors = append(l.evictors, f.findMember(id).GetName())
@@ -232,7 +240,8 @@ func (f StopFacts) countLostFiles(l *loss, lost memberSet) {
 		isOnly, isScarce := false, false
 		for _, p := range g.Pieces {
 			left := len(p.Holders) - lost.countIn(p.Holders)
-			isOnly = isOnly || (left == 0 && (len(p.Holders) > 0 || mayHaveAnything))
+			mayExist := len(p.Holders) > 0 || mayHaveAnything
+			isOnly = isOnly || (left == 0 && mayExist)
 			if left >= l.copiesNeeded {
 				continue
 			}

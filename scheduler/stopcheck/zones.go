@@ -52,7 +52,9 @@ func (f StopFacts) CheckZones() *pb.ZoneTolerance {
 		leavesOldVoter := slices.ContainsFunc(oldVoters, func(m *pb.Member) bool { return !slices.Contains(lost, m) })
 		// This is no part of assessLoss, since nodes must be able to stop one by one to get a new bucket.
 		leavesMixedBuckets := len(f.groupByBucket(setOf(lost...))) > 1
-		if l.keepsLeader() && l.keepsStorage() && !leavesOldVoter && !leavesMixedBuckets && !slices.Contains(twins, zone) {
+		keepsWorking := l.keepsLeader() && l.keepsStorage()
+		isInDoubt := leavesOldVoter || leavesMixedBuckets || slices.Contains(twins, zone)
+		if keepsWorking && !isInDoubt {
 			t.Survived = append(t.Survived, zone)
 		} else {
 			t.NotSurvived = append(t.NotSurvived, zone)

@@ -81,8 +81,8 @@ func (m *Model) registerWorker(c *pb.RegisterWorker) fsm.Result {
 	id := [2]string{w.Pool, w.Name}
 	if old := m.workers[id]; old != nil && old.Key == w.Key {
 		w.FirstSeen, w.Pause, w.Begun = old.FirstSeen, old.Pause, old.Begun
-		if w.Slots == old.Slots && w.ExtraSlots == old.ExtraSlots && w.Resources == old.Resources &&
-			w.Capability == old.Capability && slices.Equal(w.Labels, old.Labels) {
+		hasSameSize := w.Slots == old.Slots && w.ExtraSlots == old.ExtraSlots && w.Resources == old.Resources
+		if hasSameSize && w.Capability == old.Capability && slices.Equal(w.Labels, old.Labels) {
 			return fsm.Result{Worker: w.Name, Repeat: true}
 		}
 	} else if old != nil {
@@ -268,7 +268,8 @@ func (m *Model) createCapability(c *pb.CreateCapability) fsm.Result {
 		if old.Token != cp.Token {
 			continue
 		}
-		if old.Revoked == 0 && old.Kind == cp.Kind && old.Client == cp.Client && slices.Equal(old.Pools, cp.Pools) {
+		hasSameRights := old.Kind == cp.Kind && old.Client == cp.Client && slices.Equal(old.Pools, cp.Pools)
+		if old.Revoked == 0 && hasSameRights {
 			return fsm.Result{ID: old.ID, Repeat: true}
 		}
 		return refuse(fsm.Conflict)

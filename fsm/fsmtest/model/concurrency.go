@@ -47,7 +47,9 @@ func (m *Model) canStart(j *fsm.Job, renewalTimeout int64) bool {
 		return true
 	}
 	_, _, runs, held := m.concurrencyCounts(j.Pool, j.Concurrency)
-	return renewalTimeout >= fsm.MinLeaseTTL && runs+held < int(j.AtMost) && !(len(j.Attempts) == fsm.MaxAttempts && j.Attempts[0].Held)
+	hasRoom := runs+held < int(j.AtMost)
+	wouldDropHold := len(j.Attempts) == fsm.MaxAttempts && j.Attempts[0].Held
+	return renewalTimeout >= fsm.MinLeaseTTL && hasRoom && !wouldDropHold
 }
 
 func (m *Model) freeConcurrencyKey(c *pb.FreePermit) fsm.Result {
@@ -70,7 +72,11 @@ func (m *Model) freeConcurrencyKey(c *pb.FreePermit) fsm.Result {
 // tradePlaces swaps the fair start times of two jobs when one is granted in place of the other.
 func (m *Model) tradePlaces(j *fsm.Job, with uint64) {
 	o, kind := m.findJob(with)
-	if kind != "" || o.State != queued || o.Pool != j.Pool || o.Client != j.Client || o.Urgent != j.Urgent || o.Priority > j.Priority {
+	if kind != "" || o.State != queued {
+		return
+	}
+	isInSameQueue := o.Pool == j.Pool && o.Client == j.Client && o.Urgent == j.Urgent
+	if !isInSameQueue || o.Priority > j.Priority {
 		return
 	}
 	if o.Priority == j.Priority && (o.GoesFirst || !j.GoesFirst) {

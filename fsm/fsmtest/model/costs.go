@@ -29,7 +29,9 @@ func (m *Model) learnDuration(j *fsm.Job, a *fsm.Attempt) {
 		keys = [][3]string{{j.Pool, j.Client, noHint}}
 	}
 	kind := a.Outcome.GetKind()
-	if m.measuresCacheWorth(j.Pool) && ((a.Cached && kind == pb.OutcomeKind_OUTCOME_FAILED) || (!a.Cached && kind == pb.OutcomeKind_OUTCOME_TIMED_OUT)) {
+	failedWithCache := a.Cached && kind == pb.OutcomeKind_OUTCOME_FAILED
+	timedOutWithoutCache := !a.Cached && kind == pb.OutcomeKind_OUTCOME_TIMED_OUT
+	if m.measuresCacheWorth(j.Pool) && (failedWithCache || timedOutWithoutCache) {
 		keys = keys[:1]
 	}
 	for _, key := range keys {

@@ -110,8 +110,11 @@ func (m *Model) diffPages(s *fsm.State) error {
 		{Pool: "pool1", Client: "client2"}, {States: stateList(finished, running), Limit: 4},
 	} {
 		want := m.jobsWhere(func(j *fsm.Job) bool {
-			return (f.Pool == "" || f.Pool == j.Pool) && (f.Client == "" || f.Client == j.Client) &&
-				(f.Hint == "" || f.Hint == j.Hint) && j.Submitted >= f.Since && (f.Also == nil || f.Also(j)) &&
+			return (f.Pool == "" || f.Pool == j.Pool) &&
+				(f.Client == "" || f.Client == j.Client) &&
+				(f.Hint == "" || f.Hint == j.Hint) &&
+				j.Submitted >= f.Since &&
+				(f.Also == nil || f.Also(j)) &&
 				(f.States == nil || slices.Contains(f.States, j.State))
 		})
 		slices.Reverse(want)

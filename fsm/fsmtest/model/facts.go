@@ -33,11 +33,13 @@ func isResult(out *pb.Outcome) bool {
 
 // hasExited reports whether a report tells of a command that has ended by itself.
 func hasExited(report *pb.Outcome) bool {
-	return report.Kind == succeeded || (report.Kind != cancelled && (report.Command == commandSucceeded || report.Command == commandFailed))
+	hasCommandEnded := report.Command == commandSucceeded || report.Command == commandFailed
+	return report.Kind == succeeded || (report.Kind != cancelled && hasCommandEnded)
 }
 
 func isBlamedOnMachine(out *pb.Outcome) bool {
-	hasFailed := out.Kind == failed || out.Kind == timedOut || (out.Kind == workerError && out.Command == commandFailed)
+	failedBeforeError := out.Kind == workerError && out.Command == commandFailed
+	hasFailed := out.Kind == failed || out.Kind == timedOut || failedBeforeError
 	return hasFailed && out.MachineFault != 0
 }
 
@@ -82,14 +84,16 @@ func (m *Model) mayCountLate(a *fsm.Attempt) bool {
 
 // mustKeepWork reports whether the command has done work that the job forbids to repeat.
 func mustKeepWork(j *fsm.Job, out *pb.Outcome) bool {
-	return (out.Command == commandSucceeded || out.Command == stepSucceeded) && (j.AtMostOnce || j.Concurrency != "")
+	hasDoneWork := out.Command == commandSucceeded || out.Command == stepSucceeded
+	return hasDoneWork && (j.AtMostOnce || j.Concurrency != "")
 }
 
 // judgeOutcome returns the outcome that an attempt records, and whether the job moves because of its machine.
 func (m *Model) judgeOutcome(j *fsm.Job, out *pb.Outcome, isRepeatable bool) (recorded *pb.Outcome, moves bool) {
 	isBlamed := isBlamedOnMachine(out)
 	isSafe := !m.mayHaveStarted(j, out) || (isRepeatable && !j.AtMostOnce)
-	moves = isBlamed && isSafe && j.Cancel == nil && j.Failures+1 < m.poolLimits(j.Pool).Attempts
+	shouldMove := isBlamed && isSafe && j.Cancel == nil
+	moves = shouldMove && j.Failures+1 < m.poolLimits(j.Pool).Attempts
 	for _, a := range j.Attempts[:len(j.Attempts)-1] {
 		if out.MachineFault == pb.MachineFault_MACHINE_FAULT_NO_ROOM && a.Outcome.GetMachineFault() == out.MachineFault {
 			moves = false
@@ -129,7 +133,7 @@ func (m *Model) finishLate(j *fsm.Job, a *fsm.Attempt, c *pb.FinishAttempt) bool
 			exit = keepEvicted(exit, "the job was evicted before it had stored its files: "+a.Outcome.Message)
 		}
 		m.countLate(j, exit, c.Facts.IsRepeatable)
-	case counts && isAwaiting(j) && (report.Command == notStarted || (report.Command == commandStopped && m.level >= fsm.StoppedLevel)):
+	case counts && isAwaiting(j) && m.tellsOfNoExit(report):
 		a.Outcome = &pb.Outcome{Kind: a.Outcome.Kind, Message: a.Outcome.Message, Command: report.Command}
 		m.continueJob(j, false)
 	case hasExited(report):
@@ -141,6 +145,11 @@ func (m *Model) finishLate(j *fsm.Job, a *fsm.Attempt, c *pb.FinishAttempt) bool
 		return false
 	}
 	return true
+}
+
+// tellsOfNoExit reports whether a report says that the command never started, or was stopped.
+func (m *Model) tellsOfNoExit(report *pb.Outcome) bool {
+	return report.Command == notStarted || (report.Command == commandStopped && m.level >= fsm.StoppedLevel)
 }
 
 // countLate replaces the outcome of a waiting job's last attempt.
@@ -155,7 +164,7 @@ func (m *Model) countLate(j *fsm.Job, out *pb.Outcome, isRepeatable bool) {
 		m.correctHint(j, a)
 	}
 	isRetried := out.Kind == failed && slices.Contains(j.RetryExits, out.ExitCode)
-	wantsRepeat := moves || isRetried || (!isResult(out) && !mustKeepWork(j, out) && !j.AtMostOnce)
+	wantsRepeat := moves || isRetried || isRepeatableLoss(j, out)
 	switch {
 	case wantsRepeat && out.Kind == evicted:
 	case wantsRepeat && j.Failures+1 < m.poolLimits(j.Pool).Attempts:
@@ -163,6 +172,11 @@ func (m *Model) countLate(j *fsm.Job, out *pb.Outcome, isRepeatable bool) {
 	default:
 		m.continueJob(j, moves)
 	}
+}
+
+// isRepeatableLoss reports whether an attempt has ended without a result, and its job may run again.
+func isRepeatableLoss(j *fsm.Job, out *pb.Outcome) bool {
+	return !isResult(out) && !mustKeepWork(j, out) && !j.AtMostOnce
 }
 
 func (m *Model) endWaitingAtMostOnce() {

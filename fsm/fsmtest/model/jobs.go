@@ -9,8 +9,11 @@ import (
 )
 
 func (m *Model) submitJob(c *pb.SubmitJob) fsm.Result {
-	if fsm.ValidateName("client", c.GetClient()) != nil || fsm.ValidateName("pool", c.GetPool()) != nil ||
-		fsm.ValidateHint(c.GetCacheHint()) != nil || fsm.ValidateLabels(c.GetLabels()) != nil || c.GetSlots() > fsm.MaxSlots ||
+	if fsm.ValidateName("client", c.GetClient()) != nil ||
+		fsm.ValidateName("pool", c.GetPool()) != nil ||
+		fsm.ValidateHint(c.GetCacheHint()) != nil ||
+		fsm.ValidateLabels(c.GetLabels()) != nil ||
+		c.GetSlots() > fsm.MaxSlots ||
 		fsm.ValidateAbout(c.GetAbout()) != nil {
 		return refuse(fsm.Invalid)
 	}
@@ -137,7 +140,10 @@ func (m *Model) grantLease(c *pb.GrantLease) fsm.Result {
 
 func (m *Model) eligibleWorker(j *fsm.Job, worker string, renewalTimeout int64, r *pb.Reservation) *fsm.Worker {
 	w := m.workers[[2]string{j.Pool, worker}]
-	if j.State != queued || w == nil || w.Pause != nil || m.pools[j.Pool].pause != nil {
+	if j.State != queued || w == nil {
+		return nil
+	}
+	if w.Pause != nil || m.pools[j.Pool].pause != nil {
 		return nil
 	}
 	used, extra := uint32(0), w.ExtraSlots
@@ -187,7 +193,8 @@ func (m *Model) startAttempt(j *fsm.Job, w *fsm.Worker, renewalTimeout int64) fs
 		old := m.hints[pair]
 		use := hintUse{at: m.now, isBuilt: old.isBuilt, ended: old.ended}
 		_, previous := m.findAttempt(uint64(old.lease))
-		if a.Cached && m.level >= fsm.NeverStartedLevel && (previous == nil || previous.Outcome != nil) {
+		hasPreviousEnded := previous == nil || previous.Outcome != nil
+		if a.Cached && m.level >= fsm.NeverStartedLevel && hasPreviousEnded {
 			use.ended = append(use.ended, fsm.HintUse{Used: old.at, Lease: old.lease})
 		}
 		if m.level >= fsm.HintLevel {
@@ -260,7 +267,8 @@ func (m *Model) dropShares() {
 func (m *Model) trimJobs(c *pb.Trim) fsm.Result {
 	for _, id := range c.GetJobs() {
 		j, kind := m.findJob(id)
-		if kind != "" || j.State != finished || holdsConcurrencyKey(j) || !m.canTrim(j, m.now, m.countJobs(j.Pool, "", finished)) {
+		isOver := kind == "" && j.State == finished && !holdsConcurrencyKey(j)
+		if !isOver || !m.canTrim(j, m.now, m.countJobs(j.Pool, "", finished)) {
 			continue
 		}
 		m.jobs[id-1] = nil
@@ -281,7 +289,8 @@ func (m *Model) canTrim(j *fsm.Job, now int64, have int) bool {
 		keep, keepFor = int(limits.KeepJobs), limits.KeepForMs
 	}
 	old, over := now-j.Settled >= keepFor, have > keep
-	return (old || over) && (now-j.Settled >= fsm.MinKeep || have > keep+fsm.HardKeepMargin)
+	isProtected := now-j.Settled < fsm.MinKeep && have <= keep+fsm.HardKeepMargin
+	return (old || over) && !isProtected
 }
 
 func (m *Model) trimmableJobs(now int64, pool string, most int) []fsm.JobID {

@@ -17,14 +17,16 @@ func awaitsArtifactsOf(j *fsm.Job, a *fsm.Attempt) bool { return j.Announced != 
 
 // beginsArtifactWait reports whether a report makes its job wait for the artifacts that it offers.
 func (m *Model) beginsArtifactWait(j *fsm.Job, a *fsm.Attempt, c *pb.FinishAttempt) bool {
-	if m.level < fsm.LateArtifactsLevel || !c.Facts.GetOffersArtifacts() || !hasExited(c.Outcome) || a.ArtifactsForfeited {
+	offersArtifacts := c.Facts.GetOffersArtifacts() && hasExited(c.Outcome)
+	if m.level < fsm.LateArtifactsLevel || !offersArtifacts || a.ArtifactsForfeited {
 		return false
 	}
 	if a.Outcome == nil {
 		return j.Cancel == nil && !c.Facts.NamesArtifacts
 	}
 	isUnanswered := !isReported(a.Outcome) && a.Late == nil
-	return isUnanswered && j.Waiting() && a == j.Last() && m.mayCountLate(a) && m.isHolderTrusted(j, a)
+	isAwaited := isUnanswered && j.Waiting() && a == j.Last()
+	return isAwaited && m.mayCountLate(a) && m.isHolderTrusted(j, a)
 }
 
 func (m *Model) beginArtifactWait(j *fsm.Job, a *fsm.Attempt, c *pb.FinishAttempt) {
@@ -94,7 +96,7 @@ func (m *Model) cancelArtifactWait(j *fsm.Job, reason string) {
 	}
 	exit := addNote(j.Announced.Outcome, "a cancellation has ended the wait for its artifacts", reason)
 	moves := m.leaveArtifactWait(j, exit, j.Announced.IsRepeatable)
-	if out := j.Last().Outcome; !moves && !isResult(out) && !mustKeepWork(j, out) && !j.AtMostOnce {
+	if !moves && isRepeatableLoss(j, j.Last().Outcome) {
 		m.requeueJob(j)
 		return
 	}

@@ -19,7 +19,11 @@ var workerOutcomes = []pb.OutcomeKind{
 // worker h.
 func (m *Model) heldAttempt(lease uint64, h *pb.Holder) (*fsm.Job, *fsm.Attempt) {
 	j, a := m.findAttempt(lease)
-	if a == nil || j.Pool != h.GetPool() || a.Worker != h.GetWorker() || !bytes.Equal(a.Key[:], h.GetKeySha256()) {
+	if a == nil {
+		return nil, nil
+	}
+	isHolder := j.Pool == h.GetPool() && a.Worker == h.GetWorker() && bytes.Equal(a.Key[:], h.GetKeySha256())
+	if !isHolder {
 		return nil, nil
 	}
 	return j, a
@@ -114,20 +118,21 @@ func (m *Model) continueJob(j *fsm.Job, moves bool) {
 	out := a.Outcome
 	infrastructure := out.GetKind() == pb.OutcomeKind_OUTCOME_WORKER_LOST || out.GetKind() == pb.OutcomeKind_OUTCOME_WORKER_ERROR ||
 		out.GetKind() == pb.OutcomeKind_OUTCOME_WORKER_RESTARTED
-	switch taken := isTakenFromWorker(out.GetKind()); {
-	case (infrastructure || taken) && j.Cancel != nil:
+	wasInterrupted := infrastructure || isTakenFromWorker(out.GetKind())
+	switch {
+	case wasInterrupted && j.Cancel != nil:
 		m.finishJob(j, &pb.Outcome{Kind: pb.OutcomeKind_OUTCOME_CANCELLED, Message: j.Cancel.Reason})
 	case moves:
 		m.retryOrFinish(j, out)
-	case (infrastructure || taken) && mustKeepWork(j, out):
+	case wasInterrupted && mustKeepWork(j, out):
 		m.finishJob(j, undeliveredOutcome(j, out))
-	case (infrastructure || taken) && j.AtMostOnce && m.mayHaveStarted(j, out):
+	case wasInterrupted && j.AtMostOnce && m.mayHaveStarted(j, out):
 		if isReported(out) || !m.mayCountLate(a) {
 			m.finishJob(j, unknownOutcome(a))
 			return
 		}
 		m.awaitResult(j)
-	case taken:
+	case isTakenFromWorker(out.GetKind()):
 		m.requeueJob(j)
 	case infrastructure:
 		m.retryOrFinish(j, out)

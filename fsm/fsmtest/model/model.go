@@ -213,7 +213,8 @@ func (m *Model) jobsWhere(hold func(*fsm.Job) bool) []*fsm.Job {
 
 func (m *Model) countJobs(pool, client string, states ...pb.JobState) int {
 	return len(m.jobsWhere(func(j *fsm.Job) bool {
-		return j.Pool == pool && (client == "" || j.Client == client) && slices.Contains(states, j.State)
+		isOfClient := client == "" || j.Client == client
+		return j.Pool == pool && isOfClient && slices.Contains(states, j.State)
 	}))
 }
 

@@ -70,7 +70,8 @@ func (m *Model) refundCharge(j *fsm.Job) {
 // used.
 func (m *Model) correctCharge(j *fsm.Job, a *fsm.Attempt) {
 	_, charged := m.ends[j.ID]
-	if m.level < fsm.CorrectChargeLevel || !charged || len(j.Attempts) > 1 || !m.clients[j.Client] || !m.measuresCacheWorth(j.Pool) {
+	isCorrectable := charged && len(j.Attempts) <= 1 && m.clients[j.Client]
+	if m.level < fsm.CorrectChargeLevel || !isCorrectable || !m.measuresCacheWorth(j.Pool) {
 		return
 	}
 	share := [2]string{j.Pool, j.Client}

@@ -115,7 +115,8 @@ const deleteChunk = 256
 func (g *guardedLog) DeleteRange(first, last uint64) error {
 	begin, err := g.FirstIndex()
 	isEmpty := begin == 0 // Raft also compacts the log that a snapshot from the leader has just replaced
-	if err != nil || isEmpty || last < begin || last < first {
+	deletesNothing := isEmpty || last < begin || last < first
+	if err != nil || deletesNothing {
 		return err
 	}
 	end, err := g.LastIndex()
@@ -339,7 +340,8 @@ func (g *guardedLog) readWithRetries(do func(logStore) error) error {
 			err = do(g.store)
 		}
 		g.mu.RUnlock()
-		if err == nil || errors.Is(err, raft.ErrLogNotFound) || errors.Is(err, errChecksum) || g.isStopping() {
+		isFinal := err == nil || errors.Is(err, raft.ErrLogNotFound) || errors.Is(err, errChecksum)
+		if isFinal || g.isStopping() {
 			return err
 		}
 		if time.Since(begun) > readTimeout {

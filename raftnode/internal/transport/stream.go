@@ -119,7 +119,10 @@ func (s *Stream) serveConn(conn *trackedConn) bool {
 	if err == nil && p.isTestCall() {
 		reply.Log = s.config.Node.LogProgress()
 	}
-	if writeFrame(conn, reply) != nil || err != nil || p.For != ForRaft || p.isTestCall() {
+	if writeFrame(conn, reply) != nil || err != nil {
+		return false
+	}
+	if p.For != ForRaft || p.isTestCall() {
 		return false
 	}
 	_ = conn.SetDeadline(time.Time{}) // a Raft connection may be idle indefinitely

@@ -42,8 +42,12 @@ func (s *adminService) EvictJobs(ctx context.Context, req *pb.EvictJobsRequest) 
 	for i, j := range jobs {
 		e := &all[i]
 		e.job = j
-		// Below the feature level, only a named job's wait asks for it. The refusal then names the level.
-		e.forfeitsArtifacts = (hasLevel && (isNamed || mayRunAgain(j))) || (isNamed && j.AwaitsArtifacts())
+		if hasLevel {
+			e.forfeitsArtifacts = isNamed || mayRunAgain(j)
+		} else {
+			// Below the feature level, only a named job's wait asks for it. The refusal then names the level.
+			e.forfeitsArtifacts = isNamed && j.AwaitsArtifacts()
+		}
 		if j.Running() || e.forfeitsArtifacts {
 			g.Go(func() error { return s.proposeEviction(ctx, e, cmp.Or(req.Reason, "by an operator")) })
 		}

@@ -142,7 +142,8 @@ func withExplicitDefaults(config *pb.PoolConfig) *pb.PoolConfig {
 // thus keep their behaviour until the setting is set or reset.
 func setGatedDefaults(config *pb.PoolConfig, level uint32, isChosen func(field string) bool) {
 	for _, setting := range fsm.Settings {
-		if setting.Level > fsm.ShareRuleLevel && setting.Of(config) == 0 && isChosen(string(setting.Field)) && level >= setting.Level {
+		isGatedAndUnset := setting.Level > fsm.ShareRuleLevel && setting.Of(config) == 0
+		if isGatedAndUnset && isChosen(string(setting.Field)) && level >= setting.Level {
 			setting.Set(config, setting.Initial)
 		}
 	}

@@ -66,8 +66,9 @@ func (s *backupService) Note(ctx context.Context, req *pb.Backup) (*pb.NoteBacku
 	var last *pb.Backup
 	s.Store.View(func(state *fsm.State) { last = state.LastBackup() })
 	missedMs := req.GetSavedMs() - last.GetSavedMs() - last.GetEveryMs()
+	hasRecentAgentBackup := last != nil && !backup.IsOnNode(last) && missedMs < backup.AgentLifetime.Milliseconds()
 	switch {
-	case last != nil && !backup.IsOnNode(last) && backup.IsOnNode(req) && missedMs < backup.AgentLifetime.Milliseconds():
+	case hasRecentAgentBackup && backup.IsOnNode(req):
 		return &pb.NoteBackupReply{}, nil
 	case backup.IsOnNode(last) && !backup.IsOnNode(req) && req.SavedMs > 0:
 		// All agents save at the same time, and the state records a backup only if it is later than

@@ -137,7 +137,11 @@ func (t *claimTable) adoptJob(by *pb.JobClaim, grace time.Duration, find func(fs
 		}
 		// A gateway that dies just after its submit has no watch whose end would show that.
 		isUnconfirmed := c.submittedBy != 0 && c.submittedBy != by.Gateway && !t.isWatched(id)
-		if !(isUnconfirmed || t.hasLapsed(id, c)) || time.Since(c.renewedAt) > grace || (oldest != nil && oldest.ID < id) {
+		isAbandoned := isUnconfirmed || t.hasLapsed(id, c)
+		if !isAbandoned || time.Since(c.renewedAt) > grace {
+			continue
+		}
+		if oldest != nil && oldest.ID < id {
 			continue
 		}
 		if j := find(id); j != nil && canServeClient(j) {

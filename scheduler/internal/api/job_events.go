@@ -156,7 +156,9 @@ func goneRefusal(err error) error {
 
 func (r *eventReader) wantsEvent(e *state.Past) bool {
 	name, ok := eventNames[e.Kind]
-	if !ok || (r.pool != "" && e.Pool != r.pool) || (len(r.kinds) > 0 && !slices.Contains(r.kinds, name)) {
+	isOfWantedPool := r.pool == "" || e.Pool == r.pool
+	isOfWantedKind := len(r.kinds) == 0 || slices.Contains(r.kinds, name)
+	if !ok || !isOfWantedPool || !isOfWantedKind {
 		return false
 	}
 	return r.maySee(e)

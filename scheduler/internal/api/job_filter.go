@@ -25,14 +25,19 @@ func extraFilterOf(req *pb.ListJobsRequest) func(*fsm.Job) bool {
 	isRepository := func(url []byte) bool { return string(url) == req.Repository }
 	isCheckoutOfRepository := matchCheckouts(req.Repository)
 	isOnWorker := func(a fsm.Attempt) bool { return a.Worker == req.Worker }
+	hasWantedOutcome := func(j *fsm.Job) bool { return j.Outcome != nil && slices.Contains(req.Outcomes, j.Outcome.Kind) }
+	isOfRepository := func(j *fsm.Job) bool {
+		return repositoryPath.hasValue(j.Spec, isRepository) || isCheckoutOfRepository(j.About.GetCheckout())
+	}
+	isOfCommit := func(j *fsm.Job) bool { return hasCommit(j, commit) && !j.About.GetCheckout().GetModified() }
 	return func(j *fsm.Job) bool {
-		return (len(req.Outcomes) == 0 || (j.Outcome != nil && slices.Contains(req.Outcomes, j.Outcome.Kind))) &&
+		return (len(req.Outcomes) == 0 || hasWantedOutcome(j)) &&
 			strings.HasPrefix(j.RequestKey, req.RequestKeyPrefix) &&
 			(req.Name == "" || req.Name == j.About.GetName()) &&
 			(req.Ref == "" || req.Ref == j.About.GetRef()) &&
 			(req.Worker == "" || slices.ContainsFunc(j.Attempts, isOnWorker)) &&
-			(req.Repository == "" || repositoryPath.hasValue(j.Spec, isRepository) || isCheckoutOfRepository(j.About.GetCheckout())) &&
-			(req.Commit == "" || (hasCommit(j, commit) && !j.About.GetCheckout().GetModified())) &&
+			(req.Repository == "" || isOfRepository(j)) &&
+			(req.Commit == "" || isOfCommit(j)) &&
 			search.matches(j)
 	}
 }

@@ -43,16 +43,19 @@ func checkKept(s *pb.JobSpec) error {
 // rest: it gives a directory only to the client whose job left it, and gives out a copy only if the
 // grant allows that.
 func (s *jobService) checkKeptRights(id auth.Identity, req *pb.SubmitRequest) error {
-	switch name := req.Spec.KeptOn; {
+	name := req.Spec.KeptOn
+	isAvailableKeeper := func(w *pb.Worker) bool {
+		isAvailable := w.State == statename.WorkerReady || w.State == statename.WorkerAwaited || w.Impaired
+		return w.Name == name && isAvailable
+	}
+	switch {
 	case id.Kind != auth.Submit && (req.Spec.KeepFailedMs != 0 || name != ""):
 		return &fsm.Refusal{
 			Kind: reason.Denied,
 			Message: "a kept directory is private to its client: " +
 				"leave out --keep-failed, or use the client's own capability instead of --client",
 		}
-	case name == "" || slices.ContainsFunc(s.Leader.Workers(req.Pool), func(w *pb.Worker) bool {
-		return w.Name == name && (w.State == statename.WorkerReady || w.State == statename.WorkerAwaited || w.Impaired)
-	}):
+	case name == "" || slices.ContainsFunc(s.Leader.Workers(req.Pool), isAvailableKeeper):
 		return nil
 	default:
 		return &fsm.Refusal{Kind: fsm.Expired, Message: fmt.Sprintf("the directory of job %d is on worker %s, which takes no jobs now", req.Spec.Reopens, name)}

@@ -104,7 +104,11 @@ func (s *jobSearch) matches(j *fsm.Job) bool {
 	}
 	text := s.collectText(j)
 	return !slices.ContainsFunc(s.words, func(w searchWord) bool {
-		return w.id != j.ID && !bytes.Contains(text, w.text) && (len(w.text) < minCommitPrefix || !hasCommit(j, w.text))
+		if w.id == j.ID || bytes.Contains(text, w.text) {
+			return false
+		}
+		isCommit := len(w.text) >= minCommitPrefix && hasCommit(j, w.text)
+		return !isCommit
 	})
 }
 

@@ -128,7 +128,10 @@ func (s *jobService) jobSelector(ctx context.Context, req *pb.ListJobsRequest) (
 	}
 	id, extra := auth.From(ctx), extraFilterOf(req)
 	return func(j *fsm.Job) bool {
-		return (!req.Unrunnable || unrunnable[j.ID] != "") && (extra == nil || extra(j)) && s.isVisible(id, j)
+		if req.Unrunnable && unrunnable[j.ID] == "" {
+			return false
+		}
+		return (extra == nil || extra(j)) && s.isVisible(id, j)
 	}, nil
 }
 

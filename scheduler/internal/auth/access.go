@@ -13,7 +13,10 @@ import (
 // SeesChange reports whether the caller may see audit entries about pool. An empty pool means
 // entries about the whole cluster.
 func (id Identity) SeesChange(pool string) bool {
-	return (pool == "" && len(id.Pools) == 0) || (pool != "" && id.InPool(pool))
+	if pool == "" {
+		return len(id.Pools) == 0
+	}
+	return id.InPool(pool)
 }
 
 // SeesShares reports whether the caller may see the clients' shares of a pool.

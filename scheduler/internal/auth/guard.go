@@ -130,13 +130,14 @@ func (g *Guard) identifyLocally(ctx context.Context, mayDefer bool) (Identity, e
 
 func (g *Guard) resolveToken(id Identity, token string, mayDefer bool) (Identity, error) {
 	c, first, known, empty := g.findCapability(token)
+	cannotKnow := !known && empty
 	switch {
 	case !known && mayDefer:
 		id.Kind = Unverified
 		return id, nil
-	case !known && empty && !g.Leads() && g.Empty():
+	case cannotKnow && !g.Leads() && g.Empty():
 		return id, newRefusal(reason.Empty, "node %s is empty and not part of a cluster yet, so it cannot check capabilities%s", g.Name, g.notReadySuffix())
-	case !known && empty && !g.Leads():
+	case cannotKnow && !g.Leads():
 		return id, newRefusal(reason.NoLeader,
 			"node %s has its data, but no majority has confirmed it since the node started, "+
 				"so the node cannot check capabilities yet, not even for reads with --stale%s", g.Name, g.notReadySuffix())
@@ -261,15 +262,18 @@ func Forwarded(ctx context.Context) bool {
 		return false
 	}
 	info, ok := p.AuthInfo.(credentials.TLSInfo)
-	return ok && len(info.State.VerifiedChains) > 0 && mtls.IsNode(info.State.PeerCertificates[0]) &&
-		firstMetadata(ctx, reason.MetaForwardedFor) != ""
+	isFromNode := ok && len(info.State.VerifiedChains) > 0 && mtls.IsNode(info.State.PeerCertificates[0])
+	return isFromNode && firstMetadata(ctx, reason.MetaForwardedFor) != ""
 }
 
 // checkSameCluster refuses callers of other clusters. Workers and clients know a recovered cluster by
 // the id that it had before; nodes that were not part of the recovery are refused.
 func (g *Guard) checkSameCluster(ctx context.Context, caller Identity) error {
 	theirs, ours := firstMetadata(ctx, reason.MetaClusterID), g.Cluster()
-	if theirs == "" || ours == "" || theirs == ours || (caller.Node == "" && theirs == raftnode.ClusterID(ours).Origin()) {
+	if theirs == "" || ours == "" || theirs == ours {
+		return nil
+	}
+	if caller.Node == "" && theirs == raftnode.ClusterID(ours).Origin() {
 		return nil
 	}
 	refusal := newRefusal(reason.WrongCluster,

@@ -19,7 +19,8 @@ func (c cluster) rankZone(zone string) int {
 // findSuccessor returns the voter in the most preferred zone that could lead now.
 func (c cluster) findSuccessor(chosen voters) (_ member, ok bool) {
 	fit := filter(chosen, func(m member) bool {
-		return m.Voter && m.ready && c.isStable(m) && !m.Leader && c.currentVoters().canElect(m, member.isHealthy)
+		isStableVoter := m.Voter && m.ready && c.isStable(m)
+		return isStableVoter && !m.Leader && c.currentVoters().canElect(m, member.isHealthy)
 	})
 	if len(fit) == 0 {
 		return member{}, false

@@ -65,7 +65,8 @@ func (c cluster) isHealthUnsettled(m member) bool {
 
 // isNewcomer reports whether a member has just joined, and may not have told its zone yet.
 func (c cluster) isNewcomer(m member) bool {
-	return m.zone == "" && !m.Voter && !m.demoted && m.lasted < c.stableAfter
+	hasNeverVoted := !m.Voter && !m.demoted
+	return m.zone == "" && hasNeverVoted && m.lasted < c.stableAfter
 }
 
 // isSettledOn reports whether the chosen voters have worked for long enough that others can give up their votes.

@@ -36,8 +36,9 @@ func (c cluster) planBeforeRemoval(nameOrID string) ([]step, error) {
 	after := c
 	after.members = voters(c.members).without(leaving)
 	left := after.currentVoters()
-	losesSpare := leaving.Voter && leaving.isHealthy() && len(left) > 1 && left.count(member.isHealthy) == len(left)/2+1
-	if !losesSpare {
+	leavesBareMajority := len(left) > 1 && left.count(member.isHealthy) == len(left)/2+1
+	losesSpareVoter := leaving.Voter && leaving.isHealthy() && leavesBareMajority
+	if !losesSpareVoter {
 		return nil, nil
 	}
 	if c.spansEnoughZones() && !after.spansEnoughZones() {

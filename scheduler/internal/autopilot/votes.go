@@ -104,7 +104,8 @@ func (c cluster) chooseVoters() voters {
 	chosen := c.addSpareVotes(c.chooseOneInEachZone())
 	for _, m := range c.rankCandidates() { // a failed voter stays until enough others work
 		isNeeded := chosen.count(c.isWorking) < c.minVoters
-		if m.Voter && isNeeded && !chosen.has(m) && c.keepsZoneRule(chosen.with(m)) {
+		wouldLoseVote := m.Voter && !chosen.has(m)
+		if wouldLoseVote && isNeeded && c.keepsZoneRule(chosen.with(m)) {
 			chosen = chosen.with(m)
 		}
 	}

@@ -43,7 +43,8 @@ func isAside(k store.Key) bool { return k.Attempt&asideFlag != 0 }
 func IsKeptForUndo(st *fsm.State, k store.Key) bool {
 	_, err := st.Job(fsm.JobID(k.Job))
 	refusal, isUnknown := errors.AsType[*fsm.Refusal](err)
-	return st.KeepsDisplacedLogs() && (isAside(k) || (isUnknown && refusal.Kind == fsm.Expired))
+	isOfExpiredJob := isUnknown && refusal.Kind == fsm.Expired
+	return st.KeepsDisplacedLogs() && (isAside(k) || isOfExpiredJob)
 }
 
 // dropForeignLogs runs once after each restore from a backup. It removes or sets aside the stored

@@ -110,7 +110,9 @@ func (s *Service) fetchCompleteLog(ctx context.Context, key store.Key, log *pb.L
 	if err != nil {
 		return err
 	}
-	if info := s.statLog(key); info.Damaged || info.Expired || info.Size > log.Bytes || info.Complete {
+	info := s.statLog(key)
+	cannotBeContinued := info.Damaged || info.Expired || info.Complete
+	if cannotBeContinued || info.Size > log.Bytes {
 		if err := s.discardLog(key); err != nil {
 			return err
 		}

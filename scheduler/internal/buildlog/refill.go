@@ -196,8 +196,12 @@ func (s *Service) listMissingLogs(others []raftnode.NodeID, quorum int) (all []g
 	for j := range s.Store.Copy(nil).AllJobs() {
 		for i := range j.Attempts {
 			a := &j.Attempts[i]
-			if (a.Outcome == nil && a.Log == nil) || a.Log.GetExpired() || (a.Log != nil && countHolders(a.Log, members) >= quorum) {
+			if a.Outcome == nil && a.Log == nil {
 				continue // a running build's worker has all of its log
+			}
+			hasEnoughCopies := a.Log != nil && countHolders(a.Log, members) >= quorum
+			if a.Log.GetExpired() || hasEnoughCopies {
+				continue
 			}
 			k := keyOf(j.ID, a.No)
 			if info := s.statLog(k); !info.Expired && (!info.Complete || info.Damaged) {

@@ -235,7 +235,9 @@ func (t *term) pruneFlows() {
 	for _, f := range idle {
 		a, log := t.lookUpLog(f.key)
 		t.mu.Lock()
-		if f.ship == nil && (a == nil || log != nil || (f.holder == nil && a.Outcome != nil)) {
+		isAbandoned := a != nil && a.Outcome != nil && f.holder == nil
+		isOver := a == nil || log != nil || isAbandoned
+		if f.ship == nil && isOver {
 			t.closeFlow(f, nil)
 		}
 		t.mu.Unlock()

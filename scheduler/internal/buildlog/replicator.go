@@ -190,7 +190,8 @@ func (r *replicator) sendLoop(ctx context.Context, stream replicaStream) error {
 func (r *replicator) nextMessage() *pb.LogReplicas {
 	msg := new(pb.LogReplicas)
 	for _, p := range r.nextPieces() {
-		if p.n > 0 && p.out.Data == nil && p.out.Packed == nil && !r.readPiece(p) {
+		needsData := p.n > 0 && p.out.Data == nil && p.out.Packed == nil
+		if needsData && !r.readPiece(p) {
 			continue // The local copy is gone: the log is starting over, or is damaged and incomplete.
 		}
 		msg.Logs = append(msg.Logs, p.out)

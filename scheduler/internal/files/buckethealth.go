@@ -171,7 +171,8 @@ func (s *Service) checkBucketKeys(ctx context.Context, testsWriting bool) error 
 func (s *Service) compareBuckets(ctx context.Context) error {
 	var newest *fsm.Bundle
 	for b := range s.Store.Copy(nil).Bundles("") {
-		if b.InBucket && b.Committed && (newest == nil || b.CreatedMs > newest.CreatedMs) {
+		isNewest := newest == nil || b.CreatedMs > newest.CreatedMs
+		if b.InBucket && b.Committed && isNewest {
 			newest = b
 		}
 	}
@@ -226,7 +227,8 @@ func (s *Service) ExplainJob(ctx context.Context, job *pb.Job) []string {
 	if s.IsLost(job.GetArtifacts().GetBundle()) {
 		return []string{"its artifacts are lost: " + lostArtifactsAdvice}
 	}
-	if s.bucket == nil || job.State == pb.JobState_JOB_STATE_SETTLED || (len(spec.GetArtifacts())+len(spec.GetInputs()) == 0 && spec.GetUpload() == "") {
+	usesFiles := len(spec.GetArtifacts())+len(spec.GetInputs()) > 0 || spec.GetUpload() != ""
+	if s.bucket == nil || job.State == pb.JobState_JOB_STATE_SETTLED || !usesFiles {
 		return nil
 	}
 	text := s.BucketError()

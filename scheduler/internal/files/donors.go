@@ -53,7 +53,8 @@ func (s *Service) listDonors(pool, client string) (donors []*fsm.Bundle) {
 	oldest := s.Store.Now() - maxDonorAge.Milliseconds()
 	isLost := s.lostBundles()
 	for b := range s.Store.Copy(nil).Sources(pool, client) {
-		if b.Committed && !isLost[b.Id] && b.CreatedMs > oldest && b.InBucket == (s.bucket != nil) && donor.IsDonor(b.Manifest) {
+		isReadable := b.Committed && !isLost[b.Id] && b.InBucket == (s.bucket != nil)
+		if isReadable && b.CreatedMs > oldest && donor.IsDonor(b.Manifest) {
 			donors = append(donors, b)
 		}
 	}

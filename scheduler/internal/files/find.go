@@ -83,7 +83,9 @@ func (s *Service) ListCaches(ctx context.Context, req *pb.ListCachesRequest) (*p
 	reply := &pb.ListCachesReply{}
 	isLost := s.health.currentShortfall().lostCaches
 	for b := range st.SavedCaches(after[0], after[1], after[2]) {
-		if isLost[b.Id] || !id.InPool(b.Pool) || (req.Pool != "" && b.Pool != req.Pool) || (scope != "" && b.CacheScope != scope) {
+		isOfWantedPool := id.InPool(b.Pool) && (req.Pool == "" || b.Pool == req.Pool)
+		isOfWantedScope := scope == "" || b.CacheScope == scope
+		if isLost[b.Id] || !isOfWantedPool || !isOfWantedScope {
 			continue
 		}
 		if len(reply.Caches) == cachesPage {

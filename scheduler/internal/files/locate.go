@@ -42,7 +42,8 @@ func (s *Service) LocateFiles(ctx context.Context, running []raftnode.NodeID) (s
 // hasFilesInBucket reports whether any artifact or upload is in a bucket.
 func hasFilesInBucket(st *fsm.State) bool {
 	for b := range st.Bundles("") {
-		if (b.InBucket || b.LeavesBucket) && b.Committed && b.Kind != cacheKind {
+		usesBucket := b.InBucket || b.LeavesBucket
+		if usesBucket && b.Committed && b.Kind != cacheKind {
 			return true
 		}
 	}
@@ -84,7 +85,8 @@ func (v survey) locateBundles(bundles []*fsm.Bundle, members []raftnode.Member, 
 	for _, b := range bundles {
 		pieces := v.locatePieces(b, copies.LackingBytes)
 		isNowhere := slices.ContainsFunc(pieces, func(p stopcheck.Piece) bool { return len(p.Holders) == 0 })
-		if b.Kind == cacheKind || (isNowhere && (len(copies.Silent) == 0 || lost[b.Id])) {
+		isAlreadyLost := isNowhere && (len(copies.Silent) == 0 || lost[b.Id])
+		if b.Kind == cacheKind || isAlreadyLost {
 			continue
 		}
 		copies.LargestBytes = max(copies.LargestBytes, b.Stored)

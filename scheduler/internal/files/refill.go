@@ -80,7 +80,8 @@ func (s *Service) refillDisk(ctx context.Context) error {
 		// Wait several rounds for a node that does not answer. It may not be down, and the operator
 		// may replace it as soon as this node is ready. Never stop waiting for scarce pieces if the
 		// cause is this node's own full disk.
-		found.isSettled = found.scarce+found.away == 0 || (fruitless >= refillTries && (found.scarce == 0 || s.disk.recentFailure() == nil))
+		mayGiveUp := func() bool { return found.scarce == 0 || s.disk.recentFailure() == nil }
+		found.isSettled = found.scarce+found.away == 0 || (fruitless >= refillTries && mayGiveUp())
 		found.isStuck = len(gaps) > 0 && fruitless >= refillTries
 		s.noteShortfall(found)
 		switch {

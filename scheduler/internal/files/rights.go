@@ -62,7 +62,9 @@ func (c caller) provenAttempt(st *fsm.State) (*fsm.Job, *fsm.Attempt, error) {
 		return nil, nil, refusal(reason.Denied, "the worker's capability is not for the pool that it names")
 	}
 	j, a, ok := st.Attempt(fsm.LeaseID(c.proof.Lease))
-	if h := c.holder(); !ok || uint64(j.ID) != c.proof.Job || j.Pool != h.Pool || !a.HeldBy(h.Worker, h.KeySha256) {
+	h := c.holder()
+	isOfNamedJob := ok && uint64(j.ID) == c.proof.Job
+	if !isOfNamedJob || j.Pool != h.Pool || !a.HeldBy(h.Worker, h.KeySha256) {
 		return nil, nil, refusal(reason.Fenced, "lease %d of job %d is unknown, or belongs to another worker", c.proof.Lease, c.proof.Job)
 	}
 	return j, a, nil
@@ -131,12 +133,17 @@ func (c caller) mayWorkerRead(st *fsm.State, b *fsm.Bundle) error {
 	switch {
 	case err != nil:
 		return err
-	case !slices.Contains(j.Needs(), b.Id) && (b.Kind != cacheKind || b.Pool != j.Pool || !readsScope(st, j, b.CacheScope)):
+	case !slices.Contains(j.Needs(), b.Id) && !isCacheOfJob(st, j, b):
 		return refusal(reason.Denied, "files %s are neither the source, an input nor a cache of job %d", b.Id, j.ID)
 	case !b.Committed:
 		return unknownBundle(b.Id)
 	}
 	return nil
+}
+
+// isCacheOfJob reports whether a bundle is a saved cache that the job may read.
+func isCacheOfJob(st *fsm.State, j *fsm.Job, b *fsm.Bundle) bool {
+	return b.Kind == cacheKind && b.Pool == j.Pool && readsScope(st, j, b.CacheScope)
 }
 
 func readsScope(st *fsm.State, j *fsm.Job, scope string) bool {

@@ -71,7 +71,9 @@ func (s *Service) recheckObjects(ctx context.Context) error {
 		for _, p := range s.health.listBadObjects() {
 			b, isKnown := s.Store.Copy(nil).Bundle(p.bundle.Id)
 			sum := sha256.New()
-			if !isKnown || !b.InBucket || (s.bucket.downloadPiece(ctx, p, sum) == nil && bytes.Equal(sum.Sum(nil), p.record().Sha256)) {
+			isInBucket := isKnown && b.InBucket
+			isIntact := isInBucket && s.bucket.downloadPiece(ctx, p, sum) == nil && bytes.Equal(sum.Sum(nil), p.record().Sha256)
+			if !isInBucket || isIntact {
 				s.health.setBadObject(p, false)
 			}
 		}

@@ -78,8 +78,10 @@ func selectSmallRecord(b *fsm.Bundle) *pb.Bundle {
 // never gets the record, a sweep removes the piece.
 func (s *Service) findPieceToStore(ctx context.Context, c caller, first *pb.PutPieceRequest) (pieceID, error) {
 	record, number := first.Record, first.Ref.GetPiece()
-	isUsable := c.Kind == auth.Node && record != nil && !record.InBucket &&
-		fsm.ValidateBundleID(record.Id) == nil && (bundle.CheckManifest(record.Manifest) == nil || donor.IsDonor(record.Manifest))
+	isRecordFromNode := c.Kind == auth.Node && record != nil && !record.InBucket
+	isUsable := isRecordFromNode &&
+		fsm.ValidateBundleID(record.Id) == nil &&
+		(bundle.CheckManifest(record.Manifest) == nil || donor.IsDonor(record.Manifest))
 	if !isUsable || int64(number) >= int64(len(record.Manifest.Pieces)) {
 		return s.awaitPiece(ctx, first.Ref, c.mayWrite)
 	}

@@ -21,7 +21,10 @@ func (p *pool) renewalTimeout() int64 { return max(p.roster.ttl.Milliseconds(), 
 
 // isHolding reports whether an ended attempt holds its concurrency key, or its job waits for its result.
 func isHolding(j *fsm.Job, a *fsm.Attempt) bool {
-	return a.Held || (j.AwaitsResult() && !j.AwaitsArtifacts() && a.No == j.Last().No)
+	if a.Held {
+		return true
+	}
+	return j.AwaitsResult() && !j.AwaitsArtifacts() && a.No == j.Last().No
 }
 
 // trackHold schedules the end of an ended attempt's hold, if it has one. docs/design/leases.md shows why the

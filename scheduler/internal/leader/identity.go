@@ -121,12 +121,21 @@ func (t *term) registerWorker(ctx context.Context, g registration) error {
 		}
 		c.Replace = true
 		t.log.Info("binding a worker's name to another instance key", "pool", c.Pool, "worker", c.Name)
-	case known.Slots == max(c.Slots, 1) && known.ExtraSlots == c.ExtraSlots && known.Version == c.Version && known.Capability == c.Capability &&
-		known.Resources == fsm.ResourcesOf(c.Resources) && slices.Equal(known.Labels, labelsOf(c.Labels)):
+	case isRegisteredAs(known, c):
 		return nil
 	}
 	_, err := t.store.Propose(ctx, register)
 	return err
+}
+
+// isRegisteredAs reports whether the state already has everything that a registration says about a worker.
+func isRegisteredAs(known *fsm.Worker, c *pb.RegisterWorker) bool {
+	return known.Slots == max(c.Slots, 1) &&
+		known.ExtraSlots == c.ExtraSlots &&
+		known.Version == c.Version &&
+		known.Capability == c.Capability &&
+		known.Resources == fsm.ResourcesOf(c.Resources) &&
+		slices.Equal(known.Labels, labelsOf(c.Labels))
 }
 
 // levelForOffer returns the next feature level at which the state could record the extra slots or
@@ -159,7 +168,8 @@ func (t *term) reconnectForNewLevel(p *pool) {
 // because the jobs may now run elsewhere.
 func (t *term) fenceRefusedWorker(ctx context.Context, h *pb.WorkerHello, why error) error {
 	refusal, refused := errors.AsType[*fsm.Refusal](why)
-	if !refused || refusal.Kind != fsm.Conflict || len(h.Running) == 0 || t.store.Node().Verify(ctx) != nil {
+	isNameTaken := refused && refusal.Kind == fsm.Conflict
+	if !isNameTaken || len(h.Running) == 0 || t.store.Node().Verify(ctx) != nil {
 		return why
 	}
 	held := false

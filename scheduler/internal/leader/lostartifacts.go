@@ -37,7 +37,8 @@ func (l *Leader) LostArtifactsWarning() string {
 	l.store.View(func(s *fsm.State) {
 		for _, lease := range leases {
 			j, _, ok := s.Attempt(lease)
-			if ok && j.Last().Lease == lease && j.HasLostArtifacts() && s.Now()-j.Settled < artifactLossLifetime.Milliseconds() {
+			hasLostThem := ok && j.Last().Lease == lease && j.HasLostArtifacts()
+			if hasLostThem && s.Now()-j.Settled < artifactLossLifetime.Milliseconds() {
 				jobs = append(jobs, fmt.Sprint("job ", j.ID))
 			}
 		}

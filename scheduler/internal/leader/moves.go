@@ -72,11 +72,16 @@ func (t *term) planMove(s *session, lease fsm.LeaseID, promised map[string]int, 
 // findRunningJob returns the job of a lease that the session's worker holds, or nil.
 func (s *session) findRunningJob(id fsm.LeaseID) (running *fsm.Job) {
 	s.term.store.View(func(st *fsm.State) {
-		if j, a, ok := st.Attempt(id); ok && a.Outcome == nil && j.Pool == s.pool.name && a.Worker == s.name {
+		if j, a, ok := st.Attempt(id); ok && s.runsAttempt(j, a) {
 			running = j
 		}
 	})
 	return running
+}
+
+// runsAttempt reports whether an attempt has not ended, and belongs to the session's worker.
+func (s *session) runsAttempt(j *fsm.Job, a *fsm.Attempt) bool {
+	return a.Outcome == nil && j.Pool == s.pool.name && a.Worker == s.name
 }
 
 // judgeLackOfAccess changes the report of a worker that lacks access to a server. The state repeats the

@@ -118,7 +118,8 @@ func (o *outbox) nextMessage() *pb.NodeMessage {
 		return &pb.NodeMessage{Probe: p}
 	}
 	items := len(o.grants) + len(o.stops) + len(o.moves) + len(o.acks) + len(o.pruned) + len(o.pages) + len(o.tickets) + len(o.cleared)
-	if o.heartbeatAck == nil && o.update == nil && !o.forgotten && items == 0 {
+	hasNews := o.heartbeatAck != nil || o.update != nil || o.forgotten
+	if !hasNews && items == 0 {
 		return o.takeRedirect()
 	}
 	m := &pb.NodeMessage{HeartbeatAck: o.heartbeatAck, Update: o.update, Forgotten: o.forgotten}

@@ -22,7 +22,12 @@ func (m *workerState) isInOvertime() bool { return m.overtimeSince > m.lastHeard
 func (t *term) getsOvertime(m *workerState, id fsm.LeaseID) (gets bool) {
 	t.store.View(func(s *fsm.State) {
 		j, _, ok := s.Attempt(id)
-		gets = ok && j.AtMostOnce && j.Concurrency == "" && j.Cancel == nil && !s.BeforeRestore(id)
+		if !ok || s.BeforeRestore(id) {
+			return
+		}
+		isWanted := j.Cancel == nil
+		blocksOthers := j.Concurrency != ""
+		gets = j.AtMostOnce && isWanted && !blocksOthers
 	})
 	return gets && !m.revoked
 }

@@ -127,7 +127,8 @@ const maxExpectedAbsence = time.Minute
 // take jobs.
 func (t *term) isAboutToReturn(s *fsm.State, w *fsm.Worker) bool {
 	hasConnected := w.Key != fsm.Digest{}
-	return hasConnected && w.Pause == nil && !isRevoked(s, w.Capability) && t.store.WorkerAwayFor(w.Pool, w.Name) < maxExpectedAbsence
+	mayTakeJobs := hasConnected && w.Pause == nil && !isRevoked(s, w.Capability)
+	return mayTakeJobs && t.store.WorkerAwayFor(w.Pool, w.Name) < maxExpectedAbsence
 }
 
 // initialGrace is how long the leases of a worker last if it has not contacted this leader yet. The

@@ -108,7 +108,10 @@ const keptWorkerWait = 10 * time.Second
 // mayReconnect reports whether a worker is not connected, but is likely to be soon.
 func (r *roster) mayReconnect(name string, now time.Duration) bool {
 	m, ok := r.workers[name]
-	return ok && m.session == nil && (m.isAwaited(now) || now-m.lastHeard() < keptWorkerWait)
+	if !ok || m.session != nil {
+		return false
+	}
+	return m.isAwaited(now) || now-m.lastHeard() < keptWorkerWait
 }
 
 // recordReportedLeases records which leases a heartbeat listed. A lease is normally missing only while
@@ -173,7 +176,8 @@ const deathNoticeLifetime = 24 * time.Hour
 // hasDied reports whether a worker has lately vanished, and has had time to connect again. An
 // operator has already dealt with a worker that is paused or revoked.
 func (r *roster) hasDied(m *workerState, now time.Duration) bool {
-	if !m.hasVanished || m.session != nil || m.pause != nil || m.revoked {
+	isDealtWith := m.pause != nil || m.revoked
+	if !m.hasVanished || m.session != nil || isDealtWith {
 		return false
 	}
 	return r.isSilent(m, now) && now-m.lastHeard() < deathNoticeLifetime

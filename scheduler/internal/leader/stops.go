@@ -30,7 +30,7 @@ func (s *session) sendStopIfDue(st *fsm.State, lease uint64) {
 func (s *session) findDueStop(st *fsm.State, lease uint64) *pb.Stop {
 	j, a, ok := st.Attempt(fsm.LeaseID(lease))
 	switch {
-	case !ok || a.Outcome != nil || j.Pool != s.pool.name || a.Worker != s.name:
+	case !ok || !s.runsAttempt(j, a):
 		return &pb.Stop{Lease: lease, Reason: pb.StopReason_STOP_FENCED, Message: "the lease is over"}
 	case j.Cancel != nil:
 		return &pb.Stop{Lease: lease, Reason: pb.StopReason_STOP_CANCELLED, Message: j.Cancel.Reason}

@@ -17,7 +17,10 @@ func (s *session) findUndeliveredGrants(w *fsm.Worker, hello *pb.WorkerHello) (r
 		for j := range st.AwaitingResults() {
 			a := j.Last()
 			isOwn := j.Pool == s.pool.name && a.HeldBy(s.name, s.key[:])
-			if isOwn && !j.AwaitsArtifacts() && uint64(a.Lease) > hello.HighestLease && !s.mayHaveBegun(j, w, hello, true) {
+			if !isOwn || j.AwaitsArtifacts() {
+				continue
+			}
+			if uint64(a.Lease) > hello.HighestLease && !s.mayHaveBegun(j, w, hello, true) {
 				reports = append(reports, newUndeliveredReport(uint64(a.Lease), pb.OutcomeKind_OUTCOME_EVICTED, ""))
 			}
 		}

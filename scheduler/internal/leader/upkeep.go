@@ -68,7 +68,10 @@ func (t *term) proposeTickIfDue() {
 	defer t.mu.Unlock()
 	t.store.View(func(s *fsm.State) { t.due, state = s.Due(), s.Now() })
 	now := t.store.Now()
-	if t.ticking || ((t.due == 0 || t.due > now) && now-state < maxTickInterval.Milliseconds()) {
+	hasDeadlinePassed := t.due != 0 && t.due <= now
+	isStateTimeOld := now-state >= maxTickInterval.Milliseconds()
+	isDue := hasDeadlinePassed || isStateTimeOld
+	if t.ticking || !isDue {
 		return
 	}
 	t.ticking = true

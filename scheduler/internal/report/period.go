@@ -34,7 +34,10 @@ func choosePeriod(st *fsm.State, req Request) (period interval, shortened bool) 
 func oldestKeptEnd(st *fsm.State, pool *fsm.Pool, now int64) int64 {
 	oldest, found := now, false
 	for j := range st.AllJobs() {
-		if j.Pool == pool.Name && j.State == pb.JobState_JOB_STATE_SETTLED && (j.Last() == nil || !j.Last().Held) {
+		if j.Pool != pool.Name || j.State != pb.JobState_JOB_STATE_SETTLED {
+			continue
+		}
+		if j.Last() == nil || !j.Last().Held {
 			oldest, found = min(oldest, j.Settled), true
 		}
 	}

@@ -140,7 +140,8 @@ func (t tally) estimateFailureRate() float64 { return float64(t.failures+1) / fl
 func (t *Tracker) tallyElsewhere(results *workResults, worker string) (all tally) {
 	for name, there := range results.tallies {
 		r, ok := t.records[name]
-		isBroken := ok && there.failures == there.runs && (r.blame != nil || r.keepsFailing(results.client))
+		hasAlwaysFailed := ok && there.failures == there.runs
+		isBroken := hasAlwaysFailed && (r.blame != nil || r.keepsFailing(results.client))
 		if name != worker && !isBroken {
 			all.runs += there.runs
 			all.failures += there.failures

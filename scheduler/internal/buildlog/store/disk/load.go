@@ -190,7 +190,9 @@ func (l *loader) quarantineSegment(g *segment) error {
 func (l *loader) indexRecord(r scannedRecord, g *segment) {
 	at := place{g.id, r.pos}
 	l.ix.nextGen = max(l.ix.nextGen, r.gen+1)
-	if d := l.removed[r.key]; d != nil && r.gen <= d.gen && !(r.gen == d.gen && r.kind == kindDrop) {
+	d := l.removed[r.key]
+	isOwnTombstone := d != nil && r.gen == d.gen && r.kind == kindDrop
+	if d != nil && r.gen <= d.gen && !isOwnTombstone {
 		d.lo, d.hi = widenRange(d.lo, d.hi, g.id)
 		return
 	}
@@ -261,7 +263,10 @@ func (l *loader) markStale(id segmentID) {
 // that piece.
 func (l *loader) indexPiece(e *entry, p piece) {
 	l.ix.adjustLiveBytes(p.at, p.storedSize())
-	if old, ok := e.findPiece(p.off); ok && old.off == p.off && old.size == p.size && old.packed == p.packed && e.movePiece(p.off, old.at, p.at) {
+	old, ok := e.findPiece(p.off)
+	isCopy := ok && old.off == p.off &&
+		old.size == p.size && old.packed == p.packed
+	if isCopy && e.movePiece(p.off, old.at, p.at) {
 		l.ix.adjustLiveBytes(old.at, -old.storedSize())
 		l.markStale(old.at.seg)
 		return

@@ -132,8 +132,9 @@ func (b *batch) loadLogEnds() {
 func (b *batch) prepareFrames(p *put) {
 	end := p.Written.End
 	fresh := p.Offset + p.size - end
+	isRepeat := p.Offset >= 0 && p.Offset <= end && fresh <= 0
 	switch {
-	case p.Err != nil || (p.Offset >= 0 && p.Offset <= end && fresh <= 0):
+	case p.Err != nil || isRepeat:
 		return
 	case p.Offset < 0 || end+fresh > maxLogBytes:
 		p.Err = errOffset
@@ -145,7 +146,8 @@ func (b *batch) prepareFrames(p *put) {
 		p.Err = store.ErrComplete
 		return
 	}
-	asPacked := len(p.Packed) > 0 && int64(len(p.Packed)) < p.size && p.size <= logpack.MaxBytes && end == p.Offset
+	isWorthPacking := len(p.Packed) > 0 && int64(len(p.Packed)) < p.size && p.size <= logpack.MaxBytes
+	asPacked := isWorthPacking && end == p.Offset
 	data := p.Data
 	if data == nil && (!asPacked || p.Voucher == 0) {
 		var err error
@@ -166,7 +168,9 @@ func (b *batch) prepareFrames(p *put) {
 		b.frames = dataFrames(b.frames, r, p.fresh)
 	}
 	p.count = len(b.frames) - from
-	if e := p.Piece.End; e != nil && end == 0 && e.Bytes == fresh && (p.Voucher != 0 || sha256.Sum256(p.fresh) == e.Digest) {
+	e := p.Piece.End
+	isWholeLog := e != nil && end == 0 && e.Bytes == fresh
+	if isWholeLog && (p.Voucher != 0 || sha256.Sum256(p.fresh) == e.Digest) {
 		p.whole = true
 		b.frames = append(b.frames, completionFrame(p.Key, p.gen, e.Bytes, &e.Digest))
 	}

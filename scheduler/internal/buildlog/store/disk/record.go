@@ -91,7 +91,10 @@ func (r record) encodeHeader(h []byte, s *salt, pos uint32) {
 
 // decodeHeader reads the header at position pos. It returns false if there is none.
 func decodeHeader(h []byte, s *salt, pos uint32) (record, bool) {
-	if len(h) < headerSize || [3]byte(h[45:48]) != headerMark || h[44] == 0 || kind(h[44]) >= kindEnd {
+	if len(h) < headerSize || [3]byte(h[45:48]) != headerMark {
+		return record{}, false
+	}
+	if k := kind(h[44]); k == 0 || k >= kindEnd {
 		return record{}, false
 	}
 	if headerMAC(h, s, pos) != [macSize]byte(h) {

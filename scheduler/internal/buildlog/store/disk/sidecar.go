@@ -115,8 +115,13 @@ func readSidecar(path string, size int64) (salt, []scannedRecord, int64, error) 
 	}
 	le := binary.LittleEndian
 	body := len(data) - crc32.Size
-	if body < sidecarPreamble || string(data[:8]) != sidecarMagic || le.Uint32(data[body:]) != checksum(data[:body]) ||
-		le.Uint64(data[24:]) != uint64(size) || le.Uint64(data[32:]) != uint64(body-sidecarPreamble)/sidecarEntry {
+	isIntact := body >= sidecarPreamble && string(data[:8]) == sidecarMagic && le.Uint32(data[body:]) == checksum(data[:body])
+	if !isIntact {
+		return salt{}, nil, 0, errNoSidecar
+	}
+	segmentSize := le.Uint64(data[24:])
+	entryCount := le.Uint64(data[32:])
+	if segmentSize != uint64(size) || entryCount != uint64(body-sidecarPreamble)/sidecarEntry {
 		return salt{}, nil, 0, errNoSidecar
 	}
 	records := make([]scannedRecord, 0, le.Uint64(data[32:]))
