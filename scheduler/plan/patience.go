@@ -4,14 +4,24 @@ import (
 	"cmp"
 )
 
-// In a pool with both Learn and Steal, a job waits for the busy worker with its cache, while
-// another worker is idle, only as long as the cache was measured to save. Estimates decide whether
-// the job begins to wait. Since they may be wrong, the job also gets a deadline, after which any
-// idle worker takes it.
+// A job that is reserved for the busy worker with its cache waits for that worker only until a
+// deadline. There are two deadlines, because waiting wastes a slot only while another worker is idle:
 //
-// While no worker is idle, waiting wastes no slot, so the client's and the pool's estimates are
-// good enough. That wait is limited too: at its end the job returns to the backlog, and takes the
-// first free slot when its turn comes.
+//   - From job.idleDeadline on, any idle worker takes the job. It is set in pools with both Learn and
+//     Steal. Estimates decide whether the job begins to wait; the deadline is there in case they are wrong.
+//   - At job.fullPoolDeadline the job returns to the backlog even if no worker is idle, and takes the
+//     first free slot when its turn comes. hasCacheWaitLimit says which jobs have it.
+//
+// The limits, where "saving" is Costs.Uncached - Costs.Cached:
+//
+//	the job waits for       maxIdleWait          maxFullPoolWait       if urgent, at most
+//	a workspace             workspaceWaitLimit   the same              the same
+//	a measured cache        the saving           5/4 of the saving     urgentWaitLimit
+//	an unmeasured cache     unmeasuredWaitLimit  5/4 of the estimated  urgentGuessLimit
+//	                                             saving
+//
+// maxIdleWait is shorter than the table says by deadlineMargin. maxFullPoolWait is never shorter than
+// maxIdleWait, except through the limits for urgent jobs.
 
 const (
 	// unmeasuredWaitLimit is how long a job may wait for a cache whose saving has not been
@@ -30,14 +40,15 @@ const (
 	deadlineMargin = 2 * searchInterval
 )
 
+// limitsCacheWaits reports whether reserved jobs get an idleDeadline.
 func (p Policy) limitsCacheWaits() bool { return p.Learn && p.Steal }
 
 // hasCacheWaitLimit reports whether a job's wait for its cache has a time limit. It has none in pools that
 // are configured to decide as OCluster does: without stealing, or with OCluster's rule and fixed
 // estimates. A wait for a workspace always has a limit, since OCluster has no workspaces.
 func (p *Pool) hasCacheWaitLimit(j *job) bool {
-	hasOwnRules := p.policy.Steal && (p.policy.Learn || p.policy.ByLoad)
-	return hasOwnRules || p.history.Costs(j.client, j.hint).IsWorkspace
+	decidesAsOCluster := !p.policy.Steal || (!p.policy.Learn && !p.policy.ByLoad)
+	return !decidesAsOCluster || p.history.Costs(j.client, j.hint).IsWorkspace
 }
 
 // patience returns how long a job waits for a busy worker with its cache while another worker is
@@ -53,7 +64,7 @@ func (c Costs) patience() int64 {
 }
 
 // fullPoolPatience returns how long a job waits for the worker with its cache while other workers
-// start later jobs, in ms. It is longer than patience, since this wait leaves no slot unused.
+// start later jobs, in ms. It is longer than maxIdleWait, since this wait leaves no slot unused.
 func (c Costs) fullPoolPatience(isUrgent bool) int64 {
 	if c.IsWorkspace {
 		return c.patience()
@@ -93,7 +104,7 @@ func deadlineLess(a, b *job) bool {
 	return a.id < b.id
 }
 
-// setDeadline limits the wait of a job that was just reserved. If the job was reserved before, for
+// setDeadline limits both waits of a job that was just reserved. If the job was reserved before, for
 // any worker, the time since then counts too.
 func (p *Pool) setDeadline(j *job) {
 	if p.policy.limitsCacheWaits() {
@@ -124,15 +135,16 @@ func waitEndLess(a, b *job) bool {
 	return a.id < b.id
 }
 
-// beginCacheWait sets j.waitEnd, unless it is already set. The wait for a workspace counts from the
+// beginCacheWait sets j.fullPoolDeadline, unless it is already set. The wait for a workspace counts from the
 // submit, since that is when a person begins to wait. For an ordinary job, the wait begins again
-// under a new leader, unlike its deadline. Otherwise all jobs of a long backlog would give up on
+// under a new leader, unlike its idleDeadline. Otherwise all jobs of a long backlog would give up on
 // their caches after an election.
 func (p *Pool) beginCacheWait(j *job) {
 	if j.waitEnd != 0 {
 		return
 	}
-	costs, start := p.history.Costs(j.client, j.hint), max(p.now, j.queuedAt, 1)
+	costs := p.history.Costs(j.client, j.hint)
+	start := max(p.now, j.queuedAt, 1) // at least 1, since a deadline of 0 means none
 	switch {
 	case costs.IsWorkspace:
 		start = cmp.Or(j.queuedAt, start)
@@ -152,7 +164,7 @@ func (p *Pool) mayWaitFor(w *worker, j *job) bool {
 	return p.now < j.waitEnd
 }
 
-// endCacheWaits plans those jobs again whose wait for a cache has ended.
+// endCacheWaits plans those jobs again whose fullPoolDeadline has passed.
 func (p *Pool) endCacheWaits() {
 	var due []*job
 	p.cacheWaits.Scan(func(j *job) bool {
@@ -181,9 +193,10 @@ func (p *Pool) resetDeadlines() {
 	}
 }
 
+// isOverdue reports whether any idle worker may take a reserved job.
 func (j *job) isOverdue(now int64) bool { return j.deadline != 0 && j.deadline <= now }
 
-// firstOverdue returns the job of a class whose deadline passed first, or nil.
+// firstOverdue returns the job of a class whose idleDeadline passed first, or nil.
 func (c *class) firstOverdue(now int64) *job {
 	if j := minItem(c.deadlines); j != nil && j.isOverdue(now) {
 		return j

@@ -15,6 +15,11 @@ import (
 	"github.com/weirbuild/weir/scheduler/internal/auth"
 )
 
+// A submit becomes one command of the state machine, in three stages: checkRequest applies the rules
+// that depend only on the request and its caller, checkAgainstCluster applies those that depend on the
+// pool and its workers, and newSubmitJob builds the command. The first failing check decides the error.
+// The planner is asked for a worker only after all checks, since its suggestion holds a slot.
+
 // marshal encodes equal specs as equal bytes, so that a repeated submit is recognised.
 var marshal = proto.MarshalOptions{Deterministic: true}
 
@@ -46,81 +51,117 @@ func (s *jobService) proposeSubmit(ctx context.Context, req *pb.SubmitRequest) (
 	return submitReply(req.Seq, result), nil
 }
 
+// checkedRequest is a submit request that has passed checkRequest.
+type checkedRequest struct {
+	*pb.SubmitRequest
+	owner      string            // the client that will own the job
+	storedSpec []byte            // the spec as the state stores it, without the encrypted secrets
+	digest     [sha256.Size]byte // identifies the spec when a submit is repeated
+}
+
 // prepareSubmission checks a request and turns it into a command.
 func (s *jobService) prepareSubmission(id auth.Identity, req *pb.SubmitRequest) (submission, error) {
+	checked, err := checkRequest(id, req)
+	if err != nil {
+		return submission{}, err
+	}
+	sharedUse, err := s.checkAgainstCluster(id, checked.owner, req)
+	if err != nil {
+		return submission{}, err
+	}
+	job := s.newSubmitJob(checked, sharedUse)
+
+	var sub submission
+	sharesWorkspace := job.Beside != 0                 // the state grants it to the worker of that workspace
+	hasCacheBranch := job.About.GetCacheBranch() != "" // the worker of a branch is chosen in the queue
+	if !sharesWorkspace && !hasCacheBranch {
+		job.GrantTo, sub.release = s.Leader.Suggest(req.Pool, checked.owner, req.Spec, fsm.JobID(job.About.GetRerunOf()))
+	}
+	if req.Spec.CancelOnDisconnect {
+		sub.await = s.absences.markAway
+	}
+	sub.command = &pb.Command{
+		MinLevel: commandLevel(req.Spec, job),
+		Actor:    onBehalf(id),
+		Op:       &pb.Command_SubmitJob{SubmitJob: job},
+	}
+	return sub, nil
+}
+
+// checkRequest checks that a request is well formed and that the caller may make it, and encodes its spec.
+func checkRequest(id auth.Identity, req *pb.SubmitRequest) (checkedRequest, error) {
 	if err := checkMayAttach(id, req); err != nil {
 		// Check this before the client's name. Otherwise the error would suggest --client, which
 		// does not help here.
-		return submission{}, err
+		return checkedRequest{}, err
 	}
 	client, err := id.SubmitsFor(req.Client)
 	if err != nil {
-		return submission{}, err
+		return checkedRequest{}, err
 	}
 	if err := checkSubmit(req); err != nil {
-		return submission{}, err
+		return checkedRequest{}, err
 	}
 	if err := id.MayUsePool(req.Pool); err != nil {
-		return submission{}, err
+		return checkedRequest{}, err
 	}
 	spec, err := marshal.Marshal(seal.WithoutBox(req.Spec))
 	if err != nil {
-		return submission{}, invalidError("cannot store the job's spec: %v", err)
+		return checkedRequest{}, invalidError("cannot store the job's spec: %v", err)
 	}
 	if len(spec) > fsm.MaxSpecBytes {
-		return submission{}, invalidError("the job's spec is %d bytes, at most %d are allowed (%s): put large files in the repository",
+		return checkedRequest{}, invalidError("the job's spec is %d bytes, at most %d are allowed (%s): put large files in the repository",
 			len(spec), fsm.MaxSpecBytes, bytesize.Rounded(fsm.MaxSpecBytes))
 	}
 	digest, err := digestOf(req.Spec, spec)
 	if err != nil {
-		return submission{}, err
+		return checkedRequest{}, err
 	}
+	return checkedRequest{SubmitRequest: req, owner: client, storedSpec: spec, digest: digest}, nil
+}
+
+// checkAgainstCluster checks a request against the pool's settings and the rights to private
+// directories. It returns the use that the job makes of another client's job, or nil.
+func (s *jobService) checkAgainstCluster(id auth.Identity, client string, req *pb.SubmitRequest) (*pb.SharedUse, error) {
 	if err := s.checkPoolLimits(client, req); err != nil {
-		return submission{}, err
+		return nil, err
 	}
 	if req.Spec.Terminal != nil || req.Spec.ForwardsPorts {
 		if err := s.checkTerminalsAllowed(req.Pool); err != nil {
-			return submission{}, err
+			return nil, err
 		}
 	}
 	sharedUse, err := s.findSharedUse(id, req)
 	if err != nil {
-		return submission{}, err
+		return nil, err
 	}
 	if err := s.checkKeptRights(id, req); err != nil {
-		return submission{}, err
+		return nil, err
 	}
+	if req.Spec.Workspace != nil && id.Kind != auth.Submit {
+		return nil, invalidError("a workspace is private to its client: use the client's own capability instead of --client, or weir run")
+	}
+	return sharedUse, nil
+}
+
+// newSubmitJob returns the operation that adds the job to the state. It names no worker yet.
+func (s *jobService) newSubmitJob(req checkedRequest, sharedUse *pb.SharedUse) *pb.SubmitJob {
 	about := s.selectAbout(req.About)
 	isInteractive := req.Spec.Streams && s.hasLevel(fsm.InteractiveLevel)
-	if req.Spec.Workspace != nil && id.Kind != auth.Submit {
-		return submission{}, invalidError("a workspace is private to its client: use the client's own capability instead of --client, or weir run")
-	}
 	uploads := []string{req.Spec.Upload}
 	if layers := req.Spec.Layers; layers != nil {
 		uploads = slices.Concat(layers.Files, layers.Git, layers.Donors)
 	}
-	sharedJob := req.Spec.Workspace.GetShares()
-	// If the job shares a running job's workspace, the state grants it to that job's worker. The planner is not asked.
-	var worker string
-	var release func(granted bool)
-	if sharedJob == 0 && about.GetCacheBranch() == "" { // the worker of a branch is chosen in the queue
-		worker, release = s.Leader.Suggest(req.Pool, client, req.Spec, fsm.JobID(about.GetRerunOf()))
-	}
-	var await func(fsm.JobID)
-	if req.Spec.CancelOnDisconnect {
-		await = s.absences.markAway
-	}
-	job := &pb.SubmitJob{
-		Client:         client,
+	return &pb.SubmitJob{
+		Client:         req.owner,
 		Pool:           req.Pool,
 		Key:            req.Key,
-		Spec:           spec,
-		SpecSha256:     digest[:],
+		Spec:           req.storedSpec,
+		SpecSha256:     req.digest[:],
 		CacheHint:      jobkind.CacheHint(req.Spec),
 		Urgent:         req.Spec.Urgent,
 		Slots:          max(req.Spec.Slots, 1),
 		Labels:         req.Spec.Labels,
-		GrantTo:        worker,
 		Sealed:         req.Spec.Sealed.GetBox(),
 		WaitLimitMs:    req.Spec.WaitLimitMs,
 		Concurrency:    req.Spec.Concurrency,
@@ -134,16 +175,10 @@ func (s *jobService) prepareSubmission(id auth.Identity, req *pb.SubmitRequest) 
 		About:          about,
 		UploadDetails:  req.UploadDetails,
 		SharedUse:      sharedUse,
-		Beside:         sharedJob,
+		Beside:         req.Spec.Workspace.GetShares(),
 		Interactive:    isInteractive,
 		GoesFirst:      isInteractive && req.Spec.Priority == 0 && !req.ExplicitPriority,
 	}
-	command := &pb.Command{
-		MinLevel: commandLevel(req.Spec, job),
-		Actor:    onBehalf(id),
-		Op:       &pb.Command_SubmitJob{SubmitJob: job},
-	}
-	return submission{command: command, release: release, await: await}, nil
 }
 
 // selectAbout returns what the cluster stores of a job's description. It drops the parts that clients

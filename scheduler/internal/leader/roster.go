@@ -11,6 +11,14 @@ import (
 	"github.com/weirbuild/weir/proto/jobkind"
 )
 
+// A worker's leases expire one TTL after its last message. They last longer only if the silence may
+// not be the worker's fault: after an election, after the TTL was shortened, after this process has
+// stalled, and when so many workers are silent that this node may be the one that is cut off. That
+// last delay is the partition grace: one more TTL, at most once in each silence.
+//
+// A single lease also expires if a connected worker leaves it out of its heartbeats for two TTLs.
+// For the longer leases of at-most-once jobs, see leaseextension.go.
+
 // roster tracks when each worker of a pool was last heard from, and decides whose leases expire. It
 // has no clock: callers pass the time since the term began.
 type roster struct {
@@ -31,8 +39,10 @@ type workerState struct {
 	unreported    map[fsm.LeaseID]time.Duration // leases missing from its heartbeats, and since when
 
 	graceUntil    time.Duration // its leases do not expire before this time
-	extendedAt    time.Duration // lastHeard()+1 when extendIfManySilent last extended its leases; 0: never
-	overtimeSince time.Duration // see isInOvertime
+	overtimeSince time.Duration // when its ordinary leases last expired while an at-most-once job kept its lease
+
+	hadPartitionGrace bool          // it has had a partition grace in this term
+	gracedSilence     time.Duration // the value of lastHeard when it last got that grace
 
 	session    *session   // nil: not connected
 	capability string     // id of the capability that it last connected with
@@ -52,7 +62,7 @@ type silenceReport struct {
 	pastTTL []*workerState // silent for the whole TTL
 	expired []*workerState // the subset of pastTTL whose leases must be expired
 	// suspectPartition means that so many leases would expire at once that this node itself may be cut
-	// off. Those leases were extended by one TTL.
+	// off. Those leases have got the partition grace.
 	suspectPartition bool
 	census           silenceCensus // set only with suspectPartition
 	orphans          []orphan
@@ -139,9 +149,13 @@ func (m *workerState) markLeaseBegun(lease uint64) (news bool) {
 	return false
 }
 
+// longAgo is earlier than any timeout reaches back. It is only half of the minimum, so that
+// subtracting it from a time cannot overflow.
+const longAgo time.Duration = math.MinInt64 / 2
+
 // abandonLease makes the next checkSilence report a lease as an orphan, so that it expires. It is
 // for a lease that the worker has forgotten or cannot run.
-func (m *workerState) abandonLease(id fsm.LeaseID) { m.unreported[id] = math.MinInt64 / 2 }
+func (m *workerState) abandonLease(id fsm.LeaseID) { m.unreported[id] = longAgo }
 
 // orphanTimeout is how long a lease may be missing from its worker's heartbeats.
 func (r *roster) orphanTimeout() time.Duration { return 2 * r.ttl }
@@ -200,7 +214,7 @@ func (r *roster) compensateStall(now, interval time.Duration) {
 func (r *roster) checkSilence(now, interval time.Duration) silenceReport {
 	r.compensateStall(now, interval)
 	var v silenceReport
-	suspicious := false
+	mayNeedGrace := false
 	for _, m := range r.workers {
 		if m.session != nil && r.isSilent(m, now) {
 			v.silent = append(v.silent, m)
@@ -214,23 +228,27 @@ func (r *roster) checkSilence(now, interval time.Duration) silenceReport {
 		v.pastTTL = append(v.pastTTL, m)
 		if len(m.leases) > 0 {
 			v.expired = append(v.expired, m)
-			suspicious = suspicious || m.mayBeExtended()
+			mayNeedGrace = mayNeedGrace || m.mayBeExtended()
 		}
 	}
-	if suspicious {
+	if mayNeedGrace {
 		r.extendIfManySilent(now, &v)
 	}
 	return v
 }
 
-func (m *workerState) isExtended() bool { return m.extendedAt != 0 && m.extendedAt == m.lastHeard()+1 }
+// isExtended reports whether the worker's current silence has had its partition grace. Any later
+// message ends that silence.
+func (m *workerState) isExtended() bool {
+	return m.hadPartitionGrace && m.gracedSilence == m.lastHeard()
+}
 
 func (m *workerState) mayBeExtended() bool { return !m.isExtended() && !m.isInOvertime() }
 
 // silenceCensus says how far a silence has spread in a pool. It leaves out the workers that are in overtime.
 type silenceCensus struct {
 	allLeases     int
-	silentLeases  int  // of silent workers that have had no extension yet
+	silentLeases  int  // of silent workers that have had no partition grace yet
 	silentWorkers int  // that have leases
 	heardThisTerm bool // a worker with one of the silentLeases has connected to this leader
 	hearsOthers   bool // some worker has connected to this leader, and is not silent
@@ -268,7 +286,7 @@ func (c silenceCensus) suggestsPartition() bool {
 // since the election, so they have tried another leader already.
 func (c silenceCensus) callsForTransfer() bool { return c.silentWorkers > 1 && c.heardThisTerm }
 
-// extendIfManySilent extends the silent workers' leases by one TTL, if this node may be cut off.
+// extendIfManySilent gives the silent workers' leases one more TTL, if this node may be cut off.
 func (r *roster) extendIfManySilent(now time.Duration, v *silenceReport) {
 	census := r.takeCensus(now)
 	if !census.suggestsPartition() {
@@ -285,7 +303,8 @@ func (r *roster) extendIfManySilent(now time.Duration, v *silenceReport) {
 	v.expired = expired
 	for _, m := range r.workers {
 		if r.isSilent(m, now) && m.mayBeExtended() {
-			m.extendedAt = m.lastHeard() + 1
+			m.hadPartitionGrace = true
+			m.gracedSilence = m.lastHeard()
 			m.graceUntil = now + r.ttl
 		}
 	}
