@@ -29,8 +29,10 @@ func (c *Client) In(pool string) Allowance {
 	a := c.Allowance
 	if i, ok := c.poolIndex(pool); ok {
 		own := c.Pools[i].Allowance
-		a.Rate, a.MaxQueued = cmp.Or(own.Rate, a.Rate), cmp.Or(own.MaxQueued, a.MaxQueued)
-		a.MaxRunning, a.MaxUrgentPerHour = cmp.Or(own.MaxRunning, a.MaxRunning), cmp.Or(own.MaxUrgentPerHour, a.MaxUrgentPerHour)
+		a.Rate = cmp.Or(own.Rate, a.Rate)
+		a.MaxQueued = cmp.Or(own.MaxQueued, a.MaxQueued)
+		a.MaxRunning = cmp.Or(own.MaxRunning, a.MaxRunning)
+		a.MaxUrgentPerHour = cmp.Or(own.MaxUrgentPerHour, a.MaxUrgentPerHour)
 	}
 	return a
 }
@@ -57,7 +59,8 @@ func (c *Client) withPoolAllowance(p PoolAllowance) []PoolAllowance {
 
 // limitsIn is like In, but uses the pool's limits where the client has none.
 func (c *Client) limitsIn(p *Pool) Allowance {
-	a, l := c.In(p.Name), p.Limits()
+	a := c.In(p.Name)
+	l := p.Limits()
 	a.MaxQueued = cmp.Or(a.MaxQueued, int(l.MaxQueuedPerClient))
 	a.MaxRunning = cmp.Or(a.MaxRunning, int(l.MaxRunningPerClient))
 	a.MaxUrgentPerHour = cmp.Or(a.MaxUrgentPerHour, l.MaxUrgentPerHour)

@@ -30,7 +30,8 @@ func (s *State) Apply(c *pb.Command) Result {
 // ended.
 func (s *State) Begin() {
 	s.batch++
-	s.batchEvents, s.firstUnbatchedEvent = s.batchEvents[:0], len(s.events)
+	s.batchEvents = s.batchEvents[:0]
+	s.firstUnbatchedEvent = len(s.events)
 }
 
 // Events returns the events of the batch in order, split over a few slices. The outer slice is valid
@@ -53,7 +54,8 @@ func (s *State) ApplyNext(c *pb.Command) Result {
 	if s.events == nil || len(s.events) > eventSliceSize-minFreeEvents {
 		// Compare len, not cap, because a command with many events may have grown the slice.
 		s.flushBatchEvents()
-		s.events, s.firstUnbatchedEvent = make([]Event, 0, eventSliceSize), 0
+		s.events = make([]Event, 0, eventSliceSize)
+		s.firstUnbatchedEvent = 0
 	}
 	from := len(s.events)
 	s.advanceTime(c)

@@ -30,9 +30,11 @@ func (s *State) draftAuditEntry(c *pb.Command) *pb.Change {
 		return nil
 	}
 	by := c.GetActor()
-	d.Who, d.From = clipText(by.GetCapability(), MaxChangeText), clipText(by.GetFrom(), MaxChangeText)
+	d.Who = clipText(by.GetCapability(), MaxChangeText)
+	d.From = clipText(by.GetFrom(), MaxChangeText)
 	if cp, ok := s.Capability(by.GetCapability()); ok {
-		d.Kind, d.KnownAs = cp.Kind, cp.Note
+		d.Kind = cp.Kind
+		d.KnownAs = cp.Note
 		if cp.Client != "" {
 			d.KnownAs = cp.Client
 		}
@@ -52,7 +54,8 @@ func (s *State) recordAuditEntry(d *pb.Change, r Result) {
 		d.Target = r.Job.String()
 	}
 	d.AtMs = s.now
-	d.Target, d.Detail = clipText(d.Target, MaxChangeText), clipText(d.Detail, MaxChangeText)
+	d.Target = clipText(d.Target, MaxChangeText)
+	d.Detail = clipText(d.Detail, MaxChangeText)
 	s.audit.add(d)
 }
 
@@ -198,7 +201,8 @@ func joinWords(parts ...string) string { return strings.TrimSuffix(strings.Join(
 // configDiffText lists the fields in which two configurations differ, in the order of their declaration.
 func configDiffText(old, next *pb.PoolConfig) string {
 	var parts []string
-	was, is := old.ProtoReflect(), next.ProtoReflect()
+	was := old.ProtoReflect()
+	is := next.ProtoReflect()
 	fields := is.Descriptor().Fields()
 	for i := range fields.Len() {
 		f := fields.Get(i)

@@ -61,7 +61,10 @@ func validateAutopilot(a *pb.Autopilot) error {
 		}
 	}
 	s := a.GetSettings()
-	switch stable, dead, voters := s.GetStableAfterMs(), s.GetRemoveDeadAfterMs(), s.GetMinVoters(); {
+	stable := s.GetStableAfterMs()
+	dead := s.GetRemoveDeadAfterMs()
+	voters := s.GetMinVoters()
+	switch {
 	case s == nil:
 		return nil
 	case s.StableAfterMs != nil && (stable < minAutopilotDelay || stable > maxStableAfter):

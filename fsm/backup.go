@@ -51,7 +51,8 @@ func (s *State) stageSnapshot(c *pb.StageSnapshot) Result {
 	if u.bytes > MaxUpload || len(part.Data) > logpack.MaxBytes {
 		return refuse(Full, "restore a snapshot: its state has more than %d bytes", MaxUpload)
 	}
-	u.at, u.parts = s.now, append(slices.Clip(u.parts), part)
+	u.at = s.now
+	u.parts = append(slices.Clip(u.parts), part)
 	s.upload = u
 	return Result{}
 }
@@ -132,7 +133,10 @@ func (s *State) restoreSnapshot(c *pb.RestoreSnapshot) Result {
 	next.inheritFrom(s, c.GetCluster() == "")
 	next.skipJobs(c.GetSkipJobs())
 	next.addFormerCluster(c.GetCluster())
-	next.batch, next.events, next.batchEvents, next.firstUnbatchedEvent = s.batch, s.events, s.batchEvents, s.firstUnbatchedEvent
+	next.batch = s.batch
+	next.events = s.events
+	next.batchEvents = s.batchEvents
+	next.firstUnbatchedEvent = s.firstUnbatchedEvent
 	*s = *next
 	s.emitEvent(Event{Kind: StateRestored, Message: clipText(c.GetOrigin(), MaxReasonLen)})
 	return Result{}
@@ -168,11 +172,14 @@ func (s *State) checkConcurrencyOverlap(next *State) *Refusal {
 // inheritFrom makes a restored state the successor of the one that it replaces. Time, ids and the
 // feature level only move forward, and all running attempts and at-most-once jobs end.
 func (s *State) inheritFrom(old *State, isOwnSnapshot bool) {
-	s.now, s.timeEpoch = max(s.now, old.now), max(s.timeEpoch, old.timeEpoch)
-	s.epoch, s.lastLease = max(s.epoch, old.epoch)+1, 0
+	s.now = max(s.now, old.now)
+	s.timeEpoch = max(s.timeEpoch, old.timeEpoch)
+	s.epoch = max(s.epoch, old.epoch) + 1
+	s.lastLease = 0
 	s.caps.last = max(s.caps.last, old.caps.last)
 	if old.lastJob > s.lastJob {
-		s.lastJob, s.skipped = old.lastJob, old.skipped
+		s.lastJob = old.lastJob
+		s.skipped = old.skipped
 	}
 	s.setFeatureLevel(&pb.SetFeatureLevel{Level: old.level})
 	s.upload = nil

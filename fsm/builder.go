@@ -23,7 +23,13 @@ func (b *builder) addPool(p *Pool) error {
 	if err := ValidatePoolConfig(p.Config); err != nil {
 		return fmt.Errorf("pool %s: %w", p.Name, err)
 	}
-	p.Queued, p.Backoff, p.Running, p.Settled, p.Workers, p.Hints, p.Costs = 0, 0, 0, 0, 0, 0, 0
+	p.Queued = 0
+	p.Backoff = 0
+	p.Running = 0
+	p.Settled = 0
+	p.Workers = 0
+	p.Hints = 0
+	p.Costs = 0
 	b.s.pools.load(p.Name, p)
 	if err := p.Pause.validate("pool " + p.Name); err != nil {
 		return err
@@ -81,7 +87,9 @@ func (b *builder) addShare(h *Share) error {
 	if err := validateTimes(what, h.UrgentSince); err != nil {
 		return err
 	}
-	h.Pool, h.Waiting, h.Running = p.Name, 0, 0
+	h.Pool = p.Name
+	h.Waiting = 0
+	h.Running = 0
 	if c, ok := b.s.Client(h.Client); ok {
 		h.Client = c.Name
 	}
@@ -128,7 +136,10 @@ func (b *builder) addWorker(w *Worker) error {
 	if last, ok := b.s.workers.max(); ok && !workerLess(last, w) {
 		return misplacedError(what)
 	}
-	w.Pool, w.Used, w.UsedInteractive, w.Leases = p.Name, 0, 0, 0
+	w.Pool = p.Name
+	w.Used = 0
+	w.UsedInteractive = 0
+	w.Leases = 0
 	p.Workers++
 	b.s.workers.load(w)
 	if !b.s.wasGranted(w.Begun) {
@@ -185,7 +196,9 @@ func (b *builder) addRequestKey(k *requestKey) error {
 		k.pool = p.Name
 	}
 	if j, ok := b.s.jobs.get(k.job); ok && j.Client == k.client && j.RequestKey == k.id {
-		k.client, k.id = j.Client, j.RequestKey // share the strings with the job
+		// Share the strings with the job.
+		k.client = j.Client
+		k.id = j.RequestKey
 	}
 	b.s.keys.add(k)
 	return nil

@@ -49,7 +49,8 @@ func bundleKeyLess(a, b *Bundle) bool {
 
 // newBundle derives a record from its message.
 func newBundle(m *pb.Bundle) *Bundle {
-	b, sum := &Bundle{Bundle: m}, sha256.New()
+	b := &Bundle{Bundle: m}
+	sum := sha256.New()
 	for _, p := range m.GetManifest().GetPieces() {
 		b.Stored += p.GetStoredBytes()
 		sum.Write(p.GetSha256())
@@ -57,7 +58,8 @@ func newBundle(m *pb.Bundle) *Bundle {
 	b.Digest = fmt.Sprintf("%x", sum.Sum(nil))
 	b.key = bundleKey{kind: m.Kind, pool: m.Pool, owner: m.CacheScope, name: m.CacheName, lease: LeaseID(m.Lease)}
 	if m.Kind == sourceKind {
-		b.key.owner, b.key.name = m.Client, b.Digest
+		b.key.owner = m.Client
+		b.key.name = b.Digest
 	}
 	return b
 }
@@ -100,11 +102,16 @@ func (s *State) beginBundle(c *pb.BeginBundle) Result {
 	case hasSameContent && old.LeavesBucket && b.InBucket:
 		s.replaceBundle(old, func(m *pb.Bundle) {
 			returnToBucket(m)
-			m.UsedMs, m.Submitted = s.now, false
+			m.UsedMs = s.now
+			m.Submitted = false
 		})
 		return Result{ID: old.Id, Repeat: true}
 	case exists && old.Digest == b.Digest:
-		s.replaceBundle(old, func(m *pb.Bundle) { m.UsedMs, m.Submitted = s.now, false }) // another job is about to need it
+		// Another job is about to need it.
+		s.replaceBundle(old, func(m *pb.Bundle) {
+			m.UsedMs = s.now
+			m.Submitted = false
+		})
 		return Result{ID: old.Id, Repeat: true}
 	case exists && old.Committed:
 		return refuse(Conflict, "store %v: lease %d has already stored other files", b, b.Lease)
@@ -138,7 +145,9 @@ func (s *State) moveToNodes(old, again *Bundle, budget int64) Result {
 		}
 	}
 	s.replaceBundle(old, func(m *pb.Bundle) {
-		m.InBucket, m.UsedMs, m.Submitted = false, s.now, false
+		m.InBucket = false
+		m.UsedMs = s.now
+		m.Submitted = false
 		m.LeavesBucket = m.Committed && s.level >= ReturnToBucketLevel
 	})
 	return Result{ID: old.Id, Repeat: true}
@@ -161,15 +170,20 @@ func (s *State) admitBundle(c *pb.BeginBundle) (*Bundle, *Refusal) {
 		if _, ok := s.Client(asked.GetClient()); !ok {
 			return nil, noClient(asked.GetClient())
 		}
-		m.Pool, m.Client = asked.GetPool(), asked.GetClient()
+		m.Pool = asked.GetPool()
+		m.Client = asked.GetClient()
 	} else {
 		j, a, r := s.heldAttempt(LeaseID(asked.GetLease()), c.GetHolder())
 		if r != nil {
 			return nil, r
 		}
-		m.Pool, m.Client, m.Job, m.Lease = j.Pool, j.Client, uint64(j.ID), uint64(a.Lease)
+		m.Pool = j.Pool
+		m.Client = j.Client
+		m.Job = uint64(j.ID)
+		m.Lease = uint64(a.Lease)
 		if m.Kind == cacheKind {
-			m.CacheScope, m.CacheName = s.CacheScope(j), asked.GetCacheName()
+			m.CacheScope = s.CacheScope(j)
+			m.CacheName = asked.GetCacheName()
 		}
 	}
 	if err := validateBundle(m); err != nil {
@@ -232,7 +246,10 @@ func (s *State) commitBundle(c *pb.CommitBundle) Result {
 	if b.Kind == cacheKind {
 		s.replaceOlderCaches(b)
 	}
-	s.replaceBundle(b, func(m *pb.Bundle) { m.Committed, m.UsedMs = true, s.now })
+	s.replaceBundle(b, func(m *pb.Bundle) {
+		m.Committed = true
+		m.UsedMs = s.now
+	})
 	return Result{ID: b.Id}
 }
 

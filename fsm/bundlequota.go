@@ -41,7 +41,9 @@ func (s *State) NodeStorage() StorageUse { return s.bundles.nodeStorage }
 
 func (s *State) checkBundleSize(b *Bundle) *Refusal {
 	p, _ := s.Pool(b.Pool)
-	switch m, limits := b.Manifest, p.Limits(); {
+	m := b.Manifest
+	limits := p.Limits()
+	switch {
 	case m.Bytes > limits.MaxUploadBytes:
 		return refusal(Full, "store %v: %s is over pool %s's limit of %s; select fewer files, or ask an operator to raise --max-upload",
 			b, bytesize.Rounded(m.Bytes), p.Name, bytesize.Rounded(limits.MaxUploadBytes))
@@ -57,7 +59,8 @@ func (s *State) checkBundleSize(b *Bundle) *Refusal {
 func (s *State) findRoom(b, unfinished *Bundle, budget int64) (evicted []*Bundle, r *Refusal) {
 	p, _ := s.Pool(b.Pool)
 	quota := p.Limits().MaxStoredPerClientBytes
-	own, all := s.StorageOf(b.Pool, b.Client).plus(b, +1), s.bundles.nodeStorage.plus(b, +1)
+	own := s.StorageOf(b.Pool, b.Client).plus(b, +1)
+	all := s.bundles.nodeStorage.plus(b, +1)
 	isOverQuota := func() bool { return own.Bytes > quota || own.Pieces > MaxStoredPieces }
 	isOverBudget := func() bool { return budget > 0 && !b.InBucket && all.Bytes > budget }
 	isOwn := func(e *Bundle) bool { return e.Pool == b.Pool && e.Client == b.Client }

@@ -56,19 +56,22 @@ func (s *State) changeCost(key Cost) (c *Cost, known bool) {
 	if known {
 		next = *c
 	}
-	next.Used, next.batch = s.now, s.batch
+	next.Used = s.now
+	next.batch = s.batch
 	s.costs.replace(c, &next)
 	return &next, known
 }
 
 // lookupWorker is like Worker, but does not allocate. Only Apply may use it.
 func (s *State) lookupWorker(pool, name string) (*Worker, bool) {
-	s.probe.worker.Pool, s.probe.worker.Name = pool, name
+	s.probe.worker.Pool = pool
+	s.probe.worker.Name = name
 	return s.workers.get(&s.probe.worker)
 }
 
 // lookupShare is like Share, but does not allocate. Only Apply may use it.
 func (s *State) lookupShare(pool, client string) (*Share, bool) {
-	s.probe.share.Pool, s.probe.share.Client = pool, client
+	s.probe.share.Pool = pool
+	s.probe.share.Client = client
 	return s.shares.get(&s.probe.share)
 }

@@ -112,7 +112,8 @@ func (s *State) Estimate(p *Pool, client, hint string) (cached, uncached int64) 
 // estimateWithKey implements Estimate, using key as scratch space for its lookups.
 func (s *State) estimateWithKey(p *Pool, client, hint string, key *Cost) (cached, uncached int64) {
 	limits := p.Limits()
-	cached, uncached = limits.CachedCostMs, limits.UncachedCostMs
+	cached = limits.CachedCostMs
+	uncached = limits.UncachedCostMs
 	if limits.Learn != pb.Switch_SWITCH_ON {
 		return cached, uncached
 	}
@@ -125,11 +126,13 @@ func (s *State) estimateWithKey(p *Pool, client, hint string, key *Cost) (cached
 		return uncached, uncached
 	}
 	if ok {
-		cached, uncached = orDefault(c.Cached, cached), orDefault(c.Uncached, uncached)
+		cached = orDefault(c.Cached, cached)
+		uncached = orDefault(c.Uncached, uncached)
 	}
 	*key = Cost{Pool: p.Name, Hint: hint}
 	if c, ok := s.costs.get(key); ok {
-		cached, uncached = orDefault(c.Cached, cached), orDefault(c.Uncached, uncached)
+		cached = orDefault(c.Cached, cached)
+		uncached = orDefault(c.Uncached, uncached)
 	}
 	return min(cached, uncached), uncached
 }

@@ -43,7 +43,8 @@ type verdict struct {
 // decideSequel decides what follows the last attempt of a job. Nothing else decides whether a job
 // runs again. It changes nothing, and the first rule that matches applies.
 func (s *State) decideSequel(j *Job, e ending) verdict {
-	out, last := e.outcome, j.Last()
+	out := e.outcome
+	last := j.Last()
 	if e.announced != nil {
 		return verdict{sequel: awaitResult, attempt: out}
 	}
@@ -154,7 +155,8 @@ func undeliveredOutcome(j *Job, out *pb.Outcome) *pb.Outcome {
 func unknownOutcome(out *pb.Outcome) *pb.Outcome {
 	unknown := unknownOutcomeBecause(cmp.Or(out.GetMessage(), OutcomeName(out.GetKind())))
 	if out.GetKind() == pb.OutcomeKind_OUTCOME_WORKER_ERROR {
-		unknown.Kind, unknown.MachineFault = out.GetKind(), out.GetMachineFault()
+		unknown.Kind = out.GetKind()
+		unknown.MachineFault = out.GetMachineFault()
 	}
 	return unknown
 }

@@ -22,7 +22,8 @@ func (s *State) bumpEpoch(c *pb.BumpEpoch) Result {
 		}
 		next = above.epochNumber() + 1
 	}
-	s.epoch, s.lastLease = next, 0
+	s.epoch = next
+	s.lastLease = 0
 	s.skipJobs(c.GetSkipJobs())
 	s.endWaitingAtMostOnce()
 	return Result{}

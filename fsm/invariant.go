@@ -22,14 +22,22 @@ func (s *State) Check() error {
 // rebuildFromRecords builds a new state from copies of this one's primary records.
 func (s *State) rebuildFromRecords() (*State, error) {
 	b := builder{s: New()}
-	b.s.now, b.s.level, b.s.lastJob, b.s.epoch = s.now, s.level, s.lastJob, s.epoch
+	b.s.now = s.now
+	b.s.level = s.level
+	b.s.lastJob = s.lastJob
+	b.s.epoch = s.epoch
 	b.s.lastLease = s.lastLease
 	b.s.caps.last = s.caps.last
 	b.s.caps.adminMade = s.caps.adminMade
 	b.s.audit.last = s.audit.last
 	b.s.keepLogsUntil = s.keepLogsUntil
-	b.s.webURL, b.s.formerClusters, b.s.lastBackup, b.s.upload = s.webURL, s.formerClusters, s.lastBackup, s.upload
-	b.s.autopilot, b.s.skipped, b.s.filesBudget = s.autopilot, s.skipped, s.filesBudget
+	b.s.webURL = s.webURL
+	b.s.formerClusters = s.formerClusters
+	b.s.lastBackup = s.lastBackup
+	b.s.upload = s.upload
+	b.s.autopilot = s.autopilot
+	b.s.skipped = s.skipped
+	b.s.filesBudget = s.filesBudget
 	for _, feed := range []func() error{
 		func() error { return addAll(s.pools.values(), withCopy(b.addPool)) },
 		func() error { return addAll(s.clients.values(), b.addClient) },

@@ -193,7 +193,8 @@ func (s *State) countPins(j *Job, delta int) {
 		case !ok: // the builder adds bundles after jobs
 		case b.Kind == sourceKind:
 			s.replaceBundle(b, func(m *pb.Bundle) {
-				m.UsedMs, m.Submitted = s.now, m.Submitted || (delta > 0 && s.level >= SpentUploadLevel)
+				m.UsedMs = s.now
+				m.Submitted = m.Submitted || (delta > 0 && s.level >= SpentUploadLevel)
 			})
 		default:
 			s.updateExpiry(b)
@@ -237,7 +238,10 @@ func (s *State) GrantFiles(j *Job) *pb.GrantFiles {
 	limits := p.Limits()
 	m := &pb.GrantFiles{MaxUploadBytes: limits.MaxUploadBytes, MaxUploadFiles: limits.MaxUploadFiles, ShareCaches: limits.ShareCaches}
 	if j.Files != nil {
-		m.Source, m.UploadDetails, m.MoreLayers, m.Inputs = j.Files.Source, j.Files.Details, j.Files.Layers, j.Files.Inputs
+		m.Source = j.Files.Source
+		m.UploadDetails = j.Files.Details
+		m.MoreLayers = j.Files.Layers
+		m.Inputs = j.Files.Inputs
 	}
 	m.ReadScope = s.ReadScope(j)
 	if m.ReadScope != "" {

@@ -95,7 +95,8 @@ func (s *State) replaceEnding(j *Job, e ending, m Phases) *pb.Outcome {
 		next.Failures-- // the loss no longer counts
 	}
 	v := s.decideSequel(next, e)
-	a.Outcome, a.Phases = v.attempt, m
+	a.Outcome = v.attempt
+	a.Phases = m
 	a.ArtifactsForfeited = a.ArtifactsForfeited || e.forfeitsArtifacts
 	_, hasHolder := s.lookupHolder(j, a)
 	mayHaveHint := hasHolder || s.level < ForgottenHintLevel

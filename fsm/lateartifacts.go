@@ -73,7 +73,8 @@ func (s *State) finishAwaited(j *Job, reported *pb.Outcome, facts *pb.FinishFact
 	case !isOwnExit(reported): // the worker has forgotten the exit, as with an older copy of its state directory
 		done.Outcome = s.giveUpOnArtifacts(j).Last().Outcome
 	case facts.GetOffersArtifacts():
-		done.Repeat, done.AwaitsArtifacts = true, true
+		done.Repeat = true
+		done.AwaitsArtifacts = true
 	default:
 		isUnproven := reported.GetKind() == pb.OutcomeKind_OUTCOME_SUCCEEDED && !facts.GetNamesArtifacts()
 		done.Outcome = s.replaceEnding(j, endingOf(reported, facts, facts.GetLacksFiles() || isUnproven), measurementsOf(reported))

@@ -85,7 +85,9 @@ func (s *State) startAttempt(old, j *Job, w *Worker, renewalTimeout int64, reser
 // finishAttempt records how an attempt ended. If it is repeated, it returns the same answer as
 // long as the attempt is kept.
 func (s *State) finishAttempt(c *pb.FinishAttempt) Result {
-	id, kind, facts := LeaseID(c.GetLease()), c.GetOutcome().GetKind(), c.GetFacts()
+	id := LeaseID(c.GetLease())
+	kind := c.GetOutcome().GetKind()
+	facts := c.GetFacts()
 	isHandedBack := kind == pb.OutcomeKind_OUTCOME_EVICTED && facts != nil
 	if !isWorkerOutcome(kind) && !isHandedBack {
 		return refuse(Invalid, "finish lease %d: a worker cannot report the outcome %q", id, OutcomeName(kind))
@@ -130,7 +132,8 @@ func (a *Attempt) wasReported() bool {
 func endingOf(reported *pb.Outcome, facts *pb.FinishFacts, lacksFiles bool) ending {
 	if facts == nil && hasFacts(reported) {
 		reported = proto.CloneOf(reported)
-		reported.Command, reported.MachineFault = 0, 0
+		reported.Command = 0
+		reported.MachineFault = 0
 	}
 	out := outcomeOf(reported)
 	switch kind := out.GetKind(); {
@@ -152,7 +155,8 @@ func hasFacts(o *pb.Outcome) bool { return o.GetCommand() != 0 || o.GetMachineFa
 
 // expireLease ends a lease that the leader has taken away from its worker.
 func (s *State) expireLease(c *pb.ExpireLease) Result {
-	id, why := LeaseID(c.GetLease()), c.GetWhy()
+	id := LeaseID(c.GetLease())
+	why := c.GetWhy()
 	switch why {
 	case pb.OutcomeKind_OUTCOME_WORKER_LOST, pb.OutcomeKind_OUTCOME_WORKER_REVOKED, pb.OutcomeKind_OUTCOME_EVICTED:
 	default:
@@ -167,7 +171,8 @@ func (s *State) expireLease(c *pb.ExpireLease) Result {
 		return refuse(Fenced, "lease %d has already ended", id)
 	}
 	out := &pb.Outcome{Kind: why, Message: clipText(c.GetMessage(), MaxReasonLen)}
-	no, worker := a.No, a.Worker
+	no := a.No
+	worker := a.Worker
 	s.endMeasuredAttempt(j, ending{outcome: out, forfeitsArtifacts: forfeitsArtifacts}, "")
 	return Result{Job: j.ID, Lease: id, Attempt: no, Worker: worker, Outcome: out}
 }
@@ -183,9 +188,12 @@ func (s *State) endMeasuredAttempt(j *Job, e ending, m Phases) *pb.Outcome {
 	v := s.decideSequel(j, e)
 	out := v.attempt
 	next := cloneJobAndAttempts(j)
-	next.Lease, next.Announced = 0, e.announced
+	next.Lease = 0
+	next.Announced = e.announced
 	a := next.Last()
-	a.Ended, a.Outcome, a.Phases = s.now, out, m
+	a.Ended = s.now
+	a.Outcome = out
+	a.Phases = m
 	a.NeverStarted = s.hasNeverStarted(e)
 	a.ArtifactsForfeited = e.forfeitsArtifacts
 	s.recordHintOutcome(j, a)

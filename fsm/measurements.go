@@ -25,7 +25,8 @@ type Phases string
 // letters and spaces.
 func ValidPhases(reported []*pb.Phase) (valid []*pb.Phase) {
 	for _, p := range reported[:min(len(reported), maxPhases)] {
-		name, ms := p.GetName(), p.GetDurationMs()
+		name := p.GetName()
+		ms := p.GetDurationMs()
 		isNameValid := name != "" && len(name) <= maxPhaseNameLen && strings.Trim(name, "abcdefghijklmnopqrstuvwxyz ") == ""
 		if isNameValid && ms >= 0 && ms <= maxPhaseMs {
 			valid = append(valid, &pb.Phase{Name: name, DurationMs: ms})
@@ -36,7 +37,8 @@ func ValidPhases(reported []*pb.Phase) (valid []*pb.Phase) {
 
 // ValidUsage copies the known fields of a reported usage. It returns nil if none is positive.
 func ValidUsage(reported *pb.Usage) *pb.Usage {
-	memory, cpu := max(0, reported.GetPeakMemoryBytes()), max(0, reported.GetCpuMs())
+	memory := max(0, reported.GetPeakMemoryBytes())
+	cpu := max(0, reported.GetCpuMs())
 	if memory == 0 && cpu == 0 {
 		return nil
 	}
@@ -61,7 +63,8 @@ func (s *State) withinLevel(o *pb.Outcome) *pb.Outcome {
 		return o
 	}
 	older := &pb.Outcome{Kind: o.GetKind(), ExitCode: o.GetExitCode(), Signal: o.GetSignal(), Message: o.GetMessage(), Output: o.GetOutput()}
-	older.Command, older.MachineFault = o.GetCommand(), o.GetMachineFault() // see endingOf
+	older.Command = o.GetCommand()
+	older.MachineFault = o.GetMachineFault() // see endingOf
 	if s.level >= PhasesLevel {
 		older.Phases = o.GetPhases()
 	}

@@ -26,14 +26,28 @@ func JobPB(j *Job, withSpec bool) *pb.Job {
 
 // fillJob sets all fields of m except the spec, as the state stores them.
 func fillJob(m *pb.Job, j *Job) {
-	m.Id, m.Pool, m.Client = uint64(j.ID), j.Pool, j.Client
-	m.State, m.Outcome = j.State, j.Outcome
-	m.SubmittedMs, m.SettledMs, m.NotBeforeMs, m.FairStartMs = j.Submitted, j.Settled, j.NotBefore, j.FairStart
+	m.Id = uint64(j.ID)
+	m.Pool = j.Pool
+	m.Client = j.Client
+	m.State = j.State
+	m.Outcome = j.Outcome
+	m.SubmittedMs = j.Submitted
+	m.SettledMs = j.Settled
+	m.NotBeforeMs = j.NotBefore
+	m.FairStartMs = j.FairStart
 	m.CancelRequested = j.Cancel != nil
-	m.CacheHint, m.Urgent, m.Slots = j.Hint, j.Urgent, j.Slots
-	m.Concurrency, m.Priority, m.Artifacts = concurrencyPB(j), j.Priority, j.Artifacts()
-	m.Interactive, m.GoesFirst, m.AtMostOnce = j.Interactive, j.GoesFirst, j.AtMostOnce
-	m.About, m.UploadDetails, m.Attempts = j.About, j.UploadDetails, nil
+	m.CacheHint = j.Hint
+	m.Urgent = j.Urgent
+	m.Slots = j.Slots
+	m.Concurrency = concurrencyPB(j)
+	m.Priority = j.Priority
+	m.Artifacts = j.Artifacts()
+	m.Interactive = j.Interactive
+	m.GoesFirst = j.GoesFirst
+	m.AtMostOnce = j.AtMostOnce
+	m.About = j.About
+	m.UploadDetails = j.UploadDetails
+	m.Attempts = nil
 	for i := range j.Attempts {
 		m.Attempts = append(m.Attempts, attemptPB(&j.Attempts[i]))
 	}

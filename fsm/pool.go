@@ -18,7 +18,10 @@ func (p *Pool) Limits() *pb.PoolConfig {
 	return p.limits
 }
 
-func (p *Pool) setConfig(c *pb.PoolConfig) { p.Config, p.limits = c, withDefaults(c) }
+func (p *Pool) setConfig(c *pb.PoolConfig) {
+	p.Config = c
+	p.limits = withDefaults(c)
+}
 
 func orDefault[N uint32 | int64](value, otherwise N) N {
 	if value == 0 {
@@ -43,7 +46,9 @@ func (s *State) createPool(c *pb.CreatePool) Result {
 			return refuse(Conflict, "pool %s already exists; change it with weir pool set", old.Name)
 		}
 		p = *old
-		p.deleted, p.Pause, p.hour = false, nil, nil
+		p.deleted = false
+		p.Pause = nil
+		p.hour = nil
 	} else if s.pools.len() >= MaxPools {
 		return refuse(Full, "the cluster has reached its limit of %d pools; delete unused ones with weir pool delete", s.pools.len())
 	}

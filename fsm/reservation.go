@@ -77,12 +77,14 @@ func (r *Reservation) isValidFor(j *Job) bool {
 // reservation that has more memory than its slots represent, which happens if the worker has
 // changed since the leader decided.
 func (w *Worker) checkSlots(j *Job, r *Reservation) *Refusal {
-	needed, free := j.Slots, w.freeFor(j)
+	needed := j.Slots
+	free := w.freeFor(j)
 	if r != nil {
 		if !r.isValidFor(j) || r.Memory*int64(w.Slots) > int64(r.Slots)*w.Resources.Memory {
 			return refusal(Refused, "job %d cannot have %d bytes of memory in %s of worker %s", j.ID, r.Memory, countWithNoun(r.Slots, "slot"), w.Name)
 		}
-		needed, free = r.Slots, w.Free()
+		needed = r.Slots
+		free = w.Free()
 	}
 	if free < needed {
 		return refusal(Refused, "job %d needs %s, but worker %s has only %d of %d free", j.ID, countWithNoun(needed, "slot"), w.Name, free, w.Slots)

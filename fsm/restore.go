@@ -55,7 +55,9 @@ type jobMessages struct {
 func (m *jobMessages) clear() *pb.SnapshotRecord {
 	proto.Reset(&m.view)
 	proto.Reset(&m.record)
-	m.record.Job, m.kind.Job, m.Record = &m.view, &m.record, &m.kind
+	m.record.Job = &m.view
+	m.kind.Job = &m.record
+	m.Record = &m.kind
 	return &m.SnapshotRecord
 }
 
@@ -102,15 +104,22 @@ func (d *decoder) readHeader() (records uint64, err error) {
 		return 0, errors.New("a number is out of range")
 	}
 	s := d.b.s
-	s.level, s.now, s.lastJob, s.epoch = h.GetFeatureLevel(), h.GetNowMs(), JobID(h.GetLastJob()), h.GetEpoch()
+	s.level = h.GetFeatureLevel()
+	s.now = h.GetNowMs()
+	s.lastJob = JobID(h.GetLastJob())
+	s.epoch = h.GetEpoch()
 	s.lastLease = h.GetLastLease()
 	s.caps.last = h.GetLastCapability()
 	s.caps.adminMade = h.GetAdminMade()
 	s.audit.last = h.GetLastChange()
 	s.timeEpoch = h.GetTimeEpoch()
 	s.keys.completeFrom = h.GetKeysFromMs()
-	s.webURL, s.autopilot, s.skipped = h.GetWebUrl(), h.GetAutopilot(), h.GetSkippedJobs()
-	s.formerClusters, s.lastBackup, s.keepLogsUntil = h.GetFormerClusters(), h.GetLastBackup(), h.GetKeepLogsUntilMs()
+	s.webURL = h.GetWebUrl()
+	s.autopilot = h.GetAutopilot()
+	s.skipped = h.GetSkippedJobs()
+	s.formerClusters = h.GetFormerClusters()
+	s.lastBackup = h.GetLastBackup()
+	s.keepLogsUntil = h.GetKeepLogsUntilMs()
 	s.filesBudget = h.GetFilesBudget()
 	if h.GetUpload() != 0 {
 		s.upload = &upload{id: h.GetUpload(), at: h.GetStagedMs()}
@@ -295,7 +304,8 @@ func jobOf(m *pb.JobRecord) (*Job, error) {
 }
 
 func attemptsOf(m *pb.JobRecord) ([]Attempt, error) {
-	views, keys := m.GetJob().GetAttempts(), m.GetAttemptKeys()
+	views := m.GetJob().GetAttempts()
+	keys := m.GetAttemptKeys()
 	if len(views) != len(keys) {
 		return nil, fmt.Errorf("it has %d attempts but %d instance keys", len(views), len(keys))
 	}

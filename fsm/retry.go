@@ -28,7 +28,8 @@ func (s *State) followVerdict(j, next *Job, v verdict) {
 }
 
 func (s *State) backOffJob(j, next *Job, notBefore int64) {
-	next.State, next.NotBefore = pb.JobState_JOB_STATE_BACKOFF, notBefore
+	next.State = pb.JobState_JOB_STATE_BACKOFF
+	next.NotBefore = notBefore
 	s.storeJob(j, next)
 	s.emitJob(JobBackoff, next)
 }

@@ -115,7 +115,10 @@ func (s *State) replaceOlderCaches(b *Bundle) {
 		switch {
 		case old.Lease >= b.Lease:
 		case old.Committed && !old.Replaced:
-			s.replaceBundle(old, func(m *pb.Bundle) { m.Replaced, m.UsedMs = true, s.now })
+			s.replaceBundle(old, func(m *pb.Bundle) {
+				m.Replaced = true
+				m.UsedMs = s.now
+			})
 		default:
 			s.removeBundle(old)
 		}

@@ -27,9 +27,14 @@ func (s *State) setTime(c *pb.SetTime) Result {
 	if err != nil {
 		return refuse(Refused, "set the time back: %v", err)
 	}
-	next.now, next.timeEpoch = to, s.timeEpoch+1
+	next.now = to
+	next.timeEpoch = s.timeEpoch + 1
 	next.keys.completeFrom = min(max(s.keys.completeFrom, s.now-KeyWindow), to)
-	next.batch, next.events, next.batchEvents, next.firstUnbatchedEvent, next.holders = s.batch, s.events, s.batchEvents, s.firstUnbatchedEvent, s.holders
+	next.batch = s.batch
+	next.events = s.events
+	next.batchEvents = s.batchEvents
+	next.firstUnbatchedEvent = s.firstUnbatchedEvent
+	next.holders = s.holders
 	*s = *next
 	s.emitEvent(Event{Kind: TimeSet, Message: fmt.Sprintf("back by %v", millis(t.by))})
 	return Result{}
@@ -83,7 +88,8 @@ func (s *State) rewindAdminRecords(t timeChange) {
 	for _, old := range slices.Collect(s.pools.values()) {
 		p := *old
 		t.clampToNow(&p.Created)
-		p.Pause, p.hour = t.rewindPause(p.Pause), t.rewindUrgentHour(p.hour)
+		p.Pause = t.rewindPause(p.Pause)
+		p.hour = t.rewindUrgentHour(p.hour)
 		s.pools.set(p.Name, &p)
 	}
 	for _, old := range slices.Collect(s.clients.values()) {
@@ -121,7 +127,8 @@ func (s *State) rewindJobs(t timeChange) {
 }
 
 func (t timeChange) rewindJob(old *Job) *Job {
-	j, submission := cloneJobAndAttempts(old), *old.Submission
+	j := cloneJobAndAttempts(old)
+	submission := *old.Submission
 	j.Submission = &submission
 	t.clampToNow(&j.Submitted, &j.Settled)
 	t.shiftBack(&j.FairStart, &j.ChargedTo, &j.NotBefore)

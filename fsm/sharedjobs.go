@@ -59,7 +59,8 @@ func ShareCommand(owner, viewer string, access pb.JobAccess) string {
 
 // shareJobs sets how much of a client's jobs other clients may see.
 func (s *State) shareJobs(c *pb.ShareJobs) Result {
-	owner, access := c.GetClient(), c.GetAccess()
+	owner := c.GetClient()
+	access := c.GetAccess()
 	if _, ok := s.Client(owner); !ok {
 		return Result{Refusal: noClient(owner)}
 	}

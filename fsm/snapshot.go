@@ -86,7 +86,9 @@ func (s *State) writeAdminRecords(e *encoder) {
 func (s *State) writeWorkers(e *encoder) {
 	for w := range s.workers.all() {
 		m := WorkerPB(w)
-		m.Running, m.UsedSlots = 0, 0 // these counts are derived, and Restore computes them again
+		// These counts are derived, and Restore computes them again.
+		m.Running = 0
+		m.UsedSlots = 0
 		e.writeRecord(&pb.SnapshotRecord{Record: &pb.SnapshotRecord_Worker{Worker: &pb.WorkerRecord{
 			Worker: m, KeySha256: w.Key[:], Capability: w.Capability, Begun: uint64(w.Begun),
 		}}})
@@ -94,7 +96,11 @@ func (s *State) writeWorkers(e *encoder) {
 	m := new(pb.HintRecord)
 	record := &pb.SnapshotRecord{Record: &pb.SnapshotRecord_Hint{Hint: m}}
 	for h := range s.hints.records.all() {
-		m.Pool, m.Hint, m.Worker, m.UsedMs, m.Lease = h.Pool, h.Hint, h.Worker, h.Used, uint64(h.Lease)
+		m.Pool = h.Pool
+		m.Hint = h.Hint
+		m.Worker = h.Worker
+		m.UsedMs = h.Used
+		m.Lease = uint64(h.Lease)
 		m.Built = h.Built
 		m.EarlierUsedMs = h.Earlier.Used
 		m.EarlierLease = uint64(h.Earlier.Lease)
@@ -108,18 +114,33 @@ func (s *State) writeJobs(e *encoder) {
 	record := &pb.SnapshotRecord{Record: &pb.SnapshotRecord_Job{Job: m}}
 	for j := range s.jobs.values() {
 		fillJob(m.Job, j)
-		m.Spec, m.SpecSha256, m.Sealed, m.RequestKey = j.Spec, j.SpecSHA256[:], j.Sealed, j.RequestKey
-		m.Labels, m.Lease, m.CostMs, m.Failures = labelsPB(j.Labels), uint64(j.Lease), j.Charge, j.Failures
+		m.Spec = j.Spec
+		m.SpecSha256 = j.SpecSHA256[:]
+		m.Sealed = j.Sealed
+		m.RequestKey = j.RequestKey
+		m.Labels = labelsPB(j.Labels)
+		m.Lease = uint64(j.Lease)
+		m.CostMs = j.Charge
+		m.Failures = j.Failures
 		m.AttemptKeys = m.AttemptKeys[:0]
 		for i := range j.Attempts {
 			m.AttemptKeys = append(m.AttemptKeys, j.Attempts[i].Key[:])
 		}
-		m.WaitLimitMs, m.RetryExitCodes, m.ChargedToMs = j.WaitLimit, j.RetryExits, j.ChargedTo
-		m.SourceBundle, m.DetailsBundle, m.LayerBundles, m.InputBundles = "", "", nil, nil
+		m.WaitLimitMs = j.WaitLimit
+		m.RetryExitCodes = j.RetryExits
+		m.ChargedToMs = j.ChargedTo
+		m.SourceBundle = ""
+		m.DetailsBundle = ""
+		m.LayerBundles = nil
+		m.InputBundles = nil
 		if j.Files != nil {
-			m.SourceBundle, m.DetailsBundle, m.LayerBundles, m.InputBundles = j.Files.Source, j.Files.Details, j.Files.Layers, j.Files.Inputs
+			m.SourceBundle = j.Files.Source
+			m.DetailsBundle = j.Files.Details
+			m.LayerBundles = j.Files.Layers
+			m.InputBundles = j.Files.Inputs
 		}
-		m.SharedUse, m.AnnouncedExit = j.SharedUse, j.Announced
+		m.SharedUse = j.SharedUse
+		m.AnnouncedExit = j.Announced
 		m.CancelReason = ""
 		if j.Cancel != nil {
 			m.CancelReason = j.Cancel.Reason
@@ -132,8 +153,12 @@ func (s *State) writeKeys(e *encoder) {
 	m := new(pb.KeyRecord)
 	record := &pb.SnapshotRecord{Record: &pb.SnapshotRecord_Key{Key: m}}
 	for k := range s.keys.records.all() {
-		m.Client, m.Id, m.Pool = k.client, k.id, k.pool
-		m.Job, m.SpecSha256, m.MadeMs = uint64(k.job), k.spec[:], k.made
+		m.Client = k.client
+		m.Id = k.id
+		m.Pool = k.pool
+		m.Job = uint64(k.job)
+		m.SpecSha256 = k.spec[:]
+		m.MadeMs = k.made
 		e.writeRecord(record)
 	}
 }
@@ -142,8 +167,13 @@ func (s *State) writeCosts(e *encoder) {
 	m := new(pb.CostRecord)
 	record := &pb.SnapshotRecord{Record: &pb.SnapshotRecord_Cost{Cost: m}}
 	for c := range s.costs.records.all() {
-		m.Pool, m.Client, m.Hint, m.Plain = c.Pool, c.Client, c.Hint, c.Plain
-		m.CachedMs, m.UncachedMs, m.UsedMs = c.Cached, c.Uncached, c.Used
+		m.Pool = c.Pool
+		m.Client = c.Client
+		m.Hint = c.Hint
+		m.Plain = c.Plain
+		m.CachedMs = c.Cached
+		m.UncachedMs = c.Uncached
+		m.UsedMs = c.Used
 		e.writeRecord(record)
 	}
 }

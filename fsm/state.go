@@ -112,7 +112,9 @@ func New() *State {
 // concurrently with other calls. The copy may then be read while the original changes.
 func (s *State) Clone() *State {
 	c := *s
-	c.events, c.batchEvents, c.firstUnbatchedEvent = nil, nil, 0
+	c.events = nil
+	c.batchEvents = nil
+	c.firstUnbatchedEvent = 0
 	c.jobs = s.jobs.clone()
 	c.pools = s.pools.clone()
 	c.clients = s.clients.clone()

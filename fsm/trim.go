@@ -75,7 +75,8 @@ func (p *Pool) retentionAt(now int64) retentionRule {
 	r := retentionRule{now: now, finished: p.Settled}
 	if !p.deleted {
 		limits := p.Limits()
-		r.keep, r.maxAge = int(limits.KeepJobs), limits.KeepForMs
+		r.keep = int(limits.KeepJobs)
+		r.maxAge = limits.KeepForMs
 	}
 	return r
 }

@@ -61,7 +61,8 @@ func (s *State) recordUndoBundles(old *State) {
 	record := &pb.UndoRecord{UntilMs: s.keepLogsUntil}
 	for b := range old.bundles.records.values() {
 		if len(record.Bundles) == maxUndoRecordBundles {
-			s.undo, record = append(s.undo, record), &pb.UndoRecord{UntilMs: s.keepLogsUntil}
+			s.undo = append(s.undo, record)
+			record = &pb.UndoRecord{UntilMs: s.keepLogsUntil}
 		}
 		record.Bundles = append(record.Bundles, b.Id)
 	}
@@ -79,7 +80,8 @@ func (s *State) expireUndoRecords() {
 // bundles of a replaced state to displacedLogRetention from the new time.
 func (s *State) rewindUndo(t timeChange) {
 	latest := t.to + displacedLogRetention
-	s.keepLogsUntil, s.undo = min(s.keepLogsUntil, latest), slices.Clone(s.undo)
+	s.keepLogsUntil = min(s.keepLogsUntil, latest)
+	s.undo = slices.Clone(s.undo)
 	for i, r := range s.undo {
 		s.undo[i] = &pb.UndoRecord{UntilMs: min(r.UntilMs, latest), Bundles: r.Bundles}
 	}

@@ -75,7 +75,8 @@ func (h *Share) checkUrgentLimit(now int64, j *Job, most int64, sliding bool) *R
 
 // checkUrgentLimit refuses an urgent job that exceeds the pool's limit for all clients together.
 func (p *Pool) checkUrgentLimit(now int64, j *Job) *Refusal {
-	most, recent := p.Limits().MaxUrgentPerHourTotal, p.hour.recentMinutes(now)
+	most := p.Limits().MaxUrgentPerHourTotal
+	recent := p.hour.recentMinutes(now)
 	if !j.Urgent || most == 0 || len(recent) == 0 {
 		return nil
 	}
@@ -114,11 +115,13 @@ func (s *State) countUrgent(j *Job, p *Pool, client *Client, sliding bool) {
 	h := s.changeShare(j.Pool, j.Client)
 	n, since := h.urgentsInFixedHour(s.now)
 	if !sliding {
-		h.Urgents, h.UrgentSince = n+1, since
+		h.Urgents = n + 1
+		h.UrgentSince = since
 		return
 	}
 	h.Hour = h.Hour.withJobsAdded(s.now, n+1) // n carries over the jobs that were counted in the fixed hour
-	h.Urgents, h.UrgentSince = 0, 0
+	h.Urgents = 0
+	h.UrgentSince = 0
 }
 
 func (u *urgentHour) minutesPB() []*pb.UrgentMinute {

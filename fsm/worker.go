@@ -104,8 +104,12 @@ func (s *State) updateWorker(old, w *Worker) Result {
 		return r
 	}
 	next := *old
-	next.Slots, next.Labels, next.Version, next.Capability = w.Slots, w.Labels, w.Version, w.Capability
-	next.ExtraSlots, next.Resources = w.ExtraSlots, w.Resources
+	next.Slots = w.Slots
+	next.Labels = w.Labels
+	next.Version = w.Version
+	next.Capability = w.Capability
+	next.ExtraSlots = w.ExtraSlots
+	next.Resources = w.Resources
 	s.workers.set(&next)
 	s.emitEvent(Event{Kind: WorkerRegistered, Pool: w.Pool, Worker: w.Name})
 	return r

@@ -79,6 +79,7 @@ func (b *addressBook) addHint(address string) {
 func (b *addressBook) takeHints() (addresses []string) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	addresses, b.hints = b.hints, nil
+	addresses = b.hints
+	b.hints = nil
 	return addresses
 }

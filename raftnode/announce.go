@@ -100,7 +100,9 @@ func (n *Node) queryIdentity(ctx context.Context, address string) helloAnswer {
 			return err
 		}
 		a.peer = Peer{ID: NodeID(r.NodeId), Name: r.Name, Address: r.Address}
-		a.cluster, a.expect, a.says = ClusterID(r.ClusterId), int(r.BootstrapExpect), r.Says
+		a.cluster = ClusterID(r.ClusterId)
+		a.expect = int(r.BootstrapExpect)
+		a.says = r.Says
 		a.timings = timingsOf(r.Timings)
 		n.noteHint(a.peer.ID, a.peer.Address)
 		return nil
@@ -121,7 +123,8 @@ func (n *Node) announceUntilVoter(ctx context.Context) {
 		if state == joinSettled {
 			break
 		}
-		report, noVote := "", false
+		report := ""
+		noVote := false
 		if state == joinAsking {
 			report, noVote = n.askToJoin(ctx)
 		}

@@ -103,7 +103,8 @@ func (n *Node) bootstrapOrJoin(ctx context.Context) error {
 func decideBootstrap(self Peer, expect int, own *timings, answers []helloAnswer) bootstrapDecision {
 	known := map[ClusterID]string{}
 	empty := []Peer{self}
-	silent, unlike := 0, ""
+	silent := 0
+	unlike := ""
 	for _, a := range answers {
 		switch {
 		case a.err != nil:
@@ -216,7 +217,8 @@ func (n *Node) acceptClaim(cluster ClusterID) error {
 	if n.claimed != "" && n.claimed != cluster && time.Since(n.claimedAt) < claimTimeout {
 		return fmt.Errorf("this node has just agreed to join cluster %s", n.claimed)
 	}
-	n.claimed, n.claimedAt = cluster, time.Now()
+	n.claimed = cluster
+	n.claimedAt = time.Now()
 	return nil
 }
 

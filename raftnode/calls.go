@@ -120,7 +120,8 @@ func skipAppliedEntries(r *raft.Raft, request *raft.AppendEntriesRequest) {
 	if request.PrevLogEntry > applied {
 		return
 	}
-	request.PrevLogEntry, request.PrevLogTerm = 0, 0
+	request.PrevLogEntry = 0
+	request.PrevLogTerm = 0
 	request.Entries = slices.DeleteFunc(request.Entries, func(l *raft.Log) bool { return l.Index <= applied })
 }
 

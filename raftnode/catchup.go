@@ -51,7 +51,8 @@ func (c *catchUp) recordHeartbeat(term uint64) {
 	if c.goal == 0 {
 		syncs.Wake(c.wake)
 	}
-	c.term, c.heard = term, now
+	c.term = term
+	c.heard = now
 }
 
 func (c *catchUp) hasTarget() bool {

@@ -30,7 +30,8 @@ func (n *Node) snapshotWhenDue(ctx context.Context, r *raft.Raft) {
 		case <-ctx.Done():
 			return
 		}
-		now, phase := n.appliedPosition(), n.snapshotPhase(r)
+		now := n.appliedPosition()
+		phase := n.snapshotPhase(r)
 		if !isSnapshotDue(last.entries, now.entries, n.config.SnapshotEntries, phase) && !isSnapshotDue(last.bytes, now.bytes, n.config.SnapshotBytes, phase) {
 			continue
 		}

@@ -69,7 +69,8 @@ func (c *contacts) beginTerm(term uint64) {
 
 func (c *contacts) advanceTermLocked(term uint64) {
 	if c.peers == nil || term > c.term {
-		c.term, c.peers = term, map[NodeID]contact{}
+		c.term = term
+		c.peers = map[NodeID]contact{}
 	}
 }
 

@@ -137,7 +137,8 @@ func (n *Node) storedPeer(id NodeID) (Peer, bool) {
 func (n *Node) saveAddresses(ctx context.Context) {
 	look := time.NewTicker(hintInterval)
 	defer look.Stop()
-	saved, said := StoredAddresses(n.config.DataDir), repeatFilter{after: time.Hour}
+	saved := StoredAddresses(n.config.DataDir)
+	said := repeatFilter{after: time.Hour}
 	for running := true; running; {
 		select {
 		case <-look.C:

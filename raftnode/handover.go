@@ -112,7 +112,8 @@ func (n *Node) checkSuccessor(ctx context.Context, m Member) error {
 	timeout := timelimit.Callable.At(n.roundTrip)
 	ctx, cancel := context.WithTimeoutCause(ctx, timeout, fmt.Errorf("no answer within %v", timeout))
 	defer cancel()
-	ownCall, othersCalls := make(chan error, 1), make(chan error, 1)
+	ownCall := make(chan error, 1)
+	othersCalls := make(chan error, 1)
 	checks.Go(func() {
 		_, err := n.stream.TestCall(ctx, m.Peer)
 		ownCall <- err
@@ -224,7 +225,8 @@ func (n *Node) pollVoters(ctx context.Context) error { return n.pollPeers(ctx, n
 // this wait, a peer that has just died would count as alive, and a new leader would not have heard
 // from any peer yet.
 func (n *Node) pollPeers(ctx context.Context, peers func() []Peer) error {
-	t, begun := n.term.Load(), time.Now()
+	t := n.term.Load()
+	begun := time.Now()
 	if t == nil {
 		return ErrNotLeader
 	}

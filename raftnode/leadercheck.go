@@ -152,11 +152,15 @@ func (c *leaderCheck) recordAnswer(progress transport.LogProgress, bulkReads uin
 	} else {
 		c.stuck = 0
 	}
-	c.unanswered, c.commit, c.bulkReads = 0, progress.Commit, bulkReads
+	c.unanswered = 0
+	c.commit = progress.Commit
+	c.bulkReads = bulkReads
 	c.wasIdle = progress.Commit >= progress.Last
 	c.maySkip = c.stuck == 0
 	if c.stuck < failedChecks {
-		c.trouble, c.couldLead, c.objects = "", false, false
+		c.trouble = ""
+		c.couldLead = false
+		c.objects = false
 	}
 }
 

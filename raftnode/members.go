@@ -52,7 +52,8 @@ func (n *Node) Members() []Member {
 		return nil
 	}
 	_, leader := r.LeaderWithID()
-	leading, g := r.State() == raft.Leader, n.gossip.Load()
+	leading := r.State() == raft.Leader
+	g := n.gossip.Load()
 	var members []Member
 	for _, s := range configuredServers(r) {
 		m := Member{Peer: n.addresses.withCurrentAddress(identity.PeerOf(s)), Voter: s.Suffrage == raft.Voter, Leader: s.ID == leader, Contact: -1}
@@ -71,11 +72,14 @@ func (n *Node) Members() []Member {
 
 func (n *Node) addContact(m *Member, commit uint64) {
 	if m.ID == n.self.ID {
-		m.Contact, m.Match, m.Health = 0, commit, Healthy
+		m.Contact = 0
+		m.Match = commit
+		m.Health = Healthy
 		return
 	}
 	c := n.contacts.contactOf(m.ID)
-	m.Match, m.Health = c.match, Silent
+	m.Match = c.match
+	m.Health = Silent
 	if !c.at.IsZero() {
 		m.Contact = time.Since(c.at)
 	}
@@ -179,12 +183,14 @@ func (n *Node) reportChange(ctx context.Context, action string, p Peer, detail s
 // AddNonvoter adds a member that receives the log but does not vote, or changes a member's
 // address.
 func (n *Node) AddNonvoter(ctx context.Context, p Peer) error {
-	action, detail := "add", "address="+p.Address
+	action := "add"
+	detail := "address=" + p.Address
 	err := n.changeMembership(ctx, func(r *raft.Raft, now []raft.Server) (raft.IndexFuture, error) {
 		for _, s := range now {
 			switch other := identity.PeerOf(s); {
 			case other.ID == p.ID:
-				action, detail = "move", movedFrom(other, p)
+				action = "move"
+				detail = movedFrom(other, p)
 			case n.hasNameOrAddressOf(other, p):
 				return nil, fmt.Errorf("%w: %s has that name or address: remove it first", ErrRefused, other)
 			}
@@ -226,7 +232,8 @@ func (n *Node) PromoteAbsent(ctx context.Context, id NodeID) error {
 		return err
 	}
 	return n.promoteMember(ctx, id, func(_ *raft.Raft, p Peer) error {
-		voters, live := 2, 1 // voters counts this leader and the absent member; live counts this leader
+		voters := 2 // this leader and the absent member
+		live := 1   // this leader
 		for _, other := range n.otherVoters() {
 			voters++
 			if n.isAlive(other.ID) {
@@ -327,7 +334,8 @@ func (n *Node) removeMember(ctx context.Context, idOrName string, force bool, de
 }
 
 func (n *Node) mayRemove(now []raft.Server, m Member, force bool) error {
-	voters, live := 0, 0
+	voters := 0
+	live := 0
 	for _, s := range now {
 		if s.Suffrage == raft.Voter && s.ID != raft.ServerID(m.ID) {
 			voters++

@@ -125,7 +125,8 @@ func (s *MembershipServer) Status(context.Context, *pb.StatusRequest) (*pb.NodeS
 		reply.LastTerm = logEndOf(r).Term
 	}
 	if st.Snapshot.Index > 0 {
-		reply.SnapshotIndex, reply.SnapshotMs = st.Snapshot.Index, st.Snapshot.At.UnixMilli()
+		reply.SnapshotIndex = st.Snapshot.Index
+		reply.SnapshotMs = st.Snapshot.At.UnixMilli()
 	}
 	for _, m := range st.Members {
 		reply.Members = append(reply.Members, m.toProto())

@@ -96,7 +96,8 @@ func Open(config Config, machine Machine) (*Node, error) {
 	}
 	n.metrics = newMetrics(config.Registerer)
 	n.contacts = &contacts{}
-	n.profiles, n.catchUp = newProfiles(config.Profile, n.log), newCatchUp(config.Profile)
+	n.profiles = newProfiles(config.Profile, n.log)
+	n.catchUp = newCatchUp(config.Profile)
 	n.stream = n.newStream()
 	n.replica = n.newReplica(machine)
 	n.proposer = newProposer(config.ProposeTimeout, n.metrics)

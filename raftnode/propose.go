@@ -190,9 +190,12 @@ func (p *proposer) commitProposals(ctx context.Context, r *raft.Raft) {
 	<-settled
 
 	p.mu.Lock()
-	p.open, p.closed = false, true
+	p.open = false
+	p.closed = true
 	waiting := p.waiting
-	p.waiting, p.count, p.bytes = nil, 0, 0
+	p.waiting = nil
+	p.count = 0
+	p.bytes = 0
 	p.mu.Unlock()
 	for _, b := range waiting {
 		failBatch(b, ErrClosed)

@@ -18,7 +18,8 @@ type rivals struct {
 
 // noteRival records a pre-vote request from a node with a newer log, or with the same log and a lower id.
 func (n *Node) noteRival(r *raft.Raft, request *raft.RequestPreVoteRequest) {
-	own, theirs := logEndOf(r), LogEnd{Term: request.LastLogTerm, Index: request.LastLogIndex}
+	own := logEndOf(r)
+	theirs := LogEnd{Term: request.LastLogTerm, Index: request.LastLogIndex}
 	if theirs.After(own) || (theirs == own && NodeID(request.ID) < n.self.ID) {
 		n.rivals.recordRequest()
 	}
@@ -51,7 +52,8 @@ func (v *rivals) yieldOnce(term uint64, asked time.Time) bool {
 		return false
 	}
 	if v.yieldedTerm < term {
-		v.yieldedTerm, v.yieldedAt = term, time.Now()
+		v.yieldedTerm = term
+		v.yieldedAt = time.Now()
 	}
 	return asked.Before(v.yieldedAt)
 }

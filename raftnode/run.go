@@ -154,7 +154,9 @@ func (n *Node) recoverUnreadable(err *error) {
 func (n *Node) raftConfig(notify chan<- bool) *raft.Config {
 	c := raft.DefaultConfig()
 	p := n.config.Profile
-	c.HeartbeatTimeout, c.ElectionTimeout, c.LeaderLeaseTimeout = p.Heartbeat, p.Election, p.Lease
+	c.HeartbeatTimeout = p.Heartbeat
+	c.ElectionTimeout = p.Election
+	c.LeaderLeaseTimeout = p.Lease
 	c.CommitTimeout = 100 * time.Millisecond
 	if p == Default { // otherwise these checks and the heartbeats would cost an idle leader over 2% of a core
 		c.CommitTimeout *= 2
@@ -165,7 +167,8 @@ func (n *Node) raftConfig(notify chan<- bool) *raft.Config {
 	c.ShutdownOnRemove = false
 	c.NoLegacyTelemetry = true
 	// Snapshots are taken by snapshotWhenDue.
-	c.SnapshotThreshold, c.SnapshotInterval = math.MaxUint64, time.Hour
+	c.SnapshotThreshold = math.MaxUint64
+	c.SnapshotInterval = time.Hour
 	c.TrailingLogs = n.config.TrailingLogs
 	return c
 }

@@ -40,7 +40,8 @@ func openSnapshot(r io.Reader) (h snapshotHeader, state io.ReadCloser, err error
 	if [8]byte(b[:8]) != snapshotMagic {
 		return h, nil, errors.New("read snapshot header: unknown format version: upgrade this node")
 	}
-	h.index, h.bytes = binary.BigEndian.Uint64(b[8:]), binary.BigEndian.Uint64(b[16:])
+	h.index = binary.BigEndian.Uint64(b[8:])
+	h.bytes = binary.BigEndian.Uint64(b[16:])
 	z, err := zstd.NewReader(r, zstd.WithDecoderConcurrency(1))
 	if err != nil {
 		return h, nil, fmt.Errorf("read snapshot: %w", err)

@@ -45,12 +45,16 @@ func (n *Node) Status() Status {
 	r := n.raft.Load()
 	if r == nil {
 		n.mu.Lock()
-		s.State, s.Why = statename.NodeWaiting, n.boot
+		s.State = statename.NodeWaiting
+		s.Why = n.boot
 		n.mu.Unlock()
 		return s
 	}
 	s.State = strings.ToLower(r.State().String())
-	s.Term, s.LastIndex, s.Applied, s.Commit = r.CurrentTerm(), r.LastIndex(), r.AppliedIndex(), r.CommitIndex()
+	s.Term = r.CurrentTerm()
+	s.LastIndex = r.LastIndex()
+	s.Applied = r.AppliedIndex()
+	s.Commit = r.CommitIndex()
 	s.Leads = n.term.Load() != nil
 	s.Members = n.Members()
 	s.Leader, _ = n.Leader()
@@ -74,7 +78,8 @@ func (n *Node) Status() Status {
 	if r.State() == raft.Follower && !member {
 		s.State = statename.NodeJoining
 	}
-	s.Disk, s.Snapshot = n.store.DiskProblems(), n.replica.newest.currentInfo()
+	s.Disk = n.store.DiskProblems()
+	s.Snapshot = n.replica.newest.currentInfo()
 	s.Why, s.Warning = n.notReadyReason(s, member), n.profiles.mismatchWarning(s)
 	s.Ready = s.Why == ""
 	return s
@@ -103,7 +108,8 @@ func (n *Node) notReadyReason(s Status, member bool) string {
 		return why
 	}
 	n.mu.Lock()
-	boot, unready := n.boot, n.unready
+	boot := n.boot
+	unready := n.unready
 	n.mu.Unlock()
 	switch {
 	case unready != "":

@@ -57,7 +57,9 @@ func (n *Node) openStore() (err error) {
 		return err
 	}
 	n.self = Peer{ID: n.store.NodeID, Name: c.Name, Address: c.Advertise}
-	n.clusterID, n.hasState, n.fitness.why = n.store.ClusterID, n.store.HasState, n.store.Unfit
+	n.clusterID = n.store.ClusterID
+	n.hasState = n.store.HasState
+	n.fitness.why = n.store.Unfit
 	return nil
 }
 

@@ -39,7 +39,9 @@ type Survivor struct {
 // machine. The configuration must have DataDir; Name and Advertise are used if the
 // node is no longer a member. The caller closes the survivor.
 func OpenSurvivor(c Config, m Machine) (*Survivor, error) {
-	c.ApplyObserver, c.Unreadable = nil, nil // these callbacks are only for a running node
+	// These callbacks are only for a running node.
+	c.ApplyObserver = nil
+	c.Unreadable = nil
 	c.setDefaults()
 	if !storage.HasNodeID(c.DataDir) {
 		return nil, configError("%s has no node's data: check --data-dir; "+
@@ -82,7 +84,8 @@ func (s *Survivor) loadState(state *replica) (err error) {
 	if err := s.replayLog(state, &members); err != nil {
 		return err
 	}
-	s.Cluster, s.Self = n.clusterID, n.self
+	s.Cluster = n.clusterID
+	s.Self = n.self
 	for _, m := range members.Servers {
 		p := identity.PeerOf(m)
 		s.Members = append(s.Members, Member{Peer: p, Voter: m.Suffrage == raft.Voter, Contact: -1})
@@ -106,7 +109,10 @@ func (s *Survivor) restoreSnapshot(state *replica) (members raft.Configuration, 
 			err = errors.Join(state.Restore(source), source.Close())
 		}
 		if err == nil {
-			s.Snapshot, s.Last, s.LastTerm, s.Committed = meta.Index, meta.Index, meta.Term, meta.Index
+			s.Snapshot = meta.Index
+			s.Last = meta.Index
+			s.LastTerm = meta.Term
+			s.Committed = meta.Index
 			return meta.Configuration, nil
 		}
 		damaged = storage.ExplainStore("read snapshot", filepath.Join(s.node.store.SnapshotPath(), meta.ID), err)
@@ -116,7 +122,8 @@ func (s *Survivor) restoreSnapshot(state *replica) (members raft.Configuration, 
 
 // replayLog applies the log after the snapshot.
 func (s *Survivor) replayLog(state *replica, members *raft.Configuration) error {
-	log, path := s.node.store.OfflineLog(), s.node.store.LogPath()
+	log := s.node.store.OfflineLog()
+	path := s.node.store.LogPath()
 	last, err := log.LastIndex()
 	if err != nil {
 		return storage.ExplainStore("read log store", path, err)
@@ -143,7 +150,8 @@ func (s *Survivor) replayLog(state *replica, members *raft.Configuration) error 
 				inFlight = append(inFlight[:0], inFlight[1:]...)
 			}
 		}
-		s.Last, s.LastTerm = index, l.Term
+		s.Last = index
+		s.LastTerm = l.Term
 	}
 	return nil
 }
@@ -175,7 +183,9 @@ func (s *Survivor) Recover(others []string, commands ...[]byte) (ClusterID, erro
 		entries = append(entries, &raft.Log{Type: raft.LogCommand, Data: encodeEntry(batchOf(commands))})
 	}
 	for i, l := range entries {
-		l.Index, l.Term, l.AppendedAt = s.Last+1+uint64(i), term, time.Now()
+		l.Index = s.Last + 1 + uint64(i)
+		l.Term = term
+		l.AppendedAt = time.Now()
 	}
 	if err := n.store.OfflineLog().StoreLogs(entries); err != nil { // stores all entries or none
 		return "", storage.ExplainStore("write log store", n.store.LogPath(), err)

@@ -70,7 +70,8 @@ func (v *verifier) serveRounds(ctx context.Context, r *raft.Raft) {
 // verifyRound has Raft contact the other members, then counts the answers itself, because Raft also counts
 // non-voters, answers to earlier requests, and answers of later terms.
 func (v *verifier) verifyRound(ctx context.Context, r *raft.Raft) error {
-	before, begun := v.node.term.Load(), time.Now()
+	before := v.node.term.Load()
+	begun := time.Now()
 	if before == nil {
 		return ErrNotLeader
 	}

@@ -63,7 +63,8 @@ func idOfKnownVoter(r *raft.Raft, candidate []byte) []byte {
 // a new node were lost, a restart would leave it with data, believing that it was removed.
 func (n *Node) isHeldBack(id NodeID) bool {
 	r := n.raft.Load()
-	change, last := n.lastChange.Load(), r.LastIndex()
+	change := n.lastChange.Load()
+	last := r.LastIndex()
 	if r.CommitIndex() >= min(change.index, last) { // that entry may have been replaced
 		return false
 	}

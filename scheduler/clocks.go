@@ -111,7 +111,8 @@ func (c *clocks) run(ctx context.Context) error {
 // Usually that is at once; only the first leader after all nodes were down has to wait. Unless the
 // state is empty, and so has no time yet, awaitMajority gives up after two tries.
 func (c *clocks) awaitMajority(term context.Context, empty bool) {
-	begun, timeout := time.Now(), timelimit.FirstClocks.At(c.peers.RoundTrip)
+	begun := time.Now()
+	timeout := timelimit.FirstClocks.At(c.peers.RoundTrip)
 	mayWait := func() bool { return empty || time.Since(begun) < 2*timeout }
 	for !c.hasMajorityReported() && mayWait() && !c.compareWithVoters(term, timeout) {
 		if retry.Sleep(term, clocksRetryDelay/2) != nil {
@@ -130,7 +131,8 @@ func (c *clocks) hasMajorityReported() bool {
 func (c *clocks) compareWithVoters(ctx context.Context, most time.Duration) bool {
 	ctx, cancel := context.WithTimeout(ctx, most)
 	defer cancel()
-	at, own := time.Now(), c.wall().Round(0) // without its monotonic part
+	at := time.Now()
+	own := c.wall().Round(0) // without its monotonic part
 	voters := slices.DeleteFunc(c.peers.Members(), func(m raftnode.Member) bool { return !m.Voter })
 	from, to, ok := majorityTimeRange(len(voters), c.queryVoters(ctx, voters, at, own))
 	if !ok {
@@ -140,7 +142,8 @@ func (c *clocks) compareWithVoters(ctx context.Context, most time.Duration) bool
 	late := max(from.Sub(own), 0) + min(to.Sub(own), 0)
 	c.mu.Lock()
 	was := clockTrouble(c.late)
-	c.late, c.known = late, true
+	c.late = late
+	c.known = true
 	c.mu.Unlock()
 	c.gauge.Set(late.Seconds())
 	if now := clockTrouble(late); was == "" && now != "" {

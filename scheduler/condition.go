@@ -22,20 +22,26 @@ type self struct{ *Server }
 // Describe completes a node's status with facts that the Raft node does not have, and with warnings
 // about anything that needs attention soon.
 func (s self) Describe(st *pb.NodeStatus) {
-	st.FeatureLevel, st.NowMs = s.featureLevel(), s.wallTime().UnixMilli()
+	st.FeatureLevel = s.featureLevel()
+	st.NowMs = s.wallTime().UnixMilli()
 	st.BucketError = s.files.BucketError()
 	st.Storage = s.files.DescribeStorage()
 	logTrouble := cmp.Or(s.logs.Trouble(), s.space.fullLogDiskWarning())
 	st.Storage.FilesError = cmp.Or(st.Storage.FilesError, logTrouble)
 	st.Storage.LogBudgetBytes = s.logBudgetBytes()
-	st.Zone, st.Standby = s.cfg.Zone, s.cfg.Standby
+	st.Zone = s.cfg.Zone
+	st.Standby = s.cfg.Standby
 	st.Unreachable = s.pilot.Unreachable()
 	var last *pb.Backup
-	s.store.View(func(state *fsm.State) { st.AgreedLevel, last = state.FeatureLevel(), state.LastBackup() })
+	s.store.View(func(state *fsm.State) {
+		st.AgreedLevel = state.FeatureLevel()
+		last = state.LastBackup()
+	})
 	st.LastBackupMs = last.GetSavedMs()
 	st.CertificateExpiresMs = s.expiry.expiresAt().UnixMilli()
 	u := s.space.lastUsage()
-	st.DiskFreeBytes, st.DiskBytes = u.free, u.size
+	st.DiskFreeBytes = u.free
+	st.DiskBytes = u.size
 	st.ClockSkewMs = s.clocks.currentSkew().Milliseconds()
 	st.StateHashes = stateHashes(s.store)
 	ends, _ := s.expiry.warningAt(time.Now())
@@ -44,7 +50,8 @@ func (s self) Describe(st *pb.NodeStatus) {
 	st.Shortage = s.mux.DescriptorWarning()
 	all = append(all, st.Shortage, s.leader.LostArtifactsWarning())
 	keys, unused := describeKeys(s.tls.State(), s.store.Node().GossipKeyState())
-	st.Keys, all = keys, slices.Concat(all, s.files.Warnings(), unused)
+	st.Keys = keys
+	all = slices.Concat(all, s.files.Warnings(), unused)
 	if st.State == statename.NodeLeader { // only the leader gives these cluster-wide warnings
 		all = append(all, staleBackupWarning(last, s.store.Now()), s.api.FailingAgentsWarning(), twinZonesWarning(s.recordedRoles()))
 	}

@@ -50,7 +50,8 @@ func (s self) Diagnose(ctx context.Context, send func(*pb.DiagnosticData) error)
 
 // writeConfiguration writes all settings in the format of a configuration file.
 func (s self) writeConfiguration(_ context.Context, w io.Writer) error {
-	cfg, flags := s.cfg, pflag.NewFlagSet("", pflag.ContinueOnError)
+	cfg := s.cfg
+	flags := pflag.NewFlagSet("", pflag.ContinueOnError)
 	cfg.AddFlags(flags)
 	flags.VisitAll(func(f *pflag.Flag) { fmt.Fprintf(w, "%s: %s\n", f.Name, f.Value) })
 	return nil

@@ -42,7 +42,8 @@ func (e *expiryMonitor) expiresAt() time.Time { return e.certificate().NotAfter 
 // warningAt returns a text if the certificate expires soon, otherwise "".
 func (e *expiryMonitor) warningAt(now time.Time) (text string, urgent bool) {
 	c := e.certificate()
-	validity, left := c.NotAfter.Sub(c.NotBefore), c.NotAfter.Sub(now)
+	validity := c.NotAfter.Sub(c.NotBefore)
+	left := c.NotAfter.Sub(now)
 	switch {
 	case left <= 0:
 		return fmt.Sprintf("the node's certificate has expired (%s): %s", formatTimestamp(c.NotAfter), expiryRemedy), true

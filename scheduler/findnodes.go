@@ -22,7 +22,8 @@ func surveyOthers(ctx context.Context, cfg Config, more ...string) (reports []cl
 		var addresses []string
 		for _, a := range next {
 			if !asked[a] && len(asked) < maxSurveyed {
-				asked[a], addresses = true, append(addresses, a)
+				asked[a] = true
+				addresses = append(addresses, a)
 			}
 		}
 		if len(addresses) == 0 {
@@ -32,7 +33,8 @@ func surveyOthers(ctx context.Context, cfg Config, more ...string) (reports []cl
 		if err != nil {
 			return nil, err
 		}
-		reports, next = append(reports, answers...), namedAddresses(answers, raftnode.StoredNodeID(cfg.DataDir))
+		reports = append(reports, answers...)
+		next = namedAddresses(answers, raftnode.StoredNodeID(cfg.DataDir))
 	}
 }
 

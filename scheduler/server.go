@@ -222,7 +222,8 @@ func (s *Server) wireServices() error {
 }
 
 func (s *Server) wirePeersAndGuard() {
-	node, roundTrip := s.store.Node(), s.store.RoundTrip()
+	node := s.store.Node()
+	roundTrip := s.store.RoundTrip()
 	cluster := func() string { return string(node.ClusterID()) }
 	s.peers = peers.New(peers.Config{
 		Credentials: s.tls.Dialing(), Cluster: cluster, Members: node.Members, Dial: contextDialer(s.hooks.Dial), RoundTrip: roundTrip,
@@ -258,7 +259,8 @@ func (s *Server) wireLeader() {
 }
 
 func (s *Server) wireLogs(refillLimit *pace.Limiter) {
-	node, roundTrip := s.store.Node(), s.store.RoundTrip()
+	node := s.store.Node()
+	roundTrip := s.store.RoundTrip()
 	s.logs = buildlog.New(buildlog.Config{
 		Self: node.ID(), Store: s.store, Disk: s.disk, Peers: s.peers, Leader: s.leaderAsMember, WhileLed: node.WhileLed, Heard: s.workerLiveness,
 		RoundTrip: roundTrip, RefillLimit: refillLimit, Logger: s.log.Named("logs"), Meter: s.registry,
@@ -275,7 +277,8 @@ func (s *Server) wireMonitors() {
 
 // wireAPI makes the API together with autopilot, since each asks the other about the members.
 func (s *Server) wireAPI() {
-	node, roundTrip := s.store.Node(), s.store.RoundTrip()
+	node := s.store.Node()
+	roundTrip := s.store.RoundTrip()
 	timings := leader.Timings(s.timingProfile())
 	survey := &api.Survey{
 		Name:      s.cfg.Name,

@@ -65,7 +65,8 @@ func (s *diskMonitor) measureUsage() {
 	if err != nil {
 		return // the node's own writes report what is wrong with the disk
 	}
-	was, wasLogDiskFull := s.lowSpaceWarning(), s.lastUsage().isLogDiskFull
+	was := s.lowSpaceWarning()
+	wasLogDiskFull := s.lastUsage().isLogDiskFull
 	logDisk, err := osfile.StatDisk(filepath.Join(s.dir, logsDir))
 	s.now.Store(&usage{free: disk.Free, size: disk.Size, isLogDiskFull: err == nil && logDisk.Size > 0 && logDisk.Free < minFreeLogSpace})
 	if wasLogDiskFull && err == nil && !s.lastUsage().isLogDiskFull {

@@ -102,10 +102,14 @@ func (s *Survivor) askOthers(ctx context.Context, cfg Config) {
 	var addresses []string
 	for _, m := range s.Members {
 		if m.NodeId == s.NodeId {
-			m.State, m.LastIndex, m.LastTerm, m.ClusterId = "this node", s.LastIndex, s.LastTerm, s.ClusterId
+			m.State = "this node"
+			m.LastIndex = s.LastIndex
+			m.LastTerm = s.LastTerm
+			m.ClusterId = s.ClusterId
 			continue
 		}
-		others, addresses = append(others, m), append(addresses, m.Address)
+		others = append(others, m)
+		addresses = append(addresses, m.Address)
 	}
 	if len(others) == 0 {
 		return
@@ -126,8 +130,12 @@ func describeMember(m *pb.SurvivorMember, reports []client.NodeReport) {
 	m.Error = "not asked"
 	for _, r := range reports {
 		if st := r.Status; st.GetNodeId() == m.NodeId {
-			m.Address, m.Error = st.Address, ""
-			m.State, m.LastIndex, m.LastTerm, m.ClusterId = st.State, st.LastIndex, st.LastTerm, st.ClusterId
+			m.Address = st.Address
+			m.Error = ""
+			m.State = st.State
+			m.LastIndex = st.LastIndex
+			m.LastTerm = st.LastTerm
+			m.ClusterId = st.ClusterId
 			return
 		}
 	}
@@ -169,8 +177,10 @@ func (s *Survivor) dropLogs(ctx context.Context) error {
 // Alternative returns an error that describes a better option than recovering this node, or nil if
 // the node knows of none.
 func (s *Survivor) Alternative() error {
-	voters, alive := 0, 0
-	newer, newest := "", s.logEnd()
+	voters := 0
+	alive := 0
+	newer := ""
+	newest := s.logEnd()
 	for _, m := range s.Members {
 		if m.Suffrage == statename.Voter {
 			voters++
@@ -186,7 +196,8 @@ func (s *Survivor) Alternative() error {
 		}
 		// Release 0.1.0 does not report the term.
 		if end := (raftnode.LogEnd{Term: cmp.Or(m.LastTerm, s.LastTerm), Index: m.LastIndex}); end.After(newest) {
-			newer, newest = m.Name, end
+			newer = m.Name
+			newest = end
 		}
 	}
 	switch {

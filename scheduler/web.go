@@ -93,7 +93,8 @@ func webTLS(node *mtls.Node) *tls.Config {
 			if err != nil {
 				return nil, err
 			}
-			c.NextProtos, c.ClientAuth = []string{"h2", "http/1.1"}, tls.NoClientCert
+			c.NextProtos = []string{"h2", "http/1.1"}
+			c.ClientAuth = tls.NoClientCert
 			return c, nil
 		},
 	}

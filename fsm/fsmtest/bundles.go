@@ -62,7 +62,8 @@ func (g *Generator) NextWithBundles(s *fsm.State) *pb.Command {
 	if g.oneIn(2) {
 		c := g.Next(s)
 		if update := c.GetUpdatePool(); update != nil && update.Config != nil {
-			update.Config.KeepFilesForMs, update.Config.MaxStoredPerClientBytes = g.r.Int64N(100_000), g.r.Int64N(5000)
+			update.Config.KeepFilesForMs = g.r.Int64N(100_000)
+			update.Config.MaxStoredPerClientBytes = g.r.Int64N(5000)
 		}
 		return c
 	}
@@ -112,7 +113,8 @@ func (g *Generator) beginAwaitedBundle(s *fsm.State) *pb.Command {
 		if !j.AwaitsArtifacts() || !g.oneIn(5) {
 			continue
 		}
-		lease, holder := j.Last().Lease, Holder(j.Pool, j.Worker())
+		lease := j.Last().Lease
+		holder := Holder(j.Pool, j.Worker())
 		return BeginBundle(&pb.Bundle{
 			Id: BundleID(fmt.Sprint(g.r.Uint64())), Kind: pb.BundleKind_BUNDLE_ARTIFACTS, Lease: uint64(lease), Manifest: Manifest("late", 10),
 		}, holder, 8000)
@@ -128,7 +130,8 @@ func (g *Generator) beginBundle(s *fsm.State) *pb.Command {
 	}
 	var holder *pb.Holder
 	if lease, j := g.pickLease(s); j != nil {
-		b.Lease, holder = uint64(lease), g.pickHolder(j)
+		b.Lease = uint64(lease)
+		holder = g.pickHolder(j)
 	}
 	return BeginBundle(b, holder, 8000)
 }

@@ -99,7 +99,8 @@ func (g *Generator) setAutopilot(*fsm.State) *pb.Command {
 	c := SetAutopilot(2+g.r.Uint32N(4), "a")
 	if g.oneIn(2) {
 		settings := c.GetSetAutopilot().Settings
-		settings.LeaderZone, settings.LeaderZones = new("b"), []string{"b", "a"}
+		settings.LeaderZone = new("b")
+		settings.LeaderZones = []string{"b", "a"}
 	}
 	return c
 }
@@ -215,7 +216,8 @@ func (g *Generator) submitJob(s *fsm.State) *pb.Command {
 		if g.oneIn(4) {
 			c.WaitLimitMs = int64(g.r.IntN(20_000))
 		}
-		c.Urgent, c.Slots = g.oneIn(5), uint32(g.r.IntN(3))
+		c.Urgent = g.oneIn(5)
+		c.Slots = uint32(g.r.IntN(3))
 		if g.oneIn(5) {
 			c.Labels = g.randomLabels()
 		}
@@ -228,7 +230,8 @@ func (g *Generator) submitJob(s *fsm.State) *pb.Command {
 		}
 		c.SlidingHour = !g.oneIn(5)
 		if g.oneIn(3) {
-			c.Interactive, c.GoesFirst = true, !g.oneIn(4)
+			c.Interactive = true
+			c.GoesFirst = !g.oneIn(4)
 		}
 		if g.oneIn(2) {
 			c.Priority = uint32(g.r.IntN(3))
@@ -293,7 +296,8 @@ func (g *Generator) grantLease(s *fsm.State) *pb.Command {
 		}
 	}
 	c := Grant(id, g.workerName())
-	c.GetGrantLease().LeashMs, c.GetGrantLease().InPlaceOf = int64(1+g.r.IntN(9))*900, uint64(first)
+	c.GetGrantLease().LeashMs = int64(1+g.r.IntN(9)) * 900
+	c.GetGrantLease().InPlaceOf = uint64(first)
 	if g.oneIn(4) {
 		c.GetGrantLease().Reservation = &pb.Reservation{Slots: uint32(1 + g.r.IntN(3)), MemoryBytes: int64(g.r.IntN(7)) << 29}
 	}
@@ -304,7 +308,8 @@ func (g *Generator) finishAttempt(s *fsm.State) *pb.Command {
 	id, j := g.pickLease(s)
 	for waiting := range s.InBackoff(g.poolName()) {
 		if g.oneIn(3) { // a late result
-			id, j = waiting.Last().Lease, waiting
+			id = waiting.Last().Lease
+			j = waiting
 		}
 	}
 	return g.reportOn(id, j)

@@ -15,7 +15,8 @@ func (g *Generator) registerWorker(*fsm.State) *pb.Command {
 	if g.oneIn(6) {
 		op.KeySha256 = Sum(g.randomName("key", 2))
 	}
-	op.Replace, op.ExtraSlots = g.oneIn(3), uint32(g.r.IntN(3))
+	op.Replace = g.oneIn(3)
+	op.ExtraSlots = uint32(g.r.IntN(3))
 	if !g.oneIn(3) {
 		op.Resources = &pb.WorkerResources{MemoryBytes: int64(4+g.r.IntN(3)) << 30, StepLimits: &pb.Limits{Pids: int64(g.r.IntN(2))}}
 	}

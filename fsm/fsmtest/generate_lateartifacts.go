@@ -53,7 +53,8 @@ func (g *Generator) prepareArtifactWait(s *fsm.State) *pb.Command {
 	recent, _ := s.Jobs(fsm.Filter{Limit: 40})
 	for _, other := range recent {
 		if last := other.Last(); other.Waiting() && last != nil && last.Outcome.GetCommand() == 0 {
-			id, j = last.Lease, other
+			id = last.Lease
+			j = other
 		}
 	}
 	c := g.reportOn(id, j)

@@ -73,7 +73,8 @@ var verbs = map[string]func(*words) *pb.Command{
 	"submit": parseSubmit,
 	"grant": func(w *words) *pb.Command {
 		c := Grant(fsm.JobID(w.nextID()), w.nextArg())
-		c.GetGrantLease().LeashMs, c.GetGrantLease().InPlaceOf = w.takeNumber("renewal"), uint64(w.takeNumber("for"))
+		c.GetGrantLease().LeashMs = w.takeNumber("renewal")
+		c.GetGrantLease().InPlaceOf = uint64(w.takeNumber("for"))
 		return c
 	},
 	"free": func(w *words) *pb.Command {
@@ -188,10 +189,16 @@ func parseSubmit(w *words) *pb.Command {
 		if made := w.takeNumber("made"); made != 0 {
 			c.Key.CreatedMs = made
 		}
-		c.CacheHint, c.Urgent, c.Slots = w.takeText("hint"), w.takeFlag("urgent"), uint32(w.takeNumber("slots"))
-		c.Labels, c.GrantTo, c.Sealed = w.takeLabels(), w.takeText("grant"), []byte(w.takeText("sealed"))
-		c.WaitLimitMs, c.LeashMs, c.SlidingHour, c.Priority = w.takeNumber("wait"), w.takeNumber("renewal"),
-			w.takeFlag("sliding"), uint32(w.takeNumber("priority"))
+		c.CacheHint = w.takeText("hint")
+		c.Urgent = w.takeFlag("urgent")
+		c.Slots = uint32(w.takeNumber("slots"))
+		c.Labels = w.takeLabels()
+		c.GrantTo = w.takeText("grant")
+		c.Sealed = []byte(w.takeText("sealed"))
+		c.WaitLimitMs = w.takeNumber("wait")
+		c.LeashMs = w.takeNumber("renewal")
+		c.SlidingHour = w.takeFlag("sliding")
+		c.Priority = uint32(w.takeNumber("priority"))
 		c.AtMostOnce = w.takeFlag("once")
 		if key := w.takeText("concurrency"); key != "" {
 			c.Concurrency = &pb.Concurrency{Key: key, Most: uint32(w.takeNumber("most"))}
@@ -204,14 +211,17 @@ func parseSubmit(w *words) *pb.Command {
 }
 
 func parseFinish(w *words) *pb.Command {
-	lease, holder := fsm.LeaseID(w.nextID()), Holder(w.nextArg(), w.nextArg())
+	lease := fsm.LeaseID(w.nextID())
+	holder := Holder(w.nextArg(), w.nextArg())
 	c := Finish(lease, holder, w.nextOutcome())
 	if key := w.takeText("key"); key != "" {
 		holder.KeySha256 = Sum(key)
 	}
 	out := c.GetFinishAttempt().GetOutcome()
-	out.ExitCode, out.Signal = int32(w.takeNumber("exit")), w.takeText("signal")
-	out.Message, out.Output = w.takeText("message"), w.takeText("output")
+	out.ExitCode = int32(w.takeNumber("exit"))
+	out.Signal = w.takeText("signal")
+	out.Message = w.takeText("message")
+	out.Output = w.takeText("output")
 	return c
 }
 
@@ -231,7 +241,8 @@ func parseCompleteLog(w *words) *pb.Command {
 	if len(w.args) > 0 {
 		op.Holder = Holder(w.nextArg(), w.nextArg())
 	}
-	op.Sha256, op.Holders = Sum(w.takeText("log")), w.takeList("on")
+	op.Sha256 = Sum(w.takeText("log"))
+	op.Holders = w.takeList("on")
 	return c
 }
 

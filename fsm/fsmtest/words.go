@@ -42,7 +42,8 @@ func splitLine(line string) (*words, error) {
 
 // nextWord removes the first word from a line, and unquotes its quoted part.
 func nextWord(rest *string) (string, error) {
-	space, quote := strings.IndexByte(*rest, ' '), strings.IndexByte(*rest, '"')
+	space := strings.IndexByte(*rest, ' ')
+	quote := strings.IndexByte(*rest, '"')
 	if quote >= 0 && (space < 0 || quote < space) {
 		quoted, err := strconv.QuotedPrefix((*rest)[quote:])
 		if err != nil {

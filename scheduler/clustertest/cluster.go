@@ -261,7 +261,8 @@ func (c *Cluster) NewClient(name string, pools ...string) capability.Capability 
 // change during the call. The call is then repeated, and may find that it has already succeeded.
 func (c *Cluster) createWithRetry(ask func(*client.Client) error) {
 	c.t.Helper()
-	cl, unknown := c.Client(c.Admin), false
+	cl := c.Client(c.Admin)
+	unknown := false
 	for {
 		err := ask(cl)
 		switch why := client.Reason(err); {

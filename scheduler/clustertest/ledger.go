@@ -156,10 +156,12 @@ func (l *Ledger) checkLogs(n *Node, cl *client.Client, jobs []*fsm.Job) {
 // ReadLog reads a complete log.
 func ReadLog(ctx context.Context, cl *client.Client, job fsm.JobID, attempt fsm.AttemptNo) (string, error) {
 	var text strings.Builder
-	complete, why := false, ""
+	complete := false
+	why := ""
 	err := cl.Tail(ctx, &pb.ReadLogRequest{Job: uint64(job), Attempt: uint32(attempt)}, func(d *pb.LogData) error {
 		text.Write(d.Data)
-		complete, why = d.Complete, d.IncompleteWhy
+		complete = d.Complete
+		why = d.IncompleteWhy
 		return nil
 	})
 	if err == nil && !complete {

@@ -50,7 +50,8 @@ func (c *Cluster) newNode(name string) *Node {
 	n := &Node{Name: name, Faults: &raftnode.Faults{}, cluster: c, direct: address, dir: filepath.Join(c.dir, name)}
 	proxy, err := newProxy(c.Net, name, n.direct)
 	c.must(err)
-	n.proxy, n.Address = proxy, proxy.listener.Addr().String()
+	n.proxy = proxy
+	n.Address = proxy.listener.Addr().String()
 	c.must(os.MkdirAll(n.tlsDir(), 0o700))
 	pair, err := c.ca.Issue(mtls.Request{Role: mtls.RoleNode, Name: name, Hosts: []string{"127.0.0.1"}, Valid: time.Hour})
 	c.must(err)
@@ -75,9 +76,14 @@ func (n *Node) loadIdentity() *mtls.Node {
 
 func (n *Node) serverConfig() scheduler.Config {
 	c := scheduler.Default()
-	c.DataDir, c.TLSDir, c.Name = n.DataDir(), n.tlsDir(), n.Name
-	c.Listen, c.Advertise, c.HTTPListen = n.direct, n.Address, "127.0.0.1:0"
-	c.BootstrapExpect, c.Profile = n.cluster.options.Nodes, raftnode.WAN.Name
+	c.DataDir = n.DataDir()
+	c.TLSDir = n.tlsDir()
+	c.Name = n.Name
+	c.Listen = n.direct
+	c.Advertise = n.Address
+	c.HTTPListen = "127.0.0.1:0"
+	c.BootstrapExpect = n.cluster.options.Nodes
+	c.Profile = raftnode.WAN.Name
 	for _, other := range n.cluster.Nodes {
 		if other != n {
 			c.Join = append(c.Join, other.Address)
@@ -120,7 +126,9 @@ func (n *Node) TryStart() error {
 		n.Opened(server)
 	}
 	ctx, cancel := context.WithCancel(context.Background())
-	n.Server, n.cancel, n.ended = server, cancel, make(chan error, 1)
+	n.Server = server
+	n.cancel = cancel
+	n.ended = make(chan error, 1)
 	ended := n.ended
 	go func() { ended <- server.Run(ctx) }() // Stop waits for it
 	return nil

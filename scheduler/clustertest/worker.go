@@ -25,7 +25,9 @@ func (c *Cluster) StartWorker(with capability.Capability, pool, name string, slo
 	c.t.Helper()
 	cfg := workerd.Default()
 	cfg.Connect = with.Reveal()
-	cfg.Name, cfg.Pool, cfg.Slots = name, pool, slots
+	cfg.Name = name
+	cfg.Pool = pool
+	cfg.Slots = slots
 	cfg.StateDir = filepath.Join(c.dir, "worker-"+name)
 	cfg.JobUser = "nobody" // the builds start no program
 	for _, f := range more {
@@ -55,7 +57,8 @@ func (w *Worker) Drain() { w.daemon.Drain() }
 // Wait returns when the worker has ended, with what its Run returned.
 func (w *Worker) Wait() error {
 	if !w.over {
-		w.err, w.over = <-w.ended, true
+		w.err = <-w.ended
+		w.over = true
 	}
 	return w.err
 }

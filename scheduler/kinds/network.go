@@ -132,7 +132,8 @@ func checkServices(s *pb.JobSpec) error {
 	case len(s.Services) > MaxServices:
 		return fmt.Errorf("the job has %d services, at most %d are allowed", len(s.Services), MaxServices)
 	}
-	names, owners := map[string]bool{}, map[uint32]string{}
+	names := map[string]bool{}
+	owners := map[uint32]string{}
 	for _, service := range s.Services {
 		name := service.GetName()
 		if err := checkService(service); err != nil {

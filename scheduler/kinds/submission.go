@@ -99,11 +99,13 @@ func newFlags() *pflag.FlagSet {
 // of their own. titlesAndFlags alternates between a heading and the flags below it. Flag names are
 // separated by spaces.
 func (o *Options) Sections() (common string, titlesAndFlags []string) {
-	common, titlesAndFlags = "dir env", []string{"Network and services", "network"}
+	common = "dir env"
+	titlesAndFlags = []string{"Network and services", "network"}
 	for _, k := range All {
 		own := namesIn(o.own[k])
 		if i := slices.Index(own, "service"); i >= 0 { // the service flags are the last of a kind's flags
-			own, titlesAndFlags[1] = own[:i], titlesAndFlags[1]+" "+strings.Join(own[i:], " ")
+			titlesAndFlags[1] += " " + strings.Join(own[i:], " ")
+			own = own[:i]
 		}
 		switch names := strings.Join(own, " "); {
 		case k.Section != "":
@@ -125,14 +127,17 @@ func (o *Options) Describe(s *Submission, argv []string) error {
 	if slices.ContainsFunc(namesIn(o.limits), o.limits.Changed) {
 		s.Spec.Limits = &pb.Limits{CpuMillis: int64(*o.cpus * 1000), MemoryBytes: int64(o.memory), Pids: *o.pids}
 	}
-	s.Spec.Pull, s.Spec.ShmBytes, s.Dir = *o.pull, int64(o.shm), *o.dir
+	s.Spec.Pull = *o.pull
+	s.Spec.ShmBytes = int64(o.shm)
+	s.Dir = *o.dir
 	s.platforms = *o.platforms
 	if k.Command != nil {
 		env, err := parseVariables("--env", s.lookUpVariables(*o.env))
 		if err != nil {
 			return err
 		}
-		s.Command, s.Network = &pb.CommandJob{Argv: argv, Dir: *o.dir, Env: env}, *o.network
+		s.Command = &pb.CommandJob{Argv: argv, Dir: *o.dir, Env: env}
+		s.Network = *o.network
 	}
 	return o.describe[k](s)
 }
@@ -174,7 +179,8 @@ func (o *Options) chooseKind(argv []string) (*Kind, error) {
 			case chosen != nil:
 				return nil, fmt.Errorf("%s and --%s choose two kinds of job: give only one", by, flag)
 			default:
-				chosen, by = k, "--"+flag
+				chosen = k
+				by = "--" + flag
 			}
 		}
 	}

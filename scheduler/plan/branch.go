@@ -72,7 +72,8 @@ func (t *branchWorkers) loadFinished(s *fsm.State, pool string) {
 
 // findBranchWorker returns the name of the worker that has the job's own copies, or "".
 func (p *Pool) findBranchWorker(j *job) string {
-	b, t := j.branch, p.branchWorkers
+	b := j.branch
+	t := p.branchWorkers
 	if b == nil {
 		return ""
 	}

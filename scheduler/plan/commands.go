@@ -9,7 +9,8 @@ package plan
 // particular worker. Under OCluster's rule the lane's jobs must stay in the backlog, since the
 // interactive job gets its turn only by trading places with them.
 func (p *Pool) roomIn(l *lane) int {
-	room, client := l.freeCapacity(), p.limits.clients[l.client]
+	room := l.freeCapacity()
+	client := p.limits.clients[l.client]
 	yieldsToInteractive := p.policy.ByLoad && len(p.interactive) > 0 && !l.class.interactive
 	hasClientLimit := client != nil && client.max != 0
 	if !yieldsToInteractive || !hasClientLimit {

@@ -95,7 +95,8 @@ func (p *Pool) keepForExpectedWorker(j *job, preferred *worker) bool {
 		return false
 	}
 	p.unlinkJob(j)
-	j.place, j.awaited = awaiting, e
+	j.place = awaiting
+	j.awaited = e
 	e.jobs[j.id] = j
 	return true
 }

@@ -181,7 +181,8 @@ func (e *Explainer) isKeyHeldByOthers(j *job, lim *limit) bool {
 // one filter after another: connection, kind of job, key for secrets, labels, features, size and activity. The first
 // filter that leaves no worker gives the reason.
 func (e *Explainer) suitableWorkers(c *class) (suitable []*worker, why string) {
-	connected, acceptingKind := 0, 0
+	connected := 0
+	acceptingKind := 0
 	var withKey, candidates []*worker
 	for _, w := range e.pool.workers {
 		if !w.connected || !c.allowsWorker(w.name) {
@@ -275,7 +276,8 @@ func explainFeatures(c *class, candidates []*worker, areAllConnected bool) strin
 	if areAllConnected {
 		which = "connected"
 	}
-	why, quotedWorker := lacking.Remedy(), ""
+	why := lacking.Remedy()
+	quotedWorker := ""
 	if lacking == jobkind.Layers { // an older worker has joined since the upload
 		why += ", or submit the job again (with --include-git=false)"
 	}
@@ -284,7 +286,8 @@ func explainFeatures(c *class, candidates []*worker, areAllConnected bool) strin
 	}
 	for _, w := range candidates {
 		if own := jobkind.WhyMissing(w.missing, lacking); own != "" && (quotedWorker == "" || w.name < quotedWorker) {
-			why, quotedWorker = fmt.Sprintf("worker %q says: %s", w.name, own), w.name
+			why = fmt.Sprintf("worker %q says: %s", w.name, own)
+			quotedWorker = w.name
 		}
 	}
 	return fmt.Sprintf("no %s worker of the pool supports %v: %s", which, lacking, why)

@@ -52,7 +52,8 @@ func (e *Explainer) explainRequest(j *job) (lines []string) {
 			fmt.Sprintf("with its %s, it asks for %v", formatCount(c.request.Services, "service", "services"),
 				allotment{memory: full.memory}))
 	}
-	example, tooSmall := j.worker, 0
+	example := j.worker
+	tooSmall := 0
 	for _, w := range e.pool.workers {
 		switch {
 		case !w.connected || !c.couldRunIfLargeEnough(w):

@@ -75,7 +75,8 @@ func (e *Explainer) explainExtraSlots(c *class) []string {
 	if slices.ContainsFunc(workers, c.reservesMemoryOn) {
 		return []string{"a command with --memory cannot use extra slots, which have no memory of their own"}
 	}
-	all, free := 0, 0
+	all := 0
+	free := 0
 	for _, w := range workers {
 		all += w.extraSlots
 		free += w.freeExtraSlots()

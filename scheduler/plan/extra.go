@@ -67,7 +67,8 @@ func (p *Pool) fillExtraSlot() bool {
 			continue
 		}
 		if w := p.findExtraSlot(j, free); w != nil {
-			best, taker = j, w
+			best = j
+			taker = w
 		}
 	}
 	if best == nil {

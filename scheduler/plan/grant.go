@@ -23,7 +23,8 @@ func (p *Pool) grantJob(w *worker, j *job) {
 	if claimant != nil && claimant != w {
 		p.requeueWorker(claimant)
 	}
-	j.place, j.worker = granted, w
+	j.place = granted
+	j.worker = w
 	p.queued--
 	p.occupySlots(w, j.hint, j.occupancy)
 	p.noteSuspectsTrial(w, j.class)
@@ -89,7 +90,8 @@ func (p *Pool) ResolveGrant(id fsm.JobID, waits bool) {
 	if j.fillsFor != 0 {
 		w.filling -= j.occupancy.slots
 	}
-	j.place, j.worker = nowhere, nil
+	j.place = nowhere
+	j.worker = nil
 	p.queued++
 	p.usages.uncountGrant(j, p.now)
 	p.adjustUsage(j.client, j.key, j.keyMax, func(g *limit) { g.pending-- })
@@ -102,7 +104,9 @@ func (p *Pool) ResolveGrant(id fsm.JobID, waits bool) {
 	if back != nil {
 		r := p.addJob(*back)
 		if waits {
-			r.passedOverAt, r.reservedAt, r.waitEnd = j.passedOverAt, j.reservedAt, j.waitEnd
+			r.passedOverAt = j.passedOverAt
+			r.reservedAt = j.reservedAt
+			r.waitEnd = j.waitEnd
 		}
 		p.admitJob(r)
 		p.endRetryWait(id)

@@ -50,10 +50,12 @@ func (p *Pool) updateHeldBack() {
 		return
 	}
 	for _, w := range before {
-		w.isHeldBack, w.awaitsTrial = false, false
+		w.isHeldBack = false
+		w.awaitsTrial = false
 	}
 	for _, w := range p.heldBack {
-		w.isHeldBack, w.awaitsTrial = true, p.isDueForTrial(w)
+		w.awaitsTrial = p.isDueForTrial(w)
+		w.isHeldBack = true
 	}
 	for _, c := range p.classes {
 		p.updateHasWorkerNotHeldBack(c)
@@ -88,7 +90,8 @@ func (p *Pool) chooseHeldBack() (failing []*worker) {
 		}
 	}
 	slices.SortFunc(failing, func(a, b *worker) int {
-		blameA, blameB := p.failures.BlameOf(a.name), p.failures.BlameOf(b.name)
+		blameA := p.failures.BlameOf(a.name)
+		blameB := p.failures.BlameOf(b.name)
 		return cmp.Or(cmp.Compare(blameB.Failures(), blameA.Failures()), strings.Compare(a.name, b.name))
 	})
 	room := min(max(active/heldBackShare, 1), active-1)

@@ -31,7 +31,8 @@ func keyLess(a, b *job) bool {
 
 // firstJob returns the first job of a lane, admitted or not.
 func (l *lane) firstJob() *job {
-	admitted, blocked := minItem(l.admitted), minItem(l.blocked)
+	admitted := minItem(l.admitted)
+	blocked := minItem(l.blocked)
 	if admitted == nil || (blocked != nil && l.blocked.Less(blocked, admitted)) {
 		return blocked
 	}
@@ -42,7 +43,8 @@ func (l *lane) firstJob() *job {
 // stalled lane (see isStalled) also admits its first job. That job then waits at the later stage
 // that really holds it up, so that its explanation gives the right reason.
 func (p *Pool) updateKeyLanes(key *limit) (next []*job) {
-	lanes, turn := key.lanes.Items(), p.limits.nextKeyLane(key)
+	lanes := key.lanes.Items()
+	turn := p.limits.nextKeyLane(key)
 	isBlocked := func(l *lane) bool { return l.client != turn.client && !p.limits.isStalled(l) }
 	if turn != nil && !turn.firstJob().blocksOthers && slices.ContainsFunc(lanes, isBlocked) {
 		p.promoteBlocker(turn)
@@ -120,7 +122,8 @@ func (p *Pool) rebalanceKeys() {
 // trackRunnable keeps a class's isRunnable up to date from now on.
 func (p *Pool) trackRunnable(c *class) {
 	if !c.tracksRunnable {
-		c.tracksRunnable, c.isRunnable = true, p.isRunnable(c)
+		c.isRunnable = p.isRunnable(c)
+		c.tracksRunnable = true
 	}
 }
 
@@ -143,7 +146,8 @@ func (p *Pool) updateRunnable() {
 	hasChanged := false
 	for _, c := range p.classes {
 		if c.tracksRunnable && c.isRunnable != p.isRunnable(c) {
-			c.isRunnable, hasChanged = !c.isRunnable, true
+			c.isRunnable = !c.isRunnable
+			hasChanged = true
 		}
 	}
 	if !hasChanged {

@@ -69,7 +69,8 @@ func (loadRule) takeTurn(w *worker, j *job) *job {
 	if !mayLoseTurn {
 		return j
 	}
-	best, least := j, j.usage.loadFor(j.class)
+	best := j
+	least := j.usage.loadFor(j.class)
 	for _, c := range w.fits { // the order does not matter
 		if c.slotsOn(w) > w.freeSlots() || len(c.labels) == 0 {
 			continue
@@ -81,7 +82,8 @@ func (loadRule) takeTurn(w *worker, j *job) *job {
 			load := q.head.usage.loadFor(j.class)
 			winsTie := load == least && best != j && turnLess(q.head, best)
 			if load < least || winsTie {
-				best, least = q.head, load
+				best = q.head
+				least = load
 			}
 		}
 	}

@@ -91,7 +91,8 @@ func (p *Pool) admitFrom(j *job, stage int) {
 				p.trackRunnable(j.class)
 			}
 			l := p.limits.getOrAddLane(j, stage, limits)
-			j.lanes[stage], j.place = l, limited
+			j.lanes[stage] = l
+			j.place = limited
 			l.blocked.Set(j)
 			p.balanceLane(l)
 			return

@@ -40,7 +40,8 @@ func newLimitTable(policy Policy) limitTable {
 
 // updateMaximums gives the limits of the pool and the clients their current maximums.
 func (t *limitTable) updateMaximums(policy Policy) {
-	t.pool.max, t.maxPerClient = policy.MaxRunning, policy.MaxRunningPerClient
+	t.pool.max = policy.MaxRunning
+	t.maxPerClient = policy.MaxRunningPerClient
 	for client, g := range t.clients {
 		g.max = t.maxRunningFor(client)
 	}
@@ -114,7 +115,8 @@ func (t *limitTable) getOrAddLane(j *job, stage int, limits []*limit) *lane {
 	k := laneKey{stage: stage, class: j.class, client: j.client}
 	less := priorityLess
 	if stage == keyStage {
-		k.key, less = j.key, keyLess
+		k.key = j.key
+		less = keyLess
 	}
 	l, ok := t.lanes[k]
 	if !ok {
@@ -159,7 +161,8 @@ func (t *limitTable) reset() {
 	clear(t.retrying)
 	for _, limits := range []map[string]*limit{t.clients, t.keys, {"": t.pool}} {
 		for name, g := range limits {
-			g.leased, g.retrying = 0, nil
+			g.leased = 0
+			g.retrying = nil
 			g.lanes.Clear()
 			if g.used() == 0 && g != t.pool {
 				delete(limits, name)

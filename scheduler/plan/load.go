@@ -35,7 +35,8 @@ func (loadRule) passesClaim(j, claim *job) bool {
 }
 
 func (r loadRule) nextCandidate(w *worker) *job {
-	own, j := r.bestReserved(w), r.backlogHead(w)
+	own := r.bestReserved(w)
+	j := r.backlogHead(w)
 	if own == nil || j == nil {
 		return cmp.Or(own, j)
 	}

@@ -157,7 +157,8 @@ func firstMatching(jobs *btree.BTreeG[*job], wanted func(*job) bool) (found *job
 func (p *Pool) placeJob(j *job) {
 	c := j.class
 	p.mayFillExtraSlot = p.mayFillExtraSlot || c.interactive
-	able, partial := p.longestIdle(c.idleReady, j), p.longestIdle(c.idlePartial, j)
+	able := p.longestIdle(c.idleReady, j)
+	partial := p.longestIdle(c.idlePartial, j)
 	switch {
 	case p.isWorkspaceHeldBack(j.hint, c, p.lost[j.id]) && p.reserveIfCached(j):
 	case able == nil && partial == nil:
@@ -177,7 +178,9 @@ func (p *Pool) placeJob(j *job) {
 }
 
 func (p *Pool) reserveJob(w *worker, j *job, cost int64) {
-	j.place, j.worker, j.cost = reserved, w, cost
+	j.place = reserved
+	j.worker = w
+	j.cost = cost
 	w.reserved.Set(j)
 	if j.rank > 0 {
 		w.prioritized.Set(j)

@@ -50,11 +50,13 @@ func (p *Pool) FindRoomToMove(j *fsm.Job, promised map[string]int) (name string,
 		return "", 0
 	}
 	again := JobOf(j)
-	again.Need.Avoid, again.MovedFrom = avoidedBeforeLast(j), j.Worker()
+	again.Need.Avoid = avoidedBeforeLast(j)
+	again.MovedFrom = j.Worker()
 	c := p.classOf(p.needOf(again))
 	c.idleReady.Scan(func(w *worker) bool {
 		if w.name != j.Worker() && c.isAlternative(w) && w.idleFree-promised[w.name] >= c.slotsOn(w) {
-			name, slots = w.name, c.slotsOn(w)
+			name = w.name
+			slots = c.slotsOn(w)
 		}
 		return name == ""
 	})

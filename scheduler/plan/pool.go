@@ -162,7 +162,8 @@ func (p *Pool) SetPolicy(policy Policy) {
 	waits := policy.Learn != p.policy.Learn || policy.Steal != p.policy.Steal
 	rule := policy.ByLoad != p.policy.ByLoad
 	requests := policy.ReserveMemory != p.policy.ReserveMemory
-	p.policy, p.loads = policy, nil
+	p.policy = policy
+	p.loads = nil
 	if waits {
 		p.resetDeadlines()
 	}
@@ -253,12 +254,17 @@ func (p *Pool) Reset() {
 	for _, w := range p.workers {
 		p.unmarkIdle(w)
 		w.held = nil
-		w.leased, w.leasedInteractive, w.workload, w.claim, w.enqueued = 0, 0, 0, nil, false
+		w.leased = 0
+		w.leasedInteractive = 0
+		w.workload = 0
+		w.claim = nil
+		w.enqueued = false
 		w.reserved.Clear()
 		w.prioritized.Clear()
 		w.fits = nil
 	}
-	p.workerQueue, p.loads = nil, nil
+	p.workerQueue = nil
+	p.loads = nil
 	clear(p.leases)
 	clear(p.pendingCaches.builds)
 	p.limits.reset()
@@ -268,13 +274,16 @@ func (p *Pool) Reset() {
 	clear(p.interactive)
 	clear(p.expected.byName)
 	p.gathering.reset()
-	p.classes, p.avoiding = map[string]*class{}, nil
-	p.queued, p.reserved = 0, 0
+	p.classes = map[string]*class{}
+	p.avoiding = nil
+	p.queued = 0
+	p.reserved = 0
 	p.steal.stop()
 	for id, j := range p.jobs {
 		if j.place == granted {
 			j.undoTrade()
-			j.requeued, j.isCounted = nil, false
+			j.requeued = nil
+			j.isCounted = false
 			j.usage.jobs.Set(j)
 			continue
 		}
@@ -303,7 +312,9 @@ func (p *Pool) Load(n int, jobs iter.Seq[Job]) {
 // Resume starts planning after New or Reset.
 func (p *Pool) Resume() {
 	p.updateRunnable()
-	p.paused, p.workerQueue, p.mayFillExtraSlot = false, nil, true
+	p.paused = false
+	p.workerQueue = nil
+	p.mayFillExtraSlot = true
 	for _, w := range p.workers {
 		w.enqueued = false
 		w.fits = w.fits[:0]

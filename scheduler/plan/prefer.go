@@ -21,7 +21,8 @@ const (
 func (p *Pool) reserveIfCached(j *job) bool {
 	w, cost := p.preferredWorker(j.client, j.hint, j.class, p.lost[j.id])
 	if roomy, ok := p.workers[j.roomOn]; ok && roomy.isActive() && j.class.fitsWorker(roomy) {
-		w, cost = roomy, p.history.Costs(j.client, j.hint).Uncached
+		w = roomy
+		cost = p.history.Costs(j.client, j.hint).Uncached
 	} else if own := p.preferBranchWorker(j); own != nil {
 		w = own
 	} else if p.keepForExpectedWorker(j, w) {
@@ -91,7 +92,8 @@ func (p *Pool) isWorkspaceHeldBack(hint string, c *class, lost []string) bool {
 // is still being built counts only if unfinished is true.
 func (p *Pool) soonestWithCache(hint string, c *class, lost []string, most int64, unfinished bool) (best *worker) {
 	least := int64(0)
-	warming, having := p.pendingCaches.warming[hint], p.history.Workers(hint, maxRecentWorkers)
+	warming := p.pendingCaches.warming[hint]
+	having := p.history.Workers(hint, maxRecentWorkers)
 	warming = warming[max(len(warming)-maxRecentWorkers, 0):]
 	for _, names := range [][]string{warming, having} {
 		for _, name := range names {
@@ -103,7 +105,8 @@ func (p *Pool) soonestWithCache(hint string, c *class, lost []string, most int64
 			wait := w.expectedWait(c.slotsOn(w), w.workload, p.now)
 			isSoonest := wait <= most && (best == nil || wait < least)
 			if isSoonest && (unfinished || p.hasFinishedCache(w, hint)) {
-				best, least = w, wait
+				best = w
+				least = wait
 			}
 		}
 	}
@@ -146,7 +149,8 @@ func (p *Pool) leastLoadedWithCache(hint string, c *class, lost []string, most i
 			best = w
 		}
 	}
-	warming, having := p.pendingCaches.warming[hint], p.history.Workers(hint, maxRecentWorkers+1)
+	warming := p.pendingCaches.warming[hint]
+	having := p.history.Workers(hint, maxRecentWorkers+1)
 	for _, names := range [][]string{warming[max(len(warming)-maxLoadScan, 0):], having} {
 		for _, name := range names {
 			consider(p.workers[name])

@@ -102,7 +102,8 @@ func (j *job) undoTrade() {
 	if other == nil {
 		return
 	}
-	j.tradedWith, other.tradedWith = nil, nil
+	j.tradedWith = nil
+	other.tradedWith = nil
 	other.setFairStart(other.stateFairStart)
 	j.setFairStart(j.stateFairStart)
 }
@@ -114,9 +115,11 @@ func (p *Pool) Move(id fsm.JobID, fairStart int64) {
 	if !ok || j.stateFairStart == fairStart {
 		return
 	}
-	best, other := j, j.tradedWith
+	best := j
+	other := j.tradedWith
 	if other != nil && j.inPlaceOf() == nil {
-		best, other = other, j
+		best = other
+		other = j
 	}
 	j.undoTrade()
 	j.stateFairStart = fairStart

@@ -144,5 +144,7 @@ func (p *Pool) unlinkJob(j *job) {
 		delete(j.awaited.jobs, j.id)
 		j.awaited = nil
 	}
-	j.place, j.worker, j.cost = nowhere, nil, 0
+	j.place = nowhere
+	j.worker = nil
+	j.cost = 0
 }

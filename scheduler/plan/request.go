@@ -99,7 +99,8 @@ func (p *Pool) typicalSlots(c *class) int {
 	if !c.asksForMemory() {
 		return c.slots
 	}
-	slots, workers := 0, 0
+	slots := 0
+	workers := 0
 	for _, w := range p.workers {
 		if w.connected && c.couldRun(w) {
 			slots += c.slotsOn(w)

@@ -57,7 +57,8 @@ func (p *Pool) updateRule() {
 		c.waiting = p.rule.newBacklog()
 	}
 	for _, j := range p.jobs {
-		j.fairStart, j.tradedWith = p.rule.placeOf(j.stateFairStart), nil
+		j.fairStart = p.rule.placeOf(j.stateFairStart)
+		j.tradedWith = nil
 	}
 }
 

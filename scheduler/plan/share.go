@@ -59,7 +59,8 @@ func (e *Explainer) divideSlots() (slotsPerRate float64) {
 	slices.SortFunc(demands, func(a, b demand) int {
 		return cmp.Or(cmp.Compare(a.most/a.rate, b.most/b.rate), cmp.Compare(a.rate, b.rate))
 	})
-	left, rates := float64(slots), 0.0
+	left := float64(slots)
+	rates := 0.0
 	for _, d := range demands {
 		rates += d.rate
 	}
@@ -68,7 +69,8 @@ func (e *Explainer) divideSlots() (slotsPerRate float64) {
 		if slotsPerRate*d.rate <= d.most {
 			break
 		}
-		left, rates = left-d.most, rates-d.rate
+		left -= d.most
+		rates -= d.rate
 	}
 	return slotsPerRate
 }
@@ -95,7 +97,9 @@ func (e *Explainer) ShowShares(s *fsm.State, pool string) (shares []*pb.ShareVie
 			v.Rate = c.In(pool).Rate
 		}
 		if u, ok := e.pool.usages.byClient[h.Client]; ok {
-			v.ShareSlots, v.HeldSlots, v.RecentSlots = e.shareOf(u), int64(u.held), e.pool.usages.averageHeld(u, e.pool.now)
+			v.ShareSlots = e.shareOf(u)
+			v.HeldSlots = int64(u.held)
+			v.RecentSlots = e.pool.usages.averageHeld(u, e.pool.now)
 		}
 		if !e.pool.policy.ByLoad {
 			v.AheadMs = max(h.Next-s.Now(), 0)
@@ -165,7 +169,8 @@ func (e *Explainer) expectedOrder(most int) (order []fsm.JobID) {
 	var heads []*job // copies of each client's first job and usage, which may be changed
 	for _, u := range e.pool.usages.byClient {
 		if first := minItem(u.jobs); first != nil {
-			head, imagined := *first, *u
+			head := *first
+			imagined := *u
 			head.usage = &imagined
 			heads = append(heads, &head)
 		}
@@ -175,10 +180,12 @@ func (e *Explainer) expectedOrder(most int) (order []fsm.JobID) {
 	taken := map[*usage]int{}
 	for len(heads) > 0 && len(order) < most {
 		slices.SortFunc(heads, compareBy(turnLess))
-		j, u := heads[0], heads[0].usage
+		j := heads[0]
+		u := heads[0].usage
 		order = append(order, j.id)
 		u.held += e.pool.typicalSlots(j.class)
-		u.load, u.lastStart = u.loadWith(u.held), e.pool.usages.starts+uint64(len(order))
+		u.load = u.loadWith(u.held)
+		u.lastStart = e.pool.usages.starts + uint64(len(order))
 		taken[u]++
 		if next, ok := u.jobs.GetAt(taken[u]); ok {
 			*j = *next

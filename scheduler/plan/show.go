@@ -22,7 +22,8 @@ func (e *Explainer) ShowQueue(s *fsm.State, pool string, now int64, most int) (q
 			return queue
 		}
 		v := e.jobView(j)
-		v.NotBeforeMs, v.Why = max(j.NotBefore, now), WhyBackoff(s, j, now)
+		v.NotBeforeMs = max(j.NotBefore, now)
+		v.Why = WhyBackoff(s, j, now)
 		queue = append(queue, v)
 	}
 	return queue
@@ -99,7 +100,8 @@ func (e *Explainer) ShowWorker(s *fsm.State, w *pb.Worker, most int) *pb.WorkerV
 	if !ok {
 		return v
 	}
-	v.WorkloadMs, v.ReservedJobs = known.workload, uint32(known.reserved.Len())
+	v.WorkloadMs = known.workload
+	v.ReservedJobs = uint32(known.reserved.Len())
 	known.reserved.Scan(func(r *job) bool {
 		if j, err := s.Job(r.id); err == nil {
 			v.Reserved = append(v.Reserved, e.jobView(j))
@@ -122,7 +124,8 @@ func (e *Explainer) jobView(j *fsm.Job) *pb.JobView {
 	}
 	if j.Running() {
 		v.Slots = j.SlotsOf(j.Last())
-		v.Worker, v.StartedMs = j.Worker(), j.Last().Started
+		v.Worker = j.Worker()
+		v.StartedMs = j.Last().Started
 	}
 	return v
 }

@@ -26,7 +26,8 @@ func (p *Pool) ShowBlame(worker string) *pb.WorkerBlame {
 	}
 	shown := &pb.WorkerBlame{Failures: uint32(b.Failures())}
 	if w, ok := p.workers[worker]; ok && w.isHeldBack {
-		shown.HeldBack, shown.NextTryMsFromNow = true, max(b.PauseEnd()-p.now, 0)
+		shown.HeldBack = true
+		shown.NextTryMsFromNow = max(b.PauseEnd()-p.now, 0)
 	}
 	return shown
 }

@@ -57,14 +57,19 @@ func (s *stealSearch) addOverdue(w *worker, now int64) {
 	}
 }
 
-func (s *stealSearch) stop() { s.classes, s.urgentClasses = nil, nil }
+func (s *stealSearch) stop() {
+	s.classes = nil
+	s.urgentClasses = nil
+}
 
 // stealJob gives an idle worker one job that would otherwise wait too long for a busy one.
 func (p *Pool) stealJob() bool {
 	for len(p.steal.classes) > 0 && p.canSteal() {
-		look, classes := p.nextStealCandidate, &p.steal.classes
+		look := p.nextStealCandidate
+		classes := &p.steal.classes
 		if len(p.steal.urgentClasses) > 0 {
-			look, classes = p.nextUrgentCandidate, &p.steal.urgentClasses
+			look = p.nextUrgentCandidate
+			classes = &p.steal.urgentClasses
 		}
 		stealer, candidate := look((*classes)[0])
 		if stealer == nil {
@@ -89,7 +94,8 @@ func (p *Pool) nextUrgentCandidate(c *class) (stealer *worker, candidate *job) {
 			return false
 		}
 		scanned++
-		stealer, candidate = p.findStealer(j.worker, j), j
+		stealer = p.findStealer(j.worker, j)
+		candidate = j
 		return stealer == nil
 	})
 	return stealer, candidate
@@ -109,7 +115,8 @@ func (p *Pool) nextStealCandidate(c *class) (stealer *worker, candidate *job) {
 	look := func(j *job) bool {
 		c.stealCursor = j
 		scanned++
-		stealer, candidate = p.findStealer(j.worker, j), j
+		stealer = p.findStealer(j.worker, j)
+		candidate = j
 		return stealer == nil && scanned < maxStealCandidates
 	}
 	if c.stealCursor != nil {
@@ -125,7 +132,8 @@ func (p *Pool) nextStealCandidate(c *class) (stealer *worker, candidate *job) {
 // nil. It prefers a worker that also has the cache, and otherwise takes the worker that has been
 // idle longest.
 func (p *Pool) findStealer(w *worker, j *job) *worker {
-	longest, lost := p.longestIdle(j.class.idleReady, j), p.lastResorts(j.hint, p.lost[j.id])
+	longest := p.longestIdle(j.class.idleReady, j)
+	lost := p.lastResorts(j.hint, p.lost[j.id])
 	if longest == nil {
 		return nil
 	}
@@ -187,7 +195,8 @@ func (w *worker) expectedWait(slots int, workload, now int64) int64 {
 func (w *worker) timeToFirstEnd(now int64) int64 {
 	if w.firstEndAsOf != now || now == 0 {
 		first := slices.MinFunc(w.held, func(a, b *lease) int { return cmp.Compare(a.remainingTime(now), b.remainingTime(now)) })
-		w.firstEnd, w.firstEndAsOf = first.remainingTime(now), now
+		w.firstEnd = first.remainingTime(now)
+		w.firstEndAsOf = now
 	}
 	return w.firstEnd
 }

@@ -73,7 +73,8 @@ func (u *usage) ageTo(now int64) {
 			part.recent = ageAverage(part.recent, part.held, now-u.asOf)
 		}
 	}
-	u.recent, u.asOf = u.recentAt(now), now
+	u.recent = u.recentAt(now)
+	u.asOf = now
 	u.load = u.loadWith(u.held)
 }
 
@@ -187,7 +188,10 @@ func (t *usageTable) age(now int64) (hasAged bool) {
 func (t *usageTable) reset(now int64) {
 	for _, u := range t.byClient {
 		u.ageTo(now)
-		u.held, u.interactive, u.claimed, u.queues = 0, 0, 0, nil
+		u.held = 0
+		u.interactive = 0
+		u.claimed = 0
+		u.queues = nil
 		for _, part := range u.byLabels {
 			part.held = 0
 		}

@@ -142,7 +142,8 @@ func (p *Pool) claimWorker(w *worker, j *job) {
 	p.unmarkIdle(w)
 	if j.place != reserved {
 		p.unlinkJob(j)
-		j.place, j.worker = claiming, w
+		j.place = claiming
+		j.worker = w
 		j.class.claiming.Set(j)
 	}
 	p.gathering.addClaim(w, j)
@@ -175,7 +176,8 @@ func (w *worker) timeToGather(slots int, left func(*lease) int64) (wait int64, k
 // the wide job itself if it can start, or a job to backfill.
 func (p *Pool) nextWhileGathering(w *worker) *job {
 	sooner := func(j *job) bool { return j.slotsOn(w) <= w.freeSlots() && p.rule.passesClaim(j, w.claim) }
-	own, j := firstMatching(w.reserved, sooner), p.rule.takeTurn(w, p.firstInBacklog(w, sooner))
+	own := firstMatching(w.reserved, sooner)
+	j := p.rule.takeTurn(w, p.firstInBacklog(w, sooner))
 	switch {
 	case own != nil && (j == nil || p.rule.goesBefore(own, j)):
 		return own

@@ -93,10 +93,18 @@ func (w *worker) isActive() bool { return w.connected && w.inactive == "" }
 func (p *Pool) Join(offer Worker) {
 	w := p.getOrAddWorker(offer.Name)
 	p.disconnectWorker(w)
-	w.slots, w.labels, w.kinds, w.keys = int(offer.Slots), offer.Labels, offer.Kinds, offer.Keys
-	w.features, w.missing, w.connected, w.inactive = offer.Features, offer.Missing, true, offer.Inactive
-	w.extraSlots, p.mayFillExtraSlot = int(offer.ExtraSlots), true
-	w.resources, w.isForgotten = offer.Resources, false
+	w.slots = int(offer.Slots)
+	w.labels = offer.Labels
+	w.kinds = offer.Kinds
+	w.keys = offer.Keys
+	w.features = offer.Features
+	w.missing = offer.Missing
+	w.connected = true
+	w.inactive = offer.Inactive
+	w.extraSlots = int(offer.ExtraSlots)
+	p.mayFillExtraSlot = true
+	w.resources = offer.Resources
+	w.isForgotten = false
 	w.handsBack = offer.HandsBack
 	if !offer.KeepsPatience {
 		p.impatient[w.name] = true
@@ -234,7 +242,8 @@ func (p *Pool) AddLease(info Lease) {
 	if info.Hint != "" && !info.Cached {
 		p.pendingCaches.addBuild(l)
 	}
-	w.held, w.firstEndAsOf = append(w.held, l), 0
+	w.held = append(w.held, l)
+	w.firstEndAsOf = 0
 	p.adjustLeasedSlots(l, l.slots)
 	if l.key != "" {
 		p.limits.updateKeyLimit(l.key, l.keyMax)
@@ -263,9 +272,11 @@ func (p *Pool) RemoveLease(id fsm.LeaseID) {
 	p.pendingCaches.removeBuild(l)
 	held := l.worker.held
 	last := held[len(held)-1]
-	held[l.index], last.index = last, l.index
+	held[l.index] = last
+	last.index = l.index
 	held[len(held)-1] = nil
-	l.worker.held, l.worker.firstEndAsOf = held[:len(held)-1], 0
+	l.worker.held = held[:len(held)-1]
+	l.worker.firstEndAsOf = 0
 	p.adjustLeasedSlots(l, -l.slots)
 	p.adjustUsage(l.client, l.key, l.keyMax, func(g *limit) { g.leased-- })
 	p.forgetIfGone(l.worker)
@@ -366,7 +377,8 @@ func (p *Pool) markIdle(w *worker) {
 		p.turn++
 		w.idleTurn = p.turn
 	}
-	w.idle, w.idleFree = true, w.freeSlots()
+	w.idleFree = w.freeSlots()
+	w.idle = true
 	p.idleFree += w.idleFree
 	for _, c := range w.fits {
 		c.addIdleWorker(w)

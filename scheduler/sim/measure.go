@@ -67,7 +67,8 @@ func (m *Measured) recordStart(j *fsm.Job, a *fsm.Attempt) {
 
 func (m *Measured) recordFinish(j *fsm.Job) {
 	a := j.Last()
-	wait, ran := a.Started-j.Submitted, max(a.Ended-a.Started, 1)
+	wait := a.Started - j.Submitted
+	ran := max(a.Ended-a.Started, 1)
 	m.jobs++
 	for _, f := range []*ClientFigures{m.Clients[j.Client], &m.All} {
 		f.waits = append(f.waits, wait)
@@ -90,12 +91,16 @@ func (m *Measured) takeSample(c *Cluster) {
 // computeTotals computes the figures that depend on all jobs.
 func (m *Measured) computeTotals() {
 	m.Utilisation = float64(m.busyDuringArrivals.Milliseconds()) / (m.slots * float64(m.until-originMs))
-	sum, squares, n := 0.0, 0.0, 0.0
+	sum := 0.0
+	squares := 0.0
+	n := 0.0
 	for _, f := range m.Clients {
 		f.summariseWaits()
 		if f.Jobs > 0 {
 			speed := f.speed / float64(f.Jobs)
-			sum, squares, n = sum+speed, squares+speed*speed, n+1
+			sum += speed
+			squares += speed * speed
+			n++
 		}
 	}
 	m.All.summariseWaits()
@@ -118,6 +123,8 @@ func (f *ClientFigures) summariseWaits() {
 		return time.Duration(f.waits[int(p*float64(f.Jobs-1))]) * time.Millisecond
 	}
 	f.Mean = time.Duration(total/int64(f.Jobs)) * time.Millisecond
-	f.P50, f.P95, f.P99 = at(0.5), at(0.95), at(0.99)
+	f.P50 = at(0.5)
+	f.P95 = at(0.95)
+	f.P99 = at(0.99)
 	f.waits = nil
 }

@@ -78,7 +78,8 @@ func (p Policy) String() string {
 }
 
 func (p Policy) applyTo(config *pb.PoolConfig) {
-	config.Learn, config.Steal = switchOf(p.Learn), switchOf(p.Steal)
+	config.Learn = switchOf(p.Learn)
+	config.Steal = switchOf(p.Steal)
 	config.HoldBack = switchOf(p.ByLoad)
 	config.ReserveMemory = switchOf(!p.IgnoresMemory)
 	config.Shares = pb.ShareRule_SHARE_RULE_OCLUSTER

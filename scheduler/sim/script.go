@@ -119,14 +119,16 @@ func onWorker(do func(*Cluster, string) error) func(*Script, *arguments) error {
 }
 
 func (s *Script) runCosts(a *arguments) error {
-	cached, uncached := a.takeDuration("cached"), a.takeDuration("uncached")
+	cached := a.takeDuration("cached")
+	uncached := a.takeDuration("uncached")
 	if err := a.checkConsumed(); err != nil {
 		return err
 	}
 	if cached <= 0 || uncached <= 0 {
 		return fmt.Errorf("give both: costs cached=2s uncached=10s")
 	}
-	s.config.CachedCostMs, s.config.UncachedCostMs = cached.Milliseconds(), uncached.Milliseconds()
+	s.config.CachedCostMs = cached.Milliseconds()
+	s.config.UncachedCostMs = uncached.Milliseconds()
 	Fixed.applyTo(s.config)
 	return s.cluster.Configure(s.config)
 }
@@ -144,7 +146,8 @@ func (s *Script) runPolicy(a *arguments) error {
 // runLimits changes the pool's limits on running jobs, and its wide-after time. Those that are not
 // given return to their defaults.
 func (s *Script) runLimits(a *arguments) error {
-	s.config.MaxRunning, s.config.MaxRunningPerClient = int64(a.takeCount("running")), int64(a.takeCount("per-client"))
+	s.config.MaxRunning = int64(a.takeCount("running"))
+	s.config.MaxRunningPerClient = int64(a.takeCount("per-client"))
 	s.config.WideAfterMs = a.takeDuration("wide-after").Milliseconds()
 	if err := a.checkConsumed(); err != nil {
 		return err
@@ -153,7 +156,9 @@ func (s *Script) runLimits(a *arguments) error {
 }
 
 func (s *Script) runWorker(a *arguments) error {
-	name, slots, labels := a.takeSubject("a worker's name"), a.takePositive("slots"), a.takeLabels("labels")
+	name := a.takeSubject("a worker's name")
+	slots := a.takePositive("slots")
+	labels := a.takeLabels("labels")
 	extraSlots := a.takeCount("extra-slots")
 	resources := &pb.WorkerResources{MemoryBytes: a.takeSize("memory"), StepLimits: &pb.Limits{MemoryBytes: a.takeSize("step-memory")}}
 	if err := a.checkConsumed(); err != nil {
@@ -195,7 +200,8 @@ func (s *Script) runSubmit(a *arguments) error {
 	if err != nil {
 		return err
 	}
-	s.ids[name], s.names[id] = id, name
+	s.ids[name] = id
+	s.names[id] = name
 	return nil
 }
 

@@ -29,7 +29,8 @@ func (c *Cluster) Show() *pb.PoolView {
 		shown.State = statename.WorkerDisconnected
 		w := c.findWorker(registered.Name)
 		if w != nil && w.connected {
-			shown.Connected, shown.State = true, statename.WorkerReady
+			shown.Connected = true
+			shown.State = statename.WorkerReady
 			pool.WorkersConnected++
 			pool.Slots += int64(registered.Slots)
 		}

@@ -62,7 +62,9 @@ func (c *Cluster) ConnectWithExtraSlots(name string, slots, extraSlots uint32, l
 // and the worker's key.
 func (c *Cluster) connectWorker(register *pb.RegisterWorker) error {
 	name := register.Name
-	register.Pool, register.KeySha256, register.Version = Pool, instanceKey(name), "sim"
+	register.Pool = Pool
+	register.KeySha256 = instanceKey(name)
+	register.Version = "sim"
 	if _, err := c.applyCommand(&pb.Command{Op: &pb.Command_RegisterWorker{RegisterWorker: register}}); err != nil {
 		return err
 	}
@@ -181,7 +183,8 @@ func (c *Cluster) startBuild(j *fsm.Job, a *fsm.Attempt) {
 	if !ok {
 		return
 	}
-	key, until := cacheKey{a.Worker, j.Hint}, c.now+takes.Uncached.Milliseconds()
+	key := cacheKey{a.Worker, j.Hint}
+	until := c.now + takes.Uncached.Milliseconds()
 	switch {
 	case a.Cached:
 		until = c.now + takes.Cached.Milliseconds()
@@ -192,7 +195,8 @@ func (c *Cluster) startBuild(j *fsm.Job, a *fsm.Attempt) {
 		c.cacheReadyAt[key] = until
 		c.events.add(until, func() error { delete(c.cacheReadyAt, key); return nil })
 	}
-	lease, name := a.Lease, a.Worker
+	lease := a.Lease
+	name := a.Worker
 	c.events.add(until, func() error { return c.endBuild(name, lease, pb.OutcomeKind_OUTCOME_SUCCEEDED) })
 }
 

@@ -297,7 +297,8 @@ func (g *generator) scaleBuildTime(d Duration, item int) time.Duration {
 func RunWorkload(w *Workload, p Policy, seed uint64) (*Measured, error) {
 	m := newMeasured(w)
 	config := unlimitedQueueConfig()
-	config.CachedCostMs, config.UncachedCostMs = time.Duration(w.CachedCost).Milliseconds(), time.Duration(w.Uncached).Milliseconds()
+	config.CachedCostMs = time.Duration(w.CachedCost).Milliseconds()
+	config.UncachedCostMs = time.Duration(w.Uncached).Milliseconds()
 	p.applyTo(config)
 	c, err := New(config, Observer{Started: m.recordStart, Ended: m.recordFinish})
 	if err != nil {

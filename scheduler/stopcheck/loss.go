@@ -179,7 +179,8 @@ func (f StopFacts) findLackOfRoom(voters []*pb.Member, needed int, lost memberSe
 // explainNoRoom returns "" if a member has room for the files that it still has to copy, and for one more
 // that is as large as the largest so far.
 func (f StopFacts) explainNoRoom(m *pb.Member, lost memberSet) string {
-	storage, files := f.Statuses[m.NodeId].GetStorage(), f.Copies.Files
+	storage := f.Statuses[m.NodeId].GetStorage()
+	files := f.Copies.Files
 	lacking := files.LackingBytes[m.NodeId]
 	needed := lacking + max(files.LargestBytes, minRoomBytes)
 	switch {
@@ -237,7 +238,8 @@ func (f StopFacts) countLostFiles(l *loss, lost memberSet) {
 	l.scarceBytes = map[string]int64{}
 	mayHaveAnything := lost.countIn(f.Copies.Files.Silent) > 0
 	for _, g := range f.Copies.Files.Groups {
-		isOnly, isScarce := false, false
+		isOnly := false
+		isScarce := false
 		for _, p := range g.Pieces {
 			left := len(p.Holders) - lost.countIn(p.Holders)
 			mayExist := len(p.Holders) > 0 || mayHaveAnything

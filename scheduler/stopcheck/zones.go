@@ -38,7 +38,8 @@ func (f StopFacts) CheckZones() *pb.ZoneTolerance {
 	if len(zones) == 0 {
 		return nil
 	}
-	t, twins := &pb.ZoneTolerance{}, FindTwinZones(zones)
+	t := &pb.ZoneTolerance{}
+	twins := FindTwinZones(zones)
 	var losses []loss
 	// An older release does not report its room, and deletes caches to fit its own budget when it leads.
 	oldVoters := f.selectMembers(func(m *pb.Member) bool {

@@ -80,7 +80,9 @@ func (m *Model) registerWorker(c *pb.RegisterWorker) fsm.Result {
 	}
 	id := [2]string{w.Pool, w.Name}
 	if old := m.workers[id]; old != nil && old.Key == w.Key {
-		w.FirstSeen, w.Pause, w.Begun = old.FirstSeen, old.Pause, old.Begun
+		w.FirstSeen = old.FirstSeen
+		w.Pause = old.Pause
+		w.Begun = old.Begun
 		hasSameSize := w.Slots == old.Slots && w.ExtraSlots == old.ExtraSlots && w.Resources == old.Resources
 		if hasSameSize && w.Capability == old.Capability && slices.Equal(w.Labels, old.Labels) {
 			return fsm.Result{Worker: w.Name, Repeat: true}

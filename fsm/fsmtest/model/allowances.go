@@ -10,7 +10,8 @@ import (
 
 // allowanceIn returns a client's allowance in a pool, falling back to its general allowance.
 func (m *Model) allowanceIn(client, pool string) fsm.Allowance {
-	all, own := m.allowances[[2]string{client, ""}], m.allowances[[2]string{client, pool}]
+	all := m.allowances[[2]string{client, ""}]
+	own := m.allowances[[2]string{client, pool}]
 	return fsm.Allowance{
 		Rate:             cmp.Or(own.Rate, all.Rate),
 		MaxQueued:        cmp.Or(own.MaxQueued, all.MaxQueued),
@@ -21,7 +22,8 @@ func (m *Model) allowanceIn(client, pool string) fsm.Allowance {
 
 // limitsFor returns a pool's limits, overridden by the client's allowance.
 func (m *Model) limitsFor(client, pool string) *pb.PoolConfig {
-	limits, own := m.poolLimits(pool), m.allowanceIn(client, pool)
+	limits := m.poolLimits(pool)
+	own := m.allowanceIn(client, pool)
 	if own.MaxQueued > 0 {
 		limits.MaxQueuedPerClient = int64(own.MaxQueued)
 	}

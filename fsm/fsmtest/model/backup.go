@@ -33,7 +33,8 @@ func (m *Model) stageSnapshot(c *pb.StageSnapshot) fsm.Result {
 	case c.GetUpload() != m.staged.upload || c.GetPart() != m.staged.parts:
 		return refuse(fsm.Refused)
 	}
-	m.staged.parts, m.staged.at = m.staged.parts+1, m.now
+	m.staged.parts++
+	m.staged.at = m.now
 	return fsm.Result{}
 }
 

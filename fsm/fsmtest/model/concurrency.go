@@ -121,7 +121,8 @@ func (m *Model) countUrgent(pool, client string, sliding bool) {
 	if m.urgents[share] == nil {
 		m.urgents[share] = &urgentTimes{}
 	}
-	u, fixed := m.urgents[share], m.countedUrgentTimes(pool, client, false)
+	u := m.urgents[share]
+	fixed := m.countedUrgentTimes(pool, client, false)
 	if !sliding {
 		u.fixed = append(fixed, m.now)
 		return
@@ -141,7 +142,8 @@ func (m *Model) diffConcurrency(s *fsm.State, pool string) error {
 	for n := range 4 {
 		key := fmt.Sprintf("key%d", n)
 		most, waiting, runs, held := m.concurrencyCounts(pool, key)
-		want, got := fmt.Sprint(most, waiting, runs, held), fmt.Sprint(0, 0, 0, 0)
+		want := fmt.Sprint(most, waiting, runs, held)
+		got := fmt.Sprint(0, 0, 0, 0)
 		if k, ok := s.ConcurrencyLimit(pool, key); ok {
 			got = fmt.Sprint(k.Most, k.Waiting, k.Running, k.Held)
 		}

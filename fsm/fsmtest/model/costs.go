@@ -116,7 +116,8 @@ func (m *Model) undoHintUse(j *fsm.Job, a *fsm.Attempt) {
 }
 
 func (m *Model) estimateCost(j *fsm.Job, limits *pb.PoolConfig) (cached, uncached int64) {
-	cached, uncached = limits.CachedCostMs, limits.UncachedCostMs
+	cached = limits.CachedCostMs
+	uncached = limits.UncachedCostMs
 	keys := [][3]string{{j.Pool, j.Client, ""}, {j.Pool, "", j.Hint}}
 	if j.Hint == "" {
 		keys = [][3]string{{j.Pool, j.Client, noHint}}

@@ -15,7 +15,8 @@ func (m *Model) bumpEpoch(above uint64) fsm.Result {
 		}
 		next = above>>44 + 1
 	}
-	m.epoch, m.lastLease = next, 0
+	m.epoch = next
+	m.lastLease = 0
 	m.endWaitingAtMostOnce()
 	return fsm.Result{}
 }

@@ -57,7 +57,8 @@ func (m *Model) readReport(c *pb.FinishAttempt, lacksFiles bool) *pb.Outcome {
 		out.ServerWait = nil
 	}
 	if c.Facts == nil {
-		out.Command, out.MachineFault = 0, 0
+		out.Command = 0
+		out.MachineFault = 0
 	}
 	switch {
 	case out.Kind == succeeded && lacksFiles:
@@ -192,7 +193,8 @@ func (m *Model) endWaitingAtMostOnce() {
 }
 
 func undeliveredOutcome(j *fsm.Job, out *pb.Outcome) *pb.Outcome {
-	what, why := "the command succeeded, but its artifacts or output were not stored", "a concurrency key"
+	what := "the command succeeded, but its artifacts or output were not stored"
+	why := "a concurrency key"
 	if out.Command == stepSucceeded {
 		what = "a step succeeded, but the worker could not finish the build"
 	}
@@ -206,7 +208,8 @@ func undeliveredOutcome(j *fsm.Job, out *pb.Outcome) *pb.Outcome {
 func unknownOutcome(a *fsm.Attempt) *pb.Outcome {
 	out := unknownBecause(pb.OutcomeKind_OUTCOME_LOST, a.Outcome.Message)
 	if a.Outcome.Kind == workerError {
-		out.Kind, out.MachineFault = workerError, a.Outcome.MachineFault
+		out.Kind = workerError
+		out.MachineFault = a.Outcome.MachineFault
 	}
 	return out
 }

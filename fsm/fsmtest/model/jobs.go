@@ -146,12 +146,14 @@ func (m *Model) eligibleWorker(j *fsm.Job, worker string, renewalTimeout int64, 
 	if w.Pause != nil || m.pools[j.Pool].pause != nil {
 		return nil
 	}
-	used, extra := uint32(0), w.ExtraSlots
+	used := uint32(0)
+	extra := w.ExtraSlots
 	for _, o := range m.jobsRunningOn(w) {
 		used += o.SlotsOf(o.Last())
 		if o.Interactive && o.Last().Reservation == nil {
 			inExtra := min(o.Slots, extra)
-			used, extra = used-inExtra, extra-inExtra
+			used -= inExtra
+			extra -= inExtra
 		}
 	}
 	used = min(used, w.Slots)
@@ -210,7 +212,8 @@ func (m *Model) startAttempt(j *fsm.Job, w *fsm.Worker, renewalTimeout int64) fs
 	if over := len(j.Attempts) - fsm.MaxAttempts; over > 0 {
 		j.Attempts = j.Attempts[over:]
 	}
-	j.State, j.Lease = running, a.Lease
+	j.State = running
+	j.Lease = a.Lease
 	m.emitEvent(fsm.Event{Kind: fsm.LeaseGranted, Job: j.ID, Attempt: a.No, Lease: a.Lease, Pool: j.Pool, Worker: w.Name, Client: j.Client})
 	return fsm.Result{Job: j.ID, Lease: a.Lease, Attempt: a.No, Worker: w.Name}
 }
@@ -248,7 +251,12 @@ func (m *Model) cancelJob(c *pb.CancelJob) fsm.Result {
 }
 
 func (m *Model) finishJob(j *fsm.Job, out *pb.Outcome) {
-	j.State, j.Lease, j.NotBefore, j.Outcome, j.Settled, j.Sealed = finished, 0, 0, out, m.now, nil
+	j.State = finished
+	j.Lease = 0
+	j.NotBefore = 0
+	j.Outcome = out
+	j.Settled = m.now
+	j.Sealed = nil
 	m.emitEvent(fsm.Event{Kind: fsm.JobSettled, Job: j.ID, Pool: j.Pool, Worker: j.Worker(), Client: j.Client, Outcome: out.GetKind()})
 	m.dropShares()
 }
@@ -283,12 +291,15 @@ func (m *Model) trimJobs(c *pb.Trim) fsm.Result {
 // canTrim reports whether the pool's retention rule allows the job to be removed. have is the
 // number of finished jobs in the pool.
 func (m *Model) canTrim(j *fsm.Job, now int64, have int) bool {
-	keep, keepFor := 0, int64(0)
+	keep := 0
+	keepFor := int64(0)
 	if !m.pools[j.Pool].deleted {
 		limits := m.poolLimits(j.Pool)
-		keep, keepFor = int(limits.KeepJobs), limits.KeepForMs
+		keep = int(limits.KeepJobs)
+		keepFor = limits.KeepForMs
 	}
-	old, over := now-j.Settled >= keepFor, have > keep
+	old := now-j.Settled >= keepFor
+	over := have > keep
 	isProtected := now-j.Settled < fsm.MinKeep && have <= keep+fsm.HardKeepMargin
 	return (old || over) && !isProtected
 }

@@ -30,7 +30,8 @@ func (m *Model) heldAttempt(lease uint64, h *pb.Holder) (*fsm.Job, *fsm.Attempt)
 }
 
 func (m *Model) finishAttempt(c *pb.FinishAttempt) fsm.Result {
-	facts, kind := c.GetFacts(), c.GetOutcome().GetKind()
+	facts := c.GetFacts()
+	kind := c.GetOutcome().GetKind()
 	if !slices.Contains(workerOutcomes, kind) && (kind != evicted || facts == nil) {
 		return refuse(fsm.Invalid)
 	}
@@ -87,7 +88,8 @@ func (m *Model) endAttempt(j *fsm.Job, a *fsm.Attempt, out *pb.Outcome, isRepeat
 
 // recordEnd ends a running attempt, and leaves open what becomes of its job.
 func (m *Model) recordEnd(j *fsm.Job, a *fsm.Attempt, out *pb.Outcome) {
-	a.Outcome, a.Ended = out, m.now
+	a.Outcome = out
+	a.Ended = m.now
 	a.Held = j.Concurrency != "" && (!slices.Contains(workerOutcomes, out.GetKind()) || out.GetKind() == pb.OutcomeKind_OUTCOME_WORKER_RESTARTED)
 	a.NeverStarted = m.level >= fsm.NeverStartedLevel && out.Command == notStarted
 	if a.NeverStarted {
@@ -144,7 +146,8 @@ func (m *Model) continueJob(j *fsm.Job, moves bool) {
 }
 
 func (m *Model) awaitResult(j *fsm.Job) {
-	j.State, j.NotBefore = backoff, 0
+	j.State = backoff
+	j.NotBefore = 0
 	m.emitEvent(fsm.Event{Kind: fsm.JobBackoff, Job: j.ID, Pool: j.Pool, Client: j.Client})
 }
 
@@ -156,7 +159,8 @@ func (m *Model) retryOrFinish(j *fsm.Job, out *pb.Outcome) {
 		for range j.Failures - 1 {
 			wait *= 2
 		}
-		j.State, j.NotBefore = backoff, m.now+min(int64(wait), limits.MaxBackoffMs)
+		j.State = backoff
+		j.NotBefore = m.now + min(int64(wait), limits.MaxBackoffMs)
 		m.emitEvent(fsm.Event{Kind: fsm.JobBackoff, Job: j.ID, Pool: j.Pool, Client: j.Client})
 		return
 	}
@@ -182,7 +186,8 @@ func (m *Model) retryOrFinish(j *fsm.Job, out *pb.Outcome) {
 }
 
 func (m *Model) requeueJob(j *fsm.Job) {
-	j.State, j.NotBefore = queued, 0
+	j.State = queued
+	j.NotBefore = 0
 	m.emitEvent(fsm.Event{Kind: fsm.JobQueued, Job: j.ID, Pool: j.Pool, Client: j.Client})
 }
 

@@ -11,7 +11,8 @@ import (
 // setTime sets the time back. Past events after the new time move to the new time. Charges, fair
 // start times and back-offs keep their distance from now.
 func (m *Model) setTime(c *pb.SetTime) fsm.Result {
-	to, by := c.GetToMs(), m.now-c.GetToMs()
+	to := c.GetToMs()
+	by := m.now - c.GetToMs()
 	if to <= 0 || by <= 0 {
 		return refuse(fsm.Invalid)
 	}
@@ -82,7 +83,8 @@ func (m *Model) setTime(c *pb.SetTime) fsm.Result {
 			past(&j.Attempts[i].Started, &j.Attempts[i].Ended)
 		}
 	}
-	m.now, m.timeEpoch = to, m.timeEpoch+1
+	m.now = to
+	m.timeEpoch++
 	m.emitEvent(fsm.Event{Kind: fsm.TimeSet, Message: fmt.Sprintf("back by %v", time.Duration(by)*time.Millisecond)})
 	return fsm.Result{}
 }

@@ -15,7 +15,8 @@ const (
 )
 
 func (m *Model) shareJobs(c *pb.ShareJobs) fsm.Result {
-	owner, viewers := c.GetClient(), slices.Sorted(slices.Values(c.GetViewers()))
+	owner := c.GetClient()
+	viewers := slices.Sorted(slices.Values(c.GetViewers()))
 	switch {
 	case !m.clients[owner]:
 		return refuse(fsm.NotFound)

@@ -108,7 +108,8 @@ func (g *Gossip) memberlistConfig(ctx context.Context) (*memberlist.Config, erro
 	if err != nil {
 		return nil, err
 	}
-	g.port, g.seeds = port, config.Seeds
+	g.port = port
+	g.seeds = config.Seeds
 	if len(g.seeds) == 0 {
 		for _, a := range config.Join {
 			g.seeds = append(g.seeds, g.gossipAddressOf(a))
@@ -120,10 +121,14 @@ func (g *Gossip) memberlistConfig(ctx context.Context) (*memberlist.Config, erro
 	}
 	c.TCPTimeout = config.CallTimeout // keep this short, because stopping waits for a call in progress
 	c.Name = string(g.config.Self.ID)
-	c.BindAddr, c.BindPort = host, port
-	c.AdvertiseAddr, c.AdvertisePort = advertise, port
-	g.keys, c.Keyring = keys, keys.ring
-	c.Delegate, c.Events = delegate{g}, delegate{g}
+	c.BindAddr = host
+	c.BindPort = port
+	c.AdvertiseAddr = advertise
+	c.AdvertisePort = port
+	g.keys = keys
+	c.Keyring = keys.ring
+	c.Delegate = delegate{g}
+	c.Events = delegate{g}
 	c.MsgpackUseNewTimeFormat = true
 	c.Logger = g.config.Logger.StandardLogger(&hclog.StandardLoggerOptions{InferLevels: true})
 	return c, nil

@@ -30,7 +30,8 @@ func CheckKeyring(config Config) error {
 }
 
 func openKeyring(config *Config) (_ *keyring, err error) {
-	k, keys := &keyring{file: config.KeyringFile}, [][]byte{slices.Clone(config.Key)}
+	k := &keyring{file: config.KeyringFile}
+	keys := [][]byte{slices.Clone(config.Key)}
 	switch text, err := mtls.ReadSecret(k.file); {
 	case errors.Is(err, fs.ErrNotExist):
 	case err != nil:

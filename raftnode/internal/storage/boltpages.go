@@ -42,7 +42,8 @@ func (w pageWalk) visitPage(id uint64) error {
 		return fmt.Errorf("two references lead to page %d", id)
 	}
 	w.seen[id] = true
-	start, header := int64(id)*w.pageSize, make([]byte, pageHeaderSize)
+	start := int64(id) * w.pageSize
+	header := make([]byte, pageHeaderSize)
 	if _, err := w.file.ReadAt(header, start); err != nil {
 		return fmt.Errorf("read page %d: %w", id, err)
 	}

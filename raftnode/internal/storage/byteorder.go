@@ -118,7 +118,8 @@ func (f *foreignBolt) findRoot() (root []byte, err error) {
 		sum.Write(meta[:56])
 		transaction := f.order.Uint64(meta[48:])
 		if sum.Sum64() == f.order.Uint64(meta[56:]) && f.order.Uint32(meta[4:]) == boltVersion && transaction >= newest {
-			root, newest = meta[16:][:bucketSize], transaction
+			root = meta[16:][:bucketSize]
+			newest = transaction
 		}
 	}
 	if root == nil {
@@ -137,7 +138,8 @@ func (f *foreignBolt) rootPage(bucket []byte) []byte {
 
 // copyPage copies the keys and buckets below a page.
 func (f *foreignBolt) copyPage(to *bbolt.Bucket, page []byte, depth int) error {
-	flags, count := f.order.Uint16(page[8:]), int(f.order.Uint16(page[10:]))
+	flags := f.order.Uint16(page[8:])
+	count := int(f.order.Uint16(page[10:]))
 	if (flags != branchPageFlag && flags != leafPageFlag) || depth > maxTreeDepth {
 		return errors.New("it has a damaged page")
 	}
@@ -158,7 +160,8 @@ func (f *foreignBolt) copyPage(to *bbolt.Bucket, page []byte, depth int) error {
 
 // copyElement copies a key of a leaf page, with its value or bucket.
 func (f *foreignBolt) copyElement(to *bbolt.Bucket, element []byte, depth int) error {
-	content, keySize := element[f.order.Uint32(element[4:]):], f.order.Uint32(element[8:])
+	content := element[f.order.Uint32(element[4:]):]
+	keySize := f.order.Uint32(element[8:])
 	key, value := content[:keySize], content[keySize:][:f.order.Uint32(element[12:])]
 	if f.order.Uint32(element)&bucketLeafFlag == 0 {
 		return to.Put(key, value)

@@ -76,7 +76,8 @@ func readLog(store raft.LogStore, first, last, snapshot uint64) (needed uint64, 
 	for index := max(first, 1); index <= last; index++ {
 		err := store.GetLog(index, &raft.Log{})
 		if errors.Is(err, raft.ErrLogNotFound) && index <= snapshot {
-			index, needed = snapshot, snapshot+1
+			index = snapshot
+			needed = snapshot + 1
 			continue
 		}
 		if err != nil {

@@ -37,9 +37,11 @@ func (s checkedLog) StoreLog(l *raft.Log) error { return s.StoreLogs([]*raft.Log
 // StoreLogs adds the checksums to copies of the entries, because Raft is sending the originals to
 // followers.
 func (s checkedLog) StoreLogs(logs []*raft.Log) error {
-	copies, pointers := make([]raft.Log, len(logs)), make([]*raft.Log, len(logs))
+	copies := make([]raft.Log, len(logs))
+	pointers := make([]*raft.Log, len(logs))
 	for i, l := range logs {
-		copies[i], pointers[i] = *l, &copies[i]
+		copies[i] = *l
+		pointers[i] = &copies[i]
 		n := len(l.Extensions)
 		copies[i].Extensions = binary.BigEndian.AppendUint32(l.Extensions[:n:n], entryChecksum(l, l.Extensions))
 	}

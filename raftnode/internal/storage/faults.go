@@ -48,7 +48,8 @@ func (f *Faults) beforeWrite() error {
 		return nil
 	}
 	f.mu.Lock()
-	stalled, fail := f.stalled, f.fail
+	stalled := f.stalled
+	fail := f.fail
 	f.mu.Unlock()
 	if stalled != nil {
 		<-stalled

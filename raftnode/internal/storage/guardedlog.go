@@ -333,7 +333,9 @@ func (g *guardedLog) isStopping() bool {
 const readTimeout = 10 * time.Second
 
 func (g *guardedLog) readWithRetries(do func(logStore) error) error {
-	for begun, backoff := time.Now(), newBackoff(); ; {
+	begun := time.Now()
+	backoff := newBackoff()
+	for {
 		g.mu.RLock()
 		err := errors.New("the store is being opened again")
 		if g.store != nil {

@@ -67,7 +67,9 @@ func Open(config Config) (*Store, error) {
 }
 
 func (s *Store) openStores() (err error) {
-	c, m, log := &s.config, newMetrics(), s.config.Logger.Named("store")
+	c := &s.config
+	m := newMetrics()
+	log := s.config.Logger.Named("store")
 	if s.dir, err = openDataDir(c.DataDir); err != nil {
 		return err
 	}

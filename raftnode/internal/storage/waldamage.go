@@ -69,7 +69,8 @@ func checkLastSegment(path string, info types.SegmentInfo, recovered types.Segme
 
 // readUsedPart reads a segment from an offset on, without most of the zeros at its end.
 func readUsedPart(file io.ReaderAt, from int64) ([]byte, error) {
-	piece, zeros := make([]byte, 64<<10), make([]byte, 64<<10)
+	piece := make([]byte, 64<<10)
+	zeros := make([]byte, 64<<10)
 	end := from
 	for offset := from; ; offset += int64(len(piece)) {
 		n, err := file.ReadAt(piece, offset)
@@ -111,7 +112,8 @@ func findCommit(write []byte) (size int64, checksum uint32, found bool) {
 		if size+frameHeader > int64(len(write)) {
 			break
 		}
-		kind, value := binary.LittleEndian.Uint32(write[size:]), binary.LittleEndian.Uint32(write[size+4:])
+		kind := binary.LittleEndian.Uint32(write[size:])
+		value := binary.LittleEndian.Uint32(write[size+4:])
 		switch kind {
 		case uint32(segment.FrameCommit):
 			return size, value, true

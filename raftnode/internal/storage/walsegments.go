@@ -132,7 +132,9 @@ func beginSegment(dir string) (err error) {
 		return err
 	}
 	now := time.Now()
-	last.IndexStart, last.MaxIndex, last.SealTime = index, t.LastIndex(), now
+	last.IndexStart = index
+	last.MaxIndex = t.LastIndex()
+	last.SealTime = now
 	state.Segments = append(state.Segments, types.SegmentInfo{
 		ID: state.NextSegmentID, BaseIndex: last.MaxIndex + 1, MinIndex: last.MaxIndex + 1,
 		Codec: last.Codec, SizeLimit: last.SizeLimit, CreateTime: now,
@@ -197,7 +199,8 @@ func findEndOfLastCommit(info types.SegmentInfo, t tail) (int64, error) {
 // writeAgain rewrites a file with its own content and syncs it. After a failed sync, the next sync
 // alone may skip the pages that were not written.
 func writeAgain(file *os.File) error {
-	for at, chunk := int64(0), make([]byte, 1<<20); ; at += int64(len(chunk)) {
+	chunk := make([]byte, 1<<20)
+	for at := int64(0); ; at += int64(len(chunk)) {
 		n, err := file.ReadAt(chunk, at)
 		if err != nil && !errors.Is(err, io.EOF) {
 			return err

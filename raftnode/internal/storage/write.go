@@ -27,7 +27,8 @@ func (w *write) storeOutcome(err error) bool {
 	if w.ended {
 		return false
 	}
-	w.ended, w.err = true, err
+	w.ended = true
+	w.err = err
 	close(w.done)
 	return true
 }

@@ -25,7 +25,8 @@ var errTooManyHandshakes = errors.New("too many callers connect at once")
 // callers. Raft connections are not limited, so other callers cannot use up a limit that they
 // depend on.
 func paceHandshakes(config *tls.Config, limit func() *rate.Limiter) *tls.Config {
-	workers, others := limit(), limit()
+	workers := limit()
+	others := limit()
 	paced := config.Clone()
 	paced.GetConfigForClient = func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 		admission := others

@@ -47,7 +47,9 @@ func NewMux(tcp net.Listener, config *tls.Config, log hclog.Logger, audit func(r
 	m := &Mux{tcp: tcp, log: log, audit: audit, descriptors: descriptorGuard{measure: measureDescriptors}}
 	m.config = m.descriptors.refuseWorkers(paceHandshakes(demandNodeForRaft(config), NewAdmission))
 	for _, l := range []*muxListener{&m.grpc, &m.raft} {
-		l.conns, l.done, l.addr = make(chan net.Conn), make(chan struct{}), tcp.Addr()
+		l.conns = make(chan net.Conn)
+		l.done = make(chan struct{})
+		l.addr = tcp.Addr()
 	}
 	return m
 }

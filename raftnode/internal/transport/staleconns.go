@@ -44,7 +44,8 @@ func (c *pooledConn) Read(p []byte) (int, error) {
 		c.lastTimeout.Store(new(c.asked))
 	}
 	if n > 0 {
-		c.asked, c.answered = time.Time{}, time.Now()
+		c.asked = time.Time{}
+		c.answered = time.Now()
 	}
 	return n, err
 }

@@ -205,7 +205,9 @@ func (s *Stream) checkName(p preamble, conn *trackedConn) error {
 // dialPeer dials a peer and returns once the peer has agreed to the request. It adds to the request
 // who calls whom.
 func (s *Stream) dialPeer(ctx context.Context, to identity.Peer, request preamble) (_ net.Conn, reply preambleReply, _ error) {
-	request.ID, request.Name, request.Timings = s.config.Self.ID, s.config.Self.Name, s.config.Timings
+	request.ID = s.config.Self.ID
+	request.Name = s.config.Self.Name
+	request.Timings = s.config.Timings
 	request.To = to.ID
 	raw, err := s.config.Dial(ctx, "tcp", to.Address)
 	if err != nil {

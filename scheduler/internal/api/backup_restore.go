@@ -32,7 +32,8 @@ func (s *backupService) Restore(stream grpc.ClientStreamingServer[pb.RestoreSnap
 		return refusedFile(err)
 	}
 	defer file.Close()
-	ctx, own := stream.Context(), s.Store.Node().ClusterID().Origin()
+	ctx := stream.Context()
+	own := s.Store.Node().ClusterID().Origin()
 	r := restore{common: s.common, id: 1 + rand.Uint64N(1<<62)}
 	if h := file.Header; h.ClusterId != own {
 		if !first.OtherCluster {

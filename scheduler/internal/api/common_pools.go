@@ -60,7 +60,8 @@ func (c *common) addLive(p *pb.Pool) {
 		return
 	}
 	sessions := c.Leader.Sessions(p.Name)
-	p.WorkersConnected, p.Slots = sessions.Count, sessions.Slots
+	p.WorkersConnected = sessions.Count
+	p.Slots = sessions.Slots
 	var listed []*fsm.Worker
 	c.Store.View(func(st *fsm.State) {
 		for w := range st.Workers(p.Name) {

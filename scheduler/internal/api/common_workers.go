@@ -48,7 +48,8 @@ func (c *common) routeWorker(ctx context.Context, wantsRelay bool) route {
 	}
 	redirect := &pb.Redirect{Addresses: c.memberAddresses(), Why: fmt.Sprintf("node %s is not the leader and knows none", c.Name)}
 	if ok {
-		redirect.Leader, redirect.Why = leader.Address, fmt.Sprintf("node %s is the leader, not %s", leader.Name, c.Name)
+		redirect.Leader = leader.Address
+		redirect.Why = fmt.Sprintf("node %s is the leader, not %s", leader.Name, c.Name)
 	}
 	if ok && wantsRelay && auth.From(ctx).RelayedBy == "" { // never relay a stream twice
 		return route{relay: &leader}

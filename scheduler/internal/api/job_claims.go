@@ -97,7 +97,8 @@ func (t *claimTable) renewClaim(j *fsm.Job, by *pb.JobClaim) bool {
 	if c.holder != by.Holder {
 		return false
 	}
-	c.renewedAt, c.endedAttempt = time.Now(), lastEndedAttempt(j)
+	c.renewedAt = time.Now()
+	c.endedAttempt = lastEndedAttempt(j)
 	c.submittedBy = 0
 	if by.Fingerprint == 0 { // This is never undone, because renewals may overtake each other.
 		t.markAnnounced(j.ID)

@@ -79,7 +79,8 @@ func (s *jobService) WatchEvents(req *pb.WatchEventsRequest, stream grpc.ServerS
 		if wait != nil && !caughtUp {
 			// A reader of past events waits to be told that it has caught up, so send a batch even
 			// if it is empty.
-			caughtUp, late = true, true
+			caughtUp = true
+			late = true
 		}
 		if len(batch.Events) > 0 || late {
 			late = false
@@ -188,7 +189,8 @@ func eventPB(e *state.Past) *pb.Event {
 	}
 	switch e.Kind {
 	case fsm.LeaderChanged:
-		m.Node, m.Message = e.Message, ""
+		m.Node = e.Message
+		m.Message = ""
 	case fsm.CapabilityCreated, fsm.CapabilityRevoked:
 		m.Message = e.Capability
 	}

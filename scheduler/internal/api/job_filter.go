@@ -21,7 +21,8 @@ func extraFilterOf(req *pb.ListJobsRequest) func(*fsm.Job) bool {
 	if len(req.Outcomes) == 0 && cmp.Or(req.Repository, req.Commit, req.Search, req.Name, req.Ref, req.Worker, req.RequestKeyPrefix) == "" {
 		return nil
 	}
-	search, commit := newJobSearch(req.Search), []byte(req.Commit)
+	search := newJobSearch(req.Search)
+	commit := []byte(req.Commit)
 	isRepository := func(url []byte) bool { return string(url) == req.Repository }
 	isCheckoutOfRepository := matchCheckouts(req.Repository)
 	isOnWorker := func(a fsm.Attempt) bool { return a.Worker == req.Worker }
@@ -66,7 +67,8 @@ const (
 // view of the state blocks commands, so scanJobs copies the jobs in batches and filters them
 // outside the view.
 func scanJobs(view func(func(*fsm.State)), f fsm.Filter, isWanted func(*fsm.Job) bool) (page []*fsm.Job, next fsm.JobID) {
-	limit, deadline := cmp.Or(f.Limit, defaultPage), time.Now().Add(scanTimeout)
+	limit := cmp.Or(f.Limit, defaultPage)
+	deadline := time.Now().Add(scanTimeout)
 	for f.Limit = limit + 1; ; f.Limit = scanBatch {
 		// the first batch is small, since most listings accept all of its jobs
 		var batch []*fsm.Job

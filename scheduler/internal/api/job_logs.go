@@ -41,7 +41,8 @@ func (s *jobService) ReadLog(req *pb.ReadLogRequest, stream grpc.ServerStreaming
 		return err
 	}
 	if id.Kind != auth.Node { // only nodes may set these
-		req.Local, req.PassedOn = false, false
+		req.Local = false
+		req.PassedOn = false
 	}
 	if req.Stale {
 		if err := stream.SendHeader(stalenessHeader(s.Store.Node().Status())); err != nil {

@@ -52,7 +52,8 @@ func (s *jobService) ReportPool(ctx context.Context, req *pb.ReportPoolRequest) 
 }
 
 func (s *jobService) computeReport(ctx context.Context, req *pb.ReportPoolRequest, slots int64) (*pb.PoolReport, error) {
-	id, st := auth.From(ctx), s.Store.Copy(nil)
+	id := auth.From(ctx)
+	st := s.Store.Copy(nil)
 	pool, ok := st.Pool(req.Pool)
 	if !ok {
 		return nil, noPool(req.Pool)

@@ -86,7 +86,8 @@ func (s *jobService) ListJobs(ctx context.Context, req *pb.ListJobsRequest) (*pb
 		return nil, noPool(req.Pool)
 	case req.WithShared && req.Client == "" && len(reply.SharedClients) > 0:
 		// jobSelector drops the jobs of clients that do not share with the caller
-		filter.Client, reply.WithShared = "", true
+		filter.Client = ""
+		reply.WithShared = true
 	}
 	isWanted, err := s.jobSelector(ctx, req)
 	if err != nil {
@@ -126,7 +127,8 @@ func (s *jobService) jobSelector(ctx context.Context, req *pb.ListJobsRequest) (
 			return nil, err
 		}
 	}
-	id, extra := auth.From(ctx), extraFilterOf(req)
+	id := auth.From(ctx)
+	extra := extraFilterOf(req)
 	return func(j *fsm.Job) bool {
 		if req.Unrunnable && unrunnable[j.ID] == "" {
 			return false

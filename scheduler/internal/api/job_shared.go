@@ -64,7 +64,8 @@ func addSharedSource(use *pb.SharedUse, st *fsm.State, id auth.Identity, req *pb
 	if err != nil {
 		return nil
 	}
-	access, oldSpec := id.SharedAccess(st, old), new(pb.JobSpec)
+	access := id.SharedAccess(st, old)
+	oldSpec := new(pb.JobSpec)
 	if access == pb.JobAccess_JOB_ACCESS_UNSPECIFIED || proto.Unmarshal(old.Spec, oldSpec) != nil || !hasSameSource(req, old, oldSpec) {
 		return nil
 	}
@@ -86,13 +87,15 @@ func addSharedSource(use *pb.SharedUse, st *fsm.State, id auth.Identity, req *pb
 		return &fsm.Refusal{Kind: fsm.Expired, Message: fmt.Sprintf("job %d has a kept directory, but for a copy an admin must run `%s`",
 			old.ID, fsm.ShareCommand(old.Client, id.Client, keptAccess))}
 	}
-	use.SourceOf, use.CopiesKept = old.Client, req.Spec.KeptOn != ""
+	use.SourceOf = old.Client
+	use.CopiesKept = req.Spec.KeptOn != ""
 	return nil
 }
 
 // hasSameSource reports whether a new job starts from the uploads or the commits of an old one.
 func hasSameSource(req *pb.SubmitRequest, old *fsm.Job, oldSpec *pb.JobSpec) bool {
-	git, oldGit := req.Spec.GetGit(), oldSpec.GetGit()
+	git := req.Spec.GetGit()
+	oldGit := oldSpec.GetGit()
 	return req.Pool == old.Pool && req.UploadDetails == old.UploadDetails &&
 		req.Spec.Upload == oldSpec.Upload && proto.Equal(req.Spec.Layers, oldSpec.Layers) &&
 		git.GetUrl() == oldGit.GetUrl() && slices.Equal(git.GetCommits(), oldGit.GetCommits()) &&

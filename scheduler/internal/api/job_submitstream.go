@@ -161,6 +161,7 @@ func (q *replyQueue) sendReplies(stream grpc.BidiStreamingServer[pb.SubmitReques
 func (q *replyQueue) takeReplies(empty []*pb.SubmitReply) (ready []*pb.SubmitReply, last bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	ready, q.ready = q.ready, empty
+	ready = q.ready
+	q.ready = empty
 	return ready, q.ending && q.waiting == 0
 }

@@ -107,7 +107,8 @@ func (s *jobService) seeJob(job *fsm.Job, since time.Time) jobView {
 	now := jobView{job: job}
 	if job.Waiting() {
 		if ahead, why, err := s.Leader.Why(job.ID, since); err == nil {
-			now.ahead, now.why = uint64(ahead), why
+			now.ahead = uint64(ahead)
+			now.why = why
 		}
 	}
 	return now

@@ -184,7 +184,8 @@ func (w *watches) handleLostEvents() {
 func (w *watches) wakeWaitingWatchers() bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.ticks, w.at = w.ticks+1, time.Now()
+	w.ticks++
+	w.at = time.Now()
 	for pool, watchers := range w.waiting {
 		if !w.dirty[pool] && w.ticks%fullRefresh != 0 {
 			continue

@@ -19,7 +19,8 @@ func (m *membership) GetAutopilot(ctx context.Context, req *pb.GetAutopilotReque
 	if err != nil {
 		return nil, err
 	}
-	status.FailureTolerance, status.ZoneTolerance = uint32(facts.CountSpareVoters()), facts.CheckZones()
+	status.FailureTolerance = uint32(facts.CountSpareVoters())
+	status.ZoneTolerance = facts.CheckZones()
 	if req.GetWithSettings() && auth.From(ctx).MaySeeNodeSettings() {
 		status.LastSettings = m.pilot.LastSettings()
 	}

@@ -64,7 +64,8 @@ func (m *membership) Status(ctx context.Context, req *pb.StatusRequest) (*pb.Nod
 			status.Settings = m.self.ReportSettings()
 		}
 		if why := cmp.Or(m.logs.Incomplete(), m.files.Incomplete()); status.Ready && why != "" {
-			status.Ready, status.Why = false, why
+			status.Ready = false
+			status.Why = why
 		}
 	}
 	return status, err
@@ -81,7 +82,8 @@ func (m *membership) ListMembers(ctx context.Context, req *pb.ListMembersRequest
 		if err != nil {
 			return nil, err
 		}
-		list.Members, list.StopChecks = facts.Members, facts.CheckStops()
+		list.Members = facts.Members
+		list.StopChecks = facts.CheckStops()
 		for _, member := range list.Members { // the caller may be unable to ask such a node itself
 			member.Shortage = facts.Statuses[member.NodeId].GetShortage()
 		}

@@ -132,7 +132,9 @@ const (
 // call passes. They turn errors into statuses, identify the caller, forward the call if
 // necessary, and audit changes.
 func (s *Server) Options() []grpc.ServerOption {
-	m, guard, forwarder := newMetrics(s.Registerer), s.Guard, s.Forwarder
+	m := newMetrics(s.Registerer)
+	guard := s.Guard
+	forwarder := s.Forwarder
 	return []grpc.ServerOption{
 		grpc.Creds(raftnode.ServerCredentials()),
 		grpc.ChainUnaryInterceptor(m.interceptUnary, guard.Unary, forwarder.Unary, guard.Audit),

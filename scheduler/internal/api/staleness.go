@@ -12,7 +12,8 @@ import (
 
 // stalenessHeader is the header of an answer from a node's own state. It says how old the answer may be.
 func stalenessHeader(st raftnode.Status) metadata.MD {
-	md, heard := metadata.MD{}, "has not heard from a leader since it started"
+	md := metadata.MD{}
+	heard := "has not heard from a leader since it started"
 	if st.LastContact >= 0 {
 		md.Set(reason.MetaLastContact, fmt.Sprint(st.LastContact.Milliseconds()))
 		heard = fmt.Sprintf("last heard from a leader %v ago", st.LastContact.Round(100*time.Millisecond))

@@ -152,7 +152,10 @@ func (g *Guard) resolveToken(id Identity, token string, mayDefer bool) (Identity
 			"this cluster does not know the capability's token: it belongs to another cluster, or was mistyped; "+
 				"ask for a new capability (weir cap create)")}
 	}
-	id.Capability, id.Client, id.Pools, id.Kind = c.ID, c.Client, c.Pools, kindOf(c.Kind)
+	id.Capability = c.ID
+	id.Client = c.Client
+	id.Pools = c.Pools
+	id.Kind = kindOf(c.Kind)
 	id.FirstJob = first
 	if c.Revoked != 0 {
 		return id, revokedError(c.ID)
@@ -242,7 +245,8 @@ func connectionIdentity(ctx context.Context) Identity {
 	if !ok {
 		return id
 	}
-	id.Remote, id.Cluster = p.Addr.String(), firstMetadata(ctx, reason.MetaClusterID)
+	id.Remote = p.Addr.String()
+	id.Cluster = firstMetadata(ctx, reason.MetaClusterID)
 	info, ok := p.AuthInfo.(credentials.TLSInfo)
 	if !ok || len(info.State.VerifiedChains) == 0 || !mtls.IsNode(info.State.PeerCertificates[0]) {
 		return id
@@ -251,7 +255,8 @@ func connectionIdentity(ctx context.Context) Identity {
 	if from := firstMetadata(ctx, reason.MetaForwardedFor); from != "" {
 		id.Remote = from
 	}
-	id.RelayedBy, id.Cluster = firstMetadata(ctx, reason.MetaRelayedBy), firstMetadata(ctx, reason.MetaKnownAs)
+	id.RelayedBy = firstMetadata(ctx, reason.MetaRelayedBy)
+	id.Cluster = firstMetadata(ctx, reason.MetaKnownAs)
 	return id
 }
 
@@ -269,7 +274,8 @@ func Forwarded(ctx context.Context) bool {
 // checkSameCluster refuses callers of other clusters. Workers and clients know a recovered cluster by
 // the id that it had before; nodes that were not part of the recovery are refused.
 func (g *Guard) checkSameCluster(ctx context.Context, caller Identity) error {
-	theirs, ours := firstMetadata(ctx, reason.MetaClusterID), g.Cluster()
+	theirs := firstMetadata(ctx, reason.MetaClusterID)
+	ours := g.Cluster()
 	if theirs == "" || ours == "" || theirs == ours {
 		return nil
 	}

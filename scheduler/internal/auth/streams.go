@@ -46,7 +46,8 @@ type streamKey struct{}
 func newStream(ss grpc.ServerStream, id Identity, state State) *stream {
 	s := &stream{ServerStream: ss, state: state}
 	ctx, end := context.WithCancelCause(With(ss.Context(), id))
-	s.ctx, s.end = context.WithValue(ctx, streamKey{}, s), end
+	s.ctx = context.WithValue(ctx, streamKey{}, s)
+	s.end = end
 	return s
 }
 

@@ -11,7 +11,8 @@ import (
 
 // planMoves returns the promotions and demotions that lead to the chosen voters, or nothing if they must wait.
 func (c cluster) planMoves() []step {
-	now, chosen := c.currentVoters(), c.chooseVoters()
+	now := c.currentVoters()
+	chosen := c.chooseVoters()
 	changing := filter(c.rankCandidates(), func(m member) bool { return m.Voter != chosen.has(m) })
 	if len(changing) == 0 || !c.mayMoveTo(chosen) {
 		return nil
@@ -28,7 +29,8 @@ func (c cluster) planMoves() []step {
 			return cmp.Or(c.compareRisks(now.toggle(a), now.toggle(b), chosen), compareTrueFirst(a.Voter, b.Voter))
 		})
 		steps = append(steps, c.describeMove(next, chosen))
-		now, changing = now.toggle(next), voters(changing).without(next)
+		now = now.toggle(next)
+		changing = voters(changing).without(next)
 	}
 	return steps
 }

@@ -86,7 +86,8 @@ func (p *Pilot) publishObservations(begun time.Time, seen map[raftnode.NodeID]ob
 			p.shrunk = time.Now()
 		}
 	}
-	p.begun, p.seen = begun, seen
+	p.begun = begun
+	p.seen = seen
 }
 
 func (p *Pilot) observeMembers(ctx context.Context, before map[raftnode.NodeID]observation) map[raftnode.NodeID]observation {
@@ -97,7 +98,8 @@ func (p *Pilot) observeMembers(ctx context.Context, before map[raftnode.NodeID]o
 		case m.Health == raftnode.Silent:
 			s.status = nil
 		case !s.status.GetReady() || time.Since(s.asked) >= statusInterval:
-			s.status, s.asked = p.askForStatus(ctx, m), time.Now()
+			s.status = p.askForStatus(ctx, m)
+			s.asked = time.Now()
 		case len(s.status.Unreachable) > 0:
 			// Ask again, to notice soon when a link is back. Keep the old status if the answer is
 			// late, so that the member does not become unfit.
@@ -107,7 +109,8 @@ func (p *Pilot) observeMembers(ctx context.Context, before map[raftnode.NodeID]o
 			m.Health = unfit
 		}
 		if s.health != m.Health {
-			s.health, s.since = m.Health, time.Now()
+			s.health = m.Health
+			s.since = time.Now()
 		}
 		seen[m.ID] = s
 	}
@@ -134,7 +137,8 @@ func (p *Pilot) describeCluster() cluster {
 	if !p.begun.IsZero() {
 		c.led = time.Since(p.begun)
 	}
-	seen, shrunk := p.seen, p.shrunk
+	seen := p.seen
+	shrunk := p.shrunk
 	p.mu.Unlock()
 	members := p.node.Members()
 	c.hasJustShrunk = time.Since(shrunk) < c.stableAfter || len(members) < len(seen)
@@ -143,7 +147,9 @@ func (p *Pilot) describeCluster() cluster {
 		m := member{Member: of, zone: role.Zone, standby: role.Standby, demoted: role.Demoted}
 		if s := seen[m.ID]; s.health == m.Health || s.health == unfit {
 			// otherwise its health has just changed, and lasted stays 0
-			m.Health, m.lasted, m.ready = s.health, time.Since(s.since), s.status.GetReady()
+			m.Health = s.health
+			m.lasted = time.Since(s.since)
+			m.ready = s.status.GetReady()
 			m.unreachable = s.status.GetUnreachable()
 		}
 		c.members = append(c.members, m)

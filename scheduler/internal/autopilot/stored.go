@@ -90,7 +90,8 @@ func (p *Pilot) noteReports(ctx context.Context, seen map[raftnode.NodeID]observ
 	a := p.changeRoles(func(m raftnode.Member, role *pb.MemberRole) {
 		status := seen[m.ID].status
 		if status != nil {
-			role.Zone, role.Standby = status.Zone, status.Standby
+			role.Zone = status.Zone
+			role.Standby = status.Standby
 			reported[m.Name] = status.Settings
 		}
 		if status != nil || role.Zone != "" {

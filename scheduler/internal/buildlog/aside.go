@@ -149,7 +149,8 @@ func (s *Service) moveLogsAside(keys []store.Key, epoch uint64) (moved int, err 
 		} else if err != nil {
 			break
 		}
-		moved, err = moved+1, nil
+		moved++
+		err = nil
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), asideSyncTimeout)
 	defer cancel()
@@ -180,7 +181,10 @@ func (s *Service) discardLog(k store.Key) error {
 
 // restoreState returns the state's epoch, and whether its last restore can still be undone.
 func (s *Service) restoreState() (epoch uint64, keep bool) {
-	s.Store.View(func(st *fsm.State) { epoch, keep = st.Epoch(), st.KeepsDisplacedLogs() })
+	s.Store.View(func(st *fsm.State) {
+		epoch = st.Epoch()
+		keep = st.KeepsDisplacedLogs()
+	})
 	return epoch, keep
 }
 

@@ -90,7 +90,8 @@ func (h *shipment) admitChunks(chunks []*pb.LogChunk) []delivery {
 			if err != nil {
 				return err.Error()
 			}
-			d.size, d.Data = int64(n), nil
+			d.size = int64(n)
+			d.Data = nil
 		}
 		if e := d.End; e != nil {
 			d.final = &endMarker{bytes: e.Bytes, loss: e.Loss, at: now}
@@ -140,7 +141,8 @@ func (h *shipment) recordGrowth(deliveries []delivery) {
 	if len(deliveries) == 0 {
 		return
 	}
-	t, acks := h.t, make([]*pb.LogAck, 0, len(deliveries))
+	t := h.t
+	acks := make([]*pb.LogAck, 0, len(deliveries))
 	t.mu.Lock()
 	for _, d := range deliveries {
 		f := d.flow
@@ -206,7 +208,8 @@ func (h *shipment) giveUp(f *flow, format string, args ...any) {
 // overLimit returns why a chunk is refused, or "" if it is within the limit. Workers cut their
 // logs themselves, so only a faulty worker exceeds it.
 func (h *shipment) overLimit(d *delivery) string {
-	f, end := d.flow, d.Offset+d.size
+	f := d.flow
+	end := d.Offset + d.size
 	if d.Offset < 0 {
 		return fmt.Sprintf("invalid offset %d", d.Offset)
 	}
@@ -226,7 +229,8 @@ func (h *shipment) overLimit(d *delivery) string {
 
 // limitOf returns the size limit of an attempt's log.
 func (s *Service) limitOf(k store.Key) int64 {
-	pool, blob := new(fsm.Pool), []byte(nil)
+	pool := new(fsm.Pool)
+	blob := []byte(nil)
 	s.Store.View(func(st *fsm.State) {
 		j, err := st.Job(fsm.JobID(k.Job))
 		if err != nil {

@@ -25,7 +25,9 @@ func (t *term) markWhole(f *flow, fin *endMarker) {
 	if f.stage != growing {
 		return
 	}
-	f.stage, f.final, f.end = whole, fin, fin.bytes
+	f.stage = whole
+	f.final = fin
+	f.end = fin.bytes
 	t.unsynced = append(t.unsynced, unsynced{f, fin})
 	syncs.Wake(t.wakeSync)
 }

@@ -45,7 +45,8 @@ func (s *Service) LocateLogs(ctx context.Context, running []raftnode.NodeID) ([]
 	case <-ctx.Done():
 		return nil, context.Cause(ctx)
 	}
-	st, groups := s.Store.Copy(nil), logGroups{}
+	st := s.Store.Copy(nil)
+	groups := logGroups{}
 	exposed := s.sortOutLogs(st, s.askForMissingLogs(ctx, running), groups)
 	peers := slices.DeleteFunc(slices.Clone(running), func(id raftnode.NodeID) bool { return id == s.Self })
 	until := time.Now().Add(timelimit.LogSearch.At(s.RoundTrip))
@@ -94,7 +95,8 @@ func (groups logGroups) add(g stopcheck.LogGroup) {
 // confirmed holders are a majority of the voters, and span two zones if the cluster should survive
 // the loss of one.
 func (s *Service) sortOutLogs(st *fsm.State, missing missingLogs, groups logGroups) (exposed []locatedLog) {
-	layout, stageOf := s.readLayout(), s.newStageFinder()
+	layout := s.readLayout()
+	stageOf := s.newStageFinder()
 	safe := map[string]int{} // number of safe logs, keyed by the concatenated ids of their holders
 	holdersOf := map[string][]raftnode.NodeID{}
 	var holders []raftnode.NodeID
@@ -106,10 +108,12 @@ func (s *Service) sortOutLogs(st *fsm.State, missing missingLogs, groups logGrou
 				continue
 			}
 			key := keyOf(j.ID, a.No)
-			holders, ids = holders[:0], ids[:0]
+			holders = holders[:0]
+			ids = ids[:0]
 			for _, id := range a.Log.GetHolders() {
 				if missing.confirms(raftnode.NodeID(id), key) {
-					holders, ids = append(holders, raftnode.NodeID(id)), append(ids, id...)
+					holders = append(holders, raftnode.NodeID(id))
+					ids = append(ids, id...)
 				}
 			}
 			if safe[string(ids)] == 0 && !areEnough(holders, layout.quorum, layout.zones) {
@@ -135,7 +139,8 @@ func areEnough(holders []raftnode.NodeID, quorum int, zoneOf zones.Map) bool {
 // newStageFinder returns a function that finds the stage of an attempt's log. That function looks
 // up each worker's connection only once.
 func (s *Service) newStageFinder() func(*fsm.Job, *fsm.Attempt) stopcheck.LogStage {
-	connected, now := map[[2]string]bool{}, s.Store.Now()
+	connected := map[[2]string]bool{}
+	now := s.Store.Now()
 	return func(j *fsm.Job, a *fsm.Attempt) stopcheck.LogStage {
 		if a.Log != nil {
 			return stopcheck.LogComplete
@@ -247,7 +252,8 @@ func (s *Service) listOwnMissingLogs(before fsm.JobID) *pb.MissingLogs {
 	if !s.Store.Node().Status().Ready {
 		return nil
 	}
-	st, page := s.Store.Copy(nil), &pb.MissingLogs{}
+	st := s.Store.Copy(nil)
+	page := &pb.MissingLogs{}
 	isListed := func(log *pb.LogInfo) bool { return slices.Contains(log.Holders, string(s.Self)) }
 	var jobs []*fsm.Job
 	var listed []completeLog

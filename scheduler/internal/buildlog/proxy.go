@@ -150,7 +150,8 @@ func (r *reader) handleUnavailableLog(ctx context.Context, log *pb.LogInfo, othe
 	key := r.logKey()
 	here := r.statLog(key)
 	found := r.queryLogStatuses(ctx, others, []store.Key{key})
-	has, evicted := here.Complete, here.Expired
+	has := here.Complete
+	evicted := here.Expired
 	var silent []raftnode.NodeID
 	for _, id := range others {
 		logs, ok := found[id]
@@ -158,7 +159,8 @@ func (r *reader) handleUnavailableLog(ctx context.Context, log *pb.LogInfo, othe
 			silent = append(silent, id)
 			continue
 		}
-		has, evicted = has || logs[0].Sealed, evicted || logs[0].Expired
+		has = has || logs[0].Sealed
+		evicted = evicted || logs[0].Expired
 	}
 	switch {
 	case ctx.Err() != nil:
@@ -168,7 +170,8 @@ func (r *reader) handleUnavailableLog(ctx context.Context, log *pb.LogInfo, othe
 	case len(silent) == 0:
 		return true, r.expiredError()
 	}
-	why, wait := r.describeDownNodes(log, silent), holderDownTimeout
+	why := r.describeDownNodes(log, silent)
+	wait := holderDownTimeout
 	if r.follow {
 		wait = holderDownFollowTimeout
 	}
@@ -191,13 +194,17 @@ func (r *reader) describeDownNodes(log *pb.LogInfo, silent []raftnode.NodeID) st
 			holders = append(holders, r.nodeName(id))
 		}
 	}
-	has, them := "may have", names
+	has := "may have"
+	them := names
 	if len(holders) > 0 {
-		has, them = "had", holders
+		has = "had"
+		them = holders
 	}
-	do, one := "does", "it"
+	do := "does"
+	one := "it"
 	if len(them) > 1 {
-		do, one = "do", "one of them"
+		do = "do"
+		one = "one of them"
 	}
 	return fmt.Sprintf("no node that answers has the %s; %s %s it but %s not answer: restart %s, then read on ('weir status' shows the nodes)",
 		logName(r.logKey()), strings.Join(them, " and "), has, do, one)

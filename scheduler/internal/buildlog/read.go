@@ -104,7 +104,8 @@ func (r *reader) readNextSource(ctx context.Context) (done bool, err error) {
 	if !ok {
 		return r.noAttempt(ctx, j)
 	}
-	r.attempt, r.lease = a.No, uint64(a.Lease)
+	r.attempt = a.No
+	r.lease = uint64(a.Lease)
 	switch {
 	case a.Log.GetExpired():
 		return true, r.expiredError()
@@ -275,7 +276,9 @@ func (r *reader) sendPlain(data []byte) error {
 func (r *reader) sendBytes(data, packed []byte, n int64) error {
 	err := r.sendMessage(&pb.LogData{Attempt: uint32(r.attempt), Offset: r.offset, Data: data, Packed: packed, Times: r.marks.Covering(r.offset, n).Encode()})
 	r.offset += n
-	r.lastSentAt, r.unservedSince, r.noted = time.Now(), time.Time{}, false
+	r.lastSentAt = time.Now()
+	r.unservedSince = time.Time{}
+	r.noted = false
 	r.metrics.out.Add(float64(n))
 	return err
 }

@@ -27,7 +27,8 @@ type piecePacked struct {
 // cacheChunk adds a chunk to its flow's cache of recent chunks. mu is held.
 func (t *term) cacheChunk(f *flow, c delivery) {
 	end := c.Offset + c.size
-	f.recent.end, f.recent.data = 0, nil
+	f.recent.end = 0
+	f.recent.data = nil
 	switch r := &f.recent; {
 	case len(c.Packed) > 0:
 		if n := len(r.packed); n > 0 && r.packed[n-1].end > c.Offset {
@@ -37,15 +38,18 @@ func (t *term) cacheChunk(f *flow, c delivery) {
 			return
 		}
 		r.packed = append(r.packed, piecePacked{c.Offset, end, c.Packed})
-		r.held, t.recent = r.held+len(c.Packed), t.recent+len(c.Packed)
+		r.held += len(c.Packed)
+		t.recent += len(c.Packed)
 		for r.held > recentPacked {
 			n := len(r.packed[0].data)
-			r.held, t.recent = r.held-n, t.recent-n
+			r.held -= n
+			t.recent -= n
 			r.packed[0] = piecePacked{}
 			r.packed = r.packed[1:]
 		}
 	case len(c.Data) <= recentBytes:
-		r.end, r.data = end, c.Data
+		r.end = end
+		r.data = c.Data
 	}
 }
 
@@ -68,7 +72,8 @@ func (r *recent) plainAt(offset, n int64) []byte {
 // first cached piece at or after offset, or 0 if there is none.
 func (r *recent) pieceAt(offset int64) (p piecePacked, next int64) {
 	for i := len(r.packed) - 1; i >= 0 && r.packed[i].from >= offset; i-- {
-		p, next = r.packed[i], r.packed[i].from
+		p = r.packed[i]
+		next = r.packed[i].from
 	}
 	if next != offset {
 		p = piecePacked{}

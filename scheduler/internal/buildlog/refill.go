@@ -98,8 +98,12 @@ func (s *Service) refillMissingLogs(ctx context.Context) error {
 		return err
 	}
 	failures := make(map[store.Key]int)
-	silentRounds, hadAll := 0, false
-	for wait, began, first := refillPause, time.Now(), 0; ; {
+	silentRounds := 0
+	hadAll := false
+	wait := refillPause
+	began := time.Now()
+	first := 0
+	for {
 		gaps, away, silent := s.findGaps(ctx)
 		if ctx.Err() != nil {
 			return context.Cause(ctx)
@@ -113,7 +117,8 @@ func (s *Service) refillMissingLogs(ctx context.Context) error {
 		now := Missing{Counted: !silent || hadAll || silentRounds >= refillTries, Logs: len(gaps), Away: away}
 		for _, g := range gaps {
 			if failures[g.key] >= refillTries {
-				now.Logs, now.Away = now.Logs-1, now.Away+1
+				now.Logs--
+				now.Away++
 			}
 		}
 		s.lacks.set(now)
@@ -223,7 +228,8 @@ func findSources(log *pb.LogInfo, here int64, i int, answers statuses) (from []r
 			from = append(from, id)
 		case log == nil && a.Stored >= most:
 			if a.Stored > most {
-				from, most = nil, a.Stored
+				from = nil
+				most = a.Stored
 			}
 			from = append(from, id)
 		}

@@ -183,8 +183,10 @@ func (r *receiver) sendAcks(stream grpc.BidiStreamingServer[pb.LogReplicas, pb.L
 		case <-r.wake:
 		}
 		r.mu.Lock()
-		acks, keys := r.answers, r.syncing
-		r.answers, r.syncing = nil, nil
+		acks := r.answers
+		keys := r.syncing
+		r.answers = nil
+		r.syncing = nil
 		r.mu.Unlock()
 		if len(keys) > 0 {
 			if err := r.s.Disk.Sync(stream.Context()); err != nil {

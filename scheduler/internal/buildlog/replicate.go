@@ -55,7 +55,8 @@ func (t *term) updatePeers(l layout) (gone, fresh []*replicator) {
 	}
 	maps.DeleteFunc(t.failedAt, func(_ raftnode.NodeID, at time.Time) bool { return time.Since(at) > failureMemory })
 	ids := l.chooseReplicaTargets(current, t.failedAt)
-	t.layout, t.quorum = l, l.quorum
+	t.layout = l
+	t.quorum = l.quorum
 	t.needsOtherZone = l.zones.NeedsTwo() && slices.ContainsFunc(ids, func(id raftnode.NodeID) bool {
 		return l.zones.Apart(l.self, id) && !l.isSilent(id) && !slices.Contains(failing, id)
 	})

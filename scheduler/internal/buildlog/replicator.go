@@ -80,7 +80,9 @@ func (r *replicator) start(ctx context.Context) (stop func()) {
 
 // run opens a stream, and a new one whenever it breaks. It logs at most one failure per warnInterval.
 func (r *replicator) run(ctx context.Context) {
-	logger, told, wait := r.t.Logger.With("peer", r.t.nodeName(r.id)), time.Time{}, redialPause
+	logger := r.t.Logger.With("peer", r.t.nodeName(r.id))
+	told := time.Time{}
+	wait := redialPause
 	for ctx.Err() == nil {
 		worked, err := r.runStream(ctx)
 		if ctx.Err() != nil {
@@ -147,7 +149,8 @@ func (r *replicator) requeueAllFlows() {
 	t := r.t
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	r.down, r.queue = time.Time{}, nil
+	r.down = time.Time{}
+	r.queue = nil
 	for _, f := range t.flows {
 		c := f.replicaFor(r)
 		if c == nil {
@@ -161,7 +164,8 @@ func (r *replicator) requeueAllFlows() {
 func (r *replicator) markDown() {
 	r.t.mu.Lock()
 	defer r.t.mu.Unlock()
-	r.down, r.queue = time.Now(), nil
+	r.down = time.Now()
+	r.queue = nil
 	for _, f := range r.t.flows {
 		if f.eagerPeer == r {
 			r.t.clearEagerPeer(f)
@@ -262,7 +266,8 @@ func (r *replicator) cutPiece(f *flow, c *replica) piece {
 		return piece{out: out}
 	case !c.isOffsetKnown():
 		c.becomeProbing()
-		out.Offset, out.Sync = f.end, true
+		out.Offset = f.end
+		out.Sync = true
 		return piece{out: out}
 	}
 	n := int64(0)
@@ -271,7 +276,8 @@ func (r *replicator) cutPiece(f *flow, c *replica) piece {
 	c.sent += n
 	if f.stage >= whole && f.final != nil && c.sent == f.final.bytes {
 		c.becomeSealing()
-		out.SealBytes, out.SealSha256 = f.final.bytes, f.final.digest[:]
+		out.SealBytes = f.final.bytes
+		out.SealSha256 = f.final.digest[:]
 	}
 	return piece{out: out, n: n}
 }

@@ -116,7 +116,8 @@ func New(c Config) *Service {
 			offer:  10 * time.Second,
 		},
 	}
-	s.guard, s.counting = &guardedStore{Store: c.Disk}, make(chan struct{}, 1)
+	s.guard = &guardedStore{Store: c.Disk}
+	s.counting = make(chan struct{}, 1)
 	s.Disk = s.guard
 	s.absences.wake = make(chan struct{}, 1)
 	s.refreshes.latest = map[store.Key]*refresh{}

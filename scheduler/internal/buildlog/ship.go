@@ -147,8 +147,11 @@ func (h *shipment) queueAcks(acks ...*pb.LogAck) {
 	h.mu.Lock()
 	for _, a := range acks {
 		if old := h.last[a.Lease]; old != nil {
-			old.Want, old.Why = a.Want, a.Why
-			old.Sealed, old.Refused, old.Resend = a.Sealed, a.Refused, a.Resend || old.Resend
+			old.Want = a.Want
+			old.Why = a.Why
+			old.Sealed = a.Sealed
+			old.Refused = a.Refused
+			old.Resend = a.Resend || old.Resend
 		} else {
 			h.acks = append(h.acks, a)
 			h.last[a.Lease] = a
@@ -232,7 +235,8 @@ func (h *shipment) checkOffer(st *fsm.State, o *pb.LogOffer) verdict {
 // attachLog makes this stream the source of a log. The worker is told the offset to send from as
 // soon as the leader has checked what the other nodes have.
 func (h *shipment) attachLog(o *pb.LogOffer, fresh bool) {
-	t, key := h.t, keyOf(fsm.JobID(o.Job), fsm.AttemptNo(o.Attempt))
+	t := h.t
+	key := keyOf(fsm.JobID(o.Job), fsm.AttemptNo(o.Attempt))
 	info := t.statLog(key)
 	if info.Damaged || info.Expired {
 		if err := t.Disk.Drop(key); err != nil {
@@ -250,7 +254,9 @@ func (h *shipment) attachLog(o *pb.LogOffer, fresh bool) {
 		delete(f.ship.flows, f.lease)
 		h.displaced[f.ship] = true
 	}
-	f.holder, f.ship, f.gapped = h.holder, h, false
+	f.holder = h.holder
+	f.ship = h
+	f.gapped = false
 	h.flows[o.Lease] = f
 	select {
 	case <-f.placed:

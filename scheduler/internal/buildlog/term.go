@@ -55,7 +55,8 @@ func (s *Service) Lead(ctx context.Context) error {
 	}
 	s.Store.View(func(st *fsm.State) { t.began = st.Now() })
 	t.layout = s.readLayout()
-	t.quorum, t.needsOtherZone = t.layout.quorum, t.layout.zones.NeedsTwo()
+	t.quorum = t.layout.quorum
+	t.needsOtherZone = t.layout.zones.NeedsTwo()
 	g.Go(func() error { return t.runReplicators(ctx) })
 	g.Go(func() error { return t.syncLoop(ctx) })
 	g.Go(func() error { return t.placeLoop(ctx) })
@@ -208,7 +209,10 @@ func (t *term) closeFlow(f *flow, err error) {
 // digests themselves, so they must drop their copies and start over.
 func (t *term) restartFlow(f *flow, end int64) {
 	// Without an eager peer, all peers get new bytes at once.
-	f.stage, f.final, f.end, f.eagerPeer = growing, nil, end, nil
+	f.stage = growing
+	f.final = nil
+	f.end = end
+	f.eagerPeer = nil
 	t.forgetRecent(f)
 	for i := range f.copies {
 		f.copies[i].restartCopy()
@@ -232,7 +236,8 @@ func (t *term) selectEagerPeer(f *flow) {
 		peer := f.copies[(f.key.Job+i)%uint64(len(f.copies))].to
 		ids := []raftnode.NodeID{peer.id}
 		if t.isMajority(ids) && !t.lacksOtherZone(ids) {
-			f.eagerPeer, f.paced = peer, time.Now()
+			f.eagerPeer = peer
+			f.paced = time.Now()
 			return
 		}
 	}
@@ -246,7 +251,8 @@ func (t *term) feedTrailingPeers(f *flow) {
 	case f.final != nil && time.Since(f.final.at) > memberCheckInterval:
 		t.clearEagerPeer(f)
 	case f.final == nil && time.Since(f.paced) > trailInterval:
-		f.upTo, f.paced = f.end, time.Now()
+		f.upTo = f.end
+		f.paced = time.Now()
 		t.queueForPeers(f)
 	}
 }

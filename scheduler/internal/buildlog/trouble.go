@@ -58,7 +58,8 @@ func (t *trouble) recordResult(err error, now time.Time) (fresh bool, after time
 	t.err = err
 	if err == nil {
 		if was != nil && t.open {
-			t.open, after = false, max(now.Sub(t.since), 1)
+			t.open = false
+			after = max(now.Sub(t.since), 1)
 		}
 		return false, after
 	}
@@ -69,7 +70,8 @@ func (t *trouble) recordResult(err error, now time.Time) (fresh bool, after time
 	if t.open || (!t.told.IsZero() && now.Sub(t.told) < warnInterval) {
 		return false, 0
 	}
-	t.told, t.open = now, true
+	t.told = now
+	t.open = true
 	return true, 0
 }
 
@@ -79,7 +81,8 @@ func (s *Service) NoteRoom() {
 	s.trouble.mu.Lock()
 	defer s.trouble.mu.Unlock()
 	if errors.Is(s.trouble.err, store.ErrFull) {
-		s.trouble.err, s.trouble.open = nil, false
+		s.trouble.err = nil
+		s.trouble.open = false
 	}
 }
 

@@ -71,7 +71,8 @@ func (h *shipment) noteFirstOffers(offers []*pb.LogOffer) {
 	if len(offers) >= wholeSpool {
 		return
 	}
-	newest, began := fsm.LeaseID(0), h.began
+	newest := fsm.LeaseID(0)
+	began := h.began
 	for _, o := range offers {
 		newest = max(newest, fsm.LeaseID(o.Lease))
 	}
@@ -173,7 +174,9 @@ func (t *term) attachEmptyFlow(ctx context.Context, h *shipment, key store.Key, 
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if f.holder == nil && f.end == 0 && f.stage == growing {
-		f.holder, f.ship, h.flows[f.lease] = h.holder, h, f
+		f.holder = h.holder
+		f.ship = h
+		h.flows[f.lease] = f
 	}
 	return f.stage
 }

@@ -16,7 +16,8 @@ import (
 // the prefixes of former clusters. It records its progress, and which artifacts and sources remain
 // incomplete.
 func (s *Service) completeBundles(ctx context.Context, st *fsm.State, stored objectSizes, former []string) error {
-	lacking, progress := map[*fsm.Bundle][]uint32{}, adoption{isKnown: true}
+	lacking := map[*fsm.Bundle][]uint32{}
+	progress := adoption{isKnown: true}
 	for _, cluster := range former {
 		progress.prefixes = append(progress.prefixes, s3.Scheme+s.bucket.Bucket+"/"+s.bucket.Prefix+cluster+"/")
 	}

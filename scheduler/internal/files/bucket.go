@@ -108,9 +108,12 @@ func (k *bucket) key(p pieceID) string { return k.keyIn(k.cluster(), p.bundle.Id
 // upload must have exactly the piece's bytes. If the server supports conditional writes, it cannot
 // overwrite an existing object.
 func (k *bucket) signRequest(ctx context.Context, p pieceID, put bool) (*pb.SignedRequest, error) {
-	method, signed, headers := http.MethodGet, &pb.SignedRequest{}, http.Header{}
+	method := http.MethodGet
+	signed := &pb.SignedRequest{}
+	headers := http.Header{}
 	if put {
-		method, signed.Headers = http.MethodPut, []*pb.HttpHeader{
+		method = http.MethodPut
+		signed.Headers = []*pb.HttpHeader{
 			{Name: "Content-Length", Value: strconv.FormatInt(p.record().StoredBytes, 10)},
 			{Name: "X-Amz-Checksum-Sha256", Value: base64.StdEncoding.EncodeToString(p.record().Sha256)},
 		}
@@ -209,7 +212,8 @@ func (k *bucket) findObjects(ctx context.Context, b *fsm.Bundle) (objectSizes, e
 		stored[b.Id] = map[uint32]int64{}
 	}
 	for unlisted := range slices.Chunk(stored.findMissing(b), requestsAtOnce) {
-		sizes, errs := make([]int64, len(unlisted)), make([]error, len(unlisted))
+		sizes := make([]int64, len(unlisted))
+		errs := make([]error, len(unlisted))
 		var asking sync.WaitGroup
 		for i, number := range unlisted {
 			asking.Go(func() { sizes[i], errs[i] = k.measureObject(ctx, pieceID{b, number}) })
@@ -252,7 +256,8 @@ func (k *bucket) measureObject(ctx context.Context, p pieceID) (int64, error) {
 
 // listObjects lists this cluster's pieces whose names begin with prefix. It ignores objects that weir did not make.
 func (k *bucket) listObjects(ctx context.Context, prefix string) (objectSizes, error) {
-	own, sizes := k.Prefix+k.cluster()+"/", objectSizes{}
+	own := k.Prefix + k.cluster() + "/"
+	sizes := objectSizes{}
 	err := k.visitObjects(ctx, minio.ListObjectsOptions{Prefix: own + prefix, Recursive: true}, func(object minio.ObjectInfo) {
 		match := objectName.FindStringSubmatch(strings.TrimPrefix(object.Key, own))
 		if match == nil {

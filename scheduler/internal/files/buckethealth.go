@@ -97,7 +97,10 @@ func (s *Service) reportBucketError(ctx context.Context, err error) error {
 		return s.diskRefusal(err)
 	}
 	s.metrics.bucketFailures.Inc()
-	s.health.changeBucket(func(h *bucketHealth) { h.transferErr, h.transferAt = err, time.Now() })
+	s.health.changeBucket(func(h *bucketHealth) {
+		h.transferErr = err
+		h.transferAt = time.Now()
+	})
 	return s.bucketRefusal(err)
 }
 
@@ -146,7 +149,10 @@ func (s *Service) watchBucketAccess(ctx context.Context) error {
 		if accessErr == nil {
 			accessErr = s.compareBuckets(ctx)
 		}
-		s.health.changeBucket(func(h *bucketHealth) { h.accessErr, h.id = accessErr, id })
+		s.health.changeBucket(func(h *bucketHealth) {
+			h.accessErr = accessErr
+			h.id = id
+		})
 		interval := s.SweepInterval
 		if accessErr != nil || id == "" {
 			interval /= 5 * probesPerSweep // as often as a failing probe
@@ -205,7 +211,10 @@ func (s *Service) bucketWarnings() (all []string) {
 // still needed after a restore, or "" if there is nothing to say.
 func (s *Service) describeAdoption() string {
 	var hasFormer, isRecent bool
-	s.Store.View(func(st *fsm.State) { hasFormer, isRecent = st.HasFormerCluster(), st.KeepsDisplacedLogs() })
+	s.Store.View(func(st *fsm.State) {
+		hasFormer = st.HasFormerCluster()
+		isRecent = st.KeepsDisplacedLogs()
+	})
 	a := s.health.currentBucket().adoption
 	switch prefixes := strings.Join(a.prefixes, " and "); {
 	case !hasFormer || s.node.Status().State != statename.NodeLeader:

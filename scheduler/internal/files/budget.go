@@ -106,7 +106,8 @@ func isSameSetting(a, b *pb.NodeBudget) bool {
 // explicit --files-budget, but to a default budget only if half of the members have that much.
 // Otherwise one large disk would let caches fill all the others.
 func chooseBudget(before *pb.FilesBudget, reports []*pb.NodeBudget) *pb.FilesBudget {
-	next, wasLowered := &pb.FilesBudget{}, false
+	next := &pb.FilesBudget{}
+	wasLowered := false
 	for _, now := range reports {
 		var last *pb.NodeBudget
 		if i := slices.IndexFunc(before.GetNodes(), func(n *pb.NodeBudget) bool { return n.NodeId == now.NodeId }); i >= 0 {
@@ -144,7 +145,9 @@ func chooseBudget(before *pb.FilesBudget, reports []*pb.NodeBudget) *pb.FilesBud
 // budgetWarning returns a warning if the stored files come near the cluster's budget, or exceed
 // this node's own budget. neededBytes is the size of the artifacts and sources.
 func (s *Service) budgetWarning(neededBytes int64) string {
-	own, cluster, stored := s.ownBudgetBytes(), s.clusterBudgetBytes(), s.nodeStorage().Bytes
+	own := s.ownBudgetBytes()
+	cluster := s.clusterBudgetBytes()
+	stored := s.nodeStorage().Bytes
 	switch budget := cmp.Or(cluster, own); {
 	case own > 0 && stored > own && cluster == 0:
 		return fmt.Sprintf(

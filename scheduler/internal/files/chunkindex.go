@@ -87,7 +87,8 @@ func (x *chunkIndex) listUnindexed(donors []*fsm.Bundle) (pieces []pieceID) {
 // startIndexing indexes some pieces of one client in the background, unless a run for that client is
 // under way. The channel is closed when the run has ended.
 func (s *Service) startIndexing(pieces []pieceID) <-chan struct{} {
-	x, owner := &s.chunks, pieces[0].bundle.Pool+"/"+pieces[0].bundle.Client
+	x := &s.chunks
+	owner := pieces[0].bundle.Pool + "/" + pieces[0].bundle.Client
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	if running, ok := x.runs[owner]; ok {

@@ -10,7 +10,8 @@ import (
 
 // DeleteArtifacts removes the artifacts of a finished job from the state. The sweeps then delete their pieces.
 func (s *Service) DeleteArtifacts(ctx context.Context, req *pb.DeleteArtifactsRequest) (*pb.DeleteArtifactsReply, error) {
-	c, reply := callerOf(ctx, nil), &pb.DeleteArtifactsReply{}
+	c := callerOf(ctx, nil)
+	reply := &pb.DeleteArtifactsReply{}
 	var refused error
 	err := s.Store.Read(ctx, func(st *fsm.State) {
 		var j *fsm.Job

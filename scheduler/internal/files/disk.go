@@ -226,7 +226,9 @@ func (d *disk) openPiece(ctx context.Context, p pieceID) (*watchedFile, error) {
 	if err != nil {
 		return nil, err
 	}
-	f, sum, size := &watchedFile{file, d.watchdog}, sha256.New(), p.record().StoredBytes
+	f := &watchedFile{file, d.watchdog}
+	sum := sha256.New()
+	size := p.record().StoredBytes
 	if _, err = io.CopyBuffer(sum, io.NewSectionReader(f, 0, size), make([]byte, min(size, chunkBytes))); err == nil &&
 		!bytes.Equal(sum.Sum(nil), p.record().Sha256) {
 		err = errDamaged

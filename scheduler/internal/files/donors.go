@@ -113,7 +113,8 @@ func chooseDonors(candidates []*candidate) (chosen []*pb.Donor) {
 		for _, c := range candidates {
 			c.matches = slices.DeleteFunc(c.matches, func(m chunkMatch) bool { return isFound[m.wanted] })
 			if gain := c.measureGain(); gain > bestGain {
-				best, bestGain = c, gain
+				best = c
+				bestGain = gain
 			}
 		}
 		if best == nil {

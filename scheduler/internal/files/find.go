@@ -149,7 +149,8 @@ func (s *Service) ClearCaches(ctx context.Context, req *pb.ClearCachesRequest) (
 				break
 			}
 			if cachename.Matches(b.CacheName, req.Name) {
-				reply.Caches, reply.Bytes = reply.Caches+1, reply.Bytes+b.Stored
+				reply.Caches++
+				reply.Bytes += b.Stored
 			}
 		}
 	}

@@ -152,7 +152,8 @@ func (s *Service) reportDamage(p pieceID, err error) {
 // explainAbsence returns the error for a piece that no running node has. If the piece may come
 // back, a worker gets FilesAway, which makes its job wait.
 func (s *Service) explainAbsence(c caller, p pieceID, away []string) error {
-	isForJob, whyAwaited := c.Kind == auth.Worker, explainReturn(s.Store.Copy(nil), p.bundle, s.Store.Now())
+	isForJob := c.Kind == auth.Worker
+	whyAwaited := explainReturn(s.Store.Copy(nil), p.bundle, s.Store.Now())
 	switch isCache := p.bundle.Kind == cacheKind; {
 	case len(away) > 0 && isCache: // a build should not wait for a cache
 		return refusal(reason.Expired, "read %v: %s", p, describeAway(away))

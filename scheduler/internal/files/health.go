@@ -92,7 +92,8 @@ func (s *Service) noteShortfall(now shortfall) {
 	s.logLosses(s.health.currentShortfall().lost, now.lost)
 	s.health.mu.Lock()
 	defer s.health.mu.Unlock()
-	s.health.disk, s.health.wasSettled = now, s.health.wasSettled || now.isSettled
+	s.health.disk = now
+	s.health.wasSettled = s.health.wasSettled || now.isSettled
 }
 
 func (h *health) currentShortfall() shortfall {
@@ -144,7 +145,8 @@ func (s *Service) nodeStorage() (use fsm.StorageUse) {
 // ready, another node's disk may hold the only copy of some files.
 func (s *Service) Incomplete() string {
 	s.health.mu.Lock()
-	scarce, wasSettled := s.health.disk.scarce, s.health.wasSettled
+	scarce := s.health.disk.scarce
+	wasSettled := s.health.wasSettled
 	s.health.mu.Unlock()
 	switch {
 	case wasSettled, s.nodeStorage().Bundles == 0:

@@ -30,7 +30,8 @@ func (s *Service) LocateFiles(ctx context.Context, running []raftnode.NodeID) (s
 	bundles := slices.DeleteFunc(slices.Collect(st.Bundles("")), func(b *fsm.Bundle) bool { return !isKeptOnNodes(b) || b.Replaced })
 	members := s.node.Members()
 	asked := slices.DeleteFunc(slices.Clone(members), func(m raftnode.Member) bool { return !slices.Contains(running, m.ID) })
-	answers, lost := s.surveyMembers(ctx, asked), s.health.currentShortfall().lost
+	answers := s.surveyMembers(ctx, asked)
+	lost := s.health.currentShortfall().lost
 	if answers.lacksOnlyNewBundles(st) && retry.Sleep(ctx, recountDelay) == nil {
 		answers = s.surveyMembers(ctx, asked)
 	}

@@ -103,7 +103,8 @@ func (s *Service) refillDisk(ctx context.Context) error {
 // bundles to the totals in found. hasAnswered is false if the disk could not be read, in which case
 // it may have these pieces after all.
 func (s *Service) findLacking(ctx context.Context, st *fsm.State, found *shortfall) (lacking map[*fsm.Bundle][]uint32, hasAnswered bool) {
-	lacking, hasAnswered = map[*fsm.Bundle][]uint32{}, true
+	lacking = map[*fsm.Bundle][]uint32{}
+	hasAnswered = true
 	former := s.formerClusters(s.disk.listClusters(ctx))
 	for b := range st.Bundles("") {
 		switch {
@@ -129,7 +130,8 @@ func (s *Service) findLacking(ctx context.Context, st *fsm.State, found *shortfa
 
 // findGaps returns the pieces that this node can copy, the most urgent first, and counts what it lacks.
 func (s *Service) findGaps(ctx context.Context) (gaps []gap, found shortfall) {
-	st, wasLost := s.Store.Copy(nil), s.health.currentShortfall().lost
+	st := s.Store.Copy(nil)
+	wasLost := s.health.currentShortfall().lost
 	found = shortfall{lost: map[string]bool{}, awaited: map[string]string{}, lostCaches: map[string]bool{}}
 	lacking, hasAnswered := s.findLacking(ctx, st, &found)
 	if len(lacking) == 0 {

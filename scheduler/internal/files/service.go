@@ -115,7 +115,8 @@ func New(c Config) *Service {
 	s.background, s.stopBackground = context.WithCancel(context.Background())
 	s.health.badObjects = map[string]pieceID{}
 	s.disk = newDisk(c.Dir, s.clusterName)
-	s.disk.onDamage, s.disk.imitatedBytes = s.reportDamage, c.DiskBytes
+	s.disk.onDamage = s.reportDamage
+	s.disk.imitatedBytes = c.DiskBytes
 	if c.Bucket != nil {
 		s.bucket = newBucket(c.Bucket, s.clusterName)
 	}

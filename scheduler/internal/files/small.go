@@ -77,7 +77,8 @@ func selectSmallRecord(b *fsm.Bundle) *pb.Bundle {
 // bundle's record along, it trusts that record instead of waiting for its own state. If the state
 // never gets the record, a sweep removes the piece.
 func (s *Service) findPieceToStore(ctx context.Context, c caller, first *pb.PutPieceRequest) (pieceID, error) {
-	record, number := first.Record, first.Ref.GetPiece()
+	record := first.Record
+	number := first.Ref.GetPiece()
 	isRecordFromNode := c.Kind == auth.Node && record != nil && !record.InBucket
 	isUsable := isRecordFromNode &&
 		fsm.ValidateBundleID(record.Id) == nil &&

@@ -80,11 +80,13 @@ func (s *speeds) endTransfer(id raftnode.NodeID, size int64, hasArrived bool, no
 			return
 		}
 		if !v.isMeasured(now) {
-			v.bytes, v.seconds = 0, 0
+			v.bytes = 0
+			v.seconds = 0
 		}
 		v.bytes = v.bytes*sampleDecay + float64(size)
 		v.seconds = v.seconds*sampleDecay + now.Sub(v.busySince).Seconds()
-		v.measuredAt, v.busySince = now, now
+		v.measuredAt = now
+		v.busySince = now
 	})
 }
 

@@ -24,7 +24,8 @@ func (s *Service) MissingPieces(ctx context.Context, req *pb.MissingPiecesReques
 	if err := s.awaitIndex(ctx, req.MinIndex); err != nil {
 		return nil, err
 	}
-	reply, listed := &pb.MissingPiecesReply{}, 0
+	reply := &pb.MissingPiecesReply{}
+	listed := 0
 	add := func(b *fsm.Bundle, missing []uint32) {
 		listed += len(missing)
 		if len(missing) > 0 {

@@ -18,7 +18,8 @@ type suspects map[string]bool
 // findUnwanted returns the stored bundles that the state knew neither now nor at the last sweep. It
 // returns none if the state may be behind the leader's, and none that the undo of a restore needs.
 func (s *Service) findUnwanted(ctx context.Context, stored iter.Seq[string], last *suspects) (unwanted []string) {
-	before, st := *last, s.Store.Copy(nil)
+	before := *last
+	st := s.Store.Copy(nil)
 	*last = suspects{}
 	for id := range stored {
 		if _, known := st.Bundle(id); !known && !st.UndoNeedsBundle(id) {

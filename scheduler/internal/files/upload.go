@@ -64,7 +64,8 @@ func (s *Service) describeUpload(c caller, req *pb.BeginUploadRequest) (m *pb.Bu
 		m.Pool = req.Pool
 		m.Client, err = c.sourceOwner(req.Pool, req.Client)
 	case artifactsKind, cacheKind:
-		m.Lease, m.CacheName = req.Proof.GetLease(), req.CacheName
+		m.Lease = req.Proof.GetLease()
+		m.CacheName = req.CacheName
 		s.Store.View(func(st *fsm.State) { _, _, err = c.provenAttempt(st) })
 	default:
 		err = refusal(reason.Invalid, "store files: they are neither artifacts, a source nor a cache")
@@ -140,7 +141,9 @@ func (s *Service) findUndurable(ctx context.Context, b *fsm.Bundle, rule copyRul
 	if b.InBucket {
 		return s.prepareObjects(ctx, b)
 	}
-	holders, answered, needed := make([][]raftnode.NodeID, len(b.Manifest.Pieces)), 0, rule.needed
+	holders := make([][]raftnode.NodeID, len(b.Manifest.Pieces))
+	answered := 0
+	needed := rule.needed
 	isUndurable := func(ids []raftnode.NodeID) bool { return !rule.hasEnoughCopies(ids) || rule.lacksZone(ids) }
 	var silent []string
 	failures := map[raftnode.NodeID]error{}

@@ -61,7 +61,8 @@ func (w *watchdog) runCall(timeout time.Duration, op func() error) error {
 
 // startCall starts op even if the disk hangs. The channel is closed when op has returned.
 func (w *watchdog) startCall(timeout time.Duration, op func()) <-chan struct{} {
-	done, marked := make(chan struct{}), make(chan struct{})
+	done := make(chan struct{})
+	marked := make(chan struct{})
 	overdue := time.AfterFunc(timeout, func() {
 		w.setHanging(true, +1)
 		close(marked)

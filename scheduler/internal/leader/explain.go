@@ -25,7 +25,8 @@ func (t *term) explainJob(id fsm.JobID) (ahead int, why string, details []string
 			details = append(details, "previously, "+last.End())
 		}
 	case pb.JobState_JOB_STATE_BACKOFF:
-		why, details = t.backoffReason(j), t.explainBlame(j)
+		why = t.backoffReason(j)
+		details = t.explainBlame(j)
 		if j.AwaitsArtifacts() {
 			details = append(details, explainArtifactWait(j))
 		}

@@ -32,7 +32,8 @@ func (s *session) proposeFinish(f *pb.FinishedAttempt) {
 		finish.Facts = &pb.FinishFacts{IsRepeatable: repeat.IsAllowed(spec), StoresFiles: repeat.StoresFiles(spec), LacksFiles: lacksArtifacts}
 		if level >= fsm.LateArtifactsLevel && (f.OffersArtifacts || namesArtifacts) {
 			c.MinLevel = fsm.LateArtifactsLevel
-			finish.Facts.OffersArtifacts, finish.Facts.NamesArtifacts = f.OffersArtifacts, namesArtifacts
+			finish.Facts.OffersArtifacts = f.OffersArtifacts
+			finish.Facts.NamesArtifacts = namesArtifacts
 		}
 	} else {
 		repeat.AdaptToOlderNodes(spec, outcome)
@@ -105,7 +106,9 @@ func sanitizeOutcome(o *pb.Outcome) *pb.Outcome {
 	case pb.OutcomeKind_OUTCOME_SUCCEEDED, pb.OutcomeKind_OUTCOME_FAILED, pb.OutcomeKind_OUTCOME_CANCELLED,
 		pb.OutcomeKind_OUTCOME_TIMED_OUT, pb.OutcomeKind_OUTCOME_WORKER_RESTARTED, pb.OutcomeKind_OUTCOME_WORKER_ERROR,
 		pb.OutcomeKind_OUTCOME_EVICTED:
-		o.Phases, o.Usage, o.ArtifactsBundle = fsm.ValidPhases(o.Phases), fsm.ValidUsage(o.Usage), nil
+		o.Phases = fsm.ValidPhases(o.Phases)
+		o.Usage = fsm.ValidUsage(o.Usage)
+		o.ArtifactsBundle = nil
 		return o
 	}
 	return &pb.Outcome{

@@ -25,7 +25,8 @@ func (t *term) proposeGrant(p *pool, g plan.Grant) {
 		c.MinLevel = fsm.ConcurrencyLevel
 	}
 	if g.Reservation != nil {
-		grant.Reservation, c.MinLevel = fsm.ReservationPB(g.Reservation), fsm.MemoryLevel
+		grant.Reservation = fsm.ReservationPB(g.Reservation)
+		c.MinLevel = fsm.MemoryLevel
 	}
 	t.store.ProposeAsync(c, func(_ fsm.Result, err error) {
 		t.results.add(proposalResult{pool: p, job: g.Job, worker: g.Worker, err: err})
@@ -46,7 +47,8 @@ func (t *term) handleProposalResult(n proposalResult) {
 		close(n.caughtUp) // the waiter gets the lock only after this round has planned
 		return
 	case n.ticked:
-		t.ticking, t.due = false, t.store.Now()+retryDelay.Milliseconds()
+		t.ticking = false
+		t.due = t.store.Now() + retryDelay.Milliseconds()
 		if n.err == nil {
 			t.store.View(func(s *fsm.State) { t.due = s.Due() })
 		}

@@ -91,12 +91,14 @@ func (t *term) attachSession(stream SessionStream, g registration) (*session, er
 	}
 	now := t.elapsed()
 	m := p.roster.getOrAdd(g.hello.Name, now, t.initialGrace(p, g.hello.Name))
-	m.capability, m.revoked = g.caller.CapabilityID, false
+	m.capability = g.caller.CapabilityID
+	m.revoked = false
 	if t.isRevoked(m.capability) {
 		t.revokeWorker(p, m)
 		return nil, capabilityRevoked(m.capability)
 	}
-	how, previous := "new", m.session
+	how := "new"
+	previous := m.session
 	if previous != nil {
 		previous.end(errSuperseded)
 		how = "superseding"
@@ -113,7 +115,8 @@ func (t *term) attachSession(stream SessionStream, g registration) (*session, er
 	if m.isAwaited(now) {
 		t.reconnects.lastReconnect = now
 	}
-	m.session, m.heardThisTerm = s, true
+	m.session = s
+	m.heardThisTerm = true
 	isLate := m.isInOvertime()
 	m.markHeard(now)
 	clear(m.unreported)
@@ -126,7 +129,8 @@ func (t *term) attachSession(stream SessionStream, g registration) (*session, er
 		s.end(err)
 		return nil, err
 	}
-	m.pause, s.slots = w.Pause, w.Slots
+	m.pause = w.Pause
+	s.slots = w.Slots
 	s.awaitedLevel = levelForOffer(g.hello, w)
 	s.awaitLateReports(g.hello)
 	s.undelivered = s.findUndeliveredGrants(w, g.hello)

@@ -107,10 +107,12 @@ func (t *term) registerWorker(ctx context.Context, g registration) error {
 	t.store.View(func(s *fsm.State) {
 		known, _ = s.Worker(c.Pool, c.Name)
 		if g.hello.ExtraSlots > 0 && s.FeatureLevel() >= fsm.InteractiveLevel {
-			c.ExtraSlots, register.MinLevel = g.hello.ExtraSlots, fsm.InteractiveLevel
+			c.ExtraSlots = g.hello.ExtraSlots
+			register.MinLevel = fsm.InteractiveLevel
 		}
 		if g.hello.Resources != nil && s.FeatureLevel() >= fsm.MemoryLevel {
-			c.Resources, register.MinLevel = g.hello.Resources, fsm.MemoryLevel
+			c.Resources = g.hello.Resources
+			register.MinLevel = fsm.MemoryLevel
 		}
 	})
 	switch {

@@ -15,7 +15,8 @@ func (s *session) awaitLateReports(hello *pb.WorkerHello) {
 	if len(hello.Exited) == 0 {
 		return
 	}
-	s.awaitedReports, s.awaitsReportsUntil = map[fsm.LeaseID]bool{}, s.term.elapsed()+s.pool.roster.ttl
+	s.awaitedReports = map[fsm.LeaseID]bool{}
+	s.awaitsReportsUntil = s.term.elapsed() + s.pool.roster.ttl
 	s.term.store.View(func(st *fsm.State) {
 		for _, id := range hello.Exited {
 			if st.FeatureLevel() >= fsm.FactsLevel && st.MayCountLate(fsm.LeaseID(id)) {

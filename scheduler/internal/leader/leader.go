@@ -51,7 +51,8 @@ func Timings(p raftnode.Profile) Config {
 	c := Config{Election: p.Election, ReconnectMax: time.Second}
 	switch p.Name {
 	case raftnode.Local.Name:
-		c.LeaseTTL, c.ReconnectMax = 4*time.Second, 500*time.Millisecond // the TTL covers three elections with reconnects
+		c.LeaseTTL = 4 * time.Second // covers three elections with reconnects
+		c.ReconnectMax = 500 * time.Millisecond
 	case raftnode.WAN.Name:
 		c.LeaseTTL = 30 * time.Second
 	default:
@@ -147,7 +148,8 @@ func (l *Leader) setTerm(t *term) {
 func (l *Leader) AwaitTermAfter(ctx context.Context, number uint64) error {
 	for {
 		l.mu.Lock()
-		t, changed := l.term, l.termChanged
+		t := l.term
+		changed := l.termChanged
 		l.mu.Unlock()
 		if t != nil && t.number > number {
 			return nil

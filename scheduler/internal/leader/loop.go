@@ -107,7 +107,9 @@ func (t *term) loadSubjects(b *batch) {
 				f.worker, _ = s.Worker(e.Pool, e.Worker)
 			case fsm.LeaseGranted:
 				if f.Job != nil {
-					f.cacheScope, f.files, f.level = s.CacheScope(f.Job), s.GrantFiles(f.Job), s.FeatureLevel()
+					f.cacheScope = s.CacheScope(f.Job)
+					f.files = s.GrantFiles(f.Job)
+					f.level = s.FeatureLevel()
 				}
 			}
 			b.subjects = append(b.subjects, f)

@@ -123,10 +123,15 @@ func (o *outbox) nextMessage() *pb.NodeMessage {
 		return o.takeRedirect()
 	}
 	m := &pb.NodeMessage{HeartbeatAck: o.heartbeatAck, Update: o.update, Forgotten: o.forgotten}
-	o.heartbeatAck, o.update, o.forgotten = nil, nil, false
-	m.Pages, o.pages = o.pages, nil
-	m.Moves, o.moves = o.moves, nil
-	m.Consoles, o.tickets = o.tickets, nil
+	o.heartbeatAck = nil
+	o.update = nil
+	o.forgotten = false
+	m.Pages = o.pages
+	o.pages = nil
+	m.Moves = o.moves
+	o.moves = nil
+	m.Consoles = o.tickets
+	o.tickets = nil
 	m.Stops, o.stops = takeWhileRoom(o.stops, &room)
 	m.FinishAcks, o.acks = takeWhileRoom(o.acks, &room)
 	m.PrunedAcks, o.pruned = takeWhileRoom(o.pruned, &room)

@@ -61,7 +61,8 @@ func (t *term) applyPoolConfig(p *fsm.Pool) *pool {
 		r.plan.Resume()
 		t.pools[p.Name] = r
 	}
-	r.config, r.limits = p.Config, limits
+	r.config = p.Config
+	r.limits = limits
 	r.plan.SetPolicy(policy)
 	r.roster.setTTL(t.config.TTL(limits))
 	if p.Pause != r.pause {
@@ -99,7 +100,8 @@ func (t *term) loadPool(s *fsm.State, p *fsm.Pool) {
 	r.plan.Rebuild(s, p)
 	for w := range s.Workers(p.Name) {
 		m := r.roster.getOrAdd(w.Name, now, t.initialGrace(r, w.Name))
-		m.capability, m.pause = w.Capability, w.Pause
+		m.capability = w.Capability
+		m.pause = w.Pause
 		// A worker without a key never connected: an operator created its entry in advance.
 		m.knownBefore = w.Key != fsm.Digest{}
 		r.syncInactive(m)

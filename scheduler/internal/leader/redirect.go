@@ -36,7 +36,8 @@ func (t *term) redirectWorkers() {
 }
 
 func (t *term) awaitNextLeader() (raftnode.Peer, bool) {
-	node, ticker := t.store.Node(), time.NewTicker(successorPollInterval)
+	node := t.store.Node()
+	ticker := time.NewTicker(successorPollInterval)
 	defer ticker.Stop()
 	for until := time.Now().Add(successorTimeout); time.Now().Before(until); <-ticker.C {
 		if p, ok := node.Leader(); ok && p.ID != node.ID() {

@@ -99,7 +99,8 @@ func (s *session) waitForEnd() error {
 func (s *session) drainOutbox(stream SessionStream) error {
 	for m := s.out.nextMessage(); m != nil; m = s.out.nextMessage() {
 		if !s.confirmMessage(m) {
-			m.HeartbeatAck, m.Grants = nil, nil
+			m.HeartbeatAck = nil
+			m.Grants = nil
 		}
 		m.Grants = s.withholdObsoleteGrants(m.Grants)
 		s.sendingSince.Store(int64(s.term.elapsed()) + 1)
@@ -233,7 +234,8 @@ func (t *term) setStatus(s *session, status *pb.WorkerStatus) {
 func (t *term) handleHeartbeat(s *session, h *pb.Heartbeat) *pb.HeartbeatAck {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	s.disk, s.awaitedServers = h.Disk, clipServerNames(h.AwaitedServers)
+	s.disk = h.Disk
+	s.awaitedServers = clipServerNames(h.AwaitedServers)
 	s.dropOverdueReports(t.elapsed())
 	s.extendArtifactWaits(h.SendingArtifacts)
 	if s.worker.session == s {

@@ -63,7 +63,8 @@ func (s *session) reportUndeliveredGrants(reports ...*pb.FinishedAttempt) {
 	s.term.mu.Lock()
 	s.undelivered = append(s.undelivered, reports...)
 	if s.hasAnswered.Load() {
-		due, s.undelivered = s.undelivered, nil
+		due = s.undelivered
+		s.undelivered = nil
 	}
 	s.term.mu.Unlock()
 	for _, report := range due {

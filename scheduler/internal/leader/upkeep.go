@@ -66,7 +66,10 @@ func (t *term) proposeTickIfDue() {
 	var state int64
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.store.View(func(s *fsm.State) { t.due, state = s.Due(), s.Now() })
+	t.store.View(func(s *fsm.State) {
+		t.due = s.Due()
+		state = s.Now()
+	})
 	now := t.store.Now()
 	hasDeadlinePassed := t.due != 0 && t.due <= now
 	isStateTimeOld := now-state >= maxTickInterval.Milliseconds()

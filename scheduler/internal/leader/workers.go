@@ -21,7 +21,8 @@ func (t *term) addLiveStatus(list []*pb.Worker) {
 		if !ok {
 			continue
 		}
-		w.Failing, w.Blame = p.plan.ShowStreak(w.Name), p.plan.ShowBlame(w.Name)
+		w.Failing = p.plan.ShowStreak(w.Name)
+		w.Blame = p.plan.ShowBlame(w.Name)
 		if m.isAwaited(now) {
 			w.State = statename.WorkerAwaited
 		}
@@ -32,15 +33,24 @@ func (t *term) addLiveStatus(list []*pb.Worker) {
 			w.Death = &pb.WorkerDeath{SilentMs: (now - m.lastHeard()).Milliseconds()}
 		}
 		if m.session != nil {
-			w.Connected, w.RelayedBy, w.State = true, m.session.caller.RelayedBy, m.session.stateName()
-			w.Kinds, w.Missing, w.Revision, w.Disk = m.session.kinds, m.session.missing, m.session.revision, m.session.disk
-			w.ClientIsolation, w.AwaitedServers = m.session.isolation, m.session.awaitedServers
+			w.Connected = true
+			w.RelayedBy = m.session.caller.RelayedBy
+			w.State = m.session.stateName()
+			w.Kinds = m.session.kinds
+			w.Missing = m.session.missing
+			w.Revision = m.session.revision
+			w.Disk = m.session.disk
+			w.ClientIsolation = m.session.isolation
+			w.AwaitedServers = m.session.awaitedServers
 			if status := m.session.status; !status.GetReady() {
 				w.Why = status.GetWhy()
 			} else if why := m.session.impairment(); why != "" {
-				w.Why, w.Impaired = why, w.State == statename.WorkerNotReady
+				w.Why = why
+				w.Impaired = w.State == statename.WorkerNotReady
 			}
-			w.BootId, w.Updates, w.UpdateError = m.session.bootID, m.session.update.enabled, m.session.update.err
+			w.BootId = m.session.bootID
+			w.Updates = m.session.update.enabled
+			w.UpdateError = m.session.update.err
 		}
 	}
 }
@@ -140,7 +150,8 @@ func (t *term) countWorkers(pool string, registered int) workerCounts {
 		statename.WorkerSilent:       0,
 		statename.WorkerDisconnected: 0,
 	}}
-	c.streaks, c.blames = map[string]int{}, map[string]int{}
+	c.streaks = map[string]int{}
+	c.blames = map[string]int{}
 	if p, ok := t.pools[pool]; ok {
 		now := t.elapsed()
 		for _, m := range p.roster.workers {

@@ -82,7 +82,8 @@ func (s *Set) Conn(member string) (grpc.ClientConnInterface, error) {
 	if err != nil {
 		return nil, fmt.Errorf("connect to %s: %w", to.address, err)
 	}
-	s.conns[to], s.lines[to] = c, line
+	s.conns[to] = c
+	s.lines[to] = line
 	return c, nil
 }
 
@@ -132,7 +133,8 @@ func (s *Set) Run(ctx context.Context) error {
 func (s *Set) pruneConnections() {
 	kept := map[target]bool{}
 	for _, m := range s.Members() {
-		kept[target{m.Name, m.Address}], kept[target{address: m.Address}] = true, true
+		kept[target{m.Name, m.Address}] = true
+		kept[target{address: m.Address}] = true
 	}
 	_ = s.closeConnsExcept(kept) // their calls fail; the peers are gone
 }

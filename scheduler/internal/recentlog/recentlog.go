@@ -49,10 +49,12 @@ type lineQueue struct {
 }
 
 func (l *lineQueue) push(line *pb.NodeLogLine, limit int) (dropped int) {
-	l.all, l.size = append(l.all, line), l.size+len(line.Text)
+	l.all = append(l.all, line)
+	l.size += len(line.Text)
 	for l.size > limit {
 		l.size -= len(l.all[0].Text)
-		l.all[0], l.all = nil, l.all[1:]
+		l.all[0] = nil
+		l.all = l.all[1:]
 		dropped++
 	}
 	return dropped
@@ -174,11 +176,14 @@ func (l *Log) updateLowestLevel() {
 // sendPending sends the lines that wait for the reader.
 func (l *Log) sendPending(r *reader, send func(*pb.NodeLog) error) error {
 	l.mu.Lock()
-	all, lost := r.pending.all, r.lost
-	r.pending, r.lost = lineQueue{}, 0
+	all := r.pending.all
+	lost := r.lost
+	r.pending = lineQueue{}
+	r.lost = 0
 	l.mu.Unlock()
 	for len(all) > 0 || lost > 0 {
-		n, size := 0, 0
+		n := 0
+		size := 0
 		for n < len(all) && size < maxBatchBytes {
 			size += len(all[n].Text)
 			n++
@@ -186,7 +191,8 @@ func (l *Log) sendPending(r *reader, send func(*pb.NodeLog) error) error {
 		if err := send(&pb.NodeLog{Lines: all[:n], Lost: lost}); err != nil {
 			return err
 		}
-		all, lost = all[n:], 0
+		all = all[n:]
+		lost = 0
 	}
 	return nil
 }

@@ -32,5 +32,6 @@ func (t clientTallies) fillReport(r *pb.PoolReport, rateOf func(client string) f
 		})
 	}
 	slices.SortStableFunc(list, func(a, b *pb.ClientReport) int { return cmp.Compare(b.SlotTimeMs, a.SlotTimeMs) })
-	r.Clients, r.ClientCount = firstOf(list, maxClients), int64(len(list))
+	r.Clients = firstOf(list, maxClients)
+	r.ClientCount = int64(len(list))
 }

@@ -59,7 +59,8 @@ func compareFailures(samples []sample) {
 }
 
 func (c *failureComparison) add(own, all failureCount) {
-	attempts, others := float64(own.attempts), all.attempts-own.attempts
+	attempts := float64(own.attempts)
+	others := all.attempts - own.attempts
 	rate := fraction(all.failures, all.attempts)
 	c.attempts += own.attempts
 	c.observed += own.failures
@@ -106,7 +107,8 @@ func (c *timeComparison) add(runs []sample, own []int) {
 		c.ratios = append(c.ratios, fraction(runs[rank].duration, usual))
 		slowerPairs += rank - i
 	}
-	pairs, weight := float64(len(own))*float64(len(runs)-len(own)), 1/float64(len(runs)+1)
+	pairs := float64(len(own)) * float64(len(runs)-len(own))
+	weight := 1 / float64(len(runs)+1)
 	c.excess += weight * (float64(slowerPairs) - pairs/2)
 	c.variance += weight * pairs / 12
 }

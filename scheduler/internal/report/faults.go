@@ -34,18 +34,21 @@ func (t *workerTallies) findWorkersFaults() map[fsm.LeaseID]bool {
 func findSpells(samples []sample) (inSpells []sample) {
 	slices.SortFunc(samples, func(a, b sample) int { return cmp.Compare(a.lease, b.lease) })
 	var spell []sample
-	hasFailed, successes := map[*attemptGroup]bool{}, 0
+	hasFailed := map[*attemptGroup]bool{}
+	successes := 0
 	endSpell := func() {
 		if len(spell) >= minFailures {
 			inSpells = append(inSpells, spell...)
 		}
-		spell, successes = nil, 0
+		spell = nil
+		successes = 0
 		clear(hasFailed)
 	}
 	for _, s := range samples {
 		switch {
 		case s.isFailure():
-			spell, hasFailed[s.group] = append(spell, s), true
+			spell = append(spell, s)
+			hasFailed[s.group] = true
 		case s.verdict == succeeded && len(spell) > 0:
 			successes++
 			if hasFailed[s.group] || successes == len(spell) {

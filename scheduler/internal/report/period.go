@@ -32,13 +32,15 @@ func choosePeriod(st *fsm.State, req Request) (period interval, shortened bool) 
 // oldestKeptEnd returns a time by which all removed jobs of a pool had finished. Pools remove jobs in the
 // order in which they finished, apart from those that still hold a concurrency key.
 func oldestKeptEnd(st *fsm.State, pool *fsm.Pool, now int64) int64 {
-	oldest, found := now, false
+	oldest := now
+	found := false
 	for j := range st.AllJobs() {
 		if j.Pool != pool.Name || j.State != pb.JobState_JOB_STATE_SETTLED {
 			continue
 		}
 		if j.Last() == nil || !j.Last().Held {
-			oldest, found = min(oldest, j.Settled), true
+			oldest = min(oldest, j.Settled)
+			found = true
 		}
 	}
 	if !found {

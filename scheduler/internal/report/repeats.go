@@ -24,7 +24,8 @@ func (t repeatTallies) addJob(j *fsm.Job, attempts []attempt) {
 		if r.LastJob != uint64(j.ID) && j.Outcome.GetKind() == pb.OutcomeKind_OUTCOME_SUCCEEDED {
 			r.SucceededJobs++
 		}
-		r.Cause, r.LastJob = cause, uint64(j.ID)
+		r.Cause = cause
+		r.LastJob = uint64(j.ID)
 		r.Attempts++
 	}
 }

@@ -30,9 +30,18 @@ func (b *buildIdentifier) identifyBuild(spec *pb.JobSpec) (_ fsm.Digest, ok bool
 	if spec.Workspace != nil {
 		return fsm.Digest{}, false
 	}
-	spec.CacheHint, spec.CacheKey, spec.Urgent, spec.Priority, spec.Concurrency = "", "", false, 0, nil
-	spec.WaitLimitMs, spec.LogLimitBytes, spec.KeepFailedMs, spec.RetryExitCodes = 0, 0, 0, nil
-	spec.CancelOnDisconnect, spec.AllowShell, spec.ForwardsPorts = false, false, false
+	spec.CacheHint = ""
+	spec.CacheKey = ""
+	spec.Urgent = false
+	spec.Priority = 0
+	spec.Concurrency = nil
+	spec.WaitLimitMs = 0
+	spec.LogLimitBytes = 0
+	spec.KeepFailedMs = 0
+	spec.RetryExitCodes = nil
+	spec.CancelOnDisconnect = false
+	spec.AllowShell = false
+	spec.ForwardsPorts = false
 	spec.OnlyReadsCaches = false
 	spec.Layers = nil // spec.Upload already identifies the files
 	if !spec.RequireArtifacts {

@@ -23,7 +23,9 @@ func firstWait(j *fsm.Job, keys fullKeys, now int64) (w wait, ok bool) {
 	case len(j.Attempts) > 0 && j.Attempts[0].No != 1:
 		return w, false
 	case len(j.Attempts) > 0:
-		w.ended, w.slots, w.hasStarted = j.Attempts[0].Started, int64(j.SlotsOf(&j.Attempts[0])), true
+		w.ended = j.Attempts[0].Started
+		w.slots = int64(j.SlotsOf(&j.Attempts[0]))
+		w.hasStarted = true
 	case j.Waiting():
 		w.ended = now
 	default:

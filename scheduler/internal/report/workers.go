@@ -127,7 +127,8 @@ func (t *workerTallies) fillReport(r *pb.PoolReport) {
 		list = append(list, t.byName[name].summarize(name))
 	}
 	slices.SortStableFunc(list, func(a, b *pb.WorkerReport) int { return cmp.Compare(rankWorker(a), rankWorker(b)) })
-	r.Workers, r.WorkerCount = firstOf(list, maxWorkers), int64(len(list))
+	r.Workers = firstOf(list, maxWorkers)
+	r.WorkerCount = int64(len(list))
 }
 
 // groupSuccesses returns the successful runs, grouped by cacheUse, in a fixed order.
@@ -140,7 +141,8 @@ func groupSuccesses(samples []sample) (groups [][]sample) {
 		i, ok := indexes[s.cache]
 		if !ok {
 			i = len(groups)
-			indexes[s.cache], groups = i, append(groups, nil)
+			indexes[s.cache] = i
+			groups = append(groups, nil)
 		}
 		groups[i] = append(groups[i], s)
 	}

@@ -61,7 +61,8 @@ func (c *clock) advanceTo(mono time.Duration) {
 	if !c.known {
 		return
 	}
-	behind, ahead := c.from+mono-c.time, c.time-c.to-mono
+	behind := c.from + mono - c.time
+	ahead := c.time - c.to - mono
 	switch {
 	case behind > maxSlew:
 		c.time += behind
@@ -77,7 +78,9 @@ func (c *clock) advanceTo(mono time.Duration) {
 func (c *clock) setVoterRange(from, to time.Time, mono time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.known, c.from, c.to = true, time.Duration(from.UnixNano())-mono, time.Duration(to.UnixNano())-mono
+	c.known = true
+	c.from = time.Duration(from.UnixNano()) - mono
+	c.to = time.Duration(to.UnixNano()) - mono
 }
 
 // observeStateTime moves the clock to a new time in the state.
@@ -88,11 +91,13 @@ func (c *clock) observeStateTime(ms int64, epoch uint64, mono time.Duration) {
 	at := time.Duration(ms) * time.Millisecond
 	switch {
 	case epoch != c.epoch: // the time was set back
-		c.epoch, c.time = epoch, at
+		c.epoch = epoch
+		c.time = at
 	case at <= c.stateTime:
 		return
 	}
-	c.stateTime, c.observedAt = at, mono
+	c.stateTime = at
+	c.observedAt = mono
 	c.time = max(c.time, at)
 }
 
@@ -102,7 +107,8 @@ func (c *clock) observeStateTime(ms int64, epoch uint64, mono time.Duration) {
 func (c *clock) startTerm(mono time.Duration, wall time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.time, c.mono = c.stateTime+max(mono-c.observedAt, 0), mono
+	c.time = c.stateTime + max(mono-c.observedAt, 0)
+	c.mono = mono
 	if c.stateTime == 0 && !c.known {
 		c.time = time.Duration(wall.UnixNano())
 	}

@@ -114,7 +114,11 @@ func (h *history) trimOldest() {
 func (h *history) resetAt(index uint64) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.memory, h.chunks, h.events, h.base, h.next = nil, nil, 0, index+1, index+1
+	h.memory = nil
+	h.chunks = nil
+	h.events = 0
+	h.base = index + 1
+	h.next = index + 1
 	if h.waiting != nil {
 		close(h.waiting)
 		h.waiting = nil

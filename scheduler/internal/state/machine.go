@@ -120,7 +120,8 @@ func (m *machine) Restore(r io.Reader) error {
 	if err := next.Restore(r); err != nil {
 		return err
 	}
-	m.state, m.presence = next, newPresence()
+	m.state = next
+	m.presence = newPresence()
 	m.clock.observeStateTime(next.Now(), next.TimeEpoch(), m.mono())
 	m.subs.markAllLost()
 	return nil

@@ -54,8 +54,10 @@ func (s *Subscription) Take(buf []fsm.Event) (events []fsm.Event, lost bool) {
 	clear(buf)
 	s.all.mu.Lock()
 	pending := s.pending
-	s.pending, s.count = s.spare, 0
-	lost, s.lost = s.lost, false
+	s.pending = s.spare
+	s.count = 0
+	lost = s.lost
+	s.lost = false
 	s.all.mu.Unlock()
 	events = buf[:0]
 	for _, some := range pending { // No lock is needed, because the batches are immutable.
@@ -75,7 +77,9 @@ func (s *Subscription) Take(buf []fsm.Event) (events []fsm.Event, lost bool) {
 func (s *Subscription) Reset() {
 	s.all.mu.Lock()
 	defer s.all.mu.Unlock()
-	s.pending, s.count, s.lost = nil, 0, false
+	s.pending = nil
+	s.count = 0
+	s.lost = false
 }
 
 // Close ends the subscription.
@@ -104,7 +108,9 @@ func (all *subscriptions) markAllLost() {
 	all.mu.Lock()
 	defer all.mu.Unlock()
 	for _, s := range all.list {
-		s.pending, s.count, s.lost = nil, 0, true
+		s.pending = nil
+		s.count = 0
+		s.lost = true
 		syncs.Wake(s.wake)
 	}
 }
@@ -125,6 +131,8 @@ func (s *Subscription) queueEvents(events []fsm.Event) {
 	s.pending = append(s.pending, events)
 	s.count += wanted
 	if s.count > maxPending {
-		s.pending, s.count, s.lost = nil, 0, true
+		s.pending = nil
+		s.count = 0
+		s.lost = true
 	}
 }

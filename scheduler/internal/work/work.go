@@ -39,7 +39,8 @@ func Identify(j *fsm.Job, spec *pb.JobSpec) Key {
 	if url := spec.GetGit().GetUrl(); url != "" {
 		key.repository = jobkind.ProjectHint(url, url)
 	} else {
-		key.repository, key.directory = UploadedProject(spec), spec.GetLayers().GetProject()
+		key.repository = UploadedProject(spec)
+		key.directory = spec.GetLayers().GetProject()
 	}
 	if key.name == "" && spec != nil {
 		key.command = identifyCommand(spec)

@@ -69,7 +69,8 @@ func newBlame(confirmed []failure, latest Attempt) *Blame {
 
 // countFailure counts a further failure on a blamed worker.
 func (b *Blame) countFailure(failed failure, a Attempt) {
-	b.clients, b.successes = appendNew(b.clients, a.Work.Client), 0
+	b.clients = appendNew(b.clients, a.Work.Client)
+	b.successes = 0
 	b.pause.extend(a)
 	if failed.work.lastSuccess != 0 {
 		b.failures++

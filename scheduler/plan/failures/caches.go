@@ -43,7 +43,8 @@ func (c Caches) RecordFailure(hint, worker string) (isNewlyFailing bool) {
 	switch {
 	case slices.Contains(f.repeatedly, worker):
 	case slices.Contains(f.once, worker):
-		f.once, f.repeatedly = without(f.once, worker), appendRecent(f.repeatedly, worker, maxWorkersPerHint)
+		f.once = without(f.once, worker)
+		f.repeatedly = appendRecent(f.repeatedly, worker, maxWorkersPerHint)
 		return true
 	default:
 		f.once = appendRecent(f.once, worker, maxWorkersPerHint)
@@ -57,7 +58,8 @@ func (c Caches) RecordSuccess(hint, worker string) {
 	if !ok {
 		return
 	}
-	f.once, f.repeatedly = without(f.once, worker), without(f.repeatedly, worker)
+	f.once = without(f.once, worker)
+	f.repeatedly = without(f.repeatedly, worker)
 	if len(f.once)+len(f.repeatedly) == 0 {
 		delete(c, hint)
 	}

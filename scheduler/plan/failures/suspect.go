@@ -33,7 +33,8 @@ func (t *Tracker) Suspects(client string) iter.Seq2[string, int64] {
 // on most workers, as after a bad commit, the jobs are at fault. If they keep failing only on this
 // one, it becomes a suspect, provided that maySuspect is true.
 func (t *Tracker) JudgeFailure(a Attempt, maySuspect bool) {
-	client, r := a.Work.Client, t.records[a.Worker]
+	client := a.Work.Client
+	r := t.records[a.Worker]
 	switch {
 	case !r.keepsFailing(client):
 	case t.failsOnMostWorkers(client):
@@ -54,7 +55,8 @@ func (r *workerRecord) keepsFailing(client string) bool {
 // failsOnMostWorkers reports whether a client's jobs keep failing on more than half of the active
 // workers.
 func (t *Tracker) failsOnMostWorkers(client string) bool {
-	active, failing := 0, 0
+	active := 0
+	failing := 0
 	for worker := range t.pool.ActiveWorkers() {
 		active++
 		if r, ok := t.records[worker]; ok && r.keepsFailing(client) {
@@ -101,7 +103,8 @@ func (t *Tracker) EndNeedlessPauses(client string) {
 		// A job that started much earlier probably builds another commit, so it is no comparison.
 		failedAt := c.pause.end - c.pause.length
 		if !t.runsElsewhere(client, failedAt-firstPause) {
-			c.pause, c.avoidedUntil = pause{}, 0
+			c.pause = pause{}
+			c.avoidedUntil = 0
 		}
 	}
 }
@@ -176,7 +179,8 @@ func (t *Tracker) ConfirmFailures(a Attempt, now int64) {
 			continue
 		}
 		if slices.ContainsFunc(c.evidence, isNewlyConfirmed) && len(r.confirmedFailures()) >= Threshold {
-			c.pause.end, c.avoidedUntil = min(c.pause.end, a.Ended), 0
+			c.pause.end = min(c.pause.end, a.Ended)
+			c.avoidedUntil = 0
 		}
 	}
 }
@@ -186,7 +190,9 @@ func (t *Tracker) ConfirmFailures(a Attempt, now int64) {
 func (t *Tracker) acquitWorkers(client string) {
 	for _, r := range t.records {
 		if c, ok := r.byClient[client]; ok {
-			c.evidence, c.pause, c.avoidedUntil = nil, pause{}, 0
+			c.evidence = nil
+			c.pause = pause{}
+			c.avoidedUntil = 0
 		}
 	}
 	t.ReleaseSuspects(client)

@@ -42,7 +42,8 @@ func Run(t testing.TB, dir string, lead func(s *state.Store, term context.Contex
 		t.Fatal(err)
 	}
 	ctx, cancel := context.WithCancel(context.Background())
-	leading, ended := make(chan struct{}, 16), make(chan error, 1)
+	leading := make(chan struct{}, 16)
+	ended := make(chan error, 1)
 	go func() {
 		ended <- s.Run(ctx, nil, func(term context.Context) error {
 			leading <- struct{}{}

@@ -86,7 +86,8 @@ func (s *Store) appendLocked(sh *shard, k store.Key, offset int64, data []byte) 
 		}
 		digest.Write(data[:n])
 		sh.setDigestState(k, digestState{digest: digest})
-		end, data = end+int64(n), data[n:]
+		end += int64(n)
+		data = data[n:]
 	}
 	return end, nil
 }
@@ -117,7 +118,8 @@ func dataFrames(frames []frame, r record, data []byte) []frame {
 	for len(data) > 0 {
 		n := min(len(data), maxDataBytes)
 		frames = append(frames, frame{r, data[:n]})
-		r.off, data = r.off+int64(n), data[n:]
+		r.off += int64(n)
+		data = data[n:]
 	}
 	return frames
 }

@@ -19,7 +19,8 @@ type piece struct {
 func (p piece) toRecord(kind kind, k store.Key, gen uint64) record {
 	r := record{kind: kind, key: k, gen: gen, off: p.off, length: p.size}
 	if p.packed > 0 {
-		r.plain, r.length = p.size, p.packed
+		r.plain = p.size
+		r.length = p.packed
 	}
 	return r
 }
@@ -73,7 +74,9 @@ func (e *entry) firstPiece() piece { return piece{0, e.first, e.length, e.packed
 func (e *entry) addPiece(p piece) {
 	switch {
 	case p.off == 0:
-		e.first, e.length, e.packed = p.at, p.size, p.packed
+		e.first = p.at
+		e.length = p.size
+		e.packed = p.packed
 	case e.more == nil:
 		e.more = &[]piece{p}
 	default:
@@ -153,7 +156,9 @@ const maxSpareEntries = 1 << 12
 
 // beginSync records that a sync has begun. Later changes belong to the next sync.
 func (ix *index) beginSync() {
-	ix.durableSizes[0], ix.durableSizes[1], ix.spare = ix.durableSizes[1], ix.spare, nil
+	ix.durableSizes[0] = ix.durableSizes[1]
+	ix.durableSizes[1] = ix.spare
+	ix.spare = nil
 	if ix.durableSizes[1] == nil {
 		ix.durableSizes[1] = map[store.Key]int64{}
 	}

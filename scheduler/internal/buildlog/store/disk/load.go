@@ -140,7 +140,8 @@ var errUnusable = errors.New("the segment's beginning is damaged")
 func (l *loader) readRecords(g *segment) ([]scannedRecord, error) {
 	s, records, size, err := readSidecar(sidecarPath(g.path), g.size)
 	if err == nil {
-		g.salt, g.sidecar = s, size
+		g.salt = s
+		g.sidecar = size
 		return records, nil
 	}
 	if !errors.Is(err, errNoSidecar) {
@@ -213,7 +214,9 @@ func (l *loader) indexRemoval(r scannedRecord, at place) {
 	if d.at != (place{}) { // The new removal must also cover the older removal's record.
 		d.lo, d.hi = widenRange(d.lo, d.hi, d.at.seg)
 	}
-	d.gen, d.kind, d.at = r.gen, r.kind, at
+	d.gen = r.gen
+	d.kind = r.kind
+	d.at = at
 	if e := l.ix.logs[r.key]; e != nil && e.gen <= r.gen {
 		lo, hi := l.ix.removeLog(r.key, e)
 		d.lo, d.hi = widenRange(d.lo, d.hi, lo)
@@ -244,7 +247,8 @@ func (l *loader) indexLogRecord(r scannedRecord, at place) {
 		} else {
 			l.ix.incomplete--
 		}
-		e.completion, e.size = at, r.off
+		e.completion = at
+		e.size = r.off
 		l.ix.adjustLiveBytes(at, r.size())
 		return
 	}

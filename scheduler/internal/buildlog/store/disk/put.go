@@ -160,7 +160,8 @@ func (b *batch) prepareFrames(p *put) {
 	if data != nil {
 		p.fresh = data[p.size-fresh:]
 	}
-	r, from := record{kind: kindData, key: p.Key, gen: p.gen, off: end}, len(b.frames)
+	r := record{kind: kindData, key: p.Key, gen: p.gen, off: end}
+	from := len(b.frames)
 	if asPacked {
 		r.plain = uint32(fresh)
 		b.frames = append(b.frames, frame{r, p.Packed})
@@ -178,7 +179,8 @@ func (b *batch) prepareFrames(p *put) {
 
 // indexWritten adds the written frames to the index.
 func (b *batch) indexWritten(at place) {
-	s, i := b.store, 0
+	s := b.store
+	i := 0
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for j := range b.puts {

@@ -49,7 +49,9 @@ func (s *Store) repairAfterFailedSync(cause error) error {
 		return fmt.Errorf("%w (after: %w)", err, w.broken)
 	}
 	s.opts.Logger.Warn("log store rolled back to its durable data", "after", w.broken)
-	w.broken, w.dirty, w.newDir = nil, nil, false
+	w.broken = nil
+	w.dirty = nil
+	w.newDir = false
 	w.failed.Store(false)
 	for i := range s.shards {
 		s.shards[i].digests = nil
@@ -76,13 +78,15 @@ func (s *Store) reloadDurable() error {
 		if err := errors.Join(g.f.Truncate(g.durable), g.f.Datasync()); err != nil {
 			return diskError("truncate segment "+g.path, err)
 		}
-		g.size, g.listing = g.durable, nil // the listing includes records that were cut off
+		g.size = g.durable
+		g.listing = nil // the listing includes records that were cut off
 	}
 	ix, active, err := loadIndex(s.opts.open, s.opts.Dir, s.opts.Logger)
 	if err != nil {
 		return err
 	}
 	s.ix.retireSegments()
-	s.ix, s.writer.active = ix, active
+	s.ix = ix
+	s.writer.active = active
 	return nil
 }

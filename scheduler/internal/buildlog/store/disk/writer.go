@@ -75,7 +75,8 @@ func (w *writer) writeFrames(frames ...frame) (place, error) {
 	}
 	var total int64
 	for i := range frames {
-		frames[i].length, frames[i].crc = uint32(len(frames[i].data)), checksum(frames[i].data)
+		frames[i].length = uint32(len(frames[i].data))
+		frames[i].crc = checksum(frames[i].data)
 		total += frames[i].size()
 	}
 	if err := w.makeRoom(total); err != nil {
@@ -140,12 +141,14 @@ func (w *writer) makeRoom(size int64) error {
 		return diskError("begin segment", err)
 	}
 	s.mu.Lock()
-	s.ix.segs[id], s.ix.nextSeg = g, id+1
+	s.ix.segs[id] = g
+	s.ix.nextSeg = id + 1
 	if w.active != nil {
 		w.active.closed = true
 	}
 	s.mu.Unlock()
-	w.active, w.newDir = g, true
+	w.active = g
+	w.newDir = true
 	syncs.Wake(s.work)
 	return nil
 }
@@ -182,12 +185,16 @@ type flushTarget struct {
 
 // startFlush begins the next flush. The writer is locked.
 func (w *writer) startFlush() {
-	f, newDir := w.next, w.newDir
+	f := w.next
+	newDir := w.newDir
 	var targets []flushTarget
 	for _, g := range w.dirty {
 		targets = append(targets, flushTarget{g, g.size})
 	}
-	w.running, w.next, w.dirty, w.newDir = f, nil, nil, false
+	w.running = f
+	w.next = nil
+	w.dirty = nil
+	w.newDir = false
 	ix := w.store.beginIndexSync()
 	w.store.flushes.Go(func() {
 		begun := time.Now()
@@ -227,7 +234,8 @@ func (w *writer) finishFlush(f *flush, targets []flushTarget, ix *index) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	defer close(f.done)
-	w.running, w.pausing = nil, true
+	w.running = nil
+	w.pausing = true
 	if f.err != nil {
 		// The kernel forgets which pages it failed to write, so the page cache may show data that is not on
 		// the disk. Only data that was durable before can be trusted.

@@ -79,7 +79,8 @@ func (x *model) checkAppend(k store.Key) {
 	back := x.r.IntN(min(len(l.text), 50) + 1)
 	fresh := Text(store.Key{Job: x.r.Uint64()}, x.r.IntN(900))
 	if x.r.IntN(5) == 0 { // make the data compressible
-		back, fresh = 0, bytes.Repeat(fresh, 12)
+		back = 0
+		fresh = bytes.Repeat(fresh, 12)
 	}
 	data := append(bytes.Clone(l.text[len(l.text)-back:]), fresh...)
 	end, err := x.appendOrPut(k, int64(len(l.text)-back), data)

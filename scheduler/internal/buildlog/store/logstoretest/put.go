@@ -19,7 +19,9 @@ func testPut(t *testing.T, m Maker) {
 	end := func(data []byte) *store.End {
 		return &store.End{Bytes: int64(len(data)), Digest: sha256.Sum256(data)}
 	}
-	begun, complete, big := text(1, 300), text(2, 500), text(3, 3<<20)
+	begun := text(1, 300)
+	complete := text(2, 500)
+	big := text(3, 3<<20)
 	if _, err := s.Append(Key(1), 0, begun[:100]); err != nil {
 		t.Fatal(err)
 	}
@@ -138,7 +140,8 @@ func testVoucher(t *testing.T, m Maker) {
 	s := m.Open(t, dir)
 	text := bytes.Repeat(Text(Key(1), 500), 800)
 	cut := len(text) / 2
-	right, wrong := store.Digest(sha256.Sum256(text)), store.Digest{1}
+	right := store.Digest(sha256.Sum256(text))
+	wrong := store.Digest{1}
 	put := func(n, voucher uint64, from, to int, digest store.Digest) error {
 		t.Helper()
 		p := store.Piece{Key: Key(n), Offset: int64(from), Packed: logpack.Pack(text[from:to]), Voucher: voucher}

@@ -63,7 +63,8 @@ func openStore(t testing.TB, m Maker) store.Store {
 
 func testBytes(t *testing.T, m Maker) {
 	s := openStore(t, m)
-	k, text := Key(1), Text(Key(1), 300_000)
+	k := Key(1)
+	text := Text(Key(1), 300_000)
 	for off := 0; off < len(text); {
 		n := min(1+off/3, len(text)-off)
 		end, err := s.Append(k, int64(off), text[off:off+n])
@@ -126,7 +127,8 @@ func testOffsets(t *testing.T, m Maker) {
 
 func testComplete(t *testing.T, m Maker) {
 	s := openStore(t, m)
-	k, text := Key(1), []byte("some text")
+	k := Key(1)
+	text := []byte("some text")
 	sum := store.Digest(sha256.Sum256(text))
 	if _, err := s.Append(k, 0, text); err != nil {
 		t.Fatal(err)
