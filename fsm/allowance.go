@@ -142,11 +142,11 @@ func (c *Client) validateAllowances() error {
 
 func (a Allowance) validateLimits() error {
 	for _, l := range []struct {
-		what string
-		most int64
+		what  string
+		limit int64
 	}{{"queued", int64(a.MaxQueued)}, {"running", int64(a.MaxRunning)}, {"urgent", a.MaxUrgentPerHour}} {
-		if l.most < 0 || l.most > MaxQueued {
-			return fmt.Errorf("limit of %d %s jobs is out of range: 0 (the pool's limit) to %d", l.most, l.what, MaxQueued)
+		if l.limit < 0 || l.limit > MaxQueued {
+			return fmt.Errorf("limit of %d %s jobs is out of range: 0 (the pool's limit) to %d", l.limit, l.what, MaxQueued)
 		}
 	}
 	return nil

@@ -127,7 +127,7 @@ func (s *State) restoreSnapshot(c *pb.RestoreSnapshot) Result {
 	}
 	if c.GetUndoable() {
 		next.markForeignAdmins(s, clipText(c.GetCluster(), MaxValueLen))
-		next.keepLogsUntil = max(s.now, next.now) + displacedLogRetention
+		next.keepLogsUntil = max(s.now, next.now) + orphanedLogRetention
 		next.recordUndoBundles(s)
 	}
 	next.inheritFrom(s, c.GetCluster() == "")

@@ -82,15 +82,15 @@ func (s *State) setClientLimit(c *pb.SetClientLimit) Result {
 	if !ok {
 		return Result{Refusal: noClient(c.GetName())}
 	}
-	most := c.GetMaxRunning()
-	if most < 0 || most > MaxQueued {
-		return refuse(Invalid, "set limit of client %s: %d running jobs is out of range: 0 (the pool's limit) to %d", old.Name, most, MaxQueued)
+	limit := c.GetMaxRunning()
+	if limit < 0 || limit > MaxQueued {
+		return refuse(Invalid, "set limit of client %s: %d running jobs is out of range: 0 (the pool's limit) to %d", old.Name, limit, MaxQueued)
 	}
-	if old.MaxRunning == int(most) {
+	if old.MaxRunning == int(limit) {
 		return Result{Repeat: true}
 	}
 	next := *old
-	next.MaxRunning = int(most)
+	next.MaxRunning = int(limit)
 	s.setClient(&next)
 	return Result{}
 }

@@ -22,7 +22,7 @@ type ConcurrencyLimit struct {
 }
 
 // Free returns how many more jobs with the key may start.
-func (s *ConcurrencyLimit) Free() int { return int(s.Most) - s.Running - s.Held }
+func (l *ConcurrencyLimit) Free() int { return int(l.Most) - l.Running - l.Held }
 
 // ConcurrencyLimit returns the limit of a concurrency key.
 func (s *State) ConcurrencyLimit(pool, key string) (*ConcurrencyLimit, bool) {
@@ -64,10 +64,10 @@ func (s *State) changeConcurrency(j *Job, change func(*ConcurrencyLimit)) {
 	s.concurrency.set(old)
 }
 
-func (m *ConcurrencyLimit) adjustCounts(state pb.JobState, delta int) {
-	m.Waiting += delta * waitingCount(state)
+func (l *ConcurrencyLimit) adjustCounts(state pb.JobState, delta int) {
+	l.Waiting += delta * waitingCount(state)
 	if state == pb.JobState_JOB_STATE_RUNNING {
-		m.Running += delta
+		l.Running += delta
 	}
 }
 
@@ -92,12 +92,12 @@ func (s *State) checkRunningLimits(j *Job, renewalTimeout int64) *Refusal {
 	if limits.MaxRunning > 0 && p.Running >= int(limits.MaxRunning) {
 		return refusal(Refused, "pool %s has reached its limit of running jobs: %d (--max-running)", p.Name, p.Running)
 	}
-	most := int(limits.MaxRunningPerClient)
+	limit := int(limits.MaxRunningPerClient)
 	if c, ok := s.Client(j.Client); ok {
-		most = c.limitsIn(p).MaxRunning
+		limit = c.limitsIn(p).MaxRunning
 	}
-	if most > 0 {
-		if h, ok := s.lookupShare(j.Pool, j.Client); ok && h.Running >= most {
+	if limit > 0 {
+		if h, ok := s.lookupShare(j.Pool, j.Client); ok && h.Running >= limit {
 			return refusal(Refused, "client %s has reached its limit of running jobs in pool %s: %d", j.Client, j.Pool, h.Running)
 		}
 	}

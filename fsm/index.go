@@ -114,10 +114,10 @@ func (p *Pool) adjustCounts(state pb.JobState, delta int) {
 	}
 }
 
-func (h *Share) adjustCounts(state pb.JobState, delta int) {
-	h.Waiting += delta * waitingCount(state)
+func (s *Share) adjustCounts(state pb.JobState, delta int) {
+	s.Waiting += delta * waitingCount(state)
 	if state == pb.JobState_JOB_STATE_RUNNING {
-		h.Running += delta
+		s.Running += delta
 	}
 }
 

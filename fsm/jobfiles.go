@@ -24,7 +24,7 @@ type JobFiles struct {
 // MaxLayers is how many uploads may make up a job's source.
 const MaxLayers = 32
 
-func validateLayers(c *pb.SubmitJob) error {
+func validateUploadLayers(c *pb.SubmitJob) error {
 	layers := c.GetMoreLayers()
 	lacksFirstLayer := len(layers) > 0 && c.GetUpload() == ""
 	isMalformed := func(digest string) bool { return !isHex(digest, 64) }

@@ -201,14 +201,14 @@ func TestTextIsClipped(t *testing.T) {
 func TestNamesAreBounded(t *testing.T) {
 	s := fsmtest.State(t, fsmtest.CreatePool("n0", nil))
 	for what, c := range map[string]struct {
-		most int
-		make func(name string) *pb.Command
+		limit int
+		make  func(name string) *pb.Command
 	}{
 		"pools":   {fsm.MaxPools - 1, func(name string) *pb.Command { return fsmtest.CreatePool(name, nil) }},
 		"clients": {fsm.MaxClients, func(name string) *pb.Command { return fsmtest.AddClient(name, 1) }},
 		"workers": {fsm.MaxWorkers, func(name string) *pb.Command { return fsmtest.RegisterWorker("n0", name, 1) }},
 	} {
-		for n := range c.most {
+		for n := range c.limit {
 			fsmtest.Apply(t, s, c.make(fmt.Sprintf("n%d", n+1)))
 		}
 		if r := s.Apply(c.make("more")); r.Refusal == nil || r.Refusal.Kind != fsm.Full {

@@ -12,11 +12,11 @@ import (
 )
 
 func TestLogTimesAreStoredWithinLimitsFromTheirLevel(t *testing.T) {
-	most := strings.Repeat("t", logtime.MaxBytes)
+	limit := strings.Repeat("t", logtime.MaxBytes)
 	for _, c := range []struct {
 		level       uint32
 		times, want string
-	}{{fsm.LogTimesLevel - 1, "times", ""}, {fsm.LogTimesLevel, most, most}, {fsm.LogTimesLevel, most + "t", ""}} {
+	}{{fsm.LogTimesLevel - 1, "times", ""}, {fsm.LogTimesLevel, limit, limit}, {fsm.LogTimesLevel, limit + "t", ""}} {
 		s := stateWithWorker(t, nil)
 		fsmtest.Apply(t, s, &pb.Command{Op: &pb.Command_SetFeatureLevel{SetFeatureLevel: &pb.SetFeatureLevel{Level: c.level}}})
 		r := fsmtest.Apply(t, s, fsmtest.Submit("alice", "linux", "", func(c *pb.SubmitJob) { c.GrantTo = "w1" }))

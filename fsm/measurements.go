@@ -82,12 +82,12 @@ func measurementsOf(o *pb.Outcome) Phases {
 }
 
 // addTo returns an outcome with these measurements, and leaves o unchanged.
-func (m Phases) addTo(o *pb.Outcome) *pb.Outcome {
-	if m == "" || o == nil {
+func (p Phases) addTo(o *pb.Outcome) *pb.Outcome {
+	if p == "" || o == nil {
 		return o
 	}
 	whole := new(pb.Outcome)
-	_ = proto.Unmarshal([]byte(m), whole) // cannot fail: measurementsOf marshalled the data
+	_ = proto.Unmarshal([]byte(p), whole) // cannot fail: measurementsOf marshalled the data
 	proto.Merge(whole, o)
 	return whole
 }

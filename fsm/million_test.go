@@ -98,15 +98,15 @@ func TestTrimsStayCheap(t *testing.T) {
 		runtime.ReadMemStats(&m)
 		return m.TotalAlloc
 	}
-	trims, most := 0, uint64(0)
+	trims, highest := 0, uint64(0)
 	for ids := s.Trimmable(fsm.MinKeep, "linux", each); len(ids) > 0; ids = s.Trimmable(fsm.MinKeep, "linux", each) {
 		before := allocated()
 		fsmtest.Apply(t, s, fsmtest.At(fsm.MinKeep, fsmtest.Trim(ids...)))
-		most = max(most, allocated()-before)
+		highest = max(highest, allocated()-before)
 		trims++
 	}
-	if trims < jobs/each || most > 1<<20 {
-		t.Errorf("one of %d trims took %d bytes of memory", trims, most)
+	if trims < jobs/each || highest > 1<<20 {
+		t.Errorf("one of %d trims took %d bytes of memory", trims, highest)
 	}
 }
 

@@ -99,8 +99,8 @@ func (r *script) runLine(line string) (string, error) {
 		}
 		return fmt.Sprintf("%d\n", r.state.Ahead(j)), nil
 	case "trimmable":
-		most, err := strconv.Atoi(words[2])
-		return fmt.Sprintf("%d\n", r.state.Trimmable(r.now, words[1], most)), err
+		limit, err := strconv.Atoi(words[2])
+		return fmt.Sprintf("%d\n", r.state.Trimmable(r.now, words[1], limit)), err
 	case "restart":
 		return r.restart()
 	}

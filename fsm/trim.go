@@ -29,9 +29,9 @@ func (s *State) trimJobs(c *pb.Trim) Result {
 }
 
 // Trimmable returns the finished jobs of a pool that exceed its count or age limit, oldest first
-// and no more than most. Jobs that finished within MinKeep stay, unless the pool has HardKeepMargin
+// and no more than limit. Jobs that finished within MinKeep stay, unless the pool has HardKeepMargin
 // more than it should keep. Call it for each of RetentionPools.
-func (s *State) Trimmable(now int64, pool string, most int) []JobID {
+func (s *State) Trimmable(now int64, pool string, limit int) []JobID {
 	p, ok := s.pools.get(pool)
 	if !ok {
 		return nil
@@ -39,7 +39,7 @@ func (s *State) Trimmable(now int64, pool string, most int) []JobID {
 	var ids []JobID
 	rule := p.retentionAt(now)
 	for e := range s.finished.ascendFrom(finishedJob{pool: pool}) {
-		if e.pool != pool || len(ids) >= most || !rule.canRemove(e.at) {
+		if e.pool != pool || len(ids) >= limit || !rule.canRemove(e.at) {
 			break
 		}
 		if j, _ := s.jobs.get(e.id); j.holdsConcurrencyKey() {

@@ -7,9 +7,9 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// displacedLogRetention is how long nodes keep the build logs of a state that a restore has
+// orphanedLogRetention is how long nodes keep the build logs of a state that a restore has
 // replaced, so that the restore can be undone. It is in ms.
-const displacedLogRetention = 24 * 3600 * 1000
+const orphanedLogRetention = 24 * 3600 * 1000
 
 // KeepsDisplacedLogs reports whether the state was restored so recently that nodes must keep build
 // logs that the state does not refer to. Undoing the restore would need them.
@@ -18,7 +18,7 @@ func (s *State) KeepsDisplacedLogs() bool { return s.now < s.keepLogsUntil }
 // MayBeBroughtBack reports whether a bundle came with a recent restore of another cluster's state.
 // Its pieces may still arrive, because an operator copies them after the restore.
 func (s *State) MayBeBroughtBack(b *Bundle) bool {
-	return s.HasFormerCluster() && s.KeepsDisplacedLogs() && b.CreatedMs <= s.keepLogsUntil-displacedLogRetention
+	return s.HasFormerCluster() && s.KeepsDisplacedLogs() && b.CreatedMs <= s.keepLogsUntil-orphanedLogRetention
 }
 
 // markForeignAdmins marks the admin and backup capabilities of a restored state that come from
@@ -77,9 +77,9 @@ func (s *State) expireUndoRecords() {
 }
 
 // rewindUndo is called when the time is set back. It limits how long nodes keep the logs and
-// bundles of a replaced state to displacedLogRetention from the new time.
+// bundles of a replaced state to orphanedLogRetention from the new time.
 func (s *State) rewindUndo(t timeChange) {
-	latest := t.to + displacedLogRetention
+	latest := t.to + orphanedLogRetention
 	s.keepLogsUntil = min(s.keepLogsUntil, latest)
 	s.undo = slices.Clone(s.undo)
 	for i, r := range s.undo {

@@ -49,14 +49,14 @@ func (u *urgentHour) withJobsAdded(now, n int64) *urgentHour {
 }
 
 // checkUrgentLimit refuses an urgent job that exceeds the pool's limit per client.
-func (h *Share) checkUrgentLimit(now int64, j *Job, most int64, sliding bool) *Refusal {
-	if !j.Urgent || most == 0 || h == nil {
+func (s *Share) checkUrgentLimit(now int64, j *Job, limit int64, sliding bool) *Refusal {
+	if !j.Urgent || limit == 0 || s == nil {
 		return nil
 	}
-	n, since := h.urgentsInFixedHour(now)
+	n, since := s.urgentsInFixedHour(now)
 	again := since + urgentWindow
 	if sliding {
-		recent := h.Hour.recentMinutes(now)
+		recent := s.Hour.recentMinutes(now)
 		for _, m := range recent {
 			n += m.jobs
 		}
@@ -64,7 +64,7 @@ func (h *Share) checkUrgentLimit(now int64, j *Job, most int64, sliding bool) *R
 			again = (recent[0].minute + urgentMinutes) * urgentMinute
 		}
 	}
-	if n < most {
+	if n < limit {
 		return nil
 	}
 	return refusal(Full,
@@ -75,16 +75,16 @@ func (h *Share) checkUrgentLimit(now int64, j *Job, most int64, sliding bool) *R
 
 // checkUrgentLimit refuses an urgent job that exceeds the pool's limit for all clients together.
 func (p *Pool) checkUrgentLimit(now int64, j *Job) *Refusal {
-	most := p.Limits().MaxUrgentPerHourTotal
+	limit := p.Limits().MaxUrgentPerHourTotal
 	recent := p.hour.recentMinutes(now)
-	if !j.Urgent || most == 0 || len(recent) == 0 {
+	if !j.Urgent || limit == 0 || len(recent) == 0 {
 		return nil
 	}
 	n := int64(0)
 	for _, m := range recent {
 		n += m.jobs
 	}
-	if n < most {
+	if n < limit {
 		return nil
 	}
 	again := (recent[0].minute+urgentMinutes)*urgentMinute - now
@@ -96,11 +96,11 @@ func (p *Pool) checkUrgentLimit(now int64, j *Job) *Refusal {
 
 // urgentsInFixedHour returns the number of urgent jobs in the hour that began with the first of
 // them, and when it began.
-func (h *Share) urgentsInFixedHour(now int64) (n, since int64) {
-	if h == nil || h.Urgents == 0 || now-h.UrgentSince >= urgentWindow {
+func (s *Share) urgentsInFixedHour(now int64) (n, since int64) {
+	if s == nil || s.Urgents == 0 || now-s.UrgentSince >= urgentWindow {
 		return 0, now
 	}
-	return h.Urgents, h.UrgentSince
+	return s.Urgents, s.UrgentSince
 }
 
 // countUrgent counts an urgent job if there is a limit.

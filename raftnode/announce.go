@@ -117,7 +117,7 @@ const announceInterval = 250 * time.Millisecond
 // until that is done. A node that was removed does not ask. A node that an operator added with
 // "weir raft add" only waits until it is a member; the operator decides whether it votes.
 func (n *Node) announceUntilVoter(ctx context.Context) {
-	said := repeatFilter{after: time.Minute}
+	logFilter := repeatFilter{after: time.Minute}
 	for {
 		state := n.findJoinState()
 		if state == joinSettled {
@@ -132,7 +132,7 @@ func (n *Node) announceUntilVoter(ctx context.Context) {
 			break
 		}
 		n.setBoot(report)
-		if report != "" && said.shouldLog(withoutNumbers(report)) {
+		if report != "" && logFilter.shouldLog(withoutNumbers(report)) {
 			n.log.Info("asking to join the cluster", "report", report)
 		}
 		select {
@@ -192,7 +192,7 @@ func (n *Node) askToJoin(ctx context.Context) (report string, noVote bool) {
 		}
 		return "", false
 	}
-	var said []helloAnswer
+	var answers []helloAnswer
 	led := false
 	addresses := n.joinAddresses()
 	for i := 0; i < len(addresses); i++ {
@@ -205,7 +205,7 @@ func (n *Node) askToJoin(ctx context.Context) (report string, noVote bool) {
 		})
 		switch {
 		case err != nil:
-			said = append(said, helloAnswer{address: addresses[i], err: err})
+			answers = append(answers, helloAnswer{address: addresses[i], err: err})
 			continue
 		case reply.Added:
 			return "", reply.NoVote
@@ -213,7 +213,7 @@ func (n *Node) askToJoin(ctx context.Context) (report string, noVote bool) {
 			addresses = append(addresses, reply.LeaderAddress)
 		}
 		led = led || reply.LeaderAddress != ""
-		said = append(said, helloAnswer{address: addresses[i], says: reply.Why})
+		answers = append(answers, helloAnswer{address: addresses[i], says: reply.Why})
 	}
 	waits := "joining cluster " + string(n.currentClusterID())
 	switch {
@@ -223,7 +223,7 @@ func (n *Node) askToJoin(ctx context.Context) (report string, noVote bool) {
 	default:
 		waits += ", which has no leader yet: if this lasts, start the members that are down, and restore the data directories of those that are empty"
 	}
-	return describeWait(waits, said), false
+	return describeWait(waits, answers), false
 }
 
 // removalCheckInterval is how often a node without a leader asks whether it was removed.

@@ -34,10 +34,10 @@ func TestBatchBoundariesDoNotChangeResults(t *testing.T) {
 	}
 }
 
-func applySplit(m *tally, commands []proposal, most int) (results []any) {
+func applySplit(m *tally, commands []proposal, limit int) (results []any) {
 	f := &replica{machine: m, observe: func(uint64, []any) {}, log: hclog.NewNullLogger(), metrics: newMetrics(nil)}
 	index := uint64(0)
-	for chunk := range slices.Chunk(commands, max(1, most)) {
+	for chunk := range slices.Chunk(commands, max(1, limit)) {
 		b := batch{commands: chunk}
 		for _, c := range chunk {
 			b.size += frameSize(c.command)

@@ -60,7 +60,7 @@ func (n *Node) bootstrapOrJoin(ctx context.Context) error {
 		n.log.Warn("an even number of nodes survives no more failures than one node fewer: use 3 or 5 nodes",
 			"bootstrap-expect", expect, "survives", (expect-1)/2)
 	}
-	said := repeatFilter{after: time.Minute}
+	logFilter := repeatFilter{after: time.Minute}
 	for {
 		if cluster, byHand := n.pendingInvitation(); cluster != "" {
 			if byHand {
@@ -86,7 +86,7 @@ func (n *Node) bootstrapOrJoin(ctx context.Context) error {
 		}
 		report := describeWait(d.waits, answers)
 		n.setBoot(report)
-		if report != "" && said.shouldLog(withoutNumbers(report)) {
+		if report != "" && logFilter.shouldLog(withoutNumbers(report)) {
 			n.log.Info("waiting for a cluster", "report", report)
 		}
 		select {
@@ -214,11 +214,11 @@ func (n *Node) acceptClaim(cluster ClusterID) error {
 	if n.clusterID != "" || n.hasState {
 		return fmt.Errorf("this node belongs to cluster %s", n.clusterID)
 	}
-	if n.claimed != "" && n.claimed != cluster && time.Since(n.claimedAt) < claimTimeout {
-		return fmt.Errorf("this node has just agreed to join cluster %s", n.claimed)
+	if n.promisedCluster != "" && n.promisedCluster != cluster && time.Since(n.promisedAt) < claimTimeout {
+		return fmt.Errorf("this node has just agreed to join cluster %s", n.promisedCluster)
 	}
-	n.claimed = cluster
-	n.claimedAt = time.Now()
+	n.promisedCluster = cluster
+	n.promisedAt = time.Now()
 	return nil
 }
 
@@ -228,8 +228,8 @@ func (n *Node) acceptClaim(cluster ClusterID) error {
 func (n *Node) recordInvitation(cluster ClusterID) error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if n.claimed != "" && n.claimed != cluster && time.Since(n.claimedAt) < claimTimeout {
-		return fmt.Errorf("this node has just agreed to join cluster %s", n.claimed)
+	if n.promisedCluster != "" && n.promisedCluster != cluster && time.Since(n.promisedAt) < claimTimeout {
+		return fmt.Errorf("this node has just agreed to join cluster %s", n.promisedCluster)
 	}
 	n.invited = cluster
 	return errors.New("this node is still joining")
@@ -241,7 +241,7 @@ func (n *Node) recordInvitation(cluster ClusterID) error {
 func (n *Node) pendingInvitation() (cluster ClusterID, byHand bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	return n.invited, n.claimed != n.invited
+	return n.invited, n.promisedCluster != n.invited
 }
 
 // makeCluster asks all peers to agree, writes the first log entry, and then stores the
@@ -249,7 +249,7 @@ func (n *Node) pendingInvitation() (cluster ClusterID, byHand bool) {
 func (n *Node) makeCluster(ctx context.Context, voters []Peer) error {
 	begun := time.Now()
 	n.mu.Lock()
-	cluster := n.claimed // reuse the cluster id of an earlier attempt
+	cluster := n.promisedCluster // reuse the cluster id of an earlier attempt
 	n.mu.Unlock()
 	if cluster == "" {
 		cluster = ClusterID(uuid.NewString())
@@ -259,19 +259,19 @@ func (n *Node) makeCluster(ctx context.Context, voters []Peer) error {
 	}
 	ask, cancel := context.WithTimeout(ctx, timelimit.Claim.At(n.roundTrip))
 	defer cancel()
-	var claims errgroup.Group
+	var clusterClaims errgroup.Group
 	for _, v := range voters {
 		if v.ID == n.self.ID {
 			continue
 		}
-		claims.Go(func() error {
+		clusterClaims.Go(func() error {
 			if err := n.stream.SendRequest(ask, v, transport.ForClaim, cluster); err != nil {
 				return fmt.Errorf("%s did not agree to join the new cluster: %w", v, err)
 			}
 			return nil
 		})
 	}
-	if err := claims.Wait(); err != nil {
+	if err := clusterClaims.Wait(); err != nil {
 		return err
 	}
 	if time.Since(begun) > claimTimeout/2 {

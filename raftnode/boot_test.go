@@ -136,7 +136,7 @@ func TestEmptyNodeAgreesToOneClusterAtATime(t *testing.T) {
 	if n.acceptClaim("B") == nil {
 		t.Fatal("agreed to two")
 	}
-	n.claimedAt = n.claimedAt.Add(-claimTimeout)
+	n.promisedAt = n.promisedAt.Add(-claimTimeout)
 	must(t, n.acceptClaim("B"))
 }
 

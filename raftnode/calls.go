@@ -64,7 +64,7 @@ func (n *Node) answerCall(ctx context.Context, r *raft.Raft, call raft.RPC) raft
 	case *raft.InstallSnapshotRequest:
 		return n.receiveSnapshot(ctx, r, request, call.Reader)
 	case *raft.RequestPreVoteRequest:
-		n.noteRival(r, request)
+		n.noteCompetingCandidate(r, request)
 		n.adjustPreVoteRequest(r, request)
 	case *raft.RequestVoteRequest:
 		n.adjustVoteRequest(r, request)

@@ -85,8 +85,8 @@ func (n *Node) campaignEarly(ctx context.Context, r *raft.Raft, dead *deadLeader
 	}
 	n.delivering.Lock() // so that this node grants no vote between the check and its own candidacy
 	defer n.delivering.Unlock()
-	hasRival := n.rivals.isSeenSince(time.Now().Add(-n.config.Profile.Heartbeat))
-	if hasRival || ctx.Err() != nil {
+	hasCompetitor := n.competitors.isSeenSince(time.Now().Add(-n.config.Profile.Heartbeat))
+	if hasCompetitor || ctx.Err() != nil {
 		return
 	}
 	if r.State() != raft.Follower || !n.isLeaderDead(r) {
@@ -121,7 +121,7 @@ func (n *Node) collectPreVotes(ctx context.Context, r *raft.Raft, dead *deadLead
 }
 
 // awaitPreVote asks a voter until it agrees. The first request comes too early for that, but it opens the
-// connection, and shows this node to its rivals.
+// connection, and shows this node to its competing candidates.
 func (n *Node) awaitPreVote(ctx context.Context, r *raft.Raft, dead *deadLeader, voter Peer) bool {
 	backoff := retry.Backoff{Min: earlyRetryDelay / 2, Max: n.config.Profile.Heartbeat}
 	for n.isStillMissing(r, dead) {

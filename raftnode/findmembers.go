@@ -138,7 +138,7 @@ func (n *Node) saveAddresses(ctx context.Context) {
 	look := time.NewTicker(hintInterval)
 	defer look.Stop()
 	saved := StoredAddresses(n.config.DataDir)
-	said := repeatFilter{after: time.Hour}
+	logFilter := repeatFilter{after: time.Hour}
 	for running := true; running; {
 		select {
 		case <-look.C:
@@ -156,7 +156,7 @@ func (n *Node) saveAddresses(ctx context.Context) {
 		}
 		if err := n.store.SaveAddresses(now); err == nil {
 			saved = now
-		} else if said.shouldLog("") {
+		} else if logFilter.shouldLog("") {
 			n.log.Warn("cannot save the members' addresses; trying again", "error", err)
 		}
 	}

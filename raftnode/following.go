@@ -40,25 +40,25 @@ func (n *Node) cancelIfLeaderChanged(b *leaderWatch) {
 	}
 }
 
-func (f *leaderWatches) addWatch(b *leaderWatch) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	if f.bound == nil {
-		f.bound = make(map[*leaderWatch]struct{})
+func (w *leaderWatches) addWatch(b *leaderWatch) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.bound == nil {
+		w.bound = make(map[*leaderWatch]struct{})
 	}
-	f.bound[b] = struct{}{}
+	w.bound[b] = struct{}{}
 }
 
-func (f *leaderWatches) removeWatch(b *leaderWatch) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	delete(f.bound, b)
+func (w *leaderWatches) removeWatch(b *leaderWatch) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	delete(w.bound, b)
 }
 
-func (f *leaderWatches) forEachWatch(do func(*leaderWatch)) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	for b := range f.bound {
+func (w *leaderWatches) forEachWatch(do func(*leaderWatch)) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for b := range w.bound {
 		do(b)
 	}
 }

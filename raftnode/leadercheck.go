@@ -12,7 +12,7 @@ import (
 )
 
 // Heartbeats show only that a leader can send small packets. So each follower also makes probes
-// to its leader, and objects to a leader that cannot serve. giveway.go has the leader's side.
+// to its leader, and objects to a leader that cannot serve. stepdown.go has the leader's side.
 
 const (
 	checkInterval = 2500 * time.Millisecond // between two probes; twice that while the leader is sound

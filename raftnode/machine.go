@@ -58,65 +58,65 @@ func (n *Node) Applied() uint64 { return n.replica.applied.Load() }
 
 // Apply executes one entry. It panics if it cannot: without the entry, this node's state would
 // differ from the others'.
-func (f *replica) Apply(l *raft.Log) any {
-	commands, err := decodeEntry(l.Data, f.commands[:0])
+func (r *replica) Apply(l *raft.Log) any {
+	commands, err := decodeEntry(l.Data, r.commands[:0])
 	if err != nil {
-		if f.unreadable != nil {
-			f.unreadable(fmt.Errorf("entry %d of the log: %w", l.Index, err))
+		if r.unreadable != nil {
+			r.unreadable(fmt.Errorf("entry %d of the log: %w", l.Index, err))
 		}
 		panic(fmt.Sprintf("raftnode: entry %d: %v", l.Index, err))
 	}
 	var results []any
 	if len(commands) > 0 {
-		f.mu.Lock()
-		results = f.machine.Apply(l.Index, commands)
-		f.mu.Unlock()
+		r.mu.Lock()
+		results = r.machine.Apply(l.Index, commands)
+		r.mu.Unlock()
 	}
 	if len(results) != len(commands) {
 		panic(fmt.Sprintf("raftnode: the machine returned %d results for the %d commands of entry %d", len(results), len(commands), l.Index))
 	}
 	clear(commands)
-	f.commands = commands
-	f.bytes.Add(uint64(len(l.Data)))
-	f.applied.Store(l.Index)
-	f.observe(l.Index, results)
+	r.commands = commands
+	r.bytes.Add(uint64(len(l.Data)))
+	r.applied.Store(l.Index)
+	r.observe(l.Index, results)
 	return results
 }
 
 // StoreConfiguration makes configuration entries count as applied. Otherwise Raft refuses a
 // snapshot while the latest entry is one of them.
-func (f *replica) StoreConfiguration(index uint64, _ raft.Configuration) { f.applied.Store(index) }
+func (r *replica) StoreConfiguration(index uint64, _ raft.Configuration) { r.applied.Store(index) }
 
-func (f *replica) Snapshot() (raft.FSMSnapshot, error) {
-	f.mu.RLock()
-	defer f.mu.RUnlock()
+func (r *replica) Snapshot() (raft.FSMSnapshot, error) {
+	r.mu.RLock()
+	defer r.mu.RUnlock()
 	return &persister{
-		snapshot: f.machine.Snapshot(), index: f.applied.Load(), bytes: f.bytes.Load(),
-		options: f.persist, newest: f.newest, metrics: f.metrics,
+		snapshot: r.machine.Snapshot(), index: r.applied.Load(), bytes: r.bytes.Load(),
+		options: r.persist, newest: r.newest, metrics: r.metrics,
 	}, nil
 }
 
-func (f *replica) Restore(source io.ReadCloser) error {
+func (r *replica) Restore(source io.ReadCloser) error {
 	begun := time.Now()
 	header, state, err := openSnapshot(source)
 	if err != nil {
 		return err
 	}
 	defer state.Close()
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	f.refused = nil
-	if err := f.machine.Restore(state); err != nil {
-		f.refused = fmt.Errorf("restore state at index %d: %w", header.index, err)
-		return f.refused
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.refused = nil
+	if err := r.machine.Restore(state); err != nil {
+		r.refused = fmt.Errorf("restore state at index %d: %w", header.index, err)
+		return r.refused
 	}
-	if m, ok := f.machine.(interface{ RestoredAt(index uint64) }); ok {
+	if m, ok := r.machine.(interface{ RestoredAt(index uint64) }); ok {
 		m.RestoredAt(header.index)
 	}
-	f.bytes.Store(header.bytes)
-	f.applied.Store(header.index)
-	f.newest.reloadInfo()
-	f.metrics.restore.Observe(time.Since(begun).Seconds())
-	f.log.Info("state restored from a snapshot", "index", header.index, "took", time.Since(begun).Round(time.Millisecond))
+	r.bytes.Store(header.bytes)
+	r.applied.Store(header.index)
+	r.newest.reloadInfo()
+	r.metrics.restore.Observe(time.Since(begun).Seconds())
+	r.log.Info("state restored from a snapshot", "index", header.index, "took", time.Since(begun).Round(time.Millisecond))
 	return nil
 }

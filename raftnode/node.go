@@ -65,20 +65,20 @@ type Node struct {
 	// it had installed a newer one, it would go back to the older one's index.
 	snapshotting syncs.WaitMutex
 
-	delivering syncs.WaitMutex // held while a call is examined and passed to Raft
-	rivals     rivals
+	delivering  syncs.WaitMutex // held while a call is examined and passed to Raft
+	competitors competingCandidates
 
-	fitness  fitness
-	compared chan struct{} // closed once the other nodes were asked which cluster they belong to
-	changing chan struct{} // holds one token while neither the members nor the leader are being changed
+	stateHealth stateHealth
+	compared    chan struct{} // closed once the other nodes were asked which cluster they belong to
+	changing    chan struct{} // holds one token while neither the members nor the leader are being changed
 
-	mu        sync.Mutex
-	clusterID ClusterID
-	claimed   ClusterID // a cluster being created that this node, which has no data yet, agreed to join
-	claimedAt time.Time
-	invited   ClusterID // a cluster that lists this node as a member although the node has no data yet
-	boot      string    // what the node is doing until Raft runs
-	unready   string    // see SetUnready
+	mu              sync.Mutex
+	clusterID       ClusterID
+	promisedCluster ClusterID // a cluster being created that this node, which has no data yet, agreed to join
+	promisedAt      time.Time
+	invited         ClusterID // a cluster that lists this node as a member although the node has no data yet
+	boot            string    // what the node is doing until Raft runs
+	unready         string    // see SetUnready
 }
 
 // Open opens the node's identity and stores. It makes no connections.
@@ -90,7 +90,7 @@ func Open(config Config, machine Machine) (*Node, error) {
 	n.roundTrip = timelimit.ForHeartbeat(config.Profile.Heartbeat)
 	n.changing <- struct{}{}
 	n.leadership = make(chan bool, 16)
-	n.fitness.ended = make(chan struct{})
+	n.stateHealth.ended = make(chan struct{})
 	if err := n.openStore(); err != nil {
 		return nil, fmt.Errorf("open node %q: %w", config.Name, err)
 	}

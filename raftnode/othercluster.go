@@ -25,12 +25,12 @@ const startupPeriod = time.Minute
 func (n *Node) compareClusters(ctx context.Context, foreign chan<- error) {
 	again := time.NewTicker(recoveryCheckInterval)
 	defer again.Stop()
-	said := repeatFilter{after: time.Hour}
+	logFilter := repeatFilter{after: time.Hour}
 	begun := time.Now()
 	undecided := n.joinAddresses() // every query to these has timed out so far
 	for first := true; ; first = false {
 		answers := n.queryClusters(ctx)
-		err := n.compareAnswers(answers, undecided, &said)
+		err := n.compareAnswers(answers, undecided, &logFilter)
 		undecided = slices.DeleteFunc(undecided, func(address string) bool {
 			return time.Since(begun) > startupPeriod || !hasTimedOut(answers, address)
 		})
@@ -81,7 +81,7 @@ func (n *Node) queryClusters(ctx context.Context) []helloAnswer {
 	return answers
 }
 
-func (n *Node) compareAnswers(answers []helloAnswer, undecided []string, said *repeatFilter) error {
+func (n *Node) compareAnswers(answers []helloAnswer, undecided []string, logFilter *repeatFilter) error {
 	own := n.currentClusterID()
 	for _, a := range answers {
 		starting := slices.Contains(undecided, a.address)
@@ -96,7 +96,7 @@ func (n *Node) compareAnswers(answers []helloAnswer, undecided []string, said *r
 				"if 'weir server recover --member' listed this node, run the same command here, "+
 				"otherwise 'weir server reset'; then start the node (%s has cluster id %s, this node %s)",
 				n.config.DataDir, ErrWrongCluster, a.peer, a.cluster, own)
-		case identity.IsRecoveryOf(own, a.cluster) && !said.shouldLog(a.peer.Name):
+		case identity.IsRecoveryOf(own, a.cluster) && !logFilter.shouldLog(a.peer.Name):
 		case identity.IsRecoveryOf(own, a.cluster):
 			n.log.Warn("a node still runs with data from before this cluster was recovered: run 'weir server reset' there", "node", a.peer)
 		case starting && a.cluster.Origin() == own.Origin():

@@ -36,13 +36,13 @@ type proposer struct {
 	timeout time.Duration
 	metrics *metrics
 
-	mu      sync.Mutex
-	waiting []batch // batches for the next entries; the last batch is still filling
-	count   int     // number of commands in waiting
-	bytes   int
-	spare   []proposal
-	open    bool // true while commitProposals runs
-	closed  bool
+	mu       sync.Mutex
+	waiting  []batch // batches for the next entries; the last batch is still filling
+	count    int     // number of commands in waiting
+	bytes    int
+	reusable []proposal
+	open     bool // true while commitProposals runs
+	closed   bool
 
 	wake  chan struct{}
 	slots chan struct{} // holds one token for each entry in flight
@@ -134,8 +134,8 @@ func (p *proposer) enqueueProposal(c proposal) error {
 func (p *proposer) appendToBatch(c proposal, size int) {
 	last := len(p.waiting) - 1
 	if last < 0 || p.waiting[last].size+size > maxEntry {
-		p.waiting = append(p.waiting, batch{commands: p.spare})
-		p.spare = nil
+		p.waiting = append(p.waiting, batch{commands: p.reusable})
+		p.reusable = nil
 		last++
 	}
 	b := &p.waiting[last]
@@ -164,8 +164,8 @@ func (p *proposer) recycleBatch(b batch) {
 	clear(b.commands)
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if cap(b.commands) > cap(p.spare) {
-		p.spare = b.commands[:0]
+	if cap(b.commands) > cap(p.reusable) {
+		p.reusable = b.commands[:0]
 	}
 }
 

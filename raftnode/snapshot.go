@@ -120,10 +120,10 @@ type pausingWriter struct {
 	pacer *pacer
 }
 
-func (s pausingWriter) Write(p []byte) (int, error) {
-	n, err := s.to.Write(p)
+func (w pausingWriter) Write(p []byte) (int, error) {
+	n, err := w.to.Write(p)
 	if err == nil {
-		err = s.pacer.throttleBytes(int64(n), encodeChunkBytes)
+		err = w.pacer.throttleBytes(int64(n), encodeChunkBytes)
 	}
 	return n, err
 }

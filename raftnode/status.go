@@ -80,7 +80,8 @@ func (n *Node) Status() Status {
 	}
 	s.Disk = n.store.DiskProblems()
 	s.Snapshot = n.replica.newest.currentInfo()
-	s.Why, s.Warning = n.notReadyReason(s, member), n.profiles.mismatchWarning(s)
+	s.Why = n.notReadyReason(s, member)
+	s.Warning = n.profiles.mismatchWarning(s)
 	s.Ready = s.Why == ""
 	return s
 }

@@ -59,7 +59,7 @@ func (n *Node) openStore() (err error) {
 	n.self = Peer{ID: n.store.NodeID, Name: c.Name, Address: c.Advertise}
 	n.clusterID = n.store.ClusterID
 	n.hasState = n.store.HasState
-	n.fitness.why = n.store.Unfit
+	n.stateHealth.why = n.store.Unfit
 	return nil
 }
 

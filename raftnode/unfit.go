@@ -8,8 +8,8 @@ import (
 
 var errUnfit = errors.New("this node's state cannot be trusted")
 
-// fitness records whether the node's state can be trusted.
-type fitness struct {
+// stateHealth records whether the node's state can be trusted.
+type stateHealth struct {
 	mu    sync.Mutex
 	why   string        // why the state cannot be trusted; empty: it can
 	ended chan struct{} // closed if the node becomes unfit while it runs
@@ -18,21 +18,21 @@ type fitness struct {
 // Distrust makes this node unfit to serve and to lead until it is reset, also after a restart. It
 // still follows the leader and votes, because its log is sound.
 func (n *Node) Distrust(why string) error {
-	n.fitness.mu.Lock()
-	defer n.fitness.mu.Unlock()
-	if n.fitness.why != "" {
+	n.stateHealth.mu.Lock()
+	defer n.stateHealth.mu.Unlock()
+	if n.stateHealth.why != "" {
 		return nil
 	}
-	n.fitness.why = why
-	close(n.fitness.ended)
+	n.stateHealth.why = why
+	close(n.stateHealth.ended)
 	return n.store.MarkUnfit(why)
 }
 
 // Unfit returns why this node must not serve, or "".
 func (n *Node) Unfit() string {
-	n.fitness.mu.Lock()
-	defer n.fitness.mu.Unlock()
-	return n.fitness.why
+	n.stateHealth.mu.Lock()
+	defer n.stateHealth.mu.Unlock()
+	return n.stateHealth.why
 }
 
 // whileFit wraps the leader's work so that it ends when the node's state can no longer be trusted,
@@ -48,7 +48,7 @@ func (n *Node) whileFit(lead func(context.Context) error) func(context.Context) 
 		defer end(nil)
 		watch.Go(func() {
 			select {
-			case <-n.fitness.ended:
+			case <-n.stateHealth.ended:
 				end(errUnfit)
 			case <-work.Done():
 			}

@@ -128,8 +128,8 @@ func (c *clocks) hasMajorityReported() bool {
 }
 
 // compareWithVoters asks every voter for its clock, and reports whether most have answered.
-func (c *clocks) compareWithVoters(ctx context.Context, most time.Duration) bool {
-	ctx, cancel := context.WithTimeout(ctx, most)
+func (c *clocks) compareWithVoters(ctx context.Context, timeout time.Duration) bool {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	at := time.Now()
 	own := c.wall().Round(0) // without its monotonic part
@@ -184,10 +184,10 @@ func (c *clocks) queryVoters(ctx context.Context, voters []raftnode.Member, at, 
 // earliest that most have not passed. Any time between them may be right. ok is false if too
 // few voters have answered.
 func majorityTimeRange(voters int, told []time.Time) (from, to time.Time, ok bool) {
-	most := voters/2 + 1
-	if len(told) < most {
+	majority := voters/2 + 1
+	if len(told) < majority {
 		return from, to, false
 	}
 	slices.SortFunc(told, time.Time.Compare)
-	return told[len(told)-most], told[most-1], true
+	return told[len(told)-majority], told[majority-1], true
 }

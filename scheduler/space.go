@@ -34,54 +34,54 @@ type usage struct {
 }
 
 // lastUsage returns zeros if the disk has not been read yet.
-func (s *diskMonitor) lastUsage() usage {
-	if u := s.now.Load(); u != nil {
+func (m *diskMonitor) lastUsage() usage {
+	if u := m.now.Load(); u != nil {
 		return *u
 	}
 	return usage{}
 }
 
 // lowSpaceWarning returns a text if the disk is nearly full, otherwise "".
-func (s *diskMonitor) lowSpaceWarning() string {
-	u := s.lastUsage()
+func (m *diskMonitor) lowSpaceWarning() string {
+	u := m.lastUsage()
 	if u.size == 0 || u.free >= min(minFreeSpace, u.size/20) {
 		return ""
 	}
 	return fmt.Sprintf("the disk of %s has only %v left: make room, or give all nodes a smaller --log-budget or --files-budget",
-		s.dir, bytesize.Size(u.free&^(1<<20-1)))
+		m.dir, bytesize.Size(u.free&^(1<<20-1)))
 }
 
 // fullLogDiskWarning returns a text if the disk of the build logs is full, otherwise "".
-func (s *diskMonitor) fullLogDiskWarning() string {
-	if !s.lastUsage().isLogDiskFull {
+func (m *diskMonitor) fullLogDiskWarning() string {
+	if !m.lastUsage().isLogDiskFull {
 		return ""
 	}
-	return fmt.Sprintf("the disk of %s is full, so the node cannot store build logs: make room", filepath.Join(s.dir, logsDir))
+	return fmt.Sprintf("the disk of %s is full, so the node cannot store build logs: make room", filepath.Join(m.dir, logsDir))
 }
 
 // measureUsage reads the disk's usage, and logs the warning when it is new.
-func (s *diskMonitor) measureUsage() {
-	disk, err := osfile.StatDisk(s.dir)
+func (m *diskMonitor) measureUsage() {
+	disk, err := osfile.StatDisk(m.dir)
 	if err != nil {
 		return // the node's own writes report what is wrong with the disk
 	}
-	was := s.lowSpaceWarning()
-	wasLogDiskFull := s.lastUsage().isLogDiskFull
-	logDisk, err := osfile.StatDisk(filepath.Join(s.dir, logsDir))
-	s.now.Store(&usage{free: disk.Free, size: disk.Size, isLogDiskFull: err == nil && logDisk.Size > 0 && logDisk.Free < minFreeLogSpace})
-	if wasLogDiskFull && err == nil && !s.lastUsage().isLogDiskFull {
-		s.onLogRoom()
+	was := m.lowSpaceWarning()
+	wasLogDiskFull := m.lastUsage().isLogDiskFull
+	logDisk, err := osfile.StatDisk(filepath.Join(m.dir, logsDir))
+	m.now.Store(&usage{free: disk.Free, size: disk.Size, isLogDiskFull: err == nil && logDisk.Size > 0 && logDisk.Free < minFreeLogSpace})
+	if wasLogDiskFull && err == nil && !m.lastUsage().isLogDiskFull {
+		m.onLogRoom()
 	}
-	if now := s.lowSpaceWarning(); was == "" && now != "" {
-		s.log.Warn(now)
+	if now := m.lowSpaceWarning(); was == "" && now != "" {
+		m.log.Warn(now)
 	}
 }
 
 // run reads the disk's usage until ctx ends.
-func (s *diskMonitor) run(ctx context.Context) error {
+func (m *diskMonitor) run(ctx context.Context) error {
 	tick := time.Tick(spaceCheckInterval)
 	for {
-		s.measureUsage()
+		m.measureUsage()
 		select {
 		case <-tick:
 		case <-ctx.Done():

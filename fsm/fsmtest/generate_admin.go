@@ -102,8 +102,8 @@ func (g *Generator) setAllowance(*fsm.State) *pb.Command {
 		c.Rate = &rate
 	}
 	for _, limit := range []**int64{&c.MaxQueued, &c.MaxRunning, &c.MaxUrgentPerHour} {
-		if most := int64(g.r.IntN(12)) - 1; g.oneIn(3) {
-			*limit = &most
+		if maximum := int64(g.r.IntN(12)) - 1; g.oneIn(3) {
+			*limit = &maximum
 		}
 	}
 	return &pb.Command{MinLevel: fsm.AllowanceLevel, Op: &pb.Command_SetAllowance{SetAllowance: c}}

@@ -173,8 +173,8 @@ func parseAllowance(w *words) *pb.Command {
 	}
 	for name, limit := range map[string]**int64{"queued": &c.MaxQueued, "running": &c.MaxRunning, "urgent": &c.MaxUrgentPerHour} {
 		if w.has(name) {
-			most := w.takeNumber(name)
-			*limit = &most
+			maximum := w.takeNumber(name)
+			*limit = &maximum
 		}
 	}
 	return &pb.Command{MinLevel: fsm.AllowanceLevel, Op: &pb.Command_SetAllowance{SetAllowance: c}}

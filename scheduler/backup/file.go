@@ -187,26 +187,26 @@ type checksumReader struct {
 	err  error // the first error other than io.EOF
 }
 
-func (s *checksumReader) Read(p []byte) (int, error) {
-	if s.err != nil {
-		return 0, s.err
+func (r *checksumReader) Read(p []byte) (int, error) {
+	if r.err != nil {
+		return 0, r.err
 	}
-	ahead, err := s.from.Peek(min(len(p), pieceSize-sha256.Size) + sha256.Size)
+	ahead, err := r.from.Peek(min(len(p), pieceSize-sha256.Size) + sha256.Size)
 	if n := len(ahead) - sha256.Size; n > 0 {
 		copy(p, ahead[:n])
-		s.sum.Write(ahead[:n])
-		_, _ = s.from.Discard(n) // cannot fail: these bytes are buffered
+		r.sum.Write(ahead[:n])
+		_, _ = r.from.Discard(n) // cannot fail: these bytes are buffered
 		return n, nil
 	}
 	switch {
 	case err == nil: // p is empty
 		return 0, nil
 	case !errors.Is(err, io.EOF):
-		s.err = err
-	case !bytes.Equal(ahead, s.sum.Sum(nil)):
-		s.err = ErrDamaged
+		r.err = err
+	case !bytes.Equal(ahead, r.sum.Sum(nil)):
+		r.err = ErrDamaged
 	default:
 		return 0, io.EOF
 	}
-	return 0, s.err
+	return 0, r.err
 }

@@ -231,11 +231,11 @@ func setClockWrong(f *activeFault) func() {
 	if l.wrongClock != nil || time.Since(l.clockCorrected) < timelimit.Status.At(timelimit.WAN) {
 		return f.skip()
 	}
-	most := 24 * time.Hour
+	limit := 24 * time.Hour
 	if f.w.mayAlterMembers {
-		most = maxTimeError / 2
+		limit = maxTimeError / 2
 	}
-	jump := (pick[time.Duration](f.dice, 1, -1) * f.dice.between(time.Second, most)).Round(time.Millisecond)
+	jump := (pick[time.Duration](f.dice, 1, -1) * f.dice.between(time.Second, limit)).Round(time.Millisecond)
 	f.title += fmt.Sprint(" by ", jump)
 	l.wrongClock = f.target
 	f.target.skew.Add(int64(jump))

@@ -29,13 +29,13 @@ func (d *dice) fork() *dice { return newDice(math.Float64bits(d.fraction())) }
 
 func (d *dice) chance(probability float64) bool { return d.fraction() < probability }
 
-func (d *dice) upTo(most time.Duration) time.Duration {
-	return time.Duration(d.fraction() * float64(most))
+func (d *dice) upTo(limit time.Duration) time.Duration {
+	return time.Duration(d.fraction() * float64(limit))
 }
 
 // between returns a duration whose logarithm is evenly distributed.
-func (d *dice) between(least, most time.Duration) time.Duration {
-	return time.Duration(float64(least) * math.Pow(float64(most)/float64(least), d.fraction()))
+func (d *dice) between(least, limit time.Duration) time.Duration {
+	return time.Duration(float64(least) * math.Pow(float64(limit)/float64(least), d.fraction()))
 }
 
 func pick[T any](d *dice, from ...T) T { return from[int(d.fraction()*float64(len(from)))] }

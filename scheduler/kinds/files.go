@@ -44,10 +44,10 @@ func CheckFiles(s *pb.JobSpec) error {
 		return errors.New("--require-artifacts needs --artifact: say which files the build must make")
 	}
 	k := Of(s)
-	return cmp.Or(checkLayers(s), checkWorkspace(k, s), checkInputs(s.Inputs), checkArtifacts(k, s.Artifacts), checkCaches(k, s))
+	return cmp.Or(checkUploadLayers(s), checkWorkspace(k, s), checkInputs(s.Inputs), checkArtifacts(k, s.Artifacts), checkCaches(k, s))
 }
 
-func checkLayers(s *pb.JobSpec) error {
+func checkUploadLayers(s *pb.JobSpec) error {
 	layers := s.Layers
 	if layers == nil {
 		return nil

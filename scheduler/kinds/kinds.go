@@ -116,16 +116,16 @@ const (
 
 func checkLimits(l *pb.Limits) error {
 	for _, c := range []struct {
-		n, least, most int64
-		what           string
-		text           func(int64) string
+		n, minimum, maximum int64
+		what                string
+		text                func(int64) string
 	}{
 		{l.GetCpuMillis(), minCPUMillis, maxCPUMillis, "processors", func(n int64) string { return fmt.Sprint(float64(n) / 1000) }},
 		{l.GetMemoryBytes(), minMemory, maxMemory, "of memory", func(n int64) string { return bytesize.Size(n).String() }},
 		{l.GetPids(), minPIDs, maxPIDs, "processes", func(n int64) string { return fmt.Sprint(n) }},
 	} {
-		if c.n != 0 && (c.n < c.least || c.n > c.most) {
-			return fmt.Errorf("the job's limit is %s %s, want %s to %s", c.text(c.n), c.what, c.text(c.least), c.text(c.most))
+		if c.n != 0 && (c.n < c.minimum || c.n > c.maximum) {
+			return fmt.Errorf("the job's limit is %s %s, want %s to %s", c.text(c.n), c.what, c.text(c.minimum), c.text(c.maximum))
 		}
 	}
 	return nil
@@ -143,9 +143,9 @@ func checkText(what, text string) error {
 
 // Quote shortens and quotes a caller's text for a message.
 func Quote(text string) string {
-	const most = 64
-	if len(text) > most {
-		text = strings.ToValidUTF8(text[:most], "") + "..."
+	const maximum = 64
+	if len(text) > maximum {
+		text = strings.ToValidUTF8(text[:maximum], "") + "..."
 	}
 	return fmt.Sprintf("%q", text)
 }

@@ -37,16 +37,16 @@ func branchOf(j *fsm.Job) *Branch {
 // branchWorkers says where branches have last built. When recent is full, it replaces older.
 type branchWorkers struct{ recent, older map[branchID]string }
 
-func (t *branchWorkers) recordWorker(b *Branch, worker string) {
+func (w *branchWorkers) recordWorker(b *Branch, worker string) {
 	if b == nil {
 		return
 	}
-	if t.recent == nil || len(t.recent) >= 2*rememberedBranchJobs {
-		t.older = t.recent
-		t.recent = map[branchID]string{}
+	if w.recent == nil || len(w.recent) >= 2*rememberedBranchJobs {
+		w.older = w.recent
+		w.recent = map[branchID]string{}
 	}
-	t.recent[b.anyCommand] = worker
-	t.recent[b.sameCommand] = worker
+	w.recent[b.anyCommand] = worker
+	w.recent[b.sameCommand] = worker
 }
 
 // mayLeaveBranchCopy reports whether an attempt's build has run to its end. A failed one still leaves
@@ -61,12 +61,12 @@ func mayLeaveBranchCopy(a *fsm.Attempt) bool {
 }
 
 // loadFinished fills a new leader's table from a pool's finished jobs.
-func (t *branchWorkers) loadFinished(s *fsm.State, pool string) {
+func (w *branchWorkers) loadFinished(s *fsm.State, pool string) {
 	hasLeftCopy := func(j *fsm.Job) bool {
 		return j.About.GetCacheBranch() != "" && mayLeaveBranchCopy(j.Last())
 	}
 	for _, j := range slices.Backward(s.LastFinished(fsm.Filter{Pool: pool, Limit: rememberedBranchJobs, Also: hasLeftCopy})) {
-		t.recordWorker(branchOf(j), j.Worker())
+		w.recordWorker(branchOf(j), j.Worker())
 	}
 }
 
@@ -91,11 +91,11 @@ func (p *Pool) preferBranchWorker(j *job) *worker {
 		return nil
 	}
 	costs := p.history.Costs(j.client, j.hint)
-	most := costs.maxCacheWait()
+	maxWait := costs.maxCacheWait()
 	if p.policy.limitsCacheWaits() && j.class.idleReady.Len() > 0 {
-		most = costs.patience()
+		maxWait = costs.maxIdleWait()
 	}
-	if w.expectedWait(j.slotsOn(w), w.workload, p.now) > max(most, 0) || !p.mayWaitFor(w, j) {
+	if w.expectedWait(j.slotsOn(w), w.workload, p.now) > max(maxWait, 0) || !p.mayWaitFor(w, j) {
 		return nil
 	}
 	return w

@@ -38,7 +38,7 @@ func TestCachesLostReleasesClaim(t *testing.T) {
 	p.Queue(Job{ID: 3, Hint: "h", Need: Need{Slots: 8}})
 	p.Advance(2000)
 	p.RemoveLease(2)
-	if w := p.workers["w1"]; w.claim == nil || w.idle {
+	if w := p.workers["w1"]; w.wideJob == nil || w.idle {
 		t.Fatal("the worker gathers no slots")
 	}
 	p.Join(Worker{Name: "w2", Slots: 8})

@@ -42,12 +42,12 @@ type class struct {
 	alternatives         map[string]bool // workers that can run the jobs instead of those in avoid
 	hasWorkerNotHeldBack bool            // a worker that is not held back can take the jobs; valid only while any worker is held back
 
-	waiting     backlog
-	reserved    *btree.BTreeG[*job] // jobs in workers' own queues
-	deadlines   *btree.BTreeG[*job] // reserved jobs that have a deadline, the earliest first
-	stealCursor *job                // where the last steal search stopped in reserved
-	prioritized *btree.BTreeG[*job] // waiting jobs that have a priority
-	claiming    *btree.BTreeG[*job]
+	waiting       backlog
+	reserved      *btree.BTreeG[*job] // jobs in workers' own queues
+	idleDeadlines *btree.BTreeG[*job] // reserved jobs that have a deadline, the earliest first
+	stealCursor   *job                // where the last steal search stopped in reserved
+	prioritized   *btree.BTreeG[*job] // waiting jobs that have a priority
+	awaitingSlots *btree.BTreeG[*job]
 
 	// Idle workers that fit, longest idle first. Those in idleReady have enough free slots for a job;
 	// those in idlePartial do not.
@@ -73,24 +73,24 @@ func (p *Pool) classOf(n Need) *class {
 		p.removeEmptyClasses()
 	}
 	c := &class{
-		key:         key,
-		kind:        n.Kind,
-		slots:       n.slotsNeeded(),
-		labels:      n.Labels,
-		secretsKey:  n.Key,
-		features:    n.Features,
-		worker:      n.Worker,
-		avoid:       mergeNames(n.Avoid, p.suspects[n.client].avoided),
-		ownAvoid:    n.Avoid,
-		client:      n.client,
-		interactive: n.Interactive,
-		waiting:     p.rule.newBacklog(),
-		reserved:    newTree(backlogLess),
-		prioritized: newTree(clientPriorityLess),
-		claiming:    newTree(backlogLess),
-		idleReady:   newTree(waitedLonger),
-		idlePartial: newTree(waitedLonger),
-		deadlines:   newTree(deadlineLess),
+		key:           key,
+		kind:          n.Kind,
+		slots:         n.slotsNeeded(),
+		labels:        n.Labels,
+		secretsKey:    n.Key,
+		features:      n.Features,
+		worker:        n.Worker,
+		avoid:         mergeNames(n.Avoid, p.suspects[n.client].avoided),
+		ownAvoid:      n.Avoid,
+		client:        n.client,
+		interactive:   n.Interactive,
+		waiting:       p.rule.newBacklog(),
+		reserved:      newTree(backlogLess),
+		prioritized:   newTree(clientPriorityLess),
+		awaitingSlots: newTree(backlogLess),
+		idleReady:     newTree(waitedLonger),
+		idlePartial:   newTree(waitedLonger),
+		idleDeadlines: newTree(idleDeadlineLess),
 
 		avoidsHandBack: n.avoidsHandBack,
 	}

@@ -38,11 +38,11 @@ func TestClockKeepsWaitsWhenTimeIsSetBack(t *testing.T) {
 	p.Advance(after)
 	p.Queue(Job{ID: 2, Hint: hint, QueuedAt: after})
 
-	p.Advance(after + costs.patience() - 1)
+	p.Advance(after + costs.maxIdleWait() - 1)
 	if grants := p.TakeGrants(); len(grants) != 0 {
 		t.Fatalf("before the wait has ended: granted %v", grants)
 	}
-	p.Advance(after + costs.patience())
+	p.Advance(after + costs.maxIdleWait())
 	if grants := p.TakeGrants(); len(grants) != 2 {
 		t.Fatalf("after the wait has ended: granted %v, want both jobs", grants)
 	}

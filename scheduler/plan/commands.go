@@ -3,22 +3,22 @@ package plan
 // In this file, a command is an interactive job. It goes before its client's other jobs, even if it
 // cannot use the slot that one of those jobs has just freed.
 
-// roomIn returns how many jobs a lane of the limit stage may admit. Under the load rule, it keeps
-// one place in the client's limit free for each interactive job that outranks the lane's jobs.
-// Otherwise the lane's jobs would keep using up the limit while the interactive job waits for a
-// particular worker. Under OCluster's rule the lane's jobs must stay in the backlog, since the
+// roomIn returns how many jobs an admission queue of the limit stage may admit. Under the load rule, it keeps
+// one place in the client's limit free for each interactive job that outranks the admission queue's jobs.
+// Otherwise the admission queue's jobs would keep using up the limit while the interactive job waits for a
+// particular worker. Under OCluster's rule the admission queue's jobs must stay in the backlog, since the
 // interactive job gets its turn only by trading places with them.
-func (p *Pool) roomIn(l *lane) int {
-	room := l.freeCapacity()
-	client := p.limits.clients[l.client]
-	yieldsToInteractive := p.policy.ByLoad && len(p.interactive) > 0 && !l.class.interactive
+func (p *Pool) roomIn(q *admissionQueue) int {
+	room := q.freeCapacity()
+	client := p.limits.clients[q.client]
+	yieldsToInteractive := p.policy.ByLoad && len(p.interactive) > 0 && !q.class.interactive
 	hasClientLimit := client != nil && client.max != 0
 	if !yieldsToInteractive || !hasClientLimit {
 		return room
 	}
 	left := client.free()
-	client.lanes.Scan(func(o *lane) bool {
-		if o.class.interactive && o.class.isRunnable && o.firstJob().outranks(l.firstJob()) {
+	client.admissionQueues.Scan(func(o *admissionQueue) bool {
+		if o.class.interactive && o.class.isRunnable && o.firstJob().outranks(q.firstJob()) {
 			left -= o.admitted.Len() + o.blocked.Len()
 		}
 		return true
@@ -30,8 +30,8 @@ func (p *Pool) roomIn(l *lane) int {
 // limit on running jobs.
 func (p *Pool) hasInteractiveAtLimit(client string) (has bool) {
 	if own, ok := p.limits.clients[client]; ok && len(p.interactive) > 0 {
-		own.lanes.Scan(func(l *lane) bool {
-			has = l.class.interactive
+		own.admissionQueues.Scan(func(q *admissionQueue) bool {
+			has = q.class.interactive
 			return !has
 		})
 	}

@@ -54,7 +54,7 @@ func compareWithModel(t *testing.T, seed uint64) {
 		pool: New(policy, fixedHistory{hints, costs}),
 		model: &model{
 			policy: policy, costs: costs, hints: hints, onWay: map[fsm.JobID]*modelJob{}, leases: map[fsm.LeaseID]*modelLease{},
-			making: map[warmingCache]*modelLease{}, looked: map[string]*modelJob{}, used: map[string]int{}, own: map[string]int{}, lanes: map[modelLane]int{},
+			making: map[warmingCache]*modelLease{}, looked: map[string]*modelJob{}, used: map[string]int{}, own: map[string]int{}, admissionQueues: map[modelAdmissionQueue]int{},
 			usages: map[string]*modelUsage{}, rates: map[string]float64{"a": 3},
 		},
 	}
@@ -124,13 +124,13 @@ func (w *poolAndModel) reload() {
 	clear(m.leases)
 	clear(m.making)
 	clear(m.looked)
-	clear(m.lanes)
+	clear(m.admissionQueues)
 	clear(m.used)
 	for _, j := range m.onWay {
 		m.adjustUsage(j.Client, j.Concurrency, 1)
 	}
 	for _, v := range m.workers {
-		v.idle, v.claim = false, nil
+		v.idle, v.wide = false, nil
 	}
 	for _, j := range jobs {
 		m.queue(newModelJob(j.original()))
@@ -147,7 +147,7 @@ func (w *poolAndModel) reload() {
 
 // suggest compares the pool's suggestion for a new job with what the model does when that job is
 // queued last. The job may start at once without a suggestion if it backfills while a worker
-// gathers slots.
+// reserves slots.
 func (w *poolAndModel) suggest() {
 	w.nextID++
 	late := w.job()
@@ -164,8 +164,8 @@ func (w *poolAndModel) suggest() {
 	}
 }
 
-func (w *poolAndModel) labels(most int) (labels []fsm.Label) {
-	for i := range most {
+func (w *poolAndModel) labels(maxCount int) (labels []fsm.Label) {
+	for i := range maxCount {
 		if w.multi && w.random.IntN(3) == 0 {
 			labels = append(labels, fsm.Label{Name: fmt.Sprint("l", i), Value: fmt.Sprint(w.random.IntN(2))})
 		}
@@ -191,11 +191,11 @@ func (w *poolAndModel) kinds() []string {
 	return nil
 }
 
-func (w *poolAndModel) slots(most int) uint32 {
+func (w *poolAndModel) slots(maxCount int) uint32 {
 	if !w.multi {
 		return 1
 	}
-	return uint32(1 + w.random.IntN(most))
+	return uint32(1 + w.random.IntN(maxCount))
 }
 
 func (w *poolAndModel) join(name string) {
@@ -259,16 +259,16 @@ func (w *poolAndModel) advance() {
 
 // changeLimit changes how many jobs may run at once, in the pool or of a client.
 func (w *poolAndModel) changeLimit() {
-	most := w.random.IntN(5)
+	maxCount := w.random.IntN(5)
 	if client := w.client(); w.random.IntN(2) == 0 {
-		if w.model.own[client] != most {
-			w.model.reapplyLimits(func() { w.model.own[client] = most })
+		if w.model.own[client] != maxCount {
+			w.model.reapplyLimits(func() { w.model.own[client] = maxCount })
 		}
-		w.pool.SetClientLimit(client, most)
+		w.pool.SetClientLimit(client, maxCount)
 		return
 	}
 	p := w.model.policy
-	p.MaxRunning, p.MaxRunningPerClient = 2*most, w.random.IntN(4)
+	p.MaxRunning, p.MaxRunningPerClient = 2*maxCount, w.random.IntN(4)
 	if w.random.IntN(3) == 0 {
 		p.ByLoad = !p.ByLoad
 	}

@@ -15,7 +15,7 @@ func (p *Pool) WaitingSlots() (slots int) {
 	for _, c := range p.classes {
 		if c.jobs > 0 && (!hasWorkers || p.hasWorkerFor(c)) {
 			counted[c] = p.typicalSlots(c)
-			slots += counted[c] * (c.waiting.Len() + c.claiming.Len() + c.reserved.Len())
+			slots += counted[c] * (c.waiting.Len() + c.awaitingSlots.Len() + c.reserved.Len())
 		}
 	}
 	taken := map[*limit]int{}
@@ -32,18 +32,18 @@ func (p *Pool) hasWorkerFor(c *class) bool {
 	return false
 }
 
-// slotsOverLimits returns the slots of admitted jobs that could not all start. Each lane admits as
-// many jobs as its limits have room for, but several lanes may share a limit.
+// slotsOverLimits returns the slots of admitted jobs that could not all start. Each admission queue admits as
+// many jobs as its limits have room for, but several admission queues may share a limit.
 func (t *limitTable) slotsOverLimits(counted map[*class]int, taken map[*limit]int) (slots int) {
-	for _, l := range t.lanesInOrder() {
-		l.admitted.Scan(func(j *job) bool {
-			isLastLane := l.stage == limitStage || j.lanes[limitStage] == nil
+	for _, q := range t.queuesInOrder() {
+		q.admitted.Scan(func(j *job) bool {
+			isLastQueue := q.stage == limitStage || j.admissionQueues[limitStage] == nil
 			isPlaced := j.place != limited && j.place != granted
-			if counted[j.class] == 0 || !isLastLane || !isPlaced {
+			if counted[j.class] == 0 || !isLastQueue || !isPlaced {
 				return true
 			}
-			limits := l.limits
-			if first := j.lanes[keyStage]; first != nil && first != l {
+			limits := q.limits
+			if first := j.admissionQueues[keyStage]; first != nil && first != q {
 				limits = slices.Concat(first.limits, limits)
 			}
 			if !takeFromLimits(limits, taken) {
@@ -58,12 +58,12 @@ func (t *limitTable) slotsOverLimits(counted map[*class]int, taken map[*limit]in
 // slotsBehindKeys returns the slots of jobs that wait only for earlier jobs with the same
 // concurrency key to start.
 func (t *limitTable) slotsBehindKeys(counted map[*class]int, taken map[*limit]int) (slots int) {
-	for _, l := range t.lanesInOrder() {
-		if l.stage != keyStage || counted[l.class] == 0 {
+	for _, q := range t.queuesInOrder() {
+		if q.stage != keyStage || counted[q.class] == 0 {
 			continue
 		}
-		limits := []*limit{l.limits[0], t.pool, t.clientLimit(l.client)}
-		l.blocked.Scan(func(j *job) bool {
+		limits := []*limit{q.limits[0], t.pool, t.clientLimit(q.client)}
+		q.blocked.Scan(func(j *job) bool {
 			if !takeFromLimits(limits, taken) {
 				return false
 			}

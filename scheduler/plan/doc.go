@@ -9,7 +9,7 @@
 // If idle workers steal, a job stays reserved for the worker with its cache only while the wait is
 // worthwhile. If that cache is still being built, the job waits for it as long as the worker has
 // other work. Urgent jobs go before reserved jobs. For the limits on waits for a cache, see
-// patience.go.
+// cachewait.go.
 //
 // Workers and caches on which jobs keep failing are avoided: see package failures.
 //

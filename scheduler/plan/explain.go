@@ -38,7 +38,7 @@ func (e *Explainer) Why(id fsm.JobID, ahead int) string {
 	switch {
 	case !ok:
 		return "about to be scheduled"
-	case j.isClaimed():
+	case j.hasSlotReservation():
 		return fmt.Sprintf("waiting for %s on worker %q, which has %d free", slotCount(j.slotsOn(j.worker)), j.worker.name, max(j.worker.freeSlots(), 0))
 	case j.place == granted:
 		return fmt.Sprintf("about to start on worker %q", j.worker.name)
@@ -74,13 +74,13 @@ func (e *Explainer) Why(id fsm.JobID, ahead int) string {
 // InvalidateCapacity makes the next calls of Why scan the workers again.
 func (e *Explainer) InvalidateCapacity() { e.capacityGeneration++ }
 
-// isClaimed reports whether a worker is keeping slots free until this job fits.
-func (j *job) isClaimed() bool { return j.worker != nil && j.worker.claim == j }
+// hasSlotReservation reports whether a worker is keeping slots free until this job fits.
+func (j *job) hasSlotReservation() bool { return j.worker != nil && j.worker.wideJob == j }
 
 // explainDetails returns further facts about a waiting job.
 func (e *Explainer) explainDetails(j *job) []string {
 	switch {
-	case j.isClaimed():
+	case j.hasSlotReservation():
 		return []string{"until then the worker only starts jobs expected to finish in time"}
 	case j.place == granted, j.place == limited, j.place == awaiting:
 		return nil
@@ -123,17 +123,17 @@ func (e *Explainer) classCapacity(c *class) *capacity {
 // client or the pool. The job waits at the last limit stage that it has reached.
 func (e *Explainer) explainLimit(j *job) string {
 	for s := stages - 1; s >= 0; s-- {
-		l := j.lanes[s]
-		if l == nil {
+		q := j.admissionQueues[s]
+		if q == nil {
 			continue
 		}
-		for _, lim := range l.limits {
+		for _, lim := range q.limits {
 			if lim.free() == 0 {
 				return e.explainLimitReached(j, s, lim)
 			}
 		}
 		if s == keyStage {
-			if next := e.pool.limits.nextKeyLane(l.limits[0]); next != nil && next.client != j.client {
+			if next := e.pool.limits.nextKeyQueue(q.limits[0]); next != nil && next.client != j.client {
 				return fmt.Sprintf("other jobs with concurrency key %q go first; the next is job %d of client %s", j.key, next.firstJob().id, next.client)
 			}
 			return fmt.Sprintf("other jobs with concurrency key %q go first", j.key)

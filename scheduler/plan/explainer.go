@@ -7,8 +7,8 @@ package plan
 type Explainer struct {
 	pool *Pool
 
-	capacityGeneration uint64   // counts calls of InvalidateCapacity, from 1
-	division           division // cached for Why
+	capacityGeneration uint64     // counts calls of InvalidateCapacity, from 1
+	fairShares         fairShares // cached for Why
 }
 
 // Explainer returns the pool's only Explainer.

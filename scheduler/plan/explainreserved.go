@@ -19,21 +19,21 @@ func (e *Explainer) explainReserved(j *job) []string {
 		fmt.Sprintf("%s ahead in that worker's own queue", jobCount(before-1)),
 		fmt.Sprintf("that worker has %s, %d free", slotCount(j.worker.slots), max(j.worker.freeSlots(), 0)),
 	}
-	if e.pool.isParked(j.worker, j) {
+	if e.pool.awaitsCacheBuild(j.worker, j) {
 		details = append(details, "the first build with that hint is still running there; other jobs go first until it ends")
 	}
-	return slices.Concat(details, e.explainPatience(j), e.explainFullPoolWait(j))
+	return slices.Concat(details, e.explainIdleWait(j), e.explainFullPoolWait(j))
 }
 
-// explainPatience says how long a reserved job waits at most, and why that is worth it.
-func (e *Explainer) explainPatience(j *job) []string {
-	if j.deadline == 0 {
+// explainIdleWait says how long a reserved job waits at most, and why that is worth it.
+func (e *Explainer) explainIdleWait(j *job) []string {
+	if j.idleDeadline == 0 {
 		return nil
 	}
 	limit := "it waits for that worker only until another one has room for it"
 	if !j.isOverdue(e.pool.now) {
 		limit = fmt.Sprintf("it waits at most %v more for that worker; then any worker with room takes it",
-			formatMillis(min(j.deadline, j.waitEnd)+deadlineMargin-e.pool.now))
+			formatMillis(min(j.idleDeadline, j.fullPoolDeadline)+deadlineMargin-e.pool.now))
 	}
 	costs := e.pool.history.Costs(j.client, j.hint)
 	if costs.IsWorkspace {
@@ -50,13 +50,13 @@ func (e *Explainer) explainPatience(j *job) []string {
 
 // explainFullPoolWait says when a reserved job's wait ends if no worker becomes idle.
 func (e *Explainer) explainFullPoolWait(j *job) []string {
-	waitsLongerInFullPool := j.deadline != 0 && j.waitEnd > j.deadline
+	waitsLongerInFullPool := j.idleDeadline != 0 && j.fullPoolDeadline > j.idleDeadline
 	isPoolFull := j.class.idleReady.Len() == 0 && j.class.waiting.Len() > 0
 	if !waitsLongerInFullPool || !isPoolFull {
 		return nil
 	}
 	return []string{fmt.Sprintf("while other jobs keep the workers busy, it waits up to %v more, and then returns to the queue",
-		formatMillis(j.waitEnd-e.pool.now))}
+		formatMillis(j.fullPoolDeadline-e.pool.now))}
 }
 
 func (e *Explainer) explainExpectedWorker(j *job) string {

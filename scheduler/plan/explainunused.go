@@ -10,7 +10,7 @@ import (
 
 // explainUnusedWorkers returns a line for each reason that keeps a job from a connected worker.
 func (e *Explainer) explainUnusedWorkers(j *job) []string {
-	return slices.Concat(explainBinding(j.class), e.explainGathering(j), e.explainAvoided(j),
+	return slices.Concat(explainBinding(j.class), e.explainSlotReservation(j), e.explainAvoided(j),
 		e.explainHandBackAvoidance(j), e.explainInactiveWorkers())
 }
 
@@ -21,17 +21,17 @@ func explainBinding(c *class) []string {
 	return []string{fmt.Sprintf("it opens a directory on worker %q, so no other worker can run it", c.worker)}
 }
 
-// maxShownGatherers limits how many workers explainGathering names.
-const maxShownGatherers = 5
+// maxShownReservations limits how many workers explainSlotReservation names.
+const maxShownReservations = 5
 
-// explainGathering names the workers that have room for the job, but keep it for a wide one.
-func (e *Explainer) explainGathering(j *job) (lines []string) {
-	e.pool.gathering.workers.Scan(func(w *worker) bool {
+// explainSlotReservation names the workers that have room for the job, but keep it for a wide one.
+func (e *Explainer) explainSlotReservation(j *job) (lines []string) {
+	e.pool.slotReservations.workers.Scan(func(w *worker) bool {
 		if j.class.fitsWorker(w) && w.freeSlots() >= j.slotsOn(w) {
 			lines = append(lines, fmt.Sprintf("worker %q keeps its free slots for job %d, which needs %s",
-				w.name, w.claim.id, slotCount(w.claim.slotsOn(w))))
+				w.name, w.wideJob.id, slotCount(w.wideJob.slotsOn(w))))
 		}
-		return len(lines) < maxShownGatherers
+		return len(lines) < maxShownReservations
 	})
 	return lines
 }
@@ -49,7 +49,7 @@ func (e *Explainer) explainAvoided(j *job) (lines []string) {
 		switch {
 		case !slices.Contains(c.ownAvoid, name):
 			why = "where several jobs of its client have just failed"
-		case j.movedFrom != "" && e.pool.impatient[name]:
+		case j.movedFrom != "" && e.pool.restartsServerWait[name]:
 			why = "which would give up sooner on the job's server"
 		}
 		lines = append(lines, fmt.Sprintf("avoids worker %q, %s, while other workers can run it", name, why))

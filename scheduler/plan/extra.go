@@ -86,7 +86,7 @@ func (j *job) mayTakeExtraSlot() bool {
 	if j.place == reserved {
 		return !j.worker.enqueued || j.worker.freeSlots() < j.slotsOn(j.worker)
 	}
-	return j.place == waiting || j.place == claiming
+	return j.place == waiting || j.place == awaitingSlots
 }
 
 // workersWithExtraSlots returns the workers that have free extra slots. The one that has gone longest

@@ -38,7 +38,7 @@ func SubjectOf(s *fsm.State, e *fsm.Event) (f Subject) {
 }
 
 // IsRunning reports whether the event's attempt still runs.
-func (f Subject) IsRunning() bool { return f.Attempt != nil && f.Attempt.Outcome == nil }
+func (s Subject) IsRunning() bool { return s.Attempt != nil && s.Attempt.Outcome == nil }
 
 // HandleEvent applies one event of the pool. For a client's event, the caller must set e.Pool.
 func (p *Pool) HandleEvent(e fsm.Event, f Subject) {
@@ -236,13 +236,13 @@ func PolicyOf(l *pb.PoolConfig) Policy {
 }
 
 // WorkersOf implements History.Workers with the state.
-func WorkersOf(s *fsm.State, pool, hint string, most int) (names []string) {
+func WorkersOf(s *fsm.State, pool, hint string, maxCount int) (names []string) {
 	if hint == "" {
 		return nil
 	}
 	for w := range s.HintWorkers(pool, hint) {
 		names = append(names, w.Worker)
-		if len(names) == most {
+		if len(names) == maxCount {
 			break
 		}
 	}

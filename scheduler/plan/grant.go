@@ -4,11 +4,11 @@ import "github.com/weirbuild/weir/fsm"
 
 // grantJob decides that the worker runs the job.
 func (p *Pool) grantJob(w *worker, j *job) {
-	claimant := j.worker
+	reservingWorker := j.worker
 	j.occupancy = j.class.occupancyOn(w)
-	reservesForOther := w.claim != nil && w.claim != j
-	if reservesForOther && !p.rule.passesClaim(j, w.claim) && !w.hasExtraSlotsFor(j.class) {
-		j.fillsFor = w.claim.id
+	reservesForOther := w.wideJob != nil && w.wideJob != j
+	if reservesForOther && !p.rule.overtakesWideJob(j, w.wideJob) && !w.hasExtraSlotsFor(j.class) {
+		j.fillsFor = w.wideJob.id
 		w.filling += j.occupancy.slots
 	}
 	p.unlinkJob(j)
@@ -17,11 +17,11 @@ func (p *Pool) grantJob(w *worker, j *job) {
 	}
 	p.usages.countGrant(j, p.now)
 	for s := range stages {
-		p.limits.leaveLane(j, s)
+		p.limits.leaveQueue(j, s)
 	}
 	p.adjustUsage(j.client, j.key, j.keyMax, func(g *limit) { g.pending++ })
-	if claimant != nil && claimant != w {
-		p.requeueWorker(claimant)
+	if reservingWorker != nil && reservingWorker != w {
+		p.requeueWorker(reservingWorker)
 	}
 	j.place = granted
 	j.worker = w
@@ -106,7 +106,7 @@ func (p *Pool) ResolveGrant(id fsm.JobID, waits bool) {
 		if waits {
 			r.passedOverAt = j.passedOverAt
 			r.reservedAt = j.reservedAt
-			r.waitEnd = j.waitEnd
+			r.fullPoolDeadline = j.fullPoolDeadline
 		}
 		p.admitJob(r)
 		p.endRetryWait(id)
@@ -183,8 +183,8 @@ func (p *Pool) limitsAllow(j Job, c *class) bool {
 	if p.limits.clientLimit(j.Client).free() == 0 || p.hasInteractiveAtLimit(j.Client) {
 		return false
 	}
-	l := p.limits.lanes[laneKey{limitStage, c, j.Client, ""}]
-	return l == nil || l.admitted.Len() < l.freeCapacity()
+	q := p.limits.admissionQueues[admissionKey{limitStage, c, j.Client, ""}]
+	return q == nil || q.admitted.Len() < q.freeCapacity()
 }
 
 // Withdraw ends a suggestion once the outcome of its submit is known. If the job got a lease, call

@@ -168,7 +168,7 @@ func (p *Pool) lendToOtherClient(w *worker) {
 			best = j
 		}
 	}
-	if best != nil && w.claim == nil {
+	if best != nil && w.wideJob == nil {
 		p.unmarkIdle(w)
 		p.grantJob(w, best)
 		p.requeueWorker(w)

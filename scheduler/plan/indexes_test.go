@@ -13,7 +13,7 @@ func checkIndexes(t *testing.T, p *Pool) {
 		if w.idle {
 			free += w.freeSlots()
 		}
-		if w.freeSlots() > 0 && w.isActive() && !w.idle && w.claim == nil {
+		if w.freeSlots() > 0 && w.isActive() && !w.idle && w.wideJob == nil {
 			t.Errorf("worker %s has %d free slots and neither waits nor gathers", w.name, w.freeSlots())
 		}
 		var load int64
@@ -38,20 +38,20 @@ func checkIndexes(t *testing.T, p *Pool) {
 		}
 	}
 	for _, w := range p.workers {
-		if _, in := p.gathering.workers.Get(w); in != (w.claim != nil) || (w.claim != nil && w.claim.worker != w) {
-			t.Errorf("worker %s gathers slots for %v, and is among those that do: %v", w.name, w.claim, in)
+		if _, in := p.slotReservations.workers.Get(w); in != (w.wideJob != nil) || (w.wideJob != nil && w.wideJob.worker != w) {
+			t.Errorf("worker %s gathers slots for %v, and is among those that do: %v", w.name, w.wideJob, in)
 		}
 	}
 	checkUsages(t, p)
 	queued := 0
-	for _, l := range p.limits.lanes {
+	for _, l := range p.limits.admissionQueues {
 		queued += l.blocked.Len()
 		if l.admitted.Len() > l.freeCapacity() {
 			t.Errorf("%d jobs of a lane are let through, and there is room for %d", l.admitted.Len(), l.freeCapacity())
 		}
 	}
 	for _, c := range p.classes {
-		queued += c.waiting.Len() + c.claiming.Len()
+		queued += c.waiting.Len() + c.awaitingSlots.Len()
 		able := 0
 		c.idleReady.Scan(func(w *worker) bool { able += w.freeSlots(); return true })
 		if able != c.free {

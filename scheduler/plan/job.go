@@ -50,50 +50,50 @@ type Job struct {
 type place uint8
 
 const (
-	nowhere  place = iota
-	waiting        // in the backlog
-	limited        // held back by a concurrency limit
-	claiming       // in the backlog, while a worker gathers free slots for it
-	reserved       // in one worker's own queue
-	awaiting       // kept for a worker that has not reached the new leader yet
-	granted        // proposed; the outcome is not known yet
+	nowhere       place = iota
+	waiting             // in the backlog
+	limited             // held back by a concurrency limit
+	awaitingSlots       // in the backlog, while a worker reserves free slots for it
+	reserved            // in one worker's own queue
+	awaiting            // kept for a worker that has not reached the new leader yet
+	granted             // proposed; the outcome is not known yet
 )
 
 type job struct {
-	id             fsm.JobID
-	fairStart      int64 // the time that orders the job (see shareRule.placeOf); after a trade, the other job's time
-	stateFairStart int64 // the fair start time in the state
-	client         string
-	usage          *usage // the usage of the job's client
-	hint           string
-	roomOn         string // see Job.RoomOn
-	movedFrom      string // see Job.MovedFrom
-	branch         *Branch
-	class          *class
-	request        *Request        // as in Need; the class's request may be rounded up or nil
-	occupancy      occupancy       // the slots that the job takes while it is granted
-	worker         *worker         // the worker that it is reserved for, claims or is granted to; otherwise nil
-	awaited        *expectedWorker // the worker that it is kept for while it is awaiting
-	cost           int64           // what the job adds to its worker's workload while it is reserved
-	queuedAt       int64           // see Job.QueuedAt
-	waitLimit      int64           // see Job.WaitLimit
-	reservedAt     int64           // when the job began to wait for a cache, in ms; 0: not yet
-	deadline       int64           // for a reserved job: the time from which any idle worker may take it, in ms; 0: never
-	waitEnd        int64           // when the job stops waiting for a cache even in a full pool, in ms; 0: it has not waited yet
-	place          place
-	isCounted      bool // the job's grant is counted in usage.held
-	urgent         bool
-	priority       uint32
-	goesFirst      bool   // see Job.GoesFirst
-	blocksOthers   bool   // jobs of other clients have had to wait behind this job at its concurrency key
-	rank           uint32 // orders the job among its client's jobs; see updateRank
-	key            string // concurrency key; empty: none
-	keyMax         int
-	lanes          [stages]*lane
-	passedOverAt   int64     // when smaller jobs were first allowed to overtake this job, in ms; 0: not yet
-	tradedWith     *job      // the job that it traded places with, or nil
-	fillsFor       fsm.JobID // see lease.fillsFor
-	requeued       *Job      // set if it was queued again before the outcome of its grant was known
+	id               fsm.JobID
+	fairStart        int64 // the time that orders the job (see shareRule.placeOf); after a trade, the other job's time
+	stateFairStart   int64 // the fair start time in the state
+	client           string
+	usage            *usage // the usage of the job's client
+	hint             string
+	roomOn           string // see Job.RoomOn
+	movedFrom        string // see Job.MovedFrom
+	branch           *Branch
+	class            *class
+	request          *Request        // as in Need; the class's request may be rounded up or nil
+	occupancy        occupancy       // the slots that the job takes while it is granted
+	worker           *worker         // the worker that it is reserved for or granted to, or that reserves slots for it; otherwise nil
+	awaited          *expectedWorker // the worker that it is kept for while it is awaiting
+	cost             int64           // what the job adds to its worker's workload while it is reserved
+	queuedAt         int64           // see Job.QueuedAt
+	waitLimit        int64           // see Job.WaitLimit
+	reservedAt       int64           // when the job began to wait for a cache, in ms; 0: not yet
+	idleDeadline     int64           // for a reserved job: the time from which any idle worker may take it, in ms; 0: never
+	fullPoolDeadline int64           // when the job stops waiting for a cache even in a full pool, in ms; 0: it has not waited yet
+	place            place
+	isCounted        bool // the job's grant is counted in usage.held
+	urgent           bool
+	priority         uint32
+	goesFirst        bool   // see Job.GoesFirst
+	blocksOthers     bool   // jobs of other clients have had to wait behind this job at its concurrency key
+	rank             uint32 // orders the job among its client's jobs; see updateRank
+	key              string // concurrency key; empty: none
+	keyMax           int
+	admissionQueues  [stages]*admissionQueue
+	passedOverAt     int64     // when smaller jobs were first allowed to overtake this job, in ms; 0: not yet
+	tradedWith       *job      // the job that it traded places with, or nil
+	fillsFor         fsm.JobID // see lease.fillsFor
+	requeued         *Job      // set if it was queued again before the outcome of its grant was known
 }
 
 // originalJob returns the job as it is in the state.

@@ -29,42 +29,42 @@ func keyLess(a, b *job) bool {
 	return a.id < b.id
 }
 
-// firstJob returns the first job of a lane, admitted or not.
-func (l *lane) firstJob() *job {
-	admitted := minItem(l.admitted)
-	blocked := minItem(l.blocked)
-	if admitted == nil || (blocked != nil && l.blocked.Less(blocked, admitted)) {
+// firstJob returns the first job of an admission queue, admitted or not.
+func (q *admissionQueue) firstJob() *job {
+	admitted := minItem(q.admitted)
+	blocked := minItem(q.blocked)
+	if admitted == nil || (blocked != nil && q.blocked.Less(blocked, admitted)) {
 		return blocked
 	}
 	return admitted
 }
 
-// updateKeyLanes admits the next job of a concurrency key, and returns the newly admitted jobs. A
-// stalled lane (see isStalled) also admits its first job. That job then waits at the later stage
+// updateKeyQueues admits the next job of a concurrency key, and returns the newly admitted jobs. A
+// stalled admission queue (see isStalled) also admits its first job. That job then waits at the later stage
 // that really holds it up, so that its explanation gives the right reason.
-func (p *Pool) updateKeyLanes(key *limit) (next []*job) {
-	lanes := key.lanes.Items()
-	turn := p.limits.nextKeyLane(key)
-	isBlocked := func(l *lane) bool { return l.client != turn.client && !p.limits.isStalled(l) }
-	if turn != nil && !turn.firstJob().blocksOthers && slices.ContainsFunc(lanes, isBlocked) {
+func (p *Pool) updateKeyQueues(key *limit) (next []*job) {
+	admissionQueues := key.admissionQueues.Items()
+	turn := p.limits.nextKeyQueue(key)
+	isBlocked := func(q *admissionQueue) bool { return q.client != turn.client && !p.limits.isStalled(q) }
+	if turn != nil && !turn.firstJob().blocksOthers && slices.ContainsFunc(admissionQueues, isBlocked) {
 		p.promoteBlocker(turn)
 	}
-	for _, l := range lanes {
+	for _, q := range admissionQueues {
 		room := 0
-		if l == turn || p.limits.isStalled(l) {
+		if q == turn || p.limits.isStalled(q) {
 			room = min(key.free(), 1)
 		}
-		next = append(next, p.updateAdmitted(l, room)...)
+		next = append(next, p.updateAdmitted(q, room)...)
 	}
 	return next
 }
 
-// promoteBlocker ranks the first job of a concurrency key's lane before its client's other jobs.
+// promoteBlocker ranks the first job of a concurrency key's admission queue before its client's other jobs.
 // Otherwise other clients that wait for the key would have to wait for that client's whole batch.
-// Afterwards the lane must admit the job again.
-func (p *Pool) promoteBlocker(l *lane) {
-	j := l.firstJob()
-	p.updateAdmitted(l, 0)
+// Afterwards the admission queue must admit the job again.
+func (p *Pool) promoteBlocker(q *admissionQueue) {
+	j := q.firstJob()
+	p.updateAdmitted(q, 0)
 	j.undoTrade()
 	j.usage.jobs.Delete(j)
 	p.uncountPriority(j)
@@ -74,12 +74,12 @@ func (p *Pool) promoteBlocker(l *lane) {
 	j.usage.jobs.Set(j)
 }
 
-// nextKeyLane returns the lane with the concurrency key's next job. It returns nil if there is
+// nextKeyQueue returns the admission queue with the concurrency key's next job. It returns nil if there is
 // none, or if earlier jobs that are in back-off need all of the key's remaining capacity.
-func (t *limitTable) nextKeyLane(key *limit) (next *lane) {
-	key.lanes.Scan(func(l *lane) bool {
-		if !t.isStalled(l) && (next == nil || keyLess(l.firstJob(), next.firstJob())) {
-			next = l
+func (t *limitTable) nextKeyQueue(key *limit) (next *admissionQueue) {
+	key.admissionQueues.Scan(func(q *admissionQueue) bool {
+		if !t.isStalled(q) && (next == nil || keyLess(q.firstJob(), next.firstJob())) {
+			next = q
 		}
 		return true
 	})
@@ -98,18 +98,18 @@ func (t *limitTable) nextKeyLane(key *limit) (next *lane) {
 	return next
 }
 
-// isStalled reports whether the jobs of a key's lane could not start even if it were their turn.
-func (t *limitTable) isStalled(l *lane) bool {
-	client, ok := t.clients[l.client]
-	return !l.class.isRunnable || (ok && client.free() == 0)
+// isStalled reports whether the jobs of a key's admission queue could not start even if it were their turn.
+func (t *limitTable) isStalled(q *admissionQueue) bool {
+	client, ok := t.clients[q.client]
+	return !q.class.isRunnable || (ok && client.free() == 0)
 }
 
-// rebalanceKeys finds the next job of each concurrency key again, after lanes have become stalled
+// rebalanceKeys finds the next job of each concurrency key again, after admission queues have become stalled
 // or are no longer stalled.
 func (p *Pool) rebalanceKeys() {
 	var contested []string
 	for name, key := range p.limits.keys {
-		if key.lanes.Len()+len(key.retrying) > 1 {
+		if key.admissionQueues.Len()+len(key.retrying) > 1 {
 			contested = append(contested, name)
 		}
 	}

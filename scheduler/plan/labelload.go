@@ -62,7 +62,7 @@ func (u *usage) loadFor(c *class) float64 {
 // a lower load than j's client on the workers with j's labels, and no higher load on the workers
 // with its own job's labels.
 func (loadRule) takeTurn(w *worker, j *job) *job {
-	if j == nil || w.claim != nil {
+	if j == nil || w.wideJob != nil {
 		return j
 	}
 	mayLoseTurn := !j.urgent && j.place == waiting && len(j.class.labels) > 0

@@ -102,7 +102,7 @@ func (p *Pool) updateBestAllotments() {
 func (p *Pool) replanOnLargerWorkers(classes []*class) {
 	var misplaced []*job
 	for _, c := range classes {
-		for _, j := range slices.Concat(c.reserved.Items(), c.claiming.Items()) {
+		for _, j := range slices.Concat(c.reserved.Items(), c.awaitingSlots.Items()) {
 			if !c.isLargeEnough(j.worker.resources) || j.worker.isHeldBackFrom(c) {
 				misplaced = append(misplaced, j)
 				p.requeueWorker(j.worker)

@@ -11,26 +11,26 @@ import (
 // limit is a concurrency limit. It limits how many jobs run at once: those with one concurrency
 // key, of one client, or of the whole pool.
 type limit struct {
-	max      int // 0: no limit
-	leased   int // leases, and ended leases that still hold the concurrency key
-	pending  int // grants and suggestions whose outcome is not known yet
-	lanes    *btree.BTreeG[*lane]
-	retrying []*job     // only for a concurrency key: its jobs in back-off
-	holders  keyHolders // only for a concurrency key, and only for explanations
+	max             int // 0: no limit
+	leased          int // leases, and ended leases that still hold the concurrency key
+	pending         int // grants and suggestions whose outcome is not known yet
+	admissionQueues *btree.BTreeG[*admissionQueue]
+	retrying        []*job     // only for a concurrency key: its jobs in back-off
+	holders         keyHolders // only for a concurrency key, and only for explanations
 }
 
-func newLimit(most int) *limit {
-	return &limit{max: most, lanes: newTree(func(a, b *lane) bool { return a.no < b.no })}
+func newLimit(maxRunning int) *limit {
+	return &limit{max: maxRunning, admissionQueues: newTree(func(a, b *admissionQueue) bool { return a.no < b.no })}
 }
 
-func (g *limit) used() int { return g.leased + g.pending }
+func (l *limit) used() int { return l.leased + l.pending }
 
 // free returns how many more jobs may start.
-func (g *limit) free() int {
-	if g.max == 0 {
+func (l *limit) free() int {
+	if l.max == 0 {
 		return int(^uint(0) >> 1)
 	}
-	return max(g.max-g.used(), 0)
+	return max(l.max-l.used(), 0)
 }
 
 // Jobs pass the limits in two stages: first the limit of their concurrency key, then those of
@@ -41,27 +41,27 @@ const (
 	stages
 )
 
-// lane holds the jobs of one client and one class that are subject to the same limits. It admits as
+// admissionQueue holds the jobs of one client and one class that are subject to the same limits. It admits as
 // many jobs as the limits allow, so workers only see jobs that may start now. For concurrency keys,
 // see keyorder.go.
-type lane struct {
-	laneKey
+type admissionQueue struct {
+	admissionKey
 	no       uint64
 	limits   []*limit
 	admitted *btree.BTreeG[*job] // jobs that passed this stage
 	blocked  *btree.BTreeG[*job]
 }
 
-type laneKey struct {
+type admissionKey struct {
 	stage  int
 	class  *class
 	client string
 	key    string // concurrency key, in the first stage
 }
 
-func (l *lane) freeCapacity() int {
-	room := l.limits[0].free()
-	for _, g := range l.limits[1:] {
+func (q *admissionQueue) freeCapacity() int {
+	room := q.limits[0].free()
+	for _, g := range q.limits[1:] {
 		room = min(room, g.free())
 	}
 	return room
@@ -82,7 +82,7 @@ func priorityLess(a, b *job) bool {
 // admitJob adds a waiting job. If no limit holds it back, the job enters the backlog.
 func (p *Pool) admitJob(j *job) { p.admitFrom(j, 0) }
 
-// admitFrom puts a job in the lane of the first stage, from the given one on, that has limits for it.
+// admitFrom puts a job in the admission queue of the first stage, from the given one on, that has limits for it.
 // If there is none, the job enters the backlog.
 func (p *Pool) admitFrom(j *job, stage int) {
 	for ; stage < stages; stage++ {
@@ -90,11 +90,11 @@ func (p *Pool) admitFrom(j *job, stage int) {
 			if stage == keyStage || j.class.interactive {
 				p.trackRunnable(j.class)
 			}
-			l := p.limits.getOrAddLane(j, stage, limits)
-			j.lanes[stage] = l
+			q := p.limits.getOrAddQueue(j, stage, limits)
+			j.admissionQueues[stage] = q
 			j.place = limited
-			l.blocked.Set(j)
-			p.balanceLane(l)
+			q.blocked.Set(j)
+			p.balanceAdmissionQueue(q)
 			return
 		}
 	}
@@ -105,53 +105,53 @@ func (p *Pool) admitFrom(j *job, stage int) {
 	p.placeJob(j)
 }
 
-// balanceLane admits the first jobs of a lane, as many as fit, and passes them to the next stage.
-func (p *Pool) balanceLane(l *lane) {
+// balanceAdmissionQueue admits the first jobs of an admission queue, as many as fit, and passes them to the next stage.
+func (p *Pool) balanceAdmissionQueue(q *admissionQueue) {
 	if p.paused {
 		return
 	}
-	if l.stage == keyStage {
-		p.rebalanceLimit(l.limits[0])
+	if q.stage == keyStage {
+		p.rebalanceLimit(q.limits[0])
 		return
 	}
-	for _, j := range p.updateAdmitted(l, p.roomIn(l)) {
-		p.admitFrom(j, l.stage+1)
+	for _, j := range p.updateAdmitted(q, p.roomIn(q)) {
+		p.admitFrom(j, q.stage+1)
 	}
-	if l.class.interactive {
-		p.rebalanceForInteractive(l.client)
+	if q.class.interactive {
+		p.rebalanceForInteractive(q.client)
 	}
 }
 
-// updateAdmitted admits the first room jobs of a lane, and blocks the others. It
+// updateAdmitted admits the first room jobs of an admission queue, and blocks the others. It
 // returns the newly admitted jobs.
-func (p *Pool) updateAdmitted(l *lane, room int) (next []*job) {
-	for l.admitted.Len() > room {
-		last, _ := l.admitted.PopMax()
-		l.blocked.Set(last)
-		p.unadmitJob(last, l.stage)
+func (p *Pool) updateAdmitted(q *admissionQueue, room int) (next []*job) {
+	for q.admitted.Len() > room {
+		last, _ := q.admitted.PopMax()
+		q.blocked.Set(last)
+		p.unadmitJob(last, q.stage)
 	}
-	for l.blocked.Len() > 0 {
-		first, _ := l.blocked.Min()
-		if l.admitted.Len() == room {
-			last, ok := l.admitted.Max()
-			if !ok || !l.blocked.Less(first, last) {
+	for q.blocked.Len() > 0 {
+		first, _ := q.blocked.Min()
+		if q.admitted.Len() == room {
+			last, ok := q.admitted.Max()
+			if !ok || !q.blocked.Less(first, last) {
 				break
 			}
-			l.admitted.Delete(last)
-			l.blocked.Set(last)
-			p.unadmitJob(last, l.stage)
+			q.admitted.Delete(last)
+			q.blocked.Set(last)
+			p.unadmitJob(last, q.stage)
 		}
-		l.blocked.Delete(first)
-		l.admitted.Set(first)
+		q.blocked.Delete(first)
+		q.admitted.Set(first)
 		next = append(next, first)
 	}
 	return next
 }
 
-// unadmitJob removes a job from the later stages and its queue, after its lane has blocked it again.
+// unadmitJob removes a job from the later stages and its queue, after its admission queue has blocked it again.
 func (p *Pool) unadmitJob(j *job, stage int) {
 	if stage == keyStage {
-		p.leaveLimitLane(j)
+		p.leaveLimitQueue(j)
 	}
 	w := j.worker
 	p.unlinkJob(j)
@@ -161,63 +161,63 @@ func (p *Pool) unadmitJob(j *job, stage int) {
 	}
 }
 
-// leaveLimitLane removes a job from its lane at the limit stage, and admits others in its place.
-func (p *Pool) leaveLimitLane(j *job) {
-	if l := p.limits.leaveLane(j, limitStage); l != nil {
-		p.balanceLane(l)
+// leaveLimitQueue removes a job from its admission queue at the limit stage, and admits others in its place.
+func (p *Pool) leaveLimitQueue(j *job) {
+	if q := p.limits.leaveQueue(j, limitStage); q != nil {
+		p.balanceAdmissionQueue(q)
 	} else if j.class.interactive {
 		p.rebalanceForInteractive(j.client)
 	}
 }
 
-// leaveAllLanes removes a job from its lanes, and admits others in its place.
-func (p *Pool) leaveAllLanes(j *job) {
-	p.leaveLimitLane(j)
-	if l := j.lanes[keyStage]; l != nil {
-		p.limits.leaveLane(j, keyStage)
-		p.rebalanceLimit(l.limits[0])
+// leaveAdmissionQueues removes a job from its admission queues, and admits others in its place.
+func (p *Pool) leaveAdmissionQueues(j *job) {
+	p.leaveLimitQueue(j)
+	if q := j.admissionQueues[keyStage]; q != nil {
+		p.limits.leaveQueue(j, keyStage)
+		p.rebalanceLimit(q.limits[0])
 	}
 }
 
 // adjustUsage applies change to the limits of the pool, the client and the key, and then admits or
 // blocks jobs to match.
-func (p *Pool) adjustUsage(client, key string, most int, change func(*limit)) {
+func (p *Pool) adjustUsage(client, key string, maxRunning int, change func(*limit)) {
 	defer p.limits.dropUnused(client, key)
 	own := p.limits.clientLimit(client)
 	wasFull := own.free() == 0
 	if key != "" {
-		change(p.limits.keyLimit(key, most))
+		change(p.limits.keyLimit(key, maxRunning))
 	}
 	for _, g := range []*limit{p.limits.pool, own} {
 		change(g)
 		p.rebalanceLimit(g)
 	}
 	if key != "" {
-		p.rebalanceLimit(p.limits.keyLimit(key, most))
+		p.rebalanceLimit(p.limits.keyLimit(key, maxRunning))
 	}
 	if wasFull != (own.free() == 0) {
 		p.rebalanceKeys()
 	}
 }
 
-// rebalanceLimit admits and blocks jobs in all lanes of a limit.
+// rebalanceLimit admits and blocks jobs in all admission queues of a limit.
 func (p *Pool) rebalanceLimit(g *limit) {
-	if p.paused || g.lanes.Len() == 0 {
+	if p.paused || g.admissionQueues.Len() == 0 {
 		return
 	}
 	var next []*job
-	stage := minItem(g.lanes).stage
+	stage := minItem(g.admissionQueues).stage
 	if stage == keyStage {
-		next = p.updateKeyLanes(g)
+		next = p.updateKeyQueues(g)
 	} else {
-		for _, l := range g.lanes.Items() {
-			next = append(next, p.updateAdmitted(l, p.roomIn(l))...)
+		for _, q := range g.admissionQueues.Items() {
+			next = append(next, p.updateAdmitted(q, p.roomIn(q))...)
 		}
 	}
 	p.sortByTurn(next)
 	for _, j := range next {
-		if l := j.lanes[stage]; l != nil && j.place == limited {
-			if _, ok := l.admitted.Get(j); ok {
+		if q := j.admissionQueues[stage]; q != nil && j.place == limited {
+			if _, ok := q.admitted.Get(j); ok {
 				p.admitFrom(j, stage+1)
 			}
 		}
@@ -225,12 +225,12 @@ func (p *Pool) rebalanceLimit(g *limit) {
 }
 
 // SetClientLimit changes how many jobs of a client may run at once; 0: the policy's limit.
-func (p *Pool) SetClientLimit(client string, most int) {
-	if p.limits.clientOverrides[client] == most {
+func (p *Pool) SetClientLimit(client string, maxRunning int) {
+	if p.limits.clientOverrides[client] == maxRunning {
 		return
 	}
-	p.limits.clientOverrides[client] = most
-	if most == 0 {
+	p.limits.clientOverrides[client] = maxRunning
+	if maxRunning == 0 {
 		delete(p.limits.clientOverrides, client)
 	}
 	p.readmitJobs()
@@ -252,7 +252,7 @@ func (p *Pool) readmitJobs() {
 	for _, j := range all {
 		w := j.worker
 		p.unlinkJob(j)
-		p.leaveAllLanes(j)
+		p.leaveAdmissionQueues(j)
 		if w != nil {
 			p.requeueWorker(w)
 		}
@@ -263,27 +263,27 @@ func (p *Pool) readmitJobs() {
 	}
 	p.paused = paused
 	if !paused {
-		p.balanceAllLanes()
+		p.balanceAdmissionQueues()
 		for _, w := range p.workersByTurn() {
 			p.requeueWorker(w)
 		}
 	}
 }
 
-// balanceAllLanes admits as many jobs as the limits allow, after a pause.
-func (p *Pool) balanceAllLanes() {
-	for _, l := range p.limits.lanesInOrder() {
-		p.balanceLane(l)
+// balanceAdmissionQueues admits as many jobs as the limits allow, after a pause.
+func (p *Pool) balanceAdmissionQueues() {
+	for _, q := range p.limits.queuesInOrder() {
+		p.balanceAdmissionQueue(q)
 	}
 }
 
 // HoldKey records that an ended lease still holds its concurrency key.
-func (p *Pool) HoldKey(id fsm.LeaseID, key string, most uint32) {
+func (p *Pool) HoldKey(id fsm.LeaseID, key string, maxRunning uint32) {
 	if _, ok := p.limits.heldKeys[id]; ok || key == "" {
 		return
 	}
 	p.limits.heldKeys[id] = key
-	g := p.limits.updateKeyLimit(key, int(most))
+	g := p.limits.updateKeyLimit(key, int(maxRunning))
 	g.leased++
 	p.rebalanceLimit(g)
 	p.matchWorkers()

@@ -170,8 +170,8 @@ func (g *limitFixture) checkLimits() {
 		}
 	}
 	for key, n := range keys {
-		if most := map[string]int{"k0": 1, "k1": 2}[key]; key != "" && n > most {
-			g.t.Errorf("%d jobs take key %s, at most %d may", n, key, most)
+		if maxCount := map[string]int{"k0": 1, "k1": 2}[key]; key != "" && n > maxCount {
+			g.t.Errorf("%d jobs take key %s, at most %d may", n, key, maxCount)
 		}
 	}
 }
@@ -180,13 +180,13 @@ func (g *limitFixture) checkLimits() {
 func (g *limitFixture) checkNoIdleWorker() {
 	all, clients, keys := g.counts()
 	for _, j := range g.pool.jobs {
-		most := g.policy.MaxRunningPerClient
+		maxCount := g.policy.MaxRunningPerClient
 		if own := g.own[j.client]; own > 0 {
-			most = own
+			maxCount = own
 		}
 		switch {
-		case j.place == granted, j.place == claiming, j.place == reserved && !j.worker.idle,
-			g.policy.MaxRunning > 0 && all >= g.policy.MaxRunning, most > 0 && clients[j.client] >= most,
+		case j.place == granted, j.place == awaitingSlots, j.place == reserved && !j.worker.idle,
+			g.policy.MaxRunning > 0 && all >= g.policy.MaxRunning, maxCount > 0 && clients[j.client] >= maxCount,
 			j.key != "" && keys[j.key] >= j.keyMax:
 			continue
 		}
@@ -204,12 +204,12 @@ func (g *limitFixture) checkNoIdleWorker() {
 // checkLimitedJob checks that a job below all limits waits only for other jobs of its client and
 // class, or for an earlier one with its key.
 func (g *limitFixture) checkLimitedJob(j *job) {
-	for _, l := range j.lanes {
+	for _, l := range j.admissionQueues {
 		if l == nil {
 			continue
 		}
-		isEarlier := func(other *lane) bool { return other.admitted.Len() > 0 && keyLess(other.firstJob(), j) }
-		if l.stage == keyStage && slices.ContainsFunc(l.limits[0].lanes.Items(), isEarlier) {
+		isEarlier := func(other *admissionQueue) bool { return other.admitted.Len() > 0 && keyLess(other.firstJob(), j) }
+		if l.stage == keyStage && slices.ContainsFunc(l.limits[0].admissionQueues.Items(), isEarlier) {
 			continue
 		}
 		if _, shut := l.blocked.Get(j); shut && l.admitted.Len() < l.freeCapacity() {
@@ -242,8 +242,8 @@ func (g *limitFixture) drain() {
 			}
 		}
 	}
-	if len(g.pool.jobs) == 0 && len(g.pool.limits.lanes)+len(g.pool.limits.keys)+len(g.pool.limits.clients) > 0 {
-		g.t.Errorf("%d lanes, %d keys and %d clients are left", len(g.pool.limits.lanes), len(g.pool.limits.keys), len(g.pool.limits.clients))
+	if len(g.pool.jobs) == 0 && len(g.pool.limits.admissionQueues)+len(g.pool.limits.keys)+len(g.pool.limits.clients) > 0 {
+		g.t.Errorf("%d lanes, %d keys and %d clients are left", len(g.pool.limits.admissionQueues), len(g.pool.limits.keys), len(g.pool.limits.clients))
 	}
 }
 

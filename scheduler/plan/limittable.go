@@ -8,7 +8,7 @@ import (
 	"github.com/weirbuild/weir/fsm"
 )
 
-// limitTable holds a pool's limits and lanes, and removes those that are no longer used. It admits no
+// limitTable holds a pool's limits and admission queues, and removes those that are no longer used. It admits no
 // job: see limit.go for that.
 type limitTable struct {
 	pool    *limit
@@ -18,8 +18,8 @@ type limitTable struct {
 	maxPerClient    int            // see Policy.MaxRunningPerClient
 	clientOverrides map[string]int // clients that have their own maximum
 
-	lanes  map[laneKey]*lane
-	laneNo uint64
+	admissionQueues map[admissionKey]*admissionQueue
+	lastQueueNo     uint64
 
 	heldKeys map[fsm.LeaseID]string // ended leases that still hold their concurrency key
 	retrying map[fsm.JobID]string   // the concurrency keys of jobs in back-off
@@ -32,7 +32,7 @@ func newLimitTable(policy Policy) limitTable {
 		keys:            map[string]*limit{},
 		maxPerClient:    policy.MaxRunningPerClient,
 		clientOverrides: map[string]int{},
-		lanes:           map[laneKey]*lane{},
+		admissionQueues: map[admissionKey]*admissionQueue{},
 		heldKeys:        map[fsm.LeaseID]string{},
 		retrying:        map[fsm.JobID]string{},
 	}
@@ -66,10 +66,10 @@ func (t *limitTable) clientLimit(client string) *limit {
 // keyLimit returns the limit of a concurrency key, and creates it with the maximum most if
 // necessary. An existing limit keeps its maximum, since only jobs that the state has accepted may
 // change that.
-func (t *limitTable) keyLimit(key string, most int) *limit {
+func (t *limitTable) keyLimit(key string, maxRunning int) *limit {
 	g, ok := t.keys[key]
 	if !ok {
-		g = newLimit(most)
+		g = newLimit(maxRunning)
 		t.keys[key] = g
 	}
 	return g
@@ -77,9 +77,9 @@ func (t *limitTable) keyLimit(key string, most int) *limit {
 
 // updateKeyLimit returns the key's limit and sets its maximum, for a job or lease that the state has
 // accepted. All jobs with one key have the same maximum.
-func (t *limitTable) updateKeyLimit(key string, most int) *limit {
-	g := t.keyLimit(key, most)
-	g.max = most
+func (t *limitTable) updateKeyLimit(key string, maxRunning int) *limit {
+	g := t.keyLimit(key, maxRunning)
+	g.max = maxRunning
 	return g
 }
 
@@ -109,61 +109,61 @@ func (t *limitTable) dropUnused(client, key string) {
 }
 
 // isUnused reports whether no job counts against the limit, and none is queued for it.
-func (g *limit) isUnused() bool { return g.used() == 0 && g.lanes.Len() == 0 }
+func (l *limit) isUnused() bool { return l.used() == 0 && l.admissionQueues.Len() == 0 }
 
-func (t *limitTable) getOrAddLane(j *job, stage int, limits []*limit) *lane {
-	k := laneKey{stage: stage, class: j.class, client: j.client}
+func (t *limitTable) getOrAddQueue(j *job, stage int, limits []*limit) *admissionQueue {
+	k := admissionKey{stage: stage, class: j.class, client: j.client}
 	less := priorityLess
 	if stage == keyStage {
 		k.key = j.key
 		less = keyLess
 	}
-	l, ok := t.lanes[k]
+	q, ok := t.admissionQueues[k]
 	if !ok {
-		t.laneNo++
-		l = &lane{laneKey: k, no: t.laneNo, limits: limits, admitted: newTree(less), blocked: newTree(less)}
-		t.lanes[k] = l
+		t.lastQueueNo++
+		q = &admissionQueue{admissionKey: k, no: t.lastQueueNo, limits: limits, admitted: newTree(less), blocked: newTree(less)}
+		t.admissionQueues[k] = q
 		for _, g := range limits {
-			g.lanes.Set(l)
+			g.admissionQueues.Set(q)
 		}
 	}
-	return l
+	return q
 }
 
-// leaveLane removes a job from its lane at a stage. It returns the lane if other jobs are in it.
-func (t *limitTable) leaveLane(j *job, stage int) *lane {
-	l := j.lanes[stage]
-	if l == nil {
+// leaveQueue removes a job from its admission queue at a stage. It returns the admission queue if other jobs are in it.
+func (t *limitTable) leaveQueue(j *job, stage int) *admissionQueue {
+	q := j.admissionQueues[stage]
+	if q == nil {
 		return nil
 	}
-	j.lanes[stage] = nil
-	l.admitted.Delete(j)
-	l.blocked.Delete(j)
-	if l.admitted.Len()+l.blocked.Len() > 0 {
-		return l
+	j.admissionQueues[stage] = nil
+	q.admitted.Delete(j)
+	q.blocked.Delete(j)
+	if q.admitted.Len()+q.blocked.Len() > 0 {
+		return q
 	}
-	delete(t.lanes, l.laneKey)
-	for _, g := range l.limits {
-		g.lanes.Delete(l)
+	delete(t.admissionQueues, q.admissionKey)
+	for _, g := range q.limits {
+		g.admissionQueues.Delete(q)
 	}
-	t.dropUnused(l.client, l.key)
+	t.dropUnused(q.client, q.key)
 	return nil
 }
 
-func (t *limitTable) lanesInOrder() []*lane {
-	return slices.SortedFunc(maps.Values(t.lanes), func(a, b *lane) int { return cmp.Compare(a.no, b.no) })
+func (t *limitTable) queuesInOrder() []*admissionQueue {
+	return slices.SortedFunc(maps.Values(t.admissionQueues), func(a, b *admissionQueue) int { return cmp.Compare(a.no, b.no) })
 }
 
 // reset removes all jobs that wait for limits, and the leases that count against them.
 func (t *limitTable) reset() {
-	clear(t.lanes)
+	clear(t.admissionQueues)
 	clear(t.heldKeys)
 	clear(t.retrying)
 	for _, limits := range []map[string]*limit{t.clients, t.keys, {"": t.pool}} {
 		for name, g := range limits {
 			g.leased = 0
 			g.retrying = nil
-			g.lanes.Clear()
+			g.admissionQueues.Clear()
 			if g.used() == 0 && g != t.pool {
 				delete(limits, name)
 			}

@@ -20,18 +20,18 @@ func (loadRule) placeOf(int64) int64       { return 0 }
 func (loadRule) goesBefore(a, b *job) bool { return turnLess(a, b) }
 
 // passedOverSince counts a wide (multi-slot) job's whole time in the queue towards WideAfter. If
-// the wait began anew for each wide job, a client could start gathering slots for only one job per
-// WideAfter, whatever its share. The result leaves at least 1 ms to wait, so that gatherForWide
+// the wait began anew for each wide job, a client could start reserving slots for only one job per
+// WideAfter, whatever its share. The result leaves at least 1 ms to wait, so that reserveSlotsForWideJobs
 // chooses the worker.
 func (r loadRule) passedOverSince(j *job) int64 {
 	return min(max(j.queuedAt, r.now-r.policy.WideAfter+1, 1), r.now)
 }
 
-// passesClaim reports whether j may start before the job that a worker gathers slots for. It
+// overtakesWideJob reports whether j may start before the job that a worker reserves slots for. It
 // ignores loads: they change all the time, so the wide job would never get its slots.
-func (loadRule) passesClaim(j, claim *job) bool {
-	isMoreUrgent := j.urgent && !claim.urgent
-	return isMoreUrgent || (j.class.interactive && j.outranks(claim))
+func (loadRule) overtakesWideJob(j, wide *job) bool {
+	isMoreUrgent := j.urgent && !wide.urgent
+	return isMoreUrgent || (j.class.interactive && j.outranks(wide))
 }
 
 func (r loadRule) nextCandidate(w *worker) *job {
@@ -53,8 +53,8 @@ func (r loadRule) bestReserved(w *worker) (best *job) {
 		scanned := 0
 		jobs.Scan(func(j *job) bool {
 			isEarlier := best == nil || turnLess(j, best)
-			isCandidate := isEarlier && !r.isParked(w, j)
-			if isCandidate && (j.slotsOn(w) <= w.freeSlots() || r.mayGather(j)) {
+			isCandidate := isEarlier && !r.awaitsCacheBuild(w, j)
+			if isCandidate && (j.slotsOn(w) <= w.freeSlots() || r.mayReserveSlots(j)) {
 				best = j
 			}
 			scanned++

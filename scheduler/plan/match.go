@@ -4,8 +4,8 @@ import "github.com/tidwall/btree"
 
 // This file matches jobs and workers from both sides: placeJob finds a worker for a new job, and
 // fillWorker finds jobs for a worker with free slots. A job waits in the backlog, or is reserved in
-// one worker's own queue. A job that needs more slots than are free may claim a worker, which then
-// gathers slots for the job as its running jobs end.
+// one worker's own queue. A job that needs more slots than are free may get a worker of its own, which
+// reserves slots for the job as its running jobs end.
 
 // matchWorkers makes all grants that are possible now. It fills extra slots, finds jobs for the
 // workers in workerQueue, and steals jobs, until none of these makes progress.
@@ -42,16 +42,16 @@ func (p *Pool) fillWorker(w *worker) {
 			return
 		case j.slotsOn(w) <= w.freeSlots():
 			p.grantJob(w, j)
-		case w.claim == j:
+		case w.wideJob == j:
 			p.unmarkIdle(w)
-			return // the worker keeps gathering slots for the job
+			return // the worker keeps reserving slots for the job
 		default:
-			p.claimWorker(w, j)
+			p.reserveSlots(w, j)
 		}
 	}
 }
 
-// nextJob returns the job that a worker should run next or gather slots for. That is a job from its
+// nextJob returns the job that a worker should run next or reserve slots for. That is a job from its
 // own queue, or the first job of the backlog that does not prefer another worker. If this worker
 // was lost while it ran that job, it still takes the job, since no other worker is idle.
 func (p *Pool) nextJob(w *worker) *job {
@@ -65,13 +65,13 @@ func (p *Pool) nextJob(w *worker) *job {
 }
 
 func (p *Pool) nextCandidate(w *worker) *job {
-	if w.claim != nil {
-		return p.nextWhileGathering(w)
+	if w.wideJob != nil {
+		return p.nextWhileReservingSlots(w)
 	}
 	if j := p.rule.nextCandidate(w); j != nil {
 		return j
 	}
-	// Only jobs that wait for their cache to be built are left; see parked.go.
+	// Only jobs that wait for their cache to be built are left; see cachebuild.go.
 	return firstMatching(w.reserved, func(j *job) bool { return j.slotsOn(w) <= w.freeSlots() })
 }
 
@@ -88,13 +88,13 @@ func (p *Pool) backlogHead(w *worker) *job {
 
 // isSkippedAsTooWide reports whether a job needs more slots than the worker has free, and smaller jobs may still overtake it.
 func (p *Pool) isSkippedAsTooWide(w *worker, j *job) bool {
-	return j.slotsOn(w) > w.freeSlots() && !p.mayGather(j)
+	return j.slotsOn(w) > w.freeSlots() && !p.mayReserveSlots(j)
 }
 
 // firstInBacklog returns the first wanted job among the heads of the worker's classes. A job that
-// another worker gathers slots for counts only if it could start here at once.
+// another worker reserves slots for counts only if it could start here at once.
 func (p *Pool) firstInBacklog(w *worker, wanted func(*job) bool) (best *job) {
-	var claim *job
+	var wide *job
 	for _, c := range w.fits {
 		j := c.waiting.first()
 		isEarlier := j != nil && (best == nil || p.rule.goesBefore(j, best))
@@ -104,31 +104,31 @@ func (p *Pool) firstInBacklog(w *worker, wanted func(*job) bool) (best *job) {
 		if c.slotsOn(w) > w.freeSlots() {
 			continue
 		}
-		j = minItem(c.claiming)
-		isEarlier = j != nil && (claim == nil || backlogLess(j, claim))
+		j = minItem(c.awaitingSlots)
+		isEarlier = j != nil && (wide == nil || backlogLess(j, wide))
 		if isEarlier && wanted(j) {
-			claim = j
+			wide = j
 		}
 	}
-	if claim != nil && (best == nil || !p.rule.passesClaim(best, claim)) {
-		return claim
+	if wide != nil && (best == nil || !p.rule.overtakesWideJob(best, wide)) {
+		return wide
 	}
 	return best
 }
 
 // firstReserved returns the first job of the worker's own queue that is not waiting for its cache
-// to be built (see isParked). Like backlogHead, it may skip a job that needs more slots than are
+// to be built (see awaitsCacheBuild). Like backlogHead, it may skip a job that needs more slots than are
 // free. A job of the same client with a higher priority goes first, if it could start as well.
 func (p *Pool) firstReserved(w *worker) *job {
 	own := minItem(w.reserved)
-	if own != nil && (p.isParked(w, own) || p.isSkippedAsTooWide(w, own)) {
-		own = firstMatching(w.reserved, func(j *job) bool { return j.slotsOn(w) <= w.freeSlots() && !p.isParked(w, j) })
+	if own != nil && (p.awaitsCacheBuild(w, own) || p.isSkippedAsTooWide(w, own)) {
+		own = firstMatching(w.reserved, func(j *job) bool { return j.slotsOn(w) <= w.freeSlots() && !p.awaitsCacheBuild(w, j) })
 	}
 	if own == nil || w.prioritized.Len() == 0 {
 		return own
 	}
 	maxSlots := max(w.freeSlots(), own.slotsOn(w))
-	couldStart := func(j *job) bool { return j.slotsOn(w) <= maxSlots && !p.isParked(w, j) }
+	couldStart := func(j *job) bool { return j.slotsOn(w) <= maxSlots && !p.awaitsCacheBuild(w, j) }
 	if best := higherPriorityMatching(w.prioritized, own, couldStart); best != nil {
 		tradePlaces(best, own)
 		return best
@@ -153,7 +153,7 @@ func firstMatching(jobs *btree.BTreeG[*job], wanted func(*job) bool) (found *job
 }
 
 // placeJob gives a new job to an idle worker, or adds it to the backlog, where a worker that
-// gathers slots may take it.
+// reserves slots may take it.
 func (p *Pool) placeJob(j *job) {
 	c := j.class
 	p.mayFillExtraSlot = p.mayFillExtraSlot || c.interactive
@@ -163,17 +163,17 @@ func (p *Pool) placeJob(j *job) {
 	case p.isWorkspaceHeldBack(j.hint, c, p.lost[j.id]) && p.reserveIfCached(j):
 	case able == nil && partial == nil:
 		p.addToBacklog(j)
-		p.offerToGatherer(j)
+		p.offerForBackfill(j)
 	case able != nil && p.wasLost(able, j): // no other worker is idle
 		p.reserveJob(able, j, p.history.Costs(j.client, j.hint).Uncached)
 	case p.reserveIfCached(j):
 	case able != nil:
 		p.reserveJob(able, j, p.history.Costs(j.client, j.hint).Uncached)
-	case p.mayGather(j):
-		p.claimWorker(partial, j)
+	case p.mayReserveSlots(j):
+		p.reserveSlots(partial, j)
 	default:
 		p.addToBacklog(j)
-		p.offerToGatherer(j)
+		p.offerForBackfill(j)
 	}
 }
 

@@ -30,14 +30,14 @@ type model struct {
 	paused   bool
 	avoiding []avoidingNeed // in the order in which they were first seen
 
-	searched, gathered int64
-	searching, urgent  []string             // keys of the classes that the steal search still has to scan
-	looked             map[string]*modelJob // the steal cursor of each class
+	searched, reservedSlots int64
+	searching, urgent       []string             // keys of the classes that the steal search still has to scan
+	looked                  map[string]*modelJob // the steal cursor of each class
 
-	used  map[string]int // running and granted jobs, by limit
-	own   map[string]int // clients' own limits on running jobs
-	lanes map[modelLane]int
-	laned int
+	used             map[string]int // running and granted jobs, by limit
+	own              map[string]int // clients' own limits on running jobs
+	admissionQueues  map[modelAdmissionQueue]int
+	inAdmissionQueue int
 
 	usages          map[string]*modelUsage
 	rates           map[string]float64
@@ -49,16 +49,16 @@ type warmingCache struct{ hint, worker string }
 
 type modelJob struct {
 	Job
-	place       place
-	worker      *modelWorker
-	cost        int64
-	passed      int64
-	waitEnd     int64
-	fillsFor    fsm.JobID
-	at          [stages]limitState
-	awaitsCache bool // the job waits for a cache until waitEnd
-	isCounted   bool // its grant counts as held slots
-	isPromoted  bool // the job has blocked other clients at its concurrency key
+	place            place
+	worker           *modelWorker
+	cost             int64
+	passed           int64
+	fullPoolDeadline int64
+	fillsFor         fsm.JobID
+	at               [stages]limitState
+	awaitsCache      bool // the job waits for a cache until waitEnd
+	isCounted        bool // its grant counts as held slots
+	isPromoted       bool // the job has blocked other clients at its concurrency key
 
 	stateFairStart int64     // the fair start time in the state; Job.FairStart changes with trades
 	traded         *modelJob // the job that this job has traded places with
@@ -77,7 +77,7 @@ type modelWorker struct {
 	Worker
 	pending int
 	filling int
-	claim   *modelJob
+	wide    *modelJob
 	idle    bool
 	since   uint64
 }
@@ -201,8 +201,8 @@ func (m *model) reserveIfCached(j *modelJob) bool {
 		return false
 	}
 	if m.policy.Steal && m.policy.ByLoad {
-		j.waitEnd = cmp.Or(j.waitEnd, m.now+m.costs.fullPoolPatience(j.Urgent))
-		if j.waitEnd <= m.now && (!w.idle || m.free(w) < j.Need.slotsNeeded()) {
+		j.fullPoolDeadline = cmp.Or(j.fullPoolDeadline, m.now+m.costs.maxFullPoolWait(j.Urgent))
+		if j.fullPoolDeadline <= m.now && (!w.idle || m.free(w) < j.Need.slotsNeeded()) {
 			return false
 		}
 	}
@@ -225,8 +225,8 @@ func (m *model) reserve(w *modelWorker, j *modelJob, cost int64) {
 }
 
 func (m *model) unlink(j *modelJob) {
-	if j.worker != nil && j.worker.claim == j {
-		j.worker.claim = nil
+	if j.worker != nil && j.worker.wide == j {
+		j.worker.wide = nil
 	}
 	j.place, j.worker, j.cost, j.awaitsCache = nowhere, nil, 0, false
 }
@@ -256,12 +256,12 @@ func (m *model) placeJob(j *modelJob) {
 	case able != nil:
 		m.reserve(able, j, m.costs.Uncached)
 		return
-	case m.mayGather(j):
-		m.claimWorker(partial, j)
+	case m.mayReserveSlots(j):
+		m.reserveSlots(partial, j)
 		return
 	}
 	j.place = waiting
-	m.offerToGatherer(j)
+	m.offerForBackfill(j)
 }
 
 func (m *model) nextJob(w *modelWorker) *modelJob {
@@ -274,8 +274,8 @@ func (m *model) nextJob(w *modelWorker) *modelJob {
 }
 
 func (m *model) nextCandidate(w *modelWorker) *modelJob {
-	if w.claim != nil {
-		return m.nextWhileGathering(w)
+	if w.wide != nil {
+		return m.nextWhileReservingSlots(w)
 	}
 	if m.policy.ByLoad {
 		return m.nextByLoad(w)
@@ -284,21 +284,21 @@ func (m *model) nextCandidate(w *modelWorker) *modelJob {
 	var own *modelJob
 	if len(queue) > 0 {
 		own = queue[0]
-		if m.isParked(w, own) || (own.Need.slotsNeeded() > free && !m.mayGather(own)) {
-			own = firstMatchingInModel(queue, func(j *modelJob) bool { return j.Need.slotsNeeded() <= free && !m.isParked(w, j) })
+		if m.awaitsCacheBuild(w, own) || (own.Need.slotsNeeded() > free && !m.mayReserveSlots(own)) {
+			own = firstMatchingInModel(queue, func(j *modelJob) bool { return j.Need.slotsNeeded() <= free && !m.awaitsCacheBuild(w, j) })
 		}
 	}
 	if own != nil {
-		most := max(free, own.Need.slotsNeeded())
+		maxSlots := max(free, own.Need.slotsNeeded())
 		own = m.higherPriorityJob(own, func(o *modelJob) bool {
-			return o.place == reserved && o.worker == w && o.Need.slotsNeeded() <= most && !m.isParked(w, o)
+			return o.place == reserved && o.worker == w && o.Need.slotsNeeded() <= maxSlots && !m.awaitsCacheBuild(w, o)
 		})
 	}
 	if own != nil && (own.Urgent || !m.policy.Steal) {
 		return own
 	}
 	j := m.backlogHead(w, func(*modelJob) bool { return true })
-	if j != nil && j.place == waiting && j.Need.slotsNeeded() > free && !m.mayGather(j) {
+	if j != nil && j.place == waiting && j.Need.slotsNeeded() > free && !m.mayReserveSlots(j) {
 		j = m.backlogHead(w, func(j *modelJob) bool { return j.Need.slotsNeeded() <= free })
 	}
 	j = m.applyPriority(w, j)
@@ -314,11 +314,11 @@ func (m *model) nextCandidate(w *modelWorker) *modelJob {
 // backlogHead returns the first matching job of the backlog that fits a worker.
 func (m *model) backlogHead(w *modelWorker, holds func(*modelJob) bool) *modelJob {
 	best := firstMatchingInModel(m.classHeads(w, false), holds)
-	claims := m.jobsWhere(func(j *modelJob) bool {
-		return j.place == claiming && m.fits(w, j.Need) && j.Need.slotsNeeded() <= m.free(w)
+	reservations := m.jobsWhere(func(j *modelJob) bool {
+		return j.place == awaitingSlots && m.fits(w, j.Need) && j.Need.slotsNeeded() <= m.free(w)
 	})
-	if len(claims) > 0 && holds(claims[0]) && (best == nil || !m.passesClaim(best, claims[0])) {
-		return claims[0]
+	if len(reservations) > 0 && holds(reservations[0]) && (best == nil || !m.overtakesWideJob(best, reservations[0])) {
+		return reservations[0]
 	}
 	return best
 }
@@ -351,30 +351,30 @@ func (m *model) fillWorker(w *modelWorker) {
 			return
 		case j.Need.slotsNeeded() <= m.free(w):
 			m.grant(w, j)
-		case w.claim == j:
+		case w.wide == j:
 			return
 		default:
-			m.claimWorker(w, j)
+			m.reserveSlots(w, j)
 		}
 	}
 }
 
 func (m *model) grant(w *modelWorker, j *modelJob) {
-	claimant := j.worker
-	if w.claim != nil && w.claim != j && !m.passesClaim(j, w.claim) {
-		j.fillsFor = w.claim.ID
+	reservingWorker := j.worker
+	if w.wide != nil && w.wide != j && !m.overtakesWideJob(j, w.wide) {
+		j.fillsFor = w.wide.ID
 		w.filling += j.Need.slotsNeeded()
 	}
 	m.unlink(j)
 	m.noteStart(j.Client)
 	m.onWay[j.ID], j.isCounted = j, true
 	for s := range stages {
-		m.leaveLane(j, s)
+		m.leaveQueue(j, s)
 	}
 	m.remove(j.ID)
 	m.adjustUsage(j.Client, j.Concurrency, 1)
-	if claimant != nil && claimant != w {
-		m.requeueWorker(claimant)
+	if reservingWorker != nil && reservingWorker != w {
+		m.requeueWorker(reservingWorker)
 	}
 	j.place, j.worker, j.tookFrom = granted, w, 0
 	if other := j.inPlaceOf(); other != nil {

@@ -17,29 +17,29 @@ const (
 	open
 )
 
-// modelLane identifies the jobs that wait for the same limits. Lanes are numbered in order of
+// modelAdmissionQueue identifies the jobs that wait for the same limits. Lanes are numbered in order of
 // creation.
-type modelLane struct {
+type modelAdmissionQueue struct {
 	stage                int
 	class, client, limit string
 }
 
-func (m *model) laneOf(j *modelJob, stage int) modelLane {
-	l := modelLane{stage: stage, class: j.Need.classKey(), client: j.Client}
+func (m *model) admissionQueueOf(j *modelJob, stage int) modelAdmissionQueue {
+	l := modelAdmissionQueue{stage: stage, class: j.Need.classKey(), client: j.Client}
 	if stage == keyStage {
 		l.limit = j.Concurrency
 	}
 	return l
 }
 
-// jobsInLane returns a lane's jobs that are in the given state.
-func (m *model) jobsInLane(l modelLane, state limitState) []*modelJob {
-	all := m.jobsWhere(func(j *modelJob) bool { return j.at[l.stage] == state && m.laneOf(j, l.stage) == l })
+// jobsInAdmissionQueue returns an admission queue's jobs that are in the given state.
+func (m *model) jobsInAdmissionQueue(l modelAdmissionQueue, state limitState) []*modelJob {
+	all := m.jobsWhere(func(j *modelJob) bool { return j.at[l.stage] == state && m.admissionQueueOf(j, l.stage) == l })
 	slices.SortFunc(all, l.order)
 	return all
 }
 
-func (l modelLane) order(a, b *modelJob) int {
+func (l modelAdmissionQueue) order(a, b *modelJob) int {
 	if l.stage == keyStage {
 		return keyOrder(a, b)
 	}
@@ -77,17 +77,17 @@ func (m *model) promoteBlocker(key string) {
 	if !slices.ContainsFunc(all, func(j *modelJob) bool { return j.Client != all[0].Client }) || all[0].isPromoted {
 		return
 	}
-	for _, j := range m.jobsInLane(m.laneOf(all[0], keyStage), open) {
+	for _, j := range m.jobsInAdmissionQueue(m.admissionQueueOf(all[0], keyStage), open) {
 		m.unadmitJob(j, keyStage)
 	}
 	m.untrade(all[0])
 	all[0].isPromoted = true
 }
 
-// roomInKeyLane returns 1 if a lane has its concurrency key's next job, or has only jobs that could
+// roomInKeyQueue returns 1 if an admission queue has its concurrency key's next job, or has only jobs that could
 // not start anyway. Otherwise it returns 0.
-func (m *model) roomInKeyLane(l modelLane) int {
-	if slices.IndexFunc(m.jobsAtKey(l.limit), func(j *modelJob) bool { return m.laneOf(j, keyStage) == l }) > 0 {
+func (m *model) roomInKeyQueue(l modelAdmissionQueue) int {
+	if slices.IndexFunc(m.jobsAtKey(l.limit), func(j *modelJob) bool { return m.admissionQueueOf(j, keyStage) == l }) > 0 {
 		return 0
 	}
 	return 1
@@ -112,7 +112,7 @@ func (m *model) maxRunningFor(limit string) int {
 // atMost returns the concurrency limit that the tests use for a key: the length of the key.
 func atMost(key string) int { return len(key) }
 
-func (m *model) limitsAt(l modelLane) (limits []string) {
+func (m *model) limitsAt(l modelAdmissionQueue) (limits []string) {
 	if l.stage == keyStage {
 		if l.limit != "" {
 			limits = append(limits, "k"+l.limit)
@@ -131,13 +131,13 @@ func (m *model) admitJob(j *modelJob) { m.admitFrom(j, 0) }
 
 func (m *model) admitFrom(j *modelJob, stage int) {
 	for ; stage < stages; stage++ {
-		if l := m.laneOf(j, stage); len(m.limitsAt(l)) > 0 {
-			if m.lanes[l] == 0 {
-				m.laned++
-				m.lanes[l] = m.laned
+		if l := m.admissionQueueOf(j, stage); len(m.limitsAt(l)) > 0 {
+			if m.admissionQueues[l] == 0 {
+				m.inAdmissionQueue++
+				m.admissionQueues[l] = m.inAdmissionQueue
 			}
 			j.at[stage], j.place = shut, limited
-			m.balanceLane(l)
+			m.balanceAdmissionQueue(l)
 			return
 		}
 	}
@@ -148,7 +148,7 @@ func (m *model) admitFrom(j *modelJob, stage int) {
 	m.placeJob(j)
 }
 
-func (m *model) balanceLane(l modelLane) {
+func (m *model) balanceAdmissionQueue(l modelAdmissionQueue) {
 	if m.paused {
 		return
 	}
@@ -161,17 +161,17 @@ func (m *model) balanceLane(l modelLane) {
 	}
 }
 
-// updateAdmitted admits the first jobs of a lane, as many as fit, and blocks the others.
-func (m *model) updateAdmitted(l modelLane) (next []*modelJob) {
+// updateAdmitted admits the first jobs of an admission queue, as many as fit, and blocks the others.
+func (m *model) updateAdmitted(l modelAdmissionQueue) (next []*modelJob) {
 	room := math.MaxInt
 	for _, g := range m.limitsAt(l) {
 		room = min(room, max(m.maxRunningFor(g)-m.used[g], 0))
 	}
 	if l.stage == keyStage {
-		room = min(room, m.roomInKeyLane(l))
+		room = min(room, m.roomInKeyQueue(l))
 	}
-	all := append(m.jobsInLane(l, open), m.jobsInLane(l, shut)...)
-	for before := m.jobsInLane(l, open); len(before) > room; before = before[:len(before)-1] {
+	all := append(m.jobsInAdmissionQueue(l, open), m.jobsInAdmissionQueue(l, shut)...)
+	for before := m.jobsInAdmissionQueue(l, open); len(before) > room; before = before[:len(before)-1] {
 		m.unadmitJob(before[len(before)-1], l.stage)
 	}
 	slices.SortFunc(all, l.order)
@@ -180,7 +180,7 @@ func (m *model) updateAdmitted(l modelLane) (next []*modelJob) {
 		if j.at[l.stage] == open {
 			continue
 		}
-		if before := m.jobsInLane(l, open); len(before) == room {
+		if before := m.jobsInAdmissionQueue(l, open); len(before) == room {
 			m.unadmitJob(before[len(before)-1], l.stage)
 		}
 		j.at[l.stage] = open
@@ -192,8 +192,8 @@ func (m *model) updateAdmitted(l modelLane) (next []*modelJob) {
 func (m *model) unadmitJob(j *modelJob, stage int) {
 	j.at[stage] = shut
 	for s := stage + 1; s < stages; s++ {
-		if m.leaveLane(j, s) {
-			m.balanceLane(m.laneOf(j, s))
+		if m.leaveQueue(j, s) {
+			m.balanceAdmissionQueue(m.admissionQueueOf(j, s))
 		}
 	}
 	w := j.worker
@@ -204,26 +204,26 @@ func (m *model) unadmitJob(j *modelJob, stage int) {
 	}
 }
 
-// leaveLane removes a job from its lane, and reports whether other jobs remain in it.
-func (m *model) leaveLane(j *modelJob, stage int) bool {
+// leaveQueue removes a job from its admission queue, and reports whether other jobs remain in it.
+func (m *model) leaveQueue(j *modelJob, stage int) bool {
 	if j.at[stage] == away {
 		return false
 	}
 	j.at[stage] = away
-	l := m.laneOf(j, stage)
-	if len(m.jobsInLane(l, open))+len(m.jobsInLane(l, shut)) > 0 {
+	l := m.admissionQueueOf(j, stage)
+	if len(m.jobsInAdmissionQueue(l, open))+len(m.jobsInAdmissionQueue(l, shut)) > 0 {
 		return true
 	}
-	delete(m.lanes, l)
+	delete(m.admissionQueues, l)
 	return false
 }
 
-func (m *model) leaveAllLanes(j *modelJob) {
-	if m.leaveLane(j, limitStage) {
-		m.balanceLane(m.laneOf(j, limitStage))
+func (m *model) leaveAdmissionQueues(j *modelJob) {
+	if m.leaveQueue(j, limitStage) {
+		m.balanceAdmissionQueue(m.admissionQueueOf(j, limitStage))
 	}
 	if j.at[keyStage] != away {
-		m.leaveLane(j, keyStage)
+		m.leaveQueue(j, keyStage)
 		m.rebalance("k" + j.Concurrency)
 	}
 }
@@ -242,15 +242,15 @@ func (m *model) adjustUsage(client, key string, by int) {
 	}
 }
 
-// lanesWhere returns the matching lanes in order of creation.
-func (m *model) lanesWhere(holds func(modelLane) bool) (lanes []modelLane) {
-	for l := range m.lanes {
+// admissionQueuesWhere returns the matching admission queues in order of creation.
+func (m *model) admissionQueuesWhere(holds func(modelAdmissionQueue) bool) (admissionQueues []modelAdmissionQueue) {
+	for l := range m.admissionQueues {
 		if holds(l) {
-			lanes = append(lanes, l)
+			admissionQueues = append(admissionQueues, l)
 		}
 	}
-	slices.SortFunc(lanes, func(a, b modelLane) int { return cmp.Compare(m.lanes[a], m.lanes[b]) })
-	return lanes
+	slices.SortFunc(admissionQueues, func(a, b modelAdmissionQueue) int { return cmp.Compare(m.admissionQueues[a], m.admissionQueues[b]) })
+	return admissionQueues
 }
 
 func (m *model) rebalance(limit string) {
@@ -265,7 +265,7 @@ func (m *model) rebalance(limit string) {
 		m.promoteBlocker(limit[1:])
 	}
 	var next []opened
-	for _, l := range m.lanesWhere(func(l modelLane) bool { return slices.Contains(m.limitsAt(l), limit) }) {
+	for _, l := range m.admissionQueuesWhere(func(l modelAdmissionQueue) bool { return slices.Contains(m.limitsAt(l), limit) }) {
 		for _, j := range m.updateAdmitted(l) {
 			next = append(next, opened{j, l.stage})
 		}
@@ -287,7 +287,7 @@ func (m *model) reapplyLimits(limits func()) {
 	for _, j := range all {
 		w := j.worker
 		m.unlink(j)
-		m.leaveAllLanes(j)
+		m.leaveAdmissionQueues(j)
 		if w != nil {
 			m.requeueWorker(w)
 		}
@@ -303,8 +303,8 @@ func (m *model) reapplyLimits(limits func()) {
 
 func (m *model) resume() {
 	m.paused = false
-	for _, l := range m.lanesWhere(func(modelLane) bool { return true }) {
-		m.balanceLane(l)
+	for _, l := range m.admissionQueuesWhere(func(modelAdmissionQueue) bool { return true }) {
+		m.balanceAdmissionQueue(l)
 	}
 	waited := slices.Clone(m.workers)
 	slices.SortFunc(waited, func(a, b *modelWorker) int { return cmp.Or(cmp.Compare(a.since, b.since), cmp.Compare(a.Name, b.Name)) })
@@ -329,7 +329,7 @@ func (m *model) cancel(id fsm.JobID) {
 	}
 	w := j.worker
 	m.unlink(j)
-	m.leaveAllLanes(j)
+	m.leaveAdmissionQueues(j)
 	m.untrade(j)
 	if w != nil {
 		m.requeueWorker(w)
@@ -387,7 +387,7 @@ func (m *model) resolveGrant(id fsm.JobID, waits bool) {
 	m.untrade(j)
 	if waits {
 		again := newModelJob(j.original())
-		again.passed, again.waitEnd = j.passed, j.waitEnd
+		again.passed, again.fullPoolDeadline = j.passed, j.fullPoolDeadline
 		m.addJob(again)
 		m.admitJob(again)
 	}

@@ -117,8 +117,8 @@ func (m *model) ageUsages() {
 func (m *model) loadOf(client string) float64 {
 	slots := m.heldBy(client)
 	for _, w := range m.workers {
-		if w.claim != nil && w.claim.Client == client {
-			slots += (1 + recentWeight) * w.claim.Need.slotsNeeded()
+		if w.wide != nil && w.wide.Client == client {
+			slots += (1 + recentWeight) * w.wide.Need.slotsNeeded()
 		}
 	}
 	return (float64(slots) + recentWeight*m.usages[client].recent) / cmp.Or(m.rates[client], 1)
@@ -136,11 +136,11 @@ func (m *model) turnOrder(a, b *modelJob) int {
 	return cmp.Or(cmp.Compare(m.loadOf(a.Client), m.loadOf(b.Client)), cmp.Compare(ua.lastStart, ub.lastStart), cmp.Compare(ua.no, ub.no))
 }
 
-func (m *model) passesClaim(j, claim *modelJob) bool {
+func (m *model) overtakesWideJob(j, wide *modelJob) bool {
 	if m.policy.ByLoad {
-		return j.Urgent && !claim.Urgent
+		return j.Urgent && !wide.Urgent
 	}
-	return jobOrder(j, claim) < 0
+	return jobOrder(j, wide) < 0
 }
 
 // classHeads returns the backlog's next job of each class that fits a worker; with perClient, that of
@@ -166,12 +166,12 @@ func (m *model) nextByLoad(w *modelWorker) *modelJob {
 	slices.SortFunc(prioritized, func(a, b *modelJob) int { return cmp.Or(cmp.Compare(a.Client, b.Client), clientOrder(a, b)) })
 	var own *modelJob
 	for _, j := range slices.Concat(prioritized, queue) {
-		if (own == nil || m.turnOrder(j, own) < 0) && !m.isParked(w, j) && (j.Need.slotsNeeded() <= free || m.mayGather(j)) {
+		if (own == nil || m.turnOrder(j, own) < 0) && !m.awaitsCacheBuild(w, j) && (j.Need.slotsNeeded() <= free || m.mayReserveSlots(j)) {
 			own = j
 		}
 	}
 	j := m.backlogHead(w, func(*modelJob) bool { return true })
-	if j != nil && j.place == waiting && j.Need.slotsNeeded() > free && !m.mayGather(j) {
+	if j != nil && j.place == waiting && j.Need.slotsNeeded() > free && !m.mayReserveSlots(j) {
 		j = m.backlogHead(w, func(j *modelJob) bool { return j.Need.slotsNeeded() <= free })
 	}
 	j = m.passTurn(w, j)

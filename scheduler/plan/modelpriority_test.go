@@ -37,8 +37,10 @@ func (m *model) applyPriority(w *modelWorker, j *modelJob) *modelJob {
 	if j == nil || j.place != waiting || m.policy.ByLoad {
 		return j
 	}
-	most := max(m.free(w), j.Need.slotsNeeded())
-	return m.higherPriorityJob(j, func(o *modelJob) bool { return o.place == waiting && m.fits(w, o.Need) && o.Need.slotsNeeded() <= most })
+	maxSlots := max(m.free(w), j.Need.slotsNeeded())
+	return m.higherPriorityJob(j, func(o *modelJob) bool {
+		return o.place == waiting && m.fits(w, o.Need) && o.Need.slotsNeeded() <= maxSlots
+	})
 }
 
 // inPlaceOf returns the lower-ranked job whose queue position j has taken in a trade, or nil.

@@ -14,7 +14,7 @@ func (m *model) expectedWait(w *modelWorker, slots int, workload int64) int64 {
 	case m.free(w) >= slots:
 		return wait
 	case slots > 1:
-		until, _ := m.timeToGather(w, slots, m.remainingTime)
+		until, _ := m.timeUntilFree(w, slots, m.remainingTime)
 		return wait + max(until, 1)
 	case len(held) == 0:
 		return wait + 1
@@ -33,12 +33,12 @@ func (m *model) remainingTime(l *modelLease) int64 {
 	return l.takes - max(m.now-l.Started, 0)
 }
 
-func (m *model) isParked(w *modelWorker, j *modelJob) bool {
+func (m *model) awaitsCacheBuild(w *modelWorker, j *modelJob) bool {
 	l := m.making[warmingCache{j.Hint, w.Name}]
 	return m.policy.Steal && j.Hint != "" && !j.Urgent && l != nil && m.now-l.Started < l.takes
 }
 
-func (m *model) mayGather(j *modelJob) bool {
+func (m *model) mayReserveSlots(j *modelJob) bool {
 	if j.passed == 0 && m.policy.WideAfter > 0 {
 		j.passed = m.now
 		if m.policy.ByLoad {
@@ -48,27 +48,27 @@ func (m *model) mayGather(j *modelJob) bool {
 	return m.now-j.passed >= m.policy.WideAfter
 }
 
-// claimWorker lets a worker gather slots for a job.
-func (m *model) claimWorker(w *modelWorker, j *modelJob) {
+// reserveSlots lets a worker reserve slots for a job.
+func (m *model) reserveSlots(w *modelWorker, j *modelJob) {
 	w.idle = false
 	if j.place != reserved {
 		m.unlink(j)
-		j.place, j.worker = claiming, w
+		j.place, j.worker = awaitingSlots, w
 	}
-	w.claim = j
+	w.wide = j
 }
 
-// timeToGather returns when a worker should have the given number of slots free.
-func (m *model) timeToGather(w *modelWorker, slots int, left func(*modelLease) int64) (wait int64, known bool) {
+// timeUntilFree returns when a worker should have the given number of slots free.
+func (m *model) timeUntilFree(w *modelWorker, slots int, left func(*modelLease) int64) (wait int64, known bool) {
 	free, held := m.free(w)+w.filling, m.held(w)
 	slices.SortFunc(held, func(a, b *modelLease) int { return cmp.Compare(left(a), left(b)) })
 	for _, l := range held {
-		if w.claim != nil && l.fillsFor == w.claim.ID {
+		if w.wide != nil && l.fillsFor == w.wide.ID {
 			free += int(l.Slots)
 		}
 	}
 	for _, l := range held {
-		if free < slots && (w.claim == nil || l.fillsFor != w.claim.ID) {
+		if free < slots && (w.wide == nil || l.fillsFor != w.wide.ID) {
 			free += int(l.Slots)
 			wait = left(l)
 		}
@@ -76,22 +76,22 @@ func (m *model) timeToGather(w *modelWorker, slots int, left func(*modelLease) i
 	return wait, free >= slots
 }
 
-// nextWhileGathering returns the next job of a worker that gathers slots.
-func (m *model) nextWhileGathering(w *modelWorker) *modelJob {
+// nextWhileReservingSlots returns the next job of a worker that reserves slots.
+func (m *model) nextWhileReservingSlots(w *modelWorker) *modelJob {
 	free := m.free(w)
-	sooner := func(j *modelJob) bool { return j.Need.slotsNeeded() <= free && m.passesClaim(j, w.claim) }
+	sooner := func(j *modelJob) bool { return j.Need.slotsNeeded() <= free && m.overtakesWideJob(j, w.wide) }
 	own, j := firstMatchingInModel(m.reservedFor(w), sooner), m.applyPriority(w, m.backlogHead(w, sooner))
 	switch {
 	case own != nil && (j == nil || m.turnOrder(own, j) < 0):
 		return own
 	case j != nil:
 		return j
-	case w.claim.Need.slotsNeeded() > free:
+	case w.wide.Need.slotsNeeded() > free:
 		if j := m.findBackfill(w); j != nil {
 			return j
 		}
 	}
-	return w.claim
+	return w.wide
 }
 
 func (m *model) findBackfill(w *modelWorker) *modelJob {
@@ -117,7 +117,7 @@ func (m *model) findBackfill(w *modelWorker) *modelJob {
 }
 
 func (m *model) backfillWindow(w *modelWorker) int64 {
-	wait, known := m.timeToGather(w, w.claim.Need.slotsNeeded(), func(l *modelLease) int64 {
+	wait, known := m.timeUntilFree(w, w.wide.Need.slotsNeeded(), func(l *modelLease) int64 {
 		if m.now-l.Started < l.takes {
 			return m.remainingTime(l)
 		}
@@ -137,16 +137,16 @@ func (m *model) expectedRunTime(w *modelWorker, j *modelJob) int64 {
 	return m.costs.Uncached
 }
 
-// offerToGatherer requeues one worker that gathers slots and may run j meanwhile. It picks the
+// offerForBackfill requeues one worker that reserves slots and may run j meanwhile. It picks the
 // worker whose wide job is furthest back in the queue.
-func (m *model) offerToGatherer(j *modelJob) {
+func (m *model) offerForBackfill(j *modelJob) {
 	var taker *modelWorker
 	for _, w := range m.workers {
-		if w.claim == nil || m.free(w) < j.Need.slotsNeeded() || !m.fits(w, j.Need) ||
-			(!m.passesClaim(j, w.claim) && m.expectedRunTime(w, j) > m.backfillWindow(w)) {
+		if w.wide == nil || m.free(w) < j.Need.slotsNeeded() || !m.fits(w, j.Need) ||
+			(!m.overtakesWideJob(j, w.wide) && m.expectedRunTime(w, j) > m.backfillWindow(w)) {
 			continue
 		}
-		if taker == nil || jobOrder(taker.claim, w.claim) < 0 {
+		if taker == nil || jobOrder(taker.wide, w.wide) < 0 {
 			taker = w
 		}
 	}
@@ -159,30 +159,32 @@ func (m *model) advance(now int64) {
 	m.now = now
 	m.ageUsages()
 	m.endCacheWaits()
-	m.gatherForWide()
+	m.reserveSlotsForWideJobs()
 	passed := slices.ContainsFunc(m.jobs, func(j *modelJob) bool { return j.place == waiting && j.passed != 0 })
-	var gatherers []*modelWorker
+	var reservingWorkers []*modelWorker
 	for _, w := range m.workers {
-		if w.claim != nil {
-			gatherers = append(gatherers, w)
+		if w.wide != nil {
+			reservingWorkers = append(reservingWorkers, w)
 		}
 	}
-	if now-m.searched < searchInterval || (!m.canSteal() && !passed && len(gatherers) == 0) {
+	if now-m.searched < searchInterval || (!m.canSteal() && !passed && len(reservingWorkers) == 0) {
 		return
 	}
 	m.startStealSearch()
-	slices.SortFunc(gatherers, func(a, b *modelWorker) int { return strings.Compare(a.Name, b.Name) })
-	for _, w := range gatherers {
+	slices.SortFunc(reservingWorkers, func(a, b *modelWorker) int { return strings.Compare(a.Name, b.Name) })
+	for _, w := range reservingWorkers {
 		m.requeueWorker(w)
 	}
 	m.matchWorkers()
 }
 
 func (m *model) endCacheWaits() {
-	due := m.jobsWhere(func(j *modelJob) bool { return j.awaitsCache && j.waitEnd <= m.now })
-	slices.SortFunc(due, func(a, b *modelJob) int { return cmp.Or(cmp.Compare(a.waitEnd, b.waitEnd), cmp.Compare(a.ID, b.ID)) })
+	due := m.jobsWhere(func(j *modelJob) bool { return j.awaitsCache && j.fullPoolDeadline <= m.now })
+	slices.SortFunc(due, func(a, b *modelJob) int {
+		return cmp.Or(cmp.Compare(a.fullPoolDeadline, b.fullPoolDeadline), cmp.Compare(a.ID, b.ID))
+	})
 	for _, j := range due {
-		if j.worker.claim == j {
+		if j.worker.wide == j {
 			m.requeueWorker(j.worker)
 		}
 	}
@@ -190,25 +192,25 @@ func (m *model) endCacheWaits() {
 	m.matchWorkers()
 }
 
-func (m *model) gatherForWide() {
+func (m *model) reserveSlotsForWideJobs() {
 	var due []*modelJob
 	for _, j := range m.jobs {
 		if j.place == waiting && j.passed != 0 && m.now-j.passed >= m.policy.WideAfter {
 			due = append(due, j)
 		}
 	}
-	if len(due) == 0 || m.now-m.gathered < searchInterval {
+	if len(due) == 0 || m.now-m.reservedSlots < searchInterval {
 		return
 	}
-	m.gathered = m.now
+	m.reservedSlots = m.now
 	slices.SortFunc(due, func(a, b *modelJob) int { return cmp.Or(cmp.Compare(a.passed, b.passed), cmp.Compare(a.ID, b.ID)) })
 	could := map[string][]*modelWorker{} // candidate workers by class, computed when the class's first job has its turn
 	for _, j := range due {
 		class := j.Need.classKey()
 		if _, ok := could[class]; !ok {
-			could[class] = m.gatherCandidates(j)
+			could[class] = m.slotReservationCandidates(j)
 		}
-		for len(could[class]) > 0 && could[class][0].claim != nil {
+		for len(could[class]) > 0 && could[class][0].wide != nil {
 			could[class] = could[class][1:]
 		}
 		if len(could[class]) == 0 || j.place != waiting {
@@ -216,19 +218,19 @@ func (m *model) gatherForWide() {
 		}
 		w := could[class][0]
 		could[class] = could[class][1:]
-		m.claimWorker(w, j)
+		m.reserveSlots(w, j)
 		m.requeueWorker(w)
 		m.matchWorkers()
 	}
 }
 
-func (m *model) gatherCandidates(j *modelJob) []*modelWorker {
+func (m *model) slotReservationCandidates(j *modelJob) []*modelWorker {
 	could := []*modelWorker{}
 	waits := map[*modelWorker]int64{}
 	for _, w := range m.workers {
-		if w.Inactive == "" && w.claim == nil && m.fits(w, j.Need) {
+		if w.Inactive == "" && w.wide == nil && m.fits(w, j.Need) {
 			could = append(could, w)
-			waits[w], _ = m.timeToGather(w, j.Need.slotsNeeded(), m.remainingTime)
+			waits[w], _ = m.timeUntilFree(w, j.Need.slotsNeeded(), m.remainingTime)
 		}
 	}
 	slices.SortFunc(could, func(a, b *modelWorker) int {

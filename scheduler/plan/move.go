@@ -18,7 +18,7 @@ const maxMoves = 2
 // hasMoved reports whether an attempt has ended because its job moved to a free worker.
 func hasMoved(a *fsm.Attempt) bool { return a.Outcome.GetServerWait() != nil }
 
-// ServerWaitsOf returns how patient a job was on the workers that it has left for free ones.
+// ServerWaitsOf returns how long a job has waited for servers on the workers that it has left for free ones.
 func ServerWaitsOf(j *fsm.Job) (waits []*pb.ServerWait) {
 	for i := range j.Attempts {
 		if a := &j.Attempts[i]; hasMoved(a) {

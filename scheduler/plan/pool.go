@@ -29,8 +29,8 @@ type History interface {
 
 	// Has reports whether a worker has the cache for a hint.
 	Has(hint, worker string) bool
-	// Workers returns up to most workers that have the cache for a hint, the latest first.
-	Workers(hint string, most int) []string
+	// Workers returns up to maxCount workers that have the cache for a hint, the latest first.
+	Workers(hint string, maxCount int) []string
 	// Costs returns how long a job of a client with a hint should take.
 	Costs(client, hint string) Costs
 }
@@ -44,13 +44,13 @@ type Policy struct {
 	// ordinary ones.
 	Steal bool
 	// Learn says that the pool measures its builds. Together with Steal, it limits how long a job
-	// waits for a cache while another worker is idle: see patience.go.
+	// waits for a cache while another worker is idle: see cachewait.go.
 	Learn bool
 	// MaxRunning and MaxRunningPerClient limit how many jobs run at once; 0: no limit.
 	MaxRunning          int
 	MaxRunningPerClient int
 	// WideAfter is how long, in ms, smaller jobs may overtake a job that needs several slots and is
-	// at the head of the backlog. After that, a worker gathers slots for the job. 0: they never
+	// at the head of the backlog. After that, a worker reserves slots for the job. 0: they never
 	// overtake it.
 	WideAfter int64
 	// HoldBack keeps jobs away from workers that keep failing: see package failures.
@@ -96,26 +96,26 @@ type Pool struct {
 	sweepAt          int // the number of classes at which the empty ones are removed
 
 	// Whose turn it is.
-	usages    usageTable
-	limits    limitTable
-	gathering gathering
+	usages           usageTable
+	limits           limitTable
+	slotReservations slotReservations
 
 	// Workers.
-	workers   map[string]*worker
-	leases    map[fsm.LeaseID]*lease
-	loads     *btree.BTreeG[*worker] // all workers, by reserved work; nil until it is needed
-	turn      uint64                 // the latest worker.idleTurn
-	idleFree  int                    // free slots of all idle workers
-	absent    absences               // workers for which jobs keep their turn at a concurrency key; see keyorder.go
-	returning absences               // workers that jobs with a request wait for; see largest.go
-	expected  expectedWorkers
-	impatient map[string]bool // connected workers without Worker.KeepsPatience
+	workers            map[string]*worker
+	leases             map[fsm.LeaseID]*lease
+	loads              *btree.BTreeG[*worker] // all workers, by reserved work; nil until it is needed
+	turn               uint64                 // the latest worker.idleTurn
+	idleFree           int                    // free slots of all idle workers
+	absent             absences               // workers for which jobs keep their turn at a concurrency key; see keyorder.go
+	returning          absences               // workers that jobs with a request wait for; see largest.go
+	expected           expectedWorkers
+	restartsServerWait map[string]bool // connected workers without Worker.KeepsPatience
 
 	// Caches.
-	pendingCaches pendingCaches
-	branchWorkers branchWorkers
-	cacheWaits    *btree.BTreeG[*job] // reserved jobs, by the end of their wait
-	steal         stealSearch
+	pendingCaches     pendingCaches
+	branchWorkers     branchWorkers
+	fullPoolDeadlines *btree.BTreeG[*job] // reserved jobs, by the end of their wait
+	steal             stealSearch
 
 	// Failures; see outcome.go.
 	failures     *failures.Tracker
@@ -131,24 +131,24 @@ type Pool struct {
 func New(policy Policy, history History) *Pool {
 	p := &Pool{
 		policy: policy, history: history, paused: true, sweepAt: minSweepClasses,
-		jobs:             map[fsm.JobID]*job{},
-		lost:             map[fsm.JobID][]string{},
-		avoidingHandBack: newTree(handBackAvoidanceLess),
-		interactive:      map[fsm.JobID]*job{},
-		classes:          map[string]*class{},
-		usages:           usageTable{byClient: map[string]*usage{}, rates: map[string]float64{}},
-		limits:           newLimitTable(policy),
-		gathering:        newGathering(),
-		workers:          map[string]*worker{},
-		leases:           map[fsm.LeaseID]*lease{},
-		absent:           absences{},
-		impatient:        map[string]bool{},
-		returning:        absences{},
-		expected:         expectedWorkers{byName: map[string]*expectedWorker{}},
-		pendingCaches:    pendingCaches{warming: map[string][]string{}, builds: map[cacheKey]*lease{}},
-		cacheWaits:       newTree(waitEndLess),
-		failedCaches:     failures.Caches{},
-		suspects:         map[string]suspects{},
+		jobs:               map[fsm.JobID]*job{},
+		lost:               map[fsm.JobID][]string{},
+		avoidingHandBack:   newTree(handBackAvoidanceLess),
+		interactive:        map[fsm.JobID]*job{},
+		classes:            map[string]*class{},
+		usages:             usageTable{byClient: map[string]*usage{}, rates: map[string]float64{}},
+		limits:             newLimitTable(policy),
+		slotReservations:   newSlotReservations(),
+		workers:            map[string]*worker{},
+		leases:             map[fsm.LeaseID]*lease{},
+		absent:             absences{},
+		restartsServerWait: map[string]bool{},
+		returning:          absences{},
+		expected:           expectedWorkers{byName: map[string]*expectedWorker{}},
+		pendingCaches:      pendingCaches{warming: map[string][]string{}, builds: map[cacheKey]*lease{}},
+		fullPoolDeadlines:  newTree(fullPoolDeadlineLess),
+		failedCaches:       failures.Caches{},
+		suspects:           map[string]suspects{},
 	}
 	p.explainer = Explainer{pool: p, capacityGeneration: 1}
 	p.rule = p.newRule()
@@ -202,12 +202,12 @@ func (p *Pool) Advance(now int64) {
 	p.advanceHeldBack()
 	p.mayFillExtraSlot = true
 	p.matchWorkers()
-	p.gatherForWide()
+	p.reserveSlotsForWideJobs()
 	p.searchIfDue()
 }
 
 // searchIfDue acts once per searchInterval. Idle workers then look for jobs that have waited too long
-// for another worker, and workers that gather slots look for small jobs to backfill.
+// for another worker, and workers that reserve slots look for small jobs to backfill.
 func (p *Pool) searchIfDue() {
 	if p.now-p.steal.startedAt < searchInterval || !p.needsSearch() {
 		return
@@ -216,7 +216,7 @@ func (p *Pool) searchIfDue() {
 	if p.canSteal() {
 		p.steal.addAll(p.classes)
 	}
-	for _, w := range p.gathering.workers.Items() {
+	for _, w := range p.slotReservations.workers.Items() {
 		p.requeueWorker(w)
 	}
 	p.matchWorkers()
@@ -225,7 +225,7 @@ func (p *Pool) searchIfDue() {
 // NeedsTick reports whether the passing of time alone may lead to a decision.
 func (p *Pool) NeedsTick() bool {
 	jobsAwaitWorkers := len(p.returning)+len(p.expected.byName) > 0 && p.queued > 0
-	cacheWaitMayEnd := p.idleFree > 0 && p.cacheWaits.Len() > 0
+	cacheWaitMayEnd := p.idleFree > 0 && p.fullPoolDeadlines.Len() > 0
 	keysMayAwaitAbsent := len(p.absent) > 0 && len(p.limits.keys) > 0
 	return jobsAwaitWorkers ||
 		p.avoidsSuspects() ||
@@ -238,7 +238,7 @@ func (p *Pool) NeedsTick() bool {
 }
 
 func (p *Pool) needsSearch() bool {
-	return p.canSteal() || (!p.paused && !p.gathering.isEmpty())
+	return p.canSteal() || (!p.paused && !p.slotReservations.isEmpty())
 }
 
 func (p *Pool) canSteal() bool {
@@ -257,7 +257,7 @@ func (p *Pool) Reset() {
 		w.leased = 0
 		w.leasedInteractive = 0
 		w.workload = 0
-		w.claim = nil
+		w.wideJob = nil
 		w.enqueued = false
 		w.reserved.Clear()
 		w.prioritized.Clear()
@@ -269,11 +269,11 @@ func (p *Pool) Reset() {
 	clear(p.pendingCaches.builds)
 	p.limits.reset()
 	p.usages.reset(p.now)
-	p.cacheWaits.Clear()
+	p.fullPoolDeadlines.Clear()
 	p.avoidingHandBack.Clear()
 	clear(p.interactive)
 	clear(p.expected.byName)
-	p.gathering.reset()
+	p.slotReservations.reset()
 	p.classes = map[string]*class{}
 	p.avoiding = nil
 	p.queued = 0
@@ -324,7 +324,7 @@ func (p *Pool) Resume() {
 			}
 		}
 	}
-	p.balanceAllLanes()
+	p.balanceAdmissionQueues()
 	for _, w := range p.workersByTurn() {
 		p.requeueWorker(w)
 	}

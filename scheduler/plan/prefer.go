@@ -33,7 +33,7 @@ func (p *Pool) reserveIfCached(j *job) bool {
 	}
 	p.unlinkJob(j)
 	p.reserveJob(w, j, cost)
-	p.setDeadline(j)
+	p.setDeadlines(j)
 	return true
 }
 
@@ -51,7 +51,7 @@ func (p *Pool) preferredWorker(client, hint string, c *class, lost []string) (be
 		return p.findWorkspace(hint, c, lost), costs.Cached
 	}
 	if p.policy.limitsCacheWaits() && c.idleReady.Len() > 0 {
-		return p.soonestWithCache(hint, c, lost, costs.patience(), costs.Measured), costs.Cached
+		return p.soonestWithCache(hint, c, lost, costs.maxIdleWait(), costs.Measured), costs.Cached
 	}
 	if p.policy.Steal {
 		return p.soonestWithCache(hint, c, lost, costs.maxCacheWait(), true), costs.Cached
@@ -87,10 +87,10 @@ func (p *Pool) isWorkspaceHeldBack(hint string, c *class, lost []string) bool {
 }
 
 // soonestWithCache returns the worker with the cache on which a job would wait least, provided that
-// the wait does not exceed most. It considers only idle workers and those that used the hint most
+// the wait does not exceed maxWait. It considers only idle workers and those that used the hint most
 // recently, so that a hint known to a thousand workers costs no more than other hints. A cache that
 // is still being built counts only if unfinished is true.
-func (p *Pool) soonestWithCache(hint string, c *class, lost []string, most int64, unfinished bool) (best *worker) {
+func (p *Pool) soonestWithCache(hint string, c *class, lost []string, maxWait int64, unfinished bool) (best *worker) {
 	least := int64(0)
 	warming := p.pendingCaches.warming[hint]
 	having := p.history.Workers(hint, maxRecentWorkers)
@@ -103,7 +103,7 @@ func (p *Pool) soonestWithCache(hint string, c *class, lost []string, most int64
 				continue
 			}
 			wait := w.expectedWait(c.slotsOn(w), w.workload, p.now)
-			isSoonest := wait <= most && (best == nil || wait < least)
+			isSoonest := wait <= maxWait && (best == nil || wait < least)
 			if isSoonest && (unfinished || p.hasFinishedCache(w, hint)) {
 				best = w
 				least = wait
@@ -137,11 +137,11 @@ func (p *Pool) idleWithCache(hint string, named []string, c *class, lost []strin
 }
 
 // leastLoadedWithCache returns the worker with the cache that has the least reserved work, provided
-// that this work does not exceed most. This is how OCluster chooses. If more than maxRecentWorkers
+// that this work does not exceed maxWait. This is how OCluster chooses. If more than maxRecentWorkers
 // have the hint, it also scans all workers in order of load.
-func (p *Pool) leastLoadedWithCache(hint string, c *class, lost []string, most int64) (best *worker) {
+func (p *Pool) leastLoadedWithCache(hint string, c *class, lost []string, maxWait int64) (best *worker) {
 	consider := func(w *worker) {
-		hasRoom := w != nil && w.isActive() && w.workload <= most
+		hasRoom := w != nil && w.isActive() && w.workload <= maxWait
 		if !hasRoom || !c.fitsWorker(w) || slices.Contains(lost, w.name) {
 			return
 		}

@@ -11,10 +11,10 @@ import (
 // Without stealing, and with many workers that have a hint, the job goes to the worker that a full
 // scan would pick: the one with the least reserved work, with ties going to the last name.
 func TestPreferFindsLeastLoadedOfMany(t *testing.T) {
-	const workers, most = 400, 60_000
+	const workers, maxWait = 400, 60_000
 	random := rand.New(rand.NewPCG(1, 3))
 	hints, runs := fakeHints{}, map[string]fsm.LeaseID{}
-	book := &recordingHistory{fixedHistory: fixedHistory{hints, Costs{Cached: 7000, Uncached: most}}}
+	book := &recordingHistory{fixedHistory: fixedHistory{hints, Costs{Cached: 7000, Uncached: maxWait}}}
 	p := New(Policy{}, book)
 	p.Resume()
 	hold := func(name string, job fsm.JobID) {
@@ -35,7 +35,7 @@ func TestPreferFindsLeastLoadedOfMany(t *testing.T) {
 		var want *worker
 		for _, name := range hints["h"] {
 			w := p.workers[name]
-			if w.isActive() && w.workload <= most && (want == nil || w.workload < want.workload || (w.workload == want.workload && w.name > want.name)) {
+			if w.isActive() && w.workload <= maxWait && (want == nil || w.workload < want.workload || (w.workload == want.workload && w.name > want.name)) {
 				want = w
 			}
 		}
@@ -55,8 +55,8 @@ func TestPreferFindsLeastLoadedOfMany(t *testing.T) {
 		}
 	}
 	checkIndexes(t, p)
-	if book.most > maxRecentWorkers+1 {
-		t.Errorf("%d workers were named at once, the most is %d", book.most, maxRecentWorkers+1)
+	if book.maxCount > maxRecentWorkers+1 {
+		t.Errorf("%d workers were named at once, the most is %d", book.maxCount, maxRecentWorkers+1)
 	}
 }
 

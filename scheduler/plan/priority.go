@@ -59,9 +59,9 @@ func (p *Pool) applyPriority(w *worker, j *job) *job {
 		case o == nil:
 		case c.slotsOn(w) > max(w.freeSlots(), j.slotsOn(w)):
 			if c.interactive {
-				// Start the interactive job's wait for gathered slots now. Otherwise its turn would
+				// Start the interactive job's wait for reserved slots now. Otherwise its turn would
 				// come only after all other jobs of its client.
-				p.mayGather(o)
+				p.mayReserveSlots(o)
 			}
 		case best == j || priorityLess(o, best):
 			best = o
@@ -136,17 +136,17 @@ func (j *job) setFairStart(fairStart int64) {
 		return
 	}
 	trees := []*btree.BTreeG[*job]{}
-	for _, l := range j.lanes {
-		if l != nil {
-			trees = append(trees, l.admitted, l.blocked)
+	for _, q := range j.admissionQueues {
+		if q != nil {
+			trees = append(trees, q.admitted, q.blocked)
 		}
 	}
 	switch j.place {
 	case waiting:
 		j.class.waiting.remove(j)
 		trees = append(trees, j.class.prioritized)
-	case claiming:
-		trees = append(trees, j.class.claiming)
+	case awaitingSlots:
+		trees = append(trees, j.class.awaitingSlots)
 	case reserved:
 		trees = append(trees, j.worker.reserved, j.worker.prioritized, j.class.reserved)
 	}

@@ -77,7 +77,7 @@ func (p *Pool) removeJob(id fsm.JobID) {
 	}
 	w := j.worker
 	p.unlinkJob(j)
-	p.leaveAllLanes(j)
+	p.leaveAdmissionQueues(j)
 	p.forgetJob(j)
 	if w != nil {
 		p.requeueWorker(w)
@@ -113,7 +113,7 @@ func (p *Pool) addToBacklog(j *job) {
 	j.place = waiting
 	j.class.waiting.add(j)
 	if j.passedOverAt != 0 {
-		p.gathering.passedOver.Set(j)
+		p.slotReservations.passedOver.Set(j)
 	}
 	if j.rank > 0 {
 		j.class.prioritized.Set(j)
@@ -126,18 +126,18 @@ func (p *Pool) unlinkJob(j *job) {
 	case waiting:
 		j.class.waiting.remove(j)
 		j.class.prioritized.Delete(j)
-		p.gathering.passedOver.Delete(j)
-	case claiming:
-		j.class.claiming.Delete(j)
-		p.gathering.releaseClaim(j.worker)
+		p.slotReservations.passedOver.Delete(j)
+	case awaitingSlots:
+		j.class.awaitingSlots.Delete(j)
+		p.slotReservations.releaseReservation(j.worker)
 	case reserved:
-		if j.worker.claim == j {
-			p.gathering.releaseClaim(j.worker)
+		if j.worker.wideJob == j {
+			p.slotReservations.releaseReservation(j.worker)
 		}
 		j.worker.reserved.Delete(j)
 		j.worker.prioritized.Delete(j)
 		j.class.reserved.Delete(j)
-		p.clearDeadline(j)
+		p.clearDeadlines(j)
 		p.addLoad(j.worker, -j.cost)
 		p.reserved--
 	case awaiting:

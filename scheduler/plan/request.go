@@ -11,7 +11,7 @@ import (
 
 // A job that requests memory takes the same fraction of a worker's slots as of its memory, so the
 // number of slots that a job needs depends on the worker. Slots remain the only unit for packing
-// jobs, gathering room for them and sharing the pool. See Policy.ReserveMemory.
+// jobs, reserving room for them and sharing the pool. See Policy.ReserveMemory.
 
 // Request holds the resource limits that a job asks for. A zero field means that the job does not
 // ask for that limit.

@@ -118,21 +118,21 @@ func checkLargestWorkers(t *testing.T, p *Pool) {
 		for _, w := range p.workers {
 			isFeasible = isFeasible || (w.isActive() && c.couldRun(w))
 		}
-		var least, most int64 = 1 << 62, 0
+		var least, highest int64 = 1 << 62, 0
 		for _, w := range p.workers {
 			given := c.request.allotmentFrom(w.resources).memory
 			if w.isActive() && c.couldRunIfLargeEnough(w) {
-				most = max(most, given)
+				highest = max(highest, given)
 			}
 			if slices.Contains(w.fits, c) {
 				least = min(least, given)
 			}
 		}
-		if most > 0 && !isFeasible && c.best != c.request.inFull() && len(p.returning) == 0 {
+		if highest > 0 && !isFeasible && c.best != c.request.inFull() && len(p.returning) == 0 {
 			t.Errorf("class %q waits for a worker that takes no jobs, and is too small anyway", c.key)
 		}
-		if least < most && (most == c.request.inFull().memory || least < most*9/10) {
-			t.Errorf("class %q would run with %d bytes, although a worker gives it %d", c.key, least, most)
+		if least < highest && (highest == c.request.inFull().memory || least < highest*9/10) {
+			t.Errorf("class %q would run with %d bytes, although a worker gives it %d", c.key, least, highest)
 		}
 	}
 	for _, j := range p.jobs {

@@ -18,12 +18,12 @@ type shareRule interface {
 	// passedOverSince returns the time from which a wide job's Policy.WideAfter counts, given that
 	// its turn has just come.
 	passedOverSince(j *job) int64
-	// passesClaim reports whether j goes before a job that a worker gathers slots for.
-	passesClaim(j, claim *job) bool
+	// overtakesWideJob reports whether j goes before a job that a worker reserves slots for.
+	overtakesWideJob(j, wide *job) bool
 	// takeTurn returns the job of the backlog that a worker takes when it is j's turn. j may be nil.
 	takeTurn(w *worker, j *job) *job
 	// nextCandidate picks a worker's next job from its own queue or the backlog. It returns nil if
-	// both are empty, or have only parked jobs.
+	// both are empty, or have only jobs that wait for their cache to be built.
 	nextCandidate(w *worker) *job
 }
 
@@ -47,7 +47,7 @@ func (p *Pool) newRule() shareRule {
 	return fairStartRule{p}
 }
 
-// updateRule switches to the policy's rule, if that has changed. No job may be in a queue or a lane.
+// updateRule switches to the policy's rule, if that has changed. No job may be in a queue or an admission queue.
 func (p *Pool) updateRule() {
 	if p.rule == p.newRule() {
 		return
@@ -97,14 +97,14 @@ func (fairStartRule) goesBefore(a, b *job) bool         { return backlogLess(a, 
 func (r fairStartRule) passedOverSince(*job) int64      { return r.now }
 func (r fairStartRule) takeTurn(w *worker, j *job) *job { return r.applyPriority(w, j) }
 
-// passesClaim reports whether j may start before the job that a worker gathers slots for. If that
+// overtakesWideJob reports whether j may start before the job that a worker reserves slots for. If that
 // job is interactive, its fair start time is ignored, because it is later than those of the jobs
 // that it outranks.
-func (fairStartRule) passesClaim(j, claim *job) bool {
-	if claim.class.interactive {
-		return j.urgent && !claim.urgent
+func (fairStartRule) overtakesWideJob(j, wide *job) bool {
+	if wide.class.interactive {
+		return j.urgent && !wide.urgent
 	}
-	return backlogLess(j, claim)
+	return backlogLess(j, wide)
 }
 
 func (r fairStartRule) nextCandidate(w *worker) *job {

@@ -78,10 +78,10 @@ func (f fixedHistory) Has(hint, worker string) bool {
 }
 
 // Workers implements History.
-func (f fixedHistory) Workers(hint string, most int) []string {
+func (f fixedHistory) Workers(hint string, maxCount int) []string {
 	names := f.fakeHints[hint]
-	if most > 0 && len(names) > most {
-		names = names[:most]
+	if maxCount > 0 && len(names) > maxCount {
+		names = names[:maxCount]
 	}
 	return names
 }
@@ -208,8 +208,8 @@ func (s *script) show() string {
 		w := s.pool.workers[name]
 		cost, jobs := s.pool.Workload(name)
 		line := fmt.Sprintf("%s: %d of %d free, %d reserved, workload %d s", name, w.freeSlots(), w.slots, jobs, cost/1000)
-		if w.claim != nil {
-			line += fmt.Sprintf(", gathers for %d", w.claim.id)
+		if w.wideJob != nil {
+			line += fmt.Sprintf(", gathers for %d", w.wideJob.id)
 		}
 		out = append(out, line)
 	}

@@ -13,23 +13,23 @@ import (
 
 // This file describes the clients' shares and turns to users. No scheduling decision depends on it.
 
-// division caches how the pool's slots are divided among the clients.
-type division struct {
+// fairShares caches how the pool's slots are divided among the clients.
+type fairShares struct {
 	generation   uint64 // the Explainer.capacityGeneration for which this is valid
 	slotsPerRate float64
 }
 
 // shareOf returns the slots that a client would get if all clients with jobs wanted more.
 func (e *Explainer) shareOf(u *usage) float64 {
-	if e.division.generation != e.capacityGeneration {
-		e.division = division{e.capacityGeneration, e.divideSlots()}
+	if e.fairShares.generation != e.capacityGeneration {
+		e.fairShares = fairShares{e.capacityGeneration, e.divideSlots()}
 	}
-	return roundToTenth(min(e.division.slotsPerRate*u.rate, e.mostSlotsFor(u)))
+	return roundToTenth(min(e.fairShares.slotsPerRate*u.rate, e.maxSlotsFor(u)))
 }
 
-// mostSlotsFor returns the largest share that a client could use. A limit of n running jobs counts
+// maxSlotsFor returns the largest share that a client could use. A limit of n running jobs counts
 // as n slots.
-func (e *Explainer) mostSlotsFor(u *usage) float64 {
+func (e *Explainer) maxSlotsFor(u *usage) float64 {
 	if u.held == 0 && firstMatching(u.jobs, func(j *job) bool { return e.classCapacity(j.class).unavailable == "" }) == nil {
 		return 0
 	}
@@ -51,13 +51,13 @@ func (e *Explainer) divideSlots() (slotsPerRate float64) {
 	if e.pool.policy.MaxRunning > 0 {
 		slots = min(slots, max(e.pool.policy.MaxRunning, e.pool.LeasedSlots()))
 	}
-	type demand struct{ most, rate float64 }
+	type demand struct{ maxSlots, rate float64 }
 	var demands []demand
 	for _, u := range e.pool.usages.byClient {
-		demands = append(demands, demand{e.mostSlotsFor(u), u.rate})
+		demands = append(demands, demand{e.maxSlotsFor(u), u.rate})
 	}
 	slices.SortFunc(demands, func(a, b demand) int {
-		return cmp.Or(cmp.Compare(a.most/a.rate, b.most/b.rate), cmp.Compare(a.rate, b.rate))
+		return cmp.Or(cmp.Compare(a.maxSlots/a.rate, b.maxSlots/b.rate), cmp.Compare(a.rate, b.rate))
 	})
 	left := float64(slots)
 	rates := 0.0
@@ -66,10 +66,10 @@ func (e *Explainer) divideSlots() (slotsPerRate float64) {
 	}
 	for _, d := range demands {
 		slotsPerRate = left / rates
-		if slotsPerRate*d.rate <= d.most {
+		if slotsPerRate*d.rate <= d.maxSlots {
 			break
 		}
-		left -= d.most
+		left -= d.maxSlots
 		rates -= d.rate
 	}
 	return slotsPerRate
@@ -165,7 +165,7 @@ func (e *Explainer) hasUrgentBacklog() bool {
 }
 
 // expectedOrder returns the jobs that the load rule would start next, if no running job ended.
-func (e *Explainer) expectedOrder(most int) (order []fsm.JobID) {
+func (e *Explainer) expectedOrder(maxCount int) (order []fsm.JobID) {
 	var heads []*job // copies of each client's first job and usage, which may be changed
 	for _, u := range e.pool.usages.byClient {
 		if first := minItem(u.jobs); first != nil {
@@ -176,9 +176,9 @@ func (e *Explainer) expectedOrder(most int) (order []fsm.JobID) {
 		}
 	}
 	slices.SortFunc(heads, compareBy(turnLess))
-	heads = heads[:min(len(heads), most)]
+	heads = heads[:min(len(heads), maxCount)]
 	taken := map[*usage]int{}
-	for len(heads) > 0 && len(order) < most {
+	for len(heads) > 0 && len(order) < maxCount {
 		slices.SortFunc(heads, compareBy(turnLess))
 		j := heads[0]
 		u := heads[0].usage

@@ -11,14 +11,14 @@ import (
 
 // This file describes a pool to operators. The leader and the simulation both use it.
 
-// ShowQueue lists up to most waiting jobs: the backlog, then jobs in back-off with the reason.
+// ShowQueue lists up to maxCount waiting jobs: the backlog, then jobs in back-off with the reason.
 // AnnotateQueue adds the reasons for the backlog.
-func (e *Explainer) ShowQueue(s *fsm.State, pool string, now int64, most int) (queue []*pb.JobView) {
-	for _, j := range e.listBacklog(s, pool, most) {
+func (e *Explainer) ShowQueue(s *fsm.State, pool string, now int64, maxCount int) (queue []*pb.JobView) {
+	for _, j := range e.listBacklog(s, pool, maxCount) {
 		queue = append(queue, e.jobView(j))
 	}
 	for j := range s.InBackoff(pool) {
-		if len(queue) == most {
+		if len(queue) == maxCount {
 			return queue
 		}
 		v := e.jobView(j)
@@ -29,17 +29,17 @@ func (e *Explainer) ShowQueue(s *fsm.State, pool string, now int64, most int) (q
 	return queue
 }
 
-// listBacklog returns up to most queued jobs, in the order in which they should start.
-func (e *Explainer) listBacklog(s *fsm.State, pool string, most int) (jobs []*fsm.Job) {
+// listBacklog returns up to maxCount queued jobs, in the order in which they should start.
+func (e *Explainer) listBacklog(s *fsm.State, pool string, maxCount int) (jobs []*fsm.Job) {
 	if e.pool.policy.ByLoad {
-		for _, id := range e.expectedOrder(most) {
+		for _, id := range e.expectedOrder(maxCount) {
 			if j, err := s.Job(id); err == nil && j.State == pb.JobState_JOB_STATE_QUEUED {
 				jobs = append(jobs, j)
 			}
 		}
 	}
 	for j := range s.Queue(pool) { // under the load rule, this adds jobs that the planner has not seen yet
-		if len(jobs) == most {
+		if len(jobs) == maxCount {
 			break
 		}
 		if !slices.Contains(jobs, j) {
@@ -81,17 +81,17 @@ func (e *Explainer) AnnotateQueue(queue []*pb.JobView) {
 	}
 }
 
-// ShowWorker lists what a worker runs, and what waits for it, up to most jobs of each.
-func (e *Explainer) ShowWorker(s *fsm.State, w *pb.Worker, most int) *pb.WorkerView {
+// ShowWorker lists what a worker runs, and what waits for it, up to maxCount jobs of each.
+func (e *Explainer) ShowWorker(s *fsm.State, w *pb.Worker, maxCount int) *pb.WorkerView {
 	v := &pb.WorkerView{Worker: w}
 	for j := range s.WorkerLeases(w.Pool, w.Name) {
-		if len(v.Running) == most {
+		if len(v.Running) == maxCount {
 			break
 		}
 		v.Running = append(v.Running, e.jobView(j))
 	}
 	for j := range s.AwaitingArtifactsFrom(w.Pool, w.Name) {
-		if len(v.AwaitingArtifacts) == most {
+		if len(v.AwaitingArtifacts) == maxCount {
 			break
 		}
 		v.AwaitingArtifacts = append(v.AwaitingArtifacts, e.jobView(j))
@@ -106,7 +106,7 @@ func (e *Explainer) ShowWorker(s *fsm.State, w *pb.Worker, most int) *pb.WorkerV
 		if j, err := s.Job(r.id); err == nil {
 			v.Reserved = append(v.Reserved, e.jobView(j))
 		}
-		return len(v.Reserved) < most
+		return len(v.Reserved) < maxCount
 	})
 	return v
 }

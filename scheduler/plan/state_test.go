@@ -70,8 +70,8 @@ func newSimLeader(t *testing.T, seed uint64) *simLeader {
 type stateHistory struct{ s *fsm.State }
 
 func (b stateHistory) Has(hint, worker string) bool { return b.s.HasHint(simPool, hint, worker) }
-func (b stateHistory) Workers(hint string, most int) []string {
-	return WorkersOf(b.s, simPool, hint, most)
+func (b stateHistory) Workers(hint string, maxCount int) []string {
+	return WorkersOf(b.s, simPool, hint, maxCount)
 }
 func (b stateHistory) Costs(client, hint string) Costs { return CostsOf(b.s, simPool, client, hint) }
 
@@ -214,12 +214,12 @@ func (o *simLeader) step() {
 	case n < 34:
 		o.applyCommand(&pb.Command{Op: &pb.Command_UpdatePool{UpdatePool: &pb.UpdatePool{Name: simPool, Config: o.config()}}})
 	case n < 35:
-		most := int64(o.random.IntN(3))
+		maxCount := int64(o.random.IntN(3))
 		o.applyCommand(&pb.Command{
 			Op: &pb.Command_SetAllowance{SetAllowance: &pb.SetAllowance{
 				Client:     fmt.Sprint("c", o.random.IntN(3)),
 				Pool:       simPool,
-				MaxRunning: &most,
+				MaxRunning: &maxCount,
 			}},
 		})
 	case n < 36:

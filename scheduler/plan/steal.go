@@ -182,7 +182,7 @@ func (w *worker) expectedWait(slots int, workload, now int64) int64 {
 	case w.freeSlots() >= slots:
 		return wait
 	case slots > 1:
-		until, _ := w.timeToGather(slots, func(l *lease) int64 { return l.remainingTime(now) })
+		until, _ := w.timeUntilFree(slots, func(l *lease) int64 { return l.remainingTime(now) })
 		return wait + max(until, 1)
 	case len(w.held) == 0:
 		return wait + 1 // the worker has only grants in flight, whose durations are not known yet

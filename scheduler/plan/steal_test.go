@@ -135,12 +135,12 @@ func TestExpectedWait(t *testing.T) {
 // recordingHistory is a History that records how many workers of a hint were requested at once.
 type recordingHistory struct {
 	fixedHistory
-	most int
+	maxCount int
 }
 
-func (c *recordingHistory) Workers(hint string, most int) []string {
-	names := c.fixedHistory.Workers(hint, most)
-	c.most = max(c.most, len(names))
+func (c *recordingHistory) Workers(hint string, maxCount int) []string {
+	names := c.fixedHistory.Workers(hint, maxCount)
+	c.maxCount = max(c.maxCount, len(names))
 	return names
 }
 
@@ -160,8 +160,8 @@ func TestPreferLimitsWorkersConsidered(t *testing.T) {
 		p.Queue(Job{ID: id + 1, Hint: "h", Need: Need{Slots: 1}})
 	}
 	p.Advance(searchInterval)
-	if n := len(p.TakeGrants()); n != 1000 || book.most > maxRecentWorkers {
-		t.Errorf("%d of 1000 slots are taken; %d workers were thought of at once, the most is %d", n, book.most, maxRecentWorkers)
+	if n := len(p.TakeGrants()); n != 1000 || book.maxCount > maxRecentWorkers {
+		t.Errorf("%d of 1000 slots are taken; %d workers were thought of at once, the most is %d", n, book.maxCount, maxRecentWorkers)
 	}
 }
 
@@ -273,10 +273,10 @@ func TestStealUsesLostWorkerLast(t *testing.T) {
 // The order of a worker's classes comes from a map, so it must not decide which job the worker steals.
 func TestOverdueClassesAreSearchedInFixedOrder(t *testing.T) {
 	newOverdueClass := func(key string) *class {
-		c := &class{key: key, slots: 1, reserved: newTree(deadlineLess), deadlines: newTree(deadlineLess)}
-		overdue := &job{deadline: 1}
+		c := &class{key: key, slots: 1, reserved: newTree(idleDeadlineLess), idleDeadlines: newTree(idleDeadlineLess)}
+		overdue := &job{idleDeadline: 1}
 		c.reserved.Set(overdue)
-		c.deadlines.Set(overdue)
+		c.idleDeadlines.Set(overdue)
 		return c
 	}
 	a, b := newOverdueClass("a"), newOverdueClass("b")

@@ -126,7 +126,7 @@ func (p *Pool) needOf(j Job) Need {
 	}
 	j.Need.avoidsHandBack = p.shouldAvoidHandBack(j)
 	if j.MovedFrom != "" {
-		j.Need.Avoid = mergeNames(j.Need.Avoid, slices.Collect(maps.Keys(p.impatient)))
+		j.Need.Avoid = mergeNames(j.Need.Avoid, slices.Collect(maps.Keys(p.restartsServerWait)))
 	}
 	return j.Need
 }

@@ -24,16 +24,16 @@ const (
 // usage records the slots that one client holds and has recently held. It is kept under both rules,
 // and only in the leader's memory: a new leader begins the averages at zero.
 type usage struct {
-	client      string
-	no          uint64  // sequence number, in the order in which clients appeared
-	held        int     // slots of leases and of grants in flight
-	interactive int     // the part of held that is for interactive jobs
-	claimed     int     // slots that workers are gathering for the client's wide jobs
-	recent      float64 // the average of held, as of asOf
-	asOf        int64
-	rate        float64
-	load        float64 // loadWith(held)
-	lastStart   uint64  // usageTable.starts when the client last got a slot; 0: never
+	client        string
+	no            uint64  // sequence number, in the order in which clients appeared
+	held          int     // slots of leases and of grants in flight
+	interactive   int     // the part of held that is for interactive jobs
+	reservedSlots int     // slots that workers are reserving for the client's wide jobs
+	recent        float64 // the average of held, as of asOf
+	asOf          int64
+	rate          float64
+	load          float64 // loadWith(held)
+	lastStart     uint64  // usageTable.starts when the client last got a slot; 0: never
 
 	byLabels []*labelUsage
 
@@ -41,15 +41,15 @@ type usage struct {
 	queues []*clientQueue      // under the load rule: the client's queues in the classes' backlogs
 }
 
-// loadWith returns the client's load if it held that many slots. Claimed slots count as if the
-// client had held them for a long time. Otherwise it would claim one worker after another until the
+// loadWith returns the client's load if it held that many slots. Slots reserved for its wide jobs count as if the
+// client had held them for a long time. Otherwise it would take one worker after another until the
 // first of its wide jobs started.
 func (u *usage) loadWith(held int) float64 {
-	return (float64(held+(1+recentWeight)*u.claimed) + recentWeight*u.recent) / u.rate
+	return (float64(held+(1+recentWeight)*u.reservedSlots) + recentWeight*u.recent) / u.rate
 }
 
-func (u *usage) adjustClaimed(slots int) {
-	u.claimed += slots
+func (u *usage) adjustReservedSlots(slots int) {
+	u.reservedSlots += slots
 	u.updateLoad()
 }
 
@@ -190,7 +190,7 @@ func (t *usageTable) reset(now int64) {
 		u.ageTo(now)
 		u.held = 0
 		u.interactive = 0
-		u.claimed = 0
+		u.reservedSlots = 0
 		u.queues = nil
 		for _, part := range u.byLabels {
 			part.held = 0

@@ -10,57 +10,57 @@ import (
 
 // A wide job is a job that needs more slots than any worker has free. At first, smaller jobs behind
 // it overtake it. Once it has been at the head of the backlog for Policy.WideAfter, a worker
-// gathers slots for it: the worker keeps freed slots unused until the job fits. If the job is
+// reserves slots for it: the worker keeps freed slots unused until the job fits. If the job is
 // reserved, that is the worker with its cache. Otherwise it is the worker that should have the
 // slots soonest.
 //
-// On that worker, jobs for which shareRule.passesClaim is true still go first. Later jobs may
+// On that worker, jobs for which shareRule.overtakesWideJob is true still go first. Later jobs may
 // backfill the free slots if they should end before the worker's other builds have freed enough
 // slots. Backfilling builds do not extend that time, so wrong estimates cannot delay the wide job
 // forever.
 
-// gathering holds the wide jobs that wait for a claim, and the workers that are claimed.
-type gathering struct {
+// slotReservations holds the wide jobs that wait for a slot reservation, and the workers that have one.
+type slotReservations struct {
 	passedOver *btree.BTreeG[*job]    // wide jobs in the backlog that smaller jobs may overtake
-	workers    *btree.BTreeG[*worker] // workers that gather slots for a job
-	startedAt  int64                  // when workers last started to gather slots
+	workers    *btree.BTreeG[*worker] // workers that reserve slots for a job
+	startedAt  int64                  // when workers last started to reserve slots
 }
 
-func newGathering() gathering {
-	return gathering{
+func newSlotReservations() slotReservations {
+	return slotReservations{
 		passedOver: newTree(passedOverLess),
 		workers:    newTree(func(a, b *worker) bool { return a.name < b.name }),
 	}
 }
 
-func (g *gathering) isEmpty() bool { return g.passedOver.Len()+g.workers.Len() == 0 }
+func (r *slotReservations) isEmpty() bool { return r.passedOver.Len()+r.workers.Len() == 0 }
 
-func (g *gathering) reset() {
-	g.passedOver.Clear()
-	g.workers.Clear()
+func (r *slotReservations) reset() {
+	r.passedOver.Clear()
+	r.workers.Clear()
 }
 
-// addClaim makes a worker gather slots for a job.
-func (g *gathering) addClaim(w *worker, j *job) {
-	w.claim = j
-	j.usage.adjustClaimed(j.slotsOn(w))
-	g.workers.Set(w)
+// addReservation makes a worker reserve slots for a job.
+func (r *slotReservations) addReservation(w *worker, j *job) {
+	w.wideJob = j
+	j.usage.adjustReservedSlots(j.slotsOn(w))
+	r.workers.Set(w)
 }
 
-// releaseClaim stops a worker from gathering slots.
-func (g *gathering) releaseClaim(w *worker) {
-	w.claim.usage.adjustClaimed(-w.claim.slotsOn(w))
-	w.claim = nil
-	g.workers.Delete(w)
+// releaseReservation stops a worker from reserving slots.
+func (r *slotReservations) releaseReservation(w *worker) {
+	w.wideJob.usage.adjustReservedSlots(-w.wideJob.slotsOn(w))
+	w.wideJob = nil
+	r.workers.Delete(w)
 }
 
 // pollDueJobs returns the jobs that have been passed over for wideAfter. It returns jobs at most once
 // per searchInterval.
-func (g *gathering) pollDueJobs(wideAfter, now int64) (due []*job) {
-	if now-g.startedAt < searchInterval {
+func (r *slotReservations) pollDueJobs(wideAfter, now int64) (due []*job) {
+	if now-r.startedAt < searchInterval {
 		return nil
 	}
-	g.passedOver.Scan(func(j *job) bool {
+	r.passedOver.Scan(func(j *job) bool {
 		if now-j.passedOverAt < wideAfter {
 			return false
 		}
@@ -68,7 +68,7 @@ func (g *gathering) pollDueJobs(wideAfter, now int64) (due []*job) {
 		return true
 	})
 	if len(due) > 0 {
-		g.startedAt = now
+		r.startedAt = now
 	}
 	return due
 }
@@ -80,39 +80,39 @@ func passedOverLess(a, b *job) bool {
 	return a.id < b.id
 }
 
-// mayGather reports whether a worker should gather slots for a job whose turn has come but that
+// mayReserveSlots reports whether a worker should reserve slots for a job whose turn has come but that
 // needs more slots than are free. The first call starts the period in which smaller jobs may
 // overtake the job.
-func (p *Pool) mayGather(j *job) bool {
+func (p *Pool) mayReserveSlots(j *job) bool {
 	if j.passedOverAt == 0 && p.policy.WideAfter > 0 {
 		j.passedOverAt = p.rule.passedOverSince(j)
 		if j.place == waiting {
-			p.gathering.passedOver.Set(j)
+			p.slotReservations.passedOver.Set(j)
 		}
 	}
 	return p.now-j.passedOverAt >= p.policy.WideAfter
 }
 
-// gatherForWide makes workers gather slots for the jobs that have been passed over for long enough. It
+// reserveSlotsForWideJobs makes workers reserve slots for the jobs that have been passed over for long enough. It
 // runs at most once a second and scans the workers once per class, so that even many wide jobs do not
 // delay events.
-func (p *Pool) gatherForWide() {
+func (p *Pool) reserveSlotsForWideJobs() {
 	if p.paused {
 		return
 	}
 	soonest := map[*class][]*worker{}
-	for _, j := range p.gathering.pollDueJobs(p.policy.WideAfter, p.now) {
+	for _, j := range p.slotReservations.pollDueJobs(p.policy.WideAfter, p.now) {
 		workers, scanned := soonest[j.class]
 		if !scanned {
-			workers = p.gatherCandidates(j.class)
+			workers = p.slotReservationCandidates(j.class)
 		}
-		for len(workers) > 0 && workers[0].claim != nil { // the worker is now gathering slots for another class
+		for len(workers) > 0 && workers[0].wideJob != nil { // the worker is now reserving slots for another class
 			workers = workers[1:]
 		}
 		if len(workers) > 0 && j.place == waiting {
 			w := workers[0]
 			workers = workers[1:]
-			p.claimWorker(w, j)
+			p.reserveSlots(w, j)
 			p.requeueWorker(w)
 			p.matchWorkers()
 		}
@@ -120,15 +120,15 @@ func (p *Pool) gatherForWide() {
 	}
 }
 
-// gatherCandidates returns the workers that could gather slots for a class's jobs, the one that
+// slotReservationCandidates returns the workers that could reserve slots for a class's jobs, the one that
 // should have them soonest first.
-func (p *Pool) gatherCandidates(c *class) []*worker {
+func (p *Pool) slotReservationCandidates(c *class) []*worker {
 	var workers []*worker
 	waits := map[*worker]int64{}
 	for _, w := range p.workers {
-		if w.isActive() && w.claim == nil && c.fitsWorker(w) {
+		if w.isActive() && w.wideJob == nil && c.fitsWorker(w) {
 			workers = append(workers, w)
-			waits[w], _ = w.timeToGather(c.slotsOn(w), func(l *lease) int64 { return l.remainingTime(p.now) })
+			waits[w], _ = w.timeUntilFree(c.slotsOn(w), func(l *lease) int64 { return l.remainingTime(p.now) })
 		}
 	}
 	slices.SortFunc(workers, func(a, b *worker) int {
@@ -137,25 +137,25 @@ func (p *Pool) gatherCandidates(c *class) []*worker {
 	return workers
 }
 
-// claimWorker makes a worker gather free slots for j. A job in the worker's own queue stays there.
-func (p *Pool) claimWorker(w *worker, j *job) {
+// reserveSlots makes a worker reserve free slots for j. A job in the worker's own queue stays there.
+func (p *Pool) reserveSlots(w *worker, j *job) {
 	p.unmarkIdle(w)
 	if j.place != reserved {
 		p.unlinkJob(j)
-		j.place = claiming
+		j.place = awaitingSlots
 		j.worker = w
-		j.class.claiming.Set(j)
+		j.class.awaitingSlots.Set(j)
 	}
-	p.gathering.addClaim(w, j)
+	p.slotReservations.addReservation(w, j)
 }
 
-// timeToGather estimates how long it takes until a worker has the given number of free slots, not
+// timeUntilFree estimates how long it takes until a worker has the given number of free slots, not
 // counting backfilling builds. known is false if that depends on grants in flight.
-func (w *worker) timeToGather(slots int, left func(*lease) int64) (wait int64, known bool) {
+func (w *worker) timeUntilFree(slots int, left func(*lease) int64) (wait int64, known bool) {
 	free := w.freeSlots() + w.filling
 	held := make([]*lease, 0, len(w.held))
 	for _, l := range w.held {
-		if w.claim != nil && l.fillsFor == w.claim.id {
+		if w.wideJob != nil && l.fillsFor == w.wideJob.id {
 			free += l.slots
 		} else {
 			held = append(held, l)
@@ -172,10 +172,10 @@ func (w *worker) timeToGather(slots int, left func(*lease) int64) (wait int64, k
 	return wait, free >= slots
 }
 
-// nextWhileGathering returns the next job of a worker that gathers slots: a job ahead of the wide one,
+// nextWhileReservingSlots returns the next job of a worker that reserves slots: a job ahead of the wide one,
 // the wide job itself if it can start, or a job to backfill.
-func (p *Pool) nextWhileGathering(w *worker) *job {
-	sooner := func(j *job) bool { return j.slotsOn(w) <= w.freeSlots() && p.rule.passesClaim(j, w.claim) }
+func (p *Pool) nextWhileReservingSlots(w *worker) *job {
+	sooner := func(j *job) bool { return j.slotsOn(w) <= w.freeSlots() && p.rule.overtakesWideJob(j, w.wideJob) }
 	own := firstMatching(w.reserved, sooner)
 	j := p.rule.takeTurn(w, p.firstInBacklog(w, sooner))
 	switch {
@@ -183,21 +183,21 @@ func (p *Pool) nextWhileGathering(w *worker) *job {
 		return own
 	case j != nil:
 		return j
-	case w.claim.slotsOn(w) > w.freeSlots():
+	case w.wideJob.slotsOn(w) > w.freeSlots():
 		if j := p.findBackfill(w); j != nil {
 			return j
 		}
 	}
-	return w.claim
+	return w.wideJob
 }
 
-// findBackfill returns the first job that should end before a gathering worker has its slots.
+// findBackfill returns the first job that should end before a worker has the slots that it reserves.
 func (p *Pool) findBackfill(w *worker) (best *job) {
-	spare := p.backfillWindow(w)
-	if spare == 0 {
+	window := p.backfillWindow(w)
+	if window == 0 {
 		return nil
 	}
-	ends := func(j *job) bool { return j.slotsOn(w) <= w.freeSlots() && p.mayBackfill(w, j, spare) }
+	ends := func(j *job) bool { return j.slotsOn(w) <= w.freeSlots() && p.mayBackfill(w, j, window) }
 	best = firstMatching(w.reserved, ends)
 	for _, c := range w.fits {
 		if c.slotsOn(w) > w.freeSlots() {
@@ -210,18 +210,18 @@ func (p *Pool) findBackfill(w *worker) (best *job) {
 	return best
 }
 
-// mayBackfill reports whether a job may run on a worker that is gathering slots, given the time
+// mayBackfill reports whether a job may run on a worker that is reserving slots, given the time
 // window until the worker has them. An interactive job may use any window: estimates say nothing
 // about it, and a person should not wait while slots are idle.
 func (p *Pool) mayBackfill(w *worker, j *job, window int64) bool {
 	return (j.class.interactive && window > 0) || p.expectedRunTime(w, j) <= window
 }
 
-// backfillWindow returns how long a worker that gathers slots may run other jobs; 0: not at all. A
+// backfillWindow returns how long a worker that reserves slots may run other jobs; 0: not at all. A
 // build that has overrun its estimate is assumed to need another quarter of its time so far, which
 // limits the further delay of the wide job.
 func (p *Pool) backfillWindow(w *worker) int64 {
-	wait, known := w.timeToGather(w.claim.slotsOn(w), func(l *lease) int64 {
+	wait, known := w.timeUntilFree(w.wideJob.slotsOn(w), func(l *lease) int64 {
 		left := l.remainingTime(p.now)
 		if p.now-l.started < l.expectedTime {
 			return left
@@ -243,16 +243,16 @@ func (p *Pool) expectedRunTime(w *worker, j *job) int64 {
 	return costs.Uncached
 }
 
-// offerToGatherer lets one worker that gathers slots consider a job that has just entered the
+// offerForBackfill lets one worker that reserves slots consider a job that has just entered the
 // backlog. Among the first few such workers, it picks the one whose wide job is furthest back in
 // the queue. The other workers see the job at the next Advance.
-func (p *Pool) offerToGatherer(j *job) {
+func (p *Pool) offerForBackfill(j *job) {
 	var taker *worker
 	scanned := 0
-	p.gathering.workers.Scan(func(w *worker) bool {
+	p.slotReservations.workers.Scan(func(w *worker) bool {
 		hasRoom := w.freeSlots() >= j.slotsOn(w) && j.class.fitsWorker(w)
-		isBestSoFar := hasRoom && (taker == nil || backlogLess(taker.claim, w.claim))
-		if isBestSoFar && (p.rule.passesClaim(j, w.claim) || p.mayBackfill(w, j, p.backfillWindow(w))) {
+		isBestSoFar := hasRoom && (taker == nil || backlogLess(taker.wideJob, w.wideJob))
+		if isBestSoFar && (p.rule.overtakesWideJob(j, w.wideJob) || p.mayBackfill(w, j, p.backfillWindow(w))) {
 			taker = w
 		}
 		scanned++

@@ -65,7 +65,7 @@ func TestWideJobStarts(t *testing.T) {
 	t.Fatal("the wide job never started")
 }
 
-// Wide jobs that fall due together share one scan of the workers: all workers gather slots, and each
+// Wide jobs that fall due together share one scan of the workers: all workers reserve slots, and each
 // worker's builds are evaluated once.
 func TestWideJobsDueAtOnceShareOneScan(t *testing.T) {
 	const many, slots = 300, 8
@@ -89,7 +89,7 @@ func TestWideJobsDueAtOnceShareOneScan(t *testing.T) {
 	runtime.ReadMemStats(&before)
 	p.Advance(60_001)
 	runtime.ReadMemStats(&after)
-	if n := p.gathering.workers.Len(); n != many {
+	if n := p.slotReservations.workers.Len(); n != many {
 		t.Errorf("%d of %d workers gather slots", n, many)
 	}
 	if n := after.Mallocs - before.Mallocs; n > 20*many { // evaluating a worker's builds allocates a slice

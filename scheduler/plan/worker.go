@@ -59,7 +59,7 @@ type worker struct {
 	reserved    *btree.BTreeG[*job] // the worker's own queue: jobs that wait for this worker
 	prioritized *btree.BTreeG[*job] // jobs in its own queue that have a priority
 	workload    int64               // cost of its own queue, in ms
-	claim       *job                // the job that it gathers free slots for
+	wideJob     *job                // the job that it reserves free slots for
 	filling     int                 // slots of backfilling grants in flight
 	fits        []*class
 
@@ -107,7 +107,7 @@ func (p *Pool) Join(offer Worker) {
 	w.isForgotten = false
 	w.handsBack = offer.HandsBack
 	if !offer.KeepsPatience {
-		p.impatient[w.name] = true
+		p.restartsServerWait[w.name] = true
 	}
 	w.setMaxJobs(offer.MaxJobs)
 	p.usages.countLeasesByLabels(w, p.now)
@@ -323,7 +323,7 @@ func (p *Pool) getOrAddWorker(name string) *worker {
 func (p *Pool) disconnectWorker(w *worker) {
 	p.unmarkIdle(w)
 	w.connected = false
-	delete(p.impatient, w.name)
+	delete(p.restartsServerWait, w.name)
 	p.updateAlternatives(w)
 	w.fits = nil
 	p.releaseReservedJobs(w)
@@ -340,13 +340,13 @@ func (p *Pool) releaseReservedJobs(w *worker) {
 // true.
 func (p *Pool) replanJobsOf(w *worker, shouldLeave func(*job) bool) {
 	back := w.reserved.Items()
-	if w.claim != nil && w.claim.place == claiming {
-		back = append(back, w.claim)
+	if w.wideJob != nil && w.wideJob.place == awaitingSlots {
+		back = append(back, w.wideJob)
 	}
 	back = slices.DeleteFunc(back, func(j *job) bool { return !shouldLeave(j) })
 	p.sortByTurn(back)
 	p.replanJobs(back)
-	p.requeueWorker(w) // the worker may have been gathering slots for one of these jobs
+	p.requeueWorker(w) // the worker may have been reserving slots for one of these jobs
 }
 
 // replanJobs takes jobs out of a worker's queue and places them again, in the given order.

@@ -42,7 +42,7 @@ func TestBlameSavesTheJobsOfADay(t *testing.T) {
 		name         string
 		broken       []string
 		passingNames int
-		most         float64 // highest percentage of good jobs that may fail
+		limit        float64 // highest percentage of good jobs that may fail
 	}{
 		{"one broken worker", []string{"w7"}, 0, 2},
 		{"a quarter of the names pass there", []string{"w7"}, 1, 4},
@@ -62,8 +62,8 @@ func TestBlameSavesTheJobsOfADay(t *testing.T) {
 				all, failed := f.countSound()
 				share := 100 * float64(failed) / float64(all)
 				f.t.Logf("%d of %d sound jobs failed (%.2f %%)", failed, all, share)
-				if share >= c.most {
-					f.t.Errorf("want less than %v %%", c.most)
+				if share >= c.limit {
+					f.t.Errorf("want less than %v %%", c.limit)
 				}
 				f.expectEverBlamed(c.broken...)
 			})
@@ -186,10 +186,10 @@ func TestBlameSparesTheWorkerOfADevelopersManyTries(t *testing.T) {
 func TestBlameSavesABurstOfJobs(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
-		name        string
-		names, most int
-		hasLinter   bool
-		blamed      []string
+		name         string
+		names, limit int
+		hasLinter    bool
+		blamed       []string
 	}{
 		{"one name", 1, 6, false, []string{"w5"}},
 		{"one of four names passes", 4, 9, true, []string{"w5"}},
@@ -204,7 +204,7 @@ func TestBlameSavesABurstOfJobs(t *testing.T) {
 		f.finishAll()
 		_, failed := f.countSound()
 		t.Logf("%s: %d of 60 failed", c.name, failed)
-		f.expectSoundFailures(c.most)
+		f.expectSoundFailures(c.limit)
 		f.expectEverBlamed(c.blamed...)
 	}
 }

@@ -86,14 +86,14 @@ func (c *Cluster) rebuildPlan() {
 // stateHistory implements plan.History with the state.
 type stateHistory struct{ c *Cluster }
 
-func (b stateHistory) Has(hint, worker string) bool { return b.c.state.HasHint(Pool, hint, worker) }
+func (h stateHistory) Has(hint, worker string) bool { return h.c.state.HasHint(Pool, hint, worker) }
 
-func (b stateHistory) Workers(hint string, most int) []string {
-	return plan.WorkersOf(b.c.state, Pool, hint, most)
+func (h stateHistory) Workers(hint string, limit int) []string {
+	return plan.WorkersOf(h.c.state, Pool, hint, limit)
 }
 
-func (b stateHistory) Costs(client, hint string) plan.Costs {
-	return plan.CostsOf(b.c.state, Pool, client, hint)
+func (h stateHistory) Costs(client, hint string) plan.Costs {
+	return plan.CostsOf(h.c.state, Pool, client, hint)
 }
 
 // Now returns the virtual time since the start.

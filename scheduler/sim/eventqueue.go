@@ -14,17 +14,17 @@ type scheduledEvent struct {
 	run func() error
 }
 
-func (a *eventQueue) add(at int64, what func() error) {
-	a.added++
-	heap.Push(&a.heap, scheduledEvent{at, a.added, what})
+func (q *eventQueue) add(at int64, what func() error) {
+	q.added++
+	heap.Push(&q.heap, scheduledEvent{at, q.added, what})
 }
 
 // popDue removes and returns the next event that is due by a time. ok is false if there is none.
-func (a *eventQueue) popDue(by int64) (e scheduledEvent, ok bool) {
-	if len(a.heap) == 0 || a.heap[0].at > by {
+func (q *eventQueue) popDue(by int64) (e scheduledEvent, ok bool) {
+	if len(q.heap) == 0 || q.heap[0].at > by {
 		return scheduledEvent{}, false
 	}
-	return heap.Pop(&a.heap).(scheduledEvent), true
+	return heap.Pop(&q.heap).(scheduledEvent), true
 }
 
 type eventHeap []scheduledEvent

@@ -129,10 +129,10 @@ func (f *farm) countSound() (all, failed int) {
 	return all, failed
 }
 
-func (f *farm) expectSoundFailures(most int) {
+func (f *farm) expectSoundFailures(limit int) {
 	f.t.Helper()
-	if all, failed := f.countSound(); failed > most {
-		f.t.Errorf("%d of %d sound builds failed, want at most %d", failed, all, most)
+	if all, failed := f.countSound(); failed > limit {
+		f.t.Errorf("%d of %d sound builds failed, want at most %d", failed, all, limit)
 	}
 }
 
@@ -197,7 +197,7 @@ func TestBrokenWorkerFailsFewJobsOfADay(t *testing.T) {
 		name             string
 		config           *pb.PoolConfig
 		hasHealthCommand bool
-		least, most      float64 // range of the percentage of good jobs that fail
+		least, limit     float64 // range of the percentage of good jobs that fail
 	}{
 		{"held back", unlimitedQueueConfig(), false, 0, 2},
 		{"health command", unlimitedQueueConfig(), true, 0, 0},
@@ -209,8 +209,8 @@ func TestBrokenWorkerFailsFewJobsOfADay(t *testing.T) {
 		all, failed := f.countSound()
 		share := 100 * float64(failed) / float64(all)
 		t.Logf("%s: %d of %d sound jobs failed (%.1f %%)", c.name, failed, all, share)
-		if share < c.least || share > c.most {
-			t.Errorf("%s: want %v to %v %%", c.name, c.least, c.most)
+		if share < c.least || share > c.limit {
+			t.Errorf("%s: want %v to %v %%", c.name, c.least, c.limit)
 		}
 		if !c.hasHealthCommand && slices.ContainsFunc(f.finished, func(j *fsm.Job) bool { return len(j.Attempts) > 1 }) {
 			t.Errorf("%s: a failed build was repeated", c.name)

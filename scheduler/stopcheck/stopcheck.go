@@ -156,12 +156,12 @@ func (f StopFacts) ObjectToRemoval(nameOrID string) string {
 }
 
 // CountSpareVoters returns how many of the working voters the cluster could lose at once, whichever they are.
-func (f StopFacts) CountSpareVoters() (spare int) {
+func (f StopFacts) CountSpareVoters() (spareVoters int) {
 	working := f.selectMembers(func(m *pb.Member) bool { return isVoter(m) && f.isWorking(m) })
-	for spare < len(working) && f.survivesLossOfAny(spare+1, working, nil) {
-		spare++
+	for spareVoters < len(working) && f.survivesLossOfAny(spareVoters+1, working, nil) {
+		spareVoters++
 	}
-	return spare
+	return spareVoters
 }
 
 // survivesLossOfAny reports whether the cluster survives losing the members in lost together with

@@ -9,12 +9,12 @@ import (
 )
 
 // concurrencyCounts counts the jobs with a concurrency key, and returns their common limit.
-func (m *Model) concurrencyCounts(pool, key string) (most uint32, waiting, runs, held int) {
+func (m *Model) concurrencyCounts(pool, key string) (limit uint32, waiting, runs, held int) {
 	for _, j := range m.jobsWhere(func(j *fsm.Job) bool { return j.Pool == pool && j.Concurrency == key }) {
 		for _, a := range j.Attempts {
 			if a.Held {
 				held++
-				most = j.AtMost
+				limit = j.AtMost
 			}
 		}
 		switch {
@@ -25,9 +25,9 @@ func (m *Model) concurrencyCounts(pool, key string) (most uint32, waiting, runs,
 		default:
 			continue
 		}
-		most = j.AtMost
+		limit = j.AtMost
 	}
-	return most, waiting, runs, held
+	return limit, waiting, runs, held
 }
 
 // canStart reports whether all limits on running jobs allow the job to start.
@@ -36,11 +36,11 @@ func (m *Model) canStart(j *fsm.Job, renewalTimeout int64) bool {
 	if limits.MaxRunning > 0 && m.countJobs(j.Pool, "", running) >= int(limits.MaxRunning) {
 		return false
 	}
-	most := int(limits.MaxRunningPerClient)
+	limit := int(limits.MaxRunningPerClient)
 	if own := m.allowanceIn(j.Client, j.Pool).MaxRunning; own > 0 {
-		most = own
+		limit = own
 	}
-	if most > 0 && m.countJobs(j.Pool, j.Client, running) >= most {
+	if limit > 0 && m.countJobs(j.Pool, j.Client, running) >= limit {
 		return false
 	}
 	if j.Concurrency == "" {
@@ -141,8 +141,8 @@ type urgentTimes struct{ fixed, sliding []int64 }
 func (m *Model) diffConcurrency(s *fsm.State, pool string) error {
 	for n := range 4 {
 		key := fmt.Sprintf("key%d", n)
-		most, waiting, runs, held := m.concurrencyCounts(pool, key)
-		want := fmt.Sprint(most, waiting, runs, held)
+		limit, waiting, runs, held := m.concurrencyCounts(pool, key)
+		want := fmt.Sprint(limit, waiting, runs, held)
 		got := fmt.Sprint(0, 0, 0, 0)
 		if k, ok := s.ConcurrencyLimit(pool, key); ok {
 			got = fmt.Sprint(k.Most, k.Waiting, k.Running, k.Held)

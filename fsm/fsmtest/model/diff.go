@@ -62,8 +62,8 @@ func (m *Model) diffPool(s *fsm.State, name string) error {
 	if got := slices.Collect(s.Leases(name)); showIDs(got) != showIDs(held) {
 		return fmt.Errorf("running are %s and should be %s", showIDs(got), showIDs(held))
 	}
-	for _, most := range []int{3, 1000} {
-		if got, want := s.Trimmable(m.now, name, most), m.trimmableJobs(m.now, name, most); !slices.Equal(got, want) {
+	for _, limit := range []int{3, 1000} {
+		if got, want := s.Trimmable(m.now, name, limit), m.trimmableJobs(m.now, name, limit); !slices.Equal(got, want) {
 			return fmt.Errorf("trimmable are %d and should be %d", got, want)
 		}
 	}

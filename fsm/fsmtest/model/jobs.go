@@ -54,8 +54,8 @@ func (m *Model) submitJob(c *pb.SubmitJob) fsm.Result {
 	if total && len(m.lastHour(m.pools[c.GetPool()].urgents)) >= int(limits.MaxUrgentPerHourTotal) {
 		return refuse(fsm.Full)
 	}
-	most, waiting, runs, held := m.concurrencyCounts(c.GetPool(), c.GetConcurrency().GetKey())
-	if c.Concurrency != nil && waiting+runs+held > 0 && most != c.Concurrency.Most {
+	limit, waiting, runs, held := m.concurrencyCounts(c.GetPool(), c.GetConcurrency().GetKey())
+	if c.Concurrency != nil && waiting+runs+held > 0 && limit != c.Concurrency.Most {
 		return refuse(fsm.Conflict)
 	}
 	if limited {
@@ -304,12 +304,12 @@ func (m *Model) canTrim(j *fsm.Job, now int64, have int) bool {
 	return (old || over) && !isProtected
 }
 
-func (m *Model) trimmableJobs(now int64, pool string, most int) []fsm.JobID {
+func (m *Model) trimmableJobs(now int64, pool string, limit int) []fsm.JobID {
 	var ids []fsm.JobID
 	jobs := m.jobsWhere(func(j *fsm.Job) bool { return j.Pool == pool && j.State == finished })
 	slices.SortStableFunc(jobs, func(a, b *fsm.Job) int { return cmp.Compare(a.Settled, b.Settled) })
 	for _, j := range jobs {
-		if len(ids) >= most || !m.canTrim(j, now, len(jobs)-len(ids)) {
+		if len(ids) >= limit || !m.canTrim(j, now, len(jobs)-len(ids)) {
 			break
 		}
 		if !holdsConcurrencyKey(j) {

@@ -291,8 +291,8 @@ func (g *Gossip) IsAlive(id identity.NodeID) (alive, known bool) {
 type delegate struct{ *Gossip }
 
 // NodeMeta returns what other nodes learn about this one.
-func (g delegate) NodeMeta(limit int) []byte {
-	meta, err := json.Marshal(gossipPeer{Peer: g.config.Self, Version: g.config.Version})
+func (d delegate) NodeMeta(limit int) []byte {
+	meta, err := json.Marshal(gossipPeer{Peer: d.config.Self, Version: d.config.Version})
 	if err != nil || len(meta) > limit {
 		return nil
 	}
@@ -300,13 +300,13 @@ func (g delegate) NodeMeta(limit int) []byte {
 }
 
 // NotifyJoin is called when a node is seen.
-func (g delegate) NotifyJoin(m *memberlist.Node) { g.recordPeer(m, false) }
+func (d delegate) NotifyJoin(m *memberlist.Node) { d.recordPeer(m, false) }
 
 // NotifyUpdate is called when a node's metadata changes.
-func (g delegate) NotifyUpdate(m *memberlist.Node) { g.recordPeer(m, false) }
+func (d delegate) NotifyUpdate(m *memberlist.Node) { d.recordPeer(m, false) }
 
 // NotifyLeave is called when a node leaves or is believed dead.
-func (g delegate) NotifyLeave(m *memberlist.Node) { g.recordPeer(m, true) }
+func (d delegate) NotifyLeave(m *memberlist.Node) { d.recordPeer(m, true) }
 
 func (g *Gossip) recordPeer(m *memberlist.Node, gone bool) {
 	var s gossipPeer
@@ -321,13 +321,13 @@ func (g *Gossip) recordPeer(m *memberlist.Node, gone bool) {
 }
 
 // NotifyMsg does nothing: weir gossips no messages.
-func (g delegate) NotifyMsg([]byte) {}
+func (d delegate) NotifyMsg([]byte) {}
 
 // GetBroadcasts returns nothing: weir gossips no messages.
-func (g delegate) GetBroadcasts(int, int) [][]byte { return nil }
+func (d delegate) GetBroadcasts(int, int) [][]byte { return nil }
 
 // LocalState returns nothing: NodeMeta is all the state there is.
-func (g delegate) LocalState(bool) []byte { return nil }
+func (d delegate) LocalState(bool) []byte { return nil }
 
 // MergeRemoteState does nothing: NodeMeta is all the state there is.
-func (g delegate) MergeRemoteState([]byte, bool) {}
+func (d delegate) MergeRemoteState([]byte, bool) {}

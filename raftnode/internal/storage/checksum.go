@@ -32,11 +32,11 @@ func entryChecksum(l *raft.Log, extensions []byte) uint32 {
 	return crc32.Update(sum, castagnoli, l.Data)
 }
 
-func (s checkedLog) StoreLog(l *raft.Log) error { return s.StoreLogs([]*raft.Log{l}) }
+func (c checkedLog) StoreLog(l *raft.Log) error { return c.StoreLogs([]*raft.Log{l}) }
 
 // StoreLogs adds the checksums to copies of the entries, because Raft is sending the originals to
 // followers.
-func (s checkedLog) StoreLogs(logs []*raft.Log) error {
+func (c checkedLog) StoreLogs(logs []*raft.Log) error {
 	copies := make([]raft.Log, len(logs))
 	pointers := make([]*raft.Log, len(logs))
 	for i, l := range logs {
@@ -45,11 +45,11 @@ func (s checkedLog) StoreLogs(logs []*raft.Log) error {
 		n := len(l.Extensions)
 		copies[i].Extensions = binary.BigEndian.AppendUint32(l.Extensions[:n:n], entryChecksum(l, l.Extensions))
 	}
-	return s.logStore.StoreLogs(pointers)
+	return c.logStore.StoreLogs(pointers)
 }
 
-func (s checkedLog) GetLog(index uint64, l *raft.Log) error {
-	if err := s.logStore.GetLog(index, l); err != nil {
+func (c checkedLog) GetLog(index uint64, l *raft.Log) error {
+	if err := c.logStore.GetLog(index, l); err != nil {
 		return err
 	}
 	n := len(l.Extensions) - checksumSize

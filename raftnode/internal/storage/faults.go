@@ -73,20 +73,20 @@ type faultyLog struct {
 	faults *Faults
 }
 
-func (s *faultyLog) StoreLog(l *raft.Log) error { return s.StoreLogs([]*raft.Log{l}) }
+func (f *faultyLog) StoreLog(l *raft.Log) error { return f.StoreLogs([]*raft.Log{l}) }
 
-func (s *faultyLog) StoreLogs(logs []*raft.Log) error {
-	if err := s.faults.beforeWrite(); err != nil {
+func (f *faultyLog) StoreLogs(logs []*raft.Log) error {
+	if err := f.faults.beforeWrite(); err != nil {
 		return err
 	}
-	return s.logStore.StoreLogs(logs)
+	return f.logStore.StoreLogs(logs)
 }
 
-func (s *faultyLog) DeleteRange(first, last uint64) error {
-	if err := s.faults.beforeWrite(); err != nil {
+func (f *faultyLog) DeleteRange(first, last uint64) error {
+	if err := f.faults.beforeWrite(); err != nil {
 		return err
 	}
-	return s.logStore.DeleteRange(first, last)
+	return f.logStore.DeleteRange(first, last)
 }
 
 // stableStore is the part of a stable store that the node uses.

@@ -87,73 +87,73 @@ func isMissingOrEmpty(file string) bool {
 
 // recordAppend notes that the entries up to last are on disk, and schedules a raise of the floor. It
 // reports whether this was the log's first append.
-func (f *minLastIndex) recordAppend(last uint64) (isFirst bool) {
-	if f == nil {
+func (i *minLastIndex) recordAppend(last uint64) (isFirst bool) {
+	if i == nil {
 		return false
 	}
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	isFirst = f.appended == 0
-	f.appended = last
-	if f.raise == nil && !f.isClosed {
-		f.raise = time.AfterFunc(floorDelay, f.raiseToLastAppend)
+	i.mu.Lock()
+	defer i.mu.Unlock()
+	isFirst = i.appended == 0
+	i.appended = last
+	if i.raise == nil && !i.isClosed {
+		i.raise = time.AfterFunc(floorDelay, i.raiseToLastAppend)
 	}
 	return isFirst
 }
 
 // lowerBefore lowers the floor below first. Call it before the entries from first on are removed.
-func (f *minLastIndex) lowerBefore(first uint64) error {
-	if f == nil {
+func (i *minLastIndex) lowerBefore(first uint64) error {
+	if i == nil {
 		return nil
 	}
-	f.writing.Lock()
-	defer f.writing.Unlock()
-	f.mu.Lock()
-	f.appended = min(f.appended, first-1)
-	f.mu.Unlock()
-	if f.index < first {
+	i.writing.Lock()
+	defer i.writing.Unlock()
+	i.mu.Lock()
+	i.appended = min(i.appended, first-1)
+	i.mu.Unlock()
+	if i.index < first {
 		return nil
 	}
-	if err := f.stable.SetUint64(floorKey, first-1); err != nil {
+	if err := i.stable.SetUint64(floorKey, first-1); err != nil {
 		return err
 	}
-	f.index = first - 1
+	i.index = first - 1
 	return nil
 }
 
 // raiseToLastAppend stores the index of the last appended entry as the floor. It does not retry a
 // failed write: a lower floor detects fewer losses, but does no harm.
-func (f *minLastIndex) raiseToLastAppend() {
-	f.writing.Lock()
-	defer f.writing.Unlock()
-	last := f.takeLastAppend()
-	if last <= f.index {
+func (i *minLastIndex) raiseToLastAppend() {
+	i.writing.Lock()
+	defer i.writing.Unlock()
+	last := i.takeLastAppend()
+	if last <= i.index {
 		return
 	}
-	f.index = last // set this first, because a write that fails may still reach the disk
-	_ = f.stable.tryOnStore(func(s stableStore) error { return s.SetUint64(floorKey, last) })
+	i.index = last // set this first, because a write that fails may still reach the disk
+	_ = i.stable.tryOnStore(func(s stableStore) error { return s.SetUint64(floorKey, last) })
 }
 
 // takeLastAppend returns the index of the last entry on disk, and cancels the scheduled raise of
 // the floor.
-func (f *minLastIndex) takeLastAppend() uint64 {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	if f.raise != nil {
-		f.raise.Stop()
-		f.raise = nil
+func (i *minLastIndex) takeLastAppend() uint64 {
+	i.mu.Lock()
+	defer i.mu.Unlock()
+	if i.raise != nil {
+		i.raise.Stop()
+		i.raise = nil
 	}
-	return f.appended
+	return i.appended
 }
 
 // closeFloor raises the floor for the last time. This also waits for a raise that is running in the
 // background.
-func (f *minLastIndex) closeFloor() {
-	if f == nil {
+func (i *minLastIndex) closeFloor() {
+	if i == nil {
 		return
 	}
-	f.mu.Lock()
-	f.isClosed = true
-	f.mu.Unlock()
-	f.raiseToLastAppend()
+	i.mu.Lock()
+	i.isClosed = true
+	i.mu.Unlock()
+	i.raiseToLastAppend()
 }

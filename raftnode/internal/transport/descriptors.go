@@ -29,7 +29,7 @@ type descriptorUse struct{ number, limit uint64 }
 // ceilings returns the file descriptor numbers from which a node refuses, in this order, workers'
 // spare connections, all connections of workers, and all callers without a certificate. The
 // descriptors above the last ceiling are left for other nodes and for the node's own files.
-func (u descriptorUse) ceilings() (spares, workers, clients uint64) {
+func (u descriptorUse) ceilings() (spareConns, workers, clients uint64) {
 	reserve := min(u.limit/8, maxReserve)
 	return u.limit - u.limit/4, u.limit - reserve, u.limit - reserve/2
 }
@@ -60,9 +60,9 @@ func (g *descriptorGuard) refuseWorkers(config *tls.Config) *tls.Config {
 	guarded.GetConfigForClient = func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 		if slices.Contains(hello.SupportedProtos, mtls.ProtoWorker) {
 			use := g.measure(hello.Conn.(*untrackingConn).CoalescingConn.Conn)
-			spares, ceiling, _ := use.ceilings()
+			spareConns, ceiling, _ := use.ceilings()
 			if slices.Contains(hello.SupportedProtos, mtls.ProtoSpare) {
-				ceiling = spares
+				ceiling = spareConns
 			}
 			if err := g.checkRoom(use, ceiling); err != nil {
 				return nil, err

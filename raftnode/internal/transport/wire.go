@@ -45,13 +45,13 @@ type Wire struct {
 }
 
 // Consumer implements raft.Transport.
-func (t *Wire) Consumer() <-chan raft.RPC { return t.Calls }
+func (w *Wire) Consumer() <-chan raft.RPC { return w.Calls }
 
 // ErrNotLeading is the error of a call for a term that this node no longer leads.
 var ErrNotLeading = errors.New("not sent: this node is no longer the leader")
 
-func (t *Wire) isLeaderOf(term uint64) bool {
-	current, leads := t.Term()
+func (w *Wire) isLeaderOf(term uint64) bool {
+	current, leads := w.Term()
 	return leads && current == term
 }
 
@@ -59,8 +59,8 @@ func (t *Wire) isLeaderOf(term uint64) bool {
 const holdBackInterval = 5 * time.Millisecond
 
 // awaitRelease returns once a member is not held back, or this node no longer leads the term.
-func (t *Wire) awaitRelease(id raft.ServerID, term uint64) {
-	for t.isLeaderOf(term) && t.IsHeldBack(identity.NodeID(id)) {
+func (w *Wire) awaitRelease(id raft.ServerID, term uint64) {
+	for w.isLeaderOf(term) && w.IsHeldBack(identity.NodeID(id)) {
 		time.Sleep(holdBackInterval)
 	}
 }
@@ -68,24 +68,24 @@ func (t *Wire) awaitRelease(id raft.ServerID, term uint64) {
 // AppendEntries implements raft.Transport. It sends nothing for a term that this node no longer
 // leads. Raft's replication runs beside the main loop, and notices that only later: meanwhile it
 // would read the entries of the next leader from the log, and send them under the old term.
-func (t *Wire) AppendEntries(id raft.ServerID, to raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+func (w *Wire) AppendEntries(id raft.ServerID, to raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	truncateAppend(req)
 	if len(req.Entries) > 0 {
-		t.awaitRelease(id, req.Term)
+		w.awaitRelease(id, req.Term)
 	}
-	if !t.isLeaderOf(req.Term) {
+	if !w.isLeaderOf(req.Term) {
 		return ErrNotLeading
 	}
 	asked := time.Now()
-	err := t.NetworkTransport.AppendEntries(id, to, req, resp)
+	err := w.NetworkTransport.AppendEntries(id, to, req, resp)
 	if err == nil && resp.Term <= req.Term {
 		match := uint64(0)
 		if resp.Success {
 			match = req.PrevLogEntry + uint64(len(req.Entries))
 		}
-		t.OnAnswer(identity.NodeID(id), req.Term, asked, match)
+		w.OnAnswer(identity.NodeID(id), req.Term, asked, match)
 		if resp.Success && resp.NoRetryBackoff { // see answerHeartbeat
-			t.OnObjection(identity.NodeID(id), req.Term)
+			w.OnObjection(identity.NodeID(id), req.Term)
 		}
 	}
 	return err
@@ -93,9 +93,9 @@ func (t *Wire) AppendEntries(id raft.ServerID, to raft.ServerAddress, req *raft.
 
 // InstallSnapshot implements raft.Transport. It breaks off when this node no longer leads, because
 // the receiver cannot vote until the snapshot has ended.
-func (t *Wire) InstallSnapshot(id raft.ServerID, to raft.ServerAddress, req *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {
-	t.awaitRelease(id, req.Term)
-	return t.NetworkTransport.InstallSnapshot(id, to, req, resp, leaderReader{wire: t, term: req.Term, data: data})
+func (w *Wire) InstallSnapshot(id raft.ServerID, to raft.ServerAddress, req *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {
+	w.awaitRelease(id, req.Term)
+	return w.NetworkTransport.InstallSnapshot(id, to, req, resp, leaderReader{wire: w, term: req.Term, data: data})
 }
 
 // leaderReader fails once the node no longer leads a term.
@@ -113,22 +113,22 @@ func (r leaderReader) Read(p []byte) (int, error) {
 }
 
 // RequestPreVote implements raft.WithPreVote.
-func (t *Wire) RequestPreVote(id raft.ServerID, to raft.ServerAddress, req *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
-	if t.ShouldSkipElection() {
+func (w *Wire) RequestPreVote(id raft.ServerID, to raft.ServerAddress, req *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
+	if w.ShouldSkipElection() {
 		return errors.New("not sent: this node has no vote or has just given way, so another one should lead")
 	}
 	asked := time.Now()
-	err := skipStaleConns(func() error { return t.NetworkTransport.RequestPreVote(id, to, req, resp) })
-	if err == nil && resp.Granted && t.YieldsPreVote(req.Term, asked) {
+	err := skipStaleConns(func() error { return w.NetworkTransport.RequestPreVote(id, to, req, resp) })
+	if err == nil && resp.Granted && w.YieldsPreVote(req.Term, asked) {
 		resp.Granted = false
 	}
 	return err
 }
 
 // RequestVote implements raft.Transport.
-func (t *Wire) RequestVote(id raft.ServerID, to raft.ServerAddress, req *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
-	t.OnVoteRequest(req.Term)
-	return skipStaleConns(func() error { return t.NetworkTransport.RequestVote(id, to, req, resp) })
+func (w *Wire) RequestVote(id raft.ServerID, to raft.ServerAddress, req *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
+	w.OnVoteRequest(req.Term)
+	return skipStaleConns(func() error { return w.NetworkTransport.RequestVote(id, to, req, resp) })
 }
 
 // MaxPool is how many idle connections Raft keeps to each member.
@@ -152,9 +152,9 @@ func skipStaleConns(call func() error) error {
 // Heartbeats need an answer while the main loop waits for the disk, or a slow disk would cause
 // elections. Raft's handler does that, but it also stores terms, and can overwrite a newer term that
 // the main loop is storing. So the wire answers heartbeats itself, and only the main loop acts on them.
-func (t *Wire) SetHeartbeatHandler(handle func(raft.RPC)) {
-	t.handleHeartbeat = handle
-	t.NetworkTransport.SetHeartbeatHandler(t.answerHeartbeat)
+func (w *Wire) SetHeartbeatHandler(handle func(raft.RPC)) {
+	w.handleHeartbeat = handle
+	w.NetworkTransport.SetHeartbeatHandler(w.answerHeartbeat)
 }
 
 // answerHeartbeat confirms a leader unless this node knows a newer term. The node cannot have voted
@@ -162,31 +162,31 @@ func (t *Wire) SetHeartbeatHandler(handle func(raft.RPC)) {
 //
 // The answer is all that may still get through to a leader that cannot be called. So it carries this
 // node's objection, in NoRetryBackoff. Raft itself sets and reads that field only without Success.
-func (t *Wire) answerHeartbeat(call raft.RPC) {
+func (w *Wire) answerHeartbeat(call raft.RPC) {
 	heartbeat := call.Command.(*raft.AppendEntriesRequest)
-	term, _ := t.Term()
+	term, _ := w.Term()
 	isCurrent := heartbeat.Term >= term
 	if isCurrent {
-		t.OnHeartbeat(heartbeat.Term)
+		w.OnHeartbeat(heartbeat.Term)
 		select {
-		case t.Heartbeats <- heartbeat:
+		case w.Heartbeats <- heartbeat:
 		default:
 		}
 	}
 	call.Respond(&raft.AppendEntriesResponse{
 		RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax}, Term: max(term, heartbeat.Term), Success: isCurrent,
-		NoRetryBackoff: isCurrent && t.WantsOtherLeader(heartbeat.Term),
+		NoRetryBackoff: isCurrent && w.WantsOtherLeader(heartbeat.Term),
 	}, nil)
 }
 
 // StepDown makes a leader a follower, by a heartbeat of its own term that names no leader. Only the
 // goroutine of Raft's main loop may call it. It returns once Raft has stored that term again.
-func (t *Wire) StepDown() {
-	term, _ := t.Term()
-	t.ShowHeartbeat(&raft.AppendEntriesRequest{Term: term})
+func (w *Wire) StepDown() {
+	term, _ := w.Term()
+	w.ShowHeartbeat(&raft.AppendEntriesRequest{Term: term})
 }
 
 // ShowHeartbeat makes Raft act on a heartbeat at once. Only the goroutine of Raft's main loop may call it.
-func (t *Wire) ShowHeartbeat(heartbeat *raft.AppendEntriesRequest) {
-	t.handleHeartbeat(raft.RPC{Command: heartbeat, RespChan: make(chan raft.RPCResponse, 1)})
+func (w *Wire) ShowHeartbeat(heartbeat *raft.AppendEntriesRequest) {
+	w.handleHeartbeat(raft.RPC{Command: heartbeat, RespChan: make(chan raft.RPCResponse, 1)})
 }

@@ -151,7 +151,7 @@ type leaderRoute struct {
 	conn   grpc.ClientConnInterface
 }
 
-func (w leaderRoute) isLocal() bool { return w.conn == nil }
+func (r leaderRoute) isLocal() bool { return r.conn == nil }
 
 // routeToLeader returns the route to the leader. It does not forward a forwarded call again: two nodes
 // that disagree on the leader would pass it back and forth forever.
@@ -255,7 +255,7 @@ type inContext struct {
 	ctx context.Context
 }
 
-func (s inContext) Context() context.Context { return s.ctx }
+func (c inContext) Context() context.Context { return c.ctx }
 
 // proxyStream connects a stream to the same method of the leader until either side ends it, or this
 // node learns of another leader.

@@ -9,9 +9,9 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// claimTable records which submission to a gateway holds each job; see docs/design/gateway.md. It is
+// jobClaimTable records which submission to a gateway holds each job; see docs/design/gateway.md. It is
 // valid for one term.
-type claimTable struct {
+type jobClaimTable struct {
 	isWatched func(fsm.JobID) bool
 
 	mu          sync.Mutex
@@ -31,14 +31,14 @@ type claim struct {
 	hasLostWatch bool
 }
 
-func newClaimTable(isWatched func(fsm.JobID) bool) *claimTable {
-	return &claimTable{
+func newJobClaimTable(isWatched func(fsm.JobID) bool) *jobClaimTable {
+	return &jobClaimTable{
 		isWatched: isWatched, waived: map[fsm.JobID]bool{},
 		byJob: map[fsm.JobID]*claim{}, unannounced: map[uint64]map[fsm.JobID]struct{}{},
 	}
 }
 
-func (t *claimTable) forgetAll() {
+func (t *jobClaimTable) forgetAll() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	clear(t.byJob)
@@ -47,12 +47,12 @@ func (t *claimTable) forgetAll() {
 }
 
 // hasLapsed reports whether a claim's gateway has fallen silent or disconnected. mu is held.
-func (t *claimTable) hasLapsed(id fsm.JobID, c *claim) bool {
+func (t *jobClaimTable) hasLapsed(id fsm.JobID, c *claim) bool {
 	return time.Since(c.renewedAt) > gatewayjob.ClaimTTL || (c.hasLostWatch && !t.isWatched(id))
 }
 
 // assignJob gives a job to a new holder. mu is held.
-func (t *claimTable) assignJob(j *fsm.Job, to *pb.JobClaim) {
+func (t *jobClaimTable) assignJob(j *fsm.Job, to *pb.JobClaim) {
 	t.pruneClaims()
 	t.markAnnounced(j.ID)
 	t.byJob[j.ID] = &claim{
@@ -64,7 +64,7 @@ func (t *claimTable) assignJob(j *fsm.Job, to *pb.JobClaim) {
 }
 
 // markAnnounced keeps adoptJob from finding a job. mu is held.
-func (t *claimTable) markAnnounced(id fsm.JobID) {
+func (t *jobClaimTable) markAnnounced(id fsm.JobID) {
 	if c := t.byJob[id]; c != nil {
 		removeFromSet(t.unannounced, c.fingerprint, id)
 		c.fingerprint = 0
@@ -72,7 +72,7 @@ func (t *claimTable) markAnnounced(id fsm.JobID) {
 }
 
 // pruneClaims forgets, at most once a minute, the claims whose holders cannot return. mu is held.
-func (t *claimTable) pruneClaims() {
+func (t *jobClaimTable) pruneClaims() {
 	if time.Since(t.prunedAt) < time.Minute {
 		return
 	}
@@ -86,7 +86,7 @@ func (t *claimTable) pruneClaims() {
 }
 
 // renewClaim renews or makes a claim. It returns false if the job has another holder.
-func (t *claimTable) renewClaim(j *fsm.Job, by *pb.JobClaim) bool {
+func (t *jobClaimTable) renewClaim(j *fsm.Job, by *pb.JobClaim) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	c := t.byJob[j.ID]
@@ -107,7 +107,7 @@ func (t *claimTable) renewClaim(j *fsm.Job, by *pb.JobClaim) bool {
 }
 
 // claimSubmitted claims the job that a submit has made, or found by its request key.
-func (t *claimTable) claimSubmitted(j *fsm.Job, by *pb.JobClaim) pb.ClaimResult {
+func (t *jobClaimTable) claimSubmitted(j *fsm.Job, by *pb.JobClaim) pb.ClaimResult {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	c := t.byJob[j.ID]
@@ -127,7 +127,7 @@ func (t *claimTable) claimSubmitted(j *fsm.Job, by *pb.JobClaim) pb.ClaimResult 
 // adoptJob returns the job that the holder already has. Otherwise it gives the holder the oldest
 // unannounced job with the same fingerprint whose claim has lapsed within grace, or returns 0. find
 // returns a job, or nil if the holder may not have it.
-func (t *claimTable) adoptJob(by *pb.JobClaim, grace time.Duration, find func(fsm.JobID) *fsm.Job) fsm.JobID {
+func (t *jobClaimTable) adoptJob(by *pb.JobClaim, grace time.Duration, find func(fsm.JobID) *fsm.Job) fsm.JobID {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	var oldest *fsm.Job
@@ -167,7 +167,7 @@ func canServeClient(j *fsm.Job) bool {
 	return false
 }
 
-func (t *claimTable) noteLostWatch(id fsm.JobID) {
+func (t *jobClaimTable) noteLostWatch(id fsm.JobID) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if c := t.byJob[id]; c != nil {
@@ -177,7 +177,7 @@ func (t *claimTable) noteLostWatch(id fsm.JobID) {
 
 // waiveClaim lets a job start without a claim, after this node has ended its watch. The jobs of a removed
 // client go on, although their gateway can no longer renew them.
-func (t *claimTable) waiveClaim(id fsm.JobID) {
+func (t *jobClaimTable) waiveClaim(id fsm.JobID) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.waived[id] = true
@@ -185,7 +185,7 @@ func (t *claimTable) waiveClaim(id fsm.JobID) {
 
 // isWanted reports whether a gateway still wants a job of this age. After a lost attempt that needs a
 // new renewal, because the attempt may have been lost together with the gateway.
-func (t *claimTable) isWanted(j *fsm.Job, age time.Duration) bool {
+func (t *jobClaimTable) isWanted(j *fsm.Job, age time.Duration) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.waived[j.ID] {

@@ -12,7 +12,7 @@ import (
 
 func TestClaimPassesOnlyIfLapsedAndUnannounced(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		claims, j := newClaimTable(func(fsm.JobID) bool { return false }), &fsm.Job{ID: 1}
+		claims, j := newJobClaimTable(func(fsm.JobID) bool { return false }), &fsm.Job{ID: 1}
 		first, second := &pb.JobClaim{Holder: 1, Fingerprint: 7}, &pb.JobClaim{Holder: 2, Fingerprint: 7}
 		checkAdoption := func(what string, by *pb.JobClaim, want fsm.JobID) {
 			t.Helper()
@@ -47,7 +47,7 @@ func TestClaimPassesOnlyIfLapsedAndUnannounced(t *testing.T) {
 
 func TestClaimMustBeRenewedAfterLostAttempt(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		claims, by := newClaimTable(func(fsm.JobID) bool { return true }), &pb.JobClaim{Holder: 1}
+		claims, by := newJobClaimTable(func(fsm.JobID) bool { return true }), &pb.JobClaim{Holder: 1}
 		claims.renewClaim(&fsm.Job{ID: 1, Attempts: []fsm.Attempt{{No: 1}}}, by)
 		lost := &fsm.Job{ID: 1, Attempts: []fsm.Attempt{{No: 1, Outcome: &pb.Outcome{}}}}
 		if claims.isWanted(lost, 0) {
@@ -62,7 +62,7 @@ func TestClaimMustBeRenewedAfterLostAttempt(t *testing.T) {
 
 func TestClaimWithoutWatchOrRenewalPassesToAnotherGateway(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		claims, j := newClaimTable(func(fsm.JobID) bool { return false }), &fsm.Job{ID: 1}
+		claims, j := newJobClaimTable(func(fsm.JobID) bool { return false }), &fsm.Job{ID: 1}
 		adopt := func(holder, gateway uint64) bool {
 			return claims.adoptJob(&pb.JobClaim{Holder: holder, Fingerprint: 7, Gateway: gateway}, time.Minute, func(fsm.JobID) *fsm.Job { return j }) != 0
 		}

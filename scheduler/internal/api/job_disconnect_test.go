@@ -41,8 +41,8 @@ func TestAbsences(t *testing.T) {
 		a.markAwayFor(1, disconnectGraceOf(&pb.WatchRequest{AwayMs: 45_000}))
 		after(45*time.Second-time.Second, 2)
 		after(time.Second, 1, 2)
-		if most := disconnectGraceOf(&pb.WatchRequest{AwayMs: 1 << 31}); most != maxDisconnectGrace {
-			t.Errorf("a client may be away for %v", most)
+		if grace := disconnectGraceOf(&pb.WatchRequest{AwayMs: 1 << 31}); grace != maxDisconnectGrace {
+			t.Errorf("a client may be away for %v", grace)
 		}
 
 		a.markAllAway([]fsm.JobID{3}) // a new term begins, and no client has connected yet

@@ -155,7 +155,7 @@ func goneRefusal(err error) error {
 	return &fsm.Refusal{Kind: fsm.Invalid, Message: err.Error()}
 }
 
-func (r *eventReader) wantsEvent(e *state.Past) bool {
+func (r *eventReader) wantsEvent(e *state.AppliedEvent) bool {
 	name, ok := eventNames[e.Kind]
 	isOfWantedPool := r.pool == "" || e.Pool == r.pool
 	isOfWantedKind := len(r.kinds) == 0 || slices.Contains(r.kinds, name)
@@ -165,7 +165,7 @@ func (r *eventReader) wantsEvent(e *state.Past) bool {
 	return r.maySee(e)
 }
 
-func (r *eventReader) maySee(e *state.Past) bool {
+func (r *eventReader) maySee(e *state.AppliedEvent) bool {
 	switch e.Kind {
 	case fsm.LeaderChanged:
 		return true
@@ -182,7 +182,7 @@ func (r *eventReader) maySee(e *state.Past) bool {
 	return r.id.Kind != auth.Submit && r.id.InPool(e.Pool)
 }
 
-func eventPB(e *state.Past) *pb.Event {
+func eventPB(e *state.AppliedEvent) *pb.Event {
 	m := &pb.Event{
 		Index: e.Index, Position: e.Position, AtMs: e.At, Kind: eventNames[e.Kind], Job: uint64(e.Job), Client: e.Client,
 		Pool: e.Pool, Worker: e.Worker, Attempt: uint32(e.Attempt), Outcome: e.Outcome, Message: e.Message,

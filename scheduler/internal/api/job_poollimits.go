@@ -36,13 +36,13 @@ func (s *jobService) checkPoolLimits(client string, req *pb.SubmitRequest) (err 
 
 // checkAtMost refuses a job if asked exceeds most, the pool's limit; 0 means no limit. flag is the
 // option of "weir pool set" that changes the limit.
-func checkAtMost[N time.Duration | bytesize.Size](pool, flag, what string, asked, most N) error {
-	if most == 0 || asked <= most {
+func checkAtMost[N time.Duration | bytesize.Size](pool, flag, what string, asked, limit N) error {
+	if limit == 0 || asked <= limit {
 		return nil
 	}
 	return &fsm.Refusal{Kind: fsm.Refused, Message: fmt.Sprintf(
 		"the job asks for %v of %s, and pool %s allows at most %v: ask for less, or let an operator raise the pool's limit (weir pool set %s --%s)",
-		asked, what, pool, most, pool, flag)}
+		asked, what, pool, limit, pool, flag)}
 }
 
 func durationFromMillis(ms int64) time.Duration { return time.Duration(ms) * time.Millisecond }

@@ -21,7 +21,7 @@ type jobService struct {
 
 	watches   *watches
 	absences  *absences
-	claims    *claimTable
+	claims    *jobClaimTable
 	reporting chan struct{} // semaphore: one report at a time, so that reports use at most one CPU
 }
 
@@ -31,7 +31,7 @@ func newJobService(c *common) *jobService {
 		common:    c,
 		watches:   watches,
 		absences:  newAbsences(c.Now),
-		claims:    newClaimTable(watches.isKeptAlive),
+		claims:    newJobClaimTable(watches.isKeptAlive),
 		reporting: make(chan struct{}, 1),
 	}
 }

@@ -275,12 +275,12 @@ func checkSubmit(req *pb.SubmitRequest) error {
 
 // handleResult tells the planner the outcome of the grant. If the job needs a connected client, it
 // starts the timer for that client.
-func (p submission) handleResult(result fsm.Result, err error) {
-	if p.release != nil {
-		p.release(err == nil && result.Lease != 0)
+func (s submission) handleResult(result fsm.Result, err error) {
+	if s.release != nil {
+		s.release(err == nil && result.Lease != 0)
 	}
-	if p.await != nil && err == nil {
-		p.await(result.Job)
+	if s.await != nil && err == nil {
+		s.await(result.Job)
 	}
 }
 

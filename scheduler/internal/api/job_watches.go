@@ -206,40 +206,40 @@ func (w *watches) lastRefresh() time.Time {
 	return w.at
 }
 
-func (s *finishedWatch) addEvent(e *fsm.Event) {
-	if !s.id.InPool(e.Pool) {
+func (w *finishedWatch) addEvent(e *fsm.Event) {
+	if !w.id.InPool(e.Pool) {
 		return
 	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.next == nil {
-		s.next = &pb.SettledJobs{}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.next == nil {
+		w.next = &pb.SettledJobs{}
 	}
-	if len(s.next.Jobs) >= maxFinishedBacklog {
-		s.lost = true
+	if len(w.next.Jobs) >= maxFinishedBacklog {
+		w.lost = true
 	} else {
-		s.next.Jobs = append(s.next.Jobs, uint64(e.Job))
-		s.next.Outcomes = append(s.next.Outcomes, e.Outcome)
+		w.next.Jobs = append(w.next.Jobs, uint64(e.Job))
+		w.next.Outcomes = append(w.next.Outcomes, e.Outcome)
 	}
-	syncs.Wake(s.wake)
+	syncs.Wake(w.wake)
 }
 
-func (s *finishedWatch) markMissed() {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.lost = true
-	syncs.Wake(s.wake)
+func (w *finishedWatch) markMissed() {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.lost = true
+	syncs.Wake(w.wake)
 }
 
 // takeFinished returns the jobs that have finished since the last call.
-func (s *finishedWatch) takeFinished() (*pb.SettledJobs, error) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.lost {
+func (w *finishedWatch) takeFinished() (*pb.SettledJobs, error) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.lost {
 		return nil, &fsm.Refusal{Kind: fsm.Full, Message: "too many jobs finished at once, so this stream has missed some: list the jobs, then watch again"}
 	}
-	batch := s.next
-	s.next = nil
+	batch := w.next
+	w.next = nil
 	if batch == nil {
 		batch = &pb.SettledJobs{}
 	}

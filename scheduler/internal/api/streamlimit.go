@@ -13,45 +13,47 @@ import (
 // streamLimit refuses streams on connections that have too many. Without it gRPC would make
 // their callers wait, without an error, until others end.
 type streamLimit struct {
-	most int
+	limit int
 
 	mu   sync.Mutex
 	open map[string]int // number of open streams, by the connection's remote address
 }
 
-func newStreamLimit(most int) *streamLimit { return &streamLimit{most: most, open: map[string]int{}} }
+func newStreamLimit(limit int) *streamLimit {
+	return &streamLimit{limit: limit, open: map[string]int{}}
+}
 
 // interceptStream refuses a stream if its connection already has the maximum number of open
 // streams.
-func (c *streamLimit) interceptStream(srv any, ss grpc.ServerStream, _ *grpc.StreamServerInfo, next grpc.StreamHandler) error {
+func (l *streamLimit) interceptStream(srv any, ss grpc.ServerStream, _ *grpc.StreamServerInfo, next grpc.StreamHandler) error {
 	from, ok := peer.FromContext(ss.Context())
 	if !ok {
 		return next(srv, ss)
 	}
 	address := from.Addr.String()
-	if !c.acquireSlot(address) {
+	if !l.acquireSlot(address) {
 		return &fsm.Refusal{Kind: fsm.Full, Message: fmt.Sprintf(
-			"the connection from %s has %d open streams, the limit: open another connection, or ask another node", address, c.most)}
+			"the connection from %s has %d open streams, the limit: open another connection, or ask another node", address, l.limit)}
 	}
-	defer c.releaseSlot(address)
+	defer l.releaseSlot(address)
 	return next(srv, ss)
 }
 
-func (c *streamLimit) acquireSlot(address string) bool {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.open[address] >= c.most {
+func (l *streamLimit) acquireSlot(address string) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.open[address] >= l.limit {
 		return false
 	}
-	c.open[address]++
+	l.open[address]++
 	return true
 }
 
-func (c *streamLimit) releaseSlot(address string) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.open[address]--
-	if c.open[address] == 0 {
-		delete(c.open, address)
+func (l *streamLimit) releaseSlot(address string) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.open[address]--
+	if l.open[address] == 0 {
+		delete(l.open, address)
 	}
 }

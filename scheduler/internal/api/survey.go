@@ -52,10 +52,10 @@ func (s *Survey) surveyMembers() string {
 			others = append(others, m)
 		}
 	}
-	said, states := s.queryMembers(others)
+	statuses, states := s.queryMembers(others)
 	var b strings.Builder
 	fmt.Fprintf(&b, "no leader, nothing was changed: node %s answers (%s)", s.Name, s.Self())
-	for _, line := range said {
+	for _, line := range statuses {
 		b.WriteString("; " + line)
 	}
 	b.WriteString(". " + s.countVoters(members, states).recoveryAdvice())

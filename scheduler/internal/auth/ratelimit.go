@@ -44,24 +44,24 @@ type refusalLimiter struct {
 }
 
 // shouldLog counts a refusal, and reports whether it should be logged individually.
-func (p *refusalLimiter) shouldLog(who, remote, kind, why string, now time.Time) bool {
+func (l *refusalLimiter) shouldLog(who, remote, kind, why string, now time.Time) bool {
 	host, _, err := net.SplitHostPort(remote)
 	if err != nil {
 		host = remote
 	}
 	key := refusalGroup{who, host, kind}
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.counts == nil {
-		p.counts = map[refusalGroup]*refusalCount{}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.counts == nil {
+		l.counts = map[refusalGroup]*refusalCount{}
 	}
-	if p.counts[key] == nil && len(p.counts) >= maxRefusalGroups {
+	if l.counts[key] == nil && len(l.counts) >= maxRefusalGroups {
 		key = overflowGroup
 	}
-	t := p.counts[key]
+	t := l.counts[key]
 	if t == nil {
 		t = &refusalCount{since: now}
-		p.counts[key] = t
+		l.counts[key] = t
 	}
 	if t.written < refusalBurst {
 		t.written++
@@ -74,14 +74,14 @@ func (p *refusalLimiter) shouldLog(who, remote, kind, why string, now time.Time)
 
 // takeSummaries closes the windows that have ended, or all if now is zero, and returns the refusals
 // that were suppressed in them.
-func (p *refusalLimiter) takeSummaries(now time.Time) (sums []refusalSummary) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	for key, t := range p.counts {
+func (l *refusalLimiter) takeSummaries(now time.Time) (sums []refusalSummary) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for key, t := range l.counts {
 		if !now.IsZero() && now.Sub(t.since) < refusalWindow {
 			continue
 		}
-		delete(p.counts, key)
+		delete(l.counts, key)
 		if t.suppressed > 0 {
 			sums = append(sums, refusalSummary{key, t.suppressed, t.last})
 		}

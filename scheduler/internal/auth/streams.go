@@ -63,47 +63,47 @@ func End(ctx context.Context, err error) {
 }
 
 // registerStream registers a stream. Streams of nodes have no capability.
-func (t *streams) registerStream(capability string, s *stream) (remove func()) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	t.addLocked(capability, s)
+func (st *streams) registerStream(capability string, s *stream) (remove func()) {
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	st.addLocked(capability, s)
 	return func() {
-		t.mu.Lock()
-		defer t.mu.Unlock()
-		t.removeLocked(s)
+		st.mu.Lock()
+		defer st.mu.Unlock()
+		st.removeLocked(s)
 	}
 }
 
 // moveStream registers an open stream under another capability.
-func (t *streams) moveStream(s *stream, capability string) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if _, open := t.open[s.capability][s]; open {
-		t.removeLocked(s)
-		t.addLocked(capability, s)
+func (st *streams) moveStream(s *stream, capability string) {
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	if _, open := st.open[s.capability][s]; open {
+		st.removeLocked(s)
+		st.addLocked(capability, s)
 	}
 }
 
-func (t *streams) addLocked(capability string, s *stream) {
-	if t.open[capability] == nil {
-		t.open[capability] = map[*stream]struct{}{}
+func (st *streams) addLocked(capability string, s *stream) {
+	if st.open[capability] == nil {
+		st.open[capability] = map[*stream]struct{}{}
 	}
-	t.open[capability][s] = struct{}{}
+	st.open[capability][s] = struct{}{}
 	s.capability = capability
 }
 
-func (t *streams) removeLocked(s *stream) {
-	delete(t.open[s.capability], s)
-	if len(t.open[s.capability]) == 0 {
-		delete(t.open, s.capability)
+func (st *streams) removeLocked(s *stream) {
+	delete(st.open[s.capability], s)
+	if len(st.open[s.capability]) == 0 {
+		delete(st.open, s.capability)
 	}
 }
 
 // runHandler runs the handler in its own goroutine, so that the stream can be ended while the
 // handler is blocked. If the client ends the stream, runHandler waits for the handler to return.
-func (t *streams) runHandler(s *stream, handler func() error) error {
+func (st *streams) runHandler(s *stream, handler func() error) error {
 	done := make(chan error, 1)
-	t.handlers.Go(func() { done <- handler() })
+	st.handlers.Go(func() { done <- handler() })
 	select {
 	case err := <-done:
 		return err
@@ -116,13 +116,13 @@ func (t *streams) runHandler(s *stream, handler func() error) error {
 }
 
 // endRevoked ends the streams of a capability and returns how many there were.
-func (t *streams) endRevoked(capability string) int {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	for s := range t.open[capability] {
+func (st *streams) endRevoked(capability string) int {
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	for s := range st.open[capability] {
 		s.end(&endedError{revokedError(capability)})
 	}
-	return len(t.open[capability])
+	return len(st.open[capability])
 }
 
 // EndAll ends every open stream with err, because the node stops.
@@ -137,10 +137,10 @@ func (g *Guard) EndAll(err error) {
 }
 
 // capabilityIDs returns the capabilities that have open streams.
-func (t *streams) capabilityIDs() []string {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	return slices.Collect(maps.Keys(t.open))
+func (st *streams) capabilityIDs() []string {
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	return slices.Collect(maps.Keys(st.open))
 }
 
 // EndStreamsOf ends the open streams of a capability.
@@ -155,10 +155,10 @@ func (g *Guard) auditEnded(capability string, n int) {
 }
 
 // streamsOf returns the open streams of a capability.
-func (t *streams) streamsOf(capability string) []*stream {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	return slices.Collect(maps.Keys(t.open[capability]))
+func (st *streams) streamsOf(capability string) []*stream {
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	return slices.Collect(maps.Keys(st.open[capability]))
 }
 
 // EndRevokedStreams ends the streams of all revoked capabilities. It is called after events were lost

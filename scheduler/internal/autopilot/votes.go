@@ -130,13 +130,13 @@ func (c cluster) chooseOneInEachZone() voters {
 // addSpareVotes adds voters until minVoters of them work, as far as keepsZoneRule allows. With
 // three zones, a second voter in one zone requires a second voter in another zone.
 func (c cluster) addSpareVotes(chosen voters) voters {
-	spare := filter(c.rankCandidates(), func(m member) bool { return !chosen.has(m) && (m.Voter || c.isWorking(m)) })
+	candidates := filter(c.rankCandidates(), func(m member) bool { return !chosen.has(m) && (m.Voter || c.isWorking(m)) })
 	for grown := chosen; chosen.count(c.isWorking) < c.minVoters; {
 		isUseful := c.isWorking
 		if !c.keepsZoneRule(grown) { // a zone has half of the votes; even a failed voter elsewhere restores the balance
 			isUseful = func(m member) bool { return !grown.holdsHalf(m.zone) }
 		}
-		useful := filter(spare, func(m member) bool { return !grown.has(m) && isUseful(m) })
+		useful := filter(candidates, func(m member) bool { return !grown.has(m) && isUseful(m) })
 		if len(useful) == 0 {
 			break
 		}

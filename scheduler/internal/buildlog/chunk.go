@@ -29,11 +29,11 @@ type delivery struct {
 
 // storeChunks stores pieces of logs with few writes. An error means that the store is broken, not
 // one log, and ends the stream.
-func (h *shipment) storeChunks(chunks []*pb.LogChunk) error {
-	deliveries := h.admitChunks(chunks)
+func (s *shipment) storeChunks(chunks []*pb.LogChunk) error {
+	deliveries := s.admitChunks(chunks)
 	pieces := make([]store.Piece, len(deliveries))
 	for i, d := range deliveries {
-		pieces[i] = store.Piece{Key: d.flow.key, Offset: d.Offset, Data: d.Data, Packed: d.Packed, Voucher: h.voucher}
+		pieces[i] = store.Piece{Key: d.flow.key, Offset: d.Offset, Data: d.Data, Packed: d.Packed, Voucher: s.voucher}
 		if d.final != nil {
 			pieces[i].End = &store.End{Bytes: d.final.bytes, Digest: d.final.digest}
 			if !d.End.Vouched {
@@ -44,44 +44,44 @@ func (h *shipment) storeChunks(chunks []*pb.LogChunk) error {
 	var spoilt []*flow
 	isSpoilt := func(d delivery) bool { return slices.Contains(spoilt, d.flow) }
 	stored := make([]delivery, 0, len(deliveries))
-	for i, w := range h.t.Disk.Put(pieces) {
+	for i, w := range s.t.Disk.Put(pieces) {
 		d := deliveries[i]
 		d.end = w.End
 		switch err := w.Err; {
 		case isSpoilt(d):
-		case err != nil && !h.isSourceOf(d.flow): // The worker has a newer stream, which will hit the error itself.
+		case err != nil && !s.isSourceOf(d.flow): // The worker has a newer stream, which will hit the error itself.
 		case errors.Is(err, store.ErrGap), errors.Is(err, store.ErrMismatch) && w.End < d.final.bytes:
-			h.requestResend(d.flow, w.End)
+			s.requestResend(d.flow, w.End)
 		case errors.Is(err, store.ErrComplete), errors.Is(err, store.ErrMismatch), isLogMissing(err):
 			spoilt = append(spoilt, d.flow)
-			h.startOver(d.flow, err)
+			s.startOver(d.flow, err)
 		case err != nil:
-			h.t.recordWriteResult(err)
+			s.t.recordWriteResult(err)
 			return fmt.Errorf("store %s: %w", logName(d.flow.key), err)
 		default:
-			h.t.metrics.in.Add(float64(d.size))
+			s.t.metrics.in.Add(float64(d.size))
 			stored = append(stored, d)
 		}
 	}
 	if len(stored) > 0 {
-		h.t.recordWriteResult(nil)
+		s.t.recordWriteResult(nil)
 	}
-	h.recordGrowth(slices.DeleteFunc(stored, isSpoilt))
+	s.recordGrowth(slices.DeleteFunc(stored, isSpoilt))
 	return nil
 }
 
 // admitChunks finds the flow of each chunk. It skips chunks of logs that were refused before, are
 // complete, or now come on a newer stream. It refuses the logs of invalid chunks.
-func (h *shipment) admitChunks(chunks []*pb.LogChunk) []delivery {
+func (s *shipment) admitChunks(chunks []*pb.LogChunk) []delivery {
 	admitted := make([]delivery, 0, len(chunks))
-	h.t.mu.Lock()
+	s.t.mu.Lock()
 	for _, c := range chunks {
-		if f := h.flows[c.Lease]; f != nil {
+		if f := s.flows[c.Lease]; f != nil {
 			f.mergeTimes(c.Times) // Merge the times first, because storing the bytes wakes the readers.
 			admitted = append(admitted, delivery{LogChunk: c, flow: f})
 		}
 	}
-	h.t.mu.Unlock()
+	s.t.mu.Unlock()
 	now := time.Now()
 	refused := func(d *delivery) string {
 		d.size = int64(len(d.Data))
@@ -99,12 +99,12 @@ func (h *shipment) admitChunks(chunks []*pb.LogChunk) []delivery {
 				return fmt.Sprintf("invalid digest of %d bytes", len(e.Sha256))
 			}
 		}
-		return h.overLimit(d)
+		return s.overLimit(d)
 	}
 	left := admitted[:0]
 	for _, d := range admitted {
 		if why := refused(&d); why != "" {
-			h.giveUp(d.flow, "%s", why)
+			s.giveUp(d.flow, "%s", why)
 			continue
 		}
 		left = append(left, d)
@@ -113,35 +113,35 @@ func (h *shipment) admitChunks(chunks []*pb.LogChunk) []delivery {
 }
 
 // isSourceOf reports whether a log still comes on this stream.
-func (h *shipment) isSourceOf(f *flow) bool {
-	h.t.mu.Lock()
-	defer h.t.mu.Unlock()
-	return f.ship == h
+func (s *shipment) isSourceOf(f *flow) bool {
+	s.t.mu.Lock()
+	defer s.t.mu.Unlock()
+	return f.ship == s
 }
 
 // requestResend asks the worker to resend a log from end. It asks only once, although all chunks
 // that are already in flight hit the same gap.
-func (h *shipment) requestResend(f *flow, end int64) {
-	h.t.mu.Lock()
+func (s *shipment) requestResend(f *flow, end int64) {
+	s.t.mu.Lock()
 	asked := f.gapped
 	f.gapped = true
 	if end < f.end && f.stage < proposed {
-		h.t.restartFlow(f, end) // After a disk failure, the store has discarded the bytes that it could not sync.
+		s.t.restartFlow(f, end) // After a disk failure, the store has discarded the bytes that it could not sync.
 	}
-	h.t.mu.Unlock()
+	s.t.mu.Unlock()
 	if asked {
 		return
 	}
-	h.queueAcks(&pb.LogAck{Lease: f.lease, Want: end, Resend: true})
+	s.queueAcks(&pb.LogAck{Lease: f.lease, Want: end, Resend: true})
 }
 
 // recordGrowth records the logs' new ends and passes the bytes on. Logs that are now whole are queued
 // for a sync; for the others, the worker gets an acknowledgement.
-func (h *shipment) recordGrowth(deliveries []delivery) {
+func (s *shipment) recordGrowth(deliveries []delivery) {
 	if len(deliveries) == 0 {
 		return
 	}
-	t := h.t
+	t := s.t
 	acks := make([]*pb.LogAck, 0, len(deliveries))
 	t.mu.Lock()
 	for _, d := range deliveries {
@@ -157,14 +157,14 @@ func (h *shipment) recordGrowth(deliveries []delivery) {
 		t.queueForPeers(f)
 	}
 	t.mu.Unlock()
-	h.queueAcks(acks...)
+	s.queueAcks(acks...)
 }
 
 // startOver drops the copies that differ from the worker's log, and asks the worker to send the log
 // from its beginning, since the worker's copy is authoritative. If that has been tried before, it
 // gives up on the log.
-func (h *shipment) startOver(f *flow, cause error) {
-	t := h.t
+func (s *shipment) startOver(f *flow, cause error) {
+	t := s.t
 	t.mu.Lock()
 	if f.stage >= proposed {
 		t.mu.Unlock()
@@ -180,34 +180,34 @@ func (h *shipment) startOver(f *flow, cause error) {
 	}
 	t.mu.Unlock()
 	if again {
-		h.giveUp(f, "the log does not match its end marker, even after it was sent again: %v", cause)
+		s.giveUp(f, "the log does not match its end marker, even after it was sent again: %v", cause)
 		return
 	}
 	t.Logger.Warn("requesting a log again: the copy here differs from the worker's", "job", f.key.Job, "attempt", f.key.Attempt, "error", cause)
 	if err := t.discardLog(f.key); err != nil {
-		h.giveUp(f, "cannot drop the copy that differs: %v", err)
+		s.giveUp(f, "cannot drop the copy that differs: %v", err)
 		return
 	}
 	t.mu.Lock()
 	f.gapped = true
 	t.queueForPeers(f)
 	t.mu.Unlock()
-	h.queueAcks(&pb.LogAck{Lease: f.lease, Want: 0, Resend: true})
+	s.queueAcks(&pb.LogAck{Lease: f.lease, Want: 0, Resend: true})
 }
 
 // giveUp refuses the rest of a log. What is stored stays readable, as an incomplete log.
-func (h *shipment) giveUp(f *flow, format string, args ...any) {
-	h.t.mu.Lock()
-	h.t.closeFlow(f, nil)
-	h.t.mu.Unlock()
+func (s *shipment) giveUp(f *flow, format string, args ...any) {
+	s.t.mu.Lock()
+	s.t.closeFlow(f, nil)
+	s.t.mu.Unlock()
 	why := fmt.Sprintf(format, args...)
-	h.t.Logger.Warn("log refused", "job", f.key.Job, "attempt", f.key.Attempt, "worker", h.holder.Worker, "pool", h.holder.Pool, "why", why)
-	h.refuseLog(f.lease, "%s", why)
+	s.t.Logger.Warn("log refused", "job", f.key.Job, "attempt", f.key.Attempt, "worker", s.holder.Worker, "pool", s.holder.Pool, "why", why)
+	s.refuseLog(f.lease, "%s", why)
 }
 
 // overLimit returns why a chunk is refused, or "" if it is within the limit. Workers cut their
 // logs themselves, so only a faulty worker exceeds it.
-func (h *shipment) overLimit(d *delivery) string {
+func (s *shipment) overLimit(d *delivery) string {
 	f := d.flow
 	end := d.Offset + d.size
 	if d.Offset < 0 {
@@ -218,7 +218,7 @@ func (h *shipment) overLimit(d *delivery) string {
 	}
 	limit := f.limit.Load()
 	if limit == 0 {
-		limit = h.t.limitOf(f.key)
+		limit = s.t.limitOf(f.key)
 		f.limit.Store(limit)
 	}
 	if end <= limit+limitSlack {

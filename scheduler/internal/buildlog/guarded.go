@@ -13,7 +13,7 @@ import (
 // errKeyTaken is the error of a write to the key of a guarded log.
 var errKeyTaken = fmt.Errorf("a build log from before the restore is in the way, and cannot be moved: %w", store.ErrFull)
 
-// guardedStore hides and protects the logs that a restore has displaced, but that are not set aside
+// guardedStore hides and protects the logs that a restore has orphaned, but that are not quarantined
 // yet. Their keys appear unused, and writes to them fail.
 type guardedStore struct {
 	store.Store

@@ -304,18 +304,18 @@ func TestTermEndIsNotWorkerSilence(t *testing.T) {
 	term := n.currentTerm()
 	term.since = time.Now().Add(-time.Hour)
 	c.setLiveness(Liveness{}) // what package leader reports after the term has ended
-	var said *pb.LogData
-	r := &reader{Service: n.Service, job: fsm.JobID(id.Job), attempt: 1, to: func(d *pb.LogData) error { said = d; return nil }}
+	var output *pb.LogData
+	r := &reader{Service: n.Service, job: fsm.JobID(id.Job), attempt: 1, to: func(d *pb.LogData) error { output = d; return nil }}
 	a, ok := r.incompleteAttempt()
 	if !ok {
 		t.Fatal("the log is complete")
 	}
-	if done, err := r.explainPause(term, "p", a); !done || err != nil || said.GetIncompleteWhy() == "" {
-		t.Fatalf("the leader says %v, %v: this test proves nothing", said, err)
+	if done, err := r.explainPause(term, "p", a); !done || err != nil || output.GetIncompleteWhy() == "" {
+		t.Fatalf("the leader says %v, %v: this test proves nothing", output, err)
 	}
-	said = nil
+	output = nil
 	n.resign()
-	if done, err := r.explainPause(term, "p", a); done || err != nil || said != nil {
-		t.Errorf("after its term it says %v, %v", said, err)
+	if done, err := r.explainPause(term, "p", a); done || err != nil || output != nil {
+		t.Errorf("after its term it says %v, %v", output, err)
 	}
 }

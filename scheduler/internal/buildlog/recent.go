@@ -84,15 +84,15 @@ func (r *recent) pieceAt(offset int64) (p piecePacked, next int64) {
 // cutAt returns the next n bytes of the log at offset: a cached packed piece, or up to most plain
 // bytes from the cache. If packed and plain are both nil, the caller must read n bytes from the
 // store. mu is held.
-func (f *flow) cutAt(offset, most int64) (n int64, packed, plain []byte) {
+func (f *flow) cutAt(offset, limit int64) (n int64, packed, plain []byte) {
 	p, next := f.recent.pieceAt(offset)
 	switch {
 	case p.data != nil:
 		return p.end - p.from, p.data, nil
 	case next > offset:
-		most = min(most, next-offset)
+		limit = min(limit, next-offset)
 	}
-	n = min(f.end-offset, most)
+	n = min(f.end-offset, limit)
 	return n, nil, f.recent.plainAt(offset, n)
 }
 

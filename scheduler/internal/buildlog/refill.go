@@ -43,16 +43,16 @@ type shortfall struct {
 	now Missing
 }
 
-func (m *shortfall) set(now Missing) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	m.now = now
+func (s *shortfall) set(now Missing) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.now = now
 }
 
-func (m *shortfall) subtractCopied(n int) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	m.now.Logs = max(0, m.now.Logs-n)
+func (s *shortfall) subtractCopied(n int) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.now.Logs = max(0, s.now.Logs-n)
 }
 
 // Missing returns how many build logs this node still lacks.
@@ -220,16 +220,16 @@ func (s *Service) listMissingLogs(others []raftnode.NodeID, quorum int) (all []g
 // findSources returns the nodes that have all of a complete log. For an incomplete log it returns those
 // that have the most of it, if that is more than this node has.
 func findSources(log *pb.LogInfo, here int64, i int, answers statuses) (from []raftnode.NodeID) {
-	most := here + 1
+	longest := here + 1
 	for id, logs := range answers {
 		switch a := logs[i]; {
 		case a.Error != "" || a.Expired:
 		case log != nil && a.Sealed && a.Stored == log.Bytes:
 			from = append(from, id)
-		case log == nil && a.Stored >= most:
-			if a.Stored > most {
+		case log == nil && a.Stored >= longest:
+			if a.Stored > longest {
 				from = nil
-				most = a.Stored
+				longest = a.Stored
 			}
 			from = append(from, id)
 		}

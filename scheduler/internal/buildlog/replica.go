@@ -230,7 +230,7 @@ func (s *Service) LogStatus(_ context.Context, req *pb.LogStatusRequest) (*pb.Lo
 		return nil, &fsm.Refusal{Kind: fsm.Invalid, Message: fmt.Sprintf("the request names %d logs, at most %d are allowed", len(req.Logs), maxStatus)}
 	}
 	if s.Store.Node().Status().Ready {
-		// Apply a recent restore first. Otherwise a log that is still set aside would count as
+		// Apply a recent restore first. Otherwise a log that is still quarantined would count as
 		// lost.
 		s.dropForeignLogs(true)
 	}

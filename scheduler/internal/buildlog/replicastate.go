@@ -33,71 +33,71 @@ type replica struct {
 	queued   bool // the flow is in to.queue
 }
 
-func (c *replica) isOffsetKnown() bool { return c.state >= replicaSending }
-func (c *replica) isEmpty() bool       { return c.isOffsetKnown() && c.sent == 0 }
-func (c *replica) hasFailed() bool     { return c.errors >= maxReplicaErrors }
+func (r *replica) isOffsetKnown() bool { return r.state >= replicaSending }
+func (r *replica) isEmpty() bool       { return r.isOffsetKnown() && r.sent == 0 }
+func (r *replica) hasFailed() bool     { return r.errors >= maxReplicaErrors }
 
-func (c *replica) awaitsAnswer() bool {
-	return (c.state == replicaProbing || c.state == replicaSealing) && !c.hasFailed()
+func (r *replica) awaitsAnswer() bool {
+	return (r.state == replicaProbing || r.state == replicaSealing) && !r.hasFailed()
 }
 
-func (c *replica) becomeProbing() {
-	c.state = replicaProbing
-	c.since = time.Now()
+func (r *replica) becomeProbing() {
+	r.state = replicaProbing
+	r.since = time.Now()
 }
 
-func (c *replica) becomeSealing() {
-	c.state = replicaSealing
-	c.since = time.Now()
+func (r *replica) becomeSealing() {
+	r.state = replicaSealing
+	r.since = time.Now()
 }
 
 // resumeAt records how many bytes the peer has.
-func (c *replica) resumeAt(offset int64) {
-	if c.state != replicaStored {
-		c.state = replicaSending
-		c.sent = offset
+func (r *replica) resumeAt(offset int64) {
+	if r.state != replicaStored {
+		r.state = replicaSending
+		r.sent = offset
 	}
 }
 
 // recordSeal records the peer's answer to the end marker.
-func (c *replica) recordSeal(hasAllBytes bool) {
-	c.state = replicaSealing
+func (r *replica) recordSeal(hasAllBytes bool) {
+	r.state = replicaSealing
 	if hasAllBytes {
-		c.state = replicaStored
+		r.state = replicaStored
 	}
 }
 
 // recordError makes the peer start over, unless it has done so before.
-func (c *replica) recordError() {
-	c.errors++
-	c.mustDrop = true
-	if c.state == replicaProbing {
-		c.state = replicaUnprobed
+func (r *replica) recordError() {
+	r.errors++
+	r.mustDrop = true
+	if r.state == replicaProbing {
+		r.state = replicaUnprobed
 	}
 }
 
 // recordDrop records that the peer is told to drop its copy.
-func (c *replica) recordDrop() {
-	c.mustDrop = false
-	c.resumeAt(0)
+func (r *replica) recordDrop() {
+	r.mustDrop = false
+	r.resumeAt(0)
 }
 
 // recordNewStream forgets what was on its way, since the peer may have restarted.
-func (c *replica) recordNewStream() {
-	c.queued = false
+func (r *replica) recordNewStream() {
+	r.queued = false
 	switch {
-	case c.isEmpty():
-		c.resumeAt(0)
-	case c.state != replicaStored:
-		c.state = replicaUnprobed
-		c.sent = 0
+	case r.isEmpty():
+		r.resumeAt(0)
+	case r.state != replicaStored:
+		r.state = replicaUnprobed
+		r.sent = 0
 	}
 }
 
 // restartCopy makes the peer start over, even if it has failed or has the whole log.
-func (c *replica) restartCopy() {
-	*c = replica{to: c.to, state: replicaSending, mustDrop: true, errors: min(c.errors, maxReplicaErrors-1), queued: c.queued}
+func (r *replica) restartCopy() {
+	*r = replica{to: r.to, state: replicaSending, mustDrop: true, errors: min(r.errors, maxReplicaErrors-1), queued: r.queued}
 }
 
 // allowNoError makes the peer's next error its last.
-func (c *replica) allowNoError() { c.errors = maxReplicaErrors - 1 }
+func (r *replica) allowNoError() { r.errors = maxReplicaErrors - 1 }

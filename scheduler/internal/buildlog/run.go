@@ -106,7 +106,7 @@ func (s *Service) sweepLogs(last pieces) (left pieces) {
 		key  store.Key
 		info store.Info
 	}
-	// A node that is still loading its state may not know of the restore that set logs aside.
+	// A node that is still loading its state may not know of the restore that quarantined logs.
 	isCurrent := s.Store.Node().Status().Ready
 	if isCurrent {
 		s.restores.Lock()
@@ -115,7 +115,7 @@ func (s *Service) sweepLogs(last pieces) (left pieces) {
 	}
 	var all []stored
 	for k, info := range s.Disk.Keys() {
-		if isCurrent || !isAside(k) {
+		if isCurrent || !isQuarantined(k) {
 			all = append(all, stored{k, info})
 		}
 	}
@@ -140,9 +140,9 @@ func (s *Service) sweepLogs(last pieces) (left pieces) {
 
 // classifyLog reports whether a stored log is unwanted, or else a partial copy of a log that was
 // completed without this node. The log of an unknown job is kept, because the job may just be new.
-// A log that a restore has displaced is kept for a day.
+// A log that a restore has orphaned is kept for a day.
 func (s *Service) classifyLog(st *fsm.State, k store.Key, info store.Info) (unwanted, piece bool) {
-	if isAside(k) {
+	if isQuarantined(k) {
 		return !st.KeepsDisplacedLogs(), false
 	}
 	j, err := st.Job(fsm.JobID(k.Job))

@@ -79,7 +79,7 @@ type Service struct {
 	restores sync.Mutex    // guards epoch, and changes of guard and stranded
 	epoch    uint64        // the state's epoch when dropForeignLogs last ran
 	guard    *guardedStore // the same store as Disk
-	stranded keySet        // logs that the state knows again, and that are still set aside
+	stranded keySet        // logs that the state knows again, and that are still quarantined
 
 	counting chan struct{} // full while LocateLogs runs
 

@@ -41,10 +41,10 @@ type shipment struct {
 	voucher uint64
 	began   int64 // the state's time when the stream began
 
-	// displaced has the streams from which this one has taken a log; guarded by t.mu.
-	displaced  map[*shipment]bool
+	// superseded has the streams from which this one has taken a log; guarded by t.mu.
+	superseded map[*shipment]bool
 	isDetached bool          // guarded by t.mu
-	mustEnd    chan struct{} // signalled when a stream that has displaced this one ends
+	mustEnd    chan struct{} // signalled when a stream that has superseded this one ends
 
 	wake chan struct{}
 	mu   sync.Mutex
@@ -81,8 +81,8 @@ func (t *term) newShipment(holder *pb.Holder) *shipment {
 		wake:    make(chan struct{}, 1),
 		last:    make(map[uint64]*pb.LogAck),
 
-		displaced: make(map[*shipment]bool),
-		mustEnd:   make(chan struct{}, 1),
+		superseded: make(map[*shipment]bool),
+		mustEnd:    make(chan struct{}, 1),
 	}
 	t.Store.View(func(st *fsm.State) { h.began = st.Now() })
 	return h
@@ -100,14 +100,14 @@ func (t *term) detachShipment(h *shipment) {
 	}
 	clear(h.flows)
 	h.isDetached = true
-	for other := range h.displaced {
+	for other := range h.superseded {
 		syncs.Wake(other.mustEnd)
 	}
-	clear(h.displaced)
+	clear(h.superseded)
 }
 
 // sendAcks sends queued acknowledgements. It is the stream's only sender.
-func (h *shipment) sendAcks(stream WorkerStream, ended <-chan error) error {
+func (s *shipment) sendAcks(stream WorkerStream, ended <-chan error) error {
 	for {
 		select {
 		case err := <-ended:
@@ -115,12 +115,12 @@ func (h *shipment) sendAcks(stream WorkerStream, ended <-chan error) error {
 				return nil
 			}
 			return err
-		case <-h.t.ctx.Done():
+		case <-s.t.ctx.Done():
 			return errTermOver
-		case <-h.mustEnd:
+		case <-s.mustEnd:
 			return errLogsTaken
-		case <-h.wake:
-			if acks := h.takeAcks(); len(acks) > 0 {
+		case <-s.wake:
+			if acks := s.takeAcks(); len(acks) > 0 {
 				if err := stream.Send(&pb.LogDown{Acks: acks}); err != nil {
 					return fmt.Errorf("send log acks: %w", err)
 				}
@@ -129,59 +129,59 @@ func (h *shipment) sendAcks(stream WorkerStream, ended <-chan error) error {
 	}
 }
 
-func (h *shipment) takeAcks() []*pb.LogAck {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	acks := h.acks
-	h.acks = nil
-	clear(h.last)
+func (s *shipment) takeAcks() []*pb.LogAck {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	acks := s.acks
+	s.acks = nil
+	clear(s.last)
 	return acks
 }
 
 // queueAcks queues acknowledgements for the worker. Each replaces an unsent acknowledgement for the
 // same lease.
-func (h *shipment) queueAcks(acks ...*pb.LogAck) {
+func (s *shipment) queueAcks(acks ...*pb.LogAck) {
 	if len(acks) == 0 {
 		return
 	}
-	h.mu.Lock()
+	s.mu.Lock()
 	for _, a := range acks {
-		if old := h.last[a.Lease]; old != nil {
+		if old := s.last[a.Lease]; old != nil {
 			old.Want = a.Want
 			old.Why = a.Why
 			old.Sealed = a.Sealed
 			old.Refused = a.Refused
 			old.Resend = a.Resend || old.Resend
 		} else {
-			h.acks = append(h.acks, a)
-			h.last[a.Lease] = a
+			s.acks = append(s.acks, a)
+			s.last[a.Lease] = a
 		}
 	}
-	h.mu.Unlock()
-	syncs.Wake(h.wake)
+	s.mu.Unlock()
+	syncs.Wake(s.wake)
 }
 
-func (h *shipment) refuseLog(lease uint64, format string, args ...any) {
-	h.t.metrics.refused.Inc()
-	h.queueAcks(&pb.LogAck{Lease: lease, Refused: true, Why: fmt.Sprintf(format, args...)})
+func (s *shipment) refuseLog(lease uint64, format string, args ...any) {
+	s.t.metrics.refused.Inc()
+	s.queueAcks(&pb.LogAck{Lease: lease, Refused: true, Why: fmt.Sprintf(format, args...)})
 }
 
 // receiveMessages handles the worker's messages until the stream ends, shortly after the handler has
 // returned.
-func (h *shipment) receiveMessages(stream WorkerStream) error {
+func (s *shipment) receiveMessages(stream WorkerStream) error {
 	for first := true; ; first = false {
 		up, err := stream.Recv()
 		if err != nil {
 			return err
 		}
 		if len(up.Offers) > 0 {
-			h.handleOffers(up.Offers)
+			s.handleOffers(up.Offers)
 			if first {
-				h.noteFirstOffers(up.Offers)
+				s.noteFirstOffers(up.Offers)
 			}
 		}
 		if len(up.Chunks) > 0 {
-			if err := h.storeChunks(up.Chunks); err != nil {
+			if err := s.storeChunks(up.Chunks); err != nil {
 				return err
 			}
 		}
@@ -196,46 +196,46 @@ type verdict struct {
 }
 
 // handleOffers accepts the logs that the worker may send, and refuses the others.
-func (h *shipment) handleOffers(offers []*pb.LogOffer) {
+func (s *shipment) handleOffers(offers []*pb.LogOffer) {
 	verdicts := make([]verdict, len(offers))
-	h.t.Store.View(func(st *fsm.State) {
+	s.t.Store.View(func(st *fsm.State) {
 		for i, o := range offers {
-			verdicts[i] = h.checkOffer(st, o)
+			verdicts[i] = s.checkOffer(st, o)
 		}
 	})
 	for i, o := range offers {
 		switch v := verdicts[i]; {
 		case v.complete:
-			h.queueAcks(&pb.LogAck{Lease: o.Lease, Sealed: true})
+			s.queueAcks(&pb.LogAck{Lease: o.Lease, Sealed: true})
 		case v.refused != "":
-			h.refuseLog(o.Lease, "%s", v.refused)
+			s.refuseLog(o.Lease, "%s", v.refused)
 		default:
-			h.attachLog(o, v.fresh)
+			s.attachLog(o, v.fresh)
 		}
 	}
 }
 
 // checkOffer checks an offer against the state: the worker must hold the lease, or
 // have held it, and the log must not be completed.
-func (h *shipment) checkOffer(st *fsm.State, o *pb.LogOffer) verdict {
+func (s *shipment) checkOffer(st *fsm.State, o *pb.LogOffer) verdict {
 	j, a, ok := st.Attempt(fsm.LeaseID(o.Lease))
 	switch {
 	case !ok:
 		return verdict{refused: fmt.Sprintf("lease %d is unknown: its job was removed, or it never existed", o.Lease)}
-	case j.Pool != h.holder.Pool || !a.HeldBy(h.holder.Worker, h.holder.KeySha256):
+	case j.Pool != s.holder.Pool || !a.HeldBy(s.holder.Worker, s.holder.KeySha256):
 		return verdict{refused: fmt.Sprintf("lease %d belongs to worker %s of pool %s", o.Lease, a.Worker, j.Pool)}
 	case uint64(j.ID) != o.Job || uint32(a.No) != o.Attempt:
 		return verdict{refused: fmt.Sprintf("lease %d is attempt %d of job %d, not attempt %d of job %d", o.Lease, a.No, j.ID, o.Attempt, o.Job)}
 	case a.Log.GetExpired():
 		return verdict{refused: fmt.Sprintf("the log of job %d, attempt %d has expired", j.ID, a.No)}
 	}
-	return verdict{complete: a.Log != nil, fresh: a.Started > h.t.began}
+	return verdict{complete: a.Log != nil, fresh: a.Started > s.t.began}
 }
 
 // attachLog makes this stream the source of a log. The worker is told the offset to send from as
 // soon as the leader has checked what the other nodes have.
-func (h *shipment) attachLog(o *pb.LogOffer, fresh bool) {
-	t := h.t
+func (s *shipment) attachLog(o *pb.LogOffer, fresh bool) {
+	t := s.t
 	key := keyOf(fsm.JobID(o.Job), fsm.AttemptNo(o.Attempt))
 	info := t.statLog(key)
 	if info.Damaged || info.Expired {
@@ -246,21 +246,21 @@ func (h *shipment) attachLog(o *pb.LogOffer, fresh bool) {
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if h.isDetached {
+	if s.isDetached {
 		return
 	}
 	f := t.openFlow(key, o.Lease, fresh, info.Size)
-	if f.ship != nil && f.ship != h {
+	if f.ship != nil && f.ship != s {
 		delete(f.ship.flows, f.lease)
-		h.displaced[f.ship] = true
+		s.superseded[f.ship] = true
 	}
-	f.holder = h.holder
-	f.ship = h
+	f.holder = s.holder
+	f.ship = s
 	f.gapped = false
-	h.flows[o.Lease] = f
+	s.flows[o.Lease] = f
 	select {
 	case <-f.placed:
-		h.queueAcks(&pb.LogAck{Lease: o.Lease, Want: f.end})
+		s.queueAcks(&pb.LogAck{Lease: o.Lease, Want: f.end})
 	default: // markPlaced will send the acknowledgement
 	}
 }

@@ -74,7 +74,7 @@ type refresh struct {
 	ended  time.Time // zero while it runs
 }
 
-func (f *refresh) isExpired() bool { return !f.ended.IsZero() && time.Since(f.ended) > refreshInterval }
+func (r *refresh) isExpired() bool { return !r.ended.IsZero() && time.Since(r.ended) > refreshInterval }
 
 func (r *refreshes) runShared(k store.Key, fetch func() error) error {
 	r.mu.Lock()

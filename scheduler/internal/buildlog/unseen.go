@@ -33,22 +33,22 @@ type absences struct {
 	waiting []absence
 }
 
-func (q *absences) add(a absence) {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	q.waiting = append(q.waiting, a)
-	syncs.Wake(q.wake)
+func (abs *absences) add(a absence) {
+	abs.mu.Lock()
+	defer abs.mu.Unlock()
+	abs.waiting = append(abs.waiting, a)
+	syncs.Wake(abs.wake)
 }
 
 // takeByWorker empties the queue, and returns its entries by the worker's name.
-func (q *absences) takeByWorker() map[string][]absence {
-	q.mu.Lock()
-	defer q.mu.Unlock()
+func (abs *absences) takeByWorker() map[string][]absence {
+	abs.mu.Lock()
+	defer abs.mu.Unlock()
 	all := map[string][]absence{}
-	for _, a := range q.waiting {
+	for _, a := range abs.waiting {
 		all[a.holder.Worker] = append(all[a.holder.Worker], a)
 	}
-	q.waiting = nil
+	abs.waiting = nil
 	return all
 }
 
@@ -67,16 +67,16 @@ const wholeSpool = 1000
 // noteFirstOffers infers from a stream's first offers which leases the worker never saw, in case an
 // earlier leader got NoteArrival and did not finish the work. It relies on two facts: a stream
 // begins with offers of all logs in the spool, and grants arrive in order.
-func (h *shipment) noteFirstOffers(offers []*pb.LogOffer) {
+func (s *shipment) noteFirstOffers(offers []*pb.LogOffer) {
 	if len(offers) >= wholeSpool {
 		return
 	}
 	newest := fsm.LeaseID(0)
-	began := h.began
+	began := s.began
 	for _, o := range offers {
 		newest = max(newest, fsm.LeaseID(o.Lease))
 	}
-	h.t.absences.add(absence{h.holder, func(a *fsm.Attempt) bool { return a.Lease < newest && endedBy(a, began) }})
+	s.t.absences.add(absence{s.holder, func(a *fsm.Attempt) bool { return a.Lease < newest && endedBy(a, began) }})
 }
 
 func endedBy(a *fsm.Attempt, at int64) bool { return a.Outcome != nil && a.Ended <= at }

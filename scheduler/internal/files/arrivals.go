@@ -86,19 +86,19 @@ func (a *arrivals) awaitPush(ctx context.Context, p pieceID) {
 	}
 }
 
-func (r *arrival) noteProgress() { r.progressAt.Store(new(time.Now())) }
+func (a *arrival) noteProgress() { a.progressAt.Store(new(time.Now())) }
 
 // isStalled reports whether a push has made no progress for arrivalStallTimeout. It is false for a
 // fetch, which ends by itself when it stalls.
-func (r *arrival) isStalled() bool {
-	return r.isPush && time.Since(*r.progressAt.Load()) > arrivalStallTimeout
+func (a *arrival) isStalled() bool {
+	return a.isPush && time.Since(*a.progressAt.Load()) > arrivalStallTimeout
 }
 
 // await returns when the arrival has ended or stalled, or ctx has ended.
-func (r *arrival) await(ctx context.Context) {
-	for !r.isStalled() {
+func (a *arrival) await(ctx context.Context) {
+	for !a.isStalled() {
 		select {
-		case <-r.ended:
+		case <-a.ended:
 			return
 		case <-ctx.Done():
 			return
@@ -107,11 +107,11 @@ func (r *arrival) await(ctx context.Context) {
 	}
 }
 
-func (r *arrival) end() {
-	r.all.mu.Lock()
-	defer r.all.mu.Unlock()
-	if r.all.pieces[r.key] == r {
-		delete(r.all.pieces, r.key)
+func (a *arrival) end() {
+	a.all.mu.Lock()
+	defer a.all.mu.Unlock()
+	if a.all.pieces[a.key] == a {
+		delete(a.all.pieces, a.key)
 	}
-	close(r.ended)
+	close(a.ended)
 }

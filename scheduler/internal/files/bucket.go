@@ -53,15 +53,15 @@ func newBucket(place *s3.Place, cluster func() string) *bucket {
 	return &bucket{Place: place, cluster: cluster, testing: semaphore.NewWeighted(1)}
 }
 
-func (k *bucket) probeKey() string { return k.Prefix + k.cluster() + "/.probe" }
+func (bk *bucket) probeKey() string { return bk.Prefix + bk.cluster() + "/.probe" }
 
 // putProbe stores a small object, which the leader's next writeProbe removes.
-func (k *bucket) putProbe(ctx context.Context, isConditional bool) error {
+func (bk *bucket) putProbe(ctx context.Context, isConditional bool) error {
 	options := minio.PutObjectOptions{DisableMultipart: true, SendContentMd5: true}
 	if isConditional {
 		options.SetMatchETagExcept("*")
 	}
-	if err := k.PutObject(ctx, k.probeKey(), strings.NewReader("weir\n"), 5, options); err != nil {
+	if err := bk.PutObject(ctx, bk.probeKey(), strings.NewReader("weir\n"), 5, options); err != nil {
 		return cmp.Or(context.Cause(ctx), err)
 	}
 	return nil
@@ -69,45 +69,45 @@ func (k *bucket) putProbe(ctx context.Context, isConditional bool) error {
 
 // writeProbe stores a small object, and removes it again. It returns an error only if storing
 // fails.
-func (k *bucket) writeProbe(ctx context.Context, isConditional bool) error {
+func (bk *bucket) writeProbe(ctx context.Context, isConditional bool) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, probeTimeout, fmt.Errorf("no answer for %v", probeTimeout))
 	defer cancel()
-	if err := k.putProbe(ctx, isConditional); err != nil {
+	if err := bk.putProbe(ctx, isConditional); err != nil {
 		return err
 	}
-	_ = k.RemoveObject(ctx, k.probeKey()) // the sweep reports failing deletions
+	_ = bk.RemoveObject(ctx, bk.probeKey()) // the sweep reports failing deletions
 	return nil
 }
 
 // hasConditions reports whether the server accepts If-None-Match, and assumes so if it does not answer.
-func (k *bucket) hasConditions(ctx context.Context) bool {
+func (bk *bucket) hasConditions(ctx context.Context) bool {
 	ctx, cancel := context.WithTimeout(ctx, conditionsTimeout)
 	defer cancel()
-	if k.testing.Acquire(ctx, 1) != nil {
+	if bk.testing.Acquire(ctx, 1) != nil {
 		return true
 	}
-	defer k.testing.Release(1)
-	if time.Since(k.testedAt) > conditionsInterval {
-		err := k.writeProbe(ctx, true)
+	defer bk.testing.Release(1)
+	if time.Since(bk.testedAt) > conditionsInterval {
+		err := bk.writeProbe(ctx, true)
 		if answer := minio.ToErrorResponse(err); err == nil || answer.StatusCode != 0 {
-			k.lacksConditions = answer.StatusCode == http.StatusNotImplemented ||
+			bk.lacksConditions = answer.StatusCode == http.StatusNotImplemented ||
 				slices.Contains([]string{"NotImplemented", "InvalidArgument", "InvalidRequest"}, answer.Code)
 		}
-		k.testedAt = time.Now()
+		bk.testedAt = time.Now()
 	}
-	return !k.lacksConditions
+	return !bk.lacksConditions
 }
 
-func (k *bucket) keyIn(cluster, bundle string, number uint32) string {
-	return fmt.Sprintf("%s%s/%s/%d", k.Prefix, cluster, bundle, number)
+func (bk *bucket) keyIn(cluster, bundle string, number uint32) string {
+	return fmt.Sprintf("%s%s/%s/%d", bk.Prefix, cluster, bundle, number)
 }
 
-func (k *bucket) key(p pieceID) string { return k.keyIn(k.cluster(), p.bundle.Id, p.number) }
+func (bk *bucket) key(p pieceID) string { return bk.keyIn(bk.cluster(), p.bundle.Id, p.number) }
 
 // signRequest returns a presigned request that downloads the piece, or uploads it if put is set. An
 // upload must have exactly the piece's bytes. If the server supports conditional writes, it cannot
 // overwrite an existing object.
-func (k *bucket) signRequest(ctx context.Context, p pieceID, put bool) (*pb.SignedRequest, error) {
+func (bk *bucket) signRequest(ctx context.Context, p pieceID, put bool) (*pb.SignedRequest, error) {
 	method := http.MethodGet
 	signed := &pb.SignedRequest{}
 	headers := http.Header{}
@@ -117,16 +117,16 @@ func (k *bucket) signRequest(ctx context.Context, p pieceID, put bool) (*pb.Sign
 			{Name: "Content-Length", Value: strconv.FormatInt(p.record().StoredBytes, 10)},
 			{Name: "X-Amz-Checksum-Sha256", Value: base64.StdEncoding.EncodeToString(p.record().Sha256)},
 		}
-		if k.hasConditions(ctx) {
+		if bk.hasConditions(ctx) {
 			signed.Headers = append(signed.Headers, &pb.HttpHeader{Name: "If-None-Match", Value: "*"})
 		}
-	} else if !k.HasAnswered() {
-		k.hasConditions(ctx) // its probe finds the region, which is part of the signature
+	} else if !bk.HasAnswered() {
+		bk.hasConditions(ctx) // its probe finds the region, which is part of the signature
 	}
 	for _, h := range signed.Headers {
 		headers.Set(h.Name, h.Value)
 	}
-	u, err := k.Client().PresignHeader(ctx, method, k.Bucket, k.key(p), signatureTimeout, nil, headers)
+	u, err := bk.Client().PresignHeader(ctx, method, bk.Bucket, bk.key(p), signatureTimeout, nil, headers)
 	if err != nil {
 		return nil, err
 	}
@@ -135,18 +135,18 @@ func (k *bucket) signRequest(ctx context.Context, p pieceID, put bool) (*pb.Sign
 }
 
 // putPiece stores a piece whose digest has been checked.
-func (k *bucket) putPiece(ctx context.Context, p pieceID, data *io.SectionReader) error {
+func (bk *bucket) putPiece(ctx context.Context, p pieceID, data *io.SectionReader) error {
 	ctx, cancel := context.WithTimeout(ctx, pieceTimeout)
 	defer cancel()
-	return k.PutObject(ctx, k.key(p), data, data.Size(), minio.PutObjectOptions{DisableMultipart: true, SendContentMd5: true})
+	return bk.PutObject(ctx, bk.key(p), data, data.Size(), minio.PutObjectOptions{DisableMultipart: true, SendContentMd5: true})
 }
 
-func (k *bucket) downloadPiece(ctx context.Context, p pieceID, w io.Writer) error {
+func (bk *bucket) downloadPiece(ctx context.Context, p pieceID, w io.Writer) error {
 	ctx, cancel := context.WithTimeout(ctx, pieceTimeout)
 	defer cancel()
-	body, err := k.GetObject(ctx, k.key(p), minio.GetObjectOptions{})
+	body, err := bk.GetObject(ctx, bk.key(p), minio.GetObjectOptions{})
 	if err != nil {
-		return k.translateMissing(ctx, k.key(p), err)
+		return bk.translateMissing(ctx, bk.key(p), err)
 	}
 	defer body.Close()
 	_, err = io.Copy(w, body)
@@ -155,7 +155,7 @@ func (k *bucket) downloadPiece(ctx context.Context, p pieceID, w io.Writer) erro
 
 // translateMissing returns errNoObject if err, the result of reading key, means that there is no such object.
 // Some servers answer 403 for that if the credentials may list only a prefix, so a listing then decides.
-func (k *bucket) translateMissing(ctx context.Context, key string, err error) error {
+func (bk *bucket) translateMissing(ctx context.Context, key string, err error) error {
 	switch answer := minio.ToErrorResponse(err); {
 	case answer.Code == "NoSuchKey":
 		return errNoObject
@@ -163,7 +163,7 @@ func (k *bucket) translateMissing(ctx context.Context, key string, err error) er
 		return err
 	}
 	isListed := false
-	listErr := k.visitObjects(ctx, minio.ListObjectsOptions{Prefix: key, Recursive: true}, func(object minio.ObjectInfo) {
+	listErr := bk.visitObjects(ctx, minio.ListObjectsOptions{Prefix: key, Recursive: true}, func(object minio.ObjectInfo) {
 		isListed = isListed || object.Key == key
 	})
 	if listErr == nil && !isListed {
@@ -174,23 +174,23 @@ func (k *bucket) translateMissing(ctx context.Context, key string, err error) er
 
 // adoptPiece copies a piece to this cluster's prefix from the first of clusters that has it. A copy
 // is needed because the other cluster may still be running, and delete its object.
-func (k *bucket) adoptPiece(ctx context.Context, p pieceID, clusters []string) error {
+func (bk *bucket) adoptPiece(ctx context.Context, p pieceID, clusters []string) error {
 	ctx, cancel := context.WithTimeout(ctx, pieceTimeout)
 	defer cancel()
 	for _, cluster := range clusters {
-		source := k.keyIn(cluster, p.bundle.Id, p.number)
-		err := k.CopyObject(ctx, source, k.key(p))
-		if err = k.translateMissing(ctx, source, err); !errors.Is(err, errNoObject) {
+		source := bk.keyIn(cluster, p.bundle.Id, p.number)
+		err := bk.CopyObject(ctx, source, bk.key(p))
+		if err = bk.translateMissing(ctx, source, err); !errors.Is(err, errNoObject) {
 			return err
 		}
 	}
 	return errNoObject
 }
 
-func (k *bucket) removeObject(ctx context.Context, bundle string, number uint32) error {
+func (bk *bucket) removeObject(ctx context.Context, bundle string, number uint32) error {
 	ctx, cancel := context.WithTimeout(ctx, pieceTimeout)
 	defer cancel()
-	return k.RemoveObject(ctx, k.keyIn(k.cluster(), bundle, number))
+	return bk.RemoveObject(ctx, bk.keyIn(bk.cluster(), bundle, number))
 }
 
 // objectSizes has the sizes of stored pieces, by bundle and number.
@@ -203,8 +203,8 @@ func (o objectSizes) findMissing(b *fsm.Bundle) []uint32 {
 // findObjects returns the stored pieces of a bundle. A listing may lag behind, so it also checks
 // the unlisted pieces directly. Pieces are uploaded in order, so it stops at the first batch in
 // which all are absent.
-func (k *bucket) findObjects(ctx context.Context, b *fsm.Bundle) (objectSizes, error) {
-	stored, err := k.listObjects(ctx, b.Id+"/")
+func (bk *bucket) findObjects(ctx context.Context, b *fsm.Bundle) (objectSizes, error) {
+	stored, err := bk.listObjects(ctx, b.Id+"/")
 	if err != nil {
 		return nil, err
 	}
@@ -216,7 +216,7 @@ func (k *bucket) findObjects(ctx context.Context, b *fsm.Bundle) (objectSizes, e
 		errs := make([]error, len(unlisted))
 		var asking sync.WaitGroup
 		for i, number := range unlisted {
-			asking.Go(func() { sizes[i], errs[i] = k.measureObject(ctx, pieceID{b, number}) })
+			asking.Go(func() { sizes[i], errs[i] = bk.measureObject(ctx, pieceID{b, number}) })
 		}
 		asking.Wait()
 		for i, number := range unlisted {
@@ -235,16 +235,16 @@ func (k *bucket) findObjects(ctx context.Context, b *fsm.Bundle) (objectSizes, e
 
 // measureObject returns the size of a piece's object. It reads one byte, because the reply to HEAD does
 // not tell a missing object from a missing bucket.
-func (k *bucket) measureObject(ctx context.Context, p pieceID) (int64, error) {
+func (bk *bucket) measureObject(ctx context.Context, p pieceID) (int64, error) {
 	ctx, cancel := context.WithTimeout(ctx, stallTimeout)
 	defer cancel()
 	var firstByte minio.GetObjectOptions
 	firstByte.Set("Range", "bytes=0-0")
-	body, err := k.GetObject(ctx, k.key(p), firstByte)
+	body, err := bk.GetObject(ctx, bk.key(p), firstByte)
 	if minio.ToErrorResponse(err).StatusCode == http.StatusRequestedRangeNotSatisfiable {
 		return 0, nil
 	} else if err != nil {
-		return 0, k.translateMissing(ctx, k.key(p), err)
+		return 0, bk.translateMissing(ctx, bk.key(p), err)
 	}
 	defer body.Close()
 	if _, total, isPart := strings.Cut(body.Header.Get("Content-Range"), "/"); isPart {
@@ -255,10 +255,10 @@ func (k *bucket) measureObject(ctx context.Context, p pieceID) (int64, error) {
 }
 
 // listObjects lists this cluster's pieces whose names begin with prefix. It ignores objects that weir did not make.
-func (k *bucket) listObjects(ctx context.Context, prefix string) (objectSizes, error) {
-	own := k.Prefix + k.cluster() + "/"
+func (bk *bucket) listObjects(ctx context.Context, prefix string) (objectSizes, error) {
+	own := bk.Prefix + bk.cluster() + "/"
 	sizes := objectSizes{}
-	err := k.visitObjects(ctx, minio.ListObjectsOptions{Prefix: own + prefix, Recursive: true}, func(object minio.ObjectInfo) {
+	err := bk.visitObjects(ctx, minio.ListObjectsOptions{Prefix: own + prefix, Recursive: true}, func(object minio.ObjectInfo) {
 		match := objectName.FindStringSubmatch(strings.TrimPrefix(object.Key, own))
 		if match == nil {
 			return
@@ -273,9 +273,9 @@ func (k *bucket) listObjects(ctx context.Context, prefix string) (objectSizes, e
 }
 
 // listClusters returns the names of the clusters that have objects under the prefix.
-func (k *bucket) listClusters(ctx context.Context) (names []string, err error) {
-	err = k.visitObjects(ctx, minio.ListObjectsOptions{Prefix: k.Prefix}, func(object minio.ObjectInfo) {
-		if name, ok := strings.CutSuffix(strings.TrimPrefix(object.Key, k.Prefix), "/"); ok {
+func (bk *bucket) listClusters(ctx context.Context) (names []string, err error) {
+	err = bk.visitObjects(ctx, minio.ListObjectsOptions{Prefix: bk.Prefix}, func(object minio.ObjectInfo) {
+		if name, ok := strings.CutSuffix(strings.TrimPrefix(object.Key, bk.Prefix), "/"); ok {
 			names = append(names, name)
 		}
 	})
@@ -283,12 +283,12 @@ func (k *bucket) listClusters(ctx context.Context) (names []string, err error) {
 }
 
 // visitObjects lists objects, and gives up if the listing stalls.
-func (k *bucket) visitObjects(ctx context.Context, o minio.ListObjectsOptions, visit func(minio.ObjectInfo)) error {
+func (bk *bucket) visitObjects(ctx context.Context, o minio.ListObjectsOptions, visit func(minio.ObjectInfo)) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	stall := time.AfterFunc(stallTimeout, func() { cancel(fmt.Errorf("no answer for %v", stallTimeout)) })
 	defer stall.Stop()
-	err := k.VisitObjects(ctx, o, func(object minio.ObjectInfo) {
+	err := bk.VisitObjects(ctx, o, func(object minio.ObjectInfo) {
 		stall.Reset(stallTimeout)
 		visit(object)
 	})

@@ -19,20 +19,20 @@ import (
 // maxIDObjectBytes limits how much of that object a node reads.
 const maxIDObjectBytes = 64
 
-func (k *bucket) idKey() string { return k.Prefix + k.cluster() + "/.id" }
+func (bk *bucket) idKey() string { return bk.Prefix + bk.cluster() + "/.id" }
 
 // readID returns the bucket's id. If the bucket has none, it stores one and returns "": another node
 // may be storing one too, so only a later call can tell which has remained.
-func (k *bucket) readID(ctx context.Context) (string, error) {
-	if k.cluster() == "" {
+func (bk *bucket) readID(ctx context.Context) (string, error) {
+	if bk.cluster() == "" {
 		return "", nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
-	body, err := k.GetObject(ctx, k.idKey(), minio.GetObjectOptions{})
-	if errors.Is(k.translateMissing(ctx, k.idKey(), err), errNoObject) {
+	body, err := bk.GetObject(ctx, bk.idKey(), minio.GetObjectOptions{})
+	if errors.Is(bk.translateMissing(ctx, bk.idKey(), err), errNoObject) {
 		text := strings.NewReader(rand.Text())
-		err = k.PutObject(ctx, k.idKey(), text, text.Size(), minio.PutObjectOptions{DisableMultipart: true, SendContentMd5: true})
+		err = bk.PutObject(ctx, bk.idKey(), text, text.Size(), minio.PutObjectOptions{DisableMultipart: true, SendContentMd5: true})
 		return "", err
 	}
 	if err != nil {

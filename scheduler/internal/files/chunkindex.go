@@ -48,35 +48,35 @@ type chunk struct {
 	offset, length uint32
 }
 
-func (x *chunkIndex) findPiece(p pieceID) (chunks []chunk, isKnown bool) {
-	x.mu.Lock()
-	defer x.mu.Unlock()
-	found, ok := x.pieces[indexKey{p.bundle.Id, p.number}]
+func (c *chunkIndex) findPiece(p pieceID) (chunks []chunk, isKnown bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	found, ok := c.pieces[indexKey{p.bundle.Id, p.number}]
 	return found.chunks, ok && (found.failedAt.IsZero() || time.Since(found.failedAt) < unreadableTimeout)
 }
 
-func (x *chunkIndex) addPiece(st *fsm.State, p pieceID, indexed indexedPiece) {
-	x.mu.Lock()
-	defer x.mu.Unlock()
-	if x.count > maxIndexedChunks {
-		x.count = 0
-		maps.DeleteFunc(x.pieces, func(key indexKey, old indexedPiece) bool {
-			if _, exists := st.Bundle(key.bundle); !exists || x.count > maxIndexedChunks*3/4 {
+func (c *chunkIndex) addPiece(st *fsm.State, p pieceID, indexed indexedPiece) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.count > maxIndexedChunks {
+		c.count = 0
+		maps.DeleteFunc(c.pieces, func(key indexKey, old indexedPiece) bool {
+			if _, exists := st.Bundle(key.bundle); !exists || c.count > maxIndexedChunks*3/4 {
 				return true
 			}
-			x.count += len(old.chunks) + 1
+			c.count += len(old.chunks) + 1
 			return false
 		})
 	}
-	x.pieces[indexKey{p.bundle.Id, p.number}] = indexed
-	x.count += len(indexed.chunks) + 1
+	c.pieces[indexKey{p.bundle.Id, p.number}] = indexed
+	c.count += len(indexed.chunks) + 1
 }
 
 // listUnindexed returns the pieces of donors that the index lacks.
-func (x *chunkIndex) listUnindexed(donors []*fsm.Bundle) (pieces []pieceID) {
+func (c *chunkIndex) listUnindexed(donors []*fsm.Bundle) (pieces []pieceID) {
 	for _, b := range donors {
 		for i := range uint32(len(b.Manifest.Pieces)) {
-			if _, isKnown := x.findPiece(pieceID{b, i}); !isKnown {
+			if _, isKnown := c.findPiece(pieceID{b, i}); !isKnown {
 				pieces = append(pieces, pieceID{b, i})
 			}
 		}

@@ -42,21 +42,21 @@ type shortfall struct {
 // countBundle counts a bundle that this node lacks. holders is the number of other nodes that have
 // its rarest missing piece. A bundle that was already lost stays lost, even if some node has since
 // stopped answering.
-func (f *shortfall) countBundle(b *fsm.Bundle, holders, majority int, wasLost bool, whyAwaited string) {
+func (s *shortfall) countBundle(b *fsm.Bundle, holders, majority int, wasLost bool, whyAwaited string) {
 	switch {
-	case holders == 0 && (len(f.silent) == 0 || wasLost):
-		f.lost[b.Id] = true
+	case holders == 0 && (len(s.silent) == 0 || wasLost):
+		s.lost[b.Id] = true
 		if whyAwaited != "" {
-			f.awaited[b.Id] = whyAwaited
+			s.awaited[b.Id] = whyAwaited
 		}
 		return
 	case holders == 0:
-		f.away++
-		f.awaited[b.Id] = describeAway(f.silent)
+		s.away++
+		s.awaited[b.Id] = describeAway(s.silent)
 	case holders < majority:
-		f.scarce++
+		s.scarce++
 	}
-	f.lacking++
+	s.lacking++
 }
 
 // explainReturn returns the reason why a bundle that no node has may still come back, or "" if

@@ -87,12 +87,12 @@ func (r copyRule) judgeFailures(failures map[raftnode.NodeID]error) (why, advice
 			away++
 		}
 	}
-	switch spare := len(r.counted) - r.needed; {
-	case full > spare:
+	switch surplus := len(r.counted) - r.needed; {
+	case full > surplus:
 		return reason.Full, "ask an operator to make room"
-	case full+broken > spare:
+	case full+broken > surplus:
 		return reason.StoreBroken, "ask an operator to repair the disks"
-	case full+broken > 0 && away <= spare:
+	case full+broken > 0 && away <= surplus:
 		return reason.StoreBroken, "ask an operator to start the missing nodes, or to make room on the others or repair their disks"
 	}
 	return reason.Busy, "try again"

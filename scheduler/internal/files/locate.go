@@ -52,8 +52,8 @@ func hasFilesInBucket(st *fsm.State) bool {
 }
 
 // lacksOnlyNewBundles reports whether all members have answered, and lack only pieces that are still on their way.
-func (v survey) lacksOnlyNewBundles(st *fsm.State) (lacks bool) {
-	for _, a := range v {
+func (s survey) lacksOnlyNewBundles(st *fsm.State) (lacks bool) {
+	for _, a := range s {
 		if a.err != nil {
 			return false
 		}
@@ -72,19 +72,19 @@ func (v survey) lacksOnlyNewBundles(st *fsm.State) (lacks bool) {
 // locateBundles says which members have which bundles. Bundles that are complete on all members
 // that answered share one group. It leaves out caches and lost bundles. A bundle is lost if no
 // member has one of its pieces, now or when all members last answered.
-func (v survey) locateBundles(bundles []*fsm.Bundle, members []raftnode.Member, lost map[string]bool) stopcheck.FileCopies {
+func (s survey) locateBundles(bundles []*fsm.Bundle, members []raftnode.Member, lost map[string]bool) stopcheck.FileCopies {
 	copies := stopcheck.FileCopies{LackingBytes: map[string]int64{}}
 	whole := stopcheck.FileGroup{Pieces: make([]stopcheck.Piece, 1)}
 	everywhere := &whole.Pieces[0]
 	for _, m := range members {
-		if v.hasAnswerOf(m.ID) {
+		if s.hasAnswerOf(m.ID) {
 			everywhere.Holders = append(everywhere.Holders, string(m.ID))
 		} else {
 			copies.Silent = append(copies.Silent, string(m.ID))
 		}
 	}
 	for _, b := range bundles {
-		pieces := v.locatePieces(b, copies.LackingBytes)
+		pieces := s.locatePieces(b, copies.LackingBytes)
 		isNowhere := slices.ContainsFunc(pieces, func(p stopcheck.Piece) bool { return len(p.Holders) == 0 })
 		isAlreadyLost := isNowhere && (len(copies.Silent) == 0 || lost[b.Id])
 		if b.Kind == cacheKind || isAlreadyLost {
@@ -105,12 +105,12 @@ func (v survey) locateBundles(bundles []*fsm.Bundle, members []raftnode.Member, 
 }
 
 // locatePieces returns the holders of a bundle's pieces, and adds to lackingBytes what each member could copy from them.
-func (v survey) locatePieces(b *fsm.Bundle, lackingBytes map[string]int64) (pieces []stopcheck.Piece) {
+func (s survey) locatePieces(b *fsm.Bundle, lackingBytes map[string]int64) (pieces []stopcheck.Piece) {
 	for i, record := range b.Manifest.Pieces {
 		p := pieceID{b, uint32(i)}
-		holders := convertIDs[string](v.holders(p))
+		holders := convertIDs[string](s.holders(p))
 		pieces = append(pieces, stopcheck.Piece{Bytes: record.StoredBytes, Holders: holders})
-		for _, a := range v {
+		for _, a := range s {
 			if a.err == nil && !a.has(p) && len(holders) > 0 {
 				lackingBytes[string(a.member.ID)] += record.StoredBytes
 			}
@@ -119,6 +119,6 @@ func (v survey) locatePieces(b *fsm.Bundle, lackingBytes map[string]int64) (piec
 	return pieces
 }
 
-func (v survey) hasAnswerOf(id raftnode.NodeID) bool {
-	return slices.ContainsFunc(v, func(a answer) bool { return a.member.ID == id && a.err == nil })
+func (s survey) hasAnswerOf(id raftnode.NodeID) bool {
+	return slices.ContainsFunc(s, func(a answer) bool { return a.member.ID == id && a.err == nil })
 }

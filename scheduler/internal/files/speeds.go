@@ -95,25 +95,25 @@ func (s *speeds) noteFailure(id raftnode.NodeID, now time.Time) {
 	s.change(id, func(v *speed) { v.failedAt = now })
 }
 
-func (v speed) hasFailed(now time.Time) bool { return now.Sub(v.failedAt) < failureMemory }
+func (s speed) hasFailed(now time.Time) bool { return now.Sub(s.failedAt) < failureMemory }
 
-func (v speed) isMeasured(now time.Time) bool {
-	return v.seconds > 0 && now.Sub(v.measuredAt) < speedMemory
+func (s speed) isMeasured(now time.Time) bool {
+	return s.seconds > 0 && now.Sub(s.measuredAt) < speedMemory
 }
 
-func (v speed) rate(now time.Time) float64 {
-	if !v.isMeasured(now) {
+func (s speed) rate(now time.Time) float64 {
+	if !s.isMeasured(now) {
 		return assumedRate
 	}
-	return v.bytes / v.seconds
+	return s.bytes / s.seconds
 }
 
 // estimate returns how long one more piece would take to reach the peer. The result is at least the
 // time since busySince, if transfers are running.
-func (v speed) estimate(size int64, now time.Time) time.Duration {
-	d := time.Duration(float64(v.pending+size) / v.rate(now) * float64(time.Second))
-	if v.pending > 0 {
-		return max(d, now.Sub(v.busySince))
+func (s speed) estimate(size int64, now time.Time) time.Duration {
+	d := time.Duration(float64(s.pending+size) / s.rate(now) * float64(time.Second))
+	if s.pending > 0 {
+		return max(d, now.Sub(s.busySince))
 	}
 	return d
 }

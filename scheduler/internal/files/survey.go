@@ -157,8 +157,8 @@ func (s *Service) surveyMembers(ctx context.Context, members []raftnode.Member) 
 }
 
 // holders returns the members that have a piece.
-func (v survey) holders(p pieceID) (ids []raftnode.NodeID) {
-	for _, a := range v {
+func (s survey) holders(p pieceID) (ids []raftnode.NodeID) {
+	for _, a := range s {
 		if a.has(p) {
 			ids = append(ids, a.member.ID)
 		}
@@ -167,8 +167,8 @@ func (v survey) holders(p pieceID) (ids []raftnode.NodeID) {
 }
 
 // silentNames returns the members that did not answer.
-func (v survey) silentNames() (names []string) {
-	for _, a := range v {
+func (s survey) silentNames() (names []string) {
+	for _, a := range s {
 		if a.err != nil {
 			names = append(names, a.member.Name)
 		}

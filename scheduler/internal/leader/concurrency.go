@@ -17,7 +17,7 @@ const (
 )
 
 // renewalTimeout is the renewal timeout of new leases with a concurrency key.
-func (p *pool) renewalTimeout() int64 { return max(p.roster.ttl.Milliseconds(), fsm.MinLeaseTTL) }
+func (p *pool) renewalTimeout() int64 { return max(p.heartbeats.ttl.Milliseconds(), fsm.MinLeaseTTL) }
 
 // isHolding reports whether an ended attempt holds its concurrency key, or its job waits for its result.
 func isHolding(j *fsm.Job, a *fsm.Attempt) bool {
@@ -29,7 +29,7 @@ func isHolding(j *fsm.Job, a *fsm.Attempt) bool {
 
 // trackHold schedules the end of an ended attempt's hold, if it has one. docs/design/leases.md shows why the
 // build has ended by then. Only the leader's own monotonic clock is used, so a new leader restarts the wait. An
-// at-most-once job waits just as long for a late result, unless its lease has had overtime. The lock is held.
+// at-most-once job waits just as long for a late result, unless its lease has had an extension. The lock is held.
 func (t *term) trackHold(j *fsm.Job, a *fsm.Attempt) {
 	if !isHolding(j, a) {
 		return

@@ -42,7 +42,7 @@ func TestDeathIsReportedOnlyWithoutAnOrderlyStop(t *testing.T) {
 }
 
 func TestDeathNoticeEnds(t *testing.T) {
-	r := newRoster(0)
+	r := newHeartbeatTracker(0)
 	r.setTTL(15 * time.Second)
 	m := r.getOrAdd("w", 0, 0)
 	m.hasVanished = true

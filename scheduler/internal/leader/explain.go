@@ -145,7 +145,7 @@ func (t *term) explainRunning(j *fsm.Job) (why string, details []string) {
 	if !ok {
 		return why, details
 	}
-	m, ok := p.roster.workers[j.Worker()]
+	m, ok := p.heartbeats.workers[j.Worker()]
 	if !ok {
 		return why, details
 	}
@@ -153,11 +153,11 @@ func (t *term) explainRunning(j *fsm.Job) (why string, details []string) {
 		if slices.Contains(m.session.status.GetMovable(), uint64(j.Lease)) {
 			details = append(details, plan.ExplainServerWait(j))
 		}
-		return why, append(details, p.roster.explainUnreported(m, j.Lease, t.elapsed())...)
+		return why, append(details, p.heartbeats.explainUnreported(m, j.Lease, t.elapsed())...)
 	}
-	if now := t.elapsed(); t.getsOvertime(m, j.Lease) {
-		left := max(p.overtimeEnd(m)-now, 0).Round(100 * time.Millisecond)
+	if now := t.elapsed(); t.getsExtension(m, j.Lease) {
+		left := max(p.extensionEnd(m)-now, 0).Round(100 * time.Millisecond)
 		return why, append(details, fmt.Sprintf("the worker %s; the job runs at most once, so its lease holds for another %v", m.describeSilence(now), left))
 	}
-	return why, append(details, p.roster.explainDeadline(m, t.elapsed()))
+	return why, append(details, p.heartbeats.explainDeadline(m, t.elapsed()))
 }

@@ -13,7 +13,7 @@ import (
 func TestExplainPredictsLeaseExpiry(t *testing.T) {
 	t.Parallel()
 	t.Run("one of many", func(t *testing.T) {
-		w := newRosterFixture()
+		w := newTrackerFixture()
 		a, b := w.addWorker("a", 2, true), w.addWorker("b", 8, true)
 		w.runUntil(6*time.Second, b)
 		if got := w.explainDeadline(a, w.now); got != "the worker has not been heard for 6s; its lease holds for another 4s" {
@@ -24,7 +24,7 @@ func TestExplainPredictsLeaseExpiry(t *testing.T) {
 		}
 	})
 	t.Run("after an election", func(t *testing.T) {
-		w := newRosterFixture()
+		w := newTrackerFixture()
 		a, b := w.addWorker("a", 1, false), w.addWorker("b", 8, true)
 		w.runUntil(6*time.Second, b)
 		if got := w.explainDeadline(a, w.now); got != "the worker has not been heard in the 6s since the last election; its lease holds for another 5s" {
@@ -35,7 +35,7 @@ func TestExplainPredictsLeaseExpiry(t *testing.T) {
 		}
 	})
 	t.Run("many at once", func(t *testing.T) {
-		w := newRosterFixture()
+		w := newTrackerFixture()
 		a := w.addWorker("a", 4, true)
 		w.runUntil(6 * time.Second)
 		if got := w.explainDeadline(a, w.now); !strings.HasSuffix(got, "holds for another 4s, and then for 10s more if as many workers stay silent") {
@@ -61,7 +61,7 @@ func TestExplainPredictsLeaseExpiry(t *testing.T) {
 
 func TestExplainUnreportedLease(t *testing.T) {
 	t.Parallel()
-	w := newRosterFixture()
+	w := newTrackerFixture()
 	a := w.addWorker("a", 0, true)
 	a.leases[7] = false
 	a.recordReportedLeases(nil, 0)

@@ -84,7 +84,7 @@ func (t *term) handleProposalResult(n proposalResult) {
 // clearExclusions lets excluded workers get grants again.
 func (t *term) clearExclusions() {
 	for _, e := range t.excluded {
-		if m, ok := e.pool.roster.workers[e.worker]; ok && m.session != nil {
+		if m, ok := e.pool.heartbeats.workers[e.worker]; ok && m.session != nil {
 			e.pool.plan.SetInactive(e.worker, m.session.inactiveReason())
 		}
 	}
@@ -190,14 +190,14 @@ func describeEarlierFailure(j *fsm.Job) string {
 }
 
 // resolveLimit returns the limit that applies to a job. If asked is 0, that is the default, usual.
-// Otherwise it is asked, capped at most, where 0 means no cap. The cap is needed because the pool
+// Otherwise it is asked, capped at limit, where 0 means no cap. The cap is needed because the pool
 // may have allowed more when the job was submitted.
-func resolveLimit(asked, usual, most int64) int64 {
+func resolveLimit(asked, usual, limit int64) int64 {
 	switch {
 	case asked == 0:
 		return usual
-	case most != 0:
-		return min(asked, most)
+	case limit != 0:
+		return min(asked, limit)
 	}
 	return asked
 }

@@ -90,7 +90,7 @@ func (t *term) attachSession(stream SessionStream, g registration) (*session, er
 		return nil, poolNotFound(g.hello.Pool)
 	}
 	now := t.elapsed()
-	m := p.roster.getOrAdd(g.hello.Name, now, t.initialGrace(p, g.hello.Name))
+	m := p.heartbeats.getOrAdd(g.hello.Name, now, t.initialGrace(p, g.hello.Name))
 	m.capability = g.caller.CapabilityID
 	m.revoked = false
 	if t.isRevoked(m.capability) {
@@ -117,8 +117,8 @@ func (t *term) attachSession(stream SessionStream, g registration) (*session, er
 	}
 	m.session = s
 	m.heardThisTerm = true
-	isLate := m.isInOvertime()
-	m.markHeard(now)
+	isLate := m.isInExtension()
+	m.recordHeartbeat(now)
 	clear(m.unreported)
 	t.sendWelcome(s)
 	w, err := t.reconcileLeases(s, g.hello, isLate)
@@ -165,7 +165,7 @@ func (t *term) sendWelcome(s *session) {
 	node := t.store.Node()
 	s.endOnError(s.out.queueWelcome(&pb.Welcome{
 		Session: s.id, Term: t.number, Leader: node.Name(), Addresses: t.memberAddresses(), ClusterId: cmp.Or(s.caller.Cluster, node.ClusterID().Origin()),
-		LeaseTtlMs: s.pool.roster.ttl.Milliseconds(), HeartbeatMs: s.pool.roster.heartbeatInterval.Milliseconds(),
+		LeaseTtlMs: s.pool.heartbeats.ttl.Milliseconds(), HeartbeatMs: s.pool.heartbeats.heartbeatInterval.Milliseconds(),
 		ReconnectMaxMs: t.config.ReconnectMax.Milliseconds(), FeatureLevel: t.welcomeLevel(),
 	}))
 }
@@ -176,7 +176,7 @@ func (t *term) sendWelcome(s *session) {
 //     state directory, and the lease is abandoned instead.
 //   - The worker is told to stop builds that are cancelled, or have no lease.
 //
-// The worker itself reports recorded leases that are no longer running. isLate means that it returns in its overtime.
+// The worker itself reports recorded leases that are no longer running. isLate means that it returns in its lease extension.
 func (t *term) reconcileLeases(s *session, hello *pb.WorkerHello, isLate bool) (w *fsm.Worker, err error) {
 	arrival := Arrival{Holder: s.holder(), HighestLease: fsm.LeaseID(hello.HighestLease)}
 	t.store.View(func(st *fsm.State) {
@@ -210,7 +210,7 @@ func (t *term) reconcileLeases(s *session, hello *pb.WorkerHello, isLate bool) (
 	return w, err
 }
 
-// detachSession removes an ended session from the roster and the plan.
+// detachSession removes an ended session from the heartbeat tracker and the plan.
 func (t *term) detachSession(s *session, cause error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -226,7 +226,7 @@ func (t *term) detachSession(s *session, cause error) {
 	registered := false
 	t.store.View(func(st *fsm.State) { _, registered = st.Worker(s.pool.name, s.name) })
 	if !registered && len(s.worker.leases) == 0 {
-		delete(s.pool.roster.workers, s.name)
+		delete(s.pool.heartbeats.workers, s.name)
 	}
 	t.reports.addWorkerEvent(pb.HappeningKind_HAPPENING_WORKER_DISCONNECTED, s)
 	t.log.Info("worker disconnected", "pool", s.pool.name, "worker", s.name, "leases", len(s.worker.leases), "cause", cause)

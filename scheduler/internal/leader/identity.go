@@ -58,20 +58,20 @@ func (t *term) lockName(ctx context.Context, d workerName) (unlock func(), err e
 // name. The same process may do so at once. A different process with the same state directory is a
 // restart, unless the old process still answers, which means that the directory was copied.
 func (t *term) checkNameConflict(ctx context.Context, g registration) error {
-	rival, _ := t.findSession(g.hello.Pool, g.hello.Name)
+	existing, _ := t.findSession(g.hello.Pool, g.hello.Name)
 	switch {
-	case rival == nil:
+	case existing == nil:
 		return nil
-	case rival.key != g.key:
+	case existing.key != g.key:
 		return conflictError("worker %s of pool %s is connected with another instance key (from %s): give this worker another --name, or stop the other one",
-			g.hello.Name, g.hello.Pool, rival.caller.Remote)
-	case rival.bootID == g.hello.BootId:
+			g.hello.Name, g.hello.Pool, existing.caller.Remote)
+	case existing.bootID == g.hello.BootId:
 		return nil
-	case rival.respondsToProbe(ctx):
+	case existing.respondsToProbe(ctx):
 		return conflictError(
 			"worker %s of pool %s is already running (from %s) with a copy of this worker's state directory: "+
 				"stop one of them, or give this one a new --state-dir and --name",
-			g.hello.Name, g.hello.Pool, rival.caller.Remote)
+			g.hello.Name, g.hello.Pool, existing.caller.Remote)
 	}
 	return context.Cause(ctx)
 }
@@ -84,7 +84,7 @@ func (t *term) findSession(pool, name string) (_ *session, why string) {
 	if !ok {
 		return nil, fmt.Sprintf("there is no pool %q", pool)
 	}
-	m, ok := p.roster.workers[name]
+	m, ok := p.heartbeats.workers[name]
 	if !ok {
 		return nil, fmt.Sprintf("pool %s has no worker %q", pool, name)
 	}
@@ -158,7 +158,7 @@ func levelForOffer(hello *pb.WorkerHello, recorded *fsm.Worker) uint32 {
 func (t *term) reconnectForNewLevel(p *pool) {
 	var level uint32
 	t.store.View(func(s *fsm.State) { level = s.FeatureLevel() })
-	for _, m := range p.roster.workers {
+	for _, m := range p.heartbeats.workers {
 		if m.session != nil && m.session.awaitedLevel != 0 && m.session.awaitedLevel <= level {
 			m.session.end(fmt.Errorf("the cluster can now use the worker's extra slots or memory, so it registers again: %w", ErrInterrupted))
 		}
@@ -200,13 +200,13 @@ func (t *term) checkKeyReplaceable(known *fsm.Worker) error {
 	}
 	var heard time.Duration // zero is the start of the term
 	sooner := fmt.Sprintf(", or at once with: weir worker forget %s %s", known.Pool, known.Name)
-	if m, ok := p.roster.workers[known.Name]; ok {
+	if m, ok := p.heartbeats.workers[known.Name]; ok {
 		heard = m.lastHeard()
 		if m.isAwaited(t.elapsed()) { // A worker that is still expected after an election cannot be forgotten.
 			sooner = ""
 		}
 	}
-	if wait := heard + p.roster.ttl - t.elapsed(); wait > 0 {
+	if wait := heard + p.heartbeats.ttl - t.elapsed(); wait > 0 {
 		return conflictError("worker %s of pool %s is bound to another instance key, which may still come back: the name is free in %v%s",
 			known.Name, known.Pool, (wait + time.Second).Truncate(time.Second), sooner)
 	}

@@ -260,7 +260,7 @@ func TestLeaseIsNotRegrantedAfterStateDirRestore(t *testing.T) {
 		t := c.term()
 		t.mu.Lock()
 		defer t.mu.Unlock()
-		return t.pools["p"].roster.workers["w"].leases[fsm.LeaseID(lease)]
+		return t.pools["p"].heartbeats.workers["w"].leases[fsm.LeaseID(lease)]
 	})
 	old.hangUp()
 	restored := workerHello("w", 1)

@@ -16,7 +16,7 @@ func (s *session) awaitLateReports(hello *pb.WorkerHello) {
 		return
 	}
 	s.awaitedReports = map[fsm.LeaseID]bool{}
-	s.awaitsReportsUntil = s.term.elapsed() + s.pool.roster.ttl
+	s.awaitsReportsUntil = s.term.elapsed() + s.pool.heartbeats.ttl
 	s.term.store.View(func(st *fsm.State) {
 		for _, id := range hello.Exited {
 			if st.FeatureLevel() >= fsm.FactsLevel && st.MayCountLate(fsm.LeaseID(id)) {

@@ -14,7 +14,7 @@ import (
 // trackArtifactWait schedules the end of a job's wait for artifacts, if that has just begun. The lock is held.
 func (t *term) trackArtifactWait(p *pool, j *fsm.Job) {
 	if j.AwaitsArtifacts() {
-		t.artifactWaits[j.Last().Lease] = t.elapsed() + p.roster.ttl
+		t.artifactWaits[j.Last().Lease] = t.elapsed() + p.heartbeats.ttl
 	}
 }
 
@@ -38,7 +38,7 @@ func (s *session) extendArtifactWaits(sending []uint64) {
 			continue
 		}
 		if j := t.findAwaitingJob(lease); j != nil && j.Pool == s.pool.name && j.Last().HeldBy(s.name, s.key[:]) {
-			t.artifactWaits[lease] = max(end, t.elapsed()+s.pool.roster.ttl)
+			t.artifactWaits[lease] = max(end, t.elapsed()+s.pool.heartbeats.ttl)
 		}
 	}
 }

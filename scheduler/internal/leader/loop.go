@@ -160,7 +160,7 @@ func (t *term) handleEvent(e fsm.Event, f subject) {
 	case fsm.JobSettled:
 		t.metrics.observeFinishedJob(e.Outcome, e.Worker)
 	case fsm.WorkerRegistered:
-		p.roster.getOrAdd(e.Worker, t.elapsed(), t.initialGrace(p, e.Worker))
+		p.heartbeats.getOrAdd(e.Worker, t.elapsed(), t.initialGrace(p, e.Worker))
 	case fsm.WorkerPaused:
 		p.handleWorkerPaused(e.Worker, f.worker)
 	case fsm.WorkerForgotten:
@@ -193,7 +193,7 @@ func (t *term) handleLeaseGranted(p *pool, e fsm.Event, f subject) {
 
 // handleAttemptEnded forgets a lease, and stops its build unless the worker itself ended it.
 func (t *term) handleAttemptEnded(p *pool, e fsm.Event, f subject) {
-	if m, ok := p.roster.workers[e.Worker]; ok {
+	if m, ok := p.heartbeats.workers[e.Worker]; ok {
 		delete(m.leases, e.Lease)
 	}
 	delete(p.moves, e.Lease) // the same batch of events queues the job, which then takes its slots itself
@@ -214,7 +214,7 @@ func (t *term) handleAttemptEnded(p *pool, e fsm.Event, f subject) {
 // handleWorkerPaused handles an operator's order to pause or resume a worker; w is nil if the worker is
 // gone.
 func (p *pool) handleWorkerPaused(name string, w *fsm.Worker) {
-	if m, ok := p.roster.workers[name]; ok && w != nil {
+	if m, ok := p.heartbeats.workers[name]; ok && w != nil {
 		m.pause = w.Pause
 		p.syncInactive(m)
 	}
@@ -223,11 +223,11 @@ func (p *pool) handleWorkerPaused(name string, w *fsm.Worker) {
 // handleWorkerForgotten handles the removal of a worker: the worker left, an operator removed it,
 // or its pool was deleted. current is the pool's record, or nil if the pool was deleted.
 func (t *term) handleWorkerForgotten(p *pool, name string, current *fsm.Pool) {
-	m, ok := p.roster.workers[name]
+	m, ok := p.heartbeats.workers[name]
 	switch {
 	case !ok:
 	case m.session == nil:
-		delete(p.roster.workers, name)
+		delete(p.heartbeats.workers, name)
 	case current == nil:
 		m.session.end(poolNotFound(p.name))
 	case m.session.leaving.Load():
@@ -239,7 +239,7 @@ func (t *term) handleWorkerForgotten(p *pool, name string, current *fsm.Pool) {
 
 // handlePoolDeleted ends the sessions of a deleted pool's workers, and forgets the pool.
 func (t *term) handlePoolDeleted(p *pool) {
-	for _, m := range p.roster.workers {
+	for _, m := range p.heartbeats.workers {
 		if m.session != nil {
 			m.session.end(poolNotFound(p.name))
 		}

@@ -18,25 +18,25 @@ const (
 
 // clipMissing limits the number and length of the missing features that a worker reports. It
 // reduces each text to one line.
-func clipMissing(said []*pb.MissingFeature) (kept []*pb.MissingFeature) {
-	for _, m := range said[:min(len(said), maxMissingFeatures)] {
+func clipMissing(reported []*pb.MissingFeature) (kept []*pb.MissingFeature) {
+	for _, m := range reported[:min(len(reported), maxMissingFeatures)] {
 		kept = append(kept, &pb.MissingFeature{Name: clipLine(m.GetName(), maxMissingName), Why: clipLine(m.GetWhy(), maxMissingReason)})
 	}
 	return kept
 }
 
 // clipIsolation limits the number and length of the client isolation gaps that a worker reports.
-func clipIsolation(said *pb.ClientIsolation) *pb.ClientIsolation {
-	if said == nil {
+func clipIsolation(reported *pb.ClientIsolation) *pb.ClientIsolation {
+	if reported == nil {
 		return nil
 	}
 	kept := &pb.ClientIsolation{}
-	for _, gap := range said.Gaps[:min(len(said.Gaps), maxIsolationGaps)] {
+	for _, gap := range reported.Gaps[:min(len(reported.Gaps), maxIsolationGaps)] {
 		kept.Gaps = append(kept.Gaps, clipLine(gap, maxMissingReason))
 	}
 	return kept
 }
 
-func clipLine(text string, most int) string {
-	return strings.Join(strings.FieldsFunc(fmt.Sprintf("%.*s", most, text), unicode.IsControl), " ")
+func clipLine(text string, limit int) string {
+	return strings.Join(strings.FieldsFunc(fmt.Sprintf("%.*s", limit, text), unicode.IsControl), " ")
 }

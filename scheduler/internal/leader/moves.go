@@ -31,7 +31,7 @@ func (t *term) orderMoves(p *pool, now time.Duration) {
 	for _, m := range p.moves {
 		promised[m.to] += m.slots
 	}
-	for _, m := range p.roster.workers {
+	for _, m := range p.heartbeats.workers {
 		if m.session == nil {
 			continue
 		}

@@ -14,7 +14,7 @@ import (
 type pool struct {
 	name              string
 	plan              *plan.Pool
-	roster            *roster
+	heartbeats        *heartbeatTracker
 	config            *pb.PoolConfig // as the operator set it
 	limits            *pb.PoolConfig // with the defaults filled in
 	pause             *fsm.Pause     // set by an operator; nil: not paused
@@ -32,20 +32,20 @@ type stateHistory struct {
 }
 
 // Has implements plan.History.
-func (b stateHistory) Has(hint, worker string) (has bool) {
-	b.store.View(func(s *fsm.State) { has = s.HasHint(b.pool, hint, worker) })
+func (h stateHistory) Has(hint, worker string) (has bool) {
+	h.store.View(func(s *fsm.State) { has = s.HasHint(h.pool, hint, worker) })
 	return has
 }
 
 // Workers implements plan.History.
-func (b stateHistory) Workers(hint string, most int) (names []string) {
-	b.store.View(func(s *fsm.State) { names = plan.WorkersOf(s, b.pool, hint, most) })
+func (h stateHistory) Workers(hint string, limit int) (names []string) {
+	h.store.View(func(s *fsm.State) { names = plan.WorkersOf(s, h.pool, hint, limit) })
 	return names
 }
 
 // Costs implements plan.History.
-func (b stateHistory) Costs(client, hint string) (c plan.Costs) {
-	b.store.View(func(s *fsm.State) { c = plan.CostsOf(s, b.pool, client, hint) })
+func (h stateHistory) Costs(client, hint string) (c plan.Costs) {
+	h.store.View(func(s *fsm.State) { c = plan.CostsOf(s, h.pool, client, hint) })
 	return c
 }
 
@@ -55,7 +55,7 @@ func (t *term) applyPoolConfig(p *fsm.Pool) *pool {
 	policy := plan.PolicyOf(limits)
 	r, ok := t.pools[p.Name]
 	if !ok {
-		r = &pool{name: p.Name, plan: plan.New(policy, stateHistory{t.store, p.Name}), roster: newRoster(t.elapsed())}
+		r = &pool{name: p.Name, plan: plan.New(policy, stateHistory{t.store, p.Name}), heartbeats: newHeartbeatTracker(t.elapsed())}
 		t.store.View(func(s *fsm.State) { r.plan.LoadClientLimits(s, p.Name) })
 		r.plan.Advance(t.store.Now())
 		r.plan.Resume()
@@ -64,11 +64,11 @@ func (t *term) applyPoolConfig(p *fsm.Pool) *pool {
 	r.config = p.Config
 	r.limits = limits
 	r.plan.SetPolicy(policy)
-	r.roster.setTTL(t.config.TTL(limits))
+	r.heartbeats.setTTL(t.config.TTL(limits))
 	if p.Pause != r.pause {
 		r.pause = p.Pause
 		r.plan.Batch(func() {
-			for _, m := range r.roster.workers {
+			for _, m := range r.heartbeats.workers {
 				r.syncInactive(m)
 			}
 		})
@@ -93,13 +93,13 @@ func (c Config) TTL(l *pb.PoolConfig) time.Duration {
 	return max(ttl, 3*(c.Election+c.ReconnectMax))
 }
 
-// loadPool rebuilds a pool's plan and roster from the state.
+// loadPool rebuilds a pool's plan and heartbeat tracker from the state.
 func (t *term) loadPool(s *fsm.State, p *fsm.Pool) {
 	r := t.applyPoolConfig(p)
 	now := t.elapsed()
 	r.plan.Rebuild(s, p)
 	for w := range s.Workers(p.Name) {
-		m := r.roster.getOrAdd(w.Name, now, t.initialGrace(r, w.Name))
+		m := r.heartbeats.getOrAdd(w.Name, now, t.initialGrace(r, w.Name))
 		m.capability = w.Capability
 		m.pause = w.Pause
 		// A worker without a key never connected: an operator created its entry in advance.
@@ -113,7 +113,7 @@ func (t *term) loadPool(s *fsm.State, p *fsm.Pool) {
 	for j := range s.Leases(p.Name) {
 		t.trackLease(r, j.Lease, j)
 	}
-	for _, m := range r.roster.workers {
+	for _, m := range r.heartbeats.workers {
 		if isRevoked(s, m.capability) {
 			t.revokeWorker(r, m)
 		}
@@ -136,13 +136,13 @@ func (t *term) isAboutToReturn(s *fsm.State, w *fsm.Worker) bool {
 // initialGrace is how long the leases of a worker last if it has not contacted this leader yet. The
 // worker first has to find the new leader.
 func (t *term) initialGrace(r *pool, name string) time.Duration {
-	return r.roster.ttl + t.config.Election + jitterFor(name, r.roster.ttl/10)
+	return r.heartbeats.ttl + t.config.Election + jitterFor(name, r.heartbeats.ttl/10)
 }
 
-// trackLease adds a lease to its worker's roster entry, and returns the entry.
+// trackLease adds a lease to its worker's entry in the heartbeat tracker, and returns the entry.
 func (t *term) trackLease(r *pool, id fsm.LeaseID, j *fsm.Job) *workerState {
 	name := j.Worker()
-	m := r.roster.getOrAdd(name, t.elapsed(), t.initialGrace(r, name))
+	m := r.heartbeats.getOrAdd(name, t.elapsed(), t.initialGrace(r, name))
 	if _, known := m.leases[id]; !known {
 		m.leases[id] = false
 	}

@@ -18,17 +18,17 @@ type reconnectPacer struct {
 
 // updateWindow sizes the window for the number of workers. In a large cluster, a missing worker may
 // just be waiting for its turn, so its leases are kept until no worker has reconnected for one TTL.
-func (c *reconnectPacer) updateWindow(pools map[string]*pool, now time.Duration) {
+func (r *reconnectPacer) updateWindow(pools map[string]*pool, now time.Duration) {
 	workers := 0
 	for _, p := range pools {
-		for _, m := range p.roster.workers {
-			if c.window > 0 && m.knownBefore && !m.heardThisTerm {
-				m.graceUntil = max(m.graceUntil, c.lastReconnect+p.roster.ttl)
+		for _, m := range p.heartbeats.workers {
+			if r.window > 0 && m.knownBefore && !m.heardThisTerm {
+				m.graceUntil = max(m.graceUntil, r.lastReconnect+p.heartbeats.ttl)
 			}
 			if m.session != nil || m.isAwaited(now) {
 				workers++
 			}
 		}
 	}
-	c.window = time.Duration(max(workers-reconnectBurst, 0)) * reconnectSpacing
+	r.window = time.Duration(max(workers-reconnectBurst, 0)) * reconnectSpacing
 }

@@ -13,14 +13,14 @@ func TestLeasesHoldWhileManyWorkersReconnect(t *testing.T) {
 		10:   {0, ttl},
 		2100: {5 * time.Second, coming + ttl},
 	} {
-		r := newRoster(0)
+		r := newHeartbeatTracker(0)
 		r.setTTL(ttl)
 		for i := range workers {
 			r.getOrAdd(fmt.Sprint(i), 0, ttl).knownBefore = true
 		}
 		r.workers["0"].leases[1] = true
 		var c reconnectPacer
-		pools := map[string]*pool{"p": {roster: r}}
+		pools := map[string]*pool{"p": {heartbeats: r}}
 		c.updateWindow(pools, 0)
 		if c.window != want.window {
 			t.Errorf("%d workers get a window of %v", workers, c.window)

@@ -27,7 +27,7 @@ func (t *term) redirectWorkers() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, p := range t.pools {
-		for _, m := range p.roster.workers {
+		for _, m := range p.heartbeats.workers {
 			if m.session != nil {
 				m.session.endOnError(m.session.out.queueRedirect(to))
 			}

@@ -24,26 +24,26 @@ type reporter struct {
 func newReporter() reporter { return reporter{wake: make(chan struct{}, 1)} }
 
 // add queues an event. It never blocks.
-func (t *reporter) add(h *pb.Happening) {
-	t.mu.Lock()
-	if len(t.waiting) < maxReports {
-		t.waiting = append(t.waiting, h)
+func (r *reporter) add(h *pb.Happening) {
+	r.mu.Lock()
+	if len(r.waiting) < maxReports {
+		r.waiting = append(r.waiting, h)
 	}
-	t.mu.Unlock()
-	syncs.Wake(t.wake)
+	r.mu.Unlock()
+	syncs.Wake(r.wake)
 }
 
-func (t *reporter) takeBatch() []*pb.Happening {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	batch := t.waiting[:min(len(t.waiting), fsm.MaxHappenings)]
-	t.waiting = t.waiting[len(batch):]
+func (r *reporter) takeBatch() []*pb.Happening {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	batch := r.waiting[:min(len(r.waiting), fsm.MaxHappenings)]
+	r.waiting = r.waiting[len(batch):]
 	return batch
 }
 
 // addWorkerEvent adds an event about a worker whose session has begun or ended.
-func (t *reporter) addWorkerEvent(kind pb.HappeningKind, s *session) {
-	t.add(&pb.Happening{Kind: kind, Pool: s.pool.name, Worker: s.name})
+func (r *reporter) addWorkerEvent(kind pb.HappeningKind, s *session) {
+	r.add(&pb.Happening{Kind: kind, Pool: s.pool.name, Worker: s.name})
 }
 
 // runReporter proposes the queued events until ctx ends, and then drops any that are left. The next

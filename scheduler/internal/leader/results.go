@@ -33,19 +33,19 @@ type resultQueue struct {
 
 func newResultQueue() resultQueue { return resultQueue{wake: make(chan struct{}, 1)} }
 
-func (n *resultQueue) add(one proposalResult) {
-	n.mu.Lock()
-	n.list = append(n.list, one)
-	n.mu.Unlock()
-	syncs.Wake(n.wake)
+func (q *resultQueue) add(one proposalResult) {
+	q.mu.Lock()
+	q.list = append(q.list, one)
+	q.mu.Unlock()
+	syncs.Wake(q.wake)
 }
 
 // takeAll returns the queued results. It reuses the memory of empty for the next results.
-func (n *resultQueue) takeAll(empty []proposalResult) []proposalResult {
+func (q *resultQueue) takeAll(empty []proposalResult) []proposalResult {
 	clear(empty)
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	list := n.list
-	n.list = empty[:0]
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	list := q.list
+	q.list = empty[:0]
 	return list
 }

@@ -38,7 +38,7 @@ func (t *term) revokeWorkers(id string) {
 		return
 	}
 	for _, p := range t.pools {
-		for _, m := range p.roster.workers {
+		for _, m := range p.heartbeats.workers {
 			if m.capability == id && !m.revoked {
 				t.revokeWorker(p, m)
 			}

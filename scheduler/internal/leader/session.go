@@ -126,7 +126,7 @@ func (s *session) receiveLoop(stream SessionStream) error {
 		if err != nil {
 			return err
 		}
-		s.worker.markHeard(s.term.elapsed())
+		s.worker.recordHeartbeat(s.term.elapsed())
 		if s.silent.Load() {
 			s.term.clearSilence(s)
 		}
@@ -243,7 +243,7 @@ func (t *term) handleHeartbeat(s *session, h *pb.Heartbeat) *pb.HeartbeatAck {
 	}
 	return &pb.HeartbeatAck{
 		Seq: h.Seq, ReconnectWindowMs: t.reconnects.window.Milliseconds(), Addresses: t.nodeAddresses,
-		LeaseTtlMs: s.pool.roster.ttl.Milliseconds(), HeartbeatMs: s.pool.roster.heartbeatInterval.Milliseconds(),
+		LeaseTtlMs: s.pool.heartbeats.ttl.Milliseconds(), HeartbeatMs: s.pool.heartbeats.heartbeatInterval.Milliseconds(),
 	}
 }
 

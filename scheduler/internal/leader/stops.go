@@ -42,7 +42,7 @@ func (s *session) sendStop(stop *pb.Stop) { s.endOnError(s.out.queueStop(stop)) 
 
 // sendStop tells a worker, if it is connected, to end an attempt.
 func (p *pool) sendStop(worker string, lease fsm.LeaseID, why pb.StopReason, message string) {
-	if m, ok := p.roster.workers[worker]; ok && m.session != nil {
+	if m, ok := p.heartbeats.workers[worker]; ok && m.session != nil {
 		m.session.sendStop(&pb.Stop{Lease: uint64(lease), Reason: why, Message: message})
 	}
 }

@@ -113,7 +113,7 @@ func (t *term) endSessions(match func(*session) bool, cause error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, p := range t.pools {
-		for _, m := range p.roster.workers {
+		for _, m := range p.heartbeats.workers {
 			if m.session != nil && match(m.session) {
 				m.session.end(cause)
 			}

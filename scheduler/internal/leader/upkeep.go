@@ -53,7 +53,7 @@ func (t *term) runUpkeep() {
 	t.reconnects.updateWindow(t.pools, now)
 	for _, p := range t.pools {
 		p.plan.Advance(t.store.Now())
-		p.plan.UnbindJobs(func(worker string) bool { return p.roster.mayReconnect(worker, now) })
+		p.plan.UnbindJobs(func(worker string) bool { return p.heartbeats.mayReconnect(worker, now) })
 		t.handleSilence(p, now)
 		t.orderMoves(p, now)
 		t.reconnectForNewLevel(p)
@@ -86,7 +86,7 @@ func (t *term) proposeTickIfDue() {
 // handleSilence checks a pool for silent workers. It stops giving them jobs, ends their sessions
 // after the TTL, and expires their leases. The lock is held.
 func (t *term) handleSilence(p *pool, now time.Duration) {
-	v := p.roster.checkSilence(now, t.upkeepInterval())
+	v := p.heartbeats.checkSilence(now, t.upkeepInterval())
 	for _, m := range v.silent {
 		if s := m.session; !s.silent.Swap(true) {
 			t.log.Warn("worker is silent", "pool", p.name, "worker", m.name, "for", (now - m.lastHeard()).Round(time.Millisecond))
@@ -95,11 +95,11 @@ func (t *term) handleSilence(p *pool, now time.Duration) {
 	}
 	for _, m := range v.pastTTL {
 		if m.session != nil {
-			m.session.end(fmt.Errorf("the worker has been silent for %v, the time to live of its leases: %w", p.roster.ttl, ErrInterrupted))
+			m.session.end(fmt.Errorf("the worker has been silent for %v, the time to live of its leases: %w", p.heartbeats.ttl, ErrInterrupted))
 		}
 	}
-	for _, m := range p.roster.workers {
-		if m.session != nil && m.session.isSendStuck(now, p.roster.ttl) {
+	for _, m := range p.heartbeats.workers {
+		if m.session != nil && m.session.isSendStuck(now, p.heartbeats.ttl) {
 			m.session.end(errSlowWorker)
 		}
 	}
@@ -117,7 +117,7 @@ func (t *term) handleSuspectedPartition(p *pool, census silenceCensus) {
 		sign = "no worker of the pool is heard"
 	}
 	t.log.Warn(sign+"; this node may be cut off, so the leases hold for one more time to live",
-		"pool", p.name, "leases", census.silentLeases, "ttl", p.roster.ttl)
+		"pool", p.name, "leases", census.silentLeases, "ttl", p.heartbeats.ttl)
 	if !census.callsForTransfer() || t.transferring {
 		return
 	}
@@ -134,10 +134,10 @@ func (t *term) handleSuspectedPartition(p *pool, census silenceCensus) {
 
 // leaseExpiry is a lease to expire, with the outcome to record.
 type leaseExpiry struct {
-	lease       fsm.LeaseID
-	kind        pb.OutcomeKind
-	why         string
-	hadOvertime bool // so its job does not wait for a late result too
+	lease        fsm.LeaseID
+	kind         pb.OutcomeKind
+	why          string
+	hadExtension bool // so its job does not wait for a late result too
 }
 
 // leasesToExpire returns the leases of workers that were silent for too long, and the leases that live
@@ -153,14 +153,14 @@ func (t *term) leasesToExpire(p *pool, v silenceReport, now time.Duration) (all 
 			kind = pb.OutcomeKind_OUTCOME_WORKER_REVOKED
 		}
 		why := fmt.Sprintf("worker %s %s", m.name, m.describeSilence(now))
-		if !m.isInOvertime() {
-			m.overtimeSince = now
+		if !m.isInExtension() {
+			m.extensionStart = now
 			t.log.Warn("expiring the leases of a silent worker", "pool", p.name, "worker", m.name, "leases", len(m.leases))
 		}
 		for id := range m.leases {
-			getsOvertime := t.getsOvertime(m, id)
-			if !getsOvertime || now >= p.overtimeEnd(m) {
-				all = append(all, leaseExpiry{lease: id, kind: kind, why: why, hadOvertime: getsOvertime})
+			getsExtension := t.getsExtension(m, id)
+			if !getsExtension || now >= p.extensionEnd(m) {
+				all = append(all, leaseExpiry{lease: id, kind: kind, why: why, hadExtension: getsExtension})
 			}
 		}
 	}
@@ -186,7 +186,7 @@ func (t *term) expireLeases(losses []leaseExpiry) {
 		}
 		for _, l := range losses {
 			t.proposeAndForget("expire lease", expireLeaseCommand(l.lease, l.kind, l.why))
-			if l.hadOvertime {
+			if l.hadExtension {
 				t.proposeAndForget("end the wait for a result", freePermitCommand(l.lease))
 			}
 		}

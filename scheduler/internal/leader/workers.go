@@ -17,7 +17,7 @@ func (t *term) addLiveStatus(list []*pb.Worker) {
 		if !ok {
 			continue
 		}
-		m, ok := p.roster.workers[w.Name]
+		m, ok := p.heartbeats.workers[w.Name]
 		if !ok {
 			continue
 		}
@@ -29,7 +29,7 @@ func (t *term) addLiveStatus(list []*pb.Worker) {
 		if m.heardThisTerm {
 			w.LastHeardMsAgo = max((now - m.lastHeard()).Milliseconds(), 1)
 		}
-		if p.roster.hasDied(m, now) {
+		if p.heartbeats.hasDied(m, now) {
 			w.Death = &pb.WorkerDeath{SilentMs: (now - m.lastHeard()).Milliseconds()}
 		}
 		if m.session != nil {
@@ -80,9 +80,9 @@ func (l *Leader) Sessions(pool string) (sum Sessions) {
 		return sum
 	}
 	sum.LastFeatures = p.lastFeatures
-	sum.Ready = make(map[string]bool, len(p.roster.workers))
+	sum.Ready = make(map[string]bool, len(p.heartbeats.workers))
 	sum.Departed = map[string]jobkind.Features{}
-	for name, m := range p.roster.workers {
+	for name, m := range p.heartbeats.workers {
 		if m.session == nil {
 			sum.Departed[name] = m.lastFeatures
 			continue
@@ -154,7 +154,7 @@ func (t *term) countWorkers(pool string, registered int) workerCounts {
 	c.blames = map[string]int{}
 	if p, ok := t.pools[pool]; ok {
 		now := t.elapsed()
-		for _, m := range p.roster.workers {
+		for _, m := range p.heartbeats.workers {
 			switch {
 			case m.session != nil:
 				c.connected++

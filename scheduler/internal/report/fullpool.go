@@ -33,11 +33,11 @@ type fullTime struct {
 }
 
 // findFullTimes appends to full the intervals in which more than mostInUse slots were in use.
-func findFullTimes(changes []change, mostInUse int64, full fullTimes) fullTimes {
+func findFullTimes(changes []change, peakInUse int64, full fullTimes) fullTimes {
 	var inUse, sum int64
 	for i, c := range changes {
 		inUse += c.by
-		if inUse > mostInUse { // changes[i+1] exists, because nothing is in use after the last change.
+		if inUse > peakInUse { // changes[i+1] exists, because nothing is in use after the last change.
 			until := changes[i+1].at
 			full = append(full, fullTime{interval{c.at, until}, sum})
 			sum += until - c.at

@@ -17,8 +17,8 @@ type Position struct {
 	Skip  uint32
 }
 
-// Past is an applied event with its position in the log.
-type Past struct {
+// AppliedEvent is an applied event with its position in the log.
+type AppliedEvent struct {
 	fsm.Event
 	Index    uint64
 	Position uint32 // position among the events of its entry
@@ -157,9 +157,9 @@ func withPauseMessages(events []fsm.Event, st *fsm.State) []fsm.Event {
 	return own
 }
 
-// readEvents returns up to most events from a position on, and the position after them. If there are none
+// readEvents returns up to limit events from a position on, and the position after them. If there are none
 // yet, it also returns a channel that is closed as soon as there may be some.
-func (h *history) readEvents(from Position, most int) (found []Past, next Position, wait <-chan struct{}, err error) {
+func (h *history) readEvents(from Position, limit int) (found []AppliedEvent, next Position, wait <-chan struct{}, err error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if from.Index < h.base {
@@ -175,10 +175,10 @@ func (h *history) readEvents(from Position, most int) (found []Past, next Positi
 			if p < next.Skip {
 				continue
 			}
-			if len(found) == most {
+			if len(found) == limit {
 				return found, next, nil, nil
 			}
-			found = append(found, Past{c.events[i], c.index, p, c.at})
+			found = append(found, AppliedEvent{c.events[i], c.index, p, c.at})
 			next.Skip = p + 1
 		}
 	}
@@ -218,6 +218,6 @@ func (s *Store) End() Position {
 // Events returns up to most applied events from a position on, and the position after
 // them. If there are none yet, wait is closed as soon as there may be some. The error is
 // a *GoneError if this node no longer has them.
-func (s *Store) Events(from Position, most int) (found []Past, next Position, wait <-chan struct{}, err error) {
-	return s.machine.history.readEvents(from, most)
+func (s *Store) Events(from Position, limit int) (found []AppliedEvent, next Position, wait <-chan struct{}, err error) {
+	return s.machine.history.readEvents(from, limit)
 }

@@ -31,10 +31,10 @@ func TestHistory(t *testing.T) {
 	}
 	h.addEntry(6, entryEvents(), st)
 	h.addEntry(9, entryEvents(4), st)
-	for most := 1; most < 11; most++ {
-		at, got := Position{Index: 1}, []Past(nil)
+	for limit := 1; limit < 11; limit++ {
+		at, got := Position{Index: 1}, []AppliedEvent(nil)
 		for {
-			found, next, wait, err := h.readEvents(at, most)
+			found, next, wait, err := h.readEvents(at, limit)
 			testenv.Must(t, err)
 			got, at = append(got, found...), next
 			if wait != nil {
@@ -42,7 +42,7 @@ func TestHistory(t *testing.T) {
 			}
 		}
 		if len(got) != 9 || got[4].Index != 5 || got[4].Position != 4 || got[5].Index != 9 || got[5].Position != 0 || at != (Position{Index: 10}) {
-			t.Errorf("%d at a time: %v, then at %v", most, got, at)
+			t.Errorf("%d at a time: %v, then at %v", limit, got, at)
 		}
 	}
 	if found, _, _, _ := h.readEvents(Position{5, 3}, 10); len(found) != 6 || found[0].Position != 3 {

@@ -14,10 +14,10 @@ const maxPending = 1 << 17
 
 // Subscription receives the events that this node applies after Subscribe, in order.
 type Subscription struct {
-	all   *subscriptions
-	kinds [1 << 8]bool
-	wake  chan struct{}
-	spare [][]fsm.Event // an empty slice that the next Take reuses as pending
+	all      *subscriptions
+	kinds    [1 << 8]bool
+	wake     chan struct{}
+	reusable [][]fsm.Event // an empty slice that the next Take reuses as pending
 
 	// Guarded by all.mu.
 	pending [][]fsm.Event // batches with at least one subscribed event; Take filters out the rest
@@ -54,7 +54,7 @@ func (s *Subscription) Take(buf []fsm.Event) (events []fsm.Event, lost bool) {
 	clear(buf)
 	s.all.mu.Lock()
 	pending := s.pending
-	s.pending = s.spare
+	s.pending = s.reusable
 	s.count = 0
 	lost = s.lost
 	s.lost = false
@@ -68,7 +68,7 @@ func (s *Subscription) Take(buf []fsm.Event) (events []fsm.Event, lost bool) {
 		}
 	}
 	clear(pending)
-	s.spare = pending[:0]
+	s.reusable = pending[:0]
 	return events, lost
 }
 

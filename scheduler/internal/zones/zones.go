@@ -32,29 +32,29 @@ func Read(store *state.Store, members []raftnode.Member) Map {
 }
 
 // Together reports whether two members are known to be in the same zone.
-func (z Map) Together(a, b raftnode.NodeID) bool { return z[a] != "" && z[a] == z[b] }
+func (m Map) Together(a, b raftnode.NodeID) bool { return m[a] != "" && m[a] == m[b] }
 
 // Apart reports whether two members are known to be in different zones.
-func (z Map) Apart(a, b raftnode.NodeID) bool { return z[a] != "" && z[b] != "" && z[a] != z[b] }
+func (m Map) Apart(a, b raftnode.NodeID) bool { return m[a] != "" && m[b] != "" && m[a] != m[b] }
 
 // NeedsTwo reports whether the cluster has at least survivableZones zones, so that acknowledged
 // data should have copies in two zones.
-func (z Map) NeedsTwo() bool {
+func (m Map) NeedsTwo() bool {
 	names := map[string]bool{}
-	for _, name := range z {
+	for _, name := range m {
 		names[name] = true
 	}
 	return len(names) >= survivableZones
 }
 
 // SpansTwo reports whether some members are in at least two zones.
-func (z Map) SpansTwo(ids []raftnode.NodeID) bool {
+func (m Map) SpansTwo(ids []raftnode.NodeID) bool {
 	return slices.ContainsFunc(ids, func(a raftnode.NodeID) bool {
-		return slices.ContainsFunc(ids, func(b raftnode.NodeID) bool { return z.Apart(a, b) })
+		return slices.ContainsFunc(ids, func(b raftnode.NodeID) bool { return m.Apart(a, b) })
 	})
 }
 
 // AddsZone reports whether a member is in a zone that none of the others is in.
-func (z Map) AddsZone(id raftnode.NodeID, others []raftnode.NodeID) bool {
-	return z[id] != "" && !slices.ContainsFunc(others, func(other raftnode.NodeID) bool { return z.Together(id, other) })
+func (m Map) AddsZone(id raftnode.NodeID, others []raftnode.NodeID) bool {
+	return m[id] != "" && !slices.ContainsFunc(others, func(other raftnode.NodeID) bool { return m.Together(id, other) })
 }

@@ -178,7 +178,7 @@ func (t *Tracker) removeRecord(worker string) {
 	delete(t.records, worker)
 }
 
-// appendRecent appends an item to a list, and drops the oldest items if there are more than most.
-func appendRecent[T any](list []T, item T, most int) []T {
-	return append(list[max(len(list)+1-most, 0):], item)
+// appendRecent appends an item to a list, and drops the oldest items if there are more than limit.
+func appendRecent[T any](list []T, item T, limit int) []T {
+	return append(list[max(len(list)+1-limit, 0):], item)
 }

@@ -135,8 +135,8 @@ type index struct {
 
 	// durableSizes holds each changed log's size before its unsynced changes. [0] covers the
 	// changes in the running sync, and [1] the changes for the next sync.
-	durableSizes [2]map[store.Key]int64
-	spare        map[store.Key]int64 // an empty map for reuse in durableSizes
+	durableSizes  [2]map[store.Key]int64
+	reusableSizes map[store.Key]int64 // an empty map for reuse in durableSizes
 }
 
 func newIndex() *index {
@@ -151,14 +151,14 @@ func newIndex() *index {
 	}
 }
 
-// maxSpareEntries is the size of the largest durableSizes map that is kept for reuse.
-const maxSpareEntries = 1 << 12
+// maxReusableEntries is the size of the largest durableSizes map that is kept for reuse.
+const maxReusableEntries = 1 << 12
 
 // beginSync records that a sync has begun. Later changes belong to the next sync.
 func (ix *index) beginSync() {
 	ix.durableSizes[0] = ix.durableSizes[1]
-	ix.durableSizes[1] = ix.spare
-	ix.spare = nil
+	ix.durableSizes[1] = ix.reusableSizes
+	ix.reusableSizes = nil
 	if ix.durableSizes[1] == nil {
 		ix.durableSizes[1] = map[store.Key]int64{}
 	}
@@ -166,9 +166,9 @@ func (ix *index) beginSync() {
 
 // endSync records that the changes covered by the running sync are durable.
 func (ix *index) endSync() {
-	if m := ix.durableSizes[0]; len(m) <= maxSpareEntries {
+	if m := ix.durableSizes[0]; len(m) <= maxReusableEntries {
 		clear(m)
-		ix.spare = m
+		ix.reusableSizes = m
 	}
 	ix.durableSizes[0] = nil
 }

@@ -108,10 +108,10 @@ func createSegment(open opener, dir string, id segmentID) (*segment, error) {
 	return g, nil
 }
 
-func (g *segment) encodePreamble() []byte {
+func (s *segment) encodePreamble() []byte {
 	b := make([]byte, preambleSize)
 	copy(b, segmentMagic)
-	copy(b[len(segmentMagic):], g.salt[:])
+	copy(b[len(segmentMagic):], s.salt[:])
 	binary.LittleEndian.PutUint32(b[preambleSumAt:], checksum(b[:preambleSumAt]))
 	return b
 }
@@ -157,37 +157,37 @@ func checkVersion(path string) error {
 	return &NewerError{Path: path, Found: found, Known: segmentVersion}
 }
 
-func (g *segment) String() string { return filepath.Base(g.path) }
+func (s *segment) String() string { return filepath.Base(s.path) }
 
 // acquire keeps the file open until release, even if the segment is removed meanwhile. The
 // index must be locked.
-func (g *segment) acquire() { g.refs.Add(1) }
+func (s *segment) acquire() { s.refs.Add(1) }
 
-func (g *segment) release() {
-	if g.refs.Add(-1) == 0 && g.gone.Load() {
-		g.closeFile()
+func (s *segment) release() {
+	if s.refs.Add(-1) == 0 && s.gone.Load() {
+		s.closeFile()
 	}
 }
 
 // closeWhenUnused closes the file once no reader uses it.
-func (g *segment) closeWhenUnused() {
-	g.gone.Store(true)
-	if g.refs.Load() == 0 {
-		g.closeFile()
+func (s *segment) closeWhenUnused() {
+	s.gone.Store(true)
+	if s.refs.Load() == 0 {
+		s.closeFile()
 	}
 }
 
-func (g *segment) closeFile() {
-	g.close.Do(func() { _ = g.f.Close() }) // all writes were synced
+func (s *segment) closeFile() {
+	s.close.Do(func() { _ = s.f.Close() }) // all writes were synced
 }
 
 // removeFiles deletes the segment's files.
-func (g *segment) removeFiles() error {
-	if err := os.Remove(g.path); err != nil {
+func (s *segment) removeFiles() error {
+	if err := os.Remove(s.path); err != nil {
 		return fmt.Errorf("remove segment: %w", err)
 	}
-	if err := os.Remove(sidecarPath(g.path)); err != nil && !errors.Is(err, os.ErrNotExist) {
+	if err := os.Remove(sidecarPath(s.path)); err != nil && !errors.Is(err, os.ErrNotExist) {
 		return fmt.Errorf("remove segment index: %w", err)
 	}
-	return osfile.SyncDir(filepath.Dir(g.path))
+	return osfile.SyncDir(filepath.Dir(s.path))
 }

@@ -109,13 +109,13 @@ func (w *writer) writeFrames(frames ...frame) (place, error) {
 }
 
 // addToListing records in the segment's listing the frames that were just written at its end.
-func (g *segment) addToListing(frames []frame) {
-	if g.listing == nil {
+func (s *segment) addToListing(frames []frame) {
+	if s.listing == nil {
 		return
 	}
-	pos := uint32(g.size)
+	pos := uint32(s.size)
 	for _, f := range frames {
-		g.listing.add(scannedRecord{f.record, pos})
+		s.listing.add(scannedRecord{f.record, pos})
 		pos += uint32(f.size())
 	}
 }

@@ -45,97 +45,97 @@ func testModel(t *testing.T, m Maker) {
 	}
 }
 
-func (x *model) randomStep() {
-	k := Key(uint64(x.r.IntN(25)))
-	switch n := x.r.IntN(100); {
+func (m *model) randomStep() {
+	k := Key(uint64(m.r.IntN(25)))
+	switch n := m.r.IntN(100); {
 	case n < 55:
-		x.checkAppend(k)
+		m.checkAppend(k)
 	case n < 75:
-		x.checkComplete(k)
+		m.checkComplete(k)
 	case n < 88:
-		if err := x.s.Drop(k); err != nil {
-			x.t.Errorf("drop: %v", err)
+		if err := m.s.Drop(k); err != nil {
+			m.t.Errorf("drop: %v", err)
 		}
-		delete(x.logs, k)
+		delete(m.logs, k)
 	case n < 92:
-		Sync(x.t, x.s)
+		Sync(m.t, m.s)
 	case n < 97:
-		if x.m.Tidy != nil {
-			x.m.Tidy(x.t, x.s)
+		if m.m.Tidy != nil {
+			m.m.Tidy(m.t, m.s)
 		}
 	default:
-		if err := x.s.Close(); err != nil {
-			x.t.Errorf("close: %v", err)
+		if err := m.s.Close(); err != nil {
+			m.t.Errorf("close: %v", err)
 		}
-		x.s = x.m.Open(x.t, x.dir)
+		m.s = m.m.Open(m.t, m.dir)
 	}
 }
 
-func (x *model) checkAppend(k store.Key) {
-	l := x.logs[k]
+func (m *model) checkAppend(k store.Key) {
+	l := m.logs[k]
 	if l == nil {
 		l = &modelLog{}
 	}
-	back := x.r.IntN(min(len(l.text), 50) + 1)
-	fresh := Text(store.Key{Job: x.r.Uint64()}, x.r.IntN(900))
-	if x.r.IntN(5) == 0 { // make the data compressible
+	back := m.r.IntN(min(len(l.text), 50) + 1)
+	fresh := Text(store.Key{Job: m.r.Uint64()}, m.r.IntN(900))
+	if m.r.IntN(5) == 0 { // make the data compressible
 		back = 0
 		fresh = bytes.Repeat(fresh, 12)
 	}
 	data := append(bytes.Clone(l.text[len(l.text)-back:]), fresh...)
-	end, err := x.appendOrPut(k, int64(len(l.text)-back), data)
+	end, err := m.appendOrPut(k, int64(len(l.text)-back), data)
 	if l.complete && len(fresh) > 0 {
 		if !errors.Is(err, store.ErrComplete) {
-			x.t.Errorf("append to complete log %v: %v", k, err)
+			m.t.Errorf("append to complete log %v: %v", k, err)
 		}
 		return
 	}
 	if len(fresh) > 0 {
 		l.text = append(l.text, fresh...)
-		x.logs[k] = l
+		m.logs[k] = l
 	}
 	if err != nil || end != int64(len(l.text)) {
-		x.t.Errorf("append to log %v: end %d, %v; want %d", k, end, err, len(l.text))
+		m.t.Errorf("append to log %v: end %d, %v; want %d", k, end, err, len(l.text))
 	}
 }
 
 // appendOrPut appends with Append or Put.
-func (x *model) appendOrPut(k store.Key, offset int64, data []byte) (int64, error) {
-	if x.r.IntN(2) == 0 {
-		return x.s.Append(k, offset, data)
+func (m *model) appendOrPut(k store.Key, offset int64, data []byte) (int64, error) {
+	if m.r.IntN(2) == 0 {
+		return m.s.Append(k, offset, data)
 	}
-	w := x.s.Put([]store.Piece{{Key: k, Offset: offset, Data: data, Packed: logpack.Pack(data)}})
+	w := m.s.Put([]store.Piece{{Key: k, Offset: offset, Data: data, Packed: logpack.Pack(data)}})
 	return w[0].End, w[0].Err
 }
 
-func (x *model) checkComplete(k store.Key) {
-	l := x.logs[k]
+func (m *model) checkComplete(k store.Key) {
+	l := m.logs[k]
 	if l == nil {
 		return
 	}
-	if err := x.s.Complete(k, int64(len(l.text)), sha256.Sum256(l.text)); err != nil {
-		x.t.Errorf("complete: %v", err)
+	if err := m.s.Complete(k, int64(len(l.text)), sha256.Sum256(l.text)); err != nil {
+		m.t.Errorf("complete: %v", err)
 	}
 	l.complete = true
 }
 
-func (x *model) compareLogs() {
-	for k, l := range x.logs {
-		have, err := Read(x.s, k)
+func (m *model) compareLogs() {
+	for k, l := range m.logs {
+		have, err := Read(m.s, k)
 		if err != nil || !bytes.Equal(have, l.text) {
-			x.t.Errorf("log %v: %d bytes, want %d, or they differ; %v", k, len(have), len(l.text), err)
+			m.t.Errorf("log %v: %d bytes, want %d, or they differ; %v", k, len(have), len(l.text), err)
 		}
-		wantPacked(x.t, x.s, k, l.text)
-		if info, _ := x.s.Stat(k); info.Complete != l.complete || info.Damaged || info.Expired {
-			x.t.Errorf("log %v: %+v, want complete %v", k, info, l.complete)
+		wantPacked(m.t, m.s, k, l.text)
+		if info, _ := m.s.Stat(k); info.Complete != l.complete || info.Damaged || info.Expired {
+			m.t.Errorf("log %v: %+v, want complete %v", k, info, l.complete)
 		}
-		if n, d, err := x.s.Digest(k); err != nil || n != int64(len(l.text)) || d != sha256.Sum256(l.text) {
-			x.t.Errorf("log %v: digest of %d bytes, %v", k, n, err)
+		if n, d, err := m.s.Digest(k); err != nil || n != int64(len(l.text)) || d != sha256.Sum256(l.text) {
+			m.t.Errorf("log %v: digest of %d bytes, %v", k, n, err)
 		}
 	}
-	for k := range x.s.Keys() {
-		if x.logs[k] == nil {
-			x.t.Errorf("log %v was dropped and is there", k)
+	for k := range m.s.Keys() {
+		if m.logs[k] == nil {
+			m.t.Errorf("log %v was dropped and is there", k)
 		}
 	}
 }

@@ -38,10 +38,10 @@ func (c *cluster) restoreState(state []byte) {
 	}
 }
 
-// displaceOnFullDisk displaces a log on a single node with a full disk: it restores a state in
+// orphanOnFullDisk displaces a log on a single node with a full disk: it restores a state in
 // which the log's job is still waiting. It returns the log's key, and the saved state that undoes
 // the restore.
-func displaceOnFullDisk(t *testing.T) (c *cluster, key store.Key, undo []byte) {
+func orphanOnFullDisk(t *testing.T) (c *cluster, key store.Key, undo []byte) {
 	c = newCluster(t, "n1")
 	c.propose(&pb.Command{Op: &pb.Command_SetFeatureLevel{SetFeatureLevel: &pb.SetFeatureLevel{Level: fsm.UndoLevel}}})
 	c.createPoolAndWorker(nil)
@@ -69,7 +69,7 @@ const onlyCopy = "the only copy\n"
 
 func TestRestoreKeepsALogThatItCannotSetAside(t *testing.T) {
 	t.Parallel()
-	c, key, undo := displaceOnFullDisk(t)
+	c, key, undo := orphanOnFullDisk(t)
 	n := c.node("n1")
 	testenv.Must(t, n.dropCopy(key))
 	if _, visible := n.Disk.Stat(key); visible || n.Unmoved() == "" {
@@ -88,7 +88,7 @@ func TestRestoreKeepsALogThatItCannotSetAside(t *testing.T) {
 func TestRestoreSetsALogAsideOnceThereIsRoom(t *testing.T) {
 	t.Parallel()
 	for _, restart := range []bool{false, true} {
-		c, key, undo := displaceOnFullDisk(t)
+		c, key, undo := orphanOnFullDisk(t)
 		n := c.node("n1")
 		if restart {
 			c.kill(n)

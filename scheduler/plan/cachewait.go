@@ -51,9 +51,9 @@ func (p *Pool) hasCacheWaitLimit(j *job) bool {
 	return !decidesAsOCluster || p.history.Costs(j.client, j.hint).IsWorkspace
 }
 
-// patience returns how long a job waits for a busy worker with its cache while another worker is
+// maxIdleWait returns how long a job waits for a busy worker with its cache while another worker is
 // idle, in ms.
-func (c Costs) patience() int64 {
+func (c Costs) maxIdleWait() int64 {
 	if c.IsWorkspace {
 		return workspaceWaitLimit - deadlineMargin
 	}
@@ -63,13 +63,13 @@ func (c Costs) patience() int64 {
 	return max(c.Uncached-c.Cached-deadlineMargin, 0)
 }
 
-// fullPoolPatience returns how long a job waits for the worker with its cache while other workers
+// maxFullPoolWait returns how long a job waits for the worker with its cache while other workers
 // start later jobs, in ms. It is longer than maxIdleWait, since this wait leaves no slot unused.
-func (c Costs) fullPoolPatience(isUrgent bool) int64 {
+func (c Costs) maxFullPoolWait(isUrgent bool) int64 {
 	if c.IsWorkspace {
-		return c.patience()
+		return c.maxIdleWait()
 	}
-	limit := max(c.maxCacheWait(), c.patience())
+	limit := max(c.maxCacheWait(), c.maxIdleWait())
 	switch {
 	case !isUrgent:
 		return limit
@@ -87,9 +87,9 @@ func (p *Pool) isWorthWaiting(j *job, wait int64) bool {
 		return wait <= costs.maxCacheWait()
 	}
 	if costs.IsWorkspace {
-		return p.now < j.deadline
+		return p.now < j.idleDeadline
 	}
-	return wait <= costs.patience() && p.now+wait < j.deadline
+	return wait <= costs.maxIdleWait() && p.now+wait < j.idleDeadline
 }
 
 // hasFinishedCache reports whether a worker has a hint's cache, and is not still making it.
@@ -97,50 +97,50 @@ func (p *Pool) hasFinishedCache(w *worker, hint string) bool {
 	return p.pendingCaches.buildOn(w, hint) == nil && p.history.Has(hint, w.name)
 }
 
-func deadlineLess(a, b *job) bool {
-	if a.deadline != b.deadline {
-		return a.deadline < b.deadline
+func idleDeadlineLess(a, b *job) bool {
+	if a.idleDeadline != b.idleDeadline {
+		return a.idleDeadline < b.idleDeadline
 	}
 	return a.id < b.id
 }
 
-// setDeadline limits both waits of a job that was just reserved. If the job was reserved before, for
+// setDeadlines limits both waits of a job that was just reserved. If the job was reserved before, for
 // any worker, the time since then counts too.
-func (p *Pool) setDeadline(j *job) {
+func (p *Pool) setDeadlines(j *job) {
 	if p.policy.limitsCacheWaits() {
 		if j.reservedAt == 0 {
 			j.reservedAt = max(p.now, j.queuedAt, 1)
 		}
-		j.deadline = j.reservedAt + p.history.Costs(j.client, j.hint).patience()
-		j.class.deadlines.Set(j)
+		j.idleDeadline = j.reservedAt + p.history.Costs(j.client, j.hint).maxIdleWait()
+		j.class.idleDeadlines.Set(j)
 	}
 	if p.hasCacheWaitLimit(j) {
-		p.beginCacheWait(j)
-		p.cacheWaits.Set(j)
+		p.setFullPoolDeadline(j)
+		p.fullPoolDeadlines.Set(j)
 	}
 }
 
-func (p *Pool) clearDeadline(j *job) {
-	p.cacheWaits.Delete(j)
-	if j.deadline != 0 {
-		j.class.deadlines.Delete(j)
-		j.deadline = 0
+func (p *Pool) clearDeadlines(j *job) {
+	p.fullPoolDeadlines.Delete(j)
+	if j.idleDeadline != 0 {
+		j.class.idleDeadlines.Delete(j)
+		j.idleDeadline = 0
 	}
 }
 
-func waitEndLess(a, b *job) bool {
-	if a.waitEnd != b.waitEnd {
-		return a.waitEnd < b.waitEnd
+func fullPoolDeadlineLess(a, b *job) bool {
+	if a.fullPoolDeadline != b.fullPoolDeadline {
+		return a.fullPoolDeadline < b.fullPoolDeadline
 	}
 	return a.id < b.id
 }
 
-// beginCacheWait sets j.fullPoolDeadline, unless it is already set. The wait for a workspace counts from the
+// setFullPoolDeadline sets j.fullPoolDeadline, unless it is already set. The wait for a workspace counts from the
 // submit, since that is when a person begins to wait. For an ordinary job, the wait begins again
 // under a new leader, unlike its idleDeadline. Otherwise all jobs of a long backlog would give up on
 // their caches after an election.
-func (p *Pool) beginCacheWait(j *job) {
-	if j.waitEnd != 0 {
+func (p *Pool) setFullPoolDeadline(j *job) {
+	if j.fullPoolDeadline != 0 {
 		return
 	}
 	costs := p.history.Costs(j.client, j.hint)
@@ -151,7 +151,7 @@ func (p *Pool) beginCacheWait(j *job) {
 	case j.urgent:
 		start = cmp.Or(j.reservedAt, start)
 	}
-	j.waitEnd = start + costs.fullPoolPatience(j.urgent)
+	j.fullPoolDeadline = start + costs.maxFullPoolWait(j.urgent)
 }
 
 // mayWaitFor reports whether a job may be reserved for the worker with its cache. Once its wait has
@@ -160,22 +160,22 @@ func (p *Pool) mayWaitFor(w *worker, j *job) bool {
 	if !p.hasCacheWaitLimit(j) || (w.idle && w.idleFree >= j.slotsOn(w)) {
 		return true
 	}
-	p.beginCacheWait(j)
-	return p.now < j.waitEnd
+	p.setFullPoolDeadline(j)
+	return p.now < j.fullPoolDeadline
 }
 
 // endCacheWaits plans those jobs again whose fullPoolDeadline has passed.
 func (p *Pool) endCacheWaits() {
 	var due []*job
-	p.cacheWaits.Scan(func(j *job) bool {
-		if j.waitEnd > p.now {
+	p.fullPoolDeadlines.Scan(func(j *job) bool {
+		if j.fullPoolDeadline > p.now {
 			return false
 		}
 		due = append(due, j)
 		return true
 	})
 	for _, j := range due {
-		if j.isClaimed() {
+		if j.hasSlotReservation() {
 			p.requeueWorker(j.worker)
 		}
 	}
@@ -187,18 +187,18 @@ func (p *Pool) endCacheWaits() {
 func (p *Pool) resetDeadlines() {
 	for _, c := range p.classes {
 		for _, j := range c.reserved.Items() {
-			p.clearDeadline(j)
-			p.setDeadline(j)
+			p.clearDeadlines(j)
+			p.setDeadlines(j)
 		}
 	}
 }
 
 // isOverdue reports whether any idle worker may take a reserved job.
-func (j *job) isOverdue(now int64) bool { return j.deadline != 0 && j.deadline <= now }
+func (j *job) isOverdue(now int64) bool { return j.idleDeadline != 0 && j.idleDeadline <= now }
 
 // firstOverdue returns the job of a class whose idleDeadline passed first, or nil.
 func (c *class) firstOverdue(now int64) *job {
-	if j := minItem(c.deadlines); j != nil && j.isOverdue(now) {
+	if j := minItem(c.idleDeadlines); j != nil && j.isOverdue(now) {
 		return j
 	}
 	return nil

@@ -8,7 +8,7 @@ import (
 
 func TestCandidateYieldsOneRoundOfEachTerm(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var v rivals
+		var v competingCandidates
 		for i, round := range []struct {
 			term              uint64
 			isCrossed, yields bool

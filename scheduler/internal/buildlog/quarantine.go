@@ -17,37 +17,37 @@ import (
 
 // For a day after a restore, a node keeps the logs that the restored state does not know, so that
 // the restore can be undone. Most of these logs keep their keys. A log whose key the restored state
-// uses for another log is "set aside": it is moved to a key with a special attempt number, which
-// consists of asideFlag, the epoch and the original attempt number.
+// uses for another log is "quarantined": it is moved to a key with a special attempt number, which
+// consists of quarantineFlag, the epoch and the original attempt number.
 const (
-	asideFlag        = 1 << 31
-	asideAttemptBits = 20
-	asideAttemptMask = 1<<asideAttemptBits - 1
+	quarantineFlag        = 1 << 31
+	quarantineAttemptBits = 20
+	quarantineAttemptMask = 1<<quarantineAttemptBits - 1
 )
 
-const asideSyncTimeout = time.Minute
+const quarantineSyncTimeout = time.Minute
 
-// strandedError is a node's LogStatus error for a log that it has set aside and cannot move back
+// strandedError is a node's LogStatus error for a log that it has quarantined and cannot move back
 // yet. It tells the leader that the log is not lost.
 const strandedError = "the log is still set aside"
 
-func asideKey(k store.Key, epoch uint64) store.Key {
-	return store.Key{Job: k.Job, Attempt: asideFlag | uint32(epoch)<<asideAttemptBits | k.Attempt&asideAttemptMask}
+func quarantineKey(k store.Key, epoch uint64) store.Key {
+	return store.Key{Job: k.Job, Attempt: quarantineFlag | uint32(epoch)<<quarantineAttemptBits | k.Attempt&quarantineAttemptMask}
 }
 
-func isAside(k store.Key) bool { return k.Attempt&asideFlag != 0 }
+func isQuarantined(k store.Key) bool { return k.Attempt&quarantineFlag != 0 }
 
 // IsKeptForUndo reports whether a log is kept only so that a recent restore can be undone. This is
-// true of logs that were set aside, and of logs whose job the state reports as expired. No later
+// true of logs that were quarantined, and of logs whose job the state reports as expired. No later
 // attempt can get such a log's key.
 func IsKeptForUndo(st *fsm.State, k store.Key) bool {
 	_, err := st.Job(fsm.JobID(k.Job))
 	refusal, isUnknown := errors.AsType[*fsm.Refusal](err)
 	isOfExpiredJob := isUnknown && refusal.Kind == fsm.Expired
-	return st.KeepsDisplacedLogs() && (isAside(k) || isOfExpiredJob)
+	return st.KeepsDisplacedLogs() && (isQuarantined(k) || isOfExpiredJob)
 }
 
-// dropForeignLogs runs once after each restore from a backup. It removes or sets aside the stored
+// dropForeignLogs runs once after each restore from a backup. It removes or quarantines the stored
 // logs whose keys the restored state needs, which would otherwise be mistaken for the logs of the
 // restored state's attempts. If complete is false, it only records the epoch: a starting node may
 // not have applied the attempts of its stored logs yet.
@@ -60,20 +60,20 @@ func (s *Service) dropForeignLogs(complete bool) {
 	if epoch == known || !complete {
 		return
 	}
-	s.guard.guarded.replace(nil) // This restore may have undone the restore that displaced the guarded logs.
+	s.guard.guarded.replace(nil) // This restore may have undone the restore that orphaned the guarded logs.
 	unknownAttemptLogs, completeLogs := s.findForeignLogs()
 	if !keep {
 		s.dropLogs(unknownAttemptLogs)
 		return
 	}
 	s.dropLogs(slices.DeleteFunc(slices.Clone(unknownAttemptLogs), func(k store.Key) bool { return s.statLog(k).Complete }))
-	s.setAside(s.findDisplaced(unknownAttemptLogs, completeLogs), epoch)
+	s.quarantineLogs(s.findOrphaned(unknownAttemptLogs, completeLogs), epoch)
 	s.bringBackLogs()
 }
 
-// findDisplaced filters the results of findForeignLogs down to the complete stored logs that the
+// findOrphaned filters the results of findForeignLogs down to the complete stored logs that the
 // state does not know, or records with other content.
-func (s *Service) findDisplaced(unknownAttemptLogs []store.Key, completeLogs []completeLog) []store.Key {
+func (s *Service) findOrphaned(unknownAttemptLogs []store.Key, completeLogs []completeLog) []store.Key {
 	for _, l := range completeLogs {
 		if !s.hasContent(l.key, l.log) {
 			unknownAttemptLogs = append(unknownAttemptLogs, l.key)
@@ -103,9 +103,9 @@ func (s *Service) findForeignLogs() (unknownAttemptLogs []store.Key, completeLog
 	return unknownAttemptLogs, completeLogs
 }
 
-func (s *Service) storedKeys(aside bool) (keys []store.Key) {
+func (s *Service) storedKeys(quarantined bool) (keys []store.Key) {
 	for k := range s.Disk.Keys() {
-		if isAside(k) == aside {
+		if isQuarantined(k) == quarantined {
 			keys = append(keys, k)
 		}
 	}
@@ -123,14 +123,14 @@ func (s *Service) hasContent(k store.Key, log *pb.LogInfo) bool {
 	return err != nil || bytes.Equal(digest[:], log.GetSha256())
 }
 
-// setAside moves complete logs to their aside keys, together with the logs that are already
+// quarantineLogs moves complete logs to their quarantine keys, together with the logs that are already
 // guarded. A log that cannot be moved stays where it is, and remains guarded (see guardedStore).
 // The caller holds s.restores.
-func (s *Service) setAside(keys []store.Key, epoch uint64) {
+func (s *Service) quarantineLogs(keys []store.Key, epoch uint64) {
 	keys = append(keys, s.guard.guarded.list()...)
 	for len(keys) > 0 {
 		s.guard.guarded.replace(keys)
-		moved, err := s.moveLogsAside(keys[:min(len(keys), max(refillLogs, len(keys)/10))], epoch)
+		moved, err := s.moveToQuarantine(keys[:min(len(keys), max(refillLogs, len(keys)/10))], epoch)
 		keys = keys[moved:]
 		if err != nil {
 			s.Logger.Warn("cannot move the build logs that a restore displaces; keeping them and trying again", "logs", len(keys), "error", err)
@@ -140,11 +140,11 @@ func (s *Service) setAside(keys []store.Key, epoch uint64) {
 	s.guard.guarded.replace(keys)
 }
 
-// moveLogsAside moves logs in order and returns how many it moved. It drops a log only once its copy is on disk.
-func (s *Service) moveLogsAside(keys []store.Key, epoch uint64) (moved int, err error) {
+// moveToQuarantine moves logs in order and returns how many it moved. It drops a log only once its copy is on disk.
+func (s *Service) moveToQuarantine(keys []store.Key, epoch uint64) (moved int, err error) {
 	disk := s.guard.Store
 	for _, k := range keys {
-		if err = copyLog(disk, k, asideKey(k, epoch)); isLogMissing(err) {
+		if err = copyLog(disk, k, quarantineKey(k, epoch)); isLogMissing(err) {
 			s.Logger.Warn("a build log that the restore displaces is damaged or gone", "job", k.Job, "attempt", k.Attempt, "error", err)
 		} else if err != nil {
 			break
@@ -152,7 +152,7 @@ func (s *Service) moveLogsAside(keys []store.Key, epoch uint64) (moved int, err 
 		moved++
 		err = nil
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), asideSyncTimeout)
+	ctx, cancel := context.WithTimeout(context.Background(), quarantineSyncTimeout)
 	defer cancel()
 	if err := disk.Sync(ctx); err != nil {
 		return 0, err
@@ -164,7 +164,7 @@ func (s *Service) moveLogsAside(keys []store.Key, epoch uint64) (moved int, err 
 }
 
 // discardLog frees a key for another log. After a restart, a complete log under that key may have
-// been displaced by a restore, so it is set aside instead of dropped while the restore can be
+// been orphaned by a restore, so it is quarantined instead of dropped while the restore can be
 // undone.
 func (s *Service) discardLog(k store.Key) error {
 	if !s.statLog(k).Complete {
@@ -172,8 +172,8 @@ func (s *Service) discardLog(k store.Key) error {
 	}
 	s.restores.Lock()
 	defer s.restores.Unlock()
-	if epoch, keep := s.restoreState(); keep && s.statLog(k).Complete && !s.statLog(asideKey(k, epoch)).Complete {
-		s.setAside([]store.Key{k}, epoch)
+	if epoch, keep := s.restoreState(); keep && s.statLog(k).Complete && !s.statLog(quarantineKey(k, epoch)).Complete {
+		s.quarantineLogs([]store.Key{k}, epoch)
 		return nil
 	}
 	return s.Disk.Drop(k)
@@ -188,7 +188,7 @@ func (s *Service) restoreState() (epoch uint64, keep bool) {
 	return epoch, keep
 }
 
-// finishRestores retries moving the logs that a restore displaced but could not move, including a
+// finishRestores retries moving the logs that a restore orphaned but could not move, including a
 // restore from before this node started. It backs off between tries, because each try may fill the
 // disk.
 func (s *Service) finishRestores(ctx context.Context) error {
@@ -197,8 +197,8 @@ func (s *Service) finishRestores(ctx context.Context) error {
 	}
 	s.restores.Lock()
 	if epoch, keep := s.restoreState(); keep {
-		left := slices.DeleteFunc(s.findDisplaced(s.findForeignLogs()), func(k store.Key) bool { return s.statLog(asideKey(k, epoch)).Complete })
-		s.setAside(left, epoch)
+		left := slices.DeleteFunc(s.findOrphaned(s.findForeignLogs()), func(k store.Key) bool { return s.statLog(quarantineKey(k, epoch)).Complete })
+		s.quarantineLogs(left, epoch)
 		s.bringBackLogs()
 	}
 	s.restores.Unlock()
@@ -220,7 +220,7 @@ func (s *Service) retryMoves() {
 	s.restores.Lock()
 	defer s.restores.Unlock()
 	if epoch, keep := s.restoreState(); keep {
-		s.setAside(nil, epoch)
+		s.quarantineLogs(nil, epoch)
 	} else if s.guard.Store.Drop(s.guard.guarded.list()...) == nil { // If the drop fails, the next try repeats it.
 		s.guard.guarded.replace(nil)
 	}
@@ -236,12 +236,12 @@ func (s *Service) Unmoved() string {
 	return ""
 }
 
-// bringBackLogs moves logs that were set aside back to their original keys, if the state knows them
+// bringBackLogs moves logs that were quarantined back to their original keys, if the state knows them
 // again. The caller holds s.restores.
 func (s *Service) bringBackLogs() {
 	var stranded []store.Key
-	for _, aside := range s.storedKeys(true) {
-		k := store.Key{Job: aside.Job, Attempt: aside.Attempt & asideAttemptMask}
+	for _, quarantined := range s.storedKeys(true) {
+		k := store.Key{Job: quarantined.Job, Attempt: quarantined.Attempt & quarantineAttemptMask}
 		var log *pb.LogInfo
 		s.Store.View(func(st *fsm.State) {
 			if j, err := st.Job(fsm.JobID(k.Job)); err == nil {
@@ -250,11 +250,11 @@ func (s *Service) bringBackLogs() {
 				}
 			}
 		})
-		if log == nil || log.Expired || !s.hasContent(aside, log) {
+		if log == nil || log.Expired || !s.hasContent(quarantined, log) {
 			continue
 		}
 		if !s.hasContent(k, log) {
-			if err := copyLog(s.Disk, aside, k); err != nil {
+			if err := copyLog(s.Disk, quarantined, k); err != nil {
 				s.Logger.Warn("cannot bring back a build log; trying again", "job", k.Job, "attempt", k.Attempt, "error", err)
 				if !isLogMissing(err) {
 					stranded = append(stranded, k)
@@ -262,7 +262,7 @@ func (s *Service) bringBackLogs() {
 				continue
 			}
 		}
-		s.dropLogs([]store.Key{aside})
+		s.dropLogs([]store.Key{quarantined})
 	}
 	s.stranded.replace(stranded)
 }

@@ -19,9 +19,9 @@ import (
 // A single lease also expires if a connected worker leaves it out of its heartbeats for two TTLs.
 // For the longer leases of at-most-once jobs, see leaseextension.go.
 
-// roster tracks when each worker of a pool was last heard from, and decides whose leases expire. It
+// heartbeatTracker tracks when each worker of a pool was last heard from, and decides whose leases expire. It
 // has no clock: callers pass the time since the term began.
-type roster struct {
+type heartbeatTracker struct {
 	ttl               time.Duration // how long a lease outlives its worker's last message
 	heartbeatInterval time.Duration // how often workers should send heartbeats
 	workers           map[string]*workerState
@@ -38,8 +38,8 @@ type workerState struct {
 	highestBegun  fsm.LeaseID                   // the highest lease that it has reported starting in this term
 	unreported    map[fsm.LeaseID]time.Duration // leases missing from its heartbeats, and since when
 
-	graceUntil    time.Duration // its leases do not expire before this time
-	overtimeSince time.Duration // when its ordinary leases last expired while an at-most-once job kept its lease
+	graceUntil     time.Duration // its leases do not expire before this time
+	extensionStart time.Duration // when its ordinary leases last expired while an at-most-once job kept its lease
 
 	hadPartitionGrace bool          // it has had a partition grace in this term
 	gracedSilence     time.Duration // the value of lastHeard when it last got that grace
@@ -74,76 +74,76 @@ type orphan struct {
 	lease  fsm.LeaseID
 }
 
-func newRoster(now time.Duration) *roster {
-	return &roster{workers: map[string]*workerState{}, checkedAt: now}
+func newHeartbeatTracker(now time.Duration) *heartbeatTracker {
+	return &heartbeatTracker{workers: map[string]*workerState{}, checkedAt: now}
 }
 
 // setTTL sets the lease TTL, and the heartbeat interval that follows from it. A worker learns
 // of a change only at its next heartbeat, so a shorter TTL allows for one more of the former intervals.
-func (r *roster) setTTL(ttl time.Duration) {
-	if ttl < r.ttl {
-		for _, m := range r.workers {
-			m.graceUntil = max(m.graceUntil, m.lastHeard()+min(r.ttl, r.heartbeatInterval+ttl))
+func (t *heartbeatTracker) setTTL(ttl time.Duration) {
+	if ttl < t.ttl {
+		for _, w := range t.workers {
+			w.graceUntil = max(w.graceUntil, w.lastHeard()+min(t.ttl, t.heartbeatInterval+ttl))
 		}
 	}
-	r.ttl = ttl
-	r.heartbeatInterval = min(ttl/5, 3*time.Second)
+	t.ttl = ttl
+	t.heartbeatInterval = min(ttl/5, 3*time.Second)
 }
 
 // getOrAdd returns the named worker, and adds it if necessary. A new worker counts as last heard at
 // now, and its leases last at least for grace.
-func (r *roster) getOrAdd(name string, now, grace time.Duration) *workerState {
-	m, ok := r.workers[name]
+func (t *heartbeatTracker) getOrAdd(name string, now, grace time.Duration) *workerState {
+	w, ok := t.workers[name]
 	if !ok {
-		m = &workerState{name: name, graceUntil: now + grace, leases: map[fsm.LeaseID]bool{}, unreported: map[fsm.LeaseID]time.Duration{}}
-		m.heardAt.Store(int64(now))
-		r.workers[name] = m
+		w = &workerState{name: name, graceUntil: now + grace, leases: map[fsm.LeaseID]bool{}, unreported: map[fsm.LeaseID]time.Duration{}}
+		w.heardAt.Store(int64(now))
+		t.workers[name] = w
 	}
-	return m
+	return w
 }
 
-// markHeard records that the worker sent something.
-func (m *workerState) markHeard(now time.Duration) { m.heardAt.Store(int64(now)) }
+// recordHeartbeat records that the worker sent something.
+func (w *workerState) recordHeartbeat(now time.Duration) { w.heardAt.Store(int64(now)) }
 
-func (m *workerState) lastHeard() time.Duration { return time.Duration(m.heardAt.Load()) }
+func (w *workerState) lastHeard() time.Duration { return time.Duration(w.heardAt.Load()) }
 
 // isAwaited reports whether a worker may still be looking for this leader after the election.
-func (m *workerState) isAwaited(now time.Duration) bool {
-	return m.knownBefore && !m.heardThisTerm && now < m.graceUntil
+func (w *workerState) isAwaited(now time.Duration) bool {
+	return w.knownBefore && !w.heardThisTerm && now < w.graceUntil
 }
 
 // keptWorkerWait is how long a job waits for a disconnected worker that has its kept directory.
 const keptWorkerWait = 10 * time.Second
 
 // mayReconnect reports whether a worker is not connected, but is likely to be soon.
-func (r *roster) mayReconnect(name string, now time.Duration) bool {
-	m, ok := r.workers[name]
-	if !ok || m.session != nil {
+func (t *heartbeatTracker) mayReconnect(name string, now time.Duration) bool {
+	w, ok := t.workers[name]
+	if !ok || w.session != nil {
 		return false
 	}
-	return m.isAwaited(now) || now-m.lastHeard() < keptWorkerWait
+	return w.isAwaited(now) || now-w.lastHeard() < keptWorkerWait
 }
 
 // recordReportedLeases records which leases a heartbeat listed. A lease is normally missing only while
 // its grant or its result is in flight.
-func (m *workerState) recordReportedLeases(named []uint64, now time.Duration) {
-	since := m.unreported
-	m.unreported = make(map[fsm.LeaseID]time.Duration, len(since))
-	for id := range m.leases {
-		m.unreported[id] = now
+func (w *workerState) recordReportedLeases(named []uint64, now time.Duration) {
+	since := w.unreported
+	w.unreported = make(map[fsm.LeaseID]time.Duration, len(since))
+	for id := range w.leases {
+		w.unreported[id] = now
 		if at, ok := since[id]; ok {
-			m.unreported[id] = at
+			w.unreported[id] = at
 		}
 	}
 	for _, id := range named {
-		delete(m.unreported, fsm.LeaseID(id))
+		delete(w.unreported, fsm.LeaseID(id))
 	}
 }
 
 // markLeaseBegun records that the worker has begun to run a lease, and reports whether that is new.
-func (m *workerState) markLeaseBegun(lease uint64) (news bool) {
-	if begun, held := m.leases[fsm.LeaseID(lease)]; held && !begun {
-		m.leases[fsm.LeaseID(lease)] = true
+func (w *workerState) markLeaseBegun(lease uint64) (news bool) {
+	if begun, held := w.leases[fsm.LeaseID(lease)]; held && !begun {
+		w.leases[fsm.LeaseID(lease)] = true
 		return true
 	}
 	return false
@@ -155,33 +155,33 @@ const longAgo time.Duration = math.MinInt64 / 2
 
 // abandonLease makes the next checkSilence report a lease as an orphan, so that it expires. It is
 // for a lease that the worker has forgotten or cannot run.
-func (m *workerState) abandonLease(id fsm.LeaseID) { m.unreported[id] = longAgo }
+func (w *workerState) abandonLease(id fsm.LeaseID) { w.unreported[id] = longAgo }
 
 // orphanTimeout is how long a lease may be missing from its worker's heartbeats.
-func (r *roster) orphanTimeout() time.Duration { return 2 * r.ttl }
+func (t *heartbeatTracker) orphanTimeout() time.Duration { return 2 * t.ttl }
 
 // appendOrphans appends the leases that a worker has not reported for too long.
-func (r *roster) appendOrphans(m *workerState, now time.Duration, found []orphan) []orphan {
-	for id, since := range m.unreported {
-		if _, held := m.leases[id]; held && now-since > r.orphanTimeout() {
-			found = append(found, orphan{m, id})
-			m.unreported[id] = now // report it again later if expiring it fails
+func (t *heartbeatTracker) appendOrphans(w *workerState, now time.Duration, found []orphan) []orphan {
+	for id, since := range w.unreported {
+		if _, held := w.leases[id]; held && now-since > t.orphanTimeout() {
+			found = append(found, orphan{w, id})
+			w.unreported[id] = now // report it again later if expiring it fails
 		}
 	}
 	return found
 }
 
 // leaseDeadline is when the worker's leases expire unless it is heard from again.
-func (r *roster) leaseDeadline(m *workerState) time.Duration {
-	return max(m.lastHeard()+r.ttl, m.graceUntil)
+func (t *heartbeatTracker) leaseDeadline(w *workerState) time.Duration {
+	return max(w.lastHeard()+t.ttl, w.graceUntil)
 }
 
 // silenceThreshold is how long after its last message a worker counts as silent: two and a half
 // heartbeats.
-func (r *roster) silenceThreshold() time.Duration { return 5 * r.heartbeatInterval / 2 }
+func (t *heartbeatTracker) silenceThreshold() time.Duration { return 5 * t.heartbeatInterval / 2 }
 
-func (r *roster) isSilent(m *workerState, now time.Duration) bool {
-	return now-m.lastHeard() > r.silenceThreshold()
+func (t *heartbeatTracker) isSilent(w *workerState, now time.Duration) bool {
+	return now-w.lastHeard() > t.silenceThreshold()
 }
 
 // deathNoticeLifetime is how long a worker is reported as dead.
@@ -189,63 +189,65 @@ const deathNoticeLifetime = 24 * time.Hour
 
 // hasDied reports whether a worker has lately vanished, and has had time to connect again. An
 // operator has already dealt with a worker that is paused or revoked.
-func (r *roster) hasDied(m *workerState, now time.Duration) bool {
-	isDealtWith := m.pause != nil || m.revoked
-	if !m.hasVanished || m.session != nil || isDealtWith {
+func (t *heartbeatTracker) hasDied(w *workerState, now time.Duration) bool {
+	isDealtWith := w.pause != nil || w.revoked
+	if !w.hasVanished || w.session != nil || isDealtWith {
 		return false
 	}
-	return r.isSilent(m, now) && now-m.lastHeard() < deathNoticeLifetime
+	return t.isSilent(w, now) && now-w.lastHeard() < deathNoticeLifetime
 }
 
 // compensateStall extends the deadlines by any time during which this process did not run, because the
 // workers' messages may still be waiting to be read.
-func (r *roster) compensateStall(now, interval time.Duration) {
-	lost := now - r.checkedAt - interval
-	r.checkedAt = now
+func (t *heartbeatTracker) compensateStall(now, interval time.Duration) {
+	lost := now - t.checkedAt - interval
+	t.checkedAt = now
 	if lost < 2*interval {
 		return
 	}
-	for _, m := range r.workers {
-		m.graceUntil = max(m.graceUntil, r.leaseDeadline(m)+lost)
+	for _, w := range t.workers {
+		w.graceUntil = max(w.graceUntil, t.leaseDeadline(w)+lost)
 	}
 }
 
 // checkSilence finds silent workers and leases to expire. interval is how often it is called.
-func (r *roster) checkSilence(now, interval time.Duration) silenceReport {
-	r.compensateStall(now, interval)
+func (t *heartbeatTracker) checkSilence(now, interval time.Duration) silenceReport {
+	t.compensateStall(now, interval)
 	var v silenceReport
 	mayNeedGrace := false
-	for _, m := range r.workers {
-		if m.session != nil && r.isSilent(m, now) {
-			v.silent = append(v.silent, m)
+	for _, w := range t.workers {
+		if w.session != nil && t.isSilent(w, now) {
+			v.silent = append(v.silent, w)
 		}
-		if m.session != nil {
-			v.orphans = r.appendOrphans(m, now, v.orphans)
+		if w.session != nil {
+			v.orphans = t.appendOrphans(w, now, v.orphans)
 		}
-		if now < r.leaseDeadline(m) {
+		if now < t.leaseDeadline(w) {
 			continue
 		}
-		v.pastTTL = append(v.pastTTL, m)
-		if len(m.leases) > 0 {
-			v.expired = append(v.expired, m)
-			mayNeedGrace = mayNeedGrace || m.mayBeExtended()
+		v.pastTTL = append(v.pastTTL, w)
+		if len(w.leases) > 0 {
+			v.expired = append(v.expired, w)
+			mayNeedGrace = mayNeedGrace || w.mayGetPartitionGrace()
 		}
 	}
 	if mayNeedGrace {
-		r.extendIfManySilent(now, &v)
+		t.grantGraceIfManySilent(now, &v)
 	}
 	return v
 }
 
-// isExtended reports whether the worker's current silence has had its partition grace. Any later
+// hasPartitionGrace reports whether the worker's current silence has had its partition grace. Any later
 // message ends that silence.
-func (m *workerState) isExtended() bool {
-	return m.hadPartitionGrace && m.gracedSilence == m.lastHeard()
+func (w *workerState) hasPartitionGrace() bool {
+	return w.hadPartitionGrace && w.gracedSilence == w.lastHeard()
 }
 
-func (m *workerState) mayBeExtended() bool { return !m.isExtended() && !m.isInOvertime() }
+func (w *workerState) mayGetPartitionGrace() bool {
+	return !w.hasPartitionGrace() && !w.isInExtension()
+}
 
-// silenceCensus says how far a silence has spread in a pool. It leaves out the workers that are in overtime.
+// silenceCensus says how far a silence has spread in a pool. It leaves out the workers that are in their lease extension.
 type silenceCensus struct {
 	allLeases     int
 	silentLeases  int  // of silent workers that have had no partition grace yet
@@ -254,20 +256,20 @@ type silenceCensus struct {
 	hearsOthers   bool // some worker has connected to this leader, and is not silent
 }
 
-func (r *roster) takeCensus(now time.Duration) (c silenceCensus) {
-	for _, m := range r.workers {
-		if m.isInOvertime() {
+func (t *heartbeatTracker) takeCensus(now time.Duration) (c silenceCensus) {
+	for _, w := range t.workers {
+		if w.isInExtension() {
 			continue
 		}
-		c.allLeases += len(m.leases)
+		c.allLeases += len(w.leases)
 		switch {
-		case !r.isSilent(m, now):
-			c.hearsOthers = c.hearsOthers || m.heardThisTerm
-		case len(m.leases) > 0:
+		case !t.isSilent(w, now):
+			c.hearsOthers = c.hearsOthers || w.heardThisTerm
+		case len(w.leases) > 0:
 			c.silentWorkers++
-			if !m.isExtended() {
-				c.silentLeases += len(m.leases)
-				c.heardThisTerm = c.heardThisTerm || m.heardThisTerm
+			if !w.hasPartitionGrace() {
+				c.silentLeases += len(w.leases)
+				c.heardThisTerm = c.heardThisTerm || w.heardThisTerm
 			}
 		}
 	}
@@ -286,66 +288,66 @@ func (c silenceCensus) suggestsPartition() bool {
 // since the election, so they have tried another leader already.
 func (c silenceCensus) callsForTransfer() bool { return c.silentWorkers > 1 && c.heardThisTerm }
 
-// extendIfManySilent gives the silent workers' leases one more TTL, if this node may be cut off.
-func (r *roster) extendIfManySilent(now time.Duration, v *silenceReport) {
-	census := r.takeCensus(now)
+// grantGraceIfManySilent gives the silent workers' leases one more TTL, if this node may be cut off.
+func (t *heartbeatTracker) grantGraceIfManySilent(now time.Duration, v *silenceReport) {
+	census := t.takeCensus(now)
 	if !census.suggestsPartition() {
 		return
 	}
 	v.suspectPartition = true
 	v.census = census
 	var expired []*workerState
-	for _, m := range v.expired {
-		if !m.mayBeExtended() {
-			expired = append(expired, m)
+	for _, w := range v.expired {
+		if !w.mayGetPartitionGrace() {
+			expired = append(expired, w)
 		}
 	}
 	v.expired = expired
-	for _, m := range r.workers {
-		if r.isSilent(m, now) && m.mayBeExtended() {
-			m.hadPartitionGrace = true
-			m.gracedSilence = m.lastHeard()
-			m.graceUntil = now + r.ttl
+	for _, w := range t.workers {
+		if t.isSilent(w, now) && w.mayGetPartitionGrace() {
+			w.hadPartitionGrace = true
+			w.gracedSilence = w.lastHeard()
+			w.graceUntil = now + t.ttl
 		}
 	}
 }
 
 // describeSilence says how long ago the worker was last heard from.
-func (m *workerState) describeSilence(now time.Duration) string {
-	ago := (now - m.lastHeard()).Round(100 * time.Millisecond)
-	if !m.heardThisTerm {
+func (w *workerState) describeSilence(now time.Duration) string {
+	ago := (now - w.lastHeard()).Round(100 * time.Millisecond)
+	if !w.heardThisTerm {
 		return fmt.Sprintf("has not been heard in the %v since the last election", ago)
 	}
 	return fmt.Sprintf("has not been heard for %v", ago)
 }
 
 // explainDeadline says when the leases of a silent worker expire.
-func (r *roster) explainDeadline(m *workerState, now time.Duration) string {
-	left := (r.leaseDeadline(m) - now).Round(100 * time.Millisecond)
+func (t *heartbeatTracker) explainDeadline(w *workerState, now time.Duration) string {
+	left := (t.leaseDeadline(w) - now).Round(100 * time.Millisecond)
 	if left <= 0 {
-		return fmt.Sprintf("the worker %s; its lease is about to expire", m.describeSilence(now))
+		return fmt.Sprintf("the worker %s; its lease is about to expire", w.describeSilence(now))
 	}
-	text := fmt.Sprintf("the worker %s; its lease holds for another %v", m.describeSilence(now), left)
-	if r.takeCensus(now).suggestsPartition() && !m.isExtended() {
-		text += fmt.Sprintf(", and then for %v more if as many workers stay silent", r.ttl)
+	text := fmt.Sprintf("the worker %s; its lease holds for another %v", w.describeSilence(now), left)
+	if t.takeCensus(now).suggestsPartition() && !w.hasPartitionGrace() {
+		text += fmt.Sprintf(", and then for %v more if as many workers stay silent", t.ttl)
 	}
 	return text
 }
 
 // explainUnreported says when a lease expires that has been missing from several heartbeats.
-func (r *roster) explainUnreported(m *workerState, id fsm.LeaseID, now time.Duration) []string {
-	since, isMissing := m.unreported[id]
-	if !isMissing || now-since <= r.silenceThreshold() {
+func (t *heartbeatTracker) explainUnreported(w *workerState, id fsm.LeaseID, now time.Duration) []string {
+	since, isMissing := w.unreported[id]
+	if !isMissing || now-since <= t.silenceThreshold() {
 		return nil
 	}
-	left := max(since+r.orphanTimeout()-now, 0).Round(100 * time.Millisecond)
+	left := max(since+t.orphanTimeout()-now, 0).Round(100 * time.Millisecond)
 	return []string{fmt.Sprintf("the worker does not report the job; its lease holds for another %v", left)}
 }
 
-// jitterFor returns a duration below most that is derived from a worker's name, so that the
+// jitterFor returns a duration below limit that is derived from a worker's name, so that the
 // deadlines of different workers do not coincide.
-func jitterFor(name string, most time.Duration) time.Duration {
+func jitterFor(name string, limit time.Duration) time.Duration {
 	h := fnv.New32a()
 	h.Write([]byte(name))
-	return most * time.Duration(h.Sum32()%1024) / 1024
+	return limit * time.Duration(h.Sum32()%1024) / 1024
 }

@@ -32,7 +32,7 @@ func TestWaitForCacheBesideIdleWorkerIsLimited(t *testing.T) {
 	const s = time.Second
 	for _, c := range []struct {
 		name, script, worker string
-		least, most          time.Duration
+		least, limit         time.Duration
 	}{
 		{"the first build still runs", "worker w1;" + besideIdleWorker, "w2", 0, 0},
 		{"only a cold build was measured", builtOnce + besideIdleWorker, "w2", s, 10 * s},
@@ -59,8 +59,8 @@ func TestWaitForCacheBesideIdleWorkerIsLimited(t *testing.T) {
 				t.Fatal("the job has not started")
 			}
 			a := j.Attempts[0]
-			if wait := time.Duration(a.Started-j.Submitted) * time.Millisecond; a.Worker != c.worker || wait < c.least || wait > c.most {
-				t.Errorf("the job started on %s after %v, want %s after %v to %v", a.Worker, wait, c.worker, c.least, c.most)
+			if wait := time.Duration(a.Started-j.Submitted) * time.Millisecond; a.Worker != c.worker || wait < c.least || wait > c.limit {
+				t.Errorf("the job started on %s after %v, want %s after %v to %v", a.Worker, wait, c.worker, c.least, c.limit)
 			}
 		})
 	}

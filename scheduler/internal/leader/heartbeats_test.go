@@ -15,21 +15,21 @@ const (
 	interval = 100 * time.Millisecond
 )
 
-// rosterFixture runs a roster of a pool with a time to live of 10 s, so that a
+// trackerFixture runs a heartbeat tracker of a pool with a time to live of 10 s, so that a
 // heartbeat is due every 2 s.
-type rosterFixture struct {
-	*roster
+type trackerFixture struct {
+	*heartbeatTracker
 	now time.Duration
 }
 
-func newRosterFixture() *rosterFixture {
-	w := &rosterFixture{roster: newRoster(0)}
+func newTrackerFixture() *trackerFixture {
+	w := &trackerFixture{heartbeatTracker: newHeartbeatTracker(0)}
 	w.setTTL(ttl)
 	return w
 }
 
 // addWorker adds a worker with leases. If connected is true, it has a session.
-func (w *rosterFixture) addWorker(name string, leases int, connected bool) *workerState {
+func (w *trackerFixture) addWorker(name string, leases int, connected bool) *workerState {
 	grace := ttl + time.Second
 	if connected {
 		grace = 0
@@ -46,12 +46,12 @@ func (w *rosterFixture) addWorker(name string, leases int, connected bool) *work
 
 // runUntil advances time to end in the leader's steps, with heartbeats from the alive workers, and
 // returns the reports that called for action.
-func (w *rosterFixture) runUntil(end time.Duration, alive ...*workerState) (told []silenceReport, at []time.Duration) {
+func (w *trackerFixture) runUntil(end time.Duration, alive ...*workerState) (told []silenceReport, at []time.Duration) {
 	for w.now < end {
 		w.now += interval
 		if w.now%w.heartbeatInterval == 0 {
 			for _, m := range alive {
-				m.markHeard(w.now)
+				m.recordHeartbeat(w.now)
 			}
 		}
 		v := w.checkSilence(w.now, interval)
@@ -75,7 +75,7 @@ func workerNames(members []*workerState) (all []string) {
 
 func TestSilentWorkerLosesItsLeases(t *testing.T) {
 	t.Parallel()
-	w := newRosterFixture()
+	w := newTrackerFixture()
 	a, b := w.addWorker("a", 2, true), w.addWorker("b", 8, true)
 	w.runUntil(4*time.Second, a, b)
 	w.runUntil(9100*time.Millisecond, b)
@@ -93,7 +93,7 @@ func TestSilentWorkerLosesItsLeases(t *testing.T) {
 
 func TestHeartbeatsKeepLeases(t *testing.T) {
 	t.Parallel()
-	w := newRosterFixture()
+	w := newTrackerFixture()
 	a, b := w.addWorker("a", 5, true), w.addWorker("b", 5, true)
 	if told, _ := w.runUntil(5*time.Minute, a, b); len(told) != 0 {
 		t.Errorf("verdicts: %+v", told)
@@ -104,7 +104,7 @@ func TestHeartbeatsKeepLeases(t *testing.T) {
 // reconnected.
 func TestGraceAfterElection(t *testing.T) {
 	t.Parallel()
-	w := newRosterFixture()
+	w := newTrackerFixture()
 	w.addWorker("a", 1, false)
 	back := w.addWorker("b", 9, false)
 	told, at := w.runUntil(60*time.Second, back)
@@ -129,7 +129,7 @@ func TestSuspicion(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			w := newRosterFixture()
+			w := newTrackerFixture()
 			live := w.addWorker("live", tt.live, true)
 			for i := range tt.silent {
 				w.addWorker(string(rune('a'+i)), 1, true)
@@ -168,7 +168,7 @@ func TestSuspicionOfOneWorker(t *testing.T) {
 		{"beside a silent idle worker", 0, false, []time.Duration{ttl, 2 * ttl}},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			w := newRosterFixture()
+			w := newTrackerFixture()
 			w.addWorker("dead", 4, true)
 			w.addWorker("long gone", 0, false)
 			other := w.addWorker("other", tt.otherLeases, true)
@@ -188,7 +188,7 @@ func TestSuspicionOfOneWorker(t *testing.T) {
 // as a new silence.
 func TestSuspicionEndsWhenWorkersAreHeard(t *testing.T) {
 	t.Parallel()
-	w := newRosterFixture()
+	w := newTrackerFixture()
 	a, b, c := w.addWorker("a", 1, true), w.addWorker("b", 1, true), w.addWorker("c", 1, true)
 	told, _ := w.runUntil(ttl)
 	if len(told) != 1 || !told[0].suspectPartition {
@@ -207,7 +207,7 @@ func TestSuspicionEndsWhenWorkersAreHeard(t *testing.T) {
 // not help then.
 func TestSuspicionOfWorkersNeverHeard(t *testing.T) {
 	t.Parallel()
-	w := newRosterFixture()
+	w := newTrackerFixture()
 	for _, name := range []string{"a", "b", "c"} {
 		w.addWorker(name, 1, false)
 	}
@@ -220,7 +220,7 @@ func TestSuspicionOfWorkersNeverHeard(t *testing.T) {
 // Time during which the leader itself was stalled does not count as the workers' silence.
 func TestLeaderStallExtendsLeases(t *testing.T) {
 	t.Parallel()
-	w := newRosterFixture()
+	w := newTrackerFixture()
 	a := w.addWorker("a", 1, true)
 	w.runUntil(4*time.Second, a)
 	w.now += time.Minute
@@ -236,7 +236,7 @@ func TestLeaderStallExtendsLeases(t *testing.T) {
 // A lease that is missing from heartbeats expires only if it stays missing.
 func TestOrphans(t *testing.T) {
 	t.Parallel()
-	w := newRosterFixture()
+	w := newTrackerFixture()
 	a := w.addWorker("a", 2, true)
 	var ids []fsm.LeaseID
 	for id := range a.leases {
@@ -245,7 +245,7 @@ func TestOrphans(t *testing.T) {
 	slices.Sort(ids)
 	beat := func() []orphan {
 		w.now += w.heartbeatInterval
-		a.markHeard(w.now)
+		a.recordHeartbeat(w.now)
 		return w.checkSilence(w.now, w.heartbeatInterval).orphans
 	}
 	for range 20 { // Each lease is missing from some heartbeats, but never for long.
@@ -311,7 +311,7 @@ func TestJitterFor(t *testing.T) {
 func TestLeasesOfANewPoolExpireInTime(t *testing.T) {
 	t.Parallel()
 	const made, ttl, interval = 24 * time.Hour, 4 * time.Second, 100 * time.Millisecond
-	r := newRoster(made)
+	r := newHeartbeatTracker(made)
 	r.setTTL(ttl)
 	m := r.getOrAdd("w", made, 0)
 	r.checkSilence(made+interval, interval)
@@ -321,7 +321,7 @@ func TestLeasesOfANewPoolExpireInTime(t *testing.T) {
 }
 
 func TestShorterTTLAllowsForTheFormerHeartbeatInterval(t *testing.T) {
-	w := newRosterFixture()
+	w := newTrackerFixture()
 	m := w.addWorker("w", 1, true)
 	w.setTTL(time.Second)
 	if got := w.leaseDeadline(m); got != 3*time.Second {

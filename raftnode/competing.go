@@ -1,0 +1,59 @@
+package raftnode
+
+import (
+	"sync"
+	"time"
+
+	"github.com/hashicorp/raft"
+)
+
+// competingCandidates records the pre-votes of better candidates. Two nodes whose pre-votes cross both win them, and would
+// then split the vote. That is the rule after a leader's death, and at a distance it is common after any timeout.
+type competingCandidates struct {
+	mu          sync.Mutex
+	lastSeen    time.Time
+	yieldedTerm uint64
+	yieldedAt   time.Time
+}
+
+// noteCompetingCandidate records a pre-vote request from a node with a newer log, or with the same log and a lower id.
+func (n *Node) noteCompetingCandidate(r *raft.Raft, request *raft.RequestPreVoteRequest) {
+	own := logEndOf(r)
+	theirs := LogEnd{Term: request.LastLogTerm, Index: request.LastLogIndex}
+	if theirs.After(own) || (theirs == own && NodeID(request.ID) < n.self.ID) {
+		n.competitors.recordRequest()
+	}
+}
+
+// yieldsPreVote reports whether Raft's own pre-vote must fail, so that a competing candidate gets this node's vote.
+func (n *Node) yieldsPreVote(term uint64, asked time.Time) bool {
+	r := n.raft.Load()
+	return r != nil && r.State() == raft.Candidate && n.competitors.yieldOnce(term, asked)
+}
+
+func (c *competingCandidates) recordRequest() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.lastSeen = time.Now()
+}
+
+func (c *competingCandidates) isSeenSince(since time.Time) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.lastSeen.After(since)
+}
+
+// yieldOnce reports whether a competing candidate's request has crossed the one that this node sent at the time asked.
+// That counts for only one round of pre-votes in each term, because the competing candidate may be unable to win.
+func (c *competingCandidates) yieldOnce(term uint64, asked time.Time) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if !c.lastSeen.After(asked) {
+		return false
+	}
+	if c.yieldedTerm < term {
+		c.yieldedTerm = term
+		c.yieldedAt = time.Now()
+	}
+	return asked.Before(c.yieldedAt)
+}
