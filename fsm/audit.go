@@ -102,7 +102,11 @@ func (s *State) describeChange(c *pb.Command) *pb.Change {
 	case *pb.Command_SetCacheGroup:
 		return &pb.Change{Action: "client.set-cache-group", Target: op.SetCacheGroup.GetClient(), Detail: "group=" + op.SetCacheGroup.GetGroup()}
 	case *pb.Command_SetCacheReader:
-		return &pb.Change{Action: "client.set-cache-reader", Target: op.SetCacheReader.GetClient(), Detail: "reads=" + op.SetCacheReader.GetReads()}
+		return &pb.Change{
+			Action: "client.set-cache-reader",
+			Target: op.SetCacheReader.GetClient(),
+			Detail: "reads=" + op.SetCacheReader.GetReads(),
+		}
 	case *pb.Command_ShareJobs:
 		share := op.ShareJobs
 		return &pb.Change{
@@ -112,7 +116,12 @@ func (s *State) describeChange(c *pb.Command) *pb.Change {
 				strings.Join(sortedUnique(share.GetViewers()), ",")),
 		}
 	case *pb.Command_ClearCaches:
-		return &pb.Change{Action: "cache.clear", Pool: op.ClearCaches.GetPool(), Target: op.ClearCaches.GetClient(), Detail: op.ClearCaches.GetName()}
+		return &pb.Change{
+			Action: "cache.clear",
+			Pool:   op.ClearCaches.GetPool(),
+			Target: op.ClearCaches.GetClient(),
+			Detail: op.ClearCaches.GetName(),
+		}
 	case *pb.Command_DeleteArtifacts:
 		j, ok := s.jobs.get(JobID(op.DeleteArtifacts.GetJob()))
 		if !ok {
@@ -153,14 +162,24 @@ func (s *State) describeJobChange(c *pb.Command) *pb.Change {
 		if !ok || (by != nil && by.Client == j.Client) {
 			return nil
 		}
-		return &pb.Change{Action: "job.cancel", Pool: j.Pool, Target: j.ID.String(), Detail: joinWords("client="+j.Client, op.CancelJob.GetReason())}
+		return &pb.Change{
+			Action: "job.cancel",
+			Pool:   j.Pool,
+			Target: j.ID.String(),
+			Detail: joinWords("client="+j.Client, op.CancelJob.GetReason()),
+		}
 	case *pb.Command_ExpireLease:
 		id, _ := s.leases.get(LeaseID(op.ExpireLease.GetLease()))
 		j, ok := s.jobs.get(id)
 		if !ok {
 			return nil
 		}
-		return &pb.Change{Action: "job.evict", Pool: j.Pool, Target: j.ID.String(), Detail: joinWords("worker="+j.Last().Worker, op.ExpireLease.GetMessage())}
+		return &pb.Change{
+			Action: "job.evict",
+			Pool:   j.Pool,
+			Target: j.ID.String(),
+			Detail: joinWords("worker="+j.Last().Worker, op.ExpireLease.GetMessage()),
+		}
 	case *pb.Command_SubmitJob:
 		if by != nil && by.Client == op.SubmitJob.GetClient() {
 			return nil

@@ -113,14 +113,16 @@ func (r *partReader) Read(p []byte) (int, error) {
 // restoreSnapshot replaces the state with the snapshot that stageSnapshot has stored.
 func (s *State) restoreSnapshot(c *pb.RestoreSnapshot) Result {
 	if !s.Staged(c.GetUpload()) || uint64(len(s.upload.parts)) != c.GetParts() {
-		return refuse(Refused, "restore a snapshot: not all of its parts are here: another restore has begun, or this one took too long; start it again")
+		return refuse(Refused,
+			"restore a snapshot: not all of its parts are here: another restore has begun, or this one took too long; start it again")
 	}
 	next := New()
 	if err := next.Restore(s.upload.newReader()); err != nil {
 		return refuse(Invalid, "%v", err)
 	}
 	if next.level > s.level {
-		return refuse(Refused, "the snapshot has feature level %d, and the cluster has agreed on %d: upgrade all nodes, then try again", next.level, s.level)
+		return refuse(Refused, "the snapshot has feature level %d, and the cluster has agreed on %d: "+
+			"upgrade all nodes, then try again", next.level, s.level)
 	}
 	if r := s.checkConcurrencyOverlap(next); r != nil {
 		return Result{Refusal: r}

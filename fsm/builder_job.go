@@ -95,7 +95,8 @@ func (j *Job) validateRecord(s *State) error {
 			return err
 		}
 	}
-	if err := errors.Join(ValidateName("client", j.Client), ValidateHint(j.Hint), ValidateAbout(j.About), ValidateLabels(labelsPB(j.Labels))); err != nil {
+	if err := errors.Join(ValidateName("client", j.Client), ValidateHint(j.Hint),
+		ValidateAbout(j.About), ValidateLabels(labelsPB(j.Labels))); err != nil {
 		return err
 	}
 	if err := validateTimes("it", j.Submitted, j.FairStart, j.NotBefore, j.Settled, j.Charge, j.WaitLimit); err != nil {

@@ -200,7 +200,11 @@ func (s *State) admitBundle(c *pb.BeginBundle) (*Bundle, *Refusal) {
 func knownManifest(m *pb.Manifest) *pb.Manifest {
 	known := &pb.Manifest{IndexPieces: m.GetIndexPieces(), Files: m.GetFiles(), Bytes: m.GetBytes()}
 	for _, p := range m.GetPieces() {
-		known.Pieces = append(known.Pieces, &pb.Piece{Sha256: slices.Clone(p.GetSha256()), StoredBytes: p.GetStoredBytes(), PlainBytes: p.GetPlainBytes()})
+		known.Pieces = append(known.Pieces, &pb.Piece{
+			Sha256:      slices.Clone(p.GetSha256()),
+			StoredBytes: p.GetStoredBytes(),
+			PlainBytes:  p.GetPlainBytes(),
+		})
 	}
 	return known
 }

@@ -48,7 +48,8 @@ func (s *State) checkBundleSize(b *Bundle) *Refusal {
 		return refusal(Full, "store %v: %s is over pool %s's limit of %s; select fewer files, or ask an operator to raise --max-upload",
 			b, bytesize.Rounded(m.Bytes), p.Name, bytesize.Rounded(limits.MaxUploadBytes))
 	case m.Files > limits.MaxUploadFiles:
-		return refusal(Full, "store %v: %d files are over pool %s's limit of %d; select fewer files, or ask an operator to raise --max-upload-files",
+		return refusal(Full, "store %v: %d files are over pool %s's limit of %d; "+
+			"select fewer files, or ask an operator to raise --max-upload-files",
 			b, m.Files, p.Name, limits.MaxUploadFiles)
 	}
 	return nil

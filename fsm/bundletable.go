@@ -61,7 +61,9 @@ func (t *bundleTable) inKeyOrder(first bundleKey, matches func(bundleKey) bool) 
 // ofPool returns a pool's bundles of the given kinds.
 func (t *bundleTable) ofPool(pool string, kinds ...pb.BundleKind) (all []*Bundle) {
 	for _, kind := range kinds {
-		all = slices.AppendSeq(all, t.inKeyOrder(bundleKey{kind: kind, pool: pool}, func(k bundleKey) bool { return k.kind == kind && k.pool == pool }))
+		all = slices.AppendSeq(all, t.inKeyOrder(bundleKey{kind: kind, pool: pool}, func(k bundleKey) bool {
+			return k.kind == kind && k.pool == pool
+		}))
 	}
 	return all
 }

@@ -111,7 +111,8 @@ func (s *State) checkRunningLimits(j *Job, renewalTimeout int64) *Refusal {
 			j.Pool, countWithNoun(m.Most, "job"), m.Running, m.Held)
 	}
 	if renewalTimeout < MinLeaseTTL || renewalTimeout > MaxDuration {
-		return refusal(Refused, "grant job %d: a job with a concurrency key needs a renewal timeout, and %d ms is out of range", j.ID, renewalTimeout)
+		return refusal(Refused, "grant job %d: a job with a concurrency key needs a renewal timeout, and %d ms is out of range",
+			j.ID, renewalTimeout)
 	}
 	if len(j.Attempts) == MaxAttempts && j.Attempts[0].Held {
 		return refusal(Refused, "too many lost attempts of job %d still hold its concurrency key", j.ID)

@@ -14,11 +14,11 @@ import (
 type ending struct {
 	outcome      *pb.Outcome
 	isReported   bool // the worker has ended the attempt itself, so it has nothing more to report
-	isRepeatable bool // see pb.FinishFacts
+	isRepeatable bool // the spec allows a failed build to run again on another machine
 
 	announced *pb.AnnouncedExit // set if the worker is about to store the artifacts, and then to report the result
 
-	forfeitsArtifacts bool // see Attempt.ArtifactsForfeited
+	forfeitsArtifacts bool // it was evicted, and its job does not wait for its artifacts
 	isCancelled       bool // a cancellation ends the job next, if the job would run again
 }
 
@@ -163,5 +163,9 @@ func unknownOutcome(out *pb.Outcome) *pb.Outcome {
 
 func unknownOutcomeBecause(why string) *pb.Outcome {
 	message := "its outcome is unknown: the command may have run, and a job with --at-most-once is not repeated (" + why + ")"
-	return &pb.Outcome{Kind: pb.OutcomeKind_OUTCOME_LOST, Message: clipText(message, MaxReasonLen), Command: pb.CommandState_COMMAND_STATE_UNKNOWN}
+	return &pb.Outcome{
+		Kind:    pb.OutcomeKind_OUTCOME_LOST,
+		Message: clipText(message, MaxReasonLen),
+		Command: pb.CommandState_COMMAND_STATE_UNKNOWN,
+	}
 }

@@ -160,7 +160,8 @@ func (s *State) deleteArtifacts(c *pb.DeleteArtifacts) Result {
 		return Result{Refusal: r}
 	}
 	if user, ok := s.findUser(b); ok {
-		return refuse(Refused, "delete %v: job %d has them as an input; wait until it has finished, or cancel it (weir job cancel %[2]d)", b, user)
+		return refuse(Refused, "delete %v: job %d has them as an input; "+
+			"wait until it has finished, or cancel it (weir job cancel %[2]d)", b, user)
 	}
 	s.removeBundle(b)
 	j, _ := s.jobs.get(id)

@@ -138,7 +138,7 @@ func endingOf(reported *pb.Outcome, facts *pb.FinishFacts, lacksFiles bool) endi
 	out := outcomeOf(reported)
 	switch kind := out.GetKind(); {
 	case kind == pb.OutcomeKind_OUTCOME_EVICTED && out.Command == pb.CommandState_COMMAND_STATE_UNSPECIFIED:
-		out.Command = pb.CommandState_COMMAND_STATE_UNKNOWN // see wasReported
+		out.Command = pb.CommandState_COMMAND_STATE_UNKNOWN // a command state marks the eviction as the worker's own report
 	case lacksFiles && kind == pb.OutcomeKind_OUTCOME_SUCCEEDED:
 		// As with an eviction, the worker is not at fault.
 		out = &pb.Outcome{Kind: pb.OutcomeKind_OUTCOME_EVICTED, Message: lostFilesMessage, Command: pb.CommandState_COMMAND_STATE_SUCCEEDED}

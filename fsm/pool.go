@@ -94,7 +94,8 @@ func (s *State) deletePool(c *pb.DeletePool) Result {
 		return Result{Refusal: noPool(c.GetName())}
 	}
 	if waiting := p.Queued + p.Backoff; waiting+p.Running > 0 {
-		return refuse(Refused, "pool %s has %d jobs waiting and %d running; cancel them or let them finish, then delete the pool", p.Name, waiting, p.Running)
+		return refuse(Refused, "pool %s has %d jobs waiting and %d running; "+
+			"cancel them or let them finish, then delete the pool", p.Name, waiting, p.Running)
 	}
 	for _, w := range slices.Collect(s.Workers(p.Name)) {
 		s.dropWorker(w)

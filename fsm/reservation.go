@@ -25,14 +25,22 @@ func ResourcesOf(m *pb.WorkerResources) Resources {
 		return Resources{}
 	}
 	step := m.GetStepLimits()
-	return Resources{Memory: m.GetMemoryBytes(), StepMemory: step.GetMemoryBytes(), StepCPUMillis: step.GetCpuMillis(), StepPIDs: step.GetPids()}
+	return Resources{
+		Memory:        m.GetMemoryBytes(),
+		StepMemory:    step.GetMemoryBytes(),
+		StepCPUMillis: step.GetCpuMillis(),
+		StepPIDs:      step.GetPids(),
+	}
 }
 
 func resourcesPB(r Resources) *pb.WorkerResources {
 	if r.Memory == 0 {
 		return nil
 	}
-	return &pb.WorkerResources{MemoryBytes: r.Memory, StepLimits: &pb.Limits{MemoryBytes: r.StepMemory, CpuMillis: r.StepCPUMillis, Pids: r.StepPIDs}}
+	return &pb.WorkerResources{
+		MemoryBytes: r.Memory,
+		StepLimits:  &pb.Limits{MemoryBytes: r.StepMemory, CpuMillis: r.StepCPUMillis, Pids: r.StepPIDs},
+	}
 }
 
 func (r Resources) validate() error {
@@ -40,7 +48,8 @@ func (r Resources) validate() error {
 		return fmt.Errorf("%d bytes of memory are out of range: 0 to %d", r.Memory, int64(MaxMemory))
 	}
 	if min(r.StepMemory, r.StepCPUMillis, r.StepPIDs) < 0 {
-		return fmt.Errorf("a limit of a step is negative: %d bytes, %d thousandths of a processor, %d processes", r.StepMemory, r.StepCPUMillis, r.StepPIDs)
+		return fmt.Errorf("a limit of a step is negative: %d bytes, %d thousandths of a processor, %d processes",
+			r.StepMemory, r.StepCPUMillis, r.StepPIDs)
 	}
 	return nil
 }
@@ -81,13 +90,15 @@ func (w *Worker) checkSlots(j *Job, r *Reservation) *Refusal {
 	free := w.freeFor(j)
 	if r != nil {
 		if !r.isValidFor(j) || r.Memory*int64(w.Slots) > int64(r.Slots)*w.Resources.Memory {
-			return refusal(Refused, "job %d cannot have %d bytes of memory in %s of worker %s", j.ID, r.Memory, countWithNoun(r.Slots, "slot"), w.Name)
+			return refusal(Refused, "job %d cannot have %d bytes of memory in %s of worker %s",
+				j.ID, r.Memory, countWithNoun(r.Slots, "slot"), w.Name)
 		}
 		needed = r.Slots
 		free = w.Free()
 	}
 	if free < needed {
-		return refusal(Refused, "job %d needs %s, but worker %s has only %d of %d free", j.ID, countWithNoun(needed, "slot"), w.Name, free, w.Slots)
+		return refusal(Refused, "job %d needs %s, but worker %s has only %d of %d free",
+			j.ID, countWithNoun(needed, "slot"), w.Name, free, w.Slots)
 	}
 	return nil
 }

@@ -99,7 +99,8 @@ func (d *decoder) readHeader() (records uint64, err error) {
 	case h.GetVersion() != snapshotVersion:
 		return 0, fmt.Errorf("the snapshot has version %d, but this binary reads version %d; upgrade this node", h.GetVersion(), snapshotVersion)
 	case h.GetFeatureLevel() > FeatureLevel:
-		return 0, fmt.Errorf("the snapshot has feature level %d, but this binary supports %d; upgrade this node", h.GetFeatureLevel(), FeatureLevel)
+		return 0, fmt.Errorf("the snapshot has feature level %d, but this binary supports %d; upgrade this node",
+			h.GetFeatureLevel(), FeatureLevel)
 	case !isPlausibleHeader(h):
 		return 0, errors.New("a number is out of range")
 	}

@@ -44,7 +44,8 @@ func (s *State) DigestClearedCaches(pool string) (digest uint64) {
 
 // wasCleared reports whether a cache was cleared after its lease had begun.
 func (s *State) wasCleared(b *Bundle) bool {
-	return LeaseID(b.Lease) <= s.bundles.clearedAt(b.Pool, b.CacheScope) || slices.ContainsFunc(s.bundles.clearedByName(b.Pool, b.CacheScope), func(c clearedCaches) bool {
+	return LeaseID(b.Lease) <= s.bundles.clearedAt(b.Pool,
+		b.CacheScope) || slices.ContainsFunc(s.bundles.clearedByName(b.Pool, b.CacheScope), func(c clearedCaches) bool {
 		return LeaseID(b.Lease) <= c.lease && cachename.Matches(b.CacheName, c.name)
 	})
 }
@@ -139,7 +140,8 @@ func (s *State) clearCaches(c *pb.ClearCaches) Result {
 	if len(cleared.name) > MaxCacheNameLen || strings.ContainsFunc(cleared.name, unicode.IsControl) {
 		return refuse(Invalid, "the name of a cache may have at most %d bytes, and no control character", MaxCacheNameLen)
 	}
-	if _, isListed := s.bundles.cleared.get(cleared); !isListed && cleared.name != "" && len(s.bundles.clearedByName(p.Name, cleared.scope)) >= maxClearedNames {
+	if _, isListed := s.bundles.cleared.get(cleared); !isListed && cleared.name != "" && len(s.bundles.clearedByName(p.Name,
+		cleared.scope)) >= maxClearedNames {
 		return refuse(Full,
 			"%d single caches of client %s were cleared in pool %s, which is the limit: clear all of them once",
 			maxClearedNames, client.Name, p.Name)

@@ -124,7 +124,10 @@ func (s *State) cancelJobsWithoutAccess(c *Client) {
 			if c.AccessTo(lacking.Client) != noAccess {
 				what = "kept directories"
 			}
-			s.cancelJob(&pb.CancelJob{Job: uint64(id), Reason: fmt.Sprintf("client %s no longer shares its %s with %s", lacking.Client, what, c.Name)})
+			s.cancelJob(&pb.CancelJob{
+				Job:    uint64(id),
+				Reason: fmt.Sprintf("client %s no longer shares its %s with %s", lacking.Client, what, c.Name),
+			})
 		}
 	}
 }

@@ -48,14 +48,31 @@ func (s *State) WriteTo(w io.Writer) (int64, error) {
 
 func (s *State) snapshotHeader() *pb.SnapshotHeader {
 	records := s.pools.len() + s.clients.len() + s.shares.len() + s.caps.records.len() + s.workers.len() +
-		s.hints.records.len() + s.jobs.len() + s.keys.records.len() + s.costs.records.len() + s.audit.records.len() + len(s.stagedUpload().parts) +
+		s.hints.records.len() + s.jobs.len() + s.keys.records.len() + s.costs.records.len() +
+		s.audit.records.len() + len(s.stagedUpload().parts) +
 		s.bundles.records.len() + s.bundles.cleared.len() + len(s.undo)
 	return &pb.SnapshotHeader{
-		Version: snapshotVersion, FeatureLevel: s.level, NowMs: s.now, LastJob: uint64(s.lastJob), SkippedJobs: s.skipped,
-		Epoch: s.epoch, LastLease: s.lastLease, LastCapability: s.caps.last, AdminMade: s.caps.adminMade,
-		Records: uint64(records), LastChange: s.audit.last, TimeEpoch: s.timeEpoch, KeysFromMs: s.keys.completeFrom, WebUrl: s.webURL,
-		FormerClusters: s.formerClusters, Upload: s.stagedUpload().id, StagedMs: s.stagedUpload().at, LastBackup: s.lastBackup, Autopilot: s.autopilot,
-		KeepLogsUntilMs: s.keepLogsUntil, FilesBudget: s.filesBudget,
+		Version:         snapshotVersion,
+		FeatureLevel:    s.level,
+		NowMs:           s.now,
+		LastJob:         uint64(s.lastJob),
+		SkippedJobs:     s.skipped,
+		Epoch:           s.epoch,
+		LastLease:       s.lastLease,
+		LastCapability:  s.caps.last,
+		AdminMade:       s.caps.adminMade,
+		Records:         uint64(records),
+		LastChange:      s.audit.last,
+		TimeEpoch:       s.timeEpoch,
+		KeysFromMs:      s.keys.completeFrom,
+		WebUrl:          s.webURL,
+		FormerClusters:  s.formerClusters,
+		Upload:          s.stagedUpload().id,
+		StagedMs:        s.stagedUpload().at,
+		LastBackup:      s.lastBackup,
+		Autopilot:       s.autopilot,
+		KeepLogsUntilMs: s.keepLogsUntil,
+		FilesBudget:     s.filesBudget,
 	}
 }
 

@@ -15,7 +15,7 @@ type State struct {
 
 	formerClusters []string // ids of clusters whose state was restored here
 	lastBackup     *pb.Backup
-	keepLogsUntil  int64            // see KeepsDisplacedLogs
+	keepLogsUntil  int64            // until then, nodes keep the logs that a restore has orphaned
 	undo           []*pb.UndoRecord // oldest first; see UndoNeedsBundle
 	autopilot      *pb.Autopilot
 	filesBudget    *pb.FilesBudget

@@ -26,7 +26,8 @@ func (s *State) findJob(id JobID) (*Job, *Refusal) {
 		return nil, refusal(NotFound, "there is no job %d; the newest is %d", id, s.lastJob)
 	}
 	if s.epoch > 0 {
-		return nil, refusal(Expired, "job %d has been removed: its pool no longer keeps it, or it was lost in a restore or recovery of the cluster", id)
+		return nil, refusal(Expired, "job %d has been removed: its pool no longer keeps it, "+
+			"or it was lost in a restore or recovery of the cluster", id)
 	}
 	return nil, refusal(Expired, "job %d has been removed: it ended, and its pool no longer keeps it", id)
 }

@@ -115,7 +115,8 @@ func (n *Node) replaceWipedMember(ctx context.Context, old Member, p Peer) error
 		return fmt.Errorf("%w: %s, another node with that name or address, is alive", ErrRefused, old.Peer)
 	}
 	if since := time.Since(n.leadingSince()); since < n.config.Profile.Heartbeat*2 {
-		return fmt.Errorf("%w: this leader was elected only %v ago and cannot tell yet whether %s is dead", ErrRefused, since.Round(time.Millisecond), old.Peer)
+		return fmt.Errorf("%w: this leader was elected only %v ago and cannot tell yet whether %s is dead",
+			ErrRefused, since.Round(time.Millisecond), old.Peer)
 	}
 	n.log.Info("member came back without data; replacing it", "member", old.Peer, "old_id", old.ID, "new_id", p.ID)
 	return n.removeMember(ctx, string(old.ID), false, "lost its data; joins again as node "+string(p.ID))

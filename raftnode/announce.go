@@ -142,7 +142,9 @@ func (n *Node) announceUntilVoter(ctx context.Context) {
 		}
 	}
 	n.setBoot("")
-	if n.hasState && !slices.ContainsFunc(configuredServers(n.raft.Load()), func(s raft.Server) bool { return s.ID == raft.ServerID(n.self.ID) }) {
+	if n.hasState && !slices.ContainsFunc(configuredServers(n.raft.Load()), func(s raft.Server) bool {
+		return s.ID == raft.ServerID(n.self.ID)
+	}) {
 		n.log.Warn(notMember)
 	}
 }
@@ -219,9 +221,11 @@ func (n *Node) askToJoin(ctx context.Context) (report string, noVote bool) {
 	switch {
 	case led:
 	case n.hasState:
-		waits += ", which has no leader yet: if this lasts, start the members that are down, and put the new addresses of those that have moved into --join"
+		waits += ", which has no leader yet: " +
+			"if this lasts, start the members that are down, and put the new addresses of those that have moved into --join"
 	default:
-		waits += ", which has no leader yet: if this lasts, start the members that are down, and restore the data directories of those that are empty"
+		waits += ", which has no leader yet: " +
+			"if this lasts, start the members that are down, and restore the data directories of those that are empty"
 	}
 	return describeWait(waits, answers), false
 }

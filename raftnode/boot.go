@@ -113,9 +113,12 @@ func decideBootstrap(self Peer, expect int, own *timings, answers []helloAnswer)
 		case a.cluster != "":
 			known[a.cluster] = a.address
 		case a.peer.Name == self.Name:
-			return bootstrapDecision{refuse: configError("%s is also named %q: every node needs its own name and certificate", a.address, a.peer.Name)}
+			return bootstrapDecision{
+				refuse: configError("%s is also named %q: every node needs its own name and certificate", a.address, a.peer.Name),
+			}
 		case expect > 0 && a.expect > 0 && a.expect != expect:
-			unlike = fmt.Sprintf("%s expects %d nodes, this node expects %d: start all nodes with the same --bootstrap-expect", a.peer, a.expect, expect)
+			unlike = fmt.Sprintf("%s expects %d nodes, this node expects %d: start all nodes with the same --bootstrap-expect",
+				a.peer, a.expect, expect)
 		case own.differsFrom(a.timings):
 			unlike = fmt.Sprintf("node %s runs profile %s, this node runs %s: %s", a.peer, a.timings, own, profileMismatchHint)
 		case !slices.ContainsFunc(empty, func(p Peer) bool { return p.ID == a.peer.ID }):
@@ -153,7 +156,9 @@ func decideNewCluster(self Peer, expect int, empty []Peer, silent int) bootstrap
 					"or start it with --join", self.ID, self.Address, self.Name),
 		}
 	case expect == 0:
-		return bootstrapDecision{waits: "no node at a join address belongs to a cluster yet, and this node does not create one without --bootstrap-expect"}
+		return bootstrapDecision{
+			waits: "no node at a join address belongs to a cluster yet, and this node does not create one without --bootstrap-expect",
+		}
 	case silent > 0:
 		return bootstrapDecision{
 			waits: "a new cluster is made only after every join address has answered: " +

@@ -32,7 +32,8 @@ func (n *Node) snapshotWhenDue(ctx context.Context, r *raft.Raft) {
 		}
 		now := n.appliedPosition()
 		phase := n.snapshotPhase(r)
-		if !isSnapshotDue(last.entries, now.entries, n.config.SnapshotEntries, phase) && !isSnapshotDue(last.bytes, now.bytes, n.config.SnapshotBytes, phase) {
+		if !isSnapshotDue(last.entries, now.entries, n.config.SnapshotEntries,
+			phase) && !isSnapshotDue(last.bytes, now.bytes, n.config.SnapshotBytes, phase) {
 			continue
 		}
 		n.limitTrailing(r, last, now)

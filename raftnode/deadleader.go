@@ -146,5 +146,9 @@ func (n *Node) awaitPreVote(ctx context.Context, r *raft.Raft, dead *deadLeader,
 // ownHeader returns the header of a call that this node makes in Raft's place.
 func (n *Node) ownHeader() raft.RPCHeader {
 	self := raft.ServerID(n.self.ID)
-	return raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(self), Addr: n.wire.EncodePeer(self, identity.RaftAddress(n.self))}
+	return raft.RPCHeader{
+		ProtocolVersion: raft.ProtocolVersionMax,
+		ID:              []byte(self),
+		Addr:            n.wire.EncodePeer(self, identity.RaftAddress(n.self)),
+	}
 }

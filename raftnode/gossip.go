@@ -31,7 +31,8 @@ func ReadGossipKey(path string) ([]byte, error) {
 		return nil, storage.ExplainDisk("read gossip key", path, err)
 	}
 	if info.Mode().Perm()&0o007 != 0 {
-		return nil, fmt.Errorf("gossip key %s can be read by others (mode %04o): run chmod 600 %s, or mount it with mode 0440", path, info.Mode().Perm(), path)
+		return nil, fmt.Errorf("gossip key %s can be read by others (mode %04o): run chmod 600 %s, or mount it with mode 0440",
+			path, info.Mode().Perm(), path)
 	}
 	text, err := osfile.ReadSmall(path)
 	if err != nil {

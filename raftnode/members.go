@@ -56,7 +56,12 @@ func (n *Node) Members() []Member {
 	g := n.gossip.Load()
 	var members []Member
 	for _, s := range configuredServers(r) {
-		m := Member{Peer: n.addresses.withCurrentAddress(identity.PeerOf(s)), Voter: s.Suffrage == raft.Voter, Leader: s.ID == leader, Contact: -1}
+		m := Member{
+			Peer:    n.addresses.withCurrentAddress(identity.PeerOf(s)),
+			Voter:   s.Suffrage == raft.Voter,
+			Leader:  s.ID == leader,
+			Contact: -1,
+		}
 		if m.ID == n.self.ID {
 			m.Address = n.self.Address
 		}

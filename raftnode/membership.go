@@ -164,7 +164,8 @@ func (s *MembershipServer) AddMember(ctx context.Context, r *pb.AddMemberRequest
 	}
 	m, _ := s.node.findMember(r.NodeId) // an error only means that the node is not a member yet
 	if m.Voter && !r.Voter {
-		return nil, s.toStatus(fmt.Errorf("%w: %s is a voter already; to make it a non-voter, run 'weir raft demote %s'", ErrRefused, m.Peer, m.Name))
+		return nil, s.toStatus(fmt.Errorf("%w: %s is a voter already; to make it a non-voter, run 'weir raft demote %s'",
+			ErrRefused, m.Peer, m.Name))
 	}
 	if stored, _ := s.node.storedPeer(p.ID); stored != p {
 		if err := s.node.AddNonvoter(ctx, p); err != nil {

@@ -16,7 +16,8 @@ import (
 func (s *MembershipServer) wrongCluster(theirs string) error {
 	own := s.node.currentClusterID()
 	return withReason(status.Newf(codes.FailedPrecondition,
-		"%s belongs to cluster %s, the caller to cluster %s: correct the caller's --join addresses, or move its data directory away", s.node.self, own, theirs),
+		"%s belongs to cluster %s, the caller to cluster %s: "+
+			"correct the caller's --join addresses, or move its data directory away", s.node.self, own, theirs),
 		reason.WrongCluster, nil)
 }
 

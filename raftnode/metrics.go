@@ -87,7 +87,8 @@ func (m *metrics) registerGauges(n *Node) {
 		})
 	gauge("weir_raft_commit_index", "Index of the last entry known to be committed.", func(s Status) float64 { return float64(s.Commit) })
 	gauge("weir_raft_applied_index", "Index of the last applied entry.", func(s Status) float64 { return float64(s.Applied) })
-	gauge("weir_raft_last_contact_seconds", "Time since the last contact with the leader; 0 on the leader, -1 if there was none.", func(s Status) float64 {
+	gauge("weir_raft_last_contact_seconds", "Time since the last contact with the leader; "+
+		"0 on the leader, -1 if there was none.", func(s Status) float64 {
 		if s.LastContact < 0 {
 			return -1
 		}

@@ -78,7 +78,7 @@ type Node struct {
 	promisedAt      time.Time
 	invited         ClusterID // a cluster that lists this node as a member although the node has no data yet
 	boot            string    // what the node is doing until Raft runs
-	unready         string    // see SetUnready
+	unready         string    // why the node is not ready, for a reason outside Raft; empty: no such reason
 }
 
 // Open opens the node's identity and stores. It makes no connections.
@@ -86,7 +86,13 @@ func Open(config Config, machine Machine) (*Node, error) {
 	if err := config.validateAndSetDefaults(); err != nil {
 		return nil, configError("open node %q: %w", config.Name, err)
 	}
-	n := &Node{config: config, log: config.Logger, stopping: make(chan struct{}), compared: make(chan struct{}), changing: make(chan struct{}, 1)}
+	n := &Node{
+		config:   config,
+		log:      config.Logger,
+		stopping: make(chan struct{}),
+		compared: make(chan struct{}),
+		changing: make(chan struct{}, 1),
+	}
 	n.roundTrip = timelimit.ForHeartbeat(config.Profile.Heartbeat)
 	n.changing <- struct{}{}
 	n.leadership = make(chan bool, 16)

@@ -66,7 +66,8 @@ func (s *Survivor) Close() error { return s.close() }
 func (s *Survivor) loadState(state *replica) (err error) {
 	n := s.node
 	if !n.hasState {
-		return configError("%s has no data of a cluster yet: there is nothing to recover; start the node, and it joins the others", n.config.DataDir)
+		return configError("%s has no data of a cluster yet: there is nothing to recover; "+
+			"start the node, and it joins the others", n.config.DataDir)
 	}
 	defer func() {
 		p := recover()
@@ -175,7 +176,11 @@ func (s *Survivor) Recover(others []string, commands ...[]byte) (ClusterID, erro
 	members := raft.Configuration{Servers: []raft.Server{{ID: raft.ServerID(s.Self.ID), Address: identity.RaftAddress(s.Self)}}}
 	for _, m := range s.Members {
 		if m.ID != s.Self.ID && slices.Contains(others, m.Name) {
-			members.Servers = append(members.Servers, raft.Server{Suffrage: raft.Nonvoter, ID: raft.ServerID(m.ID), Address: identity.RaftAddress(m.Peer)})
+			members.Servers = append(members.Servers, raft.Server{
+				Suffrage: raft.Nonvoter,
+				ID:       raft.ServerID(m.ID),
+				Address:  identity.RaftAddress(m.Peer),
+			})
 		}
 	}
 	entries := []*raft.Log{{Type: raft.LogConfiguration, Data: raft.EncodeConfiguration(members)}}

@@ -96,13 +96,17 @@ func Default() Config {
 // use the same names.
 func (c *Config) AddFlags(fs *pflag.FlagSet) {
 	fs.StringVar(&c.DataDir, "data-dir", c.DataDir, "`directory` for the node's state, created if missing (required)")
-	fs.StringVar(&c.TLSDir, "tls-dir", c.TLSDir, "`directory` with "+caFile+", "+certFile+" and "+keyFile+", from weir tls cert create (required)")
+	fs.StringVar(&c.TLSDir, "tls-dir", c.TLSDir,
+		"`directory` with "+caFile+", "+certFile+" and "+keyFile+", from weir tls cert create (required)")
 
 	fs.StringVar(&c.Name, "name", c.Name, "the node's `name` (default: the name in its certificate)")
 	fs.StringVar(&c.Listen, "listen", c.Listen, "listen on this `address` for clients, workers and other nodes")
-	fs.StringVar(&c.Advertise, "advertise", c.Advertise, "`host:port` that clients, workers and other nodes dial (default: --listen, if it names a host)")
-	fs.StringVar(&c.HTTPListen, "http-listen", c.HTTPListen, "serve /metrics, /healthz and /readyz over HTTPS on this `address`; empty: do not")
-	fs.StringVar(&c.Zone, "zone", c.Zone, "`name` of the node's zone, such as its datacentre; one node of each zone votes, and the others stand by")
+	fs.StringVar(&c.Advertise, "advertise", c.Advertise,
+		"`host:port` that clients, workers and other nodes dial (default: --listen, if it names a host)")
+	fs.StringVar(&c.HTTPListen, "http-listen", c.HTTPListen,
+		"serve /metrics, /healthz and /readyz over HTTPS on this `address`; empty: do not")
+	fs.StringVar(&c.Zone, "zone", c.Zone,
+		"`name` of the node's zone, such as its datacentre; one node of each zone votes, and the others stand by")
 	fs.BoolVar(&c.Standby, "standby", c.Standby, "vote only while another node has failed; needs --zone")
 
 	fs.IntVar(&c.BootstrapExpect, "bootstrap-expect", c.BootstrapExpect,
@@ -114,7 +118,8 @@ func (c *Config) AddFlags(fs *pflag.FlagSet) {
 	fs.BoolVar(&c.Gossip, "gossip", c.Gossip, "find nodes that are not in --join by gossip, if there is a key")
 	fs.StringVar(&c.GossipKeyFile, "gossip-key-file", c.GossipKeyFile,
 		"`file` with the gossip key from weir tls ca create (default: "+gossipFile+" in --tls-dir)")
-	fs.StringVar(&c.GossipListen, "gossip-listen", c.GossipListen, "`host:port` for gossip, TCP and UDP (default: the advertised host, port 7946)")
+	fs.StringVar(&c.GossipListen, "gossip-listen", c.GossipListen,
+		"`host:port` for gossip, TCP and UDP (default: the advertised host, port 7946)")
 
 	fs.Var(&c.FilesBudget, "files-budget",
 		"disk `space` for artifacts, uploaded directories and saved caches; "+
@@ -241,7 +246,8 @@ func (c *Config) checkTLS(bad problem) {
 // startup, with a nil inUse, and before a new certificate replaces inUse.
 func (c *Config) checkCertificate(cert, inUse *x509.Certificate) error {
 	if name := mtls.NodeName(cert); inUse != nil && name != mtls.NodeName(inUse) {
-		return fmt.Errorf("the certificate in --tls-dir is for node %q, but this is node %q: copy this node's own files there", name, mtls.NodeName(inUse))
+		return fmt.Errorf("the certificate in --tls-dir is for node %q, but this is node %q: copy this node's own files there",
+			name, mtls.NodeName(inUse))
 	}
 	// A single node's certificate need not name the advertised host: clients can dial another name
 	// that the certificate has.

@@ -17,7 +17,8 @@ const (
 	expiryCheckInterval = 10 * time.Minute
 	expirySoon          = 30 * day // warn this long before expiry, or a third of the validity if that is less
 	expiryUrgent        = 7 * day  // log an error this long before expiry, or a tenth of the validity if that is less
-	expiryRemedy        = "renew it with 'weir setup renew', or with 'weir tls cert create' and copy the files to the node's --tls-dir; it needs no restart"
+	expiryRemedy        = "renew it with 'weir setup renew', " +
+		"or with 'weir tls cert create' and copy the files to the node's --tls-dir; it needs no restart"
 )
 
 // expiryMonitor warns before the node's certificate expires: without a valid one, no other node,

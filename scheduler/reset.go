@@ -34,7 +34,8 @@ func MayReset(ctx context.Context, cfg Config) (warning string, err error) {
 	if err != nil {
 		return "", fmt.Errorf("the other nodes cannot be asked whether they have this node's data: %w", err)
 	}
-	return describeOutdatedJoin(cfg.Join, reports), mayReset(raftnode.StoredNodeID(cfg.DataDir), raftnode.StoredClusterID(cfg.DataDir), reports)
+	return describeOutdatedJoin(cfg.Join, reports), mayReset(raftnode.StoredNodeID(cfg.DataDir),
+		raftnode.StoredClusterID(cfg.DataDir), reports)
 }
 
 // describeOutdatedJoin returns a warning if nodes answer, but none at a join address.
@@ -98,6 +99,7 @@ func mayReset(self raftnode.NodeID, own raftnode.ClusterID, reports []client.Nod
 		return errors.New("no other node with data answers, so this node's data may be the only copy: " +
 			"start the other nodes first; if they have moved, put their new addresses into --join")
 	}
-	return errors.New("the other nodes have no leader, so this node's data may be needed for a majority: start more of the other nodes first; " +
+	return errors.New("the other nodes have no leader, so this node's data may be needed for a majority: " +
+		"start more of the other nodes first; " +
 		"if a majority is permanently lost, recover the node with the newest log ('weir server recover'), then reset this one")
 }

@@ -42,7 +42,14 @@ const (
 	compareTries      = 60
 )
 
-func newStateComparer(p *peers.Set, store *state.Store, name string, outvoted func(string), log hclog.Logger, reg prometheus.Registerer) *stateComparer {
+func newStateComparer(
+	p *peers.Set,
+	store *state.Store,
+	name string,
+	outvoted func(string),
+	log hclog.Logger,
+	reg prometheus.Registerer,
+) *stateComparer {
 	c := &stateComparer{peers: p, store: store, name: name, outvoted: outvoted, log: log, gauge: prometheus.NewGauge(prometheus.GaugeOpts{
 		Name: "weir_state_differs",
 		Help: "1 if this node's state differs from that of most voters, so that the node does not serve.",

@@ -228,8 +228,20 @@ func (s *Server) wirePeersAndGuard() {
 	s.peers = peers.New(peers.Config{
 		Credentials: s.tls.Dialing(), Cluster: cluster, Members: node.Members, Dial: contextDialer(s.hooks.Dial), RoundTrip: roundTrip,
 	})
-	s.guard = auth.New(auth.Config{State: s.store, CatchUp: s.store.CatchUp, Leads: s.Leads, Cluster: cluster, Name: s.cfg.Name, RoundTrip: roundTrip,
-		Empty: func() bool { return node.Status().LastIndex == 0 }, Why: func() string { return node.Status().Why }, Unfit: node.Unfit, Logger: s.log})
+	s.guard = auth.New(auth.Config{
+		State:     s.store,
+		CatchUp:   s.store.CatchUp,
+		Leads:     s.Leads,
+		Cluster:   cluster,
+		Name:      s.cfg.Name,
+		RoundTrip: roundTrip,
+		Empty: func() bool {
+			return node.Status().LastIndex == 0
+		},
+		Why:    func() string { return node.Status().Why },
+		Unfit:  node.Unfit,
+		Logger: s.log,
+	})
 }
 
 // FilesDir is the subdirectory of the data directory that holds artifacts, uploaded sources and
@@ -303,8 +315,19 @@ func (s *Server) wireAPI() {
 	s.pilot = autopilot.New(autopilot.Config{Store: s.store, Heartbeat: s.timingProfile().Heartbeat, Status: s.statusOf,
 		ObjectToRemoval: s.objectToRemoval, Logger: s.log.Named("autopilot")})
 	s.api = api.New(api.Config{
-		Name: s.cfg.Name, Version: s.cfg.Version, Store: s.store, Leader: s.leader, Logs: s.logs, Files: s.files, Guard: s.guard, Forwarder: forwarder,
-		Membership: api.Membership(node, self{s}, s.pilot), LeaseTTL: timings.TTL, Pins: s.caPins, Registerer: s.registry, Now: s.hooks.Now,
+		Name:          s.cfg.Name,
+		Version:       s.cfg.Version,
+		Store:         s.store,
+		Leader:        s.leader,
+		Logs:          s.logs,
+		Files:         s.files,
+		Guard:         s.guard,
+		Forwarder:     forwarder,
+		Membership:    api.Membership(node, self{s}, s.pilot),
+		LeaseTTL:      timings.TTL,
+		Pins:          s.caPins,
+		Registerer:    s.registry,
+		Now:           s.hooks.Now,
 		CompareClocks: func(ctx context.Context) bool { return s.clocks.compareWithVoters(ctx, timelimit.Status.At(roundTrip)) },
 	})
 	s.grpc = grpc.NewServer(s.api.Options()...)
@@ -341,7 +364,11 @@ func (s *Server) timingProfile() raftnode.Profile {
 // workerLiveness returns what the leader knows about a worker's connection, for readers of its log.
 func (s *Server) workerLiveness(pool, worker string) buildlog.Liveness {
 	if w := s.leader.Worker(pool, worker); w != nil {
-		return buildlog.Liveness{Known: w.Connected || w.LastHeardMsAgo > 0, Connected: w.Connected, Ago: time.Duration(w.LastHeardMsAgo) * time.Millisecond}
+		return buildlog.Liveness{
+			Known:     w.Connected || w.LastHeardMsAgo > 0,
+			Connected: w.Connected,
+			Ago:       time.Duration(w.LastHeardMsAgo) * time.Millisecond,
+		}
 	}
 	return buildlog.Liveness{}
 }

@@ -16,7 +16,8 @@ func describeKeys(tls mtls.State, gossip raftnode.GossipKeyState) (keys *pb.Node
 		GossipKeyIds: gossip.InUse, GossipRefusal: gossip.Refused,
 	}
 	if tls.Refused != "" {
-		warnings = append(warnings, fmt.Sprintf("it refuses its new TLS files, keeps using the previous certificate and CAs, and would not start again (%s): "+
+		warnings = append(warnings, fmt.Sprintf("it refuses its new TLS files, "+
+			"keeps using the previous certificate and CAs, and would not start again (%s): "+
 			"copy its current certificate, key and ca.pem to its --tls-dir before you restart it", tls.Refused))
 	}
 	switch {
@@ -24,7 +25,8 @@ func describeKeys(tls mtls.State, gossip raftnode.GossipKeyState) (keys *pb.Node
 		warnings = append(warnings, fmt.Sprintf("it cannot use its gossip key file (%s): copy the current tls/gossip.key to it", gossip.Refused))
 	case gossip.InFile != "" && len(gossip.InUse) > 0 && !slices.Contains(gossip.InUse, gossip.InFile):
 		warnings = append(warnings, fmt.Sprintf("its gossip key file has the key %s, which it does not use, but would after a reset: "+
-			"copy the current tls/gossip.key to it; if it has that file already, delete gossip-keys.json in its data directory and restart it", gossip.InFile))
+			"copy the current tls/gossip.key to it; "+
+			"if it has that file already, delete gossip-keys.json in its data directory and restart it", gossip.InFile))
 	}
 	return keys, warnings
 }

@@ -19,7 +19,13 @@ func (s self) GatherFacts(ctx context.Context, votesOnly bool) (stopcheck.StopFa
 	if err != nil {
 		return stopcheck.StopFacts{}, err
 	}
-	facts := stopcheck.StopFacts{Members: list.Members, Quorum: true, Statuses: s.askStatuses(ctx), Roles: s.recordedRoles(), VotesOnly: votesOnly}
+	facts := stopcheck.StopFacts{
+		Members:   list.Members,
+		Quorum:    true,
+		Statuses:  s.askStatuses(ctx),
+		Roles:     s.recordedRoles(),
+		VotesOnly: votesOnly,
+	}
 	if votesOnly {
 		return facts, nil
 	}

@@ -46,7 +46,8 @@ func OpenSurvivor(ctx context.Context, cfg Config, log hclog.Logger) (*Survivor,
 		NowMs: data.State().Now(),
 	}}
 	s.countJobs()
-	if s.StoredBundles, s.MissingBundles, err = files.CountMissing(ctx, filepath.Join(cfg.DataDir, FilesDir), data.Cluster.Origin(), data.State()); err != nil {
+	if s.StoredBundles, s.MissingBundles, err = files.CountMissing(ctx,
+		filepath.Join(cfg.DataDir, FilesDir), data.Cluster.Origin(), data.State()); err != nil {
 		return nil, errors.Join(err, data.Close())
 	}
 	for _, m := range data.Members {
@@ -247,7 +248,8 @@ func (s *Survivor) MayFollow(first *pb.SurvivorMember) error {
 		return fmt.Errorf("%s does not answer (%s): run this command there first, and start that node; "+
 			"if it has moved, add its address to --join", first.Name, first.Error)
 	case !ok:
-		return fmt.Errorf("%s was not recovered from this node's cluster: run this command there first; if you did, run 'weir server reset' here", first.Name)
+		return fmt.Errorf("%s was not recovered from this node's cluster: "+
+			"run this command there first; if you did, run 'weir server reset' here", first.Name)
 	case s.logEnd().After(kept):
 		return fmt.Errorf("%s was recovered up to %v, but this node has %v: "+
 			"to give up the rest and this node's build logs, run 'weir server reset --force'", first.Name, kept, s.logEnd())

@@ -20,7 +20,8 @@ const (
 )
 
 var zoneLossSurvived = prometheus.NewDesc("weir_zone_loss_survived",
-	"1 if the cluster would still have a leader, room for files, and all files and logs without this zone, otherwise 0. Only the leader reports it.",
+	"1 if the cluster would still have a leader, room for files, "+
+		"and all files and logs without this zone, otherwise 0. Only the leader reports it.",
 	[]string{"zone"}, nil)
 
 // zoneMetric reports which zones the cluster could lose.

@@ -14,7 +14,12 @@ func BundleID(name string) string { return fmt.Sprintf("%x", Sum(name)[:16]) }
 // Manifest returns the manifest of a bundle with one file in one piece. Equal contents give equal
 // digests.
 func Manifest(content string, bytes int64) *pb.Manifest {
-	return &pb.Manifest{Pieces: []*pb.Piece{{Sha256: Sum(content), StoredBytes: bytes, PlainBytes: bytes}}, IndexPieces: 1, Files: 1, Bytes: bytes}
+	return &pb.Manifest{
+		Pieces:      []*pb.Piece{{Sha256: Sum(content), StoredBytes: bytes, PlainBytes: bytes}},
+		IndexPieces: 1,
+		Files:       1,
+		Bytes:       bytes,
+	}
 }
 
 // BeginBundle returns a command that reserves room for a bundle. For an uploaded source, holder is

@@ -44,7 +44,9 @@ func (g *Generator) randomPoolConfig() *pb.PoolConfig {
 		ReserveMemory: pb.Switch(g.r.IntN(3)), HoldBack: pb.Switch(g.r.IntN(3)),
 		WaitLimitMs: int64(g.r.IntN(2) * g.r.IntN(60_000)), MaxUrgentPerHour: int64(g.r.IntN(6)),
 		MaxUrgentPerHourTotal: int64(g.r.IntN(2) * g.r.IntN(9)),
-		MaxRunning:            int64(g.r.IntN(3) / 2 * g.r.IntN(8)), MaxRunningPerClient: int64(g.r.IntN(3) / 2 * g.r.IntN(4)), WideAfterMs: int64(g.r.IntN(2)),
+		MaxRunning:            int64(g.r.IntN(3) / 2 * g.r.IntN(8)),
+		MaxRunningPerClient:   int64(g.r.IntN(3) / 2 * g.r.IntN(4)),
+		WideAfterMs:           int64(g.r.IntN(2)),
 	}
 }
 
@@ -89,7 +91,9 @@ func (g *Generator) setClientRate(*fsm.State) *pb.Command {
 }
 
 func (g *Generator) setClientLimit(*fsm.State) *pb.Command {
-	return &pb.Command{Op: &pb.Command_SetClientLimit{SetClientLimit: &pb.SetClientLimit{Name: g.clientName(), MaxRunning: int64(g.r.IntN(5)) - 1}}}
+	return &pb.Command{
+		Op: &pb.Command_SetClientLimit{SetClientLimit: &pb.SetClientLimit{Name: g.clientName(), MaxRunning: int64(g.r.IntN(5)) - 1}},
+	}
 }
 
 func (g *Generator) setAllowance(*fsm.State) *pb.Command {
@@ -224,7 +228,9 @@ func (g *Generator) pauseWorkers(*fsm.State) *pb.Command {
 }
 
 func (g *Generator) pausePool(*fsm.State) *pb.Command {
-	return &pb.Command{Op: &pb.Command_PausePool{PausePool: &pb.PausePool{Name: g.poolName(), Resume: !g.oneIn(5), Reason: g.randomName("why", 2)}}}
+	return &pb.Command{
+		Op: &pb.Command_PausePool{PausePool: &pb.PausePool{Name: g.poolName(), Resume: !g.oneIn(5), Reason: g.randomName("why", 2)}},
+	}
 }
 
 // noteBackup names a recent backup, sometimes with an invalid interval.

@@ -54,7 +54,9 @@ func Parse(line string) (*pb.Command, error) {
 var verbs = map[string]func(*words) *pb.Command{
 	"pool": func(w *words) *pb.Command { return CreatePool(w.nextArg(), w.takePoolConfig()) },
 	"pool-set": func(w *words) *pb.Command {
-		return &pb.Command{Op: &pb.Command_UpdatePool{UpdatePool: &pb.UpdatePool{Name: w.nextArg(), Base: w.takeBaseConfig(), Config: w.takePoolConfig()}}}
+		return &pb.Command{
+			Op: &pb.Command_UpdatePool{UpdatePool: &pb.UpdatePool{Name: w.nextArg(), Base: w.takeBaseConfig(), Config: w.takePoolConfig()}},
+		}
 	},
 	"pool-delete": func(w *words) *pb.Command {
 		return &pb.Command{Op: &pb.Command_DeletePool{DeletePool: &pb.DeletePool{Name: w.nextArg()}}}
@@ -81,7 +83,9 @@ var verbs = map[string]func(*words) *pb.Command{
 		return &pb.Command{Op: &pb.Command_FreePermit{FreePermit: &pb.FreePermit{Lease: w.nextID()}}}
 	},
 	"client-limit": func(w *words) *pb.Command {
-		return &pb.Command{Op: &pb.Command_SetClientLimit{SetClientLimit: &pb.SetClientLimit{Name: w.nextArg(), MaxRunning: w.takeNumber("most")}}}
+		return &pb.Command{
+			Op: &pb.Command_SetClientLimit{SetClientLimit: &pb.SetClientLimit{Name: w.nextArg(), MaxRunning: w.takeNumber("most")}},
+		}
 	},
 	"allow": parseAllowance,
 	"cache-group": func(w *words) *pb.Command {
@@ -122,12 +126,20 @@ var verbs = map[string]func(*words) *pb.Command{
 		return &pb.Command{Op: &pb.Command_Trim{Trim: c}}
 	},
 	"pause": func(w *words) *pb.Command {
-		c := &pb.PauseWorkers{Pool: w.nextArg(), Resume: w.takeFlag("resume"), Create: w.takeFlag("create"), Reason: w.takeText("reason"), Names: w.args}
+		c := &pb.PauseWorkers{
+			Pool:   w.nextArg(),
+			Resume: w.takeFlag("resume"),
+			Create: w.takeFlag("create"),
+			Reason: w.takeText("reason"),
+			Names:  w.args,
+		}
 		w.args = nil
 		return &pb.Command{Op: &pb.Command_PauseWorkers{PauseWorkers: c}}
 	},
 	"pause-pool": func(w *words) *pb.Command {
-		return &pb.Command{Op: &pb.Command_PausePool{PausePool: &pb.PausePool{Name: w.nextArg(), Resume: w.takeFlag("resume"), Reason: w.takeText("reason")}}}
+		return &pb.Command{
+			Op: &pb.Command_PausePool{PausePool: &pb.PausePool{Name: w.nextArg(), Resume: w.takeFlag("resume"), Reason: w.takeText("reason")}},
+		}
 	},
 	"tick": func(*words) *pb.Command { return Tick() },
 	"cap":  parseCapability,
@@ -230,7 +242,11 @@ func parseReport(w *words) *pb.Command {
 	finish := c.GetFinishAttempt()
 	finish.Outcome.Command = pb.CommandState(pb.CommandState_value["COMMAND_STATE_"+strings.ToUpper(w.takeText("command"))])
 	finish.Outcome.MachineFault = pb.MachineFault(pb.MachineFault_value["MACHINE_FAULT_"+strings.ToUpper(w.takeText("fault"))])
-	finish.Facts = &pb.FinishFacts{IsRepeatable: w.takeFlag("repeatable"), StoresFiles: w.takeFlag("stores-files"), LacksFiles: w.takeFlag("lacks-files")}
+	finish.Facts = &pb.FinishFacts{
+		IsRepeatable: w.takeFlag("repeatable"),
+		StoresFiles:  w.takeFlag("stores-files"),
+		LacksFiles:   w.takeFlag("lacks-files"),
+	}
 	c.MinLevel = fsm.FactsLevel
 	return c
 }

@@ -21,7 +21,13 @@ type Worker struct {
 
 // StartWorker starts a worker, which stops when the test ends. A worker that is restarted under the
 // same name reuses its state directory.
-func (c *Cluster) StartWorker(with capability.Capability, pool, name string, slots int, builds *Builds, more ...func(*workerd.Config)) *Worker {
+func (c *Cluster) StartWorker(
+	with capability.Capability,
+	pool, name string,
+	slots int,
+	builds *Builds,
+	more ...func(*workerd.Config),
+) *Worker {
 	c.t.Helper()
 	cfg := workerd.Default()
 	cfg.Connect = with.Reveal()

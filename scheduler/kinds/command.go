@@ -63,7 +63,8 @@ func checkArguments(argv []string) error {
 		size += len(a) + 1
 	}
 	if size > MaxArgBytes {
-		return fmt.Errorf("the command's arguments are %d bytes, at most %d are allowed: put long ones in a file of the repository", size, MaxArgBytes)
+		return fmt.Errorf("the command's arguments are %d bytes, at most %d are allowed: "+
+			"put long ones in a file of the repository", size, MaxArgBytes)
 	}
 	return nil
 }
@@ -76,7 +77,8 @@ const reservedEnv = "WEIR_"
 func checkEnv(env []*pb.EnvVar) error {
 	for _, e := range env {
 		if !envName.MatchString(e.GetName()) {
-			return fmt.Errorf("environment variable %s: a name is 1 to 128 letters, digits and '_', and does not begin with a digit", Quote(e.GetName()))
+			return fmt.Errorf("environment variable %s: a name is 1 to 128 letters, "+
+				"digits and '_', and does not begin with a digit", Quote(e.GetName()))
 		}
 		if strings.HasPrefix(e.GetName(), reservedEnv) {
 			return fmt.Errorf("environment variable %s: names that begin with %s are reserved for the worker", Quote(e.Name), reservedEnv)

@@ -29,7 +29,8 @@ var docker = Kind{
 
 	Flags: func(f *pflag.FlagSet) func(*Submission) error {
 		d := &pb.DockerJob{}
-		inRepo := f.String("dockerfile", "", "build the Dockerfile at this `path` in the checkout; the build context is the checkout, or its --dir")
+		inRepo := f.String("dockerfile", "",
+			"build the Dockerfile at this `path` in the checkout; the build context is the checkout, or its --dir")
 		local := f.String("dockerfile-from", "", "build the Dockerfile in this local `file` (-: standard input) instead of one in the checkout")
 		args := f.StringArray("build-arg", nil, "build argument, as `NAME=VALUE`, or NAME for its value in your environment; not for secrets")
 		f.StringVar(&d.Target, "target", "", "`stage` to build (default: the last one)")
@@ -37,7 +38,8 @@ var docker = Kind{
 		f.BoolVar(&d.Squash, "squash", false, "squash the image into one layer, if the worker's engine can")
 		f.BoolVar(&d.IncludeGit, "include-git", false,
 			"give an upload a short .git (the default for a command of weir run), or keep .git in a Dockerfile's build context")
-		pushes := f.StringArray("push", nil, "push the image to this `REPOSITORY:TAG`, which the worker must allow; may be repeated, or have one on each line")
+		pushes := f.StringArray("push", nil,
+			"push the image to this `REPOSITORY:TAG`, which the worker must allow; may be repeated, or have one on each line")
 		labels := f.StringArray("image-label", nil, "label for the image, as `NAME=VALUE`; may be repeated, or have one on each line")
 		f.StringArrayVar(&d.CacheFrom, "cache-from", nil, "import the build cache from this registry `reference`; may be repeated")
 		f.StringVar(&d.CacheTo, "cache-to", "", "export the build cache to this registry `reference`; the worker must allow it")
@@ -102,7 +104,8 @@ func warnOfBrokenLabels(values []string) (warnings []string) {
 		lines := splitLines([]string{value})
 		for _, line := range lines {
 			if len(lines) > 1 && !strings.Contains(line, "=") {
-				warnings = append(warnings, fmt.Sprintf(`--image-label: the line %.40q has no "=", so it becomes a label of its own; keep each value on one line`, line))
+				warnings = append(warnings,
+					fmt.Sprintf(`--image-label: the line %.40q has no "=", so it becomes a label of its own; keep each value on one line`, line))
 			}
 		}
 	}
@@ -193,7 +196,8 @@ func checkDocker(s *pb.JobSpec) error {
 	case len(d.Dir) > MaxDir || escapesDir(d.Dir):
 		return fmt.Errorf("build context %s: give its path relative to the checkout, without '..', at most %d bytes", Quote(d.Dir), MaxDir)
 	case d.Dir != "" && !hasSource(s):
-		return fmt.Errorf("the build context %s is a directory of the checkout, but the job has no repository: name one, or upload a directory", Quote(d.Dir))
+		return fmt.Errorf("the build context %s is a directory of the checkout, but the job has no repository: "+
+			"name one, or upload a directory", Quote(d.Dir))
 	case len(d.CacheFrom) > MaxCaches:
 		return fmt.Errorf("the job names %d caches to import, at most %d are allowed", len(d.CacheFrom), MaxCaches)
 	}

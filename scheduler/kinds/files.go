@@ -188,7 +188,8 @@ func checkCacheDir(name string, inContainer bool) error {
 	case clean[0] == '~' && !strings.HasPrefix(name, "~/"):
 		return errors.New("only ~/ may begin a path: it stands for the job's home")
 	case path.IsAbs(name) && !inContainer:
-		return errors.New("only a container can have a cache at an absolute path: name one in the job's home, such as '~/.cache', or in its working directory")
+		return errors.New("only a container can have a cache at an absolute path: " +
+			"name one in the job's home, such as '~/.cache', or in its working directory")
 	case slices.Contains(strings.Split(name, "/"), ".git"):
 		return errors.New("a cache cannot be in .git: workers keep clones anyway")
 	case slices.ContainsFunc(containerMounts, func(mount string) bool { return isWithin(clean, mount) }):

@@ -39,10 +39,12 @@ func addServiceFlags(f *pflag.FlagSet) serviceOptions {
 		f.StringArray("service", nil,
 			"with --image: container to run beside the job, which reaches it by its name, as `NAME=IMAGE`; "+
 				"implies --network private; may be repeated"),
-		f.StringArray("service-env", nil, "variable for a service, as `NAME:VARIABLE=VALUE`; not for secrets: everyone who sees the job can read it"),
+		f.StringArray("service-env", nil,
+			"variable for a service, as `NAME:VARIABLE=VALUE`; not for secrets: everyone who sees the job can read it"),
 		f.StringArray("service-port", nil,
 			"TCP port that must answer before the job starts, as `NAME:PORT`; may be repeated (default: those that the image exposes)"),
-		f.StringArray("service-arg", nil, "argument for a service's entry point, in place of its image's command, as `NAME:ARGUMENT`; may be repeated"),
+		f.StringArray("service-arg", nil,
+			"argument for a service's entry point, in place of its image's command, as `NAME:ARGUMENT`; may be repeated"),
 		f.StringArray("service-after", nil, "start a service only when another is ready, as `NAME:OTHER`; may be repeated"),
 		f.StringArray("service-file", nil, "copy a file or directory of the checkout into a service, as `NAME:SOURCE:/TARGET`; may be repeated"),
 	}
@@ -90,11 +92,12 @@ func (o serviceOptions) parseServices() (services []*pb.Service, err error) {
 			s.After = append(s.After, text)
 			return text != ""
 		}),
-		apply("--service-file", "NAME:SOURCE:/TARGET, such as db:sql:/docker-entrypoint-initdb.d", *o.files, func(s *pb.Service, text string) bool {
-			source, target, ok := strings.Cut(text, ":/")
-			s.Files = append(s.Files, &pb.ServiceFile{Source: source, Target: "/" + target})
-			return ok
-		}))
+		apply("--service-file", "NAME:SOURCE:/TARGET, such as db:sql:/docker-entrypoint-initdb.d",
+			*o.files, func(s *pb.Service, text string) bool {
+				source, target, ok := strings.Cut(text, ":/")
+				s.Files = append(s.Files, &pb.ServiceFile{Source: source, Target: "/" + target})
+				return ok
+			}))
 }
 
 func checkHostNetwork(name string) error {

@@ -63,7 +63,13 @@ type Options struct {
 
 // AddFlags adds the flags of all kinds.
 func AddFlags(f *pflag.FlagSet) *Options {
-	o := &Options{own: map[*Kind]*pflag.FlagSet{}, describe: map[*Kind]func(*Submission) error{}, command: newFlags(), limits: newFlags(), images: newFlags()}
+	o := &Options{
+		own:      map[*Kind]*pflag.FlagSet{},
+		describe: map[*Kind]func(*Submission) error{},
+		command:  newFlags(),
+		limits:   newFlags(),
+		images:   newFlags(),
+	}
 	o.env = o.command.StringArray("env", nil, "variable for the command, as `NAME=VALUE`, or NAME to pass on your own; "+
 		"not for secrets: the value is stored in plain text, and everyone who sees the job can read it")
 	o.dir = o.command.String("dir", "", "`directory` of the checkout to run the command in, or to use as a Dockerfile's build context")
@@ -73,7 +79,8 @@ func AddFlags(f *pflag.FlagSet) *Options {
 	o.cpus = o.limits.Float64("cpu", 0, "`CPUs` that the command, or each step of an OBuilder spec, may use (default: the worker's limit)")
 	o.limits.Var(&o.memory, "memory",
 		"memory `size` that the command or step may use, e.g. 2GiB; takes its part of a worker's slots (default: the worker's limit)")
-	o.pids = o.limits.Int64("pids", 0, "`number` of processes and threads that the command or step may have at a time (default: the worker's limit)")
+	o.pids = o.limits.Int64("pids", 0,
+		"`number` of processes and threads that the command or step may have at a time (default: the worker's limit)")
 	o.platforms = o.images.StringSlice("platform", nil,
 		"`platform` of the job's images, e.g. linux/arm/v7; may be repeated for a Dockerfile (default: the worker's)")
 	o.pull = o.images.Bool("pull", false, "resolve the tags of base images again, instead of using what the worker has")
@@ -306,7 +313,8 @@ func (s *Submission) readFlagFile(flag, file string) ([]byte, error) {
 		return nil, &ReadError{fmt.Errorf("%s: read %s: %w", flag, file, err)}
 	}
 	if len(text) > maxInput {
-		return nil, fmt.Errorf("%s: %s is larger than %v, the most that a job can carry: put it in the repository", flag, file, bytesize.Rounded(fsm.MaxSpecBytes))
+		return nil, fmt.Errorf("%s: %s is larger than %v, the most that a job can carry: put it in the repository",
+			flag, file, bytesize.Rounded(fsm.MaxSpecBytes))
 	}
 	return text, nil
 }

@@ -21,14 +21,14 @@ type class struct {
 	labels     []fsm.Label
 	features   jobkind.Features
 	avoid      []string // ownAvoid plus the client's suspects; avoided while other workers take jobs
-	ownAvoid   []string // see Need.Avoid
+	ownAvoid   []string // workers that should not run its jobs while others can
 	client     string   // set if the class is only for the jobs of one client that has had suspects; empty: any client
 	worker     string   // the only worker that can run the jobs; empty: any
 	secretsKey string   // id of the key that a worker needs to decrypt the jobs' secrets; empty: none
 	jobs       int      // number of jobs in the class, wherever they wait
 	capacity   capacity // cached for Why
 
-	avoidsHandBack bool // see shouldAvoidHandBack
+	avoidsHandBack bool // its jobs avoid workers with --hand-back
 
 	request *Request  // the jobs' resource limits; nil: they have none, or the pool ignores them
 	best    allotment // the largest part of request that any worker can give

@@ -39,7 +39,8 @@ func (e *Explainer) Why(id fsm.JobID, ahead int) string {
 	case !ok:
 		return "about to be scheduled"
 	case j.hasSlotReservation():
-		return fmt.Sprintf("waiting for %s on worker %q, which has %d free", slotCount(j.slotsOn(j.worker)), j.worker.name, max(j.worker.freeSlots(), 0))
+		return fmt.Sprintf("waiting for %s on worker %q, which has %d free",
+			slotCount(j.slotsOn(j.worker)), j.worker.name, max(j.worker.freeSlots(), 0))
 	case j.place == granted:
 		return fmt.Sprintf("about to start on worker %q", j.worker.name)
 	case j.place == reserved && j.worker.name == j.roomOn:
@@ -60,7 +61,8 @@ func (e *Explainer) Why(id fsm.JobID, ahead int) string {
 	case j.passedOverAt != 0:
 		return fmt.Sprintf("waiting for a worker with %s free", slotCount(j.class.slots))
 	}
-	why := fmt.Sprintf("%s; %d of %s in use on the %s that can run it", e.describeTurn(j, ahead), c.busy, slotCount(c.slots), workerCount(c.workers))
+	why := fmt.Sprintf("%s; %d of %s in use on the %s that can run it",
+		e.describeTurn(j, ahead), c.busy, slotCount(c.slots), workerCount(c.workers))
 	for _, name := range e.pool.suspects[j.class.client].avoided {
 		w, ok := e.pool.workers[name]
 		isSuitable := ok && w.isActive() && j.class.couldRun(w)
@@ -134,7 +136,8 @@ func (e *Explainer) explainLimit(j *job) string {
 		}
 		if s == keyStage {
 			if next := e.pool.limits.nextKeyQueue(q.limits[0]); next != nil && next.client != j.client {
-				return fmt.Sprintf("other jobs with concurrency key %q go first; the next is job %d of client %s", j.key, next.firstJob().id, next.client)
+				return fmt.Sprintf("other jobs with concurrency key %q go first; the next is job %d of client %s",
+					j.key, next.firstJob().id, next.client)
 			}
 			return fmt.Sprintf("other jobs with concurrency key %q go first", j.key)
 		}

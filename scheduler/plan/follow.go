@@ -18,7 +18,7 @@ type Subject struct {
 	Attempt *fsm.Attempt
 	Client  *fsm.Client
 
-	failedOn string // see Job.FailedOn
+	failedOn string // for a rerun: the worker on which the original job failed
 }
 
 // SubjectOf looks up the job, attempt or client that an event is about.
@@ -158,9 +158,21 @@ func IsQueued(s *fsm.State, id fsm.JobID) bool {
 func JobOf(j *fsm.Job) Job {
 	spec := decodeSpec(j)
 	return Job{
-		ID: j.ID, Urgent: j.Urgent, FairStart: j.FairStart, QueuedAt: queuedAt(j), Client: j.Client, Hint: j.Hint, Branch: branchOf(j),
-		Priority: j.Priority, GoesFirst: j.GoesFirst, Concurrency: j.Concurrency, AtMost: j.AtMost, Lost: lostWorkers(j), RoomOn: workerWithRoom(j),
-		WaitLimit: j.WaitLimit, MovedFrom: workerMovedFrom(j),
+		ID:          j.ID,
+		Urgent:      j.Urgent,
+		FairStart:   j.FairStart,
+		QueuedAt:    queuedAt(j),
+		Client:      j.Client,
+		Hint:        j.Hint,
+		Branch:      branchOf(j),
+		Priority:    j.Priority,
+		GoesFirst:   j.GoesFirst,
+		Concurrency: j.Concurrency,
+		AtMost:      j.AtMost,
+		Lost:        lostWorkers(j),
+		RoomOn:      workerWithRoom(j),
+		WaitLimit:   j.WaitLimit,
+		MovedFrom:   workerMovedFrom(j),
 		Need: Need{
 			Kind:        jobkind.OfBytes(j.Spec),
 			Slots:       j.Slots,

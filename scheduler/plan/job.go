@@ -66,8 +66,8 @@ type job struct {
 	client           string
 	usage            *usage // the usage of the job's client
 	hint             string
-	roomOn           string // see Job.RoomOn
-	movedFrom        string // see Job.MovedFrom
+	roomOn           string // the worker that has freed disk space for the job
+	movedFrom        string // the worker that the job has just left for a free one
 	branch           *Branch
 	class            *class
 	request          *Request        // as in Need; the class's request may be rounded up or nil
@@ -75,8 +75,8 @@ type job struct {
 	worker           *worker         // the worker that it is reserved for or granted to, or that reserves slots for it; otherwise nil
 	awaited          *expectedWorker // the worker that it is kept for while it is awaiting
 	cost             int64           // what the job adds to its worker's workload while it is reserved
-	queuedAt         int64           // see Job.QueuedAt
-	waitLimit        int64           // see Job.WaitLimit
+	queuedAt         int64           // when it was submitted, or its last attempt ended, in ms
+	waitLimit        int64           // how long it may wait, in ms; 0: no limit
 	reservedAt       int64           // when the job began to wait for a cache, in ms; 0: not yet
 	idleDeadline     int64           // for a reserved job: the time from which any idle worker may take it, in ms; 0: never
 	fullPoolDeadline int64           // when the job stops waiting for a cache even in a full pool, in ms; 0: it has not waited yet
@@ -84,7 +84,7 @@ type job struct {
 	isCounted        bool // the job's grant is counted in usage.held
 	urgent           bool
 	priority         uint32
-	goesFirst        bool   // see Job.GoesFirst
+	goesFirst        bool   // it starts before its client's other jobs with the same priority
 	blocksOthers     bool   // jobs of other clients have had to wait behind this job at its concurrency key
 	rank             uint32 // orders the job among its client's jobs; see updateRank
 	key              string // concurrency key; empty: none
@@ -92,7 +92,7 @@ type job struct {
 	admissionQueues  [stages]*admissionQueue
 	passedOverAt     int64     // when smaller jobs were first allowed to overtake this job, in ms; 0: not yet
 	tradedWith       *job      // the job that it traded places with, or nil
-	fillsFor         fsm.JobID // see lease.fillsFor
+	fillsFor         fsm.JobID // the wide job that this job backfills for; 0: none
 	requeued         *Job      // set if it was queued again before the outcome of its grant was known
 }
 

@@ -15,7 +15,7 @@ type limitTable struct {
 	clients map[string]*limit // clients with jobs that run or wait for a limit
 	keys    map[string]*limit // by concurrency key
 
-	maxPerClient    int            // see Policy.MaxRunningPerClient
+	maxPerClient    int            // how many jobs of one client may run at once; 0: no limit
 	clientOverrides map[string]int // clients that have their own maximum
 
 	admissionQueues map[admissionKey]*admissionQueue

@@ -30,9 +30,9 @@ type model struct {
 	paused   bool
 	avoiding []avoidingNeed // in the order in which they were first seen
 
-	searched, reservedSlots int64
-	searching, urgent       []string             // keys of the classes that the steal search still has to scan
-	looked                  map[string]*modelJob // the steal cursor of each class
+	searched, slotsReservedAt int64
+	searching, urgent         []string             // keys of the classes that the steal search still has to scan
+	looked                    map[string]*modelJob // the steal cursor of each class
 
 	used             map[string]int // running and granted jobs, by limit
 	own              map[string]int // clients' own limits on running jobs

@@ -199,10 +199,10 @@ func (m *model) reserveSlotsForWideJobs() {
 			due = append(due, j)
 		}
 	}
-	if len(due) == 0 || m.now-m.reservedSlots < searchInterval {
+	if len(due) == 0 || m.now-m.slotsReservedAt < searchInterval {
 		return
 	}
-	m.reservedSlots = m.now
+	m.slotsReservedAt = m.now
 	slices.SortFunc(due, func(a, b *modelJob) int { return cmp.Or(cmp.Compare(a.passed, b.passed), cmp.Compare(a.ID, b.ID)) })
 	could := map[string][]*modelWorker{} // candidate workers by class, computed when the class's first job has its turn
 	for _, j := range due {

@@ -33,6 +33,7 @@ func (f StopFacts) DescribeMixedBuckets() string {
 	for _, g := range groups {
 		users = append(users, listNames(g))
 	}
-	return fmt.Sprintf("The nodes use different buckets for files (one on %s), so transfers fail: give all nodes the same --files-bucket and S3 server.",
+	return fmt.Sprintf("The nodes use different buckets for files (one on %s), so transfers fail: "+
+		"give all nodes the same --files-bucket and S3 server.",
 		strings.Join(users, "; another on "))
 }

@@ -114,7 +114,8 @@ func (f StopFacts) findLastBucketUsers(lost memberSet) (names []string) {
 	return names
 }
 
-// mayReachBucket reports whether a member runs, and neither lacks a bucket nor fails to use it. An older release does not say if it has one.
+// mayReachBucket reports whether a member runs, and neither lacks a bucket nor fails to use it.
+// An older release does not say if it has one.
 func (f StopFacts) mayReachBucket(m *pb.Member) bool {
 	status := f.Statuses[m.NodeId]
 	if status == nil || status.BucketError != "" {

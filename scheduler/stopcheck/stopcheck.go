@@ -70,7 +70,8 @@ func (f StopFacts) explainVotes(l loss) string {
 		return "the other voters could not elect a leader, because " + l.brokenLink + ": check the network and the firewalls between them"
 	}
 	troubles := cmp.Or(strings.Join(l.failedVotes, ", "), "a cluster needs three voters to tolerate the loss of one")
-	return fmt.Sprintf("the cluster needs %d of its %d votes, and would have %d: %s", l.votesNeeded, len(f.selectMembers(isVoter)), l.votesLeft, troubles)
+	return fmt.Sprintf("the cluster needs %d of its %d votes, and would have %d: %s",
+		l.votesNeeded, len(f.selectMembers(isVoter)), l.votesLeft, troubles)
 }
 
 // explainStorage says which logs and files depend on a member.
@@ -83,7 +84,8 @@ func (f StopFacts) explainStorage(m *pb.Member, l loss) (reasons []string) {
 			"start these workers, or first restart another node, which then copies the logs of finished builds", l.unfinishedLogs))
 	}
 	if l.onlyFiles > 0 {
-		reasons = append(reasons, fmt.Sprintf("no other running node has some of its artifacts and uploaded directories (%d): %s", l.onlyFiles, copyAdvice))
+		reasons = append(reasons,
+			fmt.Sprintf("no other running node has some of its artifacts and uploaded directories (%d): %s", l.onlyFiles, copyAdvice))
 	}
 	if len(l.lastBucketUsers) > 0 {
 		reasons = append(reasons, "no other running node can read the files in the bucket: "+bucketAdvice)
@@ -108,7 +110,8 @@ func adviseOnLogs(evictors []string) string {
 	if len(evictors) == 0 {
 		return copyAdvice
 	}
-	return fmt.Sprintf("the --log-budget of %s is too small for them; give all nodes the same budget and release, and the leader copies them again",
+	return fmt.Sprintf("the --log-budget of %s is too small for them; "+
+		"give all nodes the same budget and release, and the leader copies them again",
 		strings.Join(sortedUnique(evictors), ", "))
 }
 
@@ -143,7 +146,8 @@ func (f StopFacts) ObjectToRemoval(nameOrID string) string {
 		if len(l.evictors) > 0 {
 			advice = adviseOnLogs(l.evictors)
 		}
-		return fmt.Sprintf("node %s has the only copies of some build logs (%d): %s; 'weir raft remove %[1]s --force' removes the node and loses these logs",
+		return fmt.Sprintf("node %s has the only copies of some build logs (%d): %s; "+
+			"'weir raft remove %[1]s --force' removes the node and loses these logs",
 			m.Name, l.onlyLogs, advice)
 	case l.onlyFiles > 0:
 		return fmt.Sprintf("no other running node has some of the artifacts and uploaded directories of node %s (%d): %s; "+

@@ -64,7 +64,8 @@ func (f StopFacts) CheckZones() *pb.ZoneTolerance {
 	}
 	switch {
 	case len(twins) > 0:
-		t.Advice = fmt.Sprintf("The zones %s differ only in case, so they may be one site. Give each site one name.", strings.Join(twins, " and "))
+		t.Advice = fmt.Sprintf("The zones %s differ only in case, so they may be one site. Give each site one name.",
+			strings.Join(twins, " and "))
 	case slices.ContainsFunc(losses, func(l loss) bool { return !l.keepsLeader() }):
 		t.Advice = f.adviseOnVotes(losses)
 	case len(oldVoters) > 0 && len(losses) > 0:

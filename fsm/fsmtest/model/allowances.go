@@ -89,6 +89,11 @@ func (m *Model) forgetHints(c *pb.ForgetHints) fsm.Result {
 	if len(m.hints) == before {
 		return fsm.Result{Worker: c.GetWorker(), Repeat: true}
 	}
-	m.emitEvent(fsm.Event{Kind: fsm.HintsForgotten, Pool: c.GetPool(), Worker: c.GetWorker(), Message: fmt.Sprintf("cache hints: %d", before-len(m.hints))})
+	m.emitEvent(fsm.Event{
+		Kind:    fsm.HintsForgotten,
+		Pool:    c.GetPool(),
+		Worker:  c.GetWorker(),
+		Message: fmt.Sprintf("cache hints: %d", before-len(m.hints)),
+	})
 	return fsm.Result{Worker: c.GetWorker()}
 }

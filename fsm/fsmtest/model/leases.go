@@ -90,7 +90,8 @@ func (m *Model) endAttempt(j *fsm.Job, a *fsm.Attempt, out *pb.Outcome, isRepeat
 func (m *Model) recordEnd(j *fsm.Job, a *fsm.Attempt, out *pb.Outcome) {
 	a.Outcome = out
 	a.Ended = m.now
-	a.Held = j.Concurrency != "" && (!slices.Contains(workerOutcomes, out.GetKind()) || out.GetKind() == pb.OutcomeKind_OUTCOME_WORKER_RESTARTED)
+	a.Held = j.Concurrency != "" && (!slices.Contains(workerOutcomes,
+		out.GetKind()) || out.GetKind() == pb.OutcomeKind_OUTCOME_WORKER_RESTARTED)
 	a.NeverStarted = m.level >= fsm.NeverStartedLevel && out.Command == notStarted
 	if a.NeverStarted {
 		a.Held = false
@@ -262,7 +263,13 @@ func (m *Model) moveLog(c *pb.MoveLog) fsm.Result {
 	case slices.Equal(a.Log.GetHolders(), c.GetHolders()):
 		return fsm.Result{Job: j.ID, Attempt: a.No, Repeat: true}
 	}
-	a.Log = &pb.LogInfo{Bytes: a.Log.GetBytes(), Sha256: a.Log.GetSha256(), Holders: c.GetHolders(), Times: a.Log.GetTimes(), Loss: a.Log.GetLoss()}
+	a.Log = &pb.LogInfo{
+		Bytes:   a.Log.GetBytes(),
+		Sha256:  a.Log.GetSha256(),
+		Holders: c.GetHolders(),
+		Times:   a.Log.GetTimes(),
+		Loss:    a.Log.GetLoss(),
+	}
 	m.emitAttemptEvent(fsm.LogMoved, j, a)
 	return fsm.Result{Job: j.ID, Attempt: a.No}
 }

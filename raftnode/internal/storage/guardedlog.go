@@ -35,7 +35,7 @@ type guardedLog struct {
 	metrics     *metrics
 	log         hclog.Logger
 	closing     <-chan struct{}
-	hasLostTerm func() bool   // see guardedStable.shutdownError
+	hasLostTerm func() bool   // reports whether a term could not be stored while the node stopped
 	floor       *minLastIndex // nil until the node's stores are known to be sound
 
 	gaveUp atomic.Pointer[time.Time] // when this node last stepped down because of its disk

@@ -26,7 +26,7 @@ type guardedStable struct {
 	mu    syncs.WaitRWMutex // guards store; held for writing only to replace it
 	store stableStore
 
-	hasLostTerm atomic.Bool // see shutdownError
+	hasLostTerm atomic.Bool // a term could not be stored while the node stopped
 	voteTerm    uint64      // the term of the vote that Raft's main loop is storing; see SetUint64
 
 	probing chan struct{} // holds one token while no probe is being written

@@ -34,7 +34,8 @@ func explainClaim(operation, dir string, err error) error {
 // CheckReset refuses a directory in which Reset would move files that no node made. others are the
 // layouts of further directories, by name.
 func CheckReset(dir string, others map[string]owndir.Layout) error {
-	if !fileExists(filepath.Join(dir, nodeIDFile)) && !fileExists(filepath.Join(dir, stableFile)) && !fileExists(filepath.Join(dir, lockFile)) {
+	if !fileExists(filepath.Join(dir, nodeIDFile)) && !fileExists(filepath.Join(dir,
+		stableFile)) && !fileExists(filepath.Join(dir, lockFile)) {
 		return configError("%s has no node's data: check --data-dir", dir)
 	}
 	err := errors.Join(checkOnlyOwn(filepath.Join(dir, snapshotDir), snapshotLayout), checkOnlyOwn(filepath.Join(dir, walLogDir), walLayout))

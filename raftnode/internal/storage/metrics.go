@@ -16,12 +16,18 @@ func newMetrics() *metrics {
 			Help:    "Time of writes to the log and stable stores, by operation.",
 			Buckets: prometheus.ExponentialBuckets(0.0001, 2, 17),
 		}, []string{"op"}),
-		stalls: prometheus.NewCounter(prometheus.CounterOpts{Name: "weir_raft_store_stalls_total", Help: "Log writes that missed their deadline."}),
+		stalls: prometheus.NewCounter(prometheus.CounterOpts{
+			Name: "weir_raft_store_stalls_total",
+			Help: "Log writes that missed their deadline.",
+		}),
 		givenUp: prometheus.NewCounter(prometheus.CounterOpts{
 			Name: "weir_raft_store_given_up_total",
 			Help: "Late log writes that made this leader step down.",
 		}),
-		reopened: prometheus.NewCounter(prometheus.CounterOpts{Name: "weir_raft_store_reopened_total", Help: "Times a store was reopened after an error."}),
+		reopened: prometheus.NewCounter(prometheus.CounterOpts{
+			Name: "weir_raft_store_reopened_total",
+			Help: "Times a store was reopened after an error.",
+		}),
 	}
 }
 

@@ -179,7 +179,8 @@ func isAboutCertificates(p mtls.Problem) bool {
 }
 
 // ErrNotANode refuses a caller without a node certificate.
-var ErrNotANode = errors.New("the Raft protocol needs a certificate of this cluster's CA with the node role: make one with `weir tls cert create`")
+var ErrNotANode = errors.New("the Raft protocol needs a certificate of this cluster's CA with the node role: " +
+	"make one with `weir tls cert create`")
 
 // demandNodeForRaft makes the handshake fail, with an alert, for Raft callers without a node
 // certificate.

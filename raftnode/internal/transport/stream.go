@@ -69,7 +69,7 @@ type Stream struct {
 	life  context.Context   // when this context ends, all connections are closed
 	end   context.CancelFunc
 
-	bulkReads    atomic.Uint64 // see BulkReads
+	bulkReads    atomic.Uint64 // grows while a large append or a snapshot arrives
 	lastTimeouts sync.Map      // see pooledConn; by the id of the member
 }
 
@@ -112,7 +112,8 @@ func (s *Stream) serveConn(conn *trackedConn) bool {
 	reply := preambleReply{Cluster: s.config.Node.ClusterID(), ID: s.config.Self.ID, Timings: s.config.Timings}
 	if err != nil {
 		reply.Refused = refusalText(err)
-		s.config.Logger.Log(p.refusalLogLevel(), "raft connection refused", "remote", conn.RemoteAddr(), "node", p.Name, "node_id", p.ID, "error", err)
+		s.config.Logger.Log(p.refusalLogLevel(), "raft connection refused",
+			"remote", conn.RemoteAddr(), "node", p.Name, "node_id", p.ID, "error", err)
 	} else {
 		s.config.Node.RecordTimings(p.ID, p.Name, p.Timings)
 	}

@@ -68,7 +68,12 @@ func (w *Wire) awaitRelease(id raft.ServerID, term uint64) {
 // AppendEntries implements raft.Transport. It sends nothing for a term that this node no longer
 // leads. Raft's replication runs beside the main loop, and notices that only later: meanwhile it
 // would read the entries of the next leader from the log, and send them under the old term.
-func (w *Wire) AppendEntries(id raft.ServerID, to raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+func (w *Wire) AppendEntries(
+	id raft.ServerID,
+	to raft.ServerAddress,
+	req *raft.AppendEntriesRequest,
+	resp *raft.AppendEntriesResponse,
+) error {
 	truncateAppend(req)
 	if len(req.Entries) > 0 {
 		w.awaitRelease(id, req.Term)
@@ -84,7 +89,7 @@ func (w *Wire) AppendEntries(id raft.ServerID, to raft.ServerAddress, req *raft.
 			match = req.PrevLogEntry + uint64(len(req.Entries))
 		}
 		w.OnAnswer(identity.NodeID(id), req.Term, asked, match)
-		if resp.Success && resp.NoRetryBackoff { // see answerHeartbeat
+		if resp.Success && resp.NoRetryBackoff { // this combination carries the follower's objection
 			w.OnObjection(identity.NodeID(id), req.Term)
 		}
 	}
@@ -93,7 +98,13 @@ func (w *Wire) AppendEntries(id raft.ServerID, to raft.ServerAddress, req *raft.
 
 // InstallSnapshot implements raft.Transport. It breaks off when this node no longer leads, because
 // the receiver cannot vote until the snapshot has ended.
-func (w *Wire) InstallSnapshot(id raft.ServerID, to raft.ServerAddress, req *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {
+func (w *Wire) InstallSnapshot(
+	id raft.ServerID,
+	to raft.ServerAddress,
+	req *raft.InstallSnapshotRequest,
+	resp *raft.InstallSnapshotResponse,
+	data io.Reader,
+) error {
 	w.awaitRelease(id, req.Term)
 	return w.NetworkTransport.InstallSnapshot(id, to, req, resp, leaderReader{wire: w, term: req.Term, data: data})
 }
@@ -113,7 +124,12 @@ func (r leaderReader) Read(p []byte) (int, error) {
 }
 
 // RequestPreVote implements raft.WithPreVote.
-func (w *Wire) RequestPreVote(id raft.ServerID, to raft.ServerAddress, req *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
+func (w *Wire) RequestPreVote(
+	id raft.ServerID,
+	to raft.ServerAddress,
+	req *raft.RequestPreVoteRequest,
+	resp *raft.RequestPreVoteResponse,
+) error {
 	if w.ShouldSkipElection() {
 		return errors.New("not sent: this node has no vote or has just given way, so another one should lead")
 	}

@@ -179,7 +179,10 @@ func (s *adminService) localCapability(id string) (*pb.Capability, error) {
 		}
 	})
 	if found == nil {
-		return nil, &fsm.Refusal{Kind: fsm.NotFound, Message: fmt.Sprintf("there is no capability %s: 'weir cap list' shows the capabilities", quote(id))}
+		return nil, &fsm.Refusal{
+			Kind:    fsm.NotFound,
+			Message: fmt.Sprintf("there is no capability %s: 'weir cap list' shows the capabilities", quote(id)),
+		}
 	}
 	return found, nil
 }

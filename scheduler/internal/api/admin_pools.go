@@ -276,10 +276,12 @@ func (s *adminService) ForgetWorker(ctx context.Context, req *pb.ForgetWorkerReq
 		case w.Name != req.Name:
 		case w.Connected && w.State != statename.WorkerSilent:
 			return nil, &fsm.Refusal{Kind: fsm.Refused, Message: fmt.Sprintf(
-				"worker %s of pool %s is connected and would register again: stop it first (on SIGTERM it finishes its jobs), then forget it", w.Name, w.Pool)}
+				"worker %s of pool %s is connected and would register again: "+
+					"stop it first (on SIGTERM it finishes its jobs), then forget it", w.Name, w.Pool)}
 		case w.State == statename.WorkerAwaited:
 			return nil, &fsm.Refusal{Kind: fsm.Refused, Message: fmt.Sprintf(
-				"worker %s of pool %s may still be looking for the new leader: forget it once 'weir worker list' shows it as disconnected", w.Name, w.Pool)}
+				"worker %s of pool %s may still be looking for the new leader: "+
+					"forget it once 'weir worker list' shows it as disconnected", w.Name, w.Pool)}
 		}
 	}
 	forget := &pb.Command_ForgetWorker{ForgetWorker: &pb.ForgetWorker{Pool: req.Pool, Name: req.Name}}

@@ -82,7 +82,12 @@ func (s *adminService) createPool(ctx context.Context, req *pb.CreatePoolRequest
 // isFromEarlierTry reports whether err, a conflict, concerns an object that an earlier try of the same
 // call created: the object matches the request, and since then only the owner of the token has been
 // given a capability for it.
-func (s *adminService) isFromEarlierTry(err error, token []byte, find func(*fsm.State) (created int64, asAsked bool), of func(*fsm.Capability) bool) bool {
+func (s *adminService) isFromEarlierTry(
+	err error,
+	token []byte,
+	find func(*fsm.State) (created int64, asAsked bool),
+	of func(*fsm.Capability) bool,
+) bool {
 	refusal, refused := errors.AsType[*fsm.Refusal](err)
 	if !refused || refusal.Kind != fsm.Conflict || len(token) == 0 {
 		return false

@@ -104,7 +104,10 @@ func (r *restore) stageSnapshot(ctx context.Context, file *backup.Reader) error 
 			if part.Packed == nil {
 				part.Data = buf[:n]
 			}
-			if _, err := r.proposeAsCaller(ctx, &pb.Command{MinLevel: fsm.BackupLevel, Op: &pb.Command_StageSnapshot{StageSnapshot: part}}); err != nil {
+			if _, err := r.proposeAsCaller(ctx, &pb.Command{
+				MinLevel: fsm.BackupLevel,
+				Op:       &pb.Command_StageSnapshot{StageSnapshot: part},
+			}); err != nil {
 				return err
 			}
 			r.parts++
@@ -127,10 +130,11 @@ func (r *restore) replaceState(ctx context.Context, h *pb.SnapshotFile) error {
 	if undoable {
 		level = fsm.UndoLevel
 	}
-	_, err := r.proposeAsCaller(ctx, &pb.Command{MinLevel: max(fsm.BackupLevel, level), Op: &pb.Command_RestoreSnapshot{RestoreSnapshot: &pb.RestoreSnapshot{
-		Upload: r.id, Parts: r.parts, Cluster: r.from, SkipJobs: skip, Undoable: undoable,
-		Origin: fmt.Sprintf("cluster=%s index=%d saved=%s", h.ClusterId, h.Index, time.UnixMilli(h.SavedMs).UTC().Format(time.RFC3339)),
-	}}})
+	_, err := r.proposeAsCaller(ctx,
+		&pb.Command{MinLevel: max(fsm.BackupLevel, level), Op: &pb.Command_RestoreSnapshot{RestoreSnapshot: &pb.RestoreSnapshot{
+			Upload: r.id, Parts: r.parts, Cluster: r.from, SkipJobs: skip, Undoable: undoable,
+			Origin: fmt.Sprintf("cluster=%s index=%d saved=%s", h.ClusterId, h.Index, time.UnixMilli(h.SavedMs).UTC().Format(time.RFC3339)),
+		}}})
 	if !errors.Is(err, raftnode.ErrUnknownOutcome) {
 		return err
 	}

@@ -40,7 +40,8 @@ func (s *backupService) Save(req *pb.SaveSnapshotRequest, stream grpc.ServerStre
 		wait, cancel := context.WithTimeout(ctx, timelimit.Backup.At(s.Store.RoundTrip()))
 		defer cancel()
 		if err := node.CatchUp(wait); err != nil && ctx.Err() == nil {
-			return fmt.Errorf("node %s cannot tell whether its state is up to date (use --stale to save it anyway): %w: %w", s.Name, raftnode.ErrNotLeader, err)
+			return fmt.Errorf("node %s cannot tell whether its state is up to date (use --stale to save it anyway): %w: %w",
+				s.Name, raftnode.ErrNotLeader, err)
 		}
 	}
 	header := &pb.SnapshotFile{

@@ -40,7 +40,11 @@ func (c *common) addSupport(p *pb.Pool, sessions leader.Sessions, listed []*fsm.
 	takes := func(f optionalFeature) bool { return c.takesFeature(sessions, releases, f) }
 	// Layers carry .git. Here even a disconnected worker counts: it may return as the only one that can take a job.
 	p.TakesLayers = takes(optionalFeature{feature: jobkind.Layers, isWorthWaiting: true}) && !releases[releaseWithoutLayers]
-	p.TakesPrepare = takes(optionalFeature{feature: jobkind.Prepare, isWorthWaiting: true, releasesWithout: []string{"0.3.0", "0.4.0", "0.5.0"}})
+	p.TakesPrepare = takes(optionalFeature{
+		feature:         jobkind.Prepare,
+		isWorthWaiting:  true,
+		releasesWithout: []string{"0.3.0", "0.4.0", "0.5.0"},
+	})
 	p.TakesReaders = takes(optionalFeature{
 		feature: jobkind.OnlyReadsCaches, isWorthWaiting: true, releasesWithout: []string{"0.3.0", "0.4.0", "0.5.0", "0.6.0", "0.7.0"},
 	})

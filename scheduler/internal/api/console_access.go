@@ -24,7 +24,10 @@ func checkMayAttach(id auth.Identity, req *pb.SubmitRequest) error {
 			Message: fmt.Sprintf("job %d had its client's input, which is not kept: run it again with weir exec", req.About.RerunOf),
 		}
 	case id.Kind != auth.Submit:
-		return &fsm.Refusal{Kind: reason.Denied, Message: "only a job's own client gets its input and output: use a submit capability (weir client add)"}
+		return &fsm.Refusal{
+			Kind:    reason.Denied,
+			Message: "only a job's own client gets its input and output: use a submit capability (weir client add)",
+		}
 	}
 	return nil
 }

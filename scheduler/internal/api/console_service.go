@@ -96,7 +96,12 @@ func (s *consoleService) Attach(stream pb.ConsoleService_AttachServer) error {
 	if err != nil {
 		return err
 	}
-	worker, session, err := s.awaitWorker(ctx, &waitingClient{pool: job.Pool, worker: job.Last().Worker, stream: stream, answer: make(chan consoleStream, 1)})
+	worker, session, err := s.awaitWorker(ctx, &waitingClient{
+		pool:   job.Pool,
+		worker: job.Last().Worker,
+		stream: stream,
+		answer: make(chan consoleStream, 1),
+	})
 	if err != nil {
 		return err
 	}

@@ -259,7 +259,14 @@ func (c inContext) Context() context.Context { return c.ctx }
 
 // proxyStream connects a stream to the same method of the leader until either side ends it, or this
 // node learns of another leader.
-func (f *Forwarder) proxyStream(ss grpc.ServerStream, to leaderRoute, out context.Context, name string, m *method, first ...proto.Message) error {
+func (f *Forwarder) proxyStream(
+	ss grpc.ServerStream,
+	to leaderRoute,
+	out context.Context,
+	name string,
+	m *method,
+	first ...proto.Message,
+) error {
 	out, cancel := context.WithCancel(out)
 	defer cancel()
 	if !m.yield {

@@ -17,7 +17,7 @@ type jobClaimTable struct {
 	mu          sync.Mutex
 	byJob       map[fsm.JobID]*claim
 	unannounced map[uint64]map[fsm.JobID]struct{} // by fingerprint: jobs whose clients still wait for their start
-	waived      map[fsm.JobID]bool                // see waiveClaim
+	waived      map[fsm.JobID]bool                // jobs that may start without a gateway's claim
 	prunedAt    time.Time
 }
 

@@ -58,6 +58,9 @@ func (s *jobService) checkKeptRights(id auth.Identity, req *pb.SubmitRequest) er
 	case name == "" || slices.ContainsFunc(s.Leader.Workers(req.Pool), isAvailableKeeper):
 		return nil
 	default:
-		return &fsm.Refusal{Kind: fsm.Expired, Message: fmt.Sprintf("the directory of job %d is on worker %s, which takes no jobs now", req.Spec.Reopens, name)}
+		return &fsm.Refusal{
+			Kind:    fsm.Expired,
+			Message: fmt.Sprintf("the directory of job %d is on worker %s, which takes no jobs now", req.Spec.Reopens, name),
+		}
 	}
 }

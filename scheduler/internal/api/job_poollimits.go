@@ -41,7 +41,8 @@ func checkAtMost[N time.Duration | bytesize.Size](pool, flag, what string, asked
 		return nil
 	}
 	return &fsm.Refusal{Kind: fsm.Refused, Message: fmt.Sprintf(
-		"the job asks for %v of %s, and pool %s allows at most %v: ask for less, or let an operator raise the pool's limit (weir pool set %s --%s)",
+		"the job asks for %v of %s, and pool %s allows at most %v: "+
+			"ask for less, or let an operator raise the pool's limit (weir pool set %s --%s)",
 		asked, what, pool, limit, pool, flag)}
 }
 

@@ -51,7 +51,11 @@ func (s *jobService) SubmitStream(stream grpc.BidiStreamingServer[pb.SubmitReque
 }
 
 // receiveSubmissions proposes the jobs that arrive, until the client has no more.
-func (s *jobService) receiveSubmissions(stream grpc.BidiStreamingServer[pb.SubmitRequest, pb.SubmitReply], id auth.Identity, replies *replyQueue) error {
+func (s *jobService) receiveSubmissions(
+	stream grpc.BidiStreamingServer[pb.SubmitRequest, pb.SubmitReply],
+	id auth.Identity,
+	replies *replyQueue,
+) error {
 	for {
 		req, err := stream.Recv()
 		if err == io.EOF {

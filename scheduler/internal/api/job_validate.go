@@ -54,7 +54,8 @@ func checkGit(s *pb.JobSpec) error {
 		return invalidError("%v", err)
 	}
 	if s.Sealed != nil && !slices.Equal(commits, s.Git.Commits) {
-		return invalidError("a job with secrets needs its commit hashes in lower case: the secrets are sealed to the job's spec, so the node cannot change it")
+		return invalidError("a job with secrets needs its commit hashes in lower case: " +
+			"the secrets are sealed to the job's spec, so the node cannot change it")
 	}
 	if id := s.Git.CredentialsSecret; id != "" && !slices.Contains(s.Sealed.GetIds(), id) {
 		return invalidError("the job's git credentials are to be in the secret %.70q, which it does not have", id)
@@ -65,10 +66,12 @@ func checkGit(s *pb.JobSpec) error {
 
 func checkBounds(s *pb.JobSpec) error {
 	if s.TimeLimitMs < 0 || s.TimeLimitMs > MaxTimeLimit.Milliseconds() {
-		return invalidError("the time limit is %v, want 0 (the pool's) to %v (30 days)", time.Duration(s.TimeLimitMs)*time.Millisecond, MaxTimeLimit)
+		return invalidError("the time limit is %v, want 0 (the pool's) to %v (30 days)",
+			time.Duration(s.TimeLimitMs)*time.Millisecond, MaxTimeLimit)
 	}
 	if s.WaitLimitMs < 0 || s.WaitLimitMs > MaxTimeLimit.Milliseconds() {
-		return invalidError("the wait limit is %v, want 0 (the pool's) to %v (30 days)", time.Duration(s.WaitLimitMs)*time.Millisecond, MaxTimeLimit)
+		return invalidError("the wait limit is %v, want 0 (the pool's) to %v (30 days)",
+			time.Duration(s.WaitLimitMs)*time.Millisecond, MaxTimeLimit)
 	}
 	if s.LogLimitBytes < 0 || s.LogLimitBytes > MaxLogLimit {
 		return invalidError("the log limit is %d bytes, want 0 (the pool's) to %d", s.LogLimitBytes, int64(MaxLogLimit))

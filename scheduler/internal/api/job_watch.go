@@ -47,7 +47,12 @@ func (s *jobService) Watch(req *pb.WatchRequest, stream grpc.ServerStreamingServ
 	return err
 }
 
-func (s *jobService) streamJobEvents(ctx context.Context, w *jobWatch, req *pb.WatchRequest, stream grpc.ServerStreamingServer[pb.JobEvent]) error {
+func (s *jobService) streamJobEvents(
+	ctx context.Context,
+	w *jobWatch,
+	req *pb.WatchRequest,
+	stream grpc.ServerStreamingServer[pb.JobEvent],
+) error {
 	if err := s.Store.Read(ctx, func(*fsm.State) {}); err != nil {
 		return err
 	}

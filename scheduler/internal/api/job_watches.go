@@ -236,7 +236,10 @@ func (w *finishedWatch) takeFinished() (*pb.SettledJobs, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.lost {
-		return nil, &fsm.Refusal{Kind: fsm.Full, Message: "too many jobs finished at once, so this stream has missed some: list the jobs, then watch again"}
+		return nil, &fsm.Refusal{
+			Kind:    fsm.Full,
+			Message: "too many jobs finished at once, so this stream has missed some: list the jobs, then watch again",
+		}
 	}
 	batch := w.next
 	w.next = nil

@@ -35,7 +35,8 @@ func (m *membership) SetAutopilot(ctx context.Context, req *pb.AutopilotSettings
 	if err != nil {
 		return nil, err
 	}
-	detail := fmt.Sprintf("stable-after=%v remove-dead-after=%v min-voters=%d leader-zone=%s", time.Duration(s.GetStableAfterMs())*time.Millisecond,
+	detail := fmt.Sprintf("stable-after=%v remove-dead-after=%v min-voters=%d leader-zone=%s",
+		time.Duration(s.GetStableAfterMs())*time.Millisecond,
 		time.Duration(s.GetRemoveDeadAfterMs())*time.Millisecond, s.GetMinVoters(), strings.Join(s.LeaderZones, ","))
 	return s, m.record(ctx, &pb.RecordChange{Action: "autopilot.set", Detail: detail})
 }

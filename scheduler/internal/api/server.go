@@ -138,7 +138,8 @@ func (s *Server) Options() []grpc.ServerOption {
 	return []grpc.ServerOption{
 		grpc.Creds(raftnode.ServerCredentials()),
 		grpc.ChainUnaryInterceptor(m.interceptUnary, guard.Unary, forwarder.Unary, guard.Audit),
-		grpc.ChainStreamInterceptor(m.interceptStream, newStreamLimit(maxOpenStreams).interceptStream, guard.Stream, forwarder.Stream, guard.AuditStream),
+		grpc.ChainStreamInterceptor(m.interceptStream,
+			newStreamLimit(maxOpenStreams).interceptStream, guard.Stream, forwarder.Stream, guard.AuditStream),
 		grpc.ForceServerCodecV2(newPassingCodec()),
 		grpc.MaxRecvMsgSize(MaxMessage),
 		grpc.MaxConcurrentStreams(maxStreams),

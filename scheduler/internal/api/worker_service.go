@@ -53,7 +53,10 @@ func (s *workerService) Session(stream pb.WorkerService_SessionServer) error {
 		return err
 	}
 	if renews := len(hello.Running) > 0 && s.Forwarder.Leads(); !renews && !s.hellos.Allow() {
-		return &fsm.Refusal{Kind: reason.Busy, Message: fmt.Sprintf("too many workers are connecting to node %s at once: try again in a few seconds", s.Name)}
+		return &fsm.Refusal{
+			Kind:    reason.Busy,
+			Message: fmt.Sprintf("too many workers are connecting to node %s at once: try again in a few seconds", s.Name),
+		}
 	}
 	s.awaitLeadership(stream.Context())
 	switch r := s.routeWorker(stream.Context(), hello.Relay); {
@@ -129,7 +132,8 @@ func checkWorkerPool(ctx context.Context, pool, name string) error {
 		return nil
 	}
 	return &fsm.Refusal{Kind: reason.Denied, Message: fmt.Sprintf(
-		"worker %s: the capability is for pool %s, not for %s: start it with --pool %[2]s, or ask for a capability for pool %[3]s (weir cap create)",
+		"worker %s: the capability is for pool %s, not for %s: "+
+			"start it with --pool %[2]s, or ask for a capability for pool %[3]s (weir cap create)",
 		name, strings.Join(id.Pools, ", "), pool)}
 }
 

@@ -35,9 +35,11 @@ var actionWords = map[string]string{
 	"SetVote": "promoting and demoting nodes", "AddMember": "adding nodes", "RemoveMember": "removing nodes",
 	"TransferLeadership": "changing the leader",
 
-	"Note": "recording a backup", "ReportAgent": "reporting as a snapshot agent", "Save": "saving a snapshot", "Restore": "restoring a snapshot",
+	"Note": "recording a backup", "ReportAgent": "reporting as a snapshot agent",
+	"Save": "saving a snapshot", "Restore": "restoring a snapshot",
 
-	"ReplicateLogs": "acting as a node", "LogStatus": "acting as a node", "WorkerPage": "acting as a node", "MissingPieces": "acting as a node",
+	"ReplicateLogs": "acting as a node", "LogStatus": "acting as a node",
+	"WorkerPage": "acting as a node", "MissingPieces": "acting as a node",
 }
 
 // describeAction says what a method (/package.Service/Method) does.

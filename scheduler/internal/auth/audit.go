@@ -55,7 +55,8 @@ func (g *Guard) Audit(ctx context.Context, req any, info *grpc.UnaryServerInfo, 
 		return reply, err
 	}
 	args := []any{"who", id.Name(), "remote", id.Remote, "method", info.FullMethod, "target", formatTarget(req)}
-	if err != nil && info.FullMethod == pb.Membership_Join_FullMethodName && !g.limiter.shouldLog(id.Name(), id.Remote, "join", err.Error(), time.Now()) {
+	if err != nil && info.FullMethod == pb.Membership_Join_FullMethodName && !g.limiter.shouldLog(id.Name(),
+		id.Remote, "join", err.Error(), time.Now()) {
 		return reply, err // Rate-limit failed joins: a joining node retries four times a second.
 	}
 	if err != nil {
@@ -95,7 +96,9 @@ func isDenied(err error) bool {
 }
 
 // targetFields lists the request fields that identify the target of a change.
-var targetFields = []protoreflect.Name{"id", "name", "node_id", "address", "member", "to", "pool", "kind", "client", "pools", "use", "remove"}
+var targetFields = []protoreflect.Name{
+	"id", "name", "node_id", "address", "member", "to", "pool", "kind", "client", "pools", "use", "remove",
+}
 
 // formatTarget formats the targetFields of a request as NAME=VALUE pairs.
 func formatTarget(req any) string {

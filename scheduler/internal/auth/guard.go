@@ -136,7 +136,8 @@ func (g *Guard) resolveToken(id Identity, token string, mayDefer bool) (Identity
 		id.Kind = Unverified
 		return id, nil
 	case cannotKnow && !g.Leads() && g.Empty():
-		return id, newRefusal(reason.Empty, "node %s is empty and not part of a cluster yet, so it cannot check capabilities%s", g.Name, g.notReadySuffix())
+		return id, newRefusal(reason.Empty, "node %s is empty and not part of a cluster yet, so it cannot check capabilities%s",
+			g.Name, g.notReadySuffix())
 	case cannotKnow && !g.Leads():
 		return id, newRefusal(reason.NoLeader,
 			"node %s has its data, but no majority has confirmed it since the node started, "+
@@ -212,7 +213,8 @@ func authorizeMethod(id Identity, method string) error {
 	} else if may&id.Kind != 0 {
 		return nil
 	}
-	return newRefusal(reason.Denied, "%s is not allowed with %s: it needs %s", describeAction(method), describeCredential(id.Kind), describeRequired(may))
+	return newRefusal(reason.Denied, "%s is not allowed with %s: it needs %s",
+		describeAction(method), describeCredential(id.Kind), describeRequired(may))
 }
 
 func describeCredential(k Kind) string {

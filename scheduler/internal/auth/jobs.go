@@ -55,11 +55,13 @@ func (id Identity) MaySee(st *fsm.State, job *fsm.Job) error {
 			"job %v is in pool %s, but the capability is for %s: "+
 				"ask for a capability that includes the pool (weir cap create)", job.ID, job.Pool, strings.Join(id.Pools, ", "))
 	case !isOthers:
-		return newRefusal(reason.Denied, "job %v belongs to a removed client that was also named %s: use a read capability to see it", job.ID, id.Client)
+		return newRefusal(reason.Denied, "job %v belongs to a removed client that was also named %s: "+
+			"use a read capability to see it", job.ID, id.Client)
 	case !hasOwner || !owner.Owns(job):
 		return newRefusal(reason.Denied, "job %v belongs to a removed client: use a read capability to see it (weir cap create)", job.ID)
 	}
-	return newRefusal(reason.Denied, "job %v belongs to another client, which does not share its jobs with %s: ask an admin to run `%s`", job.ID, id.Client,
+	return newRefusal(reason.Denied, "job %v belongs to another client, which does not share its jobs with %s: "+
+		"ask an admin to run `%s`", job.ID, id.Client,
 		fsm.ShareCommand(job.Client, id.Client, pb.JobAccess_JOB_ACCESS_JOBS))
 }
 

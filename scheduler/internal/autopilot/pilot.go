@@ -130,8 +130,10 @@ func (p *Pilot) describeCluster() cluster {
 	stored := p.storedRecord()
 	s := p.withDefaults(stored.Settings)
 	c := cluster{
-		stableAfter: time.Duration(s.GetStableAfterMs()) * time.Millisecond, removeDeadAfter: time.Duration(s.GetRemoveDeadAfterMs()) * time.Millisecond,
-		minVoters: int(s.GetMinVoters()), leaderZones: s.LeaderZones,
+		stableAfter:     time.Duration(s.GetStableAfterMs()) * time.Millisecond,
+		removeDeadAfter: time.Duration(s.GetRemoveDeadAfterMs()) * time.Millisecond,
+		minVoters:       int(s.GetMinVoters()),
+		leaderZones:     s.LeaderZones,
 	}
 	p.mu.Lock()
 	if !p.begun.IsZero() {

@@ -183,7 +183,8 @@ func (s *shipment) startOver(f *flow, cause error) {
 		s.giveUp(f, "the log does not match its end marker, even after it was sent again: %v", cause)
 		return
 	}
-	t.Logger.Warn("requesting a log again: the copy here differs from the worker's", "job", f.key.Job, "attempt", f.key.Attempt, "error", cause)
+	t.Logger.Warn("requesting a log again: the copy here differs from the worker's",
+		"job", f.key.Job, "attempt", f.key.Attempt, "error", cause)
 	if err := t.discardLog(f.key); err != nil {
 		s.giveUp(f, "cannot drop the copy that differs: %v", err)
 		return

@@ -154,7 +154,8 @@ func (r *reader) suggestRemedy(pool string, a *fsm.Attempt, live Liveness) strin
 	case a.Outcome.GetKind() != pb.OutcomeKind_OUTCOME_WORKER_REVOKED:
 		return ""
 	}
-	return fmt.Sprintf("; its capability was revoked: start it with another one, or run 'weir worker forget %s %s' if it will not come back", pool, a.Worker)
+	return fmt.Sprintf("; its capability was revoked: "+
+		"start it with another one, or run 'weir worker forget %s %s' if it will not come back", pool, a.Worker)
 }
 
 func silenceTimeout(o *pb.Outcome) time.Duration {

@@ -19,9 +19,11 @@ func newMetrics(reg prometheus.Registerer) *metrics {
 		pulled:    newCounter(reg, "pulled_bytes_total", "Log bytes that this node fetched from other nodes when it became the leader."),
 		completed: newCounter(reg, "sealed_total", "Logs that this node, as the leader, recorded as complete."),
 		refused:   newCounter(reg, "refused_total", "Logs of workers that this node refused."),
-		recopied:  newCounter(reg, "recopied_total", "Complete logs that this node, as the leader, copied again because too few nodes held them."),
-		expired:   newCounter(reg, "expired_total", "Logs that this node, as the leader, marked as expired because no node had them any more."),
-		refilled:  newCounter(reg, "refilled_total", "Build logs that were missing when this node started and that it has copied from other nodes."),
+		recopied: newCounter(reg, "recopied_total",
+			"Complete logs that this node, as the leader, copied again because too few nodes held them."),
+		expired: newCounter(reg, "expired_total", "Logs that this node, as the leader, marked as expired because no node had them any more."),
+		refilled: newCounter(reg, "refilled_total",
+			"Build logs that were missing when this node started and that it has copied from other nodes."),
 		streams: prometheus.NewGauge(prometheus.GaugeOpts{
 			Namespace: "weir", Subsystem: "logs", Name: "worker_streams", Help: "Workers that are connected to send logs to this node.",
 		}),
@@ -56,7 +58,8 @@ func (m *metrics) registerGauges(reg prometheus.Registerer, s *Service) {
 		}, f))
 	}
 	gauge("readers", "Open reads of logs on this node.", func() float64 { return float64(s.hub.countReaders()) })
-	gauge("missing", "Build logs that this node still has to copy from other nodes. Do not replace another node until it is 0.", func() float64 {
+	gauge("missing", "Build logs that this node still has to copy from other nodes. "+
+		"Do not replace another node until it is 0.", func() float64 {
 		m := s.Missing()
 		return float64(m.Logs + m.Away)
 	})

@@ -119,7 +119,8 @@ func (t *term) pullLog(ctx context.Context, f *flow, from []raftnode.NodeID) {
 		t.queueForPeers(f)
 		t.mu.Unlock()
 		if err == nil {
-			t.Logger.Debug("fetched a log from another node", "job", f.key.Job, "attempt", f.key.Attempt, "peer", t.nodeName(id), "from", start, "to", end)
+			t.Logger.Debug("fetched a log from another node", "job", f.key.Job,
+				"attempt", f.key.Attempt, "peer", t.nodeName(id), "from", start, "to", end)
 			break
 		}
 		t.Logger.Warn("cannot fetch a log from another node", "job", f.key.Job, "attempt", f.key.Attempt, "peer", t.nodeName(id), "error", err)

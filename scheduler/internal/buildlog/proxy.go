@@ -58,7 +58,13 @@ func (r *reader) proxyFrom(ctx context.Context, from raftnode.NodeID, whole bool
 		defer stall.Stop()
 	}
 	stream, err := pb.NewJobServiceClient(conn).ReadLog(ctx, &pb.ReadLogRequest{
-		Job: uint64(r.job), Attempt: uint32(r.attempt), Offset: r.offset, Follow: r.follow, PassedOn: true, Packed: r.acceptsPacked, Times: r.wantsTimes,
+		Job:      uint64(r.job),
+		Attempt:  uint32(r.attempt),
+		Offset:   r.offset,
+		Follow:   r.follow,
+		PassedOn: true,
+		Packed:   r.acceptsPacked,
+		Times:    r.wantsTimes,
 	})
 	if err != nil {
 		return false, cmp.Or(stallError(ctx), err)

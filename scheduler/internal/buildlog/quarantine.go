@@ -197,7 +197,9 @@ func (s *Service) finishRestores(ctx context.Context) error {
 	}
 	s.restores.Lock()
 	if epoch, keep := s.restoreState(); keep {
-		left := slices.DeleteFunc(s.findOrphaned(s.findForeignLogs()), func(k store.Key) bool { return s.statLog(quarantineKey(k, epoch)).Complete })
+		left := slices.DeleteFunc(s.findOrphaned(s.findForeignLogs()), func(k store.Key) bool {
+			return s.statLog(quarantineKey(k, epoch)).Complete
+		})
 		s.quarantineLogs(left, epoch)
 		s.bringBackLogs()
 	}

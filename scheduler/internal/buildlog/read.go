@@ -52,7 +52,14 @@ func (s *Service) Read(ctx context.Context, req *pb.ReadLogRequest, send func(*p
 
 // readStored sends what this node stores, for another node to copy.
 func (s *Service) readStored(ctx context.Context, req *pb.ReadLogRequest, send func(*pb.LogData) error) error {
-	r := &reader{Service: s, job: fsm.JobID(req.Job), attempt: fsm.AttemptNo(req.Attempt), offset: max(req.Offset, 0), acceptsPacked: req.Packed, to: send}
+	r := &reader{
+		Service:       s,
+		job:           fsm.JobID(req.Job),
+		attempt:       fsm.AttemptNo(req.Attempt),
+		offset:        max(req.Offset, 0),
+		acceptsPacked: req.Packed,
+		to:            send,
+	}
 	info, ok := s.Disk.Stat(r.logKey())
 	if !ok || info.Expired {
 		return &fsm.Refusal{Kind: fsm.NotFound, Message: fmt.Sprintf("node %s has no part of the %s", s.nodeName(s.Self), logName(r.logKey()))}
@@ -167,7 +174,10 @@ func (r *reader) noAttempt(ctx context.Context, j *fsm.Job) (done bool, err erro
 	case r.passedOn: // The forwarding node knows the attempt, so this node's state is behind.
 		return true, unavailableError("node %s does not know attempt %d of job %d yet", r.nodeName(r.Self), r.attempt, j.ID)
 	case last != nil && (!r.follow || !j.Waiting()):
-		return true, &fsm.Refusal{Kind: fsm.NotFound, Message: fmt.Sprintf("job %d has no attempt %d; the newest is %d", j.ID, r.attempt, last.No)}
+		return true, &fsm.Refusal{
+			Kind:    fsm.NotFound,
+			Message: fmt.Sprintf("job %d has no attempt %d; the newest is %d", j.ID, r.attempt, last.No),
+		}
 	case j.State == pb.JobState_JOB_STATE_SETTLED:
 		return true, r.sendIncomplete("job %d never ran, so it has no log", j.ID)
 	case !r.follow:
@@ -193,7 +203,13 @@ func (r *reader) readComplete(ctx context.Context, log *pb.LogInfo) (done bool, 
 		r.useTimes(log.Times)
 		err := r.sendStored(ctx, log.Bytes)
 		if err == nil {
-			return true, r.sendMessage(&pb.LogData{Attempt: uint32(r.attempt), Offset: r.offset, Complete: true, Loss: log.Loss, Times: r.marks.Encode()})
+			return true, r.sendMessage(&pb.LogData{
+				Attempt:  uint32(r.attempt),
+				Offset:   r.offset,
+				Complete: true,
+				Loss:     log.Loss,
+				Times:    r.marks.Encode(),
+			})
 		}
 		if !isLogMissing(err) {
 			return true, err
@@ -212,7 +228,10 @@ func (r *reader) resolveOffset(size int64, final bool) error {
 		r.offset = max(0, size+r.offset)
 	}
 	if final && r.offset > size {
-		return &fsm.Refusal{Kind: fsm.Invalid, Message: fmt.Sprintf("offset %d is beyond the end: the %s has %d bytes", r.offset, logName(r.logKey()), size)}
+		return &fsm.Refusal{
+			Kind:    fsm.Invalid,
+			Message: fmt.Sprintf("offset %d is beyond the end: the %s has %d bytes", r.offset, logName(r.logKey()), size),
+		}
 	}
 	return nil
 }
@@ -274,7 +293,13 @@ func (r *reader) sendPlain(data []byte) error {
 
 // sendBytes sends n bytes of the log, plain or packed.
 func (r *reader) sendBytes(data, packed []byte, n int64) error {
-	err := r.sendMessage(&pb.LogData{Attempt: uint32(r.attempt), Offset: r.offset, Data: data, Packed: packed, Times: r.marks.Covering(r.offset, n).Encode()})
+	err := r.sendMessage(&pb.LogData{
+		Attempt: uint32(r.attempt),
+		Offset:  r.offset,
+		Data:    data,
+		Packed:  packed,
+		Times:   r.marks.Covering(r.offset, n).Encode(),
+	})
 	r.offset += n
 	r.lastSentAt = time.Now()
 	r.unservedSince = time.Time{}

@@ -69,7 +69,8 @@ func (s *Service) Incomplete() string {
 	case !m.Counted:
 		return "finding out which build logs this node lacks"
 	case m.Logs > 0:
-		return fmt.Sprintf("copying build logs that too few other nodes have (%d left): do not replace another node until this one is ready", m.Logs)
+		return fmt.Sprintf("copying build logs that too few other nodes have (%d left): "+
+			"do not replace another node until this one is ready", m.Logs)
 	}
 	return ""
 }

@@ -79,7 +79,13 @@ func (r *receiver) dropLog(k store.Key) {
 func (r *receiver) writePieces(pieces []*pb.LogReplica) error {
 	parts := make([]store.Piece, len(pieces))
 	for i, p := range pieces {
-		parts[i] = store.Piece{Key: store.Key{Job: p.Job, Attempt: p.Attempt}, Offset: p.Offset, Data: p.Data, Packed: p.Packed, Voucher: r.voucher}
+		parts[i] = store.Piece{
+			Key:     store.Key{Job: p.Job, Attempt: p.Attempt},
+			Offset:  p.Offset,
+			Data:    p.Data,
+			Packed:  p.Packed,
+			Voucher: r.voucher,
+		}
 		if len(p.SealSha256) == len(store.Digest{}) {
 			parts[i].End = &store.End{Bytes: p.SealBytes, Digest: store.Digest(p.SealSha256)}
 		}
@@ -227,7 +233,10 @@ const maxStatus = 4096
 // LogStatus returns how much of some logs this node has.
 func (s *Service) LogStatus(_ context.Context, req *pb.LogStatusRequest) (*pb.LogStatusReply, error) {
 	if len(req.Logs) > maxStatus {
-		return nil, &fsm.Refusal{Kind: fsm.Invalid, Message: fmt.Sprintf("the request names %d logs, at most %d are allowed", len(req.Logs), maxStatus)}
+		return nil, &fsm.Refusal{
+			Kind:    fsm.Invalid,
+			Message: fmt.Sprintf("the request names %d logs, at most %d are allowed", len(req.Logs), maxStatus),
+		}
 	}
 	if s.Store.Node().Status().Ready {
 		// Apply a recent restore first. Otherwise a log that is still quarantined would count as

@@ -174,7 +174,11 @@ func (s *Service) otherVoters() (ids []raftnode.NodeID, quorum int) {
 
 // otherNonvoters returns the other members that are not in voters, and a function that queries them for
 // some logs, at most once. They get no new logs, but may have the only copies from their time as voters.
-func (s *Service) otherNonvoters(ctx context.Context, voters []raftnode.NodeID, keys []store.Key) (ids []raftnode.NodeID, ask func() statuses) {
+func (s *Service) otherNonvoters(
+	ctx context.Context,
+	voters []raftnode.NodeID,
+	keys []store.Key,
+) (ids []raftnode.NodeID, ask func() statuses) {
 	for _, m := range s.Peers.Members() {
 		if !slices.Contains(voters, m.ID) && m.ID != s.Self {
 			ids = append(ids, m.ID)

@@ -85,7 +85,8 @@ func endedBy(a *fsm.Attempt, at int64) bool { return a.Outcome != nil && a.Ended
 // the log is lost, not empty.
 func hasRun(a *fsm.Attempt) bool {
 	switch a.Outcome.GetKind() {
-	case pb.OutcomeKind_OUTCOME_SUCCEEDED, pb.OutcomeKind_OUTCOME_FAILED, pb.OutcomeKind_OUTCOME_TIMED_OUT, pb.OutcomeKind_OUTCOME_WORKER_ERROR:
+	case pb.OutcomeKind_OUTCOME_SUCCEEDED, pb.OutcomeKind_OUTCOME_FAILED,
+		pb.OutcomeKind_OUTCOME_TIMED_OUT, pb.OutcomeKind_OUTCOME_WORKER_ERROR:
 		return true
 	}
 	return false

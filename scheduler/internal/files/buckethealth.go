@@ -224,7 +224,8 @@ func (s *Service) describeAdoption() string {
 		return fmt.Sprintf("copying stored files from the old cluster's prefix %s (%s left, pieces: %d): "+
 			"do not delete that prefix yet", prefixes, bytesize.Rounded(a.leftBytes), a.leftPieces)
 	case prefixes != "" && (isRecent || a.hasCopied):
-		return fmt.Sprintf("nothing is left to copy from the old cluster's prefix %s: you may delete it now, unless that cluster still runs", prefixes)
+		return fmt.Sprintf("nothing is left to copy from the old cluster's prefix %s: "+
+			"you may delete it now, unless that cluster still runs", prefixes)
 	}
 	return ""
 }

@@ -128,7 +128,9 @@ func chooseBudget(before *pb.FilesBudget, reports []*pb.NodeBudget) *pb.FilesBud
 	slices.SortFunc(next.Nodes, func(a, b *pb.NodeBudget) int { return cmp.Compare(a.NodeId, b.NodeId) })
 	bySize := slices.SortedFunc(slices.Values(next.Nodes), func(a, b *pb.NodeBudget) int { return cmp.Compare(b.Bytes, a.Bytes) })
 	largest := bySize[0]
-	areAllSame := haveAllTold && largest.Explicit && !slices.ContainsFunc(bySize, func(n *pb.NodeBudget) bool { return !isSameSetting(n, largest) })
+	areAllSame := haveAllTold && largest.Explicit && !slices.ContainsFunc(bySize, func(n *pb.NodeBudget) bool {
+		return !isSameSetting(n, largest)
+	})
 	if before == nil || wasLowered || areAllSame {
 		next.Bytes = largest.Bytes
 		return next
@@ -155,7 +157,8 @@ func (s *Service) budgetWarning(neededBytes int64) string {
 				"because the cluster has no budget until all nodes have reported theirs: "+
 				"upgrade and start all nodes, or remove those that are gone", bytesize.Rounded(stored), bytesize.Rounded(own))
 	case budget > 0 && neededBytes > budget/10*9:
-		return fmt.Sprintf("artifacts and uploaded directories take %s of the budget of %s: raise --files-budget, or lower the pools' --keep-files-for",
+		return fmt.Sprintf("artifacts and uploaded directories take %s of the budget of %s: "+
+			"raise --files-budget, or lower the pools' --keep-files-for",
 			bytesize.Rounded(neededBytes), bytesize.Rounded(budget))
 	case own > 0 && stored > own && cluster > own+own/10: // disks of one model differ a little
 		return fmt.Sprintf("the cluster's stored files take %s, more than this node's budget of %s, because the cluster's budget is %s: "+

@@ -51,7 +51,7 @@ type disk struct {
 	failure  atomic.Pointer[writeFailure] // the last write's failure; nil if it succeeded
 	onDamage func(pieceID, error)         // called for each damaged piece that was dropped
 
-	imitatedBytes int64 // see Config.DiskBytes
+	imitatedBytes int64 // for tests: the size of a simulated disk; 0: use the real disk
 
 	mu    sync.Mutex
 	whole map[string]bool // bundles that had all their pieces at the last check
@@ -157,7 +157,8 @@ func (d *disk) createFile(size int64) (*watchedFile, error) {
 	return callDisk(context.Background(), d.watchdog, d.watchdog.timeout, func() (*watchedFile, error) {
 		space, err := d.measureSpace()
 		if reserve := reserveOf(space); err == nil && space.Size > 0 && space.Free-size < reserve {
-			return nil, fmt.Errorf("%w: the last %s of the disk are kept for the cluster's state and build logs", syscall.ENOSPC, bytesize.Rounded(reserve))
+			return nil, fmt.Errorf("%w: the last %s of the disk are kept for the cluster's state and build logs",
+				syscall.ENOSPC, bytesize.Rounded(reserve))
 		}
 		if err := d.makeDir(); err != nil {
 			return nil, err

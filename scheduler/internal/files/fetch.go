@@ -109,7 +109,8 @@ func (s *Service) fetchToDisk(ctx context.Context, p pieceID, holders []raftnode
 	}
 	sp, _ := s.fetchFromHolders(ctx, p, holders, true)
 	if sp == nil {
-		return cmp.Or(s.diskRefusal(s.disk.recentFailure()), refusal(reason.Busy, "node %s cannot fetch %v from the nodes that have it", s.Name, p))
+		return cmp.Or(s.diskRefusal(s.disk.recentFailure()),
+			refusal(reason.Busy, "node %s cannot fetch %v from the nodes that have it", s.Name, p))
 	}
 	defer sp.close()
 	return sp.keepOnDisk()
@@ -160,7 +161,13 @@ func (s *Service) fetchFromPeer(ctx context.Context, p pieceID, from source, dis
 	})
 }
 
-func (s *Service) receivePiece(ctx context.Context, peer pb.FileServiceClient, id raftnode.NodeID, req *pb.GetPieceRequest, w io.Writer) error {
+func (s *Service) receivePiece(
+	ctx context.Context,
+	peer pb.FileServiceClient,
+	id raftnode.NodeID,
+	req *pb.GetPieceRequest,
+	w io.Writer,
+) error {
 	ctx, watch := s.watchPeer(ctx, id, timelimit.FileStall.At(s.RoundTrip))
 	defer watch.stop()
 	stream, err := peer.GetPiece(ctx, req)

@@ -135,7 +135,10 @@ func (s *Service) ClearCaches(ctx context.Context, req *pb.ClearCachesRequest) (
 		return nil, err
 	}
 	before := s.Store.Copy(nil)
-	command := &pb.Command{Actor: c.Actor(), Op: &pb.Command_ClearCaches{ClearCaches: &pb.ClearCaches{Pool: req.Pool, Client: name, Name: req.Name}}}
+	command := &pb.Command{
+		Actor: c.Actor(),
+		Op:    &pb.Command_ClearCaches{ClearCaches: &pb.ClearCaches{Pool: req.Pool, Client: name, Name: req.Name}},
+	}
 	if req.Name != "" {
 		command.MinLevel = fsm.ClearCacheLevel
 	}

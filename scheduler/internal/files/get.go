@@ -57,7 +57,12 @@ func (s *Service) GetPiece(req *pb.GetPieceRequest, stream pb.FileService_GetPie
 }
 
 // openAbsentPiece gets a piece that was not on this node's disk a moment ago.
-func (s *Service) openAbsentPiece(ctx context.Context, c caller, p pieceID, req *pb.GetPieceRequest) (_ *io.SectionReader, closeContent func(), _ error) {
+func (s *Service) openAbsentPiece(
+	ctx context.Context,
+	c caller,
+	p pieceID,
+	req *pb.GetPieceRequest,
+) (_ *io.SectionReader, closeContent func(), _ error) {
 	isPeer := c.Kind == auth.Node
 	if p.bundle.InBucket && !isPeer {
 		sp, err := s.fetchFromBucket(ctx, p)

@@ -66,7 +66,8 @@ func explainReturn(st *fsm.State, b *fsm.Bundle, now int64) string {
 	case b.LeavesBucket:
 		return "it is in a bucket, but the leader has no --files-bucket; " + sameBucketAdvice
 	case st.MayBeBroughtBack(b):
-		return "the cluster was restored from another one, whose files are not here yet; ask an operator to copy them, as docs/operate/files.md says"
+		return "the cluster was restored from another one, whose files are not here yet; " +
+			"ask an operator to copy them, as docs/operate/files.md says"
 	case st.IsBeingUploaded(b, now) && !b.IsDonor(): // whoever renews a damaged donor sends its chunks in a new one
 		return "the directory is being uploaded again"
 	}
@@ -74,7 +75,8 @@ func explainReturn(st *fsm.State, b *fsm.Bundle, now int64) string {
 }
 
 func describeAway(nodes []string) string {
-	return "no running node has it, and these nodes or their disks do not answer: " + strings.Join(nodes, ", ") + "; ask an operator to start them"
+	return "no running node has it, and these nodes or their disks do not answer: " + strings.Join(nodes,
+		", ") + "; ask an operator to start them"
 }
 
 // health holds the latest findings of the background checks of the disk and the bucket.
@@ -174,7 +176,8 @@ func (s *Service) Warnings() (all []string) {
 		warn("no running node has some artifacts or uploaded directories (%d): start %s", f.away, strings.Join(f.silent, ", "))
 	}
 	if lost := s.lostBundles(); len(lost) > 0 {
-		warn("some artifacts or uploaded directories are lost (%d)%s: docs/operate/files.md says how to bring back a copy; this warning ends when they expire",
+		warn("some artifacts or uploaded directories are lost (%d)%s: "+
+			"docs/operate/files.md says how to bring back a copy; this warning ends when they expire",
 			len(lost), describeLostJobs(s.Store.Copy(nil), lost))
 	}
 	if f.inBucket > 0 {

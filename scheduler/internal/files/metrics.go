@@ -15,9 +15,16 @@ func newMetrics(reg prometheus.Registerer, s *Service) *metrics {
 		return factory.NewCounter(prometheus.CounterOpts{Namespace: "weir", Subsystem: "files", Name: name, Help: help})
 	}
 	gauge := func(name, help string, read func() int64) {
-		factory.NewGaugeFunc(prometheus.GaugeOpts{Namespace: "weir", Subsystem: "files", Name: name, Help: help}, func() float64 { return float64(read()) })
+		factory.NewGaugeFunc(prometheus.GaugeOpts{
+			Namespace: "weir",
+			Subsystem: "files",
+			Name:      name,
+			Help:      help,
+		}, func() float64 { return float64(read()) })
 	}
-	gauge("stored_bytes", "Bytes of the artifacts, uploaded directories and caches that each node keeps.", func() int64 { return s.nodeStorage().Bytes })
+	gauge("stored_bytes", "Bytes of the artifacts, uploaded directories and caches that each node keeps.", func() int64 {
+		return s.nodeStorage().Bytes
+	})
 	gauge("budget_bytes", "This node's --files-budget.", s.ownBudgetBytes)
 	gauge("cluster_budget_bytes", "The budget that decides which files all nodes keep; 0 while it is unknown.", s.clusterBudgetBytes)
 	gauge("missing", "Artifacts and uploaded directories that this node still has to copy from other nodes.", func() int64 {

@@ -112,7 +112,9 @@ func (s *Service) CommitUpload(ctx context.Context, req *pb.CommitUploadRequest)
 
 // commitBundle makes a bundle readable whose pieces are durable, and returns its new record.
 func (s *Service) commitBundle(ctx context.Context, c caller, b *fsm.Bundle) (*pb.Bundle, error) {
-	if _, err := s.propose(ctx, &pb.Command{Op: &pb.Command_CommitBundle{CommitBundle: &pb.CommitBundle{Id: b.Id, Holder: c.holder()}}}); err != nil {
+	if _, err := s.propose(ctx, &pb.Command{
+		Op: &pb.Command_CommitBundle{CommitBundle: &pb.CommitBundle{Id: b.Id, Holder: c.holder()}},
+	}); err != nil {
 		return nil, err
 	}
 	b, err := s.viewBundle(b.Id, c.mayWrite)

@@ -157,7 +157,8 @@ func (t *term) explainRunning(j *fsm.Job) (why string, details []string) {
 	}
 	if now := t.elapsed(); t.getsExtension(m, j.Lease) {
 		left := max(p.extensionEnd(m)-now, 0).Round(100 * time.Millisecond)
-		return why, append(details, fmt.Sprintf("the worker %s; the job runs at most once, so its lease holds for another %v", m.describeSilence(now), left))
+		return why, append(details, fmt.Sprintf("the worker %s; the job runs at most once, so its lease holds for another %v",
+			m.describeSilence(now), left))
 	}
 	return why, append(details, p.heartbeats.explainDeadline(m, t.elapsed()))
 }

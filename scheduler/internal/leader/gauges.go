@@ -62,11 +62,13 @@ func (m *metrics) registerGauges(l *Leader) {
 	m.registry.MustRegister(&gauges{
 		leader:    l,
 		submitted: desc("jobs_submitted_total", "Jobs that the cluster has accepted since it was created."),
-		clients:   desc("client_jobs_waiting", "Waiting jobs of a client. Only the 20 clients with the most are listed by name.", "pool", "client"),
-		share:     desc("client_slots_share", "A client's share of the slots, by the rates of the clients that have jobs.", "pool", "client"),
-		held:      desc("client_slots_held", "Slots of a client's running jobs. Only the 20 clients that use the most are listed by name.", "pool", "client"),
-		recent:    desc("client_slots_recent", "Slots that a client has held on average, with a half-life of five minutes.", "pool", "client"),
-		workers:   desc("workers", "Registered workers, by state as in weir worker list.", "pool", "state"),
+		clients: desc("client_jobs_waiting", "Waiting jobs of a client. "+
+			"Only the 20 clients with the most are listed by name.", "pool", "client"),
+		share: desc("client_slots_share", "A client's share of the slots, by the rates of the clients that have jobs.", "pool", "client"),
+		held: desc("client_slots_held", "Slots of a client's running jobs. "+
+			"Only the 20 clients that use the most are listed by name.", "pool", "client"),
+		recent:  desc("client_slots_recent", "Slots that a client has held on average, with a half-life of five minutes.", "pool", "client"),
+		workers: desc("workers", "Registered workers, by state as in weir worker list.", "pool", "state"),
 		streaks: desc("failures_in_a_row",
 			"Attempts that have failed in a row on a worker. Only ready workers with five or more are listed.", "pool", "worker"),
 		blames: desc("failures_blamed",

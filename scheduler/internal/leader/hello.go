@@ -106,10 +106,22 @@ func (t *term) attachSession(stream SessionStream, g registration) (*session, er
 	t.metrics.sessions.WithLabelValues(how).Inc()
 	t.sessionNo++
 	s := &session{
-		term: t, pool: p, worker: m, name: g.hello.Name, key: g.key, bootID: g.hello.BootId, caller: g.caller, status: g.hello.Status,
-		update: updateSupport{g.hello.Updates, g.hello.UpdateError}, kinds: g.hello.Kinds, features: jobkind.Supported(g.hello), revision: g.hello.Revision,
-		missing: clipMissing(g.hello.Missing), isolation: clipIsolation(g.hello.ClientIsolation),
-		id: fmt.Sprintf("%d-%d", t.number, t.sessionNo), begunAt: time.Now(),
+		term:      t,
+		pool:      p,
+		worker:    m,
+		name:      g.hello.Name,
+		key:       g.key,
+		bootID:    g.hello.BootId,
+		caller:    g.caller,
+		status:    g.hello.Status,
+		update:    updateSupport{g.hello.Updates, g.hello.UpdateError},
+		kinds:     g.hello.Kinds,
+		features:  jobkind.Supported(g.hello),
+		revision:  g.hello.Revision,
+		missing:   clipMissing(g.hello.Missing),
+		isolation: clipIsolation(g.hello.ClientIsolation),
+		id:        fmt.Sprintf("%d-%d", t.number, t.sessionNo),
+		begunAt:   time.Now(),
 	}
 	s.ctx, s.end = context.WithCancelCause(stream.Context())
 	if m.isAwaited(now) {
@@ -164,7 +176,8 @@ func (t *term) attachSession(stream SessionStream, g registration) (*session, er
 func (t *term) sendWelcome(s *session) {
 	node := t.store.Node()
 	s.endOnError(s.out.queueWelcome(&pb.Welcome{
-		Session: s.id, Term: t.number, Leader: node.Name(), Addresses: t.memberAddresses(), ClusterId: cmp.Or(s.caller.Cluster, node.ClusterID().Origin()),
+		Session: s.id, Term: t.number, Leader: node.Name(), Addresses: t.memberAddresses(), ClusterId: cmp.Or(s.caller.Cluster,
+			node.ClusterID().Origin()),
 		LeaseTtlMs: s.pool.heartbeats.ttl.Milliseconds(), HeartbeatMs: s.pool.heartbeats.heartbeatInterval.Milliseconds(),
 		ReconnectMaxMs: t.config.ReconnectMax.Milliseconds(), FeatureLevel: t.welcomeLevel(),
 	}))

@@ -63,7 +63,8 @@ func (t *term) checkNameConflict(ctx context.Context, g registration) error {
 	case existing == nil:
 		return nil
 	case existing.key != g.key:
-		return conflictError("worker %s of pool %s is connected with another instance key (from %s): give this worker another --name, or stop the other one",
+		return conflictError("worker %s of pool %s is connected with another instance key (from %s): "+
+			"give this worker another --name, or stop the other one",
 			g.hello.Name, g.hello.Pool, existing.caller.Remote)
 	case existing.bootID == g.hello.BootId:
 		return nil
@@ -189,7 +190,8 @@ func (t *term) fenceRefusedWorker(ctx context.Context, h *pb.WorkerHello, why er
 // checkKeyReplaceable returns an error if the name cannot pass to a different instance key yet.
 func (t *term) checkKeyReplaceable(known *fsm.Worker) error {
 	if known.Leases > 0 {
-		return conflictError("worker %s of pool %s is bound to another instance key, which still has leases (%d): give this worker another --name, or wait",
+		return conflictError("worker %s of pool %s is bound to another instance key, which still has leases (%d): "+
+			"give this worker another --name, or wait",
 			known.Name, known.Pool, known.Leases)
 	}
 	t.mu.Lock()
@@ -229,7 +231,10 @@ func (t *term) hasPool(name string) bool {
 }
 
 func poolNotFound(name string) error {
-	return &fsm.Refusal{Kind: fsm.NotFound, Message: fmt.Sprintf("there is no pool %q: see weir pool list, or make it with weir pool create", name)}
+	return &fsm.Refusal{
+		Kind:    fsm.NotFound,
+		Message: fmt.Sprintf("there is no pool %q: see weir pool list, or make it with weir pool create", name),
+	}
 }
 
 func conflictError(format string, args ...any) error {

@@ -64,7 +64,8 @@ func (t *term) endSilentArtifactWaits(now, stall time.Duration) {
 
 // explainArtifactWait says how long a job waits for its artifacts, and how to end that.
 func explainArtifactWait(j *fsm.Job) string {
-	return fmt.Sprintf("job %d waits for its artifacts as long as worker %s keeps trying; to give them up, run: weir worker evict %s %[2]s %[1]d",
+	return fmt.Sprintf("job %d waits for its artifacts as long as worker %s keeps trying; "+
+		"to give them up, run: weir worker evict %s %[2]s %[1]d",
 		j.ID, j.Worker(), j.Pool)
 }
 

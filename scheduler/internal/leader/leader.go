@@ -102,7 +102,7 @@ type Leader struct {
 	mu             sync.Mutex
 	term           *term         // nil: not leading
 	termChanged    chan struct{} // closed and replaced when term is
-	artifactLosses []fsm.LeaseID // see noteLostArtifacts
+	artifactLosses []fsm.LeaseID // leases whose reports named artifacts that the cluster lacks
 }
 
 // New returns a Leader that does not lead yet.

@@ -46,6 +46,7 @@ func (l *Leader) LostArtifactsWarning() string {
 	if len(jobs) == 0 {
 		return ""
 	}
-	return fmt.Sprintf("stored artifacts were lost before the result arrived (%s): rerun a job if you need them; this warning ends after a day",
+	return fmt.Sprintf("stored artifacts were lost before the result arrived (%s): "+
+		"rerun a job if you need them; this warning ends after a day",
 		strings.Join(jobs, ", "))
 }

@@ -22,7 +22,7 @@ type pool struct {
 
 	lastFeatures jobkind.Features // of the worker that has disconnected last
 
-	moves map[fsm.LeaseID]orderedMove // see orderMoves
+	moves map[fsm.LeaseID]orderedMove // running jobs that their workers were told to give back
 }
 
 // stateHistory implements plan.History with the replicated state.

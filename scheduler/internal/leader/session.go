@@ -38,7 +38,7 @@ type session struct {
 	isolation     *pb.ClientIsolation  // nil: the worker did not report it
 	revision      *pb.Revision         // the commit of the worker's binary
 	slots         uint32
-	awaitedLevel  uint32      // see levelForOffer
+	awaitedLevel  uint32      // the feature level at which the state can record more of its offer; 0: all is recorded
 	updateOrdered atomic.Bool // an update order was sent in this session
 	leaving       atomic.Bool // the worker is being forgotten at its own request
 	caller        Caller
@@ -60,9 +60,9 @@ type session struct {
 	disk           *pb.Disk              // from the worker's last heartbeat
 	awaitedServers []string              // likewise
 	lastSentLease  fsm.LeaseID           // leases up to this one were already sent or reconciled
-	undelivered    []*pb.FinishedAttempt // see reportUndeliveredGrants
+	undelivered    []*pb.FinishedAttempt // reports that wait until the worker has answered in this session
 
-	awaitedReports     map[fsm.LeaseID]bool // see awaitLateReports
+	awaitedReports     map[fsm.LeaseID]bool // announced late results that would still count
 	awaitsReportsUntil time.Duration
 }
 

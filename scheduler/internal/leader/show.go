@@ -55,7 +55,10 @@ func (l *Leader) ShowWorker(pool, name string, limit int) (view *pb.WorkerView, 
 		}
 	})
 	if found == nil {
-		return nil, &fsm.Refusal{Kind: fsm.NotFound, Message: fmt.Sprintf("there is no worker %q in pool %q: 'weir worker list' shows the workers", name, pool)}
+		return nil, &fsm.Refusal{
+			Kind:    fsm.NotFound,
+			Message: fmt.Sprintf("there is no worker %q in pool %q: 'weir worker list' shows the workers", name, pool),
+		}
 	}
 	t.addLiveStatus([]*pb.Worker{found})
 	t.mu.Lock()

@@ -53,7 +53,10 @@ func (s *session) withholdObsoleteGrants(grants []*pb.Grant) (valid []*pb.Grant)
 }
 
 func newUndeliveredReport(lease uint64, kind pb.OutcomeKind, message string) *pb.FinishedAttempt {
-	return &pb.FinishedAttempt{Lease: lease, Outcome: &pb.Outcome{Kind: kind, Message: message, Command: pb.CommandState_COMMAND_STATE_NOT_STARTED}}
+	return &pb.FinishedAttempt{
+		Lease:   lease,
+		Outcome: &pb.Outcome{Kind: kind, Message: message, Command: pb.CommandState_COMMAND_STATE_NOT_STARTED},
+	}
 }
 
 // reportUndeliveredGrants proposes the given reports, and those that have waited. Reports wait until the worker has

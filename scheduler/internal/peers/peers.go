@@ -187,7 +187,14 @@ func (s *Set) dialOptions(to target, line *lineWatcher) []grpc.DialOption {
 	}
 }
 
-func (s *Set) interceptUnary(ctx context.Context, method string, req, reply any, cc *grpc.ClientConn, call grpc.UnaryInvoker, opts ...grpc.CallOption) error {
+func (s *Set) interceptUnary(
+	ctx context.Context,
+	method string,
+	req, reply any,
+	cc *grpc.ClientConn,
+	call grpc.UnaryInvoker,
+	opts ...grpc.CallOption,
+) error {
 	return call(s.withClusterID(ctx), method, req, reply, cc, opts...)
 }
 

@@ -24,7 +24,7 @@ type attempt struct {
 	slots    int64
 	verdict  verdict
 
-	followsLackOfAccess bool // see work.FollowsLackOfAccess
+	followsLackOfAccess bool // it ended before its command, after an earlier worker lacked access to a server
 }
 
 func (a attempt) slotTime() int64 { return a.inPeriod.length() * a.slots }

@@ -85,7 +85,8 @@ func (m *machine) annotatePanic(index uint64) {
 		if m.unreadable != nil {
 			m.unreadable(fmt.Errorf("entry %d of the log: %v", index, r))
 		}
-		m.log.Error("this node cannot apply an entry of the log and stops, so that its state does not diverge; upgrade this node and start it again",
+		m.log.Error("this node cannot apply an entry of the log and stops, so that its state does not diverge; "+
+			"upgrade this node and start it again",
 			"index", index, "reason", r)
 	}
 	panic(fmt.Sprintf("entry %d of the log: %v", index, r))

@@ -34,7 +34,7 @@ type tally struct{ runs, failures int }
 type failure struct {
 	job     fsm.JobID
 	work    *workResults
-	variant fsm.Digest // see work.IdentifyVariant
+	variant fsm.Digest // of the command, variables, image and services
 }
 
 // isConfirmed reports whether the failure counts against the worker: the same job, or a later job

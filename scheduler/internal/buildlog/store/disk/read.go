@@ -138,7 +138,11 @@ func (s *Store) locateCompletion(k store.Key) (locatedRecord, error) {
 		return locatedRecord{}, store.ErrDamaged
 	}
 	g.acquire()
-	return locatedRecord{record{kind: kindComplete, key: k, gen: e.gen, off: e.size, length: uint32(len(store.Digest{}))}, g, e.completion.pos}, nil
+	return locatedRecord{
+		record{kind: kindComplete, key: k, gen: e.gen, off: e.size, length: uint32(len(store.Digest{}))},
+		g,
+		e.completion.pos,
+	}, nil
 }
 
 func (ix *index) missingLogError(k store.Key) error {

@@ -132,7 +132,8 @@ type NewerError struct {
 }
 
 func (e *NewerError) Error() string {
-	return fmt.Sprintf("%s has format version %d, and this program reads up to version %d: start the weir release that wrote it, or a later one",
+	return fmt.Sprintf("%s has format version %d, and this program reads up to version %d: "+
+		"start the weir release that wrote it, or a later one",
 		e.Path, e.Found, e.Known)
 }
 
