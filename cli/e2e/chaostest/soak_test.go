@@ -13,6 +13,7 @@ import (
 	"regexp"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -76,21 +77,26 @@ type soak struct {
 	sshd, nginx, registry *server
 	firstChanges          map[string]*pb.GitContext // by repository
 
-	injecting sync.Mutex // held while a fault replaces processes
+	injecting   sync.Mutex  // held while a fault replaces processes
+	isInjecting atomic.Bool // set from a fault's start until the cluster has recovered
 }
 
 func runSoak(t *testing.T) {
 	s := startSoak(t)
 	running, stop := context.WithTimeout(interruptContext(), cmp.Or(*duration, fullSoak))
 	curves := newCurves(s)
-	var lanes sync.WaitGroup
+	watching, stopWatching := context.WithCancel(t.Context()) // The last builds may wait in vain too.
+	var lanes, watcher sync.WaitGroup
 	defer func() { // also if a fault could not be repaired
 		stop()
 		lanes.Wait()
 		s.ledger.awaitCancelled()
+		stopWatching()
+		watcher.Wait()
 		s.ledger.logCounts()
 		curves.checkAll()
 	}()
+	watcher.Go(func() { s.watchWorkers(watching) })
 	lanes.Go(func() { repeatEvery(running, sampleInterval, func(int) { curves.takeSample() }) })
 	lanes.Go(func() { repeatEvery(running, time.Minute, func(int) { s.ageKeptUploads() }) })
 	s.startLanes(running, &lanes)
@@ -209,16 +215,16 @@ func (s *soak) listFaults() []fault {
 				f.killNodes(f.leader)
 			}
 		}},
-		{"kill worker " + killedWorker, func(f injection) {
+		{"kill worker " + killedWorker, s.forbidElections(func(f injection) {
 			f.worker = killedWorker
 			s.ledger.setLostWorker(f.worker)
 			f.killWorker()
-		}},
-		{"cut a worker off until its leases expire", func(f injection) {
+		})},
+		{"cut a worker off until its leases expire", s.forbidElections(func(f injection) {
 			s.ledger.setLostWorker(f.worker)
 			f.loseWorker()
-		}},
-		{"a worker's line fails while a build is cancelled", func(f injection) {
+		})},
+		{"a worker's line fails while a build is cancelled", s.forbidElections(func(f injection) {
 			var building sync.WaitGroup
 			defer building.Wait()
 			f.dropPackets(narrowWorker, both, func() {
@@ -228,7 +234,7 @@ func (s *soak) listFaults() []fault {
 				close(b.cancelled)
 				holdWithinLease()
 			}, nodes...)
-		}},
+		})},
 		{"a link between sites fails", func(f injection) {
 			defer f.wan.heal()
 			f.wan.cutLinks(bothWays(f.site, f.otherSite)...)
@@ -253,11 +259,13 @@ func (s *soak) injectFaults(running context.Context) {
 		s.ledger.setLostWorker("")
 		victims := s.newInjection(&verdict{}, order)
 		victims.worker = specWorkers[order.IntN(len(specWorkers))]
-		s.t.Logf("%s %s (%s)", time.Now().Format(time.TimeOnly), f.name, victims)
+		s.t.Logf("%s %s (%s; %v)", formatNow(), f.name, victims, s.readLeadership())
 		s.ledger.addCount("fault: "+f.name, 1)
 		s.injecting.Lock()
+		s.isInjecting.Store(true)
 		f.inject(victims)
 		s.waitUntilHealthy()
+		s.isInjecting.Store(false)
 		s.injecting.Unlock()
 	}
 }

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/internal/syncs"
+	"github.com/weirbuild/weir/proto/pb"
 )
 
 const (
@@ -185,7 +186,7 @@ func (l *ledger) serveRun(_ http.ResponseWriter, r *http.Request) {
 	case b.kind != deploymentKind && ranOn == address[lostWorker]:
 		l.recordExcuse(b, lostWorker, "runs again")
 	default:
-		l.w.fail("%s %s has run at %s, and runs again at %s", time.Now().Format(time.TimeOnly), b.name, ranOn, key.worker)
+		l.w.fail("%s %s has run at %s, and runs again at %s", formatNow(), b.name, ranOn, key.worker)
 	}
 	offerBuild(l.running, b)
 	l.holdStep(r, b, "cancelled builds seen to stop")
@@ -229,7 +230,7 @@ func (l *ledger) holdStep(r *http.Request, b *soakBuild, countOfStops string) {
 
 func (l *ledger) recordExcuse(b *soakBuild, lostWorker, what string) {
 	l.addCount(b.kind+": excused by a lost worker", 1)
-	l.w.t.Logf("%s excused, because %s was lost: %s %s", time.Now().Format(time.TimeOnly), lostWorker, b.name, what)
+	l.w.t.Logf("%s excused, because %s was lost: %s %s", formatNow(), lostWorker, b.name, what)
 }
 
 func (l *ledger) awaitCancelled() {
@@ -278,7 +279,22 @@ func (l *ledger) judgeResult(b *soakBuild, r soakResult) {
 	case r.isExcusable && l.isLost(r.worker):
 		l.recordExcuse(b, r.worker, fault+": "+r.failure)
 	default:
-		l.w.fail("%s %s %s: %s\n%s", time.Now().Format(time.TimeOnly), b.name, fault, r.failure, r.log[max(0, len(r.log)-600):])
+		l.w.fail("%s %s %s: %s\n%s", formatNow(), b.name, fault, r.failure, r.log[max(0, len(r.log)-600):])
+	}
+}
+
+func (l *ledger) judgeUnfetchableJob(b *soakBuild, j *pb.Job) {
+	l.addCount(b.kind+": attempts", len(j.Attempts))
+	worker := lastAttempt(j).GetWorker()
+	switch {
+	case b.runs.Load() > 0 || j.Outcome.Kind == pb.OutcomeKind_OUTCOME_SUCCEEDED:
+		l.w.fail("%s %s cannot be fetched, but has run: job %d: %v", formatNow(), b.name, j.Id, j.Attempts)
+	case j.Outcome.Kind == pb.OutcomeKind_OUTCOME_FAILED:
+		l.addCount(b.kind+": failed", 1)
+	case l.isLost(worker):
+		l.recordExcuse(b, worker, fmt.Sprintf("has lost its last attempt: job %d: %v", j.Id, j.Outcome))
+	default:
+		l.w.fail("%s %s must fail, but has ended otherwise: job %d: %v, after %v", formatNow(), b.name, j.Id, j.Outcome, j.Attempts)
 	}
 }
 

@@ -27,7 +27,10 @@ const (
 	toolsShare    = 5  // one package in so many uses git and ccache
 	largeShare    = 3  // one push in so many is to the large repository
 
-	deploymentKind = "deployment"
+	unfetchableInterval = 5 * time.Minute
+
+	deploymentKind  = "deployment"
+	unfetchableKind = "unfetchable"
 )
 
 var burstKinds = []string{"gateway", "spec"}
@@ -46,6 +49,7 @@ func (s *soak) startLanes(running context.Context, lanes *sync.WaitGroup) {
 	startLane("386", 15*time.Second, func(b *soakBuild, _ int) { s.runNarrowBuild(b) })
 	startLane("dockerfile", 30*time.Second, func(b *soakBuild, _ int) { s.runDockerfile(b) })
 	startLane("ci", 12*time.Second, s.runCIStep)
+	lanes.Go(func() { repeatEvery(running, unfetchableInterval, func(int) { s.runUnfetchableJob() }) })
 	for _, worker := range workers {
 		startLane(deploymentKind, 20*time.Second, func(b *soakBuild, _ int) { s.runDeployment(b, worker) })
 	}
@@ -147,6 +151,30 @@ func (s *soak) runDeployment(b *soakBuild, worker string) {
 		Concurrency: &pb.Concurrency{Key: "deploy", Most: 1}, AtMostOnce: true, Urgent: true,
 	}
 	s.runDirectly(b, "p", spec, s.readArtifact)
+}
+
+// runUnfetchableJob submits a job whose address names a user that the git server does not know. The job goes from
+// worker to worker, and must then fail. Its name keeps the cluster from comparing it with sound builds.
+func (s *soak) runUnfetchableJob() {
+	b := s.ledger.addBuild(unfetchableKind, false)
+	source := s.firstChanges[smallRepository]
+	spec := &pb.JobSpec{
+		Kind: &pb.JobSpec_Command{Command: &pb.CommandJob{Argv: []string{"sh", "-c", b.finishScript("fetched", "fetched")}}},
+		Git:  &pb.GitContext{Url: strings.Replace(source.Url, "git@", "stranger@", 1), Commits: source.Commits},
+	}
+	ctx, cancel := context.WithTimeout(s.t.Context(), soakBuildTimeout)
+	defer cancel()
+	reply, err := s.ci.Submit(ctx, &pb.SubmitRequest{Pool: "p", Spec: spec, About: &pb.JobAbout{Name: unfetchableKind}})
+	if err != nil {
+		s.fail("submit %s: %v", b.name, err)
+		return
+	}
+	j, err := s.ci.Follow(ctx, &pb.WatchRequest{Id: reply.Job}, follower{})
+	if err != nil {
+		s.fail("follow %s, job %d: %v", b.name, reply.Job, err)
+		return
+	}
+	s.ledger.judgeUnfetchableJob(b, j)
 }
 
 // ciScript fails if the cache has the work of another branch than main or its own, which is $0.

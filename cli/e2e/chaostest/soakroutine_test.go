@@ -25,13 +25,13 @@ func (s *soak) listRoutine() []fault {
 			s.wan.cutLinks(bothWays(f.site, serversSite)...)
 			<-time.After(outageLength)
 		}},
-		{"a new worker lacks the host key", s.addWorkerWithoutHostKey},
-		{"a worker is drained and wiped", func(injection) {
+		{"a new worker lacks the host key", s.forbidElections(s.addWorkerWithoutHostKey)},
+		{"a worker is drained and wiped", s.forbidElections(func(injection) {
 			s.drainAndWipe(killedWorker)
 			s.startWorker(killedWorker)
 			s.runWeirUntilDone("worker unpause p " + killedWorker)
 			s.runFirstBuilds()
-		}},
+		})},
 		{"the pool's settings change", func(injection) {
 			s.runWeirUntilDone(fmt.Sprint("pool set p --time-limit 30m --lease-ttl ", 2*soakLeaseTTL))
 			<-time.After(outageLength / 2)
