@@ -25,11 +25,11 @@ func (w *Worker) openFiles() (err error) {
 		Log:     w.log.Named("files"),
 		Metrics: w.reg,
 
-		MakeBranchRoom: func() string { return w.pruner.MakeSpareRoom(dir, dirstore.BranchMinFree) },
+		MakeBranchRoom: func() string { return w.pruner.MakeRoomForSpareData(dir, dirstore.BranchMinFree) },
 	})
 	if err == nil {
 		w.pruner.Caches = append(w.pruner.Caches, diskspace.Cache{Name: "caches of jobs", Dir: dir, Prune: w.files.Prune})
-		w.pruner.Spares = append(w.pruner.Spares, w.files.ListSpares()...)
+		w.pruner.SpareData = append(w.pruner.SpareData, w.files.ListSpareData()...)
 	}
 	return err
 }

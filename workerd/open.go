@@ -96,7 +96,7 @@ func (w *Worker) openExecutors(build Build) (*builtExecutors, error) {
 		Trash:            w.trash,
 		HasServed:        built.hasServed,
 		AddCache:         func(c diskspace.Cache) { w.pruner.Caches = append(w.pruner.Caches, c) },
-		AddSpare:         func(s diskspace.Spare) { w.pruner.Spares = append(w.pruner.Spares, s) },
+		AddSpare:         func(s diskspace.Spare) { w.pruner.SpareData = append(w.pruner.SpareData, s) },
 		Feature:          func(name string) { built.labels = append(built.labels, &pb.Label{Name: name, Value: "yes"}) },
 		ReportResources:  func(r *pb.WorkerResources) { w.resources = r },
 		AddPlatform:      func(name string) { w.platforms |= jobkind.PlatformFeature(name) },

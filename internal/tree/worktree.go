@@ -19,7 +19,7 @@ import (
 // WorkingTree alone decides which of a user's files belong to a job: the files that git tracks or
 // would add, including those in submodules and nested repositories. A directory that is in no
 // repository, or that its repository ignores, is treated like the root of a new repository. Files
-// listed in HeldFile do not belong.
+// listed in StillIgnoredFile do not belong.
 type WorkingTree struct {
 	Root         *os.Root
 	ListsIgnored bool // fill in Ignored
@@ -69,7 +69,7 @@ func (t *WorkingTree) listRepository(ctx context.Context, repoRoot string) error
 	defer git.close()
 	names, isRepoRoot, err := git.listFilesAndStillIgnored(ctx)
 	if err == nil {
-		names, err = git.dropStillIgnored(ctx, names, func(name string) { t.Skip(joinName(repoRoot, name), HeldReason) })
+		names, err = git.dropStillIgnored(ctx, names, func(name string) { t.Skip(joinName(repoRoot, name), StillIgnoredReason) })
 	}
 	if err != nil {
 		return err

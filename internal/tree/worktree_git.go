@@ -17,7 +17,7 @@ type gitDir struct {
 	dir     string
 	scratch string // a temporary empty repository, used if dir is in none or is ignored by its own
 
-	stillIgnored NameSet // names from HeldFile; set by listFilesAndStillIgnored
+	stillIgnored NameSet // names from StillIgnoredFile; set by listFilesAndStillIgnored
 	prefix       string  // path from the repository's root to dir, which the names in stillIgnored start with
 }
 

@@ -15,20 +15,21 @@ import (
 
 // git may stop ignoring one of the user's files, such as a .env, because a job changed the ignore
 // rules or because they changed while a job follows edits. weir treats such a file as still
-// ignored: it does not send the file until the user adds it to git's index.
+// ignored: it does not send the file until the user adds it to git's index. The manual calls it a
+// held file.
 
-// HeldFile is the file, in a repository's own git directory, that lists the names which weir
+// StillIgnoredFile is the file, in a repository's own git directory, that lists the names which weir
 // treats as still ignored. Each name ends with a zero byte. Two special forms match no
 // file name, so releases before 0.7.0 skip them:
 //   - /NAME is ignored by git too, and is listed in advance while the rules may change. Thus
 //     neither an upload nor a crash can come between the change of rules and the listing.
 //   - NAME/ is a directory that was ignored. It is sent only if a file in it is.
-const HeldFile = "weir-unignored"
+const StillIgnoredFile = "weir-unignored"
 
-// HeldReason tells the user why a still ignored file is not sent, and how to allow sending it.
-const HeldReason = "git has stopped ignoring it while weir was running; ignore it again, or git add it to send it"
+// StillIgnoredReason tells the user why a still ignored file is not sent, and how to allow sending it.
+const StillIgnoredReason = "git has stopped ignoring it while weir was running; ignore it again, or git add it to send it"
 
-// NameSet has names in one repository, in the forms of HeldFile. A directory stands for all that is in it.
+// NameSet has names in one repository, in the forms of StillIgnoredFile. A directory stands for all that is in it.
 type NameSet map[string]bool
 
 // Covers reports whether the set has a name, or a directory above it.
@@ -42,11 +43,11 @@ func (s NameSet) Covers(name string) bool {
 }
 
 func findStillIgnoredFile(repoRoot string) string {
-	return filepath.Join(gitcmd.FindGitDir(repoRoot), HeldFile)
+	return filepath.Join(gitcmd.FindGitDir(repoRoot), StillIgnoredFile)
 }
 
-// ReadHeld returns the still ignored names of a repository. Some may be tracked or gone by now.
-func ReadHeld(repoRoot string) (NameSet, error) {
+// ReadStillIgnored returns the still ignored names of a repository. Some may be tracked or gone by now.
+func ReadStillIgnored(repoRoot string) (NameSet, error) {
 	text, err := os.ReadFile(findStillIgnoredFile(repoRoot))
 	if err != nil && !IsGone(err) {
 		return nil, err
@@ -58,9 +59,9 @@ func ReadHeld(repoRoot string) (NameSet, error) {
 	return stillIgnored, nil
 }
 
-// ChangeHeld adds the names for which changes has true, and removes those for which it has false.
-func ChangeHeld(ctx context.Context, repoRoot string, changes NameSet) error {
-	stillIgnored, err := ReadHeld(repoRoot)
+// ChangeStillIgnored adds the names for which changes has true, and removes those for which it has false.
+func ChangeStillIgnored(ctx context.Context, repoRoot string, changes NameSet) error {
+	stillIgnored, err := ReadStillIgnored(repoRoot)
 	isChanged := func(name string) bool { return stillIgnored[name] != changes[name] }
 	if err != nil || !slices.ContainsFunc(slices.Collect(maps.Keys(changes)), isChanged) { // the usual case needs no lock
 		return err
@@ -70,7 +71,7 @@ func ChangeHeld(ctx context.Context, repoRoot string, changes NameSet) error {
 		return err
 	}
 	defer unlock()
-	if stillIgnored, err = ReadHeld(repoRoot); err != nil {
+	if stillIgnored, err = ReadStillIgnored(repoRoot); err != nil {
 		return err
 	}
 	maps.Copy(stillIgnored, changes)
@@ -105,9 +106,9 @@ func ListUntracked(ctx context.Context, repoRoot string) ([]string, error) {
 // name, because a name is listed before git stops ignoring it.
 func (g *gitDir) listFilesAndStillIgnored(ctx context.Context) (names []string, isRepoRoot bool, err error) {
 	names, isRepoRoot, err = g.listFiles(ctx)
-	if repoRoot, prefix := gitcmd.FindTopAndPrefix(g.dir); err == nil && repoRoot != "" && g.scratch == "" {
+	if repoRoot, prefix := gitcmd.FindRootAndPrefix(g.dir); err == nil && repoRoot != "" && g.scratch == "" {
 		g.prefix = prefix
-		g.stillIgnored, err = ReadHeld(repoRoot)
+		g.stillIgnored, err = ReadStillIgnored(repoRoot)
 	}
 	return names, isRepoRoot, err
 }

@@ -13,7 +13,7 @@ import (
 // WorkingTree selects the files in dir that git tracks or would add, also in submodules and nested
 // repositories. Like git, it leaves out .git and empty directories. If dir is in no repository, or
 // its repository ignores all of it, dir is treated as the top of a new repository. Untracked files
-// are skipped if git stopped ignoring them during a `weir exec` command (see tree.HeldFile).
+// are skipped if git stopped ignoring them during a `weir exec` command (see tree.StillIgnoredFile).
 func WorkingTree(ctx context.Context, dir string, limits Limits) (*Selection, error) {
 	return WorkingTreeWith(ctx, dir, limits, TreeOptions{ListIgnored: true})
 }
@@ -81,7 +81,7 @@ func (s *selector) addIncluded(root *os.Root, patterns []string) error {
 	sortEntries(all.Entries)
 	all.Skipped = slices.DeleteFunc(all.Skipped, func(skipped Skipped) bool {
 		_, found := findEntry(all.Entries, skipped.Name)
-		return found && skipped.Reason == tree.HeldReason
+		return found && skipped.Reason == tree.StillIgnoredReason
 	})
 	all.Unmatched = listUnmatched(set.include)
 	all.Skipped = append(all.Skipped, more.selection.Skipped...)

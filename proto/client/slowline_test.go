@@ -97,8 +97,8 @@ func TestPatienceWithABusyLineEnds(t *testing.T) {
 			}
 			return ctx.Err()
 		})
-		const patience = patienceFactor * stallTimeout
-		if waited := time.Since(advanced); !errors.Is(err, errStalled) || waited < patience || waited > patience+time.Second {
+		const maxWait = busyLinkWaitFactor * stallTimeout
+		if waited := time.Since(advanced); !errors.Is(err, errStalled) || waited < maxWait || waited > maxWait+time.Second {
 			t.Errorf("%v after the last progress: %v", waited, err)
 		}
 	})

@@ -46,12 +46,12 @@ func (c watchedConn) Read(p []byte) (int, error) {
 const quietPollInterval = 100 * time.Millisecond
 
 // A node may hang in one call and still send bytes for other calls. So a busy link delays a timeout
-// only up to minPatience, or patienceFactor times the timeout if that is longer. minPatience is
+// only up to minBusyLinkWait, or busyLinkWaitFactor times the timeout if that is longer. minBusyLinkWait is
 // enough to send ConnWindow bytes at 256 kbit/s. For stallTimeout, the factor is enough to send
 // minParallelPieces whole pieces, which a proxy may have taken at once.
 const (
-	minPatience    = 5 * time.Minute
-	patienceFactor = 40
+	minBusyLinkWait    = 5 * time.Minute
+	busyLinkWaitFactor = 40
 )
 
 // extendableTimer is like time.AfterFunc, but postpones the call while the network link is busy.
@@ -65,13 +65,13 @@ type extendableTimer struct {
 func startExtendableTimer(timeout time.Duration, isBusy func() bool, f func()) *extendableTimer {
 	t := &extendableTimer{timeout: timeout}
 	t.startedAt.Store(new(time.Now()))
-	patience := max(minPatience, patienceFactor*timeout)
+	maxWait := max(minBusyLinkWait, busyLinkWaitFactor*timeout)
 	started := make(chan struct{})
 	t.timer = time.AfterFunc(timeout, func() {
 		<-started
 		switch {
 		case t.isStopped.Load():
-		case isBusy() && time.Since(*t.startedAt.Load()) < patience:
+		case isBusy() && time.Since(*t.startedAt.Load()) < maxWait:
 			t.timer.Reset(quietPollInterval)
 		default:
 			f()

@@ -15,7 +15,7 @@ type receiver struct {
 	pager   *pageServer
 	probes  chan uint64
 	onAck   func()                  // called for each acknowledged heartbeat
-	acks    chan<- *pb.HeartbeatAck // for the spareKeeper
+	acks    chan<- *pb.HeartbeatAck // for the spareConnKeeper
 	pace    *heartbeatPace
 
 	// What the receiver learns. The Session takes it when run has returned.
@@ -119,6 +119,6 @@ func (r *receiver) handleAck(ack *pb.HeartbeatAck) {
 	r.onAck()
 	select {
 	case r.acks <- ack:
-	default: // The spareKeeper is busy opening a connection, and will get a later ack.
+	default: // The spareConnKeeper is busy opening a connection, and will get a later ack.
 	}
 }

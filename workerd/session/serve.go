@@ -155,9 +155,9 @@ func (s *Session) serveSession(
 		isAcknowledged = true
 	}
 	endSession := func(leader string) { cancel(&redirectError{leader: leader, why: "another node has been elected"}) }
-	spares := newSpareKeeper(s, st.addr, s.conns, s.spread.end, &takeoverWatch{session: s, term: w.Term, onTakeover: endSession})
+	spareConns := newSpareConnKeeper(s, st.addr, s.conns, s.spread.end, &takeoverWatch{session: s, term: w.Term, onTakeover: endSession})
 	if s.last.isSmall { // A small cluster has no crowd to wait for, and this leader may fall silent too.
-		spares.plan.notBefore = time.Time{}
+		spareConns.plan.notBefore = time.Time{}
 		acks <- &pb.HeartbeatAck{Addresses: w.Addresses}
 	}
 	s.route = nil
@@ -168,7 +168,7 @@ func (s *Session) serveSession(
 	others.Go(func() { pager.run(ctx) })
 	others.Go(func() { s.checkProbes(ctx, in.probes) })
 	others.Go(func() { received <- in.run(up, first) })
-	others.Go(func() { spares.run(ctx, acks) })
+	others.Go(func() { spareConns.run(ctx, acks) })
 	var direct *conn
 	others.Go(func() { direct = s.probeDirectRoute(ctx, cancel, st) })
 	others.Go(func() {
@@ -183,7 +183,7 @@ func (s *Session) serveSession(
 	others.Wait()
 
 	s.route = in.route
-	s.conns = spares.conns
+	s.conns = spareConns.conns
 	s.spread.window = in.window
 	s.spread.ttl = s.LeaseTTL()
 	s.last.term = w.Term

@@ -113,7 +113,7 @@ type Session struct {
 	fatal      fatalRefusals
 	refusals   int // consecutive persistent refusals
 	logLimiter logLimiter
-	conns      connSet // nil while a spareKeeper has it
+	conns      connSet // nil while a spareConnKeeper has it
 	cluster    string
 
 	isForgotten bool

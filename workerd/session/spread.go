@@ -116,8 +116,8 @@ func (s *Session) acquireHandshake(ctx context.Context, addr string) bool {
 	return true
 }
 
-// spareDelay returns the time over which the workers spread their hellos on open connections.
-func (s *Session) spareDelay() time.Duration {
+// spareConnDelay returns the time over which the workers spread their hellos on open connections.
+func (s *Session) spareConnDelay() time.Duration {
 	if s.hasLeases() {
 		return s.limitDelay(s.spread.window / spareSpeedup / 5)
 	}
@@ -125,7 +125,7 @@ func (s *Session) spareDelay() time.Duration {
 }
 
 // firstPause returns how long a worker waits after the end of its session before it asks a node.
-func (s *Session) firstPause() time.Duration { return rand.N(s.spareDelay() + 1) }
+func (s *Session) firstPause() time.Duration { return rand.N(s.spareConnDelay() + 1) }
 
 // needsProbe reports whether an open connection must answer a probe before the worker sends its
 // hello on it. An idle worker of a very large pool skips the probe. It would wait as long for the
@@ -135,15 +135,15 @@ func (s *Session) needsProbe(c *conn) bool {
 }
 
 // helloPause returns the pause after a hello that got neither a session nor a usable redirect.
-func (s *Session) helloPause() time.Duration { return max(s.nextBackoff(), jitter(s.spareDelay())) }
+func (s *Session) helloPause() time.Duration { return max(s.nextBackoff(), jitter(s.spareConnDelay())) }
 
 // attemptDelay returns the time between the starts of two connection attempts. It is longer in a
 // large pool, because the nodes are then slow after an election.
 func (s *Session) attemptDelay() time.Duration {
 	if s.hasLeases() {
-		return max(minAttemptDelay, s.spareDelay()/2)
+		return max(minAttemptDelay, s.spareConnDelay()/2)
 	}
-	return max(minAttemptDelay, s.spareDelay())
+	return max(minAttemptDelay, s.spareConnDelay())
 }
 
 func (s *Session) silenceLimit() time.Duration { return max(minSilenceLimit, 2*s.attemptDelay()) }

@@ -29,10 +29,10 @@ type takeoverWatch struct {
 }
 
 // watchConns watches the nodes at the other ends of these connections, and no others.
-func (w *takeoverWatch) watchConns(ctx context.Context, spares connSet) {
+func (w *takeoverWatch) watchConns(ctx context.Context, spareConns connSet) {
 	outdated := w.watches
 	w.watches = map[*conn]context.CancelFunc{}
-	for addr, c := range spares {
+	for addr, c := range spareConns {
 		if stop, ok := outdated[c]; ok {
 			w.watches[c] = stop
 			delete(outdated, c)
@@ -48,7 +48,7 @@ func (w *takeoverWatch) watchConns(ctx context.Context, spares connSet) {
 }
 
 func (w *takeoverWatch) watchNode(ctx context.Context, addr string, c *conn) {
-	backoff := retry.Backoff{Min: time.Second, Max: spareRetryDelay}
+	backoff := retry.Backoff{Min: time.Second, Max: spareConnRetryDelay}
 	for {
 		answers, err := pb.NewWorkerServiceClient(c).AwaitTakeover(ctx, &pb.AwaitTakeoverRequest{Term: w.term})
 		if err == nil {

@@ -173,13 +173,13 @@ func isNear(a, b int64) bool { return time.Duration(a-b).Abs() <= time.Milliseco
 // releaseHeld simulates the user's consent to upload all files that weir holds back. It reports
 // whether there were any.
 func (h *history) releaseHeld() (wereAny bool) {
-	held, err := tree.ReadHeld(h.top)
+	held, err := tree.ReadStillIgnored(h.top)
 	h.must(err)
 	user := h.readFiles(h.top)
 	for name := range held {
 		held[name] = name[0] == '/' && user.isIgnored(name[1:], !user[name[1:]].isFile())
 		wereAny = wereAny || !held[name]
 	}
-	h.must(tree.ChangeHeld(h.t.Context(), h.top, held))
+	h.must(tree.ChangeStillIgnored(h.t.Context(), h.top, held))
 	return wereAny
 }

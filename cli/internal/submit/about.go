@@ -48,7 +48,7 @@ func (o *AboutOptions) ExplicitAbout() (*pb.JobAbout, error) {
 func (o *AboutOptions) findAutomatic(ctx context.Context, f *pflag.FlagSet, ci string, tree *treesync.WorkingTree) {
 	found := aboutFromCI(ci, os.Getenv)
 	if found.Ref == "" && tree != nil && !f.Changed("ref") {
-		found.Ref = strings.TrimPrefix(gitexport.ReadBranch(ctx, tree.Top), "refs/heads/")
+		found.Ref = strings.TrimPrefix(gitexport.ReadBranch(ctx, tree.Root), "refs/heads/")
 	}
 	found.Name = fitAboutText(found.Name, fsm.MaxJobNameLen)
 	found.Ref = fitAboutText(found.Ref, fsm.MaxRefLen)

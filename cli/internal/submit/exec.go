@@ -104,7 +104,7 @@ func (o *ExecOptions) describeJob(c *cobra.Command, e *cmdenv.Env, argv []string
 	if err != nil {
 		return nil, err
 	}
-	run := &attach.Job{Request: req, Secrets: secrets, SealWith: &o.secrets, Console: o.console, LocalTop: o.files.Tree.Top}
+	run := &attach.Job{Request: req, Secrets: secrets, SealWith: &o.secrets, Console: o.console, LocalTop: o.files.Tree.Root}
 	if err := run.ChooseStreams(e); err != nil {
 		return nil, err
 	}
@@ -117,14 +117,14 @@ func (o *ExecOptions) describeJob(c *cobra.Command, e *cmdenv.Env, argv []string
 // Otherwise it warns that the paths are local.
 func (o *ExecOptions) translatePaths(e *cmdenv.Env, spec *pb.JobSpec) {
 	command := jobspec.CommandOf(spec)
-	top := o.files.Tree.Top
+	treeRoot := o.files.Tree.Root
 	var firstPath string
 	hasOtherMention := false
 	for _, argument := range command.GetArgv() {
-		if localpaths.IsPathInTree(argument, top) {
+		if localpaths.IsPathInTree(argument, treeRoot) {
 			firstPath = cmp.Or(firstPath, argument)
 		}
-		hasOtherMention = hasOtherMention || localpaths.MentionsTreeAfterTranslation(argument, top)
+		hasOtherMention = hasOtherMention || localpaths.MentionsTreeAfterTranslation(argument, treeRoot)
 	}
 	isOnTerminal := spec.Terminal != nil || tty.File(e.Stdout) != nil
 	// A Windows client's worker may well run Windows too, and so lack the Unix shell that
@@ -137,11 +137,11 @@ func (o *ExecOptions) translatePaths(e *cmdenv.Env, spec *pb.JobSpec) {
 		e.PrintStatus("%s is a path on this machine; --local-paths translates it for the command", ui.DisplayName(firstPath))
 		return
 	case spec.GetSandbox() != nil:
-		command.Argv = localpaths.TranslateForContainer(command.Argv, top)
+		command.Argv = localpaths.TranslateForContainer(command.Argv, treeRoot)
 	default:
-		command.Argv = localpaths.TranslateForHost(command.Argv, top)
+		command.Argv = localpaths.TranslateForHost(command.Argv, treeRoot)
 	}
 	if hasOtherMention {
-		e.PrintStatus("the command has your tree at another path than %s; --local-paths translates only whole arguments", ui.DisplayName(top))
+		e.PrintStatus("the command has your tree at another path than %s; --local-paths translates only whole arguments", ui.DisplayName(treeRoot))
 	}
 }

@@ -86,7 +86,7 @@ func findLocalTop(o *attach.Options) string {
 	if err != nil {
 		return ""
 	}
-	return tree.Top
+	return tree.Root
 }
 
 // reopenJob runs a command in a new job with the settings of old, which has finished or belongs to

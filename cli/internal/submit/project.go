@@ -38,7 +38,7 @@ type project struct {
 // of the working tree. Without a file it returns an empty project.
 func readProject(t *treesync.WorkingTree, e *cmdenv.Env) (*project, error) {
 	for dir := t.Current; ; dir = path.Dir(dir) {
-		file := filepath.Join(t.Top, dir, treesync.ProjectFile)
+		file := filepath.Join(t.Root, dir, treesync.ProjectFile)
 		misnamed := strings.TrimSuffix(file, ".yaml") + ".yml"
 		_, misnamedErr := os.Lstat(misnamed)
 		switch info, err := os.Lstat(file); {

@@ -24,9 +24,9 @@ import (
 func enterTree(t *testing.T) {
 	t.Helper()
 	t.Setenv(PoolEnv, "p")
-	top := t.TempDir()
-	testenv.Must(t, os.Mkdir(filepath.Join(top, ".git"), 0o755))
-	t.Chdir(top)
+	treeRoot := t.TempDir()
+	testenv.Must(t, os.Mkdir(filepath.Join(treeRoot, ".git"), 0o755))
+	t.Chdir(treeRoot)
 }
 
 func TestProjectFileSetsLabelsLimitsAndGit(t *testing.T) {

@@ -34,7 +34,7 @@ func (o *Options) useWorkingTree(e *cmdenv.Env, f *pflag.FlagSet) error {
 		return err
 	}
 	o.files.Tree = tree
-	o.files.Upload = tree.Top
+	o.files.Upload = tree.Root
 	project, err := readProject(tree, e)
 	if err != nil {
 		return err
@@ -42,10 +42,10 @@ func (o *Options) useWorkingTree(e *cmdenv.Env, f *pflag.FlagSet) error {
 	o.pool = cmp.Or(o.pool, os.Getenv(PoolEnv), project.options.pool)
 	if o.pool == "" && !o.dryRun {
 		return cmdenv.UsageError("no pool: give --pool, set %s, or write \"pool: NAME\" into %s",
-			PoolEnv, filepath.Join(tree.Top, treesync.ProjectFile))
+			PoolEnv, filepath.Join(tree.Root, treesync.ProjectFile))
 	}
 	if dir := project.options.files.Download.Dir; dir != "" && !f.Changed("download") {
-		o.files.Download = treesync.Destination{Dir: dir, Within: tree.Top}
+		o.files.Download = treesync.Destination{Dir: dir, Within: tree.Root}
 	}
 	o.prepare.Dir = project.dir
 	if err := project.applyKeys(f, o.kindOptions); err != nil {

@@ -35,17 +35,17 @@ func findOwnIndex(dir string) string {
 	if index == "" {
 		return ""
 	}
-	top, _ := FindTopAndPrefix(dir)
-	currentTop, _ := FindTopAndPrefix(".")
-	if top == "" {
+	repoRoot, _ := FindRootAndPrefix(dir)
+	currentTop, _ := FindRootAndPrefix(".")
+	if repoRoot == "" {
 		return ""
 	}
 	if !filepath.IsAbs(index) {
 		index = filepath.Join(currentTop, index)
 	}
-	isOwn := top == currentTop
+	isOwn := repoRoot == currentTop
 	if _, err := os.Stat(filepath.Join(filepath.Dir(index), "HEAD")); err == nil { // a hook may have entered another repository
-		isOwn = isSameDir(filepath.Dir(index), FindGitDir(top))
+		isOwn = isSameDir(filepath.Dir(index), FindGitDir(repoRoot))
 	}
 	if _, err := os.Stat(index); err != nil || !isOwn {
 		return ""
@@ -53,10 +53,10 @@ func findOwnIndex(dir string) string {
 	return index
 }
 
-// FindTopAndPrefix returns the top of the working tree: the nearest directory at or above dir that
-// contains .git, with symbolic links resolved, or "" if there is none. prefix is the path from top
+// FindRootAndPrefix returns the root of the working tree: the nearest directory at or above dir that
+// contains .git, with symbolic links resolved, or "" if there is none. prefix is the path from repoRoot
 // to dir, and is empty or ends with a slash.
-func FindTopAndPrefix(dir string) (top, prefix string) {
+func FindRootAndPrefix(dir string) (repoRoot, prefix string) {
 	dir, err := filepath.Abs(dir)
 	if err == nil {
 		dir, err = filepath.EvalSymlinks(dir)
@@ -79,9 +79,9 @@ func isSameDir(a, b string) bool {
 	return errA == nil && errB == nil && os.SameFile(infoA, infoB)
 }
 
-// FindGitDir returns the directory with HEAD and the index of the working tree at top.
-func FindGitDir(top string) string {
-	gitDir := filepath.Join(top, ".git")
+// FindGitDir returns the directory with HEAD and the index of the working tree at repoRoot.
+func FindGitDir(repoRoot string) string {
+	gitDir := filepath.Join(repoRoot, ".git")
 	link, err := os.ReadFile(gitDir)
 	if err != nil {
 		return gitDir
@@ -91,5 +91,5 @@ func FindGitDir(top string) string {
 	if filepath.IsAbs(gitDir) {
 		return gitDir
 	}
-	return filepath.Join(top, gitDir)
+	return filepath.Join(repoRoot, gitDir)
 }

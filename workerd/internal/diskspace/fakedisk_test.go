@@ -110,7 +110,7 @@ func (m *machine) addSpare(spare Spare) *fakeStore {
 	s := m.addStore(spare.Dir)
 	s.isSpare = true
 	spare.Prune = s.pruneSpare
-	m.pruner.Spares = append(m.pruner.Spares, spare)
+	m.pruner.SpareData = append(m.pruner.SpareData, spare)
 	return s
 }
 

@@ -64,13 +64,13 @@ func joinNames(caches []Cache) string {
 
 // diskState holds what decides how much can be pruned on a disk.
 type diskState struct {
-	running     int
-	endedBuilds int64
-	isSpared    bool
+	running             int
+	endedBuilds         int64
+	isExemptFromPruning bool
 }
 
 func (p *Pruner) readState(d shortDisk) diskState {
-	return diskState{running: p.Running(), endedBuilds: p.endedBuilds.Load(), isSpared: p.isSpared(d.short)}
+	return diskState{running: p.Running(), endedBuilds: p.endedBuilds.Load(), isExemptFromPruning: p.isExemptFromPruning(d.short)}
 }
 
 // impasse records that a disk is short, although nothing was left to prune there.
@@ -125,7 +125,7 @@ func (p *Pruner) reviewDisks(short []shortDisk) (due []shortDisk, whyWait string
 
 func (p *Pruner) isWorthPruningAgain(d shortDisk, last *impasse) bool {
 	now := p.readState(d)
-	if last.before.isSpared && !now.isSpared {
+	if last.before.isExemptFromPruning && !now.isExemptFromPruning {
 		return true
 	}
 	if last.whyWait == "" {

@@ -87,10 +87,10 @@ func (p *Pruner) findEmptying(dir string) *emptying {
 	return nil
 }
 
-// isSpared reports whether a cache is exempt from pruning although its disk is short. That is so
+// isExemptFromPruning reports whether a cache is exempt from pruning although its disk is short. That is so
 // while a build runs that started with at least half of the free space that emptying the caches
 // recently gave.
-func (p *Pruner) isSpared(c Cache) bool {
+func (p *Pruner) isExemptFromPruning(c Cache) bool {
 	last := p.findEmptying(c.Dir)
 	return last != nil && last.buildsWithRoom.Load() > 0
 }
@@ -138,7 +138,7 @@ func (w *Watch) MakeRoom(ctx context.Context, dir string) bool {
 	switch p := w.pruner; {
 	case p.pruneForBuild(ctx, d, w.began):
 		w.hasMadeRoom = true
-	case p.haveSparesEarnedRepeat(w.began, d.dir):
+	case p.hasSpareDataEarnedRepeat(w.began, d.dir):
 		// Other jobs may leave new spare data during every attempt, so it puts the last resort off only once.
 		if d.followsFailure {
 			w.useLastResort(d.dir)
@@ -191,7 +191,7 @@ func (p *Pruner) pruneForBuild(ctx context.Context, d *watchedDisk, began time.T
 	// Measure before taking the lock, so that builds that fail together all count what the first of
 	// them frees.
 	before := measureRoom(d.dir)
-	beforeWithoutSpares := p.measureRoomWithoutSpares(d.dir)
+	beforeWithoutSpareData := p.measureRoomWithoutSpareData(d.dir)
 	gain := func() room { return measureRoom(d.dir).minus(before) }
 	p.makingRoom.Lock()
 	defer p.makingRoom.Unlock()
@@ -202,11 +202,11 @@ func (p *Pruner) pruneForBuild(ctx context.Context, d *watchedDisk, began time.T
 	last := p.findEmptying(d.dir)
 	enough := func() bool { return last != nil && last.isHalfOfRoom(d.atStart.plus(gain())) }
 	isDone := func(c Cache) bool { return !isSameDisk(c.Dir, d.dir) || enough() }
-	p.pruneSpares(ctx, isDone)
+	p.pruneSpareData(ctx, isDone)
 	p.pruneOldestFirst(ctx, p.Caches, pruneRule{mayBegin: func(c Cache) bool { return !isDone(c) }, isDone: isDone, keepSince: began})
 
 	gained := gain()
-	hasGained = p.measureRoomWithoutSpares(d.dir).minus(beforeWithoutSpares).isWorthARepeat()
+	hasGained = p.measureRoomWithoutSpareData(d.dir).minus(beforeWithoutSpareData).isWorthARepeat()
 	if last == nil && ctx.Err() == nil {
 		e := &emptying{dir: d.dir, at: time.Now(), room: d.atStart.plus(gained)}
 		if !hasGained && len(p.sampler.listWatches()) > 1 {

@@ -29,12 +29,12 @@ type Cache struct {
 // start until enough is free. If running jobs use the rest, it prunes again as they end.
 // If other files fill the disk, jobs keep running as long as MinFree bytes are free.
 type Pruner struct {
-	Caches  []Cache
-	Spares  []Spare
-	MinFree int64      // bytes that must always be free on each cache's disk
-	Running func() int // how many jobs run
-	Log     hclog.Logger
-	Took    func(time.Duration) // called with the time for which no job could start; may be nil
+	Caches    []Cache
+	SpareData []Spare
+	MinFree   int64      // bytes that must always be free on each cache's disk
+	Running   func() int // how many jobs run
+	Log       hclog.Logger
+	Took      func(time.Duration) // called with the time for which no job could start; may be nil
 	// AwaitDeletions, if set, waits for deletions that are already under way. They may free enough
 	// space, so that no cache has to be pruned.
 	AwaitDeletions func(context.Context)
@@ -48,8 +48,8 @@ type Pruner struct {
 	lastResortAt  time.Time // when a LastResort last removed something; guarded by makingRoom
 	lastResortDir string
 
-	pruningSpares  sync.Mutex
-	spareHistories map[int]spareHistory // by index in Spares; guarded by pruningSpares
+	pruningSpareData   sync.Mutex
+	spareDataHistories map[int]spareDataHistory // by index in SpareData; guarded by pruningSpareData
 
 	mu        sync.Mutex
 	why       string
@@ -79,10 +79,10 @@ func (p *Pruner) Why() string {
 func (p *Pruner) Run(ctx context.Context, changed func()) {
 	var watching sync.WaitGroup
 	defer watching.Wait()
-	watching.Go(func() { p.watchSpares(ctx) })
+	watching.Go(func() { p.watchSpareData(ctx) })
 	defer p.setReason("", changed)
 	for ctx.Err() == nil {
-		p.pruneSpares(ctx, p.hasRoom)
+		p.pruneSpareData(ctx, p.hasRoom)
 		due, whyWait := p.reviewDisks(p.findShortDisks())
 		if len(due) == 0 {
 			p.setReason(whyWait, changed)
@@ -110,13 +110,13 @@ func (p *Pruner) pruneDisks(ctx context.Context, disks []shortDisk) {
 	if p.AwaitDeletions != nil {
 		p.AwaitDeletions(ctx)
 	}
-	p.pruneSpares(ctx, func(spare Cache) bool {
+	p.pruneSpareData(ctx, func(spare Cache) bool {
 		i := slices.IndexFunc(disks, func(d shortDisk) bool { return isSameDisk(d.dir, spare.Dir) })
-		return i < 0 || p.isSpared(spare) || goals[disks[i].dir].hasMargin()
+		return i < 0 || p.isExemptFromPruning(spare) || goals[disks[i].dir].hasMargin()
 	})
 	p.pruneOldestFirst(ctx, listCaches(disks), pruneRule{
-		mayBegin: func(c Cache) bool { return !goals[c.Dir].hasRoom() && !p.isSpared(c) },
-		isDone:   func(c Cache) bool { return goals[c.Dir].hasMargin() || p.isSpared(c) },
+		mayBegin: func(c Cache) bool { return !goals[c.Dir].hasRoom() && !p.isExemptFromPruning(c) },
+		isDone:   func(c Cache) bool { return goals[c.Dir].hasMargin() || p.isExemptFromPruning(c) },
 	})
 	if ctx.Err() != nil {
 		return

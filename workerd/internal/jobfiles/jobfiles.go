@@ -89,8 +89,8 @@ func (m *Manager) CountSaves() int { return m.caches.CountSaves() }
 // HasCache reports whether a name from Attempt.LeftCache still stands for a cache on this worker.
 func (m *Manager) HasCache(name string) bool { return m.store.HasCache(name) }
 
-// ListSpares returns the data that is kept only while the disk has ample room: the copies of branches, and uploads.
-func (m *Manager) ListSpares() []diskspace.Spare {
+// ListSpareData returns the data that is kept only while the disk has ample room: the copies of branches, and uploads.
+func (m *Manager) ListSpareData() []diskspace.Spare {
 	return []diskspace.Spare{
 		{Dir: m.store.Dir(), MinFree: dirstore.BranchMinFree, Prune: m.store.PruneUnreadBranches},
 		{Dir: m.store.Dir(), MinFree: pieces.MinFreeBytes, Prune: m.pieces.Prune},

@@ -227,8 +227,8 @@ func (r *reclaimer) giveWithOwnSettings(w *reclaimedWorker, fresh capability.Cap
 // new capabilities. Revoking the old capability would end the builds of a worker that still uses
 // it. A timeout is not an error, because revoking the thief's access matters more.
 func (r *reclaimer) awaitWorkers(ctx context.Context) error {
-	const patience = 15 * time.Second
-	deadline := time.Now().Add(patience)
+	const maxWait = 15 * time.Second
+	deadline := time.Now().Add(maxWait)
 	return cmdenv.PollUntil(ctx, machinePollInterval, func() (bool, error) {
 		list, err := r.client.Admin().ListWorkers(ctx, &pb.ListWorkersRequest{})
 		isAway := func(w reclaimedWorker) bool {

@@ -170,8 +170,8 @@ func (r *reclaimer) dropStranger(at int) error {
 // that a later reclaim does not offer them new keys. It retries, because the cluster refuses to
 // forget a worker until the revocation has closed its connection.
 func (r *reclaimer) forgetStrangers(ctx context.Context) error {
-	const patience = 15 * time.Second
-	deadline := time.Now().Add(patience)
+	const maxWait = 15 * time.Second
+	deadline := time.Now().Add(maxWait)
 	for _, key := range r.state.Strangers {
 		pool, name, _ := strings.Cut(key, "/")
 		err := cmdenv.PollUntil(ctx, machinePollInterval, func() (bool, error) {

@@ -17,18 +17,18 @@ var optionIntro = lazyregexp.New(`^([\w.:-]+=|-[A-Za-z]+)`)
 // containerCheckout is where a command in a container finds the working tree.
 const containerCheckout = "/workspace"
 
-// IsPathInTree reports whether an argument is an absolute path into the working tree at top, alone or after an option.
-func IsPathInTree(argument, top string) bool {
-	_, _, isInTree := splitArgument(argument, top)
+// IsPathInTree reports whether an argument is an absolute path into the working tree at treeRoot, alone or after an option.
+func IsPathInTree(argument, treeRoot string) bool {
+	_, _, isInTree := splitArgument(argument, treeRoot)
 	return isInTree
 }
 
 // TranslateForContainer rewrites the arguments that are absolute paths into the working tree at
-// top, so that they point into the container's copy of the tree.
-func TranslateForContainer(argv []string, top string) []string {
+// treeRoot, so that they point into the container's copy of the tree.
+func TranslateForContainer(argv []string, treeRoot string) []string {
 	translated := slices.Clone(argv)
 	for i, argument := range argv {
-		intro, rest, isInTree := splitArgument(argument, top)
+		intro, rest, isInTree := splitArgument(argument, treeRoot)
 		if isInTree {
 			translated[i] = intro + containerCheckout + rest
 		}
@@ -39,10 +39,10 @@ func TranslateForContainer(argv []string, top string) []string {
 // TranslateForHost is like TranslateForContainer, for a command that runs directly on a worker's
 // host. Only the worker knows where its copy of the tree is, so the command is wrapped in a shell
 // that expands $WEIR_CHECKOUT and then execs it. That works with workers of every release.
-func TranslateForHost(argv []string, top string) []string {
+func TranslateForHost(argv []string, treeRoot string) []string {
 	words := []string{"exec"}
 	for _, argument := range argv {
-		intro, rest, isInTree := splitArgument(argument, top)
+		intro, rest, isInTree := splitArgument(argument, treeRoot)
 		word := shellquote.Join([]string{argument})
 		if isInTree {
 			word = intro + `"$WEIR_CHECKOUT"` // intro never contains characters that need quoting
@@ -55,21 +55,21 @@ func TranslateForHost(argv []string, top string) []string {
 	return []string{"/bin/sh", "-c", strings.Join(words, " ")}
 }
 
-// splitArgument splits an argument around the working tree's path top, and returns the text before
+// splitArgument splits an argument around the working tree's path treeRoot, and returns the text before
 // it (intro) and after it (rest). rest is empty or begins with a slash.
-func splitArgument(argument, top string) (intro, rest string, isInTree bool) {
+func splitArgument(argument, treeRoot string) (intro, rest string, isInTree bool) {
 	intro = optionIntro.FindString(argument)
-	rest, isInTree = cutTop(argument[len(intro):], top)
+	rest, isInTree = cutTreeRoot(argument[len(intro):], treeRoot)
 	if !isInTree {
 		return "", "", false
 	}
 	return intro, filepath.ToSlash(rest), true
 }
 
-// cutTop returns the part of an absolute path that is below top. The path may reach top through
+// cutTreeRoot returns the part of an absolute path that is below treeRoot. The path may reach treeRoot through
 // symbolic links, as $PWD can.
-func cutTop(file, top string) (rest string, isInTree bool) {
-	topInfo, err := os.Stat(top)
+func cutTreeRoot(file, treeRoot string) (rest string, isInTree bool) {
+	topInfo, err := os.Stat(treeRoot)
 	if err != nil || !filepath.IsAbs(file) {
 		return "", false
 	}
@@ -88,14 +88,14 @@ func cutTop(file, top string) (rest string, isInTree bool) {
 	return "", false
 }
 
-// MentionsTreeAfterTranslation reports whether an argument would still contain the path top after translation.
+// MentionsTreeAfterTranslation reports whether an argument would still contain the path treeRoot after translation.
 // That happens if the argument is a script or a list of paths.
-func MentionsTreeAfterTranslation(argument, top string) bool {
-	_, text, isInTree := splitArgument(argument, top)
+func MentionsTreeAfterTranslation(argument, treeRoot string) bool {
+	_, text, isInTree := splitArgument(argument, treeRoot)
 	if !isInTree {
 		text = argument
 	}
-	w := &Writer{options: Options{Remote: top}, text: []byte(text)}
+	w := &Writer{options: Options{Remote: treeRoot}, text: []byte(text)}
 	_, isPath := w.findPath(true)
 	return isPath
 }

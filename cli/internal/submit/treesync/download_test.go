@@ -57,16 +57,16 @@ func packArtifact(t *testing.T, name, text string, isListed bool) *bundle.Reader
 }
 
 // downloadInto is a command that uploads top, and then downloads artifacts. workspace is "" for weir run.
-func downloadInto(t *testing.T, top, workspace string, artifacts *bundle.Reader) (kept []string) {
-	result, err := upload.Send(t.Context(), forgetfulStore{}, upload.Options{Dir: top})
+func downloadInto(t *testing.T, treeRoot, workspace string, artifacts *bundle.Reader) (kept []string) {
+	result, err := upload.Send(t.Context(), forgetfulStore{}, upload.Options{Dir: treeRoot})
 	testenv.Must(t, err)
-	root, err := os.OpenRoot(top)
+	root, err := os.OpenRoot(treeRoot)
 	testenv.Must(t, err)
 	defer root.Close()
 	sent := writeback.NewBaseline(result)
-	options := sent.GuardDownload(top, workspace != "")
+	options := sent.GuardDownload(treeRoot, workspace != "")
 	options.Only = func(name string) bool { return !strings.HasPrefix(name, layers.ChangesDir) }
-	to := Destination{Dir: top, sent: sent, workspace: workspace}
+	to := Destination{Dir: treeRoot, sent: sent, workspace: workspace}
 	got, kept, err := to.unpackProtectingTree(t.Context(), &cmdenv.Env{Stderr: io.Discard}, artifacts, root, options)
 	testenv.Must(t, err)
 	if len(got.Skipped) > 0 {
@@ -76,9 +76,9 @@ func downloadInto(t *testing.T, top, workspace string, artifacts *bundle.Reader)
 }
 
 func TestEarlierArtifactReplacesOnlyWhatCameFromItsWorkspace(t *testing.T) {
-	top := enterSubdirectory(t).Top
+	treeRoot := enterSubdirectory(t).Root
 	t.Setenv("XDG_CACHE_HOME", t.TempDir())
-	writeFile(t, top+"/.gitignore", "out\n")
+	writeFile(t, treeRoot+"/.gitignore", "out\n")
 	const earlier, written = true, false
 	for _, step := range []struct {
 		what, local     string // local is what the user writes first
@@ -98,10 +98,10 @@ func TestEarlierArtifactReplacesOnlyWhatCameFromItsWorkspace(t *testing.T) {
 		{"and its file stays", "", "w", "out", "5", earlier, "6"},
 	} {
 		if step.local != "" {
-			writeFile(t, top+"/out", step.local)
+			writeFile(t, treeRoot+"/out", step.local)
 		}
-		kept := downloadInto(t, top, step.workspace, packArtifact(t, step.name, step.artifact, step.isListed))
-		got, err := os.ReadFile(top + "/out")
+		kept := downloadInto(t, treeRoot, step.workspace, packArtifact(t, step.name, step.artifact, step.isListed))
+		got, err := os.ReadFile(treeRoot + "/out")
 		if !bytes.Equal(got, []byte(step.want)) || (len(kept) == 0) != (step.want == step.artifact) {
 			t.Fatalf("%s: the file has %q (%v), and %q is named as kept", step.what, got, err, kept)
 		}

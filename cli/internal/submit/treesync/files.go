@@ -129,7 +129,7 @@ func (o *FileOptions) AddToSpec(e *cmdenv.Env, spec *pb.JobSpec) (err error) {
 // before the build starts.
 func (o *FileOptions) ChooseDestination(detach bool) error {
 	if o.Tree != nil && o.Download.Dir == "" {
-		o.Download = Destination{Dir: filepath.FromSlash(o.Tree.jobDir), Within: o.Tree.Top}
+		o.Download = Destination{Dir: filepath.FromSlash(o.Tree.jobDir), Within: o.Tree.Root}
 	}
 	if detach || len(o.Artifacts) == 0 || o.Download.Dir == "" {
 		o.Download = Destination{}

@@ -62,7 +62,7 @@ func (o *LiveOptions) ReportUnseenEdits(ctx context.Context, e *cmdenv.Env, run 
 		return
 	}
 	edited, err := files.sent.ListEdits(ctx)
-	edited = slices.DeleteFunc(edited, func(name string) bool { return isOwnOutput(e, filepath.Join(files.Tree.Top, name)) })
+	edited = slices.DeleteFunc(edited, func(name string) bool { return isOwnOutput(e, filepath.Join(files.Tree.Root, name)) })
 	switch {
 	case ctx.Err() != nil:
 	case err != nil:

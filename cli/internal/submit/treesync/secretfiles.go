@@ -55,11 +55,11 @@ func (o *FileOptions) warnOfSecretsInGit(e *cmdenv.Env) {
 	}
 }
 
-// nameInTree returns the name, relative to top, of the file to which path leads.
-func nameInTree(top, path string) string {
+// nameInTree returns the name, relative to treeRoot, of the file to which path leads.
+func nameInTree(treeRoot, path string) string {
 	name, err := upload.ResolveDir(path)
 	if err == nil {
-		name, err = filepath.Rel(top, name)
+		name, err = filepath.Rel(treeRoot, name)
 	}
 	if err != nil { // it is on another drive
 		return path

@@ -21,13 +21,13 @@ import (
 
 // enterSubdirectory makes a repository, and changes into its directory app/src through a link.
 func enterSubdirectory(t *testing.T) *WorkingTree {
-	top, err := filepath.EvalSymlinks(t.TempDir())
+	treeRoot, err := filepath.EvalSymlinks(t.TempDir())
 	testenv.Must(t, err)
-	testenv.Must(t, errors.Join(exec.Command("git", "init", "-q", top).Run(), os.MkdirAll(top+"/app/src", 0o755), os.Symlink("app/src", top+"/link")))
-	t.Chdir(top + "/link")
+	testenv.Must(t, errors.Join(exec.Command("git", "init", "-q", treeRoot).Run(), os.MkdirAll(treeRoot+"/app/src", 0o755), os.Symlink("app/src", treeRoot+"/link")))
+	t.Chdir(treeRoot + "/link")
 	tree, err := FindWorkingTree()
 	testenv.Must(t, err)
-	if tree.Top != top || tree.Current != "app/src" {
+	if tree.Root != treeRoot || tree.Current != "app/src" {
 		t.Fatalf("the working tree is %+v", tree)
 	}
 	return tree
@@ -45,7 +45,7 @@ func TestJobRunsInTheMatchingDirectory(t *testing.T) {
 			t.Errorf("--dir %q gives %q, want %q", dir, command.Dir, want)
 		}
 	}
-	t.Chdir(tree.Top + "/.git")
+	t.Chdir(tree.Root + "/.git")
 	if _, err := FindWorkingTree(); err == nil {
 		t.Error("a build may run in .git")
 	}
@@ -61,11 +61,11 @@ func TestIncludesAreRelativeToTheCurrentDirectory(t *testing.T) {
 func TestProjectFileCannotDownloadOutOfTheTree(t *testing.T) {
 	tree := enterSubdirectory(t)
 	for dir, isAllowed := range map[string]bool{"app": true, "new/out": true, "..": false, ".git/hooks": false, "link": false, "link/out": false} {
-		if err := (Destination{Dir: dir, Within: tree.Top}).Check(); (err == nil) != isAllowed {
+		if err := (Destination{Dir: dir, Within: tree.Root}).Check(); (err == nil) != isAllowed {
 			t.Errorf("download: %s gives %v", dir, err)
 		}
 	}
-	if _, err := os.Stat(tree.Top + "/new"); err == nil {
+	if _, err := os.Stat(tree.Root + "/new"); err == nil {
 		t.Error("the check has made a directory")
 	}
 }

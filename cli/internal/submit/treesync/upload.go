@@ -283,7 +283,7 @@ func (o *FileOptions) announceUpload(e *cmdenv.Env, s *bundle.Selection) error {
 	}
 	if runsInSubdirectory && !slices.ContainsFunc(s.Entries, providesJobDir) {
 		return cmdenv.UsageError("the build cannot run in %q, because that directory is missing, "+
-			"empty or ignored by git: run it from %q", t.jobDir, filepath.Join(t.Top, path.Dir(t.jobDir)))
+			"empty or ignored by git: run it from %q", t.jobDir, filepath.Join(t.Root, path.Dir(t.jobDir)))
 	}
 	if !o.isDryRun { // its output says all that
 		o.printSelection(e, s)

@@ -9,10 +9,10 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// WorkingTree is the git working tree in which weir was started. Top is its root. The other
-// directories are relative to Top, and use slashes.
+// WorkingTree is the git working tree in which weir was started. Root is its root. The other
+// directories are relative to Root, and use slashes.
 type WorkingTree struct {
-	Top     string
+	Root    string
 	Current string
 	jobDir  string // the job's working directory
 }
@@ -26,14 +26,14 @@ func FindWorkingTree() (*WorkingTree, error) {
 	if err != nil {
 		return nil, cmdenv.UsageError("find the current directory: %w", err)
 	}
-	for top, current := start, "."; ; top, current = filepath.Dir(top), path.Join(filepath.Base(top), current) {
-		if _, err := os.Lstat(filepath.Join(top, ".git")); err == nil {
+	for treeRoot, current := start, "."; ; treeRoot, current = filepath.Dir(treeRoot), path.Join(filepath.Base(treeRoot), current) {
+		if _, err := os.Lstat(filepath.Join(treeRoot, ".git")); err == nil {
 			if err := CheckInTree(filepath.FromSlash(current)); err != nil {
 				return nil, cmdenv.UsageError("cannot run a build in %s: %w", start, err)
 			}
-			return &WorkingTree{Top: top, Current: current, jobDir: "."}, nil
+			return &WorkingTree{Root: treeRoot, Current: current, jobDir: "."}, nil
 		}
-		if top == filepath.Dir(top) {
+		if treeRoot == filepath.Dir(treeRoot) {
 			return nil, cmdenv.UsageError("%s is not in a git repository: to send this directory anyway, use `weir submit --upload .`", start)
 		}
 	}
@@ -70,7 +70,7 @@ func (t *WorkingTree) placeJob(spec *pb.JobSpec) error {
 func (t *WorkingTree) resolvePath(flag string, name *string) error {
 	inTree := path.Join(t.Current, filepath.ToSlash(*name))
 	if filepath.IsAbs(*name) || !filepath.IsLocal(inTree) {
-		return cmdenv.UsageError("%s %q: give a relative path that stays in the working tree, %s", flag, *name, t.Top)
+		return cmdenv.UsageError("%s %q: give a relative path that stays in the working tree, %s", flag, *name, t.Root)
 	}
 	*name = inTree
 	return nil

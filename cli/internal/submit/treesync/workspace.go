@@ -31,7 +31,7 @@ type WorkspaceOptions struct {
 func (o *WorkspaceOptions) AddToSpec(ctx context.Context, e *cmdenv.Env, run *attach.Job, files *FileOptions) {
 	spec := run.Request.Spec
 	writeback.RemoveOldBackups()
-	o.state = upload.FindWorkspace(files.Tree.Top)
+	o.state = upload.FindWorkspace(files.Tree.Root)
 	// Include the pool's creation time, because another cluster may have a pool with the same name.
 	pool := fmt.Sprint(files.pool.Name, " ", files.pool.CreatedMs)
 	request, isAnother, err := o.state.BeginCommand(ctx, pool, spec)
@@ -88,7 +88,7 @@ func (o *WorkspaceOptions) CollectResults(
 	}
 	// Do not download artifacts that the write-back has already delivered, which are those that git
 	// does not ignore.
-	isInTree := files.Download.String() == filepath.Join(files.Tree.Top, filepath.FromSlash(files.Tree.jobDir))
+	isInTree := files.Download.String() == filepath.Join(files.Tree.Root, filepath.FromSlash(files.Tree.jobDir))
 	isChange := map[string]bool{}
 	for _, entry := range entries {
 		isChange[entry.Name] = applied != nil && isInTree && entry.Type != bundle.Dir

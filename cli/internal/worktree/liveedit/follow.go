@@ -295,7 +295,7 @@ func (f *Follower) reportSkipped(skipped []bundle.Skipped) {
 	for _, s := range skipped {
 		switch {
 		case f.isSkipped[s]:
-		case s.Reason == tree.HeldReason:
+		case s.Reason == tree.StillIgnoredReason:
 			held = append(held, s.Name)
 		default:
 			others = append(others, s)

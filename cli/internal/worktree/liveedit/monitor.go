@@ -265,7 +265,7 @@ func (m *monitor) addUnknownNames(ctx context.Context, names []string, hints *ch
 		}
 		// Hold the ignored names for the sake of other uploads. An error does not matter here,
 		// because this follower checks wasIgnored.
-		_ = tree.ChangeHeld(ctx, r.Dir, ignored)
+		_ = tree.ChangeStillIgnored(ctx, r.Dir, ignored)
 	}
 	return nil
 }
@@ -300,7 +300,7 @@ func listGitDirs(repositories []gitexport.Repository) (dirs []string) {
 // isGitState reports whether a file in one of git's directories may affect the export. Lock files
 // and weir's own files do not.
 func isGitState(base string) bool {
-	return !strings.HasSuffix(base, ".lock") && !strings.Contains(base, "weir-workspace") && !strings.Contains(base, tree.HeldFile)
+	return !strings.HasSuffix(base, ".lock") && !strings.Contains(base, "weir-workspace") && !strings.Contains(base, tree.StillIgnoredFile)
 }
 
 // describeGitDirs returns a digest of the sizes and times of git's files, which changes when git's state does.

@@ -86,7 +86,7 @@ func (f *Follower) writeBack(ctx context.Context, changes *bundle.Reader) ([]tre
 	applied, taken, err := f.sent.WriteBackAtPrompt(ctx, f.options.Job, changes)
 	applied.Skipped = slices.DeleteFunc(applied.Skipped, func(s bundle.Skipped) bool { return f.refusals[s.Name] != nil })
 	for _, name := range applied.Unignored {
-		f.isSkipped[bundle.Skipped{Name: name, Reason: tree.HeldReason}] = true
+		f.isSkipped[bundle.Skipped{Name: name, Reason: tree.StillIgnoredReason}] = true
 	}
 	f.options.WroteBack(applied)
 	return taken, err

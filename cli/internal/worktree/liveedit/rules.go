@@ -90,7 +90,7 @@ func (v *view) mayBeHeld(names []string) bool {
 		}
 		var err error
 		if heldIn[r] == nil {
-			heldIn[r], err = tree.ReadHeld(r.Dir)
+			heldIn[r], err = tree.ReadStillIgnored(r.Dir)
 		}
 		if err != nil || heldIn[r].Covers(name[len(r.Prefix):]) || v.wasIgnored(r, name[len(r.Prefix):]) {
 			return true

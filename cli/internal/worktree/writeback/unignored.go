@@ -21,7 +21,7 @@ import (
 
 // A write-back, or a change of ignore rules during a live session, must never cause the upload of a
 // file that git ignored until then. weir therefore "holds" such a file: it lists the name in
-// tree.HeldFile, and uploads skip it. Sessions and write-backs hold all ignored names in advance,
+// tree.StillIgnoredFile, and uploads skip it. Sessions and write-backs hold all ignored names in advance,
 // and the last of them to end releases the names that git still ignores. weir holds names, not
 // contents: a copied or renamed file is a new file, as it is for git.
 
@@ -35,7 +35,7 @@ func (b *Baseline) lockHolding(ctx context.Context) (unlock func(), err error) {
 }
 
 func (b *Baseline) holdingLock() string {
-	return filepath.Join(gitcmd.FindGitDir(b.Repositories()[0].Dir), tree.HeldFile+".in-use")
+	return filepath.Join(gitcmd.FindGitDir(b.Repositories()[0].Dir), tree.StillIgnoredFile+".in-use")
 }
 
 // tryHoldingLock reports whether another session or write-back holds the lock of lockHolding. If
@@ -61,7 +61,7 @@ func (b *Baseline) listIgnored(ctx context.Context, holds bool) (ignored map[str
 	for _, repo := range b.Repositories() {
 		ignored[repo.Prefix], err = tree.ListIgnored(ctx, repo.Dir)
 		if err == nil && holds {
-			err = tree.ChangeHeld(ctx, repo.Dir, ignored[repo.Prefix])
+			err = tree.ChangeStillIgnored(ctx, repo.Dir, ignored[repo.Prefix])
 		}
 		if err != nil {
 			return nil, fmt.Errorf("note which files git ignores: %w", err)
@@ -84,7 +84,7 @@ func (b *Baseline) updateHeld(
 ) (all []string, _ error) {
 	for i := range b.Repositories() {
 		repo := &b.Repositories()[i]
-		held, err := tree.ReadHeld(repo.Dir)
+		held, err := tree.ReadStillIgnored(repo.Dir)
 		ignored := tree.NameSet{}
 		if err == nil && (holdsIgnored || len(held) > 0) {
 			ignored, err = tree.ListIgnored(ctx, repo.Dir)
@@ -111,7 +111,7 @@ func (b *Baseline) updateHeld(
 				next[dir+"/"] = held.Covers(dir+"/") || wasIgnored(repo, dir+"/")
 			}
 		}
-		if err := tree.ChangeHeld(ctx, repo.Dir, next); err != nil {
+		if err := tree.ChangeStillIgnored(ctx, repo.Dir, next); err != nil {
 			return all, err
 		}
 	}
@@ -141,8 +141,8 @@ func (b *Baseline) selectStillHeld(ctx context.Context, repo *gitexport.Reposito
 			missing = append(missing, name, name+"/")
 		}
 	}
-	stillIgnored, _ := tree.FindIgnoredByRules(ctx, repo.Dir, missing) // after an error, the names stay held
-	for name := range stillIgnored {
+	ignoredByRules, _ := tree.FindIgnoredByRules(ctx, repo.Dir, missing) // after an error, the names stay held
+	for name := range ignoredByRules {
 		next["/"+strings.TrimSuffix(name, "/")] = false
 	}
 	return next

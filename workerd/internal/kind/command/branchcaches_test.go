@@ -84,7 +84,7 @@ func TestBranchCopyWithoutRoomIsNamedInTheLog(t *testing.T) {
 	runOnBranch(w, "a", f.build("1 2", "", "build")).Want(files.Succeeded, "", "not kept for this branch: little room")
 	w.Shortage = ""
 	runOnBranch(w, "a", f.build("1 2", "", "build")).Want(files.Succeeded, "", "built [b.src ]")
-	for _, spare := range w.ListSpares() {
+	for _, spare := range w.ListSpareData() {
 		spare.Prune(func() bool { return false })
 	}
 	runOnBranch(w, "a", f.build("1 2", "", "build")).Want(files.Succeeded, "", "removed this branch's copy", "built [b.src ]")

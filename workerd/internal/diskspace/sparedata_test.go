@@ -24,8 +24,8 @@ func TestSpareDataGoesBeforeCachesAndStopsNoJob(t *testing.T) {
 				spare := disktest.Fill(t, dir)
 				s := &fakeCache{dir: dir}
 				s.Pruner = &diskspace.Pruner{Log: hclog.NewNullLogger(), Running: s.jobs,
-					Caches: []diskspace.Cache{{Name: "a cache", Dir: dir, FreePercent: freePercent, Prune: s.prune}},
-					Spares: []diskspace.Spare{{Dir: dir, MinFree: minFree, Prune: func(func() bool) bool { return os.Remove(spare) == nil }}}}
+					Caches:    []diskspace.Cache{{Name: "a cache", Dir: dir, FreePercent: freePercent, Prune: s.prune}},
+					SpareData: []diskspace.Spare{{Dir: dir, MinFree: minFree, Prune: func(func() bool) bool { return os.Remove(spare) == nil }}}}
 				expectRemoval := func(when string) {
 					s.expectAfter(t, time.Second, 0)
 					if _, err := os.Stat(spare); err == nil {

@@ -65,7 +65,7 @@ func TestSilentSpareConnsAreNotUsed(t *testing.T) {
 func TestSpareConnsWaitForOtherWorkers(t *testing.T) {
 	const window = 10 * time.Second
 	start := time.Now()
-	plan := sparePlan{notBefore: start.Add(time.Minute), dialAt: map[string]time.Time{}}
+	plan := spareConnPlan{notBefore: start.Add(time.Minute), dialAt: map[string]time.Time{}}
 	for _, step := range []struct {
 		name       string
 		at, window time.Duration

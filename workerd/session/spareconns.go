@@ -12,12 +12,12 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// spareRetryDelay is roughly how long a worker waits before it dials a node again after failing to
+// spareConnRetryDelay is roughly how long a worker waits before it dials a node again after failing to
 // open a spare connection to it.
-const spareRetryDelay = time.Minute
+const spareConnRetryDelay = time.Minute
 
-// minSpareRetryDelay limits the rate of dials to a node that is down, where no reconnect window does.
-const minSpareRetryDelay = 5 * time.Second
+// minSpareConnRetryDelay limits the rate of dials to a node that is down, where no reconnect window does.
+const minSpareConnRetryDelay = 5 * time.Second
 
 // slowAnswer is how long a heartbeat's acknowledgement may take. If it takes longer, a worker of a large
 // cluster puts off opening spare connections.
@@ -27,25 +27,25 @@ const slowAnswer = 500 * time.Millisecond
 // heartbeats. Faster growth means that the pool is still filling up.
 const fillingGrowth = 500 * time.Millisecond
 
-// spareKeeper keeps a spare connection open to every node other than the session's node. After an
+// spareConnKeeper keeps a spare connection open to every node other than the session's node. After an
 // election, the worker can then reconnect without a TLS handshake, which is the main cost of a
 // reconnect for the nodes. It works during one session, on a goroutine of its own.
-type spareKeeper struct {
+type spareConnKeeper struct {
 	session     *Session
 	sessionAddr string
 	conns       connSet // The Session takes them back when run has returned.
-	plan        sparePlan
+	plan        spareConnPlan
 	takeover    *takeoverWatch
 }
 
-// newSpareKeeper returns a keeper of conns that dials nothing before the time notBefore.
-func newSpareKeeper(s *Session, sessionAddr string, conns connSet, notBefore time.Time, takeover *takeoverWatch) *spareKeeper {
-	plan := sparePlan{notBefore: notBefore, dialAt: map[string]time.Time{}}
-	return &spareKeeper{session: s, sessionAddr: sessionAddr, conns: conns, plan: plan, takeover: takeover}
+// newSpareConnKeeper returns a keeper of conns that dials nothing before the time notBefore.
+func newSpareConnKeeper(s *Session, sessionAddr string, conns connSet, notBefore time.Time, takeover *takeoverWatch) *spareConnKeeper {
+	plan := spareConnPlan{notBefore: notBefore, dialAt: map[string]time.Time{}}
+	return &spareConnKeeper{session: s, sessionAddr: sessionAddr, conns: conns, plan: plan, takeover: takeover}
 }
 
 // run updates the connections after each acknowledged heartbeat, until ctx ends.
-func (k *spareKeeper) run(ctx context.Context, acks <-chan *pb.HeartbeatAck) {
+func (k *spareConnKeeper) run(ctx context.Context, acks <-chan *pb.HeartbeatAck) {
 	defer k.takeover.endWatches()
 	if k.session.last.term != 0 { // In a first session, only a heartbeat tells how large the cluster is.
 		k.updateWatches(ctx, k.session.spread.window)
@@ -59,7 +59,7 @@ func (k *spareKeeper) run(ctx context.Context, acks <-chan *pb.HeartbeatAck) {
 	}
 }
 
-func (k *spareKeeper) updateWatches(ctx context.Context, window time.Duration) {
+func (k *spareConnKeeper) updateWatches(ctx context.Context, window time.Duration) {
 	var watched connSet
 	if window <= maxWatchingWindow {
 		watched = maps.Clone(k.conns)
@@ -69,7 +69,7 @@ func (k *spareKeeper) updateWatches(ctx context.Context, window time.Duration) {
 }
 
 // updateConns opens and closes spare connections to match the members listed in ack.
-func (k *spareKeeper) updateConns(ctx context.Context, ack *pb.HeartbeatAck) {
+func (k *spareConnKeeper) updateConns(ctx context.Context, ack *pb.HeartbeatAck) {
 	s := k.session
 	window := time.Duration(ack.ReconnectWindowMs) * time.Millisecond
 	wanted := ack.Addresses[:min(len(ack.Addresses), maxAddresses)]
@@ -86,20 +86,20 @@ func (k *spareKeeper) updateConns(ctx context.Context, ack *pb.HeartbeatAck) {
 	}
 	for _, addr := range wanted {
 		if k.conns[addr] == nil && k.plan.isDue(addr, time.Now()) && s.cfg.Dials.tryAcquire(addr) {
-			k.dialSpare(ctx, addr)
+			k.dialSpareConn(ctx, addr)
 			s.cfg.Dials.release(addr)
 			k.updateWatches(ctx, window)
 		}
 	}
 }
 
-func (k *spareKeeper) dialSpare(ctx context.Context, addr string) {
+func (k *spareConnKeeper) dialSpareConn(ctx context.Context, addr string) {
 	c, err := k.session.dial(ctx, addr, dialTimeout, mtls.ProtoSpare)
 	if err != nil {
 		k.session.log.Debug("no spare connection", "node", addr, "error", errorText(err))
-		delay := spareDelayAfter(err)
+		delay := spareConnDelayAfter(err)
 		if k.plan.window == 0 {
-			delay = max(delay, minSpareRetryDelay)
+			delay = max(delay, minSpareConnRetryDelay)
 		}
 		k.plan.scheduleDial(addr, time.Now().Add(delay))
 		return
@@ -108,10 +108,10 @@ func (k *spareKeeper) dialSpare(ctx context.Context, addr string) {
 	delete(k.plan.dialAt, addr)
 }
 
-// sparePlan schedules the dials for spare connections at random times within the reconnect window.
+// spareConnPlan schedules the dials for spare connections at random times within the reconnect window.
 // Otherwise all workers would dial a restarted node at the same moment. The caller passes in the
 // current time.
-type sparePlan struct {
+type spareConnPlan struct {
 	window    time.Duration
 	isFilling bool      // new workers are still connecting, and their handshakes take priority
 	notBefore time.Time // no spare is dialled before this time, so that returning workers get the handshakes
@@ -120,7 +120,7 @@ type sparePlan struct {
 
 // setWindow records the leader's latest reconnect window, which grows with the number of workers.
 // Fast growth postpones all dials.
-func (p *sparePlan) setWindow(window time.Duration) {
+func (p *spareConnPlan) setWindow(window time.Duration) {
 	p.isFilling = window-p.window > fillingGrowth
 	p.window = window
 	if p.isFilling {
@@ -128,13 +128,13 @@ func (p *sparePlan) setWindow(window time.Duration) {
 	}
 }
 
-func (p *sparePlan) scheduleDial(addr string, earliest time.Time) {
+func (p *spareConnPlan) scheduleDial(addr string, earliest time.Time) {
 	p.dialAt[addr] = earliest.Add(rand.N(max(p.window, 1)))
 }
 
 // isDue reports whether it is time to dial the missing spare connection to addr. The first call for
 // an address chooses that time.
-func (p *sparePlan) isDue(addr string, now time.Time) bool {
+func (p *spareConnPlan) isDue(addr string, now time.Time) bool {
 	if p.isFilling || now.Before(p.notBefore) {
 		return false
 	}
@@ -144,12 +144,12 @@ func (p *sparePlan) isDue(addr string, now time.Time) bool {
 	return !now.Before(p.dialAt[addr])
 }
 
-// spareDelayAfter returns how long to wait before dialing a node again after the error err. A node
+// spareConnDelayAfter returns how long to wait before dialing a node again after the error err. A node
 // that is busy or restarting can be retried soon. Other errors suggest a firewall, which is
 // unlikely to go away.
-func spareDelayAfter(err error) time.Duration {
+func spareConnDelayAfter(err error) time.Duration {
 	if mtls.Busy(err) || syserr.IsConnectionRefused(err) {
 		return 0
 	}
-	return jitter(spareRetryDelay)
+	return jitter(spareConnRetryDelay)
 }
