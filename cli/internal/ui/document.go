@@ -130,7 +130,11 @@ func isPrinted(m protoreflect.Message, f protoreflect.FieldDescriptor) bool {
 // 0 is real there, while in other outcomes it means that there is none.
 func isSuccessOutcome(m protoreflect.Message) bool {
 	kind := m.Descriptor().Fields().ByName("kind")
-	return kind != nil && kind.Enum() != nil && kind.Enum().Values().ByNumber(m.Get(kind).Enum()).Name() == "OUTCOME_SUCCEEDED"
+	if kind == nil || kind.Enum() == nil {
+		return false
+	}
+	value := kind.Enum().Values().ByNumber(m.Get(kind).Enum()) // nil for a value from a later release
+	return value != nil && value.Name() == "OUTCOME_SUCCEEDED"
 }
 
 // enumWord returns an enum value as a Document prints it: JOB_STATE_QUEUED is "queued". The
