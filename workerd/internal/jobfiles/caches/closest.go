@@ -13,7 +13,7 @@ import (
 // A branch's job starts from the branch's copy with exactly its sources. Without one, it takes the candidate
 // whose recorded sources differ least from its own, among those that keep its command's work. The candidates
 // are the shared cache that the job would read on main, and the branch's copies that began under that
-// cache's name. See docs/reference/ci.md.
+// cache's name. See docs/design/caches.md.
 
 // candidate is a version on this worker from which one of a branch's caches can start.
 type candidate struct {
