@@ -16,6 +16,11 @@ import (
 	"github.com/weirbuild/weir/proto/reason"
 )
 
+// A session is one stream between the worker and the leader. The worker says hello, and the node answers
+// with a welcome, or with a redirect if it does not lead. The worker then sends heartbeats and results
+// until the stream breaks, the leader falls silent or is replaced, the worker's capability changes, or
+// a relayed worker finds a direct route. The Session then connects again.
+
 // timing holds a session's timeouts; tests use shorter ones.
 type timing struct {
 	// welcomeTimeout is how long a node may take to accept the worker. It may have to commit the
@@ -95,7 +100,7 @@ func (s *Session) askAndServe(ctx context.Context, st dialTarget) error {
 	watchdog := time.AfterFunc(s.timing.welcomeTimeout+s.extraTimeout(), func() { cancel(errNoAnswer) })
 	defer watchdog.Stop()
 
-	current, keys, renewed := s.identity.get()
+	current, keys, identityChanged := s.identity.get()
 	asked := Boottime()
 	up, err := pb.NewWorkerServiceClient(s.conns[st.addr]).Session(withCallMetadata(ctx, current, s.cluster))
 	if err != nil {
@@ -116,7 +121,7 @@ func (s *Session) askAndServe(ctx context.Context, st dialTarget) error {
 		return errNoAnswer
 	}
 	s.renewed.startSession(asked)
-	return s.serveSession(ctx, cancel, up, first, st, renewed)
+	return s.serveSession(ctx, cancel, up, first, st, identityChanged)
 }
 
 // streamError returns why a stream broke: our own reason if we ended it, otherwise err.
@@ -127,9 +132,13 @@ func streamError(ctx context.Context, err error) error {
 	return err
 }
 
-// serveSession runs a session from its welcome to its end.
+// serveSession runs a session from its welcome, which is in first, to its end. Any part may end the
+// session through cancel. identityChanged is closed when the worker gets a new capability or new keys.
+//
+// This goroutine sends. Others receive the leader's messages, answer its requests for metrics pages and
+// for signs of life, keep spare connections to the other nodes, and look for a direct route.
 func (s *Session) serveSession(
-	ctx context.Context, cancel context.CancelCauseFunc, up stream, first *pb.NodeMessage, st dialTarget, renewed <-chan struct{},
+	ctx context.Context, cancel context.CancelCauseFunc, up stream, first *pb.NodeMessage, st dialTarget, identityChanged <-chan struct{},
 ) error {
 	w := first.Welcome
 	if err := s.handleWelcome(w, st); err != nil {
@@ -139,13 +148,15 @@ func (s *Session) serveSession(
 	watchdog := time.AfterFunc(pace.silenceLimit()+pace.currentInterval(), func() { cancel(errSilent) })
 	defer watchdog.Stop()
 
+	// Queue all results that the cluster has not acknowledged, and let logs and files use this connection.
 	s.out.resetAndOpen()
 	s.Finished(s.host.Results()...)
-	end := s.links.publishLink(ctx, s, st, w)
-	defer end()
+	withdrawLink := s.links.publishLink(ctx, s, st, w)
+	defer withdrawLink()
 	defer s.out.close()
 
-	// The receiver and the spare keeper borrow what they change, until their goroutines have ended.
+	// The receiver takes over s.route, and the keeper of the spare connections takes over s.conns, so that
+	// neither needs a lock. Both are handed back below, when the goroutines have ended.
 	acks := make(chan *pb.HeartbeatAck, 1)
 	pager := newPageServer(s)
 	in := &receiver{session: s, pager: pager, probes: make(chan uint64, 1), acks: acks, pace: pace, route: s.route, window: s.spread.window}
@@ -156,7 +167,10 @@ func (s *Session) serveSession(
 	}
 	endSession := func(leader string) { cancel(&redirectError{leader: leader, why: "another node has been elected"}) }
 	spareConns := newSpareConnKeeper(s, st.addr, s.conns, s.spread.end, &takeoverWatch{session: s, term: w.Term, onTakeover: endSession})
-	if s.last.isSmall { // A small cluster has no crowd to wait for, and this leader may fall silent too.
+	if s.last.isSmall {
+		// Spare connections usually wait until the other workers have reconnected, and for the first
+		// heartbeat's acknowledgement. A cluster with few workers can take the handshakes at once, and this
+		// leader may fall silent too. So start the keeper now, with the addresses from the welcome.
 		spareConns.plan.notBefore = time.Time{}
 		acks <- &pb.HeartbeatAck{Addresses: w.Addresses}
 	}
@@ -173,7 +187,7 @@ func (s *Session) serveSession(
 	others.Go(func() { direct = s.probeDirectRoute(ctx, cancel, st) })
 	others.Go(func() {
 		select {
-		case <-renewed:
+		case <-identityChanged:
 			cancel(errRenewed)
 		case <-ctx.Done():
 		}
@@ -182,6 +196,7 @@ func (s *Session) serveSession(
 	cancel(err)
 	others.Wait()
 
+	// Take back what was lent, and remember what the next reconnect needs to know.
 	s.route = in.route
 	s.conns = spareConns.conns
 	s.spread.window = in.window
@@ -189,7 +204,7 @@ func (s *Session) serveSession(
 	s.last.term = w.Term
 	if isAcknowledged {
 		s.last.window = in.window
-		s.last.isSmall = in.window == 0
+		s.last.isSmall = in.window == 0 // the leader sees no need to spread its workers' reconnects
 	}
 	s.isForgotten = in.isForgotten
 	if direct != nil {
@@ -208,11 +223,14 @@ func (s *Session) handleWelcome(w *pb.Welcome, st dialTarget) error {
 			"it is cluster %s, but this worker's state directory belongs to cluster %s: use a new --state-dir, or a capability of the old cluster",
 			w.ClusterId, s.cluster)}
 	}
+	// A leader that is too old to send its feature level also ignores a request to leave the pool.
 	s.leaderKnowsLeaving.Store(w.FeatureLevel != 0)
 	if err := s.host.Welcome(w); err != nil {
 		return &RefusedError{Reason: reason.Refused, Err: err}
 	}
 	s.cluster = w.ClusterId
+
+	// The worker is in: end the parallel dials, and forget the failures and delays of getting here.
 	s.fatal.reset()
 	s.refusals = 0
 	s.logLimiter = logLimiter{}
@@ -262,8 +280,8 @@ func (s *Session) sendLoop(ctx context.Context, up stream, pace *heartbeatPace, 
 				return <-received
 			}
 			if results, again := repeat.dueResults(s.host, now); again {
-				s.Finished(results...)
-				s.Pruned()
+				s.Finished(results...) // queues them again
+				s.Pruned()             // queues the unacknowledged reports of pruned caches again
 			}
 		}
 	}

@@ -20,20 +20,31 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
+// A workspace is the directory that a worker keeps for the commands of one working tree (weir exec and
+// weir shell). A tree has one workspace for each place: a combination of pool, image, user and platform.
+//
+// The client numbers the commands of each place 1, 2, 3 and so on. A workspace remembers the last number
+// that it has run. So a gap tells the worker that the workspace has missed a command, and may lack what
+// that command installed. The client skips a number on purpose to say the same, and takes a number back
+// if its command never started.
+//
+// After a command, the client writes the command's changes into the user's tree: the write-back. The
+// next request says how far that went, so that the worker knows which of its changes the user has.
+
 // Workspace is the client's record of the workspaces that workers keep for a working tree. It is
 // stored in the tree's own git directory, so that a new clone at the same path gets new workspaces.
 type Workspace struct {
 	HasShared bool // the current command ran in another job's workspace
 
 	file, treeRoot string
-	place          string // the current command's pool, image and user
+	place          string // the current command's key in workspaceState.Places
 }
 
 type workspaceState struct {
 	ID string `json:"id"`
 	// Top is a digest of the tree's path. It detects a copied tree, which has a copy of this state.
 	Top    string                 `json:"top"`
-	Places map[string]*placeState `json:"places"` // one workspace for each combination of pool, image and user
+	Places map[string]*placeState `json:"places"` // one workspace for each pool, image, user and platform
 	// FirstPool is the first pool that the tree used. Its keys in Places omit the pool's name, as
 	// all keys did in release 0.4.0.
 	FirstPool string `json:"first_pool,omitempty"`
@@ -45,16 +56,16 @@ type workspaceState struct {
 }
 
 type placeState struct {
-	Commands      uint64 `json:"commands"`
-	Worker        string `json:"worker"`
-	WrittenBack   uint64 `json:"written_back"`
-	WrittenBackNs int64  `json:"written_back_ns"`
+	Commands      uint64 `json:"commands"`        // the last number that was given out or skipped
+	Worker        string `json:"worker"`          // where the last command ran
+	WrittenBack   uint64 `json:"written_back"`    // the number of the last command whose changes were all written back
+	WrittenBackNs int64  `json:"written_back_ns"` // the newest modification time that a write-back has given a file
 	// LastAlone is the number of the latest command that ended without sharing another job's
 	// workspace.
 	LastAlone uint64 `json:"last_alone,omitempty"`
 
-	// Receipt lists the changes of the last command that the write-back refused. It is nil if there
-	// were none.
+	// Receipt lists the last command's changes that were not written into the user's tree, for example
+	// because the user had edited the file meanwhile. It is nil if there were none.
 	Receipt *layers.Receipt `json:"receipt,omitempty"`
 }
 
@@ -104,8 +115,8 @@ func (w *Workspace) BeginCommand(ctx context.Context, pool string, spec *pb.JobS
 	return request, isAnother, err
 }
 
-// MoveAside redirects a command that has just begun to a spare workspace, because it cannot share
-// the tree's main one. Otherwise the next command would follow it to a workspace that lacks what
+// MoveAside redirects a command that has just begun to a spare workspace, because the tree's main
+// workspace is in use by a command whose settings differ. Otherwise the next command would follow it to a workspace that lacks what
 // has since been installed in the main one.
 func (w *Workspace) MoveAside(ctx context.Context, request *pb.Workspace) error {
 	if err := w.UndoCommand(ctx, request); err != nil {
@@ -147,9 +158,11 @@ func (w *Workspace) EndCommand(ctx context.Context, request *pb.Workspace, worke
 	return w.changeState(ctx, func(s *workspaceState) {
 		p := s.findPlace(w.place)
 		p.Worker = worker
-		if !w.HasShared && request.FollowsEdits && p.LastAlone > request.Command {
-			// Another workspace was used while this command ran. Skip a number, so that the next
-			// command warns about a missed command, whichever workspace it gets.
+		// A later command has ended while this one occupied its workspace, and did not share that workspace.
+		// So it ran in a second one, and each of the two workspaces has missed a command.
+		wasOvertaken := p.LastAlone > request.Command
+		if !w.HasShared && request.FollowsEdits && wasOvertaken {
+			// Skip a number, so that the next command warns of that, whichever workspace it gets.
 			p.Commands++
 		}
 		if !w.HasShared {
@@ -196,6 +209,7 @@ func (w *Workspace) applyModes(ctx context.Context, files []tree.File, repositor
 	})
 }
 
+// changeState reads the state file, calls change, and stores the result, all under the file's lock.
 func (w *Workspace) changeState(ctx context.Context, change func(*workspaceState)) error {
 	unlock, err := osfile.Lock(ctx, w.file+"-lock", osfile.Exclusive, func() error { return nil })
 	if err != nil {

@@ -18,6 +18,20 @@ import (
 // The files that a shell changes are sent back to the client at each prompt, on the stream of
 // edits. The worker only announces them. The client fetches them between two of its own edits, so
 // that both sides agree on the version that each change was based on.
+//
+// A shell goes through this cycle, which the fields of its editSession record. The session embeds the
+// editGate that all commands of the workspace share, and the gate's lock guards both.
+//
+//  1. At a prompt, scanAtPrompt scans the workspace. The command is now IsIdle. If nothing is to be
+//     fetched, the session isSettled. If nothing differs from the user's tree either, and no other process
+//     can write, the gate isUnchanged, which saves the scan of step 3.
+//  2. If there are changes, the client fetches them (sendChanges), writes them into the user's tree, and
+//     answers (noteWriteBack). The session is then settled, unless the shell is busy again.
+//  3. Before the next line of input, BeginLines warns if the workspace differs from the user's tree. The
+//     shell's own changes count as a difference only once the session is settled. The command is then busy.
+//
+// Lines that arrive together cannot be checked one by one. They set hasUncheckedLines, and the next
+// prompt makes up for the check.
 
 // maxScans is how many times the worker tries to scan a directory while a background process keeps
 // replacing files in it.
@@ -30,22 +44,26 @@ func (a *Attempt) AnnounceChanges(to io.Writer, hasNewLine func() bool, isAlone 
 	if s == nil {
 		return
 	}
-	prompt := s.describePrompt(hasNewLine, isAlone)
+	prompt := s.scanAtPrompt(hasNewLine, isAlone)
 	if prompt.HasChanges || len(prompt.Notes) > 0 {
 		_ = layers.SendReceipt(to, &pb.EditReceipt{Prompt: prompt}) // sending fails only after the job
 	}
 }
 
-func (s *editSession) describePrompt(hasNewLine func() bool, isAlone bool) *pb.Prompt {
+// scanAtPrompt marks the shell as idle, makes up for the checks of unchecked lines, and returns what the
+// client is to be told.
+func (s *editSession) scanAtPrompt(hasNewLine func() bool, isAlone bool) *pb.Prompt {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	prompt := &pb.Prompt{}
 	if s.hasEnded || hasNewLine() {
-		// Do not scan while a command runs: in the middle of "git stash pop", a scan would keep
-		// that change from being sent back.
+		// Do not scan while a command runs. Halfway through "git stash pop", a scan would find changed
+		// files while the stash still differs from the user's, and such changes are never sent back.
 		return prompt
 	}
-	s.command.IsIdle = false // the shell may have changed files, even if it has got no line
+	// A scan credits changes only to busy commands. The shell may have changed files even if it has got no
+	// line, so it counts as busy during this scan.
+	s.command.IsIdle = false
 	s.isSettled = false
 	s.isUnchanged = false
 	all, err := s.findChanges()
@@ -85,15 +103,19 @@ func (a *Attempt) BeginLines(count int, isAtPrompt bool) {
 		return
 	}
 	if !s.wantsUsersGit {
-		s.reclaimGit()
+		s.reclaimGit() // a command that joined may have set the shell's index and refs aside
 	}
 	isAtPrompt = isAtPrompt || s.command.IsIdle
-	// check every line of a script, since one may arrive just before the shell reads again
+
+	// Check every line of a script, since one may arrive just before the shell reads again.
 	isScript := s.hasPrompts && a.grant.Spec.Terminal == nil
 	if (isAtPrompt || isScript) && !s.isUnchanged {
 		s.checkBeforeLine(isAtPrompt)
 	}
-	followsCheck := isAtPrompt || s.headStamps == "" // nothing has run before the first line
+
+	// Note the state of HEAD and the stash, so that a later check sees whether unchecked lines have moved them.
+	isFirstLine := s.headStamps == "" // it needs no check, since nothing has run yet
+	followsCheck := isAtPrompt || isFirstLine
 	if followsCheck {
 		s.headStamps = s.stampHeads()
 	}
@@ -140,8 +162,8 @@ func (s *editSession) warnOfDifference(all *dirsync.Changes) {
 }
 
 // warnOfUncheckedLines warns if pasted or typed-ahead lines have moved HEAD or the stash,
-// even if they have moved it back. If they have not so far, the next prompt is checked too,
-// because a script's question also looks like a prompt.
+// even if they have moved it back. Without a warning, the lines stay unchecked until the next
+// line of input: what looks like the prompt may be a question from one of these lines.
 func (s *editSession) warnOfUncheckedLines(all *dirsync.Changes) {
 	line := all.DescribeUncheckedLines(s.headStamps)
 	if s.hasUncheckedLines && line != "" {
@@ -185,6 +207,8 @@ func (g *editGate) selectNewNotes(notes []string) []string {
 	return notes
 }
 
+// mayComeBack reports whether changes may be written into the user's tree. They may not if git lacked
+// history that the command needed, or if HEAD or the stash has moved: they might undo the user's work.
 func mayComeBack(changes *dirsync.Changes) bool {
 	return !changes.HasMissedHistory && !changes.HasMovedHead
 }
@@ -241,6 +265,7 @@ func (a *Attempt) packChanges(ctx context.Context, isStillAtPrompt func() bool) 
 	s := a.edits.Load()
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	// Changes are sent only while the command cannot add to them: it has ended, or waits at its prompt.
 	isResting := func() bool {
 		if s.hasEnded {
 			return true
@@ -278,10 +303,11 @@ func (a *Attempt) packChanges(ctx context.Context, isStillAtPrompt func() bool) 
 		return nil, nil
 	}
 	s.update.OfferChanges(changes)
-	s.offeredTo = s
+	s.editGate.offeredTo = s
 	return packed, nil
 }
 
+// noteWriteBack takes the client's answer to the changes that it has fetched.
 func (s *editSession) noteWriteBack(answer *pb.WrittenBack) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -298,6 +324,7 @@ func (s *editSession) noteEmptyFetch(err error) {
 	s.endFetch(err)
 }
 
+// endFetch settles the session, and wakes an ended command that waits for its last fetch.
 func (s *editSession) endFetch(err error) {
 	s.isSettled = s.command.IsIdle
 	if !s.isLastFetch {

@@ -9,7 +9,15 @@ import (
 	"github.com/weirbuild/weir/scheduler/internal/buildlog/store"
 )
 
-// Put implements [store.Store].
+// A piece must continue its log. Bytes that the log already has are ignored, so a sender may repeat or
+// overlap pieces. A piece that would leave a gap, or that adds to a complete log, is refused.
+//
+// A log is completed only if its SHA-256 digest matches. Usually the store hashes the bytes as they
+// arrive. A sender that checks the digest itself puts a voucher, a number other than 0 that identifies
+// this sender, on its pieces. If one voucher has sent the whole log, the store trusts that check. It
+// then neither hashes the pieces, nor unpacks those that it stores packed.
+
+// Put implements [store.Store]. Pieces of different logs share one write where they can.
 func (s *Store) Put(pieces []store.Piece) []store.Written {
 	written := make([]store.Written, len(pieces))
 	for from := 0; from < len(pieces); {
@@ -35,9 +43,10 @@ type batch struct {
 
 // put is one piece that is being written.
 type put struct {
-	*store.Piece
-	*store.Written
-	gen      uint64
+	*store.Piece   // the request; Piece.End is set if the piece completes its log
+	*store.Written // the answer; Written.End is the log's length so far, and Err the piece's error
+
+	gen      uint64  // the log's generation, which tells it from a removed log with the same key
 	complete bool    // the log was complete before this piece
 	size     int64   // unpacked size of the piece
 	added    int64   // how many of its bytes are new
@@ -75,6 +84,7 @@ func (s *Store) nextBatch(pieces []store.Piece, written []store.Written) *batch 
 	return b
 }
 
+// run writes the batch, and fills in the answer of each piece.
 func (b *batch) run() {
 	s := b.store
 	if err := s.repairIfFailed(); err != nil {
@@ -129,14 +139,16 @@ func (b *batch) loadLogEnds() {
 	}
 }
 
+// prepareFrames adds the frames for a piece's new bytes to the batch. It adds none for a piece that is
+// a repeat or is refused.
 func (b *batch) prepareFrames(p *put) {
 	end := p.Written.End
-	fresh := p.Offset + p.size - end
-	isRepeat := p.Offset >= 0 && p.Offset <= end && fresh <= 0
+	newBytes := p.Offset + p.size - end
+	isRepeat := p.Offset >= 0 && p.Offset <= end && newBytes <= 0
 	switch {
 	case p.Err != nil || isRepeat:
 		return
-	case p.Offset < 0 || end+fresh > maxLogBytes:
+	case p.Offset < 0 || end+newBytes > maxLogBytes:
 		p.Err = errOffset
 		return
 	case p.Offset > end:
@@ -146,32 +158,39 @@ func (b *batch) prepareFrames(p *put) {
 		p.Err = store.ErrComplete
 		return
 	}
+
+	// The packed form cannot be cut, so it is stored only if all of the piece is new.
 	isWorthPacking := len(p.Packed) > 0 && int64(len(p.Packed)) < p.size && p.size <= logpack.MaxBytes
 	asPacked := isWorthPacking && end == p.Offset
+	isVouchedFor := p.Voucher != 0
+	needsPlainBytes := !asPacked || !isVouchedFor // to store them, or to hash them
 	data := p.Data
-	if data == nil && (!asPacked || p.Voucher == 0) {
+	if data == nil && needsPlainBytes {
 		var err error
 		if data, err = logpack.Unpack(nil, p.Packed); err != nil {
 			p.Err = fmt.Errorf("%w: %w", store.ErrDamaged, err)
 			return
 		}
 	}
-	p.added = fresh
+	p.added = newBytes
 	if data != nil {
-		p.fresh = data[p.size-fresh:]
+		p.fresh = data[p.size-newBytes:]
 	}
+
 	r := record{kind: kindData, key: p.Key, gen: p.gen, off: end}
 	from := len(b.frames)
 	if asPacked {
-		r.plain = uint32(fresh)
+		r.plain = uint32(newBytes)
 		b.frames = append(b.frames, frame{r, p.Packed})
 	} else {
 		b.frames = dataFrames(b.frames, r, p.fresh)
 	}
 	p.count = len(b.frames) - from
+
+	// A log that arrives in one piece is completed in the same write.
 	e := p.Piece.End
-	isWholeLog := e != nil && end == 0 && e.Bytes == fresh
-	if isWholeLog && (p.Voucher != 0 || sha256.Sum256(p.fresh) == e.Digest) {
+	isWholeLog := e != nil && end == 0 && e.Bytes == newBytes
+	if isWholeLog && (isVouchedFor || sha256.Sum256(p.fresh) == e.Digest) {
 		p.whole = true
 		b.frames = append(b.frames, completionFrame(p.Key, p.gen, e.Bytes, &e.Digest))
 	}
@@ -224,7 +243,7 @@ func (b *batch) finishPut(p *put) {
 	}
 }
 
-// updateDigestState adds a piece to its log's digestState.
+// updateDigestState hashes a piece's new bytes, or notes the voucher whose digest will be trusted instead.
 func (s *Store) updateDigestState(sh *shard, p *put) error {
 	switch {
 	case p.Voucher == 0:
