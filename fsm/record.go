@@ -7,6 +7,15 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
+// This file defines the records of the state. A job runs in attempts. Each attempt has a lease, the
+// right of one worker to run it, which ends when the worker reports or has been silent for too long.
+// "Settled" is the protocol's word for finished. All times are in milliseconds.
+//
+// Clients share a pool through virtual start times. Each client has a clock in each pool, Share.Next. A
+// new job gets the clock's value as its FairStart, or the present time if that is later, and moves the
+// clock on by its Charge: its expected run time, divided by the client's rate. Jobs are queued by
+// FairStart, so a client that submits much does not delay one that submits little.
+
 // JobID is the number of a job. Ids count up from 1. A recovery, or a restore into another cluster,
 // skips a million of them or more: see JobsToSkipAfter.
 type JobID uint64
@@ -29,7 +38,7 @@ type AttemptNo uint32
 // Digest is a SHA-256.
 type Digest [sha256.Size]byte
 
-// Job is a job. It must not be modified, and neither must its slices: each change makes a new
+// Job is one submitted build with its attempts. It must not be modified, and neither must its slices: each change makes a new
 // record, which shares unchanged parts.
 type Job struct {
 	ID     JobID
@@ -39,17 +48,17 @@ type Job struct {
 
 	State     pb.JobState
 	Failures  uint32  // attempts that count towards the pool's limit
-	FairStart int64   // ms, like all times here
+	FairStart int64   // the virtual start time that gives the job its place in the queue
 	Charge    int64   // how far the job's expected cost advanced its client's Share.Next
 	ChargedTo int64   // Share.Next plus Share.Returned just after the job was charged; 0: charged before RefundLevel
-	NotBefore int64   // in back-off: when the job returns to the backlog; 0: never, see AwaitsResult
+	NotBefore int64   // in back-off: when the job returns to the backlog; 0: no time is set, since it waits for a late result
 	Lease     LeaseID // running: the lease of the last attempt; otherwise 0
 	Attempts  []Attempt
 	Sealed    []byte        // encrypted secrets; nil if it has none or is finished
 	Cancel    *Cancellation // set if it was cancelled while it ran
-	Settled   int64
-	Outcome   *pb.Outcome // set once it is finished
-	Files     *JobFiles   // nil: it has no source, inputs or artifacts
+	Settled   int64         // when it finished; 0: it has not
+	Outcome   *pb.Outcome   // set once it is finished
+	Files     *JobFiles     // nil: it has no source, inputs or artifacts
 
 	Announced *pb.AnnouncedExit // set while it waits for the artifacts of its last attempt; see AwaitsArtifacts
 }

@@ -159,7 +159,7 @@ const (
 
 var settingFields = new(pb.PoolConfig).ProtoReflect().Descriptor().Fields()
 
-// IsSwitch reports whether the setting is a switch, with the values on and off.
+// IsSwitch reports whether the setting has named values, such as on and off, instead of a number.
 func (s *Setting) IsSwitch() bool { return settingFields.ByName(s.Field).Enum() != nil }
 
 // Of returns the setting's value in a configuration.
@@ -208,8 +208,8 @@ func configOf(c *pb.PoolConfig) *pb.PoolConfig {
 	return known
 }
 
-// configAtLevel is like configOf, but also drops the settings that are newer than the cluster's
-// feature level. A leader of an older release passes on fields that it does not know and ignores
+// configAtLevel is like configOf, but also drops shares, hold_back and reserve_memory while the cluster's
+// feature level is below theirs. A leader of an older release passes on fields that it does not know and ignores
 // them, so all other nodes must ignore them too.
 func (s *State) configAtLevel(c *pb.PoolConfig) *pb.PoolConfig {
 	known := configOf(c)

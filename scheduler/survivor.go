@@ -23,6 +23,10 @@ import (
 	"github.com/weirbuild/weir/scheduler/internal/state"
 )
 
+// If a cluster has lost its majority for good, the operator stops the remaining nodes, the survivors.
+// On one survivor, Recover makes that node the only voter, so that it can lead alone. On each of the others,
+// Follow erases the Raft state, so that the node joins the recovered one as if it were new.
+
 // Survivor is a stopped node whose cluster may have permanently lost its majority.
 type Survivor struct {
 	cfg  Config
@@ -32,7 +36,8 @@ type Survivor struct {
 }
 
 // OpenSurvivor reads the node's data directory and asks the other members for their state. It uses
-// only DataDir, TLSDir, LogStore and Join from the configuration. The caller closes the survivor.
+// only the node's name, addresses and directories from the configuration, and its LogStore. The caller
+// closes the survivor.
 func OpenSurvivor(ctx context.Context, cfg Config, log hclog.Logger) (*Survivor, error) {
 	data, err := state.OpenSurvivor(raftnode.Config{
 		DataDir: cfg.DataDir, LogStore: cfg.LogStore, Name: cfg.Name, Advertise: cfg.advertisedAddress(), Logger: log,
