@@ -63,8 +63,12 @@ func (s *State) decideSequel(j *Job, e ending) verdict {
 		if hadNoRoom(out) && slices.ContainsFunc(j.Attempts[:len(j.Attempts)-1], func(a Attempt) bool { return hadNoRoom(a.Outcome) }) {
 			mayMove = false
 		}
-		if mayMove && retryOrGiveUp == retry && j.Cancel == nil {
+		wouldMove := mayMove && retryOrGiveUp == retry
+		if wouldMove && j.Cancel == nil {
 			return verdict{sequel: retry, attempt: withKind(out, pb.OutcomeKind_OUTCOME_WORKER_ERROR)}
+		}
+		if wouldMove && s.level >= CancelledMoveLevel {
+			return verdict{sequel: finish, attempt: withKind(out, pb.OutcomeKind_OUTCOME_WORKER_ERROR), result: cancelledOutcome(j)}
 		}
 		if !isResult(out.GetKind()) {
 			out = withKind(out, pb.OutcomeKind_OUTCOME_FAILED)
@@ -77,7 +81,7 @@ func (s *State) decideSequel(j *Job, e ending) verdict {
 	case isResult(kind):
 		return verdict{sequel: finish, attempt: out, result: out}
 	case j.Cancel != nil:
-		return verdict{sequel: finish, attempt: out, result: &pb.Outcome{Kind: pb.OutcomeKind_OUTCOME_CANCELLED, Message: j.Cancel.Reason}}
+		return verdict{sequel: finish, attempt: out, result: cancelledOutcome(j)}
 	case hasDoneWork(out) && (j.AtMostOnce || j.Concurrency != ""):
 		return verdict{sequel: finish, attempt: withKind(out, pb.OutcomeKind_OUTCOME_WORKER_ERROR), result: undeliveredOutcome(j, out)}
 	case mustNotRepeat && !e.isReported && s.mayBringLateResult(last.Lease, out):
@@ -128,6 +132,10 @@ func withKind(out *pb.Outcome, kind pb.OutcomeKind) *pb.Outcome {
 	changed := proto.CloneOf(out)
 	changed.Kind = kind
 	return changed
+}
+
+func cancelledOutcome(j *Job) *pb.Outcome {
+	return &pb.Outcome{Kind: pb.OutcomeKind_OUTCOME_CANCELLED, Message: j.Cancel.Reason}
 }
 
 // The texts below are stored, so they must never change.

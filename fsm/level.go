@@ -104,6 +104,8 @@ const (
 	ForgottenHintLevel = 21 // the end of a wait for artifacts records no hint for a worker that was forgotten or replaced
 
 	PublicWaitLevel = 21 // a job that has left a worker records that its repository has worked without a login
+
+	CancelledMoveLevel = 21 // a job whose cancellation keeps it from leaving a faulty machine ends as cancelled, not as failed
 )
 
 // FirstGatedLevel is the first feature level whose commands wait until the whole cluster has it.

@@ -93,7 +93,8 @@ func mustKeepWork(j *fsm.Job, out *pb.Outcome) bool {
 func (m *Model) judgeOutcome(j *fsm.Job, out *pb.Outcome, isRepeatable bool) (recorded *pb.Outcome, moves bool) {
 	isBlamed := isBlamedOnMachine(out)
 	isSafe := !m.mayHaveStarted(j, out) || (isRepeatable && !j.AtMostOnce)
-	shouldMove := isBlamed && isSafe && j.Cancel == nil
+	isKeptByCancellation := j.Cancel != nil && m.level < fsm.CancelledMoveLevel
+	shouldMove := isBlamed && isSafe && !isKeptByCancellation
 	moves = shouldMove && j.Failures+1 < m.poolLimits(j.Pool).Attempts
 	for _, a := range j.Attempts[:len(j.Attempts)-1] {
 		if out.MachineFault == pb.MachineFault_MACHINE_FAULT_NO_ROOM && a.Outcome.GetMachineFault() == out.MachineFault {
