@@ -107,9 +107,11 @@ func (c *class) mayAvoidWorkers() bool {
 
 // isAlternative reports whether a worker can run the class's jobs instead of the workers that the
 // class avoids. It must be active, suitable and not held back.
-func (c *class) isAlternative(w *worker) bool {
-	takesJobs := w.isActive() && !w.isHeldBack
-	return takesJobs && !c.wouldAvoid(w) && c.couldRun(w)
+func (c *class) isAlternative(w *worker) bool { return w.isActive() && c.suitsAsAlternative(w) }
+
+// suitsAsAlternative is like isAlternative, but ignores whether the worker is active.
+func (c *class) suitsAsAlternative(w *worker) bool {
+	return !w.isHeldBack && !c.wouldAvoid(w) && c.couldRun(w)
 }
 
 // updateAlternatives is called when a worker starts or stops taking jobs. A class avoids workers

@@ -90,7 +90,8 @@ func avoidedBeforeLast(j *fsm.Job) []string {
 
 // HasWorkerToTry reports whether a suitable worker, busy or not, may have the access that the worker of
 // a job's last attempt lacks. A worker that is about to reconnect, as after an election, counts too.
-func (p *Pool) HasWorkerToTry(j *fsm.Job) bool {
+// So does an inactive worker for which mayResume returns true.
+func (p *Pool) HasWorkerToTry(j *fsm.Job, mayResume func(worker string) bool) bool {
 	isUntried := func(name string) bool {
 		hasLacked := func(a fsm.Attempt) bool { return a.Worker == name && repeat.CauseOf(a.Outcome) == repeat.NoAccess }
 		return name != j.Worker() && !slices.ContainsFunc(j.Attempts, hasLacked)
@@ -99,7 +100,8 @@ func (p *Pool) HasWorkerToTry(j *fsm.Job) bool {
 	need.Avoid = nil
 	c := p.classOf(need)
 	for name, w := range p.workers { // the order does not matter
-		if c.isAlternative(w) && isUntried(name) {
+		mayTakeJobs := w.isActive() || (w.connected && mayResume(name))
+		if mayTakeJobs && c.suitsAsAlternative(w) && isUntried(name) {
 			return true
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/internal/protocol/statename"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/scheduler/plan"
 )
@@ -94,12 +95,23 @@ func (s *session) judgeLackOfAccess(lease fsm.LeaseID, o *pb.Outcome) {
 	s.term.mu.Lock()
 	defer s.term.mu.Unlock()
 	switch {
-	case j == nil || !s.pool.plan.HasWorkerToTry(j):
+	case j == nil || !s.pool.plan.HasWorkerToTry(j, s.pool.mayResume):
 		o.MachineFault = pb.MachineFault_MACHINE_FAULT_UNSPECIFIED
 	case plan.FollowsMove(j) && j.Failures+1 >= s.pool.limits.Attempts && o.Command == pb.CommandState_COMMAND_STATE_NOT_STARTED:
 		// Without its move, the job would still be waiting. So the move must not cost its last attempt.
 		o.Kind = pb.OutcomeKind_OUTCOME_EVICTED
 	}
+}
+
+// mayResume reports whether a worker that gets no jobs now may soon take them again, as after it has
+// pruned its caches. A worker that is paused, draining or silent does not count. The lock is held.
+func (p *pool) mayResume(worker string) bool {
+	m, ok := p.heartbeats.workers[worker]
+	if !ok || m.session == nil {
+		return false
+	}
+	state := m.session.stateName()
+	return state == statename.WorkerReady || state == statename.WorkerNotReady
 }
 
 // Limits on Heartbeat.awaited_servers.

@@ -128,3 +128,17 @@ func TestAwaitedServersAreShown(t *testing.T) {
 		return slices.Equal(c.leader.Worker("p", "cut").AwaitedServers, []string{"git server forge"})
 	})
 }
+
+func TestLackOfAccessCountsWorkerThatIsBrieflyUnready(t *testing.T) {
+	c := newMovingCluster(t, 5)
+	pruning := c.connectPatient("pruning", 1)
+	pruning.sendToLeader(&pb.WorkerMessage{Status: &pb.WorkerStatus{Why: "pruning"}})
+	pruning.sync()
+	added := c.connectPatient("added", 1)
+	id := c.submit(&pb.JobSpec{})
+	added.lackAccess(added.awaitGrant().Lease)
+	c.eventually("the attempt has ended", func() bool { return c.job(id).Attempts[0].Outcome != nil })
+	if o := c.job(id).Outcome; o != nil {
+		t.Errorf("the job has ended although another worker may have access: %v", o)
+	}
+}
