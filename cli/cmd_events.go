@@ -67,6 +67,8 @@ func newEvents(e *cmdenv.Env) *cobra.Command {
 // errEndOfEvents is returned by a callback to stop reading events. It does not mean failure.
 var errEndOfEvents = errors.New("that was all")
 
+// run prints events. With --follow it keeps printing new ones. Otherwise it prints those from --from to the
+// present end of the log, or the latest ones if --from is not given.
 func (o *eventsOptions) run(ctx context.Context, e *cmdenv.Env) error {
 	switch {
 	case o.limit == 0:

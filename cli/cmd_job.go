@@ -158,6 +158,8 @@ func onJobs(e *cmdenv.Env, f func(*cobra.Command, *client.Client, ui.Printer, ui
 	}
 }
 
+// showJob prints a job's result and spec, then a table of its attempts, and then the attempts' messages that
+// the job's outcome does not already include.
 func showJob(t *ui.Table, j *pb.Job, areArtifactsLost bool) {
 	t.Row("job", j.Id)
 	showAbout(t, j.About)

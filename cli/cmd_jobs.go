@@ -82,6 +82,8 @@ func (o *jobsOptions) buildRequest(e *cmdenv.Env) (*pb.ListJobsRequest, error) {
 	return req, selectState(req, o.state)
 }
 
+// runJobs prints one page of the jobs that match the options. The hints about shared jobs and about an empty
+// list are printed only to a terminal.
 func runJobs(c *cobra.Command, e *cmdenv.Env, o jobsOptions) error {
 	req, err := o.buildRequest(e)
 	if err != nil {

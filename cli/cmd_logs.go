@@ -53,6 +53,8 @@ func newLogs(e *cmdenv.Env) *cobra.Command {
 	return c
 }
 
+// runLogs prints the log of one attempt. With --follow and without --attempt, it goes on to the job's later
+// attempts. It exits with ExitIncomplete if the last log that it prints is incomplete.
 func runLogs(c *cobra.Command, e *cmdenv.Env, o logsOptions, arg string) error {
 	id, err := jobview.ParseID(arg)
 	if err != nil {

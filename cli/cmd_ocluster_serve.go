@@ -93,6 +93,7 @@ func newOClusterServe(e *cmdenv.Env) *cobra.Command {
 	return c
 }
 
+// gatewayConfig checks the flags, loads the gateway's identity and capability, and opens its log.
 func (o *oclusterOptions) gatewayConfig(e *cmdenv.Env) (c gateway.Config, err error) {
 	if o.key == "" {
 		return c, cmdenv.UsageError("--key is missing: name a file for the gateway's private key")

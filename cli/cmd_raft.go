@@ -59,6 +59,7 @@ func newRaftList(e *cmdenv.Env) *cobra.Command {
 	return c
 }
 
+// listMembers prints a table of the Raft members. It has the column MAY STOP only if the reply has stop checks.
 func listMembers(t *ui.Table, list *pb.ListMembersReply) {
 	t.Line("cluster %s, term %d", list.ClusterId, list.Term)
 	titles := []any{"NAME", "ADDRESS", "ROLE", "HEALTH", "HEARD", "NODE ID", "VOTE"}

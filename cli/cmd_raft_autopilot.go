@@ -56,6 +56,8 @@ func autopilotCommand[M proto.Message](
 	return c
 }
 
+// newAutopilotSet returns weir raft autopilot set, which sends only the settings whose flags were given. Several
+// zones go in another field than a single zone. An older leader ignores that field, which the reply reveals.
 func newAutopilotSet(e *cmdenv.Env) *cobra.Command {
 	var req pb.AutopilotSettings
 	c := autopilotCommand(e, "set", "Change settings", listAutopilot,

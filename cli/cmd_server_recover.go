@@ -66,6 +66,9 @@ func newServerRecover(e *cmdenv.Env) *cobra.Command {
 	return c
 }
 
+// runRecover runs weir server recover on the stopped node s. The first --member becomes the cluster's only
+// voter, and on any other member the work is left to followSurvivor. Without --member, the command only
+// reports. It refuses to recover s if a better option is known, unless --force is given.
 func runRecover(ctx context.Context, e *cmdenv.Env, out ui.Printer, s *scheduler.Survivor, o recoverOptions) error {
 	if len(o.members) > 0 && !slices.Contains(o.members, s.Name) {
 		return cmdenv.UsageError("this is node %s, which --member does not list: add it, or run the command on %s", s.Name, o.members[0])

@@ -20,6 +20,9 @@ import (
 	"github.com/weirbuild/weir/scheduler"
 )
 
+// newServerReset returns weir server reset. Two checks protect data that no other node may have, and --force
+// overrides both: the cluster must be able to do without this node's state, and --delete must not remove the
+// only copy of a build log.
 func newServerReset(e *cmdenv.Env) *cobra.Command {
 	var yes, force, remove bool
 	c := &cobra.Command{

@@ -13,6 +13,8 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
+// newStatus returns weir status. The table of nodes needs no quorum. The remarks about workers and jobs are
+// printed only if there is a quorum and a node is ready.
 func newStatus(e *cmdenv.Env) *cobra.Command {
 	c := &cobra.Command{
 		Use: "status", Short: "Show the state of every node, even without a quorum",

@@ -75,6 +75,8 @@ func newWeb(e *cmdenv.Env) *cobra.Command {
 	return c
 }
 
+// run checks the settings, and serves the web pages until it is interrupted. An address that other machines can
+// reach requires TLS. Without --base-url, the pages are for the local user, who gets a link that works once.
 func (o *webOptions) run(c *cobra.Command, e *cmdenv.Env) error {
 	if err := cmdline.LoadSettings(c.Flags(), webEnvironment(os.Environ(), c.Flags().Changed(cmdline.ConfigFlag))); err != nil {
 		return cmdenv.UsageError("%w", err)

@@ -42,6 +42,8 @@ func newWorkerShow(e *cmdenv.Env) *cobra.Command {
 	return c
 }
 
+// showWorker prints a worker's state and resources, and then the jobs that it runs, that await their artifacts,
+// or that are reserved for it. jobs has the details of those jobs, by id.
 func showWorker(t *ui.Table, v *pb.WorkerView, jobs map[uint64]*pb.Job) {
 	w := v.Worker
 	t.Row("worker", w.Name)
