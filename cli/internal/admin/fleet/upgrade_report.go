@@ -29,6 +29,8 @@ func (u *upgrader) printSteps() {
 	}
 }
 
+// listSteps describes what the upgrade will do, one line for each step: certificate renewals, the snapshot, the
+// nodes, and then the workers.
 func (u *upgrader) listSteps() (steps []string) {
 	for _, r := range u.renewals {
 		steps = append(steps, fmt.Sprintf("renew the certificate of node %s, which ends on %s", r.node.Name, formatEnd(r.old.Certificate)))
