@@ -120,6 +120,8 @@ func isIP(host string) bool {
 // does not match.
 var hostName = lazyregexp.New(`^([a-z0-9]([a-z0-9-]*[a-z0-9])?\.)*([0-9-]*[a-z][a-z0-9-]*)$`)
 
+// checkSettings returns an error for the first invalid setting: the number of nodes, the profile, a node's
+// host, port or name, or the pool's name. No two nodes may have the same host or name.
 func (p Plan) checkSettings() error {
 	if !slices.Contains([]int{1, 3, 5}, len(p.Nodes)) {
 		return fmt.Errorf("a cluster begins with 1, 3 or 5 nodes, not %d: name the nodes only, without workers", len(p.Nodes))
