@@ -126,6 +126,8 @@ type figure struct {
 	show  func(float64) string
 }
 
+// figureRows returns the rows of the report: the figures of the whole run, and then the waiting times of all
+// jobs and of each client.
 func figureRows(clients []string) []figure {
 	span := func(v float64) string { return ui.Short(time.Duration(v)) }
 	percent := func(v float64) string { return fmt.Sprintf("%.1f %%", 100*v) }
