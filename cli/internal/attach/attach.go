@@ -139,6 +139,9 @@ func Run(ctx context.Context, e *cmdenv.Env, cl *client.Client, j *Job) (*pb.Job
 		return nil, err
 	}
 	defer forwarder.stopForwarding()
+
+	// Choose the workspace. A mark is a locked local file that shows that a job still has its client. The
+	// command shares the workspace of a running shell or --live command if it can.
 	marks := findJobMarks(e, j.Request.Spec.Workspace)
 	marks.endAbandonedJobs(ctx, e, cl)
 	shared := j.askToShare(ctx, e, cl, marks)
@@ -154,6 +157,8 @@ func Run(ctx context.Context, e *cmdenv.Env, cl *client.Client, j *Job) (*pb.Job
 		}
 		defer session.End()
 	}
+
+	// Begin to handle signals before the submit. A stop waits for the reply, which names the job to cancel.
 	var reply *pb.SubmitReply
 	submitted := make(chan struct{})
 	ctx, a := beginAttachment(ctx, e, func(ctx context.Context, stop *stopRequest) error {
@@ -179,6 +184,8 @@ func Run(ctx context.Context, e *cmdenv.Env, cl *client.Client, j *Job) (*pb.Job
 			"or runs too many commands of this tree", shared.job)
 	}
 	j.ReleaseMark = marks.markJob(ctx, reply.Job)
+
+	// Connect the streams, the user's edits and the forwarded ports, and wait for the command to end.
 	spec := j.Request.Spec
 	local := a.newConsole(spec.Terminal != nil, j.LocalTop, j.Console.LocalPaths)
 	if spec.Sealed != nil && !spec.AllowShell {

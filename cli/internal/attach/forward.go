@@ -21,6 +21,11 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
+// --forward listens on local ports, and carries their connections over the standard streams of a relay: a
+// second process that weir starts in the job. One goroutine keeps a relay running. It and its callers
+// coordinate through a forwardState, which only advances: listening, awaiting the command, connecting,
+// relaying, stopping, ended. whenPast(s) returns a channel that is closed once the state is later than s.
+
 const (
 	// relayRestartDelay is the pause before restarting a relay, the process in the job that
 	// forwards ports. If the relay ended because the job is ending, the pause lets the job finish.
