@@ -63,6 +63,8 @@ func (t *Terminal) MakeRaw() error {
 	return t.applyRawMode()
 }
 
+// applyRawMode makes the terminal raw if that is wanted and this process is in the foreground, and sets
+// t.restore to undo that. A raw mode that another command has set is borrowed: t.restore leaves it in place.
 func (t *Terminal) applyRawMode() error {
 	ownsRawMode := t.restore != nil && !t.isBorrowed
 	needsRawMode := t.wantsRaw && !ownsRawMode
