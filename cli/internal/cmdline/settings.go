@@ -52,6 +52,8 @@ func SalvageSetting(fs *pflag.FlagSet, key string) {
 
 const envPrefix = "WEIR_"
 
+// loadEnvironment sets each flag that is not set yet from its WEIR_ variable. The value "null" leaves a flag
+// unset, and "[]" stands for an empty value of a repeatable flag. It returns the errors of all variables.
 func loadEnvironment(fs *pflag.FlagSet, environ []string) (err error) {
 	values := map[string]string{}
 	for _, line := range environ {
@@ -170,6 +172,9 @@ func hasContent(item *yaml.Node) bool {
 // with nothing after it as null, but for these flags that has always meant the empty string.
 var offWhenEmpty = []string{"http-listen", "metrics-listen", "buildkit-root"}
 
+// setFromFile sets a flag from a key of the configuration file, unless the flag is set already. The value is a
+// scalar or a list of scalars. An empty list clears the flag. A null is skipped, but an empty value still turns
+// off a key in offWhenEmpty.
 func setFromFile(fs *pflag.FlagSet, name string, value *yaml.Node) error {
 	f := fs.Lookup(name)
 	switch {
