@@ -118,6 +118,7 @@ func readReports(ctx context.Context, cl *client.Client, job uint64) (*failure.R
 	return failure.ReadReports(ctx, artifacts)
 }
 
+// showReport prints how many tests have failed, the first of them, and any problem with reading the reports.
 func showReport(t *ui.Table, r *failure.Report) {
 	colon := ":"
 	if r.HasSecret { // no list follows

@@ -109,7 +109,8 @@ type ProgressPrinter struct {
 	brief    *Brief // nil: all is shown
 }
 
-// Event implements client.Follower.
+// Event implements client.Follower. It prints why the job waits or where it runs, each line only once, and
+// shows a progress line while the job waits.
 func (p *ProgressPrinter) Event(ev *pb.JobEvent) error {
 	j := ev.Job
 	line := ""
