@@ -61,6 +61,8 @@ func (b *bareLogs) copyToPeers(ctx context.Context, others []string, creds crede
 	all.Wait()
 }
 
+// copyTo makes the node at address one of the peers, until the stream to it breaks or ctx ends. It sends that
+// peer's logs, and calls each log's callback when the peer acknowledges it.
 func (b *bareLogs) copyTo(ctx context.Context, address string, creds credentials.TransportCredentials) error {
 	conn, err := grpc.NewClient("passthrough:///"+address, grpc.WithTransportCredentials(creds),
 		grpc.WithStaticStreamWindowSize(client.StreamWindow), grpc.WithStaticConnWindowSize(client.ConnWindow))
