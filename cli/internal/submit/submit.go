@@ -28,6 +28,8 @@ import (
 	"github.com/weirbuild/weir/scheduler/kinds"
 )
 
+// buildRequest checks the flags, and turns them and argv into a request. It also records in o the secrets that
+// the job uses, and the warnings for the user.
 func (o *Options) buildRequest(e *cmdenv.Env, argv []string) (*pb.SubmitRequest, error) {
 	spec := &pb.JobSpec{
 		CacheHint:          o.hint,
@@ -254,6 +256,9 @@ func isLocalFile(word string) bool {
 	return err == nil && !filepath.IsAbs(word) && !strings.HasPrefix(word, "./")
 }
 
+// submitAndFollow seals the secrets and submits the job. Unless --detach is given, it then follows the job and
+// downloads its result. It returns errEvictedDonor or errDamagedDonor if the cluster may have lost a donor: an
+// earlier upload from which this one has borrowed data.
 func (o *Options) submitAndFollow(
 	ctx context.Context,
 	e *cmdenv.Env,
