@@ -90,6 +90,8 @@ func isRegularFile(name string) bool {
 	return err == nil && info.Mode().IsRegular()
 }
 
+// sendSource uploads the directory, and records in o.sent what was sent. It sends layers if the job needs them
+// or the pool takes them. Otherwise it sends one bundle without .git, which older releases understand.
 func (o *FileOptions) sendSource(ctx context.Context, e *cmdenv.Env, store *layerStore, options client.UploadOptions, isKeyed bool) error {
 	cl := store.cl
 	req := store.req
@@ -203,6 +205,8 @@ func (o *FileOptions) listIncludes() (patterns []string) {
 	return patterns
 }
 
+// uploadLayers sends the layers that the cluster lacks, and names the upload and its project in the job's spec.
+// awaitPool waits until o.pool is known. Its error takes precedence over a local error of the upload.
 func (o *FileOptions) uploadLayers(
 	ctx context.Context, e *cmdenv.Env, store *layerStore, awaitPool func() error, how client.UploadOptions, isKeyed bool,
 ) error {
@@ -272,6 +276,8 @@ func (o *FileOptions) ExplainFailedStart(ctx context.Context, e *cmdenv.Env, job
 // largeFileBytes is the size from which weir points out the largest file of an upload.
 const largeFileBytes = 50 << 20
 
+// announceUpload tells the user what will be sent, and warns of dead links and secret files. It fails if an
+// --include matches nothing, or if the selection lacks the directory in which the job is to run.
 func (o *FileOptions) announceUpload(e *cmdenv.Env, s *bundle.Selection) error {
 	if len(s.Unmatched) > 0 {
 		return cmdenv.UsageError("--include %q matches no file in %s", s.Unmatched[0], ui.DisplayName(o.Upload))
