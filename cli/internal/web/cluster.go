@@ -116,6 +116,8 @@ func nodeProblems(rows []nodeRow) (all []string) {
 	return all
 }
 
+// nodeRows returns a row for each member that the best-informed node knows, and for each report that matches
+// no member. The rows are sorted by name.
 func nodeRows(reports []client.NodeReport) (rows []nodeRow) {
 	var best *pb.NodeStatus // the leader, or else the node with the longest log
 	for _, r := range reports {

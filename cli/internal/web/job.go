@@ -92,6 +92,8 @@ func readJob(ctx context.Context, a *connection, id uint64) (*pb.Job, error) {
 	})
 }
 
+// jobPage builds the page of a job, with the log of the chosen attempt. The page refreshes itself while the job
+// is unfinished, or while the log is being searched for the failure.
 func (s *Server) jobPage(r *http.Request, v *viewer) (*page, error) {
 	j, err := readRequestedJob(r, v)
 	if err != nil {

@@ -324,6 +324,9 @@ func (s *Server) followLog(w http.ResponseWriter, r *http.Request, v *viewer) er
 	return nil
 }
 
+// sendLines sends a log's lines, from line next on, as server-sent events until the log is complete or fails.
+// An event's id is the line to continue from. Lines that the job has redrawn are sent again, and a viewer that
+// is far behind skips to the last page.
 func (s *Server) sendLines(ctx context.Context, v *viewer, log *logview.Log, next int, send func(string, ...any) error) error {
 	alive := time.Tick(keepaliveInterval)
 	sent := int64(-1)

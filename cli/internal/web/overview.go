@@ -80,6 +80,8 @@ func (s *Server) overviewPage(r *http.Request, v *viewer) (*page, error) {
 	return &page{view: "overview", Title: "Overview", Command: "weir top", RefreshMs: 2000, Data: &shown}, nil
 }
 
+// readOverview fetches the pools, jobs and problems for the overview page. A viewer who may not list the workers
+// still gets the page, with OwnOnly set. stale allows answers from a node that is not the leader.
 func readOverview(ctx context.Context, cl *client.Client, stale bool) (*overviewData, error) {
 	d := &overviewData{stale: stale}
 	var workers []*pb.Worker
