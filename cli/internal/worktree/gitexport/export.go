@@ -23,6 +23,15 @@ import (
 	"github.com/weirbuild/weir/proto/layers"
 )
 
+// An export is the reduced copy of a repository's .git that a job gets. It stays in the client's cache, with
+// an exportNote beside it. The note has three digests, from which an update finds the least work to do:
+//
+//   - If Version is unchanged, the export is reused without listing git's index.
+//   - If State is unchanged, git has only rewritten its index file, and only the note is updated.
+//   - If History is unchanged, the commits and refs usually stay, and only the index is written again.
+//
+// The note is removed before the export changes, and written last. An export without a note is rebuilt.
+
 // ErrNoRepository means that a directory has no .git that could be sent.
 var ErrNoRepository = errors.New("it is not the top of a git repository")
 
@@ -183,6 +192,8 @@ func (x *export) updateExport(ctx context.Context) (note exportNote, err error) 
 	note.History = digestValues(exportVersion, x.refs.listing, x.refs.all, x.refs.fetched, x.scope.Bases,
 		x.settings, x.filters, x.origins, x.pinned, string(shallow), x.memory.DroppedRoots)
 	note.Version = digestValues(note.History, excludes, string(attributes), indexVersion)
+
+	// Decide how much of the last export can be trusted.
 	var last exportNote
 	text, _ := os.ReadFile(x.noteFile)
 	isFromThisBoot := json.Unmarshal(text, &last) == nil && last.Boot == note.Boot
@@ -203,6 +214,8 @@ func (x *export) updateExport(ctx context.Context) (note exportNote, err error) 
 	if last.Version == note.Version {
 		return last, nil
 	}
+
+	// Something may have changed. List the index, and write the parts that differ.
 	index, err := x.listIndex(ctx)
 	if err != nil {
 		return note, err

@@ -44,6 +44,8 @@ type tag struct {
 	isOfTag              bool // the tag points to another tag, whose id is in commit
 }
 
+// readRefs asks git for HEAD, the refs, the object format and the paths of the repository's own files. It also
+// works before the first commit, when refs.head stays empty.
 func (x *export) readRefs(ctx context.Context) (*refs, error) {
 	var about, listed string
 	var asks errgroup.Group
