@@ -18,6 +18,16 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
+// A delivery takes the monitor's hints about what may have changed, compares those files with the view (the
+// tree as it was last listed), and sends the differences: first the files, then .git. Deliveries run in
+// turns, so that only one follower of a workspace sends at a time.
+//
+// Run delivers after each change. Deliver is called before a line of input, and is thorough: it also looks
+// for writes that cause no file event, and sends refused edits again.
+//
+// A file is unlisted if the job has got it, and it still exists here, but uploads now leave it out, as when
+// git has begun to ignore it. The job keeps its copy, and later saves do not reach the job.
+
 const (
 	// settleDelay is how long to wait after a change, so that all steps of an editor's save are
 	// sent as one edit.
@@ -179,6 +189,8 @@ func (f *Follower) deliverEdits(ctx context.Context, isThorough bool) {
 	f.reportRefusals(ctx)
 }
 
+// deliverOnce makes one try at a delivery. If the try fails, the next one lists the whole tree, so that no
+// change is missed.
 func (f *Follower) deliverOnce(ctx context.Context, isThorough bool) error {
 	if err := f.announceInclusion(ctx); err != nil {
 		return err
