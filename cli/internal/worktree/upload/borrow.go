@@ -21,7 +21,8 @@ import (
 )
 
 // A fresh CI runner has no saved stack. So it cuts a stack's first layer into chunks, and sends only
-// those that none of its client's earlier uploads holds. See package donor.
+// those that none of its client's earlier uploads holds. Such a layer "borrows". It is stored as a recipe,
+// which says where each chunk is, and as donors, the bundles that hold the chunks. Package donor has the format.
 
 const (
 	// A layer borrows only if its size is between these. The chunks of a larger one would fill whole pieces.

@@ -169,6 +169,8 @@ func (s *stack) selectPending(entries []bundle.Entry) *bundle.Selection {
 	return selection
 }
 
+// listPending returns a new layer's listing: the pending removals and modification times. Each time is stored
+// as the difference from the one before.
 func (s *stack) listPending() *pb.LayerListing {
 	listing := &pb.LayerListing{}
 	last := int64(0)

@@ -25,6 +25,13 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
+// Each file of a stack has two layer numbers: Layer has its content, and TimeLayer has its modification time
+// or its removal. A number is Pending if that part has yet to be sent. An upload starts with all files
+// pending, and takes over the saved numbers of those that are unchanged. It then drops the layers that are
+// not worth keeping, which makes their files pending again, and sends all that is pending as a new layer.
+//
+// A file is unchanged if its stamp, a hash of its metadata, is as saved. Otherwise its content decides.
+
 // stack is the list of layers in which the cluster stores a directory. For each name only the last
 // layer that mentions it counts, so any layer can be dropped if a new layer repeats its entries
 // that still count.
@@ -65,6 +72,8 @@ func (s *stack) sendChanges(ctx context.Context, entries []bundle.Entry) (err er
 		return err
 	}
 	defer s.root.Close()
+
+	// Find out which files have changed since the last upload.
 	if err := s.listFiles(ctx, entries); err != nil {
 		return err
 	}
@@ -86,6 +95,8 @@ func (s *stack) sendChanges(ctx context.Context, entries []bundle.Entry) (err er
 	}
 	s.dropLayers(isDropped)
 	hasChanges := slices.ContainsFunc(s.files, isPending)
+
+	// Send the pending files. If the cluster turns out to have lost a layer, send that layer's files too.
 	isLost, err := s.renewAndSend(ctx, entries)
 	if err == nil && slices.Contains(isLost, true) {
 		hasChanges = true

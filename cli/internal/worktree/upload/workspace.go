@@ -58,14 +58,14 @@ type workspaceState struct {
 type placeState struct {
 	Commands      uint64 `json:"commands"`        // the last number that was given out or skipped
 	Worker        string `json:"worker"`          // where the last command ran
-	WrittenBack   uint64 `json:"written_back"`    // the number of the last command whose changes were all written back
+	WrittenBack   uint64 `json:"written_back"`    // the number of the last command that had a write-back without refusals
 	WrittenBackNs int64  `json:"written_back_ns"` // the newest modification time that a write-back has given a file
 	// LastAlone is the number of the latest command that ended without sharing another job's
 	// workspace.
 	LastAlone uint64 `json:"last_alone,omitempty"`
 
-	// Receipt lists the last command's changes that were not written into the user's tree, for example
-	// because the user had edited the file meanwhile. It is nil if there were none.
+	// Receipt lists the last command's changes that the write-back has refused, such as a link that leads out
+	// of the tree. A conflict with the user's own edit is not a refusal. Receipt is nil if there were none.
 	Receipt *layers.Receipt `json:"receipt,omitempty"`
 }
 
@@ -116,8 +116,8 @@ func (w *Workspace) BeginCommand(ctx context.Context, pool string, spec *pb.JobS
 }
 
 // MoveAside redirects a command that has just begun to a spare workspace, because the tree's main
-// workspace is in use by a command whose settings differ. Otherwise the next command would follow it to a workspace that lacks what
-// has since been installed in the main one.
+// workspace is in use by a command whose settings differ. Otherwise the next command would follow it to a
+// workspace that lacks what has since been installed in the main one.
 func (w *Workspace) MoveAside(ctx context.Context, request *pb.Workspace) error {
 	if err := w.UndoCommand(ctx, request); err != nil {
 		return err
