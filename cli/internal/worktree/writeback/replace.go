@@ -29,7 +29,7 @@ import (
 type stagedFile struct {
 	tree.File
 	temp     string
-	blockers []*tree.Change
+	blockers []*tree.Change // the removals that must be made before the file can take its place
 	// change is nil if the working tree already has this version, or must keep its own.
 	change *tree.Change
 }

@@ -24,6 +24,9 @@ import (
 // tree.StillIgnoredFile, and uploads skip it. Sessions and write-backs hold all ignored names in advance,
 // and the last of them to end releases the names that git still ignores. weir holds names, not
 // contents: a copied or renamed file is a new file, as it is for git.
+//
+// An entry of that list is NAME for a held file, /NAME for a name that is held in advance, or NAME/ for a
+// directory that was ignored. In a tree.NameSet of changes, true holds an entry, and false releases it.
 
 // lockHolding takes a shared lock that shows that this session or write-back needs the ignored
 // names to stay held.

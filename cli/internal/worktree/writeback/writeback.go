@@ -24,6 +24,13 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
+// A write-back applies a command's changes to the user's tree. The Baseline says which version of each file
+// the command was sent, and a file is replaced or deleted only if the user still has that version.
+//
+// A change that is not applied is listed in Applied.Skipped. Either it conflicts with the user's own work
+// (skipName), or the tree cannot take it, as with an ignored name or a link that leads outside (refuseName).
+// Only a refusal goes into the receipt, which makes the worker keep that change in the workspace.
+
 const maxListBytes = 256 << 20
 
 // Applied says what a write-back has done to the working tree.
