@@ -75,6 +75,8 @@ var webUser = lazyregexp.New(`^(https?://)[^/:@]*@`)
 // but Parse refuses it. The worker uses its own credentials instead.
 func WithoutWebUser(text string) string { return webUser.ReplaceAllString(text, "$1") }
 
+// parseURL parses an address of the form SCHEME://HOST/PATH. It refuses the parts that may hold credentials: a
+// password, a query, and a user other than an ssh account.
 func parseURL(text string) (Address, error) {
 	if strings.Contains(text, " ") {
 		return Address{}, errors.New("the repository's address contains a space: write %20 for it")
@@ -127,6 +129,8 @@ var shortForms = []*lazyregexp.Regexp{
 // misplacedLogin matches USER:PASSWORD@HOST, where git would take the user for the host.
 var misplacedLogin = lazyregexp.New(`^[^@:]*:[^/]*@|:.*@.*:`)
 
+// parseShort parses ssh's short form, [USER@]HOST:PATH. It refuses texts that only look like that form, such as
+// a Windows path, a mistyped URL, or an address with a password.
 func parseShort(text string) (Address, error) {
 	for _, form := range shortForms {
 		part := form.FindStringSubmatch(text)
