@@ -124,6 +124,8 @@ func (r *reader) readList(depth int) (Node, bool, error) {
 	}
 }
 
+// skipBlanksAndComments advances past blanks and the three kinds of comment: ; to the end of the line, #| to |#,
+// and #; with the expression after it. It adds each comment that is not inside another to r.comments.
 func (r *reader) skipBlanksAndComments(depth int) error {
 	for r.hasMore() {
 		start := r.pos
