@@ -26,6 +26,8 @@ type awsConfig struct {
 	values  map[string]string // by SECTION/KEY, or SECTION/KEY/NESTED-KEY
 }
 
+// loadAWSConfig reads AWS_CONFIG_FILE, or else ~/.aws/config. A missing file counts as empty. In the file, a key
+// without a value begins a group of nested keys, which are indented further.
 func loadAWSConfig() (awsConfig, error) {
 	c := awsConfig{profile: "profile " + cmp.Or(os.Getenv("AWS_PROFILE"), "default"), values: map[string]string{}}
 	file := os.Getenv("AWS_CONFIG_FILE")
