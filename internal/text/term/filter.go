@@ -29,6 +29,8 @@ func (f *Filter) Removes(b byte) bool {
 	return f.removesSpecial(b)
 }
 
+// removesSpecial is Removes for a control character or a byte within an escape sequence. It advances f.awaits
+// through the sequence. A newline ends any sequence, so that an unfinished one hides at most one line.
 func (f *Filter) removesSpecial(b byte) bool {
 	breaksSequence := f.awaits == awaitsFinalByte && (b < ' ' || b > 0x7e)
 	if b == '\n' || breaksSequence {
