@@ -76,6 +76,8 @@ func (s *scanner) takePrevious(name string) *File {
 	return nil
 }
 
+// scanEntry adds one name, and all that is below it, to the list. A new name is added only if it belongs. A file
+// is read only if it is new or its stamp has changed, and keeps its previous entry if its content is the same.
 func (s *scanner) scanEntry(above openDir, name string) error {
 	relative := name[len(above.name):]
 	stat, err := above.dir.Stat(relative)
