@@ -14,6 +14,14 @@ import (
 	"github.com/weirbuild/weir/workerd/executor"
 )
 
+// A console goes through these steps:
+//
+//  1. The executor reports that the command is ready, and waits until the client allows the start.
+//  2. Frames travel over the client's latest stream. If the client has no stream for awayLimit, or hangs up,
+//     the process is cancelled. While the process is suspended, the limit is console.SuspendedLimit.
+//  3. Once the process is being stopped, its output waits for the client for at most stopGrace.
+//  4. After the process has exited, deliverEnd sends its outcome, and waits for the client to receive that.
+
 // stopGrace is how long the output of a process that is being stopped still waits for its reader.
 const stopGrace = 3 * time.Second
 
@@ -32,12 +40,12 @@ type process struct {
 	hurry    chan struct{} // closed when the client denies a stopping process any more time to clean up
 
 	mu        sync.Mutex
-	streams   int    // number of client streams so far
-	endStream func() // ends the latest stream
-	away      *time.Timer
-	grace     *time.Timer
-	hasExited bool // the final frame is being sent, so no notice may follow
-	isOver    bool
+	streams   int            // number of client streams so far
+	endStream func()         // ends the latest stream
+	away      *time.Timer    // hangs up; runs while the client has no stream
+	grace     *time.Timer    // ends the output's wait for the client; nil until the process is being stopped
+	hasExited bool           // the final frame is being sent, so no notice may follow
+	isOver    bool           // the console is closed, so no timer may start
 	signal    syscall.Signal // the signal that the client sent with its hangup; 0: none
 
 	suspensions uint64 // number of suspensions reported to the client
@@ -149,6 +157,8 @@ func (p *process) serveClient(stream console.Stream, endStream func()) error {
 	return err
 }
 
+// applyControl acts on the control fields of a client's message: a hangup, a new window size, a request to
+// hurry, the permission to start, and the answer to the latest report of a suspension.
 func (p *process) applyControl(m *pb.ConsoleMessage) error {
 	if m.HangUp {
 		p.mu.Lock()
@@ -214,6 +224,7 @@ func (p *process) deliverEnd(outcome *pb.Outcome, kill <-chan struct{}) bool {
 	p.hasExited = true
 	p.mu.Unlock()
 	p.endpoint.SendEnd(outcome)
+	// Wait for a client that may be away. A stop ends that wait, and leaves the client only stopGrace.
 	p.awaitDelivery(p.awayLimit, p.stopping, kill)
 	p.awaitDelivery(stopGrace, nil, kill)
 	p.endpoint.Close()
