@@ -21,6 +21,13 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/trash"
 )
 
+// A copy is one directory with a cache's files. It is either idle in the store, or in use by one job. Only an
+// idle copy has a record on disk, so a copy that was in use during a crash is dropped at the next start.
+// A copy that has just been put back is marked as unsynced until Maintain has flushed its files. It survives
+// a restart of the worker, but not a reboot.
+//
+// Where several idle copies match, the best is the one with the newest version, and then the one used last.
+
 const (
 	maintenanceInterval = time.Minute
 	// maxCopies is how many idle copies of one cache are kept, for jobs that run at the same time.
