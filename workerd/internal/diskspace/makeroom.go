@@ -10,6 +10,14 @@ import (
 	"github.com/weirbuild/weir/internal/sys/osfile"
 )
 
+// This file decides whether a build that has failed on a full disk would have more room in another attempt.
+// Three things can give it room:
+//
+//   - Pruning the caches on that disk. The first such pruning in an emptyInterval is an "emptying", and takes
+//     all that the build has not used. Later ones stop at half of the room that the emptying gave.
+//   - The removal of spare data during the build. The worker keeps such data only while there is ample room.
+//   - If neither has helped, the last resort: removing large, older data that the build itself uses.
+
 const (
 	// emptyInterval is how often failed builds may empty the caches of one disk.
 	emptyInterval = time.Hour

@@ -14,6 +14,14 @@ import (
 	"github.com/weirbuild/weir/internal/retry"
 )
 
+// Run checks the disks once in a checkInterval. A disk is short if it has less free space than its caches
+// require. Spare data, which is kept only while there is ample room, goes first, and no job waits for that.
+// If the disk is still short, Why stops new jobs, and the caches are pruned to a goal: the required free
+// space plus a margin.
+//
+// A pruning that leaves the disk short is recorded as an impasse. The impasse says whether jobs go on, and
+// keeps Run from pruning that disk again until something has changed or some time has passed.
+
 // Cache is data that jobs leave on disk to speed up later ones.
 type Cache struct {
 	Name        string  // for logs, such as "BuildKit's cache"
