@@ -76,6 +76,8 @@ func (a *Area) Run(ctx context.Context, t executor.Task, out io.Writer, run func
 	}
 	t.Files.ForgetEarlierAttempt()
 	defer func() { t.Files.CloseKept(attempt.keptPlace()) }()
+
+	// Run the job, and find out how it has ended.
 	var outcome *pb.Outcome
 	var err error
 	if runErr == nil {
@@ -90,6 +92,8 @@ func (a *Area) Run(ctx context.Context, t executor.Task, out io.Writer, run func
 		t.ReportExit(outcome)
 	}
 	attempt.EndCommand()
+
+	// A failure may be the disk's fault. Check that before anything is kept.
 	if outcome.GetKind() == pb.OutcomeKind_OUTCOME_FAILED {
 		t.Disks.CheckForBrokenDisk(a.WorkDir)
 	}
@@ -99,6 +103,8 @@ func (a *Area) Run(ctx context.Context, t executor.Task, out io.Writer, run func
 		writeLine(out, madeRoomLine)
 		return outcome, err
 	}
+
+	// Find the changes in the workspace, if the job has one, and collect them with the artifacts.
 	hasFailed := outcome.GetKind() != pb.OutcomeKind_OUTCOME_SUCCEEDED
 	end := workspaces.WorkspaceEnd{HasStarted: attempt.hasStarted, Outcome: outcome, WasKilled: attempt.wasKilled()}
 	end.IsRescuable = ctx.Err() != nil && !executor.IsFenced(ctx)
@@ -117,6 +123,8 @@ func (a *Area) Run(ctx context.Context, t executor.Task, out io.Writer, run func
 		// Collect artifacts before closing the caches, since they may be inside a cache.
 		t.CollectArtifacts(attempt.tree)
 	}
+
+	// Close the caches, and keep the directory of a failed job if the job has asked for that.
 	isOutOfSpace := hasFailed && (errors.Is(err, syscall.ENOSPC) || diskspace.Full(attempt.Dir) != "")
 	wantsKeeping := attempt.wantsKeeping(outcome)
 	if wantsKeeping && !isOutOfSpace {

@@ -100,8 +100,8 @@ func (a *Attempt) finishSource(ctx context.Context, owner *bundle.Owner, out io.
 
 // unpackUpload makes the source of a job without a repository: its uploaded directory, or an empty one.
 func (a *Attempt) unpackUpload(ctx context.Context, out io.Writer) error {
+	// Chmod overrides the umask.
 	if err := errors.Join(os.Mkdir(a.Checkout(), 0o700), os.Chmod(a.Checkout(), 0o755)); err != nil {
-		// Chmod overrides the umask.
 		return fmt.Errorf("make work directory: %w", err)
 	}
 	if err := a.Task.Files.UnpackSource(ctx, a.Checkout(), &a.sources, out); err != nil {
