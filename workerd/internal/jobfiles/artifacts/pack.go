@@ -83,6 +83,8 @@ type selected struct {
 	open dirsync.OpenFunc
 }
 
+// selectAndPack matches the patterns, notes what was left out, and packs the rest into one bundle. Relative
+// and absolute patterns begin in different directories, so they are matched as separate groups.
 func (pk *packer) selectAndPack(ctx context.Context) error {
 	var parts []selected
 	patterns := pk.Patterns
