@@ -167,7 +167,7 @@ func (rec *Record) markGone(r entry) bool {
 	return true
 }
 
-// Pruned returns hints whose caches are gone, no more than most of them.
+// Pruned returns up to limit hints whose caches are gone.
 func (rec *Record) Pruned(limit int) (gone []*pb.PrunedHint) {
 	rec.mu.Lock()
 	defer rec.mu.Unlock()
