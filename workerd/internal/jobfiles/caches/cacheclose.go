@@ -20,6 +20,14 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/jobfiles/logline"
 )
 
+// After a job, each of its copies is taken back and scanned. A copy that the job has changed is dropped if it
+// may have half-written files (checkMayKeepChanges). The others get a record of the sources that they were
+// built from, by which the next job's sources are dated. They then return to the store, and after a success
+// they may be saved in the cluster. A job for a branch keeps its copies for that branch only.
+//
+// Projects share a cache outside the checkout until that makes one of them build again. That project's copy
+// then forks: it gets a name of its own, which the project's later jobs look for first.
+
 // NoteFullDisk records that the build failed on a full disk. Close needs to know, since the disk
 // may have room again by then.
 func (c *Caches) NoteFullDisk() {
@@ -57,6 +65,7 @@ func (c *Caches) Close(outcome *pb.Outcome, log io.Writer) {
 	if checkout != nil {
 		_ = checkout.Close() // it was only read
 	}
+	// keepUnless calls fails for each cache, and drops the caches for which it returns an error.
 	keepUnless := func(fails func(*openCache) error) {
 		c.open = slices.DeleteFunc(slices.Clone(c.open), func(o *openCache) bool {
 			err := fails(o)
@@ -171,6 +180,8 @@ func (c *Caches) updateRecord(o *openCache, sources filetimes.Record, rewrites [
 		o.isChanged = false
 		return nil
 	}
+
+	// Decide whether the copy forks. Only a cache with three names has one for its project, which is names[1].
 	lacksRecord := len(o.sources) == 0 && own.Command != ""
 	mayBeForeign := isForeign || lacksRecord
 	sharingCostsWork := (isForeign && o.hasBuilt()) || (wasSlowed && mayBeForeign)
@@ -189,6 +200,8 @@ func (c *Caches) updateRecord(o *openCache, sources filetimes.Record, rewrites [
 		o.sources = sources
 		own.Project = a.describeBuild(c.place)
 		own.RewrittenBy = ""
+		// Note whether a generator may have run: the job has rewritten a source, and written outputs afterwards.
+		// If it also wrote outputs before, the build tool ran the generator, and would do so for any command.
 		for _, at := range rewrites {
 			if first := own.Contents.FirstWrite; first != 0 && first < at && at <= own.Contents.NewestOutput {
 				own.RewrittenBy = anyCommand

@@ -18,6 +18,13 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/jobfiles/jobtree"
 )
 
+// This file turns a --cache path into a place and a list of names. Jobs whose caches have the same name share
+// their contents. The usual name has the platform, the path, the --cache-key and the container's user. For a
+// cache in the checkout, it also has the project, and the image or the checkout's path on the host.
+//
+// A copy gets a more specific name once sharing has cost work: one for its command or, outside the checkout,
+// one for its project. Jobs look for these names first.
+
 // Place says where the caches of a job are.
 type Place struct {
 	Tree  jobtree.Tree  // from jobtree.CheckoutTree

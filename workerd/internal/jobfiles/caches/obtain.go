@@ -18,6 +18,18 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/jobfiles/transfer"
 )
 
+// A job starts from the first of these that it can get:
+//
+//  1. For a branch's job, a clone of the branch copy that chooseClosest has picked.
+//  2. An offer: a version that is better than the job's own copy. It is restored from the cluster or cloned
+//     from an idle copy, and may be from the read scope, the other client whose caches the job may read.
+//  3. The job's own copy: an idle copy that it takes out of this worker's store. A job with a workspace, or
+//     one that only reads its caches, takes none. The idle copy is an offer for such a job.
+//  4. For a branch's job, a clone of the closest branch copy.
+//  5. An empty directory.
+//
+// A version is named by the lease of the job that made it, so the offer with the higher lease is newer.
+
 // offer is a version of a cache from which a job can get a copy of its own.
 type offer struct {
 	key   dirstore.Key
@@ -237,7 +249,8 @@ func (c *Caches) replaceCopy(o *openCache, made *dirstore.Copy) {
 	o.isOld = false
 }
 
-// copyOffer is acceptOffer without the second copy.
+// copyOffer clones or restores an offered version, and makes the result the job's copy. If that fails, the job
+// keeps the copy that it had.
 func (c *Caches) copyOffer(ctx context.Context, o *openCache, from offer) error {
 	a := c.attempt
 	store := c.attempt.manager.store

@@ -16,6 +16,11 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/jobfiles/artifacts"
 )
 
+// Saving uploads a cache to the cluster, for other workers. A successful attempt queues a request, and the saver
+// packs and uploads the cache in the background. Meanwhile the copy is idle, so the next job may take it. That
+// interrupts the packing, and the copy counts as changed by that job, so that it can be saved afterwards.
+// awaitPacking has the two cases in which the job waits instead.
+
 const (
 	saveTimeout = 30 * time.Minute
 	// A cache above smallCacheBytes is saved when its size has changed by a tenth, and otherwise once
