@@ -20,6 +20,10 @@ import (
 // A job's changes are the differences between the record and a scan of the directory after the job.
 // Only files that git tracks or would add count. Changes inside a .git are never written back as
 // files: they are searched for commits.
+//
+// The record lists the files as the job got them, with the user's later edits. What it leaves out is an output.
+// A directory's Stamp is 0 if the directory may hold outputs, and a file's Layer is noLayer if no upload has
+// brought the file.
 
 // Changes are what a job has done to the files that git tracks or would add.
 type Changes struct {

@@ -14,6 +14,16 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/jobfiles/filetimes"
 )
 
+// After an update, a file that has arrived is normally renewed: it gets a time later than all outputs, so that
+// make rebuilds what depends on it. Two corrections keep the order of times that the sources have for the user:
+//
+//   - A file that replaces no other content, and is old for the user, gets an old time among the unchanged
+//     sources instead (placeOldFiles). So a renamed file causes no rebuild.
+//   - If a renewed file is old for the user, the sources that are newer are renewed too (addFollowers).
+//
+// If the update has undone changes of the last command, all sources are renewed. In this file, tree.File.Time
+// is the time on the user's disk.
+
 // AddSources adds all files to the sources of a job that has started with an empty directory, so that they
 // are dated together with its caches.
 func (u *Update) AddSources(sources *filetimes.Sources) {
@@ -53,8 +63,7 @@ func isComparedByMake(f *tree.File) bool {
 }
 
 // DateChanges sets the times of the files that have arrived in a kept directory. Sources get the
-// same order of times that they have for the user, and new content is newer than all outputs (rule
-// 3).
+// same order of times that they have for the user, and new content is newer than all outputs (rule 3).
 func (u *Update) DateChanges(ctx context.Context, root *os.Root, clockDir string) error {
 	isRenewed := map[*tree.File]bool{}
 	var movable []*tree.File // files that may be dated older than the outputs

@@ -23,6 +23,14 @@ import (
 // each file is prepared out of the job's reach, and then renamed into a directory that was opened
 // without following links. The record is updated with the edit, so EndJob reports only the job's
 // own work as changes.
+//
+// An edit replaces a file only if the job has not changed it, that is, if it is still as recorded. Otherwise the
+// edit is refused for that name, and the refusal carries the job's version. The client backs that version up,
+// and sends the file again with the version's id in Edit.IsCopied, which allows the replacement. So the user's
+// save wins. Clients of 0.6.0 do not set Edit.SaveWins, and the user must resolve their conflicts by hand.
+//
+// An edit has either files or .git (Edit.IsGit). One of .git overwrites the job's changes there, but is refused
+// as a whole if it would undo the job's commit or checkout (followHeads).
 
 // editLayer is the layer of a file that has come with an edit. No later upload has that layer.
 const editLayer = noLayer - 1

@@ -13,6 +13,19 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
+// A plan compares the record, which lists the directory's sources after the last command, with the new upload.
+// The upload's files are written where they differ. The hard part is a recorded file that the upload lacks, or
+// has in another version, because of what became of the last command's changes:
+//
+//   - A change has arrived if it was written back. The upload then says what the user has done with it since.
+//   - A change is refused if the write-back could not take it. It stays in the workspace, with the flag
+//     onlyHere, until the user changes that file (rule 4).
+//   - A change is lost if it has not been written back, as after Ctrl-C. It is undone (rule 5).
+//
+// A name that leaves the upload gets a fate. What the user has deleted is removed, and a command's file that
+// git has begun to ignore stays as an output (rule 2). The client's layers.Report tells these cases apart. If it
+// cannot, the plan fails with an UnknownStateError (rule 6). The rules are in docs/design/workspaces.md.
+
 // UnknownStateError means that the worker cannot know which files a command would find in the user's own directory. By
 // rule 6, the command then needs an empty workspace.
 type UnknownStateError struct {
@@ -352,6 +365,8 @@ func (p *planner) hasOutputs(dir *tree.File) bool {
 	return isOrHasOutput(*dir) || slices.ContainsFunc(tree.Below(p.last.files, dir.Name), isOrHasOutput)
 }
 
+// planRemoval plans to remove a name with everything in it. It also notes what else is lost that way: the
+// outputs in a directory, or a refused change of the last command.
 func (p *planner) planRemoval(old *tree.File) {
 	p.removed = append(p.removed, old.Name)
 	if old.Type == tree.Directory && p.hasOutputs(old) {
