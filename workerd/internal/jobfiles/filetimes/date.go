@@ -17,6 +17,19 @@ import (
 	"github.com/weirbuild/weir/internal/tree"
 )
 
+// make and similar tools rebuild an output that is older than its sources. So a source whose content is in a
+// cache's Record gets its recorded time back. Any other source is "new", and gets a time later than all the
+// caches. Date does that in these steps:
+//
+//  1. restoreTimes looks each source up in the records.
+//  2. More sources become new where their old times could hide a change: all of them if a generator must run
+//     again or an input may be an output, the targets of new symbolic links, and the hard links to a new file.
+//  3. keepUploadOrder makes uploaded files later, or new, to keep the order of times that the user has.
+//  4. chooseNewTimes gives the new sources their times, and all times are set on disk.
+//
+// A source's lastFate says what the recorded job did to it. The fates are ordered: untouched, displaced,
+// touched, removed, rewritten. From touched on, the cache may have been built from other content.
+
 // Cache is what Sources.Date needs to know about one of a job's caches. None of its times may be in
 // the future.
 type Cache struct {
