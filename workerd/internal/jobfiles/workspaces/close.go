@@ -17,6 +17,13 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/jobfiles/logline"
 )
 
+// A job in a workspace ends in two steps. ScanWorkspace finds the command's changes, and decides whether they
+// go back to the client. They do not if describeRefusal has a reason, or if the request wants no write-back.
+// They travel with the artifacts or, while other commands still run in the workspace, on the stream of edits.
+//
+// After the artifacts are packed, the last command's CloseWorkspace returns the workspace to the store. It
+// drops the workspace instead if a command had to be killed, or if the workspace is new and was never used.
+
 // WorkspaceEnd says how a job in a workspace has ended.
 type WorkspaceEnd struct {
 	HasStarted  bool

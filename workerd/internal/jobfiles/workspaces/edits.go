@@ -17,6 +17,13 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/jobfiles/jobtree"
 )
 
+// A client that follows edits has one stream to its job. On it, the client sends edits, fetches the command's
+// changes, and says which of those it has written back. The worker answers each of these with a receipt or
+// with the changes. prompts.go describes when changes are fetched.
+//
+// All commands in a workspace share one editGate, whose lock keeps edits and scans apart. The gate opens when
+// the first command's files are ready (admitEdits), and closes when the last command has ended (endEdits).
+
 var errNotRunning = errors.New("the command is not running")
 
 // editGate lets a client's edits into a workspace only while its commands run.

@@ -82,6 +82,8 @@ func (a *Attempt) OpenWorkspace(
 	name += a.describePlatform()
 	w := &openWorkspace{WorkspacePlace: p, request: spec.Workspace, key: caches.OwnKey(a.grant, name), dirName: jobtree.CheckoutName}
 	var why string // why the job gets a new workspace
+	// open updates the kept workspace to the upload. It starts an empty ("cold") workspace if there is none, or if
+	// the update fails for another reason than the cluster or a stop. ReadLayers may call it more than once.
 	open := func(ctx context.Context, upload *layers.Tree) error {
 		var last *dirsync.Record
 		if w.copy == nil {
