@@ -154,8 +154,8 @@ func runStream(ctx context.Context, cfg Config, m *metrics) (how streamResult, e
 
 // sendLoop is the only writer of the stream.
 func (s *shipment) sendLoop(ctx context.Context, stream Stream, hello *pb.LogHello) error {
+	// Send the hello in a message of its own, since it decides which node reads the rest.
 	if err := stream.Send(&pb.LogUp{Hello: hello}); err != nil {
-		// Send the hello in a message of its own, since it decides which node reads the rest.
 		return s.streamError(ctx, fmt.Errorf("send log hello: %w", err))
 	}
 	s.offerAllLogs()

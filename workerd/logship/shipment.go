@@ -15,6 +15,18 @@ import (
 	"github.com/weirbuild/weir/workerd/spool"
 )
 
+// On each stream, a log goes through these steps:
+//
+//  1. The worker offers the log, and the leader answers with the offset that it wants. A log that began during
+//     this stream does not wait for that answer, and is sent from 0.
+//  2. The worker sends chunks, the last with the log's length and digest. The leader acknowledges what it has
+//     stored, or asks for a resend from an offset. logWindow limits the unacknowledged bytes of one log, and
+//     WindowBytes those of the stream.
+//  3. The leader says that the log is sealed (complete) or refused, and the worker deletes it from the spool.
+//
+// If this stream has carried the whole log, and the bytes read from the spool match those written, the worker
+// vouches for the digest. The leader then need not compute it.
+
 // shipment is the state of one stream.
 type shipment struct {
 	spool      *spool.Spool
@@ -35,7 +47,7 @@ type shipment struct {
 // logState is the state of one log on this stream.
 type logState struct {
 	log         *spool.Log
-	offered     bool
+	offered     bool  // the offer is in a message, so chunks may follow
 	offsetKnown bool  // the offset to send from is known
 	acked       int64 // offset up to which the leader has stored the log
 	next        int64 // offset of the next byte to send
