@@ -10,6 +10,15 @@ import (
 	"github.com/weirbuild/weir/proto/mtls"
 )
 
+// To find a node, the worker starts attempts one after another, attemptDelay apart, and uses the first that
+// succeeds. It tries the leader if a node has named one, and otherwise the known addresses in turn. An address
+// is silent if its dials have gone unanswered for silenceLimit. The worker then stops preferring a silent
+// leader, and may ask another node to relay.
+//
+// After an election, all workers would dial at once. So each may dial only from its own spread.turn on, but
+// may probe its open connections at any time. If a node reports that it has become the leader (a takeover),
+// the worker turns to that node.
+
 // attempt is one try to reach a node: a dial, or a probe on an open connection. Neither identifies
 // the worker to the node, so several attempts can run at once.
 type attempt struct {
@@ -163,7 +172,7 @@ func (s *Session) startAttempt(ctx context.Context, addr string) *attempt {
 	case earlier != nil && !earlier.isProbe, !s.acquireHandshake(ctx, addr):
 		return nil
 	}
-	a.started = time.Now() // The time spent in claimHandshake does not count as silence.
+	a.started = time.Now() // The time spent in acquireHandshake does not count as silence.
 	if !a.isProbe && r.silentSince[addr].IsZero() {
 		r.silentSince[addr] = a.started
 	}

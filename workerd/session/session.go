@@ -101,15 +101,15 @@ type Session struct {
 	timing   timing
 	renewed  renewals
 
-	leaderKnowsLeaving atomic.Bool
-	forgotten          chan struct{}
+	leaderKnowsLeaving atomic.Bool   // the last leader understands a request to leave the pool
+	forgotten          chan struct{} // closed once the cluster has forgotten the worker
 
 	// Only Run's goroutine uses the following fields.
 	route      *route // nil while a receiver has it
-	race       *race
+	race       *race  // the connection attempts since the last session; nil during a session
 	last       lastLeader
 	backoff    backoff
-	spread     reconnectSpread
+	spread     reconnectSpread // when the worker may dial, so that not all workers dial at once
 	fatal      fatalRefusals
 	refusals   int // consecutive persistent refusals
 	logLimiter logLimiter
@@ -166,6 +166,9 @@ func (s *Session) Pruned() {
 
 // Run keeps a session with the cluster until ctx ends or the worker has left, and then returns nil.
 // It returns a *RefusedError if the cluster will never accept this worker.
+//
+// Each round finds a node that answers, and asks it for a session, which lasts as long as it can. The reason
+// for the refusal or the session's end then decides how long to pause before the next round.
 func (s *Session) Run(ctx context.Context) error {
 	defer dial.OwnLookups()()
 	defer func() { s.conns.closeAll() }()
