@@ -15,18 +15,23 @@ import (
 	"github.com/weirbuild/weir/proto/reason"
 )
 
+// A job lives as long as its client holds an object that refers to it. If the connection ends in a way that
+// suggests that the client is still alive, the build becomes an orphan: it waits under its digest for
+// orphanTimeout. A client that submits the same job in that time adopts the orphan. Otherwise the job is
+// cancelled.
+
 // build is a job that an OCluster client has submitted. Its holders are the ticket and job objects
 // that refer to it. The job is cancelled when the last holder releases it.
 type build struct {
 	account    *account
-	digest     digest
+	digest     digest // identifies the job by its client, pool, spec and secrets
 	id         uint64
 	pool       string
 	claim      *pb.JobClaim // as it was submitted
 	hideOutput bool         // the client does not get the job's output value
 
 	unwatch      context.CancelFunc
-	verdict      logVerdict
+	verdict      logVerdict // whether the log of a successful build is whole
 	hasLogReader atomic.Bool
 
 	mu          sync.Mutex

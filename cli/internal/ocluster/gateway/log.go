@@ -13,6 +13,13 @@ import (
 	"github.com/weirbuild/weir/proto/reason"
 )
 
+// OCluster's clients read one log for each job, by offset, but weir has one log for each attempt. This file
+// joins those logs into one text. Only the last segment of that text can grow. Once the end of a segment is
+// recorded, it never moves, so an offset always means the same byte.
+//
+// With FailLostBuilds, the log of a lost attempt may be withheld: the client gets none of it, and its segment
+// is empty.
+
 // maxChunkBytes is the most log data in one response.
 const maxChunkBytes = 64 << 10
 
@@ -29,9 +36,9 @@ type buildLog struct {
 // logSegment is a part of a buildLog: an attempt's log or a separator line.
 type logSegment struct {
 	from    int64
-	end     int64 // -1: not known yet
-	text    string
-	attempt uint32
+	end     int64  // -1: not known yet
+	text    string // the separator line; empty for an attempt's log
+	attempt uint32 // 0 for a separator line
 }
 
 func newLog(b *build) *buildLog { return &buildLog{build: b} }
@@ -285,7 +292,7 @@ type reader struct {
 	attempt uint32
 	first   int64 // the offset at which it began
 	offset  int64
-	rest    []byte
+	rest    []byte // received data that nextChunk has not returned yet
 	data    chan []byte
 	failed  error // valid once data is closed
 	ended   error // why the log is over for nextChunk; nil: it is whole

@@ -27,7 +27,8 @@ type poolAdmin struct {
 // Released implements vat.Object.
 func (a *poolAdmin) Released() { a.account.release() }
 
-// Call implements vat.Object.
+// Call implements vat.Object. It serves the methods of OCluster's PoolAdmin interface with calls to the
+// cluster's admin service.
 func (a *poolAdmin) Call(c *vat.Call) vat.Work {
 	if c.Interface != schema.PoolAdmin {
 		return vat.NoMethod(c)
@@ -133,7 +134,8 @@ func (a *poolAdmin) drainWorker(ctx context.Context, name string, p *progress) e
 // restartTimeout is how long a drained worker may take to reconnect.
 const restartTimeout = 10 * time.Minute
 
-// updateWorker tells a worker to drain, install its next release and restart.
+// updateWorker tells a worker to drain, install its next release and restart. It returns once the worker is
+// connected with another boot id, which shows that a new process runs.
 func (a *poolAdmin) updateWorker(ctx context.Context, name string, p *progress) error {
 	old, err := a.findWorker(ctx, name)
 	if err != nil {
