@@ -92,6 +92,8 @@ func (c *Client) cancelBehindData(ctx context.Context, req *pb.CancelRequest) er
 	})
 }
 
+// attachToCommand does the work of Attach. It watches the job, and connects the console to the process of each
+// lease in turn. It goes on to another lease only if the command has not started under this one.
 func (c *Client) attachToCommand(ctx context.Context, submitted *pb.SubmitReply, local Console) (*pb.Job, error) {
 	ctx, fail := context.WithCancelCause(ctx)
 	var watcher sync.WaitGroup

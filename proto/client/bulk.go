@@ -46,6 +46,8 @@ func (p *pool) readyBulkNode(ctx context.Context) (*node, error) {
 	return n, nil
 }
 
+// chooseBulkNode returns the node for file transfers, with a connection of its own. It prefers a near node
+// that does not lead, and keeps its choice for bulkChoiceInterval.
 func (p *pool) chooseBulkNode(ctx context.Context) (*node, error) {
 	b := &p.bulk
 	b.choosing.Lock()

@@ -77,7 +77,7 @@ func (e *UnavailableError) headline() string {
 var withoutClaim = strings.NewReplacer("; nothing was changed", "", ", nothing was changed", "")
 
 // stripNothingChanged removes "nothing was changed" from an error about a job that exists. After a submit, it
-// would read as if there were no job.
+// would read as if there were no job. It changes err in place.
 func stripNothingChanged(err error) error {
 	if down, ok := errors.AsType[*UnavailableError](err); ok {
 		down.mayHaveChanged = true
@@ -114,6 +114,8 @@ func (e *UnavailableError) Reached() int {
 	return n
 }
 
+// suggestRemedy returns the advice at the end of the error. The first case that fits the nodes' reports wins.
+// If none fits, the advice is to bring back a majority of the nodes.
 func (e *UnavailableError) suggestRemedy() string {
 	empty := 0
 	answered := 0
@@ -219,6 +221,7 @@ type voterCount struct {
 	missing []string
 }
 
+// countVoters counts all voters and those that have reported their status. An empty node is never up.
 func (e *UnavailableError) countVoters() voterCount {
 	var newest *pb.NodeStatus
 	up := map[string]bool{}

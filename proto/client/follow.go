@@ -15,6 +15,13 @@ import (
 	"github.com/weirbuild/weir/proto/reason"
 )
 
+// Follow watches the job in one goroutine, and reads the attempts' logs, one after another, in another. Only
+// followState.run calls the Follower.
+//
+// While an attempt runs, its log may be silent for any time. Once it has ended, the reader gives up after a
+// grace period without data, and tells the Follower that the log is incomplete. If a lost worker then returns
+// with the attempt's result, a late result, the reader resumes that log where it stopped.
+
 // logCompletionTimeout is how long Follow waits for the rest of the log after an attempt has ended,
 // not counting cluster outages. The cluster usually reports sooner what happened to the log.
 const logCompletionTimeout = 15 * time.Second
@@ -55,12 +62,13 @@ func (c *Client) followJob(ctx context.Context, req *pb.WatchRequest, to Followe
 	return f.job, nil
 }
 
+// followState holds the state of one call of Follow.
 type followState struct {
 	client *Client
 	id     uint64
 	to     Follower
 	grace  func(*pb.Attempt) time.Duration
-	events chan *pb.JobEvent
+	events chan *pb.JobEvent // the latest event that run has not taken; nil once the watch has ended
 	data   chan *pb.LogData
 
 	job     *pb.Job

@@ -25,6 +25,10 @@ import (
 	"github.com/weirbuild/weir/internal/network/spread"
 )
 
+// A client sends its calls to one node, the current one, until a call to it fails or a nearer node is found.
+// After a failure, chooseNode races connections to find the next node. The "listed" nodes are those in the
+// capability. The "unlisted" ones are other members of the cluster that the client has learned about.
+
 // dialTimeout is how long an address may take to connect.
 const dialTimeout = time.Second
 
@@ -51,9 +55,8 @@ type node struct {
 	// Durations of the last TCP connect and TLS handshake, in nanoseconds; 0 until measured.
 	dialTime, handshakeTime atomic.Int64
 
-	// See awaitReplacement.
-	isSuspected atomic.Bool
-	replacedAt  atomic.Pointer[time.Time]
+	isSuspected atomic.Bool               // the node is silent, and one call asks the others who leads
+	replacedAt  atomic.Pointer[time.Time] // when another node was last found to lead without this one
 
 	probing   *semaphore.Weighted // guards lastProbe, and is held during a probe
 	lastProbe nodeProbe
@@ -81,15 +84,15 @@ type pool struct {
 	reviewing   sync.WaitGroup
 
 	mu        sync.Mutex
-	current   int
+	current   int  // index in nodes of the node that gets the calls
 	hasFailed bool // a call has failed since current was chosen, so any open connection may be dead
 
 	// hasFailedAgain means that the last node to fail a call was one of nodes, and had failed before lately. It may
 	// have been removed from the cluster, so the unlisted members come first.
 	hasFailedAgain bool
 
-	failedAt   map[*node]time.Time
-	nextReview time.Time
+	failedAt   map[*node]time.Time // when a call last failed on each node while it was the current one
+	nextReview time.Time           // the earliest time of the next search for a nearer node
 }
 
 func newPool(addrs []string, creds credentials.TransportCredentials, header metadata.MD, agent string, dialer dial.Dialer) (*pool, error) {

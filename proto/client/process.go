@@ -18,6 +18,10 @@ import (
 	"github.com/weirbuild/weir/proto/reason"
 )
 
+// The worker sends a Ready frame, and starts the process only when the client answers with Control.Start. So a
+// process has not run while hasStarted is false. The endpoint outlives the streams: when a stream breaks,
+// stayAttached opens another, and the exchange of frames resumes.
+
 const (
 	// detachedNoticeDelay is how long a process is out of reach before Console.Detached is called.
 	// It is longer than a change of leader takes.

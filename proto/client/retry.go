@@ -16,6 +16,10 @@ import (
 	"github.com/weirbuild/weir/proto/reason"
 )
 
+// A failed call is sent again if it has certainly changed nothing, as when no node was reached or there was no
+// leader. If its outcome is unknown, it is sent again only if it is repeatable. The pause between tries
+// doubles up to maxBackoff, and the tries end after the client's RetryFor, or later on a slow link.
+
 const (
 	initialBackoff = 10 * time.Millisecond
 	maxBackoff     = time.Second
@@ -43,7 +47,7 @@ type retryState struct {
 // every node's report once, and then stays quiet.
 type notices struct {
 	tell   func(string) // may be nil
-	behind func(string) // may be nil
+	behind func(string) // gets the warning that an answer may be out of date; may be nil
 	outage outage
 
 	mu   sync.Mutex

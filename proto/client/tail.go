@@ -71,6 +71,9 @@ type cursor struct {
 	silence *silence // may be nil
 }
 
+// drainStream passes the messages of one log stream to each, unpacked, and advances the cursor. It calls alive
+// for every message except a note that the log is paused. It fails if the attempt's lease has changed, since
+// the stream then carries another log.
 func (c *cursor) drainStream(recv func() (*pb.LogData, error), alive func(), o *outage, each func(*pb.LogData) error) error {
 	for {
 		d, err := recv()
