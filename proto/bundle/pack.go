@@ -216,6 +216,9 @@ func (p *packer) writeContent(ctx context.Context, e *Entry, content io.Reader, 
 	return p.copier.copyAndDigest(ctx, p.tar, content, e, digested)
 }
 
+// writeFromDisk packs a regular file. It returns ErrChanged if the file was replaced, or its size has changed
+// since it was selected. With the option Grown, a file that was only appended to is packed as far as it went
+// when it was opened.
 func (p *packer) writeFromDisk(ctx context.Context, e *Entry) error {
 	dir, base, err := p.cursor.enterParent(e.Name)
 	if err != nil {

@@ -155,6 +155,9 @@ func newSelector(root *os.Root, limits Limits) *selector {
 	}
 }
 
+// walkDir adds the selected entries below dir. classify says whether a name is selected, and whether to look
+// at it at all. A directory that may not be read is skipped with a note if it is not selected itself, or with
+// skipsUnreadable if it is not the top one.
 func (s *selector) walkDir(dir string, dirSelected bool, classify func(name string) (selected, search bool)) error {
 	bases, err := s.listDir(dir)
 	maySkip := !dirSelected || (s.skipsUnreadable && dir != "")

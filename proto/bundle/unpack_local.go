@@ -44,6 +44,9 @@ func (u *unpacker) applySkip() {
 	}
 }
 
+// findReasonToSkip returns why an entry must not be unpacked, or "". With KeepLocal, it protects the user's
+// directories with files, and links that stand for directories. The option Skip decides about the other
+// entries that may replace something.
 func (u *unpacker) findReasonToSkip(e *Entry) string {
 	mayReplace := e.Type != Dir
 	if u.options.KeepLocal && e.Type != Symlink {

@@ -113,6 +113,9 @@ func (f *Finder) IsDone() bool {
 	return f.best.proven && f.best.closed && !f.awaitsSummary()
 }
 
+// addLine takes the next line of the log. It unwraps an event of go test -json, removes terminal codes, and
+// drops lines that are not the build's own output. It searches the line for a failure, and keeps it among the
+// recent lines.
 func (f *Finder) addLine(text []byte) {
 	f.number++
 	event := goEvent{}
@@ -157,6 +160,8 @@ func (f *Finder) isAboutProcesses(text []byte) bool {
 
 var listedProcess = re(`^ *(\d+  |and \d+ more$)`)
 
+// searchLine lets the best candidate so far take a line as its continuation. Unless that candidate is proven,
+// it also judges whether the line begins a better one.
 func (f *Finder) searchLine(line rawLine) {
 	f.dirs.addLine(line.text)
 	if c := f.best; c != nil && c.ctestNumber != "" && !c.proven {

@@ -52,6 +52,8 @@ func ReadReports(ctx context.Context, artifacts *bundle.Reader) (*Report, error)
 	return r, err
 }
 
+// summarizeReports reads the artifacts whose names end in .xml as JUnit reports, within limits on their number
+// and size. A report that is damaged, cut short or left unread is not an error: Report.Problem mentions it.
 func summarizeReports(ctx context.Context, artifacts *bundle.Reader) (*Report, error) {
 	entries, err := artifacts.Entries(ctx)
 	if err != nil {

@@ -36,6 +36,8 @@ var ctestNotRun = []string{
 // ctestEscape is what CTest writes for the escape character of a colour code.
 const ctestEscape = "[NON-XML-CHAR-0x1B]"
 
+// addElement updates the test case with the start of an XML element. A testcase element begins a new case.
+// suites has the names of the enclosing suites, the innermost last.
 func (c *testCase) addElement(e xml.StartElement, suites []string) {
 	switch e.Name.Local {
 	case "testcase":
