@@ -14,6 +14,13 @@ import (
 	"github.com/weirbuild/weir/scheduler/internal/buildlog/store"
 )
 
+// This file stores the chunks that a worker sends to the leader. A shipment is one worker's stream, and a flow
+// is the leader's state for one incomplete log.
+//
+// The worker's copy of a log is authoritative. After a gap, the leader asks the worker to resend from the end
+// of the stored bytes. If the stored log differs from the worker's, or is lost, the leader drops it and asks
+// for the whole log, but only once. After that it refuses the log.
+
 // limitSlack is how many bytes a worker may write beyond a log's limit. It leaves room for the
 // lines that report the limit and how the attempt ended.
 const limitSlack = 64 << 10
@@ -41,6 +48,8 @@ func (s *shipment) storeChunks(chunks []*pb.LogChunk) error {
 			}
 		}
 	}
+
+	// A log that starts over is spoilt: its other chunks in this call no longer count.
 	var spoilt []*flow
 	isSpoilt := func(d delivery) bool { return slices.Contains(spoilt, d.flow) }
 	stored := make([]delivery, 0, len(deliveries))

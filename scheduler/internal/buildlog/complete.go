@@ -15,6 +15,11 @@ import (
 	"github.com/weirbuild/weir/scheduler/internal/buildlog/store"
 )
 
+// The leader completes a log in four steps. markWhole records that all bytes are here. syncLoop makes them
+// durable on this node. appendIfReplicated waits until a majority of the voters has them on disk.
+// proposeCompletion then records the log and its holders in the state, and only after that is the worker told
+// that the log is complete. A recopy, which gives a complete log new holders, takes the same steps.
+
 // otherZoneTimeout is how long the completion of a log waits for a copy in another zone, if a
 // majority already has the log. The wait is limited because that peer's disk may be full.
 const otherZoneTimeout = 30 * time.Second

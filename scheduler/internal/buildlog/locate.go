@@ -18,6 +18,11 @@ import (
 	"github.com/weirbuild/weir/scheduler/stopcheck"
 )
 
+// This file tells the check before a node's stop which members have which logs. It asks in two rounds, because
+// there may be millions of logs. First, each member lists the logs that it should have and lacks. That shows
+// most logs to be safe. Then the members are asked about each of the others, the exposed logs, until the time
+// for the search is over. The result counts logs in groups that are on the same members.
+
 const (
 	// shipGrace is how long after an attempt ends a connected worker is assumed to still have its incomplete log.
 	shipGrace = time.Minute

@@ -75,11 +75,13 @@ type reader struct {
 	lease         uint64        // the attempt's lease
 	offset        int64         // offset of the next byte; negative: from the end
 	follow        bool
-	stale         bool
-	passedOn      bool
+	stale         bool // this node may serve a running attempt's log from its own copy
+	passedOn      bool // another node has forwarded the call, so it is not forwarded again
 	acceptsPacked bool // the client accepts compressed data
 	wantsTimes    bool
 	marks         logtime.Marks // times of the next bytes to send; nil unless wantsTimes
+
+	// recent returns the packed piece at an offset from memory, and its unpacked size. It may be nil.
 	recent        func(offset int64) (packed []byte, n int64)
 	to            func(*pb.LogData) error
 	wake          chan struct{} // signalled when the job changes in the state

@@ -40,7 +40,7 @@ type Missing struct {
 // shortfall guards the current Missing.
 type shortfall struct {
 	mu  sync.Mutex
-	now Missing
+	now Missing // the result of the latest round, less the logs that were copied since
 }
 
 func (s *shortfall) set(now Missing) {
@@ -98,6 +98,8 @@ func (s *Service) refillMissingLogs(ctx context.Context) error {
 	if err := s.awaitCatchUp(ctx); err != nil {
 		return err
 	}
+
+	// Each round finds the gaps, publishes their count and copies them.
 	failures := make(map[store.Key]int)
 	silentRounds := 0
 	hadAll := false
@@ -137,6 +139,9 @@ func (s *Service) refillMissingLogs(ctx context.Context) error {
 		if copied > 0 {
 			wait = refillPause
 		}
+
+		// After a round that heard every node and filled every gap, a silent node no longer makes the counts
+		// uncertain.
 		hadAll = hadAll || (!silent && copied == len(gaps))
 		if err := retry.Sleep(ctx, wait); err != nil {
 			return err

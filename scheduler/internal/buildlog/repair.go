@@ -13,6 +13,11 @@ import (
 	"github.com/weirbuild/weir/scheduler/internal/buildlog/store"
 )
 
+// The leader keeps each complete log on a majority of the voters in two ways. A scan runs when the voters have
+// changed, and checks the logs for which the state lists too few holders. An audit runs regularly, and checks
+// the oldest logs and one page of the others, whatever the state lists. It finds the logs that a holder has
+// lost, or has evicted to stay within its log budget.
+
 const (
 	scanPage  = 500  // jobs looked at in one view of the state
 	auditPage = 1000 // logs in one LogStatus query
@@ -161,6 +166,8 @@ func (t *term) repairLogs(ctx context.Context, logs []completeLog, audit bool) (
 		lost := 0
 		for i, l := range some {
 			c := t.copiesOf(l, i, others, found)
+
+			// A former voter may have the only copy.
 			if len(c.have) == 0 && !c.evicted {
 				former := t.copiesOf(l, i, nonvoters, askNonvoters())
 				if len(former.have) > 0 {
@@ -189,6 +196,8 @@ func (t *term) repairLogs(ctx context.Context, logs []completeLog, audit bool) (
 	return left
 }
 
+// copiesOf returns which of this node and the others hold a log. i is the log's index in each answer of found.
+// A node whose copy is still quarantined after a restore counts as not having answered.
 func (t *term) copiesOf(l completeLog, i int, others []raftnode.NodeID, found statuses) copies {
 	c := copies{all: len(found) == len(others) && !t.stranded.has(l.key), evicted: t.statLog(l.key).Expired}
 	c.noRoom = c.evicted && t.spareBytes() <= l.log.Bytes

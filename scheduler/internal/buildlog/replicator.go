@@ -18,6 +18,11 @@ import (
 	"github.com/weirbuild/weir/scheduler/internal/buildlog/store"
 )
 
+// The leader has one replicator, with one stream, for each peer that gets copies. The replicator takes turns
+// among the queued logs, one piece at a time, and does not wait for acknowledgements. If it does not know how
+// much of a log the peer has, it first asks with an empty piece. The last piece carries the log's size and
+// digest, the "seal", which the peer confirms once the log is on its disk.
+
 // Limits on what is sent to a peer.
 const (
 	pieceBytes   = 256 << 10

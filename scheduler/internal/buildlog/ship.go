@@ -17,6 +17,10 @@ import (
 	"github.com/weirbuild/weir/scheduler/internal/leader"
 )
 
+// A worker sends all its logs to the leader on one stream. It first offers a log. The leader answers that the
+// log is already complete, that it is refused, or from which offset it is wanted. The worker then sends
+// chunks, which storeChunks handles. A log comes from one stream at a time: the one that offered it last.
+
 // WorkerStream is a worker's ShipLogs call after its hello.
 type WorkerStream interface {
 	Context() context.Context
@@ -190,9 +194,9 @@ func (s *shipment) receiveMessages(stream WorkerStream) error {
 
 // verdict is the result of checking an offer against the state.
 type verdict struct {
-	refused  string
-	complete bool
-	fresh    bool // the lease was granted in this term
+	refused  string // why the log is refused; empty: it is not
+	complete bool   // the state already records the log as complete
+	fresh    bool   // the lease was granted in this term
 }
 
 // handleOffers accepts the logs that the worker may send, and refuses the others.

@@ -99,11 +99,11 @@ type flow struct {
 	end       int64      // bytes stored on this node
 	final     *endMarker // the worker's end marker
 	stage     stage
-	copies    []replica
-	eagerPeer *replicator // the only peer that gets new bytes at once; nil: all peers do
-	upTo      int64       // the other peers get the log up to this offset
-	paced     time.Time   // when upTo was last moved
-	recent    recent
+	copies    []replica     // one for each peer
+	eagerPeer *replicator   // the only peer that gets new bytes at once; nil: all peers do
+	upTo      int64         // the other peers get the log up to this offset
+	paced     time.Time     // when upTo was last moved
+	recent    recent        // the log's latest pieces, cached in memory
 	marks     logtime.Marks // when the log's parts were written
 	again     bool          // the log has been restarted once, and will not be again
 

@@ -10,6 +10,13 @@ import (
 	"github.com/weirbuild/weir/scheduler/internal/buildlog/store"
 )
 
+// Dropping a log frees no space at once, because logs share segment files. A record is live while the index
+// points to it, and dead afterwards. Compaction copies a segment's live records to the active segment, syncs
+// them, and only then updates the index and deletes the old segment.
+//
+// A tombstone is the record of a drop. It must be kept, and copied too, while another segment may hold records
+// of the dropped log. Otherwise that log would come back when the store is next opened.
+
 // movedRecord is a record that compaction has copied to the active segment.
 type movedRecord struct {
 	record

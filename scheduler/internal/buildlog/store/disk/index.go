@@ -41,13 +41,13 @@ func (p piece) end() int64 { return p.off + int64(p.size) }
 // entry is the index entry of a stored log. There may be millions of logs, and most are small,
 // complete and have one piece, so the first piece is stored inline.
 type entry struct {
-	gen        uint64
+	gen        uint64 // tells the log from a removed log with the same key
 	size       int64
-	completion place // place of the kindComplete record; zero: incomplete
-	more       *[]piece
-	first      place // place of the piece at offset 0
-	length     uint32
-	packed     uint32 // piece.packed of the first piece
+	completion place    // place of the kindComplete record; zero: incomplete
+	more       *[]piece // the pieces after the first, by offset; nil: none
+	first      place    // place of the piece at offset 0
+	length     uint32   // piece.size of the first piece
+	packed     uint32   // piece.packed of the first piece
 	damaged    bool
 }
 
@@ -128,8 +128,8 @@ type index struct {
 	expired    map[store.Key]expiry
 	segs       map[segmentID]*segment
 	stale      map[segmentID]struct{} // segments that may hold duplicate records unknown to the index
-	incomplete int
-	closed     bool // the store was closed
+	incomplete int                    // number of logs that are not complete
+	closed     bool                   // the store was closed
 	nextGen    uint64
 	nextSeg    segmentID
 

@@ -16,6 +16,14 @@ import (
 	"github.com/weirbuild/weir/scheduler/internal/buildlog/store"
 )
 
+// The index is only in memory, so opening the store rebuilds it from the segments, oldest first. A segment's
+// records are listed in its sidecar file. A segment without a usable sidecar is read in full.
+//
+// A key can be used again after a drop, so each log has a generation number. The highest generation of a key
+// wins, and a drop or expiry record cancels all records of its key up to its own generation. If a record
+// appears twice, the later copy counts. A complete log with a hole is marked as damaged, and an incomplete log
+// is cut at the hole.
+
 // loader builds the index from the files. A log's records may come in any order of offsets,
 // since compaction copies them to later segments.
 type loader struct {
