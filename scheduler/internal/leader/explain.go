@@ -123,6 +123,8 @@ func (t *term) explainMissingCache(j *fsm.Job) (lines []string) {
 	return lines
 }
 
+// explainRunning says where a job runs. The details say what memory it has reserved, whether it was cancelled,
+// and when its lease expires if its worker is silent or does not report it.
 func (t *term) explainRunning(j *fsm.Job) (why string, details []string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

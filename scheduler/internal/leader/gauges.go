@@ -101,6 +101,7 @@ func (g *gauges) Describe(out chan<- *prometheus.Desc) {
 	}
 }
 
+// Collect implements prometheus.Collector. It reports nothing unless this node leads.
 func (g *gauges) Collect(out chan<- prometheus.Metric) {
 	t, err := g.leader.currentTerm()
 	if err != nil {

@@ -12,6 +12,10 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
+// A worker's name is bound to its instance key, a secret that the worker keeps in its state directory. The
+// boot id tells the processes with that key apart. This file decides whether a worker that connects may use
+// the name that it asks for, and records the worker in the state.
+
 // minInstanceKeyBytes is the minimum length of a worker's instance key.
 const minInstanceKeyBytes = 16
 

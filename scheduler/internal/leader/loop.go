@@ -9,6 +9,10 @@ import (
 	"github.com/weirbuild/weir/scheduler/plan"
 )
 
+// One goroutine of the term turns changes of the state into grants. In each round it takes the state's events
+// and the results of earlier proposals, applies them to the pools' planners, and proposes the grants that the
+// planners have decided on. A worker is sent a grant only after the state has recorded it.
+
 // runEventLoop feeds events to the planners and proposes their grants, until ctx ends.
 func (t *term) runEventLoop(ctx context.Context) error {
 	var batch batch

@@ -28,7 +28,7 @@ type session struct {
 	worker        *workerState
 	name          string
 	id            string
-	key           fsm.Digest
+	key           fsm.Digest // the SHA-256 of the worker's instance key
 	bootID        string
 	begunAt       time.Time
 	update        updateSupport
@@ -47,9 +47,9 @@ type session struct {
 	ctx context.Context // ends with the session; its cause says why
 	end context.CancelCauseFunc
 
-	silent       atomic.Bool // the worker has missed heartbeats
-	hasAnswered  atomic.Bool // the worker has sent a message after its hello
-	sendingSince atomic.Int64
+	silent       atomic.Bool  // the worker has missed heartbeats
+	hasAnswered  atomic.Bool  // the worker has sent a message after its hello
+	sendingSince atomic.Int64 // the term's elapsed time when the current Send began, plus 1; 0: none runs
 	prober       prober
 	pages        pageRequests
 
@@ -136,6 +136,8 @@ func (s *session) receiveLoop(stream SessionStream) error {
 	}
 }
 
+// handleMessage handles each part of a worker's message; one message may have several. An error ends the
+// session.
 func (s *session) handleMessage(m *pb.WorkerMessage) error {
 	if m.Hello != nil {
 		return &fsm.Refusal{Kind: fsm.Invalid, Message: "the worker said hello twice in one session"}
