@@ -27,6 +27,9 @@ func avoidedWorkers(j *fsm.Job) []string { return earlierWorkers(j.Attempts, fal
 // lostWorkers returns the workers that were lost during earlier attempts of a waiting job, sorted.
 func lostWorkers(j *fsm.Job) []string { return earlierWorkers(j.Attempts, true) }
 
+// earlierWorkers returns the sorted workers of a job's latest attempts, up to maxAvoided. With lost, it
+// returns those that were lost or revoked, or that the job has moved from. Without lost, it returns the
+// others. An attempt that only needed a slot of its own, or more disk space, does not count.
 func earlierWorkers(attempts []fsm.Attempt, lost bool) (names []string) {
 	for i := len(attempts) - 1; i >= 0 && len(names) < maxAvoided; i-- {
 		a := &attempts[i]

@@ -8,6 +8,13 @@ import (
 	"github.com/weirbuild/weir/proto/jobkind"
 )
 
+// Need and Job are what callers tell the planner about a job, and job is the planner's own record of it.
+//
+// Under OCluster's rule, a job with a higher priority takes the turn of an earlier job of its client: the two
+// trade their places in the queue, until the state does the same or the grant fails. A wide job is a job that
+// needs more slots than any worker has free. A job backfills for it if it runs meanwhile in the slots that a
+// worker keeps free for the wide job.
+
 // Need describes what a job requires of its worker.
 type Need struct {
 	Kind        string           // kind of job, such as "command"; empty: any worker takes it

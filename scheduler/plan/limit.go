@@ -8,6 +8,11 @@ import (
 	"github.com/weirbuild/weir/fsm"
 )
 
+// A job that is subject to a limit on running jobs waits in an admission queue before it enters the backlog.
+// Each queue admits its first jobs, as many as its limits have room for, and blocks the others. Admission
+// takes no room: only grants and leases do. So when the room shrinks, or a job with a higher rank arrives, an
+// admitted job is blocked again and leaves the backlog.
+
 // limit is a concurrency limit. It limits how many jobs run at once: those with one concurrency
 // key, of one client, or of the whole pool.
 type limit struct {

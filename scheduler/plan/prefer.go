@@ -8,6 +8,11 @@ import (
 	"github.com/weirbuild/weir/proto/jobkind"
 )
 
+// This file chooses the worker for which a job with a cache hint is reserved. A reserved job leaves the
+// backlog, and waits in that worker's own queue. Without stealing, the choice is OCluster's: the worker with
+// the cache that has the least reserved work. With stealing, it is the worker with the cache on which the job
+// should start soonest. preferredWorker has the cases and their limits on the wait.
+
 const (
 	// maxRecentWorkers is how many workers with a cache hint are considered when stealing is on.
 	maxRecentWorkers = 32

@@ -6,6 +6,11 @@ import (
 	"strings"
 )
 
+// A job that is reserved for the busy worker with its cache may wait while other workers are idle. One of
+// those then steals the job: it runs the job instead. An idle worker that also has the cache needs no further
+// reason. A worker without the cache does so only when waiting is no longer worthwhile. A job is overdue once
+// its idleDeadline has passed, and any idle worker may then take it.
+
 const (
 	// searchInterval is how often idle workers look for jobs to steal, in ms. A search costs more
 	// than an ordinary decision.

@@ -7,6 +7,10 @@ import (
 	"github.com/tidwall/btree"
 )
 
+// A client's load is the slots that it holds now, plus recentWeight times the slots that it has recently held
+// on average, divided by its rate. The rate is the client's weight in the pool. Under the load rule, a free
+// slot goes to the client with the lowest load.
+
 const (
 	// usageHalfLife is the time, in ms, after which the slots that a client held count half.
 	usageHalfLife = 5 * 60_000

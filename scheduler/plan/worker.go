@@ -28,6 +28,12 @@ type Worker struct {
 	KeepsPatience bool
 }
 
+// worker is the planner's record of a worker. It exists while the worker is connected, or has leases or grants
+// in flight.
+//
+// A change that may give the worker a job calls requeueWorker, and the next matchWorkers then looks for one. A
+// worker that has free slots and finds no job becomes idle: the classes that it fits list it, so that a new
+// job finds it without a search.
 type worker struct {
 	name       string
 	slots      int
@@ -45,11 +51,11 @@ type worker struct {
 
 	isForgotten bool // the state has forgotten the worker, so it will not return after this session
 
-	leased       int // slots of its leases
-	held         []*lease
-	firstEnd     int64 // when the first of its builds should end, in ms from firstEndAsOf
-	firstEndAsOf int64 // when firstEnd was computed; 0: not yet
-	pending      int   // slots of grants and suggestions in flight
+	leased       int      // slots of its leases
+	held         []*lease // its leases, in no order
+	firstEnd     int64    // when the first of its builds should end, in ms from firstEndAsOf
+	firstEndAsOf int64    // when firstEnd was computed; 0: not yet
+	pending      int      // slots of grants and suggestions in flight
 
 	extraSlots         int
 	leasedInteractive  int    // the part of leased that is for jobs that may use extra slots
@@ -61,12 +67,12 @@ type worker struct {
 	workload    int64               // cost of its own queue, in ms
 	wideJob     *job                // the job that it reserves free slots for
 	filling     int                 // slots of backfilling grants in flight
-	fits        []*class
+	fits        []*class            // the classes whose jobs it can run
 
 	isHeldBack  bool // the worker is in Pool.heldBack
 	awaitsTrial bool // the worker is held back, but may take one trial job
 
-	enqueued bool
+	enqueued bool   // the worker is in Pool.workerQueue
 	idle     bool   // the worker has free slots and waits for jobs
 	idleFree int    // its free slots when it became idle
 	idleTurn uint64 // its position in the order of becoming idle; 0: it is not idle
