@@ -140,6 +140,8 @@ func relativeGlob(glob string) string {
 	}
 }
 
+// checkCaches checks a job's cache options. The directories must not overlap each other, or hide the job's
+// working directory.
 func checkCaches(k *Kind, s *pb.JobSpec) error {
 	switch {
 	case len(s.Caches) > 0 && k.OwnCaches != "":

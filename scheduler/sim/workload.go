@@ -112,6 +112,7 @@ func ReadWorkload(r io.Reader) (*Workload, error) {
 // maxWorkloadSize limits the workers, items and jobs of a workload.
 const maxWorkloadSize = 1_000_000
 
+// validate returns the first thing in a workload that is missing or out of range.
 func (w *Workload) validate() error {
 	switch {
 	case w.Lasts <= 0:

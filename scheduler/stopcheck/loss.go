@@ -201,6 +201,8 @@ func (f StopFacts) explainNoRoom(m *pb.Member, lost memberSet) string {
 	return ""
 }
 
+// countLostLogs adds to l the logs that losing some members would affect, by their stage. A complete log
+// counts only if it may lose its last copy, and no member with the largest log budget has evicted it.
 func (f StopFacts) countLostLogs(l *loss, lost memberSet) {
 	for _, g := range f.Copies.Logs {
 		lostHolders := lost.countIn(g.Holders)
@@ -235,6 +237,9 @@ func (f StopFacts) hasLargestLogBudget(id string) bool {
 	return true
 }
 
+// countLostFiles adds to l the artifacts and uploads that losing some members would leave with no copy of a
+// piece, or with too few. A piece without a known holder counts as lost if a lost member does not answer,
+// since that member may have it.
 func (f StopFacts) countLostFiles(l *loss, lost memberSet) {
 	l.scarceBytes = map[string]int64{}
 	mayHaveAnything := lost.countIn(f.Copies.Files.Silent) > 0

@@ -47,6 +47,8 @@ func (s *jobService) Watch(req *pb.WatchRequest, stream grpc.ServerStreamingServ
 	return err
 }
 
+// streamJobEvents sends a job's state, and sends it again after each change, until the job has finished.
+// Changes in quick succession may share one event. It checks the caller's right to see the job each time.
 func (s *jobService) streamJobEvents(
 	ctx context.Context,
 	w *jobWatch,

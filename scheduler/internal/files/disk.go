@@ -255,6 +255,8 @@ func (d *disk) dropPiece(p pieceID) error {
 // findMissing looks for the pieces of a bundle, and returns those that are not there or not usable.
 func (d *disk) findMissing(ctx context.Context, b *fsm.Bundle) (_ []uint32, err error) {
 	d.mu.Lock()
+
+	// forgetBundle removes this entry if a piece is dropped during the check. The result is then not recorded.
 	d.whole[b.Id] = false
 	d.mu.Unlock()
 	missing := selectPieces(b, func(p pieceID) (lacks bool) {

@@ -9,6 +9,7 @@ type metrics struct {
 	received, sent, damaged, bucketFailures prometheus.Counter
 }
 
+// newMetrics registers the service's metrics. The gauges read their values from s at each scrape.
 func newMetrics(reg prometheus.Registerer, s *Service) *metrics {
 	factory := promauto.With(reg)
 	counter := func(name, help string) prometheus.Counter {
