@@ -51,6 +51,7 @@ func ValidateZone(zone string) error {
 	return ValidateName("zone", zone)
 }
 
+// validateAutopilot checks the members' zones, and that the settings that are set are in range. a may be nil.
 func validateAutopilot(a *pb.Autopilot) error {
 	if len(a.GetRoles()) > maxRoles {
 		return fmt.Errorf("%d members have a zone or were demoted: at most %d may", len(a.GetRoles()), maxRoles)

@@ -97,6 +97,8 @@ func (b *builder) addShare(h *Share) error {
 	return validateTimes(what, h.Next, h.Used)
 }
 
+// addCapability checks a capability and adds it. Capabilities must come in the order of their numbers. Only a
+// revoked one may belong to a client that no longer exists.
 func (b *builder) addCapability(c *Capability) error {
 	what := "capability " + c.ID
 	if c.number == 0 || c.number > b.s.caps.last {
@@ -217,6 +219,7 @@ func (k *requestKey) validate(s *State) error {
 	return validateTimes("it", k.made)
 }
 
+// addCost checks a measured cost and adds it. Costs must come in the order of costLess, after their pool.
 func (b *builder) addCost(c *Cost) error {
 	what := fmt.Sprintf("cost of client %s and hint %s in pool %s", quote(c.Client), quote(c.Hint), c.Pool)
 	p, ok := b.s.Pool(c.Pool)

@@ -111,6 +111,8 @@ func (j *Job) validateRecord(s *State) error {
 	return j.validateState()
 }
 
+// validateAttempts checks that a job's attempts are in order, have leases that were granted, and agree with
+// the job. Each has an outcome, except the last attempt of a running job.
 func (j *Job) validateAttempts(s *State) error {
 	for i := range j.Attempts {
 		a := &j.Attempts[i]

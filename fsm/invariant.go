@@ -86,6 +86,8 @@ type indexCheck struct {
 	same bool
 }
 
+// compareIndexes returns an error for the first index or count that differs from that of f, a state that was
+// rebuilt from the records.
 func (s *State) compareIndexes(f *State) error {
 	checks := []indexCheck{
 		{"counts of pools", sameItems(s.pools.values(), f.pools.values(), equalTo[Pool])},

@@ -128,6 +128,8 @@ func (d *decoder) readHeader() (records uint64, err error) {
 	return h.GetRecords(), nil
 }
 
+// isPlausibleHeader reports whether a snapshot header's settings are valid, and its times and counters are in
+// range.
 func isPlausibleHeader(h *pb.SnapshotHeader) bool {
 	areSettingsValid := ValidateWebURL(h.GetWebUrl()) == nil &&
 		validateAutopilot(h.GetAutopilot()) == nil &&

@@ -91,6 +91,7 @@ func (s *State) LastFinished(f Filter) (jobs []*Job) {
 	return jobs
 }
 
+// matches reports whether a job meets all conditions that the filter sets. It ignores Before and Limit.
 func (f *Filter) matches(j *Job) bool {
 	return (f.Pool == "" || f.Pool == j.Pool) &&
 		(f.Client == "" || f.Client == j.Client) &&

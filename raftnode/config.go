@@ -183,6 +183,8 @@ func (c *Config) validateAndSetDefaults() error {
 	return nil
 }
 
+// setDefaults fills in the settings that are not set. A callback that is nil gets one that does nothing and
+// allows everything.
 func (c *Config) setDefaults() {
 	if c.Profile.Heartbeat == 0 {
 		c.Profile = Default

@@ -101,6 +101,8 @@ const maxLag = 1000
 const notMember = "this node is not a member of the cluster: it was removed, or has not heard yet that it was added; " +
 	"to bring back a removed node, run 'weir server reset' and start it with --join"
 
+// notReadyReason returns the first reason why this node is not ready, or "" if it is ready. member says
+// whether the node is in the Raft configuration.
 func (n *Node) notReadyReason(s Status, member bool) string {
 	if s.Disk != "" {
 		return s.Disk
