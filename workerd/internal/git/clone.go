@@ -21,6 +21,12 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/attempt/outage"
 )
 
+// The worker keeps bare clones, which its jobs share. A job first checks under the shared lock whether the
+// clone has all that it needs. Only if something is missing, or the clone must be repacked or rebuilt, does it
+// take the exclusive lock. It then checks again, since another job may have fetched meanwhile.
+//
+// A clone value belongs to one job: jobs share the directory, but not these fields.
+
 // clone is the bare clone of one repository. Its lock is shared to read it, and exclusive to
 // change it.
 type clone struct {
@@ -30,7 +36,7 @@ type clone struct {
 	bare   string    // the clone's directory
 	out    io.Writer // log of the current job
 
-	rights    rights
+	rights    rights            // whose credentials fetch the clone
 	ownAccess *access           // set by prepareAccess; nil: use the worker's access
 	loginHash [sha256.Size]byte // of the job's own credentials, if the clone uses them
 
@@ -49,7 +55,7 @@ type clone struct {
 	lfsRefused  bool            // the server refused some of the LFS files
 
 	hasWaitedForLFS bool      // the wait for the LFS server is over, so an unclear failure counts as a refusal
-	queuedAt        time.Time // see lockUnlessDown; zero: the job fetches whatever has happened to others
+	queuedAt        time.Time // when the job began to queue for the lock; zero: it fetches even if another job's fetch has failed
 }
 
 var unsafeNameChars = lazyregexp.New(`[^A-Za-z0-9_.]+`)
@@ -138,6 +144,8 @@ func (c *clone) lock(ctx context.Context, how int) (unlock func(), err error) {
 // gateNoticeDelay is how long a job waits at a clone's gate before its log says so.
 const gateNoticeDelay = time.Second
 
+// enterGate takes the clone's gate, a lock in this process that a job holds while it waits for the lock file.
+// It calls logWait if that takes longer than gateNoticeDelay.
 func (c *clone) enterGate(ctx context.Context, logWait func() error) (leave func(), err error) {
 	brief, cancel := context.WithTimeout(ctx, gateNoticeDelay)
 	defer cancel()

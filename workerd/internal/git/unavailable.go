@@ -16,6 +16,11 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/attempt/phase"
 )
 
+// A job waits for a git server that is unavailable, instead of failing. lockWithRetry holds the clone's lock
+// only during a try. Once the server has failed, the job probes it without the lock before the next fetch, so
+// that a silent server does not block the jobs whose commits are already here. The history records which
+// repositories have worked, because jobs give up sooner on the others.
+
 // lockWithRetry calls lockUpToDate, retrying unless the server clearly refuses. The clone is unlocked
 // between tries, so other jobs can use what it has.
 func (c *clone) lockWithRetry(ctx context.Context, r Request, rebuild bool) (unlock func(), err error) {
