@@ -196,6 +196,8 @@ func (b *BuildKit) Push(_ context.Context, r Request, _ string, _ io.Writer) (st
 	return pushed.Digest, nil
 }
 
+// buildCommandLine returns the buildctl command for a request, with the job's options. Build adds the source
+// policy and the outputs.
 func (b *BuildKit) buildCommandLine(r Request) []string {
 	args := []string{b.program, "--addr", b.addr, "build", "--progress=rawjson", "--frontend", "dockerfile.v0",
 		"--local", "context=" + r.Context,

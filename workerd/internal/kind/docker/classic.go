@@ -18,6 +18,11 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/attempt/jobfault"
 )
 
+// Docker's classic builder silently ignores or misreads some things that BuildKit supports, and may then build
+// a wrong image. This file looks for those things in a job's options and in its Dockerfile. It reads the
+// Dockerfile only as far as that needs, and does not expand variables. A "need" is the reason why a job needs
+// BuildKit, as a phrase for a message.
+
 // maxDockerfile is the size in bytes of the largest Dockerfile that BuildKit reads.
 const maxDockerfile = 16 << 20
 

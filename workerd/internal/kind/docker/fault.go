@@ -16,6 +16,11 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/container/logins"
 )
 
+// This file decides from an engine's error text who is to blame. A *jobfault.Failure is the build's own: a
+// step exited with an error, no transfer was involved, or a registry said that the image does not exist or
+// access is denied. Any other failed transfer, and a broken connection to the engine, is a *TransientError,
+// which is tried again.
+
 // TransientError is a failure that may be temporary and is not the build's fault: the engine disconnected,
 // or a registry gave no answer or an unusable one.
 type TransientError struct {

@@ -53,31 +53,31 @@ type outputParser struct {
 	onDownload func(source string)
 	pushes     bool // this build also pushes the image
 
-	line      []byte // the beginning of an unfinished line
-	record    []byte // the lines so far of a record that has several; nil: none has begun
-	steps     map[string]*stepState
-	current   *stepState
-	midLine   bool
-	failed    []*stepState // the failed steps, in the order of their failures
-	messages  []string     // lines of the program that are not records
-	errorLine string       // the program's own error, or its last line that is not a record
+	line      []byte                // the beginning of an unfinished line
+	record    []byte                // the lines so far of a record that has several; nil: none has begun
+	steps     map[string]*stepState // by digest
+	current   *stepState            // the step that wrote to the log last; nil: the program itself
+	midLine   bool                  // the log does not end with a newline
+	failed    []*stepState          // the failed steps, in the order of their failures
+	messages  []string              // lines of the program that are not records
+	errorLine string                // the program's own error, or its last line that is not a record
 }
 
 // stepState is a step of the build.
 type stepState struct {
 	digest      string
-	inputs      []string
+	inputs      []string // the digests of the steps that it depends on
 	name        string
 	key         string // the name under which the step's log is kept; "": not known yet
 	usesContext bool   // the step depends on files of the context
 	nameLogged  bool   // the step's name has been written to the log
-	push        bool
+	push        bool   // the step pushes the image
 
 	hasStarted bool
 	completed  bool
 	cached     bool
 	errorText  string
-	replayed   bool
+	replayed   bool   // the log already says that it was cached, or that its cache import failed
 	endPull    func() // set while the step resolves or pulls a base image
 
 	masker         *mask.Writer // masks its output before it is interleaved with that of other steps

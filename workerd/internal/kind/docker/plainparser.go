@@ -172,7 +172,9 @@ func (s *plainStep) recordLinePart(text []byte) {
 	s.linePrefix = append(s.linePrefix, text[:min(len(text), maxLinePrefix-len(s.linePrefix))]...)
 }
 
-// forwardOutput passes on the output of a step.
+// forwardOutput passes on the part of a step's line that was not printed before. ended says that the line's
+// newline has arrived. It holds back an end that may be docker's status of the step. It also holds back the
+// newline while the masker holds what may be the start of a secret, since docker may have cut the line there.
 func (p *plainParser) forwardOutput(s *plainStep, ended bool) error {
 	known := min(p.skip, len(p.line))
 	p.skip -= known

@@ -49,7 +49,7 @@ type Program struct {
 	// pushLocks guard the names under which images are pushed, because the daemon has only one image for
 	// each name.
 	pushLocks [64]chan struct{}
-	lent      lentNames
+	lent      lentNames // the temporary tags of the pushes in progress
 	// classicBuilds has one unit taken by each build of the classic builder, or all by Prune.
 	classicBuilds *semaphore.Weighted
 }
@@ -151,8 +151,8 @@ func (p *Program) findBuildKit(ctx context.Context) error {
 // older buildx has the same problem.
 func (p *Program) mixesStepOutput() bool { return p.buildx != "" && !p.rawjson }
 
-// commandLine returns the command line for docker. It runs buildx directly, because docker would start
-// buildx twice for each build, which takes three times as much CPU time.
+// commandLine returns the command line for docker. modern means that a build uses BuildKit. It runs buildx
+// directly, because docker would start buildx twice for each build, which takes three times as much CPU time.
 func (p *Program) commandLine(modern bool, args []string) []string {
 	switch {
 	case p.buildx != "" && args[0] == "buildx":

@@ -58,6 +58,8 @@ func (p *Program) buildImage(ctx context.Context, r Request, out io.Writer) (err
 		return jobfault.Failed("this job needs BuildKit, because %s, but this worker has only Docker's classic builder: "+
 			"%s on it, or use a worker with BuildKit", need, installBuildxAdvice)
 	}
+
+	// Only a job that asks for squashing gets here. BuildKit builds it without squashing.
 	if need != "" {
 		if _, err := fmt.Fprintf(out, "This job needs BuildKit, because %s\n", need); err != nil {
 			return err
