@@ -53,6 +53,9 @@ func WithFiles(next Executor) Executor { return withFiles{next} }
 
 type withFiles struct{ next Executor }
 
+// Run runs the job, and then stores the files that it has packed. The outcome is returned only after that,
+// since storing can change it. Nothing is stored for a job that was cancelled or evicted, or ended with an
+// error, except in a rescue of its changes.
 func (e withFiles) Run(ctx context.Context, t Task, out io.Writer) (*pb.Outcome, error) {
 	if !repeat.StoresFiles(t.Spec) {
 		return e.next.Run(ctx, t, out)

@@ -17,6 +17,8 @@ func Echoed(next Executor) Executor { return echoed{next} }
 
 type echoed struct{ next Executor }
 
+// Run copies the output of a job with a console to its log too. Secrets are always masked in the log. The
+// console gets them masked as well, unless the job takes input.
 func (e echoed) Run(ctx context.Context, t Task, out io.Writer) (*pb.Outcome, error) {
 	if t.Console == nil {
 		return e.next.Run(ctx, t, out)

@@ -19,6 +19,8 @@ func Timed(next Executor) Executor { return timed{next} }
 
 type timed struct{ next Executor }
 
+// Run ends the job's context at its time limit. The log then gets a line that says so, and a list of the job's
+// processes.
 func (e timed) Run(ctx context.Context, t Task, out io.Writer) (*pb.Outcome, error) {
 	if t.TimeLimit <= 0 {
 		return e.next.Run(ctx, t, out)

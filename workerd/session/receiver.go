@@ -46,6 +46,8 @@ func (r *receiver) run(up stream, first *pb.NodeMessage) error {
 	}
 }
 
+// handleMessage handles each part of a node's message; one message may have several. It ignores an order to
+// update that names another process of this worker.
 func (r *receiver) handleMessage(m *pb.NodeMessage) {
 	s := r.session
 	if m.HeartbeatAck != nil {

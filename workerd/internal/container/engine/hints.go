@@ -84,6 +84,8 @@ func (l *Log) watchStreams(s *supervise.Streams) *supervise.Streams {
 	return &watched
 }
 
+// listIsolationHints returns advice for each part of the worker's isolation that is on, and that the command's
+// output shows signs of having run into.
 func listIsolationHints(on container.Isolation, c container.Command, output string) (hints []string) {
 	const withoutUserns = "a worker with --isolate-except userns"
 	isRoot := c.User.UID == 0 // Some hints are only for root: other users lack these rights on any worker.

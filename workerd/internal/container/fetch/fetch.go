@@ -159,6 +159,8 @@ func describeImage(img v1.Image, ref string) (container.Image, error) {
 	}, nil
 }
 
+// openImage finds an image in a local file, or else at its registry's mirrors in order and then at the
+// registry itself. It waits through an outage, and starts again with the mirrors at each try.
 func (f *Fetcher) openImage(ctx context.Context, ref string, l *logins.Set, out io.Writer) (v1.Image, error) {
 	if kind, path, ok := localRef(ref); ok {
 		if !f.cfg.Local {

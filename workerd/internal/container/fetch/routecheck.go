@@ -33,6 +33,9 @@ type routeCheckTransport struct {
 
 func isPing(r *http.Request) bool { return strings.HasSuffix(r.URL.Path, "/v2/") }
 
+// RoundTrip implements http.RoundTripper. After a 404 without the protocol's codes, it asks for /v2/. If that
+// is not found either, the 404 did not come from the registry, and it returns a *noRouteError. Otherwise it
+// sends the request once more.
 func (t routeCheckTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	answer, err := t.next.RoundTrip(r)
 	isNotFoundAtRegistry := err == nil && answer.StatusCode == http.StatusNotFound && r.URL.Host == t.host

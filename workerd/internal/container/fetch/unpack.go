@@ -92,6 +92,9 @@ type unpacker struct {
 	dirs map[string]inroot.Attributes // directories, whose times are set after the whole layer is unpacked
 }
 
+// unpackEntry applies one entry of a layer. A whiteout removes the entry that it names, and the opaque marker
+// removes what lower layers have put in its directory. Any other entry is created, and recorded with its
+// parents as made by this layer.
 func (u *unpacker) unpackEntry(h *tar.Header, content io.Reader) error {
 	name := path.Clean("/" + h.Name)
 	dir, base := path.Split(name)

@@ -48,7 +48,9 @@ type guest struct {
 
 func (g guest) file(name string) string { return filepath.Join(g.bundle, g.dir, name) }
 
-// runGuest implements container.RunGuest.
+// runGuest implements container.RunGuest: it runs a second process in the container. A program that cannot
+// start gets a shell's exit code, 126 or 127. If the container's end may have cut the process short, the error
+// is supervise.ErrCommandEnded.
 func (inst *instance) runGuest(ctx context.Context, wanted supervise.Guest) (container.Exit, error) {
 	g := guest{instance: inst, dir: fmt.Sprint("guest-", inst.next.Add(1))}
 	defer func() { _ = os.RemoveAll(g.file("")) }() // if this fails, the files are removed with the bundle

@@ -52,6 +52,9 @@ func (c *Caches) moveTimesBack(log io.Writer) error {
 	return err
 }
 
+// moveOutputsBack applies moveBack to the modification times of a cache's outputs, once for each file with
+// several hard links. It removes a ninja log whose own time it has moved if that has entries after now. Then
+// it scans the cache's contents again.
 func moveOutputsBack(o *openCache, moveBack func(int64) int64, now int64) error {
 	top := o.copy.TreeDir()
 	moved := map[uint64]bool{}

@@ -103,6 +103,9 @@ func makeDirWithMode(dir string, mode fs.FileMode) error {
 	return os.Chmod(dir, mode)
 }
 
+// addTemporaryDirs covers each temporary directory with one of the job's own, unless the directory itself is
+// shared. It then lists what the job must still see: the shared paths, the work directory, its secrets, and
+// its program if a covered directory would hide that.
 func (a *attempt) addTemporaryDirs(view *supervise.View, dir string, env []string, paths SharedPaths) error {
 	var covered, sharedTargets []string
 	for _, path := range paths.visible {

@@ -91,7 +91,8 @@ func (e *Executor) MissingFeatures() executor.Missing {
 // Healthcheck implements executor.Checked.
 func (e *Executor) Healthcheck(ctx context.Context) error { return e.builder.Healthcheck(ctx) }
 
-// Run implements executor.Executor.
+// Run implements executor.Executor. It builds the job's spec, and the outcome's output is the id of the
+// result. An invalid spec or invalid logins fail the job before anything is fetched.
 func (e *Executor) Run(ctx context.Context, t executor.Task, out io.Writer) (*pb.Outcome, error) {
 	job := t.Spec.GetObuilder()
 	if job == nil {
