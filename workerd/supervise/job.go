@@ -14,7 +14,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// job is one command, as its supervisor sees it.
+// job is one command, as its supervisor sees it. The command's first process is the one that the supervisor
+// has started, or the one named in pidFile. Its exit is the command's result. A guest is a second process that
+// the caller starts beside the command. Leftovers are the processes that outlive the first one.
 type job struct {
 	*supervisor
 	command    startOrder
@@ -42,9 +44,10 @@ type job struct {
 // runCommand starts a command, waits for its end, kills what is left, and returns the report.
 func (s *supervisor) runCommand(c startOrder, files []int) (rep report) {
 	switch {
+	// A terminal needs a mount namespace of the command's own too, for a private /dev/pts.
 	case !c.View.isZero(), c.mayUseTerminals() && s.mode.HasNamespaces():
 		return s.runInView(c, files)
-	case c.Probe:
+	case c.Probe: // The caller only tests whether the supervisor starts.
 		return report{}
 	case s.mode.HasNamespaces():
 		show, err := hideAll(c.Hide, c.Keep, c.Alias)
@@ -72,10 +75,11 @@ func (s *supervisor) superviseCommand(c startOrder, files []int) report {
 	if c.HasTerminal {
 		defer j.serveSuspensions(files[0])()
 		terminalSocket = files[0]
-		files[0] = -1
+		files[0] = -1 // serveSuspensions has taken the socket over
 	}
 	closeAll(files)     // close our copies, so that the output ends with the command
 	go j.reapChildren() // ends when no process is left
+
 	status, stopped := j.waitForExit()
 	rep := report{Exit: exitOf(status, stopped)}
 	rep.IsShutdown = j.isShuttingDown(rep.Exit)
@@ -112,9 +116,9 @@ func closeAll(files []int) {
 // period, it also waits until all other processes have ended or the period is over, since
 // they may still be cleaning up. If the caller dies, there is no grace period.
 func (j *job) waitForExit() (status syscall.WaitStatus, stopped bool) {
-	var stop *stopping
-	var graceOver, ticks <-chan time.Time
-	var none <-chan struct{} // j.allExited, once the first process has ended
+	var stop *stopping                    // nil until a stop with a grace period begins
+	var graceOver, ticks <-chan time.Time // graceOver is nil unless a grace period is running
+	var none <-chan struct{}              // j.allExited, once the first process has ended
 	orders := j.orders
 	exits := j.exits
 	for {
@@ -134,7 +138,7 @@ func (j *job) waitForExit() (status syscall.WaitStatus, stopped bool) {
 		case <-ticks:
 			stop.checkProgress()
 			continue
-		case o, alive := <-orders:
+		case o, alive := <-orders: // alive is false if the caller is gone
 			if o.Guest != nil {
 				j.startGuest(o)
 				continue
@@ -155,7 +159,7 @@ func (j *job) waitForExit() (status syscall.WaitStatus, stopped bool) {
 				orders = nil
 			}
 			graceOver = nil
-		case <-j.term:
+		case <-j.term: // The supervisor itself has got SIGTERM.
 			j.hasGotTerm = true
 			stopped = true
 			graceOver = nil
@@ -163,6 +167,7 @@ func (j *job) waitForExit() (status syscall.WaitStatus, stopped bool) {
 			graceOver = nil
 		}
 		if graceOver == nil {
+			// The command is stopped and has no grace period left, so all its processes must be killed.
 			if none != nil {
 				return status, stopped // our caller kills the remaining processes
 			}
@@ -210,7 +215,7 @@ func (j *job) reapChildren() {
 		case err != nil: // ECHILD: no children are left.
 			j.reportExit(unknownStatus)
 			return
-		case !status.Exited() && !status.Signaled():
+		case !status.Exited() && !status.Signaled(): // The child is only suspended.
 			if signal := status.StopSignal(); signal == unix.SIGTTOU || signal == unix.SIGTTIN {
 				j.wantsTerminal.Store(true)
 			}
@@ -225,6 +230,7 @@ func (j *job) reapChildren() {
 			ended[pid] = status // remember it: the process in the pid file may end before the one that started it
 		}
 		if pid == first && j.pidFile != "" && status == 0 {
+			// The starter has succeeded. From now on, the process that it has started counts as the first.
 			first = readPIDFile(j.pidFile)
 			j.pidFile = ""
 			if _, over := ended[first]; !over {

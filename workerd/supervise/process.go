@@ -27,17 +27,19 @@ import (
 // processTitle is argv[0] of a supervisor, which Main checks. The mode follows.
 const processTitle = "weir-job-supervisor"
 
-// process is the caller's side of a supervisor.
+// process is the caller's side of a supervisor: a helper process that runs one command at a time, and kills all
+// of the command's processes at its end. The caller sends it orders over a socket, and gets reports back. An
+// idle supervisor is used for another command, unless it is tainted.
 type process struct {
 	mode       Mode
 	supervisor *os.Process
-	hadGuests  atomic.Bool
+	hadGuests  atomic.Bool // a second process was started beside a command
 
 	conn    *net.UnixConn
 	orders  *orderSender
 	reports *gob.Decoder
 	tainted atomic.Bool // must not be reused for another command
-	expiry  *time.Timer // while idle
+	expiry  *time.Timer // ends the supervisor after it has been idle for a while
 
 	dead   chan struct{} // closed when the supervisor has ended; err and stderr are complete then
 	err    error
@@ -116,6 +118,7 @@ func (p *process) shutDown() { p.conn.Close() }
 
 // runCommand runs one command from start to end.
 func (p *process) runCommand(ctx context.Context, c Command, out io.Writer) (Exit, error) {
+	// The supervisor finds the files by their position, so these must follow those of the streams.
 	lastFiles := []*os.File{c.Result}
 	for _, path := range c.View.listNamespaces() {
 		namespace, err := os.Open(path)
@@ -193,7 +196,8 @@ func (p *process) awaitReport(s *Streams) (report, error) {
 // stuckTimeout is how long a supervisor that had guests may take to kill its command.
 const stuckTimeout = 5 * time.Second
 
-// stopOnCancel stops the command when ctx ends.
+// stopOnCancel stops the command when ctx ends. It passes on the user's signal, if any, and then orders a stop
+// with the rest of the grace period. c.Kill ends that period early.
 func (p *process) stopOnCancel(ctx context.Context, c Command, ended <-chan struct{}) {
 	select {
 	case <-ended:
@@ -228,6 +232,7 @@ func (p *process) stopOnCancel(ctx context.Context, c Command, ended <-chan stru
 // already gone, and its command, too.
 func (p *process) stopCommand(grace time.Duration) { p.sendStop(stopOrder{Grace: grace}) }
 
+// sendStop taints the supervisor, because an order that arrives late could stop its next command.
 func (p *process) sendStop(stop stopOrder) {
 	p.tainted.Store(true)
 	_ = p.orders.sendOrder(order{Stop: &stop})

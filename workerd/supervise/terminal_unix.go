@@ -16,6 +16,17 @@ import (
 	"golang.org/x/sys/unix"
 )
 
+// A command's pseudo-terminal is made where the command runs, and is served by the caller of Run. Its master
+// side travels to the caller over a Unix socket. The caller's relay then copies input, output and window sizes
+// between the master side and the user. There are two makers of terminals:
+//
+//   - Usually Streams.TerminalSocket is nil, and the supervisor makes the terminal. The relay makes a pair of
+//     sockets for that, and keeps the supervisor's end in relay.terminalSocket until it is passed on.
+//   - If Streams.TerminalSocket is set, the command is a container runtime such as runc. The runtime makes the
+//     terminal inside its container, and connects to that listening socket.
+//
+// Of this file, the supervisor runs only openTerminal and its helpers.
+
 // CheckTerminals says why commands cannot have a terminal on this machine; nil if they can.
 func CheckTerminals() error {
 	master, slave, err := pty.Open()
@@ -25,8 +36,8 @@ func CheckTerminals() error {
 	return errors.Join(slave.Close(), master.Close())
 }
 
-// openTerminal makes a command's terminal, in the supervisor and among the command's mounts. It sends the
-// master side through a socket, and returns the other side.
+// openTerminal makes a command's terminal. It runs in the supervisor, on a thread that already has the
+// command's mounts. It sends the master side through a socket, and returns the slave side.
 func openTerminal(c startOrder, socket int) (slave *os.File, err error) {
 	master, slave, err := pty.Open()
 	if err != nil {
@@ -67,12 +78,15 @@ func controlFile(file *os.File, f func(fd int) error) error {
 // process cannot start, no terminal arrives.
 func (r *relay) awaitTerminal(s *Streams, out io.Writer) (err error) {
 	if s.TerminalSocket == nil {
+		// The supervisor makes the terminal.
 		var conn *net.UnixConn
 		if conn, r.terminalSocket, err = controlSocket(); err == nil {
 			r.work.Go(func() { r.serveTerminal(conn, s) })
 		}
 		return err
 	}
+
+	// The container runtime makes the terminal, and connects to the socket.
 	r.cleanups = append(r.cleanups, s.TerminalSocket)
 	r.work.Go(func() {
 		if conn, err := r.acceptTerminal(s.TerminalSocket); err == nil {
@@ -81,10 +95,13 @@ func (r *relay) awaitTerminal(s *Streams, out io.Writer) (err error) {
 			r.failAndKill(fmt.Errorf("receive the terminal: %w", err))
 		}
 	})
+	// The runtime itself does not write to the terminal, so its own messages need a pipe.
 	r.stdout, err = r.pipeOutput(out)
 	return err
 }
 
+// acceptTerminal waits for the container runtime to connect. It returns os.ErrDeadlineExceeded if the runtime
+// has ended without connecting.
 func (r *relay) acceptTerminal(socket *net.UnixListener) (*net.UnixConn, error) {
 	stop := r.afterEnd(func(<-chan struct{}) { _ = socket.SetDeadline(time.Now()) })
 	conn, err := socket.AcceptUnix()
@@ -97,7 +114,8 @@ func (r *relay) acceptTerminal(socket *net.UnixListener) (*net.UnixConn, error) 
 	return conn, err
 }
 
-// serveTerminal receives a terminal's master side, and copies its input, output and sizes.
+// serveTerminal receives a terminal's master side, and copies its input, output and sizes until the process
+// has ended. It also tells the user when the process is suspended, and passes on the user's hangup.
 func (r *relay) serveTerminal(from *net.UnixConn, s *Streams) {
 	var helpers sync.WaitGroup
 	defer helpers.Wait()
@@ -112,16 +130,22 @@ func (r *relay) serveTerminal(from *net.UnixConn, s *Streams) {
 	defer master.Close()
 	_ = controlFile(master, enableUTF8) // on failure, the erase key only removes bytes instead of characters
 	if s.Stdin != nil {
+		// Leftovers are the processes that outlive the command's first one. They get time to finish only if
+		// Notice is set. During that time, Ctrl-C kills them and does not go to the terminal.
 		interrupt := func() bool { return s.Notice != nil && r.interruptLeftovers(master) }
-		// nobody waits for this goroutine: see Streams.Stdin
+		// Nobody waits for this goroutine: its Read may block until the owner of Stdin ends the input.
 		go copyInput(master, InterruptibleInput{s.Stdin, interrupt})
 	}
+
+	// Each suspension of the process, as by Ctrl-Z, arrives as a function that resumes it. The supervisor reports
+	// the suspensions on the socket of a terminal that it has made. For a runtime's terminal, the caller does.
 	suspensions := s.Suspensions
 	if s.TerminalSocket == nil {
 		fromSupervisor := make(chan func())
 		helpers.Go(func() { r.receiveSuspensions(from, fromSupervisor) })
 		suspensions = fromSupervisor
 	}
+
 	output := &terminalOutput{relay: r, master: master, to: s.Stdout, buffer: make([]byte, readSize)}
 	helpers.Go(func() { r.followSizes(master, s.Terminal.Resized) })
 	helpers.Go(func() { output.reportSuspensions(suspensions, s.Terminal) })
@@ -155,13 +179,16 @@ func (o *terminalOutput) closeAtHangup(user *Terminal) {
 // copyUntilEnded copies until the process has ended. Reading fails while no process has the terminal
 // open, but one may open /dev/tty later.
 func (o *terminalOutput) copyUntilEnded() {
+	// While the process runs, copy whenever the terminal is readable. The process's end interrupts the wait.
 	stop := o.afterEnd(func(<-chan struct{}) { _ = o.master.SetReadDeadline(time.Now()) })
 	for raw, _ := o.master.SyscallConn(); !o.hasEnded(); { // SyscallConn fails only for a nil file.
+		// err is why copying has stopped. After EAGAIN, raw.Read waits for more output and calls the function again.
 		var err error
 		closed := raw.Read(func(fd uintptr) bool { // raw.Read fails when the process has ended, and after a hangup.
 			err = o.copyWaiting(int(fd))
 			return err != unix.EAGAIN
 		})
+		// If the terminal cannot be read now, pause before the next try.
 		if err != nil || closed != nil {
 			select {
 			case <-o.ended:
@@ -172,6 +199,7 @@ func (o *terminalOutput) copyUntilEnded() {
 	stop()
 	o.copying.Lock()
 	defer o.copying.Unlock()
+	// Copy the rest. Unlike copyWaiting, copyOutput waits briefly for output that is still on its way.
 	o.copyOutput(o.master, o.to)
 }
 

@@ -13,6 +13,13 @@ import (
 	"golang.org/x/sys/unix"
 )
 
+// A view is a command's own picture of the machine: the mounts, the network and the IPC objects that it sees
+// in place of the host's. This file runs in the supervisor, the helper process that starts the command, except
+// for ProbeView. The supervisor gives one of its threads the view, and the command inherits it from that thread.
+//
+// In this file, files are the descriptors that have come with the order to start the command. The last ones
+// are namespaces, each only if the view uses it: first that of View.Imports, then that of View.Network.
+
 // ProbeView returns an error if commands cannot have the view v on this machine.
 func (r *Runner) ProbeView(ctx context.Context, v View) error {
 	_, err := r.Run(ctx, Command{Argv: []string{"probe"}, Dir: "/", View: v, probe: true}, io.Discard)
@@ -22,6 +29,8 @@ func (r *Runner) ProbeView(ctx context.Context, v View) error {
 // runInView runs a command from a new thread, which enters the view. Namespaces belong to a thread,
 // and this thread ends with the command, so nothing of the view is left for the next command.
 func (s *supervisor) runInView(c startOrder, files []int) report {
+	// A view needs a mode with namespaces. The exception is the mode Runtime, whose command is a container
+	// runtime such as runc: it accepts a view that only sets the network or the 32-bit personality.
 	if !s.mode.HasNamespaces() && (s.mode != Runtime || !c.View.suitsRuntime()) {
 		return report{Broken: fmt.Sprintf("a %s cannot give a command its own mounts or network", s.mode)}
 	}
@@ -30,21 +39,25 @@ func (s *supervisor) runInView(c startOrder, files []int) report {
 		runtime.LockOSThread() // never unlocked, which ends the thread
 		var rep report
 		if err := s.enterView(c, files); err != nil {
-			rep.Broken = err.Error()
+			rep.Broken = err.Error() // the supervisor has failed, not the command
 		} else if !c.Probe {
 			rep = s.superviseCommand(c, files)
 		}
-		rep.Unfit = unix.Gettid() == unix.Getpid() // Go never ends the main thread, so it would keep the view
+		// Go never ends the main thread, so it would keep the view. Unfit makes the caller use a new supervisor
+		// for the next command.
+		rep.Unfit = unix.Gettid() == unix.Getpid()
 		done <- rep
 	}()
 	return <-done
 }
 
+// enterView gives the calling thread the command's view.
 func (s *supervisor) enterView(c startOrder, files []int) error {
 	if err := s.restrictThread(); err != nil {
 		return err
 	}
 	if c.View.Network != "" {
+		// The network namespace is the last of the files.
 		if err := unix.Setns(files[len(files)-1], unix.CLONE_NEWNET); err != nil {
 			return fmt.Errorf("join the network namespace %s: %w", c.View.Network, err)
 		}
@@ -129,10 +142,19 @@ func clearUserKeys(uid uint32) {
 	<-done
 }
 
-// mountView hides the command's directories, and makes the mounts of its view.
+// mountView makes the command's mounts. Each step covers what the earlier ones show:
+//
+//  1. The directories of Hide become empty. Only their subdirectories in Keep stay, one also under its Alias.
+//  2. Mounts put other files or directories in the place of the host's, such as a private /tmp.
+//  3. Imports bring paths from another mount namespace to the same paths here.
+//  4. Shared brings back the paths of this namespace that step 2 has covered.
+//
+// A path that a step covers can no longer be opened, so each source is opened before that step.
 func mountView(c startOrder, files []int) error {
 	var held heldPaths
 	defer func() { closeAll(held) }()
+
+	// Open the sources of Mounts first, since they may be in hidden directories. A tmpfs has no source.
 	sources := make([]string, len(c.View.Mounts))
 	for i, m := range c.View.Mounts {
 		var err error
@@ -143,12 +165,16 @@ func mountView(c startOrder, files []int) error {
 			return err
 		}
 	}
+
+	// hideDir adds descriptors to held too, only to have them closed.
 	for _, dir := range c.Hide {
 		if err := hideDir(dir, c.Keep, c.Alias, (*[]int)(&held)); err != nil {
 			return fmt.Errorf("hide %s: %w", dir, err)
 		}
 	}
-	shared := make([]string, len(c.View.Shared)) // opened after the hiding, so that hidden paths stay hidden
+
+	// Open the shared paths after the hiding, so that hidden paths stay hidden. A missing one gets "".
+	shared := make([]string, len(c.View.Shared))
 	for i, path := range c.View.Shared {
 		var err error
 		if shared[i], err = held.holdPath(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -161,6 +187,7 @@ func mountView(c startOrder, files []int) error {
 		}
 	}
 	if len(c.View.Imports) > 0 {
+		// The namespace of the imports is the first of the namespaces at the end of files.
 		if err := mountImports(files[len(files)-len(c.View.listNamespaces())], c.View.Imports, &held); err != nil {
 			return err
 		}
@@ -189,6 +216,7 @@ func (h *heldPaths) holdPath(path string) (string, error) {
 	return fdPath(fd), nil
 }
 
+// mountOver mounts source over the target of m. If source is "", it mounts a new tmpfs.
 func mountOver(source string, m Mount) error {
 	if source == "" {
 		return unix.Mount("tmpfs", m.Target, "tmpfs", unix.MS_NOSUID|unix.MS_NODEV, "mode=1777")

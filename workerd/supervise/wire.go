@@ -34,6 +34,8 @@ type order struct {
 	files []int
 }
 
+// startOrder tells a supervisor to start a command. Most fields are copies of those of Command. Stdin, Stderr
+// and Result say which files are attached.
 type startOrder struct {
 	Argv     []string
 	Env      []string
@@ -83,6 +85,7 @@ type stopOrder struct {
 	Signal syscall.Signal
 }
 
+// report is a supervisor's answer to a start order: how the command has ended.
 type report struct {
 	Broken string      // why the supervisor failed
 	Start  *StartError // the command could not be started
