@@ -38,7 +38,7 @@ type Config struct {
 	Limits cgroup.Limits
 }
 
-// Executor runs command jobs.
+// Executor runs command jobs: programs that run directly on the worker's machine, without a container.
 type Executor struct {
 	area    *jobdir.Area
 	runner  *supervise.Runner
@@ -129,7 +129,8 @@ func (e *Executor) RunProgram(ctx context.Context, t executor.Task, p executor.P
 	return e.area.Run(ctx, t, out, func(dir *jobdir.Attempt) (*pb.Outcome, error) {
 		a := &attempt{Executor: e, Attempt: dir, program: p}
 		if dir.SharesDirectory() {
-			// the assertion holds, since an area has only one kind of job
+			// This command runs in the workspace of another running job, with that job's path and network. That job has
+			// stored them with SetKindState below, since only jobs of one kind share a directory.
 			a.sharedView, _ = dir.KindState().(*sharedView)
 			return a.prepareAndRun(ctx, out)
 		}

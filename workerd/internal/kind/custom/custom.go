@@ -128,6 +128,8 @@ func (e *Executor) Run(ctx context.Context, t executor.Task, out io.Writer) (*pb
 		return nil, fmt.Errorf("listen for the job's output: %w", err)
 	}
 	readOutput := sync.OnceValues(result.close)
+	// The worker stores the exit as soon as the program has ended, in case it is interrupted before the attempt's
+	// end. That early outcome needs the job's output too.
 	if onExit := t.OnExit; onExit != nil {
 		t.OnExit = func(o *pb.Outcome) {
 			if line, err := readOutput(); err == nil {

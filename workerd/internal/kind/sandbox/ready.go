@@ -15,6 +15,13 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/container/privatenet"
 )
 
+// This file decides when the job's services are ready. All services share one network, so an answer on a port
+// may come from another service.
+//
+// Each service has a goroutine, probeService, that tries its ports until each has answered. The attempt itself
+// runs awaitServices, which waits for the services in their start order. When the timeout passes, the attempt
+// marks the service as overdue. The goroutine then probes once more, and marks it as ready or as silent.
+
 const portPollInterval = 50 * time.Millisecond
 
 // setupServerWait is how long a server that listens only at 127.0.0.1 is taken for a temporary one.
@@ -212,7 +219,7 @@ func (s *serviceNetwork) awaitService(ctx context.Context, v *service, deadline 
 	tick := time.Tick(portPollInterval)
 	for timeout := time.After(time.Until(deadline)); ; {
 		select {
-		case <-v.whenReached(serviceSilent): // the probes have ended
+		case <-v.whenReached(serviceSilent): // the probes have ended; a ready service is past this state too
 			if !v.hasReached(serviceReady) {
 				return errLate
 			}

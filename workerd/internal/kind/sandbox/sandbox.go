@@ -99,7 +99,7 @@ func (e *Executor) Run(ctx context.Context, t executor.Task, out io.Writer) (*pb
 // defaultVariables are set unless the job, its image or the worker's --pass-env sets them.
 var defaultVariables = []string{"LANG=C.UTF-8", "HOSTNAME=" + container.Hostname}
 
-// runInContainer runs the job's services, its prepare script and its command.
+// runInContainer runs the job's services, its prepare script and its command. own has the job's registry logins.
 func (e *Executor) runInContainer(ctx context.Context, a *jobdir.Attempt, own *logins.Set, out io.Writer) (outcome *pb.Outcome, err error) {
 	t := a.Task
 	job := t.Spec.GetSandbox()
@@ -140,6 +140,7 @@ func (e *Executor) runInContainer(ctx context.Context, a *jobdir.Attempt, own *l
 	if err != nil {
 		return nil, err
 	}
+	// A command that joins another job's workspace uses that job's services, which are ready already.
 	if !a.SharesDirectory() {
 		if err := serviceNet.awaitServices(ctx, cmp.Or(e.cfg.ServiceTimeout, DefaultServiceTimeout)); err != nil {
 			return nil, err

@@ -28,6 +28,12 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/jobdir"
 )
 
+// A service is a container that runs beside a job's own, such as a database for its tests. The job and its
+// services share one private network, in which each service has a host name.
+//
+// A service is first prepared: its container exists. It starts once the services that it waits for are ready.
+// It is ready when its ports answer. The job's command starts when all services are ready.
+
 // DefaultServiceTimeout is how long a job waits for the ports of its services.
 const DefaultServiceTimeout = 2 * time.Minute
 
@@ -54,16 +60,16 @@ type serviceNetwork struct {
 	running sync.WaitGroup
 }
 
-// service is a running service.
+// service is the state of one service, from the preparation of its container to its end.
 type service struct {
 	name   string
-	after  []*service // services that must be ready before this one starts
+	after  []*service // services that must be ready before this one starts, directly or through others
 	output *sidelog.Tail
 
-	startup              // says when the next fields are set
-	image         string // NAME@DIGEST
-	ports         []uint32
-	listProcesses func() []int
+	startup                    // how far the service has come: prepared, started or ready
+	image         string       // NAME@DIGEST; valid once prepared
+	ports         []uint32     // the TCP ports that must answer; valid once prepared
+	listProcesses func() []int // returns the host's ids of its processes; valid once started
 
 	awaited       atomic.Uint32 // the port that has not answered yet
 	isAtInterface atomic.Bool   // valid once ready: a port answers only at the address of eth0
@@ -71,12 +77,13 @@ type service struct {
 	foreignPorts  []uint32      // valid once ready: the ports on which another service answers
 
 	ended  chan struct{}
-	err    error // why the service ended; set before ended is closed
+	err    error // describes the service's end, even a successful one; set before ended is closed
 	isDone bool  // valid once ended: the service has no port and exited with 0, which is not a failure
 }
 
 // openServiceNetwork makes the network that an attempt gets, and starts its services. They last until the last command
 // in the attempt's directory has ended. The result is valid even after an error.
+// own has the job's registry logins, for the services' images.
 func (e *Executor) openServiceNetwork(
 	ctx context.Context,
 	a *jobdir.Attempt,
@@ -86,13 +93,16 @@ func (e *Executor) openServiceNetwork(
 ) (s *serviceNetwork, err error) {
 	s = &serviceNetwork{log: sidelog.New(out), console: a.Task.Console, checkout: a.Checkout()}
 	if a.SharesDirectory() {
-		lent, _ := a.KindState().(*serviceNetwork) // the assertion holds, since an area has only one kind of job
+		// This command runs in the workspace of another running job, and uses that job's network and services.
+		// That job has stored them with SetKindState below, since only jobs of one kind share a directory.
+		lent, _ := a.KindState().(*serviceNetwork)
 		s.network = lent.network
 		s.names = lent.names
 		s.services = lent.services
 		s.life = lent.life
 		return s, nil
 	}
+
 	s.life, s.stop = context.WithCancel(context.WithoutCancel(ctx))
 	a.SetKindState(s)
 	a.DeferCleanup(s.stopServices)
@@ -129,6 +139,7 @@ func (s *serviceNetwork) joinNetwork(ready []*service) *container.JoinedNetwork 
 	}
 	join := container.JoinPrivate(s.network, s.names...)
 	for _, v := range ready {
+		// A service's name leads to 127.0.0.1, unless the service answers only at the address of eth0.
 		if v.isAtInterface.Load() {
 			join.Hosts = strings.Replace(join.Hosts, "127.0.0.1 "+v.name+"\n", privatenet.InterfaceAddress()+" "+v.name+"\n", 1)
 		}
@@ -183,6 +194,7 @@ func (s *serviceNetwork) startService(
 		exit, err := s.runService(containers, r, wanted, v)
 		hasSucceeded := err == nil && exit.Code == 0 && !exit.HadMemoryKill()
 		v.isDone = hasSucceeded && len(v.ports) == 0
+		// v.err is never nil. err is nil if the service's program has run and exited, with any code.
 		if v.err = v.explainEnd(exit, err); err == nil {
 			// The service has exited by itself. Log that, even if the job has ended since.
 			s.logOutput(v, v.err)
@@ -246,7 +258,7 @@ func (s *serviceNetwork) runService(
 	for _, other := range v.after {
 		select {
 		case <-other.whenReached(serviceReady):
-		case <-s.life.Done(): // This also happens if the other service fails.
+		case <-s.life.Done(): // If the other service fails, the attempt fails too, and calls stopServices.
 			return exit, context.Cause(s.life)
 		}
 	}
