@@ -36,7 +36,7 @@ type BuildKit struct {
 	program  string
 	runner   *supervise.Runner
 	stepLogs *stepLogs
-	history  *history
+	history  *history // removes buildkitd's records of this worker's builds
 
 	answerTimeout time.Duration // limit for a call that normally returns at once
 }
@@ -70,6 +70,8 @@ func OpenBuildKit(ctx context.Context, c EngineConfig) (*BuildKit, error) {
 	if _, err := b.runBuildctl(ctx, "debug", "workers"); err != nil {
 		return nil, fmt.Errorf("ask buildkitd at %s: %w: start it, or give its address with --buildkit-addr", b.addr, err)
 	}
+	// Each build carries a mark, a tag by which the worker finds its record in buildkitd's history. All marks of
+	// one worker have the same prefix.
 	mark, err := workerMarkPrefix(c.Dir)
 	if err != nil {
 		return nil, err
@@ -126,7 +128,10 @@ func (b *BuildKit) Build(ctx context.Context, r Request, out io.Writer) error {
 	return b.runBuild(ctx, r, args, n)
 }
 
-// prepareTransfer gives the files of a context new times, unless it is shared, and returns the source policy for it.
+// prepareTransfer makes a context ready to be sent to buildkitd, and returns the source policy for it. The files
+// get new times, so that make in the build takes no output of an earlier build for up to date.
+//
+// A shared context is one checkout that several jobs build at the same time. Its files have their times already.
 func prepareTransfer(ctx context.Context, r Request) (policy string, err error) {
 	if r.SharedContext != "" {
 		return fmt.Sprintf(sharedTransferPolicy, r.SharedContext), nil
@@ -141,6 +146,7 @@ func renewContextTimes(ctx context.Context, r Request) ([]contextFile, error) {
 	if err != nil {
 		return nil, err
 	}
+	// true says that buildkitd compares the contents of files whose times are whole seconds.
 	return files, renewFileTimes(ctx, r.Context, files, true)
 }
 
@@ -150,11 +156,15 @@ func asksForInlineCache(a *pb.EnvVar) bool {
 	return a.GetName() == "BUILDKIT_INLINE_CACHE" && isTrue
 }
 
-// transferPolicy is a source policy for the transfer of a context, which buildkitd receives into its copy of an earlier one.
+// transferPolicy is a source policy for the transfer of a context. buildkitd keeps a copy of each context that
+// it receives. For a new build, it picks one of these copies and updates it. That can go wrong in two ways.
 //
-// The first rule makes buildkitd receive all files. It would keep those that have the same size and time, as the files
-// of two builds in one second may. The second rule takes only a copy whose directories have the same modes. buildkitd
-// does not update its checksum of a directory that the copy has, and would reuse a COPY with the old mode.
+// By default, buildkitd skips a file that has the same size and time as in the copy. Different files of two
+// builds in one second may look so. The first rule makes buildkitd receive all files.
+//
+// buildkitd does not update its checksum of a directory that the copy already has, so it would reuse a COPY
+// step with the directory's old mode. The second rule adds a digest of the directories' modes (%s) to the key by
+// which buildkitd picks a copy.
 const transferPolicy = `{"rules": [
 	{"action": "CONVERT", "selector": {"identifier": "local://*"},
 		"updates": {"identifier": "local://${1}", "attrs": {"local.differ": "none"}}},
@@ -204,6 +214,7 @@ func (b *BuildKit) buildCommandLine(r Request) []string {
 		"--local", "dockerfile=" + filepath.Dir(r.Dockerfile),
 		"--opt", "filename=" + filepath.Base(r.Dockerfile)}
 	if r.SharedContext != "" {
+		// The source policy renames a context that several jobs share, so offer it under that name too.
 		args = append(args, "--local", r.SharedContext+"="+r.Context)
 	}
 	if t := r.Job.GetTarget(); t != "" {
@@ -227,6 +238,8 @@ func (b *BuildKit) buildCommandLine(r Request) []string {
 	for _, l := range r.Job.GetImageLabels() {
 		args = append(args, "--opt", "label:"+l.Name+"="+l.Value)
 	}
+	// Keep the caches of different scopes apart. The namespace separates cache mounts. The entry in /etc/hosts is
+	// never used, but its name becomes part of each step's cache key.
 	if host := r.scopeHost(); host != "" {
 		args = append(args, "--opt", "build-arg:"+namespaceArg+"="+r.cacheNamespace(), "--opt", "add-hosts="+host+"="+scopeAddress)
 	}
@@ -244,6 +257,7 @@ func (b *BuildKit) buildCommandLine(r Request) []string {
 // time when it transfers many small files, and costs about 12 MB of memory.
 const fewerCollections = "GOGC=400"
 
+// runBuild runs buildctl with args, and returns the build's error. n parses the output into the job's log.
 func (b *BuildKit) runBuild(ctx context.Context, r Request, args []string, n *outputParser) (err error) {
 	mark := b.history.buildMark(r)
 	if len(r.Secrets) > 0 {

@@ -29,6 +29,10 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/jobfiles/jobtree"
 )
 
+// A Dockerfile job takes its artifacts from the built stage: the files of the image that the build has made.
+// The engine exports the stage to a tar file, Request.StageFile. collectArtifacts then extracts the names that
+// the job's patterns may match. This file has the export for Docker; the engine BuildKit exports during its build.
+
 // containerLabel marks the containers through which a worker reads images. They never run.
 const containerLabel = "build.weir.export"
 
@@ -37,8 +41,9 @@ var containerExtras = []string{
 	".dockerenv", "dev/console", "dev/pts", "dev/shm", "dev", "etc/hostname", "etc/hosts", "etc/mtab", "etc/resolv.conf", "etc", "proc", "sys",
 }
 
-// exportStage writes the files of the built image to r.StageFile. A container does not show whether the image has
-// one of the containerExtras, so BuildKit exports the image if the job may want those.
+// exportStage writes the files of the built image to r.StageFile. It usually exports a container of the image.
+// But in a container, Docker has replaced the containerExtras, so the image's own versions are lost. If the job
+// may want one of those, exportStage tries to export the image with BuildKit first.
 func (p *Program) exportStage(ctx context.Context, r Request, out io.Writer) error {
 	if slices.ContainsFunc(containerExtras, artifacts.MayMatch(r.Artifacts)) {
 		reason := p.exportWithBuildKit(ctx, r)
@@ -55,6 +60,7 @@ func (p *Program) exportStage(ctx context.Context, r Request, out io.Writer) err
 		return err
 	}
 	if r.OnStageExtras != nil {
+		// The caller passes these names on to collectArtifacts, which leaves them out.
 		r.OnStageExtras(containerExtras)
 	}
 	return nil
@@ -82,9 +88,10 @@ func (p *Program) exportWithBuildKit(ctx context.Context, r Request) error {
 	if err := os.WriteFile(filepath.Join(dir, "Dockerfile"), []byte(dockerfile), 0o600); err != nil {
 		return err
 	}
-	// docker runs in r.Scratch, whose path might have a comma
+	// Commas separate the fields of --output, and the path of r.Scratch may have one. docker runs in that
+	// directory, so the file's name is enough.
 	output := "type=tar,dest=" + filepath.Base(r.StageFile)
-	_, err = p.runOrFail(ctx, r, true, io.Discard, "build", "--progress", "plain", "--output", output, dir)
+	_, err = p.runOrFail(ctx, r, true, io.Discard, "build", "--progress", "plain", "--output", output, dir) // true: with BuildKit
 	return err
 }
 
@@ -95,10 +102,11 @@ func (p *Program) exportContainer(ctx context.Context, r Request) error {
 	if platform := r.Job.GetPlatform(); platform != "" && majorVersion(p.server) >= 20 {
 		args = append(args, "--platform", platform)
 	}
-	_, err := p.runOrFail(ctx, r, false, io.Discard, append(args, p.imageName(r))...)
+	_, err := p.runOrFail(ctx, r, false, io.Discard, append(args, p.imageName(r))...) // false: without BuildKit
 	if err == nil {
 		_, err = p.runOrFail(ctx, r, false, io.Discard, "export", "--output", r.StageFile, name)
 	}
+	// Remove the container in any case. left is the error of that removal.
 	_, left := p.runShortOrFail(context.WithoutCancel(ctx), r, io.Discard, "rm", "--force", "--volumes", name)
 	if err = cmp.Or(err, left); err != nil {
 		return fmt.Errorf("read the built image for its artifacts: %v", err) // not %w: it is not the build's failure
@@ -134,6 +142,8 @@ func collectArtifacts(a *jobdir.Attempt, t executor.Task, stageFile string, extr
 // extractStage extracts the wanted names of a tar file, without owners and set-id bits. A device becomes
 // a named pipe, so that it is reported as skipped. The extras are left out, except as the directories of other names.
 func extractStage(file, dir string, isWanted func(name string) bool, extras []string) error {
+	// First find the targets of wanted hard links. A target comes before its link in the archive, and must be
+	// extracted even if it is not wanted itself.
 	linked := map[string]bool{}
 	err := readArchive(file, func(h *tar.Header, _ io.Reader) error {
 		if h.Typeflag == tar.TypeLink && isWanted(h.Name) {
@@ -144,6 +154,7 @@ func extractStage(file, dir string, isWanted func(name string) bool, extras []st
 	if err != nil {
 		return err
 	}
+
 	root, err := os.OpenRoot(dir)
 	if err != nil {
 		return err
@@ -168,6 +179,9 @@ func extractStage(file, dir string, isWanted func(name string) bool, extras []st
 		}
 		return extractEntry(root, h, content)
 	})
+
+	// Directories get their attributes last, since new entries change a directory's time. Children come first,
+	// since a parent's mode may forbid access to them.
 	for _, h := range slices.Backward(dirs) {
 		if failure := setAttributes(root, h); !errors.Is(failure, fs.ErrNotExist) { // an extra may be missing
 			err = cmp.Or(err, failure)
