@@ -20,24 +20,31 @@ import (
 )
 
 // Request says what to pack.
+//
+// Not all files in a job's directory are its own work. Inputs are artifacts of other jobs that it was given.
+// Caches, and a workspace, which is a directory kept between the commands of one user, have files of earlier jobs.
+// Test reports are JUnit files among the artifacts, of which weir shows a summary.
 type Request struct {
 	Patterns    []string // see pb.JobSpec.Artifacts
-	AreRequired bool
-	Root        string // a path that no job can change; absolute patterns begin there
-	Dir         string // the working directory below Root
+	AreRequired bool     // each pattern must match a file; Packed.Missing lists those that do not
+	Root        string   // a path that no job can change; absolute patterns begin there
+	Dir         string   // the working directory below Root
 	Limits      bundle.Limits
 	Store       *dirstore.Store // for scratch files
 	Changes     *Changes        // the job's workspace changes to pack too; nil: none
 	Secrets     [][]byte        // values that the summary of test reports must not show
-	// MarkedInputs are the job's inputs with a secret in their test reports. The job may have copied those reports.
+	// MarkedInputs are the ids of the jobs whose artifacts are inputs of this one and have a secret in their test
+	// reports. This job may have copied those reports, so its summary shows only numbers too.
 	MarkedInputs []uint64
 	Job          uint64 // the job's id, for advice
 	// CreateFile, if set, returns the empty file to pack into, in place of a scratch file. Each call discards the last content.
 	CreateFile func() (*os.File, error)
 	// StartInWorkspace is the file system's time at which the job began in a workspace; 0: it has none.
+	// Artifacts that were last changed before that time are listed in the bundle as work of earlier jobs.
 	StartInWorkspace int64
-	// RemoveForeign, if set, removes other jobs' files from a selection, and returns notes about
-	// the removed files.
+	// RemoveForeign, if set, removes from a selection the files that came unchanged from a cache, a workspace or
+	// an input, and would pass for this job's results. It returns notes about them. lacksRequired says that
+	// a required pattern has no file, so that the job will fail.
 	RemoveForeign func(root *os.Root, s *bundle.Selection, lacksRequired bool) []string
 }
 
@@ -71,6 +78,10 @@ func Pack(ctx context.Context, r Request) (*Packed, error) {
 	return x.Packed, nil
 }
 
+// packer is one call of Pack. It reads the Request, and fills in the Packed.
+//
+// selectAndPack chooses the files. If they come from several directories, packTogether merges them into one.
+// packResult adds weir's own lists and the workspace's changes, and packSelection writes the bundle.
 type packer struct {
 	Request
 	*Packed
@@ -88,6 +99,8 @@ type selected struct {
 func (pk *packer) selectAndPack(ctx context.Context) error {
 	var parts []selected
 	patterns := pk.Patterns
+	// An exclusion (!PATTERN) that excludes nothing gets a note. All start out as unused. Each group then removes
+	// those that it has used. text is an exclusion as the user wrote it, and pattern is its form in a group.
 	unusedExclusions := slices.DeleteFunc(slices.Clone(patterns), func(text string) bool { return !parsePattern(text).excludes })
 	for _, group := range groupPatterns(patterns, pk.Dir) {
 		root, err := nofollow.OpenRoot(pk.Root, group.dir)
@@ -138,12 +151,14 @@ func (pk *packer) packResult(ctx context.Context, s selected) error {
 	case s.Files() == 0:
 		return nil
 	}
+	// In a workspace, add a list of the artifacts that earlier jobs have left and this one has not written.
 	addEarlierList(s.Selection, pk.listEarlier(s))
 	return pk.packSelection(ctx, s)
 }
 
+// packSelection packs s into a new file, which replaces the result of an earlier call.
 func (pk *packer) packSelection(ctx context.Context, s selected) (err error) {
-	pk.Close()
+	pk.Close() // packTogether packs several times, so close the file of the previous call
 	pk.Files = int64(len(slices.DeleteFunc(slices.Clone(s.Entries), func(e bundle.Entry) bool { return e.Type == bundle.Dir })))
 	create := pk.CreateFile
 	if create == nil {
@@ -153,8 +168,8 @@ func (pk *packer) packSelection(ctx context.Context, s selected) (err error) {
 	return err
 }
 
-// packTogether packs files from several directories into one bundle. It first copies them into one
-// scratch directory.
+// packTogether packs files from several directories into one bundle. A bundle has one root, so it first merges
+// the parts in a scratch directory, by packing each part and unpacking it there.
 func (pk *packer) packTogether(ctx context.Context, parts []selected) error {
 	if err := checkNamesDiffer(parts); err != nil {
 		return err
@@ -182,6 +197,7 @@ func (pk *packer) packTogether(ctx context.Context, parts []selected) error {
 		}
 	}
 	// Use Match, not bundle.All, because Match accepts unreadable directories.
+	// For Match, "." leaves out .git, which the parts have only if the job has asked for it.
 	all, err := bundle.Match(root, []string{".", "**/.git"}, pk.Limits)
 	if err != nil {
 		return err
