@@ -18,6 +18,13 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/container/logins"
 )
 
+// A base image is stored as the result of a step that fetches it. The same reference, such as debian:12, may lead
+// to different images over time. A job uses the image that the reference led to last, unless it asks for a pull.
+//
+// In this file, tag is not the text of a tag. It is an id computed from the reference, the platform and whether
+// the image is private, and it groups the stored images of that reference. A fallback is a 32-bit image that was
+// taken because the registry had no native one. A renewal asks whether the registry has a better one by now.
+
 // ImageRequest names a base image.
 type ImageRequest struct {
 	Ref    string
@@ -163,7 +170,7 @@ func (s *Session) chooseBase(ctx context.Context, tag string, r ImageRequest) (*
 	id, last := s.lastResolved(tag)
 	step := newBaseStep(fetcher, tag, r)
 	switch {
-	case strings.Contains(r.Ref, "@sha256:"):
+	case strings.Contains(r.Ref, "@sha256:"): // A digest always names the same image.
 	case r.Pull || last.Outdated:
 		// Outdated means that the tag has moved to a newer image, which has since been pruned.
 		asked := time.Now()

@@ -40,7 +40,8 @@ type flight struct {
 // errAbandoned stops a step that no build waits for any more.
 var errAbandoned = errors.New("the last build that waited for this step has left")
 
-// ensureResult makes or finds a step's result, and pins it for the caller.
+// ensureResult makes or finds a step's result, and pins it for the caller, which keeps it from being pruned.
+// A stored result is used at once. Otherwise the build starts the step's flight, or joins the running one.
 func (e *Engine) ensureResult(ctx context.Context, s Step, out *Log) error {
 	for {
 		e.mu.Lock()
@@ -66,6 +67,7 @@ func (e *Engine) ensureResult(ctx context.Context, s Step, out *Log) error {
 			f.log.addReader()
 		default:
 			e.mu.Unlock()
+			// The step is being stopped, or its result is being removed. Look again when that is over.
 			if err := waitForFlight(ctx, f); err != nil {
 				return err
 			}
@@ -76,6 +78,7 @@ func (e *Engine) ensureResult(ctx context.Context, s Step, out *Log) error {
 		}
 		e.mu.Unlock()
 		err := e.followFlight(ctx, f, s, out)
+		// The step reads this build's files, and may go on for other builds. So the files must stay until it ends.
 		if began && s.BorrowsContext {
 			<-f.done
 		}
@@ -255,6 +258,7 @@ func (e *Engine) followFlight(ctx context.Context, f *flight, s Step, out *Log) 
 		return err
 	}
 	e.mu.Lock()
+	// This build leaves early: it was stopped, or it could not follow the flight.
 	last := false
 	switch {
 	case f.pending:

@@ -49,7 +49,8 @@ type entry struct {
 	leafIndex int // its position in index.leaves, while it has no children
 }
 
-// index lists all results. The engine's lock guards it.
+// index lists all results. Each result but a base image is built on another, its base, so the results form
+// trees. Only a leaf, a result on which no other is built, can be removed. The engine's lock guards the index.
 type index struct {
 	dir     string
 	entries map[string]*entry

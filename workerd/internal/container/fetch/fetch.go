@@ -59,7 +59,7 @@ type Fetcher struct {
 	cfg     Config
 	network http.RoundTripper
 	known   *sync.Map // hosts of the registries that have answered
-	granted *grantSet
+	granted *grantSet // remembers successful checks of access; see CheckAccess
 	choice  platformChoice
 
 	failsFast bool // do not wait for a registry that is unavailable or busy
@@ -200,6 +200,7 @@ func (f *Fetcher) openImage(ctx context.Context, ref string, l *logins.Set, out 
 	if err != nil {
 		return nil, f.explainFetchError(ctx, ref, l, err)
 	}
+	// origin is nil if the image comes from the registry itself.
 	if img.from.origin == nil { // A mirror's answer does not show that this worker can ever reach the registry.
 		_ = wait.History.RecordSuccess(wait.Subject) // without the record, a later wait may only be shorter
 	}

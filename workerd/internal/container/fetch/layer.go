@@ -123,6 +123,7 @@ func (d *download) requestRemainder() (err error) {
 	return nil
 }
 
+// verifyDigest returns the error with which a complete download ends: io.EOF if its content matches the digest.
 func (d *download) verifyDigest() error {
 	if hex.EncodeToString(d.sum.Sum(nil)) != d.digest.Hex {
 		return fmt.Errorf("layer %s: %s sent content that does not match the digest", d.digest, d.from.serviceName())
@@ -183,7 +184,7 @@ func (r *registry) openBlob(ctx context.Context, digest v1.Hash, from, size int6
 	}
 	err = transport.CheckError(answer, http.StatusOK, http.StatusPartialContent)
 	switch {
-	case err != nil || answer.StatusCode != http.StatusOK:
+	case err != nil || answer.StatusCode != http.StatusOK: // The request has failed, or the answer has just the range.
 	case answer.ContentLength >= 0 && answer.ContentLength < size: // such as a page about maintenance
 		err = fmt.Errorf("it answered with %d bytes in place of a layer of %d", answer.ContentLength, size)
 	default: // the registry ignores the range and sends everything

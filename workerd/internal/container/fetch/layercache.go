@@ -36,6 +36,8 @@ const freeSpacePerLayer = 10
 // A digest is no secret, and anybody can write a manifest that names one. So a layer is kept under
 // the host that sent it, and is used only if that host would send it again, from the job's
 // repository and for the job's login.
+//
+// In the names of this file, a kept layer is a cached one.
 type LayerCache struct {
 	dir   string
 	limit int64
@@ -74,17 +76,22 @@ func (c *LayerCache) openLayer(d *download) io.ReadCloser {
 		release()
 		kept := openIntact(file, d.digest.Hex)
 		switch {
+		// The copy is damaged. Once it is removed, the next call downloads the layer and caches it again.
 		case kept == nil && os.Remove(file) == nil:
 			return c.openLayer(d)
-		case kept == nil:
+		case kept == nil: // The damaged copy cannot be removed.
 			return d
 		case !d.from.grantsBlob(d.ctx, d.digest, kept):
+			// grantsBlob has asked the registry for the layer's first bytes, in vain. The download will fail with
+			// the registry's reason, or succeed if the registry only cannot send a part of a layer.
 			_ = kept.Close() // the file was only read
-			return d         // The download will fail with the registry's reason, or succeed if only the range request failed.
+			return d
 		}
 		_ = os.Chtimes(file, time.Time{}, time.Now()) // if this fails, the layer is only pruned early
 		return kept
 	}
+
+	// The layer is not cached yet.
 	if disk, err := osfile.StatDisk(c.dir); err == nil && d.size > disk.Free/freeSpacePerLayer {
 		release()
 		return d
@@ -101,7 +108,7 @@ func (c *LayerCache) openLayer(d *download) io.ReadCloser {
 // called. It returns nil if the other download stalls or ctx ends.
 func (c *LayerCache) lockDownload(ctx context.Context, file string, log io.Writer) (release func()) {
 	tick := time.Tick(maxSharedStall)
-	for seen := int64(0); ; {
+	for seen := int64(0); ; { // seen is how many bytes the other download had at the last tick.
 		c.mu.Lock()
 		done := c.busy[file]
 		if done == nil {
@@ -175,6 +182,7 @@ func (k *keptDownload) Close() error {
 		return nil
 	}
 	defer k.release()
+	// verifyDigest returns io.EOF if the digest matches, since it also gives Read its last result.
 	isComplete := errors.Join(k.writeErr, k.partial.Close()) == nil && k.offset == k.size && errors.Is(k.verifyDigest(), io.EOF)
 	k.partial = nil
 	if isComplete && os.Rename(k.file+partialSuffix, k.file) == nil {

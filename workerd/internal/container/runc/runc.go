@@ -56,7 +56,8 @@ type Protections struct {
 // DefaultPIDs limits the number of a command's processes if nothing else does.
 const DefaultPIDs = 16384
 
-// Sandbox runs commands.
+// Sandbox runs each command in a new container. It writes a bundle, the directory with the container's
+// configuration, runs the runtime under a supervisor, and then removes the container.
 type Sandbox struct {
 	cfg       Config
 	prefix    string // of container names; unique to this sandbox, since all containers of the machine share the cgroups
@@ -169,6 +170,7 @@ func callRuntime(ctx context.Context, program string, args ...string) error {
 func (s *Sandbox) Run(ctx context.Context, root string, c container.Command, out io.Writer) (container.Exit, error) {
 	k := s.newContainer(root, c)
 	exit, err := k.runAndRemove(ctx, out)
+	// The kernel refuses a script without a #! line. Run it with /bin/sh in a new container, as a shell would.
 	refused, ok := errors.AsType[*execError](err)
 	if ok && refused.errno == syscall.ENOEXEC && isPlainScript(k.readHead(refused.file)) {
 		c.Argv = append([]string{"/bin/sh", refused.file}, c.Argv[1:]...)
@@ -293,6 +295,7 @@ func (inst *instance) run(ctx context.Context, out io.Writer) (container.Exit, e
 	if exit.Code == 0 || inst.hasPIDFile() { // The command has run, so an error would make it run again.
 		return exit, nil
 	}
+	// The container may never have started. The runtime's log then says why.
 	if err := startError(inst.logFile()); err != nil {
 		if inst.gvisor && exit.HadMemoryKill() { // The out-of-memory kill hit gVisor's own kernel.
 			exit.Code = 128 + int(syscall.SIGKILL)

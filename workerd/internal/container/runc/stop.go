@@ -19,6 +19,13 @@ import (
 	"github.com/weirbuild/weir/workerd/supervise"
 )
 
+// A container is stopped in up to three stages. The command first gets the signal that its user has sent, if any.
+// Then all processes get SIGTERM, and the rest of the grace period to end. Finally the container is killed.
+//
+// The container's process 1 is a tiny program of weir's (package pidone) that starts the command. On an
+// architecture without that program, process 1 is the command itself. When process 1 exits, the kernel kills all
+// other processes. The signal pidone.Linger tells it to stay after the command has exited.
+
 // stopContainer ends the container, after a grace period if the cause allows one.
 func (inst *instance) stopContainer(cause error, ended <-chan struct{}) {
 	inst.isStopping.Store(true)
@@ -121,15 +128,16 @@ const exitPollInterval = 50 * time.Millisecond
 // as soon as the shell does, and the kernel would kill deploy during its cleanup.
 func (inst *instance) terminateProcesses(grace time.Duration, ended <-chan struct{}) {
 	over := time.After(grace)
-	for told := false; ; told = true {
+	for told := false; ; told = true { // told: the processes have got their signals
 		pids, err := inst.groups.Processes(inst.group)
 		if err != nil {
 			return // not started yet, or already ended
 		}
+		// Put process 1 first.
 		if i := slices.Index(pids, inst.firstProcess()); i > 0 {
 			pids[0], pids[i] = pids[i], pids[0]
 		}
-		left := false
+		left := false // whether a process is left that is worth waiting for
 		for _, pid := range pids {
 			signal := stopSignalFor(pid)
 			if signal == 0 {

@@ -20,7 +20,12 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/dirs/treecopy"
 )
 
-// Store is an open store.
+// Store keeps the file trees of containers as plain directories. A worker uses it if overlayfs does not work,
+// or with --obuilder-store=copy.
+//
+// A new tree begins as a draft: a full copy of its base, in a scratch directory. When the draft is committed,
+// each file that has not changed is replaced by a hard link to the base's file, to save space. The embedded
+// layer store provides the scratch directories (Work), stores finished trees (Keep), and manages the caches.
 type Store struct{ *layerstore.Store }
 
 var _ container.Store = (*Store)(nil)
@@ -74,10 +79,10 @@ func makeRoot(dir string) error { return errors.Join(os.Mkdir(dir, 0o700), os.Ch
 type draft struct {
 	store    *Store
 	id       string
-	base     string // directory of its base
-	work, fs string
-	copied   map[string]stamp
-	last     stamp // stamp of the file that was copied last
+	base     string           // directory of its base; "": it began empty
+	work, fs string           // its scratch directory, and the tree's root inside that
+	copied   map[string]stamp // each file's stamp right after the copy, by its path relative to fs
+	last     stamp            // stamp of the file that was copied last
 }
 
 // stamp detects whether a file was changed. Every change gives a file a new ctime, once the clock has
@@ -95,6 +100,8 @@ func stampOf(path string) (stamp, error) {
 	return stamp{stat.Ino, stat.Ctim}, nil
 }
 
+// recordCopy notes the stamp of a file that was just copied. path is relative to the tree, and copied is the
+// full path of the new file.
 func (d *draft) recordCopy(path, copied string) error {
 	s, err := stampOf(copied)
 	d.copied[path] = s
@@ -175,7 +182,7 @@ func (d *draft) replaceKeepingDirTime(shared, file string) error {
 
 func (d *draft) Discard() error { return d.store.Discard(d.work) }
 
-// Open implements container.Store.
+// Open implements container.Store. It returns a stored tree for reading.
 func (s *Store) Open(id string) (container.View, error) {
 	if !s.Has(id) {
 		return nil, fmt.Errorf("open tree %s: %w", id, fs.ErrNotExist)
@@ -188,14 +195,15 @@ type view string
 func (v view) Dir() string  { return string(v) }
 func (v view) Close() error { return nil }
 
-// Cache implements container.Store.
+// Cache implements container.Store. A cache is a directory that build steps keep from one build to the next.
+// Each step gets a full copy of the newest version, and may commit that copy as the next version.
 func (s *Store) Cache(scope, name string, owner spec.User) (container.CacheDraft, error) {
 	version, err := s.AcquireCache(scope, name)
 	if err != nil {
 		return nil, err
 	}
 	from := ""
-	if len(version.Layers) > 0 {
+	if len(version.Layers) > 0 { // A version that was committed as a copy has one layer. A new cache has none.
 		from = version.Layers[0]
 	}
 	files, err := s.copyToDraft(from)
@@ -232,6 +240,7 @@ func (d *cacheDraft) isUntouched(file string) bool {
 	return err == nil && now == before
 }
 
+// Conflict returns a path because of which Commit has dropped the draft's changes, or "".
 func (d *cacheDraft) Conflict() string { return d.version.Conflict() }
 
 func (d *cacheDraft) Discard() error { return errors.Join(d.files.Discard(), d.version.Release()) }

@@ -20,8 +20,9 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/diskspace"
 )
 
-// cache is one cache, identified by its scope and name. Each version of it is a list of layer
-// directories, which never change.
+// cache is one cache, identified by its scope and name: a directory that build steps keep from one build to the
+// next. Each version of it is a list of layer directories, which never change. A step acquires the newest version,
+// works on a private draft of it, and may commit that draft as the next version.
 type cache struct {
 	store   *Store
 	name    string
@@ -39,11 +40,11 @@ type cache struct {
 	sizes   map[string]layerdiff.Size // by layer; see measureLayers
 
 	mu           sync.Mutex
-	layers       []string // paths of the newest version's layers, the uppermost first
-	history      history
-	users        int
-	layerUsers   map[string]int
-	isLinking    bool // files of the newest version have a second link
+	layers       []string       // paths of the newest version's layers, the uppermost first
+	history      history        // counts the commits, so that a draft can tell what others have done meanwhile
+	users        int            // while it is above 0, DropCache spares the cache
+	layerUsers   map[string]int // by layer: how many acquired versions have it
+	isLinking    bool           // files of the newest version have a second link
 	linkingEnded sync.Cond
 }
 

@@ -17,7 +17,11 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/trash"
 )
 
-// Store is an open layer store.
+// Store is a directory that holds the file trees of containers, and the caches of their steps.
+//
+// A tree is made in a scratch directory and then renamed into place, so a stored tree is always complete. It is not
+// synced at once. Instead it gets a mark, an empty file that Sync removes. If the machine has restarted, Open
+// removes every tree and cache that still has a mark, since the disk may have lost parts of it.
 type Store struct {
 	root  string
 	lock  *os.File
@@ -29,8 +33,8 @@ type Store struct {
 	syncErr error
 
 	mu     sync.Mutex
-	next   int
-	caches map[string]*cache
+	next   int               // the number of the last scratch directory
+	caches map[string]*cache // the open caches, by the names of their directories
 }
 
 // Names of the entries in the store's root directory.
