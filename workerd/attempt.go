@@ -25,6 +25,10 @@ import (
 	"github.com/weirbuild/weir/workerd/spool"
 )
 
+// An attempt is one run of a job on this worker. The cluster starts it with a grant, which gives the worker a
+// lease: the right to run that attempt, for as long as the cluster renews it. An attempt whose lease is over is
+// fenced: the worker kills it, since the job may run elsewhere by now.
+
 const maxMessage = 1024 // maximum length of an outcome's message, in bytes
 
 // runAttempt handles an attempt from its grant to its report: it waits for the journal, runs
@@ -36,12 +40,15 @@ func (w *Worker) runAttempt(a *attempt, ticket journal.Ticket, task executor.Tas
 	w.log.Debug("job granted", "lease", a.lease, "job", task.Job, "attempt", task.Attempt)
 	outcome := (*pb.Outcome)(nil)
 	err := refusal
-	left := ""
+	left := "" // the name of the cache that the job leaves on this worker, such as a git clone
 	var phases []*pb.Phase
 	meter := new(usage.Meter)
 	task.CacheLeft = func(name string) { left = name }
 	task.Progress = &a.progress
 	task.Progress.ReportPreparing()
+
+	// The job may start only once its lease is on disk, so that a restart cannot run it twice, and only while
+	// that lease is sure to be valid.
 	if e := ticket.Wait(); e != nil {
 		w.StatusChanged()
 		err = errors.Join(err, e)
@@ -64,6 +71,9 @@ func (w *Worker) runAttempt(a *attempt, ticket journal.Ticket, task executor.Tas
 			outcome, err = executor.Ended(a.ctx)
 		}
 	}
+
+	// Turn an error into an outcome: the job goes back to the cluster, or the worker has failed. If the command had
+	// exited before the error, its own exit may still decide.
 	label := ""
 	if returned := w.returnedOutcome(a, task.Spec, err); returned != nil {
 		outcome = a.preferExit(task.Spec, returned)
@@ -71,6 +81,7 @@ func (w *Worker) runAttempt(a *attempt, ticket journal.Ticket, task executor.Tas
 		outcome = a.preferExit(task.Spec, workerError(err))
 		label = errorLabel(err)
 	}
+
 	if hint := jobkind.CacheHint(task.Spec); hint != "" {
 		w.cacheHints.Ended(hint, a.lease, jobkind.Of(task.Spec), cmp.Or(task.Files.LeftCache(), left))
 	}
@@ -173,6 +184,8 @@ func (w *Worker) endAttempt(a *attempt, outcome *pb.Outcome, label string, took 
 	if a.isFenced() {
 		label = fencedLabel
 	}
+	// A fenced attempt still reports if its command has exited, or if the cluster waits to learn that the command
+	// did not start or was stopped.
 	if a.isFenced() && !a.hasLateReport(outcome) {
 		w.journal.Settle(a.lease)
 	} else if err = w.journal.Finish(a.lease, outcome); err != nil && !errors.Is(err, journal.ErrOver) {

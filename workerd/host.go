@@ -18,8 +18,9 @@ import (
 	"github.com/weirbuild/weir/workerd/session"
 )
 
-// host is the worker as its session sees it. Its methods never wait for the journal or
-// for a job.
+// host is the worker as its session sees it. The session is the worker's connection to the cluster's leader. It
+// calls these methods to build its reports, and to deliver the leader's grants of jobs, stops and
+// acknowledgements. The methods never wait for the journal or for a job.
 type host struct{ *Worker }
 
 var _ session.Host = host{}
@@ -189,10 +190,10 @@ func smallerLimit(a, b int64) int64 {
 // Stops implements session.Host. The leader repeats a stop until the attempt has ended, and a repeat changes nothing.
 func (h host) Stops(stops []*pb.Stop) {
 	for _, s := range stops {
-		fenced := s.Reason != pb.StopReason_STOP_CANCELLED
+		fenced := s.Reason != pb.StopReason_STOP_CANCELLED // for any other reason, the lease is over
 		a, ok := h.table.findAttempt(s.Lease)
 		switch {
-		case ok && a.isFenced():
+		case ok && a.isFenced(): // The attempt is being killed already.
 		case ok && fenced:
 			h.log.Info("killing job: its lease is over", "lease", s.Lease, "job", a.grant.Job, "why", s.Message)
 			a.stop(executor.ErrFenced)
@@ -218,6 +219,7 @@ func (h host) PrunedAcks(hints []*pb.PrunedHint) { h.cacheHints.Acknowledged(hin
 // FinishAcks implements session.Host.
 func (h host) FinishAcks(acks []*pb.FinishAck) {
 	for _, ack := range acks {
+		// The job waits for artifacts that the result has offered. The result stays until they are stored.
 		if ack.AwaitsArtifacts {
 			h.offers.markAwaited(ack.Lease)
 			continue

@@ -110,6 +110,7 @@ func (t *offerTable) listDeliveries() (leases []uint64) {
 }
 
 // holdOffer takes over the artifacts that an attempt has kept. outcome is what the journal is about to get.
+// The report offers them if the lease ended before they were stored, or if the outcome names a bundle.
 func (w *Worker) holdOffer(files *jobfiles.Attempt, outcome *pb.Outcome) {
 	if o, isLate := files.Offer(); o != nil {
 		w.offers.addOffer(o, isLate || outcome.ArtifactsBundle != nil)

@@ -100,6 +100,9 @@ func (w *Worker) admitAttempt(a *attempt) error {
 // returnedOutcome returns the outcome of an attempt that ended with err because the worker is
 // shutting down, the job moves, or the job's files are unavailable. It returns nil if the attempt
 // ended for another reason.
+//
+// Such a job is returned to the cluster, which does not count the attempt as failed. It gets a worker error
+// instead if the leader is too old for that, or if the job has had too many attempts to be handed back.
 func (w *Worker) returnedOutcome(a *attempt, spec *pb.JobSpec, err error) *pb.Outcome {
 	_, isRefused := errors.AsType[*grantRefusedError](err)
 	isHandedBack := err != nil && errors.Is(context.Cause(a.ctx), errShuttingDown)

@@ -40,7 +40,7 @@ const (
 type stateDir struct {
 	path    string
 	lock    *os.File
-	key     []byte
+	key     []byte // the instance key: a secret that proves to the cluster that this is the same worker as before
 	cluster cluster
 }
 

@@ -18,6 +18,10 @@ import (
 
 // attemptTable holds attempts from their grant until their result is stored, and enforces the
 // number of slots.
+//
+// The cluster gives a slot to the next job as soon as a lease is over. The attempt with that lease is then fenced,
+// which means that it is being killed, but it may take a while to end. So a new attempt is accepted if it fits beside
+// the attempts that are not fenced. It gets its turn to start only when it fits beside all that have had theirs.
 type attemptTable struct {
 	slots      int
 	extraSlots int           // only for interactive attempts
@@ -181,13 +185,13 @@ type attempt struct {
 	turn   chan struct{}           // closed when the attempt has its slots
 
 	progress executor.Progress
-	waits    *outage.Watch
+	waits    *outage.Watch // follows the attempt's waits for unavailable servers
 
 	exit atomic.Pointer[pb.Outcome] // how the command has ended by itself; see recordExit
 
 	mu     sync.Mutex
-	fenced bool
-	killed bool
+	fenced bool                      // the lease is over
+	killed bool                      // kill is closed
 	log    interface{ Size() int64 } // the attempt's log; nil until it is created
 }
 

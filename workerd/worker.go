@@ -75,7 +75,9 @@ type Env struct {
 // Build makes the executors, keyed by the kind of job that each runs; see package jobkind.
 type Build func(Env) (map[string]executor.Executor, error)
 
-// Worker is one worker daemon.
+// Worker is one worker daemon. Its session gets jobs from the cluster's leader, and its executors run them, one
+// executor for each kind of job. Results wait in the journal and logs in the spool, both on disk, until the
+// cluster has them.
 type Worker struct {
 	cfg       Config
 	log       hclog.Logger
@@ -91,9 +93,9 @@ type Worker struct {
 	spool      *spool.Spool
 	session    *session.Session
 	health     *health.Checker
-	outside    []executor.Dependent
-	paced      executor.Paced    // may be nil
-	impaired   executor.Impaired // may be nil
+	outside    []executor.Dependent // the executors that need a service outside the worker, such as a daemon
+	paced      executor.Paced       // an executor that limits its own number of jobs; may be nil
+	impaired   executor.Impaired    // an executor that can warn of a fault of the machine; may be nil
 	pruner     *diskspace.Pruner
 	trash      *trash.Bin
 	files      *jobfiles.Manager
@@ -102,8 +104,8 @@ type Worker struct {
 	keys       keyring
 	cacheHints *cachehints.Record
 	table      *attemptTable
-	offers     *offerTable
-	awaited    awaitedServers
+	offers     *offerTable    // packed artifacts of ended attempts, which the cluster may still ask for
+	awaited    awaitedServers // the servers for which jobs have waited lately
 	consoles   *consoles.Hub
 	watchdog   watchdog.Watchdog
 	http       *httpServer // nil: no metrics are served

@@ -32,12 +32,12 @@ import (
 // Engines holds the runners, caches and engines that a worker needs to run jobs.
 type Engines struct {
 	cfg    workerd.Config
-	flags  map[*Kind][]*pflag.Flag
-	limits cgroup.Limits // resource limits of each command or step
-	memory bytesize.Size // for all jobs together; 0: the machine decides
-	custom []string      // KIND=PATH
+	flags  map[*Kind][]*pflag.Flag // each kind's flags; the first one allows the kind
+	limits cgroup.Limits           // resource limits of each command or step
+	memory bytesize.Size           // for all jobs together; 0: the machine decides
+	custom []string                // KIND=PATH
 
-	teams       bool
+	teams       bool // --teams
 	networks    networks
 	isolation   isolation.Config
 	protections isolation.Set    // the protections that are on; set before any kind of job is opened
@@ -154,7 +154,8 @@ func (es *Engines) Check(cfg workerd.Config) error {
 	return errors.Join(errs...)
 }
 
-// Build implements workerd.Build.
+// Build implements workerd.Build. It opens what all kinds of job share, such as the supervisors and the git
+// clones, and then the executors of each allowed kind.
 func (es *Engines) Build(env workerd.Env) (Executors, error) {
 	ctx := context.Background()
 	es.log = env.Logger

@@ -26,6 +26,10 @@ import (
 // is returned. A build succeeds only if they are stored. A failed build keeps its failure whatever
 // becomes of them, since another attempt could hide that failure.
 
+// Two cases go beyond that. An offer keeps the packed artifacts on the worker's disk, so that
+// an interrupted attempt can deliver them later. A rescue stores what a stopped command has changed in its
+// workspace, so that its user does not lose that work.
+
 // Limits on how many notes about artifacts go into a job's log and into its outcome.
 const (
 	maxLoggedNotes  = 100

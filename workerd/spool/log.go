@@ -20,16 +20,16 @@ type Log struct {
 	queued bool // the log is in spool.changed; guarded by spool.mu
 
 	mu            sync.RWMutex
-	file          backing
+	file          backing // nil until Create has made it
 	size          int64
 	hash          hash.Hash // of the first size bytes; nil after a restart, until needed
 	crc           uint32    // CRC-32C of the same bytes
 	hasChecksum   bool      // crc covers the finished log
-	end           End
-	finished      bool
-	dropped       bool
-	finishPending bool // Finish failed for lack of disk space
-	dirty         bool // changed since the last sync
+	end           End       // valid once finished
+	finished      bool      // nothing more can be written
+	dropped       bool      // the log was deleted, and writes are ignored
+	finishPending bool      // Finish failed for lack of disk space
+	dirty         bool      // changed since the last sync
 	times         logTimes
 	truncation    *truncation // nil: the log was not cut off
 	loss          pb.LogLoss

@@ -42,14 +42,14 @@ type End struct {
 // Spool holds the logs that are not yet complete in the cluster. It is safe for concurrent use.
 type Spool struct {
 	medium medium
-	budget int64
+	budget int64 // the limit for the bytes of all logs
 	wake   chan struct{}
 
 	mu      sync.Mutex
-	used    int64
-	logs    map[uint64]*Log
-	changed []*Log
-	emptied chan struct{} // closed when the spool is empty; nil: nobody waits
+	used    int64           // the bytes of all logs
+	logs    map[uint64]*Log // by lease
+	changed []*Log          // what TakeChanged returns next
+	emptied chan struct{}   // closed when the spool is empty; nil: nobody waits
 }
 
 // medium is where logs are stored: a directory or memory.

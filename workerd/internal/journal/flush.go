@@ -201,6 +201,9 @@ func (j *Journal) loadFile() error {
 	if err := dataformat.Check(j.path(), versionOf(b), version); err != nil {
 		return err
 	}
+
+	// sound says that the file begins with its header. damage is the offset of the first damage after that, or
+	// negative. end is where the intact records end.
 	rest, sound := trimMagic(b)
 	found, damage, end := readAll(rest)
 	for _, r := range found {

@@ -27,7 +27,10 @@ var ErrOver = errors.New("the lease is over")
 // ErrClosed is the error of every write after Close.
 var ErrClosed = errors.New("the journal is closed")
 
-// Journal is one worker's journal. It is safe for concurrent use.
+// Journal is one worker's record of its leases and their results. It is safe for concurrent use.
+//
+// A lease is open after Begin, has a result after Finish, and is forgotten after Settle. Each change applies to the
+// state in memory at once, and is appended to the file by the next flush.
 type Journal struct {
 	wasWhole      bool // Open has found a file without damage
 	highestAtOpen uint64

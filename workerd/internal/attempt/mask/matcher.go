@@ -14,13 +14,17 @@ const maxHidden = 64 << 10
 // jsonControl is how go test -json begins a control character. Two hexadecimal digits follow.
 const jsonControl = `\u00`
 
-// matcher finds values in a stream. It reads the stream twice at once: as it is, and as the summary of
-// a failure shows it.
+// matcher finds secret values in a stream. It reads the stream twice at once: raw, as it is, and shown, without the
+// terminal's escape sequences, as the summary of a failure shows it. So it also finds a value that has a colour
+// code in its middle.
+//
+// Each reading has its own state in one automaton of the values. A match in the shown text must be masked in the
+// raw stream. To translate its offsets, the matcher remembers the gaps: the runs of bytes that are not shown.
 type matcher struct {
-	root    *prefix
+	root    *prefix   // the automaton's state in which no value has begun
 	mayHide [256]bool // bytes that may begin a gap
 	offset  int64     // of the next byte
-	raw     *prefix
+	raw     *prefix   // the state of the raw reading
 	shown   shownText
 	gaps    []gap // those within the unfinished match of shown
 
@@ -150,6 +154,7 @@ func (m *matcher) hideJSONEscape(b byte) bool {
 	m.escape = append(m.escape, b)
 	size := len(m.escape)
 	decoded := b
+	// Collect the bytes of \u00XX, and return early until they are complete or turn out to be something else.
 	switch {
 	case string(m.escape) == `\\` && m.beforeEscape.inJSON: // a link ends with ESC \
 	case b == '\\':
@@ -170,6 +175,9 @@ func (m *matcher) hideJSONEscape(b byte) bool {
 		decoded = byte(code)
 	}
 	m.escape = m.escape[:0]
+
+	// The shown reading has taken the escape's bytes for text. Go back to its state before them, and give it the
+	// decoded byte instead.
 	again := m.beforeEscape
 	if !again.filter.Removes(decoded) {
 		return false
