@@ -15,6 +15,10 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
+// A bundle is a tar stream followed by an index, which lists each entry with its offset in the stream. Both are
+// cut into pieces that are compressed one by one, and the manifest lists the pieces. So a reader can fetch the
+// index, and then only the pieces of the files that it wants.
+
 const copyBufferBytes = 256 << 10
 
 // ErrChanged is wrapped by the error that Pack returns if a file has changed since it was selected.
@@ -94,6 +98,8 @@ func Pack(ctx context.Context, root *os.Root, selection *Selection, file *os.Fil
 		options: options,
 	}
 	defer p.cursor.close()
+
+	// Write the tar stream. Note each entry's packed size, since the options Open and Grown may change it.
 	offsets := make([]int64, len(selection.Entries))
 	sizes := make([]int64, len(selection.Entries))
 	for i, e := range selection.Entries {
@@ -107,6 +113,8 @@ func Pack(ctx context.Context, root *os.Root, selection *Selection, file *os.Fil
 	if err := p.tar.Close(); err != nil {
 		return nil, err
 	}
+
+	// Write the index, which begins in a piece of its own.
 	if err := pieces.cutPiece(); err != nil {
 		return nil, err
 	}
@@ -124,6 +132,7 @@ func Pack(ctx context.Context, root *os.Root, selection *Selection, file *os.Fil
 			return nil, err
 		}
 	}
+
 	packed, err := pieces.finishPieces()
 	if err != nil {
 		return nil, err
@@ -147,6 +156,7 @@ func estimateStreamBytes(selection *Selection) int64 {
 	return total
 }
 
+// adjustEntry applies the option NoTimes to an entry.
 func (o PackOptions) adjustEntry(e Entry) Entry {
 	if !o.NoTimes {
 		return e

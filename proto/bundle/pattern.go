@@ -15,12 +15,13 @@ import (
 // matching tries each of them.
 const maxAlternatives = 1024
 
+// pattern is one parsed pattern; CheckPattern describes the syntax.
 type pattern struct {
-	text     string // the pattern as the user wrote it
-	glob     string
-	parts    []string
-	namesGit bool
-	matched  bool
+	text     string   // the pattern as the user wrote it
+	glob     string   // cleaned, and without the ! of an exclusion
+	parts    []string // glob, split at its slashes
+	namesGit bool     // it spells out .git
+	matched  bool     // it has selected or excluded something so far
 }
 
 // CheckPattern returns an error unless text is a valid pattern. Patterns are relative paths with
@@ -127,6 +128,7 @@ func (s *patternSet) classify(name string) (selected, search bool) {
 	hidden := s.hideGit && hasComponent(name, ".git")
 	for _, p := range s.include {
 		switch {
+		// Skip a pattern that may not see .git, or whose match would tell nothing new.
 		case hidden && !p.namesGit, selected && p.matched:
 		case p.matches(name):
 			p.matched = true
@@ -181,6 +183,8 @@ func Filter(entries []Entry, patterns []string) (selected []Entry, unmatched []s
 	return selected, listUnmatched(set.include), nil
 }
 
+// markEntries returns for each entry whether the patterns select it or something below it. Without an including
+// pattern, everything that is not excluded is selected.
 func markEntries(entries []Entry, patterns []string) (marks []bool, set *patternSet, err error) {
 	set, err = parsePatterns(patterns)
 	if err != nil {
@@ -195,6 +199,8 @@ func markEntries(entries []Entry, patterns []string) (marks []bool, set *pattern
 	}), set, nil
 }
 
+// markWithParents marks the selected entries and the directories above them. A directory comes right before its
+// content, so one pass from the end finds them all.
 func markWithParents(entries []Entry, isSelected func(name string) bool) []bool {
 	marks := make([]bool, len(entries))
 	var next string // the name of the next marked entry after entry i

@@ -19,6 +19,10 @@ var ErrNotFile = errors.New("not a regular file")
 type FetchFunc func(ctx context.Context, piece int) ([]byte, error)
 
 // Reader reads a bundle that it does not trust. It is safe for concurrent use.
+//
+// A bundle is a tar stream followed by an index of its entries, cut into compressed pieces. The Reader fetches the
+// index first. For files, it makes a plan, the list of the pieces that hold them, and fetches only those. It checks
+// the tar header of each file that it reads against the index.
 type Reader struct {
 	manifest *pb.Manifest
 	fetch    FetchFunc
@@ -50,6 +54,7 @@ func (r *Reader) WrapFetch(wrap func(FetchFunc) FetchFunc) { r.fetch = wrap(r.fe
 // HasSecretInReports reports whether the bundle's worker has found a secret in the summary of its test reports.
 func (r *Reader) HasSecretInReports() bool { return r.manifest.SecretInReports }
 
+// streamBytes returns the uncompressed size of the tar stream, which is also the offset of the index.
 func (r *Reader) streamBytes() int64 { return r.starts[firstIndexPiece(r.manifest)] }
 
 // Entries returns the index, which it fetches once. The caller must not change it.

@@ -117,18 +117,20 @@ func (r *Reader) Unpack(ctx context.Context, root *os.Root, options UnpackOption
 	return &u.result, nil
 }
 
+// unpacker is one call of Unpack. It works in passes over the entries: directories, files, hard links and
+// symbolic links. At the end, the directories get their modes and times.
 type unpacker struct {
 	reader   *Reader
 	root     *os.Root
 	cursor   *cursor
 	options  UnpackOptions
 	entries  []Entry
-	selected []bool
+	selected []bool // for each entry, whether it is to be unpacked
 	// standIns maps the index of an unselected file to the name of a selected hard link to it. The
 	// file's content is written under that name.
 	standIns    map[int]string
 	skippedLate map[string]bool // names skipped after their content was read
-	tempName    string
+	tempName    string          // the name under which a file or link is made in its directory, before it is renamed
 	dirs        []unfinishedDir
 	result      Unpacked
 

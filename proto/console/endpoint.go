@@ -59,6 +59,10 @@ type Control struct {
 }
 
 // Endpoint is one end of a console. It is safe for concurrent use.
+//
+// The frames of each direction are numbered from 0. An endpoint keeps each frame that it sends until the other
+// side says that it has consumed it, so a new stream can repeat what a broken one has lost. The receiver skips
+// the frames that it has already. A writer of data blocks while Window bytes are kept.
 type Endpoint struct {
 	delivered chan struct{} // closed when the other side has our last frame
 
@@ -66,24 +70,24 @@ type Endpoint struct {
 	// The conditions are separate because each needless wake-up delays the echo of a keystroke.
 	hasRoom, hasFrame, hasMessage sync.Cond
 	closed                        bool
-	floor                         heapfloor.Stream
+	floor                         heapfloor.Stream // makes garbage collections rarer once much data has passed
 
 	kept        []*pb.ConsoleFrame // outgoing frames that the other side has not consumed
-	firstKept   uint64
-	keptBytes   int
-	totalBytes  int64     // total size of all outgoing frames so far
-	latest      *exchange // never nil
-	isDelivered bool
-	mayDrop     bool // data is dropped when the window is full
-	isCut       bool // some data has been dropped
+	firstKept   uint64             // the number of kept[0]
+	keptBytes   int                // the size of kept, by frameCost
+	totalBytes  int64              // total size of all outgoing frames so far
+	latest      *exchange          // what was sent on the current or last stream; never nil
+	isDelivered bool               // delivered is closed
+	mayDrop     bool               // data is dropped when the window is full
+	isCut       bool               // some data has been dropped
 	control     Control
 
 	inbox        []*pb.ConsoleFrame // received, and not consumed
 	inboxBytes   int
-	consumed     uint64
-	unackedBytes int
+	consumed     uint64 // how many frames NextFrame has returned, which is the number of inbox[0]
+	unackedBytes int    // bytes consumed since acksDue last grew
 	acksDue      uint64 // how often unackedBytes has reached ackBytes
-	hasEnd       bool
+	hasEnd       bool   // the other side's last frame has arrived
 }
 
 // New returns an endpoint without a stream.
@@ -248,6 +252,8 @@ func (e *Endpoint) acceptMessage(m *pb.ConsoleMessage) error {
 	case m.Offset > received:
 		return fmt.Errorf("%w: it has skipped from frame %d to %d", ErrProtocol, received, m.Offset)
 	}
+
+	// Forget the frames that the other side has consumed.
 	for ; e.firstKept < m.Consumed; e.firstKept++ {
 		e.keptBytes -= frameCost(e.kept[0])
 		e.kept[0] = nil
@@ -258,6 +264,8 @@ func (e *Endpoint) acceptMessage(m *pb.ConsoleMessage) error {
 		e.isDelivered = true
 		close(e.delivered)
 	}
+
+	// Take the new frames. m.Offset is the number of the message's first frame.
 	for _, f := range m.Frames[min(received-m.Offset, uint64(len(m.Frames))):] {
 		if e.hasEnd || e.inboxBytes+frameCost(f) > 2*Window {
 			return fmt.Errorf("%w: it has sent more than it may", ErrProtocol)

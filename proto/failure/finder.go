@@ -58,26 +58,26 @@ func (l rawLine) copyToLine() Line {
 // A later line saying that a test passed drops the candidate. A line saying that the build stopped
 // proves it.
 type Finder struct {
-	partial []byte // the start of a line whose newline has not arrived yet
-	number  int
+	partial []byte               // the start of a line whose newline has not arrived yet
+	number  int                  // of the current line
 	recent  [recentLines]rawLine // ring buffer of the latest non-blank lines
 	count   int                  // how many lines were ever added to recent
-	goTests goTests
-	inTests bool // inside pytest's list of failures
-	started bool // the worker's opening lines are over
+	goTests goTests              // the running tests of go test -v
+	inTests bool                 // inside pytest's list of failures
+	started bool                 // the worker's opening lines are over
 	dirs    enteredDirs
 
 	inProcesses bool // inside the process list that the worker prints at the time limit
 	services    serviceLines
 
-	goEvents    goEvents
-	isGoPackage bool // this Finder reads the output of one package of go test -json
-	inSplitLine bool // that package's last event held only part of a line
+	goEvents    goEvents // the running packages of go test -json
+	isGoPackage bool     // this Finder reads the output of one package of go test -json
+	inSplitLine bool     // that package's last event held only part of a line
 
 	goSummary    goSummary
 	nextestTries nextestTries
 
-	best *candidate
+	best *candidate // the error to show so far; nil: none
 }
 
 // Write reads the next bytes of the log. It never fails.
@@ -200,6 +200,8 @@ func (f *Finder) judgeLine(line rawLine) {
 	f.considerCandidate(cmp.Or(f.beginPackageFailure(line), f.beginCTestFailure(line), f.beginCandidate(line)))
 }
 
+// considerCandidate makes c the best candidate if there is none yet, or if c is proven. So the first of several
+// unproven errors stays. c may be nil.
 func (f *Finder) considerCandidate(c *candidate) {
 	if c != nil && (f.best == nil || c.proven) {
 		f.best = c

@@ -35,8 +35,8 @@ func isAssertion(text []byte) bool {
 // testOutput is what is kept of one test's output.
 type testOutput struct {
 	assertion []Line // the lines around the first message that looks like an assertion
-	anchor    int    // the line number at which that message starts
-	last      []Line
+	anchor    int    // the line number at which that message starts; 0: there is none yet
+	last      []Line // the latest lines that are not in assertion
 	bytes     int
 }
 
@@ -84,7 +84,8 @@ func parseResult(text []byte) (name string, failed, ok bool) {
 	return name, text[4] == 'F', true
 }
 
-// addLine returns a candidate if the line says that a test failed.
+// addLine follows which test is printing, and keeps the line for that test. It returns a candidate, a possible
+// cause of the build's failure, if the line says that a test failed.
 func (g *goTests) addLine(line rawLine) *candidate {
 	text := line.text
 	if i := bytes.Index(text, []byte("--- FAIL: Test")); i > 0 && text[0] != ' ' {
@@ -93,7 +94,7 @@ func (g *goTests) addLine(line rawLine) *candidate {
 	}
 	name, failed, isResult := parseResult(text)
 	switch {
-	case isResult && failed && text[0] == '-':
+	case isResult && failed && text[0] == '-': // Only the results of subtests are indented.
 		// A result for a test that never started may just be text that a running test printed, so
 		// it is not proven.
 		c := &candidate{goTest: &goFailure{name: name}, anchor: line.number, proven: !g.isRunning() || g.outputs[name] != nil}
@@ -105,7 +106,7 @@ func (g *goTests) addLine(line rawLine) *candidate {
 		return beginSummaryFailure(line)
 	case hasAnyPrefix(text, "=== RUN ", "=== CONT ", "=== NAME "):
 		g.selectTest(string(bytes.TrimSpace(text[len("=== CONT"):])))
-	case hasAnyPrefix(text, "ok  \t", "FAIL\t"), string(text) == "PASS":
+	case hasAnyPrefix(text, "ok  \t", "FAIL\t"), string(text) == "PASS": // A package has ended.
 		*g = goTests{}
 	case g.current != nil && !hasAnyPrefix(text, "=== "):
 		g.bytes -= g.current.bytes
@@ -210,6 +211,8 @@ func (f *goFailure) isExampleOutput(text []byte) bool {
 	return strings.HasPrefix(f.name, "Example") && !hasAnyPrefix(text, "FAIL", "=== ", "--- ") && !IsWorkersLine(text)
 }
 
+// excerpt returns at most maxLines lines around the line to look at first. That is the first assertion, or else
+// the panic, or else the test's last message, or else its result.
 func (f *goFailure) excerpt() Excerpt {
 	e := Excerpt{IsError: true, Lines: slices.Concat(f.results, f.panic)}
 	lastMessage := 0

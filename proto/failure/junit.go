@@ -39,7 +39,7 @@ type Report struct {
 	Problem       string       // why the numbers may be too low
 	HasSecret     bool         // the text had a secret, so only the numbers are left
 
-	quotes []quote // all of the text that comes from the files
+	quotes []quote // all of the text that comes from the files, to be searched for secrets
 }
 
 // ReadReports reads the artifacts whose names end in .xml and that are JUnit reports. A damaged
@@ -117,9 +117,9 @@ func (r *Report) addFile(file io.Reader) error {
 	d := xml.NewDecoder(newXMLText(file))
 	// newXMLText has already converted to UTF-8
 	d.CharsetReader = func(_ string, in io.Reader) (io.Reader, error) { return in, nil }
-	var open, suites []string
-	var test testCase
-	var tries goTries
+	var open, suites []string // the names of the open elements, and of the open suites, outermost first
+	var test testCase         // the test case that is being read
+	var tries goTries         // gotestsum lists each run of a test, so its cases are counted at the end
 	defer tries.addToReport(r)
 	for isReport := false; ; {
 		token, err := d.Token()

@@ -15,6 +15,12 @@ import (
 const resetGrace = time.Second
 
 // connection is one side of a forwarded connection. It joins a socket to the other side's messages.
+//
+// Each direction has flow control by credit. A side may send window bytes at first, and gets more credit as the
+// other side writes those bytes to its socket. So a slow socket never holds up the other connections.
+//
+// A direction ends with an end message after a clean EOF. Any failure sends a reset message instead, and the
+// socket's peer gets a TCP reset, so that it does not take a part of the data for the whole.
 type connection struct {
 	id     uint32
 	sender *sender

@@ -73,6 +73,10 @@ const (
 // announces no features is assumed to have all features of earlier levels, up to its own level.
 const announcingLevel = 10
 
+// featureInfo describes one feature. A new feature needs a constant above, and a row in features.
+//
+// A feature level is a number that grows with the releases, and says what a node or a worker understands. The
+// level 0 marks a feature that every release has: a worker has it unless it lists it as missing.
 type featureInfo struct {
 	feature Features
 	name    string // as sent in WorkerHello.features; must never change
