@@ -25,8 +25,8 @@ type rerunOptions struct {
 	infrastructure bool
 	exitCodes      []int
 	since          time.Duration
-	name           string // --run; part of each request key
-	filter         jobsOptions
+	name           string      // --run; part of each request key
+	filter         jobsOptions // --pool and --client, as a filter of weir jobs
 	about          submit.AboutOptions
 	changes        *pb.JobAbout      // the name, ref and link to set on the new jobs
 	needsName      map[uint64]string // why a job that --failed has found runs again only if it is named
@@ -119,6 +119,7 @@ func (o *rerunOptions) findFailedJobs(ctx context.Context, e *cmdenv.Env, cl *cl
 }
 
 // explainNeedOfName says why a job must not be repeated along with others, or returns "".
+// Such a job may be a deployment that has already taken effect, so the user must name it to run it again.
 func explainNeedOfName(j *pb.Job) string {
 	hasSucceeded := j.Outcome.GetKind() == pb.OutcomeKind_OUTCOME_WORKER_ERROR && j.Outcome.Command == pb.CommandState_COMMAND_STATE_SUCCEEDED
 	switch {
@@ -130,6 +131,8 @@ func explainNeedOfName(j *pb.Job) string {
 	return ""
 }
 
+// matchesOutcome reports whether --infrastructure or --exit-code selects a failed job with this outcome.
+// Without those flags, every failed job matches.
 func (o *rerunOptions) matchesOutcome(out *pb.Outcome) bool {
 	switch {
 	case !o.infrastructure && len(o.exitCodes) == 0:
@@ -156,7 +159,7 @@ func (o *rerunOptions) requestKey(e *cmdenv.Env, j *pb.Job) *pb.RequestKey {
 // continues with the remaining jobs.
 func (o *rerunOptions) rerunJobs(ctx context.Context, e *cmdenv.Env, cl *client.Client, ids []uint64) error {
 	again := 0
-	before := 0
+	before := 0 // jobs that an earlier command has submitted again
 	skipped := 0
 	refused := 0
 	for _, id := range ids {

@@ -120,7 +120,7 @@ func (o *monitorOptions) printLogs(
 	}()
 	var recent []*pb.NodeLogLine
 	var failed []error
-	for missing := len(nodes); ; {
+	for missing := len(nodes); ; { // missing counts the nodes that are still sending their recent lines
 		h, open := <-all
 		switch {
 		case !open && len(failed) == len(nodes):
@@ -136,6 +136,7 @@ func (o *monitorOptions) printLogs(
 		case h.line != nil:
 			err = print(h.line)
 		default:
+			// The zero event: one more node has sent its recent lines. After the last node, print them all.
 			missing--
 			if missing == 0 {
 				slices.SortStableFunc(recent, func(a, b *pb.NodeLogLine) int { return cmp.Compare(a.AtMs, b.AtMs) })
@@ -154,6 +155,8 @@ func (o *monitorOptions) printLogs(
 const monitorRetryInterval = time.Second
 
 // tailNode sends a node's recent log lines and, with --follow, new ones until ctx ends.
+// It sends the zero event exactly once: after the recent lines, or when the node fails before that. With
+// --follow it reconnects after a failure, and skips the lines that it has already sent.
 func (o *monitorOptions) tailNode(ctx context.Context, e *cmdenv.Env, n *pb.StatusOfNode, to chan<- nodeLogEvent) {
 	note := func(format string, args ...any) {
 		to <- nodeLogEvent{note: "node " + health.NodeName(n) + ": " + fmt.Sprintf(format, args...)}
@@ -165,10 +168,10 @@ func (o *monitorOptions) tailNode(ctx context.Context, e *cmdenv.Env, n *pb.Stat
 		to <- nodeLogEvent{err: cmdenv.WithExitCode(cmdenv.ExitUnreachable, errors.New(n.Error))}
 		return
 	}
-	last := int64(0)
-	told := false
+	last := int64(0) // the time of the last line that was sent
+	told := false    // the user has been told of the current failure
 	for {
-		recent := true
+		recent := true // each connection begins with the node's recent lines
 		lastBeforeBreak := last
 		err := o.readNodeLog(ctx, e, n.Address, func(l *pb.NodeLog) {
 			told = false

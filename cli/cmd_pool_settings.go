@@ -17,6 +17,10 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
+// The flags of weir pool create and weir pool set are generated from the table fsm.Settings, so a new setting
+// goes there. Every value is an int64, and 0 means "not given". The suffix of the field's name (_ms or _bytes)
+// decides how a value is parsed and shown. A switch is a setting that is on or off.
+
 // setting adds command-line naming and formatting to an entry of fsm.Settings.
 type setting struct{ *fsm.Setting }
 
@@ -186,6 +190,7 @@ func poolSections() (titlesAndFlags []string) {
 func settingsGivenAsZero(fs *pflag.FlagSet) (lifted []string, err error) {
 	for _, s := range poolSettings() {
 		switch f := fs.Lookup(s.flagName()); {
+		// The flag was not given, or its value is not 0: String returns "" only for 0.
 		case !f.Changed || f.Value.String() != "":
 		case s.defaultsToUnlimited():
 			lifted = append(lifted, f.Name)
@@ -232,8 +237,10 @@ func settingsText(p *pb.Pool) (set, defaults string) {
 			value = "none"
 		}
 		switch pair := " " + s.flagName() + "=" + value; {
+		// Initial is today's default, which the cluster stores in a new pool. So it is not the user's choice.
 		case s.Of(p.Config) != 0 && s.Of(p.Config) != s.Initial:
 			set += pair
+		// The pool is older than today's default. Its value differs from the help, so list it as set.
 		case s.Initial != 0 && s.Level >= fsm.FirstGatedLevel && s.Of(p.Effective) != s.Initial:
 			inherited += pair
 		default:

@@ -21,6 +21,11 @@ import (
 	"github.com/weirbuild/weir/scheduler"
 )
 
+// A recovery revives a cluster that has lost its quorum for good. It works on the data directory of a stopped
+// node that still has its data: a survivor. The operator runs the same command on each survivor. The first
+// node in --member keeps its state and becomes the only voter. Each other survivor sets its own state aside,
+// and copies that of the first when it starts.
+
 type recoverOptions struct {
 	members []string
 	dryRun  bool

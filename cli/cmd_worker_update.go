@@ -179,11 +179,13 @@ func (r *rollout) updateInStages(ctx context.Context, workers []*pb.Worker) erro
 }
 
 // updateWorker updates one worker and waits until it is back.
+// w is the worker as it was before the update. A worker gets a new boot id at each start, so another id shows
+// that it has restarted. Until the old process drains, the request is sent again and again.
 func (r *rollout) updateWorker(ctx context.Context, w *pb.Worker) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, r.timeout,
 		fmt.Errorf("the worker is not back after %v; its update continues: see weir worker show %s %s", r.timeout, r.pool, w.Name))
 	defer cancel()
-	var told time.Time
+	var told time.Time // when the request was last sent
 	drain := &health.DrainReporter{Env: r.env, Cluster: r.cl, Pool: r.pool}
 	r.env.ShowProgress("updating the workers of pool %s", r.pool)
 	defer r.env.EndProgress()
