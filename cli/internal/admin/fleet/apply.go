@@ -29,11 +29,12 @@ import (
 	"github.com/weirbuild/weir/workerd/machine"
 )
 
+// ApplyOptions are the flags of weir setup apply, which runs as root on the machine that is being set up.
 type ApplyOptions struct {
 	Worker         setup.Worker
-	BehindNAT      bool
+	BehindNAT      bool // the machine is the node, although it does not have the node's address itself
 	Wait           time.Duration
-	HasWorkerFlags bool
+	HasWorkerFlags bool // the command line has --name, --slots or --teams
 }
 
 // AdviseOnAppliedFile advises the user to delete the set-up file that was just applied, because it
@@ -55,6 +56,8 @@ func isSameFile(file os.FileInfo, path string) bool {
 }
 
 // ApplyFile makes this machine a node or a worker, with a file that PlanCluster has written.
+// The file's content decides. A worker capability makes a worker, and a node's set-up file makes a node. A
+// backup capability adds a snapshot agent to a node.
 func ApplyFile(ctx context.Context, e *cmdenv.Env, file string, o ApplyOptions) error {
 	if strings.Contains(file, "://") {
 		return cmdenv.UsageError("give the name of a file, not a capability itself, which other users can see in ps")
@@ -82,6 +85,8 @@ func ApplyFile(ctx context.Context, e *cmdenv.Env, file string, o ApplyOptions) 
 		}
 		return applyWorker(ctx, e, o)
 	}
+
+	// The file is no capability, so it must be a node's set-up file.
 	f, err := setup.ParseNodeFile([]byte(text))
 	if err != nil {
 		return cmdenv.UsageError("%s: %w; a node needs its NAME.setup, and a worker needs worker.cap", file, err)
@@ -177,6 +182,8 @@ func applyBackups(ctx context.Context, e *cmdenv.Env, c capability.Capability) e
 	return nil
 }
 
+// applyWorker installs and starts the worker, and waits until it takes jobs. A pending capability belongs to a
+// pool that weir setup finish has yet to create, so then it is enough that the worker has started.
 func applyWorker(ctx context.Context, e *cmdenv.Env, o ApplyOptions) error {
 	service := setup.WorkerService
 	w := o.Worker
@@ -208,6 +215,7 @@ func applyWorker(ctx context.Context, e *cmdenv.Env, o ApplyOptions) error {
 			service.Unit, pool)
 		return nil
 	case unreached != nil && !wasRunning:
+		// A new worker that reaches no node cannot become ready, so do not wait for that.
 		return cmdenv.WithExitCode(cmdenv.ExitUnreachable, unreached)
 	}
 	if err := service.Await(ctx, began, o.Wait, func() error { return checkServiceHealth(ctx, address, false) }); err != nil {
@@ -347,6 +355,7 @@ func checkNewWorker(w setup.Worker) error {
 
 // checkServiceHealth queries the health page of the node or worker that listens at the given
 // address. The check passes if the service has no health page on the loopback interface.
+// If live is true, the service only has to be alive. Otherwise it must be ready.
 func checkServiceHealth(ctx context.Context, listen string, live bool) error {
 	var targets []health.Page
 	if address, err := health.LoopbackAddress(listen); err == nil {

@@ -28,6 +28,13 @@ import (
 	"github.com/weirbuild/weir/proto/reason"
 )
 
+// weir setup finish is the last part of a set-up, after weir setup plan has written the cluster directory and
+// weir setup apply has run on the machines. It creates what needs a running cluster: the admin capability, the
+// pool, a client and the snapshot agents' capability. weir setup ssh takes the same steps.
+//
+// The command can be repeated. A step counts as done if its capability file is in the directory. The workers'
+// file exists from the start, so the pool counts as created once that file has lost its "pending" mark.
+
 const DefaultClient = "ci"
 
 type FinishOptions struct {
@@ -136,7 +143,7 @@ func (f finisher) awaitNodes(ctx context.Context) error {
 		return (r.Err != nil || !r.Status.Ready) && !slices.Contains(addresses, r.Address)
 	}
 	began := f.Now()
-	lastSilence := began
+	lastSilence := began // when a node last failed to answer
 	err = f.awaitStep(ctx, "the nodes", func() []string {
 		reports := slices.DeleteFunc(cl.Survey(ctx), isUnreadyAndNotAwaited)
 		if slices.ContainsFunc(reports, func(r client.NodeReport) bool { return r.Err != nil }) {
@@ -272,8 +279,9 @@ func listBlockedNodes(reports []client.NodeReport) (problems []string) {
 	return problems
 }
 
-// isBlocked reports whether the status from shows that its node's calls to the node to get no
-// answer.
+// isBlocked reports whether one node's calls to another get no answer. from is the caller's status, and to is
+// the report on the node that it calls. The sign depends on their roles: the caller leads, follows the other
+// node, or neither.
 func isBlocked(from *pb.NodeStatus, to client.NodeReport) bool {
 	switch {
 	case from.State == statename.NodeLeader:

@@ -23,6 +23,14 @@ import (
 	"github.com/weirbuild/weir/proto/reason"
 )
 
+// weir setup ssh makes machines into nodes and workers. The cluster directory, on the operator's machine, has
+// the cluster's keys and its plan: the list of its machines, with the pool and the timing profile.
+//
+// A run has two halves. The first extends the plan in memory, logs in to all machines, checks them, and asks
+// the user about every doubt. It installs nothing. The second half, setUpMachines, saves the plan, installs
+// weir, starts the nodes and then the workers, and runs a test build. A new check belongs in the first half.
+
+// InstallOptions are the flags of weir setup ssh.
 type InstallOptions struct {
 	Dir, Pool, Profile string
 	Workers, Packages  []string
@@ -45,6 +53,8 @@ func InstallOverSSH(ctx context.Context, e *cmdenv.Env, nodes []string, o Instal
 	s := &installer{Env: e, InstallOptions: o, dir: findClusterDir(o.Dir)}
 	defer s.logOut()
 	defer explainInterrupts(e, &s.interruptNote)()
+
+	// Run the set-up. The rest of the function only adds advice to an error.
 	err := s.install(ctx, nodes, isGiven)
 	if err != nil && s.restoration != nil && s.restoration.isDone {
 		return fmt.Errorf("%w\nThe snapshot is restored, so leave out --restore and --yes from now on", err)
@@ -81,6 +91,8 @@ func (in *installer) install(ctx context.Context, nodes []string, isGiven func(f
 	if err := in.ConfirmAtTerminal(in.describeNewPool()); err != nil {
 		return err
 	}
+
+	// Check the machines, and ask about each doubt. An empty text means that there is nothing to ask.
 	if err := in.checkMachines(ctx); err != nil {
 		return cmdenv.UsageError("%w\nNothing has been changed. Fix this and run the command again", withUserAdvice(err))
 	}
@@ -103,6 +115,8 @@ func (in *installer) install(ctx context.Context, nodes []string, isGiven func(f
 	if err := in.confirmRestore(); err != nil {
 		return err
 	}
+
+	// The changes begin here. noteState sets what the user is told after an interrupt.
 	in.noteState("the machines are partly set up\nThe services that have started keep running.")
 	return in.setUpMachines(ctx)
 }
@@ -153,6 +167,7 @@ type sshMachine struct {
 	hasOtherVersion bool   // no node of the cluster runs that version
 }
 
+// becomesNode reports whether the machine is named as a node, and is not one yet.
 func (m *sshMachine) becomesNode() bool { return m.node != nil && m.identity.Node == "" }
 
 func (m *sshMachine) becomesWorker() bool { return m.workerName != "" && m.identity.Worker == "" }
@@ -188,6 +203,8 @@ func (in *installer) checkMachines(ctx context.Context) error {
 			remotes = append(remotes, m.remote)
 		}
 	}
+
+	// Choose the settings of the machines that have passed so far.
 	files, err := in.draftFiles()
 	if err != nil {
 		return err
@@ -197,6 +214,8 @@ func (in *installer) checkMachines(ctx context.Context) error {
 	}
 	in.learnFromOthers(ctx, open)
 	errs = append(errs, in.planSettings(ctx, open))
+
+	// Upload weir to each machine, and let it check that machine.
 	if len(open) > 0 {
 		in.PrintStatus("checking %s", ui.Count(len(open), "machine", "machines"))
 	}
@@ -276,7 +295,7 @@ func (in *installer) setUpMachines(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	var bare []string
+	var bare []string // the machines on which weir is to be installed
 	for _, m := range in.machines {
 		if m.remote.WillInstall() {
 			bare = append(bare, m.Text)
@@ -349,6 +368,7 @@ func (in *installer) startNodes(ctx context.Context, f finisher, files machineFi
 	for _, m := range nodes {
 		f.nodes = append(f.nodes, *m.node)
 	}
+	// Without an admin capability the cluster is new or unfinished, so wait for all of its nodes.
 	if !hasFile(f.adminFile()) {
 		f.nodes = in.plan.AllNodes()
 	}

@@ -45,6 +45,7 @@ func (in *installer) learnFromOthers(ctx context.Context, machines []*sshMachine
 		in.inherited.node, _ = in.readSettingsFromPeer(ctx, setup.NodeConfig, isRunningNode)
 	case !hasLearned && len(in.Packages)+len(in.plan.Packages) == 0 &&
 		slices.ContainsFunc(machines, func(m *sshMachine) bool { return m.remote.NeedsProgram() }):
+		// No settings are needed. Only find out whether the other machines have weir's package.
 		in.readSettingsFromPeer(ctx, "", isRunningNode)
 	}
 }
@@ -113,6 +114,8 @@ func (in *installer) readSettingsFromPeer(
 	return setup.Inheritance{}, false
 }
 
+// readSettingsOf reads the configuration file named config from an existing machine, after checking that the
+// machine has the expected role in this cluster. It also sets in.inherited.hasPackage.
 func (in *installer) readSettingsOf(ctx context.Context, m *sshMachine, config string) (found setup.Inheritance, err error) {
 	if i := slices.IndexFunc(in.machines, func(named *sshMachine) bool { return named.Text == m.Text && named.remote != nil }); i >= 0 {
 		m = in.machines[i]

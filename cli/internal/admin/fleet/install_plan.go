@@ -106,6 +106,8 @@ func (in *installer) planNewCluster() (err error) {
 	return nil
 }
 
+// extendPlan finds each named node in the saved plan, or adds it. The plan is the cluster directory's list of
+// the cluster's machines.
 func (in *installer) extendPlan(ctx context.Context) error {
 	if in.restoration == nil {
 		if err := in.learnMembers(ctx); err != nil {
@@ -135,6 +137,7 @@ func (in *installer) extendPlan(ctx context.Context) error {
 		return fmt.Errorf("the cluster of %s (%s) is not finished, so it cannot get node %s: "+
 			"finish it, or delete that directory and uninstall weir from its machines", in.dir, before, in.added[0].Name)
 	case len(in.added) >= 3 && len(in.added) == len(in.machines):
+		// Three or more nodes, all of them new, look like a new cluster with the wrong --dir.
 		return fmt.Errorf("%s has a cluster of other nodes (%s): for a new one, name a new directory with --dir; "+
 			"to add these nodes, also name one of its own", in.dir, before)
 	}

@@ -29,7 +29,7 @@ type restoration struct {
 	oldAddresses []string     // addresses at which the old cluster might still answer
 	dropped      []setup.Node // the plan's nodes that are not on the command line
 	answering    []string     // names of the nodes that answer but whose cluster is empty
-	isDone       bool
+	isDone       bool         // the snapshot has been restored
 }
 
 const adviceOnOtherSnapshot = `see "With nothing but a snapshot" in docs/operate/backup.md`
@@ -139,9 +139,11 @@ func (in *installer) refuseAnsweringCluster(ctx context.Context) error {
 		return err
 	}
 	defer cl.Close()
+	// A node that has not joined a cluster yet reports the id "".
 	isEmpty := map[string]bool{"": true} // ids of the clusters that are known to be empty
 	reports := cl.Survey(ctx)
 	for _, report := range reports {
+		// A refusal or a TLS error also shows that a node runs there.
 		if report.Err != nil && (client.Reason(report.Err) != "" || mtls.Explain(report.Err) != "") {
 			return cmdenv.UsageError("nothing has been changed, because a node still answers at %s: %s\nStop that node, and run the command again",
 				report.Address, ui.Clean(client.Brief(report.Err)))

@@ -17,6 +17,11 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
+// A zone is a group of nodes that may fail together, such as a datacentre. The plan does not record zones. A
+// node's zone is in its own configuration, and the cluster remembers the last zone of each node name. This
+// file decides which zones the new nodes of weir setup ssh get, and checks that the round trips between the
+// nodes suit the cluster's timing profile.
+
 // planZones assigns the zones given with --zone to the nodes on the command line.
 func (in *installer) planZones() error {
 	for _, text := range in.Zones {

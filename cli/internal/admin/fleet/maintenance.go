@@ -15,6 +15,10 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
+// A host is what the plan and the cluster say about a machine: its node, its workers, and how ssh may reach
+// it. That can be out of date. So a command logs in, and reads the machine's own files to learn which node or
+// worker it really is. Only then is that node or worker "found", as a memberMachine.
+
 // MaintenanceOptions are the flags that weir setup upgrade, renew and remove share.
 type MaintenanceOptions struct {
 	Dir     string
@@ -113,6 +117,8 @@ func (mt *maintenance) logInToHosts(ctx context.Context, hosts []setup.Host) (mi
 			return nil, nil, cmdenv.UsageError("--login %w", err)
 		}
 	}
+
+	// The destinations of --login came first. Try the known ones for what is still missing.
 	failures := make([]error, len(hosts))
 	for i, h := range hosts {
 		for _, login := range mt.SSHUser.listLogins(mt.plan, h) {
@@ -122,6 +128,8 @@ func (mt *maintenance) logInToHosts(ctx context.Context, hosts []setup.Host) (mi
 			failures[i] = errors.Join(failures[i], mt.logInToMachine(ctx, login, hosts))
 		}
 	}
+
+	// Report only now, because one host's destination may have led to the machine of another.
 	for i, h := range hosts {
 		why := failures[i]
 		if why == nil {

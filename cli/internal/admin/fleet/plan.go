@@ -21,6 +21,11 @@ import (
 	"github.com/weirbuild/weir/proto/seal"
 )
 
+// weir setup plan writes the cluster directory on the operator's machine. The directory has the CA, each
+// node's keys and set-up file, the workers' capability, and the plan: the cluster's nodes, pool and timing
+// profile. No machine is changed. The operator copies the files to the machines, and runs weir setup apply
+// there.
+
 type PlanOptions struct {
 	Dir, Pool, Profile string
 	Finish             bool

@@ -40,9 +40,9 @@ type reclaimer struct {
 
 	nodes   []*reclaimedNode
 	client  *client.Client // has the admin capability; the same client as maintenance.admin
-	pools   []string
+	pools   []string       // the names of the cluster's pools
 	workers []reclaimedWorker
-	leftOut []error
+	leftOut []error // one error for each worker that cannot be given the new CA
 }
 
 // reclaimedNode is a node that the command line names.
@@ -52,6 +52,10 @@ type reclaimedNode struct {
 }
 
 // Reclaim makes a new directory for a running cluster.
+// It first makes the nodes trust a new CA beside the old one, and creates an admin capability. The rest
+// depends on --stolen. With it, one run replaces all keys and revokes all other capabilities. Without it,
+// nobody is shut out: the user must refresh the clients' capabilities, renew the nodes' certificates, and run
+// the command again. That second run retires the old CA: the nodes stop trusting it.
 func Reclaim(ctx context.Context, e *cmdenv.Env, logins []string, o ReclaimOptions) error {
 	if err := errors.Join(o.checkWait(), o.SSHUser.check()); err != nil {
 		return err
@@ -149,6 +153,7 @@ func (r *reclaimer) readNode(ctx context.Context, login string) error {
 	case r.hasFoundNode(settings.Name):
 		return m.describeError(fmt.Errorf("node %s is named twice, or this is a copy of its machine", settings.Name))
 	}
+	// The CAs of the first node say which cluster is meant.
 	if len(r.pins) == 0 {
 		r.pins = keys.Pins
 	}
@@ -192,6 +197,8 @@ func (r *reclaimer) trustNewCA(context.Context) error {
 // be renewed without the directory.
 func (r *reclaimer) replaceExpiredCertificates(ctx context.Context) error {
 	hasExpired := func(n *reclaimedNode) bool { return r.Now().After(n.old.Certificate.NotAfter) }
+	// HadExpired lets a repeat renew the rest, if an interrupted run has already replaced the expired
+	// certificates.
 	if !slices.ContainsFunc(r.nodes, hasExpired) && !r.state.HadExpired {
 		return nil
 	}
@@ -325,6 +332,7 @@ func (r *reclaimer) finishAfterLoss(ctx context.Context) error {
 		return err
 	}
 	fmt.Fprintf(r.Stdout, endAfterLoss, r.dir)
+	// Keep the state file while workers lack the new CA, so that a repeat can still reach them.
 	if len(r.leftOut) > 0 {
 		r.state.HasRetiredCA = true
 		return r.saveState()

@@ -18,6 +18,10 @@ import (
 	"github.com/weirbuild/weir/proto/reason"
 )
 
+// A reclaim (weir setup reclaim) replaces a cluster directory that was lost or stolen, with a new CA. This
+// file gives the new directory its capabilities. Each capability lists the CAs that its holder trusts, by
+// their fingerprints: its pins. So the capabilities of the workers and snapshot agents need new pins too.
+
 // becomeAdmin creates an admin capability and connects with it. It reuses the capability of an
 // earlier run, unless that has been revoked.
 func (r *reclaimer) becomeAdmin(ctx context.Context) error {
@@ -173,6 +177,7 @@ func changeCapabilityFile(file string, change capfile.Finisher) error {
 func (r *reclaimer) updatePins() error {
 	isOurs := func(pin mtls.Pin) bool { return slices.Contains(r.pins, pin) }
 	for _, file := range r.dir.listCapabilityFiles() {
+		// Skip the capabilities of other clusters: they have neither one of our CAs nor a node's address.
 		if c, err := capability.Load(file); err != nil || (!slices.ContainsFunc(c.Pins(), isOurs) && !r.namesPlannedNode(c)) {
 			continue
 		}

@@ -16,18 +16,28 @@ import (
 	"github.com/weirbuild/weir/proto/mtls"
 )
 
+// A reclaim (weir setup reclaim) regains control of a running cluster whose cluster directory was lost or
+// stolen. That directory has the CA's key, the admin capability and the plan: the list of the cluster's nodes
+// and workers. This file builds a new directory from what the nodes have.
+//
+// A reclaim can take several runs, so the directory is written in this order:
+//  1. reclaimFile, which marks the directory as that of a reclaim.
+//  2. A new CA, with a ca.pem that also trusts the old CAs, and a certificate for each node.
+//  3. The plan. Machines are changed only after it is saved, so from then on the new CA must be kept.
+//  4. The nodes' files for weir setup apply.
+
 // reclaimFile records the progress of weir setup reclaim in the cluster directory. It exists from
 // the first run until the old CA is retired and all workers have the new CA.
 const reclaimFile = "reclaim.json"
 
 // reclaimState is the content of reclaimFile. It has no secrets.
 type reclaimState struct {
-	Format   int    `json:"weir_reclaim"`
-	OldTrust string `json:"old_trust"` // the nodes' ca.pem before the reclaim
+	Format   int    `json:"weir_reclaim"` // reclaimFormat; 0 if there is no file, so that no reclaim has begun here
+	OldTrust string `json:"old_trust"`    // the nodes' ca.pem before the reclaim
 
-	Made         map[string]string `json:"made,omitempty"` // ids of the capabilities that the reclaim has created, by file name
-	HadExpired   bool              `json:"had_expired,omitempty"`
-	IsStolen     bool              `json:"stolen,omitempty"`         // the user has given --stolen and confirmed it
+	Made         map[string]string `json:"made,omitempty"`           // ids of the capabilities that the reclaim has created, by file name
+	HadExpired   bool              `json:"had_expired,omitempty"`    // a node's certificate had expired, so all are replaced at once
+	IsStolen     bool              `json:"stolen,omitempty"`         // this or an earlier run had --stolen, and the user has confirmed it
 	HasGossipKey bool              `json:"has_gossip_key,omitempty"` // a new gossip key has been created
 
 	LeftOut   []string `json:"left_out,omitempty"`  // POOL/NAME of the workers that the last run did not reach
@@ -52,10 +62,13 @@ func (d clusterDir) readReclaimState() (state reclaimState, err error) {
 	return state, nil
 }
 
-// openDirectory reads the state of an earlier, unfinished reclaim, if there is one. It refuses any
-// other directory that is not empty, because that directory's keys may be the stolen ones.
+// openDirectory checks that the directory is empty or belongs to an unfinished reclaim, and reads that
+// reclaim's state. It refuses any other directory, because its keys may be the ones that were stolen.
 func (r *reclaimer) openDirectory(ctx context.Context) (err error) {
 	r.state, err = r.dir.readReclaimState()
+	// isInUse means that a plan in the directory belongs to a cluster in normal use, not to a reclaim that
+	// this run may continue. That is so if no reclaim has begun here. It is also so if the old CA is retired
+	// and the command line has --stolen: the only CA left to steal is then this directory's own.
 	isInUse := r.state.Format == 0 || (r.state.HasRetiredCA && r.isStolen)
 	switch {
 	case err != nil:
@@ -65,6 +78,8 @@ func (r *reclaimer) openDirectory(ctx context.Context) (err error) {
 	case r.state.Format == 0:
 		return r.dir.checkIsEmpty()
 	}
+
+	// Continue the earlier reclaim. A node of this cluster may trust the old CAs, the new one, or both.
 	if err := r.lockDirectory(ctx); err != nil {
 		return err
 	}
@@ -99,7 +114,7 @@ func (r *reclaimer) listTrustedPins() []mtls.Pin {
 // writeDirectory creates the new CA, and writes all the files that weir setup plan would, except
 // the workers' capability.
 func (r *reclaimer) writeDirectory(ctx context.Context) (err error) {
-	if r.state.Format == 0 {
+	if r.state.Format == 0 { // this is the first run
 		if err := r.beginDirectory(ctx); err != nil {
 			return err
 		}
@@ -122,12 +137,14 @@ func (r *reclaimer) writeDirectory(ctx context.Context) (err error) {
 			return n.describeError(err)
 		}
 	}
+	// savePlan writes only the plan's own file.
 	if err := r.dir.savePlan(r.plan); err != nil {
 		return err
 	}
 	return r.writeNodeFiles()
 }
 
+// beginDirectory creates and locks the directory, and records in reclaimFile which CAs the nodes trust now.
 func (r *reclaimer) beginDirectory(ctx context.Context) error {
 	if err := os.MkdirAll(string(r.dir), 0o700); err != nil {
 		return err
@@ -180,8 +197,9 @@ func (r *reclaimer) createCA() (err error) {
 	return nil
 }
 
-// addToPlan adds a node to the plan, because an earlier run may not have named it. It also creates
-// a certificate for the node in the directory, as for a new machine.
+// addToPlan records a node and its ssh destination in the plan, and gives the node a certificate in the
+// directory, as for a new machine. A plan that createCA has just built has the node already. The plan of an
+// earlier run lacks it if that run did not name it.
 func (r *reclaimer) addToPlan(n *reclaimedNode) error {
 	if _, _, err := r.plan.FindOrAddNode(n.node.Name + "=" + n.node.Address()); err != nil {
 		return err
@@ -190,7 +208,7 @@ func (r *reclaimer) addToPlan(n *reclaimedNode) error {
 		r.plan.Logins = map[string]string{}
 	}
 	r.plan.Logins[n.node.Name] = n.login
-	if _, err := r.dir.assembleNodeFile(r.plan, *n.node); err == nil {
+	if _, err := r.dir.assembleNodeFile(r.plan, *n.node); err == nil { // an earlier run has created the node's keys
 		return nil
 	}
 	return tlsdir.CreateCert(r.dir.joinPath("tls"), r.dir.tlsDir(*n.node), n.makeRequest())
@@ -210,5 +228,6 @@ func (r *reclaimer) writeNodeFiles() error {
 			}
 		}
 	}
+	// In a directory that has its plan, writePlan only rewrites the files for weir setup apply.
 	return r.dir.writePlan(r.plan)
 }

@@ -23,6 +23,11 @@ import (
 	"github.com/weirbuild/weir/proto/seal"
 )
 
+// This file is the second half of weir setup reclaim --stolen. A thief has the old cluster directory, with the
+// old CA's key and an admin capability, and may act while the command runs. By now the nodes also trust a new
+// CA, and the command has a new admin capability. Only the capabilities in reclaimState.Made, which the
+// reclaim has created itself, are known not to be the thief's.
+
 // shutOutThief replaces every key and capability that the stolen directory held. The order matters:
 //  1. Workers get their new capabilities first, so that their builds continue.
 //  2. The old CA is retired before the old capabilities are revoked, because its key can create
@@ -297,6 +302,9 @@ func (r *reclaimer) replaceGossipKey(ctx context.Context) error {
 		}
 		defer gossiping[n].Close()
 	}
+
+	// Add the new key, use it, and remove the others. All nodes finish one step before the next begins, so
+	// that they always understand each other.
 	for _, change := range []func(*pb.GossipKeys) []*pb.ChangeGossipKeysRequest{
 		func(*pb.GossipKeys) []*pb.ChangeGossipKeysRequest {
 			return []*pb.ChangeGossipKeysRequest{{Change: &pb.ChangeGossipKeysRequest_Add{Add: key}}}
@@ -313,6 +321,8 @@ func (r *reclaimer) replaceGossipKey(ctx context.Context) error {
 			}
 		}
 	}
+
+	// Replace the key file on each node too.
 	for n := range gossiping {
 		err = errors.Join(err, n.describeError(n.remote.ReplaceGossipKey(n.old, text)))
 	}

@@ -18,6 +18,11 @@ import (
 	"github.com/weirbuild/weir/proto/reason"
 )
 
+// A reclaim (weir setup reclaim) gives a cluster a new CA, which every worker's capability must trust. This
+// file finds the workers over ssh. A worker is "left out" if it cannot be reached or updated. A "stranger" is
+// a worker that the user does not recognize after a theft: the thief may have added it, so it gets no new
+// keys.
+
 // reclaimedWorker is a worker that ssh reaches.
 type reclaimedWorker struct {
 	*memberMachine
@@ -34,6 +39,7 @@ func (r *reclaimer) findWorkers(ctx context.Context) error {
 	for _, p := range pools.Pools {
 		r.pools = append(r.pools, p.Name)
 	}
+	// The plan was built from the nodes' settings, so its pool may not exist. Take one that does.
 	if len(r.pools) > 0 && !slices.Contains(r.pools, r.plan.Pool) && !hasFile(r.dir.workerFile()) {
 		r.plan.Pool = r.pools[0]
 	}

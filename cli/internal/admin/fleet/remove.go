@@ -72,7 +72,7 @@ func (r *hostRemoval) lockReachableNodes(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	r.unwanted = map[*pb.Worker]bool{}
+	r.unwanted = map[*pb.Worker]bool{} // only nodes are locked, so log in to no worker
 	for i := range hosts {
 		h := &hosts[i]
 		if h.Member == nil {
@@ -126,6 +126,9 @@ func (r *hostRemoval) removeMachine(ctx context.Context) error {
 
 // removeMember removes a node from the cluster while the node still runs, so that the other nodes
 // can copy data from it.
+// It refuses if the remaining voters would lack a working majority. If they would have just a majority, it
+// first tries to hand the vote to a standby: a node without a vote. Failing that, it asks the user and forces
+// the removal.
 func (r *hostRemoval) removeMember(ctx context.Context, m *pb.Member) error {
 	list, err := r.admin.Members().ListMembers(ctx, &pb.ListMembersRequest{})
 	if err != nil {
@@ -169,6 +172,8 @@ func (r *hostRemoval) removeMember(ctx context.Context, m *pb.Member) error {
 			return err
 		}
 	}
+
+	// may-stop is the cluster's check whether it can do without a node, as in weir raft may-stop.
 	if voters > 1 { // may-stop says no to each of two voters, although one may leave
 		if err := r.awaitLeaveCheck(ctx, m, losesTolerance); err != nil {
 			return err

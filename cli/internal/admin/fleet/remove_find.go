@@ -15,6 +15,14 @@ import (
 	"github.com/weirbuild/weir/internal/protocol/statename"
 )
 
+// weir setup remove must not stop or wipe the wrong machine. So this file compares two descriptions of the
+// machine's roles, which are its node and its workers:
+//  - named is what the plan and the cluster list for the name on the command line, or nil if nothing.
+//  - found is what the machine's own files show after a login.
+//
+// The two must share a role, unless named is nil or the machine has no role any more. A machine that ssh does
+// not reach is removed only after the cluster has stopped hearing from it too.
+
 // findMachine determines which node and workers are to be removed, and logs in to their machine
 // unless it is dead. It changes nothing.
 func (r *hostRemoval) findMachine(ctx context.Context) error {
@@ -119,6 +127,8 @@ func (r *hostRemoval) recognizeMachine(ctx context.Context, m *memberMachine, na
 			return err
 		}
 	}
+	// A machine without this cluster's keys may have been wiped, as by an interrupted removal. It is accepted
+	// only if its ssh destination is from the plan, and the cluster no longer hears from it.
 	isEmpty := m.identity == (setup.Identity{})
 	mayBeEmpty := named != nil && !named.IsGuess && !isHostAlive(*named)
 	switch {
@@ -172,6 +182,8 @@ func checkNotReplaced(m *memberMachine, found setup.Host) error {
 		}
 	}
 	for _, w := range found.Workers {
+		// The last condition allows for an earlier run of this command, which may just have stopped the
+		// worker.
 		if !isWorkerAlive(w) || !w.Status.Connected || w.Status.Pause.GetReason() == removalReason {
 			continue
 		}

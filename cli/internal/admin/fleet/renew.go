@@ -49,10 +49,12 @@ func RenewCertificates(ctx context.Context, e *cmdenv.Env, o MaintenanceOptions)
 // renewal is a node that is to get a new certificate.
 type renewal struct {
 	*memberMachine
-	old       setup.NodeTLS
+	old       setup.NodeTLS // the TLS files that the node has now
 	isRevoked bool
 }
 
+// renewAllNodes checks all nodes that ssh reaches, and then renews them one at a time. A node that is not
+// reached, is down or has a revoked certificate does not stop the others: it is reported at the end.
 func (mt *maintenance) renewAllNodes(ctx context.Context) error {
 	ca, err := mt.loadRenewingCA()
 	if err != nil {
@@ -215,6 +217,7 @@ func (r renewal) checkClock() error {
 	return nil
 }
 
+// changesCA reports whether the node's present certificate is from another CA than ca.
 func (r renewal) changesCA(ca *mtls.Authority) bool {
 	return r.old.Certificate.CheckSignatureFrom(ca.Cert) != nil
 }

@@ -16,6 +16,11 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
+// These are the checks with which weir setup upgrade begins. To "stage" the new weir means to copy it to a
+// temporary directory on a machine, where it can be run but no service uses it. A node that cannot be reached
+// stops the upgrade. A worker that cannot be reached is "left out": the upgrade goes on, and reports it at the
+// end.
+
 // leaderTimeout is how long an upgrade waits for a leader. After that it continues without one, to
 // look for nodes that an earlier upgrade has broken.
 const leaderTimeout = 30 * time.Second
@@ -60,6 +65,7 @@ func (u *upgrader) checkCluster(ctx context.Context) error {
 			return cmdenv.UsageError("%w\nNothing has been changed", err)
 		}
 	}
+	// Without a leader, an upgrade helps only if it can start nodes that are down.
 	if !u.before.Quorum && !slices.ContainsFunc(u.nodes, u.isNodeDown) {
 		return cmdenv.WithExitCode(cmdenv.ExitUnreachable,
 			errors.New("the nodes run, but no leader answers: `weir status` says what to do. Nothing has been changed"))
@@ -176,7 +182,7 @@ func (u *upgrader) checkConfig(v *memberService) error {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	warning, err := v.remote.CheckStagedConfig(v.unit, v.found)
-	if err != nil && v.unit == setup.WorkerService && v.found.PID == 0 {
+	if err != nil && v.unit == setup.WorkerService && v.found.PID == 0 { // PID 0: the service has no process
 		warning = err.Error()
 		err = nil
 	}

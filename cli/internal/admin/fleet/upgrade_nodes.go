@@ -20,6 +20,11 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
+// weir setup upgrade saves a snapshot, and then restarts the nodes one at a time, the leader last. A node
+// restarts only when the cluster can do without it, and must be healthy again before the next one stops. Once
+// all nodes run the new release, the cluster may raise its feature level. The old release then cannot read the
+// state any more, and only the snapshot leads back.
+
 const snapshotsDir = "snapshots"
 
 var unsafeInFileName = lazyregexp.New(`[^0-9A-Za-z.+-]`)
@@ -123,6 +128,8 @@ func (u *upgrader) needsOutage(v *memberService) bool {
 	return u.countVoters() <= 2 && slices.ContainsFunc(health.MembersOf(u.before.Nodes), isThisVoter)
 }
 
+// upgradeNodes brings all nodes to the new weir. In a cluster without a leader, it first starts the nodes that
+// are down, all at once.
 func (u *upgrader) upgradeNodes(ctx context.Context) error {
 	waiting := u.listNodesToRestart()
 	if !u.before.Quorum {

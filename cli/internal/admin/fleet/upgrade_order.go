@@ -13,6 +13,14 @@ import (
 	"github.com/weirbuild/weir/internal/protocol/statename"
 )
 
+// This file decides when weir setup upgrade restarts each worker. A worker's upgrade is its turn: the worker
+// drains (finishes its jobs), restarts, and must become healthy.
+//
+// Until one worker is healthy with the new weir, only one turn is active at a time, so that a bad release does
+// little harm. After that, --parallel turns may be active, and at most half of a pool's workers may be away. A
+// worker that drains slowly stops counting as active, so that one long build does not hold up all others.
+// Workers that were already broken begin only after the release has proved itself.
+
 const (
 	// slowDrainAfter is how long a draining worker may wait for its jobs before the upgrade starts on
 	// other workers in the meantime.
@@ -37,7 +45,7 @@ type workerTurn struct {
 // workerQueue decides which workers are upgraded when. Only one goroutine uses it.
 type workerQueue struct {
 	*upgrader
-	working []*memberService
+	working []*memberService // the workers that are not in alreadyBroken
 	// alreadyBroken holds the workers that were already broken or cannot be restarted. They say nothing
 	// about the new weir, so their failures do not stop the upgrade.
 	alreadyBroken []*memberService

@@ -17,6 +17,9 @@ import (
 	"github.com/weirbuild/weir/scheduler/backup"
 )
 
+// This file has the texts of weir setup upgrade: the list of steps, the risks that the user must confirm, and
+// the report after a failure. It changes no machine.
+
 // printSteps shows what remains to be done.
 func (u *upgrader) printSteps() {
 	steps := u.listSteps()
@@ -223,6 +226,8 @@ func (s *memberService) describeState() string {
 	return state
 }
 
+// describeWayBack says how to return to the old release. Once the cluster's feature level is above that of the
+// snapshot from before the upgrade, the nodes can return only with that snapshot.
 func (u *upgrader) describeWayBack(all *pb.StatusOfNodes) string {
 	level := readSnapshotLevel(u.snapshot)
 	if level != 0 && findAgreedLevel(all) > level {
