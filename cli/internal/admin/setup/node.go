@@ -18,6 +18,12 @@ import (
 	"github.com/weirbuild/weir/proto/mtls"
 )
 
+// This file makes the local machine a node: it checks the machine, and writes node.yaml and the TLS files from
+// a NodeFile, the set-up file of one node. It keeps a node.yaml that the operator has edited.
+//
+// The first nodes get bootstrap-expect, with which they form a new cluster. Once the cluster has grown (nodes
+// were added), no node may have that setting: first nodes that lost their data would form a second cluster.
+
 // NodeConfig is the name of a node's configuration file.
 const NodeConfig = "node.yaml"
 
@@ -95,6 +101,7 @@ func (m Machine) planNodeConfig(f NodeFile) (c config, isEdited bool, err error)
 	for _, item := range joinSetting.Content {
 		join = append(join, item.Value)
 	}
+	// The file is unedited if generating it with its own join and bootstrap-expect gives the same text.
 	if f.hasGrown() && string(have) == formatNodeConfig(f, join, settings["bootstrap-expect"].Value).text {
 		missing := slices.DeleteFunc(f.JoinAddresses(), func(address string) bool { return slices.Contains(join, address) })
 		return formatNodeConfig(f, append(join, missing...), ""), false, nil
@@ -261,8 +268,8 @@ func (n Node) LookUp(ctx context.Context) ([]string, error) {
 // that f is meant for. isBehindNAT accepts a machine that does not itself have the address that
 // others dial.
 func (f NodeFile) CheckHosts(ctx context.Context, isBehindNAT bool) error {
-	var own []string
-	var here *Node
+	var own []string // the IP addresses of the file's node
+	var here *Node   // another node whose address this machine has
 	for _, n := range append(f.listPeers(), f.Node()) {
 		ips, err := n.LookUp(ctx)
 		// Once nodes have been added, a peer need not resolve, because it may be gone and have been
@@ -314,6 +321,7 @@ const gossipPort = "7946"
 
 // CheckGossip returns an error if the other nodes could not reach this node's gossip port. That is
 // not fatal, because a node works without gossip.
+// isRunning says that the node already runs. It then has the port itself, so the port is not tested.
 func (m Machine) CheckGossip(ctx context.Context, n Node, isRunning bool) error {
 	listen, _ := m.Setting(NodeConfig, "gossip-listen")
 	isOn, _ := m.Setting(NodeConfig, "gossip")

@@ -35,9 +35,9 @@ const DefaultPort = "7000"
 // node, and only the cluster learns of that. The key "zones" in a plan of release 0.6.0 is ignored.
 type Plan struct {
 	Format  int    `json:"weir_setup"`
-	Nodes   []Node `json:"nodes"`
+	Nodes   []Node `json:"nodes"` // the nodes that bootstrap the cluster
 	Pool    string `json:"pool"`
-	Profile string `json:"profile"`
+	Profile string `json:"profile"` // the nodes' timing profile
 
 	Added  []Node `json:"added,omitempty"`  // nodes that were added after the cluster was bootstrapped
 	Others []Node `json:"others,omitempty"` // members in neither Nodes nor Added, such as those added by hand

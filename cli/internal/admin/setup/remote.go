@@ -16,6 +16,13 @@ import (
 	"github.com/weirbuild/weir/internal/text/shellquote"
 )
 
+// weir setup ssh works on another machine through a root shell. OpenRemote learns what the machine has.
+// Prepare uploads a weir to the shell's temporary directory, unless the installed one will do. Send runs that
+// weir with a Request, so the machine can be checked before Install changes it.
+//
+// weir is installed either from a .deb or .rpm package (PackagedProgram), or as a plain copy of the running
+// program (PlainProgram).
+
 // Request is one step that weir setup ssh asks a remote machine to take. It is sent as JSON to the
 // standard input of weir setup remote.
 type Request struct {
@@ -77,6 +84,8 @@ type Remote struct {
 	packageFile string // uploaded package in the shell's directory; empty if none is to be installed
 }
 
+// describeMachine is a script that prints the facts for a Remote as KEY=VALUE lines. If a key is printed
+// twice, the last value counts.
 const describeMachine = `echo "system=$(uname -s)"; echo "arch=$(uname -m)"; echo "host=$(uname -n)"
 echo "deb-installed=$([ ! -x ` + PackagedProgram + ` ] || dpkg-query -W -f '${Architecture}' weir 2>/dev/null)"
 echo "deb-native=$(dpkg --print-architecture 2>/dev/null)"; echo deb-foreign= $(dpkg --print-foreign-architectures 2>/dev/null)
@@ -180,6 +189,7 @@ func (r *Remote) Prepare(packages []string) (err error) {
 	if output, _ := r.shell.Run(r.program + " setup remote --protocol"); output != RemoteProtocol {
 		return errors.New("the package is of another release than this program: use both from one release")
 	}
+	// If the installed package has the very same program, there is nothing to install.
 	if _, differs := r.shell.Run("cmp weir " + PackagedProgram); r.hasPackage && differs == nil {
 		r.program = r.installed
 		r.packageFile = ""

@@ -13,6 +13,10 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
+// The cluster keeps a record for each node name: the settings in which the node differs from one that weir
+// setup has just installed. A setting that is not in the record has its "usual value". When a node's machine
+// is replaced or restored, the recorded settings are carried over to the new machine.
+
 // Carried holds the settings that a new node takes over, and those that it cannot take over.
 type Carried struct {
 	Settings []CarriedSetting // sorted by file and key
@@ -39,7 +43,7 @@ type SettingID struct{ File, Key string }
 // SettingValue is a node's value for a key. The zero value stands for the usual value.
 type SettingValue struct {
 	Text              string
-	IsSet, IsWithheld bool
+	IsSet, IsWithheld bool // withheld: the record lacks the text, because it may contain a password
 }
 
 // String returns the value for a message.
@@ -81,7 +85,7 @@ func FindRecord(recorded []*pb.NodeSettings, name string) *pb.NodeSettings {
 func ChooseSettings(name string, recorded []*pb.NodeSettings, replaced []string) Carried {
 	own := FindRecord(recorded, name)
 	running := slices.DeleteFunc(slices.Clone(recorded), func(r *pb.NodeSettings) bool {
-		return r.GoneMs != 0 || slices.Contains(replaced, r.Name)
+		return r.GoneMs != 0 || slices.Contains(replaced, r.Name) // GoneMs is 0 while the node answers
 	})
 	others := slices.DeleteFunc(slices.Clone(running), func(r *pb.NodeSettings) bool { return r == own })
 	c := Carried{Files: own.GetFiles()}
@@ -89,7 +93,7 @@ func ChooseSettings(name string, recorded []*pb.NodeSettings, replaced []string)
 		s := CarriedSetting{SettingID: id, Value: findValue(own, id)}
 		differing := slices.IndexFunc(others, func(r *pb.NodeSettings) bool { return findValue(r, id) != s.Value })
 		switch {
-		case differing < 0:
+		case differing < 0: // all other running nodes have the same value
 		case id.isClusterWide() && agreeOn(running, id):
 			if own != nil {
 				s.Remark = fmt.Sprintf("as on the other nodes; %s had %s", name, s.Value)
