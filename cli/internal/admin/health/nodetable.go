@@ -18,6 +18,10 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
+// This file prints the nodes for weir status: a table, followed by remarks. A remark is a sentence about a
+// problem and its remedy. A node whose Status is nil has not answered this machine. leadersView is the
+// leader's list of members, which shows whether such a node still answers the leader.
+
 // nodeColumns lists the columns of the node table, most important first. Columns that do not fit
 // the terminal move to a second table.
 var nodeColumns = []struct {
@@ -111,6 +115,8 @@ func PrintNodes(t *ui.Table, all *pb.StatusOfNodes, leadersView []*pb.Member, wi
 			t.Row(r...)
 		}
 	}
+
+	// Print each remark once, after the names of all nodes that it applies to.
 	var remarks []string
 	subjects := map[string][]string{} // the nodes that each remark is about
 	for _, n := range nodes {
@@ -327,7 +333,7 @@ func splitWideTable(rows [][]string, width int) (tables [][][]any) {
 			r[c] = ui.Clip(r[c], max(width/2-gap, 10))
 		}
 	}
-	left := 0
+	left := 0 // the characters that are still free in a line of the last table
 	for column := 1; column < len(rows[0]); column++ {
 		if need := gap + widest(column); left < need || column == 1 {
 			tables = append(tables, make([][]any, len(rows)))

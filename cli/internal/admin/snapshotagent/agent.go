@@ -68,6 +68,9 @@ type Agent struct {
 
 // Run stores snapshots until ctx ends. It returns an error if the cluster denies permission for the
 // first snapshot.
+// Each interval has one file name, made from its start time: its slot. All agents of a cluster try to store
+// that file. The active agent tries at the start of the interval. An agent that finds the file already there
+// stands by: in the next interval it looks only after retryDelay, and takes over if the file is missing.
 func (a *Agent) Run(ctx context.Context) error {
 	a.hasResult = make(chan struct{}, 1)
 	var reporting sync.WaitGroup
@@ -188,6 +191,7 @@ func (a *Agent) ensureSnapshot(ctx context.Context, slot time.Time) error {
 		// Another agent stored the file. If this agent had sent it, only the answer was lost.
 		err = ErrExists
 	}
+	// surplus is the snapshots beyond Keep. The new snapshot counts as one of those that are kept.
 	surplus := older[:max(0, len(older)+1-a.Keep)]
 	switch {
 	case errors.Is(err, ErrExists):

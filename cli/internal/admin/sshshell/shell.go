@@ -24,6 +24,9 @@ import (
 	"github.com/weirbuild/weir/internal/text/tail"
 )
 
+// The protocol: each command that is sent to the remote sh ends by printing a random marker, followed by a
+// short reply such as an exit code. Everything before the marker is the command's output.
+
 const (
 	loginTimeout = 3 * time.Minute // the user may have to type a passphrase
 	closeTimeout = 2 * time.Second
@@ -112,6 +115,8 @@ func (s *Shell) awaitLogin() error {
 	return nil
 }
 
+// becomeRoot replaces the remote sh with one that runs as root. sudo's prompt is set to the marker and
+// "password", so it arrives as a reply. The root shell replies "root".
 func (s *Shell) becomeRoot(ask AskPassword) error {
 	reply, _, err := s.sendLine(fmt.Sprintf(`{ exec 2>&1; export LC_ALL=C; [ "$(id -u)" != 0 ] || exec %[1]s; exec sudo -S -p '%[2]s password
 ' %[1]s; }`, "sh -c 'echo "+s.marker+" root; exec sh'", s.marker))

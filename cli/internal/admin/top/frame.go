@@ -18,6 +18,7 @@ const minWidth = 80
 
 // Frame renders a sample in at most height lines; 0 means no limit. The lists of pools, clients,
 // workers and jobs share the lines below the heading. An item of a list may have several lines.
+// A frame is one screen of weir top, and a Sample is the cluster's state that it shows.
 func Frame(s Sample, width, height int) []string {
 	width = max(width, minWidth)
 	lines := headingLines(s)
@@ -89,6 +90,7 @@ func truncateList(list []string, n int) []string {
 	}
 	missing := len(list) - kept
 	unlisted := 0
+	// The list may already end with "and N more". Count those N in place of that line.
 	if _, err := fmt.Sscanf(list[len(list)-1], moreFormat, &unlisted); err == nil {
 		missing += unlisted - 1
 	}
@@ -176,6 +178,7 @@ func usedSlots(s Sample, p *pb.Pool) int {
 			used += int64(ui.SlotsOf(j)) - 1
 		}
 	}
+	// If the pool and all its connected workers take jobs, each slot that is not free is used. That is exact.
 	if !s.OwnJobsOnly && p.Pause == nil &&
 		!slices.ContainsFunc(s.Workers, func(w *pb.Worker) bool {
 			return w.Pool == p.Name && w.Connected && ui.WorkerState(w) != statename.WorkerReady
