@@ -14,6 +14,13 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
+// A build is warm if the daemon has built the same repository before. This benchmark times warm builds through
+// weir, from a commit and with the command weir run. The baseline is what a CI runner does without weir: a
+// fresh clone and a direct build. A job may take 1.1 times the baseline's median, plus a fixed allowance.
+// Direct builds in a reused checkout are reported without a target.
+//
+// The targets apply only to a full run of the benchmark: in a quick run, printFullSizeFigure leaves them out.
+
 // warmComparison builds one Dockerfile through weir, and directly on the same daemon.
 type warmComparison struct {
 	*bench
@@ -53,6 +60,9 @@ func (b *bench) measureWarmBuilds(ctx context.Context, c *gitCluster, daemon *en
 	if err := w.compareWithFreshClone(ctx, title); err != nil {
 		return err
 	}
+
+	// compareMatrix measures several jobs of one commit that send their build context to the daemon only once.
+	// It is skipped for a daemon whose jobs cannot share a context in that way.
 	if err := w.measureKeptCheckout(ctx, title); err != nil || !daemon.sharesContexts {
 		return err
 	}
@@ -69,7 +79,7 @@ var warmCases = []struct {
 // clone and a direct build.
 func (w *warmComparison) compareWithFreshClone(ctx context.Context, title string) error {
 	builds := []timedBuild{w.timeCommit, w.timeFreshClone, w.timeRun}
-	if _, err := w.alternate(ctx, 1, false, builds...); err != nil { // fills the caches
+	if _, err := w.alternate(ctx, 1, false, builds...); err != nil { // one round without an edit, to fill the caches
 		return err
 	}
 	for _, c := range warmCases {
@@ -103,13 +113,17 @@ func (w *warmComparison) measureKeptCheckout(ctx context.Context, title string) 
 	return nil
 }
 
-// allowedOverhead is the fixed part of a job's target. The job of a commit may also wait for the next second.
+// allowedOverhead is the fixed part of a job's target. A job from a commit is allowed one second more. The
+// worker gives a commit's files a modification time that is a whole second, and may wait for that time to
+// pass.
 const allowedOverhead = 300 * time.Millisecond
 
-// nearFreshClone compares the time of a job with that of a fresh clone and a direct build.
+// nearFreshClone returns the figure for a job that took the time got. Its target is at most 1.1 times direct,
+// the time of a fresh clone and a direct build, plus extra.
 func nearFreshClone(name string, got, direct, extra time.Duration, builder string) Figure {
 	const times = 1.1
 	f := atMostOf(name, got, direct, times, "limit: git clone from a local path, and "+builder)
+	// atMostOf knows no fixed allowance, so add it to the texts and judge the result again.
 	f.Want += fmt.Sprintf(", plus %.1f s", extra.Seconds())
 	f.comparison += fmt.Sprintf(" +%.1fs", extra.Seconds())
 	f.Met = (got - extra).Seconds() <= times*direct.Seconds()
@@ -191,6 +205,7 @@ func (w *warmComparison) timeCommit(ctx context.Context, edit bool) (time.Durati
 	return w.cluster.timeJob(ctx, dockerfileSpec(w.repo))
 }
 
+// timeRun times the command weir run, which uploads a working tree and builds it.
 func (w *warmComparison) timeRun(ctx context.Context, edit bool) (time.Duration, error) {
 	if err := w.prepareCheckout(ctx, w.working, edit); err != nil {
 		return 0, err

@@ -20,7 +20,8 @@ import (
 	"github.com/weirbuild/weir/proto/pb/benchpb"
 )
 
-// proposer sends commands directly to the replicated state.
+// proposer sends commands straight to the Raft log of a benchmark's node, without the scheduler's API. The
+// benchmarks use it to fill the replicated state with jobs, and to time commits.
 type proposer struct {
 	conn        grpc.ClientConnInterface
 	jobs        uint64        // number of jobs submitted, which is also the last job's id

@@ -43,6 +43,7 @@ type NodeConfig struct {
 
 // RunNode runs a member of a Raft cluster with an empty state, which shows the speed of Raft, TLS
 // and the disk without weir's own work.
+// With the Machine "fsm", the member has weir's real state instead, but still no scheduler.
 func RunNode(ctx context.Context, cfg NodeConfig, log hclog.Logger) error {
 	file := func(name string) string { return filepath.Join(cfg.TLSDir, name) }
 	identity, err := mtls.LoadNode(mtls.Files{Cert: file("node.pem"), Key: file("node-key.pem"), CA: file("ca.pem")}, log)
@@ -68,7 +69,7 @@ func RunNode(ctx context.Context, cfg NodeConfig, log hclog.Logger) error {
 	}
 	b := &rawServer{node: node}
 	logs := &bareLogs{onCopied: map[uint64]func(){}}
-	limit := &bareService{rawServer: b, logs: logs}
+	limit := &bareService{rawServer: b, logs: logs} // the baseline for the scheduler: the same API without any logic
 	server := grpc.NewServer(grpc.Creds(raftnode.ServerCredentials()),
 		grpc.StaticStreamWindowSize(client.StreamWindow), grpc.StaticConnWindowSize(client.ConnWindow))
 	pb.RegisterMembershipServer(server, raftnode.NewMembershipServer(node))
@@ -142,7 +143,7 @@ type rawServer struct {
 	benchpb.UnimplementedBenchServer
 	node     *raftnode.Node
 	leads    atomic.Bool
-	workers  atomic.Int32
+	workers  atomic.Int32  // number of workers that have connected
 	commands atomic.Uint64 // number of committed commands; bytes is their total size
 	bytes    atomic.Uint64
 }

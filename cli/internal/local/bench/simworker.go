@@ -45,11 +45,11 @@ type simWorker struct {
 	stopped atomic.Int64
 
 	mu      sync.Mutex
-	highest uint64
-	seen    map[uint64]bool
-	held    map[uint64]bool
-	results map[uint64]*pb.FinishedAttempt
-	key     []byte
+	highest uint64                         // the highest lease granted; a lease is the number of one attempt at a job
+	seen    map[uint64]bool                // the leases that were granted, since a grant may be repeated
+	held    map[uint64]bool                // the leases of the jobs that hold keeps running
+	results map[uint64]*pb.FinishedAttempt // by lease, until the cluster acknowledges them
+	key     []byte                         // the worker's instance key
 }
 
 // simDials are enough to keep the CPUs busy with handshakes.
@@ -231,7 +231,7 @@ type WorkersConfig struct {
 type workersReport struct {
 	Unix     int64 // nanoseconds
 	Granted  int64
-	Unsealed int
+	Unsealed int // logs that the cluster has not recorded as complete yet
 }
 
 // RunWorkers is the main function of the process that simulates workers. It reports their progress

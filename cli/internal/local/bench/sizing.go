@@ -39,6 +39,10 @@ const smallPool = 100
 // workersPerProcess keeps a process below 20,000 open files: each worker has a connection to each node.
 const workersPerProcess = 5000
 
+// measureWorkerCount connects n simulated workers to a new cluster. It measures the nodes when idle and with a
+// long queue, and then two failovers. No other election may happen, and no running job may be lost.
+//
+// Besides its connection to the leader, a worker keeps spare connections to the other nodes.
 func (b *bench) measureWorkerCount(ctx context.Context, n int) (err error) {
 	profile := "default"
 	if n > 2000 { // as docs/operate/sizing.md advises
@@ -72,6 +76,8 @@ func (b *bench) measureWorkerCount(ctx context.Context, n int) (err error) {
 	if err := b.measureNodeUsage(ctx, r, name+", idle", "a follower, idle"); err != nil {
 		return err
 	}
+
+	// Fill a queue that no worker serves, and start one job for every ten workers. Those jobs never end.
 	jobs := b.fullOrQuick(100_000, 500)
 	_, err = r.admin.Admin().CreatePool(ctx, &pb.CreatePoolRequest{Name: queuePool, Config: &pb.PoolConfig{MaxQueued: 1_000_000}})
 	if err != nil {

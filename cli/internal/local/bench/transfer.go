@@ -37,6 +37,11 @@ func (t transferCase) String() string {
 	return bytesize.Rounded(t.fileBytes)
 }
 
+// transferCases returns two timed cases: one large file, and many small files of 2000 bytes. Two more files, a
+// smaller and a larger one, show whether memory use depends on the size.
+//
+// A quick run uses smaller inputs than a full run. A smoke run only shows that the benchmark works: it uses a
+// tenth of the quick inputs, and only the timed cases.
 func (b *bench) transferCases() []transferCase {
 	large := func(full, quick int) int64 { return int64(b.fullOrQuick(full, quick)) << 20 }
 	cases := []transferCase{{1, large(1024, 100), true}, {b.fullOrQuick(50_000, 2000), 2000, true}}
@@ -47,13 +52,17 @@ func (b *bench) transferCases() []transferCase {
 }
 
 // transferResults are the results of all rounds of a case.
+// plainUp and plainDown are the baseline: the same transfer without weir, by tar and zstd over TLS. In its
+// upload, one receiver for each of the three nodes hashes its copy and syncs it to disk.
 type transferResults struct {
 	up, down, plainUp, plainDown sample
 	clientMB, workerMB, nodeMB   float64 // peak memory above that of the idle process
-	submits                      sample
+	submits                      sample  // how long other jobs took to submit during the transfers
 	elections                    int
 }
 
+// measureTransfers measures uploads and downloads against three targets. A transfer may take twice as long as
+// its baseline. No process may need more than 200 MB above its idle memory. The nodes may hold no election.
 func (b *bench) measureTransfers(ctx context.Context) error {
 	var submits sample
 	elections := 0
@@ -178,7 +187,7 @@ func (b *bench) measureTransferRound(ctx context.Context, t transferCase, source
 	r.down = append(r.down, down.took)
 	r.elections = r.elections + c.highestTerm(ctx) - term
 	r.clientMB = max(r.clientMB, up.peakMB-idleClient.peakMB, down.peakMB-idleClient.peakMB)
-	r.workerMB = max(r.workerMB, peak[0]-idle[0])
+	r.workerMB = max(r.workerMB, peak[0]-idle[0]) // index 0 is the worker, and the nodes follow
 	for i := 1; i < len(peak); i++ {
 		r.nodeMB = max(r.nodeMB, peak[i]-idle[i])
 	}
