@@ -28,6 +28,11 @@ import (
 	"github.com/weirbuild/weir/workerd/executor"
 )
 
+// OCluster is the build cluster that weir replaces. The gateway speaks its protocol, so that its programs can
+// use a weir cluster. One of OCluster's workers registers there and gets a queue object, from which it pops
+// its jobs. For each such queue, the bridge runs a weir worker in this process. That weir worker takes jobs
+// from the cluster like any other, but hands them to the queue instead of running them.
+
 // Config holds a bridge's settings.
 type Config struct {
 	Home      capability.Capability // the gateway's own, to look up workers
@@ -83,6 +88,7 @@ func (b *Bridge) DisconnectIdle(why error) {
 }
 
 // Serve returns the object that workers of a pool register with.
+// card, here and below, is the weir capability for that pool's workers.
 func (b *Bridge) Serve(card capability.Capability, conn *vat.Conn) (vat.Object, error) {
 	if card.Param(capability.ParamPool) == "" {
 		return nil, errors.New("the capability names no pool")
@@ -101,6 +107,8 @@ type registration struct {
 func (r *registration) Released() {}
 
 // Call implements vat.Object.
+// The only method is register. Its parameters are the worker's name (pointer 0), its Worker object (pointer 1)
+// and its number of slots. The result is the worker's queue.
 func (r *registration) Call(c *vat.Call) vat.Work {
 	if c.Interface != schema.Registration || c.Method != schema.Register {
 		return vat.NoMethod(c)

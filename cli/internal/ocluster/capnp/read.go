@@ -9,6 +9,18 @@ import (
 	"math"
 )
 
+// A message consists of segments of 8-byte words. A struct has a data section followed by pointers. A pointer
+// is one word, whose lowest two bits give its kind:
+//  - 0, a struct. Bits 2-31 are the signed offset in words, 32-47 the words of data, 48-63 the pointers.
+//  - 1, a list. Bits 2-31 are the offset, 32-34 the code for the elements' size, 35-63 the count.
+//  - 2, a far pointer. Bits 32-63 name a segment, and 3-31 the word there at which a landing pad begins.
+//    The pad is the real pointer. If bit 2 is set, it is a second far pointer followed by a tag, which
+//    describes the target as a pointer would.
+//  - 3, a capability. Bits 32-63 are its index in the message's table.
+//
+// A target is checked against its segment and charged to the read budget when its pointer is followed. The
+// methods of Pointer and Struct rely on that check.
+
 // Limits on incoming messages.
 const (
 	MaxBytes    = 8 << 20 // total size of all segments
@@ -237,13 +249,13 @@ func (m *Message) readListShape(p *Pointer, size, count int) int {
 			return -1
 		}
 		return 0
-	case 1:
+	case 1: // bits
 		return (count + 63) / 64
-	case 2, 3, 4, 5:
+	case 2, 3, 4, 5: // 1, 2, 4 or 8 bytes
 		p.data = 1 << (size - 2)
-	case 6:
+	case 6: // pointers
 		p.pointers = 1
-	case 7:
+	case 7: // structs; count is their total size in words, and a tag before them has their number and shape
 		tag, ok := m.readWord(p.segment, p.at)
 		if !ok {
 			return -1

@@ -18,16 +18,24 @@ import (
 	"github.com/weirbuild/weir/proto/seal"
 )
 
-// Import copies a setup to a cluster. It is safe to repeat: existing pools and clients are kept.
+// OCluster is the build cluster that weir replaces. Each of its capability files has a secret object id. The
+// import creates a weir capability (a card, in this file) for each such id, and saves it in the ids file under
+// the id's SHA-256 hash. The gateway, which serves OCluster's programs, looks it up there.
+//
+// OCluster's database has only the hash of a client's id. The ids of the admin and of each pool's workers are
+// derived from the scheduler's key by ServiceID, and are hashed here to match.
+
+// Import copies the pools, clients, rates and paused workers of an OCluster scheduler to a weir cluster. It is
+// safe to repeat: existing pools and clients are kept, and so are the capabilities in IDs.
 type Import struct {
-	Setup   *Setup
+	Setup   *Setup       // the content of OCluster's database
 	Key     identity.Key // the key of OCluster's scheduler
 	Cluster *client.Client
-	Home    capability.Capability // an admin capability; supplies the cluster's addresses and pins
-	IDs     *IDs
+	Home    capability.Capability // an admin capability; new ones copy its addresses and CA pins
+	IDs     *IDs                  // the ids file: the capabilities that this run and earlier ones have created
 	Logf    func(format string, args ...any)
 
-	keys map[string]string // ids of the pools' keys for secrets
+	keys map[string]string // by pool: the id of its key for secrets
 }
 
 // Run imports everything.
@@ -101,6 +109,7 @@ func (im *Import) importPool(ctx context.Context, name string) error {
 
 // workerCapability returns the capability for a pool's workers. It holds a new key for secrets or, if
 // the pool exists, the pool's key.
+// recipient is the public key of an existing pool. If the pool has none, the capability gets no key either.
 func (im *Import) workerCapability(pool string, exists bool, recipient string) (card capability.Capability, err error) {
 	what := "workers of pool " + pool
 	file := im.IDs.WorkerFile(pool)
@@ -167,8 +176,10 @@ func (im *Import) pauseWorkers(ctx context.Context, pool string) error {
 	return err
 }
 
+// importClient gives a client its capability and its rates. there says that the cluster already has the
+// client.
 func (im *Import) importClient(ctx context.Context, c Client, there bool) error {
-	var pins []string
+	var pins []string // POOL:ID of the keys to which the client encrypts secrets; these are not CA pins
 	for _, pool := range slices.Sorted(maps.Keys(im.keys)) {
 		pins = append(pins, pool+":"+im.keys[pool])
 	}
@@ -204,6 +215,8 @@ func (im *Import) registerCapability(ctx context.Context, card capability.Capabi
 
 // ensureCapability creates and saves the weir capability that replaces one of OCluster's, or returns
 // the one from an earlier run.
+// what, such as "client ci", is stored in the ids file, and a later run finds the entry by it. So its wording
+// must never change. hash is that of OCluster's object id.
 func (im *Import) ensureCapability(
 	what string,
 	hash [sha256.Size]byte,

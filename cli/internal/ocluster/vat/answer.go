@@ -8,6 +8,16 @@ import (
 	"github.com/weirbuild/weir/cli/internal/ocluster/capnp"
 )
 
+// This file handles the peer's calls. In Cap'n Proto RPC, the caller's side of a call is a question, and the
+// callee's side is an answer. The peer sends Call (or Bootstrap, for its first object), and we send exactly
+// one Return. The peer sends Finish when it no longer needs the results. Finish may come before the Return,
+// and then cancels the call.
+//
+// The peer may call an object in the results of a call that has not returned yet. Such a pipelined call waits
+// for that answer, and keeps it from being cancelled. A pin keeps a local object alive while a call or an
+// answer uses it. The numbers in calls such as Uint32(0) are offsets in the structs of the protocol's
+// rpc.capnp.
+
 // answer is the state of an incoming call. It is kept until the call has returned and the peer has
 // sent Finish.
 type answer struct {
@@ -26,9 +36,9 @@ type answer struct {
 // pipelinedCall is a call on an object in the future results of another call.
 type pipelinedCall struct {
 	answer *answer
-	path   []uint16
+	path   []uint16 // the pointer fields that lead from the results to the object
 	call   *Call
-	size   int
+	size   int // bytes of the message, counted in Conn.pipelinedBytes
 }
 
 func (c *Conn) newAnswer(id uint32) (*answer, error) {
@@ -99,10 +109,10 @@ func (c *Conn) handleCall(m *capnp.Message, s capnp.Struct) error {
 	switch {
 	case m.Err() != nil:
 		return m.Err()
-	case s.Uint16(6) != 0:
+	case s.Uint16(6) != 0: // sendResultsTo is not the caller
 		c.rejectCall(a, call, &Exception{Unimplemented, "results go to the caller only"})
 		return nil
-	case to.answer == nil:
+	case to.answer == nil: // the target is an object that we have exported
 		h := c.exports[to.export]
 		if h == nil {
 			return fmt.Errorf("a call on object %d, which the peer does not have", to.export)
@@ -110,6 +120,8 @@ func (c *Conn) handleCall(m *capnp.Message, s capnp.Struct) error {
 		c.deliverCall(h, a, call)
 		return nil
 	}
+
+	// The call is pipelined: its target is in the results of another call.
 	on := c.answers[*to.answer]
 	if on == nil || on == a {
 		return fmt.Errorf("a call on the answer to question %d, which is not open", *to.answer)
@@ -195,9 +207,9 @@ func (c *Conn) sendReturn(a *answer, p Payload, err error) {
 	w, r := newReturnMessage(a)
 	switch {
 	case a.finished:
-		r.SetUint16(6, 2)
+		r.SetUint16(6, 2) // the kind of Return: cancelled
 	case err != nil:
-		r.SetUint16(6, 1)
+		r.SetUint16(6, 1) // an exception
 		setException(r, 0, err)
 	default:
 		setPayload(r, 0, p, ids)
@@ -210,6 +222,7 @@ func (c *Conn) sendReturn(a *answer, p Payload, err error) {
 		a.content = sentContent(w)
 	}
 	c.send(w)
+
 	waiting := a.waiting
 	a.waiting = nil
 	for _, p := range waiting {

@@ -7,6 +7,16 @@ import (
 	"github.com/weirbuild/weir/cli/internal/ocluster/capnp"
 )
 
+// This file makes calls to the peer. In Cap'n Proto RPC, an outgoing call is a question. We send Call (or
+// Bootstrap, for the peer's first object), and the peer sends one Return. Close sends Finish. The question's
+// id is free again only after both Return and Finish.
+//
+// An import is an object of the peer to which we hold references. After the last one is dropped, a Release
+// message tells the peer how many times we had received the object.
+//
+// Only the connection's goroutine may touch its tables, so the exported methods hand their work to it with
+// mail.put. The numbers in calls such as Uint32(0) are offsets in the structs of the protocol's rpc.capnp.
+
 // importEntry counts the references to one of the peer's objects.
 type importEntry struct {
 	received uint32 // how many times the peer has sent this object
@@ -81,7 +91,7 @@ func (r *Ref) Release() {
 
 // handleResolve releases the object that a promise resolved to. Calls keep going through the promise.
 func (c *Conn) handleResolve(s capnp.Struct) {
-	if s.Uint16(4) != 0 {
+	if s.Uint16(4) != 0 { // the promise resolved to an exception, so there is no object
 		return
 	}
 	if r := c.importCapability(s.Pointer(0).Struct()); r != nil {
@@ -118,6 +128,7 @@ func (c *Conn) Bootstrap(id string) *Question {
 }
 
 // Ask calls a method without waiting for the answer. The caller must close the question.
+// of is the id of the method's interface.
 func (r *Ref) Ask(of uint64, method uint16, p Payload) *Question {
 	return r.conn.sendQuestion(func(q *Question) *capnp.Writer {
 		if r.released { // the peer would end the connection
@@ -244,6 +255,7 @@ func (c *Conn) handleReturn(s capnp.Struct) error {
 		c.unpinObject(h)
 	}
 	q.params = nil
+	// The kind of Return: 0 has results, 1 an exception, and 2 means cancelled.
 	switch s.Uint16(6) {
 	case 0:
 		payload := s.Pointer(0).Struct()
