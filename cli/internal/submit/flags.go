@@ -65,7 +65,7 @@ type Options struct {
 	live      treesync.LiveOptions
 	job       string
 
-	replacesJob bool // see errDamagedDonor
+	replacesJob bool // the build is being submitted again, because the cluster lost a part of the first job's upload
 }
 
 // FlagUses is the set of places where a job flag may be given.
@@ -81,11 +81,11 @@ const (
 	// Those commands refuse flags that would change the job's settings.
 	withRunningJob
 	withFinishedJob // like withRunningJob, but for a finished job that is reopened
-	jobKey          // jobKey allows the flag as a key of .weir.yaml. If it is the only use, the key has no command-line flag.
+	jobKey          // the flag is a key of .weir.yaml; if it has none of the four commands, it exists only there
 	commandKey      // like jobKey, but the key is ignored unless the job runs a command
 
 	inBuilds   = InSubmit | InRun
-	inAttached = InExec | InShell
+	inAttached = InExec | InShell // these commands connect the user's input and output to the job
 	inAll      = inBuilds | inAttached
 	withAnyJob = withRunningJob | withFinishedJob
 	anyKey     = jobKey | commandKey
@@ -95,8 +95,15 @@ const (
 const ServiceFlags = "service service-env service-port service-arg service-after service-file"
 
 // declareFlags is the table of all job flags, in the order of the help. It returns those that have one of the wanted uses.
+//
+// t.declare(uses) returns the flag set for a new flag. If none of the uses is wanted, that set is thrown away,
+// and the flag's variable only gets its default. t.adopt does the same for flags that another package has
+// declared.
 func (o *Options) declareFlags(c *cobra.Command, e *cmdenv.Env, wanted FlagUses) []flagSection {
 	t := &flagTable{wanted: wanted}
+	// Each kind of job, such as a command or a Dockerfile, declares its own flags. ofKinds has them all, and
+	// commonOfKinds names those without a section of their own. kindSections alternates between the title of a
+	// section and the names of its flags.
 	ofKinds := cmdline.NewFlagSet()
 	o.kindOptions = kinds.AddFlags(ofKinds)
 	commonOfKinds, kindSections := o.kindOptions.Sections()
@@ -180,6 +187,8 @@ func (o *Options) declareFlags(c *cobra.Command, e *cmdenv.Env, wanted FlagUses)
 		"with --secret: `id` of the pool's key to encrypt to (default: the one in the capability)")
 	t.declare(inAll|withFinishedJob).BoolVar(&o.allowShell, "allow-shell", false,
 		"allow input, a terminal and weir shell in the running job; this trusts the nodes with its secrets")
+	// weir submit has these flags under "Source". weir exec and weir shell lack that section, and list them
+	// here.
 	o.gitLogin.addFlags(t.declare(inAttached | withFinishedJob))
 
 	t.beginSection("Following the build")
@@ -251,6 +260,7 @@ func (o *Options) AddFlags(c *cobra.Command, e *cmdenv.Env, command FlagUses) (s
 			sections = append(sections, section.Title, strings.Join(names, " "))
 		}
 	}
+	// Turn off the local check for too small a --memory. The cluster refuses that, with another exit code.
 	_ = c.Flags().SetAnnotation("memory", cmdline.CheckedByCluster, []string{"yes"})
 	_ = c.RegisterFlagCompletionFunc("ci", cobra.FixedCompletions(cmdenv.CINames, cobra.ShellCompDirectiveNoFileComp))
 	// Only weir shell accepts flags after its arguments. For the other commands, the arguments are

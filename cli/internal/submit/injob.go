@@ -23,6 +23,11 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
+// This file has weir exec --job and weir shell JOB. If the job is the user's own and still runs, the command
+// joins it as a second process. Otherwise the job is reopened: a new job with its settings runs the command.
+// The new job starts in the old job's directory if the worker has kept that (--keep-failed), and else from its
+// source. A shared job is another client's job that the user may see.
+
 // runInJob runs argv as a second process in a running job. If the job has finished or belongs to
 // another client, it runs argv in a new job with the same settings. An empty argv starts a shell.
 func (o *ExecOptions) runInJob(c *cobra.Command, e *cmdenv.Env, idText string, argv []string) error {
@@ -148,7 +153,7 @@ func describeReopening(old *pb.Job, argv []string, now time.Time) *pb.JobSpec {
 		command.Env = append(command.Env, &pb.EnvVar{Name: "CI", Value: "true"})
 	}
 	spec.Reopens = old.Id
-	spec.KeptOn = ""
+	spec.KeptOn = "" // the worker that still has the old job's directory; "" starts from the source
 	spec.KeepFailedMs = 0
 	if jobspec.KeptUntil(old).After(now) {
 		spec.KeptOn = jobview.LastAttempt(old).GetWorker()

@@ -23,12 +23,12 @@ import (
 	"github.com/weirbuild/weir/scheduler/kinds"
 )
 
-// project holds the settings from a repository's project file (treesync.ProjectFile). The file is
-// untrusted, so it cannot name a cluster or read the user's files or variables, and nothing in its
-// values is expanded.
+// project holds the settings from a repository's project file, .weir.yaml. Each key of the file is the default
+// for the flag of the same name. The file is untrusted, so it cannot name a cluster or read the user's files
+// or variables, and nothing in its values is expanded.
 type project struct {
-	dir  string // the file's directory, relative to the root of the working tree
-	keys *pflag.FlagSet
+	dir  string         // the file's directory, relative to the root of the working tree
+	keys *pflag.FlagSet // one flag for each key that the file may have; setting one stores its value in options
 	// options holds the values that the file's keys set. The download directory is relative to the
 	// root of the working tree.
 	options Options
@@ -91,7 +91,7 @@ func parseProject(e *cmdenv.Env, file, dir string) (*project, error) {
 		}
 	}
 	p := &project{dir: filepath.ToSlash(dir)}
-	p.keys = p.options.selectFlags(anyKey)
+	p.keys = p.options.selectFlags(anyKey) // all keys, including those that apply only to commands
 	cmdline.CheckValues(p.keys, e.Stderr)
 	if err := cmdline.SetFromPairs(p.keys, file, pairs); err != nil {
 		return nil, err
@@ -135,6 +135,8 @@ func flattenVariables(n *yaml.Node) error {
 	return nil
 }
 
+// checkAndResolve checks the file's variables, labels and download directory. It makes the download directory
+// relative to the root of the working tree. dir is the file's directory.
 func (p *project) checkAndResolve(dir string) error {
 	for _, variable := range listValues(p.keys, "env") {
 		if !strings.Contains(variable, "=") {
@@ -177,12 +179,13 @@ func listValues(f *pflag.FlagSet, name string) []string {
 // applyKeys copies the project file's values to the flags that the user did not give. Environment
 // variables from both are merged by name.
 func (p *project) applyKeys(f *pflag.FlagSet, kind *kinds.Options) (err error) {
+	// keys only supplies the names of the keys to apply. The values always come from p.keys.
 	keys := p.keys
 	isIgnored := p.findIgnoredKeys(f, kind)
 	if kind.RunsCommand() {
 		err = p.addVariables(f)
 	} else {
-		keys = new(Options).selectFlags(jobKey)
+		keys = new(Options).selectFlags(jobKey) // only the keys that apply to every kind of job
 	}
 	keys.VisitAll(func(key *pflag.Flag) {
 		if isIgnored[key.Name] || f.Lookup(key.Name) == nil || f.Changed(key.Name) {
@@ -194,8 +197,10 @@ func (p *project) applyKeys(f *pflag.FlagSet, kind *kinds.Options) (err error) {
 			}
 		}
 	})
+	// An empty --image= overrides the file's image, and runs the command on the host. Mark the flag as not
+	// given, because a given --image chooses a job in a container.
 	if image := f.Lookup("image"); kind.RunsCommand() && image.Value.String() == "" {
-		image.Changed = false // --image= runs the command on the host
+		image.Changed = false
 	}
 	return err
 }
@@ -212,6 +217,11 @@ func (p *project) findIgnoredKeys(f *pflag.FlagSet, kind *kinds.Options) map[str
 	isOnHost := inEffect("image") == ""
 	hasOwnServices := f.Changed("service")
 	hasOtherImage := inFile("image") != "" && inEffect("image") != inFile("image")
+	// hasOtherImage is also true for an empty --image=. So together with isOnHost, it means that the user has
+	// switched the file's image off.
+	//
+	// The file's network is private, host or none. Only private suits every command: none needs an image, and
+	// services need a private network. So the others are ignored on the host and with the user's own services.
 	isIgnored := map[string]bool{
 		"pool":      true, // useWorkingTree sets the pool
 		"download":  true, // useWorkingTree sets the download directory

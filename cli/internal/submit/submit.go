@@ -28,6 +28,10 @@ import (
 	"github.com/weirbuild/weir/scheduler/kinds"
 )
 
+// This file is the path of weir submit and weir run. Submit checks the flags, and buildRequest turns them into
+// a request without calling the cluster. uploadAndSubmit then calls completeRequest, which uploads the source,
+// and submitAndFollow. It calls both once more if the cluster has lost a part of the upload.
+
 // buildRequest checks the flags, and turns them and argv into a request. It also records in o the secrets that
 // the job uses, and the warnings for the user.
 func (o *Options) buildRequest(e *cmdenv.Env, argv []string) (*pb.SubmitRequest, error) {
@@ -46,7 +50,7 @@ func (o *Options) buildRequest(e *cmdenv.Env, argv []string) (*pb.SubmitRequest,
 	job := &kinds.Submission{Spec: spec, Stdin: e.Stdin}
 	o.files.IncludeGit = o.files.Upload != "" && (o.kindOptions.UseIncludeGit() || o.files.GitScope.AllFiles)
 	if err := o.kindOptions.Describe(job, argv); err != nil {
-		var unread *kinds.ReadError
+		var unread *kinds.ReadError // a file could not be read, which is no usage error
 		if errors.As(err, &unread) {
 			return nil, err
 		}
@@ -217,7 +221,7 @@ func Submit(c *cobra.Command, e *cmdenv.Env, o Options, argv []string) (err erro
 	if err := o.checkCacheBranch(c.Flags(), req.Spec); err != nil {
 		return err
 	}
-	o.files.MayBorrow = o.ci != "none"
+	o.files.MayBorrow = o.ci != "none" // in CI, the upload may reuse data that other machines have uploaded
 	if o.dryRun {
 		return o.showUploadPlan(c, e, req)
 	}

@@ -16,6 +16,14 @@ import (
 	"github.com/weirbuild/weir/proto/reason"
 )
 
+// A CI system may retry a step, for example after losing its runner. With --ci-step, the retry follows the job
+// of the earlier attempt instead of building again, unless that job has ended without success. It finds the
+// job by a request key: the cluster answers a submit with a known key with the existing job. There are three
+// kinds:
+//  - The step's key is made from the step's id and the build.
+//  - An entry key adds the build's name, which tells the entries of a CI matrix apart.
+//  - A successor key adds the id of a job that is being replaced. fsm.OriginalKey removes that again.
+
 // Step is a CI step that submits a build.
 type Step struct {
 	ID        string   // the id that all attempts of the step share
@@ -89,6 +97,7 @@ func (s Step) adoptEarlierKey(ctx context.Context, e *cmdenv.Env, cl *client.Cli
 	slices.SortFunc(earlier, func(a, b *pb.Job) int { return cmp.Compare(b.Id, a.Id) })
 
 	found := slices.IndexFunc(earlier, func(j *pb.Job) bool { return slices.Contains(ownKeys, fsm.OriginalKey(j.RequestKey)) })
+	// All earlier jobs have one name. Take the newest even if the name has changed, unless there are secrets.
 	if onlyEntryKey(earlier) != "" {
 		isRenamed := earlier[0].About.GetName() != name
 		if isRenamed {

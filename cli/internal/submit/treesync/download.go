@@ -21,11 +21,13 @@ import (
 	"github.com/weirbuild/weir/proto/client"
 )
 
+// DownloadArtifacts unpacks a job's artifacts into a directory, and tells the user what it has done. If there
+// are patterns, it takes only the files that match. It refuses names in .git.
 func DownloadArtifacts(ctx context.Context, e *cmdenv.Env, cl *client.Client, job uint64, to Destination, patterns []string) error {
 	var got *bundle.Unpacked
-	var bad *bundle.NameError
+	var bad *bundle.NameError // set if the download failed because of some file names
 	var backupDir string
-	var kept []string
+	var kept []string // the user's files that were left alone, because the command has not written them
 	err := cmdenv.RunTransfer(ctx, "the download was interrupted; each file is either complete or as it was", func(ctx context.Context) error {
 		reader, err := cl.OpenArtifacts(ctx, job)
 		if err != nil {
@@ -79,13 +81,15 @@ func DownloadArtifacts(ctx context.Context, e *cmdenv.Env, cl *client.Client, jo
 	return unmatchedError(job, got.Unmatched)
 }
 
-// unpackProtectingTree unpacks artifacts into root. If a downloaded .gitignore stops ignoring some
-// of the user's files, those files are excluded from later uploads, and the user is warned. kept is
-// writeback.EarlierArtifacts.Kept.
+// unpackProtectingTree unpacks artifacts into root. If a downloaded .gitignore stops ignoring some of the
+// user's files, those files are excluded from later uploads, and the user is warned.
+//
+// A workspace outlives its commands, so its artifacts may include files that an earlier command wrote. kept
+// names the user's files that were not replaced by such artifacts.
 func (to Destination) unpackProtectingTree(
 	ctx context.Context, e *cmdenv.Env, reader *bundle.Reader, root *os.Root, o bundle.UnpackOptions,
 ) (got *bundle.Unpacked, kept []string, err error) {
-	if to.sent == nil {
+	if to.sent == nil { // the job did not run on the user's working tree
 		got, err = reader.Unpack(ctx, root, o)
 		return got, nil, err
 	}

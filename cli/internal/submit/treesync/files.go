@@ -26,8 +26,8 @@ import (
 
 // FileOptions say which files go into a job, come out of it, and are kept for the next one.
 type FileOptions struct {
-	Upload             string
-	Inputs             []string
+	Upload             string   // the directory to send as the job's source; "" if there is none
+	Inputs             []string // ids of the jobs whose artifacts are unpacked before the build
 	Artifacts          []string
 	RequireArtifacts   bool
 	ReportsNoArtifacts bool // the user has asked for artifacts, and does not see the log, which says why there are none
@@ -37,14 +37,14 @@ type FileOptions struct {
 	Tree               *WorkingTree // the working tree for weir run; nil for weir submit
 	Quiet              bool         // print only warnings and unusual events
 	IsBrief            bool         // a person watches weir run: name no upload, and the ignored files only after a failure
-	Includes           []string
+	Includes           []string     // patterns of files to upload although git ignores them
 	IncludeGit         bool
 	PrefersGit         bool // send .git if possible, but do not fail without it
 	GitScope           gitexport.Scope
-	MayBorrow          bool // from the uploads of other machines; never with ForWorkspace
-	ReplacesDonors     bool // send in ordinary layers what an earlier try has borrowed
+	MayBorrow          bool // the upload may reuse data from the uploads of other machines; never with ForWorkspace
+	ReplacesDonors     bool // send the data that an earlier try has borrowed, since the cluster may have lost it
 	SecretFiles        []SecretFile
-	ForWorkspace       bool
+	ForWorkspace       bool                // the job is of weir exec or weir shell, and runs in a directory that the worker keeps
 	IsCheckout         bool                // a CI runner has checked the tree out
 	Checkout           *pb.Checkout        // set by UploadSource; nil outside a repository
 	sent               *writeback.Baseline // the result of the upload; nil if nothing was uploaded

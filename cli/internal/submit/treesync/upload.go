@@ -28,6 +28,13 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
+// An upload sends a local directory as a job's source. It normally consists of layers: bundles of files that
+// the worker puts on top of each other, so that only the layers that the cluster lacks are sent. For a pool
+// with an older release, it is one bundle without .git instead.
+//
+// A layer may also borrow chunks of data that the cluster has from other uploads. A bundle that holds such
+// chunks is a donor.
+
 // UploadSource uploads the directory of --upload, if there is one, and adds it to the request.
 // isKeyed means that the request has a key by which the cluster must recognise a repeat, so the
 // upload's id must be stable.
@@ -210,7 +217,7 @@ func (o *FileOptions) listIncludes() (patterns []string) {
 func (o *FileOptions) uploadLayers(
 	ctx context.Context, e *cmdenv.Env, store *layerStore, awaitPool func() error, how client.UploadOptions, isKeyed bool,
 ) error {
-	var place string
+	var place string                                       // says where the layers go: the pool, the client and the capability
 	if capability, err := e.LoadCapability(); err == nil { // only a dry run gets here without one
 		place = fmt.Sprintf("%s %s %s", store.req.Pool, store.req.Client, capability.Token().Hash())
 	}
