@@ -17,6 +17,14 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
+// This file serves a job's status to other sites and scripts, as a JSON summary or as an SVG badge. There are
+// two ways to name the job:
+//  - /job/ID.json and /job/ID/badge.svg show one job. /job/ID itself shares the route of the summary.
+//  - /hint/NAME.json and /hint/NAME/badge.svg show the newest result of a recurring build.
+//
+// NAME is a cache hint: the text by which the scheduler sends similar builds to the same worker. All runs of a
+// build have the same hint, so it also serves as that build's name.
+
 // jobSummary is the body of /job/ID.json, for scripts and status pages.
 type jobSummary struct {
 	ID          uint64     `json:"id"`
@@ -135,7 +143,8 @@ func (s *Server) serveHintBadge(w http.ResponseWriter, r *http.Request, v *viewe
 
 // hintBadgePath returns the path of the badge for builds like j, or "" if there is none.
 func hintBadgePath(j *pb.Job) string {
-	// Shells get no badge, and neither do hints that cannot be a segment of a URL path.
+	// Reopens is set for the job of a weir shell that inspects another job. Such a job gets no badge, and
+	// neither does a hint that cannot be a segment of a URL path.
 	if j.Spec.GetReopens() != 0 || slices.Contains([]string{"", ".", ".."}, j.CacheHint) {
 		return ""
 	}
@@ -165,13 +174,14 @@ func lastFinishedJob(r *http.Request, v *viewer, hint string) (*pb.Job, error) {
 	if q.Client == "" && r.Form.Has("client") {
 		return nil, fmt.Errorf("%w: the client in the address is empty; name the one whose builds to show", errBadRequest)
 	}
+	// The text is the key under which the answer is cached.
 	list, err := queryOrStale(r.Context(), v.connection, "ended "+q.path(),
 		func(ctx context.Context, cl *client.Client, stale bool) (*pb.ListJobsReply, error) {
 			return findFirstBuild(ctx, cl, &pb.ListJobsRequest{
 				Pool: q.Pool, Client: q.Client, Name: q.Name, Ref: q.Ref, CacheHint: hint, Outcomes: resultOutcomes, Limit: 1, Stale: stale,
 			})
 		})
-	if len(list.GetJobs()) == 0 {
+	if len(list.GetJobs()) == 0 { // a query that fails returns no jobs
 		return nil, err
 	}
 	return list.Jobs[0], nil
@@ -203,6 +213,8 @@ const (
 	charWidth   = 7
 )
 
+// badgeColors has the colour for each stateLabel.Icon: succeeded, failed, running, waiting, and "off" for a
+// job that was cancelled or a hint without a build.
 var badgeColors = map[string]string{"good": "#23683a", "bad": "#b0271c", "run": "#0b6472", "wait": "#566064", "off": "#566064"}
 
 func drawBadge(w http.ResponseWriter, name string, state stateLabel) error {
@@ -212,6 +224,8 @@ func drawBadge(w http.ResponseWriter, name string, state stateLabel) error {
 	h.Set("Content-Type", "image/svg+xml")
 	h.Set("Cross-Origin-Resource-Policy", "cross-origin")
 	h.Set("Cache-Control", "no-cache")
+	// The arguments: 1 width, 2 height, 3 name, 4 state, 5 and 6 the widths of the name's and the state's box,
+	// 7 the state's colour, 8 where the state's text begins.
 	_, err := fmt.Fprintf(w, `<svg xmlns="http://www.w3.org/2000/svg" width="%[1]d" height="%[2]d" role="img" aria-label="%[3]s: %[4]s">`+
 		`<title>%[3]s: %[4]s</title><rect width="%[5]d" height="%[2]d" fill="#3b4347"/><rect x="%[5]d" width="%[6]d" height="%[2]d" fill="%[7]s"/>`+
 		`<g fill="#fff" font-family="Verdana,DejaVu Sans,sans-serif" font-size="11"><text x="6" y="14">%[3]s</text><text x="%[8]d" y="14">%[4]s</text></g></svg>`,

@@ -15,6 +15,8 @@ import (
 	"github.com/weirbuild/weir/proto/reason"
 )
 
+// This file has three pages: the nodes (/cluster), the recent events (/events) and the audit (/audit).
+
 // maxLeaderSilence is how long a node may go without hearing from its leader and still count as having one.
 const maxLeaderSilence = 2 * time.Second
 

@@ -32,11 +32,11 @@ type jobData struct {
 	Output  outputData
 	Preview *artifactList // may be nil although the job has artifacts
 	Why     string        // why the job is waiting
-	Ahead   uint64
-	Details []string
-	Usual   string // typical duration of jobs with the same cache hint
-	Chosen  *pb.Attempt
-	Latest  bool // Chosen is the last attempt
+	Ahead   uint64        // how many jobs are ahead of it in the queue
+	Details []string      // more lines about Why
+	Usual   string        // typical duration of jobs with the same cache hint
+	Chosen  *pb.Attempt   // the attempt whose log is shown; nil if the job has none
+	Latest  bool          // Chosen is the last attempt
 	Log     *logData
 	Failure *failureData
 	Report  *failure.Report
@@ -135,7 +135,7 @@ func (s *Server) jobPage(r *http.Request, v *viewer) (*page, error) {
 		d.Deletions = listDeletions(r.Context(), v, j, d.Report)
 	}
 	command := fmt.Sprintf("weir logs -f %d", j.Id)
-	live := 2000
+	live := 2000 // the page's refresh interval in milliseconds; 0: none
 	if j.State == pb.JobState_JOB_STATE_SETTLED {
 		command = fmt.Sprintf("weir logs %d", j.Id)
 		live = 0

@@ -14,6 +14,10 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
+// A job's page contains at most pageLines lines of the log. The script log.js fetches other ranges from
+// serveLogLines, and gets new lines from followLog. Lines are numbered from 1. A log is "indexed" once logview
+// has read what there is of it, and so knows the numbers of its lines.
+
 const (
 	pageLines         = 400                    // lines rendered into the page itself
 	indexTimeout      = 200 * time.Millisecond // how long to wait for a large log to be indexed
@@ -28,15 +32,15 @@ type logData struct {
 	Lines    []logview.Line
 	End      []logview.Line // the last lines, unnumbered, while the log is being indexed
 	Steps    []stepData
-	LastAt   int64
-	Total    int
+	LastAt   int64 // when the last byte was written, in Unix milliseconds
+	Total    int   // number of lines in the log
 	Bytes    int64
 	Before   int // the last line before those shown
 	After    int // the first line after them; 0 if there is none
 	Indexed  bool
 	Complete bool
-	Why      string
-	Query    string
+	Why      string // why the log is incomplete or cannot be read
+	Query    string // the text to search for
 	Found    string // summary of the search result
 }
 
@@ -46,9 +50,9 @@ type lineJSON struct {
 	N      int        `json:"n"`
 	S      [][]string `json:"s,omitempty"`
 	At     int64      `json:"t,omitempty"`
-	Cut    bool       `json:"cut,omitempty"`
-	Hidden bool       `json:"hidden,omitempty"`
-	Own    bool       `json:"own,omitempty"`
+	Cut    bool       `json:"cut,omitempty"`    // the line was truncated
+	Hidden bool       `json:"hidden,omitempty"` // the line was overwritten, or only marks the end of a step
+	Own    bool       `json:"own,omitempty"`    // the worker wrote the line, not the build
 }
 
 type linesJSON struct {
@@ -329,9 +333,9 @@ func (s *Server) followLog(w http.ResponseWriter, r *http.Request, v *viewer) er
 // is far behind skips to the last page.
 func (s *Server) sendLines(ctx context.Context, v *viewer, log *logview.Log, next int, send func(string, ...any) error) error {
 	alive := time.Tick(keepaliveInterval)
-	sent := int64(-1)
-	why := ""
-	behind := false
+	sent := int64(-1) // the log's size when the viewer was last up to date; -1: never
+	why := ""         // state.Why at that time
+	behind := false   // the last event did not reach the end of the log
 	for {
 		state := v.redactState(log.State())
 		hasNews := state.Bytes != sent || state.Why != why || state.Complete
@@ -339,6 +343,7 @@ func (s *Server) sendLines(ctx context.Context, v *viewer, log *logview.Log, nex
 		case state.Err != nil:
 			return send("event: trouble\ndata: %s\n\n", oneLine(v.describeError(state.Err)))
 		case state.Indexed && hasNews:
+			// Go back to the first line that the job has overwritten since, but at most one page.
 			if line, ok := log.FirstRedrawn(sent); ok && !behind {
 				next = min(next, max(line, next-pageLines))
 			}

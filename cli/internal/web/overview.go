@@ -53,9 +53,9 @@ func (l jobList) Others() int64 {
 
 type poolRow struct {
 	*pb.Pool
-	Used   int64
-	Oldest int64 // when the longest-waiting job was submitted
-	Waits  template.HTML
+	Used   int64         // slots in which jobs run
+	Oldest int64         // when the longest-waiting job was submitted
+	Waits  template.HTML // a chart of the recent waiting times
 }
 
 func (s *Server) overviewPage(r *http.Request, v *viewer) (*page, error) {

@@ -16,6 +16,13 @@ import (
 	"github.com/weirbuild/weir/proto/client"
 )
 
+// A viewer signs in with a capability, and the site then calls the cluster with that capability. The sign-in
+// is sealed into a cookie, which holds the capability's token. All viewers with the same token share one
+// connection, which is closed when it has been idle for a while.
+//
+// Without a BaseURL, the site serves one local user, who signs in with a link and uses the capability of weir
+// web itself. That cookie holds only the token's hash.
+
 const (
 	cookieName          = "weir-session"
 	cookieRenewInterval = 10 * time.Minute
@@ -81,6 +88,7 @@ func (ss *sessionStore) sessionViewer(r *http.Request) *viewer {
 			continue
 		}
 		a := ss.base
+		// Unless this is the local user's cookie, Secret is the viewer's own token.
 		if ss.options.BaseURL != "" || s.Secret != ss.base.token.Hash() {
 			token, err := capability.ParseToken(s.Secret)
 			if err != nil {
@@ -129,7 +137,7 @@ func (ss *sessionStore) acquireVerifiedConn(ctx context.Context, text string) (*
 		return nil, errors.Join(errBadRequest, err)
 	}
 	a, err := ss.acquireConn(given.Token())
-	if err != nil || a.known.Load() != nil {
+	if err != nil || a.known.Load() != nil { // known is set once the cluster has accepted the token
 		return a, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)

@@ -34,7 +34,7 @@ type page struct {
 	Retry      bool   // the error may be temporary; the browser reloads the page once it clears
 	Stale      bool   // the data comes from a node that may be out of date
 
-	Root, Assets, Path string
+	Root, Assets, Path string  // the prefix of all URLs, the hash of the static files, and the request's own URL
 	Viewer             *viewer // nil if nobody is signed in
 }
 
