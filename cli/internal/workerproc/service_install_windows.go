@@ -54,7 +54,7 @@ func (s Service) Install(out io.Writer) error {
 		return err
 	}
 	defer func() { _ = manager.Disconnect() }()
-	log := filepath.Join(dirs[0], "worker.log")
+	log := filepath.Join(dirs[0], "worker.log") // in the state directory; files[0], below, is the configuration
 	account := `NT SERVICE\` + s.Name
 	service, err := manager.CreateService(s.Name, program, mgr.Config{
 		DisplayName: s.Name, Description: "weir build worker", StartType: mgr.StartAutomatic, ServiceStartName: account,

@@ -18,6 +18,10 @@ import (
 	"github.com/weirbuild/weir/proto/mtls"
 )
 
+// The CA's directory has the originals of ca.pem and gossip.key, and each node's directory has copies. This
+// file updates the copies after an original has changed. It overwrites only copies that weir has written
+// itself. For any other copy that differs, it prints a warning.
+
 // outFile lists the directories that weir tls cert create wrote with --out.
 const outFile = ".out.json"
 
@@ -100,7 +104,7 @@ func findNodeDirs(caDir string) (nodes []nodeDir, err error) {
 	for _, file := range GlobIn(caDir, "*/"+NodeFile) {
 		paths = append(paths, filepath.Dir(file))
 	}
-	inside := len(paths)
+	inside := len(paths) // the paths up to here are in caDir; those of outFile follow
 	for _, o := range outs {
 		if !slices.ContainsFunc(paths, func(p string) bool { return realPath(p) == o.To }) {
 			paths = append(paths, o.To)

@@ -19,6 +19,8 @@ const CancelReason = "interrupted by the submitter"
 
 // Follow shows a job until it finishes, and returns it with its outcome as an error. The first
 // signal cancels the job; the second stops waiting for it. brief may be nil.
+// If disconnect is true, the cluster cancels the job when this command loses its connection. A Brief hides
+// routine lines as long as all goes well.
 func Follow(
 	ctx context.Context, e *cmdenv.Env, cl *client.Client, id uint64, disconnect bool, interrupts *cmdenv.Interrupts, brief *Brief,
 ) (*pb.Job, error) {
@@ -104,9 +106,9 @@ func cancelOnSignal(
 type ProgressPrinter struct {
 	Env      *cmdenv.Env
 	Reported map[string]bool // status lines printed since the job's last attempt ended
-	Attempt  uint32
-	midLine  bool   // the log ended in the middle of a line
-	brief    *Brief // nil: all is shown
+	Attempt  uint32          // the number of the last attempt that is known to have ended
+	midLine  bool            // the log ended in the middle of a line
+	brief    *Brief          // nil: all is shown
 }
 
 // Event implements client.Follower. It prints why the job waits or where it runs, each line only once, and
@@ -131,7 +133,7 @@ func (p *ProgressPrinter) Event(ev *pb.JobEvent) error {
 		}
 	}
 	p.reportEndedAttempts(j)
-	told := line
+	told := line // the line's key in p.Reported
 	if j.State == pb.JobState_JOB_STATE_BACKOFF && ev.Why != "" {
 		// use a fixed key, since the text changes with the remaining time
 		told = ui.StateOrWait(j)
