@@ -121,6 +121,9 @@ func (t *WorkingTree) startListingIgnored(ctx context.Context, git *gitDir, repo
 }
 
 // repositoryWalk compares git's list of one repository with the disk.
+// git lists files but not their directories, so the walk visits a directory just before the first file in it.
+// For AllDirs, the directories without a listed file must be found on disk afterwards. That search skips a
+// directory whose link count shows that all of its subdirectories have been visited.
 type repositoryWalk struct {
 	*WorkingTree
 	git            *gitDir

@@ -13,6 +13,11 @@ import (
 	"github.com/weirbuild/weir/internal/retry"
 )
 
+// The process remembers the last good addresses of each host name, so that a cluster keeps working while its
+// name servers are down. Each use of a name starts a new look-up in the background, unless one is running. The
+// caller waits only briefly for it, and then takes the remembered addresses. A failed look-up never removes
+// them.
+
 const (
 	// lookupTimeout limits a DNS look-up, which continues in the background after the call that
 	// began it has returned.
@@ -33,7 +38,7 @@ const (
 type hostState struct {
 	ips           []string // result of the last look-up that succeeded
 	err           error    // error of the last look-up
-	first, latest *lookup
+	first, latest *lookup  // the name's first look-up, for which AwaitNames waits, and its newest
 }
 
 type lookup struct {
@@ -46,7 +51,7 @@ var (
 	mu      sync.Mutex // guards these variables and the fields of names
 	names   = map[string]*hostState{}
 	running = map[*lookup]bool{}
-	owners  int
+	owners  int // callers of OwnLookups that have not called release yet
 )
 
 // OwnLookups registers the caller as an owner of the process's background DNS look-ups, which

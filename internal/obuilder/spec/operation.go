@@ -10,6 +10,10 @@ import (
 	"github.com/weirbuild/weir/internal/obuilder/sexp"
 )
 
+// An operation is one step of an OBuilder spec, written as an S-expression such as (workdir /src) or (run
+// (shell "make")). The functions here decode and check one operation or field each. In a list, Items[0] is its
+// name and the arguments follow. A field that is absent is a Node without Items.
+
 // decodeAtom returns the text of an atom. It refuses lists, zero bytes and invalid UTF-8, which the
 // kernel or a log cannot hold. what names the atom in errors.
 func decodeAtom(n sexp.Node, what string) (string, error) {

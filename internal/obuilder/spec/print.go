@@ -43,6 +43,8 @@ func (s *Spec) firstEnd() sexp.Pos {
 }
 
 // printer writes items, and the comments around them.
+// Items and comments know their positions in the original text. Before each item, the printer writes the
+// comments that began before the item's end. A comment that followed an item on the same line stays there.
 type printer struct {
 	out           strings.Builder
 	column        int            // characters on this line
@@ -79,7 +81,8 @@ func (p *printer) startLine() {
 	p.write(strings.Repeat(" ", max(0, p.indent-p.column)))
 }
 
-// writeSpec writes a list with its closing parenthesis, and the comments up to limit.
+// writeSpec writes a spec's opening parenthesis, its items, and the comments up to limit. The caller writes
+// the closing parenthesis.
 func (p *printer) writeSpec(s *Spec, limit sexp.Pos) {
 	indent := p.indent
 	outer := p.limit

@@ -5,6 +5,13 @@ import (
 	"slices"
 )
 
+// A line is a part of the log that ends with a newline; lines are numbered from 1. A row is a place on the
+// screen. Normally each line gets a new row. But a progress display moves the cursor up, and writes over
+// earlier rows. So one line can write on several rows: a piece is its text between two such moves.
+//
+// When text lands on an earlier row, there are two ways to show that. The old line is hidden and the new line
+// takes its row, or the old line keeps the row and shows the new text as its replacement.
+
 const (
 	screenRows     = 200      // how far the cursor can move up
 	maxPiece       = 16 << 10 // bytes buffered of a line that has not ended yet
@@ -15,19 +22,19 @@ const (
 // their numbers: one that was overwritten is hidden, or shown with other text. Text that is written on an
 // earlier row replaces all of that row. The zero value is ready.
 type Screen struct {
-	rows   []int // for each of the last rows, the number of the line that it shows
-	above  int   // how far the cursor is above the next new row; 0 if it is on that row
-	number int   // number of complete lines so far
-	piece  []byte
-	parsed int  // bytes of piece already checked for vertical cursor moves
-	placed bool // the current line has a row
-	split  bool // the current line has written text on another row
+	rows   []int  // for each of the last rows, the number of the line that it shows
+	above  int    // how far the cursor is above the next new row; 0 if it is on that row
+	number int    // number of complete lines so far
+	piece  []byte // the current line's text since its last vertical move
+	parsed int    // bytes of piece already checked for vertical cursor moves
+	placed bool   // the current line has a row
+	split  bool   // the current line has written text on another row
 
-	hidden       []uint64 // bit set, indexed by line number
-	replacements map[int][]byte
-	replaced     int      // total bytes in replacements
-	redraws      []redraw // in ascending order of both size and line
-	written      int64
+	hidden       []uint64       // bit set, indexed by line number
+	replacements map[int][]byte // by line number: the text to show instead of the line's own
+	replaced     int            // total bytes in replacements, plus 64 for each entry
+	redraws      []redraw       // in ascending order of both size and line
+	written      int64          // size of the log so far
 }
 
 // redraw records that a line was overwritten when the log had reached a given size.
@@ -85,13 +92,13 @@ func (s *Screen) applyMoves() {
 		s.parsed = at + seq.parseFrom(s.piece[at:end])
 		n := min(max(seq.numericParam(), 1), screenRows)
 		switch seq.final {
-		case 'A', 'F':
+		case 'A', 'F': // cursor up
 			s.drawPiece(s.piece[from:at])
 			s.above = min(s.above+n, len(s.rows))
-		case 'B', 'E':
+		case 'B', 'E': // cursor down
 			s.drawPiece(s.piece[from:at])
 			s.above = max(s.above-n, 0)
-		case 'J':
+		case 'J': // erase in display
 			if seq.numericParam() == 0 && s.above > 0 { // clearing the whole screen must not hide the log
 				s.eraseBelow(len(Text(s.piece[from:at])) > 0)
 			}
@@ -150,15 +157,17 @@ func (s *Screen) drawPiece(piece []byte) {
 func (s *Screen) endLine() {
 	line := s.number + 1
 	switch {
-	case s.placed:
+	case s.placed: // the line got a row before the cursor moved
 		s.drawPiece(s.piece)
-	case s.above == 0:
+	case s.above == 0: // the usual case: a new row
 		s.appendRow(line)
 	case (len(Text(s.piece)) > 0 || erasesLine(s.piece)) && s.canTakeRow():
+		// The line takes over an earlier row.
 		row := &s.rows[len(s.rows)-s.above]
 		s.setHidden(*row, true)
 		*row = line
 	default:
+		// The row keeps its old line, with this text if there is any. This line is hidden.
 		s.drawPiece(s.piece)
 		s.split = false
 		s.setHidden(line, true)
@@ -194,6 +203,7 @@ func (s *Screen) appendRow(line int) {
 	s.rows = append(s.rows, line)
 }
 
+// setHidden hides or shows a line, drops its replacement, and records the change for FirstRedrawn.
 func (s *Screen) setHidden(line int, hidden bool) {
 	for len(s.hidden) <= line/64 {
 		s.hidden = append(s.hidden, 0)
