@@ -10,8 +10,9 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// A branch's own copies of caches stay on their worker. All branches of a project have the same
-// cache hint, so the planner remembers by itself where each has last built.
+// A job that names a branch for its caches uses that branch's own copies of them, which stay on the worker
+// that has made them. All branches of a project have the same cache hint, so the hint does not say where
+// those copies are. The planner therefore remembers on which worker each branch has last built.
 
 // rememberedBranchJobs is how many of the latest jobs of branches the planner remembers at least.
 const rememberedBranchJobs = 4096
@@ -19,6 +20,8 @@ const rememberedBranchJobs = 4096
 type branchID [16]byte
 
 // Branch identifies the jobs that use the same copies of caches.
+// Both ids are hashes of the client, the branch and the job's other settings that select caches.
+// sameCommand also covers the command, and is looked up first.
 type Branch struct{ anyCommand, sameCommand branchID }
 
 // branchOf returns nil for a job without copies of its own.

@@ -1,7 +1,8 @@
 package plan
 
-// In this file, a command is an interactive job. It goes before its client's other jobs, even if it
-// cannot use the slot that one of those jobs has just freed.
+// This file lets an interactive job, such as a command of weir exec, go before its client's other jobs,
+// even if it cannot use the slot that one of those jobs has just freed. Jobs that are subject to a limit on
+// running jobs wait in admission queues, which admit only as many jobs as the limit has room for.
 
 // roomIn returns how many jobs an admission queue of the limit stage may admit. Under the load rule, it keeps
 // one place in the client's limit free for each interactive job that outranks the admission queue's jobs.

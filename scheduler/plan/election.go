@@ -77,6 +77,7 @@ func (p *Pool) findExpectedWorker(client, hint string, c *class, lost []string, 
 		if slices.Contains(lost, name) || slices.Contains(c.avoid, name) {
 			continue
 		}
+		// Estimate the wait from the jobs that are already kept for this worker.
 		wait := int64(len(e.jobs)) / int64(e.record.Slots) * costs.Cached
 		if costs.IsWorkspace || wait <= costs.maxCacheWait() {
 			return e
@@ -87,6 +88,7 @@ func (p *Pool) findExpectedWorker(client, hint string, c *class, lost []string, 
 
 // keepForExpectedWorker makes a job wait for an expected worker, and reports whether it did.
 func (p *Pool) keepForExpectedWorker(j *job, preferred *worker) bool {
+	// A worker that has freed disk space for the job, or has its branch's caches, comes before the hint.
 	e, ok := p.expected.byName[cmp.Or(j.roomOn, p.findBranchWorker(j))]
 	if !ok {
 		e = p.findExpectedWorker(j.client, j.hint, j.class, p.lost[j.id], preferred)

@@ -110,9 +110,9 @@ func (p *Pool) findExtraSlot(j *job, free []*worker) (first *worker) {
 	if p.history.Costs(j.client, j.hint).IsWorkspace {
 		home := p.findWorkspace(j.hint, j.class, p.lost[j.id])
 		switch {
-		case p.findExpectedWorker(j.client, j.hint, j.class, p.lost[j.id], home) != nil:
+		case p.findExpectedWorker(j.client, j.hint, j.class, p.lost[j.id], home) != nil: // its worker is about to reconnect
 			return nil
-		case home == nil:
+		case home == nil: // no suitable worker has the workspace, so any will do
 		case home.hasExtraSlotsFor(j.class):
 			return home
 		case p.now < j.queuedAt+extraSlotWaitLimit:

@@ -2,15 +2,26 @@ package plan
 
 import "github.com/weirbuild/weir/fsm"
 
+// A grant is the planner's decision that a worker runs a job. It takes effect only once the state has
+// applied it and made a lease, and the state may refuse it. Meanwhile the grant is pending: it occupies its
+// slots and counts against limits, so that no other decision uses them. grantJob makes a grant, TakeGrants
+// hands it out, and ResolveGrant ends it. Suggest and Withdraw do the same for a job that is still being
+// submitted.
+
 // grantJob decides that the worker runs the job.
 func (p *Pool) grantJob(w *worker, j *job) {
 	reservingWorker := j.worker
 	j.occupancy = j.class.occupancyOn(w)
+
+	// The worker may be reserving slots for another job that needs several (its wideJob). Unless j may
+	// overtake that job or gets an extra slot, j only fills the reserved slots in the meantime.
 	reservesForOther := w.wideJob != nil && w.wideJob != j
 	if reservesForOther && !p.rule.overtakesWideJob(j, w.wideJob) && !w.hasExtraSlotsFor(j.class) {
 		j.fillsFor = w.wideJob.id
 		w.filling += j.occupancy.slots
 	}
+
+	// Take the job out of its queues, and count it against its limits.
 	p.unlinkJob(j)
 	if j.tradedWith != nil && p.isOnlyInteractiveJob(j) {
 		j.undoTrade()
@@ -23,6 +34,8 @@ func (p *Pool) grantJob(w *worker, j *job) {
 	if reservingWorker != nil && reservingWorker != w {
 		p.requeueWorker(reservingWorker)
 	}
+
+	// Record the grant.
 	j.place = granted
 	j.worker = w
 	p.queued--
@@ -96,6 +109,9 @@ func (p *Pool) ResolveGrant(id fsm.JobID, waits bool) {
 	p.usages.uncountGrant(j, p.now)
 	p.adjustUsage(j.client, j.key, j.keyMax, func(g *limit) { g.pending-- })
 	p.vacateSlots(w, j.hint, j.occupancy)
+
+	// The job returns if its lease has already ended and it was queued again, or if it got no lease. In the
+	// second case, its waits go on where they were.
 	back := j.requeued
 	if back == nil && waits {
 		back = p.originalJob(j)

@@ -64,8 +64,9 @@ func (p *Pool) nextJob(w *worker) *job {
 	}
 }
 
+// nextCandidate returns the job whose turn it is on a worker, from its own queue or the backlog, or nil.
 func (p *Pool) nextCandidate(w *worker) *job {
-	if w.wideJob != nil {
+	if w.wideJob != nil { // the worker is reserving slots for a job that needs several
 		return p.nextWhileReservingSlots(w)
 	}
 	if j := p.rule.nextCandidate(w); j != nil {
@@ -154,22 +155,24 @@ func firstMatching(jobs *btree.BTreeG[*job], wanted func(*job) bool) (found *job
 
 // placeJob gives a new job to an idle worker, or adds it to the backlog, where a worker that
 // reserves slots may take it.
+// The first case that applies decides. A job that is reserved for an idle worker starts when matchWorkers
+// next looks at that worker.
 func (p *Pool) placeJob(j *job) {
 	c := j.class
 	p.mayFillExtraSlot = p.mayFillExtraSlot || c.interactive
-	able := p.longestIdle(c.idleReady, j)
-	partial := p.longestIdle(c.idlePartial, j)
+	able := p.longestIdle(c.idleReady, j)      // an idle worker with enough free slots for the job
+	partial := p.longestIdle(c.idlePartial, j) // an idle worker with too few
 	switch {
-	case p.isWorkspaceHeldBack(j.hint, c, p.lost[j.id]) && p.reserveIfCached(j):
-	case able == nil && partial == nil:
+	case p.isWorkspaceHeldBack(j.hint, c, p.lost[j.id]) && p.reserveIfCached(j): // that worker ignores the backlog
+	case able == nil && partial == nil: // the job's worker is chosen when a slot is free
 		p.addToBacklog(j)
 		p.offerForBackfill(j)
 	case able != nil && p.wasLost(able, j): // no other worker is idle
 		p.reserveJob(able, j, p.history.Costs(j.client, j.hint).Uncached)
-	case p.reserveIfCached(j):
+	case p.reserveIfCached(j): // the job waits for a particular worker
 	case able != nil:
 		p.reserveJob(able, j, p.history.Costs(j.client, j.hint).Uncached)
-	case p.mayReserveSlots(j):
+	case p.mayReserveSlots(j): // smaller jobs may no longer overtake this one
 		p.reserveSlots(partial, j)
 	default:
 		p.addToBacklog(j)
@@ -177,6 +180,7 @@ func (p *Pool) placeJob(j *job) {
 	}
 }
 
+// reserveJob puts a job into a worker's own queue. cost is the job's estimated time there, in ms.
 func (p *Pool) reserveJob(w *worker, j *job, cost int64) {
 	j.place = reserved
 	j.worker = w
