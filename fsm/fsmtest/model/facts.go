@@ -12,6 +12,15 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
+// This file decides what a worker's report means for its job. Besides its kind, a reported outcome has two
+// facts: how far the command got (Command), and whether the machine was at fault (MachineFault).
+//
+//   - A result is an outcome of the build itself, such as a success or a failure. Any other outcome means
+//     that the attempt was interrupted.
+//   - A job moves if it has failed because of its machine and can safely run again. It is then retried.
+//   - A report is late if the cluster has already ended the attempt. It still counts if the job has not
+//     started again.
+
 const (
 	succeeded   = pb.OutcomeKind_OUTCOME_SUCCEEDED
 	failed      = pb.OutcomeKind_OUTCOME_FAILED
@@ -43,8 +52,10 @@ func isBlamedOnMachine(out *pb.Outcome) bool {
 	return hasFailed && out.MachineFault != 0
 }
 
+// isAwaiting reports whether a job waits for a late report. That is a back-off without an end.
 func isAwaiting(j *fsm.Job) bool { return j.State == backoff && j.NotBefore == 0 }
 
+// isReported reports whether an outcome comes from the worker, and not from the cluster alone.
 func isReported(out *pb.Outcome) bool {
 	return slices.Contains(workerOutcomes, out.Kind) || out.Command != 0
 }
@@ -73,6 +84,8 @@ func (m *Model) readReport(c *pb.FinishAttempt, lacksFiles bool) *pb.Outcome {
 	return out
 }
 
+// isFromEarlierEpoch reports whether an attempt was granted before the cluster last lost part of its state.
+// The job may have had further attempts in the lost part.
 func (m *Model) isFromEarlierEpoch(a *fsm.Attempt) bool { return uint64(a.Lease)>>44 < m.epoch }
 
 func (m *Model) mayHaveStarted(j *fsm.Job, out *pb.Outcome) bool {
@@ -96,15 +109,16 @@ func (m *Model) judgeOutcome(j *fsm.Job, out *pb.Outcome, isRepeatable bool) (re
 	isKeptByCancellation := j.Cancel != nil && m.level < fsm.CancelledMoveLevel
 	shouldMove := isBlamed && isSafe && !isKeptByCancellation
 	moves = shouldMove && j.Failures+1 < m.poolLimits(j.Pool).Attempts
+	// A job does not move for a lack of room a second time.
 	for _, a := range j.Attempts[:len(j.Attempts)-1] {
 		if out.MachineFault == pb.MachineFault_MACHINE_FAULT_NO_ROOM && a.Outcome.GetMachineFault() == out.MachineFault {
 			moves = false
 		}
 	}
 	switch {
-	case moves:
+	case moves: // the worker's error, so that the job is retried
 		out.Kind = workerError
-	case isBlamed && out.Kind == workerError:
+	case isBlamed && out.Kind == workerError: // the job stays, so its command's failure is the result
 		out.Kind = failed
 	case !isResult(out) && j.Cancel == nil && mustKeepWork(j, out):
 		out.Kind = workerError
@@ -129,16 +143,16 @@ func (m *Model) finishLate(j *fsm.Job, a *fsm.Attempt, c *pb.FinishAttempt) bool
 	report := c.GetOutcome()
 	counts := j.Waiting() && a == j.Last() && m.mayCountLate(a)
 	switch {
-	case counts && hasExited(report):
+	case counts && hasExited(report): // the report replaces the attempt's outcome
 		exit := m.readReport(c, c.Facts.StoresFiles)
 		if a.ArtifactsForfeited {
 			exit = keepEvicted(exit, "the job was evicted before it had stored its files: "+a.Outcome.Message)
 		}
 		m.countLate(j, exit, c.Facts.IsRepeatable)
-	case counts && isAwaiting(j) && m.tellsOfNoExit(report):
+	case counts && isAwaiting(j) && m.tellsOfNoExit(report): // no result will come, so the wait ends
 		a.Outcome = &pb.Outcome{Kind: a.Outcome.Kind, Message: a.Outcome.Message, Command: report.Command}
 		m.continueJob(j, false)
-	case hasExited(report):
+	case hasExited(report): // too late to count; it is only recorded
 		a.Late = proto.CloneOf(report)
 		if report.Kind == succeeded {
 			a.Late.Command = 0
@@ -158,7 +172,7 @@ func (m *Model) tellsOfNoExit(report *pb.Outcome) bool {
 func (m *Model) countLate(j *fsm.Job, out *pb.Outcome, isRepeatable bool) {
 	a := j.Last()
 	if a.Outcome.Kind == pb.OutcomeKind_OUTCOME_WORKER_LOST && !isAwaiting(j) {
-		j.Failures--
+		j.Failures-- // the loss of the worker had used up an attempt
 	}
 	out, moves := m.judgeOutcome(j, out, isRepeatable)
 	a.Outcome = out
@@ -168,7 +182,7 @@ func (m *Model) countLate(j *fsm.Job, out *pb.Outcome, isRepeatable bool) {
 	isRetried := out.Kind == failed && slices.Contains(j.RetryExits, out.ExitCode)
 	wantsRepeat := moves || isRetried || isRepeatableLoss(j, out)
 	switch {
-	case wantsRepeat && out.Kind == evicted:
+	case wantsRepeat && out.Kind == evicted: // the job goes on waiting, and an eviction uses up no attempt
 	case wantsRepeat && j.Failures+1 < m.poolLimits(j.Pool).Attempts:
 		j.Failures++
 	default:
@@ -181,6 +195,8 @@ func isRepeatableLoss(j *fsm.Job, out *pb.Outcome) bool {
 	return !isResult(out) && !mustKeepWork(j, out) && !j.AtMostOnce
 }
 
+// endWaitingAtMostOnce is called when a new epoch begins. It gives up on awaited artifacts, and finishes
+// the waiting at-most-once jobs, since they may have run in the lost part of the state.
 func (m *Model) endWaitingAtMostOnce() {
 	for _, j := range m.jobsWhere(func(j *fsm.Job) bool { return j.Announced != nil }) {
 		m.giveUpOnArtifacts(j)

@@ -8,6 +8,8 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
+// submitJob accepts a job, and starts it at once if the command names a worker that can run it. The first
+// check that fails decides the kind of refusal, so the order of the checks matters.
 func (m *Model) submitJob(c *pb.SubmitJob) fsm.Result {
 	if fsm.ValidateName("client", c.GetClient()) != nil ||
 		fsm.ValidateName("pool", c.GetPool()) != nil ||
@@ -17,6 +19,8 @@ func (m *Model) submitJob(c *pb.SubmitJob) fsm.Result {
 		fsm.ValidateAbout(c.GetAbout()) != nil {
 		return refuse(fsm.Invalid)
 	}
+
+	// A known request key means that the submit is a repeat. An empty id means that there is no key.
 	id := [2]string{c.GetClient(), c.GetKey().GetId()}
 	if made := c.GetKey().GetCreatedMs(); id[1] != "" {
 		switch k := m.keys[id]; {
@@ -32,6 +36,7 @@ func (m *Model) submitJob(c *pb.SubmitJob) fsm.Result {
 			return fsm.Result{Job: k.job, Repeat: true}
 		}
 	}
+
 	if _, ok := m.livePool(c.GetPool()); !ok {
 		return refuse(fsm.NotFound)
 	}
@@ -41,6 +46,8 @@ func (m *Model) submitJob(c *pb.SubmitJob) fsm.Result {
 	if m.explainLackingRight(c.GetClient(), c.GetSharedUse()) != "" {
 		return refuse(fsm.Refused)
 	}
+
+	// Check the limits on waiting and urgent jobs, and that the concurrency key has no other limit.
 	limits := m.limitsFor(c.GetClient(), c.GetPool())
 	if m.countJobs(c.GetPool(), "", queued, backoff) >= int(limits.MaxQueued) ||
 		m.countJobs(c.GetPool(), c.GetClient(), queued, backoff) >= int(limits.MaxQueuedPerClient) {
@@ -58,6 +65,8 @@ func (m *Model) submitJob(c *pb.SubmitJob) fsm.Result {
 	if c.Concurrency != nil && waiting+runs+held > 0 && limit != c.Concurrency.Most {
 		return refuse(fsm.Conflict)
 	}
+
+	// The job is accepted.
 	if limited {
 		m.countUrgent(c.GetPool(), c.GetClient(), c.GetSlidingHour())
 	}
@@ -94,6 +103,9 @@ func (m *Model) acceptJob(c *pb.SubmitJob, limits *pb.PoolConfig) *fsm.Job {
 	for _, l := range c.GetLabels() {
 		j.Labels = append(j.Labels, fsm.Label{Name: l.GetName(), Value: l.GetValue()})
 	}
+
+	// Charge the job to its client's fair share (see Model.next). The job counts as cached if a worker has
+	// its hint, or a waiting job is about to build that cache.
 	cached, cost := m.estimateCost(j, limits)
 	if j.Hint != "" && (m.isHintKnown(j.Pool, j.Hint) || len(m.jobsWhere(func(o *fsm.Job) bool {
 		return o.Pool == j.Pool && o.Hint == j.Hint && o.Waiting()
@@ -138,6 +150,8 @@ func (m *Model) grantLease(c *pb.GrantLease) fsm.Result {
 	return result
 }
 
+// eligibleWorker returns the named worker if the job may start there now, and otherwise nil. r is the
+// memory and slots that the grant reserves, or nil.
 func (m *Model) eligibleWorker(j *fsm.Job, worker string, renewalTimeout int64, r *pb.Reservation) *fsm.Worker {
 	w := m.workers[[2]string{j.Pool, worker}]
 	if j.State != queued || w == nil {
@@ -146,6 +160,8 @@ func (m *Model) eligibleWorker(j *fsm.Job, worker string, renewalTimeout int64, 
 	if w.Pause != nil || m.pools[j.Pool].pause != nil {
 		return nil
 	}
+
+	// Count the ordinary slots in use. Interactive jobs without a reservation take the extra slots first.
 	used := uint32(0)
 	extra := w.ExtraSlots
 	for _, o := range m.jobsRunningOn(w) {
@@ -156,9 +172,9 @@ func (m *Model) eligibleWorker(j *fsm.Job, worker string, renewalTimeout int64, 
 			extra -= inExtra
 		}
 	}
-	used = min(used, w.Slots)
+	used = min(used, w.Slots) // the worker may run more than fits, as after it has registered with fewer slots
 	switch {
-	case r != nil:
+	case r != nil: // the job may reserve no larger a part of the memory than of the slots
 		if r.Slots < j.Slots || r.MemoryBytes <= 0 || r.MemoryBytes > w.Resources.Memory*int64(r.Slots)/int64(w.Slots) {
 			return nil
 		}

@@ -10,6 +10,10 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
+// This file ends attempts and records their logs. A lease is a worker's right to run one attempt of a job.
+// It ends by the worker's report (finishAttempt) or by the leader's decision (expireLease). continueJob
+// then finishes or repeats the job. facts.go explains results, moves and late reports.
+
 var workerOutcomes = []pb.OutcomeKind{
 	pb.OutcomeKind_OUTCOME_SUCCEEDED, pb.OutcomeKind_OUTCOME_FAILED, pb.OutcomeKind_OUTCOME_CANCELLED,
 	pb.OutcomeKind_OUTCOME_TIMED_OUT, pb.OutcomeKind_OUTCOME_WORKER_RESTARTED, pb.OutcomeKind_OUTCOME_WORKER_ERROR,
@@ -48,9 +52,9 @@ func (m *Model) finishAttempt(c *pb.FinishAttempt) fsm.Result {
 		r.AwaitsArtifacts = true
 	case a.Outcome == nil:
 		m.endAttempt(j, a, m.readReport(c, facts.GetLacksFiles()), facts.GetIsRepeatable())
-	case isReported(a.Outcome), facts != nil && a.Late != nil:
+	case isReported(a.Outcome), facts != nil && a.Late != nil: // the worker has reported before
 		r.Repeat = true
-	case facts == nil || !m.finishLate(j, a, c):
+	case facts == nil || !m.finishLate(j, a, c): // the cluster has ended the attempt, and the report is of no use
 		r = refuse(fsm.Fenced)
 	}
 	r.Outcome = a.Outcome
@@ -90,6 +94,7 @@ func (m *Model) endAttempt(j *fsm.Job, a *fsm.Attempt, out *pb.Outcome, isRepeat
 func (m *Model) recordEnd(j *fsm.Job, a *fsm.Attempt, out *pb.Outcome) {
 	a.Outcome = out
 	a.Ended = m.now
+	// The build may still be running, so the attempt goes on holding its concurrency key.
 	a.Held = j.Concurrency != "" && (!slices.Contains(workerOutcomes,
 		out.GetKind()) || out.GetKind() == pb.OutcomeKind_OUTCOME_WORKER_RESTARTED)
 	a.NeverStarted = m.level >= fsm.NeverStartedLevel && out.Command == notStarted
@@ -116,6 +121,7 @@ func (m *Model) recordEnd(j *fsm.Job, a *fsm.Attempt, out *pb.Outcome) {
 }
 
 // continueJob finishes or repeats a job after its last attempt.
+// moves says that the attempt has failed because of its machine. The first case that applies decides.
 func (m *Model) continueJob(j *fsm.Job, moves bool) {
 	a := j.Last()
 	out := a.Outcome
@@ -129,13 +135,13 @@ func (m *Model) continueJob(j *fsm.Job, moves bool) {
 		m.retryOrFinish(j, out)
 	case wasInterrupted && mustKeepWork(j, out):
 		m.finishJob(j, undeliveredOutcome(j, out))
-	case wasInterrupted && j.AtMostOnce && m.mayHaveStarted(j, out):
+	case wasInterrupted && j.AtMostOnce && m.mayHaveStarted(j, out): // it must not start again, but a late report may tell its result
 		if isReported(out) || !m.mayCountLate(a) {
 			m.finishJob(j, unknownOutcome(a))
 			return
 		}
 		m.awaitResult(j)
-	case isTakenFromWorker(out.GetKind()):
+	case isTakenFromWorker(out.GetKind()): // this uses up no attempt
 		m.requeueJob(j)
 	case infrastructure:
 		m.retryOrFinish(j, out)
@@ -152,6 +158,8 @@ func (m *Model) awaitResult(j *fsm.Job) {
 	m.emitEvent(fsm.Event{Kind: fsm.JobBackoff, Job: j.ID, Pool: j.Pool, Client: j.Client})
 }
 
+// retryOrFinish counts a failure. It begins a back-off, which doubles each time, or finishes the job if its
+// attempts are used up.
 func (m *Model) retryOrFinish(j *fsm.Job, out *pb.Outcome) {
 	limits := m.poolLimits(j.Pool)
 	j.Failures++

@@ -12,40 +12,45 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// Model is the whole state.
+// Model is the whole state. Times are in ms.
 type Model struct {
-	now       int64
-	timeEpoch uint64
-	keysFrom  int64 // request keys from before this time may have been forgotten before the time was set back
-	level     uint32
-	epoch     uint64
-	lastLease uint64
-	adminMade bool
+	now       int64  // the latest time that a command has carried, unless SetTime has set it back
+	timeEpoch uint64 // how often the time was set back
+	keysFrom  int64  // a submit with an unknown request key from before this time is too old; see requestKey
+	level     uint32 // the feature level; a rule of a later release applies only from its level on
+	epoch     uint64 // the upper 20 bits of new lease ids; raised after a loss of state, so that no id repeats
+	lastLease uint64 // the lower 44 bits of the newest lease id
+	adminMade bool   // an admin capability exists or has existed
 	lastJob   fsm.JobID
 	webURL    string
 	autopilot *pb.Autopilot
 	budget    *pb.FilesBudget
 	backup    *pb.Backup
-	staged    stagedUpload
+	staged    stagedUpload // the snapshot file that is being uploaded for a restore
 
 	jobs        []*fsm.Job // by id; nil once trimmed
 	pools       map[string]*pool
 	clients     map[string]bool
-	cacheGroups map[string]string
-	firstJobs   map[string]fsm.JobID
+	cacheGroups map[string]string           // by client
+	firstJobs   map[string]fsm.JobID        // by client: jobs with lower ids belong to a removed client of that name
 	allowances  map[[2]string]fsm.Allowance // by client and pool; an empty pool means all pools
 	shared      map[[2]string]pb.JobAccess  // by owner and viewer
-	next        map[[2]string]int64
-	ends        map[fsm.JobID]int64        // by job: the value of next just after the job was charged
-	used        map[[2]string]int64        // what next would be if jobs were charged when they start, not when they are submitted
-	urgents     map[[2]string]*urgentTimes // by pool and client
-	workers     map[[2]string]*fsm.Worker
-	hints       map[[3]string]hintUse // by pool, hint and worker
-	keys        map[[2]string]*requestKey
-	costs       map[[3]string]*averages // by pool, client and hint; see noHint
-	caps        []*fsm.Capability
 
-	events []fsm.Event
+	// Fair shares. Each client has a clock in each pool. A submitted job takes its place in the queue from
+	// that clock, and is then charged: the clock advances by the job's estimated duration, divided by the
+	// client's rate. ends and used serve to correct a charge later, as when a job is cancelled.
+	next map[[2]string]int64 // by pool and client: the clock
+	ends map[fsm.JobID]int64 // by job: the value of next just after the job was charged
+	used map[[2]string]int64 // by pool and client: what next would be if jobs were charged when they start
+
+	urgents map[[2]string]*urgentTimes // by pool and client
+	workers map[[2]string]*fsm.Worker  // by pool and name
+	hints   map[[3]string]hintUse      // by pool, hint and worker
+	keys    map[[2]string]*requestKey  // by client and the key's id
+	costs   map[[3]string]*averages    // measured durations, by pool, client and hint; see noHint
+	caps    []*fsm.Capability
+
+	events []fsm.Event // the events of the command that is being applied
 }
 
 type pool struct {
@@ -60,15 +65,18 @@ type pool struct {
 type hintUse struct {
 	at      int64
 	lease   fsm.LeaseID
-	isBuilt bool
-	ended   []fsm.HintUse // uses by ended attempts that may have started
+	isBuilt bool          // a build has left a cache there, and has not merely begun
+	ended   []fsm.HintUse // earlier uses, to which at and lease fall back if the latest attempt never starts
 }
 
+// requestKey remembers a submit for fsm.KeyWindow, so that a repeated submit makes no second job. An older
+// key is refused, since it may have been forgotten. Setting the time back would make forgotten keys look
+// new again, so Model.keysFrom keeps the limit that applied before.
 type requestKey struct {
 	job  fsm.JobID
 	pool string
-	spec string
-	made int64
+	spec string // the digest of the job's spec
+	made int64  // when the key's window began
 }
 
 // New makes an empty model.
@@ -93,25 +101,33 @@ func New() *Model {
 }
 
 // Apply mirrors fsm.State.Apply. Its refusals have a kind, but no message.
+// It first advances the time and makes the changes that have become due, and then applies the command.
 func (m *Model) Apply(c *pb.Command) fsm.Result {
 	m.events = nil
+	// A command that was issued before the time was set back would move it forward again.
 	if c.GetTimeEpoch() == m.timeEpoch {
 		m.now = max(m.now, c.GetIssuedAtMs())
 	}
 	m.endBackoffs()
 	m.expireWaitLimits()
+
+	// Forget the request keys whose window is over.
 	for id, k := range m.keys {
 		switch j := m.jobs[k.job-1]; {
-		case m.now-k.made <= fsm.KeyWindow:
+		case m.now-k.made <= fsm.KeyWindow: // still within its window
 		case m.level >= 10 && j != nil && j.State != pb.JobState_JOB_STATE_SETTLED:
+			// From level 10 (fsm.LastingKeyLevel), the key of an unfinished job gets a new window.
 			k.made = m.now
 		default:
 			delete(m.keys, id)
 		}
 	}
+
+	// Drop the upload of a snapshot ten minutes after its last part.
 	if m.now-m.staged.at > 10*60*1000 {
 		m.staged = stagedUpload{}
 	}
+
 	r := m.dispatchCommand(c)
 	r.Events = m.events
 	return r
@@ -126,7 +142,7 @@ func (m *Model) dispatchCommand(c *pb.Command) fsm.Result {
 	case *pb.Command_FinishAttempt:
 		return m.finishAttempt(op.FinishAttempt)
 	case *pb.Command_SealLog:
-		return m.completeLog(op.SealLog)
+		return m.completeLog(op.SealLog) // the protocol calls a complete log "sealed"
 	case *pb.Command_ExpireLease:
 		return m.expireLease(op.ExpireLease)
 	case *pb.Command_EndArtifactWait:
@@ -176,6 +192,8 @@ func (m *Model) dispatchCommand(c *pb.Command) fsm.Result {
 	case *pb.Command_SetFeatureLevel:
 		repeat := op.SetFeatureLevel.GetLevel() <= m.level
 		if m.level < fsm.RefundLevel && op.SetFeatureLevel.GetLevel() >= fsm.RefundLevel {
+			// used was not kept below this level. Count all earlier charges as used, so that cancelling a
+			// job does not refund them.
 			maps.Copy(m.used, m.next)
 		}
 		m.level = max(m.level, op.SetFeatureLevel.GetLevel())
@@ -222,7 +240,7 @@ const (
 	queued   = pb.JobState_JOB_STATE_QUEUED
 	backoff  = pb.JobState_JOB_STATE_BACKOFF
 	running  = pb.JobState_JOB_STATE_RUNNING
-	finished = pb.JobState_JOB_STATE_SETTLED
+	finished = pb.JobState_JOB_STATE_SETTLED // the protocol calls a finished job "settled"
 )
 
 func (m *Model) livePool(name string) (*pool, bool) {
