@@ -6,6 +6,11 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
+// Every change of the state is a command, and enters here. All nodes apply the same commands in the same
+// order, and must get the same state. So the state reads no clock: its time is the latest that a command
+// has carried. For each command, ApplyNext advances the time, makes the changes that have become due, and
+// calls the command's handler in dispatchCommand. Handlers describe their changes by events.
+
 // The events of many commands share a slice of eventSliceSize. A new slice is allocated when the
 // current one has room for fewer than minFreeEvents.
 const (
@@ -181,7 +186,7 @@ func (s *State) dispatchCommand(c *pb.Command) Result {
 // become due. Each command makes a limited number of these changes, so that no command takes long.
 // A Tick command at the time that Due returns makes the rest.
 func (s *State) advanceTime(c *pb.Command) {
-	if c.GetTimeEpoch() == s.timeEpoch {
+	if c.GetTimeEpoch() == s.timeEpoch { // otherwise the command was issued before the time was set back
 		s.now = max(s.now, min(c.GetIssuedAtMs(), maxTime))
 	}
 	s.endBackoffs()

@@ -33,7 +33,7 @@ type upload struct {
 
 // stageSnapshot stores the next part of an upload.
 func (s *State) stageSnapshot(c *pb.StageSnapshot) Result {
-	if c.GetUpload() == 0 {
+	if c.GetUpload() == 0 { // no upload has this id: it asks to drop the staged parts
 		s.upload = nil
 		return Result{}
 	}
@@ -127,6 +127,8 @@ func (s *State) restoreSnapshot(c *pb.RestoreSnapshot) Result {
 	if r := s.checkConcurrencyOverlap(next); r != nil {
 		return Result{Refusal: r}
 	}
+
+	// Carry over what must outlast the restore. c.Cluster is empty if the snapshot is this cluster's own.
 	if c.GetUndoable() {
 		next.markForeignAdmins(s, clipText(c.GetCluster(), MaxValueLen))
 		next.keepLogsUntil = max(s.now, next.now) + orphanedLogRetention
@@ -135,6 +137,8 @@ func (s *State) restoreSnapshot(c *pb.RestoreSnapshot) Result {
 	next.inheritFrom(s, c.GetCluster() == "")
 	next.skipJobs(c.GetSkipJobs())
 	next.addFormerCluster(c.GetCluster())
+
+	// Switch states in the middle of the batch, without losing the events of its earlier commands.
 	next.batch = s.batch
 	next.events = s.events
 	next.batchEvents = s.batchEvents
@@ -213,7 +217,7 @@ func (s *State) inheritFrom(old *State, isOwnSnapshot bool) {
 // capabilities of that other cluster then stay valid only if the snapshot also has capabilities
 // from that cluster.
 func (s *State) keepCapabilities(old *State, isOwnSnapshot bool) {
-	related := []string{""}
+	related := []string{""} // the clusters that the snapshot has capabilities from; "": this one
 	for c := range s.caps.all() {
 		if !slices.Contains(related, c.fromCluster) {
 			related = append(related, c.fromCluster)

@@ -7,6 +7,9 @@ import (
 // builder makes a state from its primary records, which must come in the order of a snapshot: by
 // section, then by key. It checks each record, alone and against earlier records, and computes all
 // indexes and counts. Restore uses it to load a snapshot, and Check uses it to verify a state.
+//
+// The methods replace names in a record by the equal strings of earlier records, as in h.Pool = p.Name. The
+// records then share that memory.
 type builder struct {
 	s       *State
 	lastKey *requestKey

@@ -15,6 +15,13 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
+// A bundle is a set of files that the cluster stores: a job's artifacts, a source (a directory that a
+// client has uploaded), or a saved cache. Its content is cut into pieces, which lie on the nodes' disks or
+// in a storage bucket. The state has only a record that lists the pieces.
+//
+// A bundle is stored in three steps: beginBundle makes the record and reserves room, the sender supplies
+// the pieces, and commitBundle makes the bundle readable. bundlequota.go decides when a bundle is removed.
+
 const (
 	artifactsKind = pb.BundleKind_BUNDLE_ARTIFACTS
 	sourceKind    = pb.BundleKind_BUNDLE_SOURCE
@@ -72,7 +79,9 @@ func (b *Bundle) withChange(change func(*pb.Bundle)) *Bundle {
 	return &next
 }
 
-// IsDonor reports whether the bundle holds chunks for other uploads. No other source lacks an index.
+// IsDonor reports whether the bundle is a donor: a source that holds only chunks of data, which other
+// uploads refer to instead of sending them again. A donor has no index of files; every other source has
+// one.
 func (b *Bundle) IsDonor() bool { return b.Kind == sourceKind && b.Manifest.GetIndexPieces() == 0 }
 
 // String names the bundle in messages.
@@ -93,13 +102,15 @@ func (s *State) beginBundle(c *pb.BeginBundle) Result {
 	if r != nil {
 		return Result{Refusal: r}
 	}
+
+	// The bundle may exist already, perhaps in another place than the one that the cluster now uses.
 	old, exists := s.bundles.byKey.get(b)
 	hasSameContent := exists && old.Digest == b.Digest
 	isLeavingBucket := hasSameContent && old.InBucket && !b.InBucket
 	switch {
 	case isLeavingBucket && s.level >= LeaveBucketLevel:
 		return s.moveToNodes(old, b, c.GetBudgetBytes())
-	case hasSameContent && old.LeavesBucket && b.InBucket:
+	case hasSameContent && old.LeavesBucket && b.InBucket: // the bucket is back before the move to the nodes was committed
 		s.replaceBundle(old, func(m *pb.Bundle) {
 			returnToBucket(m)
 			m.UsedMs = s.now
@@ -116,6 +127,8 @@ func (s *State) beginBundle(c *pb.BeginBundle) Result {
 	case exists && old.Committed:
 		return refuse(Conflict, "store %v: lease %d has already stored other files", b, b.Lease)
 	}
+
+	// The bundle is new. If there is an old one, it was never committed, and findRoom evicts it.
 	if _, taken := s.bundles.get(b.Id); taken {
 		return refuse(Conflict, "store %v: its id is taken; try again", b)
 	}
@@ -222,7 +235,7 @@ func (s *State) checkStillWanted(b *Bundle, holder *pb.Holder) *Refusal {
 	switch {
 	case r != nil:
 		return r
-	case b.Kind == artifactsKind && j.awaitsArtifactsOf(a.Lease):
+	case b.Kind == artifactsKind && j.awaitsArtifactsOf(a.Lease): // wanted, although the lease has ended
 	case a.Outcome != nil && (b.Kind == artifactsKind || a.Outcome.GetKind() != pb.OutcomeKind_OUTCOME_SUCCEEDED):
 		return refusal(Fenced, "store %v: lease %d has already ended: %s", b, b.Lease, OutcomeName(a.Outcome.GetKind()))
 	case b.Kind == cacheKind:
@@ -237,7 +250,7 @@ func (s *State) commitBundle(c *pb.CommitBundle) Result {
 	if !ok {
 		return refuse(Expired, "upload %s is unknown: it took too long, or its lease has ended; send the files again", quote(c.GetId()))
 	}
-	if b.LeavesBucket {
+	if b.LeavesBucket { // this commit completes a moveToNodes
 		s.replaceBundle(b, func(m *pb.Bundle) { m.LeavesBucket = false })
 		return Result{ID: b.Id}
 	}

@@ -11,6 +11,17 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
+// This file decides when a bundle (a job's artifacts, an uploaded source or a saved cache) is removed. A
+// bundle that an unfinished job needs is pinned, and stays. Any other bundle expires at the time that
+// expiryOf gives. Sources and caches can be made again, so they are evicted earlier if a new bundle would
+// exceed one of two limits:
+//
+//   - the quota, which limits what one client stores in one pool;
+//   - the budget, which limits what all clients store on the nodes' disks. Bundles in a storage bucket do
+//     not count towards it.
+//
+// If evictions cannot make enough room, the new bundle is refused and nothing is evicted.
+
 // How long bundles are kept after their last use, in ms. For artifacts and caches, the pool's
 // settings decide.
 const (
@@ -57,6 +68,7 @@ func (s *State) checkBundleSize(b *Bundle) *Refusal {
 
 // findRoom returns the bundles that must be evicted so that b fits into its client's quota and the
 // nodes' budget. If unfinished is not nil, b replaces that bundle.
+// A budget of 0 means no limit. findRoom changes nothing: the caller removes the bundles.
 func (s *State) findRoom(b, unfinished *Bundle, budget int64) (evicted []*Bundle, r *Refusal) {
 	p, _ := s.Pool(b.Pool)
 	quota := p.Limits().MaxStoredPerClientBytes
@@ -80,6 +92,8 @@ func (s *State) findRoom(b, unfinished *Bundle, budget int64) (evicted []*Bundle
 	if !isOverQuota() && !isOverBudget() {
 		return evicted, nil
 	}
+
+	// Meet the quota, by evicting the client's own bundles.
 	candidates := slices.DeleteFunc(s.evictableBundles(), func(e *Bundle) bool { return e == unfinished })
 	lastResort := s.listSpareDonors(b)
 	for _, e := range append(s.orderEvictions(candidates, isOwn, StorageUse{Bytes: quota, Pieces: MaxStoredPieces}), lastResort...) {
@@ -87,6 +101,8 @@ func (s *State) findRoom(b, unfinished *Bundle, budget int64) (evicted []*Bundle
 			evict(e)
 		}
 	}
+
+	// Meet the budget, by evicting any client's bundles that are on the nodes.
 	byID := func(a, b *Bundle) int { return strings.Compare(a.Id, b.Id) }
 	evictedForQuota := slices.SortedFunc(slices.Values(evicted), byID)
 	isOnNodes := func(e *Bundle) bool {
@@ -98,6 +114,8 @@ func (s *State) findRoom(b, unfinished *Bundle, budget int64) (evicted []*Bundle
 			evict(e)
 		}
 	}
+
+	// Refuse b if a limit is still exceeded.
 	const advice = "ask an operator to raise %s, or to lower the pool's --keep-files-for"
 	switch needs := fmt.Sprintf("store %v (%s compressed)", b, bytesize.Rounded(b.Stored)); {
 	case own.Pieces > MaxStoredPieces:
@@ -166,6 +184,7 @@ func (s *State) evictableBundles() (evictable []*Bundle) {
 // listSpareDonors returns the donors that evictableBundles keeps for a job that is yet to be submitted, the
 // least recently used first. They are evicted rather than refusing b, unless b is a cache. That job may need
 // only a part of them, and its client then sends its files without donors.
+// A donor is a source with chunks that other uploads refer to.
 func (s *State) listSpareDonors(b *Bundle) (donors []*Bundle) {
 	if s.level < SpareDonorLevel || b.Kind == cacheKind {
 		return nil

@@ -8,6 +8,12 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
+// Jobs of a pool that have the same concurrency key share a limit on how many of them run at once. The
+// limit must hold even if a worker loses contact. So such a job has a renewal timeout: its worker kills the
+// build if the lease is not renewed for that long. If the cluster ends the lease, or the worker was
+// restarted, the build may still run for a while. The ended attempt then holds the key: it counts against
+// the limit until the leader frees the key with a FreePermit command.
+
 // ConcurrencyLimit counts a pool's jobs with one concurrency key. It exists while any of them
 // waits, runs or holds the key.
 type ConcurrencyLimit struct {
@@ -51,7 +57,7 @@ func (s *State) changeConcurrency(j *Job, change func(*ConcurrencyLimit)) {
 	switch {
 	case !ok:
 		old = key
-	case old.batch != s.batch:
+	case old.batch != s.batch: // readers may have the record of an earlier batch, so change a copy
 		next := *old
 		old = &next
 	}
@@ -114,6 +120,7 @@ func (s *State) checkRunningLimits(j *Job, renewalTimeout int64) *Refusal {
 		return refusal(Refused, "grant job %d: a job with a concurrency key needs a renewal timeout, and %d ms is out of range",
 			j.ID, renewalTimeout)
 	}
+	// A new attempt would drop the record of the oldest, and with it that attempt's hold on the key.
 	if len(j.Attempts) == MaxAttempts && j.Attempts[0].Held {
 		return refusal(Refused, "too many lost attempts of job %d still hold its concurrency key", j.ID)
 	}

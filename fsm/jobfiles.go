@@ -13,9 +13,10 @@ import (
 
 // JobFiles holds the ids of a job's bundles. An unfinished job pins its source and its inputs: they
 // are not removed, even if the job that made them is.
+// A bundle is a set of files that the cluster stores.
 type JobFiles struct {
 	Source    string        // the uploaded directory; set until the job finishes
-	Details   string        // the UploadDetails of Source, if it has any; set until the job finishes
+	Details   string        // facts about Source that its digest leaves out, such as file times; set until the job finishes
 	Layers    []string      // the layers that are applied on top of Source; set until the job finishes
 	Inputs    []string      // artifacts of other jobs; set until the job finishes
 	Artifacts *pb.Artifacts // set once the job has finished
@@ -152,7 +153,7 @@ func explainMissingArtifacts(j *Job) string {
 // deleteArtifacts removes the artifacts of a finished job before they expire.
 func (s *State) deleteArtifacts(c *pb.DeleteArtifacts) Result {
 	id := JobID(c.GetJob())
-	if j, ok := s.jobs.get(id); ok && j.Artifacts() != nil && j.Artifacts().Bundle == "" {
+	if j, ok := s.jobs.get(id); ok && j.Artifacts() != nil && j.Artifacts().Bundle == "" { // already deleted, or expired
 		return Result{Repeat: true}
 	}
 	b, r := s.ArtifactsOf(id)

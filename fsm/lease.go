@@ -9,6 +9,14 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
+// A lease is a worker's right to run one attempt of a job. grantLease begins it. It ends once, in one of
+// two ways: the worker reports an outcome (finishAttempt), or the leader takes the job away (expireLease).
+// Both lead to endMeasuredAttempt, which records the outcome and finishes or repeats the job. A report that
+// arrives after the leader has ended the lease is late, and may still give the job its result.
+//
+// A report's facts are what the leader adds because the state cannot know it, such as whether the job's
+// spec allows a repeat. A command is refused as Fenced if its lease gives the sender no such right.
+
 // grantLease grants a queued job to a worker, unless either has changed since the leader
 // decided.
 func (s *State) grantLease(c *pb.GrantLease) Result {
@@ -88,7 +96,7 @@ func (s *State) finishAttempt(c *pb.FinishAttempt) Result {
 	id := LeaseID(c.GetLease())
 	kind := c.GetOutcome().GetKind()
 	facts := c.GetFacts()
-	isHandedBack := kind == pb.OutcomeKind_OUTCOME_EVICTED && facts != nil
+	isHandedBack := kind == pb.OutcomeKind_OUTCOME_EVICTED && facts != nil // the worker itself gives the job up
 	if !isWorkerOutcome(kind) && !isHandedBack {
 		return refuse(Invalid, "finish lease %d: a worker cannot report the outcome %q", id, OutcomeName(kind))
 	}
@@ -99,16 +107,16 @@ func (s *State) finishAttempt(c *pb.FinishAttempt) Result {
 	done := Result{Job: j.ID, Lease: id, Attempt: a.No, Worker: a.Worker, Recorded: true, Outcome: a.Outcome}
 	reported := s.withinLevel(c.GetOutcome())
 	switch {
-	case j.awaitsArtifactsOf(id):
+	case j.awaitsArtifactsOf(id): // an earlier report has told of the exit, and the job waits for the files
 		return s.finishAwaited(j, reported, facts)
 	case s.shouldAwaitArtifacts(j, a, reported, facts):
 		return s.awaitArtifacts(j, reported, facts)
-	case a.Outcome == nil:
+	case a.Outcome == nil: // the usual case: the attempt is running
 		e := endingOf(reported, facts, facts.GetLacksFiles())
 		done.Outcome = s.endMeasuredAttempt(j, e, measurementsOf(reported))
 	case a.wasReported():
 		done.Repeat = true
-	case facts == nil:
+	case facts == nil: // before FactsLevel, late reports did not count
 		return refuseEndedLease(a)
 	default:
 		return s.finishLate(j, a, reported, facts)

@@ -31,11 +31,13 @@ func (s *State) Restore(r io.Reader) error {
 	return nil
 }
 
+// decoder reads a snapshot: a header, and then records that are each preceded by their length. It converts
+// each record to the state's own type, and passes it to a builder, which checks it.
 type decoder struct {
 	r       *bufio.Reader
 	b       builder
 	buf     []byte
-	section int
+	section int // the kind of the last record, as numbered in addRecord; the kinds must come in that order
 	jobs    jobMessages
 }
 

@@ -12,6 +12,14 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
+// A saved cache is a copy of a worker's cache directory that the cluster stores, so that other workers can
+// start from it. It is identified by its pool, scope and name. A scope is the set of builds that share
+// writable caches: those of one client, or of one cache group. Each save makes a version, and the version
+// with the highest lease is the newest.
+//
+// Clearing caches removes the saved ones, but workers have copies too. So the state records the newest
+// lease at that time. Lease ids only grow, so a cache's lease tells whether it is from before the clearing.
+
 // clearedCaches records that caches were cleared: whatever was written to them under this lease or
 // an earlier one is invalid. Each grant passes these records on to the worker.
 type clearedCaches struct {

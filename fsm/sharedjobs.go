@@ -9,6 +9,16 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
+// An admin can share the jobs of one client, the owner, with another, the viewer. The viewer's record lists
+// these rights in Client.Sees, sorted by owner. There are two levels of access, and the second includes the
+// first:
+//
+//   - jobsAccess lets the viewer see the jobs, and use their sources and artifacts in jobs of its own;
+//   - keptAccess also lets it copy their kept directories, which failed jobs leave on workers.
+//
+// A job records in SharedUse what it takes from other clients. It is cancelled if its client loses that
+// right.
+
 const (
 	noAccess   = pb.JobAccess_JOB_ACCESS_UNSPECIFIED
 	jobsAccess = pb.JobAccess_JOB_ACCESS_JOBS
@@ -74,7 +84,7 @@ func (s *State) shareJobs(c *pb.ShareJobs) Result {
 			return Result{Refusal: noClient(name)}
 		case name == owner:
 			return refuse(Invalid, "client %s sees its own jobs anyway; name another client", name)
-		case viewer.AccessTo(owner) == access:
+		case viewer.AccessTo(owner) == access: // nothing to change
 		case viewer.AccessTo(owner) == noAccess && len(viewer.Sees) >= MaxSharedClients:
 			return refuse(Full,
 				"client %s has reached the limit of %d clients whose jobs it sees; "+
@@ -107,7 +117,7 @@ func (s *State) setAccess(viewer *Client, owner string, access pb.JobAccess) {
 // dropSharing ends a removed client's access to other clients' jobs, and their access to its jobs.
 func (s *State) dropSharing(removed *Client) {
 	if len(removed.Sees) > 0 {
-		s.cancelJobsWithoutAccess(&Client{Name: removed.Name})
+		s.cancelJobsWithoutAccess(&Client{Name: removed.Name}) // a record without any rights
 	}
 	for _, viewer := range slices.Collect(s.clients.values()) {
 		if viewer.AccessTo(removed.Name) != noAccess {
