@@ -26,9 +26,16 @@ var errStalled = errors.New("the disk missed its deadline, and another voter's d
 // all disks hang together, as on one SAN, the leader stays and waits. A follower always waits,
 // since Raft does not undo a truncation that came before a failed append. Failed writes are tried
 // again on a reopened store until they succeed.
+//
+// Two things happen to a leader with a hung disk. It steps down: giveWay does that, and gaveUp records
+// when. Usually its append is also given up, or abandoned: its caller gets an error while the write goes on
+// in the background, and whatever it has stored is removed afterwards.
+//
+// guardedLog also maintains the floor: an index that the log is known to have reached, which is kept in the
+// stable store. At the next start, a log that ends before the floor shows that the disk has lost entries.
 type guardedLog struct {
 	open        func() (logStore, error)
-	monotonic   bool // the store itself refuses gaps, and deletes whole files
+	monotonic   bool // the inner store refuses gaps, and deletes whole files; IsMonotonic does not depend on this
 	deadline    time.Duration
 	leadership  Leadership
 	health      *diskHealth
@@ -90,6 +97,8 @@ func (g *guardedLog) GetLog(index uint64, l *raft.Log) error {
 func (g *guardedLog) StoreLog(l *raft.Log) error { return g.StoreLogs([]*raft.Log{l}) }
 
 func (g *guardedLog) StoreLogs(logs []*raft.Log) error {
+	// If a term cannot be stored while the node stops, Raft is still told that it was. Store no entry after
+	// that, or the log could be ahead of the stored term at the next start.
 	if g.hasLostTerm() {
 		return ErrClosed
 	}
@@ -99,8 +108,12 @@ func (g *guardedLog) StoreLogs(logs []*raft.Log) error {
 	if err := g.writeAndWait(w); err != nil {
 		return err
 	}
+
+	// The floor usually follows in the background. But without any floor, a lost log would look like a new
+	// one, so the first append to an empty log waits until the floor is stored. A leader does not wait:
+	// that write has no deadline, so the leader could not step down if it hung.
 	isFirst := g.floor.recordAppend(logs[len(logs)-1].Index)
-	if isFirst && !g.leadership.IsLeading() { // this write has no deadline, so a leader could not step down
+	if isFirst && !g.leadership.IsLeading() {
 		g.floor.raiseToLastAppend()
 	}
 	return nil
@@ -125,7 +138,7 @@ func (g *guardedLog) DeleteRange(first, last uint64) error {
 	}
 	prefix := first <= begin
 	first = max(first, begin)
-	if last >= end {
+	if last >= end { // the log gets shorter, which must not look like a loss
 		if err := g.floor.lowerBefore(first); err != nil {
 			return err
 		}
@@ -171,6 +184,7 @@ func (g *guardedLog) writeAndWait(w *write) error {
 		}
 		if waited := time.Since(begun); waited >= g.deadline {
 			g.reportSlowWrite(w, waited)
+			// Only an append has a first index. A slow deletion makes no leader step down.
 			if w.first > 0 && g.leadership.IsLeading() && g.leadership.HasOtherWorkingDisk() {
 				if err := g.giveWay(w); err != nil {
 					return err
@@ -180,6 +194,9 @@ func (g *guardedLog) writeAndWait(w *write) error {
 		if g.leadership.IsLeading() {
 			g.leadership.ProbeOtherDisks()
 		}
+
+		// Look again soon. But if the deadline is still ahead, the second Reset replaces that by the
+		// deadline.
 		pause.Reset(min(g.deadline/2, 200*time.Millisecond))
 		if waited := time.Since(begun); waited < g.deadline {
 			pause.Reset(g.deadline - waited)
@@ -225,6 +242,7 @@ func (g *guardedLog) retryWrite(w *write) {
 			g.markHealthy()
 			break
 		}
+		// A failed append may have left some of its entries in the store.
 		if w.first > 0 && (g.broken == 0 || w.first < g.broken) {
 			g.broken = w.first
 		}
@@ -234,7 +252,10 @@ func (g *guardedLog) retryWrite(w *write) {
 		}
 		g.setFailed(w, err)
 	}
-	if !w.storeOutcome(nil) { // the caller gave up on the write, and Raft treats it as failed
+
+	// The write has succeeded or was given up. storeOutcome tells the caller of a success, and returns
+	// false if the caller has given up. Raft then treats the append as failed, so its entries must go.
+	if !w.storeOutcome(nil) {
 		g.broken = w.first
 		if err := g.prepareStore(); err != nil {
 			g.setFailed(w, err)

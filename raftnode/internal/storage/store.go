@@ -39,6 +39,7 @@ type Config struct {
 }
 
 // Store is an open data directory. Its exported fields hold what Open found, and do not change.
+// The directory has Raft's log, its snapshots, and its stable store, which holds the term and the vote.
 type Store struct {
 	NodeID    identity.NodeID
 	ClusterID identity.ClusterID // empty: the node belonged to no cluster
@@ -52,7 +53,7 @@ type Store struct {
 	log    *guardedLog
 	stable *guardedStable
 
-	knownFloor uint64 // the minLastIndex that Open read from disk
+	knownFloor uint64 // an index that the log had reached before this start; a shorter log has lost entries
 }
 
 // Open locks a data directory, opens its stores and checks them.

@@ -17,6 +17,10 @@ import (
 	"github.com/weirbuild/weir/internal/owndir"
 )
 
+// This file opens the three stores that Raft needs: the log, the stable store for the term and the vote,
+// and the snapshots. The log is in a bolt file or in a wal, and a data directory must have only one of the
+// two. Damage to a file must give an error, not a crash, so bolt files are checked before they are used.
+
 // Names in the data directory.
 const (
 	boltLogFile = "log.db"
@@ -47,6 +51,8 @@ func (c *Config) openLog() (logStore, error) {
 		}
 		store = b
 	}
+	// checkedLog adds checksums to the entries. faultyLog lets tests make writes hang or fail, and only
+	// passes them on if c.Faults is nil.
 	return &faultyLog{checkedLog{store}, c.Faults}, nil
 }
 
@@ -72,7 +78,7 @@ func FindLogStore(dir, configured string) string {
 // CheckStore refuses to begin a new log in a data directory that has a log in the other kind of
 // store.
 func CheckStore(dir, store string) error {
-	kind := WAL
+	kind := WAL // the kind that is not configured
 	if store == WAL {
 		kind = Bolt
 	}
@@ -113,7 +119,7 @@ func (c *Config) openStable() (stableStore, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &faultyStable{b, c.Faults}, nil
+	return &faultyStable{b, c.Faults}, nil // as faultyLog, for tests
 }
 
 // boltOptions make bolt find the list of free pages by a scan, instead of writing it with every commit.
@@ -162,6 +168,7 @@ func checkBolt(path string) (err error) {
 		if err := checkPageTrees(path, tx); err != nil {
 			return ExplainStore("open store", path, err)
 		}
+		// Walk over all keys, so that a damaged page panics here, where the panic is recovered.
 		return tx.ForEach(func(_ []byte, b *bbolt.Bucket) error {
 			return b.ForEach(func(_, _ []byte) error { return nil })
 		})
@@ -170,6 +177,7 @@ func checkBolt(path string) (err error) {
 
 func openSnapshots(dir string, log hclog.Logger) (*raft.FileSnapshotStore, error) {
 	path := filepath.Join(dir, snapshotDir)
+	// Make the directory, or check that the existing one is weir's to use. explainClaim words the refusal.
 	if err := snapshotLayout.Prepare(path); err != nil {
 		return nil, explainClaim("open snapshots in", dir, err)
 	}
@@ -196,7 +204,7 @@ func recoverCorruption(path string, err *error) {
 	}
 }
 
-// faultsAsPanics turns a fault while reading a mapped file, which would end the process, into a
+// faultsAsPanics turns a memory fault while reading a mapped file, which would end the process, into a
 // panic that can be recovered. It returns a function that undoes this.
 func faultsAsPanics() (undo func()) {
 	old := debug.SetPanicOnFault(true)

@@ -17,6 +17,10 @@ import (
 	"github.com/hashicorp/raft-wal/types"
 )
 
+// The wal log store (library raft-wal) keeps the log in a series of files, called segments, and lists them
+// in a small database. It appends only to the last segment. The write that fills a segment also adds an
+// index of the segment's entries. This file opens the store, and repairs a last segment that is full.
+
 // errLastSegmentFull means that the last segment of a wal is full and there is no next one.
 var errLastSegmentFull = errors.New("the last segment is full")
 
@@ -121,6 +125,8 @@ func beginSegment(dir string) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, file.Close()) }()
+
+	// The write that filled the segment may be torn, or not yet synced.
 	whole, err := hasCompleteIndex(file, int64(index), *last, t)
 	if err != nil {
 		return err
@@ -131,6 +137,8 @@ func beginSegment(dir string) (err error) {
 	if err := writeAgain(file); err != nil {
 		return err
 	}
+
+	// Record in the database that the segment is full, and list the next one.
 	now := time.Now()
 	last.IndexStart = index
 	last.MaxIndex = t.LastIndex()
