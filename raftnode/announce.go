@@ -19,6 +19,14 @@ import (
 	"github.com/weirbuild/weir/raftnode/internal/identity"
 )
 
+// This file gets a node its place among the members, once the node knows its cluster. The node announces
+// itself: it sends Join requests, which ask the leader to add it, give it a vote or update its address. It
+// repeats them until its own Raft configuration lists it as it should; joinState has the states. A node
+// that had Raft data at its start (n.hasState) and is not listed was removed, and does not ask.
+//
+// The file begins with the helpers for calls to other nodes. announceUntilVoter is the main loop, and
+// watchForRemoval notices a removal that this node has missed.
+
 // callMembership runs f with a client of the membership service at an address. A node of another cluster
 // refuses the call.
 func (n *Node) callMembership(ctx context.Context, address string, f func(context.Context, pb.MembershipClient) error) error {
@@ -102,9 +110,9 @@ func (n *Node) queryIdentity(ctx context.Context, address string) helloAnswer {
 		a.peer = Peer{ID: NodeID(r.NodeId), Name: r.Name, Address: r.Address}
 		a.cluster = ClusterID(r.ClusterId)
 		a.expect = int(r.BootstrapExpect)
-		a.says = r.Says
+		a.says = r.Says // the other node's status, in one line
 		a.timings = timingsOf(r.Timings)
-		n.noteHint(a.peer.ID, a.peer.Address)
+		n.noteHint(a.peer.ID, a.peer.Address) // if it is a member at a new address, that address gets checked
 		return nil
 	})
 	return a
@@ -131,7 +139,7 @@ func (n *Node) announceUntilVoter(ctx context.Context) {
 		if noVote {
 			break
 		}
-		n.setBoot(report)
+		n.setBoot(report) // the node's status shows this text
 		if report != "" && logFilter.shouldLog(withoutNumbers(report)) {
 			n.log.Info("asking to join the cluster", "report", report)
 		}
@@ -188,14 +196,15 @@ func (n *Node) findJoinState() joinState {
 // accepts it. report is "" on success, and otherwise describes the answers. noVote is true if this
 // node should stay a non-voter.
 func (n *Node) askToJoin(ctx context.Context) (report string, noVote bool) {
-	if n.term.Load() != nil { // this node is the leader, and its own address has changed
+	// n.term is set only while this node leads. A leader gets here if its own address has changed.
+	if n.term.Load() != nil {
 		if _, err := n.admitPeer(ctx, n.self); err != nil {
 			return fmt.Sprintf("changing this node's own address: %v", err), false
 		}
 		return "", false
 	}
 	var answers []helloAnswer
-	led := false
+	led := false // some node that has answered knows a leader
 	addresses := n.joinAddresses()
 	for i := 0; i < len(addresses); i++ {
 		var reply *pb.JoinReply
@@ -217,10 +226,12 @@ func (n *Node) askToJoin(ctx context.Context) (report string, noVote bool) {
 		led = led || reply.LeaderAddress != ""
 		answers = append(answers, helloAnswer{address: addresses[i], says: reply.Why})
 	}
+
+	// No node has accepted the request. Say what this node waits for.
 	waits := "joining cluster " + string(n.currentClusterID())
 	switch {
-	case led:
-	case n.hasState:
+	case led: // there is a leader, so the answers say what is missing
+	case n.hasState: // this node has been a member before, so the others may be down or have moved
 		waits += ", which has no leader yet: " +
 			"if this lasts, start the members that are down, and put the new addresses of those that have moved into --join"
 	default:
@@ -256,6 +267,7 @@ func (n *Node) watchForRemoval(ctx context.Context) {
 func (n *Node) isUnlistedByLeader(ctx context.Context) bool {
 	for _, m := range n.Members() {
 		var now *pb.ListMembersReply
+		// Skip this node, and each member whose call fails. The first answer decides.
 		if m.ID == n.self.ID || n.callMembership(ctx, m.Address, func(ctx context.Context, c pb.MembershipClient) (err error) {
 			now, err = c.ListMembers(ctx, &pb.ListMembersRequest{}) // only a leader answers
 			return err
@@ -267,6 +279,7 @@ func (n *Node) isUnlistedByLeader(ctx context.Context) bool {
 	return false
 }
 
+// joinAddresses returns the addresses of all other nodes that this node knows of, the leader's first.
 func (n *Node) joinAddresses() []string {
 	var addresses []string
 	add := func(a string) {
@@ -280,7 +293,9 @@ func (n *Node) joinAddresses() []string {
 	for _, m := range n.Members() {
 		add(m.Address)
 	}
-	for _, p := range n.storedPeers() { // a member may have moved back, or taken this node's old address
+	// Members has the addresses at which members were last found. Also try those in Raft's configuration: a
+	// member may have moved back, or taken this node's old address.
+	for _, p := range n.storedPeers() {
 		add(p.Address)
 	}
 	for _, a := range append(slices.Clone(n.config.Join), n.foundAddresses(nil)...) {

@@ -23,6 +23,16 @@ import (
 	"github.com/weirbuild/weir/raftnode/internal/transport"
 )
 
+// This file finds the cluster of a node that starts without data. The node asks the nodes at its join
+// addresses, again and again, until one of these happens:
+//
+//   - Another node belongs to a cluster. This node adopts that cluster's id.
+//   - A cluster that already lists this node connects to it. That is an invitation, and the node adopts the
+//     id too.
+//   - All nodes have answered, none has data, and there are as many as expected. The node with the lowest
+//     id then creates the cluster. It first sends the others a claim, by which each promises to join no
+//     other new cluster for claimTimeout.
+
 // bootstrapPollInterval is how often a node without data asks the other nodes for their cluster.
 const bootstrapPollInterval = 300 * time.Millisecond
 
@@ -36,8 +46,8 @@ type helloAnswer struct {
 	err     error
 	peer    Peer
 	cluster ClusterID // empty: the answering node has no data either
-	expect  int
-	says    string
+	expect  int       // its --bootstrap-expect
+	says    string    // its status or its reason for a refusal, in one line
 	timings *timings
 }
 
@@ -101,10 +111,10 @@ func (n *Node) bootstrapOrJoin(ctx context.Context) error {
 // cluster, creates one or waits. It is a pure function, so the same answers give the same decision
 // on every node.
 func decideBootstrap(self Peer, expect int, own *timings, answers []helloAnswer) bootstrapDecision {
-	known := map[ClusterID]string{}
-	empty := []Peer{self}
+	known := map[ClusterID]string{} // the clusters that were found, each with the address of a member
+	empty := []Peer{self}           // the nodes without data
 	silent := 0
-	unlike := ""
+	unlike := "" // how the settings of such a node differ from this node's
 	for _, a := range answers {
 		switch {
 		case a.err != nil:
@@ -125,6 +135,8 @@ func decideBootstrap(self Peer, expect int, own *timings, answers []helloAnswer)
 			empty = append(empty, a.peer)
 		}
 	}
+
+	// A recovery gives a cluster a new id. Ignore nodes that still have the id from before.
 	maps.DeleteFunc(known, func(old ClusterID, _ string) bool {
 		for other := range known {
 			if identity.IsRecoveryOf(other, old) {
@@ -279,7 +291,7 @@ func (n *Node) makeCluster(ctx context.Context, voters []Peer) error {
 	if err := clusterClaims.Wait(); err != nil {
 		return err
 	}
-	if time.Since(begun) > claimTimeout/2 {
+	if time.Since(begun) > claimTimeout/2 { // the promises must last until the cluster exists
 		return errors.New("the other nodes took too long to agree to join the new cluster")
 	}
 	var c raft.Configuration
@@ -293,6 +305,7 @@ func (n *Node) makeCluster(ctx context.Context, voters []Peer) error {
 	return n.adoptCluster(cluster)
 }
 
+// setBoot sets the text by which the node's status says what the node waits for; "": nothing.
 func (n *Node) setBoot(report string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()

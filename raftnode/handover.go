@@ -230,6 +230,8 @@ func (n *Node) pollPeers(ctx context.Context, peers func() []Peer) error {
 	if t == nil {
 		return ErrNotLeader
 	}
+	// A peer is undecided if it has answered no request that was sent after this call began, but may still
+	// do so: it has answered recently, or the term is too young to tell.
 	undecided := func(p Peer) bool {
 		return n.contacts.contactOf(p.ID).asked.Before(begun) && (n.isAlive(p.ID) || time.Since(t.since) < 2*n.config.Profile.Heartbeat)
 	}

@@ -11,8 +11,13 @@ import (
 	"github.com/weirbuild/weir/raftnode/internal/transport"
 )
 
-// Heartbeats show only that a leader can send small packets. So each follower also makes probes
-// to its leader, and objects to a leader that cannot serve. stepdown.go has the leader's side.
+// Heartbeats show only that a leader can send small packets. So each follower also probes its leader: it
+// opens a connection, and sends a large request. The leader answers with how far its log is committed.
+//
+// The follower has trouble if failedChecks probes in a row get no answer, or show a leader that commits
+// nothing although it has entries. The fault may be the follower's own. So it objects to the leader only if
+// it could lead instead, and says so in its answers to heartbeats. An answer that shows progress, or
+// nothing to commit, ends the trouble. stepdown.go has the leader's side.
 
 const (
 	checkInterval = 2500 * time.Millisecond // between two probes; twice that while the leader is sound
@@ -35,7 +40,7 @@ type leaderCheck struct {
 	wasIdle    bool   // in its last answer, the leader had nothing to commit
 	maySkip    bool   // an answer has arrived since the last tick
 	commit     uint64 // the leader's commit index in its last answer
-	bulkReads  uint64 // the stream's count at that answer
+	bulkReads  uint64 // Stream.BulkReads at that answer; it grows while a large append or a snapshot arrives
 	trouble    string // why the leader does not serve this node; empty: it does
 	couldLead  bool   // the result of the last couldReplace during this trouble
 	objects    bool   // there is trouble, and this node could lead instead
@@ -62,6 +67,8 @@ func (n *Node) checkLeaders(ctx context.Context) {
 		if isNew {
 			n.log.Warn(trouble)
 		}
+
+		// New trouble counts as this node's own, until couldReplace shows that a majority can call it.
 		if trouble == "" || isNew {
 			n.mayBeCutOff.Store(trouble != "")
 		}

@@ -140,8 +140,9 @@ func (n *Node) findMember(idOrName string) (Member, error) {
 // changeMembership makes one membership change. The callback gets the current configuration. Only
 // the lock from lockMembership keeps the configuration from changing meanwhile. Raft could check
 // the configuration's index instead, but does not expose that index.
+// The callback returns a nil future if nothing needs to change.
 func (n *Node) changeMembership(ctx context.Context, what func(r *raft.Raft, now []raft.Server) (raft.IndexFuture, error)) error {
-	if n.term.Load() == nil {
+	if n.term.Load() == nil { // this node does not lead
 		return ErrNotLeader
 	}
 	done, err := n.lockMembership(ctx)
@@ -338,6 +339,8 @@ func (n *Node) removeMember(ctx context.Context, idOrName string, force bool, de
 	return n.reportChange(ctx, "remove", m.Peer, detail)
 }
 
+// mayRemove refuses to take the vote from m if the remaining voters that answer would be no majority.
+// Without force, it also refuses if m answers, and one more failure would then cost the majority.
 func (n *Node) mayRemove(now []raft.Server, m Member, force bool) error {
 	voters := 0
 	live := 0

@@ -60,6 +60,11 @@ type Host interface {
 
 // Stream opens and accepts raft/1 connections. It refuses nodes of other clusters, and
 // connections meant for another node.
+//
+// raft/1 is the protocol between nodes, on top of TLS. The caller first sends a preamble, which says who it
+// is, whom it expects, and the connection's purpose. The other side agrees or refuses. Only a connection
+// for Raft's messages stays open after that. For a claim, a disk probe or a test call, the answer is all
+// that the caller wants.
 type Stream struct {
 	Callers *Callers
 
@@ -137,6 +142,7 @@ func (s *Stream) serveConn(conn *trackedConn) bool {
 	}
 }
 
+// admitConn does what a preamble asks for, and returns the reason if this node refuses it.
 func (s *Stream) admitConn(p preamble, conn *trackedConn) error {
 	if err := s.checkName(p, conn); err != nil {
 		s.recordRefusal("name", conn, err)
@@ -147,9 +153,9 @@ func (s *Stream) admitConn(p preamble, conn *trackedConn) error {
 	case p.To != s.config.Self.ID:
 		s.config.Refused.WithLabelValues("identity").Inc()
 		return fmt.Errorf("this is node %s, not %s", s.config.Self.ID, p.To)
-	case p.For == ForClaim:
+	case p.For == ForClaim: // the caller is creating a cluster, so there is no id to compare yet
 		return s.config.Node.AcceptClaim(p.Cluster)
-	case own == "":
+	case own == "": // this node has no cluster yet, but the caller's cluster lists it
 		return s.config.Node.RecordInvitation(p.Cluster)
 	case p.Cluster != own:
 		err := fmt.Errorf("%w: this node belongs to cluster %s, the caller to %s", identity.ErrWrongCluster, own, p.Cluster)

@@ -23,6 +23,8 @@ type Wire struct {
 	// Term returns the node's current term, and whether the node leads it.
 	Term func() (term uint64, leads bool)
 	// IsHeldBack reports whether entries and snapshots must not be sent to a member now.
+	// That is so while a change of the members is not committed, for a member whose vote the commit does
+	// not need.
 	IsHeldBack func(id identity.NodeID) bool
 	// OnAnswer is called when a member has answered an append or heartbeat. asked is when the
 	// request was sent. match is the index up to which the member has the log, or 0 if that is
@@ -39,6 +41,7 @@ type Wire struct {
 	// ShouldSkipElection reports whether pre-votes must be dropped.
 	ShouldSkipElection func() bool
 	// YieldsPreVote reports whether a granted pre-vote must count as denied. asked is when the request was sent.
+	// A competing candidate then gets this node's vote.
 	YieldsPreVote func(term uint64, asked time.Time) bool
 
 	handleHeartbeat func(raft.RPC) // Raft's own handler; see ShowHeartbeat
