@@ -61,6 +61,9 @@ func (s *adminService) UpdatePool(ctx context.Context, req *pb.UpdatePoolRequest
 	if err != nil {
 		return nil, err
 	}
+
+	// The command names the configuration that it is based on. The state refuses it as a conflict if
+	// another change came first, and the next try then starts from that change.
 	for try := 1; ; try++ {
 		old, err := s.localPool(req.Name)
 		if err != nil {
@@ -99,6 +102,7 @@ func updatedPoolConfig(old *pb.PoolConfig, req *pb.UpdatePoolRequest) (*pb.PoolC
 	return config, nil
 }
 
+// createLevel returns the feature level that the cluster needs to store a pool's configuration.
 func createLevel(config *pb.PoolConfig) uint32 {
 	level := uint32(fsm.LearningLevel)
 	if config.GetRecipient() != "" {

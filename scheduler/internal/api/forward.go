@@ -25,6 +25,10 @@ import (
 // the method. Otherwise it forwards the call to the leader, with the caller's token. A forwarded
 // call is never forwarded again.
 
+// Three properties of a method matter here. A local method is answered by any node. A read changes nothing,
+// so it may be repeated after a broken connection. A method that yields may make the leader transfer its
+// leadership, so its call must outlast a change of leader. Any other forwarded call ends at such a change.
+
 // Without a leader, a caller gets an error within five seconds. The node waits leaderWait for a
 // leader, and then asks the other nodes for their state for up to timelimit.Survey.
 const (
@@ -129,6 +133,8 @@ func unlessDeposed(led context.Context, err error) error {
 
 // callLocally runs a call's handler on this node.
 func (f *Forwarder) callLocally(ctx context.Context, req any, info *grpc.UnaryServerInfo, next grpc.UnaryHandler) (any, error) {
+	// A caller is Unverified if this node did not know its token, and has left the check to the leader. The
+	// call stays here after all, so this node must check the token.
 	if auth.From(ctx).Kind == auth.Unverified {
 		var err error
 		if ctx, err = f.Guard.Confirm(ctx, info.FullMethod); err != nil {
@@ -141,6 +147,8 @@ func (f *Forwarder) callLocally(ctx context.Context, req any, info *grpc.UnarySe
 	case m.isServedLocally(req):
 		return f.readStale(ctx, func() (any, error) { return next(ctx, req) })
 	}
+	// A leader that was replaced unnoticed has an outdated state, so a refusal needs a majority's
+	// confirmation.
 	reply, err := next(ctx, req)
 	return reply, f.confirmRefusal(ctx, err)
 }
@@ -259,6 +267,7 @@ func (c inContext) Context() context.Context { return c.ctx }
 
 // proxyStream connects a stream to the same method of the leader until either side ends it, or this
 // node learns of another leader.
+// first has the messages that were already received from the caller.
 func (f *Forwarder) proxyStream(
 	ss grpc.ServerStream,
 	to leaderRoute,

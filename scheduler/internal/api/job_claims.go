@@ -9,6 +9,14 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
+// A gateway submits jobs for OCluster's clients. Such a client submits a build again after it has lost its
+// connection, and that looks like a new build. Claims keep it from running twice.
+//
+// Each submission to a gateway makes a claim on its job, under a random id: the holder. Equal submissions
+// have the same fingerprint. The gateway renews the claim and watches the job. The claim lapses if the
+// renewals stop or the watch ends, and the job then does not start. A new submission with the same
+// fingerprint adopts such a job, unless the job is announced: its client has been told that it has started.
+
 // jobClaimTable records which submission to a gateway holds each job; see docs/design/gateway.md. It is
 // valid for one term.
 type jobClaimTable struct {
@@ -24,11 +32,11 @@ type jobClaimTable struct {
 // claim is the leader's record of a pb.JobClaim.
 type claim struct {
 	holder       uint64
-	fingerprint  uint64
-	submittedBy  uint64 // the gateway, until the first renewal
+	fingerprint  uint64 // 0: the job is announced, so no other submission may adopt it
+	submittedBy  uint64 // the id of the gateway, until the first renewal; then 0
 	renewedAt    time.Time
 	endedAttempt fsm.AttemptNo // the latest attempt that had ended at renewedAt
-	hasLostWatch bool
+	hasLostWatch bool          // a watch of the job has ended; the claim has lapsed unless there is another
 }
 
 func newJobClaimTable(isWatched func(fsm.JobID) bool) *jobClaimTable {
@@ -113,7 +121,7 @@ func (t *jobClaimTable) claimSubmitted(j *fsm.Job, by *pb.JobClaim) pb.ClaimResu
 	c := t.byJob[j.ID]
 	isOver := j.Outcome != nil || j.Cancel != nil
 	switch {
-	case c != nil && c.holder == by.Holder:
+	case c != nil && c.holder == by.Holder: // the holder has repeated its submit
 	case t.isWatched(j.ID), c != nil && (isOver || !t.hasLapsed(j.ID, c)):
 		return pb.ClaimResult_CLAIM_RESULT_HELD_BY_OTHER
 	case isOver:

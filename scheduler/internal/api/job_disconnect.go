@@ -18,6 +18,10 @@ import (
 	"github.com/weirbuild/weir/scheduler/internal/auth"
 )
 
+// A job with cancel_on_disconnect is cancelled once no client has watched it for a grace period. Only the
+// leader keeps track of that, in memory. The period begins at the submit, when a watch ends, and when a new
+// leader takes over. cancelAbandonedJobs is the loop that cancels the jobs.
+
 const (
 	// defaultDisconnectGrace is how long a job keeps running after its client has disconnected,
 	// unless the client asked for a different time.
@@ -37,8 +41,8 @@ type absences struct {
 	now func() time.Time
 
 	mu    sync.Mutex
-	since map[fsm.JobID]time.Time
-	some  chan struct{} // wakes Lead when a client is away
+	since map[fsm.JobID]time.Time // defaultDisconnectGrace before the job's deadline; shifted for any other grace period
+	some  chan struct{}           // wakes cancelAbandonedJobs when a client is away
 }
 
 func newAbsences(now func() time.Time) *absences {

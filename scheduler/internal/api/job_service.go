@@ -59,7 +59,7 @@ func (s *jobService) GetJob(ctx context.Context, req *pb.GetJobRequest) (*pb.Job
 // follow.
 func (s *jobService) ListJobs(ctx context.Context, req *pb.ListJobsRequest) (*pb.ListJobsReply, error) {
 	id := auth.From(ctx)
-	if len(req.Claims) > 0 {
+	if len(req.Claims) > 0 { // a gateway for OCluster uses this call to say which jobs it still wants
 		return s.renewClaims(id, req.Claims)
 	}
 	filter, err := listFilter(id, req)
