@@ -133,7 +133,7 @@ func relativeGlob(glob string) string {
 	switch rest := strings.TrimLeft(glob, "/"); {
 	case rest == glob:
 		return glob
-	case rest == "" || rest[0] == '!':
+	case rest == "" || rest[0] == '!': // the pattern must not become empty, or an exclusion
 		return "./" + rest
 	default:
 		return rest

@@ -17,6 +17,10 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
+// This file has the flags and checks for a job's network and services. A service is a container, such as a
+// database, that runs beside the job's own container. The job and its services share one private network,
+// in which each service has its name as a host name.
+
 // The networks of jobs.
 const (
 	noNetwork      = "none"
@@ -59,6 +63,9 @@ func (o serviceOptions) parseServices() (services []*pb.Service, err error) {
 		}
 		services = append(services, &pb.Service{Name: name, Image: image})
 	}
+
+	// The other flags have values of the form NAME:REST. apply finds the service NAME, and calls set with
+	// REST. set returns false if REST is malformed.
 	apply := func(flag, form string, texts []string, set func(*pb.Service, string) bool) error {
 		for _, text := range texts {
 			shown, _, _ := strings.Cut(text, "=")

@@ -40,10 +40,12 @@ func (s *Submission) setContainerPlatform() error {
 	return err
 }
 
-// Options are the flags of all kinds.
+// Options are the flags of all kinds of job, such as a command, a container or a Dockerfile. The flags that
+// the user gives choose one kind. Describe lets that kind fill in the spec, and refuses the flags that have
+// no effect with it.
 type Options struct {
-	own      map[*Kind]*pflag.FlagSet
-	describe map[*Kind]func(*Submission) error
+	own      map[*Kind]*pflag.FlagSet          // the flags that only this kind has
+	describe map[*Kind]func(*Submission) error // fills in the spec from those flags
 
 	command *pflag.FlagSet // for kinds that run a command
 	env     *[]string

@@ -43,6 +43,9 @@ type Takes struct {
 }
 
 // Cluster is a cluster with one pool, on virtual time.
+// It runs the real state machine and the real planner, and simulates the leader's loop and the workers. It
+// has no goroutines: each call applies its commands, and then all grants that follow from them. What
+// happens later, such as the end of a build, waits in an event queue until Advance reaches its time.
 type Cluster struct {
 	state    *fsm.State
 	plan     *plan.Pool

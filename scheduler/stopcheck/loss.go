@@ -18,6 +18,10 @@ const (
 )
 
 // loss is what happens to the cluster without some members.
+// assessLoss works it out, to tell whether those members may be stopped. It answers three questions: can
+// the remaining voters elect a leader, can a majority of them store new files, and does every build log and
+// stored file keep a copy? Stored files are cut into pieces, and a holder is a member that has a copy of a
+// piece or a log.
 type loss struct {
 	votesLeft   int // number of remaining voters that work
 	votesNeeded int

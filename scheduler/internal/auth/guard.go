@@ -43,6 +43,12 @@ type Config struct {
 }
 
 // Guard checks every call before a handler gets it.
+// It identifies the caller, and checks that this kind of caller may use the method.
+//
+// A caller is identified by the token of a capability, whose hash is in the replicated state, or else by a
+// node's certificate. A follower may not have a new capability yet. It therefore lets an unknown token pass
+// as Unverified, and the leader checks the token when the call is forwarded. If the call stays on this
+// node, Confirm must check it first.
 type Guard struct {
 	Config
 	audit   hclog.Logger
@@ -128,6 +134,9 @@ func (g *Guard) identifyLocally(ctx context.Context, mayDefer bool) (Identity, e
 	return g.resolveToken(id, token, mayDefer)
 }
 
+// resolveToken fills in the identity from the token's capability. With mayDefer, an unknown token is
+// Unverified. Otherwise it is refused: for good if the state has other capabilities, and with a reason to
+// try again if it has none, since this node may not have its state yet.
 func (g *Guard) resolveToken(id Identity, token string, mayDefer bool) (Identity, error) {
 	c, first, known, empty := g.findCapability(token)
 	cannotKnow := !known && empty
@@ -207,7 +216,7 @@ func authorizeMethod(id Identity, method string) error {
 		return newRefusal(reason.Denied, "this node does not serve that request: use a client of the same release")
 	}
 	if id.Kind == Unverified {
-		if may&^Node != 0 {
+		if may&^Node != 0 { // some kind of capability may call the method
 			return nil
 		}
 	} else if may&id.Kind != 0 {

@@ -14,6 +14,9 @@ import (
 )
 
 // streams holds this node's open streams by capability.
+// A stream is authorized when it begins, but may last for hours. So it is registered under the id of its
+// capability, and is ended when that is revoked. Streams without a known capability, such as those of
+// nodes, are registered under "".
 type streams struct {
 	handlers sync.WaitGroup
 

@@ -36,7 +36,9 @@ type Config struct {
 	Logger          hclog.Logger
 }
 
-// Pilot is a node's autopilot.
+// Pilot is a node's autopilot, which manages the cluster's members while the node leads. Once a second, it
+// observes each member's health, plans steps from what it sees (cluster.planSteps), and takes them until
+// one fails. A step promotes, demotes or removes a member, or transfers the leadership.
 type Pilot struct {
 	Config
 	node     *raftnode.Node
@@ -52,9 +54,9 @@ type Pilot struct {
 // observation holds this leader's latest knowledge of a member.
 type observation struct {
 	health raftnode.Health
-	since  time.Time
+	since  time.Time      // when the health last changed
 	status *pb.NodeStatus // nil if the member does not answer
-	asked  time.Time
+	asked  time.Time      // when the last regular status call ended
 }
 
 // New makes a pilot that does nothing before Lead.
@@ -90,6 +92,8 @@ func (p *Pilot) publishObservations(begun time.Time, seen map[raftnode.NodeID]ob
 	p.seen = seen
 }
 
+// observeMembers returns the new observations, given those of the round before. A member that keeps up with
+// the log is still unfit if it gives no status, or reports a failing disk.
 func (p *Pilot) observeMembers(ctx context.Context, before map[raftnode.NodeID]observation) map[raftnode.NodeID]observation {
 	seen := map[raftnode.NodeID]observation{}
 	for _, m := range p.node.Members() {
@@ -257,7 +261,7 @@ func (c cluster) mayVote(id raftnode.NodeID) error {
 		return raftnode.ErrNoVote
 	case !c.isStable(m):
 		return fmt.Errorf("it must work for %v before it votes; its health is: %s", c.stableAfter, m.Health)
-	case m.zone == "":
+	case m.zone == "": // it has no zone whose voter it could stand by for
 		return nil
 	case c.chooseVoters().count(c.isWorking) > c.currentVoters().count(c.isWorking):
 		return errors.New("the cluster lacks voters, and autopilot has yet to give out the votes")

@@ -41,7 +41,7 @@ type Set struct {
 
 	mu     sync.Mutex
 	conns  map[target]*spread.Conn
-	lines  map[target]*lineWatcher
+	lines  map[target]*lineWatcher // measurements of each connection's network link
 	closed bool
 }
 

@@ -46,12 +46,12 @@ func (e *AheadError) Error() string {
 // reader that is too slow gets a GoneError.
 type history struct {
 	mu      sync.Mutex
-	memory  []chunk // backing array; chunks is its tail
-	chunks  []chunk // in order; starts at the first event of an entry
-	events  int     // number of events in chunks
-	base    uint64  // history has all events from this entry on
-	next    uint64  // index after the newest entry
-	waiting chan struct{}
+	memory  []chunk       // backing array; chunks is its tail
+	chunks  []chunk       // in order; starts at the first event of an entry
+	events  int           // number of events in chunks
+	base    uint64        // history has all events from this entry on
+	next    uint64        // index after the newest entry
+	waiting chan struct{} // closed when there may be new events; nil: no reader waits
 }
 
 // chunk is the events of one command.
