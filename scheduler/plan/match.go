@@ -58,7 +58,7 @@ func (p *Pool) nextJob(w *worker) *job {
 	for {
 		j := p.nextCandidate(w)
 		isFromBacklog := j != nil && j.place == waiting
-		if !isFromBacklog || p.wasLost(w, j) || !p.reserveIfCached(j) {
+		if !isFromBacklog || p.wasLost(w, j) || !p.reserveForPreferredWorker(j) {
 			return j
 		}
 	}
@@ -163,13 +163,13 @@ func (p *Pool) placeJob(j *job) {
 	able := p.longestIdle(c.idleReady, j)      // an idle worker with enough free slots for the job
 	partial := p.longestIdle(c.idlePartial, j) // an idle worker with too few
 	switch {
-	case p.isWorkspaceHeldBack(j.hint, c, p.lost[j.id]) && p.reserveIfCached(j): // that worker ignores the backlog
+	case p.isWorkspaceHeldBack(j.hint, c, p.lost[j.id]) && p.reserveForPreferredWorker(j): // that worker ignores the backlog
 	case able == nil && partial == nil: // the job's worker is chosen when a slot is free
 		p.addToBacklog(j)
 		p.offerForBackfill(j)
 	case able != nil && p.wasLost(able, j): // no other worker is idle
 		p.reserveJob(able, j, p.history.Costs(j.client, j.hint).Uncached)
-	case p.reserveIfCached(j): // the job waits for a particular worker
+	case p.reserveForPreferredWorker(j): // the job waits for a particular worker
 	case able != nil:
 		p.reserveJob(able, j, p.history.Costs(j.client, j.hint).Uncached)
 	case p.mayReserveSlots(j): // smaller jobs may no longer overtake this one

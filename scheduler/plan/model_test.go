@@ -195,7 +195,7 @@ func (m *model) preferredWorker(j *modelJob) (best *modelWorker) {
 	return best
 }
 
-func (m *model) reserveIfCached(j *modelJob) bool {
+func (m *model) reserveForPreferredWorker(j *modelJob) bool {
 	w := m.preferredWorker(j)
 	if w == nil {
 		return false
@@ -251,7 +251,7 @@ func (m *model) placeJob(j *modelJob) {
 	case able != nil && wasLost(able, j):
 		m.reserve(able, j, m.costs.Uncached)
 		return
-	case m.reserveIfCached(j):
+	case m.reserveForPreferredWorker(j):
 		return
 	case able != nil:
 		m.reserve(able, j, m.costs.Uncached)
@@ -267,7 +267,7 @@ func (m *model) placeJob(j *modelJob) {
 func (m *model) nextJob(w *modelWorker) *modelJob {
 	for {
 		j := m.nextCandidate(w)
-		if j == nil || j.place != waiting || wasLost(w, j) || !m.reserveIfCached(j) {
+		if j == nil || j.place != waiting || wasLost(w, j) || !m.reserveForPreferredWorker(j) {
 			return j
 		}
 	}

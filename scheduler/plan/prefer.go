@@ -10,7 +10,7 @@ import (
 
 // This file chooses the worker that a job should wait for, because that worker has something that the job
 // needs. The job is then reserved: it leaves the backlog, which all workers share, and waits in that
-// worker's own queue. reserveIfCached takes the first of these that applies:
+// worker's own queue. reserveForPreferredWorker takes the first of these that applies:
 //
 //   - the worker that has just freed disk space for the job;
 //   - the worker that has the caches of the job's branch;
@@ -29,9 +29,9 @@ const (
 	maxLoadScan = 1000
 )
 
-// reserveIfCached reserves a job for the worker that it should wait for, or keeps the job for such a worker
+// reserveForPreferredWorker reserves a job for the worker that it should wait for, or keeps the job for such a worker
 // that is about to reconnect. It reports whether it did. If not, any worker may take the job.
-func (p *Pool) reserveIfCached(j *job) bool {
+func (p *Pool) reserveForPreferredWorker(j *job) bool {
 	w, cost := p.preferredWorker(j.client, j.hint, j.class, p.lost[j.id])
 	if roomy, ok := p.workers[j.roomOn]; ok && roomy.isActive() && j.class.fitsWorker(roomy) {
 		// The job's last attempt has filled this worker's disk, and the worker has since freed space for

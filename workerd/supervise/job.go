@@ -71,10 +71,10 @@ func (s *supervisor) superviseCommand(c startOrder, files []int) report {
 	defer closeAll(outputs)
 	j := &job{supervisor: s, command: c, pid: pid, stops: make(chan struct{}, 1), pidFile: c.PIDFile, exits: make(chan syscall.WaitStatus, 1),
 		allExited: make(chan struct{}), firstExited: make(chan struct{}), guestExits: map[int]chan syscall.WaitStatus{}}
-	terminalSocket := -1
+	supervisorEnd := -1
 	if c.HasTerminal {
 		defer j.serveSuspensions(files[0])()
-		terminalSocket = files[0]
+		supervisorEnd = files[0]
 		files[0] = -1 // serveSuspensions has taken the socket over
 	}
 	closeAll(files)     // close our copies, so that the output ends with the command
@@ -85,7 +85,7 @@ func (s *supervisor) superviseCommand(c startOrder, files []int) report {
 	rep.IsShutdown = j.isShuttingDown(rep.Exit)
 	if c.AwaitsLeftovers && !stopped && !rep.IsShutdown {
 		if c.HasTerminal {
-			_, _ = unix.Write(terminalSocket, []byte{firstHasExited}) // fails only if the caller is gone
+			_, _ = unix.Write(supervisorEnd, []byte{firstHasExited}) // fails only if the caller is gone
 		}
 		rep.Leftovers = j.awaitLeftovers(outputs, &rep.Exit)
 	}

@@ -133,8 +133,8 @@ func (in InterruptibleInput) Read(p []byte) (int, error) {
 // relay copies the input and output of one process.
 type relay struct {
 	// The process's ends of the pipes; nil for those that it does not have. A process with a
-	// terminal has terminalSocket instead, through which its supervisor sends the terminal.
-	stdin, stdout, stderr, terminalSocket *os.File
+	// terminal has supervisorEnd instead, through which its supervisor sends the terminal.
+	stdin, stdout, stderr, supervisorEnd *os.File
 
 	kill     func()        // called when output cannot be written
 	ended    chan struct{} // closed when the process has ended
@@ -204,7 +204,7 @@ func copyInput(to io.Writer, from io.Reader) { _, _ = io.Copy(to, from) }
 
 // closeFarEnds closes our copies of the process's files.
 func (r *relay) closeFarEnds() {
-	for _, f := range []*os.File{r.stdin, r.stdout, r.stderr, r.terminalSocket} {
+	for _, f := range []*os.File{r.stdin, r.stdout, r.stderr, r.supervisorEnd} {
 		if f != nil {
 			f.Close()
 		}

@@ -53,7 +53,7 @@ type Command struct {
 	// Alias shows a directory of Keep under a second name. Modes without their own mounts ignore it.
 	Alias Alias
 	// View gives the command mounts and namespaces of its own. Modes without their own mounts
-	// refuse a view, except that Runtime accepts one with only a Network.
+	// refuse a view, except that Runtime accepts one with only Network and Is32Bit.
 	View View
 
 	// Group is the cgroup that the command starts in (see package cgroup); empty: the

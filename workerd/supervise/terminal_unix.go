@@ -21,7 +21,7 @@ import (
 // between the master side and the user. There are two makers of terminals:
 //
 //   - Usually Streams.TerminalSocket is nil, and the supervisor makes the terminal. The relay makes a pair of
-//     sockets for that, and keeps the supervisor's end in relay.terminalSocket until it is passed on.
+//     sockets for that, and keeps the supervisor's end in relay.supervisorEnd until it is passed on.
 //   - If Streams.TerminalSocket is set, the command is a container runtime such as runc. The runtime makes the
 //     terminal inside its container, and connects to that listening socket.
 //
@@ -80,7 +80,7 @@ func (r *relay) awaitTerminal(s *Streams, out io.Writer) (err error) {
 	if s.TerminalSocket == nil {
 		// The supervisor makes the terminal.
 		var conn *net.UnixConn
-		if conn, r.terminalSocket, err = controlSocket(); err == nil {
+		if conn, r.supervisorEnd, err = controlSocket(); err == nil {
 			r.work.Go(func() { r.serveTerminal(conn, s) })
 		}
 		return err

@@ -67,7 +67,7 @@ func (o *startOrder) addStreams(s *Streams, r *relay, stdin *os.File) []*os.File
 	if s.hasTerminal() {
 		o.HasTerminal = true
 		o.Size = s.Terminal.Size
-		return []*os.File{r.terminalSocket}
+		return []*os.File{r.supervisorEnd}
 	}
 	stdin = cmp.Or(r.stdin, stdin)
 	o.Stdin = stdin != nil

@@ -96,7 +96,7 @@ func parseProject(e *cmdenv.Env, file, dir string) (*project, error) {
 	if err := cmdline.SetFromPairs(p.keys, file, pairs); err != nil {
 		return nil, err
 	}
-	if err := p.checkAndResolve(dir); err != nil {
+	if err := p.checkKeysAndResolveDownload(dir); err != nil {
 		return nil, fmt.Errorf("%s: %w", file, err)
 	}
 	return p, nil
@@ -135,9 +135,9 @@ func flattenVariables(n *yaml.Node) error {
 	return nil
 }
 
-// checkAndResolve checks the file's variables, labels and download directory. It makes the download directory
+// checkKeysAndResolveDownload checks the file's variables, labels and download directory. It makes the download directory
 // relative to the root of the working tree. dir is the file's directory.
-func (p *project) checkAndResolve(dir string) error {
+func (p *project) checkKeysAndResolveDownload(dir string) error {
 	for _, variable := range listValues(p.keys, "env") {
 		if !strings.Contains(variable, "=") {
 			return fmt.Errorf("env %q: want NAME=VALUE; the file cannot pass on your own variables", variable)

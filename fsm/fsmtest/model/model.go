@@ -115,7 +115,7 @@ func (m *Model) Apply(c *pb.Command) fsm.Result {
 	for id, k := range m.keys {
 		switch j := m.jobs[k.job-1]; {
 		case m.now-k.made <= fsm.KeyWindow: // still within its window
-		case m.level >= 10 && j != nil && j.State != pb.JobState_JOB_STATE_SETTLED:
+		case m.level >= fsm.LastingKeyLevel && j != nil && j.State != pb.JobState_JOB_STATE_SETTLED:
 			// From level 10 (fsm.LastingKeyLevel), the key of an unfinished job gets a new window.
 			k.made = m.now
 		default:

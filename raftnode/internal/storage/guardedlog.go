@@ -27,7 +27,7 @@ var errStalled = errors.New("the disk missed its deadline, and another voter's d
 // since Raft does not undo a truncation that came before a failed append. Failed writes are tried
 // again on a reopened store until they succeed.
 //
-// Two things happen to a leader with a hung disk. It steps down: giveWay does that, and gaveUp records
+// Two things happen to a leader with a hung disk. It steps down: stepDown does that, and steppedDownAt records
 // when. Usually its append is also given up, or abandoned: its caller gets an error while the write goes on
 // in the background, and whatever it has stored is removed afterwards.
 //
@@ -45,7 +45,7 @@ type guardedLog struct {
 	hasLostTerm func() bool   // reports whether a term could not be stored while the node stopped
 	floor       *minLastIndex // nil until the node's stores are known to be sound
 
-	gaveUp atomic.Pointer[time.Time] // when this node last stepped down because of its disk
+	steppedDownAt atomic.Pointer[time.Time] // when this node last stepped down because of its disk
 
 	writing syncs.WaitMutex // held during a write; guards the next four fields
 	failed  int             // consecutive failed writes
@@ -186,7 +186,7 @@ func (g *guardedLog) writeAndWait(w *write) error {
 			g.reportSlowWrite(w, waited)
 			// Only an append has a first index. A slow deletion makes no leader step down.
 			if w.first > 0 && g.leadership.IsLeading() && g.leadership.HasOtherWorkingDisk() {
-				if err := g.giveWay(w); err != nil {
+				if err := g.stepDown(w); err != nil {
 					return err
 				}
 			}
@@ -204,16 +204,16 @@ func (g *guardedLog) writeAndWait(w *write) error {
 	}
 }
 
-// giveWay makes a leader step down whose append is overdue. It returns an error if it has given the
+// stepDown makes a leader step down whose append is overdue. It returns an error if it has given the
 // append up, and otherwise the caller must go on waiting.
 //
 // A change of the members is never given up. Raft would keep it in force although no log has it.
-func (g *guardedLog) giveWay(w *write) error {
+func (g *guardedLog) stepDown(w *write) error {
 	if !w.hasMembers && !w.giveUp() {
 		return nil // the append has just finished
 	}
 	g.metrics.givenUp.Inc()
-	g.gaveUp.Store(new(time.Now()))
+	g.steppedDownAt.Store(new(time.Now()))
 	if w.hasMembers {
 		g.leadership.StepDown()
 		return nil

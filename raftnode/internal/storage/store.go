@@ -249,7 +249,7 @@ func (s *Store) DiskProblems() string { return s.health.String() }
 
 // LastGiveUp returns when a slow write last made this node step down, or the zero time.
 func (s *Store) LastGiveUp() time.Time {
-	if at := s.log.gaveUp.Load(); at != nil {
+	if at := s.log.steppedDownAt.Load(); at != nil {
 		return *at
 	}
 	return time.Time{}

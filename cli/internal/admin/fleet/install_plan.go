@@ -252,7 +252,7 @@ func (in *installer) saveFiles(ctx context.Context) (machineFiles, error) {
 	} else if len(in.added)+len(in.plan.Others) > 0 {
 		// Rewrite the node files, because the old files of the original nodes would let them
 		// bootstrap a new cluster.
-		if err := in.dir.writePlan(in.plan); err != nil {
+		if err := in.dir.writeKeysAndNodeFiles(in.plan); err != nil {
 			in.PrintStatus("warning: the files for `weir setup apply` in %s are out of date: %v", in.dir, err)
 		}
 	}
@@ -276,5 +276,5 @@ func (in *installer) writeNewPlan(ctx context.Context) (err error) {
 	if hasFile(in.dir.planFile()) {
 		return cmdenv.UsageError("another weir setup has just written %s: run the command again", in.dir)
 	}
-	return in.dir.writePlan(in.plan)
+	return in.dir.writeKeysAndNodeFiles(in.plan)
 }

@@ -117,7 +117,7 @@ func (in *installer) rewriteNodeFiles() error {
 			return err
 		}
 	}
-	return in.dir.writePlan(in.plan)
+	return in.dir.writeKeysAndNodeFiles(in.plan)
 }
 
 // connectAsNode returns a client that authenticates with a node's certificate, because empty nodes

@@ -38,7 +38,7 @@ func PlanCluster(ctx context.Context, e *cmdenv.Env, hosts []string, o PlanOptio
 		return cmdenv.UsageError("%w; see `weir setup plan --help`", err)
 	}
 	d := findClusterDir(o.Dir)
-	if err := d.writePlan(plan); err != nil {
+	if err := d.writeKeysAndNodeFiles(plan); err != nil {
 		return err
 	}
 	if err := restoreWorkerFile(e, d, plan); err != nil {
@@ -52,9 +52,9 @@ func PlanCluster(ctx context.Context, e *cmdenv.Env, hosts []string, o PlanOptio
 	return FinishCluster(ctx, e, FinishOptions{Dir: o.Dir, Client: DefaultClient, Wait: time.Hour})
 }
 
-// writePlan creates the keys and the nodes' set-up files in a new directory. If the directory
+// writeKeysAndNodeFiles creates the keys and the nodes' set-up files in a new directory. If the directory
 // already has the same plan, it only rewrites the nodes' files.
-func (d clusterDir) writePlan(plan setup.Plan) error {
+func (d clusterDir) writeKeysAndNodeFiles(plan setup.Plan) error {
 	old, err := d.readPlan()
 	switch {
 	case errors.Is(err, fs.ErrNotExist):

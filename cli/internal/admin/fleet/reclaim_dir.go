@@ -228,6 +228,6 @@ func (r *reclaimer) writeNodeFiles() error {
 			}
 		}
 	}
-	// In a directory that has its plan, writePlan only rewrites the files for weir setup apply.
-	return r.dir.writePlan(r.plan)
+	// In a directory that has its plan, writeKeysAndNodeFiles only rewrites the files for weir setup apply.
+	return r.dir.writeKeysAndNodeFiles(r.plan)
 }

@@ -437,7 +437,7 @@ func (r *hostRemoval) updateDirectory(ctx context.Context) error {
 	if err := dir.savePlan(*plan); err != nil {
 		return err
 	}
-	if err := dir.writePlan(*plan); err != nil {
+	if err := dir.writeKeysAndNodeFiles(*plan); err != nil {
 		r.PrintStatus("warning: the files for `weir setup apply` in %s are out of date: %v", dir, err)
 	}
 	return nil

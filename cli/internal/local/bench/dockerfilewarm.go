@@ -78,7 +78,7 @@ var warmCases = []struct {
 // compareWithFreshClone times jobs from a commit and from weir run, and compares each with a fresh
 // clone and a direct build.
 func (w *warmComparison) compareWithFreshClone(ctx context.Context, title string) error {
-	builds := []timedBuild{w.timeCommit, w.timeFreshClone, w.timeRun}
+	builds := []timedBuild{w.timeCommit, w.timeFreshClone, w.timeWeirRun}
 	if _, err := w.alternate(ctx, 1, false, builds...); err != nil { // one round without an edit, to fill the caches
 		return err
 	}
@@ -205,8 +205,8 @@ func (w *warmComparison) timeCommit(ctx context.Context, edit bool) (time.Durati
 	return w.cluster.timeJob(ctx, dockerfileSpec(w.repo))
 }
 
-// timeRun times the command weir run, which uploads a working tree and builds it.
-func (w *warmComparison) timeRun(ctx context.Context, edit bool) (time.Duration, error) {
+// timeWeirRun times the command weir run, which uploads a working tree and builds it.
+func (w *warmComparison) timeWeirRun(ctx context.Context, edit bool) (time.Duration, error) {
 	if err := w.prepareCheckout(ctx, w.working, edit); err != nil {
 		return 0, err
 	}

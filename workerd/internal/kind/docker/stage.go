@@ -107,8 +107,8 @@ func (p *Program) exportContainer(ctx context.Context, r Request) error {
 		_, err = p.runOrFail(ctx, r, false, io.Discard, "export", "--output", r.StageFile, name)
 	}
 	// Remove the container in any case. left is the error of that removal.
-	_, left := p.runShortOrFail(context.WithoutCancel(ctx), r, io.Discard, "rm", "--force", "--volumes", name)
-	if err = cmp.Or(err, left); err != nil {
+	_, removeErr := p.runShortOrFail(context.WithoutCancel(ctx), r, io.Discard, "rm", "--force", "--volumes", name)
+	if err = cmp.Or(err, removeErr); err != nil {
 		return fmt.Errorf("read the built image for its artifacts: %v", err) // not %w: it is not the build's failure
 	}
 	return nil
