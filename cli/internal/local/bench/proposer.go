@@ -199,5 +199,6 @@ func (p *proposer) submitSteadily(ctx context.Context, done <-chan struct{}) (to
 			}
 		}
 	})
-	return took, g.Wait()
+	err = g.Wait() // took is complete only after this
+	return took, err
 }
