@@ -139,7 +139,7 @@ func (n *Node) announceUntilVoter(ctx context.Context) {
 		if noVote {
 			break
 		}
-		n.setBoot(report) // the node's status shows this text
+		n.setBootReport(report) // the node's status shows this text
 		if report != "" && logFilter.shouldLog(withoutNumbers(report)) {
 			n.log.Info("asking to join the cluster", "report", report)
 		}
@@ -149,7 +149,7 @@ func (n *Node) announceUntilVoter(ctx context.Context) {
 			return
 		}
 	}
-	n.setBoot("")
+	n.setBootReport("")
 	if n.hasState && !slices.ContainsFunc(configuredServers(n.raft.Load()), func(s raft.Server) bool {
 		return s.ID == raft.ServerID(n.self.ID)
 	}) {

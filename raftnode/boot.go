@@ -95,7 +95,7 @@ func (n *Node) bootstrapOrJoin(ctx context.Context) error {
 			}
 		}
 		report := describeWait(d.waits, answers)
-		n.setBoot(report)
+		n.setBootReport(report)
 		if report != "" && logFilter.shouldLog(withoutNumbers(report)) {
 			n.log.Info("waiting for a cluster", "report", report)
 		}
@@ -112,13 +112,13 @@ func (n *Node) bootstrapOrJoin(ctx context.Context) error {
 // on every node.
 func decideBootstrap(self Peer, expect int, own *timings, answers []helloAnswer) bootstrapDecision {
 	known := map[ClusterID]string{} // the clusters that were found, each with the address of a member
-	empty := []Peer{self}           // the nodes without data
-	silent := 0
-	unlike := "" // how the settings of such a node differ from this node's
+	emptyNodes := []Peer{self}      // the nodes without data
+	silentCount := 0
+	mismatch := "" // how the settings of such a node differ from this node's
 	for _, a := range answers {
 		switch {
 		case a.err != nil:
-			silent++
+			silentCount++
 		case a.peer.ID == self.ID:
 		case a.cluster != "":
 			known[a.cluster] = a.address
@@ -127,12 +127,12 @@ func decideBootstrap(self Peer, expect int, own *timings, answers []helloAnswer)
 				refuse: configError("%s is also named %q: every node needs its own name and certificate", a.address, a.peer.Name),
 			}
 		case expect > 0 && a.expect > 0 && a.expect != expect:
-			unlike = fmt.Sprintf("%s expects %d nodes, this node expects %d: start all nodes with the same --bootstrap-expect",
+			mismatch = fmt.Sprintf("%s expects %d nodes, this node expects %d: start all nodes with the same --bootstrap-expect",
 				a.peer, a.expect, expect)
 		case own.differsFrom(a.timings):
-			unlike = fmt.Sprintf("node %s runs profile %s, this node runs %s: %s", a.peer, a.timings, own, profileMismatchHint)
-		case !slices.ContainsFunc(empty, func(p Peer) bool { return p.ID == a.peer.ID }):
-			empty = append(empty, a.peer)
+			mismatch = fmt.Sprintf("node %s runs profile %s, this node runs %s: %s", a.peer, a.timings, own, profileMismatchHint)
+		case !slices.ContainsFunc(emptyNodes, func(p Peer) bool { return p.ID == a.peer.ID }):
+			emptyNodes = append(emptyNodes, a.peer)
 		}
 	}
 
@@ -151,17 +151,17 @@ func decideBootstrap(self Peer, expect int, own *timings, answers []helloAnswer)
 	for cluster := range known {
 		return bootstrapDecision{join: cluster}
 	}
-	if unlike != "" {
-		return bootstrapDecision{waits: unlike}
+	if mismatch != "" {
+		return bootstrapDecision{waits: mismatch}
 	}
-	return decideNewCluster(self, expect, empty, silent)
+	return decideNewCluster(self, expect, emptyNodes, silentCount)
 }
 
 // decideNewCluster decides to create a cluster only when every listed node has answered that it has
 // no data. A silent node may hold the data of a cluster whose other nodes have lost theirs.
-func decideNewCluster(self Peer, expect int, empty []Peer, silent int) bootstrapDecision {
+func decideNewCluster(self Peer, expect int, emptyNodes []Peer, silentCount int) bootstrapDecision {
 	switch {
-	case expect == 0 && silent == 0 && len(empty) == 1:
+	case expect == 0 && silentCount == 0 && len(emptyNodes) == 1:
 		return bootstrapDecision{
 			waits: fmt.Sprintf(
 				"no other node is known: add this node to a cluster with 'weir raft add %s %s --name %s', "+
@@ -171,23 +171,23 @@ func decideNewCluster(self Peer, expect int, empty []Peer, silent int) bootstrap
 		return bootstrapDecision{
 			waits: "no node at a join address belongs to a cluster yet, and this node does not create one without --bootstrap-expect",
 		}
-	case silent > 0:
+	case silentCount > 0:
 		return bootstrapDecision{
 			waits: "a new cluster is made only after every join address has answered: " +
 				"start the silent nodes; if one is permanently gone " +
 				"and no node holds data that you need, remove its address from --join on all nodes",
 		}
-	case len(empty) < expect:
+	case len(emptyNodes) < expect:
 		return bootstrapDecision{
 			waits: fmt.Sprintf("found %d of the %d expected nodes: start the others, or add their addresses to --join",
-				len(empty), expect),
+				len(emptyNodes), expect),
 		}
 	}
-	slices.SortFunc(empty, func(a, b Peer) int { return strings.Compare(string(a.ID), string(b.ID)) })
-	if empty[0].ID != self.ID {
-		return bootstrapDecision{waits: fmt.Sprintf("waiting for %s to make the cluster", empty[0])}
+	slices.SortFunc(emptyNodes, func(a, b Peer) int { return strings.Compare(string(a.ID), string(b.ID)) })
+	if emptyNodes[0].ID != self.ID {
+		return bootstrapDecision{waits: fmt.Sprintf("waiting for %s to make the cluster", emptyNodes[0])}
 	}
-	return bootstrapDecision{make: empty}
+	return bootstrapDecision{make: emptyNodes}
 }
 
 // answerSeparator precedes each answer in the text of describeWait.
@@ -305,8 +305,8 @@ func (n *Node) makeCluster(ctx context.Context, voters []Peer) error {
 	return n.adoptCluster(cluster)
 }
 
-// setBoot sets the text by which the node's status says what the node waits for; "": nothing.
-func (n *Node) setBoot(report string) {
+// setBootReport sets the text by which the node's status says what the node waits for; "": nothing.
+func (n *Node) setBootReport(report string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.boot = report

@@ -27,7 +27,7 @@ type catchUp struct {
 	term    uint64    // term of the leader that this node follows
 	heard   time.Time // time of that leader's last heartbeat
 	follows int       // how often the node has begun to follow a leader
-	goal    uint64    // index that this node must have applied to be ready; 0: not known yet
+	target  uint64    // index that this node must have applied to be ready; 0: not known yet
 }
 
 func newCatchUp(p Profile) *catchUp {
@@ -45,10 +45,10 @@ func (c *catchUp) recordHeartbeat(term uint64) {
 	now := time.Now()
 	if term > c.term || now.Sub(c.heard) > c.silence {
 		c.follows++
-		c.goal = 0
+		c.target = 0
 	}
 	// Signal again with each heartbeat: the first may arrive while this node still believes that it leads.
-	if c.goal == 0 {
+	if c.target == 0 {
 		syncs.Wake(c.wake)
 	}
 	c.term = term
@@ -58,7 +58,7 @@ func (c *catchUp) recordHeartbeat(term uint64) {
 func (c *catchUp) hasTarget() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.goal > 0
+	return c.target > 0
 }
 
 // lastHeartbeat returns when the leader was last heard, or the zero time.
@@ -78,16 +78,16 @@ func (c *catchUp) followCount() int {
 // targetIndex returns the index that this node must have applied to be ready, or why that is not
 // known. After a long silence of the leader, the leader's last answer is outdated, even if an
 // append arrives before the next heartbeat.
-func (c *catchUp) targetIndex() (goal uint64, why string) {
+func (c *catchUp) targetIndex() (target uint64, why string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.goal == 0 {
+	if c.target == 0 {
 		return 0, "catching up: " + statustext.AwaitsLeadersReport + " its last entry"
 	}
 	if silent := time.Since(c.heard); silent > c.silence {
 		return 0, fmt.Sprintf("the leader has been silent for %v", silent.Round(10*time.Millisecond))
 	}
-	return c.goal, ""
+	return c.target, ""
 }
 
 // setTarget stores the last index that the leader reported. follows is the followCount from before
@@ -99,7 +99,7 @@ func (c *catchUp) setTarget(follows int, last uint64) bool {
 	if c.follows != follows {
 		return false
 	}
-	c.goal = last
+	c.target = last
 	return true
 }
 
@@ -193,9 +193,9 @@ func (n *Node) confirmedCommitIndex(ctx context.Context) (index uint64) {
 
 // catchUpReason returns why this follower is not ready yet, or "" if it is.
 func (n *Node) catchUpReason(applied uint64) string {
-	goal, why := n.catchUp.targetIndex()
-	if why == "" && !n.HasApplied(goal) {
-		why = fmt.Sprintf("catching up: this node must apply entries up to %d and has applied %d", goal, applied)
+	target, why := n.catchUp.targetIndex()
+	if why == "" && !n.HasApplied(target) {
+		why = fmt.Sprintf("catching up: this node must apply entries up to %d and has applied %d", target, applied)
 	}
 	return why
 }

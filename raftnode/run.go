@@ -117,7 +117,7 @@ func (n *Node) startRaft() (r *raft.Raft, err error) {
 	}
 	// The node may catch up before the leader answers its first request for a vote, and must not be
 	// ready meanwhile. announceUntilVoter clears this report.
-	n.setBoot("joining cluster " + string(n.currentClusterID()))
+	n.setBootReport("joining cluster " + string(n.currentClusterID()))
 	n.lastChange.CompareAndSwap(nil, &configChange{index: r.LastIndex()})
 	r.RegisterObserver(raft.NewObserver(nil, false, n.endTermOnStateChange))
 	n.raft.Store(r)

@@ -40,7 +40,7 @@ type maintenance struct {
 	copies     []error // one error for each machine that runs a duplicate of a node
 
 	loginResults map[string]loginResult // by ssh destination
-	unwanted     map[*pb.Worker]bool    // workers that the command does not need to log in to
+	needsNoLogin map[*pb.Worker]bool    // workers that the command does not need to log in to
 
 	findsOutdatedWorkers bool // also recognize workers that trust none of the cluster's current CAs
 }
@@ -211,7 +211,7 @@ func (mt *maintenance) hasFoundWorker(w *pb.Worker) bool {
 }
 
 func (mt *maintenance) isMissing(w setup.HostWorker) bool {
-	return !mt.unwanted[w.Status] && !mt.hasFoundWorker(w.Status)
+	return !mt.needsNoLogin[w.Status] && !mt.hasFoundWorker(w.Status)
 }
 
 func (mt *maintenance) hasFoundAll(h setup.Host) bool {

@@ -72,7 +72,7 @@ func (r *hostRemoval) lockReachableNodes(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	r.unwanted = map[*pb.Worker]bool{} // only nodes are locked, so log in to no worker
+	r.needsNoLogin = map[*pb.Worker]bool{} // only nodes are locked, so log in to no worker
 	for i := range hosts {
 		h := &hosts[i]
 		if h.Member == nil {
@@ -80,7 +80,7 @@ func (r *hostRemoval) lockReachableNodes(ctx context.Context) error {
 		}
 		h.Workers = slices.DeleteFunc(h.Workers, func(w setup.HostWorker) bool { return w.Status == nil })
 		for _, w := range h.Workers {
-			r.unwanted[w.Status] = true
+			r.needsNoLogin[w.Status] = true
 		}
 	}
 	missingNodes, _, err := r.logInToHosts(ctx, hosts)

@@ -60,12 +60,12 @@ func (r *hostRemoval) findMachine(ctx context.Context) error {
 // findNamedHost returns the host that matches name, or nil. A match with a host's ssh destination
 // takes precedence over a match with a node's or worker's name.
 func findNamedHost(hosts []setup.Host, name string) (*setup.Host, error) {
-	bare := setup.WorkerNameFor(name)
+	hostPart := setup.WorkerNameFor(name)
 	hasExactLogin := func(h setup.Host) bool { return !h.IsGuess && h.Login == name }
-	hasLogin := func(h setup.Host) bool { return !h.IsGuess && setup.WorkerNameFor(h.Login) == bare }
+	hasLogin := func(h setup.Host) bool { return !h.IsGuess && setup.WorkerNameFor(h.Login) == hostPart }
 	hasName := func(h setup.Host) bool {
-		hasNamedNode := h.Node != nil && (h.Node.Name == bare || setup.WorkerNameFor(h.Node.Host) == bare)
-		return hasNamedNode || slices.ContainsFunc(h.Workers, func(w setup.HostWorker) bool { return w.Name == bare })
+		hasNamedNode := h.Node != nil && (h.Node.Name == hostPart || setup.WorkerNameFor(h.Node.Host) == hostPart)
+		return hasNamedNode || slices.ContainsFunc(h.Workers, func(w setup.HostWorker) bool { return w.Name == hostPart })
 	}
 	for _, isNamed := range []func(setup.Host) bool{hasExactLogin, hasLogin, hasName} {
 		switch found := slices.DeleteFunc(slices.Clone(hosts), func(h setup.Host) bool { return !isNamed(h) }); len(found) {

@@ -115,7 +115,7 @@ func (u *upgrader) findGoneWorkers() map[*pb.Worker]bool {
 func (u *upgrader) leaveOutGoneWorkers() {
 	names := map[string][]string{} // worker names by pool
 	for _, w := range u.before.Workers {
-		if u.unwanted[w] && !u.hasFoundWorker(w) {
+		if u.needsNoLogin[w] && !u.hasFoundWorker(w) {
 			names[w.Pool] = append(names[w.Pool], w.Name)
 		}
 	}

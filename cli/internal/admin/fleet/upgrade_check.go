@@ -35,7 +35,7 @@ func (u *upgrader) checkCluster(ctx context.Context) error {
 	if err := u.readUnverified(); err != nil {
 		return cmdenv.UsageError("%w", err)
 	}
-	u.unwanted = u.findGoneWorkers()
+	u.needsNoLogin = u.findGoneWorkers()
 	missingNodes, missingWorkers, err := u.logInToHosts(ctx, hosts)
 	if err != nil {
 		return err

@@ -87,14 +87,14 @@ func (u *Update) EndJob(root *os.Root, clockDir string) (*Changes, error) {
 	}
 	files = dropOutputDirs(files)
 
-	commits, err := u.compareFiles(disk, files, changes)
+	changesInGit, err := u.compareFiles(disk, files, changes)
 	if err != nil {
 		return nil, err
 	}
-	changes.Commits = u.listCommits(root, disk, commits, unsentGitDirs)
+	changes.Commits = u.listCommits(root, disk, changesInGit, unsentGitDirs)
 	changes.HasLackedObject = len(changes.lackedObjectMarks) > 0
 	changes.HasMissedHistory = changes.HasLackedObject && (len(changes.shortened) > 0 || changes.HasMovedHead)
-	if changes.HasFiles() && commits.hasStaged(u.files, readFromDisk(root)) {
+	if changes.HasFiles() && changesInGit.hasStaged(u.files, readFromDisk(root)) {
 		// warn, since in a pre-commit hook the commit would silently lack the changes
 		const note = "only files come back, so your index lacks what the command has staged: run git add yourself"
 		changes.Notes = append(changes.Notes, note)
@@ -139,7 +139,7 @@ func (u *Update) scanAfterJob(root *os.Root, view *gitView) (files []tree.File, 
 // compareFiles adds the differences between the record and files to changes. It returns those
 // inside a .git separately.
 func (u *Update) compareFiles(disk *tree.Cursor, files []tree.File, changes *Changes) (gitChanges, error) {
-	commits := gitChanges{}
+	changesInGit := gitChanges{}
 	u.IsIndexStale = u.hasEdits || hasTouchedIndex(disk, u.files, u.startedAt)
 	for old, f := range tree.Diff(u.files, files) {
 		if name := cmp.Or(old, f).Name; tree.IsInGit(name) {
@@ -148,7 +148,7 @@ func (u *Update) compareFiles(disk *tree.Cursor, files []tree.File, changes *Cha
 			if old == nil && isMarkOfLackedObject(name) {
 				changes.lackedObjectMarks = append(changes.lackedObjectMarks, name)
 			}
-			commits.addChange(old, f)
+			changesInGit.addChange(old, f)
 			continue
 		}
 		u.Departed.noteDeparture(old, f)
@@ -168,7 +168,7 @@ func (u *Update) compareFiles(disk *tree.Cursor, files []tree.File, changes *Cha
 		}
 		changes.Written = append(changes.Written, entry)
 	}
-	return commits, nil
+	return changesInGit, nil
 }
 
 // noteLosses lists old as shortened, removed or deleted, if it is. f has taken its place, and may be nil.
@@ -186,14 +186,14 @@ func (c *Changes) noteLosses(old, f *tree.File) {
 }
 
 // listCommits returns the commits that the job has made, also in repositories that were not uploaded.
-func (u *Update) listCommits(root *os.Root, disk *tree.Cursor, commits gitChanges, unsentGitDirs []string) (found []Commits) {
+func (u *Update) listCommits(root *os.Root, disk *tree.Cursor, changesInGit gitChanges, unsentGitDirs []string) (found []Commits) {
 	for _, gitDir := range unsentGitDirs {
-		if err := commits.addUnsentRepository(root, gitDir, u.startedAt); err != nil {
+		if err := changesInGit.addUnsentRepository(root, gitDir, u.startedAt); err != nil {
 			// an entry without files tells the user that the commits are not stored
 			found = append(found, Commits{GitDir: gitDir})
 		}
 	}
-	return append(found, commits.findCommits(disk, readFromDisk(root))...)
+	return append(found, changesInGit.findCommits(disk, readFromDisk(root))...)
 }
 
 // isMarkOfLackedObject reports whether a new file in a .git shows that git needed something that

@@ -26,9 +26,9 @@ import (
 
 // batchKey is equal for jobs that may share a context.
 type batchKey struct {
-	scope    string
-	checkout string // see git.Fingerprints.Checkout
-	dir      string
+	scope       string
+	fingerprint string // see git.Fingerprints.Checkout
+	dir         string
 }
 
 // batch is a group of jobs that share a context.
@@ -77,9 +77,9 @@ type jobContext struct {
 	attempt  *jobdir.Attempt
 	contents jobdir.Contents
 
-	checkout string // that the next build uses; "": the job has none
-	batch    *batch // nil: the job is in none
-	isOwn    bool   // checkout is from PrepareDetached
+	checkout     string // that the next build uses; "": the job has none
+	batch        *batch // nil: the job is in none
+	ownsDetached bool   // checkout is from PrepareDetached
 }
 
 // prepareContext makes a job's checkout, or gets that of a batch. The caller must call releaseCheckout in any case.
@@ -88,7 +88,7 @@ func (c *jobContext) prepareContext(ctx context.Context, out io.Writer) error {
 	if err != nil {
 		return err
 	}
-	if key.checkout == "" {
+	if key.fingerprint == "" {
 		return c.prepareAlone(ctx, out)
 	}
 	b, isFirst := c.batches.joinBatch(key)
@@ -109,7 +109,7 @@ func (c *jobContext) findBatchKey(ctx context.Context, out io.Writer) (batchKey,
 		return batchKey{}, nil
 	}
 	found, err := c.attempt.Fingerprint(ctx, []git.Selection{{Path: "."}}, out)
-	return batchKey{scope: c.attempt.Task.CacheScope, checkout: found.Checkout, dir: c.contents.Dir}, err
+	return batchKey{scope: c.attempt.Task.CacheScope, fingerprint: found.Checkout, dir: c.contents.Dir}, err
 }
 
 func (c *jobContext) prepareAlone(ctx context.Context, out io.Writer) error {
@@ -173,7 +173,7 @@ func (c *jobContext) leaveBatch() {
 
 func (c *jobContext) releaseCheckout() {
 	c.leaveBatch()
-	if c.isOwn {
+	if c.ownsDetached {
 		c.batches.area.DiscardDetached(c.checkout)
 	}
 }
@@ -202,9 +202,9 @@ func (c *jobContext) Build(ctx context.Context, r Request, out io.Writer) (err e
 		if c.checkout, err = c.attempt.PrepareDetached(ctx, c.contents, out); err != nil {
 			return err
 		}
-		c.isOwn = true
+		c.ownsDetached = true
 	}
-	if c.isOwn {
+	if c.ownsDetached {
 		r.Dockerfile = filepath.Join(c.checkout, r.Job.GetPath())
 		if r.Context, err = c.findDir(); err != nil {
 			return err

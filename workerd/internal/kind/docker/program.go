@@ -153,11 +153,11 @@ func (p *Program) mixesStepOutput() bool { return p.buildx != "" && !p.rawjson }
 
 // commandLine returns the command line for docker. modern means that a build uses BuildKit. It runs buildx
 // directly, because docker would start buildx twice for each build, which takes three times as much CPU time.
-func (p *Program) commandLine(modern bool, args []string) []string {
+func (p *Program) commandLine(withBuildKit bool, args []string) []string {
 	switch {
 	case p.buildx != "" && args[0] == "buildx":
 		return append([]string{p.buildx}, args[1:]...)
-	case p.buildx != "" && args[0] == "build" && modern:
+	case p.buildx != "" && args[0] == "build" && withBuildKit:
 		return append([]string{p.buildx}, args...)
 	}
 	return append([]string{p.program}, args...)
@@ -225,11 +225,11 @@ func (p *Program) Ping(ctx context.Context) error {
 
 // runOrFail runs docker with the build's own configuration, and returns a *jobfault.Failure if docker fails. It
 // writes the output to out, and returns its tail.
-func (p *Program) runOrFail(ctx context.Context, r Request, modern bool, out io.Writer, args ...string) (output *tail.Writer, err error) {
+func (p *Program) runOrFail(ctx context.Context, r Request, withBuildKit bool, out io.Writer, args ...string) (output *tail.Writer, err error) {
 	output = newOutputTail()
-	heard := mask.New(output, r.MaskedValues...) // masked first, because a truncated value would not be recognised later
-	ok, err := p.runWithBuildConfig(ctx, r, modern, io.MultiWriter(out, heard), args...)
-	_ = heard.Flush() // writes to a tail.Writer never fail
+	masked := mask.New(output, r.MaskedValues...) // masked first, because a truncated value would not be recognised later
+	ok, err := p.runWithBuildConfig(ctx, r, withBuildKit, io.MultiWriter(out, masked), args...)
+	_ = masked.Flush() // writes to a tail.Writer never fail
 	if err != nil || ok {
 		return output, err
 	}
@@ -246,14 +246,14 @@ func (p *Program) runShortOrFail(ctx context.Context, r Request, out io.Writer, 
 }
 
 // runWithBuildConfig runs docker with the build's own configuration, and reports whether it has succeeded.
-func (p *Program) runWithBuildConfig(ctx context.Context, r Request, modern bool, out io.Writer, args ...string) (ok bool, err error) {
+func (p *Program) runWithBuildConfig(ctx context.Context, r Request, withBuildKit bool, out io.Writer, args ...string) (ok bool, err error) {
 	env := append(r.passedEnv(), "DOCKER_BUILDKIT=0")
-	if modern { // otherwise the daemon fetches the tokens
+	if withBuildKit { // otherwise the daemon fetches the tokens
 		env = slices.Concat(r.passedEnv(), r.tokenEnv(os.Getenv("DOCKER_HOST")), []string{"DOCKER_BUILDKIT=1"})
 	}
 	const noGit = "BUILDX_GIT_INFO=false" // buildx would run git in the context, which may look like a repository with its own configuration
 	exit, err := p.runner.Run(ctx, supervise.Command{
-		Argv:  p.commandLine(modern, args),
+		Argv:  p.commandLine(withBuildKit, args),
 		Env:   p.dockerEnv(append(env, noGit, noProvenance, "HOME="+r.Scratch, "DOCKER_CONFIG="+r.ConfigDir())...),
 		Dir:   r.Scratch,
 		Grace: r.Grace,

@@ -48,10 +48,10 @@ func (p *Program) buildImage(ctx context.Context, r Request, out io.Writer) (err
 			}
 		}
 		err = p.buildOnce(ctx, r, out)
-		squashesWithBuildKit := r.Job.GetSquash() && p.buildkit
+		mayBuildUnsquashed := r.Job.GetSquash() && p.buildkit
 		if errors.Is(err, errBaseNeedsBuildKit) {
 			need = err.Error()
-		} else if err == nil || !squashesWithBuildKit || !cannotSquash(err) {
+		} else if err == nil || !mayBuildUnsquashed || !cannotSquash(err) {
 			return err
 		}
 	case !p.buildkit:
@@ -168,9 +168,9 @@ func (p *Program) buildWithBuildKit(ctx context.Context, r Request, found *baseI
 	if err != nil || ok {
 		return err
 	}
-	_, reason, solved := strings.Cut(n.errorLine, "failed to solve: ")
+	_, reason, hasReason := strings.Cut(n.errorLine, "failed to solve: ")
 	switch {
-	case solved:
+	case hasReason:
 		return n.classifyBuildError(reason)
 	case len(n.failed) > 0, strings.Contains(n.errorLine, "failed to solve"):
 		return n.classifyBuildError(n.errorLine)
@@ -187,9 +187,9 @@ func (p *Program) buildClassic(ctx context.Context, r Request, found *baseImageS
 	}
 	defer p.classicBuilds.Release(1)
 	args := p.buildArguments(r)
-	if alone, err := p.classic.admitToCache(r.CacheScope); err != nil {
+	if mayUseCache, err := p.classic.admitToCache(r.CacheScope); err != nil {
 		return err
-	} else if !alone && !r.Job.GetNoCache() {
+	} else if !mayUseCache && !r.Job.GetNoCache() {
 		args = slices.Insert(args, 1, "--no-cache")
 		const why = "Docker's classic builder uses no cache here, since it has built for another client or for weir 0.6.0 or older"
 		if _, err := fmt.Fprintln(out, why); err != nil {

@@ -60,7 +60,7 @@ func loadIndex(open opener, dir string, log hclog.Logger) (ix *index, active *se
 	for _, id := range ids {
 		g, err := l.loadSegment(id)
 		if err != nil {
-			l.ix.retireSegments()
+			l.ix.closeSegments()
 			return nil, nil, err
 		}
 		if g != nil {
@@ -70,7 +70,7 @@ func loadIndex(open opener, dir string, log hclog.Logger) (ix *index, active *se
 		l.ix.nextSeg = id + 1
 	}
 	if err := l.finishIndex(); err != nil {
-		l.ix.retireSegments()
+		l.ix.closeSegments()
 		return nil, nil, err
 	}
 	if last != nil && last.id == l.ix.nextSeg-1 && last.sidecar == 0 {
@@ -80,7 +80,7 @@ func loadIndex(open opener, dir string, log hclog.Logger) (ix *index, active *se
 	return l.ix, nil, nil
 }
 
-func (ix *index) retireSegments() {
+func (ix *index) closeSegments() {
 	for _, g := range ix.segs {
 		g.closeWhenUnused()
 	}
@@ -199,10 +199,10 @@ func (l *loader) quarantineSegment(g *segment) error {
 func (l *loader) indexRecord(r scannedRecord, g *segment) {
 	at := place{g.id, r.pos}
 	l.ix.nextGen = max(l.ix.nextGen, r.gen+1)
-	d := l.removed[r.key]
-	isOwnTombstone := d != nil && r.gen == d.gen && r.kind == kindDrop
-	if d != nil && r.gen <= d.gen && !isOwnTombstone {
-		d.lo, d.hi = widenRange(d.lo, d.hi, g.id)
+	removal := l.removed[r.key]
+	isDropOfSameGen := removal != nil && r.gen == removal.gen && r.kind == kindDrop
+	if removal != nil && r.gen <= removal.gen && !isDropOfSameGen {
+		removal.lo, removal.hi = widenRange(removal.lo, removal.hi, g.id)
 		return
 	}
 	switch r.kind {
@@ -214,21 +214,21 @@ func (l *loader) indexRecord(r scannedRecord, g *segment) {
 }
 
 func (l *loader) indexRemoval(r scannedRecord, at place) {
-	d := l.removed[r.key]
-	if d == nil {
-		d = &lastRemoval{}
-		l.removed[r.key] = d
+	removal := l.removed[r.key]
+	if removal == nil {
+		removal = &lastRemoval{}
+		l.removed[r.key] = removal
 	}
-	if d.at != (place{}) { // The new removal must also cover the older removal's record.
-		d.lo, d.hi = widenRange(d.lo, d.hi, d.at.seg)
+	if removal.at != (place{}) { // The new removal must also cover the older removal's record.
+		removal.lo, removal.hi = widenRange(removal.lo, removal.hi, removal.at.seg)
 	}
-	d.gen = r.gen
-	d.kind = r.kind
-	d.at = at
+	removal.gen = r.gen
+	removal.kind = r.kind
+	removal.at = at
 	if e := l.ix.logs[r.key]; e != nil && e.gen <= r.gen {
 		lo, hi := l.ix.removeLog(r.key, e)
-		d.lo, d.hi = widenRange(d.lo, d.hi, lo)
-		d.lo, d.hi = widenRange(d.lo, d.hi, hi)
+		removal.lo, removal.hi = widenRange(removal.lo, removal.hi, lo)
+		removal.lo, removal.hi = widenRange(removal.lo, removal.hi, hi)
 	}
 }
 
@@ -308,24 +308,24 @@ func (l *loader) finishIndex() error {
 			}
 		}
 	}
-	for k, d := range l.removed {
-		l.applyRemoval(k, d)
+	for k, removal := range l.removed {
+		l.applyRemoval(k, removal)
 	}
 	return nil
 }
 
 // applyRemoval adds the last drop or expiry of a key to the index.
-func (l *loader) applyRemoval(k store.Key, d *lastRemoval) {
-	if d.kind == kindExpire && l.ix.logs[k] == nil {
-		x := expiry{gen: d.gen, at: d.at, lo: d.lo, hi: d.hi}
+func (l *loader) applyRemoval(k store.Key, removal *lastRemoval) {
+	if removal.kind == kindExpire && l.ix.logs[k] == nil {
+		x := expiry{gen: removal.gen, at: removal.at, lo: removal.lo, hi: removal.hi}
 		for id := range l.ix.stale {
 			x.lo, x.hi = widenRange(x.lo, x.hi, id)
 		}
 		l.ix.expired[k] = x
-		l.ix.adjustLiveBytes(d.at, headerSize)
+		l.ix.adjustLiveBytes(removal.at, headerSize)
 		return
 	}
-	l.ix.addTombstone(tombstone{key: k, gen: d.gen, pos: d.at.pos, lo: d.lo, hi: d.hi}, d.at.seg, false)
+	l.ix.addTombstone(tombstone{key: k, gen: removal.gen, pos: removal.at.pos, lo: removal.lo, hi: removal.hi}, removal.at.seg, false)
 }
 
 // contiguousEnd returns the offset of the log's first hole, or the log's end with whole set to true

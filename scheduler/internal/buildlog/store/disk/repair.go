@@ -85,7 +85,7 @@ func (s *Store) reloadDurable() error {
 	if err != nil {
 		return err
 	}
-	s.ix.retireSegments()
+	s.ix.closeSegments()
 	s.ix = ix
 	s.writer.active = active
 	return nil

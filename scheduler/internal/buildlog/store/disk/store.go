@@ -219,7 +219,7 @@ func (s *Store) Close() error {
 	s.flushes.Wait()
 	s.metrics.unregister()
 	s.mu.Lock()
-	s.ix.retireSegments()
+	s.ix.closeSegments()
 	s.ix = newIndex()
 	s.ix.closed = true
 	s.mu.Unlock()
