@@ -19,18 +19,20 @@ import (
 )
 
 // A reclaim (weir setup reclaim) replaces a cluster directory that was lost or stolen, with a new CA. This
-// file gives the new directory its capabilities. Each capability lists the CAs that its holder trusts, by
-// their fingerprints: its pins. So the capabilities of the workers and snapshot agents need new pins too.
+// file gives the new directory its capabilities. A capability holds a secret token, the nodes' addresses, and the
+// fingerprints of the CAs that its holder trusts: its pins. So the capabilities of the workers and snapshot agents
+// need new pins too.
 
-// becomeAdmin creates an admin capability and connects with it. It reuses the capability of an
-// earlier run, unless that has been revoked.
+// becomeAdmin creates an admin capability and connects with it. No admin capability is needed for that: the cluster
+// accepts AdminInit from whoever has a node's certificate, and with Again even if it has had an admin before.
+// becomeAdmin reuses the capability of an earlier run, unless that has been revoked.
 func (r *reclaimer) becomeAdmin(ctx context.Context) error {
 	asNode, err := tlsdir.ClientAsNode(r.Env, r.dir.tlsDir(*r.nodes[0].node), r.plan.Addresses(), r.Wait)
 	if err != nil {
 		return err
 	}
 	defer asNode.Close()
-	members, err := r.awaitTrust(ctx, asNode)
+	members, err := r.awaitTrust(ctx, asNode) // until the running nodes have read the directory's CA file
 	if err != nil {
 		return err
 	}
@@ -44,6 +46,7 @@ func (r *reclaimer) becomeAdmin(ctx context.Context) error {
 			return asNode.Admin().AdminInit(ctx, &pb.AdminInitRequest{TokenSha256: hash, Again: true})
 		})
 	}
+	// If AdminInit has failed, the cause may be a member that was not given on the command line.
 	if unnamed := r.listUnnamedMembers(members); err != nil && len(unnamed) > 0 {
 		return errors.New(listErrors("the leader does not answer, and may be among the nodes that you have not named:", unnamed))
 	}
@@ -147,6 +150,7 @@ func (r *reclaimer) createClientCapability(ctx context.Context) error {
 	if err != nil || !slices.ContainsFunc(clients.Clients, func(c *pb.Client) bool { return c.Name == DefaultClient }) {
 		return err
 	}
+	// These pins are not those of CAs: they are the ids of the pools' keys. nil, nil: all pools, as the cluster reports them.
 	withPoolKeys, err := capfile.PinPools(ctx, r.Env, r.client, nil, nil)
 	switch {
 	case err != nil:

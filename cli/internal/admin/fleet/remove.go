@@ -72,7 +72,10 @@ func (r *hostRemoval) lockReachableNodes(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	r.needsNoLogin = map[*pb.Worker]bool{} // only nodes are locked, so log in to no worker
+
+	// Only nodes are locked. logInToHosts looks for every node and worker that hosts lists, so take out those that
+	// the cluster does not know, and mark the remaining workers as needing no login.
+	r.needsNoLogin = map[*pb.Worker]bool{}
 	for i := range hosts {
 		h := &hosts[i]
 		if h.Member == nil {
@@ -83,6 +86,7 @@ func (r *hostRemoval) lockReachableNodes(ctx context.Context) error {
 			r.needsNoLogin[w.Status] = true
 		}
 	}
+
 	missingNodes, _, err := r.logInToHosts(ctx, hosts)
 	if err != nil {
 		return err
@@ -93,6 +97,8 @@ func (r *hostRemoval) lockReachableNodes(ctx context.Context) error {
 	return r.lockNodes(ctx)
 }
 
+// removeMachine carries out the steps of the removal. Here and in the steps, noteState prints nothing: it sets
+// the text that the user sees if the command is interrupted.
 func (r *hostRemoval) removeMachine(ctx context.Context) error {
 	if r.host.Member != nil { // Remove the member first, because this is the only step that the cluster can refuse.
 		if err := r.removeMember(ctx, r.host.Member); err != nil {
@@ -134,6 +140,8 @@ func (r *hostRemoval) removeMember(ctx context.Context, m *pb.Member) error {
 	if err != nil {
 		return err
 	}
+
+	// Refuse if the remaining voters would lack a working majority.
 	voters, working := 0, 0 // Both counts exclude the node that is being removed.
 	for _, other := range list.Members {
 		if other.Suffrage == statename.Voter && other.NodeId != m.NodeId {
@@ -150,13 +158,15 @@ func (r *hostRemoval) removeMember(ctx context.Context, m *pb.Member) error {
 			"it would need %s, and have %d. "+
 			"Add a node, or start those that are down. Nothing has been changed", m.Name, ui.Count(majority, "vote", "votes"), working))
 	}
+
 	zoneWarning := r.describeLastThirdZone(ctx, m)
 	if zoneWarning != "" {
 		r.PrintWrapped("warning: %s", zoneWarning)
 	}
-	// losesTolerance means that the cluster could not survive another failure afterwards. The cluster
-	// refuses such a removal unless it is forced, and forcing skips its checks of logs and files.
-	// The may-stop query below makes those checks instead.
+
+	// losesTolerance means that the cluster could not survive another failure afterwards. The cluster refuses such
+	// a removal unless a standby takes the vote, or the removal is forced. Without force it also refuses to give up
+	// the only node of a third zone, so no standby is tried after that warning.
 	isWorkingVoter := isVoter && m.Health != statename.MemberSilent
 	losesTolerance := isWorkingVoter && voters > 1 && working == majority
 	hasNonvoter := slices.ContainsFunc(list.Members, func(other *pb.Member) bool { return other.Suffrage != statename.Voter })
@@ -173,8 +183,10 @@ func (r *hostRemoval) removeMember(ctx context.Context, m *pb.Member) error {
 		}
 	}
 
-	// may-stop is the cluster's check whether it can do without a node, as in weir raft may-stop.
-	if voters > 1 { // may-stop says no to each of two voters, although one may leave
+	// Ask the cluster whether it can do without the node, as weir raft may-stop does. That covers the node's logs and
+	// files, which a forced removal does not check. With only two voters the answer is always no, since a stopped
+	// voter still counts for the majority. A removed one does not, so the question is left out then.
+	if voters > 1 {
 		if err := r.awaitLeaveCheck(ctx, m, losesTolerance); err != nil {
 			return err
 		}
@@ -199,7 +211,8 @@ func (r *hostRemoval) tryRemovalWithStandby(ctx context.Context, m *pb.Member) (
 		return false, err
 	}
 	err := r.requestRemoval(ctx, m, false)
-	if client.Reason(err) == reason.Refused && m.Leader { // the next leader counts stable-after from its election
+	// A leader hands over before it is removed, and the next leader times the standbys anew from its election.
+	if client.Reason(err) == reason.Refused && m.Leader {
 		if err := r.awaitStableStandbys(ctx); err != nil {
 			return false, err
 		}
@@ -216,7 +229,8 @@ func (r *hostRemoval) tryRemovalWithStandby(ctx context.Context, m *pb.Member) (
 	return true, nil
 }
 
-// awaitStableStandbys waits, for as long as --wait allows, while a sound standby only lacks the time of stable-after.
+// awaitStableStandbys waits until no healthy standby is too new for a vote, for as long as --wait allows. A node
+// gets a vote only after it has been healthy for a time: the cluster's setting stable-after.
 func (r *hostRemoval) awaitStableStandbys(ctx context.Context) error {
 	deadline := r.Now().Add(r.Wait)
 	return cmdenv.PollUntil(ctx, cmdenv.WorkerPollInterval, func() (bool, error) {
@@ -230,7 +244,8 @@ func (r *hostRemoval) awaitStableStandbys(ctx context.Context) error {
 	})
 }
 
-// awaitLeaveCheck waits until may-stop says yes. Any other answer than no is enough if the cluster checks the removal itself.
+// awaitLeaveCheck waits for may-stop, whose answer is yes, no or unknown. It returns an error for no. Unknown is an
+// error only if the removal is forced, since the cluster checks any other removal itself.
 func (r *hostRemoval) awaitLeaveCheck(ctx context.Context, m *pb.Member, isForced bool) error {
 	check, err := (&health.MayStopOptions{Wait: r.Wait}).AwaitYes(ctx, r.Env, r.admin, m.NodeId)
 	if check == nil {

@@ -60,6 +60,8 @@ func (r *hostRemoval) findMachine(ctx context.Context) error {
 // findNamedHost returns the host that matches name, or nil. A match with a host's ssh destination
 // takes precedence over a match with a node's or worker's name.
 func findNamedHost(hosts []setup.Host, name string) (*setup.Host, error) {
+	// WorkerNameFor drops the user from an ssh destination, so that root@a and a compare equal. IsGuess means that
+	// the plan has no destination for a host, so that its Login is only the node's host or the worker's name.
 	hostPart := setup.WorkerNameFor(name)
 	hasExactLogin := func(h setup.Host) bool { return !h.IsGuess && h.Login == name }
 	hasLogin := func(h setup.Host) bool { return !h.IsGuess && setup.WorkerNameFor(h.Login) == hostPart }
@@ -134,7 +136,7 @@ func (r *hostRemoval) recognizeMachine(ctx context.Context, m *memberMachine, na
 	switch {
 	case isEmpty && !mayBeEmpty:
 		return errors.New("it has no node or worker of this cluster in /etc/weir")
-	case named == nil:
+	case named == nil: // no listed host has the name, so the machine's own files alone say what to remove
 	case !isEmpty && !sharesRole(*named, found):
 		return fmt.Errorf("it is %s, and not the machine that the plan has there", describeRoles(found))
 	default:
@@ -241,6 +243,8 @@ func describeRoles(h setup.Host) string {
 	return ui.Clean(strings.Join(roles, " and "))
 }
 
+// isWorkerAlive reports whether a worker may still run. An awaited worker counts: an earlier leader knew it, and
+// it may still be looking for the new one.
 func isWorkerAlive(w setup.HostWorker) bool {
 	return (w.Status.GetConnected() && w.Status.State != statename.WorkerSilent) || w.Status.GetState() == statename.WorkerAwaited
 }
@@ -253,7 +257,7 @@ func isHostAlive(h setup.Host) bool {
 const silenceTimeout = 30 * time.Second
 
 // awaitSilence waits for the cluster to confirm that a machine which ssh cannot reach is dead. It
-// returns an error if the machine is still alive, because its services could not be stopped.
+// returns an error if the machine is still alive, since weir cannot stop its services without ssh.
 func (r *hostRemoval) awaitSilence(ctx context.Context) error {
 	deadline := r.Now().Add(min(r.Wait, silenceTimeout))
 	hasTold := false
