@@ -14,8 +14,9 @@ import (
 	"github.com/weirbuild/weir/scheduler/backup"
 )
 
-// A node's snapshot agent is installed by shell scripts alone, without running weir on the machine,
-// so that the installation works with any release.
+// The snapshot agent is the service weir-backup, which stores snapshots of the cluster's state as backups. It is
+// installed by shell scripts, without running weir on the machine, so that the installation works with any release.
+// installAgentConfig is an exception: it writes the agent's configuration from Go, during the set-up of a node.
 
 // BackupService is the snapshot agent that set-up runs beside a node.
 var BackupService = Service{"weir-backup", NodeService.account, NodeService.home}
@@ -69,6 +70,12 @@ func (m Machine) installAgentConfig(text string) error {
 // and does not enable an agent that the operator has turned off. The marker file "unfinished"
 // distinguishes an interrupted installation from an agent that was turned off. printf is a shell
 // builtin, so the capability never appears in a process's arguments.
+//
+// BackupAgent.Install sets $capability, $settings and $unit. The script has two functions:
+//
+//   - put TEXT OWNER MODE FILE replaces a file atomically.
+//   - open_dir lets everybody read the configuration directory. Before that it closes agent.env to others, since
+//     that file may have keys which only the directory's mode has protected.
 const installBackupAgent = `put() { rm -f "$4.new"; printf %s "$1" | install -o "$2" -m "$3" /dev/stdin "$4.new"; sync "$4.new"; mv -f "$4.new" "$4"; }
 open_dir() {
 	[ ! -e ` + backupEnvFile + ` ] || [ "$(stat -Lc %a ` + backupConfigDir + `)" = 755 ] || chmod go= ` + backupEnvFile + `
@@ -199,7 +206,7 @@ func (a BackupAgent) ReadState() (AgentState, error) {
 
 // StoresOnNode reports whether the agent's configuration names no other place than BackupDir.
 func (a BackupAgent) StoresOnNode() bool {
-	text, _ := a.runScript("cat " + backupConfig) // Without the file, the agent gets the usual one.
+	text, _ := a.runScript("cat " + backupConfig) // Without the file, the agent gets backupSettings.
 	to := parseSettings([]byte(text))["to"].Value
 	return to == "" || to == BackupDir
 }
@@ -229,8 +236,8 @@ func (r *Remote) ReadBackupCapability() (c capability.Capability, hasAgent bool,
 }
 
 // deleteBackups is a script that removes the snapshot agent and its snapshots, which hold the same
-// data as the node. It must be appended to deleteFunctions. Snapshots on a mounted file system are
-// kept, because other nodes may share it.
+// data as the node. It must be appended to deleteFunctions, which defines remove, list_rest and move_aside.
+// Snapshots on a mounted file system are kept, because other nodes may share it.
 const deleteBackups = `
 if grep -qs '^# From weir setup' ` + backupUnit + `; then
 	systemctl disable --now --quiet weir-backup

@@ -31,8 +31,11 @@ const format = 1
 // DefaultPort is a node's port if its address does not specify one.
 const DefaultPort = "7000"
 
-// Plan describes a cluster. It has no secrets. It has no zones either, because the operator changes a zone on the
-// node, and only the cluster learns of that. The key "zones" in a plan of release 0.6.0 is ignored.
+// Plan describes a cluster that weir setup manages: its nodes and workers, and how to log in to their machines.
+// It has no secrets.
+//
+// It has no zones either, because the operator changes a zone on the node, and only the cluster learns of that.
+// The key "zones" in a plan of release 0.6.0 is ignored.
 type Plan struct {
 	Format  int    `json:"weir_setup"`
 	Nodes   []Node `json:"nodes"` // the nodes that bootstrap the cluster
@@ -41,7 +44,7 @@ type Plan struct {
 
 	Added  []Node `json:"added,omitempty"`  // nodes that were added after the cluster was bootstrapped
 	Others []Node `json:"others,omitempty"` // members in neither Nodes nor Added, such as those added by hand
-	Teams  bool   `json:"teams,omitempty"`  // weir setup ssh gives all workers --teams
+	Teams  bool   `json:"teams,omitempty"`  // weir setup ssh gives all workers --teams, which keeps clients apart
 
 	Logins map[string]string `json:"logins,omitempty"` // ssh destinations by node name
 
@@ -49,7 +52,7 @@ type Plan struct {
 	// plan.
 	Workers []PlannedWorker `json:"workers,omitempty"` // the workers that weir setup ssh has added
 	// Packages names the files in the cluster directory's "packages" subdirectory. It is empty if
-	// the machines have the plain program, or if that is unknown.
+	// weir is on the machines as a single file and not as a package, or if that is unknown.
 	Packages []string `json:"packages,omitempty"`
 }
 
@@ -152,7 +155,8 @@ func (p Plan) checkSettings() error {
 	return fsm.ValidateName("pool", p.Pool)
 }
 
-// AllNodes returns the nodes that bootstrap the cluster, followed by those that were added later.
+// AllNodes returns all nodes that weir setup has keys for: those that bootstrap the cluster, followed by those
+// that were added later. It leaves out the members in Others.
 func (p Plan) AllNodes() []Node { return slices.Concat(p.Nodes, p.Added) }
 
 // knownNodes returns AllNodes plus the members in Others, for which weir setup has no keys.
