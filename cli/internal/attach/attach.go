@@ -25,6 +25,16 @@ import (
 	"github.com/weirbuild/weir/proto/reason"
 )
 
+// This file submits a job whose command uses the input, output and signals of this process, as with weir exec.
+//
+// Such a job may have a workspace: a directory that a worker keeps between the commands of one local working tree, so
+// that their outputs stay. A job "follows edits" if the user's edits of that tree are sent to it while it runs, as they
+// are to a shell or a command with --live.
+//
+// If such a live command is running, a new command asks to share its workspace, and so to run beside it. If the two
+// cannot share, as with different secrets, weir says why. A command that is not live itself then moves aside: it
+// uses the tree's spare workspace, so that later commands still return to the main one.
+
 // Options say how a remote process is connected to this one.
 type Options struct {
 	ForceTerminal, NoTerminal bool
@@ -44,7 +54,8 @@ func (o *Options) ChooseTerminal(e *cmdenv.Env) *pb.Terminal {
 	return nil
 }
 
-// Job is a job whose command uses the streams of this process.
+// Job is a job whose command uses the streams of this process. The caller fills in the fields up to MoveAside.
+// The fields after it report what has happened.
 type Job struct {
 	Request  *pb.SubmitRequest
 	Secrets  map[string][]byte
@@ -53,11 +64,11 @@ type Job struct {
 	LocalTop string // the local directory that corresponds to the job's checkout; may be empty
 
 	// The following fields are for a job with a workspace.
-	Sent             *writeback.Baseline
-	IsLive           bool // the job follows edits even if it shares no other job's workspace
-	IsShell          bool
-	PoolTakesSharing bool
-	MoveAside        func() error // see upload.Workspace.MoveAside; may be nil
+	Sent             *writeback.Baseline // the files that the job gets of the working tree, to compare edits and changes with
+	IsLive           bool                // the job follows edits by itself, and lets later commands share its workspace
+	IsShell          bool                // the command is a shell
+	PoolTakesSharing bool                // the pool's nodes and workers are new enough to share a workspace
+	MoveAside        func() error        // changes Request to use the tree's spare workspace; may be nil
 
 	HasStarted atomic.Bool // the remote command has started
 	HasShared  bool        // the job ran in another job's workspace
@@ -65,8 +76,10 @@ type Job struct {
 	// HasNewWorkspace means that the job got an empty workspace, although the tree had one before
 	// and the user did not ask for a new one.
 	HasNewWorkspace atomic.Bool
-	// ReleaseMark releases the job's marker file (see jobMarks.markJob). Run sets it once the job
-	// is submitted. The caller must call it if the job has a workspace.
+	// ReleaseMark unlocks the local file that shows that the job still has its client. isSettled means that
+	// the job has finished and left no changes to report, so the file is removed. Otherwise the next command
+	// cleans up after the job. Run sets ReleaseMark once the job is submitted. The caller must call it if the job
+	// has a workspace.
 	ReleaseMark func(isSettled bool)
 }
 
@@ -140,15 +153,20 @@ func Run(ctx context.Context, e *cmdenv.Env, cl *client.Client, j *Job) (*pb.Job
 	}
 	defer forwarder.stopForwarding()
 
-	// Choose the workspace. A mark is a locked local file that shows that a job still has its client. The
-	// command shares the workspace of a running shell or --live command if it can.
+	// Cancel earlier jobs of the workspace whose client was killed. Each client holds a lock on a local file, its
+	// job's mark, so an unlocked mark shows such a job.
 	marks := findJobMarks(e, j.Request.Spec.Workspace)
 	marks.endAbandonedJobs(ctx, e, cl)
+
+	// Choose the workspace. shared.job is the live job to share with, or 0. shared.journal is the local file by
+	// which the commands in one workspace tell each other what they have sent.
 	shared := j.askToShare(ctx, e, cl, marks)
 	defer shared.journal.Close()
-	if shared.hasToldWhyNot {
+	if shared.hasToldWhyNot { // a live job has the main workspace, and this command cannot share it
 		marks = j.moveAside(e, marks)
 	}
+
+	// Prepare to send the user's edits.
 	var session *liveedit.Session
 	if j.Request.Spec.Workspace.GetFollowsEdits() {
 		session, err = liveedit.BeginSession(ctx, j.Sent)
@@ -158,7 +176,8 @@ func Run(ctx context.Context, e *cmdenv.Env, cl *client.Client, j *Job) (*pb.Job
 		defer session.End()
 	}
 
-	// Begin to handle signals before the submit. A stop waits for the reply, which names the job to cancel.
+	// Begin to handle signals before the submit. The callback runs if weir must end the command early, as after
+	// Ctrl-C. It needs the job's id, so it reads reply only once submitted is closed.
 	var reply *pb.SubmitReply
 	submitted := make(chan struct{})
 	ctx, a := beginAttachment(ctx, e, func(ctx context.Context, stop *stopRequest) error {
@@ -179,6 +198,7 @@ func Run(ctx context.Context, e *cmdenv.Env, cl *client.Client, j *Job) (*pb.Job
 		return nil, a.endAttachment(nil, err)
 	}
 	close(submitted)
+	// A command that shares a workspace normally starts at once. A new job without a lease has been queued instead.
 	if shared.job != 0 && reply.Lease == 0 && !reply.Repeat {
 		e.PrintStatus("the command waits for a slot, since the worker of job %d is paused, lacks a label, "+
 			"or runs too many commands of this tree", shared.job)
@@ -200,14 +220,19 @@ func Run(ctx context.Context, e *cmdenv.Env, cl *client.Client, j *Job) (*pb.Job
 		if strings.Contains(line, jobkind.EmptyWorkspaceNotice) {
 			j.HasNewWorkspace.Store(true)
 		}
+		// The worker says in a notice whether it shares the workspace. readNotice records that, and filters the notices.
 		if shared.readNotice(line) {
 			a.printNotice(line)
 		}
 	}
 	edits := &editFollowing{attachment: a, job: j, id: reply.Job, marks: marks, shared: shared, session: session}
+	// The second argument says that the user types the input at a terminal.
 	edits.hookInto(&local, spec.Terminal != nil && tty.File(e.Stdin) != nil)
 	forwarder.startWithCommand(ctx, cl, reply.Job, &local)
 	job, err := cl.Attach(ctx, reply, local)
+
+	// Record the result. If the last write-back of changes has failed, a command fails. A shell keeps its exit
+	// code: its user has had a warning at the prompt.
 	if failure := edits.stopFollowing(); failure != nil && !j.IsShell {
 		err = cmp.Or(err, fmt.Errorf("bring back the changes of job %d: %w", reply.Job, failure))
 	}
@@ -216,9 +241,9 @@ func Run(ctx context.Context, e *cmdenv.Env, cl *client.Client, j *Job) (*pb.Job
 	return job, a.endAttachment(job.GetOutcome(), err)
 }
 
-// submitJob seals the secrets and submits the job, with two fallbacks. If the kept directory is no
-// longer available, the job starts from its source instead. If the pool forbids terminals and the
-// user did not insist on one, the job gets pipes.
+// submitJob seals the secrets and submits the job, with two fallbacks. A job may ask for the directory that a
+// worker has kept of a finished job (KeptOn). If that is no longer available, the job starts from its source
+// instead. If the pool forbids terminals and the user did not insist on one, the job gets pipes.
 func (j *Job) submitJob(ctx context.Context, e *cmdenv.Env, cl *client.Client) (*pb.SubmitReply, error) {
 	if err := j.SealWith.Seal(ctx, e, cl, j.Request, j.Secrets); err != nil {
 		return nil, err

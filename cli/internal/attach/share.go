@@ -88,7 +88,7 @@ type sharing struct {
 	journal  *liveedit.Journal // may be nil
 
 	isGranted     bool // the worker has agreed to share
-	hasToldWhyNot bool
+	hasToldWhyNot bool // sharing was refused, here or by the worker, and the user has been given the reason
 }
 
 // askToShare changes the spec so that the command runs in the workspace of a running shell or
@@ -126,8 +126,8 @@ func (j *Job) askToShare(ctx context.Context, e *cmdenv.Env, cl *client.Client, 
 	return &sharing{hasToldWhyNot: refusal != ""}
 }
 
-// moveAside gives a short command that cannot share a spare workspace, instead of the tree's main
-// workspace. It returns the marks of the workspace that the job now uses.
+// moveAside switches a command that cannot share the tree's main workspace to the spare one, unless the command
+// is live or asks for a fresh workspace. It returns the marks of the workspace that the job now uses.
 func (j *Job) moveAside(e *cmdenv.Env, marks jobMarks) jobMarks {
 	request := j.Request.Spec.Workspace
 	mayMove := !j.IsLive && !request.Fresh && j.MoveAside != nil
