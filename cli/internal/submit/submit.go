@@ -28,9 +28,9 @@ import (
 	"github.com/weirbuild/weir/scheduler/kinds"
 )
 
-// This file is the path of weir submit and weir run. Submit checks the flags, and buildRequest turns them into
-// a request without calling the cluster. uploadAndSubmit then calls completeRequest, which uploads the source,
-// and submitAndFollow. It calls both once more if the cluster has lost a part of the upload.
+// This file is the path of weir submit and weir run. It starts at Submit, which checks the flags. buildRequest turns
+// them into a request without calling the cluster. uploadAndSubmit, in another file, then calls completeRequest, which
+// uploads the source, and submitAndFollow. It calls both once more if the cluster has lost a part of the upload.
 
 // buildRequest checks the flags, and turns them and argv into a request. It also records in o the secrets that
 // the job uses, and the warnings for the user.
@@ -103,7 +103,7 @@ func (o *Options) buildRequest(e *cmdenv.Env, argv []string) (*pb.SubmitRequest,
 	if err := o.files.AddToSpec(e, spec); err != nil {
 		return nil, err
 	}
-	about, err := o.about.ExplicitAbout()
+	about, err := o.about.ExplicitAbout() // --name, --ref and --link, which describe the job in lists
 	if err != nil {
 		return nil, err
 	}
@@ -123,14 +123,16 @@ func (o *Options) buildRequest(e *cmdenv.Env, argv []string) (*pb.SubmitRequest,
 // the spec, so it must happen before the secrets are sealed to that spec.
 func (o *Options) completeRequest(ctx context.Context, e *cmdenv.Env, cl *client.Client, req *pb.SubmitRequest) error {
 	for _, text := range o.warnings {
-		e.WarnOnRunPage(text)
+		e.WarnOnRunPage(text) // in CI, on the web page of the run if the system can; otherwise as a status line
 	}
 	o.warnings = nil // the upload may be repeated
 	treesync.WarnOfFailedInputs(ctx, e, cl, req.Spec.Inputs)
+	// With --cache-branch, only builds of that branch may save caches.
 	if err := o.applyCacheBranch(ctx, e, cl, req); err != nil {
 		return err
 	}
 	o.files.SecretFiles = o.listSecretFiles(e)
+	// The last argument asks for a stable id of the upload, so that the cluster can recognise a repeated request.
 	if err := o.files.UploadSource(ctx, e, cl, req, o.requestKey != "" || o.ciStep != ""); err != nil {
 		return err
 	}
@@ -186,6 +188,7 @@ var switchValues = []string{"always", "missing", "never", "true", "false", "no",
 
 // Submit submits the job that the flags and argv describe, and follows it unless the flags say otherwise.
 func Submit(c *cobra.Command, e *cmdenv.Env, o Options, argv []string) (err error) {
+	// Refuse flags and arguments that do not go together.
 	if _, err := e.OutputPrinter(); err != nil {
 		return err
 	}
@@ -208,6 +211,8 @@ func Submit(c *cobra.Command, e *cmdenv.Env, o Options, argv []string) (err erro
 	if err := o.files.CheckFlags(c.Flags(), o.detach); err != nil {
 		return err
 	}
+
+	// Build the request. A dry run needs no more than that.
 	if o.pool, err = ChoosePool(o.pool); err != nil && !o.dryRun {
 		return err
 	}
@@ -225,6 +230,9 @@ func Submit(c *cobra.Command, e *cmdenv.Env, o Options, argv []string) (err erro
 	if o.dryRun {
 		return o.showUploadPlan(c, e, req)
 	}
+
+	// Decide how the job is described, where its artifacts go, and how its output is shown. Brief output has
+	// little more than the build's own lines, and is for a person who watches weir run.
 	o.about.findAutomatic(c.Context(), c.Flags(), o.ci, o.files.Tree)
 	if err := o.files.ChooseDestination(o.detach); err != nil {
 		return err
@@ -234,6 +242,8 @@ func Submit(c *cobra.Command, e *cmdenv.Env, o Options, argv []string) (err erro
 	}
 	isWatched := e.WantsProgress() && cmdenv.TerminalWidth(e.Stdout) > 0
 	o.files.IsBrief = o.files.Tree != nil && !o.detach && isWatched
+
+	// Read the secrets, and add the git credentials to them.
 	secrets, err := o.secrets.Read(e)
 	if err == nil {
 		err = sealing.CheckUsed(o.usedSecrets, secrets)
@@ -244,6 +254,7 @@ func Submit(c *cobra.Command, e *cmdenv.Env, o Options, argv []string) (err erro
 	if err != nil {
 		return err
 	}
+
 	cl, err := e.NewClient(client.Options{RetryFor: o.retryFor, Notice: e.PrintNotice})
 	if err != nil {
 		return err
@@ -289,6 +300,8 @@ func (o *Options) submitAndFollow(
 	if err != nil {
 		return err
 	}
+
+	// Tell the user, and the CI system, which job this is.
 	if reply.Repeat && (o.ciStep != "" || o.requestKey != "") {
 		cistep.NoteOldResult(ctx, e, cl, reply.Job)
 	}
@@ -306,11 +319,17 @@ func (o *Options) submitAndFollow(
 			e.PrintStatus("its page: %s", page)
 		}
 	}
+
+	// Follow the job to its end. If it failed before its command started because a donor is lost, the caller
+	// submits a new job in its place.
 	job, err := jobview.Follow(ctx, e, cl, reply.Job, o.disconnect, interrupts, brief)
 	if o.mayReplaceJob(req.Spec, job) && o.files.HasLostDonor(ctx, cl, req) {
 		e.CI.FinishJob(nil)
 		return errDamagedDonor
 	}
+
+	// Explain a failure, and download the artifacts. err is the job's result. DownloadResult returns it again if
+	// the job has failed, and otherwise the error of the download.
 	if err != nil {
 		o.files.ReportIgnored(e)
 	}
