@@ -181,12 +181,12 @@ func (r *reader) skipBlockComment() error {
 			}
 			continue
 		}
-		r.readByte()
+		r.readByte() // an ordinary byte, or the second byte of #| or |#
 	}
 	return Errorf(start, "this comment is never closed: add the missing |#")
 }
 
-// skipDatumComment skips a commented-out expression.
+// skipDatumComment skips #; and the expression, or datum, that it comments out.
 func (r *reader) skipDatumComment(depth int) error {
 	start := r.pos
 	if depth+r.commentDepth >= MaxDepth {
