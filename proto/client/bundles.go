@@ -20,11 +20,17 @@ import (
 	"github.com/weirbuild/weir/proto/reason"
 )
 
+// A bundle is a set of files that the cluster stores, such as a job's sources or artifacts. It is packed into
+// pieces, which its manifest lists and which travel separately. An upload goes in rounds: the client sends the pieces
+// that the cluster lacks, and asks it to commit the bundle. The answer lists the pieces that are still missing.
+
 const (
-	// minUploadRounds is how often pieces are sent before an upload may fail. A round is repeated when the leader
-	// cannot ask a node that has taken pieces. That is an outage, so rounds also go on for the client's RetryFor.
+	// minUploadRounds is how often pieces are sent before an upload may fail. Pieces that were sent still count as
+	// missing while the leader cannot reach the node that has them. That is an outage, so rounds also go on for the
+	// client's RetryFor.
 	minUploadRounds = 8
-	// maxUnconfirmedTime limits that for a worker, which retries for as long as its lease is renewed.
+	// maxUnconfirmedTime is the most of RetryFor that counts for those rounds. It matters for a worker, which
+	// otherwise retries for as long as its lease is renewed.
 	maxUnconfirmedTime = 5 * time.Minute
 	// smallUploadBytes is the size up to which the pieces travel with the request that begins the upload.
 	smallUploadBytes = 64 << 10
@@ -70,6 +76,7 @@ func (c *Client) UploadBundle(
 			return reply.GetBundle(), nil
 		}
 		lacksSince = cmp.Or(lacksSince, time.Now())
+		// If the pieces go to an S3 bucket, no node holds them, so there is no node's outage to wait for.
 		if round >= minUploadRounds && (record.GetInBucket() || time.Since(lacksSince) >= min(c.retryFor, maxUnconfirmedTime)) {
 			return nil, fmt.Errorf("the cluster still lacks %d pieces of the upload after they were sent %d times; "+
 				"check the nodes' logs", len(missing), round)
@@ -116,6 +123,7 @@ func (c *Client) sendPieces(
 		meter.sent -= pieces[i].StoredBytes
 	}
 	group, ctx := errgroup.WithContext(ctx)
+	// The number of parallel pieces adapts to the link during the upload, so errgroup's fixed limit does not fit.
 	running := 0
 	ended := make(chan struct{}, len(missing))
 	for _, i := range missing {
