@@ -51,9 +51,9 @@ type Stream interface {
 // Control is the out-of-band state that a client sends to its process. It does not queue behind the
 // frames.
 type Control struct {
-	Start, HangUp bool
+	Start, HangUp bool   // the command may start; the process is to end
 	Signal        string // name of the signal to send with HangUp
-	Hurry         bool
+	Hurry         bool   // a process that is being stopped gets no more time to clean up
 	Size          *pb.WindowSize
 	Resumed       uint64 // how many times the client has resumed the process
 }
@@ -169,6 +169,7 @@ func (e *Endpoint) sendData(f *pb.ConsoleFrame) error {
 	switch {
 	case e.closed:
 		return ErrClosed
+	// Only a full window drops data. A busy network link makes a writer wait, but is no reason to drop.
 	case e.isCut || e.keptBytes >= Window: // Once data has been dropped, drop all later data too.
 		e.isCut = true
 	default:
@@ -178,12 +179,12 @@ func (e *Endpoint) sendData(f *pb.ConsoleFrame) error {
 	return nil
 }
 
-// isLineFull reports whether more data would queue for too long on the network link. While no
-// stream is connected, it returns false, so the whole window may be used.
+// isLineFull reports whether more data would queue for too long on the line: the network link, whose speed the
+// stream's pacer measures. While no stream is connected, it returns false, so the whole window may be used.
 func (e *Endpoint) isLineFull() bool {
 	x := e.latest
 	unsentBytes := min(int64(e.keptBytes), e.totalBytes-x.nextByte)
-	return !x.over && !x.pacer.hasRoomAfter(unsentBytes)
+	return !x.over && !x.pacer.hasRoomAfter(unsentBytes) // over: the stream has ended
 }
 
 // StopWaiting makes writers drop the rest of their data, instead of blocking, once the window is
