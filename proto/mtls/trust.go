@@ -17,6 +17,8 @@ import (
 
 // A CA file says whom a node trusts: it has the certificates of authorities, and their revocation
 // lists. The file itself is trusted, so nobody checks the signatures of the lists.
+
+// revokedBlock is the PEM type of a revocation list.
 const revokedBlock = "X509 CRL"
 
 // serial identifies a certificate.
@@ -84,7 +86,7 @@ func changeTrust(from, to string, change func(*trustBundle) error) error {
 	return writeFile(to, text, publicMode, 0)
 }
 
-// ReadTrust returns what CopyTrust would write.
+// ReadTrust returns the authorities and revocation lists in a CA file as PEM, and nothing else.
 func ReadTrust(caFile string) ([]byte, error) {
 	return encodeTrust(caFile, func(*trustBundle) error { return nil })
 }
@@ -159,8 +161,8 @@ func (a *Authority) isIssuerOf(l *x509.RevocationList) bool {
 	return bytes.Equal(l.AuthorityKeyId, a.Cert.SubjectKeyId)
 }
 
-// Succeed makes a the current authority: it puts a's certificate first in caFile and overwrites
-// keyFile with a's key. The other authorities in caFile stay trusted. The caller must keep a copy
+// Succeed makes this authority the successor of the current one: it puts its certificate first in caFile, and
+// overwrites keyFile with its key. The other authorities in caFile stay trusted. The caller must keep a copy
 // of the old key.
 func (a *Authority) Succeed(caFile, keyFile string) error {
 	der, err := x509.MarshalPKCS8PrivateKey(a.key)
