@@ -73,7 +73,7 @@ func (n *Node) bootstrapOrJoin(ctx context.Context) error {
 	logFilter := repeatFilter{after: time.Minute}
 	for {
 		if cluster, byHand := n.pendingInvitation(); cluster != "" {
-			if byHand {
+			if byHand { // an operator has added this node, so it must not ask for a vote by itself
 				if err := n.store.MarkAddedByHand(); err != nil {
 					return err
 				}
@@ -113,8 +113,8 @@ func (n *Node) bootstrapOrJoin(ctx context.Context) error {
 func decideBootstrap(self Peer, expect int, own *timings, answers []helloAnswer) bootstrapDecision {
 	known := map[ClusterID]string{} // the clusters that were found, each with the address of a member
 	emptyNodes := []Peer{self}      // the nodes without data
-	silentCount := 0
-	mismatch := "" // how the settings of such a node differ from this node's
+	silentCount := 0                // the nodes that have not answered
+	mismatch := ""                  // how the settings of a node without data differ from this node's
 	for _, a := range answers {
 		switch {
 		case a.err != nil:
@@ -148,7 +148,7 @@ func decideBootstrap(self Peer, expect int, own *timings, answers []helloAnswer)
 	if len(known) > 1 {
 		return bootstrapDecision{waits: fmt.Sprintf("the join addresses belong to %d different clusters: keep those of one cluster", len(known))}
 	}
-	for cluster := range known {
+	for cluster := range known { // there is at most one
 		return bootstrapDecision{join: cluster}
 	}
 	if mismatch != "" {

@@ -15,6 +15,10 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
+// This file has two separate mechanisms. The type catchUp decides when a follower is ready, by the last index of
+// the leader's log. The method Node.CatchUp is a barrier for a single read, by the commit index of a leader that a
+// majority has just confirmed.
+
 // catchUp tracks what a follower must have applied to be ready: everything that the leader had
 // when this node began to follow it, after a start, a pause or a partition. The node has to
 // ask, since heartbeats carry no commit index, and an append may have been delayed for as long
@@ -127,8 +131,8 @@ func (n *Node) fetchCatchUpTargets(ctx context.Context) {
 }
 
 // CatchUp returns once this node has applied everything that its leader had committed at the
-// time of the call: a View then shows every change that was acknowledged before. It returns
-// ErrNotLeader if no leader answers.
+// time of the call: a read of its state with View then shows every change that was acknowledged
+// before. It returns ErrNotLeader if no leader answers.
 func (n *Node) CatchUp(ctx context.Context) error {
 	if n.isLeading() {
 		return n.Verify(ctx)
