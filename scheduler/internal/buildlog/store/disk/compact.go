@@ -59,6 +59,8 @@ func (s *Store) compactionCandidates() []*segment {
 	dead := func(g *segment) int64 { return g.size - g.live - int64(len(g.tombstones))*headerSize }
 	slices.SortStableFunc(segs, func(a, b *segment) int { return cmp.Compare(dead(b), dead(a)) })
 	excess := u.DiskBytes - u.BudgetBytes
+	// A segment is worth copying if half of it is dead. A tenth is enough while the segments chosen so far do not
+	// free the excess over the budget.
 	return slices.DeleteFunc(segs, func(g *segment) bool {
 		worth := dead(g) >= g.size/2 || (excess > 0 && dead(g) >= g.size/10)
 		if worth {
@@ -140,8 +142,9 @@ func (s *Store) compactSegment(ctx context.Context, g *segment) error {
 	return nil
 }
 
-// beginCopying makes the tombstone of every later drop cover both g's records and their copies,
-// because the index may point to either.
+// beginCopying prepares for drops during the copy. g's records will exist twice, and the index points to only one
+// of each, but a drop's tombstone must cover both. A tombstone covers every segment in ix.stale, so g is added there.
+// While s.copying is set, it also covers the segments up to its own, which have the copies.
 func (s *Store) beginCopying(g *segment) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

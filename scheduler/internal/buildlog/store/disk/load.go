@@ -23,6 +23,9 @@ import (
 // wins, and a drop or expiry record cancels all records of its key up to its own generation. If a record
 // appears twice, the later copy counts. A complete log with a hole is marked as damaged, and an incomplete log
 // is cut at the hole.
+//
+// A drop record is also called a tombstone. Like an expiry record, it must stay on disk while any segment may hold
+// records that it cancels. So the loader works out, for each, the range of those segments.
 
 // loader builds the index from the files. A log's records may come in any order of offsets,
 // since compaction copies them to later segments.
@@ -73,6 +76,7 @@ func loadIndex(open opener, dir string, log hclog.Logger) (ix *index, active *se
 		l.ix.closeSegments()
 		return nil, nil, err
 	}
+	// Append to the newest segment, unless it already has a sidecar. last.sidecar is that file's size.
 	if last != nil && last.id == l.ix.nextSeg-1 && last.sidecar == 0 {
 		last.closed = false
 		return l.ix, last, nil
@@ -80,6 +84,7 @@ func loadIndex(open opener, dir string, log hclog.Logger) (ix *index, active *se
 	return l.ix, nil, nil
 }
 
+// closeSegments closes each segment's file, once no reader uses it.
 func (ix *index) closeSegments() {
 	for _, g := range ix.segs {
 		g.closeWhenUnused()
@@ -199,6 +204,9 @@ func (l *loader) quarantineSegment(g *segment) error {
 func (l *loader) indexRecord(r scannedRecord, g *segment) {
 	at := place{g.id, r.pos}
 	l.ix.nextGen = max(l.ix.nextGen, r.gen+1)
+
+	// Skip a record that a known removal cancels, but widen that removal's range to this segment. A drop with the
+	// removal's own generation is not skipped, and takes its place: it is a later copy, or the drop of an expired log.
 	removal := l.removed[r.key]
 	isDropOfSameGen := removal != nil && r.gen == removal.gen && r.kind == kindDrop
 	if removal != nil && r.gen <= removal.gen && !isDropOfSameGen {
@@ -235,6 +243,8 @@ func (l *loader) indexRemoval(r scannedRecord, at place) {
 func (l *loader) indexLogRecord(r scannedRecord, at place) {
 	e := l.ix.logs[r.key]
 	if e == nil || e.gen < r.gen {
+		// A newer generation replaces the log. To mark both ends of its range is enough here: finishIndex makes each
+		// removal cover one unbroken range that includes all stale segments.
 		if e != nil {
 			lo, hi := l.ix.removeLog(r.key, e)
 			l.markStale(lo)
@@ -256,15 +266,15 @@ func (l *loader) indexLogRecord(r scannedRecord, at place) {
 			l.ix.incomplete--
 		}
 		e.completion = at
-		e.size = r.off
+		e.size = r.off // a completion record has the log's size as its offset
 		l.ix.adjustLiveBytes(at, r.size())
 		return
 	}
 	l.indexPiece(e, pieceOf(r.record, at))
 }
 
-// markStale records that a segment holds duplicate records that the index does not count. A crash
-// during compaction leaves such duplicates.
+// markStale records that a segment is stale: it holds records that the index does not point to, and that a
+// later removal must still cancel. A crash during compaction leaves such duplicates.
 func (l *loader) markStale(id segmentID) {
 	if id != 0 {
 		l.ix.stale[id] = struct{}{}
@@ -283,6 +293,9 @@ func (l *loader) indexPiece(e *entry, p piece) {
 		l.markStale(old.at.seg)
 		return
 	}
+
+	// The entry holds the piece at offset 0 itself, and the others in e.more, sorted by offset. addPiece only
+	// appends to e.more, but here pieces come in any order.
 	if p.off == 0 || e.more == nil {
 		e.addPiece(p)
 		return
@@ -314,7 +327,9 @@ func (l *loader) finishIndex() error {
 	return nil
 }
 
-// applyRemoval adds the last drop or expiry of a key to the index.
+// applyRemoval adds the last drop or expiry of a key to the index. An expiry is remembered as such, so that readers
+// learn why the log is gone. If the key has a newer log, it only cancels old records, like a drop.
+// Both kinds cover all stale segments, since the index does not know whose records those hold.
 func (l *loader) applyRemoval(k store.Key, removal *lastRemoval) {
 	if removal.kind == kindExpire && l.ix.logs[k] == nil {
 		x := expiry{gen: removal.gen, at: removal.at, lo: removal.lo, hi: removal.hi}
@@ -325,6 +340,7 @@ func (l *loader) applyRemoval(k store.Key, removal *lastRemoval) {
 		l.ix.adjustLiveBytes(removal.at, headerSize)
 		return
 	}
+	// The last argument says that no compaction runs.
 	l.ix.addTombstone(tombstone{key: k, gen: removal.gen, pos: removal.at.pos, lo: removal.lo, hi: removal.hi}, removal.at.seg, false)
 }
 
