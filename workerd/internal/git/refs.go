@@ -12,9 +12,13 @@ import (
 	"strings"
 )
 
-// A checkout has the branches and tags that the server has now, like a fresh clone. So the server
-// is asked even if the cache has all commits: releases are often tagged after their commit was
-// built.
+// This file gives a checkout its branches and tags. The clone is the worker's cached copy of a repository, in the
+// directory c.bare. A checkout is one job's copy, made from the clone.
+//
+// A checkout has the branches and tags that the server has now, as after git clone. So the server is asked even if
+// the clone has all commits: releases are often tagged after their commit was built. A request with Bare wants no
+// history. Its checkout gets no branches, and only the tags of its own commits.
+
 const (
 	branchPrefix = "refs/heads/"
 	tagPrefix    = "refs/tags/"
@@ -87,7 +91,7 @@ func (l *refList) addLine(line string) {
 }
 
 // listOwnRefs returns the clone's tags and branches, as far as the request needs them, for
-// comparison with c.serverRefs.
+// comparison with c.serverRefs. It leaves out those that omitCaseConflicts has omitted.
 func (c *clone) listOwnRefs(ctx context.Context, r Request) ([]ref, error) {
 	if !r.Tags {
 		return nil, nil
@@ -108,6 +112,7 @@ func (c *clone) listOwnRefs(ctx context.Context, r Request) ([]ref, error) {
 // outdatedRefspecs returns the refspecs to fetch so that the clone's refs match the server's. A clone
 // without history gets only the tags of the requested commits.
 func (c *clone) outdatedRefspecs(ctx context.Context, r Request) (refs []string, err error) {
+	// On a file system that ignores case, an older git cannot store refs whose names differ only in case.
 	if err := c.omitCaseConflicts(); err != nil {
 		return nil, err
 	}
@@ -120,12 +125,17 @@ func (c *clone) outdatedRefspecs(ctx context.Context, r Request) (refs []string,
 	case !c.shallow:
 		return []string{allTags}, nil
 	}
+
+	// Find the requested commits. A hash in r.Commits may be that of an annotated tag, and then stands for the
+	// tag's target. c.commits has the same hashes with tags resolved, as far as the clone has done that.
 	commits := slices.Concat(r.Commits, c.commits)
 	for _, tag := range c.serverRefs {
 		if slices.Contains(r.Commits, tag.hash) && tag.target != "" {
 			commits = append(commits, tag.target)
 		}
 	}
+
+	// Fetch those tags of these commits that the clone lacks, or has with another value.
 	for _, tag := range c.serverRefs {
 		if tag.pointsToAny(commits) && !slices.Contains(own, tag) {
 			refs = append(refs, "+"+tag.name+":"+tag.name)
@@ -137,7 +147,7 @@ func (c *clone) outdatedRefspecs(ctx context.Context, r Request) (refs []string,
 // exportedRefs returns the clone's refs that a checkout gets. The clone is locked.
 func (c *clone) exportedRefs(ctx context.Context, r Request) ([]ref, error) {
 	refs, err := c.listOwnRefs(ctx, r)
-	if r.Bare {
+	if r.Bare { // keep only the tags of the requested commits, and only if the server still has them
 		refs = slices.DeleteFunc(refs, func(tag ref) bool { return !tag.pointsToAny(c.commits) || !slices.Contains(c.serverRefs, tag) })
 	}
 	return refs, err
@@ -145,7 +155,7 @@ func (c *clone) exportedRefs(ctx context.Context, r Request) ([]ref, error) {
 
 // writeRefs gives a new repository the refs that git clone would: the tags, the branches as
 // origin/*, and the default branch as origin/HEAD and under its own name. HEAD is detached at the
-// first commit, because git-lfs looks there for .lfsconfig before the files exist.
+// first of the requested commits, because git-lfs looks there for .lfsconfig before the files exist.
 func (c *clone) writeRefs(gitDir string, refs []ref) error {
 	head := c.commits[0]
 	// write HEAD's reflog too, since tools that stamp a version watch it
