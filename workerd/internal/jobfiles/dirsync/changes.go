@@ -17,39 +17,45 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/jobfiles/filetimes"
 )
 
-// A job's changes are the differences between the record and a scan of the directory after the job.
-// Only files that git tracks or would add count. Changes inside a .git are never written back as
-// files: they are searched for commits.
+// This file finds out what a job has changed in its directory, so that the client can write those changes back
+// into the user's working tree.
 //
-// The record lists the files as the job got them, with the user's later edits. What it leaves out is an output.
-// A directory's Stamp is 0 if the directory may hold outputs, and a file's Layer is noLayer if no upload has
-// brought the file.
+// Files that git tracks or would add are sources. All other files, such as compiled objects, are outputs, and are
+// never written back. The record is the worker's list of the sources and of the files in .git, as the job got them.
+// If the client sends the user's edits to the running job, the record has those too.
+//
+// A job's changes are the differences between the record and a scan of the directory after the job. Changes inside
+// a .git are never written back as files: they are searched for commits.
+//
+// Two fields of a listed file matter here. Stamp is a number made of the file's size, times and inode, by which the
+// next scan sees that the file is unchanged without reading it. A directory's Stamp is 0 if the directory may hold
+// outputs. Layer says which part of the upload has brought the file. It is noLayer if the file was made or changed here.
 
 // Changes are what a job has done to the files that git tracks or would add.
 type Changes struct {
 	Written []bundle.Entry // files and links, sorted by name
-	Removed []string       // sorted by name, including directories
-	Deleted []string       // the files and links in Removed that no file or link has replaced
+	Removed []string       // the names that are gone or have another type, including directories; sorted
+	Deleted []string       // a part of Removed: the files and links that no file or link has replaced
 	Commits []Commits
 	// Notes tell the user about changes that cannot be written back.
 	Notes []string
 	// HasMovedHead means that the job has committed, stashed or checked out something, so that its files
 	// belong to another state of the repository than the user's.
 	HasMovedHead bool
-	// HasLackedObject means that git needed something that was not uploaded: an older file, a
+	// HasLackedObject means that the job's git needed something that was not uploaded: an older file, a
 	// filter or a file in LFS.
 	HasLackedObject bool
-	// HasMissedHistory means that HasLackedObject may be the cause of other changes: files are gone
-	// or shorter, or HEAD has moved.
+	// HasMissedHistory means that HasLackedObject is set, and that files are also gone or shorter, or
+	// HasMovedHead is set. Those changes may be damage from a git command that failed halfway.
 	HasMissedHistory bool
 
 	details pb.WorkspaceChanges // the list for the client, except for Removed
 	files   []tree.File         // the record's files with the changes applied
 
-	hasOtherHead      bool     // HEAD itself has moved, and not only the stash
+	hasOtherHead      bool     // like HasMovedHead, but a stash alone does not count
 	shortened         []string // the files that are gone or shorter
 	headStamps        string   // changes whenever git moves HEAD or the stash
-	lackedObjectMarks []string
+	lackedObjectMarks []string // the new files in .git that show HasLackedObject
 }
 
 // HasFiles reports whether a file was written or removed. Only such changes are undone if they are
@@ -61,9 +67,15 @@ func (c *Changes) IsEmpty() bool {
 	return !c.HasFiles() && len(c.details.Touched)+len(c.details.MadeDirs) == 0
 }
 
-// EndJob looks at the directory after the job. It brings the record up to date, and returns the job's changes.
+// EndJob scans the directory after the job, and returns the job's changes. The scan then becomes the record.
+// Until the last stage, u.files is the list from before the job, and files is the list after it.
 func (u *Update) EndJob(root *os.Root, clockDir string) (*Changes, error) {
+	// The client of a shell fetches changes at each prompt. If it has not said whether it wrote the last ones
+	// back, make them count as changed again.
 	u.doubtOffered()
+
+	// Scan the sources. view decides what is a source, with git's settings as the user sent them, since the job
+	// may have changed those on disk.
 	disk := tree.NewCursor(root)
 	defer disk.Close()
 	view := u.openView(preferTexts(u.gitSettings, readFromDisk(root)))
@@ -72,8 +84,13 @@ func (u *Update) EndJob(root *os.Root, clockDir string) (*Changes, error) {
 		return nil, err
 	}
 
+	// The job's HEAD differs from the user's if the job has moved it, or if the worker has refused the user's last
+	// change of .git.
 	hasOtherHead := u.isGitBehind || len(u.listMovedHeads(root)) > 0
 	changes := &Changes{HasMovedHead: hasOtherHead, hasOtherHead: hasOtherHead}
+
+	// If the job gets the user's edits, keep the current ignore rules for the next scan to compare with. Name the files
+	// that stay outputs although no rule ignores them any more.
 	if u.lastRules != nil {
 		u.lastRules = view.freezeRules(files)
 	}
@@ -81,12 +98,16 @@ func (u *Update) EndJob(root *os.Root, clockDir string) (*Changes, error) {
 		const note = "git no longer ignores %s in the workspace; such files stay there until git tracks them, and --artifact fetches them"
 		changes.Notes = append(changes.Notes, fmt.Sprintf(note, describeNames(names[0], len(names))))
 	}
-	takesDetails := u.Has(layers.ReportName) // a client of 0.4.0 sends no report, and accepts only files as changes
+
+	// Of the directories that the job has made, keep those that are empty or hold sources. A client that puts a
+	// report file into its upload also takes empty directories, times and moves as changes.
+	takesDetails := u.Has(layers.ReportName) // a client of 0.4.0 sends none
 	if takesDetails {
 		changes.details.MadeDirs = u.markMadeDirs(disk, files)
 	}
 	files = dropOutputDirs(files)
 
+	// Compare the two lists, and look for commits among the changes in .git.
 	changesInGit, err := u.compareFiles(disk, files, changes)
 	if err != nil {
 		return nil, err
@@ -94,6 +115,8 @@ func (u *Update) EndJob(root *os.Root, clockDir string) (*Changes, error) {
 	changes.Commits = u.listCommits(root, disk, changesInGit, unsentGitDirs)
 	changes.HasLackedObject = len(changes.lackedObjectMarks) > 0
 	changes.HasMissedHistory = changes.HasLackedObject && (len(changes.shortened) > 0 || changes.HasMovedHead)
+
+	// Add what the user and the client must know besides the files.
 	if changes.HasFiles() && changesInGit.hasStaged(u.files, readFromDisk(root)) {
 		// warn, since in a pre-commit hook the commit would silently lack the changes
 		const note = "only files come back, so your index lacks what the command has staged: run git add yourself"
@@ -109,6 +132,7 @@ func (u *Update) EndJob(root *os.Root, clockDir string) (*Changes, error) {
 		}
 	}
 
+	// Make the scan the new record.
 	changes.files = files
 	u.files = files
 	u.HasChanges = changes.HasFiles()
@@ -116,10 +140,15 @@ func (u *Update) EndJob(root *os.Root, clockDir string) (*Changes, error) {
 	return changes, err
 }
 
-// scanAfterJob returns the files that now belong to the sources, and the .git directories that do
-// not. It notes the files that must stay ignored although the job has changed the ignore rules.
+// scanAfterJob returns the new list for the record. It also returns the .git directories that the list leaves
+// out, because they were not uploaded.
+//
+// If a job gets the user's edits, the ignore rules can change while it runs. An output must not become a source
+// by that alone, so scanAfterJob adds such a file to u.isStillIgnored. It stays an output until git tracks it.
 func (u *Update) scanAfterJob(root *os.Root, view *gitView) (files []tree.File, unsentGitDirs []string, err error) {
 	files, err = scanFiles(root, u.files, func(name string, t tree.Type) bool {
+		// The scan calls this for each name that is new or has another type. First note a name that counted as
+		// ignored until now, and that the current rules do not ignore.
 		wasIgnored := u.lastRules != nil && u.lastRules.isIgnored(name, t)
 		// Without this, a part of a node_modules that is still ignored would be written back.
 		isInStillIgnoredDir := u.isStillIgnored[path.Dir(name)] && !u.Has(path.Dir(name))
@@ -127,6 +156,8 @@ func (u *Update) scanAfterJob(root *os.Root, view *gitView) (files []tree.File, 
 		if countedAsIgnored && !tree.IsInGit(name) && !view.isIgnored(name, t) {
 			u.isStillIgnored[name] = true
 		}
+
+		// Then decide whether the name is listed. view reads u.isStillIgnored.
 		belongs := view.belongs(name, t)
 		if !belongs && t == tree.Directory && path.Base(name) == ".git" {
 			unsentGitDirs = append(unsentGitDirs, name)
@@ -136,12 +167,12 @@ func (u *Update) scanAfterJob(root *os.Root, view *gitView) (files []tree.File, 
 	return files, unsentGitDirs, err
 }
 
-// compareFiles adds the differences between the record and files to changes. It returns those
-// inside a .git separately.
+// compareFiles adds the differences between the record and files to changes, and flags the written files in
+// files. It returns the differences inside a .git separately.
 func (u *Update) compareFiles(disk *tree.Cursor, files []tree.File, changes *Changes) (gitChanges, error) {
 	changesInGit := gitChanges{}
 	u.IsIndexStale = u.hasEdits || hasTouchedIndex(disk, u.files, u.startedAt)
-	for old, f := range tree.Diff(u.files, files) {
+	for old, f := range tree.Diff(u.files, files) { // old is nil for a new name, and f for a name that is gone
 		if name := cmp.Or(old, f).Name; tree.IsInGit(name) {
 			u.IsIndexStale = true
 			changes.HasMovedHead = changes.HasMovedHead || u.isStash(name)
@@ -151,6 +182,9 @@ func (u *Update) compareFiles(disk *tree.Cursor, files []tree.File, changes *Cha
 			changesInGit.addChange(old, f)
 			continue
 		}
+
+		// Note what is lost. The record remembers a source that has left, to tell later whether it returns with
+		// other content.
 		u.Departed.noteDeparture(old, f)
 		if old != nil {
 			changes.noteLosses(old, f)
@@ -158,9 +192,11 @@ func (u *Update) compareFiles(disk *tree.Cursor, files []tree.File, changes *Cha
 		if f == nil || f.Type == tree.Directory {
 			continue
 		}
+
+		// The job has written f. The flags tell the next update that the content is a command's, not the user's.
 		f.Flags |= byCommand | byLastCommand
 		if f.Time < u.startedAt {
-			f.Flags |= hasOldTime
+			f.Flags |= hasOldTime // it is dated before the job began, as after mv or tar
 		}
 		entry, err := describeChange(disk, f)
 		if err != nil {
@@ -216,6 +252,7 @@ func describeChange(disk *tree.Cursor, f *tree.File) (bundle.Entry, error) {
 
 // Refresh records what has happened to the directory since the last job, such as the work of a program that cleans
 // disks, so that the next update undoes it. Otherwise the next job would run with it, and pass it to the user's tree as its own.
+// Refresh fails if ignore rules have changed, since it then cannot tell outputs from strays: files that someone has added.
 func (r *Record) Refresh(root *os.Root) error {
 	files, err := scanFiles(root, r.files, r.openView(readFromDisk(root)).belongs)
 	if err != nil {
@@ -243,7 +280,9 @@ func (r *Record) Refresh(root *os.Root) error {
 	return nil
 }
 
-// scanFiles returns the record of a directory as it is now.
+// scanFiles lists the directory as it is now. belongs says whether to list a name that previous lacks.
+// A new or changed file gets noLayer, since no upload has its content. If it stands in place of an uploaded file,
+// directly or after earlier changes, it also gets the flag replacesSent.
 func scanFiles(root *os.Root, previous []tree.File, belongs func(string, tree.Type) bool) ([]tree.File, error) {
 	files, err := tree.Scan(root, previous, belongs)
 	if err != nil {
@@ -262,11 +301,13 @@ func scanFiles(root *os.Root, previous []tree.File, belongs func(string, tree.Ty
 	return files, nil
 }
 
+// isMadeDir reports whether f is a directory outside .git that was made here, and not by an upload.
 func isMadeDir(f *tree.File) bool {
 	return f.Type == tree.Directory && f.Layer == noLayer && !tree.IsInGit(f.Name)
 }
 
-// markMadeDirs returns the directories that the job has made and left empty.
+// markMadeDirs returns the directories that the job has made and left empty. It flags them with byLastCommand,
+// so that dropOutputDirs keeps them.
 func (u *Update) markMadeDirs(disk *tree.Cursor, files []tree.File) (names [][]byte) {
 	for i := range files {
 		f := &files[i]
@@ -304,7 +345,7 @@ func dropOutputDirs(files []tree.File) []tree.File {
 		}
 		f.Type = tree.Absent
 		if parent := tree.Find(files, path.Dir(f.Name)); parent != nil {
-			parent.Stamp = 0
+			parent.Stamp = 0 // the parent now holds an output
 		}
 	}
 	return slices.DeleteFunc(files, func(f tree.File) bool { return f.Type == tree.Absent })
