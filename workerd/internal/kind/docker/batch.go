@@ -19,30 +19,43 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/jobfiles/jobtree"
 )
 
-// Jobs of one scope, checkout and directory share a context if they have asked for it before its files got their
-// times. So each job's files are newer than its start, as they are in a checkout of its own. The first job makes
-// the checkout, nothing changes it afterwards, and the last job deletes it. A job uses it for one build: any
-// further build needs new times, and so a checkout of its own.
+// This file lets concurrent jobs share a build context: the directory of files that Docker builds from. Sending a
+// large context to BuildKit takes most of the time of a cached build, and BuildKit receives a shared one only once.
+//
+// Before a build, the context's files get new modification times (contexttimes.go). They must be later than the job's
+// start, or make could take an older build's output in a cache mount for up to date. So a job can join the others, a
+// batch, only until the first job has made the checkout and is about to set those times. Nothing changes the checkout
+// afterwards, and the last job deletes it. Each try of a build needs new times, so a job uses the shared checkout
+// for its first try only.
+//
+// A job's checkout is one of three kinds. "Detached" means outside the directory of the job's attempt, so that
+// it is not deleted with that directory. It has nothing to do with git's detached HEAD.
+//
+//   - Ordinary: the job shares with nobody, and the checkout is in its attempt's directory.
+//   - Shared: the checkout is detached and belongs to the batch. jobContext.batch is set.
+//   - The job's own detached one, made for further tries after a shared one. jobContext.ownsDetached is set.
 
 // batchKey is equal for jobs that may share a context.
 type batchKey struct {
-	scope       string
-	fingerprint string // see git.Fingerprints.Checkout
-	dir         string
+	scope       string // the clients that may share caches with the job
+	fingerprint string // equal for jobs whose checkouts have the same files; "": the job must not share
+	dir         string // the context's directory within the checkout
 }
 
 // batch is a group of jobs that share a context.
 type batch struct {
 	ready    chan struct{} // closed once the first job has set the checkout, or has given up
-	checkout string        // from DetachCheckout; "": each job goes on by itself
+	checkout string        // the path of the shared checkout; "": each job goes on by itself
 	name     string        // the name under which builds share the context
 	members  int           // guarded by batches.mu
 }
 
 // batches holds the batches that jobs can still join.
 type batches struct {
-	area  *jobdir.Area
-	ended chan struct{} // buffer 1; gets a value when a batch may have left a copy in the engine
+	area *jobdir.Area
+	// ended wakes the goroutine that removes BuildKit's copies of shared contexts. It has a buffer of 1, and
+	// gets a value when the last job has left a shared checkout.
+	ended chan struct{}
 
 	mu   sync.Mutex
 	open map[batchKey]*batch
@@ -77,9 +90,9 @@ type jobContext struct {
 	attempt  *jobdir.Attempt
 	contents jobdir.Contents
 
-	checkout     string // that the next build uses; "": the job has none
+	checkout     string // the path of the checkout that the next build uses; "": the job has none
 	batch        *batch // nil: the job is in none
-	ownsDetached bool   // checkout is from PrepareDetached
+	ownsDetached bool   // the checkout is the job's own detached one, which releaseCheckout deletes
 }
 
 // prepareContext makes a job's checkout, or gets that of a batch. The caller must call releaseCheckout in any case.
@@ -99,11 +112,14 @@ func (c *jobContext) prepareContext(ctx context.Context, out io.Writer) error {
 	return c.awaitBatch(ctx, out)
 }
 
-// findBatchKey proves the job's access to its repository. The key has no checkout if the job must not share one.
+// findBatchKey returns the key of the job's batch. The key has no fingerprint if the job must not share a checkout.
+// A job gets a fingerprint only if it may read the repository itself, so a batch gives it no files that it could not fetch.
 func (c *jobContext) findBatchKey(ctx context.Context, out io.Writer) (batchKey, error) {
 	spec := c.attempt.Task.Spec
 	job := c.attempt.Task.Spec.GetDocker()
 	hasSentFiles := len(spec.GetInputs()) > 0 || spec.GetUpload() != ""
+	// Only the plain files of commits are shared. A job without a path has its Dockerfile as text, and the worker
+	// writes that into the context.
 	hasOtherFiles := hasSentFiles || job.GetIncludeGit() || job.GetPath() == ""
 	if !c.SharesContexts() || spec.GetGit() == nil || hasOtherFiles {
 		return batchKey{}, nil
@@ -112,6 +128,7 @@ func (c *jobContext) findBatchKey(ctx context.Context, out io.Writer) (batchKey,
 	return batchKey{scope: c.attempt.Task.CacheScope, fingerprint: found.Checkout, dir: c.contents.Dir}, err
 }
 
+// prepareAlone makes an ordinary checkout.
 func (c *jobContext) prepareAlone(ctx context.Context, out io.Writer) error {
 	c.checkout = c.attempt.Checkout()
 	return c.attempt.Prepare(ctx, c.contents, out)
@@ -125,6 +142,8 @@ func (c *jobContext) fillBatch(ctx context.Context, key batchKey, out io.Writer)
 		c.batch = nil // it has no checkout that its last job would have to delete
 		return err
 	}
+
+	// Nobody can join any more, so the new times are later than the start of every job in the batch.
 	if _, err := renewContextTimes(ctx, Request{Context: c.attempt.WorkingDir()}); err != nil {
 		return err
 	}
@@ -171,6 +190,7 @@ func (c *jobContext) leaveBatch() {
 	}
 }
 
+// releaseCheckout gives up a detached checkout. An ordinary one is deleted with the attempt's directory.
 func (c *jobContext) releaseCheckout() {
 	c.leaveBatch()
 	if c.ownsDetached {
@@ -186,6 +206,8 @@ func (c *jobContext) findDir() (string, error) {
 
 // Build implements Engine.
 func (c *jobContext) Build(ctx context.Context, r Request, out io.Writer) (err error) {
+	// Use a shared checkout for this one try. Go on only if its transfer has broken off, as it may when the job
+	// that was sending it is killed.
 	if c.batch != nil {
 		shared := r
 		shared.SharedContext = c.batch.name
@@ -198,12 +220,16 @@ func (c *jobContext) Build(ctx context.Context, r Request, out io.Writer) (err e
 			return err
 		}
 	}
+
+	// A job that has left its batch needs a checkout of its own.
 	if c.checkout == "" {
 		if c.checkout, err = c.attempt.PrepareDetached(ctx, c.contents, out); err != nil {
 			return err
 		}
 		c.ownsDetached = true
 	}
+
+	// r has the paths of the job's first checkout, so point it at the new one.
 	if c.ownsDetached {
 		r.Dockerfile = filepath.Join(c.checkout, r.Job.GetPath())
 		if r.Context, err = c.findDir(); err != nil {

@@ -30,20 +30,20 @@ import (
 // Program is an engine that uses Docker's daemon through the program docker.
 type Program struct {
 	program       string
-	version       string // version of the client
-	server        string // version of the daemon
-	root          string // the daemon's directory, or containerd's if that holds the layers
-	isRootGuessed bool   // the image layers may be on another disk than root
-	multiPlatform bool   // the daemon uses containerd's image store, where an image can have several platforms
-	hasNativeDiff bool   // the daemon takes a layer from overlayfs as it is, without comparing file times
-	mark          string // prefix of the names of this worker's images
-	buildkit      bool   // the client can build with BuildKit
-	buildx        string // path of the buildx plugin, which docker 23 and later need for BuildKit
-	rawjson       bool   // buildx can print JSON progress records, as buildctl does
-	stepLogs      *stepLogs
-	recordPolicy  recordPolicy
+	version       string       // version of the client
+	server        string       // version of the daemon
+	root          string       // the daemon's directory, or containerd's if that holds the layers
+	isRootGuessed bool         // the image layers may be on another disk than root
+	multiPlatform bool         // the daemon uses containerd's image store, where an image can have several platforms
+	hasNativeDiff bool         // the daemon takes a layer from overlayfs as it is, without comparing file times
+	mark          string       // prefix of the names of this worker's images
+	buildkit      bool         // the client can build with BuildKit
+	buildx        string       // path of the buildx plugin, which docker 23 and later need for BuildKit
+	rawjson       bool         // buildx can print JSON progress records, as buildctl does
+	stepLogs      *stepLogs    // the last log of each step, which BuildKit does not replay
+	recordPolicy  recordPolicy // whether the daemon keeps records of builds, and the worker can remove them
 	runner        *supervise.Runner
-	classic       classicScope
+	classic       classicScope  // whose results are in the classic builder's cache
 	answerTimeout time.Duration // limit for a call that normally returns at once
 
 	// pushLocks guard the names under which images are pushed, because the daemon has only one image for
@@ -106,7 +106,8 @@ func OpenProgram(ctx context.Context, c EngineConfig) (*Program, error) {
 	return p, p.removeLeftoverImages(ctx, c.Dir)
 }
 
-// isPodman reports whether docker is really Podman. Through a link, its version names it docker, but its help does not.
+// isPodman reports whether docker is really Podman. If Podman is started through a link named docker, it calls
+// itself docker in its version. Its help still says podman.
 func (p *Program) isPodman(ctx context.Context) bool {
 	var help strings.Builder
 	_, _ = p.runDocker(ctx, p.answerTimeout, &help, "version", "--help") // the next command reports a broken program
@@ -128,7 +129,7 @@ func (p *Program) String() string {
 // later ones need a plugin.
 func (p *Program) findBuildKit(ctx context.Context) error {
 	if m := majorVersion(p.version); m < 23 {
-		p.buildkit = m >= 19 // earlier versions do not print which step they switch away from
+		p.buildkit = m >= 19 // before 19, the output does not show which step a line belongs to
 		return nil
 	}
 	output, ok, err := p.queryDocker(ctx, "info", "--format",
@@ -151,7 +152,7 @@ func (p *Program) findBuildKit(ctx context.Context) error {
 // older buildx has the same problem.
 func (p *Program) mixesStepOutput() bool { return p.buildx != "" && !p.rawjson }
 
-// commandLine returns the command line for docker. modern means that a build uses BuildKit. It runs buildx
+// commandLine returns the command line for docker. For a build with BuildKit, it runs buildx
 // directly, because docker would start buildx twice for each build, which takes three times as much CPU time.
 func (p *Program) commandLine(withBuildKit bool, args []string) []string {
 	switch {
@@ -181,13 +182,15 @@ func (p *Program) queryDocker(ctx context.Context, args ...string) (output strin
 	return p.queryDockerWithin(ctx, p.answerTimeout, args...)
 }
 
+// queryDockerWithin is queryDocker with another time limit.
 func (p *Program) queryDockerWithin(ctx context.Context, limit time.Duration, args ...string) (output string, ok bool, err error) {
 	out := newOutputTail()
 	ok, err = p.runDocker(ctx, limit, out, args...)
 	return out.LastLine(), ok, err
 }
 
-// runDocker runs docker with its output going to out. It returns an *outage.Error after limit.
+// runDocker runs docker for the worker itself, with the worker's configuration and its output going to out. It
+// returns an *outage.Error after limit. A job's builds and pushes go through runWithBuildConfig instead.
 func (p *Program) runDocker(ctx context.Context, limit time.Duration, out io.Writer, args ...string) (ok bool, err error) {
 	// builds also use only the default Docker context
 	env := p.dockerEnv("DOCKER_CONFIG="+os.Getenv("DOCKER_CONFIG"), "DOCKER_CONTEXT=default")
@@ -248,7 +251,7 @@ func (p *Program) runShortOrFail(ctx context.Context, r Request, out io.Writer, 
 // runWithBuildConfig runs docker with the build's own configuration, and reports whether it has succeeded.
 func (p *Program) runWithBuildConfig(ctx context.Context, r Request, withBuildKit bool, out io.Writer, args ...string) (ok bool, err error) {
 	env := append(r.passedEnv(), "DOCKER_BUILDKIT=0")
-	if withBuildKit { // otherwise the daemon fetches the tokens
+	if withBuildKit { // with BuildKit the client fetches the registries' access tokens; otherwise the daemon does
 		env = slices.Concat(r.passedEnv(), r.tokenEnv(os.Getenv("DOCKER_HOST")), []string{"DOCKER_BUILDKIT=1"})
 	}
 	const noGit = "BUILDX_GIT_INFO=false" // buildx would run git in the context, which may look like a repository with its own configuration
@@ -284,7 +287,9 @@ func (p *Program) Push(ctx context.Context, r Request, to string, out io.Writer)
 	full := fullName(to)
 	digest := ""
 	err := p.withNameLocked(ctx, full, func() error {
-		// If this fails, the name counts as lent until a build meets it or the worker restarts.
+		// Docker pushes an image only under a name that it has in the daemon. lendName adds that tag for the push,
+		// and takeNameBack removes it. If the removal fails, it is tried again when a build uses the name as a base
+		// image, or when the worker restarts.
 		defer func() { _ = p.takeNameBack(context.WithoutCancel(ctx), r, full) }()
 		err := p.lendName(ctx, r, full)
 		if err == nil {

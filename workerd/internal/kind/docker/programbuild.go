@@ -20,6 +20,17 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/attempt/jobfault"
 )
 
+// This file builds an image with the docker program, which has two builders: BuildKit, and the older classic builder.
+// p.buildkit says that BuildKit is available, and usesBuildKit that a request gets it. A request gets the classic
+// builder in two cases:
+//
+//   - BuildKit is not available.
+//   - The job asks to squash its image into one layer, and docker reaches BuildKit through the buildx plugin, which
+//     cannot squash.
+//
+// The classic builder silently gets some Dockerfiles and options wrong. In the first case such a job fails, or gets
+// a warning if the harm is not certain. In the second, BuildKit builds it without squashing, and the log says so.
+
 // Build implements Engine.
 func (p *Program) Build(ctx context.Context, r Request, out io.Writer) error {
 	if err := checkExportable(r); err != nil {
@@ -31,15 +42,19 @@ func (p *Program) Build(ctx context.Context, r Request, out io.Writer) error {
 	return p.exportStage(ctx, r, out)
 }
 
-// buildImage uses the classic builder if there is no other, or to squash the image,
-// but never for a request that this builder would get wrong.
+// buildImage builds with the builder that usesBuildKit chooses. If the job cannot have a correct squashed image,
+// and BuildKit is available, it builds without squashing instead.
 func (p *Program) buildImage(ctx context.Context, r Request, out io.Writer) (err error) {
+	// need is the reason why the classic builder must not build the request, as a phrase for a message; "": none.
+	// If BuildKit is available to take over, a mere doubt counts as a reason.
 	need := ""
 	if !p.usesBuildKit(r) {
 		if need, err = findBuildKitNeed(r, p.buildkit); err != nil {
 			return err
 		}
 	}
+
+	// Without a need, build as asked. With a need, fail if there is no BuildKit, and otherwise go on below.
 	switch {
 	case need == "":
 		if !p.buildkit {
@@ -48,6 +63,9 @@ func (p *Program) buildImage(ctx context.Context, r Request, out io.Writer) (err
 			}
 		}
 		err = p.buildOnce(ctx, r, out)
+
+		// The result stands, with two exceptions: a base image has turned out to need BuildKit, or Docker could
+		// not squash. Both occur only if the job asks for squashing and BuildKit is available.
 		mayBuildUnsquashed := r.Job.GetSquash() && p.buildkit
 		if errors.Is(err, errBaseNeedsBuildKit) {
 			need = err.Error()
@@ -59,7 +77,7 @@ func (p *Program) buildImage(ctx context.Context, r Request, out io.Writer) (err
 			"%s on it, or use a worker with BuildKit", need, installBuildxAdvice)
 	}
 
-	// Only a job that asks for squashing gets here. BuildKit builds it without squashing.
+	// Squashing has failed, or would take the classic builder where it is unsafe. Build with BuildKit, without squashing.
 	if need != "" {
 		if _, err := fmt.Fprintf(out, "This job needs BuildKit, because %s\n", need); err != nil {
 			return err
@@ -75,7 +93,7 @@ func (p *Program) buildImage(ctx context.Context, r Request, out io.Writer) (err
 
 // warnOfClassicBuilder logs what the classic builder might get wrong in a request.
 func warnOfClassicBuilder(r Request, log io.Writer) error {
-	doubt, err := findBuildKitNeed(r, true)
+	doubt, err := findBuildKitNeed(r, true) // true: also count what only might go wrong
 	if doubt != "" {
 		_, err = fmt.Fprintf(log, "Warning: Docker's classic builder may give another result than BuildKit, because %s\n", doubt)
 	}
@@ -98,7 +116,7 @@ func (p *Program) checkOptions(r Request) error {
 		return jobfault.Failed(
 			"this worker's docker mixes the output of parallel steps, so that a secret could show in the log: %s on it, or %s",
 			installBuildxAdvice, otherWorker)
-	case len(r.Secrets) > 0 && p.recordPolicy == recordsPermanent:
+	case len(r.Secrets) > 0 && p.recordPolicy == recordsPermanent: // the worker cannot remove the daemon's build records
 		return jobfault.Failed("this worker's Docker daemon would keep the output of steps, with any secrets in it: %s on it, or %s",
 			installBuildxAdvice, otherWorker)
 	}
@@ -116,11 +134,15 @@ func cannotSquash(err error) bool {
 	return squashErrorPattern.MatchString(err.Error()) && (!ok || failure.ExitCode == 0)
 }
 
-// buildOnce builds with the builder that a job needs.
+// buildOnce builds with the builder that usesBuildKit chooses, and never turns to the other one.
 func (p *Program) buildOnce(ctx context.Context, r Request, out io.Writer) error {
 	if err := p.checkOptions(r); err != nil {
 		return err
 	}
+
+	// While another job pushes, its image has the pushed name as a temporary tag in the daemon: the name is lent.
+	// A FROM with that name would get that image and not the registry's. So each base image is passed to check,
+	// and the build starts again if one had a lent name.
 	var found *baseImageScanner
 	err := p.buildWithoutLentNames(ctx, r, out, func(ctx context.Context, check func(image string)) error {
 		found = &baseImageScanner{onImage: check}
@@ -132,6 +154,9 @@ func (p *Program) buildOnce(ctx context.Context, r Request, out io.Writer) error
 	if err == nil {
 		err = p.reportBaseImages(ctx, r, found, out)
 	}
+
+	// The daemon may keep a record of the build, with the unmasked output of its steps. Remove it at once if the
+	// job has secrets.
 	if len(r.Secrets) == 0 {
 		return err // PlanRemoval removes the build records later
 	}
@@ -140,6 +165,7 @@ func (p *Program) buildOnce(ctx context.Context, r Request, out io.Writer) error
 
 // buildWithBuildKit runs docker for a build with BuildKit, and records the base images in found.
 func (p *Program) buildWithBuildKit(ctx context.Context, r Request, found *baseImageScanner, out io.Writer) error {
+	// Give the files new times, so that make does not take an output in a cache mount for up to date.
 	files, err := r.listContext()
 	if err != nil {
 		return err
@@ -147,6 +173,8 @@ func (p *Program) buildWithBuildKit(ctx context.Context, r Request, found *baseI
 	if err := renewFileTimes(ctx, r.Context, files, p.multiPlatform || p.hasNativeDiff); err != nil {
 		return err
 	}
+
+	// Run docker. n turns its progress, which is JSON or plain text, into the job's log.
 	n := &outputParser{out: out, request: r, onStep: found.parseStepName}
 	if !r.Pull { // otherwise BuildKit asks only registries
 		n.onDownload = found.onImage
@@ -160,7 +188,7 @@ func (p *Program) buildWithBuildKit(ctx context.Context, r Request, found *baseI
 		n.out = io.Discard
 		progress = io.MultiWriter(out, progress)
 	}
-	ok, err := p.runWithBuildConfig(ctx, r, true, progress, p.buildArguments(r)...)
+	ok, err := p.runWithBuildConfig(ctx, r, true, progress, p.buildArguments(r)...) // true: with BuildKit
 	n.flushSteps()
 	n.endPulls()
 	n.recordLoggedSteps()
@@ -168,6 +196,9 @@ func (p *Program) buildWithBuildKit(ctx context.Context, r Request, found *baseI
 	if err != nil || ok {
 		return err
 	}
+
+	// docker has failed. "failed to solve" is how BuildKit says that the build itself has failed. Without those
+	// words or a failed step, the build has no result, and may be tried again.
 	_, reason, hasReason := strings.Cut(n.errorLine, "failed to solve: ")
 	switch {
 	case hasReason:
@@ -179,13 +210,18 @@ func (p *Program) buildWithBuildKit(ctx context.Context, r Request, found *baseI
 }
 
 // buildClassic builds with Docker's classic builder, and records the base images in found. That
-// builder reports only that a pull has failed, not why. It sees only whole seconds and has no cache
-// mounts, so the files keep the times of their checkout.
+// builder reports only that a pull has failed, not why.
+//
+// Unlike buildWithBuildKit, it gives the context's files no new times. The classic builder sees only whole seconds,
+// and has no cache mounts in which make could find earlier outputs.
 func (p *Program) buildClassic(ctx context.Context, r Request, found *baseImageScanner, out io.Writer) error {
 	if p.classicBuilds.Acquire(ctx, 1) != nil {
 		return context.Cause(ctx)
 	}
 	defer p.classicBuilds.Release(1)
+
+	// The classic builder has one cache for all clients. A job may use it only if all results in it are from the
+	// job's own scope: the clients that may share caches with it.
 	args := p.buildArguments(r)
 	if mayUseCache, err := p.classic.admitToCache(r.CacheScope); err != nil {
 		return err
@@ -203,7 +239,8 @@ func (p *Program) buildClassic(ctx context.Context, r Request, found *baseImageS
 			return err
 		}
 	}
-	output, err := p.runOrFail(ctx, r, false, io.MultiWriter(out, found), args...)
+
+	output, err := p.runOrFail(ctx, r, false, io.MultiWriter(out, found), args...) // false: without BuildKit
 	logRunningSteps(ctx, out, found.step)
 	if err == nil {
 		return cmp.Or(p.checkClassicBases(ctx, found), p.checkPlatform(ctx, r))
@@ -266,6 +303,8 @@ func (p *Program) buildArguments(r Request) []string {
 			progress = "rawjson"
 		}
 		args = append(append(args, "--progress", progress), r.secretFlags()...)
+		// Keep the caches of different scopes apart. The build argument separates the cache mounts. The made-up host
+		// separates the results of steps, since added hosts are part of a step's cache key.
 		if host := r.scopeHost(); host != "" {
 			args = append(args, "--build-arg", namespaceArg+"="+r.cacheNamespace(), "--add-host", host+":"+scopeAddress)
 		}
