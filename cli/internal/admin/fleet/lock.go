@@ -11,7 +11,7 @@ import (
 )
 
 // lockNodes takes the upgrade lock on each node that was found. That keeps out a weir setup that
-// runs from a copy of the cluster directory: two runs could each be allowed by may-stop to stop a
+// runs from a copy of the cluster directory: two runs could each be allowed by weir raft may-stop to stop a
 // different node. All runs lock the nodes in the same order, to avoid deadlock.
 func (mt *maintenance) lockNodes(ctx context.Context) error {
 	nodes := slices.DeleteFunc(slices.Clone(mt.machines), func(m *memberMachine) bool { return m.node == nil })

@@ -155,9 +155,9 @@ func describeTaken(scanned *tree.File, taken *pb.TakenChange) tree.File {
 	return f
 }
 
-// doubtOffered handles a job that ends before the client has answered an offer. The user's tree may
-// have either version of the offered files. So the record gets a digest that matches no file, which
-// makes each of them be written back once more.
+// doubtOffered handles a job that ends before the client has answered an offer: the changes that the client has
+// fetched at a prompt. The user's tree may have either version of the offered files. So the record gets a digest
+// that matches no file, which makes each of them be written back once more.
 func (u *Update) doubtOffered() {
 	if u.offered == nil {
 		return

@@ -13,7 +13,7 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/attempt/jobfault"
 )
 
-// This file has BuildKit's side of a context that several jobs share: see batch.go.
+// This file has BuildKit's side of a context that several jobs share. Those jobs are a batch: see batch.go.
 
 // sharedContextPrefix begins the name of a shared context. The rest is from rand.Text, so no other build can guess it.
 const sharedContextPrefix = "weir-"
