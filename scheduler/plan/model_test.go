@@ -56,7 +56,7 @@ type modelJob struct {
 	fullPoolDeadline int64
 	fillsFor         fsm.JobID
 	at               [stages]limitState
-	awaitsCache      bool // the job waits for a cache until waitEnd
+	awaitsCache      bool // the job waits for a cache until fullPoolDeadline
 	isCounted        bool // its grant counts as held slots
 	isPromoted       bool // the job has blocked other clients at its concurrency key
 

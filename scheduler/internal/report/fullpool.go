@@ -32,12 +32,12 @@ type fullTime struct {
 	before int64 // total length of the earlier intervals
 }
 
-// findFullTimes appends to full the intervals in which more than mostInUse slots were in use.
-func findFullTimes(changes []change, peakInUse int64, full fullTimes) fullTimes {
+// findFullTimes appends to full the intervals in which more than threshold slots were in use.
+func findFullTimes(changes []change, threshold int64, full fullTimes) fullTimes {
 	var inUse, sum int64
 	for i, c := range changes {
 		inUse += c.by
-		if inUse > peakInUse { // changes[i+1] exists, because nothing is in use after the last change.
+		if inUse > threshold { // changes[i+1] exists, because nothing is in use after the last change.
 			until := changes[i+1].at
 			full = append(full, fullTime{interval{c.at, until}, sum})
 			sum += until - c.at
