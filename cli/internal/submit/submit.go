@@ -372,14 +372,18 @@ func submitOrInterrupt(
 		return nil, cmdenv.WithExitCode(cmdenv.ExitInterrupted,
 			fmt.Errorf("interrupted before the cluster acknowledged the job, and the cluster does not answer now; "+
 				"check with `weir jobs` whether it has the job: %w", err))
-
 	}
 	return cancelSubmitted(cl, reply)
 }
 
 func cancelSubmitted(cl *client.Client, r *pb.SubmitReply) (*pb.SubmitReply, error) {
 	_, err := cl.RetryFor(client.DefaultRetryFor).Jobs().Cancel(context.Background(), &pb.CancelRequest{Id: r.Job, Reason: "interrupted"})
-	return nil, cmdenv.WithExitCode(cmdenv.ExitCancelled, errors.Join(fmt.Errorf("job %d was submitted and then cancelled", r.Job), err))
+	if err != nil {
+		return nil, cmdenv.WithExitCode(cmdenv.ExitInterrupted,
+			fmt.Errorf("job %d was submitted, and the request to cancel it failed: %s; check with `weir job show %d` whether it still runs",
+				r.Job, cmdenv.ErrorMessage(err), r.Job))
+	}
+	return nil, cmdenv.WithExitCode(cmdenv.ExitCancelled, fmt.Errorf("job %d was submitted and then cancelled", r.Job))
 }
 
 func printSubmitted(e *cmdenv.Env, r *pb.SubmitReply) error {
