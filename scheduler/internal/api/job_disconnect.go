@@ -83,7 +83,9 @@ func (a *absences) markAllAway(ids []fsm.JobID) {
 		}
 	}
 	for _, id := range ids {
-		a.since[id] = from
+		if _, isAway := a.since[id]; !isAway {
+			a.since[id] = from
+		}
 	}
 	syncs.Wake(a.some)
 }

@@ -57,6 +57,17 @@ func TestAbsences(t *testing.T) {
 	})
 }
 
+func TestNewTermKeepsLongerGrace(t *testing.T) {
+	now := time.Unix(1, 0)
+	a := newAbsences(func() time.Time { return now })
+	a.markAwayFor(1, maxDisconnectGrace) // a watch ends before the new leader has listed the jobs
+	a.markAllAway([]fsm.JobID{1, 2})
+	now = now.Add(maxDisconnectGrace - time.Second)
+	if over, _ := a.collectExpired(func(fsm.JobID) bool { return false }); !slices.Equal(over, []fsm.JobID{2}) {
+		t.Errorf("jobs %v end, want only job 2", over)
+	}
+}
+
 func TestEndsWithClient(t *testing.T) {
 	for _, with := range []bool{true, false} {
 		spec := validSpec()
