@@ -53,10 +53,16 @@ type disk struct {
 
 	imitatedBytes int64 // for tests: the size of a simulated disk; 0: use the real disk
 
-	mu    sync.Mutex
-	whole map[string]bool // bundles that had all their pieces at the last check
+	mu        sync.Mutex
+	lastCheck map[string]*bundleCheck // by bundle: the call of findMissing that began last
 	// by bundle: possibly damaged pieces, which count as stored only once their digest is verified
 	doubted map[string]map[uint32]bool
+}
+
+// bundleCheck is the result of one call of findMissing. Each call writes only its own result. So that result
+// has no effect if a piece was dropped, or a later call began, in the meantime.
+type bundleCheck struct {
+	isWhole bool // the call has ended, and found all pieces
 }
 
 type writeFailure struct {
@@ -67,7 +73,7 @@ type writeFailure struct {
 func newDisk(root string, cluster func() string) *disk {
 	return &disk{
 		root: root, cluster: cluster, openedAt: time.Now(), watchdog: newWatchdog(), onDamage: func(pieceID, error) {},
-		whole: map[string]bool{}, doubted: map[string]map[uint32]bool{},
+		lastCheck: map[string]*bundleCheck{}, doubted: map[string]map[uint32]bool{},
 	}
 }
 
@@ -254,10 +260,9 @@ func (d *disk) dropPiece(p pieceID) error {
 
 // findMissing looks for the pieces of a bundle, and returns those that are not there or not usable.
 func (d *disk) findMissing(ctx context.Context, b *fsm.Bundle) (_ []uint32, err error) {
+	check := &bundleCheck{}
 	d.mu.Lock()
-
-	// forgetBundle removes this entry if a piece is dropped during the check. The result is then not recorded.
-	d.whole[b.Id] = false
+	d.lastCheck[b.Id] = check
 	d.mu.Unlock()
 	missing := selectPieces(b, func(p pieceID) (lacks bool) {
 		has := false
@@ -268,16 +273,15 @@ func (d *disk) findMissing(ctx context.Context, b *fsm.Bundle) (_ []uint32, err 
 	})
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if _, isUndisturbed := d.whole[b.Id]; isUndisturbed {
-		d.whole[b.Id] = len(missing) == 0
-	}
+	check.isWhole = len(missing) == 0
 	return missing, err
 }
 
 // recallMissing is like findMissing, but skips a bundle that had all its pieces at the last check.
 func (d *disk) recallMissing(ctx context.Context, b *fsm.Bundle) ([]uint32, error) {
 	d.mu.Lock()
-	isWhole := d.whole[b.Id]
+	check := d.lastCheck[b.Id]
+	isWhole := check != nil && check.isWhole
 	d.mu.Unlock()
 	if isWhole {
 		return nil, nil
@@ -289,14 +293,14 @@ func (d *disk) recallMissing(ctx context.Context, b *fsm.Bundle) ([]uint32, erro
 func (d *disk) forgetBundle(id string) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	delete(d.whole, id)
+	delete(d.lastCheck, id)
 }
 
 // forgetWhole makes recallMissing look at every bundle again.
 func (d *disk) forgetWhole() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	clear(d.whole)
+	clear(d.lastCheck)
 }
 
 func (d *disk) readDir(ctx context.Context, dir string) ([]fs.DirEntry, error) {

@@ -33,7 +33,7 @@ func (d *disk) markForVerification(b *fsm.Bundle) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.doubted[b.Id] = pieces
-	delete(d.whole, b.Id)
+	delete(d.lastCheck, b.Id)
 }
 
 func (d *disk) forgetDoubts(id string) {
