@@ -183,8 +183,13 @@ func copyXattrs(from, to string) error {
 // ReadXattrs returns a file's extended attributes, except those that overlayfs uses for itself.
 func ReadXattrs(path string) (map[string]string, error) {
 	size, err := unix.Llistxattr(path, nil)
-	if err != nil || size == 0 {
-		return nil, nil // the file system has no attributes
+	switch {
+	case errors.Is(err, unix.ENOTSUP): // the file system has no attributes
+		return nil, nil
+	case err != nil:
+		return nil, &fs.PathError{Op: "list attributes", Path: path, Err: err}
+	case size == 0:
+		return nil, nil
 	}
 	list := make([]byte, size)
 	if size, err = unix.Llistxattr(path, list); err != nil {
