@@ -88,7 +88,7 @@ func TestAwaitedServersAreForgotten(t *testing.T) {
 	})
 }
 
-func TestPatienceReachesNextWorker(t *testing.T) {
+func TestServerWaitReachesNextWorker(t *testing.T) {
 	want := outage.WaitPolicy{Subject: 7, Limit: time.Minute, HasWorked: true, IsPublic: true}
 	left := movedOutcome(&outage.MovedError{Policy: want})
 	watch := new(Worker).newWaitWatch(&pb.Grant{ServerWaits: []*pb.ServerWait{left.ServerWait}})

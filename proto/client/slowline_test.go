@@ -82,7 +82,7 @@ func TestSurveyOnACongestedLine(t *testing.T) {
 	})
 }
 
-func TestPatienceWithABusyLineEnds(t *testing.T) {
+func TestWaitOnABusyLineEnds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var line traffic
 		var advanced time.Time

@@ -8,7 +8,7 @@ import (
 
 // A worker takes its reserved jobs in order of their client's priorities, except for a job that would
 // only wait for the build that makes its cache, or that needs too many slots.
-func TestPrioritySkipsParkedAndWideJobs(t *testing.T) {
+func TestPrioritySkipsWideJobsAndThoseThatAwaitACacheBuild(t *testing.T) {
 	hints := fakeHints{"old": {"w"}}
 	p := New(Policy{Steal: true, WideAfter: 60_000}, fixedHistory{hints, Costs{Cached: 1000, Uncached: 60_000}})
 	p.Resume()

@@ -29,7 +29,7 @@ func TestResetCountsOnlyCopies(t *testing.T) {
 
 // weir server reset also warns about a build log that the restored state does not refer to, because
 // undoing the restore would need that log.
-func TestResetCountsDisplacedLogs(t *testing.T) {
+func TestResetCountsOrphanedLogs(t *testing.T) {
 	testenv.Slow(t, "runs whole clusters as processes")
 	t.Parallel()
 	w := start(t, local.Config{})

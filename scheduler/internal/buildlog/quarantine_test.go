@@ -67,7 +67,7 @@ func orphanOnFullDisk(t *testing.T) (c *cluster, key store.Key, undo []byte) {
 
 const onlyCopy = "the only copy\n"
 
-func TestRestoreKeepsALogThatItCannotSetAside(t *testing.T) {
+func TestRestoreKeepsALogThatItCannotQuarantine(t *testing.T) {
 	t.Parallel()
 	c, key, undo := orphanOnFullDisk(t)
 	n := c.node("n1")

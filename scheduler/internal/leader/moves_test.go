@@ -69,7 +69,7 @@ func TestMoveTakesOneJobForEachFreeSlot(t *testing.T) {
 	}
 }
 
-func TestMoveHappensTwiceAndKeepsAttemptsAndPatience(t *testing.T) {
+func TestMoveHappensTwiceAndKeepsAttemptsAndServerWaits(t *testing.T) {
 	c := newMovingCluster(t, 1)
 	first := c.connectPatient("first", 2)
 	id := c.submit(&pb.JobSpec{CacheHint: "app"})

@@ -118,7 +118,7 @@ func moveWhenMovable(t *testing.T) context.Context {
 	return WithWatch(ctx, watch)
 }
 
-func TestMoveKeepsPatience(t *testing.T) {
+func TestMoveKeepsServerWait(t *testing.T) {
 	history := &History{Dir: t.TempDir()}
 	testenv.Must(t, history.RecordSuccess("app"))
 	synctest.Test(t, func(t *testing.T) {
@@ -137,7 +137,7 @@ func TestMoveKeepsPatience(t *testing.T) {
 }
 
 // A server that throttles may change its answer, so the job must know at any move that its repository is public.
-func TestMoveKeepsPatienceForLogin(t *testing.T) {
+func TestMoveKeepsWaitForLogin(t *testing.T) {
 	history := &History{Dir: t.TempDir()}
 	for _, subject := range []string{"open", PublicSubject("open"), "private"} {
 		testenv.Must(t, history.RecordSuccess(subject))

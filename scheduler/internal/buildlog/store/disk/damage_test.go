@@ -232,7 +232,7 @@ func TestDamagedSegmentRevivesNothing(t *testing.T) {
 
 // When nothing of a segment can be read it is set aside, not deleted, and the
 // logs elsewhere stay readable.
-func TestUnreadableSegmentIsSetAside(t *testing.T) {
+func TestUnreadableSegmentIsQuarantined(t *testing.T) {
 	o := testOptions(t.TempDir())
 	s := openStore(t, o)
 	for job := range uint64(20) {
