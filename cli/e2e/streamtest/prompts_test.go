@@ -42,6 +42,14 @@ func (w *world) awaitFile(name, want string) {
 	w.WaitUntil(fmt.Sprintf("%q in %s", want, name), func() bool { return w.readFile(name) == want })
 }
 
+// awaitWriteBack waits until a file has come back, and the worker has recorded that. The file alone does
+// not show it: the client writes the file first, and tells the worker afterwards.
+func (s *pipedShell) awaitWriteBack(name, want string) {
+	s.w.Helper()
+	s.w.awaitFile(name, want)
+	s.expectLine("true", "") // the client holds this line back until the worker has answered
+}
+
 // beginLine enters a line, and returns when the line has run. The shell then stays busy, and shows
 // no prompt, until finish is called.
 func (s *pipedShell) beginLine(line string) (finish func()) {
@@ -66,8 +74,7 @@ func formattedFileTakesLaterSaves(w *world) {
 	w = w.inNewTree("echo 'good  ' >code; echo 1 >old")
 	s := w.startPipedShell("shell")
 	s.expectLine("sed -i 's/ *$//' code; mkdir -p new/deep; mv old new/deep/", "")
-	w.awaitFile("code", "good\n")
-	s.expectLine("true", "")
+	s.awaitWriteBack("code", "good\n")
 	w.expect("find * -type f; cat "+w.Path("home")+"/.cache/weir/replaced/job-*/code", result{Out: "code\nnew/deep/old\ngood  \n"})
 	w.editTree("echo broken >code; echo 2 >new/deep/old")
 	s.expectLine("cat code new/deep/old", "broken\n2\n")
@@ -183,8 +190,7 @@ func returnedChangesAreNotUndone(w *world) {
 	w = w.inNewTree(`echo 1 >in; echo out >.gitignore; printf 'out: in\n\tcp in out\n' >Makefile`)
 	s := w.startPipedShell("shell")
 	s.expectLine("echo 2 >in; make -s", "")
-	w.awaitFile("in", "2\n")
-	s.expectLine("true", "")
+	s.awaitWriteBack("in", "2\n")
 	w.Must(s.cmd.Process.Signal(syscall.SIGHUP))
 	awaitExitCode(s.cmd)
 	w.expectOutcome(pb.OutcomeKind_OUTCOME_CANCELLED)

@@ -35,8 +35,7 @@ func shellWorksAsInRelease060(w *world, program, pool string) {
 	s := w.startPipedProgram(program, "shell", "--pool", pool)
 	w.saveFile("a", "2\n")
 	s.expectLine("cat a; echo lib >deps; echo 2 >b", "2\n")
-	w.awaitFile("b", "2\n")
-	s.expectLine("true", "") // this line waits until the worker has recorded the write-back
+	s.awaitWriteBack("b", "2\n")
 	w.expect(program+" exec --pool "+pool+" -- cat deps", result{Out: "lib\n"})
 
 	finish := s.beginLine("echo theirs >a")

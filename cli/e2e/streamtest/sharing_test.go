@@ -73,7 +73,7 @@ func cancelledChangesStayAway(w *world) {
 	s.awaitPrompt()
 	command, output := w.startSleeper("echo half | tee edited kept undone >/dev/null")
 	s.expectLine("echo 1 >early", "")
-	w.awaitFile("early", "1\n")
+	s.awaitWriteBack("early", "1\n")
 	w.Must(command.Process.Signal(syscall.SIGINT))
 	if code := awaitExitCode(command); code != 130 || !strings.Contains(output.String(), `changes to "edited" and 2 more do not come back`) {
 		w.Errorf("exit code %d and %q", code, output)
