@@ -306,7 +306,8 @@ func (w *Worker) logReady(told, why string) {
 var numbers = lazyregexp.New(`[0-9]+`)
 
 // finishLogs tries again to finish the logs of attempts that have ended. It ignores errors, because
-// the first failure was already logged.
+// the first failure was already logged. Finish also marks a log as changed, so that logship tries
+// again to send a log that it could not read.
 func (w *Worker) finishLogs() {
 	for _, l := range w.spool.Pending() {
 		if _, runs := w.table.findAttempt(l.ID().Lease); !runs {
