@@ -65,10 +65,7 @@ func (n *Node) Status() Status {
 		}
 		member = member || m.ID == n.self.ID
 	}
-	last := r.LastContact()
-	if heard := n.catchUp.lastHeartbeat(); heard.After(last) { // Raft sees no heartbeats while it waits for the disk
-		last = heard
-	}
+	last := n.lastLeaderContact(r)
 	switch {
 	case r.State() == raft.Leader:
 		s.LastContact = 0
@@ -138,6 +135,17 @@ func (n *Node) notReadyReason(s Status, member bool) string {
 		return cmp.Or(trouble, n.catchUpReason(s.Applied))
 	}
 	return ""
+}
+
+// lastLeaderContact returns when this node last heard a leader, or the zero time. Neither source is enough
+// alone: Raft sees no heartbeats while it waits for the disk, and a leader that cannot open a second
+// connection may send only appends.
+func (n *Node) lastLeaderContact(r *raft.Raft) time.Time {
+	last := r.LastContact()
+	if heard := n.catchUp.lastHeartbeat(); heard.After(last) {
+		return heard
+	}
+	return last
 }
 
 // logEndOf returns the last entry of a running node, which may be in a snapshot. Raft exposes its term only as text.

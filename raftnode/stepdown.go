@@ -7,6 +7,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/hashicorp/raft"
 )
 
 // resignation says when a leader stepped down because it could not serve.
@@ -57,8 +59,8 @@ func (n *Node) hasJustGivenWay() bool {
 
 // defersToSoundNodes reports whether this node leaves the first election to the others, because it may have the
 // same trouble as the leader. Replacing two such leaders in turn would take twice as long.
-func (n *Node) defersToSoundNodes() bool {
-	return n.mayBeCutOff.Load() && time.Since(n.catchUp.lastHeartbeat()) < 4*n.config.Profile.Heartbeat
+func (n *Node) defersToSoundNodes(r *raft.Raft) bool {
+	return n.mayBeCutOff.Load() && time.Since(n.lastLeaderContact(r)) < 4*n.config.Profile.Heartbeat
 }
 
 // majority returns how many votes elect a leader. This node must be a voter.

@@ -68,7 +68,7 @@ func (n *Node) shouldSkipElection() bool {
 	if r == nil || !hasVote(r, n.self.ID) {
 		return true
 	}
-	return time.Since(n.store.LastGiveUp()) < 6*n.config.Profile.Election || n.hasJustGivenWay() || n.defersToSoundNodes()
+	return time.Since(n.store.LastGiveUp()) < 6*n.config.Profile.Election || n.hasJustGivenWay() || n.defersToSoundNodes(r)
 }
 
 // streamHost implements transport.Host without adding its methods to Node's API.
