@@ -309,22 +309,15 @@ func (b *bench) measureListings(ctx context.Context, r *benchCluster, lastQueued
 // countLostLeases prints how many of the held (never-ending) jobs are no longer running their first
 // attempt.
 func (b *bench) countLostLeases(ctx context.Context, r *benchCluster, held int) error {
+	list, err := r.admin.Jobs().ListJobs(ctx, &pb.ListJobsRequest{Pool: poolName, Limit: 1000})
+	if err != nil {
+		return err
+	}
 	lost := held
-	request := &pb.ListJobsRequest{Pool: poolName, Limit: 1000}
-	for {
-		page, err := r.admin.Jobs().ListJobs(ctx, request)
-		if err != nil {
-			return err
+	for _, j := range list.Jobs {
+		if j.State == pb.JobState_JOB_STATE_RUNNING && j.Attempts[len(j.Attempts)-1].Number == 1 {
+			lost--
 		}
-		for _, j := range page.Jobs {
-			if j.State == pb.JobState_JOB_STATE_RUNNING && j.Attempts[len(j.Attempts)-1].Number == 1 {
-				lost--
-			}
-		}
-		if page.NextBefore == 0 {
-			break
-		}
-		request.Before = page.NextBefore
 	}
 	b.printFigure(atMostNumber("leases lost", float64(lost), 0, "", fmt.Sprintf("of %d running jobs", held)))
 	return nil
