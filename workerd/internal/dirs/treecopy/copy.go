@@ -184,7 +184,7 @@ func copyXattrs(from, to string) error {
 func ReadXattrs(path string) (map[string]string, error) {
 	size, err := unix.Llistxattr(path, nil)
 	switch {
-	case errors.Is(err, unix.ENOTSUP): // the file system has no attributes
+	case errors.Is(err, unix.ENOTSUP), errors.Is(err, unix.ENODATA): // the file system, or this file, has no attributes
 		return nil, nil
 	case err != nil:
 		return nil, &fs.PathError{Op: "list attributes", Path: path, Err: err}
