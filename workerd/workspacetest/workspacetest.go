@@ -24,7 +24,7 @@ import (
 type Workspace struct {
 	Dir string // private; it must exist
 
-	update *dirsync.Update
+	tracker *dirsync.Tracker
 }
 
 // Checkout returns the directory in which commands run.
@@ -49,17 +49,18 @@ func (w *Workspace) Begin(ctx context.Context, upload *layers.Tree, request *pb.
 	if err := last.Refresh(root); err != nil {
 		return nil, err
 	}
-	w.update, err = dirsync.Apply(ctx, root, last, upload, request, nil)
+	update, err := dirsync.Apply(ctx, root, last, upload, request, nil)
 	if doubt, ok := errors.AsType[*dirsync.UnknownStateError](err); ok {
 		return []string{"an empty workspace, since " + doubt.Why}, w.beginEmpty(ctx, upload, request)
 	}
 	if err == nil {
-		err = w.update.DateChanges(ctx, root, w.Dir)
+		err = update.DateChanges(ctx, root, w.Dir)
 	}
 	if err != nil {
 		return nil, err
 	}
-	return w.update.Notes, w.update.BeginJob(ctx, root, w.Dir, nil, false)
+	w.tracker, err = update.BeginJob(ctx, root, w.Dir, nil, false)
+	return update.Notes, err
 }
 
 func (w *Workspace) beginEmpty(ctx context.Context, upload *layers.Tree, request *pb.Workspace) error {
@@ -71,15 +72,17 @@ func (w *Workspace) beginEmpty(ctx context.Context, upload *layers.Tree, request
 		return err
 	}
 	defer root.Close()
-	if w.update, err = dirsync.Apply(ctx, root, &dirsync.Record{}, upload, request, nil); err != nil {
+	update, err := dirsync.Apply(ctx, root, &dirsync.Record{}, upload, request, nil)
+	if err != nil {
 		return err
 	}
 	var sources filetimes.Sources
-	w.update.AddSources(&sources)
+	update.AddSources(&sources)
 	if _, err := sources.Date(ctx, root, nil, filetimes.Options{ClockDir: w.Dir}); err != nil {
 		return err
 	}
-	return w.update.BeginJob(ctx, root, w.Dir, nil, false)
+	w.tracker, err = update.BeginJob(ctx, root, w.Dir, nil, false)
+	return err
 }
 
 // ServeEdits applies the edits on a stream while a command runs, until the stream ends.
@@ -97,7 +100,7 @@ func (w *Workspace) ServeEdits(ctx context.Context, stream io.ReadWriter) error 
 			}
 			continue
 		case header.WrittenBack != nil:
-			w.update.NoteWriteBack(header.WrittenBack)
+			w.tracker.NoteWriteBack(header.WrittenBack)
 		default:
 			receipt.Refused, err = w.applyEdit(ctx, header, pieces)
 		}
@@ -116,19 +119,19 @@ func (w *Workspace) findChanges() (*dirsync.Changes, error) {
 		return nil, err
 	}
 	defer root.Close()
-	return w.update.FindChanges(root, w.Dir)
+	return w.tracker.FindChanges(root, w.Dir)
 }
 
 // HasUndeclinedChanges reports whether a shell at its prompt would announce changes.
 func (w *Workspace) HasUndeclinedChanges() (bool, error) {
 	changes, err := w.findChanges()
-	return err == nil && w.update.HasUndeclinedChanges(changes), err
+	return err == nil && w.tracker.HasUndeclinedChanges(changes), err
 }
 
 // HasDifference reports whether a shell would be warned before its next line.
 func (w *Workspace) HasDifference() (bool, error) {
 	changes, err := w.findChanges()
-	return err == nil && w.update.DescribeDifference(changes, nil) != "", err
+	return err == nil && w.tracker.DescribeDifference(changes, nil) != "", err
 }
 
 func (w *Workspace) sendChanges(ctx context.Context, to io.Writer) error {
@@ -137,7 +140,7 @@ func (w *Workspace) sendChanges(ctx context.Context, to io.Writer) error {
 		return err
 	}
 	defer root.Close()
-	changes, err := w.update.FindChanges(root, w.Dir)
+	changes, err := w.tracker.FindChanges(root, w.Dir)
 	if err != nil {
 		return err
 	}
@@ -150,7 +153,7 @@ func (w *Workspace) sendChanges(ctx context.Context, to io.Writer) error {
 	if err != nil {
 		return err
 	}
-	w.update.OfferChanges(changes)
+	w.tracker.OfferChanges(changes)
 	return layers.SendChanges(ctx, to, packed)
 }
 
@@ -174,11 +177,11 @@ func (w *Workspace) applyEdit(ctx context.Context, header *pb.TreeEdit, pieces i
 		return nil, err
 	}
 	defer root.Close()
-	return w.update.ApplyEdit(ctx, root, edit, scratchDir, nil)
+	return w.tracker.ApplyEdit(ctx, root, edit, scratchDir, nil)
 }
 
 // HasChangedFiles reports whether the command that has ended has written or removed a source.
-func (w *Workspace) HasChangedFiles() bool { return w.update.HasChanges }
+func (w *Workspace) HasChangedFiles() bool { return w.tracker.HasChanges }
 
 // End ends a command. It packs the command's changes into scratch, or returns nil if there are none
 // to write back.
@@ -188,11 +191,11 @@ func (w *Workspace) End(ctx context.Context, job uint64, request *pb.Workspace, 
 		return nil, err
 	}
 	defer root.Close()
-	w.update.Command = request.Command
-	w.update.Job = job
-	changes, err := w.update.EndJob(root, w.Dir)
+	w.tracker.Command = request.Command
+	w.tracker.Job = job
+	changes, err := w.tracker.EndJob(root, w.Dir)
 	if err == nil {
-		err = w.update.Write(w.recordFile())
+		err = w.tracker.Write(w.recordFile())
 	}
 	if err != nil || changes.IsEmpty() || changes.HasMissedHistory {
 		return nil, err

@@ -5,6 +5,6 @@
 // This package joins its parts transfer, caches and workspaces. It also packs artifacts, and keeps the
 // directories of failed jobs.
 //
-// What needs no cluster is elsewhere: copies stores directories between jobs, workspace updates a kept
-// checkout, filetimes dates sources, and artifacts selects and packs results.
+// Three packages below it need no cluster: dirsync updates a kept checkout, filetimes dates sources, and
+// artifacts selects and packs results. Package dirs/dirstore stores directories between jobs.
 package jobfiles

@@ -34,17 +34,17 @@ type gitDifference struct {
 }
 
 // compareGit returns the repositories whose index or refs differ from the user's.
-func (u *Update) compareGit(root *os.Root) (differences []*gitDifference, err error) {
-	for _, prefix := range listRepositories(u.files) {
+func (t *Tracker) compareGit(root *os.Root) (differences []*gitDifference, err error) {
+	for _, prefix := range listRepositories(t.files) {
 		d := &gitDifference{prefix: prefix}
-		if err := d.compareIndex(root, u.files, u.startedAt); err != nil {
+		if err := d.compareIndex(root, t.files, t.startedAt); err != nil {
 			return nil, err
 		}
 		onDisk, err := readRefsOnDisk(root, prefix)
 		if err != nil {
 			return nil, err
 		}
-		sent := u.readSentRefs(prefix)
+		sent := t.readSentRefs(prefix)
 		d.refs = onDisk.selectDiffering(sent)
 		d.usersRefs = sent.selectDiffering(onDisk)
 		if d.hasOtherIndex || len(d.refs) > 0 {
@@ -85,8 +85,8 @@ func (d *gitDifference) compareIndex(root *os.Root, files []tree.File, startedAt
 }
 
 // DescribeGitDifference returns a warning if git's index or refs differ from the user's, or else "".
-func (u *Update) DescribeGitDifference(root *os.Root) (string, error) {
-	differences, err := u.compareGit(root)
+func (t *Tracker) DescribeGitDifference(root *os.Root) (string, error) {
+	differences, err := t.compareGit(root)
 	if len(differences) == 0 {
 		return "", err
 	}
@@ -114,16 +114,16 @@ func (u *Update) DescribeGitDifference(root *os.Root) (string, error) {
 
 // SetGitAside gives the directory the user's index and refs, and keeps those of the commands for
 // PutGitBack. Call PutGitBack also after an error. scratchDir and owner are as for ApplyEdit.
-func (u *Update) SetGitAside(root *os.Root, scratchDir string, owner *bundle.Owner) (err error) {
-	if u.HasGitAside() {
+func (t *Tracker) SetGitAside(root *os.Root, scratchDir string, owner *bundle.Owner) (err error) {
+	if t.HasGitAside() {
 		return nil
 	}
-	if u.gitAside, err = u.compareGit(root); err != nil {
+	if t.gitAside, err = t.compareGit(root); err != nil {
 		return err
 	}
-	e := u.newEditor(root, scratchDir, owner)
+	e := t.newEditor(root, scratchDir, owner)
 	defer e.disk.Close()
-	for _, d := range u.gitAside {
+	for _, d := range t.gitAside {
 		if d.hasOtherIndex {
 			err = errors.Join(err, e.replaceIndex(d.prefix))
 		}
@@ -133,16 +133,16 @@ func (u *Update) SetGitAside(root *os.Root, scratchDir string, owner *bundle.Own
 }
 
 // HasGitAside reports whether there is anything for PutGitBack to do.
-func (u *Update) HasGitAside() bool { return len(u.gitAside) > 0 }
+func (t *Tracker) HasGitAside() bool { return len(t.gitAside) > 0 }
 
 // PutGitBack undoes SetGitAside. A ref that a command has moved meanwhile stays, since it may name new commits.
-func (u *Update) PutGitBack(root *os.Root, scratchDir string, owner *bundle.Owner) (err error) {
-	e := u.newEditor(root, scratchDir, owner)
+func (t *Tracker) PutGitBack(root *os.Root, scratchDir string, owner *bundle.Owner) (err error) {
+	e := t.newEditor(root, scratchDir, owner)
 	defer e.disk.Close()
-	for _, d := range u.gitAside {
+	for _, d := range t.gitAside {
 		err = errors.Join(err, e.putIndexBack(d), e.putRefsBack(d))
 	}
-	u.gitAside = nil
+	t.gitAside = nil
 	return err
 }
 

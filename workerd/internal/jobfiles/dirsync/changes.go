@@ -68,31 +68,31 @@ func (c *Changes) IsEmpty() bool {
 }
 
 // EndJob scans the directory after the job, and returns the job's changes. The scan then becomes the record.
-// Until the last stage, u.files is the list from before the job, and files is the list after it.
-func (u *Update) EndJob(root *os.Root, clockDir string) (*Changes, error) {
+// Until the last stage, t.files is the list from before the job, and files is the list after it.
+func (t *Tracker) EndJob(root *os.Root, clockDir string) (*Changes, error) {
 	// The client of a shell fetches changes at each prompt. If it has not said whether it wrote the last ones
 	// back, make them count as changed again.
-	u.doubtOffered()
+	t.doubtOffered()
 
 	// Scan the sources. view decides what is a source, with git's settings as the user sent them, since the job
 	// may have changed those on disk.
 	disk := tree.NewCursor(root)
 	defer disk.Close()
-	view := u.openView(preferTexts(u.gitSettings, readFromDisk(root)))
-	files, unsentGitDirs, err := u.scanAfterJob(root, view)
+	view := t.openView(preferTexts(t.gitSettings, readFromDisk(root)))
+	files, unsentGitDirs, err := t.scanAfterJob(root, view)
 	if err != nil {
 		return nil, err
 	}
 
 	// The job's HEAD differs from the user's if the job has moved it, or if the worker has refused the user's last
 	// change of .git.
-	hasOtherHead := u.isGitBehind || len(u.listMovedHeads(root)) > 0
+	hasOtherHead := t.isGitBehind || len(t.listMovedHeads(root)) > 0
 	changes := &Changes{HasMovedHead: hasOtherHead, hasOtherHead: hasOtherHead}
 
 	// If the job gets the user's edits, keep the current ignore rules for the next scan to compare with. Name the files
 	// that stay outputs although no rule ignores them any more.
-	if u.lastRules != nil {
-		u.lastRules = view.freezeRules(files)
+	if t.lastRules != nil {
+		t.lastRules = view.freezeRules(files)
 	}
 	if names := view.leftIgnored; len(names) > 0 {
 		const note = "git no longer ignores %s in the workspace; such files stay there until git tracks them, and --artifact fetches them"
@@ -101,32 +101,32 @@ func (u *Update) EndJob(root *os.Root, clockDir string) (*Changes, error) {
 
 	// Of the directories that the job has made, keep those that are empty or hold sources. A client that puts a
 	// report file into its upload also takes empty directories, times and moves as changes.
-	takesDetails := u.Has(layers.ReportName) // a client of 0.4.0 sends none
+	takesDetails := t.Has(layers.ReportName) // a client of 0.4.0 sends none
 	if takesDetails {
-		changes.details.MadeDirs = u.markMadeDirs(disk, files)
+		changes.details.MadeDirs = t.markMadeDirs(disk, files)
 	}
 	files = dropOutputDirs(files)
 
 	// Compare the two lists, and look for commits among the changes in .git.
-	changesInGit, err := u.compareFiles(disk, files, changes)
+	changesInGit, err := t.compareFiles(disk, files, changes)
 	if err != nil {
 		return nil, err
 	}
-	changes.Commits = u.listCommits(root, disk, changesInGit, unsentGitDirs)
+	changes.Commits = t.listCommits(root, disk, changesInGit, unsentGitDirs)
 	changes.HasLackedObject = len(changes.lackedObjectMarks) > 0
 	changes.HasMissedHistory = changes.HasLackedObject && (len(changes.shortened) > 0 || changes.HasMovedHead)
 
 	// Add what the user and the client must know besides the files.
-	if changes.HasFiles() && changesInGit.hasStaged(u.files, readFromDisk(root)) {
+	if changes.HasFiles() && changesInGit.hasStaged(t.files, readFromDisk(root)) {
 		// warn, since in a pre-commit hook the commit would silently lack the changes
 		const note = "only files come back, so your index lacks what the command has staged: run git add yourself"
 		changes.Notes = append(changes.Notes, note)
 	}
-	changes.notePermissions(u.files, files)
-	changes.headStamps = u.StampHeads(root)
+	changes.notePermissions(t.files, files)
+	changes.headStamps = t.StampHeads(root)
 	if takesDetails {
-		u.describeTimes(files, &changes.details)
-		changes.details.IgnoredMoves, err = u.findIgnoredMoves(root, files)
+		t.describeTimes(files, &changes.details)
+		changes.details.IgnoredMoves, err = t.findIgnoredMoves(root, files)
 		if err != nil {
 			return nil, err
 		}
@@ -134,9 +134,9 @@ func (u *Update) EndJob(root *os.Root, clockDir string) (*Changes, error) {
 
 	// Make the scan the new record.
 	changes.files = files
-	u.files = files
-	u.HasChanges = changes.HasFiles()
-	u.Ended, err = filetimes.Now(clockDir)
+	t.files = files
+	t.HasChanges = changes.HasFiles()
+	t.Ended, err = filetimes.Now(clockDir)
 	return changes, err
 }
 
@@ -144,22 +144,22 @@ func (u *Update) EndJob(root *os.Root, clockDir string) (*Changes, error) {
 // out, because they were not uploaded.
 //
 // If a job gets the user's edits, the ignore rules can change while it runs. An output must not become a source
-// by that alone, so scanAfterJob adds such a file to u.isStillIgnored. It stays an output until git tracks it.
-func (u *Update) scanAfterJob(root *os.Root, view *gitView) (files []tree.File, unsentGitDirs []string, err error) {
-	files, err = scanFiles(root, u.files, func(name string, t tree.Type) bool {
+// by that alone, so scanAfterJob adds such a file to t.isStillIgnored. It stays an output until git tracks it.
+func (t *Tracker) scanAfterJob(root *os.Root, view *gitView) (files []tree.File, unsentGitDirs []string, err error) {
+	files, err = scanFiles(root, t.files, func(name string, fileType tree.Type) bool {
 		// The scan calls this for each name that is new or has another type. First note a name that counted as
 		// ignored until now, and that the current rules do not ignore.
-		wasIgnored := u.lastRules != nil && u.lastRules.isIgnored(name, t)
+		wasIgnored := t.lastRules != nil && t.lastRules.isIgnored(name, fileType)
 		// Without this, a part of a node_modules that is still ignored would be written back.
-		isInStillIgnoredDir := u.isStillIgnored[path.Dir(name)] && !u.Has(path.Dir(name))
+		isInStillIgnoredDir := t.isStillIgnored[path.Dir(name)] && !t.Has(path.Dir(name))
 		countedAsIgnored := wasIgnored || isInStillIgnoredDir
-		if countedAsIgnored && !tree.IsInGit(name) && !view.isIgnored(name, t) {
-			u.isStillIgnored[name] = true
+		if countedAsIgnored && !tree.IsInGit(name) && !view.isIgnored(name, fileType) {
+			t.isStillIgnored[name] = true
 		}
 
-		// Then decide whether the name is listed. view reads u.isStillIgnored.
-		belongs := view.belongs(name, t)
-		if !belongs && t == tree.Directory && path.Base(name) == ".git" {
+		// Then decide whether the name is listed. view reads t.isStillIgnored.
+		belongs := view.belongs(name, fileType)
+		if !belongs && fileType == tree.Directory && path.Base(name) == ".git" {
 			unsentGitDirs = append(unsentGitDirs, name)
 		}
 		return belongs
@@ -169,13 +169,13 @@ func (u *Update) scanAfterJob(root *os.Root, view *gitView) (files []tree.File, 
 
 // compareFiles adds the differences between the record and files to changes, and flags the written files in
 // files. It returns the differences inside a .git separately.
-func (u *Update) compareFiles(disk *tree.Cursor, files []tree.File, changes *Changes) (gitChanges, error) {
+func (t *Tracker) compareFiles(disk *tree.Cursor, files []tree.File, changes *Changes) (gitChanges, error) {
 	changesInGit := gitChanges{}
-	u.IsIndexStale = u.hasEdits || hasTouchedIndex(disk, u.files, u.startedAt)
-	for old, f := range tree.Diff(u.files, files) { // old is nil for a new name, and f for a name that is gone
+	t.IsIndexStale = t.hasEdits || hasTouchedIndex(disk, t.files, t.startedAt)
+	for old, f := range tree.Diff(t.files, files) { // old is nil for a new name, and f for a name that is gone
 		if name := cmp.Or(old, f).Name; tree.IsInGit(name) {
-			u.IsIndexStale = true
-			changes.HasMovedHead = changes.HasMovedHead || u.isStash(name)
+			t.IsIndexStale = true
+			changes.HasMovedHead = changes.HasMovedHead || t.isStash(name)
 			if old == nil && isMarkOfLackedObject(name) {
 				changes.lackedObjectMarks = append(changes.lackedObjectMarks, name)
 			}
@@ -185,7 +185,7 @@ func (u *Update) compareFiles(disk *tree.Cursor, files []tree.File, changes *Cha
 
 		// Note what is lost. The record remembers a source that has left, to tell later whether it returns with
 		// other content.
-		u.Departed.noteDeparture(old, f)
+		t.Departed.noteDeparture(old, f)
 		if old != nil {
 			changes.noteLosses(old, f)
 		}
@@ -195,7 +195,7 @@ func (u *Update) compareFiles(disk *tree.Cursor, files []tree.File, changes *Cha
 
 		// The job has written f. The flags tell the next update that the content is a command's, not the user's.
 		f.Flags |= byCommand | byLastCommand
-		if f.Time < u.startedAt {
+		if f.Time < t.startedAt {
 			f.Flags |= hasOldTime // it is dated before the job began, as after mv or tar
 		}
 		entry, err := describeChange(disk, f)
@@ -222,9 +222,9 @@ func (c *Changes) noteLosses(old, f *tree.File) {
 }
 
 // listCommits returns the commits that the job has made, also in repositories that were not uploaded.
-func (u *Update) listCommits(root *os.Root, disk *tree.Cursor, changesInGit gitChanges, unsentGitDirs []string) (found []Commits) {
+func (t *Tracker) listCommits(root *os.Root, disk *tree.Cursor, changesInGit gitChanges, unsentGitDirs []string) (found []Commits) {
 	for _, gitDir := range unsentGitDirs {
-		if err := changesInGit.addUnsentRepository(root, gitDir, u.startedAt); err != nil {
+		if err := changesInGit.addUnsentRepository(root, gitDir, t.startedAt); err != nil {
 			// an entry without files tells the user that the commits are not stored
 			found = append(found, Commits{GitDir: gitDir})
 		}
@@ -308,12 +308,12 @@ func isMadeDir(f *tree.File) bool {
 
 // markMadeDirs returns the directories that the job has made and left empty. It flags them with byLastCommand,
 // so that dropOutputDirs keeps them.
-func (u *Update) markMadeDirs(disk *tree.Cursor, files []tree.File) (names [][]byte) {
+func (t *Tracker) markMadeDirs(disk *tree.Cursor, files []tree.File) (names [][]byte) {
 	for i := range files {
 		f := &files[i]
 		hasNoOutputs := f.Stamp != 0
 		isEmptyMadeDir := hasNoOutputs && isMadeDir(f) && len(tree.Below(files, f.Name)) == 0
-		if isEmptyMadeDir && !u.isStillIgnored[f.Name] && u.isJobsWork(disk, f.Name) {
+		if isEmptyMadeDir && !t.isStillIgnored[f.Name] && t.isJobsWork(disk, f.Name) {
 			f.Flags |= byLastCommand
 			names = append(names, []byte(f.Name))
 		}
@@ -323,9 +323,9 @@ func (u *Update) markMadeDirs(disk *tree.Cursor, files []tree.File) (names [][]b
 
 // isJobsWork reports whether the job may have created a directory, or moved it along with a parent.
 // The worker also creates directories, for caches.
-func (u *Update) isJobsWork(disk *tree.Cursor, name string) bool {
+func (t *Tracker) isJobsWork(disk *tree.Cursor, name string) bool {
 	for dir := name; dir != "."; dir = path.Dir(dir) {
-		if stat, err := disk.Stat(dir); err == nil && stat.Changed >= u.startedAt {
+		if stat, err := disk.Stat(dir); err == nil && stat.Changed >= t.startedAt {
 			return true
 		}
 	}

@@ -13,7 +13,7 @@ import (
 // DescribeDifference returns a warning that names the sources which differ from the user's, or "".
 // all is the result of FindChanges. returning holds the changes that are being written back now,
 // which are left out; it may be nil.
-func (u *Update) DescribeDifference(all, returning *Changes) string {
+func (t *Tracker) DescribeDifference(all, returning *Changes) string {
 	names := slices.Clone(all.Deleted)
 	for _, e := range all.Written {
 		names = append(names, e.Name)
@@ -22,11 +22,11 @@ func (u *Update) DescribeDifference(all, returning *Changes) string {
 		isReturning := returning.listVersions()
 		names = slices.DeleteFunc(names, func(name string) bool {
 			now, isListed := isReturning[name]
-			declined, isDeclined := u.declined[name]
+			declined, isDeclined := t.declined[name]
 			return isListed && (!isDeclined || declined != now)
 		})
 	}
-	names = slices.DeleteFunc(names, func(name string) bool { return u.isExtraLink(all, name) })
+	names = slices.DeleteFunc(names, func(name string) bool { return t.isExtraLink(all, name) })
 	for i := range all.files {
 		const refusedOverSource = onlyHere | replacesSent // rule 4
 		if all.files[i].Flags&refusedOverSource == refusedOverSource {
@@ -37,18 +37,18 @@ func (u *Update) DescribeDifference(all, returning *Changes) string {
 		return ""
 	}
 	slices.SortFunc(names, tree.CompareNames)
-	return formatDifference(listFirstNames(names), u.adviseOnDifference(all, names[0]))
+	return formatDifference(listFirstNames(names), t.adviseOnDifference(all, names[0]))
 }
 
 // isExtraLink reports whether a changed name is a link that the user's tree has declined, and that hides no
 // source. The write-back has named that link, and the worker has all of the user's sources.
-func (u *Update) isExtraLink(all *Changes, name string) bool {
+func (t *Tracker) isExtraLink(all *Changes, name string) bool {
 	f := tree.Find(all.files, name)
-	isDeclined := f != nil && f.Type == tree.Symlink && u.declinedLinks[name] == f.Digest
-	if !isDeclined || u.conflicts[name] {
+	isDeclined := f != nil && f.Type == tree.Symlink && t.declinedLinks[name] == f.Digest
+	if !isDeclined || t.conflicts[name] {
 		return false
 	}
-	recorded := tree.Find(u.files, name)
+	recorded := tree.Find(t.files, name)
 	return recorded == nil || recorded.Flags&(onlyHere|replacesSent) == onlyHere
 }
 
@@ -69,26 +69,26 @@ func listFirstNames(names []string) string {
 }
 
 // adviseOnDifference says why a file differs from the user's, and how to resolve the difference.
-func (u *Update) adviseOnDifference(all *Changes, name string) string {
+func (t *Tracker) adviseOnDifference(all *Changes, name string) string {
 	const undoThere = "undo the change there"
 	replace := "save yours to replace it"
-	if u.hasOlderClient {
+	if t.hasOlderClient {
 		replace = undoThere
 	}
-	_, isDeclined := u.declined[name]
-	change, isChange := u.authorsByName[name]
+	_, isDeclined := t.declined[name]
+	change, isChange := t.authorsByName[name]
 	switch {
 	case all.hasOtherHead:
 		return "HEAD has moved there, so nothing comes back; undo that there, or check out the same branch or commit here"
 	case all.HasMovedHead:
 		return "the stash has moved there, so nothing comes back; pop or drop it there"
-	case u.conflicts[name]: // another save would be refused too
+	case t.conflicts[name]: // another save would be refused too
 		return "your version has not replaced the command's; " + undoThere
 	case change.isForOtherBranch:
 		return "you have switched branches since that change; " + replace + ", or touch it there to copy it here"
 	case change.staysOnWorker():
 		return "git or a stopped command may have made that change; " + replace + ", or touch it there to copy it here"
-	case !u.request.WriteBack:
+	case !t.request.WriteBack:
 		return "nothing comes back with --no-write-back; " + replace
 	case len(all.shortened) > 0 && slices.ContainsFunc(change.commands, func(c *Command) bool { return c.hasLackedObject }):
 		return "git has lacked history or a filter there, so nothing comes back; " + replace

@@ -51,7 +51,7 @@ var (
 
 // editor applies one edit.
 type editor struct {
-	*Update
+	*Tracker
 	*staging
 	edit    *layers.Edit
 	root    *os.Root
@@ -63,26 +63,26 @@ type editor struct {
 }
 
 // newEditor returns an editor without an edit. The caller must close its disk.
-func (u *Update) newEditor(root *os.Root, scratchDir string, owner *bundle.Owner) *editor {
+func (t *Tracker) newEditor(root *os.Root, scratchDir string, owner *bundle.Owner) *editor {
 	return &editor{
-		Update: u, staging: &staging{dir: scratchDir, owner: owner}, root: root, disk: tree.NewCursor(root),
+		Tracker: t, staging: &staging{dir: scratchDir, owner: owner}, root: root, disk: tree.NewCursor(root),
 		changed: map[string]tree.File{},
 	}
 }
 
 // ApplyEdit changes the directory between BeginJob and EndJob, and returns the names that it has left alone.
 // scratchDir is empty, on the same disk, and out of the job's reach. owner may be nil.
-func (u *Update) ApplyEdit(
+func (t *Tracker) ApplyEdit(
 	ctx context.Context,
 	root *os.Root,
 	edit *layers.Edit,
 	scratchDir string,
 	owner *bundle.Owner,
 ) ([]*pb.RefusedEdit, error) {
-	e := u.newEditor(root, scratchDir, owner)
+	e := t.newEditor(root, scratchDir, owner)
 	e.edit = edit
 	defer e.disk.Close()
-	u.hasOlderClient = !edit.SaveWins
+	t.hasOlderClient = !edit.SaveWins
 	if err := e.checkNewNames(); err != nil {
 		return nil, err
 	}
@@ -123,7 +123,7 @@ func (u *Update) ApplyEdit(
 		}
 	}
 	if hasNewRules { // Scan now, so that the new ignore rules apply to what the job writes from here on.
-		_, _ = u.FindChanges(root, scratchDir) // Without this scan, the next one would treat the job's outputs as still ignored.
+		_, _ = t.FindChanges(root, scratchDir) // Without this scan, the next one would treat the job's outputs as still ignored.
 	}
 	return e.refused, nil
 }
@@ -147,8 +147,8 @@ func (e *editor) checkNewNames() error {
 }
 
 // CountWith returns how many names and bytes the directory would have at most after an edit.
-func (u *Update) CountWith(edit *layers.Edit) (names, bytes int64) {
-	for old, f := range tree.Pair(u.files, edit.Written) {
+func (t *Tracker) CountWith(edit *layers.Edit) (names, bytes int64) {
+	for old, f := range tree.Pair(t.files, edit.Written) {
 		names++
 		bytes += cmp.Or(f, old).Size
 	}
@@ -381,28 +381,28 @@ func (e *editor) recordArrival(f tree.File) {
 
 // patchRecord updates the record with the files as the user's tree now has them. A removed file has
 // the type tree.Absent.
-func (u *Update) patchRecord(changed map[string]tree.File) {
+func (t *Tracker) patchRecord(changed map[string]tree.File) {
 	for _, f := range slices.Collect(maps.Values(changed)) {
-		old := tree.Find(u.files, f.Name)
+		old := tree.Find(t.files, f.Name)
 		if old == nil || !old.HasSameContent(&f) {
-			delete(u.authorsByName, f.Name)
+			delete(t.authorsByName, f.Name)
 		}
 		if f.Type == tree.Absent {
-			u.Departed.noteDeparture(old, nil)
+			t.Departed.noteDeparture(old, nil)
 		} else if f.Type != tree.Directory {
-			u.Departed.noteReturn(&arrival{}, &f)
+			t.Departed.noteReturn(&arrival{}, &f)
 		}
-		if parent := tree.Find(u.files, path.Dir(f.Name)); parent != nil {
+		if parent := tree.Find(t.files, path.Dir(f.Name)); parent != nil {
 			parent.Stamp = 0
 		}
 		if f.Type != tree.Directory {
-			for _, below := range tree.Below(u.files, f.Name) {
+			for _, below := range tree.Below(t.files, f.Name) {
 				changed[below.Name] = tree.File{Name: below.Name}
 			}
 		}
 	}
-	u.files = tree.Patch(u.files, slices.Collect(maps.Values(changed)))
-	u.hasEdits = true
+	t.files = tree.Patch(t.files, slices.Collect(maps.Values(changed)))
+	t.hasEdits = true
 }
 
 // followHeads refuses an edit of .git that would undo a commit or checkout of the job's, unless the user has just

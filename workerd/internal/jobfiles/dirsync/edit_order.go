@@ -24,9 +24,9 @@ type editTime struct {
 // dateFilesBeforeEdits chooses times on the user's clock for the files that the job wrote before an
 // edit arrived. Each file gets the latest time that precedes the saving of all edits that arrived
 // after it. The files keep their order. Files that no edit has followed are left out.
-func (u *Update) dateFilesBeforeEdits(files []*tree.File) (dated []*pb.FileTime) {
+func (t *Tracker) dateFilesBeforeEdits(files []*tree.File) (dated []*pb.FileTime) {
 	slices.SortFunc(files, func(a, b *tree.File) int { return cmp.Compare(b.OnDisk.Modified, a.OnDisk.Modified) })
-	edits := slices.SortedFunc(maps.Values(u.editedAt), func(a, b editTime) int { return cmp.Compare(b.arrived, a.arrived) })
+	edits := slices.SortedFunc(maps.Values(t.editedAt), func(a, b editTime) int { return cmp.Compare(b.arrived, a.arrived) })
 	const unlimited = math.MaxInt64
 	latest := int64(unlimited)
 	for i, f := range files {

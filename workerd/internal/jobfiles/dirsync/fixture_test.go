@@ -24,7 +24,8 @@ import (
 // each upload has all files, and the whole .git.
 type fixture struct {
 	*testing.T
-	*Update       // of the running or the last command
+	*Tracker      // of the running or the last command
+	update        *Update
 	user, scratch string
 	root          *os.Root
 	request       *pb.Workspace
@@ -109,23 +110,24 @@ func (f *fixture) beginCommand() {
 	upload, err := layers.Open(f.Context(), spec, []*bundle.Reader{sources, git}, bundle.Limits{})
 	testenv.Must(f, err)
 	last := &Record{}
-	if f.Update != nil {
+	if f.Tracker != nil {
 		last, err = ReadRecord(filepath.Join(f.scratch, "record"), upload.Files)
 		testenv.Must(f, err)
 		testenv.Must(f, last.Refresh(f.root))
 	}
 	f.request.Command++
-	f.Update, err = Apply(f.Context(), f.root, last, upload, f.request, nil)
+	f.update, err = Apply(f.Context(), f.root, last, upload, f.request, nil)
 	testenv.Must(f, err)
-	if f.IsCold() {
+	if f.update.IsCold() {
 		var all filetimes.Sources
-		f.AddSources(&all)
+		f.update.AddSources(&all)
 		_, err = all.Date(f.Context(), f.root, nil, filetimes.Options{ClockDir: f.scratch})
 	} else {
-		err = f.DateChanges(f.Context(), f.root, f.scratch)
+		err = f.update.DateChanges(f.Context(), f.root, f.scratch)
 	}
 	testenv.Must(f, err)
-	testenv.Must(f, f.BeginJob(f.Context(), f.root, f.scratch, nil, false))
+	f.Tracker, err = f.update.BeginJob(f.Context(), f.root, f.scratch, nil, false)
+	testenv.Must(f, err)
 }
 
 func (f *fixture) endCommand() *Changes {

@@ -39,24 +39,24 @@ func isKeptAsSent(name string) bool {
 	return tree.IsInGit(name) && (isRef || isGitSetting(name))
 }
 
-func (u *Update) readAsSent(name string) ([]byte, error) { return u.gitSettings[name], nil }
+func (t *Tracker) readAsSent(name string) ([]byte, error) { return t.gitSettings[name], nil }
 
 // listMovedHeads returns the prefixes of the repositories in which the job has made a commit or checked one out.
-func (u *Update) listMovedHeads(root *os.Root) []string {
-	return slices.DeleteFunc(listRepositories(u.files), func(prefix string) bool {
-		return readHead(readFromDisk(root), prefix) == readHead(u.readAsSent, prefix)
+func (t *Tracker) listMovedHeads(root *os.Root) []string {
+	return slices.DeleteFunc(listRepositories(t.files), func(prefix string) bool {
+		return readHead(readFromDisk(root), prefix) == readHead(t.readAsSent, prefix)
 	})
 }
 
 // isStash reports whether a name belongs to the stash of an uploaded repository.
-func (u *Update) isStash(name string) bool {
+func (t *Tracker) isStash(name string) bool {
 	gitDir, isRef := strings.CutSuffix(name, "refs/stash")
-	return isRef && u.Has(strings.TrimSuffix(gitDir, "logs/")+"HEAD")
+	return isRef && t.Has(strings.TrimSuffix(gitDir, "logs/")+"HEAD")
 }
 
 // hasStash reports whether the job has a stash. The user's stashes are never uploaded.
-func (u *Update) hasStash(disk *tree.Cursor) bool {
-	return slices.ContainsFunc(listRepositories(u.files), func(prefix string) bool {
+func (t *Tracker) hasStash(disk *tree.Cursor) bool {
+	return slices.ContainsFunc(listRepositories(t.files), func(prefix string) bool {
 		_, err := disk.Stat(prefix + ".git/logs/refs/stash") // git gc packs the ref, but leaves its log
 		return err == nil
 	})
@@ -64,11 +64,11 @@ func (u *Update) hasStash(disk *tree.Cursor) bool {
 
 // StampHeads returns a token that changes whenever git moves HEAD or the stash in a repository,
 // even if git moves it back. git logs each move of HEAD, and locks the stash in the directory refs.
-func (u *Update) StampHeads(root *os.Root) string {
+func (t *Tracker) StampHeads(root *os.Root) string {
 	disk := tree.NewCursor(root)
 	defer disk.Close()
 	var stamps []uint64
-	for _, prefix := range listRepositories(u.files) {
+	for _, prefix := range listRepositories(t.files) {
 		for _, name := range []string{".git/logs/HEAD", ".git/refs"} {
 			stat, _ := disk.Stat(prefix + name) // a missing file has a stamp of its own
 			stamps = append(stamps, stat.Stamp())

@@ -12,9 +12,9 @@ import (
 // the job has left (rule 3). It lists the files that the job has only touched. It also chooses
 // times for the files that the job left with an old time, as mv, chmod and tar do, and for those
 // that it wrote before an edit.
-func (u *Update) describeTimes(files []tree.File, list *pb.WorkspaceChanges) {
+func (t *Tracker) describeTimes(files []tree.File, list *pb.WorkspaceChanges) {
 	var oldFiles, newFiles []*tree.File
-	for before, f := range tree.Pair(u.files, files) {
+	for before, f := range tree.Pair(t.files, files) {
 		if f == nil || f.Type != tree.Regular {
 			continue
 		}
@@ -25,27 +25,27 @@ func (u *Update) describeTimes(files []tree.File, list *pb.WorkspaceChanges) {
 			f.Flags = f.Flags&^hasOldTime | touchedByLastCommand
 			list.Touched = append(list.Touched, &pb.FileTime{Name: []byte(f.Name), TimeNs: f.OnDisk.Modified})
 		}
-		if (isWritten || isTouched) && f.OnDisk.Modified < u.startedAt {
+		if (isWritten || isTouched) && f.OnDisk.Modified < t.startedAt {
 			f.Flags |= hasOldTime
 			oldFiles = append(oldFiles, f)
 		} else if isWritten || isTouched {
 			newFiles = append(newFiles, f)
 		}
 	}
-	list.BeforeEdits = u.dateFilesBeforeEdits(newFiles)
+	list.BeforeEdits = t.dateFilesBeforeEdits(newFiles)
 	if len(oldFiles) > 0 {
-		list.OldFiles = u.dateOldFiles(oldFiles)
+		list.OldFiles = t.dateOldFiles(oldFiles)
 	}
 }
 
 // dateOldFiles chooses the user's times for files that the job left with an old time. A file with
 // the same time on the worker as a source gets the user's time of that source. Another file gets a
 // time that keeps its order among the sources. Files that are newer than all sources are left out.
-func (u *Update) dateOldFiles(oldFiles []*tree.File) (dated []*pb.FileTime) {
+func (t *Tracker) dateOldFiles(oldFiles []*tree.File) (dated []*pb.FileTime) {
 	sourceAt := map[int64]*tree.File{}
 	var marks []filetimes.Mark
-	for i := range u.files {
-		source := &u.files[i]
+	for i := range t.files {
+		source := &t.files[i]
 		if isComparedByMake(source) {
 			sourceAt[source.OnDisk.Modified] = source
 			marks = append(marks, filetimes.Mark{Order: source.OnDisk.Modified, Time: source.Time})

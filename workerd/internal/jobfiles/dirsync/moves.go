@@ -13,8 +13,8 @@ import (
 // of the move, or it would delete the user's only copy.
 
 // findIgnoredMoves looks among the outputs for the sources that have vanished. files is the record after the job.
-func (u *Update) findIgnoredMoves(root *os.Root, files []tree.File) (moves []*pb.IgnoredMove, err error) {
-	vanished := listVanished(u.files, files)
+func (t *Tracker) findIgnoredMoves(root *os.Root, files []tree.File) (moves []*pb.IgnoredMove, err error) {
+	vanished := listVanished(t.files, files)
 	if len(vanished) == 0 {
 		return nil, nil
 	}
@@ -32,7 +32,7 @@ func (u *Update) findIgnoredMoves(root *os.Root, files []tree.File) (moves []*pb
 	defer disk.Close()
 	err = tree.Walk(root, func(_ tree.Dir, name string, stat tree.Stat) error {
 		source := byStamp[stat.Stamp()] // a file that has moved with its directory keeps its stamp
-		mayBeMovedAlone := stat.Mode.IsRegular() && stat.Changed >= u.startedAt && hasSize[stat.Size]
+		mayBeMovedAlone := stat.Mode.IsRegular() && stat.Changed >= t.startedAt && hasSize[stat.Size]
 		mayBeMoved := source != nil || mayBeMovedAlone
 		if !mayBeMoved || tree.IsInGit(name) || tree.Find(files, name) != nil {
 			return nil

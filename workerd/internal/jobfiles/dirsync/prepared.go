@@ -17,44 +17,44 @@ import (
 func digestScript(script string) string { return fmt.Sprintf("%.16x", sha256.Sum256([]byte(script))) }
 
 // IsPrepared reports whether a JobSpec.prepare has succeeded here.
-func (u *Update) IsPrepared(text string) bool {
+func (t *Tracker) IsPrepared(text string) bool {
 	dir, script := jobkind.SplitPrepare(text)
-	return u.Prepared[dir] == digestScript(script)
+	return t.Prepared[dir] == digestScript(script)
 }
 
 // BeginPrepare reports whether a JobSpec.prepare script has to run. If so, it forgets the script
 // that last succeeded in the same directory, since even a failing new script may undo that one's
 // work.
-func (u *Update) BeginPrepare(text string) bool {
-	if u.IsPrepared(text) {
+func (t *Tracker) BeginPrepare(text string) bool {
+	if t.IsPrepared(text) {
 		return false
 	}
 	dir, _ := jobkind.SplitPrepare(text)
-	delete(u.Prepared, dir)
+	delete(t.Prepared, dir)
 	return true
 }
 
 // EndPrepare remembers a JobSpec.prepare that has just succeeded in the directory at root.
-func (u *Update) EndPrepare(root *os.Root, text string) {
+func (t *Tracker) EndPrepare(root *os.Root, text string) {
 	dir, script := jobkind.SplitPrepare(text)
-	if u.Prepared == nil {
-		u.Prepared = map[string]string{}
+	if t.Prepared == nil {
+		t.Prepared = map[string]string{}
 	}
-	u.Prepared[dir] = digestScript(script)
-	if u.hasChangedSources(root) {
-		u.PreparedWithChanges = dir
+	t.Prepared[dir] = digestScript(script)
+	if t.hasChangedSources(root) {
+		t.PreparedWithChanges = dir
 	}
 }
 
 // hasChangedSources reports whether the job has changed a file that would be written back. It
 // returns true if the scan fails.
-func (u *Update) hasChangedSources(root *os.Root) bool {
-	view := u.openView(preferTexts(u.gitSettings, readFromDisk(root)))
-	files, err := tree.Scan(root, u.files, view.belongs)
+func (t *Tracker) hasChangedSources(root *os.Root) bool {
+	view := t.openView(preferTexts(t.gitSettings, readFromDisk(root)))
+	files, err := tree.Scan(root, t.files, view.belongs)
 	if err != nil {
 		return true
 	}
-	for old, f := range tree.Diff(u.files, files) {
+	for old, f := range tree.Diff(t.files, files) {
 		if changed := cmp.Or(old, f); changed.Type != tree.Directory && !tree.IsInGit(changed.Name) {
 			return true
 		}

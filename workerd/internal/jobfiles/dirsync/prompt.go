@@ -22,13 +22,13 @@ type version struct {
 }
 
 // FindChanges returns what a running job has changed so far.
-func (u *Update) FindChanges(root *os.Root, clockDir string) (*Changes, error) {
+func (t *Tracker) FindChanges(root *os.Root, clockDir string) (*Changes, error) {
 	scannedAt, err := filetimes.Now(clockDir)
 	if err != nil {
 		return nil, err
 	}
-	record := *u.Record
-	trial := *u
+	record := *t.Record
+	trial := *t
 	record.Departed = departures{}
 	trial.Record = &record
 	trial.offered = nil
@@ -36,19 +36,19 @@ func (u *Update) FindChanges(root *os.Root, clockDir string) (*Changes, error) {
 	if err != nil {
 		return nil, err
 	}
-	u.lastRules = trial.lastRules
-	u.keepStamps(root, changes.files, scannedAt)
-	u.attributeChanges(root, changes)
+	t.lastRules = trial.lastRules
+	t.keepStamps(root, changes.files, scannedAt)
+	t.attributeChanges(root, changes)
 	return changes, nil
 }
 
 // keepStamps copies the stamps of unchanged files from a scan into the record, so that the next
 // scan need not read them again. That helps with files that came with edits. It skips a file that
 // the job could still change without changing its stamp.
-func (u *Update) keepStamps(root *os.Root, scanned []tree.File, scannedAt int64) {
+func (t *Tracker) keepStamps(root *os.Root, scanned []tree.File, scannedAt int64) {
 	disk := tree.NewCursor(root)
 	defer disk.Close()
-	for old, f := range tree.Pair(u.files, scanned) {
+	for old, f := range tree.Pair(t.files, scanned) {
 		isRecordedFile := old != nil && f != nil && f.Type != tree.Directory
 		if !isRecordedFile || f.Stamp == old.Stamp || !f.HasSameContent(old) {
 			continue
@@ -79,9 +79,9 @@ func (c *Changes) listVersions() map[string]version {
 }
 
 // HasUndeclinedChanges reports whether there is a change that the user's tree has not already declined.
-func (u *Update) HasUndeclinedChanges(changes *Changes) bool {
+func (t *Tracker) HasUndeclinedChanges(changes *Changes) bool {
 	for name, now := range changes.listVersions() {
-		if earlier, isDeclined := u.declined[name]; !isDeclined || now != earlier {
+		if earlier, isDeclined := t.declined[name]; !isDeclined || now != earlier {
 			return true
 		}
 	}
@@ -89,50 +89,50 @@ func (u *Update) HasUndeclinedChanges(changes *Changes) bool {
 }
 
 // hasDeclinedRemoval reports whether the user's tree has kept a name at the last prompt, although the job had removed it.
-func (u *Update) hasDeclinedRemoval(name string) bool {
-	declined, isDeclined := u.declined[name]
+func (t *Tracker) hasDeclinedRemoval(name string) bool {
+	declined, isDeclined := t.declined[name]
 	return isDeclined && declined.fileType == tree.Absent
 }
 
 // withholdDeclinedFiles keeps the changes to regular files that the user's tree has not taken from
 // arriving later. Links and directories are left out, since the tree refuses those for lasting reasons.
-func (u *Update) withholdDeclinedFiles() {
-	for name, declined := range u.declined {
-		old := tree.Find(u.files, name)
+func (t *Tracker) withholdDeclinedFiles() {
+	for name, declined := range t.declined {
+		old := tree.Find(t.files, name)
 		isRemovedFile := declined.fileType == tree.Absent && old != nil && old.Type == tree.Regular
-		if change, ok := u.authorsByName[name]; ok && (declined.fileType == tree.Regular || isRemovedFile) {
+		if change, ok := t.authorsByName[name]; ok && (declined.fileType == tree.Regular || isRemovedFile) {
 			change.mayBeByGit = true
 			change.isForOtherBranch = true
-			u.authorsByName[name] = change
+			t.authorsByName[name] = change
 		}
 	}
 }
 
 // OfferChanges notes that the client is about to get the result of FindChanges.
-func (u *Update) OfferChanges(changes *Changes) { u.offered = changes }
+func (t *Tracker) OfferChanges(changes *Changes) { t.offered = changes }
 
 // NoteWriteBack records the offered changes that the user's tree has accepted, as if they had been
 // uploaded from there.
-func (u *Update) NoteWriteBack(answer *pb.WrittenBack) {
-	offered := u.offered
+func (t *Tracker) NoteWriteBack(answer *pb.WrittenBack) {
+	offered := t.offered
 	if offered == nil {
 		return
 	}
-	u.offered = nil
-	u.declined = offered.listVersions()
+	t.offered = nil
+	t.declined = offered.listVersions()
 	changed := map[string]tree.File{}
 	for _, taken := range answer.Taken {
 		name := string(taken.Name)
-		delete(u.declined, name)
-		delete(u.conflicts, name)
+		delete(t.declined, name)
+		delete(t.conflicts, name)
 		changed[name] = describeTaken(tree.Find(offered.files, name), taken)
 	}
-	for name, declined := range u.declined {
+	for name, declined := range t.declined {
 		if declined.fileType == tree.Symlink {
-			u.declinedLinks[name] = declined.digest
+			t.declinedLinks[name] = declined.digest
 		}
 	}
-	u.patchRecord(changed)
+	t.patchRecord(changed)
 }
 
 // describeTaken returns the record of a name that the user's tree has got. scanned is nil if the job has removed it.
@@ -158,21 +158,21 @@ func describeTaken(scanned *tree.File, taken *pb.TakenChange) tree.File {
 // doubtOffered handles a job that ends before the client has answered an offer: the changes that the client has
 // fetched at a prompt. The user's tree may have either version of the offered files. So the record gets a digest
 // that matches no file, which makes each of them be written back once more.
-func (u *Update) doubtOffered() {
-	if u.offered == nil {
+func (t *Tracker) doubtOffered() {
+	if t.offered == nil {
 		return
 	}
 	doubtful := map[string]tree.File{}
-	for old, f := range tree.Diff(u.files, u.offered.files) {
+	for old, f := range tree.Diff(t.files, t.offered.files) {
 		file := *cmp.Or(f, old)
 		file.Stamp = 0
 		if file.Type != tree.Directory {
 			file.Digest = tree.Digest{}
 		}
-		if !tree.IsInGit(file.Name) && !u.authorsByName[file.Name].staysOnWorker() {
+		if !tree.IsInGit(file.Name) && !t.authorsByName[file.Name].staysOnWorker() {
 			doubtful[file.Name] = file
 		}
 	}
-	u.offered = nil
-	u.patchRecord(doubtful)
+	t.offered = nil
+	t.patchRecord(doubtful)
 }

@@ -50,9 +50,9 @@ func (r refValues) selectDiffering(other refValues) refValues {
 }
 
 // readSentRefs returns the user's refs of a repository.
-func (u *Update) readSentRefs(prefix string) refValues {
-	refs := parsePackedRefs(u.gitSettings[prefix+".git/packed-refs"])
-	for file, text := range u.gitSettings {
+func (t *Tracker) readSentRefs(prefix string) refValues {
+	refs := parsePackedRefs(t.gitSettings[prefix+".git/packed-refs"])
+	for file, text := range t.gitSettings {
 		if name, isInRepository := strings.CutPrefix(file, prefix+".git/"); isInRepository {
 			refs.addRef(name, string(text))
 		}

@@ -40,28 +40,28 @@ func (change changeAuthors) staysOnWorker() bool { return change.isWithheld || c
 
 // AddCommand notes that a command begins. If other commands are running, the caller must scan first, so that the new
 // command does not count as an author of their changes.
-func (u *Update) AddCommand(c *Command, number uint64) {
-	u.commands = append(u.commands, c)
-	u.LatestCommand = max(u.LatestCommand, number)
-	u.MarkBusy(c)
+func (t *Tracker) AddCommand(c *Command, number uint64) {
+	t.commands = append(t.commands, c)
+	t.LatestCommand = max(t.LatestCommand, number)
+	t.MarkBusy(c)
 }
 
 // MarkBusy notes that a command begins, or a shell runs a line.
-func (u *Update) MarkBusy(c *Command) {
-	u.busyCount++
-	c.busyOrder = u.busyCount
+func (t *Tracker) MarkBusy(c *Command) {
+	t.busyCount++
+	c.busyOrder = t.busyCount
 	c.IsIdle = false
 }
 
 // listPossibleAuthors returns the commands that may have made the latest changes, the likeliest first.
-func (u *Update) listPossibleAuthors() []*Command {
-	authors := slices.DeleteFunc(slices.Clone(u.commands), func(c *Command) bool { return c.IsIdle })
+func (t *Tracker) listPossibleAuthors() []*Command {
+	authors := slices.DeleteFunc(slices.Clone(t.commands), func(c *Command) bool { return c.IsIdle })
 	if len(authors) == 0 { // a process in the background has made the changes, and any command may have started it
-		authors = slices.Clone(u.commands)
+		authors = slices.Clone(t.commands)
 	}
 	rank := func(c *Command) int {
 		if c.IsLive {
-			return c.busyOrder - u.busyCount // at most 0, and so below all other commands
+			return c.busyOrder - t.busyCount // at most 0, and so below all other commands
 		}
 		return c.busyOrder
 	}
@@ -71,27 +71,27 @@ func (u *Update) listPossibleAuthors() []*Command {
 
 // attributeChanges gives the changes that are new in a scan to the commands that may have made them.
 // Older changes keep their authors.
-func (u *Update) attributeChanges(root *os.Root, all *Changes) {
-	if u.authorsByName == nil {
+func (t *Tracker) attributeChanges(root *os.Root, all *Changes) {
+	if t.authorsByName == nil {
 		return
 	}
-	authors := u.listPossibleAuthors()
-	mayBeByGit := all.HasMovedHead || u.hadOtherHead || u.hasOutdatedStash // the way back also rewrites files
+	authors := t.listPossibleAuthors()
+	mayBeByGit := all.HasMovedHead || t.hadOtherHead || t.hasOutdatedStash // the way back also rewrites files
 	authorsByName := map[string]changeAuthors{}
 	for name, now := range all.listVersions() {
 		if now.fileType == tree.Regular || now.fileType == tree.Symlink { // the same content with a new time is a new change
 			now.modified = tree.Find(all.files, name).OnDisk.Modified
 		}
-		next, isKnown := u.authorsByName[name]
+		next, isKnown := t.authorsByName[name]
 		if !isKnown || next.version != now {
 			next = changeAuthors{version: now, commands: authors}
 		}
 		next.mayBeByGit = next.mayBeByGit || mayBeByGit
 		authorsByName[name] = next
 	}
-	u.authorsByName = authorsByName
-	u.hadOtherHead = all.hasOtherHead
-	u.hasOutdatedStash = u.hasOutdatedStash && all.HasMovedHead
+	t.authorsByName = authorsByName
+	t.hadOtherHead = all.hasOtherHead
+	t.hasOutdatedStash = t.hasOutdatedStash && all.HasMovedHead
 	for _, mark := range all.lackedObjectMarks {
 		_ = root.Remove(mark) // if the mark stays, later commands are warned too
 		for _, c := range authors {
@@ -103,9 +103,9 @@ func (u *Update) attributeChanges(root *os.Root, all *Changes) {
 // SelectOwn returns the changes of a scan that belong to one command. It includes changes that git
 // may have made only if HasMovedHead is set. In that case nothing is written back, and the caller
 // stores the changes for download.
-func (u *Update) SelectOwn(all *Changes, c *Command) *Changes {
+func (t *Tracker) SelectOwn(all *Changes, c *Command) *Changes {
 	own := all.selectNames(func(name string) bool {
-		change := u.authorsByName[name]
+		change := t.authorsByName[name]
 		mayBeAuthor := len(change.commands) == 0 || slices.Contains(change.commands, c)
 		mayLeaveWorker := !change.isWithheld && (!change.mayBeByGit || all.HasMovedHead)
 		return mayBeAuthor && mayLeaveWorker && !change.hasLikelierThan(c)
@@ -124,14 +124,14 @@ func (change changeAuthors) hasLikelierThan(c *Command) bool {
 // SelectDoubtful returns the changes that a command may have made, but that SelectOwn leaves out.
 // The changes in waiting are written back with another command. Those in withheld may be from a
 // stopped command, and those in byGit from a checkout or a stash.
-func (u *Update) SelectDoubtful(all *Changes, c *Command) (waiting, withheld, byGit *Changes) {
-	possible := all.selectNames(func(name string) bool { return slices.Contains(u.authorsByName[name].commands, c) })
+func (t *Tracker) SelectDoubtful(all *Changes, c *Command) (waiting, withheld, byGit *Changes) {
+	possible := all.selectNames(func(name string) bool { return slices.Contains(t.authorsByName[name].commands, c) })
 	waiting = possible.selectNames(func(name string) bool {
-		return !u.authorsByName[name].staysOnWorker() && u.authorsByName[name].hasLikelierThan(c)
+		return !t.authorsByName[name].staysOnWorker() && t.authorsByName[name].hasLikelierThan(c)
 	})
-	withheld = possible.selectNames(func(name string) bool { return u.authorsByName[name].isWithheld })
+	withheld = possible.selectNames(func(name string) bool { return t.authorsByName[name].isWithheld })
 	byGit = possible.selectNames(func(name string) bool {
-		return u.authorsByName[name].mayBeByGit && !u.authorsByName[name].isWithheld
+		return t.authorsByName[name].mayBeByGit && !t.authorsByName[name].isWithheld
 	})
 	return waiting, withheld, byGit
 }
@@ -140,13 +140,13 @@ func (u *Update) SelectDoubtful(all *Changes, c *Command) (waiting, withheld, by
 // writes them back, and returns them. For a --live command it skips the changes that have a
 // likelier author: stopping a development server must not discard the work of a formatter that runs
 // beside it.
-func (u *Update) WithholdChanges(all *Changes, c *Command) *Changes {
+func (t *Tracker) WithholdChanges(all *Changes, c *Command) *Changes {
 	isNew := map[string]bool{}
-	for name, change := range u.authorsByName {
+	for name, change := range t.authorsByName {
 		hasOtherAuthor := c.IsLive && change.hasLikelierThan(c)
 		if slices.Contains(change.commands, c) && !change.isWithheld && !hasOtherAuthor {
 			change.isWithheld = true
-			u.authorsByName[name] = change
+			t.authorsByName[name] = change
 			isNew[name] = true
 		}
 	}
@@ -154,23 +154,23 @@ func (u *Update) WithholdChanges(all *Changes, c *Command) *Changes {
 }
 
 // RemoveCommand forgets a command that has ended. The other commands may bring back its remaining changes.
-func (u *Update) RemoveCommand(c *Command) {
+func (t *Tracker) RemoveCommand(c *Command) {
 	isEnded := func(other *Command) bool { return other == c }
-	u.commands = slices.DeleteFunc(u.commands, isEnded)
-	for name, change := range u.authorsByName {
+	t.commands = slices.DeleteFunc(t.commands, isEnded)
+	for name, change := range t.authorsByName {
 		change.commands = slices.DeleteFunc(slices.Clone(change.commands), isEnded)
-		u.authorsByName[name] = change
+		t.authorsByName[name] = change
 	}
 }
 
 // EndLastCommand is EndJob for a directory that may have been shared.
-func (u *Update) EndLastCommand(root *os.Root, clockDir string) (all *Changes, err error) {
-	all, err = u.EndJob(root, clockDir)
+func (t *Tracker) EndLastCommand(root *os.Root, clockDir string) (all *Changes, err error) {
+	all, err = t.EndJob(root, clockDir)
 	if err != nil {
 		return nil, err
 	}
-	u.attributeChanges(root, all)
-	u.HasWithheldChanges = all.selectNames(func(name string) bool { return u.authorsByName[name].staysOnWorker() }).HasFiles()
+	t.attributeChanges(root, all)
+	t.HasWithheldChanges = all.selectNames(func(name string) bool { return t.authorsByName[name].staysOnWorker() }).HasFiles()
 	return all, nil
 }
 

@@ -14,13 +14,12 @@ import (
 	"github.com/weirbuild/weir/proto/bundle"
 	"github.com/weirbuild/weir/proto/layers"
 	"github.com/weirbuild/weir/proto/pb"
-	"github.com/weirbuild/weir/workerd/internal/jobfiles/filetimes"
 )
 
 // ErrOtherFiles means that the layers do not make the directory that the client has described.
 var ErrOtherFiles = errors.New("its layers do not add up to the client's files: run the command again, and report this if it stays")
 
-// Update is the state of a directory during one command, from Apply until EndJob.
+// Update is a directory that Apply has made equal to an upload, until BeginJob hands it to a Tracker.
 type Update struct {
 	*Record              // the record after the update
 	Written, Bytes int64 // number and size of the written files and links outside .git, as the client counts its upload
@@ -34,36 +33,13 @@ type Update struct {
 	// changed.
 	hasLostChanges bool
 
-	// The next three fields are used only until the job begins.
 	arrivals []arrival
 	redated  []*tree.File
 	// overwritten is the latest modification time of a file that the update has replaced with other
 	// content of the same size.
 	overwritten int64
 
-	// The remaining fields are used once the job has begun.
-	startedAt      int64
-	gitSettings    map[string][]byte      // see isKeptAsSent; the job's own versions never reach the user
-	hasEdits       bool                   // see ApplyEdit
-	editedAt       map[string]editTime    // the last edit of each name that edits have changed
-	conflicts      map[string]bool        // names where the job's change has blocked the user's edit
-	lastRules      *gitView               // the ignore rules at the last scan; nil: the job follows no edits
-	hadOtherHead   bool                   // HEAD had moved at the last scan
-	isGitBehind    bool                   // the user's last change of .git was refused
-	hasOlderClient bool                   // the last edit is from release 0.6.0, whose edits never overwrite the job's changes
-	offered        *Changes               // changes that the client has fetched at a prompt, and not yet answered
-	declined       map[string]version     // the changes that the user's tree has not taken at the last prompt
-	declinedLinks  map[string]tree.Digest // the links that it has not taken at any prompt
-
-	// hasOutdatedStash means that the user has stashed too, or moved HEAD, since the job made its stash.
-	// A pop would then bring back edits that the user has put aside, perhaps on another branch.
-	hasOutdatedStash bool
-
-	gitAside []*gitDifference // the commands' index and refs, while the directory has the user's
-
-	commands      []*Command               // the running commands that follow edits
-	busyCount     int                      // the highest Command.busyOrder so far
-	authorsByName map[string]changeAuthors // who may have changed each name; nil: the job follows no edits
+	tracker *Tracker // nil until BeginJob
 }
 
 // Apply makes the directory at root, which last describes, equal to an upload. Its outputs stay. owner and
@@ -129,9 +105,6 @@ func Apply(
 
 // IsCold reports whether the directory was empty.
 func (u *Update) IsCold() bool { return u.isCold }
-
-// StartedAt returns the file system's time after BeginJob. No file that the job writes is older.
-func (u *Update) StartedAt() int64 { return u.startedAt }
 
 func (u *Update) explainPlan(p *plan) {
 	switch command, latest := u.request.GetCommand(), max(u.Command, u.LatestCommand); {
@@ -270,64 +243,27 @@ func (u *Update) recordStaying(staying []tree.File) {
 
 // BeginJob is the last step before the job runs, after the sources have their times. It writes git's index, and
 // notes how the files are now. isReowned means that all of them have changed their owner.
-func (u *Update) BeginJob(ctx context.Context, root *os.Root, clockDir string, owner *bundle.Owner, isReowned bool) error {
+//
+// It returns a Tracker if the directory is kept, and otherwise nil. If the job has not started after all, BeginJob
+// may be called again, and returns the same Tracker.
+func (u *Update) BeginJob(ctx context.Context, root *os.Root, clockDir string, owner *bundle.Owner, isReowned bool) (*Tracker, error) {
 	if err := u.writeIndexes(root, owner, isReowned); err != nil {
-		return err
+		return nil, err
 	}
 	if u.request != nil {
-		if err := u.recordStart(ctx, root, clockDir, isReowned); err != nil {
-			return err
+		u.arrivals = nil // free the lists, which may be large
+		u.redated = nil
+		if u.tracker == nil {
+			u.tracker = &Tracker{Record: u.Record, request: u.request}
+		}
+		if err := u.tracker.recordStart(ctx, root, clockDir, isReowned); err != nil {
+			return nil, err
 		}
 	}
 	for _, prefix := range listRepositories(u.files) {
 		if err := revealCollidingBranch(root, prefix); err != nil {
-			return err
+			return nil, err
 		}
 	}
-	return nil
-}
-
-// recordStart notes how the files of a kept directory are, so that EndJob can find the job's changes.
-func (u *Update) recordStart(ctx context.Context, root *os.Root, clockDir string, isReowned bool) error {
-	u.arrivals = nil // free the lists, which may be large
-	u.redated = nil
-	u.gitSettings = map[string][]byte{}
-	u.editedAt = map[string]editTime{}
-	u.conflicts = map[string]bool{}
-	u.declinedLinks = map[string]tree.Digest{}
-	disk := tree.NewCursor(root)
-	defer disk.Close()
-	if u.request.FollowsEdits {
-		u.authorsByName = map[string]changeAuthors{}
-		u.lastRules = u.openView(readFromDisk(root)).freezeRules(u.files)
-	}
-	for _, prefix := range listRepositories(u.files) {
-		// record these files as empty unless they were sent, since the job may create them
-		u.gitSettings[prefix+".git/config"] = nil
-		u.gitSettings[prefix+".git/info/exclude"] = nil
-	}
-	for i := range u.files {
-		f := &u.files[i]
-		if isKeptAsSent(f.Name) {
-			u.gitSettings[f.Name], _ = readFromDisk(root)(f.Name) // ignore errors: the name may be a directory
-		}
-		isKnown := f.OnDisk != tree.Attributes{} && (f.Stamp != 0 || f.Type == tree.Directory)
-		if isKnown && !isReowned {
-			continue
-		}
-		stat, err := disk.Stat(f.Name)
-		if err != nil && !tree.IsGone(err) {
-			return err
-		}
-		f.OnDisk = stat.Attributes()
-		if f.Type != tree.Directory { // a directory's stamp has a special meaning; see tree.Scan
-			f.Stamp = stat.Stamp()
-		}
-	}
-	now, err := filetimes.Now(clockDir)
-	if err == nil {
-		// wait for the clock's next tick, so that every write by the job gets a later time
-		u.startedAt, err = filetimes.AwaitTime(ctx, clockDir, now+1)
-	}
-	return err
+	return u.tracker, nil
 }

@@ -13,8 +13,8 @@ func TestUpdateWritesOnlyWhatDiffersAndKeepsOutputs(t *testing.T) {
 	f.runCommand("touch a.o b.o")
 	f.runHere("echo edited >a.c")
 	f.beginCommand()
-	if f.Written != 1 {
-		t.Errorf("the update has written %d files", f.Written)
+	if f.update.Written != 1 {
+		t.Errorf("the update has written %d files", f.update.Written)
 	}
 	f.expectThere("cat a.c; ls *.o; find *.c -newer a.o", "edited\na.o\nb.o\na.c\n")
 }
@@ -34,7 +34,7 @@ func TestDeletedDirectoryTakesItsOutputsAlong(t *testing.T) {
 	f.runHere("git mv api protocol")
 	f.beginCommand()
 	f.expectThere("echo */*", "protocol/schema.c\n")
-	f.expectText(strings.Join(f.Notes, "\n"), `lost the ignored files in "api"`)
+	f.expectText(strings.Join(f.update.Notes, "\n"), `lost the ignored files in "api"`)
 }
 
 func TestChangesThatNeverArrivedAreUndone(t *testing.T) {
@@ -42,7 +42,7 @@ func TestChangesThatNeverArrivedAreUndone(t *testing.T) {
 	f.runCommand("echo generated | tee parser.c >extra; touch stamp")
 	f.beginCommand()
 	f.expectThere("cat parser.c; ls; find parser.y -newer stamp", "1\nparser.c\nparser.y\nstamp\nparser.y\n")
-	f.expectText(strings.Join(f.Notes, "\n"), "so they are undone")
+	f.expectText(strings.Join(f.update.Notes, "\n"), "so they are undone")
 }
 
 func TestCommitsAndStashesAreNoticedAndUndone(t *testing.T) {

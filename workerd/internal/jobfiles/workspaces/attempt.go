@@ -30,7 +30,8 @@ type Attempt struct {
 	manager   *Manager
 	grant     transfer.Grant
 	transfers *transfer.Attempt
-	update    *dirsync.Update // set if the job's upload has layers
+	update    *dirsync.Update  // set if the job's upload has layers
+	tracker   *dirsync.Tracker // set in a workspace, once FinishSource has succeeded
 	workspace *openWorkspace
 	edits     atomic.Pointer[editSession] // nil if the job takes no edits, or not yet
 

@@ -105,8 +105,8 @@ func (a *Attempt) findLastChanges(end WorkspaceEnd) (*dirsync.Changes, error) {
 	}
 	a.endEdits()
 	w := a.workspace
-	a.update.Command = w.request.Command
-	a.update.Job = a.Job()
+	a.tracker.Command = w.request.Command
+	a.tracker.Job = a.Job()
 	changes, err := a.endUpdate(w)
 	if err != nil {
 		a.dropWorkspace(w, "the last command left files that the worker could not read")
@@ -120,7 +120,7 @@ func (a *Attempt) endUpdate(w *openWorkspace) (*dirsync.Changes, error) {
 		return nil, err
 	}
 	defer root.Close()
-	all, err := a.update.EndLastCommand(root, w.copy.Dir)
+	all, err := a.tracker.EndLastCommand(root, w.copy.Dir)
 	s := a.edits.Load()
 	if err != nil || s == nil {
 		return all, err
@@ -130,12 +130,12 @@ func (a *Attempt) endUpdate(w *openWorkspace) (*dirsync.Changes, error) {
 		// prompts.
 		s.warnOfUncheckedLines(all)
 	}
-	own := a.update.SelectOwn(all, s.command)
-	if _, _, byGit := a.update.SelectDoubtful(all, s.command); byGit.HasFiles() && own.IsEmpty() {
+	own := a.tracker.SelectOwn(all, s.command)
+	if _, _, byGit := a.tracker.SelectDoubtful(all, s.command); byGit.HasFiles() && own.IsEmpty() {
 		byGit.HasMovedHead = true // this gets the changes stored for download, since some may be typed by hand
 		return byGit, nil
 	}
-	own.Notes = append(own.Notes, describeDoubts(a.update, all, s.command)...)
+	own.Notes = append(own.Notes, describeDoubts(a.tracker, all, s.command)...)
 	return own, nil
 }
 
@@ -203,6 +203,7 @@ func (a *Attempt) keepWorkspace(ctx context.Context, w *openWorkspace, hasStarte
 	a.leftCache = w.key.ID()
 	a.workspace = nil
 	a.update = nil
+	a.tracker = nil
 	return nil
 }
 
@@ -213,6 +214,7 @@ func (a *Attempt) dropWorkspace(w *openWorkspace, why string) {
 	a.manager.store.AddNote(w.key, "%s", why)
 	a.workspace = nil
 	a.update = nil
+	a.tracker = nil
 }
 
 // HasChanges reports whether changes of the workspace go back to the client, with the artifacts.

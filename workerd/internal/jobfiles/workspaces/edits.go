@@ -31,6 +31,7 @@ type editGate struct {
 	mu        sync.Mutex    // held while an edit is applied, and during a scan
 	workspace openWorkspace // the workspace as the first command opened it
 	update    *dirsync.Update
+	tracker   *dirsync.Tracker
 	tree      jobtree.Tree
 	owner     *bundle.Owner
 	dir       string // for scratch files; "": the gate is closed
@@ -52,7 +53,7 @@ type editSession struct {
 
 	hasPrompts        bool   // the command is a shell whose changes come back at its prompts
 	hasUncheckedLines bool   // the command got an input line without a check for changes just before it
-	headStamps        string // dirsync.Update.StampHeads at the last line that followed a check
+	headStamps        string // dirsync.Tracker.StampHeads at the last line that followed a check
 
 	wantsUsersGit bool // the shells' index and refs stay aside for this command; see sharedgit.go
 
@@ -67,7 +68,9 @@ type editSession struct {
 // admitEdits opens the workspace to the client's edits. It is called when the job's files are
 // ready.
 func (a *Attempt) admitEdits(t jobtree.Tree, owner *bundle.Owner) {
-	a.addSession(&editGate{workspace: *a.workspace, update: a.update, tree: t, owner: owner, dir: a.workspace.copy.Dir})
+	a.addSession(&editGate{
+		workspace: *a.workspace, update: a.update, tracker: a.tracker, tree: t, owner: owner, dir: a.workspace.copy.Dir,
+	})
 }
 
 // addSession registers this attempt's command with the gate. The caller holds the gate's lock,
@@ -81,7 +84,7 @@ func (a *Attempt) addSession(g *editGate) {
 	}
 	g.sessions = append(g.sessions, s)
 	g.isUnchanged = false
-	g.update.AddCommand(s.command, request.Command)
+	g.tracker.AddCommand(s.command, request.Command)
 	a.edits.Store(s)
 }
 
@@ -95,6 +98,7 @@ func (a *Attempt) endEdits() {
 	defer s.mu.Unlock()
 	s.putGitBack() // the last scan stores the commits that the shells' refs name
 	s.update = nil
+	s.tracker = nil
 	s.dir = ""
 }
 
@@ -178,18 +182,18 @@ func (g *editGate) applyEdit(ctx context.Context, edit *layers.Edit, limits bund
 	if g.dir == "" {
 		return nil, errNotRunning
 	}
-	if err := limits.Check(g.update.CountWith(edit)); err != nil {
+	if err := limits.Check(g.tracker.CountWith(edit)); err != nil {
 		return nil, err
 	}
 	apply := func(root *os.Root, scratchDir string, owner *bundle.Owner) (err error) {
-		refused, err = g.update.ApplyEdit(ctx, root, edit, scratchDir, owner)
+		refused, err = g.tracker.ApplyEdit(ctx, root, edit, scratchDir, owner)
 		return err
 	}
 	if !edit.IsGit {
 		err = g.withScratchDir(apply)
 		return refused, err
 	}
-	if g.update.HasGitAside() { // the edit is also for the shells
+	if g.tracker.HasGitAside() { // the edit is also for the shells
 		g.putGitBack()
 		defer g.setGitAside()
 	}
@@ -197,7 +201,7 @@ func (g *editGate) applyEdit(ctx context.Context, edit *layers.Edit, limits bund
 	return refused, err
 }
 
-// changeFunc changes the checkout at root. Its arguments are those of dirsync.Update.ApplyEdit.
+// changeFunc changes the checkout at root. Its arguments are those of dirsync.Tracker.ApplyEdit.
 type changeFunc func(root *os.Root, scratchDir string, owner *bundle.Owner) error
 
 // withScratchDir calls change with the checkout and a new scratch directory.
@@ -219,7 +223,7 @@ func (g *editGate) withScratchDir(change changeFunc) error {
 func (g *editGate) renewHeadStamps(root *os.Root, beforeEdit string) {
 	for _, s := range g.sessions {
 		if s.headStamps == beforeEdit {
-			s.headStamps = g.update.StampHeads(root)
+			s.headStamps = g.tracker.StampHeads(root)
 		}
 	}
 }

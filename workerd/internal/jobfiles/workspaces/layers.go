@@ -104,14 +104,17 @@ func (a *Attempt) FinishSource(ctx context.Context, t jobtree.Tree, owner *bundl
 		return err
 	}
 	defer root.Close()
-	err = a.update.BeginJob(ctx, root, t.Root, owner, a.workspace != nil && a.workspace.isReowned)
+	a.tracker, err = a.update.BeginJob(ctx, root, t.Root, owner, a.workspace != nil && a.workspace.isReowned)
 	if a.workspace == nil {
 		a.update = nil
 		return err
 	}
-	a.workspace.startedAt = a.update.StartedAt()
-	if err == nil && a.workspace.request.FollowsEdits {
+	if err != nil {
+		return err
+	}
+	a.workspace.startedAt = a.tracker.StartedAt()
+	if a.workspace.request.FollowsEdits {
 		a.admitEdits(t, owner)
 	}
-	return err
+	return nil
 }

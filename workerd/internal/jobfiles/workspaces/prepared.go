@@ -5,7 +5,7 @@ import "github.com/weirbuild/weir/workerd/internal/dirs/nofollow"
 // BeginPrepare reports whether the job's JobSpec.prepare command has to run. It does, unless it has
 // already succeeded in the job's workspace.
 func (a *Attempt) BeginPrepare() bool {
-	return a == nil || a.workspace == nil || a.update.BeginPrepare(a.grant.Spec.GetPrepare())
+	return a == nil || a.workspace == nil || a.tracker.BeginPrepare(a.grant.Spec.GetPrepare())
 }
 
 // EndPrepare records in the job's workspace, if it has one, that the JobSpec.prepare command has
@@ -19,5 +19,5 @@ func (a *Attempt) EndPrepare() {
 		return
 	}
 	defer root.Close()
-	a.update.EndPrepare(root, a.grant.Spec.GetPrepare())
+	a.tracker.EndPrepare(root, a.grant.Spec.GetPrepare())
 }

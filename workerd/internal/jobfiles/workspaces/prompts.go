@@ -71,14 +71,14 @@ func (s *editSession) scanAtPrompt(hasNewLine func() bool, isAlone bool) *pb.Pro
 	if err != nil {         // the check before the next line reports the error
 		return prompt
 	}
-	changes := s.update.SelectOwn(all, s.command)
+	changes := s.tracker.SelectOwn(all, s.command)
 	if mayComeBack(changes) {
-		prompt.HasChanges = s.update.HasUndeclinedChanges(changes)
+		prompt.HasChanges = s.tracker.HasUndeclinedChanges(changes)
 		prompt.Notes = s.selectNewNotes(changes.Notes)
 	}
 	s.isSettled = !prompt.HasChanges
 	isSoleWriter := isAlone && len(s.sessions) == 1 && !s.hasGuests
-	s.isUnchanged = s.isSettled && isSoleWriter && s.update.DescribeDifference(all, nil) == ""
+	s.isUnchanged = s.isSettled && isSoleWriter && s.tracker.DescribeDifference(all, nil) == ""
 	if s.hasUncheckedLines {
 		s.warnOfDifference(all)
 		s.warnOfUncheckedLines(all)
@@ -123,7 +123,7 @@ func (a *Attempt) BeginLines(count int, isAtPrompt bool) {
 	s.isSettled = false
 	s.isUnchanged = false
 	if isAtPrompt {
-		s.update.MarkBusy(s.command)
+		s.tracker.MarkBusy(s.command)
 	}
 }
 
@@ -133,7 +133,7 @@ func (s *editSession) stampHeads() string {
 		return ""
 	}
 	defer root.Close()
-	return s.update.StampHeads(root)
+	return s.tracker.StampHeads(root)
 }
 
 func (s *editSession) checkBeforeLine(isAtPrompt bool) {
@@ -151,11 +151,11 @@ func (s *editSession) checkBeforeLine(isAtPrompt bool) {
 // warnOfDifference warns if the workspace's sources differ from the user's files. It ignores the
 // shell's own changes until the client has had a chance to fetch them.
 func (s *editSession) warnOfDifference(all *dirsync.Changes) {
-	returning := s.update.SelectOwn(all, s.command)
+	returning := s.tracker.SelectOwn(all, s.command)
 	if !s.hasPrompts || s.isSettled || !mayComeBack(returning) {
 		returning = nil
 	}
-	line := s.update.DescribeDifference(all, returning)
+	line := s.tracker.DescribeDifference(all, returning)
 	if line != "" {
 		s.notice(line)
 	}
@@ -193,7 +193,7 @@ func (a *Attempt) CompareForGuest() string {
 	if err != nil {
 		return describeScanError(err)
 	}
-	return s.update.DescribeDifference(all, nil)
+	return s.tracker.DescribeDifference(all, nil)
 }
 
 func describeScanError(err error) string {
@@ -224,7 +224,7 @@ func (g *editGate) findChanges() (changes *dirsync.Changes, err error) {
 	}
 	defer root.Close()
 	for range maxScans {
-		changes, err = g.update.FindChanges(root, g.dir)
+		changes, err = g.tracker.FindChanges(root, g.dir)
 		if !isTransient(err) {
 			break
 		}
@@ -282,8 +282,8 @@ func (a *Attempt) packChanges(ctx context.Context, isStillAtPrompt func() bool) 
 	if err != nil {
 		return nil, err
 	}
-	changes := s.update.SelectOwn(all, s.command)
-	if !mayComeBack(changes) || !s.update.HasUndeclinedChanges(changes) {
+	changes := s.tracker.SelectOwn(all, s.command)
+	if !mayComeBack(changes) || !s.tracker.HasUndeclinedChanges(changes) {
 		return nil, nil
 	}
 	changes.Commits = nil // commits are stored when the job ends
@@ -302,7 +302,7 @@ func (a *Attempt) packChanges(ctx context.Context, isStillAtPrompt func() bool) 
 		packed.Close()
 		return nil, nil
 	}
-	s.update.OfferChanges(changes)
+	s.tracker.OfferChanges(changes)
 	s.editGate.offeredTo = s
 	return packed, nil
 }
@@ -312,7 +312,7 @@ func (s *editSession) noteWriteBack(answer *pb.WrittenBack) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.dir != "" && s.offeredTo == s {
-		s.update.NoteWriteBack(answer)
+		s.tracker.NoteWriteBack(answer)
 	}
 	s.endFetch(nil)
 }

@@ -18,23 +18,23 @@ func (s *editSession) prepareGit() string {
 	case s.hasPrompts: // shells share their index, as those of one working tree do
 		s.reclaimGit()
 	case slices.ContainsFunc(s.sessions, isBusy):
-		s.wantsUsersGit = s.update.HasGitAside()
+		s.wantsUsersGit = s.tracker.HasGitAside()
 	default:
 		s.setGitAside()
-		s.wantsUsersGit = s.update.HasGitAside()
+		s.wantsUsersGit = s.tracker.HasGitAside()
 	}
 	return s.describeGitDifference()
 }
 
 func (g *editGate) setGitAside() {
-	if g.changeGit(g.update.SetGitAside) != nil {
+	if g.changeGit(g.tracker.SetGitAside) != nil {
 		g.reclaimGit() // the commands are then warned of the difference
 	}
 }
 
 // reclaimGit puts the shells' index and refs back, and warns the commands that have had the user's.
 func (g *editGate) reclaimGit() {
-	if !g.update.HasGitAside() {
+	if !g.tracker.HasGitAside() {
 		return
 	}
 	g.putGitBack()
@@ -57,10 +57,10 @@ func (s *editSession) releaseGit() {
 }
 
 func (g *editGate) putGitBack() {
-	if g.dir == "" || !g.update.HasGitAside() {
+	if g.dir == "" || !g.tracker.HasGitAside() {
 		return
 	}
-	err := g.changeGit(g.update.PutGitBack)
+	err := g.changeGit(g.tracker.PutGitBack)
 	for _, s := range g.sessions {
 		if err != nil && s.hasPrompts {
 			s.notice("warning: the worker cannot put this shell's index and refs back: " + err.Error())
@@ -71,7 +71,7 @@ func (g *editGate) putGitBack() {
 // changeGit calls a function that changes .git on behalf of the user, so that it does not count as the work of a shell's lines.
 func (g *editGate) changeGit(change changeFunc) error {
 	return g.withScratchDir(func(root *os.Root, scratchDir string, owner *bundle.Owner) error {
-		defer g.renewHeadStamps(root, g.update.StampHeads(root))
+		defer g.renewHeadStamps(root, g.tracker.StampHeads(root))
 		return change(root, scratchDir, owner)
 	})
 }
@@ -83,7 +83,7 @@ func (g *editGate) describeGitDifference() string {
 		return failure + err.Error()
 	}
 	defer root.Close()
-	warning, err := g.update.DescribeGitDifference(root)
+	warning, err := g.tracker.DescribeGitDifference(root)
 	if err != nil {
 		return failure + err.Error()
 	}

@@ -31,7 +31,7 @@ func (a *Attempt) CheckJoining(spec *pb.JobSpec) (whyNot string, warnings []stri
 	if g.dir == "" { // the last command has ended, which the caller finds out
 		return "", nil
 	}
-	if spec.Prepare != "" && !g.update.IsPrepared(spec.Prepare) {
+	if spec.Prepare != "" && !g.tracker.IsPrepared(spec.Prepare) {
 		// prepare cannot run now, since the user's latest edits have not arrived yet
 		return "its prepare has not run there", nil
 	}
@@ -42,7 +42,7 @@ func (a *Attempt) CheckJoining(spec *pb.JobSpec) (whyNot string, warnings []stri
 	case all.HasMovedHead:
 		return "HEAD or the stash has moved there", nil
 	}
-	if warning := g.update.DescribeDifference(all, nil); warning != "" {
+	if warning := g.tracker.DescribeDifference(all, nil); warning != "" {
 		warnings = append(warnings, warning)
 	}
 	return "", warnings
@@ -62,6 +62,7 @@ func (a *Attempt) JoinWorkspace(first *Attempt, notice func(line string), log io
 	}
 	a.workspace = &w
 	a.update = g.update
+	a.tracker = g.tracker
 	if len(g.sessions) == 0 { // the other commands have just left
 		a.manager.workspaceJobs.Store(w.key.ID(), a.Job())
 	}
@@ -73,8 +74,8 @@ func (a *Attempt) JoinWorkspace(first *Attempt, notice func(line string), log io
 
 // describeDoubts returns notes for a command about the changes that it may have made, but that are
 // not sent back with its own.
-func describeDoubts(u *dirsync.Update, all *dirsync.Changes, c *dirsync.Command) (lines []string) {
-	waiting, withheld, byGit := u.SelectDoubtful(all, c)
+func describeDoubts(t *dirsync.Tracker, all *dirsync.Changes, c *dirsync.Command) (lines []string) {
+	waiting, withheld, byGit := t.SelectDoubtful(all, c)
 	if waiting.HasFiles() {
 		lines = append(lines, fmt.Sprintf("the changes to %s come back with those of another command, which may have made them",
 			describeChanges(waiting)))
@@ -105,9 +106,9 @@ func (s *editSession) scanBeforeLeaving() (*dirsync.Changes, error) {
 	if s.hasPrompts {
 		s.warnOfUncheckedLines(all)
 	}
-	changes := s.update.SelectOwn(all, s.command)
+	changes := s.tracker.SelectOwn(all, s.command)
 	changes.Commits = nil // the last command stores them
-	changes.Notes = append(s.selectNewNotes(changes.Notes), describeDoubts(s.update, all, s.command)...)
+	changes.Notes = append(s.selectNewNotes(changes.Notes), describeDoubts(s.tracker, all, s.command)...)
 	return changes, nil
 }
 
@@ -116,7 +117,7 @@ func (s *editSession) scanBeforeLeaving() (*dirsync.Changes, error) {
 func (s *editSession) withholdFromOthers() *dirsync.Changes {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	withheld := s.update.WithholdChanges(s.lastScan, s.command)
+	withheld := s.tracker.WithholdChanges(s.lastScan, s.command)
 	withheld.Commits = nil
 	return withheld
 }
@@ -124,7 +125,7 @@ func (s *editSession) withholdFromOthers() *dirsync.Changes {
 func (s *editSession) hasNews(changes *dirsync.Changes) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.update.HasUndeclinedChanges(changes)
+	return s.tracker.HasUndeclinedChanges(changes)
 }
 
 // returnChanges lets the client fetch the changes of a command that has ended before others, and waits for that.
@@ -189,7 +190,7 @@ func (a *Attempt) leaveWorkspace(end WorkspaceEnd) {
 	s.hasLeft = true
 	s.releaseGit()
 	s.hasKilledCommand = s.hasKilledCommand || end.WasKilled
-	s.update.RemoveCommand(s.command)
+	s.tracker.RemoveCommand(s.command)
 	s.sessions = slices.DeleteFunc(s.sessions, func(other *editSession) bool { return other == s })
 	a.mu.Lock()
 	defer a.mu.Unlock()
