@@ -30,12 +30,11 @@ type additions struct {
 	notes    []string // commits of git notes, whose files are sent
 }
 
-// parseAllRefs parses the output of git for-each-ref.
-func parseAllRefs(listed string) (all []ref) {
-	for line := range strings.Lines(listed) {
-		fields := strings.Split(line, " ")
-		if fields[0] != "refs/stash" && fields[3] != "refs/stash" {
-			all = append(all, ref{name: fields[0], object: fields[1], target: fields[3]})
+// dropStash returns the listed refs, without the stash and the symbolic refs that point to it.
+func dropStash(listed []listedRef) (all []ref) {
+	for _, each := range listed {
+		if each.name != "refs/stash" && each.target != "refs/stash" {
+			all = append(all, each.ref)
 		}
 	}
 	return all

@@ -15,18 +15,15 @@ import (
 
 	"github.com/weirbuild/weir/internal/git/gitcmd"
 	"github.com/weirbuild/weir/internal/tree"
-	"github.com/weirbuild/weir/proto/layers"
 )
 
 // refs holds the branches and tags of a repository that a job may see.
 type refs struct {
 	listing string // a text that changes whenever HEAD, a branch or a tag does
 
-	indexFile, excludeFile, attributesFile, shallowFile string
-	objectFormat                                        string
+	repositoryFacts
 
 	head       string            // HEAD's commit; empty before the first commit
-	shortHead  string            // head, as git abbreviates it in the user's repository
 	branch     string            // the checked-out branch; empty if HEAD is detached
 	upstream   string            // the upstream of the checked-out branch
 	remoteHead string            // the default branch of origin
@@ -39,6 +36,22 @@ type refs struct {
 	fetched []fetchedRef
 }
 
+// repositoryFacts is what git rev-parse says about a repository.
+type repositoryFacts struct {
+	indexFile, excludeFile, attributesFile, shallowFile string
+
+	objectFormat string
+	shortHead    string // HEAD's commit, as git abbreviates it there; empty before the first commit
+}
+
+// listedRef is a line of git for-each-ref.
+type listedRef struct {
+	ref
+	upstream string
+	// For an annotated tag, these describe the object that it points to.
+	taggedObject, taggedType string
+}
+
 type tag struct {
 	name, object, commit string
 	isOfTag              bool // the tag points to another tag, whose id is in commit
@@ -47,39 +60,23 @@ type tag struct {
 // readRefs asks git for HEAD, the refs, the object format and the paths of the repository's own files. It also
 // works before the first commit, when refs.head stays empty.
 func (x *export) readRefs(ctx context.Context) (*refs, error) {
-	var about, listed string
+	r := &refs{}
+	var listed []listedRef
 	var asks errgroup.Group
 	asks.Go(func() (err error) {
-		about, err = x.runGit(ctx, nil, "rev-parse", "--git-path", "index", "--git-path", "info/exclude", "--git-path", "info/attributes",
-			"--git-path", "shallow", "--show-object-format", "--short", "--revs-only", "HEAD")
-		// Before the first commit, rev-parse fails at HEAD, but has printed the five lines before
-		// it.
-		if strings.Count(about, "\n") >= 5 {
-			return nil
-		}
-		return cmp.Or(err, fmt.Errorf("git rev-parse in %s has answered %q", x.from, about))
+		r.repositoryFacts, err = x.readRepositoryFacts(ctx)
+		return err
 	})
 	asks.Go(func() (err error) {
-		args := []string{"for-each-ref", "--format=%(refname) %(objectname) %(*objectname) %(symref) %(upstream) %(*objecttype)"}
-		if !x.scope.AllRefs {
-			args = append(args, "refs/tags", "refs/heads", "refs/remotes/origin")
-		}
-		listed, err = x.runGit(ctx, nil, args...)
+		listed, err = x.listRefs(ctx)
 		return err
 	})
 	if err := asks.Wait(); err != nil {
 		return nil, err
 	}
-	lines := strings.Split(about, "\n")
-	if strings.HasPrefix(lines[4], "--") { // git rev-parse repeats an option that it does not know
-		return nil, errors.New("this machine's git is too old: install git 2.25 or later")
-	}
-	r := &refs{
-		indexFile: x.makeAbsolute(lines[0]), excludeFile: x.makeAbsolute(lines[1]), attributesFile: x.makeAbsolute(lines[2]),
-		shallowFile: x.makeAbsolute(lines[3]), objectFormat: lines[4], shortHead: lines[5], branch: ReadBranch(ctx, x.from),
-	}
+	r.branch = ReadBranch(ctx, x.from)
 	r.chooseRefs(listed)
-	all := parseAllRefs(listed)
+	all := dropStash(listed)
 	r.objects = make(map[string]string, len(all))
 	for _, each := range all {
 		r.objects[each.name] = each.object
@@ -105,6 +102,50 @@ func (x *export) readRefs(ctx context.Context) (*refs, error) {
 	return r, nil
 }
 
+func (x *export) readRepositoryFacts(ctx context.Context) (repositoryFacts, error) {
+	out, err := x.runGit(ctx, nil, "rev-parse", "--git-path", "index", "--git-path", "info/exclude", "--git-path", "info/attributes",
+		"--git-path", "shallow", "--show-object-format", "--short", "--revs-only", "HEAD")
+	// Before the first commit, rev-parse fails at HEAD, but has printed the five lines before it.
+	lines := strings.Split(out, "\n")
+	if len(lines) < 6 {
+		return repositoryFacts{}, cmp.Or(err, fmt.Errorf("git rev-parse in %s has answered %q", x.from, out))
+	}
+	facts := repositoryFacts{
+		indexFile:      x.makeAbsolute(lines[0]),
+		excludeFile:    x.makeAbsolute(lines[1]),
+		attributesFile: x.makeAbsolute(lines[2]),
+		shallowFile:    x.makeAbsolute(lines[3]),
+		objectFormat:   lines[4],
+		shortHead:      lines[5],
+	}
+	if strings.HasPrefix(facts.objectFormat, "--") { // git rev-parse repeats an option that it does not know
+		return repositoryFacts{}, errors.New("this machine's git is too old: install git 2.25 or later")
+	}
+	return facts, nil
+}
+
+// listRefs returns the tags, the local branches and those of origin. With Scope.AllRefs it returns all refs.
+func (x *export) listRefs(ctx context.Context) (listed []listedRef, err error) {
+	args := []string{"for-each-ref", "--format=%(refname) %(objectname) %(symref) %(upstream) %(*objectname) %(*objecttype)"}
+	if !x.scope.AllRefs {
+		args = append(args, "refs/tags", "refs/heads", "refs/remotes/origin")
+	}
+	out, err := x.runGit(ctx, nil, args...)
+	if err != nil {
+		return nil, err
+	}
+	for line := range strings.Lines(out) {
+		fields := strings.Split(strings.TrimSuffix(line, "\n"), " ")
+		listed = append(listed, listedRef{
+			ref:          ref{name: fields[0], object: fields[1], target: fields[2]},
+			upstream:     fields[3],
+			taggedObject: fields[4],
+			taggedType:   fields[5],
+		})
+	}
+	return listed, nil
+}
+
 // ReadHead returns the commit that is checked out in dir, or "" if there is none.
 func ReadHead(ctx context.Context, dir string) string {
 	out, _ := gitcmd.Run(ctx, dir, nil, "rev-parse", "--quiet", "--verify", "HEAD") // fails outside a repository
@@ -128,22 +169,22 @@ func ReadBranch(ctx context.Context, repoRoot string) string {
 	return strings.TrimSpace(out)
 }
 
-// chooseRefs parses the output of git for-each-ref. It keeps the tags, the current branch, and both
-// the local and origin's version of the default branch.
-func (r *refs) chooseRefs(listed string) {
+// chooseRefs keeps the tags, the current branch, and both the local and origin's version of the
+// default branch.
+func (r *refs) chooseRefs(listed []listedRef) {
 	const local, remote = "refs/heads/", "refs/remotes/origin/"
 	all := map[string]string{}
-	for line := range strings.Lines(listed) {
-		fields := strings.Split(strings.TrimSuffix(line, "\n"), " ")
-		switch name := fields[0]; {
-		case strings.HasPrefix(name, "refs/tags/"):
-			r.tags = append(r.tags, tag{name: name, object: fields[1], commit: cmp.Or(fields[2], fields[1]), isOfTag: fields[5] == "tag"})
-		case name == remote+"HEAD":
-			r.remoteHead = fields[3]
+	for _, each := range listed {
+		switch {
+		case strings.HasPrefix(each.name, "refs/tags/"):
+			commit := cmp.Or(each.taggedObject, each.object)
+			r.tags = append(r.tags, tag{name: each.name, object: each.object, commit: commit, isOfTag: each.taggedType == "tag"})
+		case each.name == remote+"HEAD":
+			r.remoteHead = each.target
 		default:
-			all[name] = fields[1]
-			if name == r.branch {
-				r.upstream = fields[4]
+			all[each.name] = each.object
+			if each.name == r.branch {
+				r.upstream = each.upstream
 			}
 		}
 	}
@@ -229,100 +270,3 @@ func (r *refs) hasTwinBranches() bool {
 func isPortableRef(name string) bool {
 	return strings.Trim(name, "abcdefghijklmnopqrstuvwxyz0123456789/.-_+") == ""
 }
-
-// addConfig adds the export's git configuration, which weir generates instead of copying the
-// user's.
-func (x *export) addConfig(files exportFiles) {
-	r := x.refs
-	config := fmt.Appendf(nil,
-		"[core]\n\trepositoryformatversion = 0\n\tabbrev = %d\n%s[gc]\n\tauto = 0\n[maintenance]\n\tauto = false\n",
-		cmp.Or(len(r.shortHead), 7), x.settings)
-	if r.objectFormat != "sha1" {
-		config = fmt.Appendf(config, "[core]\n\trepositoryformatversion = 1\n[extensions]\n\tobjectformat = %s\n", r.objectFormat)
-	}
-	// Windows has no executable bit, so git there would report every script as modified. This
-	// condition matches a path with a drive letter, so it applies only on Windows.
-	config = append(config, "[includeIf \"gitdir:[A-Za-z]:/\"]\n\tpath = weir-windows\n"...)
-	files["weir-windows"] = []byte("[core]\n\tfileMode = false\n")
-	for _, name := range x.nested {
-		config = fmt.Appendf(config, "[submodule]\n\tactive = \":(literal)%s\"\n", escapeConfigValue(name))
-	}
-	theirs, isOrigin := strings.CutPrefix(r.upstream, "refs/remotes/origin/")
-	hasUpstream := isOrigin && r.hasBranch(r.upstream)
-	if hasUpstream || len(x.origins) > 0 {
-		config = fmt.Appendf(config, "[remote \"origin\"]\n\tfetch = +refs/heads/*:refs/remotes/origin/*\n%s", formatOrigin(x.origins))
-	}
-	if hasUpstream {
-		config = fmt.Appendf(config, "[branch \"%s\"]\n\tremote = origin\n\tmerge = \"refs/heads/%s\"\n",
-			escapeConfigValue(strings.TrimPrefix(r.branch, "refs/heads/")), escapeConfigValue(theirs))
-	}
-	// Put the filters in a separate file, so that git lfs install --local finds no conflicting
-	// setting.
-	if len(x.filters) > 0 {
-		config = append(config, "[include]\n\tpath = weir-filters\n"...)
-	}
-	for _, name := range x.filters {
-		files["weir-filters"] = fmt.Appendf(files["weir-filters"], "[filter \"%s\"]\n\tsmudge = \"%s\"\n", escapeConfigValue(name), missingFilter)
-	}
-	files["config"] = config
-}
-
-// missingFilter replaces each of the user's smudge filters, such as LFS or git-crypt, in a job. A
-// file that git checks out without the real filter is a pointer or is encrypted, and must not be
-// written back over the user's file. So the filter creates the same marker files as missingScript.
-const missingFilter = "if test -e .git/index.lock; then : >>.git/" + layers.MissedHistory + "; mkdir -p .git/logs/refs; " +
-	": >>.git/logs/refs/stash; fi; cat"
-
-// addMissingRemote adds missingRemote to the configuration.
-func addMissingRemote(files exportFiles) {
-	// Use an included file. Most libraries that parse git's configuration skip includes, and so do
-	// not see this remote.
-	files["config"] = append(files["config"], "[include]\n\tpath = weir-remote\n"...)
-	files["weir-remote"] = []byte(missingRemote)
-	files["weir-missing"] = []byte(missingScript)
-}
-
-// missingRemote is git configuration that makes the export a partial clone. In an ordinary
-// repository, some commands treat a missing tree as empty. In a partial clone git asks the remote
-// "weir" for the tree, which runs missingScript.
-//
-// The file protocol is allowed because git submodule would otherwise forbid it. The second remote
-// exists because git fetch and git push would choose "weir" if it were the only one. allowFilter
-// lets pip clone the export. In a linked worktree, .git is no directory.
-const missingRemote = `[remote "weir"]
-	url = .
-	uploadpack = "dir=.git; test -d .git || dir=$(git rev-parse --git-common-dir); exec sh \"$dir/weir-missing\""
-	promisor = true
-	partialCloneFilter = blob:none
-	skipDefaultUpdate = true
-	receivepack = false
-[remote "weir-unused"]
-	skipDefaultUpdate = true
-[uploadpack]
-	allowFilter = true
-[protocol "file"]
-	allow = always
-`
-
-// missingScript runs when git in a job needs an object that was not sent. It prints an explanation,
-// and creates a marker file for the worker.
-//
-// If the index is locked, git is changing files and may have deleted some already. Before version
-// 2.39 git would even continue and succeed, so the script removes the lock. git restore does not
-// notice that, so the script also kills git, if /proc shows which process started the fetch.
-//
-// Workers of release 0.4.0 do not know the marker file, but they withhold the changes of a command
-// that created a reflog for the stash. So the script creates that reflog too.
-const missingScript = `echo 'weir: git needs older files or other commits than this job was sent' >&2
-test -e "${0%/*}/` + layers.HeldBack + `" && cat "${0%/*}/` + layers.HeldBack + `" >&2
-echo 'weir: ` + layers.MissedHistoryAdvice + `' >&2
-: >>"${0%/*}/` + layers.MissedHistory + `"
-if rm .git/index.lock 2>&-; then
-	mkdir -p .git/logs/refs && : >>.git/logs/refs/stash
-	if git version | grep -Eq ' 2\.([12][0-9]|3[0-8])\.' && test -e /proc/$PPID/stat; then
-		read -r pid name state asker rest </proc/$PPID/stat
-		grep -qx git /proc/$asker/comm && kill $asker
-	fi
-fi
-exit 1
-`
