@@ -19,23 +19,38 @@ import (
 // held file.
 
 // StillIgnoredFile is the file, in a repository's own git directory, that lists the names which weir
-// treats as still ignored. Each name ends with a zero byte. Two special forms match no
-// file name, so releases before 0.7.0 skip them:
-//   - /NAME is ignored by git too, and is listed in advance while the rules may change. Thus
-//     neither an upload nor a crash can come between the change of rules and the listing.
-//   - NAME/ is a directory that was ignored. It is sent only if a file in it is.
+// treats as still ignored. Each HeldEntry in it ends with a zero byte.
 const StillIgnoredFile = "weir-unignored"
 
 // StillIgnoredReason tells the user why a still ignored file is not sent, and how to allow sending it.
 const StillIgnoredReason = "git has stopped ignoring it while weir was running; ignore it again, or git add it to send it"
 
-// NameSet has names in one repository, in the forms of StillIgnoredFile. A directory stands for all that is in it.
-type NameSet map[string]bool
+// HeldEntry is an entry of StillIgnoredFile. HeldFile, HeldInAdvance and HeldDir make its three forms.
+type HeldEntry string
+
+// HeldFile returns the entry for a file that git has stopped ignoring.
+func HeldFile(name string) HeldEntry { return HeldEntry(name) }
+
+// HeldInAdvance returns the entry for a name that git ignores too. It is listed while the rules may change,
+// so that neither an upload nor a crash can come between the change of rules and the listing.
+func HeldInAdvance(name string) HeldEntry { return HeldEntry("/" + name) }
+
+// HeldDir returns the entry for a directory that was ignored. It is sent only if a file in it is.
+func HeldDir(name string) HeldEntry { return HeldEntry(name + "/") }
+
+// Name returns the name that the entry was made from.
+func (e HeldEntry) Name() string { return strings.Trim(string(e), "/") }
+
+// IsInAdvance reports whether HeldInAdvance has made the entry.
+func (e HeldEntry) IsInAdvance() bool { return strings.HasPrefix(string(e), "/") }
+
+// NameSet has names in one repository. A directory stands for all that is in it.
+type NameSet map[HeldEntry]bool
 
 // Covers reports whether the set has a name, or a directory above it.
 func (s NameSet) Covers(name string) bool {
 	for ; len(s) > 0 && name != "." && name != "/"; name = path.Dir(name) {
-		if s[name] || s["/"+name] {
+		if s[HeldFile(name)] || s[HeldInAdvance(name)] {
 			return true
 		}
 	}
@@ -53,8 +68,8 @@ func ReadStillIgnored(repoRoot string) (NameSet, error) {
 		return nil, err
 	}
 	stillIgnored := NameSet{}
-	for _, name := range strings.FieldsFunc(string(text), func(r rune) bool { return r == 0 }) {
-		stillIgnored[name] = true
+	for _, entry := range strings.FieldsFunc(string(text), func(r rune) bool { return r == 0 }) {
+		stillIgnored[HeldEntry(entry)] = true
 	}
 	return stillIgnored, nil
 }
@@ -62,7 +77,7 @@ func ReadStillIgnored(repoRoot string) (NameSet, error) {
 // ChangeStillIgnored adds the names for which changes has true, and removes those for which it has false.
 func ChangeStillIgnored(ctx context.Context, repoRoot string, changes NameSet) error {
 	stillIgnored, err := ReadStillIgnored(repoRoot)
-	isChanged := func(name string) bool { return stillIgnored[name] != changes[name] }
+	isChanged := func(entry HeldEntry) bool { return stillIgnored[entry] != changes[entry] }
 	if err != nil || !slices.ContainsFunc(slices.Collect(maps.Keys(changes)), isChanged) { // the usual case needs no lock
 		return err
 	}
@@ -76,23 +91,23 @@ func ChangeStillIgnored(ctx context.Context, repoRoot string, changes NameSet) e
 	}
 	maps.Copy(stillIgnored, changes)
 	var text []byte
-	for _, name := range slices.Sorted(maps.Keys(stillIgnored)) {
-		if stillIgnored[name] {
-			text = append(append(text, name...), 0)
+	for _, entry := range slices.Sorted(maps.Keys(stillIgnored)) {
+		if stillIgnored[entry] {
+			text = append(append(text, entry...), 0)
 		}
 	}
 	return osfile.WriteFile(findStillIgnoredFile(repoRoot), text, 0o600, osfile.SoleWriter|osfile.Durable)
 }
 
-// ListIgnored returns the untracked names that git ignores in a repository, in the form /NAME.
+// ListIgnored returns the untracked names that git ignores in a repository, each as HeldInAdvance.
 func ListIgnored(ctx context.Context, repoRoot string) (NameSet, error) {
 	names, err := (&gitDir{dir: repoRoot}).runLsFiles(ctx, "--ignored", "--directory")
 	ignored := NameSet{}
 	for _, name := range names {
 		// git lists a directory's entries only if no rule matches the directory itself, so list the
 		// entries instead.
-		delete(ignored, "/"+path.Dir(name))
-		ignored["/"+name] = true
+		delete(ignored, HeldInAdvance(path.Dir(name)))
+		ignored[HeldInAdvance(name)] = true
 	}
 	return ignored, err
 }
@@ -114,7 +129,7 @@ func (g *gitDir) listFilesAndStillIgnored(ctx context.Context) (names []string, 
 }
 
 func (g *gitDir) isStillIgnored(name string) bool {
-	return len(g.stillIgnored) > 0 && (g.stillIgnored.Covers(g.prefix+name) || g.stillIgnored[g.prefix+name+"/"])
+	return len(g.stillIgnored) > 0 && (g.stillIgnored.Covers(g.prefix+name) || g.stillIgnored[HeldDir(g.prefix+name)])
 }
 
 // dropStillIgnored takes the still ignored names out of a listing, unless git tracks them, and passes them to skip.

@@ -176,9 +176,9 @@ func (h *history) releaseHeld() (wereAny bool) {
 	held, err := tree.ReadStillIgnored(h.top)
 	h.must(err)
 	user := h.readFiles(h.top)
-	for name := range held {
-		held[name] = name[0] == '/' && user.isIgnored(name[1:], !user[name[1:]].isFile())
-		wereAny = wereAny || !held[name]
+	for entry := range held {
+		held[entry] = entry.IsInAdvance() && user.isIgnored(entry.Name(), !user[entry.Name()].isFile())
+		wereAny = wereAny || !held[entry]
 	}
 	h.must(tree.ChangeStillIgnored(h.t.Context(), h.top, held))
 	return wereAny

@@ -261,7 +261,7 @@ func (m *monitor) addUnknownNames(ctx context.Context, names []string, hints *ch
 			info, err := m.view.Options.StatName(r.Prefix + name)
 			// Cache the answer only for files, because the rule may match only directories.
 			m.isIgnored[r.Prefix+name] = err == nil && !info.IsDir()
-			ignored["/"+name] = true
+			ignored[tree.HeldInAdvance(name)] = true
 		}
 		// Hold the ignored names for the sake of other uploads. An error does not matter here,
 		// because this follower checks wasIgnored.

@@ -25,45 +25,44 @@ import (
 // and the last of them to end releases the names that git still ignores. weir holds names, not
 // contents: a copied or renamed file is a new file, as it is for git.
 //
-// An entry of that list is NAME for a held file, /NAME for a name that is held in advance, or NAME/ for a
-// directory that was ignored. In a tree.NameSet of changes, true holds an entry, and false releases it.
+// In a tree.NameSet of changes, true holds an entry, and false releases it.
 
-// lockHolding takes a shared lock that shows that this session or write-back needs the ignored
+// takeSessionLock takes a shared lock, which shows that this session or write-back needs the ignored
 // names to stay held.
-func (b *Baseline) lockHolding(ctx context.Context) (unlock func(), err error) {
+func (b *Baseline) takeSessionLock(ctx context.Context) (unlock func(), err error) {
 	if len(b.Repositories()) == 0 {
 		return func() {}, nil
 	}
-	return osfile.Lock(ctx, b.holdingLock(), osfile.Shared, func() error { return nil })
+	return osfile.Lock(ctx, b.sessionLock(), osfile.Shared, func() error { return nil })
 }
 
-func (b *Baseline) holdingLock() string {
+func (b *Baseline) sessionLock() string {
 	return filepath.Join(gitcmd.FindGitDir(b.Repositories()[0].Dir), tree.StillIgnoredFile+".in-use")
 }
 
-// tryHoldingLock reports whether another session or write-back holds the lock of lockHolding. If
-// not, it keeps them from taking the lock until release is called.
-func (b *Baseline) tryHoldingLock(ctx context.Context) (isInUse bool, release func()) {
+// trySessionLock reports whether another session or write-back has the session lock. If not, it keeps
+// them from taking the lock until endProbe is called.
+func (b *Baseline) trySessionLock(ctx context.Context) (hasOtherSession bool, endProbe func()) {
 	if len(b.Repositories()) == 0 {
 		return false, func() {}
 	}
-	unlock, err := osfile.Try(context.WithoutCancel(ctx), b.holdingLock())
+	unlock, err := osfile.Try(context.WithoutCancel(ctx), b.sessionLock())
 	if err != nil {
 		return errors.Is(err, osfile.ErrBusy), func() {}
 	}
 	return false, func() {
-		_ = os.Remove(b.holdingLock()) // the lock file holds no data
+		_ = os.Remove(b.sessionLock()) // the lock file has no data
 		unlock()
 	}
 }
 
-// listIgnored returns the names that git ignores, keyed by repository prefix. With holds, it also
+// listIgnored returns the names that git ignores, keyed by repository prefix. With holdsInAdvance, it also
 // holds those names in advance, so that uploads skip them if the rules change.
-func (b *Baseline) listIgnored(ctx context.Context, holds bool) (ignored map[string]tree.NameSet, err error) {
+func (b *Baseline) listIgnored(ctx context.Context, holdsInAdvance bool) (ignored map[string]tree.NameSet, err error) {
 	ignored = map[string]tree.NameSet{}
 	for _, repo := range b.Repositories() {
 		ignored[repo.Prefix], err = tree.ListIgnored(ctx, repo.Dir)
-		if err == nil && holds {
+		if err == nil && holdsInAdvance {
 			err = tree.ChangeStillIgnored(ctx, repo.Dir, ignored[repo.Prefix])
 		}
 		if err != nil {
@@ -77,11 +76,11 @@ func (b *Baseline) listIgnored(ctx context.Context, holds bool) (ignored map[str
 type NameTest func(r *gitexport.Repository, name string) bool
 
 // updateHeld holds back from uploads the untracked files that git no longer ignores but that were
-// ignored or held before, and returns their names. With holdsIgnored, it also holds in advance what
+// ignored or held before, and returns their names. With holdsInAdvance, it also holds in advance what
 // git ignores now. It never holds the names in isFromJob, whose content came from the job.
 func (b *Baseline) updateHeld(
 	ctx context.Context,
-	holdsIgnored bool,
+	holdsInAdvance bool,
 	wasIgnored NameTest,
 	isFromJob map[string]bool,
 ) (all []string, _ error) {
@@ -89,7 +88,7 @@ func (b *Baseline) updateHeld(
 		repo := &b.Repositories()[i]
 		held, err := tree.ReadStillIgnored(repo.Dir)
 		ignored := tree.NameSet{}
-		if err == nil && (holdsIgnored || len(held) > 0) {
+		if err == nil && (holdsInAdvance || len(held) > 0) {
 			ignored, err = tree.ListIgnored(ctx, repo.Dir)
 		}
 		if err != nil {
@@ -99,8 +98,8 @@ func (b *Baseline) updateHeld(
 		if err != nil {
 			return all, err
 		}
-		next := b.selectStillHeld(ctx, repo, held, ignored, holdsIgnored)
-		if holdsIgnored {
+		next := b.selectStillHeld(ctx, repo, held, ignored, holdsInAdvance)
+		if holdsInAdvance {
 			maps.Copy(next, ignored)
 		}
 		for _, name := range untracked {
@@ -108,10 +107,10 @@ func (b *Baseline) updateHeld(
 			if !wasLeftOut || isFromJob[repo.Prefix+name] || b.isKnownToJob(repo.Prefix+name) {
 				continue
 			}
-			next[name] = true
+			next[tree.HeldFile(name)] = true
 			all = append(all, repo.Prefix+name)
 			for dir := path.Dir(name); dir != "."; dir = path.Dir(dir) {
-				next[dir+"/"] = held.Covers(dir+"/") || wasIgnored(repo, dir+"/")
+				next[tree.HeldDir(dir)] = held.Covers(dir+"/") || wasIgnored(repo, dir+"/")
 			}
 		}
 		if err := tree.ChangeStillIgnored(ctx, repo.Dir, next); err != nil {
@@ -131,22 +130,22 @@ func (b *Baseline) HoldUnignored(ctx context.Context, wasIgnored NameTest) error
 // untracked. A name whose file is missing stays held, because a stash may bring the file back. A
 // name that is held only in advance is released when the last session ends, if git still ignores
 // it.
-func (b *Baseline) selectStillHeld(ctx context.Context, repo *gitexport.Repository, held, ignored tree.NameSet, isInUse bool) tree.NameSet {
+func (b *Baseline) selectStillHeld(ctx context.Context, repo *gitexport.Repository, held, ignored tree.NameSet, holdsInAdvance bool) tree.NameSet {
 	next := tree.NameSet{}
 	// missing lists the names held in advance whose files are gone, each both as a file and as a
 	// directory.
 	var missing []string
 	for entry := range held {
-		name, isInAdvance := strings.CutPrefix(entry, "/")
+		name := entry.Name()
 		_, err := b.Options.StatName(repo.Prefix + name)
-		next[entry] = err != nil || (!isInAdvance && ignored.Covers(strings.TrimSuffix(name, "/")))
-		if err != nil && isInAdvance && !isInUse {
+		next[entry] = err != nil || (!entry.IsInAdvance() && ignored.Covers(name))
+		if err != nil && entry.IsInAdvance() && !holdsInAdvance {
 			missing = append(missing, name, name+"/")
 		}
 	}
 	ignoredByRules, _ := tree.FindIgnoredByRules(ctx, repo.Dir, missing) // after an error, the names stay held
 	for name := range ignoredByRules {
-		next["/"+strings.TrimSuffix(name, "/")] = false
+		next[tree.HeldInAdvance(strings.TrimSuffix(name, "/"))] = false
 	}
 	return next
 }
@@ -164,14 +163,14 @@ func (b *Baseline) isKnownToJob(name string) bool {
 // HoldIgnored holds all ignored names for a live session, so that a change of rules cannot cause
 // their upload.
 func (b *Baseline) HoldIgnored(ctx context.Context) (endSession func(), err error) {
-	isInUse, release := b.tryHoldingLock(ctx)
-	release()
-	unlock, err := b.lockHolding(ctx)
+	hasOtherSession, endProbe := b.trySessionLock(ctx)
+	endProbe()
+	unlock, err := b.takeSessionLock(ctx)
 	// .git may be read-only. Continue, and let a delivery fail if it later has to hold a name.
 	if err != nil {
 		return func() {}, nil
 	}
-	if !isInUse { // otherwise another session holds the names already
+	if !hasOtherSession { // otherwise another session holds the names already
 		_, err = b.listIgnored(ctx, true)
 	}
 	if err != nil {
@@ -180,10 +179,10 @@ func (b *Baseline) HoldIgnored(ctx context.Context) (endSession func(), err erro
 	}
 	return func() {
 		unlock()
-		isInUse, release := b.tryHoldingLock(ctx)
-		defer release()
+		hasOtherSession, endProbe := b.trySessionLock(ctx)
+		defer endProbe()
 		// The last session releases the names. After an error they all stay held.
-		if !isInUse {
+		if !hasOtherSession {
 			_, _ = b.updateHeld(context.WithoutCancel(ctx), false, func(*gitexport.Repository, string) bool { return false }, nil)
 		}
 	}, nil
@@ -216,33 +215,34 @@ func mayHaveRules(name string) bool { return tree.FoldName(path.Base(name)) == "
 
 // holdIgnoredDuring calls change, and then holds and returns the user's files that git has stopped
 // ignoring. change returns the files that now have the job's content, which need not be held.
+// holdsInAdvance must be set if change may alter the ignore rules.
 func (b *Baseline) holdIgnoredDuring(
 	ctx context.Context,
-	changesRules bool,
+	holdsInAdvance bool,
 	change func() (map[string]bool, error),
 ) (_ []string, err error) {
-	if b.isFollowed && !changesRules { // the live session already holds all ignored names
+	if b.isFollowed && !holdsInAdvance { // the live session already holds all ignored names
 		_, err := change()
 		return nil, err
 	}
 	unlock := func() {}
-	if changesRules {
-		unlock, err = b.lockHolding(ctx)
+	if holdsInAdvance {
+		unlock, err = b.takeSessionLock(ctx)
 	}
 	if err != nil {
 		return nil, err
 	}
-	ignored, err := b.listIgnored(ctx, changesRules)
+	ignored, err := b.listIgnored(ctx, holdsInAdvance)
 	if err != nil {
 		unlock()
 		return nil, err
 	}
 	isFromJob, err := change()
 	unlock()
-	isInUse, release := b.tryHoldingLock(ctx)
-	defer release()
+	hasOtherSession, endProbe := b.trySessionLock(ctx)
+	defer endProbe()
 	wasIgnored := func(repo *gitexport.Repository, name string) bool { return ignored[repo.Prefix].Covers(name) }
-	held, holdErr := b.updateHeld(context.WithoutCancel(ctx), isInUse, wasIgnored, isFromJob)
+	held, holdErr := b.updateHeld(context.WithoutCancel(ctx), hasOtherSession, wasIgnored, isFromJob)
 	return slices.DeleteFunc(held, func(name string) bool {
 		repo := gitexport.FindRepository(b.Repositories(), name)
 		return !wasIgnored(repo, name[len(repo.Prefix):])
