@@ -53,8 +53,9 @@ type guardedLog struct {
 	broken  uint64 // first index of entries that failed writes may have left behind; 0: none
 	writer  sync.WaitGroup
 
-	mu    sync.RWMutex // guards store; held for writing only to replace it
-	store logStore     // nil: the store must be reopened
+	// store is changed under both writing and mu, and read under either.
+	mu    sync.RWMutex
+	store logStore // nil: the store must be reopened
 }
 
 // Leadership tells the log store about this node's role.
@@ -194,14 +195,16 @@ func (g *guardedLog) writeAndWait(w *write) error {
 		if g.leadership.IsLeading() {
 			g.leadership.ProbeOtherDisks()
 		}
-
-		// Look again soon. But if the deadline is still ahead, the second Reset replaces that by the
-		// deadline.
-		pause.Reset(min(g.deadline/2, 200*time.Millisecond))
-		if waited := time.Since(begun); waited < g.deadline {
-			pause.Reset(g.deadline - waited)
-		}
+		pause.Reset(g.choosePause(time.Since(begun)))
 	}
+}
+
+// choosePause returns when to look again at a write that has taken so long: at its deadline, and often after that.
+func (g *guardedLog) choosePause(waited time.Duration) time.Duration {
+	if waited < g.deadline {
+		return g.deadline - waited
+	}
+	return min(g.deadline/2, 200*time.Millisecond)
 }
 
 // stepDown makes a leader step down whose append is overdue. It returns an error if it has given the
