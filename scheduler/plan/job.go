@@ -10,6 +10,9 @@ import (
 
 // Need and Job are what callers tell the planner about a job, and job is the planner's own record of it.
 //
+// A pool shares its slots by one of two rules (shareRule). The load rule serves the client with the lowest load
+// (usage.go), and OCluster's rule the job with the earliest fair start time.
+//
 // Under OCluster's rule, a job with a higher priority takes the turn of an earlier job of its client: the two
 // trade their places in the queue, until the state does the same or the grant fails. A wide job is a job that
 // needs more slots than any worker has free. A job backfills for it if it runs meanwhile in the slots that a
@@ -66,41 +69,59 @@ const (
 	granted             // proposed; the outcome is not known yet
 )
 
+// job is the planner's record of a job. Its fields are grouped by the places in which they are valid.
 type job struct {
-	id               fsm.JobID
-	fairStart        int64 // the time that orders the job (see shareRule.placeOf); after a trade, the other job's time
-	stateFairStart   int64 // the fair start time in the state
-	client           string
-	usage            *usage // the usage of the job's client
-	hint             string
-	roomOn           string // the worker that has freed disk space for the job
-	movedFrom        string // the worker that the job has just left for a free one
-	branch           *Branch
-	class            *class
-	request          *Request        // as in Need; the class's request may be rounded up or nil
-	occupancy        occupancy       // the slots that the job takes while it is granted
-	worker           *worker         // the worker that it is reserved for or granted to, or that reserves slots for it; otherwise nil
-	awaited          *expectedWorker // the worker that it is kept for while it is awaiting
-	cost             int64           // what the job adds to its worker's workload while it is reserved
-	queuedAt         int64           // when it was submitted, or its last attempt ended, in ms
-	waitLimit        int64           // how long it may wait, in ms; 0: no limit
-	reservedAt       int64           // when the job began to wait for a cache, in ms; 0: not yet
-	idleDeadline     int64           // for a reserved job: the time from which any idle worker may take it, in ms; 0: never
-	fullPoolDeadline int64           // when the job stops waiting for a cache even in a full pool, in ms; 0: it has not waited yet
-	place            place
-	isCounted        bool // the job's grant is counted in usage.held
-	urgent           bool
-	priority         uint32
-	goesFirst        bool   // it starts before its client's other jobs with the same priority
-	blocksOthers     bool   // jobs of other clients have had to wait behind this job at its concurrency key
-	rank             uint32 // orders the job among its client's jobs; see updateRank
-	key              string // concurrency key; empty: none
-	keyMax           int
-	admissionQueues  [stages]*admissionQueue
-	passedOverAt     int64     // when smaller jobs were first allowed to overtake this job, in ms; 0: not yet
-	tradedWith       *job      // the job that it traded places with, or nil
-	fillsFor         fsm.JobID // the wide job that this job backfills for; 0: none
-	requeued         *Job      // set if it was queued again before the outcome of its grant was known
+	// Valid in every place.
+	id        fsm.JobID
+	place     place
+	client    string
+	usage     *usage // the usage of the job's client
+	class     *class
+	request   *Request // as in Need; the class's request may be rounded up or nil
+	hint      string
+	branch    *Branch
+	roomOn    string // the worker that has freed disk space for the job
+	movedFrom string // the worker that the job has just left for a free one
+	queuedAt  int64  // when it was submitted, or its last attempt ended, in ms
+	waitLimit int64  // how long it may wait, in ms; 0: no limit
+	key       string // concurrency key; empty: none
+	keyMax    int
+
+	// The job's order among the others. Valid in every place.
+	fairStart      int64 // the time that orders the job (see shareRule.placeOf); after a trade, the other job's time
+	stateFairStart int64 // the fair start time in the state
+	tradedWith     *job  // the job that it traded places with, or nil
+	priority       uint32
+	rank           uint32 // orders the job among its client's jobs; see updateRank
+	urgent         bool
+	goesFirst      bool // it starts before its client's other jobs with the same priority
+	blocksOthers   bool // jobs of other clients have had to wait behind this job at its concurrency key
+
+	// Times in ms that are 0 until they are set. They stay when the job changes its place or its grant fails,
+	// so that its waits do not begin again.
+	reservedAt       int64 // when the job began to wait for a cache
+	fullPoolDeadline int64 // when it stops waiting for a cache even in a full pool
+	passedOverAt     int64 // when smaller jobs were first allowed to overtake it
+
+	// Valid in every place before granted: the job's queue at each stage of limits (see keyStage). It is nil
+	// for a stage that has no limit for the job, or that the job has not reached.
+	admissionQueues [stages]*admissionQueue
+
+	// Valid in awaitingSlots, reserved and granted, and otherwise nil.
+	worker *worker // the worker that reserves slots for the job, or that it is reserved for or granted to
+
+	// Valid in reserved.
+	cost         int64 // what the job adds to its worker's workload
+	idleDeadline int64 // the time from which any idle worker may take the job, in ms; 0: never
+
+	// Valid in awaiting.
+	awaited *expectedWorker // the worker that the job is kept for
+
+	// Valid in granted.
+	occupancy occupancy // the slots that the job takes
+	fillsFor  fsm.JobID // the wide job that this job backfills for; 0: none
+	requeued  *Job      // set if it was queued again before the outcome of its grant was known
+	isCounted bool      // the grant is counted in usage.held
 }
 
 // originalJob returns the job as it is in the state.
