@@ -6,10 +6,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"slices"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/weirbuild/weir/cli/internal/local"
@@ -79,7 +77,7 @@ func (b *bench) measureIdleNodes(ctx context.Context, r *benchCluster, what stri
 		if err != nil {
 			return err
 		}
-		ownMB, err := readStatusMB(n.Process.Pid(), "RssAnon")
+		ownMB, err := anonymousMB(n.Process.Pid())
 		if err != nil {
 			return err
 		}
@@ -118,46 +116,4 @@ func busiestNodeCPU(ctx context.Context, r *benchCluster, watch time.Duration) (
 		worst = max(worst, 100*(cpu-before[n.Process.Pid()]).Seconds()/watch.Seconds())
 	}
 	return worst, nil
-}
-
-// cpuTime is a process's user and system time, from /proc/PID/stat (fields 14
-// and 15, in ticks of 10 ms; proc_pid_stat(5)).
-func cpuTime(pid int) (time.Duration, error) {
-	raw, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
-	if err != nil {
-		return 0, err
-	}
-	_, rest, _ := strings.Cut(string(raw), ") ")
-	fields := strings.Fields(rest)
-	if len(fields) < 13 {
-		return 0, fmt.Errorf("read /proc/%d/stat: too short", pid)
-	}
-	var ticks int64
-	for _, f := range fields[11:13] {
-		n, err := strconv.ParseInt(f, 10, 64)
-		if err != nil {
-			return 0, err
-		}
-		ticks += n
-	}
-	return time.Duration(ticks) * 10 * time.Millisecond, nil
-}
-
-func residentMB(pid int) (float64, error) { return readStatusMB(pid, "VmRSS") }
-
-// peakResidentMB returns the most resident memory that a process has had.
-func peakResidentMB(pid int) (float64, error) { return readStatusMB(pid, "VmHWM") }
-
-func readStatusMB(pid int, field string) (float64, error) {
-	raw, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
-	if err != nil {
-		return 0, err
-	}
-	for line := range strings.Lines(string(raw)) {
-		if f := strings.Fields(line); len(f) == 3 && f[0] == field+":" {
-			kb, err := strconv.ParseFloat(f[1], 64)
-			return kb / 1024, err
-		}
-	}
-	return 0, fmt.Errorf("read /proc/%d/status: no %s", pid, field)
 }

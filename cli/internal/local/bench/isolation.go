@@ -7,11 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http/httptest"
-	"os"
-	"path/filepath"
 	"slices"
-	"strconv"
-	"strings"
 	"time"
 
 	"github.com/weirbuild/weir/proto/pb"
@@ -144,30 +140,4 @@ func (s isolationSide) runJob(ctx context.Context, image string, argv []string) 
 		err = s.waitWorkerIdle(ctx)
 	}
 	return jobCost{elapsed, treeCPUTime(s.worker.Pid()) - before}, err
-}
-
-// treeCPUTime returns the CPU time of a process and all its descendants, running or ended.
-func treeCPUTime(pid int) time.Duration {
-	files, _ := filepath.Glob("/proc/[0-9]*/stat") // the pattern is valid
-	children := map[string][]string{}
-	ticks := map[string]int64{}
-	for _, file := range files {
-		raw, _ := os.ReadFile(file) // the process may have ended
-		fields := strings.Fields(string(raw)[strings.LastIndex(string(raw), ")")+1:])
-		if len(fields) < 15 {
-			continue
-		}
-		id := filepath.Base(filepath.Dir(file))
-		parent := fields[1]
-		children[parent] = append(children[parent], id)
-		for _, f := range fields[11:15] {
-			n, _ := strconv.ParseInt(f, 10, 64)
-			ticks[id] += n
-		}
-	}
-	var sum int64
-	for queue := []string{strconv.Itoa(pid)}; len(queue) > 0; queue = append(queue[1:], children[queue[0]]...) {
-		sum += ticks[queue[0]]
-	}
-	return time.Duration(sum) * 10 * time.Millisecond
 }
