@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/minio/minio-go/v7/pkg/credentials"
+	"gopkg.in/ini.v1"
 
 	"github.com/weirbuild/weir/internal/syncs"
 )
@@ -26,8 +27,7 @@ type awsConfig struct {
 	values  map[string]string // by SECTION/KEY, or SECTION/KEY/NESTED-KEY
 }
 
-// loadAWSConfig reads AWS_CONFIG_FILE, or else ~/.aws/config. A missing file counts as empty. In the file, a key
-// without a value begins a group of nested keys, which are indented further.
+// loadAWSConfig reads AWS_CONFIG_FILE, or else ~/.aws/config. A missing file counts as empty.
 func loadAWSConfig() (awsConfig, error) {
 	c := awsConfig{profile: "profile " + cmp.Or(os.Getenv("AWS_PROFILE"), "default"), values: map[string]string{}}
 	file := os.Getenv("AWS_CONFIG_FILE")
@@ -40,31 +40,23 @@ func loadAWSConfig() (awsConfig, error) {
 	if err != nil && !errors.Is(err, fs.ErrNotExist) && !hidden {
 		return c, fmt.Errorf("read the AWS settings: %w", err)
 	}
-	section := ""
-	parent := ""
-	parentIndent := 0
-	for line := range strings.Lines(string(text)) {
-		indent := len(line) - len(strings.TrimLeft(line, " \t"))
-		line = strings.TrimSpace(line)
-		key, value, assigns := strings.Cut(line, "=")
-		key, value = strings.ToLower(strings.TrimSpace(key)), strings.TrimSpace(value)
-		switch {
-		case strings.HasPrefix(line, "["):
-			name, _, _ := strings.Cut(line[1:], "]")
-			section = strings.Join(strings.Fields(name), " ")
-			parent = ""
-			if section == "default" {
-				section = "profile default"
+	parsed, err := ini.LoadSources(ini.LoadOptions{
+		AllowNestedValues: true, InsensitiveKeys: true, IgnoreInlineComment: true, IgnoreContinuation: true, SkipUnrecognizableLines: true,
+	}, text)
+	if err != nil {
+		return c, fmt.Errorf("read the AWS settings in %s: %w", file, err)
+	}
+	for _, section := range parsed.Sections() {
+		name := strings.Join(strings.Fields(section.Name()), " ")
+		if name == "default" {
+			name = "profile default"
+		}
+		for _, key := range section.Keys() {
+			c.values[name+"/"+key.Name()] = key.Value()
+			for _, line := range key.NestedValues() {
+				nested, value, _ := strings.Cut(line, "=")
+				c.values[name+"/"+key.Name()+"/"+strings.ToLower(strings.TrimSpace(nested))] = strings.TrimSpace(value)
 			}
-		case !assigns || line[0] == '#' || line[0] == ';':
-		case parent != "" && indent > parentIndent:
-			c.values[section+"/"+parent+"/"+key] = value
-		case value == "":
-			parent = key
-			parentIndent = indent
-		default:
-			c.values[section+"/"+key] = value
-			parent = ""
 		}
 	}
 	return c, nil

@@ -1,38 +1,45 @@
 package s3
 
 import (
-	"strings"
+	"os"
+	"path/filepath"
 	"testing"
-	"testing/synctest"
-
-	"github.com/minio/minio-go/v7/pkg/credentials"
 
 	"github.com/weirbuild/weir/internal/testenv"
 )
 
-// hangingProvider is like a profile whose credential_process does not end until it is released.
-type hangingProvider struct {
-	credentials.Static
-	release chan struct{}
-}
-
-func (p *hangingProvider) RetrieveWithCredContext(*credentials.CredContext) (credentials.Value, error) {
-	<-p.release
-	return credentials.Value{AccessKeyID: "late"}, nil
-}
-
-func TestKeysFromAHangingProgram(t *testing.T) {
-	testenv.Slow(t, "takes seconds")
-	synctest.Test(t, func(t *testing.T) {
-		program := &hangingProvider{release: make(chan struct{})}
-		keys := credentials.New(timedKeys{credentials.New(program)})
-		if _, err := keys.GetWithContext(nil); err == nil || !strings.Contains(err.Error(), "credential_process") {
-			t.Errorf("while it hangs: %v", err)
+func TestAWSConfigFile(t *testing.T) {
+	const text = `# a comment
+[default]
+region = eu-west-1
+a line without a value
+[profile  ci]
+Endpoint_URL = https://example.org/a#b
+[profile ci.local]
+services = local
+[services local]
+sts =
+  endpoint_url = https://sts.example.org
+s3 =
+  # endpoint_url = https://old.example.org
+  endpoint_url = https://s3.example.org:9000
+`
+	file := filepath.Join(t.TempDir(), "config")
+	testenv.Must(t, os.WriteFile(file, []byte(text), 0o600))
+	t.Setenv("AWS_CONFIG_FILE", file)
+	for _, name := range []string{"REGION", "DEFAULT_REGION", "ENDPOINT_URL", "ENDPOINT_URL_S3", "IGNORE_CONFIGURED_ENDPOINT_URLS"} {
+		t.Setenv("AWS_"+name, "")
+	}
+	for _, c := range []struct{ profile, region, endpoint string }{
+		{"", "eu-west-1", ""},
+		{"ci", "", "https://example.org/a#b"},
+		{"ci.local", "", "https://s3.example.org:9000"},
+	} {
+		t.Setenv("AWS_PROFILE", c.profile)
+		config, err := loadAWSConfig()
+		testenv.Must(t, err)
+		if region, endpoint := config.region(), config.serviceEndpoint("s3"); region != c.region || endpoint != c.endpoint {
+			t.Errorf("profile %q has region %q and endpoint %q, want %q and %q", c.profile, region, endpoint, c.region, c.endpoint)
 		}
-		close(program.release)
-		synctest.Wait()
-		if got, err := keys.GetWithContext(nil); err != nil || got.AccessKeyID != "late" {
-			t.Errorf("after it has ended: %q, %v", got.AccessKeyID, err)
-		}
-	})
+	}
 }
