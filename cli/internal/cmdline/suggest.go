@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
+	"github.com/weirbuild/weir/internal/text/typo"
 )
 
 const MaxSuggestions = 3
@@ -118,7 +119,7 @@ func FindSimilar(word string, names []string) (similar []string) {
 	word = strings.ToLower(word)
 	fewest := min(len(word)/3, 2)
 	for _, name := range names {
-		switch n := countEdits(word, name); {
+		switch n := typo.CountEdits(word, name); {
 		case n < fewest:
 			fewest = n
 			similar = []string{name}
@@ -135,34 +136,4 @@ func FindSimilar(word string, names []string) (similar []string) {
 		isSimilar := isPartOfName || beginsWithName
 		return word == "" || !isSimilar
 	})
-}
-
-// countEdits returns how many letters must be added, removed, replaced or swapped to turn a into b.
-func countEdits(a, b string) int {
-	d := make([][]int, len(a)+1)
-	for i := range d {
-		d[i] = make([]int, len(b)+1)
-		for j := range d[i] {
-			switch {
-			case i == 0 || j == 0:
-				d[i][j] = i + j
-			case a[i-1] == b[j-1]:
-				d[i][j] = d[i-1][j-1]
-			case endsSwapped(a[:i], b[:j]):
-				d[i][j] = 1 + min(d[i-1][j], d[i][j-1], d[i-2][j-2])
-			default:
-				d[i][j] = 1 + min(d[i-1][j], d[i][j-1], d[i-1][j-1])
-			}
-		}
-	}
-	return d[len(a)][len(b)]
-}
-
-// endsSwapped reports whether a and b end with the same two bytes in opposite order.
-func endsSwapped(a, b string) bool {
-	i, j := len(a), len(b)
-	if i < 2 || j < 2 {
-		return false
-	}
-	return a[i-1] == b[j-2] && a[i-2] == b[j-1]
 }
