@@ -4,18 +4,19 @@ import (
 	"crypto/sha256"
 	"encoding/binary"
 	"os"
+
+	"github.com/weirbuild/weir/internal/sys/bootid"
 )
 
 // newHello returns the hello message. It identifies this process's network, and is equal for
 // processes that share a loopback interface.
 func newHello() message {
 	host, _ := os.Hostname()
-	boot, _ := os.ReadFile("/proc/sys/kernel/random/boot_id")
 	namespace, _ := os.Readlink("/proc/self/ns/net")
-	if len(boot) > 0 && namespace != "" {
+	if namespace != "" {
 		// On Linux, identify the network namespace instead: a container on the host's network can
 		// have a different host name.
-		host = string(boot) + namespace
+		host = bootid.Read() + namespace
 	}
 	sum := sha256.Sum256([]byte(host))
 	return message{kind: kindHello, id: binary.BigEndian.Uint32(sum[:]), value: binary.BigEndian.Uint32(sum[4:])}

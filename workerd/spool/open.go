@@ -10,15 +10,15 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/weirbuild/weir/internal/sys/bootid"
 	"github.com/weirbuild/weir/internal/sys/dataformat"
 	"github.com/weirbuild/weir/proto/logtime"
 )
 
 const (
-	versionFile  = "version" // holds the directory's format version; 1 if missing
-	version      = 1
-	bootIDFile   = "boot-id"
-	kernelBootID = "/proc/sys/kernel/random/boot_id"
+	versionFile = "version" // holds the directory's format version; 1 if missing
+	version     = 1
+	bootIDFile  = "boot-id"
 )
 
 // Open opens the spool in dir, or creates it with mode 0700, and loads the logs of
@@ -90,15 +90,11 @@ func (s *Spool) loadLog(dir, name string) error {
 // opened. Otherwise they cannot have changed.
 func (s *Spool) verifyAfterReboot(dir string) error {
 	path := filepath.Join(dir, bootIDFile)
-	now, err := os.ReadFile(kernelBootID)
-	if err != nil {
-		now = []byte("unknown\n") // no such file on this kernel: verify each time
-	}
 	last, err := os.ReadFile(path)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	if bytes.Equal(now, last) && !strings.HasPrefix(string(now), "unknown") {
+	if string(last) == bootid.Read() {
 		return nil
 	}
 	for _, l := range s.logs {
@@ -106,7 +102,7 @@ func (s *Spool) verifyAfterReboot(dir string) error {
 			return err
 		}
 	}
-	return os.WriteFile(path, now, 0o600)
+	return os.WriteFile(path, []byte(bootid.Read()), 0o600)
 }
 
 // repairAfterCrash checks whether a log lost its end in a machine crash, and if so appends

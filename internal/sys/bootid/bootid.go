@@ -8,9 +8,10 @@ import (
 )
 
 // Read returns an id that is different after each boot of the machine. If the operating system
-// provides none, the id is random and different in each process.
+// provides none, the id is random and different in each process. Use AskSystem where it is unsafe to
+// assume a reboot.
 var Read = sync.OnceValue(func() string {
-	id, err := askSystem()
+	id, err := AskSystem()
 	if err != nil || id == "" {
 		return rand.Text()
 	}

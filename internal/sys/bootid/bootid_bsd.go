@@ -8,9 +8,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// askSystem returns the kernel's boot session UUID. Without one, it falls back on the boot time,
+// AskSystem returns the kernel's boot session UUID. Without one, it falls back on the boot time,
 // which also changes when the clock is set.
-func askSystem() (string, error) {
+func AskSystem() (string, error) {
 	if id, err := unix.Sysctl("kern.bootsessionuuid"); err == nil {
 		return id, nil
 	}

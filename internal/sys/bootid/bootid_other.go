@@ -4,7 +4,8 @@ package bootid
 
 import "os"
 
-func askSystem() (string, error) {
+// AskSystem returns the kernel's boot id. Stored ids end with its newline, so that must stay.
+func AskSystem() (string, error) {
 	id, err := os.ReadFile("/proc/sys/kernel/random/boot_id")
 	return string(id), err
 }

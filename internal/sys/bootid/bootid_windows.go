@@ -6,7 +6,8 @@ import (
 	"golang.org/x/sys/windows/registry"
 )
 
-func askSystem() (string, error) {
+// AskSystem returns the number of boots that Windows has counted.
+func AskSystem() (string, error) {
 	key, err := registry.OpenKey(registry.LOCAL_MACHINE,
 		`SYSTEM\CurrentControlSet\Control\Session Manager\Memory Management\PrefetchParameters`, registry.QUERY_VALUE)
 	if err != nil {

@@ -3,13 +3,13 @@
 package runc
 
 import (
-	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
 	"os"
 	"path/filepath"
 
+	"github.com/weirbuild/weir/internal/sys/bootid"
 	"github.com/weirbuild/weir/workerd/internal/container/userns"
 )
 
@@ -19,18 +19,18 @@ const bootFile = "boot"
 
 // removeLeftovers ends the containers of an earlier process, and removes their files.
 func (s *Sandbox) removeLeftovers(ctx context.Context) error {
-	boot, err := os.ReadFile("/proc/sys/kernel/random/boot_id")
+	boot, err := bootid.AskSystem() // after a supposed reboot, containers that still run would be left alone
 	if err != nil {
 		return err
 	}
 	lastBoot, err := os.ReadFile(s.pathTo(bootFile))
-	hasRebooted := err == nil && !bytes.Equal(lastBoot, boot)
+	hasRebooted := err == nil && string(lastBoot) != boot
 	err = errors.Join(s.removeRuncState(ctx, hasRebooted),
 		s.removeGVisorState(ctx, hasRebooted), userns.RemoveLeftovers(), os.RemoveAll(s.pathTo("bundles")))
 	if err != nil {
 		return err
 	}
-	if !bytes.Equal(lastBoot, boot) && os.WriteFile(s.pathTo(bootFile), boot, 0o600) != nil {
+	if string(lastBoot) != boot && os.WriteFile(s.pathTo(bootFile), []byte(boot), 0o600) != nil {
 		// A full disk must not prevent a start. Without the file, the next start assumes no reboot
 		// and asks the runtime to delete leftover containers.
 		_ = os.Remove(s.pathTo(bootFile))

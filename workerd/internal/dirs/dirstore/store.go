@@ -17,6 +17,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/weirbuild/weir/internal/owndir"
+	"github.com/weirbuild/weir/internal/sys/bootid"
 	"github.com/weirbuild/weir/internal/sys/osfile"
 	"github.com/weirbuild/weir/workerd/internal/trash"
 )
@@ -67,11 +68,7 @@ type Store struct {
 
 // OpenStore loads the copies that an earlier process has left, and removes all that may be half written.
 func OpenStore(dir string, limit int64, bin *trash.Bin, log hclog.Logger) (*Store, error) {
-	boot, err := os.ReadFile("/proc/sys/kernel/random/boot_id")
-	if err != nil {
-		boot = []byte(rand.Text()) // without a boot id, each start counts as a reboot
-	}
-	s := &Store{dir: dir, boot: string(boot), limit: limit, trash: bin, log: log, counts: map[string]int{}, notes: map[Key]string{}}
+	s := &Store{dir: dir, boot: bootid.Read(), limit: limit, trash: bin, log: log, counts: map[string]int{}, notes: map[Key]string{}}
 	s.discards = make(chan func(*Copy) bool, maxPendingDiscards)
 	entries, err := os.ReadDir(dir)
 	if errors.Is(err, fs.ErrNotExist) {

@@ -13,6 +13,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/weirbuild/weir/internal/sys/bootid"
 	"github.com/weirbuild/weir/internal/sys/osfile"
 	"github.com/weirbuild/weir/workerd/internal/trash"
 )
@@ -178,12 +179,8 @@ func (s *Store) markUnsynced(name string) error {
 // dropUnsynced removes the trees and caches that are marked as unsynced, if the machine has
 // rebooted since they were marked.
 func (s *Store) dropUnsynced() error {
-	now, err := os.ReadFile("/proc/sys/kernel/random/boot_id")
-	if err != nil {
-		return err
-	}
 	file := filepath.Join(s.root, bootFile)
-	if then, err := os.ReadFile(file); err == nil && string(then) == string(now) {
+	if then, err := os.ReadFile(file); err == nil && string(then) == bootid.Read() {
 		return nil
 	}
 	marks, err := listNames(filepath.Join(s.root, unsyncedDir))
@@ -203,7 +200,7 @@ func (s *Store) dropUnsynced() error {
 			return err
 		}
 	}
-	return os.WriteFile(file, now, 0o600)
+	return os.WriteFile(file, []byte(bootid.Read()), 0o600)
 }
 
 func (s *Store) emptyDir(part string) error {
