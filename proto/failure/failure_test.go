@@ -201,7 +201,11 @@ func TestReportListsFailedTests(t *testing.T) {
 		{`<?xml version="1.0" encoding="ISO-8859-1"?>` + failed("caf\xe9"), "1 of 1 [{a café}]", false},
 		{`<?xml version="1.1" encoding="UTF-16"?>` + failed("caf\xe9 é"), "1 of 1 [{a caf\ufffd é}]", false},
 		{inUTF16(unicode.LittleEndian, unicode.UseBOM), "1 of 1 [{a café}]", false},
-		{inUTF16(unicode.BigEndian, unicode.IgnoreBOM), "1 of 1 [{a café}]", false},
+		{inUTF16(unicode.BigEndian, unicode.UseBOM), "1 of 1 [{a café}]", false},
+		{`<?xml version='1.0' encoding='latin-1'?>` + failed("caf\xe9"), "1 of 1 [{a café}]", false},
+		{`<?xml version="1.0" encoding="windows-1251"?>` + failed("\xe4\xe0"), "1 of 1 [{a да}]", false},
+		{`<?xml version="1.0" encoding="unheard-of"?>` + failed("café"), "1 of 1 [{a café}]", false},
+		{failed(strings.Repeat("語", 301)), "1 of 1 [{a " + strings.Repeat("語", 299) + "…}]", false},
 		{strings.Repeat("<testsuite>", 100), "0 of 0 []", true},
 	} {
 		var r Report

@@ -49,7 +49,17 @@ type rawLine struct {
 }
 
 func (l rawLine) copyToLine() Line {
-	return Line{l.number, term.Clip(string(term.Text(l.text[:min(len(l.text), 4*maxWidth+4)])), maxWidth)}
+	return Line{l.number, shortenText(string(term.Text(l.text[:min(len(l.text), 4*maxWidth+4)])))}
+}
+
+// shortenText cleans text, and shortens it to maxWidth characters. It does not count columns: a client must
+// show just the text that the job's worker has searched for secrets, whatever their releases are.
+func shortenText(text string) string {
+	characters := []rune(term.Clean(text))
+	if len(characters) > maxWidth {
+		return string(characters[:maxWidth-1]) + term.Ellipsis
+	}
+	return string(characters)
 }
 
 // Finder looks for the first error in a log that is written to it. The zero value is ready.

@@ -190,7 +190,7 @@ func (r *Report) addTest(c testCase) {
 // cleanText returns the start of a text as one printable line.
 func cleanText(text string) string {
 	text = strings.TrimSpace(text)
-	return term.Clip(FlattenText(text[:min(len(text), maxLineBytes)]), maxWidth)
+	return shortenText(FlattenText(text[:min(len(text), maxLineBytes)]))
 }
 
 // FlattenText returns a text as the summary of reports shows it: on one line, with single spaces, and

@@ -5,9 +5,10 @@ import (
 	"bytes"
 	"io"
 	"strconv"
+	"strings"
 
 	"golang.org/x/text/encoding/charmap"
-	"golang.org/x/text/encoding/unicode"
+	"golang.org/x/text/encoding/htmlindex"
 	"golang.org/x/text/runes"
 	"golang.org/x/text/transform"
 
@@ -20,30 +21,27 @@ const escapeStandIn = "\x7f"
 
 var (
 	xmlDeclaration = re(`^\s*<\?xml\s[^>]*\?>`)
-	latinEncoding  = re(`(?i)encoding\s*=\s*["'](iso[-_]?8859[-_]15?|latin-?1|(windows-|cp)1252)["']`)
+	encodingName   = re(`encoding\s*=\s*["']([^"']*)["']`)
 	charReference  = re(`^#(?:x([0-9a-fA-F]+)|([0-9]+));`) // matches a character reference after its &
 )
 
 // xmlText reads a report as UTF-8. It replaces the characters that XML forbids but that test tools
-// copy into reports, either literally or as character references. If the encoding is unknown, only
-// ASCII stays readable.
+// copy into reports, either literally or as character references. A report is in UTF-8, unless it has
+// the byte order mark of UTF-16 or declares an 8-bit encoding.
 type xmlText struct{ *bufio.Reader }
 
 func newXMLText(file io.Reader) xmlText {
 	in := bufio.NewReader(textfile.NewReader(file))
 	decodeWith := func(t transform.Transformer) { in = bufio.NewReader(transform.NewReader(in, t)) }
-	// Peek fails for a short file. Any other error comes again with the next read.
-	switch head, _ := in.Peek(2); string(head) { // UTF-16 without a byte order mark
-	case "<\x00":
-		decodeWith(unicode.UTF16(unicode.LittleEndian, unicode.IgnoreBOM).NewDecoder())
-	case "\x00<":
-		decodeWith(unicode.UTF16(unicode.BigEndian, unicode.IgnoreBOM).NewDecoder())
-	}
-	head, _ := in.Peek(256)
+	head, _ := in.Peek(256) // Peek fails for a short file. Any other error comes again with the next read.
 	declaration := bytes.Clone(xmlDeclaration.Find(head))
 	_, _ = in.Discard(len(declaration)) // drop the declaration: the decoder would refuse XML version 1.1
-	if latinEncoding.Match(declaration) {
-		decodeWith(charmap.Windows1252.NewDecoder())
+	if name := encodingName.FindSubmatch(declaration); name != nil {
+		// Python writes latin-1, which the index knows as latin1. An unknown name gives nil.
+		declared, _ := htmlindex.Get(strings.Replace(strings.ToLower(string(name[1])), "latin-", "latin", 1))
+		if eightBit, ok := declared.(*charmap.Charmap); ok {
+			decodeWith(eightBit.NewDecoder())
+		}
 	}
 	decodeWith(runes.Map(replaceForbidden)) // also replaces invalid UTF-8
 	return xmlText{in}

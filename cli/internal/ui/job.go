@@ -89,7 +89,7 @@ var JobColumns = []Column{{Title: "SOURCE", Room: 18, SpareRoom: 9, KeepEnd: tru
 func JobCells(j *pb.Job) []string { return []string{JobSource(j), j.GetAbout().GetRef(), JobTitle(j)} }
 
 // DescribeJob says in a line what a job is, such as "lint (acme/api@4f2c1ab, main)". The title is
-// shortened to n characters.
+// shortened to n columns.
 func DescribeJob(j *pb.Job, n int) string {
 	text := Clip(JobTitle(j), n)
 	if from := strings.Trim(JobSource(j)+", "+Clean(j.GetAbout().GetRef()), ", "); from != "" {

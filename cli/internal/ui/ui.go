@@ -132,7 +132,7 @@ func (t *Table) Clip(text string, n int) string {
 	return Clip(text, n)
 }
 
-// Clip shortens text to n characters and cleans it.
+// Clip shortens text to n columns and cleans it.
 func Clip(text string, n int) string { return term.Clip(text, n) }
 
 // Clean makes text safe to print on a terminal; see term.Clean.

@@ -30,6 +30,9 @@ func TestCleanKeepsTheTerminalSafe(t *testing.T) {
 	if got := Clean("a\x1b[2Jb\nc\u009bd\te"); strings.ContainsAny(got, "\x1b\n\u009b\t") {
 		t.Errorf("%q still moves the cursor", got)
 	}
+	if got := Clip("\x1b[1m日本語", 8); got != " [1m日…" {
+		t.Errorf("wide characters after a control character are clipped to %q", got)
+	}
 	if got := Clip("0123456789", 5); got != "0123…" {
 		t.Errorf("Clip gave %q", got)
 	}

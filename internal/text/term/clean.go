@@ -3,19 +3,15 @@ package term
 import (
 	"strings"
 	"unicode"
+
+	"github.com/charmbracelet/x/ansi"
 )
 
 // Ellipsis ends a text that Clip has shortened.
 const Ellipsis = "…"
 
-// Clip shortens text to n characters and cleans it.
-func Clip(text string, n int) string {
-	text = Clean(text)
-	if r := []rune(text); len(r) > n {
-		return string(r[:n-1]) + Ellipsis
-	}
-	return text
-}
+// Clip cleans text, and shortens it to n columns of a terminal.
+func Clip(text string, n int) string { return ansi.Truncate(Clean(text), n, Ellipsis) }
 
 // Clean replaces control characters, which could move a terminal's cursor, and characters that
 // reorder text.

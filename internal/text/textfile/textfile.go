@@ -16,9 +16,6 @@ func NewReader(r io.Reader) io.Reader {
 
 // String returns the text of a file's bytes.
 func String(data []byte) string {
-	text, _, err := transform.Bytes(unicode.BOMOverride(transform.Nop), data)
-	if err != nil {
-		return string(data) // the caller's parser reports the problem
-	}
+	text, _, _ := transform.Bytes(unicode.BOMOverride(transform.Nop), data) // the decoders replace what is invalid, and never fail
 	return string(text)
 }

@@ -13,6 +13,7 @@ func TestText(t *testing.T) {
 		"\xef\xbb\xbfhé":           "hé",
 		"\xff\xfeh\x00\xe9\x00":    "hé",
 		"\xfe\xff\x00h\x00\xe9":    "hé",
+		"\xff\xfeh\x00\xe9":        "h\ufffd",
 		"caf\xe9 has no byte mark": "caf\xe9 has no byte mark",
 	} {
 		if got := String([]byte(saved)); got != want {
