@@ -31,13 +31,18 @@ type gatewayCluster struct {
 }
 
 func startGatewayCluster(t testing.TB, config local.Config) *gatewayCluster {
-	c := &gatewayCluster{Fixture: weirtest.Start(t, config), started: make(chan string, 100), finish: make(chan struct{})}
-	c.RunAsAdmin("pool", "create", "p", "--lease-ttl", "30m", "--worker-cap", "worker.cap")
-	c.RunAsAdmin("client", "add", "ci", "--file", "ci.cap")
+	f := weirtest.Start(t, config)
+	f.RunAsAdmin("pool", "create", "p", "--lease-ttl", "30m", "--worker-cap", "worker.cap")
+	f.RunAsAdmin("client", "add", "ci", "--file", "ci.cap")
+	return newGatewayCluster(f)
+}
+
+func newGatewayCluster(f weirtest.Fixture) *gatewayCluster {
+	c := &gatewayCluster{Fixture: f, started: make(chan string, 100), finish: make(chan struct{})}
 	var err error
 	c.ports, err = local.FreePorts("127.0.0.1", 3)
 	c.Must(err)
-	c.client = oclustertest.NewPeer(t, c.ports[0], c.Path("ci.cap"))
+	c.client = oclustertest.NewPeer(c, c.ports[0], c.Path("ci.cap"))
 	return c
 }
 
@@ -96,14 +101,28 @@ func (c *gatewayCluster) checkTakeover(round string, replaceGateway func()) {
 	c.expectSuccess("last", last)
 }
 
-func TestGatewayTakesOverFromUpgradedGateway(t *testing.T) {
-	testenv.Slow(t, "runs a cluster and a released gateway as processes")
+// The gateway g1 of release 0.9.0 was killed while job 2 ran on the worker o1. Its state directory has
+// the worker's instance key, which no other gateway can derive.
+func TestRecordedGateway(t *testing.T) {
+	testenv.Slow(t, "runs a cluster and gateways as processes")
 	t.Parallel()
-	released := weirtest.ReleasedProgram(t, "0.9.0")
-	c := startGatewayCluster(t, local.Config{Nodes: 1})
-	gateway := oclustertest.StartGateway(&c.Fixture, []string{released}, "g1", c.ports[0])
+	for name, check := range map[string]func(*gatewayCluster){
+		"takeover":  (*gatewayCluster).checkTakeoverOfRecordedKey,
+		"stale-key": (*gatewayCluster).checkStaleKeyIsIgnored,
+	} {
+		t.Run(name, func(t *testing.T) { check(newGatewayCluster(startRecordedCluster(t, "gateway-0.9.0", nil))) })
+	}
+}
+
+// checkTakeoverOfRecordedKey upgrades g1, and then moves the worker to another gateway and back.
+func (c *gatewayCluster) checkTakeoverOfRecordedKey() {
+	gateway := oclustertest.StartGateway(&c.Fixture, []string{c.Binary}, "g1", c.ports[0])
 	c.startWorker()
-	for _, next := range []struct{ round, name string }{{"upgrade", "g1"}, {"takeover", "g2"}, {"return", "g1"}} {
+	// Job 2 must not start again, because its client is gone.
+	upgraded := c.client.StartBuild("p", "upgraded")
+	c.expectStart("upgraded")
+	c.expectSuccess("upgraded", upgraded)
+	for _, next := range []struct{ round, name string }{{"takeover", "g2"}, {"return", "g1"}} {
 		c.checkTakeover(next.round, func() {
 			gateway.Kill()
 			gateway = oclustertest.StartGateway(&c.Fixture, []string{c.Binary}, next.name, c.ports[0])
@@ -111,17 +130,14 @@ func TestGatewayTakesOverFromUpgradedGateway(t *testing.T) {
 	}
 }
 
-// The first gateway's state directory still has the key of 0.9.0, which the worker has given up meanwhile.
-func TestGatewayIgnoresStaleInstanceKey(t *testing.T) {
-	testenv.Slow(t, "runs a cluster and a released gateway as processes")
-	t.Parallel()
-	c := startGatewayCluster(t, local.Config{Nodes: 1})
-	gateway := oclustertest.StartGateway(&c.Fixture, []string{weirtest.ReleasedProgram(t, "0.9.0")}, "g1", c.ports[0])
+// checkStaleKeyIsIgnored lets the worker give up the key that g1 still has.
+func (c *gatewayCluster) checkStaleKeyIsIgnored() {
+	gateway := oclustertest.StartGateway(&c.Fixture, []string{c.Binary}, "g1", c.ports[0])
 	c.startWorker()
 	c.WaitForWorker("p", "o1")
 	gateway.Kill()
 	c.WaitUntil("the worker's name is free, as it is after a lease time", func() bool {
-		return weirtest.Run(t, c.WeirCommand(c.AdminFile, "worker", "forget", "p", "o1")).Code == 0
+		return weirtest.Run(c, c.WeirCommand(c.AdminFile, "worker", "forget", "p", "o1")).Code == 0
 	})
 	gateway = oclustertest.StartGateway(&c.Fixture, []string{c.Binary}, "g2", c.ports[0])
 	c.checkTakeover("return", func() {

@@ -3,16 +3,9 @@
 package processtest
 
 import (
-	"archive/tar"
 	"bytes"
 	"crypto/md5"
-	"crypto/rand"
-	"crypto/tls"
-	"crypto/x509"
-	"encoding/pem"
-	"errors"
 	"fmt"
-	"io"
 	"os"
 	"path/filepath"
 	"strings"
@@ -20,63 +13,56 @@ import (
 	"testing"
 	"time"
 
-	"github.com/klauspost/compress/zstd"
-
 	"github.com/weirbuild/weir/cli/internal/local"
 	"github.com/weirbuild/weir/cli/internal/local/weirtest"
 	"github.com/weirbuild/weir/internal/testenv"
 )
 
 // TestReleasedData starts a node and a worker on data that each past release wrote, with both log
-// stores. All data is still there, and the waiting jobs run. The node's clock is set to the day on
-// which the data was recorded, so nothing expires.
+// stores. All data is still there, and the waiting jobs run. The same holds for an empty node that
+// gets the release's backup. The node's clock is set to the time of the recording, so nothing expires.
 func TestReleasedData(t *testing.T) {
 	testenv.Slow(t, "runs whole clusters as processes")
 	t.Parallel()
-	w, node := start(t, local.Config{Nodes: 1}), shiftedNodeProgram(t)
-	for _, r := range []releasedData{
-		{"42e8b8d", "af54defae25c4a738ca827f87b7da5df", []string{"6 linux ci queued", "5 linux nightly queued", "4 linux nightly"},
-			[]string{"ci 20", "nightly 1"}, "attempts=5 keep-jobs=500", false},
-		{"4460b48", "8e9edfb3df7ed1d2b2a951eec9693113", []string{"5 linux ci queued", "4 linux ci cancelled"},
-			[]string{"ci 20 web", "nightly 2"}, "attempts=5", false},
-		{"0915aba4", "8e9edfb3df7ed1d2b2a951eec9693113",
-			[]string{"7 files ci queued", "6 files ci succeeded fixture", "5 linux ci queued", "4 linux ci cancelled"},
-			[]string{"ci 20 web", "nightly 2"}, "attempts=5 keep-for=87000h", true},
-		{"c9380d14", "8e9edfb3df7ed1d2b2a951eec9693113",
-			[]string{"7 files ci queued", "6 files ci succeeded fixture", "5 linux ci queued", "4 linux ci cancelled"},
-			[]string{"ci 20 web", "nightly 2"}, "attempts=5 keep-for=87000h", true},
-		{"9374b162", "8e9edfb3df7ed1d2b2a951eec9693113",
-			[]string{"7 files ci queued", "6 files ci succeeded fixture", "5 linux ci queued", "4 linux ci cancelled"},
-			[]string{"ci 20 web", "nightly 2"}, "attempts=5 keep-for=87000h", true},
-		{"6ad59e5a", "8e9edfb3df7ed1d2b2a951eec9693113",
-			[]string{"7 files ci queued", "6 files ci succeeded fixture", "5 linux ci queued", "4 linux ci cancelled"},
-			[]string{"ci 20 web", "nightly 2"}, "attempts=5 keep-for=87000h", true},
-		{"72e4279b", "8e9edfb3df7ed1d2b2a951eec9693113",
-			[]string{"7 files ci queued", "6 files ci succeeded fixture", "5 linux ci queued", "4 linux ci cancelled"},
-			[]string{"ci 20 web", "nightly 2"}, "attempts=5 keep-for=87000h", true},
-		{"32415596", "8e9edfb3df7ed1d2b2a951eec9693113",
-			[]string{"7 files ci queued", "6 files ci succeeded fixture", "5 linux ci queued", "4 linux ci cancelled"},
-			[]string{"ci 20 web", "nightly 2"}, "attempts=5 keep-for=87000h", true},
-		{"da34fe3a", "8e9edfb3df7ed1d2b2a951eec9693113",
-			[]string{"7 files ci queued", "6 files ci succeeded fixture", "5 linux ci queued", "4 linux ci cancelled"},
-			[]string{"ci 20 web", "nightly 2"}, "attempts=5 keep-for=87000h", true},
-		{"40ee467a", "8e9edfb3df7ed1d2b2a951eec9693113",
-			[]string{"7 files ci queued", "6 files ci succeeded fixture", "5 linux ci queued", "4 linux ci cancelled"},
-			[]string{"ci 20 web", "nightly 2"}, "attempts=5 keep-for=87000h", true},
-		{"d7c02d7f", "8e9edfb3df7ed1d2b2a951eec9693113",
-			[]string{"7 files ci queued", "6 files ci succeeded fixture", "5 linux ci queued", "4 linux ci cancelled"},
-			[]string{"ci 20 web", "nightly 2"}, "attempts=5 keep-for=87000h", true},
-	} {
+	w, program := start(t, local.Config{Nodes: 1}), shiftedNodeProgram(t)
+	for _, r := range listReleasedData() {
 		dir := w.Path("released-" + r.commit)
-		unpackArchive(t, "testdata/released-"+r.commit+".tar.zst", dir)
+		recordedAt := weirtest.UnpackRecording(t, "testdata/released-"+r.commit+".tar.zst", dir)
 		// The addresses are fixed, because the recorded capabilities name them.
 		for store, address := range map[string]string{"bolt": "127.0.0.1:17310", "wal": "127.0.0.1:17320"} {
 			if store == "bolt" && *weirtest.Arch == "riscv64" {
 				continue // the bolt log store is not available on riscv64
 			}
-			t.Run(r.commit+"-"+store, func(t *testing.T) { r.start(w.forSubtest(t), node, store, address, filepath.Join(dir, store)) })
+			t.Run(r.commit+"-"+store, func(t *testing.T) {
+				n := releasedNode{world: w.forSubtest(t), want: r, nodeProgram: program,
+					store: store, address: address, dir: filepath.Join(dir, store), recordedAt: recordedAt}
+				n.checkDataDirectory()
+				if r.hasBackup {
+					n.checkBackup()
+				}
+			})
 		}
 	}
+}
+
+func listReleasedData() []releasedData {
+	const logMD5 = "8e9edfb3df7ed1d2b2a951eec9693113"
+	all := []releasedData{
+		{commit: "42e8b8d", logMD5: "af54defae25c4a738ca827f87b7da5df",
+			laterJobs: []string{"6 linux ci queued", "5 linux nightly queued", "4 linux nightly"},
+			clients:   []string{"ci 20", "nightly 1"}, settings: "attempts=5 keep-jobs=500"},
+		{commit: "4460b48", logMD5: logMD5, laterJobs: []string{"5 linux ci queued", "4 linux ci cancelled"},
+			clients: []string{"ci 20 web", "nightly 2"}, settings: "attempts=5", hasBackup: true},
+	}
+	// The releases from 0.3.0 on have all recorded the same commands.
+	for _, commit := range []string{
+		"0915aba4", "c9380d14", "9374b162", "6ad59e5a", "72e4279b", "32415596", "da34fe3a", "40ee467a", "d7c02d7f", "bfaad1f5",
+	} {
+		all = append(all, releasedData{commit: commit, logMD5: logMD5,
+			laterJobs: []string{"7 files ci queued", "6 files ci succeeded fixture", "5 linux ci queued", "4 linux ci cancelled"},
+			clients:   []string{"ci 20 web", "nightly 2"}, settings: "attempts=5 keep-for=87000h", hasFiles: true, hasBackup: true})
+	}
+	return all
 }
 
 // releasedData describes what to expect from the recorded data of one release.
@@ -87,72 +73,92 @@ type releasedData struct {
 	clients   []string // lines of weir client list
 	settings  string   // the pool's settings
 	hasFiles  bool     // there is a pool "files" with uploads, artifacts and a cache
+	hasBackup bool     // release 0.1.0 could not save a snapshot
 }
 
-func (r releasedData) start(w *world, nodeProgram, store, address, dir string) {
-	at := func(name string) string { return filepath.Join(dir, name) }
-	recorded := w.renewCA(at("tls"))
-	w.Must(os.RemoveAll(at("tls/n1"))) // its certificate may have expired
-	w.ok("", "tls", "cert", "create", "--dir", at("tls"), "--name", "n1", "--host", "127.0.0.1")
-	node := w.withProgram(nodeProgram).startWeir("", "--clock-shift", time.Until(recorded.Add(time.Hour)).String(),
-		"--data-dir", at("data"), "--tls-dir", at("tls/n1"), "--listen", address, "--http-listen", "", "--bootstrap-expect", "1", "--log-store", store)
-	defer func() {
-		node.signal(syscall.SIGTERM)
-		if a := node.wait(); w.t.Failed() {
-			fmt.Fprintf(w.t.Output(), "the node said:\n%s", a.Err)
-		}
-	}()
-	admin := at("admin.cap")
-	w.WaitUntil("the node to lead", func() bool { return w.weir(admin, "status").Code == 0 })
+// releasedNode is the only node of a recorded cluster.
+type releasedNode struct {
+	*world
+	want           releasedData
+	nodeProgram    string // see shiftedNodeProgram
+	store, address string
+	dir            string // the unpacked recording
+	recordedAt     time.Time
+}
 
-	jobs := append([]string{"3 linux ci succeeded", "2 linux ci failed", "1 linux ci succeeded"}, r.laterJobs...)
+func (n releasedNode) at(name string) string { return filepath.Join(n.dir, name) }
+
+func (n releasedNode) checkDataDirectory() {
+	defer n.startNode(n.at("data"))()
+	admin := n.at("admin.cap")
+	n.WaitUntil("the node to lead", func() bool { return n.weir(admin, "status").Code == 0 })
+	n.checkState()
+	if log := n.weir(admin, "logs", "1"); fmt.Sprintf("%x", md5.Sum([]byte(log.Out))) != n.want.logMD5 {
+		n.t.Errorf("the log of job 1 is another one:\n%s%s", log.Out, log.Err)
+	}
+	n.checkWaitingJobRuns()
+	if n.want.hasFiles {
+		n.checkReleasedFiles(n.dir, n.store == "wal")
+	}
+}
+
+// checkBackup restores the backup on an empty node with a new certificate, as after the loss of its machine.
+func (n releasedNode) checkBackup() {
+	n.Must(os.RemoveAll(n.at("tls/n1")))
+	n.ok("", "tls", "cert", "create", "--dir", n.at("tls"), "--name", "n1", "--host", "127.0.0.1")
+	defer n.startNode(n.at("empty"))()
+	n.ok("", "snapshot", "inspect", n.at("backup.snapshot"))
+	n.ok("", "snapshot", "restore", n.at("backup.snapshot"), "--yes", "--other-cluster", "--tls-dir", n.at("tls/n1"), "--node", n.address)
+	n.checkState()
+	n.checkWaitingJobRuns()
+}
+
+func (n releasedNode) startNode(dataDir string) (stop func()) {
+	node := n.withProgram(n.nodeProgram).startWeir("", "--clock-shift", shiftToJustAfter(n.recordedAt), "--data-dir", dataDir,
+		"--tls-dir", n.at("tls/n1"), "--listen", n.address, "--http-listen", "", "--bootstrap-expect", "1", "--log-store", n.store)
+	return func() {
+		node.signal(syscall.SIGTERM)
+		if a := node.wait(); n.t.Failed() {
+			fmt.Fprintf(n.t.Output(), "the node said:\n%s", a.Err)
+		}
+	}
+}
+
+// shiftToJustAfter returns the --clock-shift that sets a node's clock to a minute after a recording.
+func shiftToJustAfter(recordedAt time.Time) string {
+	return time.Until(recordedAt.Add(time.Minute)).String()
+}
+
+func (n releasedNode) checkState() {
+	n.t.Helper()
+	jobs := append([]string{"3 linux ci succeeded", "2 linux ci failed", "1 linux ci succeeded"}, n.want.laterJobs...)
 	for _, c := range []struct {
 		args  string
 		lines []string // each entry lists texts that must appear in the same line
 	}{
 		{"jobs", jobs},
-		{"client list", r.clients},
-		{"pool show linux", []string{"settings " + r.settings, "secrets encrypted to key"}},
+		{"client list", n.want.clients},
+		{"pool show linux", []string{"settings " + n.want.settings, "secrets encrypted to key"}},
 		{"worker list", []string{"linux w1 paused"}},
 		{"audit", []string{"pool.create linux", "pool.set linux attempts=5", "client.add nightly", "worker.pause linux w1"}},
 		{"cap list", []string{"cap-1 admin", "cap-2 worker", "cap-3 submit ci", "cap-4 submit nightly"}},
 	} {
-		out := w.ok(admin, strings.Fields(c.args)...)
+		out := n.ok(n.at("admin.cap"), strings.Fields(c.args)...)
 		for _, line := range c.lines {
 			if !hasLine(out, strings.Fields(line)) {
-				w.t.Errorf("weir %s lacks a line with %q:\n%s", c.args, line, out)
+				n.t.Errorf("weir %s lacks a line with %q:\n%s", c.args, line, out)
 			}
 		}
 	}
-	// The data of 0.1.0 has no snapshot, because that release could not save one.
-	if _, err := os.Stat(at("backup.snapshot")); err == nil {
-		w.ok("", "snapshot", "inspect", at("backup.snapshot"))
-	}
-	if log := w.weir(admin, "logs", "1"); fmt.Sprintf("%x", md5.Sum([]byte(log.Out))) != r.logMD5 {
-		w.t.Errorf("the log of job 1 is another one:\n%s%s", log.Out, log.Err)
-	}
-
-	defer w.startReleasedWorker(at("worker.cap"), "linux", "w1", at("ws"))()
-	w.WaitUntil("the worker", func() bool { return hasLine(w.ok(admin, "worker", "list"), []string{"w1", "paused", "0/2"}) })
-	w.ok(admin, "worker", "unpause", "linux", "w1")
-	w.WaitUntil("a job that waited", func() bool { return hasLine(w.ok(admin, "jobs"), []string{"5 ", "linux", "succeeded"}) })
-	if r.hasFiles {
-		w.checkReleasedFiles(dir, store == "wal")
-	}
 }
 
-// renewCA reissues the CA certificate in dir so that it is valid today, and returns when the
-// original was made. The CA keeps its key, because the capabilities pin that key.
-func (w *world) renewCA(dir string) (made time.Time) {
-	file := filepath.Join(dir, "ca.pem")
-	ca, err := tls.LoadX509KeyPair(file, filepath.Join(dir, "ca-key.pem"))
-	w.Must(err)
-	renewed := *ca.Leaf
-	renewed.NotBefore, renewed.NotAfter = time.Now().Add(-time.Hour), time.Now().AddDate(10, 0, 0)
-	signed, err := x509.CreateCertificate(rand.Reader, &renewed, &renewed, renewed.PublicKey, ca.PrivateKey)
-	w.Must(err)
-	w.Must(os.WriteFile(file, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: signed}), 0o644))
-	return ca.Leaf.NotBefore
+func (n releasedNode) checkWaitingJobRuns() {
+	n.t.Helper()
+	admin := n.at("admin.cap")
+	defer n.startReleasedWorker(n.at("worker.cap"), "linux", "w1", n.at("ws"))()
+	n.WaitUntil("the worker", func() bool { return hasLine(n.ok(admin, "worker", "list"), []string{"w1", "paused", "0/2"}) })
+	n.ok(admin, "worker", "unpause", "linux", "w1")
+	n.WaitUntil("a job that waited", func() bool { return hasLine(n.ok(admin, "jobs"), []string{"5 ", "linux", "succeeded"}) })
 }
 
 // checkReleasedFiles downloads the artifacts of job 6. It then runs job 7, which needs those
@@ -201,41 +207,4 @@ func hasLine(text string, parts []string) bool {
 		}
 	}
 	return false
-}
-
-func unpackArchive(t *testing.T, archive, dir string) {
-	t.Helper()
-	f, err := os.Open(archive)
-	testenv.Must(t, err)
-	defer f.Close()
-	z, err := zstd.NewReader(f)
-	testenv.Must(t, err)
-	defer z.Close()
-	if err := os.Mkdir(dir, 0o755); err != nil { // the job user must be able to traverse the directory
-		t.Fatal(err)
-	}
-	for r := tar.NewReader(z); ; {
-		h, err := r.Next()
-		if errors.Is(err, io.EOF) {
-			return
-		}
-		testenv.Must(t, err)
-		to := filepath.Join(dir, filepath.Clean("/"+h.Name))
-		if err = extractEntry(r, h, to); err == nil && os.Geteuid() == 0 {
-			err = os.Chown(to, h.Uid, h.Gid) // a worker's caches belong to the job user
-		}
-		testenv.Must(t, err)
-	}
-}
-
-func extractEntry(from io.Reader, h *tar.Header, to string) error {
-	if h.Typeflag == tar.TypeDir {
-		return os.MkdirAll(to, h.FileInfo().Mode().Perm())
-	}
-	f, err := os.OpenFile(to, os.O_CREATE|os.O_WRONLY|os.O_EXCL, h.FileInfo().Mode().Perm())
-	if err != nil {
-		return err
-	}
-	_, err = io.Copy(f, from)
-	return errors.Join(err, f.Close())
 }

@@ -38,10 +38,15 @@ type world struct {
 // start starts a cluster, which is stopped when the test ends.
 func start(t *testing.T, c local.Config) *world {
 	t.Helper()
+	return newWorld(t, weirtest.Start(t, c))
+}
+
+func newWorld(t *testing.T, f weirtest.Fixture) *world {
+	t.Helper()
 	w := &world{program: weirtest.Program(t), nodes: map[string]*client.Client{}}
 	ctx, cancel := context.WithTimeout(context.Background(), 15*time.Minute)
 	t.Cleanup(cancel)
-	w.ctx, w.Fixture = ctx, weirtest.Start(t, c)
+	w.ctx, w.Fixture = ctx, f
 	for _, n := range w.Nodes {
 		w.nodes[n.Name] = w.Dial(w.Admin, n)
 	}

@@ -61,11 +61,13 @@ func TestSetupRestoreAndReclaim(t *testing.T) {
 	n1.await("ls /var/lib/weir-backups/*.snap")
 }
 
-// The directory of a cluster from an old release is lost while jobs run, and the directory that
+// The directory of a cluster from release 0.4.0 is lost while jobs run, and the directory that
 // replaces it is stolen. Each command is killed at every step.
 func TestSetupReclaim(t *testing.T) {
 	testenv.ReleaseOnly(t)
-	c := setUpOldCluster(t, buildReleases(t, false), threeNodes+" --worker admin@n3 --worker admin@w1")
+	c := bootPlainMachines(t, buildReleasesFrom(t, "0.12.0", false), "n1", "n2", "n3", "w1")
+	c.restoreRecording("program-0.4.0", oldProgram, "n1", "n2", "n3", "w1")
+	c.awaitReadyWorkers("2")
 	if manual := readText(t, "../../../docs/operate/keys.md"); !strings.Contains(manual, reclaimCluster+"\n") ||
 		!strings.Contains(manual, reclaimCluster+" --stolen\n") {
 		t.Error("the manual has other commands")

@@ -175,21 +175,22 @@ func (c bucketCluster) checkCarriedOver(said string, names ...string) {
 	c.named["n3"].run("grep -x 'log-budget: 5GiB' /etc/weir/node.yaml")
 }
 
-// A cluster of release 0.7.0 has not recorded its nodes' settings.
+// A cluster of release 0.7.0 has not recorded its nodes' settings, and n3 is lost before it runs a later release.
 func TestSetupWithoutRecordedSettings(t *testing.T) {
 	testenv.ReleaseOnly(t)
 	const zones = " --zone fra=n1 --zone ams=n2 --zone lon=n3"
-	c := bootPlainMachines(t, buildReleasesFrom(t, "0.7.0", false), "n1", "n2", "n3")
+	c := bootPlainMachines(t, buildReleasesFrom(t, "0.12.0", false), "n1", "n2", "n3")
 	own := c.own
-	own.expect("echo ' User admin' >>/root/.ssh/config; "+oldProgram+" setup ssh n1 n2 n3 --worker n1 --profile default"+zones, 0, "The cluster works")
+	c.restoreRecording("zones-0.7.0", "weir", "n1", "n2")
+	c.awaitReadyWorkers("1")
+	own.run("echo ' User admin' >>/root/.ssh/config")
 	c.named["n1"].run("echo 'log-budget: 5GiB' >>/etc/weir/node.yaml")
-	c.named["n3"].run(emptyMachine)
 	said := own.expect(replaceNode, 0, "The cluster works")
 	t.Log(said)
 	checkSays(t, said, "has not told what settings node n3 had", "log-budget: 5GiB")
-	c.named["n3"].run("grep -x 'log-budget: 5GiB' /etc/weir/node.yaml")
+	c.named["n3"].run("grep -x 'log-budget: 5GiB' /etc/weir/node.yaml; grep '^zone:.*lon' /etc/weir/node.yaml")
 
-	own.run(oldProgram + " snapshot save weir.snap" + asAdmin)
+	// weir.snap is a part of the recording.
 	c.named["n1"].run("systemctl disable --now --quiet weir-worker; find /var/lib/weir-worker -mindepth 1 -delete")
 	for _, m := range c.named {
 		m.run(emptyMachine)

@@ -159,15 +159,16 @@ func TestSetupUpgradeOfWorkers(t *testing.T) {
 // package. weir setup must still be able to change that cluster.
 func TestSetupChangesToOldCluster(t *testing.T) {
 	testenv.ReleaseOnly(t)
-	c := bootPlainMachines(t, buildReleases(t, true), "n1", "w1", "w2")
-	c.own.expect(oldProgram+" setup ssh --profile local admin@n1 --worker admin@w1 --package "+oldPackage, 0, "The cluster works")
+	c := bootPlainMachines(t, buildReleasesFrom(t, "0.12.0", true), "n1", "w1", "w2")
+	c.restoreRecording("package-0.4.0", oldPackage, "n1", "w1")
+	c.awaitReadyWorkers("1")
 	c.named["w1"].run("echo 'git-credentials-for: [ci]' >>/etc/weir/worker.yaml")
 	c.own.expect(sshCommand+"--worker admin@w2", 0, "instead of the others' package: weir-cluster has no copy of it")
 	c.named["w2"].run("grep -x 'git-credentials-for: .ci.' /etc/weir/worker.yaml")
 	c.own.expect("weir setup remove w1", 0, "stopped and disabled weir-worker on admin@w1")
 	c.own.expect("weir setup remove w1 --delete-data", 0, "are deleted")
 	c.own.expect("weir setup remove w2", 0, "pool linux has no workers now")
-	c.own.expect(sshCommand+"--worker admin@w1 --package "+newPackage, 0, "it gets weir 1.3.0, but the nodes run 0.4.0")
+	c.own.expect(sshCommand+"--worker admin@w1 --package "+newPackage, 0, "it gets weir 1.3.0, but the nodes run 0.12.0")
 	c.own.run("[ ! -e weir-cluster/packages ]")
 
 	const addToArm = sshCommand + "--worker admin@w2 --pool arm"

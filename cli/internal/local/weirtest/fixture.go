@@ -49,7 +49,13 @@ func Start(t testing.TB, c local.Config) Fixture {
 	c.Profile = cmp.Or(c.Profile, "wan")
 	cluster, err := local.Start(t.Context(), c)
 	testenv.Must(t, err)
-	f := Fixture{TB: t, Cluster: cluster, AdminFile: filepath.Join(c.Dir, "admin.cap")}
+	return Adopt(t, cluster)
+}
+
+// Adopt returns the fixture of a cluster that the caller has made. The cluster stops when the test ends.
+func Adopt(t testing.TB, cluster *local.Cluster) Fixture {
+	t.Helper()
+	f := Fixture{TB: t, Cluster: cluster, AdminFile: filepath.Join(cluster.Dir, "admin.cap")}
 	t.Cleanup(f.stop)
 	f.AdminClient = f.Dial(cluster.Admin)
 	return f
