@@ -40,6 +40,8 @@ func WhyNotShared(running, command *pb.JobSpec) string {
 	switch {
 	case command.GetWorkspace().GetFresh():
 		return "it has --fresh"
+	case command.GetPull():
+		return "it has --pull"
 	case !command.GetWorkspace().GetWriteBack():
 		return "it has --no-write-back"
 	case !running.GetWorkspace().GetWriteBack():

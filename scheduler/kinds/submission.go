@@ -85,7 +85,7 @@ func AddFlags(f *pflag.FlagSet) *Options {
 		"`number` of processes and threads that the command or step may have at a time (default: the worker's limit)")
 	o.platforms = o.images.StringSlice("platform", nil,
 		"`platform` of the job's images, e.g. linux/arm/v7; may be repeated for a Dockerfile (default: the worker's)")
-	o.pull = o.images.Bool("pull", false, "resolve the tags of base images again, instead of using what the worker has")
+	o.pull = o.images.Bool("pull", false, "resolve image tags again, also for specs, Dockerfiles and workspaces; never fall back to a stored image")
 	o.images.Var(&o.shm, "shm-size", "`size` of /dev/shm in the job's containers, e.g. 1GiB (default: 64MiB)")
 	f.AddFlagSet(o.command)
 	f.AddFlagSet(o.images)

@@ -17,6 +17,7 @@ func TestSharingNeedsTheSameSettings(t *testing.T) {
 	for want, change := range map[string]func(command *Job, running *pb.JobSpec){
 		"":                        func(*Job, *pb.JobSpec) {},
 		"it has --fresh":          func(j *Job, _ *pb.JobSpec) { j.Request.Spec.Workspace.Fresh = true },
+		"it has --pull":           func(j *Job, _ *pb.JobSpec) { j.Request.Spec.Pull = true },
 		"that job has --no-write": func(_ *Job, running *pb.JobSpec) { running.Workspace.WriteBack = false },
 		"their limits differ":     func(_ *Job, running *pb.JobSpec) { running.Limits = &pb.Limits{Pids: 9} },
 		"older node or worker":    func(j *Job, _ *pb.JobSpec) { j.PoolTakesSharing = false },

@@ -18,6 +18,9 @@ const (
 	PrivateNetwork     = "[this worker gives jobs a private network "
 )
 
+// TagHasMoved follows a bracket and an image's name. It says that the next line about that image replaces the last.
+const TagHasMoved = " has moved since that download began"
+
 // Lines about caches, before or after the build's output.
 const (
 	Cache  = "Cache " // is followed by the cache's name and a colon

@@ -211,17 +211,31 @@ type Fetcher interface {
 	// Describe returns the same Image as Fetch, but does not download the image's files. Fetch
 	// accepts REF@DIGEST.
 	Describe(ctx context.Context, ref string, l *logins.Set, out io.Writer) (Image, error)
+	// DescribeTagDigest is Describe for the time when ref named tagDigest. If that has no image for the
+	// platform, the error is a *MissingPlatformError.
+	DescribeTagDigest(ctx context.Context, ref, tagDigest string, l *logins.Set, out io.Writer) (Image, error)
 	// FindTagDigest returns the Image.TagDigest that Describe would return now. It asks for nothing that
-	// a registry counts as a pull, and does not wait for an unavailable registry.
+	// a registry counts as a pull, and does not wait for an unavailable registry. The error may be
+	// a *MissingTagError.
 	FindTagDigest(ctx context.Context, ref string, l *logins.Set) (string, error)
-	// IsPrivate reports whether access to an image needs the job's logins, in which case other jobs
-	// must not get the image. It asks the registry, and writes progress messages to out. A
-	// *jobfault.Failure means that the logins give no access.
-	IsPrivate(ctx context.Context, ref string, l *logins.Set, out io.Writer) (bool, error)
+	// FindPrivateDigest returns "" unless access to an image needs the job's logins, in which case other
+	// jobs must not get the image. It then asks the registry for the Image.TagDigest, and writes progress
+	// messages to out. A *jobfault.Failure, which may be a *MissingTagError, means that the logins give no access.
+	FindPrivateDigest(ctx context.Context, ref string, l *logins.Set, out io.Writer) (string, error)
 	// CheckAccess returns a *jobfault.Failure unless the logins can fetch REF@DIGEST. It may cache
-	// a success, and then does not notice that a login has been revoked. IsPrivate does notice.
+	// a success, and then does not notice that a login has been revoked. FindPrivateDigest does notice.
 	CheckAccess(ctx context.Context, ref, digest string, l *logins.Set, out io.Writer) error
 }
+
+// MissingTagError means that the registry itself has answered that it lacks a tag, and not a mirror or a proxy.
+type MissingTagError struct{ *jobfault.Failure }
+
+func (e *MissingTagError) Unwrap() error { return e.Failure }
+
+// MissingPlatformError means that a reference has no image for the job's platform.
+type MissingPlatformError struct{ *jobfault.Failure }
+
+func (e *MissingPlatformError) Unwrap() error { return e.Failure }
 
 // Image is a fetched base image.
 type Image struct {

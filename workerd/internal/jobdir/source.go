@@ -51,19 +51,42 @@ func (a *Attempt) Prepare(ctx context.Context, c Contents, out io.Writer) (err e
 		err = a.unpackUpload(ctx, out)
 	}
 	if err == nil {
-		err = checkWorkingDir(a.Checkout(), c)
+		err = a.unpackInputs(ctx, c, out)
 	}
-	if err == nil {
-		a.tree, err = jobtree.CheckoutTree(a.Checkout(), c.Dir)
-	}
-	if err != nil {
-		return err
-	}
-	a.newestInput, err = a.Task.Files.Transfers().UnpackInputs(ctx, a.tree, a.owner(), &a.sources, out)
 	if err != nil || a.area.use != BuildContext {
 		return err
 	}
 	return a.finishSource(ctx, nil, out) // Start is not called for a build context, so finish here
+}
+
+// unpackInputs finds the working directory in a new checkout, and unpacks the job's inputs there.
+func (a *Attempt) unpackInputs(ctx context.Context, c Contents, out io.Writer) (err error) {
+	if err := checkWorkingDir(a.Checkout(), c); err != nil {
+		return err
+	}
+	a.tree, err = jobtree.CheckoutTree(a.Checkout(), c.Dir)
+	if err != nil {
+		return err
+	}
+	a.newestInput, err = a.Task.Files.Transfers().UnpackInputs(ctx, a.tree, a.owner(), &a.sources, out)
+	return err
+}
+
+// MatchImage is called after Prepare, with the digest of the container's image. If the job's workspace
+// has another image, it gives the job a new workspace.
+func (a *Attempt) MatchImage(ctx context.Context, c Contents, digest string, out io.Writer) error {
+	workspace := a.Task.Files.Workspace()
+	switch kept := workspace.ImageDigest(); {
+	case kept == "" || kept == digest:
+		return nil
+	case a.SharesDirectory():
+		return jobfault.Failed("the image of the shared workspace, %s, is no longer available: end the other commands there, or add --pull", kept)
+	}
+	a.sources = filetimes.Sources{}
+	if err := workspace.RestartWorkspace(ctx, &a.sources, out); err != nil {
+		return err
+	}
+	return a.unpackInputs(ctx, c, out)
 }
 
 // openWorkspace makes the checkout and the home of a job whose worker keeps them.

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"sync"
 
+	"github.com/weirbuild/weir/internal/protocol/logtext"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
 )
@@ -33,14 +34,32 @@ func PinImages(spec *pb.JobSpec, readLog func() []byte) (unpinned []string) {
 		// Each use of a tag has its own line, since --platform does not apply to services. The worker
 		// writes these lines before the command starts, so they are not the build's own output.
 		uses[*image]++
-		line := regexp.MustCompile(`(?m)^` + regexp.QuoteMeta(*image) + ` is (sha256:[0-9a-f]{64})\b`)
-		if found := line.FindAllSubmatch(readLog(), uses[*image]); found != nil {
-			*image += "@" + string(found[len(found)-1][1])
+		if digest := findDigest(readLog(), *image, uses[*image]); digest != "" {
+			*image += "@" + digest
 		} else {
 			unpinned = append(unpinned, *image)
 		}
 	}
 	return unpinned
+}
+
+// findDigest returns the digest in a log's line for the given use of an image, from 1, or else in its last such line.
+func findDigest(log []byte, image string, use int) (digest string) {
+	name := regexp.QuoteMeta(image)
+	line := regexp.MustCompile(`(?m)^(?:` + name + ` is (sha256:[0-9a-f]{64})\b|\[` + name + logtext.TagHasMoved + `\])`)
+	for _, found := range line.FindAllSubmatch(log, -1) {
+		isMove := found[1] == nil
+		switch {
+		case isMove:
+			use++
+		case use == 0:
+			return digest
+		default:
+			digest = string(found[1])
+			use--
+		}
+	}
+	return digest
 }
 
 // ReadLogStart returns the beginning of the log of a job's last attempt, as far as it can be read.

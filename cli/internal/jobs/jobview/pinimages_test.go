@@ -28,3 +28,14 @@ func TestPinImagesTellsTheJobsPlatformFromItsServices(t *testing.T) {
 		t.Errorf("got %v", spec)
 	}
 }
+
+func TestPinImagesSkipsAnImageWhoseTagHasMovedDuringItsDownload(t *testing.T) {
+	old, moved := "sha256:"+strings.Repeat("a", 64), "sha256:"+strings.Repeat("b", 64)
+	spec := &pb.JobSpec{Kind: &pb.JobSpec_Sandbox{Sandbox: &pb.SandboxJob{Image: "app"}}}
+	PinImages(spec, func() []byte {
+		return []byte("app is " + old + "\n[app has moved since that download began]\napp is " + moved + "\napp is " + old + "\n")
+	})
+	if got := spec.GetSandbox().Image; got != "app@"+moved {
+		t.Errorf("got %s", got)
+	}
+}

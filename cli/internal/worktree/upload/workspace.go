@@ -63,6 +63,8 @@ type placeState struct {
 	// LastAlone is the number of the latest command that ended without sharing another job's
 	// workspace.
 	LastAlone uint64 `json:"last_alone,omitempty"`
+	// SpareID sets the spare workspace apart from those that DropSpare has given up; "": there were none.
+	SpareID string `json:"spare_id,omitempty"`
 
 	// Receipt lists the last command's changes that the write-back has refused, such as a link that leads out
 	// of the tree. A conflict with the user's own edit is not a refusal. Receipt is nil if there were none.
@@ -115,6 +117,19 @@ func (w *Workspace) BeginCommand(ctx context.Context, pool string, spec *pb.JobS
 	return request, isAnother, err
 }
 
+// spareSuffix turns the name of a place into that of its spare workspace.
+const spareSuffix = " aside"
+
+// DropSpare gives up the spare workspace of a command that has just begun, so that the next one checks its image's tag.
+func (w *Workspace) DropSpare(ctx context.Context) error {
+	return w.changeState(ctx, func(s *workspaceState) {
+		if s.Places[w.place+spareSuffix] != nil {
+			delete(s.Places, w.place+spareSuffix)
+			s.findPlace(w.place).SpareID = NewWorkspaceID()
+		}
+	})
+}
+
 // MoveAside redirects a command that has just begun to a spare workspace, because the tree's main
 // workspace is in use by a command whose settings differ. Otherwise the next command would follow it to a
 // workspace that lacks what has since been installed in the main one.
@@ -122,8 +137,13 @@ func (w *Workspace) MoveAside(ctx context.Context, request *pb.Workspace) error 
 	if err := w.UndoCommand(ctx, request); err != nil {
 		return err
 	}
-	w.place += " aside"
+	main := w.place
+	w.place += spareSuffix
 	return w.changeState(ctx, func(s *workspaceState) {
+		id := s.ID + spareSuffix
+		if p := s.Places[main]; p != nil {
+			id += p.SpareID
+		}
 		p := s.findPlace(w.place)
 		if p.Commands > 0 {
 			// Skip a number. The gap tells the worker that the spare workspace has missed the
@@ -131,7 +151,7 @@ func (w *Workspace) MoveAside(ctx context.Context, request *pb.Workspace) error 
 			p.Commands++
 		}
 		p.Commands++
-		request.Id = fmt.Sprintf("%.16x", sha256.Sum256([]byte(s.ID+" aside")))
+		request.Id = fmt.Sprintf("%.16x", sha256.Sum256([]byte(id)))
 		request.Command = p.Commands
 		request.LastWorker = p.Worker
 		request.WrittenBack = p.WrittenBack

@@ -19,7 +19,8 @@ import (
 )
 
 // A base image is stored as the result of a step that fetches it. The same reference, such as debian:12, may lead
-// to different images over time. A job uses the image that the reference led to last, unless it asks for a pull.
+// to different images over time. A container checks its tag: see tagcheck.go. The build of a spec uses the image
+// that the reference led to last, unless it asks for a pull.
 //
 // In this file, tag is not the text of a tag. It is an id computed from the reference, the platform and whether
 // the image is private, and it groups the stored images of that reference. A fallback is a 32-bit image that was
@@ -31,11 +32,17 @@ type ImageRequest struct {
 	Logins *logins.Set // the job's registry logins, in addition to the machine's own
 	container.Options
 
-	// mayUseTagged lets a reference NAME@DIGEST use the image that was stored for NAME, if it has
-	// that digest. Builds of specs do not set it, because the ids of their steps would then depend
-	// on which images are stored.
-	mayUseTagged bool
+	// KeptDigest is the Image.Digest that a container's workspace has. If that image is stored, and Pull is not
+	// set, the container uses it without a check of the tag.
+	KeptDigest string
+
+	// isForContainer turns on the check of the tag. It also lets a reference NAME@DIGEST use the image that was
+	// stored for NAME, if it has that digest. The ids of a spec's steps must not depend on which images are stored.
+	isForContainer bool
+	privateTag     tagAnswer // set for a private image
 }
+
+func (r ImageRequest) isPinned() bool { return strings.Contains(r.Ref, "@") }
 
 // Base is a stored base image.
 type Base struct {
@@ -58,12 +65,12 @@ func (s *Session) UseImage(ctx context.Context, r ImageRequest) (Base, error) {
 		// logins were limited to some jobs may have needed such a login.
 		kind = "public base"
 	}
-	isPrivate, err := s.fetcher.IsPrivate(ctx, r.Ref, r.Logins, s.Log)
-	if err != nil {
+	var err error
+	if r.privateTag, err = s.askForPrivateTag(ctx, r); err != nil {
 		return Base{}, err
 	}
 	var base Base
-	if isPrivate {
+	if r.privateTag.digest != "" {
 		base, err = s.obtainPrivateBase(ctx, r)
 	} else {
 		base, err = s.obtainBase(ctx, kind, r)
@@ -80,6 +87,21 @@ func (s *Session) UseImage(ctx context.Context, r ImageRequest) (Base, error) {
 	return base, err
 }
 
+// privateKind is the kind of the images that need a job's login.
+const privateKind = "private base"
+
+// askForPrivateTag checks the job's login for an image. The answer has no digest if the image is not private.
+func (s *Session) askForPrivateTag(ctx context.Context, r ImageRequest) (answer tagAnswer, err error) {
+	answer.asked = time.Now()
+	answer.digest, err = s.fetcher.FindPrivateDigest(ctx, r.Ref, r.Logins, s.Log)
+	if _, isMissing := errors.AsType[*container.MissingTagError](err); isMissing && r.isForContainer && !r.isPinned() {
+		if id, last := s.lastResolved(ComputeID(addPlatformToKind(privateKind, r.Platform), r.Ref)); id != "" {
+			return answer, describeDeletedTag(r.Ref, last.Image)
+		}
+	}
+	return answer, err
+}
+
 // obtainPrivateBase returns an image that needs a login. Such images are stored under ids that jobs
 // without a login never look up. The stored image may have been fetched with another login, perhaps
 // before its tag was moved, so the registry must confirm that this job may access that exact
@@ -87,7 +109,7 @@ func (s *Session) UseImage(ctx context.Context, r ImageRequest) (Base, error) {
 func (s *Session) obtainPrivateBase(ctx context.Context, r ImageRequest) (Base, error) {
 	name, _, isPinned := strings.Cut(r.Ref, "@")
 	for {
-		base, err := s.obtainBase(ctx, "private base", r)
+		base, err := s.obtainBase(ctx, privateKind, r)
 		if err != nil {
 			return Base{}, err
 		}
@@ -109,12 +131,15 @@ func (s *Session) obtainPrivateBase(ctx context.Context, r ImageRequest) (Base, 
 func (s *Session) obtainBase(ctx context.Context, kind string, r ImageRequest) (Base, error) {
 	kind = addPlatformToKind(kind, r.Platform)
 	tag := ComputeID(kind, r.Ref)
+	if r.isForContainer && !r.isPinned() && !r.Pull {
+		return s.obtainCurrentBase(ctx, tag, r)
+	}
 	step, err := s.chooseBase(ctx, tag, r)
 	if err != nil {
 		return Base{}, err
 	}
 	name, digest, isPinned := strings.Cut(r.Ref, "@")
-	if isPinned && r.mayUseTagged {
+	if isPinned && r.isForContainer {
 		step.ID = cmp.Or(s.findDigest(ComputeID(kind, name), digest), step.ID)
 	}
 	base, err := s.applyBaseStep(ctx, tag, r, step)
@@ -122,8 +147,7 @@ func (s *Session) obtainBase(ctx context.Context, kind string, r ImageRequest) (
 	if err != nil || !wantsNative || isPinned {
 		return base, err
 	}
-	usesStoredImage := step.resolved.IsZero() && !step.hasFetched
-	if usesStoredImage && mayBeFallback(base.Image) {
+	if step.usesStoredImage() && mayBeFallback(base.Image) {
 		return s.renewFallback(ctx, tag, r, base)
 	}
 	return base, nil
@@ -162,6 +186,14 @@ type baseStep struct {
 	hasFetched bool            // this build has run the step itself
 }
 
+// usesStoredImage reports whether an applied step has got its image without asking the registry.
+func (s *baseStep) usesStoredImage() bool { return s.resolved.IsZero() && !s.hasFetched }
+
+// describeResolution returns the log's line about an image. Clients read the digest from it.
+func describeResolution(ref, digest, when string) string {
+	return fmt.Sprintf("%s is %s (resolved %s)\n", ref, digest, when)
+}
+
 // chooseBase decides which image a reference resolves to. tag is the id of the first image that was
 // fetched for the reference. Later images for the same reference have their digest in their id, so
 // that steps on different images share no results.
@@ -182,8 +214,7 @@ func (s *Session) chooseBase(ctx context.Context, tag string, r ImageRequest) (*
 	case id != "":
 		step.ID = id
 		step.image = last.Image
-		step.cacheHitNote = fmt.Sprintf("%s is %s (resolved %s ago; --pull resolves it again)\n",
-			r.Ref, last.Image.Digest, formatAge(time.Since(last.resolvedAt())))
+		step.cacheHitNote = describeResolution(r.Ref, last.Image.Digest, formatAge(time.Since(last.resolvedAt()))+" ago; --pull resolves it again")
 	}
 	return step, nil
 }
@@ -222,7 +253,7 @@ func (e *Engine) aimAtImage(step *baseStep, tag string, r ImageRequest, image co
 	step.image = image
 	step.resolved = resolved
 	step.ID = cmp.Or(e.findDigest(tag, image.Digest), ComputeID("resolved base", []string{tag, image.Digest}))
-	step.cacheHitNote = fmt.Sprintf("%s is %s (resolved just now)\n", r.Ref, image.Digest)
+	step.cacheHitNote = describeResolution(r.Ref, image.Digest, "just now")
 }
 
 func (r result) resolvedAt() time.Time { return cmp.Or(r.Resolved, r.Created) }

@@ -27,12 +27,11 @@ type Container struct {
 	draft   container.Draft
 }
 
-// Prepare creates a container. Its image is cached like the base image of an OBuilder spec, and
-// messages about fetching it go to out. A *jobfault.Failure is the job's fault, such as an image
-// that does not exist.
+// Prepare creates a container with the image that its tag names now. Messages about the image go
+// to out. A *jobfault.Failure is the job's fault, such as an image that does not exist.
 func (e *Engine) Prepare(ctx context.Context, r ImageRequest, out io.Writer) (_ *Container, err error) {
 	c := &Container{session: e.Begin(out), logins: r.Logins}
-	r.mayUseTagged = true
+	r.isForContainer = true
 	if c.Base, err = c.session.UseImage(ctx, r); err == nil {
 		err = e.registerCommand()
 	}
@@ -69,7 +68,7 @@ func (c *Container) FindEntry(ctx context.Context) (*container.Entry, error) {
 	s := c.session
 	described, err := s.fetcher.Describe(ctx, c.Name, c.logins, s.Log)
 	if err != nil {
-		return nil, fmt.Errorf("read the entry point of the stored image (--pull fetches the current one): %w", err)
+		return nil, fmt.Errorf("read the entry point of the stored image: %w", err)
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -13,13 +13,10 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/container"
 )
 
-// Some publishers add the platforms of a tag one by one. So a 32-bit image that a job got for lack of a
-// native one is never final: each later job asks whether the tag has moved.
+// Some publishers add the platforms of a tag one by one. So a 32-bit image that a spec got for lack of a
+// native one is never final: each later build asks whether the tag has moved, but waits for no outage.
 
-const (
-	tagCheckTimeout  = 5 * time.Second
-	indexReadTimeout = 30 * time.Second
-)
+const indexReadTimeout = 30 * time.Second
 
 // errRenewal marks the failure of a download that would have replaced a fallback.
 var errRenewal = errors.New("download the tag's new image")
@@ -55,9 +52,8 @@ func (s *Session) renewFallback(ctx context.Context, tag string, r ImageRequest,
 }
 
 func (s *Session) followTag(ctx context.Context, tag string, r ImageRequest, stored Base) (Base, error) {
-	fetcher := s.fetcher.WithoutWaiting()
 	asked := time.Now()
-	image, err := describeIfMoved(ctx, fetcher, r, stored.Image)
+	image, err := s.describeIfMoved(ctx, r, stored.Image)
 	switch {
 	case err != nil || image.TagDigest == stored.TagDigest:
 		return stored, err
@@ -67,24 +63,21 @@ func (s *Session) followTag(ctx context.Context, tag string, r ImageRequest, sto
 	if err := s.Log.WriteNote("[that image has 32 bits, and its tag has moved: using the new image]"); err != nil {
 		return Base{}, err
 	}
-	step := newBaseStep(fetcher, tag, r)
+	step := newBaseStep(s.fetcher.WithoutWaiting(), tag, r)
 	step.isRenewal = true
 	s.aimAtImage(step, tag, r, image, asked)
 	return s.applyBaseStep(ctx, tag, r, step)
 }
 
 // describeIfMoved describes the image that a tag names now. It reads the index only if its digest is new.
-func describeIfMoved(ctx context.Context, fetcher container.Fetcher, r ImageRequest, stored container.Image) (container.Image, error) {
-	checkCtx, cancel := context.WithTimeoutCause(ctx, tagCheckTimeout,
-		errors.New("the registry has not answered within "+tagCheckTimeout.String()))
-	defer cancel()
-	digest, err := fetcher.FindTagDigest(checkCtx, r.Ref, r.Logins)
-	if err != nil || digest == cmp.Or(stored.TagDigest, stored.Digest) {
-		stored.TagDigest = digest
+func (s *Session) describeIfMoved(ctx context.Context, r ImageRequest, stored container.Image) (container.Image, error) {
+	answer, err := s.askForTag(ctx, r)
+	if err != nil || answer.digest == cmp.Or(stored.TagDigest, stored.Digest) {
+		stored.TagDigest = answer.digest
 		return stored, err
 	}
 	readCtx, cancel := context.WithTimeoutCause(ctx, indexReadTimeout,
 		errors.New("the registry has not sent the index within "+indexReadTimeout.String()))
 	defer cancel()
-	return fetcher.Describe(readCtx, r.Ref, r.Logins, io.Discard)
+	return s.fetcher.WithoutWaiting().Describe(readCtx, r.Ref, r.Logins, io.Discard)
 }

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/internal/sys/osfile"
+	"github.com/weirbuild/weir/proto/platform"
 	"github.com/weirbuild/weir/workerd/internal/container"
 )
 
@@ -30,6 +31,9 @@ type result struct {
 	Resolved time.Time `json:"resolved,omitzero"`  // when the tag last resolved to this image; zero: Created
 	Outdated bool      `json:"outdated,omitempty"` // the tag has since resolved to another image, or this fallback was for one job
 
+	// SkippedIndexes has, for each ImageRequest.Platform, the digest of the tag's last index that lacked the platform.
+	SkippedIndexes map[platform.Name]string `json:"skippedIndexes,omitempty"`
+
 	// keys of a copy step's result, oldest first; releases up to 0.2.0 wrote none
 	CopyKeys []CopyKey `json:"copyKeys,omitempty"`
 
@@ -43,7 +47,8 @@ type entry struct {
 	used time.Time
 	pins int // builds that use it now
 
-	isRetired bool // see Engine.RetireResult; it has no file
+	isRetired bool       // see Engine.RetireResult; it has no file
+	lastRead  *indexRead // of a base image whose tag has moved; may be nil
 
 	children  int // results that are based on it
 	leafIndex int // its position in index.leaves, while it has no children

@@ -49,30 +49,30 @@ func (s *grantSet) addGrant(g grant) {
 	s.grants[g] = true
 }
 
-// IsPrivate implements container.Fetcher. An image is not private if all jobs can get it, from a
+// FindPrivateDigest implements container.Fetcher. An image is not private if all jobs can get it, from a
 // mirror or with the machine's own credentials.
-func (f *Fetcher) IsPrivate(ctx context.Context, ref string, l *logins.Set, out io.Writer) (bool, error) {
+func (f *Fetcher) FindPrivateDigest(ctx context.Context, ref string, l *logins.Set, out io.Writer) (digest string, _ error) {
 	if _, _, ok := localRef(ref); ok || l == nil {
-		return false, nil
+		return "", nil
 	}
 	parsed, err := name.ParseReference(ref)
 	if err != nil {
-		return false, jobfault.Failed("image reference %s: %s", ref, err)
+		return "", jobfault.Failed("image reference %s: %s", ref, err)
 	}
 	if has, err := f.hasPrivateLogin(ctx, parsed.Context(), l); !has {
-		return false, err
+		return "", err
 	}
 	err = f.newWait(ref, parsed, l).retryRequest(ctx, out, func(ctx context.Context) error {
 		r, err := f.connectOrigin(ctx, parsed, l, out)
 		if err == nil {
-			_, err = r.findDigest(ctx)
+			digest, err = r.findDigest(ctx)
 		}
 		return err
 	})
 	if err != nil {
-		return false, f.explainFetchError(ctx, ref, l, err)
+		return "", f.explainTagError(ctx, ref, l, err)
 	}
-	return true, nil
+	return digest, nil
 }
 
 // hasPrivateLogin reports whether a job has a login for a repository that other jobs may lack.

@@ -225,9 +225,12 @@ func (f *Fetcher) explainFetchError(ctx context.Context, ref string, l *logins.S
 	var failure *jobfault.Failure
 	var away *outage.Error
 	var none *outage.NoHostError
+	var noPlatform *container.MissingPlatformError
 	switch {
 	case ctx.Err() != nil:
 		return context.Cause(ctx)
+	case errors.As(err, &noPlatform):
+		return &container.MissingPlatformError{Failure: jobfault.Failed("image %s: %s", ref, noPlatform)}
 	case errors.As(err, &failure):
 		return jobfault.Failed("image %s: %s", ref, failure)
 	case errors.As(err, &none):

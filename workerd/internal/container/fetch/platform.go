@@ -12,12 +12,15 @@ import (
 
 	"github.com/weirbuild/weir/proto/platform"
 	"github.com/weirbuild/weir/workerd/internal/attempt/jobfault"
+	"github.com/weirbuild/weir/workerd/internal/container"
 )
 
 // platformChoice says which image of an index a job gets.
 type platformChoice struct {
 	wanted   platform.Name // from --platform; "": the native one, or else fallback
 	fallback platform.Name // may be ""
+
+	isDigestOfTag bool // the job has named a tag, and not the reference's digest
 }
 
 // indexEntry is an entry of an index.
@@ -100,8 +103,9 @@ func (c platformChoice) pickEntry(all []indexEntry) (v1.Image, error) {
 	if best := keepBest(all, c.fallback.Accepts, c.fallback.Prefers); len(best) > 0 {
 		return c.openFallback(best[0])
 	}
-	return nil, jobfault.Failed("it is not available for linux/%s, which this worker runs, only for %s",
-		runtime.GOARCH, describePlatforms(all))
+	return nil, &container.MissingPlatformError{
+		Failure: jobfault.Failed("it is not available for linux/%s, which this worker runs, only for %s", runtime.GOARCH, describePlatforms(all)),
+	}
 }
 
 // openFallback returns a 32-bit image. Its configuration must say so too, or it would get the native caches.
@@ -135,7 +139,9 @@ func (c platformChoice) checkSingleImage(img v1.Image) error {
 }
 
 func (c platformChoice) refusePlatforms(available string) error {
-	return jobfault.Failed("it is not available for %s, the --platform of the job or its worker, only for %s", c.wanted, available)
+	return &container.MissingPlatformError{
+		Failure: jobfault.Failed("it is not available for %s, the --platform of the job or its worker, only for %s", c.wanted, available),
+	}
 }
 
 // openEntry returns an image of an index. The entry may itself be an index for several platforms.

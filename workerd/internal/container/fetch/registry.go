@@ -86,14 +86,14 @@ func (f *Fetcher) findLogin(ctx context.Context, repo name.Repository, l *logins
 func (r *registry) serviceName() string { return "registry " + r.ref.Context().RegistryStr() }
 
 // findDigest asks which digest the reference names. It downloads the manifest only if the answer to
-// HEAD has no digest, since Docker Hub counts each download as a pull.
+// HEAD lacks a header, since Docker Hub counts each download as a pull.
 func (r *registry) findDigest(ctx context.Context) (string, error) {
 	options := []remote.Option{remote.WithContext(ctx), remote.WithTransport(r.transport)}
 	head, err := remote.Head(r.ref, options...)
 	if err == nil {
 		return head.Digest.String(), nil
 	}
-	if !lacksDigestHeader(err) {
+	if !lacksHeader(err) {
 		return "", r.classifyError(err)
 	}
 	manifest, err := remote.Get(r.ref, options...)
@@ -103,9 +103,9 @@ func (r *registry) findDigest(ctx context.Context) (string, error) {
 	return manifest.Digest.String(), nil
 }
 
-// lacksDigestHeader reports whether remote.Head has got an answer without a digest. That error has no type.
-func lacksDigestHeader(err error) bool {
-	return strings.HasSuffix(err.Error(), "response did not include Docker-Content-Digest header")
+// lacksHeader reports whether remote.Head has got an answer without a digest, a size or a type. Those errors have no type.
+func lacksHeader(err error) bool {
+	return strings.Contains(err.Error(), "response did not include ")
 }
 
 // fetchImage returns an image without its layers.
@@ -122,7 +122,8 @@ func (r *registry) fetchImage(ctx context.Context, choice platformChoice) (resum
 		}
 	} else {
 		img, err = found.Image()
-		if _, isPinned := r.ref.(name.Digest); err == nil && !isPinned {
+		_, isPinned := r.ref.(name.Digest)
+		if err == nil && (!isPinned || choice.isDigestOfTag) {
 			err = choice.checkSingleImage(img)
 		}
 	}

@@ -46,9 +46,10 @@ type State struct {
 	// PreparedWithChanges is the directory whose JobSpec.prepare changed sources in the last job.
 	PreparedWithChanges string `json:"prepared_with_changes,omitempty"`
 
-	// ImageDigest and Mounts are set only for a workspace in a container.
+	// The remaining fields are set only for a workspace in a container.
 	ImageDigest string   `json:"image_digest"`
-	Mounts      []string `json:"mounts"` // the directories outside the checkout that are kept
+	PulledBy    uint64   `json:"pulled_by,omitempty"` // the lease of the last command with --pull
+	Mounts      []string `json:"mounts"`              // the directories outside the checkout that are kept
 }
 
 // recordVersion is 0 in the records of 0.4.0, see upgradeRecord.

@@ -27,12 +27,10 @@ func (a *Attempt) AdoptCaches(ctx context.Context, c *caches.Caches, place cache
 	if place.Image == "" {
 		return nil
 	}
-	if last := a.update.ImageDigest; last != "" && last != place.ImageDigest {
-		w.tellUser(log, "the image has changed: the home starts again, and --fresh also removes what was built with the old one")
-		a.update.Mounts = nil
-		a.update.Prepared = nil
-	}
 	a.update.ImageDigest = place.ImageDigest
+	if a.grant.Spec.GetPull() {
+		a.update.PulledBy = a.grant.Proof.GetLease()
+	}
 	if err := c.HandOverMissingMounts(mountKeeper{a, log}); err != nil {
 		return err
 	}
@@ -57,7 +55,7 @@ func (k mountKeeper) HasMount(target string) bool {
 func (k mountKeeper) AdoptMount(m caches.Mount) error {
 	dir := k.workspace.mountDir(m.Target)
 	k.update.Mounts = append(k.update.Mounts, m.Target)
-	if err := owndir.RemoveAll(dir); err != nil { // remove the directory of an earlier image
+	if err := owndir.RemoveAll(dir); err != nil { // releases up to 0.12.0 left the directory of an earlier image
 		return err
 	}
 	return os.Rename(m.Source, dir)

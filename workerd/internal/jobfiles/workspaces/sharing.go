@@ -57,6 +57,7 @@ func (a *Attempt) JoinWorkspace(first *Attempt, notice func(line string), log io
 	w := g.workspace
 	w.request = a.grant.Spec.Workspace
 	w.Notice = notice
+	w.imageDigest = g.update.ImageDigest
 	if now, err := filetimes.Now(g.dir); err == nil { // otherwise the first command's start stands in
 		w.startedAt = now
 	}

@@ -55,6 +55,8 @@ type openWorkspace struct {
 	changes    *dirsync.Changes // the changes to store after the job; nil: none
 	isWithheld bool             // the changes are stored only for download, not for write-back
 	isRescued  bool             // the changes are stored without the job's artifacts
+
+	imageDigest string // of the image that the workspace had when the attempt got it; "": none yet
 }
 
 // HasWorkspace reports whether the job runs in a directory that this worker keeps.
@@ -115,6 +117,7 @@ func (a *Attempt) OpenWorkspace(
 	}
 	a.workspace = w
 	a.manager.workspaceJobs.LoadOrStore(w.key.ID(), a.grant.Proof.GetJob())
+	w.imageDigest = a.update.ImageDigest
 	if a.update.IsCold() {
 		a.update.AddSources(sources)
 	}
@@ -123,6 +126,32 @@ func (a *Attempt) OpenWorkspace(
 	}
 	a.describeStart(w, why, log)
 	return w.dirName, nil
+}
+
+// ImageDigest returns the digest of the image that the job's workspace keeps; "" if there is no workspace, or a new one.
+func (a *Attempt) ImageDigest() string {
+	if a == nil || a.workspace == nil {
+		return ""
+	}
+	return a.workspace.imageDigest
+}
+
+// RestartWorkspace replaces the open workspace with a new one, because the job has another image. It adds
+// the files to sources. The checkout keeps its name, as always in a container.
+func (a *Attempt) RestartWorkspace(ctx context.Context, sources *filetimes.Sources, log io.Writer) error {
+	w := a.workspace
+	err := a.transfers.ReadLayers(ctx, log, func(ctx context.Context, upload *layers.Tree) (isWhole bool, err error) {
+		err = a.startEmptyWorkspace(ctx, w, upload)
+		return err == nil, err
+	})
+	if err != nil {
+		a.dropWorkspace(w, "the last command was stopped while it was updated")
+		return err
+	}
+	w.imageDigest = ""
+	a.update.AddSources(sources)
+	a.describeStart(w, "the image has changed", log)
+	return nil
 }
 
 // describePlatform returns the part of a workspace's name that keeps one platform's outputs from another.
@@ -141,13 +170,10 @@ func (a *Attempt) describePlatform() string {
 func (a *Attempt) takeWorkspace(w *openWorkspace, next *layers.Tree) (_ *dirsync.Record, why string) {
 	store := a.manager.store
 	caches.DiscardCleared(a.manager.store, a.grant)
-	// There are several copies after two commands ran at once. Take the oldest since the last
-	// --fresh, which has seen the most commands.
 	idle := store.RemoveIdle(func(c *dirstore.Copy) bool { return c.Key == w.key && (w.request.Fresh || c.Project == w.SeenAs) })
-	slices.SortFunc(idle, func(x, y *dirstore.Copy) int { return cmp.Or(cmp.Compare(y.Filled, x.Filled), x.Made.Compare(y.Made)) })
 	if len(idle) > 0 && !w.request.Fresh {
-		w.copy = idle[0]
-		idle = idle[1:]
+		w.copy = chooseCopy(idle)
+		idle = slices.DeleteFunc(idle, func(c *dirstore.Copy) bool { return c == w.copy })
 	}
 	store.DiscardCopies(idle...)
 	note := store.TakeNote(w.key)
@@ -168,6 +194,30 @@ func (a *Attempt) takeWorkspace(w *openWorkspace, next *layers.Tree) (_ *dirsync
 		return nil, "its own is damaged"
 	}
 	return last, ""
+}
+
+// chooseCopy returns one of a workspace's copies, of which there are several after two commands ran at once. It takes
+// the oldest since the last --fresh, which has seen the most commands. After a later --pull, the copy must have that image.
+func chooseCopy(idle []*dirstore.Copy) *dirstore.Copy {
+	if len(idle) == 1 {
+		return idle[0]
+	}
+	slices.SortFunc(idle, func(x, y *dirstore.Copy) int { return cmp.Or(cmp.Compare(y.Filled, x.Filled), x.Made.Compare(y.Made)) })
+	digests := make([]string, len(idle))
+	wanted := 0
+	lastRenewal := idle[0].Filled
+	for i, c := range idle {
+		record, err := dirsync.ReadRecord(c.SourcesFile(), nil)
+		if err != nil { // takeWorkspace finds the damage if this copy is chosen
+			continue
+		}
+		digests[i] = record.ImageDigest
+		if record.PulledBy > lastRenewal {
+			wanted = i
+			lastRenewal = record.PulledBy
+		}
+	}
+	return idle[slices.Index(digests, digests[wanted])]
 }
 
 // refreshRecord updates the record from the files of the kept checkout. It must run before the
@@ -209,13 +259,14 @@ func (a *Attempt) startEmptyWorkspace(ctx context.Context, w *openWorkspace, upl
 		return err
 	}
 	store := a.manager.store
-	if w.copy != nil {
-		store.DiscardCopies(w.copy)
-	}
-	w.copy, err = store.NewCopy(w.key, 0)
+	empty, err := store.NewCopy(w.key, 0)
 	if err != nil {
 		return err
 	}
+	if w.copy != nil {
+		store.DiscardCopies(w.copy)
+	}
+	w.copy = empty
 	w.copy.Project = w.SeenAs
 	w.isReowned = false
 	if w.request.GetFresh() {

@@ -104,7 +104,8 @@ func (e *Executor) runInContainer(ctx context.Context, a *jobdir.Attempt, own *l
 	t := a.Task
 	job := t.Spec.GetSandbox()
 	dir := path.Clean(job.GetCommand().GetDir())
-	if err := a.Prepare(ctx, jobdir.Contents{Dir: dir}, out); err != nil {
+	contents := jobdir.Contents{Dir: dir}
+	if err := a.Prepare(ctx, contents, out); err != nil {
 		return nil, err
 	}
 	network, err := parseNetwork(t.Spec)
@@ -131,11 +132,15 @@ func (e *Executor) runInContainer(ctx context.Context, a *jobdir.Attempt, own *l
 
 	options := container.OptionsOf(t.Spec, t.MemoryReserved)
 	options.Platform = platform.Name(t.Platform())
-	c, err := e.cfg.Engine.Prepare(ctx, engine.ImageRequest{Ref: job.GetImage(), Logins: own, Options: options}, out)
+	image := engine.ImageRequest{Ref: job.GetImage(), Logins: own, Options: options, KeptDigest: t.Files.Workspace().ImageDigest()}
+	c, err := e.cfg.Engine.Prepare(ctx, image, out)
 	if err != nil {
 		return nil, err
 	}
 	defer func() { e.warnOfFailedCleanup(t, c.Close()) }()
+	if err := a.MatchImage(ctx, contents, c.Digest, out); err != nil {
+		return nil, err
+	}
 	user, err := prepareUser(c.Root(), job.GetUser())
 	if err != nil {
 		return nil, err

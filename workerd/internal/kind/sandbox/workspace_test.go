@@ -1,0 +1,65 @@
+//go:build linux
+
+package sandbox_test
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"path/filepath"
+	"testing"
+
+	"github.com/weirbuild/weir/internal/testenv"
+	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/workerd/enginetest"
+	"github.com/weirbuild/weir/workerd/executor"
+	"github.com/weirbuild/weir/workerd/internal/container"
+	"github.com/weirbuild/weir/workerd/internal/container/fetch/fetchtest"
+	files "github.com/weirbuild/weir/workerd/internal/jobfiles/jobfilestest"
+)
+
+func TestWorkspaceKeepsItsImageUntilPullOrFresh(t *testing.T) {
+	b := newFixture(t, container.Limits{})
+	cluster := new(files.Cluster)
+	w := cluster.NewWorker(t, b.executor, t.TempDir())
+	dir := t.TempDir()
+	testenv.Must(t, os.WriteFile(filepath.Join(dir, ".gitignore"), []byte("out\n"), 0o644))
+	upload := cluster.UploadLayer(t, new(files.Stack), dir)
+	image := b.registry + "/app:1"
+	publish := func(version string) {
+		enginetest.PushBusyboxWith(t, image, []fetchtest.Entry{fetchtest.File("version", version, 0o644)})
+	}
+	var commands uint64
+	command := func(flag, then string) *pb.JobSpec {
+		commands++
+		const script = "for f in out ~/out; do test -e $f || echo $(cat /version)%d >$f; done; echo $(cat /version): $(cat out ~/out); %s"
+		job := shell(fmt.Sprintf(script, commands, then))
+		job.Image = image
+		return &pb.JobSpec{Kind: &pb.JobSpec_Sandbox{Sandbox: job}, Upload: upload.Files[0], Layers: upload, Pull: flag == "--pull",
+			Workspace: &pb.Workspace{Id: "tree", Command: commands, Fresh: flag == "--fresh"}}
+	}
+	// The output has the image's version, and then the version and the command that have made each output.
+	run := func(flag string, logged ...string) {
+		t.Helper()
+		w.Run(command(flag, "")).Want(files.Succeeded, "", logged...)
+	}
+	runBesideAnother := func(flag, logged string) {
+		t.Helper()
+		w.RunUntil(command("", "trap exit TERM; echo waiting; sleep 1000 & wait"), "waiting", func(stop context.CancelCauseFunc) {
+			run(flag, logged)
+			stop(executor.ErrCancelled)
+		})
+	}
+	publish("a")
+	run("", "a: a1 a1")
+	publish("b")
+	run("", "a: a1 a1", "for this workspace")
+	run("--pull", "b: b3 b3", "starts with an empty workspace, since the image has changed")
+	runBesideAnother("--pull", "b: b5 b5")
+	run("--pull", "b: b3 b3")
+	publish("c")
+	runBesideAnother("--pull", "c: c8 c8")
+	run("", "c: c8 c8")
+	publish("d")
+	run("--fresh", "d: d10 d10")
+}
