@@ -85,7 +85,7 @@ test-release: bin/vet ## as root, nightly: weir builds and installs itself, ever
 test-deps: ## INSTALLS what the slow tests and the examples need: as root also Docker, systemd and Chromium
 	@$(MAKE) -s -j 3 download-deps engine-deps release-deps
 
-.PHONY: basic-deps download-deps engine-deps release-deps early-release-deps
+.PHONY: basic-deps download-deps engine-deps release-deps base-image-deps
 basic-deps: ## INSTALLS the part of test-deps that comes from Debian
 	@.ci/deps
 
@@ -99,13 +99,11 @@ engine-deps: ## the part of test-deps that builds an S3 server and BuildKit
 	@.ci/s3
 	@[ "$$(id -u)" -ne 0 ] || .ci/buildkit/build
 
-release-deps: basic-deps ## the part of test-deps that builds releases from 0.6.0 on
-	@for version in 0.6.0 0.7.0 0.8.0 0.9.0 0.10.0 0.11.0; do \
-	  .ci/released $$version >/dev/null || [ -z "$$WEIR_NO_SKIP" ] || exit 1; done
+release-deps: basic-deps ## the part of test-deps that builds the last release
+	@.ci/released >/dev/null || [ -z "$$WEIR_NO_SKIP" ]
 
-early-release-deps: ## builds releases 0.1.0 to 0.5.0 and a base image, which make test-release and make chaos need
+base-image-deps: ## builds a base image, which make test-release needs
 	@.ci/base-image >/dev/null
-	@for version in 0.1.0 0.2.0 0.3.0 0.4.0 0.5.0; do .ci/released $$version >/dev/null || exit 1; done
 
 # End-to-end tests, also those of releases, are left out: the programs that they start have no detector.
 RACE ?= $(shell $(GO) list -e -find ./... | grep -v -e /cli/e2e/ -e /cli/release)

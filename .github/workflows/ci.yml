@@ -12,7 +12,7 @@ jobs:
     steps:
       - uses: actions/checkout@v5
         with:
-          fetch-depth: 0 # the tests build past releases
+          fetch-depth: 0 # the tests build the last release
           persist-credentials: false
       - run: .ci/in-container .ci/run
       - uses: actions/upload-artifact@v7

@@ -55,7 +55,7 @@ type jobFiles struct {
 // and another quarter get an earlier job's artifacts as input. It returns nil for a job without
 // files.
 func (l *load) addFiles(cl *client.Client, req *pb.SubmitRequest, r *rand.Rand) (*jobFiles, error) {
-	if !l.storesFiles.Load() || r.IntN(3) == 0 {
+	if r.IntN(3) == 0 {
 		return nil, nil
 	}
 	f := &jobFiles{bytes: r.IntN(20_000)}

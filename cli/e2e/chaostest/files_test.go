@@ -35,9 +35,6 @@ func filesDir(n *local.Node) string { return filepath.Join(n.DataDir(), schedule
 // hangFilesDisk makes a node's directory of stored files hang, by mounting over it a FUSE file
 // system that never answers. The fault lasts until a job with artifacts has succeeded.
 func (s injection) hangFilesDisk(n *local.Node) {
-	if !s.load.storesFiles.Load() {
-		return
-	}
 	s.waitUntilNodeMayStop(n)
 	s.Must(os.MkdirAll(filesDir(n), 0o700))
 	fuse, err := syscall.Open("/dev/fuse", syscall.O_RDWR|syscall.O_CLOEXEC, 0)

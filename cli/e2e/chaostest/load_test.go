@@ -59,7 +59,6 @@ type load struct {
 	submitting    sync.RWMutex // a restore locks it to pause the submitters
 	finishedCount int          // this many jobs at the start of jobs are known to have finished
 
-	storesFiles       atomic.Bool // set once all nodes are upgraded; jobs may then have files
 	lastWithArtifacts atomic.Pointer[pb.Job]
 
 	streams []streamResult // read only after the clients have ended
@@ -82,7 +81,6 @@ type followResult struct {
 func (w *world) startLoad() *load {
 	running, stop := context.WithCancel(w.t.Context())
 	l := &load{world: w, stop: stop, calls: map[uint64][]call{}, followed: map[uint64]followResult{}, files: map[uint64]*jobFiles{}}
-	l.storesFiles.Store(!hasMoreFaults())
 	for i := range countSubmitters() {
 		cl, r := w.dial(testTimeout, w.Addresses()...), rand.New(rand.NewPCG(*seed, uint64(1+i)))
 		l.clients.Go(func() {
@@ -178,7 +176,7 @@ func (l *load) runBuild(cl *client.Client, r *rand.Rand, keyed bool) {
 		l.fail("an upload failed: %v", err)
 		return
 	}
-	if !isShortRun() && l.storesFiles.Load() && r.IntN(3) == 0 {
+	if !isShortRun() && r.IntN(3) == 0 {
 		addCache(req)
 	}
 	id, ok := l.sendSubmit(cl, req)

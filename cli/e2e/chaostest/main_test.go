@@ -29,7 +29,7 @@ var (
 	layout     = flag.String("sites", "3", "`nodes` in each site: 3 for one site, or three numbers such as 2+2+1; crowd; gateways; or soak")
 	only       = flag.String("only", "", "inject only faults whose names match this `regexp`")
 
-	workerRelease = flag.String("workers", "", "run a soak's workers from this `release`, such as 0.10.0")
+	hasReleasedWorkers = flag.Bool("released-workers", false, "run a soak's workers from the last release")
 )
 
 // programEnv holds the path of the weir binary. It is set once the tests run in their own namespaces.
@@ -49,8 +49,8 @@ func TestMain(m *testing.M) {
 	err := placeHosts(*layout)
 	switch {
 	case err != nil:
-	case *workerRelease != "" && !isSoak():
-		err = errors.New("-workers needs -sites soak")
+	case *hasReleasedWorkers && !isSoak():
+		err = errors.New("-released-workers needs -sites soak")
 	case *buildTo != "":
 		err = buildPrograms(*buildTo)
 	case testenv.IsPackageShrunk() || os.Getenv(programEnv) != "" || exec.Command("unshare", "--mount", "--net", "true").Run() != nil:
@@ -167,7 +167,6 @@ func TestChaos(t *testing.T) {
 			w.waitForGatewayBuilds()
 		}
 		v.healed++
-		l.storesFiles.Store(v.healed >= len(first))
 	}
 	for f := range faultSequence(first, kinds, order) {
 		enough := v.faults >= *faultCount
@@ -179,7 +178,7 @@ func TestChaos(t *testing.T) {
 		}
 		inject(f)
 	}
-	if endsWithBucket && l.storesFiles.Load() && running.Err() == nil && !w.shouldAbort() {
+	if endsWithBucket && running.Err() == nil && !w.shouldAbort() {
 		inject(refusingBucket)
 	}
 }

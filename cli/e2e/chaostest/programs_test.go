@@ -21,7 +21,7 @@ const releasedName = "weir-released"
 func buildPrograms(dir string) error {
 	var flags []string
 	if hasMoreFaults() {
-		if err := copyRelease("0.1.0", dir); err != nil {
+		if err := copyRelease(dir); err != nil {
 			return err
 		}
 		overlay, err := writeClockOverlay(dir)
@@ -29,8 +29,8 @@ func buildPrograms(dir string) error {
 			return err
 		}
 		flags = []string{"-overlay", overlay}
-	} else if *workerRelease != "" {
-		if err := copyRelease(*workerRelease, dir); err != nil {
+	} else if *hasReleasedWorkers {
+		if err := copyRelease(dir); err != nil {
 			return err
 		}
 	} else if isAcrossSites() && !isSoak() {
@@ -43,8 +43,8 @@ func buildPrograms(dir string) error {
 	return weirtest.Build(filepath.Join(dir, "weir"), weirtest.BuildOptions{Flags: flags})
 }
 
-func copyRelease(version, dir string) error {
-	path, err := commandOutput("../../../.ci/released", "--find", version)
+func copyRelease(dir string) error {
+	path, err := commandOutput("../../../.ci/released", "--find")
 	if err != nil {
 		return err
 	}

@@ -199,7 +199,7 @@ func (w *world) startSoakWorker(name string) {
 		flags = append(flags, "--slots", "8", "--allow-obuilder") // Two such workers start more jobs at once than sshd allows logins.
 	}
 	by := w.machineCommand(name)
-	if *workerRelease != "" {
+	if *hasReleasedWorkers {
 		by = append(by, "sh", "-c", "exec '"+releasedProgram()+`' "$@"`) // This build's program becomes $0.
 	}
 	w.workers[name] = w.StartHostWorker(by, name, w.Path(capFile), flags...)

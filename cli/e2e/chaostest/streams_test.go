@@ -47,11 +47,9 @@ func (l *load) startStreams(running context.Context) {
 	l.clients.Go(func() {
 		defer cl.Close()
 		for tick := time.Tick(100 * time.Millisecond); running.Err() == nil && !l.shouldAbort(); <-tick {
-			if l.storesFiles.Load() {
-				input := make([]byte, source.Uint64()%(1<<20))
-				_, _ = source.Read(input)
-				l.runStream(cl, input)
-			}
+			input := make([]byte, source.Uint64()%(1<<20))
+			_, _ = source.Read(input)
+			l.runStream(cl, input)
 		}
 	})
 }

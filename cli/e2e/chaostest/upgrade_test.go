@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/weirbuild/weir/cli/internal/local"
+	"github.com/weirbuild/weir/cli/internal/local/weirtest"
 	"github.com/weirbuild/weir/fsm"
 )
 
@@ -43,8 +44,16 @@ func (w *world) startReleased(n *local.Node) {
 }
 
 // lateDowngrade starts the released binary on a node after the cluster has moved to the new feature
-// level. The binary must exit, say why, and leave the data intact.
-var lateDowngrade = fault{"downgrade a node too late", func(s injection) {
+// level. The binary must exit, say why, and leave the data intact. Without a new level, it must work.
+var lateDowngrade = fault{"downgrade a node after the upgrade", func(s injection) {
+	if !weirtest.HasNewFeatureLevel {
+		s.stopNode(s.node)
+		s.startReleased(s.node)
+		s.waitUntilHealthy()
+		s.stopNode(s.node)
+		s.startNode(s.node)
+		return
+	}
 	s.waitFor(func() error {
 		if level := s.status(s.node).AgreedLevel; level != fsm.FeatureLevel {
 			return fmt.Errorf("%s uses feature level %d", s.node.Name, level)
@@ -54,14 +63,8 @@ var lateDowngrade = fault{"downgrade a node too late", func(s injection) {
 	s.stopNode(s.node)
 	before, err := os.Stat(s.node.Process.Log)
 	s.Must(err)
-	// Until it exits, the first release refuses files and streams as unknown services. So only its
-	// peers may reach it.
-	callers := append([]string{"clients"}, workers...)
-	var code int
-	s.dropPackets(s.node.Name, both, func() {
-		s.startReleased(s.node)
-		code = s.exitCode(s.node.Process)
-	}, callers...)
+	s.startReleased(s.node)
+	code := s.exitCode(s.node.Process)
 	log, err := os.ReadFile(s.node.Process.Log)
 	s.Must(err)
 	if said := string(log[before.Size():]); code == 0 || !strings.Contains(said, "upgrade this node") {

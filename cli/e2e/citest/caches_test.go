@@ -62,14 +62,14 @@ func TestOnlyCacheBranchChangesCaches(t *testing.T) {
 	w.checkPush(0, "/MM.")
 }
 
-func TestBranchCopiesSurviveANewLeaderAndHideFromAnOlderWorker(t *testing.T) {
+func TestBranchCopiesSurviveANewLeader(t *testing.T) {
 	t.Parallel()
 	w := newWorldWithoutWorker(t, local.Config{Nodes: 1})
-	first := w.startWorker("w1")
+	w.startWorker("w1")
 	w.runGit("checkout", "-q", "-b", "experiment")
 	w.commitCachingTest("B")
 	w.checkPush(0, "cached: /.")
-	second := w.startWorker("w2")
+	w.startWorker("w2")
 	w.newRunner().checkScript("weir run --label name=w2 --cache other -- touch other/file", 0)
 	w.checkPush(0, "cached: B/B.")
 	w.newRunner().checkScript("weir run --label name=w2 --cache other -- true", 0)
@@ -78,16 +78,6 @@ func TestBranchCopiesSurviveANewLeaderAndHideFromAnOlderWorker(t *testing.T) {
 	w.WaitForWorker(pool, "w1")
 	w.WaitForWorker(pool, "w2")
 	w.checkPush(0, "cached: BB/BB.")
-
-	w.stopWorker(second)
-	w.stopWorker(first)
-	w.Binary = weirtest.ReleasedProgram(t, "0.8.0")
-	w.startWorker("w1")
-	w.runGit("checkout", "-q", "main")
-	w.commitCachingTest("M")
-	w.checkPush(0, "cached: /.")
-	w.runGit("checkout", "-q", "experiment")
-	w.checkPush(0, "cached: M/M.")
 }
 
 func TestCacheClearFreesBranchCopiesWithoutAJob(t *testing.T) {
@@ -108,30 +98,6 @@ func TestCacheClearFreesBranchCopiesWithoutAJob(t *testing.T) {
 	awaitCopies(1)
 	w.newRunner().checkScript("weir cache clear --pool "+pool, 0)
 	awaitCopies(0)
-}
-
-// A release that cannot keep a build from changing its caches gives other branches none.
-func TestCacheBranchWithOlderRelease(t *testing.T) {
-	t.Parallel()
-	for _, older := range []string{"node", "worker"} {
-		t.Run(older, func(t *testing.T) {
-			t.Parallel()
-			node, worker := weirtest.ReleasedProgram(t, "0.7.0"), weirtest.Program(t)
-			if older == "worker" {
-				node, worker = worker, node
-			}
-			w := newWorldWithoutWorker(t, local.Config{Nodes: 1, Binary: node})
-			w.Binary = worker
-			w.startWorker("w1")
-			w.commitCachingTest("M")
-			w.checkPush(0, "cached: /.")
-			w.runGit("checkout", "-q", "-b", "experiment")
-			w.commitCachingTest("B")
-			w.checkPush(0, "cached: /.", "the build gets no caches")
-			w.runGit("checkout", "-q", "main")
-			w.checkPush(0, "cached: M/M.")
-		})
-	}
 }
 
 func TestCacheBranchRefusals(t *testing.T) {

@@ -3,7 +3,6 @@
 package citest
 
 import (
-	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
@@ -164,43 +163,6 @@ func TestForks(t *testing.T) {
 	r.check([]step{install, fork}, 1, "a fork needs its own pool")
 	r.setVariables("WEIR_FORK_POOL=" + pool)
 	r.check([]step{fork}, 0, "both sides")
-}
-
-// Repositories have copies of the actions of earlier releases, and only change the version in them.
-func TestReleasedActions(t *testing.T) {
-	t.Parallel()
-	for version, commit := range map[string]string{"0.6.0": "6ad59e5a", "0.7.0": "72e4279b"} {
-		t.Run(version, func(t *testing.T) {
-			t.Parallel()
-			w := newWorld(t)
-			readReleased := func(file string) string {
-				shown := weirtest.Run(t, exec.Command("git", "show", commit+":examples/ci/"+file))
-				if shown.Code != 0 {
-					testenv.Missing(t, "this test needs the history of weir's repository: "+shown.Err)
-				}
-				return shown.Out
-			}
-			workflowText, actionText := readReleased("github.yml"), readReleased("action.yml")
-			runBuild := func(r *runner, wantCode int, wantInLog ...string) {
-				r.check(r.listWorkflowSteps(workflowText, actionText, "build"), wantCode, wantInLog...)
-			}
-			w.commit(map[string]string{".github/workflows/build.yml": workflowText, "test.sh": "echo tests pass"})
-			runBuild(w.newRunner(), 0, "tests pass", "Cache ~/.cache: ")
-			runBuild(w.newRunner(), 0, "tests pass", "Nothing runs again")
-
-			w.commitTest("mkdir reports; touch reports/result; exit 3")
-			r := w.newRunner()
-			runBuild(r, 1, "::error title=weir job ")
-			_, err := os.Stat(r.home + "/artifacts/reports/result")
-			w.Must(err)
-
-			w.commitTest(lastingTest)
-			r = w.newRunner()
-			steps := r.listWorkflowSteps(workflowText, actionText, "build")
-			r.signalWhenLasting(syscall.SIGINT)
-			r.check(steps, 5, "cancelled")
-		})
-	}
 }
 
 func TestWorkflowsPassActionlint(t *testing.T) {

@@ -26,14 +26,14 @@ var (
 	megabits      = flag.Int("mbit", 0, "a runner's bandwidth for sending; 0: no limit")
 )
 
-// BenchmarkFreshRunners builds each commit from a fresh runner, in turn with this release and with 0.8.0.
+// BenchmarkFreshRunners builds each commit from a fresh runner, in turn with this checkout and with the last release.
 func BenchmarkFreshRunners(b *testing.B) {
 	repository, err := filepath.Abs(*replayed)
 	testenv.Must(b, err)
 	commits := strings.Fields(weirtest.RunGit(b, repository, "rev-list", "--first-parent", "--reverse", "-n", strconv.Itoa(*replayCommits+1), "HEAD"))
-	names := []string{"now", "0.8.0"}
+	names := []string{"now", "last release"}
 	var clusters []*meteredCluster
-	for _, binary := range []string{weirtest.Program(b), weirtest.ReleasedProgram(b, names[1])} {
+	for _, binary := range []string{weirtest.Program(b), weirtest.ReleasedProgram(b)} {
 		m := startMeteredCluster(b, local.Config{Binary: binary}, *roundTrip)
 		m.sent.SetRate(*megabits * 1e6 / 8)
 		clusters = append(clusters, m)

@@ -149,15 +149,15 @@ func (r *runner) listActionSteps(text string, with, values map[string]string) (s
 	return steps
 }
 
-// listWorkflowSteps makes r a runner of GitHub with a push, and returns the steps of a workflow's job.
-// values are those of its expressions, as pairs.
-func (r *runner) listWorkflowSteps(workflowText, actionText, job string, pairs ...string) (steps []step) {
+// listExampleSteps makes r a runner of GitHub with a push, and returns the steps of a job in a workflow
+// of examples/ci. values are those of its expressions, as pairs.
+func (r *runner) listExampleSteps(workflow, job string, pairs ...string) (steps []step) {
 	r.Helper()
 	var file struct {
 		Name string
 		Jobs map[string]struct{ Steps []actionStep }
 	}
-	r.Must(yaml.Unmarshal([]byte(workflowText), &file))
+	r.Must(yaml.Unmarshal([]byte(readExample(r.TB, workflow)), &file))
 	r.setVariables("GITHUB_ACTIONS=true", "GITHUB_EVENT_NAME=push", "GITHUB_REF=refs/heads/"+r.branch, "GITHUB_SHA="+r.commit,
 		"GITHUB_SERVER_URL="+r.serverURL, "GITHUB_REPOSITORY=team/app", "GITHUB_WORKFLOW="+file.Name, "GITHUB_JOB="+job, "GITHUB_RUN_ID=7",
 		"GITHUB_WORKSPACE="+r.checkout, "RUNNER_TEMP="+r.home, "GITHUB_PATH="+r.home+"/path", "GITHUB_OUTPUT="+r.home+"/output")
@@ -170,16 +170,10 @@ func (r *runner) listWorkflowSteps(workflowText, actionText, job string, pairs .
 		case "":
 			steps = append(steps, s.toStep(values))
 		case "./.github/actions/setup-weir", "./.github/actions/weir":
-			steps = append(steps, r.listActionSteps(actionText, s.With, values)...)
+			steps = append(steps, r.listActionSteps(readExample(r.TB, "action.yml"), s.With, values)...)
 		}
 	}
 	return steps
-}
-
-// listExampleSteps is listWorkflowSteps for a file of examples/ci.
-func (r *runner) listExampleSteps(file, job string, pairs ...string) []step {
-	r.Helper()
-	return r.listWorkflowSteps(readExample(r.TB, file), readExample(r.TB, "action.yml"), job, pairs...)
 }
 
 // checkPush runs github.yml on a new runner, for a push of the last commit.

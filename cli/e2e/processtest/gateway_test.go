@@ -149,7 +149,7 @@ func (c *gatewayCluster) checkStaleKeyIsIgnored() {
 func TestGatewayWorksWithReleasedNodes(t *testing.T) {
 	testenv.Slow(t, "runs a released cluster as processes")
 	t.Parallel()
-	c := startGatewayCluster(t, local.Config{Nodes: 1, Binary: weirtest.ReleasedProgram(t, "0.9.0")})
+	c := startGatewayCluster(t, local.Config{Nodes: 1, Binary: weirtest.ReleasedProgram(t)})
 	c.startWorker()
 	for _, name := range []string{"g1", "g2"} {
 		gateway := oclustertest.StartGateway(&c.Fixture, []string{weirtest.Program(t)}, name, c.ports[0])

@@ -31,10 +31,10 @@ type restartScript struct {
 
 const restartNow = "restart now"
 
-func (c *gatewayCluster) startRestartScript() *restartScript {
+func (c *gatewayCluster) startRestartScript(gateways []string) *restartScript {
 	script, err := filepath.Abs("../../../examples/ocluster/between-builds.sh")
 	c.Must(err)
-	s := &restartScript{cluster: c, cmd: exec.CommandContext(c.Context(), script, c.ports[1]+","+c.ports[2], "sh", "-c", "echo "+restartNow+"; read done")}
+	s := &restartScript{cluster: c, cmd: exec.CommandContext(c.Context(), script, strings.Join(gateways, ","), "sh", "-c", "echo "+restartNow+"; read done")}
 	s.cmd.Env = append(c.WeirCommand(c.AdminFile).Env, "WEIR="+c.Binary)
 	s.cmd.Stdout, s.cmd.Stderr, s.cmd.WaitDelay = &s.output, &s.output, time.Minute
 	s.input, err = s.cmd.StdinPipe()
@@ -60,8 +60,8 @@ func (s *restartScript) pressEnter() {
 	s.cluster.Must(err)
 }
 
-// The gateways are upgraded from 0.10.0, and then restarted, each time with HAProxy. The last running build
-// has a long log and a slow client, and builds wait in two pools.
+// The gateways are upgraded from the last release, and then restarted while a third is down, each time with
+// HAProxy. The last running build has a long log and a slow client, and builds wait in two pools.
 func TestGatewaysRestartBetweenBuilds(t *testing.T) {
 	testenv.Slow(t, "runs a cluster, gateways and HAProxy as processes")
 	testenv.Need(t, "jq", "jq")
@@ -78,33 +78,34 @@ func TestGatewaysRestartBetweenBuilds(t *testing.T) {
 			oclustertest.StartHAProxy(&c.Fixture, nil, c.ports[0], c.ports[1], c.ports[2]),
 		}
 	}
-	running := startAll(weirtest.ReleasedProgram(t, "0.10.0"))
+	running := startAll(weirtest.ReleasedProgram(t))
 	c.startWorker()
 	oclustertest.NewPeer(t, c.ports[0], c.Path("other.cap")).StartWorker("o2", 1, func(_ context.Context, spec string) { c.started <- spec })
 	link := oclustertest.StartLink(t, c.ports[0])
 	client := oclustertest.NewPeer(t, link.Address, c.Path("ci.cap"))
+	down, err := local.FreePorts("127.0.0.1", 1)
+	c.Must(err)
 
 	for _, round := range []string{"upgrade", "restart"} {
+		gateways := []string{c.ports[1], c.ports[2]}
+		if round == "restart" {
+			gateways = append(gateways, down...)
+		}
 		link.StallAfter(oclustertest.LongLogBytes / 2)
 		lastSpec := "long " + round + oclustertest.LongLogSuffix
 		last := client.StartBuild("p", lastSpec)
 		c.expectStart(lastSpec)
-		script := c.startRestartScript()
+		script := c.startRestartScript(gateways)
 		script.awaitOutput("waiting for job")
 		waiting := []<-chan oclustertest.Result{client.StartBuild("p", round), client.StartBuild("other", round)}
 		c.finish <- struct{}{}
-		if round == "upgrade" {
+		script.awaitOutput("to get logs and results: 1 builds")
+		link.Mend()
+		if round == "restart" {
 			script.awaitOutput("press Enter")
-			link.Mend()
-			c.expectSuccess(lastSpec, last)
 			script.pressEnter()
-			script.pressEnter()
-			script.awaitOutput(restartNow)
-		} else {
-			script.awaitOutput("to get logs and results: 1 builds")
-			link.Mend()
-			script.awaitOutput(restartNow)
 		}
+		script.awaitOutput(restartNow)
 		if len(c.started) > 0 {
 			t.Fatalf("%s: a build has started during the pause", round)
 		}
@@ -114,9 +115,7 @@ func TestGatewaysRestartBetweenBuilds(t *testing.T) {
 		running = startAll(c.Binary)
 		script.pressEnter()
 		c.Must(script.cmd.Wait())
-		if round == "restart" {
-			c.expectSuccess(lastSpec, last)
-		}
+		c.expectSuccess(lastSpec, last)
 		for _, result := range waiting {
 			c.expectStart(round)
 			c.expectSuccess(round, result)

@@ -33,7 +33,7 @@ const (
 // several snapshots and compacted its log. A node has been replaced, all keys have been rotated,
 // and the nodes have been upgraded. Some jobs and files have expired, and other jobs are waiting.
 func startOldCluster(t *testing.T, store string) *runbook {
-	r := startGossipingNodes(t, store, weirtest.ReleasedProgram(t, previousRelease))
+	r := startGossipingNodes(t, store, weirtest.ReleasedProgram(t))
 	r.submitFirstJobs()
 	r.growLogUntilCompacted()
 	r.replaceNode(r.Nodes[2])

@@ -17,23 +17,20 @@ import (
 // retryKind is a kind of submit whose retry must find the job of the first try.
 type retryKind struct {
 	command, flags, argv string
-	// These say whether the client of 0.7.0 finds another release's job. That client identifies an
-	// upload with .git, and a CI step with a cache key, in its own way.
-	findsKeyWith070, findsStepWith070 bool
 }
 
 var retryKinds = map[string]retryKind{
-	"command":    {"submit", "--env A=b", "-- true", true, true},
-	"checkout":   {"submit", "--repo https://git.example.org/app --commit " + strings.Repeat("a", 40), "-- true", true, true},
-	"container":  {"submit", "--image busybox --service db=postgres --memory 1GiB", "-- true", true, true},
-	"obuilder":   {"submit", "--obuilder build.spec", "", true, true},
-	"custom":     {"submit", "--kind lint --payload token", "", true, true},
-	"cache-key":  {"submit", "--cache build --cache-key gcc", "-- true", true, false},
-	"upload":     {"submit", "--upload . --cache build --artifact out", "-- true", true, true},
-	"dockerfile": {"run", "--dockerfile Dockerfile", "", true, true},
-	"run-no-git": {"run", "--include-git=false", "-- true", true, true},
-	"run":        {"run", "", "-- true", false, false},
-	"run-all":    {"run", "--name all --cache build --cache-key gcc --prepare true --secret token:token", "-- true", false, false},
+	"command":    {"submit", "--env A=b", "-- true"},
+	"checkout":   {"submit", "--repo https://git.example.org/app --commit " + strings.Repeat("a", 40), "-- true"},
+	"container":  {"submit", "--image busybox --service db=postgres --memory 1GiB", "-- true"},
+	"obuilder":   {"submit", "--obuilder build.spec", ""},
+	"custom":     {"submit", "--kind lint --payload token", ""},
+	"cache-key":  {"submit", "--cache build --cache-key gcc", "-- true"},
+	"upload":     {"submit", "--upload . --cache build --artifact out", "-- true"},
+	"dockerfile": {"run", "--dockerfile Dockerfile", ""},
+	"run-no-git": {"run", "--include-git=false", "-- true"},
+	"run":        {"run", "", "-- true"},
+	"run-all":    {"run", "--name all --cache build --cache-key gcc --prepare true --secret token:token", "-- true"},
 }
 
 // retryRepository makes a repository with a nested one, a tag, an origin and uncommitted changes.
@@ -73,7 +70,7 @@ func (r retrier) submitJob(program string, args ...string) string {
 	return strings.TrimSpace(a.Out)
 }
 
-// addPausedPool adds a paused pool with a key for secrets. It has a worker, since uploads get no .git otherwise.
+// addPausedPool adds a paused pool with a worker and a key for secrets.
 func (w *world) addPausedPool(name string) {
 	workerCap := w.Path(name + ".cap")
 	w.ok(w.AdminFile, "pool", "create", name, "--worker-cap", workerCap)
@@ -82,7 +79,7 @@ func (w *world) addPausedPool(name string) {
 }
 
 func TestRetryFindsTheJobOfAnotherRelease(t *testing.T) {
-	testenv.Slow(t, "runs the clients of past releases")
+	testenv.Slow(t, "runs the client of the last release")
 	t.Parallel()
 	w := start(t, local.Config{Nodes: 1})
 	w.addPausedPool("p")
@@ -90,46 +87,27 @@ func TestRetryFindsTheJobOfAnotherRelease(t *testing.T) {
 	ci := w.Path("ci.cap")
 	w.ok(w.AdminFile, "client", "add", "ci", "--pool", "p", "--pool", "deploy", "--file", ci)
 	tree := w.makeTree(retryRepository)
-	programs := map[string]string{"new": w.program}
-	for _, version := range []string{"0.6.0", "0.7.0", "0.8.0", "0.9.0", "0.10.0", "0.11.0"} {
-		programs[version] = weirtest.ReleasedProgram(t, version)
-	}
+	programs := map[string]string{"new": w.program, "released": weirtest.ReleasedProgram(t)}
 
 	for name, kind := range retryKinds {
-		t.Run(name, func(t *testing.T) {
-			r := retrier{w.forSubtest(t), ci, tree}
-			r.checkRetries(programs, name, kind, "--request-key", kind.findsKeyWith070)
-			r.checkRetries(programs, name, kind, "--ci-step", kind.findsStepWith070)
-		})
+		t.Run(name, func(t *testing.T) { retrier{w.forSubtest(t), ci, tree}.checkRetries(programs, name, kind) })
 	}
 	t.Run("shallow base", func(t *testing.T) {
 		r := retrier{w.forSubtest(t), ci, w.makeTree(shallowBaseRepository)}
-		for _, keyFlag := range []string{"--request-key", "--ci-step"} {
-			args := []string{"run --pool p --detach --ci gitlab --secret token:file", keyFlag, "shallow -- true"}
-			if first, retry := r.submitJob(programs["0.8.0"], args...), r.submitJob(programs["new"], args...); retry != first {
-				t.Errorf("%s: 0.8.0 has submitted job %s, and the retry gets %s", keyFlag, first, retry)
-			}
-		}
+		r.checkRetries(programs, "shallow", retryKind{"run", "--ci gitlab --secret token:file", "-- true"})
 	})
 	t.Run("other builds", func(t *testing.T) { retrier{w.forSubtest(t), ci, tree}.checkOtherBuildsStayApart(programs) })
 	t.Run("replacement", func(t *testing.T) { retrier{w.forSubtest(t), ci, tree}.checkReplacementGetsSecrets(programs) })
 }
 
-// checkRetries submits a build with each release, and retries it with the others.
-func (r retrier) checkRetries(programs map[string]string, name string, kind retryKind, keyFlag string, findsWith070 bool) {
-	retries := map[string][]string{
-		"0.6.0": {"new"}, "0.7.0": {"new"}, "0.8.0": {"new"}, "0.9.0": {"new"}, "0.10.0": {"new"}, "0.11.0": {"new"},
-		"new": {"0.6.0", "0.8.0", "0.9.0", "0.10.0", "0.11.0"},
-	}
-	if findsWith070 {
-		retries["new"] = append(retries["new"], "0.7.0")
-	}
-	for first, later := range retries {
-		args := []string{kind.command, "--pool p --detach", keyFlag, fmt.Sprint(name, "-", first), kind.flags, kind.argv}
-		job := r.submitJob(programs[first], args...)
-		for _, release := range later {
-			if a := r.submitWith(programs[release], args...); strings.TrimSpace(a.Out) != job {
-				r.t.Errorf("%s: %s has submitted job %s, and the retry of %s gets %q\n%s", keyFlag, first, job, release, a.Out, a.Err)
+// checkRetries submits a build with each release, and retries it with the other.
+func (r retrier) checkRetries(programs map[string]string, name string, kind retryKind) {
+	for _, keyFlag := range []string{"--request-key", "--ci-step"} {
+		for first, later := range map[string]string{"released": "new", "new": "released"} {
+			args := []string{kind.command, "--pool p --detach", keyFlag, fmt.Sprint(name, "-", first), kind.flags, kind.argv}
+			job := r.submitJob(programs[first], args...)
+			if a := r.submitWith(programs[later], args...); strings.TrimSpace(a.Out) != job {
+				r.t.Errorf("%s: the %s client has submitted job %s, and the %s one gets %q\n%s", keyFlag, first, job, later, a.Out, a.Err)
 			}
 		}
 	}
@@ -141,7 +119,7 @@ func (r retrier) checkOtherBuildsStayApart(programs map[string]string) {
 		return r.submitJob(programs[release], "run --pool p --detach --ci-step matrix --cache build --secret token:token",
 			"--name", name, "--cache-key", cacheKey, "-- true")
 	}
-	jobs := []string{entry("0.6.0", "a", "gcc"), entry("0.7.0", "b", "gcc"), entry("new", "c", "gcc"), entry("new", "b", "clang")}
+	jobs := []string{entry("released", "a", "gcc"), entry("released", "b", "gcc"), entry("new", "c", "gcc"), entry("new", "b", "clang")}
 	if distinct := slices.Compact(slices.Sorted(slices.Values(jobs))); len(distinct) != len(jobs) {
 		r.t.Errorf("four different builds have the jobs %q", jobs)
 	}
@@ -156,16 +134,15 @@ func (r retrier) checkOtherBuildsStayApart(programs map[string]string) {
 	}
 }
 
-// checkReplacementGetsSecrets retries a step whose job of release 0.7.0 was cancelled. The new job
-// has that release's form of the spec, to which its secrets must be sealed.
+// checkReplacementGetsSecrets retries a step whose job of the last release was cancelled.
 func (r retrier) checkReplacementGetsSecrets(programs map[string]string) {
 	const step = "run --pool deploy --detach --ci-step deploy --secret token:token -- printenv WEIR_SECRETS"
-	first := r.submitJob(programs["0.7.0"], step)
+	first := r.submitJob(programs["released"], step)
 	r.ok(r.ci, "job", "cancel", first)
 	r.ok(r.AdminFile, "pool", "unpause", "deploy")
 	second := r.submitJob(programs["new"], step)
 	r.ok(r.ci, "job", "wait", second)
-	if third := r.submitJob(programs["0.7.0"], step); second == first || third != second {
+	if third := r.submitJob(programs["released"], step); second == first || third != second {
 		r.t.Errorf("the three attempts have the jobs %s, %s and %s", first, second, third)
 	}
 }

@@ -20,65 +20,28 @@ import (
 	"github.com/weirbuild/weir/internal/testenv"
 )
 
-// previousRelease is the newest release that .ci/released builds.
-const previousRelease = "0.11.0"
-
-// TestUpgrade starts a cluster of a past release and upgrades it to this build one process at a
-// time, nodes first or workers first. Meanwhile clients of the past release submit and follow
+// TestUpgrade starts a cluster of the last release and upgrades it to this build one process at a
+// time, nodes first or workers first. Meanwhile clients of that release submit and follow
 // builds. No command may fail, no build may run twice, and every log must be complete.
 func TestUpgrade(t *testing.T) {
 	testenv.Slow(t, "runs whole clusters as processes")
 	t.Parallel()
-	playUpgrades(t, map[string]upgradeCase{
-		"0.10.0-nodes-first":   {"0.10.0", "wal", 19, (*upgrade).nodesFirst},
-		"0.10.0-workers-first": {"0.10.0", "bolt", 19, (*upgrade).workersFirst},
-		"0.11.0-nodes-first":   {"0.11.0", "bolt", 20, (*upgrade).nodesFirst},
-		"0.11.0-workers-first": {"0.11.0", "wal", 20, (*upgrade).workersFirst},
-	})
-}
-
-func TestUpgradeFromEarlyReleases(t *testing.T) {
-	testenv.ReleaseOnly(t)
-	t.Parallel()
-	playUpgrades(t, map[string]upgradeCase{
-		"0.1.0-nodes-first":   {"0.1.0", "bolt", 6, (*upgrade).nodesFirst},
-		"0.1.0-workers-first": {"0.1.0", "wal", 6, (*upgrade).workersFirst},
-		"0.2.0-nodes-first":   {"0.2.0", "wal", 9, (*upgrade).nodesFirst},
-		"0.2.0-workers-first": {"0.2.0", "bolt", 9, (*upgrade).workersFirst},
-		"0.3.0-nodes-first":   {"0.3.0", "bolt", 12, (*upgrade).nodesFirst},
-		"0.3.0-workers-first": {"0.3.0", "wal", 12, (*upgrade).workersFirst},
-		"0.4.0-nodes-first":   {"0.4.0", "wal", 13, (*upgrade).nodesFirst},
-		"0.4.0-workers-first": {"0.4.0", "bolt", 13, (*upgrade).workersFirst},
-		"0.5.0-nodes-first":   {"0.5.0", "bolt", 14, (*upgrade).nodesFirst},
-		"0.5.0-workers-first": {"0.5.0", "wal", 14, (*upgrade).workersFirst},
-		"0.6.0-nodes-first":   {"0.6.0", "wal", 15, (*upgrade).nodesFirst},
-		"0.6.0-workers-first": {"0.6.0", "bolt", 15, (*upgrade).workersFirst},
-		"0.7.0-nodes-first":   {"0.7.0", "bolt", 16, (*upgrade).nodesFirst},
-		"0.7.0-workers-first": {"0.7.0", "wal", 16, (*upgrade).workersFirst},
-		"0.8.0-nodes-first":   {"0.8.0", "wal", 17, (*upgrade).nodesFirst},
-		"0.8.0-workers-first": {"0.8.0", "bolt", 17, (*upgrade).workersFirst},
-		"0.9.0-nodes-first":   {"0.9.0", "bolt", 18, (*upgrade).nodesFirst},
-		"0.9.0-workers-first": {"0.9.0", "wal", 18, (*upgrade).workersFirst},
-	})
-}
-
-type upgradeCase struct {
-	version, store string
-	level          uint32
-	roll           func(*upgrade)
-}
-
-func playUpgrades(t *testing.T, cases map[string]upgradeCase) {
+	cases := map[string]struct {
+		store string
+		roll  func(*upgrade)
+	}{
+		"nodes-first":   {"bolt", (*upgrade).nodesFirst},
+		"workers-first": {"wal", (*upgrade).workersFirst},
+	}
 	for name, c := range cases {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			released := weirtest.ReleasedProgram(t, c.version)
+			released := weirtest.ReleasedProgram(t)
 			w := start(t, local.Config{Binary: released, LogStore: c.store, Flags: []string{"--snapshot-entries", "16"}})
 			u := &upgrade{
 				world:    w,
 				old:      w.withProgram(released),
 				released: released,
-				level:    c.level,
 				capFile:  w.createPool("p", nil),
 				stop:     make(chan struct{}),
 			}
@@ -100,39 +63,11 @@ func playUpgrades(t *testing.T, cases map[string]upgradeCase) {
 	}
 }
 
-// TestUploadsBesideReleasedWorker submits an upload that must run on a worker of release 0.3.0,
-// which cannot unpack layered uploads.
-func TestUploadsBesideReleasedWorker(t *testing.T) {
-	testenv.ReleaseOnly(t)
-	t.Parallel()
-	released, w := weirtest.ReleasedProgram(t, "0.3.0"), start(t, local.Config{Nodes: 1})
-	capFile, ci, tree := w.createPool("p", nil), w.createClient("ci"), w.makeTree("echo first >a; touch b")
-	w.worker("p", "new", capFile, 1)
-	submit := []string{"submit", "--pool", "p", "--upload", tree, "--label", "worker=old"}
-	w.ok(ci, "submit", "--pool", "p", "--upload", tree, "--", "true")
-	w.Must(os.WriteFile(tree+"/a", []byte("second\n"), 0o644))
-	layered := w.startWeir(ci, append(submit, "--", "cat", "a")...).job()
-
-	w.Binary = released
-	old := w.worker("p", "old", capFile, 1, "--label", "worker=old")
-	w.waitForExplanation(layered, "in layers", "again")
-	w.checkAnswer(w.weir(ci, append(submit, "--", "cat", "a")...), 0, "second")
-
-	old.Kill()
-	w.WaitUntil("the worker to be missed", func() bool { return w.workerState("p", "old") == "disconnected" })
-	whileAway := w.startWeir(ci, append(submit, "--", "cat", "a")...)
-	whileAway.job()
-	w.worker("p", "old", capFile, 1, "--label", "worker=old")
-	w.checkAnswer(whileAway.wait(), 0, "second")
-	w.waitForExplanation(layered, "in layers")
-}
-
-// upgrade is a cluster of a past release that is being upgraded under load.
+// upgrade is a cluster of the last release that is being upgraded under load.
 type upgrade struct {
 	*world
-	old      *world // the same cluster, used through the past release's command line
+	old      *world // the same cluster, used through the last release's command line
 	released string
-	level    uint32 // the release's feature level
 	ci       string // file with a client's capability
 	capFile  string // file with the workers' capability
 	running  map[string]*local.Process
@@ -163,7 +98,7 @@ func (u *upgrade) startClients() *errgroup.Group {
 	return &load
 }
 
-// submit starts a build with the past release's command line.
+// submit starts a build with the last release's command line.
 func (u *upgrade) submit(b build, flags ...string) *command {
 	return u.old.startWeir(u.ci, slices.Concat([]string{"submit", "--pool", "p"}, flags, []string{"--", "sh", "-c", b.script(u.shared)})...)
 }
@@ -198,24 +133,18 @@ func (u *upgrade) startLongBuild(name string, flags ...string) (b build, c *comm
 
 func (u *upgrade) nodesFirst() {
 	u.upgradeNodes()
-	if u.level < fsm.BundleLevel {
-		u.checkNewOptionWaitsForWorkers()
-	} else {
-		u.checkFilesWork()
-	}
+	u.checkFilesWork()
 	u.upgradeWorkers()
-	if u.level < fsm.FeatureLevel {
+	if weirtest.HasNewFeatureLevel {
 		u.checkDowngradeFails()
+	} else {
+		u.downgradeNodes()
 	}
 }
 
 func (u *upgrade) workersFirst() {
 	u.upgradeWorkers()
-	if u.level < fsm.BundleLevel {
-		u.checkOldNodesGetNoNewOption()
-	} else {
-		u.checkFilesWork()
-	}
+	u.checkFilesWork()
 	u.upgradeNodes()
 }
 
@@ -233,37 +162,18 @@ func (u *upgrade) checkFilesWork() {
 	}
 }
 
-// checkOldNodesGetNoNewOption checks that this build's command line works with nodes of the past
-// release, and refuses an option that they do not support.
-func (u *upgrade) checkOldNodesGetNoNewOption() {
-	u.t.Helper()
-	u.ok(u.ci, "submit", "--pool", "p", "--concurrency", "k=1", "--", "true")
-	a := u.weir(u.ci, "submit", "--pool", "p", "--image", "busybox", "--pull", "--", "true")
-	if a.Code != 4 || !strings.Contains(a.Err, "the cluster does not support --pull") {
-		u.t.Errorf("--pull on released nodes: exit code %d, %s", a.Code, a.Err)
-	}
+func (u *upgrade) upgradeNodes() { u.restartNodes("over-the-upgrade") }
+
+func (u *upgrade) downgradeNodes() {
+	u.Binary = u.released
+	u.restartNodes("over-the-downgrade")
+	u.checkFilesWork()
 }
 
-// checkNewOptionWaitsForWorkers submits a job with an option that the past release's workers would
-// accept but cannot run. The job must wait for an upgraded worker.
-func (u *upgrade) checkNewOptionWaitsForWorkers() {
+// restartNodes restarts the nodes with u.Binary, the leader last. A build runs throughout.
+func (u *upgrade) restartNodes(buildName string) {
 	u.t.Helper()
-	var a answer
-	u.WaitUntil("the nodes to agree on their feature level", func() bool {
-		a = u.weir(u.ci, "submit", "--pool", "p", "--detach", "--repo", "git@localhost:app", "--commit", strings.Repeat("a", 40), "--", "true")
-		return a.Code == 0
-	})
-	id := strings.TrimSpace(a.Out)
-	u.WaitUntil("the job to wait for newer workers", func() bool {
-		return strings.Contains(strings.Join(strings.Fields(u.ok(u.ci, "job", "explain", id)), " "), "supports this form of repository address")
-	})
-	u.ok(u.ci, "job", "cancel", id)
-}
-
-// upgradeNodes replaces the nodes, the leader last. A build runs throughout.
-func (u *upgrade) upgradeNodes() {
-	u.t.Helper()
-	b, c := u.startLongBuild("over-all-nodes")
+	b, c := u.startLongBuild(buildName)
 	leader, others := u.FindLeader()
 	for _, n := range append(others, leader) {
 		u.WaitUntil("a snapshot on "+n.Name, func() bool {
@@ -271,9 +181,10 @@ func (u *upgrade) upgradeNodes() {
 			return err == nil && len(all) > 0
 		})
 		u.Must(n.Process.Stop())
+		earlierLog := nodeLog(n)
 		u.RestartNode(n)
-		if !strings.Contains(nodeLog(n), "state restored from a snapshot") {
-			u.t.Errorf("%s did not read the released program's snapshot", n.Name)
+		if !strings.Contains(strings.TrimPrefix(nodeLog(n), earlierLog), "state restored from a snapshot") {
+			u.t.Errorf("%s did not read the other program's snapshot", n.Name)
 		}
 		u.waitForProgress()
 	}
@@ -300,7 +211,7 @@ func (u *upgrade) upgradeWorkers() {
 	}
 }
 
-// checkDowngradeFails starts the past release on an upgraded node's data. The node must exit and
+// checkDowngradeFails starts the last release on an upgraded node's data. The node must exit and
 // say which release it needs.
 func (u *upgrade) checkDowngradeFails() {
 	u.t.Helper()

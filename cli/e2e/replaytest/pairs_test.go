@@ -45,23 +45,13 @@ var events = []event{
 	{"push", "refs/heads/main", "git checkout -q main; echo ten >src/a.txt; rm src/b.txt; make -sB"},
 }
 
-const (
-	gitInEmptyPool = "a check that asks git could pass in a pool without workers"
-	cachesOfBranch = "With `--cache-branch`, each branch keeps its own caches"
-)
-
-var intendedDifferencesOfPairs = []intendedDifference{
-	{"0.8.0", pair{emptyPool, ciFlag}.situation(), []string{exitCode, jobsCommit}, gitInEmptyPool},
-	{"0.8.0", pair{emptyPool, cacheBranch}.situation(), []string{exitCode, jobsCommit}, gitInEmptyPool},
-	{"0.8.0", pair{cacheBranch, ciFlag}.situation(), []string{cachedFile}, cachesOfBranch},
-	{"0.8.0", pair{dockerfile, ciFlag}.situation(), []string{imageFiles}, "If a client of 0.8.0 has run `weir run --ci --dockerfile`, its images may be wrong"},
-}
+var intendedDifferencesOfPairs = []intendedDifference{}
 
 func TestPairsOfFeaturesGiveTheResultsOfTheLastRelease(t *testing.T) {
 	testenv.NeedRoot(t)
 	testenv.Need(t, "make", "make")
 	testenv.Need(t, "runc", "runc")
-	released := weirtest.ReleasedProgram(t, *release)
+	released := weirtest.ReleasedProgram(t)
 	c := &comparison{t: t, release: readVersion(t, released), intended: intendedDifferencesOfPairs, hasOccurred: map[int]bool{}}
 	registry := enginetest.ServeBusybox(t)
 	old, current := startTeam(t, released, registry, "old"), startTeam(t, weirtest.Program(t), registry, "current")

@@ -18,7 +18,6 @@ import (
 var (
 	seed     = flag.Uint64("seed", 1, "decides the history")
 	branches = flag.Int("branches", 2, "`number` of branches in the history")
-	release  = flag.String("release", "", "`version` to compare with (default: the latest)")
 )
 
 func TestMain(m *testing.M) { os.Exit(weirtest.Main(m)) }
@@ -32,19 +31,12 @@ type intendedDifference struct {
 	changelog string // the reason, as CHANGELOG.md gives it
 }
 
-var questionsAboutDeletedFiles = []string{"git diff --name-only HEAD~1", "git show --stat", "git log -p -3"}
-
-var intendedDifferences = []intendedDifference{
-	{"0.7.0", unpushedDeletion, questionsAboutDeletedFiles,
-		"`git show` and `git diff HEAD~1` work again in a job after a commit that deletes a file"},
-	{"0.7.0", ciCheckout, questionsAboutDeletedFiles,
-		"`git show` and `git diff HEAD~1` work again [...] also in a checkout that was fetched by its hash"},
-}
+var intendedDifferences = []intendedDifference{}
 
 func TestReplayGivesTheResultsOfTheLastRelease(t *testing.T) {
-	testenv.Slow(t, "runs two clusters as processes, one of a past release")
+	testenv.Slow(t, "runs two clusters as processes, one of the last release")
 	testenv.Need(t, "make", "make")
-	released := weirtest.ReleasedProgram(t, *release)
+	released := weirtest.ReleasedProgram(t)
 	c := &comparison{t: t, release: readVersion(t, released), intended: intendedDifferences, hasOccurred: map[int]bool{}}
 	old, current := startUser(t, released), startUser(t, weirtest.Program(t))
 

@@ -123,7 +123,7 @@ func serveGolang(t *testing.T) (host string) {
 	for _, file := range []string{"debian.tar.gz", "go.tar.gz"} {
 		path := filepath.Join(dir, file)
 		if _, err := os.Stat(path); err != nil {
-			testenv.Missing(t, "this test needs a base image, which `make early-release-deps` makes in a minute or two")
+			testenv.Missing(t, "this test needs a base image, which `make base-image-deps` makes in a minute or two")
 		}
 		layer, err := tarball.LayerFromFile(path)
 		testenv.Must(t, err)

@@ -55,11 +55,7 @@ type pipedShell struct {
 }
 
 func (w *world) startPipedShell(args ...string) *pipedShell {
-	return w.startPipedProgram(w.Binary, args...)
-}
-
-func (w *world) startPipedProgram(program string, args ...string) *pipedShell {
-	s := &pipedShell{w: w, cmd: w.command(program, args...)}
+	s := &pipedShell{w: w, cmd: w.command(w.Binary, args...)}
 	s.cmd.Stdout, s.cmd.Stderr = &s.out, &s.errs
 	var err error
 	s.lines, err = s.cmd.StdinPipe()

@@ -188,7 +188,7 @@ func TestWorkspace(t *testing.T) {
 			w.expect(`weir exec --no-write-back --artifact a -- sh -c 'echo 2 >a'; cat a`, result{Out: "1\n", Err: "one of your sources"})
 		},
 		"lets no earlier artifact replace the user's file": func(w *world) {
-			checkEarlierArtifacts(w, "p")
+			checkEarlierArtifacts(w)
 			w = w.inNewTree("echo app >.gitignore")
 			w.expect(`weir exec -- sh -c 'echo old >app'; echo mine >app; weir exec --artifact app -- touch new; cat app`,
 				result{Out: "mine\n", Err: "kept your app"})
@@ -291,9 +291,9 @@ func checkGitAnswersInOddStates(w *world) {
 	}
 }
 
-func checkEarlierArtifacts(w *world, pool string) {
+func checkEarlierArtifacts(w *world) {
 	w = w.inNewTree("echo app >.gitignore; echo 'artifact: [app]' >.weir.yaml")
-	exec := "weir exec --pool " + pool + " -- "
+	const exec = "weir exec -- "
 	w.expect(exec+`sh -c 'echo old >app'; cat app`, result{Out: "old\n", Err: "downloaded 1 file"})
 	w.expect(`echo mine >app; `+exec+`true; cat app`, result{Out: "mine\n", Err: "kept your app"})
 	w.expect(`rm app; `+exec+`true; cat app`, result{Out: "old\n", Err: "downloaded 1 file"})

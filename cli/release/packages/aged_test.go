@@ -22,33 +22,31 @@ var (
 	agedWorkers = []string{"n2", "n3", "w1", "w2"}
 )
 
-// agedCluster is a cluster of release 0.5.0 with the jobs, caches and workspaces that a team has
+// agedCluster is a cluster of the last release with the jobs, caches and workspaces that a team has
 // accumulated in it.
 type agedCluster struct {
 	*oldCluster
 	jobs               []string
 	builtJob, keptJob  string            // builtJob has an upload and artifacts; keptJob failed and its directory is kept
-	records, contents  string            // the jobs' records and contents, as release 0.5.0 returned them
+	records, contents  string            // the jobs' records and contents, as the last release returned them
 	cacheSum           string            // checksum of the files in the team's caches
 	outputsByWorkspace map[string]string // the checksum of a file that only the worker has
 }
 
-// Release 0.5.0 sets up a cluster, which accumulates jobs and files. The cluster is then upgraded
-// under load with an open shell, gets backups, and is downgraded by following the manual.
+// The last release sets up a cluster, which accumulates jobs and files. The cluster is then upgraded
+// under load with an open shell, and is downgraded by following the manual.
 func TestSetupUpgradeOfAgedCluster(t *testing.T) {
 	testenv.ReleaseOnly(t)
-	c := &agedCluster{oldCluster: bootPlainMachines(t, buildReleasesFrom(t, "0.5.0", true), "n1", "n2", "n3", "w1", "w2")}
+	c := &agedCluster{oldCluster: bootPlainMachines(t, buildReleases(t, true), "n1", "n2", "n3", "w1", "w2")}
 	c.growAndAge()
 
-	offer := c.upgradeAroundShell()
+	c.upgradeAroundShell()
 	c.checkOldJobs()
 	c.checkOldCaches()
 	c.checkOldWorkspaces()
 	c.own.expect("weir exec --job "+c.keptJob+asTeam+" -- cat evidence", 0, "found")
 	c.own.run("weir snapshot inspect aged.snap")
-
-	c.own.expect(offer, 0, "hourly snapshots")
-	c.checkAgentsStoreSnapshots()
+	c.checkAgentsStoreSnapshots(agedNodes...)
 
 	lostJob := c.submitAsTeam("-- true")
 	c.goBackByManual(agedNodes, func(node *machine) {
@@ -56,11 +54,7 @@ func TestSetupUpgradeOfAgedCluster(t *testing.T) {
 		node.run("dpkg --install " + oldPackage)
 	})
 	c.checkIsBack(lostJob)
-	if said := c.own.expect(offer, 0, "replacing weir-cluster/backup-agent.cap"); strings.Contains(said, "warning: weir-backup") {
-		t.Errorf("set-up warns of the agents that it has just repaired:\n%s", said)
-	}
-	c.checkAgentsStoreSnapshots()
-	c.checkRuns("0.5.0", agedNodes...)
+	c.checkAgentsStoreSnapshots(agedNodes...)
 }
 
 // growAndAge sets up the cluster and fills it with history. It starts with one node and adds the
@@ -184,24 +178,23 @@ func (c *agedCluster) readContents(program string) string {
 		strings.Join(c.jobs, " "), c.builtJob+" "+c.keptJob, program, asTeam))
 }
 
-// upgradeAroundShell runs the manual's command while w1 has a long build and w2 a shell. It returns the command that adds backups.
-func (c *agedCluster) upgradeAroundShell() (offer string) {
+// upgradeAroundShell runs the manual's command while w1 has a long build and w2 a shell.
+func (c *agedCluster) upgradeAroundShell() {
 	c.useOnlyWorker("w2", func() { c.openShell(oldProgram) })
 	c.own.run("echo 'note=remembered' >>shell.in")
 	c.useOnlyWorker("w1", c.startLoad)
 	upgrade := readManualCommand(c.t, "upgrade.md")
 	c.own.run("(" + upgrade + " || echo exit $?; echo ended) >log 2>&1 &")
-	c.awaitUpgradeSays("node .. is the last one")
 	c.awaitUpgradeSays("on w1: a build of client ci")
 	c.awaitUpgradeSays("on w2: a shell of client ci")
 	c.awaitUpgradeSays("worker linux/n2 .*is healthy")
 	c.awaitUpgradeSays("worker linux/n3 .*is healthy")
 	c.checkRuns("1.3.0", agedNodes...)
-	c.checkRuns("0.5.0", "w1", "w2")
+	c.checkRuns(oldVersion, "w1", "w2")
 
 	c.endLongBuild()
 	c.awaitUpgradeSays("worker linux/w1 .*is healthy")
-	c.checkRuns("0.5.0", "w2")
+	c.checkRuns(oldVersion, "w2")
 	c.own.run("echo 'echo $note; echo done >work; exit' >>shell.in")
 	c.own.await("grep -x remembered shell.log; grep -x 'exit 0' shell.log; grep -x done tree/work")
 	c.awaitUpgradeSays("^ended")
@@ -211,13 +204,12 @@ func (c *agedCluster) upgradeAroundShell() (offer string) {
 	said := c.own.run("cat log")
 	c.t.Log(said)
 	checkSays(c.t, said, "20 workers of pool linux, long disconnected", "node n2 uses a new certificate", "saved weir-cluster/snapshots/before-1.3.0_",
-		"a shell of client ci", "old, time limit 1h00m", "weir job cancel", "This cluster has no backups", "exit 7")
+		"a shell of client ci", "old, time limit 1h00m", "weir job cancel", "exit 7")
 	if strings.Contains(said, "logging in to gone") {
 		c.t.Error("it has tried ssh for a worker that is gone")
 	}
 	c.own.run(findText(c.t, "weir worker forget [^`]*", said))
 	c.own.expect(upgrade, 0, "The cluster runs 1.3.0: 3 nodes and 4 workers")
-	return findText(c.t, "weir setup ssh .*", said)
 }
 
 // awaitUpgradeSays waits for a line of the upgrade, and fails at once if that has ended without it.
@@ -261,9 +253,9 @@ func (c *agedCluster) checkOldWorkspaces() {
 }
 
 // checkAgentsStoreSnapshots restarts the agents without their snapshots, so that each stores one at once.
-func (c *agedCluster) checkAgentsStoreSnapshots() {
+func (c *oldCluster) checkAgentsStoreSnapshots(nodes ...string) {
 	c.t.Helper()
-	for _, name := range agedNodes {
+	for _, name := range nodes {
 		c.named[name].run("systemctl is-active weir-backup; systemctl stop weir-backup; rm -f /var/lib/weir-backups/*; systemctl start weir-backup")
 		c.named[name].await("weir snapshot inspect /var/lib/weir-backups/*.snap")
 	}
@@ -272,7 +264,7 @@ func (c *agedCluster) checkAgentsStoreSnapshots() {
 // checkIsBack checks what the manual promises after a downgrade.
 func (c *agedCluster) checkIsBack(lostJob string) {
 	c.own.await("[ $(weir worker list linux" + asAdmin + " | grep -c ' ready') = 4 ]")
-	c.checkRuns("0.5.0", agedNodes...)
+	c.checkRuns(oldVersion, agedNodes...)
 	c.checkRuns("1.3.0", "w1", "w2")
 	c.own.expect("weir job show "+lostJob+asTeam, 4, lostJob)
 	// the restored snapshot still lists the long build and the shell

@@ -25,7 +25,7 @@ func TestSetupUpgradeByAColleague(t *testing.T) {
 
 	c.openShell(oldProgram)
 	c.own.run("cp -a weir-cluster copy; (" + upgradeProgram + " --ssh-user ada; echo exit $?) >log 2>&1 &")
-	c.own.await("grep 'node .* is the last one' log")
+	c.own.await("grep 'restarting node' log")
 	c.own.await("grep 'a shell of client ci' log")
 	said := c.own.run("cat log")
 	checkSays(t, said, "worker linux/w", "and is healthy", "restarts after 1 job", "a shell of client ci", "time limit", "to end it")

@@ -25,7 +25,7 @@ rm -r /etc/weir /var/lib/weir /var/lib/weir-backups /usr/local/bin/weir /etc/sys
 func TestSetupRestoreAndReclaim(t *testing.T) {
 	testenv.ReleaseOnly(t)
 	t.Parallel()
-	c := bootPlainMachines(t, buildReleasesFrom(t, "0.5.0", false), "n1", "w1")
+	c := bootPlainMachines(t, buildReleases(t, false), "n1", "w1")
 	own, n1 := c.own, c.named["n1"]
 	own.expect("echo ' User admin' >>/root/.ssh/config; "+sshCommand+"n1 --worker w1 --profile local", 0, "hourly snapshots")
 	own.run("weir client add saved --file saved.cap" + asAdmin)
@@ -65,7 +65,7 @@ func TestSetupRestoreAndReclaim(t *testing.T) {
 // replaces it is stolen. Each command is killed at every step.
 func TestSetupReclaim(t *testing.T) {
 	testenv.ReleaseOnly(t)
-	c := bootPlainMachines(t, buildReleasesFrom(t, "0.12.0", false), "n1", "n2", "n3", "w1")
+	c := bootPlainMachines(t, buildReleases(t, false), "n1", "n2", "n3", "w1")
 	c.restoreRecording("program-0.4.0", oldProgram, "n1", "n2", "n3", "w1")
 	c.awaitReadyWorkers("2")
 	if manual := readText(t, "../../../docs/operate/keys.md"); !strings.Contains(manual, reclaimCluster+"\n") ||

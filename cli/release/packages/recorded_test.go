@@ -5,6 +5,7 @@ package packages
 import (
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/weirbuild/weir/cli/internal/local/weirtest"
@@ -42,10 +43,29 @@ func (c *oldCluster) awaitReadyWorkers(count string) {
 	c.own.await("[ $(weir worker list linux" + asAdmin + " | grep -c ' ready') = " + count + " ]")
 }
 
+// Release 0.4.0 set up no backups. The upgrade offers them, and the way back loses their capability.
+func TestSetupUpgradeOffersBackups(t *testing.T) {
+	testenv.ReleaseOnly(t)
+	c := bootPlainMachines(t, buildReleases(t, true), "n1", "w1")
+	c.restoreRecording("package-0.4.0", oldPackage, "n1", "w1")
+	c.awaitReadyWorkers("1")
+	said := c.own.expect(upgradePackage+" --yes", 0, "This cluster has no backups")
+	offer := findText(t, "weir setup ssh .*", said)
+	c.own.expect(offer, 0, "hourly snapshots")
+	c.checkAgentsStoreSnapshots("n1")
+
+	c.goBackByManual([]string{"n1"}, func(node *machine) { node.run("dpkg --install " + oldPackage) })
+	if said := c.own.expect(offer, 0, "replacing weir-cluster/backup-agent.cap"); strings.Contains(said, "warning: weir-backup") {
+		t.Errorf("set-up warns of the agents that it has just repaired:\n%s", said)
+	}
+	c.checkAgentsStoreSnapshots("n1")
+	c.checkRuns(oldVersion, "n1")
+}
+
 // Release 0.6.0 wrote the zones into the plan and into each node's file.
 func TestSetupWithRecordedZones(t *testing.T) {
 	testenv.ReleaseOnly(t)
-	c := bootPlainMachines(t, buildReleasesFrom(t, "0.12.0", false), "n1", "n2", "n3")
+	c := bootPlainMachines(t, buildReleases(t, false), "n1", "n2", "n3")
 	own, n3 := c.own, c.named["n3"]
 	c.restoreRecording("zones-0.6.0", "weir", "n1", "n2", "n3")
 	own.run("echo ' User admin' >>/root/.ssh/config; grep '\"zones\"' weir-cluster/plan.json; cp weir-cluster/n3.setup .")

@@ -21,6 +21,9 @@ import (
 var releasedPackage = flag.String("released-package", "",
 	"the published .deb of the release that the tests upgrade from (default: its program in today's packaging)")
 
+// oldVersion is the release that .ci/released builds.
+const oldVersion = "0.12.0"
+
 // The files in /srv/packages on the operator's machine, which has that directory in its PATH.
 const (
 	oldProgram = "weir-old"
@@ -36,14 +39,8 @@ type oldCluster struct {
 }
 
 // buildReleases returns the files of two releases: this checkout built as release 1.3.0, and
-// release 0.4.0, which is built only for the release-only tests. With withPackages, it includes
-// their packages.
+// the last release. With withPackages, it includes their packages.
 func buildReleases(t *testing.T, withPackages bool) (files []string) {
-	return buildReleasesFrom(t, "0.4.0", withPackages)
-}
-
-// buildReleasesFrom is buildReleases with another old release; "" means the latest.
-func buildReleasesFrom(t *testing.T, oldVersion string, withPackages bool) (files []string) {
 	testenv.NeedRoot(t)
 	for program, debianPackage := range map[string]string{
 		"dpkg":            "dpkg",
@@ -58,7 +55,7 @@ func buildReleasesFrom(t *testing.T, oldVersion string, withPackages bool) (file
 	}
 	dir := t.TempDir()
 	program, old := filepath.Join(dir, "weir"), filepath.Join(dir, oldProgram)
-	testenv.Must(t, weirtest.CopyProgram(weirtest.ReleasedProgram(t, oldVersion), old))
+	testenv.Must(t, weirtest.CopyProgram(weirtest.ReleasedProgram(t), old))
 	testenv.Must(t, weirtest.Build(program, weirtest.BuildOptions{Flags: []string{"-ldflags=-X github.com/weirbuild/weir/cli.Version=1.3.0"}}))
 	if !withPackages {
 		return []string{program, old}

@@ -75,7 +75,7 @@ func awaitRecorded(own *machine, text string, count int) {
 // The operator moves files and backups to a bucket. Then a node is replaced, and then all nodes are lost.
 func TestSetupCarriesSettingsOver(t *testing.T) {
 	testenv.ReleaseOnly(t)
-	files := buildReleasesFrom(t, "0.7.0", true)
+	files := buildReleases(t, true)
 	server := filepath.Join(filepath.Dir(files[0]), "versitygw")
 	testenv.Must(t, weirtest.CopyProgram(s3test.FindProgram(t), server))
 	nodes := []string{"n1", "n2", "n3"}
@@ -179,7 +179,7 @@ func (c bucketCluster) checkCarriedOver(said string, names ...string) {
 func TestSetupWithoutRecordedSettings(t *testing.T) {
 	testenv.ReleaseOnly(t)
 	const zones = " --zone fra=n1 --zone ams=n2 --zone lon=n3"
-	c := bootPlainMachines(t, buildReleasesFrom(t, "0.12.0", false), "n1", "n2", "n3")
+	c := bootPlainMachines(t, buildReleases(t, false), "n1", "n2", "n3")
 	own := c.own
 	c.restoreRecording("zones-0.7.0", "weir", "n1", "n2")
 	c.awaitReadyWorkers("1")

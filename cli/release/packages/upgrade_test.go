@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/weirbuild/weir/cli/internal/local/weirtest"
 	"github.com/weirbuild/weir/internal/testenv"
 )
 
@@ -22,13 +23,13 @@ const (
 	renewSteps   = `^weir: (logging in to .*|node .. uses)`
 )
 
-// The manual's commands upgrade the packages of release 0.5.0 and renew the certificates, under
+// The manual's commands upgrade the packages of the last release and renew the certificates, under
 // load and despite interruptions. Other tests interrupt the commands at every step, and
 // add more machines and faults.
 func TestSetupUpgrade(t *testing.T) {
 	testenv.ReleaseOnly(t)
 	t.Parallel()
-	c := bootPlainMachines(t, buildReleasesFrom(t, "0.5.0", true), "n1", "n2", "n3")
+	c := bootPlainMachines(t, buildReleases(t, true), "n1", "n2", "n3")
 	// This test runs beside others, so it keeps weir setup's profile, wan. On a busy machine, the local
 	// profile's short timeouts cause one election after another, and its leases last only four seconds.
 	c.own.expect(oldProgram+" setup ssh "+threeNodes+" --worker admin@n3 --package "+oldPackage, 0, "The cluster works")
@@ -51,9 +52,8 @@ func (c *oldCluster) upgradeUnderLoad(command, steps string, names ...string) {
 		plan = c.own.run(command + " --dry-run")
 		return strings.Contains(plan, "(the leader)")
 	})
-	oldVersion := strings.Fields(c.own.run(oldProgram + " --version"))[1]
 	checkSays(c.t, plan, "renew the certificate of node n2", "save a snapshot",
-		"(the leader) runs "+oldVersion, "afterwards", "worker linux/n3 runs "+oldVersion, "Nothing has been changed")
+		"(the leader) runs "+oldVersion, "worker linux/n3 runs "+oldVersion, "Nothing has been changed")
 	checkLeaderIsPlannedLast(c.t, plan)
 	c.own.run("[ ! -e weir-cluster/snapshots ]")
 	if now := c.listPIDs(names...); now != pids {
@@ -68,11 +68,16 @@ func (c *oldCluster) upgradeUnderLoad(command, steps string, names ...string) {
 			c.endLongBuild()
 		}
 	})
-	checkSays(c.t, said, "node n2 uses a new certificate", "saved weir-cluster/snapshots/before-1.3.0_",
-		" is the last one: afterwards, only the snapshot weir-cluster/snapshots/", "restarts after",
-		"a build of client ci", "time limit 1h00m", "weir job cancel", "This cluster has no backups", "The cluster runs 1.3.0")
+	checkSays(c.t, said, "node n2 uses a new certificate", "saved weir-cluster/snapshots/before-1.3.0_", "restarts after",
+		"a build of client ci", "time limit 1h00m", "weir job cancel", "The cluster runs 1.3.0")
 	checkLeaderIsPlannedLast(c.t, said)
-	checkLastNodeRestartsLast(c.t, said)
+	if weirtest.HasNewFeatureLevel {
+		checkSays(c.t, plan, "(the leader)", "afterwards")
+		checkSays(c.t, said, " is the last one: afterwards, only the snapshot weir-cluster/snapshots/")
+		checkLastNodeRestartsLast(c.t, said)
+	} else if strings.Contains(plan+said, "leads back") {
+		c.t.Errorf("it warns of a way back that stays open:\n%s%s", plan, said)
+	}
 	if strings.Contains(said, "node n1 uses a new certificate") {
 		c.t.Error("a certificate was renewed long before its end")
 	}
@@ -150,7 +155,12 @@ func TestSetupUpgradeOfWorkers(t *testing.T) {
 			if now := c.listPIDs("n1", "n2", "n3", "w1", "w2", "w3"); now != pids {
 				t.Errorf("a repeat has changed the processes from %q to %q", pids, now)
 			}
-			c.own.expect(goBack, 2, "only a snapshot leads back")
+			if weirtest.HasNewFeatureLevel {
+				c.own.expect(goBack, 2, "only a snapshot leads back")
+			} else {
+				c.own.expect(goBack+" --yes", 0, "The cluster runs "+oldVersion)
+				c.checkRuns(oldVersion, "n1", "n2", "n3", "w1", "w2", "w3")
+			}
 		})
 	}
 }
@@ -159,7 +169,7 @@ func TestSetupUpgradeOfWorkers(t *testing.T) {
 // package. weir setup must still be able to change that cluster.
 func TestSetupChangesToOldCluster(t *testing.T) {
 	testenv.ReleaseOnly(t)
-	c := bootPlainMachines(t, buildReleasesFrom(t, "0.12.0", true), "n1", "w1", "w2")
+	c := bootPlainMachines(t, buildReleases(t, true), "n1", "w1", "w2")
 	c.restoreRecording("package-0.4.0", oldPackage, "n1", "w1")
 	c.awaitReadyWorkers("1")
 	c.named["w1"].run("echo 'git-credentials-for: [ci]' >>/etc/weir/worker.yaml")
@@ -168,7 +178,7 @@ func TestSetupChangesToOldCluster(t *testing.T) {
 	c.own.expect("weir setup remove w1", 0, "stopped and disabled weir-worker on admin@w1")
 	c.own.expect("weir setup remove w1 --delete-data", 0, "are deleted")
 	c.own.expect("weir setup remove w2", 0, "pool linux has no workers now")
-	c.own.expect(sshCommand+"--worker admin@w1 --package "+newPackage, 0, "it gets weir 1.3.0, but the nodes run 0.12.0")
+	c.own.expect(sshCommand+"--worker admin@w1 --package "+newPackage, 0, "it gets weir 1.3.0, but the nodes run "+oldVersion)
 	c.own.run("[ ! -e weir-cluster/packages ]")
 
 	const addToArm = sshCommand + "--worker admin@w2 --pool arm"
@@ -210,14 +220,14 @@ func TestSetupUpgradeWithFaults(t *testing.T) {
 	}
 	for range 2 { // a second run must not treat the crashed node as upgraded
 		said := c.own.expect(upgradePackage, 7, "has stopped soon after its start")
-		checkSays(t, said, "MACHINE", "runs 0.4.0\n", "To go on", "To go back, run it with the old package")
-		if strings.Count(said, "runs 0.4.0\n") != 4 {
+		checkSays(t, said, "MACHINE", "runs "+oldVersion+"\n", "To go on", "To go back, run it with the old package")
+		if strings.Count(said, "runs "+oldVersion+"\n") != 4 {
 			t.Errorf("it has not stopped at the first node:\n%s", said)
 		}
 	}
-	c.own.expect(goBack, 2, "This goes back to an older release, 0.4.0")
-	c.own.expect(goBack+" --yes", 0, "The cluster runs 0.4.0")
-	c.checkRuns("0.4.0", "n1", "n2", "n3", "w1", "w2")
+	c.own.expect(goBack, 2, "This goes back to an older release, "+oldVersion)
+	c.own.expect(goBack+" --yes", 0, "The cluster runs "+oldVersion)
+	c.checkRuns(oldVersion, "n1", "n2", "n3", "w1", "w2")
 	for _, name := range []string{"n1", "n2", "n3"} {
 		healNewWeir(c.named[name])
 	}
@@ -235,7 +245,10 @@ func TestSetupUpgradeWithFaults(t *testing.T) {
 		systemctl daemon-reload; systemctl restart weir-worker`)
 	crashNewWeir(c.named["w1"], "weir-worker")
 	said := c.own.expect(upgradePackage, 7, "worker linux/w1 has stopped soon after its start")
-	checkSays(t, said, "node n3", "upgraded", "worker linux/w2", "runs 0.4.0", "only the snapshot")
+	checkSays(t, said, "node n3", "upgraded", "worker linux/w2", "runs "+oldVersion)
+	if weirtest.HasNewFeatureLevel {
+		checkSays(t, said, "only the snapshot")
+	}
 	c.named["n1"].expect("dpkg --status weir", 0, "install ok installed")
 	c.named["n3"].expect("dpkg --status weir", 0, "hold ok installed")
 	healNewWeir(c.named["w1"])
@@ -275,7 +288,7 @@ func (c *oldCluster) checkUpgradeRefusals() {
 		c.t.Errorf("the processes have changed from %q to %q", pids, now)
 	}
 	for _, m := range c.named {
-		m.expect("weir --version", 0, "weir 0.4.0 ")
+		m.expect("weir --version", 0, "weir "+oldVersion+" ")
 	}
 }
 
@@ -317,7 +330,7 @@ func TestSetupUpgradeOfOneNode(t *testing.T) {
 	n1 := c.named["n1"]
 	checkSays(t, c.own.expect(upgradeProgram, 2, ""), "only 1 voter, so this is an outage", "--yes")
 	c.own.expect("echo no | "+upgradeProgram, 2, "nothing has been changed")
-	c.checkRuns("0.4.0", "n1")
+	c.checkRuns(oldVersion, "n1")
 
 	c.startLoad()
 	c.interruptAtEachStep(upgradeProgram+" --yes", upgradeSteps, func(step string) {
@@ -327,7 +340,7 @@ func TestSetupUpgradeOfOneNode(t *testing.T) {
 	})
 	c.checkLoad()
 	c.checkRuns("1.3.0", "n1")
-	n1.expect("/usr/local/bin/weir.previous --version", 0, "weir 0.4.0 ")
+	n1.expect("/usr/local/bin/weir.previous --version", 0, "weir "+oldVersion+" ")
 
 	// A machine is not skipped if it runs a different build of the same version. That upgrade also
 	// repairs a node that is down.

@@ -12,7 +12,7 @@ const submitToLinux = "weir submit --connect weir-cluster/ci.cap --pool linux "
 // Under weir's own unit, jobs get the machine's shared paths, and survive its shutdown.
 func TestWorkerUnderItsUnit(t *testing.T) {
 	t.Parallel()
-	c := bootPlainMachines(t, buildReleasesFrom(t, "", false), "n1", "w1")
+	c := bootPlainMachines(t, buildReleases(t, false), "n1", "w1")
 	c.own.run(sshCommand + "admin@n1 --worker admin@w1 --profile local")
 	checkSharedPaths(c.own, c.named["w1"])
 	checkFailureInShutdown(c.own, c.named["w1"])

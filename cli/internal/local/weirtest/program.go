@@ -15,6 +15,7 @@ import (
 	"testing"
 
 	"github.com/weirbuild/weir/cli/internal/local"
+	"github.com/weirbuild/weir/fsm"
 	"github.com/weirbuild/weir/internal/testenv"
 )
 
@@ -99,13 +100,16 @@ func Program(t testing.TB) string {
 	return filepath.Join(programDir, "weir")
 }
 
-// ReleasedProgram returns a copy of a released weir that every user may run. The version "" means
-// the latest.
-func ReleasedProgram(t testing.TB, version string) string {
+// HasNewFeatureLevel is true if this checkout has a feature level that the last release lacks. A node
+// can go back to that release until the cluster uses such a level.
+const HasNewFeatureLevel = fsm.FeatureLevel > fsm.BaseLevel
+
+// ReleasedProgram returns a copy of the last release that every user may run.
+func ReleasedProgram(t testing.TB) string {
 	t.Helper()
-	found := Run(t, exec.Command("../../../.ci/released", "--find", version))
+	found := Run(t, exec.Command("../../../.ci/released", "--find"))
 	if found.Code != 0 {
-		testenv.Missing(t, "this test needs release "+version+": "+found.Err)
+		testenv.Missing(t, "this test needs the last release: "+found.Err)
 	}
 	file := filepath.Join(PublicDir(t), "weir-released")
 	testenv.Must(t, CopyProgram(strings.TrimSpace(found.Out), file))
