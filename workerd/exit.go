@@ -69,9 +69,6 @@ func (a *attempt) completeReport(task executor.Task, outcome *pb.Outcome) *pb.Ou
 	default:
 		report.Command = pb.CommandState_COMMAND_STATE_FAILED
 	}
-	if !a.grant.ReadsFacts {
-		repeat.AdaptToOlderNodes(task.Spec, report)
-	}
 	return cleanOutcome(report)
 }
 
@@ -83,7 +80,7 @@ func (a *attempt) hasStoppedDeployment(spec *pb.JobSpec, report *pb.Outcome) boo
 // hasLateReport reports whether the cluster has a use for the outcome of an attempt whose lease is over.
 func (a *attempt) hasLateReport(outcome *pb.Outcome) bool {
 	endsWait := outcome.Command == pb.CommandState_COMMAND_STATE_NOT_STARTED || outcome.Command == pb.CommandState_COMMAND_STATE_STOPPED
-	return a.exit.Load() != nil || (a.grant.ReadsFacts && endsWait)
+	return a.exit.Load() != nil || endsWait
 }
 
 // listExited returns the leases whose command has exited, and whose result the cluster does not have.

@@ -16,7 +16,6 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/executor"
 	"github.com/weirbuild/weir/workerd/internal/journal"
-	"github.com/weirbuild/weir/workerd/watchdog"
 )
 
 // lingering is an executor whose command exits at once. It then works until the attempt is stopped.
@@ -58,15 +57,14 @@ func TestExitSurvivesRestartStopAndEviction(t *testing.T) {
 	success, failure := &pb.Outcome{Kind: succeeded}, &pb.Outcome{Kind: failed, ExitCode: 7}
 	for name, c := range map[string]struct {
 		exit                    *pb.Outcome
-		hasArtifacts, isOldNode bool
+		hasArtifacts            bool
 		afterRestart, afterStop pb.OutcomeKind
 		command                 pb.CommandState
 	}{
-		"success":                {success, false, false, succeeded, succeeded, pb.CommandState_COMMAND_STATE_UNSPECIFIED},
-		"failure":                {failure, true, false, failed, failed, pb.CommandState_COMMAND_STATE_FAILED},
-		"artifacts":              {success, true, false, restarted, broke, pb.CommandState_COMMAND_STATE_SUCCEEDED},
-		"artifacts, older nodes": {success, true, true, failed, failed, pb.CommandState_COMMAND_STATE_SUCCEEDED},
-		"not started":            {nil, false, false, pb.OutcomeKind_OUTCOME_UNSPECIFIED, broke, pb.CommandState_COMMAND_STATE_NOT_STARTED},
+		"success":     {success, false, succeeded, succeeded, pb.CommandState_COMMAND_STATE_UNSPECIFIED},
+		"failure":     {failure, true, failed, failed, pb.CommandState_COMMAND_STATE_FAILED},
+		"artifacts":   {success, true, restarted, broke, pb.CommandState_COMMAND_STATE_SUCCEEDED},
+		"not started": {nil, false, pb.OutcomeKind_OUTCOME_UNSPECIFIED, broke, pb.CommandState_COMMAND_STATE_NOT_STARTED},
 	} {
 		for how, interrupt := range map[string]func(*fixture){
 			"stop":     func(b *fixture) { b.worker.Stop() },
@@ -83,15 +81,9 @@ func TestExitSurvivesRestartStopAndEviction(t *testing.T) {
 				if c.hasArtifacts {
 					spec.Artifacts = []string{"receipt"}
 				}
-				if c.isOldNode {
-					if err := watchdog.Check(); err != nil {
-						t.Skip(err)
-					}
-					spec.Concurrency = &pb.Concurrency{Key: "deploy", Most: 1}
-				}
 				data, err := proto.Marshal(spec)
 				testenv.Must(t, err)
-				grant := &pb.Grant{Lease: 1, Job: 1, Attempt: 1, Pool: "p", Spec: data, Files: &pb.GrantFiles{}, ReadsFacts: !c.isOldNode}
+				grant := &pb.Grant{Lease: 1, Job: 1, Attempt: 1, Pool: "p", Spec: data, Files: &pb.GrantFiles{}}
 				b.send(&pb.NodeMessage{Grants: []*pb.Grant{grant}})
 				b.runs(1)
 				if results := (host{b.worker}).Results(); len(results) > 0 {

@@ -70,7 +70,6 @@ func (h host) Welcome(w *pb.Welcome) error {
 	now := cluster{ID: w.ClusterId, Addresses: w.Addresses}
 	h.cluster.Store(&now)
 	h.wasAdmitted.Store(true)
-	h.warnOfOldNodes(w)
 	if err := h.state.saveCluster(now); err != nil {
 		h.log.Warn("could not store the cluster's addresses: after a restart, only those in the capability are tried", "error", err)
 	}

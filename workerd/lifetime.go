@@ -102,7 +102,7 @@ func (w *Worker) admitAttempt(a *attempt) error {
 // ended for another reason.
 //
 // Such a job is returned to the cluster, which does not count the attempt as failed. It gets a worker error
-// instead if the leader is too old for that, or if the job has had too many attempts to be handed back.
+// instead if the job has had too many attempts to be handed back.
 func (w *Worker) returnedOutcome(a *attempt, spec *pb.JobSpec, err error) *pb.Outcome {
 	_, isRefused := errors.AsType[*grantRefusedError](err)
 	isHandedBack := err != nil && errors.Is(context.Cause(a.ctx), errShuttingDown)
@@ -110,12 +110,9 @@ func (w *Worker) returnedOutcome(a *attempt, spec *pb.JobSpec, err error) *pb.Ou
 	switch {
 	case isMoved && err != nil:
 		return movedOutcome(moved)
-	case isHandedBack && !w.session.LeaderKnowsLeaving():
-		return workerError(errors.New("the worker was shut down; " +
-			"the cluster's nodes are too old to take the job back without counting the attempt"))
 	case isHandedBack && !isRefused && a.grant.Attempt > maxFreeHandBacks:
 		return workerError(fmt.Errorf("the worker was shut down; after %d attempts, handing a job back counts as a failure", maxFreeHandBacks))
-	case isRefused && w.session.LeaderKnowsLeaving():
+	case isRefused:
 		return executor.Returned(err.Error())
 	case errors.Is(err, transfer.ErrFilesAway):
 		return executor.Returned(err.Error())
@@ -125,19 +122,6 @@ func (w *Worker) returnedOutcome(a *attempt, spec *pb.JobSpec, err error) *pb.Ou
 		return executor.Returned("the worker was shut down, and handed the job back")
 	}
 	return nil
-}
-
-// warnOfOldNodes warns about the worker's settings that a leader of an older release cannot honour.
-func (w *Worker) warnOfOldNodes(welcome *pb.Welcome) {
-	if welcome.FeatureLevel != 0 {
-		return
-	}
-	if w.cfg.HandBack || w.cfg.OneJob {
-		w.log.Warn("the leader is of an older release: a job that this worker hands back loses an attempt; upgrade the nodes")
-	}
-	if w.cfg.ForgetOnExit {
-		w.log.Warn("the leader is of an older release: --forget-on-exit has no effect; upgrade the nodes, or use weir worker forget")
-	}
 }
 
 // retireWhenIdle drains the worker once it has had no job for ExitWhenIdle. A worker that has never
@@ -218,11 +202,7 @@ func (w *Worker) leaveCluster(refused <-chan struct{}) {
 	tick := time.Tick(forgetInterval)
 	over := time.After(forgetTimeout)
 	why := "the cluster did not answer in time"
-	switch {
-	case !w.session.LeaderKnowsLeaving():
-		why = "the leader is of an older release"
-		over = time.After(0)
-	case !w.isDelivered():
+	if !w.isDelivered() {
 		why = "the cluster does not have all its results and logs"
 	}
 	for {

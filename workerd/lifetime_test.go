@@ -20,10 +20,9 @@ import (
 	"github.com/weirbuild/weir/workerd/session/sessiontest"
 )
 
-// startWithLifetime starts a worker in a cluster of a feature level, and waits for its session.
-func startWithLifetime(t *testing.T, level uint32, l Lifetime, change ...func(*Config)) *fixture {
+// startWithLifetime starts a worker, and waits for its session.
+func startWithLifetime(t *testing.T, l Lifetime, change ...func(*Config)) *fixture {
 	b := newFixture(t)
-	b.Welcome.FeatureLevel = level
 	b.start(append([]func(*Config){func(c *Config) { c.Lifetime, c.DrainWait = l, deadline }}, change...)...)
 	return b
 }
@@ -52,7 +51,7 @@ func (b *fixture) mustStop() {
 }
 
 func TestOneJobWorkerReturnsASecondJobAndAwaitsDelivery(t *testing.T) {
-	b := startWithLifetime(t, 12, Lifetime{OneJob: true, ForgetOnExit: true}, func(c *Config) { c.DrainWait = 0 })
+	b := startWithLifetime(t, Lifetime{OneJob: true, ForgetOnExit: true}, func(c *Config) { c.DrainWait = 0 })
 	if limit := (host{b.worker}).Status().GetMaxJobs(); limit != 1 {
 		t.Errorf("it asks for %d jobs", limit)
 	}
@@ -76,7 +75,7 @@ func TestOneJobWorkerReturnsASecondJobAndAwaitsDelivery(t *testing.T) {
 }
 
 func TestIdleWorkerExits(t *testing.T) {
-	b := startWithLifetime(t, 12, Lifetime{ExitWhenIdle: 50 * time.Millisecond, ForgetOnExit: true})
+	b := startWithLifetime(t, Lifetime{ExitWhenIdle: 50 * time.Millisecond, ForgetOnExit: true})
 	b.confirmLeave()
 	b.mustStop()
 }
@@ -111,16 +110,15 @@ func TestIdleTimeStartsAtAdmission(t *testing.T) {
 
 func TestHandBack(t *testing.T) {
 	for name, c := range map[string]struct {
-		level, attempt uint32
-		want           pb.OutcomeKind
-		says           string
+		attempt uint32
+		want    pb.OutcomeKind
+		says    string
 	}{
-		"free":      {12, maxFreeHandBacks, pb.OutcomeKind_OUTCOME_EVICTED, "handed the job back"},
-		"too often": {12, maxFreeHandBacks + 1, pb.OutcomeKind_OUTCOME_WORKER_ERROR, "counts as a failure"},
-		"old nodes": {0, 1, pb.OutcomeKind_OUTCOME_WORKER_ERROR, "too old"},
+		"free":      {maxFreeHandBacks, pb.OutcomeKind_OUTCOME_EVICTED, "handed the job back"},
+		"too often": {maxFreeHandBacks + 1, pb.OutcomeKind_OUTCOME_WORKER_ERROR, "counts as a failure"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			b := startWithLifetime(t, c.level, Lifetime{HandBack: true, ForgetOnExit: c.level == 0})
+			b := startWithLifetime(t, Lifetime{HandBack: true})
 			spec, _ := proto.Marshal(&pb.JobSpec{Kind: &pb.JobSpec_Command{Command: &pb.CommandJob{Argv: []string{"stubborn"}}}})
 			b.send(&pb.NodeMessage{Grants: []*pb.Grant{{Lease: 1, Job: 1, Attempt: c.attempt, Pool: "p", Spec: spec}}})
 			b.runs(1)
@@ -140,7 +138,7 @@ func TestHandBack(t *testing.T) {
 // Drain neither hands jobs back nor leaves the cluster, because a package upgrade uses it to
 // restart the worker.
 func TestDrainNeitherHandsBackNorLeaves(t *testing.T) {
-	b := startWithLifetime(t, 12, Lifetime{HandBack: true, ForgetOnExit: true})
+	b := startWithLifetime(t, Lifetime{HandBack: true, ForgetOnExit: true})
 	b.grant(1, "wait")
 	b.runs(1)
 	b.worker.Drain()

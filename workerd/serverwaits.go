@@ -35,7 +35,7 @@ func (w *Worker) newWaitWatch(g *pb.Grant) *outage.Watch {
 // listMovable returns WorkerStatus.movable, the oldest lease first.
 func (w *Worker) listMovable() (leases []uint64) {
 	for _, a := range w.table.listAttempts() {
-		if a.grant.MovesJobs && a.waits.IsMovable() && !a.progress.MayHaveStarted() {
+		if a.waits.IsMovable() && !a.progress.MayHaveStarted() {
 			leases = append(leases, a.lease)
 		}
 	}
@@ -70,7 +70,7 @@ func (a *attempt) noteLackOfAccess(report *pb.Outcome) {
 	isOwnExit := report.ExitCode != 0 || report.Signal != ""
 	isUnexplained := report.Kind == pb.OutcomeKind_OUTCOME_FAILED && report.MachineFault == pb.MachineFault_MACHINE_FAULT_UNSPECIFIED
 	mayBeMachinesFault := isUnexplained && !isOwnExit
-	if a.grant.MovesJobs && mayBeMachinesFault && a.waits.LacksAccess() {
+	if mayBeMachinesFault && a.waits.LacksAccess() {
 		report.MachineFault = pb.MachineFault_MACHINE_FAULT_NO_ACCESS
 	}
 }

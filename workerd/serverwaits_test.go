@@ -11,8 +11,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"google.golang.org/protobuf/proto"
-
 	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/internal/attempt/jobfault"
@@ -26,24 +24,12 @@ func askServer(ctx context.Context, trouble outage.Trouble) error {
 	})
 }
 
-func (b *fixture) grantWithMoves(lease uint64, what string) {
-	b.t.Helper()
-	spec, err := proto.Marshal(&pb.JobSpec{Kind: &pb.JobSpec_Command{Command: &pb.CommandJob{Argv: []string{what}}}})
-	testenv.Must(b.t, err)
-	b.send(&pb.NodeMessage{Grants: []*pb.Grant{{Lease: lease, Job: 100 + lease, Attempt: 1, Pool: "p", Spec: spec, ReadsFacts: true, MovesJobs: true}}})
-}
-
-func TestLackOfAccessIsReportedOnlyToNewerNodes(t *testing.T) {
+func TestLackOfAccessIsReported(t *testing.T) {
 	b := newFixture(t)
 	b.start()
 	b.grant(1, "no host key")
-	if o := b.result(1); o.Kind != pb.OutcomeKind_OUTCOME_FAILED || o.MachineFault != 0 {
-		t.Errorf("to older nodes: %v", o)
-	}
-	b.ack(1)
-	b.grantWithMoves(2, "no host key")
-	if o := b.result(2); o.Kind != pb.OutcomeKind_OUTCOME_FAILED || o.MachineFault != pb.MachineFault_MACHINE_FAULT_NO_ACCESS {
-		t.Errorf("to newer nodes: %v", o)
+	if o := b.result(1); o.Kind != pb.OutcomeKind_OUTCOME_FAILED || o.MachineFault != pb.MachineFault_MACHINE_FAULT_NO_ACCESS {
+		t.Errorf("the report is %v", o)
 	}
 }
 
@@ -51,10 +37,9 @@ func TestMoveEndsOnlyJobThatHasNotStarted(t *testing.T) {
 	testenv.Slow(t, "waits 15 s")
 	t.Parallel()
 	b := newFixture(t)
-	b.start(func(c *Config) { c.Slots = 3 })
-	b.grant(1, "cut off") // as by an older node
-	b.grantWithMoves(2, "cut off after start")
-	b.grantWithMoves(3, "cut off")
+	b.start()
+	b.grant(2, "cut off after start")
+	b.grant(3, "cut off")
 	for {
 		m := testenv.Receive(t, b.Ups)
 		if movable := m.Status.GetMovable(); len(movable) > 0 {

@@ -15,7 +15,7 @@ import (
 
 // BlameWorker finds out whether the machine was at fault for a failed build, and records that in the
 // outcome. The cluster decides whether the job runs again. If it is going to (see IsRepeatable), the
-// failure is returned as a *FaultError: its files are not needed, and older nodes repeat only errors.
+// failure is returned as a *FaultError: its files are not needed.
 // The worker is at fault if
 //
 //   - the build's output reports a full disk, and the disk has room now,

@@ -26,7 +26,7 @@ func (c *collection) keepOffer(files *jobfiles.Attempt, exit *pb.Outcome) {
 	hasExited := exit.GetKind() == pb.OutcomeKind_OUTCOME_SUCCEEDED || exit.GetKind() == pb.OutcomeKind_OUTCOME_FAILED
 	// Long output becomes a part of the log, and only if the attempt is not interrupted.
 	hasShortResult := hasExited && len(exit.Output) <= longoutput.MaxInlineBytes
-	c.hasOffer = files.CanOffer() && c.artifacts != nil && hasShortResult
+	c.hasOffer = c.artifacts != nil && hasShortResult
 	if old, _ := files.Offer(); !c.hasOffer || (old != nil && proto.Equal(old.Exit, exit)) {
 		return
 	}

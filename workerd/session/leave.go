@@ -12,10 +12,6 @@ import (
 // reconnect, because that would register it again.
 var errForgotten = errors.New("the cluster has forgotten the worker")
 
-// LeaderKnowsLeaving reports whether the most recent leader supports workers that leave: it takes
-// their jobs back, and forgets them on request.
-func (s *Session) LeaderKnowsLeaving() bool { return s.leaderKnowsLeaving.Load() }
-
 // AskToLeave asks the leader to forget the worker. The request may get lost, so repeat it until the
 // channel from Forgotten is closed.
 func (s *Session) AskToLeave() {

@@ -99,12 +99,6 @@ func (r *receiver) handleLeases(m *pb.NodeMessage) {
 	if len(m.Grants) > 0 {
 		s.host.Grants(m.Grants)
 	}
-	// A leader of release 0.9.0 or older may send a grant together with its own stop.
-	for _, stop := range m.Stops {
-		if slices.ContainsFunc(m.Grants, func(g *pb.Grant) bool { return g.Lease == stop.Lease }) {
-			s.host.Stops([]*pb.Stop{stop})
-		}
-	}
 	if slices.ContainsFunc(m.Grants, func(g *pb.Grant) bool { return g.LeashMs > 0 }) {
 		r.pace.adjustInterval(s.findShortestRenewalTimeout())
 	}

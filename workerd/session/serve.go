@@ -223,8 +223,6 @@ func (s *Session) handleWelcome(w *pb.Welcome, st dialTarget) error {
 			"it is cluster %s, but this worker's state directory belongs to cluster %s: use a new --state-dir, or a capability of the old cluster",
 			w.ClusterId, s.cluster)}
 	}
-	// A leader that is too old to send its feature level also ignores a request to leave the pool.
-	s.leaderKnowsLeaving.Store(w.FeatureLevel != 0)
 	if err := s.host.Welcome(w); err != nil {
 		return &RefusedError{Reason: reason.Refused, Err: err}
 	}

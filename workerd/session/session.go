@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"net/url"
 	"slices"
-	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -101,8 +100,7 @@ type Session struct {
 	timing   timing
 	renewed  renewals
 
-	leaderKnowsLeaving atomic.Bool   // the last leader understands a request to leave the pool
-	forgotten          chan struct{} // closed once the cluster has forgotten the worker
+	forgotten chan struct{} // closed once the cluster has forgotten the worker
 
 	// Only Run's goroutine uses the following fields.
 	route      *route // nil while a receiver has it

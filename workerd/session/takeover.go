@@ -5,9 +5,6 @@ import (
 	"sync"
 	"time"
 
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
-
 	"github.com/weirbuild/weir/internal/retry"
 	"github.com/weirbuild/weir/proto/pb"
 )
@@ -58,7 +55,7 @@ func (w *takeoverWatch) watchNode(ctx context.Context, addr string, c *conn) {
 			w.onTakeover(addr)
 			return
 		}
-		if status.Code(err) == codes.Unimplemented || retry.Sleep(ctx, backoff.Next()) != nil {
+		if retry.Sleep(ctx, backoff.Next()) != nil {
 			return
 		}
 	}

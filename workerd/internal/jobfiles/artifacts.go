@@ -35,10 +35,8 @@ type Artifacts struct {
 func (a *Attempt) PackArtifacts(ctx context.Context, from jobtree.Tree, disks *diskspace.Watch, secrets [][]byte) (*Artifacts, error) {
 	defer phase.Begin(ctx, phase.Uploading)()
 	request := a.describeArtifacts(from)
-	if a.grant.MarksReports {
-		request.Secrets = secrets
-		request.MarkedInputs = a.transfers.MarkedInputs()
-	}
+	request.Secrets = secrets
+	request.MarkedInputs = a.transfers.MarkedInputs()
 	packed, err := artifacts.Pack(ctx, request)
 	if syserr.IsDiskFull(err) && disks.MakeRoom(ctx, a.manager.store.Dir()) {
 		packed, err = artifacts.Pack(ctx, request)
@@ -70,9 +68,7 @@ func (a *Attempt) describeArtifacts(from jobtree.Tree) artifacts.Request {
 	r := artifacts.Request{
 		Patterns: spec.GetArtifacts(), AreRequired: spec.GetRequireArtifacts(),
 		Root: from.Root, Dir: from.Dir, Limits: a.grant.Limits(), Store: a.manager.store, Job: a.grant.Proof.GetJob(),
-	}
-	if a.CanOffer() {
-		r.CreateFile = a.createOfferFile
+		CreateFile: a.createOfferFile,
 	}
 	if a.workspace.IsRescuingChanges() {
 		r.Patterns = nil

@@ -13,9 +13,6 @@ import (
 // Offers returns the directory in which packed artifacts stay until the cluster has their result.
 func (m *Manager) Offers() *offers.Dir { return m.offers }
 
-// CanOffer reports whether the cluster takes the attempt's artifacts after its lease has ended.
-func (a *Attempt) CanOffer() bool { return a != nil && a.grant.TakesLateArtifacts }
-
 // Offer returns what KeepOffer has kept, or nil. isLate says that the lease ended before the artifacts were stored.
 func (a *Attempt) Offer() (o *offers.Offer, isLate bool) {
 	if a == nil {
@@ -30,9 +27,7 @@ func (a *Attempt) MarkOfferLate() { a.isOfferLate = true }
 // DropOffer removes the packed artifacts, which must be closed.
 func (a *Attempt) DropOffer() {
 	a.offer = nil
-	if a.CanOffer() {
-		_ = a.manager.offers.RemoveFile(a.grant.Proof.GetLease()) // the next start tries again
-	}
+	_ = a.manager.offers.RemoveFile(a.grant.Proof.GetLease()) // the next start tries again
 }
 
 func (a *Attempt) createOfferFile() (*os.File, error) {

@@ -96,6 +96,9 @@ func (w *Worker) RunUntil(spec *pb.JobSpec, line string, then func(stop context.
 	}
 	r.Outcome, r.Err = w.exec.Run(ctx, task, log)
 	files.Caches().Finish(r.GetKind() == Succeeded)
+	if offer, _ := files.Offer(); offer != nil {
+		files.DropOffer() // as when the cluster has acknowledged the result
+	}
 	for tick := time.Tick(time.Millisecond); w.CountSaves() > 0; {
 		<-tick
 	}

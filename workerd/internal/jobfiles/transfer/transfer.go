@@ -49,10 +49,7 @@ type Grant struct {
 	CacheScope string
 	Client     string
 
-	TakesLateArtifacts bool // the cluster knows FinishedAttempt.offers_artifacts
-
 	DefaultPlatform string // the worker's --platform
-	MarksReports    bool   // the cluster keeps Manifest.secret_in_reports
 }
 
 // Limits returns the pool's limits on one bundle.
