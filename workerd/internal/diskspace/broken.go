@@ -27,7 +27,11 @@ func (w *Watch) CheckForBrokenDisk(dir string) {
 		return
 	}
 	now := time.Now()
-	err := os.Chtimes(dir, now, now) // a write that needs no space, and leaves no file
+	w.NoteWrite(os.Chtimes(dir, now, now)) // a write that needs no space, and leaves no file
+}
+
+// NoteWrite records whether the error of the worker's own write, which may be nil, shows a broken disk.
+func (w *Watch) NoteWrite(err error) {
 	w.isBroken = errors.Is(err, syscall.EROFS) || errors.Is(err, syscall.EIO)
 }
 
