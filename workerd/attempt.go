@@ -11,8 +11,6 @@ import (
 	"time"
 	"unicode"
 
-	"google.golang.org/protobuf/proto"
-
 	"github.com/weirbuild/weir/internal/protocol/logtext"
 	"github.com/weirbuild/weir/proto/jobkind"
 	"github.com/weirbuild/weir/proto/longoutput"
@@ -20,6 +18,7 @@ import (
 	"github.com/weirbuild/weir/workerd/executor"
 	"github.com/weirbuild/weir/workerd/internal/attempt/outage"
 	"github.com/weirbuild/weir/workerd/internal/attempt/phase"
+	"github.com/weirbuild/weir/workerd/internal/attempt/verdict"
 	"github.com/weirbuild/weir/workerd/internal/journal"
 	"github.com/weirbuild/weir/workerd/internal/process/usage"
 	"github.com/weirbuild/weir/workerd/spool"
@@ -29,8 +28,6 @@ import (
 // lease: the right to run that attempt, for as long as the cluster renews it. An attempt whose lease is over is
 // fenced: the worker kills it, since the job may run elsewhere by now.
 
-const maxMessage = 1024 // maximum length of an outcome's message, in bytes
-
 // runAttempt handles an attempt from its grant to its report: it waits for the journal, runs
 // the job, finishes the log, then stores and reports the result. If refusal is set, the
 // job does not run, and refusal becomes its result.
@@ -38,12 +35,13 @@ func (w *Worker) runAttempt(a *attempt, ticket journal.Ticket, task executor.Tas
 	start := time.Now()
 	defer a.cancel(nil)
 	w.log.Debug("job granted", "lease", a.lease, "job", task.Job, "attempt", task.Attempt)
-	outcome := (*pb.Outcome)(nil)
+	facts := &verdict.Facts{Job: task.DescribeJob()}
 	err := refusal
 	left := "" // the name of the cache that the job leaves on this worker, such as a git clone
 	var phases []*pb.Phase
 	meter := new(usage.Meter)
 	task.CacheLeft = func(name string) { left = name }
+	task.Facts = facts
 	task.Progress = &a.progress
 	task.Progress.ReportPreparing()
 
@@ -63,49 +61,37 @@ func (w *Worker) runAttempt(a *attempt, ticket journal.Ticket, task executor.Tas
 			stopTimeout()
 			w.recordExit(a, task, exit)
 		}
-		outcome, phases, err = w.executeJob(a, task, exec, meter)
+		phases, err = w.executeJob(a, task, exec, meter)
 		stopTimeout()
 	} else {
 		w.explainInLog(spool.ID{Lease: a.lease, Job: a.grant.Job, Attempt: a.grant.Attempt}, err)
 		if errors.Is(err, executor.ErrCancelled) {
-			outcome, err = executor.Ended(a.ctx)
+			facts.Build.Outcome, err = executor.Ended(a.ctx)
 		}
 	}
 
-	// Turn an error into an outcome: the job goes back to the cluster, or the worker has failed. If the command had
-	// exited before the error, its own exit may still decide.
-	label := ""
-	if returned := w.returnedOutcome(a, task.Spec, err); returned != nil {
-		outcome = a.preferExit(task.Spec, returned)
-	} else if err != nil {
-		outcome = a.preferExit(task.Spec, workerError(err))
-		label = errorLabel(err)
-	}
+	a.completeFacts(facts, err)
+	outcome := decideReport(*facts)
 
 	if hint := jobkind.CacheHint(task.Spec); hint != "" {
 		w.cacheHints.Ended(hint, a.lease, jobkind.Of(task.Spec), cmp.Or(task.Files.LeftCache(), left))
 	}
-	outcome = a.completeReport(task, outcome)
-	if err != nil && a.hasStoppedDeployment(task.Spec, outcome) {
-		outcome.Command = pb.CommandState_COMMAND_STATE_STOPPED
-	}
-	a.noteLackOfAccess(outcome)
 	outcome.Phases = phases
 	outcome.Usage = meter.Total()
 	// Call Finish before endAttempt, because a draining worker may stop as soon as it sees the
 	// attempt end.
 	task.Files.Caches().Finish(outcome.Kind == pb.OutcomeKind_OUTCOME_SUCCEEDED && !a.isFenced())
 	w.holdOffer(task.Files, outcome)
-	w.endAttempt(a, outcome, label, time.Since(start))
+	w.endAttempt(a, outcome, errorLabel(*facts), time.Since(start))
 }
 
-// executeJob runs the job and writes its log. An error means that the worker is at fault,
+// executeJob runs the job, writes its log, and adds to task.Facts. An error means that the worker is at fault,
 // not the job.
-func (w *Worker) executeJob(a *attempt, task executor.Task, exec executor.Executor, meter *usage.Meter) (*pb.Outcome, []*pb.Phase, error) {
+func (w *Worker) executeJob(a *attempt, task executor.Task, exec executor.Executor, meter *usage.Meter) ([]*pb.Phase, error) {
 	log, err := w.spool.Create(spool.ID{Lease: a.lease, Job: a.grant.Job, Attempt: a.grant.Attempt})
 	if err != nil {
 		w.explainInLog(spool.ID{Lease: a.lease, Job: a.grant.Job, Attempt: a.grant.Attempt}, err)
-		return nil, nil, err
+		return nil, err
 	}
 	a.setLog(log)
 	w.session.Started(a.lease)
@@ -118,12 +104,9 @@ func (w *Worker) executeJob(a *attempt, task executor.Task, exec executor.Execut
 	outcome, err := runExecutor(ctx, exec, task, log)
 	phases := phase.Spent(ctx)
 	if err == nil {
-		outcome = keepLongOutput(outcome, log, cmp.Or(task.LogLimit, executor.DefaultLogLimit))
+		task.Facts.Output = keepLongOutput(outcome.Output, log, cmp.Or(task.LogLimit, executor.DefaultLogLimit))
 	}
-	if err == nil && task.Files.Workspace().HasLackedGitObject() {
-		outcome = proto.CloneOf(outcome)
-		outcome.LackedGitObject = true
-	}
+	task.Facts.HasLackedGitObject = task.Files.Workspace().HasLackedGitObject()
 	if why := log.Cut(); why != nil {
 		w.metrics.cut.Inc()
 		w.log.Warn("job log cut off; the job itself was not affected", "lease", a.lease, "job", task.Job, "why", why)
@@ -134,19 +117,18 @@ func (w *Worker) executeJob(a *attempt, task executor.Task, exec executor.Execut
 	if err != nil && !errors.Is(err, context.Cause(a.ctx)) {
 		w.log.Warn("could not run job", "lease", a.lease, "job", task.Job, "error", err)
 	}
-	return outcome, phases, err
+	return phases, err
 }
 
-// keepLongOutput handles a job output that is too long for an outcome. It appends the output to the
-// job's log, and returns an outcome that holds a reference to it instead.
-func keepLongOutput(o *pb.Outcome, log *spool.Log, limit int64) *pb.Outcome {
-	if len(o.Output) <= longoutput.MaxInlineBytes {
-		return o
+// keepLongOutput appends a job's output to its log, if it is too long for an outcome.
+func keepLongOutput(output string, log *spool.Log, limit int64) verdict.Output {
+	if len(output) <= longoutput.MaxInlineBytes {
+		return verdict.Output{}
 	}
-	output := strings.ToValidUTF8(o.Output, "")
+	output = strings.ToValidUTF8(output, "")
 	if log.Size()+int64(len(output)) > limit {
-		return executor.Failed("the job's output of %d bytes is kept with its log, "+
-			"which has no room for it below its limit of %d bytes", len(output), limit)
+		return verdict.Output{Err: fmt.Errorf("the job's output of %d bytes is kept with its log, "+
+			"which has no room for it below its limit of %d bytes", len(output), limit)}
 	}
 	_, err := fmt.Fprintf(log, logtext.JobOutput+"%d bytes:\n", len(output))
 	ref := longoutput.New(log.Size(), output)
@@ -154,11 +136,9 @@ func keepLongOutput(o *pb.Outcome, log *spool.Log, limit int64) *pb.Outcome {
 		_, err = log.Write([]byte(output + "\n"))
 	}
 	if err = errors.Join(err, log.Cut()); err != nil {
-		return executor.Failed("could not keep the job's output of %d bytes with its log: %v", len(output), err)
+		return verdict.Output{Err: fmt.Errorf("could not keep the job's output of %d bytes with its log: %w", len(output), err)}
 	}
-	o = proto.CloneOf(o)
-	o.Output = ref.String()
-	return o
+	return verdict.Output{Reference: ref.String()}
 }
 
 // runExecutor runs an executor. If the executor panics, only this attempt fails.
@@ -219,7 +199,7 @@ func (w *Worker) explainInLog(id spool.ID, why error) {
 	if err == nil {
 		line := "\n" + logtext.JobStopped + " by its worker: " + oneLine(why.Error()) + "\n"
 		if errors.Is(why, executor.ErrCancelled) {
-			line = "\n" + executor.LastLine(&pb.Outcome{Kind: pb.OutcomeKind_OUTCOME_CANCELLED}) + "\n"
+			line = "\n" + logtext.JobCancelled + "\n"
 		}
 		if log.Size() == 0 {
 			line = executor.FirstLine(w.cfg.Name) + line
@@ -236,45 +216,18 @@ func (w *Worker) explainInLog(id spool.ID, why error) {
 	}
 }
 
-// workerError is the outcome of an attempt that failed because of the worker.
-func workerError(err error) *pb.Outcome {
-	message := err.Error()
-	if errors.Is(err, executor.ErrKilled) {
-		message = "worker was shut down"
-	}
-	o := &pb.Outcome{Kind: pb.OutcomeKind_OUTCOME_WORKER_ERROR, Message: message}
-	if blamed, ok := errors.AsType[*executor.FaultError](err); ok {
-		o.MachineFault = blamed.Fault
-	}
-	if errors.Is(err, executor.ErrReservationBroken) {
-		o.MemoryKill = pb.MemoryKill_MEMORY_KILL_MACHINE
-	}
-	return o
-}
-
-// errorLabel returns a separate metrics label if err means that an external service was
+// errorLabel returns a separate metrics label if an attempt's error means that an external service was
 // unavailable, since that is not the worker's fault. Otherwise it returns "".
-func errorLabel(err error) string {
-	if _, away := errors.AsType[*outage.Error](err); away {
+func errorLabel(f verdict.Facts) string {
+	_, isAway := errors.AsType[*outage.Error](f.Err)
+	isReturned := f.Stop == verdict.HandedBack || f.Stop == verdict.Moved || f.ErrKind == verdict.FilesAway
+	if isAway && !isReturned {
 		return unavailableLabel
 	}
 	return ""
 }
 
-// restartedOutcome is the outcome of an attempt that a restart of the worker interrupted.
-func restartedOutcome() *pb.Outcome {
-	return &pb.Outcome{Kind: pb.OutcomeKind_OUTCOME_WORKER_RESTARTED, Message: "worker restarted"}
-}
-
-// cleanOutcome makes an outcome's message one short line, and its output valid UTF-8.
-func cleanOutcome(o *pb.Outcome) *pb.Outcome {
-	o.Message = oneLine(o.Message)
-	o.Signal = oneLine(o.Signal)
-	o.Output = strings.ToValidUTF8(o.Output, "")
-	return o
-}
-
-// oneLine shortens text to one printable line of at most maxMessage bytes.
+// oneLine shortens text to one printable line of at most verdict.MaxMessage bytes.
 func oneLine(s string) string {
 	s, _, more := strings.Cut(strings.TrimSpace(s), "\n")
 	if more {
@@ -286,8 +239,8 @@ func oneLine(s string) string {
 		}
 		return ' '
 	}, strings.ToValidUTF8(s, "?"))
-	if len(s) > maxMessage {
-		s = strings.ToValidUTF8(s[:maxMessage-len("...")], "") + "..."
+	if len(s) > verdict.MaxMessage {
+		s = strings.ToValidUTF8(s[:verdict.MaxMessage-len(verdict.Ellipsis)], "") + verdict.Ellipsis
 	}
 	return s
 }

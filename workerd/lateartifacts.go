@@ -5,12 +5,10 @@ import (
 	"errors"
 	"sync"
 
-	"google.golang.org/protobuf/proto"
-
 	"github.com/weirbuild/weir/internal/syncs"
 	"github.com/weirbuild/weir/proto/pb"
-	"github.com/weirbuild/weir/workerd/executor"
 	"github.com/weirbuild/weir/workerd/internal/attempt/jobfault"
+	"github.com/weirbuild/weir/workerd/internal/attempt/verdict"
 	"github.com/weirbuild/weir/workerd/internal/jobfiles"
 	"github.com/weirbuild/weir/workerd/internal/jobfiles/offers"
 )
@@ -213,27 +211,24 @@ func (w *Worker) storeOffer(ctx context.Context, h *heldOffer) (id string, err e
 
 // judgeDelivery returns the result of an attempt whose offered artifacts were stored as the bundle id, or not
 // stored because of err. announced is the outcome that has come with the offer.
-func judgeDelivery(o *offers.Offer, announced *pb.Outcome, id string, err error) (result *pb.Outcome) {
+func judgeDelivery(o *offers.Offer, announced *pb.Outcome, id string, err error) *pb.Outcome {
+	f := verdict.Facts{
+		Job:      verdict.Job{StoresFiles: true, IsDeployment: o.IsDeployment},
+		Progress: verdict.ReadCommandState(announced),
+	}
 	_, isRefused := errors.AsType[*jobfault.Failure](err)
 	switch {
 	case err == nil:
-		result = proto.CloneOf(o.Result)
-		result.ArtifactsBundle = &id
-	case !isRefused:
+		f.Build.Outcome = o.Result // It has the notes, and any failure for a missing artifact.
+		f.Files = verdict.Files{IsPacked: true, IsStored: true, Bundle: &id}
+	case isRefused:
+		f.Build.Outcome = o.Exit
+		f.Files = verdict.Files{IsPacked: true, Err: err}
+	default:
 		return announced
-	default:
-		if result, err = executor.JudgeRefusedOffer(o, err); err != nil {
-			result = workerError(err)
-		}
 	}
-	switch {
-	case result.Kind == pb.OutcomeKind_OUTCOME_SUCCEEDED: // the kind says it all
-	case announced.Kind == pb.OutcomeKind_OUTCOME_SUCCEEDED:
-		result.Command = pb.CommandState_COMMAND_STATE_SUCCEEDED
-	default:
-		result.Command = announced.Command
-	}
+	result := decideReport(f)
 	result.Phases = announced.Phases
 	result.Usage = announced.Usage
-	return cleanOutcome(result)
+	return result
 }

@@ -11,9 +11,6 @@ import (
 
 	"github.com/weirbuild/weir/internal/syncs"
 	"github.com/weirbuild/weir/proto/pb"
-	"github.com/weirbuild/weir/workerd/executor"
-	"github.com/weirbuild/weir/workerd/internal/attempt/outage"
-	"github.com/weirbuild/weir/workerd/internal/jobfiles/transfer"
 )
 
 // Lifetime holds the settings of an ephemeral worker: when it exits, and what it does then.
@@ -36,10 +33,6 @@ func (l *Lifetime) addFlags(fs *pflag.FlagSet) {
 	fs.BoolVar(&l.ForgetOnExit, "forget-on-exit", l.ForgetOnExit,
 		"remove this worker from the cluster's list when it exits, except for an update or SIGUSR2")
 }
-
-// maxFreeHandBacks is the highest attempt number at which a job can be handed back without counting
-// as a failed attempt. Without a limit, a job that outlasts every machine would run for ever.
-const maxFreeHandBacks = 10
 
 var errShuttingDown = errors.New("the worker is shutting down")
 
@@ -95,33 +88,6 @@ func (w *Worker) admitAttempt(a *attempt) error {
 		return errors.New(refusal)
 	}
 	return &grantRefusedError{refusal}
-}
-
-// returnedOutcome returns the outcome of an attempt that ended with err because the worker is
-// shutting down, the job moves, or the job's files are unavailable. It returns nil if the attempt
-// ended for another reason.
-//
-// Such a job is returned to the cluster, which does not count the attempt as failed. It gets a worker error
-// instead if the job has had too many attempts to be handed back.
-func (w *Worker) returnedOutcome(a *attempt, spec *pb.JobSpec, err error) *pb.Outcome {
-	_, isRefused := errors.AsType[*grantRefusedError](err)
-	isHandedBack := err != nil && errors.Is(context.Cause(a.ctx), errShuttingDown)
-	moved, isMoved := errors.AsType[*outage.MovedError](context.Cause(a.ctx))
-	switch {
-	case isMoved && err != nil:
-		return movedOutcome(moved)
-	case isHandedBack && !isRefused && a.grant.Attempt > maxFreeHandBacks:
-		return workerError(fmt.Errorf("the worker was shut down; after %d attempts, handing a job back counts as a failure", maxFreeHandBacks))
-	case isRefused:
-		return executor.Returned(err.Error())
-	case errors.Is(err, transfer.ErrFilesAway):
-		return executor.Returned(err.Error())
-	case isHandedBack && spec.GetAtMostOnce(): // it returns to the queue only if it has not started
-		return executor.Returned("the worker was shut down")
-	case isHandedBack:
-		return executor.Returned("the worker was shut down, and handed the job back")
-	}
-	return nil
 }
 
 // retireWhenIdle drains the worker once it has had no job for ExitWhenIdle. A worker that has never

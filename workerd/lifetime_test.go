@@ -17,6 +17,7 @@ import (
 	"github.com/weirbuild/weir/proto/capability"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/proto/reason"
+	"github.com/weirbuild/weir/workerd/internal/attempt/verdict"
 	"github.com/weirbuild/weir/workerd/session/sessiontest"
 )
 
@@ -114,8 +115,8 @@ func TestHandBack(t *testing.T) {
 		want    pb.OutcomeKind
 		says    string
 	}{
-		"free":      {maxFreeHandBacks, pb.OutcomeKind_OUTCOME_EVICTED, "handed the job back"},
-		"too often": {maxFreeHandBacks + 1, pb.OutcomeKind_OUTCOME_WORKER_ERROR, "counts as a failure"},
+		"free":      {verdict.MaxFreeHandBacks, pb.OutcomeKind_OUTCOME_EVICTED, "handed the job back"},
+		"too often": {verdict.MaxFreeHandBacks + 1, pb.OutcomeKind_OUTCOME_WORKER_ERROR, "counts as a failure"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			b := startWithLifetime(t, Lifetime{HandBack: true})

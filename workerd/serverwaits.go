@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/proto/pb"
-	"github.com/weirbuild/weir/workerd/executor"
 	"github.com/weirbuild/weir/workerd/internal/attempt/outage"
+	"github.com/weirbuild/weir/workerd/internal/attempt/verdict"
 )
 
 // This file tells the cluster about jobs that have trouble with a git server or a registry. The leader
@@ -58,21 +58,10 @@ func (w *Worker) moveJobs(leases []uint64) {
 	}
 }
 
-func movedOutcome(why *outage.MovedError) *pb.Outcome {
-	o := executor.Returned(why.Error())
+func describeMove(why *outage.MovedError) verdict.Move {
 	p := why.Policy
-	o.ServerWait = &pb.ServerWait{Subject: p.Subject, LimitMs: p.Limit.Milliseconds(), HasWorked: p.HasWorked, IsPublic: p.IsPublic}
-	return o
-}
-
-// noteLackOfAccess blames the machine in the report of a failure, if this worker could not fetch what the job needs.
-func (a *attempt) noteLackOfAccess(report *pb.Outcome) {
-	isOwnExit := report.ExitCode != 0 || report.Signal != ""
-	isUnexplained := report.Kind == pb.OutcomeKind_OUTCOME_FAILED && report.MachineFault == pb.MachineFault_MACHINE_FAULT_UNSPECIFIED
-	mayBeMachinesFault := isUnexplained && !isOwnExit
-	if mayBeMachinesFault && a.waits.LacksAccess() {
-		report.MachineFault = pb.MachineFault_MACHINE_FAULT_NO_ACCESS
-	}
+	wait := &pb.ServerWait{Subject: p.Subject, LimitMs: p.Limit.Milliseconds(), HasWorked: p.HasWorked, IsPublic: p.IsPublic}
+	return verdict.Move{Reason: why.Error(), Wait: wait}
 }
 
 const (

@@ -75,8 +75,8 @@ func TestAwaitedServersAreForgotten(t *testing.T) {
 
 func TestServerWaitReachesNextWorker(t *testing.T) {
 	want := outage.WaitPolicy{Subject: 7, Limit: time.Minute, HasWorked: true, IsPublic: true}
-	left := movedOutcome(&outage.MovedError{Policy: want})
-	watch := new(Worker).newWaitWatch(&pb.Grant{ServerWaits: []*pb.ServerWait{left.ServerWait}})
+	left := describeMove(&outage.MovedError{Policy: want})
+	watch := new(Worker).newWaitWatch(&pb.Grant{ServerWaits: []*pb.ServerWait{left.Wait}})
 	if !slices.Equal(watch.Earlier, []outage.WaitPolicy{want}) {
 		t.Errorf("the next worker has %+v, want %+v", watch.Earlier, want)
 	}

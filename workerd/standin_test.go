@@ -24,6 +24,7 @@ import (
 	"github.com/weirbuild/weir/proto/reason"
 	"github.com/weirbuild/weir/workerd/executor"
 	"github.com/weirbuild/weir/workerd/internal/attempt/outage"
+	"github.com/weirbuild/weir/workerd/internal/attempt/verdict"
 	"github.com/weirbuild/weir/workerd/internal/diskspace"
 	"github.com/weirbuild/weir/workerd/internal/jobfiles/jobfilestest"
 	"github.com/weirbuild/weir/workerd/internal/jobfiles/transfer"
@@ -67,7 +68,7 @@ func (s *standIn) buildGrant() *pb.Grant {
 		case "last-attempt":
 			g.MayRepeat = false
 		case "attempt-11":
-			g.Attempt = maxFreeHandBacks + 1
+			g.Attempt = verdict.MaxFreeHandBacks + 1
 		case "reserved":
 			g.MemoryReserved = true
 		case "small-log":

@@ -6,25 +6,21 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"strings"
 	"sync/atomic"
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/weirbuild/weir/internal/owndir"
 	"github.com/weirbuild/weir/internal/protocol/logtext"
 	"github.com/weirbuild/weir/proto/pb"
-	"github.com/weirbuild/weir/proto/repeat"
-	"github.com/weirbuild/weir/workerd/internal/attempt/jobfault"
 	"github.com/weirbuild/weir/workerd/internal/attempt/mask"
+	"github.com/weirbuild/weir/workerd/internal/attempt/verdict"
 	"github.com/weirbuild/weir/workerd/internal/jobfiles"
 	"github.com/weirbuild/weir/workerd/internal/jobfiles/artifacts"
 	"github.com/weirbuild/weir/workerd/internal/jobfiles/jobtree"
 )
 
 // A job's artifacts are packed when its build ends, and are stored in the cluster before its outcome
-// is returned. A build succeeds only if they are stored. A failed build keeps its failure whatever
-// becomes of them, since another attempt could hide that failure.
+// is returned. Package verdict says what they do to that outcome.
 
 // Two cases go beyond that. An offer keeps the packed artifacts on the worker's disk, so that
 // an interrupted attempt can deliver them later. A rescue stores what a stopped command has changed in its
@@ -51,32 +47,19 @@ func (t Task) CollectArtifacts(from Tree) {
 	}
 }
 
-// WithFiles wraps next so that the artifacts it collects are stored in the cluster before the
-// outcome is returned.
-func WithFiles(next Executor) Executor { return withFiles{next} }
-
-type withFiles struct{ next Executor }
-
-// Run runs the job, and then stores the files that it has packed. The outcome is returned only after that,
-// since storing can change it. Nothing is stored for a job that was cancelled or evicted, or ended with an
-// error, except in a rescue of its changes.
-func (e withFiles) Run(ctx context.Context, t Task, out io.Writer) (*pb.Outcome, error) {
-	if !repeat.StoresFiles(t.Spec) {
-		return e.next.Run(ctx, t, out)
-	}
+// runAndStoreFiles runs the build, and then stores the files that it has packed. Nothing is stored for a build
+// without a result, except in a rescue of its changes.
+func (e judged) runAndStoreFiles(ctx context.Context, t Task, out io.Writer) {
+	f := t.Facts
 	if t.Files == nil {
-		return nil, errors.New("the job has artifacts, but there is no cluster to store them")
+		f.Err = errors.New("the job has artifacts, but there is no cluster to store them")
+		return
 	}
 	if err := artifacts.CheckPatterns(t.Spec); err != nil {
-		return BlameJob(nil, err)
+		f.Build.Outcome, f.Build.Err = BlameJob(nil, err)
+		return
 	}
-	c := &collection{
-		log:          &lineWriter{to: out, atStart: true},
-		secrets:      t.listMaskedValues(),
-		isRequired:   t.Spec.RequireArtifacts,
-		isDeployment: t.Spec.AtMostOnce || t.Spec.GetConcurrency().GetKey() != "",
-		storing:      ctx,
-	}
+	c := &collection{log: &lineWriter{to: out, atStart: true}, job: f.Job, storing: ctx}
 	defer c.endStoring()
 	defer c.releaseArtifacts(ctx, t.Files)
 	if t.OnExit != nil {
@@ -85,35 +68,28 @@ func (e withFiles) Run(ctx context.Context, t Task, out io.Writer) (*pb.Outcome,
 	}
 	t.collect = func(from jobtree.Tree) { c.packArtifacts(ctx, t, from) }
 
-	outcome, err := e.next.Run(ctx, t, c.log)
-	if c.isRescue {
-		return c.rescueChanges(c.storing, ctx, t.Console)
+	e.runBuild(ctx, t, c.log)
+	switch build := verdict.JudgeBuild(*f); {
+	case c.isRescue:
+		c.rescueChanges(t.Console)
+	case build.HasResult():
+		c.keepOffer(t.Files, *f)
+		c.storeArtifacts()
+	default:
+		c.hasOffer = c.hasOffer && isInterruption(ctx, build.Err)
+		return
 	}
-	wasStopped := outcome.GetKind() == pb.OutcomeKind_OUTCOME_CANCELLED || outcome.GetKind() == pb.OutcomeKind_OUTCOME_EVICTED
-	if err != nil || wasStopped {
-		c.hasOffer = c.hasOffer && isInterruption(ctx, err)
-		return outcome, err
+	f.Files = c.describeFiles()
+	if ctx.Err() != nil {
+		outcome, err := Ended(ctx)
+		f.Files.Stop = &verdict.End{Outcome: outcome, Err: err}
 	}
-
-	c.keepOffer(t.Files, outcome)
-	hasFailed := outcome.GetKind() == pb.OutcomeKind_OUTCOME_FAILED
-	outcome, err = c.storeArtifacts(c.storing, proto.CloneOf(outcome))
-	wasInterrupted := ctx.Err() != nil && !c.isStored
-	// Only a cancellation replaces a failure: after an error, another attempt could hide it.
-	if wasInterrupted && (!hasFailed || errors.Is(context.Cause(ctx), ErrCancelled)) {
-		return Ended(ctx)
-	}
-	return outcome, err
 }
 
 // collection holds the artifacts of one attempt until they are stored in the cluster.
 type collection struct {
-	log        *lineWriter
-	secrets    [][]byte // values to mask in messages, since a job can put secrets into file names
-	isRequired bool     // every artifact pattern must match (--require-artifacts)
-	// isDeployment is set for a job that is not repeated after its command has succeeded. Its user must
-	// learn that, so a refusal of its artifacts must not look like a failure of the command.
-	isDeployment bool
+	log *lineWriter
+	job verdict.Job
 
 	onExit func(*pb.Outcome)          // the task's own OnExit, which recordExit wraps
 	exit   atomic.Pointer[pb.Outcome] // the first outcome that the executor has reported; nil: none yet
@@ -125,9 +101,22 @@ type collection struct {
 
 	artifacts *jobfiles.Artifacts // nil: none were packed
 	err       error               // why the artifacts could not be packed or stored
+	bundle    *string             // see pb.Outcome.ArtifactsBundle
 	isRescue  bool                // the artifacts are the workspace changes of a command that was stopped
 	isStored  bool
 	hasOffer  bool // the artifacts are kept on disk, to be offered to the cluster if the attempt is interrupted
+}
+
+// describeFiles returns what has become of the artifacts so far.
+func (c *collection) describeFiles() verdict.Files {
+	files := verdict.Files{IsStored: c.isStored, IsRescue: c.isRescue, Bundle: c.bundle, Err: c.err}
+	_, files.HasNoRoom = errors.AsType[*jobfiles.NoRoomError](c.err)
+	if c.artifacts != nil {
+		files.IsPacked = true
+		files.Notes = shortenNotes(c.artifacts.Notes, maxOutcomeNotes)
+		files.Missing = c.artifacts.Missing
+	}
+	return files
 }
 
 // recordExit passes on the outcome with which the build has exited, and remembers the first one.
@@ -143,13 +132,13 @@ func (c *collection) packArtifacts(ctx context.Context, t Task, from jobtree.Tre
 	}
 	c.isRescue = t.Files.Workspace().IsRescuingChanges()
 	if c.storing.Err() == nil {
-		c.artifacts, c.err = t.Files.PackArtifacts(c.storing, from, t.Disks, c.secrets)
+		c.artifacts, c.err = t.Files.PackArtifacts(c.storing, from, t.Disks, c.job.Secrets)
 	} else {
 		c.err = context.Cause(c.storing)
 	}
 	if !c.isRescue {
 		// Keep the offer now, since saving caches and the health command take their time.
-		c.keepOffer(t.Files, c.exit.Load())
+		c.keepOffer(t.Files, verdict.Facts{Job: c.job, Build: verdict.End{Outcome: c.exit.Load()}})
 	}
 }
 
@@ -162,7 +151,7 @@ func (c *collection) endStoring() {
 
 func (c *collection) writeLine(line string) {
 	// a broken log is reported when its last line is written
-	_ = c.log.writeLine(oneLine(mask.String(line, c.secrets...)))
+	_ = c.log.writeLine(verdict.OneLine(mask.String(line, c.job.Secrets...)))
 }
 
 // Write implements io.Writer for whole lines.
@@ -171,8 +160,8 @@ func (c *collection) Write(line []byte) (int, error) {
 	return len(line), nil
 }
 
-// storeArtifacts uploads the artifacts, and notes in the outcome which ones are missing.
-func (c *collection) storeArtifacts(ctx context.Context, o *pb.Outcome) (*pb.Outcome, error) {
+// storeArtifacts uploads the artifacts, and says in the log which ones are missing.
+func (c *collection) storeArtifacts() {
 	switch {
 	case c.artifacts != nil:
 		for _, note := range shortenNotes(c.artifacts.Notes, maxLoggedNotes) {
@@ -181,75 +170,15 @@ func (c *collection) storeArtifacts(ctx context.Context, o *pb.Outcome) (*pb.Out
 		if c.artifacts.SecretNote != "" {
 			c.writeLine(logtext.Artifacts + c.artifacts.SecretNote)
 		}
-		c.err = c.artifacts.Upload(ctx, c)
+		c.err = c.artifacts.Upload(c.storing, c)
 		c.isStored = c.err == nil
 		if c.artifacts.Bundle != "" || (c.isStored && c.hasOffer) {
-			o.ArtifactsBundle = new(c.artifacts.Bundle)
+			c.bundle = new(c.artifacts.Bundle)
 		}
 		c.err = cmp.Or(c.err, c.artifacts.Refusal)
-	case c.err == nil && ctx.Err() == nil:
+	case c.err == nil && c.storing.Err() == nil:
 		c.writeLine(logtext.NoArtifacts + ": the build has left no files to take them from")
 	}
-	return c.applyArtifactResult(o)
-}
-
-// applyArtifactResult changes a build's outcome by what has become of its artifacts.
-func (c *collection) applyArtifactResult(o *pb.Outcome) (*pb.Outcome, error) {
-	hasSucceeded := o.Kind == pb.OutcomeKind_OUTCOME_SUCCEEDED
-	var notes []string
-	if c.artifacts != nil && hasSucceeded {
-		// Put the notes only into a successful outcome. In a failed one they would read as the
-		// cause of the failure.
-		notes = shortenNotes(c.artifacts.Notes, maxOutcomeNotes)
-	}
-	hasDeployed := c.isDeployment && hasSucceeded
-	if hasDeployed && !c.isStored && c.isJobAtFault() {
-		return nil, errors.New(mask.String(c.err.Error(), c.secrets...)) // not wrapped, so it is no failure of the job
-	}
-	if c.err == nil && c.isRequired && hasSucceeded {
-		c.err = c.checkRequired()
-	}
-	switch {
-	case c.err == nil:
-	case c.isJobAtFault():
-		notes = []string{c.err.Error()}
-		if hasSucceeded {
-			o.Kind = pb.OutcomeKind_OUTCOME_FAILED
-			o.Message = ""
-			if _, ok := errors.AsType[*jobfiles.NoRoomError](c.err); ok {
-				o.MachineFault = pb.MachineFault_MACHINE_FAULT_NO_ROOM
-			}
-		}
-	case !hasSucceeded:
-		// Keep the failed outcome and return no error: another attempt could hide the failure.
-		notes = []string{"the artifacts were not stored: " + c.err.Error()}
-	default:
-		return nil, &maskedError{mask.String(c.err.Error(), c.secrets...), c.err}
-	}
-	if len(notes) > 0 {
-		addition := mask.String(strings.Join(notes, "; "), c.secrets...)
-		o.Message = oneLine(strings.TrimPrefix(o.Message+"; "+addition, "; "))
-	}
-	return o, nil
-}
-
-// isJobAtFault reports whether the artifacts were refused or are missing, so that another attempt would
-// not help.
-func (c *collection) isJobAtFault() bool {
-	_, ok := errors.AsType[*jobfault.Failure](c.err)
-	return ok
-}
-
-// checkRequired returns the failure of a job with --require-artifacts if an artifact is missing,
-// and otherwise nil.
-func (c *collection) checkRequired() error {
-	switch {
-	case c.artifacts == nil:
-		return jobfault.Failed("--require-artifacts: the build has left no files to take artifacts from")
-	case len(c.artifacts.Missing) > 0:
-		return jobfault.Failed("--require-artifacts: %s matched nothing that can be kept", owndir.List(c.artifacts.Missing))
-	}
-	return nil
 }
 
 func shortenNotes(notes []string, limit int) []string {

@@ -12,6 +12,7 @@ import (
 	"github.com/weirbuild/weir/proto/longoutput"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/internal/attempt/jobfault"
+	"github.com/weirbuild/weir/workerd/internal/attempt/verdict"
 )
 
 // The causes with which an attempt's context ends.
@@ -85,18 +86,12 @@ func Grace(cause error, gracePeriod time.Duration) time.Duration {
 	return 0
 }
 
-// maxMessage is the longest Outcome.message in bytes.
-const maxMessage = 1024
-
-// ellipsis ends a message that was cut.
-const ellipsis = "..."
-
 // Succeeded is the outcome of a successful build. It lists the base images that the build
 // used, with their digests, as many as fit.
 func Succeeded(output string, bases []string) *pb.Outcome {
 	o := &pb.Outcome{Kind: pb.OutcomeKind_OUTCOME_SUCCEEDED, Output: output}
 	if len(bases) > 0 {
-		o.Message = oneLine("based on " + strings.Join(slices.Compact(slices.Sorted(slices.Values(bases))), ", "))
+		o.Message = verdict.OneLine("based on " + strings.Join(slices.Compact(slices.Sorted(slices.Values(bases))), ", "))
 	}
 	return o
 }
@@ -124,7 +119,7 @@ func WithOutput(o *pb.Outcome, output string) *pb.Outcome {
 // Failed is the outcome of a build that failed by its own fault, such as a bad context or
 // a missing program. It shortens a long message.
 func Failed(format string, args ...any) *pb.Outcome {
-	return &pb.Outcome{Kind: pb.OutcomeKind_OUTCOME_FAILED, Message: oneLine(fmt.Sprintf(format, args...))}
+	return &pb.Outcome{Kind: pb.OutcomeKind_OUTCOME_FAILED, Message: verdict.OneLine(fmt.Sprintf(format, args...))}
 }
 
 // BlameJob turns an error that is the job's fault into its outcome.

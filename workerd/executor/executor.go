@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/workerd/internal/attempt/verdict"
 	"github.com/weirbuild/weir/workerd/internal/diskspace"
 	"github.com/weirbuild/weir/workerd/internal/jobfiles"
 	"github.com/weirbuild/weir/workerd/internal/jobfiles/jobtree"
@@ -84,6 +85,8 @@ type Task struct {
 	// OnExit is called by ReportExit, and returns once the outcome is on disk. Only its first call
 	// counts. It may be nil.
 	OnExit func(*pb.Outcome)
+	// Facts gets what the layers of Standard find out about the attempt. It may be nil.
+	Facts *verdict.Facts
 
 	collect func(jobtree.Tree) // implements CollectArtifacts; nil: the job has no files to store
 }
@@ -107,30 +110,16 @@ type Framed interface {
 
 // Standard wraps next in the layers that every kind of job has. They begin the log with the
 // worker's name and end it with the outcome, limit run time and log size, and store artifacts. They
-// also turn failures that the worker caused into errors (see BlameWorker), and mask the job's
+// also turn failures that the worker caused into errors (see package verdict), and mask the job's
 // secrets in the log and the outcome.
 func Standard(next Executor, worker string) Executor {
 	// Masked lies inside the layers that cut the log or insert lines into it. Otherwise they could
 	// split a secret before it is masked.
-	limited := WithFiles(notesTrouble{BlameWorker(announcesEnd{Timed(Limited(Masked(Echoed(scanned{next}))))})})
+	limited := judged{Timed(Limited(Masked(Echoed(scanned{next}))))}
 	if _, ok := next.(Framed); ok {
 		return limited
 	}
 	return Logged(limited, worker)
-}
-
-// announcesEnd calls a task's OnBuildEnd, and reports the exit if the executor has not.
-type announcesEnd struct{ next Executor }
-
-func (e announcesEnd) Run(ctx context.Context, t Task, out io.Writer) (*pb.Outcome, error) {
-	outcome, err := e.next.Run(ctx, t, out)
-	if t.OnBuildEnd != nil {
-		t.OnBuildEnd()
-	}
-	if err == nil {
-		t.ReportExit(outcome)
-	}
-	return outcome, err
 }
 
 // Refuse returns an executor that runs nothing: every attempt ends with the outcome.

@@ -14,6 +14,7 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/internal/attempt/outage"
 	"github.com/weirbuild/weir/workerd/internal/attempt/phase"
+	"github.com/weirbuild/weir/workerd/internal/attempt/verdict"
 	"github.com/weirbuild/weir/workerd/internal/process/usage"
 )
 
@@ -167,7 +168,7 @@ func TestEndedAndGrace(t *testing.T) {
 			t.Errorf("%v: %v, %v, grace %s", cause, o, err, Grace(cause, time.Minute))
 		}
 	}
-	if o := Failed("%s", strings.Repeat("é", 2000)); len(o.GetMessage()) > maxMessage || !strings.HasSuffix(o.GetMessage(), "...") {
+	if o := Failed("%s", strings.Repeat("é", 2000)); len(o.GetMessage()) > verdict.MaxMessage || !strings.HasSuffix(o.GetMessage(), "...") {
 		t.Errorf("a long message has %d bytes", len(o.GetMessage()))
 	}
 }

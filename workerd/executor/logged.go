@@ -13,6 +13,7 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/internal/attempt/outage"
 	"github.com/weirbuild/weir/workerd/internal/attempt/phase"
+	"github.com/weirbuild/weir/workerd/internal/attempt/verdict"
 	"github.com/weirbuild/weir/workerd/internal/process/usage"
 )
 
@@ -78,27 +79,18 @@ func lastLine(o *pb.Outcome, err error, earlierFailure string) string {
 	_, away := errors.AsType[*outage.Error](err)
 	switch {
 	case away:
-		return logtext.JobStopped + ": " + oneLine(err.Error())
+		return logtext.JobStopped + ": " + verdict.OneLine(err.Error())
 	case err != nil:
-		return logtext.JobStopped + " by its worker: " + oneLine(err.Error())
+		return logtext.JobStopped + " by its worker: " + verdict.OneLine(err.Error())
 	case o.GetKind() == pb.OutcomeKind_OUTCOME_SUCCEEDED && earlierFailure != "":
-		return logtext.JobSucceeded + ", but " + oneLine(earlierFailure)
+		return logtext.JobSucceeded + ", but " + verdict.OneLine(earlierFailure)
 	case o.GetKind() == pb.OutcomeKind_OUTCOME_SUCCEEDED:
 		return logtext.JobSucceeded
 	case o.GetKind() == pb.OutcomeKind_OUTCOME_CANCELLED:
 		return logtext.JobCancelled
 	default:
-		return strings.TrimSuffix(logtext.JobFailed+": "+oneLine(o.GetMessage()), ": ")
+		return strings.TrimSuffix(logtext.JobFailed+": "+verdict.OneLine(o.GetMessage()), ": ")
 	}
-}
-
-// oneLine makes text fit a single line of the log and of an outcome.
-func oneLine(s string) string {
-	s = strings.Join(strings.FieldsFunc(s, func(r rune) bool { return r == '\n' || r == '\r' }), "; ")
-	if len(s) > maxMessage {
-		s = s[:maxMessage-len(ellipsis)] + ellipsis
-	}
-	return strings.ToValidUTF8(s, "?")
 }
 
 // lineWriter tracks whether the next write begins a line.

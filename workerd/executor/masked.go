@@ -11,6 +11,7 @@ import (
 
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/internal/attempt/mask"
+	"github.com/weirbuild/weir/workerd/internal/attempt/verdict"
 )
 
 // Masked keeps the values of a job's secrets out of its log, its outcome and its
@@ -36,7 +37,7 @@ func (e masked) Run(ctx context.Context, t Task, out io.Writer) (*pb.Outcome, er
 		outcome = maskedOutcome(outcome, values)
 	}
 	if err != nil {
-		err = &maskedError{mask.String(err.Error(), values...), err}
+		err = mask.Error(err, values...)
 	}
 	return outcome, err
 }
@@ -52,17 +53,8 @@ func maskedOutcome(o *pb.Outcome, values [][]byte) *pb.Outcome {
 // a secret, so a partial secret before the final ellipsis is masked too.
 func maskedMessage(text string, values [][]byte) string {
 	text = mask.String(text, values...)
-	if begin, cut := strings.CutSuffix(text, ellipsis); cut {
-		return mask.String(begin, values...) + ellipsis
+	if begin, cut := strings.CutSuffix(text, verdict.Ellipsis); cut {
+		return mask.String(begin, values...) + verdict.Ellipsis
 	}
 	return text
 }
-
-// maskedError is an error whose text shows no secret.
-type maskedError struct {
-	text string
-	err  error
-}
-
-func (e *maskedError) Error() string { return e.text }
-func (e *maskedError) Unwrap() error { return e.err }

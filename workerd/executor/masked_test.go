@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/workerd/internal/attempt/verdict"
 )
 
 // No secret appears in the log, the outcome or an error, even if it is split across two writes.
@@ -77,7 +78,7 @@ func TestMaskedHidesPartialSecrets(t *testing.T) {
 			"a log limit":  {[]string{"0123456789", secret, "x"}, succeeded, "0123456789***x\n"},
 			"a time limit": {[]string{"correct horse", "wait", " battery staple"}, succeeded, "\nTime limit of 1s reached: stopping the job\n***\n"},
 			"a kill":       {[]string{"correct horse"}, succeeded, "***\n"},
-			"a message":    {nil, Failed("%s", strings.Repeat("x", maxMessage-15)+secret), "***...\n"},
+			"a message":    {nil, Failed("%s", strings.Repeat("x", verdict.MaxMessage-15)+secret), "***...\n"},
 		} {
 			e := Standard(executorFunc(func(ctx context.Context, _ Task, out io.Writer) (*pb.Outcome, error) {
 				for _, piece := range c.pieces {

@@ -9,8 +9,8 @@ import (
 	"github.com/weirbuild/weir/internal/protocol/logtext"
 	"github.com/weirbuild/weir/proto/longoutput"
 	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/workerd/internal/attempt/verdict"
 	"github.com/weirbuild/weir/workerd/internal/jobfiles"
-	"github.com/weirbuild/weir/workerd/internal/jobfiles/offers"
 	"github.com/weirbuild/weir/workerd/internal/jobfiles/transfer"
 )
 
@@ -20,9 +20,9 @@ import (
 // LateArtifactsLine tells the reader of a log why the job's result may differ from the log's last line.
 const LateArtifactsLine = logtext.ArtifactsNotStoredYet + "the worker stores them if this attempt's result still counts"
 
-// keepOffer keeps the packed artifacts for a build that has ended with exit, which may be nil. A later call
-// replaces the outcome.
-func (c *collection) keepOffer(files *jobfiles.Attempt, exit *pb.Outcome) {
+// keepOffer keeps the packed artifacts for a build of which f is known so far. A later call replaces the outcome.
+func (c *collection) keepOffer(files *jobfiles.Attempt, f verdict.Facts) {
+	exit := verdict.JudgeBuild(f).Outcome
 	hasExited := exit.GetKind() == pb.OutcomeKind_OUTCOME_SUCCEEDED || exit.GetKind() == pb.OutcomeKind_OUTCOME_FAILED
 	// Long output becomes a part of the log, and only if the attempt is not interrupted.
 	hasShortResult := hasExited && len(exit.Output) <= longoutput.MaxInlineBytes
@@ -30,19 +30,14 @@ func (c *collection) keepOffer(files *jobfiles.Attempt, exit *pb.Outcome) {
 	if old, _ := files.Offer(); !c.hasOffer || (old != nil && proto.Equal(old.Exit, exit)) {
 		return
 	}
-	stored := &collection{ // as c will be after a successful upload
-		secrets:      c.secrets,
-		isRequired:   c.isRequired,
-		isDeployment: c.isDeployment,
-		artifacts:    c.artifacts,
-		err:          c.artifacts.Refusal,
-		isStored:     true,
-	}
-	result, err := stored.applyArtifactResult(proto.CloneOf(exit))
+	f.Files = c.describeFiles()
+	f.Files.IsStored = true // as they will be after a successful upload
+	f.Files.Err = c.artifacts.Refusal
+	result, err := verdict.Judge(f)
 	c.hasOffer = err == nil
 	if c.hasOffer {
 		// After an error, only a restart loses the artifacts.
-		_ = c.artifacts.KeepOffer(proto.CloneOf(exit), result, c.isDeployment)
+		_ = c.artifacts.KeepOffer(exit, result, c.job.IsDeployment)
 	}
 }
 
@@ -66,13 +61,6 @@ func (c *collection) releaseArtifacts(ctx context.Context, files *jobfiles.Attem
 
 // isInterruption reports whether an executor's error only says that the attempt was stopped.
 func isInterruption(ctx context.Context, err error) bool {
-	_, isFault := errors.AsType[*FaultError](err)
+	_, isFault := errors.AsType[*verdict.FaultError](err)
 	return ctx.Err() != nil && errors.Is(err, context.Cause(ctx)) && !isFault
-}
-
-// JudgeRefusedOffer returns the outcome of an attempt whose offered artifacts the cluster has refused with a
-// *jobfault.Failure. As with Executor.Run, an error means that the job is not at fault.
-func JudgeRefusedOffer(o *offers.Offer, refusal error) (*pb.Outcome, error) {
-	c := &collection{err: refusal, isDeployment: o.IsDeployment}
-	return c.applyArtifactResult(proto.CloneOf(o.Exit))
 }

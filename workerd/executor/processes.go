@@ -11,6 +11,7 @@ import (
 
 	"github.com/weirbuild/weir/internal/protocol/logtext"
 	"github.com/weirbuild/weir/workerd/internal/attempt/mask"
+	"github.com/weirbuild/weir/workerd/internal/attempt/verdict"
 	"github.com/weirbuild/weir/workerd/internal/process/proclist"
 )
 
@@ -100,7 +101,7 @@ func printableLine(command string) string {
 		return r
 	}, command))
 	if len(line) > maxListedCommand {
-		return string(line[:maxListedCommand]) + ellipsis
+		return string(line[:maxListedCommand]) + verdict.Ellipsis
 	}
 	return string(line)
 }

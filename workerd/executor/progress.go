@@ -47,12 +47,3 @@ func (t Task) ReportExit(o *pb.Outcome) {
 		t.OnExit(o)
 	}
 }
-
-// FaultError is an error of the worker that a fault of its machine explains.
-type FaultError struct {
-	Fault pb.MachineFault
-	Err   error
-}
-
-func (e *FaultError) Error() string { return e.Err.Error() }
-func (e *FaultError) Unwrap() error { return e.Err }

@@ -7,8 +7,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/internal/attempt/mask"
+	"github.com/weirbuild/weir/workerd/internal/attempt/verdict"
 )
 
 // Time limits for storing the workspace changes of a command that was stopped. The worker still
@@ -51,30 +51,20 @@ func withGracePeriod(ctx context.Context, kill <-chan struct{}) (lasting context
 // most a late result from such an attempt, and the artifacts that it has packed already.
 func IsFenced(ctx context.Context) bool { return errors.Is(context.Cause(ctx), ErrFenced) }
 
-// rescueChanges stores the workspace changes of a command that was stopped, and returns the
-// command's result. stopped is the attempt's context.
-//
-// The cluster keeps files only for a job with a result. A command that its worker has killed is
-// therefore reported as cancelled, not as an error; it would not be repeated anyway.
-func (c *collection) rescueChanges(ctx, stopped context.Context, user *Console) (*pb.Outcome, error) {
-	outcome, err := Ended(stopped)
+// rescueChanges stores the workspace changes of a command that was stopped.
+func (c *collection) rescueChanges(user *Console) {
 	if c.err == nil {
-		c.err = c.artifacts.Upload(ctx, c)
+		c.err = c.artifacts.Upload(c.storing, c)
 	}
-	if c.err != nil {
+	switch {
+	case c.err != nil:
 		c.tellUser(user, fmt.Sprintf("the command's changes could not be stored after all: %v", c.err))
-		return outcome, err
-	}
-	if c.artifacts.Refusal != nil {
+	case c.artifacts.Refusal != nil:
 		c.tellUser(user, c.artifacts.Refusal.Error())
 	}
-	if err != nil {
-		outcome = &pb.Outcome{Kind: pb.OutcomeKind_OUTCOME_CANCELLED, Message: err.Error()}
-	}
-	return outcome, nil
 }
 
 func (c *collection) tellUser(user *Console, line string) {
 	c.writeLine(line)
-	user.ShowNotice(oneLine(mask.String(line, c.secrets...)))
+	user.ShowNotice(verdict.OneLine(mask.String(line, c.job.Secrets...)))
 }

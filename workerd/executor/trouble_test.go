@@ -43,7 +43,7 @@ func TestTroubleOfTheMachineIsRecorded(t *testing.T) {
 		if !c.hasStarted {
 			task.Progress.ReportPreparing()
 		}
-		o, err := notesTrouble{c.end}.Run(t.Context(), task, io.Discard)
+		o, err := judged{c.end}.Run(t.Context(), task, io.Discard)
 		if o.GetKind() != c.kind || o.GetMachineFault() != c.fault || (err != nil) != (c.kind == 0) {
 			t.Errorf("%s: %v, %v", name, o, err)
 		}
@@ -58,7 +58,7 @@ func TestFailureDuringShutdownIsTheMachinesFault(t *testing.T) {
 		pb.OutcomeKind_OUTCOME_CANCELLED: 0,
 	} {
 		task := Task{Progress: new(Progress), IsMachineStopping: func() bool { return true }}
-		o, err := notesTrouble{BlameWorker(endsWith{outcome: &pb.Outcome{Kind: kind}})}.Run(t.Context(), task, io.Discard)
+		o, err := judged{endsWith{outcome: &pb.Outcome{Kind: kind}}}.Run(t.Context(), task, io.Discard)
 		if err != nil || o.Kind != kind || o.MachineFault != want {
 			t.Errorf("%v became %v, %v", kind, o, err)
 		}

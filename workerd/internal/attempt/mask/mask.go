@@ -99,6 +99,19 @@ func String(text string, values ...[]byte) string {
 	return b.String()
 }
 
+// Error returns an error that wraps err, and whose text has the values masked.
+func Error(err error, values ...[]byte) error {
+	return &maskedError{String(err.Error(), values...), err}
+}
+
+type maskedError struct {
+	text string
+	err  error
+}
+
+func (e *maskedError) Error() string { return e.text }
+func (e *maskedError) Unwrap() error { return e.err }
+
 // Searcher returns a function that reports whether a text has something to mask. The beginning of a
 // value counts only at the end of a text that is cut off.
 func Searcher(values ...[]byte) func(text string, isCutOff bool) bool {
