@@ -143,9 +143,12 @@ func (f Facts) reportError(err error) *pb.Outcome {
 // describeInterruption returns the outcome for err. An evicted job goes back to the cluster, which counts no
 // failed attempt.
 func (f Facts) describeInterruption(err error) *pb.Outcome {
+	_, isFault := errors.AsType[*FaultError](err)
 	switch {
 	case f.Stop == Restarted:
 		return &pb.Outcome{Kind: restarted, Message: err.Error()}
+	case isFault && f.Exit.GetKind() == failed: // without the fault, that failure would be the job's result
+		return newWorkerError(err.Error(), err)
 	case f.Stop == Moved:
 		return &pb.Outcome{Kind: evicted, Message: f.Move.Reason, ServerWait: f.Move.Wait}
 	case f.ErrKind == GrantRefused:

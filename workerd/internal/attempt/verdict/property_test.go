@@ -80,6 +80,11 @@ var invariants = []invariant{
 			return f.Exit.GetKind() == failed && f.Build.Outcome.GetKind() == failed && !f.Job.IsRepeatable
 		},
 		func(_ Facts, r *pb.Outcome) bool { return r.Kind != workerError }},
+	{"a failed command whose job deserves a repeat keeps its machine's fault",
+		func(f Facts, _ *pb.Outcome) bool {
+			return f.Exit != nil && f.Job.IsRepeatable && DeservesRepeat(f) && f.Exit.Kind == failed
+		},
+		func(_ Facts, r *pb.Outcome) bool { return r.MachineFault != noFault }},
 	{"a sound machine gets no blame",
 		func(f Facts, _ *pb.Outcome) bool {
 			return f.Machine == Machine{} && !f.Files.HasNoRoom && f.Progress != notStarted
