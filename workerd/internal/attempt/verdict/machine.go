@@ -112,7 +112,7 @@ func DeservesRepeat(f Facts) bool { return f.findBlame().err != nil }
 
 // isForLackOfAccess reports whether a report is of a failure that only this worker's lack of access explains.
 func (f Facts) isForLackOfAccess(report *pb.Outcome) bool {
-	isOwnExit := report.ExitCode != 0 || report.Signal != ""
+	isOwnExit := report.ExitCode != 0 || report.Signal != "" || f.Exit.GetKind() == succeeded
 	return f.Machine.LacksAccess && report.Kind == failed && report.MachineFault == noFault && !isOwnExit
 }
 
