@@ -70,7 +70,9 @@ func TestArtifactsFollowTheOutcome(t *testing.T) {
 		t.Errorf("fenced: %+v", r)
 	}
 	wantNothingLeft(t, e)
-	testenv.Must(t, os.Remove(filepath.Join(dir, "artifacts"))) // fails unless it is empty
+	if err := os.Remove(filepath.Join(dir, "artifacts")); err != nil {
+		t.Errorf("packed artifacts are left: %v", err)
+	}
 	if left, err := os.ReadDir(dir); err != nil || len(left) > 0 {
 		t.Errorf("scratch files: %v, %v", left, err)
 	}
