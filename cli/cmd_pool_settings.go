@@ -241,7 +241,7 @@ func settingsText(p *pb.Pool) (set, defaults string) {
 		case s.Of(p.Config) != 0 && s.Of(p.Config) != s.Initial:
 			set += pair
 		// The pool is older than today's default. Its value differs from the help, so list it as set.
-		case s.Initial != 0 && s.Level >= fsm.FirstGatedLevel && s.Of(p.Effective) != s.Initial:
+		case s.OldPoolsKeepDefault && s.Of(p.Effective) != s.Initial:
 			inherited += pair
 		default:
 			defaults += pair

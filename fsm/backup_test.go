@@ -266,9 +266,6 @@ func recoverSkipping(jobs uint32) *pb.Command {
 func TestSkippedJobIDs(t *testing.T) {
 	_, _, saved := recordLog(t, 1, 300)
 	last, s := saved.LastJob(), fsm.New()
-	if jobs, level := s.JobsToSkip(); jobs != 0 || level != 0 {
-		t.Errorf("a cluster with older members would skip %d ids, at level %d", jobs, level)
-	}
 	fsmtest.Apply(t, s, &pb.Command{Op: &pb.Command_SetFeatureLevel{SetFeatureLevel: &pb.SetFeatureLevel{Level: fsm.FeatureLevel}}})
 	for _, step := range []struct {
 		what     string

@@ -29,16 +29,6 @@ func (s *State) bumpEpoch(c *pb.BumpEpoch) Result {
 	return Result{}
 }
 
-// JobsToSkip returns how many job ids to skip when the end of the Raft log has been lost, and the
-// feature level that skipping requires. If a new job got the id of a lost job, a client waiting for
-// the lost job would get the wrong result.
-func (s *State) JobsToSkip() (jobs, level uint32) {
-	if s.level < SkipJobsLevel {
-		return 0, 0
-	}
-	return 1_000_000, SkipJobsLevel
-}
-
 func (s *State) skipJobs(n uint32) {
 	s.lastJob += JobID(n)
 	s.skipped += uint64(n)
@@ -83,16 +73,18 @@ func (s *State) noteBegun(c *pb.NoteBegun) Result {
 	return Result{}
 }
 
-// msPerSkippedJob assumes that a cluster gets no more than 100 jobs a second over long periods.
-const msPerSkippedJob = 10
+const (
+	minSkippedJobs = 1_000_000
+	// msPerSkippedJob assumes that a cluster gets no more than 100 jobs a second over long periods.
+	msPerSkippedJob = 10
+)
 
-// JobsToSkipAfter is like JobsToSkip, for a state that is ageMs old. The older the state, the more
-// ids are skipped. A second recovery or restore from the same state therefore also skips the ids
-// that were assigned after the first recovery, although the state has no record of them.
-func (s *State) JobsToSkipAfter(ageMs int64) (jobs, level uint32) {
-	jobs, level = s.JobsToSkip()
-	if jobs == 0 {
-		return 0, 0
-	}
-	return uint32(min(int64(jobs)+max(ageMs, 0)/msPerSkippedJob, math.MaxUint32)), level
+// JobsToSkip returns how many job ids to skip when the end of the Raft log has been lost, and the state
+// is ageMs old. If a new job got the id of a lost job, a client waiting for the lost job would get the
+// wrong result.
+//
+// The older the state, the more ids are skipped. A second recovery or restore from the same state
+// therefore also skips the ids that were assigned after the first, although the state has no record of them.
+func JobsToSkip(ageMs int64) uint32 {
+	return uint32(min(minSkippedJobs+max(ageMs, 0)/msPerSkippedJob, math.MaxUint32))
 }

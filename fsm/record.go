@@ -17,7 +17,7 @@ import (
 // FairStart, so a client that submits much does not delay one that submits little.
 
 // JobID is the number of a job. Ids count up from 1. A recovery, or a restore into another cluster,
-// skips a million of them or more: see JobsToSkipAfter.
+// skips a million of them or more: see JobsToSkip.
 type JobID uint64
 
 // String returns the decimal number.

@@ -9,8 +9,8 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// Setting describes a setting of a pool. Validation, defaults, feature levels, flags, `weir
-// pool show` and the table of limits all use it.
+// Setting describes a setting of a pool. Validation, defaults, flags, `weir pool show`
+// and the table of limits all use it.
 type Setting struct {
 	Field   protoreflect.Name // name in pb.PoolConfig; the flag's name leaves out the suffix _ms or _bytes
 	Section string            // section of the help
@@ -20,14 +20,15 @@ type Setting struct {
 	// old commands are replayed with it.
 	Default int64
 	// Initial is the value that the API stores when it is given 0; 0: the API stores no value. To
-	// change the default for new pools, set Initial. If the setting needs a gated feature level,
-	// existing pools keep Default until the setting is set or reset.
+	// change the default for new pools, set Initial.
 	Initial int64
+	// OldPoolsKeepDefault means that a pool without a value gets Initial only when this setting is reset.
+	// Otherwise it gets Initial with the next change of any setting.
+	OldPoolsKeepDefault bool
 	// DefaultIs describes the default if another setting or the node decides it.
 	DefaultIs string
 
-	Min, Max int64  // range of valid values; 0 is always allowed too
-	Level    uint32 // the feature level that introduced the setting; 0: all nodes know it
+	Min, Max int64 // range of valid values; 0 is always allowed too
 }
 
 // Settings lists the settings of a pool in display order. It leaves out the recipient for secrets,
@@ -42,23 +43,23 @@ var Settings = []Setting{
 		Help: "most `jobs` of one client that may wait",
 	},
 	{
-		Field: "max_running", Section: "The queue", Max: MaxQueued, Level: ConcurrencyLevel,
+		Field: "max_running", Section: "The queue", Max: MaxQueued,
 		Help: "most `jobs` that run at a time",
 	},
 	{
-		Field: "max_running_per_client", Section: "The queue", Max: MaxQueued, Level: ConcurrencyLevel,
+		Field: "max_running_per_client", Section: "The queue", Max: MaxQueued,
 		Help: "most `jobs` of one client that run at a time, unless the client has its own limit",
 	},
 	{
-		Field: "max_urgent_per_hour", Section: "The queue", Max: MaxQueued, Level: UrgentLimitLevel,
+		Field: "max_urgent_per_hour", Section: "The queue", Max: MaxQueued,
 		Help: "most urgent `jobs` of one client in an hour",
 	},
 	{
-		Field: "max_urgent_per_hour_total", Section: "The queue", Max: MaxQueued, Level: AllowanceLevel,
+		Field: "max_urgent_per_hour_total", Section: "The queue", Max: MaxQueued,
 		Help: "most urgent `jobs` of all clients in an hour",
 	},
 	{
-		Field: "shares", Section: "The queue", Level: ShareRuleLevel, Max: int64(pb.ShareRule_SHARE_RULE_OCLUSTER),
+		Field: "shares", Section: "The queue", OldPoolsKeepDefault: true, Max: int64(pb.ShareRule_SHARE_RULE_OCLUSTER),
 		Default: int64(pb.ShareRule_SHARE_RULE_OCLUSTER), Initial: int64(pb.ShareRule_SHARE_RULE_LOAD),
 		Help: "divide slots among clients by their load, or by estimated job times as OCluster does",
 	},
@@ -67,7 +68,7 @@ var Settings = []Setting{
 		Help: "longest `time` an attempt may run; without this setting, jobs may ask for up to 720h",
 	},
 	{
-		Field: "wait_limit_ms", Section: "Limits of a job", Max: MaxDuration, Level: WaitLimitLevel,
+		Field: "wait_limit_ms", Section: "Limits of a job", Max: MaxDuration,
 		Help: "longest `time` a job may wait for a worker",
 	},
 	{
@@ -75,7 +76,7 @@ var Settings = []Setting{
 		Help: "largest log `size` of a job, e.g. 1GiB; without this setting, jobs may ask for up to 16GiB",
 	},
 	{
-		Field: "terminals", Section: "Limits of a job", Default: on, Max: off, Level: TerminalsLevel,
+		Field: "terminals", Section: "Limits of a job", Default: on, Max: off,
 		Help: "let clients have a terminal or a second process in their jobs",
 	},
 	{
@@ -103,23 +104,23 @@ var Settings = []Setting{
 		Help: "`time` to keep finished jobs",
 	},
 	{
-		Field: "max_upload_bytes", Section: "Files", Default: 20 << 30, Max: MaxUploadBytes, Level: BundleLevel,
+		Field: "max_upload_bytes", Section: "Files", Default: 20 << 30, Max: MaxUploadBytes,
 		Help: "largest `size` of a job's artifacts, its uploaded directory, or one saved cache",
 	},
 	{
-		Field: "max_upload_files", Section: "Files", Default: 1_000_000, Max: MaxUploadFiles, Level: BundleLevel,
+		Field: "max_upload_files", Section: "Files", Default: 1_000_000, Max: MaxUploadFiles,
 		Help: "most `files` in each of these",
 	},
 	{
-		Field: "max_stored_per_client_bytes", Section: "Files", Default: 200 << 30, Max: 1 << 50, Level: BundleLevel,
+		Field: "max_stored_per_client_bytes", Section: "Files", Default: 200 << 30, Max: 1 << 50,
 		Help: "largest `size` of all files that one client stores, compressed",
 	},
 	{
-		Field: "keep_files_for_ms", Section: "Files", Default: 14 * 24 * 3600 * 1000, Max: MaxDuration * 10, Level: BundleLevel,
+		Field: "keep_files_for_ms", Section: "Files", Default: 14 * 24 * 3600 * 1000, Max: MaxDuration * 10,
 		Help: "`time` to keep artifacts, and saved caches that no job uses",
 	},
 	{
-		Field: "share_caches", Section: "Files", Default: on, Max: int64(pb.CacheSharing_CACHE_SHARING_ALL), Level: BundleLevel,
+		Field: "share_caches", Section: "Files", Default: on, Max: int64(pb.CacheSharing_CACHE_SHARING_ALL),
 		Help: "save the directories of --cache for the pool's other workers; with all, the caches of OBuilder specs too",
 	},
 	{
@@ -131,23 +132,23 @@ var Settings = []Setting{
 		Help: "estimated `time` of a job on any other worker",
 	},
 	{
-		Field: "learn", Section: "Choosing workers", Default: off, Initial: on, Max: off, Level: LearningLevel,
+		Field: "learn", Section: "Choosing workers", Default: off, Initial: on, Max: off,
 		Help: "estimate job times from measured run times instead",
 	},
 	{
-		Field: "steal", Section: "Choosing workers", Default: off, Initial: on, Max: off, Level: LearningLevel,
+		Field: "steal", Section: "Choosing workers", Default: off, Initial: on, Max: off,
 		Help: "let idle workers take jobs that would wait too long for the worker with their cache",
 	},
 	{
-		Field: "hold_back", Section: "Choosing workers", Default: off, Initial: on, Max: off, Level: HoldBackLevel,
+		Field: "hold_back", Section: "Choosing workers", Default: off, Initial: on, Max: off, OldPoolsKeepDefault: true,
 		Help: "give a worker no jobs for a while if work keeps failing there that succeeds elsewhere",
 	},
 	{
-		Field: "reserve_memory", Section: "Choosing workers", Default: off, Initial: on, Max: off, Level: MemoryLevel,
+		Field: "reserve_memory", Section: "Choosing workers", Default: off, Initial: on, Max: off, OldPoolsKeepDefault: true,
 		Help: "let a job's --memory take its part of a worker's slots, and send jobs to workers that allow their limits",
 	},
 	{
-		Field: "wide_after_ms", Section: "Choosing workers", Default: 60_000, Max: MaxDuration, Level: WideJobLevel,
+		Field: "wide_after_ms", Section: "Choosing workers", Default: 60_000, Max: MaxDuration,
 		Help: "`time` a job that needs several slots waits at the head of the queue before a worker keeps slots free for it",
 	},
 }

@@ -9,9 +9,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"time"
 
-	"github.com/weirbuild/weir/fsm"
 	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/bundle"
 	"github.com/weirbuild/weir/proto/client"
@@ -77,17 +75,6 @@ func TestUploadDirNamesThePoolsLimit(t *testing.T) {
 			client.UploadOptions{Packing: func(int64, int64) { t.Error("files were read") }})
 		if client.Reason(err) != reason.Full || !strings.HasSuffix(client.Message(err), flag) {
 			t.Errorf("pool %s: %v", pool, err)
-		}
-	}
-}
-
-func TestFilesNeedTheirFeatureLevel(t *testing.T) {
-	c := clustertest.Start(t, clustertest.Options{Nodes: 1, Older: fsm.BundleLevel - 1})
-	weir := c.Client(c.Admin).RetryFor(time.Minute)
-	_, openErr := weir.OpenArtifacts(t.Context(), 1)
-	for _, err := range []error{openErr, weir.UploadDir(t.Context(), &pb.SubmitRequest{Spec: &pb.JobSpec{}}, t.TempDir(), client.UploadOptions{})} {
-		if !client.Refused(err) || !strings.Contains(client.Message(err), "upgrade all of its nodes") {
-			t.Errorf("got %v", err)
 		}
 	}
 }

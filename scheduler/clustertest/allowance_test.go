@@ -3,44 +3,12 @@
 package clustertest
 
 import (
-	"strings"
 	"testing"
 
-	"github.com/weirbuild/weir/fsm"
-	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/proto/reason"
 )
-
-// A new command is refused while a member runs an older release, which would stop on it. It works once that
-// member is upgraded.
-func TestWhatIsNewWaitsForEveryMember(t *testing.T) {
-	testenv.Slow(t, "takes seconds")
-	c := Start(t, Options{Older: fsm.AllowanceLevel - 1})
-	c.NewPool("arm", nil)
-	c.NewClient("ci")
-	half := 0.5
-	set := &pb.SetAllowanceRequest{Client: "ci", Pool: "arm", Rate: &half}
-	_, err := c.Client(c.Admin).Admin().SetAllowance(c.Context(), set)
-	if client.Reason(err) != reason.Refused || !strings.Contains(err.Error(), "the cluster has agreed on 4") {
-		t.Fatalf("with an older member: %v", err)
-	}
-	old := c.Nodes[2]
-	old.Stop()
-	old.Level = 0
-	old.Start()
-	c.awaitLevel(fsm.FeatureLevel)
-	admin := c.Client(c.Admin).Admin()
-	now, err := admin.SetAllowance(c.Context(), set)
-	for client.Reason(err) == reason.UnknownOutcome { // an election came in between
-		now, err = admin.SetAllowance(c.Context(), set)
-	}
-	c.must(err)
-	if len(now.Pools) != 1 || now.Pools[0].Pool != "arm" || now.Pools[0].Rate != half || now.Rate != 1 {
-		t.Errorf("the client has %v", now)
-	}
-}
 
 // A client's allowance for one pool applies to that pool at once, even to jobs that are already
 // queued. The pool's status shows the client's rate in that pool.

@@ -33,7 +33,6 @@ type Options struct {
 	Nodes  int
 	Change func(*scheduler.Config) // edits every node's configuration, after the defaults are set
 	Level  hclog.Level             // level of the log that a failed test prints; 0 means info
-	Older  uint32                  // if not 0, the last node poses as an older release with this feature level
 	Ahead  time.Duration           // how far all nodes' clocks are ahead of the test's clock
 
 	HashEvery  time.Duration // interval of the state hashes that nodes compare; 0 means the default
@@ -66,6 +65,18 @@ type Cluster struct {
 // capability.
 func Start(t testing.TB, o Options) *Cluster {
 	t.Helper()
+	c := newCluster(t, o)
+	for _, n := range c.Nodes {
+		n.Start()
+	}
+	c.Admin = c.initAdmin()
+	c.awaitLevel(fsm.FeatureLevel)
+	return c
+}
+
+// newCluster makes a cluster whose nodes are not started.
+func newCluster(t testing.TB, o Options) *Cluster {
+	t.Helper()
 	o.Nodes = cmp.Or(o.Nodes, 3)
 	c := &Cluster{Net: NewNetwork(), t: t, options: o, dir: t.TempDir()}
 	t.Cleanup(c.printLogOfFailure)
@@ -78,18 +89,13 @@ func Start(t testing.TB, o Options) *Cluster {
 		c.Nodes = append(c.Nodes, c.newNode(fmt.Sprintf("n%d", i+1)))
 	}
 	t.Cleanup(c.stop)
-	c.Nodes[o.Nodes-1].Level = o.Older
 	for _, n := range c.Nodes {
 		n.Ahead = o.Ahead
-		n.Start()
 	}
-	c.Admin = c.initAdmin()
-	c.awaitLevel(cmp.Or(o.Older, fsm.FeatureLevel))
 	return c
 }
 
-// awaitLevel waits until every node has applied a feature level. Until then, newer commands are
-// refused and the audit is incomplete.
+// awaitLevel waits until every node has applied a feature level.
 func (c *Cluster) awaitLevel(level uint32) {
 	c.t.Helper()
 	for _, n := range c.Nodes {

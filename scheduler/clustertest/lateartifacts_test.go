@@ -391,20 +391,6 @@ func TestEvictedDeploymentKeepsItsArtifactsUnlessItIsNamed(t *testing.T) {
 	})
 }
 
-func TestEvictionSaysThatOlderNodesKeepTheWait(t *testing.T) {
-	c := startLateCluster(t, lateOptions{Options: Options{Older: fsm.FinalEvictionLevel - 1}})
-	c.beginWait()
-	if r := c.evictJobs(); !slices.Equal(r.KeepArtifacts, []uint64{c.job}) || len(r.Jobs) > 0 {
-		t.Errorf("the eviction answers %v", r)
-	}
-	_, err := c.Client(c.Admin).Admin().EvictJobs(c.Context(), &pb.EvictJobsRequest{Pool: "p", Worker: "w1", Jobs: []uint64{c.job}})
-	if !strings.Contains(client.Message(err), "feature level 21") {
-		t.Errorf("the eviction of the named job fails with %v", err)
-	}
-	c.uplink.limitUploads(unlimited)
-	c.checkEnd(pb.OutcomeKind_OUTCOME_SUCCEEDED, "", 1, true)
-}
-
 func TestLateArtifactsOnSlowUplinkBesideFreeWorker(t *testing.T) {
 	testenv.Slow(t, "uploads for longer than a time to live")
 	const rate, slowFor = 2 << 20, 3 * lateTTL / 2
@@ -447,15 +433,4 @@ func TestLateArtifactsOverQuota(t *testing.T) {
 	})
 	c.reconnectAtFullSpeed()
 	c.checkEnd(pb.OutcomeKind_OUTCOME_FAILED, "--max-stored-per-client", 1, false)
-}
-
-func TestLateArtifactsWithOlderNodes(t *testing.T) {
-	c := startLateCluster(t, lateOptions{Options: Options{Older: fsm.LateArtifactsLevel - 1}, spec: asDeployment})
-	c.beginUpload()
-	if files := c.listPackedFiles(); len(files) > 0 {
-		t.Errorf("the worker keeps %v", files)
-	}
-	c.loseLease()
-	c.reconnectAtFullSpeed()
-	c.checkEnd(pb.OutcomeKind_OUTCOME_WORKER_ERROR, undeliveredMessage, 1, false)
 }

@@ -7,19 +7,18 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/weirbuild/weir/fsm"
 	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// A pool created before the upgrade ignores memory until reserve_memory is turned on. The memory
-// size of a worker that stayed connected is then known. Reservations survive a change of leader.
-func TestMemoryAcrossAnUpgradeAndAFailover(t *testing.T) {
+// A pool of an early release ignores memory until reserve_memory is turned on. Reservations survive a
+// change of leader.
+func TestMemoryInAnOldPoolAndAcrossAFailover(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
-	c := Start(t, Options{Older: fsm.MemoryLevel - 1})
+	c := Start(t, Options{})
 	builds := NewBuilds()
 	builds.Resources = &pb.WorkerResources{MemoryBytes: 16 << 30}
-	c.StartWorker(c.NewPool("old", nil), "old", "w", 8, builds)
+	c.StartWorker(c.newOldPool("old"), "old", "w", 8, builds)
 	admin, ci := c.Client(c.Admin).Admin(), c.Client(c.NewClient("ci"))
 	submit := func(gate string, memory int64) uint64 {
 		spec := Job("hold", gate)
@@ -43,17 +42,6 @@ func TestMemoryAcrossAnUpgradeAndAFailover(t *testing.T) {
 			t.Errorf("job %d has the reservation %v (in full: %v), want %d slots (%v)", id, a.Reservation, isReserved, wantSlots, wantReserved)
 		}
 	}
-	awaitStart(submit("first", 6<<30), 0, false)
-
-	older := c.Nodes[2]
-	older.Stop()
-	older.Level = 0
-	older.Start()
-	c.awaitLevel(fsm.FeatureLevel)
-	c.Wait("the worker's memory", func() bool {
-		r, err := admin.ListWorkers(c.Context(), &pb.ListWorkersRequest{Pool: "old"})
-		return err == nil && r.Workers[0].Connected && r.Workers[0].Resources != nil
-	})
 	awaitStart(submit("first", 6<<30), 0, false)
 	c.Wait("the update", func() bool { // an election may come in between
 		_, err := admin.UpdatePool(c.Context(), &pb.UpdatePoolRequest{Name: "old", ToDefault: []string{"reserve_memory"}})

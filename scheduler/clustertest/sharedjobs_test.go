@@ -325,19 +325,10 @@ func TestSharingEndsWithEitherClient(t *testing.T) {
 	}
 }
 
-// Sharing jobs is refused until every member runs a release that supports it. Then all nodes
-// enforce it, also after a change of leader and a restore.
+// All nodes enforce the sharing of jobs, also after a change of leader and a restore.
 func TestSharingIsReplicated(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
-	c := startFileCluster(t, Options{Older: fsm.SharedJobsLevel - 1}).newTeam("ada")
-	_, err := c.Client(c.Admin).Admin().ShareJobs(c.Context(), &pb.ShareJobsRequest{Client: "ci", Viewers: []string{"ada"}, Access: jobsAccess})
-	c.checkRefused("with an older member", err, reason.Refused, "every member must run this version")
-	older := c.Nodes[2]
-	older.Stop()
-	older.Level = 0
-	older.Start()
-	c.awaitLevel(fsm.FeatureLevel)
-
+	c := startFileCluster(t, Options{}).newTeam("ada")
 	c.share(jobsAccess)
 	c.Transfer(c.Client(c.Admin), c.Followers()[0])
 	running := c.startAttempt(c.ci)

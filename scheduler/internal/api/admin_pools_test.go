@@ -28,8 +28,4 @@ func TestPoolsLearnAndStealByDefault(t *testing.T) {
 			t.Errorf("%v: learns: %v, steals: %v; want %v, %v", c.given, got.Learn, got.Steal, c.learn, c.steal)
 		}
 	}
-	if needs := max(fsm.LearningLevel, fsm.PoolUpdateLevel, fsm.PauseLevel, fsm.SecretsLevel, fsm.WaitLimitLevel,
-		fsm.ConcurrencyLevel, fsm.AllowanceLevel, fsm.CacheGroupLevel); fsm.FeatureLevel < needs {
-		t.Errorf("this binary has feature level %d, and its commands need %d", fsm.FeatureLevel, needs)
-	}
 }

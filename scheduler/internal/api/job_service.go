@@ -14,6 +14,9 @@ import (
 	"github.com/weirbuild/weir/scheduler/kinds"
 )
 
+// filterLevel is for 0.12.0, whose clients refuse every search below it, and for the JSON output.
+const filterLevel = 12
+
 // jobService is the service for clients: it submits, shows, watches and cancels jobs.
 type jobService struct {
 	pb.UnimplementedJobServiceServer
@@ -69,7 +72,7 @@ func (s *jobService) ListJobs(ctx context.Context, req *pb.ListJobsRequest) (*pb
 	if req.MaxAgeMs > 0 {
 		filter.Since = max(s.Store.Now()-req.MaxAgeMs, 0)
 	}
-	reply := &pb.ListJobsReply{FilterLevel: fsm.AboutLevel}
+	reply := &pb.ListJobsReply{FilterLevel: filterLevel}
 	known := true
 	var refused error
 	err = s.readState(ctx, req.Stale, func(st *fsm.State) {

@@ -173,8 +173,7 @@ func (t *term) completionCommand(f *flow) *pb.Command {
 	}
 	return &pb.Command{Op: &pb.Command_SealLog{SealLog: &pb.SealLog{
 		Lease: f.lease, Holder: f.holder, Bytes: f.final.bytes, Sha256: f.final.digest[:], Holders: holders,
-		Times: f.marks.Covering(0, f.final.bytes).Encode(), // A state below fsm.LogTimesLevel ignores the times.
-		Loss:  f.final.loss,                                // likewise below fsm.LogLossLevel
+		Times: f.marks.Covering(0, f.final.bytes).Encode(), Loss: f.final.loss,
 	}}}
 }
 

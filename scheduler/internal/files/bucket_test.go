@@ -9,7 +9,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/weirbuild/weir/fsm"
 	"github.com/weirbuild/weir/fsm/fsmtest"
 	"github.com/weirbuild/weir/internal/s3/s3test"
 	"github.com/weirbuild/weir/internal/testenv"
@@ -102,9 +101,8 @@ func (n *testNode) restoreAsOtherCluster() {
 	var snapshot bytes.Buffer
 	_, err := n.Store.Copy(nil).WriteTo(&snapshot)
 	testenv.Must(n.t, err)
-	n.apply(&pb.Command{MinLevel: fsm.BackupLevel, Op: &pb.Command_StageSnapshot{StageSnapshot: &pb.StageSnapshot{Upload: 1, Data: snapshot.Bytes()}}})
+	n.apply(&pb.Command{Op: &pb.Command_StageSnapshot{StageSnapshot: &pb.StageSnapshot{Upload: 1, Data: snapshot.Bytes()}}})
 	n.apply(&pb.Command{
-		MinLevel: fsm.UndoLevel,
 		Op: &pb.Command_RestoreSnapshot{
 			RestoreSnapshot: &pb.RestoreSnapshot{Upload: 1, Parts: 1, Cluster: "old", Undoable: true},
 		},

@@ -10,7 +10,6 @@ import (
 	"fmt"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -79,9 +78,6 @@ type Service struct {
 	bucket  *bucket // nil if the node has no bucket
 	metrics *metrics
 	health  health
-
-	// the budget that the leader has chosen, used until the state records one
-	unrecordedBudget atomic.Pointer[pb.FilesBudget]
 
 	uploads, downloads *slots              // limit the transfers of each caller
 	pushes             *slots              // limits the pushes to each peer

@@ -14,7 +14,6 @@ import (
 func TestFailingWorkerIsNamedAndHeldBack(t *testing.T) {
 	t.Parallel()
 	c, reg := newClusterWithMetrics(t, noExpiry)
-	c.mustPropose(&pb.Command{Op: &pb.Command_SetFeatureLevel{SetFeatureLevel: &pb.SetFeatureLevel{Level: fsm.FeatureLevel}}})
 	sound := c.connect(workerHello("sound", 1))
 	occupySound := func() uint64 {
 		c.submit(&pb.JobSpec{})

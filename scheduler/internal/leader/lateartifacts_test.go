@@ -42,7 +42,6 @@ func TestExplainNamesWaitForArtifactsAndJobsBehindIt(t *testing.T) {
 func TestNewLeaderEndsWaitForArtifactsOfSilentWorker(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, shortTTL)
-	c.mustPropose(&pb.Command{Op: &pb.Command_SetFeatureLevel{SetFeatureLevel: &pb.SetFeatureLevel{Level: fsm.FeatureLevel}}})
 	c.stepDown()
 	c.mustPropose(fsmtest.RegisterWorker("p", "dead", 1))
 	attempt := c.mustPropose(submit(&pb.JobSpec{}, "dead"))

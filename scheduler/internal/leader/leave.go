@@ -33,10 +33,3 @@ func (s *session) confirmLeave() {
 	s.endOnError(s.out.updateAndWake(func() { s.out.forgotten = true }))
 	s.end(io.EOF)
 }
-
-// welcomeLevel returns the cluster's feature level for a Welcome message. It never returns 0,
-// because 0 tells a worker that the leader is too old to take jobs back or to let the worker leave.
-func (t *term) welcomeLevel() (level uint32) {
-	t.store.View(func(st *fsm.State) { level = st.FeatureLevel() })
-	return max(level, 1)
-}

@@ -4,7 +4,6 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/weirbuild/weir/fsm"
 	"github.com/weirbuild/weir/proto/jobkind"
 	"github.com/weirbuild/weir/proto/pb"
 )
@@ -12,7 +11,6 @@ import (
 func newMovingCluster(t *testing.T, attempts uint32) *cluster {
 	t.Parallel()
 	c := newCluster(t, noExpiry)
-	c.mustPropose(&pb.Command{Op: &pb.Command_SetFeatureLevel{SetFeatureLevel: &pb.SetFeatureLevel{Level: fsm.FeatureLevel}}})
 	c.mustPropose(&pb.Command{Op: &pb.Command_UpdatePool{UpdatePool: &pb.UpdatePool{Name: "p", Config: &pb.PoolConfig{BackoffMs: 1, Attempts: attempts}}}})
 	return c
 }

@@ -8,8 +8,6 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// Pruned hints are forgotten once every member supports the command. Until then they are not
-// acknowledged, and the worker repeats them.
 func TestPrunedHintsAreForgotten(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, noExpiry)
@@ -25,16 +23,10 @@ func TestPrunedHintsAreForgotten(t *testing.T) {
 		})
 		return names
 	}
-	tell := func() { w.sendToLeader(&pb.WorkerMessage{Pruned: []*pb.PrunedHint{{Hint: "h", Lease: lease}}}) }
-	tell()
-	// Use a repeated finish as a barrier: its acknowledgement follows any replies to earlier
-	// messages.
-	w.finish(lease, pb.OutcomeKind_OUTCOME_SUCCEEDED)
-	if len(w.pruned) > 0 || !slices.Equal(known(), []string{"w"}) {
-		t.Fatalf("below the level: acknowledged %v, known to have it %v", w.pruned, known())
+	if !slices.Equal(known(), []string{"w"}) {
+		t.Fatalf("known to have it: %v", known())
 	}
-	c.mustPropose(&pb.Command{Op: &pb.Command_SetFeatureLevel{SetFeatureLevel: &pb.SetFeatureLevel{Level: fsm.HintLevel}}})
-	tell()
+	w.sendToLeader(&pb.WorkerMessage{Pruned: []*pb.PrunedHint{{Hint: "h", Lease: lease}}})
 	w.await("the acknowledgement", func() bool { return len(w.pruned) > 0 })
 	if w.pruned[0].Hint != "h" || w.pruned[0].Lease != lease || len(known()) > 0 {
 		t.Errorf("acknowledged %v, known to have it %v", w.pruned, known())

@@ -7,38 +7,29 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-func (c *cluster) setLevel(level uint32) {
-	c.t.Helper()
-	c.mustPropose(&pb.Command{Op: &pb.Command_SetFeatureLevel{SetFeatureLevel: &pb.SetFeatureLevel{Level: level}}})
-}
-
 // After a restore from a backup, workers know leases that the cluster never granted. New leases must
-// have higher numbers, and builds with unknown leases must be stopped. This also holds while members
-// run an older release.
+// have higher numbers, and builds with unknown leases must be stopped.
 func TestLeaseNumbersAreNewAfterRestore(t *testing.T) {
 	t.Parallel()
-	for _, level := range []uint32{fsm.FeatureLevel, fsm.BegunLevel - 1} {
-		c := newCluster(t, noExpiry)
-		c.setLevel(level)
-		h := workerHello("w", 2)
-		h.HighestLease, h.Running = 1234, []*pb.RunningAttempt{{Lease: 1200}}
-		w := c.connect(h)
-		if s := w.awaitStop(); s.Lease != 1200 || s.Reason != pb.StopReason_STOP_FENCED {
-			t.Errorf("stop: %v", s)
-		}
-		c.submit(&pb.JobSpec{})
-		g := w.awaitGrant()
-		if g.Lease <= h.HighestLease {
-			t.Errorf("level %d: lease %d was given to a worker that knows %d", level, g.Lease, h.HighestLease)
-		}
-		other := workerHello("x", 1)
-		other.HighestLease = 1300 // from the same lost history
-		other.Labels = []*pb.Label{{Name: "x", Value: "yes"}}
-		x := c.connect(other)
-		c.submit(&pb.JobSpec{Labels: other.Labels})
-		if next := x.awaitGrant(); next.Lease != g.Lease+1 {
-			t.Errorf("level %d: lease %d came after %d", level, next.Lease, g.Lease)
-		}
+	c := newCluster(t, noExpiry)
+	h := workerHello("w", 2)
+	h.HighestLease, h.Running = 1234, []*pb.RunningAttempt{{Lease: 1200}}
+	w := c.connect(h)
+	if s := w.awaitStop(); s.Lease != 1200 || s.Reason != pb.StopReason_STOP_FENCED {
+		t.Errorf("stop: %v", s)
+	}
+	c.submit(&pb.JobSpec{})
+	g := w.awaitGrant()
+	if g.Lease <= h.HighestLease {
+		t.Errorf("lease %d was given to a worker that knows %d", g.Lease, h.HighestLease)
+	}
+	other := workerHello("x", 1)
+	other.HighestLease = 1300 // from the same lost history
+	other.Labels = []*pb.Label{{Name: "x", Value: "yes"}}
+	x := c.connect(other)
+	c.submit(&pb.JobSpec{Labels: other.Labels})
+	if next := x.awaitGrant(); next.Lease != g.Lease+1 {
+		t.Errorf("lease %d came after %d", next.Lease, g.Lease)
 	}
 }
 
@@ -47,7 +38,6 @@ func TestLeaseNumbersAreNewAfterRestore(t *testing.T) {
 func TestHelloRejectsImplausibleLease(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, noExpiry)
-	c.setLevel(fsm.FeatureLevel)
 	for _, highest := range []uint64{1 << 63, 1<<64 - 1} {
 		h := workerHello("w", 1)
 		h.HighestLease = highest
@@ -67,7 +57,6 @@ func TestHelloRejectsImplausibleLease(t *testing.T) {
 func TestBegunLeasesSurviveFailover(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, noExpiry)
-	c.setLevel(fsm.FeatureLevel)
 	w := c.connect(workerHello("w", 3))
 	first, second := c.submit(&pb.JobSpec{}), c.submit(&pb.JobSpec{})
 	one, two := w.awaitGrant(), w.awaitGrant()

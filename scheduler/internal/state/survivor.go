@@ -38,9 +38,9 @@ func (s *Survivor) State() *fsm.State { return s.machine.state }
 // any that the lost members may have assigned, and the recovery is recorded in the audit log.
 func (s *Survivor) Recover(others []string) (raftnode.ClusterID, error) {
 	var commands [][]byte
-	skip, level := s.State().JobsToSkipAfter(time.Now().UnixMilli() - s.State().Now())
+	skip := fsm.JobsToSkip(time.Now().UnixMilli() - s.State().Now())
 	for _, c := range []*pb.Command{
-		{MinLevel: level, Op: &pb.Command_BumpEpoch{BumpEpoch: &pb.BumpEpoch{SkipJobs: skip}}},
+		{MinLevel: fsm.BaseLevel, Op: &pb.Command_BumpEpoch{BumpEpoch: &pb.BumpEpoch{SkipJobs: skip}}},
 		{
 			Actor: &pb.Actor{Capability: "node:" + s.Self.Name, From: "weir server recover"},
 			Op: &pb.Command_RecordChange{RecordChange: &pb.RecordChange{

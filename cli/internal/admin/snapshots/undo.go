@@ -102,8 +102,6 @@ func describeLoss(now, snapshot *fsm.State) string {
 	case lost.Jobs == 0 && lost.Logs == 0:
 		text = "The snapshot lacks none of the cluster's jobs."
 	case lost.Logs == 0:
-	case now.FeatureLevel() < fsm.UndoLevel:
-		text += " These logs are deleted at once, since not all nodes run this release of weir."
 	default:
 		text += " The nodes keep these logs for a day, in case you undo the restore."
 	}

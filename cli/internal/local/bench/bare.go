@@ -201,7 +201,7 @@ func messageOf(all []workerMessage) *pb.NodeMessage {
 
 func (b *bareService) finishAttempt(s *bareSession, f *pb.FinishedAttempt, fail func(error)) {
 	finish := &pb.FinishAttempt{Lease: f.Lease, Holder: s.holder, Outcome: f.Outcome, Facts: &pb.FinishFacts{IsRepeatable: true}}
-	c := &pb.Command{MinLevel: fsm.FactsLevel, Op: &pb.Command_FinishAttempt{FinishAttempt: finish}}
+	c := &pb.Command{MinLevel: fsm.BaseLevel, Op: &pb.Command_FinishAttempt{FinishAttempt: finish}}
 	b.commitCommand(c, fail, func() {
 		s.add(workerMessage{ack: &pb.FinishAck{Lease: f.Lease, Recorded: true, Outcome: f.Outcome}})
 		b.mu.Lock()

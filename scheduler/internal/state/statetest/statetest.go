@@ -9,8 +9,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weirbuild/weir/fsm"
 	"github.com/weirbuild/weir/internal/network/dial/dialtest"
 	"github.com/weirbuild/weir/internal/testenv"
+	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/raftnode"
 	"github.com/weirbuild/weir/scheduler/internal/state"
 )
@@ -44,16 +46,18 @@ func Run(t testing.TB, dir string, lead func(s *state.Store, term context.Contex
 	ctx, cancel := context.WithCancel(context.Background())
 	leading := make(chan struct{}, 16)
 	ended := make(chan error, 1)
-	go func() {
-		ended <- s.Run(ctx, nil, func(term context.Context) error {
+	work := state.TermWork{
+		RaiseLevel: func(term context.Context) error { return raiseToBaseLevel(term, s) },
+		Lead: func(term context.Context) error {
 			leading <- struct{}{}
 			if lead == nil {
 				<-term.Done()
 				return nil
 			}
 			return lead(s, term)
-		})
-	}()
+		},
+	}
+	go func() { ended <- s.Run(ctx, work) }()
 	stop = func() {
 		cancel()
 		if err := testenv.Receive(t, ended); err != nil {
@@ -71,4 +75,10 @@ func Run(t testing.TB, dir string, lead func(s *state.Store, term context.Contex
 		t.Fatal("the node does not lead")
 	}
 	return nil, nil
+}
+
+func raiseToBaseLevel(term context.Context, s *state.Store) error {
+	raise := &pb.Command_SetFeatureLevel{SetFeatureLevel: &pb.SetFeatureLevel{Level: fsm.BaseLevel}}
+	_, err := s.Propose(term, &pb.Command{Op: raise})
+	return err
 }

@@ -1,0 +1,72 @@
+//go:build linux
+
+package clustertest
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/internal/testenv"
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+// startWithOlderNodes starts a new cluster of three nodes, of which the last ones pose as a release that does not
+// know the base level.
+func startWithOlderNodes(t *testing.T, older int) *Cluster {
+	c := newCluster(t, Options{Nodes: 3})
+	for i, n := range c.Nodes {
+		if i >= len(c.Nodes)-older {
+			n.Level = fsm.BaseLevel - 1
+		}
+		n.Start()
+	}
+	return c
+}
+
+func (c *Cluster) hasLogged(text string) bool {
+	log, err := os.ReadFile(filepath.Join(c.dir, logFile))
+	c.must(err)
+	return strings.Contains(string(log), text)
+}
+
+func TestBaseLevelIsRaisedBesideOlderMinority(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
+	t.Parallel()
+	c := startWithOlderNodes(t, 1)
+	leader := c.Leader()
+	if level := leader.Server.Store().AgreedLevel(); level != fsm.BaseLevel {
+		t.Fatalf("the leader serves at level %d", level)
+	}
+	c.Admin = c.initAdmin()
+	audit, err := c.Client(c.Admin).Admin().ListChanges(c.Context(), &pb.ListChangesRequest{})
+	c.must(err)
+	if !strings.Contains(audit.String(), "cluster.feature-level") {
+		t.Errorf("the audit lacks the new level: %v", audit)
+	}
+}
+
+// Raising the level would stop the older nodes, and with them the cluster.
+func TestBaseLevelWaitsForMajority(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
+	t.Parallel()
+	c := startWithOlderNodes(t, 2)
+	c.Wait("a leader to give up", func() bool { return c.hasLogged("upgrade the nodes to 0.12.0 first") })
+	for _, n := range c.Nodes {
+		if level := n.Server.Store().AgreedLevel(); level != fsm.InitialLevel || n.Leads() {
+			t.Fatalf("%s has level %d, and serves as the leader: %v", n.Name, level, n.Leads())
+		}
+	}
+
+	// A majority is enough, also while the last member is down.
+	upgraded, down := c.Nodes[1], c.Nodes[2]
+	down.Stop()
+	upgraded.Stop()
+	upgraded.Level = 0
+	upgraded.Start()
+	if level := c.Leader().Server.Store().AgreedLevel(); level != fsm.BaseLevel {
+		t.Errorf("the leader serves at level %d", level)
+	}
+}
