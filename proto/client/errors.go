@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"google.golang.org/genproto/googleapis/rpc/errdetails"
+	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
 	"github.com/weirbuild/weir/internal/protocol/statustext"
@@ -76,4 +77,14 @@ func Refused(err error) bool {
 		return false
 	}
 	return true
+}
+
+// newRefusal returns an error in the format of a node's refusal, for a call that the client refuses
+// locally.
+func newRefusal(code codes.Code, why, message string) error {
+	refusal, err := status.New(code, message).WithDetails(&errdetails.ErrorInfo{Reason: why, Domain: reason.Domain})
+	if err != nil {
+		return err
+	}
+	return refusal.Err()
 }

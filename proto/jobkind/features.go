@@ -9,11 +9,12 @@ import (
 
 	"github.com/weirbuild/weir/internal/git/gitaddress"
 	"github.com/weirbuild/weir/internal/obuilder/spec"
+	"github.com/weirbuild/weir/internal/protocol/release"
 	"github.com/weirbuild/weir/internal/text/lazyregexp"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// Features is a set of job options that not every release understands. A job requires the
+// Features is a set of job options that not every worker supports. A job requires the
 // features that it uses, a worker announces those that it supports, and the cluster grants a
 // job only to a worker that has them all. Only the names of features travel or are stored,
 // never these numbers.
@@ -69,72 +70,71 @@ const (
 	AllFeatures Features = 1<<iota - 1
 )
 
-// announcingLevel is the feature level from which workers announce features by name. A worker that
-// announces no features is assumed to have all features of earlier levels, up to its own level.
-const announcingLevel = 10
+// unannounced holds the features that a worker has unless it lists them as missing. The gateway announces
+// neither for OCluster's workers.
+const unannounced = Git | Secrets
+
+// laterLevels has the feature levels of the features that release.BaseLevel lacks. A new feature needs an entry.
+var laterLevels = map[Features]uint32{}
 
 // featureInfo describes one feature. A new feature needs a constant above, and a row in features.
-//
-// A feature level is a number that grows with the releases, and says what a node or a worker understands. The
-// level 0 marks a feature that every release has: a worker has it unless it lists it as missing.
 type featureInfo struct {
 	feature Features
 	name    string // as sent in WorkerHello.features; must never change
-	level   uint32 // the feature level of the first release that has it
 	words   string // how messages to users refer to the feature
 	usedBy  func(*pb.JobSpec) bool
 }
 
 var features = append([]featureInfo{
-	{ConcurrencyKey, "concurrency", 4, "concurrency keys", func(s *pb.JobSpec) bool { return s.GetConcurrency() != nil }},
-	{Limits, "limits", 4, "--cpu, --memory or --pids", usesLimits},
-	{Pull, "pull", 10, "--pull", (*pb.JobSpec).GetPull},
-	{ShmSize, "shm-size", 10, "--shm-size", func(s *pb.JobSpec) bool { return s.GetShmBytes() != 0 }},
-	{AnyGitAddress, "any-git-address", 10, "this form of repository address (write SCHEME://HOST/PATH)", usesExtendedAddress},
-	{SeveralPushes, "several-pushes", 10, "more than one --push", func(s *pb.JobSpec) bool { return len(s.GetDocker().GetMorePushes()) > 0 }},
-	{SeveralPlatforms, "several-platforms", 10, "more than one --platform",
+	{ConcurrencyKey, "concurrency", "concurrency keys", func(s *pb.JobSpec) bool { return s.GetConcurrency() != nil }},
+	{Limits, "limits", "--cpu, --memory or --pids", usesLimits},
+	{Pull, "pull", "--pull", (*pb.JobSpec).GetPull},
+	{ShmSize, "shm-size", "--shm-size", func(s *pb.JobSpec) bool { return s.GetShmBytes() != 0 }},
+	{AnyGitAddress, "any-git-address", "this form of repository address (write SCHEME://HOST/PATH)", usesExtendedAddress},
+	{SeveralPushes, "several-pushes", "more than one --push", func(s *pb.JobSpec) bool { return len(s.GetDocker().GetMorePushes()) > 0 }},
+	{SeveralPlatforms, "several-platforms", "more than one --platform",
 		func(s *pb.JobSpec) bool { return len(s.GetDocker().GetMorePlatforms()) > 0 }},
-	{ContextDir, "context-dir", 10, "--dir for Dockerfiles", func(s *pb.JobSpec) bool { return s.GetDocker().GetDir() != "" }},
-	{NoCache, "no-cache", 10, "--no-cache", func(s *pb.JobSpec) bool { return s.GetDocker().GetNoCache() }},
-	{BuildKit, "buildkit", 10, "jobs that ask for BuildKit", func(s *pb.JobSpec) bool { return s.GetDocker().GetBuildkit() }},
-	{AnyBuildArgName, "any-build-arg-name", 10,
+	{ContextDir, "context-dir", "--dir for Dockerfiles", func(s *pb.JobSpec) bool { return s.GetDocker().GetDir() != "" }},
+	{NoCache, "no-cache", "--no-cache", func(s *pb.JobSpec) bool { return s.GetDocker().GetNoCache() }},
+	{BuildKit, "buildkit", "jobs that ask for BuildKit", func(s *pb.JobSpec) bool { return s.GetDocker().GetBuildkit() }},
+	{AnyBuildArgName, "any-build-arg-name",
 		"build argument names with characters other than letters, digits and '_'", usesUnusualBuildArgName},
-	{Artifacts, "artifacts", 11, "--artifact", func(s *pb.JobSpec) bool { return len(s.GetArtifacts()) > 0 || s.GetWorkspace() != nil }},
-	{Inputs, "inputs", 11, "--input", func(s *pb.JobSpec) bool { return len(s.GetInputs()) > 0 }},
-	{Upload, "upload", 11, "--upload", func(s *pb.JobSpec) bool { return s.GetUpload() != "" }},
-	{Caches, "caches", 11, "--cache", func(s *pb.JobSpec) bool { return len(s.GetCaches()) > 0 }},
-	{PrivateNetwork, "private-network", 12, "--network private", usesPrivateNetwork},
-	{Services, "services", 12, "--service", func(s *pb.JobSpec) bool { return len(s.GetServices()) > 0 }},
-	{GitCredentials, "git-credentials", 12, "git credentials of the job's own",
+	{Artifacts, "artifacts", "--artifact", func(s *pb.JobSpec) bool { return len(s.GetArtifacts()) > 0 || s.GetWorkspace() != nil }},
+	{Inputs, "inputs", "--input", func(s *pb.JobSpec) bool { return len(s.GetInputs()) > 0 }},
+	{Upload, "upload", "--upload", func(s *pb.JobSpec) bool { return s.GetUpload() != "" }},
+	{Caches, "caches", "--cache", func(s *pb.JobSpec) bool { return len(s.GetCaches()) > 0 }},
+	{PrivateNetwork, "private-network", "--network private", usesPrivateNetwork},
+	{Services, "services", "--service", func(s *pb.JobSpec) bool { return len(s.GetServices()) > 0 }},
+	{GitCredentials, "git-credentials", "git credentials of the job's own",
 		func(s *pb.JobSpec) bool { return s.GetGit().GetCredentialsSecret() != "" }},
-	{RequireArtifacts, "require-artifacts", 13, "--require-artifacts", (*pb.JobSpec).GetRequireArtifacts},
-	{Secrets, "secrets", 0, "secrets", func(s *pb.JobSpec) bool { return s.GetSealed() != nil }},
-	{Git, "git", 0, "git repositories", func(s *pb.JobSpec) bool { return s.GetGit() != nil }},
-	{CacheKey, "cache-key", 13, "--cache-key", func(s *pb.JobSpec) bool { return s.GetCacheKey() != "" }},
-	{Streams, "streams", 13, "weir exec", func(s *pb.JobSpec) bool { return s.GetStreams() || s.GetJoinsErrors() }},
-	{Terminal, "terminal", 13, "a terminal", func(s *pb.JobSpec) bool { return s.GetTerminal() != nil }},
-	{AllowShell, "allow-shell", 13, "--allow-shell", (*pb.JobSpec).GetAllowShell},
-	{ServiceOrder, "service-after", 13, "--service-after", usesServiceOrder},
-	{ServiceFiles, "service-file", 13, "--service-file", usesServiceFiles},
-	{ContainerUser, "user", 13, "--user", func(s *pb.JobSpec) bool { return s.GetSandbox().GetUser() != "" }},
-	{KeepFailed, "keep-failed", 13, "--keep-failed", func(s *pb.JobSpec) bool { return s.GetKeepFailedMs() != 0 }},
-	{Layers, "layers", 13, "uploads in layers, or with --include-git", func(s *pb.JobSpec) bool { return s.GetLayers() != nil }},
-	{Workspace, "workspace", 13, "workspaces", func(s *pb.JobSpec) bool { return s.GetWorkspace() != nil }},
-	{Forward, "forward", 14, "--forward", (*pb.JobSpec).GetForwardsPorts},
-	{LiveEdits, "live-edits", 14, "--live", func(s *pb.JobSpec) bool { return s.GetWorkspace().GetFollowsEdits() }},
-	{Prompts, "prompts", 15, "a shell whose changes come back at its prompt",
+	{RequireArtifacts, "require-artifacts", "--require-artifacts", (*pb.JobSpec).GetRequireArtifacts},
+	{Secrets, "secrets", "secrets", func(s *pb.JobSpec) bool { return s.GetSealed() != nil }},
+	{Git, "git", "git repositories", func(s *pb.JobSpec) bool { return s.GetGit() != nil }},
+	{CacheKey, "cache-key", "--cache-key", func(s *pb.JobSpec) bool { return s.GetCacheKey() != "" }},
+	{Streams, "streams", "weir exec", func(s *pb.JobSpec) bool { return s.GetStreams() || s.GetJoinsErrors() }},
+	{Terminal, "terminal", "a terminal", func(s *pb.JobSpec) bool { return s.GetTerminal() != nil }},
+	{AllowShell, "allow-shell", "--allow-shell", (*pb.JobSpec).GetAllowShell},
+	{ServiceOrder, "service-after", "--service-after", usesServiceOrder},
+	{ServiceFiles, "service-file", "--service-file", usesServiceFiles},
+	{ContainerUser, "user", "--user", func(s *pb.JobSpec) bool { return s.GetSandbox().GetUser() != "" }},
+	{KeepFailed, "keep-failed", "--keep-failed", func(s *pb.JobSpec) bool { return s.GetKeepFailedMs() != 0 }},
+	{Layers, "layers", "uploads in layers, or with --include-git", func(s *pb.JobSpec) bool { return s.GetLayers() != nil }},
+	{Workspace, "workspace", "workspaces", func(s *pb.JobSpec) bool { return s.GetWorkspace() != nil }},
+	{Forward, "forward", "--forward", (*pb.JobSpec).GetForwardsPorts},
+	{LiveEdits, "live-edits", "--live", func(s *pb.JobSpec) bool { return s.GetWorkspace().GetFollowsEdits() }},
+	{Prompts, "prompts", "a shell whose changes come back at its prompt",
 		func(s *pb.JobSpec) bool { return s.GetWorkspace().GetHasPrompts() }},
-	{Prepare, "prepare", 15, "the key prepare of .weir.yaml", func(s *pb.JobSpec) bool { return s.GetPrepare() != "" }},
-	{Sharing, "sharing", 15, "a command in another job's workspace", func(s *pb.JobSpec) bool {
+	{Prepare, "prepare", "the key prepare of .weir.yaml", func(s *pb.JobSpec) bool { return s.GetPrepare() != "" }},
+	{Sharing, "sharing", "a command in another job's workspace", func(s *pb.JobSpec) bool {
 		return s.GetWorkspace().GetShares() != 0 || s.GetWorkspace().GetIsLive()
 	}},
-	{NoSubmodules, "no-submodules", 16, "--no-submodules", func(s *pb.JobSpec) bool { return s.GetGit().GetNoSubmodules() }},
-	{AtMostOnce, "at-most-once", 17, "--at-most-once", (*pb.JobSpec).GetAtMostOnce},
-	{OnlyReadsCaches, "only-reads-caches", 17, "--cache-branch", (*pb.JobSpec).GetOnlyReadsCaches},
-	{Donors, "donors", 18, "uploads that build on earlier ones", func(s *pb.JobSpec) bool { return len(s.GetLayers().GetDonors()) > 0 }},
-	{ImageLabels, "image-labels", 18, "--image-label", func(s *pb.JobSpec) bool { return len(s.GetDocker().GetImageLabels()) > 0 }},
-	{Reopen, "reopen", 13, "a shell where a finished job ran", func(s *pb.JobSpec) bool { return s.GetReopens() != 0 || s.GetKeptOn() != "" }},
-	{Platform, "platform", platformLevel, "--platform without a Dockerfile", func(s *pb.JobSpec) bool { return s.GetPlatform() != "" }},
+	{NoSubmodules, "no-submodules", "--no-submodules", func(s *pb.JobSpec) bool { return s.GetGit().GetNoSubmodules() }},
+	{AtMostOnce, "at-most-once", "--at-most-once", (*pb.JobSpec).GetAtMostOnce},
+	{OnlyReadsCaches, "only-reads-caches", "--cache-branch", (*pb.JobSpec).GetOnlyReadsCaches},
+	{Donors, "donors", "uploads that build on earlier ones", func(s *pb.JobSpec) bool { return len(s.GetLayers().GetDonors()) > 0 }},
+	{ImageLabels, "image-labels", "--image-label", func(s *pb.JobSpec) bool { return len(s.GetDocker().GetImageLabels()) > 0 }},
+	{Reopen, "reopen", "a shell where a finished job ran", func(s *pb.JobSpec) bool { return s.GetReopens() != 0 || s.GetKeptOn() != "" }},
+	{Platform, "platform", "--platform without a Dockerfile", func(s *pb.JobSpec) bool { return s.GetPlatform() != "" }},
 }, listPlatformFeatures()...)
 
 func usesServiceOrder(s *pb.JobSpec) bool {
@@ -184,8 +184,8 @@ func usesUnusualBuildArgName(s *pb.JobSpec) bool {
 // Required returns the features that a job uses.
 func Required(spec *pb.JobSpec) (set Features) { return RequiredOfWorker(spec) &^ Git }
 
-// RequiredOfWorker is like Required, but includes Git. Every release has that feature, and a worker
-// lacks it only while its git is broken.
+// RequiredOfWorker is like Required, but includes Git. A worker lacks that feature
+// only while its git is broken.
 func RequiredOfWorker(spec *pb.JobSpec) (set Features) {
 	for _, f := range features {
 		if f.usedBy(spec) {
@@ -208,9 +208,8 @@ func RequiredByBytes(spec []byte) Features {
 // Supported returns a worker's features, omitting any that this program does not know.
 func Supported(hello *pb.WorkerHello) (set Features) {
 	for _, f := range features {
-		isImplied := len(hello.GetFeatures()) == 0 && f.level < announcingLevel && f.level <= hello.GetFeatureLevel()
-		isSupported := isImplied || slices.Contains(hello.GetFeatures(), f.name)
-		if f.level == 0 { // Released workers support these features without announcing them.
+		isSupported := slices.Contains(hello.GetFeatures(), f.name)
+		if unannounced.Has(f.feature) {
 			isSupported = WhyMissing(hello.GetMissing(), f.feature) == ""
 		}
 		if isSupported {
@@ -255,23 +254,14 @@ func (set Features) Names() (names []string) {
 }
 
 // Level returns the feature level from which a cluster understands all of the features.
-func (set Features) Level() (level uint32) {
-	for _, f := range features {
-		if set.Has(f.feature) {
-			level = max(level, f.level)
+func (set Features) Level() uint32 {
+	level := uint32(release.BaseLevel)
+	for feature, later := range laterLevels {
+		if set.Has(feature) {
+			level = max(level, later)
 		}
 	}
 	return level
-}
-
-// Above returns the features of the set that a cluster at this feature level does not understand.
-func (set Features) Above(level uint32) Features {
-	for _, f := range features {
-		if f.level <= level {
-			set &^= f.feature
-		}
-	}
-	return set
 }
 
 // String describes the features in the user's terms, such as flag names.

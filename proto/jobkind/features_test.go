@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
 
+	"github.com/weirbuild/weir/internal/protocol/release"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
@@ -79,7 +80,7 @@ func TestFeaturesCoverEveryNewField(t *testing.T) {
 			default:
 				m.Set(f, samples[f.Kind()])
 			}
-			if (Required(spec) &^ before).Level() < announcingLevel {
+			if Required(spec)&^before == 0 {
 				t.Errorf("%s requires no feature: add one to the table in features.go", f.FullName())
 			}
 			m.Clear(f)
@@ -120,13 +121,32 @@ func TestValuesThatRequireAFeature(t *testing.T) {
 
 func TestSupportedFeatures(t *testing.T) {
 	for hello, want := range map[*pb.WorkerHello]Features{
-		{}:                0,
-		{FeatureLevel: 4}: ConcurrencyKey | Limits,
-		{FeatureLevel: 4, Features: []string{"pull", "of-a-later-release"}}: Pull,
-		{FeatureLevel: 4, Features: AllFeatures.Names()}:                    AllFeatures,
+		{}: 0,
+		{Features: []string{"pull", "of-a-later-release"}}: Pull,
+		{Features: AllFeatures.Names()}:                    AllFeatures,
 	} {
 		if got := Supported(hello); got != want|Secrets|Git {
 			t.Errorf("%v supports %q, want %q", hello, got, want|Secrets|Git)
+		}
+	}
+}
+
+// A feature without a level would reach nodes that do not know it.
+func TestFeaturesAfterTheBaseLevelHaveTheirLevel(t *testing.T) {
+	const lastOfBaseLevel = Platform
+	for feature := lastOfBaseLevel << 1; AllFeatures.Has(feature); feature <<= 1 {
+		if feature.Level() <= release.BaseLevel {
+			t.Errorf("%v needs an entry in laterLevels", feature)
+		}
+	}
+}
+
+func TestLevelIsThatOfTheNewestFeature(t *testing.T) {
+	defer func(real map[Features]uint32) { laterLevels = real }(laterLevels)
+	laterLevels = map[Features]uint32{Pull: 22, Caches: 23}
+	for set, want := range map[Features]uint32{0: release.BaseLevel, Limits: release.BaseLevel, Limits | Pull: 22, Pull | Caches: 23} {
+		if level := set.Level(); level != want {
+			t.Errorf("%q need level %d, want %d", set, level, want)
 		}
 	}
 }

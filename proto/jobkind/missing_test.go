@@ -6,13 +6,13 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// Released workers support secrets without announcing that feature.
+// OCluster's workers support secrets, and the gateway does not announce that feature.
 func TestSecretsAreSupportedUnlessMissing(t *testing.T) {
 	needed := Required(&pb.JobSpec{Sealed: &pb.SealedSecrets{Key: "k"}})
-	if needed != Secrets || needed.Above(1) != 0 {
-		t.Errorf("a job with secrets requires %v, from level %d", needed, needed.Level())
+	if needed != Secrets {
+		t.Errorf("a job with secrets requires %v", needed)
 	}
-	for _, hello := range []*pb.WorkerHello{{FeatureLevel: 1}, {FeatureLevel: 4, Features: []string{"concurrency"}}} {
+	for _, hello := range []*pb.WorkerHello{{}, {Features: []string{"concurrency"}}} {
 		if !Supported(hello).Has(Secrets) {
 			t.Errorf("%v takes no secrets", hello)
 		}

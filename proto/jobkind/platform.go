@@ -20,9 +20,6 @@ const (
 	allPlatforms  Features = 1<<63 - firstPlatform
 )
 
-// platformLevel is the feature level from which a job can have a platform.
-const platformLevel = 19
-
 // ContainerPlatforms returns the values that JobSpec.platform may have.
 func ContainerPlatforms() []string { return slices.Clone(platformNames[:]) }
 
@@ -39,7 +36,7 @@ func PlatformFeature(name string) Features {
 func listPlatformFeatures() (list []featureInfo) {
 	for _, name := range platformNames {
 		usedBy := func(s *pb.JobSpec) bool { return s.GetPlatform() == name }
-		list = append(list, featureInfo{PlatformFeature(name), "platform-" + name, platformLevel, "containers for " + name, usedBy})
+		list = append(list, featureInfo{PlatformFeature(name), "platform-" + name, "containers for " + name, usedBy})
 	}
 	return list
 }

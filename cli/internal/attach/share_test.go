@@ -20,14 +20,13 @@ func TestSharingNeedsTheSameSettings(t *testing.T) {
 		"it has --pull":           func(j *Job, _ *pb.JobSpec) { j.Request.Spec.Pull = true },
 		"that job has --no-write": func(_ *Job, running *pb.JobSpec) { running.Workspace.WriteBack = false },
 		"their limits differ":     func(_ *Job, running *pb.JobSpec) { running.Limits = &pb.Limits{Pids: 9} },
-		"older node or worker":    func(j *Job, _ *pb.JobSpec) { j.PoolTakesSharing = false },
 		"their secrets":           func(j *Job, _ *pb.JobSpec) { j.Secrets = map[string][]byte{"key": nil} },
 		"without --allow-shell": func(j *Job, running *pb.JobSpec) {
 			j.Secrets, running.Sealed = map[string][]byte{"key": nil}, &pb.SealedSecrets{Ids: []string{"key"}}
 		},
 	} {
 		newSpec := func() *pb.JobSpec { return &pb.JobSpec{Workspace: &pb.Workspace{WriteBack: true}} }
-		command, running := &Job{Request: &pb.SubmitRequest{Spec: newSpec()}, PoolTakesSharing: true}, newSpec()
+		command, running := &Job{Request: &pb.SubmitRequest{Spec: newSpec()}}, newSpec()
 		change(command, running)
 		if got := command.whyNotShared(running); !strings.Contains(got, want) || (got == "") != (want == "") {
 			t.Errorf("the reason is %q, want %q", got, want)

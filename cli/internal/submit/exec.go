@@ -49,7 +49,7 @@ func Exec(c *cobra.Command, e *cmdenv.Env, o *ExecOptions, argv []string) error 
 		return err
 	}
 	o.workspace.AddToSpec(c.Context(), e, run, &o.files)
-	o.live.AddToJob(e, run, &o.files)
+	o.live.AddToJob(run)
 	job, err := attach.Run(c.Context(), e, cl, run)
 	o.live.ReportUnseenEdits(c.Context(), e, run, job, &o.files)
 	jobview.AdviseShell(e, run.Request.Spec, job)

@@ -128,20 +128,16 @@ func (o *Options) completeRequest(ctx context.Context, e *cmdenv.Env, cl *client
 	o.warnings = nil // the upload may be repeated
 	treesync.WarnOfFailedInputs(ctx, e, cl, req.Spec.Inputs)
 	// With --cache-branch, only builds of that branch may save caches.
-	if err := o.applyCacheBranch(ctx, e, cl, req); err != nil {
-		return err
-	}
+	o.applyCacheBranch(ctx, e, req.Spec)
 	o.files.SecretFiles = o.listSecretFiles(e)
 	// The last argument asks for a stable id of the upload, so that the cluster can recognise a repeated request.
 	if err := o.files.UploadSource(ctx, e, cl, req, o.requestKey != "" || o.ciStep != ""); err != nil {
 		return err
 	}
-	if err := o.prepare.AddToSpec(e, req.Spec, &o.files); err != nil {
+	if err := o.prepare.AddToSpec(req.Spec); err != nil {
 		return err
 	}
-	if err := o.about.addAutomatic(ctx, cl, req, o.files.Checkout); err != nil {
-		return err
-	}
+	o.about.addAutomatic(req, o.files.Checkout)
 	// Refresh the request key's timestamp, because the key may have expired during a long upload.
 	req.Key.CreatedMs = e.Now().UnixMilli()
 	return nil
@@ -289,10 +285,7 @@ func (o *Options) submitAndFollow(
 	if err := o.secrets.Seal(ctx, e, cl, req, secrets); err != nil {
 		return err
 	}
-	submit, err := o.prepareSubmit(ctx, e, cl, req, secrets)
-	if err != nil {
-		return err
-	}
+	submit := func(ctx context.Context) (*pb.SubmitReply, error) { return o.submitJob(ctx, e, cl, req) }
 	reply, err := submitOrInterrupt(ctx, cl, req, submit, interrupts, giveUp)
 	if client.Reason(err) == reason.NotFound && ctx.Err() == nil && len(req.Spec.Layers.GetDonors()) > 0 {
 		return errEvictedDonor
@@ -344,10 +337,19 @@ func (o *Options) submitAndFollow(
 	return err
 }
 
+// submitJob submits a job, or finds the job of an earlier try. It leaves the key that it has used in the request.
+func (o *Options) submitJob(ctx context.Context, e *cmdenv.Env, cl *client.Client, req *pb.SubmitRequest) (*pb.SubmitReply, error) {
+	if o.ciStep == "" {
+		return cl.Submit(ctx, req)
+	}
+	step := cistep.Step{ID: o.ciStep, SecretIDs: o.secrets.SortedIDs(), ReplacesJob: o.replacesJob}
+	return step.Submit(ctx, e, cl, req)
+}
+
 // submitOrInterrupt submits the job. If an interrupt signal arrives first, it cancels the job and
 // returns an error.
 func submitOrInterrupt(
-	ctx context.Context, cl *client.Client, req *pb.SubmitRequest, submit submitFunc,
+	ctx context.Context, cl *client.Client, req *pb.SubmitRequest, submit func(context.Context) (*pb.SubmitReply, error),
 	interrupts *cmdenv.Interrupts, giveUp context.CancelCauseFunc,
 ) (*pb.SubmitReply, error) {
 	var reply *pb.SubmitReply

@@ -9,7 +9,6 @@ import (
 	"os/exec"
 	"path/filepath"
 	"slices"
-	"strings"
 	"testing"
 
 	"github.com/weirbuild/weir/cli/internal/attach"
@@ -70,24 +69,20 @@ func TestProjectFileCannotDownloadOutOfTheTree(t *testing.T) {
 	}
 }
 
-func TestShellFollowsEditsAsFarAsThePoolCan(t *testing.T) {
+func TestOnlyShellsAndLiveCommandsFollowEdits(t *testing.T) {
 	for _, c := range []struct {
-		options             LiveOptions
-		pool                *pb.Pool
-		follows, hasPrompts bool
-		says                string
+		options                        LiveOptions
+		writeBack, follows, hasPrompts bool
 	}{
-		{LiveOptions{}, &pb.Pool{TakesEdits: true, TakesPrompts: true}, false, false, ""},
-		{LiveOptions{IsAsked: true}, &pb.Pool{}, true, false, ""},
-		{LiveOptions{IsShell: true}, &pb.Pool{TakesEdits: true, TakesPrompts: true}, true, true, ""},
-		{LiveOptions{IsShell: true}, &pb.Pool{TakesEdits: true}, true, false, "come back only when it exits"},
-		{LiveOptions{IsShell: true}, &pb.Pool{}, false, false, "does not follow your edits"},
+		{LiveOptions{}, true, false, false},
+		{LiveOptions{IsAsked: true}, true, true, false},
+		{LiveOptions{IsShell: true}, true, true, true},
+		{LiveOptions{IsShell: true}, false, true, false},
 	} {
-		var said bytes.Buffer
-		w := &pb.Workspace{WriteBack: true}
-		c.options.AddToJob(&cmdenv.Env{Stderr: &said}, &attach.Job{Request: &pb.SubmitRequest{Spec: &pb.JobSpec{Workspace: w}}}, &FileOptions{pool: c.pool})
-		if w.FollowsEdits != c.follows || w.HasPrompts != c.hasPrompts || !strings.Contains(said.String(), c.says) || (said.Len() == 0) != (c.says == "") {
-			t.Errorf("%+v in pool %v gives %v, and says %q", c.options, c.pool, w, &said)
+		w := &pb.Workspace{WriteBack: c.writeBack}
+		c.options.AddToJob(&attach.Job{Request: &pb.SubmitRequest{Spec: &pb.JobSpec{Workspace: w}}})
+		if w.FollowsEdits != c.follows || w.HasPrompts != c.hasPrompts {
+			t.Errorf("%+v gives %v", c.options, w)
 		}
 	}
 }

@@ -175,8 +175,8 @@ func TestShallowBaseStaysOutOfTheIdentity(t *testing.T) {
 			f.runScript(runner, "git fetch --depth 1 origin +release:refs/remotes/origin/release")
 			r := send(pullRequestScope)
 			compareAnswers(t, store.UnpackTree(t, r.Layers), runner, "for-each-ref")
-			if r.ID != want || r.ID080 != send(gitexport.Scope{}).ID {
-				t.Errorf("%s: the id is %s, want %s; for 0.8.0 it is %q", depth, r.ID, want, r.ID080)
+			if r.ID != want {
+				t.Errorf("%s: the id is %s, want %s", depth, r.ID, want)
 			}
 		}
 		f.runScript(runner, "git fetch --depth 3 origin fix")
