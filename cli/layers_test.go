@@ -7,6 +7,9 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/workerd"
 )
 
 const module = "github.com/weirbuild/weir/"
@@ -160,4 +163,11 @@ func kindOf(path string) string {
 	}
 	kind, _, _ := strings.Cut(rest, "/")
 	return kind
+}
+
+// The worker repeats the number, because it may not import fsm.
+func TestWorkerAnnouncesTheNewestFeatureLevel(t *testing.T) {
+	if level := workerd.Default().FeatureLevel; level != fsm.FeatureLevel {
+		t.Errorf("the worker announces level %d, want %d", level, fsm.FeatureLevel)
+	}
 }

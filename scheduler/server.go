@@ -234,6 +234,7 @@ func (s *Server) wirePeersAndGuard() {
 		Leads:     s.Leads,
 		Cluster:   cluster,
 		Name:      s.cfg.Name,
+		Version:   s.cfg.Version,
 		RoundTrip: roundTrip,
 		Empty: func() bool {
 			return node.Status().LastIndex == 0

@@ -90,9 +90,8 @@ type Config struct {
 // DefaultMetricsListen is the default address of a worker's metrics.
 const DefaultMetricsListen = "127.0.0.1:7002"
 
-// featureLevel is the feature level of this worker. From level 4 on, it enforces the renewal
-// timeouts of grants.
-const featureLevel = 4
+// featureLevel is fsm.FeatureLevel, which this package may not import.
+const featureLevel = 21
 
 // Default returns the configuration that flags start from.
 func Default() Config {

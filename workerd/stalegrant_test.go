@@ -18,7 +18,7 @@ func startWithStaleGrant(t *testing.T, change ...func(*Config)) *fixture {
 	t.Parallel()
 	b := newFixture(t)
 	b.IgnoreHeartbeats, b.Welcome.HeartbeatMs = true, time.Hour.Milliseconds()
-	b.Welcome.LeaseTtlMs, b.Welcome.FeatureLevel = 1, 20
+	b.Welcome.LeaseTtlMs = 1
 	b.start(change...)
 	b.heard()
 	b.until("the renewal is old", func() bool { return session.Boottime()-b.worker.session.Renewed() > time.Millisecond })

@@ -23,7 +23,7 @@ type user struct {
 	commit string // the commit that was tagged
 }
 
-// newUser clones the checkout and tags its commit as v0.1.0. Git is redirected to that clone for
+// newUser clones the checkout and tags its commit as v1.0.0. Git is redirected to that clone for
 // the module's URL. Other modules come from this machine's module cache.
 func newUser(t *testing.T) *user {
 	t.Helper()
@@ -43,7 +43,7 @@ func newUser(t *testing.T) *user {
 		t.Setenv("GIT_"+who+"_NAME", "a")
 		t.Setenv("GIT_"+who+"_EMAIL", "a@example.org")
 	}
-	r := release{version: "0.1.0", trial: true}
+	r := release{version: "1.0.0", trial: true}
 	testenv.Must(t, r.commitAndTag(t.Context()))
 	u.commit = r.commit
 	u.run(u.dir, "git", "clone", "--quiet", "--bare", "--no-local", "file://"+checkout, clone)
@@ -87,17 +87,17 @@ func (u *user) planGoCommand(dir, command, what string) string {
 func TestInstalledFromAGitURL(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
 	u := newUser(t)
-	said := u.planGoCommand(u.dir, "install", modulePath+"/cli/weir@v0.1.0")
-	if want := "mod\\t" + modulePath + "\\tv0.1.0\\t"; !strings.Contains(said, want) {
+	said := u.planGoCommand(u.dir, "install", modulePath+"/cli/weir@v1.0.0")
+	if want := "mod\\t" + modulePath + "\\tv1.0.0\\t"; !strings.Contains(said, want) {
 		t.Errorf("the program would not be told its version: no %q in\n%.2000s", want, said)
 	}
-	file := filepath.Join(u.dir, "modules", modulePath+"@v0.1.0", tagFile)
-	if text, err := os.ReadFile(file); err != nil || !strings.HasPrefix(string(text), "v0.1.0 "+u.commit+" 20") {
+	file := filepath.Join(u.dir, "modules", modulePath+"@v1.0.0", tagFile)
+	if text, err := os.ReadFile(file); err != nil || !strings.HasPrefix(string(text), "v1.0.0 "+u.commit+" 20") {
 		t.Errorf("nor its commit and date: %q, %v", text, err)
 	}
 	other := filepath.Join(u.dir, "other")
 	for name, text := range map[string]string{
-		"go.mod": "module example.org/other\n\ngo 1.26.0\n\nrequire " + modulePath + " v0.1.0\n",
+		"go.mod": "module example.org/other\n\ngo 1.26.0\n\nrequire " + modulePath + " v1.0.0\n",
 		"main.go": `package main
 
 import (
@@ -123,9 +123,9 @@ func main() {}
 // installAndRunDev installs weir, and runs weir dev with neither a checkout nor Go.
 func (u *user) installAndRunDev() {
 	u.t.Helper()
-	u.run(u.dir, "go", "install", modulePath+"/cli/weir@v0.1.0")
+	u.run(u.dir, "go", "install", modulePath+"/cli/weir@v1.0.0")
 	weir := filepath.Join(u.dir, "bin", "weir")
-	if said := u.run(u.dir, weir, "--version"); !strings.HasPrefix(said, "weir 0.1.0 (commit "+u.commit[:12]+", date 20") {
+	if said := u.run(u.dir, weir, "--version"); !strings.HasPrefix(said, "weir 1.0.0 (commit "+u.commit[:12]+", date 20") {
 		u.t.Errorf("weir --version says %q", said)
 	}
 	programs := filepath.Join(u.dir, "programs")

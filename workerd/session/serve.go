@@ -223,6 +223,9 @@ func (s *Session) handleWelcome(w *pb.Welcome, st dialTarget) error {
 			"it is cluster %s, but this worker's state directory belongs to cluster %s: use a new --state-dir, or a capability of the old cluster",
 			w.ClusterId, s.cluster)}
 	}
+	if err := s.checkLeaderLevel(w); err != nil {
+		return err
+	}
 	if err := s.host.Welcome(w); err != nil {
 		return &RefusedError{Reason: reason.Refused, Err: err}
 	}

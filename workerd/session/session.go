@@ -114,7 +114,8 @@ type Session struct {
 	conns      connSet // nil while a spareConnKeeper has it
 	cluster    string
 
-	isForgotten bool
+	isForgotten    bool
+	isLeaderTooOld bool // the last welcome had a feature level below release.BaseLevel
 }
 
 // New creates a session, which Run starts.
@@ -274,7 +275,7 @@ func (s *Session) helloMessage(st dialTarget, keys []string) *pb.WorkerMessage {
 		Relay:           st.relay,
 		BootId:          s.boot,
 		HighestLease:    s.host.HighestLease(),
-		Status:          s.host.Status(),
+		Status:          s.helloStatus(),
 		Running:         s.host.Running(),
 		Exited:          s.listExited(),
 		LostJournal:     s.cfg.LostJournal != nil && s.cfg.LostJournal(),

@@ -1,6 +1,7 @@
 package auth
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"fmt"
@@ -33,6 +34,7 @@ type Config struct {
 	Leads   func() bool   // reports whether this node leads
 	Cluster func() string // the cluster's id; empty while this node has none
 	Name    string        // this node's name, for messages
+	Version string        // this node's version, for messages
 	Empty   func() bool   // this node does not belong to a cluster yet
 	Why     func() string // why this node is not ready
 	Unfit   func() string // why this node must not serve at all; nil or "": it may serve
@@ -76,7 +78,7 @@ func (g *Guard) admitCall(ctx context.Context, method string) (Identity, error) 
 		err = authorizeMethod(id, method)
 	}
 	if err == nil && id.Kind != Node && method != pb.Membership_Status_FullMethodName {
-		err = g.checkServing()
+		err = cmp.Or(g.checkServing(), g.checkRelease(ctx))
 	}
 	if err != nil {
 		g.auditRefusal(id, method, err)

@@ -186,7 +186,7 @@ func (j *blockingJobService) SubmitStream(s pb.JobService_SubmitStreamServer) er
 }
 
 // conn dials with a node's certificate, or with none.
-func (f *fixture) conn(t *testing.T, node *mtls.Node) *grpc.ClientConn {
+func (f *fixture) conn(t *testing.T, node *mtls.Node, options ...grpc.DialOption) *grpc.ClientConn {
 	t.Helper()
 	var creds credentials.TransportCredentials
 	if node != nil {
@@ -194,7 +194,7 @@ func (f *fixture) conn(t *testing.T, node *mtls.Node) *grpc.ClientConn {
 	} else {
 		creds = mtls.DialingPinned([]mtls.Pin{mtls.Fingerprint(f.ca.Cert)})
 	}
-	c, err := grpc.NewClient("passthrough:///"+f.addr, grpc.WithTransportCredentials(creds))
+	c, err := grpc.NewClient("passthrough:///"+f.addr, append(options, grpc.WithTransportCredentials(creds))...)
 	testenv.Must(t, err)
 	t.Cleanup(func() { c.Close() })
 	return c

@@ -36,6 +36,17 @@ func TestFeaturesKeepAJobFromOlderWorkers(t *testing.T) {
 	c.connect(workerHello("new", 4)).expectNothingSent()
 }
 
+// A worker of 0.12.0 falls back silently without these. Without MarksReports, for one, it shows secrets.
+func TestGrantHasWhatTheLastReleaseNeeds(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, noExpiry)
+	w := c.connect(workerHello("w", 1))
+	c.submit(&pb.JobSpec{})
+	if g := w.awaitGrant(); !g.MarksReports || !g.ReadsFacts || !g.MovesJobs || !g.TakesLateArtifacts {
+		t.Errorf("the grant is %v", g)
+	}
+}
+
 func TestMissingFeaturesAreExplainedInTheWorkersWords(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, noExpiry)

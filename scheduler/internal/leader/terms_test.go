@@ -115,8 +115,8 @@ func TestReconcileStops(t *testing.T) {
 		if s := w.awaitStop(); s.Lease != lease || s.Reason != pb.StopReason_STOP_FENCED {
 			t.Errorf("stop: %v", s)
 		}
-		if a := w.finish(lease, pb.OutcomeKind_OUTCOME_SUCCEEDED); a.Recorded || a.Outcome.GetKind() != pb.OutcomeKind_OUTCOME_WORKER_LOST {
-			t.Errorf("acknowledgement of a late result: %v", a)
+		if a := w.finish(lease, pb.OutcomeKind_OUTCOME_SUCCEEDED); !a.Recorded || a.Outcome.GetKind() != pb.OutcomeKind_OUTCOME_SUCCEEDED {
+			t.Errorf("acknowledgement of a late result before the next attempt: %v", a)
 		}
 	})
 }

@@ -8,6 +8,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/weirbuild/weir/internal/protocol/release"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/proto/reason"
 )
@@ -36,7 +37,7 @@ type Leader struct {
 func NewLeader(addrs ...string) *Leader {
 	return &Leader{
 		Welcome: &pb.Welcome{Session: "s", Leader: "leader", ClusterId: "c1", Term: 1, Addresses: addrs,
-			LeaseTtlMs: 5000, HeartbeatMs: 1000, ReconnectMaxMs: 1000},
+			LeaseTtlMs: 5000, HeartbeatMs: 1000, ReconnectMaxMs: 1000, FeatureLevel: release.BaseLevel},
 		Hellos: make(chan *pb.WorkerHello, 1000),
 		Ups:    make(chan *pb.WorkerMessage, 10000),
 	}

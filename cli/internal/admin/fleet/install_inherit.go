@@ -11,6 +11,7 @@ import (
 	"github.com/weirbuild/weir/cli/internal/admin/setup"
 	"github.com/weirbuild/weir/cli/internal/admin/sshshell"
 	"github.com/weirbuild/weir/cli/internal/ui"
+	"github.com/weirbuild/weir/internal/protocol/release"
 	"github.com/weirbuild/weir/internal/protocol/statename"
 	"github.com/weirbuild/weir/proto/pb"
 )
@@ -165,7 +166,7 @@ func (in *installer) prepareProgram(m *sshMachine) (output string, err error) {
 	}
 	m.version = version
 	m.hasOtherVersion = len(in.nodeVersions) > 0 && !slices.Contains(in.nodeVersions, version)
-	if err := in.checkNewNodeLevel(m, m.remote.ReadPreparedLevel); err != nil {
+	if err := in.checkNewRelease(m, m.remote.ReadPreparedLevel); err != nil {
 		return "", err
 	}
 	if err := in.checkTakesZone(m); err != nil {
@@ -186,19 +187,23 @@ func (in *installer) prepareProgram(m *sshMachine) (output string, err error) {
 	return output, nil
 }
 
-// checkNewNodeLevel returns an error if a new node's weir is too old for the cluster's feature
-// level, and so could not read its state. Workers are not checked: they may be of any release.
-func (in *installer) checkNewNodeLevel(m *sshMachine, readLevel func() (uint32, error)) error {
-	if !m.becomesNode() || !m.hasOtherVersion {
+// checkNewRelease returns an error if the nodes would refuse a new worker's weir, or if a new node's
+// weir is too old for this release or for the cluster's feature level.
+func (in *installer) checkNewRelease(m *sshMachine, readLevel func() (uint32, error)) error {
+	wanted := cmp.Or(strings.Join(in.nodeVersions, " or "), in.Version)
+	if m.becomesWorker() && release.IsRefused(m.version) {
+		return fmt.Errorf("weir %s is too old to be a worker here\nGive --package with release %s", m.version, wanted)
+	}
+	if !m.becomesNode() || slices.Contains(in.nodeVersions, m.version) {
 		return nil
 	}
+	needed := max(in.agreedLevel, release.BaseLevel)
 	level, err := readLevel()
-	if err != nil || level >= in.agreedLevel {
+	if err != nil || level >= needed {
 		return err
 	}
-	return fmt.Errorf("weir %s cannot be a node here: it knows only feature level %d, and the cluster uses %d\n"+
-		"Give --package with the nodes' release, %s",
-		m.version, level, in.agreedLevel, strings.Join(in.nodeVersions, " or "))
+	return fmt.Errorf("weir %s cannot be a node here: it knows only feature level %d, and the cluster needs %d\n"+
+		"Give --package with release %s", m.version, level, needed, wanted)
 }
 
 // describeOlderPackage returns a warning for the user to confirm if --package has an older weir

@@ -4,21 +4,30 @@ import (
 	"testing"
 
 	"github.com/weirbuild/weir/cli/internal/admin/setup"
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-func TestAddedNodeMustKnowTheClustersLevel(t *testing.T) {
-	node, worker := &sshMachine{node: &setup.Node{}, hasOtherVersion: true}, &sshMachine{workerName: "w1", hasOtherVersion: true}
-	readLevel := func() (uint32, error) { return 13, nil }
-	for agreed, isRefused := range map[uint32]bool{13: false, 14: true} {
-		s := &installer{}
-		s.noteVersion(&pb.NodeStatus{AgreedLevel: agreed})
-		s.noteVersion(nil) // a node that is down
-		if err := s.checkNewNodeLevel(node, readLevel); (err != nil) != isRefused {
-			t.Errorf("a node at level %d: %v", agreed, err)
+func TestAddedMachineMustNotBeTooOld(t *testing.T) {
+	for _, c := range []struct {
+		version                        string
+		level, agreed                  uint32
+		isNodeRefused, isWorkerRefused bool
+	}{
+		{"0.12.0", 21, 21, false, false},
+		{"0.12.0", 21, 22, true, false},
+		{"0.11.0", 20, 0, true, false}, // in a new cluster
+		{"0.10.0", 19, 21, true, true},
+	} {
+		in := &installer{Env: &cmdenv.Env{Version: "1.0.0"}}
+		in.noteVersion(&pb.NodeStatus{AgreedLevel: c.agreed})
+		in.noteVersion(nil) // a node that is down
+		readLevel := func() (uint32, error) { return c.level, nil }
+		if err := in.checkNewRelease(&sshMachine{node: &setup.Node{}, version: c.version}, readLevel); (err != nil) != c.isNodeRefused {
+			t.Errorf("a node, %+v: %v", c, err)
 		}
-		if err := s.checkNewNodeLevel(worker, readLevel); err != nil {
-			t.Errorf("a worker at level %d: %v", agreed, err)
+		if err := in.checkNewRelease(&sshMachine{workerName: "w1", version: c.version}, readLevel); (err != nil) != c.isWorkerRefused {
+			t.Errorf("a worker, %+v: %v", c, err)
 		}
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/weirbuild/weir/cli/internal/admin/health"
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/proto/capability"
 	"github.com/weirbuild/weir/proto/client"
@@ -37,6 +38,9 @@ func (in *installer) learnMembers(ctx context.Context) error {
 	var newest *pb.NodeStatus
 	reports := cl.Survey(ctx)
 	for _, r := range reports {
+		if err := checkNodeRelease(r.Status); err != nil {
+			return cmdenv.UsageError("%w\nNothing has been changed", err)
+		}
 		in.noteVersion(r.Status)
 		if len(r.Status.GetMembers()) > 0 && r.Status.CommitIndex >= newest.GetCommitIndex() {
 			newest = r.Status

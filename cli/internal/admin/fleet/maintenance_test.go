@@ -140,7 +140,7 @@ func TestUpgradeWaitsOrRefuses(t *testing.T) {
 	})
 	runInWorld(t, "the feature level has risen", func(w *world) {
 		testenv.Must(w.t, w.upgrade())
-		w.expectFailure((&operator{world: w}).upgradeTo(oldBuild), cmdenv.ExitUsage, "the cluster uses feature level 15")
+		w.expectFailure((&operator{world: w}).upgradeTo(oldBuild), cmdenv.ExitUsage, "the cluster uses feature level 22")
 		w.expectUpgraded()
 	})
 }

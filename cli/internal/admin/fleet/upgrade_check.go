@@ -32,6 +32,9 @@ func (u *upgrader) checkCluster(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	if err := checkClusterReleases(u.before); err != nil {
+		return cmdenv.UsageError("%w\nNothing has been changed", err)
+	}
 	if err := u.readUnverified(); err != nil {
 		return cmdenv.UsageError("%w", err)
 	}

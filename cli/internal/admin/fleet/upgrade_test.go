@@ -14,7 +14,11 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-var oldBuild, newBuild = setup.Build{Sum: "a", Version: "0.4.0"}, setup.Build{Sum: "b", Version: "1.3.0 (commit c, date d)"}
+var (
+	earlyBuild = setup.Build{Sum: "e", Version: "0.10.0"}
+	oldBuild   = setup.Build{Sum: "a", Version: "0.12.0"}
+	newBuild   = setup.Build{Sum: "b", Version: "1.3.0 (commit c, date d)"}
+)
 
 // serviceRunning returns a service on a machine that is to get newBuild.
 func serviceRunning(b setup.Build, w *pb.Worker) *memberService {

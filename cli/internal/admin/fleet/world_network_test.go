@@ -248,7 +248,7 @@ func (c fakeCluster) Survey(context.Context) (reports []client.NodeReport) {
 	_ = c.o.step("survey", func() { // Ignore the error: after an interruption, the survey just has no reports.
 		for _, n := range c.o.nodes {
 			status := &pb.NodeStatus{Name: n.name, NodeId: n.name, Term: 1, Ready: n.isReady, Version: n.process.Release(),
-				LeaderName: c.o.leader.name, AgreedLevel: c.o.level, Members: c.o.listMembers()}
+				LeaderName: c.o.leader.name, FeatureLevel: featureLevels[n.process.Build], AgreedLevel: c.o.level, Members: c.o.listMembers()}
 			if n == c.o.leader {
 				status.State = "leader"
 			}

@@ -23,7 +23,7 @@ const (
 	parallel  = 3 // the value of --parallel; more than half of the pool
 )
 
-var featureLevels = map[setup.Build]uint32{oldBuild: 14, newBuild: 15}
+var featureLevels = map[setup.Build]uint32{earlyBuild: 19, oldBuild: 21, newBuild: 22}
 
 // world is an in-memory fake of a cluster that runs on synctest's simulated clock. It fails the
 // test whenever a promise of docs/operate/upgrade.md is broken.

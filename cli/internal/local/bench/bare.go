@@ -153,6 +153,7 @@ func (b *bareService) Session(stream pb.WorkerService_SessionServer) error {
 	hello := first.GetHello()
 	if err := stream.Send(&pb.NodeMessage{Welcome: &pb.Welcome{
 		Session: "1", Leader: b.node.Name(), LeaseTtlMs: 15_000, HeartbeatMs: 3000, ClusterId: string(b.node.ClusterID()),
+		FeatureLevel: fsm.BaseLevel,
 	}}); err != nil {
 		return err
 	}

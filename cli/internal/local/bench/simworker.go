@@ -78,7 +78,7 @@ func newSimWorker(c capability.Capability, pool, name string, slots uint32, logB
 	}
 	rand.Read(w.key)
 	w.session = session.New(session.Config{
-		Capability: c, Pool: pool, Name: name, InstanceKey: w.key, Slots: slots, Version: "bench", Level: fsm.InitialLevel, Dials: simDials,
+		Capability: c, Pool: pool, Name: name, InstanceKey: w.key, Slots: slots, Version: "bench", Level: fsm.FeatureLevel, Dials: simDials,
 	}, w, hclog.NewNullLogger(), nil)
 	return w
 }
