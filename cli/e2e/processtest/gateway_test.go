@@ -110,18 +110,23 @@ func TestRecordedGateway(t *testing.T) {
 		"takeover":  (*gatewayCluster).checkTakeoverOfRecordedKey,
 		"stale-key": (*gatewayCluster).checkStaleKeyIsIgnored,
 	} {
-		t.Run(name, func(t *testing.T) { check(newGatewayCluster(startRecordedCluster(t, "gateway-0.9.0", nil))) })
+		t.Run(name, func(t *testing.T) { check(newGatewayCluster(startRecordedCluster(t, "gateway-0.9.0"))) })
 	}
 }
 
-// checkTakeoverOfRecordedKey upgrades g1, and then moves the worker to another gateway and back.
-func (c *gatewayCluster) checkTakeoverOfRecordedKey() {
+// upgradeRecordedGateway starts g1, and runs a build on o1. Job 2 must not start again, because its client is gone.
+func (c *gatewayCluster) upgradeRecordedGateway() *local.Process {
 	gateway := oclustertest.StartGateway(&c.Fixture, []string{c.Binary}, "g1", c.ports[0])
 	c.startWorker()
-	// Job 2 must not start again, because its client is gone.
 	upgraded := c.client.StartBuild("p", "upgraded")
 	c.expectStart("upgraded")
 	c.expectSuccess("upgraded", upgraded)
+	return gateway
+}
+
+// checkTakeoverOfRecordedKey moves the worker to another gateway and back.
+func (c *gatewayCluster) checkTakeoverOfRecordedKey() {
+	gateway := c.upgradeRecordedGateway()
 	for _, next := range []struct{ round, name string }{{"takeover", "g2"}, {"return", "g1"}} {
 		c.checkTakeover(next.round, func() {
 			gateway.Kill()
@@ -132,14 +137,11 @@ func (c *gatewayCluster) checkTakeoverOfRecordedKey() {
 
 // checkStaleKeyIsIgnored lets the worker give up the key that g1 still has.
 func (c *gatewayCluster) checkStaleKeyIsIgnored() {
-	gateway := oclustertest.StartGateway(&c.Fixture, []string{c.Binary}, "g1", c.ports[0])
-	c.startWorker()
-	c.WaitForWorker("p", "o1")
-	gateway.Kill()
+	c.upgradeRecordedGateway().Kill()
 	c.WaitUntil("the worker's name is free, as it is after a lease time", func() bool {
 		return weirtest.Run(c, c.WeirCommand(c.AdminFile, "worker", "forget", "p", "o1")).Code == 0
 	})
-	gateway = oclustertest.StartGateway(&c.Fixture, []string{c.Binary}, "g2", c.ports[0])
+	gateway := oclustertest.StartGateway(&c.Fixture, []string{c.Binary}, "g2", c.ports[0])
 	c.checkTakeover("return", func() {
 		gateway.Kill()
 		oclustertest.StartGateway(&c.Fixture, []string{c.Binary}, "g1", c.ports[0])

@@ -21,29 +21,28 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// startRecordedCluster starts today's nodes on a recording that testdata/README.md describes, with
-// their clocks set to the time of the recording. The nodes' addresses are fixed, so a recording can
-// serve only one test at a time.
-func startRecordedCluster(t *testing.T, name string, nodeFlags map[string][]string) weirtest.Fixture {
+// unpackCluster returns a cluster, not yet started, on a recording that testdata/README.md describes.
+// The nodes' addresses are fixed, so a recording can serve only one test at a time.
+func unpackCluster(t *testing.T, name string) (_ weirtest.Fixture, recordedAt time.Time) {
 	t.Helper()
 	dir := filepath.Join(weirtest.PublicDir(t), name)
-	recordedAt := weirtest.UnpackRecording(t, "testdata/"+name+".tar.zst", dir)
+	recordedAt = weirtest.UnpackRecording(t, "testdata/"+name+".tar.zst", dir)
 	admin, err := capability.Load(filepath.Join(dir, "admin.cap"))
 	testenv.Must(t, err)
-	cluster := &local.Cluster{Admin: admin, Config: local.Config{
-		Dir: dir, Binary: shiftedNodeProgram(t), Profile: "default", NodeFlags: nodeFlags,
-		Command: []string{"--clock-shift", shiftToJustAfter(recordedAt)},
-	}}
+	cluster := &local.Cluster{Admin: admin, Config: local.Config{Dir: dir, Binary: weirtest.Program(t), Profile: "default"}}
 	for i, address := range slices.Sorted(slices.Values(admin.Addrs())) {
 		node := fmt.Sprint("n", i+1)
 		cluster.Nodes = append(cluster.Nodes, &local.Node{Name: node, Address: address, Dir: filepath.Join(dir, node)})
 	}
-	f := weirtest.Adopt(t, cluster)
-	for i := range f.Nodes {
-		f.Must(f.StartNode(i))
-	}
-	f.Binary = weirtest.Program(t)
-	f.FindLeader()
+	return weirtest.Adopt(t, cluster), recordedAt
+}
+
+// startRecordedCluster starts the only node of a recording. The node keeps the real clock, because it would
+// refuse the request keys of clients whose clocks are far ahead. So the recorded jobs and files may have expired.
+func startRecordedCluster(t *testing.T, name string) weirtest.Fixture {
+	t.Helper()
+	f, _ := unpackCluster(t, name)
+	f.RestartNode(f.Nodes[0])
 	return f
 }
 
@@ -52,7 +51,15 @@ func startRecordedCluster(t *testing.T, name string, nodeFlags map[string][]stri
 func TestRecordedNodes(t *testing.T) {
 	testenv.Slow(t, "runs whole clusters as processes")
 	t.Parallel()
-	w := newWorld(t, startRecordedCluster(t, "nodes-0.4.0", map[string][]string{"n2": {"--log-store", "wal"}}))
+	f, recordedAt := unpackCluster(t, "nodes-0.4.0")
+	f.Binary = shiftedNodeProgram(t)
+	f.Command = []string{"--clock-shift", shiftToJustAfter(recordedAt)}
+	f.NodeFlags = map[string][]string{"n2": {"--log-store", "wal"}}
+	for i := range f.Nodes {
+		f.Must(f.StartNode(i))
+	}
+	f.Binary = weirtest.Program(t)
+	w := newWorld(t, f)
 	for _, n := range w.Nodes {
 		w.WaitUntil(n.Name+" to have today's feature level", func() bool { return w.NodeStatus(n).GetAgreedLevel() == fsm.FeatureLevel })
 		if !strings.Contains(nodeLog(n), "state restored from a snapshot") {
@@ -81,12 +88,12 @@ func TestRecordedNodes(t *testing.T) {
 	}
 }
 
-// A worker and a client of release 0.5.0 have left caches, a workspace, a failed job's directory and
-// the client's memory of its uploads. Today's programs go on with all of them.
+// A worker and a client of release 0.5.0 have left caches, a workspace and the client's memory of
+// its uploads. Today's programs go on with all of them.
 func TestRecordedCachesAndWorkspace(t *testing.T) {
 	testenv.NeedRoot(t)
 	t.Parallel()
-	w := newWorld(t, startRecordedCluster(t, "worker-0.5.0", nil))
+	w := newWorld(t, startRecordedCluster(t, "worker-0.5.0"))
 	w.makeCachesFresh()
 	// The names of caches and workspaces depend on their paths, and the recording was made in /srv.
 	atRecordedPath := []string{"unshare", "--mount", "sh", "-ec", `mount --bind "$0" /srv; exec "$@"`, w.Dir}
@@ -102,8 +109,6 @@ func TestRecordedCachesAndWorkspace(t *testing.T) {
 	w.checkAnswer(runClient(`echo second >source/edited
 		weir submit --pool p --upload source --cache build --cache '~/.cache' -- sh -ec 'cat edited build/object ~/.cache/module; wc -l <numbers'`),
 		0, "\nsecond\nobject\nmodule\n1000\n")
-	w.checkAnswer(runClient("weir submit --pool p --input 1 -- wc -l out/link"), 0, "1000 out/link\n")
-	w.checkAnswer(runClient("weir exec --job 2 -- cat evidence"), 0, "found\n")
 	w.checkAnswer(runClient(`cd project; echo second >edited; rm removed
 		weir exec --pool p -- sh -ec 'cat edited generated output ~/note; git log --format=%s; [ ! -e removed ]'`),
 		0, "second\nwritten back\nonly on the worker\nin the home\nfirst\n")
@@ -120,12 +125,8 @@ func (w *world) makeCachesFresh() {
 		w.Must(err)
 		var record map[string]json.RawMessage
 		w.Must(json.Unmarshal(text, &record))
-		for field, at := range map[string]time.Time{"used": time.Now(), "expires": time.Now().Add(time.Hour)} {
-			if record[field] != nil {
-				record[field], err = json.Marshal(at)
-				w.Must(err)
-			}
-		}
+		record["used"], err = json.Marshal(time.Now())
+		w.Must(err)
 		text, err = json.Marshal(record)
 		w.Must(err)
 		w.Must(os.WriteFile(file, text, 0o600))
