@@ -10,5 +10,5 @@ steps:
       tar -xzf "$$tools/weir.tar.gz" -C "$$tools" --strip-components 1
       WEIR_CAPABILITY=$$(buildkite-agent secret get WEIR_CAPABILITY)
       export WEIR_CAPABILITY
-      # In a matrix, pass the entry with --env, --name and --cache-key, so that it never tests what another has compiled.
+      # In a matrix, pass the entry with --env, --name and --cache-key, so that each entry has its own caches.
       exec "$$tools/weir" run --ci auto --cancel-on-disconnect --cache-branch main -- make test

@@ -13,7 +13,7 @@ jobs:
     steps:
       - uses: actions/checkout@v5
       - uses: ./.github/actions/setup-weir
-      # The build gets DB only through --env. With its own --cache-key, an entry never tests what another has compiled.
+      # The build gets DB only through --env. With its own --cache-key, an entry keeps what it has compiled.
       - run: |
           exec weir run --ci auto --cancel-on-disconnect --cache-branch main \
             --env "DB=$DB" --cache-key "$DB" --name "test $DB" -- make test

@@ -87,7 +87,9 @@ func (c *cluster) startWorker(i int, atCommonPath bool) {
 			workDir = c.Path("work")
 			testenv.Must(c.t, os.MkdirAll(workDir, 0o711))
 		}
-		startedBy = []string{"unshare", "--mount", "sh", "-c", `mount --bind "$0" "$1" && shift && exec "$@"`, ownDir, workDir}
+		// Workers with one work directory also need separate directories for secrets.
+		const script = `mount -t tmpfs none /dev/shm && mount --bind "$0" "$1" && shift && exec "$@"`
+		startedBy = []string{"unshare", "--mount", "sh", "-c", script, ownDir, workDir}
 	}
 	flags := []string{"--pool", "p", "--slots", "2", "--label", "name=" + name, "--work-dir", workDir}
 	if c.registry != "" {

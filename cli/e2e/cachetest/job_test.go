@@ -170,15 +170,30 @@ func (h *history) prepareSubmit(p plan) []string {
 		args = append(args, "--repo", h.gitURL, "--commit", h.commitRevision(p.revision))
 	}
 	add(p.branch != "", "--cache-branch", "main")
-	add(p.branch != "", "--env", "BRANCH=", p.branch)
 	add(p.image != "", "--image", h.registry, "/", p.image)
 	add(p.input != 0, "--input", h.inputs[p.input])
 	add(p.revision.broken, "--artifact", "build/result")
-	add(p.patch != 0, "--env", "PATCH=", p.patch)
-	add(p.ending != "", "--env", "ENDING=", p.ending)
-	add(p.clock != 0, "--env", "CLOCK=", time.Now().Add(p.clock).Unix())
-	add(p.pause != 0, "--env", "PAUSE=", p.pause.Seconds())
-	return append(args, "--")
+	return append(args, "--secret", "settings:"+h.writeSettings(p), "--")
+}
+
+// writeSettings returns a file with the variables for buildScript. With --env, each job would count as
+// another command, and its sources would never get their old times.
+func (h *history) writeSettings(p plan) string {
+	h.t.Helper()
+	text := []byte("# the job's variables\n")
+	add := func(applies bool, name string, value any) {
+		if applies {
+			text = fmt.Appendf(text, "export %s=%v\n", name, value)
+		}
+	}
+	add(p.branch != "", "BRANCH", p.branch)
+	add(p.patch != 0, "PATCH", p.patch)
+	add(p.ending != "", "ENDING", p.ending)
+	add(p.clock != 0, "CLOCK", time.Now().Add(p.clock).Unix())
+	add(p.pause != 0, "PAUSE", p.pause.Seconds())
+	file := filepath.Join(h.t.TempDir(), "settings")
+	testenv.Must(h.t, os.WriteFile(file, text, 0o600))
+	return file
 }
 
 // makeInputs runs the jobs whose artifacts later jobs use as inputs. It runs first, so the inputs

@@ -83,6 +83,7 @@ func (r revision) listUnits() (all []unit) {
 // buildScript is the command of every job. Environment variables make it pause, edit a source,
 // misdate its outputs or stop halfway.
 const buildScript = `set -ef
+[ -z "$WEIR_SECRETS" ] || . "$WEIR_SECRETS/settings"
 echo "directory: $(pwd -P)"
 [ -z "$BRANCH" ] || [ -e build/branch-$BRANCH ] || touch build/branch-$BRANCH
 echo branches: $(find . -name 'branch-*' | cut -d - -f 2)

@@ -60,6 +60,11 @@ func (h *history) playThreeSteps() {
 // runStep runs a script in place of a plan's build, and returns the log.
 func (h *history) runStep(p plan, script string) string {
 	h.t.Helper()
+	for id, kept := range h.kept {
+		if id.branch == p.branch { // after another command, the branch's next build compiles everything
+			kept.last = nil
+		}
+	}
 	return h.mustRun(h.newSubmitCommand(p, "sh", "-c", script))
 }
 

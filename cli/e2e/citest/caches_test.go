@@ -165,6 +165,24 @@ func TestBuildStaysIncrementalOnFreshRunners(t *testing.T) {
 	checkMade(r, "c generated")
 }
 
+func TestRunForATagBuildsEverything(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	w.commit(map[string]string{
+		".weir.yaml": "pool: " + pool + "\ncache: [build]", "Makefile": incrementalMakefile,
+		"a.src": "1", "b.src": "1", "c.src": "1", "generated": "", "form": "",
+	})
+	checkMade := func(ref, flags, names string) {
+		t.Helper()
+		w.newRunner().checkScript("export GITHUB_EVENT_NAME=push GITHUB_REF="+ref+"; weir run --ci auto "+flags+" -- make test", 0, "made: "+names+".")
+	}
+	checkMade("refs/heads/main", "", "a b c")
+	checkMade("refs/tags/v1", "--cache-branch main", "a b c")
+	checkMade("refs/heads/main", "", "")
+	checkMade("refs/tags/v1", "", "a b c")
+	checkMade("refs/heads/main", "", "a b c")
+}
+
 func TestPoolWithoutWorkersGetsGit(t *testing.T) {
 	t.Parallel()
 	w := newWorldWithoutWorker(t, local.Config{Nodes: 1})

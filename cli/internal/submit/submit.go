@@ -127,6 +127,7 @@ func (o *Options) completeRequest(ctx context.Context, e *cmdenv.Env, cl *client
 	}
 	o.warnings = nil // the upload may be repeated
 	treesync.WarnOfFailedInputs(ctx, e, cl, req.Spec.Inputs)
+	o.markRunForTag(req.Spec)
 	// With --cache-branch, only builds of that branch may save caches.
 	o.applyCacheBranch(ctx, e, req.Spec)
 	o.files.SecretFiles = o.listSecretFiles(e)

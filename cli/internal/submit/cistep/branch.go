@@ -38,26 +38,22 @@ const mergeQueuePrefix = "gh-readonly-queue/"
 // FindBranch reads the run's branch from the variables of the CI system. It looks at the event as
 // well as the name, because a tag or a fork's branch can have any name.
 func FindBranch(get func(variable string) string) (b Branch) {
-	var tag string
 	switch {
 	case get("GITHUB_ACTIONS") == "true":
 		b = findGitHubBranch(get)
 	case get("GITLAB_CI") == "true":
 		b = findGitLabBranch(get)
-		tag = get("CI_COMMIT_TAG")
 	case get("BUILDKITE") == "true":
 		b = Branch{Name: get("BUILDKITE_BRANCH"), Commit: get("BUILDKITE_COMMIT")}
-		tag = get("BUILDKITE_TAG")
 		if number := get("BUILDKITE_PULL_REQUEST"); number != "false" {
 			b.PullRequest = number
 		}
-	case cmp.Or(get("JENKINS_URL"), get("JENKINS_HOME")) != "":
+	case isInJenkins(get):
 		// Only a multibranch pipeline sets BRANCH_NAME. GIT_BRANCH does not tell a branch from a
 		// pull request.
 		b = Branch{Name: get("BRANCH_NAME"), PullRequest: get("CHANGE_ID"), Commit: get("GIT_COMMIT")}
-		tag = get("TAG_NAME")
 	}
-	if tag != "" || strings.HasPrefix(b.Name, mergeQueuePrefix) {
+	if FindTag(get) != "" || strings.HasPrefix(b.Name, mergeQueuePrefix) {
 		return Branch{}
 	}
 	if b.PullRequest != "" {
@@ -68,6 +64,27 @@ func FindBranch(get func(variable string) string) (b Branch) {
 		b.Commit = ""
 	}
 	return b
+}
+
+// FindTag returns the tag that a CI run is for, or "".
+func FindTag(get func(variable string) string) string {
+	switch {
+	case get("GITHUB_ACTIONS") == "true":
+		if tag, ok := strings.CutPrefix(get("GITHUB_REF"), "refs/tags/"); ok {
+			return tag
+		}
+	case get("GITLAB_CI") == "true":
+		return get("CI_COMMIT_TAG")
+	case get("BUILDKITE") == "true":
+		return get("BUILDKITE_TAG")
+	case isInJenkins(get):
+		return get("TAG_NAME")
+	}
+	return ""
+}
+
+func isInJenkins(get func(variable string) string) bool {
+	return cmp.Or(get("JENKINS_URL"), get("JENKINS_HOME")) != ""
 }
 
 var pullRequestRef = lazyregexp.New(`^refs/pull/(\d+)/(merge|head)$`)

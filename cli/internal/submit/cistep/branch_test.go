@@ -44,13 +44,33 @@ func TestFindBranch(t *testing.T) {
 		jenkins + "BRANCH_NAME=main CHANGE_ID=7":   {PullRequest: "7"},
 		jenkins + "GIT_BRANCH=origin/main":         {},
 	} {
-		values := map[string]string{}
-		for variable := range strings.FieldsSeq(variables) {
-			name, value, _ := strings.Cut(variable, "=")
-			values[name] = value
-		}
-		if got := FindBranch(func(name string) string { return values[name] }); got != want {
+		if got := FindBranch(lookUpIn(variables)); got != want {
 			t.Errorf("with %s, the branch is %+v, want %+v", variables, got, want)
 		}
 	}
+}
+
+func TestFindTag(t *testing.T) {
+	for variables, want := range map[string]string{
+		"TAG_NAME=v1 CI_COMMIT_TAG=v1":                                          "",
+		"GITHUB_ACTIONS=true GITHUB_REF=refs/heads/v1":                          "",
+		"GITHUB_ACTIONS=true GITHUB_EVENT_NAME=release GITHUB_REF=refs/tags/v1": "v1",
+		"GITLAB_CI=true CI_COMMIT_TAG=v1":                                       "v1",
+		"BUILDKITE=true BUILDKITE_TAG=v1":                                       "v1",
+		"JENKINS_HOME=/jenkins TAG_NAME=v1":                                     "v1",
+	} {
+		if got := FindTag(lookUpIn(variables)); got != want {
+			t.Errorf("with %s, the tag is %q, want %q", variables, got, want)
+		}
+	}
+}
+
+// lookUpIn returns a function that finds a variable among words of the form NAME=VALUE.
+func lookUpIn(variables string) func(name string) string {
+	values := map[string]string{}
+	for variable := range strings.FieldsSeq(variables) {
+		name, value, _ := strings.Cut(variable, "=")
+		values[name] = value
+	}
+	return func(name string) string { return values[name] }
 }

@@ -140,11 +140,21 @@ type State struct {
 	// variables, since only the same command would rewrite the source again. If the job also wrote outputs before the
 	// rewrite, then the build tool ran the generator, and would do so for any command: the value is "*".
 	RewrittenBy string `json:"rewritten_by,omitempty"`
+	// BuiltBy is the job that has left the record in SourcesFile. It is nil if that is unknown: releases up to 0.12.0
+	// drop it whenever they store a copy. Copies share it, so it is never changed in place.
+	BuiltBy *Invocation `json:"built_by,omitempty"`
 	// ReadFrom is the lease of the version in the read scope from which the cache descends, or 0.
 	ReadFrom uint64 `json:"read_from,omitempty"`
 	// Runs has the commands that have run in this version or its ancestors, the latest last. It is empty if that is
 	// unknown, as after release 0.10.0 has saved the cache. Copies share the slice, so only AddRun may change it.
 	Runs []Run `json:"runs,omitempty"`
+}
+
+// Invocation says how a job was started, as far as that can change its outputs.
+type Invocation struct {
+	Command   string            `json:"command"`             // a hash of its arguments, prepare script and platform
+	Variables map[string]string `json:"variables,omitempty"` // a hash of each value, by name
+	IsForTag  bool              `json:"for_tag,omitempty"`   // the job was part of a CI run for a tag
 }
 
 // Run says that a command has run in a cache.

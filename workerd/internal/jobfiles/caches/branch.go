@@ -21,7 +21,7 @@ import (
 // isOnBranch reports whether the job keeps copies for its branch.
 func (a *Attempt) isOnBranch() bool {
 	spec := a.grant.Spec
-	isBranchBuild := a.grant.Files.GetCacheBranch() != "" && spec.GetOnlyReadsCaches()
+	isBranchBuild := a.grant.Files.GetCacheBranch() != "" && spec.GetOnlyReadsCaches() && !a.isForTag()
 	return isBranchBuild && !a.hasWorkspace() && spec.GetReopens() == 0
 }
 

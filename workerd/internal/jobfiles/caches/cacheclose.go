@@ -78,8 +78,16 @@ func (c *Caches) Close(outcome *pb.Outcome, log io.Writer) {
 		})
 	}
 	keepUnless(func(o *openCache) error { return c.updateCopy(o, outcome) })
-	wasSlowed := slices.ContainsFunc(c.open, func(o *openCache) bool { return o.hasBuilt() && len(o.sources) > 0 && !c.isOfOtherProject(o) })
-	keepUnless(func(o *openCache) error { return c.updateRecord(o, sources, rewrites, wasSlowed) })
+	wasSlowed := slices.ContainsFunc(c.open, func(o *openCache) bool {
+		return o.hasBuilt() && len(o.sources) > 0 && !c.isOfOtherProject(o) && !c.isOfOtherCommand(o)
+	})
+	sourcesForHome := c.place.Sources.WithoutRenewal(sources)
+	keepUnless(func(o *openCache) error {
+		if o.inCheckout == "" {
+			return c.updateRecord(o, sourcesForHome, rewrites, wasSlowed)
+		}
+		return c.updateRecord(o, sources, rewrites, wasSlowed)
+	})
 	succeeded := outcome.GetKind() == pb.OutcomeKind_OUTCOME_SUCCEEDED
 	if succeeded {
 		for _, set := range c.listSets() {
@@ -192,13 +200,18 @@ func (c *Caches) updateRecord(o *openCache, sources filetimes.Record, rewrites [
 		store.ChangeKey(own, a.ownKey(o.names[1]))
 		o.isChanged = true
 	}
-	// another project's outputs must keep their existing record
-	hasOthersOutputs := isForeign && hasOutputs && !mustFork
+	// The outputs of another project or command keep their record, unless no job could use it.
+	isRecordUseless := o.inCheckout != "" && (own.BuiltBy == nil || own.BuiltBy.IsForTag)
+	isForOthers := isForeign || (c.isOfOtherCommand(o) && !isRecordUseless)
+	hasOthersOutputs := isForOthers && hasOutputs && !mustFork
 	if o.hasBuilt() || (sources != nil && !hasOthersOutputs) {
 		// save the cache again, since other workers need the record
-		o.isChanged = o.isChanged || (len(o.sources) == 0 && hasOutputs)
+		o.isChanged = o.isChanged || ((len(o.sources) == 0 || isRecordUseless) && hasOutputs)
 		o.sources = sources
 		own.Project = a.describeBuild(c.place)
+		if o.inCheckout != "" {
+			own.BuiltBy = a.describeInvocation()
+		}
 		own.RewrittenBy = ""
 		// Note whether a generator may have run: the job has rewritten a source, and written outputs afterwards.
 		// If it also wrote outputs before, the build tool ran the generator, and would do so for any command.

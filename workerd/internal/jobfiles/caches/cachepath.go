@@ -115,7 +115,8 @@ func (a *Attempt) hashCommand() string {
 	})))
 }
 
-// hashInvocation is like hashCommand, but also covers the job's environment variables.
+// hashInvocation is like hashCommand, but also covers the job's environment variables. Stored copies have it, so it
+// must not change.
 func (a *Attempt) hashInvocation() string {
 	sum := sha256.New()
 	for _, v := range cmp.Or(a.grant.Spec.GetCommand(), a.grant.Spec.GetSandbox().GetCommand()).GetEnv() {

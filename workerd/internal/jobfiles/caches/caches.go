@@ -272,6 +272,7 @@ func (c *Caches) ForDating() (caches []filetimes.Cache) {
 		described := filetimes.Cache{Newest: o.copy.Contents.Newest, NewestOutput: o.copy.Contents.NewestOutput}
 		if !c.isOfOtherProject(o) {
 			described.Record = o.sources
+			described.WhyStale = c.explainOtherCommand(o)
 			described.MayHaveStamps = o.copy.RewrittenBy == anyCommand || o.copy.RewrittenBy == c.attempt.hashInvocation()
 		}
 		caches = append(caches, described)

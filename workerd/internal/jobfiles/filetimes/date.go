@@ -25,7 +25,8 @@ import (
 //  2. More sources become new where their old times could hide a change: all of them if a generator must run
 //     again or an input may be an output, the targets of new symbolic links, and the hard links to a new file.
 //  3. keepUploadOrder makes uploaded files later, or new, to keep the order of times that the user has.
-//  4. chooseNewTimes gives the new sources their times, and all times are set on disk.
+//  4. All sources become new if the outputs of a cache are stale whatever the sources: see Cache.WhyStale.
+//  5. chooseNewTimes gives the new sources their times, and all times are set on disk.
 //
 // A source's lastFate says what the recorded job did to it. The fates are ordered: untouched, displaced,
 // touched, removed, rewritten. From touched on, the cache may have been built from other content.
@@ -43,6 +44,9 @@ type Cache struct {
 	// and that generator rewrote sources. If such a source has its old content again, all sources
 	// count as changed, so that the generator runs again.
 	MayHaveStamps bool
+	// WhyStale is set if all sources must be newer than the outputs, even those that Record has. It completes
+	// "all sources count as changed, since".
+	WhyStale string
 }
 
 // Options are the options of Date.
@@ -55,7 +59,7 @@ type Options struct {
 // Changes says how many of a job's files and links count as changed.
 type Changes struct {
 	New, All int
-	Why      string // the reason, if a single file has made all sources count as changed
+	Why      string // the reason, if a single file or cache has made all sources count as changed
 }
 
 // Date sets the modification times of the sources in the checkout at root. If a cache was written
@@ -74,6 +78,7 @@ func (s *Sources) Date(ctx context.Context, root *os.Root, caches []Cache, o Opt
 	s.followNewLinks(root, all)
 	s.joinHardLinks(all)
 	keepUploadOrder(all)
+	changes.Why = cmp.Or(renewForStaleCache(all, caches), changes.Why)
 	var fresh []*source
 	for _, f := range all {
 		if f.isNew {
@@ -130,6 +135,28 @@ func (s *Sources) findReasonToRenewAll(all []*source, caches []Cache) string {
 				return fmt.Sprintf("the input %q may be an output of theirs", f.Name)
 			}
 		}
+	}
+	return ""
+}
+
+// renewForStaleCache marks all sources as new if one of them is older than the outputs of a cache with WhyStale.
+// It then returns that reason.
+func renewForStaleCache(all []*source, caches []Cache) string {
+	for _, c := range caches {
+		if c.WhyStale == "" || c.NewestOutput == 0 {
+			continue
+		}
+		needed := nextSecond(c.NewestOutput)
+		if !slices.ContainsFunc(all, func(f *source) bool { return !f.isNew && f.time < needed }) {
+			continue
+		}
+		for _, f := range all {
+			if !f.isNew {
+				f.timeBeforeRenewal = f.time
+			}
+			f.isNew = true
+		}
+		return c.WhyStale
 	}
 	return ""
 }

@@ -2,6 +2,7 @@ package filetimes
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/sha1"
 	"crypto/sha256"
 	"fmt"
@@ -59,6 +60,27 @@ func (s *Sources) Record(root *os.Root) (_ Record, rewrites []int64) {
 		}
 	}
 	return encodeRecord(entries), rewrites
+}
+
+// WithoutRenewal returns r, which is the result of Record, with the times that the sources would have had without
+// Cache.WhyStale. It is for the caches that have no such rule. If they recorded the later times, the next job would
+// get those too, and build everything again even if its own command has made the outputs.
+func (s *Sources) WithoutRenewal(r Record) Record {
+	earlier := map[sourceID]int64{}
+	for _, f := range s.byName {
+		if f.timeBeforeRenewal != 0 {
+			earlier[f.id] = f.timeBeforeRenewal
+		}
+	}
+	if r == nil || len(earlier) == 0 {
+		return r
+	}
+	entries := make([]recordEntry, r.countEntries())
+	for i := range entries {
+		entries[i] = r.entryAt(i)
+		entries[i].time = cmp.Or(earlier[entries[i].id], entries[i].time)
+	}
+	return encodeRecord(entries)
 }
 
 func (s *source) findFate(root *os.Root, now tree.Stat) fate {

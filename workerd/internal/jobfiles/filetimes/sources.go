@@ -59,6 +59,8 @@ type source struct {
 	lastFate fate      // its fate in the job that recorded the same content
 	stat     tree.Stat // after Date; zero if it is missing
 	fate     fate
+
+	timeBeforeRenewal int64 // the time that it would have had without Cache.WhyStale; 0: the same
 }
 
 // Add adds a source and the directories above it. It replaces one with the same name.

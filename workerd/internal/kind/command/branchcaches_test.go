@@ -31,7 +31,7 @@ func TestBranchKeepsItsOwnCopy(t *testing.T) {
 			runOnBranch(w, "a", f.build("1 2 3", "", cache)).Want(files.Succeeded, "", "built [b.src c.src ] into 1 2 3\n")
 			runOnBranch(w, "b", f.build("1 1", "", cache)).Want(files.Succeeded, "", "built [] into 1 1\n")
 			runOnBranch(w, "a", f.build("1 2 3", "", cache)).Want(files.Succeeded, "", "built [] into 1 2 3\n")
-			runOnBranch(w, "a", f.build("1 2 3", "true", cache)).Want(files.Succeeded, "", "built [] into 1 2 3\n")
+			runOnBranch(w, "a", f.build("1 2 3", "true", cache)).Want(files.Succeeded, "", fromBranch)
 			runOnBranch(w, "", f.build("1 1", "", cache)).Want(files.Succeeded, "", "built [] into 1 1\n")
 			last := w.Run(f.build("1 1", "", cache)).Want(files.Succeeded, "", "built [] into 1 1\n")
 			if saves := f.CountCaches(); saves != 1 {
@@ -63,7 +63,7 @@ func TestBranchReturnsToItsPath(t *testing.T) {
 		stop(nil)
 	})
 	runOnBranch(w, "a", f.build("1 1", "", "build")).Want(files.Succeeded, "", "built [] into 1 1\n")
-	runOnBranch(w, "a", f.build("1 1", ": another step", "build")).Want(files.Succeeded, "", "built [] into 1 1\n")
+	runOnBranch(w, "a", f.build("1 1", ": another step", "build")).Want(files.Succeeded, "", fromBranch)
 }
 
 func TestReadersDownloadAVersionOnce(t *testing.T) {

@@ -13,6 +13,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/pb"
 	files "github.com/weirbuild/weir/workerd/internal/jobfiles/jobfilestest"
 )
@@ -21,12 +22,13 @@ import (
 type cacheFixture struct {
 	*testing.T
 	*files.Cluster
-	executor *Executor
+	executor   *Executor
+	scriptFile string // see hideScript
 }
 
 func newCacheFixture(t *testing.T) (*cacheFixture, *files.Worker) {
 	t.Parallel()
-	f := &cacheFixture{T: t, Cluster: new(files.Cluster)}
+	f := &cacheFixture{T: t, Cluster: new(files.Cluster), scriptFile: filepath.Join(t.TempDir(), "script")}
 	w, e, _ := newFilesWorker(t, f.Cluster)
 	f.executor = e
 	return f, w
@@ -50,6 +52,17 @@ func (f *cacheFixture) build(contents, then string, caches ...string) *pb.JobSpe
 	return spec
 }
 
+// buildAlike is build with the same command for every value of then, which holds until the next call.
+func (f *cacheFixture) buildAlike(contents, then string, caches ...string) *pb.JobSpec {
+	return f.build(contents, f.hideScript(then), caches...)
+}
+
+// hideScript returns a shell command that is the same for every script, and runs the latest.
+func (f *cacheFixture) hideScript(script string) string {
+	testenv.Must(f.T, os.WriteFile(f.scriptFile, []byte(script), 0o644))
+	return ". " + f.scriptFile
+}
+
 func TestCacheRebuildsOnlyChangedSources(t *testing.T) {
 	for _, cache := range []string{"build", "~/build"} {
 		t.Run(cache, func(t *testing.T) {
@@ -64,19 +77,19 @@ func TestCacheRebuildsOnlyChangedSources(t *testing.T) {
 
 func TestSourceThatAJobHasChangedIsNotRecorded(t *testing.T) {
 	f, w := newCacheFixture(t)
-	w.Run(f.build("1 1", "cp -p a.src kept; echo 2 >a.src; cp a.src build; cat kept >a.src; touch -r kept a.src", "build"))
-	w.Run(f.build("1 1", "chmod 600 b.src", "build")).Want(files.Succeeded, "", "built [a.src ] into 1 1")
-	w.Run(f.build("1 1", "", "build")).Want(files.Succeeded, "", "built [] into 1 1")
+	w.Run(f.buildAlike("1 1", "cp -p a.src kept; echo 2 >a.src; cp a.src build; cat kept >a.src; touch -r kept a.src", "build"))
+	w.Run(f.buildAlike("1 1", "chmod 600 b.src", "build")).Want(files.Succeeded, "", "built [a.src ] into 1 1")
+	w.Run(f.buildAlike("1 1", "", "build")).Want(files.Succeeded, "", "built [] into 1 1")
 }
 
 func TestGeneratorWithAStampRunsAgain(t *testing.T) {
-	for name, c := range map[string]struct{ before, suffix string }{
-		"in the same command": {},
-		"in the build tool":   {"touch build/tool; sleep 0.05; ", "; true"},
+	for name, c := range map[string]struct{ cache, before, suffix string }{
+		"in the same command": {cache: "build"},
+		"in the build tool":   {"~/build", "touch $out/tool; sleep 0.05; ", "; true"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			f, w := newCacheFixture(t)
-			job := withCaches(c.before+"[ build/stamp -nt b.src ] || { cp b.src a.src; touch build/stamp; }; echo has $(cat a.src)", "build")
+			job := withCaches("out="+c.cache+"; "+c.before+"[ $out/stamp -nt b.src ] || { cp b.src a.src; touch $out/stamp; }; echo has $(cat a.src)", c.cache)
 			job.Upload = f.Upload(t, map[string]string{"a.src": "stale", "b.src": "fresh"})
 			w.Run(job).Want(files.Succeeded, "", "has fresh")
 			job.GetCommand().Argv[2] += c.suffix
@@ -101,10 +114,10 @@ func TestInputStaysOlderThanSourcesUnlessKnown(t *testing.T) {
 func TestDirectoryThatAJobHasSwappedIsNotRecorded(t *testing.T) {
 	f, w := newCacheFixture(t)
 	const build = "[ build/out -nt conf/f ] || cp conf/f build/out; echo has $(cat build/out)"
-	job := withCaches("mv conf real; mkdir conf; echo mock >conf/f; "+build+"; rm -r conf; mv real conf", "build")
+	job := withCaches(f.hideScript("mv conf real; mkdir conf; echo mock >conf/f; "+build+"; rm -r conf; mv real conf"), "build")
 	job.Upload = f.Upload(t, map[string]string{"conf/f": "real"})
 	w.Run(job).Want(files.Succeeded, "", "has mock")
-	job.GetCommand().Argv[2] = build
+	f.hideScript(build)
 	w.Run(job).Want(files.Succeeded, "", "has real")
 }
 
@@ -154,8 +167,8 @@ func TestReportInACacheIsNoArtifact(t *testing.T) {
 
 func TestCacheFromAClockThatIsAhead(t *testing.T) {
 	f, w := newCacheFixture(t)
-	w.Run(f.build("1 1", "touch -d tomorrow build/*", "build"))
-	w.Run(f.build("2 1", `[ -z "$(find . -newermt now)" ]`, "build")).Want(files.Succeeded, "", "moved back", "built [a.src ] into 2 1")
+	w.Run(f.buildAlike("1 1", "touch -d tomorrow build/*", "build"))
+	w.Run(f.buildAlike("2 1", `[ -z "$(find . -newermt now)" ]`, "build")).Want(files.Succeeded, "", "moved back", "built [a.src ] into 2 1")
 }
 
 func TestEmptyCacheIsOlderThanTheSources(t *testing.T) {
@@ -168,11 +181,11 @@ func TestEmptyCacheIsOlderThanTheSources(t *testing.T) {
 func TestGoCacheOfOtherProjectsKeepsBuildWarm(t *testing.T) {
 	f, w := newCacheFixture(t)
 	const fill = "mkdir -p ~/.cache/go-build; touch ~/.cache/go-build/$$"
-	w.Run(f.build("1 1", fill, "target", "~/.cache"))
-	other := f.build("3", fill, "target", "~/.cache")
+	w.Run(f.buildAlike("1 1", fill, "target", "~/.cache"))
+	other := f.buildAlike("3", fill, "target", "~/.cache")
 	other.CacheHint = "other"
 	w.Run(other)
-	w.Run(f.build("1 2", "echo has $(ls ~/.cache/go-build | wc -l)", "target", "~/.cache")).Want(files.Succeeded, "", "built [b.src ] into 1 2", "has 2")
+	w.Run(f.buildAlike("1 2", "echo has $(ls ~/.cache/go-build | wc -l)", "target", "~/.cache")).Want(files.Succeeded, "", "built [b.src ] into 1 2", "has 2")
 }
 
 func TestProjectsWithOnePathGetWarm(t *testing.T) {
@@ -202,12 +215,12 @@ func TestShortJobDoesNotReplaceCacheOfLongOne(t *testing.T) {
 
 func TestFailedJobLeavesNothingInTheCheckout(t *testing.T) {
 	f, w := newCacheFixture(t)
-	w.Run(f.build("1 1", "", "build"))
-	w.Run(f.build("1 1", "false", "build")).Want(files.Failed, "")
-	failing := f.build("1 2", "echo half >build/b.src; false", "build")
+	w.Run(f.buildAlike("1 1", "", "build"))
+	w.Run(f.buildAlike("1 1", "false", "build")).Want(files.Failed, "")
+	failing := f.buildAlike("1 2", "echo half >build/b.src; false", "build")
 	failing.Artifacts = []string{"build"}
 	w.Run(failing).Want(files.Failed, "build/b.src=half", "build: kept on this worker", `left out "build/a.src", which came unchanged from a cache`)
-	w.Run(f.build("1 2", "", "build")).Want(files.Succeeded, "", "restored as job 1", "job 3 used was not kept: the build failed", "built [b.src ] into 1 2")
+	w.Run(f.buildAlike("1 2", "", "build")).Want(files.Succeeded, "", "restored as job 1", "job 3 used was not kept: the build failed", "built [b.src ] into 1 2")
 }
 
 func TestJobWithoutRequiredArtifactsLeavesOutThoseOfItsCache(t *testing.T) {

@@ -33,8 +33,8 @@ func TestCommandThatMainDoesNotRunKeepsItsWork(t *testing.T) {
 
 			// Once the command has run on main, the closer cache wins again, also if another worker has saved it.
 			other := f.newWorker()
-			other.Run(f.variant("debug", "1 3 3 1", cache))
 			other.Run(f.variant("release", "1 3 3 1", cache))
+			other.Run(f.variant("debug", "1 3 3 1", cache))
 			runOnBranch(w, "b", f.variant("debug", "1 3 3 1", cache)).Want(files.Succeeded, "", "restored")
 			runOnBranch(w, "a", f.variant("debug", "2 3 3 1", cache)).Want(files.Succeeded, "", fromMain, "built [a.src ] into 2 3 3 1\n")
 		})

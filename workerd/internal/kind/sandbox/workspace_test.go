@@ -63,3 +63,19 @@ func TestWorkspaceKeepsItsImageUntilPullOrFresh(t *testing.T) {
 	publish("d")
 	run("--fresh", "d: d10 d10")
 }
+
+func TestNewWorkspaceReusesTheOutputsOfAnotherCommand(t *testing.T) {
+	b := newFixture(t, container.Limits{})
+	cluster := new(files.Cluster)
+	w := cluster.NewWorker(t, b.executor, t.TempDir())
+	dir := t.TempDir()
+	testenv.Must(t, os.WriteFile(filepath.Join(dir, ".gitignore"), []byte("build\n"), 0o644))
+	upload := cluster.UploadLayer(t, new(files.Stack), dir)
+	job := func(script string, workspace *pb.Workspace) *pb.JobSpec {
+		return &pb.JobSpec{Kind: &pb.JobSpec_Sandbox{Sandbox: shell(script)}, Upload: upload.Files[0], Layers: upload,
+			Caches: []string{"build"}, Workspace: workspace}
+	}
+	w.Run(job("touch build/out", nil)).Want(files.Succeeded, "")
+	w.Run(job("true", &pb.Workspace{Id: "tree", Command: 1})).Want(files.Succeeded, "", "0 of 1 source files count as changed")
+	w.Run(job("true", nil)).Want(files.Succeeded, "", "another command last built in build")
+}
