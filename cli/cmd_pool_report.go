@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"errors"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -37,9 +36,6 @@ func newPoolReport(e *cmdenv.Env) *cobra.Command {
 			}
 			return e.WithClientAndPrinter(func(cl *client.Client, out ui.Printer) error {
 				r, err := poolreport.Read(c.Context(), cl.Jobs(), req)
-				if errors.Is(err, poolreport.ErrUnsupported) {
-					return cmdenv.WithExitCode(cmdenv.ExitRefused, err)
-				}
 				return cmdenv.PrintReply(out, r.PoolReport, err, r.Print)
 			})
 		},

@@ -33,18 +33,6 @@ func newRaftList(e *cmdenv.Env) *cobra.Command {
 				if err != nil {
 					return err
 				}
-				// A leader of an older release does not say which nodes may stop, so work that out
-				// here.
-				if !e.Stale && len(list.StopChecks) == 0 {
-					all, err := health.StatusOfNodes(c.Context(), e, cl)
-					if err != nil {
-						return err
-					}
-					facts := health.StopFactsOf(all, false)
-					facts.Members = list.Members
-					facts.Quorum = true
-					list.StopChecks = facts.CheckStops()
-				}
 				for _, check := range list.StopChecks {
 					// Scripts count members by counting the names in the output, so do not print
 					// each name twice.

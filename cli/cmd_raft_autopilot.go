@@ -7,8 +7,6 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/weirbuild/weir/cli/internal/admin/health"
@@ -32,7 +30,7 @@ func newAutopilot(e *cmdenv.Env) *cobra.Command {
 	health := autopilotCommand(e, "health", "Show the nodes' health, and how many more may fail",
 		func(t *ui.Table, s *pb.AutopilotStatus) { listHealth(t, s, health.RemarkWidth(e.Stdout)) },
 		func(ctx context.Context, cl *client.Client) (*pb.AutopilotStatus, error) {
-			return health.FetchAutopilotStatus(ctx, e, cl)
+			return cl.Members().GetAutopilot(ctx, &pb.GetAutopilotRequest{})
 		})
 	c.AddCommand(get, newAutopilotSet(e), health)
 	return c
@@ -57,7 +55,7 @@ func autopilotCommand[M proto.Message](
 }
 
 // newAutopilotSet returns weir raft autopilot set, which sends only the settings whose flags were given. Several
-// zones go in another field than a single zone. An older leader ignores that field, which the reply reveals.
+// zones go in another field than a single zone.
 func newAutopilotSet(e *cmdenv.Env) *cobra.Command {
 	var req pb.AutopilotSettings
 	c := autopilotCommand(e, "set", "Change settings", listAutopilot,
@@ -66,12 +64,8 @@ func newAutopilotSet(e *cmdenv.Env) *cobra.Command {
 				return nil, cmdenv.UsageError("nothing to change: `weir raft autopilot set --help` lists the settings")
 			}
 			settings, err := cl.Members().SetAutopilot(ctx, &req)
-			switch {
-			case err != nil:
-			case len(settings.LeaderZones) < len(req.LeaderZones):
-				err = status.Error(codes.FailedPrecondition,
-					"leader-zone was not changed, because the leader's release takes only one zone: upgrade all nodes, or name one")
-			case req.GetLeaderZone() != "" || len(req.LeaderZones) > 0:
+			namesZones := req.GetLeaderZone() != "" || len(req.LeaderZones) > 0
+			if err == nil && namesZones {
 				warnOfEmptyZones(ctx, e, cl.Members(), leaderZonesOf(&req))
 			}
 			return settings, err

@@ -21,8 +21,7 @@ Exit codes:
   0  yes
   2  there is no such node
   3  no: the cluster has no quorum, or cannot be reached
-  4  no: votes, logs or files depend on the node, or it refuses its TLS files
-  7  unknown: the leader's release cannot count logs; see --votes-only`
+  4  no: votes, logs or files depend on the node, or it refuses its TLS files`
 
 func newRaftMayStop(e *cmdenv.Env) *cobra.Command {
 	var o health.MayStopOptions
@@ -59,21 +58,15 @@ func newRaftMayStop(e *cmdenv.Env) *cobra.Command {
 
 func showStopCheck(t *ui.Table, c *pb.StopCheck) {
 	name := ui.Clean(c.Name)
-	switch c.Answer {
-	case stopcheck.StopYes:
+	if c.Answer == stopcheck.StopYes {
 		t.Line("yes, %s may be stopped now: the cluster needs %s and keeps %d", name, ui.Count(int(c.VotesNeeded), "vote", "votes"), c.VotesLeft)
-	case stopcheck.StopNo:
+	} else {
 		t.Line("no, do not stop %s now", name)
-	default:
-		t.Line("unknown whether %s may be stopped now", name)
 	}
 	for _, reason := range c.Reasons {
 		t.Line("  %s", ui.Clean(reason))
 	}
 	switch n := int(c.Logs.GetBeingWritten()); {
-	case c.Answer == stopcheck.StopUnknown:
-		t.Line("  a restart loses no log, and --votes-only answers for that; " +
-			"before you replace the node, see that 'weir status' shows all nodes as ready, without a warning about logs")
 	case c.Answer == stopcheck.StopYes && c.Logs == nil:
 		t.Line("  build logs were not counted")
 	case n > 0:

@@ -66,7 +66,8 @@ func newSetupRemote(e *cmdenv.Env) *cobra.Command {
 		},
 	}
 	c.Flags().BoolVar(&showProtocol, "protocol", false, "print the version of the requests that it takes")
-	c.Flags().Bool(setup.RemoteSettingsFlag, false, "do nothing; releases that take no settings refuse this flag")
-	c.Flags().Bool(setup.RemoteZonesFlag, false, "do nothing; releases that take no zones refuse this flag")
+	// For 0.12.0, which calls a program too old if it refuses these two flags.
+	c.Flags().Bool("takes-settings", false, "do nothing")
+	c.Flags().Bool("takes-zones", false, "do nothing")
 	return c
 }

@@ -61,7 +61,7 @@ func showWorker(t *ui.Table, v *pb.WorkerView, jobs map[uint64]*pb.Job) {
 	if w.Connected {
 		t.Row("clients", health.DescribeIsolation(w))
 	}
-	t.Row("jobs", fmt.Sprintf("%d running, in %d of %d slots", w.Running, ui.UsedSlots(w), w.Slots))
+	t.Row("jobs", fmt.Sprintf("%d running, in %d of %d slots", w.Running, w.UsedSlots, w.Slots))
 	if w.ExtraSlots > 0 {
 		t.Row("extra slots", fmt.Sprintf("%d, only for weir exec and weir shell", w.ExtraSlots))
 	}

@@ -12,18 +12,15 @@ import (
 	"github.com/weirbuild/weir/raftnode/internal/transport"
 )
 
-// timings are the timeouts that all nodes should share. They are nil for a node of a release
-// that does not send them.
+// timings are the timeouts that all nodes should share. nil stands for unknown ones.
 type timings transport.Timings
 
 func (p Profile) sharedTimings() *timings {
 	return &timings{p.Name, p.Heartbeat.Milliseconds(), p.Election.Milliseconds(), p.Lease.Milliseconds()}
 }
 
-// toProto reports half of the heartbeat timeout as the lease. Release 0.1.0 used that value, and its
-// leaders refuse a new node with a different one.
 func (t *timings) toProto() *pb.Timings {
-	return &pb.Timings{Profile: t.Profile, HeartbeatMs: t.HeartbeatMS, ElectionMs: t.ElectionMS, LeaseMs: t.HeartbeatMS / 2}
+	return &pb.Timings{Profile: t.Profile, HeartbeatMs: t.HeartbeatMS, ElectionMs: t.ElectionMS, LeaseMs: t.LeaseMS}
 }
 
 // timingsOf returns nil if the other node sent no timings.

@@ -200,8 +200,7 @@ func (s *Survivor) Alternative() error {
 		if m.State == statename.NodeLeader {
 			return fmt.Errorf("the cluster has a leader, %s: start this node, or if its data is damaged, run 'weir server reset' first", m.Name)
 		}
-		// Release 0.1.0 does not report the term.
-		if end := (raftnode.LogEnd{Term: cmp.Or(m.LastTerm, s.LastTerm), Index: m.LastIndex}); end.After(newest) {
+		if end := (raftnode.LogEnd{Term: m.LastTerm, Index: m.LastIndex}); end.After(newest) {
 			newer = m.Name
 			newest = end
 		}

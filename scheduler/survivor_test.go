@@ -25,7 +25,6 @@ func TestAdviceForASurvivor(t *testing.T) {
 		"a longer log":                  {candidate(4, 101), "n2 is newer", "was not recovered"},
 		"a longer log of an older term": {candidate(3, 101), fine, "was not recovered"},
 		"a shorter log of a newer term": {candidate(5, 99), "n2 is newer", "was not recovered"},
-		"a longer log of release 0.1.0": {candidate(0, 101), "n2 is newer", "was not recovered"},
 		"the old leader":                {leader("c"), "has a leader", "was not recovered"},
 		"recovered":                     {leader("c.1-ab-4-100"), "--member n2,n1", fine},
 		"recovered from an older log":   {leader("c.1-ab-4-99"), "weir server reset --force", "this node has entry 100 in term 4"},

@@ -116,7 +116,7 @@ func (e *Explainer) jobView(j *fsm.Job) *pb.JobView {
 		Job: uint64(j.ID), Client: j.Client, CacheHint: j.Hint, Urgent: j.Urgent, Slots: j.Slots,
 		SubmittedMs: j.Submitted, FairStartMs: j.FairStart, CostMs: j.Charge, AtMostOnce: j.AtMostOnce,
 	}
-	if e.pool.policy.ByLoad { // older clients would wrongly show the fair start time as the time of the job's turn
+	if e.pool.policy.ByLoad { // the fair start time says nothing about the job's turn then
 		v.FairStartMs = j.Submitted
 	}
 	if known, ok := e.pool.jobs[j.ID]; ok {

@@ -119,13 +119,9 @@ func (f StopFacts) findLastBucketUsers(lost memberSet) (names []string) {
 }
 
 // mayReachBucket reports whether a member runs, and neither lacks a bucket nor fails to use it.
-// An older release does not say if it has one.
 func (f StopFacts) mayReachBucket(m *pb.Member) bool {
 	status := f.Statuses[m.NodeId]
-	if status == nil || status.BucketError != "" {
-		return false
-	}
-	return status.Storage == nil || status.Storage.UsesBucket
+	return status.GetStorage().GetUsesBucket() && status.BucketError == ""
 }
 
 // mayStoreOnNodes reports whether a remaining voter has no bucket. While that voter leads, new files go to the disks of all nodes.
@@ -186,8 +182,7 @@ func (f StopFacts) findLackOfRoom(voters []*pb.Member, needed int, lost memberSe
 func (f StopFacts) explainNoRoom(m *pb.Member, lost memberSet) string {
 	storage := f.Statuses[m.NodeId].GetStorage()
 	files := f.Copies.Files
-	lacking := files.LackingBytes[m.NodeId]
-	needed := lacking + max(files.LargestBytes, minRoomBytes)
+	needed := files.LackingBytes[m.NodeId] + max(files.LargestBytes, minRoomBytes)
 	switch {
 	case f.Statuses[m.NodeId].GetBucketError() != "":
 		return "cannot use the bucket"
@@ -195,8 +190,6 @@ func (f StopFacts) explainNoRoom(m *pb.Member, lost memberSet) string {
 		return "could not store its last file or build log"
 	case storage.GetUsesBucket() && !f.mayStoreOnNodes(lost):
 		return ""
-	case storage == nil && lacking > 0:
-		return fmt.Sprintf("still has %s to copy, and its release does not report its room", bytesize.Rounded(lacking))
 	case storage != nil && storage.FilesRoomBytes != nil && storage.GetFilesRoomBytes() < needed:
 		return fmt.Sprintf("has room for %s and needs %s", bytesize.Rounded(storage.GetFilesRoomBytes()), bytesize.Rounded(needed))
 	case slices.Contains(files.Silent, m.NodeId):
@@ -227,14 +220,14 @@ func (f StopFacts) countLostLogs(l *loss, lost memberSet) {
 	}
 }
 
-// hasLargestLogBudget reports whether no running member has a larger log budget than this one, or
-// an unknown budget. A log that such a member has removed counts as expired, not as at risk.
+// hasLargestLogBudget reports whether no running member has a larger log budget than this one.
+// A log that such a member has removed counts as expired, not as at risk.
 // Otherwise no node could be stopped once the budgets are full, since nodes never remove their
 // oldest logs at the same moment.
 func (f StopFacts) hasLargestLogBudget(id string) bool {
 	own := f.Statuses[id].GetStorage().GetLogBudgetBytes()
 	for _, status := range f.Statuses {
-		if status.Storage == nil || status.Storage.LogBudgetBytes > own {
+		if status.GetStorage().GetLogBudgetBytes() > own {
 			return false
 		}
 	}

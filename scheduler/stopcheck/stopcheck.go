@@ -12,9 +12,8 @@ import (
 
 // The answers of a pb.StopCheck.
 const (
-	StopYes     = "yes"
-	StopNo      = "no"
-	StopUnknown = "unknown"
+	StopYes = "yes"
+	StopNo  = "no"
 )
 
 const copyAdvice = "start any nodes that are down, and give the others time to copy them"
@@ -48,13 +47,8 @@ func (f StopFacts) checkStop(m *pb.Member) *pb.StopCheck {
 		}
 		c.Reasons = append(c.Reasons, f.explainStorage(m, l)...)
 	}
-	switch {
-	case len(c.Reasons) > 0:
+	if len(c.Reasons) > 0 {
 		c.Answer = StopNo
-	case c.Logs == nil && !f.VotesOnly:
-		c.Answer = StopUnknown
-		c.Reasons = []string{"enough votes would be left, but the leader runs an older release, " +
-			"which cannot tell whether a node has the only copy of a build log"}
 	}
 	return c
 }
@@ -111,7 +105,7 @@ func adviseOnLogs(evictors []string) string {
 		return copyAdvice
 	}
 	return fmt.Sprintf("the --log-budget of %s is too small for them; "+
-		"give all nodes the same budget and release, and the leader copies them again",
+		"give all nodes the same budget, and the leader copies them again",
 		strings.Join(sortedUnique(evictors), ", "))
 }
 

@@ -74,7 +74,6 @@ func TestCheckStops(t *testing.T) {
 		{"vvv", "yes yes yes", "", withLogs(LogGroup{Count: 9, Stage: LogOnWorker, Holders: []string{"n1"}})},
 		{"vvv", "yes yes yes", "", evictedByN3},
 		{"vvv", "no yes yes", "the --log-budget of n3 is too small", func(f *StopFacts) { evictedByN3(f); f.Statuses["n3"].Storage.LogBudgetBytes = 10 }},
-		{"vvv", "no yes yes", "the same budget and release", func(f *StopFacts) { evictedByN3(f); f.Statuses["n3"].Storage = nil }},
 		{"vvf", "no no yes", "n3 has room for 0", nil},
 		{"vvf", "yes yes yes", "", func(f *StopFacts) { f.VotesOnly = true }},
 		{"vvf", "yes yes yes", "", withBucket("bbb")},
@@ -89,8 +88,7 @@ func TestCheckStops(t *testing.T) {
 		{"vvv", "no no yes", "n3 could not store", func(f *StopFacts) { f.Statuses["n3"].Storage.FilesError = "read-only" }},
 		{"vvv", "no no yes", "n3 could not store", func(f *StopFacts) { withBucket("bbb")(f); f.Statuses["n3"].Storage.FilesError = "log disk full" }},
 		{"vvv", "no yes yes", "n2 cannot reach n3", func(f *StopFacts) { f.Statuses["n2"].Unreachable = []string{"n3"} }},
-		{"vvd", "no no unknown", "n3 does not answer", func(f *StopFacts) { f.Copies = nil }},
-		{"vvv", "unknown unknown unknown", "older release", func(f *StopFacts) { f.Copies = nil }},
+		{"vvd", "no no yes", "n3 does not answer", func(f *StopFacts) { f.VotesOnly = true }},
 		{"vvd", "no no yes", "n3 does not answer", func(f *StopFacts) { f.Copies, f.VotesOnly = nil, true }},
 	} {
 		f := stopFacts(c.members)
@@ -140,7 +138,6 @@ func TestCheckZones(t *testing.T) {
 		{"vvv", "abc", "a b", "one on n1, n2; another on n3", withBucket("bbo")},
 		{"vvvvv", "abcde", "a b c d", "another on n5", withBucket("bbbbo")},
 		{"vvv", "abc", "a", "Only n1 can read the files in the bucket", withBucket("b--")},
-		{"vvv", "abc", "a b", "Upgrade n3", func(f *StopFacts) { f.Statuses["n3"].Storage = nil }},
 		{"vvvff", "abcab", "c", "n4 has room for 0", func(f *StopFacts) { f.Members[3].Suffrage, f.Members[4].Suffrage = "nonvoter", "nonvoter" }},
 		{"vnvv", "aabc", "a", "build logs are only there (2)", withLogs(LogGroup{Count: 2, Holders: []string{"n1", "n2"}})},
 		{"vnvv", "aabc", "a", "have copied them", func(f *StopFacts) {

@@ -41,20 +41,14 @@ func (f StopFacts) CheckZones() *pb.ZoneTolerance {
 	t := &pb.ZoneTolerance{}
 	twins := FindTwinZones(zones)
 	var losses []loss
-	// An older release does not report its room, and deletes caches to fit its own budget when it leads.
-	oldVoters := f.selectMembers(func(m *pb.Member) bool {
-		status := f.Statuses[m.NodeId]
-		return isVoter(m) && status != nil && status.Storage == nil
-	})
 	for _, zone := range zones {
 		// A member without a zone may be in any zone, so count it as lost too.
 		lost := f.selectMembers(func(m *pb.Member) bool { return f.zoneOf(m) == zone || f.zoneOf(m) == "" })
 		l := f.assessLoss(setOf(lost...))
-		leavesOldVoter := slices.ContainsFunc(oldVoters, func(m *pb.Member) bool { return !slices.Contains(lost, m) })
 		// This is no part of assessLoss, since nodes must be able to stop one by one to get a new bucket.
 		leavesMixedBuckets := len(f.groupByBucket(setOf(lost...))) > 1
 		keepsWorking := l.keepsLeader() && l.keepsStorage()
-		isInDoubt := leavesOldVoter || leavesMixedBuckets || slices.Contains(twins, zone)
+		isInDoubt := leavesMixedBuckets || slices.Contains(twins, zone)
 		if keepsWorking && !isInDoubt {
 			t.Survived = append(t.Survived, zone)
 		} else {
@@ -68,9 +62,6 @@ func (f StopFacts) CheckZones() *pb.ZoneTolerance {
 			strings.Join(twins, " and "))
 	case slices.ContainsFunc(losses, func(l loss) bool { return !l.keepsLeader() }):
 		t.Advice = f.adviseOnVotes(losses)
-	case len(oldVoters) > 0 && len(losses) > 0:
-		t.Advice = fmt.Sprintf("Upgrade %s: an older release does not report its room for files, and may delete saved caches when it leads.",
-			listNames(oldVoters))
 	case len(f.groupByBucket(nil)) > 1:
 		t.Advice = f.DescribeMixedBuckets()
 	default:

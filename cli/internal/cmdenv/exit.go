@@ -114,16 +114,11 @@ func ErrorMessage(err error) string {
 	if errors.As(err, &coded) {
 		text = err.Error()
 	}
-	text = unknownMethod.ReplaceAllString(text, "the node's release is too old for this: upgrade the nodes (weir status shows their versions)")
-	return deniedMethod.ReplaceAllString(text, "this is not allowed with a")
+	return unknownMethod.ReplaceAllString(text, "the node's release is too old for this: upgrade the nodes (weir status shows their versions)")
 }
 
-// These patterns match the errors in which nodes of older releases name gRPC methods. ErrorMessage
-// rewords them for users.
-var (
-	unknownMethod = lazyregexp.New(`unknown (method \w+ for )?service weir\.[\w.]+`)
-	deniedMethod  = lazyregexp.New(`\b[A-Z][A-Za-z]+ is not allowed with a`)
-)
+// unknownMethod matches gRPC's error for a call that the node's release lacks.
+var unknownMethod = lazyregexp.New(`unknown (method \w+ for )?service weir\.[\w.]+`)
 
 // RefusedError returns an error with which a command exits with ExitRefused, as if the cluster had refused.
 func RefusedError(format string, args ...any) error {

@@ -56,9 +56,7 @@ func (o *Options) uploadAndSubmit(
 // A request key and --at-most-once promise one job.
 // With a concurrency key, the new job could run after that of a newer commit.
 func (o *Options) mayReplaceJob(spec *pb.JobSpec, job *pb.Job) bool {
-	kind := job.GetOutcome().GetKind()
-	// Workers of 0.9.0 report a damaged donor as the job's failure.
-	hasFailed := kind == pb.OutcomeKind_OUTCOME_WORKER_ERROR || kind == pb.OutcomeKind_OUTCOME_FAILED
+	hasFailed := job.GetOutcome().GetKind() == pb.OutcomeKind_OUTCOME_WORKER_ERROR
 	mayHaveStarted := func(a *pb.Attempt) bool { return a.Outcome.GetCommand() != pb.CommandState_COMMAND_STATE_NOT_STARTED }
 	if !hasFailed || slices.ContainsFunc(job.Attempts, mayHaveStarted) {
 		return false

@@ -10,20 +10,10 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// BlameOf returns the leader's evidence that a worker itself causes failures, or nil. Consecutive
-// failures alone are not evidence. But a leader of release 0.6.0 holds workers back for them, so
-// BlameOf reports that case too.
-func BlameOf(w *pb.Worker) *pb.WorkerBlame {
-	if w.Blame == nil && w.Failing.GetHeldBack() {
-		return &pb.WorkerBlame{Failures: w.Failing.Failures, HeldBack: true, NextTryMsFromNow: w.Failing.NextTryMsFromNow}
-	}
-	return w.Blame
-}
-
 // WorkerState returns a worker's state for display. A ready worker that is blamed for failures is
 // "held back" or "failing".
 func WorkerState(w *pb.Worker) string {
-	blame := BlameOf(w)
+	blame := w.Blame
 	switch {
 	case w.State != statename.WorkerReady || blame == nil:
 		return w.State
@@ -36,14 +26,11 @@ func WorkerState(w *pb.Worker) string {
 // DescribeBlame says what failures a worker is blamed for, and the consequence. The text is meant
 // to follow the worker's name in a sentence. It is "" if the worker is not blamed.
 func DescribeBlame(w *pb.Worker) string {
-	blame := BlameOf(w)
+	blame := w.Blame
 	if blame == nil {
 		return ""
 	}
 	text := fmt.Sprintf("has failed %d attempts at work that succeeds elsewhere", blame.Failures)
-	if w.Blame == nil {
-		text = fmt.Sprintf("has failed %d attempts in a row", blame.Failures)
-	}
 	switch {
 	case blame.NextTryMsFromNow > 0:
 		left := time.Duration(blame.NextTryMsFromNow) * time.Millisecond
@@ -80,7 +67,7 @@ func FindFailingWorkers(workers []*pb.Worker) (found []FailingWorkers) {
 	}
 	for _, pool := range pools {
 		ready := readyByPool[pool]
-		blamed := slices.DeleteFunc(slices.Clone(ready), func(w *pb.Worker) bool { return BlameOf(w) == nil })
+		blamed := slices.DeleteFunc(slices.Clone(ready), func(w *pb.Worker) bool { return w.Blame == nil })
 		switch {
 		case len(blamed) > 0:
 			found = append(found, FailingWorkers{describeBlamed(blamed, len(ready)), blamed})
@@ -113,7 +100,7 @@ func describeBlamed(failing []*pb.Worker, ready int) string {
 	}
 	var names []string
 	for _, w := range failing[:min(len(failing), maxFailingNamed)] {
-		blame := BlameOf(w)
+		blame := w.Blame
 		heldBack := ""
 		if blame.HeldBack {
 			heldBack = ", held back"

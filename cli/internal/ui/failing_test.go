@@ -15,13 +15,12 @@ func TestFailingWorkersAreNamedByPool(t *testing.T) {
 		{Pool: "linux", Name: "w1", State: "ready", Failing: &pb.FailureStreak{Failures: 20}},
 		{Pool: "linux", Name: "w2", State: "ready", Blame: heldBack},
 		{Pool: "linux", Name: "w3", State: "paused", Blame: &pb.WorkerBlame{Failures: 9}},
-		{Pool: "old", Name: "o1", State: "ready", Failing: &pb.FailureStreak{Failures: 5, HeldBack: true}},
 	}
 	var states, findings []string
 	for _, w := range workers {
 		states = append(states, WorkerState(w))
 	}
-	if want := []string{"held back", "failing", "ready", "held back", "paused", "held back"}; !slices.Equal(states, want) {
+	if want := []string{"held back", "failing", "ready", "held back", "paused"}; !slices.Equal(states, want) {
 		t.Errorf("the states are %q, want %q", states, want)
 	}
 	for _, found := range FindFailingWorkers(workers) {
@@ -30,7 +29,6 @@ func TestFailingWorkersAreNamedByPool(t *testing.T) {
 	if want := []string{
 		"2 of 2 workers of pool arm keep failing: a1 (7 attempts, held back), a2 (5 attempts)",
 		"worker w2 of pool linux has failed 7 attempts at work that succeeds elsewhere, and is held back for another 42s",
-		"worker o1 of pool old has failed 5 attempts in a row, and gets one job at a time",
 	}; !slices.Equal(findings, want) {
 		t.Errorf("the findings are %q, want %q", findings, want)
 	}

@@ -15,8 +15,7 @@ import (
 // ShellTitle is what lists call the command of weir shell.
 const ShellTitle = "shell"
 
-// JobTitle returns a job's name, or else its command. Nodes of older releases send neither in
-// lists, so it falls back to the cache hint, which may be empty.
+// JobTitle returns a job's name, or else its command, or else its cache hint, which may be empty.
 func JobTitle(j *pb.Job) string {
 	command := j.GetSummary().GetCommand()
 	if command == shellquote.Join(shellcmd.Unix()) {

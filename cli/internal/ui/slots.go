@@ -1,32 +1,23 @@
 package ui
 
 import (
-	"cmp"
 	"fmt"
 	"strconv"
 
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// UsedSlots returns the slots that a worker's jobs hold. A node of an older release reports only
-// the number of jobs, which is used instead.
-func UsedSlots(w *pb.Worker) uint32 { return cmp.Or(w.UsedSlots, w.Running) }
-
 // WorkerLoad returns a worker's used slots and all its slots, as in "3/8", or "9/8+1" with an extra slot.
 func WorkerLoad(w *pb.Worker) string {
 	if w.ExtraSlots == 0 {
-		return fmt.Sprintf("%d/%d", UsedSlots(w), w.Slots)
+		return fmt.Sprintf("%d/%d", w.UsedSlots, w.Slots)
 	}
-	return fmt.Sprintf("%d/%d+%d", UsedSlots(w), w.Slots, w.ExtraSlots)
+	return fmt.Sprintf("%d/%d+%d", w.UsedSlots, w.Slots, w.ExtraSlots)
 }
 
 // ShareCells returns three table cells for a client: its share of the slots, the slots that it
-// holds, and its recent average. A client without jobs has no share, and a leader of an older
-// release reports none of the three.
+// holds, and its recent average. A client without jobs has no share.
 func ShareCells(v *pb.ShareView) []string {
-	if v.Running > 0 && v.HeldSlots == 0 {
-		return []string{"-", "-", "-"}
-	}
 	share := "-"
 	if v.ShareSlots > 0 {
 		share = strconv.FormatFloat(v.ShareSlots, 'f', -1, 64)

@@ -110,8 +110,6 @@ func readOverview(ctx context.Context, cl *client.Client, stale bool) (*overview
 		if r.GetWithShared() {
 			d.Sharing = r.SharedClients
 		}
-		// Sort by finish time here, because older nodes list by id.
-		slices.SortStableFunc(d.Recent, func(a, b *pb.Job) int { return cmp.Compare(b.SettledMs, a.SettledMs) })
 		return err
 	})
 	g.Go(func() error {

@@ -18,7 +18,6 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/weirbuild/weir/cli/internal/admin/poolreport"
 	"github.com/weirbuild/weir/cli/internal/jobs/rerun"
 	"github.com/weirbuild/weir/cli/internal/web/logview"
 	"github.com/weirbuild/weir/cli/internal/web/signins"
@@ -285,8 +284,6 @@ func classifyError(err error) (code int, title string) {
 		return http.StatusForbidden, "Nothing was changed"
 	case errors.As(err, &runs), errors.Is(err, rerun.ErrSecrets), errors.Is(err, rerun.ErrStreams):
 		return http.StatusConflict, "The job was not submitted again"
-	case errors.Is(err, poolreport.ErrUnsupported):
-		return http.StatusNotImplemented, "The cluster is too old for this"
 	case errors.Is(err, errTooManyStreams):
 		return http.StatusTooManyRequests, "Too many open logs"
 	case errors.Is(err, errArtifactsBusy):

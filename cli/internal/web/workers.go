@@ -33,9 +33,9 @@ func workerLabel(w *pb.Worker) stateLabel {
 		return stateLabel{"off", "unknown"}
 	case w.Pause != nil:
 		return stateLabel{"off", strings.TrimPrefix(word, ", ")}
-	case w.State == statename.WorkerReady && ui.BlameOf(w) != nil:
+	case w.State == statename.WorkerReady && w.Blame != nil:
 		return stateLabel{"bad", ui.WorkerState(w)}
-	case w.State == statename.WorkerReady && w.Running > 0 && ui.UsedSlots(w) >= w.Slots:
+	case w.State == statename.WorkerReady && w.Running > 0 && w.UsedSlots >= w.Slots:
 		return stateLabel{"run", "full"}
 	case w.State == statename.WorkerReady && w.Running > 0:
 		return stateLabel{"run", "busy"}
@@ -71,11 +71,11 @@ func (s *Server) workersPage(r *http.Request, v *viewer) (*page, error) {
 // workerData is a worker and its jobs.
 type workerData struct {
 	*pb.WorkerView
-	Used             uint32 // slots in use
-	Jobs, Waiting    []jobRow
-	Delivering       []jobRow // jobs that wait for artifacts from the worker
-	Past             []*pb.Job
-	PastErr, AllJobs string // AllJobs is the path of the list of all the worker's jobs
+	Used          uint32 // slots in use
+	Jobs, Waiting []jobRow
+	Delivering    []jobRow // jobs that wait for artifacts from the worker
+	Past          []*pb.Job
+	AllJobs       string // the path of the list of all the worker's jobs
 }
 
 // workerPath returns the path to link to for a worker: its page, or the list of its jobs if the
@@ -110,13 +110,11 @@ func (s *Server) workerPage(r *http.Request, v *viewer) (*page, error) {
 func readWorker(ctx context.Context, cl *client.Client, pool, name string) (*workerData, error) {
 	d := &workerData{AllJobs: jobsQuery{Pool: pool, Worker: name}.path()}
 	past, err := findJobs(ctx, cl, &pb.ListJobsRequest{Pool: pool, Worker: name, States: stateFilters["settled"], Limit: pastJobsShown})
-	d.Past = past.GetJobs()
-	joblookup.AddProjects(ctx, cl.Jobs(), d.Past)
-	if client.Refused(err) { // nodes of older releases refuse this request
-		d.PastErr = client.Message(err)
-	} else if err != nil {
+	if err != nil {
 		return nil, err
 	}
+	d.Past = past.GetJobs()
+	joblookup.AddProjects(ctx, cl.Jobs(), d.Past)
 	d.WorkerView, err = cl.Admin().ShowWorker(ctx, &pb.ShowWorkerRequest{Pool: pool, Name: name, Limit: workerJobsShown})
 	if client.Reason(err) == reason.NotFound && len(d.Past) > 0 {
 		return d, nil

@@ -16,14 +16,7 @@ import (
 
 // checkMayAttach refuses a job with streams that its submitter could not attach to.
 func checkMayAttach(id auth.Identity, req *pb.SubmitRequest) error {
-	switch {
-	case !req.GetSpec().GetStreams():
-	case req.About.GetRerunOf() != 0: // a rerun by an older client, which does not know about streams
-		return &fsm.Refusal{
-			Kind:    fsm.Refused,
-			Message: fmt.Sprintf("job %d had its client's input, which is not kept: run it again with weir exec", req.About.RerunOf),
-		}
-	case id.Kind != auth.Submit:
+	if req.GetSpec().GetStreams() && id.Kind != auth.Submit {
 		return &fsm.Refusal{
 			Kind:    reason.Denied,
 			Message: "only a job's own client gets its input and output: use a submit capability (weir client add)",

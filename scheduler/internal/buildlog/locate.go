@@ -223,7 +223,7 @@ func (s *Service) askForMissingLogs(ctx context.Context, members []raftnode.Node
 	return missing
 }
 
-// askMemberForMissingLogs returns nil if a member does not answer, or its release has no such list.
+// askMemberForMissingLogs returns nil if a member does not answer, or is too far behind to know.
 func (s *Service) askMemberForMissingLogs(ctx context.Context, id raftnode.NodeID) map[store.Key]bool {
 	ask := s.LogStatus
 	if id != s.Self {

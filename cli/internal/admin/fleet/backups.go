@@ -41,18 +41,6 @@ func hasBackup(ctx context.Context, admin *client.Client) bool {
 	return slices.ContainsFunc(admin.Survey(ctx), func(r client.NodeReport) bool { return isRecentBackup(r.Status) })
 }
 
-// couldHideBackups reports whether adding snapshot agents could mask a later failure of the
-// cluster's existing backups. Nodes of release 0.5.0 and older count any snapshot as a backup, even
-// if it is stored only on a node.
-func couldHideBackups(ctx context.Context, admin *client.Client) bool {
-	return slices.ContainsFunc(admin.Survey(ctx), func(r client.NodeReport) bool {
-		return isRecentBackup(r.Status) && r.Status.GetAgreedLevel() < offNodeBackupLevel
-	})
-}
-
-// offNodeBackupLevel is the first feature level at which every node prefers backups that are stored off the nodes.
-const offNodeBackupLevel = 15
-
 // createBackupCapability creates the snapshot agents' capability if it is missing or was revoked. A
 // recent backup does not prove that an agent exists, because a restored cluster remembers the last
 // backup of the cluster that was lost.
@@ -67,10 +55,6 @@ func (f finisher) createBackupCapability(ctx context.Context, admin *client.Clie
 		if err := os.Remove(file); err != nil {
 			return err
 		}
-	} else if couldHideBackups(ctx, admin) {
-		f.PrintWrapped("added no snapshot agent, since the cluster has had a backup within a week. To add them anyway, run "+
-			"`weir cap create backup --file %s --connect %s`, and this command again", file, f.adminFile())
-		return nil
 	}
 	err := capfile.Mint(f.Env, file, func(hash []byte) (*pb.NewCapability, error) {
 		return admin.Admin().CreateCapability(ctx, &pb.CreateCapabilityRequest{
@@ -79,7 +63,7 @@ func (f finisher) createBackupCapability(ctx context.Context, admin *client.Clie
 			Note:        "from weir setup",
 		})
 	})
-	if client.Refused(err) { // Nodes of an early release, for example, refuse to create a backup capability.
+	if client.Refused(err) {
 		f.PrintWrapped("warning: the cluster gets no backups: %s", ui.Clean(client.Message(err)))
 		return nil
 	}
@@ -167,19 +151,12 @@ func (in *installer) startBackups(ctx context.Context, f finisher, admin *client
 
 // listClusterPins asks the cluster for the pins of the CAs that its nodes trust. The local cluster
 // directory may lack the newest CA, as the old directory does during weir setup reclaim.
-func listClusterPins(ctx context.Context, admin *client.Client) (pins []mtls.Pin, err error) {
+func listClusterPins(ctx context.Context, admin *client.Client) ([]mtls.Pin, error) {
 	list, err := admin.Members().ListMembers(ctx, &pb.ListMembersRequest{})
 	if err != nil {
 		return nil, err
 	}
-	for _, text := range list.CaPins {
-		pin, err := mtls.ParsePin(text)
-		if err != nil {
-			return nil, fmt.Errorf("CA pin from the cluster: %w", err)
-		}
-		pins = append(pins, pin)
-	}
-	return pins, nil
+	return capfile.PinsOf(list)
 }
 
 // adoptAgents copies the capability of the nodes' existing snapshot agents into the cluster
@@ -275,7 +252,7 @@ func (r *reclaimer) requestSnapshots() error {
 			stored++
 			r.PrintStatus("the agent of node %s has stored a new snapshot", n.node.Name)
 		default:
-			r.PrintWrapped("warning: the agent of node %s has stored no new snapshot: it is off, failing, or of an older release", n.node.Name)
+			r.PrintWrapped("warning: the agent of node %s has stored no new snapshot: it is off, or failing", n.node.Name)
 		}
 	}
 	if agents == 0 || stored < agents {

@@ -451,9 +451,7 @@ func describeErrorAt(login string, err error) error {
 		return nil
 	}
 	var lines []string
-	// An older weir on the remote machine gives outdated advice. Replace it with the current text.
-	text := strings.ReplaceAll(err.Error(), setup.OlderAdviceOnOtherCluster, setup.AdviceOnOtherCluster)
-	for line := range strings.Lines(text) {
+	for line := range strings.Lines(err.Error()) {
 		lines = append(lines, ui.Clean(strings.TrimPrefix(strings.TrimRight(line, "\n"), "weir: ")))
 	}
 	return fmt.Errorf("%s: %s", login, strings.Join(lines, "\n  "))

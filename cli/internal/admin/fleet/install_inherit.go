@@ -160,16 +160,13 @@ func (in *installer) prepareProgram(m *sshMachine) (output string, err error) {
 	if output, err = in.preparePackageOrProgram(m); err != nil {
 		return "", err
 	}
-	version, takesSettings, err := m.remote.DescribePrepared()
+	version, err := m.remote.ReadPreparedVersion()
 	if err != nil {
 		return "", err
 	}
 	m.version = version
 	m.hasOtherVersion = len(in.nodeVersions) > 0 && !slices.Contains(in.nodeVersions, version)
 	if err := in.checkNewRelease(m, m.remote.ReadPreparedLevel); err != nil {
-		return "", err
-	}
-	if err := in.checkTakesZone(m); err != nil {
 		return "", err
 	}
 	switch running := strings.Join(in.nodeVersions, " and "); {
@@ -179,10 +176,6 @@ func (in *installer) prepareProgram(m *sshMachine) (output string, err error) {
 		output += fmt.Sprintf("it keeps its weir %s; `weir setup upgrade` installs another\n", version)
 	case m.hasOtherVersion:
 		output += fmt.Sprintf("warning: it gets weir %s, but the nodes run %s\n", version, running)
-	}
-	if !takesSettings && (m.becomesNode() || m.becomesWorker()) {
-		output += fmt.Sprintf("warning: weir %s is too old to take the others' settings or a proxy, "+
-			"or to check all ports and the disk: do that by hand, or use a later release\n", version)
 	}
 	return output, nil
 }
@@ -256,7 +249,7 @@ func (in *installer) prepareRememberedPackage(m *sshMachine, packages []string) 
 	if err := m.remote.Prepare(packages); err != nil {
 		return err
 	}
-	version, _, err := m.remote.DescribePrepared()
+	version, err := m.remote.ReadPreparedVersion()
 	if err == nil && len(in.nodeVersions) > 0 && !slices.Contains(in.nodeVersions, version) {
 		return fmt.Errorf("the copy in %s has weir %s, but the nodes run %s",
 			in.dir.joinPath("packages"), version, strings.Join(in.nodeVersions, " and "))

@@ -93,8 +93,7 @@ func (in *installer) recognizeMachine(m *sshMachine) (err error) {
 	if m.workerName != "" {
 		m.workerName = cmp.Or(m.identity.Worker, m.workerName)
 	}
-	// Check this here, because weir 0.4.0 on the machine would not know the command that the error
-	// suggests.
+	// The machine checks this too, but cannot name itself in the advice.
 	if m.workerName != "" && m.identity.Pool != "" && m.identity.Pool != in.Pool {
 		return fmt.Errorf("it is already a worker of pool %s, and serves one pool: "+
 			"to move it, first run `weir setup remove %s --delete-data`", m.identity.Pool, m.Text)

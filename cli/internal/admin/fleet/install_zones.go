@@ -66,7 +66,7 @@ func fetchLastZones(ctx context.Context, cl health.Cluster) map[string]string {
 	for _, z := range recorded.GetLastZones() {
 		zones[z.Name] = z.Zone
 	}
-	for _, m := range recorded.GetMembers() { // a leader of release 0.7.0 or older knows only these
+	for _, m := range recorded.GetMembers() { // the state of release 0.7.0 or older has only these
 		zones[m.Name] = cmp.Or(m.Role.GetZone(), zones[m.Name])
 	}
 	return zones
@@ -148,17 +148,6 @@ func (in *installer) describeZoneDoubts() string {
 	return ui.Clean(fmt.Sprintf("%s So far the cluster has these zones: %s.", strings.Join(doubts, " "), strings.Join(zones, ", ")))
 }
 
-// checkTakesZone returns an error if a new node should get a zone, but the weir on its machine is
-// too old to configure one.
-func (in *installer) checkTakesZone(m *sshMachine) error {
-	if !m.becomesNode() || m.zone == "" || m.remote.TakesZones() {
-		return nil
-	}
-	return fmt.Errorf("weir %s is too old to be set up with a zone: "+
-		"use a later release, or leave out --zone and set `zone` in /etc/weir/%s afterwards",
-		m.version, setup.NodeConfig)
-}
-
 // measureRoundTrips has each new node measure the round-trip times to the other nodes. It prints
 // the longest time, and returns a warning if that is too long for the cluster's timing profile.
 func (in *installer) measureRoundTrips() (warning string, err error) {
@@ -225,8 +214,7 @@ func (in *installer) reportZones(ctx context.Context, admin health.Cluster) {
 		}
 		return problems
 	})
-	in.Connect = in.dir.adminFile() // for members whose addresses are not in admin's capability
-	report, err := health.FetchAutopilotStatus(ctx, in.Env, admin)
+	report, err := admin.Members().GetAutopilot(ctx, &pb.GetAutopilotRequest{})
 	if err != nil {
 		in.PrintStatus("warning: cannot tell which zones the cluster could lose: %v", err)
 		return

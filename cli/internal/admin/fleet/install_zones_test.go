@@ -124,13 +124,11 @@ func (hopefulCluster) GetAutopilot(context.Context, *pb.GetAutopilotRequest, ...
 	return &pb.AutopilotStatus{ZoneTolerance: &pb.ZoneTolerance{Survived: []string{"a", "b", "c"}}}, nil
 }
 
-func TestSetupSSHCountsNoZoneAsSurvivedUnderAnOlderLeader(t *testing.T) {
-	for want, storage := range map[string]*pb.NodeStorage{"survives the loss of any zone": {}, "Upgrade n1": nil} {
-		var said strings.Builder
-		s := &installer{Env: &cmdenv.Env{Stdout: &said, Now: time.Now}, machines: []*sshMachine{{zone: "a"}}}
-		s.reportZones(t.Context(), hopefulCluster{leader: &pb.NodeStatus{Name: "n1", State: "leader", Storage: storage}})
-		if !strings.Contains(strings.ReplaceAll(said.String(), "\n", " "), want) {
-			t.Errorf("it says %q, want %q", &said, want)
-		}
+func TestSetupSSHSaysWhichZonesAreSurvived(t *testing.T) {
+	var said strings.Builder
+	s := &installer{Env: &cmdenv.Env{Stdout: &said, Now: time.Now}, machines: []*sshMachine{{zone: "a"}}}
+	s.reportZones(t.Context(), hopefulCluster{leader: &pb.NodeStatus{Name: "n1", State: "leader"}})
+	if !strings.Contains(said.String(), "survives the loss of any zone") {
+		t.Errorf("it says %q", &said)
 	}
 }

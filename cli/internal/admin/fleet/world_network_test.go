@@ -247,15 +247,7 @@ func (c fakeCluster) Survey(context.Context) (reports []client.NodeReport) {
 
 	_ = c.o.step("survey", func() { // Ignore the error: after an interruption, the survey just has no reports.
 		for _, n := range c.o.nodes {
-			status := &pb.NodeStatus{Name: n.name, NodeId: n.name, Term: 1, Ready: n.isReady, Version: n.process.Release(),
-				LeaderName: c.o.leader.name, FeatureLevel: featureLevels[n.process.Build], AgreedLevel: c.o.level, Members: c.o.listMembers()}
-			if n == c.o.leader {
-				status.State = "leader"
-			}
-			if n.process.PID == 0 || n.isGone {
-				status = nil
-			}
-			reports = append(reports, client.NodeReport{Address: n.name + ":7000", Status: status})
+			reports = append(reports, client.NodeReport{Address: n.name + ":7000", Status: c.o.describeNode(n)})
 		}
 	})
 	return reports
@@ -327,11 +319,16 @@ func (m fakeMembers) ListMembers(_ context.Context, req *pb.ListMembersRequest, 
 	list := &pb.ListMembersReply{}
 	return list, m.o.step("list members", func() {
 		list.Members = m.o.listMembers()
-		if req.CheckStop && !req.VotesOnly { // only a leader can count logs and files
-			for _, member := range list.Members {
-				list.StopChecks = append(list.StopChecks, &pb.StopCheck{Name: member.Name, NodeId: member.NodeId, Answer: stopcheck.StopYes})
+		if !req.CheckStop {
+			return
+		}
+		facts := stopcheck.StopFacts{Members: list.Members, Quorum: true, Statuses: map[string]*pb.NodeStatus{}}
+		for _, n := range m.o.nodes {
+			if status := m.o.describeNode(n); status != nil {
+				facts.Statuses[n.name] = status
 			}
 		}
+		list.StopChecks = facts.CheckStops()
 	})
 }
 
@@ -359,4 +356,17 @@ func (s *fakeSnapshot) Recv() (*pb.SnapshotPiece, error) {
 		return nil, io.EOF
 	}
 	return &pb.SnapshotPiece{Data: s.file.Next(s.file.Len())}, nil
+}
+
+// describeNode returns the status of a node, or nil if it does not answer.
+func (o *operator) describeNode(n *fakeService) *pb.NodeStatus {
+	if n.process.PID == 0 || n.isGone {
+		return nil
+	}
+	status := &pb.NodeStatus{Name: n.name, NodeId: n.name, Term: 1, Ready: n.isReady, Version: n.process.Release(),
+		LeaderName: o.leader.name, FeatureLevel: featureLevels[n.process.Build], AgreedLevel: o.level, Members: o.listMembers()}
+	if n == o.leader {
+		status.State = "leader"
+	}
+	return status
 }

@@ -7,7 +7,7 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// logBudgetRemarks warns of a node that will remove build logs earlier than another. Older releases do not report their budget.
+// logBudgetRemarks warns of a node that will remove build logs earlier than another.
 func logBudgetRemarks(n *pb.StatusOfNode, nodes []*pb.StatusOfNode) []string {
 	budgetOf := func(n *pb.StatusOfNode) int64 { return n.Status.GetStorage().GetLogBudgetBytes() }
 	largest := n

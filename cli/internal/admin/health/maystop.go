@@ -64,14 +64,12 @@ func (o *MayStopOptions) CheckStop(ctx context.Context, e *cmdenv.Env, cl Cluste
 		return nil, err
 	}
 	check := all.StopChecks[i]
-	code := cmdenv.ExitRefused
-	switch {
-	case check.Answer == stopcheck.StopYes:
+	if check.Answer == stopcheck.StopYes {
 		return check, nil
-	case !all.Quorum:
+	}
+	code := cmdenv.ExitRefused
+	if !all.Quorum {
 		code = cmdenv.ExitUnreachable
-	case check.Answer != stopcheck.StopNo:
-		code = cmdenv.ExitInternal
 	}
 	return check, cmdenv.WithExitCode(code, cmdenv.MarkReported(errors.New(strings.Join(check.Reasons, "; "))))
 }
@@ -86,16 +84,12 @@ func AddStopChecks(ctx context.Context, cl Cluster, all *pb.StatusOfNodes, votes
 	}
 	list, err := askForStopChecks(ctx, cl, votesOnly)
 	all.Quorum = err == nil
-	if all.Quorum {
-		facts.Members = list.Members
-		facts.Quorum = true
+	if err != nil {
+		all.StopChecks = facts.CheckStops() // without a quorum, each answer is no
+		return nil, err
 	}
-	all.StopChecks = list.GetStopChecks()
-	// There is no leader, or it is too old to answer this, so work out the answers here.
-	if len(all.StopChecks) == 0 {
-		all.StopChecks = facts.CheckStops()
-	}
-	return list.GetMembers(), err
+	all.StopChecks = list.StopChecks
+	return list.Members, nil
 }
 
 func askForStopChecks(ctx context.Context, cl Cluster, votesOnly bool) (*pb.ListMembersReply, error) {
@@ -126,15 +120,16 @@ func summarizeStopChecks(checks []*pb.StopCheck, down []string) (sentences []str
 	var forms []string
 	names := map[string][]string{}
 	for _, c := range checks {
-		form := "Unknown whether NODES may be stopped now: "
-		switch isDown := slices.Contains(down, c.Name); {
-		case isDown && c.Answer == stopcheck.StopNo:
-			form = "Do not replace NODES now: "
-		case isDown:
+		var form string
+		isDown := slices.Contains(down, c.Name)
+		switch mayStop := c.Answer == stopcheck.StopYes; {
+		case isDown && mayStop:
 			continue
-		case c.Answer == stopcheck.StopYes:
+		case isDown:
+			form = "Do not replace NODES now: "
+		case mayStop:
 			form = "May be stopped now, one at a time: NODES"
-		case c.Answer == stopcheck.StopNo:
+		default:
 			form = "Do not stop NODES now: "
 		}
 		form += strings.Join(c.Reasons, "; ")

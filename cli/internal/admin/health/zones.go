@@ -6,9 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/ui"
-	"github.com/weirbuild/weir/internal/protocol/statename"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/scheduler/stopcheck"
@@ -51,37 +49,7 @@ func FetchZoneTolerance(ctx context.Context, cl *client.Client, all *pb.StatusOf
 	defer cancel()
 	// Ignore the error: other remarks already say why there is no leader.
 	report, _ := cl.Members().GetAutopilot(ctx, &pb.GetAutopilotRequest{})
-	discountOlderLeader(report.GetZoneTolerance(), all.Nodes)
 	return report.GetZoneTolerance()
-}
-
-// FetchAutopilotStatus returns the leader's report on the members and zones.
-func FetchAutopilotStatus(ctx context.Context, e *cmdenv.Env, cl Cluster) (*pb.AutopilotStatus, error) {
-	report, err := cl.Members().GetAutopilot(ctx, &pb.GetAutopilotRequest{})
-	if len(report.GetZoneTolerance().GetSurvived()) == 0 {
-		return report, err
-	}
-	all, err := StatusOfNodes(ctx, e, cl)
-	if err != nil {
-		return nil, err
-	}
-	discountOlderLeader(report.ZoneTolerance, all.Nodes)
-	return report, nil
-}
-
-// discountOlderLeader counts no zone as survived if the leader runs release 0.6.0 or older. Such a leader
-// does not check the nodes' room and copies.
-func discountOlderLeader(z *pb.ZoneTolerance, nodes []*pb.StatusOfNode) {
-	i := slices.IndexFunc(nodes, func(n *pb.StatusOfNode) bool {
-		return n.Status.GetState() == statename.NodeLeader && n.Status.Storage == nil
-	})
-	if i < 0 || len(z.GetSurvived()) == 0 {
-		return
-	}
-	z.NotSurvived = slices.Sorted(slices.Values(slices.Concat(z.NotSurvived, z.Survived)))
-	z.Survived = nil
-	advice := fmt.Sprintf("Upgrade %s: it leads with an older release, which does not check the nodes' room and copies.", NodeName(nodes[i]))
-	z.Advice = strings.TrimSpace(z.Advice + " " + advice)
 }
 
 // WarnOfLastThirdZone returns a warning if a member, given by name or id, is the only node of one of three zones.

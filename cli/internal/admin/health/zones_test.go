@@ -28,25 +28,3 @@ func TestWarnOfLastThirdZone(t *testing.T) {
 		}
 	}
 }
-
-func TestNoZoneIsSurvivedUnderAnOlderLeader(t *testing.T) {
-	upgraded := &pb.NodeStorage{}
-	for _, c := range []struct {
-		leaderStorage *pb.NodeStorage
-		claimed       *pb.ZoneTolerance
-		want          string
-	}{
-		{upgraded, &pb.ZoneTolerance{Survived: []string{"a", "b", "c"}}, "The cluster survives the loss of any zone."},
-		{nil, &pb.ZoneTolerance{Survived: []string{"a", "b", "c"}}, "loss of zone a or b or c. Upgrade n2: "},
-		{nil, &pb.ZoneTolerance{Survived: []string{"a"}, NotSurvived: []string{"b"}, Advice: "Add a node."}, "zone a or b. Add a node. Upgrade n2: "},
-	} {
-		discountOlderLeader(c.claimed, []*pb.StatusOfNode{
-			{Name: "n1", Status: &pb.NodeStatus{State: "follower", Storage: upgraded}},
-			{Name: "n2", Status: &pb.NodeStatus{State: "leader", Storage: c.leaderStorage}},
-			{Name: "n3", Error: "no answer"},
-		})
-		if got := DescribeZoneTolerance(c.claimed)[0]; !strings.Contains(got, c.want) {
-			t.Errorf("got %q, want %q", got, c.want)
-		}
-	}
-}

@@ -5,21 +5,13 @@ package poolreport
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"strings"
 	"time"
 
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
-
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/proto/pb"
 )
-
-// ErrUnsupported says that a node is too old to make a report.
-var ErrUnsupported = errors.New("the cluster cannot make reports: " +
-	"upgrade its nodes to a release after 0.5.0 (weir status shows their versions)")
 
 // maxHoursListed is the longest period, in hours, for which a report lists each hour separately.
 const maxHoursListed = 49
@@ -30,9 +22,6 @@ type Report struct{ *pb.PoolReport }
 // Read asks the cluster for a report.
 func Read(ctx context.Context, jobs pb.JobServiceClient, req *pb.ReportPoolRequest) (Report, error) {
 	r, err := jobs.ReportPool(ctx, req)
-	if status.Code(err) == codes.Unimplemented {
-		return Report{}, ErrUnsupported
-	}
 	return Report{r}, err
 }
 

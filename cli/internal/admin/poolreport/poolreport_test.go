@@ -1,17 +1,12 @@
 package poolreport_test
 
 import (
-	"context"
-	"errors"
 	"fmt"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/charmbracelet/x/ansi"
-	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	"github.com/weirbuild/weir/cli/internal/admin/poolreport"
 	"github.com/weirbuild/weir/cli/internal/ui"
@@ -108,17 +103,5 @@ func TestReportListsFewOfManyWorkers(t *testing.T) {
 	text := printReport(t, r)
 	if strings.Count(text, "spot-") != 19 || !strings.Contains(text, "spot-399 ") || !strings.Contains(text, "20 of 401") {
 		t.Errorf("got:\n%s", text)
-	}
-}
-
-type olderNode struct{ pb.JobServiceClient }
-
-func (olderNode) ReportPool(context.Context, *pb.ReportPoolRequest, ...grpc.CallOption) (*pb.PoolReport, error) {
-	return nil, status.Error(codes.Unimplemented, "unknown method ReportPool for service weir.v1.JobService")
-}
-
-func TestOlderNodeNeedsAnUpgrade(t *testing.T) {
-	if _, err := poolreport.Read(t.Context(), olderNode{}, &pb.ReportPoolRequest{}); !errors.Is(err, poolreport.ErrUnsupported) {
-		t.Errorf("got %v", err)
 	}
 }

@@ -127,7 +127,7 @@ const (
 const readAgentLog = `journalctl --quiet --no-pager --output cat --lines 1 _SYSTEMD_UNIT=weir-backup.service 2>/dev/null | cut -c 1-500`
 
 // requestSnapshot is a script that signals the agent to store a snapshot, and prints "stored" once
-// it has. An agent of release 0.5.0 or older exits on that signal instead, and systemd restarts it.
+// it has.
 const requestSnapshot = `read_property() { systemctl show --property $1 --value weir-backup; }
 id=$(read_property InvocationID)
 count_stored() { journalctl --quiet --no-pager --output cat _SYSTEMD_INVOCATION_ID="$id" | grep -c 'stored a snapshot as requested' || :; }

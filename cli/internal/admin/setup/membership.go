@@ -11,15 +11,11 @@ import (
 	"github.com/weirbuild/weir/proto/mtls"
 )
 
-// AdviceOnOtherCluster is the advice at the end of CheckNoOtherCluster's error. Releases up to
-// 0.5.0 print OlderAdviceOnOtherCluster instead.
-const (
-	AdviceOnOtherCluster = "If it is a worker that has missed a change of this cluster's CA, " +
-		"copy its pool's capability from the cluster's directory over that file, and restart weir-worker. " +
-		"If you have lost that cluster's directory, `weir setup reclaim` makes a new one. " +
-		"Only if the machine has left that cluster, uninstall weir there and delete its data"
-	OlderAdviceOnOtherCluster = "If it has left that cluster, uninstall weir there and delete its data"
-)
+// AdviceOnOtherCluster is the advice at the end of CheckNoOtherCluster's error.
+const AdviceOnOtherCluster = "If it is a worker that has missed a change of this cluster's CA, " +
+	"copy its pool's capability from the cluster's directory over that file, and restart weir-worker. " +
+	"If you have lost that cluster's directory, `weir setup reclaim` makes a new one. " +
+	"Only if the machine has left that cluster, uninstall weir there and delete its data"
 
 // CheckNoOtherCluster returns an error if the machine belongs, in any role, to another cluster: one
 // that has none of the CAs in ours.

@@ -44,7 +44,7 @@ const (
 	// StepCheck changes nothing. It does not complain about missing programs that Remote.Install
 	// will add.
 	StepCheck          Step = "check"
-	StepMeasure        Step = "measure" // prints a node's round-trip times; needs a weir that has RemoteZonesFlag
+	StepMeasure        Step = "measure" // prints a node's round-trip times
 	StepInstallProgram Step = "install-program"
 	StepCheckInstalled Step = "check-installed" // changes nothing
 	StepApply          Step = "apply"
@@ -56,14 +56,6 @@ const StepUpdateJoin Step = "update-join"
 
 // RemoteProtocol is what weir setup remote prints if it is asked for its version.
 const RemoteProtocol = "weir setup protocol 1"
-
-// RemoteSettingsFlag is a no-op flag of weir setup remote, used to detect releases after 0.4.0.
-// Those releases accept extra settings and a proxy, and test the work directory.
-const RemoteSettingsFlag = "takes-settings"
-
-// RemoteZonesFlag is a no-op flag of weir setup remote, used to detect releases after 0.5.0. Those
-// releases support NodeFile.Zones and StepMeasure.
-const RemoteZonesFlag = "takes-zones"
 
 // Remote is a machine that weir setup ssh is logged in to.
 type Remote struct {
@@ -214,14 +206,13 @@ func (r *Remote) TakesPackages() bool { return r.manager != "" }
 // WillInstall reports whether Install will install weir. It is valid only after Prepare.
 func (r *Remote) WillInstall() bool { return r.program != r.installed }
 
-// DescribePrepared returns the version of the weir that Prepare has chosen, and whether that has RemoteSettingsFlag.
-func (r *Remote) DescribePrepared() (version string, takesSettings bool, err error) {
+// ReadPreparedVersion returns the version of the weir that Prepare has chosen.
+func (r *Remote) ReadPreparedVersion() (version string, err error) {
 	output, err := r.shell.Run(r.program + " --version")
 	if words := strings.Fields(output); len(words) > 1 {
 		version = words[1]
 	}
-	_, unknownFlag := r.shell.Run(r.program + " setup remote --protocol --" + RemoteSettingsFlag)
-	return version, unknownFlag == nil, err
+	return version, err
 }
 
 // MergePackages returns the packages in given, plus each package in earlier whose format and

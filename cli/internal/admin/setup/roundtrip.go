@@ -82,18 +82,8 @@ func (n Node) measureRoundTrip(ctx context.Context) (shortest time.Duration) {
 	return shortest
 }
 
-// TakesZones reports whether the weir that Prepare has chosen has RemoteZonesFlag.
-func (r *Remote) TakesZones() bool {
-	_, unknownFlag := r.shell.Run(r.program + " setup remote --protocol --" + RemoteZonesFlag)
-	return unknownFlag == nil
-}
-
-// MeasureRoundTrips runs NodeFile.MeasureRoundTrips on the remote machine. It returns nil if the
-// weir there is too old for that.
+// MeasureRoundTrips runs NodeFile.MeasureRoundTrips on the remote machine.
 func (r *Remote) MeasureRoundTrips(f *NodeFile) (trips []RoundTrip, err error) {
-	if !r.TakesZones() {
-		return nil, nil
-	}
 	output, err := r.Send(Request{Step: StepMeasure, Node: f})
 	if err == nil {
 		err = json.Unmarshal([]byte(output), &trips)

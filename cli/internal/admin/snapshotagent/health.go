@@ -35,7 +35,7 @@ func (a *Agent) keepReportingHealth(ctx context.Context) {
 func ReportHealth(ctx context.Context, c Cluster, isFailing bool) {
 	ctx, cancel := context.WithTimeout(ctx, healthTimeout)
 	defer cancel()
-	// Ignore the error, as from a leader of an older release. The agent logs its failure itself,
-	// and the leader forgets a failure that is not reported again.
+	// Ignore the error: the agent logs its failure itself, and the leader forgets a failure that is
+	// not reported again.
 	_ = c.ReportHealth(ctx, isFailing)
 }

@@ -67,7 +67,7 @@ func (o RefreshOptions) renewCapability(ctx context.Context, e *cmdenv.Env, c ca
 	if err != nil {
 		return c, err
 	}
-	pins, err := pinsOf(list, c)
+	pins, err := PinsOf(list)
 	if err != nil {
 		return c, err
 	}
@@ -149,10 +149,8 @@ func (o RefreshOptions) ListMembers(ctx context.Context, e *cmdenv.Env, c capabi
 	return cl.Members().ListMembers(ctx, &pb.ListMembersRequest{})
 }
 
-func pinsOf(list *pb.ListMembersReply, c capability.Capability) (pins []mtls.Pin, err error) {
-	if len(list.CaPins) == 0 { // nodes of older releases send no pins
-		return c.Pins(), nil
-	}
+// PinsOf returns the pins of the CAs that the cluster's nodes trust.
+func PinsOf(list *pb.ListMembersReply) (pins []mtls.Pin, err error) {
 	for _, text := range list.CaPins {
 		pin, err := mtls.ParsePin(text)
 		if err != nil {

@@ -72,7 +72,6 @@ func OfferShell(j *pb.Job, now time.Time, readPool func() (*pb.Pool, error)) *Sh
 	default:
 		offer.What = "a shell with its source and settings"
 	}
-	// A cluster of an older release has no Terminals setting, and supports no shells.
 	if pool, err := readPool(); err != nil || pool.Effective.GetTerminals() != pb.Switch_SWITCH_ON {
 		return nil
 	}
