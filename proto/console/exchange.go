@@ -65,9 +65,6 @@ func (e *Endpoint) acceptProbes(x *exchange, m *pb.ConsoleMessage) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	x.receivedProbe = max(x.receivedProbe, m.Probe)
-	if x.receivedProbe == 0 {
-		x.pacer.isOff = true
-	}
 	x.pacer.acceptAnswer(m.AnsweredProbe)
 	e.hasRoom.Broadcast()
 	if e.hasNews(x) {

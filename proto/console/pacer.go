@@ -22,7 +22,6 @@ const (
 // trips plus maxQueueDelay. It measures the link with probes. The other side answers a probe as
 // soon as it arrives, whether or not the data is read.
 type pacer struct {
-	isOff             bool // no pacing, because the other side answers no probes
 	limit             int64
 	sent, arrived     int64 // total bytes sent, and confirmed by probe answers
 	arrivedAt         time.Time
@@ -42,11 +41,9 @@ func newPacer() pacer { return pacer{limit: minFlightBytes, arrivedAt: time.Now(
 
 // hasRoomAfter reports whether the limit would still allow a frame after sending the given number
 // of bytes.
-func (p *pacer) hasRoomAfter(bytes int64) bool { return p.isOff || p.sent+bytes-p.arrived < p.limit }
+func (p *pacer) hasRoomAfter(bytes int64) bool { return p.sent+bytes-p.arrived < p.limit }
 
-func (p *pacer) isProbeDue() bool {
-	return !p.isOff && p.sent-p.lastProbe.sent >= p.limit/probesPerFlight
-}
+func (p *pacer) isProbeDue() bool { return p.sent-p.lastProbe.sent >= p.limit/probesPerFlight }
 
 // recordMessage counts a message that is about to be sent, and returns the number of its probe, or 0.
 func (p *pacer) recordMessage(bytes int64) uint64 {

@@ -18,7 +18,6 @@ import (
 type line struct {
 	bitsPerSecond int
 	roundTrip     time.Duration
-	dropsProbes   bool // behave like release 0.4.0, which has no probes
 }
 
 type travellingMessage struct {
@@ -35,9 +34,6 @@ type lineStream struct {
 }
 
 func (s *lineStream) Send(m *pb.ConsoleMessage) error {
-	if s.dropsProbes {
-		m.Probe, m.AnsweredProbe = 0, 0
-	}
 	if s.freeAt.Before(time.Now()) {
 		s.freeAt = time.Now()
 	}
@@ -119,10 +115,11 @@ func TestPacingKeepsLinesBusy(t *testing.T) {
 	for _, bitsPerSecond := range []int{256_000, 10_000_000, 1_000_000_000} {
 		for _, roundTrip := range []time.Duration{time.Millisecond, 200 * time.Millisecond, 600 * time.Millisecond} {
 			t.Run(fmt.Sprint(bitsPerSecond, " bit/s ", roundTrip), func(t *testing.T) {
-				paced := timeTransfer(t, line{bitsPerSecond, roundTrip, false})
-				unpaced := timeTransfer(t, line{bitsPerSecond, roundTrip, true})
-				if paced > unpaced+3*roundTrip {
-					t.Errorf("a transfer takes %v, and %v without probes", paced, unpaced)
+				l := line{bitsPerSecond, roundTrip}
+				// Without pacing, the link's speed sets the time, or else the wait for room after each Window.
+				unpaced := max(l.timeToSend(4*Window), l.timeToSend(2*Window)+3*roundTrip) + roundTrip/2
+				if paced := timeTransfer(t, l); paced > unpaced+3*roundTrip {
+					t.Errorf("a transfer takes %v, and would take about %v without pacing", paced, unpaced)
 				}
 			})
 		}

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"math"
 	"slices"
-	"strings"
 
 	"github.com/weirbuild/weir/proto/pb"
 )
@@ -15,16 +14,10 @@ const MaxForwardedPorts = 32
 
 var errNoForwarding = errors.New("ports are forwarded only into a job with --allow-shell, or one of weir exec that has no secrets")
 
-// NewForwardGuest returns the guest process that forwards connections to ports of a job. Earlier
-// releases ignore ForwardedPorts, and would start a shell for an empty command. So the command is a
-// zero byte, which those releases refuse.
+// NewForwardGuest returns the guest process that forwards connections to ports of a job.
+// Its command is a zero byte, which no real command can be.
 func NewForwardGuest(ports []uint32) *pb.GuestProcess {
 	return &pb.GuestProcess{Argv: []string{"\x00"}, ForwardedPorts: ports}
-}
-
-// IsOldRefusalOfForward reports whether a message is the answer of an earlier release to NewForwardGuest.
-func IsOldRefusalOfForward(message string) bool {
-	return strings.HasSuffix(message, "an argument of the command contains a zero byte")
 }
 
 func checkForward(spec *pb.JobSpec, guest *pb.GuestProcess) error {

@@ -29,7 +29,6 @@ type Edit struct {
 	Removed []string    // sorted by name
 	Reader  *bundle.Reader
 
-	SaveWins bool            // on a conflict, the client backs up the command's version and sends the path again
 	IsCopied map[string]bool // the set of ids in pb.TreeEdit.Copied
 }
 
@@ -122,7 +121,7 @@ func OpenEdit(ctx context.Context, header *pb.TreeEdit, pieces io.Reader, scratc
 	if err != nil {
 		return nil, err
 	}
-	edit := &Edit{IsGit: header.IsGit, SavedAt: header.SavedNs, Reader: reader, SaveWins: header.SaveWins, IsCopied: map[string]bool{}}
+	edit := &Edit{IsGit: header.IsGit, SavedAt: header.SavedNs, Reader: reader, IsCopied: map[string]bool{}}
 	for _, id := range header.Copied {
 		edit.IsCopied[string(id)] = true
 	}

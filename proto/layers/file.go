@@ -41,7 +41,7 @@ const (
 	// ChangeList is the file with the pb.WorkspaceChanges. Without it, nothing is written back.
 	ChangeList = ChangesDir + "/list"
 	// EarlierList names the artifacts that the job has found in its workspace, and has not written.
-	// A zero byte ends each name. The file is missing if there are none, and up to release 0.7.0.
+	// A zero byte ends each name. The file is missing if there are none.
 	EarlierList = ChangesDir + "/earlier"
 )
 

@@ -8,8 +8,7 @@ import (
 	"github.com/weirbuild/weir/internal/tree"
 )
 
-// ReportName is the file in an upload that contains its Report, as JSON. Clients before 0.5.0 do
-// not send it.
+// ReportName is the file in an upload that contains its Report, as JSON.
 const ReportName = ".git/weir-report"
 
 // Report holds the facts about a working tree that a workspace needs and cannot derive from the
@@ -25,7 +24,7 @@ type Report struct {
 	// Edited lists the files that would be in Ignored if the user had not changed or touched them.
 	Edited [][]byte `json:"edited,omitempty"`
 	// Kept has the sources that git has begun to ignore while a command followed edits, if they are still on the user's
-	// disk as they were sent, but not in the upload. Releases before 0.7.0 neither write nor read it.
+	// disk as they were sent, but not in the upload.
 	Kept []KeptFile `json:"kept,omitempty"`
 }
 

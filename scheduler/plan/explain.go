@@ -281,9 +281,6 @@ func explainFeatures(c *class, candidates []*worker, areAllConnected bool) strin
 	}
 	why := lacking.Remedy()
 	quotedWorker := ""
-	if lacking == jobkind.Layers { // an older worker has joined since the upload
-		why += ", or submit the job again (with --include-git=false)"
-	}
 	if !slices.ContainsFunc(candidates, func(w *worker) bool { return !w.isOClusterWorker() }) {
 		why = "they are OCluster's; add one of weir's own workers"
 	}

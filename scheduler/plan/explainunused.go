@@ -46,11 +46,8 @@ func (e *Explainer) explainAvoided(j *job) (lines []string) {
 			continue
 		}
 		why := "where an earlier attempt ended"
-		switch {
-		case !slices.Contains(c.ownAvoid, name):
+		if !slices.Contains(c.ownAvoid, name) {
 			why = "where several jobs of its client have just failed"
-		case j.movedFrom != "" && e.pool.restartsServerWait[name]:
-			why = "which would give up sooner on the job's server"
 		}
 		lines = append(lines, fmt.Sprintf("avoids worker %q, %s, while other workers can run it", name, why))
 	}

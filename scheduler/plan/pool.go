@@ -101,15 +101,14 @@ type Pool struct {
 	slotReservations slotReservations
 
 	// Workers.
-	workers            map[string]*worker
-	leases             map[fsm.LeaseID]*lease
-	loads              *btree.BTreeG[*worker] // all workers, by reserved work; nil until it is needed
-	turn               uint64                 // the latest worker.idleTurn
-	idleFree           int                    // free slots of all idle workers
-	absent             absences               // workers for which jobs keep their turn at a concurrency key; see keyorder.go
-	returning          absences               // workers that jobs with a request wait for; see largest.go
-	expected           expectedWorkers
-	restartsServerWait map[string]bool // connected workers without Worker.KeepsPatience
+	workers   map[string]*worker
+	leases    map[fsm.LeaseID]*lease
+	loads     *btree.BTreeG[*worker] // all workers, by reserved work; nil until it is needed
+	turn      uint64                 // the latest worker.idleTurn
+	idleFree  int                    // free slots of all idle workers
+	absent    absences               // workers for which jobs keep their turn at a concurrency key; see keyorder.go
+	returning absences               // workers that jobs with a request wait for; see largest.go
+	expected  expectedWorkers
 
 	// Caches.
 	pendingCaches     pendingCaches
@@ -131,24 +130,23 @@ type Pool struct {
 func New(policy Policy, history History) *Pool {
 	p := &Pool{
 		policy: policy, history: history, paused: true, sweepAt: minSweepClasses,
-		jobs:               map[fsm.JobID]*job{},
-		lost:               map[fsm.JobID][]string{},
-		avoidingHandBack:   newTree(handBackAvoidanceLess),
-		interactive:        map[fsm.JobID]*job{},
-		classes:            map[string]*class{},
-		usages:             usageTable{byClient: map[string]*usage{}, rates: map[string]float64{}},
-		limits:             newLimitTable(policy),
-		slotReservations:   newSlotReservations(),
-		workers:            map[string]*worker{},
-		leases:             map[fsm.LeaseID]*lease{},
-		absent:             absences{},
-		restartsServerWait: map[string]bool{},
-		returning:          absences{},
-		expected:           expectedWorkers{byName: map[string]*expectedWorker{}},
-		pendingCaches:      pendingCaches{warming: map[string][]string{}, builds: map[cacheKey]*lease{}},
-		fullPoolDeadlines:  newTree(fullPoolDeadlineLess),
-		failedCaches:       failures.Caches{},
-		suspects:           map[string]suspects{},
+		jobs:              map[fsm.JobID]*job{},
+		lost:              map[fsm.JobID][]string{},
+		avoidingHandBack:  newTree(handBackAvoidanceLess),
+		interactive:       map[fsm.JobID]*job{},
+		classes:           map[string]*class{},
+		usages:            usageTable{byClient: map[string]*usage{}, rates: map[string]float64{}},
+		limits:            newLimitTable(policy),
+		slotReservations:  newSlotReservations(),
+		workers:           map[string]*worker{},
+		leases:            map[fsm.LeaseID]*lease{},
+		absent:            absences{},
+		returning:         absences{},
+		expected:          expectedWorkers{byName: map[string]*expectedWorker{}},
+		pendingCaches:     pendingCaches{warming: map[string][]string{}, builds: map[cacheKey]*lease{}},
+		fullPoolDeadlines: newTree(fullPoolDeadlineLess),
+		failedCaches:      failures.Caches{},
+		suspects:          map[string]suspects{},
 	}
 	p.explainer = Explainer{pool: p, capacityGeneration: 1}
 	p.rule = p.newRule()

@@ -126,8 +126,7 @@ func (s *script) command(a args) string {
 	id := a.job()
 	switch a.verb {
 	case "worker":
-		s.pool.Join(Worker{Name: a.subject(), Slots: uint32(a.num("slots", 1)), Labels: a.labels(), Kinds: a.list("kinds"), Inactive: a.str("inactive"),
-			KeepsPatience: !a.has("impatient")})
+		s.pool.Join(Worker{Name: a.subject(), Slots: uint32(a.num("slots", 1)), Labels: a.labels(), Kinds: a.list("kinds"), Inactive: a.str("inactive")})
 	case "leave":
 		s.pool.Leave(a.subject())
 	case "inactive":

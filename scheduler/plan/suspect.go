@@ -119,15 +119,12 @@ func (p *Pool) reclassifyJobsOf(client string) {
 }
 
 // needOf returns the needs that decide a job's class. Interactive jobs and jobs with a workspace
-// never avoid suspects. A job that has just moved avoids workers that would give up sooner.
+// never avoid suspects.
 func (p *Pool) needOf(j Job) Need {
 	if len(p.suspects[j.Client].all) > 0 && !j.Need.Interactive && !jobkind.IsWorkspaceHint(j.Hint) {
 		j.Need.client = j.Client
 	}
 	j.Need.avoidsHandBack = p.shouldAvoidHandBack(j)
-	if j.MovedFrom != "" {
-		j.Need.Avoid = mergeNames(j.Need.Avoid, slices.Collect(maps.Keys(p.restartsServerWait)))
-	}
 	return j.Need
 }
 

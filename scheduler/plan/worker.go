@@ -24,8 +24,6 @@ type Worker struct {
 	Inactive   string               // why it takes no jobs, such as "is draining"; empty: it takes jobs
 	MaxJobs    *uint32              // the most jobs that the worker runs at once, even with free slots; nil: only slots count
 	HandsBack  bool                 // it kills its jobs when it is told to stop
-	// KeepsPatience is set if a job that moves to the worker waits for a server as long as it would have before.
-	KeepsPatience bool
 }
 
 // worker is the planner's record of a worker. It exists while the worker is connected, or has leases or grants
@@ -112,9 +110,6 @@ func (p *Pool) Join(offer Worker) {
 	w.resources = offer.Resources
 	w.isForgotten = false
 	w.handsBack = offer.HandsBack
-	if !offer.KeepsPatience {
-		p.restartsServerWait[w.name] = true
-	}
 	w.setMaxJobs(offer.MaxJobs)
 	p.usages.countLeasesByLabels(w, p.now)
 	p.updateAlternatives(w)
@@ -329,7 +324,6 @@ func (p *Pool) getOrAddWorker(name string) *worker {
 func (p *Pool) disconnectWorker(w *worker) {
 	p.unmarkIdle(w)
 	w.connected = false
-	delete(p.restartsServerWait, w.name)
 	p.updateAlternatives(w)
 	w.fits = nil
 	p.releaseReservedJobs(w)

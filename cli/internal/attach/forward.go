@@ -279,8 +279,6 @@ func (f *portForwarder) runRelay(ctx context.Context, cl *client.Client, job *pb
 	switch {
 	case tunnelErr != nil && !errors.Is(tunnelErr, io.ErrUnexpectedEOF):
 		return tunnelErr
-	case err != nil && jobkind.IsOldRefusalOfForward(client.Message(err)):
-		return cmdenv.RefusedError("job %d: its worker or the leader runs a release without --forward: upgrade them", job.Id)
 	case err != nil, outcome.GetKind() == pb.OutcomeKind_OUTCOME_CANCELLED:
 		return err
 	}

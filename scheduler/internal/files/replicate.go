@@ -112,9 +112,7 @@ func (s *Service) copySpool(queueing context.Context, sp *spool, t transfer) (er
 	}
 	if t.fetchFrom != nil {
 		err = s.askToFetch(queueing, sp.piece, t)
-	}
-	isOlderNode := hasReason(err, reason.Invalid)
-	if t.fetchFrom == nil || isOlderNode {
+	} else {
 		err = s.pushSpool(queueing, sp, t.to.ID)
 	}
 	switch {

@@ -33,10 +33,6 @@ func encodeJob(t executor.Task) (func(capnp.Builder), error) {
 	case *pb.JobSpec_Docker:
 		action, err = encodeDockerAction(kind.Docker, t.Secrets[seal.DockerConfig])
 	case *pb.JobSpec_Obuilder:
-		if t.Spec.Pull { // only nodes of 0.3.0 or older grant such a job
-			err = errors.New("OCluster's workers do not support --pull for OBuilder specs: " +
-				"upgrade the nodes, which then give such jobs to weir's workers")
-		}
 		action = func(b capnp.Builder) {
 			b.SetUint16(0, schema.ActionObuilder)
 			b.Struct(0, 0, 1).SetText(0, kind.Obuilder.Spec)

@@ -52,7 +52,7 @@ func (a *account) renewClaims(ctx context.Context) {
 
 // sendClaims renews claims, and returns those whose jobs have other holders.
 func (a *account) sendClaims(ctx context.Context, claims ...*pb.JobClaim) (lost []*pb.JobClaim, err error) {
-	reply, err := a.client.Jobs().ListJobs(ctx, &pb.ListJobsRequest{Claims: claims, Limit: 1}) // an older leader lists jobs
+	reply, err := a.client.Jobs().ListJobs(ctx, &pb.ListJobsRequest{Claims: claims})
 	return reply.GetLostClaims(), err
 }
 

@@ -38,7 +38,7 @@ func decodeJobRequest(params capnp.Struct) (*jobRequest, error) {
 	repository := job.Pointer(2).Text()
 	commits := job.Pointer(3).Texts()
 	for i, hash := range commits {
-		commits[i] = strings.ToLower(hash) // older clusters accept only lower case
+		commits[i] = strings.ToLower(hash) // the cluster cannot do this once the job is sealed
 	}
 	if len(commits) > 0 {
 		d.spec.Git = &pb.GitContext{Url: gitaddress.WithoutWebUser(repository), Commits: commits}

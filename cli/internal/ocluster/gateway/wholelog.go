@@ -117,7 +117,7 @@ func (b *build) followLog(ctx context.Context, attempt uint32, offset int64, eac
 func keepTail(log []byte) []byte { return log[max(0, len(log)-spool.LossNoticeWindow):] }
 
 // judgeLog returns nil if a log is whole, and otherwise an *incompleteLogError. end is the last message of a
-// read, and tail has the last bytes. These count only if the cluster has no record, as with older nodes or workers.
+// read, and tail has the last bytes. These count only if the cluster has no record, as after a restart of the worker.
 func judgeLog(end *pb.LogData, tail []byte) error {
 	why := ""
 	switch loss := end.GetLoss(); {

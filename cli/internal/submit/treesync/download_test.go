@@ -91,9 +91,9 @@ func TestEarlierArtifactReplacesOnlyWhatCameFromItsWorkspace(t *testing.T) {
 		{"a downloaded file is replaced", "", "w", "out", "2", earlier, "2"},
 		{"but not from another workspace", "", "other", "out", "3", earlier, "2"},
 		{"the user's file stays", "mine", "w", "out", "2", earlier, "mine"},
-		{"also if an old worker sends the same again", "", "w", "out", "2", written, "mine"},
-		{"or if it is in the way of a directory", "", "w", "out/app", "4", earlier, "mine"},
+		{"also if it is in the way of a directory", "", "w", "out/app", "4", earlier, "mine"},
 		{"what the command has written replaces it", "", "w", "out", "5", written, "5"},
+		{"also if it equals the last download", "mine", "w", "out", "5", written, "5"},
 		{"so does weir run", "", "", "out", "6", written, "6"},
 		{"and its file stays", "", "w", "out", "5", earlier, "6"},
 	} {

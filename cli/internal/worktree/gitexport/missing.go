@@ -48,8 +48,8 @@ const missingRemote = `[remote "weir"]
 // 2.39 git would even continue and succeed, so the script removes the lock. git restore does not
 // notice that, so the script also kills git, if /proc shows which process started the fetch.
 //
-// Workers of release 0.4.0 do not know the marker file, but they withhold the changes of a command
-// that created a reflog for the stash. So the script creates that reflog too.
+// In that case it also creates a reflog for the stash, so that the worker withholds the command's
+// changes. For the marker file alone, the worker does that only if a file is gone or shorter.
 const missingScript = `echo 'weir: git needs older files or other commits than this job was sent' >&2
 test -e "${0%/*}/` + layers.HeldBack + `" && cat "${0%/*}/` + layers.HeldBack + `" >&2
 echo 'weir: ` + layers.MissedHistoryAdvice + `' >&2

@@ -35,15 +35,12 @@ type EarlierArtifacts struct {
 // download is what the last download from a workspace knew about a file.
 type download struct {
 	Workspace string `json:"workspace"`
-	Artifact  uint64 `json:"artifact"` // see stampArtifact
-	Local     uint64 `json:"local"`    // see stampLocal; 0: the local file was not replaced
+	Local     uint64 `json:"local"` // see stampLocal; 0: the local file was not replaced
 }
 
 // downloadsFile is the file in a tree's state directory that has the downloads. If it is lost, all
 // local files count as the user's own.
 const downloadsFile = "downloads"
-
-func stampArtifact(e *bundle.Entry) uint64 { return osfile.Stamp(e.Size, e.ModTime.UnixNano(), 0, 0) }
 
 // stampLocal returns a number that changes whenever a file does, or 0 if there is no such file.
 func stampLocal(file string) uint64 {
@@ -70,11 +67,6 @@ func (b *Baseline) FindEarlierArtifacts(ctx context.Context, artifacts *bundle.R
 	}
 	b.withDownloads(ctx, func(_ string, downloads map[string]download) { a.downloads = downloads })
 	if !upload.HasEntry(entries, layers.EarlierList) {
-		// Workers up to 0.7.0 send no list. An artifact is then earlier if it is as at the last download.
-		for i := range entries {
-			last := a.downloads[a.locateFile(entries[i].Name)]
-			a.isEarlier[entries[i].Name] = last.Workspace == workspace && last.Artifact == stampArtifact(&entries[i])
-		}
 		return a, nil
 	}
 	isEarlierList := func(name string) bool { return name == layers.EarlierList }
@@ -179,7 +171,7 @@ func (a *EarlierArtifacts) rememberDownloads(ctx context.Context, isSkipped map[
 				continue
 			}
 			file := a.locateFile(e.Name)
-			d := download{Workspace: a.workspace, Artifact: stampArtifact(e)}
+			d := download{Workspace: a.workspace}
 			if !isSkipped[e.Name] {
 				d.Local = stampLocal(file)
 			}

@@ -99,12 +99,8 @@ func (t *Tracker) EndJob(root *os.Root, clockDir string) (*Changes, error) {
 		changes.Notes = append(changes.Notes, fmt.Sprintf(note, describeNames(names[0], len(names))))
 	}
 
-	// Of the directories that the job has made, keep those that are empty or hold sources. A client that puts a
-	// report file into its upload also takes empty directories, times and moves as changes.
-	takesDetails := t.Has(layers.ReportName) // a client of 0.4.0 sends none
-	if takesDetails {
-		changes.details.MadeDirs = t.markMadeDirs(disk, files)
-	}
+	// Of the directories that the job has made, keep those that are empty or hold sources.
+	changes.details.MadeDirs = t.markMadeDirs(disk, files)
 	files = dropOutputDirs(files)
 
 	// Compare the two lists, and look for commits among the changes in .git.
@@ -124,12 +120,10 @@ func (t *Tracker) EndJob(root *os.Root, clockDir string) (*Changes, error) {
 	}
 	changes.notePermissions(t.files, files)
 	changes.headStamps = t.StampHeads(root)
-	if takesDetails {
-		t.describeTimes(files, &changes.details)
-		changes.details.IgnoredMoves, err = t.findIgnoredMoves(root, files)
-		if err != nil {
-			return nil, err
-		}
+	t.describeTimes(files, &changes.details)
+	changes.details.IgnoredMoves, err = t.findIgnoredMoves(root, files)
+	if err != nil {
+		return nil, err
 	}
 
 	// Make the scan the new record.

@@ -70,11 +70,7 @@ func listFirstNames(names []string) string {
 
 // adviseOnDifference says why a file differs from the user's, and how to resolve the difference.
 func (t *Tracker) adviseOnDifference(all *Changes, name string) string {
-	const undoThere = "undo the change there"
-	replace := "save yours to replace it"
-	if t.hasOlderClient {
-		replace = undoThere
-	}
+	const replace = "save yours to replace it"
 	_, isDeclined := t.declined[name]
 	change, isChange := t.authorsByName[name]
 	switch {
@@ -83,7 +79,7 @@ func (t *Tracker) adviseOnDifference(all *Changes, name string) string {
 	case all.HasMovedHead:
 		return "the stash has moved there, so nothing comes back; pop or drop it there"
 	case t.conflicts[name]: // another save would be refused too
-		return "your version has not replaced the command's; " + undoThere
+		return "your version has not replaced the command's; undo the change there"
 	case change.isForOtherBranch:
 		return "you have switched branches since that change; " + replace + ", or touch it there to copy it here"
 	case change.staysOnWorker():

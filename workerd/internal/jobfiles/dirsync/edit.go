@@ -27,7 +27,7 @@ import (
 // An edit replaces a file only if the job has not changed it, that is, if it is still as recorded. Otherwise the
 // edit is refused for that name, and the refusal carries the job's version. The client backs that version up,
 // and sends the file again with the version's id in Edit.IsCopied, which allows the replacement. So the user's
-// save wins. Clients of 0.6.0 do not set Edit.SaveWins, and the user must resolve their conflicts by hand.
+// save wins.
 //
 // An edit has either files or .git (Edit.IsGit). One of .git overwrites the job's changes there, but is refused
 // as a whole if it would undo the job's commit or checkout (followHeads).
@@ -39,11 +39,10 @@ const editLayer = noLayer - 1
 // carries back to the client.
 const maxOfferedBytes = 64 << 20
 
-// These errors say why an edit is refused. The advice in the first two is for clients of 0.6.0,
-// whose edits never overwrite the job's changes.
+// These errors say why an edit is refused.
 var (
-	errChangedByJob = errors.New("the command has changed it too; to get yours, delete it there; to get its version, undo yours")
-	errDeletedByJob = errors.New("the command has moved or deleted it; restore it there, or delete yours")
+	// The user sees the text of errChangedByJob only if the refusal cannot carry the job's version.
+	errChangedByJob = errors.New("the command has made a directory of that name, or a file too large to copy; move that away there")
 	errLostParent   = errors.New("the command has moved or deleted its directory; make that again there, or delete your file")
 	errHasOutputs   = errors.New("the command has files of its own in that directory; delete them there")
 	errMovedHead    = errors.New("the command has moved HEAD")
@@ -82,7 +81,6 @@ func (t *Tracker) ApplyEdit(
 	e := t.newEditor(root, scratchDir, owner)
 	e.edit = edit
 	defer e.disk.Close()
-	t.hasOlderClient = !edit.SaveWins
 	if err := e.checkNewNames(); err != nil {
 		return nil, err
 	}
@@ -165,11 +163,10 @@ func (e *editor) noteRefusal(name string, why error) {
 		why = pathErr.Err
 	}
 	refusal := &pb.RefusedEdit{Name: []byte(name), Reason: strings.ToValidUTF8(why.Error(), "?")}
-	if why == errChangedByJob && e.edit.SaveWins {
+	if why == errChangedByJob {
 		e.conflicts[name] = true
 		refusal.IsConflict = true
 		refusal.Version = e.readVersion(name, maxOfferedBytes-e.offeredBytes)
-		refusal.Reason = "the command has made a directory of that name, or a file too large to copy; move that away there"
 		e.offeredBytes += int64(len(refusal.Version.GetContent()))
 	}
 	e.refused = append(e.refused, refusal)
@@ -225,7 +222,7 @@ func (e *editor) isOnDisk(name string, f *tree.File) bool {
 // has a copy of the job's version. Files in .git may always be overwritten, since the job's changes
 // there are never written back.
 func (e *editor) mayReplace(name string) bool {
-	if e.edit.IsGit || e.isOnDisk(name, tree.Find(e.files, name)) || e.hasWithheldVersion(name) {
+	if e.edit.IsGit || e.isOnDisk(name, tree.Find(e.files, name)) {
 		return true
 	}
 	return len(e.edit.IsCopied) > 0 && e.edit.IsCopied[string(e.readVersion(name, maxOfferedBytes).GetId())]
@@ -279,12 +276,8 @@ func (e *editor) removeEntry(name string) error {
 // change by the job.
 func (e *editor) writeName(f *tree.File, t int64) error {
 	old := tree.Find(e.files, f.Name)
-	if f.Type == tree.Directory && old != nil && old.Type == tree.Directory {
-		// the directory is in the edit only because it contains edited files
-		mayRestore := e.edit.SaveWins || e.edit.IsGit || e.hasDeclinedRemoval(f.Name) // git gc removes directories of refs
-		if !mayRestore || e.isOnDisk(f.Name, old) {
-			return nil
-		}
+	if f.Type == tree.Directory && old != nil && old.Type == tree.Directory && e.isOnDisk(f.Name, old) {
+		return nil // the directory is in the edit only because it contains edited files
 	}
 	if _, _, err := e.disk.EnterParent(f.Name); tree.IsGone(err) || !e.hasParent(f.Name) {
 		return errLostParent
@@ -295,26 +288,17 @@ func (e *editor) writeName(f *tree.File, t int64) error {
 		}
 	}
 	var err error
-	isGone := e.isOnDisk(f.Name, nil)
 	switch {
 	case e.isOnDisk(f.Name, f): // the job has made the same change
-	case e.mayReplace(f.Name), isGone && (e.edit.SaveWins || f.Type == tree.Directory):
+	case e.mayReplace(f.Name), e.isOnDisk(f.Name, nil):
 		err = e.replaceEntry(f, t)
-	case !e.edit.SaveWins && old != nil && old.HasSameContent(f):
-		// the user has undone an edit, so the job's change can be written back
-		return e.touchFile(*f, t)
 	case f.Type == tree.Regular && e.hasOnlyNewMode(old): // keep the job's new mode, which is written back at the end
 		if err := os.Chmod(e.paths[f.Name], chooseMode(!old.IsExecutable)); err != nil {
 			return err
 		}
 		err = e.replaceEntry(f, t)
-	case !isGone:
-		e.conflicts[f.Name] = true
+	default:
 		return errChangedByJob
-	case !e.conflicts[f.Name]:
-		return errDeletedByJob
-	default: // the user has deleted the job's version, as errChangedByJob advises
-		err = e.replaceEntry(f, t)
 	}
 	if err != nil {
 		return err
@@ -356,7 +340,7 @@ func (e *editor) touchFile(touched tree.File, t int64) error {
 	f := *old
 	f.Time = touched.Time
 	if !e.isOnDisk(f.Name, old) {
-		if e.edit.SaveWins && !e.hasOnlyNewMode(old) {
+		if !e.hasOnlyNewMode(old) {
 			return errChangedByJob // the client then sends the content
 		}
 		e.changed[f.Name] = f
@@ -414,7 +398,7 @@ func (e *editor) followHeads() error {
 		jobs := readHead(readFromDisk(e.root), prefix)
 		users := readHead(preferTexts(e.settings, e.readAsSent), prefix)
 		if jobs.commit != users.commit || users == readHead(e.readAsSent, prefix) {
-			e.isGitBehind = e.edit.SaveWins // only for newer clients, since an older one does not try again
+			e.isGitBehind = true
 			return errMovedHead
 		}
 	}

@@ -159,7 +159,7 @@ func (f *fixture) saveFile(name, text string, copied ...[]byte) []*pb.RefusedEdi
 	f.Helper()
 	testenv.Must(f, os.WriteFile(filepath.Join(f.user, name), []byte(text), 0o644))
 	reader, _, files := f.packLayer(func(other string) bool { return other == name })
-	edit := &layers.Edit{Written: files, Reader: reader, SaveWins: true, IsCopied: map[string]bool{}}
+	edit := &layers.Edit{Written: files, Reader: reader, IsCopied: map[string]bool{}}
 	for _, id := range copied {
 		edit.IsCopied[string(id)] = true
 	}

@@ -88,12 +88,6 @@ func (t *Tracker) HasUndeclinedChanges(changes *Changes) bool {
 	return false
 }
 
-// hasDeclinedRemoval reports whether the user's tree has kept a name at the last prompt, although the job had removed it.
-func (t *Tracker) hasDeclinedRemoval(name string) bool {
-	declined, isDeclined := t.declined[name]
-	return isDeclined && declined.fileType == tree.Absent
-}
-
 // withholdDeclinedFiles keeps the changes to regular files that the user's tree has not taken from
 // arriving later. Links and directories are left out, since the tree refuses those for lasting reasons.
 func (t *Tracker) withholdDeclinedFiles() {

@@ -174,21 +174,6 @@ func (t *Tracker) EndLastCommand(root *os.Root, clockDir string) (all *Changes, 
 	return all, nil
 }
 
-// hasWithheldVersion reports whether a file is still as a stopped command has left it. Only clients
-// of 0.6.0 need this: their edits normally do not overwrite the job's changes, but may overwrite
-// such a version.
-func (e *editor) hasWithheldVersion(name string) bool {
-	change := e.authorsByName[name]
-	switch {
-	case e.edit.SaveWins || !change.isWithheld || change.version.fileType == tree.Directory:
-		return false
-	case change.version.fileType == tree.Absent:
-		return e.isOnDisk(name, nil)
-	}
-	stat, err := e.disk.Stat(name)
-	return err == nil && stat.Modified == change.version.modified
-}
-
 // selectNames returns a copy of the changes that has only the wanted names.
 func (c *Changes) selectNames(isWanted func(name string) bool) *Changes {
 	part := &Changes{Commits: c.Commits, Notes: c.Notes, files: c.files}

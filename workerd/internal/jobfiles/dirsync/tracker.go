@@ -14,18 +14,17 @@ type Tracker struct {
 	*Record // the same as the Update's
 	request *pb.Workspace
 
-	startedAt      int64
-	gitSettings    map[string][]byte      // see isKeptAsSent; the job's own versions never reach the user
-	hasEdits       bool                   // see ApplyEdit
-	editedAt       map[string]editTime    // the last edit of each name that edits have changed
-	conflicts      map[string]bool        // names where the job's change has blocked the user's edit
-	lastRules      *gitView               // the ignore rules at the last scan; nil: the job follows no edits
-	hadOtherHead   bool                   // HEAD had moved at the last scan
-	isGitBehind    bool                   // the user's last change of .git was refused
-	hasOlderClient bool                   // the last edit is from release 0.6.0, whose edits never overwrite the job's changes
-	offered        *Changes               // changes that the client has fetched at a prompt, and not yet answered
-	declined       map[string]version     // the changes that the user's tree has not taken at the last prompt
-	declinedLinks  map[string]tree.Digest // the links that it has not taken at any prompt
+	startedAt     int64
+	gitSettings   map[string][]byte      // see isKeptAsSent; the job's own versions never reach the user
+	hasEdits      bool                   // see ApplyEdit
+	editedAt      map[string]editTime    // the last edit of each name that edits have changed
+	conflicts     map[string]bool        // names where the job's change has blocked the user's edit
+	lastRules     *gitView               // the ignore rules at the last scan; nil: the job follows no edits
+	hadOtherHead  bool                   // HEAD had moved at the last scan
+	isGitBehind   bool                   // the user's last change of .git was refused
+	offered       *Changes               // changes that the client has fetched at a prompt, and not yet answered
+	declined      map[string]version     // the changes that the user's tree has not taken at the last prompt
+	declinedLinks map[string]tree.Digest // the links that it has not taken at any prompt
 
 	// hasOutdatedStash means that the user has stashed too, or moved HEAD, since the job made its stash.
 	// A pop would then bring back edits that the user has put aside, perhaps on another branch.
