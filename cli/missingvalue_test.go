@@ -14,6 +14,7 @@ func TestMissingValueDoesNotSwallowAFlag(t *testing.T) {
 		"submit --name --ref main -- make test": "--name", "submit --name --detach true": "--name", "run --name -- true": "--name",
 		"submit --pool p --link --ref=main true": "--link", "submit --service-env --pool p true": "--service-env",
 		"submit --git-credentials --help": "--git-credentials", "job list --search -n 3": "--search", "logs 1 -n -ft": "--tail",
+		"submit --pool --detach true": "--pool", "job cancel 1 --reason --connect": "--reason",
 	} {
 		var said strings.Builder
 		code := Main(t.Context(), strings.Fields(line), strings.NewReader(""), io.Discard, &said)
@@ -23,7 +24,7 @@ func TestMissingValueDoesNotSwallowAFlag(t *testing.T) {
 	}
 	for _, line := range []string{
 		"submit --name=--ref true", "submit --name --other true", "submit --name - true", "submit -- tool --name --ref", "submit tool --name --ref",
-		"submit --cache-hint --name --detach true", "job cancel 1 --reason --connect", "jobs --connect --pool", "logs --from -5 1",
+		"job cancel 1 --reason=--connect", "logs --from -5 1",
 	} {
 		if _, err := cmdline.ResolveSynonyms(Commands(), strings.Fields(line)); err != nil {
 			t.Errorf("weir %s: %v", line, err)
