@@ -149,13 +149,13 @@ fmt: ## format the code
 	gofmt -w $$(git ls-files '*.go')
 
 proto: ## generate Go from the .proto files, with pinned tools
-	buf=$$(.ci/tool buf) && cd proto && "$$buf" lint && "$$buf" generate && ./unmarshalvt.sh
+	buf=$$(.ci/tool buf) && cd proto && "$$buf" lint && "$$buf" generate
 
 proto-check: ## fail when the generated code is stale
 	@tmp=$$(mktemp -d) && trap 'rm -rf '$$tmp EXIT && cp -r proto/pb $$tmp/was && $(MAKE) -s proto && \
 	  { diff -r $$tmp/was proto/pb >/dev/null || { echo "proto/pb was stale: commit what 'make proto' made"; exit 1; }; }
 
-api-check: ## fail when a stable Go package would break programs written against a release
+api-check: ## fail when the stable Go API would break programs written against the last release
 	@.ci/apidiff
 
 examples: build ## run the examples; those for CI are tested in cli/e2e/citest

@@ -19,10 +19,6 @@ import (
 	"github.com/weirbuild/weir/raftnode/internal/storage"
 )
 
-// WriteGossipKey creates a file with a new gossip key, for all nodes of a cluster to share. It does
-// not overwrite a file.
-func WriteGossipKey(path string) error { return gossipkey.Create(path) }
-
 // ReadGossipKey reads a gossip key from a file. It refuses a file that is accessible to all users.
 // Access for the file's group is allowed, since secrets are often mounted that way.
 func ReadGossipKey(path string) ([]byte, error) {

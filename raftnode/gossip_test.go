@@ -11,12 +11,13 @@ import (
 	"github.com/weirbuild/weir/internal/network/dial/dialtest"
 	"github.com/weirbuild/weir/internal/network/freeport"
 	"github.com/weirbuild/weir/internal/testenv"
+	"github.com/weirbuild/weir/proto/gossipkey"
 )
 
 func TestGossipKey(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "gossip.key")
-	must(t, WriteGossipKey(path))
-	if err := WriteGossipKey(path); err == nil {
+	must(t, gossipkey.Create(path))
+	if err := gossipkey.Create(path); err == nil {
 		t.Fatal("a key was overwritten")
 	}
 	key, err := ReadGossipKey(path)
@@ -46,7 +47,7 @@ func TestGossipNeedsOneAddress(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
 	t.Parallel()
 	key := filepath.Join(t.TempDir(), "gossip.key")
-	must(t, WriteGossipKey(key))
+	must(t, gossipkey.Create(key))
 	_, port, _ := net.SplitHostPort(freePort(t))
 	var seed []string
 	c := newTestCluster(t, 3, func(c *Config) {
@@ -79,7 +80,7 @@ func TestGossipNeedsOneAddress(t *testing.T) {
 func TestGossipFindsTheCluster(t *testing.T) {
 	t.Parallel()
 	key := filepath.Join(t.TempDir(), "gossip.key")
-	must(t, WriteGossipKey(key))
+	must(t, gossipkey.Create(key))
 	listen := map[string]string{"n1": freePort(t), "n2": freePort(t)}
 	c := newTestCluster(t, 1, func(c *Config) {
 		c.GossipKeyFile, c.GossipListen = key, listen[c.Name]
@@ -116,7 +117,7 @@ func TestGossipStartsOnceItsNameResolves(t *testing.T) {
 	names := dialtest.UseNameServer(t)
 	names.Set(dialtest.Answer{Code: dialtest.NoSuchName})
 	key := filepath.Join(t.TempDir(), "gossip.key")
-	must(t, WriteGossipKey(key))
+	must(t, gossipkey.Create(key))
 	_, port, _ := net.SplitHostPort(freePort(t))
 	listen := net.JoinHostPort(dialtest.NewName(), port)
 	c := newTestCluster(t, 1, func(c *Config) { c.GossipKeyFile, c.GossipListen = key, listen })

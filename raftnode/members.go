@@ -31,11 +31,6 @@ const (
 	Healthy    Health = statename.MemberHealthy
 	CatchingUp Health = statename.MemberCatchingUp
 	Silent     Health = statename.MemberSilent
-
-	// Suspect meant that gossip suspected the member of being dead.
-	//
-	// Deprecated: No member is reported as Suspect any more.
-	Suspect Health = "suspect"
 )
 
 // changeTimeout bounds one change of the configuration.

@@ -1,7 +1,6 @@
 package client
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"math"
@@ -32,10 +31,6 @@ type BuildsOptions struct {
 	// RetryFor is how long Run retries each time the cluster stops answering. After that, Run
 	// returns an error, and its job may still be running. 0: retry until Run's context ends.
 	RetryFor time.Duration
-	// Patience is the old name of RetryFor. It counts only if RetryFor is 0.
-	//
-	// Deprecated: use RetryFor.
-	Patience time.Duration
 	// Registerer, if not nil, is where the weir_client_builds_... metrics are registered.
 	Registerer prometheus.Registerer
 }
@@ -62,7 +57,7 @@ func NewBuilds(c *Client, o BuildsOptions) *Builds {
 	if o.InPipe <= 0 {
 		o.InPipe = DefaultInPipe
 	}
-	retryFor := cmp.Or(o.RetryFor, o.Patience)
+	retryFor := o.RetryFor
 	if retryFor <= 0 {
 		retryFor = math.MaxInt64
 	}

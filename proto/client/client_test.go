@@ -107,14 +107,13 @@ func TestRetryAsksBusyLeaderAgain(t *testing.T) {
 	}
 }
 
-// If the leader stays busy for as long as the client retries, the call fails with reason.Busy. The
-// test also covers Patience, the old name of RetryFor.
+// If the leader stays busy for as long as the client retries, the call fails with reason.Busy.
 func TestRetryWhenLeaderStaysBusy(t *testing.T) {
 	t.Parallel()
 	a := &fakeNode{submit: func(*pb.SubmitRequest) (*pb.SubmitReply, error) {
 		return nil, refusalStatus(codes.Unavailable, reason.Busy)
 	}}
-	_, err := newCluster(t, a).client(t, Options{Patience: 2 * time.Second}).Submit(t.Context(), &pb.SubmitRequest{})
+	_, err := newCluster(t, a).client(t, Options{RetryFor: 2 * time.Second}).Submit(t.Context(), &pb.SubmitRequest{})
 	if Reason(err) != reason.Busy {
 		t.Errorf("have %v, want busy", err)
 	}

@@ -230,6 +230,3 @@ func sameFile(a, b fs.FileInfo) bool {
 	}
 	return os.SameFile(a, b) && a.Size() == b.Size() && a.ModTime().Equal(b.ModTime())
 }
-
-// Node was comparable in release 0.2.0 and must stay so.
-var _ map[Node]struct{}

@@ -29,7 +29,7 @@ type Autopilot struct {
 	Settings *AutopilotSettings     `protobuf:"bytes,1,opt,name=settings,proto3" json:"settings,omitempty"`
 	Roles    []*MemberRole          `protobuf:"bytes,2,rep,name=roles,proto3" json:"roles,omitempty"` // only for members that have a role
 	// The last known zone of each name that a member has or had, the members first. It only advises
-	// set-up, and needs no feature level: older nodes store it unread, and an older leader drops it.
+	// set-up.
 	LastZones []*NodeZone `protobuf:"bytes,3,rep,name=last_zones,json=lastZones,proto3" json:"last_zones,omitempty"`
 	// The last known settings of each name that a member has or had, for set-up too. From level 17.
 	LastSettings  []*NodeSettings `protobuf:"bytes,4,rep,name=last_settings,json=lastSettings,proto3" json:"last_settings,omitempty"`
@@ -486,7 +486,7 @@ type AutopilotStatus struct {
 	FailureTolerance uint32                 `protobuf:"varint,3,opt,name=failure_tolerance,json=failureTolerance,proto3" json:"failure_tolerance,omitempty"` // how many more voters may fail
 	Members          []*MemberHealth        `protobuf:"bytes,4,rep,name=members,proto3" json:"members,omitempty"`
 	ZoneTolerance    *ZoneTolerance         `protobuf:"bytes,5,opt,name=zone_tolerance,json=zoneTolerance,proto3" json:"zone_tolerance,omitempty"` // missing if no member has a zone
-	LastZones        []*NodeZone            `protobuf:"bytes,6,rep,name=last_zones,json=lastZones,proto3" json:"last_zones,omitempty"`             // as in Autopilot; empty from a leader of release 0.7.0 or older
+	LastZones        []*NodeZone            `protobuf:"bytes,6,rep,name=last_zones,json=lastZones,proto3" json:"last_zones,omitempty"`             // as in Autopilot
 	LastSettings     []*NodeSettings        `protobuf:"bytes,7,rep,name=last_settings,json=lastSettings,proto3" json:"last_settings,omitempty"`    // as in Autopilot; only on request
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache

@@ -578,9 +578,9 @@ type TreeEdit struct {
 	// Workspace.has_prompts.
 	FetchesChanges bool         `protobuf:"varint,5,opt,name=fetches_changes,json=fetchesChanges,proto3" json:"fetches_changes,omitempty"` // asks for the changes that a Prompt announced; the receipt has them
 	WrittenBack    *WrittenBack `protobuf:"bytes,6,opt,name=written_back,json=writtenBack,proto3" json:"written_back,omitempty"`           // reports which of the fetched changes were written back
-	// Releases before 0.7.0 neither write nor read the fields below.
-	SaveWins      bool     `protobuf:"varint,7,opt,name=save_wins,json=saveWins,proto3" json:"save_wins,omitempty"` // on a conflict, the client backs up RefusedEdit.version and resends the path
-	Copied        [][]byte `protobuf:"bytes,8,rep,name=copied,proto3" json:"copied,omitempty"`                      // ids of the FileVersions that the client has backed up, which the layer may replace
+	// Always true, for 0.12.0: on a conflict, the client backs up RefusedEdit.version and resends the path.
+	SaveWins      bool     `protobuf:"varint,7,opt,name=save_wins,json=saveWins,proto3" json:"save_wins,omitempty"`
+	Copied        [][]byte `protobuf:"bytes,8,rep,name=copied,proto3" json:"copied,omitempty"` // ids of the FileVersions that the client has backed up, which the layer may replace
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -978,12 +978,11 @@ func (x *EditReceipt) GetPiece() []byte {
 
 // RefusedEdit is a path that the worker has left unchanged in the workspace, despite an edit.
 type RefusedEdit struct {
-	state  protoimpl.MessageState `protogen:"open.v1"`
-	Name   []byte                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	Reason string                 `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
-	// The fields below are set only with TreeEdit.save_wins.
-	IsConflict    bool         `protobuf:"varint,3,opt,name=is_conflict,json=isConflict,proto3" json:"is_conflict,omitempty"` // a command has also changed the path; the worker warns about it before each input line
-	Version       *FileVersion `protobuf:"bytes,4,opt,name=version,proto3" json:"version,omitempty"`                          // the command's version of the file; absent if it is a directory, or too large
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          []byte                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Reason        string                 `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
+	IsConflict    bool                   `protobuf:"varint,3,opt,name=is_conflict,json=isConflict,proto3" json:"is_conflict,omitempty"` // a command has also changed the path; the worker warns about it before each input line
+	Version       *FileVersion           `protobuf:"bytes,4,opt,name=version,proto3" json:"version,omitempty"`                          // the command's version of the file; absent if it is a directory, or too large
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1117,11 +1116,10 @@ func (x *FileVersion) GetContent() []byte {
 
 // WorkspaceChanges lists a job's changes to its workspace, other than the content of written files.
 type WorkspaceChanges struct {
-	state   protoimpl.MessageState `protogen:"open.v1"`
-	Removed [][]byte               `protobuf:"bytes,1,rep,name=removed,proto3" json:"removed,omitempty"`
-	// Releases before 0.5.0 neither write nor read the fields below.
-	MadeDirs [][]byte    `protobuf:"bytes,2,rep,name=made_dirs,json=madeDirs,proto3" json:"made_dirs,omitempty"` // new directories that are empty
-	Touched  []*FileTime `protobuf:"bytes,3,rep,name=touched,proto3" json:"touched,omitempty"`                   // files where only the time changed, by the worker's clock
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Removed  [][]byte               `protobuf:"bytes,1,rep,name=removed,proto3" json:"removed,omitempty"`
+	MadeDirs [][]byte               `protobuf:"bytes,2,rep,name=made_dirs,json=madeDirs,proto3" json:"made_dirs,omitempty"` // new directories that are empty
+	Touched  []*FileTime            `protobuf:"bytes,3,rep,name=touched,proto3" json:"touched,omitempty"`                   // files where only the time changed, by the worker's clock
 	// written or touched files whose time is before the job's start, by the client's clock
 	OldFiles     []*FileTime    `protobuf:"bytes,4,rep,name=old_files,json=oldFiles,proto3" json:"old_files,omitempty"`
 	IgnoredMoves []*IgnoredMove `protobuf:"bytes,5,rep,name=ignored_moves,json=ignoredMoves,proto3" json:"ignored_moves,omitempty"` // removed files that were really moved to an ignored path

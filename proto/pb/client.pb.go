@@ -80,12 +80,12 @@ type SubmitRequest struct {
 	Spec   *JobSpec               `protobuf:"bytes,3,opt,name=spec,proto3" json:"spec,omitempty"`
 	Key    *RequestKey            `protobuf:"bytes,4,opt,name=key,proto3" json:"key,omitempty"`
 	Client string                 `protobuf:"bytes,5,opt,name=client,proto3" json:"client,omitempty"` // admins and operators only: submit on behalf of this client
-	About  *JobAbout              `protobuf:"bytes,6,opt,name=about,proto3" json:"about,omitempty"`   // from level 12
+	About  *JobAbout              `protobuf:"bytes,6,opt,name=about,proto3" json:"about,omitempty"`
 	// The digest of a second upload, which holds the UploadDetails of spec.upload. It is not part of
-	// the spec, so that equal files make an equal job. From level 13.
+	// the spec, so that equal files make an equal job.
 	UploadDetails string `protobuf:"bytes,7,opt,name=upload_details,json=uploadDetails,proto3" json:"upload_details,omitempty"`
 	// If set, spec.priority applies even if it is 0. Otherwise a job with streams and no priority
-	// goes before its client's other jobs that have no priority. From level 14.
+	// goes before its client's other jobs that have no priority.
 	ExplicitPriority bool      `protobuf:"varint,8,opt,name=explicit_priority,json=explicitPriority,proto3" json:"explicit_priority,omitempty"`
 	Claim            *JobClaim `protobuf:"bytes,9,opt,name=claim,proto3" json:"claim,omitempty"` // without its job; SubmitStream ignores it
 	unknownFields    protoimpl.UnknownFields
@@ -185,8 +185,7 @@ func (x *SubmitRequest) GetClaim() *JobClaim {
 	return nil
 }
 
-// JobClaim says that a client of a gateway for OCluster still wants a job. Only gateways make claims,
-// and nodes of 0.9.0 and older ignore them.
+// JobClaim says that a client of a gateway for OCluster still wants a job. Only gateways make claims.
 type JobClaim struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Job    uint64                 `protobuf:"varint,1,opt,name=job,proto3" json:"job,omitempty"`
@@ -466,29 +465,27 @@ type ListJobsRequest struct {
 	Pool  string                 `protobuf:"bytes,1,opt,name=pool,proto3" json:"pool,omitempty"`
 	// With a submit capability, this must be the caller's own client (the default) or a client that
 	// shares its jobs with the caller.
-	Client     string        `protobuf:"bytes,2,opt,name=client,proto3" json:"client,omitempty"`
-	States     []JobState    `protobuf:"varint,3,rep,packed,name=states,proto3,enum=weir.v1.JobState" json:"states,omitempty"`
-	Limit      uint32        `protobuf:"varint,4,opt,name=limit,proto3" json:"limit,omitempty"`   // default 50, at most 1,000
-	Before     uint64        `protobuf:"varint,5,opt,name=before,proto3" json:"before,omitempty"` // only jobs with lower ids; newest first
-	Stale      bool          `protobuf:"varint,6,opt,name=stale,proto3" json:"stale,omitempty"`
-	CacheHint  string        `protobuf:"bytes,7,opt,name=cache_hint,json=cacheHint,proto3" json:"cache_hint,omitempty"`
-	Repository string        `protobuf:"bytes,8,opt,name=repository,proto3" json:"repository,omitempty"`                               // git URL, exactly as submitted; or any address of a Checkout's repository
-	Commit     string        `protobuf:"bytes,9,opt,name=commit,proto3" json:"commit,omitempty"`                                       // one of the job's commits, or a prefix; a modified Checkout does not match
-	MaxAgeMs   int64         `protobuf:"varint,10,opt,name=max_age_ms,json=maxAgeMs,proto3" json:"max_age_ms,omitempty"`               // only jobs submitted at most this long ago
-	Outcomes   []OutcomeKind `protobuf:"varint,11,rep,packed,name=outcomes,proto3,enum=weir.v1.OutcomeKind" json:"outcomes,omitempty"` // only finished jobs with one of these outcomes
-	Search     string        `protobuf:"bytes,12,opt,name=search,proto3" json:"search,omitempty"`                                      // words that must each be the job's id, a prefix of a commit, or part of its name, ref, repository, hint or command
-	Name       string        `protobuf:"bytes,13,opt,name=name,proto3" json:"name,omitempty"`                                          // JobAbout.name, exactly
-	Ref        string        `protobuf:"bytes,14,opt,name=ref,proto3" json:"ref,omitempty"`                                            // JobAbout.ref, exactly
-	Worker     string        `protobuf:"bytes,15,opt,name=worker,proto3" json:"worker,omitempty"`                                      // only jobs with an attempt on this worker
-	Unrunnable bool          `protobuf:"varint,16,opt,name=unrunnable,proto3" json:"unrunnable,omitempty"`                             // only jobs that Pool.unrunnable counts
-	// Nodes of 0.4.0 and older ignore request_key_prefix and last_finished.
-	RequestKeyPrefix string `protobuf:"bytes,17,opt,name=request_key_prefix,json=requestKeyPrefix,proto3" json:"request_key_prefix,omitempty"` // only jobs whose request key has this prefix; Job.request_key is then set
-	LastFinished     bool   `protobuf:"varint,18,opt,name=last_finished,json=lastFinished,proto3" json:"last_finished,omitempty"`              // one page of the jobs that finished last, the latest first; max_age_ms counts from their end
+	Client           string        `protobuf:"bytes,2,opt,name=client,proto3" json:"client,omitempty"`
+	States           []JobState    `protobuf:"varint,3,rep,packed,name=states,proto3,enum=weir.v1.JobState" json:"states,omitempty"`
+	Limit            uint32        `protobuf:"varint,4,opt,name=limit,proto3" json:"limit,omitempty"`   // default 50, at most 1,000
+	Before           uint64        `protobuf:"varint,5,opt,name=before,proto3" json:"before,omitempty"` // only jobs with lower ids; newest first
+	Stale            bool          `protobuf:"varint,6,opt,name=stale,proto3" json:"stale,omitempty"`
+	CacheHint        string        `protobuf:"bytes,7,opt,name=cache_hint,json=cacheHint,proto3" json:"cache_hint,omitempty"`
+	Repository       string        `protobuf:"bytes,8,opt,name=repository,proto3" json:"repository,omitempty"`                                        // git URL, exactly as submitted; or any address of a Checkout's repository
+	Commit           string        `protobuf:"bytes,9,opt,name=commit,proto3" json:"commit,omitempty"`                                                // one of the job's commits, or a prefix; a modified Checkout does not match
+	MaxAgeMs         int64         `protobuf:"varint,10,opt,name=max_age_ms,json=maxAgeMs,proto3" json:"max_age_ms,omitempty"`                        // only jobs submitted at most this long ago
+	Outcomes         []OutcomeKind `protobuf:"varint,11,rep,packed,name=outcomes,proto3,enum=weir.v1.OutcomeKind" json:"outcomes,omitempty"`          // only finished jobs with one of these outcomes
+	Search           string        `protobuf:"bytes,12,opt,name=search,proto3" json:"search,omitempty"`                                               // words that must each be the job's id, a prefix of a commit, or part of its name, ref, repository, hint or command
+	Name             string        `protobuf:"bytes,13,opt,name=name,proto3" json:"name,omitempty"`                                                   // JobAbout.name, exactly
+	Ref              string        `protobuf:"bytes,14,opt,name=ref,proto3" json:"ref,omitempty"`                                                     // JobAbout.ref, exactly
+	Worker           string        `protobuf:"bytes,15,opt,name=worker,proto3" json:"worker,omitempty"`                                               // only jobs with an attempt on this worker
+	Unrunnable       bool          `protobuf:"varint,16,opt,name=unrunnable,proto3" json:"unrunnable,omitempty"`                                      // only jobs that Pool.unrunnable counts
+	RequestKeyPrefix string        `protobuf:"bytes,17,opt,name=request_key_prefix,json=requestKeyPrefix,proto3" json:"request_key_prefix,omitempty"` // only jobs whose request key has this prefix; Job.request_key is then set
+	LastFinished     bool          `protobuf:"varint,18,opt,name=last_finished,json=lastFinished,proto3" json:"last_finished,omitempty"`              // one page of the jobs that finished last, the latest first; max_age_ms counts from their end
 	// If a submit capability names no client, also list the jobs that other clients share with the
-	// caller. Nodes of 0.5.0 and older ignore this field.
+	// caller.
 	WithShared bool `protobuf:"varint,19,opt,name=with_shared,json=withShared,proto3" json:"with_shared,omitempty"`
-	// Renew these claims instead of listing jobs. This has no call of its own, because an older follower
-	// would not forward that call to the leader.
+	// Renew these claims instead of listing jobs.
 	Claims        []*JobClaim `protobuf:"bytes,20,rep,name=claims,proto3" json:"claims,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -668,7 +665,7 @@ type ListJobsReply struct {
 	state      protoimpl.MessageState `protogen:"open.v1"`
 	Jobs       []*Job                 `protobuf:"bytes,1,rep,name=jobs,proto3" json:"jobs,omitempty"`
 	NextBefore uint64                 `protobuf:"varint,2,opt,name=next_before,json=nextBefore,proto3" json:"next_before,omitempty"` // the value of before for the next page; 0: this is the last page
-	// the feature level whose filters the node applied; 0: only the request's fields up to outcomes
+	// always 12, for 0.12.0, whose clients refuse the results of a search otherwise
 	FilterLevel   uint32      `protobuf:"varint,3,opt,name=filter_level,json=filterLevel,proto3" json:"filter_level,omitempty"`
 	SharedClients []string    `protobuf:"bytes,4,rep,name=shared_clients,json=sharedClients,proto3" json:"shared_clients,omitempty"` // the clients that share their jobs with the caller; sorted
 	WithShared    bool        `protobuf:"varint,5,opt,name=with_shared,json=withShared,proto3" json:"with_shared,omitempty"`         // the jobs of shared_clients were listed too
@@ -928,9 +925,8 @@ type WatchRequest struct {
 	// ten seconds, or within away_ms. Losing a node or the leader cancels nothing. To cover a client
 	// that dies together with the leader, set cancel_on_disconnect in the JobSpec as well.
 	CancelOnDisconnect bool   `protobuf:"varint,2,opt,name=cancel_on_disconnect,json=cancelOnDisconnect,proto3" json:"cancel_on_disconnect,omitempty"`
-	AwayMs             uint32 `protobuf:"varint,3,opt,name=away_ms,json=awayMs,proto3" json:"away_ms,omitempty"` // at most five minutes; 0: ten seconds
-	// Nodes of 0.10.0 and older ignore the fields below.
-	SpecOnce bool `protobuf:"varint,4,opt,name=spec_once,json=specOnce,proto3" json:"spec_once,omitempty"` // the reader accepts JobEvent.same_spec
+	AwayMs             uint32 `protobuf:"varint,3,opt,name=away_ms,json=awayMs,proto3" json:"away_ms,omitempty"`       // at most five minutes; 0: ten seconds
+	SpecOnce           bool   `protobuf:"varint,4,opt,name=spec_once,json=specOnce,proto3" json:"spec_once,omitempty"` // the reader accepts JobEvent.same_spec
 	// Send an event only when the job changes, and leave out its spec, its place and why it waits.
 	StateOnly     bool `protobuf:"varint,5,opt,name=state_only,json=stateOnly,proto3" json:"state_only,omitempty"`
 	unknownFields protoimpl.UnknownFields

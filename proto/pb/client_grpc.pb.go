@@ -56,7 +56,7 @@ type JobServiceClient interface {
 	WatchSettled(ctx context.Context, in *WatchSettledRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[SettledJobs], error)
 	// WatchEvents sends the cluster's events in the order of the Raft log. Any node serves it.
 	WatchEvents(ctx context.Context, in *WatchEventsRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[Events], error)
-	// ReportPool summarizes the jobs of a pool that the caller may list. Nodes of 0.5.0 and older lack it.
+	// ReportPool summarizes the jobs of a pool that the caller may list.
 	ReportPool(ctx context.Context, in *ReportPoolRequest, opts ...grpc.CallOption) (*PoolReport, error)
 }
 
@@ -239,7 +239,7 @@ type JobServiceServer interface {
 	WatchSettled(*WatchSettledRequest, grpc.ServerStreamingServer[SettledJobs]) error
 	// WatchEvents sends the cluster's events in the order of the Raft log. Any node serves it.
 	WatchEvents(*WatchEventsRequest, grpc.ServerStreamingServer[Events]) error
-	// ReportPool summarizes the jobs of a pool that the caller may list. Nodes of 0.5.0 and older lack it.
+	// ReportPool summarizes the jobs of a pool that the caller may list.
 	ReportPool(context.Context, *ReportPoolRequest) (*PoolReport, error)
 	mustEmbedUnimplementedJobServiceServer()
 }

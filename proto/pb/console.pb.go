@@ -4,7 +4,7 @@
 // 	protoc        (unknown)
 // source: weir/v1/console.proto
 
-// The input and output of a process in a job, between its client and its worker. From feature level 13.
+// The input and output of a process in a job, between its client and its worker.
 
 package pb
 
@@ -33,8 +33,7 @@ type ConsoleMessage struct {
 	Consumed uint64          `protobuf:"varint,5,opt,name=consumed,proto3" json:"consumed,omitempty"`           // the sender has passed on this many of the other side's frames
 	HasEnd   bool            `protobuf:"varint,6,opt,name=has_end,json=hasEnd,proto3" json:"has_end,omitempty"` // the sender has received all of the other side's frames
 	// Probes measure the speed of the network link, so that little data queues on a slow link. They
-	// are numbered from 1 on each stream, and a stream's first message has a probe. Release 0.4.0
-	// neither sends nor answers probes.
+	// are numbered from 1 on each stream, and a stream's first message has a probe.
 	Probe         uint64 `protobuf:"varint,40,opt,name=probe,proto3" json:"probe,omitempty"`                                      // number of a probe to answer at once; 0: no probe
 	AnsweredProbe uint64 `protobuf:"varint,41,opt,name=answered_probe,json=answeredProbe,proto3" json:"answered_probe,omitempty"` // the latest probe that the sender has received
 	// The client repeats the next fields on every stream. They are out of band, so they do not wait
@@ -193,7 +192,7 @@ type AttachRequest struct {
 	Resume bool                   `protobuf:"varint,4,opt,name=resume,proto3" json:"resume,omitempty"` // the worker has answered this id before
 	Guest  *GuestProcess          `protobuf:"bytes,5,opt,name=guest,proto3" json:"guest,omitempty"`    // absent: the job's own command
 	// If set, the stream's data are TreeEdits and EditReceipts. id must be the same as for the job's
-	// command. From level 14.
+	// command.
 	Edits         bool `protobuf:"varint,20,opt,name=edits,proto3" json:"edits,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -277,8 +276,7 @@ type GuestProcess struct {
 	Argv     []string               `protobuf:"bytes,1,rep,name=argv,proto3" json:"argv,omitempty"`         // empty: a shell
 	Terminal *Terminal              `protobuf:"bytes,2,opt,name=terminal,proto3" json:"terminal,omitempty"` // absent: pipes
 	// If set, the process is weir's own relay to these ports, and its input and output carry the
-	// connections (package forward). argv is then one zero byte, which older nodes and workers
-	// refuse. From level 14.
+	// connections (package forward). argv is then one zero byte.
 	ForwardedPorts []uint32 `protobuf:"varint,30,rep,packed,name=forwarded_ports,json=forwardedPorts,proto3" json:"forwarded_ports,omitempty"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache

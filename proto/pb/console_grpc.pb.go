@@ -4,7 +4,7 @@
 // - protoc             (unknown)
 // source: weir/v1/console.proto
 
-// The input and output of a process in a job, between its client and its worker. From feature level 13.
+// The input and output of a process in a job, between its client and its worker.
 
 package pb
 

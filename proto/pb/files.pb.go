@@ -4,7 +4,7 @@
 // 	protoc        (unknown)
 // source: weir/v1/files.proto
 
-// Calls that store and read bundles. From feature level 11.
+// Calls that store and read bundles.
 
 package pb
 
@@ -316,8 +316,7 @@ type PutPieceRequest struct {
 	// not know yet
 	Record *Bundle `protobuf:"bytes,4,opt,name=record,proto3" json:"record,omitempty"`
 	// Between nodes: the ids of nodes from which the receiver should fetch the piece itself. This is
-	// then the stream's only message, and it has no data. Before feature level 15, a node refuses it
-	// as an invalid piece.
+	// then the stream's only message, and it has no data.
 	FetchFrom     []string `protobuf:"bytes,5,rep,name=fetch_from,json=fetchFrom,proto3" json:"fetch_from,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1147,7 +1146,7 @@ type ClearCachesRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Pool          string                 `protobuf:"bytes,1,opt,name=pool,proto3" json:"pool,omitempty"`
 	Client        string                 `protobuf:"bytes,2,opt,name=client,proto3" json:"client,omitempty"` // the caches in this client's scope; a submit capability may leave it out
-	Name          string                 `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`     // only the caches with this path or name; empty: all. From level 13
+	Name          string                 `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`     // only the caches with this path or name; empty: all.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }

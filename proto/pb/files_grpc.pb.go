@@ -4,7 +4,7 @@
 // - protoc             (unknown)
 // source: weir/v1/files.proto
 
-// Calls that store and read bundles. From feature level 11.
+// Calls that store and read bundles.
 
 package pb
 
@@ -52,13 +52,13 @@ type FileServiceClient interface {
 	GetPiece(ctx context.Context, in *GetPieceRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[PieceData], error)
 	// SignPiece returns a request that transfers a piece directly to or from the bucket.
 	SignPiece(ctx context.Context, in *SignPieceRequest, opts ...grpc.CallOption) (*SignedRequest, error)
-	// FindChunks says which of a client's donors have some chunks. It changes nothing. From feature level 18.
+	// FindChunks says which of a client's donors have some chunks. It changes nothing.
 	FindChunks(ctx context.Context, in *FindChunksRequest, opts ...grpc.CallOption) (*FindChunksReply, error)
 	ListCaches(ctx context.Context, in *ListCachesRequest, opts ...grpc.CallOption) (*ListCachesReply, error)
 	// ClearCaches removes saved caches, and makes workers drop their own copies.
 	ClearCaches(ctx context.Context, in *ClearCachesRequest, opts ...grpc.CallOption) (*ClearCachesReply, error)
 	// DeleteArtifacts removes the artifacts of a finished job, unless an unfinished job has them as an
-	// input. From feature level 13.
+	// input.
 	DeleteArtifacts(ctx context.Context, in *DeleteArtifactsRequest, opts ...grpc.CallOption) (*DeleteArtifactsReply, error)
 }
 
@@ -201,13 +201,13 @@ type FileServiceServer interface {
 	GetPiece(*GetPieceRequest, grpc.ServerStreamingServer[PieceData]) error
 	// SignPiece returns a request that transfers a piece directly to or from the bucket.
 	SignPiece(context.Context, *SignPieceRequest) (*SignedRequest, error)
-	// FindChunks says which of a client's donors have some chunks. It changes nothing. From feature level 18.
+	// FindChunks says which of a client's donors have some chunks. It changes nothing.
 	FindChunks(context.Context, *FindChunksRequest) (*FindChunksReply, error)
 	ListCaches(context.Context, *ListCachesRequest) (*ListCachesReply, error)
 	// ClearCaches removes saved caches, and makes workers drop their own copies.
 	ClearCaches(context.Context, *ClearCachesRequest) (*ClearCachesReply, error)
 	// DeleteArtifacts removes the artifacts of a finished job, unless an unfinished job has them as an
-	// input. From feature level 13.
+	// input.
 	DeleteArtifacts(context.Context, *DeleteArtifactsRequest) (*DeleteArtifactsReply, error)
 	mustEmbedUnimplementedFileServiceServer()
 }

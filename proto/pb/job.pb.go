@@ -1527,10 +1527,10 @@ type JobAbout struct {
 	Ref     string                 `protobuf:"bytes,2,opt,name=ref,proto3" json:"ref,omitempty"`                         // the branch, tag or pull request
 	Link    string                 `protobuf:"bytes,3,opt,name=link,proto3" json:"link,omitempty"`                       // http or https URL of the CI run that submitted it
 	RerunOf uint64                 `protobuf:"varint,4,opt,name=rerun_of,json=rerunOf,proto3" json:"rerun_of,omitempty"` // the earlier job that this job repeats
-	// Where the job's uploaded directory comes from. A cluster below level 18 leaves it out.
+	// Where the job's uploaded directory comes from.
 	Checkout *Checkout `protobuf:"bytes,5,opt,name=checkout,proto3" json:"checkout,omitempty"`
 	// With JobSpec.only_reads_caches: jobs with the same text, such as "pull request 7", keep their own copies
-	// of the caches on their worker. A cluster below level 18 leaves it out, and older workers ignore it.
+	// of the caches on their worker.
 	CacheBranch   string `protobuf:"bytes,6,opt,name=cache_branch,json=cacheBranch,proto3" json:"cache_branch,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3475,18 +3475,19 @@ type Pool struct {
 	WorkersConnected int32       `protobuf:"varint,13,opt,name=workers_connected,json=workersConnected,proto3" json:"workers_connected,omitempty"`
 	WorkersKnown     int32       `protobuf:"varint,14,opt,name=workers_known,json=workersKnown,proto3" json:"workers_known,omitempty"`
 	FreeSlots        int64       `protobuf:"varint,15,opt,name=free_slots,json=freeSlots,proto3" json:"free_slots,omitempty"`
-	Effective        *PoolConfig `protobuf:"bytes,16,opt,name=effective,proto3" json:"effective,omitempty"`                            // the configuration with every default filled in
-	Slots            int64       `protobuf:"varint,17,opt,name=slots,proto3" json:"slots,omitempty"`                                   // total slots of the connected workers
-	Unrunnable       int64       `protobuf:"varint,18,opt,name=unrunnable,proto3" json:"unrunnable,omitempty"`                         // waiting jobs that no worker known to the pool could run
-	TakesLayers      bool        `protobuf:"varint,19,opt,name=takes_layers,json=takesLayers,proto3" json:"takes_layers,omitempty"`    // the pool has workers, and all that may get a job support JobSpec.layers
-	TakesEdits       bool        `protobuf:"varint,20,opt,name=takes_edits,json=takesEdits,proto3" json:"takes_edits,omitempty"`       // the pool's workers support Workspace.follows_edits
-	TakesPrompts     bool        `protobuf:"varint,21,opt,name=takes_prompts,json=takesPrompts,proto3" json:"takes_prompts,omitempty"` // the pool's workers support Workspace.has_prompts
-	TakesPrepare     bool        `protobuf:"varint,22,opt,name=takes_prepare,json=takesPrepare,proto3" json:"takes_prepare,omitempty"` // the pool's workers support JobSpec.prepare
-	TakesSharing     bool        `protobuf:"varint,23,opt,name=takes_sharing,json=takesSharing,proto3" json:"takes_sharing,omitempty"` // the pool's workers support Workspace.shares
-	TakesReaders     bool        `protobuf:"varint,24,opt,name=takes_readers,json=takesReaders,proto3" json:"takes_readers,omitempty"` // the pool's workers support JobSpec.only_reads_caches
-	TakesDonors      bool        `protobuf:"varint,25,opt,name=takes_donors,json=takesDonors,proto3" json:"takes_donors,omitempty"`    // the pool's workers, or else its last, support UploadLayers.donors
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	Effective        *PoolConfig `protobuf:"bytes,16,opt,name=effective,proto3" json:"effective,omitempty"`    // the configuration with every default filled in
+	Slots            int64       `protobuf:"varint,17,opt,name=slots,proto3" json:"slots,omitempty"`           // total slots of the connected workers
+	Unrunnable       int64       `protobuf:"varint,18,opt,name=unrunnable,proto3" json:"unrunnable,omitempty"` // waiting jobs that no worker known to the pool could run
+	// These are always true, for 0.12.0 and for scripts that read them in the JSON output.
+	TakesLayers   bool `protobuf:"varint,19,opt,name=takes_layers,json=takesLayers,proto3" json:"takes_layers,omitempty"`
+	TakesEdits    bool `protobuf:"varint,20,opt,name=takes_edits,json=takesEdits,proto3" json:"takes_edits,omitempty"`
+	TakesPrompts  bool `protobuf:"varint,21,opt,name=takes_prompts,json=takesPrompts,proto3" json:"takes_prompts,omitempty"`
+	TakesPrepare  bool `protobuf:"varint,22,opt,name=takes_prepare,json=takesPrepare,proto3" json:"takes_prepare,omitempty"`
+	TakesSharing  bool `protobuf:"varint,23,opt,name=takes_sharing,json=takesSharing,proto3" json:"takes_sharing,omitempty"`
+	TakesReaders  bool `protobuf:"varint,24,opt,name=takes_readers,json=takesReaders,proto3" json:"takes_readers,omitempty"`
+	TakesDonors   bool `protobuf:"varint,25,opt,name=takes_donors,json=takesDonors,proto3" json:"takes_donors,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Pool) Reset() {
@@ -4024,7 +4025,7 @@ type Worker struct {
 	Revision       *Revision         `protobuf:"bytes,20,opt,name=revision,proto3" json:"revision,omitempty"`                          // the commit that its program was built from
 	Disk           *Disk             `protobuf:"bytes,21,opt,name=disk,proto3" json:"disk,omitempty"`                                  // the worker's disk with the least free space; absent: it has not reported any
 	Missing        []*MissingFeature `protobuf:"bytes,22,rep,name=missing,proto3" json:"missing,omitempty"`
-	// absent if the worker is not connected, or if the worker or the leader runs an older release
+	// absent if the worker is not connected
 	ClientIsolation *ClientIsolation `protobuf:"bytes,23,opt,name=client_isolation,json=clientIsolation,proto3" json:"client_isolation,omitempty"`
 	Resources       *WorkerResources `protobuf:"bytes,24,opt,name=resources,proto3" json:"resources,omitempty"` // absent: it has not reported any; from level 15
 	// Present while the worker's attempts keep failing, even if the jobs are at fault. The state
@@ -4032,13 +4033,13 @@ type Worker struct {
 	Failing *FailureStreak `protobuf:"bytes,25,opt,name=failing,proto3" json:"failing,omitempty"`
 	// present while the worker fails work that succeeds on other workers; not shown in state
 	Blame     *WorkerBlame `protobuf:"bytes,26,opt,name=blame,proto3" json:"blame,omitempty"`
-	UsedSlots uint32       `protobuf:"varint,27,opt,name=used_slots,json=usedSlots,proto3" json:"used_slots,omitempty"` // slots that its running jobs hold, extra slots included; 0 from a node of an older release
+	UsedSlots uint32       `protobuf:"varint,27,opt,name=used_slots,json=usedSlots,proto3" json:"used_slots,omitempty"` // slots that its running jobs hold, extra slots included
 	Impaired  bool         `protobuf:"varint,28,opt,name=impaired,proto3" json:"impaired,omitempty"`                    // it is not ready because some jobs cannot work there, but it still takes jobs
 	// Present for a day after the leader has lost contact with a worker that had not announced its
 	// stop, unless the worker is paused. A new leader knows this only of workers that had jobs.
 	Death          *WorkerDeath      `protobuf:"bytes,29,opt,name=death,proto3" json:"death,omitempty"`
 	AwaitedServers []string          `protobuf:"bytes,30,rep,name=awaited_servers,json=awaitedServers,proto3" json:"awaited_servers,omitempty"` // as in Heartbeat
-	Deliveries     *WorkerDeliveries `protobuf:"bytes,31,opt,name=deliveries,proto3" json:"deliveries,omitempty"`                               // only with ListWorkersRequest.with_deliveries, and not from a node of an older release
+	Deliveries     *WorkerDeliveries `protobuf:"bytes,31,opt,name=deliveries,proto3" json:"deliveries,omitempty"`                               // only with ListWorkersRequest.with_deliveries
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }

@@ -782,14 +782,14 @@ type NodeStatus struct {
 	LastBackupMs         int64                  `protobuf:"varint,30,opt,name=last_backup_ms,json=lastBackupMs,proto3" json:"last_backup_ms,omitempty"` // when weir snapshot agent last stored a snapshot; 0: it never did
 	Zone                 string                 `protobuf:"bytes,31,opt,name=zone,proto3" json:"zone,omitempty"`
 	Standby              bool                   `protobuf:"varint,32,opt,name=standby,proto3" json:"standby,omitempty"`
-	LastTerm             uint64                 `protobuf:"varint,33,opt,name=last_term,json=lastTerm,proto3" json:"last_term,omitempty"`         // term of the entry at last_index
-	Keys                 *NodeKeys              `protobuf:"bytes,34,opt,name=keys,proto3" json:"keys,omitempty"`                                  // missing: the node's release does not report them
+	LastTerm             uint64                 `protobuf:"varint,33,opt,name=last_term,json=lastTerm,proto3" json:"last_term,omitempty"` // term of the entry at last_index
+	Keys                 *NodeKeys              `protobuf:"bytes,34,opt,name=keys,proto3" json:"keys,omitempty"`
 	BucketError          string                 `protobuf:"bytes,35,opt,name=bucket_error,json=bucketError,proto3" json:"bucket_error,omitempty"` // why the node cannot use the bucket for files now; empty: no failure is known
 	Unreachable          []string               `protobuf:"bytes,36,rep,name=unreachable,proto3" json:"unreachable,omitempty"`                    // ids of the members that do not answer this node; only nodes with a zone look
-	Storage              *NodeStorage           `protobuf:"bytes,37,opt,name=storage,proto3" json:"storage,omitempty"`                            // missing: the node's release does not report it
-	Shortage             string                 `protobuf:"bytes,38,opt,name=shortage,proto3" json:"shortage,omitempty"`                          // why the node has lately refused connections; also part of warning
-	Settings             *NodeSettings          `protobuf:"bytes,39,opt,name=settings,proto3" json:"settings,omitempty"`                          // only on request, and only from a node that reads /etc/weir/node.yaml
-	Warnings             []string               `protobuf:"bytes,40,rep,name=warnings,proto3" json:"warnings,omitempty"`                          // the parts of warning; nodes of 0.8.0 and older leave them out
+	Storage              *NodeStorage           `protobuf:"bytes,37,opt,name=storage,proto3" json:"storage,omitempty"`
+	Shortage             string                 `protobuf:"bytes,38,opt,name=shortage,proto3" json:"shortage,omitempty"` // why the node has lately refused connections; also part of warning
+	Settings             *NodeSettings          `protobuf:"bytes,39,opt,name=settings,proto3" json:"settings,omitempty"` // only on request, and only from a node that reads /etc/weir/node.yaml
+	Warnings             []string               `protobuf:"bytes,40,rep,name=warnings,proto3" json:"warnings,omitempty"` // the parts of warning
 	unknownFields        protoimpl.UnknownFields
 	sizeCache            protoimpl.SizeCache
 }
@@ -1779,7 +1779,7 @@ type ListMembersReply struct {
 	Term          uint64                 `protobuf:"varint,2,opt,name=term,proto3" json:"term,omitempty"`
 	Members       []*Member              `protobuf:"bytes,3,rep,name=members,proto3" json:"members,omitempty"`
 	CaPins        []string               `protobuf:"bytes,4,rep,name=ca_pins,json=caPins,proto3" json:"ca_pins,omitempty"`             // sha256:HEX of each CA that the answering node trusts
-	StopChecks    []*StopCheck           `protobuf:"bytes,5,rep,name=stop_checks,json=stopChecks,proto3" json:"stop_checks,omitempty"` // one for each member, if asked for; leaders up to 0.2.0 send none
+	StopChecks    []*StopCheck           `protobuf:"bytes,5,rep,name=stop_checks,json=stopChecks,proto3" json:"stop_checks,omitempty"` // one for each member, if asked for
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1854,7 +1854,7 @@ type StopCheck struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	NodeId        string                 `protobuf:"bytes,2,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
-	Answer        string                 `protobuf:"bytes,3,opt,name=answer,proto3" json:"answer,omitempty"`                         // yes, no or unknown
+	Answer        string                 `protobuf:"bytes,3,opt,name=answer,proto3" json:"answer,omitempty"`                         // yes or no
 	Reasons       []string               `protobuf:"bytes,4,rep,name=reasons,proto3" json:"reasons,omitempty"`                       // set unless the answer is yes
 	VotesLeft     uint32                 `protobuf:"varint,5,opt,name=votes_left,json=votesLeft,proto3" json:"votes_left,omitempty"` // how many other voters are ready
 	VotesNeeded   uint32                 `protobuf:"varint,6,opt,name=votes_needed,json=votesNeeded,proto3" json:"votes_needed,omitempty"`
@@ -2968,7 +2968,7 @@ func (x *LogKey) GetAttempt() uint32 {
 type LogStatusReply struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Logs          []*LogReplicaAck       `protobuf:"bytes,1,rep,name=logs,proto3" json:"logs,omitempty"`
-	Missing       *MissingLogs           `protobuf:"bytes,2,opt,name=missing,proto3" json:"missing,omitempty"` // for list_missing; nodes up to 0.6.0 leave it out
+	Missing       *MissingLogs           `protobuf:"bytes,2,opt,name=missing,proto3" json:"missing,omitempty"` // for list_missing; absent while the node is not ready
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }

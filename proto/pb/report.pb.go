@@ -118,7 +118,7 @@ type PoolReport struct {
 	FlakyNameCount int64              `protobuf:"varint,18,opt,name=flaky_name_count,json=flakyNameCount,proto3" json:"flaky_name_count,omitempty"`
 	Workers        []*WorkerReport    `protobuf:"bytes,19,rep,name=workers,proto3" json:"workers,omitempty"` // workers that fail more or are slower come first; then by name
 	WorkerCount    int64              `protobuf:"varint,20,opt,name=worker_count,json=workerCount,proto3" json:"worker_count,omitempty"`
-	FullPoolWaits  *FullPoolWaits     `protobuf:"bytes,21,opt,name=full_pool_waits,json=fullPoolWaits,proto3" json:"full_pool_waits,omitempty"` // absent: the caller does not see all jobs, or the node is of an older release
+	FullPoolWaits  *FullPoolWaits     `protobuf:"bytes,21,opt,name=full_pool_waits,json=fullPoolWaits,proto3" json:"full_pool_waits,omitempty"` // absent: the caller does not see all jobs
 	Repeats        []*RepeatReport    `protobuf:"bytes,22,rep,name=repeats,proto3" json:"repeats,omitempty"`                                    // the most frequent cause first
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache

@@ -276,8 +276,7 @@ type WorkerHello struct {
 	BootId       string                 `protobuf:"bytes,10,opt,name=boot_id,json=bootId,proto3" json:"boot_id,omitempty"`                    // random for each start of the worker process
 	HighestLease uint64                 `protobuf:"varint,11,opt,name=highest_lease,json=highestLease,proto3" json:"highest_lease,omitempty"` // the highest lease number it has ever recorded
 	Status       *WorkerStatus          `protobuf:"bytes,12,opt,name=status,proto3" json:"status,omitempty"`
-	// The kinds of job that the worker runs, by the names of the fields in JobSpec. Empty: all kinds
-	// (workers of old releases).
+	// The kinds of job that the worker runs, by the names of the fields in JobSpec. Empty: all kinds.
 	Kinds           []string          `protobuf:"bytes,13,rep,name=kinds,proto3" json:"kinds,omitempty"`
 	Keys            []string          `protobuf:"bytes,14,rep,name=keys,proto3" json:"keys,omitempty"`                                  // ids of the pool's secret keys that the worker holds
 	Updates         bool              `protobuf:"varint,15,opt,name=updates,proto3" json:"updates,omitempty"`                           // its operator has configured an update command
@@ -1136,7 +1135,7 @@ type Welcome struct {
 	HeartbeatMs    int64                  `protobuf:"varint,6,opt,name=heartbeat_ms,json=heartbeatMs,proto3" json:"heartbeat_ms,omitempty"`
 	ReconnectMaxMs int64                  `protobuf:"varint,7,opt,name=reconnect_max_ms,json=reconnectMaxMs,proto3" json:"reconnect_max_ms,omitempty"`
 	ClusterId      string                 `protobuf:"bytes,8,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
-	FeatureLevel   uint32                 `protobuf:"varint,9,opt,name=feature_level,json=featureLevel,proto3" json:"feature_level,omitempty"` // the cluster's feature level; 0 if it is below 12
+	FeatureLevel   uint32                 `protobuf:"varint,9,opt,name=feature_level,json=featureLevel,proto3" json:"feature_level,omitempty"` // the cluster's feature level
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -1304,22 +1303,22 @@ type Grant struct {
 	TimeLimitMs    int64                  `protobuf:"varint,6,opt,name=time_limit_ms,json=timeLimitMs,proto3" json:"time_limit_ms,omitempty"` // the job's own limit, or else the pool's
 	LogLimitBytes  int64                  `protobuf:"varint,7,opt,name=log_limit_bytes,json=logLimitBytes,proto3" json:"log_limit_bytes,omitempty"`
 	Cached         bool                   `protobuf:"varint,8,opt,name=cached,proto3" json:"cached,omitempty"`
-	Sealed         []byte                 `protobuf:"bytes,9,opt,name=sealed,proto3" json:"sealed,omitempty"`                                         // the job's encrypted secrets
-	CacheScope     string                 `protobuf:"bytes,11,opt,name=cache_scope,json=cacheScope,proto3" json:"cache_scope,omitempty"`              // builds with the same scope may share writable caches; empty: unknown
-	LeashMs        int64                  `protobuf:"varint,10,opt,name=leash_ms,json=leashMs,proto3" json:"leash_ms,omitempty"`                      // renewal timeout: kill the job if no heartbeat is acknowledged for this long; 0: never
-	Files          *GrantFiles            `protobuf:"bytes,12,opt,name=files,proto3" json:"files,omitempty"`                                          // absent below feature level 11
+	Sealed         []byte                 `protobuf:"bytes,9,opt,name=sealed,proto3" json:"sealed,omitempty"`                            // the job's encrypted secrets
+	CacheScope     string                 `protobuf:"bytes,11,opt,name=cache_scope,json=cacheScope,proto3" json:"cache_scope,omitempty"` // builds with the same scope may share writable caches; empty: unknown
+	LeashMs        int64                  `protobuf:"varint,10,opt,name=leash_ms,json=leashMs,proto3" json:"leash_ms,omitempty"`         // renewal timeout: kill the job if no heartbeat is acknowledged for this long; 0: never
+	Files          *GrantFiles            `protobuf:"bytes,12,opt,name=files,proto3" json:"files,omitempty"`
 	WaitedMs       int64                  `protobuf:"varint,13,opt,name=waited_ms,json=waitedMs,proto3" json:"waited_ms,omitempty"`                   // how long the job waited for this attempt
-	Client         string                 `protobuf:"bytes,14,opt,name=client,proto3" json:"client,omitempty"`                                        // the job's owner; empty: the node is of an older release
+	Client         string                 `protobuf:"bytes,14,opt,name=client,proto3" json:"client,omitempty"`                                        // the job's owner
 	Reservation    *Reservation           `protobuf:"bytes,15,opt,name=reservation,proto3" json:"reservation,omitempty"`                              // as in Attempt
 	MemoryReserved bool                   `protobuf:"varint,16,opt,name=memory_reserved,json=memoryReserved,proto3" json:"memory_reserved,omitempty"` // the reservation covers all the memory that the job and its services ask for
 	MayRepeat      bool                   `protobuf:"varint,17,opt,name=may_repeat,json=mayRepeat,proto3" json:"may_repeat,omitempty"`                // the pool would allow another attempt
 	// describes an earlier attempt whose build failed through its worker's fault; empty: none
 	EarlierFailure     string        `protobuf:"bytes,18,opt,name=earlier_failure,json=earlierFailure,proto3" json:"earlier_failure,omitempty"`
-	ReadsFacts         bool          `protobuf:"varint,19,opt,name=reads_facts,json=readsFacts,proto3" json:"reads_facts,omitempty"`                           // the cluster decides by Outcome.command and Outcome.machine_fault; from level 17
-	MovesJobs          bool          `protobuf:"varint,20,opt,name=moves_jobs,json=movesJobs,proto3" json:"moves_jobs,omitempty"`                              // the cluster knows WorkerStatus.movable and MACHINE_FAULT_NO_ACCESS; from level 20
+	ReadsFacts         bool          `protobuf:"varint,19,opt,name=reads_facts,json=readsFacts,proto3" json:"reads_facts,omitempty"`                           // always true, for 0.12.0: the cluster decides by Outcome.command and Outcome.machine_fault
+	MovesJobs          bool          `protobuf:"varint,20,opt,name=moves_jobs,json=movesJobs,proto3" json:"moves_jobs,omitempty"`                              // always true, for 0.12.0: the cluster knows WorkerStatus.movable and MACHINE_FAULT_NO_ACCESS
 	ServerWaits        []*ServerWait `protobuf:"bytes,21,rep,name=server_waits,json=serverWaits,proto3" json:"server_waits,omitempty"`                         // from the outcomes of earlier attempts
-	MarksReports       bool          `protobuf:"varint,22,opt,name=marks_reports,json=marksReports,proto3" json:"marks_reports,omitempty"`                     // the cluster keeps Manifest.secret_in_reports; from level 20
-	TakesLateArtifacts bool          `protobuf:"varint,23,opt,name=takes_late_artifacts,json=takesLateArtifacts,proto3" json:"takes_late_artifacts,omitempty"` // the cluster knows FinishedAttempt.offers_artifacts; from level 20
+	MarksReports       bool          `protobuf:"varint,22,opt,name=marks_reports,json=marksReports,proto3" json:"marks_reports,omitempty"`                     // always true, for 0.12.0: the cluster keeps Manifest.secret_in_reports
+	TakesLateArtifacts bool          `protobuf:"varint,23,opt,name=takes_late_artifacts,json=takesLateArtifacts,proto3" json:"takes_late_artifacts,omitempty"` // always true, for 0.12.0: the cluster knows FinishedAttempt.offers_artifacts
 	unknownFields      protoimpl.UnknownFields
 	sizeCache          protoimpl.SizeCache
 }
@@ -1855,7 +1854,7 @@ type HeartbeatAck struct {
 	Seq               uint64                 `protobuf:"varint,1,opt,name=seq,proto3" json:"seq,omitempty"`
 	ReconnectWindowMs int64                  `protobuf:"varint,2,opt,name=reconnect_window_ms,json=reconnectWindowMs,proto3" json:"reconnect_window_ms,omitempty"` // if the session ends, reconnect at a random moment within this time
 	Addresses         []string               `protobuf:"bytes,3,rep,name=addresses,proto3" json:"addresses,omitempty"`                                             // advertised addresses of all members, as they are now
-	LeaseTtlMs        int64                  `protobuf:"varint,4,opt,name=lease_ttl_ms,json=leaseTtlMs,proto3" json:"lease_ttl_ms,omitempty"`                      // as in Welcome, as it is now; 0: the node is of an older release
+	LeaseTtlMs        int64                  `protobuf:"varint,4,opt,name=lease_ttl_ms,json=leaseTtlMs,proto3" json:"lease_ttl_ms,omitempty"`                      // as in Welcome, as it is now
 	HeartbeatMs       int64                  `protobuf:"varint,5,opt,name=heartbeat_ms,json=heartbeatMs,proto3" json:"heartbeat_ms,omitempty"`                     // likewise
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache

@@ -14,9 +14,6 @@ type encodedMessage struct{ buffers mem.BufferSlice }
 type passingCodec struct{ encoding.CodecV2 }
 
 func newPassingCodec() passingCodec {
-	if older := encoding.GetCodec(proto.Name); older != nil { // registered by a program that embeds this node
-		return passingCodec{olderCodec{older}}
-	}
 	return passingCodec{encoding.GetCodecV2(proto.Name)}
 }
 
@@ -36,18 +33,4 @@ func (c passingCodec) Unmarshal(data mem.BufferSlice, v any) error {
 		return nil
 	}
 	return c.CodecV2.Unmarshal(data, v)
-}
-
-// olderCodec adapts gRPC's older interface for codecs to encoding.CodecV2.
-type olderCodec struct{ encoding.Codec }
-
-// Marshal implements encoding.CodecV2.
-func (c olderCodec) Marshal(v any) (mem.BufferSlice, error) {
-	data, err := c.Codec.Marshal(v)
-	return mem.BufferSlice{mem.SliceBuffer(data)}, err
-}
-
-// Unmarshal implements encoding.CodecV2.
-func (c olderCodec) Unmarshal(data mem.BufferSlice, v any) error {
-	return c.Codec.Unmarshal(data.Materialize(), v)
 }
