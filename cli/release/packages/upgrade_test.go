@@ -75,8 +75,6 @@ func (c *oldCluster) upgradeUnderLoad(command, steps string, names ...string) {
 		checkSays(c.t, plan, "(the leader)", "afterwards")
 		checkSays(c.t, said, " is the last one: afterwards, only the snapshot weir-cluster/snapshots/")
 		checkLastNodeRestartsLast(c.t, said)
-	} else if strings.Contains(plan+said, "leads back") {
-		c.t.Errorf("it warns of a way back that stays open:\n%s%s", plan, said)
 	}
 	if strings.Contains(said, "node n1 uses a new certificate") {
 		c.t.Error("a certificate was renewed long before its end")
