@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"strings"
 
+	"github.com/weirbuild/weir/internal/git/gitaddress"
 	"github.com/weirbuild/weir/internal/git/gitcmd"
 	"github.com/weirbuild/weir/proto/pb"
 )
@@ -20,7 +21,7 @@ func DescribeCheckout(ctx context.Context, dir string) *pb.Checkout {
 	commit, prefix, _ := strings.Cut(strings.TrimSpace(out), "\n")
 	origins, _ := gitcmd.Run(ctx, dir, nil, "config", "--get-all", "remote.origin.url") // fails without an origin
 	origin, _, _ := strings.Cut(origins, "\n")
-	return &pb.Checkout{Repository: removeLogin(origin), Commit: commit, Modified: prefix != "" || !isClean(ctx, dir)}
+	return &pb.Checkout{Repository: gitaddress.RemoveLogin(origin), Commit: commit, Modified: prefix != "" || !isClean(ctx, dir)}
 }
 
 // isClean reports whether git status shows no change, whatever the user has told it to hide.

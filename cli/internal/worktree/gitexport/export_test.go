@@ -6,7 +6,6 @@ var (
 	MaxCommitsWithNames = &maxCommitsWithNames
 	MaxCommitsWithFiles = &maxCommitsWithFiles
 	MaxRefFilesBytes    = &maxRefFilesBytes
-	RemoveLogin         = removeLogin
 	ScopeOfBases        = Scope{AllRefs: true, addedFiles: filesOfBases}
 )
 

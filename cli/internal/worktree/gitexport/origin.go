@@ -2,7 +2,6 @@ package gitexport
 
 import (
 	"fmt"
-	"path/filepath"
 	"strings"
 
 	"github.com/weirbuild/weir/internal/git/gitaddress"
@@ -35,7 +34,7 @@ const (
 )
 
 // formatOrigin returns git configuration text: the last lines of the section [remote "origin"], and
-// related sections. The addresses must have been cleaned with removeLogin.
+// related sections. The addresses must have been cleaned with gitaddress.RemoveLogin.
 func formatOrigin(addresses []string) (lines string) {
 	if len(addresses) == 0 {
 		return ""
@@ -45,7 +44,7 @@ func formatOrigin(addresses []string) (lines string) {
 	}
 	lines += "\tpushurl = " + noPushAddress + "\n"
 	switch first := addresses[0]; { // git fetches from the first address
-	case isLocalAddress(first):
+	case gitaddress.IsLocal(first):
 		return lines + "\tuploadpack = \"" + refuseLocalFetch + "\"\n"
 	case strings.HasPrefix(first, "http://"), strings.HasPrefix(first, "https://"):
 		return lines + fmt.Sprintf("[credential \"%s\"]\n\thelper = \"%s\"\n", escapeConfigValue(first), refuseLogin)
@@ -54,48 +53,3 @@ func formatOrigin(addresses []string) (lines string) {
 }
 
 var escapeConfigValue = strings.NewReplacer(`"`, `\"`, `\`, `\\`, "\n", `\n`).Replace
-
-// isLocalAddress reports whether git treats an address as a local path.
-func isLocalAddress(address string) bool {
-	host, _, hasColon := strings.Cut(address, ":")
-	namesHost := hasColon && !strings.Contains(host, "/") && filepath.VolumeName(address) == ""
-	return !namesHost || strings.HasPrefix(address, "file:///")
-}
-
-// removeLogin returns an address without its user, password, query and fragment. It keeps only the
-// ssh user "git", which identifies nobody. It returns "" if it cannot tell where a secret might be,
-// as in the argument of a remote helper.
-func removeLogin(address string) string {
-	if isLocalAddress(address) && !strings.Contains(address, "@") {
-		return address
-	}
-	scheme, rest, isURL := strings.Cut(address, "://")
-	prefix := scheme + "://"
-	hostEnd := "/?#"
-	if !isURL { // USER@HOST:PATH
-		prefix = ""
-		rest = address
-		hostEnd = ":"
-	}
-	authority := rest
-	if end := strings.IndexAny(rest, hostEnd); end >= 0 {
-		authority = rest[:end]
-	}
-	login := authority[:strings.LastIndex(authority, "@")+1]
-	rest = rest[len(login):]
-	// A later "@" may be the end of a password that contains a slash.
-	if strings.Contains(rest, "@") {
-		return ""
-	}
-	if query := strings.IndexAny(rest, "?#"); query >= 0 {
-		rest = rest[:query]
-	}
-	isSSH := !isURL || strings.Contains(scheme, "ssh")
-	if isSSH && login == "git@" {
-		prefix += login
-	}
-	if _, err := gitaddress.Parse(prefix + rest); err != nil {
-		return ""
-	}
-	return prefix + rest
-}

@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/weirbuild/weir/internal/git/gitaddress"
 	"github.com/weirbuild/weir/internal/git/gitcmd"
 )
 
@@ -23,7 +24,7 @@ type Repository struct {
 	promisor         string // in a partial clone, the remote that has the missing objects
 
 	filters []string // names of the filters that git runs when it checks a file out
-	origins []string // the URLs of origin, cleaned by removeLogin
+	origins []string // the URLs of origin, cleaned by gitaddress.RemoveLogin
 }
 
 const settingsPattern = `^core\.(autocrlf|filemode|ignorecase|excludesfile)$|^filter\..+\.(smudge|process)$|^remote\.(origin\.url|.+\.promisor)$`
@@ -46,7 +47,7 @@ func ReadRepositories(ctx context.Context, repoRoot string, names []string) (all
 			}
 			switch key {
 			case "remote.origin.url":
-				if address := removeLogin(value); address != "" {
+				if address := gitaddress.RemoveLogin(value); address != "" {
 					r.origins = append(r.origins, address)
 				}
 			case "core.excludesfile":
