@@ -91,7 +91,7 @@ type Config struct {
 const DefaultMetricsListen = "127.0.0.1:7002"
 
 // featureLevel is fsm.FeatureLevel, which this package may not import.
-const featureLevel = 21
+const featureLevel = 22
 
 // Default returns the configuration that flags start from.
 func Default() Config {

@@ -31,6 +31,10 @@ func TestSubmitKeepsOptionsFromOldNodes(t *testing.T) {
 	}
 	level.Store(release.BaseLevel)
 	testenv.Must(t, submit())
+	_, err := cl.Submit(t.Context(), &pb.SubmitRequest{Spec: &pb.JobSpec{Pull: true, CiRun: &pb.CIRun{}}})
+	if !Refused(err) || !strings.Contains(Message(err), "does not support weir run --ci inside CI:") {
+		t.Errorf("an option of a later level: %v", err)
+	}
 	level.Store(0)
 	if err := submit(); err != nil {
 		t.Errorf("the client has asked again: %v", err)

@@ -65,6 +65,7 @@ const (
 	Donors
 	ImageLabels
 	Platform
+	CIRun
 
 	// AllFeatures is the set of features that this program knows, except those of PlatformFeature.
 	AllFeatures Features = 1<<iota - 1
@@ -75,7 +76,7 @@ const (
 const unannounced = Git | Secrets
 
 // laterLevels has the feature levels of the features that release.BaseLevel lacks. A new feature needs an entry.
-var laterLevels = map[Features]uint32{}
+var laterLevels = map[Features]uint32{CIRun: 22}
 
 // featureInfo describes one feature. A new feature needs a constant above, and a row in features.
 type featureInfo struct {
@@ -135,6 +136,7 @@ var features = append([]featureInfo{
 	{ImageLabels, "image-labels", "--image-label", func(s *pb.JobSpec) bool { return len(s.GetDocker().GetImageLabels()) > 0 }},
 	{Reopen, "reopen", "a shell where a finished job ran", func(s *pb.JobSpec) bool { return s.GetReopens() != 0 || s.GetKeptOn() != "" }},
 	{Platform, "platform", "--platform without a Dockerfile", func(s *pb.JobSpec) bool { return s.GetPlatform() != "" }},
+	{CIRun, "ci-run", "weir run --ci inside CI", func(s *pb.JobSpec) bool { return s.GetCiRun() != nil }},
 }, listPlatformFeatures()...)
 
 func usesServiceOrder(s *pb.JobSpec) bool {
@@ -262,6 +264,16 @@ func (set Features) Level() uint32 {
 		}
 	}
 	return level
+}
+
+// Above returns the features of the set that need more than a feature level, which is at least release.BaseLevel.
+func (set Features) Above(level uint32) (above Features) {
+	for feature, later := range laterLevels {
+		if later > level {
+			above |= set & feature
+		}
+	}
+	return above
 }
 
 // String describes the features in the user's terms, such as flag names.

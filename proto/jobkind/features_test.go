@@ -28,6 +28,8 @@ var firstFields = map[protoreflect.Name]string{
 
 	// These came with JobSpec.terminal, whose feature covers them.
 	"Terminal": "term size", "WindowSize": "rows columns",
+
+	"CIRun": "variables", // came with JobSpec.ci_run, whose feature covers it
 }
 
 // eachMessage calls visit for each message that a spec can contain, with a spec that contains it.
@@ -142,9 +144,7 @@ func TestFeaturesAfterTheBaseLevelHaveTheirLevel(t *testing.T) {
 }
 
 func TestLevelIsThatOfTheNewestFeature(t *testing.T) {
-	defer func(real map[Features]uint32) { laterLevels = real }(laterLevels)
-	laterLevels = map[Features]uint32{Pull: 22, Caches: 23}
-	for set, want := range map[Features]uint32{0: release.BaseLevel, Limits: release.BaseLevel, Limits | Pull: 22, Pull | Caches: 23} {
+	for set, want := range map[Features]uint32{0: release.BaseLevel, Limits: release.BaseLevel, Limits | CIRun: 22} {
 		if level := set.Level(); level != want {
 			t.Errorf("%q need level %d, want %d", set, level, want)
 		}

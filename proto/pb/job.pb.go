@@ -673,7 +673,9 @@ type JobSpec struct {
 	OnlyReadsCaches bool `protobuf:"varint,53,opt,name=only_reads_caches,json=onlyReadsCaches,proto3" json:"only_reads_caches,omitempty"`
 	// The platform that a container or an OBuilder spec runs as, such as linux/arm/v7. Empty: the
 	// worker's. A Dockerfile has DockerJob.platform instead. From level 19.
-	Platform      string `protobuf:"bytes,54,opt,name=platform,proto3" json:"platform,omitempty"`
+	Platform string `protobuf:"bytes,54,opt,name=platform,proto3" json:"platform,omitempty"`
+	// The job is a step of a CI run. Only for a command on the host or in a container. From level 22.
+	CiRun         *CIRun `protobuf:"bytes,55,opt,name=ci_run,json=ciRun,proto3" json:"ci_run,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1019,6 +1021,13 @@ func (x *JobSpec) GetPlatform() string {
 	return ""
 }
 
+func (x *JobSpec) GetCiRun() *CIRun {
+	if x != nil {
+		return x.CiRun
+	}
+	return nil
+}
+
 type isJobSpec_Kind interface {
 	isJobSpec_Kind()
 }
@@ -1053,6 +1062,54 @@ func (*JobSpec_Docker) isJobSpec_Kind() {}
 
 func (*JobSpec_Custom) isJobSpec_Kind() {}
 
+// CIRun describes the CI run in which weir run --ci has submitted a job. Sealed secrets cover it, but it does
+// not make the job another build: request keys, caches and the report of flaky jobs ignore it.
+type CIRun struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The CI system's variables that name the run's repository, commit, ref, base and event, sorted by name. The
+	// command's own variables override them.
+	Variables     []*EnvVar `protobuf:"bytes,1,rep,name=variables,proto3" json:"variables,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CIRun) Reset() {
+	*x = CIRun{}
+	mi := &file_weir_v1_job_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CIRun) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CIRun) ProtoMessage() {}
+
+func (x *CIRun) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_job_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CIRun.ProtoReflect.Descriptor instead.
+func (*CIRun) Descriptor() ([]byte, []int) {
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *CIRun) GetVariables() []*EnvVar {
+	if x != nil {
+		return x.Variables
+	}
+	return nil
+}
+
 // Terminal describes the client's terminal.
 type Terminal struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1064,7 +1121,7 @@ type Terminal struct {
 
 func (x *Terminal) Reset() {
 	*x = Terminal{}
-	mi := &file_weir_v1_job_proto_msgTypes[1]
+	mi := &file_weir_v1_job_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1076,7 +1133,7 @@ func (x *Terminal) String() string {
 func (*Terminal) ProtoMessage() {}
 
 func (x *Terminal) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[1]
+	mi := &file_weir_v1_job_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1089,7 +1146,7 @@ func (x *Terminal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Terminal.ProtoReflect.Descriptor instead.
 func (*Terminal) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{1}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *Terminal) GetTerm() string {
@@ -1116,7 +1173,7 @@ type WindowSize struct {
 
 func (x *WindowSize) Reset() {
 	*x = WindowSize{}
-	mi := &file_weir_v1_job_proto_msgTypes[2]
+	mi := &file_weir_v1_job_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1128,7 +1185,7 @@ func (x *WindowSize) String() string {
 func (*WindowSize) ProtoMessage() {}
 
 func (x *WindowSize) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[2]
+	mi := &file_weir_v1_job_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1141,7 +1198,7 @@ func (x *WindowSize) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WindowSize.ProtoReflect.Descriptor instead.
 func (*WindowSize) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{2}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *WindowSize) GetRows() uint32 {
@@ -1177,7 +1234,7 @@ type UploadLayers struct {
 
 func (x *UploadLayers) Reset() {
 	*x = UploadLayers{}
-	mi := &file_weir_v1_job_proto_msgTypes[3]
+	mi := &file_weir_v1_job_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1189,7 +1246,7 @@ func (x *UploadLayers) String() string {
 func (*UploadLayers) ProtoMessage() {}
 
 func (x *UploadLayers) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[3]
+	mi := &file_weir_v1_job_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1202,7 +1259,7 @@ func (x *UploadLayers) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UploadLayers.ProtoReflect.Descriptor instead.
 func (*UploadLayers) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{3}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *UploadLayers) GetFiles() []string {
@@ -1267,7 +1324,7 @@ type Workspace struct {
 
 func (x *Workspace) Reset() {
 	*x = Workspace{}
-	mi := &file_weir_v1_job_proto_msgTypes[4]
+	mi := &file_weir_v1_job_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1279,7 +1336,7 @@ func (x *Workspace) String() string {
 func (*Workspace) ProtoMessage() {}
 
 func (x *Workspace) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[4]
+	mi := &file_weir_v1_job_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1292,7 +1349,7 @@ func (x *Workspace) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Workspace.ProtoReflect.Descriptor instead.
 func (*Workspace) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{4}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *Workspace) GetId() string {
@@ -1389,7 +1446,7 @@ type Service struct {
 
 func (x *Service) Reset() {
 	*x = Service{}
-	mi := &file_weir_v1_job_proto_msgTypes[5]
+	mi := &file_weir_v1_job_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1401,7 +1458,7 @@ func (x *Service) String() string {
 func (*Service) ProtoMessage() {}
 
 func (x *Service) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[5]
+	mi := &file_weir_v1_job_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1414,7 +1471,7 @@ func (x *Service) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Service.ProtoReflect.Descriptor instead.
 func (*Service) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{5}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *Service) GetName() string {
@@ -1477,7 +1534,7 @@ type ServiceFile struct {
 
 func (x *ServiceFile) Reset() {
 	*x = ServiceFile{}
-	mi := &file_weir_v1_job_proto_msgTypes[6]
+	mi := &file_weir_v1_job_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1489,7 +1546,7 @@ func (x *ServiceFile) String() string {
 func (*ServiceFile) ProtoMessage() {}
 
 func (x *ServiceFile) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[6]
+	mi := &file_weir_v1_job_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1502,7 +1559,7 @@ func (x *ServiceFile) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServiceFile.ProtoReflect.Descriptor instead.
 func (*ServiceFile) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{6}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *ServiceFile) GetSource() string {
@@ -1538,7 +1595,7 @@ type JobAbout struct {
 
 func (x *JobAbout) Reset() {
 	*x = JobAbout{}
-	mi := &file_weir_v1_job_proto_msgTypes[7]
+	mi := &file_weir_v1_job_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1550,7 +1607,7 @@ func (x *JobAbout) String() string {
 func (*JobAbout) ProtoMessage() {}
 
 func (x *JobAbout) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[7]
+	mi := &file_weir_v1_job_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1563,7 +1620,7 @@ func (x *JobAbout) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobAbout.ProtoReflect.Descriptor instead.
 func (*JobAbout) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{7}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *JobAbout) GetName() string {
@@ -1620,7 +1677,7 @@ type Checkout struct {
 
 func (x *Checkout) Reset() {
 	*x = Checkout{}
-	mi := &file_weir_v1_job_proto_msgTypes[8]
+	mi := &file_weir_v1_job_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1632,7 +1689,7 @@ func (x *Checkout) String() string {
 func (*Checkout) ProtoMessage() {}
 
 func (x *Checkout) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[8]
+	mi := &file_weir_v1_job_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1645,7 +1702,7 @@ func (x *Checkout) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Checkout.ProtoReflect.Descriptor instead.
 func (*Checkout) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{8}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Checkout) GetRepository() string {
@@ -1681,7 +1738,7 @@ type JobSummary struct {
 
 func (x *JobSummary) Reset() {
 	*x = JobSummary{}
-	mi := &file_weir_v1_job_proto_msgTypes[9]
+	mi := &file_weir_v1_job_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1693,7 +1750,7 @@ func (x *JobSummary) String() string {
 func (*JobSummary) ProtoMessage() {}
 
 func (x *JobSummary) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[9]
+	mi := &file_weir_v1_job_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1706,7 +1763,7 @@ func (x *JobSummary) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobSummary.ProtoReflect.Descriptor instead.
 func (*JobSummary) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{9}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *JobSummary) GetCommand() string {
@@ -1744,7 +1801,7 @@ type Limits struct {
 
 func (x *Limits) Reset() {
 	*x = Limits{}
-	mi := &file_weir_v1_job_proto_msgTypes[10]
+	mi := &file_weir_v1_job_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1756,7 +1813,7 @@ func (x *Limits) String() string {
 func (*Limits) ProtoMessage() {}
 
 func (x *Limits) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[10]
+	mi := &file_weir_v1_job_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1769,7 +1826,7 @@ func (x *Limits) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Limits.ProtoReflect.Descriptor instead.
 func (*Limits) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{10}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Limits) GetCpuMillis() int64 {
@@ -1804,7 +1861,7 @@ type Concurrency struct {
 
 func (x *Concurrency) Reset() {
 	*x = Concurrency{}
-	mi := &file_weir_v1_job_proto_msgTypes[11]
+	mi := &file_weir_v1_job_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1816,7 +1873,7 @@ func (x *Concurrency) String() string {
 func (*Concurrency) ProtoMessage() {}
 
 func (x *Concurrency) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[11]
+	mi := &file_weir_v1_job_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1829,7 +1886,7 @@ func (x *Concurrency) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Concurrency.ProtoReflect.Descriptor instead.
 func (*Concurrency) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{11}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Concurrency) GetKey() string {
@@ -1860,7 +1917,7 @@ type SealedSecrets struct {
 
 func (x *SealedSecrets) Reset() {
 	*x = SealedSecrets{}
-	mi := &file_weir_v1_job_proto_msgTypes[12]
+	mi := &file_weir_v1_job_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1872,7 +1929,7 @@ func (x *SealedSecrets) String() string {
 func (*SealedSecrets) ProtoMessage() {}
 
 func (x *SealedSecrets) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[12]
+	mi := &file_weir_v1_job_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1885,7 +1942,7 @@ func (x *SealedSecrets) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealedSecrets.ProtoReflect.Descriptor instead.
 func (*SealedSecrets) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{12}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *SealedSecrets) GetKey() string {
@@ -1922,7 +1979,7 @@ type CommandJob struct {
 
 func (x *CommandJob) Reset() {
 	*x = CommandJob{}
-	mi := &file_weir_v1_job_proto_msgTypes[13]
+	mi := &file_weir_v1_job_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1934,7 +1991,7 @@ func (x *CommandJob) String() string {
 func (*CommandJob) ProtoMessage() {}
 
 func (x *CommandJob) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[13]
+	mi := &file_weir_v1_job_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1947,7 +2004,7 @@ func (x *CommandJob) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommandJob.ProtoReflect.Descriptor instead.
 func (*CommandJob) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{13}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *CommandJob) GetArgv() []string {
@@ -1988,7 +2045,7 @@ type ObuilderJob struct {
 
 func (x *ObuilderJob) Reset() {
 	*x = ObuilderJob{}
-	mi := &file_weir_v1_job_proto_msgTypes[14]
+	mi := &file_weir_v1_job_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2000,7 +2057,7 @@ func (x *ObuilderJob) String() string {
 func (*ObuilderJob) ProtoMessage() {}
 
 func (x *ObuilderJob) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[14]
+	mi := &file_weir_v1_job_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2013,7 +2070,7 @@ func (x *ObuilderJob) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ObuilderJob.ProtoReflect.Descriptor instead.
 func (*ObuilderJob) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{14}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ObuilderJob) GetSpec() string {
@@ -2037,7 +2094,7 @@ type SandboxJob struct {
 
 func (x *SandboxJob) Reset() {
 	*x = SandboxJob{}
-	mi := &file_weir_v1_job_proto_msgTypes[15]
+	mi := &file_weir_v1_job_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2049,7 +2106,7 @@ func (x *SandboxJob) String() string {
 func (*SandboxJob) ProtoMessage() {}
 
 func (x *SandboxJob) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[15]
+	mi := &file_weir_v1_job_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2062,7 +2119,7 @@ func (x *SandboxJob) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SandboxJob.ProtoReflect.Descriptor instead.
 func (*SandboxJob) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{15}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *SandboxJob) GetCommand() *CommandJob {
@@ -2121,7 +2178,7 @@ type DockerJob struct {
 
 func (x *DockerJob) Reset() {
 	*x = DockerJob{}
-	mi := &file_weir_v1_job_proto_msgTypes[16]
+	mi := &file_weir_v1_job_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2133,7 +2190,7 @@ func (x *DockerJob) String() string {
 func (*DockerJob) ProtoMessage() {}
 
 func (x *DockerJob) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[16]
+	mi := &file_weir_v1_job_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2146,7 +2203,7 @@ func (x *DockerJob) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DockerJob.ProtoReflect.Descriptor instead.
 func (*DockerJob) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{16}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *DockerJob) GetDockerfile() isDockerJob_Dockerfile {
@@ -2299,7 +2356,7 @@ type CustomJob struct {
 
 func (x *CustomJob) Reset() {
 	*x = CustomJob{}
-	mi := &file_weir_v1_job_proto_msgTypes[17]
+	mi := &file_weir_v1_job_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2311,7 +2368,7 @@ func (x *CustomJob) String() string {
 func (*CustomJob) ProtoMessage() {}
 
 func (x *CustomJob) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[17]
+	mi := &file_weir_v1_job_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2324,7 +2381,7 @@ func (x *CustomJob) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CustomJob.ProtoReflect.Descriptor instead.
 func (*CustomJob) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{17}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *CustomJob) GetKind() string {
@@ -2351,7 +2408,7 @@ type EnvVar struct {
 
 func (x *EnvVar) Reset() {
 	*x = EnvVar{}
-	mi := &file_weir_v1_job_proto_msgTypes[18]
+	mi := &file_weir_v1_job_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2363,7 +2420,7 @@ func (x *EnvVar) String() string {
 func (*EnvVar) ProtoMessage() {}
 
 func (x *EnvVar) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[18]
+	mi := &file_weir_v1_job_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2376,7 +2433,7 @@ func (x *EnvVar) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EnvVar.ProtoReflect.Descriptor instead.
 func (*EnvVar) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{18}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *EnvVar) GetName() string {
@@ -2403,7 +2460,7 @@ type Label struct {
 
 func (x *Label) Reset() {
 	*x = Label{}
-	mi := &file_weir_v1_job_proto_msgTypes[19]
+	mi := &file_weir_v1_job_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2415,7 +2472,7 @@ func (x *Label) String() string {
 func (*Label) ProtoMessage() {}
 
 func (x *Label) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[19]
+	mi := &file_weir_v1_job_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2428,7 +2485,7 @@ func (x *Label) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Label.ProtoReflect.Descriptor instead.
 func (*Label) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{19}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *Label) GetName() string {
@@ -2462,7 +2519,7 @@ type GitContext struct {
 
 func (x *GitContext) Reset() {
 	*x = GitContext{}
-	mi := &file_weir_v1_job_proto_msgTypes[20]
+	mi := &file_weir_v1_job_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2474,7 +2531,7 @@ func (x *GitContext) String() string {
 func (*GitContext) ProtoMessage() {}
 
 func (x *GitContext) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[20]
+	mi := &file_weir_v1_job_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2487,7 +2544,7 @@ func (x *GitContext) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GitContext.ProtoReflect.Descriptor instead.
 func (*GitContext) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{20}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *GitContext) GetUrl() string {
@@ -2549,7 +2606,7 @@ type Outcome struct {
 
 func (x *Outcome) Reset() {
 	*x = Outcome{}
-	mi := &file_weir_v1_job_proto_msgTypes[21]
+	mi := &file_weir_v1_job_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2561,7 +2618,7 @@ func (x *Outcome) String() string {
 func (*Outcome) ProtoMessage() {}
 
 func (x *Outcome) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[21]
+	mi := &file_weir_v1_job_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2574,7 +2631,7 @@ func (x *Outcome) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Outcome.ProtoReflect.Descriptor instead.
 func (*Outcome) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{21}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Outcome) GetKind() OutcomeKind {
@@ -2682,7 +2739,7 @@ type ServerWait struct {
 
 func (x *ServerWait) Reset() {
 	*x = ServerWait{}
-	mi := &file_weir_v1_job_proto_msgTypes[22]
+	mi := &file_weir_v1_job_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2694,7 +2751,7 @@ func (x *ServerWait) String() string {
 func (*ServerWait) ProtoMessage() {}
 
 func (x *ServerWait) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[22]
+	mi := &file_weir_v1_job_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2707,7 +2764,7 @@ func (x *ServerWait) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServerWait.ProtoReflect.Descriptor instead.
 func (*ServerWait) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{22}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *ServerWait) GetSubject() uint64 {
@@ -2749,7 +2806,7 @@ type Usage struct {
 
 func (x *Usage) Reset() {
 	*x = Usage{}
-	mi := &file_weir_v1_job_proto_msgTypes[23]
+	mi := &file_weir_v1_job_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2761,7 +2818,7 @@ func (x *Usage) String() string {
 func (*Usage) ProtoMessage() {}
 
 func (x *Usage) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[23]
+	mi := &file_weir_v1_job_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2774,7 +2831,7 @@ func (x *Usage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Usage.ProtoReflect.Descriptor instead.
 func (*Usage) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{23}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Usage) GetPeakMemoryBytes() int64 {
@@ -2802,7 +2859,7 @@ type Phase struct {
 
 func (x *Phase) Reset() {
 	*x = Phase{}
-	mi := &file_weir_v1_job_proto_msgTypes[24]
+	mi := &file_weir_v1_job_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2814,7 +2871,7 @@ func (x *Phase) String() string {
 func (*Phase) ProtoMessage() {}
 
 func (x *Phase) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[24]
+	mi := &file_weir_v1_job_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2827,7 +2884,7 @@ func (x *Phase) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Phase.ProtoReflect.Descriptor instead.
 func (*Phase) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{24}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Phase) GetName() string {
@@ -2872,7 +2929,7 @@ type Attempt struct {
 
 func (x *Attempt) Reset() {
 	*x = Attempt{}
-	mi := &file_weir_v1_job_proto_msgTypes[25]
+	mi := &file_weir_v1_job_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2884,7 +2941,7 @@ func (x *Attempt) String() string {
 func (*Attempt) ProtoMessage() {}
 
 func (x *Attempt) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[25]
+	mi := &file_weir_v1_job_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2897,7 +2954,7 @@ func (x *Attempt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Attempt.ProtoReflect.Descriptor instead.
 func (*Attempt) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{25}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Attempt) GetNumber() uint32 {
@@ -3010,7 +3067,7 @@ type Reservation struct {
 
 func (x *Reservation) Reset() {
 	*x = Reservation{}
-	mi := &file_weir_v1_job_proto_msgTypes[26]
+	mi := &file_weir_v1_job_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3022,7 +3079,7 @@ func (x *Reservation) String() string {
 func (*Reservation) ProtoMessage() {}
 
 func (x *Reservation) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[26]
+	mi := &file_weir_v1_job_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3035,7 +3092,7 @@ func (x *Reservation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reservation.ProtoReflect.Descriptor instead.
 func (*Reservation) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{26}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Reservation) GetSlots() uint32 {
@@ -3068,7 +3125,7 @@ type LogInfo struct {
 
 func (x *LogInfo) Reset() {
 	*x = LogInfo{}
-	mi := &file_weir_v1_job_proto_msgTypes[27]
+	mi := &file_weir_v1_job_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3080,7 +3137,7 @@ func (x *LogInfo) String() string {
 func (*LogInfo) ProtoMessage() {}
 
 func (x *LogInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[27]
+	mi := &file_weir_v1_job_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3093,7 +3150,7 @@ func (x *LogInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogInfo.ProtoReflect.Descriptor instead.
 func (*LogInfo) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{27}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *LogInfo) GetBytes() int64 {
@@ -3176,7 +3233,7 @@ type Job struct {
 
 func (x *Job) Reset() {
 	*x = Job{}
-	mi := &file_weir_v1_job_proto_msgTypes[28]
+	mi := &file_weir_v1_job_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3188,7 +3245,7 @@ func (x *Job) String() string {
 func (*Job) ProtoMessage() {}
 
 func (x *Job) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[28]
+	mi := &file_weir_v1_job_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3201,7 +3258,7 @@ func (x *Job) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Job.ProtoReflect.Descriptor instead.
 func (*Job) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{28}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *Job) GetId() uint64 {
@@ -3412,7 +3469,7 @@ type FirstError struct {
 
 func (x *FirstError) Reset() {
 	*x = FirstError{}
-	mi := &file_weir_v1_job_proto_msgTypes[29]
+	mi := &file_weir_v1_job_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3424,7 +3481,7 @@ func (x *FirstError) String() string {
 func (*FirstError) ProtoMessage() {}
 
 func (x *FirstError) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[29]
+	mi := &file_weir_v1_job_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3437,7 +3494,7 @@ func (x *FirstError) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FirstError.ProtoReflect.Descriptor instead.
 func (*FirstError) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{29}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *FirstError) GetLine() uint32 {
@@ -3492,7 +3549,7 @@ type Pool struct {
 
 func (x *Pool) Reset() {
 	*x = Pool{}
-	mi := &file_weir_v1_job_proto_msgTypes[30]
+	mi := &file_weir_v1_job_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3504,7 +3561,7 @@ func (x *Pool) String() string {
 func (*Pool) ProtoMessage() {}
 
 func (x *Pool) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[30]
+	mi := &file_weir_v1_job_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3517,7 +3574,7 @@ func (x *Pool) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Pool.ProtoReflect.Descriptor instead.
 func (*Pool) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{30}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *Pool) GetName() string {
@@ -3710,7 +3767,7 @@ type PoolConfig struct {
 
 func (x *PoolConfig) Reset() {
 	*x = PoolConfig{}
-	mi := &file_weir_v1_job_proto_msgTypes[31]
+	mi := &file_weir_v1_job_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3722,7 +3779,7 @@ func (x *PoolConfig) String() string {
 func (*PoolConfig) ProtoMessage() {}
 
 func (x *PoolConfig) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[31]
+	mi := &file_weir_v1_job_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3735,7 +3792,7 @@ func (x *PoolConfig) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PoolConfig.ProtoReflect.Descriptor instead.
 func (*PoolConfig) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{31}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *PoolConfig) GetLeaseTtlMs() int64 {
@@ -3959,7 +4016,7 @@ type Pause struct {
 
 func (x *Pause) Reset() {
 	*x = Pause{}
-	mi := &file_weir_v1_job_proto_msgTypes[32]
+	mi := &file_weir_v1_job_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3971,7 +4028,7 @@ func (x *Pause) String() string {
 func (*Pause) ProtoMessage() {}
 
 func (x *Pause) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[32]
+	mi := &file_weir_v1_job_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3984,7 +4041,7 @@ func (x *Pause) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Pause.ProtoReflect.Descriptor instead.
 func (*Pause) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{32}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *Pause) GetSinceMs() int64 {
@@ -4046,7 +4103,7 @@ type Worker struct {
 
 func (x *Worker) Reset() {
 	*x = Worker{}
-	mi := &file_weir_v1_job_proto_msgTypes[33]
+	mi := &file_weir_v1_job_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4058,7 +4115,7 @@ func (x *Worker) String() string {
 func (*Worker) ProtoMessage() {}
 
 func (x *Worker) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[33]
+	mi := &file_weir_v1_job_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4071,7 +4128,7 @@ func (x *Worker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Worker.ProtoReflect.Descriptor instead.
 func (*Worker) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{33}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *Worker) GetPool() string {
@@ -4296,7 +4353,7 @@ type WorkerDeliveries struct {
 
 func (x *WorkerDeliveries) Reset() {
 	*x = WorkerDeliveries{}
-	mi := &file_weir_v1_job_proto_msgTypes[34]
+	mi := &file_weir_v1_job_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4308,7 +4365,7 @@ func (x *WorkerDeliveries) String() string {
 func (*WorkerDeliveries) ProtoMessage() {}
 
 func (x *WorkerDeliveries) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[34]
+	mi := &file_weir_v1_job_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4321,7 +4378,7 @@ func (x *WorkerDeliveries) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerDeliveries.ProtoReflect.Descriptor instead.
 func (*WorkerDeliveries) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{34}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *WorkerDeliveries) GetArtifacts() uint32 {
@@ -4355,7 +4412,7 @@ type WorkerDeath struct {
 
 func (x *WorkerDeath) Reset() {
 	*x = WorkerDeath{}
-	mi := &file_weir_v1_job_proto_msgTypes[35]
+	mi := &file_weir_v1_job_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4367,7 +4424,7 @@ func (x *WorkerDeath) String() string {
 func (*WorkerDeath) ProtoMessage() {}
 
 func (x *WorkerDeath) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[35]
+	mi := &file_weir_v1_job_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4380,7 +4437,7 @@ func (x *WorkerDeath) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerDeath.ProtoReflect.Descriptor instead.
 func (*WorkerDeath) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{35}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *WorkerDeath) GetSilentMs() int64 {
@@ -4402,7 +4459,7 @@ type WorkerBlame struct {
 
 func (x *WorkerBlame) Reset() {
 	*x = WorkerBlame{}
-	mi := &file_weir_v1_job_proto_msgTypes[36]
+	mi := &file_weir_v1_job_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4414,7 +4471,7 @@ func (x *WorkerBlame) String() string {
 func (*WorkerBlame) ProtoMessage() {}
 
 func (x *WorkerBlame) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[36]
+	mi := &file_weir_v1_job_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4427,7 +4484,7 @@ func (x *WorkerBlame) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerBlame.ProtoReflect.Descriptor instead.
 func (*WorkerBlame) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{36}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *WorkerBlame) GetFailures() uint32 {
@@ -4464,7 +4521,7 @@ type FailureStreak struct {
 
 func (x *FailureStreak) Reset() {
 	*x = FailureStreak{}
-	mi := &file_weir_v1_job_proto_msgTypes[37]
+	mi := &file_weir_v1_job_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4476,7 +4533,7 @@ func (x *FailureStreak) String() string {
 func (*FailureStreak) ProtoMessage() {}
 
 func (x *FailureStreak) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[37]
+	mi := &file_weir_v1_job_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4489,7 +4546,7 @@ func (x *FailureStreak) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FailureStreak.ProtoReflect.Descriptor instead.
 func (*FailureStreak) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{37}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *FailureStreak) GetFailures() uint32 {
@@ -4524,7 +4581,7 @@ type WorkerResources struct {
 
 func (x *WorkerResources) Reset() {
 	*x = WorkerResources{}
-	mi := &file_weir_v1_job_proto_msgTypes[38]
+	mi := &file_weir_v1_job_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4536,7 +4593,7 @@ func (x *WorkerResources) String() string {
 func (*WorkerResources) ProtoMessage() {}
 
 func (x *WorkerResources) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[38]
+	mi := &file_weir_v1_job_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4549,7 +4606,7 @@ func (x *WorkerResources) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerResources.ProtoReflect.Descriptor instead.
 func (*WorkerResources) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{38}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *WorkerResources) GetMemoryBytes() int64 {
@@ -4576,7 +4633,7 @@ type ClientIsolation struct {
 
 func (x *ClientIsolation) Reset() {
 	*x = ClientIsolation{}
-	mi := &file_weir_v1_job_proto_msgTypes[39]
+	mi := &file_weir_v1_job_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4588,7 +4645,7 @@ func (x *ClientIsolation) String() string {
 func (*ClientIsolation) ProtoMessage() {}
 
 func (x *ClientIsolation) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[39]
+	mi := &file_weir_v1_job_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4601,7 +4658,7 @@ func (x *ClientIsolation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClientIsolation.ProtoReflect.Descriptor instead.
 func (*ClientIsolation) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{39}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *ClientIsolation) GetGaps() []string {
@@ -4622,7 +4679,7 @@ type MissingFeature struct {
 
 func (x *MissingFeature) Reset() {
 	*x = MissingFeature{}
-	mi := &file_weir_v1_job_proto_msgTypes[40]
+	mi := &file_weir_v1_job_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4634,7 +4691,7 @@ func (x *MissingFeature) String() string {
 func (*MissingFeature) ProtoMessage() {}
 
 func (x *MissingFeature) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[40]
+	mi := &file_weir_v1_job_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4647,7 +4704,7 @@ func (x *MissingFeature) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MissingFeature.ProtoReflect.Descriptor instead.
 func (*MissingFeature) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{40}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *MissingFeature) GetName() string {
@@ -4675,7 +4732,7 @@ type Disk struct {
 
 func (x *Disk) Reset() {
 	*x = Disk{}
-	mi := &file_weir_v1_job_proto_msgTypes[41]
+	mi := &file_weir_v1_job_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4687,7 +4744,7 @@ func (x *Disk) String() string {
 func (*Disk) ProtoMessage() {}
 
 func (x *Disk) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[41]
+	mi := &file_weir_v1_job_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4700,7 +4757,7 @@ func (x *Disk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Disk.ProtoReflect.Descriptor instead.
 func (*Disk) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{41}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *Disk) GetFreeBytes() int64 {
@@ -4728,7 +4785,7 @@ type Revision struct {
 
 func (x *Revision) Reset() {
 	*x = Revision{}
-	mi := &file_weir_v1_job_proto_msgTypes[42]
+	mi := &file_weir_v1_job_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4740,7 +4797,7 @@ func (x *Revision) String() string {
 func (*Revision) ProtoMessage() {}
 
 func (x *Revision) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[42]
+	mi := &file_weir_v1_job_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4753,7 +4810,7 @@ func (x *Revision) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Revision.ProtoReflect.Descriptor instead.
 func (*Revision) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{42}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *Revision) GetCommit() string {
@@ -4789,7 +4846,7 @@ type Client struct {
 
 func (x *Client) Reset() {
 	*x = Client{}
-	mi := &file_weir_v1_job_proto_msgTypes[43]
+	mi := &file_weir_v1_job_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4801,7 +4858,7 @@ func (x *Client) String() string {
 func (*Client) ProtoMessage() {}
 
 func (x *Client) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[43]
+	mi := &file_weir_v1_job_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4814,7 +4871,7 @@ func (x *Client) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Client.ProtoReflect.Descriptor instead.
 func (*Client) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{43}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *Client) GetName() string {
@@ -4905,7 +4962,7 @@ type SharedJobs struct {
 
 func (x *SharedJobs) Reset() {
 	*x = SharedJobs{}
-	mi := &file_weir_v1_job_proto_msgTypes[44]
+	mi := &file_weir_v1_job_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4917,7 +4974,7 @@ func (x *SharedJobs) String() string {
 func (*SharedJobs) ProtoMessage() {}
 
 func (x *SharedJobs) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[44]
+	mi := &file_weir_v1_job_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4930,7 +4987,7 @@ func (x *SharedJobs) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SharedJobs.ProtoReflect.Descriptor instead.
 func (*SharedJobs) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{44}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *SharedJobs) GetClient() string {
@@ -4962,7 +5019,7 @@ type ClientInPool struct {
 
 func (x *ClientInPool) Reset() {
 	*x = ClientInPool{}
-	mi := &file_weir_v1_job_proto_msgTypes[45]
+	mi := &file_weir_v1_job_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4974,7 +5031,7 @@ func (x *ClientInPool) String() string {
 func (*ClientInPool) ProtoMessage() {}
 
 func (x *ClientInPool) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[45]
+	mi := &file_weir_v1_job_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4987,7 +5044,7 @@ func (x *ClientInPool) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClientInPool.ProtoReflect.Descriptor instead.
 func (*ClientInPool) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{45}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *ClientInPool) GetPool() string {
@@ -5037,7 +5094,7 @@ type PrunedHint struct {
 
 func (x *PrunedHint) Reset() {
 	*x = PrunedHint{}
-	mi := &file_weir_v1_job_proto_msgTypes[46]
+	mi := &file_weir_v1_job_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5049,7 +5106,7 @@ func (x *PrunedHint) String() string {
 func (*PrunedHint) ProtoMessage() {}
 
 func (x *PrunedHint) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[46]
+	mi := &file_weir_v1_job_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5062,7 +5119,7 @@ func (x *PrunedHint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PrunedHint.ProtoReflect.Descriptor instead.
 func (*PrunedHint) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{46}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *PrunedHint) GetHint() string {
@@ -5095,7 +5152,7 @@ type Capability struct {
 
 func (x *Capability) Reset() {
 	*x = Capability{}
-	mi := &file_weir_v1_job_proto_msgTypes[47]
+	mi := &file_weir_v1_job_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5107,7 +5164,7 @@ func (x *Capability) String() string {
 func (*Capability) ProtoMessage() {}
 
 func (x *Capability) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[47]
+	mi := &file_weir_v1_job_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5120,7 +5177,7 @@ func (x *Capability) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Capability.ProtoReflect.Descriptor instead.
 func (*Capability) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{47}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *Capability) GetId() string {
@@ -5176,7 +5233,7 @@ var File_weir_v1_job_proto protoreflect.FileDescriptor
 
 const file_weir_v1_job_proto_rawDesc = "" +
 	"\n" +
-	"\x11weir/v1/job.proto\x12\aweir.v1\x1a\x14weir/v1/bundle.proto\"\x99\f\n" +
+	"\x11weir/v1/job.proto\x12\aweir.v1\x1a\x14weir/v1/bundle.proto\"\xc0\f\n" +
 	"\aJobSpec\x12/\n" +
 	"\acommand\x18\x01 \x01(\v2\x13.weir.v1.CommandJobH\x00R\acommand\x122\n" +
 	"\bobuilder\x18\x02 \x01(\v2\x14.weir.v1.ObuilderJobH\x00R\bobuilder\x12/\n" +
@@ -5223,8 +5280,11 @@ const file_weir_v1_job_proto_rawDesc = "" +
 	"\fat_most_once\x184 \x01(\bR\n" +
 	"atMostOnce\x12*\n" +
 	"\x11only_reads_caches\x185 \x01(\bR\x0fonlyReadsCaches\x12\x1a\n" +
-	"\bplatform\x186 \x01(\tR\bplatformB\x06\n" +
-	"\x04kind\"G\n" +
+	"\bplatform\x186 \x01(\tR\bplatform\x12%\n" +
+	"\x06ci_run\x187 \x01(\v2\x0e.weir.v1.CIRunR\x05ciRunB\x06\n" +
+	"\x04kind\"6\n" +
+	"\x05CIRun\x12-\n" +
+	"\tvariables\x18\x01 \x03(\v2\x0f.weir.v1.EnvVarR\tvariables\"G\n" +
 	"\bTerminal\x12\x12\n" +
 	"\x04term\x18\x01 \x01(\tR\x04term\x12'\n" +
 	"\x04size\x18\x02 \x01(\v2\x13.weir.v1.WindowSizeR\x04size\":\n" +
@@ -5714,7 +5774,7 @@ func file_weir_v1_job_proto_rawDescGZIP() []byte {
 }
 
 var file_weir_v1_job_proto_enumTypes = make([]protoimpl.EnumInfo, 10)
-var file_weir_v1_job_proto_msgTypes = make([]protoimpl.MessageInfo, 48)
+var file_weir_v1_job_proto_msgTypes = make([]protoimpl.MessageInfo, 49)
 var file_weir_v1_job_proto_goTypes = []any{
 	(JobState)(0),            // 0: weir.v1.JobState
 	(OutcomeKind)(0),         // 1: weir.v1.OutcomeKind
@@ -5727,132 +5787,135 @@ var file_weir_v1_job_proto_goTypes = []any{
 	(JobAccess)(0),           // 8: weir.v1.JobAccess
 	(CapabilityKind)(0),      // 9: weir.v1.CapabilityKind
 	(*JobSpec)(nil),          // 10: weir.v1.JobSpec
-	(*Terminal)(nil),         // 11: weir.v1.Terminal
-	(*WindowSize)(nil),       // 12: weir.v1.WindowSize
-	(*UploadLayers)(nil),     // 13: weir.v1.UploadLayers
-	(*Workspace)(nil),        // 14: weir.v1.Workspace
-	(*Service)(nil),          // 15: weir.v1.Service
-	(*ServiceFile)(nil),      // 16: weir.v1.ServiceFile
-	(*JobAbout)(nil),         // 17: weir.v1.JobAbout
-	(*Checkout)(nil),         // 18: weir.v1.Checkout
-	(*JobSummary)(nil),       // 19: weir.v1.JobSummary
-	(*Limits)(nil),           // 20: weir.v1.Limits
-	(*Concurrency)(nil),      // 21: weir.v1.Concurrency
-	(*SealedSecrets)(nil),    // 22: weir.v1.SealedSecrets
-	(*CommandJob)(nil),       // 23: weir.v1.CommandJob
-	(*ObuilderJob)(nil),      // 24: weir.v1.ObuilderJob
-	(*SandboxJob)(nil),       // 25: weir.v1.SandboxJob
-	(*DockerJob)(nil),        // 26: weir.v1.DockerJob
-	(*CustomJob)(nil),        // 27: weir.v1.CustomJob
-	(*EnvVar)(nil),           // 28: weir.v1.EnvVar
-	(*Label)(nil),            // 29: weir.v1.Label
-	(*GitContext)(nil),       // 30: weir.v1.GitContext
-	(*Outcome)(nil),          // 31: weir.v1.Outcome
-	(*ServerWait)(nil),       // 32: weir.v1.ServerWait
-	(*Usage)(nil),            // 33: weir.v1.Usage
-	(*Phase)(nil),            // 34: weir.v1.Phase
-	(*Attempt)(nil),          // 35: weir.v1.Attempt
-	(*Reservation)(nil),      // 36: weir.v1.Reservation
-	(*LogInfo)(nil),          // 37: weir.v1.LogInfo
-	(*Job)(nil),              // 38: weir.v1.Job
-	(*FirstError)(nil),       // 39: weir.v1.FirstError
-	(*Pool)(nil),             // 40: weir.v1.Pool
-	(*PoolConfig)(nil),       // 41: weir.v1.PoolConfig
-	(*Pause)(nil),            // 42: weir.v1.Pause
-	(*Worker)(nil),           // 43: weir.v1.Worker
-	(*WorkerDeliveries)(nil), // 44: weir.v1.WorkerDeliveries
-	(*WorkerDeath)(nil),      // 45: weir.v1.WorkerDeath
-	(*WorkerBlame)(nil),      // 46: weir.v1.WorkerBlame
-	(*FailureStreak)(nil),    // 47: weir.v1.FailureStreak
-	(*WorkerResources)(nil),  // 48: weir.v1.WorkerResources
-	(*ClientIsolation)(nil),  // 49: weir.v1.ClientIsolation
-	(*MissingFeature)(nil),   // 50: weir.v1.MissingFeature
-	(*Disk)(nil),             // 51: weir.v1.Disk
-	(*Revision)(nil),         // 52: weir.v1.Revision
-	(*Client)(nil),           // 53: weir.v1.Client
-	(*SharedJobs)(nil),       // 54: weir.v1.SharedJobs
-	(*ClientInPool)(nil),     // 55: weir.v1.ClientInPool
-	(*PrunedHint)(nil),       // 56: weir.v1.PrunedHint
-	(*Capability)(nil),       // 57: weir.v1.Capability
-	(*Artifacts)(nil),        // 58: weir.v1.Artifacts
-	(CacheSharing)(0),        // 59: weir.v1.CacheSharing
+	(*CIRun)(nil),            // 11: weir.v1.CIRun
+	(*Terminal)(nil),         // 12: weir.v1.Terminal
+	(*WindowSize)(nil),       // 13: weir.v1.WindowSize
+	(*UploadLayers)(nil),     // 14: weir.v1.UploadLayers
+	(*Workspace)(nil),        // 15: weir.v1.Workspace
+	(*Service)(nil),          // 16: weir.v1.Service
+	(*ServiceFile)(nil),      // 17: weir.v1.ServiceFile
+	(*JobAbout)(nil),         // 18: weir.v1.JobAbout
+	(*Checkout)(nil),         // 19: weir.v1.Checkout
+	(*JobSummary)(nil),       // 20: weir.v1.JobSummary
+	(*Limits)(nil),           // 21: weir.v1.Limits
+	(*Concurrency)(nil),      // 22: weir.v1.Concurrency
+	(*SealedSecrets)(nil),    // 23: weir.v1.SealedSecrets
+	(*CommandJob)(nil),       // 24: weir.v1.CommandJob
+	(*ObuilderJob)(nil),      // 25: weir.v1.ObuilderJob
+	(*SandboxJob)(nil),       // 26: weir.v1.SandboxJob
+	(*DockerJob)(nil),        // 27: weir.v1.DockerJob
+	(*CustomJob)(nil),        // 28: weir.v1.CustomJob
+	(*EnvVar)(nil),           // 29: weir.v1.EnvVar
+	(*Label)(nil),            // 30: weir.v1.Label
+	(*GitContext)(nil),       // 31: weir.v1.GitContext
+	(*Outcome)(nil),          // 32: weir.v1.Outcome
+	(*ServerWait)(nil),       // 33: weir.v1.ServerWait
+	(*Usage)(nil),            // 34: weir.v1.Usage
+	(*Phase)(nil),            // 35: weir.v1.Phase
+	(*Attempt)(nil),          // 36: weir.v1.Attempt
+	(*Reservation)(nil),      // 37: weir.v1.Reservation
+	(*LogInfo)(nil),          // 38: weir.v1.LogInfo
+	(*Job)(nil),              // 39: weir.v1.Job
+	(*FirstError)(nil),       // 40: weir.v1.FirstError
+	(*Pool)(nil),             // 41: weir.v1.Pool
+	(*PoolConfig)(nil),       // 42: weir.v1.PoolConfig
+	(*Pause)(nil),            // 43: weir.v1.Pause
+	(*Worker)(nil),           // 44: weir.v1.Worker
+	(*WorkerDeliveries)(nil), // 45: weir.v1.WorkerDeliveries
+	(*WorkerDeath)(nil),      // 46: weir.v1.WorkerDeath
+	(*WorkerBlame)(nil),      // 47: weir.v1.WorkerBlame
+	(*FailureStreak)(nil),    // 48: weir.v1.FailureStreak
+	(*WorkerResources)(nil),  // 49: weir.v1.WorkerResources
+	(*ClientIsolation)(nil),  // 50: weir.v1.ClientIsolation
+	(*MissingFeature)(nil),   // 51: weir.v1.MissingFeature
+	(*Disk)(nil),             // 52: weir.v1.Disk
+	(*Revision)(nil),         // 53: weir.v1.Revision
+	(*Client)(nil),           // 54: weir.v1.Client
+	(*SharedJobs)(nil),       // 55: weir.v1.SharedJobs
+	(*ClientInPool)(nil),     // 56: weir.v1.ClientInPool
+	(*PrunedHint)(nil),       // 57: weir.v1.PrunedHint
+	(*Capability)(nil),       // 58: weir.v1.Capability
+	(*Artifacts)(nil),        // 59: weir.v1.Artifacts
+	(CacheSharing)(0),        // 60: weir.v1.CacheSharing
 }
 var file_weir_v1_job_proto_depIdxs = []int32{
-	23, // 0: weir.v1.JobSpec.command:type_name -> weir.v1.CommandJob
-	24, // 1: weir.v1.JobSpec.obuilder:type_name -> weir.v1.ObuilderJob
-	25, // 2: weir.v1.JobSpec.sandbox:type_name -> weir.v1.SandboxJob
-	26, // 3: weir.v1.JobSpec.docker:type_name -> weir.v1.DockerJob
-	27, // 4: weir.v1.JobSpec.custom:type_name -> weir.v1.CustomJob
-	30, // 5: weir.v1.JobSpec.git:type_name -> weir.v1.GitContext
-	29, // 6: weir.v1.JobSpec.labels:type_name -> weir.v1.Label
-	22, // 7: weir.v1.JobSpec.sealed:type_name -> weir.v1.SealedSecrets
-	21, // 8: weir.v1.JobSpec.concurrency:type_name -> weir.v1.Concurrency
-	20, // 9: weir.v1.JobSpec.limits:type_name -> weir.v1.Limits
-	15, // 10: weir.v1.JobSpec.services:type_name -> weir.v1.Service
-	13, // 11: weir.v1.JobSpec.layers:type_name -> weir.v1.UploadLayers
-	14, // 12: weir.v1.JobSpec.workspace:type_name -> weir.v1.Workspace
-	11, // 13: weir.v1.JobSpec.terminal:type_name -> weir.v1.Terminal
-	12, // 14: weir.v1.Terminal.size:type_name -> weir.v1.WindowSize
-	28, // 15: weir.v1.Service.env:type_name -> weir.v1.EnvVar
-	16, // 16: weir.v1.Service.files:type_name -> weir.v1.ServiceFile
-	18, // 17: weir.v1.JobAbout.checkout:type_name -> weir.v1.Checkout
-	28, // 18: weir.v1.CommandJob.env:type_name -> weir.v1.EnvVar
-	23, // 19: weir.v1.SandboxJob.command:type_name -> weir.v1.CommandJob
-	28, // 20: weir.v1.DockerJob.build_args:type_name -> weir.v1.EnvVar
-	29, // 21: weir.v1.DockerJob.image_labels:type_name -> weir.v1.Label
-	1,  // 22: weir.v1.Outcome.kind:type_name -> weir.v1.OutcomeKind
-	34, // 23: weir.v1.Outcome.phases:type_name -> weir.v1.Phase
-	33, // 24: weir.v1.Outcome.usage:type_name -> weir.v1.Usage
-	4,  // 25: weir.v1.Outcome.memory_kill:type_name -> weir.v1.MemoryKill
-	2,  // 26: weir.v1.Outcome.command:type_name -> weir.v1.CommandState
-	3,  // 27: weir.v1.Outcome.machine_fault:type_name -> weir.v1.MachineFault
-	32, // 28: weir.v1.Outcome.server_wait:type_name -> weir.v1.ServerWait
-	31, // 29: weir.v1.Attempt.outcome:type_name -> weir.v1.Outcome
-	37, // 30: weir.v1.Attempt.log:type_name -> weir.v1.LogInfo
-	36, // 31: weir.v1.Attempt.reservation:type_name -> weir.v1.Reservation
-	31, // 32: weir.v1.Attempt.late_outcome:type_name -> weir.v1.Outcome
-	5,  // 33: weir.v1.LogInfo.loss:type_name -> weir.v1.LogLoss
-	10, // 34: weir.v1.Job.spec:type_name -> weir.v1.JobSpec
-	0,  // 35: weir.v1.Job.state:type_name -> weir.v1.JobState
-	31, // 36: weir.v1.Job.outcome:type_name -> weir.v1.Outcome
-	35, // 37: weir.v1.Job.attempts:type_name -> weir.v1.Attempt
-	21, // 38: weir.v1.Job.concurrency:type_name -> weir.v1.Concurrency
-	58, // 39: weir.v1.Job.artifacts:type_name -> weir.v1.Artifacts
-	17, // 40: weir.v1.Job.about:type_name -> weir.v1.JobAbout
-	19, // 41: weir.v1.Job.summary:type_name -> weir.v1.JobSummary
-	8,  // 42: weir.v1.Job.shared:type_name -> weir.v1.JobAccess
-	39, // 43: weir.v1.Job.first_error:type_name -> weir.v1.FirstError
-	41, // 44: weir.v1.Pool.config:type_name -> weir.v1.PoolConfig
-	42, // 45: weir.v1.Pool.pause:type_name -> weir.v1.Pause
-	41, // 46: weir.v1.Pool.effective:type_name -> weir.v1.PoolConfig
-	7,  // 47: weir.v1.PoolConfig.learn:type_name -> weir.v1.Switch
-	7,  // 48: weir.v1.PoolConfig.steal:type_name -> weir.v1.Switch
-	59, // 49: weir.v1.PoolConfig.share_caches:type_name -> weir.v1.CacheSharing
-	7,  // 50: weir.v1.PoolConfig.terminals:type_name -> weir.v1.Switch
-	6,  // 51: weir.v1.PoolConfig.shares:type_name -> weir.v1.ShareRule
-	7,  // 52: weir.v1.PoolConfig.hold_back:type_name -> weir.v1.Switch
-	7,  // 53: weir.v1.PoolConfig.reserve_memory:type_name -> weir.v1.Switch
-	29, // 54: weir.v1.Worker.labels:type_name -> weir.v1.Label
-	42, // 55: weir.v1.Worker.pause:type_name -> weir.v1.Pause
-	52, // 56: weir.v1.Worker.revision:type_name -> weir.v1.Revision
-	51, // 57: weir.v1.Worker.disk:type_name -> weir.v1.Disk
-	50, // 58: weir.v1.Worker.missing:type_name -> weir.v1.MissingFeature
-	49, // 59: weir.v1.Worker.client_isolation:type_name -> weir.v1.ClientIsolation
-	48, // 60: weir.v1.Worker.resources:type_name -> weir.v1.WorkerResources
-	47, // 61: weir.v1.Worker.failing:type_name -> weir.v1.FailureStreak
-	46, // 62: weir.v1.Worker.blame:type_name -> weir.v1.WorkerBlame
-	45, // 63: weir.v1.Worker.death:type_name -> weir.v1.WorkerDeath
-	44, // 64: weir.v1.Worker.deliveries:type_name -> weir.v1.WorkerDeliveries
-	20, // 65: weir.v1.WorkerResources.step_limits:type_name -> weir.v1.Limits
-	55, // 66: weir.v1.Client.pools:type_name -> weir.v1.ClientInPool
-	54, // 67: weir.v1.Client.sees:type_name -> weir.v1.SharedJobs
-	8,  // 68: weir.v1.SharedJobs.access:type_name -> weir.v1.JobAccess
-	9,  // 69: weir.v1.Capability.kind:type_name -> weir.v1.CapabilityKind
-	70, // [70:70] is the sub-list for method output_type
-	70, // [70:70] is the sub-list for method input_type
-	70, // [70:70] is the sub-list for extension type_name
-	70, // [70:70] is the sub-list for extension extendee
-	0,  // [0:70] is the sub-list for field type_name
+	24, // 0: weir.v1.JobSpec.command:type_name -> weir.v1.CommandJob
+	25, // 1: weir.v1.JobSpec.obuilder:type_name -> weir.v1.ObuilderJob
+	26, // 2: weir.v1.JobSpec.sandbox:type_name -> weir.v1.SandboxJob
+	27, // 3: weir.v1.JobSpec.docker:type_name -> weir.v1.DockerJob
+	28, // 4: weir.v1.JobSpec.custom:type_name -> weir.v1.CustomJob
+	31, // 5: weir.v1.JobSpec.git:type_name -> weir.v1.GitContext
+	30, // 6: weir.v1.JobSpec.labels:type_name -> weir.v1.Label
+	23, // 7: weir.v1.JobSpec.sealed:type_name -> weir.v1.SealedSecrets
+	22, // 8: weir.v1.JobSpec.concurrency:type_name -> weir.v1.Concurrency
+	21, // 9: weir.v1.JobSpec.limits:type_name -> weir.v1.Limits
+	16, // 10: weir.v1.JobSpec.services:type_name -> weir.v1.Service
+	14, // 11: weir.v1.JobSpec.layers:type_name -> weir.v1.UploadLayers
+	15, // 12: weir.v1.JobSpec.workspace:type_name -> weir.v1.Workspace
+	12, // 13: weir.v1.JobSpec.terminal:type_name -> weir.v1.Terminal
+	11, // 14: weir.v1.JobSpec.ci_run:type_name -> weir.v1.CIRun
+	29, // 15: weir.v1.CIRun.variables:type_name -> weir.v1.EnvVar
+	13, // 16: weir.v1.Terminal.size:type_name -> weir.v1.WindowSize
+	29, // 17: weir.v1.Service.env:type_name -> weir.v1.EnvVar
+	17, // 18: weir.v1.Service.files:type_name -> weir.v1.ServiceFile
+	19, // 19: weir.v1.JobAbout.checkout:type_name -> weir.v1.Checkout
+	29, // 20: weir.v1.CommandJob.env:type_name -> weir.v1.EnvVar
+	24, // 21: weir.v1.SandboxJob.command:type_name -> weir.v1.CommandJob
+	29, // 22: weir.v1.DockerJob.build_args:type_name -> weir.v1.EnvVar
+	30, // 23: weir.v1.DockerJob.image_labels:type_name -> weir.v1.Label
+	1,  // 24: weir.v1.Outcome.kind:type_name -> weir.v1.OutcomeKind
+	35, // 25: weir.v1.Outcome.phases:type_name -> weir.v1.Phase
+	34, // 26: weir.v1.Outcome.usage:type_name -> weir.v1.Usage
+	4,  // 27: weir.v1.Outcome.memory_kill:type_name -> weir.v1.MemoryKill
+	2,  // 28: weir.v1.Outcome.command:type_name -> weir.v1.CommandState
+	3,  // 29: weir.v1.Outcome.machine_fault:type_name -> weir.v1.MachineFault
+	33, // 30: weir.v1.Outcome.server_wait:type_name -> weir.v1.ServerWait
+	32, // 31: weir.v1.Attempt.outcome:type_name -> weir.v1.Outcome
+	38, // 32: weir.v1.Attempt.log:type_name -> weir.v1.LogInfo
+	37, // 33: weir.v1.Attempt.reservation:type_name -> weir.v1.Reservation
+	32, // 34: weir.v1.Attempt.late_outcome:type_name -> weir.v1.Outcome
+	5,  // 35: weir.v1.LogInfo.loss:type_name -> weir.v1.LogLoss
+	10, // 36: weir.v1.Job.spec:type_name -> weir.v1.JobSpec
+	0,  // 37: weir.v1.Job.state:type_name -> weir.v1.JobState
+	32, // 38: weir.v1.Job.outcome:type_name -> weir.v1.Outcome
+	36, // 39: weir.v1.Job.attempts:type_name -> weir.v1.Attempt
+	22, // 40: weir.v1.Job.concurrency:type_name -> weir.v1.Concurrency
+	59, // 41: weir.v1.Job.artifacts:type_name -> weir.v1.Artifacts
+	18, // 42: weir.v1.Job.about:type_name -> weir.v1.JobAbout
+	20, // 43: weir.v1.Job.summary:type_name -> weir.v1.JobSummary
+	8,  // 44: weir.v1.Job.shared:type_name -> weir.v1.JobAccess
+	40, // 45: weir.v1.Job.first_error:type_name -> weir.v1.FirstError
+	42, // 46: weir.v1.Pool.config:type_name -> weir.v1.PoolConfig
+	43, // 47: weir.v1.Pool.pause:type_name -> weir.v1.Pause
+	42, // 48: weir.v1.Pool.effective:type_name -> weir.v1.PoolConfig
+	7,  // 49: weir.v1.PoolConfig.learn:type_name -> weir.v1.Switch
+	7,  // 50: weir.v1.PoolConfig.steal:type_name -> weir.v1.Switch
+	60, // 51: weir.v1.PoolConfig.share_caches:type_name -> weir.v1.CacheSharing
+	7,  // 52: weir.v1.PoolConfig.terminals:type_name -> weir.v1.Switch
+	6,  // 53: weir.v1.PoolConfig.shares:type_name -> weir.v1.ShareRule
+	7,  // 54: weir.v1.PoolConfig.hold_back:type_name -> weir.v1.Switch
+	7,  // 55: weir.v1.PoolConfig.reserve_memory:type_name -> weir.v1.Switch
+	30, // 56: weir.v1.Worker.labels:type_name -> weir.v1.Label
+	43, // 57: weir.v1.Worker.pause:type_name -> weir.v1.Pause
+	53, // 58: weir.v1.Worker.revision:type_name -> weir.v1.Revision
+	52, // 59: weir.v1.Worker.disk:type_name -> weir.v1.Disk
+	51, // 60: weir.v1.Worker.missing:type_name -> weir.v1.MissingFeature
+	50, // 61: weir.v1.Worker.client_isolation:type_name -> weir.v1.ClientIsolation
+	49, // 62: weir.v1.Worker.resources:type_name -> weir.v1.WorkerResources
+	48, // 63: weir.v1.Worker.failing:type_name -> weir.v1.FailureStreak
+	47, // 64: weir.v1.Worker.blame:type_name -> weir.v1.WorkerBlame
+	46, // 65: weir.v1.Worker.death:type_name -> weir.v1.WorkerDeath
+	45, // 66: weir.v1.Worker.deliveries:type_name -> weir.v1.WorkerDeliveries
+	21, // 67: weir.v1.WorkerResources.step_limits:type_name -> weir.v1.Limits
+	56, // 68: weir.v1.Client.pools:type_name -> weir.v1.ClientInPool
+	55, // 69: weir.v1.Client.sees:type_name -> weir.v1.SharedJobs
+	8,  // 70: weir.v1.SharedJobs.access:type_name -> weir.v1.JobAccess
+	9,  // 71: weir.v1.Capability.kind:type_name -> weir.v1.CapabilityKind
+	72, // [72:72] is the sub-list for method output_type
+	72, // [72:72] is the sub-list for method input_type
+	72, // [72:72] is the sub-list for extension type_name
+	72, // [72:72] is the sub-list for extension extendee
+	0,  // [0:72] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_job_proto_init() }
@@ -5868,18 +5931,18 @@ func file_weir_v1_job_proto_init() {
 		(*JobSpec_Docker)(nil),
 		(*JobSpec_Custom)(nil),
 	}
-	file_weir_v1_job_proto_msgTypes[16].OneofWrappers = []any{
+	file_weir_v1_job_proto_msgTypes[17].OneofWrappers = []any{
 		(*DockerJob_Contents)(nil),
 		(*DockerJob_Path)(nil),
 	}
-	file_weir_v1_job_proto_msgTypes[21].OneofWrappers = []any{}
+	file_weir_v1_job_proto_msgTypes[22].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_weir_v1_job_proto_rawDesc), len(file_weir_v1_job_proto_rawDesc)),
 			NumEnums:      10,
-			NumMessages:   48,
+			NumMessages:   49,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -38,6 +38,8 @@ type UploadPlan struct {
 	SecretFiles []string `protobuf:"bytes,7,rep,name=secret_files,json=secretFiles,proto3" json:"secret_files,omitempty"`
 	// The cluster was asked for the pool's limits.
 	LimitsChecked bool `protobuf:"varint,8,opt,name=limits_checked,json=limitsChecked,proto3" json:"limits_checked,omitempty"`
+	// The variables of the CI system that the job would get, each as NAME=VALUE.
+	CiVariables   []string `protobuf:"bytes,9,rep,name=ci_variables,json=ciVariables,proto3" json:"ci_variables,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -126,6 +128,13 @@ func (x *UploadPlan) GetLimitsChecked() bool {
 		return x.LimitsChecked
 	}
 	return false
+}
+
+func (x *UploadPlan) GetCiVariables() []string {
+	if x != nil {
+		return x.CiVariables
+	}
+	return nil
 }
 
 type PlannedFile struct {
@@ -390,7 +399,7 @@ var File_weir_v1_uploadplan_proto protoreflect.FileDescriptor
 
 const file_weir_v1_uploadplan_proto_rawDesc = "" +
 	"\n" +
-	"\x18weir/v1/uploadplan.proto\x12\aweir.v1\"\xc6\x02\n" +
+	"\x18weir/v1/uploadplan.proto\x12\aweir.v1\"\xe9\x02\n" +
 	"\n" +
 	"UploadPlan\x12\x1c\n" +
 	"\tdirectory\x18\x01 \x01(\tR\tdirectory\x12*\n" +
@@ -400,7 +409,8 @@ const file_weir_v1_uploadplan_proto_rawDesc = "" +
 	"\tgit_bytes\x18\x05 \x01(\x03R\bgitBytes\x121\n" +
 	"\bwithheld\x18\x06 \x03(\v2\x15.weir.v1.WithheldFileR\bwithheld\x12!\n" +
 	"\fsecret_files\x18\a \x03(\tR\vsecretFiles\x12%\n" +
-	"\x0elimits_checked\x18\b \x01(\bR\rlimitsChecked\"i\n" +
+	"\x0elimits_checked\x18\b \x01(\bR\rlimitsChecked\x12!\n" +
+	"\fci_variables\x18\t \x03(\tR\vciVariables\"i\n" +
 	"\vPlannedFile\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05bytes\x18\x02 \x01(\x03R\x05bytes\x12\x1c\n" +

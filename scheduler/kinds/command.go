@@ -51,6 +51,13 @@ func checkCommand(c *pb.CommandJob) error {
 	return cmp.Or(checkArguments(argv), checkEnv(c.GetEnv()), checkDir(c.GetDir()))
 }
 
+func checkCIRun(s *pb.JobSpec) error {
+	if s.CiRun != nil && s.GetCommand() == nil && s.GetSandbox() == nil {
+		return errors.New("JobSpec.ci_run is only for a command on the host or in a container")
+	}
+	return checkEnv(s.CiRun.GetVariables())
+}
+
 func checkArguments(argv []string) error {
 	if len(argv) > MaxArgs {
 		return fmt.Errorf("the command has %d arguments, at most %d are allowed", len(argv), MaxArgs)

@@ -58,6 +58,7 @@ func (o *Options) buildRequest(e *cmdenv.Env, argv []string) (*pb.SubmitRequest,
 	}
 	o.usedSecrets = job.Secrets
 	o.warnings = job.Warnings
+	o.addCIRun(spec)
 	if err := o.addConcurrencyAndRetries(spec); err != nil {
 		return nil, err
 	}

@@ -4,9 +4,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weirbuild/weir/fsm"
 	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/client"
-	"github.com/weirbuild/weir/proto/jobkind"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/scheduler/internal/auth"
 	"github.com/weirbuild/weir/scheduler/internal/leader"
@@ -17,11 +17,27 @@ import (
 func TestSubmitNamesTheLevelOfItsSpec(t *testing.T) {
 	s := newJobService(&common{Config{Store: statetest.Start(t, nil), Leader: &leader.Leader{}}})
 	spec := validSpec()
-	spec.AtMostOnce = true
+	spec.CiRun = &pb.CIRun{}
 	req := &pb.SubmitRequest{Pool: "p", Spec: spec, Key: client.NewRequestKey(time.Now())}
 	sub, err := s.prepareSubmission(auth.Identity{Kind: auth.Submit, Client: "ci"}, req)
 	testenv.Must(t, err)
-	if want := jobkind.AtMostOnce.Level(); sub.command.MinLevel != want || want == 0 {
-		t.Errorf("the command names level %d, want %d", sub.command.MinLevel, want)
+	if sub.command.MinLevel != fsm.CIRunLevel {
+		t.Errorf("the command names level %d, want %d", sub.command.MinLevel, fsm.CIRunLevel)
+	}
+}
+
+// A retried step may have other variables, or come from a release that sends none.
+func TestCIRunMakesNoOtherSubmit(t *testing.T) {
+	digest := func(run *pb.CIRun) [32]byte {
+		spec := validSpec()
+		spec.CiRun = run
+		marshalled, err := marshal.Marshal(spec)
+		testenv.Must(t, err)
+		sum, err := digestOf(spec, marshalled)
+		testenv.Must(t, err)
+		return sum
+	}
+	if digest(nil) != digest(&pb.CIRun{Variables: []*pb.EnvVar{{Name: "GITHUB_SHA", Value: "1"}}}) {
+		t.Error("the digests differ")
 	}
 }

@@ -43,6 +43,7 @@ func (b *buildIdentifier) identifyBuild(spec *pb.JobSpec) (_ fsm.Digest, ok bool
 	spec.AllowShell = false
 	spec.ForwardsPorts = false
 	spec.OnlyReadsCaches = false
+	spec.CiRun = nil
 	spec.Layers = nil // spec.Upload already identifies the files
 	if !spec.RequireArtifacts {
 		spec.Artifacts = nil

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"runtime"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -64,12 +65,12 @@ func FormatVariables(list []*pb.EnvVar) (env []string) {
 	return env
 }
 
-// Variables returns a program's own variables, followed by those that describe the attempt. It takes the
-// paths at which the program sees its checkout and its secrets; the latter is "" if it has none.
+// Variables returns the variables of the CI run, the program's own, and those that describe the attempt. A later
+// one overrides an earlier one. It takes the paths at which the program sees its checkout and its secrets; the latter is "" if it has none.
 func (a *Attempt) Variables(own []*pb.EnvVar, checkout, secrets string) []string {
 	t := a.Task
-	env := append(FormatVariables(own), "WEIR_JOB_ID="+t.Job,
-		"WEIR_ATTEMPT="+strconv.Itoa(t.Attempt), "WEIR_POOL="+t.Pool, "WEIR_CHECKOUT="+checkout)
+	env := FormatVariables(slices.Concat(t.Spec.GetCiRun().GetVariables(), own))
+	env = append(env, "WEIR_JOB_ID="+t.Job, "WEIR_ATTEMPT="+strconv.Itoa(t.Attempt), "WEIR_POOL="+t.Pool, "WEIR_CHECKOUT="+checkout)
 	if secrets != "" {
 		env = append(env, "WEIR_SECRETS="+secrets)
 	}

@@ -69,12 +69,17 @@ func (d *description) addKind(s *pb.JobSpec) {
 	cmd := k.Command(s)
 	d.addLines("prepare", strings.Split(strings.TrimSpace(s.Prepare), "\n")...)
 	d.addLines("command", ui.CommandLine(cmd.GetArgv()))
+	d.addNames("variables", cmd.GetEnv())
+	d.addNames("CI variables", s.CiRun.GetVariables())
+	d.addIf(cmd.GetDir() != "", "directory", cmd.GetDir())
+}
+
+func (d *description) addNames(title string, variables []*pb.EnvVar) {
 	var names []string
-	for _, v := range cmd.GetEnv() {
+	for _, v := range variables {
 		names = append(names, v.Name)
 	}
-	d.addIf(len(names) > 0, "variables", strings.Join(names, " "))
-	d.addIf(cmd.GetDir() != "", "directory", cmd.GetDir())
+	d.addIf(len(names) > 0, title, strings.Join(names, " "))
 }
 
 // addFiles adds the rows about a job's source, inputs, caches and artifacts.

@@ -34,12 +34,12 @@ func readGitHubEvent(get func(variable string) string) (event gitHubEvent) {
 	return event
 }
 
-// ListBases returns the branch names and commit hashes that the CI system gives as the base of the
-// run's pull request, merge or push.
+// ListBases returns the names of refs and the commit hashes that the CI system gives as the base of the
+// run's pull request, merge or push, or that the workflow gives to turbo or nx.
 func ListBases(get func(variable string) string) []string {
 	event := readGitHubEvent(get)
 	bases := []string{event.Before, event.PullRequest.Base.SHA, event.MergeGroup.BaseSHA}
-	for _, variable := range baseVariables {
+	for _, variable := range slices.Concat(baseVariables, rangeVariables) {
 		bases = append(bases, get(variable))
 	}
 	// The first push of a branch has a hash of zeros as its base.

@@ -34,6 +34,9 @@ func (o *FileOptions) PlanUpload(ctx context.Context, e *cmdenv.Env, cl *client.
 		return nil, err
 	}
 	plan := &pb.UploadPlan{Directory: ui.DisplayName(o.sent.Dir), SecretFiles: displayNames("", o.exposed), LimitsChecked: cl != nil}
+	for _, v := range req.Spec.CiRun.GetVariables() {
+		plan.CiVariables = append(plan.CiVariables, ui.DisplayName(v.Name+"="+v.Value))
+	}
 	addPlannedFiles(plan, o.sent.Preview)
 	isReadable := o.findReadableNames()
 	o.addWithheldFiles(plan, isReadable)

@@ -34,6 +34,12 @@ func PrintPlan(t *ui.Table, plan *pb.UploadPlan) {
 		printRepository(t, r)
 	}
 	printWithheld(t, plan.Withheld)
+	if len(plan.CiVariables) > 0 {
+		t.Line("\nIt would get these variables of the CI run:")
+	}
+	for _, variable := range plan.CiVariables {
+		t.Line("  %s", variable)
+	}
 }
 
 func describeFiles(files []*pb.PlannedFile) (lines []string) {

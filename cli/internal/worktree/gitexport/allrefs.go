@@ -52,6 +52,11 @@ func (r ref) branchName() string {
 	return ""
 }
 
+// isNamed reports whether a name such as main, origin/main, v1.0 or refs/tags/v1.0 may mean the ref.
+func (r ref) isNamed(name string) bool {
+	return r.branchName() == name || slices.Contains([]string{name, "refs/remotes/" + name, "refs/tags/" + name}, r.name)
+}
+
 // hasBranch reports whether the job gets the branch with this full name.
 func (r *refs) hasBranch(name string) bool {
 	return r.branches[name] != "" || slices.ContainsFunc(r.all, func(other ref) bool { return other.name == name })
@@ -70,7 +75,7 @@ func (x *export) findBases(ctx context.Context, tips []string) ([]string, error)
 			bases = append(bases, base)
 		}
 		for _, r := range x.refs.all {
-			if r.branchName() == base {
+			if r.isNamed(base) {
 				bases = append(bases, r.object)
 			}
 		}

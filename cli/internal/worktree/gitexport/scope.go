@@ -8,7 +8,7 @@ import (
 type Scope struct {
 	AllRefs    bool // every ref except the stash, and FETCH_HEAD
 	OnlyPushed bool // AllRefs adds only the refs whose commits count as pushed
-	// Bases are the branch names and commit hashes with which a build may compare HEAD. With AllRefs,
+	// Bases are the names of refs and the commit hashes with which a build may compare HEAD. With AllRefs,
 	// their files are sent. Those that the repository lacks are ignored.
 	Bases    []string
 	AllFiles bool // all older files, except the withdrawn ones

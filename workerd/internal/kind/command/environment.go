@@ -27,7 +27,7 @@ import (
 //	CI            true, unless the job has a console
 //	...           the worker's variables named by --pass-env
 //	TERM          that of the console, if it has a terminal
-//	...           the variables of the job itself
+//	...           the variables of the CI run, and then those of the job itself
 //	WEIR_JOB_ID WEIR_ATTEMPT WEIR_POOL   which attempt this is
 //	WEIR_CHECKOUT                        the checkout's directory
 //	WEIR_SECRETS                         the directory of its secrets, if it has
