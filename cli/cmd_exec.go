@@ -67,7 +67,9 @@ func exitCodeOf(c *cobra.Command, err error) int {
 	if own, ok := errors.AsType[*cmdenv.CommandExit](err); ok {
 		return own.Code
 	}
-	if code := cmdenv.ExitCode(err); code == cmdenv.ExitOK || code == cmdenv.ExitInterrupted || c.Annotations[passesExitCodeKey] == "" {
+	isAsked, _ := c.Flags().GetBool(submit.PassExitCodeFlag) // most commands lack the flag
+	passesCode := isAsked || c.Annotations[passesExitCodeKey] != ""
+	if code := cmdenv.ExitCode(err); code == cmdenv.ExitOK || code == cmdenv.ExitInterrupted || !passesCode {
 		return code
 	}
 	return attach.ExitOwnFailure

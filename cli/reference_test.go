@@ -33,7 +33,8 @@ have their own table.
 const exitCodesIntroduction = `
 ## Exit codes
 
-All commands use the same codes, except [weir exec and weir shell](../exec.md#pipes-and-terminals):
+All commands use the same codes, except [weir exec and weir shell](../exec.md#pipes-and-terminals), and a build with
+[--pass-exit-code](../ci.md#exit-codes):
 
 | exit code | meaning |
 |---|---|

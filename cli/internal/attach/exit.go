@@ -16,25 +16,36 @@ import (
 // ExitOwnFailure is the exit code for everything but the remote command's own result, as with ssh.
 const ExitOwnFailure = 255
 
-// commandExitError returns the error for the outcome of an attached process.
-func commandExitError(o *pb.Outcome) error {
-	if o.GetKind() == pb.OutcomeKind_OUTCOME_SUCCEEDED {
-		return nil
-	}
-	code := int(o.GetExitCode())
+// FindExitCode returns the code with which weir passes on the failure of a job's command. ok is false if the command
+// has succeeded, or has not ended by itself.
+func FindExitCode(o *pb.Outcome) (code int, ok bool) {
+	code = int(o.GetExitCode())
 	if o.GetSignal() != "" {
 		code = 128 + signalNumber(o.Signal)
 	}
 	switch {
-	case jobkind.HasPrepareFailed(o):
-		return errors.New(ui.Clean(o.Message))
-	case o.GetKind() != pb.OutcomeKind_OUTCOME_FAILED || code == 0:
-		return errors.New("the command " + describeEnd(o))
+	case o.GetKind() != pb.OutcomeKind_OUTCOME_FAILED, code == 0, jobkind.HasPrepareFailed(o):
+		return 0, false
 	// A worker on Windows can report a code whose last byte is 0. Other systems keep only that
 	// byte, so it would look like success.
 	case code&0xff == 0:
-		return &cmdenv.CommandExit{Code: ExitOwnFailure, Err: errors.New(ui.Clean(o.Message))}
-	case plainExit.MatchString(o.Message):
+		return ExitOwnFailure, true
+	}
+	return code, true
+}
+
+// commandExitError returns the error for the outcome of an attached process.
+func commandExitError(o *pb.Outcome) error {
+	code, hasCode := FindExitCode(o)
+	isCodeReplaced := code == ExitOwnFailure && o.GetExitCode() != ExitOwnFailure
+	switch {
+	case o.GetKind() == pb.OutcomeKind_OUTCOME_SUCCEEDED:
+		return nil
+	case jobkind.HasPrepareFailed(o):
+		return errors.New(ui.Clean(o.Message))
+	case !hasCode:
+		return errors.New("the command " + describeEnd(o))
+	case plainExit.MatchString(o.Message) && !isCodeReplaced:
 		return cmdenv.QuietExit(code)
 	}
 	return &cmdenv.CommandExit{Code: code, Err: errors.New(ui.Clean(o.Message))}

@@ -22,42 +22,43 @@ import (
 
 // Options are the flags of the commands that submit a job: submit, run, exec and shell.
 type Options struct {
-	pool         string
-	hint         string
-	urgent       bool
-	repo         string
-	commits      []string
-	noHistory    bool
-	noSubmodules bool
-	gitHistory   string
-	slots        uint32
-	labels       []string
-	concurrency  string
-	priority     uint32
-	retryExits   []int
-	atMostOnce   bool
-	timeout      time.Duration
-	wait         time.Duration
-	logLimit     int64
-	detach       bool
-	dryRun       bool
-	disconnect   bool
-	allowShell   bool
-	keepFailed   time.Duration
-	retryFor     time.Duration
-	requestKey   string
-	ciStep       string
-	cacheBranch  string
-	onBehalf     string
-	ci           string
-	about        AboutOptions
-	secrets      sealing.Secrets
-	gitLogin     gitCredentialOptions
-	files        treesync.FileOptions
-	prepare      treesync.PrepareOptions
-	kindOptions  *kinds.Options
-	usedSecrets  []string // ids of the secrets that the build uses; if nil, any are allowed
-	warnings     []string // about flags; they wait until the log has the format of --ci
+	pool           string
+	hint           string
+	urgent         bool
+	repo           string
+	commits        []string
+	noHistory      bool
+	noSubmodules   bool
+	gitHistory     string
+	slots          uint32
+	labels         []string
+	concurrency    string
+	priority       uint32
+	retryExits     []int
+	atMostOnce     bool
+	timeout        time.Duration
+	wait           time.Duration
+	logLimit       int64
+	detach         bool
+	dryRun         bool
+	disconnect     bool
+	passesExitCode bool
+	allowShell     bool
+	keepFailed     time.Duration
+	retryFor       time.Duration
+	requestKey     string
+	ciStep         string
+	cacheBranch    string
+	onBehalf       string
+	ci             string
+	about          AboutOptions
+	secrets        sealing.Secrets
+	gitLogin       gitCredentialOptions
+	files          treesync.FileOptions
+	prepare        treesync.PrepareOptions
+	kindOptions    *kinds.Options
+	usedSecrets    []string // ids of the secrets that the build uses; if nil, any are allowed
+	warnings       []string // about flags; they wait until the log has the format of --ci
 
 	// Only weir exec and weir shell have flags for the following fields.
 	console   attach.Options
@@ -90,6 +91,9 @@ const (
 	withAnyJob = withRunningJob | withFinishedJob
 	anyKey     = jobKey | commandKey
 )
+
+// PassExitCodeFlag names the flag with which weir run and weir submit exit as weir exec does.
+const PassExitCodeFlag = "pass-exit-code"
 
 // ServiceFlags has the space-separated names of the flags that describe services.
 const ServiceFlags = "service service-env service-port service-arg service-after service-file"
@@ -194,6 +198,8 @@ func (o *Options) declareFlags(c *cobra.Command, e *cmdenv.Env, wanted FlagUses)
 	t.beginSection("Following the build")
 	t.declare(inBuilds).BoolVar(&o.detach, "detach", false, "print the job's id and exit without waiting for the build")
 	t.declare(inBuilds).BoolVar(&o.disconnect, "cancel-on-disconnect", false, "cancel the build if this command dies or loses its connection")
+	t.declare(inBuilds).BoolVar(&o.passesExitCode, PassExitCodeFlag, false,
+		"exit with the build's own exit code, and with 255 for any other failure, as weir exec does")
 	t.declare(inBuilds).StringVar(&o.requestKey, "request-key", "",
 		"`key` of this build: submitting the same key again follows the same job, for an hour and while the job is unfinished")
 	t.declare(inBuilds).StringVar(&o.ciStep, "ci-step", "",

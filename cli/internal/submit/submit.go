@@ -14,6 +14,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/weirbuild/weir/cli/internal/attach"
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/credentials/sealing"
 	"github.com/weirbuild/weir/cli/internal/jobs/jobview"
@@ -76,6 +77,8 @@ func (o *Options) buildRequest(e *cmdenv.Env, argv []string) (*pb.SubmitRequest,
 	switch {
 	case o.detach && o.disconnect:
 		return nil, cmdenv.UsageError("--cancel-on-disconnect has no effect with --detach: nobody stays connected")
+	case o.detach && o.passesExitCode:
+		return nil, cmdenv.UsageError("--pass-exit-code has no effect with --detach: nobody waits for the build")
 	case o.timeout != 0 && o.timeout < time.Second:
 		return nil, cmdenv.UsageError("--timeout %v: want at least 1s", o.timeout)
 	case o.keepFailed != 0 && o.keepFailed < time.Second:
@@ -335,6 +338,9 @@ func (o *Options) submitAndFollow(
 	jobview.SetDigestOutput(e, req.Spec, job)
 	if e.CI != nil && job.GetOutcome().GetLackedGitObject() {
 		e.WarnOnRunPage(layers.MissedHistoryWarning + layers.MissedHistoryAdvice)
+	}
+	if code, ok := attach.FindExitCode(job.GetOutcome()); ok && o.passesExitCode {
+		return cmdenv.QuietExit(code)
 	}
 	return err
 }
