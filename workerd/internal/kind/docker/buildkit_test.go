@@ -58,7 +58,7 @@ func TestBuildKit(t *testing.T) {
 		"fresh": testNoCacheAndPull, "pushes": testSeveralPushes, "shm": testSharedMemory, "platforms": testSeveralPlatforms,
 		"labels": testImageLabels, "refused pushes": testRefusedPushes, "inline cache": testInlineCache,
 		"discreet": testPushRevealsNothing, "files": testFiles, "files of platforms": testFilesOfSeveralPlatforms,
-		"replaced files": testReplacedFiles, "times of uploads": testUploadTimes,
+		"replaced files": testReplacedFiles, "times of uploads": testUploadTimes, "own secrets": testOwnSecretsWithoutCache,
 		"output in a cache mount": testOutputInCacheMount, "output in a base image": testOutputInBaseImage,
 	})
 	b.runWithSharedExecutor(subtests{

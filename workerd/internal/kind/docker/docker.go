@@ -154,6 +154,7 @@ func (e *Executor) runJob(ctx context.Context, a *jobdir.Attempt, based func(str
 	if err != nil {
 		return "", err
 	}
+	isolateSteps(&r)
 	r.overlap = e.secrets.beginJob(r.CacheScope, r.pickStepSecrets(t.Secrets))
 	defer r.overlap.endJob()
 	log := mask.New(out, hide...)

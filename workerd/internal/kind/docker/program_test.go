@@ -57,7 +57,7 @@ func TestDocker(t *testing.T) {
 		"background": testBackgroundProcesses, "retries": testDockerRetries, "files": testFiles, "moved": testMovedBaseTag,
 		"squashed": testSquash, "scopes": testCacheScopes, "arguments": testBuildArguments, "fresh": testNoCacheAndPull,
 		"pushes": testSeveralPushes, "shm": testSharedMemory, "platforms": testSeveralPlatformsRefused, "replaced files": testReplacedFiles,
-		"labels": testImageLabels, "refused pushes": testRefusedPushes,
+		"labels": testImageLabels, "refused pushes": testRefusedPushes, "own secrets": testOwnSecretsWithoutCache,
 	})
 	b.runWithSharedExecutor(subtests{
 		"classic": testClassicBuilder, "killed": testDockerKilledClient, "secrets": testSecrets, "images": testDockerImages,

@@ -3,6 +3,7 @@
 package docker
 
 import (
+	"cmp"
 	"crypto/hmac"
 	"crypto/rand"
 	"crypto/sha256"
@@ -97,7 +98,15 @@ func (r Request) scopeHost() string {
 	if r.CacheScope == "" {
 		return ""
 	}
-	return "weir-cache-" + r.CacheScope
+	return "weir-cache-" + cmp.Or(r.stepScope, r.CacheScope)
+}
+
+// isolateSteps makes a build with --no-cache and secrets share no step with another build. BuildKit runs equal
+// steps of concurrent builds only once, also without its cache, and a secret's value is no part of a step.
+func isolateSteps(r *Request) {
+	if r.Job.GetNoCache() && len(r.Secrets) > 0 {
+		r.stepScope = strings.ToLower(rand.Text())
+	}
 }
 
 // cacheNamespace returns the namespace of the build's cache mounts. A job may choose one of its

@@ -4,6 +4,7 @@ package docker_test
 
 import (
 	"bytes"
+	"context"
 	"crypto/hmac"
 	"crypto/sha256"
 	"encoding/hex"
@@ -12,6 +13,7 @@ import (
 	"io"
 	"regexp"
 	"strings"
+	"sync"
 	"testing"
 
 	v1 "github.com/google/go-containerregistry/pkg/v1"
@@ -19,6 +21,7 @@ import (
 
 	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/workerd/executor"
 )
 
 // Builds of two clients share no cache mount, whatever its id, and no step result. Builds of one scope
@@ -56,6 +59,27 @@ func testCacheScopes(b *fixture) {
 		var out bytes.Buffer
 		if o, err := client.executor.Run(b.Context(), task, &out); err != nil || !strings.Contains(out.String(), strings.ToUpper(source)) {
 			b.Errorf("%v, %v\n%s", o, err, out.String())
+		}
+	}
+}
+
+// Two concurrent builds with --no-cache have equal steps, and different values for a secret.
+func testOwnSecretsWithoutCache(b *fixture) {
+	job := inlineJob("FROM busybox\nRUN --mount=type=secret,id=site tr a-z A-Z </run/secrets/site; sleep 1000\n")
+	job.NoCache = true
+	ctx, cancel := context.WithCancelCause(b.Context())
+	var builds sync.WaitGroup
+	defer builds.Wait()
+	defer cancel(executor.ErrCancelled)
+	for _, site := range []string{"staging", "production"} {
+		task := b.task(nil, job)
+		task.Secrets = map[string][]byte{"site": []byte(site + " site\n")}
+		printed := make(chan string, 1)
+		out := &watchedLog{want: " SITE\n"}
+		out.then = func() { printed <- out.text.String() }
+		builds.Go(func() { _, _ = b.executor.Run(ctx, task, out) })
+		if log := testenv.Receive(b, printed); !strings.Contains(log, strings.ToUpper(site)) {
+			b.Errorf("the build for %s has got another secret:\n%s", site, log)
 		}
 	}
 }
