@@ -88,7 +88,7 @@ func TestRetryOfABuildThatEndsAfterTheEngineIsBack(t *testing.T) {
 	e := &Executor{available: availability{engine: engine}}
 	synctest.Test(t, func(t *testing.T) {
 		tries := 0
-		err := e.retryTransient(t.Context(), io.Discard, func(bool) error {
+		err := e.retryTransient(t.Context(), io.Discard, nil, func(bool) error {
 			tries++
 			if tries > 1 {
 				return &jobfault.Failure{ExitCode: 3}
@@ -115,7 +115,7 @@ func TestRetryOfUnresolvableHost(t *testing.T) {
 func testUnresolvableHost(t *testing.T, comesBack bool) {
 	e := &Executor{available: availability{engine: &stubEngine{}}}
 	tries := 0
-	err := e.retryTransient(t.Context(), io.Discard, func(bool) error {
+	err := e.retryTransient(t.Context(), io.Discard, nil, func(bool) error {
 		tries++
 		if comesBack && tries == 3 {
 			return nil
@@ -135,7 +135,7 @@ func TestRetryWaitsForUnresolvableKnownRegistry(t *testing.T) {
 	e.available.engineOnly["registry.example"] = true // so the worker does not ping it
 	synctest.Test(t, func(t *testing.T) {
 		tries := 0
-		err := e.retryTransient(t.Context(), io.Discard, func(bool) error {
+		err := e.retryTransient(t.Context(), io.Discard, nil, func(bool) error {
 			tries++
 			if tries > hostTries {
 				return nil

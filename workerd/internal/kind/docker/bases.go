@@ -28,6 +28,7 @@ type baseImageScanner struct {
 
 	// onImage is called with the name or short id of each image that the classic builder starts or copies from; may be nil.
 	onImage func(image string)
+	guard   *runGuard // is told when the classic builder runs a step; may be nil
 }
 
 // localImage is a base image that the daemon already had, or whose digest it does not print.
@@ -80,6 +81,9 @@ func (b *baseImageScanner) parseLine(line string) {
 	if strings.HasPrefix(line, "Step ") {
 		b.step = line
 		b.from = ""
+	}
+	if strings.HasPrefix(line, " ---> Running in ") && classicRunStep.MatchString(b.step) {
+		b.guard.noteStart(b.step)
 	}
 	if m := classicBase.FindStringSubmatch(line); m != nil {
 		b.from = m[1]

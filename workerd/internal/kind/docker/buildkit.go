@@ -94,6 +94,9 @@ func (b *BuildKit) Ping(ctx context.Context) error {
 // Build implements Engine. It also pushes the image: a separate push could resolve base tags again,
 // and push an image that was never logged.
 func (b *BuildKit) Build(ctx context.Context, r Request, out io.Writer) error {
+	if err := r.guard.checkTry(); err != nil {
+		return err
+	}
 	policy, err := prepareTransfer(ctx, r)
 	if err != nil {
 		return err
@@ -272,6 +275,7 @@ func (b *BuildKit) runBuild(ctx context.Context, r Request, args []string, n *ou
 	n.flushSteps()
 	n.endPulls()
 	n.recordLoggedSteps()
+	n.noteStartedSteps()
 	logRunningSteps(ctx, n.out, n.listUnfinishedSteps()...)
 	switch {
 	case err != nil:

@@ -59,6 +59,7 @@ func TestBuildKit(t *testing.T) {
 		"labels": testImageLabels, "refused pushes": testRefusedPushes, "inline cache": testInlineCache,
 		"discreet": testPushRevealsNothing, "files": testFiles, "files of platforms": testFilesOfSeveralPlatforms,
 		"replaced files": testReplacedFiles, "times of uploads": testUploadTimes, "own secrets": testOwnSecretsWithoutCache,
+		"at most once":            testAtMostOnce,
 		"output in a cache mount": testOutputInCacheMount, "output in a base image": testOutputInBaseImage,
 	})
 	b.runWithSharedExecutor(subtests{

@@ -127,6 +127,9 @@ func (e *Executor) runJob(ctx context.Context, a *jobdir.Attempt, based func(str
 		Kill:        t.Kill,
 		Grace:       func(cause error) time.Duration { return executor.Grace(cause, e.cfg.Grace) },
 	}
+	if t.Spec.GetAtMostOnce() {
+		r.guard = &runGuard{}
+	}
 	if r.Scratch, err = a.Scratch("engine"); err != nil {
 		return "", err
 	}
@@ -199,7 +202,7 @@ func (e *Executor) buildAndPush(ctx context.Context, source *jobContext, r Reque
 	r.Logged = map[string]bool{}
 	r.OnBaseImage = func(image string) { bases = append(bases, image) }
 	err = e.buildWithWorkerLogins(ctx, r, out, func() error {
-		return e.retryTransient(ctx, out, func(hasWaited bool) error {
+		return e.retryTransient(ctx, out, r.guard, func(hasWaited bool) error {
 			if hasWaited { // other builds may have left outputs that are newer than the batch's files
 				source.leaveBatch()
 			}
@@ -223,7 +226,7 @@ func (e *Executor) pushImage(ctx context.Context, r Request, out io.Writer) (str
 	var pushed []string
 	for _, name := range names {
 		digest := ""
-		err := e.retryTransient(ctx, out, func(bool) (err error) {
+		err := e.retryTransient(ctx, out, nil, func(bool) (err error) {
 			digest, err = e.cfg.Engine.Push(ctx, r, name, out)
 			return err
 		})

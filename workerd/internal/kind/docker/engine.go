@@ -85,6 +85,7 @@ type Request struct {
 	Grace func(cause error) time.Duration // the time between SIGTERM and SIGKILL
 	Kill  <-chan struct{}
 
+	guard        *runGuard     // nil unless the job is to run at most once
 	stepScope    string        // if set, it takes the place of CacheScope for the results of steps; see isolateSteps
 	contextFiles []contextFile // the context as it was before the first try; nil: listContext reads it
 	overlap      *overlap      // has other jobs' secrets, which the output of steps must not show; may be nil

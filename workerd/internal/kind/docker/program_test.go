@@ -58,6 +58,7 @@ func TestDocker(t *testing.T) {
 		"squashed": testSquash, "scopes": testCacheScopes, "arguments": testBuildArguments, "fresh": testNoCacheAndPull,
 		"pushes": testSeveralPushes, "shm": testSharedMemory, "platforms": testSeveralPlatformsRefused, "replaced files": testReplacedFiles,
 		"labels": testImageLabels, "refused pushes": testRefusedPushes, "own secrets": testOwnSecretsWithoutCache,
+		"at most once": testAtMostOnce,
 	})
 	b.runWithSharedExecutor(subtests{
 		"classic": testClassicBuilder, "killed": testDockerKilledClient, "secrets": testSecrets, "images": testDockerImages,
@@ -77,6 +78,7 @@ func TestDocker(t *testing.T) {
 	t.Run("pruned meanwhile", func(t *testing.T) { testPruneDuringClassicBuild(b.forSubtest(t)) })
 	t.Run("old buildx", func(t *testing.T) { testOldBuildx(b.forSubtest(t)) })
 	t.Run("restarted", func(t *testing.T) { testEngineRestart(b.forSubtest(t), daemon, false, true) })
+	t.Run("stopped at most once", func(t *testing.T) { testAtMostOnceWithEngineRestart(b.forSubtest(t), daemon) })
 	_, _, err := docker.Open(t.Context(), docker.EngineConfig{Kind: docker.UseDocker, Dir: b.dir + "/steps", Runner: b.runner, Limits: smallLimits})
 	if err == nil || !strings.Contains(err.Error(), "use --docker=buildkit") {
 		t.Errorf("with limits: %v", err)

@@ -145,7 +145,10 @@ func (p *Program) buildOnce(ctx context.Context, r Request, out io.Writer) error
 	// and the build starts again if one had a lent name.
 	var found *baseImageScanner
 	err := p.buildWithoutLentNames(ctx, r, out, func(ctx context.Context, check func(image string)) error {
-		found = &baseImageScanner{onImage: check}
+		if err := r.guard.checkTry(); err != nil {
+			return err
+		}
+		found = &baseImageScanner{onImage: check, guard: r.guard}
 		if p.usesBuildKit(r) {
 			return p.buildWithBuildKit(ctx, r, found, out)
 		}
@@ -192,6 +195,7 @@ func (p *Program) buildWithBuildKit(ctx context.Context, r Request, found *baseI
 	n.flushSteps()
 	n.endPulls()
 	n.recordLoggedSteps()
+	n.noteStartedSteps()
 	logRunningSteps(ctx, out, n.listUnfinishedSteps()...)
 	if err != nil || ok {
 		return err

@@ -22,7 +22,8 @@ const (
 
 // retryTransient runs a build or push, and retries while the engine or a registry is down. It decides that
 // by pinging them, not by the text of the error. do learns whether it follows a wait for one of them.
-func (e *Executor) retryTransient(ctx context.Context, out io.Writer, do func(hasWaited bool) error) error {
+// guard may forbid another try, and may be nil.
+func (e *Executor) retryTransient(ctx context.Context, out io.Writer, guard *runGuard, do func(hasWaited bool) error) error {
 	failures := 0
 	lookupFailures := 0
 	var refusal string // of the latest try
@@ -42,8 +43,12 @@ func (e *Executor) retryTransient(ctx context.Context, out io.Writer, do func(ha
 		if err == nil || ctx.Err() != nil {
 			return err
 		}
-		if away := e.available.pingEngine(ctx); away != nil {
-			return away // whatever the build's error was: an engine that stops kills its steps
+		// An engine that stops kills its steps, so the build's own error says nothing then.
+		away := e.available.pingEngine(ctx)
+		if away != nil && !guard.allowsTry() {
+			return guard.endWith(away, false)
+		} else if away != nil {
+			return away
 		}
 		if e.available.countFailedPings() > failedPings {
 			// the engine is back already, but another job saw it down meanwhile
@@ -52,6 +57,9 @@ func (e *Executor) retryTransient(ctx context.Context, out io.Writer, do func(ha
 		transient, ok := errors.AsType[*TransientError](err)
 		if !ok {
 			return err
+		}
+		if !guard.allowsTry() {
+			return guard.endWith(err, transient.Remote != "")
 		}
 		answer := withoutNames(transient.Text, transient.Remote)
 		if !e.available.checkRegistryDown(ctx, transient.Remote) {

@@ -38,8 +38,8 @@ func (t *tokenRouter) buildOnEitherWay(ctx context.Context, engine Engine, r Req
 		return engine.Build(ctx, r, out)
 	}
 	isDirect := t.prefersDirect.Load()
-	first := buildOnWay(ctx, engine, r, out, isDirect, !isDirect)
-	if !first.lacksToken {
+	first := buildOnWay(ctx, engine, r, out, isDirect, !isDirect && r.guard == nil) // a stopped build may have started a step
+	if !first.lacksToken || !r.guard.allowsTry() {
 		return first.err
 	}
 	tryOtherWay := func(last routedTry) routedTry {
