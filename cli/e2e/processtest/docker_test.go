@@ -97,10 +97,10 @@ func TestDockerJobs(t *testing.T) {
 	})
 }
 
-// checkoutWithTwins makes a runner's checkout with two files of one size, which git has written at different times.
+// checkoutWithTwins makes a runner's checkout with two files of one size, which git has written at the same time.
 const checkoutWithTwins = `git init -q; mkdir defaults production
 echo DEBUG=1 >defaults/env; touch -d @1700000000.25 defaults/env
-echo DEBUG=0 >production/env; touch -d @1700000000.5 production/env
+echo DEBUG=0 >production/env; touch -d @1700000000.25 production/env
 printf '%s\n' 'FROM busybox' 'COPY defaults/ /app/' 'COPY production/ /app/' 'RUN grep DEBUG=0 /app/env' >Dockerfile
 git add .; git -c user.name=weir -c user.email=weir@localhost commit -q -m twins`
 

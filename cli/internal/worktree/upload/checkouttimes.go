@@ -15,7 +15,8 @@ import (
 // levelCheckoutTimes gives equal times to the files that git has checked out. Their own times only
 // say in which order git wrote them, and a worker that kept this order would rebuild every file that
 // came after a changed one. Any other file stays newer and older than the same files as before.
-func levelCheckoutTimes(ctx context.Context, repoRoot string, s *bundle.Selection) {
+// With wholeSecond, the time of most checked-out files is a whole second.
+func levelCheckoutTimes(ctx context.Context, repoRoot string, s *bundle.Selection, wholeSecond bool) {
 	checkedOutBy := map[string]time.Time{}
 	for _, name := range s.Repositories {
 		listCheckedOut(ctx, repoRoot, name, checkedOutBy)
@@ -35,16 +36,42 @@ func levelCheckoutTimes(ctx context.Context, repoRoot string, s *bundle.Selectio
 	slices.SortFunc(otherTimes, time.Time.Compare)
 	// The other files divide the time into periods. The files of a period get the time of its newest.
 	slices.SortFunc(checkedOut, func(a, b *bundle.Entry) int { return b.ModTime.Compare(a.ModTime) })
-	newestInPeriod := map[int]time.Time{}
+	periods := map[int][]*bundle.Entry{}
+	var largest []*bundle.Entry
 	for _, e := range checkedOut {
 		period, isOnBorder := slices.BinarySearchFunc(otherTimes, e.ModTime, time.Time.Compare)
 		if isOnBorder {
 			continue
 		}
-		if newestInPeriod[period].IsZero() {
-			newestInPeriod[period] = e.ModTime
+		periods[period] = append(periods[period], e)
+		if len(periods[period]) > len(largest) {
+			largest = periods[period]
 		}
-		e.ModTime = newestInPeriod[period]
+	}
+	if wholeSecond && len(largest) > 0 {
+		// Other periods keep their files' own times. The worker would have to date a further whole second
+		// back, and make could then take stale outputs for up to date.
+		moveToWholeSecond(s.Entries, largest)
+		return
+	}
+	for _, files := range periods {
+		for _, e := range files {
+			e.ModTime = files[0].ModTime
+		}
+	}
+}
+
+// moveToWholeSecond gives the files of a period, of which the first is the newest, one whole second. Older
+// files are dated back by a second, so that they stay older.
+func moveToWholeSecond(all []bundle.Entry, period []*bundle.Entry) {
+	newest := period[0].ModTime
+	for i := range all {
+		if e := &all[i]; e.Type != bundle.Dir && e.ModTime.Before(newest) {
+			e.ModTime = e.ModTime.Add(-time.Second)
+		}
+	}
+	for _, e := range period {
+		e.ModTime = newest.Truncate(time.Second)
 	}
 }
 

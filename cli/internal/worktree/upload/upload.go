@@ -72,6 +72,9 @@ type Options struct {
 	// IsCheckout says that a CI runner has checked Dir out, so that the order in which git wrote the
 	// files means nothing.
 	IsCheckout bool
+	// IsBuildContext says that the upload is for a Dockerfile. The files of a checkout then get a whole second, as a
+	// commit's do: at any other time, BuildKit takes files of equal size and time for equal.
+	IsBuildContext bool
 	// NeedsStableID makes Result.ID the same as that of an upload without layers, which may cost time.
 	NeedsStableID bool
 	EmptyDirs     bool // send empty directories too
@@ -148,7 +151,7 @@ func (r *Result) sendOnce(ctx context.Context, store Store, stateDir string) err
 	}
 	if r.Options.IsCheckout {
 		defer r.restoreTimes(slices.Clone(selection.Entries))
-		levelCheckoutTimes(ctx, r.Options.Dir, selection)
+		levelCheckoutTimes(ctx, r.Options.Dir, selection, r.Options.IsBuildContext)
 	}
 	files := r.newFileStack(store, stateDir, selection)
 	sent, err := r.sendFilesAndGit(ctx, files, stateDir, selection)
