@@ -2,6 +2,7 @@ package s3
 
 import (
 	"context"
+	"fmt"
 	"io"
 	"net/http"
 
@@ -31,17 +32,42 @@ func (p *Place) PutObject(ctx context.Context, key string, data io.ReadSeeker, s
 		if _, err := data.Seek(0, io.SeekStart); err != nil {
 			return err
 		}
-		_, err := c.PutObject(ctx, p.Bucket, key, data, size, o)
-		return err
+		reply, err := c.PutObject(ctx, p.Bucket, key, data, size, o)
+		if err != nil {
+			return err
+		}
+		return p.ConfirmWrite(ctx, key, size, reply)
 	})
 }
 
-// CopyObject copies an object within the bucket.
-func (p *Place) CopyObject(ctx context.Context, from, to string) error {
+// CopyObject copies an object of a known size within the bucket.
+func (p *Place) CopyObject(ctx context.Context, from, to string, size int64) error {
 	return p.Call(func(c *minio.Client) error {
-		_, err := c.CopyObject(ctx, minio.CopyDestOptions{Bucket: p.Bucket, Object: to}, minio.CopySrcOptions{Bucket: p.Bucket, Object: from})
-		return err
+		reply, err := c.CopyObject(ctx, minio.CopyDestOptions{Bucket: p.Bucket, Object: to}, minio.CopySrcOptions{Bucket: p.Bucket, Object: from})
+		if err != nil {
+			return err
+		}
+		return p.ConfirmWrite(ctx, to, size, reply)
 	})
+}
+
+// ConfirmWrite returns an error unless a write that got a successful reply has stored its object. A filter in
+// front of the server may answer with a web page and status 200. So if the reply has no ETag, a HEAD must find
+// the object with its size.
+func (p *Place) ConfirmWrite(ctx context.Context, key string, size int64, reply minio.UploadInfo) error {
+	if reply.ETag != "" {
+		return nil
+	}
+	found, err := p.Client().StatObject(ctx, p.Bucket, key, minio.StatObjectOptions{})
+	if err == nil && found.Size != size {
+		err = fmt.Errorf("it has %d bytes instead of %d", found.Size, size)
+	}
+	if err != nil {
+		// Not %w: callers would take the answer to the HEAD for the answer to their write.
+		return fmt.Errorf("the reply to the upload has no ETag, and the object cannot be confirmed (%v): "+
+			"look for a proxy or filter in front of the S3 server, and allow s3:GetObject", err)
+	}
+	return nil
 }
 
 // RemoveObject deletes an object.

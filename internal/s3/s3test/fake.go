@@ -2,6 +2,7 @@ package s3test
 
 import (
 	"bytes"
+	"crypto/md5"
 	"encoding/xml"
 	"fmt"
 	"io"
@@ -24,6 +25,8 @@ type Faults struct {
 	NoCopies     bool // it refuses to copy objects
 	NoAccess     bool // it refuses every request, as for wrong keys
 	HidesMissing bool // it answers 403 for a missing object
+	NoETags      bool // its replies to writes have no ETag
+	HasFilter    bool // a filter answers each write with a web page and status 200, and passes nothing on
 	// Region makes it redirect requests for other regions, and refuse to tell the bucket's location.
 	Region string
 }
@@ -126,6 +129,8 @@ func (f *Fake) putLocked(w http.ResponseWriter, header http.Header, key string, 
 	switch isConditional := header.Get("If-None-Match") != ""; {
 	case f.faults.WriteStatus != 0:
 		writeError(w, f.faults.WriteStatus, "Refused")
+	case f.faults.HasFilter:
+		fmt.Fprint(w, "<html><body>Request rejected</body></html>")
 	case source != "" && f.faults.NoCopies:
 		writeError(w, http.StatusForbidden, "AccessDenied")
 	case body == nil:
@@ -136,8 +141,13 @@ func (f *Fake) putLocked(w http.ResponseWriter, header http.Header, key string, 
 		writeError(w, http.StatusPreconditionFailed, "PreconditionFailed")
 	default:
 		f.setLocked(key, body)
+		etag := ""
+		if !f.faults.NoETags {
+			etag = fmt.Sprintf(`"%x"`, md5.Sum(body))
+			w.Header().Set("ETag", etag)
+		}
 		if source != "" {
-			fmt.Fprint(w, "<CopyObjectResult/>")
+			fmt.Fprintf(w, "<CopyObjectResult><ETag>%s</ETag></CopyObjectResult>", etag)
 		}
 	}
 }

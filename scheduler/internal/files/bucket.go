@@ -179,7 +179,7 @@ func (bk *bucket) adoptPiece(ctx context.Context, p pieceID, clusters []string) 
 	defer cancel()
 	for _, cluster := range clusters {
 		source := bk.keyIn(cluster, p.bundle.Id, p.number)
-		err := bk.CopyObject(ctx, source, bk.key(p))
+		err := bk.CopyObject(ctx, source, bk.key(p), p.record().StoredBytes)
 		if err = bk.translateMissing(ctx, source, err); !errors.Is(err, errNoObject) {
 			return err
 		}

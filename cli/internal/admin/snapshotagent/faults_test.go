@@ -115,6 +115,7 @@ func startOddS3(t *testing.T, odd func(w http.ResponseWriter, r *http.Request, s
 		switch {
 		case odd(w, r, store):
 		case r.Method == http.MethodPut:
+			w.Header().Set("ETag", `"any"`)
 			if !store() && r.Header.Get("If-None-Match") != "" {
 				w.WriteHeader(http.StatusPreconditionFailed)
 			}

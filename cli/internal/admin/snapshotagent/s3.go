@@ -81,8 +81,10 @@ func (s *S3) putIfAbsent(ctx context.Context, name string, file io.Reader, size 
 	}})
 	o.SetMatchETagExcept("*")
 	// Call would count a request to the wrong region as sent. An earlier listing has found the region.
-	_, err := s.Client().PutObject(ctx, s.Bucket, s.Prefix+name, file, size, o)
+	reply, err := s.Client().PutObject(ctx, s.Bucket, s.Prefix+name, file, size, o)
 	switch {
+	case err == nil:
+		return s.ConfirmWrite(ctx, s.Prefix+name, size, reply)
 	case minio.ToErrorResponse(err).StatusCode != http.StatusPreconditionFailed:
 		return err
 	case sent.Load() > 1:

@@ -1,6 +1,7 @@
 package snapshotagent
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -49,6 +50,29 @@ func TestS3WithTheManualsPolicy(t *testing.T) {
 	store.Prefix = "other/"
 	if _, err := store.List(t.Context()); err == nil {
 		t.Error("the policy allows another prefix")
+	}
+}
+
+func TestS3ConfirmsWritesWithoutETag(t *testing.T) {
+	var server s3test.Fake
+	endpoint := server.Start(t)
+	for i, faults := range []s3test.Faults{
+		{NoETags: true}, {NoETags: true, NoConditions: true}, {HasFilter: true},
+	} {
+		server.SetFaults(faults)
+		store, err := OpenS3("s3://backups", s3.Options{Endpoint: endpoint})
+		testenv.Must(t, err)
+		name := fmt.Sprint("snapshot", i)
+		for what, err := range map[string]error{
+			"a snapshot":      store.Put(t.Context(), name, strings.NewReader("text"), 4),
+			"a plain write":   store.PutObject(t.Context(), name+"-plain", strings.NewReader("text"), 4, minio.PutObjectOptions{}),
+			"a copy":          store.CopyObject(t.Context(), "snapshot0", name+"-copy", 4),
+			"another version": store.PutObject(t.Context(), "changing", strings.NewReader(name[:i+1]), int64(i+1), minio.PutObjectOptions{}),
+		} {
+			if (err != nil) != faults.HasFilter {
+				t.Errorf("%s with %+v: %v", what, faults, err)
+			}
+		}
 	}
 }
 
