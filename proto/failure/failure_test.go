@@ -190,6 +190,8 @@ func TestReportListsFailedTests(t *testing.T) {
 			"1 of 1 [{a red}]", false},
 		{"<testsuite><testcase name='a' status='notrun'><skipped message='Missing Configuration'/><system-out>give -C</system-out></testcase>" +
 			"<testcase name='b' status='notrun'><skipped message='SKIP_RETURN_CODE=77'/></testcase></testsuite>", "1 of 2 [{a give -C}]", false},
+		{"<testsuite><testcase name='a'><skipped type='pytest.skip'/><error message='failed on teardown'/></testcase>" +
+			"<testcase name='b'><failure message='no'/><skipped/></testcase></testsuite>", "2 of 2 [{a failed on teardown} {b no}]", false},
 		{readSample(t, "ant.xml"), "1 of 1 [{CartTest java.lang.NoClassDefFoundError: Database}]", false},
 		{"<testsuite name='s'><testsuite name='t'><testcase name='a'><skipped/></testcase></testsuite><failure message='no'/></testsuite>",
 			"1 of 2 [{s no}]", false},

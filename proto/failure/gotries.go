@@ -28,7 +28,7 @@ func (g *goTries) addTry(c testCase) {
 	t.runs++
 	t.hasPanicked = t.hasPanicked || bytes.Contains(c.body, []byte("\npanic: "))
 	switch {
-	case c.skipped:
+	case c.skipped && !c.failed:
 	case !c.failed:
 		t.passes++
 	case !t.firstFailure.failed:

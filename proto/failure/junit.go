@@ -178,7 +178,7 @@ func isSuiteError(open []string) bool {
 
 func (r *Report) addTest(c testCase) {
 	r.Tests++
-	if !c.failed || c.skipped {
+	if !c.failed || c.isTodo {
 		return
 	}
 	r.Failed++

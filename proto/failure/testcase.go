@@ -15,6 +15,7 @@ type testCase struct {
 	name            string
 	status          string // set by CTest: "fail", "notrun" and others
 	failed, skipped bool
+	isTodo          bool   // Node expects the test to fail, and passes the run anyway
 	message         string // the message of the test's first failure
 	body            []byte // that failure's text
 	output          []byte // what the test printed
@@ -64,6 +65,7 @@ func (c *testCase) addElement(e xml.StartElement, suites []string) {
 			c.failed = true
 		} else {
 			c.skipped = true
+			c.isTodo = c.isTodo || attribute(e, "type") == "todo"
 		}
 	}
 }
