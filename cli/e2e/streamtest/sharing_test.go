@@ -28,7 +28,7 @@ func TestSecondCommands(t *testing.T) {
 		"restored file":   restoredFileReachesTheShell,
 		"pre-commit hook": hookSeesItsOwnIndex,
 		"watcher":         plainCommandKeepsTheWorkspaceOpen,
-		"staged":          stagedChangesAreNamed,
+		"staged":          commandDoesNotStartOnAnothersIndex,
 		"shell's git":     joiningCommandGetsUsersGit,
 		"overlap":         laterCommandKeepsItsChanges,
 		"doubtful":        cancellationIsToldToOthers,
@@ -178,11 +178,14 @@ func plainCommandKeepsTheWorkspaceOpen(w *world) {
 	watcher.expectEnd()
 }
 
-func stagedChangesAreNamed(w *world) {
+func commandDoesNotStartOnAnothersIndex(w *world) {
 	w = w.inNewTree("echo 1 >a" + commitAll)
 	w.startSleeper("", "--live")
-	w.expect("echo 2 >a; weir exec -- git add a && weir exec -- git diff --quiet", result{Err: differenceNotice + `what is staged of "a"`})
-	w.expect("git add a; weir exec -- true 2>/dev/null; weir exec -- git diff --quiet", result{})
+	server := w.findLastJob().Id
+	w.expect("echo 2 >a; weir exec -- git add a 2>/dev/null", result{})
+	w.expect("weir exec -- echo started", result{Code: 255, Err: fmt.Sprintf(`what is staged of "a": end job %d, then run`, server)})
+	w.expect("git add a", result{})
+	w.WaitUntil("the worker to get the user's index", func() bool { return w.runScript("weir exec -- git diff --quiet") == result{} })
 }
 
 func joiningCommandGetsUsersGit(w *world) {
@@ -194,7 +197,7 @@ func joiningCommandGetsUsersGit(w *world) {
 		var got result
 		w.WaitUntil("the worker to see the prompt", func() bool {
 			got = w.runScript("weir exec -- sh -c '" + describe + "'")
-			return !strings.Contains(got.Err, differenceNotice)
+			return !strings.Contains(got.Err, "or wait for its prompt")
 		})
 		if got != (result{Out: "a\nmine\n"}) {
 			w.Errorf("the joining command gets %+v", got)

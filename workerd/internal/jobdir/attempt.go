@@ -68,9 +68,9 @@ func (a *Area) Run(ctx context.Context, t executor.Task, out io.Writer, run func
 	if needsSlot {
 		return executor.Returned(jobkind.NeedsOwnSlot), nil
 	}
-	attempt := a.newAttempt(t, shared, out)
+	attempt, joinErr := a.newAttempt(t, shared, out)
 	defer attempt.removeFiles()
-	runErr := attempt.makeDirs()
+	runErr := cmp.Or(attempt.makeDirs(), joinErr)
 	if runErr != nil && !attempt.SharesDirectory() {
 		return nil, runErr
 	}
@@ -143,15 +143,14 @@ func (a *Area) Run(ctx context.Context, t executor.Task, out io.Writer, run func
 }
 
 // newAttempt returns a new attempt. shared is the directory that it joins, or nil. The caller
-// must call removeFiles.
-func (a *Area) newAttempt(t executor.Task, shared *sharedDir, out io.Writer) *Attempt {
+// must call removeFiles, also after an error, which means that the command must not start.
+func (a *Area) newAttempt(t executor.Task, shared *sharedDir, out io.Writer) (*Attempt, error) {
 	attempt := &Attempt{Task: t, User: a.JobUser, area: a}
 	if shared != nil {
-		attempt.joinSharedDir(shared, out)
-	} else {
-		attempt.shared = &sharedDir{first: attempt, running: 1, ended: make(chan struct{}), closed: make(chan struct{})}
+		return attempt, attempt.joinSharedDir(shared, out)
 	}
-	return attempt
+	attempt.shared = &sharedDir{first: attempt, running: 1, ended: make(chan struct{}), closed: make(chan struct{})}
+	return attempt, nil
 }
 
 func (a *Attempt) makeDirs() error {

@@ -107,7 +107,8 @@ func (a *Area) admitCommand(shared *sharedDir) bool {
 }
 
 // joinSharedDir makes an attempt one of the commands in a directory to which it has been admitted.
-func (a *Attempt) joinSharedDir(shared *sharedDir, out io.Writer) {
+// After an error it is one of them too, but its command must not start.
+func (a *Attempt) joinSharedDir(shared *sharedDir, out io.Writer) error {
 	first := shared.first
 	a.shared = shared
 	a.Dir = first.Dir
@@ -115,7 +116,7 @@ func (a *Attempt) joinSharedDir(shared *sharedDir, out io.Writer) {
 	a.checkoutName = first.checkoutName
 	a.tree = jobtree.Tree{Root: first.tree.Root, Dir: first.checkoutName}
 	a.hasStarted = true // a joining attempt skips Start's preparation, so it counts as started
-	a.Task.Files.Workspace().JoinWorkspace(first.Task.Files.Workspace(), a.Task.Console.ShowNotice, out)
+	return a.Task.Files.Workspace().JoinWorkspace(first.Task.Files.Workspace(), a.Task.Console.ShowNotice, out)
 }
 
 // enterWorkingDir is Prepare for an attempt that shares a directory: it only creates and checks

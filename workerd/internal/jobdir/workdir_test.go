@@ -85,7 +85,9 @@ func TestAttemptMakesTheDeletedWorkDirAgain(t *testing.T) {
 		area, err := Open(Settings{WorkDir: filepath.Join(dir, name)}, use)
 		must(t, err)
 		must(t, os.RemoveAll(dir))
-		must(t, area.newAttempt(executor.Task{Lease: 1}, nil, nil).makeDirs())
+		attempt, err := area.newAttempt(executor.Task{Lease: 1}, nil, nil)
+		must(t, err)
+		must(t, attempt.makeDirs())
 		if !hasTraverseOnlyMode(dir) || !hasTraverseOnlyMode(area.WorkDir) {
 			t.Errorf("%s has not got its mode back", area.WorkDir)
 		}

@@ -86,6 +86,15 @@ func (d *gitDifference) compareIndex(root *os.Root, files []tree.File, startedAt
 
 // DescribeGitDifference returns a warning if git's index or refs differ from the user's, or else "".
 func (t *Tracker) DescribeGitDifference(root *os.Root) (string, error) {
+	what, err := t.NameGitDifference(root)
+	if what == "" {
+		return "", err
+	}
+	return formatDifference(what, "another command that still runs there has changed that; undo it there"), nil
+}
+
+// NameGitDifference names what differs from the user's index and refs, or returns "".
+func (t *Tracker) NameGitDifference(root *os.Root) (string, error) {
 	differences, err := t.compareGit(root)
 	if len(differences) == 0 {
 		return "", err
@@ -109,7 +118,7 @@ func (t *Tracker) DescribeGitDifference(root *os.Root) (string, error) {
 	if len(refNames) > 0 {
 		parts = append(parts, listFirstNames(refNames))
 	}
-	return formatDifference(strings.Join(parts, ", and in "), "another command that still runs there has changed that; undo it there"), nil
+	return strings.Join(parts, ", and in "), nil
 }
 
 // SetGitAside gives the directory the user's index and refs, and keeps those of the commands for

@@ -49,8 +49,9 @@ func (a *Attempt) CheckJoining(spec *pb.JobSpec) (whyNot string, warnings []stri
 }
 
 // JoinWorkspace takes the place of OpenWorkspace and FinishSource for a command that runs in the workspace of another.
-// The caller ensures that the last command there has not begun to end, and must call CloseWorkspace.
-func (a *Attempt) JoinWorkspace(first *Attempt, notice func(line string), log io.Writer) {
+// The caller ensures that the last command there has not begun to end, and must call CloseWorkspace, also after
+// an error. An error means that the command must not start.
+func (a *Attempt) JoinWorkspace(first *Attempt, notice func(line string), log io.Writer) error {
 	g := first.edits.Load().editGate
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -68,9 +69,11 @@ func (a *Attempt) JoinWorkspace(first *Attempt, notice func(line string), log io
 		a.manager.workspaceJobs.Store(w.key.ID(), a.Job())
 	}
 	a.addSession(g)
-	if warning := a.edits.Load().prepareGit(); warning != "" {
+	warning, err := a.edits.Load().prepareGit()
+	if warning != "" {
 		w.tellUser(log, "%s", warning)
 	}
+	return err
 }
 
 // describeDoubts returns notes for a command about the changes that it may have made, but that are
