@@ -131,6 +131,28 @@ func (d Dir) SetTime(base string, t int64) error {
 	return nil
 }
 
+// ReadAccessTime returns when an entry was last read, as far as its file system records that.
+func (d Dir) ReadAccessTime(base string) (int64, error) {
+	var s unix.Stat_t
+	if err := unix.Fstatat(d.fd, base, &s, unix.AT_SYMLINK_NOFOLLOW); err != nil {
+		return 0, &fs.PathError{Op: "stat", Path: base, Err: err}
+	}
+	return toNanoseconds(s.Atim.Unix()), nil
+}
+
+// SetAccessTime sets only an entry's time of access.
+func (d Dir) SetAccessTime(base string, t int64) error {
+	var s unix.Stat_t
+	err := unix.Fstatat(d.fd, base, &s, unix.AT_SYMLINK_NOFOLLOW)
+	if err == nil {
+		err = unix.UtimesNanoAt(d.fd, base, []unix.Timespec{unix.NsecToTimespec(t), s.Mtim}, unix.AT_SYMLINK_NOFOLLOW)
+	}
+	if err != nil {
+		return &fs.PathError{Op: "set the time of", Path: base, Err: err}
+	}
+	return nil
+}
+
 // MoveIn renames the path from to the entry base of d. from is a file, link or empty directory on
 // the same file system.
 func (d Dir) MoveIn(from, base string) error {

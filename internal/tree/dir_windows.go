@@ -1,6 +1,7 @@
 package tree
 
 import (
+	"errors"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -77,6 +78,12 @@ func (d Dir) SetTime(base string, t int64) error {
 	}
 	return d.root.Chtimes(base, time.Unix(0, t), time.Unix(0, t))
 }
+
+// ReadAccessTime is not supported, since NTFS may record a read up to an hour late.
+func (Dir) ReadAccessTime(string) (int64, error) { return 0, errors.ErrUnsupported }
+
+// SetAccessTime is not supported.
+func (Dir) SetAccessTime(string, int64) error { return errors.ErrUnsupported }
 
 // MoveIn renames the path from to the entry base of d. from is a file, link or empty directory on
 // the same file system.

@@ -47,6 +47,15 @@ func TestPrepare(t *testing.T) {
 			w.expect(both, result{Out: "top\nown\n"})
 			w.expect("mv ./"+dir+" away; weir exec -- true; mv away ./"+dir+"; "+both, result{Out: "top\nown\n", Err: "running prepare in"})
 		},
+		"runs again when a source that it has read changes": func(w *world) { checkPrepareFollowsReads(w, "") },
+		"lets a command join after an install": func(w *world) {
+			w = w.withPrepare("cat web/f >>deps")
+			s := w.startPipedShell("shell")
+			s.expectLine("echo 1 >web/f; echo installed >deps", "")
+			w.expect("weir exec -- cat deps", result{Out: "installed\n"})
+			s.expectEndWith("running prepare", "web/f")
+			w.expect("weir exec -- cat deps", result{Out: "installed\n1\n", Err: "prepare runs again"})
+		},
 		"is no list": func(w *world) {
 			w = w.inNewTree("echo 'prepare: [false, true]' >.weir.yaml")
 			w.expect(`weir exec -- echo ran`, result{Code: 255, Err: ".weir.yaml:1: prepare is one script"})
@@ -114,6 +123,16 @@ func TestPrepare(t *testing.T) {
 	})
 }
 
+// checkPrepareFollowsReads runs weir exec with flags, and edits a source that prepare has read and one that it has not.
+func checkPrepareFollowsReads(w *world, flags string) {
+	w = w.withPrepare("cat web/f >>deps")
+	command := "weir exec " + flags + " -- cat deps"
+	w.expect("echo 1 | tee other >web/f; "+command, result{Out: "1\n", Err: "running prepare"})
+	w.expect("echo 2 >other; echo new >>.gitignore; "+command, result{Out: "1\n"})
+	w.expect("echo 2 >web/f; "+command, result{Out: "1\n2\n", Err: `prepare runs again, since "web/f" has changed`})
+	w.expect(command, result{Out: "1\n2\n"})
+}
+
 // checkPrepareStreams runs weir exec with flags, and checks that the prepare script gets neither
 // the command's input nor its secrets.
 func checkPrepareStreams(w *world, flags string) {
@@ -145,6 +164,7 @@ func TestPrepareInEveryEngine(t *testing.T) {
 		flags := "--label engine=" + job
 		tests[strings.ReplaceAll(job, "--", "")] = func(w *world) {
 			checkPrepareStreams(w, flags)
+			checkPrepareFollowsReads(w, flags)
 			w = w.withPrepare("mkdir -p ~; echo 1 >>~/deps")
 			w.expect(`for i in 1 2; do weir exec `+flags+` -- sh -c 'cat ~/deps'; done`, result{Out: "1\n1\n", Err: "running prepare"})
 			if got := w.runScript(`weir run ` + flags + ` -- sh -c 'cat ~/deps'`); got.Code != 0 || !strings.Contains(got.Out, "\n1\n") {

@@ -129,7 +129,7 @@ func (o *Options) declareFlags(c *cobra.Command, e *cmdenv.Env, wanted FlagUses)
 	t.adopt(commandKey, ofKinds, "env image user")
 	t.adopt(jobKey, ofKinds, "platform")
 	t.declare(InRun|inAttached|commandKey).StringVar(&o.prepare.Script, "prepare", "",
-		"shell `command` that runs first in each new workspace or checkout, such as 'npm ci'")
+		"shell `command` that runs first, such as 'npm ci'; in a workspace, again only when a file that it has read changes")
 	t.declare(InExec|withAnyJob).StringVar(&o.job, "job", "",
 		"run the command in the job with this `id` instead, or where it ran (see weir shell)")
 

@@ -28,13 +28,15 @@ func (a *Attempt) RunPrepareScript(ctx context.Context, out io.Writer, run RunSc
 		return executor.Failed("%s", err), nil
 	}
 	mayPrepare := t.Spec.GetPrepare() != "" && !a.isKept && !a.SharesDirectory()
-	if !mayPrepare || !t.Files.Workspace().BeginPrepare() {
+	if !mayPrepare || !t.Files.Workspace().BeginPrepare(out) {
 		return nil, nil
 	}
 	line := describePrepare(t.Spec.Prepare)
 	_, _ = fmt.Fprintln(out, "Running "+line) // a broken log is reported when its last line is written
 	t.Console.ShowNotice("running " + line)
 	outcome, err := executor.BlameJob(run(listShellArguments(t.Spec.Prepare), chooseErrorStreams(t.Console)))
+	hasSucceeded := ctx.Err() == nil && err == nil && outcome.Kind == pb.OutcomeKind_OUTCOME_SUCCEEDED
+	t.Files.Workspace().EndPrepare(hasSucceeded, out)
 	switch {
 	case ctx.Err() != nil:
 		t.Console.ShowNotice("prepare was stopped, so the command did not run")
@@ -47,7 +49,6 @@ func (a *Attempt) RunPrepareScript(ctx context.Context, out io.Writer, run RunSc
 		failed.MemoryKill = outcome.MemoryKill
 		return failed, nil
 	}
-	t.Files.Workspace().EndPrepare()
 	writeLine(out, "Running the command")
 	return nil, nil
 }

@@ -129,6 +129,7 @@ func (t *Tracker) EndJob(root *os.Root, clockDir string) (*Changes, error) {
 	// Make the scan the new record.
 	changes.files = files
 	t.files = files
+	t.noteChangedInputs(files)
 	t.HasChanges = changes.HasFiles()
 	t.Ended, err = filetimes.Now(clockDir)
 	return changes, err

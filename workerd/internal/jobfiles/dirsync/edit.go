@@ -112,6 +112,8 @@ func (t *Tracker) ApplyEdit(
 	e.patchRecord(e.changed)
 	if edit.IsGit {
 		e.refreshRepositories()
+	} else {
+		e.noteChangedInputs(e.files)
 	}
 	hasNewRules := false
 	for name := range e.changed {

@@ -29,6 +29,7 @@ type fixture struct {
 	user, scratch string
 	root          *os.Root
 	request       *pb.Workspace
+	prepare       string // the JobSpec.prepare of the commands
 }
 
 // newFixture runs a script in a new repository, and commits the result.
@@ -126,6 +127,7 @@ func (f *fixture) beginCommand() {
 		err = f.update.DateChanges(f.Context(), f.root, f.scratch)
 	}
 	testenv.Must(f, err)
+	f.update.ExpectPrepare(f.prepare)
 	f.Tracker, err = f.update.BeginJob(f.Context(), f.root, f.scratch, nil, false)
 	testenv.Must(f, err)
 }

@@ -50,9 +50,9 @@ func readSentIndex(files []tree.File, prefix string, read readFunc) (*gitindex.I
 }
 
 // writeIndexes writes the git index of each repository, unless the existing one is still up to
-// date.
-func (u *Update) writeIndexes(root *os.Root, owner *bundle.Owner, isReowned bool) error {
-	isStale := u.IsCold() || u.IsIndexStale || isReowned
+// date. hasNewStamps means that any file may have another ctime or owner.
+func (u *Update) writeIndexes(root *os.Root, owner *bundle.Owner, hasNewStamps bool) error {
+	isStale := u.IsCold() || u.IsIndexStale || hasNewStamps
 	if !isStale && len(u.redated) == 0 {
 		return nil
 	}

@@ -13,53 +13,93 @@ import (
 )
 
 // The record remembers each JobSpec.prepare that has succeeded, by its directory, since a tree may have several.
+// It also remembers the sources that the script has read. The script is due again once one of them has changed.
 
 func digestScript(script string) string { return fmt.Sprintf("%.16x", sha256.Sum256([]byte(script))) }
 
-// IsPrepared reports whether a JobSpec.prepare has succeeded here.
-func (t *Tracker) IsPrepared(text string) bool {
+// IsPrepared reports whether a JobSpec.prepare has succeeded here. A source that changes while the job runs does not alter that.
+func (r *Record) IsPrepared(text string) bool {
 	dir, script := jobkind.SplitPrepare(text)
-	return t.Prepared[dir] == digestScript(script)
+	return r.Prepared[dir] == digestScript(script)
 }
+
+// ExpectPrepare is called before BeginJob with the job's JobSpec.prepare, which may be "".
+func (u *Update) ExpectPrepare(text string) { u.isPrepareDue = text != "" && !u.IsPrepared(text) }
 
 // BeginPrepare reports whether a JobSpec.prepare script has to run. If so, it forgets the script
 // that last succeeded in the same directory, since even a failing new script may undo that one's
-// work.
-func (t *Tracker) BeginPrepare(text string) bool {
+// work. changed names a source that makes the script run again, or is "".
+func (t *Tracker) BeginPrepare(text string) (isDue bool, changed string) {
 	if t.IsPrepared(text) {
-		return false
+		return false, ""
 	}
 	dir, _ := jobkind.SplitPrepare(text)
 	delete(t.Prepared, dir)
-	return true
+	if inputs := t.PrepareInputs[dir]; inputs != nil {
+		changed = string(inputs.Changed)
+	}
+	return true, changed
 }
 
-// EndPrepare remembers a JobSpec.prepare that has just succeeded in the directory at root.
-func (t *Tracker) EndPrepare(root *os.Root, text string) {
+// EndPrepare remembers a run of a JobSpec.prepare in the directory at root. The reads of a failed run count too, since
+// the next run may skip its finished part. If only the sources in the script's directory count, the result says why.
+func (t *Tracker) EndPrepare(root *os.Root, text string, hasSucceeded bool) (whyOnlyDirectory string) {
 	dir, script := jobkind.SplitPrepare(text)
+	var reads []string
+	if t.tracksReads {
+		reads = t.listReadSources(root) // before the scan, which reads files too
+	}
+	view := t.openView(preferTexts(t.gitSettings, readFromDisk(root)))
+	files, err := tree.Scan(root, t.files, view.belongs)
+	hasChangedSources := err != nil
+	if err != nil {
+		files = t.files
+	}
+	for old, f := range tree.Diff(t.files, files) {
+		hasChangedSources = hasChangedSources || isSource(cmp.Or(old, f))
+		if old == nil && isSource(f) { // The next run would read a lock file that this one has made.
+			reads = append(reads, f.Name)
+		}
+	}
+
+	if t.PrepareInputs == nil {
+		t.PrepareInputs = map[string]*prepareInputs{}
+	}
+	inputs := cmp.Or(t.PrepareInputs[dir], &prepareInputs{})
+	inputs.addRun(dir, digestScript(script), reads, t.tracksReads, files)
+	t.PrepareInputs[dir] = inputs
+	if !hasSucceeded {
+		return ""
+	}
 	if t.Prepared == nil {
 		t.Prepared = map[string]string{}
 	}
 	t.Prepared[dir] = digestScript(script)
-	if t.hasChangedSources(root) {
+	if hasChangedSources {
 		t.PreparedWithChanges = dir
+	}
+	switch {
+	case !t.tracksReads:
+		return "this worker's disk has no access times"
+	case inputs.IsDirectory:
+		return "it has read most sources"
+	}
+	return ""
+}
+
+// noteChangedInputs finds the scripts for whose inputs files has another version.
+func (r *Record) noteChangedInputs(files []tree.File) {
+	for dir, inputs := range r.PrepareInputs {
+		inputs.noteChange(dir, files)
 	}
 }
 
-// hasChangedSources reports whether the job has changed a file that would be written back. It
-// returns true if the scan fails.
-func (t *Tracker) hasChangedSources(root *os.Root) bool {
-	view := t.openView(preferTexts(t.gitSettings, readFromDisk(root)))
-	files, err := tree.Scan(root, t.files, view.belongs)
-	if err != nil {
-		return true
-	}
-	for old, f := range tree.Diff(t.files, files) {
-		if changed := cmp.Or(old, f); changed.Type != tree.Directory && !tree.IsInGit(changed.Name) {
-			return true
-		}
-	}
-	return false
+// forgetOutdatedPrepare forgets each JobSpec.prepare whose inputs have changed, or are unknown.
+func (r *Record) forgetOutdatedPrepare() {
+	maps.DeleteFunc(r.Prepared, func(dir, _ string) bool {
+		inputs := r.PrepareInputs[dir]
+		return inputs == nil || len(inputs.Changed) > 0
+	})
 }
 
 // forgetUndonePrepare forgets each JobSpec.prepare whose work the plan removes, because the user

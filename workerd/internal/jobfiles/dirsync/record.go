@@ -43,6 +43,8 @@ type State struct {
 
 	// Prepared has the digest of the JobSpec.prepare that has succeeded, for each directory.
 	Prepared map[string]string `json:"prepared,omitempty"`
+	// PrepareInputs has, for each directory, the sources that its JobSpec.prepare depends on. Releases up to 0.12.0 drop it.
+	PrepareInputs map[string]*prepareInputs `json:"prepare_inputs,omitempty"`
 	// PreparedWithChanges is the directory whose JobSpec.prepare changed sources in the last job.
 	PreparedWithChanges string `json:"prepared_with_changes,omitempty"`
 
@@ -94,6 +96,7 @@ func ReadRecord(file string, next []tree.File) (*Record, error) {
 // Write stores the record.
 func (r *Record) Write(file string) error {
 	r.Version = recordVersion
+	r.forgetOutdatedPrepare()
 	r.StillIgnored = nil
 	for name := range r.isStillIgnored {
 		r.StillIgnored = append(r.StillIgnored, []byte(name))

@@ -16,6 +16,7 @@ type Tracker struct {
 
 	startedAt     int64
 	gitSettings   map[string][]byte      // see isKeptAsSent; the job's own versions never reach the user
+	tracksReads   bool                   // prepare is due, and access times show what it reads
 	hasEdits      bool                   // see ApplyEdit
 	editedAt      map[string]editTime    // the last edit of each name that edits have changed
 	conflicts     map[string]bool        // names where the job's change has blocked the user's edit
@@ -73,6 +74,11 @@ func (t *Tracker) recordStart(ctx context.Context, root *os.Root, clockDir strin
 		f.OnDisk = stat.Attributes()
 		if f.Type != tree.Directory { // a directory's stamp has a special meaning; see tree.Scan
 			f.Stamp = stat.Stamp()
+		}
+	}
+	if t.tracksReads { // The worker itself has just read some sources, such as .gitignore.
+		if _, err := t.markSourcesUnread(root); err != nil {
+			return err
 		}
 	}
 	now, err := filetimes.Now(clockDir)

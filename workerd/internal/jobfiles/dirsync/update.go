@@ -32,6 +32,7 @@ type Update struct {
 	// among the outputs may then wrongly say that a generator has run, so all sources count as
 	// changed.
 	hasLostChanges bool
+	isPrepareDue   bool // see ExpectPrepare
 
 	arrivals []arrival
 	redated  []*tree.File
@@ -100,6 +101,8 @@ func Apply(
 	}
 	u.recordStaying(p.staying)
 	u.updateDepartures(last)
+	u.noteChangedInputs(u.files)
+	u.forgetOutdatedPrepare()
 	return u, nil
 }
 
@@ -250,12 +253,19 @@ func (u *Update) BeginJob(ctx context.Context, root *os.Root, clockDir string, o
 	if err := u.writeIndexes(root, owner, isReowned); err != nil {
 		return nil, err
 	}
+	tracksReads := u.isPrepareDue && hasAccessTimes(clockDir)
+	if tracksReads {
+		if err := u.resetAccessTimes(root, owner); err != nil {
+			return nil, err
+		}
+	}
 	if u.request != nil {
 		u.arrivals = nil // free the lists, which may be large
 		u.redated = nil
 		if u.tracker == nil {
 			u.tracker = &Tracker{Record: u.Record, request: u.request}
 		}
+		u.tracker.tracksReads = tracksReads
 		if err := u.tracker.recordStart(ctx, root, clockDir, isReowned); err != nil {
 			return nil, err
 		}

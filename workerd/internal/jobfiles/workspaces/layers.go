@@ -104,6 +104,9 @@ func (a *Attempt) FinishSource(ctx context.Context, t jobtree.Tree, owner *bundl
 		return err
 	}
 	defer root.Close()
+	if a.workspace != nil {
+		a.update.ExpectPrepare(a.grant.Spec.GetPrepare())
+	}
 	a.tracker, err = a.update.BeginJob(ctx, root, t.Root, owner, a.workspace != nil && a.workspace.isReowned)
 	if a.workspace == nil {
 		a.update = nil
