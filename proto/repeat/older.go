@@ -31,8 +31,8 @@ func faultOf(o *pb.Outcome) pb.MachineFault {
 	return pb.MachineFault_MACHINE_FAULT_UNSPECIFIED
 }
 
-// AddFacts fills in the facts of a report from a worker of an older release, as far as the rest of
-// the report shows them.
+// AddFacts fills in the facts of a report that a worker of an older release has left in its journal, as far
+// as the rest of the report shows them.
 func AddFacts(o *pb.Outcome) {
 	if o.Command != pb.CommandState_COMMAND_STATE_UNSPECIFIED {
 		return
@@ -43,27 +43,5 @@ func AddFacts(o *pb.Outcome) {
 	hasExitStatus := o.Kind == pb.OutcomeKind_OUTCOME_FAILED && (o.ExitCode != 0 || o.Signal != "")
 	if followsFailure || hasExitStatus {
 		o.Command = pb.CommandState_COMMAND_STATE_FAILED
-	}
-}
-
-// AdaptToOlderNodes changes a report for a cluster that cannot read its facts, and repeats any job
-// after a worker's error. If the facts forbid that, the report becomes a failure.
-func AdaptToOlderNodes(spec *pb.JobSpec, o *pb.Outcome) {
-	switch o.Kind {
-	case pb.OutcomeKind_OUTCOME_WORKER_ERROR, pb.OutcomeKind_OUTCOME_WORKER_RESTARTED, pb.OutcomeKind_OUTCOME_EVICTED:
-	default:
-		return
-	}
-	const notRepeated = "the job is not repeated, since it has a concurrency key and "
-	hasKey := spec.GetConcurrency().GetKey() != ""
-	switch {
-	case o.Command == pb.CommandState_COMMAND_STATE_FAILED && !IsAllowed(spec):
-		o.Kind = pb.OutcomeKind_OUTCOME_FAILED
-	case o.Command == pb.CommandState_COMMAND_STATE_SUCCEEDED && hasKey:
-		o.Kind = pb.OutcomeKind_OUTCOME_FAILED
-		o.Message = notRepeated + "its command succeeded, but its artifacts were not stored: " + o.Message
-	case o.Command == pb.CommandState_COMMAND_STATE_STEP_SUCCEEDED && hasKey:
-		o.Kind = pb.OutcomeKind_OUTCOME_FAILED
-		o.Message = notRepeated + "a step has run, but the worker could not finish it: " + o.Message
 	}
 }

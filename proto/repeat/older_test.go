@@ -8,7 +8,6 @@ import (
 
 func TestReportsOfOlderWorkers(t *testing.T) {
 	const broke, failed = pb.OutcomeKind_OUTCOME_WORKER_ERROR, pb.OutcomeKind_OUTCOME_FAILED
-	deployment := &pb.JobSpec{Concurrency: &pb.Concurrency{Key: "deploy"}}
 	for _, c := range []struct {
 		report    *pb.Outcome
 		cause     Cause
@@ -22,18 +21,10 @@ func TestReportsOfOlderWorkers(t *testing.T) {
 		{&pb.Outcome{Kind: failed, ExitCode: 1, Message: FullDiskPrefix}, "", true},
 		{&pb.Outcome{Kind: failed, Message: "no such commit"}, "", false},
 	} {
-		o, kind := c.report, c.report.Kind
+		o := c.report
 		AddFacts(o)
 		if CauseOf(o) != c.cause || (o.Command == pb.CommandState_COMMAND_STATE_FAILED) != c.hasFailed {
 			t.Errorf("the facts are %v", o)
-		}
-		AdaptToOlderNodes(&pb.JobSpec{}, o)
-		if o.Kind != kind {
-			t.Errorf("an ordinary job gets %v", o)
-		}
-		AdaptToOlderNodes(deployment, o)
-		if (o.Kind == failed) != (c.hasFailed || kind == failed) {
-			t.Errorf("a deployment gets %v", o)
 		}
 	}
 }

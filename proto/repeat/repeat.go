@@ -1,6 +1,6 @@
 // Package repeat reads the facts from which the cluster decides whether a job runs again, and tells
-// why a job did. The decision itself is in package fsm. Workers and nodes from before feature level
-// 17 have no fields for these facts; older.go translates for them.
+// why a job did. The decision itself is in package fsm. Outcomes that were stored before feature
+// level 17 have no fields for these facts; older.go finds them in the rest.
 package repeat
 
 import (
