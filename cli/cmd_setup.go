@@ -84,7 +84,7 @@ func newSetupSSH(e *cmdenv.Env) *cobra.Command {
 		Use: "ssh [NODE...]", Short: "Set up, extend or restore a cluster over ssh",
 		Long: "Set up a cluster on Linux machines with systemd, using your ssh and its configuration, and sudo unless you log " +
 			"in as root. The command checks all machines, installs weir, starts the nodes and workers, and runs test builds. " +
-			"Workers also get git, runc and slirp4netns from apt-get or dnf.\n\n" +
+			"Workers also get git, git-lfs, runc and slirp4netns from apt-get or dnf.\n\n" +
 			"Name 1, 3 or 5 nodes as you would for ssh. All machines, yours too, must reach them at port 7000 of the host " +
 			"that ssh connects to; for another address, write NODE=HOST or NODE=HOST:PORT.\n\n" +
 			"If the nodes are in several datacentres, name these with --zone: in three or more, the cluster survives the loss of any one. " +

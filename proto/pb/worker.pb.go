@@ -1319,6 +1319,7 @@ type Grant struct {
 	ServerWaits        []*ServerWait `protobuf:"bytes,21,rep,name=server_waits,json=serverWaits,proto3" json:"server_waits,omitempty"`                         // from the outcomes of earlier attempts
 	MarksReports       bool          `protobuf:"varint,22,opt,name=marks_reports,json=marksReports,proto3" json:"marks_reports,omitempty"`                     // always true, for 0.12.0: the cluster keeps Manifest.secret_in_reports
 	TakesLateArtifacts bool          `protobuf:"varint,23,opt,name=takes_late_artifacts,json=takesLateArtifacts,proto3" json:"takes_late_artifacts,omitempty"` // always true, for 0.12.0: the cluster knows FinishedAttempt.offers_artifacts
+	FromGateway        *bool         `protobuf:"varint,24,opt,name=from_gateway,json=fromGateway,proto3,oneof" json:"from_gateway,omitempty"`                  // a gateway for OCluster has submitted the job; absent: the leader is of 0.12.0
 	unknownFields      protoimpl.UnknownFields
 	sizeCache          protoimpl.SizeCache
 }
@@ -1510,6 +1511,13 @@ func (x *Grant) GetMarksReports() bool {
 func (x *Grant) GetTakesLateArtifacts() bool {
 	if x != nil {
 		return x.TakesLateArtifacts
+	}
+	return false
+}
+
+func (x *Grant) GetFromGateway() bool {
+	if x != nil && x.FromGateway != nil {
+		return *x.FromGateway
 	}
 	return false
 }
@@ -2634,7 +2642,7 @@ const file_weir_v1_worker_proto_rawDesc = "" +
 	"\bRedirect\x12\x16\n" +
 	"\x06leader\x18\x01 \x01(\tR\x06leader\x12\x1c\n" +
 	"\taddresses\x18\x02 \x03(\tR\taddresses\x12\x10\n" +
-	"\x03why\x18\x03 \x01(\tR\x03why\"\x81\x06\n" +
+	"\x03why\x18\x03 \x01(\tR\x03why\"\xba\x06\n" +
 	"\x05Grant\x12\x14\n" +
 	"\x05lease\x18\x01 \x01(\x04R\x05lease\x12\x10\n" +
 	"\x03job\x18\x02 \x01(\x04R\x03job\x12\x18\n" +
@@ -2663,7 +2671,9 @@ const file_weir_v1_worker_proto_rawDesc = "" +
 	"moves_jobs\x18\x14 \x01(\bR\tmovesJobs\x126\n" +
 	"\fserver_waits\x18\x15 \x03(\v2\x13.weir.v1.ServerWaitR\vserverWaits\x12#\n" +
 	"\rmarks_reports\x18\x16 \x01(\bR\fmarksReports\x120\n" +
-	"\x14takes_late_artifacts\x18\x17 \x01(\bR\x12takesLateArtifacts\"\x95\x04\n" +
+	"\x14takes_late_artifacts\x18\x17 \x01(\bR\x12takesLateArtifacts\x12&\n" +
+	"\ffrom_gateway\x18\x18 \x01(\bH\x00R\vfromGateway\x88\x01\x01B\x0f\n" +
+	"\r_from_gateway\"\x95\x04\n" +
 	"\n" +
 	"GrantFiles\x12\x16\n" +
 	"\x06source\x18\x01 \x01(\tR\x06source\x12\x16\n" +
@@ -2880,6 +2890,7 @@ func file_weir_v1_worker_proto_init() {
 	file_weir_v1_bundle_proto_init()
 	file_weir_v1_job_proto_init()
 	file_weir_v1_worker_proto_msgTypes[5].OneofWrappers = []any{}
+	file_weir_v1_worker_proto_msgTypes[15].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

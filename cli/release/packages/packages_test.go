@@ -70,7 +70,8 @@ func TestOnDebian(t *testing.T) {
 	t.Run("ssh", func(t *testing.T) {
 		t.Parallel()
 		for program, debianPackage := range map[string]string{
-			"ip": "iproute2", "/usr/sbin/sshd": "openssh-server", "sudo": "sudo", "tcsh": "tcsh", "runc": "runc", "slirp4netns": "slirp4netns", "make": "make",
+			"ip": "iproute2", "/usr/sbin/sshd": "openssh-server", "sudo": "sudo", "tcsh": "tcsh", "runc": "runc",
+			"git-lfs": "git-lfs", "slirp4netns": "slirp4netns", "make": "make",
 		} {
 			testenv.Need(t, program, debianPackage)
 		}

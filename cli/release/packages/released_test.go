@@ -49,6 +49,7 @@ func buildReleases(t *testing.T, withPackages bool) (files []string) {
 		"/usr/sbin/sshd":  "openssh-server",
 		"sudo":            "sudo",
 		"runc":            "runc",
+		"git-lfs":         "git-lfs",
 		"slirp4netns":     "slirp4netns",
 	} {
 		testenv.Need(t, program, debianPackage)

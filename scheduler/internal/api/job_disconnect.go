@@ -6,7 +6,6 @@ import (
 	"sync"
 	"time"
 
-	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/weirbuild/weir/fsm"
@@ -16,6 +15,7 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/proto/reason"
 	"github.com/weirbuild/weir/scheduler/internal/auth"
+	"github.com/weirbuild/weir/scheduler/internal/leader"
 )
 
 // A job with cancel_on_disconnect is cancelled once no client has watched it for a grace period. Only the
@@ -167,7 +167,7 @@ func (s *jobService) cancelAbandonedJob(leadership context.Context, id fsm.JobID
 // clientBound returns the unfinished jobs that have cancel_on_disconnect set.
 func clientBound(st *fsm.State) (ids []fsm.JobID) {
 	add := func(j *fsm.Job) {
-		if endsWithClient(j.Spec) {
+		if leader.EndsWithClient(j.Spec) {
 			ids = append(ids, j.ID)
 		}
 	}
@@ -183,33 +183,6 @@ func clientBound(st *fsm.State) (ids []fsm.JobID) {
 		add(j)
 	}
 	return ids
-}
-
-// cancelOnDisconnect returns the protobuf field number of JobSpec.cancel_on_disconnect.
-var cancelOnDisconnect = sync.OnceValue(func() protowire.Number {
-	return (&pb.JobSpec{}).ProtoReflect().Descriptor().Fields().ByName("cancel_on_disconnect").Number()
-})
-
-// endsWithClient reports whether a marshalled JobSpec has cancel_on_disconnect set. It does not
-// decode the other fields, since there may be a million jobs.
-func endsWithClient(spec []byte) bool {
-	for len(spec) > 0 {
-		number, kind, n := protowire.ConsumeTag(spec)
-		if n < 0 {
-			return false
-		}
-		spec = spec[n:]
-		if number == cancelOnDisconnect() && kind == protowire.VarintType {
-			set, _ := protowire.ConsumeVarint(spec)
-			return set != 0
-		}
-		n = protowire.ConsumeFieldValue(number, kind, spec)
-		if n < 0 {
-			return false
-		}
-		spec = spec[n:]
-	}
-	return false
 }
 
 // checkMayCancelOnDisconnect checks that a caller may watch a job with cancel_on_disconnect, which needs the right to

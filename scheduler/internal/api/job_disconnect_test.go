@@ -9,6 +9,7 @@ import (
 	"github.com/weirbuild/weir/fsm"
 	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/scheduler/internal/leader"
 )
 
 func TestAbsences(t *testing.T) {
@@ -74,11 +75,11 @@ func TestEndsWithClient(t *testing.T) {
 		spec.CancelOnDisconnect, spec.Limits, spec.Git = with, &pb.Limits{Pids: 1}, &pb.GitContext{Url: "https://example.org/a"}
 		text, err := marshal.Marshal(spec)
 		testenv.Must(t, err)
-		if endsWithClient(text) != with {
+		if leader.EndsWithClient(text) != with {
 			t.Errorf("a job with cancel_on_disconnect = %v is taken for another", with)
 		}
 		for n := range text { // a spec that cannot be parsed must not cause a panic
-			endsWithClient(text[:n])
+			leader.EndsWithClient(text[:n])
 		}
 	}
 }

@@ -3,23 +3,18 @@ package api
 import (
 	"context"
 	"fmt"
-	"strings"
 	"time"
 
 	"github.com/weirbuild/weir/fsm"
 	"github.com/weirbuild/weir/internal/protocol/gatewayjob"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/scheduler/internal/auth"
+	"github.com/weirbuild/weir/scheduler/internal/leader"
 )
-
-// isGatewayJob reports whether a gateway for OCluster has submitted a job.
-func isGatewayJob(j *fsm.Job) bool {
-	return strings.HasPrefix(j.RequestKey, gatewayjob.KeyPrefix) && endsWithClient(j.Spec)
-}
 
 // awaitsGateway reports whether a job must not start, because its gateway or its client is away.
 func (s *jobService) awaitsGateway(j *fsm.Job) bool {
-	return isGatewayJob(j) && !s.claims.isWanted(j, time.Duration(s.Store.Now()-j.Submitted)*time.Millisecond)
+	return leader.IsGatewayJob(j) && !s.claims.isWanted(j, time.Duration(s.Store.Now()-j.Submitted)*time.Millisecond)
 }
 
 // gatewayGrace returns how long the jobs of a pool wait for their gateway.
@@ -36,7 +31,7 @@ func (s *jobService) gatewayGrace(pool string) time.Duration {
 // markGatewayAway starts the grace period of a gateway's job. It returns false for other jobs.
 func (s *jobService) markGatewayAway(id fsm.JobID) bool {
 	j, refusal := s.localJob(uint64(id))
-	if refusal != nil || !isGatewayJob(j) {
+	if refusal != nil || !leader.IsGatewayJob(j) {
 		return false
 	}
 	s.absences.markAwayFor(id, s.gatewayGrace(j.Pool))

@@ -29,7 +29,7 @@ type Place struct {
 // with the rights of the job's user, who must own the directory that Prepare made, and contacts
 // no server. Its errors are like those of Prepare.
 func (s *Source) Checkout(ctx context.Context, r Request, p Place, log io.Writer) error {
-	w := &worktree{Source: s, Place: p, log: log}
+	w := &worktree{Source: s, Place: p, log: log, keepsPointers: r.LFS == TriesLFSFiles}
 	commits, err := w.resolveCommits(ctx, r.Commits)
 	if err != nil {
 		return err
@@ -57,7 +57,8 @@ func (s *Source) Checkout(ctx context.Context, r Request, p Place, log io.Writer
 type worktree struct {
 	*Source
 	Place
-	log io.Writer
+	log           io.Writer
+	keepsPointers bool // a missing file of Git LFS does not fail the checkout
 }
 
 // resolveCommits replaces the hashes of annotated tags by those of their commits if there is a
@@ -128,6 +129,7 @@ func (w *worktree) runProgram(ctx context.Context, log io.Writer, program string
 	settings := []string{fmt.Sprint("checkout.workers=", min(runtime.GOMAXPROCS(0), maxCheckoutWorkers))}
 	if w.lfs {
 		settings = append(settings, lfsFilters...)
+		settings = append(settings, fmt.Sprint("lfs.skipdownloaderrors=", w.keepsPointers))
 	}
 	return w.runGit(ctx, command{
 		program:  program,

@@ -143,5 +143,5 @@ func (b *checkoutBuilder) checkAndBuildSubmodule(ctx context.Context, parent Req
 		bare = false
 	}
 	return b.buildRepository(ctx, Request{URL: url, Commits: m.commits, Bare: bare, Tags: parent.Tags && !parent.Bare && !m.shallow,
-		Client: parent.Client, login: parent.login}, gitDir, depth)
+		LFS: parent.LFS, Client: parent.Client, login: parent.login}, gitDir, depth)
 }

@@ -115,7 +115,7 @@ func (t *treeReader) readSource(ctx context.Context, r Request, list *treeList, 
 		if err != nil || t.modules > maxModules || depth >= maxDepth {
 			return errIncomplete
 		}
-		err = t.readSource(ctx, Request{URL: url, Commits: m.commits, Bare: true, Client: r.Client, login: r.login}, nil, depth+1)
+		err = t.readSource(ctx, Request{URL: url, Commits: m.commits, Bare: true, LFS: r.LFS, Client: r.Client, login: r.login}, nil, depth+1)
 		if _, refused := errors.AsType[*jobfault.Failure](err); refused {
 			return errIncomplete
 		} else if err != nil {

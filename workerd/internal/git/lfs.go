@@ -17,11 +17,26 @@ import (
 	"github.com/weirbuild/weir/internal/protocol/logtext"
 	"github.com/weirbuild/weir/internal/text/lazyregexp"
 	"github.com/weirbuild/weir/workerd/internal/attempt/jobfault"
+	"github.com/weirbuild/weir/workerd/internal/attempt/outage"
 )
 
 // Git LFS stores large files outside a repository, which only has a pointer to each. The worker
 // fetches the files of a job's commits into its clone and copies them to the checkout. There,
 // git's filters replace the pointers, as in any clone.
+
+// LFSRule says when a checkout may keep the pointer of a file that .lfsconfig does not exclude.
+type LFSRule int
+
+const (
+	// NeedsLFSFiles allows no such pointer.
+	NeedsLFSFiles LFSRule = iota
+	// TriesLFSFiles keeps the pointers of the files that the worker cannot get at its first try. It is for OCluster's
+	// jobs, which have always had pointers, and whose repositories belong to strangers.
+	TriesLFSFiles
+	// NeedsLFSFilesIfInstalled allows pointers on a worker without git-lfs. It is for 0.12.0, whose leader does not
+	// say which jobs are OCluster's.
+	NeedsLFSFilesIfInstalled
+)
 
 // lfsObjects is the directory of Git LFS files in a repository. The files are named by their
 // hashes.
@@ -53,10 +68,13 @@ func (l *lfsList) Write(p []byte) (int, error) {
 
 // fetchLFS fetches the commits' files from Git LFS. The clone is locked. If the server refuses
 // a file, it only logs why: the checkout fails if git needs that file, and only git knows whether it does.
-func (c *clone) fetchLFS(ctx context.Context) error {
+func (c *clone) fetchLFS(ctx context.Context, rule LFSRule) error {
 	uses, err := c.usesLFS(ctx)
 	if err != nil || !uses {
 		return err
+	}
+	if !c.lfs && rule == NeedsLFSFiles {
+		return c.refusePointers(ctx)
 	}
 	if !c.lfs {
 		_, err := fmt.Fprintf(c.out,
@@ -67,9 +85,11 @@ func (c *clone) fetchLFS(ctx context.Context) error {
 	c.lfsFiles = map[string]bool{}
 	for _, commit := range c.commits { // each commit has its own .lfsconfig
 		err := c.fetchLFSOf(ctx, commit)
-		if refused, ok := errors.AsType[*jobfault.Failure](err); ok {
+		_, isRefused := errors.AsType[*jobfault.Failure](err)
+		_, isAway := errors.AsType[*outage.Error](err)
+		if isRefused || (isAway && rule == TriesLFSFiles) {
 			c.lfsRefused = true
-			_, err = fmt.Fprintf(c.out, "Could not fetch all Git LFS files of %s: %s\n", c.url, refused)
+			_, err = fmt.Fprintf(c.out, "Could not fetch all Git LFS files of %s: %s\n", c.url, err)
 		}
 		if err != nil {
 			return err
@@ -230,14 +250,13 @@ func copyLFSFile(from, to, hash string) error {
 	return errors.Join(err, out.Close())
 }
 
-// lfsFilters make git replace pointers by their files, and fail if one is missing. Programs of
-// the job use the filters of their own machine or image.
+// lfsFilters make git replace pointers by their files. Programs of the job
+// use the filters of their own machine or image.
 var lfsFilters = []string{
 	"filter.lfs.clean=git-lfs clean -- %f",
 	"filter.lfs.smudge=git-lfs smudge -- %f",
 	"filter.lfs.process=git-lfs filter-process",
 	"filter.lfs.required=true",
-	"lfs.skipdownloaderrors=false",
 	"lfs.url=file:///files-that-the-worker-has-fetched", // a dummy URL, so that git-lfs contacts no server
 	"lfs.transfer.maxretries=1",
 }

@@ -11,6 +11,8 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"os"
+	"path/filepath"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -128,7 +130,7 @@ func TestLFSFilesAreCheckedOut(t *testing.T) {
 	}
 }
 
-// No build runs on a pointer in place of its file, unless the worker has no git-lfs.
+// No build runs on a pointer in place of its file.
 func TestMissingLFSFilesFailTheCheckout(t *testing.T) {
 	needLFS(t)
 	s, b := newServer(t), newFixture(t)
@@ -158,11 +160,79 @@ func TestMissingLFSFilesFailTheCheckout(t *testing.T) {
 	}
 	err := b.Prepare(t.Context(), Request{URL: r.url, Commits: []string{lost}, NeedsAll: true}, t.TempDir(), io.Discard)
 	wantFailure(t, err, "not all Git LFS files")
-	b.lfs = false
-	dir, log := b.mustCheckout(t, r.url, lost)
+
+	// OCluster's jobs keep the pointer, and do not wait for a server that is away.
+	b.lfsRule = TriesLFSFiles
+	b.outage.Limit = time.Hour
+	for _, status := range []int64{0, http.StatusForbidden, http.StatusServiceUnavailable} {
+		l.status.Store(status)
+		dir, _ := b.mustCheckout(t, r.url, lost)
+		wantFile(t, dir, "lost.bin", pointer)
+	}
+	l.status.Store(0)
+	dir, _ := b.mustCheckout(t, r.url, r.commitAndPush(".lfsconfig", "", "kept.bin", l.pointer("kept", true)))
+	wantFile(t, dir, "kept.bin", "kept")
 	wantFile(t, dir, "lost.bin", pointer)
-	if !strings.Contains(log, "git-lfs is not installed on this worker") {
-		t.Errorf("without git-lfs: log %q", log)
+}
+
+// A worker without git-lfs refuses just those commits whose checkout git-lfs would change.
+func TestWorkerWithoutLFSPassesOnPointers(t *testing.T) {
+	needLFS(t)
+	s, with, without := newServer(t), newFixture(t), newFixture(t)
+	without.lfs = false
+	l := s.startLFS()
+	r := s.repo(t, "project")
+	const name = "data/sub/a b\u00e4.bin"
+	pointer := l.pointer("a file", true)
+	r.commitAndPush("data/.gitattributes", tracked, name, pointer, "example.txt", pointer, "data/plain.bin", "never converted")
+	refusals := 0
+	settings := []string{
+		"", "fetchexclude = data", "fetchexclude = sub", "fetchexclude = /sub", "fetchexclude = x, *.bin",
+		"fetchexclude = data/sub/", "fetchexclude = data/**", "fetchexclude = *",
+		"fetchinclude = other", "fetchinclude = other,data/sub", "fetchinclude = data\nfetchexclude = a*",
+	}
+	settings = settings[:testenv.Shrink(t, len(settings), 2)]
+	for _, setting := range settings {
+		commit := r.commitAndPush(".lfsconfig", "[lfs]\n"+setting+"\n")
+		dir, _ := with.mustCheckout(t, r.url, commit)
+		content, err := os.ReadFile(filepath.Join(dir, name))
+		testenv.Must(t, err)
+		isNeeded := string(content) != pointer
+
+		watch := new(outage.Watch)
+		_, _, err = without.checkout(outage.WithWatch(t.Context(), watch), r.url, commit)
+		if (err != nil) != isNeeded || watch.LacksAccess() != isNeeded {
+			t.Errorf("%q: git-lfs replaces the pointer: %v; without it: %v, and the job may move: %v", setting, isNeeded, err, watch.LacksAccess())
+		} else if isNeeded {
+			refusals++
+			wantFailure(t, err, "this worker has no git-lfs")
+		}
+	}
+	if refusals == 0 || refusals == len(settings) {
+		t.Errorf("%d of %d commits were refused", refusals, len(settings))
+	}
+
+	// A cached step must not stand in for the checkout, also if the pointer is in a submodule.
+	commit := r.commitAndPush(".lfsconfig", "")
+	outer := s.repo(t, "outer")
+	write(t, outer.work+"/.gitmodules", "[submodule \"lib\"]\n\tpath = lib\n\turl = ../project.git\n")
+	outer.git("update-index", "--add", "--cacheinfo", "160000,"+commit+",lib")
+	outer.git("add", ".gitmodules")
+	outer.git("commit", "--quiet", "--message", "with a submodule")
+	outer.push("refs/heads/main")
+	for _, request := range []Request{{URL: r.url, Commits: []string{commit}}, {URL: outer.url, Commits: []string{outer.head()}}} {
+		if found, _ := without.Fingerprint(t.Context(), request, []Selection{{Path: "."}}, io.Discard); len(found.Selections) > 0 {
+			t.Errorf("%s has a fingerprint", request.URL)
+		}
+	}
+	_, _, err := without.checkout(t.Context(), outer.url, outer.head())
+	wantFailure(t, err, "this worker has no git-lfs")
+	for _, without.lfsRule = range []LFSRule{TriesLFSFiles, NeedsLFSFilesIfInstalled} {
+		dir, log := without.mustCheckout(t, outer.url, outer.head())
+		wantFile(t, dir, "lib/"+name, pointer)
+		if !strings.Contains(log, "git-lfs is not installed on this worker") {
+			t.Errorf("log %q", log)
+		}
 	}
 }
 

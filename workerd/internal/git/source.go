@@ -59,6 +59,8 @@ type Request struct {
 	NeedsAll bool
 	// NoSubmodules leaves the directories of submodules empty. Their servers are not contacted.
 	NoSubmodules bool
+	// LFS says when the checkout may have pointers in place of the files in Git LFS.
+	LFS LFSRule
 
 	Client Client
 	login  *jobLogin // the job's own git credentials; set by openLogin

@@ -38,6 +38,7 @@ type fixture struct {
 	tags   bool // sets Request.Tags, which costs eight more processes for each checkout
 
 	noSubmodules bool
+	lfsRule      LFSRule
 }
 
 func newFixture(t *testing.T) *fixture {
@@ -70,7 +71,7 @@ func newConfiguredFixture(t *testing.T, c Config) *fixture {
 // checkout does what an executor does, and returns the checkout's directory.
 func (b *fixture) checkout(ctx context.Context, url string, commits ...string) (dir, log string, err error) {
 	var out bytes.Buffer
-	r := Request{URL: url, Commits: commits, Bare: b.bare, Tags: b.tags, NoSubmodules: b.noSubmodules, Client: b.client}
+	r := Request{URL: url, Commits: commits, Bare: b.bare, Tags: b.tags, NoSubmodules: b.noSubmodules, LFS: b.lfsRule, Client: b.client}
 	attempt := filepath.Join(b.work, fmt.Sprint(b.count.Add(1)))
 	dir = filepath.Join(attempt, "checkout")
 	if err := os.Mkdir(attempt, 0o700); err != nil {

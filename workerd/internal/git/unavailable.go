@@ -39,7 +39,7 @@ func (c *clone) lockWithRetry(ctx context.Context, r Request, rebuild bool) (unl
 			rebuild = false
 			if err = c.confirmAccess(ctx, r); err == nil {
 				c.recordRepository()
-				err = c.fetchLFS(ctx)
+				err = c.fetchLFS(ctx, r.LFS)
 			}
 			if err != nil {
 				unlock()

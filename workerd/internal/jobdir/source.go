@@ -140,7 +140,18 @@ func (a *Attempt) gitRequest(seesGit bool) git.Request {
 	repo := a.Task.Spec.GetGit()
 	client := git.Client{Name: t.Client, Scope: t.CacheScope, Credentials: t.GitCredentials, ProvenClones: a.provenClones}
 	return git.Request{URL: repo.GetUrl(), Commits: repo.GetCommits(), Bare: !seesGit || repo.GetNoHistory(), Tags: seesGit,
-		NoSubmodules: repo.GetNoSubmodules(), Client: client}
+		NoSubmodules: repo.GetNoSubmodules(), LFS: a.chooseLFSRule(), Client: client}
+}
+
+func (a *Attempt) chooseLFSRule() git.LFSRule {
+	switch {
+	case a.Task.IsFromGateway:
+		return git.TriesLFSFiles
+	case a.Task.MayBeFromGateway:
+		return git.NeedsLFSFilesIfInstalled
+	default:
+		return git.NeedsLFSFiles
+	}
 }
 
 // checkOutRepository makes the checkout with the rights of the attempt's user. Except on the host, only

@@ -361,7 +361,7 @@ const aptUpdate = `for _ in $(seq 300); do ` + aptGet + ` update >log 2>&1 && br
 // that is done.
 const finishDpkg = `[ -z "$(ls /var/lib/dpkg/updates)" ] || DEBIAN_FRONTEND=noninteractive dpkg --configure -a >log 2>&1 || :`
 
-// Install installs the weir that Prepare has uploaded. On a worker it also installs git, runc and
+// Install installs the weir that Prepare has uploaded. On a worker it also installs git, git-lfs, runc and
 // slirp4netns if they are missing. The returned text says which of these were installed and which
 // failed.
 func (r *Remote) Install(isWorker bool) (output string, err error) {
@@ -388,7 +388,7 @@ func (r *Remote) Install(isWorker bool) (output string, err error) {
 		return "", nil
 	}
 	return r.shell.Run(`refreshed=
-for name in git runc slirp4netns; do
+for name in git git-lfs runc slirp4netns; do
 	! command -v $name >/dev/null || continue
 	[ -n "$refreshed" ] || { ` + repair + "; " + refresh + `; }
 	refreshed=yes

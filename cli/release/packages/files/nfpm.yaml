@@ -10,7 +10,7 @@ description: |-
   weir runs builds on a cluster of workers. This package contains the client, the
   scheduler node and the worker. It does not start them: see
   weir setup --help.
-recommends: [git, runc, slirp4netns]
+recommends: [git, git-lfs, runc, slirp4netns]
 overrides:
   deb:
     depends: [passwd]

@@ -128,6 +128,12 @@ func (w *Watch) LacksAccess() bool {
 	return w.lacksAccess
 }
 
+// NoteLackOfAccess records that this worker lacks something that the job needs, and that another may have.
+func NoteLackOfAccess(ctx context.Context) {
+	w, _ := ctx.Value(watchKey{}).(*Watch)
+	w.setLacksAccess(true)
+}
+
 // ForgetLackOfAccess records that the job does not need what its worker could not fetch.
 func ForgetLackOfAccess(ctx context.Context) {
 	w, _ := ctx.Value(watchKey{}).(*Watch)
