@@ -199,8 +199,12 @@ func TestDryRun(t *testing.T) {
 	})
 	t.Run("applies the pool's limits", func(t *testing.T) {
 		m.RunAsAdmin("pool", "set", pool, "--max-upload-files", "15")
-		if plan := newDesk(t, m, "").compareWithJob(""); len(plan.Repositories) > 0 {
-			t.Errorf("the plan has a .git that does not fit: %v", plan)
+		d := newDesk(t, m, "")
+		for _, command := range []string{"run --dry-run", "run -- true"} {
+			if said, err := d.newCommand(command).CombinedOutput(); err == nil || !strings.Contains(string(said), "--include-git=false") {
+				t.Errorf("with a .git that does not fit, weir %s has ended with %v: %s", command, err, said)
+			}
 		}
+		d.compareWithJob("--include-git=false")
 	})
 }

@@ -210,7 +210,7 @@ func TestWorkspace(t *testing.T) {
 			}
 		},
 		"gives git the local answers": checkGitAnswers,
-		"leaves .git out where it is not wanted, or cannot be sent": func(w *world) {
+		"leaves .git out where it is not wanted, or is no repository": func(w *world) {
 			w = w.inNewTree(`echo 1 >a && mkdir -p false/.git`)
 			w.expect(`weir run --include-git=false -- test ! -e .git >/dev/null 2>&1`, result{})
 			w.expect(`echo 'include-git: true' >.weir.yaml; weir submit --upload . -- test ! -e .git >/dev/null`, result{Err: "weir submit ignores .weir.yaml"})

@@ -39,7 +39,7 @@ type FileOptions struct {
 	IsBrief            bool         // a person watches weir run: name no upload, and the ignored files only after a failure
 	Includes           []string     // patterns of files to upload although git ignores them
 	IncludeGit         bool
-	PrefersGit         bool // send .git if possible, but do not fail without it
+	PrefersGit         bool // send .git unless the directory is no repository
 	GitScope           gitexport.Scope
 	MayBorrow          bool // the upload may reuse data from the uploads of other machines; never with ForWorkspace
 	ReplacesDonors     bool // send the data that an earlier try has borrowed, since the cluster may have lost it

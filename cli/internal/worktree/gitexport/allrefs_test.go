@@ -3,6 +3,7 @@
 package gitexport_test
 
 import (
+	"errors"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -117,7 +118,6 @@ func TestAllRefsGiveTheRunnersAnswers(t *testing.T) {
 			runner := forge{t, f.dir}.checkOut(c.script)
 			r, err := upload.Send(t.Context(), store, upload.Options{Dir: runner, WithGit: true, GitScope: pullRequestScope})
 			testenv.Must(t, err)
-			testenv.Must(t, r.RefsError)
 			job := store.UnpackTree(t, r.Layers)
 			compareAnswers(t, job, runner, "for-each-ref --format=%(refname):%(objecttype):%(objectname):%(*objectname):%(symref)",
 				"describe", "describe --all", "merge-base origin/release HEAD", "merge-base origin/stale HEAD",
@@ -221,12 +221,12 @@ func TestAllFilesAreSent(t *testing.T) {
 	}
 }
 
-func TestAllRefsGiveWayToLimitsAndDamage(t *testing.T) {
+func TestOnlyTheFilesOfRefsAreLeftOut(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
 	store, f := uploadtest.NewStore(t), newForge(t)
 	f.runScript(f.dir, "git checkout -q release; head -c 300000 /dev/urandom >large; commit large; git checkout -q main")
 	runner := f.checkOut("git clone -b fix $URL .")
-	o := upload.Options{Dir: runner, WithGit: true, GitIsOptional: true, GitScope: pullRequestScope}
+	o := upload.Options{Dir: runner, WithGit: true, GitScope: pullRequestScope}
 	o.AwaitLimits = func() (bundle.Limits, error) { return bundle.Limits{Files: 1000, Bytes: 200_000}, nil }
 	r, err := upload.Send(t.Context(), store, o)
 	testenv.Must(t, err)
@@ -239,9 +239,8 @@ func TestAllRefsGiveWayToLimitsAndDamage(t *testing.T) {
 	testenv.Must(t, err)
 
 	f.runScript(runner, "echo "+strings.Repeat("1", 40)+" >.git/refs/damaged")
-	r, err = upload.Send(t.Context(), store, o)
-	testenv.Must(t, err)
-	if r.RefsError == nil || r.GitError != nil {
-		t.Errorf("the refs fail with %v and .git with %v, want only the first", r.RefsError, r.GitError)
+	_, err = upload.Send(t.Context(), store, o)
+	if _, ok := errors.AsType[*upload.UnsentGitError](err); !ok {
+		t.Errorf("with a damaged ref, the upload has ended with %v", err)
 	}
 }

@@ -172,20 +172,17 @@ func TestExportHasTheIndexThatIsBeingCommitted(t *testing.T) {
 	}
 }
 
-func TestOptionalGitIsLeftOutIfItCannotBeSent(t *testing.T) {
-	store, dir := uploadtest.NewStore(t), newRepository(t)
-	for _, c := range []struct {
-		dir       string
-		limits    bundle.Limits
-		isLeftOut bool
-	}{{dir, bundle.Limits{}, false}, {dir, bundle.Limits{Files: 10}, true}, {t.TempDir(), bundle.Limits{}, true}} {
-		awaitLimits := func() (bundle.Limits, error) { return c.limits, nil }
-		r, err := upload.Send(t.Context(), store, upload.Options{Dir: c.dir, WithGit: true, GitIsOptional: true, AwaitLimits: awaitLimits})
-		testenv.Must(t, err)
-		_, statErr := os.Stat(filepath.Join(store.UnpackTree(t, r.Layers), ".git"))
-		if (r.GitError != nil) != c.isLeftOut || (statErr != nil) != c.isLeftOut {
-			t.Errorf("%+v: the result says %v, and the upload %v", c, r.GitError, statErr)
-		}
+func TestGitIsLeftOutOnlyIfThereIsNoRepository(t *testing.T) {
+	store := uploadtest.NewStore(t)
+	o := upload.Options{Dir: t.TempDir(), WithGit: true, MayLackRepository: true}
+	if r, err := upload.Send(t.Context(), store, o); err != nil || !r.LacksRepository {
+		t.Errorf("without a repository: %+v, %v", r, err)
+	}
+	o.Dir = newRepository(t)
+	o.AwaitLimits = func() (bundle.Limits, error) { return bundle.Limits{Files: 10}, nil }
+	_, err := upload.Send(t.Context(), store, o)
+	if unsent, ok := errors.AsType[*upload.UnsentGitError](err); !ok || !unsent.IsTooLarge() {
+		t.Errorf("with a .git over the limit: %v", err)
 	}
 }
 

@@ -19,8 +19,6 @@ func sendRepository(t *testing.T, s *uploadtest.MemoryStore, o upload.Options) s
 	o.WithGit = true
 	r, err := upload.Send(t.Context(), s, o)
 	testenv.Must(t, err)
-	testenv.Must(t, r.GitError)
-	testenv.Must(t, r.RefsError)
 	return s.UnpackTree(t, r.Layers)
 }
 
@@ -48,7 +46,7 @@ func TestRefsComeWithTheFilesThatFit(t *testing.T) {
 	}, "large history") {
 		*gitexport.MaxRefFilesBytes = c.packed
 		for range 2 { // the second upload reuses the exports
-			job := sendRepository(t, store, upload.Options{Dir: runner, Place: name, GitScope: pullRequestScope, GitIsOptional: true,
+			job := sendRepository(t, store, upload.Options{Dir: runner, Place: name, GitScope: pullRequestScope,
 				AwaitLimits: func() (bundle.Limits, error) { return bundle.Limits{Files: 1000, Bytes: c.pool}, nil }})
 			has := func(object string) bool { return askGit(job, "", "cat-file", "-s", object) != "failed" }
 			if old, tips := has("origin/stale~:large"), has("origin/stale:large"); old != c.hasOld || tips != c.hasTips {

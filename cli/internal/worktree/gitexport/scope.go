@@ -47,12 +47,13 @@ func (s Scope) FindDir(stateDir string) string {
 
 // narrowScope returns the scope to try after an export has failed that had the given files.
 func (s Scope) narrowScope(failed addedFiles) Scope {
-	if s.addedFiles == noAddedFiles {
-		return Scope{}
-	}
-	s.addedFiles = max(s.addedFiles, failed) + 1
+	s.addedFiles = min(max(s.addedFiles, failed)+1, noAddedFiles)
 	return s
 }
+
+// CanNarrow reports whether the scope has files that a job can go without. It never goes without a ref,
+// or without the files that its user has asked for.
+func (s Scope) CanNarrow() bool { return s.AllRefs && !s.AllFiles && s.addedFiles < noAddedFiles }
 
 // NarrowAfter returns the scope to try after the summarised export has failed, or was too large.
 func (s Scope) NarrowAfter(failed Summary) Scope { return s.narrowScope(failed.addedFiles) }

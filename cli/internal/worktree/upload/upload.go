@@ -59,9 +59,8 @@ type Options struct {
 	// of a repository.
 	WithGit  bool
 	GitScope gitexport.Scope
-	// GitIsOptional leaves out .git instead of failing if it cannot be sent. Result.GitError then
-	// says why.
-	GitIsOptional bool
+	// MayLackRepository leaves out .git instead of failing if Dir is no repository.
+	MayLackRepository bool
 	// SecretFiles are the paths of local files that the job should not get; see Result.SecretsInGit.
 	SecretFiles []string
 	// WithReport adds a layers.Report for the workspace to the .git that is sent.
@@ -204,8 +203,7 @@ func (r *Result) newFileStack(store Store, stateDir string, selection *bundle.Se
 	return files
 }
 
-// sendFilesAndGit sends the files and, if the options ask for it, .git at the same time. If it leaves
-// out an optional .git, it sets r.GitError.
+// sendFilesAndGit sends the files and, if the options ask for it, .git at the same time.
 func (r *Result) sendFilesAndGit(ctx context.Context, files *stack, stateDir string, selection *bundle.Selection) (*sentStacks, error) {
 	o := &r.Options
 	var report []byte
@@ -225,33 +223,34 @@ func (r *Result) sendFilesAndGit(ctx context.Context, files *stack, stateDir str
 	if o.WithGit {
 		sends.Go(func() (err error) {
 			sent.git, sent.exported, err = r.sendGit(sendCtx, files.store, stateDir, selection, filesSent, report)
-			return r.handleGitError(sendCtx, err)
+			return r.checkGitError(sendCtx, err)
 		})
 	}
 	sendErr := sends.Wait()
 	if err := cmp.Or(o.checkLimits(selection.Files(), selection.Bytes), sendErr); err != nil {
 		return nil, err
 	}
-	if r.GitError != nil {
-		r.SecretsInGit = nil
+	if r.LacksRepository {
 		return &sentStacks{files: files, git: &stack{}}, nil
 	}
 	return sent, nil
 }
 
-// handleGitError takes the result of sendGit, and returns the error that ends the try. If the upload can
-// go on without .git, it keeps err in r.GitError instead.
-func (r *Result) handleGitError(ctx context.Context, err error) error {
+// checkGitError takes the result of sendGit, and returns the error that ends the try, if any.
+func (r *Result) checkGitError(ctx context.Context, err error) error {
 	o := &r.Options
-	if o.spoilsDryRun(err) {
-		return fmt.Errorf("plan the job's .git in %s: %w; if that disk is full, set TMPDIR; or give --include-git=false", os.TempDir(), err)
-	}
-	hasLostDonor := o.mayBorrow() && isEvicted(err) // Send then tries again without donors
-	if o.GitIsOptional && ctx.Err() == nil && !hasLostDonor {
-		r.GitError = err
+	isNoRepository := errors.Is(err, gitexport.ErrNoRepository)
+	switch {
+	case isNoRepository && o.MayLackRepository:
+		r.LacksRepository = true
 		return nil
+	case err == nil, isNoRepository, ctx.Err() != nil:
+		return err
+	case o.spoilsDryRun(err):
+		return fmt.Errorf("plan the job's .git in %s: %w; if that disk is full, set TMPDIR; or give --include-git=false", os.TempDir(), err)
+	default:
+		return &UnsentGitError{err}
 	}
-	return err
 }
 
 // recordLayers notes in r which files were sent, and which layers hold them.
