@@ -10,7 +10,6 @@ import (
 	"github.com/weirbuild/weir/internal/syncs"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/executor"
-	"github.com/weirbuild/weir/workerd/internal/consoles"
 )
 
 const (
@@ -85,7 +84,7 @@ func (w *Worker) logAwaitedJobs() {
 		var spec pb.JobSpec
 		_ = proto.Unmarshal(a.grant.Spec, &spec) // the attempt itself reports an unreadable spec
 		w.log.Info("waiting for a job", "job", a.grant.Job, "client", a.grant.Client, "age", time.Since(a.granted).Round(time.Second).String(),
-			"time_limit", durationFromMillis(a.grant.TimeLimitMs).String(), "shell", consoles.IsShell(&spec),
+			"time_limit", durationFromMillis(a.grant.TimeLimitMs).String(), "shell", executor.IsShell(&spec),
 			"to_end_it", fmt.Sprint("weir job cancel ", a.grant.Job))
 	}
 }

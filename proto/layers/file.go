@@ -23,6 +23,9 @@ const (
 	MissedHistoryAdvice = "--git-history all sends older files; see docs/reference/exec.md#git"
 	// MissedHistory is the file that appears in a .git when git has asked for an object that was not sent.
 	MissedHistory = "weir-missed-history"
+	// LackedHistory appears beside MissedHistory if the sent history refers to that object, and --git-history all
+	// would have sent it. A command that has lacked such an object does not succeed.
+	LackedHistory = "weir-lacked-history"
 	// HeldBack is a file in .git with a one-line message. The message names the files from git's
 	// history that the client has not sent because they may be confidential.
 	HeldBack = "weir-held-back"

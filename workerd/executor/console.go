@@ -5,6 +5,7 @@ import (
 	"io"
 	"syscall"
 
+	"github.com/weirbuild/weir/internal/protocol/shellcmd"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/supervise"
 )
@@ -105,4 +106,9 @@ func (c *Console) Variables() []string {
 		return nil
 	}
 	return []string{"TERM=" + c.Terminal.Term}
+}
+
+// IsShell reports whether a job was submitted by "weir shell".
+func IsShell(spec *pb.JobSpec) bool {
+	return shellcmd.IsShell(spec.GetCommand().GetArgv()) || shellcmd.IsShell(spec.GetSandbox().GetCommand().GetArgv())
 }

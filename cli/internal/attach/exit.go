@@ -43,6 +43,8 @@ func commandExitError(o *pb.Outcome) error {
 		return nil
 	case jobkind.HasPrepareFailed(o):
 		return errors.New(ui.Clean(o.Message))
+	case !hasCode && o.GetKind() == pb.OutcomeKind_OUTCOME_FAILED && o.GetLackedGitObject(): // the command did run to its end
+		return errors.New(ui.Clean(o.Message))
 	case !hasCode:
 		return errors.New("the command " + describeEnd(o))
 	case plainExit.MatchString(o.Message) && !isCodeReplaced:

@@ -5,8 +5,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/weirbuild/weir/internal/protocol/shellcmd"
-	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/workerd/executor"
 )
 
 // The code in this file warns users at terminals before their job ends for a known reason: its time
@@ -60,7 +59,7 @@ func (j *Job) announceTimeLimit(limit time.Duration) {
 	j.deadline = time.Now().Add(limit)
 	isToldByClient := j.spec.Reopens != 0 && j.spec.TimeLimitMs > 0
 	hasTerminal := j.command != nil && j.command.hasTerminal
-	if hasTerminal && IsShell(j.spec) && !isToldByClient {
+	if hasTerminal && executor.IsShell(j.spec) && !isToldByClient {
 		j.command.showNotice(fmt.Sprintf("the shell ends after %s; --timeout changes that", formatDuration(limit)))
 	}
 	left := min(timeLimitWarning, limit/2)
@@ -89,9 +88,4 @@ func describeTimeLeft(left time.Duration) string {
 func formatDuration(d time.Duration) string {
 	text := max(d.Round(time.Second), time.Second).String()
 	return strings.NewReplacer("h0m0s", "h", "m0s", "m").Replace(text)
-}
-
-// IsShell reports whether a job was submitted by "weir shell".
-func IsShell(spec *pb.JobSpec) bool {
-	return shellcmd.IsShell(spec.GetCommand().GetArgv()) || shellcmd.IsShell(spec.GetSandbox().GetCommand().GetArgv())
 }

@@ -48,6 +48,8 @@ type Attempt struct {
 	hasStarted   bool
 	graceEnd     atomic.Pointer[time.Time] // when the grace period ends; nil: nobody has asked the program to stop
 
+	hasCheckedHistory bool // ReportExit has been called
+
 	shared           *sharedDir
 	hasReportedStart bool
 	hasEnded         bool // EndCommand has been called
@@ -89,7 +91,7 @@ func (a *Area) Run(ctx context.Context, t executor.Task, out io.Writer, run func
 		outcome, err = executor.BlameJob(outcome, runErr)
 	}
 	if err == nil {
-		t.ReportExit(outcome)
+		outcome = attempt.ReportExit(outcome)
 	}
 	attempt.EndCommand()
 

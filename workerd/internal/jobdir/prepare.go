@@ -35,6 +35,7 @@ func (a *Attempt) RunPrepareScript(ctx context.Context, out io.Writer, run RunSc
 	_, _ = fmt.Fprintln(out, "Running "+line) // a broken log is reported when its last line is written
 	t.Console.ShowNotice("running " + line)
 	outcome, err := executor.BlameJob(run(listShellArguments(t.Spec.Prepare), chooseErrorStreams(t.Console)))
+	outcome = a.failIfHistoryLacked(outcome, "it exited with 0")
 	hasSucceeded := ctx.Err() == nil && err == nil && outcome.Kind == pb.OutcomeKind_OUTCOME_SUCCEEDED
 	t.Files.Workspace().EndPrepare(hasSucceeded, out)
 	switch {

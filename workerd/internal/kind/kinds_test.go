@@ -8,9 +8,11 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/weirbuild/weir/internal/testenv"
+	"github.com/weirbuild/weir/proto/layers"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/dockertest"
 	"github.com/weirbuild/weir/workerd/enginetest"
@@ -149,6 +151,34 @@ func TestKindsAgree(t *testing.T) {
 				if left, err := os.ReadDir(dir); err != nil || len(left) > 0 {
 					t.Errorf("left in %s: %v, %v", dir, left, err)
 				}
+			}
+		})
+	}
+}
+
+// The failure must be the exit that the worker stores, or a restart would report a success.
+func TestCommandThatLackedHistoryFailsAtItsExit(t *testing.T) {
+	for _, name := range []string{"command", "custom", "sandbox"} {
+		t.Run(name, func(t *testing.T) {
+			settings, runner := newSettings(t)
+			cluster := new(files.Cluster)
+			w := cluster.NewWorker(t, kinds[name].open(t, settings, runner), t.TempDir())
+			var stack files.Stack
+			cluster.UploadLayer(t, &stack, t.TempDir())
+			run := func(script string) files.Result {
+				spec := kinds[name].newJob(script, "")
+				spec.Layers = stack.WithEmptyGit()
+				spec.Upload = spec.Layers.Files[0]
+				return w.Run(spec)
+			}
+			const missed, lacked = "touch .git/" + layers.MissedHistory, "; touch .git/" + layers.LackedHistory
+			run(missed).Want(files.Succeeded, "", "Warning: git needed files that were not sent")
+			r := run(missed+lacked).Want(files.Failed, "", "Job failed: the command exited with 0, but git needed files that were not sent")
+			if r.Exit.GetKind() != files.Failed || r.ExitCode != 0 || !strings.Contains(r.Message, "--git-history all") {
+				t.Errorf("the exit is %v, and the outcome %v", r.Exit, r.Outcome)
+			}
+			if r := run(missed+lacked+"; exit 3").Want(files.Failed, "", "Warning: git needed"); r.ExitCode != 3 {
+				t.Errorf("the outcome is %v", r.Outcome)
 			}
 		})
 	}

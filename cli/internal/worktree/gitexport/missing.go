@@ -1,6 +1,13 @@
 package gitexport
 
-import "github.com/weirbuild/weir/proto/layers"
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/weirbuild/weir/proto/layers"
+)
 
 // This file has what git runs in a job when it needs an object or a filter that was not sent.
 
@@ -18,6 +25,38 @@ func addMissingRemote(files exportFiles) {
 	files["weir-remote"] = []byte(missingRemote)
 	files["weir-missing"] = []byte(missingScript)
 }
+
+// addLackCheck makes missingScript find out whether a wider scope would have sent the missing object.
+// withheld has the ids of the files that no scope sends.
+func addLackCheck(files exportFiles, objectFormat string, withheld map[string]string) {
+	noObject := strings.Repeat("f", 40)
+	if objectFormat != "sha1" {
+		noObject = strings.Repeat("f", 64)
+	}
+	// The greeting of a git server that takes requests for any object. git asks nothing of a server without refs.
+	line := noObject + " refs/weir/none\x00shallow filter allow-reachable-sha1-in-want object-format=" + objectFormat + "\n"
+	files["weir-greeting"] = fmt.Appendf(nil, "%04x%s0000", 4+len(line), line)
+	files["weir-withheld"] = []byte("none\n") // Some versions of grep take an empty list to match everything.
+	for _, id := range slices.Sorted(maps.Keys(withheld)) {
+		files["weir-withheld"] = fmt.Appendf(files["weir-withheld"], "?%s\n", id)
+	}
+	files["weir-missing"] = []byte(lackCheck + missingScript)
+}
+
+// lackCheck creates layers.LackedHistory if git wants an object that the sent history refers to. git also asks
+// for commits that it has never heard of, as in git cat-file -e after a force push, and that is no lack.
+//
+// git names the objects only to a server, so the script greets it as one. It reads just once, since git may
+// wait for an answer after its request. git rev-list prints each missing object as ?ID, and fetches none.
+const lackCheck = `dir=${0%/*}
+cat "$dir/weir-greeting"
+wanted=$(dd bs=16384 count=1 2>/dev/null | sed -n 's/^....want \([0-9a-f]*\).*/?\1/p' | grep -vxFf "$dir/weir-withheld")
+if test -n "$wanted" && ! test -e "$dir/` + layers.LackedHistory + `"; then
+	cut -f1 "$dir/FETCH_HEAD" 2>/dev/null |
+		git --git-dir="$dir" rev-list --quiet --objects --missing=print --ignore-missing --all --stdin |
+		grep -qxF "$wanted" && : >>"$dir/` + layers.LackedHistory + `"
+fi
+`
 
 // missingRemote is git configuration that makes the export a partial clone. In an ordinary
 // repository, some commands treat a missing tree as empty. In a partial clone git asks the remote

@@ -50,7 +50,7 @@ func (x *export) fetchAllObjects(ctx context.Context, commits []string) {
 }
 
 // runFetchingGit runs a command that may ask the remote, unless there is no input. It ignores a
-// failure: if the build needs an object that is still missing, its job warns.
+// failure: if the build needs an object that is still missing, its job says so.
 func (x *export) runFetchingGit(ctx context.Context, input []string, args ...string) {
 	if len(input) == 0 {
 		return

@@ -42,6 +42,9 @@ func (x *export) makePlan(ctx context.Context, h *history, index []string, index
 	if !p.HasOlderFiles || len(p.withheld) > 0 {
 		addMissingRemote(p.files)
 	}
+	if !p.HasOlderFiles && !x.scope.AllFiles {
+		addLackCheck(p.files, x.refs.objectFormat, p.withheld)
+	}
 	explainWithheldFiles(p.files, p.withheld)
 	return p, nil
 }

@@ -228,9 +228,10 @@ func (t *Tracker) listCommits(root *os.Root, disk *tree.Cursor, changesInGit git
 }
 
 // isMarkOfLackedObject reports whether a new file in a .git shows that git needed something that
-// was not uploaded. That is weir's own marker file, or an error log of Git LFS.
+// was not uploaded. That is one of weir's own marker files, or an error log of Git LFS.
 func isMarkOfLackedObject(name string) bool {
-	return path.Base(name) == layers.MissedHistory || strings.HasSuffix(path.Dir(name), ".git/lfs/logs")
+	base := path.Base(name)
+	return base == layers.MissedHistory || base == layers.LackedHistory || strings.HasSuffix(path.Dir(name), ".git/lfs/logs")
 }
 
 func describeChange(disk *tree.Cursor, f *tree.File) (bundle.Entry, error) {

@@ -2,9 +2,11 @@ package dirsync
 
 import (
 	"os"
+	"path"
 	"slices"
 
 	"github.com/weirbuild/weir/internal/tree"
+	"github.com/weirbuild/weir/proto/layers"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
@@ -19,8 +21,9 @@ type Command struct {
 	IsIdle bool // the command is a shell at its prompt, or has ended
 	IsLive bool // the command has --live, and is not a shell
 
-	busyOrder       int  // higher for a command that has become busy later
-	hasLackedObject bool // git needed something that was not uploaded
+	busyOrder        int  // higher for a command that has become busy later
+	hasLackedObject  bool // git needed something that was not uploaded
+	hasLackedHistory bool // a scan has found layers.LackedHistory, and removed it
 }
 
 // changeAuthors says which commands may have made the change of one name.
@@ -96,8 +99,20 @@ func (t *Tracker) attributeChanges(root *os.Root, all *Changes) {
 		_ = root.Remove(mark) // if the mark stays, later commands are warned too
 		for _, c := range authors {
 			c.hasLackedObject = true
+			c.hasLackedHistory = c.hasLackedHistory || path.Base(mark) == layers.LackedHistory
 		}
 	}
+}
+
+// HasLackedHistory reports whether a scan has found layers.LackedHistory while the command was busy.
+func (c *Command) HasLackedHistory() bool { return c.hasLackedHistory }
+
+// ListGitDirs returns the .git of the uploaded repository, and those of its submodules.
+func (t *Tracker) ListGitDirs() (dirs []string) {
+	for _, prefix := range listRepositories(t.files) {
+		dirs = append(dirs, prefix+".git")
+	}
+	return dirs
 }
 
 // SelectOwn returns the changes of a scan that belong to one command. It includes changes that git

@@ -50,6 +50,12 @@ func (c *Cluster) UploadLayer(t testing.TB, s *Stack, dir string) *pb.UploadLaye
 	return &pb.UploadLayers{Files: slices.Clone(s.ids), Tree: layers.Digest(files)}
 }
 
+// WithEmptyGit returns the stack's layers, and a layer with an empty directory .git.
+func (s *Stack) WithEmptyGit() *pb.UploadLayers {
+	git := []tree.File{{Name: ".git", Type: tree.Directory}} // every layer has it, for its listing
+	return &pb.UploadLayers{Files: slices.Clone(s.ids), Git: []string{s.ids[0]}, Tree: layers.Digest(s.files, git)}
+}
+
 // storeLayer stores some files, all directories and a listing.
 func (c *Cluster) storeLayer(t testing.TB, root *os.Root, isChanged map[string]bool, listing *pb.LayerListing) string {
 	t.Helper()

@@ -1,7 +1,9 @@
 package jobfilestest
 
 import (
+	"cmp"
 	"context"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -58,6 +60,7 @@ func (c *Cluster) NewWorker(t testing.TB, exec executor.Executor, dir string) *W
 type Result struct {
 	*pb.Outcome
 	Err       error
+	Exit      *pb.Outcome // what the worker would have stored at the command's exit
 	Job       uint64
 	Log       string
 	Artifacts string // NAME=CONTENT or NAME->TARGET for each, separated by spaces
@@ -94,6 +97,7 @@ func (w *Worker) RunUntil(spec *pb.JobSpec, line string, then func(stop context.
 		TimeLimit:  w.TimeLimit,
 		Secrets:    w.Secrets,
 	}
+	task.OnExit = func(o *pb.Outcome) { r.Exit = cmp.Or(r.Exit, proto.CloneOf(o)) }
 	r.Outcome, r.Err = w.exec.Run(ctx, task, log)
 	files.Caches().Finish(r.GetKind() == Succeeded)
 	if offer, _ := files.Offer(); offer != nil {
@@ -117,7 +121,7 @@ func (w *Worker) newGrant(spec *pb.JobSpec) transfer.Grant {
 	files := proto.CloneOf(w.Files)
 	files.Source = spec.Upload
 	if spec.Layers != nil {
-		files.MoreLayers = spec.Layers.Files[1:]
+		files.MoreLayers = slices.Concat(spec.Layers.Files[1:], spec.Layers.Git)
 	}
 	for _, job := range spec.Inputs {
 		files.Inputs = append(files.Inputs, c.findArtifacts(job).Id)

@@ -35,8 +35,9 @@ type Attempt struct {
 	workspace *openWorkspace
 	edits     atomic.Pointer[editSession] // nil if the job takes no edits, or not yet
 
-	gitDirs            []string // see listGitDirs; empty in a workspace
-	hasLackedGitObject bool
+	gitDirs             []string // see listGitDirs; empty in a workspace
+	hasLackedGitObject  bool
+	hasFailedForHistory bool // see CheckHistory
 
 	mu         sync.Mutex
 	editStream io.Writer // the stream to the client; see ServeEdits

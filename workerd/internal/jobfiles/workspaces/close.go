@@ -51,7 +51,7 @@ func (a *Attempt) ScanWorkspace(ctx context.Context, end WorkspaceEnd, log io.Wr
 	if err != nil {
 		return nil
 	}
-	if changes.HasLackedObject && !changes.HasMissedHistory {
+	if changes.HasLackedObject && !changes.HasMissedHistory && !a.hasFailedForHistory {
 		w.warnOfLackedObject(log)
 	}
 	switch refusal := describeRefusal(changes, end); {

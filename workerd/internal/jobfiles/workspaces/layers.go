@@ -6,13 +6,10 @@ import (
 	"io"
 	"os"
 	"path"
-	"strings"
 
 	"github.com/weirbuild/weir/internal/protocol/logtext"
-	"github.com/weirbuild/weir/internal/tree"
 	"github.com/weirbuild/weir/proto/bundle"
 	"github.com/weirbuild/weir/proto/layers"
-	"github.com/weirbuild/weir/workerd/internal/dirs/nofollow"
 	"github.com/weirbuild/weir/workerd/internal/jobfiles/dirsync"
 	"github.com/weirbuild/weir/workerd/internal/jobfiles/filetimes"
 	"github.com/weirbuild/weir/workerd/internal/jobfiles/jobtree"
@@ -38,18 +35,6 @@ func (a *Attempt) UnpackLayers(ctx context.Context, dir string, sources *filetim
 	return err
 }
 
-// describeLackedObject returns the warning for a checkout in which git needed objects that were not
-// uploaded to gitDir.
-func describeLackedObject(checkout *os.Root, gitDir string) string {
-	const maxBytes = 8 << 10
-	heldBack, err := tree.ReadFile(checkout, gitDir+"/"+layers.HeldBack, maxBytes)
-	if err != nil {
-		return layers.MissedHistoryWarning + layers.MissedHistoryAdvice
-	}
-	line, _, _ := strings.Cut(string(heldBack), "\n")
-	return layers.MissedHistoryWarning + strings.Replace(line, "weir: ", "weir has ", 1) + "; for others, " + layers.MissedHistoryAdvice
-}
-
 // listGitDirs returns the .git of an upload's repository, and those of its submodules.
 func listGitDirs(upload *layers.Tree) (dirs []string) {
 	for i := range upload.Files {
@@ -59,40 +44,6 @@ func listGitDirs(upload *layers.Tree) (dirs []string) {
 	}
 	return dirs
 }
-
-// warnOfLackedObject warns the user that git in the workspace needed objects that were not
-// uploaded.
-func (w *openWorkspace) warnOfLackedObject(log io.Writer) {
-	root, err := nofollow.OpenRoot(w.Dir, w.dirName)
-	if err != nil { // unlikely: the directory has just been scanned
-		return
-	}
-	defer root.Close()
-	w.tellUser(log, "%s", describeLackedObject(root, ".git"))
-}
-
-// WarnOfMissingGitObject warns the user if git, in a job without a workspace, needed objects that were
-// not uploaded. The build may have hidden git's own message.
-func (a *Attempt) WarnOfMissingGitObject(t jobtree.Tree, log io.Writer) {
-	if a == nil || len(a.gitDirs) == 0 {
-		return
-	}
-	root, err := t.OpenCheckout()
-	if err != nil { // the job has removed the checkout
-		return
-	}
-	defer root.Close()
-	for _, dir := range a.gitDirs {
-		if _, err := root.Lstat(dir + "/" + layers.MissedHistory); err == nil {
-			logline.Write(logline.AfterOutput(log), "Warning: %s", describeLackedObject(root, dir))
-			a.hasLackedGitObject = true
-			return
-		}
-	}
-}
-
-// HasLackedGitObject reports whether WarnOfMissingGitObject has warned.
-func (a *Attempt) HasLackedGitObject() bool { return a != nil && a.hasLackedGitObject }
 
 // FinishSource is the last step before the job uses its checkout, once the sources have their times.
 func (a *Attempt) FinishSource(ctx context.Context, t jobtree.Tree, owner *bundle.Owner) error {

@@ -187,9 +187,7 @@ func (e *Executor) runInContainer(ctx context.Context, a *jobdir.Attempt, own *l
 		return nil, err
 	}
 	e.warnOfFailedCleanup(t, exit.CleanupErr)
-	outcome = makeOutcome(ctx, a, c, serviceNet, exit)
-	t.ReportExit(outcome) // before the services and the container are removed
-	return outcome, nil
+	return a.ReportExit(makeOutcome(ctx, a, c, serviceNet, exit)), nil // before the services and the container are removed
 }
 
 // buildEnvironment returns the variables of the job's command.
