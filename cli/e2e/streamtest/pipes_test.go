@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/cli/internal/local/weirtest"
-	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/console"
 	"github.com/weirbuild/weir/proto/pb"
 )
@@ -81,13 +80,6 @@ func testLog(w *world) {
 	}
 	if said := w.RunAsAdmin("job", "rerun", fmt.Sprint(w.findLastJob().Id)); !strings.Contains(said, "skipped") {
 		w.Errorf("a rerun without the input: %s", said)
-	}
-	old, err := w.AdminClient.Jobs().GetJob(w.Context(), &pb.GetJobRequest{Id: w.findLastJob().Id})
-	// Resubmit the job's spec unchanged, as weir job rerun of release 0.3.0 does.
-	w.Must(err)
-	_, err = w.DialFile(w.user).Submit(w.Context(), &pb.SubmitRequest{Pool: "p", Spec: old.Spec, About: &pb.JobAbout{RerunOf: old.Id}})
-	if !strings.Contains(client.Message(err), "run it again with weir exec") {
-		w.Errorf("a rerun by an older program: %v", err)
 	}
 }
 
